@@ -9,7 +9,8 @@
 #include "fs/meta/namei.h"
 #include "fs/meta/op.h"
 
-static const char *const image_suffix[] = { ".vhd", ".vhdx", ".avhd", ".avhdx", ".qcow2", ".raw", ".img" };
+/* Disks; then what else a VM has open: CDs, and the variables of UEFI, which libvirt keeps in NAME_VARS.fd. */
+static const char *const image_suffix[] = { ".vhd", ".vhdx", ".avhd", ".avhdx", ".qcow2", ".raw", ".img", ".iso", ".nvram", ".fd" };
 
 bool csv_name_is_image(const char *name)
 {

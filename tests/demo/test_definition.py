@@ -88,6 +88,13 @@ BAD = [  # (what is replaced, by what, a part of the message)
     ("size = 1M", "size = 2M", "more than the file"),
     ("size = 1M", "size = 1000", "no multiple"),
     ("size = 1M", "size = 1M,offset=512", "size"),
+    ("[serial]", "[cdrom 0]\npath = ../secret\n[serial]", "outside the volume"),
+    ("[serial]", "".join(f"[cdrom {n}]\npath = web1.vhd\n" for n in range(3)) + "[serial]", "more than 2"),
+    ("[serial]", "[uefi]\ncode = web1.vhd\n[serial]", "nvram is missing"),
+    ("[serial]", "[uefi]\ncode = ../secret\nnvram = web1.vhd\n[serial]", "outside the volume"),
+    ("[serial]", "[uefi]\ncode = web1.vhd\nnvram = ../secret\n[serial]", "outside the volume"),
+    ("[serial]", "[tpm]\nstate = ..\n[serial]", "outside the volume"),
+    ("[serial]", "[tpm]\nstate = web1.vhd\n[serial]", "not a folder"),
     ("bridge = vmbr0", "bridge = vmbr0;reboot", "bridge"),
     ("bridge = vmbr0", "bridge = averylongbridgename", "bridge"),
     ("mac = 52", "mac = 53", "mac"),
@@ -105,6 +112,13 @@ def test_bad(volume, node, old, new, message):
         parse(volume, node, GOOD.replace(old, new, 1))
     assert message in str(caught.value)
     assert "\n" not in str(caught.value)
+
+
+def test_symlink_in_the_state_of_a_tpm(volume, node):
+    (volume / "tpm").mkdir()
+    (volume / "tpm" / "tpm2-00.permall").symlink_to(volume.parent / "secret")
+    with pytest.raises(vm_launch.LaunchError, match="not a regular file"):
+        parse(volume, node, GOOD + "[tpm]\nstate = tpm\n")
 
 
 def test_symlink_out_of_the_volume(volume, node):
