@@ -421,6 +421,7 @@ static void on_record(void *arg, const struct csv_msg *msg)
 		break;
 	case CSV_MSG_HO_FILE:
 	case CSV_MSG_HO_ORDER:
+	case CSV_MSG_HO_LOOK:
 		on_handoff(l, msg);
 		break;
 	case CSV_MSG_ERROR:

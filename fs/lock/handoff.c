@@ -13,7 +13,7 @@
 
 struct ho_order {
 	struct csv_list link;
-	struct csv_msg msg; /* HO_ORDER */
+	struct csv_msg msg; /* HO_ORDER, or HO_LOOK, which waits behind the orders before it */
 	uint64_t at_ns;	    /* when it came */
 	unsigned line;	    /* csv_handoffs.line then */
 	unsigned nfiles;
@@ -67,7 +67,7 @@ bool csv_handoffs_record(struct csv_handoffs *hs, const struct csv_msg *msg)
 		o = parts(hs);
 		if (o->nfiles < CSV_HO_FILES_MAX)
 			o->file[o->nfiles++] = msg->ho_file;
-	} else if (msg->type == CSV_MSG_HO_ORDER) {
+	} else if (msg->type == CSV_MSG_HO_ORDER || msg->type == CSV_MSG_HO_LOOK) {
 		o = parts(hs);
 		hs->parts = NULL;
 		o->msg = *msg;
@@ -308,6 +308,7 @@ static struct ho_bundle *bundle_new(struct csv_handoffs *hs, const struct ho_ord
 	csv_ho_agent_init(&b->agent);
 	b->vol = ho->vol;
 	b->parts = ho->parts;
+	b->deciding = ho->deciding;
 	b->implicit = !strncmp(ho->uri, CSV_HO_IMPLICIT, sizeof(ho->uri));
 	b->nfiles = o->nfiles;
 	for (unsigned i = 0; i < o->nfiles; i++)
@@ -396,44 +397,29 @@ static void forget(struct csv_handoffs *hs, struct ho_bundle *b)
 	free(b);
 }
 
-/*
- * No csvlockd knows this handoff any more: all of them have died.  Our own part is then decided by what we know to be
- * durable, and by the leases: exactly as their records would have said.
- */
+/* No csvlockd knows this handoff any more (handoff_lost.c).  It is forgotten, or tried again. */
 static void settle(struct csv_handoffs *hs, struct ho_bundle *b)
 {
 	struct csv_ho_agent_acts acts = { 0 };
-	enum csv_ho_job_end end = CSV_HO_JOB_OK;
+	bool over = csv_ho_lost_step(hs, b, &acts);
 
-	b->unsettled = false;
-	if (b->agent.src && b->agent.committed) {
-		csv_ho_agent_order(&b->agent, CSV_HO_REVOKE, CSV_HO_MOVED, &acts);
-	} else if (b->agent.src && b->agent.answer == CSV_HO_EV_FAILED) {
-		csv_ho_agent_order(&b->agent, CSV_HO_RESUME, CSV_HO_KEPT, &acts);
-	} else if (b->agent.early) {
-		csv_ho_agent_again(&b->agent, &acts);
-	} else if (b->armed) {
-		b->err = CSV_OK;
-		end = csv_ho_job(hs, b, CSV_HO_RESOLVE);
-		tell_end(b, CSV_HO_RESOLVE, end);
-		if (end != CSV_HO_JOB_OK && csv_fs_state(hs->cfg.fs) == CSV_OK) {
-			b->unsettled = true;
-			b->again_ns = now_ns(hs) + AGAIN_NS;
-			return;
-		}
-		if (end == CSV_HO_JOB_OK && b->found == CSV_HO_EV_IS_DST)
-			csv_ho_agent_order(&b->agent, CSV_HO_ACTIVATE, CSV_HO_NONE, &acts);
-		else
-			csv_ho_agent_order(&b->agent, CSV_HO_DECIDED, CSV_HO_KEPT, &acts);
-	}
-	b->undecided = b->agent.undecided = false;
 	carry_out(hs, b, &acts);
+	b->again_ns = now_ns(hs) + AGAIN_NS;
+	if (over)
+		forget(hs, b);
 }
 
-/* What is parked still is for an administrator to end (H4). */
-static bool is_settled(const struct ho_bundle *b)
+/* Another volume asks, or the deciding one answers. */
+static void on_look(struct csv_handoffs *hs, const struct csv_msg_look *look)
 {
-	return !b->unsettled && !b->agent.again && b->agent.handles != CSV_HO_H_PARKED;
+	struct ho_bundle *b = bundle_of(hs, look->id);
+
+	if (look->outcome == CSV_HO_NONE) {
+		csv_ho_lost_answer(hs, look);
+	} else if (b && b->lost_ns && !b->verdict) {
+		b->verdict = (enum csv_ho_outcome)look->outcome;
+		settle(hs, b);
+	}
 }
 
 static void settle_unnamed(struct csv_handoffs *hs)
@@ -445,9 +431,8 @@ static void settle_unnamed(struct csv_handoffs *hs)
 
 		if (b->named)
 			continue;
+		b->lost_ns = now_ns(hs);
 		settle(hs, b);
-		if (is_settled(b))
-			forget(hs, b);
 	}
 }
 
@@ -480,7 +465,7 @@ static void obey(struct csv_handoffs *hs, struct ho_order *o)
 		return;
 	if (!b)
 		b = bundle_new(hs, o);
-	b->unsettled = false;
+	b->lost_ns = 0;
 	for (unsigned i = 0; i < b->nfiles && i < o->nfiles; i++) {
 		if (o->file[i].epoch > b->file[i].epoch)
 			b->file[i].epoch = o->file[i].epoch;
@@ -517,7 +502,7 @@ static void obey(struct csv_handoffs *hs, struct ho_order *o)
 
 static void work(struct csv_handoffs *hs)
 {
-	struct csv_list *first;
+	struct ho_order *o;
 
 	while (!csv_list_empty(&hs->firsts)) {
 		struct ho_first *f = csv_list_entry(hs->firsts.next, struct ho_first, link);
@@ -540,11 +525,14 @@ static void work(struct csv_handoffs *hs)
 	}
 	if (csv_list_empty(&hs->orders))
 		return;
-	first = hs->orders.next;
-	csv_list_del(first);
+	o = csv_list_entry(hs->orders.next, struct ho_order, link);
+	csv_list_del(&o->link);
 	pthread_mutex_unlock(&hs->mutex);
-	obey(hs, csv_list_entry(first, struct ho_order, link));
-	free(csv_list_entry(first, struct ho_order, link));
+	if (o->msg.type == CSV_MSG_HO_LOOK)
+		on_look(hs, &o->msg.look);
+	else
+		obey(hs, o);
+	free(o);
 	pthread_mutex_lock(&hs->mutex);
 }
 
@@ -563,10 +551,8 @@ static void run_again(struct csv_handoffs *hs)
 		}
 		if (csv_fs_state(hs->cfg.fs) != CSV_OK || now_ns(hs) < b->again_ns)
 			continue;
-		if (b->unsettled) {
+		if (b->lost_ns) {
 			settle(hs, b);
-			if (is_settled(b))
-				forget(hs, b);
 		} else if (b->agent.again || b->agent.early) {
 			csv_ho_agent_again(&b->agent, &acts);
 			carry_out(hs, b, &acts);

@@ -50,7 +50,9 @@ struct ho_bundle {
 	char why[CSV_HO_WHY_MAX];
 	enum csv_ho_event_type found; /* RESOLVE */
 	uint64_t again_ns;	      /* when agent.again is due */
-	bool unsettled;		      /* settle() could not read the leases */
+	uint64_t lost_ns;	      /* since when no csvlockd knows of it; 0: they do */
+	struct csv_msg_image deciding; /* whose lease tells then */
+	enum csv_ho_outcome verdict;  /* and what it has told; NONE: nothing yet */
 	enum csv_err told;	      /* what was logged of the job that is repeated; OK: nothing */
 };
 
@@ -110,6 +112,11 @@ void csv_ho_secure(struct csv_handoffs *hs, struct ho_bundle *b);
 enum csv_err csv_ho_quiet(struct csv_handoffs *hs, struct ho_bundle *b, uint64_t until_ns, struct timespec *mtime);
 /* IO: writes were lost, and whoever made them has not been told. */
 enum csv_err csv_ho_all_told(struct csv_handoffs *hs, const struct ho_bundle *b);
+/* ---- handoff_lost.c ---- */
+/* What is to be done next about a handoff without a record is added to *acts.  True: then it is over; else call again. */
+bool csv_ho_lost_step(struct csv_handoffs *hs, struct ho_bundle *b, struct csv_ho_agent_acts *acts);
+/* Of the deciding volume: tells another one what its lease says, or nothing if that cannot be read. */
+void csv_ho_lost_answer(struct csv_handoffs *hs, const struct csv_msg_look *question);
 /* ---- pull.c ---- */
 /* Once a second, and when something has changed for those who wait. Of the thread. */
 void csv_pulls_look(struct csv_handoffs *hs, bool armed);

@@ -10,7 +10,8 @@
 #include "fs/meta/op.h"
 
 /* Disks; then what else a VM has open: CDs, and the variables of UEFI, which libvirt keeps in NAME_VARS.fd. */
-static const char *const image_suffix[] = { ".vhd", ".vhdx", ".avhd", ".avhdx", ".qcow2", ".raw", ".img", ".iso", ".nvram", ".fd" };
+static const char *const image_suffix[] = { ".vhd", ".vhdx", ".avhd", ".avhdx", ".qcow2",
+					    ".raw", ".img",  ".iso",  ".nvram", ".fd" };
 
 bool csv_name_is_image(const char *name)
 {

@@ -18,7 +18,7 @@
 #include "csv/limits.h"
 #include "csv/lock.h"
 
-#define CSV_PROTO_VERSION 6u
+#define CSV_PROTO_VERSION 7u
 #define CSV_PROTO_PATH_MAX 512u
 #define CSV_PROTO_MSG_SIZE 1024u
 
@@ -89,7 +89,8 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(84, HO_ANSWER, "F -> L: ho.event (enum csv_ho_event_type), err, ho.why") \
 	X(85, HO_LIST, "A -> L: ho.id, or zero: all") \
 	X(86, HO_ITEM, "L -> A: ho.* as the record stands") \
-	X(87, HO_PULL, "F -> L: an implicit handoff: pull.*; not answered, HO_ORDERs tell what comes of it")
+	X(87, HO_PULL, "F -> L: an implicit handoff: pull.*; not answered, HO_ORDERs tell what comes of it") \
+	X(88, HO_LOOK, "F -> L -> F: look.*, a question or its answer, to this node's csvfs of another volume")
 
 enum csv_msg_type {
 #define CSV_MSG_ENUM(n, name, text) CSV_MSG_##name = n,
@@ -224,6 +225,11 @@ struct csv_msg_ho_file {
 	char volume[64];            /* HO_ITEM: name of its volume */
 	char path[CSV_PROTO_PATH_MAX]; /* inside the volume; A -> L prepare: on this node */
 };
+struct csv_msg_image {
+	uint8_t uuid[16];           /* its volume */
+	uint64_t ino;
+	uint32_t gen, reserved;
+};
 struct csv_msg_ho {
 	uint8_t id[16];
 	uint8_t uuid[16];           /* volume */
@@ -249,6 +255,15 @@ struct csv_msg_ho {
 	 * up instead of writing the commit; 0: CSV_HANDOFF_MS after the order
 	 */
 	uint64_t until_ns;
+	struct csv_msg_image deciding; /* HO_ORDER: an image whose lease tells what has become of all */
+};
+/* A handoff on several volumes whose record is lost: what does the deciding one say? (fs/lock/handoff_lost.c) */
+struct csv_msg_look {
+	uint8_t id[16];
+	uint8_t asker[16];          /* volume; filled in by csvlockd */
+	struct csv_msg_image deciding;
+	uint32_t outcome;           /* enum csv_ho_outcome; NONE: the question */
+	uint32_t reserved;
 };
 /* What the destination's csvfs wants when QEMU there waits for a migration that has no hook. */
 struct csv_msg_pull {
@@ -308,6 +323,7 @@ struct csv_msg {
 		struct csv_msg_ho ho;
 		struct csv_msg_ho_file ho_file;
 		struct csv_msg_pull pull;
+		struct csv_msg_look look;
 		char text[512];         /* ERROR: why; what to do. FACT */
 		uint8_t raw[CSV_PROTO_MSG_SIZE - 24];
 	};

@@ -469,6 +469,9 @@ void csv_client_record(struct csv_machine *m, uint64_t client, const struct csv_
 	case CSV_MSG_HO_ANSWER:
 		csv_handoff_record(m, c, msg);
 		break;
+	case CSV_MSG_HO_LOOK:
+		csv_handoff_pass_look(m, c, msg);
+		break;
 	case CSV_MSG_HO_PULL:
 		csv_handoff_pull_record(m, c, msg);
 		break;

@@ -63,7 +63,10 @@ static void send_order(struct csv_machine *m, const struct csv_local *c, const s
 		for (unsigned i = 0; i < p->nfiles; i++) {
 			if (p->file[i].vol == vol)
 				send_file(m, c, &p->file[i], ho->nfiles++);
+			if (!p->file[i].vol)
+				ho->deciding = (struct csv_msg_image){ .ino = p->file[i].ino, .gen = p->file[i].gen };
 		}
+		memcpy(ho->deciding.uuid, p->uuid, sizeof(p->uuid));
 		memcpy(ho->id, p->id, sizeof(ho->id));
 		memcpy(ho->uuid, csv_ho_uuid(p, vol), sizeof(ho->uuid));
 		ho->vol = vol;
@@ -349,6 +352,19 @@ void csv_handoff_record(struct csv_machine *m, struct csv_local *c, const struct
 	}
 	if (!ok)
 		csv_local_close(m, c, "a handoff record is malformed");
+}
+
+void csv_handoff_pass_look(struct csv_machine *m, const struct csv_local *c, const struct csv_msg *msg)
+{
+	struct csv_msg on = { .type = CSV_MSG_HO_LOOK, .look = msg->look };
+	bool question = on.look.outcome == CSV_HO_NONE;
+	const struct csv_local *to = csv_local_of(m, question ? on.look.deciding.uuid : on.look.asker);
+
+	if (!hears(c) || !hears(to) || on.look.outcome > CSV_HO_MOVED)
+		return;
+	if (question)
+		memcpy(on.look.asker, c->uuid, sizeof(on.look.asker));
+	csv_act_client(m, to->id, &on);
 }
 
 /* ---- implicit handoffs ---- */

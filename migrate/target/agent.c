@@ -201,6 +201,53 @@ void csv_ho_agent_again(struct csv_ho_agent *a, struct csv_ho_agent_acts *out)
 	}
 }
 
+/* ---- without a record ---- */
+
+static bool has_given(const struct csv_ho_agent *a)
+{
+	return a->committed || a->handles == CSV_HO_H_REVOKED;
+}
+
+enum csv_ho_outcome csv_ho_agent_knows(const struct csv_ho_agent *a, unsigned vol, bool runs)
+{
+	if (a->src) /* the deciding volume commits only when all others have answered HELD */
+		return has_given(a) || a->held ? CSV_HO_NONE : CSV_HO_KEPT;
+	if (a->handles == CSV_HO_H_PLAIN) /* not armed, or no party to it */
+		return CSV_HO_KEPT;
+	return a->handles == CSV_HO_H_LEASED && (!vol || runs) ? CSV_HO_MOVED : CSV_HO_NONE;
+}
+
+bool csv_ho_agent_follow(struct csv_ho_agent *a, enum csv_ho_outcome outcome, enum csv_ho_outcome here,
+			 struct csv_ho_agent_acts *out)
+{
+	bool moved = outcome == CSV_HO_MOVED;
+
+	CSV_ASSERT(outcome && here && !a->running);
+	a->again = CSV_HO_NOTHING;
+	if (a->done == CSV_HO_COMMIT && a->answer == CSV_HO_EV_COUNT)
+		return false;  /* H4: only the recovery of our slot tells */
+	if (here != outcome) { /* who has the leases gives them, the other side waits */
+		if (moved ? a->src : a->dst)
+			job(a, moved ? CSV_HO_COMMIT : CSV_HO_RETURN, out);
+		return false;
+	}
+	if (a->src)
+		csv_ho_agent_order(a, moved ? CSV_HO_REVOKE : CSV_HO_RESUME, outcome, out);
+	else if (moved && a->handles == CSV_HO_H_ARMED)
+		job(a, CSV_HO_ACTIVATE, out);
+	csv_ho_agent_order(a, CSV_HO_DECIDED, outcome, out);
+	return true;
+}
+
+void csv_ho_agent_give_up(struct csv_ho_agent *a, struct csv_ho_agent_acts *out)
+{
+	a->again = CSV_HO_NOTHING;
+	a->undecided = false;
+	handles(a, CSV_HO_H_REVOKED, out);
+}
+
+/* ---- rules ---- */
+
 bool csv_ho_agent_may_take(const struct csv_ho_agent *a)
 {
 	return !a->undecided || CSV_BUG(H3_OFFER_TO_ANYONE);

@@ -75,6 +75,22 @@ void csv_ho_agent_job(struct csv_ho_agent *a, enum csv_ho_job_end end, enum csv_
  */
 void csv_ho_agent_again(struct csv_ho_agent *a, struct csv_ho_agent_acts *out);
 
+/*
+ * ---- When every csvlockd has died, and the record with them: no order comes any more, and no job is running. ----
+ *
+ * What this csvfs knows of the outcome without reading a lease; NONE: nothing.  vol: which of the bundle's volumes it
+ * has, 0: the deciding one.  runs: it has been told that the run mark is durable.
+ */
+enum csv_ho_outcome csv_ho_agent_knows(const struct csv_ho_agent *a, unsigned vol, bool runs);
+/*
+ * One step towards `outcome`, which is what the deciding volume's leases say (H8).  here: what those of this volume
+ * say.  Neither is NONE.  True: with *out carried out all is done; else the leases are to be read again in a while.
+ */
+bool csv_ho_agent_follow(struct csv_ho_agent *a, enum csv_ho_outcome outcome, enum csv_ho_outcome here,
+			 struct csv_ho_agent_acts *out);
+/* It cannot be found out, or the other side does not do its part: the handles here never write again. */
+void csv_ho_agent_give_up(struct csv_ho_agent *a, struct csv_ho_agent_acts *out);
+
 /* A lease of the bundle may be taken here by the usual rules: offered, stale, free (H3). */
 bool csv_ho_agent_may_take(const struct csv_ho_agent *a);
 /* Whose leases bear the run mark of a bundle over several volumes: those where whoever takes back looks (H6, H8). */

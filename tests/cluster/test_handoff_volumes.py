@@ -8,6 +8,7 @@ import pytest
 from agents import Agent, errno_of
 from commands import adm
 from daemons import kill_pids
+from harness import csvfs
 
 SECOND = "/run/csv/vol2"
 SOURCE, DESTINATION = "n1", "n2"
@@ -30,7 +31,7 @@ def disks(cluster, place):
     adm(cluster.node("n1"), "format", lun, "--name", "vol2", "--cluster", cluster.instance.name, "--journal", "16M")
     for node in cluster.nodes:
         node.run(["mkdir", "-p", SECOND])
-        adm(node, "mount", lun, SECOND, "-o", f"lock=cpg,node={node.name},log={node.dir}/csvfs-vol2.log")
+        csvfs.csvadm(node, ["mount", lun, SECOND, "-o", f"lock=cpg,node={node.name},log={node.dir}/csvfs-vol2.log"])
     yield [f"{place}/boot.raw", f"{SECOND}/data.raw"]
     umount_everywhere(cluster)
 
@@ -103,7 +104,7 @@ def test_destination_loses_one(cluster, disks, pair):
 
 def test_source_dies_in_the_commit(cluster, disks, pair):
     """Wherever the commit is by then: one node can have both disks, and what was acknowledged is on them."""
-    source, destination = pair
+    _, destination = pair
     ident = prepare(cluster, disks, destination)
     commit = cluster.node(SOURCE).popen(["csvadm", "handoff", "commit", ident])
     cluster.wait_until("the commit to begin", lambda: status(cluster, ident)["state"] != "prepared", 10)
@@ -112,7 +113,6 @@ def test_source_dies_in_the_commit(cluster, disks, pair):
     cluster.wait_until("it to be decided", lambda: status(cluster, ident)["state"] == "done", 60)
     moved = status(cluster, ident)["outcome"] == "moved"
     assert writes(destination) == ([0, 0] if moved else [errno.EBUSY, errno.EBUSY])
-    assert source is not None
     with Agent(cluster.node("n3")) as third:
         for n, path in enumerate(disks):
             third.open("r", path, "O_RDONLY")
