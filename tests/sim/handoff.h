@@ -18,6 +18,7 @@
  *	handoff_bus.c  total order, the tables, deaths and recovery
  *	handoff_fs.c   agents, jobs on the leases, the guest
  *	handoff_run.c  requests, faults, the run and its end
+ *	handoff_sweep.c  instead of a seed: every fault at every step
  */
 #ifndef CSV_TESTS_SIM_HANDOFF_H
 #define CSV_TESTS_SIM_HANDOFF_H
@@ -82,6 +83,7 @@ struct fs {
 	bool path_lost;	   /* to the LUN: asks to be fenced in the end */
 	bool apart;	   /* its handles' byte ranges are told to nobody */
 	bool told_first;   /* has told of its guest's first write */
+	bool lost;	   /* no csvlockd knows of the handoff any more, and it is not settled here yet */
 };
 
 struct node {
@@ -104,7 +106,10 @@ struct item {
 
 enum recovery { REC_NONE, REC_WAIT, REC_FENCED, REC_SENT };
 
+struct script; /* handoff_sweep.c */
+
 struct world {
+	struct script *script; /* what chooses; NULL: rng */
 	uint64_t rng;
 	uint64_t seed;
 	struct node node[NODES];
@@ -148,7 +153,10 @@ void ho_pop_bus(struct world *w);
 void ho_out(struct world *w, unsigned v, unsigned n);
 void ho_out_everywhere(struct world *w, unsigned n);
 void ho_lockd_back(struct world *w, unsigned n);
-void ho_fault(struct world *w);
+enum ho_blow { HO_END_FS, HO_END_LOCKD, HO_CRASH, HO_ISOLATE, HO_BLOWS };
+bool ho_strike(struct world *w, enum ho_blow blow, unsigned v, unsigned n); /* false: there is nothing to strike so */
+void ho_fault(struct world *w); /* any of them */
+void ho_lose_records(struct world *w); /* all csvlockds die; the third node's is back at once */
 void ho_recovery(struct world *w, unsigned v, unsigned n);
 void ho_give_up_path(struct world *w, unsigned v, unsigned n);
 void ho_new_life(struct world *w, unsigned v, unsigned n); /* of who was recovered; of a node that is gone, when all are */
@@ -159,13 +167,30 @@ void ho_take_order(struct world *w, unsigned v, unsigned n);
 void ho_job_step(struct world *w, unsigned v, unsigned n);
 bool ho_go_home(struct world *w, unsigned v, unsigned n); /* false: there was nothing to bring */
 bool ho_try_again(struct world *w, unsigned v, unsigned n); /* false: there was nothing to try */
+bool ho_follow(struct world *w, unsigned v, unsigned n); /* a step without a record; false: it waits */
+void ho_give_up(struct world *w, unsigned v, unsigned n); /* it has waited in vain */
 void ho_guest_step(struct world *w, unsigned v, unsigned n);
 void ho_third_starts(struct world *w);
 
 /* ---- cover_handoff.c ---- */
 const struct sim_table *ho_cover(void); /* of HO_GIVEN */
 
+/* ---- handoff_sweep.c ---- */
+bool ho_rarely(struct world *w, unsigned n); /* a fault: by seed once in n times; a sweep tries both */
+unsigned ho_any(struct world *w, unsigned n); /* which of n forms a fault takes; a sweep tries all */
+#define HO_PLOTS 8u
+/*
+ * Plays plot 0 .. HO_PLOTS - 1 with every choice of up to `faults` faults.  False: a violation, told in text; its trace
+ * goes to `trace` unless that is NULL.  tally: HO_TALLIES counters, of which the outcomes count the runs.
+ */
+bool ho_sweep(unsigned plot, unsigned faults, char *text, size_t size, uint64_t *tally, FILE *trace);
+
 /* ---- handoff_run.c ---- */
+void ho_world_new(struct world *w, uint64_t seed);
+void ho_world_free(struct world *w);
+void ho_begin_story(struct world *w, unsigned vols); /* the VM runs on the source, whatever was before */
+void ho_request(struct world *w, enum csv_ho_request req);
+void ho_judge_story(struct world *w); /* all comes to rest, is checked and counted, and the handoff is ended */
 /* Runs one seed. False: a violation, told in text. tally: HO_TALLIES counters. trace: NULL, or where it goes. */
 bool ho_play(uint64_t seed, char *text, size_t size, uint64_t *tally, struct sim_count *count, FILE *trace);
 

@@ -269,7 +269,7 @@ static void lose_messages(struct world *w, unsigned from)
 static void fs_dies(struct fs *x)
 {
 	x->on = x->attached = x->guest = false;
-	x->path_lost = false;
+	x->path_lost = x->lost = false;
 	x->norders = x->inflight = 0;
 	x->agent.running = CSV_HO_NOTHING;
 }
@@ -305,14 +305,14 @@ static void crash_node(struct world *w, unsigned n)
 /* Cut off, maybe right after it alone was delivered what comes next (L1). It runs on until the fence. */
 static void isolate_node(struct world *w, unsigned n)
 {
-	unsigned lonely = ho_pick(w, 3);
+	unsigned lonely = ho_any(w, 3);
 
 	ho_trace(w, "n%u is cut off, and is given %u more", n + 1, lonely);
 	for (unsigned i = 0; i < lonely && i < w->nbus; i++) {
 		if (w->bus[i].type == ITEM_MSG)
 			deliver_to(w, n, &w->bus[i]);
 	}
-	if (ho_pick(w, 2))
+	if (ho_any(w, 2))
 		lose_messages(w, n);
 	w->node[n].isolated = true;
 	ho_out_everywhere(w, n);
@@ -364,41 +364,55 @@ void ho_lockd_back(struct world *w, unsigned n)
 
 static void end_fs(struct world *w, unsigned v, unsigned n)
 {
-	if (!w->node[n].fs[v].on || !w->node[n].lockd || !is_live(w, v, n))
-		return;
 	ho_trace(w, "n%u.%u csvfs ends", n + 1, v);
 	fs_dies(&w->node[n].fs[v]);
 	ho_out(w, v, n);
 }
 
+static bool takes_part(const struct world *w, unsigned n)
+{
+	return w->node[n].up && !w->node[n].isolated && is_live(w, 0, n);
+}
+
+/* The third node's csvlockd is who tells in the end. */
+bool ho_strike(struct world *w, enum ho_blow blow, unsigned v, unsigned n)
+{
+	if (!takes_part(w, n) || (blow != HO_CRASH && !w->node[n].lockd))
+		return false;
+	if (blow == HO_END_FS ? !w->node[n].fs[v].on || !is_live(w, v, n) : n == 2)
+		return false;
+	if (blow == HO_END_FS)
+		end_fs(w, v, n);
+	else if (blow == HO_END_LOCKD)
+		crash_lockd(w, n);
+	else if (blow == HO_CRASH)
+		crash_node(w, n);
+	else
+		isolate_node(w, n);
+	return true;
+}
+
 void ho_fault(struct world *w)
 {
 	unsigned n = ho_pick(w, 5) ? ho_pick(w, 2) : 2, v = w->vols > 1 ? ho_pick(w, w->vols) : 0;
-	struct node *x = &w->node[n];
 
-	if (!x->up || x->isolated || !is_live(w, 0, n))
+	if (!takes_part(w, n))
 		return;
 	w->faults--;
 	w->count.faults++;
-	switch (ho_pick(w, 4)) {
-	case 0:
-		end_fs(w, v, n);
-		break;
-	case 1:
-		if (x->lockd && n != 2)
-			crash_lockd(w, n);
-		break;
-	case 2:
-		if (n != 2)
-			crash_node(w, n);
-		break;
-	case 3:
-		if (n != 2 && x->lockd)
-			isolate_node(w, n);
-		break;
-	default:
-		break;
+	ho_strike(w, (enum ho_blow)ho_pick(w, HO_BLOWS), v, n);
+}
+
+void ho_lose_records(struct world *w)
+{
+	for (unsigned n = 0; n < NODES; n++) {
+		crash_lockd(w, n);
+		for (unsigned v = 0; v < w->vols; v++)
+			w->node[n].fs[v].lost = w->node[n].fs[v].on;
 	}
+	w->node[2].lockd = true;
+	for (unsigned v = 0; v < VOLS; v++)
+		attach_again(w, v, 2);
 }
 
 void ho_recovery(struct world *w, unsigned v, unsigned n)

@@ -40,6 +40,8 @@ static void ranges_follow(struct world *w, unsigned v, unsigned n, enum csv_ho_h
 		w->node[n].fs[v].apart = false;
 		ho_send_ranges(w, v, n, true);
 	}
+	if (w->node[n].isolated)
+		return; /* `ranges` is what the others have been delivered, and it may be ahead of them */
 	if (h == CSV_HO_H_LEASED && n == DST && w->ranges[v][SRC] && (w->view[v].live >> SRC & 1))
 		ho_violated(w, "the destination's byte-range locks are refused", n);
 }
@@ -187,7 +189,7 @@ static enum csv_ho_job_end seize(struct world *w, unsigned v)
 /* Whether the job comes to its transaction. */
 static enum csv_ho_job_end before_writing(struct world *w, unsigned v, unsigned n, enum csv_ho_verb verb)
 {
-	if (verb == CSV_HO_COMMIT && (!ho_pick(w, 12) || !ho_all_held(w, v, n)))
+	if (verb == CSV_HO_COMMIT && (ho_rarely(w, 12) || !ho_all_held(w, v, n)))
 		return CSV_HO_JOB_NO;
 	if (verb == CSV_HO_RETURN && w->lease[v][0].slot == SRC && !w->lease[v][0].ours)
 		return CSV_HO_JOB_OK; /* it never came */
@@ -203,15 +205,15 @@ static enum csv_ho_job_end before_writing(struct world *w, unsigned v, unsigned 
 static enum csv_ho_job_end run_job(struct world *w, unsigned v, unsigned n, enum csv_ho_verb verb)
 {
 	bool writes = verb == CSV_HO_COMMIT || verb == CSV_HO_RETURN || verb == CSV_HO_RECLAIM;
-	bool lost = w->faults && !ho_pick(w, 10); /* the answer to the commit write does not come */
+	bool lost = w->faults && ho_rarely(w, 10); /* the answer to the commit write does not come */
 	enum csv_ho_job_end end;
 
 	if (verb == CSV_HO_ARM || verb == CSV_HO_ACTIVATE || verb == CSV_HO_HOLD)
-		return ho_pick(w, 12) ? CSV_HO_JOB_OK : CSV_HO_JOB_NO;
+		return ho_rarely(w, 12) ? CSV_HO_JOB_NO : CSV_HO_JOB_OK;
 	if (verb == CSV_HO_RESOLVE && w->away[v])
 		ho_violated(w, "leases are read that are not home", n);
 	if (verb == CSV_HO_RESOLVE || verb == CSV_HO_RECLAIM) {
-		if (w->faults && !ho_pick(w, 3))
+		if (w->faults && ho_rarely(w, 3))
 			return CSV_HO_JOB_UNKNOWN; /* a lease cannot be read at the moment */
 	}
 	if (verb == CSV_HO_SEIZE)
@@ -221,7 +223,7 @@ static enum csv_ho_job_end run_job(struct world *w, unsigned v, unsigned n, enum
 	end = before_writing(w, v, n, verb);
 	if (end != CSV_HO_JOB_UNKNOWN)
 		return end;
-	if (!lost || ho_pick(w, 2))
+	if (!lost || ho_any(w, 2))
 		give(w, v, verb == CSV_HO_COMMIT ? DST : SRC, verb == CSV_HO_COMMIT ? w->life[v][DST] : w->life[v][SRC],
 		     verb == CSV_HO_COMMIT);
 	w->away[v] |= verb == CSV_HO_COMMIT && ho_all_ours(w, v);
@@ -281,6 +283,49 @@ bool ho_try_again(struct world *w, unsigned v, unsigned n)
 	csv_ho_agent_again(&x->agent, &acts);
 	carry_out(w, v, n, &acts);
 	return acts.n;
+}
+
+/* ---- without a record: fs/lock/handoff_lost.c ---- */
+
+/* What a node's csvfs reads of the leases, when it has done all that it was told; NONE: it has not. */
+static enum csv_ho_outcome look(const struct world *w, unsigned v, unsigned n)
+{
+	const struct fs *x = &w->node[n].fs[v];
+
+	if (!x->attached || x->norders || x->agent.running || x->path_lost || (n == SRC && w->away[v]))
+		return CSV_HO_NONE;
+	return ho_all_ours(w, v) && !w->away[v] ? CSV_HO_MOVED : CSV_HO_KEPT;
+}
+
+bool ho_follow(struct world *w, unsigned v, unsigned n)
+{
+	struct fs *x = &w->node[n].fs[v];
+	enum csv_ho_outcome here = look(w, v, n), outcome = look(w, 0, n);
+	enum csv_ho_outcome known = csv_ho_agent_knows(&x->agent, v, x->run_marked);
+	struct csv_ho_agent_acts acts = { 0 };
+
+	if (!x->lost || !here)
+		return false;
+	if (n == SRC && x->agent.committed && !ho_all_held(w, v, n))
+		here = CSV_HO_MOVED; /* also if a third has them by now */
+	if (known || !v)
+		outcome = here = known ? known : here;
+	if (!outcome)
+		return false;
+	x->lost = !csv_ho_agent_follow(&x->agent, outcome, here, &acts);
+	ho_trace(w, "n%u.%u finds %s, here %s", n + 1, v, csv_ho_outcome_name(outcome), csv_ho_outcome_name(here));
+	x->run_marked |= !x->lost; /* the gate is opened: nothing can be taken back any more */
+	carry_out(w, v, n, &acts);
+	return !x->lost || x->agent.running;
+}
+
+void ho_give_up(struct world *w, unsigned v, unsigned n)
+{
+	struct csv_ho_agent_acts acts = { 0 };
+
+	w->node[n].fs[v].lost = false;
+	csv_ho_agent_give_up(&w->node[n].fs[v].agent, &acts);
+	carry_out(w, v, n, &acts);
 }
 
 /* ---- the guest ---- */

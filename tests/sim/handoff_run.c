@@ -13,7 +13,7 @@
 
 /* ---- requests ---- */
 
-static void request(struct world *w, enum csv_ho_request req)
+void ho_request(struct world *w, enum csv_ho_request req)
 {
 	static struct csv_ho_msg m;
 	unsigned from = req == CSV_HO_REQ_TAKEBACK ? ho_pick(w, 2) : SRC;
@@ -47,7 +47,7 @@ static void ask_foolishly(struct world *w)
 {
 	bool committed = w->committed;
 
-	request(w, CSV_HO_REQ_COMMIT + ho_pick(w, 4));
+	ho_request(w, CSV_HO_REQ_COMMIT + ho_pick(w, 4));
 	w->committed = committed;
 }
 
@@ -57,11 +57,11 @@ static void ask(struct world *w)
 
 	if (!w->prepared) {
 		w->prepared = true;
-		request(w, CSV_HO_REQ_PREPARE);
+		ho_request(w, CSV_HO_REQ_PREPARE);
 	} else if (h && h->state == CSV_HO_PREPARED && !w->committed) {
-		request(w, ho_pick(w, 8) ? CSV_HO_REQ_COMMIT : CSV_HO_REQ_ABORT);
+		ho_request(w, ho_pick(w, 8) ? CSV_HO_REQ_COMMIT : CSV_HO_REQ_ABORT);
 	} else if (h && h->state == CSV_HO_ACTIVE && !ho_pick(w, 3)) {
-		request(w, ho_pick(w, 3) ? CSV_HO_REQ_TAKEBACK : CSV_HO_REQ_FINISH);
+		ho_request(w, ho_pick(w, 3) ? CSV_HO_REQ_TAKEBACK : CSV_HO_REQ_FINISH);
 	} else if (h && h->state != CSV_HO_PREPARED && !ho_pick(w, h->state == CSV_HO_DONE ? 100 : 16)) {
 		ask_foolishly(w);
 	}
@@ -247,7 +247,7 @@ static void check_rest(struct world *w)
 		ho_violated(w, "commit said kept, but it did not stay so", NOBODY);
 }
 
-static void world_new(struct world *w, uint64_t seed)
+void ho_world_new(struct world *w, uint64_t seed)
 {
 	memset(w, 0, sizeof(*w));
 	w->seed = seed;
@@ -284,7 +284,7 @@ static void end_story(struct world *w)
 	}
 	settle(w);
 	if (h && h->state != CSV_HO_DONE)
-		request(w, h->state == CSV_HO_ACTIVE ? CSV_HO_REQ_FINISH : CSV_HO_REQ_ABORT);
+		ho_request(w, h->state == CSV_HO_ACTIVE ? CSV_HO_REQ_FINISH : CSV_HO_REQ_ABORT);
 	settle(w);
 	if (h && h->state != CSV_HO_DONE)
 		ho_violated(w, "cannot be ended", NOBODY);
@@ -312,25 +312,21 @@ static void begin_volume(struct world *w, unsigned v)
 	w->node[SRC].fs[v].agent.handles = w->node[SRC].fs[v].handles = CSV_HO_H_LEASED;
 }
 
-/* The VM runs on the source, whatever was before. */
-static void begin_story(struct world *w)
+void ho_begin_story(struct world *w, unsigned vols)
 {
 	w->prepared = w->committed = w->said_moved = w->said_kept = w->takeback = w->dst_wrote = w->third_took = false;
 	w->faults = (unsigned)((w->seed + w->story) % 5);
 	memset(w->id, (int)w->story + 1, sizeof(w->id));
-	w->vols = 1 + (unsigned)(w->seed / 5 + w->story) % VOLS;
+	w->vols = vols;
 	for (unsigned v = 0; v < w->vols; v++)
 		begin_volume(w, v);
 	ho_trace(w, "handoff %u, %u volumes", w->story + 1, w->vols);
 }
 
-static void play_story(struct world *w)
+void ho_judge_story(struct world *w)
 {
 	const struct csv_handoff *h;
 
-	begin_story(w);
-	for (unsigned i = 0; i < STEPS && !*w->bad; i++, w->steps++)
-		random_step(w);
 	settle(w);
 	check_rest(w);
 	h = csv_ho_find(&w->node[2].table, w->id);
@@ -338,7 +334,15 @@ static void play_story(struct world *w)
 	end_story(w);
 }
 
-static void world_free(struct world *w)
+static void play_story(struct world *w)
+{
+	ho_begin_story(w, 1 + (unsigned)(w->seed / 5 + w->story) % VOLS);
+	for (unsigned i = 0; i < STEPS && !*w->bad; i++, w->steps++)
+		random_step(w);
+	ho_judge_story(w);
+}
+
+void ho_world_free(struct world *w)
 {
 	for (unsigned n = 0; n < NODES; n++)
 		csv_ho_table_free(&w->node[n].table);
@@ -350,13 +354,13 @@ bool ho_play(uint64_t seed, char *text, size_t size, uint64_t *tally, struct sim
 {
 	static struct world w;
 
-	world_new(&w, seed);
+	ho_world_new(&w, seed);
 	w.tally = tally;
 	w.trace = trace;
 	for (w.story = 0; w.story < STORIES && !*w.bad; w.story++)
 		play_story(&w);
 	*count = w.count;
 	snprintf(text, size, "%s", w.bad);
-	world_free(&w);
+	ho_world_free(&w);
 	return !*text;
 }

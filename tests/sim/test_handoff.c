@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * The handoff under faults (handoff.h).  SEEDS=n runs seeds 1..n; SEED=n runs that one and prints its trace.
+ * FAULTS=n: how many faults the sweep has in one run; PLOT=n: it begins with that plot.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -77,7 +78,54 @@ static void test_faults(void **state)
 	assert_true(good);
 }
 
+/* All plots. False: text tells why. */
+static bool sweep(unsigned faults, uint64_t *tally, char text[200], FILE *trace)
+{
+	for (unsigned plot = (unsigned)sim_env("PLOT", 0); plot < HO_PLOTS; plot++) {
+		if (!ho_sweep(plot, faults, text, 200, tally, trace))
+			return false;
+	}
+	return true;
+}
+
+static void test_every_step(void **state)
+{
+	unsigned faults = (unsigned)sim_env("FAULTS", 1);
+	unsigned long long runs[3];
+	uint64_t tally[HO_TALLIES] = { 0 };
+	char text[200];
+
+	if (!sweep(faults, tally, text, stdout))
+		fail_msg("%s", text);
+	for (unsigned outcome = 0; outcome < 3; outcome++)
+		runs[outcome] = tally[HO_OUTCOME + outcome] + tally[HO_OUTCOMES + outcome];
+	printf("# handoff, every fault at every step, %u in a run: kept %llu, moved %llu, without a record or not "
+	       "committed %llu\n",
+	       faults, runs[CSV_HO_KEPT], runs[CSV_HO_MOVED], runs[CSV_HO_NONE]);
+	assert_true(runs[CSV_HO_KEPT] > 1000 && runs[CSV_HO_MOVED] > 1000);
+}
+
 #ifdef CSV_BUGS
+/* The sweep can fail: one fault shows each of these. */
+static void test_every_step_finds_bugs(void **state)
+{
+	static const enum csv_bug bugs[] = { CSV_BUG_H3_OFFER_TO_ANYONE, CSV_BUG_H4_UNPARK_ON_UNKNOWN,
+					     CSV_BUG_H4_LOOKS_TOO_EARLY, CSV_BUG_H6_TAKEBACK_AFTER_RUN,
+					     CSV_BUG_H8_OTHERS_STAY };
+	uint64_t tally[HO_TALLIES] = { 0 };
+	char text[200];
+
+	for (unsigned i = 0; i < sizeof(bugs) / sizeof(bugs[0]); i++) {
+		bool good;
+
+		csv_bug_set(1ul << bugs[i]);
+		good = sweep(1, tally, text, NULL);
+		csv_bug_set(0);
+		if (good)
+			fail_msg("bug %u of the list is not found", i);
+	}
+}
+
 static void find_bug(enum csv_bug bug, const char *name)
 {
 	struct sim_batch batch = { name, run_seed, sim_env("BUG_SEEDS", 10000), HO_TALLIES };
@@ -110,9 +158,10 @@ BUGS(FIND)
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_replays_exactly), cmocka_unit_test(test_faults),
+					    cmocka_unit_test(test_every_step),
 #ifdef CSV_BUGS
 #define TEST(name) cmocka_unit_test(test_##name),
-					    BUGS(TEST)
+					    cmocka_unit_test(test_every_step_finds_bugs), BUGS(TEST)
 #endif
 	};
 
