@@ -366,6 +366,8 @@ static void on_file(struct csv_peer *p, const struct csv_msg *msg)
 		plan->file[plan->nfiles].ino = f->ino;
 		memcpy(plan->file[plan->nfiles].path, f->path, sizeof(f->path));
 		plan->nfiles++;
+	} else {
+		plan->nfiles = CSV_HO_FILES_MAX + 1; /* csv_handoff_plan() refuses it */
 	}
 }
 

@@ -185,6 +185,8 @@ enum csv_err csv_handoff_plan(struct csv_daemon *d, const struct csv_msg_ho *wan
 
 	if (!dst)
 		return csv_fail(why, CSV_NOENT, "", "no node is named %s", want->dst_node);
+	if (named->nfiles > CSV_HO_FILES_MAX)
+		return too_many(&g, CSV_HO_FILES_MAX, "disks");
 	memcpy(plan->vm, want->vm, sizeof(plan->vm));
 	csv_registry_each(d, true, gather_handle, &g);
 	if (g.err)
