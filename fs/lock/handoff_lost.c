@@ -73,7 +73,8 @@ void csv_ho_lost_answer(struct csv_handoffs *hs, const struct csv_msg_look *ques
 	free(b);
 }
 
-/* The deciding volume is not mounted here any more, the other side has died as well, or an image that left is deleted. */
+/* The deciding volume is not mounted here any more, the other side has died as well, or an image that left is deleted.
+ */
 static bool waits_in_vain(const struct csv_handoffs *hs, const struct ho_bundle *b)
 {
 	struct csv_env *env = hs->cfg.fs->env;
@@ -84,7 +85,8 @@ static bool waits_in_vain(const struct csv_handoffs *hs, const struct ho_bundle 
 static void tell(const struct ho_bundle *b, const char *end)
 {
 	if (b->agent.src || b->agent.dst)
-		csv_warn("handoff %02x%02x%02x%02x of %s: no csvlockd knows of it any more: %s", b->id[0], b->id[1], b->id[2], b->id[3], b->vm, end);
+		csv_warn("handoff %02x%02x%02x%02x of %s: no csvlockd knows of it any more: %s", b->id[0], b->id[1],
+			 b->id[2], b->id[3], b->vm, end);
 }
 
 bool csv_ho_lost_step(struct csv_handoffs *hs, struct ho_bundle *b, struct csv_ho_agent_acts *acts)

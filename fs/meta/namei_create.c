@@ -9,19 +9,23 @@
 #include "fs/meta/namei.h"
 #include "fs/meta/op.h"
 
-/* Disks; then what else a VM has open: CDs, and the variables of UEFI, which libvirt keeps in NAME_VARS.fd. */
-static const char *const image_suffix[] = { ".vhd", ".vhdx", ".avhd", ".avhdx", ".qcow2",
-					    ".raw", ".img",  ".iso",  ".nvram", ".fd" };
+/*
+ * Disks; then what else a VM has open: CDs, and the variables of UEFI.  libvirt makes those as NAME_VARS.fd.new, and
+ * renames the file.
+ */
+static const char *const image_suffix[] = { ".vhd", ".vhdx", ".avhd",  ".avhdx",     ".qcow2", ".raw",
+					    ".img", ".iso",  ".nvram", ".nvram.new", ".fd",    ".fd.new" };
 
 bool csv_name_is_image(const char *name)
 {
-	const char *dot = strrchr(name, '.');
+	size_t len = strlen(name);
 
-	if (!dot || dot == name)
-		return false;
-	for (size_t i = 0; i < sizeof(image_suffix) / sizeof(image_suffix[0]); i++)
-		if (!strcasecmp(dot, image_suffix[i]))
+	for (size_t i = 0; i < sizeof(image_suffix) / sizeof(image_suffix[0]); i++) {
+		size_t end = strlen(image_suffix[i]);
+
+		if (len > end && !strcasecmp(name + len - end, image_suffix[i]))
 			return true;
+	}
 	return false;
 }
 

@@ -9,7 +9,7 @@ import pytest
 from harness.instance import BIN, MOUNT_POINT
 from harness.wait import wait_until
 from virthost import VirtHost, domain_xml
-from vm import bootsector, disk
+from vm import bootsector, disk, uefi
 
 PIECE = 65536  # bytes
 pytestmark = pytest.mark.qemu
@@ -178,3 +178,18 @@ def test_suspended(hosts, web1):
     assert handoffs(n1)[-1]["state"] == "done" and web1.holders() == ["n2", "n2"]
     n2.virsh("resume", "web1")
     web1.is_on(n2)
+
+
+def test_nvram(hosts, cluster, place, tmp_path):
+    """libvirt makes the file and tells no lock manager of it: it is an image by its name, and QEMU has it open."""
+    n1, n2 = hosts
+    paths = [f"{place}/web2.raw", f"{place}/web2_VARS.fd"]
+    n1.node.run(["truncate", "-s", "1M", paths[0]])
+    (tmp_path / "web2.xml").write_text(domain_xml("web2", paths[:1], tmp_path / "web2.log", (uefi.CODE, uefi.VARS, paths[1])))
+    n1.virsh("create", tmp_path / "web2.xml")
+    for source, to in ((n1, n2), (n2, n1)):
+        source.migrate("web2", to)
+        assert to.state("web2") == "running"
+        assert sorted(f"{MOUNT_POINT}/{file['path']}" for file in handoffs(to)[-1]["files"]) == paths
+        assert [csvadm(to, "vhd", "info", path)["lease"]["node"] for path in paths] == [to.node.name] * 2
+    n1.virsh("destroy", "web2")

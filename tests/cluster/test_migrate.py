@@ -201,6 +201,8 @@ def test_backing_files(cluster, place, tmp_path, hooks):
         done = csvadm(source, "migrate", "web1", "--to", to.name, "--uri", f"tcp:{to.address('mig')}")
         assert done["outcome"] == "moved" and [f["path"].rpartition("/")[2] for f in done["handoff"]["files"]] == ["web1.qcow2"]
         goes_on(to)
+        writer = n3.run(["qemu-io", "-f", "raw", "-c", "write 0 512", f"{place}/base.raw"], check=False)
+        assert 'Failed to get "write" lock' in writer.stderr  # H2
     with qmp.Client(n1.path("/run/csvfs/vm/web1.qmp")) as monitor:
         monitor.execute("quit")  # what the guest does not flush is QEMU's to write, as on any qcow2 disk
     wait_until("QEMU to be gone", lambda: not qemus(n1), 10)

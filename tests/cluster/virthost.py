@@ -36,9 +36,10 @@ DOMAIN = """\
 <domain type='qemu'>
   <name>{name}</name>
   <uuid>{uuid}</uuid>
-  <memory unit='MiB'>32</memory>
+  <memory unit='MiB'>{memory}</memory>
   <vcpu>1</vcpu>
-  <os><type arch='x86_64' machine='pc-i440fx-7.2'>hvm</type></os>
+  <os><type arch='x86_64' machine='pc-i440fx-7.2'>hvm</type>{firmware}</os>
+  <features><acpi/></features>
   <devices>
     <emulator>/usr/bin/qemu-system-x86_64</emulator>
     {disks}
@@ -54,12 +55,17 @@ DISK = """\
       <source file='{path}'/>
       <target dev='{target}' bus='ide'/>
     </disk>"""
+UEFI = "<loader readonly='yes' type='pflash'>{}</loader><nvram template='{}'>{}</nvram>"
 
 
-def domain_xml(name, paths, log):
-    """A domain with these raw disks; it says on `log` what its guest says, wherever it runs."""
+def domain_xml(name, paths, log, uefi=None):
+    """A domain with these raw disks; it says on `log` what its guest says, wherever it runs.
+
+    uefi: paths of the firmware, of its variables as they are shipped, and of the domain's own; None: a BIOS
+    """
     disks = "".join(DISK.format(path=path, target=f"hd{letter}") for path, letter in zip(paths, "abcd"))
-    return DOMAIN.format(name=name, uuid=uuid.uuid4(), disks=disks, log=log)
+    return DOMAIN.format(name=name, uuid=uuid.uuid4(), disks=disks, log=log, memory=128 if uefi else 32,
+                         firmware=UEFI.format(*uefi) if uefi else "")
 
 
 class VirtHost:

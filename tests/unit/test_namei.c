@@ -121,6 +121,8 @@ static void test_names(void **state)
 	what.mode = 0644;
 	assert_int_equal(VOL_RUN(&v, csv_create(&v.ctx, vol_root(&v), "y", &what, NULL, NULL)), CSV_INVAL);
 	assert_true(csv_name_is_image("a.vhd") && csv_name_is_image("b.VHDX") && csv_name_is_image("x.y.qcow2"));
+	assert_true(csv_name_is_image("web1_VARS.fd.new") && csv_name_is_image("a.nvram") &&
+		    csv_name_is_image("a.iso"));
 	assert_false(csv_name_is_image(".vhd") || csv_name_is_image("vhd") || csv_name_is_image("a.vhd.txt"));
 	vol_check(&v, NULL);
 	vol_free(&v);
