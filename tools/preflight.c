@@ -236,6 +236,7 @@ static bool find_address(const json_t *facts, const struct net *ip, struct net *
 static enum answer network(const struct csv_preflight *p, struct text *t)
 {
 	struct net ip, found;
+	enum csv_err err;
 	char text[64];
 
 	if (!p->there)
@@ -247,7 +248,12 @@ static enum answer network(const struct csv_preflight *p, struct text *t)
 		return say(t, UNKNOWN, "%s is no IP address", text);
 	if (!find_address(p->there, &ip, &found))
 		return say(t, BAD, "%s has no interface that is up with %s", p->to, text);
-	return say(t, GOOD, "%s listens at %s", p->to, text);
+	err = p->ping(text);
+	if (err == CSV_UNREACH)
+		return say(t, BAD, "%s does not answer a ping at %s: look at cables, VLANs and firewalls", p->to, text);
+	if (err)
+		return say(t, UNKNOWN, "no ping can be sent to %s: %s", text, csv_err_text(err));
+	return say(t, GOOD, "%s answers at %s", p->to, text);
 }
 
 static enum answer subnet(const struct csv_preflight *p, struct text *t)
@@ -411,6 +417,24 @@ static enum answer snapshot(const struct csv_preflight *p, struct text *t)
 	return each_volume(p, t, volume_thawed);
 }
 
+/* QEMU's jobs (backup, mirror, commit, snapshot-save) do not migrate, and go on with the disks when the guest stands.
+ */
+static enum answer backup(const struct csv_preflight *p, struct text *t)
+{
+	const json_t *job;
+	size_t i;
+
+	if (!p->jobs)
+		return say(t, UNKNOWN, "QEMU's monitor does not answer");
+	json_array_foreach(p->jobs, i, job)
+	{
+		if (strcmp(str(job, "status"), "concluded"))
+			return say(t, BAD, "QEMU's %s job %s is %s: wait for it, or cancel it", str(job, "type"),
+				   str(job, "id"), str(job, "status"));
+	}
+	return say(t, GOOD, "QEMU has no job on the disks");
+}
+
 static const struct {
 	const char *name;
 	enum answer (*look)(const struct csv_preflight *p, struct text *t);
@@ -427,6 +451,7 @@ static const struct {
 	{ "disks", disks },
 	{ "luns", luns },
 	{ "snapshot", snapshot },
+	{ "backup", backup },
 };
 
 json_t *csv_preflight_judge(const struct csv_preflight *p)

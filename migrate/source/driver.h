@@ -94,6 +94,8 @@ enum csv_err csv_migrate_attach(struct csv_client *cl, const struct csv_migrate_
  */
 enum csv_err csv_migrate_try(struct csv_client *cl, const struct csv_migrate_opts *o, json_t **steps,
 			     struct csv_why *why);
+/* What the VM's QEMU answers to query-jobs, the caller's to drop; NULL: its monitor is not there, or is somebody else's. */
+json_t *csv_migrate_jobs(const struct csv_migrate_opts *o);
 /* Where the VM's definition lies: as the options say, else as vm-launch has noted it. NOENT: neither. */
 enum csv_err csv_migrate_definition(const struct csv_migrate_opts *o, char definition[4096], struct csv_why *why);
 /* The report as docs/COMMANDS has it: one entry of migrations[]. */

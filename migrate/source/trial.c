@@ -6,6 +6,8 @@
 
 #include "migrate/source/driver_int.h"
 
+#define JOBS_MS 3000 /* a monitor that is in use does not answer at all */
+
 /* ---- what QEMU here says ---------------------------------------------------------------- */
 
 /* Would it take the command `migrate`? Since QEMU 6.0 query-migrate names what blocks it. */
@@ -26,6 +28,19 @@ static enum csv_err ask_migration(struct drive *d)
 		err = csv_fail(d->why, CSV_BUSY, "", "a migration of it is under way already");
 	json_decref(info);
 	return err;
+}
+
+json_t *csv_migrate_jobs(const struct csv_migrate_opts *o)
+{
+	struct drive d = { .o = o };
+	json_t *jobs = NULL;
+	char path[4096];
+
+	if (csv_qmp_open(csv_drive_monitor(&d, path), JOBS_MS, &d.q, NULL))
+		return NULL;
+	(void)csv_qmp_run(d.q, "query-jobs", NULL, JOBS_MS, &jobs, NULL);
+	csv_qmp_close(d.q);
+	return jobs;
 }
 
 static unsigned long long memory_mib(struct drive *d)

@@ -122,6 +122,35 @@ def test_looks_before_it_begins(cluster, web1):
     assert {m["from"] for m in csvadm(n2, "migrate", "history")["migrations"]} <= {"n2"}
 
 
+def objections(source, to, uri, check):
+    """What --check has against a migration."""
+    told = csvadm(source, "migrate", "web1", "--to", to.name, "--uri", uri, "--check", check=check)
+    return {c["check"]: c["text"] for c in told["checks"] if c["ok"] is not True}
+
+
+def test_destination_is_not_reached(cluster, web1):
+    """Both have their addresses, and nothing gets through."""
+    n1, n2 = cluster.node("n1"), cluster.node("n2")
+    route = ["blackhole", n1.address("mig")]
+    n2.run(["ip", "route", "add", *route])
+    try:
+        assert "does not answer a ping" in objections(n1, n2, f"tcp:{n2.address('mig')}", check=2)["network"]
+    finally:
+        n2.run(["ip", "route", "del", *route])
+
+
+def test_backup_is_in_the_way(cluster, web1):
+    n1, n2 = cluster.node("n1"), cluster.node("n2")
+    with qmp.Client(n1.path("/run/csvfs/vm/web1.qmp")) as monitor:
+        monitor.execute("blockdev-add", driver="null-co", node_name="tape", size=bootsector.DISK_SIZE)
+        monitor.execute("blockdev-backup", job_id="nightly", device="disk0", target="tape", sync="none")
+    assert "backup job nightly is running" in objections(n1, n2, f"tcp:{n2.address('mig')}", check=2)["backup"]
+    with qmp.Client(n1.path("/run/csvfs/vm/web1.qmp")) as monitor:
+        monitor.execute("job-cancel", id="nightly")
+        wait_until("the job to end", lambda: not monitor.execute("query-jobs"), 10)
+    assert objections(n1, n2, f"tcp:{n2.address('mig')}", check=0) == {}
+
+
 def test_dry_run(cluster, web1):
     """The destination has really tried, nothing has moved or stays behind, and a migration can follow at once."""
     n1, n2 = cluster.node("n1"), cluster.node("n2")

@@ -14,7 +14,7 @@
 
 /* A VM of n1 that may go to n2, and all that is known about it. */
 struct stage {
-	json_t *node, *volumes, *nodes, *handles, *here, *there;
+	json_t *node, *volumes, *nodes, *handles, *here, *there, *jobs;
 	struct csv_preflight p;
 };
 
@@ -62,6 +62,13 @@ static const char *const second[] = { "memory_available 2147483648",
 				      "cpu_flags sse4_2",
 				      NULL };
 
+static enum csv_err echo; /* what comes of a ping */
+
+static enum csv_err ping(const char *ip)
+{
+	return echo;
+}
+
 static void set(struct stage *s)
 {
 	s->node = json("{\"name\": \"n1\", \"id\": 1, \"quorate\": true}");
@@ -73,6 +80,8 @@ static void set(struct stage *s)
 			  "{\"path\": \"cd.iso\", \"mode\": \"ro\", \"state\": \"open\", \"volume\": \"vol1\"}]");
 	s->here = facts(first);
 	s->there = facts(second);
+	s->jobs = json_array();
+	echo = CSV_OK;
 	s->p = (struct csv_preflight){
 		.vm = "web1",
 		.to = "n2",
@@ -83,6 +92,8 @@ static void set(struct stage *s)
 		.handles = s->handles,
 		.here = s->here,
 		.there = s->there,
+		.jobs = s->jobs,
+		.ping = ping,
 	};
 }
 
@@ -94,6 +105,7 @@ static void clear(struct stage *s)
 	json_decref(s->handles);
 	json_decref(s->here);
 	json_decref(s->there);
+	json_decref(s->jobs);
 	json_decref(s->p.needs.bridges);
 }
 
@@ -154,6 +166,34 @@ static void test_nodes(void **state)
 	AGAINST(&s, "-members");
 	json_object_set_new(s.node, "quorate", json_false());
 	AGAINST(&s, "-members");
+	clear(&s);
+}
+
+static void test_reachable(void **state)
+{
+	char text[256];
+	struct stage s;
+
+	set(&s);
+	echo = CSV_UNREACH;
+	AGAINST(&s, "-network");
+	echo = CSV_PERM;
+	AGAINST(&s, "?network");
+	clear(&s);
+}
+
+static void test_backup(void **state)
+{
+	char text[256];
+	struct stage s;
+
+	set(&s);
+	json_array_append_new(s.jobs, json("{\"id\": \"old\", \"type\": \"backup\", \"status\": \"concluded\"}"));
+	AGAINST(&s, "");
+	json_array_append_new(s.jobs, json("{\"id\": \"copy\", \"type\": \"mirror\", \"status\": \"ready\"}"));
+	AGAINST(&s, "-backup");
+	s.p.jobs = NULL;
+	AGAINST(&s, "?backup");
 	clear(&s);
 }
 
@@ -335,10 +375,10 @@ static void test_accept(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_ready),	cmocka_unit_test(test_nodes),	cmocka_unit_test(test_processor),
-		cmocka_unit_test(test_network), cmocka_unit_test(test_storage), cmocka_unit_test(test_nothing_known),
-		cmocka_unit_test(test_needs),	cmocka_unit_test(test_gather),	cmocka_unit_test(test_accept),
-		cmocka_unit_test(test_luns),
+		cmocka_unit_test(test_ready),	cmocka_unit_test(test_nodes),	  cmocka_unit_test(test_processor),
+		cmocka_unit_test(test_network), cmocka_unit_test(test_storage),	  cmocka_unit_test(test_nothing_known),
+		cmocka_unit_test(test_needs),	cmocka_unit_test(test_gather),	  cmocka_unit_test(test_accept),
+		cmocka_unit_test(test_luns),	cmocka_unit_test(test_reachable), cmocka_unit_test(test_backup),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,6 +12,7 @@
 #include "migrate/source/history.h"
 #include "tools/csvadm.h"
 #include "tools/claims.h"
+#include "tools/ping.h"
 #include "tools/preflight.h"
 
 #define DECIDE_MS 120000
@@ -113,8 +114,8 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 {
 	char name[] = "migrate", option[] = "--vm", vm[CSV_VMNAME_MAX + 1];
 	char *alone[] = { name, NULL }, *of_vm[] = { name, option, vm, NULL };
-	struct csv_preflight p = { .vm = w->o.vm, .to = w->o.to, .uri = w->o.uri };
-	json_t *status, *nodes, *handles, *luns, *here, *there;
+	struct csv_preflight p = { .vm = w->o.vm, .to = w->o.to, .uri = w->o.uri, .ping = csv_ping };
+	json_t *status, *nodes, *handles, *luns, *here, *there, *jobs;
 	char definition[4096];
 	enum csv_err err = csv_migrate_definition(&w->o, definition, &c->why);
 
@@ -133,7 +134,9 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 	p.luns = luns = csv_claims_luns(p.handles, p.volumes);
 	p.here = here = facts_of(cl, c, p.node);
 	p.there = there = facts_of(cl, c, csv_named(p.nodes, w->o.to));
+	p.jobs = jobs = csv_migrate_jobs(&w->o);
 	*list = csv_preflight_judge(&p);
+	json_decref(jobs);
 	json_decref(status);
 	json_decref(nodes);
 	json_decref(handles);
