@@ -2,6 +2,8 @@
 """What the cells of the handoff's matrix came to."""
 from .places import SIDES
 
+GOAL_MS = 10000  # from the fault to the decision
+
 
 def text_of(entry):
     """A cell in a few signs: k(ept) or m(oved), and the ms from the fault to the decision."""
@@ -25,4 +27,6 @@ def table(entries):
     for place in dict.fromkeys(entry["place"] for entry in entries):
         texts = [" / ".join(cells.get((row, side, place), "-") for side in SIDES) for row in rows]
         lines.append(f"{place:20}" + "".join(f"{text:>20}" for text in texts))
-    return "\n".join(lines)
+    slow = [entry for entry in entries if entry.get("decided_ms", 0) > GOAL_MS]
+    lines.append(f"goal: decided within {GOAL_MS} ms: {f'missed in {len(slow)} cells' if slow else 'met'}")
+    return "\n".join(lines + [line_of(entry) for entry in slow])
