@@ -42,6 +42,8 @@ static void ranges_follow(struct world *w, unsigned v, unsigned n, enum csv_ho_h
 	}
 	if (w->node[n].isolated)
 		return; /* `ranges` is what the others have been delivered, and it may be ahead of them */
+	if (!csv_ho_find(&w->node[2].table, w->id))
+		return; /* the record is lost: it takes up by the leases alone, and nobody is told to let the guest run */
 	if (h == CSV_HO_H_LEASED && n == DST && w->ranges[v][SRC] && (w->view[v].live >> SRC & 1))
 		ho_violated(w, "the destination's byte-range locks are refused", n);
 }
