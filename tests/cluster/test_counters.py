@@ -5,6 +5,7 @@ import pytest
 
 from agents import Agent, Follower
 from commands import adm, volume
+from harness.instance import VOLUME
 
 SIZE = 16 << 20  # bytes of the image
 OPERATIONS = 10000
@@ -27,6 +28,11 @@ def messages(node):
     return counters["cluster_msgs_sent"], counters["lock_requests"]
 
 
+def locks(node):
+    """(resource, holder) of all that is held on the volume."""
+    return {(lock["resource"], holder) for lock in adm(node, "lock", "list", VOLUME)["locks"] for holder in lock["holders"]}
+
+
 @pytest.mark.parametrize("name, make", [("disk.img", raw_image), ("disk.vhd", fixed_vhd)])
 def test_io_on_a_leased_image_sends_nothing(cluster, place, name, make):
     one, two = cluster.node("n1"), cluster.node("n2")
@@ -39,9 +45,14 @@ def test_io_on_a_leased_image_sends_nothing(cluster, place, name, make):
             lister.wait_more(2)
             assert holder.random_io("disk", SIZE, 16, 1) == "good"
             lister.wait_more(2)
-            before, listed = messages(one), lister.lines
-            assert holder.random_io("disk", SIZE, OPERATIONS, 2) == "good"
-            assert messages(one) == before
+            requests = messages(one)[1]
+            for seed in (2, 3):  # once more if a lock was given up meanwhile: the node has those of earlier tests, too
+                held, before, listed = locks(one), messages(one), lister.lines
+                assert holder.random_io("disk", SIZE, OPERATIONS, seed) == "good"
+                if messages(one) == before:
+                    break
+            assert before[1] == requests
+            assert messages(one) == before, f"locks that have changed: {sorted(held ^ locks(one))}"
             assert lister.lines > listed + 10
         # They do count: a new file takes locks.
         one.run(["touch", f"{place}/new"])
