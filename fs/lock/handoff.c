@@ -418,6 +418,7 @@ static void on_look(struct csv_handoffs *hs, const struct csv_msg_look *look)
 		csv_ho_lost_answer(hs, look);
 	} else if (b && b->lost_ns && !b->verdict) {
 		b->verdict = (enum csv_ho_outcome)look->outcome;
+		b->untouched = look->untouched;
 		settle(hs, b);
 	}
 }

@@ -51,8 +51,9 @@ struct ho_bundle {
 	enum csv_ho_event_type found; /* RESOLVE */
 	uint64_t again_ns;	      /* when agent.again is due */
 	uint64_t lost_ns;	      /* since when no csvlockd knows of it; 0: they do */
-	struct csv_msg_image deciding; /* whose lease tells then */
+	struct csv_msg_image deciding; /* whose lease tells then; its epoch at the prepare */
 	enum csv_ho_outcome verdict;  /* and what it has told; NONE: nothing yet */
+	bool untouched;		      /* it still had that epoch */
 	enum csv_err told;	      /* what was logged of the job that is repeated; OK: nothing */
 };
 

@@ -68,6 +68,7 @@ void csv_ho_lost_answer(struct csv_handoffs *hs, const struct csv_msg_look *ques
 	b->file[0].ref = (struct csv_iref){ question->deciding.ino, question->deciding.gen };
 	if (peek(hs, b, &l) == CSV_OK) {
 		msg.look.outcome = memcmp(l.handoff, question->id, CSV_HO_ID) ? CSV_HO_KEPT : CSV_HO_MOVED;
+		msg.look.untouched = l.epoch == question->deciding.epoch;
 		hs->cfg.send(hs->cfg.arg, &msg);
 	}
 	free(b);
@@ -93,7 +94,7 @@ bool csv_ho_lost_step(struct csv_handoffs *hs, struct ho_bundle *b, struct csv_h
 {
 	enum csv_ho_outcome known = csv_ho_agent_knows(&b->agent, b->vol, b->runs);
 	enum csv_ho_outcome here = known ? known : look_here(hs, b);
-	enum csv_ho_outcome outcome = known || !b->vol ? here : b->verdict;
+	enum csv_ho_outcome outcome = known || !b->vol ? here : csv_ho_deciding_says(b->verdict, b->untouched, here);
 
 	b->until_ns = UINT64_MAX; /* what is still to be committed was promised */
 	if (outcome && here && csv_ho_agent_follow(&b->agent, outcome, here, acts)) {

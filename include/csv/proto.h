@@ -228,6 +228,7 @@ struct csv_msg_ho_file {
 struct csv_msg_image {
 	uint8_t uuid[16];           /* its volume */
 	uint64_t ino;
+	uint64_t epoch;             /* of its lease, as the record has it */
 	uint32_t gen, reserved;
 };
 struct csv_msg_ho {
@@ -263,7 +264,7 @@ struct csv_msg_look {
 	uint8_t asker[16];          /* volume; filled in by csvlockd */
 	struct csv_msg_image deciding;
 	uint32_t outcome;           /* enum csv_ho_outcome; NONE: the question */
-	uint32_t reserved;
+	uint32_t untouched;         /* answer: the lease still has deciding.epoch */
 };
 /* What the destination's csvfs wants when QEMU there waits for a migration that has no hook. */
 struct csv_msg_pull {

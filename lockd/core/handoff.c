@@ -64,7 +64,9 @@ static void send_order(struct csv_machine *m, const struct csv_local *c, const s
 			if (p->file[i].vol == vol)
 				send_file(m, c, &p->file[i], ho->nfiles++);
 			if (!p->file[i].vol)
-				ho->deciding = (struct csv_msg_image){ .ino = p->file[i].ino, .gen = p->file[i].gen };
+				ho->deciding = (struct csv_msg_image){ .ino = p->file[i].ino,
+								       .gen = p->file[i].gen,
+								       .epoch = p->file[i].epoch };
 		}
 		memcpy(ho->deciding.uuid, p->uuid, sizeof(p->uuid));
 		memcpy(ho->id, p->id, sizeof(ho->id));

@@ -217,6 +217,11 @@ enum csv_ho_outcome csv_ho_agent_knows(const struct csv_ho_agent *a, unsigned vo
 	return a->handles == CSV_HO_H_LEASED && (!vol || runs) ? CSV_HO_MOVED : CSV_HO_NONE;
 }
 
+enum csv_ho_outcome csv_ho_deciding_says(enum csv_ho_outcome read, bool untouched, enum csv_ho_outcome here)
+{
+	return read == CSV_HO_KEPT && untouched && here == CSV_HO_MOVED ? CSV_HO_MOVED : read;
+}
+
 bool csv_ho_agent_follow(struct csv_ho_agent *a, enum csv_ho_outcome outcome, enum csv_ho_outcome here,
 			 struct csv_ho_agent_acts *out)
 {
@@ -227,8 +232,10 @@ bool csv_ho_agent_follow(struct csv_ho_agent *a, enum csv_ho_outcome outcome, en
 	if (a->done == CSV_HO_COMMIT && a->answer == CSV_HO_EV_COUNT)
 		return false;  /* H4: only the recovery of our slot tells */
 	if (here != outcome) { /* who has the leases gives them, the other side waits */
-		if (moved ? a->src : a->dst)
-			job(a, moved ? CSV_HO_COMMIT : CSV_HO_RETURN, out);
+		enum csv_ho_verb give = moved ? CSV_HO_COMMIT : CSV_HO_RETURN;
+
+		if ((moved ? a->src : a->dst) && a->done != give)
+			job(a, give, out);
 		return false;
 	}
 	if (a->src)

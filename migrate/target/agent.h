@@ -83,6 +83,11 @@ void csv_ho_agent_again(struct csv_ho_agent *a, struct csv_ho_agent_acts *out);
  */
 enum csv_ho_outcome csv_ho_agent_knows(const struct csv_ho_agent *a, unsigned vol, bool runs);
 /*
+ * What another volume is to make of the deciding one's lease.  read: what that said; untouched: it was as at the prepare;
+ * here: what its own say.  Its own move only behind the deciding commit: then that is durable, and just not home yet.
+ */
+enum csv_ho_outcome csv_ho_deciding_says(enum csv_ho_outcome read, bool untouched, enum csv_ho_outcome here);
+/*
  * One step towards `outcome`, which is what the deciding volume's leases say (H8).  here: what those of this volume
  * say.  Neither is NONE.  True: with *out carried out all is done; else the leases are to be read again in a while.
  */

@@ -22,7 +22,7 @@ sys.path.append(str(ROOT / "tests" / "demo"))  # vm: virtual machines on a node
 
 # Files that take more than a minute, the longest first: begun last, one of them would run alone at the end.
 LONG = ["handoff_stops", "freeze", "matrix", "deaths", "withdraw", "handoff_daemons", "rejoin", "handoff", "range_waits",
-        "grow", "remount", "join"]
+        "handoff_lost", "grow", "remount", "join"]
 
 
 def pytest_collection_modifyitems(items):

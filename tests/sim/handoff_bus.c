@@ -447,6 +447,7 @@ static void mount_again(struct world *w, unsigned v, unsigned n)
 	x->incarnation += 100;
 	x->guest = x->wrote = x->run_marked = x->apart = x->told_first = x->path_lost = false;
 	x->norders = x->phase = x->inflight = 0;
+	x->handles = CSV_HO_H_PLAIN;
 	csv_ho_agent_init(&x->agent);
 	w->rec[v][n] = REC_NONE;
 	ho_trace(w, "n%u.%u mounts again, incarnation %u", n + 1, v, x->incarnation);

@@ -43,7 +43,8 @@ static void ranges_follow(struct world *w, unsigned v, unsigned n, enum csv_ho_h
 	if (w->node[n].isolated)
 		return; /* `ranges` is what the others have been delivered, and it may be ahead of them */
 	if (!csv_ho_find(&w->node[2].table, w->id))
-		return; /* the record is lost: it takes up by the leases alone, and nobody is told to let the guest run */
+		return; /* the record is lost: it takes up by the leases alone, and nobody is told to let the guest run
+			 */
 	if (h == CSV_HO_H_LEASED && n == DST && w->ranges[v][SRC] && (w->view[v].live >> SRC & 1))
 		ho_violated(w, "the destination's byte-range locks are refused", n);
 }
@@ -312,6 +313,8 @@ bool ho_follow(struct world *w, unsigned v, unsigned n)
 		here = CSV_HO_MOVED; /* also if a third has them by now */
 	if (known || !v)
 		outcome = here = known ? known : here;
+	else
+		outcome = csv_ho_deciding_says(outcome, w->away[0], here);
 	if (!outcome)
 		return false;
 	x->lost = !csv_ho_agent_follow(&x->agent, outcome, here, &acts);

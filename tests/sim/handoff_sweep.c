@@ -55,6 +55,7 @@ struct run {
 	uint32_t frozen;	   /* actors */
 	bool waits[VOLS];	   /* the destination's first write has asked for the run mark */
 	bool lost;		   /* the records */
+	bool out;		   /* somebody is, or was */
 	bool idle;		   /* a fault has found nothing to strike: another script has this run */
 };
 
@@ -142,12 +143,17 @@ static bool fs_turn(struct world *w, unsigned v, unsigned n)
 	return w->count.events != events || x->phase != phase;
 }
 
-static bool recovery_turn(struct world *w, unsigned v, unsigned n)
+/* That a dead csvfs is mounted again matters where no record is: the other volume asks it. */
+static bool recovery_turn(struct run *r, unsigned v, unsigned n)
 {
+	struct world *w = &r->w;
+
 	if (w->node[n].fs[v].path_lost)
 		ho_give_up_path(w, v, n);
 	else if (w->rec[v][n] == REC_WAIT || w->rec[v][n] == REC_FENCED)
 		ho_recovery(w, v, n);
+	else if (r->lost && w->rec[v][n] == REC_SENT && w->node[n].lockd && !w->node[n].isolated)
+		ho_new_life(w, v, n);
 	else
 		return false;
 	return true;
@@ -168,7 +174,7 @@ static bool turn(struct run *r, unsigned actor)
 	if (actor >= RESTART)
 		return restart_turn(w, actor - RESTART);
 	if (actor >= RECOVERY)
-		return recovery_turn(w, (actor - RECOVERY) % VOLS, (actor - RECOVERY) / VOLS);
+		return recovery_turn(r, (actor - RECOVERY) % VOLS, (actor - RECOVERY) / VOLS);
 	if (actor >= FS)
 		return fs_turn(w, (actor - FS) % VOLS, (actor - FS) / VOLS);
 	if (actor == HOOK)
@@ -204,13 +210,21 @@ static bool lose_records(struct run *r)
 	return r->lost = true;
 }
 
+/* The first who is out is recovered at once, or only when all others have done what they can without that. */
+static bool is_out(struct run *r, unsigned n)
+{
+	if (!r->out && ho_any(&r->w, 2))
+		r->frozen |= ((1u << VOLS) - 1) << (RECOVERY + n * VOLS);
+	return r->out = true;
+}
+
 static bool hang_lockd(struct run *r, unsigned n)
 {
 	if (!ho_strike(&r->w, HO_END_LOCKD, 0, n))
 		return false;
 	r->frozen |= 1u << (RESTART + n);
 	ho_out_everywhere(&r->w, n);
-	return true;
+	return is_out(r, n);
 }
 
 static bool strike(struct run *r, unsigned fault)
@@ -219,7 +233,8 @@ static bool strike(struct run *r, unsigned fault)
 		unsigned v = (fault - BLOW) % VOLS, n = (fault - BLOW) / VOLS % NODES;
 		enum ho_blow blow = (enum ho_blow)((fault - BLOW) / VOLS / NODES);
 
-		return v < (blow == HO_END_FS ? r->w.vols : 1) && ho_strike(&r->w, blow, v, n);
+		return v < (blow == HO_END_FS ? r->w.vols : 1) && ho_strike(&r->w, blow, v, n) &&
+		       (blow == HO_END_LOCKD || is_out(r, n));
 	}
 	if (fault >= LOCKD_HANGS)
 		return hang_lockd(r, fault - LOCKD_HANGS);
@@ -271,6 +286,11 @@ static bool thaw(struct run *r)
 	return frozen;
 }
 
+static bool is_named(const struct world *w, unsigned v, unsigned n)
+{
+	return w->node[n].fs[v].on && ho_all_held(w, v, n);
+}
+
 /* Nothing stays parked, and no two nodes have disks of the VM.  alone: nothing else has happened; then one has all. */
 static void judge_loss(struct world *w, bool alone)
 {
@@ -286,10 +306,13 @@ static void judge_loss(struct world *w, bool alone)
 			ho_give_up(w, v, n);
 		if (x->on && x->handles == CSV_HO_H_PARKED)
 			ho_violated(w, "without a record it stays parked", n);
-		has[n] += x->on && x->handles == CSV_HO_H_LEASED && ho_all_held(w, v, n);
+		has[n] += x->handles == CSV_HO_H_LEASED && is_named(w, v, n);
 	}
 	if ((has[SRC] && has[DST]) || (alone && has[SRC] + has[DST] != w->vols))
 		ho_violated(w, "without a record the disks have not one owner", NOBODY);
+	if (w->vols > 1 &&
+	    ((is_named(w, 0, SRC) && is_named(w, 1, DST)) || (is_named(w, 0, DST) && is_named(w, 1, SRC))))
+		ho_violated(w, "without a record the leases name two who live: the VM can be started nowhere", NOBODY);
 }
 
 static void play(struct run *r, struct script *s, unsigned plot, unsigned faults, uint64_t *tally, FILE *trace)
