@@ -228,6 +228,7 @@ def test_copy_into_what_moves(cluster, trio, disks, place):
     ident = prepare(cluster, disks)
     open_all(destination, disks, "O_RDWR")
     destination.open("from", f"{place}/from", "O_RDONLY")
+    first = source.copy("from", "d0", 4096, 0, 0)  # the commit may come before the next one
     source.begin("copy_on", "from", "d0", length)
     destination.begin("copy", "from", "d1", 4096, 0, 8192)
     assert csvadm(cluster.node("n1"), "handoff", "commit", ident)["outcome"] == "moved"
@@ -238,7 +239,8 @@ def test_copy_into_what_moves(cluster, trio, disks, place):
     third.open("r0", disks[0], "O_RDONLY")
     third.open("r1", disks[1], "O_RDONLY")
     assert third.pread("r1", 12288, 0) == "\0" * 8192 + "Z" * 4096
-    assert third.pread("r0", length, 0)[:min(copied, length)] == "here!" + "Z" * (min(copied, length) - 5)
+    copied = min(max(copied, first), length)
+    assert third.pread("r0", length, 0)[:copied] == "here!" + "Z" * (copied - 5)
     fails_with(errno.ESTALE, source.copy, "from", "d0", 4096, 0, 0)
     assert third.pread("r0", 5, 0) == "here!"
 
