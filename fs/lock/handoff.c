@@ -243,7 +243,7 @@ static bool set_handles(struct csv_handoffs *hs, struct ho_bundle *b, enum csv_h
 	/* The destination's first write waits for its run mark (H6); the source has written already. */
 	if (h == CSV_HO_H_LEASED && b->agent.dst && !b->runs)
 		gate = CSV_GATE_RUN;
-	/* Parked for as long as the lease is not here again: a failure has withdrawn the volume. */
+	/* Parked for as long as the lease is not here again: the volume is withdrawn, or another VM has it. */
 	if (back && csv_ho_resume(hs, b) != CSV_OK)
 		return false;
 	if (h == CSV_HO_H_REVOKED && b->agent.src)

@@ -89,6 +89,11 @@ enum csv_err csv_ho_find_leases(struct csv_handoffs *hs, struct ho_bundle *b);
 /* Whether the lease names this life; whether it names the destination, by this handoff. */
 bool csv_ho_is_life(const struct csv_lease *l, const struct csv_ho_life *life);
 bool csv_ho_is_ours(const struct ho_bundle *b, const struct csv_lease *l);
+/*
+ * Whether the lease of file f is the source VM's: it has never left, or was given back.  That it names the source is not
+ * enough: once the destination is dead any VM may be started there, and takes it with a new epoch and the run mark.
+ */
+bool csv_ho_is_sources(const struct ho_bundle *b, const struct ho_file *f, const struct csv_lease *l);
 /* The next epoch of a lease, without the run mark. id: of the handoff, or NULL. mtime: 0: as it is. */
 void csv_ho_name_holder(struct csv_lease *l, const struct csv_ho_life *to, const uint8_t *id, struct timespec mtime);
 /* ---- handoff_arm.c ---- */

@@ -19,6 +19,8 @@
 #include "fs/meta/namei.h"
 #include "lib/bug.h"
 
+#define RECLAIM_NS 5000000000ull /* for lease.I; then the leases are looked at again: somebody may have taken one */
+
 enum csv_ho_job_end csv_ho_no(struct ho_bundle *b, enum csv_err err, const char *fmt, ...)
 {
 	va_list ap;
@@ -95,6 +97,11 @@ bool csv_ho_is_ours(const struct ho_bundle *b, const struct csv_lease *l)
 	return csv_ho_is_life(l, &b->dst) && !memcmp(l->handoff, b->id, sizeof(b->id));
 }
 
+bool csv_ho_is_sources(const struct ho_bundle *b, const struct ho_file *f, const struct csv_lease *l)
+{
+	return csv_ho_is_life(l, &b->src) && (!l->run || (!b->went && l->epoch <= f->epoch));
+}
+
 static enum csv_ho_job_end arm(struct csv_handoffs *hs, struct ho_bundle *b)
 {
 	enum csv_err err = csv_ho_find_leases(hs, b);
@@ -116,7 +123,7 @@ static enum csv_ho_job_end resolve(struct csv_handoffs *hs, struct ho_bundle *b)
 	for (unsigned i = 0; i < b->nfiles && err == CSV_OK; i++) {
 		err = csv_lease_peek(hs->cfg.fs, b->file[i].ref, b->file[i].block, &l);
 		dst += err == CSV_OK && csv_ho_is_ours(b, &l);
-		src += err == CSV_OK && csv_ho_is_life(&l, &b->src);
+		src += err == CSV_OK && csv_ho_is_sources(b, &b->file[i], &l);
 	}
 	if (err != CSV_OK) {
 		csv_ho_no(b, err, "the leases cannot be read: %s", csv_err_text(err));
@@ -157,7 +164,7 @@ static enum csv_err give_one(struct csv_txn *txn, struct ho_bundle *b, unsigned 
 
 	if (err != CSV_OK)
 		return err;
-	if (back && csv_ho_is_life(&l, &b->src))
+	if (back && csv_ho_is_sources(b, f, &l))
 		return CSV_OK; /* given back by one who could not tell any more */
 	if (back ? !csv_ho_is_ours(b, &l) : !csv_ho_is_life(&l, &b->src))
 		return CSV_STALE;
@@ -381,6 +388,20 @@ static enum csv_ho_job_end give_back(struct csv_handoffs *hs, struct ho_bundle *
 	return CSV_HO_JOB_OK;
 }
 
+/* LEASED: another VM has one of them, or has had it.  Without lease.I, which that one keeps for as long as it runs. */
+static enum csv_err none_is_taken(struct csv_handoffs *hs, struct ho_bundle *b)
+{
+	enum csv_err err = csv_ho_find_leases(hs, b);
+	struct csv_lease l;
+
+	for (unsigned i = 0; i < b->nfiles && err == CSV_OK; i++) {
+		err = csv_lease_peek(hs->cfg.fs, b->file[i].ref, b->file[i].block, &l);
+		if (err == CSV_OK && !csv_ho_is_ours(b, &l) && !csv_ho_is_sources(b, &b->file[i], &l))
+			err = CSV_LEASED;
+	}
+	return err;
+}
+
 /* The destination is dead and recovered: lease.I can be had, and its leases be read and written here (H6). */
 static enum csv_err take_back(struct ho_op *j)
 {
@@ -391,7 +412,7 @@ static enum csv_err take_back(struct ho_op *j)
 	enum csv_err err;
 
 	if (end != CSV_HO_JOB_OK)
-		return end == CSV_HO_JOB_UNKNOWN ? CSV_INTERNAL : b->err == CSV_STALE ? CSV_BUSY : b->err;
+		return end == CSV_HO_JOB_UNKNOWN ? CSV_INTERNAL : b->err == CSV_STALE ? CSV_LEASED : b->err;
 	bring_home(hs, b);
 	err = csv_ho_read_leases(j);
 	if (err != CSV_OK)
@@ -407,10 +428,13 @@ static enum csv_err take_back(struct ho_op *j)
 
 static enum csv_ho_job_end reclaim(struct csv_handoffs *hs, struct ho_bundle *b)
 {
-	enum csv_err err = csv_ho_find_leases(hs, b);
+	struct csv_env *env = hs->cfg.fs->env;
+	enum csv_err err = none_is_taken(hs, b);
 
 	if (err == CSV_OK)
-		err = csv_ho_run(hs, b, CSV_RES_LEASE, CSV_EX, take_back);
+		err = csv_ho_run_until(hs, b, CSV_RES_LEASE, CSV_EX, take_back, env->mono_ns(env) + RECLAIM_NS);
+	if (err == CSV_LEASED)
+		return csv_ho_no(b, err, "another VM has been started on a disk since the destination failed");
 	if (err == CSV_BUSY)
 		return csv_ho_no(b, err, "the VM has written at the destination");
 	if (err != CSV_OK) {
@@ -427,7 +451,7 @@ static enum csv_err come_back(struct ho_op *j)
 	enum csv_err err = csv_ho_read_leases(j);
 
 	for (unsigned i = 0; i < j->b->nfiles && err == CSV_OK; i++) {
-		if (!csv_ho_is_life(&j->lease[i], &j->b->src))
+		if (!csv_ho_is_sources(j->b, &j->b->file[i], &j->lease[i]))
 			return CSV_STALE;
 		j->b->file[i].epoch = j->lease[i].epoch;
 		err = csv_lease_again(j->hs->cfg.leases, &j->op, &j->lease[i], j->b->id);
@@ -437,11 +461,14 @@ static enum csv_err come_back(struct ho_op *j)
 
 enum csv_err csv_ho_resume(struct csv_handoffs *hs, struct ho_bundle *b)
 {
+	struct csv_lease l;
 	enum csv_err err;
 
-	if (!b->went || csv_lease_held(hs->cfg.leases, b->file[0].ref, NULL))
+	if (!b->went)
+		return CSV_OK;
+	if (csv_lease_held(hs->cfg.leases, b->file[0].ref, &l) && csv_ho_is_sources(b, &b->file[0], &l))
 		return CSV_OK; /* RECLAIM has them already */
-	err = csv_ho_find_leases(hs, b);
+	err = none_is_taken(hs, b);
 	if (err == CSV_OK)
 		err = csv_ho_run(hs, b, CSV_RES_LEASE, CSV_EX, come_back);
 	if (err == CSV_OK)

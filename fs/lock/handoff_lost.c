@@ -28,10 +28,10 @@ static enum csv_err peek(struct csv_handoffs *hs, struct ho_bundle *b, struct cs
 	return err;
 }
 
-/* Given back, and not taken anew by a VM that was started here since: that bears the run mark, or a later epoch. */
+/* Given back, and not brought by a later handoff: no record has kept those away. */
 static bool has_come_back(const struct ho_bundle *b, const struct csv_lease *l)
 {
-	return csv_ho_is_life(l, &b->src) && !l->run && l->epoch <= b->file[0].epoch + 1;
+	return csv_ho_is_sources(b, &b->file[0], l) && l->epoch <= b->file[0].epoch + 1;
 }
 
 /* What the leases of this volume say; NONE: they cannot be read. */

@@ -116,6 +116,9 @@ static void settle(struct csv_handoff *h, enum csv_ho_outcome outcome, struct cs
 {
 	no_order(h);
 	if (h->plan.nparts && !CSV_BUG(H8_OTHERS_STAY)) {
+		if (outcome == CSV_HO_KEPT &&
+		    !csv_handoff_undecided(h)) /* a take-back that only the dead had heard of */
+			tell(CSV_HO_WATCH, out);
 		h->state = CSV_HO_SETTLING;
 		h->settled = outcome;
 	} else if (outcome == CSV_HO_KEPT) {

@@ -86,6 +86,8 @@ static enum csv_ho_progress come_back(struct csv_handoff *h, unsigned i, struct 
 		return leave(h, i, out);
 	if (p->place == CSV_HO_AT_SRC)
 		return p->back ? CSV_HO_READY : order(h, i, CSV_HO_RESUME, true, out);
+	if (p->refused == CSV_HO_RECLAIM) /* another VM has taken what was stale: the source's handles stay revoked */
+		return CSV_HO_READY;
 	if (!p->dst_out)
 		return order(h, i, CSV_HO_RETURN, false, out);
 	return p->dst_recovered ? order(h, i, CSV_HO_RECLAIM, true, out) : CSV_HO_BUSY;

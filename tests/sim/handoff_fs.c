@@ -381,7 +381,7 @@ void ho_guest_step(struct world *w, unsigned v, unsigned n)
 /* A third node starts the VM, or what is left of it on one volume: may it? */
 void ho_third_starts(struct world *w)
 {
-	unsigned v = w->vols > 1 ? ho_pick(w, w->vols) : 0;
+	unsigned v = w->vols > 1 ? ho_any(w, w->vols) : 0;
 	struct fs *x = &w->node[2].fs[v], *src = &w->node[SRC].fs[v];
 	struct lease *l = &w->lease[v][0];
 	bool stale = !(w->view[v].live >> l->slot & 1) && w->fenced[v][l->slot] == l->incarnation &&
