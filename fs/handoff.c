@@ -91,6 +91,7 @@ struct each {
 	struct csv_iref image;
 	const uint8_t *id;
 	const char *vm;
+	uint32_t pid;
 	uint64_t ns;
 	bool on;
 	enum csv_handle_state state;
@@ -151,6 +152,21 @@ bool csv_mount_brought(struct csv_mount *m, struct csv_iref image, const char *v
 
 	return in_cluster(m) && csv_lease_held(m->leases, image, &l) && memcmp(l.handoff, none, sizeof(none)) != 0 &&
 	       !strcmp(vm, l.vm);
+}
+
+static void writer_one(void *arg, struct csv_handle *h)
+{
+	struct each *e = arg;
+
+	e->on |= meant(e, h) && h->pid == e->pid;
+}
+
+bool csv_mount_is_writer(struct csv_mount *m, struct csv_iref image, uint32_t pid)
+{
+	struct each e = { .m = m, .image = image, .pid = pid };
+
+	csv_handle_each(m->handles, writer_one, &e);
+	return e.on;
 }
 
 static bool reads_for_vm(const struct each *e, const struct csv_handle *h)

@@ -29,6 +29,8 @@ void csv_mount_handles_tell(struct csv_mount *m);
  * not run, and that must be enough to keep the lease.
  */
 bool csv_mount_brought(struct csv_mount *m, struct csv_iref image, const char *vm);
+/* Whether this process has the image open for writing, be the handle revoked or not. */
+bool csv_mount_is_writer(struct csv_mount *m, struct csv_iref image, uint32_t pid);
 
 /* The first I/O of this handle after a handoff has completed just now. */
 void csv_mount_first_io(struct csv_mount *m, const struct csv_handle *h);

@@ -57,6 +57,12 @@ static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref)
 
 /* ---- open and create ----------------------------------------------------------------- */
 
+/* A QEMU keeps its -incoming for life: one that has the image for writing has had its guest, and is giving it away. */
+static bool awaits_guest(struct csv_freq *r)
+{
+	return csv_caller_is_incoming((pid_t)r->pid) && !csv_mount_is_writer(r->m, r->attr.ref, csv_process_of(r->pid));
+}
+
 /*
  * An image that is about to come here by a handoff is opened without a share: armed.  A QEMU that waits for a migration
  * shows that one is wanted; and whose disks may come back waits for them.
@@ -65,7 +71,7 @@ static enum csv_err lease_or_arm(struct csv_freq *r, const char *vm)
 {
 	struct csv_handoffs *hs = r->m->handoffs;
 	enum csv_err err;
-	bool wants;
+	bool back;
 
 	if (!hs)
 		return freq_lease(r);
@@ -74,10 +80,10 @@ static enum csv_err lease_or_arm(struct csv_freq *r, const char *vm)
 		err = freq_lease(r);
 	if (err != CSV_LEASED)
 		return err;
-	wants = csv_caller_is_incoming((pid_t)r->pid);
-	if (!wants && !csv_handoffs_may_return(hs, r->attr.ref.ino, vm))
+	back = csv_handoffs_may_return(hs, r->attr.ref.ino, vm);
+	if (!back && !awaits_guest(r))
 		return err;
-	return csv_handoffs_pull(hs, &r->op, r->attr.ref, wants, r->pid, &r->u.open.refused_ns);
+	return csv_handoffs_pull(hs, &r->op, r->attr.ref, !back, r->pid, &r->u.open.refused_ns);
 }
 
 /* Whether another node that lives has the image. */
@@ -106,8 +112,7 @@ static enum csv_err read_for_vm(struct csv_freq *r, const char *vm)
 		(void)csv_lease_share(r->m->leases, r->attr.ref, vm, &r->lease);
 		return CSV_OK;
 	}
-	if (!csv_caller_is_incoming((pid_t)r->pid) || csv_handoffs_arm(hs, r->attr.ref.ino, vm) != CSV_NOENT ||
-	    !is_elsewhere(r))
+	if (!awaits_guest(r) || csv_handoffs_arm(hs, r->attr.ref.ino, vm) != CSV_NOENT || !is_elsewhere(r))
 		return CSV_OK;
 	err = csv_handoffs_pull(hs, &r->op, r->attr.ref, true, r->pid, &r->u.open.refused_ns);
 	return err == CSV_LEASED ? CSV_OK : err;

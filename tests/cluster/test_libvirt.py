@@ -12,6 +12,7 @@ from virthost import VirtHost, domain_xml
 from vm import bootsector, disk, uefi
 
 PIECE = 65536  # bytes
+WANTS_MS = 8000  # until an open gives up waiting for a handoff (fs/lock/pull.c)
 pytestmark = pytest.mark.qemu
 
 
@@ -120,6 +121,7 @@ def test_there_and_back(hosts, web1):
     assert noted["blackout_ms"] == first["ms"]["blackout"] > 0
     n2.migrate("web1", n1)
     web1.is_on(n1)
+    assert handoffs(n2)[-1]["ms"]["blackout"] < WANTS_MS  # that QEMU had come by -incoming, and waits for no disks now
     web1.write(n1, 3)
     n1.virsh("destroy", "web1")
     web1.nothing_lost()
