@@ -65,7 +65,8 @@ def test_move_with_the_disks(cluster, web1):
     assert names(done["handoff"]["files"]) == ["web1.nvram", "web1.raw", "web1.tpm/.lock"]
     has_left(n1)
     handles = csvadm(n2, "handle", "list", "--vm", "web1")["handles"]
-    assert names(h for h in handles if h["state"] == "leased") == names(done["handoff"]["files"])
+    leased = {(h["path"], h["epoch"]) for h in handles if h["state"] == "leased"}
+    assert leased == {(file["path"], file["epoch"]) for file in done["handoff"]["files"]}  # none was free in between
     assert names(h for h in handles if h["mode"] == "ro") == ["code.fd", "tools.iso"]
     with shell(n2) as guest:
         assert guest.cd_sector(500) == SECTOR
