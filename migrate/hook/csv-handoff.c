@@ -148,6 +148,8 @@ static void remember(struct csv_client *cl, const char *self, const struct csv_r
 
 	if (a->ho.outcome != CSV_HO_MOVED || strcmp(a->ho.src_node, self) || *a->ho.uri)
 		return;
+	if (a->ho.messages_ms > 0)
+		r.storage_step_ms = a->ho.drain_ms + a->ho.journal_ms + a->ho.home_ms + a->ho.messages_ms;
 	r.blackout_ms = csv_request_blackout(cl, a->ho.id, FIRST_IO_MS);
 	report = csv_migrate_json(&o, &r);
 	add_to_history(report, time(NULL), NULL);

@@ -47,7 +47,7 @@ json_t *csv_migrate_json(const struct csv_migrate_opts *o, const struct csv_migr
 	json_object_set_new(out, "storage_step_ms",
 			    r->storage_step_ms > 0 ? json_real(r->storage_step_ms) : json_null());
 	json_object_set_new(out, "guest_gap_ms", json_null());
-	json_object_set_new(out, "bytes", json_integer((json_int_t)r->bytes));
+	json_object_set_new(out, "bytes", r->bytes ? json_integer((json_int_t)r->bytes) : json_null());
 	json_object_set_new(out, "mac_relearned", json_null());
 	json_object_set_new(out, "handoff", h ? json_incref(r->handoff.json) : json_null());
 	return out;

@@ -119,6 +119,7 @@ def test_there_and_back(hosts, web1):
     noted = csvadm(n1, "migrate", "history", "--vm", "web1")["migrations"][-1]
     assert (noted["from"], noted["to"], noted["outcome"], noted["driver"]) == ("n1", "n2", "moved", "hook")
     assert noted["blackout_ms"] == first["ms"]["blackout"] > 0
+    assert noted["storage_step_ms"] > 0 and noted["bytes"] is None
     n2.migrate("web1", n1)
     web1.is_on(n1)
     assert handoffs(n2)[-1]["ms"]["blackout"] < WANTS_MS  # that QEMU had come by -incoming, and waits for no disks now
