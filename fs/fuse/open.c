@@ -191,6 +191,7 @@ static enum csv_err create_body(struct csv_freq *r)
 		return came_between(r);
 	if (err != CSV_OK)
 		return err;
+	CSV_STOP("CREATE", "made");
 	/* From here on it is an open like any other; it must not be made twice. */
 	r->ref = r->attr.ref;
 	freq_next(r, open_body);

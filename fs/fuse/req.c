@@ -236,15 +236,24 @@ void freq_next(struct csv_freq *r, freq_body body)
 }
 
 /*
- * Nobody will read the answer.  Only what has not begun: a second half, or a share in a lease, is brought to its end.
- * Interrupted is whoever got any signal, so the kernel's word comes first: it costs nothing to ask for.
+ * Whether it would leave something half done: a share in a lease, an inode that is to be freed, the first transactions
+ * of a truncation or an fallocate.  To have been run before is no reason: every create is, and was undone.
+ */
+static bool must_go_on(const struct csv_freq *r)
+{
+	return r->always || r->succeeded || r->lease || r->leasing || r->gate.go;
+}
+
+/*
+ * Nobody will read the answer.  Interrupted is whoever got any signal, so the kernel's word comes first: it costs
+ * nothing to ask for.
  */
 static bool is_given_up(struct csv_op *op)
 {
 	struct csv_freq *r = of_op(op);
 
-	return op->run == op_run && r->req && !r->always && !r->succeeded && !r->lease && !r->leasing &&
-	       r->rounds == 0 && fuse_req_interrupted(r->req) && csv_caller_is_killed((pid_t)r->pid);
+	return op->run == op_run && r->req && !must_go_on(r) && fuse_req_interrupted(r->req) &&
+	       csv_caller_is_killed((pid_t)r->pid);
 }
 
 void freq_tick(struct csv_mount *m)

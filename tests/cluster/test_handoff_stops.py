@@ -11,6 +11,9 @@ import uuid
 
 import pytest
 
+from agents import Agent
+from daemons import kill_program
+from harness import csvfs
 from harness.instance import ROOT
 from test_handoff import csvadm, fails_with, open_all, opens, prepare
 
@@ -112,3 +115,24 @@ def test_closed_while_they_come(stage, disks):
     ident = move_while(stage, disks, DESTINATION, "CLOSE.given", "close", "d0")
     csvadm(stage.cluster.node(DESTINATION), "handoff", "finish", ident)
     stage.cluster.wait_until("the disk to be free", lambda: opens(stage.agents["n3"], disks[0]), 10)
+
+
+# ---- a request that the death of csvlockd overtakes ---------------------------------------------
+
+def test_killed_between_create_and_open(stage):
+    """The file is made, the lock for its open cannot come: its maker ends all the same, and the file stays."""
+    node, path = stage.cluster.node(SOURCE), f"{stage.folder}/made"
+    with Agent(node) as maker:
+        hold_at(node, "CREATE.made")
+        maker.begin("open", "f", path, "O_RDWR|O_CREAT")
+        stage.cluster.wait_until("the file to be made", held_file(node).exists, 10, every=0.01)
+        kill_program(node, "csvlockd")
+        let_go(node)
+        maker.child.kill()
+        try:
+            maker.child.wait(20)
+        finally:
+            csvfs.begin_lockd(node)
+            csvfs.wait_lockd(node)
+    csvfs.wait_online(node)
+    assert opens(stage.agents[DESTINATION], path)
