@@ -374,11 +374,15 @@ static void refused(struct csv_link *l, const struct csv_msg *msg)
 	pthread_mutex_unlock(&l->lock);
 }
 
+/* Nothing here may wait for the LUN: csvlockd would take that for a hang (lockd/daemon/watchdog.c). */
 static void on_record(void *arg, const struct csv_msg *msg)
 {
 	struct csv_link *l = arg;
 
 	switch (msg->type) {
+	case CSV_MSG_PING:
+		csv_link_send(l, msg);
+		break;
 	case CSV_MSG_GRANT:
 	case CSV_MSG_DENY:
 	case CSV_MSG_BAST:
@@ -449,11 +453,11 @@ static void on_lost(void *arg)
 
 /* ---- records to csvlockd ------------------------------------------------------------------ */
 
-/* What csvlockd keeps to itself is not counted: answers to people, this node's handles, J6. */
+/* What csvlockd keeps to itself is not counted: answers to people, this node's handles, J6, signs of life. */
 static bool goes_on(unsigned type)
 {
 	return type != CSV_MSG_STATUS_VOLUME && type != CSV_MSG_HANDLE && type != CSV_MSG_HANDLE_GONE &&
-	       type != CSV_MSG_IN_USE;
+	       type != CSV_MSG_IN_USE && type != CSV_MSG_PING;
 }
 
 enum csv_err csv_link_send(struct csv_link *l, const struct csv_msg *msg)
@@ -587,6 +591,7 @@ void csv_link_hello(const struct csv_mount *m, struct csv_msg_hello *h)
 {
 	memset(h, 0, sizeof(*h));
 	h->role = CSV_ROLE_FS;
+	h->watched = 1;
 	h->engine = m->opts.lock == CSV_MOUNT_CPG   ? CSV_ENGINE_CPG
 		    : m->opts.lock == CSV_MOUNT_DLM ? CSV_ENGINE_DLM
 						    : CSV_ENGINE_AUTO;

@@ -34,6 +34,7 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(2, WELCOME, "L -> F,A: node, cluster, quorum") \
 	X(3, ERROR, "L -> F,A: request seq failed with err") \
 	X(4, DONE, "L -> F,A: request seq is done / F -> L: so is yours, or err") \
+	X(5, PING, "L -> F: are you there? / F -> L: yes") \
 	/* locks */ \
 	X(10, LOCK, "F -> L: want lock.res in lock.mode") \
 	X(11, GRANT, "L -> F: lock.res is yours in lock.mode") \
@@ -117,7 +118,7 @@ struct csv_msg_hello {
 	uint32_t engine;            /* FS: enum csv_lock_engine; AUTO: csvlockd chooses, VIEW tells; of a living mount: its own */
 	uint32_t again;             /* FS: 1: it was attached before, and REATTACH follows */
 	uint32_t dlm;               /* csvlockd's own note: 1: this node's DLM is fit */
-	uint32_t reserved;
+	uint32_t watched;           /* FS: 1: it answers PING, and is to be killed if it does not */
 };
 struct csv_msg_welcome {
 	uint32_t version;

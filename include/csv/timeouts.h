@@ -42,6 +42,8 @@
 #define CSV_VIEW_MS 2000u            /* generous: from the last message that is needed until the view is formed */
 
 /* csvfs and csvlockd */
+#define CSV_FS_SILENT_MS 60000u      /* default of [timeouts] csvfs_ms: no answer to PING for so long: killed */
+#define CSV_FS_SILENT_MAX_MS 600000u /* who wants more wants never */
 #define CSV_FS_TRY_MS 100u           /* between two attempts to connect again */
 #define CSV_FS_HELLO_MS 5000u        /* WELCOME is waited for */
 #define CSV_FS_QUORUM_MS 5000u       /* mounting: a csvlockd that has just started finds the others */

@@ -36,6 +36,9 @@ static unsigned *timeout_of(struct csv_daemon_conf *c, const char *name, unsigne
 		return &c->watchdog_ms;
 	if (!strcmp(name, "evict_ms"))
 		return &c->evict_ms;
+	*max = CSV_FS_SILENT_MAX_MS;
+	if (!strcmp(name, "csvfs_ms"))
+		return &c->csvfs_ms;
 	*max = CSV_REATTACH_MAX_MS;
 	return !strcmp(name, "reattach_ms") ? &c->reattach_ms : NULL;
 }
@@ -82,6 +85,10 @@ static enum csv_err check_timeouts(const struct csv_daemon_conf *c, struct csv_w
 		return csv_fail(why, CSV_INVAL, "mend [timeouts] in csvfs.conf",
 				"watchdog_ms %u is less than %u: a csvlockd that is only late would be killed",
 				c->watchdog_ms, CSV_WATCHDOG_MIN_MS);
+	if (c->csvfs_ms && c->csvfs_ms < CSV_WATCHDOG_MIN_MS)
+		return csv_fail(why, CSV_INVAL, "mend [timeouts] in csvfs.conf",
+				"csvfs_ms %u is less than %u: a csvfs that is only late would be killed", c->csvfs_ms,
+				CSV_WATCHDOG_MIN_MS);
 	if (c->evict_ms < CSV_EVICT_MIN_MS(c->watchdog_ms))
 		return csv_fail(why, CSV_INVAL, "mend [timeouts] in csvfs.conf",
 				"evict_ms %u is less than %u: with watchdog_ms %u the others would evict this node "
@@ -100,6 +107,7 @@ enum csv_err csv_conf_load(struct csv_daemon_conf *conf, const char *path, struc
 	conf->reattach_ms = CSV_REATTACH_MS;
 	conf->watchdog_ms = CSV_WATCHDOG_MS;
 	conf->evict_ms = CSV_EVICT_MS;
+	conf->csvfs_ms = CSV_FS_SILENT_MS;
 	conf->status_ms = STATUS_DEFAULT_MS;
 	if (snprintf(conf->run_dir, sizeof(conf->run_dir), "%s", run && *run ? run : "/run/csvfs") >=
 	    (int)sizeof(conf->run_dir))

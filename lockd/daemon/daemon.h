@@ -13,7 +13,7 @@
  *   driver.c   feeds the pure machine and carries out its actions
  *   helper.c   children that find something out for the loop
  *   supervise.c the process around it that kills it when it hangs
- *   remount.c  mounts whose csvfs has died
+ *   remount.c  mounts whose csvfs has died; watchdog.c: or stands still
  *   dlm.c      a process for each lockspace of the DLM; dlm_fit.c: can the DLM be used; dlm_release.c:
  *              does it wait for a fence that dlm_controld has forgotten
  *   expel.c    nodes that are to be fenced; memory.c: the file in which they are remembered; kill.c: nodes whose corosync
@@ -43,6 +43,7 @@ struct csv_daemon_conf {
 	unsigned reattach_ms;             /* L3 */
 	unsigned watchdog_ms;             /* L5: the loop hangs; 0: it is never killed */
 	unsigned evict_ms;                /* L5: another member hangs */
+	unsigned csvfs_ms;                /* a csvfs of this node hangs; 0: it is never killed */
 	unsigned detect_ms;               /* corosync's token and consensus: a node's death is noticed so late */
 	unsigned status_ms;               /* how long an answer of a csvfs to STATUS is waited for */
 	char migration_address[64];       /* where incoming VMs listen; empty: the request says it */
@@ -141,6 +142,7 @@ struct csv_peer {
 	enum csv_access access;
 	enum csv_role role;               /* 0 until HELLO */
 	bool closing;
+	unsigned silent_ms;               /* since its last record, in beats (watchdog.c) */
 	bool in_hello;                    /* its HELLO waits for dlm_fit.c */
 	struct csv_msg_hello hello;
 	struct csv_list out;              /* records that the socket did not take yet */
@@ -193,6 +195,9 @@ void csv_nodes_look(struct csv_daemon *d); /* after each step of the machine */
 /* Unix time since when the node is in its state, as far as this csvlockd has seen it; 0: unknown. */
 int64_t csv_nodes_since(struct csv_daemon *d, uint32_t nodeid);
 void csv_nodes_forget(struct csv_daemon *d);
+
+/* ---- watchdog.c ---- */
+void csv_watchdog_beat(struct csv_daemon *d); /* each CSV_WATCHDOG_BEAT_MS: a csvfs that was silent for too long is killed */
 
 /* ---- remount.c ---- */
 void csv_remount_look(struct csv_daemon *d); /* at start, and when a csvfs has gone: whose mount nobody serves is mounted again */

@@ -220,6 +220,9 @@ static bool on_record(struct csv_peer *p, const struct csv_msg *msg)
 		csv_peer_error(p, msg->seq, CSV_PERM, "%s is for root", csv_msg_name(msg->type));
 		return true;
 	}
+	p->silent_ms = 0;
+	if (p->role == CSV_ROLE_FS && msg->type == CSV_MSG_PING)
+		return true;
 	if (p->role == CSV_ROLE_ADMIN)
 		csv_admin_request(p, msg);
 	else if (p->role == CSV_ROLE_OUT)

@@ -24,7 +24,7 @@ from kill.beds import Host  # noqa: E402
 from kill.places import DESTINATION, PLACES, SIDES, SOURCE, place_named  # noqa: E402
 from kill.rows import row  # noqa: E402
 from kill.stage import Stage, held_file, hold_at, let_go  # noqa: E402
-from kill.victims import CELLS, TIME_OVER  # noqa: E402
+from kill.victims import CELLS, FROZEN, TIME_OVER  # noqa: E402
 
 SEED = int(os.environ.get("SEED") or random.SystemRandom().randrange(1 << 32))
 OTHERS = [cell for cell in CELLS if cell[0].name != "csvfs-killed"]
@@ -51,6 +51,14 @@ def play(stage, *cell):
 @pytest.mark.parametrize("place", PLACES, ids=[p.name for p in PLACES])
 def test_dies_at(stage, place, victim):
     play(stage, row("csvfs-killed"), victim, place)
+
+
+def test_source_stands_still(stage):
+    """Behind the point of no return, of which nobody has heard. It is the handoff that ends csvlockd's patience."""
+    log = stage.cluster.node(SOURCE).dir / "csvlockd.log"
+    before = log.stat().st_size
+    assert step.play(stage, FROZEN, SOURCE, place_named("COMMIT.durable"))["outcome"] == "moved"
+    assert b"a handoff needs it" in log.read_bytes()[before:]
 
 
 @pytest.mark.parametrize("number", range(len(SOME)))

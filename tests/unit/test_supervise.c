@@ -320,6 +320,8 @@ static void test_timeouts_that_contradict(void **state)
 	assert_int_equal(load("[timeouts]\nwatchdog_ms = 0\nevict_ms = 3000\n", &c, &why), CSV_OK);
 	assert_int_equal(load("[timeouts]\nwatchdog_ms = 1000\n", &c, &why), CSV_INVAL);
 	assert_non_null(strstr(why.text, "watchdog_ms 1000 is less than 2000"));
+	assert_int_equal(load("[timeouts]\ncsvfs_ms = 0\n", &c, &why), CSV_OK);
+	assert_int_equal(load("[timeouts]\ncsvfs_ms = 1000\n", &c, &why), CSV_INVAL);
 	assert_int_equal(load("[timeouts]\nevict_ms = 7999\n", &c, &why), CSV_INVAL);
 	assert_non_null(strstr(why.text, "evict_ms 7999 is less than 8000"));
 	assert_int_equal(load("[timeouts]\nwatchdog_ms = 10000\n", &c, &why), CSV_INVAL);

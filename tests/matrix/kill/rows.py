@@ -116,7 +116,7 @@ class Stopped(Row):
 
 
 class CsvfsFrozen(Stopped):
-    """Nobody ends that but an administrator: a csvfs may take as long as its I/O takes."""
+    """An administrator does not wait for the minute after which csvlockd would kill it: it lives to wake up."""
 
     def follow(self, scene):
         adm(scene.heirs_nodes[0], "node", "fence", scene.victim.name, "--yes", timeout=scene.bed.seconds)

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""What befalls one side of a handoff: rows of the matrix, and two of its own."""
+"""What befalls one side of a handoff: rows of the matrix, and some of its own."""
 import signal
 import time
 
+from daemons import pid_of, stop_pids
 from harness import procs
 from harness.wait import wait_until
 
@@ -31,6 +32,15 @@ class HookStruck(Row):
             child.send_signal(signal.SIGCONT)
 
 
+class CsvfsLeftFrozen(Row):
+    """No administrator comes."""
+
+    def strike(self, scene):
+        pid = pid_of(scene.victim, "csvfs")
+        scene.mark()
+        stop_pids(scene.victim, [pid], scene.bed.seconds)
+
+
 class TimeOver(Row):
     """Nobody is struck: the commit has a time limit, which passes while the source stands at the place."""
 
@@ -43,8 +53,9 @@ class TimeOver(Row):
 
 
 TIME_OVER = TimeOver("time-over", "the commit's limit")
-STRUCK = [row(name) for name in ("csvfs-killed", "csvfs-frozen", "csvlockd-crashed", "csvlockd-frozen", "node-killed",
-                                 "node-frozen", "cluster-link-cut", "lun-path-cut")]
+FROZEN = CsvfsLeftFrozen("csvfs-frozen", "its csvlockd kills it, and mounts the volume again")
+STRUCK = [row("csvfs-killed"), FROZEN,
+          *map(row, ("csvlockd-crashed", "csvlockd-frozen", "node-killed", "node-frozen", "cluster-link-cut", "lun-path-cut"))]
 HOOKS = [HookStruck("hook-killed", "the program that asked for the step", signal.SIGKILL),
          HookStruck("hook-frozen", "until it is decided", signal.SIGSTOP)]
 # (row, side)
