@@ -80,6 +80,7 @@ static void on_beat(void *arg)
 
 	(void)n; /* full: the supervisor does not read, which is no reason to stop */
 	csv_watchdog_beat(d);
+	csv_history_beat(d);
 	qb_loop_timer_add(d->loop, QB_LOOP_LOW, CSV_WATCHDOG_BEAT_MS * CSV_NS_PER_MS, d, on_beat, &d->beat);
 }
 
@@ -156,6 +157,7 @@ static int serve(int beat_fd, const char *news, void *arg)
 	csv_dlm_free(d);
 	csv_launch_free(d);
 	csv_incoming_close(d);
+	csv_history_close();
 	csv_remount_free(d);
 	csv_registry_free(d);
 	qb_loop_destroy(d->loop);

@@ -19,6 +19,7 @@
  *   expel.c    nodes that are to be fenced; memory.c: the file in which they are remembered; kill.c: nodes whose corosync
  *              has to end
  *   handoff.c  handoffs that administrators ask for; launch.c: the destination's hook; incoming.c: the VMs it started
+ *   wanted.c   handoffs that the destination asks for; history.c: has them noted when they are over
  */
 #ifndef CSV_LOCKD_DAEMON_H
 #define CSV_LOCKD_DAEMON_H

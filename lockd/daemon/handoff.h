@@ -37,6 +37,11 @@ void csv_wanted_process(struct csv_daemon *d, const struct csv_msg_vm *vm);
 void csv_wanted_ended(struct csv_daemon *d, const uint8_t id[CSV_HO_ID]);
 void csv_wanted_close(void); /* the cluster is lost: nobody will be answered */
 
+/* ---- history.c: these handoffs in `csvadm migrate history` ---- */
+void csv_history_expect(struct csv_daemon *d, const uint8_t id[CSV_HO_ID]); /* this node has sent its PREPARE */
+void csv_history_beat(struct csv_daemon *d); /* each CSV_WATCHDOG_BEAT_MS: those that are over are noted */
+void csv_history_close(void);
+
 /* The registry's handles. paths: are looked up for fn, which takes some ms: all descriptors of their processes are read. */
 struct csv_msg_handle;
 void csv_registry_each(struct csv_daemon *d, bool paths,

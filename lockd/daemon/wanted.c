@@ -173,8 +173,10 @@ static void prepare_disk(struct csv_daemon *d, const struct csv_ho_msg *m, struc
 	struct csv_why why;
 
 	csv_why_init(&why);
-	if (plan_by_disk(d, m, want, &prepare->plan, &why) == CSV_OK)
-		csv_driver_handoff(d, prepare);
+	if (plan_by_disk(d, m, want, &prepare->plan, &why))
+		return;
+	csv_history_expect(d, prepare->plan.id);
+	csv_driver_handoff(d, prepare);
 }
 
 static void prepare_vm(struct csv_daemon *d, const struct csv_ho_msg *m, struct csv_msg_ho *want,
@@ -200,6 +202,7 @@ static void prepare_vm(struct csv_daemon *d, const struct csv_ho_msg *m, struct 
 		return;
 	}
 	end_older(d, m->plan.vm);
+	csv_history_expect(d, prepare->plan.id);
 	w->token = prepare->token = csv_handoff_token();
 	csv_driver_handoff(d, prepare);
 }

@@ -5,6 +5,8 @@
  *	csv-handoff prepare --vm V --to NODE     before or during the memory copy
  *	csv-handoff commit --vm V [--id ID]      guest paused, before device state is sent
  *	csv-handoff abort|takeback|finish --vm V [--id ID]
+ *	csv-handoff record --id ID               asks for nothing; like all of these it notes a handoff that is over
+ *	                                         in `csvadm migrate history`
  *	csv-handoff fetch --vm V PATH...         on the destination, before the incoming VM is started: prepare, by the
  *	                                         node that has the disks at these paths; nothing if none has
  *
@@ -39,13 +41,13 @@
 struct args {
 	const char *verb, *vm, *to, *id, *definition, *qmp;
 	uint32_t pid, blackout; /* ms */
-	bool fetches;
+	bool fetches, records;
 	char **paths; /* of fetch */
 	unsigned npaths;
 };
 
 static const char usage[] = "usage: csv-handoff prepare --vm V --to NODE [--pid P] [--definition PATH]\n"
-			    "       csv-handoff commit|abort|takeback|finish --vm V [--to NODE] [--id ID]\n"
+			    "       csv-handoff commit|abort|takeback|finish|record --vm V [--to NODE] [--id ID]\n"
 			    "       csv-handoff fetch --vm V PATH...\n"
 			    "       csv-handoff attach --qmp SOCKET --vm V --to NODE [--pid P] [--max-blackout MS]\n";
 
@@ -93,6 +95,7 @@ static bool parse(int argc, char **argv, struct args *a)
 	a->paths = argv + optind + 1;
 	a->npaths = (unsigned)(argc - optind) - 1;
 	a->fetches = !strcmp(a->verb, "fetch");
+	a->records = !strcmp(a->verb, "record");
 	return a->fetches ? a->vm && a->npaths : !a->npaths && (a->vm || a->id);
 }
 
@@ -139,46 +142,29 @@ static void add_to_history(const json_t *report, time_t began, const char *error
 		fprintf(stderr, "csv-handoff: it is not in `csvadm migrate history`: %s\n", csv_err_text(err));
 }
 
-/* A hypervisor has migrated the VM by itself: its end is all that we see of it, and the source's finish is that. */
+/*
+ * A hypervisor has migrated the VM by itself, or has failed to: the end of the handoff is all that we see of it.  One
+ * with an address is of `csvadm migrate`, which knows more.
+ */
 static void remember(struct csv_client *cl, const char *self, const struct csv_request_answer *a)
 {
-	struct csv_migrate_opts o = { .vm = a->ho.vm, .to = a->ho.dst_node, .monitor = "" };
-	struct csv_migrate_report r = { .outcome = CSV_HO_MOVED, .handoff = *a };
+	const struct csv_msg_ho *ho = &a->ho;
+	struct csv_migrate_opts o = { .vm = ho->vm, .to = ho->dst_node, .monitor = "" };
+	struct csv_migrate_report r = { .outcome = (enum csv_ho_outcome)ho->outcome, .handoff = *a };
+	bool implicit = !strcmp(ho->uri, CSV_HO_IMPLICIT), moved = ho->outcome == CSV_HO_MOVED;
 	json_t *report;
 
-	if (a->ho.outcome != CSV_HO_MOVED || strcmp(a->ho.src_node, self) || *a->ho.uri)
+	if (!a->have || ho->state != CSV_HO_DONE || strcmp(ho->src_node, self) || (*ho->uri && !implicit))
 		return;
-	if (a->ho.messages_ms > 0)
-		r.storage_step_ms = a->ho.drain_ms + a->ho.journal_ms + a->ho.home_ms + a->ho.messages_ms;
-	r.blackout_ms = csv_request_blackout(cl, a->ho.id, FIRST_IO_MS);
+	if (ho->messages_ms > 0)
+		r.storage_step_ms = ho->drain_ms + ho->journal_ms + ho->home_ms + ho->messages_ms;
+	if (moved)
+		r.blackout_ms = csv_request_blackout(cl, ho->id, FIRST_IO_MS);
 	report = csv_migrate_json(&o, &r);
-	add_to_history(report, time(NULL), NULL);
+	if (implicit)
+		json_object_set_new(report, "driver", json_string(CSV_HO_IMPLICIT));
+	add_to_history(report, time(NULL), moved ? NULL : *ho->why ? ho->why : "the hypervisor has given it up");
 	json_decref(report);
-}
-
-/* True if it has not been finished yet: who finishes it twice has migrated once. */
-static bool is_open(struct csv_client *cl, const uint8_t id[CSV_HO_ID])
-{
-	json_t *list = json_array();
-	const char *state;
-	bool open;
-
-	csv_request_list(cl, id, OPEN_MS, list, NULL);
-	state = json_string_value(json_object_get(json_array_get(list, 0), "state"));
-	open = state && !strcmp(state, "active");
-	json_decref(list);
-	return open;
-}
-
-static enum csv_err finish(struct csv_client *cl, const char *self, const uint8_t id[CSV_HO_ID],
-			   struct csv_request_answer *answer, struct csv_why *why)
-{
-	bool open = is_open(cl, id);
-	enum csv_err err = csv_request(cl, CSV_HO_REQ_FINISH, id, DECIDE_MS, answer, why);
-
-	if (!err && open)
-		remember(cl, self, answer);
-	return err;
 }
 
 /* An answer without a handoff: there is nothing to be fetched, and the VM can be started. */
@@ -206,8 +192,8 @@ static enum csv_err run(struct csv_client *cl, const char *self, const struct ar
 	if (req == CSV_HO_REQ_PREPARE)
 		return csv_request_prepare(cl, &p, DECIDE_MS, answer, why);
 	err = find_id(cl, self, a, req, id, why);
-	if (!err && req == CSV_HO_REQ_FINISH)
-		return finish(cl, self, id, answer, why);
+	if (!err && a->records)
+		return csv_request_find(cl, id, OPEN_MS, answer, why);
 	return err ? err : csv_request(cl, req, id, DECIDE_MS, answer, why);
 }
 
@@ -313,12 +299,13 @@ int main(int argc, char **argv)
 		return bad_usage();
 	attaches = !strcmp(a.verb, "attach");
 	if (attaches ? !a.vm || !a.to || !a.qmp
-		     : !find_verb(a.verb, &req) || (req == CSV_HO_REQ_PREPARE && !a.fetches && !a.to))
+		     : !(a.records || find_verb(a.verb, &req)) || (req == CSV_HO_REQ_PREPARE && !a.fetches && !a.to))
 		return bad_usage();
 	csv_why_init(&why);
 	err = csv_client_open(NULL, &hello, OPEN_MS, &cl, &welcome, &why);
 	if (!err) {
 		err = attaches ? attach(cl, &a, &answer.json, &why) : run(cl, welcome.node, &a, req, &answer, &why);
+		remember(cl, welcome.node, &answer);
 		csv_client_close(cl);
 	}
 	tell(&a, err, &why, answer.json);

@@ -81,6 +81,28 @@ static bool ends_a_line(int fd, off_t size)
 	return !size || (pread(fd, &last, 1, size - 1) == 1 && last == '\n');
 }
 
+/* In a line that is whole. */
+static bool is_noted(const char *path, const char *id)
+{
+	FILE *f = id ? fopen(path, "re") : NULL;
+	bool found = false;
+	char *line = NULL;
+	size_t room = 0;
+
+	if (!f)
+		return false;
+	while (!found && getline(&line, &room, f) > 0) {
+		json_t *o = strstr(line, id) ? json_loads(line, 0, NULL) : NULL;
+		const char *its = json_string_value(json_object_get(o, "id"));
+
+		found = its && !strcmp(its, id);
+		json_decref(o);
+	}
+	free(line);
+	fclose(f);
+	return found;
+}
+
 enum csv_err csv_history_add(const json_t *entry)
 {
 	char *line = json_dumps(entry, JSON_COMPACT), path[CSV_STATE_PATH_MAX];
@@ -95,11 +117,14 @@ enum csv_err csv_history_add(const json_t *entry)
 		free(line);
 		return csv_err_from_errno(errno);
 	}
+	if (is_noted(path, json_string_value(json_object_get(entry, "id"))))
+		goto out;
 	if ((!ends_a_line(fd, st.st_size) && !write_all(fd, "\n", 1)) || !write_all(fd, line, strlen(line)) ||
 	    !write_all(fd, "\n", 1) || fdatasync(fd))
 		err = csv_err_from_errno(errno);
 	if (err == CSV_OK && st.st_size > SIZE_MAX_BYTES)
 		err = trim(path, st.st_size + (off_t)strlen(line) + 1);
+out:
 	close(fd);
 	free(line);
 	return err;
@@ -127,6 +152,9 @@ enum csv_err csv_history_migration(const json_t *report, time_t began, const cha
 
 	if (gmtime_r(&began, &tm))
 		strftime(since, sizeof(since), "%Y-%m-%dT%H:%M:%SZ", &tm);
+	/* What is not decided yet may be noted again when it is. */
+	if (json_is_string(json_object_get(report, "outcome")))
+		json_object_set(entry, "id", json_object_get(json_object_get(report, "handoff"), "id"));
 	json_object_del(entry, "handoff");
 	json_object_set_new(entry, "since", json_string(since));
 	json_object_set_new(entry, "by", text_or_null(asker()));

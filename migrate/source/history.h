@@ -10,6 +10,7 @@
 
 /*
  * Adds an entry, which stays the caller's; durable when it returns.  The oldest half goes when there are some MiB.
+ * One with the "id" of an earlier one is left out: several may see a migration end.
  * Errors: ACCESS, NOSPC, IO, ...; the file is as before, but perhaps for a line that is cut off, which reading leaves out.
  */
 enum csv_err csv_history_add(const json_t *entry);

@@ -192,6 +192,16 @@ enum csv_err csv_request_list(struct csv_client *cl, const uint8_t *id, int time
 	return call(cl, &msg, timeout_ms, &c, why);
 }
 
+enum csv_err csv_request_find(struct csv_client *cl, const uint8_t id[CSV_HO_ID], int timeout_ms,
+			      struct csv_request_answer *a, struct csv_why *why)
+{
+	struct csv_msg msg = { .type = CSV_MSG_HO_LIST };
+	struct collect c = { .a = a };
+
+	memcpy(msg.ho.id, id, CSV_HO_ID);
+	return call(cl, &msg, timeout_ms, &c, why);
+}
+
 enum csv_err csv_request_last(struct csv_client *cl, const char *vm, const char *from, const char *to, int timeout_ms,
 			      struct csv_request_answer *a, struct csv_why *why)
 {

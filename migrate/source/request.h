@@ -45,6 +45,9 @@ enum csv_err csv_request_commit(struct csv_client *cl, const uint8_t id[CSV_HO_I
 /* All records, or the one; an array. */
 enum csv_err csv_request_list(struct csv_client *cl, const uint8_t *id, int timeout_ms, json_t *list,
 			      struct csv_why *why);
+/* The one, as an answer.  NOENT: there is none. */
+enum csv_err csv_request_find(struct csv_client *cl, const uint8_t id[CSV_HO_ID], int timeout_ms,
+			      struct csv_request_answer *a, struct csv_why *why);
 /*
  * For how long a guest that has moved was silent, ms (item's blackout).  csvlockd knows it when the guest's first I/O there has
  * completed, which is waited for, wait_ms at most; 0: it is not known, or not on this node.

@@ -3,6 +3,7 @@
 import json
 
 from harness.instance import BIN, VOLUME
+from harness.wait import wait_until
 
 
 def adm(node, *words, timeout=60):
@@ -29,3 +30,10 @@ def refused(node, code, *words, parts=(), timeout=60):
     for part in parts:
         assert part in done.stderr, done.stderr
     return done.stderr
+
+
+def noted(node, ident):
+    """The one entry of a handoff in the node's history of migrations, as soon as it is there."""
+    entry, = wait_until("the migration to be noted",
+                        lambda: [m for m in adm(node, "migrate", "history")["migrations"] if m.get("id") == ident], 20)
+    return entry

@@ -6,6 +6,7 @@ import uuid
 
 import pytest
 
+from commands import noted
 from harness.instance import BIN, MOUNT_POINT
 from harness.wait import wait_until
 from virthost import VirtHost, domain_xml
@@ -116,10 +117,10 @@ def test_there_and_back(hosts, web1):
     web1.write(n2, 2)
     first = handoffs(n1)[-1]
     assert (first["from"], first["to"], first["outcome"], first["state"]) == ("n1", "n2", "moved", "done")
-    noted = csvadm(n1, "migrate", "history", "--vm", "web1")["migrations"][-1]
-    assert (noted["from"], noted["to"], noted["outcome"], noted["driver"]) == ("n1", "n2", "moved", "hook")
-    assert noted["blackout_ms"] == first["ms"]["blackout"] > 0
-    assert noted["storage_step_ms"] > 0 and noted["bytes"] is None
+    entry = noted(n1.node, first["id"])
+    assert (entry["from"], entry["to"], entry["outcome"], entry["driver"]) == ("n1", "n2", "moved", "hook")
+    assert entry["blackout_ms"] == first["ms"]["blackout"] > 0
+    assert entry["storage_step_ms"] > 0 and entry["bytes"] is None
     n2.migrate("web1", n1)
     web1.is_on(n1)
     assert handoffs(n2)[-1]["ms"]["blackout"] < WANTS_MS  # that QEMU had come by -incoming, and waits for no disks now
@@ -142,6 +143,8 @@ def test_destination_fails(hosts, web1):
     last = handoffs(n1)[-1]
     assert (last["to"], last["outcome"], last["owner"]) == ("n2", "kept", "n1")
     assert last["files"][0]["epoch"] > 1  # they were away
+    entry = noted(n1.node, last["id"])
+    assert (entry["vm"], entry["outcome"]) == ("web1", "kept") and entry["error"]
     n1.migrate("web1", n2)
     web1.is_on(n2)
 

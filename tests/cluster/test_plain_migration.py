@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from commands import noted
 from harness.errors import HarnessError
 from harness.instance import BIN
 from plainvm import PATH, PlainVm, lost_records, make_disks
@@ -70,6 +71,9 @@ def test_there_and_back_many_times(cluster, plain, tmp_path, fixed, migrations):
     finally:
         vm.end()
     assert lost_records(third, disks, numbers, tmp_path) == []
+    last, = known.keys() - before
+    entry = noted(nodes[1 - nodes.index(vm.node)], last)
+    assert (entry["to"], entry["outcome"], entry["driver"]) == (vm.node.name, "moved", "implicit")
 
 
 def test_source_does_not_go_on(cluster, plain):

@@ -62,6 +62,19 @@ static void test_add(void **state)
 	assert_int_equal(count("c"), 0);
 }
 
+static void test_once(void **state)
+{
+	static const char *const ids[] = { "12ab", "2a", "12ab" };
+
+	for (unsigned i = 0; i < 3; i++) {
+		json_t *o = json_pack("{s:s, s:s}", "vm", "a", "id", ids[i]);
+
+		assert_int_equal(csv_history_add(o), CSV_OK);
+		json_decref(o);
+	}
+	assert_int_equal(count("a"), 2);
+}
+
 /* As a power cut leaves it. */
 static void test_cut_off(void **state)
 {
@@ -124,6 +137,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(test_add, begin, end),
+		cmocka_unit_test_setup_teardown(test_once, begin, end),
 		cmocka_unit_test_setup_teardown(test_cut_off, begin, end),
 		cmocka_unit_test_setup_teardown(test_several, begin, end),
 		cmocka_unit_test_setup_teardown(test_trimmed, begin, end),

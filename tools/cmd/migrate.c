@@ -306,8 +306,10 @@ enum csv_err csv_cmd_migrate_history(struct csv_call *c)
 		return csv_usage(c, "takes no argument");
 	list = json_array();
 	err = csv_history_read(list, vm);
-	for (size_t i = 0; i < json_array_size(list) && !c->json; i++)
+	for (size_t i = 0; i < json_array_size(list) && !c->json; i++) {
 		json_object_del(json_array_get(list, i), "steps"); /* no table is wide enough */
+		json_object_del(json_array_get(list, i), "id");
+	}
 	c->result = json_object();
 	json_object_set_new(c->result, "migrations", list);
 	return err;
