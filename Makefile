@@ -353,7 +353,9 @@ install: all
 	install -D -m 755 migrate/libvirt/qemu-hook $(DESTDIR)/etc/libvirt/hooks/qemu.d/csvfs
 	for name in mkfs mount fsck; do ln -sf csvadm $(DESTDIR)$(PREFIX)/sbin/$$name.csvfs; done
 	chmod 700 $(DESTDIR)/etc/csvfs/chap
-	[ -e $(DESTDIR)/etc/csvfs/hooks/vm-launch ] || install -m 755 migrate/hook/vm-launch $(DESTDIR)/etc/csvfs/hooks
+	for hook in vm-launch vm-migrate; do \
+		[ -e $(DESTDIR)/etc/csvfs/hooks/$$hook ] || install -m 755 migrate/hook/$$hook $(DESTDIR)/etc/csvfs/hooks || exit; \
+	done
 
 help:
 	@echo "make              build everything into build/bin"

@@ -2,7 +2,9 @@
 #include "lib/program.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 void csv_find_program(const char *name, char path[PATH_MAX])
@@ -20,4 +22,22 @@ void csv_find_program(const char *name, char path[PATH_MAX])
 		}
 	}
 	snprintf(path, 32, "%s", name);
+}
+
+static bool safe(const char *path, bool dir)
+{
+	struct stat st;
+
+	return !stat(path, &st) && (dir ? S_ISDIR(st.st_mode) : S_ISREG(st.st_mode)) &&
+	       (!st.st_uid || st.st_uid == geteuid()) && !(st.st_mode & (S_IWGRP | S_IWOTH));
+}
+
+bool csv_find_hook(const char *name, char path[PATH_MAX])
+{
+	const char *dir = getenv("CSV_HOOK_DIR");
+
+	if (!dir || !*dir)
+		dir = "/etc/csvfs/hooks";
+	snprintf(path, PATH_MAX, "%s/%s", dir, name);
+	return safe(dir, true) && safe(path, false);
 }

@@ -3,8 +3,14 @@
 #define CSV_LIB_PROGRAM_H
 
 #include <limits.h>
+#include <stdbool.h>
 
 /* A program of ours beside the running one if it is there (build folder, /usr/sbin), else its bare name, for execvp(3). */
 void csv_find_program(const char *name, char path[PATH_MAX]);
+/*
+ * Path of an administrator's hook, in CSV_HOOK_DIR or /etc/csvfs/hooks.  False: it must not be run: it is not there, or others
+ * than root and we could change it or its folder.
+ */
+bool csv_find_hook(const char *name, char path[PATH_MAX]);
 
 #endif

@@ -72,6 +72,7 @@ enum csv_err csv_cmd_handoff_takeback(struct csv_call *c);
 enum csv_err csv_cmd_handoff_finish(struct csv_call *c);
 enum csv_err csv_cmd_handoff_status(struct csv_call *c);
 enum csv_err csv_cmd_migrate(struct csv_call *c);
+bool csv_cmd_migrate_interrupted(void); /* by Ctrl-C or the like, since the first migration began */
 enum csv_err csv_cmd_migrate_history(struct csv_call *c);
 
 /* The program under its own name; argv[0] is not looked at. Returns the exit code. */

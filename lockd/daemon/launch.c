@@ -15,6 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/program.h"
 #include "lib/sha256.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/handoff.h"
@@ -61,14 +62,6 @@ static void answer(struct launch *l, enum csv_err err, const char *why)
 
 /* ---- in the child ---- */
 
-static bool safe(const char *path, bool dir)
-{
-	struct stat st;
-
-	return !stat(path, &st) && (dir ? S_ISDIR(st.st_mode) : S_ISREG(st.st_mode)) &&
-	       (!st.st_uid || st.st_uid == geteuid()) && !(st.st_mode & (S_IWGRP | S_IWOTH));
-}
-
 static void hex(const uint8_t *sum, char text[65])
 {
 	for (unsigned i = 0; i < 32; i++)
@@ -78,28 +71,19 @@ static void hex(const uint8_t *sum, char text[65])
 /* The program that gives the VM its name lies beside csvlockd. */
 static void name_registrar(void)
 {
-	char path[512];
-	ssize_t n = readlink("/proc/self/exe", path, sizeof(path) - sizeof("csv-vm-exec"));
-	char *slash;
+	char path[PATH_MAX];
 
-	if (n <= 0)
-		return;
-	path[n] = 0;
-	slash = strrchr(path, '/');
-	if (!slash)
-		return;
-	strcpy(slash + 1, "csv-vm-exec");
-	if (!access(path, X_OK))
+	csv_find_program("csv-vm-exec", path);
+	if (*path == '/')
 		setenv("CSV_VM_EXEC", path, 0);
 }
 
 static _Noreturn void child(int out, const struct csv_ho_plan *p, const char *definition, const char *uri,
 			    const char *note)
 {
-	const char *dir = getenv("CSV_HOOK_DIR");
 	uint8_t sum[32];
 	uint64_t size;
-	char hook[512], text[65];
+	char hook[PATH_MAX], text[65];
 
 	dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), 0);
 	dup2(out, 1);
@@ -110,10 +94,7 @@ static _Noreturn void child(int out, const struct csv_ho_plan *p, const char *de
 		_exit(MISMATCH);
 	if (!p->launch)
 		_exit(0);
-	if (!dir || !*dir)
-		dir = "/etc/csvfs/hooks";
-	snprintf(hook, sizeof(hook), "%s/vm-launch", dir);
-	if (!safe(dir, true) || !safe(hook, false))
+	if (!csv_find_hook("vm-launch", hook))
 		_exit(NO_HOOK);
 	hex(sum, text);
 	setenv("CSV_DEFINITION_SHA256", text, 1);

@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "lib/statedir.h"
-#include "migrate/core/handoff.h"
+#include "migrate/source/foreign.h"
 #include "tools/csvadm.h"
 
 struct node {
@@ -140,12 +140,14 @@ static void on_handle(void *arg, const struct csv_msg *msg)
 
 /* ---- away with them ----------------------------------------------------------------------- */
 
-/* As `csvadm migrate VM --to NODE` does. */
-static enum csv_err migrate(const struct drain *d, const char *vm, const char *to, struct csv_why *why, json_t **result)
+/* As `csvadm migrate VM --to NODE` does.  *outcome NONE: nobody knows where the disks are. */
+static enum csv_err migrate(const struct drain *d, const char *vm, const char *to, enum csv_ho_outcome *outcome,
+			    struct csv_why *why)
 {
 	char verb[] = "migrate", option[] = "--to", name[CSV_VMNAME_MAX + 1], node[64];
 	char *argv[] = { verb, name, option, node, NULL };
 	struct csv_call sub = { .run_dir = d->c->run_dir, .timeout_ms = d->c->timeout_ms, .argc = 4, .argv = argv };
+	const char *said;
 	enum csv_err err;
 
 	snprintf(name, sizeof(name), "%s", vm);
@@ -155,7 +157,12 @@ static enum csv_err migrate(const struct drain *d, const char *vm, const char *t
 	optind = 0;
 	err = csv_cmd_migrate(&sub);
 	*why = sub.why;
-	*result = sub.result;
+	said = json_string_value(json_object_get(sub.result, "outcome"));
+	if (said && !strcmp(said, "moved"))
+		*outcome = CSV_HO_MOVED;
+	else
+		*outcome = err == CSV_UNREACH && sub.result ? CSV_HO_NONE : CSV_HO_KEPT;
+	json_decref(sub.result);
 	return err;
 }
 
@@ -165,7 +172,9 @@ static enum csv_err migrate(const struct drain *d, const char *vm, const char *t
  */
 static json_t *send_away(struct drain *d, const char *vm)
 {
-	json_t *o = json_object(), *result = NULL;
+	bool foreign = csv_vm_is_foreign(d->c->run_dir, vm);
+	enum csv_ho_outcome outcome = CSV_HO_KEPT;
+	json_t *o = json_object();
 	struct csv_why why;
 	enum csv_err err = CSV_NOENT;
 
@@ -174,18 +183,19 @@ static json_t *send_away(struct drain *d, const char *vm)
 	csv_out_str(o, "vm", vm);
 	json_object_set_new(o, "to", json_null());
 	sort_nodes(d);
-	for (unsigned i = 0; i < d->nto && err && (err != CSV_UNREACH || !result); i++) {
-		const char *outcome;
+	for (unsigned i = 0; i < d->nto && outcome == CSV_HO_KEPT; i++) {
+		const char *to = d->to[i].name;
 
-		json_decref(result);
-		err = migrate(d, vm, d->to[i].name, &why, &result);
-		outcome = json_string_value(json_object_get(result, "outcome"));
-		if (outcome && !strcmp(outcome, "moved")) {
-			csv_out_str(o, "to", d->to[i].name);
-			break;
-		}
+		csv_why_init(&why);
+		if (csv_cmd_migrate_interrupted())
+			err = csv_fail(&why, CSV_INTR, "", "it was interrupted");
+		else if (foreign)
+			err = csv_migrate_foreign(d->cl, vm, d->self, to, &outcome, &why);
+		else
+			err = migrate(d, vm, to, &outcome, &why);
+		if (outcome == CSV_HO_MOVED)
+			csv_out_str(o, "to", to);
 	}
-	json_decref(result);
 	csv_out_str(o, "error", err ? why.text : NULL);
 	return o;
 }

@@ -227,6 +227,11 @@ static void on_signal(int sig)
 	stop = 1;
 }
 
+bool csv_cmd_migrate_interrupted(void)
+{
+	return stop;
+}
+
 /* Whoever ends it before the commit has the guest go on here; a csvadm that just died would leave it paused. */
 static void mind_signals(void)
 {

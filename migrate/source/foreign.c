@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "migrate/source/foreign.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "lib/program.h"
+#include "lib/vmfile.h"
+
+#define ASK_MS 10000 /* what csvlockd can answer at once */
+
+bool csv_vm_is_foreign(const char *run_dir, const char *vm)
+{
+	char path[CSV_VM_PATH_MAX];
+	int fd = csv_vm_path(run_dir, vm, CSV_VM_LOCK, path) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+	bool unlocked;
+
+	if (fd < 0)
+		return true;
+	unlocked = !flock(fd, LOCK_SH | LOCK_NB);
+	close(fd);
+	return unlocked;
+}
+
+static enum csv_err fail_with_last_line(FILE *output, struct csv_why *why)
+{
+	char line[1024], last[sizeof(line)] = "it has failed";
+
+	rewind(output);
+	while (fgets(line, sizeof(line), output)) {
+		line[strcspn(line, "\n")] = 0;
+		if (*line)
+			strcpy(last, line);
+	}
+	return csv_fail(why, CSV_IO, "", "vm-migrate: %s", last);
+}
+
+/* What it says goes into a file: a pipe would stay open for as long as an ssh lives that it has left behind. */
+static enum csv_err run_hook(const char *vm, const char *to, struct csv_why *why)
+{
+	char hook[PATH_MAX];
+	enum csv_err err;
+	int status = -1;
+	FILE *output;
+	pid_t pid;
+
+	if (!csv_find_hook("vm-migrate", hook))
+		return csv_fail(why, CSV_NOENT, "",
+				"vm-launch has not started it, and %s is missing or not root's alone", hook);
+	output = tmpfile();
+	if (!output)
+		return csv_fail(why, CSV_IO, "", "no temporary file: %s", strerror(errno));
+	pid = fork();
+	if (pid == 0) {
+		dup2(fileno(output), STDOUT_FILENO);
+		dup2(fileno(output), STDERR_FILENO);
+		execl(hook, hook, vm, to, (char *)NULL);
+		perror(hook);
+		_exit(127);
+	}
+	while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR)
+		;
+	err = status ? fail_with_last_line(output, why) : CSV_OK;
+	fclose(output);
+	return err;
+}
+
+/* All 0: there is none. */
+static enum csv_err last_handoff(struct csv_client *cl, const char *vm, const char *from, struct csv_msg_ho *ho,
+				 struct csv_why *why)
+{
+	struct csv_request_answer last = { 0 };
+	enum csv_err err = csv_request_last(cl, vm, from, NULL, ASK_MS, &last, why);
+
+	json_decref(last.json);
+	*ho = last.ho;
+	return err;
+}
+
+enum csv_err csv_migrate_foreign(struct csv_client *cl, const char *vm, const char *from, const char *to,
+				 enum csv_ho_outcome *outcome, struct csv_why *why)
+{
+	struct csv_msg_ho before, after;
+	enum csv_err ran, err = last_handoff(cl, vm, from, &before, why);
+
+	*outcome = CSV_HO_NONE;
+	if (err)
+		return err;
+	ran = run_hook(vm, to, why);
+	err = last_handoff(cl, vm, from, &after, why);
+	if (err)
+		return err;
+	if (after.state <= CSV_HO_PREPARED || (before.outcome && !memcmp(before.id, after.id, CSV_HO_ID)))
+		*outcome = CSV_HO_KEPT;
+	else
+		*outcome = (enum csv_ho_outcome)after.outcome;
+	if (!ran && *outcome != CSV_HO_MOVED)
+		return csv_fail(why, CSV_IO, "", "vm-migrate has ended, but the disks have not moved");
+	return ran;
+}
