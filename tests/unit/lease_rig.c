@@ -6,7 +6,8 @@
 
 #include "fs/meta/xattr.h"
 
-static const struct vol_shape shape = { .blocks = 8192, .ag_blocks = 2048, .journal_blocks = 512 };
+static struct csv_env clock_env;
+static const struct vol_shape shape = { .blocks = 8192, .ag_blocks = 2048, .journal_blocks = 512, .env = &clock_env };
 
 struct lease_rig lr;
 
@@ -14,7 +15,6 @@ static uint64_t mono_ns(struct csv_env *env)
 {
 	return csv_env_system()->mono_ns(csv_env_system()) + lr.ahead_ns;
 }
-static struct csv_env clock_env;
 
 static bool is_alive(void *arg, uint32_t slot, uint32_t incarnation)
 {
@@ -78,7 +78,6 @@ int lease_rig_up(void **state)
 	clock_env = *csv_env_system();
 	clock_env.mono_ns = mono_ns;
 	vol_make(v, shape);
-	v->fs.env = &clock_env;
 	VOL_OK(v, csv_create(&v->ctx, vol_root(v), "vm.vhd", &what, &lr.image, NULL));
 	VOL_OK(v, csv_create(&v->ctx, vol_root(v), "plain", &what, &lr.plain, NULL));
 	if (lr.lun)

@@ -4,6 +4,7 @@
 
 #include "core.h"
 #include "fs/disk/geometry.h"
+#include "tests/unit/tib.h"
 
 static void setup(struct core *c, uint64_t blocks, uint32_t journal)
 {
@@ -412,19 +413,14 @@ static void test_model(void **state)
 /* 1 TiB on a used 2 TiB LUN: few extents, few blocks, little time. */
 static void test_terabyte(void **state)
 {
-	uint64_t left = (1ull << 40) >> CSV_BLOCK_SHIFT, start, len, begun, ms, a, n, blocks;
+	uint64_t left = TEST_TIB >> CSV_BLOCK_SHIFT, start, len, begun, ms, a, n, blocks;
 	struct csv_env *env = csv_env_system();
 	struct csv_journal_stats st, st2;
 	struct csv_txn *txn;
-	struct csv_bdev *probe;
 	unsigned extents = 0;
 	struct core c;
 
-	/* A sanitizer may leave less address space than that. */
-	if (csv_bdev_mem(2ull << 40, 4096, &probe) != CSV_OK)
-		skip();
-	csv_bdev_close(probe);
-	setup(&c, (2ull << 40) >> CSV_BLOCK_SHIFT, 16384);
+	setup(&c, (2 * TEST_TIB) >> CSV_BLOCK_SHIFT, 16384);
 	/* Used: something small in each group, and a hole in it. */
 	for (uint32_t ag = 0; ag < c.sb.ag_count; ag++) {
 		assert_ok(take(&c, csv_ag_first(&c.sb, ag) + csv_ag_own(csv_ag_len(&c.sb, ag)) + 100, 1000, &a, &n));

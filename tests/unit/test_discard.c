@@ -17,7 +17,8 @@ static struct {
 	struct csv_bdev *below;
 	pthread_mutex_t lock;
 	struct csv_io *held[512];
-	unsigned nheld, seen;
+	_Atomic unsigned nheld;
+	unsigned seen;
 	uint64_t blocks; /* discarded */
 	bool hold;
 	enum csv_err error;
@@ -244,7 +245,7 @@ static void test_lock_waits(void **state)
 	held.hold = true;
 	give(&c, a, 2 * RUN);
 	assert_int_equal(pthread_create(&thread, NULL, run_sync, &s), 0);
-	while (!__atomic_load_n(&held.nheld, __ATOMIC_SEQ_CST))
+	while (!held.nheld)
 		sched_yield();
 	assert_false(s.over);
 	let_go();

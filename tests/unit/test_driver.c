@@ -70,7 +70,7 @@ static struct {
 	char path[128];
 	int listener, fd;
 	pthread_t thread;
-	const char *status; /* of its migration */
+	const char *_Atomic status; /* of its migration */
 	bool running;
 	const char *state; /* of its guest, if it does not run */
 	bool hopeless;	   /* the guest changes its memory faster than it is sent */

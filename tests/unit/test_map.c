@@ -8,6 +8,7 @@
 
 #include "fs/data/map.h"
 #include "vol.h"
+#include "tests/unit/tib.h"
 
 #define BLK CSV_BLOCK_SIZE
 #define BLOCKS 600u /* of the model's file */
@@ -448,7 +449,7 @@ static double now(void)
 /* A fixed VHD of 1 TiB: metadata only, and little of it. */
 static void test_tib(void **state)
 {
-	struct vol_shape big = { .blocks = 3ull << 40 >> CSV_BLOCK_SHIFT, .journal_blocks = 16384 };
+	struct vol_shape big = { .blocks = 3 * TEST_TIB >> CSV_BLOCK_SHIFT, .journal_blocks = 16384 };
 	struct csv_journal_stats a, b;
 	struct vol_sum sum = { 0 };
 	struct csv_bdev_stats *st;
@@ -467,21 +468,21 @@ static void test_tib(void **state)
 	st = &v.dev->stats;
 	bytes = st->bytes_written;
 	t = now();
-	VOL_OK(&v, csv_fallocate(&v.ctx, ref, 0, 0, 1ull << 40, NULL));
+	VOL_OK(&v, csv_fallocate(&v.ctx, ref, 0, 0, TEST_TIB, NULL));
 	t = now() - t;
 	assert_int_equal(csv_journal_checkpoint(&v.fs), CSV_OK);
 	csv_journal_stats(&v.fs, &b);
 	bytes = st->bytes_written - bytes;
-	for (uint64_t blk = 0; blk < 1ull << 28; blk += m.len, extents++)
-		lookup(&v, ref, blk, (1ull << 28) - blk, &m);
+	for (uint64_t blk = 0; blk < TEST_TIB / BLK; blk += m.len, extents++)
+		lookup(&v, ref, blk, TEST_TIB / BLK - blk, &m);
 	assert_int_equal(csv_getattr(&v.ctx, ref, &attr), CSV_OK);
 	printf("1 TiB: %u extents, %.1f ms, %llu blocks journalled, %llu home, %llu written in all\n", extents, t * 1e3,
 	       (unsigned long long)(b.blocks_journalled - a.blocks_journalled),
 	       (unsigned long long)(b.blocks_home - a.blocks_home), (unsigned long long)(bytes / BLK));
 	assert_true(bytes / BLK < 200);
 	assert_true(t < 0.1);
-	assert_int_equal(attr.size, 1ull << 40);
-	assert_in_range(attr.blocks, 1ull << 28, (1ull << 28) + 40); /* with the nodes of its map */
+	assert_int_equal(attr.size, TEST_TIB);
+	assert_in_range(attr.blocks, TEST_TIB / BLK, TEST_TIB / BLK + 40); /* with the nodes of its map */
 	t = now();
 	VOL_OK(&v, csv_unlink(&v.ctx, vol_root(&v), "disk.vhd", ref, NULL, NULL));
 	VOL_OK(&v, csv_inode_destroy(&v.ctx, ref));

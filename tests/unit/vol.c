@@ -18,7 +18,7 @@ void vol_open(struct vol *v)
 		fail_msg("open: %s", why.text);
 	slot.incarnation = v->incarnation + 1;
 	assert_int_equal(csv_slot_write(v->dev, &sb, &slot), CSV_OK);
-	if (csv_fs_open(&v->fs, v->dev, csv_env_system(), false, 0, ++v->incarnation, &why) != CSV_OK)
+	if (csv_fs_open(&v->fs, v->dev, v->env ? v->env : csv_env_system(), false, 0, ++v->incarnation, &why) != CSV_OK)
 		fail_msg("open: %s", why.text);
 	v->ctx.fs = &v->fs;
 }
@@ -35,6 +35,7 @@ void vol_make(struct vol *v, struct vol_shape shape)
 	struct csv_why why;
 
 	memset(v, 0, sizeof(*v));
+	v->env = shape.env;
 	csv_why_init(&why);
 	assert_int_equal(csv_bdev_mem(shape.blocks << CSV_BLOCK_SHIFT, 512, &v->dev), CSV_OK);
 	if (csv_format_write(v->dev, csv_env_system(), &f, &sb, &why) != CSV_OK)

@@ -14,6 +14,7 @@
 
 struct vol {
 	struct csv_bdev *dev;
+	struct csv_env *env;      /* NULL: the system's */
 	struct csv_fs fs;
 	struct csv_ctx ctx;       /* ags: groups "held" */
 	uint32_t incarnation;
@@ -23,6 +24,7 @@ struct vol {
 struct vol_shape {
 	uint64_t blocks, ag_blocks;
 	uint32_t journal_blocks;
+	struct csv_env *env;      /* for the core; NULL: the system's */
 };
 
 void vol_make(struct vol *v, struct vol_shape shape);
