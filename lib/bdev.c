@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Block devices: open by name, and what all back ends share. */
+#include <stdatomic.h>
 #include <string.h>
 
 #include "lib/bdev_impl.h"
@@ -72,9 +73,9 @@ enum csv_err csv_bdev_check(const struct csv_bdev *dev, const struct csv_io *io,
 	return CSV_OK;
 }
 
-static void add(uint64_t *counter, uint64_t n)
+static void add(_Atomic uint64_t *counter, uint64_t n)
 {
-	__atomic_fetch_add(counter, n, __ATOMIC_RELAXED);
+	atomic_fetch_add_explicit(counter, n, memory_order_relaxed);
 }
 
 void csv_bdev_count(struct csv_bdev *dev, const struct csv_io *io)

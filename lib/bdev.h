@@ -58,8 +58,8 @@ struct csv_bdev_geometry {
 
 /* Counters since open, for `csvadm status`; read without locking. */
 struct csv_bdev_stats {
-	uint64_t reads, writes, flushes, discards; /* requests */
-	uint64_t bytes_read, bytes_written;
+	_Atomic uint64_t reads, writes, flushes, discards; /* requests */
+	_Atomic uint64_t bytes_read, bytes_written;
 	uint64_t sessions;        /* iSCSI logins */
 };
 
