@@ -3,14 +3,12 @@
 #ifndef CSV_CTL_VOLOPS_H
 #define CSV_CTL_VOLOPS_H
 
-#include <semaphore.h>
-
 #include "fs/ctl/volume.h"
 
 /* EX on volume.0, this node's operations excluded: as long as it is held nobody writes to the LUN but us. */
 struct csv_sole {
 	struct csv_op op;
-	sem_t over;
+	struct csv_flag over;
 	enum csv_err err;
 };
 

@@ -21,7 +21,7 @@ static void sole_over(struct csv_op *op, enum csv_err err)
 	struct csv_sole *s = csv_list_entry(op, struct csv_sole, op);
 
 	s->err = err;
-	sem_post(&s->over);
+	csv_flag_raise(&s->over);
 }
 
 static void sole_run(struct csv_op *op)
@@ -32,23 +32,6 @@ static void sole_run(struct csv_op *op)
 		csv_op_park(op);
 	else
 		sole_over(op, err);
-}
-
-/* The answer, whatever it is, has come when this returns. */
-static void wait_sole(struct csv_sole *s)
-{
-	struct timespec until;
-
-	clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += CSV_QUIESCE_MS / 1000;
-	while (sem_clockwait(&s->over, CLOCK_MONOTONIC, &until)) {
-		if (errno == EINTR)
-			continue;
-		csv_op_cancel(&s->op, CSV_TIMEOUT);
-		while (sem_wait(&s->over))
-			;
-		break;
-	}
 }
 
 enum csv_err csv_sole_look(struct csv_mount *m)
@@ -66,11 +49,11 @@ enum csv_err csv_sole_take(struct csv_mount *m, struct csv_sole *s, struct csv_w
 	enum csv_err err;
 
 	csv_health_wanted(m, m->opts.node);
-	sem_init(&s->over, 0, 0);
+	csv_flag_init(&s->over);
 	csv_op_init(&s->op, m->locks, sole_run, sole_over);
 	sole_run(&s->op);
-	wait_sole(s);
-	sem_destroy(&s->over);
+	csv_op_wait(&s->op, &s->over, m->env->mono_ns(m->env) + CSV_QUIESCE_MS * 1000000ull);
+	csv_flag_destroy(&s->over);
 	err = s->err;
 	if (err != CSV_OK) {
 		csv_op_done(&s->op);
