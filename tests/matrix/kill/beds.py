@@ -52,6 +52,8 @@ class Bed:
                 self.cluster.wait_until(f"{node.name} to know that it is out", lambda n=node, b=before: self.is_out(n, b),
                                         self.seconds, every=0.1)
                 node.run([BIN / "csvadm", "node", "rejoin"], timeout=self.seconds, check=False)
+                self.cluster.wait_until(f"the mount that csvlockd of {node.name} has begun",
+                                        lambda n=node: volume(n).get("reason") != "being mounted", self.seconds)
         lost = [node.name for node in self.cluster.nodes if self.may_rejoin(node) and not self.lives(node)]
         self.cluster.heal()
         return lost
