@@ -121,13 +121,27 @@ class Step:
         told = json.loads(done.stdout).get("handoffs", []) if done.stdout.startswith("{") else []
         return next((h for h in reversed(told) if any(f["path"] and self.paths[0].endswith(f["path"]) for f in h["files"])), None)
 
+    def open_incoming(self):
+        """The destination opens what is prepared, though the source may be dying.
+
+        An open that its death overtakes is refused, or is a new start of the VM, which rightly gets the disks that are
+        free by then: neither belongs to this handoff.
+        """
+        refused = errno_of(self.open, DESTINATION)
+        now = self.status()
+        if now and now["state"] == "prepared":
+            require(not refused, f"the destination cannot open what is prepared: errno {refused}")
+        else:
+            self.stage.new_agent(DESTINATION)
+            self.opened[DESTINATION] = False
+
     def decided(self):
         """The record if nothing is open any more; what is prepared only is committed first."""
         now = self.status()
         if now and now["state"] == "prepared" and self.place.request == "prepare" and not self.commit:
             self.ident = now["id"]
             if not self.row.gives_up:  # who waits for a lost path is answered when all is over, and takes what is free then
-                self.open(DESTINATION)
+                self.open_incoming()
             self.commit = self.csvadm(self.cluster.node(SOURCE), "commit", self.ident)
         return now if now and now["state"] in ("done", "active") and now["outcome"] else None
 
