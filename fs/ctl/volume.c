@@ -3,7 +3,6 @@
  * The thread that does to the volume as a whole what administrators ask for, one thing after the other.  It waits for
  * other nodes, which no thread of FUSE may (U2).
  */
-#include <errno.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
