@@ -5,7 +5,6 @@
  * history: the loop waits for no disk.  One that ends after this csvlockd has is not noted.
  */
 #include <fcntl.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -49,8 +48,7 @@ static _Noreturn void record(const struct migration *m)
 {
 	char program[PATH_MAX], id[2 * CSV_HO_ID + 1];
 
-	for (unsigned i = 0; i < CSV_HO_ID; i++)
-		snprintf(id + 2 * i, 3, "%02x", m->id[i]);
+	csv_ho_id_text(m->id, id);
 	dup2(open("/dev/null", O_WRONLY | O_CLOEXEC), STDOUT_FILENO);
 	dup2(m->helper.fd, STDERR_FILENO);
 	/* Who has started csvlockd is not who has asked for the migration. */

@@ -44,8 +44,7 @@ void csv_incoming_path(const struct csv_daemon *d, const uint8_t id[CSV_HO_ID], 
 {
 	char hex[2 * CSV_HO_ID + 1];
 
-	for (unsigned i = 0; i < CSV_HO_ID; i++)
-		snprintf(hex + 2 * i, 3, "%02x", id[i]);
+	csv_ho_id_text(id, hex);
 	snprintf(path, size, "%s/incoming/%s", d->conf.run_dir, hex);
 }
 

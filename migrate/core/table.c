@@ -159,12 +159,6 @@ static void drop_oldest(struct csv_ho_table *t)
 	}
 }
 
-static void id_text(const uint8_t *id, char text[2 * CSV_HO_ID + 1])
-{
-	for (unsigned i = 0; i < CSV_HO_ID; i++)
-		snprintf(text + 2 * i, 3, "%02x", id[i]);
-}
-
 /* The lives between which it moves on each of its volumes. */
 static enum csv_err fill_lives(struct csv_ho_table *t, struct csv_ho_plan *p, char *why, size_t size)
 {
@@ -204,7 +198,7 @@ static enum csv_err refuse(struct csv_ho_table *t, struct csv_ho_plan *p, char *
 	}
 	other = in_the_way(t, p);
 	if (other) {
-		id_text(other->plan.id, id);
+		csv_ho_id_text(other->plan.id, id);
 		snprintf(why, size, "handoff %s of %s to %s is %s already", id,
 			 *other->plan.vm ? other->plan.vm : "these files", other->plan.dst.node,
 			 csv_ho_state_name(other->state));

@@ -26,12 +26,6 @@ bool csv_request_id(const char *text, uint8_t id[CSV_HO_ID])
 	return true;
 }
 
-void csv_request_id_text(const uint8_t id[CSV_HO_ID], char text[2 * CSV_HO_ID + 1])
-{
-	for (unsigned i = 0; i < CSV_HO_ID; i++)
-		snprintf(text + 2 * i, 3, "%02x", id[i]);
-}
-
 /* ---- answers ---- */
 
 static const char *state_name(uint32_t state)
@@ -78,7 +72,7 @@ static json_t *item_json(const struct csv_msg_ho *ho, json_t *files)
 	char id[2 * CSV_HO_ID + 1];
 	json_t *o = json_object();
 
-	csv_request_id_text(ho->id, id);
+	csv_ho_id_text(ho->id, id);
 	set_str(o, "id", id);
 	set_str(o, "state", state_name(ho->state));
 	set_str(o, "outcome", ho->outcome == CSV_HO_MOVED ? "moved" : ho->outcome == CSV_HO_KEPT ? "kept" : "");

@@ -62,6 +62,5 @@ enum csv_err csv_request_last(struct csv_client *cl, const char *vm, const char 
 
 /* 32 hexadecimal digits. */
 bool csv_request_id(const char *text, uint8_t id[CSV_HO_ID]);
-void csv_request_id_text(const uint8_t id[CSV_HO_ID], char text[2 * CSV_HO_ID + 1]);
 
 #endif
