@@ -15,6 +15,8 @@
 
 #define IMAGES_DEFAULT 200u
 #define BLOCKS_DEFAULT 4096u /* 16 MiB */
+#define SCENARIOS_MAX 32u    /* of one program */
+#define FURTHER_SEEDS 4u     /* a kind that is scarce after so many is not so by chance */
 
 bool crash_failed(struct crash *c, const char *fmt, ...)
 {
@@ -215,6 +217,9 @@ void crash_free(struct crash *c)
 
 /* ---- tests -------------------------------------------------------------------------------- */
 
+static const struct crash_scenario *passed[SCENARIOS_MAX];
+static unsigned npassed;
+
 static void run_one(const struct crash_scenario *s, uint64_t seed, unsigned images)
 {
 	static struct crash c;
@@ -236,15 +241,11 @@ static void run_one(const struct crash_scenario *s, uint64_t seed, unsigned imag
 		fail_msg("crash %s: SEED=%llu", s->name, (unsigned long long)seed);
 }
 
-void crash_test(const struct crash_scenario *s)
+static void run_on_each_device(const struct crash_scenario *s, uint64_t seed)
 {
-	const char *only = getenv("CRASH_ONLY");
 	struct crash_scenario one = *s;
-	uint64_t seed = crash_seed();
 	unsigned images = crash_budget();
 
-	if (only && strcmp(only, s->name))
-		return;
 	one.each = CRASH_EACH / 3;
 	run_one(&one, seed, images / 2 + 1);
 	one.half = true;
@@ -255,4 +256,26 @@ void crash_test(const struct crash_scenario *s)
 	one.shape.sector = 512;
 	one.shape.no_fua = true;
 	run_one(&one, seed, images / 4 + 1);
+}
+
+void crash_test(const struct crash_scenario *s)
+{
+	const char *only = getenv("CRASH_ONLY");
+
+	if (only && strcmp(only, s->name))
+		return;
+	run_on_each_device(s, crash_seed());
+	assert_true(npassed < SCENARIOS_MAX);
+	passed[npassed++] = s;
+}
+
+void crash_test_further(unsigned share)
+{
+	uint64_t seed = crash_seed();
+
+	if (getenv("CRASH_ONLY"))
+		return;
+	for (unsigned round = 1; round <= FURTHER_SEEDS; round++)
+		for (unsigned i = 0; i < npassed && !crash_kinds_enough(share); i++)
+			run_on_each_device(passed[i], seed + round);
 }

@@ -183,6 +183,11 @@ bool crash_run(struct crash *c, const struct crash_scenario *s, uint64_t seed, u
 void crash_free(struct crash *c);
 /* Runs it with 512 and 4096-byte sectors, with and without FUA, seed from SEED or the clock; fails the cmocka test. */
 void crash_test(const struct crash_scenario *s);
+/*
+ * A seed may draw a kind of operation so seldom that its record has not the images wanted, however it is cut.  Runs the
+ * scenarios of crash_test(), which must still exist, with a few more seeds, until crash_kinds_enough(share).
+ */
+void crash_test_further(unsigned share);
 #define CRASH_TEST(scenario, ...)                                                                                    \
 	static void test_##scenario(void **state)                                                                    \
 	{                                                                                                            \
@@ -216,7 +221,9 @@ void crash_kinds_add(const struct crash *c);
 /* Whether the program is to have CRASH_EACH of them. */
 bool crash_kind_wanted(enum crash_kind kind);
 void crash_kinds_want(const enum crash_kind *kinds, size_t n);
-/* Prints the table; fails if one of those kinds has too few, or all images together are less than `share`. */
+/* Whether each of those kinds has its distinct images, and all kinds together have `share` of them. */
+bool crash_kinds_enough(unsigned share);
+/* Prints the table; fails the cmocka test if they are not enough. */
 void crash_kinds_judge(unsigned share);
 /* crash_kinds_setup is for the program's group of tests, crash_kinds is its last test. */
 #define CRASH_KINDS_TEST(share, ...)                                                                                 \
@@ -229,6 +236,7 @@ void crash_kinds_judge(unsigned share);
 	}                                                                                                            \
 	static void crash_kinds(void **state)                                                                        \
 	{                                                                                                            \
+		crash_test_further(share); \
 		crash_kinds_judge(share);                                                                            \
 	}
 

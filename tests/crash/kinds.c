@@ -48,32 +48,47 @@ void crash_kinds_want(const enum crash_kind *kinds, size_t n)
 		wanted[kinds[i]] = true;
 }
 
-static void print_table(unsigned *images, unsigned *distinct)
+static struct crash_count sum(void)
+{
+	struct crash_count all = { 0 };
+
+	for (unsigned k = 0; k < CRASH_KINDS; k++) {
+		all.images += total[k].images;
+		all.distinct += total[k].distinct;
+	}
+	return all;
+}
+
+static bool scarce(enum crash_kind kind)
+{
+	return wanted[kind] && total[kind].distinct < CRASH_EACH;
+}
+
+bool crash_kinds_enough(unsigned share)
+{
+	for (unsigned k = 0; k < CRASH_KINDS; k++)
+		if (scarce(k))
+			return false;
+	return sum().distinct >= share;
+}
+
+static void print_table(void)
 {
 	printf("# images distinct  taken in the middle of\n");
-	for (unsigned k = 0; k < CRASH_KINDS; k++) {
-		*images += total[k].images;
-		*distinct += total[k].distinct;
+	for (unsigned k = 0; k < CRASH_KINDS; k++)
 		if (total[k].images)
 			printf("# %6u %8u  %s\n", total[k].images, total[k].distinct, crash_kind_name(k));
-	}
-	printf("# %6u %8u  all\n", *images, *distinct);
+	printf("# %6u %8u  all\n", sum().images, sum().distinct);
 }
 
 void crash_kinds_judge(unsigned share)
 {
-	unsigned images = 0, distinct = 0, few = 0;
-
-	print_table(&images, &distinct);
-	if (getenv("CRASH_ONLY"))
+	print_table();
+	if (getenv("CRASH_ONLY") || crash_kinds_enough(share))
 		return;
-	for (unsigned k = 0; k < CRASH_KINDS; k++) {
-		if (!wanted[k] || total[k].distinct >= CRASH_EACH)
-			continue;
-		few++;
-		print_error("%s: %u distinct images, %u are wanted\n", crash_kind_name(k), total[k].distinct,
-			    CRASH_EACH);
-	}
-	if (few || distinct < share)
-		fail_msg("%u kinds with too few images; %u distinct ones in all, %u are wanted", few, distinct, share);
+	for (unsigned k = 0; k < CRASH_KINDS; k++)
+		if (scarce(k))
+			print_error("%s: %u distinct images, %u are wanted\n", crash_kind_name(k), total[k].distinct,
+				    CRASH_EACH);
+	fail_msg("too few images; %u distinct ones in all, %u are wanted", sum().distinct, share);
 }
