@@ -175,34 +175,37 @@ enum csv_err csv_request_commit(struct csv_client *cl, const uint8_t id[CSV_HO_I
 	return request(cl, CSV_HO_REQ_COMMIT, id, until_ns, timeout_ms, a, why);
 }
 
+/* id NULL: all of them.  That is what zeros mean on the wire, so they are nobody's id. */
+static enum csv_err list_handoffs(struct csv_client *cl, const uint8_t *id, int timeout_ms, struct collect *c,
+				  struct csv_why *why)
+{
+	static const uint8_t all[CSV_HO_ID];
+	struct csv_msg msg = { .type = CSV_MSG_HO_LIST };
+
+	if (id && !memcmp(id, all, CSV_HO_ID))
+		return csv_fail(why, CSV_NOENT, "", "no such handoff");
+	memcpy(msg.ho.id, id ? id : all, CSV_HO_ID);
+	return call(cl, &msg, timeout_ms, c, why);
+}
+
 enum csv_err csv_request_list(struct csv_client *cl, const uint8_t *id, int timeout_ms, json_t *list,
 			      struct csv_why *why)
 {
-	struct csv_msg msg = { .type = CSV_MSG_HO_LIST };
-	struct collect c = { .list = list };
-
-	if (id)
-		memcpy(msg.ho.id, id, CSV_HO_ID);
-	return call(cl, &msg, timeout_ms, &c, why);
+	return list_handoffs(cl, id, timeout_ms, &(struct collect){ .list = list }, why);
 }
 
 enum csv_err csv_request_find(struct csv_client *cl, const uint8_t id[CSV_HO_ID], int timeout_ms,
 			      struct csv_request_answer *a, struct csv_why *why)
 {
-	struct csv_msg msg = { .type = CSV_MSG_HO_LIST };
-	struct collect c = { .a = a };
-
-	memcpy(msg.ho.id, id, CSV_HO_ID);
-	return call(cl, &msg, timeout_ms, &c, why);
+	return list_handoffs(cl, id, timeout_ms, &(struct collect){ .a = a }, why);
 }
 
 enum csv_err csv_request_last(struct csv_client *cl, const char *vm, const char *from, const char *to, int timeout_ms,
 			      struct csv_request_answer *a, struct csv_why *why)
 {
-	struct csv_msg msg = { .type = CSV_MSG_HO_LIST };
 	struct collect c = { .a = a, .vm = vm, .from = from, .to = to };
 
-	return call(cl, &msg, timeout_ms, &c, why);
+	return list_handoffs(cl, NULL, timeout_ms, &c, why);
 }
 
 double csv_request_blackout(struct csv_client *cl, const uint8_t id[CSV_HO_ID], int wait_ms)

@@ -12,7 +12,7 @@ from daemons import kill_program
 from harness.csvfs import volume_state
 from harness.instance import BIN, VOLUME
 
-KEPT, BUSY = 10, 3
+KEPT, BUSY, NOENT = 10, 3, 4
 
 
 def csvadm(node, *words, check=0):
@@ -91,6 +91,15 @@ def test_moves_both_disks(cluster, trio, disks):
     destination.close("d0")
     destination.close("d1")
     cluster.wait_until("the lease to be given back", lambda: opens(third, disks[0]), 10)  # close(2) does not wait for it
+
+
+def test_id_of_zeros_is_not_just_any_handoff(cluster, trio, disks):
+    n1 = cluster.node("n1")
+    open_all(trio[0], disks)
+    csvadm(n1, "handoff", "finish", hand_over(cluster, disks, trio[1]))
+    for ident in ("01" * 16, "00" * 16):
+        csvadm(n1, "handoff", "status", ident, check=NOENT)
+        assert n1.run([BIN / "csv-handoff", "record", "--id", ident], check=False).returncode == NOENT
 
 
 def test_there_and_back(cluster, trio, disks):
