@@ -9,8 +9,8 @@
 
 /* The hypervisor has stopped the guest: it does no I/O until this is gone. */
 #define CSV_VM_STOPPED "stopped"
-/* A QEMU that vm-launch has started has it locked (flock) for as long as it lives. */
-#define CSV_VM_LOCK "lock"
+/* The QMP socket of a QEMU that vm-launch has started. */
+#define CSV_VM_MONITOR "qmp"
 
 /*
  * Path of such a file; run_dir NULL: CSV_RUN_DIR or /run/csvfs.  False: no file can be named after this VM (it has a

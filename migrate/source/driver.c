@@ -4,6 +4,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "lib/vmfile.h"
 #include "migrate/source/driver_int.h"
 
 #define MEMORY_MS 3600000
@@ -48,7 +49,7 @@ const char *csv_drive_monitor(const struct drive *d, char path[4096])
 	if (d->o->monitor)
 		snprintf(path, 4096, "%s", d->o->monitor);
 	else
-		snprintf(path, 4096, "%s/vm/%s.qmp", run_dir(d->o), d->o->vm);
+		snprintf(path, 4096, "%s/vm/%s." CSV_VM_MONITOR, run_dir(d->o), d->o->vm);
 	return path;
 }
 

@@ -2,10 +2,10 @@
 #include "migrate/source/foreign.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/file.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -14,17 +14,26 @@
 
 #define ASK_MS 10000 /* what csvlockd can answer at once */
 
+/*
+ * A monitor has room for one client, so it is not connected to: a datagram socket is turned away with EPROTOTYPE from a
+ * stream socket that lives, and with ECONNREFUSED from the name that a dead one has left (unix(7)).
+ */
 bool csv_vm_is_foreign(const char *run_dir, const char *vm)
 {
+	struct sockaddr_un monitor = { .sun_family = AF_UNIX };
 	char path[CSV_VM_PATH_MAX];
-	int fd = csv_vm_path(run_dir, vm, CSV_VM_LOCK, path) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-	bool unlocked;
+	bool lives;
+	int fd;
 
-	if (fd < 0)
+	if (!csv_vm_path(run_dir, vm, CSV_VM_MONITOR, path) || strlen(path) >= sizeof(monitor.sun_path))
 		return true;
-	unlocked = !flock(fd, LOCK_SH | LOCK_NB);
+	strcpy(monitor.sun_path, path);
+	fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	if (fd < 0)
+		return false; /* the migration will tell why */
+	lives = connect(fd, (struct sockaddr *)&monitor, sizeof(monitor)) && errno == EPROTOTYPE;
 	close(fd);
-	return unlocked;
+	return !lives;
 }
 
 static enum csv_err fail_with_last_line(FILE *output, struct csv_why *why)

@@ -5,7 +5,7 @@
 
 #include "migrate/source/request.h"
 
-/* Whether no QEMU of this name runs here that vm-launch has started.  run_dir NULL: the default. */
+/* Whether no QEMU has its monitor where vm-launch puts that of this VM.  run_dir NULL: the default. */
 bool csv_vm_is_foreign(const char *run_dir, const char *vm);
 /*
  * Runs the hook for a VM of node `from`, this one, and waits for as long as it takes.  *outcome, also with an error, is

@@ -212,6 +212,17 @@ def test_drain(cluster, web1, addressed):
     assert csvadm(n3, "migrate", "web1", "--to", "n1")["outcome"] == "moved"
 
 
+def test_drain_knows_a_vm_by_its_monitor(cluster, web1, addressed):
+    """As `csvadm migrate` does: a site's own vm-launch need not have the lock file of ours."""
+    n1, lock = cluster.node("n1"), "/run/csvfs/vm/web1.lock"
+    n1.run(["mv", lock, f"{lock}.away"])
+    try:
+        migration, = csvadm(n1, "node", "drain")["migrations"]
+    finally:
+        n1.run(["mv", f"{lock}.away", lock])
+    goes_on(cluster.node(migration["to"]))
+
+
 def test_backing_files(cluster, place, tmp_path, hooks):
     """A qcow2 disk on two backing files: what the guest has written is in the upper one, and the base is as it was."""
     n1, n2, n3 = cluster.nodes
