@@ -17,6 +17,21 @@ void csv_out_str(json_t *obj, const char *key, const char *value)
 	json_object_set_new(obj, key, v ? v : json_null());
 }
 
+void csv_out_message(json_t *obj, const char *key, const char *text)
+{
+	char *ascii;
+
+	csv_out_str(obj, key, text);
+	if (!text || json_is_string(json_object_get(obj, key)))
+		return;
+	ascii = strdup(text);
+	for (char *p = ascii; p && *p; p++)
+		if (*p < ' ' || *p > '~')
+			*p = '?';
+	csv_out_str(obj, key, ascii);
+	free(ascii);
+}
+
 void csv_out_u64(json_t *obj, const char *key, uint64_t value)
 {
 	json_object_set_new(obj, key, json_integer((json_int_t)value));
@@ -148,7 +163,7 @@ void csv_out_error(const char *what, const struct csv_why *why, bool json)
 	obj = json_object();
 	e = json_object();
 	csv_out_str(e, "code", csv_err_name(why->err));
-	csv_out_str(e, "message", text);
+	csv_out_message(e, "message", text);
 	csv_out_str(e, "object", what);
 	csv_out_str(e, "hint", why->hint);
 	json_object_set_new(obj, "error", e);

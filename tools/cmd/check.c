@@ -49,16 +49,7 @@ static json_t *to_json(const struct csv_finding *f)
 	csv_out_str(o, "code", f->code);
 	json_object_set_new(o, "block", f->block == UINT64_MAX ? json_null() : json_integer((json_int_t)f->block));
 	json_object_set_new(o, "inode", f->inode ? json_integer((json_int_t)f->inode) : json_null());
-	/* Names come from the volume: whatever is not UTF-8 is shown with question marks. */
-	if (json_object_set_new(o, "text", json_string(f->text))) {
-		char text[sizeof(f->text)];
-
-		memcpy(text, f->text, sizeof(text));
-		for (char *p = text; *p; p++)
-			if (*p < ' ' || *p > '~')
-				*p = '?';
-		csv_out_str(o, "text", text);
-	}
+	csv_out_message(o, "text", f->text);
 	return o;
 }
 

@@ -196,7 +196,7 @@ static json_t *send_away(struct drain *d, const char *vm)
 		if (outcome == CSV_HO_MOVED)
 			csv_out_str(o, "to", to);
 	}
-	csv_out_str(o, "error", err ? why.text : NULL);
+	csv_out_message(o, "error", err ? why.text : NULL);
 	return o;
 }
 
