@@ -5,6 +5,7 @@
 
 #include <getopt.h>
 #include <jansson.h>
+#include <signal.h>
 #include <stdbool.h>
 
 #include "csv/err.h"
@@ -72,7 +73,8 @@ enum csv_err csv_cmd_handoff_takeback(struct csv_call *c);
 enum csv_err csv_cmd_handoff_finish(struct csv_call *c);
 enum csv_err csv_cmd_handoff_status(struct csv_call *c);
 enum csv_err csv_cmd_migrate(struct csv_call *c);
-bool csv_cmd_migrate_interrupted(void); /* by Ctrl-C or the like, since the first migration began */
+/* From now on Ctrl-C, SIGTERM and SIGHUP do not end the process, but set the flag that is returned. */
+const volatile sig_atomic_t *csv_mind_signals(void);
 enum csv_err csv_cmd_migrate_history(struct csv_call *c);
 
 /* The program under its own name; argv[0] is not looked at. Returns the exit code. */

@@ -2,6 +2,7 @@
 #include "migrate/source/foreign.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -13,6 +14,8 @@
 #include "lib/vmfile.h"
 
 #define ASK_MS 10000 /* what csvlockd can answer at once */
+#define LOOK_MS 20
+#define CANCEL_MS 10000 /* for a hook to call its migration off */
 
 /*
  * A monitor has room for one client, so it is not connected to: a datagram socket is turned away with EPROTOTYPE from a
@@ -49,12 +52,28 @@ static enum csv_err fail_with_last_line(FILE *output, struct csv_why *why)
 	return csv_fail(why, CSV_IO, "", "vm-migrate: %s", last);
 }
 
+/* SIGINT, because on that one virsh cancels its migration.  Returns the status as waitpid() does; -1: not known. */
+static int wait_for_hook(pid_t pid, const volatile sig_atomic_t *stop)
+{
+	int status = -1, told_ms = 0;
+
+	while (waitpid(pid, &status, WNOHANG) == 0) {
+		if (*stop) {
+			if (!told_ms || told_ms >= CANCEL_MS)
+				kill(pid, told_ms ? SIGKILL : SIGINT);
+			told_ms += LOOK_MS;
+		}
+		poll(NULL, 0, LOOK_MS);
+	}
+	return status;
+}
+
 /* What it says goes into a file: a pipe would stay open for as long as an ssh lives that it has left behind. */
-static enum csv_err run_hook(const char *vm, const char *to, struct csv_why *why)
+static enum csv_err run_hook(const struct csv_foreign_move *m, struct csv_why *why)
 {
 	char hook[PATH_MAX];
 	enum csv_err err;
-	int status = -1;
+	int status;
 	FILE *output;
 	pid_t pid;
 
@@ -68,13 +87,17 @@ static enum csv_err run_hook(const char *vm, const char *to, struct csv_why *why
 	if (pid == 0) {
 		dup2(fileno(output), STDOUT_FILENO);
 		dup2(fileno(output), STDERR_FILENO);
-		execl(hook, hook, vm, to, (char *)NULL);
+		execl(hook, hook, m->vm, m->to, (char *)NULL);
 		perror(hook);
 		_exit(127);
 	}
-	while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR)
-		;
-	err = status ? fail_with_last_line(output, why) : CSV_OK;
+	status = pid > 0 ? wait_for_hook(pid, m->stop) : -1;
+	if (status > 0 && WIFSIGNALED(status))
+		err = csv_fail(why, CSV_IO, "",
+			       "vm-migrate was killed by signal %d; a migration that it has begun may go on",
+			       WTERMSIG(status));
+	else
+		err = status ? fail_with_last_line(output, why) : CSV_OK;
 	fclose(output);
 	return err;
 }
@@ -91,24 +114,25 @@ static enum csv_err last_handoff(struct csv_client *cl, const char *vm, const ch
 	return err;
 }
 
-enum csv_err csv_migrate_foreign(struct csv_client *cl, const char *vm, const char *from, const char *to,
-				 enum csv_ho_outcome *outcome, struct csv_why *why)
+enum csv_err csv_migrate_foreign(struct csv_client *cl, struct csv_foreign_move *m, struct csv_why *why)
 {
 	struct csv_msg_ho before, after;
-	enum csv_err ran, err = last_handoff(cl, vm, from, &before, why);
+	enum csv_err ran, err = last_handoff(cl, m->vm, m->from, &before, why);
 
-	*outcome = CSV_HO_NONE;
+	m->outcome = CSV_HO_NONE;
 	if (err)
 		return err;
-	ran = run_hook(vm, to, why);
-	err = last_handoff(cl, vm, from, &after, why);
+	ran = run_hook(m, why);
+	err = last_handoff(cl, m->vm, m->from, &after, why);
 	if (err)
 		return err;
 	if (after.state <= CSV_HO_PREPARED || (before.outcome && !memcmp(before.id, after.id, CSV_HO_ID)))
-		*outcome = CSV_HO_KEPT;
+		m->outcome = CSV_HO_KEPT;
 	else
-		*outcome = (enum csv_ho_outcome)after.outcome;
-	if (!ran && *outcome != CSV_HO_MOVED)
+		m->outcome = (enum csv_ho_outcome)after.outcome;
+	if (m->outcome == CSV_HO_MOVED)
+		snprintf(m->arrived, sizeof(m->arrived), "%s", after.dst_node);
+	if (!ran && m->outcome != CSV_HO_MOVED)
 		return csv_fail(why, CSV_IO, "", "vm-migrate has ended, but the disks have not moved");
 	return ran;
 }

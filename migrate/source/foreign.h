@@ -3,16 +3,25 @@
 #ifndef CSV_MIGRATE_FOREIGN_H
 #define CSV_MIGRATE_FOREIGN_H
 
+#include <signal.h>
+
 #include "migrate/source/request.h"
 
 /* Whether no QEMU has its monitor where vm-launch puts that of this VM.  run_dir NULL: the default. */
 bool csv_vm_is_foreign(const char *run_dir, const char *vm);
+
+struct csv_foreign_move {
+	const char *vm, *from, *to; /* from: this node */
+	const volatile sig_atomic_t *stop; /* once it is set the hook gets SIGINT, and 10 s later SIGKILL */
+	/* Results, also with an error: what csvlockd says of the disks afterwards, whatever the hook says. */
+	enum csv_ho_outcome outcome; /* NONE: not known yet */
+	char arrived[CSV_NODENAME_MAX + 1]; /* MOVED: on this node, which need not be `to` */
+};
+
 /*
- * Runs the hook for a VM of node `from`, this one, and waits for as long as it takes.  *outcome, also with an error, is
- * what csvlockd says of the disks afterwards, whatever the hook says; NONE: not known yet.  OK: moved, and the hook is
- * content.  NOENT: no hook; IO: it has failed, or has moved nothing; UNREACH: csvlockd does not answer.
+ * Runs the hook, and waits for as long as it takes.  OK: moved, and the hook is content.
+ * NOENT: no hook; IO: it has failed, or has moved nothing; UNREACH: csvlockd does not answer.
  */
-enum csv_err csv_migrate_foreign(struct csv_client *cl, const char *vm, const char *from, const char *to,
-				 enum csv_ho_outcome *outcome, struct csv_why *why);
+enum csv_err csv_migrate_foreign(struct csv_client *cl, struct csv_foreign_move *m, struct csv_why *why);
 
 #endif

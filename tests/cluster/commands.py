@@ -5,6 +5,8 @@ import json
 from harness.instance import BIN, VOLUME
 from harness.wait import wait_until
 
+VM_MIGRATE = "/etc/csvfs/hooks/vm-migrate"
+
 
 def adm(node, *words, timeout=60):
     """The JSON object of a command that works."""
@@ -37,3 +39,13 @@ def noted(node, ident):
     entry, = wait_until("the migration to be noted",
                         lambda: [m for m in adm(node, "migrate", "history")["migrations"] if m.get("id") == ident], 20)
     return entry
+
+
+def drain(node, hook, mode="755"):
+    """With this text as vm-migrate: (exit code, where the one VM went, its error). The node is as before afterwards."""
+    node.run(["install", "-D", "-m", mode, "/dev/stdin", VM_MIGRATE], input=hook)
+    done = node.run([BIN / "csvadm", "--json", "node", "drain"], check=False, timeout=120)
+    node.remove_file(VM_MIGRATE)
+    adm(node, "node", "undrain")
+    migration, = json.loads(done.stdout)["migrations"]
+    return done.returncode, migration["to"], migration["error"]

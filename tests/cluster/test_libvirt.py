@@ -6,7 +6,7 @@ import uuid
 
 import pytest
 
-from commands import noted
+from commands import drain, noted
 from harness.instance import BIN, MOUNT_POINT, ROOT
 from harness.wait import wait_until
 from virthost import VirtHost, domain_xml
@@ -14,7 +14,6 @@ from vm import bootsector, disk, uefi
 
 PIECE = 65536  # bytes
 WANTS_MS = 8000  # until an open gives up waiting for a handoff (fs/lock/pull.c)
-VM_MIGRATE = "/etc/csvfs/hooks/vm-migrate"
 pytestmark = pytest.mark.qemu
 
 
@@ -187,28 +186,18 @@ def test_suspended(hosts, web1):
     web1.is_on(n2)
 
 
-def drain(host, hook, mode="755"):
-    """With this text as vm-migrate: (exit code, where the one VM went, its error). The node is as before afterwards."""
-    host.node.run(["install", "-D", "-m", mode, "/dev/stdin", VM_MIGRATE], input=hook)
-    done = host.node.run([BIN / "csvadm", "--json", "node", "drain"], check=False, timeout=120)
-    host.node.remove_file(VM_MIGRATE)
-    csvadm(host, "node", "undrain")
-    migration, = json.loads(done.stdout)["migrations"]
-    return done.returncode, migration["to"], migration["error"]
-
-
 def test_drain(hosts, web1):
     """The hook as it is shipped, but for the way to the other nodes, of which n3 has no libvirtd."""
     n1, n2 = hosts
     address = n2.address[:-1] + "${2#n}"
     hook = (ROOT / "migrate" / "hook" / "vm-migrate").read_text()
     hook = hook.replace('"qemu+ssh://$2/system"', f"qemu+tcp://{address}/system --migrateuri tcp://{address}")
-    assert drain(n1, hook) == (0, "n2", None)
+    assert drain(n1.node, hook) == (0, "n2", None)
     web1.is_on(n2)
-    assert drain(n2, hook) == (0, "n1", None)
+    assert drain(n2.node, hook) == (0, "n1", None)
     for text, mode, error in (("#!/bin/sh\nexit 0", "755", "have not moved"), (hook, "777", "not root's alone"),
                               ("#!/bin/sh\necho first; echo no way; echo; exit 1", "755", "vm-migrate: no way")):
-        code, to, said = drain(n1, text, mode)
+        code, to, said = drain(n1.node, text, mode)
         assert (code, to) == (3, None) and error in said
     web1.is_on(n1)
 

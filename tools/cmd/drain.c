@@ -173,29 +173,21 @@ static enum csv_err migrate(const struct drain *d, const char *vm, const char *t
 static json_t *send_away(struct drain *d, const char *vm)
 {
 	bool foreign = csv_vm_is_foreign(d->c->run_dir, vm);
-	enum csv_ho_outcome outcome = CSV_HO_KEPT;
+	struct csv_foreign_move m = { .vm = vm, .from = d->self, .stop = csv_mind_signals(), .outcome = CSV_HO_KEPT };
 	json_t *o = json_object();
 	struct csv_why why;
 	enum csv_err err = CSV_NOENT;
 
 	csv_why_init(&why);
-	csv_fail(&why, err, "", "there is no other node");
+	csv_fail(&why, err, "", "%s", d->nto ? "it was interrupted" : "there is no other node"); /* if none is tried */
 	csv_out_str(o, "vm", vm);
-	json_object_set_new(o, "to", json_null());
 	sort_nodes(d);
-	for (unsigned i = 0; i < d->nto && outcome == CSV_HO_KEPT; i++) {
-		const char *to = d->to[i].name;
-
+	for (unsigned i = 0; i < d->nto && m.outcome == CSV_HO_KEPT && !*m.stop; i++) {
+		m.to = d->to[i].name;
 		csv_why_init(&why);
-		if (csv_cmd_migrate_interrupted())
-			err = csv_fail(&why, CSV_INTR, "", "it was interrupted");
-		else if (foreign)
-			err = csv_migrate_foreign(d->cl, vm, d->self, to, &outcome, &why);
-		else
-			err = migrate(d, vm, to, &outcome, &why);
-		if (outcome == CSV_HO_MOVED)
-			csv_out_str(o, "to", to);
+		err = foreign ? csv_migrate_foreign(d->cl, &m, &why) : migrate(d, vm, m.to, &m.outcome, &why);
 	}
+	csv_out_str(o, "to", m.outcome != CSV_HO_MOVED ? NULL : foreign ? m.arrived : m.to);
 	csv_out_message(o, "error", err ? why.text : NULL);
 	return o;
 }

@@ -227,19 +227,15 @@ static void on_signal(int sig)
 	stop = 1;
 }
 
-bool csv_cmd_migrate_interrupted(void)
-{
-	return stop;
-}
-
 /* Whoever ends it before the commit has the guest go on here; a csvadm that just died would leave it paused. */
-static void mind_signals(void)
+const volatile sig_atomic_t *csv_mind_signals(void)
 {
 	static const int ending[] = { SIGINT, SIGTERM, SIGHUP };
 	const struct sigaction sa = { .sa_handler = on_signal, .sa_flags = SA_RESTART };
 
 	for (unsigned i = 0; i < sizeof(ending) / sizeof(ending[0]); i++)
 		sigaction(ending[i], &sa, NULL);
+	return &stop;
 }
 
 static void show_progress(void *arg, uint64_t sent, uint64_t left)
@@ -257,8 +253,7 @@ static enum csv_err migrate(struct csv_call *c, struct csv_client *cl, struct wi
 
 	if (stop) /* of several, in a drain, this one has not begun */
 		return csv_fail(&c->why, CSV_INTR, "", "it was interrupted");
-	mind_signals();
-	w->o.stop = &stop;
+	w->o.stop = csv_mind_signals();
 	w->o.progress = terminal ? show_progress : NULL;
 	w->o.progress_arg = (char *)(uintptr_t)w->o.vm;
 	err = csv_migrate(cl, &w->o, &r, &c->why);
