@@ -95,16 +95,9 @@ void csv_fenced_order(struct csv_link *l);
 void csv_link_hello(const struct csv_mount *m, struct csv_msg_hello *h);
 enum csv_err csv_link_start(struct csv_link *l); /* from now on records are read */
 
-/*
- * With each view.  If the volume is open and not frozen: has the orphans of slots that we replayed taken over, and ours
- * freed if they had been open on a node that was out.
- */
-void csv_link_adopt_later(struct csv_link *l);
 void csv_link_adopt(struct csv_link *l); /* in the adopter */
 /* ms from now, for a wait on csv_link.wake. */
 void csv_link_deadline(struct timespec *ts, unsigned ms);
-/* Waits until the worker and the teller have done what they were given so far. */
-void csv_link_settle(struct csv_link *l);
 
 /* The mount takes part in handoffs from now on / no more (NULL). */
 void csv_link_handoffs(struct csv_link *l, struct csv_handoffs *hs);
@@ -115,12 +108,6 @@ void csv_link_fill_slot(struct csv_msg_slot *to, const struct csv_slot *s);
  * is alive there and over on disk (compare.c); of how many, in *found.  FENCED: our own is over.
  */
 enum csv_err csv_link_tell_slots(struct csv_link *l, unsigned *found, struct csv_why *why);
-/*
- * Whether something that csvlockd asked for may still be begun.  Not while unmounting (BUSY): it could run beside our own
- * last writes, and outlive our key (F4).  Not for a connection that is lost (NOTCONN): REATTACH will say that nothing of
- * it is outstanding.  Not when we are out ourselves.
- */
-enum csv_err csv_link_may_obey(struct csv_link *l);
 
 /* ---- slot.c: the slot block and the reservation key of this mount, under `mount` ---- */
 /* Registers the key of the next life of the slot *s, which gets its incarnation and key; the reservation stands. */
@@ -131,6 +118,26 @@ enum csv_err csv_link_rescue(struct csv_link *l, struct csv_slot *s, struct csv_
 enum csv_err csv_link_settle_in(struct csv_link *l, struct csv_slot *s, struct csv_why *why);
 /* A claim that came to nothing: the slot is clean again if it was written, the key is removed. */
 void csv_link_unclaim(struct csv_link *l);
+
+/* ---- link_jobs.c: what may block ---- */
+/* Queues a copy of FENCE, REPLAY or DIRTY for the worker, of STATUS or FENCED for the teller.  NULL: csvlockd is lost. */
+void csv_link_give_job(struct csv_link *l, const struct csv_msg *msg);
+/*
+ * With each view.  If the volume is open and not frozen: has the orphans of slots that we replayed taken over, and ours
+ * freed if they had been open on a node that was out.
+ */
+void csv_link_adopt_later(struct csv_link *l);
+/* Waits until the worker and the teller have done what they were given so far. */
+void csv_link_settle(struct csv_link *l);
+/*
+ * Whether something that csvlockd asked for may still be begun.  Not while unmounting (BUSY): it could run beside our own
+ * last writes, and outlive our key (F4).  Not for a connection that is lost (NOTCONN): REATTACH will say that nothing of
+ * it is outstanding.  Not when we are out ourselves.
+ */
+enum csv_err csv_link_may_obey(struct csv_link *l);
+
+/* ---- link_engine.c ---- */
+extern const struct csv_engine_ops csv_link_engine_ops; /* of csv_link.engine */
 
 /* ---- link_volume.c: volume.0 ---- */
 /* A record about it. False: the answer to a request that the cache has taken back. lock held. */
