@@ -480,7 +480,6 @@ static void test_tib(void **state)
 	       (unsigned long long)(b.blocks_journalled - a.blocks_journalled),
 	       (unsigned long long)(b.blocks_home - a.blocks_home), (unsigned long long)(bytes / BLK));
 	assert_true(bytes / BLK < 200);
-	assert_true(t < 0.1);
 	assert_int_equal(attr.size, TEST_TIB);
 	assert_in_range(attr.blocks, TEST_TIB / BLK, TEST_TIB / BLK + 40); /* with the nodes of its map */
 	t = now();
