@@ -104,7 +104,8 @@ static const struct field ag[] = {
 	F(csv_disk_ag, blocks, "block-damaged", false),
 	F(csv_disk_ag, free_total, "block-damaged", false),
 	F(csv_disk_ag, bitmaps, "block-damaged", false),
-	F(csv_disk_ag, mchunks, "block-damaged meta-outside-chunk dirent-no-inode", false),
+	/* One too few, and nothing in the last chunk: its blocks are only lost. */
+	F(csv_disk_ag, mchunks, "block-damaged meta-outside-chunk dirent-no-inode block-lost", false),
 	A(csv_disk_ag, free, "block-damaged", false),
 	A(csv_disk_ag, mchunk, "block-damaged block-identity", true),
 	A(csv_disk_ag, journal, "block-damaged ag-journal", true),
