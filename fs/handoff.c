@@ -231,8 +231,11 @@ static void close_one(void *arg, struct csv_handle *h)
 
 void csv_mount_handle_closes(struct csv_mount *m, struct csv_handle *h)
 {
-	if (in_cluster(m) && h->image)
-		csv_handle_with(m->handles, h, close_one, NULL);
+	if (!in_cluster(m) || !h->image)
+		return;
+	csv_handle_with(m->handles, h, close_one, NULL);
+	if (h->last_io_ns)
+		csv_handoffs_closed(m->handoffs, h->ref.ino, h->last_io_ns);
 }
 
 static void last_io_one(void *arg, struct csv_handle *h)

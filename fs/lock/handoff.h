@@ -55,6 +55,8 @@ struct csv_handoffs_cfg {
 	void *arg;
 };
 enum csv_err csv_handoffs_new(const struct csv_handoffs_cfg *cfg, struct csv_handoffs **hs);
+/* A write handle of the image is closed, whose last write (env->mono_ns) may be where a blackout begins.  Any thread. */
+void csv_handoffs_closed(struct csv_handoffs *hs, uint64_t ino, uint64_t last_io_ns);
 /* No FUSE request comes any more; jobs under way are waited for. */
 void csv_handoffs_free(struct csv_handoffs *hs);
 /* HO_FILE, HO_ORDER of csvlockd, in order. False: another record. */

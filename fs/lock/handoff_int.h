@@ -26,6 +26,7 @@ struct ho_bundle {
 	unsigned nfiles;
 	struct ho_file file[CSV_HO_FILES_MAX];
 	struct csv_ho_agent agent;
+	_Atomic uint64_t closed_io_ns; /* any thread: the last write of handles that have been closed; 0: none */
 	bool undecided, armed;
 	bool late;	     /* the commit's time was over before the gate was closed */
 	bool given;	     /* source: the commit is durable, the leases are still to go home */

@@ -269,7 +269,7 @@ void csv_ho_committed(struct csv_handoffs *hs, struct ho_bundle *b)
 /* How long the guest has been silent, ms; 0: it has never done any I/O. */
 static double silence(const struct csv_handoffs *hs, const struct ho_bundle *b)
 {
-	uint64_t last = 0;
+	uint64_t last = b->closed_io_ns;
 
 	for (unsigned i = 0; i < b->nfiles; i++) {
 		uint64_t ns = hs->cfg.last_io(hs->cfg.arg, b->file[i].ref);

@@ -90,6 +90,20 @@ uint64_t csv_handoffs_brought(struct csv_handoffs *hs, uint64_t ino, uint8_t id[
 	return ns;
 }
 
+void csv_handoffs_closed(struct csv_handoffs *hs, uint64_t ino, uint64_t last_io_ns)
+{
+	struct csv_list *pos;
+
+	pthread_mutex_lock(&hs->mutex);
+	csv_list_for_each(pos, &hs->bundles) {
+		struct ho_bundle *b = csv_list_entry(pos, struct ho_bundle, link);
+
+		if (csv_ho_has(b, ino) && last_io_ns > b->closed_io_ns)
+			b->closed_io_ns = last_io_ns;
+	}
+	pthread_mutex_unlock(&hs->mutex);
+}
+
 bool csv_handoffs_may_return(struct csv_handoffs *hs, uint64_t ino, const char *vm)
 {
 	struct csv_list *pos;
