@@ -25,7 +25,7 @@
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/handoff.h"
 
-/* A PREPARE of a VM, until it is prepared or refused. */
+/* A PREPARE of a VM, until it is refused, aborted, or we have asked for its commit. */
 struct wish {
 	struct csv_list link;
 	struct csv_ho_msg *m; /* as it came: whose it is, and his token */
@@ -247,7 +247,10 @@ static bool is_stopped(const struct csv_daemon *d, const char *vm)
 	return csv_vm_path(d->conf.run_dir, vm, CSV_VM_STOPPED, path) && !access(path, F_OK);
 }
 
-/* A guest that is stopped already will not stop again: its disks are committed as soon as they are prepared. */
+/*
+ * That the guest has stopped is not enough for the commit.  QEMU says so before it has drained its requests, flushed
+ * its caches and stored its bitmaps; only when it has given its locks up does it write no more.
+ */
 static void look(struct csv_daemon *d, struct wish *w)
 {
 	const struct csv_handoff *h = csv_ho_find(csv_machine_handoffs(d->machine), w->m->id);
@@ -259,8 +262,12 @@ static void look(struct csv_daemon *d, struct wish *w)
 	}
 	if (!h || csv_handoff_verdict(h, CSV_HO_REQ_PREPARE) == CSV_HO_PENDING)
 		return;
-	if (h->state == CSV_HO_PREPARED && is_stopped(d, h->plan.vm))
+	if (h->state == CSV_HO_PREPARED) {
+		if (writes(d, &h->plan) || !is_stopped(d, h->plan.vm))
+			return;
+		csv_handoff_time(h->plan.id);
 		request(d, h->plan.id, CSV_HO_REQ_COMMIT, "");
+	}
 	forget(w);
 }
 

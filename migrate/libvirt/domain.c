@@ -182,24 +182,10 @@ enum csv_err csv_domain_start(const struct csv_domain *dom, struct csv_why *why)
 
 /* ---- stop ---- */
 
-static enum csv_err commit(const struct csv_domain *dom, struct link *l, struct csv_why *why)
+void csv_domain_stopped(const struct csv_domain *dom)
 {
-	struct csv_request_answer last = { 0 }, moved = { 0 };
-	enum csv_err err = csv_request_last(l->cl, dom->vm, l->self, NULL, ASK_MS, &last, why);
-
-	if (!err && last.have && last.ho.state == CSV_HO_PREPARED)
-		err = csv_request(l->cl, CSV_HO_REQ_COMMIT, last.ho.id, dom->conf->decide_ms, &moved, why);
-	json_decref(last.json);
-	json_decref(moved.json);
-	return err;
-}
-
-enum csv_err csv_domain_stopped(const struct csv_domain *dom, struct csv_why *why)
-{
-	/* First: what is prepared after our look, csvlockd commits. */
 	if (dom->ndisks)
 		note_stopped(dom, true);
-	return ask(dom, why, commit);
 }
 
 /* ---- run ---- */
@@ -257,8 +243,14 @@ static enum csv_err as_source(struct link *l, const struct csv_msg_ho *ho, int t
 	struct csv_request_answer back = { 0 };
 	enum csv_err err;
 
-	if (ho->state <= CSV_HO_PREPARED || ho->state == CSV_HO_DONE)
+	if (ho->state < CSV_HO_PREPARED || ho->state == CSV_HO_DONE)
 		return CSV_OK;
+	if (ho->state == CSV_HO_PREPARED) {
+		/* csvlockd's commit may be on its way: one of the two is ordered first, and the next look tells which.
+		 */
+		csv_request(l->cl, CSV_HO_REQ_ABORT, ho->id, timeout_ms, &back, NULL);
+		json_decref(back.json);
+	}
 	if (ho->state != CSV_HO_ACTIVE)
 		return CSV_AGAIN;
 	err = csv_request(l->cl, CSV_HO_REQ_TAKEBACK, ho->id, timeout_ms, &back, why);
@@ -266,11 +258,9 @@ static enum csv_err as_source(struct link *l, const struct csv_msg_ho *ho, int t
 	return err;
 }
 
-static enum csv_err as_destination(const struct csv_msg_ho *ho, struct csv_why *why)
+/* The guest may be here before the commit has been ordered. */
+static enum csv_err as_destination(const struct csv_msg_ho *ho)
 {
-	if (ho->state <= CSV_HO_PREPARED)
-		return csv_fail(why, CSV_KEPT, "see libvirt's log there", "node %s has not handed the disks over",
-				ho->src_node);
 	return ho->state == CSV_HO_ACTIVE || ho->state == CSV_HO_DONE ? CSV_OK : CSV_AGAIN;
 }
 
@@ -280,7 +270,7 @@ static enum csv_err settle(const struct csv_domain *dom, struct link *l, struct 
 	enum csv_err err = csv_request_last(l->cl, dom->vm, l->self, l->self, ASK_MS, &last, why);
 
 	if (!err && last.have)
-		err = strcmp(last.ho.src_node, l->self) ? as_destination(&last.ho, why)
+		err = strcmp(last.ho.src_node, l->self) ? as_destination(&last.ho)
 							: as_source(l, &last.ho, dom->conf->decide_ms, why);
 	json_decref(last.json);
 	return err;

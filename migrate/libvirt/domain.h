@@ -4,7 +4,7 @@
  *
  *	source                      destination                 what happens
  *	                            csv_domain_start            the process that will be QEMU gets the VM's name
- *	csv_domain_stopped                                      a handoff that is prepared is committed
+ *	csv_domain_stopped                                      csvlockd commits, once QEMU has let the disks go
  *	                            csv_domain_runs             the disks are here, or the guest does not run
  *	csv_domain_runs                                         only if that failed: they are taken back
  *
@@ -40,11 +40,11 @@ void csv_domain_name(const char *name, const char *uuid, char vm[CSV_VMNAME_MAX 
  * NOCLUSTER: csvlockd does not run, though there is a cluster's volume here.
  */
 enum csv_err csv_domain_start(const struct csv_domain *dom, struct csv_why *why);
-/* The guest has stopped, for whatever reason.  KEPT: a handoff was prepared, and the disks stay.  TIMEOUT: not known. */
-enum csv_err csv_domain_stopped(const struct csv_domain *dom, struct csv_why *why);
+/* The guest has stopped, for whatever reason; its QEMU may still write.  Noted for csvlockd (lockd/daemon/wanted.c). */
+void csv_domain_stopped(const struct csv_domain *dom);
 /*
  * Before the guest runs, or a disk is attached to it (libvirt does not say which).  BUSY: another node has the disks for
- * good; KEPT: the source has kept them; TIMEOUT: not decided yet, to be tried again.
+ * good; TIMEOUT: not decided yet, to be tried again.
  */
 enum csv_err csv_domain_runs(const struct csv_domain *dom, struct csv_why *why);
 

@@ -171,12 +171,11 @@ static int acquire(struct vlock *l, const char *state, unsigned int flags, int o
 static int release(struct vlock *l, char **state, unsigned int flags)
 {
 	const struct csv_domain *dom = l->own;
-	struct csv_why why;
 
 	if (!state) /* a disk is detached: QEMU has closed it, and the guest runs */
 		return 0;
-	csv_why_init(&why);
-	return answer(csv_domain_stopped(dom, &why), &why);
+	csv_domain_stopped(dom);
+	return 0;
 }
 
 static int inquire(struct vlock *l, char **state, unsigned int flags)

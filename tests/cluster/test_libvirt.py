@@ -129,6 +129,29 @@ def test_there_and_back(hosts, web1):
     web1.nothing_lost()
 
 
+@pytest.mark.parametrize("suspended", [False, True])
+def test_qemu_writes_after_the_guest_has_stopped(hosts, cluster, place, tmp_path, suspended):
+    """It does so with what was in flight, by chance; with a persistent bitmap always, and as late as it can."""
+    n1, n2 = hosts
+    path, xml = f"{place}/web3.qcow2", tmp_path / "web3.xml"
+    n1.node.run(["qemu-img", "create", "-f", "qcow2", path, "16M"])
+    n1.node.run(["qemu-img", "bitmap", "--add", path, "backup"])
+    xml.write_text(domain_xml("web3", [path], tmp_path / "web3.log").replace("type='raw'", "type='qcow2'"))
+    n1.virsh("create", xml)
+    try:
+        n1.virsh("qemu-monitor-command", "--hmp", "web3", 'qemu-io -d ide0-0-0 "write -P 7 1M 64k"')
+        if suspended:
+            n1.virsh("suspend", "web3")
+        n1.migrate("web3", n2)
+        if suspended:
+            n2.virsh("resume", "web3")
+        assert (n2.state("web3"), handoffs(n1)[-1]["outcome"]) == ("running", "moved")
+        n2.node.run(["qemu-io", "-r", "-U", "-c", "read -P 7 1M 64k", path])
+    finally:
+        for host in hosts:
+            host.virsh("destroy", "web3", check=False)
+
+
 def test_destination_fails(hosts, web1):
     """The disks have moved when libvirt finds that it cannot keep the domain there: they come back, and the guest goes on."""
     n1, n2 = hosts
@@ -176,7 +199,7 @@ def test_moves_nothing_else(hosts, web1):
 
 
 def test_suspended(hosts, web1):
-    """A guest that does not run has nothing to stop: its disks go before it is copied, and it is resumed there."""
+    """A guest that does not run has nothing to stop: its disks go all the same, and it is resumed there."""
     n1, n2 = hosts
     n1.virsh("suspend", "web1")
     n1.migrate("web1", n2)
