@@ -90,6 +90,10 @@ static enum csv_err choose(struct chk *c, struct csv_why *why)
 	if (err != CSV_FEATURE && (err != CSV_OK || c->sb.copy_used != 0))
 		return err;
 	c->outvoted = copies_outvote(c, err, &copies);
+	if (c->err == CSV_NOMEM) { /* the vote is open: the primary's complaint may be void */
+		csv_why_init(why);
+		return csv_fail(why, CSV_NOMEM, "", "no memory for the superblock");
+	}
 	if (!c->outvoted)
 		return err;
 	c->sb = copies;
