@@ -14,7 +14,9 @@ def pid_of(node, role):
 def lockd_pids(node):
     """csvlockd's two: the supervisor, and its child that does the work."""
     parent = node.pid_of("csvlockd")
-    children = node.run(["cat", f"/proc/{parent}/task/{parent}/children"]).stdout.split()
+    children = wait_until("the supervisor to have a child",
+                          lambda: node.run(["cat", f"/proc/{parent}/task/{parent}/children"]).stdout.split(),
+                          10 * node.slowness)
     return parent, int(children[0])
 
 

@@ -136,7 +136,7 @@ def test_child_stopped(cluster, place, load):
     parent, child = lockd_pids(node)
     stop_pids(node, [child])
     wait_until("the supervisor to end it", lambda: not procs.alive(child), 15)
-    wait_until("another csvlockd", lambda: len(lockd_pids(node)) == 2 and lockd_pids(node)[1] != child, 10)
+    wait_until("another csvlockd", lambda: lockd_pids(node)[1] != child, 10)
     cluster.wait_until("three members", lambda: in_group(cluster.node("n2")) == {"n1", "n2", "n3"}, 20)
     csvfs.wait_online(node)
     now = volume(node)
