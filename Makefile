@@ -224,7 +224,7 @@ check: setup
 		asan-unit=cmocka:build/asan/tests/unit unit=cmocka:build/tests/unit sim=cmocka:build/tests/sim \
 		bugs-sim=cmocka:build/bugs/tests/sim bugs-crash=cmocka:build/bugs/tests/crash/test_crash_bugs \
 		bugs-fence=cmocka:build/bugs/tests/unit/test_recover \
-		includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style \
+		includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
 		local="pytest:tests/local -n $(JOBS)" guest=pytest:tests/demo \
 		cluster="pytest:tests/cluster -n $(CLUSTERS) --dist loadfile -m 'not qemu'" cluster-vm="pytest:tests/cluster -m qemu" \
 		leftovers=cmd:tests/leftovers
@@ -343,6 +343,10 @@ demo-stop:
 format:
 	@git ls-files '*.c' | xargs clang-format -i
 
+lint:
+	@tools/dev/lint $(FILES) -- -std=gnu17 $(CPPFLAGS_ALL)
+.PHONY: lint
+
 PREFIX ?= /usr/local
 # Where libvirt looks for lock managers, whatever our PREFIX.
 LIBVIRT_LOCKS ?= /usr/lib/$(shell $(CC) -print-multiarch)/libvirt/lock-driver
@@ -381,6 +385,7 @@ help:
 	@echo "make asan, tsan   unit tests under the sanitizers"
 	@echo "make install      DESTDIR= PREFIX=/usr/local"
 	@echo "make format       clang-format all C files"
+	@echo "make lint         clang-tidy, flake8, shellcheck and mypy; FILES=... checks only those"
 	@echo "make clean        remove build/"
 
 clean:
