@@ -132,6 +132,10 @@ enum csv_err csv_migrate_foreign(struct csv_client *cl, struct csv_foreign_move 
 		m->outcome = (enum csv_ho_outcome)after.outcome;
 	if (m->outcome == CSV_HO_MOVED)
 		snprintf(m->arrived, sizeof(m->arrived), "%s", after.dst_node);
+	if (!ran && m->outcome == CSV_HO_KEPT && m->reads_only) {
+		m->outcome = CSV_HO_MOVED;
+		snprintf(m->arrived, sizeof(m->arrived), "%s", m->to);
+	}
 	if (!ran && m->outcome != CSV_HO_MOVED)
 		return csv_fail(why, CSV_IO, "", "vm-migrate has ended, but the disks have not moved");
 	return ran;

@@ -13,6 +13,7 @@ bool csv_vm_is_foreign(const char *run_dir, const char *vm);
 struct csv_foreign_move {
 	const char *vm, *from, *to; /* from: this node */
 	const volatile sig_atomic_t *stop; /* once it is set the hook gets SIGINT, and 10 s later SIGKILL */
+	bool reads_only; /* the VM writes no image, so it may leave without a handoff */
 	/* Results, also with an error: what csvlockd says of the disks afterwards, whatever the hook says. */
 	enum csv_ho_outcome outcome; /* NONE: not known yet */
 	char arrived[CSV_NODENAME_MAX + 1]; /* MOVED: on this node, which need not be `to` */

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +16,10 @@
 #include "lib/statedir.h"
 #include "migrate/source/foreign.h"
 #include "tools/csvadm.h"
+#include "tools/vms.h"
+
+#define EXIT_MS 5000 /* for the QEMU of a VM that has moved to end */
+#define RETRY_MS 100
 
 struct node {
 	char name[64];
@@ -26,8 +31,6 @@ struct drain {
 	struct csv_call *c;
 	struct csv_client *cl;
 	char self[64];
-	json_t *vms;  /* names of those that write images here */
-	json_t *left; /* of those whose disks have moved by a migration that has not ended */
 	struct node to[CSV_SLOTS_MAX];
 	unsigned nto;
 };
@@ -102,42 +105,6 @@ static void sort_nodes(struct drain *d)
 	qsort(d->to, d->nto, sizeof(d->to[0]), by_memory);
 }
 
-static bool has(const json_t *names, const char *name)
-{
-	const json_t *v;
-	size_t i;
-
-	json_array_foreach(names, i, v)
-	{
-		if (!strcmp(json_string_value(v), name))
-			return true;
-	}
-	return false;
-}
-
-/* Of a handoff with an incoming VM that csvlockd has started: csvadm migrate has begun it. */
-static void on_handoff(void *arg, const struct csv_msg *msg)
-{
-	const struct csv_msg_ho *ho = &msg->ho;
-	struct drain *d = arg;
-
-	if (msg->type == CSV_MSG_HO_ITEM && ho->state == CSV_HO_ACTIVE && !strcmp(ho->src_node, d->self) && *ho->uri &&
-	    strcmp(ho->uri, CSV_HO_IMPLICIT))
-		json_array_append_new(d->left, json_string(ho->vm));
-}
-
-/* A VM whose csvadm was killed between its disks' move and its guest's is here as long as its process has them open. */
-static void on_handle(void *arg, const struct csv_msg *msg)
-{
-	struct drain *d = arg;
-
-	if (msg->type != CSV_MSG_HANDLE || !msg->handle.writable || has(d->vms, msg->handle.vm))
-		return;
-	if (msg->handle.state == CSV_HANDLE_LEASED ||
-	    (msg->handle.state == CSV_HANDLE_REVOKED && has(d->left, msg->handle.vm)))
-		json_array_append_new(d->vms, json_string(msg->handle.vm));
-}
-
 /* ---- away with them ----------------------------------------------------------------------- */
 
 /* As `csvadm migrate VM --to NODE` does.  *outcome NONE: nobody knows where the disks are. */
@@ -166,57 +133,111 @@ static enum csv_err migrate(const struct drain *d, const char *vm, const char *t
 	return err;
 }
 
+static json_t *entry(const char *vm, const char *to, const char *error)
+{
+	json_t *o = json_object();
+
+	csv_out_str(o, "vm", vm);
+	csv_out_str(o, "to", to);
+	csv_out_message(o, "error", error);
+	return o;
+}
+
 /*
  * One after the other until it has gone. Where the disks are must be known before anything else is tried, and a guest
  * that moved without going on there is not here any more.
  */
-static json_t *send_away(struct drain *d, const char *vm)
+static json_t *send_away(struct drain *d, const char *vm, enum csv_vm_presence presence)
 {
 	bool foreign = csv_vm_is_foreign(d->c->run_dir, vm);
 	struct csv_foreign_move m = { .vm = vm, .from = d->self, .stop = csv_mind_signals(), .outcome = CSV_HO_KEPT };
-	json_t *o = json_object();
 	struct csv_why why;
 	enum csv_err err = CSV_NOENT;
 
+	if (presence == CSV_VM_ARRIVING)
+		return entry(vm, NULL, "it is being migrated to this node; wait for that to end, or cancel it");
+	m.reads_only = presence == CSV_VM_READS;
 	csv_why_init(&why);
 	csv_fail(&why, err, "", "%s", d->nto ? "it was interrupted" : "there is no other node"); /* if none is tried */
-	csv_out_str(o, "vm", vm);
 	sort_nodes(d);
 	for (unsigned i = 0; i < d->nto && m.outcome == CSV_HO_KEPT && !*m.stop; i++) {
 		m.to = d->to[i].name;
 		csv_why_init(&why);
 		err = foreign ? csv_migrate_foreign(d->cl, &m, &why) : migrate(d, vm, m.to, &m.outcome, &why);
 	}
-	csv_out_str(o, "to", m.outcome != CSV_HO_MOVED ? NULL : foreign ? m.arrived : m.to);
-	csv_out_message(o, "error", err ? why.text : NULL);
-	return o;
+	return entry(vm, m.outcome != CSV_HO_MOVED ? NULL : foreign ? m.arrived : m.to, err ? why.text : NULL);
 }
 
+static bool has_moved(const json_t *entry)
+{
+	return json_is_string(json_object_get(entry, "to"));
+}
+
+/* Lists the VMs.  A VM in `tried` that has moved gets some time for its QEMU to end. */
+static enum csv_err find_remaining(struct drain *d, json_t *tried, json_t **vms)
+{
+	for (int waited_ms = 0;; waited_ms += RETRY_MS) {
+		enum csv_err err = csv_vms_find(d->c, d->cl, d->self, vms);
+		bool ending = false;
+		const char *vm;
+		json_t *o;
+
+		json_object_foreach(tried, vm, o)
+		{
+			ending |= has_moved(o) && csv_vm_presence(*vms, vm);
+		}
+		if (err || !ending || waited_ms >= EXIT_MS)
+			return err;
+		json_decref(*vms);
+		poll(NULL, 0, RETRY_MS);
+	}
+}
+
+/* A VM that has not been tried yet; NULL: there is none. */
+static const char *next_vm(json_t *vms, const json_t *tried)
+{
+	const char *vm;
+	json_t *o;
+
+	json_object_foreach(vms, vm, o)
+	{
+		if (!json_object_get(tried, vm))
+			return vm;
+	}
+	return NULL;
+}
+
+/* The node is examined again after each VM, so a VM that arrives meanwhile or does not leave is noticed. */
 static enum csv_err drain(struct drain *d)
 {
-	struct csv_msg open = { .type = CSV_MSG_HO_LIST }, req = { .type = CSV_MSG_HANDLE_LIST };
+	json_t *tried = json_object(), *list = json_array(), *vms, *o;
 	struct csv_call *c = d->c;
-	json_t *list = json_array(), *vm;
 	unsigned left = 0;
-	enum csv_err err = csv_client_call(d->cl, &open, c->timeout_ms, on_handoff, d, &c->why);
-	size_t i;
+	const char *vm;
+	enum csv_err err;
 
-	if (!err)
-		err = csv_client_call(d->cl, &req, c->timeout_ms, on_handle, d, &c->why);
-	json_array_foreach(d->vms, i, vm)
+	while (!(err = find_remaining(d, tried, &vms)) && (vm = next_vm(vms, tried))) {
+		json_object_set_new_nocheck(tried, vm, send_away(d, vm, csv_vm_presence(vms, vm)));
+		json_decref(vms);
+	}
+	json_object_foreach(tried, vm, o)
 	{
-		json_t *o = send_away(d, json_string_value(vm));
-
-		left += json_is_null(json_object_get(o, "to"));
+		if (has_moved(o) && csv_vm_presence(vms, vm))
+			o = entry(vm, NULL, "it has migrated, but it still has files open here");
+		else
+			json_incref(o);
+		left += !has_moved(o);
 		json_array_append_new(list, o);
 	}
-	c->result = json_object();
-	csv_out_str(c->result, "name", d->self);
-	json_object_set_new(c->result, "drained", json_boolean(!err && !left));
-	json_object_set_new(c->result, "migrations", list);
 	if (!err && left)
 		err = csv_fail(&c->why, CSV_BUSY, "migrate or end them, and run it again",
 			       "%u VMs are still here; no new one is started", left);
+	c->result = json_object();
+	csv_out_str(c->result, "name", d->self);
+	json_object_set_new(c->result, "drained", json_boolean(!err));
+	json_object_set_new(c->result, "migrations", list);
+	json_decref(vms);
+	json_decref(tried);
 	return err;
 }
 
@@ -239,7 +260,7 @@ static enum csv_err open_node(struct drain *d)
 
 enum csv_err csv_cmd_node_drain(struct csv_call *c)
 {
-	struct drain d = { .c = c, .vms = json_array(), .left = json_array() };
+	struct drain d = { .c = c };
 	enum csv_err err = open_node(&d);
 
 	if (!err)
@@ -248,8 +269,6 @@ enum csv_err csv_cmd_node_drain(struct csv_call *c)
 		err = drain(&d);
 	if (d.cl)
 		csv_client_close(d.cl);
-	json_decref(d.vms);
-	json_decref(d.left);
 	return err;
 }
 
