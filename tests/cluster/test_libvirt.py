@@ -7,9 +7,9 @@ import uuid
 import pytest
 
 from commands import drain, noted
-from harness.instance import BIN, MOUNT_POINT, ROOT
+from harness.instance import BIN, MOUNT_POINT
 from harness.wait import wait_until
-from virthost import VirtHost, domain_xml
+from virthost import domain_xml, running, vm_migrate_hook
 from vm import bootsector, disk, uefi
 
 PIECE = 65536  # bytes
@@ -20,16 +20,8 @@ pytestmark = pytest.mark.qemu
 @pytest.fixture(scope="module")
 def hosts(session_cluster):
     """libvirtd on n1 and n2, for all tests here."""
-    both = [VirtHost(session_cluster.node(name)) for name in ("n1", "n2")]
-    try:
-        for host in both:
-            host.begin()
-        for host in both:
-            host.wait()
+    with running(session_cluster.nodes[:2]) as both:
         yield both
-    finally:
-        for host in both:
-            host.end()
 
 
 class Web1:
@@ -212,9 +204,7 @@ def test_suspended(hosts, web1):
 def test_drain(hosts, web1):
     """The hook as it is shipped, but for the way to the other nodes, of which n3 has no libvirtd."""
     n1, n2 = hosts
-    address = n2.address[:-1] + "${2#n}"
-    hook = (ROOT / "migrate" / "hook" / "vm-migrate").read_text()
-    hook = hook.replace('"qemu+ssh://$2/system"', f"qemu+tcp://{address}/system --migrateuri tcp://{address}")
+    hook = vm_migrate_hook(n2)
     assert drain(n1.node, hook) == (0, "n2", None)
     web1.is_on(n2)
     assert drain(n2.node, hook) == (0, "n1", None)
@@ -238,3 +228,24 @@ def test_nvram(hosts, cluster, place, tmp_path):
         assert sorted(f"{MOUNT_POINT}/{file['path']}" for file in handoffs(to)[-1]["files"]) == paths
         assert [csvadm(to, "vhd", "info", path)["lease"]["node"] for path in paths] == [to.node.name] * 2
     n1.virsh("destroy", "web2")
+
+
+def test_disk_in_a_storage_pool(hosts, cluster, place, tmp_path):
+    """The domain names its disk by pool and volume, and not by a path."""
+    n1, n2 = hosts
+    path, xml = f"{place}/web4.raw", tmp_path / "web4.xml"
+    n1.node.run(["truncate", "-s", "1M", path])
+    xml.write_text(domain_xml("web4", [path], tmp_path / "web4.log").replace("type='file' device", "type='volume' device")
+                   .replace(f"file='{path}'", "pool='vms' volume='web4.raw'"))
+    try:
+        for host in hosts:
+            host.virsh("pool-create-as", "vms", "dir", "--target", place)
+        n1.virsh("create", xml)
+        for source, to in ((n1, n2), (n2, n1)):
+            source.migrate("web4", to)
+            assert (to.state("web4"), handoffs(source)[-1]["state"]) == ("running", "done")
+            assert csvadm(to, "vhd", "info", path)["lease"]["node"] == to.node.name
+    finally:
+        for host in hosts:
+            host.virsh("destroy", "web4", check=False)
+            host.virsh("pool-destroy", "vms", check=False)

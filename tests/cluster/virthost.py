@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """libvirtd on a node of the cluster, set up as docs/LIBVIRT.md has it, and virsh there."""
+import contextlib
 import uuid
 
 from harness.instance import BIN, ROOT
@@ -121,3 +122,25 @@ class VirtHost:
         """virsh migrate to another VirtHost."""
         return self.virsh("migrate", "--live", "--p2p", "--unsafe", "--migrateuri", f"tcp://{to.address}", *options,
                           name, f"qemu+tcp://{to.address}/system", check=check)
+
+
+@contextlib.contextmanager
+def running(nodes):
+    """A VirtHost for each of the nodes, with libvirtd running."""
+    hosts = [VirtHost(node) for node in nodes]
+    try:
+        for host in hosts:
+            host.begin()
+        for host in hosts:
+            host.wait()
+        yield hosts
+    finally:
+        for host in hosts:
+            host.end()
+
+
+def vm_migrate_hook(host):
+    """The shipped vm-migrate, changed to reach the other nodes by TCP, because the test bed has no ssh."""
+    address = host.address[:-1] + "${2#n}"
+    hook = (ROOT / "migrate" / "hook" / "vm-migrate").read_text()
+    return hook.replace('"qemu+ssh://$2/system"', f"qemu+tcp://{address}/system --migrateuri tcp://{address}")
