@@ -176,7 +176,7 @@ def test_mount_and_unmount_wait(cluster, place, writers):
     node.run([BIN / "csvadm", "umount", MOUNT_POINT])
     freeze(cluster)
     before = digest(cluster)
-    mounts = node.popen([BIN / "csvadm", "mount", cluster.lun, MOUNT_POINT, "-o", f"lock={node.lock},log={node.dir}/csvfs.log"],
+    mounts = node.popen([BIN / "csvadm", "mount", cluster.lun, MOUNT_POINT, "-o", csvfs.mount_options(node)],
                         stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     with pytest.raises(subprocess.TimeoutExpired):
         mounts.wait(STILL_S)

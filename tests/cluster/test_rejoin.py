@@ -100,7 +100,7 @@ def test_fence_that_cannot_be_remembered(cluster):
     """The next csvlockd of this host would not know that the node is out: so nobody is told that it is."""
     one, two = cluster.node("n1"), cluster.node("n2")
     before = volume(one)
-    blocker = f"{two.environment()['CSV_RUN_DIR']}/expelled.new"
+    blocker = "/run/csvfs/expelled.new"
     two.run(["ln", "-s", "/dev/full", blocker])
     try:
         refused(two, 6, "--timeout", "3", "node", "fence", "n1", "--yes")

@@ -70,11 +70,15 @@ def format_volume(node, lun, cluster_name, options=()):
     csvadm(node, ["format", lun, "--name", VOLUME, "--cluster", cluster_name, *options])
 
 
+def mount_options(node):
+    """The defaults, except for the log: the nodes share the host's /var/log."""
+    return ",".join([*([f"lock={node.lock}"] if node.lock else []), f"log={node.dir}/csvfs.log", *node.options])
+
+
 def mount(node, lun):
     """Mount the volume on a node, unless it is mounted."""
     if not node.mounted(MOUNT_POINT):
-        options = [f"lock={node.lock}", f"node={node.name}", f"log={node.dir}/csvfs.log", *node.options]
-        csvadm(node, ["mount", lun, MOUNT_POINT, "-o", ",".join(options)])
+        csvadm(node, ["mount", lun, MOUNT_POINT, "-o", mount_options(node)])
 
 
 def volume_state(node):

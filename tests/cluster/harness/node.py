@@ -10,7 +10,7 @@ class Node(Box):
     def __init__(self, instance, number):
         super().__init__(instance, f"n{number}", MOUNT_POINT)
         self.number = number
-        self.lock = "cpg"  # the engine that mounts ask for
+        self.lock = None  # the engine that mounts ask for; None: csvfs chooses
         self.options = []  # more that mounts say with -o
         self.bin = None  # folder of the csvfs that is started here, if it is not the usual one
         self.variables = {}  # more of the environment
@@ -20,10 +20,7 @@ class Node(Box):
         return address(net, self.number)
 
     def environment(self):
-        """The box's environment, and where csvfs finds its files in it."""
+        """The box's environment, and where VMs log their consoles."""
         env = super().environment()
-        env["CSV_CONFIG"] = "/etc/csvfs/csvfs.conf"
-        env["CSV_RUN_DIR"] = "/run/csvfs"
-        env["CSV_NODE"] = self.name
         env.setdefault("CSV_VM_LOG_DIR", str(self.dir / "vm"))  # unless the caller follows them; never the host's
         return env | self.variables
