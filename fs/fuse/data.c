@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fs/fuse/disk.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/wire.h"
 #include "fs/handoff.h"
@@ -167,6 +168,7 @@ enum csv_err write_body(struct csv_freq *r)
 	if (r->u.io.full || r->u.io.strip)
 		TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
+	TRY(disk_lease_late(r));
 	TRY(strip_privs(r));
 	TRY(freq_enter(r, true, &g));
 	r->data.ctx = r->ctx;

@@ -20,7 +20,7 @@ struct csv_handle {
 	struct csv_file *file;          /* held */
 	int flags;                      /* open(2)'s */
 	bool writable;
-	bool image;
+	_Atomic bool image;             /* may become true later (fs/fuse/disk.h) */
 	uint32_t pid;                   /* thread group that opened it */
 	char vm[CSV_VMNAME_MAX + 1];    /* image: its VM then (fs/lock/vm.h) */
 	_Atomic uint64_t err_seen;      /* lost writes already told (J4): csv_data_req.err_seen */

@@ -159,6 +159,27 @@ static enum csv_err change(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
+/* The flag that new files and directories inherit. Files that exist already stay as they are. */
+static enum csv_err directory(struct csv_freq *r)
+{
+	struct csv_ioctl_image *image = image_of(r);
+	bool asks = image->op == CSV_IMAGE_INFO, mark = image->op == CSV_IMAGE_MARK;
+
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, asks ? CSV_PR : CSV_EX));
+	TRY(freq_missing(r));
+	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	image->image = !!(r->attr.flags & CSV_INODE_IMAGE_INHERIT);
+	if (asks)
+		return CSV_OK;
+	if (r->ctx.uid != 0 && r->ctx.uid != r->attr.uid)
+		return CSV_PERM;
+	if (image->image == mark)
+		return CSV_OK;
+	image->image = mark;
+	r->attr.flags ^= CSV_INODE_IMAGE_INHERIT;
+	return csv_setattr(&r->ctx, r->ref, CSV_SET_FLAGS, &r->attr, &r->tid);
+}
+
 static void reply(struct csv_freq *r)
 {
 	fuse_reply_ioctl(r->req, 0, r->mem, sizeof(struct csv_ioctl_image));
@@ -194,7 +215,7 @@ void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct f
 		fuse_reply_err(req, EINVAL);
 		return;
 	}
-	r = freq_new(req, ask->op == CSV_IMAGE_INFO ? info : change);
+	r = freq_new(req, !strcmp(ask->name, ".") ? directory : ask->op == CSV_IMAGE_INFO ? info : change);
 	if (!r)
 		return;
 	r->ref = freq_ref(r->m, node);

@@ -6,6 +6,7 @@
 #include <sys/sysmacros.h>
 
 #include "fs/fuse/caller.h"
+#include "fs/fuse/disk.h"
 #include "fs/fuse/ops.h"
 #include "fs/lock/opendir.h"
 #include "lib/bug.h"
@@ -67,7 +68,7 @@ static enum csv_err makes_image(struct csv_freq *r, const struct csv_new *what, 
 	if (!S_ISREG(what->mode) || r->nup == 0)
 		return CSV_OK;
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
-	*image = csv_name_is_image(r->name) || r->attr.flags & CSV_INODE_IMAGE_INHERIT;
+	*image = csv_name_is_image(r->name) || (!what->log && r->attr.flags & CSV_INODE_IMAGE_INHERIT);
 	return CSV_OK;
 }
 
@@ -168,11 +169,16 @@ void op_readlink(fuse_req_t req, fuse_ino_t node)
 
 static enum csv_err link_body(struct csv_freq *r)
 {
+	bool image;
+
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref2.ino, CSV_EX));
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
+	TRY(disk_hold_named(r, r->ref, &image));
 	TRY(csv_link(&r->ctx, r->ref, r->ref2, r->name, &r->attr, &r->tid));
+	if (image)
+		disk_mark_named(r, r->ref);
 	return freq_getattr(r, r->attr.ref);
 }
 
@@ -288,6 +294,7 @@ static enum csv_err rename_body(struct csv_freq *r)
 	};
 	uint32_t nlink = 1;
 	enum csv_err err;
+	bool image;
 
 	/*
 	 * Two directories: it might be one that moves, which is known only once they are held, and then rename would
@@ -301,10 +308,13 @@ static enum csv_err rename_body(struct csv_freq *r)
 		TRY(freq_hold(r, CSV_RES_INODE, r->up[i], CSV_PR));
 	TRY(freq_hold_ags(r));
 	TRY(rename_find(r, &mv));
+	TRY(disk_hold_named(r, mv.moved, &image));
 	do
 		err = csv_rename(&r->ctx, &mv, &nlink, &r->tid);
 	while (may_after_all(r, err));
 	TRY(err);
+	if (image)
+		disk_mark_named(r, mv.moved);
 	if (!mv.replaced.ino || nlink > 0)
 		return CSV_OK;
 	if (csv_getattr(&r->ctx, mv.replaced, &r->attr) == CSV_OK && S_ISDIR(r->attr.mode) &&

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "fs/fuse/caller.h"
+#include "fs/fuse/disk.h"
 #include "fs/fuse/ops.h"
 #include "fs/handoff.h"
 #include "fs/lock/handoff.h"
@@ -100,6 +101,9 @@ static bool is_elsewhere(struct csv_freq *r)
  * A QEMU opens its disks for reading alone as long as its guest does not run (auto-read-only, which is how -drive does
  * it).  What a handoff has brought it keeps the lease for the writes to come; and while it waits for a migration its
  * disks have to be prepared as if it wrote already.  If they cannot be it reads all the same.
+ *
+ * A QEMU that has the image open for writing and opens it for reading has finished writing: the image becomes a backing
+ * file, or the guest leaves.  That handle does not keep the lease.
  */
 static enum csv_err read_for_vm(struct csv_freq *r, const char *vm)
 {
@@ -109,13 +113,24 @@ static enum csv_err read_for_vm(struct csv_freq *r, const char *vm)
 	if (r->lease || !hs)
 		return CSV_OK;
 	if (csv_mount_brought(r->m, r->attr.ref, vm)) {
-		(void)csv_lease_share(r->m->leases, r->attr.ref, vm, &r->lease);
+		if (!csv_mount_is_writer(r->m, r->attr.ref, csv_process_of(r->pid)))
+			(void)csv_lease_share(r->m->leases, r->attr.ref, vm, &r->lease);
 		return CSV_OK;
 	}
 	if (!awaits_guest(r) || csv_handoffs_arm(hs, r->attr.ref.ino, vm) != CSV_NOENT || !is_elsewhere(r))
 		return CSV_OK;
 	err = csv_handoffs_pull(hs, &r->op, r->attr.ref, true, r->pid, &r->u.open.refused_ns);
 	return err == CSV_LEASED ? CSV_OK : err;
+}
+
+static enum csv_err open_body(struct csv_freq *r);
+
+static enum csv_err mark_body(struct csv_freq *r)
+{
+	TRY(disk_mark_opened(r));
+	r->u.open.marked = true;
+	freq_next(r, open_body);
+	return FREQ_LATER;
 }
 
 static enum csv_err open_body(struct csv_freq *r)
@@ -128,6 +143,10 @@ static enum csv_err open_body(struct csv_freq *r)
 	TRY(freq_getattr(r, r->ref));
 	if (!S_ISREG(r->attr.mode))
 		return S_ISDIR(r->attr.mode) ? CSV_ISDIR : CSV_INVAL;
+	if (!r->attr.lease && !r->u.open.marked && disk_is_opened(r)) {
+		freq_next(r, mark_body);
+		return FREQ_LATER;
+	}
 	if (r->attr.lease) {
 		csv_vm_of(r->m->vms, r->pid, vm);
 		TRY((r->u.open.flags & O_ACCMODE) != O_RDONLY ? lease_or_arm(r, vm) : read_for_vm(r, vm));
@@ -208,6 +227,7 @@ void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
 	r->ctx.umask = fuse_req_ctx(req)->umask;
 	r->u.open.flags = fi->flags;
 	r->u.open.what.mode = (mode & ~(mode_t)S_IFMT) | S_IFREG;
+	r->u.open.what.log = disk_creates_log(r);
 	r->reply = freq_reply_create;
 	r->slow = true;
 	freq_start(r);

@@ -229,6 +229,12 @@ void freq_end(struct csv_freq *r, enum csv_err err)
 	settle(r, err);
 }
 
+enum csv_err freq_pause(struct csv_freq *r)
+{
+	r->pauses++;
+	return csv_lease_pause(r->m->leases, &r->op);
+}
+
 void freq_next(struct csv_freq *r, freq_body body)
 {
 	r->body = body;

@@ -41,6 +41,7 @@ struct csv_freq {
 	bool succeeded;                        /* answered with success whatever the rest brings */
 	int noent;                             /* errno for CSV_NOENT if it is not ENOENT */
 	bool committed;                        /* NOSPC: freed blocks were waited for already */
+	unsigned pauses;                       /* times run again after freq_pause() */
 	unsigned rounds;                       /* times run again for ctx.need */
 	struct csv_commit_wait commit;
 	struct csv_discard_wait discards;
@@ -79,6 +80,7 @@ struct csv_freq {
 		struct {
 			struct csv_new what;   /* create */
 			int flags;             /* open(2)'s */
+			bool marked;           /* disk_mark_opened() has run */
 			uint64_t refused_ns;   /* since when it waits for another node's image; 0: not */
 		} open;
 		struct {
@@ -135,6 +137,8 @@ void freq_again(struct csv_freq *r);
  * not end for as long as csvlockd is away, or another node has the volume for itself, is a hung mount to its user.
  */
 void freq_tick(struct csv_mount *m);
+/* Returns CSV_WAIT, for the body to return: it runs again in about 50 ms and holds no lock meanwhile. */
+enum csv_err freq_pause(struct csv_freq *r);
 /* Runs another body from here on, with no lock held: second half of a request. */
 void freq_next(struct csv_freq *r, freq_body body);
 

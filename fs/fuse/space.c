@@ -5,6 +5,7 @@
 #include <linux/falloc.h>
 #include <unistd.h>
 
+#include "fs/fuse/disk.h"
 #include "fs/fuse/ops.h"
 
 /* In a worker; no other I/O touches the file. */
@@ -29,6 +30,7 @@ static enum csv_err falloc_body(struct csv_freq *r)
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
+	TRY(disk_lease_late(r));
 	TRY(privs_drop(r, r->ctx.uid != 0));
 	TRY(freq_enter(r, true, &g));
 	r->gate.file = r->handle->file;

@@ -49,15 +49,14 @@ struct lease_image *csv_lease_image_new(struct csv_leases *ls, struct csv_iref i
 	im->ls = ls;
 	im->image = image;
 	csv_list_init(&im->waiters);
-	csv_list_init(&im->retry);
 	csv_list_push_back(&ls->images, &im->link);
 	return im;
 }
 
-void csv_lease_wake(struct lease_image *im)
+static void wake_all(struct csv_list *waiters)
 {
-	while (!csv_list_empty(&im->waiters)) {
-		struct lease_waiter *w = csv_list_entry(im->waiters.next, struct lease_waiter, link);
+	while (!csv_list_empty(waiters)) {
+		struct lease_waiter *w = csv_list_entry(waiters->next, struct lease_waiter, link);
 
 		csv_list_del(&w->link);
 		csv_op_wake(w->op);
@@ -65,9 +64,27 @@ void csv_lease_wake(struct lease_image *im)
 	}
 }
 
+/* With the mutex: op runs again when the list is woken. */
+static enum csv_err wait_in(struct csv_list *waiters, struct csv_op *op)
+{
+	struct lease_waiter *w = calloc(1, sizeof(*w));
+
+	if (!w)
+		return CSV_NOMEM;
+	w->op = op;
+	csv_list_push_back(waiters, &w->link);
+	csv_op_await(op);
+	return CSV_WAIT;
+}
+
+void csv_lease_wake(struct lease_image *im)
+{
+	wake_all(&im->waiters);
+}
+
 void csv_lease_image_free(struct lease_image *im)
 {
-	CSV_ASSERT(csv_list_empty(&im->waiters) && csv_list_empty(&im->retry));
+	CSV_ASSERT(csv_list_empty(&im->waiters));
 	csv_lease_lun_free(im);
 	csv_lun_forget(im);
 	csv_list_del(&im->link);
@@ -134,28 +151,22 @@ static void *retry_thread(void *arg)
 		ts.tv_sec += ts.tv_nsec / 1000000000l;
 		ts.tv_nsec %= 1000000000l;
 		pthread_cond_timedwait(&ls->wake, &ls->mutex, &ts);
-		while (!csv_list_empty(&ls->retries)) {
-			struct lease_image *im = csv_list_entry(ls->retries.next, struct lease_image, retry);
-
-			csv_list_del(&im->retry);
-			csv_op_wake(im->owner);
-		}
+		wake_all(&ls->retries);
 	}
 	pthread_mutex_unlock(&ls->mutex);
 	return NULL;
 }
 
-static enum csv_err try_later(struct lease_image *im)
+enum csv_err csv_lease_pause(struct csv_leases *ls, struct csv_op *op)
 {
-	struct csv_leases *ls = im->ls;
+	enum csv_err err;
 
-	csv_op_await(im->owner);
 	pthread_mutex_lock(&ls->mutex);
 	if (csv_list_empty(&ls->retries))
 		pthread_cond_signal(&ls->wake);
-	csv_list_push_back(&ls->retries, &im->retry);
+	err = wait_in(&ls->retries, op);
 	pthread_mutex_unlock(&ls->mutex);
-	return CSV_WAIT;
+	return err;
 }
 
 /* lease.I is with another node, or in use by this one for a moment. */
@@ -169,9 +180,9 @@ static enum csv_err busy(struct lease_image *im, uint64_t block, const char *vm,
 		return err;
 	im->tries++;
 	if (holder_lives(ls, &l))
-		return im->tries < RETRY_LIVING ? try_later(im) : refuse(ls, &l, vm, why);
+		return im->tries < RETRY_LIVING ? csv_lease_pause(ls, im->owner) : refuse(ls, &l, vm, why);
 	if (l.mode != CSV_LEASE_NONE || im->tries < RETRY_NOBODY)
-		return try_later(im);
+		return csv_lease_pause(ls, im->owner);
 	return csv_fail(why, CSV_BUSY, "try again", "lease is being changed by node %s", csv_hold_busy_node(im->owner));
 }
 
@@ -277,7 +288,6 @@ static enum csv_err taken(struct lease_image *im, enum csv_err err, struct csv_l
 		csv_hold_unpin(ls->cfg.locks, lease_res(im));
 	pthread_mutex_lock(&ls->mutex);
 	im->owner = NULL;
-	csv_list_del(&im->retry);
 	csv_lease_wake(im);
 	if (err) {
 		csv_lease_image_free(im);
@@ -292,19 +302,6 @@ static enum csv_err taken(struct lease_image *im, enum csv_err err, struct csv_l
 
 /* ---- open ---------------------------------------------------------------------------- */
 
-/* Another operation takes the lease or gives it back: this one runs again after it. */
-static enum csv_err wait_for(struct lease_image *im, struct csv_op *op)
-{
-	struct lease_waiter *w = calloc(1, sizeof(*w));
-
-	if (!w)
-		return CSV_NOMEM;
-	w->op = op;
-	csv_list_push_back(&im->waiters, &w->link);
-	csv_op_await(op);
-	return CSV_WAIT;
-}
-
 /* With the mutex. INTERNAL: *mine is to be taken by this operation. */
 static enum csv_err look(struct csv_leases *ls, struct csv_op *op, struct csv_iref image, const char *vm,
 			 struct csv_lease_ref *ref, struct lease_image **mine, struct csv_why *why)
@@ -314,8 +311,8 @@ static enum csv_err look(struct csv_leases *ls, struct csv_op *op, struct csv_ir
 	if (im && im->image.gen != image.gen)
 		return CSV_STALE;
 	if (im && im->owner != op) {
-		if (im->state != LEASE_HELD)
-			return wait_for(im, op);
+		if (im->state != LEASE_HELD) /* another operation takes it or gives it back */
+			return wait_in(&im->waiters, op);
 		if (strcmp(im->l.vm, vm) != 0)
 			return refuse(ls, &im->l, vm, why);
 		im->shares++;

@@ -50,6 +50,8 @@ void csv_leases_free(struct csv_leases *ls); /* no operation is under way; lease
 enum csv_err csv_lease_open(struct csv_leases *ls, struct csv_op *op, struct csv_iref image, uint64_t block,
 			    const char *vm, struct csv_lease_ref **ref, struct csv_why *why);
 void csv_lease_cancel(struct csv_leases *ls, struct csv_op *op);
+/* For an operation that waits for somebody's close. CSV_WAIT: park op; it runs again in about 50 ms. NOMEM. */
+enum csv_err csv_lease_pause(struct csv_leases *ls, struct csv_op *op);
 /*
  * Gives a share back. CSV_WAIT: park and call again. CSV_OK: ref is gone. Another error (the volume is out): so it is.
  * The last share needs inode.I EX if times have to be written, which this asks for itself. Call csv_file_put() later.

@@ -42,7 +42,6 @@ struct lease_image {
 	bool written; /* the transaction has ended, lease.I is pinned, the commit is on its way or over */
 	enum csv_err commit_err;
 	struct csv_commit_wait commit;
-	struct csv_list retry; /* in csv_leases.retries: tries again a little later */
 	unsigned tries;
 };
 
@@ -62,7 +61,7 @@ struct csv_leases {
 	pthread_t retry;
 	bool stop;
 	struct csv_list images;
-	struct csv_list retries;
+	struct csv_list retries; /* struct lease_waiter: operations that run again a little later */
 	/* lun_watch.c */
 	pthread_t watcher;
 	bool watching; /* there is that thread */

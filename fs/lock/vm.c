@@ -149,7 +149,7 @@ enum csv_err csv_vm_set(struct csv_vms *v, uint32_t pid, const char *name)
 	return err;
 }
 
-void csv_vm_of(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX + 1])
+static bool find_name(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX + 1])
 {
 	uint64_t start = 0, first = 0;
 	uint32_t ppid = 0, p;
@@ -169,4 +169,20 @@ void csv_vm_of(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX + 1])
 	else
 		snprintf(name, CSV_VMNAME_MAX + 1, "%u:%llu", pid, (unsigned long long)first);
 	pthread_mutex_unlock(&v->mutex);
+	return vm != NULL;
+}
+
+void csv_vm_of(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX + 1])
+{
+	find_name(v, pid, name);
+}
+
+bool csv_vm_registered(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX + 1])
+{
+	bool none;
+
+	pthread_mutex_lock(&v->mutex);
+	none = csv_list_empty(&v->list);
+	pthread_mutex_unlock(&v->mutex);
+	return !none && find_name(v, pid, name);
 }

@@ -6,6 +6,7 @@
 #ifndef CSV_LOCK_VM_H
 #define CSV_LOCK_VM_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "csv/err.h"
@@ -20,5 +21,7 @@ uint32_t csv_process_of(uint32_t tid);
 enum csv_err csv_vm_set(struct csv_vms *v, uint32_t pid, const char *name);
 /* pid: as in the FUSE request, a thread will do. Never fails; a process that is gone is "pid:0". */
 void csv_vm_of(struct csv_vms *v, uint32_t pid, char vm[CSV_VMNAME_MAX + 1]);
+/* The same; false if the process belongs to no registered VM, and then `vm` says nothing. Faster if there is none. */
+bool csv_vm_registered(struct csv_vms *v, uint32_t pid, char vm[CSV_VMNAME_MAX + 1]);
 
 #endif

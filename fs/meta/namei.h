@@ -38,6 +38,7 @@ struct csv_new {
 	uint32_t mode;              /* type and bits; ctx->umask, or the directory's default ACL, takes some away */
 	uint32_t rdev_major, rdev_minor;
 	const char *target;         /* symlink */
+	bool log;                   /* a file that does not become an image by its directory's flag */
 };
 /*
  * dir EX and ctx->ags EX. Makes a file, directory, symlink or special file.  The new blocks are covered by the new

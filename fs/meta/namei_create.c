@@ -94,7 +94,8 @@ static enum csv_err fill(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_bu
 	err = csv_acl_inherit(txn, ctx, dir, inode);
 	if (err)
 		return err;
-	if (S_ISREG(what->mode) && (csv_name_is_image(name) || csv_le32_get(dd->flags) & CSV_INODE_IMAGE_INHERIT))
+	if (S_ISREG(what->mode) &&
+	    (csv_name_is_image(name) || (!what->log && csv_le32_get(dd->flags) & CSV_INODE_IMAGE_INHERIT)))
 		return csv_lease_create(txn, ctx, inode);
 	return CSV_OK;
 }

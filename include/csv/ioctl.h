@@ -18,10 +18,10 @@
 #define CSV_IMAGE_UNMARK 2u /* the reverse; EBUSY while it is leased, too */
 
 struct csv_ioctl_image {
-	char name[256];             /* in: a regular file in the directory, NUL-terminated */
+	char name[256];             /* in: a regular file in the directory, NUL-terminated; ".": the directory's own flag */
 	uint32_t op;                /* in: CSV_IMAGE_* */
 	/* out, as things are after op: */
-	uint32_t image;             /* 1: has leases */
+	uint32_t image;             /* 1: has leases; of a directory: new files in it will */
 	uint64_t extents;           /* pieces of the map that are not holes */
 	uint32_t lease_mode;        /* enum csv_lease_mode; NONE: nobody's, and what follows tells of the last holder */
 	uint32_t lease_run;         /* 1: the holder may have written */

@@ -35,10 +35,7 @@ static enum csv_err look(const char *path, const char *self, const char *vm, str
 		return CSV_OK;
 	if (err)
 		return err;
-	if (!image.image)
-		return csv_fail(why, CSV_INVAL, "mark it: csvadm vhd mark PATH",
-				"%.120s is no image: two VMs could write it", path);
-	d->images++;
+	d->images++; /* if it is none yet, it becomes one when the VM opens it */
 	if (image.lease_mode == CSV_LEASE_NONE || !image.lease_alive)
 		return CSV_OK;
 	if (strcmp(image.lease_vm, vm))

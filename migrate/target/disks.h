@@ -16,8 +16,7 @@ struct csv_disks {
 /*
  * Looks at the disks that VM `vm` will write on node `self`.  What is not on csvfs does not count, nor what is not there,
  * which QEMU tells better.  LEASED: another VM has one, *why names it and its node; BUSY: the VM's disks are on two other
- * nodes; INVAL: a file on csvfs that is no image, so that nothing keeps two VMs from writing it.  May be called in a forked
- * child of a process with threads.
+ * nodes.  May be called in a forked child of a process with threads.
  */
 enum csv_err csv_disks_look(char *const *paths, unsigned n, const char *self, const char *vm, struct csv_disks *d,
 			    struct csv_why *why);

@@ -144,11 +144,11 @@ def test_times_survive_remount(volume):
     volume.check()
 
 
-def test_rename_makes_no_image(mnt):
+def test_rename_makes_an_image(mnt):
     (mnt / "plain").write_bytes(b"1")
     os.rename(mnt / "plain", mnt / "now.vhd")
     a = Holder(mnt / "now.vhd")
-    os.close(os.open(mnt / "now.vhd", os.O_RDWR))
+    busy(os.open, mnt / "now.vhd", os.O_RDWR)
     a.close()
 
 
@@ -243,10 +243,10 @@ def test_unmark_gives_the_lease_block_back(volume, mnt):
         holder.close()
 
 
-def test_a_rename_changes_no_flag(volume, mnt):
-    (mnt / "disk.tmp").write_bytes(b"x")
-    os.rename(mnt / "disk.tmp", mnt / "disk.vhd")
-    assert vhd(volume, "info", mnt / "disk.vhd")["image"] is False
+def test_a_rename_takes_no_flag_away(volume, mnt):
+    (mnt / "disk.vhd").write_bytes(b"x")
+    os.rename(mnt / "disk.vhd", mnt / "disk.tmp")
+    assert vhd(volume, "info", mnt / "disk.tmp")["image"] is True
 
 
 def test_vhd_create_makes_an_image_of_any_name(volume, mnt, tmp_path):
@@ -259,8 +259,8 @@ def test_vhd_create_makes_an_image_of_any_name(volume, mnt, tmp_path):
 
 def test_image_of_others_and_of_nothing(volume, mnt):
     assert vhd(volume, "mark", mnt / "nothing", code=4)["error"]["code"] == "noent"
-    (mnt / "dir.vhd").mkdir()
-    vhd(volume, "mark", mnt / "dir.vhd", code=2)
+    os.mkfifo(mnt / "pipe.vhd")
+    vhd(volume, "mark", mnt / "pipe.vhd", code=2)
 
 
 def test_vm_launch_refuses_what_is_no_image(volume, mnt, tmp_path):

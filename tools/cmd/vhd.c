@@ -7,6 +7,7 @@
 #include <endian.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -262,29 +263,52 @@ static enum csv_err one_path(struct csv_call *c)
 	return CSV_OK;
 }
 
-enum csv_err csv_cmd_vhd_info(struct csv_call *c)
+/* A directory is asked about itself, as ".": the parent of a mount point is not on the volume. */
+static enum csv_err ask_directory(struct csv_call *c, uint32_t op)
 {
-	enum csv_err err = one_path(c);
+	struct csv_ioctl_image image;
+	char self[PATH_MAX + sizeof("/.")];
+	enum csv_err err;
 
-	return err ? err : describe(c, c->what);
+	snprintf(self, sizeof(self), "%s/.", c->what);
+	err = csv_image_ask(self, op, &image, &c->why);
+	if (err)
+		return err;
+	c->result = json_object();
+	csv_out_str(c->result, "path", c->what);
+	csv_out_str(c->result, "type", "directory");
+	json_object_set_new(c->result, "image", json_boolean(image.image));
+	json_object_set_new(c->result, "lease", json_null());
+	return CSV_OK;
 }
 
-static enum csv_err change(struct csv_call *c, uint32_t op)
+/* Does op to the command's path, and describes the result. */
+static enum csv_err ask(struct csv_call *c, uint32_t op)
 {
 	struct csv_ioctl_image image;
 	enum csv_err err = one_path(c);
+	struct stat st;
 
-	if (!err)
+	if (err)
+		return err;
+	if (!stat(c->what, &st) && S_ISDIR(st.st_mode))
+		return ask_directory(c, op);
+	if (op != CSV_IMAGE_INFO)
 		err = csv_image_ask(c->what, op, &image, &c->why);
 	return err ? err : describe(c, c->what);
 }
 
+enum csv_err csv_cmd_vhd_info(struct csv_call *c)
+{
+	return ask(c, CSV_IMAGE_INFO);
+}
+
 enum csv_err csv_cmd_vhd_mark(struct csv_call *c)
 {
-	return change(c, CSV_IMAGE_MARK);
+	return ask(c, CSV_IMAGE_MARK);
 }
 
 enum csv_err csv_cmd_vhd_unmark(struct csv_call *c)
 {
-	return change(c, CSV_IMAGE_UNMARK);
+	return ask(c, CSV_IMAGE_UNMARK);
 }

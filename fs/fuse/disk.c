@@ -1,0 +1,193 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Which files become images without `csvadm vhd mark`: those that a VM opens as disks, and those that a rename or link
+ * gives an image's name (docs/LOCKING.md, "Which files have leases").
+ *
+ * Such a file may be open already, here or on another node.  Readers need no lease.  A handle that was opened for
+ * writing before the mark takes the lease at its next write, and that write fails if somebody else has it.
+ */
+#include "fs/fuse/disk.h"
+
+#include <fcntl.h>
+#include <string.h>
+
+#include "fs/fuse/caller.h"
+#include "fs/fuse/ops.h"
+#include "fs/handoff.h"
+#include "fs/lock/lease.h"
+#include "fs/lock/vm.h"
+
+#define SECTOR 512u
+#define SMALL_FILE (64u << 10) /* an empty qcow2 image is larger, and need not end on a sector boundary */
+#define CLOSE_PAUSES 10u       /* how long the VM waits for a writer whose RELEASE may be on its way */
+
+/* ---- marking ------------------------------------------------------------------------ */
+
+/* The file in *attr becomes an image; its inode, lease.I and a group are held EX. */
+static enum csv_err mark(struct csv_freq *r, const struct csv_attr *attr)
+{
+	struct csv_attr to = { .flags = attr->flags | CSV_INODE_IMAGE, .ctime = attr->ctime };
+
+	TRY(csv_setattr(&r->ctx, attr->ref, CSV_SET_FLAGS | CSV_SET_CTIME, &to, &r->tid));
+	/* An open that cannot get lease.I reads the new block from the LUN (csv_lease_peek). */
+	return csv_journal_sync_res(&r->m->fs, csv_res(CSV_RES_LEASE, attr->ref.ino));
+}
+
+/* ---- by use --------------------------------------------------------------------------- */
+
+static bool caller_is_named(const struct csv_freq *r)
+{
+	char vm[CSV_VMNAME_MAX + 1];
+
+	return csv_vm_registered(r->m->vms, r->pid, vm);
+}
+
+bool disk_creates_log(const struct csv_freq *r)
+{
+	int flags = r->u.open.flags;
+
+	return flags & O_APPEND ||
+	       ((flags & O_ACCMODE) == O_WRONLY && (caller_is_named(r) || csv_caller_is_qemu((pid_t)r->pid)));
+}
+
+bool disk_is_opened(const struct csv_freq *r)
+{
+	int flags = r->u.open.flags, access = flags & O_ACCMODE;
+	uint64_t size = r->attr.size;
+
+	/* Logs, pid files and swtpm's state are written through O_WRONLY or O_APPEND. A disk has to be readable. */
+	if (r->m->fs.readonly || access == O_WRONLY || flags & O_APPEND)
+		return false;
+	/* Definitions, scripts and keys are small and have odd sizes. */
+	if (access == O_RDONLY && size < SMALL_FILE && (!size || size % SECTOR))
+		return false;
+	/* QEMU uses O_NOFOLLOW for the files of a directory that it shares with its guest (9p), never for disks. */
+	if (caller_is_named(r))
+		return !(flags & O_NOFOLLOW && csv_caller_is_qemu((pid_t)r->pid));
+	/* Any user can run QEMU, so it marks only what the kernel lets it write. */
+	return access == O_RDWR && !(flags & O_NOFOLLOW) && csv_caller_is_qemu((pid_t)r->pid);
+}
+
+struct writer {
+	struct csv_iref ref;
+	uint32_t except, pid; /* processes; pid 0: none was found */
+};
+
+static void find_writer(void *arg, struct csv_handle *h)
+{
+	struct writer *w = arg;
+
+	if (h->writable && h->ref.ino == w->ref.ino && h->pid != w->except)
+		w->pid = h->pid;
+}
+
+/* BUSY: another process of this node is writing the file, for example a copy that has not finished. */
+static enum csv_err check_no_writer(struct csv_freq *r)
+{
+	struct writer w = { .ref = r->attr.ref, .except = csv_process_of(r->pid) };
+
+	csv_handle_each(r->m->handles, find_writer, &w);
+	if (!w.pid)
+		return CSV_OK;
+	if (r->pauses < CLOSE_PAUSES)
+		return freq_pause(r);
+	csv_warn("inode %llu cannot become a disk of process %u: process %u has it open for writing",
+		 (unsigned long long)w.ref.ino, w.except, w.pid);
+	return CSV_BUSY;
+}
+
+static enum csv_err mark_opened(struct csv_freq *r)
+{
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
+	TRY(freq_missing(r));
+	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	if (r->attr.lease)
+		return CSV_OK;
+	TRY(check_no_writer(r));
+	TRY(freq_hold(r, CSV_RES_LEASE, r->ref.ino, CSV_EX));
+	TRY(freq_hold_ags(r));
+	TRY(freq_missing(r));
+	return mark(r, &r->attr);
+}
+
+enum csv_err disk_mark_opened(struct csv_freq *r)
+{
+	enum csv_err err = mark_opened(r);
+	bool cannot = err == CSV_BUSY || (err == CSV_NOSPC && !r->ctx.need.n);
+
+	/* A reader can do without the mark. A writer cannot: it would have no lease. */
+	return cannot && (r->u.open.flags & O_ACCMODE) == O_RDONLY ? CSV_OK : err;
+}
+
+/* ---- by name -------------------------------------------------------------------------- */
+
+enum csv_err disk_hold_named(struct csv_freq *r, struct csv_iref file, bool *wanted)
+{
+	struct csv_attr attr;
+
+	*wanted = csv_name_is_image(r->name2 ? r->name2 : r->name) && !(r->name2 && csv_name_is_image(r->name));
+	if (!*wanted && r->name2 && r->ref.ino != r->ref2.ino) {
+		TRY(csv_getattr(&r->ctx, r->ref2, &attr));
+		*wanted = attr.flags & CSV_INODE_IMAGE_INHERIT;
+	}
+	if (!*wanted)
+		return CSV_OK;
+	TRY(csv_getattr(&r->ctx, file, &attr));
+	*wanted = S_ISREG(attr.mode) && !attr.lease;
+	if (*wanted)
+		TRY(freq_hold(r, CSV_RES_LEASE, file.ino, CSV_EX));
+	return freq_missing(r);
+}
+
+void disk_mark_named(struct csv_freq *r, struct csv_iref file)
+{
+	struct csv_attr attr;
+	enum csv_err err = csv_getattr(&r->ctx, file, &attr);
+
+	if (err == CSV_OK)
+		err = mark(r, &attr);
+	if (err != CSV_OK)
+		csv_warn("inode %llu has an image's name but cannot be marked until a VM opens it: %s",
+			 (unsigned long long)file.ino, csv_err_text(err));
+}
+
+/* ---- handles that are older than the mark ---------------------------------------------- */
+
+struct late_share {
+	struct csv_freq *r;
+	char vm[CSV_VMNAME_MAX + 1];
+};
+
+/* If two writes of the handle have each taken a share, the second one stays with its request. */
+static void give_share(void *arg, struct csv_handle *h)
+{
+	struct late_share *s = arg;
+
+	if (h->lease)
+		return;
+	memcpy(h->vm, s->vm, sizeof(h->vm));
+	h->lease = s->r->lease;
+	s->r->lease = NULL;
+	h->image = true;
+}
+
+enum csv_err disk_lease_late(struct csv_freq *r)
+{
+	struct late_share s = { .r = r };
+
+	if (r->handle->image && !r->leasing)
+		return CSV_OK;
+	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	if (!r->attr.lease)
+		return CSV_OK;
+	if (!r->slow) {
+		r->slow = true;
+		freq_again(r);
+		return FREQ_LATER;
+	}
+	TRY(freq_lease(r));
+	csv_vm_of(r->m->vms, r->pid, s.vm);
+	csv_handle_with(r->m->handles, r->handle, give_share, &s);
+	csv_mount_handle_tell(r->m, r->handle);
+	return CSV_OK;
+}

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Files become images when a VM uses them as disks, or when they get an image's name. Errors as from a body (req.h). */
+#ifndef CSV_FUSE_DISK_H
+#define CSV_FUSE_DISK_H
+
+#include "fs/fuse/req.h"
+
+/* Whether this open, of the plain file in r->attr, is that of a VM which opens a disk. */
+bool disk_is_opened(const struct csv_freq *r);
+/*
+ * Marks r->ref for such an open; names its own locks, in a worker.  BUSY: another process of this node writes the file.
+ * An open for reading gets OK even if the file could not be marked.
+ */
+enum csv_err disk_mark_opened(struct csv_freq *r);
+/* Whether this create makes a log, which does not inherit the flag of its directory. */
+bool disk_creates_log(const struct csv_freq *r);
+
+/*
+ * For a rename (r->name2 is set) or a link of `file` into r->ref2; the inodes and a group are held EX.  hold: *wanted says
+ * whether the new name makes the file an image, and takes the lock for that.  mark: after the name has been made.
+ */
+enum csv_err disk_hold_named(struct csv_freq *r, struct csv_iref file, bool *wanted);
+void disk_mark_named(struct csv_freq *r, struct csv_iref file);
+
+/*
+ * Before a write through r->handle, with the inode held.  If the file became an image after the handle was opened, the
+ * handle takes the lease now.  LEASED: somebody else has it.
+ */
+enum csv_err disk_lease_late(struct csv_freq *r);
+
+#endif
