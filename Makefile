@@ -350,12 +350,18 @@ lint:
 PREFIX ?= /usr/local
 # Where libvirt looks for lock managers, whatever our PREFIX.
 LIBVIRT_LOCKS ?= /usr/lib/$(shell $(CC) -print-multiarch)/libvirt/lock-driver
+# Where mount(8) looks for its helpers, whatever our PREFIX. mkfs(8) and fsck(8) look there too.
+HELPERDIR ?= $(realpath /sbin)
 install: all
 	install -d $(DESTDIR)$(PREFIX)/sbin $(DESTDIR)/etc/csvfs/hooks $(DESTDIR)/etc/csvfs/chap $(DESTDIR)/var/lib/csvfs
 	install -m 755 $(BINS) $(DESTDIR)$(PREFIX)/sbin
 	install -D -m 644 $(PLUGIN) $(DESTDIR)$(LIBVIRT_LOCKS)/csv.so
 	install -D -m 755 migrate/libvirt/qemu-hook $(DESTDIR)/etc/libvirt/hooks/qemu.d/csvfs
 	for name in mkfs mount fsck; do ln -sf csvadm $(DESTDIR)$(PREFIX)/sbin/$$name.csvfs; done
+	install -d $(DESTDIR)$(HELPERDIR)
+	for name in mkfs fsck mount mount.fuse umount.fuse; do \
+		ln -sfr $(DESTDIR)$(PREFIX)/sbin/csvadm $(DESTDIR)$(HELPERDIR)/$$name.csvfs || exit; \
+	done
 	chmod 700 $(DESTDIR)/etc/csvfs/chap
 	for hook in vm-launch vm-migrate; do \
 		[ -e $(DESTDIR)/etc/csvfs/hooks/$$hook ] || install -m 755 migrate/hook/$$hook $(DESTDIR)/etc/csvfs/hooks || exit; \

@@ -49,7 +49,8 @@ struct csv_mount_opts {
 	bool readonly;
 	bool foreground;
 	bool node_given;
-	bool nosuid, nodev, noexec; /* the kernel's part, as mount(8) has it */
+	bool sloppy;		    /* mount -s: unknown options get a warning instead of an error */
+	bool nosuid, nodev, noexec, noatime; /* the kernel's part, as mount(8) has it */
 	bool no_discard;	  /* what is freed is not given back to the LUN */
 	bool takeover;		  /* keys of others are removed, whoever has them (fs/ctl/keys.h) */
 	unsigned path_timeout_ms; /* 0: not given */

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <unistd.h>
 
 #include "lib/number.h"
@@ -13,7 +14,7 @@
 #define PATH_TIMEOUT_MAX_S 86400u
 #define OPTIONS                                                                                                        \
 	"lock=auto|cpg|dlm|local, ro, node=NAME, path_timeout=SECONDS, takeover, nodiscard, nosuid, nodev, noexec, "   \
-	"log=FILE, run_dir=DIR, foreground"
+	"noatime, log=FILE, run_dir=DIR, foreground"
 
 static enum csv_err lock_option(struct csv_mount_opts *o, const char *value, struct csv_why *why)
 {
@@ -42,16 +43,36 @@ static enum csv_err seconds_option(struct csv_mount_opts *o, const char *value, 
 	return CSV_OK;
 }
 
-/* mount(8) hands all of these to every filesystem; the kernel's part is not ours to see. */
+static bool listed(const char *const *names, const char *name)
+{
+	while (*names && strcmp(*names, name))
+		names++;
+	return *names != NULL;
+}
+
+/* Options that are meant for mount(8) or systemd, and options that ask for what csvfs does anyway. */
 static bool ignored(const char *name)
 {
-	static const char *const names[] = { "rw",     "_netdev", "defaults", "auto", "noauto",
-					     "nofail", "noatime", "relatime", "user" };
+	static const char *const for_others[] = { "_netdev", "defaults", "auto",   "noauto",  "nofail",
+						  "comment", "user",	 "nouser", "users",   "nousers",
+						  "owner",   "noowner",	 "group",  "nogroup", "helper",
+						  "uhelper", "silent",	 "loud",   NULL };
+	static const char *const always_so[] = { "async",      "relatime",   "norelatime", "nostrictatime",
+						 "diratime",   "nodiratime", "lazytime",   "nolazytime",
+						 "nomand",     "noiversion", "symfollow",  "acl",
+						 "user_xattr", NULL };
 
-	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
-		if (!strcmp(name, names[i]))
-			return true;
-	return false;
+	return listed(for_others, name) || listed(always_so, name) || !strncasecmp(name, "x-", 2);
+}
+
+/* Standard options that promise something that csvfs does not do. Even a sloppy mount refuses them. */
+static bool unsupported(const char *name)
+{
+	static const char *const names[] = { "sync",	  "dirsync",	"strictatime",	"nosymfollow", "mand",
+					     "iversion",  "noacl",	"nouser_xattr", "remount",     "context",
+					     "fscontext", "defcontext", "rootcontext",	NULL };
+
+	return listed(names, name);
 }
 
 /* nosuid, suid and the like: the last one counts, as mount(8) puts "user,suid" in this order. */
@@ -67,6 +88,8 @@ static bool kernel_option(struct csv_mount_opts *o, const char *name)
 		o->nodev = no;
 	else if (!strcmp(name, "exec"))
 		o->noexec = no;
+	else if (!strcmp(name, "atime"))
+		o->noatime = no;
 	else
 		return false;
 	return true;
@@ -91,17 +114,23 @@ static enum csv_err one_option(struct csv_mount_opts *o, char *opt, struct csv_w
 		o->log = value;
 	} else if (!strcmp(opt, "run_dir") && value) {
 		o->run_dir = value;
-	} else if (!strcmp(opt, "ro") && !value) {
-		o->readonly = true;
+	} else if ((!strcmp(opt, "ro") || !strcmp(opt, "rw")) && !value) {
+		o->readonly = opt[1] == 'o';
+	} else if (!strcmp(opt, "sloppy") && !value) {
+		o->sloppy = true;
 	} else if ((!strcmp(opt, "discard") || !strcmp(opt, "nodiscard")) && !value) {
 		o->no_discard = *opt == 'n';
 	} else if (!strcmp(opt, "takeover") && !value) {
 		o->takeover = !getenv("CSV_REMOUNT"); /* said of one moment, by who mounted it then */
 	} else if (!strcmp(opt, "foreground") && !value) {
 		o->foreground = true;
+	} else if (unsupported(opt)) {
+		return csv_fail(why, CSV_USAGE, "mount without it", "csvfs does not support the mount option %s", opt);
 	} else if (!ignored(opt) && (value || !kernel_option(o, opt))) {
-		return csv_fail(why, CSV_USAGE, "known are " OPTIONS, "unknown mount option %.80s%s", opt,
-				value ? "=" : "");
+		if (!o->sloppy)
+			return csv_fail(why, CSV_USAGE, "known are " OPTIONS, "unknown mount option %.80s%s", opt,
+					value ? "=" : "");
+		fprintf(stderr, "csvfs: warning: ignoring the unknown mount option %.80s\n", opt);
 	}
 	return CSV_OK;
 }

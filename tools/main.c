@@ -104,7 +104,7 @@ int csv_csvadm_main(int argc, char **argv)
 	int used;
 
 	csv_why_init(&c.why);
-	optind = 1;
+	optind = 0; /* glibc: start anew */
 	if (globals(&c, argc, argv)) {
 		csv_out_error(c.what, &c.why, c.json);
 		return csv_err_exit(c.why.err);

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/mounts.h"
 
+#include <fcntl.h>
 #include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "lib/mountfile.h"
 
@@ -53,4 +55,32 @@ bool csv_mount_lun(const char *run_dir, const char *name, char *lun, size_t size
 	if (!w.yes)
 		csv_mountfile_each(run_dir, on_mount, &w);
 	return w.yes;
+}
+
+void csv_mount_device(const char *dir, char device[CSV_MOUNT_DEVICE_SIZE])
+{
+	struct statx st;
+
+	*device = 0;
+	if (!statx(AT_FDCWD, dir, AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT, 0, &st))
+		snprintf(device, CSV_MOUNT_DEVICE_SIZE, "%u:%u", st.stx_dev_major, st.stx_dev_minor);
+}
+
+bool csv_mount_seen_by(const char *pid, const char *device)
+{
+	char path[300], number[CSV_MOUNT_DEVICE_SIZE], *line = NULL;
+	bool seen = false;
+	size_t size = 0;
+	FILE *table;
+
+	snprintf(path, sizeof(path), "/proc/%s/mountinfo", pid);
+	table = fopen(path, "re");
+	if (!table)
+		return false;
+	while (!seen && getline(&line, &size, table) > 0)
+		seen = sscanf(line, "%*s %*s %31s", number) == 1 && !strcmp(number, device) &&
+		       strstr(line, " - fuse.csvfs ");
+	free(line);
+	fclose(table);
+	return seen;
 }

@@ -12,4 +12,10 @@
  */
 bool csv_mount_lun(const char *run_dir, const char *name, char *lun, size_t size);
 
+#define CSV_MOUNT_DEVICE_SIZE 32
+/* "MAJOR:MINOR" of what is mounted on `dir`; empty if unknown. Sends no request to csvfs. */
+void csv_mount_device(const char *dir, char device[CSV_MOUNT_DEVICE_SIZE]);
+/* Whether a process (its name in /proc) has a csvfs mount of that device in its mount table. */
+bool csv_mount_seen_by(const char *pid, const char *device);
+
 #endif

@@ -7,42 +7,11 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fs/disk/keys.h"
 #include "tools/csvadm.h"
+#include "tools/mount_helper.h"
 
 #define FSCK_USAGE 16 /* fsck(8) */
-
-/* mount(8): 1 wrong use, 32 mount failure, 2 system error. */
-static int mount_code(int code)
-{
-	return code == 0 ? 0 : code == csv_err_exit(CSV_USAGE) ? 1 : 32;
-}
-
-/* mount.csvfs LUN DIR [-sfnv] [-o opts]: of the letters only -o means something here. */
-static int as_mount(int argc, char **argv)
-{
-	char *words[8] = { argv[0], strdup("mount") }, *opts = NULL;
-	int n = 2, c;
-
-	optind = 1;
-	while ((c = getopt(argc, argv, "sfnvo:")) >= 0) {
-		if (c == 'o')
-			opts = optarg;
-		else if (c == 'f')
-			return 0; /* mount -f: everything but the mount itself */
-		else if (c == '?')
-			return 1;
-	}
-	if (argc - optind != 2)
-		return 1;
-	/* mount(8) gives LUN and DIR first, then the options: getopt has moved the options ahead. */
-	for (int i = optind; i < argc && n < 4; i++)
-		words[n++] = argv[i];
-	if (opts) {
-		words[n++] = strdup("-o");
-		words[n++] = opts;
-	}
-	return mount_code(csv_csvadm_main(n, words));
-}
 
 static int as(const char *verb, int argc, char **argv)
 {
@@ -65,6 +34,7 @@ struct fsck_wish {
 	const char *fd; /* what stands behind -C: "" if it is the next word; NULL: no -C */
 	bool look;	/* -n */
 	bool mend;	/* -a, -p, -y */
+	bool boot;	/* -a, -p */
 };
 
 /* One option word, maybe of several letters: 0, or the exit code with a line on standard error. */
@@ -77,6 +47,7 @@ static int fsck_option(const char *word, struct fsck_wish *wish)
 		}
 		wish->look |= *p == 'n';
 		wish->mend |= strchr("apy", *p) != NULL;
+		wish->boot |= strchr("ap", *p) != NULL;
 		if (strchr("apynfv", *p))
 			continue;
 		if (*p == 'r')
@@ -86,6 +57,24 @@ static int fsck_option(const char *word, struct fsck_wish *wish)
 		return FSCK_USAGE;
 	}
 	return 0;
+}
+
+/* A node that boots normally finds its volumes in use by the others. Any error is left for the check to report. */
+static bool cluster_uses(const char *lun)
+{
+	struct csv_bdev *dev;
+	struct csv_super sb;
+	struct csv_why why;
+	bool used;
+
+	csv_why_init(&why);
+	if (csv_bdev_open(lun, CSV_BDEV_RDONLY, &dev, &why))
+		return false;
+	used = !csv_super_read(dev, &sb, &why) && *sb.cluster && csv_keys_refuse(dev, &sb, 0, &why) == CSV_BUSY;
+	csv_bdev_close(dev);
+	if (used)
+		printf("fsck.csvfs: volume %s is in use by cluster %s; skipping the check\n", sb.name, sb.cluster);
+	return used;
 }
 
 /*
@@ -118,6 +107,8 @@ static int as_fsck(int argc, char **argv)
 		fprintf(stderr, "fsck.csvfs: -n and one of -y, -a, -p exclude each other\n");
 		return FSCK_USAGE;
 	}
+	if (wish.boot && n > 1 && cluster_uses(argv[n - 1]))
+		return 0;
 	/* Each of -y, -a and -p has left its place. */
 	if (wish.mend)
 		argv[n++] = repair;
@@ -128,8 +119,10 @@ int csv_other_name(const char *name, int argc, char **argv)
 {
 	if (!strcmp(name, "mkfs.csvfs"))
 		return as("format", argc, argv);
-	if (!strcmp(name, "mount.csvfs"))
-		return as_mount(argc, argv);
+	if (!strcmp(name, "mount.csvfs") || !strcmp(name, "mount.fuse.csvfs"))
+		return csv_mount_helper(argc, argv);
+	if (!strcmp(name, "umount.fuse.csvfs"))
+		return csv_umount_helper(argc, argv);
 	if (!strcmp(name, "fsck.csvfs"))
 		return as_fsck(argc, argv);
 	return -1;

@@ -109,9 +109,9 @@ static void options(const struct csv_mount_opts *o, char *text, size_t size)
 	char lun[2048];
 
 	escape(lun, sizeof(lun), o->lun);
-	snprintf(text, size, "-oallow_other,default_permissions,max_read=%u,subtype=csvfs,fsname=%s,%s,%s,%s%s", MAX_IO,
-		 lun, o->nosuid ? "nosuid" : "suid", o->nodev ? "nodev" : "dev", o->noexec ? "noexec" : "exec",
-		 o->readonly ? ",ro" : "");
+	snprintf(text, size, "-oallow_other,default_permissions,max_read=%u,subtype=csvfs,fsname=%s,%s,%s,%s%s%s",
+		 MAX_IO, lun, o->nosuid ? "nosuid" : "suid", o->nodev ? "nodev" : "dev", o->noexec ? "noexec" : "exec",
+		 o->noatime ? ",noatime" : "", o->readonly ? ",ro" : "");
 }
 
 enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why)

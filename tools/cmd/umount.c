@@ -18,10 +18,12 @@
 #include "lib/farewell.h"
 #include "lib/mountfile.h"
 #include "tools/csvadm.h"
+#include "tools/mounts.h"
 
 struct place {
 	const char *asked;
 	char dir[512];
+	int flags; /* of umount2(2) */
 	bool found;
 	bool dead; /* its csvfs has died, and csvlockd wants to mount it again */
 };
@@ -70,7 +72,7 @@ static enum csv_err unmount(struct csv_call *c, const struct place *p)
 	if (p->dead)
 		csv_mountfile_remove(c->run_dir, p->dir);
 	/* Nobody who has something open in a dead mount can make use of it; and csvlockd may have taken it away. */
-	if (!umount2(p->dir, UMOUNT_NOFOLLOW | (p->dead ? MNT_DETACH : 0)) || (p->dead && errno == EINVAL))
+	if (!umount2(p->dir, UMOUNT_NOFOLLOW | p->flags | (p->dead ? MNT_DETACH : 0)) || (p->dead && errno == EINVAL))
 		return CSV_OK;
 	if (errno == EBUSY)
 		return csv_fail(&c->why, CSV_BUSY, "close what is open there (csvadm handle list, fuser -vm)",
@@ -118,8 +120,9 @@ static bool serves(const char *pid, const char *dir)
 		return false;
 	exe[n] = 0;
 	snprintf(path, sizeof(path), "/proc/%s/ns/mnt", pid);
-	if (strcmp(basename(exe), "csvfs") || stat("/proc/self/ns/mnt", &ours) || stat(path, &theirs) ||
-	    ours.st_ino != theirs.st_ino)
+	if (strcmp(basename(exe), "csvfs") && strcmp(basename(exe), "csvfs (deleted)")) /* replaced by an upgrade */
+		return false;
+	if (stat("/proc/self/ns/mnt", &ours) || stat(path, &theirs) || ours.st_ino != theirs.st_ino)
 		return false;
 	snprintf(path, sizeof(path), "/proc/%s/cmdline", pid);
 	fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -197,16 +200,29 @@ static enum csv_err wait_end(struct csv_call *c, const struct place *p, pid_t pi
 	return tell(c, p, &f);
 }
 
-enum csv_err csv_cmd_umount(struct csv_call *c)
+/* Whether any process still sees a csvfs mount of this device: a bind mount, or a copy in another mount namespace. */
+static bool mounted_elsewhere(const char *device)
 {
-	struct place p = { 0 };
+	DIR *proc = opendir("/proc");
+	bool found = false;
+	struct dirent *e;
+
+	while (proc && !found && (e = readdir(proc)))
+		found = isdigit((unsigned char)*e->d_name) && csv_mount_seen_by(e->d_name, device);
+	if (proc)
+		closedir(proc);
+	return found;
+}
+
+/* as_helper: for umount(8), which succeeds when the mount point is free, also if csvfs has to go on serving others. */
+static enum csv_err umount_and_wait(struct csv_call *c, const char *name, int flags, bool as_helper)
+{
+	struct place p = { .asked = name, .flags = flags };
+	char device[CSV_MOUNT_DEVICE_SIZE];
 	int pidfd = -1, ear = -1;
 	enum csv_err err;
 	pid_t pid;
 
-	if (c->argc != 2)
-		return csv_usage(c, "a directory or a volume is needed");
-	p.asked = c->argv[1];
 	c->what = p.asked;
 	err = locate(c, &p);
 	if (err)
@@ -216,14 +232,26 @@ enum csv_err csv_cmd_umount(struct csv_call *c)
 		pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
 		ear = csv_farewell_listen(pid);
 	}
+	csv_mount_device(p.dir, device);
 	err = unmount(c, &p);
-	if (!err && pidfd >= 0)
+	if (!err && pidfd >= 0 && !(as_helper && (flags & MNT_DETACH || mounted_elsewhere(device))))
 		err = wait_end(c, &p, pid, pidfd, ear);
-	else if (!err)
+	else if (!err && (p.dead || !as_helper))
 		tell_dead(c, &p);
 	if (pidfd >= 0)
 		close(pidfd);
 	if (ear >= 0)
 		close(ear);
 	return err;
+}
+
+enum csv_err csv_cmd_umount(struct csv_call *c)
+{
+	return c->argc == 2 ? umount_and_wait(c, c->argv[1], 0, false)
+			    : csv_usage(c, "a directory or a volume is needed");
+}
+
+enum csv_err csv_umount(struct csv_call *c, const char *dir, int flags)
+{
+	return umount_and_wait(c, dir, flags, true);
 }
