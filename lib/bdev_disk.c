@@ -53,14 +53,12 @@ enum csv_err csv_disk_register(struct disk_dev *d, uint64_t key)
 {
 	enum csv_err err = CSV_UNREACH;
 
-	/* A path that does not answer registers when it is back and meets the conflict. */
+	/* One path is enough.  A path that is down or unavailable registers when it is back and meets the conflict. */
 	for (unsigned i = 0; i < d->npaths; i++) {
 		enum csv_err e = csv_pr_register_lasting(d->path[i], key);
 
-		if (e != CSV_OK && e != CSV_UNREACH)
-			return e;
-		if (e == CSV_OK)
-			err = CSV_OK;
+		if (e == CSV_OK || err == CSV_UNREACH)
+			err = e;
 	}
 	if (err == CSV_OK && key)
 		err = remember(d);
@@ -106,25 +104,16 @@ enum csv_err csv_disk_test_ready(struct disk_dev *d)
 	return err;
 }
 
-/*
- * The kernel has taken most unit attentions before we see any.  Power-on: what the cache held may be gone (J4).
- */
-static void note_attention(struct csv_scsi_port *port, int asc)
+/* The kernel has taken most unit attentions before we see any. */
+static void note_event(struct csv_scsi_port *port, const struct csv_scsi_rule *rule)
 {
-	csv_disk_note_attention(port->owner, asc);
-}
+	struct disk_dev *d = port->owner;
 
-void csv_disk_note_attention(struct disk_dev *d, int asc)
-{
-	enum csv_attention kind = csv_scsi_attention(asc);
-
-	if (kind == CSV_UA_POWER)
+	if (rule->events & CSV_LUN_CACHE_LOST)
 		csv_bdev_generation_bump(&d->dev);
 	pthread_mutex_lock(&d->lock);
-	if (d->has_guard && (kind == CSV_UA_POWER || kind == CSV_UA_RESET))
-		csv_disk_want_check(d, "the LUN was reset");
-	if (d->has_guard && kind == CSV_UA_RESERVATIONS)
-		csv_disk_want_check(d, "reservations of the LUN have changed");
+	if (d->has_guard && (rule->events & CSV_LUN_CHECK_KEY))
+		csv_disk_want_check(d, rule->text);
 	pthread_mutex_unlock(&d->lock);
 }
 
@@ -136,7 +125,7 @@ static void port_rest(struct csv_scsi_port *port, unsigned ms)
 void csv_disk_port_init(struct disk_dev *d, struct csv_scsi_port *port)
 {
 	port->owner = d;
-	port->attention = note_attention;
+	port->event = note_event;
 	port->rest = port_rest;
 }
 
@@ -153,6 +142,18 @@ struct pr_call {
 	struct csv_scsi_cmd *cmd;
 };
 
+/* A path that was unavailable when we registered has no key yet and gets a conflict; another path may have the key. */
+static enum csv_err fence(struct disk_dev *d, struct pr_call *c)
+{
+	enum csv_err err = CSV_CONFLICT;
+
+	for (unsigned i = 0; err == CSV_CONFLICT && (i == 0 || i < d->npaths); i++) {
+		d->current += i > 0;
+		ON_A_PATH(d, err, csv_pr_fence(port, c->key, c->victim, c->type, &c->aborted));
+	}
+	return err;
+}
+
 static enum csv_err once(struct disk_dev *d, struct pr_call *c)
 {
 	enum csv_err err = CSV_UNREACH;
@@ -164,7 +165,7 @@ static enum csv_err once(struct disk_dev *d, struct pr_call *c)
 	case PR_RESERVE:
 		return reserve(d, c->key, c->type);
 	case PR_PREEMPT:
-		ON_A_PATH(d, err, csv_pr_fence(port, c->key, c->victim, c->type, &c->aborted));
+		err = fence(d, c);
 		if (err == CSV_OK)
 			d->held_type = c->type;
 		return err;
@@ -172,7 +173,7 @@ static enum csv_err once(struct disk_dev *d, struct pr_call *c)
 		ON_A_PATH(d, err, csv_pr_status(port, c->st));
 		break;
 	case PR_SCSI:
-		ON_A_PATH(d, err, port->command(port, c->cmd));
+		ON_A_PATH(d, err, csv_scsi_run(port, c->cmd) == CSV_SCSI_LOST ? CSV_UNREACH : CSV_OK);
 		break;
 	}
 	return err;
@@ -194,10 +195,11 @@ static enum csv_err run(struct csv_bdev *dev, struct pr_call *c)
 	struct disk_dev *d = (struct disk_dev *)dev;
 	/* A fenced device may still look, and unregister. */
 	bool last_rites = c->op == PR_STATUS || (c->op == PR_REGISTER && !c->key);
+	uint64_t deadline = csv_disk_now() + csv_disk_path_timeout(d);
 	enum csv_err err, dead_err;
 	bool dead;
 
-	for (;;) {
+	for (unsigned tries = 0;; tries++) {
 		pthread_mutex_lock(&d->lock);
 		dead = csv_disk_dead(d, &dead_err);
 		pthread_mutex_unlock(&d->lock);
@@ -207,6 +209,9 @@ static enum csv_err run(struct csv_bdev *dev, struct pr_call *c)
 		err = once(d, c);
 		pthread_mutex_unlock(&d->pr_lock);
 		if (err != CSV_UNREACH || dead)
+			return err;
+		/* The paths come back each time, but none of them takes this command. */
+		if (tries > 1 && csv_disk_now() > deadline)
 			return err;
 		pthread_mutex_lock(&d->lock);
 		wait_for_path(d);

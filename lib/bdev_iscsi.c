@@ -6,9 +6,12 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "csv/limits.h"
 #include "lib/env.h"
 #include "lib/iscsi_impl.h"
 #include "lib/thread.h"
+
+#define OPEN_PAUSE_MS 500ull
 
 static void wake(struct iscsi_dev *d)
 {
@@ -109,14 +112,9 @@ static enum csv_err iscsi_capacity(struct csv_bdev *dev, uint64_t *size)
 	uint64_t last;
 
 	cmd.cdb[13] = sizeof(data);
-	/* That the capacity has changed is told first, and then others may want to be told, too. */
-	for (int tries = 0; tries < 20; tries++) {
-		err = iscsi_scsi(dev, &cmd);
-		if (err != CSV_OK)
-			return err;
-		if (cmd.status != SCSI_STATUS_CHECK_CONDITION || cmd.key != CSV_SENSE_UNIT_ATTENTION)
-			break;
-	}
+	err = iscsi_scsi(dev, &cmd);
+	if (err != CSV_OK)
+		return err;
 	last = csv_be_get(data, 8);
 	if (cmd.status != SCSI_STATUS_GOOD || cmd.moved < 12 || csv_be_get(data + 8, 4) != dev->geo.block ||
 	    last >= UINT64_MAX / 4096)
@@ -196,6 +194,8 @@ static void loop(struct iscsi_dev *d)
 			dead_step(d, ctl, err);
 		else if (!d->up)
 			csv_iscsi_come_back(d);
+		else if (d->leave_ms)
+			csv_iscsi_leave(d);
 		else if (d->check)
 			csv_iscsi_check(d);
 		else if (!ctl)
@@ -205,24 +205,62 @@ static void loop(struct iscsi_dev *d)
 	}
 }
 
-static enum csv_err first_login(struct iscsi_dev *d, struct csv_why *why)
+/* Some standby ports answer everything but reads and writes.  An error of the block itself is for its reader to find.
+ */
+static enum csv_err test_read(struct iscsi_dev *d, struct csv_why *why)
 {
-	uint64_t deadline = csv_iscsi_now() + d->open_ms;
-	enum csv_err err = CSV_UNREACH;
+	uint8_t block[CSV_BLOCK_SIZE];
 
+	if (csv_iscsi_read_block(d, 0, block) != CSV_UNREACH)
+		return CSV_OK;
+	return csv_fail(why, CSV_UNREACH, "check the LUN's state on the target, or name another portal",
+			"LUN %d of %.64s cannot be read at %.60s", d->name.lun, d->name.target,
+			d->name.portal[d->portal]);
+}
+
+/* Tries each portal once.  *not_ready: one of them answered, and may serve the LUN later. */
+static enum csv_err try_first_login(struct iscsi_dev *d, uint64_t deadline, bool *not_ready, struct csv_why *why)
+{
+	*not_ready = false;
+	csv_why_init(why);
 	for (int i = 0; i < d->name.nportals; i++) {
 		uint64_t now = csv_iscsi_now(), left = deadline > now ? deadline - now : 0;
+		struct csv_why here;
+		enum csv_err err;
 
-		csv_why_init(why);
+		csv_why_init(&here);
 		/* A share of the time for each portal, so that a dead first one leaves some for the second. */
-		err = csv_iscsi_login(d, d->name.portal[i], now + left / (uint64_t)(d->name.nportals - i), why);
+		err = csv_iscsi_login(d, i, now + left / (uint64_t)(d->name.nportals - i), &here);
 		if (err == CSV_OK)
-			err = csv_iscsi_probe(d, why);
+			err = csv_iscsi_probe(d, &here);
+		if (err == CSV_OK)
+			err = test_read(d, &here);
 		if (err == CSV_OK)
 			return CSV_OK;
+		*not_ready |= err == CSV_TIMEOUT || (err == CSV_UNREACH && d->up);
+		/* What a target has said helps more than that another portal is down. */
+		if (why->err == CSV_OK || err != CSV_UNREACH || d->up)
+			*why = here;
 		csv_iscsi_drop(d);
 	}
-	return err;
+	return why->err;
+}
+
+/* During a failover no portal may be ready, so they are tried again while there is time for a whole round. */
+static enum csv_err first_login(struct iscsi_dev *d, struct csv_why *why)
+{
+	uint64_t deadline = csv_iscsi_now() + ISCSI_OPEN_MS;
+
+	for (;;) {
+		uint64_t began = csv_iscsi_now();
+		bool not_ready;
+		enum csv_err err = try_first_login(d, deadline, &not_ready, why);
+		uint64_t now = csv_iscsi_now();
+
+		if (err == CSV_OK || !not_ready || now + (now - began) + 2 * OPEN_PAUSE_MS > deadline)
+			return err;
+		csv_iscsi_rest(d, OPEN_PAUSE_MS);
+	}
 }
 
 static void *thread_main(void *arg)
@@ -304,7 +342,6 @@ static struct iscsi_dev *create(unsigned flags)
 	d->dev.ops = &iscsi_ops;
 	d->rdonly = flags & CSV_BDEV_RDONLY;
 	d->silence_ms = env_ms("CSV_ISCSI_SILENCE_MS", ISCSI_SILENCE_MS);
-	d->open_ms = env_ms("CSV_ISCSI_OPEN_MS", ISCSI_OPEN_MS);
 	pthread_mutex_init(&d->lock, NULL);
 	/* A call-back may change the guard. */
 	pthread_mutexattr_init(&recursive);

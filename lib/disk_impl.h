@@ -141,7 +141,6 @@ enum csv_err csv_disk_look_for_key(struct disk_dev *d, uint64_t key, bool *lost)
 enum csv_err csv_disk_test_ready(struct disk_dev *d);
 /* What a new port is to know: attentions go to the device, what was reserved. */
 void csv_disk_port_init(struct disk_dev *d, struct csv_scsi_port *port);
-void csv_disk_note_attention(struct disk_dev *d, int asc);
 
 /* ---- disk_sg.c ---- */
 /* The paths of an opened block device; NOTSUP: it is no SCSI disk and no multipath device. */

@@ -23,7 +23,6 @@
 #include "lib/pr.h"
 
 #define TIMEOUT_MS 30000 /* as the kernel's for reads and writes */
-#define READY_TRIES 20
 #define SENSE_LEN 64
 
 /* linux/drivers/scsi: host bytes */
@@ -53,22 +52,6 @@ struct sg_lun {
 };
 
 /* ---- one command ---------------------------------------------------------------------------------- */
-
-/* SPC-4 4.5: fixed and descriptor format. */
-static void parse_sense(struct csv_scsi_cmd *cmd, const uint8_t *sense, unsigned len)
-{
-	bool descriptor = len > 0 && (sense[0] & 0x7f) >= 0x72;
-
-	cmd->key = 0;
-	cmd->asc = 0;
-	if (descriptor && len >= 4) {
-		cmd->key = sense[1] & 0x0f;
-		cmd->asc = (uint16_t)csv_be_get(sense + 2, 2);
-	} else if (!descriptor && len >= 14) {
-		cmd->key = sense[2] & 0x0f;
-		cmd->asc = (uint16_t)csv_be_get(sense + 12, 2);
-	}
-}
 
 /* The kernel gave the command up, or is about to: to be sent again. */
 static bool is_passing(unsigned host_status)
@@ -104,9 +87,10 @@ static enum csv_err sg_command(int fd, struct csv_scsi_cmd *cmd)
 		cmd->status = CSV_SAM_TASK_ABORTED;
 	else if (cmd->status == CSV_SAM_GOOD && hdr.host_status != DID_OK)
 		return CSV_UNREACH;
-	parse_sense(cmd, sense, hdr.sb_len_wr);
-	if (cmd->len && !cmd->out && hdr.resid >= 0 && (size_t)hdr.resid <= cmd->len)
-		cmd->moved = cmd->len - (size_t)hdr.resid;
+	csv_scsi_parse_sense(cmd, sense, hdr.sb_len_wr);
+	cmd->residual = hdr.resid >= 0 && (size_t)hdr.resid <= cmd->len ? (size_t)hdr.resid : cmd->len;
+	if (!cmd->out)
+		cmd->moved = cmd->len - cmd->residual;
 	return CSV_OK;
 }
 
@@ -123,17 +107,20 @@ static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd
 }
 
 /* The unit attention that we have caused ourselves says nothing new: taken here, it does not count (J4). */
-static enum csv_err take_attention(int fd)
+static enum csv_err take_attention(struct csv_scsi_port *port)
 {
-	for (int i = 0; i < READY_TRIES; i++) {
-		struct csv_scsi_cmd cmd = { .cdb_len = 6 };
+	struct csv_scsi_cmd cmd = { .cdb_len = 6 };
+	struct csv_scsi_tries tries = { 0 };
+	enum csv_scsi_answer answer;
 
-		if (sg_command(fd, &cmd) != CSV_OK)
+	for (unsigned resets = 0;;) {
+		if (port_command(port, &cmd) != CSV_OK)
 			return CSV_UNREACH;
-		if (cmd.status != CSV_SAM_CHECK_CONDITION || cmd.key != CSV_SENSE_UNIT_ATTENTION)
-			break;
+		if (csv_scsi_is_reset(csv_scsi_rule(&cmd)) && resets++ == 0)
+			continue;
+		if (!csv_scsi_again(port, &cmd, &tries, &answer))
+			return CSV_OK;
 	}
-	return CSV_OK;
 }
 
 /*
@@ -150,7 +137,7 @@ static enum csv_err port_reset(struct csv_scsi_port *port)
 	err = ioctl(fd, SG_SCSI_RESET, &how) ? CSV_NOTSUP : CSV_OK;
 	if (err != CSV_OK && errno != EOPNOTSUPP && errno != ENOTTY && errno != EINVAL)
 		err = CSV_IO;
-	if (take_attention(fd) != CSV_OK)
+	if (take_attention(port) != CSV_OK)
 		err = CSV_UNREACH;
 	csv_disk_open_gate(d);
 	return err;
@@ -217,7 +204,10 @@ static size_t port_transport_id(struct csv_scsi_port *port, uint8_t *id)
 
 /* ---- paths ------------------------------------------------------------------------------------------ */
 
-/* An INQUIRY; `page` 0: the standard data, else a page of vital product data. */
+/*
+ * An INQUIRY; `page` 0: the standard data, else a page of vital product data.
+ * NOTSUP: refused, or no SCSI device.  UNREACH: this path cannot tell at the moment.
+ */
 static enum csv_err inquiry(int fd, uint8_t page, uint8_t *data, uint8_t len, size_t *got)
 {
 	struct csv_scsi_cmd cmd = {
@@ -229,7 +219,9 @@ static enum csv_err inquiry(int fd, uint8_t page, uint8_t *data, uint8_t len, si
 	enum csv_err err = sg_command(fd, &cmd);
 
 	*got = cmd.moved;
-	return err == CSV_OK && cmd.status != CSV_SAM_GOOD ? CSV_NOTSUP : err;
+	if (err != CSV_OK || csv_scsi_rule(&cmd)->action == CSV_ACT_DONE)
+		return err;
+	return csv_scsi_rule(&cmd)->action == CSV_ACT_REFUSED ? CSV_NOTSUP : CSV_UNREACH;
 }
 
 /*
@@ -262,6 +254,10 @@ static enum csv_err inquire(int fd, bool *tgtd)
 
 	if (err != CSV_OK)
 		return err;
+	/* A peripheral qualifier: the LUN is not accessible here now, as on a port that is ALUA unavailable
+	 * (SPC-4 5.15.2.4.5). */
+	if (got > 0 && data[0] >> 5)
+		return CSV_UNREACH;
 	if (got < sizeof(data) || data[0] != 0)
 		return CSV_NOTSUP; /* SPC-4 6.6.2: a connected direct access device is 0 */
 	return is_tgtd(fd, tgtd);

@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Single commands that the thread waits for, and what unit attentions mean. */
+/* Single commands that the thread waits for, and how answers reach the table (scsi_sense.h). */
 #include <stdio.h>
 #include <string.h>
 
 #include "csv/limits.h"
 #include "lib/iscsi_impl.h"
-
-#define ATTENTIONS_MAX 20
-#define READY_TRIES 50 /* of 100 ms */
 
 void csv_iscsi_call_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 {
@@ -57,104 +54,79 @@ void csv_iscsi_call_free(struct iscsi_call *call)
 	call->task = NULL;
 }
 
-static void want_check(struct iscsi_dev *d, const char *reason)
-{
-	if (!csv_iscsi_guarded(d) || d->check)
-		return;
-	d->check = true;
-	snprintf(d->reason, sizeof(d->reason), "%s", reason);
-}
-
-/* After a power-on what the cache held may be gone (J4), so the generation grows. */
-void csv_iscsi_note_attention(struct iscsi_dev *d, int ascq)
-{
-	switch (csv_scsi_attention(ascq)) {
-	case CSV_UA_OTHER:
-		return;
-	case CSV_UA_RESERVATIONS:
-		want_check(d, "reservations of the LUN have changed");
-		return;
-	case CSV_UA_CLEARED:
-		d->cleared_ms = csv_iscsi_now();
-		return;
-	case CSV_UA_POWER:
-		csv_bdev_generation_bump(&d->dev);
-		break;
-	case CSV_UA_RESET:
-		break;
-	}
-	d->cleared_ms = csv_iscsi_now();
-	want_check(d, "the LUN was reset");
-}
-
-bool csv_iscsi_call_again(struct iscsi_call *call)
-{
-	if (call->status != SCSI_STATUS_CHECK_CONDITION || call->task->sense.key != SCSI_SENSE_UNIT_ATTENTION)
-		return false;
-	csv_iscsi_note_attention(call->d, call->task->sense.ascq);
-	return true;
-}
-
-/*
- * Takes the unit attentions that follow a login (power-on, nexus loss) without
- * counting them: the loss before it has been counted.
+/* libiscsi's own parser reads past the end of short sense data, so the data segment is parsed here (RFC 7143 11.4.7).
  */
-enum csv_err csv_iscsi_test_ready(struct iscsi_dev *d)
+void csv_iscsi_read_answer(const struct scsi_task *task, int status, struct csv_scsi_cmd *cmd)
 {
-	int attentions = 0;
+	size_t got = task->datain.data && task->datain.size > 0 ? (size_t)task->datain.size : 0;
+	bool sense = status == SCSI_STATUS_CHECK_CONDITION;
+	size_t sense_len = sense && got > 2 ? csv_be_get(task->datain.data, 2) : 0;
 
-	for (int tries = 0; tries < READY_TRIES;) {
-		struct iscsi_call call = { .d = d };
-		struct scsi_sense sense;
-		int status;
+	memcpy(cmd->cdb, task->cdb, sizeof(cmd->cdb));
+	cmd->len = (size_t)task->expxferlen;
+	cmd->out = task->xfer_dir == SCSI_XFER_WRITE;
+	cmd->status = status == SCSI_STATUS_CONDITION_MET ? CSV_SAM_GOOD : (uint8_t)status;
+	if (sense_len && sense_len > got - 2)
+		sense_len = got - 2;
+	csv_scsi_parse_sense(cmd, sense_len ? task->datain.data + 2 : NULL, sense_len);
+	cmd->moved = sense || cmd->out ? 0 : got < cmd->len ? got : cmd->len;
+	/* After an overflow, or a count that cannot be true, no part of the transfer is trusted. */
+	if (task->residual_status == SCSI_RESIDUAL_NO_RESIDUAL)
+		cmd->residual = 0;
+	else if (task->residual_status == SCSI_RESIDUAL_UNDERFLOW && task->residual <= cmd->len)
+		cmd->residual = task->residual;
+	else
+		cmd->residual = cmd->len;
+}
 
-		if (!csv_iscsi_call_wait(&call,
-					 iscsi_testunitready_task(d->ctx, d->name.lun, csv_iscsi_call_cb, &call)))
-			return CSV_UNREACH;
-		status = call.status;
-		sense = call.task->sense;
-		csv_iscsi_call_free(&call);
-		if (status == SCSI_STATUS_GOOD || status == SCSI_STATUS_RESERVATION_CONFLICT)
-			return CSV_OK;
-		if (status == SCSI_STATUS_CHECK_CONDITION && sense.key == SCSI_SENSE_UNIT_ATTENTION) {
-			if (++attentions > ATTENTIONS_MAX)
-				return CSV_IO;
-			continue;
-		}
-		if (status == SCSI_STATUS_CHECK_CONDITION && sense.key == SCSI_SENSE_ILLEGAL_REQUEST)
-			return CSV_NOENT; /* 25h/00h: no such logical unit */
-		if (status == SCSI_STATUS_CHECK_CONDITION && sense.key != SCSI_SENSE_NOT_READY)
-			return CSV_IO;
-		tries++; /* busy, or becoming ready */
-		csv_iscsi_pump(d, 100);
-		if (d->lost) {
-			csv_iscsi_drop(d);
-			return CSV_UNREACH;
-		}
+void csv_iscsi_note_events(struct iscsi_dev *d, const struct csv_scsi_rule *rule)
+{
+	if (rule->events & CSV_LUN_CACHE_LOST)
+		csv_bdev_generation_bump(&d->dev);
+	if (rule->events & CSV_LUN_CLEARED)
+		d->cleared_ms = csv_iscsi_now();
+	if ((rule->events & CSV_LUN_CHECK_KEY) && !d->check && csv_iscsi_guarded(d)) {
+		d->check = true;
+		snprintf(d->reason, sizeof(d->reason), "%s", rule->text);
 	}
-	return CSV_TIMEOUT;
+}
+
+/* What follows a reset of our own says nothing new, unless it tells of another cause that may have emptied the cache.
+ */
+static void event_after_reset(struct csv_scsi_port *port, const struct csv_scsi_rule *rule)
+{
+	if (!csv_scsi_is_reset(rule) && (rule->events & CSV_LUN_CACHE_LOST))
+		csv_iscsi_note_events(port->owner, rule);
+}
+
+/* The unit attentions that follow a login (power-on, nexus loss) do not count: the loss before it has been counted. */
+enum csv_err csv_iscsi_test_ready(struct iscsi_dev *d, bool after_login, const char **text)
+{
+	struct csv_scsi_cmd cmd = { .cdb_len = 6 };
+	struct csv_scsi_port port = d->port;
+	const struct csv_scsi_rule *rule;
+	enum csv_scsi_answer answer;
+
+	port.event = after_login ? NULL : event_after_reset;
+	answer = csv_scsi_run(&port, &cmd);
+	if (answer == CSV_SCSI_GOOD || answer == CSV_SCSI_CONFLICT)
+		return CSV_OK;
+	*text = "the connection was lost";
+	if (!d->up)
+		return CSV_UNREACH;
+	rule = csv_scsi_rule(&cmd);
+	*text = rule->text;
+	if (answer == CSV_SCSI_REFUSED)
+		return CSV_NOENT;
+	return rule->action == CSV_ACT_BUSY ? CSV_TIMEOUT : rule->err;
 }
 
 enum csv_err csv_iscsi_read_block(struct iscsi_dev *d, uint64_t block, void *buf)
 {
-	enum csv_err err = CSV_IO;
+	struct csv_scsi_cmd cmd = { .cdb = { CSV_OP_READ16 }, .cdb_len = 16, .data = buf, .len = CSV_BLOCK_SIZE };
+	unsigned blocks = CSV_BLOCK_SIZE / d->dev.geo.block;
 
-	for (int i = 0; i < ATTENTIONS_MAX; i++) {
-		struct iscsi_call call = { .d = d };
-		struct scsi_iovec iov = { buf, CSV_BLOCK_SIZE };
-		uint64_t lba = block * (CSV_BLOCK_SIZE / d->dev.geo.block);
-		bool again;
-
-		if (!csv_iscsi_call_wait(&call, iscsi_read16_iov_task(d->ctx, d->name.lun, lba, CSV_BLOCK_SIZE,
-								      (int)d->dev.geo.block, 0, 0, 0, 0, 0,
-								      csv_iscsi_call_cb, &call, &iov, 1)))
-			return CSV_UNREACH;
-		again = csv_iscsi_call_again(&call);
-		if (call.status == SCSI_STATUS_GOOD)
-			err = CSV_OK;
-		csv_iscsi_call_free(&call);
-		if (!again)
-			break;
-	}
-	return err;
+	csv_be_put(cmd.cdb + 2, 8, block * blocks);
+	csv_be_put(cmd.cdb + 10, 4, blocks);
+	return csv_scsi_err(csv_scsi_run(&d->port, &cmd));
 }

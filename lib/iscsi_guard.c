@@ -27,6 +27,7 @@
 
 #define BACKOFF_MIN_MS 100
 #define BACKOFF_MAX_MS 2000
+#define DRAIN_MS 2000 /* for the answers of a portal that is being left */
 
 static_assert(CSV_PATH_MS / 3 * 2 >= ISCSI_SILENCE_MS, "with the default path time-out no session is given up early");
 
@@ -187,19 +188,6 @@ static enum verified verify(struct iscsi_dev *d)
 	return v;
 }
 
-static void rest_until(struct iscsi_dev *d, uint64_t until)
-{
-	uint64_t now;
-
-	while ((now = csv_iscsi_now()) < until)
-		csv_iscsi_pump(d, (unsigned)(until - now));
-}
-
-static void rest(struct iscsi_dev *d, unsigned ms)
-{
-	rest_until(d, csv_iscsi_now() + ms);
-}
-
 static unsigned path_timeout(struct iscsi_dev *d)
 {
 	unsigned ms;
@@ -221,6 +209,14 @@ unsigned csv_iscsi_patience(struct iscsi_dev *d)
 	if (ms < ISCSI_SILENCE_MIN_MS)
 		ms = ISCSI_SILENCE_MIN_MS;
 	return ms < d->silence_ms ? ms : d->silence_ms;
+}
+
+/* A short path time-out does not shorten this: a busy target is there, and no other node would do better. */
+unsigned csv_iscsi_busy_ms(struct iscsi_dev *d)
+{
+	unsigned ms = path_timeout(d);
+
+	return ms > CSV_PATH_MS ? ms : CSV_PATH_MS;
 }
 
 /* When the way back is given up. Its third is there even if the silence had to last longer than the other two. */
@@ -264,7 +260,7 @@ static bool may_return(struct iscsi_dev *d)
  * grants the new login, but tgtd lets those run on that its worker threads have taken
  * up.  They take milliseconds; a new write to the same block must not overtake them.
  */
-static enum verified try_portal(struct iscsi_dev *d, const char *portal, uint64_t deadline)
+static enum verified try_portal(struct iscsi_dev *d, int portal, uint64_t deadline)
 {
 	uint64_t until = csv_iscsi_now() + ISCSI_LOGIN_MS;
 	enum verified v;
@@ -273,7 +269,7 @@ static enum verified try_portal(struct iscsi_dev *d, const char *portal, uint64_
 	if (csv_iscsi_login(d, portal, until < deadline ? until : deadline, NULL) != CSV_OK)
 		return LOST;
 	if (d->unknown_writes)
-		rest(d, ISCSI_SETTLE_MS);
+		csv_iscsi_rest(d, ISCSI_SETTLE_MS);
 	if (!d->up || d->lost)
 		return LOST;
 	err = csv_iscsi_probe_again(d);
@@ -321,13 +317,30 @@ static bool given_up(struct iscsi_dev *d)
 	return true;
 }
 
+/* Tries each portal once.  True if the course of the device is settled. */
+static bool try_portals(struct iscsi_dev *d, int first, uint64_t deadline)
+{
+	uint64_t lost_ms = d->lost_ms;
+	int n = d->name.nportals;
+
+	for (int i = 0; i < n; i++) {
+		enum verified v = try_portal(d, (first + i) % n, share_of(deadline, n - i));
+
+		d->lost_ms = lost_ms; /* a session that was only tried is no new loss */
+		if (settle(d, v))
+			return true;
+	}
+	return false;
+}
+
 void csv_iscsi_come_back(struct iscsi_dev *d)
 {
-	uint64_t deadline = end_of_way_back(d);
+	uint64_t deadline = end_of_way_back(d), now;
 	unsigned backoff = BACKOFF_MIN_MS;
+	int first = d->first_portal;
 	char reason[160];
-	uint64_t next;
 
+	d->first_portal = 0;
 	d->check = d->conflicted = false; /* the way back includes the check */
 	d->conflict_ms = d->checks = 0;
 	if (given_up(d))
@@ -335,19 +348,49 @@ void csv_iscsi_come_back(struct iscsi_dev *d)
 	snprintf(reason, sizeof(reason), "%s", d->reason);
 	set_state(d, CSV_PATH_PAUSED, reason);
 	while (csv_iscsi_now() < deadline && !csv_iscsi_may_end(d)) {
-		for (int i = 0; i < d->name.nportals; i++)
-			if (settle(d, try_portal(d, d->name.portal[i], share_of(deadline, d->name.nportals - i))))
-				return;
-		if (given_up(d))
+		if (try_portals(d, first, deadline) || given_up(d))
 			return;
-		next = csv_iscsi_now() + backoff;
-		rest_until(d, next < deadline ? next : deadline);
+		now = csv_iscsi_now();
+		csv_iscsi_rest(d, now + backoff < deadline ? backoff : now < deadline ? (unsigned)(deadline - now) : 0);
 		backoff = backoff * 2 < BACKOFF_MAX_MS ? backoff * 2 : BACKOFF_MAX_MS;
 	}
 	if (csv_iscsi_may_end(d))
 		return;
 	snprintf(reason, sizeof(reason), "no way to the target for %u s", path_timeout(d) / 1000);
 	die(d, CSV_PATH_FAILED, reason);
+}
+
+/*
+ * The portal answers, but cannot serve the LUN: it is in standby, say.  The way back then starts at the next portal.
+ * The commands under way are answered first, because a write of unknown fate would cost a reset (end_elsewhere()).
+ *
+ * The path time-out counts from the first refusal of the command that waits, so portals that accept the login and then
+ * refuse the command cannot keep it for ever.  While a volume is being mounted or unmounted the session cannot be
+ * replaced (may_return()), so the command waits in it.
+ */
+void csv_iscsi_leave(struct iscsi_dev *d)
+{
+	uint64_t since = d->leave_ms, now = csv_iscsi_now(), waited = now - since;
+	char reason[160];
+
+	snprintf(reason, sizeof(reason), "%s", d->reason);
+	if (waited >= path_timeout(d)) {
+		die(d, CSV_PATH_FAILED, reason);
+		return;
+	}
+	if (!may_return(d)) {
+		csv_iscsi_rest(d, BACKOFF_MIN_MS);
+		d->leave_ms = 0;
+		return;
+	}
+	set_state(d, CSV_PATH_PAUSED, reason);
+	while (d->ninflight > 0 && !d->lost && csv_iscsi_now() < now + DRAIN_MS)
+		csv_iscsi_pump(d, 100);
+	csv_iscsi_drop(d);
+	d->lost_ms = since;
+	d->first_portal = (d->portal + 1) % d->name.nportals;
+	/* The longer the command has been refused, the slower the logins follow each other. */
+	csv_iscsi_rest(d, waited / 2 < BACKOFF_MAX_MS ? (unsigned)(waited / 2) : BACKOFF_MAX_MS);
 }
 
 /*
@@ -386,7 +429,7 @@ void csv_iscsi_check(struct iscsi_dev *d)
 	in_vain = checks_in_vain(d);
 	/* The last check did not help. */
 	if (d->conflicted && d->checks++ > 0)
-		rest(d, BACKOFF_MIN_MS << (d->checks < 6 ? d->checks - 1 : 5));
+		csv_iscsi_rest(d, BACKOFF_MIN_MS << (d->checks < 6 ? d->checks - 1 : 5));
 	/* A conflict has been counted. */
 	if (d->up && !d->lost && !d->conflicted)
 		note_lost_registration(d);
@@ -403,7 +446,9 @@ void csv_iscsi_check(struct iscsi_dev *d)
 		if (settle(d, v))
 			return;
 		if (v == UNSURE)
-			rest(d, BACKOFF_MIN_MS);
+			csv_iscsi_rest(d, BACKOFF_MIN_MS);
+		if (v == LOST)
+			csv_iscsi_drop(d); /* if the session stands, its portal cannot serve the LUN */
 	}
 	if (d->up && !d->lost)
 		die(d, CSV_PATH_FAILED, "the LUN refuses this host's writes though it is registered");

@@ -73,7 +73,9 @@ struct iscsi_cmd {
 	uint64_t off, pos;     /* bytes: on the LUN, in the request */
 	uint32_t len;
 	uint64_t sent_ms, not_before_ms;
-	unsigned tries;
+	struct scsi_task *task; /* while it is under way */
+	struct csv_scsi_tries tries;
+	uint64_t not_ready_ms; /* when a portal first said that it cannot serve this command; 0: none did */
 	bool refused;          /* by a reservation conflict */
 	int nvec;
 	struct iovec vec[];
@@ -90,6 +92,7 @@ struct iscsi_ctl {
 	bool aborted;
 	struct csv_pr_status *st;
 	struct csv_scsi_cmd *cmd;
+	uint64_t not_ready_ms; /* as of a command */
 	enum csv_err err;
 	bool done;
 };
@@ -100,7 +103,7 @@ struct iscsi_dev {
 	char initiator[224], secret[256];
 	uint32_t isid;              /* the same at each login: the target then ends the old session first (RFC 7143 6.3.5) */
 	bool rdonly;
-	unsigned silence_ms, open_ms;
+	unsigned silence_ms;
 	pthread_t thread;
 	int wake;                   /* eventfd */
 
@@ -123,7 +126,10 @@ struct iscsi_dev {
 	bool gate;                  /* requests may be issued */
 	bool lost;                  /* noted in a call-back: the session is to be dropped */
 	bool check;                 /* noted: F2 check before anything else is issued */
-	char reason[160];           /* of `lost` or `check` */
+	uint64_t leave_ms;          /* noted: this portal cannot serve the LUN; the time since when none could. 0: it can */
+	char reason[160];           /* of `lost`, `check` or `leave_ms` */
+	int portal;                 /* index of this session's */
+	int first_portal;           /* and of the one that the next way back tries first */
 	uint64_t lost_ms, cleared_ms;
 	uint64_t turn_ms;           /* last look at the session's clock */
 	uint64_t silent_ms;         /* how long the target has been silent while this thread listened */
@@ -144,6 +150,9 @@ struct iscsi_dev {
 	unsigned ninflight;
 	uint32_t max_transfer;      /* bytes */
 	uint64_t max_unmap;         /* bytes */
+	bool write_cache;           /* the caching mode page says WCE */
+	bool no_sync16;             /* the target has refused SYNCHRONIZE CACHE (16): flushes use (10) */
+	bool no_fua;                /* it has refused a write with FUA, in spite of DPOFUA */
 };
 
 uint64_t csv_iscsi_now(void); /* ms, monotonic */
@@ -155,8 +164,13 @@ bool csv_iscsi_may_end(struct iscsi_dev *d);
 /* ---- iscsi_session.c ---- */
 /* Waits for events for at most `ms`, handles them, issues what may be issued. */
 void csv_iscsi_pump(struct iscsi_dev *d, unsigned ms);
-/* Logs in at one portal by `deadline`; unit attentions are cleared. UNREACH, ACCESS, NOENT, TIMEOUT. */
-enum csv_err csv_iscsi_login(struct iscsi_dev *d, const char *portal, uint64_t deadline, struct csv_why *why);
+/* Pumps events for `ms`. */
+void csv_iscsi_rest(struct iscsi_dev *d, unsigned ms);
+/*
+ * Logs in at the portal with this index by `deadline`; unit attentions are cleared.
+ * UNREACH, ACCESS, NOENT, IO; TIMEOUT: the LUN is not ready there.
+ */
+enum csv_err csv_iscsi_login(struct iscsi_dev *d, int index, uint64_t deadline, struct csv_why *why);
 /* Ends the session without ceremony: commands under way go to `retry`, generation grows if it was up. */
 void csv_iscsi_drop(struct iscsi_dev *d);
 /* From now on writes may be sent in this session. */
@@ -167,6 +181,8 @@ bool csv_iscsi_left_elsewhere(const struct iscsi_dev *d);
 void csv_iscsi_logout(struct iscsi_dev *d);
 /* Notes, from a call-back or elsewhere, that the session is lost. */
 void csv_iscsi_note_lost(struct iscsi_dev *d, const char *reason);
+/* Notes that this portal cannot serve a command.  *since is the command's own, and is set the first time. */
+void csv_iscsi_note_not_ready(struct iscsi_dev *d, uint64_t *since, const char *reason);
 
 /* ---- iscsi_call.c ---- */
 struct iscsi_call {
@@ -186,12 +202,16 @@ bool csv_iscsi_call_wait(struct iscsi_call *call, struct scsi_task *task);
 /* The same for task management, whose function returns 0 if it was sent. */
 bool csv_iscsi_call_wait_sent(struct iscsi_call *call, bool sent);
 void csv_iscsi_call_free(struct iscsi_call *call);
-/* What a unit attention means for this device; any code is to be retried. */
-void csv_iscsi_note_attention(struct iscsi_dev *d, int ascq);
-/* True if the call ended in a unit attention (noted): make it again. */
-bool csv_iscsi_call_again(struct iscsi_call *call);
-enum csv_err csv_iscsi_test_ready(struct iscsi_dev *d);
-/* Reads one 4096-byte block. UNREACH: the session is lost. */
+/* Fills in *cmd what csv_scsi_rule() needs, from a task that the target has answered. */
+void csv_iscsi_read_answer(const struct scsi_task *task, int status, struct csv_scsi_cmd *cmd);
+/* Acts on the events of an answer. */
+void csv_iscsi_note_events(struct iscsi_dev *d, const struct csv_scsi_rule *rule);
+/*
+ * TEST UNIT READY after a login or a reset of ours, whose unit attentions it takes.  UNREACH: the session is lost.
+ * With other errors *text says what the target answered.
+ */
+enum csv_err csv_iscsi_test_ready(struct iscsi_dev *d, bool after_login, const char **text);
+/* Reads one 4096-byte block. UNREACH: the session is lost, or this portal cannot serve the LUN. */
 enum csv_err csv_iscsi_read_block(struct iscsi_dev *d, uint64_t block, void *buf);
 
 /* ---- iscsi_probe.c ---- */
@@ -201,6 +221,8 @@ enum csv_err csv_iscsi_probe_again(struct iscsi_dev *d);
 
 /* ---- iscsi_io.c ---- */
 void csv_iscsi_issue(struct iscsi_dev *d);
+/* After the context was destroyed: takes back the commands that libiscsi has forgotten without a call-back. */
+void csv_iscsi_reclaim(struct iscsi_dev *d);
 /* Ends all that is queued with err; nothing may be under way. */
 void csv_iscsi_fail_all(struct iscsi_dev *d, enum csv_err err);
 bool csv_iscsi_idle(struct iscsi_dev *d);
@@ -214,7 +236,11 @@ void csv_iscsi_port_init(struct iscsi_dev *d);
 bool csv_iscsi_guarded(struct iscsi_dev *d);
 /* How long the target may be silent before its session is given up, ms. */
 unsigned csv_iscsi_patience(struct iscsi_dev *d);
+/* How long a command is sent again while the target is busy, ms. */
+unsigned csv_iscsi_busy_ms(struct iscsi_dev *d);
 void csv_iscsi_come_back(struct iscsi_dev *d);
+/* Ends the session with a portal that cannot serve the LUN (leave_ms). */
+void csv_iscsi_leave(struct iscsi_dev *d);
 void csv_iscsi_check(struct iscsi_dev *d);
 /* True once the device is FAILED or FENCED: *err is what requests get. */
 bool csv_iscsi_dead(struct iscsi_dev *d, enum csv_err *err);

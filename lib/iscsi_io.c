@@ -12,9 +12,9 @@
 #include "lib/iov.h"
 #include "lib/iscsi_impl.h"
 
-#define TRIES_MAX 40 /* of a command that the target keeps turning away by unit attention or abort */
-#define BUSY_DELAY_MS 50
-#define BUSY_TRIES 2400 /* two minutes of BUSY or NOT READY */
+#define ASC_INVALID_OPCODE 0x2000
+#define ASC_INVALID_FIELD 0x2400
+#define CDB_FUA 0x08 /* in byte 1 of WRITE (16) */
 
 static void io_cb(struct iscsi_context *ctx, int status, void *data, void *arg);
 
@@ -37,12 +37,17 @@ static struct iscsi_cmd *new_cmd(struct iscsi_dev *d, struct iscsi_req *req, enu
 	return cmd;
 }
 
+static bool has_fua(const struct iscsi_dev *d)
+{
+	return d->dev.geo.fua && !d->no_fua;
+}
+
 /* The emulated FUA (J4): a flush counts only if nothing was lost since the first byte of the write. */
 static bool next_of_fua(struct iscsi_dev *d, struct iscsi_req *req)
 {
 	struct iscsi_cmd *flush;
 
-	if (req->io->op != CSV_IO_WRITE || !(req->io->flags & CSV_IO_FUA) || d->dev.geo.fua)
+	if (req->io->op != CSV_IO_WRITE || !(req->io->flags & CSV_IO_FUA) || has_fua(d))
 		return false;
 	if (req->flushing) {
 		if (req->generation == csv_bdev_generation(&d->dev))
@@ -144,7 +149,7 @@ static struct scsi_task *send_transfer(struct iscsi_cmd *cmd)
 	struct csv_io *io = cmd->req->io;
 	int block = (int)d->dev.geo.block;
 	uint64_t lba = cmd->off / d->dev.geo.block;
-	int fua = d->dev.geo.fua && (io->flags & CSV_IO_FUA);
+	int fua = has_fua(d) && (io->flags & CSV_IO_FUA);
 	size_t len;
 	int n;
 
@@ -168,6 +173,16 @@ static struct scsi_task *send_unmap(struct iscsi_cmd *cmd)
 	return iscsi_unmap_task(d->ctx, d->name.lun, 0, 0, &range, 1, io_cb, cmd);
 }
 
+/* SBC-3 5.22: from block 0, number 0: the whole medium. */
+static struct scsi_task *send_flush(struct iscsi_cmd *cmd)
+{
+	struct iscsi_dev *d = cmd->d;
+
+	if (d->no_sync16)
+		return iscsi_synchronizecache10_task(d->ctx, d->name.lun, 0, 0, 0, 0, io_cb, cmd);
+	return iscsi_synchronizecache16_task(d->ctx, d->name.lun, 0, 0, 0, 0, io_cb, cmd);
+}
+
 /* False: libiscsi did not take it; the session is then given up. */
 static bool send_cmd(struct iscsi_dev *d, struct iscsi_cmd *cmd)
 {
@@ -180,8 +195,7 @@ static bool send_cmd(struct iscsi_dev *d, struct iscsi_cmd *cmd)
 		task = send_transfer(cmd);
 		break;
 	case CSV_IO_FLUSH:
-		/* SBC-3 5.22: from block 0, number 0: the whole medium. */
-		task = iscsi_synchronizecache16_task(d->ctx, d->name.lun, 0, 0, 0, 0, io_cb, cmd);
+		task = send_flush(cmd);
 		break;
 	case CSV_IO_DISCARD:
 		task = send_unmap(cmd);
@@ -192,6 +206,7 @@ static bool send_cmd(struct iscsi_dev *d, struct iscsi_cmd *cmd)
 		csv_iscsi_note_lost(d, "cannot send to the target");
 		return false;
 	}
+	cmd->task = task;
 	csv_list_push_back(&d->inflight, &cmd->link);
 	d->ninflight++;
 	return true;
@@ -217,7 +232,7 @@ void csv_iscsi_issue(struct iscsi_dev *d)
 {
 	uint64_t now = csv_iscsi_now();
 
-	while (d->up && d->gate && !d->lost && !d->check && d->ninflight < ISCSI_DEPTH) {
+	while (d->up && d->gate && !d->lost && !d->check && !d->leave_ms && d->ninflight < ISCSI_DEPTH) {
 		struct iscsi_cmd *cmd = due_retry(d, now);
 
 		if (!cmd && csv_list_empty(&d->queue))
@@ -233,59 +248,8 @@ void csv_iscsi_issue(struct iscsi_dev *d)
 
 static void again(struct iscsi_cmd *cmd, unsigned delay_ms)
 {
-	cmd->tries++;
 	cmd->not_before_ms = delay_ms ? csv_iscsi_now() + delay_ms : 0;
 	csv_list_push_back(&cmd->d->retry, &cmd->link);
-}
-
-static void again_or(struct iscsi_cmd *cmd, unsigned delay_ms, unsigned max, enum csv_err err)
-{
-	if (cmd->tries >= max)
-		cmd_end(cmd, err);
-	else
-		again(cmd, delay_ms);
-}
-
-/* SPC-4 4.5 and table F.1. */
-static void check_condition(struct iscsi_cmd *cmd, const struct scsi_sense *sense)
-{
-	switch (sense->key) {
-	case SCSI_SENSE_NO_SENSE:
-	case SCSI_SENSE_RECOVERED_ERROR:
-		cmd_end(cmd, CSV_OK);
-		return;
-	case SCSI_SENSE_UNIT_ATTENTION:
-		csv_iscsi_note_attention(cmd->d, sense->ascq);
-		again_or(cmd, 0, TRIES_MAX, CSV_IO);
-		return;
-	case SCSI_SENSE_COMMAND_ABORTED:
-		again_or(cmd, BUSY_DELAY_MS, TRIES_MAX, CSV_IO);
-		return;
-	case SCSI_SENSE_NOT_READY:
-		again_or(cmd, BUSY_DELAY_MS, BUSY_TRIES, CSV_IO);
-		return;
-	case SCSI_SENSE_DATA_PROTECTION:
-		cmd_end(cmd, csv_scsi_protect(sense->ascq));
-		return;
-	case SCSI_SENSE_ILLEGAL_REQUEST:
-		if (cmd->op == CSV_IO_DISCARD)
-			cmd_end(cmd, CSV_OK); /* a hint */
-		else
-			cmd_end(cmd, sense->ascq == SCSI_SENSE_ASCQ_LBA_OUT_OF_RANGE ? CSV_INVAL : CSV_IO);
-		return;
-	case SCSI_SENSE_MEDIUM_ERROR:
-		cmd_end(cmd, cmd->op == CSV_IO_READ ? csv_scsi_medium(sense->ascq) : CSV_IO);
-		return;
-	case SCSI_SENSE_HARDWARE_ERROR:
-	case SCSI_SENSE_BLANK_CHECK:
-	case SCSI_SENSE_VENDOR_SPECIFIC:
-	case SCSI_SENSE_COPY_ABORTED:
-	case SCSI_SENSE_OBSOLETE_ERROR_CODE:
-	case SCSI_SENSE_OVERFLOW_COMMAND:
-	case SCSI_SENSE_MISCOMPARE:
-		break;
-	}
-	cmd_end(cmd, CSV_IO);
 }
 
 static void conflict(struct iscsi_cmd *cmd)
@@ -309,47 +273,124 @@ static void conflict(struct iscsi_cmd *cmd)
 	again(cmd, 0);
 }
 
+/* ILLEGAL REQUEST: the command is sent in a simpler form if there is one. */
+static void refused(struct iscsi_cmd *cmd, const struct csv_scsi_cmd *answer, enum csv_err err)
+{
+	struct iscsi_dev *d = cmd->d;
+	bool unsupported = answer->asc == ASC_INVALID_OPCODE || answer->asc == ASC_INVALID_FIELD;
+
+	if (cmd->op == CSV_IO_DISCARD) {
+		cmd_end(cmd, CSV_OK); /* a hint */
+	} else if (answer->cdb[0] == SCSI_OPCODE_SYNCHRONIZECACHE16) {
+		d->no_sync16 = true;
+		again(cmd, 0);
+	} else if (cmd->op == CSV_IO_FLUSH && unsupported && !d->write_cache) {
+		cmd_end(cmd, CSV_OK); /* it has no cache to flush, as Linux assumes too */
+	} else if (cmd->op == CSV_IO_WRITE && unsupported && (answer->cdb[1] & CDB_FUA)) {
+		d->no_fua = true;
+		again(cmd, 0);
+	} else {
+		cmd_end(cmd, err);
+	}
+}
+
+/* A short transfer: the whole blocks that were moved are done, and only the rest is sent again. */
+static void skip_transferred(struct iscsi_cmd *cmd, const struct csv_scsi_cmd *answer)
+{
+	uint32_t done = (cmd->len - (uint32_t)answer->residual) & ~(cmd->d->dev.geo.block - 1);
+
+	cmd->off += done;
+	cmd->pos += done;
+	cmd->len -= done;
+	if (done)
+		cmd->tries.retries = 0;
+}
+
+/* The command is not sent again on this path as it is. */
+static void conclude(struct iscsi_cmd *cmd, const struct csv_scsi_cmd *answer, const struct csv_scsi_rule *rule)
+{
+	switch (rule->action) {
+	case CSV_ACT_DONE:
+		if (cmd->op == CSV_IO_WRITE)
+			cmd->d->conflict_ms = cmd->d->checks = 0;
+		cmd_end(cmd, CSV_OK);
+		return;
+	case CSV_ACT_WAIT:
+	case CSV_ACT_SWITCH:
+		cmd->tries.waits = 0;
+		csv_iscsi_note_not_ready(cmd->d, &cmd->not_ready_ms, rule->text);
+		again(cmd, 0);
+		return;
+	case CSV_ACT_CONFLICT:
+		conflict(cmd);
+		return;
+	case CSV_ACT_REFUSED:
+		refused(cmd, answer, rule->err);
+		return;
+	case CSV_ACT_RETRY:
+	case CSV_ACT_BUSY:
+	case CSV_ACT_FAIL:
+		break;
+	}
+	cmd_end(cmd, rule->err == CSV_MEDIUM && cmd->op != CSV_IO_READ ? CSV_IO : rule->err);
+}
+
+static void answered(struct iscsi_cmd *cmd, const struct csv_scsi_cmd *answer)
+{
+	const struct csv_scsi_rule *rule = csv_scsi_rule(answer);
+	struct iscsi_dev *d = cmd->d;
+	unsigned delay_ms;
+
+	csv_iscsi_note_events(d, rule);
+	/* The target may have thrown away what it could not write, and then the next try succeeds (J4). */
+	if (cmd->op == CSV_IO_FLUSH && rule->action == CSV_ACT_RETRY && rule->key != CSV_SENSE_UNIT_ATTENTION)
+		csv_bdev_generation_bump(&d->dev);
+	if (cmd->nvec > 0 && answer->status == CSV_SAM_GOOD && answer->residual > 0)
+		skip_transferred(cmd, answer);
+	if (csv_scsi_may_retry(rule, &cmd->tries, rule->action == CSV_ACT_BUSY ? csv_iscsi_busy_ms(d) : 0, &delay_ms))
+		again(cmd, delay_ms);
+	else
+		conclude(cmd, answer, rule);
+}
+
+static void take_back(struct iscsi_cmd *cmd)
+{
+	csv_list_del(&cmd->link);
+	cmd->d->ninflight--;
+	scsi_free_scsi_task(cmd->task);
+	cmd->task = NULL;
+}
+
+/* The command's fate is unknown, and only the end of the session settles it. */
+static void unanswered(struct iscsi_cmd *cmd)
+{
+	take_back(cmd);
+	again(cmd, 0);
+	if (cmd->op != CSV_IO_READ)
+		cmd->d->unknown_writes = true;
+	csv_iscsi_note_lost(cmd->d, "connection to the target lost");
+}
+
 static void io_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 {
 	struct iscsi_cmd *cmd = arg;
-	struct iscsi_dev *d = cmd->d;
-	struct scsi_task *task = data;
-	struct scsi_sense sense = task->sense;
-	bool residue = task->residual_status != SCSI_RESIDUAL_NO_RESIDUAL;
+	struct csv_scsi_cmd answer = { 0 };
 
-	csv_list_del(&cmd->link);
-	d->ninflight--;
-	scsi_free_scsi_task(task);
-	switch (status) {
-	case SCSI_STATUS_GOOD:
-	case SCSI_STATUS_CONDITION_MET:
-		if (cmd->op == CSV_IO_WRITE)
-			d->conflict_ms = d->checks = 0;
-		/* Fewer bytes moved than asked for. (tgtd reports a residue for the list of UNMAP.) */
-		cmd_end(cmd, residue && cmd->nvec > 0 ? CSV_IO : CSV_OK);
-		return;
-	case SCSI_STATUS_CHECK_CONDITION:
-		check_condition(cmd, &sense);
-		return;
-	case SCSI_STATUS_RESERVATION_CONFLICT:
-		conflict(cmd);
-		return;
-	case SCSI_STATUS_BUSY:
-	case SCSI_STATUS_TASK_SET_FULL:
-		again_or(cmd, BUSY_DELAY_MS, BUSY_TRIES, CSV_IO);
-		return;
-	case SCSI_STATUS_TASK_ABORTED:
-	case SCSI_STATUS_ACA_ACTIVE:
-		again_or(cmd, BUSY_DELAY_MS, TRIES_MAX, CSV_IO);
-		return;
-	default:
-		/* Cancelled or a protocol error: its fate is unknown, and only the end of the session settles it. */
-		again(cmd, 0);
-		if (cmd->op != CSV_IO_READ)
-			d->unknown_writes = true;
-		csv_iscsi_note_lost(d, "connection to the target lost");
+	/* No SCSI status but libiscsi's own: cancelled, or a protocol error. */
+	if (status < 0 || status > UINT8_MAX) {
+		unanswered(cmd);
 		return;
 	}
+	csv_iscsi_read_answer(cmd->task, status, &answer);
+	take_back(cmd);
+	answered(cmd, &answer);
+}
+
+/* Once a logout was answered, libiscsi frees the commands that are under way and does not call back. */
+void csv_iscsi_reclaim(struct iscsi_dev *d)
+{
+	while (!csv_list_empty(&d->inflight))
+		unanswered(csv_list_entry(d->inflight.next, struct iscsi_cmd, link));
 }
 
 void csv_iscsi_fail_all(struct iscsi_dev *d, enum csv_err err)

@@ -7,7 +7,7 @@
 
 static struct iscsi_dev *dev_of(struct csv_scsi_port *port)
 {
-	return csv_list_entry(port, struct iscsi_dev, port);
+	return port->owner;
 }
 
 static struct scsi_task *send(struct iscsi_call *call, struct csv_scsi_cmd *cmd, struct iscsi_data *data)
@@ -16,6 +16,11 @@ static struct scsi_task *send(struct iscsi_call *call, struct csv_scsi_cmd *cmd,
 	int dir = !cmd->len ? SCSI_XFER_NONE : cmd->out ? SCSI_XFER_WRITE : SCSI_XFER_READ;
 	struct scsi_task *task = scsi_create_task((int)cmd->cdb_len, cmd->cdb, dir, (int)cmd->len);
 
+	/* Blocks go straight into the caller's memory, where they stay if a RECOVERED ERROR follows. */
+	if (task && cmd->cdb[0] == CSV_OP_READ16 && scsi_task_add_data_in_buffer(task, (int)cmd->len, cmd->data)) {
+		scsi_free_scsi_task(task);
+		return NULL;
+	}
 	if (task && iscsi_scsi_command_async(d->ctx, d->name.lun, task, csv_iscsi_call_cb,
 					     dir == SCSI_XFER_WRITE ? data : NULL, call)) {
 		scsi_free_scsi_task(task);
@@ -32,26 +37,23 @@ static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd
 
 	if (!d->up || !csv_iscsi_call_wait(&call, send(&call, cmd, &data)))
 		return CSV_UNREACH;
-	cmd->status = (uint8_t)call.status;
-	cmd->key = (uint8_t)call.task->sense.key;
-	cmd->asc = (uint16_t)call.task->sense.ascq;
-	cmd->moved = 0;
-	if (!cmd->out && call.task->datain.data && call.task->datain.size > 0) {
-		cmd->moved = (size_t)call.task->datain.size < cmd->len ? (size_t)call.task->datain.size : cmd->len;
+	csv_iscsi_read_answer(call.task, call.status, cmd);
+	if (cmd->cdb[0] == CSV_OP_READ16)
+		cmd->moved = cmd->len - cmd->residual;
+	else if (cmd->moved)
 		memcpy(cmd->data, call.task->datain.data, cmd->moved);
-	}
 	csv_iscsi_call_free(&call);
 	return CSV_OK;
 }
 
-static void port_attention(struct csv_scsi_port *port, int asc)
+static void port_event(struct csv_scsi_port *port, const struct csv_scsi_rule *rule)
 {
-	csv_iscsi_note_attention(dev_of(port), asc);
+	csv_iscsi_note_events(dev_of(port), rule);
 }
 
 static void port_rest(struct csv_scsi_port *port, unsigned ms)
 {
-	csv_iscsi_pump(dev_of(port), ms);
+	csv_iscsi_rest(dev_of(port), ms);
 }
 
 /*
@@ -65,6 +67,7 @@ static enum csv_err port_reset(struct csv_scsi_port *port)
 	struct iscsi_call call = { .d = d };
 	bool gate = d->gate;
 	enum csv_err err = CSV_OK;
+	const char *text;
 	int res;
 
 	d->gate = false;
@@ -78,7 +81,7 @@ static enum csv_err port_reset(struct csv_scsi_port *port)
 	if (call.response != ISCSI_TMR_FUNC_COMPLETE)
 		err = CSV_NOTSUP;
 	/* The unit attention that we have caused ourselves says nothing new: taken here, it does not count (J4). */
-	if (csv_iscsi_test_ready(d) == CSV_UNREACH)
+	if (csv_iscsi_test_ready(d, false, &text) == CSV_UNREACH)
 		return CSV_UNREACH;
 	d->gate = gate;
 	return err;
@@ -99,10 +102,11 @@ void csv_iscsi_port_init(struct iscsi_dev *d)
 {
 	d->port = (struct csv_scsi_port){
 		.command = port_command,
-		.attention = port_attention,
+		.event = port_event,
 		.rest = port_rest,
 		.reset = port_reset,
 		.transport_id = port_transport_id,
+		.owner = d,
 	};
 }
 
@@ -124,8 +128,10 @@ bool csv_iscsi_pr_run(struct iscsi_dev *d, struct iscsi_ctl *ctl)
 		ctl->err = csv_pr_status(&d->port, ctl->st);
 		break;
 	case ISCSI_CTL_SCSI:
-		ctl->err = port_command(&d->port, ctl->cmd);
+		ctl->err = csv_scsi_run(&d->port, ctl->cmd) == CSV_SCSI_LOST ? CSV_UNREACH : CSV_OK;
 		break;
 	}
+	if (ctl->err == CSV_UNREACH && d->up)
+		csv_iscsi_note_not_ready(d, &ctl->not_ready_ms, "not ready");
 	return ctl->err != CSV_UNREACH;
 }

@@ -4,8 +4,6 @@
 
 #include "lib/iscsi_impl.h"
 
-#define TRIES 20
-
 /* The device-specific parameter of a direct access device's mode parameter header, SBC-3 6.5.1. */
 #define MODE_WP 0x80
 #define MODE_DPOFUA 0x10
@@ -44,22 +42,26 @@ static struct scsi_task *issue_mode(struct iscsi_dev *d, iscsi_command_cb cb, vo
 				     0, 255, cb, arg);
 }
 
-/* Makes a call until no unit attention comes in between. OK: *call has the data and is the caller's to free. */
+/*
+ * Makes a call, and again as the table says.  OK: *call has the data and is the caller's to free.
+ * UNREACH: the session is lost, or this portal cannot serve the LUN.  NOTSUP: any other answer.
+ */
 static enum csv_err ask(struct iscsi_dev *d, issue_fn *issue, struct iscsi_call *call)
 {
-	for (int i = 0; i < TRIES; i++) {
+	struct csv_scsi_tries tries = { 0 };
+	struct csv_scsi_cmd cmd = { 0 };
+	enum csv_scsi_answer answer;
+
+	do {
 		*call = (struct iscsi_call){ .d = d };
 		if (!csv_iscsi_call_wait(call, issue(d, csv_iscsi_call_cb, call)))
 			return CSV_UNREACH;
-		if (call->status == SCSI_STATUS_GOOD)
+		csv_iscsi_read_answer(call->task, call->status, &cmd);
+		if (csv_scsi_rule(&cmd)->action == CSV_ACT_DONE)
 			return CSV_OK;
-		if (!csv_iscsi_call_again(call)) {
-			csv_iscsi_call_free(call);
-			return CSV_NOTSUP;
-		}
 		csv_iscsi_call_free(call);
-	}
-	return CSV_IO;
+	} while (csv_scsi_again(&d->port, &cmd, &tries, &answer));
+	return answer == CSV_SCSI_LOST ? CSV_UNREACH : CSV_NOTSUP;
 }
 
 static enum csv_err capacity(struct iscsi_dev *d, uint64_t *size, uint32_t *block)
@@ -156,6 +158,19 @@ static enum csv_err limits(struct iscsi_dev *d)
 	return err == CSV_UNREACH ? err : CSV_OK;
 }
 
+/* The WCE bit of the caching page in the data of MODE SENSE (6); SPC-4 7.5.5 and 7.5.7, SBC-3 6.5.5. */
+static bool has_write_cache(const uint8_t *data, size_t len)
+{
+	for (size_t at = 4 + (size_t)data[3]; at + 4 <= len;) {
+		bool subpage = data[at] & 0x40;
+
+		if (!subpage && (data[at] & 0x3f) == SCSI_MODEPAGE_CACHING)
+			return data[at + 2] & 0x04;
+		at += subpage ? 4 + (size_t)csv_be_get(data + at + 2, 2) : 2 + (size_t)data[at + 1];
+	}
+	return false;
+}
+
 static enum csv_err mode(struct iscsi_dev *d, struct csv_why *why)
 {
 	struct iscsi_call call;
@@ -169,6 +184,7 @@ static enum csv_err mode(struct iscsi_dev *d, struct csv_why *why)
 		uint8_t bits = call.task->datain.data[2];
 
 		d->dev.geo.fua = bits & MODE_DPOFUA;
+		d->write_cache = has_write_cache(call.task->datain.data, (size_t)call.task->datain.size);
 		if ((bits & MODE_WP) && !d->rdonly)
 			err = csv_fail(why, CSV_ROFS, "make it writable on the target", "LUN %d of %.100s is read-only",
 				       d->name.lun, d->name.target);

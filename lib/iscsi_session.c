@@ -35,6 +35,17 @@ void csv_iscsi_note_lost(struct iscsi_dev *d, const char *reason)
 	snprintf(d->reason, sizeof(d->reason), "%s", reason);
 }
 
+void csv_iscsi_note_not_ready(struct iscsi_dev *d, uint64_t *since, const char *reason)
+{
+	if (!*since)
+		*since = csv_iscsi_now();
+	if (!d->leave_ms || *since < d->leave_ms)
+		d->leave_ms = *since;
+	if (!d->lost)
+		snprintf(d->reason, sizeof(d->reason), "the LUN is not accessible at %.60s: %s",
+			 d->name.portal[d->portal], reason);
+}
+
 /* Takes over what other threads have submitted. */
 static void take_incoming(struct iscsi_dev *d)
 {
@@ -127,7 +138,8 @@ static void acknowledge(struct iscsi_dev *d)
 
 /*
  * libiscsi tells a lost session in two ways: iscsi_service() fails, or, where it
- * would reconnect by itself, it only cancels what is under way.
+ * would reconnect by itself, it only cancels what is under way.  If the target asks
+ * for a logout, libiscsi logs out by itself and tells nobody.
  */
 static void service(struct iscsi_dev *d, int revents)
 {
@@ -135,6 +147,8 @@ static void service(struct iscsi_dev *d, int revents)
 		heard(d);
 	if (iscsi_service(d->ctx, revents) < 0 || iscsi_get_fd(d->ctx) < 0)
 		csv_iscsi_note_lost(d, "connection to the target lost");
+	else if (d->up && !iscsi_is_logged_in(d->ctx))
+		csv_iscsi_note_lost(d, "the target asked for a logout");
 	else if (revents & POLLIN)
 		acknowledge(d);
 }
@@ -148,8 +162,10 @@ void csv_iscsi_pump(struct iscsi_dev *d, unsigned ms)
 	csv_iscsi_issue(d);
 	n = poll_events(d, fds);
 	/* Delayed commands and the clock want a look now and then. */
-	if (ms > 100 && (d->nop_out || !csv_list_empty(&d->retry) || !csv_list_empty(&d->inflight)))
+	if (ms > 100 && (d->nop_out || !csv_list_empty(&d->inflight)))
 		ms = 100;
+	if (ms > CSV_SCSI_DELAY_MS && !csv_list_empty(&d->retry))
+		ms = CSV_SCSI_DELAY_MS;
 	if (poll(fds, (nfds_t)n, (int)ms) > 0) {
 		if (fds[0].revents)
 			take_incoming(d);
@@ -158,6 +174,14 @@ void csv_iscsi_pump(struct iscsi_dev *d, unsigned ms)
 	}
 	check_clock(d);
 	csv_iscsi_issue(d);
+}
+
+void csv_iscsi_rest(struct iscsi_dev *d, unsigned ms)
+{
+	uint64_t until = csv_iscsi_now() + ms, now;
+
+	while ((now = csv_iscsi_now()) < until)
+		csv_iscsi_pump(d, (unsigned)(until - now));
 }
 
 void csv_iscsi_drop(struct iscsi_dev *d)
@@ -176,7 +200,9 @@ void csv_iscsi_drop(struct iscsi_dev *d)
 	d->gate = false;
 	d->lost = true; /* call-backs of cancelled commands must not start anything */
 	iscsi_destroy_context(d->ctx);
+	csv_iscsi_reclaim(d);
 	d->ctx = NULL;
+	d->leave_ms = 0;
 	d->up = false;
 	d->lost = false;
 	d->nop_out = false;
@@ -239,12 +265,24 @@ static enum csv_err unreachable(struct iscsi_dev *d, const char *portal, const c
 }
 
 /* Login status class and detail, RFC 7143 11.13.5, which libiscsi gives as the last number of its text. */
-static enum csv_err refused(struct iscsi_dev *d, const char *portal, struct csv_why *why)
+static int login_status(const struct iscsi_dev *d)
 {
 	const char *open = strrchr(d->login_error, '(');
-	int status = open ? atoi(open + 1) : 0;
 
-	switch (status) {
+	return open ? atoi(open + 1) : 0;
+}
+
+/* libiscsi knows "moved temporarily" as a redirect, and reports "moved permanently" as an error. */
+static bool redirected(struct iscsi_dev *d)
+{
+	return d->login_status == SCSI_STATUS_REDIRECT ||
+	       (d->login_status != SCSI_STATUS_GOOD && login_status(d) >> 8 == 1 &&
+		iscsi_get_target_address(d->ctx)[0]);
+}
+
+static enum csv_err refused(struct iscsi_dev *d, const char *portal, struct csv_why *why)
+{
+	switch (login_status(d)) {
 	case 0x0201:
 	case 0x0202:
 		return csv_fail(why, CSV_ACCESS, "check initiator name and CHAP secret against the target's list",
@@ -273,7 +311,7 @@ static enum csv_err attempt(struct iscsi_dev *d, const char *portal, uint64_t de
 		return unreachable(d, portal, reason_of(d), why);
 	if (iscsi_login_async(d->ctx, login_cb, d) || !wait_login(d, deadline))
 		return unreachable(d, portal, "it does not answer the login", why);
-	if (d->login_status == SCSI_STATUS_REDIRECT)
+	if (redirected(d))
 		snprintf(to, size, "%s", iscsi_get_target_address(d->ctx));
 	else if (d->login_status != SCSI_STATUS_GOOD)
 		return refused(d, portal, why);
@@ -306,11 +344,13 @@ bool csv_iscsi_left_elsewhere(const struct iscsi_dev *d)
 	return d->unknown_writes && (!d->peer[0] || strcmp(d->peer, d->writes_at) != 0);
 }
 
-enum csv_err csv_iscsi_login(struct iscsi_dev *d, const char *portal, uint64_t deadline, struct csv_why *why)
+enum csv_err csv_iscsi_login(struct iscsi_dev *d, int index, uint64_t deadline, struct csv_why *why)
 {
+	const char *portal = d->name.portal[index], *text;
 	char from[256], to[256] = "";
 	enum csv_err err;
 
+	d->portal = index;
 	snprintf(from, sizeof(from), "%s", portal);
 	for (int hops = 0; hops < 3; hops++) {
 		d->lost = false;
@@ -328,11 +368,10 @@ enum csv_err csv_iscsi_login(struct iscsi_dev *d, const char *portal, uint64_t d
 		note_peer(d);
 		heard(d);
 		__atomic_fetch_add(&d->dev.stats.sessions, 1, __ATOMIC_RELAXED);
-		err = csv_iscsi_test_ready(d);
+		err = csv_iscsi_test_ready(d, true, &text);
 		if (err != CSV_OK)
 			csv_fail(why, err, "check the LUN's number and its state on the target",
-				 "LUN %d of %.64s at %.60s is not ready: %s", d->name.lun, d->name.target, from,
-				 csv_err_text(err));
+				 "LUN %d of %.64s at %.60s is not ready: %s", d->name.lun, d->name.target, from, text);
 	}
 	if (err != CSV_OK)
 		csv_iscsi_drop(d);

@@ -2,8 +2,7 @@
 /* SCSI commands on any port: tried again where the target asks for it. */
 #include "lib/scsi.h"
 
-#define TRIES 20
-#define BUSY_MS 100
+#define BUSY_MS 5000 /* a path that is busy for longer counts as lost */
 
 uint64_t csv_be_get(const uint8_t *p, unsigned bytes)
 {
@@ -22,81 +21,54 @@ void csv_be_put(uint8_t *p, unsigned bytes, uint64_t v)
 	}
 }
 
-static enum csv_scsi_answer answer(const struct csv_scsi_cmd *cmd)
+static enum csv_scsi_answer final_answer(const struct csv_scsi_rule *rule)
 {
-	if (cmd->status == CSV_SAM_GOOD)
+	switch (rule->action) {
+	case CSV_ACT_DONE:
 		return CSV_SCSI_GOOD;
-	if (cmd->status == CSV_SAM_CONFLICT)
+	case CSV_ACT_CONFLICT:
 		return CSV_SCSI_CONFLICT;
-	if (cmd->status == CSV_SAM_CHECK_CONDITION && cmd->key == CSV_SENSE_ILLEGAL_REQUEST)
+	case CSV_ACT_REFUSED:
 		return CSV_SCSI_REFUSED;
+	case CSV_ACT_BUSY:
+	case CSV_ACT_WAIT:
+	case CSV_ACT_SWITCH:
+		return CSV_SCSI_LOST;
+	case CSV_ACT_RETRY:
+	case CSV_ACT_FAIL:
+		break;
+	}
 	return CSV_SCSI_ERROR;
 }
 
-/* These end soon. */
-static bool is_busy(const struct csv_scsi_cmd *cmd)
+bool csv_scsi_again(struct csv_scsi_port *port, const struct csv_scsi_cmd *cmd, struct csv_scsi_tries *tries,
+		    enum csv_scsi_answer *answer)
 {
-	return cmd->status == CSV_SAM_BUSY || cmd->status == CSV_SAM_TASK_SET_FULL ||
-	       cmd->status == CSV_SAM_TASK_ABORTED;
+	const struct csv_scsi_rule *rule = csv_scsi_rule(cmd);
+	unsigned delay_ms;
+
+	if (rule->events && port->event)
+		port->event(port, rule);
+	*answer = final_answer(rule);
+	if (port->retries || !csv_scsi_may_retry(rule, tries, BUSY_MS, &delay_ms))
+		return false;
+	if (delay_ms)
+		port->rest(port, delay_ms);
+	return true;
 }
 
 enum csv_scsi_answer csv_scsi_run(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd)
 {
-	for (int i = 0; i < TRIES; i++) {
+	struct csv_scsi_tries tries = { 0 };
+	enum csv_scsi_answer answer;
+
+	do {
 		if (port->command(port, cmd) != CSV_OK)
 			return CSV_SCSI_LOST;
-		if (cmd->status == CSV_SAM_CHECK_CONDITION && cmd->key == CSV_SENSE_UNIT_ATTENTION) {
-			if (port->attention)
-				port->attention(port, cmd->asc);
-		} else if (is_busy(cmd)) {
-			port->rest(port, BUSY_MS);
-		} else {
-			break;
-		}
-	}
-	return answer(cmd);
-}
-
-/*
- * 29h that do not tell of lost memory: 02h and 03h name a reset, which keeps the cache
- * (SAM-5 6.3.3), as fencing makes them (F3).  00h is "power on, reset, or bus device
- * reset": targets that do not tell them apart send it for resets too.  Here it can only
- * be a reset: a target that lost power lost its TCP connections and its registrations,
- * and either has been counted by itself.
- */
-enum csv_attention csv_scsi_attention(int asc)
-{
-	switch (asc) {
-	case 0x2a03: /* reservations preempted */
-	case 0x2a04: /* reservations released */
-	case 0x2a05: /* registrations preempted */
-		return CSV_UA_RESERVATIONS;
-	case 0x2f00:
-		return CSV_UA_CLEARED;
-	case 0x2900:
-	case 0x2902:
-	case 0x2903:
-		return CSV_UA_RESET;
-	default:
-		return asc >> 8 == 0x29 ? CSV_UA_POWER : CSV_UA_OTHER;
-	}
-}
-
-enum csv_err csv_scsi_protect(int asc)
-{
-	return asc == 0x2707 ? CSV_LUNFULL : CSV_ROFS;
-}
-
-enum csv_err csv_scsi_medium(int asc)
-{
-	switch (asc >> 8) {
-	case 0x11: /* unrecovered read error */
-	case 0x13: /* address mark not found for data field */
-	case 0x14: /* recorded entity not found */
-		return CSV_MEDIUM;
-	default:
-		return CSV_IO;
-	}
+	} while (csv_scsi_again(port, cmd, &tries, &answer));
+	if (answer == CSV_SCSI_GOOD)
+		cmd->status = CSV_SAM_GOOD;
+	return answer;
 }
 
 enum csv_err csv_scsi_err(enum csv_scsi_answer a)

@@ -9,6 +9,7 @@
 #define CSV_LIB_SCSI_H
 
 #include "lib/bdev.h"
+#include "lib/scsi_sense.h"
 
 /* SAM-5 table 33 */
 #define CSV_SAM_GOOD 0x00
@@ -16,15 +17,22 @@
 #define CSV_SAM_BUSY 0x08
 #define CSV_SAM_CONFLICT 0x18
 #define CSV_SAM_TASK_SET_FULL 0x28
+#define CSV_SAM_ACA_ACTIVE 0x30
 #define CSV_SAM_TASK_ABORTED 0x40
 
 /* SPC-4 table 53 */
+#define CSV_SENSE_NO_SENSE 0x0
+#define CSV_SENSE_RECOVERED_ERROR 0x1
 #define CSV_SENSE_NOT_READY 0x2
+#define CSV_SENSE_MEDIUM_ERROR 0x3
 #define CSV_SENSE_ILLEGAL_REQUEST 0x5
 #define CSV_SENSE_UNIT_ATTENTION 0x6
 #define CSV_SENSE_DATA_PROTECT 0x7
 #define CSV_SENSE_ABORTED_COMMAND 0xb
 #define CSV_SENSE_MISCOMPARE 0xe
+
+#define CSV_OP_READ16 0x88
+#define CSV_OP_WRITE16 0x8a
 
 #define CSV_TRANSPORT_ID_MAX 300     /* bytes */
 
@@ -38,7 +46,9 @@ struct csv_scsi_cmd {
 	uint8_t status;
 	uint8_t key;                 /* sense, with CHECK CONDITION */
 	uint16_t asc;                /* additional sense code << 8 | its qualifier */
+	bool deferred;               /* the sense belongs to an earlier command */
 	size_t moved;                /* bytes, of a command that reads */
+	size_t residual;             /* bytes of `len` that the target says it did not transfer */
 };
 
 enum csv_scsi_answer {
@@ -46,13 +56,14 @@ enum csv_scsi_answer {
 	CSV_SCSI_CONFLICT,           /* RESERVATION CONFLICT */
 	CSV_SCSI_REFUSED,            /* ILLEGAL REQUEST: the target does not do that */
 	CSV_SCSI_ERROR,
-	CSV_SCSI_LOST,               /* no answer: the path, or the session */
+	CSV_SCSI_LOST,               /* no answer, or the LUN is not accessible on this path */
 };
 
 struct csv_scsi_port {
 	/* Sends a command once and waits. OK: answered. UNREACH: not, and it is not known whether it was executed. */
 	enum csv_err (*command)(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd);
-	void (*attention)(struct csv_scsi_port *port, int asc); /* a unit attention came; NULL: nobody asks */
+	/* Hears of each answer whose rule has events. NULL: nobody asks. */
+	void (*event)(struct csv_scsi_port *port, const struct csv_scsi_rule *rule);
 	void (*rest)(struct csv_scsi_port *port, unsigned ms);
 	/*
 	 * LOGICAL UNIT RESET, after our own commands have ended, and its answer; its unit attention is taken.
@@ -62,29 +73,20 @@ struct csv_scsi_port {
 	/* tgtd's TransportID of this initiator port, at most CSV_TRANSPORT_ID_MAX bytes; 0: not known. */
 	size_t (*transport_id)(struct csv_scsi_port *port, uint8_t *id);
 	void *owner;                 /* the device's, for the call-backs */
+	bool retries;                /* command() sends again by itself: its answer is final */
 	bool tgtd;                   /* see pr_holder.c */
 	bool no_aptpl;               /* the target has refused it */
 	enum csv_pr_type held;       /* what was reserved last through this port, to be made again (F1) */
 };
 
-/* Sends a command until it is neither a unit attention nor BUSY that comes back, at most some 20 times. */
+/* Sends a command, and sends it again as the table says (scsi_sense.h).  With GOOD, cmd->status is GOOD too. */
 enum csv_scsi_answer csv_scsi_run(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd);
-/* What a unit attention's code (SPC-4 table F.1) means for a device. */
-enum csv_attention {
-	CSV_UA_OTHER,
-	CSV_UA_RESERVATIONS,         /* preempted or released */
-	CSV_UA_CLEARED,              /* commands cleared by another initiator */
-	CSV_UA_RESET,                /* keeps the cache */
-	CSV_UA_POWER,                /* what the cache held may be gone (J4) */
-};
-enum csv_attention csv_scsi_attention(int asc);
-/* What DATA PROTECT means for a write: LUNFULL with 27h/07h, "space allocation failed write protect", else ROFS. */
-enum csv_err csv_scsi_protect(int asc);
 /*
- * What MEDIUM ERROR means for a read: MEDIUM if the block itself is lost (11h, 13h, 14h, as the kernel has it), so that only
- * a write can heal it; else IO.
+ * One step of that, for a caller that sends the command itself: reports the answer's events to the port.
+ * True: it has waited, send the command again.  False: *answer is final.
  */
-enum csv_err csv_scsi_medium(int asc);
+bool csv_scsi_again(struct csv_scsi_port *port, const struct csv_scsi_cmd *cmd, struct csv_scsi_tries *tries,
+		    enum csv_scsi_answer *answer);
 /* OK, CONFLICT, NOTSUP, IO, UNREACH. */
 enum csv_err csv_scsi_err(enum csv_scsi_answer a);
 

@@ -170,6 +170,8 @@ static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd
 	settle(lun);
 	if (p->dead)
 		err = CSV_UNREACH;
+	else if (p->not_ready)
+		check(cmd, CSV_SENSE_NOT_READY, p->not_ready);
 	else if (p->attention)
 		check(cmd, CSV_SENSE_UNIT_ATTENTION, p->attention);
 	else if (cmd->cdb[0] == 0x5e && cmd->cdb[1] == 0)
@@ -215,7 +217,7 @@ static bool may_write(const struct fake_host *h)
 {
 	/* The kernel takes the first path that lives. */
 	for (unsigned i = 0; i < h->npaths; i++)
-		if (!h->path[i].dead)
+		if (!h->path[i].dead && !h->path[i].not_ready)
 			return h->lun->type == CSV_PR_WRITE_EXCLUSIVE ? h->lun->holder == &h->path[i]
 								      : h->path[i].key != 0;
 	return false;

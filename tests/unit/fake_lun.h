@@ -23,6 +23,7 @@ struct fake_path {
 	struct fake_host *host;
 	uint64_t key;                /* registered; 0: not */
 	bool dead;
+	int not_ready;               /* asc of the NOT READY that every command gets; no I/O takes this path. 0: none */
 	int attention;               /* asc of a unit attention that the next command gets; 0: none */
 };
 

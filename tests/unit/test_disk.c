@@ -563,6 +563,50 @@ static void test_every_path(void **state)
 	node_close(&b);
 }
 
+static void set_not_ready(unsigned n, unsigned path, int asc)
+{
+	pthread_mutex_lock(&lun.lock);
+	lun.host[n].path[path].not_ready = asc;
+	pthread_mutex_unlock(&lun.lock);
+}
+
+/* The first path is ALUA standby, unavailable or in transition: a mount and a fence use the second. */
+static void test_one_path_not_ready(void **state)
+{
+	static const int codes[] = { 0x040b, 0x040c, 0x040a };
+	struct node a = { .key = 0xa0 }, b;
+	bool aborted;
+
+	for (size_t i = 0; i < sizeof(codes) / sizeof(codes[0]); i++) {
+		node_open(&b, 1, 1, WAIT_MS);
+		a.dev = fake_open(&lun, 0, 2, true);
+		set_not_ready(0, 0, codes[i]);
+		assert_int_equal(a.dev->ops->pr_register(a.dev, a.key), CSV_OK);
+		assert_int_equal(a.dev->ops->pr_reserve(a.dev, a.key, TYPE), CSV_OK);
+		assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, b.key, TYPE, &aborted), CSV_OK);
+		assert_int_equal(fake_key(&lun, 1, 0), 0);
+		assert_int_equal(put(&a, 10, (char)('a' + i), CSV_IO_FUA), CSV_OK);
+		assert_int_equal(on_media(10), 'a' + i);
+		node_close(&a);
+		node_close(&b);
+	}
+}
+
+/* The path that commands take has come back without the key: the fence goes through the one that has it. */
+static void test_fence_on_registered_path(void **state)
+{
+	struct node a, b;
+	bool aborted;
+
+	node_open(&b, 1, 1, WAIT_MS);
+	node_open(&a, 0, 2, WAIT_MS);
+	fake_forget_path(&lun, 0, 0);
+	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, b.key, TYPE, &aborted), CSV_OK);
+	assert_int_equal(fake_key(&lun, 1, 0), 0);
+	node_close(&a);
+	node_close(&b);
+}
+
 /* A registration that is left tells that the target has forgotten nothing: no fsync need fail (J4). */
 static void test_one_path_forgotten(void **state)
 {
@@ -748,6 +792,8 @@ int main(void)
 		cmocka_unit_test_setup(test_guard_goes_on_the_way, setup),
 		cmocka_unit_test_setup(test_every_path, setup),
 		cmocka_unit_test_setup(test_one_path_forgotten, setup),
+		cmocka_unit_test_setup(test_one_path_not_ready, setup),
+		cmocka_unit_test_setup(test_fence_on_registered_path, setup),
 		cmocka_unit_test_setup(test_fence, setup),
 		cmocka_unit_test_setup(test_end_lost_session, setup),
 		cmocka_unit_test_setup(test_fence_by_reset, setup),

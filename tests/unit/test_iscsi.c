@@ -200,13 +200,10 @@ static void test_open_errors(void **state)
 	/* It accepts but says nothing. */
 	tgt_start();
 	tgt_freeze();
-	setenv("CSV_ISCSI_OPEN_MS", "1000", 1);
-	t0 = now_ms();
 	csv_why_init(&why);
 	assert_int_equal(csv_bdev_open(TGT_LUN, 0, &dev, &why), CSV_UNREACH);
-	assert_in_range(now_ms() - t0, 900, 3000);
+	assert_non_null(strstr(why.text, "does not answer the login"));
 	print_message("%s\n", why.text);
-	unsetenv("CSV_ISCSI_OPEN_MS");
 	tgt_thaw();
 }
 

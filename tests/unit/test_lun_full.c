@@ -269,13 +269,21 @@ static void test_batch(void **state)
 	teardown(&g);
 }
 
+static enum csv_err error_of(uint8_t key, uint16_t asc)
+{
+	struct csv_scsi_cmd cmd = { .status = CSV_SAM_CHECK_CONDITION, .key = key, .asc = asc };
+
+	return csv_scsi_rule(&cmd)->err;
+}
+
 static void test_sense(void **state)
 {
-	assert_int_equal(csv_scsi_protect(0x2707), CSV_LUNFULL);
-	assert_int_equal(csv_scsi_protect(0x2700), CSV_ROFS);
-	assert_int_equal(csv_scsi_medium(0x1100), CSV_MEDIUM);
-	assert_int_equal(csv_scsi_medium(0x1401), CSV_MEDIUM);
-	assert_int_equal(csv_scsi_medium(0x3100), CSV_IO); /* medium format corrupted: a write would fail as well */
+	assert_int_equal(error_of(CSV_SENSE_DATA_PROTECT, 0x2707), CSV_LUNFULL);
+	assert_int_equal(error_of(CSV_SENSE_DATA_PROTECT, 0x2700), CSV_ROFS);
+	assert_int_equal(error_of(CSV_SENSE_MEDIUM_ERROR, 0x1100), CSV_MEDIUM);
+	assert_int_equal(error_of(CSV_SENSE_MEDIUM_ERROR, 0x1401), CSV_MEDIUM);
+	/* medium format corrupted: a write would fail as well */
+	assert_int_equal(error_of(CSV_SENSE_MEDIUM_ERROR, 0x3100), CSV_IO);
 }
 
 int main(void)

@@ -40,6 +40,11 @@ static void judge(const struct csv_bdev_geometry *geo, const struct csv_lun_repo
 				"a dead node could not be fenced"));
 	if (r->enforced_known && !r->enforced)
 		json_array_append_new(against, json_string("it lets a host that is not registered write"));
+	if (r->flush_fails)
+		json_array_append_new(
+		    against,
+		    json_string(
+			"it cannot flush its write cache (SYNCHRONIZE CACHE): turn the cache off at the target"));
 	if (geo->size < SIZE_MIN)
 		json_array_append_new(against, json_string("it is too small"));
 	if (!r->preempt_abort && !r->standing)

@@ -13,6 +13,7 @@
  *	5. the reservation is released, unless somebody has come meanwhile; our key goes
  *	6. the last block is compared and written with itself; a false comparison must be told
  *	7. UNMAP, of nothing, or of the last MiB if that may be destroyed
+ *	8. a flush, made as format and mount make it
  *
  * Whatever fails on the way, step 5 is done.
  */
@@ -27,9 +28,7 @@
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
 #define KEY_PREFIX 0xC5F0ull /* neither a slot's (csv_slot_pr_key) nor likely another's */
 
-#define OP_READ16 0x88
 #define OP_COMPARE_AND_WRITE 0x89
-#define OP_WRITE16 0x8a
 #define OP_UNMAP 0x42
 
 struct way {
@@ -59,7 +58,8 @@ static void port_rest(struct csv_scsi_port *port, unsigned ms)
 
 static void way_init(struct way *w, struct csv_bdev *dev)
 {
-	*w = (struct way){ .dev = dev, .port = { .command = port_command, .rest = port_rest, .owner = w } };
+	*w = (struct way){ .dev = dev,
+			   .port = { .command = port_command, .rest = port_rest, .owner = w, .retries = true } };
 	csv_env_system()->random(NULL, &w->key, sizeof(w->key));
 	w->key = KEY_PREFIX << 48 | w->key >> 16;
 }
@@ -125,7 +125,7 @@ static struct csv_scsi_cmd last_block(struct probe *p, uint8_t opcode, void *dat
 
 static enum csv_err read_last(struct probe *p)
 {
-	struct csv_scsi_cmd cmd = last_block(p, OP_READ16, p->block, p->own.dev->geo.block, false);
+	struct csv_scsi_cmd cmd = last_block(p, CSV_OP_READ16, p->block, p->own.dev->geo.block, false);
 	enum csv_err err = csv_scsi_err(csv_scsi_run(&p->own.port, &cmd));
 
 	return err == CSV_OK && cmd.moved != cmd.len ? CSV_IO : err;
@@ -134,7 +134,7 @@ static enum csv_err read_last(struct probe *p)
 /* The other way, without a key, writes what is there already. */
 static enum csv_err try_enforcement(struct probe *p)
 {
-	struct csv_scsi_cmd cmd = last_block(p, OP_WRITE16, p->block, p->own.dev->geo.block, true);
+	struct csv_scsi_cmd cmd = last_block(p, CSV_OP_WRITE16, p->block, p->own.dev->geo.block, true);
 	enum csv_scsi_answer a = csv_scsi_run(&p->other.port, &cmd);
 
 	p->r->enforced = a == CSV_SCSI_CONFLICT;
@@ -252,6 +252,15 @@ static enum csv_err try_unmap(struct probe *p)
 	return a == CSV_SCSI_LOST ? CSV_UNREACH : CSV_OK;
 }
 
+/* A reservation that was left behind refuses the flush of a host without a key; that says nothing against the LUN. */
+static enum csv_err try_flush(struct probe *p)
+{
+	enum csv_err err = csv_bdev_flush(p->own.dev);
+
+	p->r->flush_fails = err != CSV_OK && err != CSV_CONFLICT;
+	return err == CSV_UNREACH ? err : CSV_OK;
+}
+
 /* ---- all of it ------------------------------------------------------------------------------------------ */
 
 static enum csv_err nobody_there(struct probe *p, struct csv_why *why)
@@ -319,6 +328,8 @@ enum csv_err csv_lun_probe(struct csv_bdev *dev, struct csv_bdev *other, bool de
 		err = try_compare_write(&p);
 	if (err == CSV_OK)
 		err = try_unmap(&p);
+	if (err == CSV_OK)
+		err = try_flush(&p);
 	free(p.block);
 	return err == CSV_OK ? err : csv_fail(why, err, "", "%s", csv_err_text(err));
 }

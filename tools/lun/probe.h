@@ -18,6 +18,7 @@ struct csv_lun_report {
 	bool compare_write;
 	bool unmap;
 	bool aptpl;
+	bool flush_fails;
 };
 
 /*
