@@ -291,7 +291,7 @@ static void destroy(struct iscsi_dev *d)
 {
 	if (d->wake >= 0)
 		close(d->wake);
-	explicit_bzero(d->secret, sizeof(d->secret));
+	explicit_bzero(&d->chap, sizeof(d->chap));
 	pthread_cond_destroy(&d->changed);
 	pthread_mutex_destroy(&d->guard_lock);
 	pthread_mutex_destroy(&d->lock);
@@ -374,7 +374,7 @@ enum csv_err csv_bdev_iscsi_open(const char *url, unsigned flags, struct csv_bde
 		return csv_fail(why, CSV_NOMEM, NULL, "out of memory");
 	err = csv_iscsi_parse(url, &d->name, why);
 	if (err == CSV_OK && d->name.chap[0])
-		err = csv_iscsi_chap_secret(d->name.chap, d->secret, sizeof(d->secret), why);
+		err = csv_iscsi_chap_read(d->name.chap, &d->chap, why);
 	if (err == CSV_OK && (d->wake < 0 || csv_thread_start(&d->thread, thread_main, d)))
 		err = csv_fail(why, CSV_NOMEM, NULL, "cannot start a thread for the iSCSI session");
 	if (err != CSV_OK)

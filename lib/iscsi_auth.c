@@ -1,47 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Who we are to the target: initiator name and CHAP secret. */
+/* Who we are to the target: the initiator name. */
 #include <ctype.h>
-#include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/crc32c.h"
 #include "lib/iscsi_impl.h"
-
-/*
- * The file holds the secret as its only line; the user name is the file's name.
- */
-enum csv_err csv_iscsi_chap_secret(const char *name, char *secret, size_t size, struct csv_why *why)
-{
-	const char *dir = getenv("CSV_CHAP_DIR");
-	char path[256];
-	struct stat st;
-	ssize_t n;
-	int fd;
-
-	snprintf(path, sizeof(path), "%s/%s", dir ? dir : "/etc/csvfs/chap", name);
-	fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-	if (fd < 0)
-		return csv_fail(why, csv_err_from_errno(errno), "write the CHAP secret into that file, mode 0600",
-				"cannot read the CHAP secret %.150s: %m", path);
-	if (fstat(fd, &st) || !S_ISREG(st.st_mode) || (st.st_mode & 077)) {
-		close(fd);
-		return csv_fail(why, CSV_ACCESS, "chmod 0600, and change the secret if others may have read it",
-				"the CHAP secret %.150s can be read by others", path);
-	}
-	n = read(fd, secret, size - 1);
-	close(fd);
-	secret[n > 0 ? n : 0] = 0;
-	secret[strcspn(secret, "\r\n")] = 0;
-	if (!secret[0])
-		return csv_fail(why, CSV_INVAL, "write the secret as one line", "the CHAP secret %.150s is empty",
-				path);
-	return CSV_OK;
-}
 
 /* First line of a file that is not empty or a comment, without surrounding blanks. */
 static bool first_line(const char *path, char *line, size_t size)

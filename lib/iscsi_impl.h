@@ -4,7 +4,8 @@
  *
  *   bdev_iscsi.c     open, close, submit; the thread's loop
  *   iscsi_url.c      the name of a LUN
- *   iscsi_auth.c     initiator name, CHAP secret
+ *   iscsi_auth.c     initiator name
+ *   iscsi_chap.c     CHAP user and secret
  *   iscsi_session.c  login, loss of the session, the event pump and its clock
  *   iscsi_call.c     single commands that the thread waits for
  *   iscsi_probe.c    size and abilities of the LUN
@@ -50,8 +51,20 @@ struct iscsi_lun_name {
 
 /* Parses iscsi://host[:port][,host2]/IQN/LUN[?chap=NAME]. USAGE with a reason and advice. */
 enum csv_err csv_iscsi_parse(const char *url, struct iscsi_lun_name *name, struct csv_why *why);
-/* Reads the secret `name` ($CSV_CHAP_DIR or /etc/csvfs/chap): NOENT, ACCESS (mode), INVAL. */
-enum csv_err csv_iscsi_chap_secret(const char *name, char *secret, size_t size, struct csv_why *why);
+
+#define ISCSI_CHAP_SIZE 256 /* of a user or secret, as libiscsi has it */
+
+/* What a CHAP file can mean: one account, or two that the login tries in turn. */
+struct iscsi_chap {
+	struct iscsi_account {
+		char user[ISCSI_CHAP_SIZE], secret[ISCSI_CHAP_SIZE];
+	} account[2];
+	unsigned n;                      /* 0: no CHAP */
+	unsigned current;                /* the one that was accepted last */
+};
+
+/* Reads /etc/csvfs/chap/NAME into a zeroed *chap: NOENT, ACCESS (mode), INVAL. */
+enum csv_err csv_iscsi_chap_read(const char *name, struct iscsi_chap *chap, struct csv_why *why);
 
 struct iscsi_dev;
 
@@ -100,7 +113,8 @@ struct iscsi_ctl {
 struct iscsi_dev {
 	struct csv_bdev dev;
 	struct iscsi_lun_name name;
-	char initiator[224], secret[256];
+	char initiator[224];
+	struct iscsi_chap chap;
 	uint32_t isid;              /* the same at each login: the target then ends the old session first (RFC 7143 6.3.5) */
 	bool rdonly;
 	unsigned silence_ms;

@@ -228,8 +228,9 @@ static struct iscsi_context *new_context(struct iscsi_dev *d)
 	iscsi_set_session_type(ctx, ISCSI_SESSION_NORMAL);
 	iscsi_set_targetname(ctx, d->name.target);
 	iscsi_set_isid_random(ctx, d->isid >> 8, d->isid & 0xff);
-	if (d->name.chap[0])
-		iscsi_set_initiator_username_pwd(ctx, d->name.chap, d->secret);
+	if (d->chap.n)
+		iscsi_set_initiator_username_pwd(ctx, d->chap.account[d->chap.current].user,
+						 d->chap.account[d->chap.current].secret);
 	return ctx;
 }
 
@@ -280,10 +281,24 @@ static bool redirected(struct iscsi_dev *d)
 		iscsi_get_target_address(d->ctx)[0]);
 }
 
+/* The user is not named: in a file of the oldest format that word could be part of the secret. */
+static enum csv_err not_authenticated(struct iscsi_dev *d, const char *portal, struct csv_why *why)
+{
+	if (!d->chap.n)
+		return csv_fail(
+		    why, CSV_ACCESS,
+		    "write user = USER and secret = SECRET into /etc/csvfs/chap/NAME (mode 0600) and append ?chap=NAME",
+		    "the iSCSI target %.64s at %.60s requires CHAP", d->name.target, portal);
+	return csv_fail(why, CSV_ACCESS, "check the lines user = USER and secret = SECRET against the target's account",
+			"the iSCSI target %.64s at %.40s refuses the CHAP account in /etc/csvfs/chap/%s",
+			d->name.target, portal, d->name.chap);
+}
+
 static enum csv_err refused(struct iscsi_dev *d, const char *portal, struct csv_why *why)
 {
 	switch (login_status(d)) {
 	case 0x0201:
+		return not_authenticated(d, portal, why);
 	case 0x0202:
 		return csv_fail(why, CSV_ACCESS, "check initiator name and CHAP secret against the target's list",
 				"the iSCSI target %.64s at %.60s refuses %.60s", d->name.target, portal, d->initiator);
@@ -316,6 +331,24 @@ static enum csv_err attempt(struct iscsi_dev *d, const char *portal, uint64_t de
 	else if (d->login_status != SCSI_STATUS_GOOD)
 		return refused(d, portal, why);
 	return CSV_OK;
+}
+
+/* attempt() with each account that the CHAP file can mean. */
+static enum csv_err attempt_accounts(struct iscsi_dev *d, const char *portal, uint64_t deadline, char *to, size_t size,
+				     struct csv_why *why)
+{
+	for (unsigned tried = 1;; tried++) {
+		struct csv_why here;
+		enum csv_err err;
+
+		csv_why_init(&here);
+		err = attempt(d, portal, deadline, to, size, &here);
+		if (err == CSV_ACCESS && d->chap.n > 1)
+			d->chap.current = (d->chap.current + 1) % d->chap.n;
+		if (err != CSV_ACCESS || tried >= d->chap.n)
+			return err == CSV_OK ? err : csv_fail(why, err, here.hint, "%s", here.text);
+		csv_iscsi_drop(d);
+	}
 }
 
 /* The address itself: a name, or a portal that redirects, may lead elsewhere the next time. */
@@ -355,7 +388,7 @@ enum csv_err csv_iscsi_login(struct iscsi_dev *d, int index, uint64_t deadline, 
 	for (int hops = 0; hops < 3; hops++) {
 		d->lost = false;
 		to[0] = 0;
-		err = attempt(d, from, deadline, to, sizeof(to), why);
+		err = attempt_accounts(d, from, deadline, to, sizeof(to), why);
 		if (err != CSV_OK || !to[0])
 			break;
 		csv_iscsi_drop(d);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
 #include <sys/stat.h>
 
 #include "tests/unit/iscsi_rig.h"
@@ -140,36 +141,74 @@ static void test_vectors_and_discard(void **state)
 	free(mem);
 }
 
+/* Writes /etc/csvfs/chap/NAME and opens the LUN with it. */
+static enum csv_err open_with_chap(const char *name, const char *text, mode_t mode, struct csv_why *why)
+{
+	char file[64], lun[128];
+	struct csv_bdev *dev;
+	enum csv_err err;
+	int fd;
+
+	snprintf(file, sizeof(file), "/etc/csvfs/chap/%s", name);
+	snprintf(lun, sizeof(lun), TGT_LUN "?chap=%s", name);
+	fd = open(file, O_WRONLY | O_CREAT | O_TRUNC, 0600);
+	assert_int_equal(write(fd, text, strlen(text)), strlen(text));
+	assert_int_equal(fchmod(fd, mode), 0);
+	close(fd);
+	csv_why_init(why);
+	err = csv_bdev_open(lun, 0, &dev, why);
+	if (err == CSV_OK)
+		csv_bdev_close(dev);
+	return err;
+}
+
 static void test_chap(void **state)
 {
-	char dir[] = "/tmp/csv-chap-XXXXXX", file[64];
+	static const struct {
+		const char *name, *text;
+		enum csv_err err;
+		const char *says;
+	} cases[] = {
+		{ "array", "user = joe\nsecret = verysecret123\n" },
+		{ "array", "# the array\r\n\r\nPassword=verysecret123 \r\nusername: joe" },
+		{ "array", "user joe\nverysecret123\n" },
+		{ "array", "joe\nverysecret123\n" },
+		{ "array", "joe verysecret123\n" },
+		/* The first line is the secret, and the file's name the user. */
+		{ "joe", "verysecret123\n" },
+		{ "joe", "verysecret123\nchanged in May\n" },
+		{ "ann", "secret=with blank\n" },
+		{ "joe", "secret = verysecret123\n" },
+		{ "array", "verysecret123\n", CSV_ACCESS, "refuses the CHAP account in /etc/csvfs/chap/array" },
+		{ "array", "user = joe\nsecret = hushhush\n", CSV_ACCESS, "refuses the CHAP account" },
+		{ "array", "hushhush hushhush\n", CSV_ACCESS, "refuses the CHAP account" },
+		{ "array", "", CSV_INVAL, "no CHAP secret in /etc/csvfs/chap/array" },
+		{ "array", "user = joe\n", CSV_INVAL, "no CHAP secret" },
+		{ "array", "user = joe\nsecret =\n", CSV_INVAL, "secret in /etc/csvfs/chap/array is empty" },
+		{ "array", "user = joe\nsecret = x\nhushhush\n", CSV_INVAL, "line 3" },
+	};
 	struct csv_bdev *dev;
 	struct csv_why why;
-	int fd;
 
 	NEEDS_TGT();
 	tgt_chap("joe", "verysecret123");
-	assert_non_null(mkdtemp(dir));
-	setenv("CSV_CHAP_DIR", dir, 1);
-	snprintf(file, sizeof(file), "%s/joe", dir);
-	fd = open(file, O_WRONLY | O_CREAT, 0644);
-	assert_int_equal(write(fd, "verysecret123\n", 14), 14);
-	fchmod(fd, 0644);
-	csv_why_init(&why);
-	assert_int_equal(csv_bdev_open(TGT_LUN "?chap=joe", 0, &dev, &why), CSV_ACCESS);
+	tgt_chap("ann", "'secret=with blank'");
+	/* The mount namespace is the test's own. */
+	assert_int_equal(mount("tmpfs", "/etc", "tmpfs", 0, NULL), 0);
+	assert_true(!mkdir("/etc/csvfs", 0755) && !mkdir("/etc/csvfs/chap", 0700));
+	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+		enum csv_err err = open_with_chap(cases[i].name, cases[i].text, 0600, &why);
+
+		if (err != cases[i].err || (err && (!strstr(why.text, cases[i].says) || !why.hint[0])))
+			fail_msg("case %zu: %s: %s", i, csv_err_text(err), why.text);
+		assert_null(strstr(why.text, "hushhush"));
+	}
+	assert_int_equal(open_with_chap("joe", "verysecret123\n", 0644, &why), CSV_ACCESS);
 	assert_non_null(strstr(why.hint, "0600"));
-	fchmod(fd, 0600);
-	csv_bdev_close(open_lun(TGT_LUN "?chap=joe"));
 	csv_why_init(&why);
 	assert_int_equal(csv_bdev_open(TGT_LUN, 0, &dev, &why), CSV_ACCESS);
-	assert_int_equal(pwrite(fd, "wrong", 5, 0), 5);
-	csv_why_init(&why);
-	assert_int_equal(csv_bdev_open(TGT_LUN "?chap=joe", 0, &dev, &why), CSV_ACCESS);
-	assert_null(strstr(why.text, "wrong"));
-	close(fd);
-	unlink(file);
-	rmdir(dir);
-	unsetenv("CSV_CHAP_DIR");
+	assert_non_null(strstr(why.hint, "?chap=NAME"));
+	assert_int_equal(umount("/etc"), 0);
 }
 
 static void test_open_errors(void **state)
