@@ -1,0 +1,96 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A volume on an array that is unlike tgtd: CHAP, ALUA, no SYNCHRONIZE CACHE (16). All through csvadm and the mount."""
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from commands import adm, refused
+from harness import csvfs
+from harness.instance import BIN
+
+POINT = "/run/csv/array"
+FIRST, SECOND = 4001, 4002
+INVALID_OPCODE = "status=2 sense=7205200000000000"
+
+
+@pytest.fixture
+def node(cluster):
+    """The node that mounts LUN 2, which is empty before and after the test."""
+    def erase():
+        with open(cluster.target.backing_file(2), "r+b") as file:
+            size = file.seek(0, os.SEEK_END)
+            file.truncate(0)
+            file.truncate(size)
+
+    erase()
+    yield cluster.node("n1")
+    erase()
+
+
+@pytest.fixture
+def proxy(cluster, node):
+    """Sends a command to fault_proxy.py on the node, and returns its answer."""
+    argv = ["/usr/bin/python3", Path(__file__).with_name("fault_proxy.py"), cluster.target.portal[0], FIRST, SECOND]
+    with node.popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as child:
+        def command(line):
+            print(line, file=child.stdin, flush=True)
+            return int(child.stdout.readline())
+
+        command(f"clear {FIRST}")
+        yield command
+        unmount(node)
+
+
+def unmount(node):
+    if node.mounted(POINT):
+        csvfs.csvadm(node, ["umount", POINT])
+
+
+def through_proxy(cluster):
+    return f"iscsi://127.0.0.1:{FIRST},127.0.0.1:{SECOND}/{cluster.instance.iqn}/2"
+
+
+def format_words(cluster, lun):
+    return ["format", lun, "--name", "array", "--cluster", cluster.instance.name, "--journal", "8M"]
+
+
+def mount(node, lun):
+    node.run(["mkdir", "-p", POINT])
+    csvfs.csvadm(node, ["mount", lun, POINT, "-o", f"lock=cpg,node={node.name},log={node.dir}/csvfs-array.log"])
+
+
+def test_chap_as_documented(cluster, node):
+    lun = cluster.instance.lun_url(2)
+    account = ["--user", "hypervisors"]
+    cluster.target.tgtadm(["--op", "new", "--mode", "account", *account, "--password", "a-long-secret"])
+    cluster.target.admin("bind", "account", *account)
+    try:
+        refused(node, 1, *format_words(cluster, lun), parts=("requires CHAP", "/etc/csvfs/chap/NAME"))
+        node.run(["install", "-D", "-m", "600", "/dev/stdin", "/etc/csvfs/chap/san"],
+                 input="user = hypervisors\nsecret = a-long-secret\n")
+        adm(node, *format_words(cluster, f"{lun}?chap=san"))
+        mount(node, f"{lun}?chap=san")
+        node.run(["sh", "-c", 'echo text >"$0" && sync "$0"', f"{POINT}/file"])
+        unmount(node)
+        mount(node, f"{lun}?chap=san")
+        assert node.run(["cat", f"{POINT}/file"]).stdout == "text\n"
+    finally:
+        cluster.target.tgtadm(["--op", "delete", "--mode", "account", *account])
+        node.remove_file("/etc/csvfs/chap/san")
+        unmount(node)
+
+
+def test_lun_check_agrees_with_format(cluster, node, proxy):
+    lun = through_proxy(cluster)
+    proxy(f"answer {FIRST} ops=0x91,0x35 {INVALID_OPCODE}")
+    done = node.run([BIN / "csvadm", "lun", "check", lun], check=False)
+    assert done.returncode == 1 and "SYNCHRONIZE CACHE" in done.stdout
+    assert node.run([BIN / "csvadm", *format_words(cluster, lun)], check=False).returncode == 1
+    proxy(f"clear {FIRST}")
+    proxy(f"answer {FIRST} ops=0x91 {INVALID_OPCODE}")
+    assert adm(node, "lun", "check", lun, "--destructive")["fit"] is True
+    adm(node, *format_words(cluster, lun), "--force")
+    mount(node, lun)
+    node.run(["sh", "-c", 'echo text >"$0" && sync "$0"', f"{POINT}/file"])
