@@ -17,6 +17,7 @@
 #include "fs/lock/lease.h"
 #include "fs/lock/vm.h"
 #include "fs/lock/volume.h"
+#include "lib/bdev_keep.h"
 #include "lib/log.h"
 #include "lib/lu.h"
 
@@ -124,7 +125,7 @@ static void close_device(struct csv_mount *m)
 static enum csv_err open_device(struct csv_mount *m, struct csv_why *why)
 {
 	unsigned flags = CSV_BDEV_EXCLUSIVE | (m->opts.readonly ? CSV_BDEV_RDONLY : 0);
-	enum csv_err err = csv_bdev_open(m->opts.lun, flags, &m->dev, why);
+	enum csv_err err = csv_bdev_open_kept(m->opts.lun, flags, CSV_KEEP_MOUNT_BYTES, &m->dev, why);
 
 	if (err != CSV_OK)
 		return err;
@@ -150,6 +151,7 @@ static enum csv_err open_leases(struct csv_mount *m)
 	if (m->kind->leases)
 		m->kind->leases(m, &cfg);
 	csv_locks_on_flush(m->locks, csv_times_before_flush, m->data);
+	csv_locks_on_release(m->locks, csv_data_before_release, m->data);
 	return csv_leases_new(&cfg, &m->leases);
 }
 
@@ -195,6 +197,14 @@ static enum csv_err open_core(struct csv_mount *m, struct csv_why *why)
 	return err == CSV_OK ? err : csv_fail(why, err, "", "no memory for the mount");
 }
 
+static void flush_at_unmount(struct csv_mount *m)
+{
+	enum csv_err err = csv_bdev_flush_patient(m->dev);
+
+	if (err != CSV_OK)
+		csv_fs_withdraw(&m->fs, err, "written data cannot be flushed: %s", csv_err_text(err));
+}
+
 static enum csv_err close_core(struct csv_mount *m)
 {
 	enum csv_err err = CSV_OK;
@@ -204,6 +214,9 @@ static enum csv_err close_core(struct csv_mount *m)
 	csv_handles_free(m->handles);
 	csv_leases_free(m->leases);
 	if (m->fs_open) {
+		/* Once the slot is clean the blocks are everybody's, and nothing may be left to send again (J4). */
+		if (m->data && !m->opts.readonly && csv_fs_state(&m->fs) == CSV_OK)
+			flush_at_unmount(m);
 		err = csv_fs_state(&m->fs);
 		if (csv_fs_close(&m->fs) != CSV_OK && err == CSV_OK)
 			err = CSV_IO;

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "fs/disk/keys.h"
+#include "lib/bdev_keep.h"
 
 enum csv_err csv_claim(struct csv_call *c, struct csv_bdev *dev, const struct csv_super *sb, bool takeover,
 		       uint64_t *key)
@@ -119,7 +120,7 @@ enum csv_err csv_on_claimed(struct csv_call *c, const char *lun, csv_claimed_fn 
 	enum csv_err err;
 
 	c->what = lun;
-	err = csv_bdev_open(lun, CSV_BDEV_EXCLUSIVE, &dev, &c->why);
+	err = csv_bdev_open_kept(lun, CSV_BDEV_EXCLUSIVE, CSV_KEEP_TOOL_BYTES, &dev, &c->why);
 	if (err)
 		return err;
 	err = claimed(c, dev, change);

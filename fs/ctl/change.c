@@ -12,32 +12,8 @@
 #include "fs/meta/slots.h"
 #include "lib/log.h"
 
-#define TRIES 8u
-
 typedef enum csv_err (*change_fn)(struct csv_mount *m, struct csv_super *sb, const struct csv_ioctl_volume *io,
 				  struct csv_why *why);
-
-/*
- * A flush does not count if the target may have lost what came before it (J4): then all is written again, from what the
- * superblock was.  Whatever was written is in order wherever it was cut, so a failure leaves the volume as one of both.
- */
-static enum csv_err written(struct csv_mount *m, change_fn fn, struct csv_super *sb, const struct csv_ioctl_volume *io,
-			    struct csv_why *why)
-{
-	const struct csv_super before = *sb;
-	enum csv_err err = CSV_IO;
-
-	for (unsigned i = 0; i < TRIES; i++) {
-		uint64_t generation = csv_bdev_generation(m->dev);
-
-		*sb = before;
-		err = fn(m, sb, io, why);
-		if (err != CSV_OK || csv_bdev_generation(m->dev) == generation)
-			return err;
-		err = CSV_IO;
-	}
-	return csv_fail(why, err, "run it again", "the session with the target is lost again and again");
-}
 
 static enum csv_err begin(struct csv_volops *v, struct csv_sole *sole, struct csv_why *why)
 {
@@ -57,7 +33,7 @@ static enum csv_err change(struct csv_volops *v, change_fn fn, const struct csv_
 	if (err != CSV_OK)
 		return err;
 	sb = m->fs.sb;
-	err = written(m, fn, &sb, io, why);
+	err = fn(m, &sb, io, why);
 	taken = err == CSV_OK ? csv_fs_take_super(&m->fs, &sb) : csv_sole_look(m);
 	csv_sole_give(m, &sole);
 	if (err == CSV_OK && taken != CSV_OK)

@@ -20,6 +20,7 @@
 #include <string.h>
 
 #include "fs/ctl/link.h"
+#include "lib/bdev_keep.h"
 #include "lib/bug.h"
 #include "lib/log.h"
 
@@ -223,6 +224,20 @@ static enum csv_err in_use(void *arg, uint64_t block, uint32_t magic, uint64_t o
 	return ask_in_use(arg, &ask, yes);
 }
 
+/*
+ * A replay that failed may have left unflushed writes.  They must not be sent again after another node has taken the
+ * recovery over (F4, J4).
+ */
+static void settle_failed_replay(struct csv_mount *m)
+{
+	enum csv_err err = csv_bdev_keep_status(m->dev).kept ? csv_bdev_flush_patient(m->dev) : CSV_OK;
+
+	if (err == CSV_OK)
+		return;
+	csv_bdev_stop(m->dev);
+	csv_fs_withdraw(&m->fs, err, "the writes of a failed replay cannot be flushed: %s", csv_err_text(err));
+}
+
 void csv_replay_order(struct csv_link *l, const struct csv_msg *order)
 {
 	struct csv_replay_ops ops = { .in_use = in_use, .arg = l };
@@ -242,6 +257,8 @@ void csv_replay_order(struct csv_link *l, const struct csv_msg *order)
 	if (!msg.err) {
 		csv_link_super(m, &sb);
 		msg.err = csv_recover_slot(m->dev, &sb, v->slot, v->incarnation, &ops, &res, &why);
+		if (msg.err)
+			settle_failed_replay(m);
 	}
 	msg.replay.replay_ms = ms_since(m, &t);
 	msg.replay.transactions = res.transactions;

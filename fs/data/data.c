@@ -15,7 +15,6 @@ enum csv_err csv_data_new(struct csv_fs *fs, struct csv_workq *workq, struct csv
 	pthread_mutex_init(&d->lock, NULL);
 	for (unsigned i = 0; i < FILE_HASH; i++)
 		csv_list_init(&d->hash[i]);
-	csv_data_attach(d);
 	*out = d;
 	return CSV_OK;
 }
@@ -24,8 +23,6 @@ void csv_data_free(struct csv_data *d)
 {
 	if (!d)
 		return;
-	if (d->fs->journal)
-		csv_journal_on_lost(d->fs, NULL, NULL);
 	file_drop_all(d);
 	pthread_mutex_destroy(&d->lock);
 	free(d);

@@ -21,10 +21,7 @@ struct csv_file {
 	unsigned inflight;	  /* reads and writes, waiting ones too */
 	uint64_t tid;		  /* last transaction that its durability needs */
 	bool dirty;		  /* answered writes that no flush has covered */
-	uint64_t dirty_gen;	  /* device generation before the first of them */
 	uint64_t dirty_seq;	  /* d->write_seq of the last of them */
-	_Atomic uint64_t err_seq;  /* grows each time writes were lost */
-	_Atomic uint64_t err_told; /* err_seq up to which some handle has been told */
 	bool mtime_pending;
 	struct timespec mtime;
 };
@@ -36,8 +33,9 @@ struct csv_data {
 	struct csv_list hash[FILE_HASH];
 	unsigned lingering;	    /* files in it that nobody uses, but with unflushed writes; lock */
 	_Atomic uint64_t write_seq; /* writes answered */
-	/* All up to this one are covered by a flush, or its failure to count is in their files' err_seq by now. */
-	_Atomic uint64_t flush_seq;
+	_Atomic uint64_t flush_seq; /* all up to this one are covered by a flush */
+	uint64_t resent_logged;	    /* these two: csv_keep_status at the last tick */
+	bool write_through_logged;
 	_Atomic uint64_t reads, writes, bytes_read, bytes_written, converted, zeroed, flushes;
 };
 
@@ -46,19 +44,20 @@ struct csv_data {
 struct csv_file *file_find_held(struct csv_data *d, struct csv_iref ref);
 void file_begin(struct csv_file *f);
 void file_end(struct csv_file *f);
-/* A write is about to be answered; generation: from before its submission. now: its mtime, NULL if journalled. */
-void file_wrote(struct csv_data *d, struct csv_file *f, uint64_t generation, uint64_t tid, const struct timespec *now);
-/* A flush that began when d->write_seq was `seq` has succeeded with the device's generation at `generation`. */
-void file_flushed(struct csv_data *d, uint64_t seq, uint64_t generation);
-/* Writes that began before `generation` may be lost. */
-void file_lost_all(struct csv_data *d, uint64_t generation);
+/* A write is about to be answered. now: its mtime, NULL if journalled. */
+void file_wrote(struct csv_data *d, struct csv_file *f, uint64_t tid, const struct timespec *now);
+/* A write has failed, but parts of it may be on the LUN, unflushed. */
+void file_wrote_part(struct csv_data *d, struct csv_file *f);
+/* A flush that began when d->write_seq was `seq` has succeeded. */
+void file_flushed(struct csv_data *d, uint64_t seq);
+/* Whether this inode has unflushed writes, in use or not. */
+bool file_is_dirty(struct csv_data *d, uint64_t ino);
 /* At the end of the mount: no file is in use. */
 void file_drop_all(struct csv_data *d);
 
 /* ---- io_sync.c ---- */
 /* Commits and flushes for a sync, or for a write with `sync` that has been done; ends the request. */
 void sync_start(struct csv_data_req *req);
-void csv_data_attach(struct csv_data *d);
 
 /* ---- xfer.c ---- */
 

@@ -186,16 +186,6 @@ bool csv_file_is_synced(struct csv_data *d, struct csv_file *f)
 	return !dirty && (!tid || csv_journal_is_durable(d->fs, tid));
 }
 
-uint64_t csv_file_err_now(const struct csv_file *f)
-{
-	return atomic_load(&f->err_told);
-}
-
-bool csv_file_err_untold(const struct csv_file *f)
-{
-	return atomic_load(&f->err_seq) != atomic_load(&f->err_told);
-}
-
 /* ---- I/O in flight ---------------------------------------------------------- */
 
 void file_begin(struct csv_file *f)
@@ -229,13 +219,24 @@ enum csv_err csv_data_drain(struct csv_data *d, struct csv_file *f, uint64_t unt
 
 /* ---- unflushed writes --------------------------------------------------------- */
 
-void file_wrote(struct csv_data *d, struct csv_file *f, uint64_t generation, uint64_t tid, const struct timespec *now)
+/* f->lock held. */
+static void mark_dirty(struct csv_data *d, struct csv_file *f)
 {
-	pthread_mutex_lock(&f->lock);
-	if (!f->dirty || generation < f->dirty_gen)
-		f->dirty_gen = generation;
 	f->dirty = true;
 	f->dirty_seq = atomic_fetch_add(&d->write_seq, 1) + 1;
+}
+
+void file_wrote_part(struct csv_data *d, struct csv_file *f)
+{
+	pthread_mutex_lock(&f->lock);
+	mark_dirty(d, f);
+	pthread_mutex_unlock(&f->lock);
+}
+
+void file_wrote(struct csv_data *d, struct csv_file *f, uint64_t tid, const struct timespec *now)
+{
+	pthread_mutex_lock(&f->lock);
+	mark_dirty(d, f);
 	if (tid > f->tid)
 		f->tid = tid;
 	if (now) {
@@ -247,20 +248,7 @@ void file_wrote(struct csv_data *d, struct csv_file *f, uint64_t generation, uin
 	pthread_mutex_unlock(&f->lock);
 }
 
-/* One file, after a flush. A write of before another generation is lost: the flush did not cover it. */
-static void flushed_one(struct csv_file *f, uint64_t seq, uint64_t generation)
-{
-	pthread_mutex_lock(&f->lock);
-	if (f->dirty && f->dirty_gen != generation) {
-		f->dirty = false;
-		atomic_fetch_add(&f->err_seq, 1);
-	} else if (f->dirty && f->dirty_seq <= seq) {
-		f->dirty = false;
-	}
-	pthread_mutex_unlock(&f->lock);
-}
-
-static void each(struct csv_data *d, void (*fn)(struct csv_file *f, uint64_t a, uint64_t b), uint64_t a, uint64_t b)
+void file_flushed(struct csv_data *d, uint64_t seq)
 {
 	struct csv_list *pos, *tmp;
 
@@ -269,37 +257,33 @@ static void each(struct csv_data *d, void (*fn)(struct csv_file *f, uint64_t a, 
 		csv_list_for_each_safe(pos, tmp, &d->hash[i]) {
 			struct csv_file *f = csv_list_entry(pos, struct csv_file, link);
 
-			fn(f, a, b);
+			pthread_mutex_lock(&f->lock);
+			if (f->dirty_seq <= seq)
+				f->dirty = false;
+			pthread_mutex_unlock(&f->lock);
 			if (f->count == 0 && !drop_or_keep(d, f))
 				d->lingering--;
 		}
 	}
+	if (atomic_load(&d->flush_seq) < seq)
+		atomic_store(&d->flush_seq, seq);
 	pthread_mutex_unlock(&d->lock);
 }
 
-void file_flushed(struct csv_data *d, uint64_t seq, uint64_t generation)
+bool file_is_dirty(struct csv_data *d, uint64_t ino)
 {
-	uint64_t old = atomic_load(&d->flush_seq);
+	struct csv_file *f;
+	bool dirty = false;
 
-	/* First the losses, then the number by which others pass their own flush over. */
-	each(d, flushed_one, seq, generation);
-	while (old < seq && !atomic_compare_exchange_weak(&d->flush_seq, &old, seq))
-		;
-}
-
-static void lost_one(struct csv_file *f, uint64_t generation, uint64_t unused)
-{
-	pthread_mutex_lock(&f->lock);
-	if (f->dirty && f->dirty_gen < generation) {
-		f->dirty = false;
-		atomic_fetch_add(&f->err_seq, 1);
+	pthread_mutex_lock(&d->lock);
+	f = find(d, ino);
+	if (f) {
+		pthread_mutex_lock(&f->lock);
+		dirty = f->dirty;
+		pthread_mutex_unlock(&f->lock);
 	}
-	pthread_mutex_unlock(&f->lock);
-}
-
-void file_lost_all(struct csv_data *d, uint64_t generation)
-{
-	each(d, lost_one, generation, 0);
+	pthread_mutex_unlock(&d->lock);
+	return dirty;
 }
 
 void file_drop_all(struct csv_data *d)

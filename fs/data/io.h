@@ -10,10 +10,9 @@
  * has its conversion in the map.  A read of holes and unwritten blocks gives zeros.  A write
  * to mapped blocks never fails for space, however full the volume (io_zero.c).
  *
- * J4: a write counts as unflushed from its answer until a flush that began later has succeeded
- * with the device's generation as it was before the write was submitted.  If the generation
- * has changed, its file's next csv_data_sync() through each handle fails, once; so do all
- * that began before that one's answer, and every write with `sync` that had begun.
+ * J4: the device keeps each write until a flush has covered it, and sends it again if the target
+ * loses its cache (lib/bdev_keep.h).  So a file with unflushed writes is flushed before its lock
+ * goes to another node: csv_data_before_release().
  */
 #ifndef CSV_DATA_IO_H
 #define CSV_DATA_IO_H
@@ -31,17 +30,19 @@ struct csv_data_stats {
 	uint64_t zeroed;    /* blocks beside them that were filled with zeros because the map could not grow */
 };
 
-/* One for the mount: files in use, what is unflushed. workq is the caller's. Registers csv_journal_on_lost(). */
+/* One for the mount: files in use, what is unflushed. workq is the caller's. */
 struct csv_data;
 enum csv_err csv_data_new(struct csv_fs *fs, struct csv_workq *workq, struct csv_data **d);
 /* Nothing is in flight, no file is in use (asserted). */
 void csv_data_free(struct csv_data *d);
 void csv_data_stats(struct csv_data *d, struct csv_data_stats *st);
-/* Once a second, in a worker: flushes what files no longer in use have left unflushed. */
+/* Once a second, in a worker: flushes what files no longer in use have left unflushed, and reports cache losses. */
 void csv_data_tick(struct csv_data *d);
 
 /* Flushes all writes that have been answered, of whatever file. The device's error, if it does not succeed. */
 enum csv_err csv_data_flush(struct csv_data *d);
+/* Hook for csv_locks_on_release(), arg: struct csv_data.  Flushes if a write under `res` could still be sent again. */
+enum csv_err csv_data_before_release(void *arg, struct csv_fs *fs, struct csv_res res);
 
 /* Counted. STALE: the inode is just being destroyed, or the table knows another generation. */
 enum csv_err csv_file_get(struct csv_data *d, struct csv_iref ref, struct csv_file **f);
@@ -58,13 +59,6 @@ void csv_file_bury(struct csv_data *d, struct csv_iref ref, bool gone);
 
 /* The caller changed the file by transaction `tid`: its next sync has to commit it. */
 void csv_file_note_tid(struct csv_file *f, uint64_t tid);
-/*
- * Where a new handle's account of lost writes begins: csv_data_req.err_seen of its requests. A loss that no handle has
- * been told of is told to the new one too.
- */
-uint64_t csv_file_err_now(const struct csv_file *f);
-/* Writes were lost and no handle has been told yet. What is so must stay here, where its owner will ask. */
-bool csv_file_err_untold(const struct csv_file *f);
 
 /* All that was answered is durable: a sync would do nothing. */
 bool csv_file_is_synced(struct csv_data *d, struct csv_file *f);
@@ -91,12 +85,10 @@ struct csv_data_req {
 	size_t len;
 	void *buf;     /* contiguous, len bytes; aligned to 4096 avoids a copy. A read may scribble beyond its result */
 	bool append;   /* off is the end of file at the time */
-	bool sync;     /* O_SYNC, O_DSYNC: the write is answered once it is durable; IO: it may be lost, whatever happens
-			  to the handle's account */
+	bool sync;     /* O_SYNC, O_DSYNC: the write is answered once it is durable */
 	bool map_only; /* the caller holds inode PR only (leased image): if the map or size would have to change, or the
 			  file has capabilities (fs/meta/privs.h), done(CSV_WAIT) at once, nothing written; the caller
 			  takes EX, sees to these, and runs it again */
-	_Atomic uint64_t *err_seen; /* sync: the handle's account of lost writes, see csv_file_err_now(); NULL: no handle */
 	void (*done)(struct csv_data_req *req, enum csv_err err);
 	size_t result; /* bytes read or written */
 	uint64_t tid;  /* transaction that made the write visible; 0: none needed */
@@ -106,8 +98,7 @@ struct csv_data_req {
 	struct csv_span span;
 	struct csv_work work;
 	struct csv_xfer *xfer;
-	uint64_t generation;
-	uint64_t err_from;  /* losses that were known (sync: told) when it began */
+	bool began;	    /* write: some of it may have reached the LUN */
 	uint64_t flush_seq; /* what the flush of a sync will cover */
 	bool zero;	    /* the map cannot grow: unwritten extents are converted as a whole */
 	struct csv_commit_wait commit;

@@ -221,10 +221,10 @@ static enum csv_err step_convert(struct csv_txn *txn, struct csv_data_req *req, 
 	enum csv_err err = CSV_OK;
 
 	if (c->piece)
-		err = csv_map_convert(txn, &req->ctx, inode, c->piece->conv_lblk, c->piece->conv_len, req->generation);
+		err = csv_map_convert(txn, &req->ctx, inode, c->piece->conv_lblk, c->piece->conv_len);
 	if (err != CSV_OK)
 		return err;
-	csv_txn_ordered(txn, req->generation);
+	csv_txn_ordered(txn);
 	if (!c->last)
 		return CSV_OK;
 	/* Others may have moved the end of file since: to where a gap would be left that nobody has cleared. */
@@ -270,7 +270,7 @@ static void convert_work(struct csv_work *work)
 	if (err == CSV_OK && needs_txn(x)) {
 		err = convert(x);
 		if (err == CSV_OK)
-			file_wrote(req->d, req->file, req->generation, req->tid, NULL);
+			file_wrote(req->d, req->file, req->tid, NULL);
 		if (err == CSV_NOSPC && map_is_full(&req->ctx)) {
 			req->zero = true;
 			err = CSV_AGAIN;
@@ -278,7 +278,7 @@ static void convert_work(struct csv_work *work)
 	} else if (err == CSV_OK) {
 		t = csv_now(req->d->fs);
 		now = (struct timespec){ (int64_t)csv_le64_get(t.sec), csv_le32_get(t.nsec) };
-		file_wrote(req->d, req->file, req->generation, 0, &now);
+		file_wrote(req->d, req->file, 0, &now);
 	}
 	if (err == CSV_AGAIN)
 		write_slow(req); /* from the look-up; what is written by now is written over */
@@ -308,7 +308,7 @@ static enum csv_err prepare(struct csv_xfer *x)
 		err = CSV_AGAIN;
 	if (err != CSV_OK)
 		return err;
-	req->generation = csv_bdev_generation(req->d->fs->dev);
+	req->began = true;
 	err = leaves_gap(req, x->size) ? clear_gap(x) : CSV_OK;
 	if (err == CSV_OK && req->zero)
 		err = zero_extents(x);

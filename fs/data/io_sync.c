@@ -5,31 +5,8 @@
  * commit that was under way already need not cover the last overwrite.
  */
 #include "fs/data/data_int.h"
-
-/* A handle's account is behind: it is told of all losses up to `now`. */
-static void tell(struct csv_file *f, uint64_t now)
-{
-	uint64_t told = atomic_load(&f->err_told);
-
-	while (told < now && !atomic_compare_exchange_weak(&f->err_told, &told, now))
-		;
-}
-
-/*
- * True once for each handle, and for all of its syncs that began before it was told: of several that wait for the same
- * flush the first to end may not take the error for all.  A write tells of itself alone: the handle's earlier ones are
- * its fsync's.  Without a handle there is nobody to tell.
- */
-static bool lost_since(struct csv_data_req *req)
-{
-	uint64_t now = atomic_load(&req->file->err_seq);
-
-	if (!req->sync && !req->err_seen)
-		return false;
-	if (!req->sync && atomic_exchange(req->err_seen, now) != now)
-		tell(req->file, now);
-	return now != req->err_from;
-}
+#include "lib/bdev_keep.h"
+#include "lib/log.h"
 
 static void sync_part_done(struct csv_data_req *req, enum csv_err err)
 {
@@ -39,10 +16,7 @@ static void sync_part_done(struct csv_data_req *req, enum csv_err err)
 		atomic_compare_exchange_strong(&req->err, &none, (int)err);
 	if (atomic_fetch_sub(&req->parts, 1) > 1)
 		return;
-	err = (enum csv_err)atomic_load(&req->err);
-	if (lost_since(req) && err == CSV_OK)
-		err = CSV_IO;
-	req->done(req, err);
+	req->done(req, (enum csv_err)atomic_load(&req->err));
 }
 
 static void commit_done(struct csv_commit_wait *w, enum csv_err err)
@@ -55,10 +29,9 @@ static void flush_done(struct csv_io *io, enum csv_err err)
 	struct csv_data_req *req = io->arg;
 	struct csv_data *d = req->d;
 
-	/* A flush that failed covers nothing; the writes stay unflushed and may be flushed by the next (the caller
-	 * knows). */
+	/* A flush that failed covers nothing, so the next fsync flushes again. */
 	if (err == CSV_OK)
-		file_flushed(d, req->flush_seq, csv_bdev_generation(d->fs->dev));
+		file_flushed(d, req->flush_seq);
 	sync_part_done(req, err);
 }
 
@@ -106,43 +79,66 @@ void csv_data_sync(struct csv_data *d, struct csv_data_req *req, bool datasync)
 	req->result = 0;
 	req->datasync = datasync;
 	req->sync = false;
-	req->err_from = req->err_seen ? atomic_load(req->err_seen) : 0;
 	sync_start(req);
 }
 
 /* ---- the mount ------------------------------------------------------------------- */
 
-/* J4: the journal's flush did not count for its ordered data. Its owners hear of it at their next fsync. */
-static enum csv_err on_lost(void *arg, uint64_t generation)
+static enum csv_err flush_with(struct csv_data *d, enum csv_err (*flush)(struct csv_bdev *dev))
 {
-	file_lost_all(arg, generation);
-	return CSV_OK;
+	uint64_t seq = atomic_load(&d->write_seq);
+	enum csv_err err = flush(d->fs->dev);
+
+	if (err == CSV_OK)
+		file_flushed(d, seq);
+	return err;
 }
 
 enum csv_err csv_data_flush(struct csv_data *d)
 {
-	uint64_t seq = atomic_load(&d->write_seq);
-	enum csv_err err = csv_bdev_flush(d->fs->dev);
+	return flush_with(d, csv_bdev_flush);
+}
 
-	if (err == CSV_OK)
-		file_flushed(d, seq, csv_bdev_generation(d->fs->dev));
-	return err;
+/*
+ * Whoever writes metadata or zeros flushes them itself, which leaves file data.  That is written under the inode's
+ * lock, in PR too.  But an operation that gave up after an error of the device may have left writes under any lock.
+ */
+enum csv_err csv_data_before_release(void *arg, struct csv_fs *fs, struct csv_res res)
+{
+	struct csv_keep_status st = csv_bdev_keep_status(fs->dev);
+	bool of_file = res.type == CSV_RES_INODE || res.type == CSV_RES_LEASE;
+
+	if (st.kept && (st.had_error || (of_file && file_is_dirty(arg, res.id))))
+		return flush_with(arg, csv_bdev_flush_patient);
+	return CSV_OK;
+}
+
+static void report_cache(struct csv_data *d)
+{
+	struct csv_keep_status st = csv_bdev_keep_status(d->fs->dev);
+
+	if (st.resent != d->resent_logged)
+		csv_info("the LUN may have lost its write cache; %llu bytes of unflushed writes were sent again",
+			 (unsigned long long)(st.resent - d->resent_logged));
+	d->resent_logged = st.resent;
+	if (st.write_through != d->write_through_logged)
+		csv_info("the LUN's write cache is %s", st.write_through ? "off; writes are not kept in memory"
+									 : "on; unflushed writes are kept in memory");
+	d->write_through_logged = st.write_through;
+	if (st.lost)
+		csv_fs_withdraw(d->fs, CSV_IO,
+				"the LUN no longer reports write-through after an outage; recent writes may be lost");
 }
 
 void csv_data_tick(struct csv_data *d)
 {
 	bool lingering;
 
+	report_cache(d);
 	pthread_mutex_lock(&d->lock);
 	lingering = d->lingering > 0;
 	pthread_mutex_unlock(&d->lock);
 	if (!lingering || d->fs->readonly || csv_fs_state(d->fs) != CSV_OK)
 		return;
 	csv_data_flush(d);
-}
-
-void csv_data_attach(struct csv_data *d)
-{
-	if (d->fs->journal)
-		csv_journal_on_lost(d->fs, on_lost, d);
 }

@@ -13,6 +13,8 @@ void write_end(struct csv_data_req *req, enum csv_err err)
 	struct csv_data *d = req->d;
 	struct csv_file *f = req->file;
 
+	if (err != CSV_OK && req->began)
+		file_wrote_part(d, f);
 	xfer_free(req->xfer);
 	req->xfer = NULL;
 	req->result = err == CSV_OK ? req->len : 0;
@@ -37,7 +39,7 @@ static void write_landed(struct csv_xfer *x, enum csv_err err)
 	if (err == CSV_OK) {
 		env->wall(env, &sec, &nsec);
 		now = (struct timespec){ sec, nsec };
-		file_wrote(req->d, req->file, req->generation, 0, &now);
+		file_wrote(req->d, req->file, 0, &now);
 	}
 	write_end(req, err);
 }
@@ -117,7 +119,7 @@ static void write_start(struct csv_data_req *req)
 	x->start = req->off;
 	x->end = req->off + req->len;
 	x->landed = write_landed;
-	req->generation = csv_bdev_generation(fs->dev);
+	req->began = true;
 	xfer_submit(x, CSV_IO_WRITE, KIND_BIT(CSV_MAP_WRITTEN));
 }
 
@@ -153,7 +155,7 @@ void csv_data_write(struct csv_data *d, struct csv_data_req *req)
 	req->result = 0;
 	req->tid = 0;
 	req->zero = false;
-	req->err_from = atomic_load(&req->file->err_seq);
+	req->began = false;
 	err = req->len ? write_check(req) : CSV_OK;
 	if (err != CSV_OK || req->len == 0) {
 		req->done(req, err);

@@ -166,7 +166,7 @@ static enum csv_err mark_range(struct csv_txn *txn, struct csv_ctx *ctx, struct 
 }
 
 enum csv_err csv_map_convert(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *inode, uint64_t lblk,
-			     uint64_t len, uint64_t generation)
+			     uint64_t len)
 {
 	uint64_t done;
 	enum csv_err err;
@@ -175,7 +175,7 @@ enum csv_err csv_map_convert(struct csv_txn *txn, struct csv_ctx *ctx, struct cs
 	if (!err && done < len)
 		err = CSV_INVAL;
 	if (!err)
-		csv_txn_ordered(txn, generation);
+		csv_txn_ordered(txn);
 	return err;
 }
 

@@ -5,9 +5,6 @@
 
 #include "fs/data/map_int.h"
 
-/* How often the write is repeated whose flush did not count. */
-#define ZERO_TRIES 8u
-
 /* Where the block lies on the LUN; 0: not written, it reads as zeros anyway. */
 static enum csv_err find_written(struct csv_fs *fs, struct csv_iref ref, uint64_t lblk, uint64_t *phys)
 {
@@ -26,25 +23,6 @@ static enum csv_err find_written(struct csv_fs *fs, struct csv_iref ref, uint64_
 	return err;
 }
 
-/*
- * Writes until a flush has counted (J4).  Nobody else could: an answered write is its owner's to write again, these
- * zeros are only known here.
- */
-static enum csv_err write_durably(struct csv_bdev *dev, uint64_t at, const void *mem, size_t len)
-{
-	unsigned tries = 0;
-	uint64_t generation;
-	enum csv_err err;
-
-	do {
-		generation = csv_bdev_generation(dev);
-		err = csv_bdev_write(dev, at, mem, len, 0);
-		if (!err)
-			err = csv_bdev_flush(dev);
-	} while (!err && generation != csv_bdev_generation(dev) && ++tries < ZERO_TRIES);
-	return tries == ZERO_TRIES ? CSV_IO : err;
-}
-
 /* Only the device blocks that hold some of the bytes are read and written. */
 static enum csv_err zero_bytes(struct csv_bdev *dev, uint64_t block, unsigned from, unsigned to)
 {
@@ -58,8 +36,10 @@ static enum csv_err zero_bytes(struct csv_bdev *dev, uint64_t block, unsigned fr
 	err = csv_bdev_read(dev, at, mem + lo, hi - lo);
 	if (!err) {
 		memset(mem + from, 0, to - from);
-		err = write_durably(dev, at, mem + lo, hi - lo);
+		err = csv_bdev_write(dev, at, mem + lo, hi - lo, 0);
 	}
+	if (!err)
+		err = csv_bdev_flush(dev);
 	free(mem);
 	return err;
 }
@@ -141,22 +121,14 @@ static enum csv_err next_written(struct csv_fs *fs, struct csv_iref ref, uint64_
 
 enum csv_err map_zero_written(struct csv_fs *fs, struct csv_iref ref, uint64_t lblk, uint64_t end)
 {
-	unsigned tries = 0;
-	uint64_t generation;
-	enum csv_err err;
+	struct csv_map m;
+	enum csv_err err = next_written(fs, ref, lblk, end, &m), flushed;
 
-	do {
-		struct csv_map m;
-
-		generation = csv_bdev_generation(fs->dev);
-		err = next_written(fs, ref, lblk, end, &m);
-		while (!err && m.len) {
-			err = map_zero_blocks(fs, m.phys, m.len);
-			if (!err)
-				err = next_written(fs, ref, m.lblk + m.len, end, &m);
-		}
+	while (!err && m.len) {
+		err = map_zero_blocks(fs, m.phys, m.len);
 		if (!err)
-			err = csv_bdev_flush(fs->dev);
-	} while (!err && generation != csv_bdev_generation(fs->dev) && ++tries < ZERO_TRIES);
-	return tries == ZERO_TRIES ? CSV_IO : err;
+			err = next_written(fs, ref, m.lblk + m.len, end, &m);
+	}
+	flushed = csv_bdev_flush(fs->dev); /* also after an error: no zeros may stay unflushed (J4) */
+	return err ? err : flushed;
 }

@@ -233,7 +233,6 @@ static enum csv_err fsync_body(struct csv_freq *r)
 		return CSV_OK; /* H5: what was written was flushed before the image went */
 	if (!r->u.io.datasync)
 		TRY(times_flush(r, r->data.file));
-	r->data.err_seen = &r->handle->err_seen;
 	r->data.done = sync_done;
 	csv_data_sync(r->m->data, &r->data, r->u.io.datasync);
 	return FREQ_LATER;

@@ -23,7 +23,6 @@ struct csv_handle {
 	_Atomic bool image;             /* may become true later (fs/fuse/disk.h) */
 	uint32_t pid;                   /* thread group that opened it */
 	char vm[CSV_VMNAME_MAX + 1];    /* image: its VM then (fs/lock/vm.h) */
-	_Atomic uint64_t err_seen;      /* lost writes already told (J4): csv_data_req.err_seen */
 	_Atomic bool revoked;           /* H5: its image has gone to another node; reads and writes fail, all else succeeds */
 	uint8_t revoked_by[16];         /* the handoff that has; under the table's lock */
 	_Atomic uint64_t last_io_ns;    /* image: CLOCK_MONOTONIC of the last acknowledged write; 0: none yet */

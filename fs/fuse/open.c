@@ -46,7 +46,6 @@ static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref)
 	r->lease = NULL;
 	h->file = r->file;
 	csv_file_hold(r->m->data, h->file);
-	atomic_store(&h->err_seen, csv_file_err_now(h->file));
 	csv_hold_pin(&r->op, csv_res(CSV_RES_OPEN, ref.ino));
 	CSV_STOP("OPEN", "leased");
 	csv_handle_add(r->m->handles, h);

@@ -4,7 +4,7 @@
  *
  *   1. images that are committed and not superseded are collected (J5: never the
  *      content of the buffer, which the running transaction may have changed)
- *   2. they are written home and flushed; again, if the flush did not count (J4)
+ *   2. they are written home and flushed
  *   3. they are done; a buffer with nothing newer is clean again
  *   4. the head moves over transactions that have nothing left, durably, before
  *      their place in the journal is used again
@@ -66,18 +66,13 @@ static enum csv_err write_batch(struct csv_journal *j, struct csv_jimage **img, 
 /* Step 2. Images stay in memory while home_lock is held, superseded or not. */
 static enum csv_err write_images(struct csv_journal *j, struct csv_jimage **img, size_t n)
 {
-	for (unsigned tries = 0; tries < CSV_FLUSH_TRIES; tries++) {
-		uint64_t generation = csv_bdev_generation(j->fs->dev);
-		enum csv_err err = CSV_OK;
+	enum csv_err err = CSV_OK;
 
-		for (size_t i = 0; i < n && err == CSV_OK; i += HOME_BATCH)
-			err = write_batch(j, img + i, n - i < HOME_BATCH ? n - i : HOME_BATCH);
-		if (err == CSV_OK && !CSV_BUG(TAIL_BEFORE_HOME_FLUSH))
-			err = csv_bdev_flush_patient(j->fs->dev);
-		if (err != CSV_OK || generation == csv_bdev_generation(j->fs->dev))
-			return err;
-	}
-	return CSV_IO;
+	for (size_t i = 0; i < n && err == CSV_OK; i += HOME_BATCH)
+		err = write_batch(j, img + i, n - i < HOME_BATCH ? n - i : HOME_BATCH);
+	if (err == CSV_OK && !CSV_BUG(TAIL_BEFORE_HOME_FLUSH))
+		err = csv_bdev_flush_patient(j->fs->dev);
+	return err;
 }
 
 static size_t count_left(const struct csv_journal *j)

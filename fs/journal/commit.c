@@ -7,12 +7,10 @@
  *   2. build     descriptors, checksums, commit block; each image is verified
  *   3. write     ordered: descriptors and images - flush - commit block - flush;
  *                else all at once - flush: the commit's checksum covers them (J3)
- *   4. J4        if the device's generation changed since before the first write of
- *                what the flush covers, 3 is done again from memory
- *   5. durable   images take the place of older ones that were not home yet; hooks,
+ *   4. durable   images take the place of older ones that were not home yet; hooks,
  *                then waiters, are told
  *
- * Steps 2 to 4 are in record.c.  An error in 1 to 4 withdraws the volume: whether the transaction is durable is
+ * Steps 2 and 3 are in record.c.  An error in 1 to 3 withdraws the volume: whether the transaction is durable is
  * then unknown, and only replay decides.
  */
 #include <stdlib.h>
@@ -127,7 +125,7 @@ nomem:
 	return CSV_NOMEM;
 }
 
-/* Step 5: the images become what checkpoints write (J5). */
+/* Step 4: the images become what checkpoints write (J5). */
 static void make_durable(struct csv_journal *j, struct csv_jtxn *t)
 {
 	pthread_mutex_lock(&j->mutex);

@@ -80,9 +80,8 @@ enum csv_err csv_journal_untouched(struct csv_bdev *dev, const struct csv_super 
 
 enum csv_err csv_jhead_write(struct csv_bdev *dev, const struct csv_super *sb, struct csv_jhead *h)
 {
-	uint64_t blkno = h->start, generation;
+	uint64_t blkno = h->start;
 	struct csv_disk_jhead *d = aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE);
-	unsigned tries = 0;
 	enum csv_err err;
 
 	if (!d)
@@ -94,12 +93,7 @@ enum csv_err csv_jhead_write(struct csv_bdev *dev, const struct csv_super *sb, s
 	d->tail_seq = csv_le64_of(h->tail_seq);
 	csv_block_seal(d, blkno);
 	/* Blocks before the tail are overwritten next: a head that is not durable would lead replay into them. */
-	do {
-		generation = csv_bdev_generation(dev);
-		err = csv_bdev_write(dev, blkno << CSV_BLOCK_SHIFT, d, CSV_BLOCK_SIZE, CSV_IO_FUA | CSV_IO_PATIENT);
-	} while (err == CSV_OK && generation != csv_bdev_generation(dev) && ++tries < CSV_FLUSH_TRIES);
-	if (err == CSV_OK && tries == CSV_FLUSH_TRIES)
-		err = CSV_IO;
+	err = csv_bdev_write(dev, blkno << CSV_BLOCK_SHIFT, d, CSV_BLOCK_SIZE, CSV_IO_FUA | CSV_IO_PATIENT);
 	if (err == CSV_OK)
 		h->version++;
 	free(d);

@@ -181,18 +181,6 @@ void csv_journal_set_interval(struct csv_fs *fs, unsigned ms)
 	pthread_mutex_unlock(&j->mutex);
 }
 
-void csv_journal_on_lost(struct csv_fs *fs, csv_journal_lost_fn fn, void *arg)
-{
-	struct csv_journal *j = fs->journal;
-
-	if (!j)
-		return;
-	pthread_mutex_lock(&j->mutex);
-	j->lost = fn;
-	j->lost_arg = arg;
-	pthread_mutex_unlock(&j->mutex);
-}
-
 void csv_journal_stats(struct csv_fs *fs, struct csv_journal_stats *st)
 {
 	struct csv_journal *j = fs->journal;

@@ -29,8 +29,6 @@
 
 #define CSV_TXN_CREDITS_DEFAULT 64u
 #define CSV_JOURNAL_INTERVAL_MS 5000u
-/* How often a write is repeated whose flush did not count (J4) before the volume is withdrawn. */
-#define CSV_FLUSH_TRIES 8u
 
 struct csv_jtxn;
 
@@ -49,7 +47,6 @@ struct csv_jtxn {
 	unsigned n;             /* of them */
 	struct csv_list hooks;  /* csv_txn_hook, on durable */
 	bool ordered;
-	uint64_t generation;    /* ordered: of the device before the oldest data write */
 	uint64_t since_ns;      /* first change, monotonic */
 	/* Frozen. */
 	uint64_t seq;           /* on disk */
@@ -88,8 +85,6 @@ struct csv_journal {
 	uint64_t last_commit_ns;
 	uint64_t unhomed_ns;    /* first commit since all went home for the last time; 0: none */
 	struct csv_journal_stats stats;
-	csv_journal_lost_fn lost;
-	void *lost_arg;
 
 	pthread_t commit_thread, home_thread;
 	uint64_t next_op;       /* fs->meta */

@@ -111,8 +111,8 @@ static enum csv_err write_record(struct csv_journal *j, struct csv_jtxn *t, uint
 	return csv_bdev_batch_wait(batch);
 }
 
-/* Once through step 3 for a transaction whose data must be durable first. *generation: the device's at the start. */
-static enum csv_err write_ordered(struct csv_journal *j, struct csv_jtxn *t, uint64_t generation)
+/* Step 3 for a transaction whose data must be durable first. */
+static enum csv_err write_ordered(struct csv_journal *j, struct csv_jtxn *t)
 {
 	uint32_t body = t->rec_blocks - 1;
 	enum csv_err err;
@@ -122,8 +122,8 @@ static enum csv_err write_ordered(struct csv_journal *j, struct csv_jtxn *t, uin
 		return err;
 	if (!CSV_BUG(NO_FLUSH_BEFORE_COMMIT)) {
 		err = csv_bdev_flush_patient(j->fs->dev);
-		if (err != CSV_OK || generation != csv_bdev_generation(j->fs->dev))
-			return err; /* not yet the commit block: the caller sees the generation and starts again */
+		if (err != CSV_OK)
+			return err;
 	}
 	if (j->fs->dev->geo.fua)
 		return write_record(j, t, body, t->rec_blocks, CSV_IO_FUA);
@@ -138,48 +138,12 @@ static enum csv_err write_plain(struct csv_journal *j, struct csv_jtxn *t)
 	return err == CSV_OK && !CSV_BUG(ACK_BEFORE_FLUSH) ? csv_bdev_flush_patient(j->fs->dev) : err;
 }
 
-/* The device's memory was lost after ordered data had been written and before it was flushed (J4). */
-static enum csv_err data_lost(struct csv_journal *j, uint64_t generation)
-{
-	csv_journal_lost_fn fn;
-	enum csv_err err;
-	void *arg;
-
-	pthread_mutex_lock(&j->mutex);
-	fn = j->lost;
-	arg = j->lost_arg;
-	pthread_mutex_unlock(&j->mutex);
-	err = fn ? fn(arg, generation) : CSV_IO;
-	if (err != CSV_OK)
-		csv_fs_withdraw(j->fs, CSV_IO,
-				"the LUN's connection or power was lost before written data was flushed");
-	return err;
-}
-
-/* Steps 3 and 4. */
+/* Step 3. */
 enum csv_err csv_record_write(struct csv_journal *j, struct csv_jtxn *t)
 {
-	struct csv_bdev *dev = j->fs->dev;
-	uint64_t generation;
-	enum csv_err err;
-
 	if (CSV_BUG(HOME_BEFORE_COMMIT))
 		for (uint32_t i = 0; i < t->n; i++)
-			csv_bdev_write(dev, t->images[i].buf->pub.block << CSV_BLOCK_SHIFT, t->images[i].data,
+			csv_bdev_write(j->fs->dev, t->images[i].buf->pub.block << CSV_BLOCK_SHIFT, t->images[i].data,
 				       CSV_BLOCK_SIZE, 0);
-	for (unsigned tries = 0; tries < CSV_FLUSH_TRIES; tries++) {
-		generation = csv_bdev_generation(dev);
-		if (t->ordered && t->generation != generation) {
-			err = data_lost(j, generation);
-			if (err != CSV_OK)
-				return err;
-			t->generation = generation;
-		}
-		err = t->ordered ? write_ordered(j, t, generation) : write_plain(j, t);
-		if (err != CSV_OK)
-			return err;
-		if (generation == csv_bdev_generation(dev))
-			return CSV_OK;
-	}
-	return CSV_IO;
+	return t->ordered ? write_ordered(j, t) : write_plain(j, t);
 }

@@ -15,7 +15,7 @@
  *               home block that fails its check was torn by the dead node's own write,
  *               or never laid out: written; or it is being written by a living node
  *               that got the lock since, at this moment: then skipped (J6, torn.c)
- *   4. finish   flush (J4), then the head: the journal is empty
+ *   4. finish   flush, then the head: the journal is empty
  *
  * Until 4 nothing of the journal changes, and 3 gives the same result however often
  * it is run: a replay that is cut anywhere is simply run again.
@@ -296,7 +296,7 @@ static enum csv_err apply_some(struct replay *r, const struct rimage *img, size_
 	return err == CSV_OK ? write_homes(r, img, h, n, write) : err;
 }
 
-/* Pass 3, with the flush. The second time round, what is home already is skipped and covered by the second flush. */
+/* Pass 3, with the flush. */
 static enum csv_err apply(struct replay *r, bool write)
 {
 	enum csv_err err = CSV_OK;
@@ -304,22 +304,13 @@ static enum csv_err apply(struct replay *r, bool write)
 	r->pages = aligned_alloc(CSV_BLOCK_SIZE, (size_t)2 * APPLY_BATCH * CSV_BLOCK_SIZE);
 	if (!r->pages)
 		return csv_fail(r->why, CSV_NOMEM, "", "no memory for replay");
-	for (unsigned tries = 0; tries < CSV_FLUSH_TRIES; tries++) {
-		uint64_t generation = csv_bdev_generation(r->dev);
-
-		r->res->written = r->res->skipped_older = r->res->skipped_in_use = 0;
-		for (size_t i = 0; i < r->nimages && err == CSV_OK; i += APPLY_BATCH)
-			err = apply_some(r, r->images + i, r->nimages - i < APPLY_BATCH ? r->nimages - i : APPLY_BATCH,
-					 write);
-		if (err == CSV_OK && write)
-			err = csv_bdev_flush(r->dev);
-		if (err == CSV_OK && generation == csv_bdev_generation(r->dev))
-			return CSV_OK;
-		if (err != CSV_OK)
-			break;
-	}
+	r->res->written = r->res->skipped_older = r->res->skipped_in_use = 0;
+	for (size_t i = 0; i < r->nimages && err == CSV_OK; i += APPLY_BATCH)
+		err = apply_some(r, r->images + i, r->nimages - i < APPLY_BATCH ? r->nimages - i : APPLY_BATCH, write);
+	if (err == CSV_OK && write)
+		err = csv_bdev_flush(r->dev);
 	if (err == CSV_OK)
-		err = CSV_IO;
+		return CSV_OK;
 	return csv_fail(r->why, err, "", "replay of slot %u: %s", r->scan.head.slot, csv_err_text(err));
 }
 

@@ -27,7 +27,6 @@ struct csv_txn {
 	struct csv_list pres; /* newest first */
 	struct csv_list durable, aborted;
 	bool ordered;
-	uint64_t generation;
 	void *private;
 };
 
@@ -198,12 +197,10 @@ enum csv_err csv_txn_dirty(struct csv_txn *txn, struct csv_buf *buf)
 	return CSV_OK;
 }
 
-void csv_txn_ordered(struct csv_txn *txn, uint64_t generation)
+void csv_txn_ordered(struct csv_txn *txn)
 {
 	if (CSV_BUG(DATA_NOT_ORDERED))
 		return;
-	if (!txn->ordered || generation < txn->generation)
-		txn->generation = generation;
 	txn->ordered = true;
 }
 
@@ -234,8 +231,6 @@ static void merge(struct csv_jtxn *r, struct csv_txn *txn)
 		csv_list_del(pos);
 		csv_list_push_back(&r->hooks, pos);
 	}
-	if (txn->ordered && (!r->ordered || txn->generation < r->generation))
-		r->generation = txn->generation;
 	r->ordered |= txn->ordered;
 }
 

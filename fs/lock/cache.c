@@ -438,6 +438,12 @@ struct csv_lockctx *csv_locks_ctx(struct csv_locks *c)
 	return &c->ctx;
 }
 
+void csv_locks_on_release(struct csv_locks *c, csv_locks_flush_fn fn, void *arg)
+{
+	c->on_release = fn;
+	c->on_release_arg = arg;
+}
+
 void csv_locks_on_flush(struct csv_locks *c, csv_locks_flush_fn fn, void *arg)
 {
 	c->on_flush = fn;

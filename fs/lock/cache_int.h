@@ -66,6 +66,8 @@ struct csv_locks {
 	const struct csv_lock_row *rows;
 	csv_locks_flush_fn on_flush;
 	void *on_flush_arg;
+	csv_locks_flush_fn on_release;
+	void *on_release_arg;
 	csv_locks_quiesce_fn on_quiesce;
 	void *on_quiesce_arg;
 	pthread_mutex_t mutex;

@@ -54,6 +54,8 @@ static void demote_work(struct csv_work *work)
 		err = c->on_flush(c->on_flush_arg, c->fs, l->res);
 	if (!err && l->mode == CSV_EX && row->flush)
 		err = row->flush(c->fs, l->res);
+	if (!err && c->on_release)
+		err = c->on_release(c->on_release_arg, c->fs, l->res);
 	if (err) {
 		demote_failed(l, err);
 		return;

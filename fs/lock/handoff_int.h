@@ -117,8 +117,6 @@ void csv_ho_secure(struct csv_handoffs *hs, struct ho_bundle *b);
  * only memory knows, for the leases.  TIMEOUT: not by until_ns of CLOCK_MONOTONIC.
  */
 enum csv_err csv_ho_quiet(struct csv_handoffs *hs, struct ho_bundle *b, uint64_t until_ns, struct timespec *mtime);
-/* IO: writes were lost, and whoever made them has not been told. */
-enum csv_err csv_ho_all_told(struct csv_handoffs *hs, const struct ho_bundle *b);
 /* ---- handoff_lost.c ---- */
 /* What is to be done next about a handoff without a record is added to *acts.  True: then it is over; else call again. */
 bool csv_ho_lost_step(struct csv_handoffs *hs, struct ho_bundle *b, struct csv_ho_agent_acts *acts);

@@ -298,10 +298,6 @@ static enum csv_ho_job_end hold(struct csv_handoffs *hs, struct ho_bundle *b, st
 				 "writes were still on their way to the LUN when the time for the commit was over");
 	if (err != CSV_OK)
 		return csv_ho_no(b, err, "writes cannot be brought to the LUN: %s", csv_err_text(err));
-	err = csv_ho_all_told(hs, b);
-	if (err != CSV_OK)
-		return csv_ho_no(b, err,
-				 "the LUN has lost writes and the VM has not been told: let it flush, then try again");
 	return CSV_HO_JOB_OK;
 }
 

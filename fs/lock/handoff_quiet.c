@@ -85,24 +85,3 @@ enum csv_err csv_ho_quiet(struct csv_handoffs *hs, struct ho_bundle *b, uint64_t
 	}
 	return err;
 }
-
-/*
- * J4: a flush said that all is well, but the target had lost what was written before.  Whoever wrote it hears of that
- * at his next fsync, here; on the revoked handle (H5) he never would.
- */
-enum csv_err csv_ho_all_told(struct csv_handoffs *hs, const struct ho_bundle *b)
-{
-	enum csv_err err = CSV_OK;
-
-	for (unsigned i = 0; i < b->nfiles && err == CSV_OK; i++) {
-		struct csv_file *f;
-
-		err = csv_file_get(hs->cfg.data, b->file[i].ref, &f);
-		if (err != CSV_OK)
-			break;
-		if (csv_file_err_untold(f))
-			err = CSV_IO;
-		csv_file_put(hs->cfg.data, f);
-	}
-	return err;
-}

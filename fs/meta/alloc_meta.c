@@ -15,9 +15,6 @@
 #include "fs/meta/alloc_priv.h"
 #include "lib/bug.h"
 
-/* How often the write is repeated whose flush did not count (J4). */
-#define CHUNK_TRIES 8u
-
 /*
  * A version above what is there: a chunk that was given back while the volume was not mounted may be one again.  What
  * is there may also be data that looks like a header: a version that no volume reaches is not believed.
@@ -47,8 +44,6 @@ static enum csv_err lay_out(struct csv_fs *fs, uint32_t ag, uint64_t start)
 {
 	size_t size = (size_t)fs->sb.mchunk_blocks * CSV_BLOCK_SIZE;
 	uint8_t *pages = aligned_alloc(CSV_BLOCK_SIZE, size);
-	unsigned tries = 0;
-	uint64_t generation;
 	enum csv_err err;
 
 	if (!pages)
@@ -56,15 +51,10 @@ static enum csv_err lay_out(struct csv_fs *fs, uint32_t ag, uint64_t start)
 	err = csv_bdev_read(fs->dev, start << CSV_BLOCK_SHIFT, pages, size);
 	for (uint32_t i = 0; err == CSV_OK && i < fs->sb.mchunk_blocks; i++)
 		build_free(fs, pages + (size_t)i * CSV_BLOCK_SIZE, start + i, ag);
-	do {
-		generation = csv_bdev_generation(fs->dev);
-		if (err == CSV_OK)
-			err = csv_bdev_write(fs->dev, start << CSV_BLOCK_SHIFT, pages, size, 0);
-		if (err == CSV_OK && !CSV_BUG(CHUNK_NOT_FLUSHED))
-			err = csv_bdev_flush(fs->dev);
-	} while (err == CSV_OK && generation != csv_bdev_generation(fs->dev) && ++tries < CHUNK_TRIES);
-	if (tries == CHUNK_TRIES)
-		err = CSV_IO;
+	if (err == CSV_OK)
+		err = csv_bdev_write(fs->dev, start << CSV_BLOCK_SHIFT, pages, size, 0);
+	if (err == CSV_OK && !CSV_BUG(CHUNK_NOT_FLUSHED))
+		err = csv_bdev_flush(fs->dev);
 	free(pages);
 	/* An attempt that was undone may have left buffers of the older versions. */
 	csv_cache_forget(fs, start, fs->sb.mchunk_blocks);

@@ -21,22 +21,13 @@
 #include "fs/disk/super.h"
 #include "fs/journal/journal_priv.h"
 
-#define TRIES 8u
-
-/* Steps 1 and 4; known here, too. Again if the target may have lost what it had confirmed (J4). */
+/* Steps 1 and 4; known here, too. */
 static enum csv_err write_super(struct csv_fs *fs, const struct csv_super *to)
 {
-	for (unsigned i = 0; i < TRIES; i++) {
-		uint64_t generation = csv_bdev_generation(fs->dev);
-		struct csv_super next = *to;
-		enum csv_err err = csv_super_write(fs->dev, &next);
+	struct csv_super next = *to;
+	enum csv_err err = csv_super_write(fs->dev, &next);
 
-		if (err != CSV_OK)
-			return err;
-		if (generation == csv_bdev_generation(fs->dev))
-			return csv_fs_take_super(fs, &next);
-	}
-	return CSV_IO;
+	return err == CSV_OK ? csv_fs_take_super(fs, &next) : err;
 }
 
 /* ---- 2. ---- */
@@ -122,18 +113,11 @@ static enum csv_err lay_out(struct csv_fs *fs, const struct csv_super *next, uin
 static enum csv_err name_slot(struct csv_fs *fs, uint64_t start)
 {
 	struct csv_super next = fs->sb;
+	enum csv_err err;
 
 	next.slots++;
-	for (unsigned i = 0; i < TRIES; i++) {
-		uint64_t generation = csv_bdev_generation(fs->dev);
-		enum csv_err err = lay_out(fs, &next, start);
-
-		if (err != CSV_OK)
-			return err;
-		if (generation == csv_bdev_generation(fs->dev))
-			return write_super(fs, &next);
-	}
-	return CSV_IO;
+	err = lay_out(fs, &next, start);
+	return err == CSV_OK ? write_super(fs, &next) : err;
 }
 
 enum csv_err csv_volume_add_slot(struct csv_fs *fs, csv_journal_take_fn take, void *arg, struct csv_why *why)

@@ -18,7 +18,7 @@ STEP = GIB  # several groups
 
 @pytest.fixture(name="size")
 def _size(cluster):
-    """The LUN is a step larger; its size. Who wrote while its target was away hears of that once (J4): nobody does."""
+    """The LUN is a step larger; its size."""
     size = os.stat(cluster.target.backing_file(1)).st_size + STEP
     cluster.target.grow_lun(1, size)
     for node in cluster.nodes:

@@ -112,9 +112,7 @@ def test_target_restarts_under_load(volume):
     volume.target.start()
     writer.read_on(20)
     for node in (two, three):
-        # A kernel that finds out only now may have lost what was written before: one fsync says so (J4).
-        node.run(["sh", "-c", 'echo x >"$0" && { sync "$0" || { echo x >"$0" && sync "$0"; }; }',
-                  f"{MOUNT_POINT}/after-{node.name}"])
+        node.run(["sh", "-c", 'echo x >"$0" && sync "$0"', f"{MOUNT_POINT}/after-{node.name}"])
     disk = Disk(one, volume.disk())
     wait_until("all keys to be back", lambda: disk.keys() == keys, EVENT_S)
     assert "Write Exclusive, all registrants" in disk.persist("--in", "--read-reservation").stdout

@@ -15,7 +15,12 @@ static void watch_submit(struct csv_bdev *dev, struct csv_io *io)
 		csv_bdev_submit(w->below, io);
 }
 
-static const struct csv_bdev_ops watch_ops = { .name = "watch", .submit = watch_submit };
+/* The device below stays the caller's. */
+static void watch_close(struct csv_bdev *dev)
+{
+}
+
+static const struct csv_bdev_ops watch_ops = { .name = "watch", .submit = watch_submit, .close = watch_close };
 
 void watch_dev_init(struct watch_dev *w, struct csv_bdev *below)
 {

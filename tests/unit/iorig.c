@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "lib/bdev_impl.h"
+#include "lib/bdev_keep.h"
 
 /* ---- the lagging device --------------------------------------------------------- */
 
@@ -140,7 +141,9 @@ static void *lag_thread(void *arg)
 	return NULL;
 }
 
-static const struct csv_bdev_ops lag_ops = { .name = "lag", .submit = lag_submit };
+static void lag_close(struct csv_bdev *dev);
+
+static const struct csv_bdev_ops lag_ops = { .name = "lag", .submit = lag_submit, .close = lag_close };
 
 static struct csv_bdev *lag_open(struct csv_bdev *below)
 {
@@ -259,7 +262,7 @@ void iorig_free(struct iorig *r)
 	csv_workq_free(r->workq);
 	assert_ok(csv_fs_close(&r->fs));
 	csv_data_free(r->data);
-	lag_close(r->dev);
+	csv_bdev_close(r->kept ? r->kept : r->dev);
 	csv_bdev_close(r->below);
 }
 
@@ -274,6 +277,8 @@ void iorig_cache(struct iorig *r)
 	l->cached = calloc(1, l->dev.geo.size / SECTOR);
 	assert_true(l->cache && l->cached);
 	pthread_mutex_unlock(&l->cache_lock);
+	assert_ok(csv_bdev_keep(r->dev, CSV_KEEP_TOOL_BYTES, &r->kept));
+	r->fs.dev = r->kept;
 }
 
 void iorig_lose(struct iorig *r)
@@ -386,9 +391,9 @@ enum csv_err iorig_read(struct iorig *r, uint64_t off, void *buf, size_t len, si
 	return job.err;
 }
 
-enum csv_err iorig_sync(struct iorig *r, _Atomic uint64_t *err_seen)
+enum csv_err iorig_sync(struct iorig *r)
 {
-	struct iojob job = { .req = { .err_seen = err_seen } };
+	struct iojob job = { 0 };
 	struct ioset s;
 
 	ioset_init(&s);

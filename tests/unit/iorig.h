@@ -25,6 +25,7 @@ struct lag_dev;
 struct iorig {
 	struct csv_bdev *below;   /* memory, or a recorder over it */
 	struct csv_bdev *dev;     /* lagging */
+	struct csv_bdev *kept;    /* over dev, after iorig_cache(); else NULL */
 	struct csv_super sb;
 	struct csv_fs fs;
 	struct csv_workq *workq;
@@ -44,7 +45,8 @@ void iorig_free(struct iorig *r);
 /*
  * From here on the device has a write cache, as a target has: a write is on the LUN once a flush, or FUA, has brought it
  * there.  lose: it restarts, the cache is gone, the generation grows.  lose_at_flush: it does so when the next flush
- * comes, before it is carried out, which then is answered well.
+ * comes, before it is carried out, which then is answered well.  The volume uses it as a mount does, through
+ * csv_bdev_keep().
  */
 void iorig_cache(struct iorig *r);
 void iorig_lose(struct iorig *r);
@@ -55,7 +57,7 @@ void iorig_stop(struct iorig *r, bool stop);
 /* One request, waited for. */
 enum csv_err iorig_write(struct iorig *r, uint64_t off, const void *buf, size_t len);
 enum csv_err iorig_read(struct iorig *r, uint64_t off, void *buf, size_t len, size_t *got);
-enum csv_err iorig_sync(struct iorig *r, _Atomic uint64_t *err_seen);
+enum csv_err iorig_sync(struct iorig *r);
 enum csv_err iorig_truncate(struct iorig *r, uint64_t size);
 enum csv_err iorig_fallocate(struct iorig *r, int mode, uint64_t off, uint64_t len);
 uint64_t iorig_size(struct iorig *r);

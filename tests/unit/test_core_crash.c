@@ -57,7 +57,6 @@ static void write_data(struct core *c, uint64_t op, const struct rec *r)
 static uint64_t operate(struct core *c, uint64_t k)
 {
 	unsigned f = (unsigned)(csv_rng_next(&w.seed) % FILES);
-	uint64_t generation = csv_bdev_generation(c->dev);
 	struct csv_disk_lease *d;
 	struct csv_txn *txn;
 	struct csv_buf *buf;
@@ -75,7 +74,7 @@ static uint64_t operate(struct core *c, uint64_t k)
 		assert_ok(csv_free_data(txn, old.start, old.len));
 	memcpy(d->vm, &new, sizeof(new));
 	d->epoch = csv_le64_of(k);
-	csv_txn_ordered(txn, generation);
+	csv_txn_ordered(txn);
 	csv_buf_put(&c->fs, buf);
 	return csv_txn_end(txn);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The data path against an array in memory: odd sizes, neighbours in one block (J7), fsync and crashes, lost flushes
+/* The data path against an array in memory: odd sizes, neighbours in one block (J7), fsync and crashes, cache losses
  * (J4). */
 #include "iorig.h"
 
@@ -9,6 +9,7 @@
 
 #include "fs/data/data_int.h"
 #include "lib/bdev_impl.h"
+#include "lib/bdev_keep.h"
 
 #define SPACE (1u << 20) /* bytes of the file that the tests use */
 
@@ -130,7 +131,7 @@ static void step(struct iorig *r, struct model *m, uint64_t *rng, unsigned char 
 		memset(m->byte + off, 0, len);
 		break;
 	case 3:
-		assert_ok(iorig_sync(r, NULL));
+		assert_ok(iorig_sync(r));
 		break;
 	case 4:
 	case 5:
@@ -337,31 +338,16 @@ static void test_map_only(void **state)
 
 /* ---- fsync -------------------------------------------------------------------------------- */
 
-/* J4: a generation that changed between write and flush: each handle hears of it, once. */
-static void test_lost_flush(void **state)
+/* What another node would find if this one died now: the LUN without its cache, and without our copies. */
+static void mount_medium(struct iorig *r, struct iorig *other)
 {
-	_Atomic uint64_t a = 0, b = 0;
-	unsigned char buf[4096] = { 1 };
-	struct iorig r;
+	struct csv_bdev *image;
 
-	iorig_make(&r, 4096, false);
-	a = b = csv_file_err_now(r.file);
-	assert_ok(iorig_write(&r, 0, buf, sizeof(buf)));
-	assert_ok(iorig_sync(&r, &a));
-	csv_bdev_generation_bump(r.dev); /* nothing unflushed: no harm */
-	assert_ok(iorig_sync(&r, &a));
-	assert_ok(iorig_write(&r, 0, buf, sizeof(buf)));
-	csv_bdev_generation_bump(r.dev);
-	assert_int_equal(iorig_sync(&r, &a), CSV_IO);
-	assert_ok(iorig_sync(&r, &a));
-	assert_int_equal(iorig_sync(&r, &b), CSV_IO);
-	assert_ok(iorig_sync(&r, &b));
-	assert_ok(iorig_write(&r, 8192, buf, sizeof(buf))); /* allocates: the journal's flush meets the change */
-	csv_bdev_generation_bump(r.dev);
-	assert_int_equal(iorig_sync(&r, &a), CSV_IO);
-	assert_ok(iorig_write(&r, 0, buf, sizeof(buf)));
-	assert_ok(iorig_sync(&r, &a));
-	iorig_free(&r);
+	assert_ok(csv_bdev_mem(r->below->geo.size, r->below->geo.block, &image));
+	iorig_stop(r, true);
+	memcpy(csv_bdev_mem_map(image), csv_bdev_mem_map(r->below), r->below->geo.size);
+	iorig_stop(r, false);
+	iorig_mount(other, image);
 }
 
 /* A write with `sync`, and the target restarts before its flush, which then says that all is well. */
@@ -389,9 +375,8 @@ static void check_block(struct iorig *r, uint64_t off, int byte)
 
 static void test_sync_write(void **state)
 {
-	_Atomic uint64_t account = 0;
 	unsigned char buf[4096];
-	struct iorig r;
+	struct iorig r, other;
 
 	iorig_make(&r, 512, false);
 	iorig_cache(&r);
@@ -405,20 +390,58 @@ static void test_sync_write(void **state)
 	check_block(&r, 0, 'b');
 	memset(buf, 'c', sizeof(buf));
 	iorig_lose_at_flush(&r, true);
-	assert_int_equal(write_sync(&r, 0, buf, sizeof(buf)), CSV_IO);
-	check_block(&r, 0, 'b');
-	iorig_lose_at_flush(&r, true);
-	assert_int_equal(write_sync(&r, 4096, buf, sizeof(buf)), CSV_IO);
-	/* The handle's account is as it was: its fsync tells, once. */
-	assert_int_equal(iorig_sync(&r, &account), CSV_IO);
-	assert_ok(iorig_sync(&r, &account));
 	assert_ok(write_sync(&r, 0, buf, sizeof(buf)));
-	iorig_lose(&r);
-	check_block(&r, 0, 'c');
+	iorig_lose_at_flush(&r, true);
+	assert_ok(write_sync(&r, 4096, buf, sizeof(buf)));
+	mount_medium(&r, &other);
+	check_block(&other, 0, 'c');
+	check_block(&other, 4096, 'c');
+	iorig_free(&other);
 	iorig_free(&r);
 }
 
-/* Several that wait for flushes when the loss comes out: none of them may say that its data is there. */
+/* J4: a commit that nobody has asked for by fsync does not show a block's previous content either. */
+static void test_commit_after_loss(void **state)
+{
+	unsigned char buf[4096];
+	struct iorig r, other;
+
+	iorig_make(&r, 512, false);
+	iorig_cache(&r);
+	iorig_fill(&r, SPACE); /* with garbage under the file */
+	memset(buf, 'n', sizeof(buf));
+	assert_ok(iorig_write(&r, 8192, buf, sizeof(buf)));
+	iorig_lose(&r);
+	check_block(&r, 8192, 'n');
+	iorig_lose_at_flush(&r, true);
+	assert_ok(csv_journal_commit(&r.fs, 0));
+	mount_medium(&r, &other);
+	check_block(&other, 8192, 'n');
+	iorig_free(&other);
+	iorig_free(&r);
+}
+
+/* A file's lock goes only when none of its writes could be sent again.  Other locks do not wait for that. */
+static void test_release(void **state)
+{
+	unsigned char buf[4096] = { 1 };
+	struct iorig r;
+
+	iorig_make(&r, 512, false);
+	iorig_cache(&r);
+	assert_ok(iorig_write(&r, 0, buf, sizeof(buf)));
+	assert_ok(iorig_sync(&r));
+	assert_ok(iorig_write(&r, 0, buf, sizeof(buf)));
+	assert_ok(csv_data_before_release(r.data, &r.fs, csv_res(CSV_RES_INODE, r.sb.root_inode)));
+	assert_int_equal(csv_bdev_keep_status(r.kept).kept, sizeof(buf));
+	iorig_lose_at_flush(&r, true);
+	assert_ok(csv_data_before_release(r.data, &r.fs, csv_res(CSV_RES_INODE, r.ref.ino)));
+	assert_int_equal(csv_bdev_keep_status(r.kept).kept, 0);
+	assert_int_equal(csv_bdev_keep_status(r.kept).resent, sizeof(buf));
+	iorig_free(&r);
+}
+
+/* Several that wait for flushes when the loss comes out: all succeed, and all data is there. */
 static void test_sync_writes_at_once(void **state)
 {
 	struct iojob job[16];
@@ -430,7 +453,7 @@ static void test_sync_writes_at_once(void **state)
 	iorig_cache(&r);
 	memset(mem, 'a', 16 * 4096);
 	assert_ok(iorig_write(&r, 0, mem, 16 * 4096));
-	assert_ok(iorig_sync(&r, NULL));
+	assert_ok(iorig_sync(&r));
 	for (int round = 'b'; round <= 'z'; round++) {
 		memset(job, 0, sizeof(job));
 		memset(mem, round, 16 * 4096);
@@ -444,116 +467,21 @@ static void test_sync_writes_at_once(void **state)
 			iojob_write(&r, &s, &job[i]);
 		}
 		ioset_wait(&s);
+		assert_int_equal(csv_bdev_keep_status(r.kept).kept, 0);
 		iorig_lose(&r);
-		for (unsigned i = 0; i < 16; i++)
-			if (job[i].err == CSV_OK)
-				check_block(&r, i * 4096, round);
+		for (unsigned i = 0; i < 16; i++) {
+			assert_ok(job[i].err);
+			check_block(&r, i * 4096, round);
+		}
 	}
 	iorig_free(&r);
 	free(mem);
-}
-
-/* The same for fsyncs through one handle: the first to end does not take the error for all. */
-static void test_syncs_at_once(void **state)
-{
-	_Atomic uint64_t account = 0;
-	unsigned char buf[4096] = { 1 };
-	struct iojob job[8] = { 0 };
-	struct ioset s;
-	struct iorig r;
-
-	iorig_make(&r, 512, false);
-	assert_ok(iorig_write(&r, 0, buf, sizeof(buf)));
-	csv_bdev_generation_bump(r.dev);
-	ioset_init(&s);
-	iorig_stop(&r, true);
-	for (unsigned i = 0; i < 8; i++) {
-		job[i].req.err_seen = &account;
-		iojob_sync(&r, &s, &job[i]);
-	}
-	iorig_stop(&r, false);
-	ioset_wait(&s);
-	for (unsigned i = 0; i < 8; i++)
-		assert_int_equal(job[i].err, CSV_IO);
-	assert_ok(iorig_sync(&r, &account));
-	iorig_free(&r);
-}
-
-/* Many files that come before r->file wherever all are walked through. */
-#define OTHERS 5000
-
-static void other_files(struct iorig *r, struct csv_file **other)
-{
-	uint64_t hash = r->ref.ino * 0x9e3779b97f4a7c15ull >> 56, ino = 1000000;
-
-	csv_file_put(r->data, r->file);
-	for (unsigned i = 0; i < OTHERS; ino++)
-		if (ino * 0x9e3779b97f4a7c15ull >> 56 == hash)
-			assert_ok(csv_file_get(r->data, (struct csv_iref){ ino, 1 }, &other[i++]));
-	assert_ok(csv_file_get(r->data, r->ref, &r->file));
-}
-
-/* An fsync that finds its writes flushed by another also finds the loss that this one has met. */
-static void test_loss_before_flushed(void **state)
-{
-	struct csv_file **other = calloc(OTHERS, sizeof(struct csv_file *));
-	_Atomic uint64_t a = 0, b = 0;
-	unsigned char buf[4096] = { 1 };
-	struct iojob job = { .req = { .err_seen = &a } };
-	struct ioset s;
-	struct iorig r;
-
-	iorig_make(&r, 512, false);
-	other_files(&r, other);
-	for (unsigned round = 0; round < 20; round++) {
-		uint64_t seq;
-
-		assert_ok(iorig_write(&r, 0, buf, sizeof(buf)));
-		assert_ok(iorig_sync(&r, NULL));
-		assert_ok(iorig_write(&r, 0, buf, sizeof(buf)));
-		seq = atomic_load(&r.data->write_seq);
-		csv_bdev_generation_bump(r.dev);
-		ioset_init(&s);
-		iojob_sync(&r, &s, &job);
-		while (atomic_load(&r.data->flush_seq) < seq)
-			;
-		assert_int_equal(iorig_sync(&r, &b), CSV_IO);
-		ioset_wait(&s);
-		assert_int_equal(job.err, CSV_IO);
-	}
-	for (unsigned i = 0; i < OTHERS; i++)
-		csv_file_put(r.data, other[i]);
-	free(other);
-	iorig_free(&r);
-}
-
-/* A loss that no handle was told of stays known: to those who ask, and to the next handle. */
-static void test_untold(void **state)
-{
-	_Atomic uint64_t account = 0;
-	unsigned char buf[4096] = { 1 };
-	struct iorig r;
-
-	iorig_make(&r, 512, false);
-	assert_ok(iorig_write(&r, 0, buf, sizeof(buf)));
-	assert_false(csv_file_err_untold(r.file));
-	csv_bdev_generation_bump(r.dev);
-	assert_ok(iorig_sync(&r, NULL)); /* nobody to tell */
-	assert_true(csv_file_err_untold(r.file));
-	account = csv_file_err_now(r.file);
-	assert_int_equal(iorig_sync(&r, &account), CSV_IO);
-	assert_false(csv_file_err_untold(r.file));
-	assert_ok(iorig_sync(&r, &account));
-	account = csv_file_err_now(r.file);
-	assert_ok(iorig_sync(&r, &account));
-	iorig_free(&r);
 }
 
 /* Zeros at the edges of a hole, of a zeroed range: they are on the LUN when that is acknowledged. */
 static void test_lost_edges(void **state)
 {
 	static const int modes[] = { FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, FALLOC_FL_ZERO_RANGE };
-	_Atomic uint64_t account = 0;
 	unsigned char buf[16384], want[16384];
 	struct iorig r;
 	size_t got;
@@ -565,10 +493,10 @@ static void test_lost_edges(void **state)
 		memset(want, 'a', sizeof(want));
 		memset(want + 100, 0, 12000);
 		assert_ok(iorig_write(&r, 0, buf, sizeof(buf)));
-		assert_ok(iorig_sync(&r, &account));
+		assert_ok(iorig_sync(&r));
 		iorig_lose_at_flush(&r, true);
 		assert_ok(iorig_fallocate(&r, modes[i], 100, 12000));
-		assert_ok(iorig_sync(&r, &account));
+		assert_ok(iorig_sync(&r));
 		iorig_lose(&r);
 		assert_ok(iorig_read(&r, 0, buf, sizeof(buf), &got));
 		assert_memory_equal(buf, want, sizeof(want));
@@ -582,7 +510,6 @@ static void test_lost_zeros(void **state)
 	uint64_t rng = iorig_seed(__func__);
 	struct model *m = calloc(1, sizeof(*m));
 	unsigned char *buf = malloc(SPACE);
-	_Atomic uint64_t account = 0;
 	struct iorig r;
 
 	iorig_make(&r, 512, false);
@@ -591,12 +518,12 @@ static void test_lost_zeros(void **state)
 	fill(&rng, buf, SPACE);
 	assert_ok(iorig_write(&r, 0, buf, SPACE));
 	model_write(m, 0, buf, SPACE);
-	assert_ok(iorig_sync(&r, &account));
+	assert_ok(iorig_sync(&r));
 	for (size_t off = 4096; off < SPACE; off += 8192) {
 		iorig_lose_at_flush(&r, true);
 		assert_ok(iorig_fallocate(&r, FALLOC_FL_ZERO_RANGE, off, 4096));
 		memset(m->byte + off, 0, 4096);
-		assert_ok(iorig_sync(&r, &account));
+		assert_ok(iorig_sync(&r));
 		iorig_lose_at_flush(&r, false);
 		iorig_lose(&r);
 		check_all(&r, m);
@@ -604,20 +531,6 @@ static void test_lost_zeros(void **state)
 	iorig_free(&r);
 	free(buf);
 	free(m);
-}
-
-/*
- * Anything, and at any time the target restarts.  What an fsync says is there is there; if it says that something was
- * lost, nothing is known until it is read.
- */
-static void learn(struct iorig *r, struct model *m)
-{
-	size_t got;
-
-	m->size = iorig_size(r);
-	assert_ok(iorig_read(r, 0, m->byte, SPACE, &got));
-	assert_int_equal(got, m->size);
-	memset(m->byte + got, 0, SPACE - got);
 }
 
 static uint64_t zeroed(struct iorig *r)
@@ -628,41 +541,34 @@ static uint64_t zeroed(struct iorig *r)
 	return st.zeroed;
 }
 
+/* Anything, and at any time the target restarts.  Every fsync succeeds, and everything is there. */
 static void run_losses(uint32_t block, bool full)
 {
 	uint64_t rng = iorig_seed(__func__);
 	struct model *m = calloc(1, sizeof(*m));
 	unsigned char *buf = malloc(SPACE);
-	_Atomic uint64_t account = 0;
-	unsigned good = 0, bad = 0;
-	struct iorig r;
+	struct iorig r, other;
 
 	iorig_make(&r, block, false);
 	iorig_cache(&r);
 	if (full)
 		make_full(&r, m, &rng, buf);
 	for (unsigned round = 0; round < 300; round++) {
-		enum csv_err err;
-
 		for (unsigned i = rnd(&rng, 6); i > 0; i--)
 			(full ? step_full : step)(&r, m, &rng, buf);
 		if (rnd(&rng, 3) == 0)
 			iorig_lose_at_flush(&r, true);
 		else if (rnd(&rng, 3) == 0)
 			iorig_lose(&r);
-		err = iorig_sync(&r, &account);
+		assert_ok(iorig_sync(&r));
 		iorig_lose_at_flush(&r, false);
-		if (err == CSV_OK) {
-			iorig_lose(&r);
-			check_all(&r, m);
-			good++;
-		} else {
-			assert_int_equal(err, CSV_IO);
-			learn(&r, m);
-			bad++;
-		}
+		iorig_lose(&r);
+		check_all(&r, m);
 	}
-	assert_true(good > 50 && bad > 20);
+	assert_true(csv_bdev_keep_status(r.kept).resent > 0);
+	mount_medium(&r, &other);
+	check_all(&other, m);
+	iorig_free(&other);
 	assert_true(!full || zeroed(&r) > 0);
 	iorig_free(&r);
 	free(buf);
@@ -746,7 +652,7 @@ static void run_crash(uint32_t block, bool full)
 	for (unsigned round = 0; round < 12; round++) {
 		for (unsigned i = rnd(&rng, 10); i > 0; i--)
 			crash_step(&r, m, a, &rng, buf, full);
-		assert_ok(iorig_sync(&r, NULL));
+		assert_ok(iorig_sync(&r));
 		a->at = csv_record_count(r.below);
 		a->m = *m;
 		a->least = a->most = m->size;
@@ -783,10 +689,9 @@ int main(void)
 		cmocka_unit_test(test_model_512),      cmocka_unit_test(test_model_4096),
 		cmocka_unit_test(test_neighbours_512), cmocka_unit_test(test_neighbours_4096),
 		cmocka_unit_test(test_append),	       cmocka_unit_test(test_read_while_write),
-		cmocka_unit_test(test_map_only),       cmocka_unit_test(test_lost_flush),
+		cmocka_unit_test(test_map_only),       cmocka_unit_test(test_commit_after_loss),
 		cmocka_unit_test(test_sync_write),     cmocka_unit_test(test_sync_writes_at_once),
-		cmocka_unit_test(test_syncs_at_once),  cmocka_unit_test(test_loss_before_flushed),
-		cmocka_unit_test(test_untold),	       cmocka_unit_test(test_lost_edges),
+		cmocka_unit_test(test_release),	       cmocka_unit_test(test_lost_edges),
 		cmocka_unit_test(test_lost_zeros),     cmocka_unit_test(test_losses_512),
 		cmocka_unit_test(test_losses_4096),    cmocka_unit_test(test_crash_512),
 		cmocka_unit_test(test_crash_4096),

@@ -5,6 +5,7 @@
 
 #include "core.h"
 #include "fs/journal/journal_priv.h"
+#include "lib/bdev_keep.h"
 
 #define TEST_JOURNAL 128u
 
@@ -402,7 +403,7 @@ static void log_start(struct log *l, struct core *c)
 	c->watch.watch = log_watch;
 }
 
-static void set_ordered(struct core *c, uint64_t block, uint64_t value, uint64_t generation)
+static void set_ordered(struct core *c, uint64_t block, uint64_t value)
 {
 	struct csv_txn *txn;
 	struct csv_buf *buf;
@@ -411,7 +412,7 @@ static void set_ordered(struct core *c, uint64_t block, uint64_t value, uint64_t
 	assert_ok(csv_buf_get(&c->fs, block, CSV_MAGIC_LEASE, CORE_OWNER, core_res(), &buf));
 	assert_ok(csv_txn_dirty(txn, buf));
 	((struct csv_disk_lease *)buf->data)->epoch = csv_le64_of(value);
-	csv_txn_ordered(txn, generation);
+	csv_txn_ordered(txn);
 	csv_buf_put(&c->fs, buf);
 	csv_txn_end(txn);
 }
@@ -430,12 +431,12 @@ static void test_order(void **state)
 	assert_ok(csv_journal_commit(&c.fs, 0));
 	assert_string_equal(l.text, "jF"); /* all in one, then the flush */
 	log_start(&l, &c);
-	set_ordered(&c, a, 2, csv_bdev_generation(c.dev));
+	set_ordered(&c, a, 2);
 	assert_ok(csv_journal_commit(&c.fs, 0));
 	assert_string_equal(l.text, "jFc"); /* the device has FUA */
 	c.watch.dev.geo.fua = false;
 	log_start(&l, &c);
-	set_ordered(&c, a, 3, csv_bdev_generation(c.dev));
+	set_ordered(&c, a, 3);
 	assert_ok(csv_journal_commit(&c.fs, 0));
 	assert_string_equal(l.text, "jFcF");
 	log_start(&l, &c);
@@ -450,6 +451,7 @@ static void test_order(void **state)
 /* J4: a session loss between write and flush: written again. */
 static void test_generation(void **state)
 {
+	struct csv_bdev *kept;
 	struct core c;
 	struct log l;
 	uint64_t a;
@@ -457,13 +459,15 @@ static void test_generation(void **state)
 	setup(&c);
 	a = core_block_new(&c);
 	assert_ok(csv_journal_checkpoint(&c.fs));
+	assert_ok(csv_bdev_keep(c.dev, CSV_KEEP_TOOL_BYTES, &kept));
+	c.fs.dev = kept;
 	for (int at = 0; at < 2; at++) {
 		log_start(&l, &c);
 		l.bump = c.dev;
 		l.bump_at = at;
 		core_block_set(&c, a, 10 + (uint64_t)at);
 		assert_ok(csv_journal_commit(&c.fs, 0));
-		assert_string_equal(l.text, "jFjF");
+		assert_string_equal(l.text, at ? "jFjF" : "jjF");
 	}
 	log_start(&l, &c);
 	l.bump = c.dev;
@@ -471,52 +475,16 @@ static void test_generation(void **state)
 	assert_ok(csv_journal_checkpoint(&c.fs));
 	assert_string_equal(l.text, "hFhFH");
 	log_start(&l, &c);
+	l.bump = c.dev;
+	l.bump_at = 1;
+	set_ordered(&c, a, 11);
+	assert_ok(csv_journal_commit(&c.fs, 0));
+	assert_string_equal(l.text, "jFjFc"); /* the commit block waits for a flush that counts */
+	c.fs.dev = c.dev;
+	csv_bdev_close(kept);
 	c.watch.watch = NULL;
 	core_restart(&c);
 	assert_int_equal(core_block_get(&c, a), 11);
-	teardown(&c);
-}
-
-static unsigned lost_called;
-static enum csv_err lost_answer;
-static enum csv_err lost(void *arg, uint64_t generation)
-{
-	lost_called++;
-	return lost_answer;
-}
-
-/* J4 for data that is in no journal: asked, else withdrawn. */
-static void test_lost_data(void **state)
-{
-	struct core c;
-	struct log l;
-	uint64_t a;
-
-	setup(&c);
-	a = core_block_new(&c);
-	assert_ok(csv_journal_checkpoint(&c.fs));
-	csv_journal_on_lost(&c.fs, lost, NULL);
-	lost_called = 0;
-	lost_answer = CSV_OK;
-	log_start(&l, &c);
-	l.bump = c.dev;
-	l.bump_at = 1; /* the flush before the commit block */
-	set_ordered(&c, a, 1, csv_bdev_generation(c.dev));
-	assert_ok(csv_journal_commit(&c.fs, 0));
-	assert_string_equal(l.text, "jFjFc");
-	assert_int_equal(lost_called, 1);
-	/* Lost already before the commit began. */
-	set_ordered(&c, a, 2, csv_bdev_generation(c.dev) - 1);
-	assert_ok(csv_journal_commit(&c.fs, 0));
-	assert_int_equal(lost_called, 2);
-
-	csv_journal_on_lost(&c.fs, NULL, NULL);
-	set_ordered(&c, a, 3, csv_bdev_generation(c.dev) - 1);
-	assert_int_equal(csv_journal_commit(&c.fs, 0), CSV_WITHDRAWN);
-	assert_non_null(strstr(c.fs.withdraw_reason, "lost"));
-	c.watch.watch = NULL;
-	core_restart(&c);
-	assert_int_equal(core_block_get(&c, a), 2);
 	teardown(&c);
 }
 
@@ -541,7 +509,7 @@ static void test_write_error(void **state)
 		assert_ok(csv_journal_checkpoint(&c.fs));
 		c.fs.on_withdraw = withdrawn;
 		withdraw_text[0] = 0;
-		set_ordered(&c, a, 1, csv_bdev_generation(c.dev));
+		set_ordered(&c, a, 1);
 		durable = (struct hook){ .hook.fn = hook_fn };
 		assert_ok(csv_txn_begin(&c.fs, 0, &txn));
 		csv_txn_on_durable(txn, &durable.hook);
@@ -706,23 +674,14 @@ static void test_threads(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_abort),
-		cmocka_unit_test(test_abort_on_running),
-		cmocka_unit_test(test_credits),
-		cmocka_unit_test(test_commit_crash),
-		cmocka_unit_test(test_wrap),
-		cmocka_unit_test(test_home_image),
-		cmocka_unit_test(test_superseded),
-		cmocka_unit_test(test_sync_res),
-		cmocka_unit_test(test_large),
-		cmocka_unit_test(test_order),
-		cmocka_unit_test(test_generation),
-		cmocka_unit_test(test_lost_data),
-		cmocka_unit_test(test_write_error),
-		cmocka_unit_test(test_withdraw_open),
-		cmocka_unit_test(test_verify_before_write),
-		cmocka_unit_test(test_hooks),
-		cmocka_unit_test(test_threads),
+		cmocka_unit_test(test_abort),	      cmocka_unit_test(test_abort_on_running),
+		cmocka_unit_test(test_credits),	      cmocka_unit_test(test_commit_crash),
+		cmocka_unit_test(test_wrap),	      cmocka_unit_test(test_home_image),
+		cmocka_unit_test(test_superseded),    cmocka_unit_test(test_sync_res),
+		cmocka_unit_test(test_large),	      cmocka_unit_test(test_order),
+		cmocka_unit_test(test_generation),    cmocka_unit_test(test_write_error),
+		cmocka_unit_test(test_withdraw_open), cmocka_unit_test(test_verify_before_write),
+		cmocka_unit_test(test_hooks),	      cmocka_unit_test(test_threads),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "core.h"
 #include "fs/data/data_int.h"
 #include "fs/lock/cache.h"
 #include "fs/lock/handoff_int.h"
@@ -13,6 +14,7 @@
 #include "fs/lock/lease_move.h"
 #include "lease_rig.h"
 #include "lib/bdev_impl.h"
+#include "lib/bdev_keep.h"
 
 /* ---- tests ----------------------------------------------------------------------------- */
 
@@ -314,13 +316,12 @@ static void io_done(struct csv_data_req *req, enum csv_err err)
 	sem_post(&w->done);
 }
 
-/* One block of the image is written; buf NULL: fsync for the handle with this account. */
-static enum csv_err image_io(struct csv_file *file, void *buf, _Atomic uint64_t *account)
+/* One block of the image is written; buf NULL: fsync. */
+static enum csv_err image_io(struct csv_file *file, void *buf)
 {
 	struct io_wait w = { .req = {
 				 .ctx = lr.v.ctx, .file = file, .buf = buf, .len = CSV_BLOCK_SIZE, .done = io_done } };
 
-	w.req.err_seen = account;
 	sem_init(&w.done, 0, 0);
 	lr.v.fs.locks = NULL; /* all are held */
 	if (buf)
@@ -333,12 +334,19 @@ static enum csv_err image_io(struct csv_file *file, void *buf, _Atomic uint64_t 
 	return w.err;
 }
 
-/* J4, H5: what was lost before anybody was told does not move: at the source nobody would ever be told. */
+static enum csv_err refuse_writes(void *full, const struct csv_io *io)
+{
+	return io->op == CSV_IO_WRITE && __atomic_load_n((bool *)full, __ATOMIC_SEQ_CST) ? CSV_LUNFULL : CSV_OK;
+}
+
+/* J4, H5: an image moves only with all its writes, and the source keeps nothing that it could send again. */
 static void test_handoff_of_lost_writes(void **state)
 {
 	struct ho_bundle b = { .id = "handoff", .nfiles = 1, .until_ns = UINT64_MAX };
 	void *buf = aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE);
-	_Atomic uint64_t account = 0;
+	struct watch_dev lun;
+	struct csv_bdev *kept;
+	bool full = false;
 	struct csv_handoffs *hs;
 	struct csv_lease_ref *a;
 	struct csv_file *file;
@@ -351,23 +359,34 @@ static void test_handoff_of_lost_writes(void **state)
 	assert_int_equal(open_lease(0, "vm1", &a, NULL), CSV_OK);
 	assert_int_equal(csv_file_get(lr.nodes[0].data, lr.image.ref, &file), CSV_OK);
 	vol_hold_all(&lr.v);
-	assert_int_equal(image_io(file, buf, NULL), CSV_OK);
-	assert_int_equal(image_io(file, NULL, &account), CSV_OK);
+	assert_int_equal(image_io(file, buf), CSV_OK);
+	assert_int_equal(image_io(file, NULL), CSV_OK);
+	watch_dev_init(&lun, lr.v.dev);
+	lun.watch = refuse_writes;
+	lun.arg = &full;
+	assert_int_equal(csv_bdev_keep(&lun.dev, CSV_KEEP_TOOL_BYTES, &kept), CSV_OK);
+	lr.v.fs.dev = kept;
 
-	assert_int_equal(image_io(file, buf, NULL), CSV_OK);
-	csv_bdev_generation_bump(lr.v.dev); /* the flush of the handoff itself does not count */
-	assert_int_equal(csv_ho_job(hs, &b, CSV_HO_COMMIT), CSV_HO_JOB_NO);
-	assert_int_equal(b.err, CSV_IO);
+	assert_int_equal(image_io(file, buf), CSV_OK);
+	__atomic_store_n(&full, true, __ATOMIC_SEQ_CST);
+	csv_bdev_generation_bump(&lun.dev); /* the write is lost, and cannot be sent again */
+	for (int i = 0; i < 2; i++) {
+		assert_int_equal(csv_ho_job(hs, &b, CSV_HO_COMMIT), CSV_HO_JOB_NO);
+		assert_int_equal(b.err, CSV_LUNFULL);
+		assert_int_equal(image_io(file, NULL), CSV_LUNFULL);
+	}
 	assert_int_equal(peek().slot, 0);
-	assert_int_equal(csv_ho_job(hs, &b, CSV_HO_COMMIT), CSV_HO_JOB_NO); /* nobody has been told yet */
 	assert_true(csv_lease_held(lr.nodes[0].ls, lr.image.ref, NULL));
-	assert_int_equal(image_io(file, NULL, &account), CSV_IO);
 
-	assert_int_equal(image_io(file, buf, NULL), CSV_OK);
+	__atomic_store_n(&full, false, __ATOMIC_SEQ_CST);
 	assert_int_equal(csv_ho_job(hs, &b, CSV_HO_COMMIT), CSV_HO_JOB_OK);
+	assert_int_equal(csv_bdev_keep_status(kept).resent, CSV_BLOCK_SIZE);
+	assert_int_equal(csv_bdev_keep_status(kept).kept, 0);
+	lr.v.fs.dev = lr.v.dev;
+	csv_bdev_close(kept);
 	csv_ho_committed(hs, &b);
 	assert_int_equal(peek().slot, 1);
-	assert_int_equal(image_io(file, NULL, &account), CSV_OK);
+	assert_int_equal(image_io(file, NULL), CSV_OK);
 	csv_file_put(lr.nodes[0].data, file);
 	assert_int_equal(close_lease(0, a), CSV_OK);
 	csv_handoffs_free(hs);

@@ -7,6 +7,7 @@
 
 #include "iorig.h"
 #include "lib/bdev_impl.h"
+#include "lib/bdev_keep.h"
 #include "lib/scsi.h"
 
 #define BLOCK 4096u
@@ -33,7 +34,12 @@ static void thin_submit(struct csv_bdev *dev, struct csv_io *io)
 	csv_bdev_submit(t->below, io);
 }
 
-static const struct csv_bdev_ops thin_ops = { .name = "thin", .submit = thin_submit };
+/* What is below it belongs to the rig. */
+static void thin_close(struct csv_bdev *dev)
+{
+}
+
+static const struct csv_bdev_ops thin_ops = { .name = "thin", .submit = thin_submit, .close = thin_close };
 
 /* A volume on a thin LUN. */
 struct rig {
@@ -99,14 +105,13 @@ static unsigned char data[BLOCK] __attribute__((aligned(4096)));
 static void test_data(void **state)
 {
 	unsigned char back[BLOCK];
-	_Atomic uint64_t seen = 0;
 	struct rig g;
 	size_t got;
 
 	setup(&g);
 	memset(data, 'a', sizeof(data));
 	assert_ok(iorig_write(&g.r, 0, data, BLOCK));
-	assert_ok(iorig_sync(&g.r, &seen));
+	assert_ok(iorig_sync(&g.r));
 	atomic_store(&g.thin.full, true);
 	memset(data, 'b', sizeof(data));
 	assert_int_equal(iorig_write(&g.r, 0, data, BLOCK), CSV_LUNFULL);
@@ -122,7 +127,7 @@ static void test_data(void **state)
 	assert_int_equal(back[0], 'a');
 	assert_int_equal(iorig_size(&g.r), BLOCK);
 	assert_ok(iorig_write(&g.r, 0, data, BLOCK));
-	assert_ok(iorig_sync(&g.r, &seen));
+	assert_ok(iorig_sync(&g.r));
 	assert_ok(iorig_read(&g.r, 0, back, BLOCK, &got));
 	assert_int_equal(back[0], 'b');
 	teardown(&g);
@@ -130,11 +135,9 @@ static void test_data(void **state)
 
 static void *sync_main(void *arg)
 {
-	static _Atomic uint64_t seen;
 	struct rig *g = arg;
 
-	atomic_store(&seen, 0);
-	return (void *)(intptr_t)iorig_sync(&g->r, &seen);
+	return (void *)(intptr_t)iorig_sync(&g->r);
 }
 
 /* A commit waits as long as it takes, and is durable when it answers. */
@@ -172,14 +175,13 @@ static void *home_main(void *arg)
 
 static void test_home_waits(void **state)
 {
-	_Atomic uint64_t seen = 0;
 	pthread_t thread;
 	struct rig g;
 	void *err;
 
 	setup(&g);
 	assert_ok(iorig_truncate(&g.r, 5 * BLOCK));
-	assert_ok(iorig_sync(&g.r, &seen)); /* committed, not home */
+	assert_ok(iorig_sync(&g.r)); /* committed, not home */
 	atomic_store(&g.thin.full, true);
 	assert_int_equal(pthread_create(&thread, NULL, home_main, &g), 0);
 	assert_true(until_waits(&g, true));
@@ -190,25 +192,35 @@ static void test_home_waits(void **state)
 	teardown(&g);
 }
 
-/* The array took the writes into its cache and has no place for them: an fsync does not succeed, then or later. */
+/* The array took the writes into its cache and has no place for them: every fsync fails until it has. */
 static void test_flush_refused(void **state)
 {
-	_Atomic uint64_t seen = 0;
+	struct csv_bdev *kept;
 	struct rig g;
 
 	setup(&g);
+	assert_ok(csv_bdev_keep(&g.thin.dev, CSV_KEEP_TOOL_BYTES, &kept));
+	g.r.fs.dev = kept;
 	memset(data, 'c', sizeof(data));
 	assert_ok(iorig_write(&g.r, 0, data, BLOCK));
-	assert_ok(iorig_sync(&g.r, &seen));
+	assert_ok(iorig_sync(&g.r));
 	assert_ok(iorig_write(&g.r, 0, data, BLOCK)); /* written in place: no metadata waits */
 	atomic_store(&g.thin.flushes, true);
 	atomic_store(&g.thin.full, true);
-	assert_int_equal(iorig_sync(&g.r, &seen), CSV_LUNFULL);
+	assert_int_equal(iorig_sync(&g.r), CSV_LUNFULL);
+	atomic_store(&g.thin.flushes, false); /* a flush alone would succeed now */
+	assert_int_equal(iorig_sync(&g.r), CSV_LUNFULL);
+	assert_int_equal(iorig_sync(&g.r), CSV_LUNFULL);
 	atomic_store(&g.thin.full, false);
-	assert_int_equal(iorig_sync(&g.r, &seen), CSV_IO); /* once: what was lost has to be written again */
-	assert_ok(iorig_write(&g.r, 0, data, BLOCK));
-	assert_ok(iorig_sync(&g.r, &seen));
+	assert_ok(iorig_sync(&g.r));
+	assert_int_equal(csv_bdev_keep_status(kept).resent, BLOCK);
 	assert_ok(csv_fs_state(&g.r.fs));
+	/* After such an error no lock goes while anything is unflushed. */
+	assert_ok(csv_bdev_write(kept, g.thin.dev.geo.size / 2, data, BLOCK, 0));
+	assert_ok(csv_data_before_release(g.r.data, &g.r.fs, csv_res(CSV_RES_AG, 0)));
+	assert_int_equal(csv_bdev_keep_status(kept).kept, 0);
+	g.r.fs.dev = &g.thin.dev;
+	csv_bdev_close(kept);
 	teardown(&g);
 }
 

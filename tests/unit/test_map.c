@@ -76,7 +76,7 @@ static enum csv_err convert_in(struct vol *v, struct csv_iref ref, uint64_t lblk
 	v->ctx.need.n = 0;
 	assert_int_equal(csv_txn_begin(&v->fs, 0, &txn), CSV_OK);
 	assert_int_equal(csv_inode_get(&v->fs, ref, &inode), CSV_OK);
-	err = csv_map_convert(txn, &v->ctx, inode, lblk, len, csv_bdev_generation(v->dev));
+	err = csv_map_convert(txn, &v->ctx, inode, lblk, len);
 	if (!err && csv_le64_get(csv_inode_of(inode)->size) < size)
 		csv_inode_of(inode)->size = csv_le64_of(size);
 	csv_buf_put(&v->fs, inode);

@@ -2,6 +2,7 @@
 /* Replay: versions, torn homes, gaps, cuts, damage. */
 #include "core.h"
 #include "fs/journal/journal_priv.h"
+#include "lib/bdev_keep.h"
 
 #define N 6u
 
@@ -488,15 +489,18 @@ static void test_replay_generation(void **state)
 {
 	struct csv_replay_result res;
 	struct cut cut = { .left = 1 };
+	struct csv_bdev *kept;
 	struct core c;
 
 	setup(&c);
 	cut.bump = c.dev;
 	c.watch.arg = &cut;
 	c.watch.watch = bump_once;
-	assert_ok(csv_replay(c.dev, &c.sb, 0, true, NULL, &res, NULL));
+	assert_ok(csv_bdev_keep(c.dev, CSV_KEEP_TOOL_BYTES, &kept));
+	assert_ok(csv_replay(kept, &c.sb, 0, true, NULL, &res, NULL));
 	assert_int_equal(cut.left, 0);
-	assert_int_equal(res.skipped_older, N); /* the second time round it was all there */
+	assert_int_equal(csv_bdev_keep_status(kept).resent, N * CSV_BLOCK_SIZE);
+	csv_bdev_close(kept);
 	check_homes(&c);
 	core_free(&c);
 }

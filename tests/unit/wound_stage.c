@@ -39,7 +39,7 @@ static void written(struct vol *v, struct csv_iref ref)
 
 	assert_int_equal(csv_txn_begin(&v->fs, 0, &txn), CSV_OK);
 	assert_int_equal(csv_inode_get(&v->fs, ref, &buf), CSV_OK);
-	assert_int_equal(csv_map_convert(txn, &v->ctx, buf, 0, 4096, csv_bdev_generation(v->dev)), CSV_OK);
+	assert_int_equal(csv_map_convert(txn, &v->ctx, buf, 0, 4096), CSV_OK);
 	csv_buf_put(&v->fs, buf);
 	csv_txn_end(txn);
 }

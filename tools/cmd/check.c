@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "fs/disk/keys.h"
+#include "lib/bdev_keep.h"
 #include "lib/number.h"
 #include "tools/check/online.h"
 #include "tools/claim.h"
@@ -362,7 +363,7 @@ enum csv_err csv_cmd_check(struct csv_call *c)
 	if (w.online && csv_mount_lun(c->run_dir, c->what, lun, sizeof(lun)))
 		c->what = lun;
 	flags = (w.repair ? 0 : CSV_BDEV_RDONLY) | (w.online ? 0 : CSV_BDEV_EXCLUSIVE);
-	err = csv_bdev_open(c->what, flags, &dev, &c->why);
+	err = csv_bdev_open_kept(c->what, flags, CSV_KEEP_TOOL_BYTES, &dev, &c->why);
 	if (err) {
 		if (err == CSV_USAGE)
 			c->exit_code = FSCK_USAGE;

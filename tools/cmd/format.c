@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/bdev_keep.h"
 #include "lib/number.h"
 #include "tools/claim.h"
 #include "tools/foreign.h"
@@ -144,7 +145,7 @@ enum csv_err csv_cmd_format(struct csv_call *c)
 	err = parse(c, &w);
 	if (err)
 		return err;
-	err = csv_bdev_open(w.lun, CSV_BDEV_EXCLUSIVE, &dev, &c->why);
+	err = csv_bdev_open_kept(w.lun, CSV_BDEV_EXCLUSIVE, CSV_KEEP_TOOL_BYTES, &dev, &c->why);
 	if (err)
 		return err;
 	err = format(c, dev, &w, &sb);

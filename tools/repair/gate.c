@@ -98,8 +98,6 @@ static void finish(struct passage *p, enum csv_err err)
 	struct csv_io *orig = p->orig;
 	struct gate *g = p->g;
 
-	/* Before the answer: whoever waits for a flush looks at it next (J4). */
-	__atomic_store_n(&g->dev.generation, csv_bdev_generation(g->below), __ATOMIC_RELEASE);
 	pthread_mutex_lock(&g->lock);
 	if (err != CSV_OK)
 		shut(g, &p->io, err);
@@ -215,7 +213,6 @@ enum csv_err csv_gate_open(struct csv_bdev *below, bool shuts, struct csv_bdev *
 		return CSV_NOMEM;
 	g->dev.ops = &gate_ops;
 	g->dev.geo = below->geo;
-	g->dev.generation = csv_bdev_generation(below);
 	g->below = below;
 	g->shuts = shuts;
 	pthread_mutex_init(&g->lock, NULL);

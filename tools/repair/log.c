@@ -21,7 +21,6 @@
 #include "tools/check/overlay.h"
 #include "tools/repair/repair_int.h"
 
-#define TRIES 8u	  /* J4 */
 #define CHANGED_MAX 4096u /* blocks */
 
 struct rlog {
@@ -104,8 +103,6 @@ static enum csv_err write_log(struct rlog *l)
 		err = write_part(l, d);
 	if (err == CSV_OK)
 		err = csv_bdev_flush(l->r->dev);
-	if (err == CSV_OK && csv_bdev_generation(l->r->dev) != l->r->generation)
-		err = CSV_IO; /* what was flushed may be lost (J4) */
 	csv_block_init(head, sb->uuid, CSV_MAGIC_RLOG, place(sb, 0), 0, 1);
 	head->images = csv_le32_of((uint32_t)l->n);
 	head->crc = csv_le32_of(l->crc);
@@ -114,7 +111,7 @@ static enum csv_err write_log(struct rlog *l)
 		err = put(l->r, place(sb, 0), head);
 	if (err == CSV_OK)
 		err = csv_bdev_flush(l->r->dev);
-	return err == CSV_OK && csv_bdev_generation(l->r->dev) != l->r->generation ? CSV_IO : err;
+	return err;
 }
 
 /* ---- reading, and writing home ------------------------------------------------------ */
@@ -186,20 +183,12 @@ static enum csv_err read_log(struct rlog *l, bool write)
 static enum csv_err write_homes(struct rlog *l)
 {
 	struct csv_bdev *dev = l->r->dev;
-	uint64_t generation;
-	unsigned tries = 0;
 	enum csv_err err = read_log(l, false);
 
-	if (err != CSV_OK)
-		return err;
-	do {
-		generation = csv_bdev_generation(dev);
+	if (err == CSV_OK)
 		err = read_log(l, true);
-		if (err == CSV_OK)
-			err = csv_bdev_flush(dev);
-	} while (err == CSV_OK && generation != csv_bdev_generation(dev) && ++tries < TRIES);
-	if (tries == TRIES)
-		err = CSV_IO;
+	if (err == CSV_OK)
+		err = csv_bdev_flush(dev);
 	if (err != CSV_OK)
 		return err;
 	l->r->result->blocks += l->n;

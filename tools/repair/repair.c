@@ -55,7 +55,6 @@ static enum csv_err mend(struct rep *r)
 		err = csv_overlay_open(r->dev, &r->over);
 	if (err == CSV_OK)
 		err = rep_super_hide(r);
-	r->generation = csv_bdev_generation(r->dev);
 	if (err == CSV_OK)
 		err = rep_rounds(r);
 	if (err == CSV_OK)

@@ -69,7 +69,6 @@ struct rep {
 	/* Of all rounds. */
 	uint64_t *salvaged; /* inodes that are not to have their old names */
 	size_t nsalvaged;
-	uint64_t generation; /* of the device, before the first copy of data was written: a flush covers them all (J4) */
 };
 
 static inline bool rep_ok(struct rep *r, enum csv_err err)

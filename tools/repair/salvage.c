@@ -183,7 +183,6 @@ static int by_home(const void *a, const void *b)
 static enum csv_err apply_all(struct salvage *s)
 {
 	uint8_t *pages = aligned_alloc(CSV_BLOCK_SIZE, (size_t)2 * CSV_BLOCK_SIZE);
-	uint64_t generation = csv_bdev_generation(s->r->dev);
 	enum csv_err err = pages ? CSV_OK : CSV_NOMEM;
 
 	if (s->n)
@@ -194,7 +193,7 @@ static enum csv_err apply_all(struct salvage *s)
 	if (err == CSV_OK)
 		err = csv_bdev_flush(s->r->dev);
 	free(pages);
-	return err == CSV_OK && generation != csv_bdev_generation(s->r->dev) ? CSV_IO : err;
+	return err;
 }
 
 /* A head that is damaged: with sequence 0 as the next, whatever lies in the ring is a gap, and a cut leads here again.

@@ -137,12 +137,8 @@ def play_out(scene, heirs, entry, before):
 
 
 def works_on(scene, load):
-    """A process of the victim's goes on, or has been told that its last write is not durable, where that may be."""
-    try:
-        load.recorder.wait_more(RECORDS, scene.bed.seconds)
-    except HarnessError:
-        if not (scene.row.may_fail and load.recorder.failed()):
-            raise
+    """A process of the victim's goes on."""
+    load.recorder.wait_more(RECORDS, scene.bed.seconds)
 
 
 def owner_goes_on(scene, heirs):

@@ -18,7 +18,6 @@ class Row:
     """The plain case: the victim is out, its slot is fenced and replayed, others go on with what it had."""
 
     goes_on = False    # the victim keeps its life: nobody is fenced
-    may_fail = False   # a process that was writing may be told that its last write has failed
     late = False       # the survivors' processes start after the fault
     everybody = False  # who will be left is not known before: processes on all nodes but the victim
     expels = False     # the victim is put out while it lives
@@ -144,7 +143,6 @@ class TargetRestarts(Row):
     """Sessions and reservations are gone; nobody is fenced."""
 
     goes_on = True
-    may_fail = True  # J4: what was written before the loss and not flushed
 
     def strike(self, scene):
         scene.mark()

@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Whether a LUN has a write cache: the WCE bit of the caching mode page (SBC-3 6.5.5). */
+#include <poll.h>
+
+#include "lib/keep_impl.h"
+#include "lib/scsi.h"
+
+#define MODE_SENSE_6 0x1a
+#define NO_BLOCK_DESCRIPTORS 0x08
+#define CACHING_PAGE 0x08
+#define WCE 0x04
+#define ASC_POWER_ON_OR_RESET 0x29
+#define TRIES 20
+#define PAUSE_MS 50
+
+/* The page follows a header of four bytes and the block descriptors, which some targets send unasked (SPC-4 7.5.5). */
+static bool says_write_through(const uint8_t *data, size_t len)
+{
+	size_t page = 4 + (size_t)data[3];
+
+	if (len > (size_t)data[0] + 1)
+		len = (size_t)data[0] + 1;
+	return page + 3 <= len && (data[page] & 0x7f) == CACHING_PAGE && !(data[page + 2] & WCE);
+}
+
+bool keep_is_write_through(struct csv_bdev *dev)
+{
+	for (int i = 0; dev->ops->scsi && i < TRIES; i++) {
+		uint8_t data[192] = { 0 };
+		struct csv_scsi_cmd cmd = {
+			.cdb = { MODE_SENSE_6, NO_BLOCK_DESCRIPTORS, CACHING_PAGE, 0, sizeof(data) },
+			.cdb_len = 6,
+			.data = data,
+			.len = sizeof(data),
+		};
+		bool sense;
+
+		if (dev->ops->scsi(dev, &cmd) != CSV_OK)
+			break;
+		if (cmd.status == CSV_SAM_GOOD)
+			return says_write_through(data, cmd.moved);
+		sense = cmd.status == CSV_SAM_CHECK_CONDITION;
+		if (cmd.status == CSV_SAM_CONFLICT || (sense && cmd.key == CSV_SENSE_ILLEGAL_REQUEST))
+			break;
+		if (!sense || cmd.key != CSV_SENSE_UNIT_ATTENTION)
+			poll(NULL, 0, PAUSE_MS);
+		else if (cmd.asc >> 8 == ASC_POWER_ON_OR_RESET)
+			csv_bdev_generation_bump(dev); /* a unit attention is reported only once, and we got it */
+	}
+	return false;
+}

@@ -1,0 +1,157 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""J4 through the mount, with default settings: a target that restarts or a path that is cut costs time, not data.
+
+tgtd has no cache of its own to lose, so these tests undo unflushed writes in its backing file while it is stopped.
+"""
+import errno
+import os
+import uuid
+
+import pytest
+
+from agents import Agent, Recorder
+from commands import volume
+from harness import csvfs
+from harness.instance import MOUNT_POINT
+
+BLOCK = 4096
+MIB = 1 << 20
+SECONDS = 90
+CACHING_PAGE = "mode_page=8:0:18:{}:0:0xff:0xff:0:0:0xff:0xff:0xff:0xff:0x80:0x14:0:0:0:0:0:0"
+
+
+def unique_block():
+    return uuid.uuid4().hex * (BLOCK // 32)
+
+
+def data_chunks(fd):
+    """The parts of a sparse file that are not holes."""
+    at = 0
+    while True:
+        try:
+            at = os.lseek(fd, at, os.SEEK_DATA)
+        except OSError as error:
+            assert error.errno == errno.ENXIO
+            return
+        chunk = os.pread(fd, min(os.lseek(fd, at, os.SEEK_HOLE) - at, 8 * MIB), at)
+        yield at, chunk
+        at += len(chunk)
+
+
+def undo(cluster, text):
+    """Puts another file's bytes where this block is on the LUN."""
+    with open(cluster.target.backing_file(1), "r+b", buffering=0) as lun:
+        places = [at + found for at, chunk in data_chunks(lun.fileno()) if (found := chunk.find(text.encode())) >= 0]
+        assert len(places) == 1
+        os.pwrite(lun.fileno(), b"PREVIOUS" * (BLOCK // 8), places[0])
+        os.fsync(lun.fileno())
+
+
+def write_and_lose(cluster, agent, offsets):
+    """Writes a block at each offset of "disk", and restarts the target without them.  False: a flush came first."""
+    flushes = volume(agent.node)["flushes"]
+    blocks = {offset: unique_block() for offset in offsets}
+    for offset, text in blocks.items():
+        agent.pwrite("disk", text, offset)
+    cluster.target.stop()
+    unflushed = volume(agent.node)["flushes"] == flushes
+    if unflushed:
+        for text in blocks.values():
+            undo(cluster, text)
+    cluster.target.start()
+    return unflushed and blocks
+
+
+def log_of(node):
+    return (node.dir / "csvfs.log").read_text()
+
+
+@pytest.fixture(name="guest")
+def _guest(cluster, place):
+    """A process on n1 with an image: its first MiB is written, the next seven are preallocated."""
+    with Agent(cluster.node("n1"), seconds=SECONDS) as agent:
+        agent.open("disk", f"{place}/disk.img", "O_RDWR|O_CREAT")
+        agent.fallocate("disk", 0, 8 * MIB)
+        agent.fill("disk", MIB)
+        yield agent
+
+
+def check_from_n2(cluster, path, blocks):
+    with Agent(cluster.node("n2"), seconds=SECONDS) as reader:
+        reader.open("disk", path, "O_RDONLY")
+        for offset, text in blocks.items():
+            assert reader.pread("disk", BLOCK, offset) == text
+
+
+def test_target_loses_its_cache(cluster, place, guest):
+    """An overwrite, a write into preallocated space and one beyond the end."""
+    for attempt in range(8):  # the journal's timer may flush in between
+        blocks = write_and_lose(cluster, guest, [at + attempt * BLOCK for at in (0, 2 * MIB, 16 * MIB)])
+        if blocks:
+            break
+        guest.fsync("disk")
+    assert blocks
+    for offset, text in blocks.items():
+        assert guest.pread("disk", BLOCK, offset) == text
+    guest.fsync("disk")
+    check_from_n2(cluster, f"{place}/disk.img", blocks)
+    cluster.wait_until("the log to report it", lambda: "were sent again" in log_of(guest.node), SECONDS)
+
+
+def test_nothing_is_sent_over_another_nodes_write(cluster, place, guest):
+    """n1 never flushes what it wrote.  Then n2 writes the same block, and then the target restarts."""
+    path, newer = f"{place}/disk.img", unique_block()
+    cluster.node("n2").run(["stat", path])  # n1 now writes under a shared lock
+    guest.pwrite("disk", unique_block(), 0)
+    guest.close("disk")
+    with Agent(cluster.node("n2"), seconds=SECONDS) as second:
+        second.until_done(SECONDS, "write_through", path, newer, 0)
+    cluster.target.stop()
+    cluster.target.start()
+    guest.write_through(f"{place}/other", "n1 is back", 0, "O_RDWR|O_CREAT")
+    check_from_n2(cluster, path, {0: newer})
+
+
+def test_path_cut_is_a_delay(cluster, place, guest):
+    """The cut lasts until n1 has given up its session.  Everything that waited then succeeds."""
+    node = guest.node
+    before = volume(node)
+    blocks = {0: unique_block(), 2 * MIB: unique_block()}
+    node.run(["mkdir", f"{place}/files"])
+    with Recorder(node, "image", f"{place}/records.img") as image, Recorder(node, "files", f"{place}/files") as files:
+        image.wait_more(3)
+        files.wait_more(3)
+        for offset, text in blocks.items():
+            guest.pwrite("disk", text, offset)
+        cluster.lun_cut("n1")
+        guest.begin("fsync", "disk")
+        cluster.wait_until("n1 to be paused", lambda: volume(node)["state"] == "paused", SECONDS)
+        cluster.lun_heal("n1")
+        guest.finish()
+        image.wait_more(3, SECONDS)
+        files.wait_more(3, SECONDS)
+        last = image.acked()
+    assert guest.lost("image", f"{place}/records.img", last) == []
+    check_from_n2(cluster, f"{place}/disk.img", blocks)
+    assert volume(node)["incarnation"] == before["incarnation"]
+
+
+def set_write_cache(cluster, on):
+    cluster.target.admin("update", "logicalunit", "--lun", "1", "--params", CACHING_PAGE.format(0x14 if on else 0x10))
+
+
+def test_write_cache_off_and_on(cluster, place):
+    node = cluster.node("n1")
+    node.run(["csvadm", "umount", MOUNT_POINT])
+    set_write_cache(cluster, False)
+    try:
+        csvfs.mount(node, cluster.lun)
+        cluster.wait_until("n1 to keep nothing", lambda: "write cache is off" in log_of(node), SECONDS)
+    finally:
+        set_write_cache(cluster, True)
+    with Agent(node, seconds=SECONDS) as agent:
+        agent.write_through(f"{place}/file", "first", 0, "O_RDWR|O_CREAT")
+        agent.open("file", f"{place}/file", "O_RDWR")
+        cluster.wait_until("n1 to notice the cache",
+                           lambda: agent.pwrite("file", "again", 0) and "write cache is on" in log_of(node), SECONDS)
+        agent.fsync("file")
