@@ -9,6 +9,7 @@ import uuid
 
 import pytest
 
+import records
 from agents import Agent, Recorder
 from commands import volume
 from harness import csvfs
@@ -49,12 +50,12 @@ def undo(cluster, text):
 
 def write_and_lose(cluster, agent, offsets):
     """Writes a block at each offset of "disk", and restarts the target without them.  False: a flush came first."""
-    flushes = volume(agent.node)["flushes"]
+    flushes = volume(agent.node)["counters"]["flushes"]
     blocks = {offset: unique_block() for offset in offsets}
     for offset, text in blocks.items():
         agent.pwrite("disk", text, offset)
     cluster.target.stop()
-    unflushed = volume(agent.node)["flushes"] == flushes
+    unflushed = volume(agent.node)["counters"]["flushes"] == flushes
     if unflushed:
         for text in blocks.values():
             undo(cluster, text)
@@ -118,6 +119,7 @@ def test_path_cut_is_a_delay(cluster, place, guest):
     before = volume(node)
     blocks = {0: unique_block(), 2 * MIB: unique_block()}
     node.run(["mkdir", f"{place}/files"])
+    node.run(["truncate", "-s", str(records.SIZE * records.SLOTS), f"{place}/records.img"])
     with Recorder(node, "image", f"{place}/records.img") as image, Recorder(node, "files", f"{place}/files") as files:
         image.wait_more(3)
         files.wait_more(3)

@@ -242,7 +242,7 @@ static void test_times_of_a_file_without_lease(void **state)
 
 	assert_int_equal(csv_file_get(lr.nodes[0].data, lr.plain.ref, &f), CSV_OK);
 	use_plain(0, CSV_EX);
-	file_wrote(lr.nodes[0].data, f, 0, 0, &t);
+	file_wrote(lr.nodes[0].data, f, 0, &t);
 	use_plain(1, CSV_PR);
 	attr = inode_attr(1, lr.plain.ref);
 	assert_int_equal(attr.mtime.tv_sec, base.tv_sec); /* something has set it since */
@@ -250,7 +250,7 @@ static void test_times_of_a_file_without_lease(void **state)
 	assert_false(csv_file_times_pending(f, &seen));
 	use_plain(0, CSV_EX);
 	t.tv_sec = base.tv_sec + 100;
-	file_wrote(lr.nodes[0].data, f, 0, 0, &t);
+	file_wrote(lr.nodes[0].data, f, 0, &t);
 	use_plain(1, CSV_PR);
 	attr = inode_attr(1, lr.plain.ref);
 	assert_int_equal(attr.mtime.tv_sec, t.tv_sec);
@@ -259,13 +259,13 @@ static void test_times_of_a_file_without_lease(void **state)
 	/* In the future: the next write takes it back. */
 	use_plain(0, CSV_EX);
 	t.tv_sec = base.tv_sec + 1;
-	file_wrote(lr.nodes[0].data, f, 0, 0, &t);
+	file_wrote(lr.nodes[0].data, f, 0, &t);
 	use_plain(1, CSV_PR);
 	assert_int_equal(inode_attr(1, lr.plain.ref).mtime.tv_sec, t.tv_sec);
 	/* From PR too, with the file in use. */
 	use_plain(0, CSV_PR);
 	use_plain(1, CSV_EX);
-	file_flushed(lr.nodes[0].data, UINT64_MAX, 0);
+	file_flushed(lr.nodes[0].data, UINT64_MAX);
 	csv_file_put(lr.nodes[0].data, f);
 }
 
