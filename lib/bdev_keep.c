@@ -90,6 +90,7 @@ static struct csv_bdev_ops ops_over(const struct csv_bdev_ops *below)
 enum csv_err csv_bdev_keep(struct csv_bdev *below, size_t bytes, struct csv_bdev **dev)
 {
 	struct keep_dev *k = calloc(1, sizeof(*k));
+	enum keep_mode mode;
 
 	if (!k || keep_store_init(&k->store, bytes) != CSV_OK) {
 		free(k);
@@ -100,7 +101,9 @@ enum csv_err csv_bdev_keep(struct csv_bdev *below, size_t bytes, struct csv_bdev
 	k->dev.geo = below->geo;
 	k->below = below;
 	k->generation = csv_bdev_generation(below);
-	k->write_through = keep_is_write_through(below);
+	mode = keep_ask_mode(below);
+	k->write_through = mode == KEEP_MODE_THROUGH;
+	k->unsure = mode == KEEP_MODE_UNKNOWN;
 	csv_list_init(&k->waiting);
 	csv_list_init(&k->writing);
 	pthread_mutex_init(&k->lock, NULL);

@@ -16,6 +16,12 @@
 
 struct keep_dev;
 
+enum keep_mode {
+	KEEP_MODE_UNKNOWN,   /* no answer now; a reserved LUN answers only hosts that are registered */
+	KEEP_MODE_CACHE,     /* WCE=1, or a device that cannot tell */
+	KEEP_MODE_THROUGH,   /* WCE=0 */
+};
+
 struct keep_req {
 	struct csv_list link; /* waiting, or writing */
 	struct keep_dev *k;
@@ -47,9 +53,11 @@ struct keep_dev {
 	struct keep_req own_flush;
 	bool own_flushing, want_flush;
 
-	bool write_through;      /* the LUN said WCE=0 when it was last asked */
+	bool write_through;      /* the LUN said WCE=0 when it last answered */
+	bool unsure;             /* it has not answered since: writes are kept meanwhile */
 	uint64_t unkept;         /* seq of the last write that has no copy because of that */
 	uint64_t confirmed;      /* writes without a copy are known to be durable up to this seq */
+	bool suspect;            /* a possible loss has met unconfirmed writes; the next answer decides */
 
 	uint64_t resent;         /* these three: see csv_keep_status */
 	bool had_error, lost;
@@ -61,7 +69,7 @@ void keep_submit(struct csv_bdev *dev, struct csv_io *io);
 void *keep_thread(void *arg);
 
 /* ---- keep_mode.c ---- */
-/* Asks the LUN, and waits.  False also if it does not say. */
-bool keep_is_write_through(struct csv_bdev *dev);
+/* Asks the LUN, and waits. */
+enum keep_mode keep_ask_mode(struct csv_bdev *dev);
 
 #endif

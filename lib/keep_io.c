@@ -131,7 +131,7 @@ static void wrote(struct keep_dev *k, const struct keep_req *req)
 	k->seq++;
 	if (req->io.flags & CSV_IO_FUA) {
 		keep_store_drop_range(&k->store, req->io.off, req->io.len);
-	} else if (k->write_through && !cache_lost(k)) {
+	} else if (k->write_through && !k->unsure && !cache_lost(k)) {
 		keep_store_drop_range(&k->store, req->io.off, req->io.len);
 		k->unkept = k->seq;
 	} else {
@@ -247,15 +247,21 @@ static bool has_unconfirmed(const struct keep_dev *k)
 static void ask_cache_mode(struct keep_dev *k)
 {
 	uint64_t seq = k->seq;
-	bool write_through;
+	enum keep_mode mode;
 
 	pthread_mutex_unlock(&k->lock);
-	write_through = keep_is_write_through(k->below);
+	mode = keep_ask_mode(k->below);
 	pthread_mutex_lock(&k->lock);
-	if (write_through && k->write_through && k->confirmed < seq)
-		k->confirmed = seq;
-	k->write_through = write_through;
-	k->want_flush |= !write_through && has_unconfirmed(k);
+	k->unsure = mode == KEEP_MODE_UNKNOWN;
+	if (k->unsure)
+		return;
+	if (mode == KEEP_MODE_THROUGH && k->write_through)
+		k->confirmed = k->confirmed > seq ? k->confirmed : seq;
+	else
+		k->lost |= k->suspect;
+	k->suspect = false;
+	k->write_through = mode == KEEP_MODE_THROUGH;
+	k->want_flush |= !k->write_through && has_unconfirmed(k);
 }
 
 /* Steps 1 to 3. */
@@ -268,9 +274,9 @@ static void resend(struct keep_dev *k)
 	while (k->inflight)
 		pthread_cond_wait(&k->wake, &k->lock);
 	generation = csv_bdev_generation(k->below);
+	k->suspect |= has_unconfirmed(k);
 	if (!csv_bdev_stopped(&k->dev))
 		ask_cache_mode(k);
-	k->lost |= has_unconfirmed(k);
 	if (k->store.used && !k->lost) {
 		pthread_mutex_unlock(&k->lock);
 		err = keep_store_send(&k->store, k->below, &k->dev, &bytes);
@@ -337,23 +343,32 @@ static bool step(struct keep_dev *k)
 	return true;
 }
 
+/* Once a second.  `idle`: nothing was written since the last time. */
+static void tick(struct keep_dev *k, bool idle)
+{
+	if (idle)
+		keep_store_shrink(&k->store);
+	if (k->closing || csv_bdev_stopped(&k->dev))
+		return;
+	if (k->suspect || (k->unsure && !idle) || (k->write_through && has_unconfirmed(k)))
+		ask_cache_mode(k);
+}
+
 void *keep_thread(void *arg)
 {
 	struct keep_dev *k = arg;
-	uint64_t tick = 0, seq_at_tick = 0;
+	uint64_t next_tick = csv_env_system()->mono_ns(NULL) + TICK_NS, seq_at_tick = 0;
 
 	pthread_mutex_lock(&k->lock);
 	while (!k->closing || k->inflight || !csv_list_empty(&k->waiting)) {
-		uint64_t now = csv_env_system()->mono_ns(NULL);
-		struct timespec until = csv_mono_timespec(tick);
+		struct timespec until = csv_mono_timespec(next_tick);
 
-		if (now >= tick) {
-			tick = now + TICK_NS;
-			if (k->seq == seq_at_tick)
-				keep_store_shrink(&k->store);
+		if (csv_env_system()->mono_ns(NULL) >= next_tick) {
+			bool idle = k->seq == seq_at_tick;
+
 			seq_at_tick = k->seq;
-			if (k->write_through && has_unconfirmed(k) && !k->closing)
-				ask_cache_mode(k);
+			tick(k, idle);
+			next_tick = csv_env_system()->mono_ns(NULL) + TICK_NS;
 		} else if (!step(k)) {
 			pthread_cond_timedwait(&k->wake, &k->lock, &until);
 		}

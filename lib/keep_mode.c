@@ -23,9 +23,11 @@ static bool says_write_through(const uint8_t *data, size_t len)
 	return page + 3 <= len && (data[page] & 0x7f) == CACHING_PAGE && !(data[page + 2] & WCE);
 }
 
-bool keep_is_write_through(struct csv_bdev *dev)
+enum keep_mode keep_ask_mode(struct csv_bdev *dev)
 {
-	for (int i = 0; dev->ops->scsi && i < TRIES; i++) {
+	if (!dev->ops->scsi)
+		return KEEP_MODE_CACHE;
+	for (int i = 0; i < TRIES; i++) {
 		uint8_t data[192] = { 0 };
 		struct csv_scsi_cmd cmd = {
 			.cdb = { MODE_SENSE_6, NO_BLOCK_DESCRIPTORS, CACHING_PAGE, 0, sizeof(data) },
@@ -35,17 +37,17 @@ bool keep_is_write_through(struct csv_bdev *dev)
 		};
 		bool sense;
 
-		if (dev->ops->scsi(dev, &cmd) != CSV_OK)
+		if (dev->ops->scsi(dev, &cmd) != CSV_OK || cmd.status == CSV_SAM_CONFLICT)
 			break;
 		if (cmd.status == CSV_SAM_GOOD)
-			return says_write_through(data, cmd.moved);
+			return says_write_through(data, cmd.moved) ? KEEP_MODE_THROUGH : KEEP_MODE_CACHE;
 		sense = cmd.status == CSV_SAM_CHECK_CONDITION;
-		if (cmd.status == CSV_SAM_CONFLICT || (sense && cmd.key == CSV_SENSE_ILLEGAL_REQUEST))
-			break;
+		if (sense && cmd.key == CSV_SENSE_ILLEGAL_REQUEST)
+			return KEEP_MODE_CACHE;
 		if (!sense || cmd.key != CSV_SENSE_UNIT_ATTENTION)
 			poll(NULL, 0, PAUSE_MS);
 		else if (cmd.asc >> 8 == ASC_POWER_ON_OR_RESET)
 			csv_bdev_generation_bump(dev); /* a unit attention is reported only once, and we got it */
 	}
-	return false;
+	return KEEP_MODE_UNKNOWN;
 }

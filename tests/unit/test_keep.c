@@ -40,7 +40,7 @@ static struct target {
 	atomic_uint nheld, flushes, lose_at_flush;
 	atomic_int hold;	/* this kind of request is held until release(); -1: none */
 	atomic_int write_error; /* of every write */
-	atomic_bool write_through;
+	atomic_bool write_through, unregistered;
 } t;
 
 static struct csv_bdev *dev; /* over it */
@@ -120,7 +120,7 @@ static enum csv_err target_scsi(struct csv_bdev *unused, struct csv_scsi_cmd *cm
 
 	memcpy(cmd->data, answer, sizeof(answer));
 	cmd->moved = sizeof(answer);
-	cmd->status = cmd->cdb[0] == 0x1a && cmd->cdb[2] == 8 ? CSV_SAM_GOOD : CSV_SAM_CONFLICT;
+	cmd->status = cmd->cdb[0] == 0x1a && cmd->cdb[2] == 8 && !t.unregistered ? CSV_SAM_GOOD : CSV_SAM_CONFLICT;
 	return CSV_OK;
 }
 
@@ -507,6 +507,19 @@ static void test_back_with_cache(void **state)
 	assert_int_equal(status().kept, 0);
 }
 
+/* A LUN that others have reserved does not answer until this host has registered again.  That is no loss. */
+static void test_no_answer_for_a_while(void **state)
+{
+	t.unregistered = true;
+	assert_ok(put(0, PAGE, 'a', 0));
+	lose(true);
+	assert_ok(put(PAGE, PAGE, 'b', 0));
+	assert_int_equal(status().kept, PAGE);
+	t.unregistered = false;
+	WAIT_FOR(csv_bdev_flush(dev) == CSV_OK && put(PAGE, PAGE, 'c', 0) == CSV_OK && status().kept == 0);
+	assert_true(reads(0, PAGE, 'a'));
+}
+
 static void test_cache_switched_on_and_lost(void **state)
 {
 	t.hold = CSV_IO_FLUSH; /* even if the change is noticed first, its flush comes too late */
@@ -543,6 +556,7 @@ int main(void)
 		UNCACHED(test_write_through),
 		UNCACHED(test_cache_switched_on),
 		UNCACHED(test_back_with_cache),
+		UNCACHED(test_no_answer_for_a_while),
 		UNCACHED(test_cache_switched_on_and_lost),
 	};
 
