@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Whether a LUN has a write cache: the WCE bit of the caching mode page (SBC-3 6.5.5). */
-#include <poll.h>
-
 #include "lib/keep_impl.h"
 #include "lib/scsi.h"
 
@@ -9,9 +7,6 @@
 #define NO_BLOCK_DESCRIPTORS 0x08
 #define CACHING_PAGE 0x08
 #define WCE 0x04
-#define ASC_POWER_ON_OR_RESET 0x29
-#define TRIES 20
-#define PAUSE_MS 50
 
 /* The page follows a header of four bytes and the block descriptors, which some targets send unasked (SPC-4 7.5.5). */
 static bool says_write_through(const uint8_t *data, size_t len)
@@ -25,29 +20,21 @@ static bool says_write_through(const uint8_t *data, size_t len)
 
 enum keep_mode keep_ask_mode(struct csv_bdev *dev)
 {
+	uint8_t data[192] = { 0 };
+	struct csv_scsi_cmd cmd = {
+		.cdb = { MODE_SENSE_6, NO_BLOCK_DESCRIPTORS, CACHING_PAGE, 0, sizeof(data) },
+		.cdb_len = 6,
+		.data = data,
+		.len = sizeof(data),
+	};
+
 	if (!dev->ops->scsi)
 		return KEEP_MODE_CACHE;
-	for (int i = 0; i < TRIES; i++) {
-		uint8_t data[192] = { 0 };
-		struct csv_scsi_cmd cmd = {
-			.cdb = { MODE_SENSE_6, NO_BLOCK_DESCRIPTORS, CACHING_PAGE, 0, sizeof(data) },
-			.cdb_len = 6,
-			.data = data,
-			.len = sizeof(data),
-		};
-		bool sense;
-
-		if (dev->ops->scsi(dev, &cmd) != CSV_OK || cmd.status == CSV_SAM_CONFLICT)
-			break;
-		if (cmd.status == CSV_SAM_GOOD)
-			return says_write_through(data, cmd.moved) ? KEEP_MODE_THROUGH : KEEP_MODE_CACHE;
-		sense = cmd.status == CSV_SAM_CHECK_CONDITION;
-		if (sense && cmd.key == CSV_SENSE_ILLEGAL_REQUEST)
-			return KEEP_MODE_CACHE;
-		if (!sense || cmd.key != CSV_SENSE_UNIT_ATTENTION)
-			poll(NULL, 0, PAUSE_MS);
-		else if (cmd.asc >> 8 == ASC_POWER_ON_OR_RESET)
-			csv_bdev_generation_bump(dev); /* a unit attention is reported only once, and we got it */
-	}
+	if (dev->ops->scsi(dev, &cmd) != CSV_OK)
+		return KEEP_MODE_UNKNOWN;
+	if (cmd.status == CSV_SAM_GOOD)
+		return says_write_through(data, cmd.moved) ? KEEP_MODE_THROUGH : KEEP_MODE_CACHE;
+	if (cmd.status == CSV_SAM_CHECK_CONDITION && cmd.key == CSV_SENSE_ILLEGAL_REQUEST)
+		return KEEP_MODE_CACHE;
 	return KEEP_MODE_UNKNOWN;
 }
