@@ -12,8 +12,7 @@
 #define ASC(k, a) KEY(k), .asc = (a) << 8, .asc_mask = 0xff00
 #define ASCQ(k, a) KEY(k), .asc = (a), .asc_mask = 0xffff
 
-#define RESET_EVENTS (CSV_LUN_CHECK_KEY | CSV_LUN_CLEARED)
-#define POWER_EVENTS (CSV_LUN_CACHE_LOST | CSV_LUN_CHECK_KEY | CSV_LUN_CLEARED)
+#define RESET_EVENTS (CSV_LUN_CACHE_LOST | CSV_LUN_CHECK_KEY | CSV_LUN_CLEARED)
 
 /* These rows do not depend on a sense code; csv_scsi_rule() chooses them. */
 enum { ROW_DEFERRED, ROW_SHORT, ROW_OTHER, ROW_FIRST_MATCHED };
@@ -48,11 +47,12 @@ static const struct csv_scsi_rule rules[] = {
 	{ "space allocation in progress", CSV_ACT_BUSY, CSV_IO, 0, ASCQ(NOT_READY, 0x0414) },
 	{ "not ready", CSV_ACT_WAIT, CSV_TIMEOUT, 0, KEY(NOT_READY) },
 
+	/* A reset should keep the cache, but arrays also report a controller's restart so, and keep the session. */
 	{ "power on or reset", CSV_ACT_RETRY, CSV_IO, RESET_EVENTS, ASCQ(UNIT_ATTENTION, 0x2900) },
 	{ "bus reset", CSV_ACT_RETRY, CSV_IO, RESET_EVENTS, ASCQ(UNIT_ATTENTION, 0x2902) },
 	{ "LUN reset", CSV_ACT_RETRY, CSV_IO, RESET_EVENTS, ASCQ(UNIT_ATTENTION, 0x2903) },
-	{ "power on, internal reset or nexus loss", CSV_ACT_RETRY, CSV_IO, POWER_EVENTS, ASC(UNIT_ATTENTION, 0x29) },
-	{ "power loss expected", CSV_ACT_RETRY, CSV_IO, POWER_EVENTS, ASCQ(UNIT_ATTENTION, 0x2f01) },
+	{ "power on, internal reset or nexus loss", CSV_ACT_RETRY, CSV_IO, RESET_EVENTS, ASC(UNIT_ATTENTION, 0x29) },
+	{ "power loss expected", CSV_ACT_RETRY, CSV_IO, RESET_EVENTS, ASCQ(UNIT_ATTENTION, 0x2f01) },
 	{ "commands cleared", CSV_ACT_RETRY, CSV_IO, CSV_LUN_CLEARED, ASC(UNIT_ATTENTION, 0x2f) },
 	{ "ready again", CSV_ACT_RETRY, CSV_IO, CSV_LUN_CACHE_LOST, ASC(UNIT_ATTENTION, 0x28) },
 	{ "ALUA state changed", CSV_ACT_RETRY, CSV_IO, CSV_LUN_CACHE_LOST, ASCQ(UNIT_ATTENTION, 0x2a06) },

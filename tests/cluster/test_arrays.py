@@ -6,12 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from agents import Agent
 from commands import adm, refused
 from harness import csvfs
 from harness.instance import BIN
 
 POINT = "/run/csv/array"
 FIRST, SECOND = 4001, 4002
+STANDBY = "status=2 sense=7202040b00000000"
 INVALID_OPCODE = "status=2 sense=7205200000000000"
 
 
@@ -94,3 +96,29 @@ def test_lun_check_agrees_with_format(cluster, node, proxy):
     adm(node, *format_words(cluster, lun), "--force")
     mount(node, lun)
     node.run(["sh", "-c", 'echo text >"$0" && sync "$0"', f"{POINT}/file"])
+
+
+def test_failover_gives_no_error(cluster, node, proxy):
+    """The first portal is in standby at the mount. Each later event comes between a write and its fsync."""
+    lun = through_proxy(cluster)
+    proxy(f"answer {FIRST} but=0x12 {STANDBY}")
+    adm(node, *format_words(cluster, lun))
+    mount(node, lun)
+    events = [
+        [f"answer {SECOND} ops=0x91 count=1 status=2 sense=73030c0000000000"],  # a deferred write error
+        [f"answer {SECOND} ops=0x91 count=1 status=2 sense=7206290000000000"],  # a reset
+        [f"event {SECOND} code=1"],  # a logout request
+        [f"clear {FIRST}", f"answer {SECOND} but=0x12 {STANDBY}"],
+    ]
+    with Agent(node) as guest:
+        guest.open("disk", f"{POINT}/disk.raw", "O_RDWR|O_CREAT")
+        for number, commands in enumerate(events):
+            guest.pwrite("disk", f"record {number}", number * 4096)
+            for command in commands:
+                proxy(command)
+            guest.fsync("disk")
+    assert proxy(f"writes {FIRST}") > 0
+    unmount(node)
+    mount(node, lun)
+    data = node.run(["cat", f"{POINT}/disk.raw"]).stdout
+    assert [data[number * 4096:][:8] for number in range(len(events))] == [f"record {n}" for n in range(len(events))]

@@ -26,7 +26,6 @@ enum outcome {
 
 #define CC CSV_SAM_CHECK_CONDITION
 #define LOSS true /* the cache may be gone: the generation must grow */
-#define RESET_LOSS false
 
 static const struct answer {
 	uint8_t status, key;
@@ -64,10 +63,10 @@ static const struct answer {
 	{ CC, 0x5, 0x2600, FAILS, false, CSV_IO },
 	{ CC, 0x6, 0x040a, REPEATED, LOSS },
 	{ CC, 0x6, 0x2800, REPEATED, LOSS },
-	{ CC, 0x6, 0x2900, REPEATED, RESET_LOSS },
+	{ CC, 0x6, 0x2900, REPEATED, LOSS },
 	{ CC, 0x6, 0x2901, REPEATED, LOSS },
-	{ CC, 0x6, 0x2902, REPEATED, RESET_LOSS },
-	{ CC, 0x6, 0x2903, REPEATED, RESET_LOSS },
+	{ CC, 0x6, 0x2902, REPEATED, LOSS },
+	{ CC, 0x6, 0x2903, REPEATED, LOSS },
 	{ CC, 0x6, 0x2904, REPEATED, LOSS },
 	{ CC, 0x6, 0x2907, REPEATED, LOSS },
 	{ CC, 0x6, 0x2a03, REPEATED },
