@@ -84,7 +84,15 @@ PLUGIN     := $(BUILD)/lib/csv.so
 PLUGIN_SRC := $(LIBVIRT_SRC) migrate/source/request.c migrate/target/disks.c lockd/client/client.c \
               $(addprefix lib/,env.c err.c image.c mountfile.c number.c proto.c replace.c sha256.c statedir.c vmfile.c)
 
-all: $(BINS) $(PLUGIN)
+# The program behind the hook vm-launch finds its package in ../lib/csvfs, here as when it is installed.
+LAUNCHER := $(BUILD)/bin/csv-vm-launch
+
+all: $(BINS) $(PLUGIN) $(LAUNCHER)
+
+$(LAUNCHER): migrate/hook/csv-vm-launch
+	@mkdir -p $(@D) $(BUILD)/lib/csvfs
+	@ln -sfnr migrate/launch $(BUILD)/lib/csvfs/launch
+	@install -m 755 $< $@
 
 $(LIB_A): $(call obj,$(LIB_SRC))
 $(MIGCORE_A): $(call obj,$(MIGCORE_SRC))
@@ -354,7 +362,8 @@ LIBVIRT_LOCKS ?= /usr/lib/$(shell $(CC) -print-multiarch)/libvirt/lock-driver
 HELPERDIR ?= $(realpath /sbin)
 install: all
 	install -d $(DESTDIR)$(PREFIX)/sbin $(DESTDIR)/etc/csvfs/hooks $(DESTDIR)/etc/csvfs/chap $(DESTDIR)/var/lib/csvfs
-	install -m 755 $(BINS) $(DESTDIR)$(PREFIX)/sbin
+	install -m 755 $(BINS) $(LAUNCHER) $(DESTDIR)$(PREFIX)/sbin
+	install -D -m 644 -t $(DESTDIR)$(PREFIX)/lib/csvfs/launch migrate/launch/*.py
 	install -D -m 644 $(PLUGIN) $(DESTDIR)$(LIBVIRT_LOCKS)/csv.so
 	install -D -m 755 migrate/libvirt/qemu-hook $(DESTDIR)/etc/libvirt/hooks/qemu.d/csvfs
 	for name in mkfs mount fsck; do ln -sf csvadm $(DESTDIR)$(PREFIX)/sbin/$$name.csvfs; done
@@ -363,9 +372,7 @@ install: all
 		ln -sfr $(DESTDIR)$(PREFIX)/sbin/csvadm $(DESTDIR)$(HELPERDIR)/$$name.csvfs || exit; \
 	done
 	chmod 700 $(DESTDIR)/etc/csvfs/chap
-	for hook in vm-launch vm-migrate; do \
-		[ -e $(DESTDIR)/etc/csvfs/hooks/$$hook ] || install -m 755 migrate/hook/$$hook $(DESTDIR)/etc/csvfs/hooks || exit; \
-	done
+	tools/setup/install-hooks $(DESTDIR)/etc/csvfs/hooks $(PREFIX)/sbin
 
 help:
 	@echo "make              build everything into build/bin"

@@ -8,9 +8,12 @@
  * that comes over the wire or lies on the volume is ever a command.
  */
 #include <fcntl.h>
+#include <linux/openat2.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -77,17 +80,30 @@ static void name_registrar(void)
 		setenv("CSV_VM_EXEC", path, 0);
 }
 
-static _Noreturn void child(int out, const struct csv_ho_plan *p, const char *definition, const char *uri,
-			    const char *note)
+/* Hashes the definition if it is a regular file below the mount.  No link or device node leads root to the host. */
+static bool hash_definition(const char *mount, const char *relative, uint64_t *size, uint8_t sum[32])
+{
+	struct open_how how = { .flags = O_PATH | O_CLOEXEC, .resolve = RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS };
+	int root = open(mount, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	long fd = root < 0 ? -1 : syscall(SYS_openat2, root, relative, &how, sizeof(how));
+	char handle[48];
+	struct stat st;
+
+	snprintf(handle, sizeof(handle), "/proc/self/fd/%ld", fd);
+	return fd >= 0 && !fstat((int)fd, &st) && S_ISREG(st.st_mode) &&
+	       csv_sha256_file(handle, DEFINITION_MAX, size, sum) == CSV_OK;
+}
+
+static _Noreturn void child(int out, const struct csv_ho_plan *p, const char *mount, const char *uri, const char *note)
 {
 	uint8_t sum[32];
 	uint64_t size;
-	char hook[PATH_MAX], text[65];
+	char hook[PATH_MAX], definition[PATH_MAX], text[65];
 
 	dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), 0);
 	dup2(out, 1);
 	dup2(out, 2);
-	if (csv_sha256_file(definition, DEFINITION_MAX, &size, sum))
+	if (!hash_definition(mount, p->definition, &size, sum))
 		_exit(UNREADABLE);
 	if (size != p->definition_size || memcmp(sum, p->definition_sha256, 32))
 		_exit(MISMATCH);
@@ -99,6 +115,7 @@ static _Noreturn void child(int out, const struct csv_ho_plan *p, const char *de
 	setenv("CSV_DEFINITION_SHA256", text, 1);
 	setenv("CSV_INCOMING_FILE", note, 1);
 	name_registrar();
+	snprintf(definition, sizeof(definition), "%s/%s", mount, p->definition);
 	execl(hook, hook, definition, uri, (char *)NULL);
 	_exit(NO_HOOK);
 }
@@ -213,7 +230,7 @@ static bool choose_uri(const struct csv_daemon *d, const struct csv_ho_plan *p, 
 }
 
 /* False: there is no child. */
-static bool spawn(struct launch *l, const struct csv_ho_plan *p, const char *definition, const char *uri)
+static bool spawn(struct launch *l, const struct csv_ho_plan *p, const char *mount, const char *uri)
 {
 	char note[256];
 	pid_t pid;
@@ -221,7 +238,7 @@ static bool spawn(struct launch *l, const struct csv_ho_plan *p, const char *def
 	csv_incoming_path(l->d, l->id, note, sizeof(note));
 	pid = csv_helper_fork(&l->helper, CSV_LAUNCH_MS);
 	if (!pid)
-		child(l->helper.fd, p, definition, uri, note);
+		child(l->helper.fd, p, mount, uri, note);
 	return pid > 0;
 }
 
@@ -250,7 +267,7 @@ void csv_launch_start(struct csv_daemon *d, struct csv_ho_msg *armed)
 	const struct csv_handoff *h = csv_ho_find(csv_machine_handoffs(d->machine), armed->id);
 	const struct csv_peer *fs = h ? volume_of(d, h->plan.uuid) : NULL;
 	struct launch *l;
-	char definition[sizeof(fs->hello.mount) + CSV_HO_PATH_MAX], uri[CSV_HO_URI_MAX + 80] = "";
+	char uri[CSV_HO_URI_MAX + 80] = "";
 
 	/* Asked again while the hook runs, because the csvfs has attached anew: the hook's answer serves both. */
 	if (is_launching(armed->id)) {
@@ -273,7 +290,6 @@ void csv_launch_start(struct csv_daemon *d, struct csv_ho_msg *armed)
 		forget(l); /* gone meanwhile */
 		return;
 	}
-	snprintf(definition, sizeof(definition), "%s/%s", fs->hello.mount, h->plan.definition);
 	if (!stays_inside(h->plan.definition)) {
 		answer(l, CSV_INVAL, "the definition is not on the volume");
 	} else if (h->plan.launch && !*h->plan.definition) {
@@ -281,7 +297,7 @@ void csv_launch_start(struct csv_daemon *d, struct csv_ho_msg *armed)
 	} else if (!choose_uri(d, &h->plan, uri, sizeof(uri))) {
 		answer(l, CSV_INVAL,
 		       "where to listen is not known: give --uri tcp:IP, or [migration] address in csvfs.conf");
-	} else if (!spawn(l, &h->plan, definition, uri)) {
+	} else if (!spawn(l, &h->plan, fs->hello.mount, uri)) {
 		answer(l, CSV_NOMEM, "vm-launch cannot be started");
 	} else {
 		return;

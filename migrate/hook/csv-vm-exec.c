@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * csv-vm-exec NAME COMMAND [ARGUMENT...]: tells csvlockd that this process, and what it starts, is the VM NAME, then
- * becomes COMMAND.  vm-launch starts QEMU with it (CSV_VM_EXEC), so that the VM has its name before its disks are
+ * becomes COMMAND.  vm-launch starts QEMU with it, so that the VM has its name before its disks are
  * opened. Without csvlockd (lock=local) there is nobody to tell: COMMAND runs all the same.
  */
 #include <errno.h>

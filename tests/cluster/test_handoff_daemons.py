@@ -32,14 +32,12 @@ class World:
         self.cluster, self.tmp = cluster, tmp_path
         self.disk = tmp_path / "disk"
         self.disk.write_text(json.dumps([{"holder": None, "epoch": 0, "id": None, "run": False}] * 2))
-        self.hooks = tmp_path / "hooks"
-        self.hooks.mkdir()
         self.ghosts = {}
         logs = {node.name: node.dir / "csvlockd.log" for node in cluster.nodes}
         sizes = {name: log.stat().st_size if log.exists() else 0 for name, log in logs.items()}
         for node in cluster.nodes:
             node.path("/run/csvfs/lockd.sock").unlink(missing_ok=True)
-            node.spawn("csvlockd", [BIN / "csvlockd", "--foreground"], env={"CSV_HOOK_DIR": str(self.hooks)})
+            node.spawn("csvlockd", [BIN / "csvlockd", "--foreground"])
         for node in cluster.nodes:
             wait_lockd(node)
         # A ghost, unlike csvfs, does not mount again when a view overtakes it.
@@ -226,7 +224,8 @@ def test_definition_and_launch(world):
     plain(world)
     definition = world.tmp / "web1.ini"
     definition.write_text("[vm]\nname = web1\n")
-    hook = world.hooks / "vm-launch"
+    hook = world.cluster.node("n2").dir / "etc" / "hooks" / "vm-launch"  # the node's /etc/csvfs
+    hook.parent.mkdir(mode=0o755, exist_ok=True)
     hook.write_text("#!/bin/sh\necho \"$1 $2 $CSV_DEFINITION_SHA256\" > " + str(world.tmp / "launched") +
                     "\nsleep 300 >/dev/null 2>&1 &\n"
                     "echo '{\"schema\": 1, \"pid\": '$!', \"incoming\": \"tcp:10.77.3.2:4444\"}'\n")

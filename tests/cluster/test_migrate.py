@@ -60,7 +60,7 @@ def web1(cluster, place, tmp_path, hooks):
 
 
 def launch(node, definition):
-    return run_json(node, "/usr/bin/env", f"CSV_VM_EXEC={BIN}/csv-vm-exec", "/usr/bin/python3", VM_LAUNCH, definition)
+    return run_json(node, "/etc/csvfs/hooks/vm-launch", definition)
 
 
 def records(node):

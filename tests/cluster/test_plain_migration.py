@@ -9,7 +9,7 @@ from harness.errors import HarnessError
 from harness.instance import BIN
 from plainvm import PATH, PlainVm, lost_records, make_disks
 from vm import paths
-from vm.launcher import vm_launch
+from vm.launcher import LaunchError
 from vm.seriallog import SerialLog
 
 REFUSED = 4  # the destination of this one fails before its guest runs
@@ -84,7 +84,7 @@ def test_source_does_not_go_on(cluster, plain):
         with PlainVm(cluster.node("n2"), disks, log.path, incoming=True) as incoming:
             assert vm.migrate(incoming.uri) == "completed"
             log.wait_records(10, 30)
-            with pytest.raises(vm_launch.LaunchError):
+            with pytest.raises(LaunchError):
                 vm.monitor.execute("cont")
             assert not vm.runs()
             with pytest.raises(HarnessError, match="busy"):

@@ -2,7 +2,6 @@
 """What a VM has on the volume besides its disks: a CD, the NVRAM of its firmware, the state of its TPM. OVMF and swtpm."""
 import pytest
 
-from harness.instance import BIN
 from harness.wait import wait_until
 from test_migrate import VM_LAUNCH, csvadm, hooks, kill_qemu, launch  # noqa: F401
 from vm import uefi
@@ -86,6 +85,6 @@ def test_belong_to_one_vm(cluster, place, web1):
     n1, n2, _ = cluster.nodes
     assert migrate(n1, n2, "--dry-run")["ready"]
     for section in (UEFI, TPM):
-        done = n2.run(["/usr/bin/env", f"CSV_VM_EXEC={BIN}/csv-vm-exec", VM_LAUNCH, define(n2, place, "web2", section)], check=False)
+        done = n2.run([VM_LAUNCH, define(n2, place, "web2", section)], check=False)
         assert done.returncode == BUSY, done.stderr
     has_left(n2)

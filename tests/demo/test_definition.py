@@ -2,12 +2,16 @@
 """What vm-launch takes from a definition, what it refuses, and with which words. No QEMU is started."""
 import hashlib
 import json
+import os
 import struct
 
 import pytest
 
 from vm import launcher
-from vm.launcher import vm_launch
+from migrate.launch import cli, files, identity, images, qemu
+from migrate.launch.definition import Nic, load
+from migrate.launch.errors import LaunchError
+from migrate.launch.node import Node
 
 GOOD = """[vm]
 name = web1
@@ -36,19 +40,30 @@ def volume(tmp_path):
 @pytest.fixture
 def node(tmp_path):
     """A node whose folders are all below tmp_path."""
-    return vm_launch.Node(tmp_path / "run", tmp_path / "boot", tmp_path / "log", "qemu-system-x86_64", "")
+    return Node(tmp_path / "run", tmp_path / "boot", tmp_path / "log", "qemu-system-x86_64", "")
 
 
 def parse(volume, node, text):
     """The definition, as if it lay on the volume."""
-    return vm_launch.parse_definition(text, volume / "web1.ini", node)
+    (volume / "web1.ini").write_text(text)
+    return load(volume / "web1.ini", node)
+
+
+def command_of(definition, incoming=False):
+    """QEMU's arguments, with made-up descriptors."""
+    channels = qemu.Channels(qmp=103, serial=104, watch=105, log=106, taps=[107], luns={0: 108})
+    return qemu.Command(definition, identity.for_qemu(definition), channels, incoming).words
+
+
+def layers(chain):
+    return [(layer.file.path, layer.format, layer.size) for layer in chain]
 
 
 def test_good(volume, node):
     definition = parse(volume, node, GOOD)
     assert (definition.name, definition.memory, definition.cpus, definition.accel) == ("web1", 64, 1, "tcg")
-    assert definition.disks == [vm_launch.Disk(volume / "web1.vhd", "raw", 1 << 20)]
-    assert definition.nics == [vm_launch.Nic("vmbr0", "52:54:00:00:00:01")]
+    assert layers(disk.top for disk in definition.disks) == [(volume / "web1.vhd", "raw", 1 << 20)]
+    assert definition.nics == [Nic("vmbr0", "52:54:00:00:00:01")]
     assert definition.serial_log == "web1.log"
 
 
@@ -108,7 +123,7 @@ BAD = [  # (what is replaced, by what, a part of the message)
 @pytest.mark.parametrize("old,new,message", BAD)
 def test_bad(volume, node, old, new, message):
     assert old in GOOD
-    with pytest.raises(vm_launch.LaunchError) as caught:
+    with pytest.raises(LaunchError) as caught:
         parse(volume, node, GOOD.replace(old, new, 1))
     assert message in str(caught.value)
     assert "\n" not in str(caught.value)
@@ -117,13 +132,13 @@ def test_bad(volume, node, old, new, message):
 def test_symlink_in_the_state_of_a_tpm(volume, node):
     (volume / "tpm").mkdir()
     (volume / "tpm" / "tpm2-00.permall").symlink_to(volume.parent / "secret")
-    with pytest.raises(vm_launch.LaunchError, match="not a regular file"):
-        parse(volume, node, GOOD + "[tpm]\nstate = tpm\n")
+    with pytest.raises(LaunchError, match="not a regular file"):
+        identity.for_swtpm(parse(volume, node, GOOD + "[tpm]\nstate = tpm\n").tpm, "[tpm]")
 
 
 def test_symlink_out_of_the_volume(volume, node):
     (volume / "link.vhd").symlink_to(volume.parent / "secret")
-    with pytest.raises(vm_launch.LaunchError, match="outside the volume"):
+    with pytest.raises(LaunchError, match="outside the volume"):
         parse(volume, node, GOOD.replace("path = web1.vhd", "path = link.vhd"))
 
 
@@ -131,8 +146,8 @@ def test_kernel_of_the_node(volume, node):
     node.boot_dir.mkdir()
     (node.boot_dir / "vmlinux").write_bytes(b"kernel")
     definition = parse(volume, node, GOOD.replace("memory = 64", "memory = 64\nkernel = vmlinux\nappend = a,b"))
-    assert definition.kernel == node.boot_dir / "vmlinux"
-    command = vm_launch.qemu_command(definition, node, [9], False)
+    assert definition.kernel.path == node.boot_dir / "vmlinux"
+    command = command_of(definition)
     assert command[command.index("-append") + 1] == "a,b"
 
 
@@ -153,6 +168,10 @@ def qcow2_header(backing=b"", kind=b"", features=0):
     (qcow2_header(b"../secret", b"raw"), "outside the volume"),
     (qcow2_header(b"/dev/null", b"raw"), "outside the volume"),
     (qcow2_header(b"json:{}", b"raw"), "No such file"),
+    (qcow2_header(b'json:{"driver": "raw", "file": {"driver": "file", "filename": "web1.vhd"}}', b"raw"), None),
+    (qcow2_header(b'json:{"driver": "raw", "file": {"driver": "file", "filename": "../secret"}}', b"raw"), "outside"),
+    (qcow2_header(b'json:{"driver": "raw", "file": {"driver": "nbd", "path": "web1.vhd"}}', b"raw"), "No such file"),
+    (qcow2_header(b"/proc/self/fd/5", b"raw"), "by a descriptor"),
     (qcow2_header(b"web1.vhd", b"qcow2"), "not a qcow2"),
     (qcow2_header(b"d.qcow2", b"qcow2"), "in a circle"),
     (qcow2_header(b"a\0b", b"raw"), "damaged"),
@@ -163,9 +182,9 @@ def test_qcow2(volume, node, header, message):
     (volume / "d.qcow2").write_bytes(header)
     text = GOOD.replace("path = web1.vhd\nsize = 1M", "path = d.qcow2\nformat = qcow2")
     if message is None:
-        assert parse(volume, node, text).disks[0].format == "qcow2"
+        assert parse(volume, node, text).disks[0].top.format == "qcow2"
         return
-    with pytest.raises(vm_launch.LaunchError, match=message):
+    with pytest.raises(LaunchError, match=message):
         parse(volume, node, text)
 
 
@@ -175,64 +194,65 @@ def test_backing_chain(volume, node):
     (volume / "top.qcow2").write_bytes(qcow2_header(b"middle.qcow2", b"qcow2"))
     text = GOOD.replace("path = web1.vhd\nsize = 1M", "path = top.qcow2\nformat = qcow2")
     definition = parse(volume, node, text)
-    assert definition.disks[0].backing == [(volume / "middle.qcow2", "qcow2"), (volume / "web1.vhd", "raw")]
-    words = vm_launch.disk_arguments(0, definition.disks[0])
+    assert layers(definition.disks[0].backing) == [(volume / "middle.qcow2", "qcow2", None),
+                                                   (volume / "web1.vhd", "raw", None)]
+    words = command_of(definition)
     nodes = [json.loads(words[at + 1]) for at, word in enumerate(words) if word == "-blockdev"]
     assert [(n["node-name"], n.get("backing"), n.get("read-only", False)) for n in nodes if "file" in n] == [
         ("disk0-1", None, True), ("disk0-0", "disk0-1", True), ("disk0", "disk0-0", False)]
 
 
-def test_lun(volume, node, monkeypatch):
+def test_lun(volume, node):
     """QEMU opens the claim for writing, then the device that csvfs names."""
     (volume / "data.lun").touch()
-    asked = []
-    monkeypatch.setattr(vm_launch.os, "getxattr", lambda *words: asked.append(words) or b"/dev/dm-3")
+    os.setxattr(volume / "data.lun", images.LUN_DEVICE, b"/dev/dm-3")  # csvfs computes it
     definition = parse(volume, node, GOOD.replace("path = web1.vhd\nsize = 1M", "path = data.lun\nformat = lun"))
-    assert asked == [(volume / "data.lun", "trusted.csvfs.device")]
-    command = vm_launch.qemu_command(definition, node, [9], False)
+    assert definition.disks[0].device == "/dev/dm-3"
+    command = command_of(definition)
     nodes = [json.loads(value) for word, value in zip(command, command[1:]) if word == "-blockdev"]
-    assert [(one["driver"], one.get("filename")) for one in nodes] == [
-        ("file", str(volume / "data.lun")), ("host_device", "/dev/dm-3"), ("raw", None)]
+    assert [(one["driver"], one.get("filename")) for one in (nodes[0], nodes[1]["file"], nodes[1])] == [
+        ("file", definition.disks[0].top.file.entry.handle), ("host_device", "/dev/fdset/108"), ("raw", None)]
+    assert os.readlink(nodes[0]["filename"]) == str(volume / "data.lun")
     assert (nodes[0]["read-only"], nodes[0]["auto-read-only"]) == (False, False)
 
 
 def test_no_name_becomes_an_option(volume, node):
     (volume / "a,b=c.raw").write_bytes(bytes(4096))
-    node.run_dir = node.run_dir / "x,y"
-    definition = parse(volume, node, GOOD.replace("path = web1.vhd\nsize = 1M", "path = a,b=c.raw"))
-    command = vm_launch.qemu_command(definition, node, [9], True)
+    text = GOOD.replace("memory = 64", "memory = 64\nkernel = a,b=c.raw\ninitrd = a,b=c.raw")
+    definition = parse(volume, node, text.replace("path = web1.vhd\nsize = 1M", "path = a,b=c.raw"))
+    command = command_of(definition, incoming=True)
     blockdev = json.loads(command[command.index("-blockdev") + 1])
-    assert blockdev["filename"] == str(volume / "a,b=c.raw")
-    assert "/x,,y/web1.qmp" in command[command.index("-qmp") + 1]
+    assert blockdev["file"]["filename"] == str(volume / "a,b=c.raw")
+    assert sum("a,b" in word for word in command) == 1
     assert command[-2:] == ["-incoming", "defer"]
 
 
-def test_wrapper_comes_first(volume, node):
-    node.wrapper = "/usr/lib/csvfs/enrol"
-    command = vm_launch.qemu_command(parse(volume, node, GOOD), node, [9], False)
-    assert command[:3] == ["/usr/lib/csvfs/enrol", "web1", "qemu-system-x86_64"]
+def test_wrapper(tmp_path):
+    assert Node.from_environment({}, tmp_path).as_vm("web1") == [str(tmp_path / "csv-vm-exec"), "web1"]
+    assert Node.from_environment({"CSV_VM_EXEC": "/opt/enrol"}, tmp_path).as_vm("web1") == ["/opt/enrol", "web1"]
+    assert Node.from_environment({"CSV_VM_EXEC": ""}, tmp_path).as_vm("web1") == []
 
 
 @pytest.mark.parametrize("uri", ["exec:reboot", "fd:3", "unix:/tmp/x", "tcp:1.2.3.4", "tcp:h:99999", "tcp:a,b:1",
                                  "tcp:-x:1", "rdma:h:1"])
 def test_bad_uri(uri):
-    with pytest.raises(vm_launch.LaunchError):
-        vm_launch.check_uri(uri)
+    with pytest.raises(LaunchError):
+        cli.check_uri(uri)
 
 
 @pytest.mark.parametrize("uri,meant", [("", ""), ("-", ""), ("defer", "defer"), ("tcp:10.0.0.2:0", "tcp:10.0.0.2:0"),
                                        ("tcp:[fe80::1]:4444", "tcp:[fe80::1]:4444"), ("tcp:n2:4444", "tcp:n2:4444")])
 def test_good_uri(uri, meant):
-    assert vm_launch.check_uri(uri) == meant
+    assert cli.check_uri(uri) == meant
 
 
-def test_hash(volume):
+def test_hash(volume, node):
     path = volume / "web1.ini"
     path.write_text(GOOD)
     good = hashlib.sha256(GOOD.encode()).hexdigest()
-    assert vm_launch.read_definition(path, good) == GOOD
-    with pytest.raises(vm_launch.LaunchError, match="differs"):
-        vm_launch.read_definition(path, "0" * 64)
+    assert load(path, node, good).name == "web1"
+    with pytest.raises(LaunchError, match="differs"):
+        load(path, node, "0" * 64)
 
 
 def test_volume_root(tmp_path):
@@ -241,9 +261,9 @@ def test_volume_root(tmp_path):
                      "40 22 0:40 / /csv/vol\\0401 rw shared:1 - fuse.csvfs lun rw\n"
                      "41 22 0:41 / /csv/vol rw - ext4 /dev/vdb rw\n")
     path = tmp_path.__class__
-    assert vm_launch.volume_root(path("/csv/vol 1/vms/web/web.ini"), table) == path("/csv/vol 1")
-    assert vm_launch.volume_root(path("/csv/vol/vms/web.ini"), table) == path("/csv/vol/vms")
-    assert vm_launch.volume_root(path("/home/web.ini"), table) == path("/home")
+    assert files.csvfs_mount(path("/csv/vol 1/vms/web/web.ini"), table) == path("/csv/vol 1")
+    assert files.csvfs_mount(path("/csv/vol/vms/web.ini"), table) is None
+    assert files.csvfs_mount(path("/home/web.ini"), table) is None
 
 
 def test_as_a_program(volume, tmp_path):

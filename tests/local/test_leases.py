@@ -10,7 +10,6 @@ import time
 
 import pytest
 
-from conftest import ROOT
 
 HOLD = """
 import os, sys
@@ -261,20 +260,3 @@ def test_image_of_others_and_of_nothing(volume, mnt):
     assert vhd(volume, "mark", mnt / "nothing", code=4)["error"]["code"] == "noent"
     os.mkfifo(mnt / "pipe.vhd")
     vhd(volume, "mark", mnt / "pipe.vhd", code=2)
-
-
-def test_vm_launch_refuses_what_is_no_image(volume, mnt, tmp_path):
-    """A disk without a lease could be written by two VMs."""
-    (mnt / "disk").write_bytes(bytes(1 << 20))
-    definition = mnt / "vm.ini"
-    definition.write_text("[vm]\nname = vm1\nmemory = 64\ncpus = 1\naccel = tcg\n[disk 0]\npath = disk\nformat = raw\n")
-
-    def launch():
-        env = dict(os.environ, CSV_RUN_DIR=str(tmp_path), CSV_VM_LOG_DIR=str(tmp_path), CSV_QEMU="/bin/false")
-        return subprocess.run([ROOT / "migrate/hook/vm-launch", definition, "-"], env=env, check=False, timeout=60,
-                              capture_output=True, text=True)
-
-    refused = launch()
-    assert refused.returncode == 2 and "no image" in refused.stderr and "vhd mark" in refused.stderr
-    eventually_vhd(volume, "mark", mnt / "disk")
-    assert "no image" not in launch().stderr

@@ -48,8 +48,8 @@ class Box:
         return pid is not None and procs.state_of(pid) in procs.STOPPED
 
     def make_folders(self):
-        """The folders that outlive the box: its own, and csvfs's two below it."""
-        for leaf in ("etc", "lib"):
+        """The folders that outlive the box: its own, and csvfs's three below it."""
+        for leaf in ("etc", "lib", "vm"):
             (self.dir / leaf).mkdir(parents=True, exist_ok=True)
 
     def begin_power_on(self):

@@ -3,7 +3,7 @@
 # First process of a box: arranges its mount namespace, then keeps it alive.
 # Runs inside fresh mount and UTS namespaces whose mounts do not reach the host.
 #
-# usage: holder.sh NAME DIR MOUNT_POINT    a node; DIR has etc/ and lib/
+# usage: holder.sh NAME DIR MOUNT_POINT    a node; DIR has etc/, lib/ and vm/
 #        holder.sh NAME DIR                a box without csvfs directories
 set -eu
 name=$1 dir=$2 mount_point=${3-}
@@ -28,7 +28,7 @@ mount -t tmpfs -o mode=1777 tmpfs /dev/shm
 mount -t sysfs sysfs /sys
 hostname "$name"
 
-# A directory below /etc or /var/lib that the host does not have: an overlay in
+# A directory below /etc or /var that the host does not have: an overlay in
 # memory gives the mount point without touching the host.
 bind_below() { # PARENT LEAF SOURCE
     upper=/run/.overlay$1
@@ -40,6 +40,7 @@ bind_below() { # PARENT LEAF SOURCE
 if [ -n "$mount_point" ]; then
     bind_below /etc csvfs "$dir/etc"
     bind_below /var/lib csvfs "$dir/lib"
+    bind_below /var/log csvfs/vm "$dir/vm"
     mkdir -p /run/csvfs "$mount_point"
 fi
 

@@ -20,7 +20,5 @@ class Node(Box):
         return address(net, self.number)
 
     def environment(self):
-        """The box's environment, and where VMs log their consoles."""
-        env = super().environment()
-        env.setdefault("CSV_VM_LOG_DIR", str(self.dir / "vm"))  # unless the caller follows them; never the host's
-        return env | self.variables
+        """The box's environment, and what a test has added."""
+        return super().environment() | self.variables

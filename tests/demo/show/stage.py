@@ -1,14 +1,13 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The stage: cluster, VHD, definition of the VM, its start on a node, the records it has acknowledged."""
 import json
-import os
 import shutil
 import subprocess
 import time
 
 from harness.instance import MOUNT_POINT
 from vm import seriallog
-from vm.paths import ROOT
+from vm.paths import INITRD, KERNEL, ROOT
 
 from .timeline import require
 
@@ -33,14 +32,16 @@ class Stage:
 
     def up(self):
         """Cluster up, hooks installed, one log folder for all nodes."""
-        os.environ["CSV_VM_BOOT_DIR"] = str(ROOT / "build" / "guest")
-        os.environ["CSV_VM_EXEC"] = str(BIN / "csv-vm-exec")
         shutil.rmtree(self.logs, ignore_errors=True)
-        self.new_log()  # before csvlockd starts, which hands the folder on to the VMs that come to it
         self.cluster.up()
         for node in self.cluster.nodes:
-            node.run(["install", "-d", "/etc/csvfs/hooks"])
-            node.run(["install", "-m", "755", HOOK, "/etc/csvfs/hooks/vm-launch"])
+            node.run(["install", "-D", "-m", "755", HOOK, "/etc/csvfs/hooks/vm-launch"])
+            boot = node.dir / "lib" / "boot"  # the node's /var/lib/csvfs/boot
+            boot.mkdir(exist_ok=True)
+            for file in (KERNEL, INITRD):
+                if file.exists():  # the lab's demo needs no Linux guest
+                    shutil.copy(file, boot)
+        self.new_log()
 
     def new_log(self):
         """VMs that are started from now on write another log; what an old one of them still says is not followed."""
@@ -49,7 +50,10 @@ class Stage:
         folder = self.logs / str(len(self.log_dirs))
         folder.mkdir(parents=True)
         self.log_dirs.append(folder)
-        os.environ["CSV_VM_LOG_DIR"] = str(folder)
+        for node in self.cluster.nodes:
+            link = node.dir / "vm" / f"{VM}.log"  # in the node's /var/log/csvfs/vm
+            link.unlink(missing_ok=True)
+            link.symlink_to(folder / link.name)
         self.log = seriallog.SerialLog(folder / f"{VM}.log")
 
     def log_files(self):

@@ -1,29 +1,15 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The shipped vm-launch: its functions as a module, and itself as a program on a node."""
-import importlib.machinery
-import importlib.util
+"""The shipped vm-launch: its package for import, and itself as a program on a node."""
 import json
 import subprocess
 import sys
 
 from . import paths
 
+sys.path.append(str(paths.ROOT))
 
-def _load():
-    """The program has no suffix that Python knows, so its loader is named here."""
-    loader = importlib.machinery.SourceFileLoader("vm_launch", str(paths.VM_LAUNCH))
-    spec = importlib.util.spec_from_loader(loader.name, loader)
-    module = importlib.util.module_from_spec(spec)
-    sys.modules[loader.name] = module
-    write_nothing, sys.dont_write_bytecode = sys.dont_write_bytecode, True
-    try:
-        loader.exec_module(module)
-    finally:
-        sys.dont_write_bytecode = write_nothing
-    return module
-
-
-vm_launch = _load()
+from migrate.launch.errors import LaunchError  # noqa: E402, F401
+from migrate.launch.qmp import Qmp  # noqa: E402, F401
 
 
 class LaunchFailed(Exception):

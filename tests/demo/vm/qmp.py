@@ -6,9 +6,9 @@ the host's monotonic time of its arrival in ns as "host_ns"; QEMU's own stamps a
 """
 import time
 
-from .launcher import vm_launch
+from .launcher import LaunchError, Qmp
 
-QmpError = vm_launch.LaunchError
+QmpError = LaunchError
 STATE_DEADLINE_S = 60.0
 
 
@@ -16,7 +16,7 @@ class Timeout(Exception):
     """What was awaited did not come."""
 
 
-class Client(vm_launch.Qmp):
+class Client(Qmp):
     """A connection to one QEMU; the only one, for QEMU serves one at a time."""
 
     def read_message(self):

@@ -1,0 +1,15 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Starts a VM with plain QEMU from a definition on the volume. docs/VMS.md is the manual.
+
+cli         arguments, output and exit status
+definition  the ini file, with every value checked
+files       opens the files that a definition names, confined to the volume
+rights      who may read, write or replace a file
+images      qcow2 backing chains, and what csvfs knows about a disk
+identity    the user that QEMU and swtpm run as
+qemu        QEMU's command line
+channels    sockets, taps and the log, which root opens for QEMU
+process     starts swtpm and QEMU
+stale       refuses a disk that a snapshot or a mirror has replaced
+watch       records such replacements while the VM runs
+"""

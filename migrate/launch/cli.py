@@ -1,0 +1,48 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The command line of vm-launch."""
+import json
+import os
+import re
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+
+from . import definition, process, stale
+from .errors import FAILED, INVALID, LaunchError
+from .node import Node
+
+USAGE = """usage: vm-launch DEFINITION [INCOMING-URI]
+       vm-launch --accept DEFINITION"""
+URI = re.compile(r"tcp:(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-fA-F:]+\]|[A-Za-z0-9][A-Za-z0-9.-]*):(\d{1,5})")
+
+
+def check_uri(uri: str) -> str:
+    """INCOMING-URI in one form: "" for a boot. QEMU's exec: and fd: would run or open things and are refused."""
+    if uri in ("", "-"):
+        return ""
+    match = URI.fullmatch(uri)
+    if uri != "defer" and not (match and int(match[3]) < 65536):
+        raise LaunchError(f"incoming {uri!a:.80}: wanted tcp:ADDRESS:PORT, defer or -")
+    return uri
+
+
+def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
+    """Returns the exit status. programs: the directory of csvadm."""
+    if len(words) not in (1, 2) or words == ["--accept"]:
+        print(USAGE, file=sys.stderr)
+        return INVALID
+    os.umask(0o077)
+    node = Node.from_environment(env, programs)
+    try:
+        if words[0] == "--accept":
+            vm = definition.load(Path(words[1]), node)
+            process.take_vm_lock(vm, node)
+            stale.accept(vm)
+        else:
+            incoming = check_uri(words[1] if len(words) == 2 else "")
+            vm = definition.load(Path(words[0]), node, env.get("CSV_DEFINITION_SHA256"))
+            print(json.dumps(process.start(vm, node, incoming)))
+    except (LaunchError, OSError) as error:
+        print(f"vm-launch: {error}", file=sys.stderr)
+        return error.status if isinstance(error, LaunchError) else FAILED
+    return 0

@@ -1,0 +1,245 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A VM's definition: the ini file with every value checked and every file opened."""
+import configparser
+import hashlib
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from . import images
+from .errors import LaunchError
+from .files import File, open_definition, open_named
+from .images import Layer
+from .node import Node
+from .rights import READ, SEARCH, WRITE
+
+DEFINITION_MAX = 65536  # bytes
+SECTOR = 512            # bytes
+CDROMS_MAX = 2          # IDE buses that every machine has
+DEFAULT_MACHINE = "pc-q35-7.2"  # versioned: both ends of a migration need the same, whatever QEMU they run
+# rdrand saves the guest seconds of waiting for entropy; the rest is what x86-64-v2 programs expect.
+DEFAULT_CPU = "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+rdrand"
+
+KEYS = {
+    "vm": {"name", "memory", "cpus", "accel", "machine", "cpu", "kernel", "initrd", "append"},
+    "disk": {"path", "format", "size", "cache"},
+    "cdrom": {"path"},
+    "uefi": {"code", "nvram"},
+    "tpm": {"state"},
+    "nic": {"bridge", "mac"},
+    "serial": {"log"},
+}
+NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+ACCEL = re.compile(r"tcg|kvm")
+MACHINE = re.compile(r"(pc|q35|pc-q35-\d+\.\d+|pc-i440fx-\d+\.\d+)")
+CPU = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+=,-]*")
+BRIDGE = re.compile(r"[A-Za-z0-9._-]{1,15}")
+MAC = re.compile(r"[0-9a-f][02468ace](:[0-9a-f]{2}){5}")  # an even first octet keeps multicast addresses out
+SECTION = re.compile(r"(vm|serial|uefi|tpm|(disk|cdrom|nic) (\d{1,2}))")
+UNITS = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40}
+
+Section = Mapping[str, str]
+
+
+@dataclass
+class Disk:
+    """section: its name in the definition; device: this node's device of a whole LUN, whose claim is `top`."""
+    section: str
+    top: Layer
+    backing: list[Layer] = field(default_factory=list)
+    device: str | None = None
+
+
+@dataclass
+class Nic:
+    """A network card; mac in lower case with colons."""
+    bridge: str
+    mac: str
+
+
+@dataclass
+class Definition:
+    """A VM. source: the definition's own file; memory in MiB; uefi: code and NVRAM; tpm: directory of its state."""
+    source: File
+    name: str
+    memory: int
+    cpus: int
+    accel: str
+    machine: str
+    cpu: str
+    kernel: File | None = None
+    initrd: File | None = None
+    append: str = ""
+    disks: list[Disk] = field(default_factory=list)
+    cdroms: list[File] = field(default_factory=list)
+    uefi: tuple[File, File] | None = None
+    tpm: File | None = None
+    nics: list[Nic] = field(default_factory=list)
+    serial_log: str | None = None
+
+    def images(self) -> list[File]:
+        """The disk images and their backing files."""
+        return [layer.file for disk in self.disks if not disk.device for layer in (disk.top, *disk.backing)]
+
+    def files(self) -> list[File]:
+        """All files that QEMU opens."""
+        claims = [disk.top.file for disk in self.disks if disk.device]
+        return [*self.images(), *claims, *self.cdroms, *(self.uefi or ()), *filter(None, (self.kernel, self.initrd))]
+
+
+def read_text(source: File, expected_hash: str | None) -> str:
+    """Text of the definition; its hash is compared over the very bytes that are used."""
+    data = source.read(DEFINITION_MAX + 1)
+    if len(data) > DEFINITION_MAX:
+        raise LaunchError(f"{source.path}: larger than {DEFINITION_MAX} bytes")
+    if expected_hash and hashlib.sha256(data).hexdigest() != expected_hash.lower():
+        raise LaunchError(f"{source.path}: differs from the definition the source announced; migrate again")
+    try:
+        return data.decode("utf-8")
+    except UnicodeDecodeError as error:
+        raise LaunchError(f"{source.path}: not UTF-8 text") from error
+
+
+def parse_sections(text: str, path: Path) -> configparser.ConfigParser:
+    """The ini file with unknown sections, unknown keys and control characters refused."""
+    parser = configparser.ConfigParser(interpolation=None, default_section="\0", strict=True)
+    try:
+        parser.read_string(text, source=str(path))
+    except configparser.Error as error:
+        raise LaunchError(f"{path}: {' '.join(str(error).split())}") from error
+    for section in parser.sections():
+        match = SECTION.fullmatch(section)
+        if not match:
+            raise LaunchError(f"{path}: [{section!a:.40}]: unknown section")
+        for key, value in parser[section].items():
+            if key not in KEYS[match[2] or match[1]]:
+                raise LaunchError(f"{path}: [{section}] {key!a:.40}: unknown key")
+            if any(ord(char) < 32 or ord(char) == 127 for char in value):
+                raise LaunchError(f"{path}: [{section}] {key}: must be one line without control characters")
+    return parser
+
+
+def numbered(parser: configparser.ConfigParser, kind: str) -> list[str]:
+    """Names of the sections "KIND N" in the order of their numbers."""
+    return sorted((name for name in parser.sections() if name.startswith(kind + " ")),
+                  key=lambda name: int(name.split()[1]))
+
+
+def need(section: Section, key: str, where: str) -> str:
+    """Value of a key that must be there."""
+    value = section.get(key, "").strip()
+    if not value:
+        raise LaunchError(f"{where}: {key} is missing")
+    return value
+
+
+def matching(value: str, pattern: re.Pattern[str], where: str) -> str:
+    """The value, if all of it matches."""
+    if not pattern.fullmatch(value):
+        raise LaunchError(f"{where}: {value!a:.60} is not allowed here")
+    return value
+
+
+def number_in(value: str, low: int, high: int, where: str) -> int:
+    """A whole number with an optional binary unit K M G T, low..high."""
+    match = re.fullmatch(r"([0-9]{1,19})([KMGT]?)", value)
+    number = int(match[1]) * UNITS[match[2]] if match else -1
+    if not low <= number <= high:
+        raise LaunchError(f"{where}: {value!a:.60} is not a number from {low} to {high}")
+    return number
+
+
+def memory_mib(value: str, where: str) -> int:
+    """Memory in MiB: a bare number is MiB, a unit makes it bytes."""
+    if value.isdigit():
+        return number_in(value, 16, 1 << 22, where)
+    return number_in(value, 16 << 20, 4 << 40, where) >> 20
+
+
+def disk_size(section: Section, file: File, where: str) -> int | None:
+    """Virtual size of a raw disk in bytes, None for the whole file."""
+    if "size" not in section:
+        if file.path.suffix.lower() == ".vhd":
+            raise LaunchError(f"{where}: size is missing; without it the guest would see the VHD's footer")
+        return None
+    size = number_in(section["size"].strip(), SECTOR, 64 << 40, f"{where} size")
+    if size % SECTOR:
+        raise LaunchError(f"{where} size: {size} is no multiple of {SECTOR}")
+    if size > file.entry.status.st_size:
+        raise LaunchError(f"{where} size: {size} is more than the file's {file.entry.status.st_size} bytes")
+    return size
+
+
+def parse_disk(name: str, section: Section, source: File) -> Disk:
+    """A [disk N] section."""
+    where = f"{source.path}: [{name}]"
+    file = open_named(need(section, "path", where), source, READ | WRITE, f"{where} path")
+    kind = section.get("format", "raw")
+    if kind not in ("raw", "qcow2", "lun"):
+        raise LaunchError(f"{where} format: {kind!a:.40}: raw, qcow2 or lun (a fixed VHD is raw with size)")
+    if section.get("cache", "none") != "none":
+        raise LaunchError(f"{where} cache: only none is safe for a migration")
+    if kind != "raw" and "size" in section:
+        raise LaunchError(f"{where} size: a {kind} disk knows its own")
+    if kind == "lun":
+        return Disk(name, Layer(file, "raw"), device=images.lun_device(file, f"{where} path"))
+    if kind == "qcow2":
+        return Disk(name, Layer(file, kind), images.backing_chain(file, where))
+    return Disk(name, Layer(file, kind, disk_size(section, file, where)))
+
+
+def parse_nic(section: Section, where: str) -> Nic:
+    """A [nic N] section."""
+    return Nic(matching(need(section, "bridge", where), BRIDGE, f"{where} bridge"),
+               matching(need(section, "mac", where).lower(), MAC, f"{where} mac"))
+
+
+def parse_platform(definition: Definition, parser: configparser.ConfigParser, node: Node) -> None:
+    """The kernel, the initrd and the sections [cdrom N], [uefi] and [tpm]."""
+    source = definition.source
+
+    def named(name: str, key: str, access: int, boot_dir: Path | None = None) -> File:
+        where = f"{source.path}: [{name}]"
+        return open_named(need(parser[name], key, where), source, access, f"{where} {key}", boot_dir)
+
+    if parser["vm"].get("kernel"):
+        definition.kernel = named("vm", "kernel", READ, node.boot_dir)
+    if parser["vm"].get("initrd"):
+        definition.initrd = named("vm", "initrd", READ, node.boot_dir)
+    if (definition.initrd or definition.append) and not definition.kernel:
+        raise LaunchError(f"{source.path}: [vm]: initrd and append need kernel")
+    definition.cdroms = [named(name, "path", READ) for name in numbered(parser, "cdrom")]
+    if len(definition.cdroms) > CDROMS_MAX:
+        raise LaunchError(f"{source.path}: more than {CDROMS_MAX} [cdrom] sections")
+    if parser.has_section("uefi"):
+        nvram = named("uefi", "nvram", READ | WRITE)
+        definition.uefi = named("uefi", "code", READ, node.boot_dir), nvram
+    if parser.has_section("tpm"):
+        definition.tpm = named("tpm", "state", READ | WRITE | SEARCH)
+
+
+def load(path: Path, node: Node, expected_hash: str | None = None) -> Definition:
+    """Reads and checks a definition, and opens its files."""
+    source = open_definition(path)
+    path = source.path
+    parser = parse_sections(read_text(source, expected_hash), path)
+    if not parser.has_section("vm"):
+        raise LaunchError(f"{path}: no [vm] section")
+    vm, where = parser["vm"], f"{path}: [vm]"
+    definition = Definition(
+        source=source,
+        name=matching(need(vm, "name", where), NAME, f"{where} name"),
+        memory=memory_mib(need(vm, "memory", where), f"{where} memory"),
+        cpus=number_in(vm.get("cpus", "1"), 1, 255, f"{where} cpus"),
+        accel=matching(vm.get("accel", "tcg"), ACCEL, f"{where} accel"),
+        machine=matching(vm.get("machine", DEFAULT_MACHINE), MACHINE, f"{where} machine"),
+        cpu=matching(vm.get("cpu", DEFAULT_CPU), CPU, f"{where} cpu"),
+        append=vm.get("append", ""))
+    parse_platform(definition, parser, node)
+    definition.disks = [parse_disk(name, parser[name], source) for name in numbered(parser, "disk")]
+    definition.nics = [parse_nic(parser[name], f"{path}: [{name}]") for name in numbered(parser, "nic")]
+    if parser.has_section("serial"):
+        where = f"{path}: [serial]"
+        definition.serial_log = matching(need(parser["serial"], "log", where), NAME, f"{where} log")
+    return definition

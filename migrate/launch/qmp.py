@@ -1,0 +1,55 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A client of QEMU's monitor."""
+import json
+import socket
+from pathlib import Path
+from typing import Any
+
+from .errors import FAILED, LaunchError
+
+TIMEOUT_S = 10.0  # for one command
+
+
+class Qmp:
+    """One command at a time; events are kept in the order they came. peer: a socket's path, or a connected socket."""
+
+    def __init__(self, peer: str | Path | socket.socket, timeout: float | None = TIMEOUT_S) -> None:
+        self.sock = peer if isinstance(peer, socket.socket) else socket.socket(socket.AF_UNIX)
+        self.sock.settimeout(timeout)
+        self.buffer = b""
+        self.events: list[dict[str, Any]] = []
+        try:
+            if self.sock is not peer:
+                self.sock.connect(str(peer))
+            self.read_message()  # the greeting
+            self.execute("qmp_capabilities")
+        except BaseException:
+            self.sock.close()
+            raise
+
+    def read_message(self) -> Any:
+        """The next JSON message; TimeoutError or ConnectionError if there is none."""
+        while b"\n" not in self.buffer:
+            data = self.sock.recv(65536)
+            if not data:
+                raise ConnectionResetError("QEMU has closed its monitor")
+            self.buffer += data
+        line, self.buffer = self.buffer.split(b"\n", 1)
+        return json.loads(line)
+
+    def execute(self, command: str, **arguments: object) -> Any:
+        """Runs a command and returns its result; a refusal is a LaunchError."""
+        message = {"execute": command, "arguments": {key.replace("_", "-"): value for key, value in arguments.items()}}
+        self.sock.sendall(json.dumps(message).encode() + b"\n")
+        while True:
+            answer = self.read_message()
+            if "event" in answer:
+                self.events.append(answer)
+            elif "error" in answer:
+                raise LaunchError(f"{command}: {answer['error']['desc']}", FAILED)
+            else:
+                return answer["return"]
+
+    def close(self) -> None:
+        """Lets the next client in: QEMU serves one at a time."""
+        self.sock.close()

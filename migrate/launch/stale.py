@@ -1,0 +1,105 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Refuses to start a VM from a disk that a live snapshot, mirror or commit has replaced.
+
+The watcher marks such a file with an extended attribute, which all nodes see and only root can change. An overlay
+that no watcher has recorded is found by searching the disk's directory.
+"""
+import errno
+import json
+import os
+import shlex
+import stat
+from collections.abc import Iterator
+
+from . import images
+from .definition import Definition, Disk
+from .errors import LaunchError
+from .files import Entry, File, walk
+from .rights import READ
+
+MARK = "trusted.csvfs.replaced"
+UNKNOWN = ""  # in place of a successor: a block job was ready to switch, and may have done so
+NO_MARK = (errno.ENODATA, errno.ENOTSUP, errno.EPERM)  # none there; none possible on this filesystem or for this user
+
+
+def successor(entry: Entry) -> str | None:
+    """The name of the file that has replaced this one, UNKNOWN, or None."""
+    try:
+        mark = json.loads(os.getxattr(entry.handle, MARK))
+    except OSError as error:
+        if error.errno not in NO_MARK:
+            raise
+        return None
+    return str(mark["by"]) if mark["inode"] == entry.status.st_ino else None  # cp -a copies a mark to a backup
+
+
+def set_successor(entry: Entry, name: str | None) -> None:
+    """Sets or removes the mark, durably."""
+    assert entry.parent
+    try:
+        if name is None:
+            os.removexattr(entry.handle, MARK)
+        else:
+            os.setxattr(entry.handle, MARK, json.dumps({"inode": entry.status.st_ino, "by": name}).encode())
+    except OSError as error:
+        if error.errno not in NO_MARK:
+            raise
+        return
+    directory = os.open(entry.parent.handle, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(directory)  # csvfs commits its journal
+    finally:
+        os.close(directory)
+
+
+def is_newer_overlay(entry: Entry, base: File) -> bool:
+    """Whether the file is an overlay of base that holds data written after base's last change."""
+    if (not stat.S_ISREG(entry.status.st_mode) or entry.inode == base.entry.inode
+            or entry.status.st_mtime_ns < base.entry.status.st_mtime_ns):
+        return False
+    file = File(entry, base.root, READ, frozenset())
+    named = images.read_backing(file, "")
+    return (named is not None and walk(entry.path.parent / images.plain_name(named[0])[0])[0].inode == base.entry.inode
+            and successor(entry) is None and images.holds_data(file))
+
+
+def newer_overlays(base: File) -> Iterator[Entry]:
+    """Those in the same directory."""
+    directory = base.entry.parent
+    assert directory
+    for name in os.listdir(directory.handle):
+        try:
+            entry = Entry(directory, name)
+            if is_newer_overlay(entry, base):
+                yield entry
+        except (LaunchError, OSError):
+            continue  # not a qcow2 image, or gone meanwhile
+
+
+def refusal(definition: Definition, disk: Disk, newer: str) -> LaunchError:
+    """What has happened, and both ways out."""
+    if newer == UNKNOWN:
+        what = "may be out of date: the VM ended while a mirror or commit was ready to switch to its target. If it did"
+        what += " switch, set path and format to that target"
+    else:
+        what = f"is out of date: later writes went to {newer!a}. Set path and format to that file"
+    return LaunchError(f"{definition.source.path}: [{disk.section}]: {disk.top.file.path.name!a} {what}. To start from"
+                       f" the defined file anyway, run vm-launch --accept {shlex.quote(str(definition.source.path))}")
+
+
+def check(definition: Definition, search: bool) -> None:
+    """Refuses a definition that names a replaced disk. Backing files may be replaced ones: that is their purpose."""
+    for disk in definition.disks:
+        newer = successor(disk.top.file.entry)
+        if newer is None and search and not disk.device:
+            newer = next((str(overlay.path) for overlay in newer_overlays(disk.top.file)), None)
+        if newer is not None:
+            raise refusal(definition, disk, newer)
+
+
+def accept(definition: Definition) -> None:
+    """Declares the defined disks current. Their overlays become the outdated ones, since their base will change."""
+    for disk in definition.disks:
+        for overlay in newer_overlays(disk.top.file):
+            set_successor(overlay, str(disk.top.file.path))
+        set_successor(disk.top.file.entry, None)

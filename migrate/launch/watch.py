@@ -1,0 +1,184 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The watcher: a process beside each QEMU that marks a disk's file when the guest stops writing to it (stale.py).
+
+It has a monitor of its own and ends with QEMU. Block jobs send events. A snapshot sends none, but QEMU reopens the old
+file for reading, which inotify reports. Only then does the watcher ask for file names, because query-block makes QEMU's
+main loop wait for the volume. It has no file open on the volume, so it holds no lease.
+"""
+import contextlib
+import ctypes
+import errno
+import os
+import select
+import socket
+import sys
+import traceback
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from . import images, stale
+from .definition import Definition
+from .errors import LaunchError
+from .files import Entry, open_named
+from .qmp import Qmp
+from .rights import READ, WRITE
+
+DEVICES = "/machine/peripheral"
+POLL_S = 1.0  # for a change that causes no event, and between attempts to write a mark
+IN_CLOSE_WRITE = 0x08  # inotify(7)
+
+
+@dataclass
+class Tracked:
+    """A disk. written: every file that the guest has written through it; marks: as they were last stored."""
+    written: dict[tuple[int, int], Entry] = field(default_factory=dict)
+    marks: dict[tuple[int, int], str | None] = field(default_factory=dict)
+
+
+class Watcher:
+    """Follows the disks of one VM, also hot-plugged ones. disks and roots are indexed by the device's id."""
+
+    def __init__(self, definition: Definition, monitor: Qmp) -> None:
+        self.definition = definition
+        self.monitor = monitor
+        self.libc = ctypes.CDLL(None)
+        self.inotify: int = self.libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)  # -1: only polling remains
+        self.roots = self.read_roots()
+        self.disks: dict[str, Tracked] = {}
+        for index, disk in enumerate(definition.disks):
+            entry = disk.top.file.entry
+            self.disks[f"virtio-disk{index}"] = Tracked({entry.inode: entry}, {entry.inode: None})
+            self.notify_on_close(entry)
+
+    def notify_on_close(self, entry: Entry) -> None:
+        self.libc.inotify_add_watch(self.inotify, entry.handle.encode(), IN_CLOSE_WRITE)
+
+    def read_roots(self) -> dict[str, str]:
+        """The top block node of each device that has one. This causes no I/O."""
+        roots = {}
+        for child in self.monitor.execute("qom-list", path=DEVICES):
+            with contextlib.suppress(LaunchError):
+                roots[child["name"]] = self.monitor.execute("qom-get", path=f"{DEVICES}/{child['name']}",
+                                                            property="drive")
+        return roots
+
+    def find(self, name: str, block: str) -> Entry | None:
+        """The file behind one of QEMU's names; None if the definition could not name it."""
+        for index, disk in enumerate(self.definition.disks):
+            file = disk.top.file
+            if block == f"disk{index}" and (disk.device or name == str(file.path) and is_linked(file.entry)):
+                return file.entry  # even if it has been renamed since
+        for file in self.definition.images():
+            if name == file.entry.handle:
+                return file.entry
+        try:
+            return open_named(name, self.definition.source, READ | WRITE, "").entry
+        except LaunchError:
+            return None
+
+    def record(self, disk: Tracked, current: Entry | None, name: str, may_switch: bool) -> None:
+        """Marks the earlier files first: a crash in between then leaves too many marks, not too few."""
+        if current and current.inode not in disk.written:
+            disk.written[current.inode] = current
+            self.notify_on_close(current)
+        wanted: dict[tuple[int, int], str | None] = {
+            inode: str(current.path) if current else name
+            for inode in disk.written if not current or inode != current.inode}
+        if current:
+            wanted[current.inode] = stale.UNKNOWN if may_switch else None
+        for inode, mark in wanted.items():
+            if inode not in disk.marks or disk.marks[inode] != mark:
+                if is_linked(disk.written[inode]):
+                    stale.set_successor(disk.written[inode], mark)
+                disk.marks[inode] = mark
+
+    def refresh(self) -> None:
+        """Asks QEMU which file each disk writes to."""
+        ready = any(job["ready"] for job in self.monitor.execute("query-block-jobs"))
+        roots = self.read_roots()
+        for device in self.monitor.execute("query-block"):
+            name = device.get("qdev", "").removeprefix(f"{DEVICES}/").removesuffix("/virtio-backend")
+            block = device.get("inserted")
+            if name in roots and block and not block["ro"] and not device["removable"]:
+                path = images.plain_name(block["file"])[0]
+                has_job = roots[name] != block["node-name"] or block["drv"] == "mirror_top"  # a job's filter is on top
+                self.record(self.disks.setdefault(name, Tracked()), self.find(path, block["node-name"]), path,
+                            ready and has_job)
+        self.roots = roots
+
+    def wait(self) -> bool:
+        """Waits up to POLL_S; whether a disk may have changed its file."""
+        if not self.monitor.events and not self.monitor.buffer:
+            poller = select.poll()
+            for descriptor in (self.monitor.sock.fileno(), self.inotify):
+                if descriptor >= 0:
+                    poller.register(descriptor, select.POLLIN)
+            poller.poll(POLL_S * 1000)
+        closed = False
+        with contextlib.suppress(OSError):
+            closed = bool(os.read(self.inotify, 4096))
+        moved = self.read_roots() != self.roots
+        events, self.monitor.events = self.monitor.events, []
+        for event in events:
+            if event["event"] == "DEVICE_DELETED":  # its id may be given to another disk
+                self.disks.pop(event["data"].get("device"), None)
+        return closed or moved or any("JOB" in event["event"] for event in events)
+
+    def run(self) -> None:
+        """Returns only by the ConnectionError at QEMU's end."""
+        failed = False
+        while True:
+            if self.wait() or failed:
+                try:
+                    self.refresh()
+                    failed = False
+                except ConnectionError:
+                    raise
+                except (OSError, LaunchError) as error:
+                    if not failed:
+                        print(f"vm-launch: cannot record which files the VM writes, will retry: {error}",
+                              file=sys.stderr, flush=True)
+                    failed = True
+
+
+def is_linked(entry: Entry) -> bool:
+    """Whether the file still has a name. An overlay is usually deleted after its commit."""
+    try:
+        return os.fstat(entry.descriptor).st_nlink > 0
+    except OSError as error:
+        if error.errno not in (errno.ESTALE, errno.ENOENT):
+            raise
+        return False
+
+
+def start(definition: Definition, connection: socket.socket, launchers: Qmp, error_path: Path) -> None:
+    """Starts the watcher as a daemon. connection: its monitor; launchers: the other one, which it must not keep."""
+    watcher = Watcher(definition, Qmp(connection))
+    if child := os.fork():
+        os.waitpid(child, 0)
+        return
+    try:
+        os.setsid()
+        if not os.fork():
+            launchers.close()
+            os.chdir("/")
+            os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+            os.dup2(os.open(error_path, os.O_WRONLY | os.O_APPEND), 1)
+            os.dup2(1, 2)
+            close_inherited()
+            connection.settimeout(None)
+            watcher.run()
+    except ConnectionError:
+        pass
+    except Exception:
+        traceback.print_exc()
+    finally:
+        os._exit(0)
+
+
+def close_inherited() -> None:
+    """Closes what the launcher's caller has left open, such as a lock or a pipe. Python's own are close-on-exec."""
+    for descriptor in map(int, os.listdir("/proc/self/fd")):
+        with contextlib.suppress(OSError):
+            if descriptor > 2 and os.get_inheritable(descriptor):
+                os.close(descriptor)
