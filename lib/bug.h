@@ -36,6 +36,8 @@
 	X(SEEN_NOT_AWAITED)       /* mount: attached when the first member has seen it */ \
 	X(GRANT_TOLD_EARLY)       /* engine: told before an own message has come back */ \
 	X(L1_GRANT_WITHOUT_QUORUM) /* engine: a minority grants */ \
+	X(L1_STALE_VERDICT)       /* quorum: the verdict for an earlier ring counts */ \
+	X(L1_OWN_VERDICT_IGNORED) /* quorum: a node fences although its own corosync denies quorum */ \
 	X(DENY_LOST)              /* engine: who does not want to wait is not told that he would have to */ \
 	X(L3_BACK_AFTER_FENCE)    /* mount: who comes back is taken in though his fence was ordered */ \
 	X(L9_STALE_LINE_WINS)     /* membership: the line that saw less goes on */ \

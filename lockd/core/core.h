@@ -7,6 +7,7 @@
 #include "lockd/core/handoff.h"
 #include "lockd/core/machine.h"
 #include "lockd/core/msg.h"
+#include "lockd/core/quorum.h"
 #include "lockd/core/state.h"
 
 /* How far the forming of a view is. */
@@ -98,6 +99,7 @@ enum csv_order_kind { CSV_ORDER_NONE, CSV_ORDER_FENCE, CSV_ORDER_REPLAY };
 struct csv_order {
 	enum csv_order_kind kind;
 	uint32_t incarnation, round;
+	bool held; /* not passed to the csvfs yet: corosync on this node does not confirm quorum */
 };
 
 /* A csvfs connected to this member. At most one of a volume that is not FENCED. */
@@ -156,12 +158,14 @@ struct csv_machine {
 	unsigned nevicted; /* since the CONF, and silent since */
 	uint32_t evicted[CSV_NODES_MAX];
 	bool alone;			 /* nobody else was in the CONF */
-	bool quorate;	/* by the votes of conf */
+	bool quorate;	/* of the view; while one is formed, an estimate by the votes of conf */
+	struct csv_quorum quorum;
 	unsigned nabsent; /* nodes that are not waited for, until their csvlockd is in the group again */
 	struct csv_absent absent[CSV_NODES_MAX];
 	unsigned version; /* of messages in this view, or the one that is being formed */
 	char refused[160]; /* why this node's csvlockd has no place in the group; empty: it has */
 	uint64_t start;			       /* the START that counts; becomes the view's name */
+	bool answered;			       /* our HELLO for it is sent */
 	struct csv_hello hello[CSV_NODES_MAX]; /* of conf[i] */
 	uint64_t starts;		       /* own STARTs sent */
 	uint64_t beats, beat_back;	       /* own BEATs sent; the last one that came back */
@@ -181,6 +185,7 @@ struct csv_machine {
 
 	struct csv_list locals;
 	uint64_t next_seq; /* of records we start */
+	bool orders_held;  /* some csv_order.held may be set */
 	unsigned nlate;	   /* csv_hold.is_late, of all */
 	unsigned nexpelled; /* as in the state, of all lines that this machine has been in */
 	struct csv_expelled expelled[CSV_NODES_MAX];
@@ -194,6 +199,9 @@ struct csv_machine {
 	bool view_dirty; /* some csv_msg_view may have changed */
 	uint64_t news;	 /* how often it was */
 };
+
+/* ---- machine.c ---- */
+void csv_nodes_set(struct csv_machine *m, const struct csv_machine_cfg *cfg); /* takes its node list and two_node */
 
 /* ---- actions.c ---- */
 void csv_act_send(struct csv_machine *m, const void *data, size_t len);
@@ -226,10 +234,8 @@ void csv_view_formed(struct csv_machine *m); /* our state is that of the view: g
 void csv_view_down(struct csv_machine *m, const struct csv_event *ev);
 void csv_view_evict(struct csv_machine *m, unsigned at); /* conf[at] counts as gone from here on */
 int csv_view_index(const struct csv_machine *m, uint32_t nodeid); /* in conf; -1: it is not there */
-/* Whether these of conf (bit mask) have a quorum. */
-bool csv_view_quorum(const struct csv_machine *m, uint64_t members);
-
-uint32_t csv_view_votes(const struct csv_machine *m, uint32_t nodeid);
+void csv_view_begin(struct csv_machine *m);  /* the view ends; all members call this at the same place in the order */
+void csv_view_answer(struct csv_machine *m); /* sends QUORUM and HELLO for the START that counts, if they are due */
 void csv_view_remove(struct csv_machine *m, unsigned at); /* conf[at]; the forming has to begin again */
 
 /* ---- version.c ---- */
@@ -355,6 +361,7 @@ void csv_expelled_recall(struct csv_machine *m); /* a view is formed: what anoth
 
 /* ---- recover.c ---- */
 void csv_recover_run(struct csv_machine *m, struct csv_space *sp);
+void csv_recover_release(struct csv_machine *m); /* passes on or drops the orders that are held */
 bool csv_recover_busy(const struct csv_space *sp); /* some order is outstanding */
 bool csv_recover_failed(const struct csv_space *sp);
 uint32_t csv_recover_fails(const struct csv_space *sp); /* of the slot out that has failed least */

@@ -177,6 +177,24 @@ static bool declare_range(struct csv_brl_table *t, const struct csv_brl *l)
 	return rest.start == l->start;
 }
 
+/*
+ * After both sides of a split had quorum, the state that goes on may still list ranges of the side that lost the fence
+ * race.  A mount that is out for good gives way to the declaration.  Version 8 does not do this.
+ */
+static void drop_dead_ranges(const struct csv_machine *m, struct csv_space *sp, const struct csv_brl *l)
+{
+	struct csv_brl his;
+
+	while (m->version >= CSV_GROUP_VERSION_QUORUM && csv_brl_test(sp->brl, l, &his)) {
+		const struct csv_place *p = csv_place_by_id(sp, his.node);
+
+		if (!p || p->slot == CSV_NO_SLOT || sp->slot[p->slot].life != CSV_LIFE_OUT || !sp->slot[p->slot].asked)
+			return;
+		his.type = F_UNLCK;
+		csv_brl_set(sp->brl, &his, NULL);
+	}
+}
+
 bool csv_apply_declare_brl(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r)
 {
 	struct csv_place *p = declaring(sp, sender);
@@ -193,6 +211,7 @@ bool csv_apply_declare_brl(struct csv_machine *m, uint32_t sender, struct csv_sp
 	for (uint32_t i = 0; p && i < n; i++) {
 		csv_brl_get(r, &l);
 		l.node = p->id;
+		drop_dead_ranges(m, sp, &l);
 		if (!declare_range(sp->brl, &l))
 			csv_act_log(
 			    m, CSV_LOG_WARN,
@@ -221,7 +240,7 @@ bool csv_apply_declared(struct csv_machine *m, uint32_t sender, struct csv_space
 		if (c->tell_attached) {
 			c->tell_attached = false;
 			msg.seq = sp->slot[p->slot].seq;
-			csv_space_view(sp, m->quorate, &msg.view);
+			csv_space_view(sp, csv_machine_quorate(m), &msg.view);
 			c->view = msg.view;
 			c->viewed = true;
 			csv_act_client(m, c->id, &msg);

@@ -83,7 +83,8 @@ static bool may_ask(const struct csv_machine *m, const struct csv_local *c, cons
 
 static bool may_tell(const struct csv_machine *m, const struct csv_local *c, const struct csv_space *sp)
 {
-	return is_known(m, c, sp) && m->quorate && (!csv_space_frozen(sp) || CSV_BUG(DLM_TOLD_WHILE_FROZEN)) &&
+	return is_known(m, c, sp) && m->quorate && csv_quorum_confirmed(m) &&
+	       (!csv_space_frozen(sp) || CSV_BUG(DLM_TOLD_WHILE_FROZEN)) &&
 	       (csv_list_empty(&m->fifo) || CSV_BUG(DLM_TOLD_EARLY));
 }
 
@@ -181,7 +182,7 @@ void csv_dlm_evicted(struct csv_machine *m)
 	bool used = false;
 
 	csv_for_each_space(sp, &m->state) used |= sp->engine == CSV_ENGINE_DLM;
-	if (!used || m->phase != CSV_PHASE_FORMED || m->state.member[0] != m->cfg.nodeid)
+	if (!used || !csv_quorum_confirmed(m) || m->phase != CSV_PHASE_FORMED || m->state.member[0] != m->cfg.nodeid)
 		return;
 	for (unsigned i = 0; i < m->nevicted; i++)
 		kill_for(m, m->evicted[i]);

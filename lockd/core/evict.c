@@ -12,8 +12,8 @@
  * 3. Each member VOTEs against who is silent.  A vote names the START that counts, so it was sent in this configuration
  *    and since its last eviction, and all members count the same ones.  A message of the accused takes all votes
  *    against it back.
- * 4. Delivery of the vote that makes a quorum evicts: the configuration goes on without the member, as if a CONF had
- *    come without it (csv_view_evict()).
+ * 4. Delivery of the deciding vote (csv_quorum_evicts()) evicts: the configuration goes on without the member, as if a
+ *    CONF had come without it (csv_view_evict()).
  *
  * Why it cannot be wrong.  Votes and their decision are in the one order in which everything else is.  Whoever
  * delivers a message behind the deciding vote, in this configuration, has delivered that vote; so all who go on agree
@@ -21,7 +21,7 @@
  * sequence.  It applied nothing behind it that the others did not; there it stops, gives up its state and joins anew.
  * Members who were not given the vote (L1: delivered to few) are given a CONF instead, which ends all evictions: who
  * formed a view is then not among them, as with any other view.
- * Votes of evicted members do not count, so those who have voted stay, and they have a quorum: no minority evicts a
+ * Votes of evicted members do not count, so those who have voted stay, and they are at least half: no minority evicts a
  * majority, and of two who vote against each other the order lets one vote count.  A vote that is mistaken costs a node
  * a fence and a mount, never a lock given twice: the evicted member's slots are fenced before any of them is used.
  */
@@ -79,6 +79,8 @@ void csv_evict_accuse(struct csv_machine *m)
 {
 	struct csv_wbuf w;
 
+	if (!csv_quorum_confirmed(m))
+		return;
 	for (unsigned i = 0; i < m->nconf && m->cfg.beat_ms && named(m); i++) {
 		if (m->silent[i] < csv_evict_limit(m) || m->conf[i] == m->cfg.nodeid)
 			continue;
@@ -127,7 +129,7 @@ void csv_evict_beat(struct csv_machine *m, uint32_t sender, struct csv_rbuf *r)
 /* `at` is the accused's index. */
 static bool decided(const struct csv_machine *m, unsigned at)
 {
-	return csv_view_quorum(m, m->against[at]) || CSV_BUG(L5_EVICT_WITHOUT_QUORUM);
+	return csv_quorum_evicts(m, m->against[at]) || CSV_BUG(L5_EVICT_WITHOUT_QUORUM);
 }
 
 void csv_evict_vote(struct csv_machine *m, uint32_t sender, struct csv_rbuf *r)

@@ -209,7 +209,7 @@ void csv_views_flush(struct csv_machine *m)
 		if (c->phase == CSV_LOCAL_FENCED || !sp)
 			continue;
 		forget_dirty(c, sp);
-		csv_space_view(sp, m->quorate, &msg.view);
+		csv_space_view(sp, csv_machine_quorate(m), &msg.view);
 		if (c->viewed && !memcmp(&c->view, &msg.view, sizeof(msg.view)))
 			continue;
 		c->view = msg.view;

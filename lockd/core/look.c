@@ -4,11 +4,6 @@
 
 #include "lockd/core/core.h"
 
-bool csv_machine_quorate(const struct csv_machine *m)
-{
-	return m->phase != CSV_PHASE_NONE && m->quorate;
-}
-
 bool csv_machine_formed(const struct csv_machine *m)
 {
 	return m->phase == CSV_PHASE_FORMED;

@@ -12,6 +12,14 @@ static int node_cmp(const void *a, const void *b)
 	return (x->nodeid > y->nodeid) - (x->nodeid < y->nodeid);
 }
 
+void csv_nodes_set(struct csv_machine *m, const struct csv_machine_cfg *cfg)
+{
+	m->cfg.nnodes = cfg->nnodes;
+	m->cfg.two_node = cfg->two_node;
+	memcpy(m->cfg.node, cfg->node, sizeof(m->cfg.node));
+	qsort(m->cfg.node, m->cfg.nnodes, sizeof(m->cfg.node[0]), node_cmp);
+}
+
 enum csv_err csv_machine_new(const struct csv_machine_cfg *cfg, struct csv_machine **out)
 {
 	struct csv_machine *m;
@@ -27,7 +35,8 @@ enum csv_err csv_machine_new(const struct csv_machine_cfg *cfg, struct csv_machi
 		m->cfg.version_min = CSV_GROUP_VERSION_MIN;
 		m->cfg.version_max = CSV_GROUP_VERSION;
 	}
-	qsort(m->cfg.node, m->cfg.nnodes, sizeof(m->cfg.node[0]), node_cmp);
+	csv_nodes_set(m, cfg);
+	csv_quorum_init(m);
 	csv_state_init(&m->state);
 	csv_list_init(&m->fifo);
 	csv_list_init(&m->late);
@@ -93,6 +102,8 @@ static void deliver(struct csv_machine *m, const struct csv_event *ev)
 		csv_evict_beat(m, ev->sender, &r);
 	else if (h.kind == CSV_G_VOTE)
 		csv_evict_vote(m, ev->sender, &r);
+	else if (h.kind == CSV_G_QUORUM)
+		csv_quorum_deliver(m, ev->sender, &r);
 	else
 		deliver_op(m, ev, &h);
 }
@@ -122,12 +133,22 @@ void csv_machine_step(struct csv_machine *m, const struct csv_event *ev, struct 
 	case CSV_EV_DOWN:
 		csv_view_down(m, ev);
 		break;
+	case CSV_EV_RING:
+		csv_quorum_ring(m, ev->ring);
+		break;
+	case CSV_EV_VERDICT:
+		csv_quorum_verdict(m, (struct csv_verdict){ ev->ring, ev->quorate });
+		break;
+	case CSV_EV_NODES:
+		csv_quorum_nodes(m, ev->cfg);
+		break;
 	case CSV_EV_DLM:
 		csv_dlm_said(m, ev->dlm);
 		break;
 	}
 	if (m->phase != CSV_PHASE_EVICTED) {
 		csv_views_flush(m);
+		csv_recover_release(m);
 		csv_pending_run(m);
 		csv_dlm_run(m);
 	}

@@ -6,8 +6,8 @@
  * feeds it simulated ones.  All members that see the same configuration changes and
  * messages in the same order come to the same replicated state.
  *
- * Inside: view formation (view.c), eviction of members that hang (evict.c) and state transfer (transfer.c), mounts and
- * slots of a volume (mount.c), the lock engine (lockd/engine/cpg_space.c) or the way to another one (dlm.c), recovery
+ * Inside: view formation (view.c), quorum (quorum.c), eviction of members that hang (evict.c) and state transfer
+ * (transfer.c), mounts and slots of a volume (mount.c), the lock engine (lockd/engine/cpg_space.c) or the way to another one (dlm.c), recovery
  * (recover.c, inuse.c, expel.c), byte-range locks (ranges.c); what local clients hold (client.c) and its declaration
  * (declare.c).  docs/PROTOCOL.md and docs/RECOVERY.md are these in prose.
  */
@@ -56,6 +56,9 @@ enum csv_event_type {
 	CSV_EV_TIMER,
 	CSV_EV_DOWN, /* nodes have left corosync's ring: down */
 	CSV_EV_DLM,  /* the DLM's engine has something to say about a lock of this node */
+	CSV_EV_RING,	/* corosync has a new ring; in order with messages, also once after our own join */
+	CSV_EV_VERDICT, /* corosync says whether this node has quorum in a ring; not in order with anything else */
+	CSV_EV_NODES,	/* corosync's node list has changed */
 };
 /* GRANT, DENY: of the request with this number. LOST: a lock that was claimed is not there. */
 enum csv_dlm_said { CSV_DLM_SAID_GRANT, CSV_DLM_SAID_DENY, CSV_DLM_SAID_BAST, CSV_DLM_SAID_LOST };
@@ -91,6 +94,11 @@ struct csv_event {
 	uint64_t timer;
 	/* DLM */
 	const struct csv_dlm_saying *dlm;
+	/* RING, VERDICT: the ring's sequence number, which grows and is not 0 */
+	uint64_t ring;
+	bool quorate; /* VERDICT */
+	/* NODES: only nnodes, node and two_node are taken */
+	const struct csv_machine_cfg *cfg;
 };
 
 enum csv_action_type {

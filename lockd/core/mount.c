@@ -201,7 +201,7 @@ bool csv_apply_seen(struct csv_machine *m, uint32_t sender, struct csv_space *sp
 		struct csv_msg msg = { .type = CSV_MSG_ATTACHED, .seq = s->seq };
 
 		c->phase = CSV_LOCAL_ATTACHED;
-		csv_space_view(sp, m->quorate, &msg.view);
+		csv_space_view(sp, csv_machine_quorate(m), &msg.view);
 		c->view = msg.view;
 		c->viewed = true;
 		csv_act_client(m, c->id, &msg);

@@ -26,7 +26,9 @@
  * OVER, version 3 no BRL that waits, version 2 one lock engine and no EXPEL.
  */
 #define CSV_GROUP_VERSION_MIN 8u
-#define CSV_GROUP_VERSION 8u
+#define CSV_GROUP_VERSION 9u
+/* From this version on, a view takes its quorum from corosync (quorum.c). Operations and snapshot are those of 8. */
+#define CSV_GROUP_VERSION_QUORUM 9u
 #define CSV_GROUP_HEADER 30u
 #define CSV_GROUP_VERSION_OFF 4u
 #define CSV_GROUP_VID_OFF 6u
@@ -65,7 +67,8 @@
 	X(51, BRL_DROP, "all of a handle's")                                                                           \
 	X(52, SYNC, "nothing: its return confirms what was delivered before it was sent")                              \
 	X(53, BRL_CANCEL, "a byte-range request that may still wait is taken back")                                    \
-	X(60, HANDOFF, "for migrate/core")
+	X(60, HANDOFF, "for migrate/core")                                                                             \
+	X(6, QUORUM, "what corosync on my node says about quorum in this ring")
 
 enum csv_group_kind {
 #define CSV_GROUP_ENUM(n, name, text) CSV_G_##name = n,
@@ -74,7 +77,7 @@ enum csv_group_kind {
 };
 
 struct csv_group_hdr {
-	uint8_t version; /* of the view; of START, HELLO, BEAT and VOTE it says nothing */
+	uint8_t version; /* of the view; of START, HELLO, BEAT, VOTE and QUORUM it says nothing */
 	enum csv_group_kind kind;
 	uint64_t vid;
 	uint64_t seq;  /* the sender's counter of operations */

@@ -132,7 +132,8 @@ void csv_pending_run(struct csv_machine *m)
 
 		if (p->vid != m->state.vid)
 			renew(m, p);
-		if (p->vid != m->state.vid || (kept && is_behind(m, p))) {
+		if (p->vid != m->state.vid || (p->msg.type == CSV_MSG_GRANT && !csv_quorum_confirmed(m)) ||
+		    (kept && is_behind(m, p))) {
 			kept = true;
 		} else if (m->alone || p->pos < m->confirmed || CSV_BUG(GRANT_TOLD_EARLY)) {
 			tell(m, p);

@@ -121,19 +121,22 @@ static bool have_recoverer(struct csv_machine *m, struct csv_space *sp)
 	return choose(m, sp, true);
 }
 
-static void give_order(struct csv_machine *m, struct csv_space *sp, uint32_t slot, enum csv_order_kind kind)
+static enum csv_step step_of(enum csv_order_kind kind)
 {
-	struct csv_msg msg = { .type = kind == CSV_ORDER_FENCE ? CSV_MSG_FENCE : CSV_MSG_REPLAY };
-	struct csv_slot *s = &sp->slot[slot];
-	struct csv_local *c = csv_local_at(m, sp, sp->slot[sp->rec].place);
+	return kind == CSV_ORDER_FENCE ? CSV_STEP_FENCING : CSV_STEP_REPLAYING;
+}
 
-	s->step = kind == CSV_ORDER_FENCE ? CSV_STEP_FENCING : CSV_STEP_REPLAYING;
-	s->asked = true;
-	if (!c)
+/* The group may count as quorate while corosync on this node disagrees (quorum.c). Then the order is held. */
+static void pass_order(struct csv_machine *m, struct csv_local *c, const struct csv_space *sp, uint32_t slot)
+{
+	struct csv_order *o = &c->order[slot];
+	struct csv_msg msg = { .type = o->kind == CSV_ORDER_FENCE ? CSV_MSG_FENCE : CSV_MSG_REPLAY };
+	const struct csv_slot *s = &sp->slot[slot];
+
+	o->held = !csv_quorum_confirmed(m);
+	m->orders_held |= o->held;
+	if (o->held)
 		return;
-	CSV_ASSERT(!c->order[slot].kind);
-	c->order[slot] = (struct csv_order){ kind, s->incarnation, sp->round };
-	c->orders++;
 	msg.seq = ++m->next_seq;
 	msg.slot.slot = slot;
 	msg.slot.incarnation = s->incarnation;
@@ -142,6 +145,54 @@ static void give_order(struct csv_machine *m, struct csv_space *sp, uint32_t slo
 	memcpy(msg.slot.node, s->node, sizeof(s->node));
 	csv_views_flush(m);
 	csv_act_client(m, c->id, &msg);
+}
+
+static void give_order(struct csv_machine *m, struct csv_space *sp, uint32_t slot, enum csv_order_kind kind)
+{
+	struct csv_slot *s = &sp->slot[slot];
+	struct csv_local *c = csv_local_at(m, sp, sp->slot[sp->rec].place);
+
+	s->step = step_of(kind);
+	s->asked = true;
+	if (!c)
+		return;
+	CSV_ASSERT(!c->order[slot].kind);
+	c->order[slot] = (struct csv_order){ .kind = kind, .incarnation = s->incarnation, .round = sp->round };
+	c->orders++;
+	pass_order(m, c, sp, slot);
+}
+
+/* Whether the state still waits for this csvfs to carry out the order. */
+static bool order_stands(struct csv_machine *m, const struct csv_local *c, const struct csv_space *sp, uint32_t slot)
+{
+	return sp && sp->rec != CSV_NO_SLOT && csv_local_at(m, sp, sp->slot[sp->rec].place) == c &&
+	       sp->round == c->order[slot].round && sp->slot[slot].step == step_of(c->order[slot].kind);
+}
+
+void csv_recover_release(struct csv_machine *m)
+{
+	struct csv_list *pos;
+
+	if (!m->orders_held)
+		return;
+	m->orders_held = false;
+	csv_list_for_each(pos, &m->locals) {
+		struct csv_local *c = csv_list_entry(pos, struct csv_local, link);
+		const struct csv_space *sp = csv_space_find(&m->state, c->uuid);
+
+		for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++) {
+			if (!c->order[i].held)
+				continue;
+			if (!order_stands(m, c, sp, i)) {
+				c->order[i] = (struct csv_order){ 0 };
+				c->orders--;
+			} else if (m->phase == CSV_PHASE_FORMED && m->quorate) {
+				pass_order(m, c, sp, i);
+			} else {
+				m->orders_held = true;
+			}
+		}
+	}
 }
 
 /* Step 3. */

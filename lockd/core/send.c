@@ -15,7 +15,7 @@ void csv_msg_begin(struct csv_wbuf *w, enum csv_group_kind kind, uint64_t vid, u
 {
 	*w = (struct csv_wbuf){ 0 };
 	csv_put32(w, CSV_GROUP_MAGIC);
-	csv_put8(w, CSV_GROUP_VERSION);
+	csv_put8(w, CSV_GROUP_VERSION_MIN);
 	csv_put8(w, (uint8_t)kind);
 	csv_put64(w, vid);
 	csv_put64(w, seq);

@@ -30,7 +30,7 @@ static uint64_t weight(const struct csv_machine *m, uint64_t in_line, unsigned v
 
 	for (unsigned i = 0; i < m->nconf; i++) {
 		if (knows(&m->hello[i], version))
-			sum += 1 + (uint64_t)CSV_NODES_MAX * csv_view_votes(m, m->conf[i]);
+			sum += 1 + (uint64_t)CSV_NODES_MAX * csv_quorum_fixed_votes(m, m->conf[i]);
 		else if (in_line >> i & 1)
 			return 0;
 	}

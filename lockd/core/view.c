@@ -10,6 +10,7 @@
  * 2. Each member answers with HELLO, which repeats the name.  A message is delivered once to a member, in one
  *    configuration; so a HELLO with this name was sent in this configuration, after the CONF, and tells the state that
  * its sender still has when all HELLOs are there: no operation is applied between CONF and view.
+ *    Before HELLO it reports whether corosync says that this ring has quorum (quorum.c).
  * 3. With the HELLOs of all members everybody computes the same: whose state goes on (choose()), who gets it.  Equal
  *    `chain` means that the same events made the states.  The best line is the one that saw no configuration without
  *    quorum since its last view; then the one with more quorate views and fences (`gen`).  A member of another line, or
@@ -20,34 +21,13 @@
  * 4. The START's name is the name of the view.  Operations bear it; others are dropped by all.
  *
  * A CONF at any point begins again at 1, and so does an eviction (evict.c), which takes a member out of the
- * configuration at the delivery of a message.  Who was still loading has no state.
+ * configuration at the delivery of a message.  So do a new ring and a change of quorum (quorum.c).  Who was still
+ * loading has no state.
  */
 #include <string.h>
 
 #include "lib/bug.h"
 #include "lockd/core/core.h"
-
-uint32_t csv_view_votes(const struct csv_machine *m, uint32_t nodeid)
-{
-	for (unsigned i = 0; i < m->cfg.nnodes; i++) {
-		if (m->cfg.node[i].nodeid == nodeid)
-			return m->cfg.node[i].votes;
-	}
-	return 0;
-}
-
-bool csv_view_quorum(const struct csv_machine *m, uint64_t members)
-{
-	uint64_t have = 0, all = 0;
-
-	for (unsigned i = 0; i < m->nconf; i++)
-		have += members >> i & 1 ? csv_view_votes(m, m->conf[i]) : 0;
-	for (unsigned i = 0; i < m->cfg.nnodes; i++)
-		all += m->cfg.node[i].votes;
-	if (m->cfg.two_node && m->cfg.nnodes == 2)
-		return have >= 1;
-	return have * 2 > all;
-}
 
 int csv_view_index(const struct csv_machine *m, uint32_t nodeid)
 {
@@ -109,6 +89,7 @@ static void set_conf(struct csv_machine *m, const struct csv_event *ev)
 		if (csv_view_index(m, ev->member[i]) < 0)
 			conf_insert(m, ev->member[i], silent[i]);
 	}
+	csv_quorum_conf(m);
 	m->nevicted = 0;
 	m->alone = m->nconf == 1;
 	for (unsigned i = 0; i < m->nconf; i++)
@@ -131,8 +112,6 @@ static void drop_leavers(struct csv_machine *m)
 		csv_mount_node_gone(m, s->member[i]);
 	}
 	s->nmembers = n;
-	if (!m->quorate)
-		s->cont = false;
 }
 
 static void send_start(struct csv_machine *m)
@@ -145,8 +124,7 @@ static void send_start(struct csv_machine *m)
 	csv_wbuf_free(&w);
 }
 
-/* conf is another: everything begins again. */
-static void begin(struct csv_machine *m)
+void csv_view_begin(struct csv_machine *m)
 {
 	if (m->phase == CSV_PHASE_LOADING) {
 		csv_state_clear(&m->state);
@@ -156,10 +134,11 @@ static void begin(struct csv_machine *m)
 	csv_wbuf_free(&m->load);
 	csv_kept_clear(&m->late);
 	csv_evict_conf(m);
-	m->quorate = csv_view_quorum(m, UINT64_MAX);
+	csv_quorum_begin(m);
 	m->phase = CSV_PHASE_NONE;
 	m->refused[0] = 0;
 	m->start = 0;
+	m->answered = false;
 	m->view_dirty = true;
 	memset(m->hello, 0, sizeof(m->hello));
 	if (m->has_state)
@@ -173,7 +152,7 @@ static void begin(struct csv_machine *m)
 void csv_view_conf(struct csv_machine *m, const struct csv_event *ev)
 {
 	set_conf(m, ev);
-	begin(m);
+	csv_view_begin(m);
 }
 
 /*
@@ -191,13 +170,12 @@ void csv_view_evict(struct csv_machine *m, unsigned at)
 	}
 	csv_view_remove(m, at);
 	csv_node_set_absence(m, nodeid, CSV_NODE_EVICTED);
-	begin(m);
+	csv_view_begin(m);
 }
 
 void csv_view_start(struct csv_machine *m, uint32_t sender, struct csv_rbuf *r)
 {
 	struct csv_group_hdr h;
-	struct csv_wbuf w;
 
 	if (m->phase != CSV_PHASE_START)
 		return;
@@ -207,11 +185,21 @@ void csv_view_start(struct csv_machine *m, uint32_t sender, struct csv_rbuf *r)
 	}
 	m->start = h.vid;
 	m->phase = CSV_PHASE_HELLO;
+	csv_view_answer(m);
+}
+
+void csv_view_answer(struct csv_machine *m)
+{
+	struct csv_wbuf w;
+
+	if (!m->start || m->phase == CSV_PHASE_NONE || !csv_quorum_report(m) || m->answered)
+		return;
+	m->answered = true;
 	csv_msg_begin(&w, CSV_G_HELLO, m->start, 0);
 	csv_put8(&w, m->cfg.version_min);
 	csv_put8(&w, m->cfg.version_max);
 	csv_put8(&w, m->has_state);
-	csv_put8(&w, m->has_state && m->state.cont);
+	csv_put8(&w, m->has_state && csv_quorum_continuous(m));
 	csv_put64(&w, m->has_state ? m->state.gen : 0);
 	csv_put64(&w, m->has_state ? m->state.chain : 0);
 	csv_act_send(m, w.data, w.len);
@@ -280,26 +268,39 @@ static void set_members(struct csv_machine *m, const bool *in_line)
 	s->nmembers = n;
 }
 
-/* Somebody who is in no line of ours may have been quorate as well: of two nodes each is, alone. */
+/* Somebody who is in no line of ours may have been quorate as well. */
 static bool both_quorate(const struct csv_machine *m, const bool *in_line)
 {
 	bool others = false;
 
 	for (unsigned i = 0; i < m->nconf; i++)
 		others |= !in_line[i];
-	return others && m->cfg.two_node && m->cfg.nnodes == 2;
+	return others && csv_quorum_maybe_split(m);
+}
+
+/* Each member judges by its own verdicts and node list whether quorum had a break. One such member is enough. */
+static bool continuous(const struct csv_machine *m, const bool *in_line)
+{
+	for (unsigned i = 0; i < m->nconf; i++) {
+		if (in_line[i] && !m->hello[i].cont)
+			return false;
+	}
+	return true;
 }
 
 /* The step of the replicated state from one view to the next: the same on all who have the state. */
 static void enter_view(struct csv_machine *m, const bool *in_line)
 {
 	struct csv_state *s = &m->state;
-	bool unsure = m->quorate && (!s->cont || both_quorate(m, in_line));
+	bool unsure = m->quorate && (!continuous(m, in_line) || both_quorate(m, in_line));
 	struct csv_space *sp;
 
 	set_members(m, in_line);
 	s->vid = m->start;
 	s->chain = csv_mix64(s->chain, m->start);
+	/* The two sides of a broken ring may have been delivered different reports. Then their states differ. */
+	if (m->version >= CSV_GROUP_VERSION_QUORUM || m->quorum.followed)
+		s->chain = csv_mix64(s->chain, (uint64_t)m->quorate << 1 | unsure);
 	s->cont = m->quorate;
 	if (m->quorate)
 		s->gen++;
@@ -346,11 +347,15 @@ static void form(struct csv_machine *m)
 	case CSV_VERSIONS_MEET:
 		break;
 	case CSV_VERSIONS_REFUSED:
-		begin(m);
+		csv_view_begin(m);
 		return;
 	case CSV_VERSIONS_NONE:
 		m->phase = CSV_PHASE_NONE;
 		m->view_dirty = true;
+		return;
+	}
+	if (!csv_quorum_decide(m)) {
+		csv_view_begin(m);
 		return;
 	}
 	if (!in_line[self]) {
@@ -384,6 +389,7 @@ void csv_view_formed(struct csv_machine *m)
 	struct csv_space *sp;
 
 	m->phase = CSV_PHASE_FORMED;
+	csv_quorum_formed(m);
 	m->view_dirty = true;
 	csv_act_log(m, CSV_LOG_INFO, "view %016llx: %u members, %s, messages of version %u",
 		    (unsigned long long)m->state.vid, m->state.nmembers, m->quorate ? "quorate" : "no quorum",

@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include <corosync/cmap.h>
 #include <ini.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/env.h"
 #include "lib/number.h"
 #include "lockd/daemon/daemon.h"
 
@@ -125,48 +123,6 @@ enum csv_err csv_conf_load(struct csv_daemon_conf *conf, const char *path, struc
 	return check_timeouts(conf, why);
 }
 
-/* A string of cmap into a fixed field; false if there is none or it is too long. */
-static bool get_string(cmap_handle_t h, const char *key, char *to, size_t size)
-{
-	char *s = NULL;
-	bool good;
-
-	if (cmap_get_string(h, key, &s) != CS_OK)
-		return false;
-	good = snprintf(to, size, "%s", s) < (int)size;
-	free(s);
-	return good;
-}
-
-/* Node `i` of the node list, if there is one. */
-static bool get_node(cmap_handle_t h, unsigned i, struct csv_machine_node *n)
-{
-	char key[64];
-
-	memset(n, 0, sizeof(*n));
-	snprintf(key, sizeof(key), "nodelist.node.%u.nodeid", i);
-	if (cmap_get_uint32(h, key, &n->nodeid) != CS_OK)
-		return false;
-	snprintf(key, sizeof(key), "nodelist.node.%u.quorum_votes", i);
-	if (cmap_get_uint32(h, key, &n->votes) != CS_OK)
-		n->votes = 1;
-	snprintf(key, sizeof(key), "nodelist.node.%u.name", i);
-	if (!get_string(h, key, n->name, sizeof(n->name)))
-		snprintf(n->name, sizeof(n->name), "node%u", n->nodeid);
-	return true;
-}
-
-/* What corosync works with, its coefficient for the number of nodes included. */
-static enum csv_err get_detect(cmap_handle_t h, unsigned *ms, struct csv_why *why)
-{
-	uint32_t token, consensus;
-
-	if (cmap_get_uint32(h, "runtime.config.totem.token", &token) != CS_OK ||
-	    cmap_get_uint32(h, "runtime.config.totem.consensus", &consensus) != CS_OK)
-		return csv_fail(why, CSV_NOCLUSTER, "update corosync", "corosync does not tell its token time-out");
-	return csv_conf_detect(token, consensus, ms, why);
-}
-
 enum csv_err csv_conf_detect(uint32_t token, uint32_t consensus, unsigned *ms, struct csv_why *why)
 {
 	if ((uint64_t)token + consensus > CSV_DETECT_MAX_MS)
@@ -175,38 +131,5 @@ enum csv_err csv_conf_detect(uint32_t token, uint32_t consensus, unsigned *ms, s
 				" ms only (token %u, consensus %u), csvfs waits for %u at most",
 				(uint64_t)token + consensus, token, consensus, CSV_DETECT_MAX_MS);
 	*ms = token + consensus;
-	return CSV_OK;
-}
-
-enum csv_err csv_conf_cluster(struct csv_daemon_conf *conf, struct csv_why *why)
-{
-	struct csv_machine_cfg *m = &conf->machine;
-	uint8_t two_node = 0;
-	enum csv_err err;
-	cmap_handle_t h;
-
-	memset(m, 0, sizeof(*m));
-	if (cmap_initialize(&h) != CS_OK)
-		return csv_fail(why, CSV_NOCLUSTER, "start corosync", "corosync does not answer");
-	for (unsigned i = 0; i < CSV_NODES_MAX && get_node(h, i, &m->node[m->nnodes]); i++)
-		m->nnodes++;
-	if (!get_string(h, "totem.cluster_name", m->cluster, sizeof(m->cluster)))
-		m->cluster[0] = 0;
-	if (cmap_get_uint8(h, "quorum.two_node", &two_node) == CS_OK)
-		m->two_node = two_node && m->nnodes == 2;
-	if (cmap_get_uint32(h, "runtime.votequorum.this_node_id", &m->nodeid) != CS_OK)
-		m->nodeid = 0; /* group.c asks CPG */
-	err = get_detect(h, &conf->detect_ms, why);
-	cmap_finalize(h);
-	if (err != CSV_OK)
-		return err;
-	m->reattach_ms = conf->reattach_ms;
-	m->beat_ms = CSV_GROUP_BEAT_MS;
-	m->evict_ms = conf->evict_ms;
-	csv_env_system()->random(csv_env_system(), &m->boot, sizeof(m->boot));
-	if (!m->nnodes || !m->cluster[0])
-		return csv_fail(why, CSV_NOCLUSTER,
-				"give cluster_name and a nodelist with nodeid and name for each node",
-				"corosync.conf has no node list or no cluster name");
 	return CSV_OK;
 }

@@ -2,7 +2,9 @@
 /*
  * csvlockd: what its parts share.  One event loop (libqb), one thread: nothing
  * here is locked.  The parts:
- *   config.c   csvfs.conf and the node list out of corosync's cmap
+ *   config.c   csvfs.conf
+ *   nodelist.c the node list and timeouts from corosync's cmap, kept up to date
+ *   verdict.c  corosync's verdict on quorum
  *   group.c    the CPG group: configuration changes, messages, sending
  *   server.c   the socket and its clients
  *   access.c   who may ask what there
@@ -82,8 +84,6 @@ struct csv_daemon {
 /* ---- config.c ---- */
 /* Reads csvfs.conf (path NULL: CSV_CONFIG or /etc/csvfs/csvfs.conf; a missing file means defaults) and CSV_RUN_DIR. */
 enum csv_err csv_conf_load(struct csv_daemon_conf *conf, const char *path, struct csv_why *why);
-/* Fills conf->machine from corosync's cmap: cluster name, nodes, votes, two_node. NOCLUSTER if corosync does not answer. */
-enum csv_err csv_conf_cluster(struct csv_daemon_conf *conf, struct csv_why *why);
 /* *ms: how long corosync takes to notice a death, with these time-outs in ms. INVAL: longer than anybody here waits. */
 enum csv_err csv_conf_detect(uint32_t token, uint32_t consensus, unsigned *ms, struct csv_why *why);
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "lib/host.h"
+#include "lockd/daemon/corosync.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/dlm.h"
 #include "lockd/daemon/facts.h"
@@ -180,6 +181,8 @@ static void drop_cluster(struct csv_daemon *d)
 		cancel(d, csv_list_entry(d->timers.next, struct timer, link));
 	csv_facts_close(d);
 	csv_wanted_close();
+	csv_verdict_close(d);
+	csv_nodelist_close(d);
 	csv_group_leave(d);
 	csv_nodes_forget(d);
 	csv_expel_lost(d);
@@ -206,10 +209,14 @@ void csv_driver_connect(struct csv_daemon *d)
 	enum csv_err err;
 
 	csv_why_init(&why);
-	err = csv_conf_cluster(&d->conf, &why);
+	err = csv_nodelist_open(d, &why);
+	if (!err)
+		err = csv_verdict_open(d, &why);
 	if (!err)
 		err = csv_group_join(d, &why);
 	if (err) {
+		csv_verdict_close(d);
+		csv_nodelist_close(d);
 		if (!told)
 			csv_warn("no cluster yet: %s; %s", why.text, why.hint);
 		told = true;

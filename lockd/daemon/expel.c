@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lockd/daemon/corosync.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/memory.h"
 
@@ -20,21 +21,12 @@ static void forget(struct expel *e)
 	free(e);
 }
 
-static bool is_configured(const struct csv_daemon *d, uint32_t nodeid)
-{
-	for (unsigned i = 0; i < d->conf.machine.nnodes; i++) {
-		if (d->conf.machine.node[i].nodeid == nodeid)
-			return true;
-	}
-	return false;
-}
-
 void csv_expel_request(struct csv_peer *p, const struct csv_msg *msg)
 {
 	struct csv_daemon *d = p->daemon;
 	struct expel *e;
 
-	if (!is_configured(d, msg->node.nodeid)) {
+	if (!csv_nodelist_knew(msg->node.nodeid)) {
 		csv_peer_error(p, msg->seq, CSV_NOENT, "no node has the number %u", msg->node.nodeid);
 		return;
 	}

@@ -8,6 +8,7 @@
 #include <sys/uio.h>
 
 #include "lockd/daemon/backlog.h"
+#include "lockd/daemon/corosync.h"
 #include "lockd/daemon/daemon.h"
 
 #define GROUP_NAME "csvfs"
@@ -105,6 +106,8 @@ static void on_ring(cpg_handle_t h, struct cpg_ring_id id, uint32_t n, const uin
 	}
 	memcpy(g->ring, member, n * sizeof(*member));
 	g->nring = n;
+	csv_driver_step(g->daemon, &(struct csv_event){ .type = CSV_EV_RING, .ring = id.seq });
+	csv_verdict_ring(g->daemon, id.seq, member, n);
 	if (ev.ndown)
 		csv_driver_step(g->daemon, &ev);
 }
@@ -235,8 +238,6 @@ enum csv_err csv_group_join(struct csv_daemon *d, struct csv_why *why)
 		csv_fail(why, err, "look into corosync's log", "corosync does not tell our node id");
 		goto finalize;
 	}
-	if (d->conf.machine.nodeid && d->conf.machine.nodeid != g->nodeid)
-		csv_warn("cmap says node %u, CPG says node %u: taking CPG's", d->conf.machine.nodeid, g->nodeid);
 	d->conf.machine.nodeid = g->nodeid;
 	err = csv_machine_new(&d->conf.machine, &d->machine);
 	if (err)

@@ -74,6 +74,10 @@ void fuzz_bus_conf(struct fuzz_bus *b, unsigned members, unsigned down)
 			ev.down[ev.ndown++] = i + 1;
 	}
 	fuzz_bus_step(b, &ev);
+	ev = (struct csv_event){ .type = CSV_EV_RING, .ring = b->m->quorum.ring + 1, .quorate = ev.nmembers > 1 };
+	fuzz_bus_step(b, &ev);
+	ev.type = CSV_EV_VERDICT;
+	fuzz_bus_step(b, &ev);
 }
 
 void fuzz_bus_open(struct fuzz_bus *b)
@@ -117,6 +121,15 @@ void fuzz_bus_form(struct fuzz_bus *b, bool others_have_state)
 
 	fuzz_bus_settle(b); /* START, and its HELLO */
 	for (uint32_t n = 2; n <= 3; n++) {
+		csv_msg_begin(&w, CSV_G_QUORUM, 0, 0);
+		csv_put64(&w, b->m->start);
+		csv_put64(&w, b->m->quorum.ring);
+		csv_put8(&w, 1);  /* quorate */
+		csv_put8(&w, 0);  /* no minority */
+		csv_put64(&w, 2); /* votes needed */
+		csv_put8(&w, 0);  /* no members listed */
+		deliver(b, n, &w);
+		csv_wbuf_free(&w);
 		csv_msg_begin(&w, CSV_G_HELLO, b->m->start, 0);
 		csv_put8(&w, CSV_GROUP_VERSION_MIN);
 		csv_put8(&w, CSV_GROUP_VERSION);
@@ -152,6 +165,8 @@ void fuzz_bus_message(struct fuzz_bus *b, uint32_t sender, uint8_t kind, const v
 
 	csv_msg_begin(&w, (enum csv_group_kind)kind, vid, 1);
 	w.data[CSV_GROUP_VERSION_OFF] = (uint8_t)b->m->version;
+	if (kind == CSV_G_QUORUM)
+		csv_put64(&w, b->m->start);
 	csv_put(&w, body, len);
 	deliver(b, sender, &w);
 	csv_wbuf_free(&w);

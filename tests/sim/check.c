@@ -216,32 +216,46 @@ void sim_check_point(struct sim *s, unsigned n)
 	if (m->phase != CSV_PHASE_FORMED || (chain & 15))
 		return;
 	check_state(s, n);
-	digest = csv_machine_digest(m);
+	digest = csv_mix64(csv_machine_digest(m), m->quorate);
 	if (p->chain == chain && p->digest != digest)
 		sim_fail(s, "node %u: state differs from another member's at the same point of the order", n + 1);
 	*p = (struct sim_point){ chain, digest };
 }
 
-/* L5: those who go on without a member of their group are a quorum. */
-void sim_check_evict(struct sim *s, unsigned n)
+/* If the event is a VOTE: how many members have then voted against the accused. */
+unsigned sim_check_voters(const struct csv_machine *m, const struct csv_event *ev)
 {
-	const struct csv_machine *m = s->node[n].m;
-	uint32_t members[CSV_NODES_MAX];
-	unsigned left;
+	struct csv_rbuf r = { .data = ev->data, .len = ev->len };
+	struct csv_group_hdr h;
+	int at, voter;
 
-	if (!m->nevicted || m->phase == CSV_PHASE_EVICTED)
-		return;
-	left = csv_machine_members(m, members);
-	if (left * 2 <= s->nnodes && !s->two_node)
-		sim_fail(s, "node %u goes on with %u of %u nodes, having evicted others", n + 1, left, s->nnodes);
+	if (ev->type != CSV_EV_MSG || !csv_msg_header(&r, &h) || h.kind != CSV_G_VOTE)
+		return 0;
+	at = csv_view_index(m, csv_get32(&r));
+	voter = csv_view_index(m, ev->sender);
+	return at < 0 || voter < 0 ? 0 : (unsigned)__builtin_popcountll(m->against[at] | 1ull << voter);
 }
 
-/* L5: an evicted member stood still shortly before, or still does. In a cluster of two one vote is enough. */
+/* L5: it takes the votes of half of the members to evict one, and quorum. before: the members before this event. */
+void sim_check_evict(struct sim *s, unsigned n, const struct csv_event *ev, unsigned before, unsigned voters)
+{
+	const struct csv_machine *m = s->node[n].m;
+	uint64_t ring = s->node[n].votes.told_ring;
+
+	if (ev->type != CSV_EV_MSG || m->nconf >= before)
+		return;
+	if (voters * 2 < before)
+		sim_fail(s, "node %u: %u of %u members evict another one", n + 1, voters, before);
+	if (!s->quorum.mixed && s->quorum.was_quorate[ring % SIM_RINGS] != ring)
+		sim_fail(s, "node %u evicts another one in a ring without quorum", n + 1);
+}
+
+/* L5: an evicted member stood still shortly before, or still does. With two_node one vote is enough. */
 void sim_check_evicted(struct sim *s, unsigned n)
 {
 	const struct sim_node *nd = &s->node[n];
 
-	if (!s->two_node && s->now > nd->hung_until + 2 * SIM_EVICT_MS * SIM_MS)
+	if (s->quorum.kind != SIM_TWO_NODE && s->now > nd->hung_until + 2 * SIM_EVICT_MS * SIM_MS)
 		sim_fail(s, "node %u is evicted, and its csvlockd never stood still", n + 1);
 }
 

@@ -330,7 +330,7 @@ static void note_message(struct sim *s, const struct csv_machine *m, const struc
 	struct csv_group_hdr h;
 	uint8_t uuid[16];
 
-	if (!csv_msg_header(&r, &h))
+	if (!csv_msg_header(&r, &h) || h.kind == CSV_G_QUORUM)
 		return;
 	s->tally[SIM_T_PHASES + m->phase * MESSAGES + message_of(m, ev->sender, &h)]++;
 	if (m->phase == CSV_PHASE_HELLO && h.kind == CSV_G_HELLO && h.vid == m->start)

@@ -82,6 +82,14 @@ static void tell_down(struct sim *s, unsigned n, uint64_t down)
 	sim_step(s, n, &ev);
 }
 
+static void tell_ring(struct sim *s, unsigned n)
+{
+	struct sim_node *nd = &s->node[n];
+
+	if (nd->daemon && nd->joined)
+		sim_step(s, n, &(struct csv_event){ .type = CSV_EV_RING, .ring = nd->ring->seq });
+}
+
 static void deliver_entry(struct sim *s, unsigned n, const struct sim_entry *e)
 {
 	struct sim_node *nd = &s->node[n];
@@ -93,8 +101,10 @@ static void deliver_entry(struct sim *s, unsigned n, const struct sim_entry *e)
 		begins = e->node == n && nd->daemon && e->len == nd->daemon_life;
 		nd->joined |= begins;
 		tell_conf(s, n, nd->group | 1ull << e->node, 0);
-		if (begins) /* corosync tells the ring as it is: whoever is not in it is gone */
-			tell_down(s, n, ((2ull << (s->nnodes - 1)) - 1) & ~nd->ring->members);
+		if (!begins)
+			break;
+		tell_ring(s, n); /* corosync tells the ring as it is: whoever is not in it is gone */
+		tell_down(s, n, ((2ull << (s->nnodes - 1)) - 1) & ~nd->ring->members);
 		break;
 	case SIM_LEAVE:
 		if (nd->group >> e->node & 1)
@@ -265,7 +275,8 @@ static void reform(struct sim *s, uint64_t members)
 	uint64_t stay[SIM_NODES] = { 0 }, before[SIM_NODES] = { 0 }, down[SIM_NODES] = { 0 }, all = 0, todo = members;
 	bool one_by_one = sim_chance(s, s->nnodes > 8 ? 10 : 50);
 
-	sim_trace(s, "ring %#llx", (unsigned long long)members);
+	sim_trace(s, "ring %llu: %#llx", (unsigned long long)s->quorum.rings + 1, (unsigned long long)members);
+	sim_quorum_ring(s, ring);
 	while (todo) {
 		unsigned first = (unsigned)__builtin_ctzll(todo);
 		uint64_t together = 0;
@@ -295,6 +306,7 @@ static void reform(struct sim *s, uint64_t members)
 		if (!(members >> i & 1))
 			continue;
 		tell_change(s, i, before[i], stay[i], all, one_by_one);
+		tell_ring(s, i);
 		tell_down(s, i, down[i]);
 		kick_queue(s, i);
 	}
@@ -312,6 +324,12 @@ static uint64_t component(const struct sim *s, unsigned n)
 	return c;
 }
 
+/* After a hiccup corosync may form a new ring of the same nodes. */
+static bool renews(struct sim *s, const struct sim_ring *r)
+{
+	return r->stalled && r->users == (unsigned)__builtin_popcountll(r->members) && sim_chance(s, 20);
+}
+
 static void reform_event(struct sim *s, uint64_t a, uint64_t b, void *data)
 {
 	for (unsigned i = 0; i < s->nnodes; i++) {
@@ -320,7 +338,7 @@ static void reform_event(struct sim *s, uint64_t a, uint64_t b, void *data)
 		if (!s->node[i].up || s->node[i].frozen)
 			continue;
 		c = component(s, i);
-		if (!s->node[i].ring || s->node[i].ring->members != c)
+		if (!s->node[i].ring || s->node[i].ring->members != c || renews(s, s->node[i].ring))
 			reform(s, c);
 		else if (s->node[i].ring->stalled) {
 			s->node[i].ring->stalled = false; /* a short hiccup, nobody was dropped */

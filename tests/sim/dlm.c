@@ -518,7 +518,8 @@ static void look(struct sim *s, uint64_t a, uint64_t b, void *data)
 		if (!nd->up || nd->frozen || !nd->daemon || nd->hung || !nd->ring || nd->ring->stalled)
 			continue;
 		leave_unused(s, n);
-		if (csv_machine_formed(nd->m) && csv_machine_quorate(nd->m))
+		/* A node that was dropped may have quorum too (two_node), but its DLM is no longer this one. */
+		if (!s->dlm.node[n].stale && csv_machine_formed(nd->m) && csv_machine_quorate(nd->m))
 			look_from(s, n);
 	}
 	forget_if_empty(s);

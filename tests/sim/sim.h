@@ -4,6 +4,7 @@
  * seed, one run: everything random comes from it, and time is simulated.
  *
  *	cpg.c    total order per ring, delays, partition, merge, last messages seen by few (EVS, agreed delivery)
+ *	quorum.c corosync's votequorum, and changes of its node list
  *	disk.c   LUN: slots, reservation keys, home blocks, journals, commands that land late or not at all
  *	model.c  csvfs: mounts, locks, writes, recovery orders (model_recover.c)
  *	world.c  clock, queue of events, faults, run
@@ -66,6 +67,31 @@ struct sim_ring {
 	struct sim_entry *log;
 	size_t n, cap;
 	unsigned users; /* nodes that are in it */
+	uint64_t seq;
+	unsigned expected;   /* votes */
+	bool waits, quorate; /* for all nodes; the verdict */
+	uint64_t decided;    /* when the verdict last changed */
+};
+
+/* ---- votequorum ---- */
+#define SIM_RINGS 1024u /* the last so many are remembered */
+struct sim_quorum {
+	enum { SIM_MAJORITY, SIM_TWO_NODE, SIM_QDEVICE, SIM_TIE_BREAKER, SIM_LAST_MAN } kind;
+	bool wait_for_all;
+	bool overrides, reloads; /* an administrator sets the expected votes; adds and removes the last node */
+	bool mixed;		 /* some csvlockds speak only version 8 */
+	unsigned listed;	 /* the first so many nodes are in the node list */
+	uint64_t rings;
+	uint64_t device_for, device_back; /* the ring that has the device's vote; the device is away until then */
+	uint64_t was_quorate[SIM_RINGS];  /* numbers of rings that had quorum at some time */
+};
+struct sim_votes {
+	unsigned expected;
+	bool quorate;
+	unsigned on_their_way; /* verdicts to its csvlockd */
+	uint64_t last;	       /* when the last of them arrives */
+	uint64_t told_ring;    /* what its csvlockd has been given */
+	struct csv_verdict told;
 };
 
 /* ---- LUN ---- */
@@ -184,6 +210,7 @@ struct sim_node {
 	uint64_t life; /* of corosync */
 	unsigned side; /* nodes on the same side hear each other */
 	struct sim_ring *ring;
+	struct sim_votes votes;
 	size_t cursor;	      /* entries delivered */
 	bool pump, sequencer; /* their events are scheduled */
 	uint64_t group;	      /* bit mask: group as delivered here */
@@ -240,7 +267,7 @@ struct sim {
 	unsigned nnodes, nslots;
 	uint64_t faults_end; /* no fault comes later */
 	unsigned pace;	     /* a csvfs does something so many times less often */
-	bool two_node;
+	struct sim_quorum quorum;
 	bool calm; /* no more faults */
 	int lost;  /* the node whose csvlockd never goes on; -1: none */
 	bool hangs; /* a run with little else than csvlockds that hang */
@@ -323,6 +350,17 @@ void sim_cpg_alone(struct sim *s, unsigned n); /* starts, or wakes: a ring of it
 void sim_cpg_down(struct sim *s, unsigned n);
 void sim_cpg_free(struct sim *s);
 
+/* ---- quorum.c ---- */
+void sim_quorum_shape(struct sim *s); /* chooses corosync's configuration */
+bool sim_quorum_lists(const struct sim *s, unsigned n);
+void sim_quorum_nodes(const struct sim *s, struct csv_machine_cfg *cfg);
+void sim_quorum_boot(struct sim *s, unsigned n);
+void sim_quorum_daemon(struct sim *s, unsigned n);	  /* its csvlockd has started */
+void sim_quorum_ring(struct sim *s, struct sim_ring *r); /* a new one, before its members enter it */
+void sim_quorum_tick(struct sim *s, uint64_t a, uint64_t b, void *data);
+void sim_quorum_before(struct sim *s, unsigned n, const struct csv_event *ev); /* the machine is given this next */
+void sim_quorum_told(struct sim *s, unsigned n, const struct csv_msg *msg);
+
 /* ---- disk.c ---- */
 bool sim_key_registered(const struct sim *s, uint64_t key);
 uint32_t sim_slot_over(const struct sim *s, uint32_t slot); /* the last of its lives that cannot write any more */
@@ -371,7 +409,8 @@ void sim_check_view(struct sim *s, unsigned n);   /* it has just formed one, its
 void sim_check_ends(struct sim *s, unsigned n);   /* its csvfs is about to be no more */
 void sim_check_bounds(struct sim *s, unsigned n); /* once the faults have ended nobody waits for long */
 void sim_check_point(struct sim *s, unsigned n);
-void sim_check_evict(struct sim *s, unsigned n);
+unsigned sim_check_voters(const struct csv_machine *m, const struct csv_event *ev);
+void sim_check_evict(struct sim *s, unsigned n, const struct csv_event *ev, unsigned before, unsigned voters);
 void sim_check_evicted(struct sim *s, unsigned n);
 bool sim_check_rest(const struct sim *s);     /* all is well */
 bool sim_check_answered(const struct sim *s); /* what was asked before rest_since */

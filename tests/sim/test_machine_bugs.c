@@ -23,6 +23,8 @@
 	X(SEEN_NOT_AWAITED)                                                                                            \
 	X(GRANT_TOLD_EARLY)                                                                                            \
 	X(L1_GRANT_WITHOUT_QUORUM)                                                                                     \
+	X(L1_STALE_VERDICT)                                                                                            \
+	X(L1_OWN_VERDICT_IGNORED)                                                                                      \
 	X(DENY_LOST)                                                                                                   \
 	X(L3_BACK_AFTER_FENCE)                                                                                         \
 	X(L9_STALE_LINE_WINS)                                                                                          \

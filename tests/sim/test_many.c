@@ -38,7 +38,8 @@ static void print(const uint64_t *tally)
 {
 	double views = (double)tally[SIM_T_VIEWS], msgs = (double)tally[SIM_T_FORM_MSGS];
 
-	printf("# 64 nodes: %.0f views of %.0f members on average; each took %.0f messages (START, HELLO, state) and"
+	printf("# 64 nodes: %.0f views of %.0f members on average; each took %.0f messages (START, QUORUM, HELLO, "
+	       "state) and"
 	       " %.0f KiB: %.1f messages a member\n",
 	       views, (double)tally[SIM_T_JOINS] / views, msgs / views, (double)tally[SIM_T_FORM_BYTES] / views / 1024,
 	       msgs / (double)tally[SIM_T_JOINS]);

@@ -159,7 +159,7 @@ static void count_forming(struct sim *s, const struct csv_action *a)
 {
 	uint8_t kind = ((const uint8_t *)a->data)[5];
 
-	if (kind != CSV_G_START && kind != CSV_G_HELLO && kind != CSV_G_SNAPSHOT)
+	if (kind != CSV_G_START && kind != CSV_G_QUORUM && kind != CSV_G_HELLO && kind != CSV_G_SNAPSHOT)
 		return;
 	s->form_msgs++;
 	s->form_bytes += a->len;
@@ -203,6 +203,7 @@ static void carry_out(struct sim *s, unsigned n, const struct csv_action *a)
 		sim_cpg_send(s, n, SIM_MSG, a->data, a->len);
 		break;
 	case CSV_ACT_CLIENT:
+		sim_quorum_told(s, n, &a->msg);
 		sim_check_told(s, n, &a->msg, own_ops(s, n, a));
 		send_to_fs(s, n, a);
 		break;
@@ -267,12 +268,16 @@ static void look_for_ended(struct sim *s, unsigned n)
 
 void sim_step(struct sim *s, unsigned n, const struct csv_event *ev)
 {
+	unsigned members, voters;
 	uint64_t stray;
 
 	if (sim_hang_keeps(s, n, ev))
 		return;
 	s->steps++;
 	sim_cover(s, n, ev);
+	sim_quorum_before(s, n, ev);
+	members = s->node[n].m->nconf;
+	voters = sim_check_voters(s->node[n].m, ev);
 	stray = sim_stray_before(s, n, ev);
 	csv_machine_step(s->node[n].m, ev, &s->actions);
 	sim_stray_after(s, n, stray);
@@ -280,7 +285,7 @@ void sim_step(struct sim *s, unsigned n, const struct csv_event *ev)
 	look_for_ended(s, n);
 	note_view(s, n);
 	sim_check_point(s, n);
-	sim_check_evict(s, n);
+	sim_check_evict(s, n, ev, members, voters);
 }
 
 static void stray_event(struct sim *s, uint64_t a, uint64_t b, void *data)
@@ -294,27 +299,25 @@ static void stray_event(struct sim *s, uint64_t a, uint64_t b, void *data)
 void sim_daemon_start(struct sim *s, unsigned n)
 {
 	struct sim_node *nd = &s->node[n];
-	struct csv_machine_cfg cfg = { .nodeid = n + 1, .cluster = "c", .nnodes = s->nnodes };
+	struct csv_machine_cfg cfg = { .nodeid = n + 1, .cluster = "c" };
 
-	for (unsigned i = 0; i < s->nnodes; i++) {
-		cfg.node[i].nodeid = i + 1;
-		cfg.node[i].votes = 1;
-		snprintf(cfg.node[i].name, sizeof(cfg.node[i].name), "n%u", i + 1);
-	}
-	cfg.two_node = s->two_node;
+	sim_quorum_nodes(s, &cfg);
 	cfg.reattach_ms = SIM_REATTACH_MS;
 	cfg.beat_ms = SIM_BEAT_MS;
 	cfg.evict_ms = SIM_EVICT_MS;
 	cfg.boot = csv_rng_next(&s->rng);
-	/* Some are a version ahead, as while a cluster is being upgraded. */
+	/* Some are a version ahead or behind, as while a cluster is being upgraded. */
 	cfg.version_min = CSV_GROUP_VERSION_MIN;
 	cfg.version_max = (uint8_t)(CSV_GROUP_VERSION + (cfg.boot >> 32 & 1));
+	if (s->quorum.mixed && cfg.boot >> 33 & 1)
+		cfg.version_max = CSV_GROUP_VERSION_MIN;
 	CSV_ASSERT(csv_machine_new(&cfg, &nd->m) == CSV_OK);
 	csv_machine_remember(nd->m, nd->memory, nd->nmemory);
 	nd->news = 0;
 	nd->daemon = true;
 	nd->joined = false;
-	sim_trace(s, "n%u csvlockd starts", n + 1);
+	sim_trace(s, "n%u csvlockd starts, version %u", n + 1, cfg.version_max);
+	sim_quorum_daemon(s, n);
 	sim_cpg_send(s, n, SIM_JOIN, NULL, nd->daemon_life);
 }
 
@@ -344,6 +347,7 @@ static void boot(struct sim *s, unsigned n)
 	sim_trace(s, "n%u boots", n + 1);
 	nd->up = true;
 	nd->inflight = 0;
+	sim_quorum_boot(s, n);
 	sim_cpg_alone(s, n);
 	sim_daemon_start(s, n);
 	sim_fs_start(s, n);
@@ -352,7 +356,9 @@ static void boot(struct sim *s, unsigned n)
 
 static void boot_event(struct sim *s, uint64_t n, uint64_t b, void *data)
 {
-	if (!s->node[n].up)
+	if (!sim_quorum_lists(s, (unsigned)n))
+		sim_at(s, 200 * SIM_MS, -1, NULL, boot_event, n, 0, NULL);
+	else if (!s->node[n].up)
 		boot(s, (unsigned)n);
 }
 
@@ -592,7 +598,6 @@ static void shape_few(struct sim *s)
 
 	s->nnodes = shape < 2 ? 2 : shape < 7 ? 3 : shape < 9 ? 4 : 5;
 	s->nslots = 8;
-	s->two_node = s->nnodes == 2 && sim_chance(s, 70);
 	s->hangs = sim_chance(s, 10);
 	s->faults_end = 12000 * SIM_MS;
 	s->pace = 1;
@@ -609,6 +614,8 @@ static void run(struct sim *s)
 {
 	s->lost = -1;
 	s->dlm.used = sim_chance(s, 40);
+	sim_quorum_shape(s);
+	sim_quorum_tick(s, 0, 0, NULL);
 	sim_dlm_init(s, sim_volume);
 	for (unsigned i = 0; i < s->nnodes; i++)
 		sim_at(s, sim_rand(s, 1500) * SIM_MS, -1, NULL, boot_event, i, 0, NULL);

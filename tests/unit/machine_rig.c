@@ -148,6 +148,49 @@ void rig_settle(struct rig *r)
 		deliver_next(r);
 }
 
+void rig_verdict(struct rig *r, unsigned mask, uint64_t ring, bool quorate)
+{
+	for (unsigned n = 0; n < r->nnodes; n++) {
+		struct csv_event ev = { .type = CSV_EV_VERDICT, .ring = ring ? ring : r->ring[n], .quorate = quorate };
+
+		if (mask >> n & 1 && !r->hung[n])
+			step(r, n, &ev);
+	}
+}
+
+void rig_ring(struct rig *r, unsigned mask)
+{
+	r->rings++;
+	for (unsigned n = 0; n < r->nnodes; n++) {
+		if (!(mask >> n & 1) || r->hung[n])
+			continue;
+		r->ring[n] = r->rings;
+		step(r, n, &(struct csv_event){ .type = CSV_EV_RING, .ring = r->rings });
+	}
+	if (!r->own_verdicts)
+		rig_verdict(r, mask, 0,
+			    (unsigned)__builtin_popcount(mask) * 2 > r->nnodes || (r->beats && r->nnodes == 2));
+}
+
+static void list_nodes(const struct rig *r, struct csv_machine_cfg *cfg, unsigned nnodes)
+{
+	cfg->nnodes = nnodes;
+	cfg->two_node = r->beats && nnodes == 2;
+	for (unsigned i = 0; i < nnodes; i++) {
+		cfg->node[i].nodeid = i + 1;
+		cfg->node[i].votes = 1;
+		snprintf(cfg->node[i].name, sizeof(cfg->node[i].name), "n%u", i + 1);
+	}
+}
+
+void rig_nodes(struct rig *r, unsigned node, unsigned nnodes)
+{
+	struct csv_machine_cfg cfg = { 0 };
+
+	list_nodes(r, &cfg, nnodes);
+	step(r, node - 1, &(struct csv_event){ .type = CSV_EV_NODES, .cfg = &cfg });
+}
+
 void rig_group(struct rig *r, unsigned mask, bool down)
 {
 	for (unsigned n = 0; n < r->nnodes; n++) {
@@ -165,6 +208,7 @@ void rig_group(struct rig *r, unsigned mask, bool down)
 		if (!r->hung[n])
 			step(r, n, &ev);
 	}
+	rig_ring(r, mask);
 }
 
 void rig_down(struct rig *r, unsigned nodes, unsigned told)
@@ -185,17 +229,11 @@ void rig_down(struct rig *r, unsigned nodes, unsigned told)
 static void machine(struct rig *r, unsigned n)
 {
 	static uint64_t boot;
-	struct csv_machine_cfg cfg = { .nodeid = n + 1, .cluster = "c", .nnodes = r->nnodes, .reattach_ms = 5000 };
+	struct csv_machine_cfg cfg = { .nodeid = n + 1, .cluster = "c", .reattach_ms = 5000 };
 
 	cfg.beat_ms = r->beats ? 1000 : 0;
 	cfg.evict_ms = RIG_SILENT * 1000;
-	cfg.two_node = r->beats && r->nnodes == 2;
-
-	for (unsigned i = 0; i < r->nnodes; i++) {
-		cfg.node[i].nodeid = i + 1;
-		cfg.node[i].votes = 1;
-		snprintf(cfg.node[i].name, sizeof(cfg.node[i].name), "n%u", i + 1);
-	}
+	list_nodes(r, &cfg, r->nnodes);
 	cfg.version_min = r->versions[n][0];
 	cfg.version_max = r->versions[n][1];
 	cfg.boot = ++boot;

@@ -51,6 +51,8 @@ struct rig {
 	bool again;		     /* HELLO says that REATTACH follows */
 	struct csv_dlm_order orders[RIG_NODES][RIG_GOT];
 	unsigned norders[RIG_NODES];
+	uint64_t rings, ring[RIG_NODES]; /* how many there were; the one that each node is in */
+	bool own_verdicts; /* the test calls rig_verdict(); else a majority, or one of two beating nodes, is quorate */
 	uint32_t killed; /* last node whose corosync was to end; 0: none */
 };
 
@@ -65,6 +67,12 @@ void rig_close(struct rig *r);
 void rig_settle(struct rig *r);
 /* Nodes (bit mask, bit 0: node 1) become a group of their own; `down`: the others' nodes are gone. Does not settle. */
 void rig_group(struct rig *r, unsigned mask, bool down);
+/* Nodes (bit mask) are told of a new ring, and of no change of the group. Does not settle. */
+void rig_ring(struct rig *r, unsigned mask);
+/* corosync tells nodes (bit mask) its verdict for a ring; 0: the one that they are in. Does not settle. */
+void rig_verdict(struct rig *r, unsigned mask, uint64_t ring, bool quorate);
+/* A node is told that the node list has nodes 1..nnodes. Does not settle. */
+void rig_nodes(struct rig *r, unsigned node, unsigned nnodes);
 /* Nodes (bit mask) have left the ring, as those of another mask are told; their csvlockd left the group before. Settles. */
 void rig_down(struct rig *r, unsigned nodes, unsigned told);
 /* A machine begins again, without state and not in the group; it has what its predecessor left it. */

@@ -126,15 +126,24 @@ static void test_one_vote_is_not_enough(void **state)
 	assert_int_equal(members(1), 3);
 }
 
-/* One of three cannot put the second out, however long it is silent. */
+/* Without corosync's quorum nobody is evicted, however long it is silent. With it, one of two members is enough. */
 static void test_no_quorum(void **state)
 {
+	rig.own_verdicts = true;
 	rig_group(&rig, 5, true);
+	rig_verdict(&rig, 5, 0, false);
 	rig_settle(&rig);
 	rig_hang(&rig, 3);
 	beats(1);
 	beats(1);
+	vote(1, 3, rig.m[0]->start);
 	assert_int_equal(members(1), 5);
+	rig_verdict(&rig, 1, 0, true);
+	beats(1);
+	assert_int_equal(members(1), 1);
+	assert_true(csv_machine_quorate(rig.m[0]));
+	rig_go_on(&rig, 3);
+	assert_true(rig.evicted[2]);
 }
 
 /* Who stood still itself has nobody to blame when it wakes. */
@@ -183,8 +192,7 @@ static void test_two_accuse_each_other(void **state)
 	vote(3, 1, view);
 	vote(2, 1, view);
 	assert_int_equal(members(2), 6);
-	vote(1, 3, rig.m[1]->start);
-	vote(2, 3, rig.m[1]->start);
+	vote(1, 3, rig.m[1]->start); /* would decide, if it counted */
 	assert_int_equal(members(2), 6);
 	rig_go_on(&rig, 1);
 	assert_true(rig.evicted[0]);

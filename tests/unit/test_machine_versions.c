@@ -11,6 +11,7 @@
 #include "tests/unit/machine_rig.h"
 
 #define NOW CSV_GROUP_VERSION
+#define OLDEST CSV_GROUP_VERSION_MIN
 #define ALL 7u
 
 static struct rig rig;
@@ -130,15 +131,15 @@ static void test_old_one_is_refused(void **state)
 
 	rig_mount(&rig, 1, 0);
 	rig_mount(&rig, 2, 1);
-	replace(3, NOW - 2, NOW - 1, ALL);
+	replace(3, OLDEST - 2, OLDEST - 1, ALL);
 	expect_version(3, NOW);
 	assert_string_equal(rig.error[0],
 			    text("node n3 is refused: it speaks message versions %u to %u, this group %u; "
 				 "install the same csvlockd there",
-				 NOW - 2, NOW - 1, NOW));
+				 OLDEST - 2, OLDEST - 1, NOW));
 	assert_string_equal(rig.error[1], rig.error[0]);
 	assert_non_null(strstr(rig.error[2], text("this node's csvlockd speaks message versions %u to %u, the group %u",
-						  NOW - 2, NOW - 1, NOW)));
+						  OLDEST - 2, OLDEST - 1, NOW)));
 	assert_int_equal(rig.errors, 3);
 	expect_grant(1, 5, NOW);
 	rig_lock(&rig, 2, csv_res(CSV_RES_INODE, 6), CSV_EX, 0);
@@ -150,7 +151,7 @@ static void test_old_one_is_refused(void **state)
 	why = rig_take(&rig, 3, CSV_MSG_ERROR);
 	assert_non_null(why);
 	assert_int_equal(why->err, CSV_PROTO);
-	assert_non_null(strstr(why->text, text("versions %u to %u", NOW - 2, NOW - 1)));
+	assert_non_null(strstr(why->text, text("versions %u to %u", OLDEST - 2, OLDEST - 1)));
 	assert_true(rig.closed[2]);
 
 	/* The right one is installed. */

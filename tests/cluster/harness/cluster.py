@@ -36,6 +36,7 @@ class Cluster:
     # After a message the token rests when it has been round three times, and not thirty: three nodes share these processors.
     totem_options = {"crypto_model": "openssl", "crypto_cipher": "aes256", "crypto_hash": "sha256", "seqno_unchanged_const": 3}
     link_options = {}
+    quorum_options = None  # corosync's whole quorum section; None: votequorum, with two_node for two nodes
 
     def __init__(self, name=None, nodes=3, lun_size="8G", luns=1, token_ms=1000, use_csvfs=True):
         if not 1 <= nodes <= MAX_NODES:

@@ -51,15 +51,23 @@ def config_text(cluster, number):
     for other in cluster.nodes:
         text += (f"    node {{\n        nodeid: {other.number}\n        name: {other.name}\n"
                  f"        ring0_addr: {address('clus', other.number)}\n    }}\n")
-    text += f"}}\nquorum {{\n    provider: corosync_votequorum\n    expected_votes: {len(cluster.nodes)}\n"
-    if len(cluster.nodes) == 2:
-        text += "    two_node: 1\n"
-    return text + "}\n" + _SYSTEM.format(state=node.dir / "corosync", log=log_file(node))
+    return text + "}\n" + quorum_text(cluster) + _SYSTEM.format(state=node.dir / "corosync", log=log_file(node))
+
+
+def quorum_text(cluster):
+    """The quorum section of corosync.conf."""
+    options = cluster.quorum_options
+    if options is None:
+        options = {"provider": "corosync_votequorum", "expected_votes": len(cluster.nodes)}
+        if len(cluster.nodes) == 2:
+            options["two_node"] = 1
+    return option_lines({"quorum": options}, "")
 
 
 def option_lines(options, indent="    "):
-    """Options as corosync.conf has them, a line each."""
-    return "".join(f"{indent}{key}: {value}\n" for key, value in options.items())
+    """Options as corosync.conf has them, a line each; a dict is a section."""
+    return "".join(f"{indent}{key} {{\n{option_lines(value, indent + '    ')}{indent}}}\n" if isinstance(value, dict)
+                   else f"{indent}{key}: {value}\n" for key, value in options.items())
 
 
 def link_text(options):
@@ -80,10 +88,22 @@ def begin_start(cluster, number):
     if node.pid_of("corosync"):
         return
     (node.dir / "corosync").mkdir(exist_ok=True)
+    node.spawn("corosync", ["corosync", "-f", "-c", write_config(cluster, node)])
+
+
+def write_config(cluster, node):
+    """Write a node's corosync.conf; returns its path."""
     conf = node.dir / "corosync.conf"
-    conf.write_text(config_text(cluster, number), encoding="utf-8")
+    conf.write_text(config_text(cluster, node.number), encoding="utf-8")
     os.chmod(conf, 0o600)
-    node.spawn("corosync", ["corosync", "-f", "-c", conf])
+    return conf
+
+
+def reload(cluster, running):
+    """Give the nodes that run the cluster's present node list, as an administrator does."""
+    for node in running:
+        write_config(cluster, node)
+    running[0].run(["corosync-cfgtool", "-R"])
 
 
 def membership(node):
