@@ -30,7 +30,7 @@ static void tell(struct csv_mount *m, const struct csv_handle *h, enum csv_handl
 	msg.handle.ino = h->ref.ino;
 	msg.handle.gen = h->ref.gen;
 	msg.handle.pid = h->pid;
-	msg.handle.writable = h->writable;
+	msg.handle.writable = h->writable && !h->idle;
 	msg.handle.state = state;
 	msg.handle.epoch = epoch;
 	csv_vm_of(m->vms, h->pid, msg.handle.vm);
@@ -42,7 +42,7 @@ static enum csv_handle_state state_of(struct csv_mount *m, const struct csv_hand
 	struct csv_lease l;
 
 	*epoch = 0;
-	if (!h->writable)
+	if (!h->writable || h->idle)
 		return CSV_HANDLE_OPEN;
 	if (h->revoked)
 		return CSV_HANDLE_REVOKED;
@@ -231,10 +231,10 @@ static void close_one(void *arg, struct csv_handle *h)
 
 void csv_mount_handle_closes(struct csv_mount *m, struct csv_handle *h)
 {
-	if (!in_cluster(m) || !h->image)
+	if (!h->image)
 		return;
 	csv_handle_with(m->handles, h, close_one, NULL);
-	if (h->last_io_ns)
+	if (in_cluster(m) && h->last_io_ns)
 		csv_handoffs_closed(m->handoffs, h->ref.ino, h->last_io_ns);
 }
 

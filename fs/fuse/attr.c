@@ -2,6 +2,7 @@
 /* Attributes: getattr, setattr with truncation, statfs. */
 #include <sys/statvfs.h>
 
+#include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
 #include "fs/lock/lease.h"
 
@@ -67,6 +68,8 @@ static enum csv_err truncate_body(struct csv_freq *r)
 		return S_ISDIR(r->attr.mode) ? CSV_ISDIR : CSV_INVAL;
 	if (r->attr.lease && !(r->handle && r->handle->lease))
 		TRY(freq_lease(r));
+	else if (r->attr.lease)
+		TRY(inuse_check_handle(r));
 	TRY(freq_file(r, r->attr.ref));
 	TRY(freq_enter(r, true, &g));
 	r->gate.file = r->file;

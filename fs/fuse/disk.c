@@ -84,7 +84,7 @@ static void find_writer(void *arg, struct csv_handle *h)
 /* BUSY: another process of this node is writing the file, for example a copy that has not finished. */
 static enum csv_err check_no_writer(struct csv_freq *r)
 {
-	struct writer w = { .ref = r->attr.ref, .except = csv_process_of(r->pid) };
+	struct writer w = { .ref = r->attr.ref, .except = r->handle ? r->handle->pid : csv_process_of(r->pid) };
 
 	csv_handle_each(r->m->handles, find_writer, &w);
 	if (!w.pid)
@@ -96,14 +96,15 @@ static enum csv_err check_no_writer(struct csv_freq *r)
 	return CSV_BUSY;
 }
 
-static enum csv_err mark_opened(struct csv_freq *r)
+enum csv_err disk_mark(struct csv_freq *r, bool writes)
 {
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_missing(r));
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	if (r->attr.lease)
 		return CSV_OK;
-	TRY(check_no_writer(r));
+	if (writes)
+		TRY(check_no_writer(r));
 	TRY(freq_hold(r, CSV_RES_LEASE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
@@ -112,11 +113,11 @@ static enum csv_err mark_opened(struct csv_freq *r)
 
 enum csv_err disk_mark_opened(struct csv_freq *r)
 {
-	enum csv_err err = mark_opened(r);
-	bool cannot = err == CSV_BUSY || (err == CSV_NOSPC && !r->ctx.need.n);
+	bool writes = (r->u.open.flags & O_ACCMODE) != O_RDONLY;
+	enum csv_err err = disk_mark(r, writes);
 
-	/* A reader can do without the mark. A writer cannot: it would have no lease. */
-	return cannot && (r->u.open.flags & O_ACCMODE) == O_RDONLY ? CSV_OK : err;
+	/* On a full volume a reader can do without the mark. A writer cannot: it would have no lease. */
+	return !writes && err == CSV_NOSPC && !r->ctx.need.n ? CSV_OK : err;
 }
 
 /* ---- by name -------------------------------------------------------------------------- */
@@ -151,7 +152,7 @@ void disk_mark_named(struct csv_freq *r, struct csv_iref file)
 			 (unsigned long long)file.ino, csv_err_text(err));
 }
 
-/* ---- handles that are older than the mark ---------------------------------------------- */
+/* ---- write handles without a share ----------------------------------------------------- */
 
 struct late_share {
 	struct csv_freq *r;
@@ -163,11 +164,12 @@ static void give_share(void *arg, struct csv_handle *h)
 {
 	struct late_share *s = arg;
 
-	if (h->lease)
-		return;
-	memcpy(h->vm, s->vm, sizeof(h->vm));
-	h->lease = s->r->lease;
-	s->r->lease = NULL;
+	if (!h->lease) {
+		memcpy(h->vm, s->vm, sizeof(h->vm));
+		h->lease = s->r->lease;
+		s->r->lease = NULL;
+	}
+	h->idle = false;
 	h->image = true;
 }
 
@@ -175,7 +177,7 @@ enum csv_err disk_lease_late(struct csv_freq *r)
 {
 	struct late_share s = { .r = r };
 
-	if (r->handle->image && !r->leasing)
+	if (r->handle->image && !r->handle->idle && !r->leasing)
 		return CSV_OK;
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	if (!r->attr.lease)

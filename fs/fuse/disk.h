@@ -7,10 +7,9 @@
 
 /* Whether this open, of the plain file in r->attr, is that of a VM which opens a disk. */
 bool disk_is_opened(const struct csv_freq *r);
-/*
- * Marks r->ref for such an open; names its own locks, in a worker.  BUSY: another process of this node writes the file.
- * An open for reading gets OK even if the file could not be marked.
- */
+/* Marks r->ref; names its own locks, in a worker.  BUSY: the VM `writes`, and so does another process here. */
+enum csv_err disk_mark(struct csv_freq *r, bool writes);
+/* The same for such an open.  An open for reading gets OK even if there is no space for the mark. */
 enum csv_err disk_mark_opened(struct csv_freq *r);
 /* Whether this create makes a log, which does not inherit the flag of its directory. */
 bool disk_creates_log(const struct csv_freq *r);
@@ -23,8 +22,8 @@ enum csv_err disk_hold_named(struct csv_freq *r, struct csv_iref file, bool *wan
 void disk_mark_named(struct csv_freq *r, struct csv_iref file);
 
 /*
- * Before a write through r->handle, with the inode held.  If the file became an image after the handle was opened, the
- * handle takes the lease now.  LEASED: somebody else has it.
+ * Before a write through r->handle, with the inode held.  If the file became an image after the handle was opened, or
+ * the handle is idle, it takes the lease now.  LEASED: somebody else has it.
  */
 enum csv_err disk_lease_late(struct csv_freq *r);
 

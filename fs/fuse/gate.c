@@ -18,7 +18,7 @@ enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g)
 		*g = gates;
 	}
 	/* The handle may have changed while we waited for the gate's lock. */
-	if (h && (h->revoked || (write && h->image && !h->lease))) {
+	if (h && (h->revoked || (write && h->image && !h->lease && !h->idle))) {
 		freq_leave(*g);
 		return h->revoked ? CSV_STALE : CSV_BUSY;
 	}

@@ -66,7 +66,7 @@ static enum csv_err count_extents(struct csv_freq *r, uint64_t *count)
  * What the lease block says.  Ours is in memory.  Nobody's lock: the block, wherever it is at the moment.  Another's
  * lock: it was written home before the open that took it was answered.
  */
-static enum csv_err lease_now(struct csv_freq *r, struct csv_lease *l)
+enum csv_err image_lease_now(struct csv_freq *r, struct csv_lease *l)
 {
 	struct csv_fs *fs = &r->m->fs;
 	enum csv_err err;
@@ -90,7 +90,7 @@ static enum csv_err lease_info(struct csv_freq *r, struct csv_ioctl_image *out)
 
 	if (!r->attr.lease)
 		return CSV_OK;
-	TRY(lease_now(r, &l));
+	TRY(image_lease_now(r, &l));
 	out->lease_mode = l.mode;
 	out->lease_run = l.run;
 	out->lease_nodeid = l.nodeid;

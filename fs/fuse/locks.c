@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <sys/file.h>
 
+#include "fs/fuse/backing.h"
 #include "fs/fuse/caller.h"
 #include "fs/fuse/ops.h"
 #include "fs/lock/brl.h"
@@ -165,6 +166,20 @@ void op_getlk(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi, struct
 	start(q);
 }
 
+static void start_if_allowed(void *arg, enum csv_err err)
+{
+	struct lockreq *q = arg;
+	struct csv_mount *m = q->m;
+
+	if (err == CSV_OK) {
+		start(q);
+		return;
+	}
+	fuse_reply_err(q->req, csv_err_errno(err));
+	free(q);
+	atomic_fetch_sub(&m->ops, 1);
+}
+
 void op_setlk(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi, struct flock *lock, int sleep)
 {
 	struct lockreq *q = lockreq_new(req, fi, lock);
@@ -173,7 +188,7 @@ void op_setlk(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi, struct
 		return;
 	q->range.wait = sleep && lock->l_type != F_UNLCK;
 	q->range.process = q->range.wait && csv_caller_is_process(fuse_req_ctx(req)->pid);
-	start(q);
+	backing_before_lock(q->m, &q->range.brl, (uint32_t)fuse_req_ctx(req)->pid, start_if_allowed, q);
 }
 
 void op_flock(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi, int op)

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Names: lookup, make, link, remove, rename. */
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/sysmacros.h>
 
 #include "fs/fuse/caller.h"
 #include "fs/fuse/disk.h"
+#include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
 #include "fs/lock/opendir.h"
 #include "lib/bug.h"
@@ -218,6 +220,7 @@ static enum csv_err unlink_body(struct csv_freq *r)
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
 	TRY(find(r, r->ref, r->name, CSV_EX, &victim));
+	TRY(inuse_check_name(r, victim));
 	do
 		err = csv_unlink(&r->ctx, r->ref, r->name, victim, &nlink, &r->tid);
 	while (may_after_all(r, err));
@@ -287,6 +290,19 @@ static enum csv_err rename_find(struct csv_freq *r, struct csv_rename *mv)
 	return freq_missing(r);
 }
 
+/* QEMU opens its files again by name, so a disk that is renamed is as lost to it as one that is replaced. */
+static enum csv_err rename_check_use(struct csv_freq *r, const struct csv_rename *mv)
+{
+	bool moved_first = mv->moved.ino < mv->replaced.ino; /* lock order */
+
+	if (mv->replaced.ino == mv->moved.ino || (mv->replaced.ino && mv->flags & RENAME_NOREPLACE))
+		return CSV_OK; /* nothing will change */
+	if (!mv->replaced.ino)
+		return inuse_check_name(r, mv->moved);
+	TRY(inuse_check_name(r, moved_first ? mv->moved : mv->replaced));
+	return inuse_check_name(r, moved_first ? mv->replaced : mv->moved);
+}
+
 static enum csv_err rename_body(struct csv_freq *r)
 {
 	struct csv_rename mv = {
@@ -308,6 +324,7 @@ static enum csv_err rename_body(struct csv_freq *r)
 		TRY(freq_hold(r, CSV_RES_INODE, r->up[i], CSV_PR));
 	TRY(freq_hold_ags(r));
 	TRY(rename_find(r, &mv));
+	TRY(rename_check_use(r, &mv));
 	TRY(disk_hold_named(r, mv.moved, &image));
 	do
 		err = csv_rename(&r->ctx, &mv, &nlink, &r->tid);

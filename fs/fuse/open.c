@@ -6,6 +6,7 @@
 
 #include "fs/fuse/caller.h"
 #include "fs/fuse/disk.h"
+#include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
 #include "fs/handoff.h"
 #include "fs/lock/handoff.h"
@@ -22,12 +23,14 @@ static void handle_drop(struct csv_mount *m, struct csv_handle *h)
 	csv_mount_handle_gone(m, h);
 	csv_handle_del(m->handles, h);
 	csv_hold_unpin(m->locks, csv_res(CSV_RES_OPEN, h->ref.ino));
+	if (h->uses)
+		csv_hold_unpin(m->locks, csv_res_use(h->ref.ino));
 	csv_file_put(m->data, h->file);
 	free(h);
 }
 
-/* inode PR and open.I PR are held; the latter becomes the handle's. */
-static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref)
+/* inode PR and open.I PR are held, with `uses` also use.I PR; the last two become the handle's. */
+static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 {
 	struct csv_handle *h;
 
@@ -47,6 +50,9 @@ static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref)
 	h->file = r->file;
 	csv_file_hold(r->m->data, h->file);
 	csv_hold_pin(&r->op, csv_res(CSV_RES_OPEN, ref.ino));
+	h->uses = uses;
+	if (uses)
+		csv_hold_pin(&r->op, csv_res_use(ref.ino));
 	CSV_STOP("OPEN", "leased");
 	csv_handle_add(r->m->handles, h);
 	csv_mount_handle_join(r->m, h);
@@ -134,6 +140,7 @@ static enum csv_err mark_body(struct csv_freq *r)
 
 static enum csv_err open_body(struct csv_freq *r)
 {
+	bool writes = (r->u.open.flags & O_ACCMODE) != O_RDONLY, uses;
 	char vm[CSV_VMNAME_MAX + 1];
 
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
@@ -146,11 +153,14 @@ static enum csv_err open_body(struct csv_freq *r)
 		freq_next(r, mark_body);
 		return FREQ_LATER;
 	}
-	if (r->attr.lease) {
-		csv_vm_of(r->m->vms, r->pid, vm);
-		TRY((r->u.open.flags & O_ACCMODE) != O_RDONLY ? lease_or_arm(r, vm) : read_for_vm(r, vm));
-	}
-	return handle_make(r, r->attr.ref);
+	if (!r->attr.lease)
+		return handle_make(r, r->attr.ref, false);
+	csv_vm_of(r->m->vms, r->pid, vm);
+	uses = !writes && csv_vm_is_name(vm);
+	if (uses)
+		TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));
+	TRY(writes ? lease_or_arm(r, vm) : read_for_vm(r, vm));
+	return handle_make(r, r->attr.ref, uses);
 }
 
 void op_open(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)

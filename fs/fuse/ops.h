@@ -95,6 +95,9 @@ void op_lseek(fuse_req_t req, fuse_ino_t node, off_t off, int whence, struct fus
 void trim_start(fuse_req_t req, const void *in, size_t in_size, size_t out_size);
 
 /* image.c */
+struct csv_lease;
+/* What the lease of the image in r->attr says, whoever has it; the inode is held. WAIT: run again. */
+enum csv_err image_lease_now(struct csv_freq *r, struct csv_lease *l);
 void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct fuse_file_info *fi, unsigned flags,
 	      const void *in, size_t in_size, size_t out_size);
 

@@ -8,6 +8,7 @@
 #include <sys/sysmacros.h>
 
 #include "fs/fuse/caller.h"
+#include "fs/fuse/inuse.h"
 #include "fs/lock/handoff.h"
 #include "fs/lock/lease.h"
 #include "fs/lock/vm.h"
@@ -389,9 +390,14 @@ enum csv_err freq_lease(struct csv_freq *r)
 		return CSV_OK;
 	csv_why_init(&why);
 	csv_vm_of(r->m->vms, r->pid, vm);
-	if (!r->leasing && r->m->handoffs && !csv_lease_held(r->m->leases, r->attr.ref, NULL) &&
-	    !csv_handoffs_may_take(r->m->handoffs, r->attr.ref.ino))
-		return CSV_LEASED; /* H3: a handoff decides whose it is */
+	if (!r->leasing && r->m->handoffs && !csv_lease_held(r->m->leases, r->attr.ref, NULL)) {
+		if (!csv_handoffs_may_take(r->m->handoffs, r->attr.ref.ino))
+			return CSV_LEASED; /* H3: a handoff decides whose it is */
+		/* A QEMU that waits for a migration opens what the same VM still uses at the source. */
+		err = csv_caller_is_incoming((pid_t)r->pid) ? CSV_OK : inuse_check_data(r);
+		if (err != CSV_OK)
+			return err;
+	}
 	err = csv_lease_open(r->m->leases, &r->op, r->attr.ref, r->attr.lease, vm, &r->lease, &why);
 	if (err == CSV_OK && r->leasing) /* home, where others find whose it is (csv_lease_peek) */
 		err = csv_journal_sync_res(&r->m->fs, csv_res(CSV_RES_LEASE, r->attr.ref.ino));

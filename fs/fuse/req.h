@@ -51,6 +51,7 @@ struct csv_freq {
 	uint64_t tid;
 
 	struct csv_iref ref, ref2;             /* node ids of the request */
+	uint64_t not_leased;                   /* inuse.c: inode whose lease names no other VM; 0: none yet */
 	struct csv_iref victim;                /* reap.c */
 	char *name, *name2;                    /* copies */
 	struct csv_attr attr;
@@ -117,6 +118,12 @@ struct csv_freq {
 			struct csv_acl_caller keep_sgid;
 			uint32_t *groups;      /* the caller's; free()d with the request */
 		} xattr;
+		struct {
+			uint64_t handle;       /* its number */
+			void (*go)(void *arg, enum csv_err err);
+			void *arg;
+			enum csv_err err;
+		} backing;
 		struct reaping *reaping;       /* reap.c: the round that it belongs to */
 	} u;
 };
@@ -184,7 +191,7 @@ enum csv_err freq_wait(struct csv_freq *r, bool write);
 enum csv_err freq_file(struct csv_freq *r, struct csv_iref ref);
 /*
  * Takes a share in the lease of r->attr's image for the VM of the request's process. CSV_WAIT: park and run again with all
- * locks named; LEASED: another VM has it, the log says which.
+ * locks named; LEASED: another VM has it or reads it, the log says which.
  */
 enum csv_err freq_lease(struct csv_freq *r);
 /* Attributes as this node sees them; inode held PR. */

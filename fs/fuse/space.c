@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "fs/fuse/disk.h"
+#include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
 
 /* In a worker; no other I/O touches the file. */
@@ -31,6 +32,8 @@ static enum csv_err falloc_body(struct csv_freq *r)
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
 	TRY(disk_lease_late(r));
+	if (r->u.falloc.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE))
+		TRY(inuse_check_handle(r));
 	TRY(privs_drop(r, r->ctx.uid != 0));
 	TRY(freq_enter(r, true, &g));
 	r->gate.file = r->handle->file;

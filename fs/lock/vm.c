@@ -186,3 +186,11 @@ bool csv_vm_registered(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX
 	pthread_mutex_unlock(&v->mutex);
 	return !none && find_name(v, pid, name);
 }
+
+bool csv_vm_is_name(const char *vm)
+{
+	int end = 0;
+
+	(void)sscanf(vm, "%*[0-9]:%*[0-9]%n", &end);
+	return vm[end] != 0;
+}

@@ -23,5 +23,7 @@ enum csv_err csv_vm_set(struct csv_vms *v, uint32_t pid, const char *name);
 void csv_vm_of(struct csv_vms *v, uint32_t pid, char vm[CSV_VMNAME_MAX + 1]);
 /* The same; false if the process belongs to no registered VM, and then `vm` says nothing. Faster if there is none. */
 bool csv_vm_registered(struct csv_vms *v, uint32_t pid, char vm[CSV_VMNAME_MAX + 1]);
+/* Whether `vm`, as csv_vm_of() gives it on any node, is a registered name and not "pid:starttime". */
+bool csv_vm_is_name(const char *vm);
 
 #endif

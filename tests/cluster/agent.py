@@ -4,6 +4,7 @@
 Each line on standard input is a JSON list [operation, arguments...]; each answer one JSON object with
 "ok" (the result) or "errno".  Tests drive it through Agent (agents.py).
 """
+import ctypes
 import errno
 import fcntl
 import json
@@ -72,6 +73,13 @@ def op_ftruncate(name, length):
 
 def op_fallocate(name, offset, length):
     os.posix_fallocate(files[name], offset, length)
+
+
+def op_punch(name, offset, length):
+    keep_size_and_punch_hole = 3
+    libc = ctypes.CDLL(None, use_errno=True)
+    if libc.fallocate(files[name], keep_size_and_punch_hole, ctypes.c_long(offset), ctypes.c_long(length)):
+        raise OSError(ctypes.get_errno(), "fallocate")
 
 
 def op_fsync(name):

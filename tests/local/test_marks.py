@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import subprocess
+import time
 
 import pytest
 
@@ -16,11 +17,11 @@ def is_image(volume, path):
 
 
 @contextlib.contextmanager
-def qemu(*words):
+def qemu(*words, pass_fds=()):
     """A QEMU without a machine; yields its process once it has opened its files, or has ended."""
     with subprocess.Popen(["qemu-system-x86_64", "-machine", "none", "-nodefaults", "-display", "none",
                            "-qmp", "stdio", *words], text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                          stderr=subprocess.PIPE) as child:
+                          stderr=subprocess.PIPE, pass_fds=pass_fds) as child:
         try:
             with contextlib.suppress(BrokenPipeError):
                 os.write(child.stdin.fileno(), json.dumps({"execute": "qmp_capabilities"}).encode())
@@ -130,3 +131,56 @@ def test_qemu_is_refused_a_file_that_is_still_being_copied(volume, mnt):
         copy.write(bytes(4096))
     with qemu(*disk(mnt / "disk")) as vm:
         assert vhd(volume, "info", mnt / "disk")["lease"]["vm"].startswith(f"{vm.pid}:")
+
+
+def execute(vm, command, **arguments):
+    os.write(vm.stdin.fileno(), json.dumps({"execute": command, "arguments": arguments}).encode())
+    lines = (line for line in vm.stdout if line.startswith("{"))  # qemu-io prints there, too
+    answer = next(answer for answer in map(json.loads, lines) if "event" not in answer)
+    assert "return" in answer, answer
+    return answer["return"]
+
+
+def wait_for(check):
+    deadline = time.monotonic() + 30
+    while not check():
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+
+
+def test_a_descriptor_that_is_passed_to_qemu_is_leased(volume, mnt):
+    (mnt / "disk").write_bytes(bytes(1 << 20))
+    with open(mnt / "disk", "r+b") as opened:
+        words = ["-add-fd", f"fd={opened.fileno()},set=1", "-drive", "if=none,id=d,format=qcow2,auto-read-only=off,"
+                 "file=/dev/fdset/1"]
+        subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", mnt / "disk", "1M"], check=True)
+        with qemu(*words, pass_fds=[opened.fileno()]) as vm:
+            assert vhd(volume, "info", mnt / "disk")["lease"]["vm"].startswith(f"{vm.pid}:")
+
+
+def test_a_backing_file_gives_its_lease_up_until_a_commit(volume, mnt):
+    """QEMU keeps the descriptor of a file node that was added by itself, whatever becomes of the image."""
+    def mode(name):
+        return vhd(volume, "info", mnt / name)["lease"]["mode"]
+
+    def add(name, **options):
+        execute(vm, "blockdev-add", driver="file", filename=str(mnt / name), **{"node-name": f"{name}-file"})
+        execute(vm, "blockdev-add", driver="qcow2", file=f"{name}-file", **{"node-name": name}, **options)
+
+    for name in ("base", "top"):
+        subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", mnt / name, "1M"], check=True)
+    with qemu() as vm:
+        add("base")
+        add("top", backing=None)
+        assert (mode("base"), mode("top")) == ("exclusive", "exclusive")
+        execute(vm, "blockdev-snapshot", node="base", overlay="top")
+        wait_for(lambda: mode("base") == "none")
+        execute(vm, "human-monitor-command", **{"command-line": 'qemu-io top "write -P 7 0 4096"'})
+        execute(vm, "block-commit", device="top", **{"job-id": "commit"})
+        assert mode("base") == "exclusive"
+        wait_for(lambda: execute(vm, "query-jobs")[0]["status"] == "ready")
+        execute(vm, "job-complete", id="commit")
+        wait_for(lambda: not execute(vm, "query-jobs"))
+        execute(vm, "quit")
+        vm.wait(30)
+    subprocess.run(["qemu-io", "-r", "-U", "-c", "read -P 7 0 4096", mnt / "base"], check=True, capture_output=True)

@@ -6,6 +6,7 @@
 
 #include "csv/disk.h"
 #include "lib/brl.h"
+#include "lib/lock_use.h"
 #include "tools/csvadm.h"
 
 static void on_lock(void *arg, const struct csv_msg *msg)
@@ -16,8 +17,7 @@ static void on_lock(void *arg, const struct csv_msg *msg)
 
 	if (msg->type != CSV_MSG_LOCK_ITEM || l->res_type >= CSV_RES_TYPES || l->mode > CSV_EX)
 		return;
-	snprintf(name, sizeof(name), "%s.%llu", csv_res_type_name((enum csv_res_type)l->res_type),
-		 (unsigned long long)l->res_id);
+	csv_res_to_text(csv_res((enum csv_res_type)l->res_type, l->res_id), name, sizeof(name));
 	o = json_object();
 	csv_out_str(o, "resource", name);
 	csv_out_str(o, "mode", csv_mode_name((enum csv_mode)l->mode));

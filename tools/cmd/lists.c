@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/number.h"
+#include "lib/lock_use.h"
 #include "tools/csvadm.h"
 
 struct locks {
@@ -16,7 +17,7 @@ static bool wanted(const struct locks *to, const struct csv_msg_lock *l)
 {
 	if (!to->inode)
 		return true;
-	return l->res_id == to->inode &&
+	return (l->res_id & ~CSV_RES_USE_BIT) == to->inode &&
 	       (l->res_type == CSV_RES_INODE || l->res_type == CSV_RES_OPEN || l->res_type == CSV_RES_LEASE);
 }
 
@@ -26,8 +27,7 @@ static json_t *resource(json_t *list, const struct csv_msg_lock *l)
 	json_t *o = json_array_get(list, json_array_size(list) - 1);
 	char name[64];
 
-	snprintf(name, sizeof(name), "%s.%llu", csv_res_type_name((enum csv_res_type)l->res_type),
-		 (unsigned long long)l->res_id);
+	csv_res_to_text(csv_res((enum csv_res_type)l->res_type, l->res_id), name, sizeof(name));
 	if (o && !strcmp(json_string_value(json_object_get(o, "resource")), name))
 		return o;
 	o = json_object();

@@ -1,0 +1,199 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * After a snapshot QEMU only reads the old disk.  With auto-read-only it opens the file again for reading and closes
+ * the old descriptor, which gives the lease back.  Otherwise it keeps the descriptor that it has, and only its locks
+ * tell (block/file-posix.c, RAW_LOCK_PERM_BASE and RAW_LOCK_SHARED_BASE):
+ *
+ *	byte 101   byte 201
+ *	locked     any        QEMU writes the file
+ *	free       locked     it only reads, and lets nobody else write: a backing file
+ *	free       free       it does not use the file now, as during a migration, or it uses no locks
+ *
+ * The handle of a backing file gives its share in the lease up and is `idle`.  It takes the lease again when QEMU
+ * locks byte 101, for a block commit, or at its next write (fs/fuse/disk.h).  So a wrong guess only costs time.
+ */
+#include "fs/fuse/backing.h"
+
+#include <fcntl.h>
+
+#include "fs/fuse/caller.h"
+#include "fs/fuse/disk.h"
+#include "fs/fuse/ops.h"
+#include "fs/handoff.h"
+#include "fs/lock/handoff.h"
+#include "fs/lock/lease.h"
+#include "fs/lock/vm.h"
+#include "lib/lock_use.h"
+
+#define WRITES_BYTE 101u
+#define NO_WRITERS_BYTE 201u
+#define SETTLE_PAUSES 3u /* of 50 ms: a QEMU whose guest leaves unlocks the two bytes one after the other */
+
+/* With the table's lock. */
+static bool has_needless_share(const struct csv_handle *h)
+{
+	return h->lease && h->bars_writers && !h->writes && !h->revoked && !h->closing;
+}
+
+/* ---- giving the lease up ---------------------------------------------------------------- */
+
+/* The handle may be closed at any time, so the request knows it by its number. */
+struct step {
+	struct csv_freq *r;
+	bool give_up; /* in: take the share out of the handle */
+	bool due;     /* out: the handle is there and has a needless share */
+};
+
+static void step_handle(void *arg, struct csv_handle *h)
+{
+	struct step *s = arg;
+	struct csv_freq *r = s->r;
+
+	if (h->id != r->u.backing.handle)
+		return;
+	s->due = has_needless_share(h);
+	h->settling = s->due && !s->give_up;
+	if (!s->due || !s->give_up)
+		return;
+	if (!h->uses && csv_vm_is_name(h->vm)) {
+		csv_hold_pin(&r->op, csv_res_use(h->ref.ino));
+		h->uses = true;
+	}
+	r->lease = h->lease;
+	h->idle = h->writable;
+	h->lease = NULL;
+	csv_mount_handle_tell(r->m, h);
+}
+
+static enum csv_err close_body(struct csv_freq *r)
+{
+	enum csv_err err = csv_lease_close(r->m->leases, &r->op, r->lease);
+
+	if (err != CSV_WAIT)
+		r->lease = NULL;
+	return err;
+}
+
+static enum csv_err give_up_body(struct csv_freq *r)
+{
+	struct csv_handoffs *hs = r->m->handoffs;
+	struct step s = { .r = r };
+
+	csv_handle_each(r->m->handles, step_handle, &s);
+	if (!s.due)
+		return CSV_OK;
+	/* A handoff that has the file in its plan decides about the lease until it is over. */
+	if (r->pauses < SETTLE_PAUSES || (hs && !csv_handoffs_may_take(hs, r->ref.ino)))
+		return freq_pause(r);
+	TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));
+	s.give_up = true;
+	csv_handle_each(r->m->handles, step_handle, &s);
+	if (!r->lease)
+		return CSV_OK;
+	freq_next(r, close_body);
+	return FREQ_LATER;
+}
+
+/* Without memory the lease stays until the handle is closed. */
+static void start_giving_up(struct csv_mount *m, const struct csv_handle *h)
+{
+	struct csv_freq *r = freq_new_own(m, give_up_body);
+
+	if (!r)
+		return;
+	r->ref = h->ref;
+	r->u.backing.handle = h->id;
+	r->slow = true;
+	freq_start(r);
+}
+
+/* ---- taking it ---------------------------------------------------------------------------- */
+
+static enum csv_err take_body(struct csv_freq *r)
+{
+	enum csv_err err = freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR);
+
+	if (err == CSV_OK)
+		err = freq_missing(r);
+	if (err == CSV_OK)
+		err = disk_lease_late(r);
+	r->u.backing.err = err == CSV_OK ? CSV_OK : CSV_LOCKED;
+	return err;
+}
+
+/* The descriptor was opened by a process that is no VM, and passed to QEMU. */
+static enum csv_err mark_body(struct csv_freq *r)
+{
+	TRY(disk_mark(r, true));
+	freq_next(r, take_body);
+	return FREQ_LATER;
+}
+
+static void forget_writes(void *arg, struct csv_handle *h)
+{
+	h->writes = false;
+}
+
+static void taken(struct csv_freq *r)
+{
+	if (r->u.backing.err != CSV_OK)
+		csv_handle_with(r->m->handles, r->handle, forget_writes, NULL);
+	r->u.backing.go(r->u.backing.arg, r->u.backing.err);
+}
+
+/* ---- locks -------------------------------------------------------------------------------- */
+
+struct change {
+	const struct csv_brl *lock;
+	bool give_up, take; /* out */
+};
+
+static void note_byte(const struct csv_brl *lock, uint64_t byte, bool *locked)
+{
+	if (lock->type == F_UNLCK && lock->start <= byte && byte <= lock->end)
+		*locked = false;
+	else if (lock->type == F_RDLCK && lock->start == byte && lock->end == byte)
+		*locked = true;
+}
+
+static void note_lock(void *arg, struct csv_handle *h)
+{
+	struct change *c = arg;
+	bool wrote = h->writes;
+
+	note_byte(c->lock, WRITES_BYTE, &h->writes);
+	note_byte(c->lock, NO_WRITERS_BYTE, &h->bars_writers);
+	c->take = h->writes && !wrote && h->writable && !h->revoked && (h->idle || !h->image);
+	c->give_up = has_needless_share(h) && !h->settling;
+	h->settling |= c->give_up;
+}
+
+void backing_before_lock(struct csv_mount *m, const struct csv_brl *lock, uint32_t thread,
+			 void (*go)(void *arg, enum csv_err err), void *arg)
+{
+	struct csv_handle *h = csv_handle_find(m->handles, lock->handle);
+	struct change c = { .lock = lock };
+	struct csv_freq *r;
+
+	csv_handle_with(m->handles, h, note_lock, &c);
+	if (c.give_up)
+		start_giving_up(m, h);
+	if (!c.take || (!h->image && !csv_caller_is_qemu((pid_t)thread))) {
+		go(arg, CSV_OK);
+		return;
+	}
+	r = freq_new_own(m, h->image ? take_body : mark_body);
+	if (!r) {
+		go(arg, CSV_NOMEM);
+		return;
+	}
+	r->handle = h; /* the lock's request is not answered yet, so the handle stays */
+	r->ref = h->ref;
+	r->pid = thread;
+	r->u.backing.go = go;
+	r->u.backing.arg = arg;
+	r->u.backing.err = CSV_LOCKED;
+	r->cleanup = taken;
+	r->slow = true;
+	freq_start(r);
+}

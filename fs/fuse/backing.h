@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* A disk that becomes a backing file gives its lease up, also if QEMU keeps its descriptor (backing.c). */
+#ifndef CSV_FUSE_BACKING_H
+#define CSV_FUSE_BACKING_H
+
+#include "fs/fuse/req.h"
+#include "lib/brl.h"
+
+/*
+ * Called for each fcntl lock or unlock of a handle before it is carried out; `thread` asks.  Calls go(arg, err) once, from
+ * within the call or from a worker.  CSV_OK: carry it out.  Else QEMU wants to write and the lease cannot be had.
+ */
+void backing_before_lock(struct csv_mount *m, const struct csv_brl *lock, uint32_t thread,
+			 void (*go)(void *arg, enum csv_err err), void *arg);
+
+#endif

@@ -1,0 +1,123 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Whether a named VM, on any node, uses an image.  A VM that writes it has the lease, which bears its name.  A VM that
+ * reads it holds use.I in PR, so use.I cannot be had in EX without queueing.
+ *
+ * QEMU changes between the two by opening the file again before it closes the old descriptor.  The check takes use.I
+ * first and reads the lease afterwards: while use.I is held no VM can open the file for reading, so one that is
+ * changing over is seen on at least one side.
+ *
+ * The kernel sends RELEASE after close(2) has returned, and after a process has ended.  So a file that seems to be in
+ * use is checked again for a short time before the request is refused.
+ */
+#include "fs/fuse/inuse.h"
+
+#include <string.h>
+
+#include "fs/fuse/caller.h"
+#include "fs/fuse/ops.h"
+#include "fs/lock/lease.h"
+#include "fs/lock/vm.h"
+
+/* Pauses of 50 ms.  On the VM's own node the kernel locks the file meanwhile, and the guest's writes wait. */
+#define PAUSES_OPEN_HERE 5u
+#define PAUSES_ELSEWHERE 20u
+
+/* What this node's handles say about one image. */
+struct users {
+	struct csv_iref file;
+	char caller[CSV_VMNAME_MAX + 1]; /* VM of the request */
+	bool inside;			 /* the caller's VM uses it */
+	char other[CSV_VMNAME_MAX + 1];	 /* another named VM whose RELEASE has not come; empty: none */
+};
+
+static void note_user(void *arg, struct csv_handle *h)
+{
+	struct users *u = arg;
+
+	if (h->ref.ino != u->file.ino || !h->image || h->revoked || h->closing || !csv_vm_is_name(h->vm))
+		return;
+	if (!strcmp(h->vm, u->caller))
+		u->inside = true;
+	else
+		memcpy(u->other, h->vm, sizeof(u->other));
+}
+
+static void find_users(struct csv_freq *r, struct csv_iref file, struct users *u)
+{
+	*u = (struct users){ .file = file };
+	csv_vm_of(r->m->vms, r->pid, u->caller);
+	csv_handle_each(r->m->handles, note_user, u);
+}
+
+/* vm and node may be empty. */
+static enum csv_err refuse(struct csv_freq *r, const struct users *u, const char *vm, const char *node)
+{
+	r->not_leased = 0;
+	if (r->pauses < (*u->other ? PAUSES_OPEN_HERE : PAUSES_ELSEWHERE))
+		return freq_pause(r);
+	csv_warn("inode %llu: process %u may not remove, rename or change it: %s%s on node %s uses it",
+		 (unsigned long long)u->file.ino, r->pid, *vm ? "VM " : "a VM", vm, *node ? node : r->m->opts.node);
+	return CSV_BUSY;
+}
+
+static enum csv_err check_readers(struct csv_freq *r, const struct users *u)
+{
+	enum csv_err err = csv_hold_noqueue(&r->op, csv_res_use(u->file.ino), CSV_EX);
+
+	return err == CSV_BUSY ? refuse(r, u, u->other, csv_hold_busy_node(&r->op)) : err;
+}
+
+/* The file is in r->attr. */
+static enum csv_err check_writer(struct csv_freq *r, const struct users *u)
+{
+	struct csv_lease l;
+
+	TRY(image_lease_now(r, &l));
+	if (csv_lease_alive(r->m->leases, &l) && csv_vm_is_name(l.vm) && strcmp(l.vm, u->caller) != 0)
+		return refuse(r, u, l.vm, l.node);
+	return CSV_OK;
+}
+
+enum csv_err inuse_check_name(struct csv_freq *r, struct csv_iref file)
+{
+	struct users u;
+
+	TRY(csv_getattr(&r->ctx, file, &r->attr));
+	if (!r->attr.lease || !r->m->handoffs)
+		return CSV_OK;
+	find_users(r, file, &u);
+	if (u.inside)
+		return *u.other ? refuse(r, &u, u.other, "") : CSV_OK;
+	TRY(check_readers(r, &u));
+	/* A lock that is refused is asked for anew in each run: two files would take turns at waiting for ever. */
+	if (r->not_leased == file.ino)
+		return CSV_OK;
+	TRY(check_writer(r, &u));
+	if (!r->not_leased)
+		r->not_leased = file.ino;
+	return CSV_OK;
+}
+
+enum csv_err inuse_check_data(struct csv_freq *r)
+{
+	struct users u;
+	enum csv_err err;
+
+	if (!r->m->handoffs)
+		return CSV_OK;
+	find_users(r, r->attr.ref, &u);
+	err = u.inside ? CSV_OK : check_readers(r, &u);
+	return err == CSV_BUSY ? CSV_LEASED : err;
+}
+
+/* A guest's discards do not wait for a message: the locks of its QEMU have kept other VMs away. */
+enum csv_err inuse_check_handle(struct csv_freq *r)
+{
+	const struct csv_handle *h = r->handle;
+
+	if (!h->image || csv_vm_is_name(h->vm) || csv_caller_is_qemu((pid_t)r->pid))
+		return CSV_OK;
+	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	return inuse_check_data(r);
+}

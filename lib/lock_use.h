@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * use.I: held in PR while a named VM reads an image.  It travels as CSV_RES_OPEN with one more bit set in the inode's
+ * number, because csvlockd of the first release refuses types that it does not know.
+ */
+#ifndef CSV_LIB_LOCK_USE_H
+#define CSV_LIB_LOCK_USE_H
+
+#include <stddef.h>
+#include <stdio.h>
+
+#include "csv/lock.h"
+
+#define CSV_RES_USE_BIT (1ull << 40) /* the number of an inode has 40 bits */
+
+static inline struct csv_res csv_res_use(uint64_t ino)
+{
+	return csv_res(CSV_RES_OPEN, ino | CSV_RES_USE_BIT);
+}
+
+/* The name of any lock, as in "inode.17" or "use.17". */
+static inline void csv_res_to_text(struct csv_res res, char *text, size_t size)
+{
+	bool use = res.type == CSV_RES_OPEN && res.id & CSV_RES_USE_BIT;
+
+	snprintf(text, size, "%s.%llu", use ? "use" : csv_res_type_name(res.type),
+		 (unsigned long long)(use ? res.id & ~CSV_RES_USE_BIT : res.id));
+}
+
+#endif

@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Leases and protection follow a libvirt domain through a snapshot, migrations and a block commit."""
+import pytest
+
+import virthost
+from harness.wait import wait_until
+from test_libvirt import hosts, web1  # noqa: F401
+from test_vm_disks import holder
+
+pytestmark = pytest.mark.qemu
+
+
+def refuses(node, *words):
+    done = node.run(words, check=False)
+    return done.returncode != 0 and "busy" in done.stderr
+
+
+@pytest.fixture(autouse=True)
+def virtio_disks(monkeypatch):
+    """QEMU 7.2 can abort if a guest writes to an IDE disk at the moment of a pivot, on any filesystem."""
+    monkeypatch.setattr(virthost, "DISK", virthost.DISK.replace("bus='ide'", "bus='virtio'"))
+
+
+def test_snapshot_migrate_commit_delete(cluster, hosts, web1):  # noqa: F811
+    first, second = hosts
+    n3, base, overlay = cluster.node("n3"), web1.paths[0], f"{web1.place}/web1.snap1"
+    first.migrate("web1", second)
+    second.virsh("snapshot-create-as", "web1", "snap1", "--disk-only", "--no-metadata", "--diskspec", "hdb,snapshot=no")
+    assert holder(n3, overlay) == ("web1", "n2")
+    wait_until("the base to give its lease up", lambda: holder(n3, base) == (None, None), 20)
+    second.migrate("web1", first)
+    web1.goes_on()
+    assert (holder(n3, overlay), holder(n3, base)) == (("web1", "n1"), (None, None))
+    for path in (base, overlay):
+        assert refuses(n3, "cp", "-f", web1.paths[1], path)
+    first.virsh("blockcommit", "web1", "hda", "--active", "--pivot", "--wait")
+    n3.run(["rm", overlay])
+    web1.is_on(first)
+    first.virsh("destroy", "web1")
+    web1.nothing_lost()
+    n3.run(["rm", "-r", web1.place])
