@@ -257,3 +257,16 @@ def test_wrong_definition(world):
     refused = world.prepare("--definition", world.tmp / "x" / "web1.ini", check=8)
     assert "not the one that was sent" in refused["reason"]
     assert refused["outcome"] == "kept" and world.holders() == {1}
+
+
+def test_definition_is_a_link_out_of_the_volume(world):
+    """The destination does not follow it, although the file at its end has the right hash."""
+    elsewhere = world.tmp / "elsewhere"
+    elsewhere.mkdir()
+    (world.tmp / "web1.ini").write_text("[vm]\nname = web1\n")
+    (elsewhere / "web1.ini").symlink_to("../web1.ini")
+    world.ghost("n1", "source")
+    world.ghost("n2", mount=elsewhere)
+    world.ghost("n3")
+    refused = world.prepare("--definition", world.tmp / "web1.ini", check=4)
+    assert "cannot be read" in refused["reason"] and world.holders() == {1}
