@@ -81,6 +81,7 @@ static void on_beat(void *arg)
 	(void)n; /* full: the supervisor does not read, which is no reason to stop */
 	csv_watchdog_beat(d);
 	csv_history_beat(d);
+	csv_handoff_beat(d);
 	qb_loop_timer_add(d->loop, QB_LOOP_LOW, CSV_WATCHDOG_BEAT_MS * CSV_NS_PER_MS, d, on_beat, &d->beat);
 }
 

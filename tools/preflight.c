@@ -13,7 +13,7 @@ enum answer { GOOD, BAD, UNKNOWN };
 
 /* The line for people. */
 struct text {
-	char s[240];
+	char s[400];
 };
 
 static enum answer say(struct text *t, enum answer a, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
@@ -362,6 +362,8 @@ static enum answer disks(const struct csv_preflight *p, struct text *t)
 	const json_t *h;
 	size_t i;
 
+	if (p->mismatch)
+		return say(t, BAD, "%s: %s", p->mismatch->text, p->mismatch->hint);
 	if (!p->handles)
 		return say(t, UNKNOWN, "csvlockd does not tell what the VM has open");
 	json_array_foreach(p->handles, i, h)

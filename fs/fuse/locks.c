@@ -15,6 +15,10 @@
 #include "fs/lock/brl.h"
 #include "fs/lock/handoff.h"
 
+/* QEMU locks this byte of an image that it writes.  One that waits for a guest already locks others of a qcow2 image.
+ */
+#define QEMU_WRITES 101u
+
 /* A request under way; freed with its last reference. */
 struct lockreq {
 	struct csv_range_req range;
@@ -68,7 +72,8 @@ static void done(struct csv_range_req *range, enum csv_err err)
 	pthread_mutex_lock(&waiting.lock);
 	csv_list_del(&q->link);
 	pthread_mutex_unlock(&waiting.lock);
-	if (!q->test && err == CSV_OK && range->brl.type != F_UNLCK && m->handoffs)
+	if (!q->test && err == CSV_OK && range->brl.type != F_UNLCK && m->handoffs && range->brl.start <= QEMU_WRITES &&
+	    range->brl.end >= QEMU_WRITES)
 		csv_handoffs_want(m->handoffs, range->brl.ino, q->vm);
 	if (q->test && (err == CSV_OK || err == CSV_LOCKED))
 		reply_test(q, err);

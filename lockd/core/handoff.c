@@ -7,7 +7,7 @@
 #include "lockd/core/core.h"
 #include "lockd/core/handoff.h"
 
-#define QEMU_WRITES 101u /* csv_machine_says_it_writes() */
+#define QEMU_WRITES 101u /* csv_machine_writes_on() */
 
 /* ---- what the table asks for ---- */
 
@@ -396,26 +396,48 @@ void csv_handoff_pull_record(struct csv_machine *m, struct csv_local *c, const s
 	free(out);
 }
 
+/* ---- what QEMU's locks say ---- */
+
 struct whose {
-	const struct csv_machine *m;
 	const struct csv_space *sp;
+	uint32_t nodeid;
 };
 
-static bool is_of_this_node(void *arg, const struct csv_brl *l)
+static bool is_of_node(void *arg, const struct csv_brl *l)
 {
 	const struct whose *w = arg;
 	const struct csv_place *p = csv_place_by_id(w->sp, l->node);
 
-	return p && p->nodeid == w->m->cfg.nodeid;
+	return p && p->nodeid == w->nodeid;
 }
 
-bool csv_machine_says_it_writes(const struct csv_machine *m, const uint8_t *uuid, uint64_t ino, uint32_t gen)
+bool csv_machine_writes_on(const struct csv_machine *m, const struct csv_ho_plan *plan, uint32_t nodeid)
 {
-	struct whose w = { m, csv_space_find(&m->state, uuid) };
-	/* Nobody's, so that everybody's conflicts. */
-	const struct csv_brl all = {
-		.ino = ino, .gen = gen, .node = UINT32_MAX, .start = QEMU_WRITES, .end = QEMU_WRITES, .type = F_WRLCK
-	};
+	for (unsigned i = 0; i < plan->nfiles; i++) {
+		const struct csv_ho_file *f = &plan->file[i];
+		struct whose w = { csv_space_find(&m->state, csv_ho_uuid(plan, f->vol)), nodeid };
+		/* Nobody's, so that everybody's conflicts. */
+		const struct csv_brl all = { .ino = f->ino,
+					     .gen = f->gen,
+					     .node = UINT32_MAX,
+					     .start = QEMU_WRITES,
+					     .end = QEMU_WRITES,
+					     .type = F_WRLCK };
 
-	return w.sp && csv_brl_each_conflict(w.sp->brl, &all, is_of_this_node, &w);
+		if (w.sp && csv_brl_each_conflict(w.sp->brl, &all, is_of_node, &w))
+			return true;
+	}
+	return false;
+}
+
+bool csv_machine_is_attached(struct csv_machine *m, const struct csv_ho_plan *plan)
+{
+	for (unsigned vol = 0; vol <= plan->nparts; vol++) {
+		const struct csv_local *c = csv_local_of(m, csv_ho_uuid(plan, vol));
+		const struct csv_space *sp = csv_space_find(&m->state, csv_ho_uuid(plan, vol));
+
+		if (!hears(c) || !sp || c->slot.slot >= CSV_SLOTS_MAX || sp->slot[c->slot.slot].life != CSV_LIFE_LIVE)
+			return false;
+	}
+	return true;
 }

@@ -35,10 +35,12 @@ struct csv_ho_msg *csv_machine_handoff_armed(struct csv_machine *m);
  */
 struct csv_ho_msg *csv_machine_handoff_wanted(struct csv_machine *m);
 /*
- * Whether a process on this node has said, in QEMU's way, that it writes this image: with a lock on byte 101
+ * Whether a process on that node has said, in QEMU's way, that it writes one of the plan's images: with a lock on byte 101
  * (block/file-posix.c: RAW_LOCK_PERM_BASE, and the bit number of BLK_PERM_WRITE).
  */
-bool csv_machine_says_it_writes(const struct csv_machine *m, const uint8_t *uuid, uint64_t ino, uint32_t gen);
+bool csv_machine_writes_on(const struct csv_machine *m, const struct csv_ho_plan *plan, uint32_t nodeid);
+/* Whether this node's csvfs of each volume of the plan is attached, and has declared its locks. */
+bool csv_machine_is_attached(struct csv_machine *m, const struct csv_ho_plan *plan);
 
 /* ---- within the machine ---- */
 #define CSV_HANDOFF_ARMED 4u

@@ -22,6 +22,7 @@
  *              has to end
  *   handoff.c  handoffs that administrators ask for; launch.c: the destination's hook; incoming.c: the VMs it started
  *   wanted.c   handoffs that the destination asks for; history.c: has them noted when they are over
+ *   commit.c   when a handoff is committed; files.c: whether both nodes have the same files open
  */
 #ifndef CSV_LOCKD_DAEMON_H
 #define CSV_LOCKD_DAEMON_H

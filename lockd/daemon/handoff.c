@@ -12,6 +12,7 @@
 
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/handoff.h"
+#include "migrate/core/item.h"
 
 struct pending {
 	struct csv_list link;
@@ -21,6 +22,8 @@ struct pending {
 	bool taken;		 /* the request is in the order */
 	struct csv_ho_msg *want; /* another node makes the record: what it was asked; else NULL */
 	double asked;		 /* when; ms */
+	struct csv_ho_msg *held; /* not sent yet: this node's handles are not known; else NULL */
+	bool expects;		 /* `held` only announces the commit (csv_commit_expect()) */
 };
 
 #define ASK_AGAIN_MS 2000.0 /* another node: longer than its answer takes, shorter than anybody waits */
@@ -92,7 +95,11 @@ static void send_item(struct csv_peer *p, uint64_t seq, const struct csv_handoff
 	memcpy(ho->vm, h->plan.vm, sizeof(ho->vm));
 	memcpy(ho->src_node, h->plan.src.node, sizeof(ho->src_node));
 	memcpy(ho->dst_node, h->plan.dst.node, sizeof(ho->dst_node));
-	memcpy(ho->uri, h->plan.uri, sizeof(ho->uri));
+	if (!csv_ho_is_fetched(&h->plan))
+		memcpy(ho->uri, h->plan.uri, sizeof(ho->uri));
+	ho->launch = CSV_HO_ITEM_EXPECTS;
+	if (h->state == CSV_HO_PREPARED && csv_machine_writes_on(p->daemon->machine, &h->plan, h->plan.src.nodeid))
+		ho->launch |= CSV_HO_ITEM_LOCKED;
 	memcpy(ho->why, h->why, sizeof(ho->why));
 	ho->state = h->state;
 	ho->outcome = h->outcome;
@@ -139,6 +146,7 @@ static void forget(struct pending *q)
 {
 	csv_list_del(&q->link);
 	free(q->want);
+	free(q->held);
 	free(q);
 }
 
@@ -151,6 +159,25 @@ static void ask_again(struct csv_daemon *d, struct pending *q)
 	csv_driver_handoff(d, q->want);
 }
 
+/* Answers at once, with the record as it stands. */
+static void expect_commit(struct csv_daemon *d, struct csv_peer *p, struct pending *q)
+{
+	const struct csv_handoff *h = csv_ho_find(csv_machine_handoffs(d->machine), q->id);
+	char why[CSV_HO_WHY_MAX] = "";
+
+	if (h && !csv_commit_expect(d, h, q->held->until_ns, why))
+		return;
+	if (h && h->plan.dst.nodeid == d->conf.machine.nodeid)
+		csv_commit_ask_source(d, h);
+	if (!h)
+		csv_peer_error(p, q->seq, CSV_NOENT, "no such handoff");
+	else if (*why)
+		csv_peer_error(p, q->seq, CSV_KEPT, "%s", why);
+	else
+		answer(p, q, h, h->outcome == CSV_HO_KEPT ? CSV_HO_NO : CSV_HO_YES);
+	forget(q);
+}
+
 static void look(struct csv_daemon *d, struct pending *q)
 {
 	struct csv_peer *p = csv_peer_find(d, q->peer);
@@ -160,6 +187,17 @@ static void look(struct csv_daemon *d, struct pending *q)
 
 	if (!p) {
 		forget(q);
+		return;
+	}
+	if (q->expects) {
+		expect_commit(d, p, q);
+		return;
+	}
+	if (q->held) {
+		if (csv_commit_submit(d, q->held)) {
+			free(q->held);
+			q->held = NULL;
+		}
 		return;
 	}
 	if (!q->taken && csv_machine_handoff_reply(d->machine, q->token, &r)) {
@@ -212,13 +250,26 @@ void csv_handoff_poll(struct csv_daemon *d)
 	note_committed(d);
 	csv_list_for_each_safe(pos, tmp, &pendings)
 		look(d, csv_list_entry(pos, struct pending, link));
-	while ((armed = csv_machine_handoff_armed(d->machine)))
-		csv_launch_start(d, armed);
+	while ((armed = csv_machine_handoff_armed(d->machine))) {
+		const struct csv_handoff *h = csv_ho_find(csv_machine_handoffs(d->machine), armed->id);
+
+		/* A csvfs that re-attaches is armed again.  Its incoming VM must stay: the guest may be there. */
+		if (h && h->state == CSV_HO_PREPARING)
+			csv_launch_start(d, armed);
+		else
+			free(armed);
+	}
 	csv_wanted_poll(d);
+	csv_commit_poll(d, CSV_COMMIT_STEP);
 	csv_incoming_poll(d);
 }
 
-/* `m` may ask for something else than what was requested, which is answered all the same. */
+void csv_handoff_beat(struct csv_daemon *d)
+{
+	csv_commit_poll(d, CSV_COMMIT_BEAT);
+	csv_handoff_poll(d);
+}
+
 static void submit(struct csv_peer *p, const struct csv_msg *msg, struct csv_ho_msg *m)
 {
 	struct pending *q = calloc(1, sizeof(*q));
@@ -236,7 +287,15 @@ static void submit(struct csv_peer *p, const struct csv_msg *msg, struct csv_ho_
 	q->req = (enum csv_ho_request)msg->ho.verb;
 	memcpy(q->id, m->kind == CSV_HO_MSG_PREPARE ? m->plan.id : m->id, CSV_HO_ID);
 	csv_list_push_back(&pendings, &q->link);
-	csv_driver_handoff(p->daemon, m);
+	if (m->kind != CSV_HO_MSG_REQUEST) {
+		csv_driver_handoff(p->daemon, m);
+		return;
+	}
+	q->held = malloc(sizeof(*m));
+	CSV_ASSERT(q->held);
+	*q->held = *m;
+	q->expects = m->req == CSV_HO_REQ_COMMIT && msg->ho.launch;
+	look(p->daemon, q);
 }
 
 /* ---- prepare ---- */
@@ -282,51 +341,6 @@ static void on_prepare(struct csv_peer *p, const struct csv_msg *msg)
 	else
 		submit(p, msg, m);
 	free(m);
-}
-
-/* ---- commit: of all that the VM has ---- */
-
-struct plugged {
-	struct csv_daemon *d;
-	const struct csv_ho_plan *plan;
-	char *why;
-	size_t size;
-};
-
-static void look_whether_planned(void *arg, uint64_t peer, const struct csv_msg_handle *h)
-{
-	const struct plugged *g = arg;
-	const struct csv_ho_plan *plan = g->plan;
-	const struct csv_peer *fs = csv_peer_find(g->d, peer);
-
-	if (!fs || !h->writable || h->state != CSV_HANDLE_LEASED || strcmp(h->vm, plan->vm))
-		return;
-	for (unsigned i = 0; i < plan->nfiles; i++) {
-		if (plan->file[i].ino == h->ino && !memcmp(csv_ho_uuid(plan, plan->file[i].vol), fs->hello.uuid, 16))
-			return;
-	}
-	snprintf(g->why, g->size, "%.100s was opened since the handoff was prepared: prepare it again", h->path);
-}
-
-/*
- * A disk that was plugged in since the prepare would stay here while the others go: then they all stay.  The VM is
- * paused when the commit is asked for, so nothing is opened behind this look.
- */
-static void keep_if_plugged(struct csv_daemon *d, struct csv_ho_msg *m)
-{
-	const struct csv_handoff *h = csv_ho_find(csv_machine_handoffs(d->machine), m->id);
-	struct plugged g = { .d = d, .why = m->why, .size = sizeof(m->why) };
-
-	if (!h || h->state != CSV_HO_PREPARED || !h->plan.whole || h->plan.src.nodeid != d->conf.machine.nodeid)
-		return;
-	g.plan = &h->plan;
-	m->why[0] = 0;
-	csv_registry_each(d, false, look_whether_planned, &g);
-	if (!*m->why)
-		return;
-	m->req = CSV_HO_REQ_ABORT;
-	/* By name: the guest goes on here, and can wait for that. */
-	csv_registry_each(d, true, look_whether_planned, &g);
 }
 
 /* ---- records of administrators ---- */
@@ -395,10 +409,6 @@ static void on_request(struct csv_peer *p, const struct csv_msg *msg)
 	memcpy(m->id, msg->ho.id, CSV_HO_ID);
 	memcpy(m->why, msg->ho.why, sizeof(m->why));
 	m->until_ns = msg->ho.until_ns;
-	if (m->req == CSV_HO_REQ_COMMIT) {
-		csv_handoff_time(m->id);
-		keep_if_plugged(p->daemon, m);
-	}
 	submit(p, msg, m);
 	free(m);
 }

@@ -2,6 +2,7 @@
 #ifndef CSV_LOCKD_DAEMON_HANDOFF_H
 #define CSV_LOCKD_DAEMON_HANDOFF_H
 
+#include <string.h>
 #include <sys/types.h>
 
 #include "lockd/core/handoff.h"
@@ -14,6 +15,7 @@ struct csv_msg;
 bool csv_handoff_admin(struct csv_peer *p, const struct csv_msg *msg);
 /* After each step of the machine: answers what is decided. */
 void csv_handoff_poll(struct csv_daemon *d);
+void csv_handoff_beat(struct csv_daemon *d); /* each CSV_WATCHDOG_BEAT_MS */
 uint64_t csv_handoff_token(void); /* a number of this node's for a message that is answered */
 
 /* ---- prepare.c ---- */
@@ -33,9 +35,61 @@ enum csv_err csv_handoff_plan(struct csv_daemon *d, const struct csv_msg_ho *wan
 void csv_wanted_poll(struct csv_daemon *d);
 /* This process is a VM's now. If one of these handoffs brings the VM here, it is the one that waits for the guest. */
 void csv_wanted_process(struct csv_daemon *d, const struct csv_msg_vm *vm);
-/* The process that waited has ended: before the commit there is nobody to bring the disks to. */
-void csv_wanted_ended(struct csv_daemon *d, const uint8_t id[CSV_HO_ID]);
 void csv_wanted_close(void); /* the cluster is lost: nobody will be answered */
+
+/* ---- commit.c: when a handoff is committed ---- */
+/*
+ * In place of the uri in the plan of a handoff that `csv-handoff fetch` has asked for.  The record thereby says that the
+ * source's csvlockd owes the commit.  Clients are not shown these values.
+ */
+#define CSV_HO_FETCHED "fetched"
+#define CSV_HO_FETCHED_LOCKLESS "fetched-lockless" /* QEMU holds no write lock whose release could be seen */
+/*
+ * Values of req in a WANT between the two nodes of a handoff; a csvlockd that does not know them ignores them.
+ * REPORT: the destination's open files (files.c).  END: the source still has the VM, so the incoming one may be ended.
+ */
+#define CSV_HO_WANT_REPORT CSV_HO_REQ_FINISH
+#define CSV_HO_WANT_END CSV_HO_REQ_ABORT
+
+static inline bool csv_ho_is_fetched(const struct csv_ho_plan *p)
+{
+	return !strcmp(p->uri, CSV_HO_FETCHED) || !strcmp(p->uri, CSV_HO_FETCHED_LOCKLESS);
+}
+
+/* After each step of the machine, after each change of a handle, and each CSV_WATCHDOG_BEAT_MS. */
+enum csv_commit_cause { CSV_COMMIT_STEP, CSV_COMMIT_HANDLE, CSV_COMMIT_BEAT };
+void csv_commit_poll(struct csv_daemon *d, enum csv_commit_cause cause);
+/* Sends a client's request other than prepare.  False: this node's handles are not known yet; call again later. */
+bool csv_commit_submit(struct csv_daemon *d, struct csv_ho_msg *m);
+/*
+ * A driver is about to let QEMU switch over.  Notes the commit's time limit and checks the files; if they differ, aborts
+ * the handoff and fills in `why`.  False: as above.
+ */
+bool csv_commit_expect(struct csv_daemon *d, const struct csv_handoff *h, uint64_t until_ns, char why[CSV_HO_WHY_MAX]);
+/* The guest has arrived on this node: the source is asked to commit. */
+void csv_commit_ask_source(struct csv_daemon *d, const struct csv_handoff *h);
+void csv_commit_receive(struct csv_daemon *d, const struct csv_ho_msg *m); /* a WANT other than PREPARE */
+void csv_commit_incoming_ended(struct csv_daemon *d, const uint8_t id[CSV_HO_ID]);
+void csv_commit_close(void);
+/* A request of csvlockd's own, for whose answer nobody waits. */
+void csv_handoff_request(struct csv_daemon *d, const uint8_t id[CSV_HO_ID], enum csv_ho_request req, const char *why);
+
+/* ---- files.c: the images that a migrating VM has open.  A check that returns true has filled in `why` ---- */
+/* Source: the VM writes an image that is not in the plan. */
+bool csv_files_plugged(struct csv_daemon *d, const struct csv_ho_plan *plan, char why[CSV_HO_WHY_MAX]);
+/* Source: the destination has not opened a file of the plan. */
+bool csv_files_missing(const struct csv_ho_plan *plan, const struct csv_ho_plan *report, char why[CSV_HO_WHY_MAX]);
+/* Source: the destination has opened a file that the VM does not use, or writes one that the VM only reads. */
+bool csv_files_foreign(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_plan *report,
+		       char why[CSV_HO_WHY_MAX]);
+bool csv_files_any_open(struct csv_daemon *d, const struct csv_ho_plan *plan);
+/* Destination: makes the report; csv_files_name() adds the paths of the files that are not in the plan. */
+void csv_files_incoming(struct csv_daemon *d, const struct csv_ho_plan *plan, struct csv_ho_plan *report);
+void csv_files_name(struct csv_daemon *d, const struct csv_ho_plan *plan, struct csv_ho_plan *report);
+bool csv_files_equal(const struct csv_ho_plan *a, const struct csv_ho_plan *b);
+/* The QEMU that has opened the plan's disks and has none of their leases; 0: there is none. */
+pid_t csv_files_incoming_qemu(struct csv_daemon *d, const struct csv_ho_plan *plan);
+bool csv_has_incoming_option(uint32_t pid); /* the process is a QEMU that was started to receive a guest */
 
 /* ---- history.c: these handoffs in `csvadm migrate history` ---- */
 void csv_history_expect(struct csv_daemon *d, const uint8_t id[CSV_HO_ID]); /* this node has sent its PREPARE */
@@ -67,7 +121,9 @@ void csv_incoming_path(const struct csv_daemon *d, const uint8_t id[CSV_HO_ID], 
 void csv_incoming_note(struct csv_daemon *d, const uint8_t id[CSV_HO_ID], pid_t pid);
 /* True: this handoff has an incoming VM already; it is ended first, and then csv_launch_start(armed) is called again. */
 bool csv_incoming_renew(struct csv_daemon *d, struct csv_ho_msg *armed);
-/* Ends those whose handoff was kept. */
+/* Ends those whose handoff was kept, unless they may hold the only copy of the guest. */
 void csv_incoming_poll(struct csv_daemon *d);
+/* The source of this kept handoff still has the guest: its incoming VM is ended. */
+void csv_incoming_end(struct csv_daemon *d, const struct csv_handoff *h);
 
 #endif

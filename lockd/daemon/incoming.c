@@ -2,7 +2,8 @@
 /*
  * Incoming VMs: started by vm-launch for a handoff, and waiting for a guest.  Whose handoff is kept will get none,
  * would wait for ever and keep the VM from ever coming to this node: it is ended.  One whose guest has come is its
- * owner's.
+ * owner's.  If the guest may have come although the handoff was kept, the process may hold its only copy, and is ended
+ * only when the VM is known to be elsewhere.
  *
  * They outlive csvlockd, so each is noted in a file RUN_DIR/incoming/ID, "PID START", by the hook as soon as the
  * process is there and by us when the hook has answered.  A process is only ever touched by a pidfd, taken while its
@@ -18,12 +19,14 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/handoff.h"
 
 #define TERM_MS 5000u /* from SIGTERM to SIGKILL */
+#define YOUNG_S 30u   /* since its start, a QEMU has opened its disks and csvlockd has compared them */
 
 struct incoming {
 	struct csv_list link;
@@ -32,6 +35,8 @@ struct incoming {
 	pid_t pid;
 	int fd; /* readable: it has ended */
 	bool ending;
+	bool foreign; /* a QEMU that a hypervisor has started */
+	bool spared;  /* the log has said that it is left alone */
 	qb_loop_timer_handle timer;
 	struct csv_ho_msg *armed; /* to be launched anew when this one has ended; or NULL */
 };
@@ -132,7 +137,7 @@ static int32_t on_end(int32_t fd, int32_t revents, void *arg)
 
 	in->armed = NULL;
 	if (!armed)
-		csv_wanted_ended(d, in->id);
+		csv_commit_incoming_ended(d, in->id);
 	forget_and_unlink(in);
 	if (armed && d->machine)
 		csv_launch_start(d, armed);
@@ -242,6 +247,68 @@ bool csv_incoming_renew(struct csv_daemon *d, struct csv_ho_msg *armed)
 	return true;
 }
 
+/*
+ * A QEMU locks its images when it has loaded the guest.  One that a hypervisor has started may hold a suspended guest
+ * without doing so.  While a csvfs re-attaches, its locks are not known.
+ */
+static bool may_hold_guest(struct csv_daemon *d, const struct csv_handoff *h, struct incoming *in)
+{
+	if (!h->dst_out && !csv_machine_is_attached(d->machine, &h->plan))
+		return true;
+	in->foreign = in->foreign || (!h->plan.launch && csv_has_incoming_option((uint32_t)in->pid));
+	return in->foreign || csv_machine_writes_on(d->machine, &h->plan, h->plan.dst.nodeid);
+}
+
+static bool runs_elsewhere(struct csv_daemon *d, const struct csv_handoff *h)
+{
+	for (unsigned i = 0; i < d->conf.machine.nnodes; i++) {
+		uint32_t nodeid = d->conf.machine.node[i].nodeid;
+
+		if (nodeid != h->plan.dst.nodeid &&
+		    !(nodeid == h->plan.src.nodeid && h->src_out && !h->src_recovered) &&
+		    csv_machine_writes_on(d->machine, &h->plan, nodeid))
+			return true;
+	}
+	return false;
+}
+
+static void end_if_spare(struct incoming *in, const struct csv_handoff *h)
+{
+	if (in->ending)
+		return;
+	if (runs_elsewhere(in->d, h) || !may_hold_guest(in->d, h, in)) {
+		end(in);
+	} else if (!in->spared) {
+		in->spared = true;
+		csv_info("VM %s: its disks have not come; process %d is left running because it may hold the guest",
+			 h->plan.vm, in->pid);
+	}
+}
+
+static bool is_young(pid_t pid)
+{
+	unsigned long long start;
+	struct timespec now;
+
+	return start_of(pid, &start) && !clock_gettime(CLOCK_BOOTTIME, &now) &&
+	       (unsigned long long)now.tv_sec < start / (unsigned long long)sysconf(_SC_CLK_TCK) + YOUNG_S;
+}
+
+void csv_incoming_end(struct csv_daemon *d, const struct csv_handoff *h)
+{
+	/* A QEMU without a VM name has not been noted. */
+	pid_t pid = h->plan.launch ? 0 : csv_files_incoming_qemu(d, &h->plan);
+	struct incoming *in;
+
+	/* QEMU keeps -incoming for life.  Without a hook, an older one may be another VM that only reads these disks.
+	 */
+	if (pid && (strcmp(h->plan.uri, CSV_HO_IMPLICIT) || is_young(pid)))
+		csv_incoming_note(d, h->plan.id, pid);
+	in = find(h->plan.id);
+	if (in)
+		end(in);
+}
+
 void csv_incoming_poll(struct csv_daemon *d)
 {
 	struct csv_list *pos, *tmp;
@@ -254,7 +321,7 @@ void csv_incoming_poll(struct csv_daemon *d)
 		if (!h || h->state != CSV_HO_DONE)
 			continue;
 		if (h->outcome == CSV_HO_KEPT)
-			end(in);
+			end_if_spare(in, h);
 		else
 			forget_and_unlink(in);
 	}

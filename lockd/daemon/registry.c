@@ -80,6 +80,7 @@ bool csv_registry_record(struct csv_peer *fs, const struct csv_msg *msg)
 
 	if (msg->type == CSV_MSG_HANDLE) {
 		remember(fs, &msg->handle);
+		csv_commit_poll(fs->daemon, CSV_COMMIT_HANDLE);
 		return true;
 	}
 	if (msg->type != CSV_MSG_HANDLE_GONE)
@@ -87,6 +88,7 @@ bool csv_registry_record(struct csv_peer *fs, const struct csv_msg *msg)
 	h = find(fs, msg->handle.id);
 	if (h)
 		forget(h);
+	csv_commit_poll(fs->daemon, CSV_COMMIT_HANDLE);
 	return true;
 }
 

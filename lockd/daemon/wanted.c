@@ -8,7 +8,8 @@
  *	                           named; whoever waits there is told a refusal
  *	PREPARE of a disk          a csvfs has a QEMU that waits for a migration (fs/lock/pull.c): all that the process
  *	                           has which writes that disk here.  Nobody is told: the open that waits for it fails
- *	COMMIT                     that QEMU has locked the disks
+ *
+ * The commit is commit.c's, which also gets all other WANTs.
  *
  * Each is sent again until it is so: a csvlockd may die with what it has been asked.  What was done already is not done
  * again.  Who asked and is gone leaves a prepared handoff behind: the VM goes on, and its next PREPARE by name ends it.
@@ -17,15 +18,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
-#include <unistd.h>
 
 #include "csv/timeouts.h"
 #include "lib/env.h"
-#include "lib/vmfile.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/handoff.h"
 
-/* A PREPARE of a VM, until it is refused, aborted, or we have asked for its commit. */
+/* A PREPARE of a VM, until it is refused or has a record. */
 struct wish {
 	struct csv_list link;
 	struct csv_ho_msg *m; /* as it came: whose it is, and his token */
@@ -49,20 +48,6 @@ static void refuse(struct csv_daemon *d, struct wish *w, enum csv_err err, const
 	snprintf(w->m->why, sizeof(w->m->why), "%.199s", why);
 	csv_driver_handoff(d, w->m);
 	forget(w);
-}
-
-static void request(struct csv_daemon *d, const uint8_t *id, enum csv_ho_request req, const char *why)
-{
-	struct csv_ho_msg *m = calloc(1, sizeof(*m));
-
-	CSV_ASSERT(m);
-	m->kind = CSV_HO_MSG_REQUEST;
-	m->req = req;
-	m->token = csv_handoff_token();
-	memcpy(m->id, id, CSV_HO_ID);
-	snprintf(m->why, sizeof(m->why), "%s", why);
-	csv_driver_handoff(d, m);
-	free(m);
 }
 
 static bool before_commit(const struct csv_handoff *h)
@@ -89,18 +74,6 @@ static void look_at_handle(void *arg, uint64_t peer, const struct csv_msg_handle
 		o->pid = h->pid;
 }
 
-/* Any of them: a disk that no device uses is not locked. */
-static bool writes(const struct csv_daemon *d, const struct csv_ho_plan *p)
-{
-	for (unsigned i = 0; i < p->nfiles; i++) {
-		const struct csv_ho_file *f = &p->file[i];
-
-		if (csv_machine_says_it_writes(d->machine, csv_ho_uuid(p, f->vol), f->ino, f->gen))
-			return true;
-	}
-	return false;
-}
-
 /*
  * That the guest stands still is then said by its own QEMU, which gives its locks up before it lets the other one run.
  * A VM that has none cannot say so: its disks are not prepared.
@@ -117,15 +90,22 @@ static enum csv_err plan_by_disk(struct csv_daemon *d, const struct csv_ho_msg *
 	want->pid = o.pid;
 	memcpy(want->uri, CSV_HO_IMPLICIT, sizeof(CSV_HO_IMPLICIT));
 	err = csv_handoff_plan(d, want, &no_files, plan, why);
-	return err || writes(d, plan) ? err : CSV_NOTSUP;
+	return err || csv_machine_writes_on(d->machine, plan, plan->src.nodeid) ? err : CSV_NOTSUP;
 }
 
 static enum csv_err plan_by_name(struct csv_daemon *d, const struct csv_ho_msg *m, struct csv_msg_ho *want,
 				 struct csv_ho_plan *plan, struct csv_why *why)
 {
+	enum csv_err err;
+
 	memcpy(plan->id, m->id, CSV_HO_ID);
 	memcpy(want->vm, m->plan.vm, sizeof(want->vm));
-	return csv_handoff_plan(d, want, &no_files, plan, why);
+	err = csv_handoff_plan(d, want, &no_files, plan, why);
+	if (err)
+		return err;
+	snprintf(plan->uri, sizeof(plan->uri), "%s",
+		 csv_machine_writes_on(d->machine, plan, plan->src.nodeid) ? CSV_HO_FETCHED : CSV_HO_FETCHED_LOCKLESS);
+	return CSV_OK;
 }
 
 static uint64_t now_ns(void)
@@ -152,7 +132,7 @@ static void end_older(struct csv_daemon *d, const char *vm)
 		const struct csv_handoff *h = t->rec[i];
 
 		if (before_commit(h) && h->plan.src.nodeid == d->conf.machine.nodeid && !strcmp(h->plan.vm, vm))
-			request(d, h->plan.id, CSV_HO_REQ_ABORT, "the VM is migrated anew");
+			csv_handoff_request(d, h->plan.id, CSV_HO_REQ_ABORT, "the VM is migrated anew");
 	}
 }
 
@@ -222,53 +202,14 @@ static void prepare(struct csv_daemon *d, const struct csv_ho_msg *m)
 	free(prepare);
 }
 
-/* ---- source: commit ---- */
-
-static void commit(struct csv_daemon *d, const struct csv_ho_msg *m)
-{
-	const struct csv_handoff *h = csv_ho_find(csv_machine_handoffs(d->machine), m->id);
-
-	if (!h || h->state != CSV_HO_PREPARED || h->plan.src.nodeid != d->conf.machine.nodeid ||
-	    h->plan.dst.nodeid != m->plan.dst.nodeid || strcmp(h->plan.uri, CSV_HO_IMPLICIT))
-		return;
-	if (writes(d, &h->plan)) {
-		request(d, m->id, CSV_HO_REQ_ABORT,
-			"its QEMU here has not given up its locks: the guest may be running");
-		return;
-	}
-	csv_handoff_time(m->id);
-	request(d, m->id, CSV_HO_REQ_COMMIT, "");
-}
-
-static bool is_stopped(const struct csv_daemon *d, const char *vm)
-{
-	char path[CSV_VM_PATH_MAX];
-
-	return csv_vm_path(d->conf.run_dir, vm, CSV_VM_STOPPED, path) && !access(path, F_OK);
-}
-
-/*
- * That the guest has stopped is not enough for the commit.  QEMU says so before it has drained its requests, flushed
- * its caches and stored its bitmaps; only when it has given its locks up does it write no more.
- */
 static void look(struct csv_daemon *d, struct wish *w)
 {
-	const struct csv_handoff *h = csv_ho_find(csv_machine_handoffs(d->machine), w->m->id);
 	struct csv_handoff_reply r;
 
-	if (csv_machine_handoff_reply(d->machine, w->token, &r) && r.err) {
+	if (csv_machine_handoff_reply(d->machine, w->token, &r) && r.err)
 		refuse(d, w, r.err, r.why);
-		return;
-	}
-	if (!h || csv_handoff_verdict(h, CSV_HO_REQ_PREPARE) == CSV_HO_PENDING)
-		return;
-	if (h->state == CSV_HO_PREPARED) {
-		if (writes(d, &h->plan) || !is_stopped(d, h->plan.vm))
-			return;
-		csv_handoff_time(h->plan.id);
-		request(d, h->plan.id, CSV_HO_REQ_COMMIT, "");
-	}
-	forget(w);
+	else if (csv_ho_find(csv_machine_handoffs(d->machine), w->m->id))
+		forget(w);
 }
 
 void csv_wanted_poll(struct csv_daemon *d)
@@ -281,8 +222,8 @@ void csv_wanted_poll(struct csv_daemon *d)
 	while ((m = csv_machine_handoff_wanted(d->machine))) {
 		if (m->req == CSV_HO_REQ_PREPARE)
 			prepare(d, m);
-		else if (m->req == CSV_HO_REQ_COMMIT)
-			commit(d, m);
+		else
+			csv_commit_receive(d, m);
 		free(m);
 	}
 	csv_list_for_each_safe(pos, tmp, &wishes)
@@ -292,6 +233,7 @@ void csv_wanted_poll(struct csv_daemon *d)
 void csv_wanted_close(void)
 {
 	since_ns = 0;
+	csv_commit_close();
 	while (!csv_list_empty(&wishes))
 		forget(csv_list_entry(wishes.next, struct wish, link));
 }
@@ -309,12 +251,4 @@ void csv_wanted_process(struct csv_daemon *d, const struct csv_msg_vm *vm)
 		    !strcmp(h->plan.vm, vm->name))
 			csv_incoming_note(d, h->plan.id, (pid_t)vm->pid);
 	}
-}
-
-void csv_wanted_ended(struct csv_daemon *d, const uint8_t id[CSV_HO_ID])
-{
-	const struct csv_handoff *h = d->machine ? csv_ho_find(csv_machine_handoffs(d->machine), id) : NULL;
-
-	if (h && before_commit(h))
-		request(d, id, CSV_HO_REQ_ABORT, "the incoming VM has ended");
 }

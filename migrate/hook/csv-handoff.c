@@ -167,6 +167,42 @@ static void remember(struct csv_client *cl, const char *self, const struct csv_r
 	json_decref(report);
 }
 
+/* The first of the paths that is on a volume and that no node uses; NULL: there is none. */
+static const char *find_unused(const char *self, const struct args *a)
+{
+	struct csv_disks one;
+
+	for (unsigned i = 0; i < a->npaths; i++) {
+		if (!csv_disks_look(a->paths + i, 1, self, a->vm, &one, NULL) && one.images && !one.here && !*one.node)
+			return a->paths[i];
+	}
+	return NULL;
+}
+
+static void add_member(void *arg, const struct csv_msg *msg)
+{
+	if (msg->type == CSV_MSG_STATUS_NODE && msg->node.member && !msg->node.self)
+		json_array_append_new(arg, json_string(msg->node.name));
+}
+
+/*
+ * No path leads to the VM, but it may still write an image, such as the claim of a pass-through disk.  Each node is
+ * asked to prepare; *made has the handoff of the one that did.
+ */
+static void ask_all_nodes(struct csv_client *cl, const char *self, const char *vm, struct csv_request_answer *made)
+{
+	struct csv_msg list = { .type = CSV_MSG_NODE_LIST };
+	json_t *members = json_array();
+
+	csv_client_call(cl, &list, OPEN_MS, add_member, members, NULL);
+	for (size_t i = 0; i < json_array_size(members) && !made->have; i++) {
+		struct csv_prepare p = { .vm = vm, .from = json_string_value(json_array_get(members, i)), .to = self };
+
+		csv_request_prepare(cl, &p, FETCH_MS, made, NULL);
+	}
+	json_decref(members);
+}
+
 /* An answer without a handoff: there is nothing to be fetched, and the VM can be started. */
 static enum csv_err fetch(struct csv_client *cl, const char *self, const struct args *a,
 			  struct csv_request_answer *answer, struct csv_why *why)
@@ -174,10 +210,24 @@ static enum csv_err fetch(struct csv_client *cl, const char *self, const struct 
 	struct csv_disks disks;
 	enum csv_err err = csv_disks_look(a->paths, a->npaths, self, a->vm, &disks, why);
 	struct csv_prepare p = { .vm = a->vm, .from = disks.node, .to = self };
+	const char *unused;
 
-	if (err || !*disks.node)
+	if (err || (disks.here && !*disks.node))
 		return err;
-	return csv_request_prepare(cl, &p, FETCH_MS, answer, why);
+	unused = find_unused(self, a);
+	if (*disks.node && !unused)
+		return csv_request_prepare(cl, &p, FETCH_MS, answer, why);
+	if (!*disks.node)
+		ask_all_nodes(cl, self, a->vm, answer);
+	if (answer->have && answer->ho.outcome == CSV_HO_KEPT)
+		return csv_fail(why, CSV_KEPT, "", "%s", answer->ho.why);
+	if (!unused || (!*disks.node && !answer->have))
+		return CSV_OK;
+	if (answer->have)
+		csv_request(cl, CSV_HO_REQ_ABORT, answer->ho.id, OPEN_MS, answer, NULL);
+	return csv_fail(why, CSV_INVAL, "give the VM's disk its name back, or correct the path",
+			"%.120s is not a file that VM %s writes on node %s", unused, a->vm,
+			answer->have ? answer->ho.src_node : disks.node);
 }
 
 static enum csv_err run(struct csv_client *cl, const char *self, const struct args *a, enum csv_ho_request req,

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -13,15 +14,18 @@
 #include "lib/mountfile.h"
 #include "lib/statedir.h"
 #include "lib/vmfile.h"
+#include "migrate/core/item.h"
 #include "migrate/source/request.h"
 #include "migrate/target/disks.h"
 
 #define ASK_MS 10000 /* what csvlockd can answer at once */
 #define LOOK_MS 5    /* between two looks at what is being decided */
+#define ASK_AGAIN_MS 500
 
 struct link {
 	struct csv_client *cl;
 	char self[CSV_NODENAME_MAX + 1]; /* this node */
+	int64_t ask_ms;			 /* when the source may be asked for the commit again */
 };
 
 void csv_domain_name(const char *name, const char *uuid, char vm[CSV_VMNAME_MAX + 1])
@@ -73,7 +77,7 @@ static enum csv_err ask(const struct csv_domain *dom, struct csv_why *why,
 			enum csv_err (*fn)(const struct csv_domain *dom, struct link *l, struct csv_why *why))
 {
 	enum csv_err err;
-	struct link l;
+	struct link l = { 0 };
 
 	if (!dom->ndisks)
 		return CSV_OK;
@@ -85,7 +89,7 @@ static enum csv_err ask(const struct csv_domain *dom, struct csv_why *why,
 	return err;
 }
 
-/* ---- whether the guest is stopped: csvlockd looks (lockd/daemon/wanted.c) ---- */
+/* ---- whether the guest is stopped: csvlockd looks (lockd/daemon/commit.c) ---- */
 
 static void note_stopped(const struct csv_domain *dom, bool stopped)
 {
@@ -258,9 +262,51 @@ static enum csv_err as_source(struct link *l, const struct csv_msg_ho *ho, int t
 	return err;
 }
 
-/* The guest may be here before the commit has been ordered. */
-static enum csv_err as_destination(const struct csv_msg_ho *ho)
+static int64_t now_ms(void)
 {
+	struct timespec ts;
+
+	clock_gettime(CLOCK_MONOTONIC, &ts);
+	return ts.tv_sec * 1000ll + ts.tv_nsec / 1000000;
+}
+
+/* Whether the domain's process is the one that csvlockd has noted as waiting for this handoff (incoming.c). */
+static bool has_waited_for(const struct csv_domain *dom, const struct csv_msg_ho *ho)
+{
+	char path[CSV_VM_PATH_MAX + 64], id[2 * CSV_HO_ID + 1], text[32] = "";
+	int fd;
+
+	if (!csv_vm_path(run_dir(dom), dom->vm, CSV_VM_STOPPED, path))
+		return false;
+	csv_ho_id_text(ho->id, id);
+	sprintf(strrchr(path, '/'), "/../incoming/%s", id);
+	fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return false;
+	if (read(fd, text, sizeof(text) - 1) < 0)
+		*text = 0;
+	close(fd);
+	return strtol(text, NULL, 10) == dom->pid;
+}
+
+/*
+ * The guest may be here before the commit has been ordered.  If the source has kept the disks, the guest may have gone
+ * on there, so this copy of its memory must never run.  Its handles do not tell: QEMU may have opened them for reading
+ * only.
+ */
+static enum csv_err as_destination(const struct csv_domain *dom, struct link *l, const struct csv_msg_ho *ho,
+				   struct csv_why *why)
+{
+	struct csv_request_answer asked = { 0 };
+
+	if (ho->outcome == CSV_HO_KEPT && has_waited_for(dom, ho))
+		return csv_fail(why, CSV_BUSY, "resume the VM there, or start it again",
+				"the disks of VM %s have stayed on node %s: %.120s", dom->vm, ho->src_node, ho->why);
+	if (ho->state == CSV_HO_PREPARED && (ho->launch & CSV_HO_ITEM_EXPECTS) && now_ms() >= l->ask_ms) {
+		l->ask_ms = now_ms() + ASK_AGAIN_MS;
+		csv_request_expect(l->cl, ho->id, 0, ASK_MS, &asked, NULL);
+		json_decref(asked.json);
+	}
 	return ho->state == CSV_HO_ACTIVE || ho->state == CSV_HO_DONE ? CSV_OK : CSV_AGAIN;
 }
 
@@ -270,18 +316,10 @@ static enum csv_err settle(const struct csv_domain *dom, struct link *l, struct 
 	enum csv_err err = csv_request_last(l->cl, dom->vm, l->self, l->self, ASK_MS, &last, why);
 
 	if (!err && last.have)
-		err = strcmp(last.ho.src_node, l->self) ? as_destination(&last.ho)
+		err = strcmp(last.ho.src_node, l->self) ? as_destination(dom, l, &last.ho, why)
 							: as_source(l, &last.ho, dom->conf->decide_ms, why);
 	json_decref(last.json);
 	return err;
-}
-
-static int64_t now_ms(void)
-{
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return ts.tv_sec * 1000ll + ts.tv_nsec / 1000000;
 }
 
 static enum csv_err bring(const struct csv_domain *dom, struct link *l, struct csv_why *why)

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -6,25 +7,28 @@
 
 #include "lib/vmfile.h"
 #include "migrate/source/driver_int.h"
+#include "migrate/source/match.h"
 
 #define MEMORY_MS 3600000
 #define BLACKOUT_MS 1000 /* a guest that does no I/O for so long leaves it unknown */
 /* How often somebody who waits is looked after. */
 #define LOOK_MS 250
+#define RESTART_MS 10000 /* a csvlockd that has died is back, and has the records again */
+#define RETRY_MS 50
 
-static double since(const struct drive *d)
+double csv_drive_since(const struct drive *d)
 {
 	return csv_qmp_now() - d->from;
 }
 
 static void begin(struct drive *d, enum csv_step_name s)
 {
-	d->r->start[s] = since(d);
+	d->r->start[s] = csv_drive_since(d);
 }
 
 static void end(struct drive *d, enum csv_step_name s)
 {
-	d->r->end[s] = since(d);
+	d->r->end[s] = csv_drive_since(d);
 }
 
 static bool is_stopped(const struct drive *d)
@@ -65,7 +69,54 @@ bool csv_drive_guest_runs(struct drive *d)
 	return yes;
 }
 
+bool csv_drive_guest_is(struct drive *d, const char *state)
+{
+	json_t *status = NULL;
+	const char *text;
+	bool yes;
+
+	if (!d->q || csv_qmp_run(d->q, "query-status", NULL, QMP_MS, &status, NULL))
+		return false;
+	text = json_string_value(json_object_get(status, "status"));
+	yes = text && !strcmp(text, state);
+	json_decref(status);
+	return yes;
+}
+
+void csv_drive_close(struct drive *d)
+{
+	if (d->q)
+		csv_qmp_close(d->q);
+	if (d->reconnected)
+		csv_client_close(d->cl);
+	csv_layout_free(&d->layout);
+}
+
 /* ---- 1: prepare ---- */
+
+enum csv_err csv_drive_check_disks(struct drive *d, bool allow_extra)
+{
+	enum csv_err err = csv_layout_read(d->q, &d->layout, d->why);
+
+	if (!err && d->layout.passes_through && d->layout.writes_at_close)
+		return csv_fail(d->why, CSV_INVAL, "remove them, or migrate with libvirt",
+				"a VM with a pass-through disk cannot move with persistent bitmaps or lazy refcounts");
+	if (err || d->attached)
+		return err;
+	err = csv_migrate_definition(d->o, d->definition, d->why);
+	return err ? err : csv_match_definition(&d->layout, d->definition, allow_extra, d->why);
+}
+
+enum csv_err csv_drive_disks_unchanged(struct drive *d)
+{
+	struct csv_layout now;
+	enum csv_err err = csv_layout_read(d->q, &now, d->why);
+
+	if (!err)
+		err = csv_match_layouts(&d->layout, &now, d->why);
+	csv_layout_free(&now);
+	return err;
+}
 
 enum csv_err csv_migrate_definition(const struct csv_migrate_opts *o, char definition[4096], struct csv_why *why)
 {
@@ -92,10 +143,8 @@ enum csv_err csv_migrate_definition(const struct csv_migrate_opts *o, char defin
 enum csv_err csv_drive_prepare(struct drive *d)
 {
 	struct csv_prepare p = { .vm = d->o->vm, .to = d->o->to, .launch = true, .uri = d->o->uri };
-	enum csv_err err = csv_migrate_definition(d->o, d->definition, d->why);
+	enum csv_err err = CSV_OK;
 
-	if (err)
-		return err;
 	p.definition = d->definition;
 	if (!csv_drive_find_left(d))
 		err = csv_request_prepare(d->cl, &p, d->o->timeout_ms, &d->r->handoff, d->why);
@@ -192,7 +241,7 @@ static double time_of(const struct drive *d, const json_t *event)
 	const json_t *t = json_object_get(event, "timestamp");
 	double at = (double)json_integer_value(json_object_get(t, "seconds")) * 1000 +
 		    (double)json_integer_value(json_object_get(t, "microseconds")) / 1000;
-	double now = since(d), ago;
+	double now = csv_drive_since(d), ago;
 	struct timespec ts;
 
 	clock_gettime(CLOCK_REALTIME, &ts);
@@ -200,8 +249,7 @@ static double time_of(const struct drive *d, const json_t *event)
 	return ago > 0 && ago < now ? now - ago : now;
 }
 
-/* Waits for MIGRATION to say `status`; notes the guest's STOP on the way. */
-static enum csv_err wait_status(struct drive *d, const char *status, int timeout_ms)
+enum csv_err csv_drive_wait_status(struct drive *d, const char *status, int timeout_ms)
 {
 	double deadline = csv_qmp_now() + timeout_ms;
 	enum csv_err err = CSV_OK;
@@ -240,14 +288,63 @@ static enum csv_err wait_status(struct drive *d, const char *status, int timeout
 
 /* ---- requests about the handoff ---- */
 
-enum csv_err csv_drive_ask(struct drive *d, enum csv_ho_request req, struct csv_why *why)
+static enum csv_err ask_once(struct drive *d, unsigned req, struct csv_request_answer *now, struct csv_why *why)
+{
+	const uint8_t *id = d->r->handoff.ho.id;
+	int timeout_ms = d->o->timeout_ms;
+
+	if (req == ASK_STATUS)
+		return csv_request_find(d->cl, id, timeout_ms, now, why);
+	if (req == ASK_EXPECT)
+		return csv_request_expect(d->cl, id, d->within_ms, timeout_ms, now, why);
+	if (req == CSV_HO_REQ_COMMIT)
+		return csv_request_commit(d->cl, id, d->within_ms, timeout_ms, now, why);
+	return csv_request(d->cl, (enum csv_ho_request)req, id, timeout_ms, now, why);
+}
+
+static void reconnect(struct drive *d)
+{
+	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
+	struct csv_client *cl;
+
+	if (csv_client_open(d->o->run_dir, &hello, QMP_MS, &cl, NULL, NULL))
+		return;
+	if (d->reconnected)
+		csv_client_close(d->cl);
+	d->cl = cl;
+	d->reconnected = true;
+}
+
+/* A new csvlockd first has to join the cluster and get the records from the others. */
+static bool may_be_restarting(enum csv_err err)
+{
+	return err == CSV_UNREACH || err == CSV_NOCLUSTER || err == CSV_NOQUORUM || err == CSV_NOENT;
+}
+
+enum csv_err csv_drive_ask(struct drive *d, unsigned req, struct csv_why *why)
 {
 	struct csv_request_answer *a = &d->r->handoff;
 	struct csv_request_answer now = { 0 };
+	double from = csv_qmp_now(), lost;
+	struct csv_why said;
 	enum csv_err err;
 
-	err = req == CSV_HO_REQ_COMMIT ? csv_request_commit(d->cl, a->ho.id, d->within_ms, d->o->timeout_ms, &now, why)
-				       : csv_request(d->cl, req, a->ho.id, d->o->timeout_ms, &now, why);
+	csv_why_init(&said);
+	err = ask_once(d, req, &now, &said);
+	lost = csv_qmp_now();
+	d->unreachable |= lost - from >= d->o->timeout_ms;
+	while (!now.have && may_be_restarting(err) && !d->unreachable) {
+		poll(NULL, 0, RETRY_MS);
+		if (err == CSV_UNREACH)
+			reconnect(d);
+		csv_why_init(&said);
+		err = ask_once(d, req, &now, &said);
+		d->unreachable = !now.have && csv_qmp_now() > lost + RESTART_MS;
+	}
+	if (!now.have && may_be_restarting(err))
+		err = CSV_UNREACH;
+	if (err)
+		csv_fail(why, err, said.hint, "%s", said.text);
 	d->r->outcome = CSV_HO_NONE;
 	if (!now.have)
 		return err;
@@ -257,35 +354,7 @@ enum csv_err csv_drive_ask(struct drive *d, enum csv_ho_request req, struct csv_
 	return err;
 }
 
-/* ---- 4: storage, and what follows it ---- */
-
-static enum csv_err commit(struct drive *d)
-{
-	enum csv_err err;
-
-	begin(d, CSV_STEP_STORAGE_HANDOFF);
-	d->asked = true;
-	err = csv_drive_ask(d, CSV_HO_REQ_COMMIT, d->why);
-	d->moved = !err;
-	return err;
-}
-
-static enum csv_err go_on(struct drive *d)
-{
-	json_t *args = json_object();
-	enum csv_err err;
-
-	json_object_set_new(args, "state", json_string("pre-switchover"));
-	err = csv_qmp_run(d->q, "migrate-continue", args, QMP_MS, NULL, d->why);
-	end(d, CSV_STEP_STORAGE_HANDOFF);
-	d->r->storage_step_ms = since(d) - d->switchover;
-	begin(d, CSV_STEP_ONLINE);
-	if (!err)
-		err = wait_status(d, "completed", SWITCH_MS);
-	end(d, CSV_STEP_ONLINE);
-	end(d, CSV_STEP_FINAL_COPY);
-	return err;
-}
+/* ---- the whole of it ---- */
 
 /* Up to the moment at which the guest stands still and the disks are next. begun: QEMU copies already, or will by
  * itself. */
@@ -295,8 +364,8 @@ static enum csv_err copy(struct drive *d, bool begun)
 	enum csv_err err = begun ? csv_drive_join(d, &paused) : start_copy(d);
 
 	if (!err && !paused)
-		err = wait_status(d, "pre-switchover", d->o->memory_ms ? d->o->memory_ms : MEMORY_MS);
-	d->switchover = since(d);
+		err = csv_drive_wait_status(d, "pre-switchover", d->o->memory_ms ? d->o->memory_ms : MEMORY_MS);
+	d->switchover = csv_drive_since(d);
 	if (!err && is_stopped(d)) /* the last moment */
 		err = interrupted(d);
 	if (!d->stopped)
@@ -316,6 +385,9 @@ static void count_bytes(struct drive *d)
 
 static void finish(struct drive *d)
 {
+	csv_why_init(d->why);
+	if (d->r->start[CSV_STEP_ONLINE] > 0)
+		end(d, CSV_STEP_ONLINE);
 	begin(d, CSV_STEP_CLEANUP_ANNOUNCE);
 	count_bytes(d);
 	csv_drive_ask(d, CSV_HO_REQ_FINISH, NULL);
@@ -334,7 +406,9 @@ static enum csv_err run(struct drive *d)
 
 	d->ran = csv_drive_guest_runs(d);
 	begin(d, CSV_STEP_CONNECT_CREATE);
-	err = d->attached ? csv_drive_adopt(d) : csv_drive_prepare(d);
+	err = csv_drive_check_disks(d, true);
+	if (!err)
+		err = d->attached ? csv_drive_adopt(d) : csv_drive_prepare(d);
 	end(d, CSV_STEP_CONNECT_CREATE);
 	if (err)
 		return err;
@@ -342,29 +416,15 @@ static enum csv_err run(struct drive *d)
 	if (left == LEFT_GONE) {
 		d->asked = d->moved = true;
 		csv_fail(d->why, CSV_IO, "see QEMU's log on both nodes", "QEMU's migration had failed");
-		err = csv_drive_come_back(d);
-		if (err)
-			return err;
-		csv_why_init(d->why);
-		finish(d);
-		return CSV_OK;
+		return csv_drive_come_back(d);
 	}
+	if (left == LEFT_SWITCHING)
+		return csv_drive_rejoin_switch_over(d);
 	begin(d, CSV_STEP_MEMORY_COPY);
 	err = copy(d, d->attached || left == LEFT_COPYING);
 	d->r->end[CSV_STEP_MEMORY_COPY] = d->stopped;
 	d->r->start[CSV_STEP_FINAL_COPY] = d->stopped;
-	if (!err)
-		err = csv_drive_in_time(d);
-	if (!err)
-		err = commit(d);
-	if (err)
-		return err;
-	err = go_on(d);
-	if (err)
-		err = csv_drive_come_back(d);
-	if (!err)
-		finish(d);
-	return err;
+	return err ? err : csv_drive_switch_over(d);
 }
 
 static enum csv_err drive(struct csv_client *cl, const struct csv_migrate_opts *o, bool attached,
@@ -382,8 +442,9 @@ static enum csv_err drive(struct csv_client *cl, const struct csv_migrate_opts *
 	/* Not answered: nobody here knows; the guest stays paused until somebody does (H4). */
 	if (err && !d.moved && !(d.asked && err == CSV_UNREACH))
 		err = csv_drive_stay(&d, err);
-	if (d.q)
-		csv_qmp_close(d.q);
+	if (!err)
+		finish(&d);
+	csv_drive_close(&d);
 	return err;
 }
 

@@ -4,19 +4,19 @@
  *
  *	connect_create     prepare: the destination arms, compares the definition, starts the incoming VM
  *	memory_copy        migrate, up to the pause of the guest (event STOP)
- *	final_copy         the last pages: from STOP to completed, less the wait for us in pre-switchover
- *	storage_handoff    pre-switchover -> commit -> migrate-continue
- *	online             migrate-continue -> completed: the guest runs at the destination
+ *	final_copy         the last pages: from STOP to completed
+ *	storage_handoff    from completed until the commit is answered (switchover.c)
+ *	online             the guest has its disks at the destination
  *	cleanup_announce   finish; QEMU's own announcements of the MAC address go out meanwhile
  *
- * QEMU sends its last pages after pre-switchover, so steps overlap: each has the times that were measured.
+ * Steps may overlap: each has the times that were measured.
  *
  * When something fails:
  *
  *	before the commit, or it said kept   abort, migrate_cancel; the guest runs on here
  *	the commit is not answered           nothing is touched: the guest stays paused until somebody knows (H4)
  *	after it, QEMU here still lives      the disks are taken back, if the destination has let no write through (H6),
- *	                                     and then the guest goes on here; else this QEMU has no disks and is ended
+ *	                                     and then the guest goes on here; else this QEMU has no disks and is paused
  *	after it, QEMU here is gone          nothing is taken back: there is no guest to bring the disks to
  *
  * What is reported is what csvlockd said last; "kept, the guest runs on here" only if QEMU confirms it.
@@ -49,7 +49,7 @@ struct csv_migrate_opts {
 	int memory_ms;          /* of the memory copy; 0: an hour */
 	/*
 	 * How long the guest may stand still, ms; 0: no limit.  A migration that is expected to take more of it, or has taken it
-	 * before the disks move, ends with KEPT.  What follows then, a flush and a few messages, cannot be given up any more.
+	 * before the disks move, ends with KEPT.  What follows the commit, a few messages, cannot be given up any more.
 	 */
 	uint32_t max_blackout_ms;
 	/*
@@ -67,7 +67,7 @@ struct csv_migrate_opts {
 
 struct csv_migrate_report {
 	double start[CSV_STEP_COUNT], end[CSV_STEP_COUNT]; /* ms since the driver's start; end 0: did not take place */
-	double storage_step_ms; /* pre-switchover event to migrate-continue */
+	double storage_step_ms; /* from the request to commit until the destination has the disks */
 	double blackout_ms;     /* the guest's last write here to its first there; 0: not known */
 	uint64_t bytes;         /* of RAM sent */
 	enum csv_ho_outcome outcome; /* whose the disks are; NONE: not known here */
@@ -96,6 +96,8 @@ enum csv_err csv_migrate_try(struct csv_client *cl, const struct csv_migrate_opt
 			     struct csv_why *why);
 /* What the VM's QEMU answers to query-jobs, the caller's to drop; NULL: its monitor is not there, or is somebody else's. */
 json_t *csv_migrate_jobs(const struct csv_migrate_opts *o);
+/* INVAL: the definition does not describe the disks that the VM's QEMU uses, and *why says how.  Other errors: not known. */
+enum csv_err csv_migrate_check_disks(const struct csv_migrate_opts *o, struct csv_why *why);
 /* Where the VM's definition lies: as the options say, else as vm-launch has noted it. NOENT: neither. */
 enum csv_err csv_migrate_definition(const struct csv_migrate_opts *o, char definition[4096], struct csv_why *why);
 /* The report as docs/COMMANDS has it: one entry of migrations[]. */

@@ -3,7 +3,7 @@
 #ifndef CSV_MIGRATE_DRIVER_INT_H
 #define CSV_MIGRATE_DRIVER_INT_H
 
-#include "migrate/qemu/qmp.h"
+#include "migrate/qemu/layout.h"
 #include "migrate/source/driver.h"
 
 #define QMP_MS 10000 /* one command of QEMU's */
@@ -22,7 +22,10 @@ struct drive {
 	bool attached; /* somebody else migrates the VM, and starts and ends it */
 	bool left;     /* somebody began to migrate it, and was killed */
 	bool prepared, migrating;
-	bool asked, moved; /* the commit; its answer */
+	bool asked, moved; /* the commit may happen from now on; it has */
+	bool reconnected;  /* cl is our own: csvlockd was restarted */
+	bool unreachable;  /* csvlockd has not come back */
+	struct csv_layout layout; /* QEMU's disks when we began */
 	bool ran;	   /* the guest ran when we began */
 	uint32_t within_ms; /* what the commit may take; 0: as long as csvfs has for it */
 	json_int_t downtime; /* QEMU's own limit, which we have changed, ms; 0: not changed */
@@ -31,12 +34,31 @@ struct drive {
 
 /* The destination has looked the disks up and started the incoming VM: d->prepared, and r->handoff tells where it listens. */
 enum csv_err csv_drive_prepare(struct drive *d);
-/* What csvlockd says of the handoff now is what is known of it: nothing, if it does not answer. */
-enum csv_err csv_drive_ask(struct drive *d, enum csv_ho_request req, struct csv_why *why);
+/*
+ * What csvlockd says of the handoff now is what is known of it: nothing, if it does not answer.  A csvlockd that is being
+ * restarted is waited for.  req: an enum csv_ho_request, or one of these.
+ */
+#define ASK_STATUS 100u
+#define ASK_EXPECT 101u
+enum csv_err csv_drive_ask(struct drive *d, unsigned req, struct csv_why *why);
+/* Reads d->layout.  INVAL: the destination would not get these disks, or they cannot be moved. */
+enum csv_err csv_drive_check_disks(struct drive *d, bool allow_extra);
+enum csv_err csv_drive_disks_unchanged(struct drive *d);
+/* Waits for MIGRATION to say `status`; notes the guest's STOP on the way. */
+enum csv_err csv_drive_wait_status(struct drive *d, const char *status, int timeout_ms);
+double csv_drive_since(const struct drive *d); /* ms since the driver's start */
+void csv_drive_close(struct drive *d);
 const char *csv_drive_monitor(const struct drive *d, char path[4096]);
 bool csv_drive_guest_runs(struct drive *d);
+bool csv_drive_guest_is(struct drive *d, const char *state); /* as query-status names it */
 /* QEMU's migration is in one of these states; the list ends with NULL. */
 bool csv_drive_migration_is(struct drive *d, const char *const *states);
+
+/* ---- switchover.c ---- */
+/* QEMU waits before the switch-over.  OK: guest and disks have moved. */
+enum csv_err csv_drive_switch_over(struct drive *d);
+/* The same for a QEMU that a killed csvadm has already told to continue. */
+enum csv_err csv_drive_rejoin_switch_over(struct drive *d);
 
 /* ---- left.c: a migration whose csvadm was killed ---- */
 /* r->handoff is its handoff, if there is one, and d->left is set. */
@@ -44,6 +66,7 @@ bool csv_drive_find_left(struct drive *d);
 enum left {
 	LEFT_NOTHING, /* QEMU does not migrate */
 	LEFT_COPYING, /* it does, or waits for us before the switch-over */
+	LEFT_SWITCHING, /* it has been told to continue, and the disks have not moved yet */
 	LEFT_GONE,    /* the disks have moved, and the guest is not here any more, or will not be */
 };
 enum left csv_drive_look_at_left(struct drive *d);
@@ -78,6 +101,9 @@ void csv_drive_unlimit(struct drive *d);
  * csv_migrate() returns.
  */
 enum csv_err csv_drive_stay(struct drive *d, enum csv_err err);
+/* After a switch-over whose end we have not seen.  UNKNOWN: QEMU has ended. */
+enum guest { GUEST_HERE, GUEST_SENT, GUEST_UNKNOWN };
+enum guest csv_drive_find_guest(struct drive *d);
 /* QEMU failed after the disks had moved. OK: it did not, the guest has left. Else as csv_migrate(). */
 enum csv_err csv_drive_come_back(struct drive *d);
 

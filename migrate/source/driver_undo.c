@@ -86,16 +86,7 @@ static bool keeps_running(struct drive *d)
  */
 static bool began_again(struct drive *d)
 {
-	json_t *status = NULL;
-	const char *text;
-	bool yes;
-
-	if (csv_qmp_run(d->q, "query-status", NULL, QMP_MS, &status, NULL))
-		return false;
-	text = json_string_value(json_object_get(status, "status"));
-	yes = text && (!strcmp(text, "running") || !strcmp(text, "io-error"));
-	json_decref(status);
-	return yes;
+	return csv_drive_guest_is(d, "running") || csv_drive_guest_is(d, "io-error");
 }
 
 /* The disks are the guest's here: it is to go on. False: it does not, and `why` says what is in the way. */
@@ -115,6 +106,11 @@ static bool resume(struct drive *d, struct csv_why *why)
 			pause_ms(POLL_MS);
 		csv_drive_unlimit(d);
 	}
+	/* The destination's QEMU may hold the images' locks.  It is ended only when we say that the guest is still
+	 * here. */
+	if (d->asked && !d->moved && csv_drive_migration_is(d, completed))
+		csv_drive_ask(d, CSV_HO_REQ_TAKEBACK, NULL);
+	d->r->outcome = CSV_HO_KEPT;
 	ran = d->ran || began_again(d);
 	while (ran && !keeps_running(d)) {
 		csv_why_init(why);
@@ -144,6 +140,17 @@ static enum csv_err kept(struct drive *d)
 			reason);
 }
 
+/* If csvlockd has aborted the handoff, that is why QEMU's migration has failed. */
+static void explain(struct drive *d)
+{
+	const char *reason = d->r->handoff.ho.why;
+
+	if (!*reason || !strcmp(reason, "aborted on request") || d->why->err != CSV_IO || strstr(d->why->text, reason))
+		return;
+	csv_why_init(d->why);
+	csv_fail(d->why, CSV_KEPT, "", "QEMU's migration has failed: %s", reason);
+}
+
 /* Before the commit was asked for, or it said kept.  First the storage: a guest that goes on must find it. */
 enum csv_err csv_drive_stay(struct drive *d, enum csv_err err)
 {
@@ -154,6 +161,17 @@ enum csv_err csv_drive_stay(struct drive *d, enum csv_err err)
 	csv_why_init(&refused);
 	if (d->prepared && d->r->outcome != CSV_HO_KEPT)
 		err = csv_drive_ask(d, CSV_HO_REQ_ABORT, &refused);
+	if (d->asked && err == CSV_UNREACH) { /* csvlockd may have committed by itself */
+		*d->why = refused;
+		return err;
+	}
+	if (d->asked && (d->r->outcome == CSV_HO_MOVED || err == CSV_BUSY)) {
+		csv_drive_ask(d, CSV_HO_REQ_COMMIT, NULL); /* waits for its end */
+		d->moved = d->r->outcome != CSV_HO_KEPT;
+		return d->moved ? csv_drive_come_back(d) : kept(d);
+	}
+	if (d->r->outcome == CSV_HO_KEPT)
+		explain(d);
 	if (d->r->outcome != CSV_HO_MOVED && err != CSV_BUSY)
 		return kept(d);
 	csv_why_init(d->why);
@@ -173,8 +191,9 @@ static enum csv_err gone(struct drive *d, const char *what)
 	d->r->outcome = CSV_HO_MOVED;
 	snprintf(reason, sizeof(reason), "%s", d->why->text);
 	csv_why_init(d->why);
+	/* It is not ended: its migration has not completed, so it may hold the only copy of the guest. */
 	if (d->q)
-		csv_qmp_run(d->q, d->attached ? "stop" : "quit", NULL, QMP_MS, NULL, NULL);
+		csv_qmp_run(d->q, "stop", NULL, QMP_MS, NULL, NULL);
 	return csv_fail(d->why, CSV_IO, "if the guest does not run there, start it there from its disks",
 			"the disks have moved to node %s, and %s: %s", d->o->to, what, reason);
 }
@@ -192,6 +211,17 @@ static bool wait_over(struct drive *d)
 	return csv_drive_migration_is(d, completed);
 }
 
+enum guest csv_drive_find_guest(struct drive *d)
+{
+	enum monitor there = look_for_monitor(d);
+
+	if (there == MONITOR_THERE && wait_over(d))
+		return GUEST_SENT;
+	if (there == MONITOR_THERE)
+		there = look_for_monitor(d);
+	return there == MONITOR_GONE ? GUEST_UNKNOWN : GUEST_HERE; /* a silent one may wait for its disks */
+}
+
 /*
  * The disks have moved and QEMU failed afterwards.  Should the destination's VM be starting at this moment, its first
  * write decides: its run mark or our transaction comes first.  If ours does, csvlockd there ends that VM.
@@ -199,15 +229,12 @@ static bool wait_over(struct drive *d)
 enum csv_err csv_drive_come_back(struct drive *d)
 {
 	struct csv_why refused;
-	enum monitor there;
+	enum guest guest = csv_drive_find_guest(d);
 	enum csv_err err;
 
-	there = look_for_monitor(d);
-	if (there == MONITOR_THERE && wait_over(d))
+	if (guest == GUEST_SENT)
 		return CSV_OK;
-	if (there == MONITOR_THERE)
-		there = look_for_monitor(d);
-	if (there == MONITOR_GONE) /* a silent one may wait for its disks */
+	if (guest == GUEST_UNKNOWN)
 		return gone(d, "QEMU on this node has ended");
 	csv_why_init(&refused);
 	err = csv_drive_ask(d, CSV_HO_REQ_TAKEBACK, &refused);

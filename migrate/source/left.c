@@ -6,6 +6,7 @@
  *	QEMU is               the handoff is
  *	not migrating         prepared                  the copy begins
  *	copying, or waits     prepared, or committed    as if we had begun it: a commit is answered again
+ *	past the wait         prepared                  we wait for the guest's arrival, and for the commit
  *	past the wait, over   committed                 the guest has left or will: we wait, or the disks come back
  *
  * There is no other csvadm that still drives it: QEMU's monitor takes one at a time, and we have it.
@@ -19,6 +20,8 @@
 
 static const char *const copies[] = { "setup", "active", "pre-switchover", NULL };
 static const char *const waits[] = { "pre-switchover", NULL };
+static const char *const sends[] = { "device", NULL };
+static const char *const completed[] = { "completed", NULL };
 
 static bool has_moved(const struct drive *d)
 {
@@ -52,5 +55,8 @@ enum left csv_drive_look_at_left(struct drive *d)
 		return LEFT_NOTHING;
 	if (has_moved(d) && !csv_drive_migration_is(d, waits))
 		return LEFT_GONE;
+	if (csv_drive_migration_is(d, sends) ||
+	    (csv_drive_migration_is(d, completed) && csv_drive_guest_is(d, "postmigrate")))
+		return LEFT_SWITCHING;
 	return csv_drive_migration_is(d, copies) ? LEFT_COPYING : LEFT_NOTHING;
 }

@@ -148,7 +148,7 @@ static enum csv_err call(struct csv_client *cl, struct csv_msg *req, int timeout
 	return csv_fail(why, CSV_UNREACH, "csvadm handoff status tells what became of it", "csvlockd did not answer");
 }
 
-static enum csv_err request(struct csv_client *cl, enum csv_ho_request req, const uint8_t id[CSV_HO_ID],
+static enum csv_err request(struct csv_client *cl, enum csv_ho_request req, const uint8_t id[CSV_HO_ID], bool announce,
 			    uint64_t until_ns, int timeout_ms, struct csv_request_answer *a, struct csv_why *why)
 {
 	struct csv_msg msg = { .type = CSV_MSG_HO_REQUEST };
@@ -156,6 +156,7 @@ static enum csv_err request(struct csv_client *cl, enum csv_ho_request req, cons
 
 	msg.ho.verb = req;
 	msg.ho.until_ns = until_ns;
+	msg.ho.launch = announce;
 	memcpy(msg.ho.id, id, CSV_HO_ID);
 	return call(cl, &msg, timeout_ms, &c, why);
 }
@@ -163,16 +164,26 @@ static enum csv_err request(struct csv_client *cl, enum csv_ho_request req, cons
 enum csv_err csv_request(struct csv_client *cl, enum csv_ho_request req, const uint8_t id[CSV_HO_ID], int timeout_ms,
 			 struct csv_request_answer *a, struct csv_why *why)
 {
-	return request(cl, req, id, 0, timeout_ms, a, why);
+	return request(cl, req, id, false, 0, timeout_ms, a, why);
+}
+
+static uint64_t deadline_ns(uint32_t within_ms)
+{
+	struct csv_env *env = csv_env_system();
+
+	return within_ms ? env->mono_ns(env) + within_ms * 1000000ull : 0;
 }
 
 enum csv_err csv_request_commit(struct csv_client *cl, const uint8_t id[CSV_HO_ID], uint32_t within_ms, int timeout_ms,
 				struct csv_request_answer *a, struct csv_why *why)
 {
-	struct csv_env *env = csv_env_system();
-	uint64_t until_ns = within_ms ? env->mono_ns(env) + within_ms * 1000000ull : 0;
+	return request(cl, CSV_HO_REQ_COMMIT, id, false, deadline_ns(within_ms), timeout_ms, a, why);
+}
 
-	return request(cl, CSV_HO_REQ_COMMIT, id, until_ns, timeout_ms, a, why);
+enum csv_err csv_request_expect(struct csv_client *cl, const uint8_t id[CSV_HO_ID], uint32_t within_ms, int timeout_ms,
+				struct csv_request_answer *a, struct csv_why *why)
+{
+	return request(cl, CSV_HO_REQ_COMMIT, id, true, deadline_ns(within_ms), timeout_ms, a, why);
 }
 
 /* id NULL: all of them.  That is what zeros mean on the wire, so they are nobody's id. */

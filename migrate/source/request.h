@@ -42,6 +42,13 @@ enum csv_err csv_request(struct csv_client *cl, enum csv_ho_request req, const u
  */
 enum csv_err csv_request_commit(struct csv_client *cl, const uint8_t id[CSV_HO_ID], uint32_t within_ms, int timeout_ms,
 				struct csv_request_answer *a, struct csv_why *why);
+/*
+ * Announces that the guest is about to move, and returns at once; only for a csvlockd that says CSV_HO_ITEM_EXPECTS.  On the
+ * source it checks the files (KEPT: they differ) and sets the time limit of the commit to come.  On the destination it
+ * says that the guest has arrived.
+ */
+enum csv_err csv_request_expect(struct csv_client *cl, const uint8_t id[CSV_HO_ID], uint32_t within_ms, int timeout_ms,
+				struct csv_request_answer *a, struct csv_why *why);
 /* All records, or the one; an array. */
 enum csv_err csv_request_list(struct csv_client *cl, const uint8_t *id, int timeout_ms, json_t *list,
 			      struct csv_why *why);

@@ -43,6 +43,19 @@ json_t *csv_migrate_jobs(const struct csv_migrate_opts *o)
 	return jobs;
 }
 
+enum csv_err csv_migrate_check_disks(const struct csv_migrate_opts *o, struct csv_why *why)
+{
+	struct drive d = { .o = o, .why = why };
+	enum csv_err err;
+	char path[4096];
+
+	if (csv_qmp_open(csv_drive_monitor(&d, path), JOBS_MS, &d.q, NULL))
+		return CSV_NOENT;
+	err = csv_drive_check_disks(&d, false);
+	csv_drive_close(&d);
+	return err;
+}
+
 static unsigned long long memory_mib(struct drive *d)
 {
 	unsigned long long bytes;
@@ -145,6 +158,8 @@ enum csv_err csv_migrate_try(struct csv_client *cl, const struct csv_migrate_opt
 	d.ran = csv_drive_guest_runs(&d);
 	err = ask_migration(&d);
 	if (!err)
+		err = csv_drive_check_disks(&d, true);
+	if (!err)
 		err = csv_drive_prepare(&d);
 	if (!err)
 		*steps = tell_all(&d);
@@ -152,7 +167,7 @@ enum csv_err csv_migrate_try(struct csv_client *cl, const struct csv_migrate_opt
 		ended = give_up(&d);
 		err = err ? err : ended;
 	}
-	csv_qmp_close(d.q);
+	csv_drive_close(&d);
 	json_decref(r.handoff.json);
 	return err;
 }

@@ -130,8 +130,8 @@ def test_never_converges(cluster, web2):
     log.wait_records(20, 30)
 
 
-def test_destination_fails_after_the_commit(cluster, web2):
-    """The disks come back, and the guest goes on where it was."""
+def test_destination_fails_at_the_switch_over(cluster, web2):
+    """The disks stay or come back, and the guest goes on where it was."""
     vm, log, start = web2
     proxy = vm.node.popen(["/usr/bin/python3", MONITOR, SOCKET, "migrate-continue"], stdin=subprocess.PIPE,
                           stdout=subprocess.PIPE, text=True)

@@ -300,10 +300,10 @@ def test_never_converges(cluster, web1):
     wait_until("the incoming VM to be ended", lambda: not qemus(n2), 30)
 
 
-# ---- deaths right after the commit ------------------------------------------------------------
+# ---- deaths around the switch-over -------------------------------------------------------------
 
 class Held:
-    """A migration from n1 to n2 that waits before QMP commands: at first between the commit and migrate-continue."""
+    """A migration from n1 to n2 that waits before QMP commands: at first before migrate-continue, the guest paused."""
 
     def __init__(self, cluster, *more, first="migrate-continue", options=()):
         self.n1, self.n2 = cluster.node("n1"), cluster.node("n2")
@@ -315,7 +315,7 @@ class Held:
                                       f"tcp:{self.n2.address('mig')}", *options],
                                      stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         self.wait()
-        assert last_handoff(self.n1)["outcome"] == ("moved" if first == "migrate-continue" else None)
+        assert last_handoff(self.n1)["outcome"] is None  # QEMU has not inactivated its images yet
 
     def wait(self):
         """Until it is held."""
@@ -402,23 +402,37 @@ def test_source_vm_dies_before_commit(cluster, web1):
     wait_until("the incoming VM to be ended", lambda: not qemus(held.n2), 30)
 
 
-def test_source_vm_dies_after_commit(cluster, web1):
-    """Nobody is here to take the disks back to: moved, and no word of a guest that runs on."""
+def test_source_vm_dies_at_the_switch_over(cluster, web1):
+    """The guest has not left: the disks stay, and the VM can be started where they are."""
     place, _ = web1
     with Held(cluster) as held:
         kill_qemu(held.n1)
         code, done, err = held.end()
-    assert (code, done["outcome"]) == (FAILED, "moved"), (code, done, err)
-    assert "start it there" in err
+    assert (code, done["outcome"]) == (FAILED, "kept"), (code, done, err)
+    assert "start it on this node" in err
+    status = last_handoff(held.n1)
+    assert (status["outcome"], status["owner"], status["state"]) == ("kept", "n1", "done")
+    wait_until("the incoming VM to give up", lambda: not qemus(held.n2), 30)
+    launch(held.n1, f"{place}/web1.ini")
+    goes_on(held.n1)
+
+
+def test_source_vm_dies_after_commit(cluster, web1):
+    """The guest has arrived before its disks move, so it goes on there."""
+    with Held(cluster, "query-migrate") as held:
+        held.go_on()
+        held.wait()
+        assert last_handoff(held.n1)["outcome"] == "moved"
+        kill_qemu(held.n1)
+        code, done, err = held.end()
+    assert (code, done["outcome"]) == (0, "moved"), (code, done, err)
     status = last_handoff(held.n1)
     assert (status["outcome"], status["owner"], status["state"]) == ("moved", "n2", "done")
-    wait_until("the incoming VM to give up", lambda: not qemus(held.n2), 30)
-    launch(held.n2, f"{place}/web1.ini")
     goes_on(held.n2)
 
 
-def test_destination_vm_dies_after_commit(cluster, web1):
-    """The disks come back, and kept is said of a guest that runs."""
+def test_destination_vm_dies_at_the_switch_over(cluster, web1):
+    """The disks stay, and kept is said of a guest that runs."""
     with Held(cluster) as held:
         kill_qemu(held.n2)
         code, done, err = held.end()
@@ -428,7 +442,7 @@ def test_destination_vm_dies_after_commit(cluster, web1):
     goes_on(held.n1)
 
 
-def test_take_back_is_not_answered(cluster, web1):
+def test_abort_is_not_answered(cluster, web1):
     """The destination's VM is dead, and csvlockd here with it: what became of the disks is not known."""
     with Held(cluster, "query-migrate") as held:
         kill_qemu(held.n2)
@@ -459,7 +473,7 @@ def test_drain_is_killed(cluster, web1, addressed, command, reaches):
     assert (last_handoff(held.n1)["outcome"], last_handoff(held.n1)["state"]) == ("moved", "done")
 
 
-def test_monitor_is_lost_after_commit(cluster, web1):
+def test_monitor_is_lost_at_the_switch_over(cluster, web1):
     """The connection to QEMU breaks, QEMU lives: it is asked again how the migration went."""
     with Held(cluster) as held:
         code, done, err = held.end("drop")

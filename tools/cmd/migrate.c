@@ -116,6 +116,7 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 	char *alone[] = { name, NULL }, *of_vm[] = { name, option, vm, NULL };
 	struct csv_preflight p = { .vm = w->o.vm, .to = w->o.to, .uri = w->o.uri, .ping = csv_ping };
 	json_t *status, *nodes, *handles, *luns, *here, *there, *jobs;
+	struct csv_why mismatch;
 	char definition[4096];
 	enum csv_err err = csv_migrate_definition(&w->o, definition, &c->why);
 
@@ -135,6 +136,9 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 	p.here = here = facts_of(cl, c, p.node);
 	p.there = there = facts_of(cl, c, csv_named(p.nodes, w->o.to));
 	p.jobs = jobs = csv_migrate_jobs(&w->o);
+	csv_why_init(&mismatch);
+	if (csv_migrate_check_disks(&w->o, &mismatch) == CSV_INVAL)
+		p.mismatch = &mismatch;
 	*list = csv_preflight_judge(&p);
 	json_decref(jobs);
 	json_decref(status);

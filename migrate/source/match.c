@@ -1,0 +1,306 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "migrate/source/match.h"
+
+#include <endian.h>
+#include <fcntl.h>
+#include <ini.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "csv/disk.h"
+#include "lib/number.h"
+
+#define NUMBERS 100u /* of sections: [disk 0] to [disk 99] */
+#define LINE_MAX_BYTES 65536
+#define SECTOR 512u
+#define FIX "correct the definition"
+
+/* A device as the definition has it. */
+struct entry {
+	char *path; /* NULL: there is no such section */
+	char format[16];
+	uint64_t size; /* 0: all of the file */
+};
+
+struct definition {
+	char dir[PATH_MAX];
+	struct entry entry[CSV_DISK_ROLES][NUMBERS];
+};
+
+static const char *const role_names[CSV_DISK_ROLES] = { "disk", "cdrom", "firmware", "NVRAM" };
+
+/* ---- the definition ---- */
+
+static uint64_t size_of(const char *text)
+{
+	static const char units[] = "KMGT";
+	char *end;
+	uint64_t n = strtoull(text, &end, 10);
+	const char *unit = *end ? strchr(units, *end) : NULL;
+
+	return unit ? n << (10 * (unit - units + 1)) : n;
+}
+
+static struct entry *entry_of(struct definition *def, const char *section, const char *key)
+{
+	uint64_t n;
+
+	if (!strncmp(section, "disk ", 5) && csv_number(section + 5, 0, NUMBERS - 1, &n))
+		return &def->entry[CSV_DISK_PLAIN][n];
+	if (!strncmp(section, "cdrom ", 6) && csv_number(section + 6, 0, NUMBERS - 1, &n))
+		return &def->entry[CSV_DISK_CDROM][n];
+	if (!strcmp(section, "uefi"))
+		return &def->entry[strcasecmp(key, "code") ? CSV_DISK_NVRAM : CSV_DISK_FIRMWARE][0];
+	return NULL;
+}
+
+/* What is not understood is left to vm-launch, which refuses it. */
+static int on_line(void *arg, const char *section, const char *key, const char *value)
+{
+	struct entry *e = entry_of(arg, section, key);
+
+	if (!e)
+		return 1;
+	if (!strcasecmp(key, "format")) {
+		snprintf(e->format, sizeof(e->format), "%s", value);
+	} else if (!strcasecmp(key, "size")) {
+		e->size = size_of(value);
+	} else if (!strcasecmp(key, "path") || !strcasecmp(key, "code") || !strcasecmp(key, "nvram")) {
+		free(e->path);
+		e->path = strdup(value);
+		return e->path != NULL;
+	}
+	return 1;
+}
+
+static enum csv_err read_definition(const char *path, struct definition *def, struct csv_why *why)
+{
+	bool comments = ini_allow_inline_comments;
+	int longest = ini_max_line, line = -1;
+
+	ini_allow_inline_comments = false; /* as vm-launch reads it: a file's name may contain " ;" */
+	ini_max_line = LINE_MAX_BYTES;
+	if (realpath(path, def->dir))
+		line = ini_parse(def->dir, on_line, def);
+	ini_allow_inline_comments = comments;
+	ini_max_line = longest;
+	if (line < 0)
+		return csv_fail(why, CSV_NOENT, "give --definition PATH", "%.200s: cannot be read", path);
+	if (line > 0)
+		return csv_fail(why, CSV_INVAL, FIX, "%.200s, line %d: not understood", path, line);
+	*strrchr(def->dir, '/') = 0;
+	return CSV_OK;
+}
+
+/* ---- files ---- */
+
+/* The end of a path, so that a message has room for two. */
+static const char *tail(const char *path)
+{
+	const char *at = path + (strlen(path) > 60 ? strlen(path) - 60 : 0);
+
+	while ((*at & 0xc0) == 0x80) /* inside a UTF-8 character */
+		at++;
+	return at;
+}
+
+/* False: there is no such file. */
+static bool resolve(const char *dir, const char *name, char path[PATH_MAX])
+{
+	char joined[2 * PATH_MAX];
+
+	snprintf(joined, sizeof(joined), "%s/%s", *name == '/' ? "" : dir, name);
+	return realpath(joined, path) != NULL;
+}
+
+/* The backing file's name in a qcow2 header (QEMU's docs/interop/qcow2: bytes 8 to 19).  Empty: there is none. */
+static void read_backing_name(const char *path, char name[1024])
+{
+	int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+	uint64_t offset = 0;
+	uint32_t length = 0;
+	ssize_t n = 0;
+
+	if (fd >= 0 && pread(fd, &offset, 8, 8) == 8 && pread(fd, &length, 4, 16) == 4 && offset &&
+	    be32toh(length) < 1024)
+		n = pread(fd, name, be32toh(length), (off_t)be64toh(offset));
+	name[n > 0 ? n : 0] = 0;
+	if (fd >= 0)
+		close(fd);
+}
+
+/* If QEMU's name for the file is out of date, it has to be one of the open files that have no name. */
+static bool is_file_of(const struct csv_layout *l, const struct csv_layer *layer, const char *path, struct stat *st)
+{
+	if (stat(path, st))
+		return false;
+	if (layer->id.dev)
+		return csv_file_id_equal(layer->id, csv_file_id_of(st));
+	for (size_t i = 0; i < l->nrenamed; i++) {
+		if (csv_file_id_equal(l->renamed[i], csv_file_id_of(st)))
+			return true;
+	}
+	return false;
+}
+
+static const char *remark(const struct csv_layer *layer)
+{
+	return layer->id.dev ? "" : " (renamed or replaced since)";
+}
+
+/* ---- one device ---- */
+
+/* path: the image; it is overwritten.  The destination finds each backing file in the header of the file above. */
+static enum csv_err match_backing(const struct csv_layout *l, const struct csv_layer *above, char path[PATH_MAX],
+				  struct csv_why *why)
+{
+	static const char hint[] = "correct the header with QEMU's change-backing-file, or restore the name";
+
+	while (!strcmp(above->format, "qcow2")) {
+		const struct csv_layer *below = csv_layout_find(l, above->role, above->index, above->depth + 1);
+		char name[1024], dir[PATH_MAX];
+		struct stat st;
+
+		read_backing_name(path, name);
+		if (!below && !*name)
+			break;
+		snprintf(dir, sizeof(dir), "%.*s", (int)(strrchr(path, '/') - path), path);
+		if (!below || !*name || !resolve(dir, name, path) || !is_file_of(l, below, path, &st))
+			return csv_fail(why, CSV_INVAL, hint,
+					"disk %u uses the backing file %.60s%s, but %.60s names %.60s", above->index,
+					below ? tail(below->name) : "(none)", below ? remark(below) : "",
+					tail(above->name), *name ? tail(name) : "none");
+		above = below;
+	}
+	return CSV_OK;
+}
+
+/* The file behind an entry.  For a pass-through disk that is this node's device. */
+static bool path_of(const struct definition *def, const struct entry *e, char path[PATH_MAX])
+{
+	char device[PATH_MAX];
+	ssize_t n;
+
+	if (!resolve(def->dir, e->path, path))
+		return false;
+	if (strcmp(e->format, "lun"))
+		return true;
+	n = getxattr(path, CSV_XATTR_DEVICE, device, sizeof(device) - 1);
+	device[n > 0 ? n : 0] = 0;
+	return n > 0 && resolve("", device, path);
+}
+
+static enum csv_err match_device(const struct csv_layout *l, const struct csv_layer *top, const struct definition *def,
+				 const struct entry *e, struct csv_why *why)
+{
+	const char *role = role_names[top->role], *format = strcmp(e->format, "qcow2") ? "raw" : "qcow2";
+	char path[PATH_MAX];
+	bool exists = path_of(def, e, path);
+	struct stat st;
+	uint64_t size;
+
+	if (top->role == CSV_DISK_FIRMWARE && (!exists || *e->path == '/'))
+		return CSV_OK; /* each node has its own copy */
+	if (!*top->format)
+		return csv_fail(why, CSV_INVAL, "insert it again", "%s %u is empty, but the definition has %.60s in it",
+				role, top->index, tail(e->path));
+	if (!exists || !is_file_of(l, top, path, &st))
+		return csv_fail(why, CSV_INVAL, FIX, "%s %u uses %.60s%s, but the definition's %.60s is %s", role,
+				top->index, tail(top->name), remark(top), tail(e->path),
+				exists ? "another file" : "missing");
+	if (strcmp(top->format, format))
+		return csv_fail(why, CSV_INVAL, FIX, "%s %u, %.60s, is used as %s, but the definition says %s", role,
+				top->index, tail(e->path), top->format, format);
+	size = e->size ? e->size : ((uint64_t)st.st_size + SECTOR - 1) / SECTOR * SECTOR;
+	if (!strcmp(format, "raw") && S_ISREG(st.st_mode) && size != top->size)
+		return csv_fail(why, CSV_INVAL, "set size in the definition",
+				"%s %u, %.60s, has %llu bytes for the guest, but would have %llu at the destination",
+				role, top->index, tail(e->path), (unsigned long long)top->size,
+				(unsigned long long)size);
+	return match_backing(l, top, path, why);
+}
+
+static enum csv_err match_role(const struct csv_layout *l, const struct definition *def, enum csv_role_of_disk role,
+			       bool allow_extra, struct csv_why *why)
+{
+	const struct csv_layer *top;
+	unsigned index = 0;
+
+	for (unsigned n = 0; n < NUMBERS; n++) {
+		const struct entry *e = &def->entry[role][n];
+		enum csv_err err;
+
+		if (!e->path)
+			continue;
+		top = csv_layout_find(l, role, index++, 0);
+		if (!top)
+			return csv_fail(why, CSV_INVAL, "remove it from the definition",
+					"the definition has the %s %.60s, but the VM does not", role_names[role],
+					tail(e->path));
+		err = match_device(l, top, def, e, why);
+		if (err)
+			return err;
+	}
+	top = csv_layout_find(l, role, index, 0);
+	if (top && *top->format && !allow_extra)
+		return csv_fail(why, CSV_INVAL, "add it to the definition",
+				"the VM has the %s %.60s, but the definition does not", role_names[role],
+				tail(top->name));
+	return CSV_OK;
+}
+
+enum csv_err csv_match_definition(const struct csv_layout *l, const char *definition, bool allow_extra,
+				  struct csv_why *why)
+{
+	struct definition *def = calloc(1, sizeof(*def));
+	enum csv_err err;
+
+	if (!def)
+		return csv_fail(why, CSV_NOMEM, "", "out of memory");
+	err = read_definition(definition, def, why);
+	for (unsigned role = 0; role < CSV_DISK_ROLES; role++) {
+		if (!err)
+			err = match_role(l, def, (enum csv_role_of_disk)role, allow_extra, why);
+		for (unsigned n = 0; n < NUMBERS; n++)
+			free(def->entry[role][n].path);
+	}
+	free(def);
+	return err;
+}
+
+/* ---- two readings ---- */
+
+/* A file that has only been renamed keeps the name under which QEMU has opened it. */
+static bool is_same(const struct csv_layer *a, const struct csv_layer *b)
+{
+	return b && a->size == b->size && !strcmp(a->format, b->format) &&
+	       (a->id.dev && b->id.dev ? csv_file_id_equal(a->id, b->id) : !strcmp(a->name, b->name));
+}
+
+static const struct csv_layer *find_changed(const struct csv_layout *a, const struct csv_layout *b)
+{
+	for (size_t i = 0; i < a->n; i++) {
+		const struct csv_layer *x = &a->layer[i];
+
+		if (!is_same(x, csv_layout_find(b, x->role, x->index, x->depth)))
+			return x;
+	}
+	return NULL;
+}
+
+enum csv_err csv_match_layouts(const struct csv_layout *before, const struct csv_layout *now, struct csv_why *why)
+{
+	const struct csv_layer *x = find_changed(now, before);
+
+	if (!x)
+		x = find_changed(before, now);
+	if (!x)
+		return CSV_OK;
+	return csv_fail(why, CSV_INVAL, "migrate again with the disks that it uses now",
+			"%s %u, %.60s, has changed its file or size during the migration", role_names[x->role],
+			x->index, tail(x->name));
+}

@@ -1,0 +1,130 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * From QEMU's pause before the switch-over to the commit.
+ *
+ * 1. The disks are compared with those at the start, and csvlockd checks the files that the destination has opened.
+ * 2. QEMU continues.  It sends the last pages, inactivates its images (which may write to them) and completes.
+ * 3. The destination's QEMU loads the guest and locks the images.  csvlockd sees that and commits, even if we are
+ * killed. Until then the destination's writes wait, and the guest can still be resumed here.
+ *
+ * Where csvlockd cannot see step 3, we ask for the commit after step 2.  A VM with a pass-through disk is committed
+ * before step 2: csvfs cannot hold back the destination's I/O to a LUN, and QEMU has already drained it here.
+ */
+#include <poll.h>
+
+#include "migrate/core/item.h"
+#include "migrate/source/driver_int.h"
+
+#define POLL_MS 2
+
+static enum csv_err commit(struct drive *d)
+{
+	enum csv_err err;
+
+	d->asked = true;
+	err = csv_drive_ask(d, CSV_HO_REQ_COMMIT, d->why);
+	d->moved = !err;
+	return err;
+}
+
+static enum csv_err let_qemu_continue(struct drive *d)
+{
+	enum csv_err err;
+
+	d->asked = true;
+	err =
+	    csv_qmp_run(d->q, "migrate-continue", json_pack("{s:s}", "state", "pre-switchover"), QMP_MS, NULL, d->why);
+	if (!err)
+		err = csv_drive_wait_status(d, "completed", SWITCH_MS);
+	d->r->end[CSV_STEP_FINAL_COPY] = csv_drive_since(d);
+	return err;
+}
+
+/* csvlockd's own figure is preferred: it may commit before we hear that QEMU has completed. */
+static void end_storage_step(struct drive *d, double from)
+{
+	struct csv_migrate_report *r = d->r;
+	const struct csv_msg_ho *ho = &r->handoff.ho;
+
+	r->start[CSV_STEP_STORAGE_HANDOFF] = from;
+	r->start[CSV_STEP_ONLINE] = r->end[CSV_STEP_STORAGE_HANDOFF] = csv_drive_since(d);
+	r->storage_step_ms = ho->messages_ms > 0 ? ho->drain_ms + ho->journal_ms + ho->home_ms + ho->messages_ms
+						 : r->end[CSV_STEP_STORAGE_HANDOFF] - from;
+}
+
+static enum csv_err commit_first(struct drive *d)
+{
+	enum csv_err err = commit(d);
+
+	if (err)
+		return err;
+	end_storage_step(d, d->switchover);
+	return let_qemu_continue(d) ? csv_drive_come_back(d) : CSV_OK;
+}
+
+/* Until csvlockd has committed or aborted. */
+static enum csv_err wait_for_arrival(struct drive *d)
+{
+	double deadline = csv_qmp_now() + SWITCH_MS;
+
+	for (;;) {
+		enum csv_err err = csv_drive_ask(d, ASK_STATUS, d->why);
+
+		if (err || d->r->handoff.ho.state != CSV_HO_PREPARED)
+			return err;
+		if (csv_qmp_now() > deadline)
+			return csv_fail(d->why, CSV_TIMEOUT, "see QEMU's log on both nodes",
+					"QEMU on node %s has not taken over the guest", d->o->to);
+		poll(NULL, 0, POLL_MS);
+	}
+}
+
+/* err: what waiting for QEMU's `completed` has returned. */
+static enum csv_err commit_afterwards(struct drive *d, enum csv_err err, bool watched)
+{
+	enum guest guest = err ? csv_drive_find_guest(d) : GUEST_SENT;
+	double from = csv_drive_since(d);
+
+	d->asked = true;
+	if (guest == GUEST_HERE)
+		return err;
+	if (guest == GUEST_SENT || watched)
+		csv_why_init(d->why);
+	err = watched ? wait_for_arrival(d) : CSV_OK;
+	if (!err)
+		err = commit(d);
+	if (err)
+		return err;
+	end_storage_step(d, from);
+	return guest == GUEST_UNKNOWN && !watched ? csv_drive_come_back(d) : CSV_OK;
+}
+
+enum csv_err csv_drive_switch_over(struct drive *d)
+{
+	const struct csv_msg_ho *ho = &d->r->handoff.ho;
+	enum csv_err err = csv_drive_disks_unchanged(d);
+	bool watched;
+
+	if (!err)
+		err = csv_drive_in_time(d);
+	/* Another orchestrator may end this QEMU as soon as it completes, so the commit must not be given up then. */
+	if (d->attached && !d->layout.passes_through)
+		d->within_ms = 0;
+	if (!err && (ho->launch & CSV_HO_ITEM_EXPECTS))
+		err = csv_drive_ask(d, ASK_EXPECT, d->why);
+	if (err)
+		return err;
+	if (d->layout.passes_through)
+		return commit_first(d);
+	/* Another orchestrator's incoming QEMU may lock its images only when it is told to run. */
+	watched = (ho->launch & CSV_HO_ITEM_LOCKED) && !d->attached;
+	return commit_afterwards(d, let_qemu_continue(d), watched);
+}
+
+enum csv_err csv_drive_rejoin_switch_over(struct drive *d)
+{
+	enum csv_err err = csv_fail(d->why, CSV_IO, "see QEMU's log on both nodes", "QEMU's migration had failed");
+
+	d->migrating = true;
+	return commit_afterwards(d, err, d->r->handoff.ho.launch & CSV_HO_ITEM_EXPECTS);
+}
