@@ -5,6 +5,7 @@
  */
 #include <stdlib.h>
 
+#include "fs/lock/groups.h"
 #include "fs/lock/volume.h"
 #include "fs/mount.h"
 #include "lib/bug.h"
@@ -49,6 +50,7 @@ enum csv_err csv_recover_slot(struct csv_bdev *dev, const struct csv_super *sb, 
 struct adopt {
 	uint32_t slot;
 	struct csv_ctx ctx;
+	struct csv_groups groups;
 };
 
 static enum csv_err adopt_body(struct csv_mount *m, struct csv_op *op, void *arg)
@@ -62,8 +64,10 @@ static enum csv_err adopt_body(struct csv_mount *m, struct csv_op *op, void *arg
 	if (err != CSV_OK && err != CSV_WAIT)
 		return err;
 	csv_hold(op, csv_res(CSV_RES_SLOT, a->slot), CSV_EX);
-	for (unsigned i = 0; i < a->ctx.ags.n; i++)
-		csv_hold(op, csv_res(CSV_RES_AG, a->ctx.ags.ag[i]), CSV_EX);
+	/* Our list may need a further block. */
+	err = csv_groups_hold(&a->groups, op, &a->ctx, atomic_load(&m->ag_hint));
+	if (err != CSV_OK)
+		return err;
 	if (csv_op_waits(op))
 		return CSV_WAIT;
 	err = csv_orphan_list(&m->fs, a->slot, &refs, &n);
@@ -79,13 +83,10 @@ enum csv_err csv_adopt_orphans(struct csv_mount *m, uint32_t slot)
 {
 	struct adopt a = { .slot = slot, .ctx = { .fs = &m->fs } };
 	enum csv_err err;
-	uint32_t ag;
 
-	/* Our list may need a further block. */
-	if (csv_alloc_candidate(&m->fs, &a.ctx.ags, 1, &ag))
-		csv_agset_add(&a.ctx.ags, ag);
 	do
 		err = csv_mount_run(m, adopt_body, &a);
-	while ((err == CSV_NOSPC || err == CSV_WAIT) && csv_ctx_take_need(&a.ctx));
+	while ((err == CSV_NOSPC || err == CSV_WAIT) && csv_groups_retry(&a.groups, &a.ctx, err));
+	csv_groups_reset(&a.groups);
 	return err;
 }

@@ -39,6 +39,22 @@ static enum csv_err cut(struct csv_txn *txn, struct csv_ctx *ctx, const struct c
 	return csv_free_data(txn, e->phys + (from - e->lblk), to - from);
 }
 
+/*
+ * Instead of cut(), where a group is missing: the end of [*from, to) stays allocated and reads as zeros. *from becomes
+ * the start of that part.
+ */
+static enum csv_err keep(struct csv_txn *txn, struct csv_ctx *ctx, const struct csv_tree *t, const struct ext *e,
+			 uint64_t *from, uint64_t to)
+{
+	uint64_t done;
+
+	if (e->unwritten)
+		return CSV_OK;
+	if (to - *from > MAP_UNWRITTEN_MAX)
+		*from = to - MAP_UNWRITTEN_MAX;
+	return csv_map_unwrite(txn, ctx, t->inode, *from, to - *from, &done);
+}
+
 /* All that the next cut, of e, can need: by itself enough to get on. */
 static enum csv_err ask_for(struct csv_ctx *ctx, const struct csv_tree *t, const struct ext *e)
 {
@@ -66,6 +82,10 @@ enum csv_err csv_map_punch(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_
 		err = csv_op_group_of(ctx, e.phys);
 		if (!err)
 			err = cut(txn, ctx, &t, &e, from, to);
+		if (err == CSV_WAIT && ctx->keep_blocks) {
+			ctx->need.n = 0;
+			err = keep(txn, ctx, &t, &e, &from, to);
+		}
 		if (!err)
 			end = from;
 		if (err == CSV_WAIT && n == 0 && ask_for(ctx, &t, &e))

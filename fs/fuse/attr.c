@@ -70,6 +70,7 @@ static enum csv_err truncate_body(struct csv_freq *r)
 		TRY(freq_lease(r));
 	else if (r->attr.lease)
 		TRY(inuse_check_handle(r));
+	r->groups.impatient = r->attr.lease != 0; /* as a discard */
 	TRY(freq_file(r, r->attr.ref));
 	TRY(freq_enter(r, true, &g));
 	r->gate.file = r->file;

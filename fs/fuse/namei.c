@@ -74,6 +74,26 @@ static enum csv_err makes_image(struct csv_freq *r, const struct csv_new *what, 
 	return CSV_OK;
 }
 
+/*
+ * The node that freed the new inode's block may still have its lock. If that node does not answer, the request starts
+ * again in another group (FREQ_LATER).
+ */
+static enum csv_err hold_new_inode(struct csv_freq *r, uint64_t ino)
+{
+	uint32_t ag = csv_fs_ag_of(&r->m->fs, ino);
+	enum csv_err err;
+
+	if (r->groups.last_attempt)
+		return freq_hold(r, CSV_RES_INODE, ino, CSV_EX);
+	err = csv_hold_impatient(&r->op, csv_res(CSV_RES_INODE, ino));
+	if (err != CSV_BUSY)
+		return err == CSV_WAIT ? CSV_OK : err;
+	csv_groups_avoid(&r->groups, &r->m->fs, ag);
+	r->nup = 0;
+	freq_again(r);
+	return FREQ_LATER;
+}
+
 enum csv_err create_hold(struct csv_freq *r, const struct csv_new *what)
 {
 	bool image;
@@ -84,7 +104,7 @@ enum csv_err create_hold(struct csv_freq *r, const struct csv_new *what)
 	TRY(makes_image(r, what, &image));
 	/* The new inode's own locks, of which csv_create() has told the number. */
 	for (unsigned i = 0; i < r->nup; i++) {
-		TRY(freq_hold(r, CSV_RES_INODE, r->up[i], CSV_EX));
+		TRY(hold_new_inode(r, r->up[i]));
 		if (image)
 			TRY(freq_hold(r, CSV_RES_LEASE, r->up[i], CSV_EX));
 	}

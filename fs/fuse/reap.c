@@ -41,15 +41,34 @@ static enum csv_err hold_groups(struct csv_freq *r)
 	struct csv_fs *fs = &r->m->fs;
 	enum csv_err err = CSV_OK;
 
-	if (r->ctx.ags.n == 0) {
+	if (r->groups.required.n == 0) {
 		csv_fs_lock_shared(fs);
-		err = csv_inode_groups(fs, r->victim, &r->ctx.ags);
+		err = csv_inode_groups(fs, r->victim, &r->groups.required);
 		csv_fs_unlock(fs);
 	}
 	if (err != CSV_OK && err != CSV_STALE)
 		return err;
 	TRY(freq_hold_ags(r));
-	return freq_missing(r);
+	return r->ctx.keep_blocks ? CSV_OK : freq_missing(r);
+}
+
+static enum csv_err reap_body(struct csv_freq *r);
+
+/*
+ * Another node does not give a group up. The caller gets its answer now, because the kernel keeps the directory locked
+ * until then; a request of our own waits for the group. Without memory for that, the inode stays on the orphan list.
+ */
+static enum csv_err reap_later(struct csv_freq *r)
+{
+	struct csv_freq *later = freq_new_own(r->m, reap_body);
+
+	if (!later)
+		return CSV_NOMEM;
+	later->victim = r->victim;
+	later->succeeded = true;
+	csv_op_done(&r->op); /* open.I EX would make it think that the file is open */
+	freq_again(later);
+	return CSV_OK;
 }
 
 static enum csv_err reap(struct csv_freq *r)
@@ -61,6 +80,8 @@ static enum csv_err reap(struct csv_freq *r)
 	if (gone)
 		return csv_inode_destroy(&r->ctx, r->victim); /* only its entry is left */
 	TRY(hold_groups(r));
+	if (r->ctx.keep_blocks)
+		return reap_later(r);
 	TRY(csv_file_condemn(r->m->data, r->victim));
 	err = csv_inode_destroy(&r->ctx, r->victim);
 	csv_file_bury(r->m->data, r->victim, err == CSV_OK);
@@ -81,6 +102,9 @@ void reap_then_reply(struct csv_freq *r, struct csv_iref victim)
 {
 	r->victim = victim;
 	r->succeeded = true;
+	csv_groups_succeeded(&r->groups, &r->m->ag_hint);
+	csv_groups_reset(&r->groups);
+	r->groups.impatient = r->req != NULL;
 	r->ctx.ags.n = 0;
 	r->rounds = 0;
 	freq_next(r, reap_body);

@@ -9,14 +9,14 @@
 
 #include "fs/fuse/caller.h"
 #include "fs/fuse/inuse.h"
+#include "fs/lock/cache.h"
 #include "fs/lock/handoff.h"
 #include "fs/lock/lease.h"
 #include "fs/lock/vm.h"
 #include "fs/lock/volume.h"
 #include "lib/log.h"
 
-#define ROUNDS_MAX                                                                                                     \
-	96u /* runs again for what ctx asks: each adds a group or a directory, all are among the op's holds */
+#define ROUNDS_MAX 96u /* runs again for ctx.need_ino: each adds an inode, all are among the op's holds */
 
 static void op_run(struct csv_op *op);
 static void op_fail(struct csv_op *op, enum csv_err err);
@@ -68,6 +68,7 @@ static void freq_free(struct csv_freq *r)
 	free(r->name2);
 	free(r->mem);
 	free(r->up);
+	csv_groups_reset(&r->groups);
 	free(r);
 	atomic_fetch_sub(&m->ops, 1);
 }
@@ -184,10 +185,9 @@ static void settle(struct csv_freq *r, enum csv_err err)
 		return;
 	}
 	if (err == CSV_WAIT || err == CSV_NOSPC) {
-		bool more = csv_ctx_take_need(&r->ctx);
+		bool more = csv_groups_retry(&r->groups, &r->ctx, err);
 
-		more |= take_need_ino(r);
-		if (more && r->rounds++ < ROUNDS_MAX) {
+		if ((take_need_ino(r) && r->rounds++ < ROUNDS_MAX) || more) {
 			freq_again(r);
 			return;
 		}
@@ -196,8 +196,8 @@ static void settle(struct csv_freq *r, enum csv_err err)
 			return;
 		}
 	}
-	if (err == CSV_OK && r->ctx.ags.n > 0)
-		atomic_store(&r->m->ag_hint, r->ctx.ags.ag[r->ctx.ags.n - 1]);
+	if (err == CSV_OK)
+		csv_groups_succeeded(&r->groups, &r->m->ag_hint);
 	finish(r, err);
 }
 
@@ -265,7 +265,14 @@ static bool is_given_up(struct csv_op *op)
 
 void freq_tick(struct csv_mount *m)
 {
+	bool path_lost;
+
+	pthread_mutex_lock(&m->lock);
+	path_lost = m->health.path_waits;
+	pthread_mutex_unlock(&m->lock);
+	csv_locks_path(m->locks, path_lost);
 	csv_ops_cancel(m->locks, is_given_up, CSV_INTR);
+	csv_groups_tick(m->locks, &m->fs, atomic_load(&m->ag_hint));
 }
 
 /* ---- locks ---------------------------------------------------------------------- */
@@ -286,22 +293,11 @@ enum csv_err freq_hold(struct csv_freq *r, enum csv_res_type type, uint64_t id, 
 	return err == CSV_WAIT ? CSV_OK : err;
 }
 
-static enum csv_err first_ag(struct csv_freq *r)
-{
-	uint32_t ag = atomic_load(&r->m->ag_hint);
-
-	if (ag == UINT32_MAX && !csv_alloc_candidate(&r->m->fs, &r->ctx.ags, 1, &ag))
-		ag = 0;
-	return csv_agset_add(&r->ctx.ags, ag) ? CSV_OK : CSV_INTERNAL;
-}
-
 enum csv_err freq_hold_ags(struct csv_freq *r)
 {
-	enum csv_err err = r->ctx.ags.n ? CSV_OK : first_ag(r);
+	enum csv_err err = freq_hold_volume(r);
 
-	for (unsigned i = 0; err == CSV_OK && i < r->ctx.ags.n; i++)
-		err = freq_hold(r, CSV_RES_AG, r->ctx.ags.ag[i], CSV_EX);
-	return err;
+	return err ? err : csv_groups_hold(&r->groups, &r->op, &r->ctx, atomic_load(&r->m->ag_hint));
 }
 
 /* ---- node ids and attributes ------------------------------------------------------ */

@@ -19,6 +19,7 @@
 #include <fuse_lowlevel.h>
 
 #include "fs/fuse/handle.h"
+#include "fs/lock/groups.h"
 #include "fs/meta/acl.h"
 #include "fs/meta/discard.h"
 #include "fs/meta/namei.h"
@@ -42,10 +43,11 @@ struct csv_freq {
 	int noent;                             /* errno for CSV_NOENT if it is not ENOENT */
 	bool committed;                        /* NOSPC: freed blocks were waited for already */
 	unsigned pauses;                       /* times run again after freq_pause() */
-	unsigned rounds;                       /* times run again for ctx.need */
+	unsigned rounds;                       /* times run again for ctx.need_ino */
 	struct csv_commit_wait commit;
 	struct csv_discard_wait discards;
 	struct csv_ctx ctx;
+	struct csv_groups groups;
 	uint64_t *up;                          /* directories to hold PR too (ctx.need_ino), as they were asked for */
 	unsigned nup;
 	uint64_t tid;
@@ -142,6 +144,7 @@ void freq_again(struct csv_freq *r);
 /*
  * Once a second: requests that wait for a lock, and whose process has been killed, end with INTR.  A process that does
  * not end for as long as csvlockd is away, or another node has the volume for itself, is a hung mount to its user.
+ * It also tells the lock cache whether the path to the LUN is lost, and gives up unused groups.
  */
 void freq_tick(struct csv_mount *m);
 /* Returns CSV_WAIT, for the body to return: it runs again in about 50 ms and holds no lock meanwhile. */
@@ -153,7 +156,7 @@ void freq_next(struct csv_freq *r, freq_body body);
 enum csv_err freq_hold(struct csv_freq *r, enum csv_res_type type, uint64_t id, enum csv_mode mode);
 /* The right to write to the LUN, for those who do so under PR. */
 enum csv_err freq_hold_volume(struct csv_freq *r);
-/* At least one group, and all of ctx.ags, EX. */
+/* The groups that the request frees in, or else one to allocate from, EX: ctx.ags. */
 enum csv_err freq_hold_ags(struct csv_freq *r);
 /* CSV_WAIT if something is missing by now; else what others have done to the volume as a whole is known. */
 static inline enum csv_err freq_missing(struct csv_freq *r)

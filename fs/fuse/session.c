@@ -19,6 +19,7 @@
 #include "fs/fuse/rx.h"
 #include "fs/fuse/wire.h"
 #include "fs/lock/brl.h"
+#include "fs/lock/cache.h"
 #include "fs/lock/opendir.h"
 #include "lib/log.h"
 
@@ -184,6 +185,7 @@ static void ticker_stop(struct ticker *t)
 	pthread_cond_signal(&t->wake);
 	pthread_mutex_unlock(&t->lock);
 	pthread_join(t->thread, NULL);
+	csv_locks_path(t->m->locks, false); /* no tick will report that the path is back */
 }
 
 /* The kernel drops the RELEASE requests that were on their way when the mount went. */

@@ -58,6 +58,7 @@ void op_fallocate(fuse_req_t req, fuse_ino_t node, int mode, off_t off, off_t le
 	r->handle = h;
 	r->ref = h->ref;
 	r->slow = true;
+	r->groups.impatient = h->lease != NULL; /* a VM's discard does not wait for another node's path */
 	r->u.falloc.mode = mode;
 	r->u.falloc.off = (uint64_t)off;
 	r->u.falloc.len = (uint64_t)len;

@@ -66,7 +66,7 @@ struct csv_lock *csv_lock_get(struct csv_locks *c, struct csv_res res)
 			locks_shrink(c);
 	}
 	l->refs++;
-	l->shrink = false;
+	l->shrink = l->unused = false;
 	csv_list_del(&l->lru);
 	return l;
 }
@@ -99,10 +99,13 @@ void csv_lock_request(struct csv_lock *l, enum csv_mode mode, bool noqueue)
 {
 	if (l->state != LOCK_STABLE || l->mode != CSV_NL || l->c->frozen || l->c->out)
 		return;
+	if (l->c->no_path && (l->res.type == CSV_RES_INODE || l->res.type == CSV_RES_AG))
+		return;
 	l->state = LOCK_REQUESTING;
 	l->asked = mode;
 	l->noqueue = noqueue;
 	l->bast = CSV_NL;
+	l->asked_ns = csv_locks_now_ns(l->c);
 	l->request++;
 	l->c->st.requests++;
 	csv_list_push_back(&l->c->send, &l->send);
@@ -120,17 +123,12 @@ static uint64_t hold_end_ns(const struct csv_lock *l)
 	return l->granted_ns + CSV_LOCK_MIN_HOLD_MS * 1000000ull;
 }
 
-static uint64_t now_ns(struct csv_locks *c)
-{
-	return c->fs->env->mono_ns(c->fs->env);
-}
-
 bool csv_lock_bast_due(struct csv_lock *l)
 {
 	enum csv_mode target;
 
 	return l->bast != CSV_NL && !csv_mode_compatible(l->bast, l->mode) && bast_target(l, &target) &&
-	       now_ns(l->c) >= hold_end_ns(l);
+	       csv_locks_now_ns(l->c) >= hold_end_ns(l);
 }
 
 enum csv_mode csv_lock_wanted(const struct csv_lock *l, bool *noqueue)
@@ -182,11 +180,8 @@ static void kick_bast(struct csv_lock *l)
 	}
 	if (!bast_target(l, &target))
 		return;
-	if (now_ns(l->c) < hold_end_ns(l)) {
-		if (csv_list_empty(&l->window)) {
-			csv_list_push_back(&l->c->window, &l->window);
-			pthread_cond_signal(&l->c->timer_wake);
-		}
+	if (csv_locks_now_ns(l->c) < hold_end_ns(l)) {
+		csv_lock_wake_at(l, hold_end_ns(l));
 		return;
 	}
 	if (csv_lock_can_demote(l, target) && (target == CSV_PR || csv_dir_guarded(l)))
@@ -213,6 +208,8 @@ static void lock_kick(struct csv_lock *l)
 		if ((l->shrink || given_up(l)) && lock_idle(l) && l->mode != CSV_NL && csv_dir_guarded(l))
 			csv_lock_demote(l, CSV_NL);
 	}
+	if (!c->frozen && !c->out)
+		csv_lock_time_out(l);
 	if (!lock_idle(l))
 		return;
 	if (l->mode == CSV_NL)
@@ -294,7 +291,7 @@ static void up_granted(void *arg, struct csv_res res, enum csv_mode mode)
 		l->state = LOCK_STABLE;
 		l->mode = mode;
 		l->fresh = true;
-		l->granted_ns = now_ns(c);
+		l->granted_ns = csv_locks_now_ns(c);
 		csv_lock_mark(l);
 	}
 	csv_locks_unlock(c);
@@ -374,6 +371,8 @@ static void init_sync(struct csv_locks *c)
 
 static void locks_destroy(struct csv_locks *c)
 {
+	if (c->no_io)
+		csv_workq_free(c->no_io);
 	c->engine->ops->close(c->engine);
 	pthread_cond_destroy(&c->timer_wake);
 	pthread_cond_destroy(&c->idle);
@@ -404,7 +403,7 @@ enum csv_err csv_locks_new(struct csv_fs *fs, struct csv_workq *workq, struct cs
 	for (unsigned i = 0; i < LOCK_BUCKETS; i++)
 		csv_list_init(&c->bucket[i]);
 	init_sync(c);
-	if (pthread_create(&c->timer, NULL, csv_locks_timer, c)) {
+	if (csv_workq_new(1, &c->no_io) || pthread_create(&c->timer, NULL, csv_locks_timer, c)) {
 		locks_destroy(c);
 		return CSV_NOMEM;
 	}

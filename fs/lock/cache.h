@@ -66,11 +66,20 @@ void csv_locks_out(struct csv_locks *locks, enum csv_err err);
  */
 void csv_locks_freeze(struct csv_locks *locks);
 void csv_locks_thaw(struct csv_locks *locks);
+/*
+ * While the path to the LUN is lost, no inode or group lock is asked for: the operation would take it from a healthy
+ * node, and then keep it while it waits to read what the lock covers.
+ */
+void csv_locks_path(struct csv_locks *locks, bool lost);
 /* Frozen: waits until no lock is on its way down, then calls fn for each lock that this node has. */
 void csv_locks_declare(struct csv_locks *locks, void (*fn)(void *arg, struct csv_res res, enum csv_mode mode),
 		       void *arg);
 /* In which mode this node has the lock, used or only cached (J6). */
 enum csv_mode csv_locks_mode(struct csv_locks *locks, struct csv_res res);
+/* For how long this node's queued request for the lock has been unanswered; 0: there is none. */
+uint64_t csv_locks_pending_ms(struct csv_locks *locks, struct csv_res res);
+/* Gives a cached lock up if no operation has named it since the previous call. True: it is on its way down. */
+bool csv_locks_release_unused(struct csv_locks *locks, struct csv_res res);
 
 struct csv_locks_stats {
 	uint64_t requests; /* sent to the engine */

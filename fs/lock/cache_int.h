@@ -36,7 +36,7 @@ struct csv_lock {
 	struct csv_list lru;	 /* idle with a mode: oldest first */
 	struct csv_list todo;	 /* marked */
 	struct csv_list send;	 /* request to be sent */
-	struct csv_list window;	 /* BAST waits for the end of the minimum hold */
+	struct csv_list window;	 /* the timer marks it at wake_ns: a minimum hold or a timed wait ends */
 	struct csv_list waiters; /* operations by csv_op.wait, first come first */
 	struct csv_work work;
 	struct csv_locks *c;
@@ -53,7 +53,8 @@ struct csv_lock {
 	unsigned dirs;		   /* open.I: so often the directory is open here */
 	bool known;		   /* one of them until the kernel forgets it */
 	enum dir_guard guard;
-	uint64_t granted_ns;
+	bool unused;		   /* no operation has named it since csv_locks_release_unused() */
+	uint64_t asked_ns, granted_ns, wake_ns;
 	uint64_t request; /* number of the last request */
 	char busy_node[CSV_NODENAME_MAX + 1];
 };
@@ -62,6 +63,7 @@ struct csv_locks {
 	struct csv_lockctx ctx; /* first */
 	struct csv_fs *fs;
 	struct csv_workq *workq;
+	struct csv_workq *no_io; /* for demotions that write nothing: workq may be full of threads that wait for the LUN */
 	struct csv_engine *engine;
 	const struct csv_lock_row *rows;
 	csv_locks_flush_fn on_flush;
@@ -73,7 +75,7 @@ struct csv_locks {
 	pthread_mutex_t mutex;
 	pthread_cond_t timer_wake, idle;
 	pthread_t timer;
-	bool stop, frozen;
+	bool stop, frozen, no_path;
 	enum csv_err out;
 	unsigned demoting; /* locks in DEMOTING */
 	unsigned upcalls;  /* of csv_locks_unlock() outside the mutex; free() waits for them */
@@ -95,6 +97,11 @@ static inline bool lock_pinned(const struct csv_lock *l)
 static inline bool lock_held(const struct csv_lock *l)
 {
 	return l->holds[LOCK_PR] || l->holds[LOCK_EX];
+}
+
+static inline uint64_t csv_locks_now_ns(const struct csv_locks *c)
+{
+	return c->fs->env->mono_ns(c->fs->env);
 }
 
 /* cache.c */
@@ -123,6 +130,8 @@ void csv_dir_guard_failed(struct csv_lock *open);
 bool csv_lock_can_demote(const struct csv_lock *l, enum csv_mode target);
 void csv_lock_demote(struct csv_lock *l, enum csv_mode target);
 void *csv_locks_timer(void *arg);
+/* The timer marks the lock at that time of the monotonic clock, or earlier. */
+void csv_lock_wake_at(struct csv_lock *l, uint64_t ns);
 /* If nobody waits for as much as was asked for any more, the request is taken back. None is just being sent. */
 void csv_lock_take_back(struct csv_lock *l);
 
@@ -131,6 +140,8 @@ void csv_lock_take_back(struct csv_lock *l);
 void csv_lock_serve(struct csv_lock *l, bool fresh);
 /* Waiters that asked not to queue are told `err`. */
 void csv_lock_refuse(struct csv_lock *l, enum csv_err err, bool all);
+/* Waiters of csv_hold_if_free() and csv_hold_within() that are to wait no longer are told CSV_BUSY. */
+void csv_lock_time_out(struct csv_lock *l);
 void csv_op_fail_parked(struct csv_locks *c);
 
 #endif

@@ -86,7 +86,7 @@ void csv_lock_demote(struct csv_lock *l, enum csv_mode target)
 	csv_list_del(&l->lru);
 	csv_list_del(&l->window);
 	l->work.fn = demote_work;
-	csv_workq_add(l->c->workq, &l->work);
+	csv_workq_add(l->mode == CSV_PR && l->res.type != CSV_RES_VOLUME ? l->c->no_io : l->c->workq, &l->work);
 }
 
 /* The engine forgets the request; had it granted it by now, what it granted is given up. */
@@ -123,7 +123,17 @@ void csv_lock_take_back(struct csv_lock *l)
 	csv_lock_mark(l);
 }
 
-/* ---- end of the minimum hold ------------------------------------------------ */
+/* ---- the timer -------------------------------------------------------------- */
+
+void csv_lock_wake_at(struct csv_lock *l, uint64_t ns)
+{
+	if (csv_list_empty(&l->window))
+		csv_list_push_back(&l->c->window, &l->window);
+	else if (l->wake_ns <= ns)
+		return;
+	l->wake_ns = ns;
+	pthread_cond_signal(&l->c->timer_wake);
+}
 
 /* Marks the locks whose time is over; the earliest end of the others, 0 if there are none. */
 static uint64_t expire(struct csv_locks *c, uint64_t now)
@@ -133,7 +143,7 @@ static uint64_t expire(struct csv_locks *c, uint64_t now)
 
 	csv_list_for_each_safe(pos, tmp, &c->window) {
 		struct csv_lock *l = csv_list_entry(pos, struct csv_lock, window);
-		uint64_t end = l->granted_ns + CSV_LOCK_MIN_HOLD_MS * 1000000ull;
+		uint64_t end = l->wake_ns;
 
 		if (end <= now) {
 			csv_list_del(&l->window);

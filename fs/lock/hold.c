@@ -21,7 +21,7 @@ static bool others_hold(const struct csv_lock *l)
 static enum csv_err try_give(struct csv_lock *l, const struct csv_op *op, struct csv_op_hold *e, bool waiter,
 			     bool privileged)
 {
-	bool excl = (e->noqueue || e->sole) && e->mode == CSV_EX;
+	bool excl = ((e->noqueue && !e->if_free) || e->sole) && e->mode == CSV_EX;
 
 	if (l->c->frozen || l->c->out)
 		return CSV_WAIT;
@@ -103,6 +103,7 @@ static void advance(struct csv_op *op)
 		enum csv_err err = e->have ? CSV_OK : try_give(e->lock, op, e, false, false);
 
 		if (err == CSV_WAIT) {
+			op->wait_ns = e->timed ? csv_locks_now_ns(op->locks) : 0;
 			csv_list_push_back(&e->lock->waiters, &op->wait);
 			csv_lock_mark(e->lock);
 			return;
@@ -155,6 +156,34 @@ void csv_lock_refuse(struct csv_lock *l, enum csv_err err, bool all)
 		memcpy(op->busy_node, l->busy_node, sizeof(op->busy_node));
 		csv_list_del(&op->wait);
 		op_ready(op);
+	}
+}
+
+/* For a lock that cannot be given now: whether that is because of another node, and not just a probe on its way. */
+static bool contended(const struct csv_lock *l)
+{
+	if (l->c->frozen || l->c->out)
+		return false;
+	return l->state == LOCK_REQUESTING ? !l->noqueue : l->state == LOCK_DEMOTING || l->mode != CSV_NL;
+}
+
+void csv_lock_time_out(struct csv_lock *l)
+{
+	struct csv_list *pos, *tmp;
+
+	csv_list_for_each_safe(pos, tmp, &l->waiters) {
+		struct csv_op *op = csv_list_entry(pos, struct csv_op, wait);
+		struct csv_op_hold *e = &op->hold[op->cursor];
+		uint64_t end_ns = op->wait_ns + e->limit_ms * 1000000ull;
+
+		if (e->timed && csv_locks_now_ns(l->c) < end_ns) {
+			csv_lock_wake_at(l, end_ns);
+		} else if (e->timed || (e->if_free && contended(l))) {
+			e->err = CSV_BUSY;
+			op->busy_node[0] = 0;
+			csv_list_del(&op->wait);
+			op_ready(op);
+		}
 	}
 }
 
@@ -254,7 +283,7 @@ static enum csv_err add_hold(struct csv_op *op, struct csv_res res, struct csv_o
 	return CSV_OK;
 }
 
-enum hold_kind { HOLD_QUEUE, HOLD_NOQUEUE, HOLD_SOLE };
+enum hold_kind { HOLD_QUEUE, HOLD_NOQUEUE, HOLD_SOLE, HOLD_IF_FREE, HOLD_TIMED };
 
 /* One naming of a lock; the first time in a run it counts as missing if it is not there. */
 static enum csv_err name_hold(struct csv_op *op, struct csv_op_hold *e, enum csv_mode mode, enum hold_kind kind)
@@ -270,20 +299,24 @@ static enum csv_err name_hold(struct csv_op *op, struct csv_op_hold *e, enum csv
 	if (e->named && !e->have)
 		op->missing--;
 	e->named = true;
-	if (e->have && mode <= (enum csv_mode)e->mode && (!noqueue || e->noqueue || mode != CSV_EX))
+	if (e->have && mode <= (enum csv_mode)e->mode && (!noqueue || (e->noqueue && !e->if_free) || mode != CSV_EX))
 		return CSV_OK;
 	release(op, e); /* to become more, it is taken anew (L7) */
 	if (mode > (enum csv_mode)e->mode)
 		e->mode = (uint8_t)mode;
-	e->noqueue = noqueue;
+	e->if_free = kind == HOLD_IF_FREE;
+	e->timed = kind == HOLD_TIMED;
+	e->noqueue = noqueue || e->if_free;
 	e->sole = kind == HOLD_SOLE;
 	err = try_give(e->lock, op, e, false, false);
+	if (err == CSV_WAIT && e->if_free && contended(e->lock))
+		err = CSV_BUSY;
 	if (err == CSV_BUSY) {
 		op->busy_node[0] = 0;
 		forget(op, e);
 	} else if (err == CSV_WAIT) {
 		op->missing++;
-		csv_lock_request(e->lock, (enum csv_mode)e->mode, noqueue);
+		csv_lock_request(e->lock, (enum csv_mode)e->mode, e->noqueue);
 	}
 	return err;
 }
@@ -299,7 +332,8 @@ static enum csv_err try_again(struct csv_op *op, struct csv_res res)
 	return err == CSV_OK ? CSV_OK : CSV_WAIT;
 }
 
-static enum csv_err hold(struct csv_op *op, struct csv_res res, enum csv_mode mode, enum hold_kind kind)
+static enum csv_err hold(struct csv_op *op, struct csv_res res, enum csv_mode mode, enum hold_kind kind,
+			 unsigned limit_ms)
 {
 	struct csv_locks *c = op->locks;
 	struct csv_op_hold *e;
@@ -315,8 +349,10 @@ static enum csv_err hold(struct csv_op *op, struct csv_res res, enum csv_mode mo
 	e = find_hold(op, res);
 	if (!e)
 		err = add_hold(op, res, &e);
-	if (!err)
+	if (!err) {
+		e->limit_ms = (uint16_t)limit_ms;
 		err = name_hold(op, e, mode, kind);
+	}
 	sent = err == CSV_WAIT && e->lock->state == LOCK_REQUESTING;
 	csv_locks_unlock(c);
 	if (!sent)
@@ -329,17 +365,28 @@ static enum csv_err hold(struct csv_op *op, struct csv_res res, enum csv_mode mo
 
 enum csv_err csv_hold(struct csv_op *op, struct csv_res res, enum csv_mode mode)
 {
-	return hold(op, res, mode, HOLD_QUEUE);
+	return hold(op, res, mode, HOLD_QUEUE, 0);
 }
 
 enum csv_err csv_hold_noqueue(struct csv_op *op, struct csv_res res, enum csv_mode mode)
 {
-	return hold(op, res, mode, HOLD_NOQUEUE);
+	return hold(op, res, mode, HOLD_NOQUEUE, 0);
 }
 
 enum csv_err csv_hold_sole(struct csv_op *op, struct csv_res res)
 {
-	return hold(op, res, CSV_EX, HOLD_SOLE);
+	return hold(op, res, CSV_EX, HOLD_SOLE, 0);
+}
+
+enum csv_err csv_hold_if_free(struct csv_op *op, struct csv_res res)
+{
+	return hold(op, res, CSV_EX, HOLD_IF_FREE, 0);
+}
+
+enum csv_err csv_hold_within(struct csv_op *op, struct csv_res res, unsigned limit_ms)
+{
+	CSV_ASSERT(limit_ms <= UINT16_MAX);
+	return hold(op, res, CSV_EX, HOLD_TIMED, limit_ms);
 }
 
 const char *csv_hold_busy_node(const struct csv_op *op)

@@ -49,6 +49,9 @@ struct csv_op_hold {
 	bool named;   /* in this run */
 	bool noqueue;
 	bool sole;    /* EX, and alone on its node */
+	bool if_free; /* noqueue, but shared with this node's other operations */
+	bool timed;   /* gives up after limit_ms at the lock */
+	uint16_t limit_ms;
 	uint16_t err; /* enum csv_err: what the next run is told */
 };
 
@@ -64,6 +67,7 @@ struct csv_op {
 	unsigned nholds, missing; /* missing: named in this run and not there */
 	unsigned cursor;	  /* parked: first missing hold; nholds: none */
 	unsigned awaits;
+	uint64_t wait_ns; /* since when it waits at hold[cursor].lock, if that hold is timed */
 	bool parked;
 	uint16_t failed; /* enum csv_err for fail() */
 	char busy_node[CSV_NODENAME_MAX + 1];
@@ -88,6 +92,16 @@ enum csv_err csv_hold_noqueue(struct csv_op *op, struct csv_res res, enum csv_mo
  * keeps them waiting.  The operation must not name the lock in another way.
  */
 enum csv_err csv_hold_sole(struct csv_op *op, struct csv_res res);
+/*
+ * EX, shared with this node's other operations as csv_hold() is, but CSV_BUSY if another node has the lock or is about to
+ * get it from us. Like csv_hold_noqueue() it may say CSV_WAIT first.
+ */
+enum csv_err csv_hold_if_free(struct csv_op *op, struct csv_res res);
+/*
+ * csv_hold() in EX, but the next run is told CSV_BUSY if the operation has waited limit_ms (at most 65535) at this lock.
+ * The request is not taken back: if it is granted later, the lock is cached.
+ */
+enum csv_err csv_hold_within(struct csv_op *op, struct csv_res res, unsigned limit_ms);
 /* Name of the node that made the last csv_hold_noqueue() BUSY; empty: unknown, or this node. Valid within run(). */
 const char *csv_hold_busy_node(const struct csv_op *op);
 bool csv_op_waits(const struct csv_op *op);

@@ -55,6 +55,15 @@ void csv_locks_thaw(struct csv_locks *c)
 	csv_locks_unlock(c);
 }
 
+void csv_locks_path(struct csv_locks *c, bool lost)
+{
+	csv_locks_lock(c);
+	if (c->no_path && !lost)
+		for_each_lock(c, mark_one, NULL);
+	c->no_path = lost;
+	csv_locks_unlock(c);
+}
+
 struct declare {
 	void (*fn)(void *arg, struct csv_res res, enum csv_mode mode);
 	void *arg;
@@ -89,6 +98,35 @@ enum csv_mode csv_locks_mode(struct csv_locks *c, struct csv_res res)
 	mode = l ? l->mode : CSV_NL;
 	csv_locks_unlock(c);
 	return mode;
+}
+
+uint64_t csv_locks_pending_ms(struct csv_locks *c, struct csv_res res)
+{
+	struct csv_lock *l;
+	uint64_t ms = 0;
+
+	csv_locks_lock(c);
+	l = csv_lock_find(c, res);
+	if (l && l->state == LOCK_REQUESTING && !l->noqueue)
+		ms = (csv_locks_now_ns(c) - l->asked_ns) / 1000000;
+	csv_locks_unlock(c);
+	return ms;
+}
+
+bool csv_locks_release_unused(struct csv_locks *c, struct csv_res res)
+{
+	struct csv_lock *l;
+	bool release = false;
+
+	csv_locks_lock(c);
+	l = c->engine->ops->alone || c->frozen ? NULL : csv_lock_find(c, res);
+	if (l && l->state == LOCK_STABLE && !l->refs) {
+		release = l->shrink = l->unused;
+		l->unused = true;
+		csv_lock_mark(l);
+	}
+	csv_locks_unlock(c);
+	return release;
 }
 
 static void count_parked(struct csv_locks *c, struct csv_locks_stats *st)

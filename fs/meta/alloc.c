@@ -200,12 +200,52 @@ enum csv_err csv_alloc_free_blocks(struct csv_fs *fs, uint64_t *free_blocks)
 	return err;
 }
 
+uint32_t csv_alloc_region(const struct csv_fs *fs)
+{
+	uint32_t slot = fs->slot < fs->sb.slots ? fs->slot : 0;
+
+	return (uint32_t)((uint64_t)slot * fs->sb.ag_count / fs->sb.slots);
+}
+
+static struct csv_ag_mem known_of(struct csv_fs *fs, uint32_t ag)
+{
+	struct csv_ag_mem m;
+
+	pthread_mutex_lock(&fs->alloc->mutex);
+	m = fs->alloc->ag[ag];
+	pthread_mutex_unlock(&fs->alloc->mutex);
+	return m;
+}
+
+uint64_t csv_alloc_hint(struct csv_fs *fs, uint32_t ag)
+{
+	return known_of(fs, ag).hint;
+}
+
+bool csv_alloc_has_pending(struct csv_fs *fs, uint32_t ag)
+{
+	return known_of(fs, ag).npending > 0;
+}
+
+uint64_t csv_alloc_busy_ns(struct csv_fs *fs, uint32_t ag)
+{
+	return known_of(fs, ag).busy_ns;
+}
+
+void csv_alloc_note_busy(struct csv_fs *fs, uint32_t ag)
+{
+	uint64_t now = fs->env->mono_ns(fs->env);
+
+	pthread_mutex_lock(&fs->alloc->mutex);
+	fs->alloc->ag[ag].busy_ns = now;
+	pthread_mutex_unlock(&fs->alloc->mutex);
+}
+
 bool csv_alloc_candidate(struct csv_fs *fs, const struct csv_agset *set, uint64_t want, uint32_t *ag)
 {
 	struct csv_alloc *a = fs->alloc;
 	uint32_t n = fs->sb.ag_count, best = UINT32_MAX;
-	uint32_t slot = fs->slot < fs->sb.slots ? fs->slot : 0;
-	uint32_t start = (uint32_t)((uint64_t)slot * n / fs->sb.slots); /* each slot has a region of its own first */
+	uint32_t start = csv_alloc_region(fs);
 
 	pthread_mutex_lock(&a->mutex);
 	for (uint32_t k = 0; k < n; k++) {

@@ -72,5 +72,14 @@ uint64_t csv_alloc_pending(struct csv_fs *fs);
 enum csv_err csv_alloc_sync(struct csv_fs *fs, struct csv_res res);
 /* Largest hint first: a group this node would like to try that is not in `set`; false if none is left. */
 bool csv_alloc_candidate(struct csv_fs *fs, const struct csv_agset *set, uint64_t want, uint32_t *ag);
+/* The first group of this slot's region, where it starts to look for room. */
+uint32_t csv_alloc_region(const struct csv_fs *fs);
+/* Free blocks of a group when this node last saw it; its full size if it never has. */
+uint64_t csv_alloc_hint(struct csv_fs *fs, uint32_t ag);
+/* Whether blocks freed in the group wait for their commit or discard. */
+bool csv_alloc_has_pending(struct csv_fs *fs, uint32_t ag);
+/* Notes that another node has the group's lock now; returns when that was last noted (monotonic clock, 0: never). */
+void csv_alloc_note_busy(struct csv_fs *fs, uint32_t ag);
+uint64_t csv_alloc_busy_ns(struct csv_fs *fs, uint32_t ag);
 
 #endif

@@ -33,6 +33,7 @@ struct csv_pending {
 
 struct csv_ag_mem {
 	uint64_t hint;                  /* free blocks, as last seen */
+	uint64_t busy_ns;               /* when another node was last seen to have it */
 	bool known;                     /* hint has been seen */
 	struct csv_pending *pending;    /* sorted by off, disjoint */
 	unsigned npending, room;

@@ -20,6 +20,7 @@ struct csv_ctx {
 	bool fowner;            /* may do what only owners may, though not root (CAP_FOWNER) */
 	uint32_t umask;
 	struct csv_agset ags;   /* held EX */
+	bool keep_blocks;       /* punch and truncate mark blocks of other groups unwritten instead of asking for those */
 	/*
 	 * Out, each time an operation ends with NOSPC or WAIT: groups that it wants locked EX as well.  NOSPC with none:
 	 * the volume is full (but see csv_alloc_pending).  WAIT: lock what is asked for and run the operation again; what it
