@@ -227,7 +227,7 @@ def test_status_and_lists(cluster):
         return json.loads(cluster.node(node).run(["csvadm", "--json", *words]).stdout)
 
     status = adm("n1", "status")
-    assert status["node"]["name"] == "n1" and status["node"]["quorate"] and status["node"]["engine"] == cluster.node("n1").lock
+    assert status["node"]["name"] == "n1" and status["node"]["quorate"] and status["node"]["engine"] == (cluster.node("n1").lock or "cpg")
     assert [v["state"] for v in status["volumes"]] == ["online"]
     assert sorted(n["name"] for n in adm("n2", "node", "list")["nodes"]) == ["n1", "n2", "n3"]
     locks = adm("n3", "lock", "list", "vol1")["locks"]
