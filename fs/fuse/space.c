@@ -32,6 +32,7 @@ static enum csv_err falloc_body(struct csv_freq *r)
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
 	TRY(disk_lease_late(r));
+	r->groups.impatient = r->handle->lease != NULL; /* a VM's discard does not wait for another node's path */
 	if (r->u.falloc.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE))
 		TRY(inuse_check_handle(r));
 	TRY(privs_drop(r, r->ctx.uid != 0));
@@ -58,7 +59,6 @@ void op_fallocate(fuse_req_t req, fuse_ino_t node, int mode, off_t off, off_t le
 	r->handle = h;
 	r->ref = h->ref;
 	r->slow = true;
-	r->groups.impatient = h->lease != NULL; /* a VM's discard does not wait for another node's path */
 	r->u.falloc.mode = mode;
 	r->u.falloc.off = (uint64_t)off;
 	r->u.falloc.len = (uint64_t)len;
