@@ -292,6 +292,16 @@ static enum csv_err add_devices(struct reader *r)
 	return err;
 }
 
+/* A QEMU that was built without TPM support does not know the command. */
+static bool has_tpm(struct csv_qmp *q)
+{
+	json_t *list = NULL;
+	bool any = !csv_qmp_run(q, "query-tpm", NULL, QMP_MS, &list, NULL) && json_array_size(list);
+
+	json_decref(list);
+	return any;
+}
+
 enum csv_err csv_layout_read(struct csv_qmp *q, struct csv_layout *l, struct csv_why *why)
 {
 	struct reader r = { .q = q, .l = l };
@@ -313,8 +323,10 @@ enum csv_err csv_layout_read(struct csv_qmp *q, struct csv_layout *l, struct csv
 		err = list_descriptors(&r);
 	if (!err)
 		err = add_devices(&r);
-	if (!err)
+	if (!err) {
 		keep_renamed(&r);
+		l->has_tpm = has_tpm(q);
+	}
 	for (size_t i = 0; i < n; i++)
 		json_decref(*queries[i].result);
 	free(r.open);

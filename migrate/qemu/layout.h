@@ -32,6 +32,7 @@ struct csv_layout {
 	struct csv_file_id *renamed; /* files that QEMU has open, and that no block node's name leads to */
 	size_t nrenamed;
 	bool passes_through;	/* a disk is a block device of the host */
+	bool has_tpm;
 	bool writes_at_close;	/* an image has persistent bitmaps or lazy refcounts */
 };
 

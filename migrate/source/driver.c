@@ -103,6 +103,9 @@ enum csv_err csv_drive_check_disks(struct drive *d, bool allow_extra)
 				"a VM with a pass-through disk cannot move with persistent bitmaps or lazy refcounts");
 	if (err || d->attached)
 		return err;
+	if (d->layout.has_tpm && d->layout.writes_at_close)
+		return csv_fail(d->why, CSV_INVAL, "remove them, or migrate with libvirt",
+				"a VM with a TPM cannot move with persistent bitmaps or lazy refcounts");
 	err = csv_migrate_definition(d->o, d->definition, d->why);
 	return err ? err : csv_match_definition(&d->layout, d->definition, allow_extra, d->why);
 }

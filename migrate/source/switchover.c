@@ -8,7 +8,8 @@
  * killed. Until then the destination's writes wait, and the guest can still be resumed here.
  *
  * Where csvlockd cannot see step 3, we ask for the commit after step 2.  A VM with a pass-through disk is committed
- * before step 2: csvfs cannot hold back the destination's I/O to a LUN, and QEMU has already drained it here.
+ * before step 2: csvfs cannot hold back the destination's I/O to a LUN, and QEMU has already drained it here.  So
+ * is a VM with a TPM: the destination's swtpm needs the lock on its state before QEMU there can load the guest.
  */
 #include <poll.h>
 
@@ -103,18 +104,19 @@ enum csv_err csv_drive_switch_over(struct drive *d)
 {
 	const struct csv_msg_ho *ho = &d->r->handoff.ho;
 	enum csv_err err = csv_drive_disks_unchanged(d);
+	bool early = d->layout.passes_through || (d->layout.has_tpm && !d->layout.writes_at_close);
 	bool watched;
 
 	if (!err)
 		err = csv_drive_in_time(d);
 	/* Another orchestrator may end this QEMU as soon as it completes, so the commit must not be given up then. */
-	if (d->attached && !d->layout.passes_through)
+	if (d->attached && !early)
 		d->within_ms = 0;
 	if (!err && (ho->launch & CSV_HO_ITEM_EXPECTS))
 		err = csv_drive_ask(d, ASK_EXPECT, d->why);
 	if (err)
 		return err;
-	if (d->layout.passes_through)
+	if (early)
 		return commit_first(d);
 	/* Another orchestrator's incoming QEMU may lock its images only when it is told to run. */
 	watched = (ho->launch & CSV_HO_ITEM_LOCKED) && !d->attached;
