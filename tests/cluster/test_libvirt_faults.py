@@ -166,11 +166,12 @@ def test_disk_is_replaced_under_its_path(hosts, web1):  # noqa: F811
     """One of the disks, then both, so that no path leads to the node that has the VM."""
     n1, n2 = hosts
     for path in web1.paths:
-        n1.node.run(["sh", "-c", 'mv "$0" "$0.old" && truncate -r "$0.old" "$0"', path])
+        # Only a process of the VM may rename its disks.
+        n1.node.run(["sh", "-c", 'csv-vm-exec web1 mv "$0" "$0.old" && truncate -r "$0.old" "$0"', path])
         done = n1.migrate("web1", n2, check=False)
         assert done.returncode != 0 and "is not a file that VM web1 writes on node n1" in done.stderr, done.stderr
     for path in web1.paths:
-        n1.node.run(["mv", f"{path}.old", path])
+        n1.node.run(["sh", "-c", 'csv-vm-exec web1 mv "$0.old" "$0"', path])
     web1.is_on(n1)
     n1.migrate("web1", n2)
     web1.is_on(n2)

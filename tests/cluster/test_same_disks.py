@@ -119,9 +119,10 @@ def test_edited_definition_and_renamed_files(web1):
         web1.define(*disks, more=more)
         web1.is_refused(pattern)
     web1.define("top.qcow2", "a.raw", "b.raw", more=cdrom)
-    web1.shell("mv os.qcow2 base.qcow2 && qemu-img create -q -f qcow2 os.qcow2 17M")
+    # Only a process of the VM may rename its files.
+    web1.shell("csv-vm-exec web1 mv os.qcow2 base.qcow2 && qemu-img create -q -f qcow2 os.qcow2 17M")
     web1.is_refused(r"disk 0 uses the backing file .*top.qcow2 names os.qcow2")
-    web1.shell("mv base.qcow2 os.qcow2 && mv a.raw c.raw && truncate -s 1M a.raw")
+    web1.shell("csv-vm-exec web1 sh -c 'mv base.qcow2 os.qcow2 && mv a.raw c.raw' && truncate -s 1M a.raw")
     web1.is_refused("disk 1 uses .* the definition's a.raw is another file")
     web1.define("top.qcow2", "c.raw", "b.raw", more=cdrom)
     web1.moves()
