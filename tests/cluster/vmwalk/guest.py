@@ -1,0 +1,126 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""What the walk knows of its VM, whichever manager runs it, and the checks that follow each step."""
+import re
+import signal
+import struct
+from pathlib import Path
+
+from commands import adm
+from daemons import stop_pids
+from harness.wait import wait_until
+from vm import bootsector, disk
+
+NAME = "walker"
+PATIENCE_S = 120
+# Disks get any of these endings: protection must not depend on a file's name.
+SUFFIXES = [".qcow2", ".snap1", "", ".2026-01-01"]
+
+
+class Guest:
+    """One life of a VM. A subclass does each piece of work the way its manager wants it done."""
+
+    def __init__(self, cluster, place, folder, rng):
+        self.cluster, self.place, self.folder, self.rng = cluster, place, folder, rng
+        self.node = self.last_node = cluster.nodes[0]
+        self.paused = False
+        self.inactive = False  # libvirt has migrated it while it was paused, and it has not run since
+        self.files = 0
+        self.chain = [self.new_path()]  # the first disk's files, the base first
+        self.size = bootsector.DISK_SIZE
+        self.extras = {}  # path of each hot-plugged disk: the byte that it was last filled with
+        self.console = ""
+        self.positions = {}  # how far each serial log has been read
+
+    def new_path(self):
+        self.files += 1
+        return f"{self.place}/disk{self.files}{self.rng.choice(SUFFIXES)}"
+
+    def create_disk(self):
+        image = self.folder / "first.raw"
+        disk.create_raw(image, self.size)
+        bootsector.install(image)
+        lazy = self.rng.choice(["on", "off"])
+        self.node.run(["qemu-img", "convert", "-f", "raw", "-O", "qcow2", "-o", f"lazy_refcounts={lazy}", image,
+                       self.chain[0]])
+        if self.rng.random() < 0.5:
+            self.node.run(["qemu-img", "bitmap", "--add", "-f", "qcow2", self.chain[0], "nightly"])
+        for log in {self.log(node) for node in self.cluster.nodes}:
+            self.positions[log] = log.stat().st_size if log.exists() else 0
+
+    def other_node(self):
+        return self.rng.choice([node for node in self.cluster.nodes if node is not self.node])
+
+    def remove(self, paths):
+        """Files that the VM has just stopped using can be deleted at once, from any node."""
+        self.rng.choice(self.cluster.nodes).run(["rm", *paths])
+
+    def qemus(self, node):
+        return [pid for pid in node.named("qemu-system-x86") if f"guest={NAME}" in command_line(pid)]
+
+    def find(self):
+        """The node whose QEMU has the guest, as soon as there is exactly one such QEMU in the cluster."""
+        def alone():
+            nodes = [node for node in self.cluster.nodes for _ in self.qemus(node)]
+            assert nodes, "the VM is on no node"
+            return nodes[0] if len(nodes) == 1 else None
+        return wait_until("the VM to exist once", alone, PATIENCE_S, every=0.1)
+
+    def acknowledged(self):
+        """How many records the guest has acknowledged. Its console must count up from one boot, without an error."""
+        for log in (self.log(self.last_node), self.log(self.node)):
+            if log.exists():
+                with open(log, "rb") as file:
+                    file.seek(self.positions[log])
+                    self.console += file.read().decode(errors="replace")
+                    self.positions[log] = file.tell()
+        self.last_node = self.node
+        lines = self.console.split("\n")[:-1]
+        assert [line for line in lines if line.startswith("E ")] == []
+        assert lines.count("BOOT 0") <= 1, "the guest has booted again"
+        numbers = [int(match[1]) for match in map(re.compile(r"R (\d+) 0").fullmatch, lines) if match]
+        assert numbers == list(range(len(numbers))), "the guest's records do not count up"
+        return len(numbers)
+
+    def check(self):
+        """The VM exists once, where and in the state that the last step has reported, and has all its records."""
+        assert self.find() is self.node
+        assert self.state() == ("paused" if self.paused else "running")
+        count = self.acknowledged()
+        if not self.paused:
+            wait_until("the guest to write", lambda: self.acknowledged() >= count + 10, PATIENCE_S)
+            for path in (self.chain[-1], *self.extras):
+                assert adm(self.node, "vhd", "info", path)["lease"]["node"] == self.node.name
+            self.check_extras()
+        self.check_records(self.chain[-1], count)
+
+    def check_extras(self):
+        for path, value in self.extras.items():
+            self.qemu_io(path, f"write -P {value % 255 + 1} 4k 4k")
+            self.qemu_io(path, "flush")
+            self.extras[path] = value % 255 + 1
+            self.other_node().run(["qemu-io", "-r", "-U", "-f", "raw", "-c", "read -P 77 0 4k",
+                                   "-c", f"read -P {self.extras[path]} 4k 4k", path])
+
+    def check_records(self, path, count):
+        """Another node reads the image. Each place has the last of the first `count` records, or a later one."""
+        copy = self.folder / "copy.raw"
+        qemu = self.qemus(self.node)
+        stop_pids(self.node, qemu)  # qemu-img cannot follow an image that grows while it reads
+        try:
+            self.other_node().run(["qemu-img", "convert", "-U", "-f", "qcow2", "-O", "raw", path, copy],
+                                  timeout=PATIENCE_S)
+        finally:
+            self.node.signal(qemu, signal.SIGCONT)
+        data = copy.read_bytes()
+        for number in range(max(0, count - bootsector.SLOTS), count):
+            sector = data[bootsector.offset(number):bootsector.offset(number) + bootsector.SECTOR]
+            found, = struct.unpack_from("<I", sector)
+            assert found >= number and (found - number) % bootsector.SLOTS == 0 and sector == bootsector.record(found), \
+                f"record {number} is lost: its place in {path} starts with {found}"
+
+
+def command_line(pid):
+    try:
+        return Path(f"/proc/{pid}/cmdline").read_text(errors="replace")
+    except OSError:
+        return ""
