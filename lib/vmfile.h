@@ -9,6 +9,8 @@
 
 /* The hypervisor has stopped the guest: it does no I/O until this is gone. */
 #define CSV_VM_STOPPED "stopped"
+/* libvirt has migrated the guest here, and it has not run since: QEMU has not activated its images. */
+#define CSV_VM_INACTIVE "inactive"
 /* The QMP socket of a QEMU that vm-launch has started. */
 #define CSV_VM_MONITOR "qmp"
 

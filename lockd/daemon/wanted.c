@@ -18,9 +18,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
+#include <unistd.h>
 
 #include "csv/timeouts.h"
 #include "lib/env.h"
+#include "lib/vmfile.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/handoff.h"
 
@@ -96,8 +98,14 @@ static enum csv_err plan_by_disk(struct csv_daemon *d, const struct csv_ho_msg *
 static enum csv_err plan_by_name(struct csv_daemon *d, const struct csv_ho_msg *m, struct csv_msg_ho *want,
 				 struct csv_ho_plan *plan, struct csv_why *why)
 {
+	char inactive[CSV_VM_PATH_MAX];
 	enum csv_err err;
 
+	/* QEMU 7.2 aborts when a migration inactivates its images a second time, and the guest is lost. */
+	if (csv_vm_path(d->conf.run_dir, m->plan.vm, CSV_VM_INACTIVE, inactive) && !access(inactive, F_OK))
+		return csv_fail(why, CSV_BUSY, "",
+				"VM %s arrived here suspended and cannot migrate before it has run; resume it first",
+				m->plan.vm);
 	memcpy(plan->id, m->id, CSV_HO_ID);
 	memcpy(want->vm, m->plan.vm, sizeof(want->vm));
 	err = csv_handoff_plan(d, want, &no_files, plan, why);

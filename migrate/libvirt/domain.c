@@ -89,16 +89,16 @@ static enum csv_err ask(const struct csv_domain *dom, struct csv_why *why,
 	return err;
 }
 
-/* ---- whether the guest is stopped: csvlockd looks (lockd/daemon/commit.c) ---- */
+/* ---- the state of the guest: csvlockd looks (lockd/daemon/commit.c) ---- */
 
-static void note_stopped(const struct csv_domain *dom, bool stopped)
+static void note(const struct csv_domain *dom, const char *kind, bool holds)
 {
 	char path[CSV_VM_PATH_MAX];
 	int fd;
 
-	if (!csv_vm_path(run_dir(dom), dom->vm, CSV_VM_STOPPED, path))
+	if (!csv_vm_path(run_dir(dom), dom->vm, kind, path))
 		return;
-	if (!stopped) {
+	if (!holds) {
 		unlink(path);
 		return;
 	}
@@ -152,7 +152,7 @@ static void end_older(const struct csv_domain *dom, struct link *l)
 	json_decref(ended.json);
 }
 
-static enum csv_err may_start(const struct csv_domain *dom, struct link *l, struct csv_why *why)
+static enum csv_err may_start(const struct csv_domain *dom, struct link *l, bool *arrives, struct csv_why *why)
 {
 	char drained[CSV_STATE_PATH_MAX];
 	struct csv_disks disks;
@@ -162,7 +162,8 @@ static enum csv_err may_start(const struct csv_domain *dom, struct link *l, stru
 		return err;
 	if (!access(csv_state_path(CSV_STATE_DRAINED, drained), F_OK))
 		return csv_fail(why, CSV_BUSY, "csvadm node undrain ends that", "node %s is drained", l->self);
-	if (*disks.node)
+	*arrives = *disks.node;
+	if (*arrives)
 		return comes_here(dom, l, &disks, why);
 	if (!disks.here)
 		end_older(dom, l);
@@ -171,11 +172,13 @@ static enum csv_err may_start(const struct csv_domain *dom, struct link *l, stru
 
 static enum csv_err start(const struct csv_domain *dom, struct link *l, struct csv_why *why)
 {
-	enum csv_err err = may_start(dom, l, why);
+	bool arrives = false;
+	enum csv_err err = may_start(dom, l, &arrives, why);
 
 	if (err)
 		return err;
-	note_stopped(dom, true); /* also of one that comes suspended, and may go on like that */
+	note(dom, CSV_VM_INACTIVE, arrives);
+	note(dom, CSV_VM_STOPPED, true); /* also of one that is restored suspended, and migrates like that */
 	return name_process(dom, l, why);
 }
 
@@ -189,7 +192,7 @@ enum csv_err csv_domain_start(const struct csv_domain *dom, struct csv_why *why)
 void csv_domain_stopped(const struct csv_domain *dom)
 {
 	if (dom->ndisks)
-		note_stopped(dom, true);
+		note(dom, CSV_VM_STOPPED, true);
 }
 
 /* ---- run ---- */
@@ -352,10 +355,12 @@ static enum csv_err run(const struct csv_domain *dom, struct link *l, struct csv
 	if (err || attached)
 		return err;
 	/* Before they are looked at again: what is prepared from now on waits for the next stop. */
-	note_stopped(dom, false);
+	note(dom, CSV_VM_STOPPED, false);
 	err = bring(dom, l, why);
 	if (err)
-		note_stopped(dom, true);
+		note(dom, CSV_VM_STOPPED, true);
+	else
+		note(dom, CSV_VM_INACTIVE, false);
 	return err;
 }
 

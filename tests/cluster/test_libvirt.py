@@ -249,3 +249,18 @@ def test_disk_in_a_storage_pool(hosts, cluster, place, tmp_path):
         for host in hosts:
             host.virsh("destroy", "web4", check=False)
             host.virsh("pool-destroy", "vms", check=False)
+
+
+def test_arrived_suspended(hosts, web1):
+    """QEMU 7.2 would abort in a second migration. The overlay is open for writing, so the VM looks as if it could move."""
+    n1, n2 = hosts
+    n1.virsh("suspend", "web1")
+    n1.migrate("web1", n2)
+    n2.virsh("snapshot-create-as", "web1", "later", "--disk-only", "--no-metadata")
+    refused = n2.migrate("web1", n1, check=False)
+    assert refused.returncode != 0 and "resume it first" in refused.stderr, refused.stderr
+    assert n2.state("web1") == "paused"
+    n2.virsh("resume", "web1")
+    n2.migrate("web1", n1)
+    assert (n1.state("web1"), n2.state("web1")) == ("running", None)
+    web1.goes_on()
