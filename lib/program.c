@@ -41,3 +41,21 @@ bool csv_find_hook(const char *name, char path[PATH_MAX])
 	snprintf(path, PATH_MAX, "%s/%s", dir, name);
 	return safe(dir, true) && safe(path, false);
 }
+
+/* By the program, since QEMU renames its threads. After an upgrade the link ends in " (deleted)". */
+bool csv_program_is_qemu(pid_t thread)
+{
+	char path[48], program[PATH_MAX], *name;
+	ssize_t n;
+
+	snprintf(path, sizeof(path), "/proc/%d/exe", (int)thread);
+	n = thread > 0 ? readlink(path, program, sizeof(program) - 1) : -1;
+	if (n <= 0)
+		return false;
+	program[n] = 0;
+	name = strrchr(program, '/');
+	name = name ? name + 1 : program;
+	name[strcspn(name, " ")] = 0;
+	return !strncmp(name, "qemu-system-", strlen("qemu-system-")) || !strcmp(name, "qemu-kvm") ||
+	       !strcmp(name, "kvm");
+}

@@ -4,6 +4,7 @@
 
 #include <limits.h>
 #include <stdbool.h>
+#include <sys/types.h>
 
 /* A program of ours beside the running one if it is there (build folder, /usr/sbin), else its bare name, for execvp(3). */
 void csv_find_program(const char *name, char path[PATH_MAX]);
@@ -12,5 +13,7 @@ void csv_find_program(const char *name, char path[PATH_MAX]);
  * than root and we could change it or its folder.
  */
 bool csv_find_hook(const char *name, char path[PATH_MAX]);
+/* Whether the thread's program is a QEMU that runs guests (qemu-system-*, qemu-kvm, kvm). False if that cannot be found out. */
+bool csv_program_is_qemu(pid_t thread);
 
 #endif

@@ -19,6 +19,7 @@
 #include "csv/limits.h"
 #include "lib/mountfile.h"
 #include "lib/number.h"
+#include "lib/program.h"
 
 struct search {
 	void (*fn)(void *arg, pid_t pid, const char *name);
@@ -31,21 +32,6 @@ static FILE *open_proc(pid_t pid, const char *name)
 
 	snprintf(path, sizeof(path), "/proc/%d/%s", (int)pid, name);
 	return fopen(path, "re");
-}
-
-static bool is_qemu(pid_t pid)
-{
-	char path[64], program[PATH_MAX];
-	const char *name;
-	ssize_t n;
-
-	snprintf(path, sizeof(path), "/proc/%d/exe", (int)pid);
-	n = readlink(path, program, sizeof(program) - 1);
-	if (n <= 0)
-		return false;
-	program[n] = 0;
-	name = basename(program);
-	return !strncmp(name, "qemu-system-", 12) || !strncmp(name, "qemu-kvm", 8);
 }
 
 static bool mount_has_device(pid_t pid, unsigned mount, dev_t device)
@@ -127,7 +113,7 @@ static void search_volume(void *arg, const struct csv_mountfile *mount)
 		char name[CSV_VMNAME_MAX + 1];
 		uint64_t pid;
 
-		if (!csv_number(e->d_name, 1, INT_MAX, &pid) || !is_qemu((pid_t)pid) ||
+		if (!csv_number(e->d_name, 1, INT_MAX, &pid) || !csv_program_is_qemu((pid_t)pid) ||
 		    !uses_device((pid_t)pid, makedev(st.stx_dev_major, st.stx_dev_minor)))
 			continue;
 		read_guest_name((pid_t)pid, name);

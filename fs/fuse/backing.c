@@ -16,7 +16,6 @@
 
 #include <fcntl.h>
 
-#include "fs/fuse/caller.h"
 #include "fs/fuse/disk.h"
 #include "fs/fuse/ops.h"
 #include "fs/handoff.h"
@@ -24,6 +23,7 @@
 #include "fs/lock/lease.h"
 #include "fs/lock/vm.h"
 #include "lib/lock_use.h"
+#include "lib/program.h"
 
 #define WRITES_BYTE 101u
 #define NO_WRITERS_BYTE 201u
@@ -178,7 +178,7 @@ void backing_before_lock(struct csv_mount *m, const struct csv_brl *lock, uint32
 	csv_handle_with(m->handles, h, note_lock, &c);
 	if (c.give_up)
 		start_giving_up(m, h);
-	if (!c.take || (!h->image && !csv_caller_is_qemu((pid_t)thread))) {
+	if (!c.take || (!h->image && !csv_program_is_qemu((pid_t)thread))) {
 		go(arg, CSV_OK);
 		return;
 	}

@@ -2,7 +2,6 @@
 #include "fs/fuse/caller.h"
 
 #include <fcntl.h>
-#include <limits.h>
 #include <linux/capability.h>
 #include <signal.h>
 #include <stdio.h>
@@ -77,24 +76,6 @@ bool csv_caller_is_fowner(pid_t thread)
 bool csv_caller_is_killed(pid_t thread)
 {
 	return read_mask(thread, "SigPnd") >> (SIGKILL - 1) & 1;
-}
-
-/* By the program, since QEMU renames its threads. After an upgrade the link ends in " (deleted)". */
-bool csv_caller_is_qemu(pid_t thread)
-{
-	char path[48], program[PATH_MAX], *name;
-	ssize_t n;
-
-	snprintf(path, sizeof(path), "/proc/%d/exe", (int)thread);
-	n = thread > 0 ? readlink(path, program, sizeof(program) - 1) : -1;
-	if (n <= 0)
-		return false;
-	program[n] = 0;
-	name = strrchr(program, '/');
-	name = name ? name + 1 : program;
-	name[strcspn(name, " ")] = 0;
-	return !strncmp(name, "qemu-system-", strlen("qemu-system-")) || !strcmp(name, "qemu-kvm") ||
-	       !strcmp(name, "kvm");
 }
 
 /* proc(5): the arguments, each with its NUL. */

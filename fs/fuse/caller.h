@@ -26,7 +26,5 @@ bool csv_caller_is_killed(pid_t thread);
  * if that cannot be found out.
  */
 bool csv_caller_is_incoming(pid_t thread);
-/* Whether the thread's program is a QEMU that runs guests (qemu-system-*, qemu-kvm, kvm). False if that cannot be found out. */
-bool csv_caller_is_qemu(pid_t thread);
 
 #endif

@@ -11,11 +11,11 @@
 #include <fcntl.h>
 #include <string.h>
 
-#include "fs/fuse/caller.h"
 #include "fs/fuse/ops.h"
 #include "fs/handoff.h"
 #include "fs/lock/lease.h"
 #include "fs/lock/vm.h"
+#include "lib/program.h"
 
 #define SECTOR 512u
 #define SMALL_FILE (64u << 10) /* an empty qcow2 image is larger, and need not end on a sector boundary */
@@ -47,7 +47,7 @@ bool disk_creates_log(const struct csv_freq *r)
 	int flags = r->u.open.flags;
 
 	return flags & O_APPEND ||
-	       ((flags & O_ACCMODE) == O_WRONLY && (caller_is_named(r) || csv_caller_is_qemu((pid_t)r->pid)));
+	       ((flags & O_ACCMODE) == O_WRONLY && (caller_is_named(r) || csv_program_is_qemu((pid_t)r->pid)));
 }
 
 bool disk_is_opened(const struct csv_freq *r)
@@ -63,9 +63,9 @@ bool disk_is_opened(const struct csv_freq *r)
 		return false;
 	/* QEMU uses O_NOFOLLOW for the files of a directory that it shares with its guest (9p), never for disks. */
 	if (caller_is_named(r))
-		return !(flags & O_NOFOLLOW && csv_caller_is_qemu((pid_t)r->pid));
+		return !(flags & O_NOFOLLOW && csv_program_is_qemu((pid_t)r->pid));
 	/* Any user can run QEMU, so it marks only what the kernel lets it write. */
-	return access == O_RDWR && !(flags & O_NOFOLLOW) && csv_caller_is_qemu((pid_t)r->pid);
+	return access == O_RDWR && !(flags & O_NOFOLLOW) && csv_program_is_qemu((pid_t)r->pid);
 }
 
 struct writer {

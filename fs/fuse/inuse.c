@@ -14,10 +14,10 @@
 
 #include <string.h>
 
-#include "fs/fuse/caller.h"
 #include "fs/fuse/ops.h"
 #include "fs/lock/lease.h"
 #include "fs/lock/vm.h"
+#include "lib/program.h"
 
 /* Pauses of 50 ms.  On the VM's own node the kernel locks the file meanwhile, and the guest's writes wait. */
 #define PAUSES_OPEN_HERE 5u
@@ -116,7 +116,7 @@ enum csv_err inuse_check_handle(struct csv_freq *r)
 {
 	const struct csv_handle *h = r->handle;
 
-	if (!h->image || csv_vm_is_name(h->vm) || csv_caller_is_qemu((pid_t)r->pid))
+	if (!h->image || csv_vm_is_name(h->vm) || csv_program_is_qemu((pid_t)r->pid))
 		return CSV_OK;
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	return inuse_check_data(r);
