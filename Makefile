@@ -295,6 +295,13 @@ model: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/model/run --ops $(OPS) $(if $(SEED),--seed $(SEED)) --shrink
 
+# Random work on a running VM, under libvirt and under vm-launch. SEED=n replays.
+STEPS ?= 1000
+vm-walk: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest
+	@WALK_STEPS=$$(($(STEPS) / 2)) WALK_SEED=$(or $(SEED),$$$$) $(PYTEST) -s --basetemp=build/vm-walk tests/cluster/test_vm_walk.py
+.PHONY: vm-walk
+
 # Who dies, and in the middle of what: every pair of the two, on five nodes of this host. Then a handoff, struck at each of its steps.
 matrix: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
@@ -391,6 +398,7 @@ help:
 	@echo "make bench-handoff what it costs to move 1, 4, 16 disks to another node, and a VM with them"
 	@echo "make bench-leases the storage step of a migration, csvfs and sanlock side by side; lab-leases: on virtual machines"
 	@echo "make model        random operations on two mounts, each compared with a model: OPS=200000 SEED=n"
+	@echo "make vm-walk      random snapshots, block jobs and migrations of a running VM: STEPS=1000 SEED=n"
 	@echo "make sim          the simulator, SEEDS=N seeds"
 	@echo "make sim-table    the same, with tables of the states and events that it has met"
 	@echo "make crash        recorded-write crash tests, N=... images"

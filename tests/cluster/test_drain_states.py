@@ -52,7 +52,8 @@ def test_backup_is_no_vm(cluster, trio, place):
     n1 = cluster.node("n1")
     n1.run(["truncate", "-s", "1M", f"{place}/disk.raw"])
     trio[0].open("d", f"{place}/disk.raw", "O_RDONLY")
-    wait_until("the writer's handle to go", lambda: [h["mode"] for h in adm(n1, "handle", "list")["handles"]] == ["ro"], 10)
+    wait_until("the writer's handle to go",
+               lambda: [h["mode"] for h in adm(n1, "handle", "list")["handles"]] == ["ro"], 10)
     code, told = drain_and_undrain(n1)
     assert (code, told["migrations"]) == (0, [])
 

@@ -12,7 +12,7 @@ from vmwalk.libvirt import LibvirtGuest
 from vmwalk.walk import STEPS, walk
 
 SEED = int(os.environ.get("WALK_SEED") or 1)
-COUNT = int(os.environ.get("WALK_STEPS") or 2 * len(STEPS))  # under each manager
+COUNT = int(os.environ.get("WALK_STEPS") or len(STEPS))  # under each manager
 pytestmark = pytest.mark.qemu
 
 

@@ -115,8 +115,8 @@ class Guest:
         for number in range(max(0, count - bootsector.SLOTS), count):
             sector = data[bootsector.offset(number):bootsector.offset(number) + bootsector.SECTOR]
             found, = struct.unpack_from("<I", sector)
-            assert found >= number and (found - number) % bootsector.SLOTS == 0 and sector == bootsector.record(found), \
-                f"record {number} is lost: its place in {path} starts with {found}"
+            newest = found >= number and (found - number) % bootsector.SLOTS == 0
+            assert newest and sector == bootsector.record(found), f"record {number} is lost: {path} has {found}"
 
 
 def command_line(pid):

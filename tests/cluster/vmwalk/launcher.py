@@ -131,7 +131,8 @@ class LauncherGuest(Guest):
             try:
                 with self.monitor() as monitor:
                     monitor.execute("migrate-set-capabilities", capabilities=[
-                        {"capability": "events", "state": True}, {"capability": "pause-before-switchover", "state": False}])
+                        {"capability": "events", "state": True},
+                        {"capability": "pause-before-switchover", "state": False}])
                     monitor.execute("migrate", uri=f"tcp:127.0.0.1:{int(receiver.stdout.readline())}")
                     monitor.wait_migration("completed", deadline_s=PATIENCE_S)
                 self.stop()

@@ -131,8 +131,8 @@ def drain(vm):
     move(vm, attempt)
 
 
-STEPS = [snapshot, commit, copy, resize, hot_plug, suspend, save_and_restore, backup, restart_csvlockd, interfere, drain,
-         migrate, migrate, migrate]
+STEPS = [snapshot, commit, copy, resize, hot_plug, suspend, save_and_restore, backup, restart_csvlockd, interfere,
+         drain, migrate, migrate, migrate]
 # QEMU 7.2 aborts at these on inactive images, on any filesystem.
 NEED_ACTIVE_IMAGES = (snapshot, commit, copy, resize, hot_plug, save_and_restore, backup)
 
