@@ -198,26 +198,26 @@ void csv_domain_stopped(const struct csv_domain *dom)
 /* ---- run ---- */
 
 struct handles {
-	const char *disk;
-	unsigned n; /* that may write */
-	bool away;  /* one of them may not yet, or not now */
-	bool gone;  /* nor ever again */
-	bool open;  /* one is `disk` */
+	uint64_t disk; /* inode number of the first disk; 0: it does not exist */
+	unsigned n;    /* that may write */
+	bool away;     /* one of them may not yet, or not now */
+	bool gone;     /* nor ever again */
+	bool open;     /* a handle, for reading or writing, is of `disk` */
 };
 
 static void on_handle(void *arg, const struct csv_msg *msg)
 {
 	const struct csv_msg_handle *h = &msg->handle;
-	size_t in = strlen(h->path), len;
 	struct handles *hs = arg;
 
-	if (msg->type != CSV_MSG_HANDLE || !h->writable)
+	if (msg->type != CSV_MSG_HANDLE)
+		return;
+	hs->open |= h->ino == hs->disk;
+	if (!h->writable)
 		return;
 	hs->n++;
 	hs->gone |= h->state == CSV_HANDLE_REVOKED;
 	hs->away |= h->state != CSV_HANDLE_LEASED;
-	len = strlen(hs->disk);
-	hs->open |= in && len > in && hs->disk[len - in - 1] == '/' && !strcmp(hs->disk + len - in, h->path);
 }
 
 /* What the VM has open, as csvfs has told csvlockd. */
@@ -225,19 +225,29 @@ static enum csv_err look(const struct csv_domain *dom, struct link *l, struct ha
 {
 	struct csv_msg msg = { .type = CSV_MSG_HANDLE_LIST };
 
-	*hs = (struct handles){ .disk = dom->disk[0] };
+	*hs = (struct handles){ .disk = hs->disk };
 	strcpy(msg.handle.vm, dom->vm);
 	return csv_client_call(l->cl, &msg, ASK_MS, on_handle, hs, why);
 }
 
-/* A disk is attached when it is the only one that is told, and not one that the VM has already. */
-static enum csv_err look_whether_attached(const struct csv_domain *dom, struct link *l, bool *attached,
+/*
+ * libvirt makes the same call when a guest is to run and when a disk or an overlay is attached.  In the second case it
+ * names a single file, which the VM does not have open yet.  *writes: the VM has other files open for writing.
+ */
+static enum csv_err look_whether_attached(const struct csv_domain *dom, struct link *l, bool *new_file, bool *writes,
 					  struct csv_why *why)
 {
 	struct handles hs = { 0 };
-	enum csv_err err = dom->ndisks == 1 ? look(dom, l, &hs, why) : CSV_OK;
+	struct stat st;
+	enum csv_err err;
 
-	*attached = hs.n && !hs.open;
+	*new_file = *writes = false;
+	if (dom->ndisks != 1)
+		return CSV_OK;
+	hs.disk = stat(dom->disk[0], &st) ? 0 : st.st_ino;
+	err = look(dom, l, &hs, why);
+	*new_file = !hs.open;
+	*writes = hs.n;
 	return err;
 }
 
@@ -328,7 +338,7 @@ static enum csv_err settle(const struct csv_domain *dom, struct link *l, struct 
 static enum csv_err bring(const struct csv_domain *dom, struct link *l, struct csv_why *why)
 {
 	int64_t deadline = now_ms() + dom->conf->decide_ms;
-	struct handles hs;
+	struct handles hs = { 0 };
 	enum csv_err err;
 
 	for (;;) {
@@ -349,17 +359,17 @@ static enum csv_err bring(const struct csv_domain *dom, struct link *l, struct c
 
 static enum csv_err run(const struct csv_domain *dom, struct link *l, struct csv_why *why)
 {
-	bool attached;
-	enum csv_err err = look_whether_attached(dom, l, &attached, why);
+	bool new_file, writes;
+	enum csv_err err = look_whether_attached(dom, l, &new_file, &writes, why);
 
-	if (err || attached)
+	if (err || (new_file && writes))
 		return err;
 	/* Before they are looked at again: what is prepared from now on waits for the next stop. */
 	note(dom, CSV_VM_STOPPED, false);
 	err = bring(dom, l, why);
 	if (err)
 		note(dom, CSV_VM_STOPPED, true);
-	else
+	else if (!new_file)
 		note(dom, CSV_VM_INACTIVE, false);
 	return err;
 }
