@@ -151,8 +151,9 @@ static int serve(int beat_fd, const char *news, void *arg)
 	if (err)
 		return complain(err, &why);
 	qb_loop_run(d->loop);
-	csv_server_close(d);
+	/* Leave the group first. A csvfs whose connection closes before that is reported as dead, and gets fenced. */
 	csv_driver_stop(d);
+	csv_server_close(d);
 	csv_dlm_fit_free(d);
 	csv_dlm_release_free();
 	csv_dlm_free(d);
