@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "csv/proto.h"
+#include "lib/proto.h"
 
 const char *csv_msg_name(unsigned type)
 {
@@ -12,4 +12,9 @@ const char *csv_msg_name(unsigned type)
 	default:
 		return "?";
 	}
+}
+
+bool csv_msg_known(unsigned type)
+{
+	return *csv_msg_name(type) != '?';
 }

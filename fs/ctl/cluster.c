@@ -326,10 +326,7 @@ static enum csv_err take_volume(struct csv_mount *m, struct csv_why *why)
 	pthread_mutex_lock(&l->lock);
 	l->has_volume_lock = true;
 	pthread_mutex_unlock(&l->lock);
-	err = csv_super_read(m->dev, &m->sb, why);
-	if (!err)
-		csv_why_init(why); /* a damaged primary was told when the device was opened */
-	return err;
+	return csv_super_read_writable(m->dev, &m->sb, why); /* a damaged primary was told when the device was opened */
 }
 
 static enum csv_err join_steps(struct csv_mount *m, struct csv_why *why)

@@ -37,15 +37,20 @@ static double ms_since(struct csv_mount *m, uint64_t *from)
 }
 
 /* If it cannot be read, what we know is as good as anything. */
-void csv_link_super(struct csv_mount *m, struct csv_super *sb)
+enum csv_err csv_link_super(struct csv_mount *m, struct csv_super *sb)
 {
 	struct csv_super now;
+	enum csv_err err;
 
 	pthread_mutex_lock(&m->lock); /* for its name */
 	*sb = m->sb;
 	pthread_mutex_unlock(&m->lock);
-	if (csv_bdev_look_size(m->dev) == CSV_OK && csv_super_read(m->dev, &now, NULL) == CSV_OK)
+	err = csv_bdev_look_size(m->dev);
+	if (err == CSV_OK)
+		err = csv_super_read(m->dev, &now, NULL);
+	if (err == CSV_OK)
 		*sb = now;
+	return err == CSV_FEATURE ? err : csv_super_writable(sb, NULL);
 }
 
 /* Steps 1 and 4. */
@@ -254,8 +259,9 @@ void csv_replay_order(struct csv_link *l, const struct csv_msg *order)
 	msg.replay.slot = v->slot;
 	msg.replay.incarnation = v->incarnation;
 	msg.err = csv_link_may_obey(l);
+	if (!msg.err)
+		msg.err = csv_link_super(m, &sb);
 	if (!msg.err) {
-		csv_link_super(m, &sb);
 		msg.err = csv_recover_slot(m->dev, &sb, v->slot, v->incarnation, &ops, &res, &why);
 		if (msg.err)
 			settle_failed_replay(m);

@@ -12,6 +12,7 @@
 #include "fs/lock/handoff.h"
 #include "fs/lock/vm.h"
 #include "lib/log.h"
+#include "lib/proto.h"
 
 void csv_link_deadline(struct timespec *ts, unsigned ms)
 {
@@ -197,7 +198,10 @@ static void on_record(void *arg, const struct csv_msg *msg)
 			answer(l, msg);
 		break;
 	default:
-		answer(l, msg); /* DONE, IN_USE_REPLY */
+		if (csv_msg_known(msg->type))
+			answer(l, msg); /* DONE, IN_USE_REPLY */
+		else			/* a request of a later csvlockd; its seq must not be taken for one of ours */
+			csv_link_send(l, &(struct csv_msg){ .type = CSV_MSG_DONE, .err = CSV_PROTO, .seq = msg->seq });
 	}
 }
 

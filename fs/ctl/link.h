@@ -87,9 +87,10 @@ void csv_fence_order(struct csv_link *l, const struct csv_msg *order);
 void csv_replay_order(struct csv_link *l, const struct csv_msg *order);
 /*
  * The superblock as it is now, for looking at what others have written: m->sb is that of our mount, and the volume may have
- * been changed since.  Reads from the LUN.
+ * been changed since.  Reads from the LUN.  FEATURE: the volume now has a feature that this version does not know, so it
+ * must not replay a journal; *sb still serves for fencing.
  */
-void csv_link_super(struct csv_mount *m, struct csv_super *sb);
+enum csv_err csv_link_super(struct csv_mount *m, struct csv_super *sb);
 /* csvlockd says that our slot is out. Any thread. */
 void csv_fenced_order(struct csv_link *l);
 void csv_link_hello(const struct csv_mount *m, struct csv_msg_hello *h);

@@ -19,6 +19,8 @@ enum csv_err csv_fs_take_super(struct csv_fs *fs, const struct csv_super *sb)
 		err = csv_alloc_grow(fs, sb);
 	}
 	if (err == CSV_OK && sb->version > fs->sb.version) {
+		fs->sb.features_compat = sb->features_compat;
+		fs->sb.features_rocompat = sb->features_rocompat;
 		fs->sb.features_incompat = sb->features_incompat;
 		fs->sb.ag_count = sb->ag_count;
 		fs->sb.slots = sb->slots;
@@ -26,6 +28,19 @@ enum csv_err csv_fs_take_super(struct csv_fs *fs, const struct csv_super *sb)
 		fs->sb.version = sb->version;
 	}
 	csv_fs_unlock(fs);
+	return err;
+}
+
+/* If a later version has enabled a feature that this one would damage, the volume is withdrawn on this node. */
+static enum csv_err read_supported(struct csv_fs *fs, struct csv_super *sb)
+{
+	struct csv_why why;
+	enum csv_err err;
+
+	csv_why_init(&why);
+	err = fs->readonly ? csv_super_read(fs->dev, sb, &why) : csv_super_read_writable(fs->dev, sb, &why);
+	if (err == CSV_FEATURE)
+		csv_fs_withdraw(fs, err, "%s; upgrade csvfs on this node and mount again", why.text);
 	return err;
 }
 
@@ -42,11 +57,11 @@ enum csv_err csv_fs_refresh(struct csv_fs *fs)
 		return CSV_OK;
 	err = csv_bdev_look_size(fs->dev); /* its second copy may lie behind what was the end */
 	if (!err)
-		err = csv_super_read(fs->dev, &sb, NULL);
+		err = read_supported(fs, &sb);
 	if (err || sb.version <= fs->sb.version)
 		return err;
 	err = csv_bdev_flush(fs->dev);
 	if (!err)
-		err = csv_super_read(fs->dev, &sb, NULL);
+		err = read_supported(fs, &sb);
 	return err ? err : csv_fs_take_super(fs, &sb);
 }

@@ -263,6 +263,17 @@ enum csv_err csv_super_writable(const struct csv_super *sb, struct csv_why *why)
 			(unsigned long long)unknown);
 }
 
+enum csv_err csv_super_read_writable(struct csv_bdev *dev, struct csv_super *sb, struct csv_why *why)
+{
+	enum csv_err err = csv_super_read(dev, sb, why);
+
+	if (err != CSV_OK)
+		return err;
+	if (why)
+		csv_why_init(why);
+	return csv_super_writable(sb, why);
+}
+
 /* Bits without a name. */
 static void name_bits(const char *kind, uint64_t bits, void (*fn)(void *arg, const char *name), void *arg)
 {

@@ -18,6 +18,8 @@ enum csv_err csv_super_read_unrepaired(struct csv_bdev *dev, struct csv_super *s
 enum csv_err csv_super_read_copy(struct csv_bdev *dev, uint64_t blkno, struct csv_super *sb, struct csv_why *why);
 /* FEATURE: has features that a csvfs which does not know them may read past, but not write. */
 enum csv_err csv_super_writable(const struct csv_super *sb, struct csv_why *why);
+/* csv_super_read(), then csv_super_writable(). A damaged primary superblock is not reported. */
+enum csv_err csv_super_read_writable(struct csv_bdev *dev, struct csv_super *sb, struct csv_why *why);
 /* Calls fn with the name of each feature that is set: its name, else its kind and bit, as refusals name it. */
 void csv_super_features(const struct csv_super *sb, void (*fn)(void *arg, const char *name), void *arg);
 /*

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "csv/timeouts.h"
+#include "lib/proto.h"
 
 struct csv_client {
 	int fd;
@@ -88,14 +89,14 @@ static enum csv_err receive(struct csv_client *c, struct csv_msg *msg, int64_t d
 	}
 }
 
-static enum csv_err greet(struct csv_client *c, const struct csv_msg_hello *hello, int timeout_ms,
+static enum csv_err greet(struct csv_client *c, const struct csv_msg_hello *hello, unsigned version, int timeout_ms,
 			  struct csv_msg_welcome *welcome, struct csv_why *why)
 {
 	struct csv_msg msg = { .type = CSV_MSG_HELLO };
 	enum csv_err err;
 
 	msg.hello = *hello;
-	msg.hello.version = CSV_PROTO_VERSION;
+	msg.hello.version = version;
 	err = csv_client_send(c, &msg);
 	if (!err)
 		err = receive(c, &msg, now_ms() + timeout_ms);
@@ -105,7 +106,7 @@ static enum csv_err greet(struct csv_client *c, const struct csv_msg_hello *hell
 		msg.text[sizeof(msg.text) - 1] = 0;
 		return csv_fail(why, msg.err, "", "%s", msg.text);
 	}
-	if (msg.type != CSV_MSG_WELCOME || msg.welcome.version != CSV_PROTO_VERSION)
+	if (msg.type != CSV_MSG_WELCOME || msg.welcome.version != version)
 		return csv_fail(why, CSV_PROTO, "install the same version of both", "csvlockd speaks another protocol");
 	if (msg.welcome.detect_ms > CSV_DETECT_MAX_MS)
 		msg.welcome.detect_ms = CSV_DETECT_MAX_MS;
@@ -115,6 +116,23 @@ static enum csv_err greet(struct csv_client *c, const struct csv_msg_hello *hell
 	if (welcome)
 		*welcome = msg.welcome;
 	return CSV_OK;
+}
+
+/* csvlockd refuses a version that it does not speak and closes the connection, so each version gets a new one. */
+static enum csv_err negotiate(struct csv_client *c, const struct sockaddr_un *sa, const struct csv_msg_hello *hello,
+			      int timeout_ms, struct csv_msg_welcome *welcome, struct csv_why *why)
+{
+	for (unsigned version = CSV_PROTO_VERSION;; version--) {
+		enum csv_err err = dial(c, sa, why);
+
+		if (!err)
+			err = greet(c, hello, version, timeout_ms, welcome, why);
+		if (err != CSV_PROTO || version == CSV_PROTO_VERSION_MIN)
+			return err;
+		close(c->fd);
+		if (why)
+			csv_why_init(why);
+	}
 }
 
 enum csv_err csv_client_open(const char *run_dir, const struct csv_msg_hello *hello, int timeout_ms,
@@ -129,9 +147,7 @@ enum csv_err csv_client_open(const char *run_dir, const struct csv_msg_hello *he
 	c->fd = c->stop[0] = c->stop[1] = -1;
 	err = socket_address(run_dir, &sa, why);
 	if (!err)
-		err = dial(c, &sa, why);
-	if (!err)
-		err = greet(c, hello, timeout_ms, welcome, why);
+		err = negotiate(c, &sa, hello, timeout_ms, welcome, why);
 	if (err) {
 		csv_client_close(c);
 		return err;
@@ -208,7 +224,7 @@ enum csv_err csv_client_call(struct csv_client *c, struct csv_msg *req, int time
 			return csv_fail(why, msg.err && msg.err < CSV_ERR_COUNT ? msg.err : CSV_PROTO, "", "%s",
 					msg.text);
 		}
-		if (fn && msg.type != CSV_MSG_DONE && !msg.last)
+		if (fn && csv_msg_known(msg.type) && msg.type != CSV_MSG_DONE && !msg.last)
 			fn(arg, &msg);
 		if (msg.type == CSV_MSG_DONE || msg.last) {
 			*req = msg;

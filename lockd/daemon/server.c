@@ -11,6 +11,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "lib/proto.h"
 #include "lockd/daemon/dlm.h"
 #include "lockd/daemon/facts.h"
 
@@ -131,10 +132,10 @@ static bool terminated(const char *s, size_t size)
 
 static bool hello_is_sound(const struct csv_msg_hello *h)
 {
-	return h->version == CSV_PROTO_VERSION && h->role >= CSV_ROLE_FS && h->role <= CSV_ROLE_OUT &&
-	       h->engine < CSV_ENGINES && terminated(h->volume, sizeof(h->volume)) &&
-	       terminated(h->cluster, sizeof(h->cluster)) && terminated(h->mount, sizeof(h->mount)) &&
-	       terminated(h->lun, sizeof(h->lun)) && terminated(h->lu, sizeof(h->lu));
+	return h->role >= CSV_ROLE_FS && h->role <= CSV_ROLE_OUT && h->engine < CSV_ENGINES &&
+	       terminated(h->volume, sizeof(h->volume)) && terminated(h->cluster, sizeof(h->cluster)) &&
+	       terminated(h->mount, sizeof(h->mount)) && terminated(h->lun, sizeof(h->lun)) &&
+	       terminated(h->lu, sizeof(h->lu));
 }
 
 static void welcome(struct csv_peer *p, uint64_t seq)
@@ -142,7 +143,7 @@ static void welcome(struct csv_peer *p, uint64_t seq)
 	const struct csv_machine_cfg *cfg = &p->daemon->conf.machine;
 	struct csv_msg msg = { .type = CSV_MSG_WELCOME, .seq = seq };
 
-	msg.welcome.version = CSV_PROTO_VERSION;
+	msg.welcome.version = p->hello.version;
 	msg.welcome.nodeid = cfg->nodeid;
 	msg.welcome.detect_ms = p->daemon->conf.detect_ms;
 	msg.welcome.quorate = p->daemon->machine && csv_machine_quorate(p->daemon->machine);
@@ -182,9 +183,15 @@ static bool on_hello(struct csv_peer *p, const struct csv_msg *msg)
 
 	if (p->in_hello)
 		return false; /* nothing may be said before WELCOME */
+	if (msg->type == CSV_MSG_HELLO && (h->version < CSV_PROTO_VERSION_MIN || h->version > CSV_PROTO_VERSION)) {
+		csv_peer_error(
+		    p, msg->seq, CSV_PROTO,
+		    "csvlockd speaks protocol versions %u to %u, not %u; upgrade the older program and restart it",
+		    CSV_PROTO_VERSION_MIN, CSV_PROTO_VERSION, h->version);
+		return false;
+	}
 	if (msg->type != CSV_MSG_HELLO || !hello_is_sound(h)) {
-		csv_peer_error(p, msg->seq, CSV_PROTO, "csvlockd speaks protocol %u; install the same version of both",
-			       CSV_PROTO_VERSION);
+		csv_peer_error(p, msg->seq, CSV_PROTO, "the first record of a connection must be a valid HELLO");
 		return false;
 	}
 	if (!csv_access_may(p->access, (enum csv_role)h->role, CSV_MSG_HELLO)) {
@@ -221,6 +228,12 @@ static bool on_record(struct csv_peer *p, const struct csv_msg *msg)
 		return true;
 	}
 	p->silent_ms = 0;
+	if (!csv_msg_known(msg->type)) {
+		csv_peer_error(p, msg->seq, CSV_PROTO,
+			       "request %u is not known here; restart csvlockd to run the installed version",
+			       msg->type);
+		return true;
+	}
 	if (p->role == CSV_ROLE_FS && msg->type == CSV_MSG_PING)
 		return true;
 	if (p->role == CSV_ROLE_ADMIN)

@@ -176,7 +176,7 @@ static void join(unsigned detect_ms)
 
 static _Noreturn void hold(unsigned detect_ms)
 {
-	struct csv_dlm_res joined = { .event = CSV_DLM_JOINED };
+	struct csv_dlm_res joined = { .event = CSV_DLM_JOINED, .version = CSV_DLM_VERSION };
 
 	outlast_signals();
 	outlast_hunger();

@@ -261,6 +261,10 @@ static bool fits(struct csv_dlm_space *s, const struct csv_dlm_req *req)
 int csv_dlm_space_request(struct csv_dlm_space *s, const struct csv_dlm_req *req, const char **what)
 {
 	*what = "request";
+	if (req->op > CSV_DLM_LEAVE) { /* from a later csvlockd; exiting would orphan all locks */
+		done(s, req->cookie, EOPNOTSUPP, CSV_NL);
+		return 0;
+	}
 	if (!fits(s, req))
 		return EPROTO;
 	switch ((enum csv_dlm_op)req->op) {

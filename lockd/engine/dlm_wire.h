@@ -14,6 +14,12 @@
 #include <assert.h>
 #include <stdint.h>
 
+/*
+ * After `make install`, a running csvlockd starts a csv-dlm-space of another version, so these records never change.
+ * JOINED reports the helper's version.  Version 0 exits on an unknown op; later ones answer DONE with EOPNOTSUPP.
+ */
+#define CSV_DLM_VERSION 1u
+
 #define CSV_DLM_FD 3	  /* its end of the socket pair */
 #define CSV_DLM_NAME_MAX 32u /* of a resource, with the NUL */
 
@@ -54,7 +60,7 @@ struct csv_dlm_res {
 	uint32_t mode;
 	uint64_t cookie;
 	uint32_t status; /* an errno; 0: well */
-	uint32_t reserved;
+	uint32_t version; /* JOINED: CSV_DLM_VERSION */
 	char text[104]; /* FAILED: what did not work */
 };
 static_assert(sizeof(struct csv_dlm_req) == 56 && sizeof(struct csv_dlm_res) == 128, "records have one size");

@@ -371,13 +371,21 @@ static void test_wrong_requests(void **state)
 	assert_int_equal(request(CSV_DLM_CONVERT, 2, "", CSV_NL), EPROTO);
 	assert_int_equal(request(CSV_DLM_UNLOCK, 2, "", CSV_NL), EPROTO);
 	assert_int_equal(request(0, 1, "", CSV_NL), EPROTO);
-	assert_int_equal(request(CSV_DLM_LEAVE + 1, 1, "", CSV_NL), EPROTO);
 	memset(req.name, 'x', sizeof(req.name)); /* no end */
 	assert_int_equal(csv_dlm_space_request(&space, &req, &what), EPROTO);
 	expect("", "");
 	request(CSV_DLM_UNLOCK, 1, "", CSV_NL);
 	assert_int_equal(request(CSV_DLM_UNLOCK, 1, "", CSV_NL), EPROTO); /* before the answer */
 	assert_int_equal(request(CSV_DLM_LOCK, 2, long_name, CSV_EX), 0);
+}
+
+/* A request of a later csvlockd is refused, and the lock stays usable. */
+static void test_unknown_request(void **state)
+{
+	have(1, "res", CSV_EX);
+	assert_int_equal(request(CSV_DLM_LEAVE + 1, 1, "", CSV_NL), 0);
+	expect("", "done 1 EOPNOTSUPP NL\n");
+	assert_int_equal(request(CSV_DLM_UNLOCK, 1, "", CSV_NL), 0);
 }
 
 static void test_troubles_of_the_dlm(void **state)
@@ -404,6 +412,7 @@ int main(void)
 		TEST(test_flight),
 		TEST(test_flight_is_full),
 		TEST(test_wrong_requests),
+		TEST(test_unknown_request),
 		TEST(test_troubles_of_the_dlm),
 	};
 
