@@ -237,6 +237,15 @@ check: setup
 		cluster="pytest:tests/cluster -n $(CLUSTERS) --dist loadfile -m 'not qemu'" cluster-vm="pytest:tests/cluster -m qemu" \
 		leftovers=cmd:tests/leftovers
 
+# This tree beside the last release, which is built from git history (docs/UPGRADE.md).
+compat: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/compat/build-release -j$(JOBS)
+	@tests/demo/vm/build
+	@tests/run compat="pytest:tests/compat -n $(JOBS)"
+
+.PHONY: compat
+
 SEEDS ?= 5000
 sim:
 	@$(MAKE) -j$(JOBS) --no-print-directory tests
@@ -384,6 +393,7 @@ install: all
 help:
 	@echo "make              build everything into build/bin"
 	@echo "make check        install what is missing, build with warnings as errors, run all tests"
+	@echo "make compat       build the last release from git history; test volumes, mixed clusters and commands against it"
 	@echo "make demo         a running VM's disk moves between three nodes on this machine; KEEP=1 leaves them up"
 	@echo "make demo-stop    remove every trace of the demo"
 	@echo "make cluster      bring up a cluster on this machine (NODES=3 LUN_SIZE=8G)"

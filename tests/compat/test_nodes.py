@@ -1,0 +1,104 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Old and new nodes in one cluster, and old and new daemons on one node."""
+import errno
+
+import pytest
+
+import records
+from agents import Agent, Recorder, errno_of
+from harness.instance import MOUNT_POINT, VOLUME
+from harness.wait import wait_until
+from versions import BOTH_WAYS
+
+IMAGE, FILE = f"{MOUNT_POINT}/disk.img", f"{MOUNT_POINT}/file"
+CREATE = "O_RDWR|O_CREAT"
+both_ways = pytest.mark.parametrize("first, second", BOTH_WAYS, ids=str)
+
+
+def take_lease_and_locks(holder):
+    holder.open("image", IMAGE, CREATE)
+    holder.pwrite("image", "leased", 0)
+    holder.open("file", FILE, CREATE)
+    holder.posix_lock("file", "w", 10, 10)
+    holder.flock("file", "LOCK_EX")
+
+
+def assert_excluded(other):
+    """Another node cannot get what take_lease_and_locks() has taken."""
+    assert errno_of(other.open, "image", IMAGE, "O_RDWR") == errno.EBUSY
+    other.open("file", FILE, "O_RDWR")
+    assert errno_of(other.posix_lock, "file", "w", 15, 1) == errno.EAGAIN
+    assert errno_of(other.flock, "file", "LOCK_EX") == errno.EAGAIN
+    other.posix_lock("file", "w", 20, 10)
+    other.close("file")
+
+
+@both_ways
+def test_nodes_share_a_volume(start_cluster, first, second):
+    cluster = start_cluster(first, second)
+    n1, n2 = cluster.nodes
+    with Agent(n1) as holder, Agent(n2) as other:
+        take_lease_and_locks(holder)
+        assert_excluded(other)
+        other.open("file", FILE, "O_RDWR")
+        for turn in range(10):
+            writer, reader = (holder, other) if turn % 2 else (other, holder)
+            writer.pwrite("file", f"turn {turn}", 0)
+            assert reader.pread("file", 6, 0) == f"turn {turn}"
+        other.begin("posix_wait", "file", "w", 10, 10)
+        holder.posix_lock("file", "u", 10, 10)
+        other.finish()
+        n2.run(["rm", FILE])
+        assert holder.pread("file", 6, 0) == "turn 9"
+    n1.adm("volume", "freeze", VOLUME)
+    wait_until("n2 to report the freeze", lambda: n2.volume()["state"] == "frozen", 30)
+    n1.adm("volume", "thaw", VOLUME)
+    slots = n1.adm("volume", "slots", VOLUME, "--add", "1")["slots"]
+    n1.adm("volume", "label", VOLUME, "renamed")
+    n2.run(["touch", FILE])
+    assert len(n2.adm("volume", "info", cluster.lun)["slots"]) == slots
+    wait_until("n2 to learn the new name", lambda: n2.adm("status")["volumes"][0]["name"] == "renamed", 30)
+    cluster.check_volume()
+
+
+@both_ways
+def test_survivor_recovers_the_other_version(start_cluster, first, second):
+    cluster = start_cluster(first, second)
+    victim, survivor = cluster.nodes
+    victim.run(["mkdir", f"{MOUNT_POINT}/files"])
+    victim.run(["truncate", "-s", str(records.SIZE * records.SLOTS), IMAGE])
+    with Recorder(victim, "image", IMAGE) as image, Recorder(victim, "files", f"{MOUNT_POINT}/files") as files:
+        image.wait_more(records.RECORDS)
+        files.wait_more(records.RECORDS)
+        cluster.kill(victim.name)
+        last_image, last_file = image.acked(), files.acked()
+    wait_until("the recovery", lambda: survivor.volume()["recovery"], 60, 0.1)
+    with Agent(survivor) as reader:
+        assert reader.lost("image", IMAGE, last_image) == []
+        assert reader.lost("files", f"{MOUNT_POINT}/files", last_file) == []
+        take_lease_and_locks(reader)
+        cluster.start(victim.name)  # it receives the lock state from the other version
+        with Agent(victim) as other:
+            assert_excluded(other)
+    cluster.check_volume()
+
+
+@both_ways
+def test_csvfs_reattaches_to_the_other_csvlockd(start_cluster, first, second):
+    """The mount keeps its slot, leases and locks, and no write fails."""
+    cluster = start_cluster(first, first)
+    n1, n2 = cluster.nodes
+    n1.run(["mkdir", f"{MOUNT_POINT}/files"])
+    with Agent(n1) as holder, Agent(n2) as other, Recorder(n1, "files", f"{MOUNT_POINT}/files") as files:
+        take_lease_and_locks(holder)
+        for node in cluster.nodes:
+            node.install(second)
+            node.restart_lockd()
+            assert node.runs("csvfs") == first
+            files.wait_more(records.RECORDS)
+            assert_excluded(other)
+            holder.pwrite("image", "still leased", 0)
+            holder.fsync("image")
+        assert other.lost("files", f"{MOUNT_POINT}/files", files.acked()) == []
+    assert [node.volume()["recovery"] for node in cluster.nodes] == [None, None]
+    cluster.check_volume()

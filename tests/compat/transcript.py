@@ -1,0 +1,155 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Runs commands.txt, and finds where a later result would break a program that was written for an earlier one.
+
+A later version may add JSON keys, lines and trailing columns, and may reword text for people. Nothing else may differ.
+"""
+import json
+import re
+import signal
+from dataclasses import dataclass
+from pathlib import Path
+
+from guest import QEMU
+from harness.instance import MOUNT_POINT
+from harness.wait import wait_until
+from versions import SBIN, VM_LAUNCH
+from vm import bootsector, disk
+
+HERE = Path(__file__).parent
+FUNCTIONS = f"""
+adm() {{ csvadm $FORM "$@"; }}
+launch() {{ CSV_VM_EXEC={SBIN}/csv-vm-exec {VM_LAUNCH} "$@"; }}
+keep_id() {{ tee $T/json && grep -o -m 1 '[0-9a-f]\\{{32\\}}' $T/json >$T/id; }}
+hold_disk() {{
+    mkfifo $T/pipe
+    csv-vm-exec h$RUN sh -c 'exec 3<>$D/disk.vhd; echo $$ >$T/pipe; exec sleep 600' >/dev/null 2>&1 &
+    cat $T/pipe >$T/pid
+}}
+"""
+# Values that differ from run to run, and text for people. Only their type is compared.
+VARYING = re.compile(r"uuid|old_uuid|id|pid|since|frozen_since|started|incarnation|pr_key|inode|generation|handle|free"
+                     r"|used|extents|bytes|\w+_ms|drain|journal|home|messages|blackout|incoming|uri|by|cluster_msgs_sent"
+                     r"|lock_requests|reads|writes|blocks_written|flushes|message|hint|text|why|reason")
+# Lists whose length depends on timing or caching. Only the keys of their items are compared.
+UNORDERED = {"locks", "ranges", "notes"}
+PROSE = {"text", "why", "reason", "notes"}
+# In plain output: a key, an id, a number, or what stands for a number that is not known.
+FIGURE = re.compile(r"\b(0x[0-9a-f]+|[0-9a-f]{32}|[0-9a-f-]{36}|null)\b|(?<=[ :])-(?= |$)|\d+(\.\d+)?(e-?\d+)?")
+
+
+@dataclass(frozen=True)
+class Step:
+    node: str
+    code: int
+    command: str
+
+
+def steps():
+    lines = (HERE / "commands.txt").read_text(encoding="utf-8").splitlines()
+    parts = [line.split(" ", 2) for line in lines if line and not line.startswith("#")]
+    return [Step(node, int(code), command) for node, code, command in parts]
+
+
+def record(cluster, folder, run, form):
+    """Runs every step; returns its exit code, standard output and standard error. `run` is a name not used before."""
+    n1, outside, inside = cluster.nodes[0], folder / run, f"{MOUNT_POINT}/{run}"
+    outside.mkdir()
+    disk.create_raw(outside / "vm.raw", bootsector.DISK_SIZE)
+    bootsector.install(outside / "vm.raw")
+    n1.run(["install", "-D", "-m", "644", outside / "vm.raw", f"{inside}/vm.raw"])
+    n1.write(f"{inside}/vm.ini", bootsector.definition(run, "vm.raw"))
+    variables = {"RUN": run, "FORM": form, "T": str(outside), "D": inside, "HERE": str(HERE),
+                 "SPARE": cluster.instance.lun_url(2)}
+    results = []
+    for step in steps():
+        node = cluster.node(step.node)
+        done = node.run(["sh", "-c", FUNCTIONS + step.command], check=False, timeout=120,
+                        env=node.environment() | variables)
+        output = re.sub(r'"\d+:\d+"', '"PID:START"', done.stdout.replace(run, "RUN"))  # a VM without a name
+        results.append((done.returncode, output, done.stderr))
+    (folder / f"{run}.json").write_text(json.dumps(results, indent=1))  # for whoever looks into a failure
+    for node in cluster.nodes:
+        node.signal(node.named(QEMU), signal.SIGKILL)
+        wait_until("the VM to close its files", lambda n=node: not n.adm("handle", "list")["handles"], 30)
+    return results
+
+
+def kind(value):
+    return "number" if type(value) in (int, float) else type(value).__name__
+
+
+def json_differences(old, new, path=""):
+    key = path.rpartition(".")[2]
+    if isinstance(old, dict) and isinstance(new, dict):
+        for name, value in old.items():
+            if name in new:
+                yield from json_differences(value, new[name], f"{path}.{name}")
+            else:
+                yield f"{path}.{name} is missing"
+    elif isinstance(old, list) and isinstance(new, list):
+        yield from list_differences(old, new, path, key)
+    elif VARYING.fullmatch(key) and (None in (old, new) or kind(old) == kind(new)):
+        return
+    elif old != new or kind(old) != kind(new):
+        yield f"{path} was {old!r}, is {new!r}"
+
+
+def list_differences(old, new, path, key):
+    if key in UNORDERED:
+        if old and isinstance(old[0], dict) and not (new and old[0].keys() <= new[0].keys()):
+            yield f"{path} had items like {old[0]}, has {new[:1]}"
+        return
+    if key == "checks":  # a later version may check more
+        new = [item for item in new if item["check"] in {each["check"] for each in old}]
+    if len(old) != len(new):
+        yield f"{path} had {len(old)} items, has {len(new)}: {new}"
+        return
+    for one, other in zip(old, new):
+        yield from json_differences(one, other, path)
+
+
+def rows(text):
+    """The words of each line, with numbers masked and without the columns and fields that hold prose."""
+    found, width, table = [], None, False
+    for line in text.splitlines():
+        words = FIGURE.sub("#", line).split()
+        if words and words[0].endswith(":"):
+            table, name = False, words[0][:-1].rpartition(".")[2]
+            if name in PROSE or name.endswith("_ms") or words[0].startswith(("ms.", "handoff.ms.")):
+                words = words[:1] if name in PROSE else []  # a time that was not measured has no line
+        elif not table or words[:1] in (["name"], ["resource"], ["inode"]):
+            table, width = True, words.index("text") if "text" in words else 1 if words[:1] == ["resource"] else None
+        else:
+            words = words[:width]
+        found += [words] if words else []
+    return found
+
+
+def text_differences(old, new):
+    """Each old line must start a new line, in the same order."""
+    remaining = iter(rows(new))
+    for words in rows(old):
+        if not any(line[:len(words)] == words for line in remaining):
+            yield f"the line {' '.join(words)!r} is missing or out of order in:\n{new}"
+            return
+
+
+def differences(step, old, new):
+    """What is incompatible in the result `new` of a step that gave `old` before."""
+    (old_code, old_out, old_err), (new_code, new_out, new_err) = old, new
+    if new_code != old_code:
+        yield f"exit code was {old_code}, is {new_code}: {new_err}"
+    elif old_out.startswith("{"):
+        if new_out.startswith("{"):
+            yield from json_differences(json.loads(old_out), json.loads(new_out))
+        else:
+            yield f"printed JSON, now prints {new_out!r}"
+    elif not old_out and new_out:
+        yield f"printed nothing, now prints {new_out!r}"
+    elif " lock dump " in step.command:  # its rows depend on what is cached
+        yield from text_differences(*("\n".join(re.findall(r"^(?:resource|inode) .*", out, re.M))
+                                      for out in (old_out, new_out)))
+    else:
+        yield from text_differences(old_out, new_out)
+    if old_code and old_err and new_err.partition(":")[0] != old_err.partition(":")[0]:
+        yield f"standard error was {old_err!r}, is {new_err!r}"

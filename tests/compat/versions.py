@@ -1,0 +1,151 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The two versions under test, and cluster nodes on which `make install` has installed one of them."""
+import json
+import signal
+from dataclasses import dataclass
+from pathlib import Path
+
+from harness import Cluster, csvfs
+from harness.instance import MOUNT_POINT, ROOT, VOLUME
+from harness.node import Node
+from harness.wait import wait_until
+
+SBIN = Path("/usr/local/sbin")
+PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+VM_LAUNCH = "/etc/csvfs/hooks/vm-launch"
+
+# Gives a node its own copy of the directories that `make install` and the daemons write to.
+PRIVATE_DIRECTORIES = """\
+for dir in /usr /sbin /lib; do
+    [ -L $dir ] && continue
+    mkdir -p /run/.overlay$dir/up /run/.overlay$dir/work
+    mount -n -t overlay -o lowerdir=$dir,upperdir=/run/.overlay$dir/up,workdir=/run/.overlay$dir/work overlay $dir
+done
+for leaf in log cache; do
+    mkdir -p "$0/var/$leaf"
+    mount -n --bind "$0/var/$leaf" /var/$leaf
+done
+"""
+
+
+@dataclass(frozen=True)
+class Version:
+    """A source tree that has been built."""
+    name: str
+    tree: Path
+
+    @property
+    def bin(self):
+        return self.tree / "build" / "bin"
+
+    def __str__(self):
+        return self.name
+
+
+OLD = Version("old", ROOT / "build" / "compat" / "release")
+NEW = Version("new", ROOT)
+BOTH_WAYS = [(OLD, NEW), (NEW, OLD)]
+
+
+class InstalledNode(Node):
+    """A node that runs installed programs only, without the test bed's variables."""
+
+    def __init__(self, instance, number):
+        super().__init__(instance, number)
+        self.bin = SBIN
+        self.version = OLD
+        self.booting = False
+
+    def environment(self):
+        env = super().environment()
+        ours = ("CSV_CLUSTER", "CSV_TESTBED_OWNER")  # the test bed finds its processes by these
+        return {key: value for key, value in env.items() if key in ours or not key.startswith("CSV_")} | {"PATH": PATH}
+
+    def begin_power_on(self):
+        self.booting = not self.up
+        super().begin_power_on()
+
+    def finish_power_on(self):
+        super().finish_power_on()
+        if self.booting:
+            self.run(["sh", "-ec", PRIVATE_DIRECTORIES, self.dir])
+            self.install(self.version)
+            self.write("/etc/csvfs/csvfs.conf", f"[migration]\naddress = {self.address('mig')}\n")
+
+    def install(self, version):
+        """Runs `make install`. Running daemons stay as they are."""
+        if (self.version, version) == (NEW, OLD):
+            self.run(["rm", VM_LAUNCH])  # the release never replaces a hook
+        self.version = version
+        self.run(["env", "-u", "MAKEFLAGS", "make", "-C", version.tree, "--assume-old=all", "install"], timeout=120)
+
+    def write(self, path, text, mode="644"):
+        self.run(["install", "-D", "-m", mode, "/dev/stdin", path], input=text)
+
+    def read(self, path):
+        return self.run(["cat", path]).stdout
+
+    def adm(self, *words, code=0):
+        """The JSON object that the installed csvadm prints; it must exit with `code`."""
+        done = self.run(["csvadm", "--json", *words], check=False, timeout=180)
+        assert done.returncode == code, f"{self.name}: csvadm {words}: {done.stdout}{done.stderr}"
+        return json.loads(done.stdout)
+
+    def volume(self):
+        """The volume's entry in `csvadm status`, or {}."""
+        return next((each for each in self.adm("status")["volumes"] if each["name"] == VOLUME), {})
+
+    def runs(self, program):
+        """The version of a running daemon, found by comparing its executable with both builds."""
+        image = Path(f"/proc/{self.named(program)[0]}/exe").read_bytes()
+        return next(version for version in (self.version, OLD, NEW) if (version.bin / program).read_bytes() == image)
+
+    def mount_identity(self):
+        """Values that change when csvfs is restarted or fenced."""
+        volume = self.volume()
+        return self.named("csvfs"), volume["slot"], volume["incarnation"]
+
+    def wait_online(self):
+        wait_until(f"the volume to be online on {self.name}", lambda: self.volume().get("state") == "online", 60, 0.1,
+                   dead=lambda: self.volume().get("state") in ("fenced", "failed") and self.volume()["reason"])
+
+    def replace_lockd(self):
+        """Stops csvlockd and starts the installed one."""
+        # The release's csvlockd reports its mounts as dead on SIGTERM. Its child dies with the supervisor.
+        self.signal([self.pid_of("csvlockd")], signal.SIGKILL if self.runs("csvlockd") == OLD else signal.SIGTERM)
+        wait_until(f"csvlockd of {self.name} to end",
+                   lambda: not self.pid_of("csvlockd") and not self.named("csvlockd"), 30)
+        csvfs.begin_lockd(self)
+        csvfs.wait_lockd(self)
+        self.wait_online()
+
+    def restart_lockd(self):
+        """replace_lockd(), which the mount must survive."""
+        before = self.mount_identity()
+        self.replace_lockd()
+        assert self.runs("csvlockd") == self.version
+        assert self.mount_identity() == before
+
+    def remount(self):
+        """Replaces csvfs with the installed one."""
+        self.adm("umount", MOUNT_POINT)
+        csvfs.mount(self, self.instance.lun_url())
+        assert self.runs("csvfs") == self.version
+
+
+class MixedCluster(Cluster):
+    """A cluster with the given version on each node, and corosync's default token timeout."""
+
+    node_class = InstalledNode
+
+    def __init__(self, name, versions, **options):
+        super().__init__(name, nodes=len(versions), token_ms=3000, **options)
+        for node, version in zip(self.nodes, versions):
+            node.version = version
+
+    def check_volume(self):
+        """Unmounts the volume everywhere; each node's csvadm must then find it clean."""
+        for node in self.nodes:
+            node.adm("umount", MOUNT_POINT)
+        for node in self.nodes:
+            assert node.adm("check", self.lun)["clean"]
