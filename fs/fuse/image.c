@@ -134,13 +134,11 @@ static enum csv_err unleased(struct csv_freq *r)
 static enum csv_err change(struct csv_freq *r)
 {
 	bool mark = image_of(r)->op == CSV_IMAGE_MARK;
-	enum csv_err err;
 
 	TRY(find(r));
 	TRY(freq_hold(r, CSV_RES_INODE, r->victim.ino, CSV_EX));
-	err = csv_hold_noqueue(&r->op, csv_res(CSV_RES_OPEN, r->victim.ino), CSV_EX);
-	if (err != CSV_OK && err != CSV_WAIT)
-		return err;
+	/* Wait for this answer first. A request for the lease would stay queued behind its holder after a refusal. */
+	TRY(csv_hold_noqueue(&r->op, csv_res(CSV_RES_OPEN, r->victim.ino), CSV_EX));
 	TRY(freq_hold(r, CSV_RES_LEASE, r->victim.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
