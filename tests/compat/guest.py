@@ -1,13 +1,16 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A VM whose guest writes numbered records to its disk and reports each one that was acknowledged."""
+import contextlib
 import json
 import re
 import signal
 
+from harness.errors import WaitTimeout
 from harness.instance import MOUNT_POINT
+from harness.shell import tail
 from harness.wait import wait_until
 from versions import SBIN, VM_LAUNCH
-from vm import bootsector, disk
+from vm import bootsector, disk, qmp
 
 NAME = "web1"
 DISK = f"{MOUNT_POINT}/{NAME}.raw"
@@ -54,12 +57,23 @@ class Guest:
         for each in self.cluster.nodes:
             self.records(each)
         newest = max(self.acknowledged, default=0)
-        wait_until(f"the guest to write on {node.name}", lambda: max(self.records(node), default=0) > newest + 20, 60)
+        try:
+            wait_until(f"the guest to write on {node.name}",
+                       lambda: max(self.records(node), default=0) > newest + 20, 60)
+        except WaitTimeout as error:
+            raise AssertionError(f"{error}\n{self.describe(node)}") from None
         wait_until(f"QEMU to run on {node.name} only",
                    lambda: [each for each in self.cluster.nodes if each.named(QEMU)] == [node], 30)
         for each in self.cluster.nodes:
             lease = each.adm("vhd", "info", DISK)["lease"]
             assert (lease["node"], lease["vm"]) == (node.name, NAME)
+
+    def describe(self, node):
+        """What QEMU and the guest have said last on a node."""
+        said = tail(node.path(f"/run/csvfs/vm/{NAME}.err")) + tail(self.serial_log(node), 3)
+        with contextlib.suppress(OSError), qmp.Client(node.path(f"/run/csvfs/vm/{NAME}.qmp")) as monitor:
+            said += str(monitor.execute("query-status"))
+        return f"QEMU processes: {node.named(QEMU)}\n{said}"
 
     def migrate(self, source, destination):
         result = source.adm("migrate", NAME, "--to", destination.name)
