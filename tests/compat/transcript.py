@@ -28,8 +28,9 @@ hold_disk() {{
 """
 # Values that differ from run to run, and text for people. Only their type is compared.
 VARYING = re.compile(r"uuid|old_uuid|id|pid|since|frozen_since|started|incarnation|pr_key|inode|generation|handle|free"
-                     r"|used|extents|bytes|\w+_ms|drain|journal|home|messages|blackout|incoming|uri|by|cluster_msgs_sent"
-                     r"|lock_requests|reads|writes|blocks_written|flushes|message|hint|text|why|reason")
+                     r"|used|extents|bytes|\w+_ms|drain|journal|home|messages|blackout|incoming|uri|by"
+                     r"|cluster_msgs_sent|lock_requests|reads|writes|blocks_written|flushes"
+                     r"|message|hint|text|why|reason")
 # Lists whose length depends on timing or caching. Only the keys of their items are compared.
 UNORDERED = {"locks", "ranges", "notes"}
 PROSE = {"text", "why", "reason", "notes"}
