@@ -44,6 +44,7 @@ def test_the_vm_of_that_name(cluster, stray, disks):
         for name in ("d0", "d1"):
             destination.pwrite(name, "mine", 0)
         assert destination.pread("d0", 8, 0) == "mine"
+        csvadm(cluster.node("n1"), "handoff", "finish", ident)  # other tests have a VM of this name
 
 
 def test_a_vm_without_a_name_opens_more(cluster, trio, disks):
