@@ -59,3 +59,21 @@ bool csv_program_is_qemu(pid_t thread)
 	return !strncmp(name, "qemu-system-", strlen("qemu-system-")) || !strcmp(name, "qemu-kvm") ||
 	       !strcmp(name, "kvm");
 }
+
+/* proc(5): the arguments, each with its NUL. */
+bool csv_program_is_incoming(pid_t thread)
+{
+	char path[48], *arg = NULL;
+	bool found = false;
+	size_t size = 0;
+	FILE *f;
+
+	snprintf(path, sizeof(path), "/proc/%d/cmdline", (int)thread);
+	f = thread > 0 ? fopen(path, "re") : NULL;
+	while (f && !found && getdelim(&arg, &size, 0, f) > 0)
+		found = !strcmp(arg, "-incoming") || !strcmp(arg, "--incoming");
+	if (f)
+		fclose(f);
+	free(arg);
+	return found;
+}

@@ -15,5 +15,10 @@ void csv_find_program(const char *name, char path[PATH_MAX]);
 bool csv_find_hook(const char *name, char path[PATH_MAX]);
 /* Whether the thread's program is a QEMU that runs guests (qemu-system-*, qemu-kvm, kvm). False if that cannot be found out. */
 bool csv_program_is_qemu(pid_t thread);
+/*
+ * Whether the thread is of a QEMU that was started to wait for a live migration: one of its arguments is -incoming.  False
+ * if that cannot be found out.
+ */
+bool csv_program_is_incoming(pid_t thread);
 
 #endif

@@ -21,10 +21,4 @@ bool csv_caller_is_fowner(pid_t thread);
  */
 bool csv_caller_is_killed(pid_t thread);
 
-/*
- * Whether the thread is of a QEMU that was started to wait for a live migration: one of its arguments is -incoming.  False
- * if that cannot be found out.
- */
-bool csv_caller_is_incoming(pid_t thread);
-
 #endif

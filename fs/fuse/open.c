@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <stdlib.h>
 
-#include "fs/fuse/caller.h"
 #include "fs/fuse/disk.h"
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
@@ -14,6 +13,7 @@
 #include "fs/lock/lease_move.h"
 #include "fs/lock/vm.h"
 #include "lib/bug.h"
+#include "lib/program.h"
 
 /* ---- handles ---------------------------------------------------------------------- */
 
@@ -66,7 +66,8 @@ static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool us
 /* A QEMU keeps its -incoming for life: one that has the image for writing has had its guest, and is giving it away. */
 static bool awaits_guest(struct csv_freq *r)
 {
-	return csv_caller_is_incoming((pid_t)r->pid) && !csv_mount_is_writer(r->m, r->attr.ref, csv_process_of(r->pid));
+	return csv_program_is_incoming((pid_t)r->pid) &&
+	       !csv_mount_is_writer(r->m, r->attr.ref, csv_process_of(r->pid));
 }
 
 /*

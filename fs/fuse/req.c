@@ -15,6 +15,7 @@
 #include "fs/lock/vm.h"
 #include "fs/lock/volume.h"
 #include "lib/log.h"
+#include "lib/program.h"
 
 #define ROUNDS_MAX 96u /* runs again for ctx.need_ino: each adds an inode, all are among the op's holds */
 
@@ -390,7 +391,7 @@ enum csv_err freq_lease(struct csv_freq *r)
 		if (!csv_handoffs_may_take(r->m->handoffs, r->attr.ref.ino))
 			return CSV_LEASED; /* H3: a handoff decides whose it is */
 		/* A QEMU that waits for a migration opens what the same VM still uses at the source. */
-		err = csv_caller_is_incoming((pid_t)r->pid) ? CSV_OK : inuse_check_data(r);
+		err = csv_program_is_incoming((pid_t)r->pid) ? CSV_OK : inuse_check_data(r);
 		if (err != CSV_OK)
 			return err;
 	}

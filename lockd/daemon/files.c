@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "lockd/daemon/daemon.h"
+#include "lib/program.h"
 #include "lockd/daemon/handoff.h"
 
 #define NO_VOLUME UINT32_MAX
@@ -55,23 +56,6 @@ static const struct csv_peer *identify(const struct scan *s, uint64_t peer, cons
 	return fs;
 }
 
-bool csv_has_incoming_option(uint32_t pid)
-{
-	char path[48], *arg = NULL;
-	bool found = false;
-	size_t size = 0;
-	FILE *f;
-
-	snprintf(path, sizeof(path), "/proc/%u/cmdline", pid);
-	f = fopen(path, "re");
-	while (f && !found && getdelim(&arg, &size, 0, f) > 0)
-		found = !strcmp(arg, "-incoming") || !strcmp(arg, "--incoming");
-	if (f)
-		fclose(f);
-	free(arg);
-	return found;
-}
-
 /* The VM is the one with the handoff's name.  At the destination it may instead be a QEMU that has one of the disks. */
 static void find_vm(void *arg, uint64_t peer, const struct csv_msg_handle *h)
 {
@@ -86,7 +70,7 @@ static void find_vm(void *arg, uint64_t peer, const struct csv_msg_handle *h)
 		if (planned || strcmp(s->vm, h->vm))
 			s->pid = h->pid;
 	} else if (planned && s->plan->dst.nodeid == s->d->conf.machine.nodeid && strcmp(s->vm, s->plan->vm) &&
-		   (h->pid == s->pid || csv_has_incoming_option(h->pid))) {
+		   (h->pid == s->pid || csv_program_is_incoming((pid_t)h->pid))) {
 		s->pid = h->pid;
 	} else {
 		return;
@@ -231,7 +215,7 @@ void csv_files_incoming(struct csv_daemon *d, const struct csv_ho_plan *plan, st
 	report->nparts = plan->nparts;
 	report->nfiles = 0;
 	scan(&s);
-	report->whole = *s.vm && (plan->launch || csv_has_incoming_option(s.pid));
+	report->whole = *s.vm && (plan->launch || csv_program_is_incoming((pid_t)s.pid));
 }
 
 static void name_file(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
@@ -267,5 +251,5 @@ pid_t csv_files_incoming_qemu(struct csv_daemon *d, const struct csv_ho_plan *pl
 {
 	struct scan s = { .d = d, .plan = plan, .visit = find_leased };
 
-	return !scan(&s) && *s.vm && csv_has_incoming_option(s.pid) ? (pid_t)s.pid : 0;
+	return !scan(&s) && *s.vm && csv_program_is_incoming((pid_t)s.pid) ? (pid_t)s.pid : 0;
 }

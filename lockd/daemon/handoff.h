@@ -89,7 +89,6 @@ void csv_files_name(struct csv_daemon *d, const struct csv_ho_plan *plan, struct
 bool csv_files_equal(const struct csv_ho_plan *a, const struct csv_ho_plan *b);
 /* The QEMU that has opened the plan's disks and has none of their leases; 0: there is none. */
 pid_t csv_files_incoming_qemu(struct csv_daemon *d, const struct csv_ho_plan *plan);
-bool csv_has_incoming_option(uint32_t pid); /* the process is a QEMU that was started to receive a guest */
 
 /* ---- history.c: these handoffs in `csvadm migrate history` ---- */
 void csv_history_expect(struct csv_daemon *d, const uint8_t id[CSV_HO_ID]); /* this node has sent its PREPARE */

@@ -23,6 +23,7 @@
 #include <unistd.h>
 
 #include "lockd/daemon/daemon.h"
+#include "lib/program.h"
 #include "lockd/daemon/handoff.h"
 
 #define TERM_MS 5000u /* from SIGTERM to SIGKILL */
@@ -255,7 +256,7 @@ static bool may_hold_guest(struct csv_daemon *d, const struct csv_handoff *h, st
 {
 	if (!h->dst_out && !csv_machine_is_attached(d->machine, &h->plan))
 		return true;
-	in->foreign = in->foreign || (!h->plan.launch && csv_has_incoming_option((uint32_t)in->pid));
+	in->foreign = in->foreign || (!h->plan.launch && csv_program_is_incoming(in->pid));
 	return in->foreign || csv_machine_writes_on(d->machine, &h->plan, h->plan.dst.nodeid);
 }
 

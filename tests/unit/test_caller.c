@@ -14,6 +14,7 @@
 #include <cmocka.h>
 
 #include "fs/fuse/caller.h"
+#include "lib/program.h"
 
 struct waiter {
 	const char *path;
@@ -119,12 +120,12 @@ static void test_incoming(void **state)
 	for (unsigned i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
 		pid_t pid = process_with(cases[i].word);
 
-		assert_int_equal(csv_caller_is_incoming(pid), cases[i].is);
+		assert_int_equal(csv_program_is_incoming(pid), cases[i].is);
 		kill(pid, SIGKILL);
 		waitpid(pid, NULL, 0);
 	}
-	assert_false(csv_caller_is_incoming(0));
-	assert_false(csv_caller_is_incoming(0x7fffffff));
+	assert_false(csv_program_is_incoming(0));
+	assert_false(csv_program_is_incoming(0x7fffffff));
 }
 
 int main(void)
