@@ -21,8 +21,8 @@ sys.path.append(str(ROOT / "tests" / "demo"))  # vm: virtual machines on a node
 
 
 # Files that take more than a minute, the longest first: begun last, one of them would run alone at the end.
-LONG = ["handoff_stops", "freeze", "matrix", "deaths", "withdraw", "handoff_daemons", "rejoin", "handoff", "range_waits",
-        "handoff_lost", "grow", "remount", "join"]
+LONG = ["handoff_stops", "freeze", "matrix", "deaths", "withdraw", "handoff_daemons", "quorum", "rejoin", "groups", "handoff",
+        "range_waits", "in_use", "handoff_lost", "grow", "remount", "join"]
 
 
 def pytest_collection_modifyitems(items):

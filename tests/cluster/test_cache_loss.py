@@ -48,9 +48,20 @@ def undo(cluster, text):
         os.fsync(lun.fileno())
 
 
+def wait_until_idle(cluster, node):
+    """The node's count of flushes, once it is steady.  Work left from earlier tests would flush in every attempt."""
+    counts = []
+
+    def steady():
+        counts.append(volume(node)["counters"]["flushes"])
+        return counts[-5:] == counts[-1:] * 5
+    cluster.wait_until(f"{node.name} to stop flushing", steady, SECONDS, every=0.5)
+    return counts[-1]
+
+
 def write_and_lose(cluster, agent, offsets):
     """Writes a block at each offset of "disk", and restarts the target without them.  False: a flush came first."""
-    flushes = volume(agent.node)["counters"]["flushes"]
+    flushes = wait_until_idle(cluster, agent.node)
     blocks = {offset: unique_block() for offset in offsets}
     for offset, text in blocks.items():
         agent.pwrite("disk", text, offset)
