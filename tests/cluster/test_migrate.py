@@ -242,7 +242,7 @@ def test_backing_files(cluster, place, tmp_path, hooks):
         assert done["outcome"] == "moved" and [f["path"].rpartition("/")[2] for f in done["handoff"]["files"]] == ["web1.qcow2"]
         goes_on(to)
         writer = n3.run(["qemu-io", "-f", "raw", "-c", "write 0 512", f"{place}/base.raw"], check=False)
-        assert 'Failed to get "write" lock' in writer.stderr  # H2
+        assert "Device or resource busy" in writer.stderr  # H2: csvfs itself refuses the open
     with qmp.Client(n1.path("/run/csvfs/vm/web1.qmp")) as monitor:
         monitor.execute("quit")  # what the guest does not flush is QEMU's to write, as on any qcow2 disk
     wait_until("QEMU to be gone", lambda: not qemus(n1), 10)
