@@ -74,7 +74,7 @@ static const char *str(const json_t *o, const char *key)
 
 json_t *csv_claims_luns(const json_t *handles, const json_t *volumes)
 {
-	json_t *luns = json_array();
+	json_t *luns = json_array(), *seen = json_object(); /* a claim may be open more than once */
 	const json_t *h;
 	size_t i;
 
@@ -86,9 +86,11 @@ json_t *csv_claims_luns(const json_t *handles, const json_t *volumes)
 		snprintf(path, sizeof(path), "%s/%s", str(csv_named(volumes, str(h, "volume")), "mount"),
 			 str(h, "path"));
 		n = lgetxattr(path, CSV_XATTR_LUN, id, sizeof(id) - 1);
-		if (n > 0)
+		if (n > 0 && !json_object_get(seen, path))
 			json_array_append_new(luns, json_stringn(id, (size_t)n));
+		json_object_set_new_nocheck(seen, path, json_true());
 	}
+	json_decref(seen);
 	return luns;
 }
 

@@ -8,6 +8,7 @@ import socket
 import stat
 import subprocess
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from . import channels, identity, images, stale, watch
@@ -40,9 +41,12 @@ def take_vm_lock(definition: Definition, node: Node) -> int:
 
 
 def spawn(name: str, node: Node, who: Identity, command: list[str], descriptors: list[int],
-          directory: str = "/") -> Process:
-    """A process of the VM, in a session of its own, with nothing of the caller's but the descriptors named."""
-    command = [*node.as_vm(name), *who.prefix(), *command]
+          directory: str = "/", as_root: Sequence[str] = ()) -> Process:
+    """A process of the VM, in a session of its own, with nothing of the caller's but the descriptors named.
+
+    as_root: a wrapper that runs under the VM's name before the process gives up its rights.
+    """
+    command = [*node.as_vm(name), *as_root, *who.prefix(), *command]
     with open(node.run_file(name, "err"), "ab") as errors:
         try:
             return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=errors, stderr=errors, cwd=directory,
@@ -81,6 +85,17 @@ def start_tpm(definition: Definition, state: File, node: Node) -> int:
         return ours.detach()
 
 
+def open_luns(definition: Definition, luns: dict[int, int]) -> list[str]:
+    """A wrapper that turns the O_PATH descriptors of each claim, and then of its LUN, into writable ones.
+
+    csvfs refuses a claim while any process has the LUN open for writing, and QEMU's user may not open the LUN itself.
+    """
+    numbers = [number for index, lun in luns.items()
+               for number in (definition.disks[index].top.file.entry.descriptor, lun)]
+    opens = " ".join(f"{number}<>/proc/self/fd/{number}" for number in numbers)
+    return ["bash", "-pc", f'exec "$@" {opens}', "vm-launch"] if numbers else []
+
+
 def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: int) -> tuple[Process, Command]:
     """Opens what QEMU inherits and starts it."""
     who, name = identity.for_qemu(definition), definition.name
@@ -101,10 +116,11 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
         if definition.tpm:
             opened.tpm = hold(start_tpm(definition, definition.tpm, node))
         opened.taps = [hold(channels.open_tap(nic.bridge)) for nic in definition.nics]
-        opened.luns = {index: hold(os.open(disk.device, os.O_RDWR))
+        opened.luns = {index: hold(os.open(disk.device, os.O_PATH))
                        for index, disk in enumerate(definition.disks) if disk.device}
         command = Command(definition, who, opened, incoming)
-        return spawn(name, node, who, [node.qemu, *command.words], [watch_end, *held, *command.passed]), command
+        return spawn(name, node, who, [node.qemu, *command.words], [watch_end, *held, *command.passed],
+                     as_root=open_luns(definition, opened.luns)), command
     finally:
         for descriptor in held:
             os.close(descriptor)
