@@ -85,6 +85,7 @@ class Array:
                           f"/sys/kernel/config/target/core/iblock_0/lun1/alua/p{port}/alua_access_state"])
         for path in self.paths:
             self.kernel.run(["dmsetup", "message", "alua", "0", f"reinstate_path {path}"])
+        self.kernel.run(["dmsetup", "message", "alua", "0", f"switch_group {states.index(ACTIVE) + 1}"])
 
     def mount(self, node):
         node.run(["mkdir", "-p", POINT])
