@@ -286,7 +286,7 @@ cluster-stop:
 lab: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/dlm-probe
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all # csvfs that stops at places
-	@CSV_TEST_SECONDS=1200 tests/run lab=pytest:tests/lab
+	@CSV_TEST_SECONDS=1800 tests/run lab=pytest:tests/lab
 
 # A VM inside the machines moves between them, and one of them dies.
 lab-demo: setup
