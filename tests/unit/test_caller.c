@@ -93,20 +93,14 @@ static void test_only_signalled(void **state)
 /* A process with these words as its arguments, until it is killed. */
 static pid_t process_with(const char *word)
 {
-	int ready[2];
-	char byte;
-	pid_t pid;
+	pid_t pid = fork();
 
-	assert_int_equal(pipe2(ready, O_CLOEXEC), 0);
-	pid = fork();
 	assert_true(pid >= 0);
 	if (pid == 0) {
 		execl("/bin/sh", "sh", "-c", "kill -STOP $$", "qemu", word, "tcp:0:1", (char *)NULL);
 		_exit(1);
 	}
-	close(ready[1]);
-	assert_int_equal(read(ready[0], &byte, 1), 0); /* closed by the exec */
-	close(ready[0]);
+	assert_int_equal(waitpid(pid, NULL, WUNTRACED), pid); /* it has stopped itself, so its arguments are in place */
 	return pid;
 }
 
