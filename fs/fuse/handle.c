@@ -47,20 +47,25 @@ void csv_handle_add(struct csv_handles *t, struct csv_handle *h)
 	pthread_mutex_unlock(&t->lock);
 }
 
-struct csv_handle *csv_handle_find(struct csv_handles *t, uint64_t id)
+static struct csv_handle *find_locked(struct csv_handles *t, uint64_t id)
 {
 	struct csv_list *pos, *head = &t->bucket[id % BUCKETS];
-	struct csv_handle *found = NULL;
 
-	pthread_mutex_lock(&t->lock);
 	csv_list_for_each(pos, head) {
 		struct csv_handle *h = csv_list_entry(pos, struct csv_handle, link);
 
-		if (h->id == id) {
-			found = h;
-			break;
-		}
+		if (h->id == id)
+			return h;
 	}
+	return NULL;
+}
+
+struct csv_handle *csv_handle_find(struct csv_handles *t, uint64_t id)
+{
+	struct csv_handle *found;
+
+	pthread_mutex_lock(&t->lock);
+	found = find_locked(t, id);
 	pthread_mutex_unlock(&t->lock);
 	return found;
 }
@@ -113,6 +118,23 @@ static uint64_t clock_ns(clockid_t clock)
 uint64_t csv_handle_wall_ns(uint64_t mono_ns)
 {
 	return clock_ns(CLOCK_REALTIME) - (clock_ns(CLOCK_MONOTONIC) - mono_ns);
+}
+
+void csv_handle_note_flush(struct csv_handle *h)
+{
+	h->flushed_ns = clock_ns(CLOCK_MONOTONIC);
+}
+
+bool csv_handle_may_be_closed(struct csv_handles *t, uint64_t id, unsigned ms)
+{
+	struct csv_handle *h;
+	bool yes;
+
+	pthread_mutex_lock(&t->lock);
+	h = find_locked(t, id);
+	yes = !h || (h->flushed_ns && clock_ns(CLOCK_MONOTONIC) < h->flushed_ns + ms * 1000000ull);
+	pthread_mutex_unlock(&t->lock);
+	return yes;
 }
 
 bool csv_handle_note_io(struct csv_handle *h)

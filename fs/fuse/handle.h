@@ -26,6 +26,7 @@ struct csv_handle {
 	_Atomic bool revoked;           /* H5: its image has gone to another node; reads and writes fail, all else succeeds */
 	uint8_t revoked_by[16];         /* the handoff that has; under the table's lock */
 	_Atomic uint64_t last_io_ns;    /* image: CLOCK_MONOTONIC of the last acknowledged write; 0: none yet */
+	_Atomic uint64_t flushed_ns;    /* CLOCK_MONOTONIC of the last close(2) of one of its descriptors; 0: none yet */
 	_Atomic bool trace_first;       /* tell the next completion: the end of a handoff's blackout */
 	uint8_t handoff[16];            /* whose, */
 	uint64_t handoff_ns;            /* and when it ordered us to take up; both set before trace_first */
@@ -45,6 +46,10 @@ void csv_handle_add(struct csv_handles *t, struct csv_handle *h);
 struct csv_handle *csv_handle_find(struct csv_handles *t, uint64_t id); /* NULL: no such handle */
 void csv_handle_del(struct csv_handles *t, struct csv_handle *h);
 unsigned csv_handle_count(struct csv_handles *t);
+/* FLUSH: a descriptor of the handle is being closed.  If it is the last one, RELEASE follows. */
+void csv_handle_note_flush(struct csv_handle *h);
+/* Whether the handle is gone, or had a FLUSH within the last `ms` milliseconds. */
+bool csv_handle_may_be_closed(struct csv_handles *t, uint64_t id, unsigned ms);
 /*
  * A write of the handle has been acknowledged: the trace of guest I/O from which a handoff's blackout is told.
  * True: it was the first one after a handoff.

@@ -3,6 +3,10 @@
  * fcntl, OFD and flock locks.  The kernel sends no unlock for OFD locks when their file is
  * closed: each lock bears the handle of its request and goes with it at RELEASE.  POSIX
  * locks go earlier, by their owner, at FLUSH.  Who decides is fs/lock/brl.h's affair.
+ *
+ * close(2) waits for FLUSH but not for RELEASE, so the caller's next request can overtake RELEASE and meet a lock that
+ * no longer exists for the caller.  FLUSH does not say whether it is the last one.  A conflict with a handle that has
+ * just had a FLUSH is therefore tried again for a short time before it is reported.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -18,10 +22,14 @@
 /* QEMU locks this byte of an image that it writes.  One that waits for a guest already locks others of a qcow2 image.
  */
 #define QEMU_WRITES 101u
+#define RELEASE_MS 1000u  /* how long RELEASE may lag behind FLUSH */
+#define RELEASE_TRIES 20u /* 50 ms apart */
 
 /* A request under way; freed with its last reference. */
 struct lockreq {
 	struct csv_range_req range;
+	struct csv_brl asked; /* range.brl is overwritten by the answer */
+	unsigned tries;
 	struct csv_list link; /* in waiting */
 	struct csv_mount *m;
 	fuse_req_t req;
@@ -64,6 +72,44 @@ static void reply_test(struct lockreq *q, enum csv_err err)
 	fuse_reply_lock(q->req, &l);
 }
 
+static void start(struct lockreq *q);
+
+static enum csv_err pause_body(struct csv_freq *r)
+{
+	return r->pauses ? CSV_OK : freq_pause(r);
+}
+
+static void start_again(struct csv_freq *r)
+{
+	struct lockreq *q = r->u.retry;
+
+	pthread_mutex_lock(&waiting.lock);
+	q->refs++;
+	pthread_mutex_unlock(&waiting.lock);
+	q->range.brl = q->asked;
+	start(q);
+}
+
+/* True: the conflicting lock may belong to a closed file, and the request will run again. */
+static bool retry_after_release(struct lockreq *q)
+{
+	const struct csv_brl *holder = &q->range.brl;
+	struct csv_freq *r;
+
+	if (holder->node != q->m->nodeid || q->tries == RELEASE_TRIES ||
+	    !csv_handle_may_be_closed(q->m->handles, holder->handle, RELEASE_MS))
+		return false;
+	r = freq_new_own(q->m, pause_body);
+	if (!r)
+		return false;
+	q->tries++;
+	r->u.retry = q;
+	r->cleanup = start_again;
+	r->slow = true;
+	freq_start(r);
+	return true;
+}
+
 static void done(struct csv_range_req *range, enum csv_err err)
 {
 	struct lockreq *q = csv_list_entry(range, struct lockreq, range);
@@ -72,6 +118,8 @@ static void done(struct csv_range_req *range, enum csv_err err)
 	pthread_mutex_lock(&waiting.lock);
 	csv_list_del(&q->link);
 	pthread_mutex_unlock(&waiting.lock);
+	if (err == CSV_LOCKED && retry_after_release(q))
+		return;
 	if (!q->test && err == CSV_OK && range->brl.type != F_UNLCK && m->handoffs && range->brl.start <= QEMU_WRITES &&
 	    range->brl.end >= QEMU_WRITES)
 		csv_handoffs_want(m->handoffs, range->brl.ino, q->vm);
@@ -143,6 +191,7 @@ static void start(struct lockreq *q)
 	struct csv_mount *m = q->m;
 	bool late;
 
+	q->asked = q->range.brl;
 	pthread_mutex_lock(&waiting.lock);
 	csv_list_push_back(&waiting.list, &q->link);
 	pthread_mutex_unlock(&waiting.lock);
@@ -222,6 +271,8 @@ void locks_drop_owner(struct csv_mount *m, uint64_t handle, uint64_t owner)
 	struct csv_handle *h = csv_handle_find(m->handles, handle);
 	struct lockreq *q = h ? calloc(1, sizeof(*q)) : NULL;
 
+	if (h)
+		csv_handle_note_flush(h);
 	if (!q)
 		return;
 	q->range.done = dropped;

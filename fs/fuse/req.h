@@ -126,6 +126,7 @@ struct csv_freq {
 			void *arg;
 			enum csv_err err;
 		} backing;
+		struct lockreq *retry;         /* locks.c: the request that runs again */
 		struct reaping *reaping;       /* reap.c: the round that it belongs to */
 	} u;
 };

@@ -61,14 +61,7 @@ def test_ofd_locks_do_not_leak(mnt, pair):
     ofd(a, fcntl.F_WRLCK)
     assert refused(ofd, b, fcntl.F_RDLCK)
     os.close(a)
-    for _ in range(100):
-        try:
-            ofd(b, fcntl.F_WRLCK)
-            break
-        except OSError:
-            time.sleep(0.01)
-    else:
-        pytest.fail("the lock outlives its file")
+    ofd(b, fcntl.F_WRLCK)
     ofd(b, fcntl.F_UNLCK)
     child = subprocess.Popen([sys.executable, "-c", HOLD_OFD, str(mnt / "f")], stdout=subprocess.PIPE)
     assert child.stdout.readline() == b"locked\n"
@@ -76,8 +69,30 @@ def test_ofd_locks_do_not_leak(mnt, pair):
     child.send_signal(signal.SIGKILL)
     child.wait()
     child.stdout.close()
-    time.sleep(0.2)
     ofd(b, fcntl.F_WRLCK)
+
+
+def test_locks_end_when_close_returns(mnt, pair):
+    """QEMU reopens an image, closes the old descriptor and tests its locks at once."""
+    _, b = pair
+    for _ in range(1000):
+        a = os.open(mnt / "f", os.O_RDONLY)
+        ofd(a, fcntl.F_RDLCK, 101, 1)
+        os.close(a)
+        assert ofd_test(b, fcntl.F_WRLCK, 101, 1) == fcntl.F_UNLCK
+        a = os.open(mnt / "f", os.O_RDONLY)
+        fcntl.flock(a, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        os.close(a)
+        fcntl.flock(b, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(b, fcntl.LOCK_UN)
+
+
+def test_closing_a_duplicate_keeps_the_lock(pair):
+    a, b = pair
+    ofd(a, fcntl.F_WRLCK)
+    os.close(os.dup(a))
+    assert refused(ofd, b, fcntl.F_RDLCK)
+    assert ofd_test(b, fcntl.F_RDLCK) == fcntl.F_WRLCK
 
 
 HOLD_OFD = """
