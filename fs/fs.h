@@ -21,7 +21,7 @@
 #include "csv/disk.h"
 #include "csv/err.h"
 #include "csv/lock.h"
-#include "lib/bdev.h"
+#include "lib/bdev/bdev.h"
 #include "lib/env.h"
 #include "lib/log.h"
 

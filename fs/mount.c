@@ -10,16 +10,16 @@
 #include "csv/timeouts.h"
 #include "fs/ctl/keys.h"
 #include "fs/ctl/volume.h"
-#include "fs/fuse/handle.h"
-#include "fs/handoff.h"
+#include "fs/handle.h"
+#include "fs/handoff/handles.h"
 #include "fs/lock/brl.h"
 #include "fs/lock/cache.h"
-#include "fs/lock/lease.h"
-#include "fs/lock/vm.h"
+#include "fs/lease/lease.h"
+#include "fs/lease/vm.h"
 #include "fs/lock/volume.h"
-#include "lib/bdev_keep.h"
+#include "lib/bdev/bdev_keep.h"
 #include "lib/log.h"
-#include "lib/lu.h"
+#include "lib/scsi/lu.h"
 
 #define WORKERS 16u
 

@@ -10,7 +10,7 @@
 #include "lib/thread.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/dlm.h"
-#include "lockd/daemon/handoff.h"
+#include "lockd/vm/handoff.h"
 #include "lockd/daemon/supervise.h"
 
 static const char usage[] = "usage: csvlockd [--foreground] [--config FILE] [--log FILE] [--debug]\n"

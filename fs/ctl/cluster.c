@@ -30,7 +30,7 @@
 #include "fs/ctl/keys.h"
 #include "fs/ctl/link.h"
 #include "fs/lock/cache.h"
-#include "fs/lock/lease.h"
+#include "fs/lease/lease.h"
 #include "fs/lock/volume.h"
 #include "lib/log.h"
 

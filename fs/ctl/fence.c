@@ -20,7 +20,7 @@
 #include <string.h>
 
 #include "fs/ctl/link.h"
-#include "lib/bdev_keep.h"
+#include "lib/bdev/bdev_keep.h"
 #include "lib/bug.h"
 #include "lib/log.h"
 

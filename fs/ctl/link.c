@@ -9,8 +9,8 @@
 
 #include "csv/timeouts.h"
 #include "fs/lock/cache.h"
-#include "fs/lock/handoff.h"
-#include "fs/lock/vm.h"
+#include "fs/handoff/handoff.h"
+#include "fs/lease/vm.h"
 #include "lib/log.h"
 #include "lib/proto.h"
 

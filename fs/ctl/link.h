@@ -18,7 +18,7 @@
 
 #include "fs/lock/brl.h"
 #include "fs/mount.h"
-#include "lockd/client/client.h"
+#include "lib/client.h"
 
 struct csv_link {
 	struct csv_engine engine;         /* first: the lock cache's upcalls come in here */

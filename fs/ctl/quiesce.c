@@ -8,7 +8,7 @@
 
 #include "fs/ctl/volume.h"
 #include "fs/lock/cache.h"
-#include "fs/lock/lease.h"
+#include "fs/lease/lease.h"
 #include "fs/lock/volume.h"
 #include "fs/meta/discard.h"
 

@@ -12,9 +12,9 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/link.h"
-#include "fs/handoff.h"
+#include "fs/handoff/handles.h"
 #include "fs/lock/cache.h"
-#include "fs/lock/handoff.h"
+#include "fs/handoff/handoff.h"
 #include "lib/log.h"
 
 static void declare_lock(void *arg, struct csv_res res, enum csv_mode mode)

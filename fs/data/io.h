@@ -11,7 +11,7 @@
  * to mapped blocks never fails for space, however full the volume (io_zero.c).
  *
  * J4: the device keeps each write until a flush has covered it, and sends it again if the target
- * loses its cache (lib/bdev_keep.h).  So a file with unflushed writes is flushed before its lock
+ * loses its cache (lib/bdev/bdev_keep.h).  So a file with unflushed writes is flushed before its lock
  * goes to another node: csv_data_before_release().
  */
 #ifndef CSV_DATA_IO_H

@@ -5,7 +5,7 @@
  * commit that was under way already need not cover the last overwrite.
  */
 #include "fs/data/data_int.h"
-#include "lib/bdev_keep.h"
+#include "lib/bdev/bdev_keep.h"
 #include "lib/log.h"
 
 static void sync_part_done(struct csv_data_req *req, enum csv_err err)

@@ -4,7 +4,7 @@
 
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
-#include "fs/lock/lease.h"
+#include "fs/lease/lease.h"
 
 static enum csv_err getattr(struct csv_freq *r)
 {

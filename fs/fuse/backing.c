@@ -18,10 +18,10 @@
 
 #include "fs/fuse/disk.h"
 #include "fs/fuse/ops.h"
-#include "fs/handoff.h"
-#include "fs/lock/handoff.h"
-#include "fs/lock/lease.h"
-#include "fs/lock/vm.h"
+#include "fs/handoff/handles.h"
+#include "fs/handoff/handoff.h"
+#include "fs/lease/lease.h"
+#include "fs/lease/vm.h"
 #include "lib/lock_use.h"
 #include "lib/program.h"
 

@@ -8,7 +8,7 @@
 #include "fs/fuse/disk.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/wire.h"
-#include "fs/handoff.h"
+#include "fs/handoff/handles.h"
 
 /* Payloads up to this are copied; for larger ones the receiving thread gives its buffer away. */
 #define COPY_MAX (32u << 10)

@@ -12,9 +12,9 @@
 #include <string.h>
 
 #include "fs/fuse/ops.h"
-#include "fs/handoff.h"
-#include "fs/lock/lease.h"
-#include "fs/lock/vm.h"
+#include "fs/handoff/handles.h"
+#include "fs/lease/lease.h"
+#include "fs/lease/vm.h"
 #include "lib/program.h"
 
 #define SECTOR 512u

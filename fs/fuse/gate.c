@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* I/O on handles while a handoff moves their image. */
 #include "fs/fuse/ops.h"
-#include "fs/lock/handoff.h"
+#include "fs/handoff/handoff.h"
 
-/* Nothing is submitted while a gate changes: see fs/lock/gate.h. */
+/* Nothing is submitted while a gate changes: see fs/handoff/gate.h. */
 enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g)
 {
 	const struct csv_handle *h = r->handle;

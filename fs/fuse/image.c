@@ -9,7 +9,7 @@
 #include "csv/ioctl.h"
 #include "fs/data/map.h"
 #include "fs/fuse/ops.h"
-#include "fs/lock/lease.h"
+#include "fs/lease/lease.h"
 
 #define EXTENTS_AT_ONCE 1000u /* looked up without letting others change metadata */
 

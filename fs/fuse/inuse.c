@@ -15,8 +15,8 @@
 #include <string.h>
 
 #include "fs/fuse/ops.h"
-#include "fs/lock/lease.h"
-#include "fs/lock/vm.h"
+#include "fs/lease/lease.h"
+#include "fs/lease/vm.h"
 #include "lib/program.h"
 
 /* Pauses of 50 ms.  On the VM's own node the kernel locks the file meanwhile, and the guest's writes wait. */

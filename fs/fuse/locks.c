@@ -17,7 +17,7 @@
 #include "fs/fuse/caller.h"
 #include "fs/fuse/ops.h"
 #include "fs/lock/brl.h"
-#include "fs/lock/handoff.h"
+#include "fs/handoff/handoff.h"
 
 /* QEMU locks this byte of an image that it writes.  One that waits for a guest already locks others of a qcow2 image.
  */

@@ -18,7 +18,7 @@
 
 #include <fuse_lowlevel.h>
 
-#include "fs/fuse/handle.h"
+#include "fs/handle.h"
 #include "fs/lock/groups.h"
 #include "fs/meta/acl.h"
 #include "fs/meta/discard.h"
@@ -182,7 +182,7 @@ void freq_reply_create(struct csv_freq *r);
 void handle_abandon(struct csv_mount *m, struct csv_handle *h);
 
 /*
- * I/O on an image, past handoffs (fs/lock/gate.h). enter: OK: submit at once, then leave *g. WAIT: return it.  STALE: the
+ * I/O on an image, past handoffs (fs/handoff/gate.h). enter: OK: submit at once, then leave *g. WAIT: return it.  STALE: the
  * handle is revoked; BUSY: it is armed and nothing came of it.
  */
 struct csv_gates;

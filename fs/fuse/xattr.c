@@ -9,7 +9,7 @@
 #include <sys/xattr.h>
 
 #include "fs/fuse/ops.h"
-#include "fs/lock/lun.h"
+#include "fs/lease/lun.h"
 #include "fs/meta/acl.h"
 #include "fs/meta/xattr.h"
 

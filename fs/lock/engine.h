@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Where the lock cache gets its locks from: `local` (this node alone: grants at once)
- * or `cluster` (csvlockd through lockd/client).  One vtable; upcalls may come from any
+ * or `cluster` (csvlockd through lib/client).  One vtable; upcalls may come from any
  * thread, also from within the call.
  */
 #ifndef CSV_LOCK_ENGINE_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The record in a lease block. Who may write it is decided in fs/lock. */
+/* The record in a lease block. Who may write it is decided in fs/lease. */
 #include <stdlib.h>
 #include <string.h>
 

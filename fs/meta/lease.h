@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Lease blocks as the core sees them: read, and change in a transaction.  Who may
- * take which lease is decided above (fs/lock/lease.c); here is only the record.
+ * take which lease is decided above (fs/lease/lease.c); here is only the record.
  */
 #ifndef CSV_META_LEASE_H
 #define CSV_META_LEASE_H

@@ -349,9 +349,9 @@ static_assert(sizeof(struct csv_disk_time) == 16, "time is 16 bytes");
 #define CSV_INODE_IMAGE_INHERIT 2u      /* directory: files made here are images */
 #define CSV_INODE_SHARED 4u             /* image: shared lease (guest clusters) */
 
-/* Attribute of an image that stands for a whole LUN, as text: which (lib/lun.h). */
+/* Attribute of an image that stands for a whole LUN, as text: which (lib/scsi/lun.h). */
 #define CSV_XATTR_LUN "trusted.csvfs.lun"
-/* "1": each node has one path to it, and takes it in the way that only one path allows (lib/lun.h, csv_lun_key) */
+/* "1": each node has one path to it, and takes it in the way that only one path allows (lib/scsi/lun.h, csv_lun_key) */
 #define CSV_XATTR_LUN_PATHS "trusted.csvfs.lun.paths"
 /* Not on disk: what this node calls that LUN. */
 #define CSV_XATTR_DEVICE "trusted.csvfs.device"

@@ -103,7 +103,7 @@ const char *csv_msg_name(unsigned type); /* "LOCK", or "?" */
 #define CSV_LOCKF_NOQUEUE 1u    /* deny instead of waiting */
 #define CSV_LOCKF_DECLARE 2u    /* REATTACH: I have this */
 
-/* With its NUL: the name by which a LUN identifies itself (lib/lu.h). */
+/* With its NUL: the name by which a LUN identifies itself (lib/scsi/lu.h). */
 #define CSV_LU_NAME_SIZE 128
 
 struct csv_msg_hello {
@@ -259,7 +259,7 @@ struct csv_msg_ho {
 	uint64_t until_ns;
 	struct csv_msg_image deciding; /* HO_ORDER: an image whose lease tells what has become of all */
 };
-/* A handoff on several volumes whose record is lost: what does the deciding one say? (fs/lock/handoff_lost.c) */
+/* A handoff on several volumes whose record is lost: what does the deciding one say? (fs/handoff/handoff_lost.c) */
 struct csv_msg_look {
 	uint8_t id[16];
 	uint8_t asker[16];          /* volume; filled in by csvlockd */

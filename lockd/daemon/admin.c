@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "lockd/daemon/daemon.h"
-#include "lockd/daemon/facts.h"
-#include "lockd/daemon/handoff.h"
+#include "lockd/vm/facts.h"
+#include "lockd/vm/handoff.h"
 
 struct ask {
 	struct csv_peer *peer;

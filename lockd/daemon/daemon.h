@@ -10,8 +10,6 @@
  *   access.c   who may ask what there
  *   admin.c    questions of csvadm; listing.c: long lists
  *   nodes.c    since when each node is in its state
- *   facts.c    what a VM would find on another node; facts_gather.c: on this one
- *   registry.c this node's open handles and VM names
  *   driver.c   feeds the pure machine and carries out its actions
  *   helper.c   children that find something out for the loop
  *   supervise.c the process around it that kills it when it hangs
@@ -20,6 +18,11 @@
  *              does it wait for a fence that dlm_controld has forgotten
  *   expel.c    nodes that are to be fenced; memory.c: the file in which they are remembered; kill.c: nodes whose corosync
  *              has to end
+ *
+ * and in lockd/vm:
+ *
+ *   facts.c    what a VM would find on another node; facts_gather.c: on this one
+ *   registry.c this node's open handles and VM names
  *   handoff.c  handoffs that administrators ask for; launch.c: the destination's hook; incoming.c: the VMs it started
  *   wanted.c   handoffs that the destination asks for; history.c: has them noted when they are over
  *   commit.c   when a handoff is committed; files.c: whether both nodes have the same files open

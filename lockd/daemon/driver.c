@@ -7,8 +7,8 @@
 #include "lockd/daemon/corosync.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/dlm.h"
-#include "lockd/daemon/facts.h"
-#include "lockd/daemon/handoff.h"
+#include "lockd/vm/facts.h"
+#include "lockd/vm/handoff.h"
 
 /* How often a missing corosync is tried again. */
 #define RECONNECT_NS (500 * CSV_NS_PER_MS)

@@ -13,7 +13,7 @@
 
 #include "lib/proto.h"
 #include "lockd/daemon/dlm.h"
-#include "lockd/daemon/facts.h"
+#include "lockd/vm/facts.h"
 
 /* A client that leaves this many records unread is not reading any more. */
 #define OUT_MAX 20000u

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "lockd/daemon/daemon.h"
-#include "lockd/daemon/handoff.h"
+#include "lockd/vm/handoff.h"
 
 static bool has_part(const struct csv_peer *fs, const struct csv_ho_plan *plan)
 {

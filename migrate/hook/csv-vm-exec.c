@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lockd/client/client.h"
+#include "lib/client.h"
 
 #define TELL_MS 10000
 

@@ -89,7 +89,7 @@ static enum csv_err ask(const struct csv_domain *dom, struct csv_why *why,
 	return err;
 }
 
-/* ---- the state of the guest: csvlockd looks (lockd/daemon/commit.c) ---- */
+/* ---- the state of the guest: csvlockd looks (lockd/vm/commit.c) ---- */
 
 static void note(const struct csv_domain *dom, const char *kind, bool holds)
 {

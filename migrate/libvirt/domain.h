@@ -40,7 +40,7 @@ void csv_domain_name(const char *name, const char *uuid, char vm[CSV_VMNAME_MAX 
  * NOCLUSTER: csvlockd does not run, though there is a cluster's volume here.
  */
 enum csv_err csv_domain_start(const struct csv_domain *dom, struct csv_why *why);
-/* The guest has stopped, for whatever reason; its QEMU may still write.  Noted for csvlockd (lockd/daemon/wanted.c). */
+/* The guest has stopped, for whatever reason; its QEMU may still write.  Noted for csvlockd (lockd/vm/wanted.c). */
 void csv_domain_stopped(const struct csv_domain *dom);
 /*
  * Before the guest runs, or a disk is attached to it (libvirt does not say which).  BUSY: another node has the disks for

@@ -13,7 +13,7 @@ from virthost import domain_xml, running, vm_migrate_hook
 from vm import bootsector, disk, uefi
 
 PIECE = 65536  # bytes
-WANTS_MS = 8000  # until an open gives up waiting for a handoff (fs/lock/pull.c)
+WANTS_MS = 8000  # until an open gives up waiting for a handoff (fs/handoff/pull.c)
 pytestmark = pytest.mark.qemu
 
 

@@ -40,9 +40,13 @@ def compile_with(version, *words):
 
 def libraries(version):
     """Linker arguments for everything that a tree has built."""
-    system = run("env", "-u", "MAKEFLAGS", "make", "-s", "--no-print-directory", "-C", version.tree, "--eval",
-                 "libraries: ; @echo $(LIBS_LIB) $(LIBS_LOCKD) $(LIBS_TOOLS)", "libraries").split()
-    ours = [path for path in (version.tree / "build").glob("lib*.a") if path.name != "libtest.a"]
+    def expand(text):
+        return run("env", "-u", "MAKEFLAGS", "make", "-s", "--no-print-directory", "-C", version.tree, "--eval",
+                   f"libraries: ; @echo {text}", "libraries").split()
+
+    system = expand("$(LIBS_LIB) $(LIBS_LOCKD) $(LIBS_TOOLS)")
+    # The Makefile names the archives, because build/ may still hold some of an earlier commit.
+    ours = expand("$(realpath $(foreach name,$(filter-out TEST_A,$(filter %_A,$(.VARIABLES))),$($(name))))")
     return ["-Wl,--start-group", *ours, "-Wl,--end-group", *system]
 
 
@@ -131,7 +135,7 @@ def build_next_version(folder):
     (folder / "csv").mkdir()
     (folder / "csv" / "proto.h").write_text(raised)
     for program, main, source in (("csvlockd", "lockd", "lockd/daemon/server.c"),
-                                  ("csvadm", "tools", "lockd/client/client.c")):
+                                  ("csvadm", "tools/csvadm", "lib/client.c")):
         compile_with(NEW, f"-I{folder}", "-o", folder / program, NEW.tree / source,
                      NEW.tree / "build" / "obj" / main / "main.o", *libraries(NEW))
     shutil.rmtree(folder / "csv")

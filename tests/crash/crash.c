@@ -12,6 +12,7 @@
 
 #include "fs/disk/super.h"
 #include "crash.h"
+#include "tests/support/bdev_mem.h"
 
 #define IMAGES_DEFAULT 200u
 #define BLOCKS_DEFAULT 4096u /* 16 MiB */

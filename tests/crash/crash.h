@@ -25,7 +25,7 @@
 #include "fs/data/io.h"
 #include "fs/meta/lease.h"
 #include "fs/meta/namei.h"
-#include "lib/record.h"
+#include "tests/support/record.h"
 
 #define CRASH_SECTOR 512u
 #define CRASH_NODES 2u

@@ -4,7 +4,8 @@
 #include <string.h>
 
 #include "crash.h"
-#include "lib/bdev_impl.h"
+#include "lib/bdev/bdev_impl.h"
+#include "tests/support/bdev_mem.h"
 
 /* Open addressing; 0 is no member. */
 struct set {

@@ -4,7 +4,8 @@
  * with its old size or its new one, a whole check finds nothing, and growing it once more brings it to the new size.
  */
 #include "fs/disk/geometry.h"
-#include "lib/record.h"
+#include "tests/support/bdev_mem.h"
+#include "tests/support/record.h"
 #include "tests/unit/core.h"
 #include "tests/unit/findings.h"
 

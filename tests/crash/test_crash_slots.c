@@ -6,7 +6,8 @@
  */
 #include "fs/disk/geometry.h"
 #include "fs/meta/slots.h"
-#include "lib/record.h"
+#include "tests/support/bdev_mem.h"
+#include "tests/support/record.h"
 #include "tests/unit/core.h"
 #include "tests/unit/findings.h"
 

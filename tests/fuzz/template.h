@@ -3,8 +3,9 @@
 #ifndef CSV_TESTS_FUZZ_TEMPLATE_H
 #define CSV_TESTS_FUZZ_TEMPLATE_H
 
-#include "lib/bdev_impl.h"
+#include "lib/bdev/bdev_impl.h"
 #include "tests/fuzz/fuzz.h"
+#include "tests/support/bdev_mem.h"
 
 #define FUZZ_META_MAX 2048u
 

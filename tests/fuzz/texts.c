@@ -10,12 +10,12 @@
 #include <unistd.h>
 
 #include "fs/opts.h"
-#include "lib/iscsi_impl.h"
+#include "lib/bdev/iscsi_impl.h"
 #include "lib/mountfile.h"
 #include "lib/number.h"
 #include "lockd/daemon/daemon.h"
 #include "tests/fuzz/fuzz.h"
-#include "tools/csvadm.h"
+#include "tools/csvadm/csvadm.h"
 
 enum { AS_CONF, AS_LUN, AS_OPTIONS, AS_FIGURES, AS_MOUNTFILE, FORMS };
 

@@ -28,7 +28,7 @@
 #include <stdio.h>
 
 #include "migrate/core/table.h"
-#include "migrate/target/agent.h"
+#include "fs/handoff/agent.h"
 #include "tests/sim/cover.h"
 #include "tests/sim/seeds.h"
 

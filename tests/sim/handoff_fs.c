@@ -288,7 +288,7 @@ bool ho_try_again(struct world *w, unsigned v, unsigned n)
 	return acts.n;
 }
 
-/* ---- without a record: fs/lock/handoff_lost.c ---- */
+/* ---- without a record: fs/handoff/handoff_lost.c ---- */
 
 /* What a node's csvfs reads of the leases, when it has done all that it was told; NONE: it has not. */
 static enum csv_ho_outcome look(const struct world *w, unsigned v, unsigned n)

@@ -2,7 +2,8 @@
 #include <time.h>
 
 #include "core.h"
-#include "lib/bdev_impl.h"
+#include "lib/bdev/bdev_impl.h"
+#include "tests/support/bdev_mem.h"
 
 static void watch_submit(struct csv_bdev *dev, struct csv_io *io)
 {

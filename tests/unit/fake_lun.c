@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/iov.h"
-#include "lib/pr.h"
+#include "lib/bdev/iov.h"
+#include "lib/scsi/pr.h"
 
 #define FAKE_SECTOR 512u
 

@@ -8,7 +8,7 @@
 
 #include <pthread.h>
 
-#include "lib/disk_impl.h"
+#include "lib/bdev/disk_impl.h"
 
 #define FAKE_BLOCK 4096u
 #define FAKE_BLOCKS 64u

@@ -3,7 +3,7 @@
 #ifndef CSV_TESTS_HANDOFF_RIG_H
 #define CSV_TESTS_HANDOFF_RIG_H
 
-#include "fs/lock/handoff_int.h"
+#include "fs/handoff/handoff_int.h"
 #include "lease_rig.h"
 
 /* The handoff as each of the two nodes has it. */

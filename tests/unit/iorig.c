@@ -4,8 +4,9 @@
 #include <pthread.h>
 #include <time.h>
 
-#include "lib/bdev_impl.h"
-#include "lib/bdev_keep.h"
+#include "lib/bdev/bdev_impl.h"
+#include "lib/bdev/bdev_keep.h"
+#include "tests/support/bdev_mem.h"
 
 /* ---- the lagging device --------------------------------------------------------- */
 

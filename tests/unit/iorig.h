@@ -15,7 +15,7 @@
 #include "fs/data/io.h"
 #include "fs/disk/super.h"
 #include "fs/meta/namei.h"
-#include "lib/record.h"
+#include "tests/support/record.h"
 
 #define assert_ok(expr) assert_int_equal((expr), CSV_OK)
 

@@ -12,7 +12,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "lib/bdev.h"
+#include "lib/bdev/bdev.h"
 #include "tests/unit/tgt.h"
 
 #define MIB (1ull << 20)

@@ -9,8 +9,8 @@
 #include "eventually.h"
 #include "fake_lockd.h"
 #include "fs/lock/cache.h"
-#include "fs/lock/handoff.h"
-#include "fs/lock/lease.h"
+#include "fs/handoff/handoff.h"
+#include "fs/lease/lease.h"
 #include "migrate/core/handoff.h"
 #include "vol.h"
 

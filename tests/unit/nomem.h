@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Lets the n-th allocation of a thread fail. For programs that are linked with --wrap for each of these (Makefile). */
+/* Lets the n-th allocation of a thread fail. For programs that are linked with --wrap for each of these (tests.mk). */
 #ifndef CSV_TESTS_NOMEM_H
 #define CSV_TESTS_NOMEM_H
 

@@ -12,9 +12,10 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "lib/bdev.h"
+#include "lib/bdev/bdev.h"
 #include "lib/env.h"
-#include "lib/iov.h"
+#include "lib/bdev/iov.h"
+#include "tests/support/bdev_mem.h"
 
 #define MIB (1ull << 20)
 

@@ -12,6 +12,7 @@
 #include "fs/data/map.h"
 #include "fs/disk/super.h"
 #include "lib/env.h"
+#include "tests/support/bdev_mem.h"
 #include "tools/check/overlay.h"
 #include "vol.h"
 

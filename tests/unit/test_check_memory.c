@@ -23,7 +23,7 @@
 #include "fs/disk/geometry.h"
 #include "fs/disk/super.h"
 #include "lib/env.h"
-#include "lib/iov.h"
+#include "lib/bdev/iov.h"
 #include "tools/repair/repair.h"
 
 #define CHUNK 64u

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fs/lock/lease_int.h"
+#include "fs/lease/lease_int.h"
 #include "handoff_rig.h"
 
 #define LUN "naa.6001405a12345678 serial"

@@ -8,7 +8,7 @@
 #include "core.h"
 #include "fs/disk/geometry.h"
 #include "lib/bug.h"
-#include "lib/record.h"
+#include "tests/support/record.h"
 
 #define FILES 6u
 #define OPS 120u

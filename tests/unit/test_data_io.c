@@ -8,8 +8,9 @@
 #include <pthread.h>
 
 #include "fs/data/data_int.h"
-#include "lib/bdev_impl.h"
-#include "lib/bdev_keep.h"
+#include "lib/bdev/bdev_impl.h"
+#include "lib/bdev/bdev_keep.h"
+#include "tests/support/bdev_mem.h"
 
 #define SPACE (1u << 20) /* bytes of the file that the tests use */
 

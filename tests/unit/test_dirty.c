@@ -10,8 +10,9 @@
 #include <cmocka.h>
 
 #include "fs/ctl/link.h"
-#include "lib/bdev_impl.h"
+#include "lib/bdev/bdev_impl.h"
 #include "sock_lockd.h"
+#include "tests/support/bdev_mem.h"
 
 #define OWN_SLOT 0u
 #define OWN_LIFE 3u

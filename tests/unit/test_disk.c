@@ -11,7 +11,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "lib/pr.h"
+#include "lib/scsi/pr.h"
 #include "tests/unit/fake_lun.h"
 
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
@@ -659,7 +659,7 @@ static void test_fence(void **state)
 	node_close(&b);
 }
 
-/* A session of ours was lost with commands, and the target still has it at another port (lib/pr.h). */
+/* A session of ours was lost with commands, and the target still has it at another port (lib/scsi/pr.h). */
 static void test_end_lost_session(void **state)
 {
 	struct csv_scsi_port *port = &lun.host[0].path[0].port;

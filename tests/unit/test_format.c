@@ -5,6 +5,7 @@
 #include "core.h"
 #include "fs/disk/geometry.h"
 #include "fs/meta/tree.h"
+#include "tests/support/bdev_mem.h"
 
 static void test_small(void **state)
 {

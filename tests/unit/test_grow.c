@@ -4,6 +4,7 @@
 
 #include "core.h"
 #include "fs/disk/geometry.h"
+#include "tests/support/bdev_mem.h"
 #include "tests/unit/findings.h"
 
 #define AG 1024u

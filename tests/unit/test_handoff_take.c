@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "fs/journal/journal.h"
-#include "fs/lock/lease_move.h"
+#include "fs/lease/lease_move.h"
 #include "handoff_rig.h"
 #include "lib/thread.h"
 

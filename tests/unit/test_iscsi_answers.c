@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The answers of real arrays, injected by a proxy in front of tgtd: every row of lib/scsi_sense.c, ALUA, logouts. */
+/* The answers of real arrays, injected by a proxy in front of tgtd: every row of scsi_sense.c, ALUA, logouts. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/scsi.h"
+#include "lib/scsi/scsi.h"
 #include "tests/unit/iscsi_rig.h"
 #include "tests/unit/proxy.h"
-#include "tools/lun/probe.h"
+#include "tools/csvadm/lun/probe.h"
 
 #define PATH_MS 60000
 #define AT (100 * (uint64_t)BLOCK)

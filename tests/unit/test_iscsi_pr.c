@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/lun.h"
+#include "lib/scsi/lun.h"
 #include "tests/unit/iscsi_rig.h"
 
 static void test_reservations(void **state)
@@ -305,7 +305,7 @@ static void test_refused_for_good(void **state)
 	csv_bdev_close(b);
 }
 
-/* ---- a LUN with one path for each node (lib/lun.h): a reservation of type 1 ----------------------- */
+/* ---- a LUN with one path for each node (lib/scsi/lun.h): a reservation of type 1 ----------------------- */
 
 static bool writes(struct csv_bdev *dev)
 {

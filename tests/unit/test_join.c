@@ -18,6 +18,7 @@
 
 #include "fs/ctl/link.h"
 #include "fs/disk/keys.h"
+#include "tests/support/bdev_mem.h"
 
 #define SLOTS 4u
 #define STRANGER 0x1234ull

@@ -5,7 +5,7 @@
 
 #include "core.h"
 #include "fs/journal/journal_priv.h"
-#include "lib/bdev_keep.h"
+#include "lib/bdev/bdev_keep.h"
 
 #define TEST_JOURNAL 128u
 

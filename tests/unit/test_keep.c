@@ -10,11 +10,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/bdev_impl.h"
-#include "lib/bdev_keep.h"
+#include "lib/bdev/bdev_impl.h"
+#include "lib/bdev/bdev_keep.h"
 #include "lib/env.h"
-#include "lib/iov.h"
-#include "lib/scsi.h"
+#include "lib/bdev/iov.h"
+#include "lib/scsi/scsi.h"
 
 #define PAGE 4096u
 #define SIZE (512 * PAGE)

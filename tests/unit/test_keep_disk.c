@@ -7,7 +7,7 @@
 #include <cmocka.h>
 #include <string.h>
 
-#include "lib/bdev_keep.h"
+#include "lib/bdev/bdev_keep.h"
 #include "tests/unit/fake_lun.h"
 
 #define KEY 0xa0u

@@ -9,12 +9,12 @@
 #include "core.h"
 #include "fs/data/data_int.h"
 #include "fs/lock/cache.h"
-#include "fs/lock/handoff_int.h"
-#include "fs/lock/lease.h"
-#include "fs/lock/lease_move.h"
+#include "fs/handoff/handoff_int.h"
+#include "fs/lease/lease.h"
+#include "fs/lease/lease_move.h"
 #include "lease_rig.h"
-#include "lib/bdev_impl.h"
-#include "lib/bdev_keep.h"
+#include "lib/bdev/bdev_impl.h"
+#include "lib/bdev/bdev_keep.h"
 
 /* ---- tests ----------------------------------------------------------------------------- */
 

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "lib/lu.h"
+#include "lib/scsi/lu.h"
 
 static uint8_t page[512];
 static size_t len;

@@ -9,9 +9,10 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "tests/support/bdev_mem.h"
 #include "tests/unit/fake_lun.h"
 #include "tests/unit/tgt.h"
-#include "tools/lun/probe.h"
+#include "tools/csvadm/lun/probe.h"
 
 #define SIZE (64ull << 20)
 #define BLOCK 4096u

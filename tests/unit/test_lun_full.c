@@ -6,9 +6,9 @@
 #include <time.h>
 
 #include "iorig.h"
-#include "lib/bdev_impl.h"
-#include "lib/bdev_keep.h"
-#include "lib/scsi.h"
+#include "lib/bdev/bdev_impl.h"
+#include "lib/bdev/bdev_keep.h"
+#include "lib/scsi/scsi.h"
 
 #define BLOCK 4096u
 

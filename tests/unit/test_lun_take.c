@@ -12,8 +12,8 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "lib/lun.h"
-#include "lib/scsi.h"
+#include "lib/scsi/lun.h"
+#include "lib/scsi/scsi.h"
 #include "tests/unit/fake_lun.h"
 
 #define CLAIM 0xabcdefu

@@ -9,8 +9,8 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "lockd/daemon/facts.h"
-#include "tools/preflight.h"
+#include "lockd/vm/facts.h"
+#include "tools/csvadm/preflight.h"
 
 /* A VM of n1 that may go to n2, and all that is known about it. */
 struct stage {

@@ -12,7 +12,7 @@
 #include <sys/wait.h>
 #include <cmocka.h>
 
-#include "fs/lock/vm.h"
+#include "fs/lease/vm.h"
 #include "ranges_rig.h"
 
 /* As a process with F_SETLKW. */

@@ -10,9 +10,10 @@
 #include <time.h>
 #include <cmocka.h>
 
-#include "lib/bdev.h"
+#include "lib/bdev/bdev.h"
 #include "lib/env.h"
-#include "lib/record.h"
+#include "tests/support/bdev_mem.h"
+#include "tests/support/record.h"
 
 #define SIZE (16u << 20)
 #define BLOCK 4096u

@@ -18,6 +18,7 @@
 #include "fs/ctl/link.h"
 #include "lib/bug.h"
 #include "sock_lockd.h"
+#include "tests/support/bdev_mem.h"
 
 #define OWN_SLOT 0u
 #define OWN_LIFE 3u

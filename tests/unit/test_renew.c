@@ -6,6 +6,7 @@
 #include "fs/journal/journal.h"
 #include "fs/meta/lease.h"
 #include "fs/meta/renew.h"
+#include "tests/support/bdev_mem.h"
 #include "tests/unit/core.h"
 #include "tests/unit/findings.h"
 #include "tests/unit/vol.h"

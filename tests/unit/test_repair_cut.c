@@ -13,7 +13,7 @@
 
 #include "fs/disk/super.h"
 #include "lib/env.h"
-#include "lib/record.h"
+#include "tests/support/record.h"
 #include "repairs.h"
 #include "world.h"
 #include "wounds.h"

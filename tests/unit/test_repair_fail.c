@@ -14,7 +14,7 @@
 
 #include "core.h"
 #include "lib/env.h"
-#include "lib/record.h"
+#include "tests/support/record.h"
 #include "nomem.h"
 #include "repairs.h"
 #include "world.h"

@@ -14,6 +14,7 @@
 #include "fs/disk/geometry.h"
 #include "lib/env.h"
 #include "repairs.h"
+#include "tests/support/bdev_mem.h"
 #include "tools/check/overlay.h"
 #include "tools/repair/gate.h"
 #include "world.h"

@@ -15,7 +15,7 @@
 #include "fs/meta/lease.h"
 #include "fs/meta/renew.h"
 #include "lib/env.h"
-#include "lib/record.h"
+#include "tests/support/record.h"
 #include "repairs.h"
 #include "world.h"
 #include "wounds.h"

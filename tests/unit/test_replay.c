@@ -2,7 +2,7 @@
 /* Replay: versions, torn homes, gaps, cuts, damage. */
 #include "core.h"
 #include "fs/journal/journal_priv.h"
-#include "lib/bdev_keep.h"
+#include "lib/bdev/bdev_keep.h"
 
 #define N 6u
 

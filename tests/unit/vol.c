@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "fs/disk/super.h"
+#include "tests/support/bdev_mem.h"
 #include "vol.h"
 
 void vol_open(struct vol *v)

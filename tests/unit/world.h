@@ -3,7 +3,7 @@
 #ifndef CSV_TESTS_WORLD_H
 #define CSV_TESTS_WORLD_H
 
-#include "lib/bdev.h"
+#include "lib/bdev/bdev.h"
 
 struct world_file {
 	char path[320];

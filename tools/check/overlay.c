@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/bdev_impl.h"
-#include "lib/iov.h"
+#include "lib/bdev/bdev_impl.h"
+#include "lib/bdev/iov.h"
 #include "tools/check/overlay.h"
 
 #define PAGE 4096u

@@ -6,7 +6,7 @@
 #ifndef CSV_TOOLS_OVERLAY_H
 #define CSV_TOOLS_OVERLAY_H
 
-#include "lib/bdev.h"
+#include "lib/bdev/bdev.h"
 
 /* `below` stays the caller's and has to outlive the overlay. NOMEM. */
 enum csv_err csv_overlay_open(struct csv_bdev *below, struct csv_bdev **dev);

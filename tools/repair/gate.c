@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "csv/limits.h"
-#include "lib/bdev_impl.h"
-#include "lib/iov.h"
+#include "lib/bdev/bdev_impl.h"
+#include "lib/bdev/iov.h"
 
 struct gate {
 	struct csv_bdev dev;

@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Open files of this mount, by registry number: what the kernel gets as file handle is
+ * the number, never a pointer.  The kernel sends RELEASE after the last request that uses
+ * a handle, so one that was found stays valid for its request.
+ */
+#ifndef CSV_FUSE_HANDLE_H
+#define CSV_FUSE_HANDLE_H
+
+#include "csv/limits.h"
+#include "fs/data/io.h"
+#include "lib/list.h"
+
+struct csv_lease_ref; /* fs/lease */
+
+struct csv_handle {
+	struct csv_list link;           /* in its hash chain */
+	uint64_t id;
+	struct csv_iref ref;
+	struct csv_file *file;          /* held */
+	int flags;                      /* open(2)'s */
+	bool writable;
+	_Atomic bool image;             /* may become true later (fs/fuse/disk.h) */
+	uint32_t pid;                   /* thread group that opened it */
+	char vm[CSV_VMNAME_MAX + 1];    /* image: its VM then (fs/lease/vm.h) */
+	_Atomic bool revoked;           /* H5: its image has gone to another node; reads and writes fail, all else succeeds */
+	uint8_t revoked_by[16];         /* the handoff that has; under the table's lock */
+	_Atomic uint64_t last_io_ns;    /* image: CLOCK_MONOTONIC of the last acknowledged write; 0: none yet */
+	_Atomic uint64_t flushed_ns;    /* CLOCK_MONOTONIC of the last close(2) of one of its descriptors; 0: none yet */
+	_Atomic bool trace_first;       /* tell the next completion: the end of a handoff's blackout */
+	uint8_t handoff[16];            /* whose, */
+	uint64_t handoff_ns;            /* and when it ordered us to take up; both set before trace_first */
+	struct csv_lease_ref *lease;    /* write handle of an image: its share in the lease; a handoff may bring it */
+	bool uses;                      /* it has pinned use.I (fs/fuse/inuse.h) */
+	_Atomic bool idle;              /* writable, but it has given its share up (fs/fuse/backing.c) */
+	bool writes, bars_writers;      /* what QEMU's locks say; under the table's lock */
+	bool settling;                  /* a request is about to make it idle; under the table's lock */
+	bool closing;                   /* it brings none any more; under the table's lock */
+};
+
+struct csv_handles;
+enum csv_err csv_handles_new(struct csv_handles **t);
+void csv_handles_free(struct csv_handles *t);
+/* Gives it a number, from 1 on, never used again in this mount. */
+void csv_handle_add(struct csv_handles *t, struct csv_handle *h);
+struct csv_handle *csv_handle_find(struct csv_handles *t, uint64_t id); /* NULL: no such handle */
+void csv_handle_del(struct csv_handles *t, struct csv_handle *h);
+unsigned csv_handle_count(struct csv_handles *t);
+/* FLUSH: a descriptor of the handle is being closed.  If it is the last one, RELEASE follows. */
+void csv_handle_note_flush(struct csv_handle *h);
+/* Whether the handle is gone, or had a FLUSH within the last `ms` milliseconds. */
+bool csv_handle_may_be_closed(struct csv_handles *t, uint64_t id, unsigned ms);
+/*
+ * A write of the handle has been acknowledged: the trace of guest I/O from which a handoff's blackout is told.
+ * True: it was the first one after a handoff.
+ */
+bool csv_handle_note_io(struct csv_handle *h);
+/* CLOCK_MONOTONIC, ns, as wall clock, ns since 1970. */
+uint64_t csv_handle_wall_ns(uint64_t mono_ns);
+/* Calls fn for each / for this one, under the table's lock. */
+void csv_handle_each(struct csv_handles *t, void (*fn)(void *arg, struct csv_handle *h), void *arg);
+void csv_handle_with(struct csv_handles *t, struct csv_handle *h, void (*fn)(void *arg, struct csv_handle *h), void *arg);
+
+#endif

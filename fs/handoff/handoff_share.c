@@ -1,0 +1,142 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Files of a handoff that nobody may have open: its own shares keep their leases here, and who opens them is told. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "fs/handoff/handoff_int.h"
+#include "fs/lease/lease_move.h"
+#include "lib/thread.h"
+
+#define BACK_NS 5000000000ull /* more than QEMU needs from the return of its disks to opening them */
+
+struct close_op {
+	struct csv_op op;
+	struct csv_handoffs *hs;
+	struct csv_lease_ref *share;
+	struct csv_flag over;
+};
+
+static void close_fail(struct csv_op *op, enum csv_err err)
+{
+	struct close_op *c = csv_list_entry(op, struct close_op, op);
+
+	csv_lease_forget(c->hs->cfg.leases, op, c->share);
+	csv_flag_raise(&c->over);
+}
+
+static void close_run(struct csv_op *op)
+{
+	struct close_op *c = csv_list_entry(op, struct close_op, op);
+
+	if (csv_lease_close(c->hs->cfg.leases, op, c->share) == CSV_WAIT) {
+		csv_op_park(op);
+		return;
+	}
+	csv_op_done(op);
+	csv_flag_raise(&c->over);
+}
+
+static void close_share(struct csv_handoffs *hs, struct csv_lease_ref *share)
+{
+	struct close_op *c = calloc(1, sizeof(*c));
+
+	CSV_ASSERT(c);
+	c->hs = hs;
+	c->share = share;
+	csv_flag_init(&c->over);
+	csv_op_init(&c->op, hs->cfg.locks, close_run, close_fail);
+	close_run(&c->op);
+	csv_op_wait(&c->op, &c->over, UINT64_MAX);
+	csv_flag_destroy(&c->over);
+	free(c);
+}
+
+void csv_ho_take_shares(struct csv_handoffs *hs, struct ho_bundle *b)
+{
+	const struct csv_fs *fs = hs->cfg.fs;
+
+	if (b->src.slot != fs->slot || b->src.incarnation != fs->incarnation)
+		return;
+	for (unsigned i = 0; i < b->nfiles; i++) {
+		if (!b->file[i].share)
+			(void)csv_lease_share(hs->cfg.leases, b->file[i].ref, NULL, &b->file[i].share);
+	}
+}
+
+void csv_ho_drop_shares(struct csv_handoffs *hs, struct ho_bundle *b)
+{
+	for (unsigned i = 0; i < b->nfiles; i++) {
+		if (b->file[i].share)
+			close_share(hs, b->file[i].share);
+		b->file[i].share = NULL;
+	}
+}
+
+uint64_t csv_handoffs_brought(struct csv_handoffs *hs, uint64_t ino, uint8_t id[16])
+{
+	struct csv_list *pos;
+	uint64_t ns = 0;
+
+	pthread_mutex_lock(&hs->mutex);
+	csv_list_for_each(pos, &hs->bundles) {
+		const struct ho_bundle *b = csv_list_entry(pos, struct ho_bundle, link);
+
+		if (!b->here || !csv_ho_has(b, ino))
+			continue;
+		ns = b->ordered_ns;
+		memcpy(id, b->id, sizeof(b->id));
+	}
+	pthread_mutex_unlock(&hs->mutex);
+	return ns;
+}
+
+void csv_handoffs_closed(struct csv_handoffs *hs, uint64_t ino, uint64_t last_io_ns)
+{
+	struct csv_list *pos;
+
+	pthread_mutex_lock(&hs->mutex);
+	csv_list_for_each(pos, &hs->bundles) {
+		struct ho_bundle *b = csv_list_entry(pos, struct ho_bundle, link);
+
+		if (csv_ho_has(b, ino) && last_io_ns > b->closed_io_ns)
+			b->closed_io_ns = last_io_ns;
+	}
+	pthread_mutex_unlock(&hs->mutex);
+}
+
+bool csv_handoffs_may_return(struct csv_handoffs *hs, uint64_t ino, const char *vm)
+{
+	struct csv_list *pos;
+	bool may = false;
+
+	pthread_mutex_lock(&hs->mutex);
+	csv_list_for_each(pos, &hs->bundles) {
+		const struct ho_bundle *b = csv_list_entry(pos, struct ho_bundle, link);
+
+		may |= b->left && csv_ho_has(b, ino) && !strcmp(b->vm, vm);
+	}
+	pthread_mutex_unlock(&hs->mutex);
+	return may;
+}
+
+bool csv_ho_has(const struct ho_bundle *b, uint64_t ino)
+{
+	for (unsigned i = 0; i < b->nfiles; i++) {
+		if (b->file[i].ref.ino == ino)
+			return true;
+	}
+	return false;
+}
+
+bool csv_ho_waits_for_vm(struct csv_handoffs *hs, const struct ho_bundle *b)
+{
+	struct csv_env *env = hs->cfg.fs->env;
+
+	if (!b->back_ns || env->mono_ns(env) > b->back_ns + BACK_NS || csv_fs_state(hs->cfg.fs))
+		return false;
+	for (unsigned i = 0; i < b->nfiles; i++) {
+		if (b->file[i].share && !hs->cfg.opened(hs->cfg.arg, b->file[i].ref, NULL))
+			return true;
+	}
+	return false;
+}

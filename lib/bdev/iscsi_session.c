@@ -1,0 +1,421 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The session: log in, notice its loss, pump its events.
+ *
+ * libiscsi's automatic reconnect is off: it would resend everything at once, before
+ * anybody has looked whether this host is fenced.  Its time-outs are not used either:
+ * they do not run while it is disconnected, and a command that has timed out may
+ * still be executed by the target later.  The only way to be rid of a command is its
+ * answer or the end of its session.
+ */
+#include <errno.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "lib/env.h"
+#include "lib/bdev/iscsi_impl.h"
+
+uint64_t csv_iscsi_now(void)
+{
+	return csv_env_system()->mono_ns(NULL) / 1000000;
+}
+
+void csv_iscsi_note_lost(struct iscsi_dev *d, const char *reason)
+{
+	if (d->lost)
+		return;
+	d->lost = true;
+	snprintf(d->reason, sizeof(d->reason), "%s", reason);
+}
+
+void csv_iscsi_note_not_ready(struct iscsi_dev *d, uint64_t *since, const char *reason)
+{
+	if (!*since)
+		*since = csv_iscsi_now();
+	if (!d->leave_ms || *since < d->leave_ms)
+		d->leave_ms = *since;
+	if (!d->lost)
+		snprintf(d->reason, sizeof(d->reason), "the LUN is not accessible at %.60s: %s",
+			 d->name.portal[d->portal], reason);
+}
+
+/* Takes over what other threads have submitted. */
+static void take_incoming(struct iscsi_dev *d)
+{
+	uint64_t n;
+
+	while (read(d->wake, &n, sizeof(n)) < 0 && errno == EINTR)
+		;
+	pthread_mutex_lock(&d->lock);
+	while (!csv_list_empty(&d->incoming)) {
+		struct csv_list *l = d->incoming.next;
+
+		csv_list_del(l);
+		csv_list_push_back(&d->queue, l);
+	}
+	pthread_mutex_unlock(&d->lock);
+}
+
+static void nop_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
+{
+	struct iscsi_dev *d = arg;
+
+	d->nop_out = false;
+}
+
+/* Any byte is a sign of life: a long answer on a slow network ends late, and a ping's waits behind it. */
+static void heard(struct iscsi_dev *d)
+{
+	d->turn_ms = csv_iscsi_now();
+	d->silent_ms = 0;
+}
+
+/*
+ * A target that has been silent for a third of the patience is asked for a sign of life (NOP-Out); one that is silent
+ * to its end has lost the session.  A turn counts for a third at most: if this process, or the whole node, stood still,
+ * nobody has asked, and the answers that came meanwhile are read first.
+ */
+static void check_silence(struct iscsi_dev *d, uint64_t turn)
+{
+	unsigned patience = csv_iscsi_patience(d);
+
+	d->silent_ms += turn < patience / 3 ? turn : patience / 3;
+	if (d->silent_ms > patience)
+		csv_iscsi_note_lost(d, "the target does not answer");
+	else if (!d->nop_out && d->silent_ms >= patience / 3)
+		d->nop_out = iscsi_nop_out_async(d->ctx, nop_cb, NULL, 0, d) == 0;
+}
+
+/* The clock of a session.  One is lost too if the target answers, but keeps a command for three times silence_ms. */
+static void check_clock(struct iscsi_dev *d)
+{
+	uint64_t now = csv_iscsi_now(), turn = now - d->turn_ms;
+	struct iscsi_cmd *oldest = NULL;
+	uint64_t age;
+
+	d->turn_ms = now;
+	if (!d->up || d->lost)
+		return;
+	check_silence(d, turn);
+	if (d->lost || csv_list_empty(&d->inflight))
+		return;
+	oldest = csv_list_entry(d->inflight.next, struct iscsi_cmd, link);
+	age = now - oldest->sent_ms;
+	/* A reset by another host ends commands without an answer to us. */
+	if (age > 3ull * d->silence_ms ||
+	    (d->cleared_ms && oldest->sent_ms <= d->cleared_ms && now - d->cleared_ms > d->silence_ms / 3))
+		csv_iscsi_note_lost(d, "the target does not answer a command");
+}
+
+static int poll_events(struct iscsi_dev *d, struct pollfd *fds)
+{
+	fds[0] = (struct pollfd){ .fd = d->wake, .events = POLLIN };
+	fds[1] = (struct pollfd){ .fd = -1 };
+	if (!d->ctx || d->lost || iscsi_get_fd(d->ctx) < 0)
+		return 1;
+	fds[1].fd = iscsi_get_fd(d->ctx);
+	fds[1].events = (short)iscsi_which_events(d->ctx);
+	return 2;
+}
+
+/*
+ * A target whose Nagle algorithm is on sends the end of an answer when its beginning was acknowledged, and the kernel
+ * takes 40 ms for that where it hopes to send something along.  This holds until the kernel changes its mind.
+ */
+static void acknowledge(struct iscsi_dev *d)
+{
+	int yes = 1;
+
+	(void)setsockopt(iscsi_get_fd(d->ctx), IPPROTO_TCP, TCP_QUICKACK, &yes, sizeof(yes));
+}
+
+/*
+ * libiscsi tells a lost session in two ways: iscsi_service() fails, or, where it
+ * would reconnect by itself, it only cancels what is under way.  If the target asks
+ * for a logout, libiscsi logs out by itself and tells nobody.
+ */
+static void service(struct iscsi_dev *d, int revents)
+{
+	if (revents & POLLIN)
+		heard(d);
+	if (iscsi_service(d->ctx, revents) < 0 || iscsi_get_fd(d->ctx) < 0)
+		csv_iscsi_note_lost(d, "connection to the target lost");
+	else if (d->up && !iscsi_is_logged_in(d->ctx))
+		csv_iscsi_note_lost(d, "the target asked for a logout");
+	else if (revents & POLLIN)
+		acknowledge(d);
+}
+
+void csv_iscsi_pump(struct iscsi_dev *d, unsigned ms)
+{
+	struct pollfd fds[2];
+	int n;
+
+	take_incoming(d);
+	csv_iscsi_issue(d);
+	n = poll_events(d, fds);
+	/* Delayed commands and the clock want a look now and then. */
+	if (ms > 100 && (d->nop_out || !csv_list_empty(&d->inflight)))
+		ms = 100;
+	if (ms > CSV_SCSI_DELAY_MS && !csv_list_empty(&d->retry))
+		ms = CSV_SCSI_DELAY_MS;
+	if (poll(fds, (nfds_t)n, (int)ms) > 0) {
+		if (fds[0].revents)
+			take_incoming(d);
+		if (n > 1 && fds[1].revents)
+			service(d, fds[1].revents);
+	}
+	check_clock(d);
+	csv_iscsi_issue(d);
+}
+
+void csv_iscsi_rest(struct iscsi_dev *d, unsigned ms)
+{
+	uint64_t until = csv_iscsi_now() + ms, now;
+
+	while ((now = csv_iscsi_now()) < until)
+		csv_iscsi_pump(d, (unsigned)(until - now));
+}
+
+void csv_iscsi_drop(struct iscsi_dev *d)
+{
+	struct csv_list *l;
+
+	if (!d->ctx)
+		return;
+	if (d->up) {
+		csv_list_for_each(l, &d->inflight)
+			if (csv_list_entry(l, struct iscsi_cmd, link)->op != CSV_IO_READ)
+				d->unknown_writes = true;
+		csv_bdev_generation_bump(&d->dev);
+		d->lost_ms = csv_iscsi_now() - d->silent_ms;
+	}
+	d->gate = false;
+	d->lost = true; /* call-backs of cancelled commands must not start anything */
+	iscsi_destroy_context(d->ctx);
+	csv_iscsi_reclaim(d);
+	d->ctx = NULL;
+	d->leave_ms = 0;
+	d->up = false;
+	d->lost = false;
+	d->nop_out = false;
+	d->cleared_ms = 0;
+}
+
+static void login_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
+{
+	struct iscsi_dev *d = arg;
+
+	d->login_done = true;
+	d->login_status = status;
+	snprintf(d->login_error, sizeof(d->login_error), "%s", iscsi_get_error(ctx));
+}
+
+static struct iscsi_context *new_context(struct iscsi_dev *d)
+{
+	struct iscsi_context *ctx = iscsi_create_context(d->initiator);
+
+	if (!ctx)
+		return NULL;
+	iscsi_set_noautoreconnect(ctx, 1);
+	iscsi_set_session_type(ctx, ISCSI_SESSION_NORMAL);
+	iscsi_set_targetname(ctx, d->name.target);
+	iscsi_set_isid_random(ctx, d->isid >> 8, d->isid & 0xff);
+	if (d->chap.n)
+		iscsi_set_initiator_username_pwd(ctx, d->chap.account[d->chap.current].user,
+						 d->chap.account[d->chap.current].secret);
+	return ctx;
+}
+
+/* Waits for login_cb(); false: time is up or libiscsi gave up. */
+static bool wait_login(struct iscsi_dev *d, uint64_t deadline)
+{
+	d->login_done = false;
+	while (!d->login_done) {
+		uint64_t now = csv_iscsi_now();
+
+		if (d->lost || now >= deadline)
+			return false;
+		csv_iscsi_pump(d, deadline - now > 200 ? 200 : (unsigned)(deadline - now));
+	}
+	return true;
+}
+
+/* The part of libiscsi's text that says something: after its own framing, without the newline. */
+static const char *reason_of(struct iscsi_dev *d)
+{
+	char *p = strstr(d->login_error, "socket error ");
+
+	d->login_error[strcspn(d->login_error, "\n")] = 0;
+	p = p ? p + strlen("socket error ") : d->login_error;
+	p[strcspn(p, "(")] = 0;
+	return p[0] ? p : "no answer";
+}
+
+static enum csv_err unreachable(struct iscsi_dev *d, const char *portal, const char *reason, struct csv_why *why)
+{
+	return csv_fail(why, CSV_UNREACH, "check that the target runs and that the network to it is up",
+			"cannot reach the iSCSI target %.64s at %.60s: %.60s", d->name.target, portal, reason);
+}
+
+/* Login status class and detail, RFC 7143 11.13.5, which libiscsi gives as the last number of its text. */
+static int login_status(const struct iscsi_dev *d)
+{
+	const char *open = strrchr(d->login_error, '(');
+
+	return open ? atoi(open + 1) : 0;
+}
+
+/* libiscsi knows "moved temporarily" as a redirect, and reports "moved permanently" as an error. */
+static bool redirected(struct iscsi_dev *d)
+{
+	return d->login_status == SCSI_STATUS_REDIRECT ||
+	       (d->login_status != SCSI_STATUS_GOOD && login_status(d) >> 8 == 1 &&
+		iscsi_get_target_address(d->ctx)[0]);
+}
+
+/* The user is not named: in a file of the oldest format that word could be part of the secret. */
+static enum csv_err not_authenticated(struct iscsi_dev *d, const char *portal, struct csv_why *why)
+{
+	if (!d->chap.n)
+		return csv_fail(
+		    why, CSV_ACCESS,
+		    "write user = USER and secret = SECRET into /etc/csvfs/chap/NAME (mode 0600) and append ?chap=NAME",
+		    "the iSCSI target %.64s at %.60s requires CHAP", d->name.target, portal);
+	return csv_fail(why, CSV_ACCESS, "check the lines user = USER and secret = SECRET against the target's account",
+			"the iSCSI target %.64s at %.40s refuses the CHAP account in /etc/csvfs/chap/%s",
+			d->name.target, portal, d->name.chap);
+}
+
+static enum csv_err refused(struct iscsi_dev *d, const char *portal, struct csv_why *why)
+{
+	switch (login_status(d)) {
+	case 0x0201:
+		return not_authenticated(d, portal, why);
+	case 0x0202:
+		return csv_fail(why, CSV_ACCESS, "check initiator name and CHAP secret against the target's list",
+				"the iSCSI target %.64s at %.60s refuses %.60s", d->name.target, portal, d->initiator);
+	case 0x0203:
+		return csv_fail(why, CSV_NOENT, "check the IQN", "there is no iSCSI target %.100s at %.60s",
+				d->name.target, portal);
+	default:
+		return unreachable(d, portal, reason_of(d), why);
+	}
+}
+
+/* One connection and login; REDIRECT leaves the new address in `to`. */
+static enum csv_err attempt(struct iscsi_dev *d, const char *portal, uint64_t deadline, char *to, size_t size,
+			    struct csv_why *why)
+{
+	d->login_error[0] = 0;
+	d->ctx = new_context(d);
+	if (!d->ctx)
+		return csv_fail(why, CSV_NOMEM, NULL, "out of memory");
+	if (iscsi_connect_async(d->ctx, portal, login_cb, d)) {
+		snprintf(d->login_error, sizeof(d->login_error), "%s", iscsi_get_error(d->ctx));
+		return unreachable(d, portal, reason_of(d), why);
+	}
+	if (!wait_login(d, deadline) || d->login_status != SCSI_STATUS_GOOD)
+		return unreachable(d, portal, reason_of(d), why);
+	if (iscsi_login_async(d->ctx, login_cb, d) || !wait_login(d, deadline))
+		return unreachable(d, portal, "it does not answer the login", why);
+	if (redirected(d))
+		snprintf(to, size, "%s", iscsi_get_target_address(d->ctx));
+	else if (d->login_status != SCSI_STATUS_GOOD)
+		return refused(d, portal, why);
+	return CSV_OK;
+}
+
+/* attempt() with each account that the CHAP file can mean. */
+static enum csv_err attempt_accounts(struct iscsi_dev *d, const char *portal, uint64_t deadline, char *to, size_t size,
+				     struct csv_why *why)
+{
+	for (unsigned tried = 1;; tried++) {
+		struct csv_why here;
+		enum csv_err err;
+
+		csv_why_init(&here);
+		err = attempt(d, portal, deadline, to, size, &here);
+		if (err == CSV_ACCESS && d->chap.n > 1)
+			d->chap.current = (d->chap.current + 1) % d->chap.n;
+		if (err != CSV_ACCESS || tried >= d->chap.n)
+			return err == CSV_OK ? err : csv_fail(why, err, here.hint, "%s", here.text);
+		csv_iscsi_drop(d);
+	}
+}
+
+/* The address itself: a name, or a portal that redirects, may lead elsewhere the next time. */
+static void note_peer(struct iscsi_dev *d)
+{
+	struct sockaddr_storage addr;
+	socklen_t len = sizeof(addr);
+	char host[64], port[8];
+
+	d->peer[0] = 0;
+	if (!getpeername(iscsi_get_fd(d->ctx), (struct sockaddr *)&addr, &len) &&
+	    !getnameinfo((struct sockaddr *)&addr, len, host, sizeof(host), port, sizeof(port),
+			 NI_NUMERICHOST | NI_NUMERICSERV))
+		snprintf(d->peer, sizeof(d->peer), "%s %s", host, port);
+}
+
+void csv_iscsi_open_gate(struct iscsi_dev *d)
+{
+	d->unknown_writes = false;
+	snprintf(d->writes_at, sizeof(d->writes_at), "%s", d->peer);
+	d->gate = true;
+}
+
+bool csv_iscsi_left_elsewhere(const struct iscsi_dev *d)
+{
+	return d->unknown_writes && (!d->peer[0] || strcmp(d->peer, d->writes_at) != 0);
+}
+
+enum csv_err csv_iscsi_login(struct iscsi_dev *d, int index, uint64_t deadline, struct csv_why *why)
+{
+	const char *portal = d->name.portal[index], *text;
+	char from[256], to[256] = "";
+	enum csv_err err;
+
+	d->portal = index;
+	snprintf(from, sizeof(from), "%s", portal);
+	for (int hops = 0; hops < 3; hops++) {
+		d->lost = false;
+		to[0] = 0;
+		err = attempt_accounts(d, from, deadline, to, sizeof(to), why);
+		if (err != CSV_OK || !to[0])
+			break;
+		csv_iscsi_drop(d);
+		snprintf(from, sizeof(from), "%s", to);
+	}
+	if (err == CSV_OK && to[0])
+		err = unreachable(d, portal, "it redirects in a circle", why);
+	if (err == CSV_OK) {
+		d->up = true;
+		note_peer(d);
+		heard(d);
+		__atomic_fetch_add(&d->dev.stats.sessions, 1, __ATOMIC_RELAXED);
+		err = csv_iscsi_test_ready(d, true, &text);
+		if (err != CSV_OK)
+			csv_fail(why, err, "check the LUN's number and its state on the target",
+				 "LUN %d of %.64s at %.60s is not ready: %s", d->name.lun, d->name.target, from, text);
+	}
+	if (err != CSV_OK)
+		csv_iscsi_drop(d);
+	return err;
+}
+
+void csv_iscsi_logout(struct iscsi_dev *d)
+{
+	uint64_t deadline = csv_iscsi_now() + 1000;
+
+	if (d->up && !d->lost && iscsi_logout_async(d->ctx, login_cb, d) == 0)
+		wait_login(d, deadline);
+	csv_iscsi_drop(d);
+}

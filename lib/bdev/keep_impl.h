@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Parts of the device that keeps unflushed writes (bdev_keep.h):
+ *
+ *   bdev_keep.c   open, close, and the operations that are only passed on
+ *   keep_io.c     requests, and the thread that sends copies again
+ *   keep_store.c  the copies
+ *   keep_mode.c   whether the LUN has a write cache
+ */
+#ifndef CSV_LIB_KEEP_IMPL_H
+#define CSV_LIB_KEEP_IMPL_H
+
+#include "lib/bdev/bdev_impl.h"
+#include "lib/bdev/bdev_keep.h"
+#include "lib/bdev/keep_store.h"
+
+struct keep_dev;
+
+enum keep_mode {
+	KEEP_MODE_UNKNOWN,   /* no answer now; a reserved LUN answers only hosts that are registered */
+	KEEP_MODE_CACHE,     /* WCE=1, or a device that cannot tell */
+	KEEP_MODE_THROUGH,   /* WCE=0 */
+};
+
+struct keep_req {
+	struct csv_list link; /* waiting, or writing */
+	struct keep_dev *k;
+	struct csv_io *user;  /* NULL: the device's own flush */
+	struct csv_io io;     /* what the device below sees */
+	size_t pages;         /* write: the room that its copy may need */
+	uint64_t covers;      /* flush: keep_dev.seq when it was sent */
+	unsigned tries;       /* flush: how often a cache loss has made it worthless */
+	enum csv_err err;     /* of a waiting request that is to fail without being sent */
+};
+
+struct keep_dev {
+	struct csv_bdev dev;
+	struct csv_bdev_ops ops; /* has only the operations that the device below has */
+	struct csv_bdev *below;
+	pthread_t thread;
+
+	pthread_mutex_t lock;    /* covers everything below; never held while a request is sent or answered */
+	pthread_cond_t wake;     /* for the thread */
+	struct keep_store store;
+	size_t reserved;         /* pages promised to writes in flight */
+	struct csv_list waiting; /* requests that could not be sent at once, in their order */
+	struct csv_list writing; /* writes and discards in flight */
+	unsigned inflight;       /* requests of any kind */
+	uint64_t seq;            /* number of acknowledged writes */
+	uint64_t generation;     /* of the device below, when the copies were last sent */
+	bool behind;             /* the target may lack copies even in that generation: sending or flushing them failed */
+	bool resending;          /* no request is sent */
+	struct keep_req own_flush;
+	bool own_flushing, want_flush;
+
+	bool write_through;      /* the LUN said WCE=0 when it last answered */
+	bool unsure;             /* it has not answered since: writes are kept meanwhile */
+	uint64_t unkept;         /* seq of the last write that has no copy because of that */
+	uint64_t confirmed;      /* writes without a copy are known to be durable up to this seq */
+	bool suspect;            /* a possible loss has met unconfirmed writes; the next answer decides */
+
+	uint64_t resent;         /* these three: see csv_keep_status */
+	bool had_error, lost;
+	bool closing;
+};
+
+/* ---- keep_io.c ---- */
+void keep_submit(struct csv_bdev *dev, struct csv_io *io);
+void *keep_thread(void *arg);
+
+/* ---- keep_mode.c ---- */
+/* Asks the LUN, and waits. */
+enum keep_mode keep_ask_mode(struct csv_bdev *dev);
+
+#endif

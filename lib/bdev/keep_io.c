@@ -1,0 +1,378 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Requests to the device that keeps unflushed writes (J4).
+ *
+ * A request normally goes to the device below at once, in the caller's thread.  A write is copied when it has
+ * succeeded, and a flush drops the copies that it covers.  When the generation below has grown:
+ *
+ *  1. New requests wait.  A flush that ends now proves nothing, so it waits with them.
+ *  2. The requests in flight end.  The back end has sent them again itself, after checking that this node is not
+ *     fenced (F2).  Each write among them replaces the older copies of its sectors.
+ *  3. The copies are sent.  There is only one for each sector, the newest, and nothing else is in flight, so no
+ *     write can overtake another.
+ *  4. The waiting requests go on.
+ *
+ * If 3 fails, the waiting flushes fail.  The copies stay, and each later flush begins with 1 again.
+ *
+ * Reads get the copies laid over them, because the kernel's disks report a loss only at the next flush.  A read that
+ * has met lost data always finds its copies: only a successful flush drops them, and step 2 comes before that.
+ *
+ * A write-through LUN needs no copies, but its setting can change without notice.  So writes without a copy count as
+ * durable only after a flush, or after the LUN has said again that it has no cache; it is asked once a second.  If it
+ * turns up with a cache after a possible loss, such writes may be gone, and the device fails for good.
+ */
+#include <stdlib.h>
+
+#include "lib/env.h"
+#include "lib/bdev/keep_impl.h"
+#include "lib/thread.h"
+
+#define TICK_NS 1000000000ull
+#define FLUSH_TRIES 32u /* a target that loses its cache at every flush will never take these writes */
+
+static void on_done(struct csv_io *io, enum csv_err err);
+
+/* ---- when a request may be sent; lock held ---------------------------------------------------- */
+
+static bool cache_lost(struct keep_dev *k)
+{
+	return csv_bdev_generation(k->below) != k->generation;
+}
+
+static bool modifies(const struct keep_req *req)
+{
+	return req->io.op == CSV_IO_WRITE || req->io.op == CSV_IO_DISCARD;
+}
+
+static bool has_room(const struct keep_dev *k, const struct keep_req *req)
+{
+	return k->store.used + k->reserved + req->pages <= k->store.room;
+}
+
+/* Two writes to one sector go one after the other.  Otherwise the copy could be of one, and the LUN have the other. */
+static bool overlaps_inflight(struct keep_dev *k, const struct keep_req *req)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &k->writing) {
+		const struct csv_io *other = &csv_list_entry(pos, struct keep_req, link)->io;
+
+		if (other->off < req->io.off + req->io.len && req->io.off < other->off + other->len)
+			return true;
+	}
+	return false;
+}
+
+static bool may_send(struct keep_dev *k, const struct keep_req *req)
+{
+	if (k->resending || cache_lost(k))
+		return false;
+	if (req->io.op == CSV_IO_FLUSH)
+		return !k->behind;
+	return !modifies(req) || (has_room(k, req) && !overlaps_inflight(k, req));
+}
+
+/* Why the request is to fail without being sent, if it is. */
+static enum csv_err refusal(struct keep_dev *k, const struct keep_req *req)
+{
+	if (k->lost)
+		return CSV_IO;
+	return modifies(req) && csv_bdev_stopped(&k->dev) ? CSV_WITHDRAWN : req->err;
+}
+
+/* The copies cannot be made durable now.  That is the answer for waiting flushes, and for writes that need room. */
+static void fail_dependents(struct keep_dev *k, enum csv_err err)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &k->waiting) {
+		struct keep_req *req = csv_list_entry(pos, struct keep_req, link);
+
+		if (req->io.op == CSV_IO_FLUSH || !has_room(k, req))
+			req->err = err;
+	}
+}
+
+/* ---- sending and answering -------------------------------------------------------------------- */
+
+/* These two are called with the lock, and release it. */
+static void send_unlock(struct keep_dev *k, struct keep_req *req)
+{
+	k->inflight++;
+	k->reserved += req->pages;
+	req->covers = k->seq;
+	if (modifies(req))
+		csv_list_push_back(&k->writing, &req->link);
+	pthread_mutex_unlock(&k->lock);
+	csv_bdev_count(&k->dev, &req->io);
+	csv_bdev_submit(k->below, &req->io);
+}
+
+static void answer_unlock(struct keep_dev *k, struct keep_req *req, enum csv_err err)
+{
+	struct csv_io *user = req->user;
+
+	if (err != CSV_OK && (req->io.op == CSV_IO_WRITE || req->io.op == CSV_IO_FLUSH))
+		k->had_error = true;
+	if (!user) {
+		k->own_flushing = k->want_flush = false;
+		if (err != CSV_OK)
+			fail_dependents(k, err);
+	}
+	pthread_mutex_unlock(&k->lock);
+	if (user) {
+		free(req);
+		user->done(user, err);
+	}
+}
+
+static void wrote(struct keep_dev *k, const struct keep_req *req)
+{
+	k->seq++;
+	if (req->io.flags & CSV_IO_FUA) {
+		keep_store_drop_range(&k->store, req->io.off, req->io.len);
+	} else if (k->write_through && !k->unsure && !cache_lost(k)) {
+		keep_store_drop_range(&k->store, req->io.off, req->io.len);
+		k->unkept = k->seq;
+	} else {
+		keep_store_put(&k->store, &req->io, k->seq);
+		k->want_flush |= k->store.used > k->store.room / 2;
+	}
+}
+
+/* False: the flush proves nothing, and has to be made again. */
+static bool flushed(struct keep_dev *k, struct keep_req *req, enum csv_err *err)
+{
+	if (*err != CSV_OK) {
+		k->behind = true; /* the target may have thrown away what it could not write */
+		return true;
+	}
+	if (cache_lost(k) || k->behind) {
+		*err = CSV_IO;
+		return ++req->tries == FLUSH_TRIES;
+	}
+	keep_store_drop_until(&k->store, req->covers);
+	if (k->confirmed < req->covers)
+		k->confirmed = req->covers;
+	return true;
+}
+
+static void on_done(struct csv_io *io, enum csv_err err)
+{
+	struct keep_req *req = csv_list_entry(io, struct keep_req, io);
+	struct keep_dev *k = req->k;
+	bool over = true;
+
+	pthread_mutex_lock(&k->lock);
+	csv_list_del(&req->link);
+	k->inflight--;
+	k->reserved -= req->pages;
+	switch (io->op) {
+	case CSV_IO_READ:
+		if (err == CSV_OK)
+			keep_store_overlay(&k->store, io);
+		break;
+	case CSV_IO_WRITE:
+		if (err == CSV_OK)
+			wrote(k, req);
+		break;
+	case CSV_IO_DISCARD:
+		keep_store_drop_range(&k->store, io->off, io->len);
+		break;
+	case CSV_IO_FLUSH:
+		over = flushed(k, req, &err);
+		break;
+	}
+	if (!over)
+		csv_list_push_front(&k->waiting, &req->link);
+	if (!csv_list_empty(&k->waiting) || (k->want_flush && !k->own_flushing) || cache_lost(k) || k->resending ||
+	    k->closing)
+		pthread_cond_signal(&k->wake);
+	if (over)
+		answer_unlock(k, req, err);
+	else
+		pthread_mutex_unlock(&k->lock);
+}
+
+static void init_request(struct keep_dev *k, struct keep_req *req, struct csv_io *user)
+{
+	*req = (struct keep_req){ .k = k, .user = user, .io = { .op = CSV_IO_FLUSH } };
+	csv_list_init(&req->link);
+	if (user)
+		req->io = *user;
+	req->io.done = on_done;
+	if (req->io.op != CSV_IO_WRITE)
+		return;
+	/* Room frees up by halves, so a larger write might wait for ever.  It is made durable instead. */
+	if (keep_store_need(&req->io) > k->store.room / 2)
+		req->io.flags |= CSV_IO_FUA;
+	if (!(req->io.flags & CSV_IO_FUA))
+		req->pages = keep_store_need(&req->io);
+}
+
+void keep_submit(struct csv_bdev *dev, struct csv_io *io)
+{
+	struct keep_dev *k = (struct keep_dev *)dev;
+	enum csv_err err = csv_bdev_check(dev, io, false);
+	struct keep_req *req = err == CSV_OK ? malloc(sizeof(*req)) : NULL;
+
+	if (!req) {
+		pthread_mutex_lock(&k->lock);
+		k->had_error = true;
+		pthread_mutex_unlock(&k->lock);
+		io->done(io, err == CSV_OK ? CSV_NOMEM : err);
+		return;
+	}
+	init_request(k, req, io);
+	pthread_mutex_lock(&k->lock);
+	err = refusal(k, req);
+	if (err != CSV_OK) {
+		answer_unlock(k, req, err);
+	} else if ((csv_list_empty(&k->waiting) || !modifies(req)) && may_send(k, req)) {
+		send_unlock(k, req);
+	} else {
+		csv_list_push_back(&k->waiting, &req->link);
+		pthread_cond_signal(&k->wake);
+		pthread_mutex_unlock(&k->lock);
+	}
+}
+
+/* ---- the thread; lock held, but released for every wait ----------------------------------------- */
+
+static bool has_unconfirmed(const struct keep_dev *k)
+{
+	return k->unkept > k->confirmed;
+}
+
+static void ask_cache_mode(struct keep_dev *k)
+{
+	uint64_t seq = k->seq;
+	enum keep_mode mode;
+
+	pthread_mutex_unlock(&k->lock);
+	mode = keep_ask_mode(k->below);
+	pthread_mutex_lock(&k->lock);
+	k->unsure = mode == KEEP_MODE_UNKNOWN;
+	if (k->unsure)
+		return;
+	if (mode == KEEP_MODE_THROUGH && k->write_through)
+		k->confirmed = k->confirmed > seq ? k->confirmed : seq;
+	else
+		k->lost |= k->suspect;
+	k->suspect = false;
+	k->write_through = mode == KEEP_MODE_THROUGH;
+	k->want_flush |= !k->write_through && has_unconfirmed(k);
+}
+
+/* Steps 1 to 3. */
+static void resend(struct keep_dev *k)
+{
+	enum csv_err err = CSV_OK;
+	uint64_t generation, bytes = 0;
+
+	k->resending = true;
+	while (k->inflight)
+		pthread_cond_wait(&k->wake, &k->lock);
+	generation = csv_bdev_generation(k->below);
+	k->suspect |= has_unconfirmed(k);
+	if (!csv_bdev_stopped(&k->dev))
+		ask_cache_mode(k);
+	if (k->store.used && !k->lost) {
+		pthread_mutex_unlock(&k->lock);
+		err = keep_store_send(&k->store, k->below, &k->dev, &bytes);
+		pthread_mutex_lock(&k->lock);
+	}
+	k->resent += bytes;
+	k->generation = generation;
+	k->behind = err != CSV_OK;
+	k->resending = false;
+	if (err != CSV_OK)
+		fail_dependents(k, err);
+}
+
+static void queue_own_flush(struct keep_dev *k)
+{
+	k->own_flushing = true;
+	init_request(k, &k->own_flush, NULL);
+	csv_list_push_front(&k->waiting, &k->own_flush.link);
+}
+
+/*
+ * Step 4, for one request.  False: none can go on now.  Reads and flushes pass a write that has to wait; writes do not,
+ * so that a large one gets its turn.
+ */
+static bool serve_waiting(struct keep_dev *k)
+{
+	bool write_waits = false;
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &k->waiting) {
+		struct keep_req *req = csv_list_entry(pos, struct keep_req, link);
+		enum csv_err err = refusal(k, req);
+
+		if (err != CSV_OK || (!(write_waits && modifies(req)) && may_send(k, req))) {
+			csv_list_del(&req->link);
+			if (err != CSV_OK)
+				answer_unlock(k, req, err);
+			else
+				send_unlock(k, req);
+			pthread_mutex_lock(&k->lock);
+			return true;
+		}
+		if (req->io.op == CSV_IO_FLUSH) {
+			resend(k);
+			return true;
+		}
+		write_waits |= modifies(req);
+		k->want_flush |= k->store.used && !has_room(k, req);
+	}
+	return false;
+}
+
+/* False: there is nothing to do. */
+static bool step(struct keep_dev *k)
+{
+	if (serve_waiting(k))
+		return true;
+	if (cache_lost(k) && !k->lost && !(k->closing && csv_list_empty(&k->waiting)))
+		resend(k);
+	else if (k->want_flush && !k->own_flushing)
+		queue_own_flush(k);
+	else
+		return false;
+	return true;
+}
+
+/* Once a second.  `idle`: nothing was written since the last time. */
+static void tick(struct keep_dev *k, bool idle)
+{
+	if (idle)
+		keep_store_shrink(&k->store);
+	if (k->closing || csv_bdev_stopped(&k->dev))
+		return;
+	if (k->suspect || (k->unsure && !idle) || (k->write_through && has_unconfirmed(k)))
+		ask_cache_mode(k);
+}
+
+void *keep_thread(void *arg)
+{
+	struct keep_dev *k = arg;
+	uint64_t next_tick = csv_env_system()->mono_ns(NULL) + TICK_NS, seq_at_tick = 0;
+
+	pthread_mutex_lock(&k->lock);
+	while (!k->closing || k->inflight || !csv_list_empty(&k->waiting)) {
+		struct timespec until = csv_mono_timespec(next_tick);
+
+		if (csv_env_system()->mono_ns(NULL) >= next_tick) {
+			bool idle = k->seq == seq_at_tick;
+
+			seq_at_tick = k->seq;
+			tick(k, idle);
+			next_tick = csv_env_system()->mono_ns(NULL) + TICK_NS;
+		} else if (!step(k)) {
+			pthread_cond_timedwait(&k->wake, &k->lock, &until);
+		}
+	}
+	pthread_mutex_unlock(&k->lock);
+	return NULL;
+}

@@ -1,0 +1,252 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The copies of unflushed writes. */
+#include "lib/bdev/keep_store.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+
+#include "lib/bdev/iov.h"
+#include "lib/log.h"
+
+#define SECTOR 512u
+#define SEND_BYTES (1u << 20) /* size of the buffer in which neighbouring copies are joined for sending */
+
+struct keep_page {
+	struct csv_list link;	/* by_age or unused */
+	struct keep_page *next; /* in its hash chain */
+	uint64_t number;	/* offset on the LUN / KEEP_PAGE */
+	uint64_t seq;		/* of the last write to it */
+	unsigned valid;		/* one bit for each sector that it holds; never 0 while in use */
+};
+
+enum csv_err keep_store_init(struct keep_store *s, size_t bytes)
+{
+	void *data;
+
+	*s = (struct keep_store){ .room = bytes / KEEP_PAGE };
+	csv_list_init(&s->by_age);
+	csv_list_init(&s->unused);
+	data = mmap(NULL, s->room * KEEP_PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	s->data = data == MAP_FAILED ? NULL : data;
+	s->pages = calloc(s->room, sizeof(*s->pages));
+	s->hash = calloc(s->room, sizeof(struct keep_page *));
+	if (s->data && s->pages && s->hash)
+		return CSV_OK;
+	keep_store_destroy(s);
+	return CSV_NOMEM;
+}
+
+void keep_store_destroy(struct keep_store *s)
+{
+	if (s->data)
+		munmap(s->data, s->room * KEEP_PAGE);
+	free(s->pages);
+	free(s->hash);
+}
+
+void keep_store_shrink(struct keep_store *s)
+{
+	if (s->used || !s->touched)
+		return;
+	madvise(s->data, s->room * KEEP_PAGE, MADV_DONTNEED);
+	csv_list_init(&s->unused);
+	s->touched = 0;
+}
+
+/* ---- pages ---------------------------------------------------------------------------------- */
+
+static unsigned char *data_of(const struct keep_store *s, const struct keep_page *p)
+{
+	return s->data + (size_t)(p - s->pages) * KEEP_PAGE;
+}
+
+/* The link that points to this page, or the end of its chain. */
+static struct keep_page **link_to(const struct keep_store *s, uint64_t number)
+{
+	struct keep_page **at = &s->hash[(number * 0x9e3779b97f4a7c15ull >> 32) % s->room];
+
+	while (*at && (*at)->number != number)
+		at = &(*at)->next;
+	return at;
+}
+
+/* Finds or makes the page, and takes it off its list. */
+static struct keep_page *take_page(struct keep_store *s, uint64_t number)
+{
+	struct keep_page **at = link_to(s, number), *p = *at;
+
+	if (p) {
+		csv_list_del(&p->link);
+		return p;
+	}
+	CSV_ASSERT(s->used < s->room);
+	if (csv_list_empty(&s->unused)) {
+		p = &s->pages[s->touched++];
+	} else {
+		p = csv_list_entry(s->unused.next, struct keep_page, link);
+		csv_list_del(&p->link);
+	}
+	*p = (struct keep_page){ .number = number };
+	*at = p;
+	s->used++;
+	return p;
+}
+
+static void drop_page(struct keep_store *s, struct keep_page *p)
+{
+	*link_to(s, p->number) = p->next;
+	csv_list_del(&p->link);
+	csv_list_push_front(&s->unused, &p->link);
+	s->used--;
+}
+
+/* The sectors of a page that lie in [off, off + len), as bits. */
+static unsigned sectors_in(uint64_t number, uint64_t off, uint64_t len)
+{
+	uint64_t start = number * KEEP_PAGE, end = start + KEEP_PAGE;
+	uint64_t from = off > start ? off : start, to = off + len < end ? off + len : end;
+
+	return from < to ? ((1u << (to - from) / SECTOR) - 1) << (from - start) / SECTOR : 0;
+}
+
+/* Takes the first run of sectors out of *bits, which is not 0.  Returns its length; *at: its offset in the page. */
+static size_t next_run(unsigned *bits, size_t *at)
+{
+	unsigned first = (unsigned)__builtin_ctz(*bits), n = (unsigned)__builtin_ctz(~(*bits >> first));
+
+	*bits &= ~(((1u << n) - 1) << first);
+	*at = (size_t)first * SECTOR;
+	return (size_t)n * SECTOR;
+}
+
+/* ---- requests ------------------------------------------------------------------------------- */
+
+static size_t pages_in(uint64_t off, uint64_t len)
+{
+	return len ? (size_t)((off + len - 1) / KEEP_PAGE - off / KEEP_PAGE + 1) : 0;
+}
+
+size_t keep_store_need(const struct csv_io *write)
+{
+	return pages_in(write->off, write->len);
+}
+
+void keep_store_put(struct keep_store *s, const struct csv_io *write, uint64_t seq)
+{
+	for (size_t i = 0; i < pages_in(write->off, write->len); i++) {
+		struct keep_page *p = take_page(s, write->off / KEEP_PAGE + i);
+		unsigned bits = sectors_in(p->number, write->off, write->len);
+		size_t at, len;
+
+		p->valid |= bits;
+		p->seq = seq;
+		csv_list_push_back(&s->by_age, &p->link);
+		len = next_run(&bits, &at);
+		csv_iov_gather(write->iov, write->niov, p->number * KEEP_PAGE + at - write->off, data_of(s, p) + at,
+			       len);
+	}
+}
+
+void keep_store_overlay(const struct keep_store *s, const struct csv_io *read)
+{
+	for (size_t i = 0; s->used && i < pages_in(read->off, read->len); i++) {
+		const struct keep_page *p = *link_to(s, read->off / KEEP_PAGE + i);
+		unsigned bits = p ? p->valid & sectors_in(p->number, read->off, read->len) : 0;
+
+		while (bits) {
+			size_t at, len = next_run(&bits, &at);
+
+			csv_iov_scatter(read->iov, read->niov, p->number * KEEP_PAGE + at - read->off,
+					data_of(s, p) + at, len);
+		}
+	}
+}
+
+static void drop_sectors(struct keep_store *s, struct keep_page *p, uint64_t off, uint64_t len)
+{
+	p->valid &= ~sectors_in(p->number, off, len);
+	if (!p->valid)
+		drop_page(s, p);
+}
+
+void keep_store_drop_range(struct keep_store *s, uint64_t off, uint64_t len)
+{
+	struct csv_list *pos, *tmp;
+
+	/* A discard can span terabytes, so walk whichever is shorter. */
+	if (pages_in(off, len) > s->used) {
+		csv_list_for_each_safe(pos, tmp, &s->by_age)
+			drop_sectors(s, csv_list_entry(pos, struct keep_page, link), off, len);
+		return;
+	}
+	for (size_t i = 0; i < pages_in(off, len); i++) {
+		struct keep_page *p = *link_to(s, off / KEEP_PAGE + i);
+
+		if (p)
+			drop_sectors(s, p, off, len);
+	}
+}
+
+void keep_store_drop_until(struct keep_store *s, uint64_t seq)
+{
+	while (!csv_list_empty(&s->by_age)) {
+		struct keep_page *p = csv_list_entry(s->by_age.next, struct keep_page, link);
+
+		if (p->seq > seq)
+			break;
+		drop_page(s, p);
+	}
+}
+
+/* ---- sending again -------------------------------------------------------------------------- */
+
+/* Sends as many pages from *pos on as fit into `buf`, all at once: no two of them overlap. */
+static enum csv_err send_some(const struct keep_store *s, struct csv_bdev *dev, const struct csv_list **pos,
+			      unsigned char *buf, size_t *filled)
+{
+	struct csv_bdev_batch *batch;
+	enum csv_err err = csv_bdev_batch_begin(dev, &batch);
+	size_t pending = 0; /* bytes at the end of buf that form one write, which ends at `end` on the LUN */
+	uint64_t end = 0;
+
+	*filled = 0;
+	if (err != CSV_OK)
+		return err;
+	for (; *pos != &s->by_age && *filled + KEEP_PAGE <= SEND_BYTES; *pos = (*pos)->next) {
+		const struct keep_page *p = csv_list_entry((uintptr_t)*pos, struct keep_page, link);
+
+		for (unsigned bits = p->valid; bits;) {
+			size_t at, len = next_run(&bits, &at);
+
+			if (pending && p->number * KEEP_PAGE + at != end) {
+				csv_bdev_batch_write(batch, end - pending, buf + *filled - pending, pending, 0);
+				pending = 0;
+			}
+			memcpy(buf + *filled, data_of(s, p) + at, len);
+			*filled += len;
+			pending += len;
+			end = p->number * KEEP_PAGE + at + len;
+		}
+	}
+	csv_bdev_batch_write(batch, end - pending, buf + *filled - pending, pending, 0);
+	return csv_bdev_batch_wait(batch);
+}
+
+enum csv_err keep_store_send(const struct keep_store *s, struct csv_bdev *dev, const struct csv_bdev *owner,
+			     uint64_t *bytes)
+{
+	const struct csv_list *pos = s->by_age.next;
+	unsigned char *buf = aligned_alloc(KEEP_PAGE, SEND_BYTES);
+	enum csv_err err = buf ? CSV_OK : CSV_NOMEM;
+
+	*bytes = 0;
+	while (err == CSV_OK && pos != &s->by_age) {
+		size_t filled = 0;
+
+		err = csv_bdev_stopped(owner) ? CSV_WITHDRAWN : send_some(s, dev, &pos, buf, &filled);
+		*bytes += err == CSV_OK ? filled : 0;
+	}
+	free(buf);
+	return err;
+}

@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The copies of unflushed writes, for bdev_keep.c: a fixed pool of 4096-byte pages, indexed by their place on the LUN.
+ * A page holds only the newest content of each of its sectors.  The caller does the locking.  Offsets and lengths are
+ * bytes, in multiples of 512.
+ */
+#ifndef CSV_LIB_KEEP_STORE_H
+#define CSV_LIB_KEEP_STORE_H
+
+#include "lib/bdev/bdev.h"
+#include "lib/list.h"
+
+#define KEEP_PAGE 4096u
+
+struct keep_page;
+
+struct keep_store {
+	size_t room, used;       /* pages */
+	size_t touched;          /* pages at the start of the pool that have been used since the last shrink */
+	struct keep_page *pages;
+	unsigned char *data;     /* mapped; the kernel provides memory only for what is touched */
+	struct keep_page **hash; /* `room` chains */
+	struct csv_list by_age;  /* pages in use, the least recently written first */
+	struct csv_list unused;
+};
+
+/* NOMEM. */
+enum csv_err keep_store_init(struct keep_store *s, size_t bytes);
+void keep_store_destroy(struct keep_store *s);
+/* Gives the memory of an empty store back to the system. */
+void keep_store_shrink(struct keep_store *s);
+
+/* The most pages that this write can need. */
+size_t keep_store_need(const struct csv_io *write);
+/* Copies a write, for which there must be room.  `seq` grows from call to call. */
+void keep_store_put(struct keep_store *s, const struct csv_io *write, uint64_t seq);
+/* Lays the copies over what a read has returned. */
+void keep_store_overlay(const struct keep_store *s, const struct csv_io *read);
+void keep_store_drop_range(struct keep_store *s, uint64_t off, uint64_t len);
+/* Drops the pages that were last written at or before `seq`. */
+void keep_store_drop_until(struct keep_store *s, uint64_t seq);
+/*
+ * Writes all copies to `dev`, oldest first, and waits; the first error ends it.  It also ends, with WITHDRAWN, when
+ * `owner` is stopped.  The store must not change meanwhile.  *bytes: how much was written.
+ */
+enum csv_err keep_store_send(const struct keep_store *s, struct csv_bdev *dev, const struct csv_bdev *owner,
+			     uint64_t *bytes);
+
+#endif

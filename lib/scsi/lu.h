@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The name by which a logical unit tells itself from all others (SPC-4 7.8.6, device identification page). */
+#ifndef CSV_LIB_LU_H
+#define CSV_LIB_LU_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include "csv/proto.h"
+#include "lib/bdev/bdev.h"
+
+/*
+ * From page 83h as read, `len` bytes of it: the first designator of the logical unit itself in the order NAA, EUI-64,
+ * SCSI name string, T10 vendor id; so all who ask the same unit by whatever path come to the same name.  `name` gets
+ * CSV_LU_NAME_SIZE bytes at most, printable; a longer designator is cut.  Empty: the page has none, or is malformed.
+ */
+void csv_lu_parse(const uint8_t *page, size_t len, char *name);
+
+/*
+ * Asks the device.  `name` (CSV_LU_NAME_SIZE bytes) is empty if it has none to tell: a file, a disk that speaks no SCSI, a
+ * target without the page.  OK, or UNREACH: not answered.
+ */
+enum csv_err csv_lu_name(struct csv_bdev *dev, char *name);
+
+#endif

@@ -1,0 +1,232 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* What a LUN is called, and which device of this node it is. */
+#include <ctype.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/bdev/bdev_impl.h"
+#include "lib/scsi/lu.h"
+#include "lib/scsi/lun.h"
+#include "lib/scsi/scsi.h"
+
+#define SERIAL_PAGE 0x80
+#define PAGE_MAX 255u
+
+/* Behind the name in `id`; SPC-4 7.8.14: text, spaces if there is none. */
+static void add_serial(const uint8_t *page, size_t len, char id[CSV_LUN_ID_SIZE])
+{
+	size_t end = len < 4 || page[1] != SERIAL_PAGE ? 0 : 4 + (size_t)page[3], from = 4, at = strlen(id);
+
+	if (end > len)
+		end = len;
+	while (end > from && !isgraph(page[end - 1]))
+		end--;
+	while (from < end && !isgraph(page[from]))
+		from++;
+	if (from < end)
+		id[at++] = ' ';
+	while (from < end && at + 1 < CSV_LUN_ID_SIZE) {
+		id[at++] = isgraph(page[from]) ? (char)page[from] : '_';
+		from++;
+	}
+	id[at] = 0;
+}
+
+enum csv_err csv_lun_identify(struct csv_bdev *dev, char id[CSV_LUN_ID_SIZE], struct csv_why *why)
+{
+	uint8_t page[PAGE_MAX] = { 0 };
+	struct csv_scsi_cmd cmd = {
+		.cdb = { 0x12, 1, SERIAL_PAGE, 0, sizeof(page) },
+		.cdb_len = 6,
+		.data = page,
+		.len = sizeof(page),
+	};
+	enum csv_err err = csv_lu_name(dev, id);
+
+	if (!err && !*id)
+		return csv_fail(why, CSV_NOTSUP, "", "it has no world-wide name by which other nodes could find it");
+	if (!err)
+		err = dev->ops->scsi(dev, &cmd);
+	if (err)
+		return csv_fail(why, err, "", "it does not say which LUN it is: %s", csv_err_text(err));
+	if (cmd.status == CSV_SAM_GOOD)
+		add_serial(page, cmd.moved < sizeof(page) ? cmd.moved : sizeof(page), id);
+	return CSV_OK;
+}
+
+/* ---- what the kernel knows ------------------------------------------------------------------------- */
+
+static size_t read_file(const char *path, void *buf, size_t size)
+{
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	ssize_t n = fd < 0 ? -1 : read(fd, buf, size);
+
+	if (fd >= 0)
+		close(fd);
+	return n < 0 ? 0 : (size_t)n;
+}
+
+/* Empty: the kernel knows no name of it. */
+static void name_of(const char *sys, const char *disk, char id[CSV_LUN_ID_SIZE])
+{
+	char path[PATH_MAX];
+	uint8_t page[PAGE_MAX];
+
+	snprintf(path, sizeof(path), "%s/block/%s/device/vpd_pg83", sys, disk);
+	csv_lu_parse(page, read_file(path, page, sizeof(page)), id);
+	if (!*id)
+		return;
+	snprintf(path, sizeof(path), "%s/block/%s/device/vpd_pg80", sys, disk);
+	add_serial(page, read_file(path, page, sizeof(page)), id);
+}
+
+void csv_lun_each(const char *sys, csv_lun_fn fn, void *arg)
+{
+	char path[PATH_MAX], id[CSV_LUN_ID_SIZE];
+	struct dirent *e;
+	DIR *dir;
+
+	snprintf(path, sizeof(path), "%s/block", sys);
+	dir = opendir(path);
+	while (dir && (e = readdir(dir))) {
+		if (strncmp(e->d_name, "sd", 2) != 0)
+			continue;
+		name_of(sys, e->d_name, id);
+		if (*id)
+			fn(arg, e->d_name, id);
+	}
+	if (dir)
+		closedir(dir);
+}
+
+/* The multipath device above a disk: then that is the device to use.  Anything else above it is not looked at here. */
+static void go_up(const char *sys, const char *disk, char *name, size_t size)
+{
+	char path[PATH_MAX], uuid[8];
+	struct dirent *e;
+	DIR *dir;
+
+	snprintf(name, size, "%s", disk);
+	snprintf(path, sizeof(path), "%s/block/%s/holders", sys, disk);
+	dir = opendir(path);
+	while (dir && (e = readdir(dir))) {
+		snprintf(path, sizeof(path), "%s/block/%s/dm/uuid", sys, e->d_name);
+		if (read_file(path, uuid, 6) == 6 && !memcmp(uuid, "mpath-", 6))
+			snprintf(name, size, "%s", e->d_name);
+	}
+	if (dir)
+		closedir(dir);
+}
+
+struct search {
+	const char *sys, *id;
+	char found[64], also[64]; /* empty: none */
+};
+
+static void on_disk(void *arg, const char *disk, const char *id)
+{
+	struct search *s = arg;
+	char name[256];
+
+	if (strcmp(id, s->id) != 0)
+		return;
+	go_up(s->sys, disk, name, sizeof(name));
+	if (*s->found && strcmp(s->found, name) != 0)
+		snprintf(s->also, sizeof(s->also), "%.63s", name);
+	else
+		snprintf(s->found, sizeof(s->found), "%.63s", name);
+}
+
+enum csv_err csv_lun_find(const char *sys, const char *id, char path[PATH_MAX], struct csv_why *why)
+{
+	struct search s = { .sys = sys, .id = id };
+
+	csv_lun_each(sys, on_disk, &s);
+	if (!*s.found)
+		return csv_fail(why, CSV_NOENT, "log in to its target, or rescan it", "this node has no LUN %s", id);
+	if (*s.also)
+		return csv_fail(why, CSV_NOTSUP, "set up dm-multipath for it", "it is both /dev/%s and /dev/%s",
+				s.found, s.also);
+	snprintf(path, PATH_MAX, "/dev/%s", s.found);
+	return CSV_OK;
+}
+
+static bool is_multipath(const char *path)
+{
+	return !strncmp(path, "/dev/dm-", 8);
+}
+
+bool csv_lun_has_one_path(const char *sys, const char *id)
+{
+	char path[PATH_MAX];
+	struct csv_why why;
+
+	csv_why_init(&why);
+	return csv_lun_find(sys, id, path, &why) == CSV_OK && !is_multipath(path);
+}
+
+/* ---- opening it ------------------------------------------------------------------------------------- */
+
+/* Mounts, partitions in use, volume groups and the like have it O_EXCL; a hypervisor has not. */
+static enum csv_err refuse_if_claimed(const char *path, struct csv_why *why)
+{
+	int fd = open(path, O_RDONLY | O_EXCL | O_CLOEXEC);
+	char holder[96] = "";
+
+	if (fd >= 0) {
+		close(fd);
+		return CSV_OK;
+	}
+	if (errno != EBUSY)
+		return csv_fail(why, csv_err_from_errno(errno), "", "cannot open %.60s: %m", path);
+	csv_holder_of_device(path, holder, sizeof(holder));
+	return csv_fail(why, CSV_BUSY, "end that first", "%.60s is in use on this node%s%s", path,
+			*holder ? " by " : "", holder);
+}
+
+/* Programs that look at new disks, and killed ones whose last request is under way, are gone in a moment. */
+#define WRITER_MS 3000u
+#define WRITER_POLL_MS 50u
+
+enum csv_err csv_lun_unused(const char *path, struct csv_why *why)
+{
+	char writer[96];
+
+	for (unsigned waited = 0;; waited += WRITER_POLL_MS) {
+		csv_writer_of_device(path, writer, sizeof(writer));
+		if (!*writer)
+			return CSV_OK;
+		if (waited >= WRITER_MS)
+			return csv_fail(why, CSV_BUSY, "end it; a VM opens the claim before the LUN",
+					"%s of this node writes to %.60s", writer, path);
+		poll(NULL, 0, WRITER_POLL_MS);
+	}
+}
+
+enum csv_err csv_lun_open(const char *id, bool one_path, struct csv_bdev **dev, struct csv_why *why)
+{
+	char path[PATH_MAX], is[CSV_LUN_ID_SIZE];
+	enum csv_err err = csv_lun_find("/sys", id, path, why);
+
+	if (!err && one_path && is_multipath(path))
+		err = csv_fail(why, CSV_NOTSUP, "csvadm disk unregister, and register it on this node",
+			       "it was registered as a LUN with one path, and is a multipath device here");
+	if (!err)
+		err = refuse_if_claimed(path, why);
+	if (!err)
+		err = csv_bdev_open(path, CSV_BDEV_RDONLY, dev, why);
+	if (err)
+		return err;
+	err = csv_lun_identify(*dev, is, why);
+	if (!err && strcmp(is, id) != 0)
+		err =
+		    csv_fail(why, CSV_NOENT, "rescan the target's disks", "%.60s has become another LUN, %s", path, is);
+	if (err)
+		csv_bdev_close(*dev);
+	return err;
+}

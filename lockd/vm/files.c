@@ -1,0 +1,255 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Compares the images that a migrating VM has open on its two nodes, by volume, inode and generation.
+ *
+ * The destination lists its side in a report, which has the form of a plan: the handoff's volumes, and in file[] the
+ * open images.  A file's epoch is 1 if it is open for writing.  `whole` is set if a QEMU has opened them: QEMU opens
+ * all its disks before it accepts a guest, whereas another program may open some after the commit.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "lockd/daemon/daemon.h"
+#include "lib/program.h"
+#include "lockd/vm/handoff.h"
+
+#define NO_VOLUME UINT32_MAX
+
+/* A pass over the handles of one VM. */
+struct scan {
+	struct csv_daemon *d;
+	const struct csv_ho_plan *plan;
+	char vm[CSV_VMNAME_MAX + 1]; /* empty: it has nothing open */
+	uint32_t pid;		     /* its process that has last opened a disk */
+	void (*visit)(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount);
+	const struct csv_ho_file *wanted;
+	struct csv_ho_plan *report;
+	char *text;
+	bool found, asked;
+};
+
+static int index_of(const struct csv_ho_plan *p, const struct csv_ho_file *f)
+{
+	for (unsigned i = 0; i < p->nfiles; i++) {
+		if (p->file[i].vol == f->vol && p->file[i].ino == f->ino && p->file[i].gen == f->gen)
+			return (int)i;
+	}
+	return -1;
+}
+
+/* Sets the identity in *f.  Returns the handle's csvfs, or NULL if the handle does not count. */
+static const struct csv_peer *identify(const struct scan *s, uint64_t peer, const struct csv_msg_handle *h,
+				       struct csv_ho_file *f)
+{
+	const struct csv_peer *fs = csv_peer_find(s->d, peer);
+
+	if (!fs || h->state == CSV_HANDLE_REVOKED)
+		return NULL;
+	f->vol = NO_VOLUME;
+	f->ino = h->ino;
+	f->gen = h->gen;
+	for (unsigned vol = 0; vol <= s->plan->nparts; vol++) {
+		if (!memcmp(csv_ho_uuid(s->plan, vol), fs->hello.uuid, sizeof(fs->hello.uuid)))
+			f->vol = vol;
+	}
+	return fs;
+}
+
+/* The VM is the one with the handoff's name.  At the destination it may instead be a QEMU that has one of the disks. */
+static void find_vm(void *arg, uint64_t peer, const struct csv_msg_handle *h)
+{
+	struct scan *s = arg;
+	bool named = !strcmp(h->vm, s->plan->vm), planned;
+	struct csv_ho_file f;
+
+	if (!identify(s, peer, h, &f))
+		return;
+	planned = index_of(s->plan, &f) >= 0;
+	if (named) {
+		if (planned || strcmp(s->vm, h->vm))
+			s->pid = h->pid;
+	} else if (planned && s->plan->dst.nodeid == s->d->conf.machine.nodeid && strcmp(s->vm, s->plan->vm) &&
+		   (h->pid == s->pid || csv_program_is_incoming((pid_t)h->pid))) {
+		s->pid = h->pid;
+	} else {
+		return;
+	}
+	memcpy(s->vm, h->vm, sizeof(s->vm));
+}
+
+/* A handoff without a hook moves the files of one process only. */
+static void visit_handle(void *arg, uint64_t peer, const struct csv_msg_handle *h)
+{
+	struct scan *s = arg;
+	const struct csv_peer *fs;
+	struct csv_ho_file f;
+
+	if (strcmp(h->vm, s->vm) || (!strcmp(s->plan->uri, CSV_HO_IMPLICIT) && h->pid != s->pid))
+		return;
+	fs = identify(s, peer, h, &f);
+	if (fs)
+		s->visit(s, h, &f, fs->hello.mount);
+}
+
+static bool scan(struct scan *s)
+{
+	csv_registry_each(s->d, false, find_vm, s);
+	if (*s->vm && s->visit)
+		csv_registry_each(s->d, false, visit_handle, s);
+	return s->found;
+}
+
+static void name_of(const struct csv_msg_handle *h, const char *mount, char path[CSV_HO_PATH_MAX])
+{
+	csv_registry_path(h, mount, path, CSV_HO_PATH_MAX);
+	if (!*path)
+		snprintf(path, CSV_HO_PATH_MAX, "inode %llu", (unsigned long long)h->ino);
+}
+
+/* The end of a path, so that a message has room for its advice. */
+static const char *tail(const char *path)
+{
+	const char *at = path + (strlen(path) > 64 ? strlen(path) - 64 : 0);
+
+	while ((*at & 0xc0) == 0x80) /* inside a UTF-8 character */
+		at++;
+	return at;
+}
+
+/* ---- source ---- */
+
+static void find_plugged(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
+{
+	char path[CSV_HO_PATH_MAX];
+
+	if (s->found || !h->writable || h->state != CSV_HANDLE_LEASED || index_of(s->plan, f) >= 0)
+		return;
+	s->found = true;
+	name_of(h, mount, path);
+	snprintf(s->text, CSV_HO_WHY_MAX, "%.64s was opened since the handoff was prepared: prepare it again",
+		 tail(path));
+}
+
+bool csv_files_plugged(struct csv_daemon *d, const struct csv_ho_plan *plan, char why[CSV_HO_WHY_MAX])
+{
+	return plan->whole && scan(&(struct scan){ .d = d, .plan = plan, .visit = find_plugged, .text = why });
+}
+
+bool csv_files_any_open(struct csv_daemon *d, const struct csv_ho_plan *plan)
+{
+	struct scan s = { .d = d, .plan = plan };
+
+	scan(&s);
+	return *s.vm;
+}
+
+bool csv_files_missing(const struct csv_ho_plan *plan, const struct csv_ho_plan *report, char why[CSV_HO_WHY_MAX])
+{
+	for (unsigned i = 0; i < plan->nfiles && report->nfiles < CSV_HO_FILES_MAX; i++) {
+		if (index_of(report, &plan->file[i]) >= 0)
+			continue;
+		snprintf(why, CSV_HO_WHY_MAX,
+			 "the VM writes %.64s, but the destination has not opened that file: start it there with the "
+			 "disks that it uses now",
+			 tail(plan->file[i].path));
+		return true;
+	}
+	return false;
+}
+
+/* The registry lacks a file that became an image after the VM had opened it, so the process is asked as well. */
+static void find_wanted(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
+{
+	struct csv_msg_handle other = { .pid = h->pid, .ino = s->wanted->ino };
+	char path[CSV_HO_PATH_MAX];
+
+	if (s->found || f->vol != s->wanted->vol)
+		return;
+	s->found = f->ino == s->wanted->ino && f->gen == s->wanted->gen;
+	if (s->found || h->pid != s->pid || s->asked)
+		return;
+	s->asked = true;
+	csv_registry_path(&other, mount, path, sizeof(path));
+	s->found = *path;
+}
+
+bool csv_files_foreign(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_plan *report,
+		       char why[CSV_HO_WHY_MAX])
+{
+	for (unsigned i = 0; i < report->nfiles; i++) {
+		const struct csv_ho_file *f = &report->file[i];
+
+		if (index_of(plan, f) >= 0 ||
+		    (!f->epoch && scan(&(struct scan){ .d = d, .plan = plan, .visit = find_wanted, .wanted = f })))
+			continue;
+		snprintf(why, CSV_HO_WHY_MAX,
+			 "the destination has opened %.64s, but the VM does not %s that file: start it there with the "
+			 "disks that it uses now",
+			 tail(f->path), f->epoch ? "write" : "use");
+		return true;
+	}
+	return false;
+}
+
+/* ---- destination ---- */
+
+static void add_file(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
+{
+	struct csv_ho_plan *r = s->report;
+	int at = index_of(r, f);
+
+	if (f->vol == NO_VOLUME || (at < 0 && r->nfiles == CSV_HO_FILES_MAX))
+		return;
+	if (at < 0) {
+		at = (int)r->nfiles++;
+		r->file[at] = (struct csv_ho_file){ .vol = f->vol, .ino = f->ino, .gen = f->gen };
+	}
+	r->file[at].epoch |= h->writable != 0;
+}
+
+void csv_files_incoming(struct csv_daemon *d, const struct csv_ho_plan *plan, struct csv_ho_plan *report)
+{
+	struct scan s = { .d = d, .plan = plan, .visit = add_file, .report = report };
+
+	report->nparts = plan->nparts;
+	report->nfiles = 0;
+	scan(&s);
+	report->whole = *s.vm && (plan->launch || csv_program_is_incoming((pid_t)s.pid));
+}
+
+static void name_file(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
+{
+	int at = index_of(s->report, f);
+
+	if (at >= 0 && index_of(s->plan, f) < 0)
+		name_of(h, mount, s->report->file[at].path);
+}
+
+void csv_files_name(struct csv_daemon *d, const struct csv_ho_plan *plan, struct csv_ho_plan *report)
+{
+	scan(&(struct scan){ .d = d, .plan = plan, .visit = name_file, .report = report });
+}
+
+bool csv_files_equal(const struct csv_ho_plan *a, const struct csv_ho_plan *b)
+{
+	for (unsigned i = 0; i < a->nfiles; i++) {
+		int at = index_of(b, &a->file[i]);
+
+		if (at < 0 || b->file[at].epoch != a->file[i].epoch)
+			return false;
+	}
+	return a->nfiles == b->nfiles && a->whole == b->whole;
+}
+
+static void find_leased(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
+{
+	s->found |= h->state == CSV_HANDLE_LEASED && index_of(s->plan, f) >= 0;
+}
+
+pid_t csv_files_incoming_qemu(struct csv_daemon *d, const struct csv_ho_plan *plan)
+{
+	struct scan s = { .d = d, .plan = plan, .visit = find_leased };
+
+	return !scan(&s) && *s.vm && csv_program_is_incoming((pid_t)s.pid) ? (pid_t)s.pid : 0;
+}

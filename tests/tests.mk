@@ -1,0 +1,231 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+# The tests, benchmarks and demos. The Makefile includes this file.
+
+# tests/{unit,sim,crash,fuzz}/test_X.c: a cmocka program each; helpers beside them
+# are all other .c files of the folder, and the test doubles in tests/support.
+UNIT_SRC  := $(filter-out tests/fuzz/entry.c,$(call src,tests/unit tests/sim tests/crash tests/fuzz tests/support))
+TEST_MAIN := $(foreach f,$(UNIT_SRC),$(if $(filter test_%,$(notdir $(f))),$(f)))
+TEST_HELP := $(filter-out $(TEST_MAIN),$(UNIT_SRC))
+TESTS     := $(patsubst tests/%.c,$(BUILD)/tests/%,$(TEST_MAIN))
+TEST_A    := $(BUILD)/libtest.a
+$(call made_of,$(TEST_A),$(call obj,$(TEST_HELP)))
+
+# The archives refer to each other in tests: one group.
+$(BUILD)/tests/%: $(BUILD)/obj/tests/%.o $(TEST_A) $(TOOLS_A) $(FSD_A) $(LIBVIRT_A) $(MIGRATE_A) $(CORE_A) $(LOCKD_A) $(DLM_A) $(MIGCORE_A) $(LIB_A)
+	$(call link,$< -Wl$(comma)--start-group $(filter %.a,$^) -Wl$(comma)--end-group -lcmocka $(LIBS_LIB) $(LIBS_FSD) $(LIBS_TOOLS) $(LIBS_LOCKD) $(LIBS_DLM))
+# Whose allocations fail (tests/unit/nomem.h).
+$(BUILD)/tests/unit/test_nomem $(BUILD)/tests/unit/test_repair_fail: LDFLAGS_ALL += $(addprefix -Wl$(comma)--wrap=,malloc calloc realloc aligned_alloc strdup)
+
+# A program of libFuzzer for each target of tests/fuzz/fuzz.h (clang, VARIANT=fuzz).
+FUZZERS := machine state frames handoff dlm texts super slot group chunk inode tree lease orphan journal volume
+$(BUILD)/obj/tests/fuzz/entry-%.o: tests/fuzz/entry.c
+	@mkdir -p $(@D)
+	@$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) -DFUZZ_TARGET=fuzz_$* -c -o $@ $<
+$(BUILD)/bin/fuzz-%: $(BUILD)/obj/tests/fuzz/entry-%.o $(TEST_A) $(TOOLS_A) $(FSD_A) $(LIBVIRT_A) $(MIGRATE_A) $(CORE_A) $(LOCKD_A) $(DLM_A) $(MIGCORE_A) $(LIB_A)
+	$(call link,-fsanitize=fuzzer $< -Wl$(comma)--start-group $(filter %.a,$^) -Wl$(comma)--end-group -lcmocka $(LIBS_LIB) $(LIBS_FSD) $(LIBS_TOOLS) $(LIBS_LOCKD) $(LIBS_DLM))
+fuzzers: $(addprefix $(BUILD)/bin/fuzz-,$(FUZZERS))
+
+# Looks at the LUN from outside: no code of ours in it.
+$(BUILD)/bin/lun-witness: $(BUILD)/obj/tests/cluster/witness/lun-witness.o
+	$(call link,$^ -liscsi)
+
+# Drives the kernel's DLM in the lab.
+$(BUILD)/bin/dlm-probe: $(BUILD)/obj/tests/lab/probe/dlm-probe.o
+	$(call link,$^ -ldlm)
+
+# Measures locks through csvlockd, and what lies below them.
+BENCH_SRC := $(call src,tests/bench)
+$(BUILD)/bin/lock-bench: $(call obj,$(BENCH_SRC)) $(FSD_A) $(MIGRATE_A) $(CORE_A) $(LIB_A)
+	$(call link,$^ $(LIBS_LIB) $(LIBS_FSD) -luuid -lcpg -ldlm)
+
+# The programs of one folder: tests-unit, tests-sim, tests-crash, tests-fuzz.
+FOLDERS := unit sim crash fuzz
+$(foreach folder,$(FOLDERS),$(eval tests-$(folder): $(filter $(BUILD)/tests/$(folder)/%,$(TESTS))))
+.PHONY: $(addprefix tests-,$(FOLDERS))
+
+tests: $(TESTS) $(BUILD)/bin/lun-witness $(BUILD)/bin/dlm-probe $(BUILD)/bin/lock-bench
+
+# Tests run side by side where they mostly wait; virtual machines never run beside something else.
+JOBS ?= $(shell nproc)
+# Clusters that are tested at the same time: their tests wait as much as they compute.
+CLUSTERS ?= $(shell expr $(JOBS) '*' 3 / 2)
+PYTEST := /usr/bin/python3 -m pytest -q -p no:cacheprovider
+
+guest:
+	@tests/demo/guest/build
+	@tests/demo/vm/build
+
+# Of the test build, beside the simulator.
+BUGS_TESTS := build/bugs/tests/crash/test_crash_bugs build/bugs/tests/unit/test_recover
+
+build-check:
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all tests
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror CC=clang BUILD=build/clang OPT=-O0 all # for its warnings: nobody runs it
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all tests-sim $(BUGS_TESTS)
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=asan tests-unit tests-fuzz
+
+# All tests. The parts that need the cluster or QEMU come last, one after the other.
+check: setup
+	@$(MAKE) --no-print-directory build-check
+	@$(MAKE) --no-print-directory guest
+	@tests/leftovers --before
+	@tests/run asan-fuzz=cmocka:build/asan/tests/fuzz fuzz=cmocka:build/tests/fuzz crash=cmocka:build/tests/crash \
+		asan-unit=cmocka:build/asan/tests/unit unit=cmocka:build/tests/unit sim=cmocka:build/tests/sim \
+		bugs-sim=cmocka:build/bugs/tests/sim bugs-crash=cmocka:build/bugs/tests/crash/test_crash_bugs \
+		bugs-fence=cmocka:build/bugs/tests/unit/test_recover \
+		includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
+		local="pytest:tests/local -n $(JOBS)" guest=pytest:tests/demo \
+		cluster="pytest:tests/cluster -n $(CLUSTERS) --dist loadfile -m 'not qemu'" cluster-vm="pytest:tests/cluster -m qemu" \
+		leftovers=cmd:tests/leftovers
+
+# This tree beside the last release, which is built from git history (docs/UPGRADE.md).
+compat: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/compat/build-release -j$(JOBS)
+	@tests/demo/vm/build
+	@tests/run compat="pytest:tests/compat -n $(JOBS)"
+
+SEEDS ?= 5000
+sim:
+	@$(MAKE) -j$(JOBS) --no-print-directory tests
+	@SEEDS=$(SEEDS) tests/run sim=cmocka:build/tests/sim
+
+# The same, with the tables of which state has met which event.
+sim-table:
+	@$(MAKE) -j$(JOBS) --no-print-directory tests
+	@for t in handoff machine; do SIM_TABLE=1 SEEDS=$(SEEDS) build/tests/sim/test_$$t || exit 1; done
+
+N ?= 5000
+crash:
+	@$(MAKE) -j$(JOBS) --no-print-directory tests
+	@CRASH_N=$(N) tests/run crash=cmocka:build/tests/crash
+
+# Each target for FUZZ_S seconds, one after the other. What is found lies in build/fuzz/found, the inputs in build/fuzz/corpus.
+FUZZ_S ?= 30
+fuzz:
+	@$(MAKE) -j$(JOBS) --no-print-directory build/tests/fuzz/test_fuzz_wire build/tests/fuzz/test_fuzz_disk
+	@$(MAKE) -j$(JOBS) --no-print-directory VARIANT=fuzz CC=clang fuzzers
+	@mkdir -p build/fuzz/corpus build/fuzz/found
+	@for t in wire disk; do FUZZ_CORPUS=build/fuzz/corpus build/tests/fuzz/test_fuzz_$$t || exit 1; done
+	@tests/run $(foreach t,$(FUZZERS),"$(t)=cmd:build/fuzz/bin/fuzz-$(t) -max_total_time=$(FUZZ_S) -max_len=4096 -timeout=20 \
+		-rss_limit_mb=2048 -verbosity=0 -artifact_prefix=build/fuzz/found/$(t)- build/fuzz/corpus/$(t)")
+
+asan tsan:
+	@$(MAKE) -j$(JOBS) --no-print-directory VARIANT=$@ tests
+	@tests/run $@=cmocka:build/$@/tests/unit
+
+cluster: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory all
+	@tests/cluster/up --nodes $(or $(NODES),3) --lun-size $(or $(LUN_SIZE),8G)
+
+cluster-stop:
+	@tests/cluster/down
+
+# The same parts on virtual machines with the stock kernel: its DLM, its iSCSI initiator, its block layer.
+lab: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/dlm-probe
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all # csvfs that stops at places
+	@CSV_TEST_SECONDS=1800 tests/run lab=pytest:tests/lab
+
+# A VM inside the machines moves between them, and one of them dies.
+lab-demo: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory all
+	@tests/lab/demo
+
+# csvfs and GFS2 side by side on those machines.
+lab-bench: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory all
+	@tests/lab/bench
+
+# Random operations on two mounts of a volume, each compared with a model. SEED=n replays.
+OPS ?= 200000
+model: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/model/run --ops $(OPS) $(if $(SEED),--seed $(SEED)) --shrink
+
+# Random work on a running VM, under libvirt and under vm-launch. SEED=n replays.
+STEPS ?= 1000
+vm-walk: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest
+	@WALK_STEPS=$$(($(STEPS) / 2)) WALK_SEED=$(or $(SEED),$$$$) $(PYTEST) -s --basetemp=build/vm-walk tests/cluster/test_vm_walk.py
+
+# Who dies, and in the middle of what: every pair of the two, on five nodes of this host. Then a handoff, struck at each of its steps.
+matrix: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all
+	@tests/matrix/run
+	@tests/matrix/handoff
+
+# The same on three virtual machines, with the kernel's DLM.
+lab-matrix: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all
+	@tests/matrix/run --lab
+	@tests/matrix/handoff --lab
+
+# A cluster of two nodes, split N times.
+split: N = 100
+split: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/matrix/split $(N)
+
+# What a lock costs, and the messages below it, in the same run.
+bench-locks: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/lock-bench
+	@tests/bench/locks
+
+# What the size of a volume costs.
+bench-volumes: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/bench/volumes
+
+# What it costs to move a VM's disks, and where the time goes.
+bench-handoff: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/bench/handoff
+
+# The same beside sanlock, whose leases lie in memory here.
+bench-leases: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/bench/leases
+
+# On virtual machines, where both have a LUN at the same target.
+lab-leases: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/bench/leases --lab
+
+# The main job: a VM's disk moves between nodes, live and after a node's death.
+demo: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory all $(BUILD)/bin/lun-witness
+	@tests/demo/run
+
+demo-stop:
+	@tests/demo/stop
+
+help::
+	@echo "make check        install what is missing, build with warnings as errors, run all tests"
+	@echo "make compat       build the last release from git history; test volumes, mixed clusters and commands against it"
+	@echo "make demo         a running VM's disk moves between three nodes on this machine; KEEP=1 leaves them up"
+	@echo "make demo-stop    remove every trace of the demo"
+	@echo "make cluster      bring up a cluster on this machine (NODES=3 LUN_SIZE=8G)"
+	@echo "make cluster-stop take it down"
+	@echo "make lab          tests on three virtual machines with Debian's kernel: DLM, open-iscsi, reservations"
+	@echo "make lab-demo     a VM inside those machines moves between them, and one of them dies"
+	@echo "make lab-bench    csvfs and GFS2 side by side on those machines"
+	@echo "make matrix       who dies, in the middle of what: all of it, and what each costs; lab-matrix: on virtual machines"
+	@echo "make split        a cluster of two nodes, split N=100 times: one goes on"
+	@echo "make bench-locks  what a lock costs, beside the messages below it"
+	@echo "make bench-volumes format, mount, umount and check of volumes of 1, 16 and 64 TiB, and with 10,000 images"
+	@echo "make bench-handoff what it costs to move 1, 4, 16 disks to another node, and a VM with them"
+	@echo "make bench-leases the storage step of a migration, csvfs and sanlock side by side; lab-leases: on virtual machines"
+	@echo "make model        random operations on two mounts, each compared with a model: OPS=200000 SEED=n"
+	@echo "make vm-walk      random snapshots, block jobs and migrations of a running VM: STEPS=1000 SEED=n"
+	@echo "make sim          the simulator, SEEDS=N seeds"
+	@echo "make sim-table    the same, with tables of the states and events that it has met"
+	@echo "make crash        recorded-write crash tests, N=... images"
+	@echo "make fuzz         libFuzzer (clang) on all that is read from disk, wire and files, FUZZ_S=30 seconds each"
+	@echo "make asan, tsan   unit tests under the sanitizers"
+
+.PHONY: tests guest build-check check sim sim-table crash asan tsan cluster cluster-stop lab lab-demo lab-bench demo \
+        demo-stop matrix lab-matrix model split bench-locks bench-volumes bench-handoff bench-leases lab-leases fuzz \
+        fuzzers compat vm-walk

@@ -1,0 +1,290 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * csvadm node drain, undrain: a node that is to be worked on.  First no new VM may come, then those that are there
+ * leave, each for the node with most memory that can have it.  The mark stays until undrain, also over a restart.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/statedir.h"
+#include "migrate/source/foreign.h"
+#include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/vms.h"
+
+#define EXIT_MS 5000 /* for the QEMU of a VM that has moved to end */
+#define RETRY_MS 100
+
+struct node {
+	char name[64];
+	uint32_t id;
+	uint64_t memory; /* available, bytes */
+};
+
+struct drain {
+	struct csv_call *c;
+	struct csv_client *cl;
+	char self[64];
+	struct node to[CSV_SLOTS_MAX];
+	unsigned nto;
+};
+
+/* ---- the mark ---------------------------------------------------------------------------- */
+
+static enum csv_err mark(bool drained, struct csv_why *why)
+{
+	char path[CSV_STATE_PATH_MAX];
+	int fd;
+
+	csv_state_path(CSV_STATE_DRAINED, path);
+	if (!drained)
+		return !unlink(path) || errno == ENOENT
+			   ? CSV_OK
+			   : csv_fail(why, csv_err_from_errno(errno), "", "%s: %s", path, strerror(errno));
+	fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0644);
+	if (fd < 0 || fsync(fd)) {
+		int no = errno;
+
+		if (fd >= 0)
+			close(fd);
+		return csv_fail(why, csv_err_from_errno(no), "", "%s: %s", path, strerror(no));
+	}
+	close(fd);
+	return CSV_OK;
+}
+
+/* ---- who is there, and where to ---------------------------------------------------------- */
+
+static void on_node(void *arg, const struct csv_msg *msg)
+{
+	struct drain *d = arg;
+	struct node *n = &d->to[d->nto];
+
+	if (msg->type != CSV_MSG_STATUS_NODE)
+		return;
+	if (msg->node.self) {
+		snprintf(d->self, sizeof(d->self), "%.63s", msg->node.name);
+	} else if (!strcmp(msg->node.state, "member") && d->nto < CSV_SLOTS_MAX) {
+		snprintf(n->name, sizeof(n->name), "%.63s", msg->node.name);
+		n->id = msg->node.nodeid;
+		d->nto++;
+	}
+}
+
+static void on_fact(void *arg, const struct csv_msg *msg)
+{
+	struct node *n = arg;
+
+	if (msg->type == CSV_MSG_FACT)
+		sscanf(msg->text, "memory_available %" SCNu64, &n->memory);
+}
+
+static int by_memory(const void *a, const void *b)
+{
+	const struct node *x = a, *y = b;
+
+	return (x->memory < y->memory) - (x->memory > y->memory);
+}
+
+/* Again for each VM: the last one has taken some. */
+static void sort_nodes(struct drain *d)
+{
+	for (unsigned i = 0; i < d->nto; i++) {
+		struct csv_msg req = { .type = CSV_MSG_NODE_FACTS };
+
+		d->to[i].memory = 0;
+		req.node.nodeid = d->to[i].id;
+		csv_client_call(d->cl, &req, d->c->timeout_ms, on_fact, &d->to[i], NULL);
+	}
+	qsort(d->to, d->nto, sizeof(d->to[0]), by_memory);
+}
+
+/* ---- away with them ----------------------------------------------------------------------- */
+
+/* As `csvadm migrate VM --to NODE` does.  *outcome NONE: nobody knows where the disks are. */
+static enum csv_err migrate(const struct drain *d, const char *vm, const char *to, enum csv_ho_outcome *outcome,
+			    struct csv_why *why)
+{
+	char verb[] = "migrate", option[] = "--to", name[CSV_VMNAME_MAX + 1], node[64];
+	char *argv[] = { verb, name, option, node, NULL };
+	struct csv_call sub = { .run_dir = d->c->run_dir, .timeout_ms = d->c->timeout_ms, .argc = 4, .argv = argv };
+	const char *said;
+	enum csv_err err;
+
+	snprintf(name, sizeof(name), "%s", vm);
+	snprintf(node, sizeof(node), "%s", to);
+	csv_why_init(&sub.why);
+	sub.what = d->c->what;
+	optind = 0;
+	err = csv_cmd_migrate(&sub);
+	*why = sub.why;
+	said = json_string_value(json_object_get(sub.result, "outcome"));
+	if (said && !strcmp(said, "moved"))
+		*outcome = CSV_HO_MOVED;
+	else
+		*outcome = err == CSV_UNREACH && sub.result ? CSV_HO_NONE : CSV_HO_KEPT;
+	json_decref(sub.result);
+	return err;
+}
+
+static json_t *entry(const char *vm, const char *to, const char *error)
+{
+	json_t *o = json_object();
+
+	csv_out_str(o, "vm", vm);
+	csv_out_str(o, "to", to);
+	csv_out_message(o, "error", error);
+	return o;
+}
+
+/*
+ * One after the other until it has gone. Where the disks are must be known before anything else is tried, and a guest
+ * that moved without going on there is not here any more.
+ */
+static json_t *send_away(struct drain *d, const char *vm, enum csv_vm_presence presence)
+{
+	bool foreign = csv_vm_is_foreign(d->c->run_dir, vm);
+	struct csv_foreign_move m = { .vm = vm, .from = d->self, .stop = csv_mind_signals(), .outcome = CSV_HO_KEPT };
+	struct csv_why why;
+	enum csv_err err = CSV_NOENT;
+
+	if (presence == CSV_VM_ARRIVING)
+		return entry(vm, NULL, "it is being migrated to this node; wait for that to end, or cancel it");
+	m.reads_only = presence == CSV_VM_READS;
+	csv_why_init(&why);
+	csv_fail(&why, err, "", "%s", d->nto ? "it was interrupted" : "there is no other node"); /* if none is tried */
+	sort_nodes(d);
+	for (unsigned i = 0; i < d->nto && m.outcome == CSV_HO_KEPT && !*m.stop; i++) {
+		m.to = d->to[i].name;
+		csv_why_init(&why);
+		err = foreign ? csv_migrate_foreign(d->cl, &m, &why) : migrate(d, vm, m.to, &m.outcome, &why);
+	}
+	return entry(vm, m.outcome != CSV_HO_MOVED ? NULL : foreign ? m.arrived : m.to, err ? why.text : NULL);
+}
+
+static bool has_moved(const json_t *entry)
+{
+	return json_is_string(json_object_get(entry, "to"));
+}
+
+/* Lists the VMs.  A VM in `tried` that has moved gets some time for its QEMU to end. */
+static enum csv_err find_remaining(struct drain *d, json_t *tried, json_t **vms)
+{
+	for (int waited_ms = 0;; waited_ms += RETRY_MS) {
+		enum csv_err err = csv_vms_find(d->c, d->cl, d->self, vms);
+		bool ending = false;
+		const char *vm;
+		json_t *o;
+
+		json_object_foreach(tried, vm, o)
+		{
+			ending |= has_moved(o) && csv_vm_presence(*vms, vm);
+		}
+		if (err || !ending || waited_ms >= EXIT_MS)
+			return err;
+		json_decref(*vms);
+		poll(NULL, 0, RETRY_MS);
+	}
+}
+
+/* A VM that has not been tried yet; NULL: there is none. */
+static const char *next_vm(json_t *vms, const json_t *tried)
+{
+	const char *vm;
+	json_t *o;
+
+	json_object_foreach(vms, vm, o)
+	{
+		if (!json_object_get(tried, vm))
+			return vm;
+	}
+	return NULL;
+}
+
+/* The node is examined again after each VM, so a VM that arrives meanwhile or does not leave is noticed. */
+static enum csv_err drain(struct drain *d)
+{
+	json_t *tried = json_object(), *list = json_array(), *vms, *o;
+	struct csv_call *c = d->c;
+	unsigned left = 0;
+	const char *vm;
+	enum csv_err err;
+
+	while (!(err = find_remaining(d, tried, &vms)) && (vm = next_vm(vms, tried))) {
+		json_object_set_new_nocheck(tried, vm, send_away(d, vm, csv_vm_presence(vms, vm)));
+		json_decref(vms);
+	}
+	json_object_foreach(tried, vm, o)
+	{
+		if (has_moved(o) && csv_vm_presence(vms, vm))
+			o = entry(vm, NULL, "it has migrated, but it still has files open here");
+		else
+			json_incref(o);
+		left += !has_moved(o);
+		json_array_append_new(list, o);
+	}
+	if (!err && left)
+		err = csv_fail(&c->why, CSV_BUSY, "migrate or end them, and run it again",
+			       "%u VMs are still here; no new one is started", left);
+	c->result = json_object();
+	csv_out_str(c->result, "name", d->self);
+	json_object_set_new(c->result, "drained", json_boolean(!err));
+	json_object_set_new(c->result, "migrations", list);
+	json_decref(vms);
+	json_decref(tried);
+	return err;
+}
+
+/* The one argument, if any, is this node: VMs can only be sent away from where they are. */
+static enum csv_err open_node(struct drain *d)
+{
+	struct csv_msg req = { .type = CSV_MSG_NODE_LIST };
+	struct csv_call *c = d->c;
+	enum csv_err err;
+
+	if (c->argc > 2 || (c->argc == 2 && !csv_name_ok(c->argv[1], CSV_NODENAME_MAX)))
+		return csv_usage(c, "this node's name at most");
+	err = csv_lockd(c, &d->cl, NULL);
+	if (!err)
+		err = csv_client_call(d->cl, &req, c->timeout_ms, on_node, d, &c->why);
+	if (!err && c->argc == 2 && strcmp(c->argv[1], d->self))
+		err = csv_fail(&c->why, CSV_USAGE, "run it there", "this node is %s", d->self);
+	return err;
+}
+
+enum csv_err csv_cmd_node_drain(struct csv_call *c)
+{
+	struct drain d = { .c = c };
+	enum csv_err err = open_node(&d);
+
+	if (!err)
+		err = mark(true, &c->why);
+	if (!err)
+		err = drain(&d);
+	if (d.cl)
+		csv_client_close(d.cl);
+	return err;
+}
+
+enum csv_err csv_cmd_node_undrain(struct csv_call *c)
+{
+	struct drain d = { .c = c };
+	enum csv_err err = open_node(&d);
+
+	if (!err)
+		err = mark(false, &c->why);
+	if (d.cl)
+		csv_client_close(d.cl);
+	if (err)
+		return err;
+	c->result = json_object();
+	csv_out_str(c->result, "name", d.self);
+	json_object_set_new(c->result, "drained", json_false());
+	return CSV_OK;
+}

@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* csvadm volume freeze, thaw: nobody writes to the LUN, while the array makes a snapshot of it. */
+#include <string.h>
+
+#include "lib/number.h"
+#include "tools/csvadm/onvolume.h"
+
+#define FREEZE_S 60u
+
+static enum csv_err run(struct csv_call *c, const char *name, struct csv_ioctl_volume *io, char dir[512])
+{
+	enum csv_err err;
+
+	c->what = name;
+	err = csv_volume_place(c, name, dir);
+	if (!err)
+		err = csv_volume_do(c, dir, io);
+	if (err)
+		return err;
+	c->result = json_object();
+	csv_out_str(c->result, "volume", io->volume);
+	csv_out_str(c->result, "mount", dir);
+	csv_out_time(c->result, "frozen_since", (int64_t)io->since);
+	return CSV_OK;
+}
+
+static enum csv_err parse_freeze(struct csv_call *c, const char **name, struct csv_ioctl_volume *io)
+{
+	static const struct option longs[] = { { "timeout", required_argument, NULL, 't' }, { 0 } };
+	uint64_t seconds = FREEZE_S;
+	int opt;
+
+	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
+		if (opt != 't')
+			return csv_usage(c, "unknown option, or an option without its value");
+		if (!csv_number(optarg, 1, CSV_FREEZE_MAX_S, &seconds))
+			return csv_fail(&c->why, CSV_USAGE, "give whole seconds",
+					"--timeout %.40s is not a number from 1 to %u", optarg, CSV_FREEZE_MAX_S);
+	}
+	if (c->argc - optind != 1)
+		return csv_usage(c, "a volume or a directory of it is needed");
+	*name = c->argv[optind];
+	io->op = CSV_VOLUME_FREEZE;
+	io->seconds = (uint32_t)seconds;
+	return CSV_OK;
+}
+
+enum csv_err csv_cmd_volume_freeze(struct csv_call *c)
+{
+	struct csv_ioctl_volume io = { 0 };
+	const char *name = NULL;
+	char dir[512] = "";
+	enum csv_err err = parse_freeze(c, &name, &io);
+
+	if (!err)
+		err = run(c, name, &io, dir);
+	if (!err)
+		csv_out_u64(c->result, "timeout_s", io.seconds);
+	return err;
+}
+
+enum csv_err csv_cmd_volume_thaw(struct csv_call *c)
+{
+	struct csv_ioctl_volume io = { .op = CSV_VOLUME_THAW };
+	char dir[512] = "";
+	enum csv_err err;
+
+	if (c->argc != 2)
+		return csv_usage(c, "a volume or a directory of it is needed");
+	err = run(c, c->argv[1], &io, dir);
+	if (!err)
+		csv_out_u64(c->result, "frozen_ms", io.frozen_ms);
+	return err;
+}

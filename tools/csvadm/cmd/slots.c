@@ -1,0 +1,124 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * csvadm volume slots: more nodes can mount a volume at once, while it is mounted on any number of them or on none.
+ * One slot after the other, each a whole change of its own: between two of them all nodes go on.
+ */
+#include "fs/meta/slots.h"
+#include "lib/number.h"
+#include "tools/csvadm/claim.h"
+#include "tools/csvadm/onvolume.h"
+
+static uint32_t wanted;
+
+static enum csv_err result(struct csv_call *c, const char *name, const uint8_t uuid[16], uint32_t slots, uint32_t added,
+			   enum csv_err err)
+{
+	if (err && added)
+		csv_warning(c, "%u of %u slots were added before that", added, wanted);
+	if (err)
+		return err;
+	c->result = json_object();
+	csv_out_str(c->result, "volume", name);
+	csv_out_uuid(c->result, "uuid", uuid);
+	csv_out_u64(c->result, "old_slots", slots - added);
+	csv_out_u64(c->result, "slots", slots);
+	return CSV_OK;
+}
+
+static enum csv_err add_mounted(struct csv_call *c, const char *name)
+{
+	struct csv_ioctl_volume io = { 0 };
+	char dir[512] = "";
+	uint32_t added = 0;
+	enum csv_err err = csv_volume_place(c, name, dir);
+
+	while (!err && added < wanted) {
+		io = (struct csv_ioctl_volume){ .op = CSV_VOLUME_SLOT };
+		err = csv_volume_do(c, dir, &io);
+		added += !err;
+	}
+	return result(c, io.volume, io.uuid, io.slots, added, err);
+}
+
+/* ---- a volume that nobody has mounted --------------------------------------------------------- */
+
+/* Nobody else is there who could hold a lock. */
+static enum csv_err take_journal(void *arg, struct csv_fs *fs, uint32_t ag, uint32_t slot, uint64_t *start)
+{
+	return csv_journal_take(fs, ag, slot, start);
+}
+
+/* What a journal still holds is for a mount to replay, or a repair. */
+static enum csv_err refuse_dirty(struct csv_call *c, struct csv_bdev *dev, const struct csv_super *sb)
+{
+	struct csv_slot s;
+	enum csv_err err = CSV_OK;
+
+	for (uint32_t n = 0; !err && n < sb->slots; n++) {
+		err = csv_slot_read(dev, sb, n, &s, &c->why);
+		if (!err && s.state != CSV_SLOT_CLEAN)
+			err = csv_fail(&c->why, CSV_BUSY, "mount the volume once, or run csvadm check --repair",
+				       "slot %u was not left clean", n);
+	}
+	return err;
+}
+
+/* A life of slot 0, like a mount's: whoever comes after a cut finds that there is something to replay. */
+static enum csv_err add_claimed(struct csv_call *c, struct csv_bdev *dev, struct csv_super *sb)
+{
+	uint32_t added = 0;
+	struct csv_slot s;
+	struct csv_fs fs;
+	enum csv_err err = csv_super_writable(sb, &c->why), closed;
+
+	if (!err)
+		err = refuse_dirty(c, dev, sb);
+	if (!err)
+		err = csv_slot_read(dev, sb, 0, &s, &c->why);
+	if (err)
+		return err;
+	s.state = CSV_SLOT_LIVE;
+	s.incarnation++;
+	s.pr_key = 0;
+	err = csv_slot_write(dev, sb, &s);
+	if (!err)
+		err = csv_fs_open(&fs, dev, csv_env_system(), false, 0, s.incarnation, &c->why);
+	if (err)
+		return csv_fail(&c->why, err, "", "slot 0 cannot be had: %s", csv_err_text(err));
+	while (!err && added < wanted) {
+		err = csv_volume_add_slot(&fs, take_journal, NULL, &c->why);
+		added += !err;
+	}
+	*sb = fs.sb;
+	closed = csv_fs_close(&fs);
+	s.state = CSV_SLOT_CLEAN;
+	if (!closed)
+		closed = csv_slot_write(dev, sb, &s);
+	if (!err && closed)
+		err = csv_fail(&c->why, closed, "mount the volume once", "slot 0 cannot be left clean: %s",
+			       csv_err_text(closed));
+	return result(c, sb->name, sb->volume_uuid, sb->slots, added, err);
+}
+
+/* ---- the command ------------------------------------------------------------------------------ */
+
+enum csv_err csv_cmd_volume_slots(struct csv_call *c)
+{
+	static const struct option longs[] = { { "add", required_argument, NULL, 'a' }, { 0 } };
+	uint64_t n = 0;
+	int opt;
+
+	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
+		if (opt != 'a')
+			return csv_usage(c, "unknown option, or an option without its value");
+		if (!csv_number(optarg, 1, CSV_SLOTS_MAX - 1, &n))
+			return csv_usage(c, "--add %.40s is not a number from 1 to %u", optarg, CSV_SLOTS_MAX - 1);
+	}
+	if (c->argc - optind != 1 || !n)
+		return csv_usage(
+		    c,
+		    "a volume, a directory of it, or the LUN of one that nobody has mounted, and --add N are needed");
+	wanted = (uint32_t)n;
+	c->what = c->argv[optind];
+	return csv_volume_is_mounted(c->what) ? add_mounted(c, c->what) : csv_on_claimed(c, c->what, add_claimed);
+}

@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * A descriptor's fdinfo gives the number of its mount, and the process's mountinfo gives that mount's device.  Mount
+ * numbers differ between namespaces, and libvirt runs each QEMU in one of its own, but the device is the same in all.
+ */
+#include "tools/csvadm/qemus.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+#include "csv/limits.h"
+#include "lib/mountfile.h"
+#include "lib/number.h"
+#include "lib/program.h"
+
+struct search {
+	void (*fn)(void *arg, pid_t pid, const char *name);
+	void *arg;
+};
+
+static FILE *open_proc(pid_t pid, const char *name)
+{
+	char path[PATH_MAX];
+
+	snprintf(path, sizeof(path), "/proc/%d/%s", (int)pid, name);
+	return fopen(path, "re");
+}
+
+static bool mount_has_device(pid_t pid, unsigned mount, dev_t device)
+{
+	FILE *f = open_proc(pid, "mountinfo");
+	unsigned id, major, minor;
+	bool found = false;
+
+	while (f && !found && fscanf(f, "%u %*u %u:%u %*[^\n]", &id, &major, &minor) == 3)
+		found = id == mount && makedev(major, minor) == device;
+	if (f)
+		fclose(f);
+	return found;
+}
+
+static bool uses_device(pid_t pid, dev_t device)
+{
+	char path[NAME_MAX + 16];
+	bool found = false;
+	struct dirent *e;
+	DIR *dir;
+
+	snprintf(path, sizeof(path), "/proc/%d/fdinfo", (int)pid);
+	dir = opendir(path);
+	while (dir && !found && (e = readdir(dir))) {
+		unsigned mount;
+		FILE *f;
+
+		snprintf(path, sizeof(path), "fdinfo/%s", e->d_name);
+		f = open_proc(pid, path);
+		if (!f)
+			continue;
+		found =
+		    fscanf(f, "pos: %*s flags: %*s mnt_id: %u", &mount) == 1 && mount_has_device(pid, mount, device);
+		fclose(f);
+	}
+	if (dir)
+		closedir(dir);
+	return found;
+}
+
+/* QEMU takes "-name NAME,..." and "-name guest=NAME,...".  A comma in the name is doubled. */
+static void read_guest_name(pid_t pid, char name[CSV_VMNAME_MAX + 1])
+{
+	FILE *f = open_proc(pid, "cmdline");
+	bool follows = false;
+	char *word = NULL;
+	size_t size = 0;
+
+	*name = 0;
+	while (f && getdelim(&word, &size, 0, f) > 0) {
+		if (follows) {
+			const char *at = strncmp(word, "guest=", 6) ? word : word + 6;
+			size_t n = 0;
+
+			while (*at && n < CSV_VMNAME_MAX && (*at != ',' || *++at == ','))
+				name[n++] = *at++;
+			name[n] = 0;
+		}
+		follows = !strcmp(word, "-name") || !strcmp(word, "--name");
+	}
+	free(word);
+	if (f)
+		fclose(f);
+}
+
+static void search_volume(void *arg, const struct csv_mountfile *mount)
+{
+	const struct search *s = arg;
+	struct dirent *e;
+	struct statx st;
+	DIR *proc;
+
+	/* With no fields asked for, the kernel answers without a request to csvfs. */
+	if (statx(AT_FDCWD, mount->dir, AT_STATX_DONT_SYNC, 0, &st) || !(st.stx_attributes & STATX_ATTR_MOUNT_ROOT))
+		return;
+	proc = opendir("/proc");
+	while (proc && (e = readdir(proc))) {
+		char name[CSV_VMNAME_MAX + 1];
+		uint64_t pid;
+
+		if (!csv_number(e->d_name, 1, INT_MAX, &pid) || !csv_program_is_qemu((pid_t)pid) ||
+		    !uses_device((pid_t)pid, makedev(st.stx_dev_major, st.stx_dev_minor)))
+			continue;
+		read_guest_name((pid_t)pid, name);
+		s->fn(s->arg, (pid_t)pid, name);
+	}
+	if (proc)
+		closedir(proc);
+}
+
+void csv_qemus_each(const char *run_dir, void (*fn)(void *arg, pid_t pid, const char *name), void *arg)
+{
+	struct search s = { .fn = fn, .arg = arg };
+
+	csv_mountfile_each(run_dir, search_volume, &s);
+}
