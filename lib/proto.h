@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* What lets different versions of csvlockd and its clients work together. docs/UPGRADE.md has the rules. */
+/* What lets different versions of csvlockd and its clients work together. COMPATIBILITY.md has the rules. */
 #ifndef CSV_LIB_PROTO_H
 #define CSV_LIB_PROTO_H
 

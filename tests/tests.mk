@@ -78,7 +78,7 @@ check: setup
 		cluster="pytest:tests/cluster -n $(CLUSTERS) --dist loadfile -m 'not qemu'" cluster-vm="pytest:tests/cluster -m qemu" \
 		leftovers=cmd:tests/leftovers
 
-# This tree beside the last release, which is built from git history (docs/UPGRADE.md).
+# This tree beside the last release, which is built from git history (docs/internals/COMPATIBILITY.md).
 compat: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/compat/build-release -j$(JOBS)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Who else has the LUN, when a volume is being mounted: a mount with lock=local tolerates no other key of csvfs, one in
- * a cluster no local one; the cluster's own keys are csvlockd's to judge.  docs/RECOVERY.md argues it.
+ * a cluster no local one; the cluster's own keys are csvlockd's to judge.  docs/internals/RECOVERY.md argues it.
  */
 #ifndef CSV_CTL_KEYS_H
 #define CSV_CTL_KEYS_H

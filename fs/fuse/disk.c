@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Which files become images without `csvadm vhd mark`: those that a VM opens as disks, and those that a rename or link
- * gives an image's name (docs/LOCKING.md, "Which files have leases").
+ * gives an image's name (docs/internals/LOCKING.md, "Which files have leases").
  *
  * Such a file may be open already, here or on another node.  Readers need no lease.  A handle that was opened for
  * writing before the mark takes the lease at its next write, and that write fails if somebody else has it.

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Images that a named VM uses cannot be removed, renamed, replaced or changed from outside that VM (docs/LOCKING.md,
+ * Images that a named VM uses cannot be removed, renamed, replaced or changed from outside that VM (LOCKING.md,
  * "Files that a VM uses").  Errors are as from a body (req.h).
  */
 #ifndef CSV_FUSE_INUSE_H

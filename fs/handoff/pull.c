@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Implicit handoffs: plain QEMU migrates a VM, and nobody tells csvfs (docs/HANDOFF, Without a hook).  What a hook
+ * Implicit handoffs: plain QEMU migrates a VM, and nobody tells csvfs (HANDOFF.md, Without a hook).  What a hook
  * would say is seen here instead:
  *
  *	prepare   the destination's QEMU opens an image, to wait for the guest

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Claims: images that stand for a whole LUN, a VM's pass-through disk (docs/DISKS.md).  The attribute CSV_XATTR_LUN says
+ * Claims: images that stand for a whole LUN, a VM's pass-through disk (SCSI.md).  The attribute CSV_XATTR_LUN says
  * which; only root can set it.  Who has the lease of the claim may write to the LUN, and the right there follows the
  * lease: it is taken under the lease's epoch after that is durable, before anybody is told that he may write.
  */

@@ -45,7 +45,7 @@ static inline bool csv_range_is_open(const struct csv_range_req *req)
 
 void csv_range_to_msg(const struct csv_brl *b, uint32_t type, uint64_t seq, struct csv_msg *msg);
 
-/* ---- delegation.c: docs/PROTOCOL.md, "Byte ranges" ---- */
+/* ---- delegation.c: docs/internals/PROTOCOL.md, "Byte ranges" ---- */
 
 /* Asks for the delegation of the request's file, with the first lock of a handle that says that it has the lease. */
 void csv_delegation_want(struct csv_ranges *r, const struct csv_range_req *req);

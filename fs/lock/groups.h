@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Which allocation groups an operation locks (docs/LOCKING.md, "Allocation groups").
+ * Which allocation groups an operation locks (docs/internals/LOCKING.md, "Allocation groups").
  *
  * To free a block, an operation needs that block's group: it is "required". To allocate, any group with room will do:
  * it is "chosen", and the operation takes one that no other node has. One node's trouble then does not stop another

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * volume.0, which stands before all that an operation may hold: PR as long as this node may write to the LUN, EX for
- * who needs the volume to himself (a snapshot of the array, another size).  docs/LOCKING.md, "The whole volume".
+ * who needs the volume to himself (a snapshot of the array, another size).  LOCKING.md, "The whole volume".
  */
 #ifndef CSV_LOCK_VOLUME_H
 #define CSV_LOCK_VOLUME_H

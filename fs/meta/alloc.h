@@ -56,7 +56,7 @@ enum csv_err csv_free_meta(struct csv_txn *txn, struct csv_buf *buf);
 
 /*
  * Free data blocks: sum of the group headers, cached ones as they are, others read past the cache, at most once a
- * second: what other nodes do shows when it has gone home (docs/JOURNAL.md). Blocks; not with fs->meta held.
+ * second: what other nodes do shows when it has gone home (docs/internals/JOURNAL.md). Blocks; not with fs->meta held.
  */
 enum csv_err csv_alloc_free_blocks(struct csv_fs *fs, uint64_t *free_blocks);
 uint64_t csv_alloc_free_known(struct csv_fs *fs); /* the same as of the last count; reads nothing */

@@ -2,7 +2,7 @@
 #include "fs/meta/dir.h"
 
 /*
- * For docs/FORMAT.md, directories:
+ * For docs/internals/FORMAT.md, directories:
  *
  * The key of a name is its hash in bits 62..16 and a collision number in bits 15..0;
  * bit 63 is 0, so that a key is also a listing's cookie in a signed 64-bit offset.

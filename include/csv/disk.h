@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * What lies on the LUN: every structure, with its size and offsets asserted.
- * docs/FORMAT.md is this header in prose.  All integers are little-endian, all
+ * docs/internals/FORMAT.md is this header in prose.  All integers are little-endian, all
  * blocks 4096 bytes, all block numbers count from the start of the LUN.
  *
  *   block 0            superblock

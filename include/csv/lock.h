@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Names and modes of cluster locks, as fs/, lockd/ and the messages use them. docs/LOCKING.md has the order (L7). */
+/* Names and modes of cluster locks, as fs/, lockd/ and the messages use them. LOCKING.md has the order (L7). */
 #ifndef CSV_LOCK_H
 #define CSV_LOCK_H
 

@@ -4,7 +4,7 @@
  * SOCK_SEQPACKET Unix socket, RUN_DIR/lockd.sock.  One record a packet, all of
  * the same size, host byte order (both ends are on one host).  Strings are
  * NUL-terminated within their field.  csvlockd checks each field and closes the
- * connection on a record that is not as here.  docs/PROTOCOL.md tells the order.
+ * connection on a record that is not as here.  docs/internals/PROTOCOL.md tells the order.
  *
  * Direction: F csvfs, A csvadm and hooks, L csvlockd.  "-> L" goes to csvlockd.
  */

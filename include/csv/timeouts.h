@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Time-outs that depend on one another, in ms, and how.  docs/RECOVERY.md has them as a table.  None decides who owns
+ * Time-outs that depend on one another, in ms, and how.  RECOVERY.md has them as a table.  None decides who owns
  * what: they only delay progress, or start a fence.
  *
  * A csvlockd hangs at 0:

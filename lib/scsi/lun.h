@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Pass-through disks: a whole LUN that a VM has as its disk (docs/DISKS.md, "Pass-through disks").
+ * Pass-through disks: a whole LUN that a VM has as its disk (docs/internals/SCSI.md, "Pass-through disks").
  *
  *	lun_id.c   what a LUN is called, and which device of this node it is
  *	lun.c      who may write to it, by persistent reservations

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * The table of SCSI status and sense handling: what each answer of a target means, and what csvfs does about it.
- * Both back ends use it for every command that csvfs sends itself.  docs/DISKS.md compares it with Linux.
+ * Both back ends use it for every command that csvfs sends itself.  docs/internals/SCSI.md compares it with Linux.
  */
 #ifndef CSV_LIB_SCSI_SENSE_H
 #define CSV_LIB_SCSI_SENSE_H

@@ -9,7 +9,7 @@
  * Inside: view formation (view.c), quorum (quorum.c), eviction of members that hang (evict.c) and state transfer
  * (transfer.c), mounts and slots of a volume (mount.c), the lock engine (lockd/engine/cpg_space.c) or the way to another one (dlm.c), recovery
  * (recover.c, inuse.c, expel.c), byte-range locks (ranges.c); what local clients hold (client.c) and its declaration
- * (declare.c).  docs/PROTOCOL.md and docs/RECOVERY.md are these in prose.
+ * (declare.c).  docs/internals/PROTOCOL.md and docs/internals/RECOVERY.md are these in prose.
  */
 #ifndef CSV_LOCKD_MACHINE_H
 #define CSV_LOCKD_MACHINE_H

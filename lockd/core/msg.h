@@ -2,7 +2,7 @@
 /*
  * Messages between the members.  Header of each: magic u32, version u8, kind u8, vid u64, seq u64, upto u64
  * (wire.h's integers);
- * then the body.  docs/PROTOCOL.md gives the bodies.
+ * then the body.  docs/internals/PROTOCOL.md gives the bodies.
  *
  * Operations (all kinds from JOIN on) count only in the view that they name: delivered elsewhere they are
  * dropped by everybody, and their sender sends them again in the next view.

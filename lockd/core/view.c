@@ -16,7 +16,7 @@
  *    quorum since its last view; then the one with more quorate views and fences (`gen`).  A member of another line, or
  *    without state, discards what it has, loads the state that the oldest of the best line sends (transfer.c), and then
  *    declares what its own csvfs hold (declare.c).
- *    Why no grant is lost or given twice by this choice: docs/PROTOCOL.md, "Which line goes on".
+ *    Why no grant is lost or given twice by this choice: docs/internals/PROTOCOL.md, "Which line goes on".
  *    Who does not know the version of messages that the others know is left out first (version.c).
  * 4. The START's name is the name of the view.  Operations bear it; others are dropped by all.
  *

@@ -125,7 +125,7 @@ static void on_send(void *arg, const struct csv_dlm_req *req)
 	watch(s);
 }
 
-/* Another process may find it in a better state. It is not killed: docs/DLM.md says what that may do to the host. */
+/* Another process may find it in a better state. It is not killed: DLM.md says what that may do to the host. */
 static void on_broken(void *arg, const char *what, unsigned status)
 {
 	struct space *s = arg;

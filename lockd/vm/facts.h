@@ -9,7 +9,7 @@
 
 #include "lockd/daemon/daemon.h"
 
-/* All of a node's facts: lines "key value", a key may come more than once (docs/PROTOCOL.md). */
+/* All of a node's facts: lines "key value", a key may come more than once (docs/internals/PROTOCOL.md). */
 #define CSV_FACTS_MAX 16384u
 
 /* This node's, into text of CSV_FACTS_MAX bytes, NUL included. What does not fit is left out, whole lines. */

@@ -3,7 +3,7 @@
  * The record of one handoff as a pure state machine: no clock, socket, disk or thread.
  * It is replicated: every csvlockd has it and steps it with the same events in the same
  * (total) order, so that all have the same state.  Orders go to one csvfs each; the
- * csvlockd of that node delivers them, the others ignore them.  docs/HANDOFF.md has the
+ * csvlockd of that node delivers them, the others ignore them.  docs/internals/HANDOFF.md has the
  * table of states and events, and the proof for each point at which something can die.
  *
  * What decides is never this record but the leases on disk; the record only knows when

@@ -2,7 +2,7 @@
 /*
  * The other volumes of a bundle (H8).  The deciding volume's leases say whose the VM's disks are; the others are brought
  * to the same, from wherever deaths have left them: each has a goal that follows from the record's state, and is given
- * one order after the other until it is there.  docs/HANDOFF.md, "Several volumes".
+ * one order after the other until it is there.  docs/internals/HANDOFF.md, "Several volumes".
  */
 #ifndef CSV_MIGRATE_PART_H
 #define CSV_MIGRATE_PART_H

@@ -20,7 +20,7 @@
 
 /*
  * In place of a plan's uri: nobody asked for this handoff.  QEMU on the destination has opened the disks to wait for a
- * migration, and locks them when the guest comes (docs/HANDOFF, Without a hook).
+ * migration, and locks them when the guest comes (docs/internals/HANDOFF.md, Without a hook).
  */
 #define CSV_HO_IMPLICIT "implicit"
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""What a csvlockd logs of a recovery (docs/RECOVERY.md), and how its time divides."""
+"""What a csvlockd logs of a recovery (docs/internals/RECOVERY.md), and how its time divides."""
 import re
 import time
 from datetime import datetime, timezone

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""What csvlockd's evictions lean on (docs/PROTOCOL.md, Members that hang): corosync does not let a member that dispatches
+"""What csvlockd's evictions lean on (PROTOCOL.md, Members that hang): corosync does not let a member that dispatches
 nothing hold up its group, and loses none of its messages."""
 import json
 import os

@@ -102,7 +102,7 @@ def test_slot_is_added(cluster, small):
 
 
 def pr_key(number, incarnation):
-    """Reservation key of one life of a slot (docs/FORMAT.md)."""
+    """Reservation key of one life of a slot (docs/internals/FORMAT.md)."""
     return 0xC5F5 << 48 | number << 32 | incarnation
 
 

@@ -256,7 +256,7 @@ def test_every_path_of_a_multipath_device(volume):
     volume.freeze("n1")
     overwrite(two, writer.path)
     assert dead_key not in disk.keys()
-    volume.net_cut("n1")  # it wakes up alone: come back among the others it would have one of them killed (docs/LAB.md)
+    volume.net_cut("n1")  # it wakes up alone: come back among the others it would have one of them killed (LAB.md)
     volume.thaw("n1")
     assert writer.rest().startswith("refused")
     assert two.run(["head", "-c", BLOCK, writer.path], text=False).stdout == b"\xff" * BLOCK

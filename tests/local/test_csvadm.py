@@ -10,7 +10,7 @@ import pytest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CSVADM = ROOT / "build" / "bin" / "csvadm"
-SUPER_BLOCKS = (0, 129)  # the primary and its first copy (docs/FORMAT.md)
+SUPER_BLOCKS = (0, 129)  # the primary and its first copy (docs/internals/FORMAT.md)
 BLOCK = 4096
 
 
@@ -191,7 +191,7 @@ def test_mount_without_csvlockd(image, tmp_path):
     refused(adm("mount", image, tmp_path, "-o", "lock=cpg"), 5, "csvlockd")
 
 
-FEATURES = {"compat": 64 + 8, "rocompat": 64 + 16, "incompat": 64 + 24}  # where in a superblock (docs/FORMAT.md)
+FEATURES = {"compat": 64 + 8, "rocompat": 64 + 16, "incompat": 64 + 24}  # where in a superblock (FORMAT.md)
 
 
 def set_feature(volume, kind, bit):

@@ -250,7 +250,7 @@ def test_private_mapping(mnt):
 
 @pytest.mark.parametrize("prot", [mmap.PROT_READ, mmap.PROT_READ | mmap.PROT_WRITE])
 def test_shared_mapping_is_refused(mnt, prot):
-    """By the call that asks for it, so that programs do without (docs/LOCKING.md)."""
+    """By the call that asks for it, so that programs do without (docs/internals/LOCKING.md)."""
     fd = os.open(mnt / "f", os.O_CREAT | os.O_RDWR)
     os.pwrite(fd, b"a" * 10000, 0)
     fails(errno.ENODEV, lambda: mmap.mmap(fd, 10000, flags=mmap.MAP_SHARED, prot=prot))

@@ -6,7 +6,7 @@ import time
 
 BLOCK = 4096
 MAGIC_INODE = b"CSVI"
-NLINK = 80  # offset in an inode (docs/FORMAT.md)
+NLINK = 80  # offset in an inode (docs/internals/FORMAT.md)
 
 
 def table():

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A csvfs: mounts, takes inode locks, writes under EX (journal, later home), gives way to BASTs, re-attaches, unmounts.
- * It does what docs/PROTOCOL.md and docs/RECOVERY.md ask of a csvfs, and nothing cleverer.
+ * It does what docs/internals/PROTOCOL.md and docs/internals/RECOVERY.md ask of a csvfs, and nothing cleverer.
  */
 #include <fcntl.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Every field of every structure on the LUN, by name: for what is said of them in docs/FORMAT.md, and for breaking them. */
+/* Every field of every structure on the LUN, by name: for what is said of them in FORMAT.md, and for breaking them. */
 #ifndef CSV_TESTS_FIELDS_H
 #define CSV_TESTS_FIELDS_H
 
@@ -21,7 +21,7 @@ struct field {
 
 struct shape {
 	const char *name;
-	const char *section; /* of docs/FORMAT.md; NULL: it is described in words */
+	const char *section; /* of docs/internals/FORMAT.md; NULL: it is described in words */
 	unsigned table;	     /* of that section, from 0 */
 	unsigned size;	     /* all bytes: those of no field are reserved */
 	unsigned nfields;

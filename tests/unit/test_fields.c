@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Each field of each structure on the LUN: docs/FORMAT.md says where it lies, a wrong value in it is found and mended,
+ * Each field of each structure on the LUN: FORMAT.md says where it lies, a wrong value in it is found and mended,
  * and where nobody can tell that a value is wrong, nothing is said.  FIELDS=1 prints what is found of each.
  */
 #include <setjmp.h>
@@ -381,7 +381,7 @@ static void each_field(void **state)
 	wound_stage_free(&s);
 }
 
-/* ---- docs/FORMAT.md -------------------------------------------------------------------------- */
+/* ---- docs/internals/FORMAT.md -------------------------------------------------------------------------- */
 
 static char format[1 << 17];
 
@@ -464,7 +464,7 @@ static void format_is_told(void **state)
 	static const struct shape *const shapes[] = { &shape_hdr,   &shape_super, &shape_slot,	  &shape_orphans,
 						      &shape_jhead, &shape_jdesc, &shape_jcommit, &shape_ag,
 						      &shape_tree,  &shape_inode, &shape_lease };
-	FILE *f = fopen("docs/FORMAT.md", "r");
+	FILE *f = fopen("docs/internals/FORMAT.md", "r");
 
 	assert_non_null(f);
 	assert_true(fread(format, 1, sizeof(format) - 1, f) > 1000);

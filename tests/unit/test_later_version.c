@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* What this version does when a later one enables a disk feature or sends a new record (docs/UPGRADE.md). */
+/* What this version does when a later one enables a disk feature or sends a new record (COMPATIBILITY.md). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Repair of a volume that nobody has mounted (docs/REPAIR.md).  What is wrong is found by the check (tools/check); what is
+ * Repair of a volume that nobody has mounted (REPAIR.md).  What is wrong is found by the check (tools/check); what is
  * done about it is worked out on an overlay in memory, checked there, and written in one go from a redo log, so that a
  * repair that is cut anywhere leaves either the old state or the log.
  */

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A real csvfs cluster on one host; docs/TESTBED.md tells how it is made.
+"""A real csvfs cluster on one host; docs/internals/TESTBED.md tells how it is made.
 
 Tests need `Cluster` (one instance), `wait_until` (bounded waiting) and
 `HarnessError` (what every failing step raises).

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A cluster of virtual machines with the stock kernel; docs/LAB.md tells how it is made.
+"""A cluster of virtual machines with the stock kernel; docs/internals/LAB.md tells how it is made.
 
 Tests need `Lab`, which is used like harness.Cluster: the same methods, other nodes.
 """

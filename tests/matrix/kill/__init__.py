@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The kill matrix: who dies or stands still, and in the middle of what. docs/TESTING.md tells what a cell is.
+"""The kill matrix: who dies or stands still, and in the middle of what. docs/internals/TESTING.md tells what a cell is.
 
 rows     who: what is done to the victim, and what brings it back
 columns  when: what the victim is doing meanwhile
