@@ -16,6 +16,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "csv/ioctl.h"
 #include "lib/env.h"
 #include "lib/vmfile.h"
 #include "lockd/daemon/daemon.h"
@@ -25,6 +26,11 @@
 #define SETTLE_NS (3 * CSV_WATCHDOG_BEAT_MS * CSV_NS_PER_MS)
 /* A destination that sends the same report this often has finished opening its disks. */
 #define REPEATS_MAX 6u
+/*
+ * libvirt ends the source's QEMU of a suspended guest without waiting for the commit.  A commit that gave up then would
+ * strand the only copy of the guest, so it outlasts the longest freeze of the volume.
+ */
+#define FETCHED_LIMIT_NS ((CSV_FREEZE_MAX_S * 1000ull + CSV_HANDOFF_MS) * CSV_NS_PER_MS)
 
 /* An unfinished handoff from or to this node. */
 struct tracked {
@@ -171,6 +177,8 @@ static void request_commit(struct csv_daemon *d, const struct csv_handoff *h, st
 		csv_handoff_time(m->id);
 	if (!m->until_ns)
 		m->until_ns = t->until_ns;
+	if (!m->until_ns && csv_ho_is_fetched(&h->plan))
+		m->until_ns = now_ns() + FETCHED_LIMIT_NS;
 	t->sent = m->req;
 	csv_driver_handoff(d, m);
 }

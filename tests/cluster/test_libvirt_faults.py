@@ -13,6 +13,7 @@ from virthost import domain_xml
 
 HOOK = "/etc/libvirt/hooks/qemu.d/csvfs"
 STOPPED = "/run/csvfs/vm/web1.stopped"
+COMMIT_LIMIT_S = 30  # CSV_HANDOFF_MS
 pytestmark = pytest.mark.qemu
 
 
@@ -59,6 +60,19 @@ def test_csvlockd_restarts_during_the_copy(hosts, large, suspended):  # noqa: F8
             to.virsh("resume", "web1")
         large.is_on(to)
     n1.virsh("destroy", "web1")
+    large.nothing_lost()
+
+
+def test_long_freeze_while_a_suspended_guest_moves(hosts, large):  # noqa: F811
+    """libvirt ends the source's QEMU without waiting for the commit, so the commit must outlast the freeze."""
+    n1, n2 = hosts
+    n1.virsh("suspend", "web1")
+    done = migrate_with(n1, n2, lambda: csvadm(n1, "volume", "freeze", "vol1", "--timeout", str(COMMIT_LIMIT_S + 8)))
+    assert done.returncode == 0, done.stderr
+    wait_until("the outcome", lambda: handoffs(n1)[-1]["outcome"], 90)
+    n2.virsh("resume", "web1")
+    large.is_on(n2)
+    n2.virsh("destroy", "web1")
     large.nothing_lost()
 
 
