@@ -85,6 +85,20 @@ compat: setup
 	@tests/demo/vm/build
 	@tests/run compat="pytest:tests/compat -n $(JOBS)"
 
+# The tests that take a seed, ROUNDS times with a new one. Stops at the first round that fails; SEED=n repeats that round.
+ROUNDS ?= $(if $(SEED),1,10)
+soak: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all tests guest
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all build/bugs/tests/crash/test_crash_bugs
+	@for round in $$(seq $(ROUNDS)); do \
+		seed=$(or $(SEED),$$(shuf -n 1 -i 2-2147483647)); \
+		SEED=$$seed WALK_SEED=$$seed tests/run soak-fuzz=cmocka:build/tests/fuzz soak-crash=cmocka:build/tests/crash \
+			soak-unit=cmocka:build/tests/unit soak-bugs=cmocka:build/bugs/tests/crash/test_crash_bugs \
+			soak-local="pytest:$(addprefix tests/local/,test_data.py test_mount.py test_model.py) -n $(JOBS)" \
+			soak-cluster="pytest:$(addprefix tests/cluster/,test_model.py test_handoff_stops.py::test_by_seed test_vm_walk.py)" \
+			|| { echo "Round $$round failed. To repeat it, run: make soak SEED=$$seed"; exit 1; }; \
+	done
+
 SEEDS ?= 5000
 sim:
 	@$(MAKE) -j$(JOBS) --no-print-directory tests
@@ -205,6 +219,7 @@ demo-stop:
 help::
 	@echo "make check        install what is missing, build with warnings as errors, run all tests"
 	@echo "make compat       build the last release from git history; test volumes, mixed clusters and commands against it"
+	@echo "make soak         the random tests with new seeds, ROUNDS=10 times; SEED=n repeats a round"
 	@echo "make demo         a running VM's disk moves between three nodes on this machine; KEEP=1 leaves them up"
 	@echo "make demo-stop    remove every trace of the demo"
 	@echo "make cluster      bring up a cluster on this machine (NODES=3 LUN_SIZE=8G)"
@@ -228,4 +243,4 @@ help::
 
 .PHONY: tests guest build-check check sim sim-table crash asan tsan cluster cluster-stop lab lab-demo lab-bench demo \
         demo-stop matrix lab-matrix model split bench-locks bench-volumes bench-handoff bench-leases lab-leases fuzz \
-        fuzzers compat vm-walk
+        fuzzers compat soak vm-walk

@@ -4,7 +4,6 @@
 Both sides run the test build of csvfs (make VARIANT=bugs all), which stops at places by name. `make matrix` plays all.
 """
 import errno
-import os
 import random
 import sys
 import uuid
@@ -15,6 +14,7 @@ from agents import Agent
 from daemons import kill_program
 from harness import csvfs
 from harness.instance import ROOT
+from harness.seed import SEED
 from test_handoff import csvadm, fails_with, open_all, opens, prepare
 
 sys.path.append(str(ROOT / "tests" / "matrix"))
@@ -26,7 +26,6 @@ from kill.rows import row  # noqa: E402
 from kill.stage import Stage, held_file, hold_at, let_go  # noqa: E402
 from kill.victims import CELLS, FROZEN, TIME_OVER  # noqa: E402
 
-SEED = int(os.environ.get("SEED") or random.SystemRandom().randrange(1 << 32))
 OTHERS = [cell for cell in CELLS if cell[0].name != "csvfs-killed"]
 SOME = random.Random(SEED).sample(OTHERS, 10)
 

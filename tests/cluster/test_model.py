@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Random operations on two of the nodes, each compared with a model (tests/model); `make model` plays more."""
-import random
 import sys
 
 import pytest
 
 from harness.instance import ROOT
+from harness.seed import SEED
 
 sys.path.append(str(ROOT / "tests" / "model"))
 from playground import Bed  # noqa: E402
@@ -15,10 +15,8 @@ from play import Failure  # noqa: E402
 OPS = 1500  # about ten seconds
 
 
-@pytest.mark.parametrize("seed", [6, None])
+@pytest.mark.parametrize("seed", [SEED, SEED + 5])
 def test_two_mounts(cluster, seed):
-    """With a seed that is always the same, and one that never is."""
-    seed = random.SystemRandom().randrange(1 << 31) if seed is None else seed
     again = f"tests/model/run --seed {seed} --ops {OPS}"
     print(f"seed {seed}: {again}")
     bed = Bed(cluster.nodes[:2])

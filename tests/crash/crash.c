@@ -7,7 +7,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <cmocka.h>
 
 #include "fs/disk/super.h"
@@ -29,13 +28,6 @@ bool crash_failed(struct crash *c, const char *fmt, ...)
 	vsnprintf(c->failure, sizeof(c->failure), fmt, ap);
 	va_end(ap);
 	return false;
-}
-
-uint64_t crash_seed(void)
-{
-	const char *env = getenv("SEED");
-
-	return env ? strtoull(env, NULL, 0) : (uint64_t)time(NULL) * 1000003u + (uint64_t)clock();
 }
 
 unsigned crash_budget(void)
@@ -63,7 +55,7 @@ static bool format(struct crash *c)
 	if (csv_bdev_mem(c->shape.blocks << CSV_BLOCK_SHIFT, c->shape.sector, &mem) != CSV_OK)
 		return crash_failed(c, "no memory device");
 	mem->geo.fua = !c->shape.no_fua;
-	if (csv_format_write(mem, csv_env_system(), &f, &c->sb, &why) != CSV_OK) {
+	if (seeded_format(mem, &f, &c->sb, &why) != CSV_OK) {
 		csv_bdev_close(mem);
 		return crash_failed(c, "format: %s", why.text);
 	}
@@ -265,14 +257,14 @@ void crash_test(const struct crash_scenario *s)
 
 	if (only && strcmp(only, s->name))
 		return;
-	run_on_each_device(s, crash_seed());
+	run_on_each_device(s, test_seed(NULL));
 	assert_true(npassed < SCENARIOS_MAX);
 	passed[npassed++] = s;
 }
 
 void crash_test_further(unsigned share)
 {
-	uint64_t seed = crash_seed();
+	uint64_t seed = test_seed(NULL);
 
 	if (getenv("CRASH_ONLY"))
 		return;

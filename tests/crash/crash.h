@@ -26,6 +26,7 @@
 #include "fs/meta/lease.h"
 #include "fs/meta/namei.h"
 #include "tests/support/record.h"
+#include "tests/support/seed.h"
 
 #define CRASH_SECTOR 512u
 #define CRASH_NODES 2u
@@ -197,7 +198,6 @@ void crash_test_further(unsigned share);
 	}
 /* Its entry in the table of tests: the names that docs and other tests use begin with "crash_". */
 #define CRASH_UNIT(scenario) { "crash_" #scenario, test_##scenario, NULL, NULL, NULL }
-uint64_t crash_seed(void);
 unsigned crash_budget(void);
 
 /* The first failure counts. Returns false. */

@@ -19,7 +19,7 @@
 static void find(enum csv_bug bug, const char *name, const struct crash_scenario *s)
 {
 	static struct crash c;
-	uint64_t seed = crash_seed();
+	uint64_t seed = test_seed(NULL);
 	unsigned images = 0;
 
 	for (unsigned i = 0; i < SEEDS_MAX; i++, seed++) {

@@ -67,7 +67,7 @@ static void cut_everywhere(const struct shape *s, uint64_t seed)
 
 	assert_ok(csv_bdev_mem(s->new_blocks << CSV_BLOCK_SHIFT, 4096, &mem));
 	assert_ok(csv_record_open(mem, &dev));
-	assert_ok(csv_format_write(dev, csv_env_system(), &f, &sb, NULL));
+	assert_ok(seeded_format(dev, &f, &sb, NULL));
 	groups = sb.ag_count;
 	assert_ok(csv_record_reset(dev));
 	assert_ok(csv_volume_grow(dev, &sb, NULL));
@@ -95,7 +95,7 @@ static void cut_everywhere(const struct shape *s, uint64_t seed)
 
 static void test_grow(void **state)
 {
-	uint64_t seed = core_seed("grow");
+	uint64_t seed = test_seed("grow");
 
 	for (unsigned i = 0; i < sizeof(shapes) / sizeof(shapes[0]); i++)
 		cut_everywhere(&shapes[i], seed);

@@ -64,7 +64,7 @@ static void crash_journal_gap(void **state)
 	uint64_t block;
 	bool told = false;
 
-	assert_true(crash_run(&c, &s, crash_seed(), 40));
+	assert_true(crash_run(&c, &s, test_seed(__func__), 40));
 	assert_int_equal(csv_record_crash(c.dev, csv_record_count(c.dev) - 1, 0, &image), CSV_OK);
 	block = find_commit(&c, image, 1);
 	assert_int_not_equal(block, 0);

@@ -58,7 +58,7 @@ static uint32_t look(struct csv_bdev *dev, uint64_t before)
 static void test_slots(void **state)
 {
 	struct csv_format f = { .name = "test", .cluster = "", .slots = FIRST, .journal_blocks = JOURNAL };
-	uint64_t seed = core_seed("slots"), before;
+	uint64_t seed = test_seed("slots"), before;
 	unsigned found[FIRST + 3] = { 0 };
 	struct csv_bdev *mem, *dev;
 	struct csv_super sb;
@@ -66,7 +66,7 @@ static void test_slots(void **state)
 
 	assert_ok(csv_bdev_mem(2560ull << CSV_BLOCK_SHIFT, 4096, &mem));
 	assert_ok(csv_record_open(mem, &dev));
-	assert_ok(csv_format_write(dev, csv_env_system(), &f, &sb, NULL));
+	assert_ok(seeded_format(dev, &f, &sb, NULL));
 	open_life(dev, &fs);
 	assert_ok(csv_alloc_free_blocks(&fs, &before));
 	assert_ok(csv_record_reset(dev));

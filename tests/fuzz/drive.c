@@ -14,6 +14,7 @@
 
 #include "lib/env.h"
 #include "tests/fuzz/fuzz.h"
+#include "tests/support/seed.h"
 
 #define SEEDS_MAX 128u
 #define CHANGES 8u
@@ -204,7 +205,8 @@ static uint64_t from_env(const char *name, uint64_t otherwise)
 static void test_target(void **state)
 {
 	const struct fuzz_target *t = *state;
-	uint64_t seed = from_env("FUZZ_SEED", 1), n = from_env("FUZZ_N", t->inputs ? t->inputs : FUZZ_INPUTS);
+	uint64_t seed = from_env("FUZZ_SEED", test_seed(NULL)),
+		 n = from_env("FUZZ_N", t->inputs ? t->inputs : FUZZ_INPUTS);
 
 	load(t);
 	signal(SIGABRT, on_death);

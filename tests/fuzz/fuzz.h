@@ -39,7 +39,7 @@ extern const struct fuzz_target fuzz_texts;    /* csvfs.conf, LUN names, mount o
 
 /*
  * A test program: each target with its sound inputs, with those of tests/fuzz/corpus/TARGET/ (it runs in the source tree),
- * and with FUZZ_N that are made of the former by random changes.  FUZZ_SEED
+ * and with FUZZ_N that are made of the former by random changes.  FUZZ_SEED, or else SEED,
  * chooses which; FUZZ_ONE=N runs that one alone.  FUZZ_CORPUS=DIR: writes the sound ones to DIR/TARGET/, for libFuzzer.
  */
 int fuzz_drive(const char *group, const struct fuzz_target *const *targets, unsigned n);

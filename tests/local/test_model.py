@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The model of tests/model on one mount; and that it notices what is wrong."""
-import random
 import sys
 
 import pytest
@@ -9,6 +8,7 @@ from conftest import ROOT
 
 sys.path += [str(ROOT / "tests" / "model"), str(ROOT / "tests" / "cluster")]
 import wrong  # noqa: E402
+from harness.seed import SEED  # noqa: E402
 from playground import Folders  # noqa: E402
 from model import Model  # noqa: E402
 from plan import Plan  # noqa: E402
@@ -23,9 +23,8 @@ def play(mnt, seed, model=Model, ops=OPS):
     Folders([mnt], model, large=True).play(lambda p: p.run(Plan(p.model, seed, 1), ops))
 
 
-@pytest.mark.parametrize("seed", [1, None])
+@pytest.mark.parametrize("seed", [SEED, SEED + 1])
 def test_one_mount(mnt, seed):
-    seed = seed or random.SystemRandom().randrange(1 << 31)
     print(f"seed {seed}: tests/model/run --seed {seed} --ops {OPS} --strict --dir MOUNTPOINT")
     try:
         play(mnt, seed)

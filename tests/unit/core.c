@@ -1,5 +1,4 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include <time.h>
 
 #include "core.h"
 #include "lib/bdev/bdev_impl.h"
@@ -40,7 +39,7 @@ void core_make(struct core *c, uint64_t blocks, uint32_t journal_blocks)
 	assert_ok(csv_bdev_mem(blocks << CSV_BLOCK_SHIFT, 4096, &c->mem));
 	watch_dev_init(&c->watch, c->mem);
 	c->dev = &c->watch.dev;
-	if (csv_format_write(c->dev, csv_env_system(), &f, &c->sb, &why) != CSV_OK)
+	if (seeded_format(c->dev, &f, &c->sb, &why) != CSV_OK)
 		fail_msg("format: %s", why.text);
 	for (uint32_t ag = 0; ag < c->sb.ag_count; ag++)
 		csv_agset_add(&c->ags, ag);
@@ -176,13 +175,4 @@ uint64_t core_home_version(struct core *c, uint64_t block)
 
 	core_read(c, block, &d);
 	return csv_le64_get(d.hdr.version);
-}
-
-uint64_t core_seed(const char *test)
-{
-	const char *env = getenv("SEED");
-	uint64_t seed = env ? strtoull(env, NULL, 0) : (uint64_t)time(NULL);
-
-	print_message("%s: SEED=%llu\n", test, (unsigned long long)seed);
-	return seed;
 }

@@ -18,6 +18,7 @@
 #include "fs/disk/super.h"
 #include "fs/journal/journal.h"
 #include "fs/meta/alloc.h"
+#include "tests/support/seed.h"
 
 /* Passes requests on; watch() sees each first and fails it by returning an error. */
 struct watch_dev {
@@ -67,7 +68,5 @@ void core_read(struct core *c, uint64_t block, void *page);
 void core_write(struct core *c, uint64_t block, const void *page);
 
 #define assert_ok(expr) assert_int_equal((expr), CSV_OK)
-/* SEED of the environment, else from the clock; printed. */
-uint64_t core_seed(const char *test);
 
 #endif

@@ -2,7 +2,6 @@
 #include "iorig.h"
 
 #include <pthread.h>
-#include <time.h>
 
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/bdev_keep.h"
@@ -226,7 +225,7 @@ void iorig_make(struct iorig *r, uint32_t block, bool record)
 
 	memset(r, 0, sizeof(*r));
 	assert_ok(csv_bdev_mem((uint64_t)VOLUME_BLOCKS << CSV_BLOCK_SHIFT, block, &mem));
-	assert_ok(csv_format_write(mem, csv_env_system(), &f, &r->sb, NULL));
+	assert_ok(seeded_format(mem, &f, &r->sb, NULL));
 	r->below = mem;
 	live(r);
 	ctx = ctx_of(r);
@@ -510,13 +509,4 @@ void iorig_fill(struct iorig *r, uint64_t size)
 	}
 	assert_int_equal(err, CSV_NOSPC);
 	assert_ok(csv_journal_commit(&r->fs, 0));
-}
-
-uint64_t iorig_seed(const char *test)
-{
-	const char *text = getenv("SEED");
-	uint64_t seed = text ? strtoull(text, NULL, 0) : (uint64_t)time(NULL);
-
-	print_message("%s: SEED=%llu\n", test, (unsigned long long)seed);
-	return seed;
 }

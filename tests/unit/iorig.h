@@ -16,6 +16,7 @@
 #include "fs/disk/super.h"
 #include "fs/meta/namei.h"
 #include "tests/support/record.h"
+#include "tests/support/seed.h"
 
 #define assert_ok(expr) assert_int_equal((expr), CSV_OK)
 
@@ -84,7 +85,5 @@ void ioset_wait(struct ioset *s);
 void iojob_write(struct iorig *r, struct ioset *s, struct iojob *job);
 void iojob_read(struct iorig *r, struct ioset *s, struct iojob *job);
 void iojob_sync(struct iorig *r, struct ioset *s, struct iojob *job);
-
-uint64_t iorig_seed(const char *test);
 
 #endif

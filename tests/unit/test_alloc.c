@@ -240,7 +240,7 @@ static void test_fill(void **state)
 	static struct {
 		uint64_t start, len;
 	} run[20000];
-	uint64_t seed = core_seed("fill"), before, sum = 0;
+	uint64_t seed = test_seed("fill"), before, sum = 0;
 	unsigned n = 0;
 	struct core c;
 
@@ -379,7 +379,7 @@ static void model_step(struct core *c, struct model *m, uint64_t *seed)
 static void test_model(void **state)
 {
 	static struct model m;
-	uint64_t seed = core_seed("model"), all;
+	uint64_t seed = test_seed("model"), all;
 	struct core c;
 
 	setup(&c, MODEL_BLOCKS, 256);

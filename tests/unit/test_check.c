@@ -34,7 +34,7 @@ static void fresh_volume_is_clean(void **state)
 	struct csv_bdev *dev;
 
 	assert_int_equal(csv_bdev_mem(64u << 20, 4096, &dev), CSV_OK);
-	assert_int_equal(csv_format_write(dev, csv_env_system(), &f, &sb, NULL), CSV_OK);
+	assert_int_equal(seeded_format(dev, &f, &sb, NULL), CSV_OK);
 	check_expect_clean(dev);
 	csv_bdev_close(dev);
 }
@@ -76,7 +76,7 @@ static void random_step(struct vol *v, uint64_t *rng)
 
 static void random_volume_is_clean(void **state)
 {
-	uint64_t rng = vol_seed("check");
+	uint64_t rng = test_seed("check");
 	struct csv_check_summary sum;
 	struct check_seen seen;
 	struct vol v;

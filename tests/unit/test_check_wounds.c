@@ -77,7 +77,7 @@ static void cut_superblock_is_told_apart(void **state)
 /* Nothing that lies on the LUN may do more than give findings. */
 static void random_damage_is_survived(void **state)
 {
-	uint64_t rng = vol_seed("damage");
+	uint64_t rng = test_seed("damage");
 	struct wound_stage s;
 
 	wound_stage_make(&s);

@@ -230,7 +230,7 @@ static unsigned crash_run(uint64_t seed, unsigned variants, uint32_t journal, bo
 
 static void test_cuts(void **state)
 {
-	uint64_t seed = core_seed("cuts");
+	uint64_t seed = test_seed("cuts");
 
 	for (unsigned i = 0; i < CUT_RUNS; i++)
 		assert_int_equal(crash_run(seed + i, 4, 128, true), 0);

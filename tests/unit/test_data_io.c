@@ -150,7 +150,7 @@ static void step(struct iorig *r, struct model *m, uint64_t *rng, unsigned char 
 
 static void run_model(uint32_t block)
 {
-	uint64_t rng = iorig_seed(__func__);
+	uint64_t rng = test_seed(__func__);
 	struct model *m = calloc(1, sizeof(*m));
 	unsigned char *buf = malloc(SPACE);
 	struct iorig r;
@@ -208,7 +208,7 @@ static void write_pieces(struct iorig *r, uint64_t *rng, struct model *m, size_t
 static void run_neighbours(uint32_t block)
 {
 	static const size_t pieces[] = { 512, 100, 513, 1024, 4096, 4000 };
-	uint64_t rng = iorig_seed(__func__);
+	uint64_t rng = test_seed(__func__);
 	struct model *m = calloc(1, sizeof(*m));
 	struct iorig r;
 
@@ -273,7 +273,7 @@ static void test_append(void **state)
 /* Readers and writers of one area: a reader sees each block whole, old or new. */
 static void test_read_while_write(void **state)
 {
-	uint64_t rng = iorig_seed(__func__);
+	uint64_t rng = test_seed(__func__);
 	struct iojob *job = calloc(JOBS, sizeof(*job));
 	unsigned char *mem = calloc(JOBS, 4096);
 	struct ioset s;
@@ -508,7 +508,7 @@ static void test_lost_edges(void **state)
 /* The same on a full volume, where whole blocks get zeros because the map cannot say that they are unwritten. */
 static void test_lost_zeros(void **state)
 {
-	uint64_t rng = iorig_seed(__func__);
+	uint64_t rng = test_seed(__func__);
 	struct model *m = calloc(1, sizeof(*m));
 	unsigned char *buf = malloc(SPACE);
 	struct iorig r;
@@ -545,7 +545,7 @@ static uint64_t zeroed(struct iorig *r)
 /* Anything, and at any time the target restarts.  Every fsync succeeds, and everything is there. */
 static void run_losses(uint32_t block, bool full)
 {
-	uint64_t rng = iorig_seed(__func__);
+	uint64_t rng = test_seed(__func__);
 	struct model *m = calloc(1, sizeof(*m));
 	unsigned char *buf = malloc(SPACE);
 	struct iorig r, other;
@@ -641,7 +641,7 @@ static void crash_step(struct iorig *r, struct model *m, struct acked *a, uint64
 
 static void run_crash(uint32_t block, bool full)
 {
-	uint64_t rng = iorig_seed(__func__);
+	uint64_t rng = test_seed(__func__);
 	struct model *m = calloc(1, sizeof(*m));
 	struct acked *a = calloc(1, sizeof(*a));
 	unsigned char *buf = malloc(SPACE);

@@ -228,7 +228,7 @@ static void full_end(struct full *f)
 
 static void run_every_block(uint64_t unit)
 {
-	struct full f = { .rng = vol_seed("every block") };
+	struct full f = { .rng = test_seed("every block") };
 
 	full_make(&f, (struct vol_shape){ .blocks = 16384, .ag_blocks = 4096, .journal_blocks = 1024 }, 3000);
 	vol_hog_take(&f.v);
@@ -251,7 +251,7 @@ static void test_every_part(void **state)
 /* The tree has grown high and wide, and is full at places, before the last block goes. */
 static void test_fragmented(void **state)
 {
-	struct full f = { .rng = vol_seed("fragmented") };
+	struct full f = { .rng = test_seed("fragmented") };
 
 	full_make(&f, (struct vol_shape){ .blocks = 16384, .ag_blocks = 4096, .journal_blocks = 1024 }, 8000);
 	for (unsigned i = 0; i < 2000; i++)
@@ -268,7 +268,7 @@ static void test_fragmented(void **state)
 /* Extents of any length are bounded: a write does not wait for the whole of the image to be zeroed. */
 static void test_large(void **state)
 {
-	struct full f = { .rng = vol_seed("large") };
+	struct full f = { .rng = test_seed("large") };
 
 	full_make(&f, (struct vol_shape){ .blocks = 98304, .ag_blocks = 98304, .journal_blocks = 1024 }, 80000);
 	vol_hog_take(&f.v);
@@ -282,7 +282,7 @@ static void test_large(void **state)
 /* Blocks behind the end of the file, which grows into them. */
 static void test_grows_into(void **state)
 {
-	struct full f = { .rng = vol_seed("grows into") };
+	struct full f = { .rng = test_seed("grows into") };
 	struct csv_attr attr;
 	struct job j;
 
@@ -314,7 +314,7 @@ static void zero(struct full *f, int mode)
 /* Zeros that a guest asks for: they are there, whether the map can say so or not. */
 static void test_zeroed_ranges(void **state)
 {
-	struct full f = { .rng = vol_seed("zeroed ranges") };
+	struct full f = { .rng = test_seed("zeroed ranges") };
 	struct vol_sum before, after;
 
 	full_make(&f, (struct vol_shape){ .blocks = 16384, .ag_blocks = 4096, .journal_blocks = 1024 }, 3000);
@@ -339,7 +339,7 @@ static void test_zeroed_ranges(void **state)
 /* What gives blocks back needs none. */
 static void test_goes(void **state)
 {
-	struct full f = { .rng = vol_seed("goes") };
+	struct full f = { .rng = test_seed("goes") };
 	struct csv_attr attr;
 	uint32_t nlink;
 

@@ -187,7 +187,7 @@ static void test_commit_crash(void **state)
 /* Many times round a small journal, with crashes in between. */
 static void test_wrap(void **state)
 {
-	uint64_t seed = core_seed("wrap"), block[40], value[40];
+	uint64_t seed = test_seed("wrap"), block[40], value[40];
 	struct csv_journal_stats st;
 	struct core c;
 

@@ -276,7 +276,7 @@ static void run_model(uint64_t seed, unsigned ops)
 
 static void test_model(void **state)
 {
-	uint64_t seed = vol_seed("map");
+	uint64_t seed = test_seed("map");
 
 	for (unsigned i = 0; i < 4; i++)
 		run_model(seed + i, 1000);

@@ -373,15 +373,15 @@ static void run_model(uint64_t seed, unsigned ops)
 static void test_model(void **state)
 {
 	hash_mask = ~0ull;
-	run_model(vol_seed("namei"), 12000);
+	run_model(test_seed("namei"), 12000);
 }
 
 static void test_model_collisions(void **state)
 {
 	hash_mask = 1ull << 20; /* two hashes for all names, 0 is one of them */
-	run_model(vol_seed("namei_collisions"), 6000);
+	run_model(test_seed("namei_collisions"), 6000);
 	hash_mask = 0;
-	run_model(vol_seed("namei_one_hash"), 3000);
+	run_model(test_seed("namei_one_hash"), 3000);
 	hash_mask = ~0ull;
 }
 

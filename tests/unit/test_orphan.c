@@ -46,7 +46,7 @@ static bool listed(struct vol *v, struct csv_iref ref, size_t *count)
 
 static void test_many(void **state)
 {
-	uint64_t seed = vol_seed("orphan");
+	uint64_t seed = test_seed("orphan");
 	struct csv_iref ref[MANY];
 	size_t n, left = MANY;
 	struct vol v;

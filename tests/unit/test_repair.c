@@ -88,7 +88,7 @@ static void damage(struct wound_stage *s, struct csv_bdev *dev, uint64_t *rng)
 /* Whatever it was, a repair makes a volume of it that is clean and can be walked, and is content with it. */
 static void random_damage_is_mended(void **state)
 {
-	uint64_t seed = vol_seed("random damage"), runs = 0;
+	uint64_t seed = test_seed("random damage"), runs = 0;
 	struct wound_stage s;
 
 	wound_stage_make(&s);

@@ -72,7 +72,7 @@ static void cut_wound(struct cut *c, struct wound_stage *s, struct csv_bdev *sta
 static void cut_repair_is_repeated(void **state)
 {
 	const char *only = getenv("WOUND"), *env = getenv("REPAIR_CUTS");
-	uint64_t rng = vol_seed("cut repairs");
+	uint64_t rng = test_seed("cut repairs");
 	struct world before;
 	struct cut c = { .before = &before };
 	struct csv_bdev *start;

@@ -148,7 +148,7 @@ static void run(void (*try)(struct loop *l, unsigned n), const char *what)
 {
 	const char *only = getenv("WOUND");
 	bool all = getenv("REPAIR_FAILS");
-	uint64_t rng = vol_seed(what);
+	uint64_t rng = test_seed(what);
 	struct loop l = { 0 };
 
 	wound_stage_make(&l.s);

@@ -377,7 +377,7 @@ static void many_inodes(struct vol *v)
 
 static void long_log_goes_in_parts(void **state)
 {
-	uint64_t rng = vol_seed("parts of a log");
+	uint64_t rng = test_seed("parts of a log");
 	struct world before, after;
 	struct csv_repair_result res;
 	struct csv_bdev *record;

@@ -527,7 +527,7 @@ static void test_misplaced(void **state)
 /* Random damage anywhere in the journal: an answer, no crash, and never more than was committed. */
 static void test_fuzz(void **state)
 {
-	uint64_t seed = core_seed("fuzz");
+	uint64_t seed = test_seed("fuzz");
 	size_t size = 128 * CSV_BLOCK_SIZE;
 	uint8_t *journal = malloc(size), *bad = malloc(size), *homes = malloc(N * CSV_BLOCK_SIZE);
 	unsigned ok = 0, gap = 0, other = 0;

@@ -259,17 +259,17 @@ static void run_model(uint64_t seed, bool xattr, unsigned max_len, uint64_t keys
 
 static void test_model_mixed(void **state)
 {
-	run_model(vol_seed("tree_mixed"), false, CSV_TREE_VALUE_MAX, 3000, 8000);
+	run_model(test_seed("tree_mixed"), false, CSV_TREE_VALUE_MAX, 3000, 8000);
 }
 
 static void test_model_extents(void **state)
 {
-	run_model(vol_seed("tree_extents"), false, 16, 20000, 8000);
+	run_model(test_seed("tree_extents"), false, 16, 20000, 8000);
 }
 
 static void test_model_xattr(void **state)
 {
-	run_model(vol_seed("tree_xattr"), true, CSV_TREE_VALUE_MAX, 400, 6000);
+	run_model(test_seed("tree_xattr"), true, CSV_TREE_VALUE_MAX, 400, 6000);
 }
 
 /* Ascending keys fill their nodes. */
@@ -412,7 +412,7 @@ static void test_area_verify(void **state)
 	_Alignas(8) uint8_t area[CSV_INODE_XTREE_SIZE];
 	struct csv_disk_tree_head *h = (void *)area;
 	struct csv_disk_tree_slot *s = (void *)(area + sizeof(*h));
-	uint64_t seed = vol_seed("tree_verify");
+	uint64_t seed = test_seed("tree_verify");
 
 	csv_tree_area_init(area, sizeof(area));
 	assert_int_equal(csv_tree_area_verify(area, sizeof(area), NULL), CSV_OK);

@@ -194,13 +194,13 @@ static void run_model(uint64_t seed, unsigned ops)
 
 static void test_model(void **state)
 {
-	run_model(vol_seed("xattr"), MODEL_OPS);
+	run_model(test_seed("xattr"), MODEL_OPS);
 }
 
 static void test_model_collisions(void **state)
 {
 	hash_mask = 1ull << 20; /* two hashes for all names, 0 is one of them */
-	run_model(vol_seed("xattr_collisions"), MODEL_OPS / 2);
+	run_model(test_seed("xattr_collisions"), MODEL_OPS / 2);
 	hash_mask = ~0ull;
 }
 

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "fs/disk/super.h"
 #include "tests/support/bdev_mem.h"
@@ -39,7 +38,7 @@ void vol_make(struct vol *v, struct vol_shape shape)
 	v->env = shape.env;
 	csv_why_init(&why);
 	assert_int_equal(csv_bdev_mem(shape.blocks << CSV_BLOCK_SHIFT, 512, &v->dev), CSV_OK);
-	if (csv_format_write(v->dev, csv_env_system(), &f, &sb, &why) != CSV_OK)
+	if (seeded_format(v->dev, &f, &sb, &why) != CSV_OK)
 		fail_msg("format: %s", why.text);
 	vol_open(v);
 }
@@ -88,13 +87,4 @@ bool vol_again(struct vol *v, enum csv_err err, bool *committed)
 	*committed = true;
 	assert_int_equal(csv_journal_commit(&v->fs, 0), CSV_OK);
 	return true;
-}
-
-uint64_t vol_seed(const char *test)
-{
-	const char *env = getenv("SEED");
-	uint64_t seed = env ? strtoull(env, NULL, 0) : (uint64_t)time(NULL) * 1000003u + (uint64_t)clock();
-
-	printf("%s: SEED=%llu\n", test, (unsigned long long)seed);
-	return seed;
 }

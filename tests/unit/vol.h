@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "fs/meta/namei.h"
+#include "tests/support/seed.h"
 
 struct vol {
 	struct csv_bdev *dev;
@@ -52,9 +53,6 @@ bool vol_again(struct vol *v, enum csv_err err, bool *committed);
 		vol_err_;                                                                                            \
 	})
 #define VOL_OK(v, expr) assert_int_equal(VOL_RUN((v), (expr)), CSV_OK)
-
-/* The seed of a random test: SEED of the environment, else from the clock; printed with the test's name. */
-uint64_t vol_seed(const char *test);
 
 /* What a walk over the whole volume has seen. */
 struct vol_sum {
