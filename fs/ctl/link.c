@@ -13,6 +13,7 @@
 #include "fs/lease/vm.h"
 #include "lib/log.h"
 #include "lib/proto.h"
+#include "lib/hello.h"
 
 void csv_link_deadline(struct timespec *ts, unsigned ms)
 {
@@ -306,7 +307,7 @@ void csv_link_hello(const struct csv_mount *m, struct csv_msg_hello *h)
 {
 	memset(h, 0, sizeof(*h));
 	h->role = CSV_ROLE_FS;
-	h->watched = 1;
+	h->watched = 1 | CSV_HELLO_WAITS;
 	h->engine = m->opts.lock == CSV_MOUNT_CPG   ? CSV_ENGINE_CPG
 		    : m->opts.lock == CSV_MOUNT_DLM ? CSV_ENGINE_DLM
 						    : CSV_ENGINE_AUTO;

@@ -4,7 +4,10 @@
 
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
+#include "fs/handoff/handles.h"
+#include "fs/handoff/handoff.h"
 #include "fs/lease/lease.h"
+#include "fs/lease/vm.h"
 
 static enum csv_err getattr(struct csv_freq *r)
 {
@@ -57,6 +60,13 @@ static void truncate_go(struct csv_data_gate *g)
 }
 
 /* Which groups a shorter file frees from, csv_truncate() itself asks for. */
+/* swtpm opens its empty lock file with O_TRUNC, which the kernel sends without a handle. */
+static bool writer_empties_empty_image(struct csv_freq *r)
+{
+	return r->m->handoffs && r->attr.lease && !r->handle && !r->lease && !r->leasing && !r->u.set.size &&
+	       !r->attr.size && !r->attr.blocks && csv_mount_is_writer(r->m, r->attr.ref, csv_process_of(r->pid));
+}
+
 static enum csv_err truncate_body(struct csv_freq *r)
 {
 	struct csv_gates *g;
@@ -66,6 +76,13 @@ static enum csv_err truncate_body(struct csv_freq *r)
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	if (!S_ISREG(r->attr.mode))
 		return S_ISDIR(r->attr.mode) ? CSV_ISDIR : CSV_INVAL;
+	/* An incoming VM waits here for the commit.  Nothing is written, so the disks can still be taken back (H6). */
+	if (writer_empties_empty_image(r)) {
+		if (csv_handoffs_may_arm(r->m->handoffs, r->ref.ino))
+			TRY(freq_wait(r, true));
+		if (csv_lease_held(r->m->leases, r->attr.ref, NULL))
+			return freq_getattr(r, r->ref);
+	}
 	if (r->attr.lease && !(r->handle && r->handle->lease))
 		TRY(freq_lease(r));
 	else if (r->attr.lease)

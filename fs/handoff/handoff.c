@@ -310,6 +310,7 @@ static struct ho_bundle *bundle_new(struct csv_handoffs *hs, const struct ho_ord
 	b->parts = ho->parts;
 	b->deciding = ho->deciding;
 	b->implicit = !strncmp(ho->uri, CSV_HO_IMPLICIT, sizeof(ho->uri));
+	b->launched = ho->launch;
 	b->nfiles = o->nfiles;
 	for (unsigned i = 0; i < o->nfiles; i++)
 		b->file[i].ref = (struct csv_iref){ o->file[i].ino, o->file[i].gen };

@@ -34,6 +34,7 @@ struct ho_bundle {
 	struct ho_op **ahead; /* destination: taken up, and lease.I is on its way: an operation a file; NULL: not so */
 	unsigned untold;     /* files of whose handles csvlockd's registry is still to be told the state */
 	bool implicit;	     /* nobody has asked for it (pull.c) */
+	bool launched;	     /* csvlockd has started the incoming VM */
 	bool left;	     /* the source: it may still come back: `mutex` */
 	bool here;	     /* the destination has the leases: `mutex` */
 	bool over;	     /* decided and finished */

@@ -100,7 +100,7 @@ void csv_ho_make_mark(struct csv_handoffs *hs, uint64_t ino)
 	struct ho_bundle *b = activated(hs, ino, &file);
 	enum csv_err err;
 
-	if (!b && csv_handoffs_may_arm(hs, ino)) { /* a first write before the commit: of a QEMU that locks nothing */
+	if (!b && csv_handoffs_may_arm(hs, ino)) { /* before the commit: swtpm, or a QEMU that locks nothing */
 		csv_handoffs_want(hs, ino, NULL);
 		return;
 	}

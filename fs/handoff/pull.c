@@ -130,7 +130,9 @@ void csv_handoffs_want(struct csv_handoffs *hs, uint64_t ino, const char *vm)
 	csv_list_for_each(pos, &hs->bundles) {
 		struct ho_bundle *b = csv_list_entry(pos, struct ho_bundle, link);
 
-		if (!b->implicit || !b->armed || b->wanted || !csv_ho_has(b, ino) || (vm && strcmp(vm, b->taker)))
+		/* A launched VM's locks are seen by csvlockd itself. */
+		if (!(b->implicit || (b->launched && !vm)) || !b->armed || b->wanted || !csv_ho_has(b, ino) ||
+		    (vm && strcmp(vm, b->taker)))
 			continue;
 		b->wanted = found = true;
 		memcpy(id, b->id, sizeof(id));
@@ -159,13 +161,13 @@ static void look_at_bundle(struct csv_handoffs *hs, struct ho_bundle *b)
 {
 	static const struct csv_iref none;
 
-	if (!b->implicit || !b->agent.dst || !b->named) /* not named: no csvlockd knows it any more */
+	if (!b->agent.dst || !b->named) /* not named: no csvlockd knows it any more */
 		return;
-	if (b->agent.handles == CSV_HO_H_LEASED)
-		ask(hs, CSV_HO_REQ_FINISH, b->id, none);
-	else if (b->agent.handles == CSV_HO_H_ARMED && b->wanted)
+	if (b->agent.handles == CSV_HO_H_ARMED && b->wanted)
 		ask(hs, CSV_HO_REQ_COMMIT, b->id, none);
-	else if (b->agent.handles == CSV_HO_H_ARMED && give_up(hs, b, csv_ho_in_use(hs, b)))
+	else if (b->implicit && b->agent.handles == CSV_HO_H_LEASED)
+		ask(hs, CSV_HO_REQ_FINISH, b->id, none);
+	else if (b->implicit && b->agent.handles == CSV_HO_H_ARMED && give_up(hs, b, csv_ho_in_use(hs, b)))
 		ask(hs, CSV_HO_REQ_ABORT, b->id, none);
 }
 

@@ -73,6 +73,7 @@ static void send_order(struct csv_machine *m, const struct csv_local *c, const s
 		memcpy(ho->uuid, csv_ho_uuid(p, vol), sizeof(ho->uuid));
 		ho->vol = vol;
 		ho->parts = p->nparts;
+		ho->launch = p->launch;
 		ho->state = h->state;
 		ho->outcome = h->outcome;
 		ho->src_nodeid = p->src.nodeid;
@@ -408,7 +409,8 @@ static bool is_of_node(void *arg, const struct csv_brl *l)
 	const struct whose *w = arg;
 	const struct csv_place *p = csv_place_by_id(w->sp, l->node);
 
-	return p && p->nodeid == w->nodeid;
+	/* swtpm's lock on the whole of its lock file stays until it ends, and says nothing about the guest. */
+	return p && p->nodeid == w->nodeid && l->end != UINT64_MAX;
 }
 
 bool csv_machine_writes_on(const struct csv_machine *m, const struct csv_ho_plan *plan, uint32_t nodeid)

@@ -41,7 +41,7 @@ struct tracked {
 	struct csv_ho_plan *report; /* the destination's open files: as last sent there, as last received here */
 	unsigned repeats;	    /* source: how often the same report has come again */
 	uint64_t until_ns;	    /* source: time limit of the commit; 0: the default */
-	bool wanted;		    /* source: the destination has received the guest */
+	bool wanted;		    /* source: the destination has received the guest, or its TPM */
 	bool incoming_ended;	    /* destination: the process that waited for the guest has ended */
 };
 
@@ -267,7 +267,11 @@ static void on_wanted(struct csv_daemon *d, const struct csv_handoff *h)
 {
 	struct tracked *t = track(h->plan.id);
 
-	if (h->state != CSV_HO_PREPARED || !(is_implicit(h) || csv_ho_is_fetched(&h->plan)) || !is_ready(d, h, t))
+	if (h->state != CSV_HO_PREPARED)
+		return;
+	/* The destination's swtpm waits.  QEMU sends the TPM's state before it inactivates its images. */
+	t->wanted |= h->plan.launch;
+	if (!(is_implicit(h) || csv_ho_is_fetched(&h->plan)) || !is_ready(d, h, t))
 		return;
 	if (!csv_machine_writes_on(d->machine, &h->plan, h->plan.src.nodeid))
 		t->wanted = true;
@@ -405,6 +409,28 @@ void csv_commit_incoming_ended(struct csv_daemon *d, const uint8_t id[CSV_HO_ID]
 		return;
 	track(id)->incoming_ended = true;
 	csv_commit_poll(d, CSV_COMMIT_STEP);
+}
+
+bool csv_commit_incoming_is_gone(struct csv_daemon *d, const struct csv_handoff *h)
+{
+	struct tracked *t = track(h->plan.id);
+
+	return t->incoming_ended || (is_ready(d, h, t) && !csv_files_any_open(d, &h->plan));
+}
+
+uint32_t csv_commit_item_bits(struct csv_daemon *d, const struct csv_handoff *h)
+{
+	const struct csv_ho_plan *p = &h->plan;
+	const struct csv_ho_plan *report = h->state != CSV_HO_DONE && is_source(d, h) ? track(p->id)->report : NULL;
+	uint32_t bits = CSV_HO_ITEM_EXPECTS;
+
+	if (h->state == CSV_HO_PREPARED && csv_machine_writes_on(d->machine, p, p->src.nodeid))
+		bits |= CSV_HO_ITEM_LOCKED;
+	if (h->outcome == CSV_HO_MOVED && csv_machine_writes_on(d->machine, p, p->dst.nodeid))
+		bits |= CSV_HO_ITEM_ARRIVED;
+	if (report)
+		bits |= CSV_HO_ITEM_REPORTED | (report->launch ? CSV_HO_ITEM_WAITS : 0);
+	return bits;
 }
 
 void csv_commit_close(void)

@@ -4,13 +4,15 @@
  *
  * The destination lists its side in a report, which has the form of a plan: the handoff's volumes, and in file[] the
  * open images.  A file's epoch is 1 if it is open for writing.  `whole` is set if a QEMU has opened them: QEMU opens
- * all its disks before it accepts a guest, whereas another program may open some after the commit.
+ * all its disks before it accepts a guest, whereas another program may open some after the commit.  `launch`
+ * is set if every csvfs that has one of the files has CSV_HELLO_WAITS.
  */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "lockd/daemon/daemon.h"
+#include "lib/hello.h"
 #include "lib/program.h"
 #include "lockd/vm/handoff.h"
 
@@ -26,7 +28,7 @@ struct scan {
 	const struct csv_ho_file *wanted;
 	struct csv_ho_plan *report;
 	char *text;
-	bool found, asked;
+	bool found, asked, old_csvfs;
 };
 
 static int index_of(const struct csv_ho_plan *p, const struct csv_ho_file *f)
@@ -88,8 +90,10 @@ static void visit_handle(void *arg, uint64_t peer, const struct csv_msg_handle *
 	if (strcmp(h->vm, s->vm) || (!strcmp(s->plan->uri, CSV_HO_IMPLICIT) && h->pid != s->pid))
 		return;
 	fs = identify(s, peer, h, &f);
-	if (fs)
-		s->visit(s, h, &f, fs->hello.mount);
+	if (!fs)
+		return;
+	s->old_csvfs |= !(fs->hello.watched & CSV_HELLO_WAITS);
+	s->visit(s, h, &f, fs->hello.mount);
 }
 
 static bool scan(struct scan *s)
@@ -215,6 +219,7 @@ void csv_files_incoming(struct csv_daemon *d, const struct csv_ho_plan *plan, st
 	report->nparts = plan->nparts;
 	report->nfiles = 0;
 	scan(&s);
+	report->launch = *s.vm && !s.old_csvfs;
 	report->whole = *s.vm && (plan->launch || csv_program_is_incoming((pid_t)s.pid));
 }
 
@@ -239,7 +244,7 @@ bool csv_files_equal(const struct csv_ho_plan *a, const struct csv_ho_plan *b)
 		if (at < 0 || b->file[at].epoch != a->file[i].epoch)
 			return false;
 	}
-	return a->nfiles == b->nfiles && a->whole == b->whole;
+	return a->nfiles == b->nfiles && a->whole == b->whole && a->launch == b->launch;
 }
 
 static void find_leased(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)

@@ -12,7 +12,6 @@
 
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
-#include "migrate/core/item.h"
 
 struct pending {
 	struct csv_list link;
@@ -97,9 +96,7 @@ static void send_item(struct csv_peer *p, uint64_t seq, const struct csv_handoff
 	memcpy(ho->dst_node, h->plan.dst.node, sizeof(ho->dst_node));
 	if (!csv_ho_is_fetched(&h->plan))
 		memcpy(ho->uri, h->plan.uri, sizeof(ho->uri));
-	ho->launch = CSV_HO_ITEM_EXPECTS;
-	if (h->state == CSV_HO_PREPARED && csv_machine_writes_on(p->daemon->machine, &h->plan, h->plan.src.nodeid))
-		ho->launch |= CSV_HO_ITEM_LOCKED;
+	ho->launch = csv_commit_item_bits(p->daemon, h);
 	memcpy(ho->why, h->why, sizeof(ho->why));
 	ho->state = h->state;
 	ho->outcome = h->outcome;
@@ -385,6 +382,20 @@ static void on_file(struct csv_peer *p, const struct csv_msg *msg)
 	}
 }
 
+static void on_guest(struct csv_peer *p, const struct csv_msg *msg)
+{
+	const struct csv_handoff *h = csv_ho_find(csv_machine_handoffs(p->daemon->machine), msg->ho.id);
+	const char *text = "no such handoff";
+	enum csv_err err = h ? csv_guest_ask(p->daemon, h, (enum csv_ho_ask)msg->ho.launch, &text) : CSV_NOENT;
+
+	if (h)
+		send_item(p, msg->seq, h);
+	if (err)
+		csv_peer_error(p, msg->seq, err, "%s", text);
+	else
+		finish(p, msg->seq);
+}
+
 static void on_request(struct csv_peer *p, const struct csv_msg *msg)
 {
 	struct csv_ho_msg *m;
@@ -400,6 +411,10 @@ static void on_request(struct csv_peer *p, const struct csv_msg *msg)
 	}
 	if (msg->ho.verb == CSV_HO_REQ_PREPARE) {
 		on_prepare(p, msg);
+		return;
+	}
+	if (msg->ho.verb == CSV_HO_REQ_COMMIT && msg->ho.launch > CSV_HO_ASK_EXPECT) {
+		on_guest(p, msg);
 		return;
 	}
 	m = calloc(1, sizeof(*m));

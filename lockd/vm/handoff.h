@@ -6,6 +6,7 @@
 #include <sys/types.h>
 
 #include "lockd/core/handoff.h"
+#include "migrate/core/item.h"
 
 struct csv_daemon;
 struct csv_peer;
@@ -47,7 +48,9 @@ void csv_wanted_close(void); /* the cluster is lost: nobody will be answered */
 /*
  * Values of req in a WANT between the two nodes of a handoff; a csvlockd that does not know them ignores them.
  * REPORT: the destination's open files (files.c).  END: the source still has the VM, so the incoming one may be ended.
+ * GUEST: a question or an answer of guest.c.
  */
+#define CSV_HO_WANT_GUEST CSV_HO_REQ_TAKEBACK
 #define CSV_HO_WANT_REPORT CSV_HO_REQ_FINISH
 #define CSV_HO_WANT_END CSV_HO_REQ_ABORT
 
@@ -70,9 +73,18 @@ bool csv_commit_expect(struct csv_daemon *d, const struct csv_handoff *h, uint64
 void csv_commit_ask_source(struct csv_daemon *d, const struct csv_handoff *h);
 void csv_commit_receive(struct csv_daemon *d, const struct csv_ho_msg *m); /* a WANT other than PREPARE */
 void csv_commit_incoming_ended(struct csv_daemon *d, const uint8_t id[CSV_HO_ID]);
+bool csv_commit_incoming_is_gone(struct csv_daemon *d, const struct csv_handoff *h);
+uint32_t csv_commit_item_bits(struct csv_daemon *d, const struct csv_handoff *h); /* CSV_HO_ITEM_ */
 void csv_commit_close(void);
 /* A request of csvlockd's own, for whose answer nobody waits. */
 void csv_handoff_request(struct csv_daemon *d, const uint8_t id[CSV_HO_ID], enum csv_ho_request req, const char *why);
+
+/* ---- guest.c: whether the guest runs at the destination ---- */
+/* Source: the latest answer, as csv_request_guest() returns it.  *text: the reason, valid until the next call. */
+enum csv_err csv_guest_ask(struct csv_daemon *d, const struct csv_handoff *h, enum csv_ho_ask question,
+			   const char **text);
+void csv_guest_receive(struct csv_daemon *d, const struct csv_ho_msg *m);
+void csv_guest_close(void);
 
 /* ---- files.c: the images that a migrating VM has open.  A check that returns true has filled in `why` ---- */
 /* Source: the VM writes an image that is not in the plan. */

@@ -231,6 +231,8 @@ void csv_wanted_poll(struct csv_daemon *d)
 	while ((m = csv_machine_handoff_wanted(d->machine))) {
 		if (m->req == CSV_HO_REQ_PREPARE)
 			prepare(d, m);
+		else if (m->req == CSV_HO_WANT_GUEST)
+			csv_guest_receive(d, m);
 		else
 			csv_commit_receive(d, m);
 		free(m);
@@ -243,6 +245,7 @@ void csv_wanted_close(void)
 {
 	since_ns = 0;
 	csv_commit_close();
+	csv_guest_close();
 	while (!csv_list_empty(&wishes))
 		forget(csv_list_entry(wishes.next, struct wish, link));
 }

@@ -16,6 +16,8 @@
  *
  * prints the handoff as soon as the destination's VM may be started, and at the end how it went: two lines of JSON.
  *
+ * csvlockd runs `csv-handoff guest --qmp SOCKET [--resume]` to find out whether a migrated guest has arrived.
+ *
  * Without an id the VM's latest handoff from this node is meant (abort: or to it).  Output and exit codes are csvadm's.
  * Killing it changes nothing of what is under way (H4): run it again, or ask `csvadm handoff status`.
  */
@@ -27,6 +29,7 @@
 #include <time.h>
 
 #include "lib/number.h"
+#include "migrate/qemu/guest.h"
 #include "migrate/source/driver.h"
 #include "migrate/source/history.h"
 #include "migrate/target/disks.h"
@@ -41,7 +44,7 @@
 struct args {
 	const char *verb, *vm, *to, *id, *definition, *qmp;
 	uint32_t pid, blackout; /* ms */
-	bool fetches, records;
+	bool fetches, records, resume;
 	char **paths; /* of fetch */
 	unsigned npaths;
 };
@@ -63,10 +66,15 @@ static bool bad_option(int opt)
 static bool parse(int argc, char **argv, struct args *a)
 {
 	static const struct option longs[] = {
-		{ "vm", required_argument, NULL, 'v' },		  { "to", required_argument, NULL, 't' },
-		{ "id", required_argument, NULL, 'i' },		  { "pid", required_argument, NULL, 'p' },
-		{ "definition", required_argument, NULL, 'd' },	  { "qmp", required_argument, NULL, 'q' },
-		{ "max-blackout", required_argument, NULL, 'b' }, { 0 },
+		{ "vm", required_argument, NULL, 'v' },
+		{ "to", required_argument, NULL, 't' },
+		{ "id", required_argument, NULL, 'i' },
+		{ "pid", required_argument, NULL, 'p' },
+		{ "definition", required_argument, NULL, 'd' },
+		{ "qmp", required_argument, NULL, 'q' },
+		{ "max-blackout", required_argument, NULL, 'b' },
+		{ "resume", no_argument, NULL, 'r' },
+		{ 0 },
 	};
 	uint64_t n;
 	int opt;
@@ -82,6 +90,8 @@ static bool parse(int argc, char **argv, struct args *a)
 			a->definition = optarg;
 		else if (opt == 'q')
 			a->qmp = optarg;
+		else if (opt == 'r')
+			a->resume = true;
 		else if (opt == 'p' && csv_number(optarg, 1, INT32_MAX, &n))
 			a->pid = (uint32_t)n;
 		else if (opt == 'b' && csv_number(optarg, 1, BLACKOUT_MAX_MS, &n))
@@ -96,6 +106,10 @@ static bool parse(int argc, char **argv, struct args *a)
 	a->npaths = (unsigned)(argc - optind) - 1;
 	a->fetches = !strcmp(a->verb, "fetch");
 	a->records = !strcmp(a->verb, "record");
+	if (!strcmp(a->verb, "guest"))
+		return a->qmp && !a->npaths;
+	if (a->resume)
+		return false;
 	return a->fetches ? a->vm && a->npaths : !a->npaths && (a->vm || a->id);
 }
 
@@ -327,6 +341,18 @@ static void tell(const struct args *a, enum csv_err err, const struct csv_why *w
 			*why->text ? why->text : csv_err_text(err), *why->hint ? "; " : "", why->hint);
 }
 
+static int check_guest(const struct args *a)
+{
+	struct csv_why why;
+	enum csv_err err;
+
+	csv_why_init(&why);
+	err = csv_guest_check(a->qmp, a->resume, &why);
+	if (err)
+		puts(why.text);
+	return csv_err_exit(err);
+}
+
 static int bad_usage(void)
 {
 	fputs(usage, stderr);
@@ -347,6 +373,8 @@ int main(int argc, char **argv)
 
 	if (!parse(argc, argv, &a))
 		return bad_usage();
+	if (!strcmp(a.verb, "guest"))
+		return check_guest(&a);
 	attaches = !strcmp(a.verb, "attach");
 	if (attaches ? !a.vm || !a.to || !a.qmp
 		     : !(a.records || find_verb(a.verb, &req)) || (req == CSV_HO_REQ_PREPARE && !a.fetches && !a.to))

@@ -103,9 +103,6 @@ enum csv_err csv_drive_check_disks(struct drive *d, bool allow_extra)
 				"a VM with a pass-through disk cannot move with persistent bitmaps or lazy refcounts");
 	if (err || d->attached)
 		return err;
-	if (d->layout.has_tpm && d->layout.writes_at_close)
-		return csv_fail(d->why, CSV_INVAL, "remove them, or migrate with libvirt",
-				"a VM with a TPM cannot move with persistent bitmaps or lazy refcounts");
 	err = csv_migrate_definition(d->o, d->definition, d->why);
 	return err ? err : csv_match_definition(&d->layout, d->definition, allow_extra, d->why);
 }
@@ -300,6 +297,8 @@ static enum csv_err ask_once(struct drive *d, unsigned req, struct csv_request_a
 		return csv_request_find(d->cl, id, timeout_ms, now, why);
 	if (req == ASK_EXPECT)
 		return csv_request_expect(d->cl, id, d->within_ms, timeout_ms, now, why);
+	if (req == ASK_GUEST)
+		return csv_request_guest(d->cl, id, d->ran, timeout_ms, now, why);
 	if (req == CSV_HO_REQ_COMMIT)
 		return csv_request_commit(d->cl, id, d->within_ms, timeout_ms, now, why);
 	return csv_request(d->cl, (enum csv_ho_request)req, id, timeout_ms, now, why);
@@ -351,6 +350,7 @@ enum csv_err csv_drive_ask(struct drive *d, unsigned req, struct csv_why *why)
 	d->r->outcome = CSV_HO_NONE;
 	if (!now.have)
 		return err;
+	d->seen |= a->ho.launch | now.ho.launch;
 	json_decref(a->json);
 	*a = now;
 	d->r->outcome = (enum csv_ho_outcome)now.ho.outcome;
@@ -445,6 +445,8 @@ static enum csv_err drive(struct csv_client *cl, const struct csv_migrate_opts *
 	/* Not answered: nobody here knows; the guest stays paused until somebody does (H4). */
 	if (err && !d.moved && !(d.asked && err == CSV_UNREACH))
 		err = csv_drive_stay(&d, err);
+	if (!err)
+		err = csv_drive_confirm_arrival(&d);
 	if (!err)
 		finish(&d);
 	csv_drive_close(&d);

@@ -6,7 +6,7 @@
  *	memory_copy        migrate, up to the pause of the guest (event STOP)
  *	final_copy         the last pages: from STOP to completed
  *	storage_handoff    from completed until the commit is answered (switchover.c)
- *	online             the guest has its disks at the destination
+ *	online             until the destination confirms that it has the guest (arrival.c)
  *	cleanup_announce   finish; QEMU's own announcements of the MAC address go out meanwhile
  *
  * Steps may overlap: each has the times that were measured.

@@ -26,6 +26,7 @@ struct drive {
 	bool reconnected;  /* cl is our own: csvlockd was restarted */
 	bool unreachable;  /* csvlockd has not come back */
 	struct csv_layout layout; /* QEMU's disks when we began */
+	uint32_t seen;		  /* every CSV_HO_ITEM_ bit that an answer of csvlockd has had */
 	bool ran;	   /* the guest ran when we began */
 	uint32_t within_ms; /* what the commit may take; 0: as long as csvfs has for it */
 	json_int_t downtime; /* QEMU's own limit, which we have changed, ms; 0: not changed */
@@ -40,6 +41,7 @@ enum csv_err csv_drive_prepare(struct drive *d);
  */
 #define ASK_STATUS 100u
 #define ASK_EXPECT 101u
+#define ASK_GUEST 102u
 enum csv_err csv_drive_ask(struct drive *d, unsigned req, struct csv_why *why);
 /* Reads d->layout.  INVAL: the destination would not get these disks, or they cannot be moved. */
 enum csv_err csv_drive_check_disks(struct drive *d, bool allow_extra);
@@ -59,6 +61,10 @@ bool csv_drive_migration_is(struct drive *d, const char *const *states);
 enum csv_err csv_drive_switch_over(struct drive *d);
 /* The same for a QEMU that a killed csvadm has already told to continue. */
 enum csv_err csv_drive_rejoin_switch_over(struct drive *d);
+
+/* ---- arrival.c ---- */
+/* Guest and disks have left.  OK: the guest is at the destination, and runs if it ran here.  Else as csv_migrate(). */
+enum csv_err csv_drive_confirm_arrival(struct drive *d);
 
 /* ---- left.c: a migration whose csvadm was killed ---- */
 /* r->handoff is its handoff, if there is one, and d->left is set. */
@@ -106,5 +112,7 @@ enum guest { GUEST_HERE, GUEST_SENT, GUEST_UNKNOWN };
 enum guest csv_drive_find_guest(struct drive *d);
 /* QEMU failed after the disks had moved. OK: it did not, the guest has left. Else as csv_migrate(). */
 enum csv_err csv_drive_come_back(struct drive *d);
+/* The disks have moved, but the guest does not run there: it goes on here if it can.  As csv_migrate(), never OK. */
+enum csv_err csv_drive_take_back(struct drive *d);
 
 #endif

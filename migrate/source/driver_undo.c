@@ -226,15 +226,12 @@ enum guest csv_drive_find_guest(struct drive *d)
  * The disks have moved and QEMU failed afterwards.  Should the destination's VM be starting at this moment, its first
  * write decides: its run mark or our transaction comes first.  If ours does, csvlockd there ends that VM.
  */
-enum csv_err csv_drive_come_back(struct drive *d)
+static enum csv_err take_back(struct drive *d, bool qemu_has_ended)
 {
 	struct csv_why refused;
-	enum guest guest = csv_drive_find_guest(d);
 	enum csv_err err;
 
-	if (guest == GUEST_SENT)
-		return CSV_OK;
-	if (guest == GUEST_UNKNOWN)
+	if (qemu_has_ended)
 		return gone(d, "QEMU on this node has ended");
 	csv_why_init(&refused);
 	err = csv_drive_ask(d, CSV_HO_REQ_TAKEBACK, &refused);
@@ -244,4 +241,16 @@ enum csv_err csv_drive_come_back(struct drive *d)
 		return gone(d, "the guest has written there");
 	*d->why = refused;
 	return err;
+}
+
+enum csv_err csv_drive_come_back(struct drive *d)
+{
+	enum guest guest = csv_drive_find_guest(d);
+
+	return guest == GUEST_SENT ? CSV_OK : take_back(d, guest == GUEST_UNKNOWN);
+}
+
+enum csv_err csv_drive_take_back(struct drive *d)
+{
+	return take_back(d, look_for_monitor(d) == MONITOR_GONE);
 }

@@ -8,6 +8,7 @@
 
 #include "lib/env.h"
 #include "lib/sha256.h"
+#include "migrate/core/item.h"
 #include "migrate/source/request.h"
 
 #define DEFINITION_MAX (1u << 20)
@@ -148,15 +149,16 @@ static enum csv_err call(struct csv_client *cl, struct csv_msg *req, int timeout
 	return csv_fail(why, CSV_UNREACH, "csvadm handoff status tells what became of it", "csvlockd did not answer");
 }
 
-static enum csv_err request(struct csv_client *cl, enum csv_ho_request req, const uint8_t id[CSV_HO_ID], bool announce,
-			    uint64_t until_ns, int timeout_ms, struct csv_request_answer *a, struct csv_why *why)
+static enum csv_err request(struct csv_client *cl, enum csv_ho_request req, const uint8_t id[CSV_HO_ID],
+			    enum csv_ho_ask ask, uint64_t until_ns, int timeout_ms, struct csv_request_answer *a,
+			    struct csv_why *why)
 {
 	struct csv_msg msg = { .type = CSV_MSG_HO_REQUEST };
 	struct collect c = { .a = a };
 
 	msg.ho.verb = req;
 	msg.ho.until_ns = until_ns;
-	msg.ho.launch = announce;
+	msg.ho.launch = ask;
 	memcpy(msg.ho.id, id, CSV_HO_ID);
 	return call(cl, &msg, timeout_ms, &c, why);
 }
@@ -164,7 +166,7 @@ static enum csv_err request(struct csv_client *cl, enum csv_ho_request req, cons
 enum csv_err csv_request(struct csv_client *cl, enum csv_ho_request req, const uint8_t id[CSV_HO_ID], int timeout_ms,
 			 struct csv_request_answer *a, struct csv_why *why)
 {
-	return request(cl, req, id, false, 0, timeout_ms, a, why);
+	return request(cl, req, id, CSV_HO_ASK_COMMIT, 0, timeout_ms, a, why);
 }
 
 static uint64_t deadline_ns(uint32_t within_ms)
@@ -177,13 +179,20 @@ static uint64_t deadline_ns(uint32_t within_ms)
 enum csv_err csv_request_commit(struct csv_client *cl, const uint8_t id[CSV_HO_ID], uint32_t within_ms, int timeout_ms,
 				struct csv_request_answer *a, struct csv_why *why)
 {
-	return request(cl, CSV_HO_REQ_COMMIT, id, false, deadline_ns(within_ms), timeout_ms, a, why);
+	return request(cl, CSV_HO_REQ_COMMIT, id, CSV_HO_ASK_COMMIT, deadline_ns(within_ms), timeout_ms, a, why);
 }
 
 enum csv_err csv_request_expect(struct csv_client *cl, const uint8_t id[CSV_HO_ID], uint32_t within_ms, int timeout_ms,
 				struct csv_request_answer *a, struct csv_why *why)
 {
-	return request(cl, CSV_HO_REQ_COMMIT, id, true, deadline_ns(within_ms), timeout_ms, a, why);
+	return request(cl, CSV_HO_REQ_COMMIT, id, CSV_HO_ASK_EXPECT, deadline_ns(within_ms), timeout_ms, a, why);
+}
+
+enum csv_err csv_request_guest(struct csv_client *cl, const uint8_t id[CSV_HO_ID], bool must_run, int timeout_ms,
+			       struct csv_request_answer *a, struct csv_why *why)
+{
+	return request(cl, CSV_HO_REQ_COMMIT, id, must_run ? CSV_HO_ASK_RUNS : CSV_HO_ASK_LOADED, 0, timeout_ms, a,
+		       why);
 }
 
 /* id NULL: all of them.  That is what zeros mean on the wire, so they are nobody's id. */

@@ -49,6 +49,12 @@ enum csv_err csv_request_commit(struct csv_client *cl, const uint8_t id[CSV_HO_I
  */
 enum csv_err csv_request_expect(struct csv_client *cl, const uint8_t id[CSV_HO_ID], uint32_t within_ms, int timeout_ms,
 				struct csv_request_answer *a, struct csv_why *why);
+/*
+ * On the source, after the commit; also only for such a csvlockd.  OK: the destination's QEMU has loaded the guest and,
+ * with must_run, runs it.  AGAIN: not yet.  IO: it never will.  NODATA: the destination cannot find out.
+ */
+enum csv_err csv_request_guest(struct csv_client *cl, const uint8_t id[CSV_HO_ID], bool must_run, int timeout_ms,
+			       struct csv_request_answer *a, struct csv_why *why);
 /* All records, or the one; an array. */
 enum csv_err csv_request_list(struct csv_client *cl, const uint8_t *id, int timeout_ms, json_t *list,
 			      struct csv_why *why);

@@ -7,9 +7,10 @@
  * 3. The destination's QEMU loads the guest and locks the images.  csvlockd sees that and commits, even if we are
  * killed. Until then the destination's writes wait, and the guest can still be resumed here.
  *
- * Where csvlockd cannot see step 3, we ask for the commit after step 2.  A VM with a pass-through disk is committed
- * before step 2: csvfs cannot hold back the destination's I/O to a LUN, and QEMU has already drained it here.  So
- * is a VM with a TPM: the destination's swtpm needs the lock on its state before QEMU there can load the guest.
+ * With a TPM, step 3 comes while the guest is being loaded: the destination's swtpm opens its lock file, and waits.
+ *
+ * Where csvlockd cannot see step 3, we ask for the commit after step 2.  needs_early_commit() lists the VMs that are
+ * committed before step 2.
  */
 #include <poll.h>
 
@@ -17,6 +18,7 @@
 #include "migrate/source/driver_int.h"
 
 #define POLL_MS 2
+#define STALL_MS 2000
 
 static enum csv_err commit(struct drive *d)
 {
@@ -30,13 +32,15 @@ static enum csv_err commit(struct drive *d)
 
 static enum csv_err let_qemu_continue(struct drive *d)
 {
-	enum csv_err err;
-
 	d->asked = true;
-	err =
-	    csv_qmp_run(d->q, "migrate-continue", json_pack("{s:s}", "state", "pre-switchover"), QMP_MS, NULL, d->why);
-	if (!err)
-		err = csv_drive_wait_status(d, "completed", SWITCH_MS);
+	return csv_qmp_run(d->q, "migrate-continue", json_pack("{s:s}", "state", "pre-switchover"), QMP_MS, NULL,
+			   d->why);
+}
+
+static enum csv_err wait_completed(struct drive *d, int timeout_ms)
+{
+	enum csv_err err = csv_drive_wait_status(d, "completed", timeout_ms);
+
 	d->r->end[CSV_STEP_FINAL_COPY] = csv_drive_since(d);
 	return err;
 }
@@ -53,14 +57,16 @@ static void end_storage_step(struct drive *d, double from)
 						 : r->end[CSV_STEP_STORAGE_HANDOFF] - from;
 }
 
-static enum csv_err commit_first(struct drive *d)
+static enum csv_err commit_first(struct drive *d, bool continued)
 {
 	enum csv_err err = commit(d);
 
 	if (err)
 		return err;
 	end_storage_step(d, d->switchover);
-	return let_qemu_continue(d) ? csv_drive_come_back(d) : CSV_OK;
+	if ((!continued && let_qemu_continue(d)) || wait_completed(d, SWITCH_MS))
+		return csv_drive_come_back(d);
+	return CSV_OK;
 }
 
 /* Until csvlockd has committed or aborted. */
@@ -100,27 +106,66 @@ static enum csv_err commit_afterwards(struct drive *d, enum csv_err err, bool wa
 	return guest == GUEST_UNKNOWN && !watched ? csv_drive_come_back(d) : CSV_OK;
 }
 
+/* A csvfs of the first release refuses the destination's swtpm until the commit, and QEMU then fails to load the guest.
+ */
+static bool refuses_tpm(const struct drive *d)
+{
+	return d->layout.has_tpm && !(d->r->handoff.ho.launch & CSV_HO_ITEM_WAITS);
+}
+
+/* The guest is stopped and QEMU has drained its requests, so this is safe unless QEMU still has to write an image. */
+static bool needs_early_commit(const struct drive *d)
+{
+	if (d->layout.writes_at_close)
+		return false;
+	/* The destination's guest would reach the LUN before its node has the reservation: csvfs cannot delay that I/O.
+	 */
+	if (d->layout.passes_through)
+		return true;
+	/* Another orchestrator may end this QEMU as soon as it completes, so a commit can only be given up before. */
+	if (d->attached && d->within_ms)
+		return true;
+	return refuses_tpm(d);
+}
+
+static enum csv_err continue_and_commit(struct drive *d)
+{
+	/* Another orchestrator's incoming QEMU may lock its images only when it is told to run. */
+	bool watched = (d->r->handoff.ho.launch & CSV_HO_ITEM_LOCKED) && !d->attached;
+	/* While its swtpm waits, the destination reads nothing.  The remaining devices may not fit the socket's
+	 * buffers. */
+	bool may_stall = d->layout.has_tpm && !d->layout.writes_at_close;
+	enum csv_err err = let_qemu_continue(d);
+
+	if (err)
+		return commit_afterwards(d, err, watched);
+	err = wait_completed(d, may_stall ? STALL_MS : SWITCH_MS);
+	if (err != CSV_TIMEOUT || !may_stall)
+		return commit_afterwards(d, err, watched);
+	csv_why_init(d->why);
+	return commit_first(d, true);
+}
+
 enum csv_err csv_drive_switch_over(struct drive *d)
 {
-	const struct csv_msg_ho *ho = &d->r->handoff.ho;
 	enum csv_err err = csv_drive_disks_unchanged(d);
-	bool early = d->layout.passes_through || (d->layout.has_tpm && !d->layout.writes_at_close);
-	bool watched;
 
 	if (!err)
 		err = csv_drive_in_time(d);
-	/* Another orchestrator may end this QEMU as soon as it completes, so the commit must not be given up then. */
-	if (d->attached && !early)
-		d->within_ms = 0;
-	if (!err && (ho->launch & CSV_HO_ITEM_EXPECTS))
+	if (d->attached && d->layout.writes_at_close)
+		d->within_ms = 0; /* see needs_early_commit() */
+	if (!err && (d->r->handoff.ho.launch & CSV_HO_ITEM_EXPECTS))
 		err = csv_drive_ask(d, ASK_EXPECT, d->why);
 	if (err)
 		return err;
-	if (early)
-		return commit_first(d);
-	/* Another orchestrator's incoming QEMU may lock its images only when it is told to run. */
-	watched = (ho->launch & CSV_HO_ITEM_LOCKED) && !d->attached;
-	return commit_afterwards(d, let_qemu_continue(d), watched);
+	if (needs_early_commit(d))
+		return commit_first(d, false);
+	/* Under another orchestrator each node may have its own copy of the TPM's state. */
+	if (refuses_tpm(d) && !d->attached)
+		return csv_fail(d->why, CSV_INVAL, "upgrade csvfs on both nodes, and mount the volume again",
+				"a VM with a TPM and persistent bitmaps or lazy refcounts cannot move to node %s",
+				d->o->to);
+	return continue_and_commit(d);
 }
 
 enum csv_err csv_drive_rejoin_switch_over(struct drive *d)
