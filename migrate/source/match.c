@@ -4,6 +4,7 @@
 #include <endian.h>
 #include <fcntl.h>
 #include <ini.h>
+#include <jansson.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -117,6 +118,32 @@ static bool resolve(const char *dir, const char *name, char path[PATH_MAX])
 	return realpath(joined, path) != NULL;
 }
 
+static bool has_offset(const json_t *node)
+{
+	const json_t *offset = json_object_get(node, "offset");
+
+	return json_is_string(offset) ? strcmp(json_string_value(offset), "0") != 0 : json_integer_value(offset) != 0;
+}
+
+/*
+ * QEMU writes "json:{...}" for a node with options that a file name cannot express.  As in vm-launch (images.py), the
+ * name becomes that of the local file at the bottom, and anything else stays as it is.
+ */
+static void unwrap_json_name(char name[1024])
+{
+	json_t *root = strncmp(name, "json:", 5) ? NULL : json_loads(name + 5, 0, NULL);
+	const json_t *node = root;
+	const char *driver, *file;
+
+	while ((driver = json_string_value(json_object_get(node, "driver"))) && strcmp(driver, "file") != 0 &&
+	       !has_offset(node))
+		node = json_object_get(node, json_object_get(node, "file") ? "file" : "backing");
+	file = json_string_value(json_object_get(node, "filename"));
+	if (driver && file)
+		snprintf(name, 1024, "%s", file);
+	json_decref(root);
+}
+
 /* The backing file's name in a qcow2 header (QEMU's docs/interop/qcow2: bytes 8 to 19).  Empty: there is none. */
 static void read_backing_name(const char *path, char name[1024])
 {
@@ -129,6 +156,7 @@ static void read_backing_name(const char *path, char name[1024])
 	    be32toh(length) < 1024)
 		n = pread(fd, name, be32toh(length), (off_t)be64toh(offset));
 	name[n > 0 ? n : 0] = 0;
+	unwrap_json_name(name);
 	if (fd >= 0)
 		close(fd);
 }

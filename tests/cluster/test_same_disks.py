@@ -144,6 +144,31 @@ def test_resize_and_hot_plug(web1):
     web1.moves()
 
 
+def test_hot_unplug(web1):
+    web1.start("os.qcow2", "a.raw")
+    with web1.monitor() as monitor:
+        slot = monitor.execute("qom-get", path="virtio-disk1", property="addr") >> 3
+        monitor.execute("device_del", id="virtio-disk1")
+        # This guest has no ACPI driver, so the monitor writes the chipset's eject register for it.
+        monitor.execute("human-monitor-command", command_line=f"o /w 0xae08 {1 << slot}")
+        monitor.wait_event(lambda event: event["event"] == "DEVICE_DELETED")
+    web1.is_refused("the definition has the disk a.raw, but the VM does not.*remove it")
+    web1.define("os.qcow2")
+    web1.moves()
+
+
+def test_snapshot_with_a_json_backing_name(web1):
+    """QEMU writes such a name for a raw disk with a size."""
+    web1.start(f"disk0.raw\nsize = {bootsector.DISK_SIZE}")
+    web1.execute("blockdev-snapshot-sync", node_name="disk0", snapshot_node_name="top",
+                 snapshot_file=f"{web1.place}/top.qcow2")
+    web1.shell("head -c 4096 top.qcow2 | grep -qa json:")
+    web1.define("top.qcow2")
+    web1.moves()
+    web1.shell("csv-vm-exec web1 mv disk0.raw base.raw && truncate -r base.raw disk0.raw")
+    web1.is_refused(r"disk 0 uses the backing file .*top.qcow2 names \S*disk0.raw")
+
+
 def test_another_nvram(web1):
     platform = "[uefi]\ncode = code.fd\nnvram = {}\n[tpm]\nstate = tpm\n[cdrom 0]\npath = tools.iso\n"
     web1.shell(f"cp {uefi.CODE} code.fd && cp {uefi.VARS} own.nvram && cp own.nvram other.nvram && mkdir tpm")
