@@ -13,6 +13,9 @@
 
 struct csv_lease_ref; /* fs/lease */
 
+/* Whether an incoming QEMU found an image to be another QEMU's backing file, and was refused (fs/fuse/stale.c). */
+enum csv_base { CSV_BASE_NO, CSV_BASE_OF_OTHERS, CSV_BASE_REFUSED };
+
 struct csv_handle {
 	struct csv_list link;           /* in its hash chain */
 	uint64_t id;
@@ -34,6 +37,8 @@ struct csv_handle {
 	bool uses;                      /* it has pinned use.I (fs/fuse/inuse.h) */
 	_Atomic bool idle;              /* writable, but it has given its share up (fs/fuse/backing.c) */
 	bool writes, bars_writers;      /* what QEMU's locks say; under the table's lock */
+	uint64_t bars_ns;               /* CLOCK_MONOTONIC since which it bars writers; under the table's lock */
+	enum csv_base base;             /* under the table's lock */
 	bool settling;                  /* a request is about to make it idle; under the table's lock */
 	bool closing;                   /* it brings none any more; under the table's lock */
 };

@@ -26,7 +26,6 @@
 #include "lib/program.h"
 
 #define WRITES_BYTE 101u
-#define NO_WRITERS_BYTE 201u
 #define SETTLE_PAUSES 3u /* of 50 ms: a QEMU whose guest leaves unlocks the two bytes one after the other */
 
 /* With the table's lock. */
@@ -145,6 +144,7 @@ static void taken(struct csv_freq *r)
 
 struct change {
 	const struct csv_brl *lock;
+	uint64_t now_ns;
 	bool give_up, take; /* out */
 };
 
@@ -161,6 +161,8 @@ static void note_lock(void *arg, struct csv_handle *h)
 	struct change *c = arg;
 	bool wrote = h->writes;
 
+	if (!h->bars_writers)
+		h->bars_ns = c->now_ns;
 	note_byte(c->lock, WRITES_BYTE, &h->writes);
 	note_byte(c->lock, NO_WRITERS_BYTE, &h->bars_writers);
 	c->take = h->writes && !wrote && h->writable && !h->revoked && (h->idle || !h->image);
@@ -172,7 +174,7 @@ void backing_before_lock(struct csv_mount *m, const struct csv_brl *lock, uint32
 			 void (*go)(void *arg, enum csv_err err), void *arg)
 {
 	struct csv_handle *h = csv_handle_find(m->handles, lock->handle);
-	struct change c = { .lock = lock };
+	struct change c = { .lock = lock, .now_ns = m->fs.env->mono_ns(m->fs.env) };
 	struct csv_freq *r;
 
 	csv_handle_with(m->handles, h, note_lock, &c);

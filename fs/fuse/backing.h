@@ -6,6 +6,8 @@
 #include "fs/fuse/req.h"
 #include "lib/brl.h"
 
+#define NO_WRITERS_BYTE 201u /* locked by a QEMU that lets nobody else write the file */
+
 /*
  * Called for each fcntl lock or unlock of a handle before it is carried out; `thread` asks.  Calls go(arg, err) once, from
  * within the call or from a worker.  CSV_OK: carry it out.  Else QEMU wants to write and the lease cannot be had.

@@ -7,6 +7,7 @@
 #include "fs/fuse/disk.h"
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
+#include "fs/fuse/stale.h"
 #include "fs/handoff/handles.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease.h"
@@ -45,6 +46,7 @@ static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool us
 	h->pid = csv_process_of(r->pid);
 	if (h->image)
 		csv_vm_of(r->m->vms, r->pid, h->vm);
+	h->base = r->u.open.base;
 	h->lease = r->lease;
 	r->lease = NULL;
 	h->file = r->file;
@@ -156,6 +158,7 @@ static enum csv_err open_body(struct csv_freq *r)
 	}
 	if (!r->attr.lease)
 		return handle_make(r, r->attr.ref, false);
+	TRY(stale_check_open(r, writes));
 	csv_vm_of(r->m->vms, r->pid, vm);
 	uses = !writes && csv_vm_is_name(vm);
 	if (uses)
