@@ -4,6 +4,9 @@
 It has a monitor of its own and ends with QEMU. Block jobs send events. A snapshot sends none, but QEMU reopens the old
 file for reading, which inotify reports. Only then does the watcher ask for file names, because query-block makes QEMU's
 main loop wait for the volume. It has no file open on the volume, so it holds no lease.
+
+It also closes the files that a block job has taken out of a disk. QEMU would keep them open, and csvfs would go on
+protecting them, because the nodes of its command line exist until they are deleted.
 """
 import contextlib
 import ctypes
@@ -45,9 +48,13 @@ class Watcher:
         self.inotify: int = self.libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)  # -1: only polling remains
         self.roots = self.read_roots()
         self.disks: dict[str, Tracked] = {}
+        self.job_changed = False
+        self.nodes: dict[str, list[str]] = {}  # of the command line, each disk's top node first
         for index, disk in enumerate(definition.disks):
             entry = disk.top.file.entry
             self.disks[f"virtio-disk{index}"] = Tracked({entry.inode: entry}, {entry.inode: None})
+            self.nodes[f"virtio-disk{index}"] = [
+                f"disk{index}", *(f"disk{index}-{depth}" for depth in range(len(disk.backing)))]
             self.notify_on_close(entry)
 
     def notify_on_close(self, entry: Entry) -> None:
@@ -106,6 +113,16 @@ class Watcher:
                             ready and has_job)
         self.roots = roots
 
+    def close_unused(self) -> None:
+        """QEMU refuses to delete a node that is in use. The nodes of an unplugged disk are left to the user."""
+        for device in self.nodes.keys() & self.roots.keys():
+            for node in self.nodes[device]:
+                with contextlib.suppress(LaunchError):
+                    self.monitor.execute("blockdev-del", node_name=node)
+        # A name that has become free may be given to a node of the user's.
+        left = {node["node-name"] for node in self.monitor.execute("query-named-block-nodes", flat=True)}
+        self.nodes = {device: [node for node in nodes if node in left] for device, nodes in self.nodes.items()}
+
     def wait(self) -> bool:
         """Waits up to POLL_S; whether a disk may have changed its file."""
         if not self.monitor.events and not self.monitor.buffer:
@@ -122,7 +139,9 @@ class Watcher:
         for event in events:
             if event["event"] == "DEVICE_DELETED":  # its id may be given to another disk
                 self.disks.pop(event["data"].get("device"), None)
-        return closed or moved or any("JOB" in event["event"] for event in events)
+                self.nodes.pop(event["data"].get("device"), None)
+        self.job_changed |= any("JOB" in event["event"] for event in events)
+        return closed or moved or self.job_changed
 
     def run(self) -> None:
         """Returns only by the ConnectionError at QEMU's end."""
@@ -131,6 +150,9 @@ class Watcher:
             if self.wait() or failed:
                 try:
                     self.refresh()
+                    if self.job_changed:
+                        self.close_unused()
+                        self.job_changed = False
                     failed = False
                 except ConnectionError:
                     raise

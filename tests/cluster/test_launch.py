@@ -190,6 +190,28 @@ def test_commit_makes_the_definition_current_again(vm):
     vm.migrate("n2")
 
 
+def test_files_that_a_job_replaces_can_be_deleted(vm):
+    """They are files of the definition, which QEMU has on its command line."""
+    def remove(name):
+        wait_until(f"{name} to be closed", lambda: not any(handle["path"].endswith(name) for handle in csvadm(
+            vm.node, "handle", "list", "--vm", "web1")["handles"]), PATIENCE_S)
+        vm.sh(f"rm {name}")
+        vm.writes()
+
+    vm.sh("qemu-img create -f qcow2 -b base.qcow2 -F qcow2 middle.qcow2;"
+          "qemu-img create -f qcow2 -b middle.qcow2 -F qcow2 top.qcow2")
+    vm.define("top.qcow2")
+    vm.start()
+    vm.job("block-commit", device="disk0", base_node="disk0-0")
+    remove("top.qcow2")
+    vm.execute("block-stream", job_id="stream", device="disk0-0")
+    remove("base.qcow2")
+    vm.job("drive-mirror", device="disk0-0", target=f"{vm.place}/copy.qcow2", sync="full")
+    remove("middle.qcow2")
+    vm.define("copy.qcow2")
+    vm.migrate("n2")
+
+
 def test_mirror_and_going_back(cluster, vm):
     vm.start()
     vm.job("drive-mirror", device="disk0", target=f"{vm.place}/copy.qcow2", sync="full")

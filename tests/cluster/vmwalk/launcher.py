@@ -95,23 +95,18 @@ class LauncherGuest(Guest):
             assert "error" not in ended["data"], ended
             wait_until("the job to go", lambda: not monitor.execute("query-jobs"), PATIENCE_S)
 
-    def close_unused(self):
-        """QEMU keeps the nodes of its command line open after a job has replaced them, until it is told otherwise."""
-        with self.monitor() as monitor:
-            for _ in range(2 * len(self.chain)):
-                for node in monitor.execute("query-named-block-nodes", flat=True):
-                    try:
-                        monitor.execute("blockdev-del", node_name=node["node-name"])
-                    except qmp.QmpError:
-                        pass  # it is in use, or QEMU manages it
+    def wait_closed(self, paths):
+        """The launcher's watcher closes the files that a job has replaced."""
+        wait_until("the replaced files to be closed", lambda: not any(
+            node["file"] in paths for node in self.execute("query-named-block-nodes", flat=True)), PATIENCE_S)
 
     def commit(self):
         self.job("block-commit", True)
-        self.close_unused()
+        self.wait_closed(self.chain[1:])
 
     def copy(self, path):
         self.job("drive-mirror", True, target=path, format="qcow2", sync="full", node_name=f"top{self.files}")
-        self.close_unused()
+        self.wait_closed(self.chain)
 
     def resize(self, size):
         self.execute("block_resize", node_name=self.top(), size=size)
