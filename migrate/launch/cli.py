@@ -28,13 +28,17 @@ def check_uri(uri: str) -> str:
 
 def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
     """Returns the exit status. programs: the directory of csvadm."""
-    if len(words) not in (1, 2) or words == ["--accept"]:
+    checks = words[:1] == ["--check-disks"]  # for libvirt's hook
+    if not checks and (len(words) not in (1, 2) or words == ["--accept"]):
         print(USAGE, file=sys.stderr)
         return INVALID
     os.umask(0o077)
     node = Node.from_environment(env, programs)
     try:
-        if words[0] == "--accept":
+        if checks:
+            for path in words[1:]:
+                stale.check_written(Path(path), programs)
+        elif words[0] == "--accept":
             vm = definition.load(Path(words[1]), node)
             process.take_vm_lock(vm, node)
             stale.accept(vm)
@@ -43,6 +47,6 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
             vm = definition.load(Path(words[0]), node, env.get("CSV_DEFINITION_SHA256"))
             print(json.dumps(process.start(vm, node, incoming)))
     except (LaunchError, OSError) as error:
-        print(f"vm-launch: {error}", file=sys.stderr)
+        print(f"{'csvfs' if checks else 'vm-launch'}: {error}", file=sys.stderr)
         return error.status if isinstance(error, LaunchError) else FAILED
     return 0

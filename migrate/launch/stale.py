@@ -9,12 +9,14 @@ import json
 import os
 import shlex
 import stat
+import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 
 from . import images
 from .definition import Definition, Disk
 from .errors import LaunchError
-from .files import Entry, File, walk
+from .files import Entry, File, csvfs_mount, walk
 from .rights import READ
 
 MARK = "trusted.csvfs.replaced"
@@ -95,6 +97,28 @@ def check(definition: Definition, search: bool) -> None:
             newer = next((str(overlay.path) for overlay in newer_overlays(disk.top.file)), None)
         if newer is not None:
             raise refusal(definition, disk, newer)
+
+
+def check_written(path: Path, programs: Path) -> None:
+    """For libvirt, which has no watcher: refuses a disk that a domain is about to write if it has a newer overlay."""
+    try:
+        entry = walk(path.absolute())[0]
+    except OSError:
+        return  # libvirt reports it
+    root = csvfs_mount(entry.path)
+    if not root or not stat.S_ISREG(entry.status.st_mode):
+        return
+    overlay = next(newer_overlays(File(entry, root, READ, frozenset())), None)
+    if overlay and not is_leased(entry.path, programs):
+        raise LaunchError(f"{str(path)!a} is out of date: later writes went to its overlay {str(overlay.path)!a}. Set"
+                          f" the domain's disk to that file. To discard those writes instead, remove the overlay")
+
+
+def is_leased(path: Path, programs: Path) -> bool:
+    """Whether a VM writes the file now. Then it is current, and the domain arrives by a migration."""
+    info = subprocess.run([programs / "csvadm", "--json", "vhd", "info", path], capture_output=True, check=False)
+    lease = json.loads(info.stdout).get("lease") if info.returncode == 0 else None
+    return bool(lease and lease["alive"])
 
 
 def accept(definition: Definition) -> None:

@@ -39,3 +39,26 @@ def test_snapshot_migrate_commit_delete(cluster, hosts, web1):  # noqa: F811
     first.virsh("destroy", "web1")
     web1.nothing_lost()
     n3.run(["rm", "-r", web1.place])
+
+
+def test_old_definition_does_not_boot_the_base(hosts, web1):  # noqa: F811
+    """Another node still has the domain's XML from before the snapshot."""
+    first, second = hosts
+    overlay = f"{web1.place}/web1.snap1"
+    first.virsh("snapshot-create-as", "web1", "snap1", "--disk-only", "--no-metadata", "--diskspec", "hdb,snapshot=no")
+    web1.goes_on()
+    first.virsh("destroy", "web1")
+    refused = second.virsh("create", web1.xml, check=False)
+    assert refused.returncode != 0 and "out of date" in refused.stderr and overlay in refused.stderr, refused.stderr
+    second.node.run(["qemu-img", "commit", overlay])
+    second.virsh("create", web1.xml)
+    web1.is_on(second)
+
+
+def test_overlay_beside_a_running_disk_does_not_stop_a_migration(hosts, web1):  # noqa: F811
+    first, second = hosts
+    stray = f"{web1.place}/stray.qcow2"
+    first.node.run(["qemu-img", "create", "-f", "qcow2", "-o", "preallocation=metadata", stray, "1M"])
+    first.node.run(["qemu-img", "rebase", "-u", "-b", web1.paths[1], "-F", "raw", stray])
+    first.migrate("web1", second)
+    web1.is_on(second)
