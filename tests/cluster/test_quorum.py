@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from commands import adm, refused, volume
-from daemons import kill_program
+from daemons import kill_pids, kill_program, lockd_pids
 from harness import Cluster, corosync, csvfs, leftovers, logs
 from harness.instance import MOUNT_POINT, ROOT, TARGET_HOST, address
 
@@ -114,6 +114,18 @@ def has_no_quorum(cluster, node, members):
     assert not adm(node, "status")["node"]["quorate"]
 
 
+def restart_lockd(cluster, node):
+    """Kill csvlockd and wait until its supervisor has started another one that has a view."""
+    starts = log_of(node).count("in cluster ")
+
+    def has_view():
+        runs = log_of(node).split("in cluster ")
+        return len(runs) > starts + 1 and "messages of version" in runs[-1]
+
+    kill_pids(node, [lockd_pids(node)[1]])
+    cluster.wait_until(f"a new csvlockd on {node.name} to form a view", has_view, 30)
+
+
 def mount_is_refused(cluster, node):
     refused(node, 5, "mount", cluster.lun, MOUNT_POINT, "-o", "lock=cpg", parts=("quorum",))
 
@@ -131,7 +143,9 @@ def test_two_node_reboot_with_the_link_down(start):
     goes_on(n2, was, "alone")
     cluster.net_cut("n1")
     cluster.power_on([n1])
+    restart_lockd(cluster, n1)
     mount_is_refused(cluster, n1)
+    restart_lockd(cluster, n2)
     goes_on(n2, was, "still")
     cluster.net_heal("n1")
     cluster.wait_members(["n1"], ["n1", "n2"], quorate=True)
@@ -151,6 +165,8 @@ def test_wait_for_all(start):
     cluster.power_on([n1])
     has_no_quorum(cluster, n3, 2)
     assert volume(n3)["state"] != "online"
+    restart_lockd(cluster, n3)
+    has_no_quorum(cluster, n3, 2)
     cluster.start("n2")
     goes_on(n3, was, "all")
 
@@ -193,6 +209,8 @@ def test_quorum_device(start):
     was = life(n2)
     cluster.kill("n1")
     goes_on(n2, was, "alone")
+    restart_lockd(cluster, n2)
+    goes_on(n2, was, "restarted")
     kill_program(cluster.target, "qnetd")
     has_no_quorum(cluster, n2, 1)
     cluster.wait_until("the volume to have no quorum", lambda: volume(n2)["state"] == "no quorum", 20)
@@ -215,6 +233,10 @@ def test_even_split(start, options, kind):
     cluster.net_cut("n1")
     has_no_quorum(cluster, n1, 1)
     goes_on(n2, was, "chosen")
+    for node in cluster.nodes:
+        restart_lockd(cluster, node)
+    has_no_quorum(cluster, n1, 1)
+    goes_on(n2, was, "restarted")
     assert "recovers" not in log_of(n1)
     cluster.net_heal("n1")
     cluster.wait_until("n1 to find itself fenced", lambda: volume(n1).get("state") in csvfs.BAD_STATES, 30)
@@ -229,6 +251,8 @@ def test_last_man_standing(start):
     cluster.wait_until("corosync to expect three votes", lambda: "Expected votes: 3" in votes(n4), 30)
     cluster.kill("n2")
     goes_on(n4, was, "half")
+    restart_lockd(cluster, n4)
+    goes_on(n4, was, "restarted")
 
 
 def test_expected_votes_lowered_by_hand(start):
@@ -240,6 +264,8 @@ def test_expected_votes_lowered_by_hand(start):
     has_no_quorum(cluster, n3, 1)
     n3.run(["corosync-quorumtool", "-e", "1"])
     goes_on(n3, was, "alone")
+    restart_lockd(cluster, n3)
+    goes_on(n3, was, "restarted")
 
 
 def test_without_a_quorum_provider(start):

@@ -138,8 +138,9 @@ class MixedCluster(Cluster):
 
     node_class = InstalledNode
 
-    def __init__(self, name, versions, **options):
+    def __init__(self, name, versions, quorum_options=None, **options):
         super().__init__(name, nodes=len(versions), token_ms=3000, **options)
+        self.quorum_options = quorum_options
         for node, version in zip(self.nodes, versions):
             node.version = version
 
