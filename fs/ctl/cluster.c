@@ -11,7 +11,7 @@
  *	4. slot block: live, next incarnation; keys of mounters that are out removed; read again: what is there is ours
  *	   (slot.c)
  *	5. the device's way back is guarded by that slot block (F2)
- *	6. ATTACH: all csvlockds know that the slot lives, so none of them forgets to fence it
+ *	6. a first look as in 7, then ATTACH: all csvlockds know that the slot lives, so none forgets to fence it
  *	7. DIRTY for each other slot that is neither clean nor in the view, OVER for each in the view that was fenced
  *	   (compare.c): somebody of the living, maybe we, fences and replays it; until that is done nobody gets a lock,
  *	   and we do not go on (L9).  Looked at again until nothing is found
@@ -34,8 +34,6 @@
 #include "fs/lock/volume.h"
 #include "lib/log.h"
 
-#define LOOKS_MAX 100u
-#define LOOK_PAUSE_MS 200
 #define REFUSAL_MS 1000 /* until the thread that reads has read what is there */
 
 static struct csv_link *link_of(struct csv_mount *m)
@@ -166,9 +164,9 @@ static enum csv_err recover_dirty(struct csv_link *l, struct csv_why *why)
 	unsigned found = 0;
 	enum csv_err err = CSV_OK;
 
-	for (unsigned looks = 0; !err && (found || !settled) && looks < LOOKS_MAX; looks++) {
+	for (unsigned looks = 0; !err && (found || !settled) && looks < CSV_LINK_LOOKS_MAX; looks++) {
 		if (looks > 1)
-			poll(NULL, 0, LOOK_PAUSE_MS);
+			poll(NULL, 0, CSV_LINK_LOOK_PAUSE_MS);
 		settled = is_settled(l);
 		err = csv_link_tell_slots(l, &found, why);
 		if (!err)
@@ -203,6 +201,19 @@ static enum csv_err choose_slot(struct csv_mount *m, struct choice *c, struct cs
 							      "--add 1), or unmount it on another node"
 							    : "unmount it on another node",
 				"all %u slots are in use", m->sb.slots);
+	return err;
+}
+
+/* `mount` does not exclude a mounter of another group with quorum. From now on that one finds our key and removes it.
+ */
+static enum csv_err check_still_clean(struct csv_mount *m, const struct csv_slot *chosen, struct csv_why *why)
+{
+	struct csv_slot now;
+	enum csv_err err = csv_slot_read(m->dev, &m->sb, chosen->slot, &now, why);
+
+	if (!err && (now.state != CSV_SLOT_CLEAN || now.incarnation >= chosen->incarnation))
+		return csv_fail(why, CSV_BUSY, "check the cluster network, then mount again",
+				"node %s has just taken slot %u", now.node, now.slot);
 	return err;
 }
 
@@ -278,6 +289,21 @@ static enum csv_err attach(struct csv_mount *m, const struct csv_slot *s, struct
 		   : CSV_OK;
 }
 
+/*
+ * An attached mount can be told to replay at once.  If another group has quorum too, that group's mounts must be fenced
+ * first (F4, J6), so csvlockd hears of them before ATTACH.  Every mounter writes its slot before it looks: of any two
+ * mounts, at least one has seen the other.
+ */
+static enum csv_err report_and_attach(struct csv_mount *m, const struct csv_slot *s, struct csv_why *why)
+{
+	struct csv_link *l = link_of(m);
+	enum csv_err err = csv_link_report_slots(l, why);
+
+	if (!err)
+		err = attach(m, s, why);
+	return err ? err : csv_link_wait_view(l, nobody_out, NULL, CSV_FS_MOUNT_MS);
+}
+
 /* ---- the sequence ------------------------------------------------------------------------------------- */
 
 static enum csv_err take_slot(struct csv_mount *m, struct csv_why *why)
@@ -301,14 +327,14 @@ static enum csv_err take_slot(struct csv_mount *m, struct csv_why *why)
 	l->has_slot_lock = true;
 	m->slot = c.slot.slot;
 	m->incarnation = c.slot.incarnation;
-	if (c.deserted)
-		err = csv_link_rescue(l, &c.slot, why);
+	err = c.deserted ? csv_link_rescue(l, &c.slot, why) : check_still_clean(m, &c.slot, why);
 	if (!err)
 		err = csv_link_settle_in(l, &c.slot, why);
 	if (err)
 		return err;
 	csv_mount_guard(m, c.slot.pr_key);
-	return attach(m, &c.slot, why);
+	/* The rescue has removed all other keys, and ATTACH needs the volume to be deserted still. */
+	return c.deserted ? attach(m, &c.slot, why) : report_and_attach(m, &c.slot, why);
 }
 
 /*

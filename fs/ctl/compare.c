@@ -4,6 +4,7 @@
  * view (DIRTY), and who is alive in the view and over on disk (OVER): a node that was fenced by a group that nobody
  * remembers, and that has not tried to write since.
  */
+#include <poll.h>
 #include <stdlib.h>
 
 #include "csv/timeouts.h"
@@ -120,7 +121,18 @@ static enum csv_err tell(struct csv_link *l, const struct csv_slot *s, const str
 		   : CSV_OK;
 }
 
-enum csv_err csv_link_tell_slots(struct csv_link *l, unsigned *found, struct csv_why *why)
+/* csvlockd ignores a DIRTY while it recovers an earlier life of the slot. It sends its view before its answer. */
+static bool is_taken(struct csv_link *l, const struct csv_slot *s)
+{
+	bool yes;
+
+	pthread_mutex_lock(&l->lock);
+	yes = (l->view.live | l->view.out) >> s->slot & 1 && l->view.incarnation[s->slot] >= s->incarnation;
+	pthread_mutex_unlock(&l->lock);
+	return yes;
+}
+
+static enum csv_err tell_slots(struct csv_link *l, unsigned *found, unsigned *ignored, struct csv_why *why)
 {
 	struct csv_mount *m = l->m;
 	struct csv_super sb;
@@ -128,7 +140,7 @@ enum csv_err csv_link_tell_slots(struct csv_link *l, unsigned *found, struct csv
 	struct csv_slot s;
 	enum csv_err err;
 
-	*found = 0;
+	*found = *ignored = 0;
 	csv_link_super(m, &sb);
 	for (uint32_t n = 0; n < sb.slots; n++) {
 		err = csv_slot_read(m->dev, &sb, n, &s, why);
@@ -137,9 +149,43 @@ enum csv_err csv_link_tell_slots(struct csv_link *l, unsigned *found, struct csv
 		if (!err && f.what != CSV_MSG_DONE) {
 			err = tell(l, &s, &f, why);
 			(*found)++;
+			*ignored += f.what == CSV_MSG_DIRTY && !is_taken(l, &s);
 		}
 		if (err)
 			return err;
 	}
 	return CSV_OK;
+}
+
+enum csv_err csv_link_tell_slots(struct csv_link *l, unsigned *found, struct csv_why *why)
+{
+	unsigned ignored;
+
+	return tell_slots(l, found, &ignored, why);
+}
+
+static bool somebody_lives(struct csv_link *l)
+{
+	bool yes;
+
+	pthread_mutex_lock(&l->lock);
+	yes = l->view.live != 0;
+	pthread_mutex_unlock(&l->lock);
+	return yes;
+}
+
+/* With no live mount, no recovery can finish. A group of version 8 then goes on ignoring the slot until ATTACH. */
+enum csv_err csv_link_report_slots(struct csv_link *l, struct csv_why *why)
+{
+	for (unsigned looks = 0; looks < CSV_LINK_LOOKS_MAX; looks++) {
+		bool lived = somebody_lives(l);
+		unsigned found, ignored;
+		enum csv_err err = tell_slots(l, &found, &ignored, why);
+
+		if (err || !ignored || (!lived && !somebody_lives(l)))
+			return err;
+		poll(NULL, 0, CSV_LINK_LOOK_PAUSE_MS);
+	}
+	return csv_fail(why, CSV_TIMEOUT, "see csvlockd's log, then mount again",
+			"the recovery of another slot does not finish");
 }

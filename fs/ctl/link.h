@@ -109,6 +109,10 @@ void csv_link_fill_slot(struct csv_msg_slot *to, const struct csv_slot *s);
  * is alive there and over on disk (compare.c); of how many, in *found.  FENCED: our own is over.
  */
 enum csv_err csv_link_tell_slots(struct csv_link *l, unsigned *found, struct csv_why *why);
+/* The same, repeated until csvlockd's view has every slot that is not clean. TIMEOUT: it has not taken one. */
+enum csv_err csv_link_report_slots(struct csv_link *l, struct csv_why *why);
+#define CSV_LINK_LOOKS_MAX 100u /* at the slot table, by a mounter */
+#define CSV_LINK_LOOK_PAUSE_MS 200
 
 /* ---- slot.c: the slot block and the reservation key of this mount, under `mount` ---- */
 /* Registers the key of the next life of the slot *s, which gets its incarnation and key; the reservation stands. */

@@ -256,6 +256,15 @@ bool csv_apply_gone(struct csv_machine *m, uint32_t sender, struct csv_space *sp
 	return true;
 }
 
+/* Version 8 also counts an order whose recoverer has gone. */
+static bool order_outstanding(const struct csv_machine *m, const struct csv_space *sp, const struct csv_slot *s)
+{
+	if (s->life != CSV_LIFE_OUT || (s->step != CSV_STEP_FENCING && s->step != CSV_STEP_REPLAYING))
+		return false;
+	return m->version < CSV_GROUP_VERSION_QUORUM ||
+	       (sp->rec != CSV_NO_SLOT && sp->slot[sp->rec].life == CSV_LIFE_LIVE);
+}
+
 /*
  * A slot of which the disk knows a later life than we do: a group that was quorate without us recovered the one we
  * know, and what it held is nobody's any more.  Not while an order for it is outstanding: who found it will find it
@@ -265,7 +274,7 @@ static void replace_life(struct csv_machine *m, struct csv_space *sp, const stru
 {
 	struct csv_slot *s = &sp->slot[found->slot];
 
-	if (s->life == CSV_LIFE_OUT && (s->step == CSV_STEP_FENCING || s->step == CSV_STEP_REPLAYING)) {
+	if (order_outstanding(m, sp, s)) {
 		sp->verifier = CSV_NO_SLOT; /* its answer does not count */
 		return;
 	}

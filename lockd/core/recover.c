@@ -210,13 +210,26 @@ static void fence_all(struct csv_machine *m, struct csv_space *sp)
 	}
 }
 
+/*
+ * A lost mount may still carry out a replay order that this state does not know of (F4): if the mount was found on
+ * disk, or if the volume is in doubt.  That ends when it declares itself or is fenced.  Version 8 does not wait for it.
+ */
+static bool lost_mount_may_replay(const struct csv_machine *m, const struct csv_space *sp)
+{
+	for (unsigned i = 0; i < CSV_SLOTS_MAX && m->version >= CSV_GROUP_VERSION_QUORUM; i++) {
+		if (sp->slot[i].life == CSV_LIFE_LOST && (!sp->slot[i].place || !sp->verified))
+			return true;
+	}
+	return false;
+}
+
 /* Step 4, one by one; what has failed before comes last. */
 static void replay_next(struct csv_machine *m, struct csv_space *sp)
 {
 	uint32_t next = CSV_NO_SLOT;
 
 	if (any_step(sp, CSV_STEP_WAIT) || any_step(sp, CSV_STEP_FENCING) || any_step(sp, CSV_STEP_FAILED) ||
-	    any_step(sp, CSV_STEP_REPLAYING))
+	    any_step(sp, CSV_STEP_REPLAYING) || lost_mount_may_replay(m, sp))
 		return;
 	for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++) {
 		const struct csv_slot *s = &sp->slot[i];

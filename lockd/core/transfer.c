@@ -406,6 +406,11 @@ static void load(struct csv_machine *m, uint32_t sender)
 		csv_wbuf_free(&m->load);
 		return;
 	}
+	/* The ring broke and a report did not reach this node. It would apply the same operations differently. */
+	if (m->version >= CSV_GROUP_VERSION_QUORUM && m->state.cont != m->quorate) {
+		csv_view_begin(m);
+		return;
+	}
 	csv_act_log(m, CSV_LOG_INFO, "state of %zu bytes received from node %u", m->load.len, sender);
 	csv_wbuf_free(&m->load);
 	m->has_state = true;

@@ -16,7 +16,9 @@ static bool in_use(const struct sim *s, const struct sim_fs *fs)
 /* The slot's present life on disk is this one, and is not over. */
 static bool on_disk(const struct sim *s, uint32_t slot, uint32_t incarnation)
 {
-	return s->disk.slot[slot].state != SIM_CLEAN && s->disk.slot[slot].incarnation == incarnation;
+	const struct sim_dslot *d = &s->disk.slot[slot];
+
+	return d->state != SIM_CLEAN && d->incarnation == incarnation && d->replayed != incarnation;
 }
 
 void sim_check_ends(struct sim *s, unsigned n)
@@ -51,6 +53,35 @@ static void check_dead(struct sim *s, unsigned n, uint32_t inode, enum csv_mode 
 	}
 }
 
+void sim_check_preempts(struct sim *s, unsigned n, const struct sim_job *j)
+{
+	if (!sim_key_registered(s, j->key) || (!j->unheard && !sim_quorum_elsewhere(s, n)))
+		return;
+	for (uint32_t k = 0; k < s->nslots; k++) {
+		if (s->disk.slot[k].key == j->key)
+			s->disk.unheard[k] =
+			    (struct sim_unheard){ s->disk.slot[k].incarnation, n, s->node[n].daemon_life };
+	}
+}
+
+/*
+ * The last life of the slot whose end the members of n's view must find out.  A majority that never lost quorum has no
+ * sign that a minority was given quorum too and has fenced one of its mounts.  That mount keeps its locks, and all the
+ * other checks still apply to the grants around it.
+ */
+static uint32_t known_over(struct sim *s, unsigned n, uint32_t slot)
+{
+	const struct sim_unheard *u = &s->disk.unheard[slot];
+	const struct csv_machine *m = s->node[n].m;
+	bool met = csv_view_index(m, u->by + 1) >= 0 && s->node[u->by].daemon_life == u->daemon_life;
+	uint32_t over = sim_slot_over(s, slot);
+
+	if (!u->incarnation || u->incarnation > over || met)
+		return over;
+	sim_trace(s, "n%u " SIM_UNHEARD " %u.%u", n + 1, slot, u->incarnation);
+	return u->incarnation - 1;
+}
+
 /* What counts is the moment when the first member formed it: who is late may find what was done in it since. */
 void sim_check_view(struct sim *s, unsigned n)
 {
@@ -61,7 +92,7 @@ void sim_check_view(struct sim *s, unsigned n)
 		}
 	}
 	for (uint32_t k = 0; k < s->nslots; k++)
-		s->node[n].over[k] = sim_slot_over(s, k);
+		s->node[n].over[k] = known_over(s, n, k);
 }
 
 /* L9: no mount whose life was over on the LUN before the members met counts as alive when something is granted. */
@@ -122,6 +153,41 @@ void sim_check_grant(struct sim *s, unsigned n, uint32_t inode, enum csv_mode mo
 			 (unsigned long long)h->version, (unsigned long long)s->disk.acked[inode]);
 	if (h->version == s->disk.acked[inode] && h->version && h->value != s->disk.acked_value[inode])
 		sim_fail(s, "inode %u: node %u finds another write than the acknowledged one", inode, n + 1);
+}
+
+static bool replays(const struct sim_fs *fs)
+{
+	for (unsigned i = 0; i < SIM_SLOTS; i++) {
+		if (fs->job[i].kind == CSV_ORDER_REPLAY && fs->job[i].left)
+			return true;
+	}
+	return false;
+}
+
+static bool knows(const struct sim_fs *a, const struct sim_fs *b)
+{
+	return (a->view.live | a->view.out) >> b->slot & 1 && a->view.incarnation[b->slot] == b->incarnation;
+}
+
+/*
+ * F4: a replay reads a home block and then writes it.  No other replay may write meanwhile, and no group may hand out
+ * the block's lock without fencing the recoverer.  Harm needs a write that lands late, so the rule itself is checked.
+ */
+void sim_check_replay(struct sim *s, unsigned n)
+{
+	const struct sim_fs *fs = &s->node[n].fs;
+
+	for (unsigned i = 0; i < s->nnodes && in_use(s, fs); i++) {
+		const struct sim_fs *o = &s->node[i].fs;
+
+		if (i == n || !in_use(s, o))
+			continue;
+		if (replays(o) && !s->quorum.mixed) /* version 8 does not wait for a lost mount */
+			sim_fail(s, "nodes %u and %u replay at the same time", n + 1, i + 1);
+		if (o->state == FS_RUN && !knows(fs, o) && !knows(o, fs))
+			sim_fail(s, "node %u replays while node %u writes, and neither knows of the other", n + 1,
+				 i + 1);
+	}
 }
 
 void sim_check_range(struct sim *s, unsigned n)

@@ -209,10 +209,55 @@ static void remove_foreign_keys(struct sim *s, unsigned n)
 	}
 }
 
-static void slot_written(struct sim *s, unsigned n, const struct sim_command *c, bool ok)
+static void attach(struct sim *s, unsigned n)
 {
 	struct sim_fs *fs = &s->node[n].fs;
 	struct csv_msg msg = { .type = CSV_MSG_ATTACH };
+
+	msg.slot.slot = fs->slot;
+	msg.slot.incarnation = fs->incarnation;
+	msg.slot.pr_key = fs->key;
+	msg.slot.nodeid = n + 1;
+	strcpy(msg.slot.node, "node");
+	set_state(s, n, FS_WAIT_ATTACH);
+	sim_fs_tell(s, n, &msg);
+	sim_spite(s, n, SIM_ATTACH);
+}
+
+static bool view_has_all_slots(const struct sim *s, const struct sim_fs *fs)
+{
+	for (uint32_t i = 0; i < s->nslots; i++) {
+		const struct sim_dslot *d = &s->disk.slot[i];
+
+		if (i != fs->slot && d->state != SIM_CLEAN &&
+		    (!((fs->view.live | fs->view.out) >> i & 1) || fs->view.incarnation[i] < d->incarnation))
+			return false;
+	}
+	return true;
+}
+
+static bool report_slots(struct sim *s, unsigned n, unsigned *found);
+
+static void report_or_attach(struct sim *s, unsigned n)
+{
+	struct sim_fs *fs = &s->node[n].fs;
+	unsigned found;
+
+	if (fs->report_seq)
+		return;
+	if (view_has_all_slots(s, fs) || fs->takeover || (fs->reported_alone && !fs->view.live)) {
+		attach(s, n);
+	} else if (report_slots(s, n, &found)) {
+		fs->report_seq = found ? fs->seq : 0;
+		fs->reported_alone = !fs->view.live;
+	} else {
+		sim_fs_die(s, n, "finds its slot over while it mounts");
+	}
+}
+
+static void slot_written(struct sim *s, unsigned n, const struct sim_command *c, bool ok)
+{
+	struct sim_fs *fs = &s->node[n].fs;
 
 	if (!ok) {
 		sim_fs_die(s, n, "cannot write its slot");
@@ -227,14 +272,8 @@ static void slot_written(struct sim *s, unsigned n, const struct sim_command *c,
 		sim_submit(s, &again); /* a foreign write came between; with its key gone it was the last */
 		return;
 	}
-	msg.slot.slot = fs->slot;
-	msg.slot.incarnation = fs->incarnation;
-	msg.slot.pr_key = fs->key;
-	msg.slot.nodeid = n + 1;
-	strcpy(msg.slot.node, "node");
-	set_state(s, n, FS_WAIT_ATTACH);
-	sim_fs_tell(s, n, &msg);
-	sim_spite(s, n, SIM_ATTACH);
+	set_state(s, n, FS_REPORT);
+	report_or_attach(s, n);
 }
 
 static void write_slot(struct sim *s, unsigned n);
@@ -575,6 +614,8 @@ static void tick(struct sim *s, uint64_t n, uint64_t life, void *data)
 			work_range(s, (unsigned)n);
 	} else if (fs->state == FS_FLUSH) {
 		flush_step(s, (unsigned)n);
+	} else if (fs->state == FS_REPORT) {
+		report_or_attach(s, (unsigned)n);
 	} else if (fs->state == FS_WAIT_RECOVERY) {
 		mount_if_recovered(s, (unsigned)n);
 	} else if (fs->state == FS_CUT && s->node[n].daemon && !fs->conn && !sim_fs_busy(fs) && sim_chance(s, 30)) {
@@ -824,6 +865,8 @@ void sim_fs_record(struct sim *s, unsigned n, uint64_t conn, const struct csv_ms
 		on_verify(s, n, msg->seq);
 		break;
 	case CSV_MSG_DONE:
+		if (msg->seq == fs->report_seq)
+			fs->report_seq = 0;
 		if (fs->state == FS_WAIT_DETACH)
 			sim_fs_die(s, n, "unmounted");
 		break;

@@ -88,6 +88,7 @@ static void preempt(struct sim *s, uint64_t n, uint64_t slot, void *data)
 		finish(s, (unsigned)n, (uint32_t)slot, CSV_FENCED);
 		return;
 	}
+	sim_check_preempts(s, (unsigned)n, j);
 	sim_key_del(s, j->key);
 	if (s->disk.slot[fs->slot].state == SIM_FENCED)
 		s->disk.slot[fs->slot].state = SIM_LIVE; /* a duel that we have won (F5) */
@@ -129,6 +130,7 @@ static void replay_write(struct sim *s, unsigned n, uint32_t slot, const struct 
 {
 	struct sim_command c = sim_command(s, n, SIM_W_HOME);
 
+	sim_check_replay(s, n);
 	c.rec = *r;
 	c.replay = true;
 	c.arg = slot;
@@ -257,6 +259,7 @@ void sim_fs_order(struct sim *s, unsigned n, const struct csv_msg *msg)
 	j->key = msg->slot.pr_key;
 	if (msg->type == CSV_MSG_FENCE) {
 		j->kind = CSV_ORDER_FENCE;
+		j->unheard = sim_quorum_elsewhere(s, n);
 		if (!s->calm && sim_chance(s, 5)) {
 			finish(s, n, slot, CSV_UNREACH);
 			return;

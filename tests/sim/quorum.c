@@ -40,6 +40,11 @@ void sim_quorum_shape(struct sim *s)
 	q->listed = s->nnodes;
 	if (s->nnodes > 8)
 		return;
+	if (s->splits) {
+		q->kind = s->nnodes == 2 ? SIM_TWO_NODE : SIM_MAJORITY;
+		q->overrides = s->nnodes > 2;
+		return;
+	}
 	if (s->nnodes == 2)
 		q->kind = pick < 50   ? SIM_TWO_NODE
 			  : pick < 75 ? SIM_QDEVICE
@@ -237,7 +242,7 @@ static void change(struct sim *s, struct sim_ring *r)
 		arbitrate(s, r);
 	if (q->kind == SIM_LAST_MAN && r->quorate && votes(r) >= 2 && s->now > r->decided + 500 * SIM_MS)
 		r->expected = votes(r);
-	if (q->overrides && !r->quorate && !s->calm && sim_chance(s, 10)) {
+	if (q->overrides && !r->quorate && !s->calm && sim_chance(s, s->splits ? 50 : 10)) {
 		sim_trace(s, "ring %llu expects %u votes", (unsigned long long)r->seq, votes(r));
 		r->expected = votes(r);
 	}
@@ -285,6 +290,19 @@ void sim_quorum_tick(struct sim *s, uint64_t a, uint64_t b, void *data)
 }
 
 /* ---- checks ---- */
+
+bool sim_quorum_elsewhere(const struct sim *s, unsigned n)
+{
+	const struct sim_ring *own = s->node[n].ring;
+
+	for (unsigned i = 0; own && i < s->nnodes; i++) {
+		const struct sim_ring *r = s->node[i].ring;
+
+		if (r && r->quorate && votes(r) * 2 > s->quorum.listed && !(r->members & own->members))
+			return true;
+	}
+	return false;
+}
 
 void sim_quorum_before(struct sim *s, unsigned n, const struct csv_event *ev)
 {

@@ -108,6 +108,7 @@ struct sim_dslot {
 	enum { SIM_CLEAN, SIM_LIVE, SIM_FENCED } state;
 	bool left; /* CLEAN: by its own mount, not by who recovered it */
 	uint32_t incarnation, node;
+	uint32_t replayed; /* the last life that a recoverer made clean; a second fence may mark it again */
 	uint64_t key;
 	struct sim_record *journal;
 	size_t n, cap;
@@ -117,7 +118,15 @@ struct sim_ghost {
 	uint32_t incarnation; /* 0: it ended clean, or was replayed */
 	enum csv_mode held[SIM_INODES + 1];
 };
+/* A life that a minority fenced while a majority had quorum too. Only that csvlockd can tell the majority. */
+#define SIM_UNHEARD "cannot know that a minority has fenced slot" /* in the trace */
+struct sim_unheard {
+	uint32_t incarnation; /* 0: none */
+	unsigned by;	      /* the node that fenced it */
+	uint64_t daemon_life;
+};
 struct sim_disk {
+	struct sim_unheard unheard[SIM_SLOTS];
 	struct sim_dslot slot[SIM_SLOTS];
 	struct sim_home home[SIM_INODES + 1];
 	uint64_t keys[1024];
@@ -134,6 +143,7 @@ enum sim_fs_state {
 	FS_WAIT_MOUNT, /* LOCK mount asked */
 	FS_WAIT_SLOT,
 	FS_WRITE_SLOT,
+	FS_REPORT, /* until csvlockd knows every slot that is not clean */
 	FS_WAIT_ATTACH,
 	FS_WAIT_RECOVERY, /* slots that were not clean */
 	FS_RUN,
@@ -163,6 +173,7 @@ struct sim_job { /* an order of csvlockd */
 	uint64_t key;
 	unsigned left; /* replay writes in flight */
 	bool marking;
+	bool unheard; /* ordered while a majority had quorum elsewhere */
 	enum csv_err err;
 	uint64_t entry; /* next journal record */
 	uint64_t asked; /* number of the IN_USE that waits for its answer; 0: none */
@@ -194,6 +205,8 @@ struct sim_fs {
 	struct csv_msg_view view;
 	struct sim_range range;
 	uint64_t to_machine_last, to_fs_last;
+	uint64_t report_seq; /* FS_REPORT: of the last DIRTY or OVER, until it is answered */
+	bool reported_alone; /* no mount was alive when it was sent */
 	bool umount_wanted;
 	bool takeover; /* no slot is clean and nobody lives: recovers one itself */
 };
@@ -271,6 +284,7 @@ struct sim {
 	bool calm; /* no more faults */
 	int lost;  /* the node whose csvlockd never goes on; -1: none */
 	bool hangs; /* a run with little else than csvlockds that hang */
+	bool splits; /* a run with long splits in which every side has quorum */
 	struct sim_node node[SIM_NODES];
 	struct sim_event *heap;
 	size_t nheap, capheap;
@@ -328,6 +342,8 @@ struct sim_count;
 char *sim_run(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
 /* The same with 64 nodes, and less time for faults. */
 char *sim_run_many(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
+/* The same with long splits in which every side has quorum, so that only the LUN keeps the sides apart. */
+char *sim_run_split(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
 
 void sim_carry_out(struct sim *s, unsigned n); /* s->actions */
 void sim_crash_later(struct sim *s, unsigned n, uint64_t us); /* unless it does so before */
@@ -357,6 +373,7 @@ void sim_quorum_nodes(const struct sim *s, struct csv_machine_cfg *cfg);
 void sim_quorum_boot(struct sim *s, unsigned n);
 void sim_quorum_daemon(struct sim *s, unsigned n);	  /* its csvlockd has started */
 void sim_quorum_ring(struct sim *s, struct sim_ring *r); /* a new one, before its members enter it */
+bool sim_quorum_elsewhere(const struct sim *s, unsigned n); /* a majority has quorum, and n is in another ring */
 void sim_quorum_tick(struct sim *s, uint64_t a, uint64_t b, void *data);
 void sim_quorum_before(struct sim *s, unsigned n, const struct csv_event *ev); /* the machine is given this next */
 void sim_quorum_told(struct sim *s, unsigned n, const struct csv_msg *msg);
@@ -404,8 +421,10 @@ bool sim_fs_busy(const struct sim_fs *fs);
 void sim_check_grant(struct sim *s, unsigned n, uint32_t inode, enum csv_mode mode);
 /* What csvlockd tells its csvfs; its own operations that were on their way when it decided that. */
 void sim_check_told(struct sim *s, unsigned n, const struct csv_msg *msg, size_t own);
+void sim_check_replay(struct sim *s, unsigned n); /* its csvfs is about to write a replayed block home */
 void sim_check_range(struct sim *s, unsigned n);
 void sim_check_view(struct sim *s, unsigned n);   /* it has just formed one, its vid */
+void sim_check_preempts(struct sim *s, unsigned n, const struct sim_job *j); /* its csvfs is about to remove a key */
 void sim_check_ends(struct sim *s, unsigned n);   /* its csvfs is about to be no more */
 void sim_check_bounds(struct sim *s, unsigned n); /* once the faults have ended nobody waits for long */
 void sim_check_point(struct sim *s, unsigned n);

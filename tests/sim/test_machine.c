@@ -38,22 +38,47 @@ static bool replay(uint64_t seed, FILE *trace)
 	return !why;
 }
 
-/* The trace of a run as one number. */
-static uint64_t trace_sum(uint64_t seed)
+/* To be freed. */
+static char *trace_of(uint64_t seed)
 {
 	char *text = NULL;
 	size_t len = 0;
 	FILE *f = open_memstream(&text, &len);
 	struct sim_count count;
-	uint64_t sum;
 
 	assert_non_null(f);
 	free(sim_run(seed, f, NULL, &count));
 	fclose(f);
 	assert_true(len > 1000);
-	sum = csv_mix(0, text, len);
+	return text;
+}
+
+/* The trace of a run as one number. */
+static uint64_t trace_sum(uint64_t seed)
+{
+	char *text = trace_of(seed);
+	uint64_t sum = csv_mix(0, text, strlen(text));
+
 	free(text);
 	return sum;
+}
+
+/*
+ * Expected votes are lowered on one node while the majority runs, and that node fences a mount of the majority.  If a
+ * change of the simulator moves these schedules, look for other seeds with SIM_UNHEARD in their trace.
+ */
+static void test_minority_fences_the_majority(void **state)
+{
+	static const uint64_t seeds[] = { 5909, 5970 };
+
+	for (size_t i = 0; i < sizeof(seeds) / sizeof(seeds[0]); i++) {
+		char *text = trace_of(seeds[i]);
+
+		print_message("seed %llu\n", (unsigned long long)seeds[i]);
+		assert_non_null(strstr(text, SIM_UNHEARD));
+		assert_null(strstr(text, "FAILED"));
+		free(text);
+	}
 }
 
 /* What a failing seed is worth: it shows the same again. */
@@ -84,7 +109,11 @@ static void test_seeds(void **state)
 
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(test_replays_exactly), cmocka_unit_test(test_seeds) };
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_replays_exactly),
+		cmocka_unit_test(test_minority_fences_the_majority),
+		cmocka_unit_test(test_seeds),
+	};
 
 	return cmocka_run_group_tests_name("machine under faults", tests, NULL, NULL);
 }

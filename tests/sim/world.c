@@ -543,7 +543,7 @@ static void fault_event(struct sim *s, uint64_t a, uint64_t b, void *data)
 		return;
 	if (s->hangs && sim_chance(s, 80))
 		sim_hang(s, n);
-	else if (kind < 30)
+	else if (kind < 30 || (s->splits && kind < 42))
 		partition(s);
 	else if (kind < 45)
 		heal(s);
@@ -610,10 +610,17 @@ static void shape_many(struct sim *s)
 	s->pace = 16;
 }
 
+static void shape_split(struct sim *s)
+{
+	shape_few(s);
+	s->hangs = false;
+	s->splits = true;
+}
+
 static void run(struct sim *s)
 {
 	s->lost = -1;
-	s->dlm.used = sim_chance(s, 40);
+	s->dlm.used = !s->splits && sim_chance(s, 40);
 	sim_quorum_shape(s);
 	sim_quorum_tick(s, 0, 0, NULL);
 	sim_dlm_init(s, sim_volume);
@@ -699,4 +706,9 @@ char *sim_run(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *cou
 char *sim_run_many(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count)
 {
 	return run_seed(seed, shape_many, trace, tally, count);
+}
+
+char *sim_run_split(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count)
+{
+	return run_seed(seed, shape_split, trace, tally, count);
 }

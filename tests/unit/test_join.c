@@ -36,6 +36,7 @@ struct fake_dev {
 	uint64_t late_key; /* another host registers when we do */
 	void (*before_preempt)(void);
 	void (*before_write)(void);
+	void (*before_register)(void);
 	enum csv_err write_err;
 	unsigned writes_until_err; /* write_err hits when this many have passed, once */
 };
@@ -65,6 +66,8 @@ static bool others_have(uint64_t key)
 
 static enum csv_err fake_register(struct csv_bdev *dev, uint64_t key)
 {
+	if (key && fake->before_register)
+		fake->before_register();
 	if (fake->late_key)
 		fake->keys[fake->nkeys++] = fake->late_key;
 	fake->late_key = 0;
@@ -163,6 +166,7 @@ static struct {
 	uint64_t dirty, dirty_before_attach, over; /* slots told */
 	bool key_before_lock;			   /* when slot.N was asked for */
 	uint64_t live_later; /* slots that declare themselves a moment after the mounter has come */
+	unsigned ignores;    /* so many DIRTY are answered and not taken, as while an earlier life is being fenced */
 	bool fences_late;    /* who is out when the mounter comes fences slot 0 before he is back */
 } lockd;
 
@@ -199,6 +203,11 @@ static void on_dirty(int fd, struct csv_msg *msg)
 {
 	uint32_t n = msg->slot.slot;
 
+	if (lockd.ignores) {
+		lockd.ignores--;
+		answer(fd, &(struct csv_msg){ .type = CSV_MSG_DONE, .seq = msg->seq });
+		return;
+	}
 	lockd.dirty |= 1ull << n;
 	if (!lockd.attached.incarnation)
 		lockd.dirty_before_attach |= 1ull << n;
@@ -619,6 +628,46 @@ static void test_looks_when_all_are_back(void **state)
 	assert_int_equal(lockd.over, 1);
 }
 
+/* Another group with quorum has mounted. csvlockd must know that before this mount can be told to replay. */
+static void test_unknown_mount_is_reported_before_attach(void **state)
+{
+	write_slot(2, CSV_SLOT_LIVE, 7, "n3");
+	write_slot(3, CSV_SLOT_LIVE, 8, "n4");
+	lockd.view.live = 8;
+	lockd.view.incarnation[3] = 8;
+	lockd.ignores = 2;
+	assert_int_equal(join(), CSV_OK);
+	assert_ours(0, 1);
+	assert_int_equal(lockd.dirty_before_attach, 4);
+}
+
+/* A group of version 8 keeps the order of a recoverer that has gone, until this mount takes its place. */
+static void test_attaches_if_nobody_can_recover(void **state)
+{
+	write_slot(2, CSV_SLOT_LIVE, 7, "n3");
+	lockd.ignores = 1;
+	assert_int_equal(join(), CSV_OK);
+	assert_int_equal(lockd.dirty_before_attach, 0);
+	assert_int_equal(lockd.dirty, 4);
+}
+
+static void other_group_mounts(void)
+{
+	write_slot(0, CSV_SLOT_LIVE, 1, "n3");
+	fake->keys[fake->nkeys++] = csv_slot_pr_key(0, 1);
+}
+
+/* Another group with quorum takes the chosen slot before our key is registered. Its journal must stay. */
+static void test_slot_taken_meanwhile(void **state)
+{
+	fake->before_register = other_group_mounts;
+	assert_int_equal(join(), CSV_BUSY);
+	assert_int_equal(slot_of(0).state, CSV_SLOT_LIVE);
+	assert_string_equal(slot_of(0).node, "n3");
+	assert_int_equal(fake->nkeys, 1);
+	assert_int_equal(fake->own, 0);
+}
+
 #define WITH(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -639,6 +688,9 @@ int main(void)
 		WITH(test_all_in_use),
 		WITH(test_one_was_fenced),
 		WITH(test_looks_when_all_are_back),
+		WITH(test_unknown_mount_is_reported_before_attach),
+		WITH(test_attaches_if_nobody_can_recover),
+		WITH(test_slot_taken_meanwhile),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

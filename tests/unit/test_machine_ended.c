@@ -24,7 +24,9 @@ static int close_rig(void **state)
 	return 0;
 }
 
-/* Two of three die, so nobody can say that they are out; node 2 boots and is back. Slot 1 is waited for, slot 0 is not.
+/*
+ * Two of three die, so nobody can say that they are out; node 2 boots and is back. Slot 1 is waited for. Slot 0 is
+ * fenced, but not replayed yet: nodes 1 and 2 were a majority, so slot 1 may be in the middle of a replay.
  */
 static void come_back(void)
 {
@@ -33,8 +35,8 @@ static void come_back(void)
 	rig_restart(&rig, 2);
 	rig_group(&rig, 6, false);
 	rig_settle(&rig);
-	assert_int_equal(rig_obey(&rig, 3, CSV_OK), 2);
-	assert_int_equal(rig_view(&rig, 3).out, 2);
+	assert_int_equal(rig_obey(&rig, 3, CSV_OK), 1);
+	assert_int_equal(rig_view(&rig, 3).out, 3);
 }
 
 /* Whether its slot is being recovered: only then is there something to do. */
@@ -48,7 +50,7 @@ static void go_on(void)
 {
 	const struct csv_msg *look;
 
-	assert_int_equal(rig_obey(&rig, 3, CSV_OK), 2);
+	assert_int_equal(rig_obey(&rig, 3, CSV_OK), 3);
 	assert_int_equal(rig_view(&rig, 3).out, 0);
 	rig_timers(&rig, 3);
 	look = rig_take(&rig, 3, CSV_MSG_DIRTY);
@@ -91,6 +93,8 @@ static void test_csvfs_lives(void **state)
 	rig_record(&rig, 2, &(struct csv_msg){ .type = CSV_MSG_DECLARED });
 	assert_non_null(rig_take(&rig, 2, CSV_MSG_ATTACHED));
 	assert_int_equal(rig_view(&rig, 3).live, 6);
+	assert_int_equal(rig_obey(&rig, 3, CSV_OK), 1);
+	assert_int_equal(rig_view(&rig, 3).out, 0);
 }
 
 /* The csvfs that is there mounts: it is the next one, so the last one is over; and nothing of it is disturbed. */

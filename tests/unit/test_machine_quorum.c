@@ -208,6 +208,36 @@ static void test_range_of_the_side_that_lost(void **state)
 	assert_int_equal(csv_place_by_id(sp, found.node)->nodeid, 2);
 }
 
+static void report_dirty(unsigned node, uint32_t slot, uint32_t incarnation, uint32_t nodeid)
+{
+	struct csv_msg msg = { .type = CSV_MSG_DIRTY };
+
+	msg.slot = (struct csv_msg_slot){ .slot = slot, .incarnation = incarnation, .nodeid = nodeid };
+	rig_record(&rig, node, &msg);
+}
+
+/* Node 1's mount ends with its fence orders unanswered. The next mounter finds that node 2 has mounted anew. */
+static void test_later_life_while_nobody_recovers(void **state)
+{
+	regroup(1, true);
+	assert_non_null(rig_take(&rig, 1, CSV_MSG_FENCE));
+	rig_gone(&rig, 1);
+	rig_hello(&rig, 1);
+	report_dirty(1, 1, 2, 2);
+	assert_int_equal(rig_view(&rig, 1).incarnation[1], 2);
+}
+
+/* Node 2 is in the ring, and its mount may still replay for a group whose state is lost. */
+static void test_replay_waits_for_a_found_mount(void **state)
+{
+	report_dirty(1, 5, 1, 2);
+	regroup(3, true);
+	assert_int_equal(rig_obey(&rig, 1, CSV_OK), 1);
+	rig_timers(&rig, 1);
+	assert_int_equal(rig_obey(&rig, 1, CSV_OK), 3);
+	assert_int_equal(rig_view(&rig, 1).out, 0);
+}
+
 /* Version 8 counts a majority and orders a fence. Node 1 keeps the same state, but waits for its corosync. */
 static void test_mixed_holds_the_fence(void **state)
 {
@@ -283,6 +313,8 @@ int main(void)
 		WITH(open_three, test_node_list_changes),
 		WITH(open_three, test_node_lists_differ),
 		WITH(open_three, test_range_of_the_side_that_lost),
+		WITH(open_three, test_later_life_while_nobody_recovers),
+		WITH(open_three, test_replay_waits_for_a_found_mount),
 		WITH(open_mixed, test_mixed_holds_the_fence),
 		WITH(open_mixed, test_mixed_drops_the_held_fence),
 		WITH(open_mixed, test_mixed_holds_grants_and_votes),
