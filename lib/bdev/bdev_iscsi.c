@@ -323,15 +323,6 @@ static const struct csv_bdev_ops iscsi_ops = {
 	.close = iscsi_close,
 };
 
-/* A bound of time from the environment, for tests. */
-static unsigned env_ms(const char *name, unsigned otherwise)
-{
-	const char *v = getenv(name);
-	long ms = v ? strtol(v, NULL, 10) : 0;
-
-	return ms > 0 && ms < 3600000 ? (unsigned)ms : otherwise;
-}
-
 static struct iscsi_dev *create(unsigned flags)
 {
 	struct iscsi_dev *d = calloc(1, sizeof(*d));
@@ -341,7 +332,6 @@ static struct iscsi_dev *create(unsigned flags)
 		return NULL;
 	d->dev.ops = &iscsi_ops;
 	d->rdonly = flags & CSV_BDEV_RDONLY;
-	d->silence_ms = env_ms("CSV_ISCSI_SILENCE_MS", ISCSI_SILENCE_MS);
 	pthread_mutex_init(&d->lock, NULL);
 	/* A call-back may change the guard. */
 	pthread_mutexattr_init(&recursive);

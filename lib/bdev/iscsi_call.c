@@ -24,7 +24,7 @@ void csv_iscsi_call_cb(struct iscsi_context *ctx, int status, void *data, void *
 bool csv_iscsi_call_wait_sent(struct iscsi_call *call, bool sent)
 {
 	struct iscsi_dev *d = call->d;
-	uint64_t deadline = csv_iscsi_now() + 3ull * d->silence_ms;
+	uint64_t deadline = csv_iscsi_now() + 3ull * ISCSI_SILENCE_MS;
 
 	if (!sent)
 		csv_iscsi_note_lost(d, "cannot send to the target");

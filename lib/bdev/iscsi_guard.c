@@ -208,7 +208,7 @@ unsigned csv_iscsi_patience(struct iscsi_dev *d)
 
 	if (ms < ISCSI_SILENCE_MIN_MS)
 		ms = ISCSI_SILENCE_MIN_MS;
-	return ms < d->silence_ms ? ms : d->silence_ms;
+	return ms < ISCSI_SILENCE_MS ? ms : ISCSI_SILENCE_MS;
 }
 
 /* A short path time-out does not shorten this: a busy target is there, and no other node would do better. */

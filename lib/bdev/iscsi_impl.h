@@ -117,7 +117,6 @@ struct iscsi_dev {
 	struct iscsi_chap chap;
 	uint32_t isid;              /* the same at each login: the target then ends the old session first (RFC 7143 6.3.5) */
 	bool rdonly;
-	unsigned silence_ms;
 	pthread_t thread;
 	int wake;                   /* eventfd */
 
@@ -208,7 +207,7 @@ struct iscsi_call {
 };
 void csv_iscsi_call_cb(struct iscsi_context *ctx, int status, void *data, void *arg);
 /*
- * Waits for the answer, at most three times silence_ms; `task` is what the libiscsi function returned (NULL: it failed).
+ * Waits for the answer, at most 3 * ISCSI_SILENCE_MS; `task` is what the libiscsi function returned (NULL: it failed).
  * True: the target answered, free the call later.  False: the session is lost and dropped.
  * Only to be called while d->up.
  */

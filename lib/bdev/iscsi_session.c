@@ -93,7 +93,7 @@ static void check_silence(struct iscsi_dev *d, uint64_t turn)
 		d->nop_out = iscsi_nop_out_async(d->ctx, nop_cb, NULL, 0, d) == 0;
 }
 
-/* The clock of a session.  One is lost too if the target answers, but keeps a command for three times silence_ms. */
+/* The clock of a session.  One is lost too if the target answers, but keeps a command for 3 * ISCSI_SILENCE_MS. */
 static void check_clock(struct iscsi_dev *d)
 {
 	uint64_t now = csv_iscsi_now(), turn = now - d->turn_ms;
@@ -109,8 +109,8 @@ static void check_clock(struct iscsi_dev *d)
 	oldest = csv_list_entry(d->inflight.next, struct iscsi_cmd, link);
 	age = now - oldest->sent_ms;
 	/* A reset by another host ends commands without an answer to us. */
-	if (age > 3ull * d->silence_ms ||
-	    (d->cleared_ms && oldest->sent_ms <= d->cleared_ms && now - d->cleared_ms > d->silence_ms / 3))
+	if (age > 3ull * ISCSI_SILENCE_MS ||
+	    (d->cleared_ms && oldest->sent_ms <= d->cleared_ms && now - d->cleared_ms > ISCSI_SILENCE_MS / 3))
 		csv_iscsi_note_lost(d, "the target does not answer a command");
 }
 

@@ -119,10 +119,8 @@ void wait_until(atomic_int *what, int value, unsigned ms)
 
 int rig_setup(void **state)
 {
-	if (rig_possible) {
-		setenv("CSV_ISCSI_SILENCE_MS", "15000", 1);
+	if (rig_possible)
 		tgt_start();
-	}
 	return 0;
 }
 

@@ -10,6 +10,10 @@
 #include "tests/unit/slow_link.h"
 
 #define WRITERS 16
+/* Values of the mount option path_timeout. A session ends after two thirds of it in silence. */
+#define PATH_MS 12000	   /* leaves 4 s to reconnect */
+#define SHORT_PATH_MS 6000 /* for tests that must not lose the session */
+#define BEYOND_SILENCE_MS (SHORT_PATH_MS / 3 * 2 + 500)
 
 struct load {
 	struct node *n;
@@ -114,13 +118,12 @@ static void test_frozen_target(void **state)
 	struct load l;
 
 	NEEDS_TGT();
-	setenv("CSV_ISCSI_SILENCE_MS", "900", 1);
-	node_open(&a, 0xa, 20000);
+	node_open(&a, 0xa, PATH_MS);
 	load_start(&l, &a);
 	for (int round = 1; round <= 3; round++) {
 		usleep(200000);
 		tgt_freeze();
-		wait_until(&a.paused, round, 5000);
+		wait_until(&a.paused, round, 2 * PATH_MS);
 		usleep(500000);
 		tgt_thaw();
 		wait_until(&a.online, round, 10000);
@@ -143,12 +146,11 @@ static void test_frozen_and_fenced(void **state)
 	int fd;
 
 	NEEDS_TGT();
-	setenv("CSV_ISCSI_SILENCE_MS", "900", 1);
-	node_open(&a, 0xa, 20000);
+	node_open(&a, 0xa, PATH_MS);
 	load_start(&l, &a);
 	usleep(200000);
 	tgt_freeze();
-	wait_until(&a.paused, 1, 5000);
+	wait_until(&a.paused, 1, 2 * PATH_MS);
 	/* The mark goes in past the target, which is what a survivor with another path would do. */
 	fd = tgt_image();
 	memset(slot, FENCED, BLOCK);
@@ -162,7 +164,6 @@ static void test_frozen_and_fenced(void **state)
 	assert_int_equal(a.online, 0);
 	assert_int_equal(csv_bdev_write(a.dev, 0, slot, BLOCK, 0), CSV_FENCED);
 	/* Its key is gone, so a survivor's PREEMPT finds nothing and says so. */
-	setenv("CSV_ISCSI_SILENCE_MS", "15000", 1);
 	node_open(&b, 0xb, 5000);
 	assert_int_equal(b.dev->ops->pr_preempt(b.dev, 0xb, 0xa, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, &aborted), CSV_OK);
 	node_close(&b);
@@ -245,12 +246,11 @@ static void test_stood_still(void **state)
 	struct load l;
 
 	NEEDS_TGT();
-	setenv("CSV_ISCSI_SILENCE_MS", "2000", 1);
-	node_open(&a, 0xa, 20000);
-	stand_still(2500);
+	node_open(&a, 0xa, SHORT_PATH_MS);
+	stand_still(BEYOND_SILENCE_MS);
 	assert_int_equal(csv_bdev_write(a.dev, 5 * BLOCK, buf, BLOCK, 0), CSV_OK);
 	load_start(&l, &a);
-	stand_still(2500);
+	stand_still(BEYOND_SILENCE_MS);
 	load_stop(&l);
 	assert_int_equal(l.errors, 0);
 	assert_int_equal(a.paused, 0);
@@ -261,16 +261,15 @@ static void test_stood_still(void **state)
 /* An answer takes longer than a target may be silent, and a ping's would wait behind it: but bytes come. */
 static void test_slow_answer(void **state)
 {
-	struct csv_bdev *dev;
 	char *buf = malloc(MIB);
+	struct node a;
 
 	NEEDS_TGT();
-	setenv("CSV_ISCSI_SILENCE_MS", "1500", 1);
-	slow_link_start(400000);
-	dev = open_lun(SLOW_LUN);
-	assert_int_equal(csv_bdev_read(dev, 0, buf, MIB), CSV_OK);
-	assert_int_equal(dev->stats.sessions, 1);
-	csv_bdev_close(dev);
+	slow_link_start(MIB * 1000ull / BEYOND_SILENCE_MS);
+	node_open_at(&a, SLOW_LUN, 0xa, SHORT_PATH_MS);
+	assert_int_equal(csv_bdev_read(a.dev, 0, buf, MIB), CSV_OK);
+	assert_int_equal(a.dev->stats.sessions, 1);
+	node_close(&a);
 	slow_link_stop();
 	free(buf);
 }
@@ -359,7 +358,6 @@ static void test_reset_under_load(void **state)
 	bool aborted;
 
 	NEEDS_TGT();
-	setenv("CSV_ISCSI_SILENCE_MS", "900", 1);
 	node_open(&a, 0xa, 20000);
 	node_open(&b, 0xb, 20000);
 	load_start(&l, &a);
@@ -417,7 +415,6 @@ static void test_other_port_wakes(void **state)
 	int fd;
 
 	NEEDS_TGT();
-	setenv("CSV_ISCSI_SILENCE_MS", "2000", 1);
 	other_port_open();
 	node_open(&b, 0xb, 20000);
 	node_open_at(&a, BOTH_PORTS_LUN, 0xa, 20000);
