@@ -204,8 +204,7 @@ static enum csv_err choose_slot(struct csv_mount *m, struct choice *c, struct cs
 	return err;
 }
 
-/* `mount` does not exclude a mounter of another group with quorum. From now on that one finds our key and removes it.
- */
+/* `mount` does not exclude a mounter of another group with quorum. A later one finds our key and removes it. */
 static enum csv_err check_still_clean(struct csv_mount *m, const struct csv_slot *chosen, struct csv_why *why)
 {
 	struct csv_slot now;

@@ -58,6 +58,7 @@ static const struct sim_never never_ops[] = {
 	{ CSV_LIFE_ATTACHING, OP_BRL, "refused before ATTACHED (on_brl)" },
 	{ CSV_LIFE_ATTACHING, OP_BRL_DROP, "refused before ATTACHED (on_brl_drop)" },
 	{ CSV_LIFE_ATTACHING, OP_BRL_CANCEL, "there is no request" },
+	{ CSV_LIFE_ATTACHING, OP_REATTACH, "takes a fenced mount that returns just as its slot is taken again", true },
 	{ CSV_LIFE_ATTACHING, OP_DECLARE, "only who has a slot declares (on_reattach)" },
 	{ CSV_LIFE_ATTACHING, OP_DECLARE_BRL, "only who has a slot declares (on_reattach)" },
 	{ CSV_LIFE_ATTACHING, OP_DECLARED, "only who has a slot declares (on_reattach)" },

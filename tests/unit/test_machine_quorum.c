@@ -238,6 +238,29 @@ static void test_replay_waits_for_a_found_mount(void **state)
 	assert_int_equal(rig_view(&rig, 1).out, 0);
 }
 
+/* Node 3 was recovered and returns while node 2 attaches to its slot. Node 1 has not confirmed that yet. */
+static void test_return_to_a_slot_that_is_being_taken(void **state)
+{
+	regroup(3, true);
+	assert_int_equal(rig_obey(&rig, 1, CSV_OK), 2);
+	rig_gone(&rig, 2);
+	assert_int_equal(rig_obey(&rig, 1, CSV_OK), 2);
+	rig_restart(&rig, 3);
+	regroup(ALL, true);
+	rig_hello(&rig, 2);
+	rig_hang(&rig, 1);
+	rig_record(&rig, 2, &(struct csv_msg){ .type = CSV_MSG_ATTACH, .slot = { .slot = 2, .incarnation = 2 } });
+	rig.again = true;
+	rig_hello(&rig, 3);
+	rig_record(&rig, 3, &(struct csv_msg){ .type = CSV_MSG_REATTACH, .slot = { .slot = 2, .incarnation = 1 } });
+	rig_record(&rig, 3, &(struct csv_msg){ .type = CSV_MSG_DECLARED });
+	assert_non_null(rig_take(&rig, 3, CSV_MSG_FENCED));
+	assert_null(rig_take(&rig, 2, CSV_MSG_ATTACHED));
+	rig_go_on(&rig, 1);
+	assert_non_null(rig_take(&rig, 2, CSV_MSG_ATTACHED));
+	assert_true(rig_same(&rig, ALL));
+}
+
 /* Version 8 counts a majority and orders a fence. Node 1 keeps the same state, but waits for its corosync. */
 static void test_mixed_holds_the_fence(void **state)
 {
@@ -315,6 +338,7 @@ int main(void)
 		WITH(open_three, test_range_of_the_side_that_lost),
 		WITH(open_three, test_later_life_while_nobody_recovers),
 		WITH(open_three, test_replay_waits_for_a_found_mount),
+		WITH(open_three, test_return_to_a_slot_that_is_being_taken),
 		WITH(open_mixed, test_mixed_holds_the_fence),
 		WITH(open_mixed, test_mixed_drops_the_held_fence),
 		WITH(open_mixed, test_mixed_holds_grants_and_votes),
