@@ -104,7 +104,7 @@ enum csv_err csv_drive_check_disks(struct drive *d, bool allow_extra)
 	if (err || d->attached)
 		return err;
 	err = csv_migrate_definition(d->o, d->definition, d->why);
-	return err ? err : csv_match_definition(&d->layout, d->definition, allow_extra, d->why);
+	return err ? err : csv_match_definition(&d->layout, d->o->vm, d->definition, allow_extra, d->why);
 }
 
 enum csv_err csv_drive_disks_unchanged(struct drive *d)

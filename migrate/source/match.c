@@ -29,6 +29,7 @@ struct entry {
 
 struct definition {
 	char dir[PATH_MAX];
+	char name[128]; /* of the VM; empty: none is given */
 	struct entry entry[CSV_DISK_ROLES][NUMBERS];
 };
 
@@ -62,8 +63,11 @@ static struct entry *entry_of(struct definition *def, const char *section, const
 /* What is not understood is left to vm-launch, which refuses it. */
 static int on_line(void *arg, const char *section, const char *key, const char *value)
 {
-	struct entry *e = entry_of(arg, section, key);
+	struct definition *def = arg;
+	struct entry *e = entry_of(def, section, key);
 
+	if (!strcmp(section, "vm") && !strcasecmp(key, "name"))
+		snprintf(def->name, sizeof(def->name), "%s", value);
 	if (!e)
 		return 1;
 	if (!strcasecmp(key, "format")) {
@@ -281,7 +285,7 @@ static enum csv_err match_role(const struct csv_layout *l, const struct definiti
 	return CSV_OK;
 }
 
-enum csv_err csv_match_definition(const struct csv_layout *l, const char *definition, bool allow_extra,
+enum csv_err csv_match_definition(const struct csv_layout *l, const char *vm, const char *definition, bool allow_extra,
 				  struct csv_why *why)
 {
 	struct definition *def = calloc(1, sizeof(*def));
@@ -290,6 +294,9 @@ enum csv_err csv_match_definition(const struct csv_layout *l, const char *defini
 	if (!def)
 		return csv_fail(why, CSV_NOMEM, "", "out of memory");
 	err = read_definition(definition, def, why);
+	if (!err && *def->name && strcmp(def->name, vm))
+		err = csv_fail(why, CSV_INVAL, "restore the name; a VM can be renamed only while it is stopped",
+			       "the definition gives the VM another name than %s", vm);
 	for (unsigned role = 0; role < CSV_DISK_ROLES; role++) {
 		if (!err)
 			err = match_role(l, def, (enum csv_role_of_disk)role, allow_extra, why);

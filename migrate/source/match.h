@@ -6,12 +6,13 @@
 #include "migrate/qemu/layout.h"
 
 /*
- * Compares role, order, format, size, identity and backing files.  INVAL: *why says what differs and what to do.
+ * Compares the VM's name, and the disks' role, order, format, size, identity and backing files.  INVAL: *why says what
+ * differs and what to do.
  * allow_extra: QEMU may have more devices than the definition, as a site's own hook can add.  That is safe, because a
  * destination that lacks a device refuses the guest.
  */
-enum csv_err csv_match_definition(const struct csv_layout *l, const char *definition, bool allow_extra,
-				  struct csv_why *why);
+enum csv_err csv_match_definition(const struct csv_layout *l, const char *vm, const char *definition,
+				  bool allow_extra, struct csv_why *why);
 /* INVAL: the devices of a QEMU have changed between two readings. */
 enum csv_err csv_match_layouts(const struct csv_layout *before, const struct csv_layout *now, struct csv_why *why);
 

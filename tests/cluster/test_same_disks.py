@@ -86,6 +86,14 @@ def web1(cluster, place, tmp_path, hooks):  # noqa: F811
     return Web1(cluster, place, tmp_path)
 
 
+def test_renamed_in_the_definition(web1):
+    web1.start("os.qcow2")
+    web1.shell("sed -i 's/^name = web1/name = web2/' web1.ini")
+    web1.is_refused("another name than web1")
+    web1.define("os.qcow2")
+    web1.moves()
+
+
 def test_snapshot_commit_and_mirror(web1):
     web1.start("os.qcow2")
     web1.execute("blockdev-snapshot-sync", node_name="disk0", snapshot_node_name="top",

@@ -17,7 +17,8 @@
 
 #define DECIDE_MS 120000
 #define BLACKOUT_MAX_MS 2000000 /* QEMU takes no higher downtime-limit */
-#define HINT "see csvadm migrate VM --to NODE --check; --override goes on all the same"
+#define SEE_CHECK "see csvadm migrate VM --to NODE --check"
+#define HINT SEE_CHECK "; --override goes on all the same"
 
 struct wish {
 	struct csv_migrate_opts o;
@@ -176,7 +177,8 @@ static enum csv_err judge(struct csv_call *c, const struct wish *w, const json_t
 		if (!json_is_false(json_object_get(o, "ok")))
 			continue;
 		if (!overridden(w, name))
-			return csv_fail(&c->why, CSV_INVAL, HINT, "%s: %s", name, text);
+			return csv_fail(&c->why, CSV_INVAL, strcmp(name, "disks") ? HINT : SEE_CHECK, "%s: %s", name,
+					text);
 		if (!w->check)
 			csv_warning(c, "%s: %s", name, text);
 	}
