@@ -55,12 +55,12 @@ static void note_handle(void *arg, struct csv_handle *h)
 		p->base = h->base;
 }
 
-static void note_refusal(void *arg, struct csv_handle *h)
+static void set_base(void *arg, struct csv_handle *h)
 {
 	const struct process *p = arg;
 
 	if (h->pid == p->pid && h->ref.ino == p->ino)
-		h->base = CSV_BASE_REFUSED;
+		h->base = p->base;
 }
 
 static void on_tested(struct csv_range_req *range, enum csv_err err)
@@ -120,10 +120,14 @@ enum csv_err stale_check_open(struct csv_freq *r, bool writes)
 			return err;
 		p.base = err == CSV_LOCKED ? CSV_BASE_OF_OTHERS : CSV_BASE_NO;
 	}
+	if (writes && p.base == CSV_BASE_OF_OTHERS) {
+		/* After a block commit the image is this VM's disk, which QEMU reopens without any overlay. */
+		p.base = p.has_overlay ? CSV_BASE_NO : CSV_BASE_REFUSED;
+		csv_handle_each(r->m->handles, set_base, &p);
+	}
 	r->u.open.base = p.base;
-	if (!writes || p.base == CSV_BASE_NO || (p.base == CSV_BASE_OF_OTHERS && p.has_overlay))
+	if (!writes || p.base == CSV_BASE_NO)
 		return CSV_OK;
-	csv_handle_each(r->m->handles, note_refusal, &p);
 	csv_warn("inode %llu: incoming QEMU %u may not write it, because it is a backing file of another QEMU; "
 		 "start the incoming QEMU with the overlay that the VM writes now",
 		 (unsigned long long)p.ino, p.pid);

@@ -36,6 +36,9 @@ def test_snapshot_migrate_commit_delete(cluster, hosts, web1):  # noqa: F811
     first.virsh("blockcommit", "web1", "hda", "--active", "--pivot", "--wait")
     n3.run(["rm", overlay])
     web1.is_on(first)
+    # The base arrived as a backing file.  A dump inactivates it, as a failing migration does, and then reopens it.
+    first.virsh("dump", "web1", web1.folder / "dump")
+    web1.is_on(first)
     first.virsh("destroy", "web1")
     web1.nothing_lost()
     n3.run(["rm", "-r", web1.place])
