@@ -52,6 +52,8 @@ static enum csv_err take(struct csv_link *l, struct csv_res res, enum csv_mode m
 	msg.lock.res_id = res.id;
 	msg.lock.mode = mode;
 	err = csv_link_call(l, &msg, ms);
+	if (err == CSV_OK && msg.type == CSV_MSG_GRANT && res.type == CSV_RES_MOUNT)
+		l->minority_rank = msg.lock.minority_rank;
 	return err == CSV_OK && msg.type == CSV_MSG_ERROR ? (enum csv_err)msg.err : err;
 }
 

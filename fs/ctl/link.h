@@ -44,6 +44,7 @@ struct csv_link {
 	enum csv_mode volume_bast;        /* that came meanwhile */
 	uint64_t volume_seq;              /* of the cache's last request for volume.0: one that was taken back may be granted still */
 	char refusal[200];                /* why csvlockd does not take this mount; empty: it does */
+	uint32_t minority_rank;           /* from the grant of `mount` */
 	uint64_t key;                     /* registered for the slot that is being taken; 0: none */
 	bool slot_written, attach_asked;  /* how far the taking of a slot has come */
 	uint64_t sent;                    /* records that go on to the other nodes */

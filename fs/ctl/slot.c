@@ -20,6 +20,7 @@
 
 #include "fs/ctl/link.h"
 #include "fs/disk/keys.h"
+#include "lib/bug.h"
 #include "lib/log.h"
 
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
@@ -38,17 +39,22 @@ static bool contains(const uint64_t *keys, unsigned n, uint64_t key)
 
 /* ---- the key ---------------------------------------------------------------------------------- */
 
-/* Two hosts with one key could not be told apart: the first life of the slot whose key nobody has. */
-static enum csv_err next_life(struct csv_mount *m, struct csv_slot *s)
+/*
+ * Two hosts with one key could not be told apart, so this chooses a life of the slot whose key nobody has.  If both
+ * sides of a split have quorum, their mounters may choose at the same moment.  Their ranks differ, so their keys do
+ * too.
+ */
+static enum csv_err next_life(struct csv_mount *m, struct csv_slot *s, uint32_t rank)
 {
 	struct csv_pr_status st;
 	enum csv_err err = m->dev->ops->pr_status(m->dev, &st);
 
 	if (err)
 		return err;
-	do
-		s->pr_key = csv_slot_pr_key(s->slot, ++s->incarnation);
-	while (contains(st.keys, st.nkeys, s->pr_key));
+	s->incarnation += 1 + rank;
+	while (contains(st.keys, st.nkeys, csv_slot_pr_key(s->slot, s->incarnation)))
+		s->incarnation += CSV_NODES_MAX + 1;
+	s->pr_key = csv_slot_pr_key(s->slot, s->incarnation);
 	return CSV_OK;
 }
 
@@ -110,7 +116,8 @@ enum csv_err csv_link_claim(struct csv_link *l, struct csv_slot *s, struct csv_w
 	if (!m->dev->ops->pr_register)
 		return csv_fail(why, CSV_NOTSUP, "use a LUN with persistent reservations, or lock=local",
 				"%s has no SCSI-3 persistent reservations", m->opts.lun);
-	err = next_life(m, s);
+	err = next_life(m, s, l->minority_rank);
+	CSV_STOP("MOUNT", "chosen");
 	if (!err) {
 		l->key = s->pr_key;
 		err = csv_mount_register_key(m, s->pr_key, why);
@@ -193,7 +200,8 @@ static enum csv_err table_keys(struct csv_link *l, uint64_t *keys, unsigned *n, 
 
 		if (err)
 			return err;
-		if (s.state != CSV_SLOT_CLEAN || in_view(l, i))
+		/* Whoever else has written our slot loses its key. */
+		if (i != m->slot && (s.state != CSV_SLOT_CLEAN || in_view(l, i)))
 			keys[(*n)++] = csv_slot_key(&s);
 	}
 	return CSV_OK;
@@ -218,8 +226,11 @@ enum csv_err csv_link_settle_in(struct csv_link *l, struct csv_slot *s, struct c
 {
 	uint64_t keys[CSV_SLOTS_MAX];
 	unsigned n;
-	enum csv_err err = write_live(l, s);
+	enum csv_err err;
 
+	CSV_STOP("MOUNT", "clean");
+	err = write_live(l, s);
+	CSV_STOP("MOUNT", "written");
 	if (!err)
 		err = table_keys(l, keys, &n, why);
 	if (!err)

@@ -135,7 +135,10 @@ struct csv_msg_lock {
 	uint64_t res_id;
 	uint32_t flags;             /* CSV_LOCKF_* */
 	uint32_t holder_nodeid;     /* DENY, LOCK_ITEM; BAST: who wants it, 0: not told */
-	uint32_t holder_slot;
+	union {
+		uint32_t holder_slot;
+		uint32_t minority_rank; /* GRANT of `mount`: csv_machine_minority_rank() */
+	};
 	uint32_t waiting;           /* LOCK_ITEM: 1: waits, 0: holds */
 	char holder_node[64];
 };

@@ -25,6 +25,17 @@ unsigned csv_machine_members(const struct csv_machine *m, uint32_t *nodeids)
 	return m->nconf;
 }
 
+unsigned csv_machine_minority_rank(const struct csv_machine *m)
+{
+	unsigned rank = 1;
+
+	if (2 * m->nconf > m->cfg.nnodes)
+		return 0;
+	for (unsigned i = 0; i < m->cfg.nnodes; i++)
+		rank += m->cfg.node[i].nodeid < m->cfg.nodeid;
+	return rank;
+}
+
 unsigned csv_machine_absent(const struct csv_machine *m, uint32_t *nodeids)
 {
 	for (unsigned i = 0; i < m->nabsent; i++)

@@ -165,6 +165,11 @@ unsigned csv_machine_version(const struct csv_machine *m);
 bool csv_machine_formed(const struct csv_machine *m); /* has state: view formation is through */
 /* The configuration, less those that were evicted. */
 unsigned csv_machine_members(const struct csv_machine *m, uint32_t *nodeids);
+/*
+ * 0 if the members are a majority of the configured nodes.  Otherwise another group may have quorum too, and this is the
+ * node's place in the node list by id, from 1.
+ */
+unsigned csv_machine_minority_rank(const struct csv_machine *m);
 /* Nodes that count as gone: out of corosync's ring, or evicted; at most CSV_NODES_MAX; how many. */
 unsigned csv_machine_absent(const struct csv_machine *m, uint32_t *nodeids);
 /* Digest of the replicated state: equal on all members at the same point of the order. */

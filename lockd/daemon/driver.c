@@ -66,6 +66,19 @@ static void set_timer(struct csv_daemon *d, uint64_t id, unsigned ms)
 	qb_loop_timer_add(d->loop, QB_LOOP_MED, ms * CSV_NS_PER_MS, t, on_timer, &t->handle);
 }
 
+/* A mounter needs the rank to choose a reservation key that no other group chooses (fs/ctl/slot.c). */
+static void send_to_client(struct csv_daemon *d, struct csv_peer *p, const struct csv_msg *msg)
+{
+	struct csv_msg grant;
+
+	if (msg->type == CSV_MSG_GRANT && msg->lock.res_type == CSV_RES_MOUNT) {
+		grant = *msg;
+		grant.lock.minority_rank = csv_machine_minority_rank(d->machine);
+		msg = &grant;
+	}
+	csv_peer_send(p, msg);
+}
+
 static void carry_out(struct csv_daemon *d, const struct csv_action *a)
 {
 	struct csv_peer *p;
@@ -77,7 +90,7 @@ static void carry_out(struct csv_daemon *d, const struct csv_action *a)
 	case CSV_ACT_CLIENT:
 		p = csv_peer_find(d, a->client);
 		if (p)
-			csv_peer_send(p, &a->msg);
+			send_to_client(d, p, &a->msg);
 		break;
 	case CSV_ACT_CLOSE:
 		p = csv_peer_find(d, a->client);
