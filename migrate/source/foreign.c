@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -16,6 +17,8 @@
 #define ASK_MS 10000 /* what csvlockd can answer at once */
 #define LOOK_MS 20
 #define CANCEL_MS 10000 /* for a hook to call its migration off */
+#define HEAD_BYTES 40
+#define TAIL_BYTES 180
 
 /*
  * A monitor has room for one client, so it is not connected to: a datagram socket is turned away with EPROTOTYPE from a
@@ -39,16 +42,23 @@ bool csv_vm_is_foreign(const char *run_dir, const char *vm)
 	return !lives;
 }
 
+/* A long line loses its middle: libvirt puts a hook's command line and environment before the reason. */
 static enum csv_err fail_with_last_line(FILE *output, struct csv_why *why)
 {
-	char line[1024], last[sizeof(line)] = "it has failed";
+	char *line = NULL, last[HEAD_BYTES + sizeof(" ... ") + TAIL_BYTES] = "it has failed";
+	size_t size = 0;
 
 	rewind(output);
-	while (fgets(line, sizeof(line), output)) {
-		line[strcspn(line, "\n")] = 0;
-		if (*line)
-			strcpy(last, line);
+	while (getline(&line, &size, output) > 0) {
+		int len = (int)strcspn(line, "\n");
+
+		if ((size_t)len >= sizeof(last))
+			snprintf(last, sizeof(last), "%.*s ... %.*s", HEAD_BYTES, line, TAIL_BYTES,
+				 line + len - TAIL_BYTES);
+		else if (len)
+			snprintf(last, sizeof(last), "%.*s", len, line);
 	}
+	free(line);
 	return csv_fail(why, CSV_IO, "", "vm-migrate: %s", last);
 }
 

@@ -27,6 +27,12 @@ def test_error_in_another_encoding(n1):
     assert drain(n1, "#!/bin/sh\nprintf 'Dom\\344ne fehlt'; exit 1") == (BUSY, None, "vm-migrate: Dom?ne fehlt")
 
 
+def test_long_error_keeps_its_reason(n1):
+    """As virsh prints the refusal of a libvirt hook."""
+    _, _, error = drain(n1, f"#!/bin/sh\necho 'error: Hook failed (PATH={'/bin:' * 400}): resume it first'; exit 1")
+    assert error.startswith("vm-migrate: error: Hook failed") and error.endswith(": resume it first")
+
+
 @pytest.mark.parametrize("on_sigint, said", [("echo cancelled; exit 1", "cancelled"), ("", "was killed")])
 def test_interrupted(n1, trio, place, on_sigint, said):
     """The hook is told, and ended if it does not listen; no other node is tried."""
