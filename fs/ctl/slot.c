@@ -47,13 +47,14 @@ static bool contains(const uint64_t *keys, unsigned n, uint64_t key)
 static enum csv_err next_life(struct csv_mount *m, struct csv_slot *s, uint32_t rank)
 {
 	struct csv_pr_status st;
+	const uint32_t keys_max = sizeof(st.keys) / sizeof(st.keys[0]);
 	enum csv_err err = m->dev->ops->pr_status(m->dev, &st);
 
 	if (err)
 		return err;
-	s->incarnation += 1 + rank;
+	s->incarnation += rank ? 1 + keys_max + rank : 1;
 	while (contains(st.keys, st.nkeys, csv_slot_pr_key(s->slot, s->incarnation)))
-		s->incarnation += CSV_NODES_MAX + 1;
+		s->incarnation += rank ? CSV_NODES_MAX : 1;
 	s->pr_key = csv_slot_pr_key(s->slot, s->incarnation);
 	return CSV_OK;
 }
