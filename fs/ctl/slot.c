@@ -41,8 +41,8 @@ static bool contains(const uint64_t *keys, unsigned n, uint64_t key)
 
 /*
  * Two hosts with one key could not be told apart, so this chooses a life of the slot whose key nobody has.  If both
- * sides of a split have quorum, their mounters may choose at the same moment.  Their ranks differ, so their keys do
- * too.
+ * sides of a split have quorum, their mounters may choose at the same moment.  A majority (rank 0) takes the next free
+ * life.  Any other mounter starts beyond the majority's reach, and takes only lives that belong to its rank.
  */
 static enum csv_err next_life(struct csv_mount *m, struct csv_slot *s, uint32_t rank)
 {
