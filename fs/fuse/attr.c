@@ -59,7 +59,6 @@ static void truncate_go(struct csv_data_gate *g)
 	freq_end(r, err);
 }
 
-/* Which groups a shorter file frees from, csv_truncate() itself asks for. */
 /* swtpm opens its empty lock file with O_TRUNC, which the kernel sends without a handle. */
 static bool writer_empties_empty_image(struct csv_freq *r)
 {
@@ -67,6 +66,7 @@ static bool writer_empties_empty_image(struct csv_freq *r)
 	       !r->attr.size && !r->attr.blocks && csv_mount_is_writer(r->m, r->attr.ref, csv_process_of(r->pid));
 }
 
+/* Which groups a shorter file frees from, csv_truncate() itself asks for. */
 static enum csv_err truncate_body(struct csv_freq *r)
 {
 	struct csv_gates *g;

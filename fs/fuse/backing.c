@@ -25,7 +25,6 @@
 #include "lib/lock_use.h"
 #include "lib/program.h"
 
-#define WRITES_BYTE 101u
 #define SETTLE_PAUSES 3u /* of 50 ms: a QEMU whose guest leaves unlocks the two bytes one after the other */
 
 /* With the table's lock. */
@@ -163,7 +162,7 @@ static void note_lock(void *arg, struct csv_handle *h)
 
 	if (!h->bars_writers)
 		h->bars_ns = c->now_ns;
-	note_byte(c->lock, WRITES_BYTE, &h->writes);
+	note_byte(c->lock, QEMU_WRITES, &h->writes);
 	note_byte(c->lock, NO_WRITERS_BYTE, &h->bars_writers);
 	c->take = h->writes && !wrote && h->writable && !h->revoked && (h->idle || !h->image);
 	c->give_up = has_needless_share(h) && !h->settling;

@@ -6,6 +6,8 @@
 #include "fs/fuse/req.h"
 #include "lib/brl.h"
 
+/* QEMU locks this byte of an image that it writes.  One that waits for a guest already locks others of a qcow2 image. */
+#define QEMU_WRITES 101u
 #define NO_WRITERS_BYTE 201u /* locked by a QEMU that lets nobody else write the file */
 
 /*

@@ -19,9 +19,6 @@
 #include "fs/lock/brl.h"
 #include "fs/handoff/handoff.h"
 
-/* QEMU locks this byte of an image that it writes.  One that waits for a guest already locks others of a qcow2 image.
- */
-#define QEMU_WRITES 101u
 #define RELEASE_MS 1000u  /* how long RELEASE may lag behind FLUSH */
 #define RELEASE_TRIES 20u /* 50 ms apart */
 

@@ -95,16 +95,6 @@ static enum csv_err lease_or_arm(struct csv_freq *r, const char *vm)
 	return csv_handoffs_pull(hs, &r->op, r->attr.ref, !back, r->pid, &r->u.open.refused_ns);
 }
 
-/* Whether another node that lives has the image. */
-static bool is_elsewhere(struct csv_freq *r)
-{
-	struct csv_lease l;
-
-	return !csv_lease_held(r->m->leases, r->attr.ref, NULL) &&
-	       csv_lease_peek(&r->m->fs, r->attr.ref, r->attr.lease, &l) == CSV_OK && l.mode != CSV_LEASE_NONE &&
-	       csv_lease_alive(r->m->leases, &l);
-}
-
 /*
  * A QEMU opens its disks for reading alone as long as its guest does not run (auto-read-only, which is how -drive does
  * it).  What a handoff has brought it keeps the lease for the writes to come; and while it waits for a migration its
@@ -125,7 +115,7 @@ static enum csv_err read_for_vm(struct csv_freq *r, const char *vm)
 			(void)csv_lease_share(r->m->leases, r->attr.ref, vm, &r->lease);
 		return CSV_OK;
 	}
-	if (!awaits_guest(r) || csv_handoffs_arm(hs, r->attr.ref.ino, vm) != CSV_NOENT || !is_elsewhere(r))
+	if (!awaits_guest(r) || csv_handoffs_arm(hs, r->attr.ref.ino, vm) != CSV_NOENT || !freq_leased_elsewhere(r))
 		return CSV_OK;
 	err = csv_handoffs_pull(hs, &r->op, r->attr.ref, true, r->pid, &r->u.open.refused_ns);
 	return err == CSV_LEASED ? CSV_OK : err;

@@ -405,6 +405,15 @@ enum csv_err freq_lease(struct csv_freq *r)
 	return err;
 }
 
+bool freq_leased_elsewhere(struct csv_freq *r)
+{
+	struct csv_lease l;
+
+	return !csv_lease_held(r->m->leases, r->attr.ref, NULL) &&
+	       csv_lease_peek(&r->m->fs, r->attr.ref, r->attr.lease, &l) == CSV_OK && l.mode != CSV_LEASE_NONE &&
+	       csv_lease_alive(r->m->leases, &l);
+}
+
 enum csv_err freq_getattr(struct csv_freq *r, struct csv_iref ref)
 {
 	enum csv_err err = csv_getattr(&r->ctx, ref, &r->attr);

@@ -199,6 +199,8 @@ enum csv_err freq_file(struct csv_freq *r, struct csv_iref ref);
  * locks named; LEASED: another VM has it or reads it, the log says which.
  */
 enum csv_err freq_lease(struct csv_freq *r);
+/* Whether another living node holds the lease of the image in r->attr. */
+bool freq_leased_elsewhere(struct csv_freq *r);
 /* Attributes as this node sees them; inode held PR. */
 enum csv_err freq_getattr(struct csv_freq *r, struct csv_iref ref);
 

@@ -97,11 +97,7 @@ static enum csv_err test_lock(struct csv_freq *r)
 /* The writer of an image bars other writers too, and a handoff deals with that. */
 static bool has_writer(struct csv_freq *r)
 {
-	struct csv_lease l;
-
-	return csv_lease_held(r->m->leases, r->attr.ref, NULL) ||
-	       (csv_lease_peek(&r->m->fs, r->attr.ref, r->attr.lease, &l) == CSV_OK && l.mode != CSV_LEASE_NONE &&
-		csv_lease_alive(r->m->leases, &l));
+	return csv_lease_held(r->m->leases, r->attr.ref, NULL) || freq_leased_elsewhere(r);
 }
 
 enum csv_err stale_check_open(struct csv_freq *r, bool writes)
