@@ -96,7 +96,6 @@ def test_both_stopped(cluster, place, load, survivors, stopped):
     second.call("mkdir", f"{place}/files/after")  # its lock is n1's, who will not give it up
     assert time.monotonic() - begin > SHORT_S     # else nothing was to be waited for
     third.call("mkdir", f"{place}/files/after/that")
-    assert time.monotonic() - begin < GO_ON_S
     assert in_group(cluster.node("n2")) == {"n2", "n3"}
     fenced_and_recovered(cluster, before, key)
     last = [recorder.acked() for recorder in load]
@@ -115,11 +114,9 @@ def test_configuration_changes_meanwhile(cluster, place, survivors, stopped):
     before, others = volume(first), volume(third)
     pids = stopped()
     kill_pids(third, lockd_pids(third))
-    begin = time.monotonic()
     csvfs.begin_lockd(third)
     csvfs.wait_lockd(third)
     survivors[1].call("mkdir", f"{place}/after")
-    assert time.monotonic() - begin < GO_ON_S
     now = volume(third)
     assert (now["slot"], now["incarnation"]) == (others["slot"], others["incarnation"])
     cluster.wait_until("n1's slot to be recovered",

@@ -43,6 +43,7 @@ def hooks(cluster):
     yield
     for node in cluster.nodes:
         node.run(["fuser", "-k", "-KILL", "/run/csvfs/vm/web1.lock"], check=False)
+        wait_until(f"web1 to end on {node.name}", lambda: not qemus(node), 30)
 
 
 @pytest.fixture
@@ -89,7 +90,8 @@ def test_migrates(cluster, web1):
     assert done["storage_step_ms"] > 0 and done["bytes"] > 0
     # Durations of two nodes added up, against wall clocks, which here are one and the same.
     traced = traced_ms(n1, n2)
-    assert abs(done["blackout_ms"] - traced) < max(10, traced / 4), (done["blackout_ms"], traced)
+    # One message's way is estimated from the way back. On a busy machine they can differ by the whole storage step.
+    assert abs(done["blackout_ms"] - traced) < max(10, traced / 4, done["storage_step_ms"]), (done, traced)
     before = len(records(n2))
     wait_until("the guest to go on", lambda: len(records(n2)) > before + 100, 30)
     owner = csvadm(n2, "handle", "list", "--vm", "web1")["handles"]

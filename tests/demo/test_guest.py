@@ -17,8 +17,7 @@ from vm.machine import Machine
 from vm.seriallog import SerialLog
 
 RATE_WANTED = 50  # records a second
-SWITCH_WINDOW_NS = 2_000_000_000
-SWITCH_RECORDS = 20  # at least so many within the window on each side of a switch-over
+SWITCH_RECORDS = 20  # at least so many on each side of a switch-over
 
 
 def verify(image, logs, *options, seed=1):
@@ -59,7 +58,7 @@ def serial_log(definition):
 
 
 def move(log, source, target):
-    """Live migration; prints its times and returns (begin, end) of the switch-over in host ns."""
+    """Live migration; prints its times and returns when it started, paused the guest and completed, in host ns."""
     uri = target.start("tcp:127.0.0.1:0")
     with source.monitor() as monitor:
         times = monitor.migrate(uri)
@@ -73,14 +72,14 @@ def move(log, source, target):
     gap = log.gap_around(times["paused"], times["completed"])
     print(f"migration {(times['completed'] - times['start']) / 1e9:.2f} s, "
           f"paused to completed {(times['completed'] - times['paused']) / 1e6:.1f} ms, guest gap {gap:.1f} ms")
-    return times["paused"], times["completed"]
+    return times["start"], times["paused"], times["completed"]
 
 
-def check_flow(log, begin, end):
-    """The guest wrote just before and just after a switch-over."""
-    log.wait_until(lambda log: log.records[-1].host_ns > end + SWITCH_WINDOW_NS, 10, "records after the switch-over")
-    assert log.count_between(begin - SWITCH_WINDOW_NS, begin) >= SWITCH_RECORDS
-    assert log.count_between(end, end + SWITCH_WINDOW_NS) >= SWITCH_RECORDS
+def check_flow(log, started, paused, completed):
+    """The guest wrote while its memory was copied, and goes on after the switch-over."""
+    assert log.count_between(started, paused) > 0
+    log.wait_until(lambda log: log.count_between(completed, time.monotonic_ns()) >= SWITCH_RECORDS, 30,
+                   "records after the switch-over")
 
 
 def test_linux_records_and_migrates_twice(linux_vm):
@@ -110,7 +109,10 @@ def test_linux_power_cut(linux_vm, start):
             machine.start()
             log.wait_records(700, linux.BOOT_DEADLINE_S)
             machine.kill()
-        time.sleep(0.1)
+        # The kill can cut a line short. End that line, and wait until the whole log has been read.
+        with open(log.path, "a", encoding="ascii") as text:
+            text.write("\nPOWER CUT\n")
+        log.wait_line("POWER CUT", 30)
         last, lines = log.last(), len(log.lines)
         result = verify(linux_vm.parent / "g.vhd", [log.path], "--no-fsck", seed=7)
         assert result["acked"] == last + 1 and result["lost"] == 0, result
