@@ -45,9 +45,9 @@ $(foreach folder,$(FOLDERS),$(eval tests-$(folder): $(filter $(BUILD)/tests/$(fo
 
 tests: $(TESTS) $(BUILD)/bin/lun-witness $(BUILD)/bin/dlm-probe $(BUILD)/bin/lock-bench
 
-# Tests run side by side where they mostly wait; virtual machines never run beside something else.
+# Compilers, and tests with virtual machines, get one processor each.
 JOBS ?= $(shell nproc)
-# Clusters that are tested at the same time: their tests wait as much as they compute.
+# Clusters, mounts or unit tests that run at the same time: they wait as much as they compute.
 CLUSTERS ?= $(shell expr $(JOBS) '*' 3 / 2)
 PYTEST := /usr/bin/python3 -m pytest -q -p no:cacheprovider
 
@@ -58,25 +58,43 @@ guest:
 # Of the test build, beside the simulator.
 BUGS_TESTS := build/bugs/tests/crash/test_crash_bugs build/bugs/tests/unit/test_recover
 
-build-check:
-	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all tests
-	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror CC=clang BUILD=build/clang OPT=-O0 all # for its warnings: nobody runs it
-	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all tests-sim $(BUGS_TESTS)
-	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=asan tests-unit tests-fuzz
+STRICT = $(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror
+BUILD_CLANG = $(STRICT) CC=clang BUILD=build/clang OPT=-O0 all
+BUILD_ASAN  = $(STRICT) VARIANT=asan tests-unit tests-fuzz
 
-# All tests. The parts that need the cluster or QEMU come last, one after the other.
-check: setup
-	@$(MAKE) --no-print-directory build-check
-	@$(MAKE) --no-print-directory guest
+build-tests:
+	@$(STRICT) all tests guest
+	@$(STRICT) VARIANT=bugs all tests-sim $(BUGS_TESTS)
+
+# The build with clang is there for its warnings. Nothing runs it.
+build-check: build-tests
+	@$(BUILD_CLANG)
+	@$(BUILD_ASAN)
+
+# The suite has two halves, which share no test. Work that only computes runs in the background (idle:, see tests/run)
+# while the tests with mounts and clusters wait.
+LONG_LOCAL := $(addprefix tests/local/test_,$(addsuffix .py,freeze model online times repair))
+ON_CLUSTERS = pytest:tests/cluster -n $(CLUSTERS) --dist loadfile
+
+PARTS_check = idle:crash=cmocka:build/tests/crash idle:bugs-sim=cmocka:build/bugs/tests/sim \
+	idle:bugs-crash=cmocka:build/bugs/tests/crash/test_crash_bugs idle:bugs-fence=cmocka:build/bugs/tests/unit/test_recover \
+	idle:includes=cmd:tools/dev/check-includes idle:style=cmd:tools/dev/check-style idle:lint="cmd:make -s lint" \
+	safety=cmd:tests/cluster/safety.py unit=cmocka:build/tests/unit \
+	local="pytest:tests/local -n $(CLUSTERS) $(addprefix --ignore=,$(LONG_LOCAL))" \
+	cluster="$(ON_CLUSTERS) -m 'safety and not qemu'" vm="pytest:tests/cluster -m 'safety and qemu'" wait
+
+PARTS_check-rest = idle:asan-build="cmd:$(BUILD_ASAN) -s" idle:clang-build="cmd:$(BUILD_CLANG) -s" \
+	idle:sim=cmocka:build/tests/sim idle:fuzz=cmocka:build/tests/fuzz idle:asan-fuzz=cmocka:build/asan/tests/fuzz \
+	more-local="pytest:$(LONG_LOCAL) -n $(CLUSTERS)" more-cluster="$(ON_CLUSTERS) -m 'not safety and not qemu'" \
+	wait asan-unit=cmocka:build/asan/tests/unit guest=pytest:tests/demo \
+	more-vm="pytest:tests/cluster -n $(JOBS) --dist loadfile -m 'not safety and qemu'"
+
+PARTS_check-all = $(PARTS_check) $(PARTS_check-rest)
+
+check check-rest check-all: setup
+	@$(MAKE) --no-print-directory build-tests
 	@tests/leftovers --before
-	@tests/run asan-fuzz=cmocka:build/asan/tests/fuzz fuzz=cmocka:build/tests/fuzz crash=cmocka:build/tests/crash \
-		asan-unit=cmocka:build/asan/tests/unit unit=cmocka:build/tests/unit sim=cmocka:build/tests/sim \
-		bugs-sim=cmocka:build/bugs/tests/sim bugs-crash=cmocka:build/bugs/tests/crash/test_crash_bugs \
-		bugs-fence=cmocka:build/bugs/tests/unit/test_recover \
-		includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
-		local="pytest:tests/local -n $(JOBS)" guest=pytest:tests/demo \
-		cluster="pytest:tests/cluster -n $(CLUSTERS) --dist loadfile -m 'not qemu'" cluster-vm="pytest:tests/cluster -m qemu" \
-		leftovers=cmd:tests/leftovers
+	@JOBS=$(CLUSTERS) tests/run $(PARTS_$@) leftovers=cmd:tests/leftovers
 
 # This tree beside the last release, which is built from git history (docs/internals/COMPATIBILITY.md).
 compat: setup
@@ -217,7 +235,8 @@ demo-stop:
 	@tests/demo/stop
 
 help::
-	@echo "make check        install what is missing, build with warnings as errors, run all tests"
+	@echo "make check        install what is missing, build with warnings as errors, test every safety rule"
+	@echo "make check-all    the whole suite; check-rest runs only what make check leaves out"
 	@echo "make compat       build the last release from git history; test volumes, mixed clusters and commands against it"
 	@echo "make soak         the random tests with new seeds, ROUNDS=10 times; SEED=n repeats a round"
 	@echo "make demo         a running VM's disk moves between three nodes on this machine; KEEP=1 leaves them up"
@@ -241,6 +260,6 @@ help::
 	@echo "make fuzz         libFuzzer (clang) on all that is read from disk, wire and files, FUZZ_S=30 seconds each"
 	@echo "make asan, tsan   unit tests under the sanitizers"
 
-.PHONY: tests guest build-check check sim sim-table crash asan tsan cluster cluster-stop lab lab-demo lab-bench demo \
+.PHONY: tests guest build-tests build-check check check-rest check-all sim sim-table crash asan tsan cluster cluster-stop lab lab-demo lab-bench demo \
         demo-stop matrix lab-matrix model split bench-locks bench-volumes bench-handoff bench-leases lab-leases fuzz \
         fuzzers compat soak vm-walk

@@ -13,6 +13,7 @@ import sys
 
 import pytest
 
+import safety
 from fixtures import load, place, trio  # noqa: F401
 from harness import Cluster, Instance, leftovers, logs, signals
 from harness.instance import ROOT
@@ -23,9 +24,22 @@ sys.path.append(str(ROOT / "tests" / "demo"))  # vm: virtual machines on a node
 # Files that take more than a minute, the longest first: begun last, one of them would run alone at the end.
 LONG = ["handoff_stops", "freeze", "matrix", "deaths", "withdraw", "handoff_daemons", "quorum", "rejoin", "groups", "handoff",
         "range_waits", "in_use", "handoff_lost", "grow", "remount", "join"]
+SAFETY_CASES = 4  # `make check` runs at most this many cases of a parametrized test.
 
 
+def mark_safety_tests(items):
+    """Marks the tests that docs/SAFETY.md names. Of a test with many cases, it marks an evenly spaced few."""
+    cases = {name: [] for name in safety.named_tests()}
+    for item in items:
+        cases.get((f"cluster/{item.path.name}", item.originalname), []).append(item)
+    for found in filter(None, cases.values()):
+        for place in {(2 * n + 1) * len(found) // (2 * SAFETY_CASES) for n in range(SAFETY_CASES)}:
+            found[place].add_marker("safety")
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
+    mark_safety_tests(items)
     places = {f"test_{name}": place for place, name in enumerate(LONG)}
     items.sort(key=lambda item: places.get(item.path.stem, len(LONG)))
 
@@ -34,6 +48,7 @@ def pytest_configure(config):
     # A terminated run shall tear down like an interrupted one.
     signals.unify()
     config.addinivalue_line("markers", "qemu: wants the machine for itself, for virtual machines or a load that is measured out")
+    config.addinivalue_line("markers", "safety: docs/SAFETY.md names the test, so `make check` runs it")
     worker = os.environ.get("PYTEST_XDIST_WORKER")
     if worker:
         os.environ["CSV_CLUSTER"] = f"{Instance.from_environment('pytest').name}-{worker}"

@@ -27,3 +27,14 @@ def test_times_of_several_runs_are_saved(tmp_path):
     assert done.returncode == 1 and "SEED=77\n" in done.stdout
     assert times["kept"] == kept and times["again"]["seed"] == "77"
     assert [(test["name"], test["passed"]) for test in times["again"]["tests"]] == [("false", False)]
+
+
+def test_idle_parts_run_in_the_background(tmp_path):
+    """The first two parts meet at a pipe, so they must run together. The third needs what the first leaves behind."""
+    (tmp_path / "tests").mkdir()
+    runner = shutil.copy(ROOT / "tests" / "run", tmp_path / "tests")
+    os.mkfifo(tmp_path / "pipe")
+    parts = ["idle:back=cmd:cat pipe && chrt -p $$ >policy", "front=cmd:echo >pipe", "wait",
+             "after=cmd:grep SCHED_IDLE policy", "idle:last=cmd:false"]
+    done = subprocess.run([runner, *parts], capture_output=True, text=True, timeout=60)
+    assert done.returncode == 1 and done.stdout.endswith("FAILED false\n3 passed, 1 failed\n"), done.stdout
