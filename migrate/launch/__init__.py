@@ -12,4 +12,10 @@ channels    sockets, taps and the log, which root opens for QEMU
 process     starts swtpm and QEMU
 stale       refuses a disk that a snapshot or a mirror has replaced
 watch       records such replacements while the VM runs
+
+The package also has the logic of libvirt's hook, which refuses replaced disks in the same way.
+
+domain        reads a domain's XML
+domain_hook   what the hook does at each of libvirt's events
+domain_watch  records replacements while a domain runs
 """

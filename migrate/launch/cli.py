@@ -7,12 +7,13 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from . import definition, process, stale
+from . import definition, domain_hook, process, stale
 from .errors import FAILED, INVALID, LaunchError
 from .node import Node
 
 USAGE = """usage: vm-launch DEFINITION [INCOMING-URI]
-       vm-launch --accept DEFINITION"""
+       vm-launch --accept DEFINITION
+       csv-vm-launch --accept-disk FILE"""
 URI = re.compile(r"tcp:(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-fA-F:]+\]|[A-Za-z0-9][A-Za-z0-9.-]*):(\d{1,5})")
 
 
@@ -28,25 +29,30 @@ def check_uri(uri: str) -> str:
 
 def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
     """Returns the exit status. programs: the directory of csvadm."""
-    checks = words[:1] == ["--check-disks"]  # for libvirt's hook
-    if not checks and (len(words) not in (1, 2) or words == ["--accept"]):
+    hook = words[:1] == ["--libvirt-hook"] and len(words) == 3
+    if not hook and (len(words) not in (1, 2) or words in (["--accept"], ["--accept-disk"])):
         print(USAGE, file=sys.stderr)
         return INVALID
     os.umask(0o077)
     node = Node.from_environment(env, programs)
     try:
-        if checks:
-            for path in words[1:]:
-                stale.check_written(Path(path), programs)
+        if hook:
+            return domain_hook.run(words[1], words[2], programs)
+        if words[0] == "--accept-disk":
+            file = stale.on_volume(Path(words[1]))
+            if not file:
+                raise LaunchError(f"{words[1]!a} is not a file on a csvfs volume. Give the path of the disk")
+            stale.accept(file)
         elif words[0] == "--accept":
             vm = definition.load(Path(words[1]), node)
             process.take_vm_lock(vm, node)
-            stale.accept(vm)
+            for disk in vm.disks:
+                stale.accept(disk.top.file)
         else:
             incoming = check_uri(words[1] if len(words) == 2 else "")
             vm = definition.load(Path(words[0]), node, env.get("CSV_DEFINITION_SHA256"))
             print(json.dumps(process.start(vm, node, incoming)))
     except (LaunchError, OSError) as error:
-        print(f"{'csvfs' if checks else 'vm-launch'}: {error}", file=sys.stderr)
+        print(f"{'csvfs' if hook else 'vm-launch'}: {error}", file=sys.stderr)
         return error.status if isinstance(error, LaunchError) else FAILED
     return 0

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Refuses to start a VM from a disk that a live snapshot, mirror or commit has replaced.
 
-The watcher marks such a file with an extended attribute, which all nodes see and only root can change. An overlay
-that no watcher has recorded is found by searching the disk's directory.
+A watcher (watch.py, domain_watch.py) marks such a file with an extended attribute, which all nodes see and only root
+can change. An overlay that no watcher has recorded is found by searching the disk's directory.
 """
 import errno
 import json
@@ -99,19 +99,58 @@ def check(definition: Definition, search: bool) -> None:
             raise refusal(definition, disk, newer)
 
 
-def check_written(path: Path, programs: Path) -> None:
-    """For libvirt, which has no watcher: refuses a disk that a domain is about to write if it has a newer overlay."""
+def on_volume(path: Path) -> File | None:
+    """The regular file of a csvfs volume that has this name, if there is one."""
     try:
         entry = walk(path.absolute())[0]
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    root = csvfs_mount(entry.path)
+    return File(entry, root, READ, frozenset()) if root and stat.S_ISREG(entry.status.st_mode) else None
+
+
+def record_switch(earlier: list[Path], current: Path) -> None:
+    """Marks the earlier files first: a crash in between then leaves too many marks, not too few."""
+    new = on_volume(current)
+    for path in earlier:
+        old = on_volume(path)
+        if old and not (new and new.entry.inode == old.entry.inode):
+            set_successor(old.entry, str(current))
+    if new:
+        set_successor(new.entry, None)
+
+
+def is_given_up(name: str) -> bool:
+    """Whether a successor has been removed, or emptied by qemu-img commit. Both make the older file current again."""
+    if name == UNKNOWN:
+        return False
+    file = on_volume(Path(name))
+    if not os.path.exists(name):
+        return csvfs_mount(Path(name).resolve()) is not None  # Elsewhere, another node may still have it.
+    try:
+        return bool(file and images.read_backing(file, "") and not images.holds_data(file))
+    except LaunchError:
+        return False  # It is not a qcow2 image.
+
+
+def check_written(path: Path, programs: Path) -> None:
+    """For libvirt: refuses a disk that a domain is about to write if later writes went to another file."""
+    try:
+        file = on_volume(path)
     except OSError:
         return  # libvirt reports it
-    root = csvfs_mount(entry.path)
-    if not root or not stat.S_ISREG(entry.status.st_mode):
+    if not file:
         return
-    overlay = next(newer_overlays(File(entry, root, READ, frozenset())), None)
-    if overlay and not is_leased(entry.path, programs):
-        raise LaunchError(f"{str(path)!a} is out of date: later writes went to its overlay {str(overlay.path)!a}. Set"
-                          f" the domain's disk to that file. To discard those writes instead, remove the overlay")
+    newer = successor(file.entry)
+    if newer is not None and is_given_up(newer):
+        set_successor(file.entry, newer := None)
+    if newer is None:
+        newer = next((str(overlay.path) for overlay in newer_overlays(file)), None)
+    if newer is not None and not is_leased(file.path, programs):
+        raise LaunchError(f"{str(path)!a} is out of date: later writes went to "
+                          f"{ascii(newer) if newer else 'the target of a block job'}. Set the domain's disk to that"
+                          f" file. To start from the older one anyway, run"
+                          f" csv-vm-launch --accept-disk {shlex.quote(str(path))}")
 
 
 def is_leased(path: Path, programs: Path) -> bool:
@@ -121,9 +160,8 @@ def is_leased(path: Path, programs: Path) -> bool:
     return bool(lease and lease["alive"])
 
 
-def accept(definition: Definition) -> None:
-    """Declares the defined disks current. Their overlays become the outdated ones, since their base will change."""
-    for disk in definition.disks:
-        for overlay in newer_overlays(disk.top.file):
-            set_successor(overlay, str(disk.top.file.path))
-        set_successor(disk.top.file.entry, None)
+def accept(file: File) -> None:
+    """Declares a disk current. Its overlays become the outdated ones, since their base will change."""
+    for overlay in newer_overlays(file):
+        set_successor(overlay, str(file.path))
+    set_successor(file.entry, None)

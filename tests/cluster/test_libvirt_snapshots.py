@@ -65,3 +65,51 @@ def test_overlay_beside_a_running_disk_does_not_stop_a_migration(hosts, web1):  
     first.node.run(["qemu-img", "rebase", "-u", "-b", web1.paths[1], "-F", "raw", stray])
     first.migrate("web1", second)
     web1.is_on(second)
+
+
+def refusal(host, xml):
+    done = host.virsh("create", xml, check=False)
+    assert done.returncode != 0 and "out of date" in done.stderr, done.stderr
+    return done.stderr
+
+
+def test_overlay_in_another_directory(hosts, web1):  # noqa: F811
+    """The snapshot is taken after a migration. A commit back into the base makes the old XML right again."""
+    first, second = hosts
+    overlay, newer = f"{web1.place}/snapshots/top.qcow2", web1.folder / "newer.xml"
+    first.node.run(["mkdir", f"{web1.place}/snapshots"])
+    first.migrate("web1", second)
+    second.virsh("snapshot-create-as", "web1", "--disk-only", "--no-metadata", "--diskspec", f"hda,file={overlay}",
+                 "--diskspec", "hdb,snapshot=no")
+    web1.goes_on()
+    newer.write_text(second.virsh("dumpxml", "--migratable", "web1").stdout)
+    second.virsh("destroy", "web1")
+    assert overlay in refusal(first, web1.xml)
+    first.virsh("create", newer)
+    first.virsh("blockcommit", "web1", "hda", "--active", "--pivot", "--wait")
+    web1.goes_on()
+    first.virsh("destroy", "web1")
+    assert web1.paths[0] in refusal(second, newer)
+    second.virsh("create", web1.xml)
+    web1.is_on(second)
+
+
+def test_source_of_a_block_copy(hosts, web1):  # noqa: F811
+    first, second = hosts
+    copy = f"{web1.place}/copy.raw"
+    first.virsh("blockcopy", "web1", "hda", copy, "--format", "raw", "--pivot", "--wait")
+    web1.goes_on()
+    first.virsh("destroy", "web1")
+    said = refusal(second, web1.xml)
+    assert copy in said and f"csv-vm-launch --accept-disk {web1.paths[0]}" in said
+    second.node.run(["csv-vm-launch", "--accept-disk", web1.paths[0]])
+    second.virsh("create", web1.xml)
+    web1.is_on(second)
+
+
+def test_copy_without_pivot_leaves_the_disk_current(hosts, web1):  # noqa: F811
+    first, second = hosts
+    first.virsh("blockcopy", "web1", "hda", f"{web1.place}/backup.raw", "--format", "raw", "--finish", "--wait")
+    first.virsh("destroy", "web1")
+    second.virsh("create", web1.xml)
+    web1.is_on(second)

@@ -1,0 +1,47 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Reads a libvirt domain's XML. A hook must not call libvirt, so everything comes from libvirt's files."""
+import os
+from pathlib import Path
+from xml.etree import ElementTree
+
+NAME_MAX = 63  # bytes, include/csv/limits.h
+ACTIVE_POOLS = Path("/run/libvirt/storage")
+
+
+def vm_name(name: str, domain: ElementTree.Element) -> str:
+    """The name under which csvfs knows the domain. It must match csv_domain_name() in migrate/libvirt/domain.c."""
+    fits = not name.startswith(".") and "/" not in name and len(os.fsencode(name)) <= NAME_MAX
+    return name if fits else domain.findtext("uuid", "")
+
+
+def source_path(source: ElementTree.Element) -> str | None:
+    """The file or device that a <source> names, also as a volume of a pool."""
+    if "volume" not in source.attrib:
+        return source.get("file") or source.get("dev")
+    try:
+        pool = ElementTree.parse(ACTIVE_POOLS / f"{source.get('pool')}.xml")
+    except FileNotFoundError:
+        return None  # libvirt itself refuses a disk in a pool that is not active
+    folder = pool.findtext("pool/target/path")
+    return folder and os.path.join(folder, source.attrib["volume"])
+
+
+def disks(domain: ElementTree.Element, skip: tuple[str, ...] = ("readonly",)) -> dict[str, str]:
+    """The paths that the domain writes, by the name of the device. Each medium of a floppy drive counts as a device."""
+    found = {}
+    for disk in domain.iterfind("devices/disk"):
+        source, target = disk.find("source"), disk.find("target")
+        path = None if source is None else source_path(source)
+        if path and all(disk.find(kind) is None for kind in skip):
+            found[path if target is None or disk.get("device") == "floppy" else target.get("dev", path)] = path
+    nvram = domain.find("os/nvram")
+    if nvram is not None:
+        source = nvram.find("source")
+        if path := nvram.text if source is None else source.get("file"):
+            found["nvram"] = path
+    return found
+
+
+def lasting_disks(domain: ElementTree.Element) -> dict[str, str]:
+    """The disks whose writes outlive the domain."""
+    return disks(domain, ("readonly", "transient"))
