@@ -88,10 +88,17 @@ static uint64_t gate_of(const struct csv_space *sp)
 	return gate;
 }
 
+/* A mount that comes back or is being recovered may change what the verifier has read.  It then compares again. */
+static bool comparison_stands(const struct csv_machine *m, const struct csv_space *sp)
+{
+	if (csv_space_settled(sp))
+		return sp->slot[sp->verifier].life == CSV_LIFE_LIVE;
+	return sp->verifier == sp->rec && csv_recover_compares(m, sp);
+}
+
 void csv_settle(struct csv_machine *m, struct csv_space *sp)
 {
-	/* What it has seen may have changed since, by who has just come back or is being recovered: it looks again. */
-	if (!csv_space_settled(sp) || (sp->verifier != CSV_NO_SLOT && sp->slot[sp->verifier].life != CSV_LIFE_LIVE))
+	if (sp->verifier != CSV_NO_SLOT && !comparison_stands(m, sp))
 		sp->verifier = CSV_NO_SLOT;
 	if (!csv_space_any(sp, ~CSV_LIFE_BIT(FREE)))
 		sp->verified = false;

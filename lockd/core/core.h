@@ -277,6 +277,7 @@ void csv_slot_out(struct csv_machine *m, struct csv_space *sp, uint32_t slot, co
 void csv_slot_free(struct csv_machine *m, struct csv_space *sp, uint32_t slot);
 void csv_mount_expect(struct csv_machine *m, struct csv_space *sp);
 void csv_mount_seen_again(struct csv_machine *m);
+void csv_mount_compare(struct csv_machine *m, struct csv_space *sp, uint32_t slot); /* it compares the slot table */
 
 /* Each operation's handler: parses all before it changes anything; false: malformed. sp may be NULL for JOIN and
  * REATTACH. */
@@ -363,6 +364,9 @@ void csv_expelled_recall(struct csv_machine *m); /* a view is formed: what anoth
 void csv_recover_run(struct csv_machine *m, struct csv_space *sp);
 void csv_recover_release(struct csv_machine *m); /* passes on or drops the orders that are held */
 bool csv_recover_busy(const struct csv_space *sp); /* some order is outstanding */
+/* A replay is due, and the recoverer has to compare the slot table first. */
+bool csv_recover_compares(const struct csv_machine *m, const struct csv_space *sp);
+void csv_recover_compared(struct csv_machine *m, struct csv_space *sp, enum csv_err err); /* the result of that */
 bool csv_recover_failed(const struct csv_space *sp);
 uint32_t csv_recover_fails(const struct csv_space *sp); /* of the slot out that has failed least */
 bool csv_slot_fenced(const struct csv_slot *s); /* OUT, and no write of it can land any more */
@@ -374,6 +378,8 @@ bool csv_apply_retry(struct csv_machine *m, uint32_t sender, struct csv_space *s
 bool csv_apply_brl(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
 bool csv_apply_brl_drop(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
 bool csv_apply_brl_cancel(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
+/* Enters a range that a mount declares. l->node: its place. */
+void csv_ranges_declared(struct csv_machine *m, struct csv_space *sp, const struct csv_brl *l);
 void csv_ranges_told(struct csv_local *c, const struct csv_msg *result);
 void csv_ranges_kick(struct csv_machine *m, struct csv_space *sp);
 struct csv_brl csv_brl_of(const struct csv_msg_brl *b);

@@ -11,7 +11,6 @@
  *
  * A REATTACH also says that none of the csvfs's replay writes is outstanding (F4).
  */
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -151,50 +150,6 @@ bool csv_apply_declare(struct csv_machine *m, uint32_t sender, struct csv_space 
 	return true;
 }
 
-/*
- * False: somebody else has some of it locked.  He got that when its owner had given it up, or asked for less there, and
- * the answer was lost.  The rest stands, and so does a shared lock beside his.
- */
-static bool declare_range(struct csv_brl_table *t, const struct csv_brl *l)
-{
-	struct csv_brl rest = *l, part, his;
-
-	for (; csv_brl_test(t, &rest, &his); rest.start = his.end + 1) {
-		part = rest;
-		if (his.start > rest.start) {
-			part.end = his.start - 1;
-			csv_brl_set(t, &part, NULL);
-			part.start = his.start;
-		}
-		part.end = his.end < rest.end ? his.end : rest.end;
-		part.type = F_RDLCK;
-		if (his.type == F_RDLCK)
-			csv_brl_set(t, &part, NULL);
-		if (his.end >= rest.end)
-			return false;
-	}
-	csv_brl_set(t, &rest, NULL);
-	return rest.start == l->start;
-}
-
-/*
- * After both sides of a split had quorum, the state that goes on may still list ranges of the side that lost the fence
- * race.  A mount that is out for good gives way to the declaration.  Version 8 does not do this.
- */
-static void drop_dead_ranges(const struct csv_machine *m, struct csv_space *sp, const struct csv_brl *l)
-{
-	struct csv_brl his;
-
-	while (m->version >= CSV_GROUP_VERSION_QUORUM && csv_brl_test(sp->brl, l, &his)) {
-		const struct csv_place *p = csv_place_by_id(sp, his.node);
-
-		if (!p || p->slot == CSV_NO_SLOT || sp->slot[p->slot].life != CSV_LIFE_OUT || !sp->slot[p->slot].asked)
-			return;
-		his.type = F_UNLCK;
-		csv_brl_set(sp->brl, &his, NULL);
-	}
-}
-
 bool csv_apply_declare_brl(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r)
 {
 	struct csv_place *p = declaring(sp, sender);
@@ -211,12 +166,7 @@ bool csv_apply_declare_brl(struct csv_machine *m, uint32_t sender, struct csv_sp
 	for (uint32_t i = 0; p && i < n; i++) {
 		csv_brl_get(r, &l);
 		l.node = p->id;
-		drop_dead_ranges(m, sp, &l);
-		if (!declare_range(sp->brl, &l))
-			csv_act_log(
-			    m, CSV_LOG_WARN,
-			    "volume %s: a byte range of inode %llu is declared by node %u, but partly somebody else's",
-			    sp->name, (unsigned long long)l.ino, sender);
+		csv_ranges_declared(m, sp, &l);
 	}
 	return true;
 }

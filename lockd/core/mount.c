@@ -404,6 +404,21 @@ static bool can_look(const struct csv_slot *s)
 	return s->life == CSV_LIFE_LIVE && s->place->unlooked;
 }
 
+void csv_mount_compare(struct csv_machine *m, struct csv_space *sp, uint32_t slot)
+{
+	struct csv_local *c = csv_local_at(m, sp, sp->slot[slot].place);
+	struct csv_msg msg = { .type = CSV_MSG_DIRTY };
+
+	sp->verifier = slot;
+	sp->verify_round++;
+	if (!c)
+		return;
+	csv_views_flush(m);
+	msg.seq = c->verify_seq = ++m->next_seq;
+	c->verify_round = sp->verify_round;
+	csv_act_client(m, c->id, &msg);
+}
+
 /*
  * Nobody who mounted has looked at the slot table since this state began: a live mount is asked to; if it cannot, the
  * next one.  A look counts only if the volume was settled from its beginning to its end: an order of another line that
@@ -411,9 +426,7 @@ static bool can_look(const struct csv_slot *s)
  */
 bool csv_apply_verify(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r)
 {
-	struct csv_msg msg = { .type = CSV_MSG_DIRTY };
-	struct csv_local *c;
-	uint32_t i = 1, n;
+	uint32_t i = 1;
 
 	if (!csv_get_end(r))
 		return false;
@@ -421,16 +434,8 @@ bool csv_apply_verify(struct csv_machine *m, uint32_t sender, struct csv_space *
 		i++;
 	if (sp->verified || sp->verifier != CSV_NO_SLOT || !csv_space_settled(sp) || i > CSV_SLOTS_MAX)
 		return true;
-	n = (sp->verify_last + i) % CSV_SLOTS_MAX;
-	sp->verifier = sp->verify_last = n;
-	sp->verify_round++;
-	c = csv_local_at(m, sp, sp->slot[n].place);
-	if (c) {
-		csv_views_flush(m);
-		msg.seq = c->verify_seq = ++m->next_seq;
-		c->verify_round = sp->verify_round;
-		csv_act_client(m, c->id, &msg);
-	}
+	sp->verify_last = (sp->verify_last + i) % CSV_SLOTS_MAX;
+	csv_mount_compare(m, sp, sp->verify_last);
 	return true;
 }
 
@@ -443,11 +448,15 @@ bool csv_apply_verified(struct csv_machine *m, uint32_t sender, struct csv_space
 	if (sp->verifier != slot || sp->verify_round != round || sp->slot[slot].life != CSV_LIFE_LIVE ||
 	    sp->slot[slot].incarnation != incarnation)
 		return true;
+	sp->verifier = CSV_NO_SLOT;
+	if (csv_recover_compares(m, sp)) {
+		csv_recover_compared(m, sp, (enum csv_err)err); /* it counts for one replay, and the doubt stays */
+		return true;
+	}
 	if (err && err != (uint32_t)sp->verify_err)
 		csv_act_log(m, CSV_LOG_ERROR,
 			    "volume %s: node %s cannot compare the slot table: %s; frozen until somebody can", sp->name,
 			    sp->slot[slot].node, csv_err_text((enum csv_err)err));
-	sp->verifier = CSV_NO_SLOT;
 	sp->verify_err = (enum csv_err)err;
 	sp->verified = !err;
 	m->view_dirty = true;

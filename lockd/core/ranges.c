@@ -11,6 +11,10 @@
  * Delegation: a mount decides about a file's locks alone, and tells what it has decided.  It is given to whom asks
  * while no other mount has or wants a lock there.  Another mount's request waits until it is back: the recall.  All
  * that was decided under it is told before, so the table is whole again then.
+ *
+ * Declaration: after a merge the table may list outdated ranges of a mount that is lost or was fenced by the other
+ * side.  At the thaw each such mount has declared anew or is recovered.  So a declared range that conflicts waits in
+ * the same list, and is entered at the thaw before any request.  Version 8 drops the conflicting part at once.
  */
 #include <fcntl.h>
 #include <stdlib.h>
@@ -18,6 +22,9 @@
 
 #include "lib/bug.h"
 #include "lockd/core/core.h"
+
+/* The `seq` of a declared range that waits for the thaw.  No request has it, and it gets no answer. */
+#define DECLARED_SEQ UINT64_MAX
 
 struct csv_brl csv_brl_of(const struct csv_msg_brl *b)
 {
@@ -92,7 +99,7 @@ static void answer(struct csv_machine *m, struct csv_space *sp, const struct csv
 	const struct csv_place *owner = err == CSV_LOCKED ? csv_place_by_id(sp, l->node) : p;
 	struct csv_local *c = csv_local_at(m, sp, p);
 
-	if (!c)
+	if (!c || seq == DECLARED_SEQ)
 		return;
 	msg.brl.ino = l->ino;
 	msg.brl.gen = l->gen;
@@ -347,10 +354,70 @@ bool csv_apply_brl_drop(struct csv_machine *m, uint32_t sender, struct csv_space
 	return true;
 }
 
+/*
+ * False: somebody else has some of it locked.  He got that when its owner had given it up, or asked for less there, and
+ * the answer was lost.  The rest stands, and so does a shared lock beside his.
+ */
+static bool declare_range(struct csv_brl_table *t, const struct csv_brl *l)
+{
+	struct csv_brl rest = *l, part, his;
+
+	for (; csv_brl_test(t, &rest, &his); rest.start = his.end + 1) {
+		part = rest;
+		if (his.start > rest.start) {
+			part.end = his.start - 1;
+			csv_brl_set(t, &part, NULL);
+			part.start = his.start;
+		}
+		part.end = his.end < rest.end ? his.end : rest.end;
+		part.type = F_RDLCK;
+		if (his.type == F_RDLCK)
+			csv_brl_set(t, &part, NULL);
+		if (his.end >= rest.end)
+			return false;
+	}
+	csv_brl_set(t, &rest, NULL);
+	return rest.start == l->start;
+}
+
+static void warn_conflict(struct csv_machine *m, const struct csv_space *sp, uint32_t place, uint64_t ino)
+{
+	csv_act_log(m, CSV_LOG_WARN,
+		    "volume %s: a byte range of inode %llu is declared by node %u, but partly somebody else's",
+		    sp->name, (unsigned long long)ino, csv_place_by_id(sp, place)->nodeid);
+}
+
+void csv_ranges_declared(struct csv_machine *m, struct csv_space *sp, const struct csv_brl *l)
+{
+	if (declare_range(sp->brl, l))
+		return;
+	if (m->version >= CSV_GROUP_VERSION_QUORUM)
+		csv_brl_wait_new(sp, l->node, DECLARED_SEQ, CSV_BRL_HOW_SET, l);
+	else
+		warn_conflict(m, sp, l->node, l->ino);
+}
+
+static void enter_declared(struct csv_machine *m, struct csv_space *sp)
+{
+	struct csv_list *pos, *tmp;
+
+	csv_list_for_each_safe(pos, tmp, &sp->brl_waits) {
+		struct csv_brl_wait *w = csv_list_entry(pos, struct csv_brl_wait, link);
+
+		if (w->seq != DECLARED_SEQ)
+			continue;
+		if (!declare_range(sp->brl, &w->w.brl))
+			warn_conflict(m, sp, w->place, w->w.brl.ino);
+		csv_brl_wait_free(sp, w);
+	}
+}
+
 void csv_ranges_kick(struct csv_machine *m, struct csv_space *sp)
 {
 	bool again = may_grant(m, sp);
 
+	if (again && m->version >= CSV_GROUP_VERSION_QUORUM)
+		enter_declared(m, sp);
 	while (again) {
 		struct csv_list *pos, *tmp;
 

@@ -14,6 +14,9 @@
  *    land any more, and what replay reads and writes is moved by nobody else but live holders, whose blocks replay
  *    leaves alone (J1, J6).  One after the other, because a replay would take the home write of another one, half done,
  *    for a torn block that nobody alive owns, and put an older image over it.
+ *    J6 needs a state that knows every mount that can write.  A state in doubt may not, so the recoverer first compares
+ *    the slot table.  A mount that it finds is LOST, and replays wait until that mount has declared or is fenced.  A
+ *    later mount finds the recoverer's slot in the same way, and writes nothing while this replay can still write.
  * 5. DONE.  REPLAYED is ordered: each member drops the slot and its locks at the same point.
  * 6. THAW.  No slot is out: waiting requests are granted (settle in apply.c).
  *
@@ -223,14 +226,14 @@ static bool lost_mount_may_replay(const struct csv_machine *m, const struct csv_
 	return false;
 }
 
-/* Step 4, one by one; what has failed before comes last. */
-static void replay_next(struct csv_machine *m, struct csv_space *sp)
+/* The slot whose replay is due, or CSV_NO_SLOT.  What has failed before comes last. */
+static uint32_t next_replay(const struct csv_machine *m, const struct csv_space *sp)
 {
 	uint32_t next = CSV_NO_SLOT;
 
 	if (any_step(sp, CSV_STEP_WAIT) || any_step(sp, CSV_STEP_FENCING) || any_step(sp, CSV_STEP_FAILED) ||
 	    any_step(sp, CSV_STEP_REPLAYING) || lost_mount_may_replay(m, sp))
-		return;
+		return CSV_NO_SLOT;
 	for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++) {
 		const struct csv_slot *s = &sp->slot[i];
 
@@ -238,8 +241,29 @@ static void replay_next(struct csv_machine *m, struct csv_space *sp)
 		    (next == CSV_NO_SLOT || s->fails < sp->slot[next].fails))
 			next = i;
 	}
-	if (next != CSV_NO_SLOT)
+	return next;
+}
+
+/* A recoverer that mounted after the doubt arose has compared the slot table already.  Version 8 does not compare. */
+bool csv_recover_compares(const struct csv_machine *m, const struct csv_space *sp)
+{
+	if (m->version < CSV_GROUP_VERSION_QUORUM || sp->verified || !m->quorate || sp->rec == CSV_NO_SLOT)
+		return false;
+	return sp->slot[sp->rec].life == CSV_LIFE_LIVE && sp->slot[sp->rec].place->unlooked &&
+	       next_replay(m, sp) != CSV_NO_SLOT;
+}
+
+/* Step 4, one by one. */
+static void replay_next(struct csv_machine *m, struct csv_space *sp)
+{
+	uint32_t next = next_replay(m, sp);
+
+	if (next == CSV_NO_SLOT)
+		return;
+	if (!csv_recover_compares(m, sp))
 		give_order(m, sp, next, CSV_ORDER_REPLAY);
+	else if (sp->verifier == CSV_NO_SLOT)
+		csv_mount_compare(m, sp, sp->rec);
 }
 
 void csv_recover_run(struct csv_machine *m, struct csv_space *sp)
@@ -302,6 +326,16 @@ static void failed(struct csv_machine *m, struct csv_space *sp, struct csv_slot 
 		    csv_err_text(a->err));
 	if (a->err == CSV_FENCED && sp->slot[sp->rec].life == CSV_LIFE_LIVE)
 		csv_slot_out(m, sp, sp->rec, "it found itself fenced");
+}
+
+void csv_recover_compared(struct csv_machine *m, struct csv_space *sp, enum csv_err err)
+{
+	struct answer a = { .slot = next_replay(m, sp), .err = err };
+
+	if (err)
+		failed(m, sp, &sp->slot[a.slot], &a, CSV_STEP_STUCK);
+	else
+		give_order(m, sp, a.slot, CSV_ORDER_REPLAY);
 }
 
 bool csv_apply_fenced(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r)

@@ -171,7 +171,8 @@ static bool knows(const struct sim_fs *a, const struct sim_fs *b)
 
 /*
  * F4: a replay reads a home block and then writes it.  No other replay may write meanwhile, and no group may hand out
- * the block's lock without fencing the recoverer.  Harm needs a write that lands late, so the rule itself is checked.
+ * the block's lock without fencing the recoverer.  J6: the recoverer must know every mount that can write, or it takes
+ * that mount's half-written block for a torn one.  Harm needs an unlucky write, so the rules themselves are checked.
  */
 void sim_check_replay(struct sim *s, unsigned n)
 {
@@ -184,9 +185,11 @@ void sim_check_replay(struct sim *s, unsigned n)
 			continue;
 		if (replays(o) && !s->quorum.mixed) /* version 8 does not wait for a lost mount */
 			sim_fail(s, "nodes %u and %u replay at the same time", n + 1, i + 1);
-		if (o->state == FS_RUN && !knows(fs, o) && !knows(o, fs))
-			sim_fail(s, "node %u replays while node %u writes, and neither knows of the other", n + 1,
-				 i + 1);
+		if (o->state < FS_RUN || knows(fs, o))
+			continue;
+		/* Version 8 does not compare the slot table before a replay. */
+		if (!s->quorum.mixed || (o->state == FS_RUN && !knows(o, fs)))
+			sim_fail(s, "node %u replays and does not know that node %u writes", n + 1, i + 1);
 	}
 }
 
@@ -200,6 +203,36 @@ void sim_check_range(struct sim *s, unsigned n)
 		if (i != n && in_use(s, a) && in_use(s, b) && b->range.held && (a->range.write || b->range.write))
 			sim_fail(s, "nodes %u and %u have conflicting byte ranges", n + 1, i + 1);
 	}
+}
+
+struct range_check {
+	struct sim *s;
+	const struct csv_space *sp;
+	unsigned node;
+};
+
+static void check_range_listed(void *arg, const struct csv_brl *l)
+{
+	const struct range_check *c = arg;
+	struct csv_brl own = *l, listed;
+
+	own.node = csv_place_bound(c->sp, c->node + 1)->id;
+	if (!csv_brl_has(c->sp->brl, &own, &listed) || listed.type != l->type)
+		sim_fail(c->s, "node %u holds a byte range that the state has lost", c->node + 1);
+}
+
+/* While ranges are granted, the state lists every range of a mount that can write.  Version 8 may lose some. */
+static void check_ranges_kept(struct sim *s, unsigned n)
+{
+	struct csv_machine *m = s->node[n].m;
+	const struct csv_space *sp = csv_space_find(&m->state, sim_volume);
+	const struct csv_local *c = csv_local_of(m, sim_volume);
+
+	if (s->quorum.mixed || !sp || !c || !csv_brl_count(c->brl) || !m->quorate || csv_space_frozen(sp))
+		return;
+	if (c->phase == CSV_LOCAL_ATTACHED && !c->redeclare && c->id == s->node[n].fs.conn &&
+	    csv_list_empty(&c->brl_asks) && in_use(s, &s->node[n].fs))
+		csv_brl_walk(c->brl, check_range_listed, &(struct range_check){ s, sp, n });
 }
 
 /* Who holds what fits together, in the state. The dead owner of `mount` does not count for a mounter. */
@@ -221,12 +254,6 @@ static void check_holders(struct sim *s, unsigned n, const struct csv_space *sp,
 		}
 	}
 }
-
-struct range_check {
-	struct sim *s;
-	const struct csv_space *sp;
-	unsigned node;
-};
 
 static void check_range_owner(void *arg, const struct csv_brl *l)
 {
@@ -279,7 +306,10 @@ void sim_check_point(struct sim *s, unsigned n)
 	uint64_t chain = m->state.chain, digest;
 	struct sim_point *p = &s->points[chain % POINTS];
 
-	if (m->phase != CSV_PHASE_FORMED || (chain & 15))
+	if (m->phase != CSV_PHASE_FORMED)
+		return;
+	check_ranges_kept(s, n);
+	if (chain & 15)
 		return;
 	check_state(s, n);
 	digest = csv_mix64(csv_machine_digest(m), m->quorate);

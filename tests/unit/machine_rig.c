@@ -428,12 +428,23 @@ void rig_mount_all(struct rig *r)
 		rig_mount(r, n, n - 1);
 }
 
+/* A comparison of the slot table that precedes a replay finds nothing new. */
+static const struct csv_msg *next_order(struct rig *r, unsigned node)
+{
+	const struct csv_msg *order;
+
+	while (rig_view(r, node).out && (order = rig_take(r, node, CSV_MSG_DIRTY)))
+		rig_record(r, node, &(struct csv_msg){ .type = CSV_MSG_DONE, .seq = order->seq });
+	order = rig_take(r, node, CSV_MSG_FENCE);
+	return order ? order : rig_take(r, node, CSV_MSG_REPLAY);
+}
+
 unsigned rig_obey(struct rig *r, unsigned node, enum csv_err err)
 {
 	const struct csv_msg *order;
 	unsigned n = 0;
 
-	while ((order = rig_take(r, node, CSV_MSG_FENCE)) || (order = rig_take(r, node, CSV_MSG_REPLAY))) {
+	while ((order = next_order(r, node))) {
 		bool fence = order->type == CSV_MSG_FENCE;
 		struct csv_msg msg = { .type = fence ? CSV_MSG_FENCE_DONE : CSV_MSG_REPLAY_DONE, .err = err };
 

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The machine follows corosync's verdicts: late ones, stale ones, ones that change, and beside members of version 8. */
-#include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -185,29 +184,6 @@ static void test_node_lists_differ(void **state)
 	assert_true(rig_same(&rig, 3));
 }
 
-/* Nodes 1 and 2 both had quorum. Node 1's state goes on, with a range of its mount that has ended. */
-static void test_range_of_the_side_that_lost(void **state)
-{
-	struct csv_msg range = { .type = CSV_MSG_BRL_SET, .brl = { .ino = 7, .type = F_WRLCK, .handle = 1, .end = 9 } };
-	struct csv_brl found, probe = { .ino = 7, .type = F_WRLCK, .node = UINT32_MAX, .end = 9 };
-	struct csv_space *sp;
-
-	rig_record(&rig, 1, &range);
-	rig_restart(&rig, 2);
-	rig_group(&rig, 5, false);
-	rig_gone(&rig, 1);
-	regroup(ALL, true);
-	rig.again = true;
-	rig_hello(&rig, 2);
-	rig_record(&rig, 2, &(struct csv_msg){ .type = CSV_MSG_REATTACH, .slot = { .slot = 1, .incarnation = 1 } });
-	range.brl.declare = true;
-	rig_record(&rig, 2, &range);
-	rig_record(&rig, 2, &(struct csv_msg){ .type = CSV_MSG_DECLARED });
-	sp = csv_space_find(&rig.m[2]->state, rig_volume);
-	assert_true(csv_brl_test(sp->brl, &probe, &found));
-	assert_int_equal(csv_place_by_id(sp, found.node)->nodeid, 2);
-}
-
 static void report_dirty(unsigned node, uint32_t slot, uint32_t incarnation, uint32_t nodeid)
 {
 	struct csv_msg msg = { .type = CSV_MSG_DIRTY };
@@ -335,7 +311,6 @@ int main(void)
 		WITH(open_three, test_one_verdict_changes_within_the_ring),
 		WITH(open_three, test_node_list_changes),
 		WITH(open_three, test_node_lists_differ),
-		WITH(open_three, test_range_of_the_side_that_lost),
 		WITH(open_three, test_later_life_while_nobody_recovers),
 		WITH(open_three, test_replay_waits_for_a_found_mount),
 		WITH(open_three, test_return_to_a_slot_that_is_being_taken),
