@@ -67,7 +67,7 @@ bool csv_apply_reattach(struct csv_machine *m, uint32_t sender, struct csv_space
 	const char *why = NULL;
 	struct csv_place *p;
 	struct csv_slot *s;
-	bool unknown, fits;
+	bool unknown, unwatched, fits;
 
 	now.incarnation = csv_get32(r);
 	now.pr_key = csv_get64(r);
@@ -100,8 +100,10 @@ bool csv_apply_reattach(struct csv_machine *m, uint32_t sender, struct csv_space
 		return true;
 	}
 	unknown = s->life == CSV_LIFE_FREE;
+	/* Without a live mount this group could fence nobody, so the sender may have worked with another one since. */
+	unwatched = !unknown && csv_space_deserted(sp) && m->version >= CSV_GROUP_VERSION_QUORUM;
 	take_over(sp, p, slot, &now);
-	if (!sp->verified)
+	if (!sp->verified || unwatched)
 		csv_space_doubt(sp); /* who has looked at the slot table has not looked at it as alive */
 	if (unknown && sp->verified)
 		csv_slot_out(m, sp, slot, "declared by its node, but known to nobody");

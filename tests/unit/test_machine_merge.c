@@ -158,6 +158,27 @@ static void test_recoverer_finds_itself_fenced(void **state)
 	assert_int_equal(rig_obey(&rig, 2, CSV_OK), 4);
 }
 
+/* Node 3 had the only mount.  No live mount was there to fence it, so it may have worked with a minority since. */
+static void test_return_to_a_deserted_volume(void **state)
+{
+	for (unsigned node = 1; node <= 2; node++)
+		rig_record(&rig, node, &(struct csv_msg){ .type = CSV_MSG_DETACH });
+	rig_lock(&rig, 3, csv_res(CSV_RES_INODE, 8), CSV_EX, 0);
+	assert_non_null(rig_take(&rig, 3, CSV_MSG_GRANT));
+	rig_group(&rig, 3, true);
+	rig_settle(&rig);
+	rig_restart(&rig, 3);
+	rig_group(&rig, ALL, false);
+	rig_settle(&rig);
+	reattach(3, 2);
+	rig_record(&rig, 3, &(struct csv_msg){ .type = CSV_MSG_DECLARED });
+	rig_lock(&rig, 3, csv_res(CSV_RES_INODE, 9), CSV_EX, 0);
+	assert_null(rig_take(&rig, 3, CSV_MSG_GRANT));
+	rig_timers(&rig, 1);
+	answer(3, take_comparison(3), CSV_OK);
+	assert_non_null(rig_take(&rig, 3, CSV_MSG_GRANT));
+}
+
 /* ---- byte ranges ---- */
 
 static struct csv_msg range(uint32_t space, uint32_t type)
@@ -272,6 +293,7 @@ int main(void)
 		TEST(test_unknown_mount_declares_first),
 		TEST(test_failed_comparison_goes_to_the_next_mount),
 		TEST(test_recoverer_finds_itself_fenced),
+		TEST(test_return_to_a_deserted_volume),
 		TEST(test_winner_keeps_its_range),
 		TEST(test_winner_keeps_the_range_of_an_ended_mount),
 		TEST(test_winner_keeps_its_delegation),
