@@ -82,9 +82,21 @@ static uint32_t known_over(struct sim *s, unsigned n, uint32_t slot)
 	return u->incarnation - 1;
 }
 
+/* L9: a member that never lost quorum gets no older state.  The LUN repairs most of the harm, so the rule is checked.
+ */
+static void check_line(struct sim *s, unsigned n)
+{
+	const struct csv_machine *m = s->node[n].m;
+	const struct csv_hello *own = &m->hello[csv_view_index(m, n + 1)];
+
+	if (own->cont && m->state.gen < own->gen)
+		sim_fail(s, "node %u never lost quorum, and goes on with an older state", n + 1);
+}
+
 /* What counts is the moment when the first member formed it: who is late may find what was done in it since. */
 void sim_check_view(struct sim *s, unsigned n)
 {
+	check_line(s, n);
 	for (unsigned i = 0; i < s->nnodes; i++) {
 		if (i != n && s->node[i].vid == s->node[n].vid) {
 			memcpy(s->node[n].over, s->node[i].over, sizeof(s->node[n].over));
