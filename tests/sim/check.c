@@ -107,6 +107,14 @@ void sim_check_view(struct sim *s, unsigned n)
 		s->node[n].over[k] = known_over(s, n, k);
 }
 
+/* It has unmounted cleanly and uses nothing any more.  A minority may mark its slot before its DETACH is delivered. */
+static bool is_leaving(const struct sim *s, const struct csv_slot *slot)
+{
+	const struct sim_fs *fs = &s->node[slot->nodeid - 1].fs;
+
+	return fs->state == FS_WAIT_DETACH && fs->key == slot->pr_key;
+}
+
 /* L9: no mount whose life was over on the LUN before the members met counts as alive when something is granted. */
 static void check_zombies(struct sim *s, unsigned n)
 {
@@ -116,7 +124,8 @@ static void check_zombies(struct sim *s, unsigned n)
 	csv_for_each_space(sp, &m->state)
 	{
 		for (uint32_t k = 0; k < s->nslots; k++) {
-			if (sp->slot[k].life == CSV_LIFE_LIVE && sp->slot[k].incarnation <= s->node[n].over[k])
+			if (sp->slot[k].life == CSV_LIFE_LIVE && sp->slot[k].incarnation <= s->node[n].over[k] &&
+			    !is_leaving(s, &sp->slot[k]))
 				sim_fail(s,
 					 "node %u is granted a lock, and slot %u.%u, which was over on the LUN, counts "
 					 "as alive",
