@@ -6,8 +6,9 @@
  *	cpg.c    total order per ring, delays, partition, merge, last messages seen by few (EVS, agreed delivery)
  *	quorum.c corosync's votequorum, and changes of its node list
  *	disk.c   LUN: slots, reservation keys, home blocks, journals, commands that land late or not at all
- *	model.c  csvfs: mounts, locks, writes, recovery orders (model_recover.c)
- *	world.c  clock, queue of events, faults, run
+ *	model.c  csvfs: mounts, locks, writes, byte ranges (model_range.c), recovery orders (model_recover.c)
+ *	world.c  clock, queue of events, daemons, run
+ *	faults.c boots, crashes, freezes, partitions
  *	dlm.c    the kernel's DLM and dlm_controld, in every other run
  *	hang.c   a csvlockd that stands still while its node does not
  *	stray.c  operations that come too late
@@ -327,11 +328,10 @@ void sim_trace(struct sim *s, const char *fmt, ...) __attribute__((format(printf
 void sim_fail(struct sim *s, const char *fmt, ...) __attribute__((format(printf, 2, 3), noreturn));
 void sim_at(struct sim *s, uint64_t delay, int node, const uint64_t *life, sim_fn fn, uint64_t a, uint64_t b,
 	    void *data);
+void sim_drop_deferred(struct sim_node *nd); /* the events that waited while it was frozen */
+void sim_resume_deferred(struct sim *s, struct sim_node *nd);
 void sim_daemon_start(struct sim *s, unsigned n);
 void sim_daemon_stop(struct sim *s, unsigned n);
-void sim_daemon_kill(struct sim *s, unsigned n); /* and started again, some time later */
-enum sim_moment { SIM_ATTACH, SIM_REPLAY };
-void sim_spite(struct sim *s, unsigned n, enum sim_moment at); /* a fault at the worst moment, sometimes */
 void sim_carry_out(struct sim *s, unsigned n); /* all in s->actions */
 void sim_step(struct sim *s, unsigned n, const struct csv_event *ev);
 struct sim_count;
@@ -345,7 +345,13 @@ char *sim_run_many(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count
 /* The same with long splits in which every side has quorum, so that only the LUN keeps the sides apart. */
 char *sim_run_split(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
 
-void sim_carry_out(struct sim *s, unsigned n); /* s->actions */
+/* ---- faults.c ---- */
+void sim_boot_event(struct sim *s, uint64_t n, uint64_t b, void *data);
+void sim_fault_event(struct sim *s, uint64_t a, uint64_t b, void *data); /* one fault, and schedules the next */
+void sim_heal(struct sim *s);
+void sim_daemon_kill(struct sim *s, unsigned n); /* and started again, some time later */
+enum sim_moment { SIM_ATTACH, SIM_REPLAY };
+void sim_spite(struct sim *s, unsigned n, enum sim_moment at); /* a fault at the worst moment, sometimes */
 void sim_crash_later(struct sim *s, unsigned n, uint64_t us); /* unless it does so before */
 
 /* ---- dlm.c ---- */
@@ -411,6 +417,10 @@ void sim_fs_record(struct sim *s, unsigned n, uint64_t conn, const struct csv_ms
 void sim_fs_tell(struct sim *s, unsigned n, struct csv_msg *msg);
 struct sim_command sim_command(struct sim *s, unsigned n, enum sim_write what);
 void sim_fs_poke(struct sim *s, unsigned but); /* all others write home what they can, now */
+/* model_range.c */
+void sim_range_work(struct sim *s, unsigned n);
+void sim_range_result(struct sim *s, unsigned n, const struct csv_msg *msg);
+void sim_range_give_back(struct sim *s, unsigned n); /* the delegation */
 /* model_recover.c */
 void sim_fs_order(struct sim *s, unsigned n, const struct csv_msg *msg);
 bool sim_fs_in_use(struct sim *s, unsigned n, const struct csv_msg *msg);
