@@ -112,7 +112,7 @@ static void note_event(struct csv_scsi_port *port, const struct csv_scsi_rule *r
 	if (rule->events & CSV_LUN_CACHE_LOST)
 		csv_bdev_generation_bump(&d->dev);
 	pthread_mutex_lock(&d->lock);
-	if (d->has_guard && (rule->events & CSV_LUN_CHECK_KEY))
+	if (d->guard.has_owner && (rule->events & CSV_LUN_CHECK_KEY))
 		csv_disk_want_check(d, rule->text);
 	pthread_mutex_unlock(&d->lock);
 }
@@ -186,7 +186,7 @@ static void wait_for_path(struct disk_dev *d)
 	enum csv_err err;
 
 	csv_disk_want_check(d, "no path to the LUN");
-	while (d->way_backs == before && !csv_disk_dead(d, &err))
+	while (d->way_backs == before && !csv_guard_dead(&d->guard, &err))
 		pthread_cond_wait(&d->changed, &d->lock);
 }
 
@@ -195,13 +195,13 @@ static enum csv_err run(struct csv_bdev *dev, struct pr_call *c)
 	struct disk_dev *d = (struct disk_dev *)dev;
 	/* A fenced device may still look, and unregister. */
 	bool last_rites = c->op == PR_STATUS || (c->op == PR_REGISTER && !c->key);
-	uint64_t deadline = csv_disk_now() + csv_disk_path_timeout(d);
+	uint64_t deadline = csv_disk_now() + csv_guard_timeout(&d->guard);
 	enum csv_err err, dead_err;
 	bool dead;
 
 	for (unsigned tries = 0;; tries++) {
 		pthread_mutex_lock(&d->lock);
-		dead = csv_disk_dead(d, &dead_err);
+		dead = csv_guard_dead(&d->guard, &dead_err);
 		pthread_mutex_unlock(&d->lock);
 		if (dead && !(last_rites && dead_err == CSV_FENCED))
 			return dead_err;
@@ -225,11 +225,8 @@ static enum csv_err disk_pr_register(struct csv_bdev *dev, uint64_t key)
 	struct pr_call c = { .op = PR_REGISTER, .key = key };
 	enum csv_err err = run(dev, &c);
 
-	if (err == CSV_OK) {
-		pthread_mutex_lock(&d->lock);
-		d->key = key;
-		pthread_mutex_unlock(&d->lock);
-	}
+	if (err == CSV_OK)
+		csv_guard_note_key(&d->guard, key);
 	return err;
 }
 
@@ -281,14 +278,7 @@ static void disk_set_guard(struct csv_bdev *dev, const struct csv_bdev_guard *gu
 {
 	struct disk_dev *d = (struct disk_dev *)dev;
 
-	pthread_mutex_lock(&d->guard_lock);
-	pthread_mutex_lock(&d->lock);
-	d->has_guard = guard != NULL;
-	d->had_guard |= guard != NULL;
-	if (guard)
-		d->guard = *guard;
-	pthread_mutex_unlock(&d->lock);
-	pthread_mutex_unlock(&d->guard_lock);
+	csv_guard_set_owner(&d->guard, guard);
 }
 
 /* ---- open and close -------------------------------------------------------------------------------- */
@@ -298,7 +288,7 @@ static void destroy(struct disk_dev *d)
 	pthread_cond_destroy(&d->ended);
 	pthread_cond_destroy(&d->changed);
 	pthread_mutex_destroy(&d->lock);
-	pthread_mutex_destroy(&d->guard_lock);
+	csv_guard_destroy(&d->guard);
 	pthread_mutex_destroy(&d->pr_lock);
 	free(d);
 }
@@ -338,16 +328,10 @@ static const struct csv_bdev_ops disk_ops = {
 
 static void init_locks(struct disk_dev *d)
 {
-	pthread_mutexattr_t recursive;
 	pthread_condattr_t monotonic;
 
 	pthread_mutex_init(&d->pr_lock, NULL);
 	pthread_mutex_init(&d->lock, NULL);
-	/* A call-back may change the guard. */
-	pthread_mutexattr_init(&recursive);
-	pthread_mutexattr_settype(&recursive, PTHREAD_MUTEX_RECURSIVE);
-	pthread_mutex_init(&d->guard_lock, &recursive);
-	pthread_mutexattr_destroy(&recursive);
 	pthread_condattr_init(&monotonic);
 	pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
 	pthread_cond_init(&d->changed, &monotonic);
@@ -371,11 +355,11 @@ enum csv_err csv_disk_new(struct csv_bdev *inner, bool rdonly, bool cached, cons
 	d->rdonly = rdonly;
 	d->cached = cached;
 	d->paths = *paths;
-	d->state = CSV_PATH_ONLINE;
 	csv_list_init(&d->held);
 	csv_list_init(&d->inflight);
 	csv_list_init(&d->flushed);
 	init_locks(d);
+	csv_guard_init(&d->guard, &d->dev, &csv_disk_guard_ops, &d->lock, &d->changed);
 	d->paths.look(d);
 	started = !csv_thread_start(&d->thread, csv_disk_thread, d);
 	if (started && csv_thread_start(&d->watch, csv_disk_watch, d)) {

@@ -128,14 +128,7 @@ static void iscsi_set_guard(struct csv_bdev *dev, const struct csv_bdev_guard *g
 {
 	struct iscsi_dev *d = (struct iscsi_dev *)dev;
 
-	pthread_mutex_lock(&d->guard_lock);
-	pthread_mutex_lock(&d->lock);
-	d->has_guard = guard != NULL;
-	d->had_guard |= guard != NULL;
-	if (guard)
-		d->guard = *guard;
-	pthread_mutex_unlock(&d->lock);
-	pthread_mutex_unlock(&d->guard_lock);
+	csv_guard_set_owner(&d->guard, guard);
 }
 
 static struct iscsi_ctl *first_ctl(struct iscsi_dev *d)
@@ -190,7 +183,7 @@ static void loop(struct iscsi_dev *d)
 
 		if (d->lost)
 			csv_iscsi_drop(d);
-		if (csv_iscsi_dead(d, &err))
+		if (csv_guard_dead(&d->guard, &err))
 			dead_step(d, ctl, err);
 		else if (!d->up)
 			csv_iscsi_come_back(d);
@@ -274,7 +267,6 @@ static void *thread_main(void *arg)
 	d->dev.generation = 0;
 	if (err == CSV_OK)
 		csv_iscsi_open_gate(d);
-	d->state = CSV_PATH_ONLINE;
 	pthread_mutex_lock(&d->lock);
 	d->opened = true;
 	d->open_err = err;
@@ -293,7 +285,7 @@ static void destroy(struct iscsi_dev *d)
 		close(d->wake);
 	explicit_bzero(&d->chap, sizeof(d->chap));
 	pthread_cond_destroy(&d->changed);
-	pthread_mutex_destroy(&d->guard_lock);
+	csv_guard_destroy(&d->guard);
 	pthread_mutex_destroy(&d->lock);
 	free(d);
 }
@@ -326,19 +318,14 @@ static const struct csv_bdev_ops iscsi_ops = {
 static struct iscsi_dev *create(unsigned flags)
 {
 	struct iscsi_dev *d = calloc(1, sizeof(*d));
-	pthread_mutexattr_t recursive;
 
 	if (!d)
 		return NULL;
 	d->dev.ops = &iscsi_ops;
 	d->rdonly = flags & CSV_BDEV_RDONLY;
 	pthread_mutex_init(&d->lock, NULL);
-	/* A call-back may change the guard. */
-	pthread_mutexattr_init(&recursive);
-	pthread_mutexattr_settype(&recursive, PTHREAD_MUTEX_RECURSIVE);
-	pthread_mutex_init(&d->guard_lock, &recursive);
-	pthread_mutexattr_destroy(&recursive);
 	pthread_cond_init(&d->changed, NULL);
+	csv_guard_init(&d->guard, &d->dev, &csv_iscsi_guard_ops, &d->lock, &d->changed);
 	csv_list_init(&d->incoming);
 	csv_list_init(&d->ctls);
 	csv_list_init(&d->queue);

@@ -2,18 +2,14 @@
 /*
  * The thread of a kernel's disk.
  *
- * The way back after a reservation conflict or a lost path (F2):
+ * The kernel's side of the way back after a reservation conflict or a lost path (F2).  guard.c has the steps and makes
+ * the decisions.
  *
- *  1. Nothing more is given to the kernel, and what it has is waited for: it ends every request, if only when its own
- *     time-out for the path is over (node.session.timeo.replacement_timeout of open-iscsi).
- *  2. A path must answer.
- *  3. The slot block is read and judged.
- *  4. The key is registered on every path (F6).
- *  5. The slot block is read and judged again: if somebody marked it between 3 and 4,
- *     his PREEMPT may have come before our registration and found nothing.
- *  6. What is held is sent again.
+ * Steps 1 and 2: nothing more is given to the kernel, and what it has is waited for: it ends every request, if only
+ * when its own time-out for the path is over (node.session.timeo.replacement_timeout of open-iscsi).  Then a path must
+ * answer. Step 4 registers the key on every path (F6).
  *
- * Nobody else of this host uses the disk (O_EXCL), so 1 covers all its commands.
+ * Nobody else of this host uses the disk (O_EXCL), so step 1 covers all its commands.
  *
  * A flush counts only if the target has not lost its memory since the writes before it (J4).  The kernel takes the unit
  * attentions that would tell, and logs in again without a word.  But with its memory the target loses our registration,
@@ -21,7 +17,6 @@
  * read, and only the way back registers again.  What it has found lost makes the device's generation grow.
  */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "csv/limits.h"
@@ -29,10 +24,6 @@
 #include "lib/scsi/pr.h"
 
 #define TICK_MS 1000
-#define BACKOFF_MIN_MS 100
-#define BACKOFF_MAX_MS 2000
-
-enum verified { VERIFIED, IS_FENCED, UNSURE, LOST };
 
 /* Lock held. */
 static bool may_end(const struct disk_dev *d)
@@ -51,129 +42,76 @@ static void rest(struct disk_dev *d, unsigned ms)
 	pthread_mutex_unlock(&d->lock);
 }
 
-static void fenced(struct disk_dev *d)
+/* ---- the guard's steps ------------------------------------------------------------------------ */
+
+static struct disk_dev *disk_of(struct csv_bdev *dev)
 {
-	/* Step 4 may have registered us; a fenced host must not keep others' PREEMPT busy. */
+	return (struct disk_dev *)dev;
+}
+
+/* The kernel's errors do not tell a lost path from a bad block. */
+static enum csv_err read_block(struct csv_bdev *dev, uint64_t block, void *buf)
+{
+	enum csv_err err = csv_bdev_read(disk_of(dev)->inner, block * CSV_BLOCK_SIZE, buf, CSV_BLOCK_SIZE);
+
+	return err == CSV_OK ? CSV_OK : CSV_UNREACH;
+}
+
+/*
+ * A registration that is left, on another path, tells that the target has not lost its memory: then only a session was
+ * lost, and what was written before counts (J4).  verify() holds pr_lock.
+ */
+static enum csv_err register_key(struct csv_bdev *dev, uint64_t key)
+{
+	bool lost = true;
+
+	/* Without an answer it is taken for lost. */
+	if (csv_disk_look_for_key(disk_of(dev), key, &lost) != CSV_OK || lost)
+		csv_bdev_generation_bump(dev);
+	return csv_disk_register(disk_of(dev), key);
+}
+
+static enum csv_err reserve_again(struct csv_bdev *dev, uint64_t key)
+{
+	return csv_disk_reserve_again(disk_of(dev), key);
+}
+
+static void unregister(struct csv_bdev *dev)
+{
+	struct disk_dev *d = disk_of(dev);
+
 	pthread_mutex_lock(&d->pr_lock);
 	csv_disk_register(d, 0);
 	pthread_mutex_unlock(&d->pr_lock);
-	csv_disk_die(d, CSV_PATH_FENCED, "this node's slot is fenced");
 }
 
-/* ---- steps 2 to 5 ----------------------------------------------------------------------------- */
-
-/* Steps 3 and 5. */
-static enum verified judge(struct disk_dev *d, void *block)
+static void fail_all(struct csv_bdev *dev, enum csv_err err)
 {
-	enum csv_slot_verdict verdict = CSV_VERDICT_UNSURE;
-	enum csv_err err;
-	uint64_t slot;
-
-	pthread_mutex_lock(&d->lock);
-	slot = d->guard.slot_block;
-	pthread_mutex_unlock(&d->lock);
-	err = csv_bdev_read(d->inner, slot * CSV_BLOCK_SIZE, block, CSV_BLOCK_SIZE);
-	if (err != CSV_OK)
-		return LOST;
-	pthread_mutex_lock(&d->guard_lock);
-	if (d->has_guard)
-		verdict = d->guard.judge(d->guard.arg, block);
-	pthread_mutex_unlock(&d->guard_lock);
-	switch (verdict) {
-	case CSV_VERDICT_ALIVE:
-		return VERIFIED;
-	case CSV_VERDICT_FENCED:
-		return IS_FENCED;
-	case CSV_VERDICT_UNSURE:
-		break;
-	}
-	return UNSURE;
+	csv_disk_fail_all(disk_of(dev), err);
 }
 
-/*
- * Step 4. A target that forgot everything has forgotten the reservation too (F1): take it again.  A registration that
- * is left, on another path, tells that it has not: then only a session was lost, and what was written before counts
- * (J4).
- */
-static enum verified register_again(struct disk_dev *d)
-{
-	enum csv_err err;
-	bool lost = true;
-	uint64_t key;
-
-	pthread_mutex_lock(&d->lock);
-	key = d->guard.pr_key;
-	pthread_mutex_unlock(&d->lock);
-	/* Without an answer it is taken for lost. */
-	if (csv_disk_look_for_key(d, key, &lost) != CSV_OK || lost)
-		csv_bdev_generation_bump(&d->dev);
-	err = csv_disk_register(d, key);
-	if (err == CSV_OK)
-		err = csv_disk_reserve_again(d, key);
-	/* Reserved by somebody with another type: the writes will tell. */
-	if (err == CSV_OK || err == CSV_CONFLICT)
-		return VERIFIED;
-	return err == CSV_UNREACH ? LOST : UNSURE;
-}
-
-static enum verified verify_guarded(struct disk_dev *d)
-{
-	void *block = aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE);
-	enum verified v;
-
-	if (!block)
-		return UNSURE;
-	v = judge(d, block);
-	if (v == VERIFIED)
-		v = register_again(d);
-	if (v == VERIFIED)
-		v = judge(d, block);
-	free(block);
-	return v;
-}
-
-static enum verified verify(struct disk_dev *d)
-{
-	enum verified v = LOST;
-	bool guarded;
-
-	pthread_mutex_lock(&d->pr_lock);
-	d->paths.look(d);
-	pthread_mutex_lock(&d->lock);
-	guarded = d->has_guard;
-	pthread_mutex_unlock(&d->lock);
-	if (csv_disk_test_ready(d) == CSV_OK)
-		v = guarded ? verify_guarded(d) : VERIFIED;
-	pthread_mutex_unlock(&d->pr_lock);
-	return v;
-}
+const struct csv_guard_ops csv_disk_guard_ops = {
+	.read_block = read_block,
+	.register_key = register_key,
+	.reserve_again = reserve_again,
+	.unregister = unregister,
+	.fail_all = fail_all,
+	.lost_without_owner = "path lost while the volume was being mounted or unmounted",
+};
 
 /* ---- the way back ------------------------------------------------------------------------------- */
 
-/*
- * Without a guard the device is a tool's, which is alone on the volume: it sends again.  After a guard has been taken
- * away (clean unmount) nothing that is still held may be sent: others may own the blocks by then.  Nor before there is
- * one, once a key was registered: a mounter whose slot block waits here may have lost its turn meanwhile.
- */
-static bool may_return(struct disk_dev *d)
+/* Steps 2 to 5. */
+static enum csv_guard_outcome verify(struct disk_dev *d)
 {
-	bool may;
+	enum csv_guard_outcome v = CSV_GUARD_LOST;
 
-	pthread_mutex_lock(&d->lock);
-	may = d->has_guard || (!d->had_guard && !d->key);
-	pthread_mutex_unlock(&d->lock);
-	return may;
-}
-
-static bool given_up(struct disk_dev *d, bool in_vain)
-{
-	if (!may_return(d))
-		csv_disk_die(d, CSV_PATH_FAILED, "path lost while the volume was being mounted or unmounted");
-	else if (in_vain)
-		csv_disk_die(d, CSV_PATH_FAILED, "the LUN refuses this host's writes though it is registered");
-	else
-		return false;
-	return true;
+	pthread_mutex_lock(&d->pr_lock);
+	d->paths.look(d);
+	if (csv_disk_test_ready(d) == CSV_OK)
+		v = csv_guard_verify(&d->guard);
+	pthread_mutex_unlock(&d->pr_lock);
+	return v;
 }
 
 /* Step 1; the gate is shut until come_back(). False: given up, while the kernel still has something. */
@@ -184,15 +122,15 @@ static bool stand_still(struct disk_dev *d, const char *reason)
 
 	pthread_mutex_lock(&d->lock);
 	d->shut++;
-	while (d->ninflight > 0 && !csv_disk_dead(d, &err)) {
+	while (d->ninflight > 0 && !csv_guard_dead(&d->guard, &err)) {
 		csv_disk_wait(d, &d->changed, TICK_MS);
-		if (d->ninflight == 0 || d->state != CSV_PATH_ONLINE)
+		if (d->ninflight == 0 || d->guard.state != CSV_PATH_ONLINE)
 			continue;
 		pthread_mutex_unlock(&d->lock);
-		csv_disk_set_state(d, CSV_PATH_PAUSED, reason);
+		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);
 		pthread_mutex_lock(&d->lock);
 	}
-	dead = csv_disk_dead(d, &err);
+	dead = csv_guard_dead(&d->guard, &err);
 	pthread_mutex_unlock(&d->lock);
 	return !dead;
 }
@@ -204,7 +142,7 @@ static bool come_back(struct disk_dev *d, uint64_t since)
 	char text[96];
 
 	pthread_mutex_lock(&d->lock);
-	if (d->check || csv_disk_dead(d, &err)) {
+	if (d->check || csv_guard_dead(&d->guard, &err)) {
 		pthread_mutex_unlock(&d->lock);
 		return false;
 	}
@@ -214,25 +152,9 @@ static bool come_back(struct disk_dev *d, uint64_t since)
 	d->way_backs++;
 	pthread_mutex_unlock(&d->lock);
 	snprintf(text, sizeof(text), "the LUN is back after %.1f s", (double)(csv_disk_now() - since) / 1000);
-	csv_disk_set_state(d, CSV_PATH_ONLINE, text);
+	csv_guard_set_state(&d->guard, CSV_PATH_ONLINE, text);
 	csv_disk_send_held(d);
 	return true;
-}
-
-/* True if the course of the device is settled: online, fenced. */
-static bool settle(struct disk_dev *d, enum verified v, uint64_t since)
-{
-	switch (v) {
-	case VERIFIED:
-		return come_back(d, since);
-	case IS_FENCED:
-		fenced(d);
-		return true;
-	case UNSURE:
-	case LOST:
-		break;
-	}
-	return false;
 }
 
 static bool is_over(struct disk_dev *d)
@@ -252,7 +174,7 @@ static bool is_settled(struct disk_dev *d)
 	bool settled;
 
 	pthread_mutex_lock(&d->lock);
-	settled = may_end(d) || csv_disk_dead(d, &err);
+	settled = may_end(d) || csv_guard_dead(&d->guard, &err);
 	pthread_mutex_unlock(&d->lock);
 	return settled;
 }
@@ -281,10 +203,11 @@ struct looks {
  */
 static void look_until(struct disk_dev *d, const struct looks *l)
 {
-	unsigned backoff = BACKOFF_MIN_MS;
+	unsigned backoff = CSV_GUARD_BACKOFF_MIN_MS;
 
 	do {
-		enum verified v;
+		enum csv_guard_outcome v;
+		enum csv_path_state next;
 
 		if (!l->settled_writes)
 			rest(d, DISK_SETTLE_MS);
@@ -293,18 +216,17 @@ static void look_until(struct disk_dev *d, const struct looks *l)
 		pthread_mutex_unlock(&d->lock);
 		v = verify(d);
 		/* The guard may have gone meanwhile. */
-		if (v == VERIFIED && given_up(d, l->in_vain))
-			return;
-		if (settle(d, v, l->since))
-			return;
-		if (v != VERIFIED) {
-			csv_disk_set_state(d, CSV_PATH_PAUSED, l->reason);
+		next = csv_guard_settle(&d->guard, v, csv_guard_may_resend(&d->guard), l->in_vain);
+		if (next == CSV_PATH_PAUSED) {
+			csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, l->reason);
 			rest(d, backoff);
-			backoff = backoff * 2 < BACKOFF_MAX_MS ? backoff * 2 : BACKOFF_MAX_MS;
+			backoff = csv_guard_next_backoff(backoff);
+		} else if (next != CSV_PATH_ONLINE || come_back(d, l->since)) {
+			return;
 		}
 	} while (csv_disk_now() < l->deadline && !is_settled(d));
 	if (!is_settled(d))
-		csv_disk_die(d, CSV_PATH_FAILED, l->reason);
+		csv_guard_fail(&d->guard, l->reason);
 }
 
 /*
@@ -313,7 +235,7 @@ static void look_until(struct disk_dev *d, const struct looks *l)
  */
 static void prepare_looks(struct disk_dev *d, struct looks *l, bool conflicted, unsigned checks)
 {
-	unsigned ms = csv_disk_path_timeout(d);
+	unsigned ms = csv_guard_timeout(&d->guard);
 	uint64_t now = csv_disk_now();
 
 	pthread_mutex_lock(&d->lock);
@@ -324,10 +246,10 @@ static void prepare_looks(struct disk_dev *d, struct looks *l, bool conflicted, 
 		l->since = d->lost_ms;
 	else
 		l->since = now;
-	l->in_vain = checks > 0 && d->conflict_ms && now - d->conflict_ms >= ms;
+	l->in_vain = csv_guard_refused_too_long(checks, d->conflict_ms, now, ms);
 	d->looks_ms = now;
 	pthread_mutex_unlock(&d->lock);
-	l->deadline = l->since + ms > now + ms / 3 ? l->since + ms : now + ms / 3;
+	l->deadline = csv_guard_deadline(l->since, now, ms);
 }
 
 static void way_back(struct disk_dev *d)
@@ -341,14 +263,14 @@ static void way_back(struct disk_dev *d)
 	conflicted = d->conflicted;
 	checks = conflicted ? d->checks++ : 0;
 	pthread_mutex_unlock(&d->lock);
-	if (given_up(d, false))
+	if (csv_guard_give_up_if_ownerless(&d->guard))
 		return;
 	if (conflicted)
-		csv_disk_set_state(d, CSV_PATH_PAUSED, l.reason);
+		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, l.reason);
 	if (!stand_still(d, l.reason))
 		return;
 	if (checks > 0) /* the last look did not help */
-		rest(d, BACKOFF_MIN_MS << (checks < 5 ? checks : 5));
+		rest(d, csv_guard_conflict_pause(checks));
 	prepare_looks(d, &l, conflicted, checks);
 	look_until(d, &l);
 	note_looks(d, false);
@@ -376,7 +298,7 @@ static void not_counted(struct disk_dev *d, struct disk_req *req, bool lost)
 	bool again;
 
 	pthread_mutex_lock(&d->lock);
-	again = d->has_guard || !lost;
+	again = d->guard.has_owner || !lost;
 	if (again) {
 		csv_disk_want_check(d, lost ? "this host's reservation key is gone" : "no path to the LUN");
 		csv_list_push_back(&d->held, &req->link);
@@ -414,7 +336,7 @@ static void verify_flushes(struct disk_dev *d)
 	pthread_mutex_lock(&d->lock);
 	take_all(&d->flushed, &mine);
 	d->verifying++;
-	key = d->key;
+	key = d->guard.key;
 	pthread_mutex_unlock(&d->lock);
 	pthread_mutex_lock(&d->pr_lock); /* a fence may have it for long, and the target be well */
 	note_looks(d, true);
@@ -447,10 +369,10 @@ static void look_for_answer(struct disk_dev *d)
 	bool paused;
 
 	pthread_mutex_lock(&d->lock);
-	paused = d->state == CSV_PATH_PAUSED;
+	paused = d->guard.state == CSV_PATH_PAUSED;
 	pthread_mutex_unlock(&d->lock);
 	if (paused && csv_disk_silence(d) <= DISK_STALL_MS)
-		csv_disk_set_state(d, CSV_PATH_ONLINE, "the LUN answers again");
+		csv_guard_set_state(&d->guard, CSV_PATH_ONLINE, "the LUN answers again");
 }
 
 static void step(struct disk_dev *d)
@@ -459,7 +381,7 @@ static void step(struct disk_dev *d)
 	enum csv_err err;
 
 	pthread_mutex_lock(&d->lock);
-	dead = csv_disk_dead(d, &err);
+	dead = csv_guard_dead(&d->guard, &err);
 	check = d->check;
 	flushed = !csv_list_empty(&d->flushed);
 	held = !csv_list_empty(&d->held);

@@ -6,14 +6,14 @@
  *   bdev_disk.c    open, close, reservations
  *   disk_io.c      requests: held, sent to the kernel, judged by their errors, sent again
  *   disk_guard.c   the device's thread: the way back after a conflict or a lost path (F2), flushes that count (J4)
- *   disk_watch.c   the state of the path, and the thread that enforces the path time-out
+ *   disk_watch.c   the thread that enforces the path time-out
  *   disk_sg.c      SG_IO as a port (lib/scsi/scsi.h), one for each path
  *
  * The kernel carries the I/O (file_*.c, the device inside), logs in again by itself, sends again what was under way,
  * and tells of that only by errors: a conflict, where the registration went with the session; EIO and the like, where
  * the path stayed away too long.
  *
- * Locks, outer first: pr_lock (one sequence of SCSI commands at a time), guard_lock, lock.
+ * Locks, outer first: pr_lock (one sequence of SCSI commands at a time), guard.callbacks, lock.
  */
 #ifndef CSV_LIB_DISK_IMPL_H
 #define CSV_LIB_DISK_IMPL_H
@@ -21,11 +21,11 @@
 #include <pthread.h>
 
 #include "lib/bdev/bdev_impl.h"
+#include "lib/bdev/guard.h"
 #include "lib/list.h"
 #include "lib/scsi/scsi.h"
 
 #define DISK_PATHS 32
-#define DISK_PATH_MS 30000    /* path time-out without a guard */
 #define DISK_STALL_MS 15000   /* a request that is under way for so long: paused */
 #define DISK_SETTLE_MS 500    /* see csv_disk_way_back() */
 #define DISK_IO_TRIES 3       /* of a request that fails with EIO while the path is good */
@@ -64,8 +64,6 @@ struct disk_dev {
 	enum csv_pr_type held_type; /* what was reserved last */
 	uint32_t pr_generation;     /* as last seen, while registered */
 
-	pthread_mutex_t guard_lock; /* recursive; held while a call-back of the guard runs */
-
 	pthread_mutex_t lock;       /* covers all below */
 	pthread_cond_t changed;
 	struct csv_list held;       /* requests that wait for the gate */
@@ -82,14 +80,11 @@ struct disk_dev {
 	pthread_cond_t ended;
 	uint64_t looks_ms;          /* since when the thread has waited for SCSI commands, or the slot block; 0: it does not */
 	uint64_t lost_ms;           /* when the oldest request was sent that has failed with its path; 0: none */
-	uint64_t key;               /* that pr_register() gave; 0: not registered */
 	char reason[160];           /* of `check` */
 	uint64_t conflict_ms;       /* first conflict since a write, or what was refused, went through; 0: none */
 	unsigned checks;            /* that were made since then */
 	uint64_t way_backs;         /* ends of ways back, for who waits for one */
-	enum csv_path_state state;
-	struct csv_bdev_guard guard;/* changed with guard_lock held too */
-	bool has_guard, had_guard;
+	struct csv_guard guard;
 };
 
 uint64_t csv_disk_now(void); /* ms, monotonic */
@@ -109,17 +104,11 @@ void csv_disk_fail_all(struct disk_dev *d, enum csv_err err);
 void csv_disk_finish(struct disk_req *req, enum csv_err err);
 
 /* ---- disk_guard.c ---- */
+extern const struct csv_guard_ops csv_disk_guard_ops;
 void *csv_disk_thread(void *arg);
 
 /* ---- disk_watch.c ---- */
 void *csv_disk_watch(void *arg);
-/* FAILED or FENCED, for good: *err is what requests get. With the lock held. */
-bool csv_disk_dead(const struct disk_dev *d, enum csv_err *err);
-/* Tells the owner of a change; the guard cannot go away meanwhile. Nothing follows FAILED and FENCED. */
-void csv_disk_set_state(struct disk_dev *d, enum csv_path_state state, const char *reason);
-/* For good: a device that has failed requests cannot know what its owner did about it. */
-void csv_disk_die(struct disk_dev *d, enum csv_path_state state, const char *reason);
-unsigned csv_disk_path_timeout(struct disk_dev *d);
 /* For how long the oldest request in the kernel, or the thread, has waited, ms. */
 uint64_t csv_disk_silence(struct disk_dev *d);
 /* Waits for a signal, at most `ms`. With the lock held. */

@@ -62,14 +62,14 @@ static bool is_path_error(enum csv_err err)
 /* True: the request is held and the way back asked for. Lock held. */
 static bool hold_for_check(struct disk_dev *d, struct disk_req *req, enum csv_err err)
 {
-	if (err == CSV_CONFLICT && d->has_guard) {
+	if (err == CSV_CONFLICT && d->guard.has_owner) {
 		if (!d->conflict_ms)
 			d->conflict_ms = csv_disk_now();
 		d->conflicted = req->refused = true;
 		csv_disk_want_check(d, "reservation conflict");
 	} else if (is_path_error(err)) {
 		csv_disk_want_check(d, "no path to the LUN");
-	} else if (err == CSV_IO && d->has_guard && ++req->errors < DISK_IO_TRIES) {
+	} else if (err == CSV_IO && d->guard.has_owner && ++req->errors < DISK_IO_TRIES) {
 		csv_disk_want_check(d, "an I/O error, of the path perhaps");
 	} else {
 		return false;
@@ -99,8 +99,9 @@ static void io_done(struct csv_io *io, enum csv_err err)
 		csv_bdev_generation_bump(&d->dev);
 	if (err != CSV_CONFLICT && (req->refused || (err == CSV_OK && io->op == CSV_IO_WRITE)))
 		d->conflict_ms = d->checks = 0;
-	later = err == CSV_OK && is_flush(req) && d->cached && d->key && !(io->op == CSV_IO_WRITE && d->dev.geo.fua);
-	if (csv_disk_dead(d, &dead)) {
+	later =
+	    err == CSV_OK && is_flush(req) && d->cached && d->guard.key && !(io->op == CSV_IO_WRITE && d->dev.geo.fua);
+	if (csv_guard_dead(&d->guard, &dead)) {
 		err = err != CSV_OK || later ? dead : CSV_OK;
 		later = false;
 	} else if (later) {
@@ -153,7 +154,7 @@ void csv_disk_submit(struct csv_bdev *dev, struct csv_io *io)
 	csv_list_init(&req->link);
 	csv_bdev_count(dev, io);
 	pthread_mutex_lock(&d->lock);
-	if (csv_disk_dead(d, &err)) {
+	if (csv_guard_dead(&d->guard, &err)) {
 		pthread_mutex_unlock(&d->lock);
 		csv_disk_finish(req, err);
 		return;
@@ -170,7 +171,7 @@ void csv_disk_send_held(struct disk_dev *d)
 	enum csv_err err;
 
 	pthread_mutex_lock(&d->lock);
-	while (gate_open(d) && !csv_disk_dead(d, &err) && !csv_list_empty(&d->held)) {
+	while (gate_open(d) && !csv_guard_dead(&d->guard, &err) && !csv_list_empty(&d->held)) {
 		struct disk_req *req = csv_list_entry(d->held.next, struct disk_req, link);
 
 		csv_list_del(&req->link);

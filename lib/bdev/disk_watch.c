@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The state of the way to a kernel's disk, and who sees to it that "failed" comes in time.
+ * Who sees to it that "failed" comes in time on the way to a kernel's disk.
  *
  * What the kernel has comes back when the kernel wants it to: never, with multipath's queue_if_no_path.  That is true
  * of SCSI commands and of reads of the slot block, too, on which the device's thread waits (disk_guard.c).  So the path
@@ -11,52 +11,6 @@
 #include "lib/bdev/disk_impl.h"
 
 #define TICK_MS 1000
-
-bool csv_disk_dead(const struct disk_dev *d, enum csv_err *err)
-{
-	*err = d->state == CSV_PATH_FENCED ? CSV_FENCED : CSV_UNREACH;
-	return d->state == CSV_PATH_FENCED || d->state == CSV_PATH_FAILED;
-}
-
-void csv_disk_set_state(struct disk_dev *d, enum csv_path_state state, const char *reason)
-{
-	enum csv_err err;
-	bool tell;
-
-	pthread_mutex_lock(&d->guard_lock);
-	pthread_mutex_lock(&d->lock);
-	if (csv_disk_dead(d, &err))
-		state = d->state;
-	tell = d->state != state && d->has_guard && d->guard.state;
-	d->state = state;
-	pthread_cond_broadcast(&d->changed);
-	pthread_mutex_unlock(&d->lock);
-	if (tell)
-		d->guard.state(d->guard.arg, state, reason);
-	pthread_mutex_unlock(&d->guard_lock);
-}
-
-void csv_disk_die(struct disk_dev *d, enum csv_path_state state, const char *reason)
-{
-	enum csv_err err;
-
-	/* State first: who gets CSV_FENCED finds the reason there. */
-	csv_disk_set_state(d, state, reason);
-	pthread_mutex_lock(&d->lock);
-	csv_disk_dead(d, &err);
-	pthread_mutex_unlock(&d->lock);
-	csv_disk_fail_all(d, err);
-}
-
-unsigned csv_disk_path_timeout(struct disk_dev *d)
-{
-	unsigned ms;
-
-	pthread_mutex_lock(&d->lock);
-	ms = d->has_guard && d->guard.path_timeout_ms ? d->guard.path_timeout_ms : DISK_PATH_MS;
-	pthread_mutex_unlock(&d->lock);
-	return ms;
-}
 
 void csv_disk_wait(struct disk_dev *d, pthread_cond_t *what, unsigned ms)
 {
@@ -88,10 +42,10 @@ static void look(struct disk_dev *d)
 {
 	uint64_t silence = csv_disk_silence(d);
 
-	if (silence > csv_disk_path_timeout(d))
-		csv_disk_die(d, CSV_PATH_FAILED, "the LUN did not answer within the path time-out");
+	if (silence > csv_guard_timeout(&d->guard))
+		csv_guard_fail(&d->guard, "the LUN did not answer within the path time-out");
 	else if (silence > DISK_STALL_MS)
-		csv_disk_set_state(d, CSV_PATH_PAUSED, "the LUN does not answer");
+		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, "the LUN does not answer");
 }
 
 void *csv_disk_watch(void *arg)

@@ -85,7 +85,7 @@ void csv_iscsi_note_events(struct iscsi_dev *d, const struct csv_scsi_rule *rule
 		csv_bdev_generation_bump(&d->dev);
 	if (rule->events & CSV_LUN_CLEARED)
 		d->cleared_ms = csv_iscsi_now();
-	if ((rule->events & CSV_LUN_CHECK_KEY) && !d->check && csv_iscsi_guarded(d)) {
+	if ((rule->events & CSV_LUN_CHECK_KEY) && !d->check && csv_guard_has_owner(&d->guard)) {
 		d->check = true;
 		snprintf(d->reason, sizeof(d->reason), "%s", rule->text);
 	}

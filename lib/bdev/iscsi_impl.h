@@ -11,7 +11,7 @@
  *   iscsi_probe.c    size and abilities of the LUN
  *   iscsi_io.c       requests, split into commands; their ends and retries
  *   iscsi_pr.c       the SCSI port: single commands for pr.c, and what other threads ask for
- *   iscsi_guard.c    the way back after a loss or conflict (F2), path states
+ *   iscsi_guard.c    the way back after a loss or conflict (F2), as guard.c decides it
  *
  * Everything but the part of struct iscsi_dev marked `shared` belongs to the thread.
  * The thread may wait for a command of its own inside csv_iscsi_call(), which goes on
@@ -27,6 +27,7 @@
 #include <pthread.h>
 
 #include "lib/bdev/bdev_impl.h"
+#include "lib/bdev/guard.h"
 #include "lib/list.h"
 #include "lib/scsi/scsi.h"
 
@@ -38,7 +39,6 @@
 #define ISCSI_SILENCE_MIN_MS 4000     /* sooner if the path time-out is short, but never before this */
 #define ISCSI_OPEN_MS 10000           /* bound of an open */
 #define ISCSI_LOGIN_MS 5000           /* bound of one attempt to log in */
-#define ISCSI_PATH_MS 30000           /* path time-out without a guard */
 #define ISCSI_SETTLE_MS 500           /* see csv_iscsi_come_back() */
 
 struct iscsi_lun_name {
@@ -129,9 +129,7 @@ struct iscsi_dev {
 	bool opened;                /* the open has ended: */
 	enum csv_err open_err;
 	struct csv_why open_why;
-	pthread_mutex_t guard_lock; /* recursive; held while a call-back of the guard runs */
-	struct csv_bdev_guard guard;
-	bool has_guard, had_guard;
+	struct csv_guard guard;     /* only the thread sets its state */
 
 	/* the thread's */
 	struct iscsi_context *ctx;  /* NULL: no session, no attempt */
@@ -156,9 +154,7 @@ struct iscsi_dev {
 	bool login_done;
 	int login_status;
 	char login_error[160];
-	enum csv_path_state state;
 	struct csv_scsi_port port;
-	bool registered;            /* pr_register() gave a key: no way back without a guard */
 	struct csv_list queue, retry, inflight;
 	unsigned ninflight;
 	uint32_t max_transfer;      /* bytes */
@@ -246,7 +242,7 @@ bool csv_iscsi_pr_run(struct iscsi_dev *d, struct iscsi_ctl *ctl);
 void csv_iscsi_port_init(struct iscsi_dev *d);
 
 /* ---- iscsi_guard.c ---- */
-bool csv_iscsi_guarded(struct iscsi_dev *d);
+extern const struct csv_guard_ops csv_iscsi_guard_ops;
 /* How long the target may be silent before its session is given up, ms. */
 unsigned csv_iscsi_patience(struct iscsi_dev *d);
 /* How long a command is sent again while the target is busy, ms. */
@@ -255,7 +251,5 @@ void csv_iscsi_come_back(struct iscsi_dev *d);
 /* Ends the session with a portal that cannot serve the LUN (leave_ms). */
 void csv_iscsi_leave(struct iscsi_dev *d);
 void csv_iscsi_check(struct iscsi_dev *d);
-/* True once the device is FAILED or FENCED: *err is what requests get. */
-bool csv_iscsi_dead(struct iscsi_dev *d, enum csv_err *err);
 
 #endif

@@ -256,7 +256,7 @@ static void conflict(struct iscsi_cmd *cmd)
 {
 	struct iscsi_dev *d = cmd->d;
 
-	if (!csv_iscsi_guarded(d)) {
+	if (!csv_guard_has_owner(&d->guard)) {
 		cmd_end(cmd, CSV_CONFLICT);
 		return;
 	}

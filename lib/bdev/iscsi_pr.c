@@ -116,7 +116,7 @@ bool csv_iscsi_pr_run(struct iscsi_dev *d, struct iscsi_ctl *ctl)
 	case ISCSI_CTL_REGISTER:
 		ctl->err = csv_pr_register(&d->port, ctl->key);
 		if (ctl->err == CSV_OK)
-			d->registered = ctl->key != 0;
+			csv_guard_note_key(&d->guard, ctl->key);
 		break;
 	case ISCSI_CTL_RESERVE:
 		ctl->err = csv_pr_reserve(&d->port, ctl->key, ctl->type);

@@ -1,0 +1,323 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Recovery of the path after a lost session or a reservation conflict (F2).
+ *
+ *  1. The back end sends no more requests.
+ *  2. It waits until each of its commands has been answered or has lost its session, and until a path answers.
+ *  3. The guard reads the slot block, and the owner judges it.
+ *  4. The guard ends any old session that may still execute writes, and registers the key.
+ *  5. It reads the slot block again, and the owner judges it again.
+ *  6. The back end resends the requests that it holds.
+ *
+ * Why no write passes after a fence: a recoverer marks the slot before it preempts the key (F5).  If its PREEMPT comes
+ * after step 4, it removes the new registration, and the target refuses the writes.  If it comes before step 4, the
+ * mark is there by step 5, and step 6 never runs.  Between steps 2 and 6 no write is on its way.  Step 3 keeps a node
+ * that is already fenced from registering at all.
+ *
+ * iscsi_guard.c and disk_guard.c do steps 1, 2 and 6 for their transports.
+ */
+#include "lib/bdev/guard.h"
+
+#include <stdlib.h>
+
+#include "csv/limits.h"
+#include "lib/invariant.h"
+
+/* ---- decisions ---- */
+
+enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_resend, bool refused_too_long,
+				     const char **reason)
+{
+	*reason = NULL;
+	switch (outcome) {
+	case CSV_GUARD_VERIFIED:
+		if (!may_resend)
+			return CSV_PATH_FAILED;
+		if (!refused_too_long)
+			return CSV_PATH_ONLINE;
+		*reason = CSV_GUARD_REFUSED;
+		return CSV_PATH_FAILED;
+	case CSV_GUARD_FENCED:
+		*reason = "this node's slot is fenced";
+		return CSV_PATH_FENCED;
+	case CSV_GUARD_OTHER_LUN:
+		*reason = "another LUN answers under this name";
+		return CSV_PATH_FAILED;
+	case CSV_GUARD_UNSURE:
+	case CSV_GUARD_LOST:
+		break;
+	}
+	return CSV_PATH_PAUSED;
+}
+
+/* A third of the timeout is always left for the attempts, however late the loss was noticed. */
+uint64_t csv_guard_deadline(uint64_t since, uint64_t now, unsigned timeout_ms)
+{
+	uint64_t end = since + timeout_ms, least = now + timeout_ms / 3;
+
+	return end > least ? end : least;
+}
+
+unsigned csv_guard_next_backoff(unsigned ms)
+{
+	return ms * 2 < CSV_GUARD_BACKOFF_MAX_MS ? ms * 2 : CSV_GUARD_BACKOFF_MAX_MS;
+}
+
+unsigned csv_guard_conflict_pause(unsigned checks)
+{
+	return checks ? CSV_GUARD_BACKOFF_MIN_MS << (checks < 5 ? checks : 5) : 0;
+}
+
+bool csv_guard_refused_too_long(unsigned checks, uint64_t conflict_ms, uint64_t now, unsigned timeout_ms)
+{
+	return checks > 0 && conflict_ms && now - conflict_ms >= timeout_ms;
+}
+
+/* A device that has failed requests cannot know what its owner did about them, so it never comes back. */
+static bool is_final(enum csv_path_state state)
+{
+	return state == CSV_PATH_FAILED || state == CSV_PATH_FENCED;
+}
+
+bool csv_guard_dead(const struct csv_guard *g, enum csv_err *err)
+{
+	*err = g->state == CSV_PATH_FENCED ? CSV_FENCED : CSV_UNREACH;
+	return is_final(g->state);
+}
+
+const char *csv_guard_violation(const struct csv_guard *g, enum csv_path_state before)
+{
+	if ((unsigned)g->state > CSV_PATH_FENCED)
+		return "a path is online, paused, failed or fenced";
+	if (is_final(before) && g->state != before)
+		return "a failed or fenced path keeps its state";
+	if (g->state == CSV_PATH_FENCED && !g->slot_fenced)
+		return "only the slot decides that a path is fenced (F2)";
+	if (g->slot_fenced && g->state == CSV_PATH_ONLINE && before != CSV_PATH_ONLINE)
+		return "a path does not come back after its slot was found fenced (F2)";
+	if ((g->has_owner || g->slot_fenced) && !g->had_owner)
+		return "a path remembers that it had an owner";
+	return NULL;
+}
+
+/* ---- the owner ---- */
+
+void csv_guard_init(struct csv_guard *g, struct csv_bdev *dev, const struct csv_guard_ops *ops, pthread_mutex_t *lock,
+		    pthread_cond_t *changed)
+{
+	pthread_mutexattr_t recursive;
+
+	*g = (struct csv_guard){ .dev = dev, .ops = ops, .lock = lock, .changed = changed, .state = CSV_PATH_ONLINE };
+	/* A callback may change the owner. */
+	pthread_mutexattr_init(&recursive);
+	pthread_mutexattr_settype(&recursive, PTHREAD_MUTEX_RECURSIVE);
+	pthread_mutex_init(&g->callbacks, &recursive);
+	pthread_mutexattr_destroy(&recursive);
+}
+
+void csv_guard_destroy(struct csv_guard *g)
+{
+	pthread_mutex_destroy(&g->callbacks);
+}
+
+void csv_guard_set_owner(struct csv_guard *g, const struct csv_bdev_guard *owner)
+{
+	pthread_mutex_lock(&g->callbacks);
+	pthread_mutex_lock(g->lock);
+	g->has_owner = owner != NULL;
+	g->had_owner |= owner != NULL;
+	if (owner)
+		g->owner = *owner;
+	CSV_ASSERT_NO(csv_guard_violation(g, g->state));
+	pthread_mutex_unlock(g->lock);
+	pthread_mutex_unlock(&g->callbacks);
+}
+
+bool csv_guard_has_owner(struct csv_guard *g)
+{
+	bool has;
+
+	pthread_mutex_lock(g->lock);
+	has = g->has_owner;
+	pthread_mutex_unlock(g->lock);
+	return has;
+}
+
+/* The last owner, even if it has been removed. */
+static struct csv_bdev_guard last_owner(struct csv_guard *g)
+{
+	struct csv_bdev_guard owner;
+
+	pthread_mutex_lock(g->lock);
+	owner = g->owner;
+	pthread_mutex_unlock(g->lock);
+	return owner;
+}
+
+uint64_t csv_guard_owner_key(struct csv_guard *g)
+{
+	return last_owner(g).pr_key;
+}
+
+void csv_guard_note_key(struct csv_guard *g, uint64_t key)
+{
+	pthread_mutex_lock(g->lock);
+	g->key = key;
+	pthread_mutex_unlock(g->lock);
+}
+
+unsigned csv_guard_timeout(struct csv_guard *g)
+{
+	unsigned ms;
+
+	pthread_mutex_lock(g->lock);
+	ms = g->has_owner && g->owner.path_timeout_ms ? g->owner.path_timeout_ms : CSV_GUARD_NO_OWNER_MS;
+	pthread_mutex_unlock(g->lock);
+	return ms;
+}
+
+/*
+ * A device that has no key and never had an owner belongs to a tool, which is alone on the volume and may resend. After
+ * an unmount has removed the owner, other nodes may own the blocks.  A mounter that has a key but is no owner yet may
+ * have lost its turn, and no slot can tell it so.
+ */
+bool csv_guard_may_resend(struct csv_guard *g)
+{
+	bool may;
+
+	pthread_mutex_lock(g->lock);
+	may = g->has_owner || (!g->had_owner && !g->key);
+	pthread_mutex_unlock(g->lock);
+	return may;
+}
+
+/* ---- the state of the path ---- */
+
+void csv_guard_set_state(struct csv_guard *g, enum csv_path_state state, const char *reason)
+{
+	enum csv_path_state before;
+	bool changed;
+
+	pthread_mutex_lock(&g->callbacks);
+	pthread_mutex_lock(g->lock);
+	before = g->state;
+	changed = !is_final(before) && state != before;
+	if (changed)
+		g->state = state;
+	CSV_ASSERT_NO(csv_guard_violation(g, before));
+	pthread_cond_broadcast(g->changed);
+	pthread_mutex_unlock(g->lock);
+	if (changed && g->has_owner && g->owner.state)
+		g->owner.state(g->owner.arg, state, reason);
+	pthread_mutex_unlock(&g->callbacks);
+}
+
+/* The owner hears of the state first, so that a caller whose request fails finds the reason there. */
+static void end_path(struct csv_guard *g, enum csv_path_state state, const char *reason)
+{
+	enum csv_err err;
+
+	if (g->ops->stop)
+		g->ops->stop(g->dev, state);
+	csv_guard_set_state(g, state, reason);
+	pthread_mutex_lock(g->lock);
+	csv_guard_dead(g, &err);
+	pthread_mutex_unlock(g->lock);
+	g->ops->fail_all(g->dev, err);
+}
+
+void csv_guard_fail(struct csv_guard *g, const char *reason)
+{
+	end_path(g, CSV_PATH_FAILED, reason);
+}
+
+bool csv_guard_give_up_if_ownerless(struct csv_guard *g)
+{
+	if (csv_guard_may_resend(g))
+		return false;
+	csv_guard_fail(g, g->ops->lost_without_owner);
+	return true;
+}
+
+enum csv_path_state csv_guard_settle(struct csv_guard *g, enum csv_guard_outcome outcome, bool may_resend,
+				     bool refused_too_long)
+{
+	const char *reason;
+	enum csv_path_state state = csv_guard_decide(outcome, may_resend, refused_too_long, &reason);
+
+	/* Step 4 may have registered the key, and a fenced host must not leave it for others to preempt. */
+	if (state == CSV_PATH_FENCED)
+		g->ops->unregister(g->dev);
+	if (is_final(state))
+		end_path(g, state, reason ? reason : g->ops->lost_without_owner);
+	return state;
+}
+
+/* ---- steps 3 to 5 ---- */
+
+static enum csv_guard_outcome outcome_of(enum csv_err err)
+{
+	if (err == CSV_OK)
+		return CSV_GUARD_VERIFIED;
+	return err == CSV_UNREACH ? CSV_GUARD_LOST : CSV_GUARD_UNSURE;
+}
+
+/* Steps 3 and 5. */
+static enum csv_guard_outcome check_slot(struct csv_guard *g, void *block)
+{
+	enum csv_err err = g->ops->read_block(g->dev, last_owner(g).slot_block, block);
+	enum csv_slot_verdict verdict = CSV_VERDICT_UNSURE;
+
+	if (err != CSV_OK)
+		return outcome_of(err);
+	pthread_mutex_lock(&g->callbacks);
+	if (g->has_owner)
+		verdict = g->owner.judge(g->owner.arg, block);
+	pthread_mutex_unlock(&g->callbacks);
+	if (verdict != CSV_VERDICT_FENCED)
+		return verdict == CSV_VERDICT_ALIVE ? CSV_GUARD_VERIFIED : CSV_GUARD_UNSURE;
+	pthread_mutex_lock(g->lock);
+	g->slot_fenced = true;
+	pthread_mutex_unlock(g->lock);
+	return CSV_GUARD_FENCED;
+}
+
+static bool has_old_session(struct csv_guard *g)
+{
+	return g->ops->has_old_session && g->ops->has_old_session(g->dev);
+}
+
+/* Step 4.  A target that has lost all keys has lost the reservation too (F1), so the guard takes that again. */
+static enum csv_guard_outcome register_again(struct csv_guard *g)
+{
+	uint64_t key = csv_guard_owner_key(g);
+	enum csv_err err = has_old_session(g) ? g->ops->end_old_session(g->dev, key) : CSV_OK;
+
+	if (err != CSV_OK)
+		return outcome_of(err);
+	err = g->ops->register_key(g->dev, key);
+	if (err == CSV_OK)
+		err = g->ops->reserve_again(g->dev, key);
+	/* Another host has a reservation of another type.  The writes will show whether it admits this host. */
+	return outcome_of(err == CSV_CONFLICT ? CSV_OK : err);
+}
+
+enum csv_guard_outcome csv_guard_verify(struct csv_guard *g)
+{
+	enum csv_guard_outcome outcome;
+	void *block;
+
+	/* Without an owner's key the guard cannot end an old session, so only a login at the same portal will do. */
+	if (!csv_guard_has_owner(g))
+		return has_old_session(g) ? CSV_GUARD_UNSURE : CSV_GUARD_VERIFIED;
+	block = aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE);
+	if (!block)
+		return CSV_GUARD_UNSURE;
+	outcome = check_slot(g, block);
+	if (outcome == CSV_GUARD_VERIFIED)
+		outcome = register_again(g);
+	if (outcome == CSV_GUARD_VERIFIED)
+		outcome = check_slot(g, block);
+	free(block);
+	return outcome;
+}

@@ -1,0 +1,109 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The LUN guard: the decisions of rule F2 and the state of the path, for every back end.  guard.c has the steps and the
+ * proof.  A back end supplies the commands (struct csv_guard_ops), holds and resends its requests, and does the waiting.
+ */
+#ifndef CSV_LIB_BDEV_GUARD_H
+#define CSV_LIB_BDEV_GUARD_H
+
+#include "lib/bdev/bdev.h"
+
+#define CSV_GUARD_NO_OWNER_MS 30000u /* the path timeout if no owner gives one */
+#define CSV_GUARD_BACKOFF_MIN_MS 100u
+#define CSV_GUARD_BACKOFF_MAX_MS 2000u
+#define CSV_GUARD_REFUSED "the LUN refuses this host's writes though it is registered"
+
+/* The result of one attempt to recover the path. */
+enum csv_guard_outcome {
+	CSV_GUARD_VERIFIED,  /* the slot is live and the key is registered, or the device has no owner */
+	CSV_GUARD_FENCED,    /* the slot says that this mount is fenced */
+	CSV_GUARD_OTHER_LUN, /* another LUN answers under this name */
+	CSV_GUARD_UNSURE,    /* the LUN answers, but a step failed */
+	CSV_GUARD_LOST,      /* the LUN does not answer on this path */
+};
+
+/*
+ * The transport's steps.  The guard calls them without its own locks.  UNREACH means that the path is lost.  Only the
+ * members that are marked optional may be NULL.
+ */
+struct csv_guard_ops {
+	/* Reads one 4096-byte block, while the device's requests stay held. */
+	enum csv_err (*read_block)(struct csv_bdev *dev, uint64_t block, void *buf);
+	/* Optional: whether an earlier session may still execute writes.  end_old_session() then aborts them. */
+	bool (*has_old_session)(struct csv_bdev *dev);
+	enum csv_err (*end_old_session)(struct csv_bdev *dev, uint64_t key);
+	enum csv_err (*register_key)(struct csv_bdev *dev, uint64_t key);
+	/* Takes the reservation that this device had, if it had one. */
+	enum csv_err (*reserve_again)(struct csv_bdev *dev, uint64_t key);
+	void (*unregister)(struct csv_bdev *dev);
+	/* Optional: runs before the owner hears of the final state FAILED or FENCED. */
+	void (*stop)(struct csv_bdev *dev, enum csv_path_state state);
+	/* Ends all held requests with err. */
+	void (*fail_all)(struct csv_bdev *dev, enum csv_err err);
+	const char *lost_without_owner; /* the reason that csv_guard_give_up_if_ownerless() gives */
+};
+
+/* Part of a back end's device.  Lock order: `callbacks`, then `lock`. */
+struct csv_guard {
+	struct csv_bdev *dev;
+	const struct csv_guard_ops *ops;
+	pthread_mutex_t callbacks;   /* recursive; held while a callback of the owner runs */
+	pthread_cond_t *changed;     /* the device's; broadcast whenever the state is set */
+	pthread_mutex_t *lock;       /* the device's; covers all below */
+	enum csv_path_state state;
+	struct csv_bdev_guard owner; /* the mount; changed only with `callbacks` held too */
+	bool has_owner, had_owner;
+	bool slot_fenced;            /* the owner has judged its slot to be fenced */
+	uint64_t key;                /* from the last successful pr_register(); 0: not registered */
+};
+
+/* ---- Decisions.  These take no lock and do no I/O.  Times are milliseconds of the monotonic clock. ---- */
+
+/*
+ * The state that an attempt leads to.  ONLINE: resend the held requests.  PAUSED: try again.  For FAILED and FENCED,
+ * *reason says why; NULL stands for the transport's lost_without_owner.
+ */
+enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_resend, bool refused_too_long,
+				     const char **reason);
+/* When to give up a path that was lost at `since`. */
+uint64_t csv_guard_deadline(uint64_t since, uint64_t now, unsigned timeout_ms);
+/* The pause that follows one of `ms` between two attempts.  The first is CSV_GUARD_BACKOFF_MIN_MS. */
+unsigned csv_guard_next_backoff(unsigned ms);
+/*
+ * For conflicts that come back.  `checks` is the number of slot checks since the first conflict, which came at
+ * `conflict_ms` (0: a write has succeeded since).  These give the pause before the next check, and whether it is the last.
+ */
+unsigned csv_guard_conflict_pause(unsigned checks);
+bool csv_guard_refused_too_long(unsigned checks, uint64_t conflict_ms, uint64_t now, unsigned timeout_ms);
+/* True if the state is final; requests then get *err.  The caller holds `lock`, or is the only thread that sets the state. */
+bool csv_guard_dead(const struct csv_guard *g, enum csv_err *err);
+/* The invariant checker (lib/invariant.h) for a guard whose previous state was `before`.  The caller holds `lock`. */
+const char *csv_guard_violation(const struct csv_guard *g, enum csv_path_state before);
+
+/* ---- The caller of these does not hold `lock`. ---- */
+
+void csv_guard_init(struct csv_guard *g, struct csv_bdev *dev, const struct csv_guard_ops *ops, pthread_mutex_t *lock,
+		    pthread_cond_t *changed);
+void csv_guard_destroy(struct csv_guard *g);
+/* Copies *owner; NULL removes it.  After this returns, no callback of the previous owner runs in another thread. */
+void csv_guard_set_owner(struct csv_guard *g, const struct csv_bdev_guard *owner);
+bool csv_guard_has_owner(struct csv_guard *g);
+uint64_t csv_guard_owner_key(struct csv_guard *g);
+void csv_guard_note_key(struct csv_guard *g, uint64_t key);
+unsigned csv_guard_timeout(struct csv_guard *g); /* the path timeout, ms */
+/* Whether held requests may be sent again once the path is back. */
+bool csv_guard_may_resend(struct csv_guard *g);
+
+/* Sets the state and tells the owner if it has changed.  FAILED and FENCED are final. */
+void csv_guard_set_state(struct csv_guard *g, enum csv_path_state state, const char *reason);
+/* Sets FAILED and fails all held requests. */
+void csv_guard_fail(struct csv_guard *g, const char *reason);
+/* Fails the device and returns true if it may not resend. */
+bool csv_guard_give_up_if_ownerless(struct csv_guard *g);
+/* Steps 3 to 5.  The caller has done steps 1 and 2. */
+enum csv_guard_outcome csv_guard_verify(struct csv_guard *g);
+/* Returns what csv_guard_decide() says, and carries out FAILED and FENCED.  After ONLINE the caller does step 6. */
+enum csv_path_state csv_guard_settle(struct csv_guard *g, enum csv_guard_outcome outcome, bool may_resend,
+				     bool refused_too_long);
+
+#endif
