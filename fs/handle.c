@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "fs/handle.h"
 
+#include <fcntl.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <time.h>
 
+#include "lib/invariant.h"
 #include "lib/log.h"
 
 #define BUCKETS 1024u
@@ -16,6 +18,35 @@ struct csv_handles {
 	unsigned count;
 	struct csv_list bucket[BUCKETS];
 };
+
+/*
+ * The table checks a handle when it is added or removed, and after each callback.  No rule names `lease`: a close
+ * changes it without the table's lock, and a handoff may give a share to an idle handle.
+ */
+const char *csv_handle_violation(const struct csv_handle *h)
+{
+	bool writes_image = h->writable && h->image;
+
+	if (!h->id || !h->file)
+		return "an open handle has a number and a file";
+	if (h->writable != ((h->flags & O_ACCMODE) != O_RDONLY))
+		return "a handle is writable exactly if it was opened for writing";
+	if (h->revoked && !writes_image)
+		return "a handoff revokes only write handles of images (H5)";
+	if (h->trace_first && !writes_image)
+		return "only a write handle of an image reports the first write after a handoff";
+	if (h->idle && !h->writable)
+		return "only a write handle becomes idle";
+	if (h->closing && !h->image)
+		return "only the handle of an image is marked as closing";
+	return NULL;
+}
+
+static void visit(struct csv_handle *h, void (*fn)(void *arg, struct csv_handle *h), void *arg)
+{
+	fn(arg, h);
+	CSV_ASSERT_NO(csv_handle_violation(h));
+}
 
 enum csv_err csv_handles_new(struct csv_handles **out)
 {
@@ -42,6 +73,7 @@ void csv_handle_add(struct csv_handles *t, struct csv_handle *h)
 {
 	pthread_mutex_lock(&t->lock);
 	h->id = ++t->last;
+	CSV_ASSERT_NO(csv_handle_violation(h));
 	t->count++;
 	csv_list_push_back(&t->bucket[h->id % BUCKETS], &h->link);
 	pthread_mutex_unlock(&t->lock);
@@ -73,6 +105,7 @@ struct csv_handle *csv_handle_find(struct csv_handles *t, uint64_t id)
 void csv_handle_del(struct csv_handles *t, struct csv_handle *h)
 {
 	pthread_mutex_lock(&t->lock);
+	CSV_ASSERT_NO(csv_handle_violation(h));
 	csv_list_del(&h->link);
 	t->count--;
 	pthread_mutex_unlock(&t->lock);
@@ -95,7 +128,7 @@ void csv_handle_each(struct csv_handles *t, void (*fn)(void *arg, struct csv_han
 	pthread_mutex_lock(&t->lock);
 	for (unsigned i = 0; i < BUCKETS; i++)
 		csv_list_for_each_safe(pos, tmp, &t->bucket[i])
-			fn(arg, csv_list_entry(pos, struct csv_handle, link));
+			visit(csv_list_entry(pos, struct csv_handle, link), fn, arg);
 	pthread_mutex_unlock(&t->lock);
 }
 
@@ -103,7 +136,7 @@ void csv_handle_with(struct csv_handles *t, struct csv_handle *h, void (*fn)(voi
 		     void *arg)
 {
 	pthread_mutex_lock(&t->lock);
-	fn(arg, h);
+	visit(h, fn, arg);
 	pthread_mutex_unlock(&t->lock);
 }
 

@@ -43,6 +43,9 @@ struct csv_handle {
 	bool closing;                   /* it brings none any more; under the table's lock */
 };
 
+/* The invariant checker (lib/invariant.h). The caller holds the table's lock. */
+const char *csv_handle_violation(const struct csv_handle *h);
+
 struct csv_handles;
 enum csv_err csv_handles_new(struct csv_handles **t);
 void csv_handles_free(struct csv_handles *t);

@@ -295,6 +295,7 @@ static enum csv_err taken(struct lease_image *im, enum csv_err err, struct csv_l
 		im->state = LEASE_HELD;
 		im->shares = 1;
 		ref->im = im;
+		CSV_ASSERT_NO(csv_lease_violation(im));
 	}
 	pthread_mutex_unlock(&ls->mutex);
 	return err;
@@ -317,6 +318,7 @@ static enum csv_err look(struct csv_leases *ls, struct csv_op *op, struct csv_ir
 			return refuse(ls, &im->l, vm, why);
 		im->shares++;
 		ref->im = im;
+		CSV_ASSERT_NO(csv_lease_violation(im));
 		return CSV_OK;
 	}
 	if (!im) {
@@ -325,6 +327,7 @@ static enum csv_err look(struct csv_leases *ls, struct csv_op *op, struct csv_ir
 			return CSV_NOMEM;
 		im->state = LEASE_TAKING;
 		im->owner = op;
+		CSV_ASSERT_NO(csv_lease_violation(im));
 	}
 	*mine = im;
 	return CSV_INTERNAL;

@@ -235,10 +235,13 @@ static bool drop_share(struct lease_image *im, struct csv_op *op)
 	if (im->state == LEASE_HELD && im->shares == 1) {
 		im->state = LEASE_GIVING;
 		im->owner = op;
+		CSV_ASSERT_NO(csv_lease_violation(im));
 		return true;
 	}
 	if (--im->shares == 0)
 		csv_lease_image_free(im);
+	else
+		CSV_ASSERT_NO(csv_lease_violation(im));
 	return false;
 }
 

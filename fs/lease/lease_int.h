@@ -4,6 +4,7 @@
 #define CSV_LOCK_LEASE_INT_H
 
 #include "fs/lease/lease.h"
+#include "lib/invariant.h"
 
 enum lease_state {
 	LEASE_TAKING, /* owner takes it */
@@ -22,7 +23,7 @@ struct lun_watch {
 /*
  * The lease of one image as this mount has it, from the first open to the last close.
  * TAKING and GIVING belong to one operation (owner) and its fields to that alone; all
- * else is covered by csv_leases.mutex.  HELD has at least one share.
+ * else is covered by csv_leases.mutex.  invariants.c states what always holds.
  */
 struct lease_image {
 	struct csv_list link;
@@ -74,6 +75,8 @@ static inline struct csv_res lease_res(const struct lease_image *im)
 {
 	return csv_res(CSV_RES_LEASE, im->image.ino);
 }
+/* invariants.c; with the mutex. */
+const char *csv_lease_violation(const struct lease_image *im);
 /* By inode; one that is GONE is not found. */
 struct lease_image *csv_lease_find(struct csv_leases *ls, uint64_t ino);
 struct lease_image *csv_lease_image_new(struct csv_leases *ls, struct csv_iref image);

@@ -20,6 +20,7 @@ void csv_lease_gone(struct csv_leases *ls, struct csv_iref image, const uint8_t 
 		csv_lun_forget(im);
 		im->times = false;
 		pinned = !im->late;
+		CSV_ASSERT_NO(csv_lease_violation(im));
 	}
 	pthread_mutex_unlock(&ls->mutex);
 	if (pinned)
@@ -85,6 +86,7 @@ enum csv_err csv_lease_again(struct csv_leases *ls, struct csv_op *op, const str
 		im->state = LEASE_HELD;
 		im->l = *l;
 		im->times = l->mtime.tv_sec != 0;
+		CSV_ASSERT_NO(csv_lease_violation(im));
 	}
 	pthread_mutex_unlock(&ls->mutex);
 	if (!shares) /* nobody here has the image open any more: the block must not go on naming us */
@@ -111,6 +113,7 @@ enum csv_err csv_lease_adopt(struct csv_leases *ls, struct csv_op *op, const str
 		im->shares = 1;
 		im->late = !op;
 		(*ref)->im = im;
+		CSV_ASSERT_NO(csv_lease_violation(im));
 	}
 	pthread_mutex_unlock(&ls->mutex);
 	if (err) {
@@ -136,6 +139,7 @@ void csv_lease_secure(struct csv_leases *ls, struct csv_op *op, const struct csv
 	memcpy(im->l.vm, vm, sizeof(vm));
 	im->times = l->mtime.tv_sec != 0;
 	im->late = false;
+	CSV_ASSERT_NO(csv_lease_violation(im));
 	pthread_mutex_unlock(&ls->mutex);
 }
 
@@ -164,6 +168,7 @@ enum csv_err csv_lease_share(struct csv_leases *ls, struct csv_iref image, const
 	if (im && im->state == LEASE_HELD && im->image.gen == image.gen && (!vm || !strcmp(vm, im->l.vm))) {
 		im->shares++;
 		(*ref)->im = im;
+		CSV_ASSERT_NO(csv_lease_violation(im));
 	}
 	pthread_mutex_unlock(&ls->mutex);
 	if ((*ref)->im)

@@ -109,6 +109,7 @@ void csv_lock_request(struct csv_lock *l, enum csv_mode mode, bool noqueue)
 	l->request++;
 	l->c->st.requests++;
 	csv_list_push_back(&l->c->send, &l->send);
+	CSV_ASSERT_NO(csv_lock_violation(l));
 }
 
 /* What others want can be given, as far as this node's long holds go; *target: the mode that remains. */
@@ -210,6 +211,7 @@ static void lock_kick(struct csv_lock *l)
 	}
 	if (!c->frozen && !c->out)
 		csv_lock_time_out(l);
+	CSV_ASSERT_NO(csv_lock_violation(l));
 	if (!lock_idle(l))
 		return;
 	if (l->mode == CSV_NL)

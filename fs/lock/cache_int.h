@@ -11,6 +11,7 @@
 #define CSV_LOCK_CACHE_INT_H
 
 #include "fs/lock/cache.h"
+#include "lib/invariant.h"
 
 #define LOCK_BUCKETS 8192u
 #define LOCK_LIMIT_DEFAULT 131072u
@@ -26,11 +27,7 @@ enum { LOCK_PR, LOCK_EX, LOCK_MODES };
 /* Whether open.I is kept for the directories that are open here (opendir.h). */
 enum dir_guard { GUARD_NONE, GUARD_WANTED, GUARD_PINNED, GUARD_FAILED };
 
-/*
- * Invariants: REQUESTING has mode NL.  holds and pins are covered by mode, DEMOTING: by target.  excl: holds[EX] == 1,
- * no other hold, no pin, no dirs.  guard: NONE without dirs; PINNED: one pin in PR.  A lock at NL, STABLE, without
- * references and dirs, is freed.
- */
+/* invariants.c states what always holds.  A lock at NL, STABLE, without references and dirs, is freed. */
 struct csv_lock {
 	struct csv_list hash;
 	struct csv_list lru;	 /* idle with a mode: oldest first */
@@ -117,6 +114,9 @@ void csv_lock_request(struct csv_lock *l, enum csv_mode mode, bool noqueue);
 enum csv_mode csv_lock_wanted(const struct csv_lock *l, bool *noqueue);
 /* True if others want it, its time is over and no pin keeps it: no new holds. */
 bool csv_lock_bast_due(struct csv_lock *l);
+
+/* invariants.c */
+const char *csv_lock_violation(const struct csv_lock *l);
 
 /* opendir.c */
 /* Whether inode.I may go to NL; else it is marked again as soon as open.I is here. */

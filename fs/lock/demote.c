@@ -78,9 +78,10 @@ static void demote_work(struct csv_work *work)
 
 void csv_lock_demote(struct csv_lock *l, enum csv_mode target)
 {
-	CSV_ASSERT(csv_lock_can_demote(l, target));
+	CSV_ASSERT(l->state == LOCK_STABLE);
 	l->state = LOCK_DEMOTING;
 	l->target = target;
+	CSV_ASSERT_NO(csv_lock_violation(l));
 	l->bast = CSV_NL; /* this is the answer; what comes from now on is news */
 	l->c->demoting++;
 	csv_list_del(&l->lru);

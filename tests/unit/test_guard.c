@@ -1,13 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The decisions that both LUN back ends share (F2), on a transport that only records what it is asked to do. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <string.h>
+#include "violation.h"
 
-#include <cmocka.h>
+#include <stdio.h>
 
 #include "lib/bdev/guard.h"
 
@@ -319,10 +314,8 @@ static void test_invariants(void **state)
 				       .has_owner = true,
 				       .had_owner = cases[i].had_owner,
 				       .slot_fenced = cases[i].slot_fenced };
-		const char *rule = csv_guard_violation(&g, cases[i].before);
 
-		if (cases[i].rule ? !rule || !strstr(rule, cases[i].rule) : rule != NULL)
-			fail_msg("case %zu: %s", i, rule ? rule : "accepted");
+		expect_rule(i, cases[i].rule, csv_guard_violation(&g, cases[i].before));
 	}
 }
 

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The invariants of one lock in the cache.  They hold whenever the cache's mutex is free, also after the volume is out.
+ *
+ * An exclusive hold does not rule out pins or further EX holds, because csv_hold_keep() and csv_locks_borrow() ignore
+ * it.
+ */
+#include "fs/lock/cache_int.h"
+
+const char *csv_lock_violation(const struct csv_lock *l)
+{
+	enum csv_mode kept = l->state == LOCK_DEMOTING ? l->target : l->mode;
+
+	if (l->state == LOCK_REQUESTING && l->mode != CSV_NL)
+		return "a lock is requested only from NL (L7)";
+	if (l->state == LOCK_DEMOTING && l->target != CSV_NL && (l->target != CSV_PR || l->mode != CSV_EX))
+		return "a lock goes down to NL, or from EX to PR";
+	if ((l->holds[LOCK_EX] || l->pins[LOCK_EX]) && kept != CSV_EX)
+		return "a lock with an EX hold or pin stays in EX";
+	if ((l->holds[LOCK_PR] || l->pins[LOCK_PR]) && kept == CSV_NL)
+		return "a lock with a PR hold or pin stays above NL";
+	if ((uint64_t)l->holds[LOCK_PR] + l->holds[LOCK_EX] > l->refs)
+		return "each hold has a reference to its lock";
+	if (!l->refs && !csv_list_empty(&l->waiters))
+		return "each waiting operation has a reference to its lock";
+	if (l->excl && (!l->holds[LOCK_EX] || l->holds[LOCK_PR] || l->dirs))
+		return "an exclusive hold is in EX, without readers or open directories";
+	if (l->guard != GUARD_NONE && !l->dirs)
+		return "only the lock of an open directory is guarded";
+	if (l->guard == GUARD_PINNED && !lock_pinned(l))
+		return "a guarded directory has its pin";
+	return NULL;
+}
