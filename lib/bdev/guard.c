@@ -12,7 +12,8 @@
  * Why no write passes after a fence: a recoverer marks the slot before it preempts the key (F5).  If its PREEMPT comes
  * after step 4, it removes the new registration, and the target refuses the writes.  If it comes before step 4, the
  * mark is there by step 5, and step 6 never runs.  Between steps 2 and 6 no write is on its way.  Step 3 keeps a node
- * that is already fenced from registering at all.
+ * that is already fenced from registering at all.  If an unmount removes the owner between steps 4 and 5, nobody can
+ * judge the slot, so the guard removes the key and fails the path.
  *
  * iscsi_guard.c and disk_guard.c do steps 1, 2 and 6 for their transports.
  */
@@ -42,6 +43,8 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 		return CSV_PATH_FENCED;
 	case CSV_GUARD_OTHER_LUN:
 		*reason = "another LUN answers under this name";
+		return CSV_PATH_FAILED;
+	case CSV_GUARD_ABANDONED:
 		return CSV_PATH_FAILED;
 	case CSV_GUARD_UNSURE:
 	case CSV_GUARD_LOST:
@@ -246,7 +249,7 @@ enum csv_path_state csv_guard_settle(struct csv_guard *g, enum csv_guard_outcome
 	enum csv_path_state state = csv_guard_decide(outcome, may_resend, refused_too_long, &reason);
 
 	/* Step 4 may have registered the key, and a fenced host must not leave it for others to preempt. */
-	if (state == CSV_PATH_FENCED)
+	if (state == CSV_PATH_FENCED || outcome == CSV_GUARD_ABANDONED)
 		g->ops->unregister(g->dev);
 	if (is_final(state))
 		end_path(g, state, reason ? reason : g->ops->lost_without_owner);
@@ -307,17 +310,24 @@ enum csv_guard_outcome csv_guard_verify(struct csv_guard *g)
 	enum csv_guard_outcome outcome;
 	void *block;
 
-	/* Without an owner's key the guard cannot end an old session, so only a login at the same portal will do. */
-	if (!csv_guard_has_owner(g))
+	if (!csv_guard_has_owner(g)) {
+		if (g->unconfirmed)
+			return CSV_GUARD_ABANDONED;
+		/* Without an owner's key the guard cannot end an old session, so only the same portal will do. */
 		return has_old_session(g) ? CSV_GUARD_UNSURE : CSV_GUARD_VERIFIED;
+	}
 	block = aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE);
 	if (!block)
 		return CSV_GUARD_UNSURE;
 	outcome = check_slot(g, block);
-	if (outcome == CSV_GUARD_VERIFIED)
+	if (outcome == CSV_GUARD_VERIFIED) {
+		g->unconfirmed = true;
 		outcome = register_again(g);
+	}
 	if (outcome == CSV_GUARD_VERIFIED)
 		outcome = check_slot(g, block);
+	if (outcome == CSV_GUARD_VERIFIED)
+		g->unconfirmed = false;
 	free(block);
 	return outcome;
 }

@@ -18,6 +18,7 @@ enum csv_guard_outcome {
 	CSV_GUARD_VERIFIED,  /* the slot is live and the key is registered, or the device has no owner */
 	CSV_GUARD_FENCED,    /* the slot says that this mount is fenced */
 	CSV_GUARD_OTHER_LUN, /* another LUN answers under this name */
+	CSV_GUARD_ABANDONED, /* the owner left after the key was registered again, and before it judged the slot */
 	CSV_GUARD_UNSURE,    /* the LUN answers, but a step failed */
 	CSV_GUARD_LOST,      /* the LUN does not answer on this path */
 };
@@ -54,6 +55,7 @@ struct csv_guard {
 	struct csv_bdev_guard owner; /* the mount; changed only with `callbacks` held too */
 	bool has_owner, had_owner;
 	bool slot_fenced;            /* the owner has judged its slot to be fenced */
+	bool unconfirmed;            /* step 4 has run, and step 5 has not yet found the slot live */
 	uint64_t key;                /* from the last successful pr_register(); 0: not registered */
 };
 

@@ -167,6 +167,20 @@ static void test_steps(void **state)
 	}
 }
 
+static void test_unconfirmed_key_is_removed(void **state)
+{
+	start((struct script){ .owner_leaves = true }, true);
+	assert_int_equal(csv_guard_verify(&t.g), CSV_GUARD_UNSURE);
+	assert_int_equal(csv_guard_verify(&t.g), CSV_GUARD_ABANDONED);
+	assert_int_equal(csv_guard_settle(&t.g, CSV_GUARD_ABANDONED, true, false), CSV_PATH_FAILED);
+	assert_string_equal(t.trace, "read register reserve read unregister stop UNREACH");
+
+	start((struct script){ 0 }, true);
+	assert_int_equal(csv_guard_verify(&t.g), CSV_GUARD_VERIFIED);
+	csv_guard_set_owner(&t.g, NULL);
+	assert_int_equal(csv_guard_verify(&t.g), CSV_GUARD_VERIFIED);
+}
+
 static void test_tool_sends_no_command(void **state)
 {
 	start((struct script){ 0 }, false);
@@ -323,6 +337,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_steps),
+		cmocka_unit_test(test_unconfirmed_key_is_removed),
 		cmocka_unit_test(test_tool_sends_no_command),
 		cmocka_unit_test(test_every_state_with_every_outcome),
 		cmocka_unit_test(test_owner_hears_of_each_change_once),

@@ -260,6 +260,49 @@ static void test_conflict_but_alive(void **state)
 	node_close(&a);
 }
 
+static struct node *fencer;
+
+/* The slot was read as alive.  Before the node registers again, it is fenced and begins to unmount. */
+static enum csv_slot_verdict judge_then_fence_and_unmount(void *arg, const void *block)
+{
+	struct node *n = arg;
+
+	n->judged++;
+	mark_slot(fencer->dev, n->key, FENCED);
+	n->dev->ops->set_guard(n->dev, NULL);
+	return CSV_VERDICT_ALIVE;
+}
+
+/* F2: without the second look at the slot, the new registration must neither let a write pass nor stay behind. */
+static void test_unmount_during_the_check(void **state)
+{
+	struct node a, b;
+	struct csv_bdev_guard guard = {
+		.slot_block = 0xb, .pr_key = 0xb, .judge = judge_then_fence_and_unmount, .arg = &b
+	};
+	char buf[BLOCK], before[BLOCK], after[BLOCK];
+	struct csv_pr_status keys;
+	bool aborted;
+
+	NEEDS_TGT();
+	node_open(&a, 0xa, 5000);
+	node_register(&b, 0xb);
+	fencer = &a;
+	fill(before, BLOCK, 1);
+	fill(buf, BLOCK, 2);
+	assert_int_equal(csv_bdev_write(a.dev, 50 * BLOCK, before, BLOCK, 0), CSV_OK);
+	assert_int_equal(a.dev->ops->pr_preempt(a.dev, 0xa, 0xb, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, &aborted), CSV_OK);
+	b.dev->ops->set_guard(b.dev, &guard);
+	assert_int_equal(csv_bdev_write(b.dev, 50 * BLOCK, buf, BLOCK, 0), CSV_UNREACH);
+	assert_int_equal(b.judged, 1);
+	assert_int_equal(csv_bdev_read(a.dev, 50 * BLOCK, after, BLOCK), CSV_OK);
+	assert_memory_equal(after, before, BLOCK);
+	assert_int_equal(a.dev->ops->pr_status(a.dev, &keys), CSV_OK);
+	assert_int_equal(keys.nkeys, 1);
+	csv_bdev_close(b.dev);
+	node_close(&a);
+}
+
 /* A conflict that is over says nothing about one that comes later than the path time-out. */
 static void test_conflict_long_ago(void **state)
 {
@@ -368,10 +411,15 @@ static void test_one_writes(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		WITH_TGT(test_reservations),	    WITH_TGT(test_conflict_but_alive),
-		WITH_TGT(test_fences_leave_no_gap), WITH_TGT(test_duel),
-		WITH_TGT(test_fence_reserves),	    WITH_TGT(test_one_writes),
-		WITH_TGT(test_conflict_long_ago),   WITH_TGT(test_refused_for_good),
+		WITH_TGT(test_reservations),
+		WITH_TGT(test_conflict_but_alive),
+		WITH_TGT(test_fences_leave_no_gap),
+		WITH_TGT(test_duel),
+		WITH_TGT(test_fence_reserves),
+		WITH_TGT(test_one_writes),
+		WITH_TGT(test_conflict_long_ago),
+		WITH_TGT(test_refused_for_good),
+		WITH_TGT(test_unmount_during_the_check),
 	};
 
 	return RIG_RUN(tests);
