@@ -53,7 +53,7 @@ LOCKD_SRC   := $(filter-out lockd/main.c,$(call src,lockd lockd/core lockd/engin
 DLM_SRC     := $(filter-out lockd/dlm/csv-%.c,$(call src,lockd/dlm))
 MIGRATE_SRC := $(call src,migrate/source migrate/target migrate/qemu)
 LIBVIRT_SRC := $(call src,migrate/libvirt)
-CORE_SRC    := $(call src,fs/disk fs/journal fs/meta fs/data fs/vhd)
+CORE_SRC    := $(call src,fs/disk fs/journal fs/meta fs/data)
 FSD_SRC     := $(filter-out fs/main.c,$(call src,fs fs/lock fs/lease fs/handoff fs/fuse fs/ctl))
 CSVADM_SRC  := $(filter-out tools/csvadm/main.c,$(call src,tools/csvadm tools/csvadm/cmd tools/csvadm/lun tools/check tools/repair))
 
@@ -187,6 +187,7 @@ install: all
 	install -D -m 644 -t $(DESTDIR)$(PREFIX)/lib/csvfs/launch migrate/launch/*.py
 	install -D -m 644 $(PLUGIN) $(DESTDIR)$(LIBVIRT_LOCKS)/csv.so
 	install -D -m 755 migrate/libvirt/qemu-hook $(DESTDIR)/etc/libvirt/hooks/qemu.d/csvfs
+	sed -i 's|/usr/local/sbin:|$(PREFIX)/sbin:|' $(DESTDIR)/etc/libvirt/hooks/qemu.d/csvfs
 	for name in mkfs mount fsck; do ln -sf csvadm $(DESTDIR)$(PREFIX)/sbin/$$name.csvfs; done
 	install -d $(DESTDIR)$(HELPERDIR)
 	for name in mkfs fsck mount mount.fuse umount.fuse; do \

@@ -2,7 +2,7 @@
 /*
  * Deliberate bugs, to show that a test would find them.  In the normal build
  * CSV_BUG() is the constant 0 and the compiler drops the code; in the test build
- * (make variable BUGS=1, -DCSV_BUGS) csv_bug_set() switches one on.
+ * (make variable VARIANT=bugs, -DCSV_BUGS) csv_bug_set() switches one on.
  */
 #ifndef CSV_LIB_BUG_H
 #define CSV_LIB_BUG_H

@@ -29,6 +29,9 @@ def check_uri(uri: str) -> str:
 
 def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
     """Returns the exit status. programs: the directory of csvadm."""
+    if words == ["--help"]:
+        print(USAGE)
+        return 0
     hook = words[:1] == ["--libvirt-hook"] and len(words) == 3
     if not hook and (len(words) not in (1, 2) or words in (["--accept"], ["--accept-disk"])):
         print(USAGE, file=sys.stderr)
@@ -41,7 +44,8 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
         if words[0] == "--accept-disk":
             file = stale.on_volume(Path(words[1]))
             if not file:
-                raise LaunchError(f"{words[1]!a} is not a file on a csvfs volume. Give the path of the disk")
+                why = "is not a file on a csvfs volume" if os.path.exists(words[1]) else "does not exist"
+                raise LaunchError(f"{words[1]!a} {why}. Give the path of the disk")
             stale.accept(file)
         elif words[0] == "--accept":
             vm = definition.load(Path(words[1]), node)

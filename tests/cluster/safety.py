@@ -30,6 +30,8 @@ def rules():
             if "/" in word:
                 file = word
                 tests.setdefault(file, [])
+            elif file is None:
+                sys.exit(f"Rule {section.partition(':')[0]} names {word} before its file.")
             else:
                 tests[file].append(word)
         found[section.partition(":")[0]] = tests, listed(section, "Deliberate bugs")
@@ -50,6 +52,8 @@ def problems():
             if not (TESTS / file).is_file():
                 yield f"Rule {rule} names tests/{file}, which does not exist."
                 continue
+            if file.startswith("cluster/") and not names:
+                yield f"Rule {rule} names tests/{file} without a test function, so `make check` runs none of it."
             defined = re.findall(r"^(?:def|static void) (\w+)\(", (TESTS / file).read_text(), re.M)
             yield from (f"Rule {rule} names {name}, which tests/{file} does not define."
                         for name in names if name not in defined)
@@ -57,7 +61,8 @@ def problems():
                     for bug in rule_bugs if bug not in bugs)
     # These are the sources of the programs that `make check` runs from the build with deliberate bugs.
     sources = [*TESTS.glob("sim/test_*.c"), TESTS / "crash" / "test_crash_bugs.c", TESTS / "unit" / "test_recover.c"]
-    words = set(re.findall(r"\w+", " ".join(path.read_text() for path in sources).replace("CSV_BUG_", "")))
+    code = re.sub(r"/\*.*?\*/", "", " ".join(path.read_text() for path in sources), flags=re.S)
+    words = set(re.findall(r"\w+", code.replace("CSV_BUG_", "")))
     yield from (f"No test of `make check` switches on the deliberate bug {bug}." for bug in sorted(bugs - words))
 
 
