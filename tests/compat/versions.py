@@ -126,9 +126,16 @@ class InstalledNode(Node):
         assert self.runs("csvlockd") == self.version
         assert self.mount_identity() == before
 
+    def umount(self):
+        """The release's csvadm does not wait for a csvfs whose file has been replaced (docs/UPGRADE.md, Rollback)."""
+        serving = self.named("csvfs")
+        self.adm("umount", MOUNT_POINT)
+        if self.version == OLD:
+            wait_until(f"csvfs of {self.name} to end", lambda: not set(serving) & set(self.named("csvfs")), 60)
+
     def remount(self):
         """Replaces csvfs with the installed one."""
-        self.adm("umount", MOUNT_POINT)
+        self.umount()
         csvfs.mount(self, self.instance.lun_url())
         assert self.runs("csvfs") == self.version
 
@@ -147,6 +154,6 @@ class MixedCluster(Cluster):
     def check_volume(self):
         """Unmounts the volume everywhere; each node's csvadm must then find it clean."""
         for node in self.nodes:
-            node.adm("umount", MOUNT_POINT)
+            node.umount()
         for node in self.nodes:
             assert node.adm("check", self.lun)["clean"]
