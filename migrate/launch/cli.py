@@ -7,7 +7,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from . import definition, domain_hook, process, stale
+from . import definition, process, stale
 from .errors import FAILED, INVALID, LaunchError
 from .node import Node
 
@@ -40,6 +40,7 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
     node = Node.from_environment(env, programs)
     try:
         if hook:
+            from . import domain_hook  # A migration waits for vm-launch, which needs no XML parser.
             return domain_hook.run(words[1], words[2], programs)
         if words[0] == "--accept-disk":
             file = stale.on_volume(Path(words[1]))
