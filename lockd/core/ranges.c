@@ -397,6 +397,22 @@ void csv_ranges_declared(struct csv_machine *m, struct csv_space *sp, const stru
 		warn_conflict(m, sp, l->node, l->ino);
 }
 
+/*
+ * At the thaw, a write lock in the way of a declared shared lock was downgraded, and its owner lost the answer.  This
+ * gives the result of declare_range() for the other order of the two declarations.
+ */
+static void downgrade_writers(struct csv_brl_table *t, const struct csv_brl *shared)
+{
+	struct csv_brl writer;
+
+	while (csv_brl_test(t, shared, &writer)) {
+		writer.start = writer.start > shared->start ? writer.start : shared->start;
+		writer.end = writer.end < shared->end ? writer.end : shared->end;
+		writer.type = F_RDLCK;
+		CSV_ASSERT(csv_brl_set(t, &writer, NULL));
+	}
+}
+
 static void enter_declared(struct csv_machine *m, struct csv_space *sp)
 {
 	struct csv_list *pos, *tmp;
@@ -406,6 +422,8 @@ static void enter_declared(struct csv_machine *m, struct csv_space *sp)
 
 		if (w->seq != DECLARED_SEQ)
 			continue;
+		if (w->w.brl.type == F_RDLCK && w->w.brl.space != CSV_BRL_DELEGATION)
+			downgrade_writers(sp->brl, &w->w.brl);
 		if (!declare_range(sp->brl, &w->w.brl))
 			warn_conflict(m, sp, w->place, w->w.brl.ino);
 		csv_brl_wait_free(sp, w);

@@ -283,6 +283,70 @@ static void test_loser_takes_no_range(void **state)
 	assert_int_equal(rig_take(&rig, 3, CSV_MSG_BRL_RESULT)->brl.nodeid, 1);
 }
 
+static void declare_bytes(unsigned node, uint32_t type, uint64_t start, uint64_t end)
+{
+	struct csv_msg msg = range(CSV_BRL_FCNTL, type);
+
+	reattach(node, node - 1);
+	msg.brl.start = start;
+	msg.brl.end = end;
+	msg.brl.declare = true;
+	rig_record(&rig, node, &msg);
+	rig_record(&rig, node, &(struct csv_msg){ .type = CSV_MSG_DECLARED });
+}
+
+static enum csv_err set_byte(unsigned node, uint32_t type, uint64_t byte)
+{
+	struct csv_msg msg = range(CSV_BRL_FCNTL, type);
+
+	msg.brl.start = msg.brl.end = byte;
+	rig_record(&rig, node, &msg);
+	return range_result(node);
+}
+
+/*
+ * Node 1 asked to turn its write lock into a larger shared one, and node 2 then got a shared lock.  Every csvlockd died
+ * before node 1 had its answer, so node 1 declares the write lock.
+ */
+static void lose_downgrade(bool writer_first)
+{
+	for (unsigned node = 1; node <= rig.nnodes; node++)
+		rig_restart(&rig, node);
+	rig_group(&rig, ALL, false);
+	rig_settle(&rig);
+	if (writer_first)
+		declare_bytes(1, F_WRLCK, 0, 99);
+	declare_bytes(2, F_RDLCK, 50, 120);
+	if (!writer_first)
+		declare_bytes(1, F_WRLCK, 0, 99);
+	declare_bytes(3, F_RDLCK, 500, 500);
+	rig_timers(&rig, 1);
+	for (unsigned round = 0; round < 3 && rig_view(&rig, 1).frozen; round++) {
+		for (unsigned node = 1; node <= rig.nnodes; node++) {
+			const struct csv_msg *order = rig_take(&rig, node, CSV_MSG_DIRTY);
+
+			if (order)
+				answer(node, order->seq, CSV_OK);
+		}
+	}
+	assert_false(rig_view(&rig, 1).frozen);
+	assert_int_equal(set_byte(3, F_RDLCK, 49), CSV_LOCKED);
+	assert_int_equal(set_byte(1, F_UNLCK, 50), CSV_OK);
+	assert_int_equal(set_byte(3, F_WRLCK, 50), CSV_LOCKED); /* node 2 still reads it */
+	assert_int_equal(set_byte(2, F_UNLCK, 99), CSV_OK);
+	assert_int_equal(set_byte(3, F_WRLCK, 99), CSV_LOCKED); /* node 1 does */
+}
+
+static void test_lost_downgrade_is_declared_first(void **state)
+{
+	lose_downgrade(true);
+}
+
+static void test_lost_downgrade_is_declared_last(void **state)
+{
+	lose_downgrade(false);
+}
+
 #define TEST(f) cmocka_unit_test_setup_teardown(f, open_three, close_rig)
 int main(void)
 {
@@ -299,6 +363,8 @@ int main(void)
 		TEST(test_winner_keeps_its_delegation),
 		TEST(test_winner_unlocks_before_the_thaw),
 		TEST(test_loser_takes_no_range),
+		TEST(test_lost_downgrade_is_declared_first),
+		TEST(test_lost_downgrade_is_declared_last),
 	};
 
 	return cmocka_run_group_tests_name("an outdated state after a merge", tests, NULL, NULL);
