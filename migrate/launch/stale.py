@@ -2,16 +2,21 @@
 """Refuses to start a VM from a disk that a live snapshot, mirror or commit has replaced.
 
 A watcher (watch.py, domain_watch.py) marks such a file with an extended attribute, which all nodes see and only root
-can change. An overlay that no watcher has recorded is found by searching the disk's directory.
+can change. The newer file gets a second attribute, which identifies it after a rename and lists the files that it has
+replaced. An overlay that no watcher has recorded is found by searching the disk's directory.
 """
+import contextlib
 import errno
+import itertools
 import json
 import os
 import shlex
 import stat
 import subprocess
+import uuid
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 from . import images
 from .definition import Definition, Disk
@@ -20,29 +25,31 @@ from .files import Entry, File, csvfs_mount, walk
 from .rights import READ
 
 MARK = "trusted.csvfs.replaced"
+ORIGIN = "trusted.csvfs.replaces"
+ORIGIN_BYTES = 60000  # for the list of files: an attribute holds 64 KiB
 UNKNOWN = ""  # in place of a successor: a block job was ready to switch, and may have done so
 NO_MARK = (errno.ENODATA, errno.ENOTSUP, errno.EPERM)  # none there; none possible on this filesystem or for this user
 
 
-def successor(entry: Entry) -> str | None:
-    """The name of the file that has replaced this one, UNKNOWN, or None."""
+def read_attribute(entry: Entry, name: str) -> dict[str, Any]:
+    """Empty if the file has none of its own: cp -a copies attributes to a backup."""
     try:
-        mark = json.loads(os.getxattr(entry.handle, MARK))
+        value: dict[str, Any] = json.loads(os.getxattr(entry.handle, name))
     except OSError as error:
         if error.errno not in NO_MARK:
             raise
-        return None
-    return str(mark["by"]) if mark["inode"] == entry.status.st_ino else None  # cp -a copies a mark to a backup
+        return {}
+    return value if value["inode"] == entry.status.st_ino else {}
 
 
-def set_successor(entry: Entry, name: str | None) -> None:
-    """Sets or removes the mark, durably."""
+def write_attribute(entry: Entry, name: str, value: dict[str, Any] | None) -> None:
+    """Sets or removes an attribute, durably."""
     assert entry.parent
     try:
-        if name is None:
-            os.removexattr(entry.handle, MARK)
+        if value is None:
+            os.removexattr(entry.handle, name)
         else:
-            os.setxattr(entry.handle, MARK, json.dumps({"inode": entry.status.st_ino, "by": name}).encode())
+            os.setxattr(entry.handle, name, json.dumps({**value, "inode": entry.status.st_ino}).encode())
     except OSError as error:
         if error.errno not in NO_MARK:
             raise
@@ -52,6 +59,17 @@ def set_successor(entry: Entry, name: str | None) -> None:
         os.fsync(directory)  # csvfs commits its journal
     finally:
         os.close(directory)
+
+
+def successor(entry: Entry) -> str | None:
+    """The name of the file that has replaced this one, UNKNOWN, or None."""
+    name: str | None = read_attribute(entry, MARK).get("by")
+    return name
+
+
+def set_successor(entry: Entry, name: str | None) -> None:
+    """Sets or removes the mark."""
+    write_attribute(entry, MARK, None if name is None else {"by": name})
 
 
 def is_newer_overlay(entry: Entry, base: File) -> bool:
@@ -109,15 +127,58 @@ def on_volume(path: Path) -> File | None:
     return File(entry, root, READ, frozenset()) if root and stat.S_ISREG(entry.status.st_mode) else None
 
 
+def predecessors(file: File) -> Iterator[File]:
+    """The files whose marks name this one, from earlier runs of the VM too."""
+    origin = read_attribute(file.entry, ORIGIN)
+    for name in origin.get("files", []):
+        older = on_volume(Path(name))
+        if older and read_attribute(older.entry, MARK).get("by_id") == origin["id"]:
+            yield older
+
+
 def record_switch(earlier: list[Path], current: Path) -> None:
-    """Marks the earlier files first: a crash in between then leaves too many marks, not too few."""
+    """Marks the earlier files before it unmarks the current one: a crash then leaves too many marks, not too few."""
     new = on_volume(current)
-    for path in earlier:
-        old = on_volume(path)
-        if old and not (new and new.entry.inode == old.entry.inode):
-            set_successor(old.entry, str(current))
+    replaced = {older.entry.inode: older for file in map(on_volume, earlier) if file
+                for older in (*predecessors(file), file)}
+    mark: dict[str, Any] = {"by": str(current)}
+    if new:
+        replaced.pop(new.entry.inode, None)
+    if new and replaced:
+        origin = read_attribute(new.entry, ORIGIN)
+        names = list(dict.fromkeys(str(older.path) for older in (*predecessors(new), *replaced.values())))
+        while len(json.dumps(names)) > ORIGIN_BYTES:
+            names.pop()
+        mark |= {"by_id": origin.get("id") or uuid.uuid4().hex, "by_inode": new.entry.status.st_ino}
+        write_attribute(new.entry, ORIGIN, {"id": mark["by_id"], "files": names})
+    for older in replaced.values():
+        write_attribute(older.entry, MARK, mark)
     if new:
         set_successor(new.entry, None)
+
+
+def names_of_inode(directory: Path, inode: int) -> Iterator[Path]:
+    """Searches a tree. This reads only directories."""
+    pending = [directory]
+    while pending:
+        with contextlib.suppress(FileNotFoundError), os.scandir(pending.pop()) as children:
+            for child in children:
+                if child.is_dir(follow_symlinks=False):
+                    pending.append(Path(child.path))
+                elif child.inode() == inode:
+                    yield Path(child.path)
+
+
+def locate(mark: dict[str, Any]) -> str:
+    """The successor's present name, or the recorded one if it is no longer on its volume."""
+    recorded = Path(mark["by"])
+    volume = csvfs_mount(recorded.resolve())
+    if volume and "by_id" in mark:
+        for path in itertools.chain([recorded], names_of_inode(volume, mark["by_inode"])):
+            file = on_volume(path)
+            if file and read_attribute(file.entry, ORIGIN).get("id") == mark["by_id"]:
+                return str(path)
+    return str(mark["by"])
 
 
 def is_given_up(name: str) -> bool:
@@ -141,7 +202,8 @@ def check_written(path: Path, programs: Path) -> None:
         return  # libvirt reports it
     if not file:
         return
-    newer = successor(file.entry)
+    mark = read_attribute(file.entry, MARK)
+    newer = locate(mark) if mark else None
     if newer is not None and is_given_up(newer):
         set_successor(file.entry, newer := None)
     if newer is None:

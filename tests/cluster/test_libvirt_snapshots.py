@@ -113,3 +113,25 @@ def test_copy_without_pivot_leaves_the_disk_current(hosts, web1):  # noqa: F811
     first.virsh("destroy", "web1")
     second.virsh("create", web1.xml)
     web1.is_on(second)
+
+
+def test_newer_file_is_moved_copied_on_and_removed(hosts, web1):  # noqa: F811
+    """Only the removal of the newest file makes the old XML right again."""
+    first, second = hosts
+    copy, moved, last = (f"{web1.place}/{name}" for name in ("copy.raw", "other/renamed.raw", "last.raw"))
+    newer = web1.folder / "newer.xml"
+    first.virsh("blockcopy", "web1", "hda", copy, "--format", "raw", "--pivot", "--wait")
+    newer.write_text(first.virsh("dumpxml", "--migratable", "web1").stdout.replace(copy, moved))
+    first.virsh("destroy", "web1")
+    second.node.run(["mkdir", f"{web1.place}/other"])
+    second.node.run(["mv", copy, moved])
+    assert moved in refusal(second, web1.xml)
+    first.virsh("create", newer)
+    first.virsh("blockcopy", "web1", "hda", last, "--format", "raw", "--pivot", "--wait")
+    first.virsh("destroy", "web1")
+    second.node.run(["rm", moved])
+    assert last in refusal(second, web1.xml)
+    second.node.run(["rm", last])
+    second.node.run(["touch", *(f"{web1.place}/new{number}" for number in range(4))])  # These may reuse its inode.
+    second.virsh("create", web1.xml)
+    web1.is_on(second)
