@@ -19,6 +19,7 @@
 #include "fs/opts.h"
 #include "lib/farewell.h"
 #include "lib/log.h"
+#include "lib/version.h"
 
 #define DEFAULT_LOG "/var/log/csvfs.log"
 
@@ -209,6 +210,7 @@ int main(int argc, char **argv)
 	struct signals s;
 	enum csv_err err;
 
+	csv_version_option("csvfs", argc, argv);
 	/* Buffers of a megabyte come and go with each large request: no mmap and page faults for each. */
 	mallopt(M_MMAP_THRESHOLD, 64 << 20);
 	mallopt(M_TRIM_THRESHOLD, 256 << 20);

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "lib/thread.h"
+#include "lib/version.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/dlm.h"
 #include "lockd/vm/handoff.h"
@@ -175,6 +176,7 @@ int main(int argc, char **argv)
 	struct csv_why why;
 	enum csv_err err;
 
+	csv_version_option("csvlockd", argc, argv);
 	if (!parse(argc, argv, &o)) {
 		fputs(usage, stderr);
 		return csv_err_exit(CSV_USAGE);

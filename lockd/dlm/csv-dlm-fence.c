@@ -12,6 +12,7 @@
 #include <syslog.h>
 #include <unistd.h>
 
+#include "lib/version.h"
 #include "lockd/dlm/ask.h"
 #include "lockd/dlm/params.h"
 
@@ -69,6 +70,7 @@ int main(int argc, char **argv)
 {
 	struct csv_fence_params p = { 0 };
 
+	csv_version_option("csv-dlm-fence", argc, argv);
 	openlog("csv-dlm-fence", LOG_PID, LOG_DAEMON);
 	read_params(argc, argv, &p);
 	switch (p.action) {

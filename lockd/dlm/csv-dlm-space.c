@@ -20,6 +20,7 @@
 
 #include "csv/timeouts.h"
 #include "lib/number.h"
+#include "lib/version.h"
 #include "lockd/dlm/check.h"
 #include "lockd/dlm/release.h"
 #include "lockd/dlm/space.h"
@@ -212,6 +213,7 @@ int main(int argc, char **argv)
 	char why[512];
 	int result;
 
+	csv_version_option("csv-dlm-space", argc, argv);
 	if (argc == 3 && argv[1][0] != '-' && csv_number(argv[2], 0, CSV_DETECT_MAX_MS, &detect_ms)) {
 		lockspace = argv[1];
 		hold((unsigned)detect_ms);

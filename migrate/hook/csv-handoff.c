@@ -29,6 +29,7 @@
 #include <time.h>
 
 #include "lib/number.h"
+#include "lib/version.h"
 #include "migrate/qemu/guest.h"
 #include "migrate/source/driver.h"
 #include "migrate/source/history.h"
@@ -371,6 +372,7 @@ int main(int argc, char **argv)
 	enum csv_err err;
 	bool attaches;
 
+	csv_version_option("csv-handoff", argc, argv);
 	if (!parse(argc, argv, &a))
 		return bad_usage();
 	if (!strcmp(a.verb, "guest"))

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "lib/client.h"
+#include "lib/version.h"
 
 #define TELL_MS 10000
 
@@ -35,6 +36,7 @@ int main(int argc, char **argv)
 	struct csv_why why;
 	enum csv_err err;
 
+	csv_version_option("csv-vm-exec", argc, argv);
 	if (argc < 3 || !*argv[1] || strlen(argv[1]) > CSV_VMNAME_MAX) {
 		fprintf(stderr, "usage: csv-vm-exec NAME COMMAND [ARGUMENT...]\n");
 		return csv_err_exit(CSV_USAGE);

@@ -68,7 +68,7 @@ def test_volume_info_reads_it_back(volume):
 
 
 @pytest.mark.parametrize("words, part", [
-    ([], "one LUN"), (["--slots", "65"], "--slots"), (["--slots", "x"], "--slots"), (["--journal", "1"], "--journal"),
+    ([], "the argument LUN is missing"), (["--slots", "65"], "--slots"), (["--slots", "x"], "--slots"), (["--journal", "1"], "--journal"),
     (["--name", "a/b"], "a/b"), (["--name", ""], "name"), (["--name", "x" * 64], "name"), (["--bogus"], "option")])
 def test_format_refuses_bad_words(image, words, part):
     before = unchanged(image)

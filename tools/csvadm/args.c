@@ -1,36 +1,66 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+#include <assert.h>
 #include <ctype.h>
-#include <errno.h>
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/number.h"
+#include "lib/size.h"
 #include "tools/csvadm/csvadm.h"
 
-static const struct csv_command *command_of(const struct csv_call *c)
+int csv_next_option(struct csv_call *c)
 {
-	for (const struct csv_command *cmd = csv_commands; cmd->verb; cmd++) {
-		char name[64];
+	struct option longs[CSV_OPTIONS_MAX + 1] = { 0 }, *next = longs;
+	char letters[2 * CSV_OPTIONS_MAX + 1] = "", *letter = letters;
 
-		snprintf(name, sizeof(name), "%s%s%s", cmd->noun ? cmd->noun : "", cmd->noun ? " " : "", cmd->verb);
-		if (!strcmp(name, c->what))
-			return cmd;
+	for (const struct csv_option *o = c->command->options; o && o->name; o++) {
+		assert(next < longs + CSV_OPTIONS_MAX);
+		*next++ = (struct option){ o->name, o->value ? required_argument : no_argument, NULL, o->key };
+		if (o->flags & CSV_OPTION_SHORT)
+			letter += sprintf(letter, "%c%s", o->key, o->value ? ":" : "");
 	}
-	return NULL;
+	if (next == longs) {
+		optind = 1;
+		return -1;
+	}
+	return getopt_long(c->argc, c->argv, letters, longs, NULL);
+}
+
+enum csv_err csv_number_option(struct csv_call *c, const char *option, uint64_t min, uint64_t max, uint64_t *value)
+{
+	if (csv_number(optarg, min, max, value))
+		return CSV_OK;
+	return csv_usage(c, "%s %.40s: not a number from %" PRIu64 " to %" PRIu64, option, optarg, min, max);
+}
+
+enum csv_err csv_check_name(struct csv_call *c, const char *kind, const char *name, size_t max)
+{
+	char hint[120];
+
+	if (csv_name_ok(name, max))
+		return CSV_OK;
+	snprintf(hint, sizeof(hint), "use 1 to %zu letters, digits, dots, underscores and dashes", max);
+	return csv_fail(&c->why, CSV_USAGE, hint, "'%.80s' is not a valid %s name", name, kind);
+}
+
+enum csv_err csv_missing(struct csv_call *c, const char *option)
+{
+	return csv_usage(c, "the option %s is required", option);
 }
 
 enum csv_err csv_usage(struct csv_call *c, const char *fmt, ...)
 {
-	const struct csv_command *cmd = command_of(c);
-	char text[160], hint[160] = "see csvadm help";
+	char text[240], hint[160] = "see csvadm --help";
 	va_list ap;
 
 	va_start(ap, fmt);
 	vsnprintf(text, sizeof(text), fmt, ap);
 	va_end(ap);
-	if (cmd)
-		snprintf(hint, sizeof(hint), "usage: csvadm %s %s", c->what, cmd->args);
+	if (c->command)
+		snprintf(hint, sizeof(hint), "see csvadm %s --help", c->command->name);
 	return csv_fail(&c->why, CSV_USAGE, hint, "%s", text);
 }
 
@@ -47,28 +77,7 @@ void csv_warning(struct csv_call *c, const char *fmt, ...)
 
 bool csv_parse_size(const char *text, uint64_t *bytes)
 {
-	static const char units[] = "KMGTP";
-	unsigned long long v;
-	unsigned shift = 0;
-	char *end;
-
-	if (!isdigit((unsigned char)*text))
-		return false;
-	errno = 0;
-	v = strtoull(text, &end, 10);
-	if (errno)
-		return false;
-	if (*end) {
-		const char *u = strchr(units, toupper((unsigned char)*end));
-
-		if (!u || end[1])
-			return false;
-		shift = 10 * (unsigned)(u - units + 1);
-	}
-	if (v > (UINT64_MAX >> 1) >> shift)
-		return false;
-	*bytes = (uint64_t)v << shift;
-	return true;
+	return csv_size(text, bytes);
 }
 
 bool csv_name_ok(const char *name, size_t max)

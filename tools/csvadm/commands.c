@@ -1,70 +1,395 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The one table of commands. */
+/* The table of commands, in the order of the help. commands.h explains the fields. */
+#include "tools/csvadm/commands.h"
+
 #include "tools/csvadm/csvadm.h"
 
-const struct csv_command csv_commands[] = {
-	{ NULL, "format", "LUN --name N [--cluster C] [--slots 16] [--journal 64M] [--force] [--takeover]",
-	  "make a new volume on a LUN", csv_cmd_format },
-	{ NULL, "check", "LUN [--repair|--online] [--progress-fd FD]",
-	  "verify a whole volume, read-only; --repair: and mend what is found; --online: one that is in use",
-	  csv_cmd_check },
-	{ NULL, "mount", "LUN DIR [-o lock=auto|cpg|dlm|local,ro,node=NAME,path_timeout=S,takeover]",
-	  "mount a volume; ro: with lock=local only", csv_cmd_mount },
-	{ NULL, "umount", "DIR|VOLUME", "unmount a volume", csv_cmd_umount },
-	{ NULL, "status", "", "state of this node and its volumes", csv_cmd_status },
-	{ "volume", "list", "", "volumes mounted on this node", csv_cmd_volume_list },
-	{ "volume", "info", "VOLUME|LUN", "one volume: size, features, slots", csv_cmd_volume_info },
-	{ "volume", "label", "VOLUME|DIR|LUN NAME", "give a volume another name, mounted or not",
-	  csv_cmd_volume_label },
-	{ "volume", "new-uuid", "LUN",
-	  "make a copy of a LUN a volume of its own: new UUID, nobody has it mounted or leased",
-	  csv_cmd_volume_new_uuid },
-	{ "volume", "freeze", "VOLUME|DIR [--timeout 60]",
-	  "no node writes to the LUN until the thaw, or for so many seconds: for a snapshot by the array",
-	  csv_cmd_volume_freeze },
-	{ "volume", "thaw", "VOLUME|DIR", "end a freeze of this node; fails if it has not lasted until now",
-	  csv_cmd_volume_thaw },
-	{ "volume", "grow", "VOLUME|DIR|LUN", "make a volume as large as its LUN has become, mounted or not",
-	  csv_cmd_volume_grow },
-	{ "volume", "slots", "VOLUME|DIR|LUN --add N", "let so many nodes more mount a volume, mounted or not",
-	  csv_cmd_volume_slots },
-	{ "lun", "check", "LUN [--destructive]",
-	  "try what a LUN really honours, and say whether it is fit for a volume", csv_cmd_lun_check },
-	{ "node", "list", "", "nodes of the cluster", csv_cmd_node_list },
-	{ "node", "fence", "NODE [--yes]", "fence and recover all that a node has mounted", csv_cmd_node_fence },
-	{ "node", "rejoin", "", "volumes that are fenced or failed on this node are mounted again",
-	  csv_cmd_node_rejoin },
-	{ "node", "drain", "[NODE]", "no VM is started on this node any more, and those that run leave for others",
-	  csv_cmd_node_drain },
-	{ "node", "undrain", "[NODE]", "VMs may be started on this node again", csv_cmd_node_undrain },
-	{ "lock", "list", "VOLUME [--inode I]", "cluster locks of a volume: who holds, who waits", csv_cmd_lock_list },
-	{ "lock", "dump", "VOLUME", "the same one by one, and all byte-range locks", csv_cmd_lock_dump },
-	{ "handle", "list", "[--vm V]", "open VHDs on this node", csv_cmd_handle_list },
-	{ "vhd", "create", "PATH --size S [--type fixed]", "make a VHD on a mounted volume", csv_cmd_vhd_create },
-	{ "vhd", "info", "PATH", "type, sizes and lease of a VHD", csv_cmd_vhd_info },
-	{ "vhd", "mark", "PATH", "make a closed file, or a directory's new files, images: one writer at a time",
-	  csv_cmd_vhd_mark },
-	{ "vhd", "unmark", "PATH", "make a closed image, or a marked directory, plain again", csv_cmd_vhd_unmark },
-	{ "disk", "register", "LUN --volume VOLUME|DIR [--name NAME]",
-	  "let a VM have a whole LUN as its disk: one VM at a time, and it moves with it", csv_cmd_disk_register },
-	{ "disk", "list", "[--volume VOLUME|DIR]", "LUNs that are registered so, and who has them", csv_cmd_disk_list },
-	{ "disk", "unregister", "NAME --volume VOLUME|DIR", "csvfs has nothing to do with that LUN any more",
-	  csv_cmd_disk_unregister },
-	{ "handoff", "prepare", "--vm V|--pid P|PATH... --to NODE [--definition PATH [--launch [--uri tcp:IP]]]",
-	  "get a VM's disks ready to move to a node", csv_cmd_handoff_prepare },
-	{ "handoff", "commit", "ID [--within MS]",
-	  "move them, all at once; exit code 10: they stayed here; --within: if it cannot begin in time",
-	  csv_cmd_handoff_commit },
-	{ "handoff", "abort", "ID", "give it up, before the commit", csv_cmd_handoff_abort },
-	{ "handoff", "takeback", "ID", "undo it, if the destination has written nothing", csv_cmd_handoff_takeback },
-	{ "handoff", "finish", "ID", "the VM runs at the destination", csv_cmd_handoff_finish },
-	{ "handoff", "status", "[ID]", "where the disks are, whatever happened", csv_cmd_handoff_status },
-	{ "migrate", "history", "[--vm V]", "migrations that were started on this node, and how they ended",
-	  csv_cmd_migrate_history },
-	{ NULL, "migrate",
-	  "VM --to NODE [--check|--dry-run] [--override CHECK,...] [--max-blackout MS] [--uri tcp:IP] [--definition "
-	  "PATH]",
-	  "live migration of a VM; --check: only say whether it could be done; --dry-run: try all that moves nothing",
-	  csv_cmd_migrate },
+#define FSCK_USAGE 16 /* fsck(8) */
+#define LUN "iscsi://10.0.0.5/iqn.2026-01.com.example:store/1"
+#define HANDOFF_ID "5f0c1d2e3a4b5c6d7e8f90a1b2c3d4e5"
+
+/* clang-format off */
+const struct csv_option csv_global_options[] = {
+	{ "json", 'j', NULL, "Print the result, or the error, as one JSON object.", CSV_OPTION_SHORT },
+	{ "config", 'c', "FILE", "Read this file instead of /etc/csvfs/csvfs.conf.", CSV_OPTION_SHORT },
+	{ "run-dir", 'r', "DIR", "Look for csvlockd's socket here instead of in /run/csvfs.", CSV_OPTION_SHORT },
+	{ "timeout", 't', "SECONDS", "Wait this long for an answer (default 60).", CSV_OPTION_SHORT },
+	{ "help", 'h', NULL, "Show the help and exit.", CSV_OPTION_SHORT },
+	{ "version", 'V', NULL, "Show the version and exit.", CSV_OPTION_SHORT },
 	{ 0 },
 };
+
+const struct csv_command csv_commands[] = {
+	/* ---- state and monitoring ---- */
+	{
+		.heading = "State and monitoring",
+		.name = "status",
+		.summary = "Show the state of this node and its volumes",
+		.example = "csvadm status\n"
+			   "csvadm status --json",
+		.run = csv_cmd_status,
+	},
+
+	/* ---- cluster and nodes ---- */
+	{
+		.heading = "Cluster and nodes",
+		.name = "node list",
+		.summary = "List the nodes of the cluster",
+		.details = "A node's state is member, recovering or out.",
+		.example = "csvadm node list",
+		.run = csv_cmd_node_list,
+	},
+	{
+		.name = "node drain",
+		.operands = "[NODE]",
+		.summary = "Move all VMs off this node and block new ones",
+		.details = "Each VM goes to the node with the most available memory that can run it. The node stays "
+			   "drained, also after a reboot, until you run csvadm node undrain. NODE, if given, must be "
+			   "this node.",
+		.example = "csvadm node drain",
+		.run = csv_cmd_node_drain,
+	},
+	{
+		.name = "node undrain",
+		.operands = "[NODE]",
+		.summary = "Allow VMs on this node again",
+		.details = "VMs that were moved away do not come back by themselves. NODE, if given, must be this node.",
+		.example = "csvadm node undrain",
+		.run = csv_cmd_node_undrain,
+	},
+	{
+		.name = "node fence",
+		.operands = "NODE",
+		.summary = "Cut a node off from its volumes and recover them",
+		.details = "The VMs on that node lose access to their disks. Exit code 6 means that the recovery is "
+			   "still running.",
+		.options = CSV_OPTIONS({ "yes", 'y', NULL, "Do not ask for confirmation." }),
+		.example = "csvadm node fence n3 --yes",
+		.run = csv_cmd_node_fence,
+	},
+	{
+		.name = "node rejoin",
+		.summary = "Mount this node's fenced or failed volumes again",
+		.details = "It applies to the volumes that csvadm status shows as fenced, failed or down. Stop the VMs "
+			   "that use them first.",
+		.example = "csvadm node rejoin",
+		.run = csv_cmd_node_rejoin,
+	},
+
+	/* ---- creating and mounting volumes ---- */
+	{
+		.heading = "Creating and mounting volumes",
+		.name = "lun check",
+		.operands = "LUN",
+		.summary = "Test whether a LUN is fit for a volume",
+		.options = CSV_OPTIONS(
+			{ "destructive", 'd', NULL, "Accept a LUN with foreign content, and test discard on its "
+			  "last MiB. The data there is lost." }),
+		.example = "csvadm lun check " LUN,
+		.run = csv_cmd_lun_check,
+	},
+	{
+		.name = "format",
+		.operands = "LUN",
+		.summary = "Create a volume on a LUN",
+		.options = CSV_OPTIONS(
+			{ "name", 'n', "NAME", "The name of the volume.", CSV_OPTION_REQUIRED },
+			{ "cluster", 'c', "CLUSTER", "The cluster that may mount it: the cluster_name in corosync.conf. "
+			  "Without this option, the volume is for one node alone." },
+			{ "slots", 's', "COUNT", "How many nodes can mount it at once (default 16, at most 64)." },
+			{ "journal", 'j', "SIZE", "The size of each node's journal (default 64M)." },
+			{ "force", 'f', NULL, "Overwrite what is on the LUN. A LUN with csvfs's reservation keys is still "
+			  "refused, because a node may have it mounted." },
+			{ "takeover", 't', NULL, "Remove those keys. Make sure first that no node has the LUN mounted." }),
+		.example = "csvadm format " LUN " --name vol1 --cluster hv",
+		.run = csv_cmd_format,
+	},
+	{
+		.name = "mount",
+		.operands = "LUN DIR",
+		.summary = "Mount a volume on this node",
+		.options = CSV_OPTIONS(
+			{ "options", 'o', "OPTION,...", "Mount options, such as lock=local, ro or path_timeout=60. "
+			  "mount.csvfs(8) lists them all.", CSV_OPTION_SHORT | CSV_OPTION_LIST }),
+		.example = "csvadm mount " LUN " /csv/vol1\n"
+			   "csvadm mount vol1.img /mnt -o lock=local -o ro",
+		.run = csv_cmd_mount,
+	},
+	{
+		.name = "umount",
+		.operands = "VOLUME",
+		.summary = "Unmount a volume on this node",
+		.details = "The command waits until csvfs has ended. Exit code 1 means that the volume is unmounted, but "
+			   "that another node or the next mount must replay its journal.",
+		.example = "csvadm umount vol1\n"
+			   "csvadm umount /csv/vol1",
+		.run = csv_cmd_umount,
+	},
+
+	/* ---- managing volumes ---- */
+	{
+		.heading = "Managing volumes",
+		.name = "volume list",
+		.summary = "List the volumes that are mounted on this node",
+		.example = "csvadm volume list",
+		.run = csv_cmd_volume_list,
+	},
+	{
+		.name = "volume info",
+		.operands = "VOLUME|LUN",
+		.summary = "Show a volume's size, features and slots",
+		.example = "csvadm volume info vol1",
+		.run = csv_cmd_volume_info,
+	},
+	{
+		.name = "volume label",
+		.operands = "VOLUME|LUN NAME",
+		.summary = "Rename a volume",
+		.details = "Give a LUN only if no node has it mounted.",
+		.example = "csvadm volume label vol1 fast1",
+		.run = csv_cmd_volume_label,
+	},
+	{
+		.name = "volume grow",
+		.operands = "VOLUME|LUN",
+		.summary = "Extend a volume to the size of its LUN",
+		.details = "Enlarge the LUN on the array first. Give a LUN only if no node has it mounted.",
+		.example = "csvadm volume grow vol1",
+		.run = csv_cmd_volume_grow,
+	},
+	{
+		.name = "volume slots",
+		.operands = "VOLUME|LUN",
+		.summary = "Let more nodes mount a volume",
+		.details = "Each node that mounts a volume needs one slot. Give a LUN only if no node has it mounted.",
+		.options = CSV_OPTIONS({ "add", 'a', "COUNT", "The number of slots to add.", CSV_OPTION_REQUIRED }),
+		.example = "csvadm volume slots vol1 --add 4",
+		.run = csv_cmd_volume_slots,
+	},
+	{
+		.name = "volume freeze",
+		.operands = "VOLUME",
+		.summary = "Pause writes on all nodes, for a snapshot of the LUN",
+		.details = "Take the snapshot on the array, then run csvadm volume thaw on the same node.",
+		.options = CSV_OPTIONS(
+			{ "timeout", 't', "SECONDS", "Thaw automatically after this time (default 60, at most 3600). Before "
+			  "the word volume, --timeout is the global option." }),
+		.example = "csvadm volume freeze vol1 --timeout 30",
+		.run = csv_cmd_volume_freeze,
+	},
+	{
+		.name = "volume thaw",
+		.operands = "VOLUME",
+		.summary = "Resume writes after a freeze",
+		.details = "Exit code 6 means that the freeze had already ended, so the snapshot may be inconsistent.",
+		.example = "csvadm volume thaw vol1",
+		.run = csv_cmd_volume_thaw,
+	},
+	{
+		.name = "volume new-uuid",
+		.operands = "LUN",
+		.summary = "Turn a copy of a LUN into a separate volume",
+		.details = "The copy gets a new UUID, and its slots and leases are freed. No node may have it mounted.",
+		.example = "csvadm volume new-uuid /dev/mapper/snapshot1",
+		.run = csv_cmd_volume_new_uuid,
+	},
+	{
+		.name = "check",
+		.operands = "VOLUME|LUN",
+		.summary = "Check a volume for damage, or repair it",
+		.details = "Without --repair, nothing is written. The exit codes are those of fsck(8): 0 clean, 1 errors "
+			   "corrected, 4 errors left, 8 operational error, 16 wrong usage.",
+		.options = CSV_OPTIONS(
+			{ "repair", 'R', NULL, "Fix what the check finds. No node may have the volume mounted." },
+			{ "online", 'o', NULL, "Check a volume that is in use." },
+			{ "progress-fd", 'C', "FD", "Write lines of the form PASS CUR MAX LUN to this file descriptor, as "
+			  "e2fsck does. The passes are 1 journals, 2 groups, 3 metadata, 4 directories and 5 space." }),
+		.example = "csvadm check --online vol1\n"
+			   "csvadm check --repair " LUN,
+		.run = csv_cmd_check,
+		.usage_exit = FSCK_USAGE,
+	},
+
+	/* ---- virtual machines ---- */
+	{
+		.heading = "Virtual machines",
+		.name = "migrate",
+		.operands = "VM",
+		.summary = "Move a running VM to another node",
+		.details = "Run it on the node where the VM runs. Exit code 2 means that a check failed and nothing was "
+			   "started. Exit code 10 means that the VM stayed here.",
+		.options = CSV_OPTIONS(
+			{ "to", 't', "NODE", "The destination.", CSV_OPTION_REQUIRED },
+			{ "check", 'c', NULL, "Print all checks, and do nothing else." },
+			{ "dry-run", 'n', NULL, "Also prepare the handoff and start the incoming QEMU, and then undo both. "
+			  "csvadm handoff status lists the attempt as kept." },
+			{ "override", 'o', "CHECK,...", "Continue although these checks fail.", CSV_OPTION_LIST },
+			{ "max-blackout", 'b', "MS", "Cancel if the guest would pause for more than this many milliseconds." },
+			{ "uri", 'u', "tcp:IP", "Use this address of the destination instead of its migration address." },
+			{ "definition", 'd', "FILE", "Use this definition instead of the one that started the VM." }),
+		.example = "csvadm migrate web1 --to n2\n"
+			   "csvadm migrate web1 --to n2 --check",
+		.run = csv_cmd_migrate,
+	},
+	{
+		.name = "migrate history",
+		.summary = "List the migrations that started on this node",
+		.options = CSV_OPTIONS({ "vm", 'v', "VM", "List only the migrations of this VM." }),
+		.example = "csvadm migrate history --vm web1",
+		.run = csv_cmd_migrate_history,
+	},
+
+	/* ---- images and pass-through disks ---- */
+	{
+		.heading = "Images and pass-through disks",
+		.name = "vhd create",
+		.operands = "PATH",
+		.summary = "Create a preallocated VHD on a volume",
+		.options = CSV_OPTIONS(
+			{ "size", 's', "SIZE", "The size of the disk as the guest sees it.", CSV_OPTION_REQUIRED },
+			{ "type", 't', "fixed", "The type of VHD. Only fixed is supported." }),
+		.example = "csvadm vhd create /csv/vol1/web1.vhd --size 20GiB",
+		.run = csv_cmd_vhd_create,
+	},
+	{
+		.name = "vhd info",
+		.operands = "PATH",
+		.summary = "Show the type, the sizes and the lease of an image",
+		.example = "csvadm vhd info /csv/vol1/web1.vhd",
+		.run = csv_cmd_vhd_info,
+	},
+	{
+		.name = "vhd mark",
+		.operands = "PATH",
+		.summary = "Protect a file as an image: one writer at a time",
+		.details = "The file must not be open. If PATH is a directory, the files that are created in it from now "
+			   "on are images.",
+		.example = "csvadm vhd mark /csv/vol1/images",
+		.run = csv_cmd_vhd_mark,
+	},
+	{
+		.name = "vhd unmark",
+		.operands = "PATH",
+		.summary = "Remove the image mark from a file or directory",
+		.details = "The file must not be open.",
+		.example = "csvadm vhd unmark /csv/vol1/images/notes.txt",
+		.run = csv_cmd_vhd_unmark,
+	},
+	{
+		.name = "disk register",
+		.operands = "LUN",
+		.summary = "Make a whole LUN available as a VM's disk",
+		.details = "One VM at a time can use the LUN, and the LUN moves with that VM when it migrates.",
+		.options = CSV_OPTIONS(
+			{ "volume", 'v', "VOLUME", "The volume that stores the claim file for the LUN.", CSV_OPTION_REQUIRED },
+			{ "name", 'n', "NAME", "The name of the disk. The default comes from the LUN's identifier." }),
+		.example = "csvadm disk register /dev/mapper/data1 --volume vol1 --name data1",
+		.run = csv_cmd_disk_register,
+	},
+	{
+		.name = "disk list",
+		.summary = "List the pass-through disks and who uses them",
+		.options = CSV_OPTIONS(
+			{ "volume", 'v', "VOLUME", "List only the disks of this volume." },
+			{ "name", 'n', "NAME", "Ignored.", CSV_OPTION_HIDDEN }),
+		.example = "csvadm disk list --volume vol1",
+		.run = csv_cmd_disk_list,
+	},
+	{
+		.name = "disk unregister",
+		.operands = "NAME",
+		.summary = "Release a pass-through disk",
+		.details = "The data on the LUN is not changed. Exit code 3 means that a VM uses the disk.",
+		.options = CSV_OPTIONS(
+			{ "volume", 'v', "VOLUME", "The volume that stores the disk's claim file.", CSV_OPTION_REQUIRED },
+			{ "name", 'n', "NAME", "Ignored.", CSV_OPTION_HIDDEN }),
+		.example = "csvadm disk unregister data1 --volume vol1",
+		.run = csv_cmd_disk_unregister,
+	},
+
+	/* ---- locks and open files ---- */
+	{
+		.heading = "Locks and open files",
+		.name = "lock list",
+		.operands = "VOLUME",
+		.summary = "Show who holds and who waits for each cluster lock",
+		.options = CSV_OPTIONS({ "inode", 'i', "NUMBER", "Show only the locks of this inode." }),
+		.example = "csvadm lock list vol1 --inode 4711",
+		.run = csv_cmd_lock_list,
+	},
+	{
+		.name = "lock dump",
+		.operands = "VOLUME",
+		.summary = "Show every cluster lock and byte-range lock",
+		.example = "csvadm lock dump vol1",
+		.run = csv_cmd_lock_dump,
+	},
+	{
+		.name = "handle list",
+		.summary = "List the images that are open on this node",
+		.options = CSV_OPTIONS({ "vm", 'v', "VM", "List only the images of this VM." }),
+		.example = "csvadm handle list --vm web1",
+		.run = csv_cmd_handle_list,
+	},
+
+	/* ---- the steps of a handoff ---- */
+	{
+		.heading = "Moving a VM's disks step by step",
+		.name = "handoff prepare",
+		.operands = "[PATH...]",
+		.summary = "Let another node open a VM's disks",
+		.details = "Name the disks with one of --vm, --pid and PATH. The command prints the handoff's id, which "
+			   "the other handoff commands take.",
+		.options = CSV_OPTIONS(
+			{ "to", 't', "NODE", "The destination.", CSV_OPTION_REQUIRED },
+			{ "vm", 'v', "VM", "Move the disks of this VM." },
+			{ "pid", 'p', "PID", "Move the disks that this process has open." },
+			{ "definition", 'd', "FILE", "The VM's definition." },
+			{ "launch", 'l', NULL, "Also start the incoming VM from that definition." },
+			{ "uri", 'u', "tcp:IP", "The address at which the incoming VM listens." }),
+		.example = "csvadm handoff prepare --vm web1 --to n2",
+		.run = csv_cmd_handoff_prepare,
+	},
+	{
+		.name = "handoff commit",
+		.operands = "ID",
+		.summary = "Move the disks to the destination, all at once",
+		.details = "Exit code 10 means that the disks stayed on this node.",
+		.options = CSV_OPTIONS(
+			{ "within", 'w', "MS", "Keep the disks here if the commit cannot begin within this many "
+			  "milliseconds (default 30000)." }),
+		.example = "csvadm handoff commit " HANDOFF_ID,
+		.run = csv_cmd_handoff_commit,
+	},
+	{
+		.name = "handoff abort",
+		.operands = "ID",
+		.summary = "Cancel a handoff before its commit",
+		.example = "csvadm handoff abort " HANDOFF_ID,
+		.run = csv_cmd_handoff_abort,
+	},
+	{
+		.name = "handoff takeback",
+		.operands = "ID",
+		.summary = "Undo a commit, if the destination has not written",
+		.example = "csvadm handoff takeback " HANDOFF_ID,
+		.run = csv_cmd_handoff_takeback,
+	},
+	{
+		.name = "handoff finish",
+		.operands = "ID",
+		.summary = "Declare that the VM runs on the destination",
+		.example = "csvadm handoff finish " HANDOFF_ID,
+		.run = csv_cmd_handoff_finish,
+	},
+	{
+		.name = "handoff status",
+		.operands = "[ID]",
+		.summary = "Show which node has the disks",
+		.details = "Without ID, the command lists all handoffs that this node knows of.",
+		.example = "csvadm handoff status " HANDOFF_ID,
+		.run = csv_cmd_handoff_status,
+	},
+	{ 0 },
+};
+/* clang-format on */

@@ -11,6 +11,7 @@
 #include "csv/err.h"
 #include "csv/proto.h"
 #include "lib/client.h"
+#include "tools/csvadm/commands.h"
 #include "tools/csvadm/out.h"
 
 /* One call of csvadm. */
@@ -19,6 +20,7 @@ struct csv_call {
 	const char *config;
 	const char *run_dir;      /* NULL: CSV_RUN_DIR or /run/csvfs */
 	int timeout_ms;
+	const struct csv_command *command; /* NULL for a call that does not come from a command line */
 	int argc;                 /* arguments after noun and verb; argv[0] is the verb */
 	char **argv;
 	const char *what;         /* what an error line is about: command or object; commands may sharpen it */
@@ -26,15 +28,6 @@ struct csv_call {
 	json_t *result;           /* filled by the command, printed by main; NULL: nothing to print */
 	int exit_code;            /* >= 0: instead of the error's own (fsck, mount codes) */
 };
-
-struct csv_command {
-	const char *noun;         /* "vhd", or NULL for a lone verb */
-	const char *verb;
-	const char *args;         /* for help */
-	const char *help;         /* one line */
-	enum csv_err (*run)(struct csv_call *c);
-};
-extern const struct csv_command csv_commands[]; /* ends with verb NULL (tools/csvadm/commands.c) */
 
 /* ---- a function a command (tools/csvadm/cmd/) ---- */
 enum csv_err csv_cmd_format(struct csv_call *c);
@@ -89,11 +82,29 @@ int csv_csvadm_main(int argc, char **argv);
 void csv_nodes_registered(json_t *nodes, const json_t *volumes);
 
 /* ---- helpers (tools/csvadm/args.c) ---- */
-/* CSV_USAGE with the command's syntax as hint. */
+/*
+ * getopt_long() for the options that the table gives the command: returns the next one's key and sets optarg, or
+ * returns -1. The operands then begin at c->argv[optind]. The parser has already refused unknown options, missing
+ * values and a wrong number of operands.
+ */
+int csv_next_option(struct csv_call *c);
+/* Reads optarg as a whole number. USAGE, with a message that names `option` ("--slots"), if it is out of range. */
+enum csv_err csv_number_option(struct csv_call *c, const char *option, uint64_t min, uint64_t max, uint64_t *value);
+/* USAGE unless csv_name_ok(). `kind` is "VM", "node" or the like. */
+enum csv_err csv_check_name(struct csv_call *c, const char *kind, const char *name, size_t max);
+/* USAGE for a required option ("--size") that was not given. */
+enum csv_err csv_missing(struct csv_call *c, const char *option);
+/*
+ * Runs another command with c's global options, as in csv_run(c, &sub, CSV_WORDS("handle", "list", "--vm", vm)).
+ * It fills *sub and prints nothing. The caller drops sub->result. This resets optind.
+ */
+enum csv_err csv_run(const struct csv_call *c, struct csv_call *sub, const char *const words[]);
+#define CSV_WORDS(...) ((const char *const[]){ "csvadm", __VA_ARGS__, NULL })
+/* CSV_USAGE, with a hint at the command's help. */
 enum csv_err csv_usage(struct csv_call *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* One line on standard error for something that does not stop the command. */
 void csv_warning(struct csv_call *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-/* "10G", "512", "1T": bytes, binary units K M G T P. False: not a size, or beyond 2^63. */
+/* csv_size() of lib/size.h. */
 bool csv_parse_size(const char *text, uint64_t *bytes);
 /* Names of volumes, clusters, nodes, VMs: 1..max bytes of [A-Za-z0-9._-], not beginning with - or '.'. */
 bool csv_name_ok(const char *name, size_t max);

@@ -157,7 +157,9 @@ void csv_out_error(const char *what, const struct csv_why *why, bool json)
 	const char *text = *why->text ? why->text : csv_err_text(why->err);
 	json_t *obj, *e;
 
-	fprintf(stderr, "csvadm: %s: %s%s%s\n", what, text, *why->hint ? "; " : "", why->hint);
+	if (strcmp(what, "csvadm") != 0)
+		fputs("csvadm: ", stderr);
+	fprintf(stderr, "%s: %s%s%s\n", what, text, *why->hint ? "; " : "", why->hint);
 	if (!json)
 		return;
 	obj = json_object();

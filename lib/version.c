@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "lib/version.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "csv/version.h"
+
+void csv_version_print(const char *program)
+{
+	printf("%s (csvfs) %s\n", program, CSV_VERSION);
+}
+
+void csv_version_option(const char *program, int argc, char **argv)
+{
+	if (argc < 2 || strcmp(argv[1], "--version") != 0)
+		return;
+	csv_version_print(program);
+	exit(0);
+}

@@ -1,0 +1,10 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef CSV_LIB_VERSION_H
+#define CSV_LIB_VERSION_H
+
+/* Prints "PROGRAM (csvfs) VERSION" on standard output. */
+void csv_version_print(const char *program);
+/* If the first argument is --version, prints the version and exits with 0. */
+void csv_version_option(const char *program, int argc, char **argv);
+
+#endif
