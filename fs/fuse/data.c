@@ -84,11 +84,22 @@ enum csv_err read_body(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
+/* A misaligned read has fetched one byte, to learn whether it starts inside the file. */
+static void misaligned_read_done(struct csv_data_req *req, enum csv_err err)
+{
+	freq_end(of_data(req), err == CSV_OK && req->result ? CSV_INVAL : err);
+}
+
+/*
+ * A misaligned read at or beyond the end of the file returns 0 bytes, as on ext4: that is where a loop of aligned reads
+ * ends up.  At offset 0 it fails even in an empty file, because QEMU probes the alignment there.
+ */
 void op_read(fuse_req_t req, fuse_ino_t node, size_t size, off_t off, struct fuse_file_info *fi)
 {
+	bool only_at_end = misaligned(fi, off, size);
 	struct csv_freq *r;
 
-	if (misaligned(fi, off, size)) {
+	if (only_at_end && off == 0) {
 		fuse_reply_err(req, EINVAL);
 		return;
 	}
@@ -101,9 +112,9 @@ void op_read(fuse_req_t req, fuse_ino_t node, size_t size, off_t off, struct fus
 		return;
 	}
 	r->data.off = (uint64_t)off;
-	r->data.len = size;
+	r->data.len = only_at_end ? 1 : size;
 	r->data.buf = r->mem;
-	r->data.done = read_done;
+	r->data.done = only_at_end ? misaligned_read_done : read_done;
 	freq_start(r);
 }
 
@@ -231,8 +242,11 @@ static enum csv_err fsync_body(struct csv_freq *r)
 {
 	if (r->handle->revoked)
 		return CSV_OK; /* H5: what was written was flushed before the image went */
-	if (!r->u.io.datasync)
+	if (!r->u.io.datasync) {
 		TRY(times_flush(r, r->data.file));
+		/* Changes to its mode, attributes and link count are not tracked by file. */
+		csv_file_note_tid(r->data.file, csv_journal_last_tid(&r->m->fs));
+	}
 	r->data.done = sync_done;
 	csv_data_sync(r->m->data, &r->data, r->u.io.datasync);
 	return FREQ_LATER;

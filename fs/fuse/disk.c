@@ -122,12 +122,12 @@ enum csv_err disk_mark_opened(struct csv_freq *r)
 
 /* ---- by name -------------------------------------------------------------------------- */
 
-enum csv_err disk_hold_named(struct csv_freq *r, struct csv_iref file, bool *wanted)
+enum csv_err disk_hold_named(struct csv_freq *r, struct csv_iref file, bool enters, bool *wanted)
 {
 	struct csv_attr attr;
 
 	*wanted = csv_name_is_image(r->name2 ? r->name2 : r->name) && !(r->name2 && csv_name_is_image(r->name));
-	if (!*wanted && r->name2 && r->ref.ino != r->ref2.ino) {
+	if (!*wanted && enters) {
 		TRY(csv_getattr(&r->ctx, r->ref2, &attr));
 		*wanted = attr.flags & CSV_INODE_IMAGE_INHERIT;
 	}

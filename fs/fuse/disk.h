@@ -17,8 +17,9 @@ bool disk_creates_log(const struct csv_freq *r);
 /*
  * For a rename (r->name2 is set) or a link of `file` into r->ref2; the inodes and a group are held EX.  hold: *wanted says
  * whether the new name makes the file an image, and takes the lock for that.  mark: after the name has been made.
+ * `enters`: the file is new in that directory, so it inherits the directory's mark.
  */
-enum csv_err disk_hold_named(struct csv_freq *r, struct csv_iref file, bool *wanted);
+enum csv_err disk_hold_named(struct csv_freq *r, struct csv_iref file, bool enters, bool *wanted);
 void disk_mark_named(struct csv_freq *r, struct csv_iref file);
 
 /*

@@ -36,9 +36,18 @@ static enum csv_err lookup(struct csv_freq *r)
 	return freq_getattr(r, ref);
 }
 
+/* The kernel looks up "." to open a file handle whose inode it no longer caches. The inode may be of any type. */
+static enum csv_err lookup_self(struct csv_freq *r)
+{
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
+	TRY(freq_missing(r));
+	TRY(freq_getattr(r, r->ref));
+	return r->attr.nlink ? CSV_OK : CSV_STALE;
+}
+
 void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	struct csv_freq *r = freq_new(req, lookup);
+	struct csv_freq *r = freq_new(req, strcmp(name, ".") ? lookup : lookup_self);
 
 	if (!r || !freq_names(r, name, NULL))
 		return;
@@ -67,7 +76,7 @@ void op_forget_multi(fuse_req_t req, size_t count, struct fuse_forget_data *forg
 static enum csv_err makes_image(struct csv_freq *r, const struct csv_new *what, bool *image)
 {
 	*image = false;
-	if (!S_ISREG(what->mode) || r->nup == 0)
+	if (!S_ISREG(what->mode) || !r->name || r->nup == 0)
 		return CSV_OK;
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	*image = csv_name_is_image(r->name) || (!what->log && r->attr.flags & CSV_INODE_IMAGE_INHERIT);
@@ -191,14 +200,15 @@ void op_readlink(fuse_req_t req, fuse_ino_t node)
 
 static enum csv_err link_body(struct csv_freq *r)
 {
-	bool image;
+	bool unnamed, image;
 
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref2.ino, CSV_EX));
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
-	TRY(disk_hold_named(r, r->ref, &image));
-	TRY(csv_link(&r->ctx, r->ref, r->ref2, r->name, &r->attr, &r->tid));
+	TRY(tmpfile_hold_unnamed(r, &unnamed));
+	TRY(disk_hold_named(r, r->ref, unnamed, &image));
+	TRY((unnamed ? csv_link_orphan : csv_link)(&r->ctx, r->ref, r->ref2, r->name, &r->attr, &r->tid));
 	if (image)
 		disk_mark_named(r, r->ref);
 	return freq_getattr(r, r->attr.ref);
@@ -345,7 +355,7 @@ static enum csv_err rename_body(struct csv_freq *r)
 	TRY(freq_hold_ags(r));
 	TRY(rename_find(r, &mv));
 	TRY(rename_check_use(r, &mv));
-	TRY(disk_hold_named(r, mv.moved, &image));
+	TRY(disk_hold_named(r, mv.moved, r->ref.ino != r->ref2.ino, &image));
 	do
 		err = csv_rename(&r->ctx, &mv, &nlink, &r->tid);
 	while (may_after_all(r, err));

@@ -8,6 +8,7 @@
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/stale.h"
+#include "fs/fuse/wire.h"
 #include "fs/handoff/handles.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease.h"
@@ -220,15 +221,58 @@ static enum csv_err create_body(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
+/* The file is an orphan from the start. open.I is held before it exists, or a scan of the orphans could free it. */
+static enum csv_err tmpfile_body(struct csv_freq *r)
+{
+	TRY(create_hold(r, &r->u.open.what));
+	for (unsigned i = 0; i < r->nup; i++)
+		TRY(freq_hold(r, CSV_RES_OPEN, r->up[i], CSV_PR));
+	TRY(freq_missing(r));
+	TRY(csv_create_orphan(&r->ctx, r->ref, &r->u.open.what, &r->attr, &r->tid));
+	return handle_make(r, r->attr.ref, false);
+}
+
+struct tmpfile_search {
+	struct csv_iref ref;
+	bool found;
+};
+
+static void find_tmpfile(void *arg, struct csv_handle *h)
+{
+	struct tmpfile_search *s = arg;
+
+	s->found |= h->ref.ino == s->ref.ino && h->ref.gen == s->ref.gen && (h->flags & O_TMPFILE) == O_TMPFILE;
+}
+
+/*
+ * The kernel's link count can be out of date, so it may also ask to link a file that was removed, and perhaps half
+ * freed.  Only a handle from O_TMPFILE shows that the file is whole, and open.I keeps it so.
+ */
+enum csv_err tmpfile_hold_unnamed(struct csv_freq *r, bool *unnamed)
+{
+	struct tmpfile_search s = { .ref = r->ref };
+
+	*unnamed = false;
+	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	if (r->attr.nlink)
+		return CSV_OK;
+	TRY(freq_hold(r, CSV_RES_OPEN, r->ref.ino, CSV_PR));
+	TRY(freq_missing(r));
+	csv_handle_each(r->m->handles, find_tmpfile, &s);
+	*unnamed = s.found;
+	return CSV_OK;
+}
+
 void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, struct fuse_file_info *fi)
 {
-	struct csv_freq *r = freq_new(req, create_body);
+	bool unnamed = wire_is_tmpfile();
+	struct csv_freq *r = freq_new(req, unnamed ? tmpfile_body : create_body);
 
-	if (!r || !freq_names(r, name, NULL))
+	if (!r || (!unnamed && !freq_names(r, name, NULL)))
 		return;
 	r->ref = freq_ref(r->m, parent);
 	r->ctx.umask = fuse_req_ctx(req)->umask;
-	r->u.open.flags = fi->flags;
+	r->u.open.flags = fi->flags | (unnamed ? O_TMPFILE : 0);
 	r->u.open.what.mode = (mode & ~(mode_t)S_IFMT) | S_IFREG;
 	r->u.open.what.log = disk_creates_log(r);
 	r->reply = freq_reply_create;

@@ -57,6 +57,8 @@ void op_open(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi);
 void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, struct fuse_file_info *fi);
 void op_flush(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi);
 void op_release(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi);
+/* For a link to r->ref, which is held EX: whether it comes from O_TMPFILE and has no name. WAIT: run again. */
+enum csv_err tmpfile_hold_unnamed(struct csv_freq *r, bool *unnamed);
 /* A body: r->ref has been closed; the last one to close an inode without links frees it. */
 enum csv_err closed_body(struct csv_freq *r);
 

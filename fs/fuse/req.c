@@ -340,7 +340,9 @@ void freq_stat(const struct csv_mount *m, const struct csv_attr *attr, struct st
 void freq_entry(const struct csv_mount *m, const struct csv_attr *attr, struct fuse_entry_param *e)
 {
 	/* Time-outs 0: other nodes change things (U1). */
-	*e = (struct fuse_entry_param){ .ino = freq_node(m, attr->ref), .generation = attr->ref.gen };
+	*e = (struct fuse_entry_param){ .ino = freq_node(m, attr->ref) };
+	/* The kernel's root has generation 0, and a lookup of ".." must not contradict that. */
+	e->generation = e->ino == FUSE_ROOT_ID ? 0 : attr->ref.gen;
 	freq_stat(m, attr, &e->attr);
 }
 

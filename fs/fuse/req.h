@@ -111,6 +111,7 @@ struct csv_freq {
 		struct {
 			struct csv_trim trim;
 			uint32_t ag;
+			uint64_t start, len;   /* bytes, as the caller gave them */
 			uint64_t next;         /* in the group */
 			uint64_t from, to, min; /* blocks of the volume; blocks */
 			uint64_t done;         /* blocks */

@@ -44,6 +44,7 @@ static void op_init(void *userdata, struct fuse_conn_info *conn)
 				  FUSE_CAP_CACHE_SYMLINKS | FUSE_CAP_READDIRPLUS);
 	/* The umask is ours to apply, or not: a directory's default ACL counts instead of it. */
 	conn->want |= conn->capable & (FUSE_CAP_POSIX_ACL | FUSE_CAP_DONT_MASK);
+	conn->want |= conn->capable & FUSE_CAP_EXPORT_SUPPORT; /* open_by_handle_at(2) */
 	/* wire.c adds what libfuse does not know to ask for. */
 	if (conn->capable & FUSE_CAP_ASYNC_DIO)
 		conn->want |= FUSE_CAP_ASYNC_DIO;

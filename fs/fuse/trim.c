@@ -71,6 +71,30 @@ static uint64_t up(uint64_t bytes)
 	return (bytes >> CSV_BLOCK_SHIFT) + (bytes % CSV_BLOCK_SIZE != 0);
 }
 
+/* ext4 and XFS refuse the same ranges: none of them can hold a free extent that qualifies. */
+static bool range_is_valid(struct csv_freq *r)
+{
+	struct csv_fs *fs = &r->m->fs;
+	bool valid;
+
+	csv_fs_lock_shared(fs);
+	valid = r->u.trim.start >> CSV_BLOCK_SHIFT < fs->sb.blocks && r->u.trim.len >= CSV_BLOCK_SIZE &&
+		r->u.trim.min <= fs->sb.ag_blocks;
+	csv_fs_unlock(fs);
+	return valid;
+}
+
+/* Another node may have grown the volume, so the range is checked against a fresh superblock. */
+static enum csv_err check_body(struct csv_freq *r)
+{
+	TRY(freq_hold_volume(r));
+	TRY(freq_missing(r));
+	if (!range_is_valid(r))
+		return CSV_INVAL;
+	freq_next(r, trim_body);
+	return FREQ_LATER;
+}
+
 void trim_start(fuse_req_t req, const void *in, size_t in_size, size_t out_size)
 {
 	const struct fstrim_range *range = in;
@@ -84,12 +108,14 @@ void trim_start(fuse_req_t req, const void *in, size_t in_size, size_t out_size)
 		fuse_reply_err(req, EROFS);
 		return;
 	}
-	r = freq_new(req, trim_body);
+	r = freq_new(req, check_body);
 	if (!r)
 		return;
 	r->slow = true;
 	r->reply = reply_trim;
 	r->u.trim.trim.done = trimmed;
+	r->u.trim.start = range->start;
+	r->u.trim.len = range->len;
 	r->u.trim.from = up(range->start);
 	r->u.trim.to =
 	    range->len > UINT64_MAX - range->start ? UINT64_MAX : (range->start + range->len) >> CSV_BLOCK_SHIFT;

@@ -7,6 +7,8 @@
  * after the other, and one that waits for a lock of the cluster keeps all others on this node from the directory.
  *
  * The flags of a WRITE: whether its writer may leave set-user-id bits.
+ *
+ * TMPFILE has the layout of CREATE, and so has its answer.  libfuse gets it as a CREATE.
  */
 #include "fs/fuse/wire.h"
 
@@ -19,6 +21,12 @@
 static __thread uint64_t init_unique; /* of the INIT that this thread is at */
 static __thread uint32_t init_flags;  /* what the kernel offers; 0: it is at none */
 static __thread uint32_t write_flags; /* of the WRITE that it is at; else 0 */
+static __thread uint32_t opcode;      /* of the request that it is at, as the kernel sent it */
+
+static void set_opcode(void *request, uint32_t to)
+{
+	memcpy((char *)request + offsetof(struct fuse_in_header, opcode), &to, sizeof(to));
+}
 
 static ssize_t read_request(int fd, void *buf, size_t len, void *userdata)
 {
@@ -37,7 +45,15 @@ static ssize_t read_request(int fd, void *buf, size_t len, void *userdata)
 	init_unique = in.head.unique;
 	init_flags = in.head.opcode == FUSE_INIT ? in.init.flags : 0;
 	write_flags = in.head.opcode == FUSE_WRITE ? in.write.write_flags : 0;
+	opcode = in.head.opcode;
+	if (opcode == FUSE_TMPFILE)
+		set_opcode(buf, FUSE_CREATE);
 	return n;
+}
+
+bool wire_is_tmpfile(void)
+{
+	return opcode == FUSE_TMPFILE;
 }
 
 bool wire_write_kills_suid(void)

@@ -12,5 +12,7 @@ int wire_watch(struct fuse_session *se);
  * keep them.
  */
 bool wire_write_kills_suid(void);
+/* While a CREATE is decoded in this thread: whether it stands for open(O_TMPFILE). */
+bool wire_is_tmpfile(void);
 
 #endif

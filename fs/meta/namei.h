@@ -50,6 +50,18 @@ struct csv_new {
  */
 enum csv_err csv_create(struct csv_ctx *ctx, struct csv_iref dir, const char *name, const struct csv_new *what,
 			struct csv_attr *attr, uint64_t *tid);
+/*
+ * csv_create() of a regular file without a name (O_TMPFILE); also slot.N EX. The file takes its group and ACL from dir,
+ * is no image, and is on our orphan list.
+ */
+enum csv_err csv_create_orphan(struct csv_ctx *ctx, struct csv_iref dir, const struct csv_new *what,
+			       struct csv_attr *attr, uint64_t *tid);
+/*
+ * csv_link() that also takes a file without links off our orphan list; slot.N EX. NOENT: it is not on that list.
+ * The caller makes sure that nobody has begun to free the file.
+ */
+enum csv_err csv_link_orphan(struct csv_ctx *ctx, struct csv_iref ref, struct csv_iref dir, const char *name,
+			     struct csv_attr *attr, uint64_t *tid);
 /* dir EX, ref EX. Not for directories. */
 enum csv_err csv_link(struct csv_ctx *ctx, struct csv_iref ref, struct csv_iref dir, const char *name,
 		      struct csv_attr *attr, uint64_t *tid);

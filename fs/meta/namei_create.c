@@ -75,7 +75,7 @@ static void inherit(const struct csv_disk_inode *dir, struct csv_disk_inode *di)
 		di->flags = csv_le32_of(csv_le32_get(dir->flags) & CSV_INODE_IMAGE_INHERIT);
 }
 
-/* Fills the new inode by its type. */
+/* Fills the new inode by its type. name NULL: it gets none. */
 static enum csv_err fill(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *dir, const char *name,
 			 const struct csv_new *what, struct csv_buf *inode)
 {
@@ -94,7 +94,7 @@ static enum csv_err fill(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_bu
 	err = csv_acl_inherit(txn, ctx, dir, inode);
 	if (err)
 		return err;
-	if (S_ISREG(what->mode) &&
+	if (S_ISREG(what->mode) && name &&
 	    (csv_name_is_image(name) || (!what->log && csv_le32_get(dd->flags) & CSV_INODE_IMAGE_INHERIT)))
 		return csv_lease_create(txn, ctx, inode);
 	return CSV_OK;
@@ -163,8 +163,42 @@ enum csv_err csv_create(struct csv_ctx *ctx, struct csv_iref dir, const char *na
 	return csv_op_end(ctx, txn, err, 1, tid);
 }
 
+static enum csv_err create_orphan_in(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *dir,
+				     const struct csv_new *what, struct csv_attr *attr)
+{
+	struct csv_buf *inode;
+	enum csv_err err = csv_inode_new(txn, ctx, dir->block, what->mode, 0, &inode);
+
+	if (err)
+		return err;
+	err = fill(txn, ctx, dir, NULL, what, inode);
+	if (!err)
+		err = csv_orphan_add(txn, ctx, csv_inode_ref(inode));
+	if (!err)
+		csv_inode_attr(inode, attr);
+	csv_buf_put(ctx->fs, inode);
+	return err;
+}
+
+enum csv_err csv_create_orphan(struct csv_ctx *ctx, struct csv_iref dir, const struct csv_new *what,
+			       struct csv_attr *attr, uint64_t *tid)
+{
+	struct csv_buf *buf;
+	struct csv_txn *txn;
+	enum csv_err err = S_ISREG(what->mode) ? csv_op_begin(ctx, &txn) : CSV_INVAL;
+
+	if (err)
+		return err;
+	err = csv_dir_get(ctx->fs, dir, &buf);
+	if (!err) {
+		err = create_orphan_in(txn, ctx, buf, what, attr);
+		csv_buf_put(ctx->fs, buf);
+	}
+	return csv_op_end(ctx, txn, err, 1, tid);
+}
+
 static enum csv_err link_in(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *inode, struct csv_buf *dir,
-			    const char *name, struct csv_attr *attr)
+			    const char *name, bool may_be_orphan, struct csv_attr *attr)
 {
 	struct csv_disk_inode *di = csv_inode_of(inode);
 	uint32_t nlink = csv_le32_get(di->nlink);
@@ -173,7 +207,7 @@ static enum csv_err link_in(struct csv_txn *txn, struct csv_ctx *ctx, struct csv
 
 	if (S_ISDIR(csv_le32_get(di->mode)))
 		return CSV_PERM;
-	if (nlink == 0)
+	if (nlink == 0 && !may_be_orphan)
 		return CSV_NOENT;
 	if (nlink >= CSV_LINK_MAX)
 		return CSV_MLINK;
@@ -182,6 +216,8 @@ static enum csv_err link_in(struct csv_txn *txn, struct csv_ctx *ctx, struct csv
 		return err ? err : CSV_EXIST;
 	set_entry(&e, name, inode);
 	err = csv_dir_insert(txn, ctx, dir, &e);
+	if (!err && nlink == 0)
+		err = csv_orphan_del(txn, ctx->fs->slot, e.ref);
 	if (!err)
 		err = csv_txn_dirty(txn, inode);
 	if (err)
@@ -193,8 +229,8 @@ static enum csv_err link_in(struct csv_txn *txn, struct csv_ctx *ctx, struct csv
 	return CSV_OK;
 }
 
-enum csv_err csv_link(struct csv_ctx *ctx, struct csv_iref ref, struct csv_iref dir, const char *name,
-		      struct csv_attr *attr, uint64_t *tid)
+static enum csv_err add_name(struct csv_ctx *ctx, struct csv_iref ref, struct csv_iref dir, const char *name,
+			     bool may_be_orphan, struct csv_attr *attr, uint64_t *tid)
 {
 	struct csv_fs *fs = ctx->fs;
 	struct csv_buf *buf, *inode;
@@ -214,10 +250,22 @@ enum csv_err csv_link(struct csv_ctx *ctx, struct csv_iref ref, struct csv_iref 
 		goto end;
 	err = csv_inode_get(fs, ref, &inode);
 	if (!err) {
-		err = link_in(txn, ctx, inode, buf, name, attr);
+		err = link_in(txn, ctx, inode, buf, name, may_be_orphan, attr);
 		csv_buf_put(fs, inode);
 	}
 	csv_buf_put(fs, buf);
 end:
 	return csv_op_end(ctx, txn, err, 1, tid);
+}
+
+enum csv_err csv_link(struct csv_ctx *ctx, struct csv_iref ref, struct csv_iref dir, const char *name,
+		      struct csv_attr *attr, uint64_t *tid)
+{
+	return add_name(ctx, ref, dir, name, false, attr, tid);
+}
+
+enum csv_err csv_link_orphan(struct csv_ctx *ctx, struct csv_iref ref, struct csv_iref dir, const char *name,
+			     struct csv_attr *attr, uint64_t *tid)
+{
+	return add_name(ctx, ref, dir, name, true, attr, tid);
 }

@@ -7,6 +7,8 @@ import struct
 import subprocess
 import time
 
+import pytest
+
 FITRIM = 0xC0185879
 MIB = 1 << 20
 
@@ -83,7 +85,11 @@ def test_fstrim(volume):
     free = os.statvfs(volume.mnt).f_bfree * 4096
     assert trim(volume.mnt) == free
     assert 0 < trim(volume.mnt, length=512 * MIB) < free
-    assert trim(volume.mnt, least=1 << 40) == 0
+    for senseless in ({"least": 1 << 40}, {"length": 0}, {"length": 4095}, {"start": 4 << 30}, {"start": 2**64 - 1}):
+        with pytest.raises(OSError) as refused:
+            trim(volume.mnt, **senseless)
+        assert refused.value.errno == errno.EINVAL, senseless
+    assert trim(volume.mnt, start=(4 << 30) - 1) == 0
     volume.umount()
     volume.check()
 
