@@ -68,19 +68,19 @@ FSD_A     := $(BUILD)/libfsd.a
 TOOLS_A   := $(BUILD)/libtools.a
 
 LIBS_LIB   := -luring -liscsi -lisal
-LIBS_FSD   := -lfuse3 -linih
+LIBS_FSD   := -lfuse3
 LIBS_TOOLS := -lsmartcols -ljansson -lblkid -luuid
 LIBS_DLM   := -ldlm -ldlmcontrol
-LIBS_LOCKD := -lcpg -lcfg -lquorum -lcmap -lqb -linih
+LIBS_LOCKD := -lcpg -lcfg -lquorum -lcmap -lqb
 
 BINS := $(addprefix $(BUILD)/bin/,$(if $(wildcard fs/main.c),csvfs) $(if $(wildcard lockd/main.c),csvlockd) \
         $(if $(wildcard tools/csvadm/main.c),csvadm) $(if $(wildcard migrate/hook/csv-handoff.c),csv-handoff) \
-        $(if $(wildcard migrate/hook/csv-vm-exec.c),csv-vm-exec) csv-dlm-space csv-dlm-fence)
+        $(if $(wildcard migrate/hook/csv-vm-exec.c),csv-vm-exec) csv-vm-parse csv-dlm-space csv-dlm-fence)
 
 # libvirt's lock manager plugin, and what it needs of the rest, as position-independent objects of its own.
 PLUGIN     := $(BUILD)/lib/csv.so
 PLUGIN_SRC := $(LIBVIRT_SRC) migrate/source/request.c migrate/target/disks.c \
-              $(addprefix lib/,client.c env.c err.c image.c mountfile.c number.c proto.c replace.c sha256.c statedir.c vmfile.c)
+              $(addprefix lib/,client.c env.c err.c image.c inifile.c textfile.c mountfile.c number.c proto.c replace.c sha256.c statedir.c vmfile.c)
 
 # The program behind the hook vm-launch finds its package in ../lib/csvfs, here as when it is installed.
 LAUNCHER := $(BUILD)/bin/csv-vm-launch
@@ -147,17 +147,20 @@ $(BUILD)/bin/csvlockd: $(call obj,lockd/main.c) $(LOCKD_A) $(MIGCORE_A) $(LIB_A)
 	$(call link,$^ $(LIBS_LIB) $(LIBS_LOCKD) -luuid)
 
 $(BUILD)/bin/csvadm: $(call obj,tools/csvadm/main.c) $(TOOLS_A) $(MIGRATE_A) $(CORE_A) $(LIB_A)
-	$(call link,$^ $(LIBS_LIB) $(LIBS_TOOLS) -linih)
+	$(call link,$^ $(LIBS_LIB) $(LIBS_TOOLS))
 
 $(BUILD)/bin/csv-handoff: $(call obj,migrate/hook/csv-handoff.c) $(MIGRATE_A) $(LIB_A)
-	$(call link,$^ $(LIBS_LIB) -ljansson -linih -luuid)
+	$(call link,$^ $(LIBS_LIB) -ljansson -luuid)
 
 $(BUILD)/bin/csv-vm-exec: $(call obj,migrate/hook/csv-vm-exec.c) $(LIB_A)
 	$(call link,$^ $(LIBS_LIB))
 
+$(BUILD)/bin/csv-vm-parse: $(call obj,migrate/hook/csv-vm-parse.c) $(LIB_A)
+	$(call link,$^)
+
 $(call made_of,$(PLUGIN),$(patsubst %.c,$(BUILD)/obj/pic/%.o,$(PLUGIN_SRC)))
 $(PLUGIN):
-	$(call link,-shared -Wl$(comma)-z$(comma)defs $(filter %.o,$^) -ljansson -linih)
+	$(call link,-shared -Wl$(comma)-z$(comma)defs $(filter %.o,$^) -ljansson)
 
 # Beside csvlockd, which has not these libraries: a host without a DLM needs none of them.
 $(BUILD)/bin/csv-dlm-space: $(call obj,lockd/dlm/csv-dlm-space.c) $(DLM_A) $(LIB_A)

@@ -7,25 +7,28 @@
 #include <unistd.h>
 
 #include "lib/crc32c.h"
+#include "lib/textfile.h"
 #include "lib/bdev/iscsi_impl.h"
 
-/* First line of a file that is not empty or a comment, without surrounding blanks. */
-static bool first_line(const char *path, char *line, size_t size)
+/* The first word of a file, bare or after "InitiatorName=" as open-iscsi writes it.  Comments and other keys are
+ * skipped. */
+static bool read_name(const char *path, char *name, size_t size)
 {
-	FILE *f = fopen(path, "re");
-	bool found = false;
+	char *text, *rest, *line;
 
-	if (!f)
-		return false;
-	while (!found && fgets(line, (int)size, f)) {
-		size_t skip = strspn(line, " \t");
-
-		memmove(line, line + skip, strlen(line + skip) + 1);
-		line[strcspn(line, " \t\r\n")] = 0;
-		found = line[0] && line[0] != '#';
+	*name = 0;
+	csv_text_load(path, &text, NULL);
+	for (rest = text; !*name && (line = strsep(&rest, "\n"));) {
+		line = csv_text_trim(line);
+		if (!strncasecmp(line, "InitiatorName", 13))
+			line = csv_text_trim(line + 13 + strspn(line + 13, " \t=:"));
+		else if (!strncasecmp(line, "InitiatorAlias", 14))
+			continue;
+		line = csv_text_unquote(line);
+		snprintf(name, size, "%.*s", (int)strcspn(line, " \t"), line);
 	}
-	fclose(f);
-	return found;
+	free(text);
+	return *name;
 }
 
 void csv_initiator_name(char *name, size_t size)
@@ -38,16 +41,12 @@ void csv_initiator_name(char *name, size_t size)
 		snprintf(name, size, "%s", env);
 		return;
 	}
-	if (first_line("/etc/csvfs/initiatorname", line, sizeof(line))) {
-		/* As open-iscsi writes it, or bare. */
-		const char *value = strncmp(line, "InitiatorName=", 14) == 0 ? line + 14 : line;
-
-		snprintf(name, size, "%.222s", value);
+	if (read_name("/etc/csvfs/initiatorname", line, sizeof(line))) {
+		snprintf(name, size, "%.222s", line);
 		return;
 	}
 	gethostname(host, sizeof(host) - 1);
-	if (!first_line("/etc/machine-id", id, sizeof(id)))
-		id[0] = 0;
+	read_name("/etc/machine-id", id, sizeof(id));
 	/* RFC 7143 4.2.7.2: lower case, digits, '-', '.', ':'. */
 	for (size_t i = 0; host[i]; i++)
 		if (isalnum((unsigned char)host[i]) || host[i] == '-' || host[i] == '.')

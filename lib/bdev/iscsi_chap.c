@@ -2,40 +2,44 @@
 /*
  * The CHAP account of a LUN, from /etc/csvfs/chap/NAME.  docs/DISKS.md describes the formats.
  *
- * In the oldest format the first line is the secret, whatever it looks like, and the user is NAME.  A file without both
- * keys can therefore mean two accounts.  The login tries the oldest meaning first, and the other one if that is
- * refused.
+ * A secret may contain any character, so a file can have several readings.  In the oldest format the first line is the
+ * secret, whatever it looks like, and the user is NAME.  Quotes and a trailing comment may also be part of a value. The
+ * login tries the most literal reading first, and the next one if that is refused.
  */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/bdev/iscsi_impl.h"
+#include "lib/textfile.h"
 
 #define DIRECTORY "/etc/csvfs/chap"
 #define FORM "write two lines into it, user = USER and secret = SECRET, and set mode 0600"
-#define FILE_MAX 4096
-#define BLANKS " \t\r"
+#define BLANKS " \t"
+#define ISCSID_PREFIX "node.session.auth."
 
-enum field { USER, SECRET, BARE };
+enum field { USER, SECRET, TARGET_USER, TARGET_SECRET, BARE };
 
-/* What the lines of a file say; the strings lie in its text. */
+/* One reading of a file's lines. */
 struct lines {
-	char *user, *secret; /* behind their keys */
-	char *bare[2];	     /* lines without a key */
+	bool literal;	   /* quotes and comments are part of the values */
+	char *text;	   /* a copy of the file, in which the strings lie */
+	char *value[BARE]; /* behind their keys */
+	char *bare[2];	   /* lines without a key */
 	unsigned nbare;
-	unsigned stray; /* number of the first line without a key, or with a key for the second time; 0: none */
+	unsigned stray;	  /* number of the first line without a key, or with a key for the second time; 0: none */
+	unsigned changed; /* number of the first line that lost quotes or a comment; 0: none */
 };
 
-static enum csv_err read_file(const char *path, char text[FILE_MAX], struct csv_why *why)
+static enum csv_err read_file(const char *path, char **text, struct csv_why *why)
 {
 	int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
-	enum csv_err err = CSV_OK;
+	enum csv_err err;
 	struct stat st;
-	ssize_t n = 0;
 
 	if (fd < 0 && errno != ELOOP)
 		return csv_fail(why, csv_err_from_errno(errno), FORM, "cannot read the CHAP secret %s: %m", path);
@@ -45,62 +49,72 @@ static enum csv_err read_file(const char *path, char text[FILE_MAX], struct csv_
 	else if (st.st_mode & 077)
 		err = csv_fail(why, CSV_ACCESS, "chmod 0600, and change the secret if others may have read it",
 			       "the CHAP secret %s can be read by others", path);
-	else if ((n = read(fd, text, FILE_MAX - 1)) < 0)
-		err = csv_fail(why, CSV_IO, NULL, "cannot read the CHAP secret %s: %m", path);
+	else
+		err = csv_text_read(fd, path, text, why);
 	if (fd >= 0)
 		close(fd);
-	text[n > 0 ? n : 0] = 0;
 	return err;
-}
-
-static char *trim(char *s)
-{
-	size_t len;
-
-	s += strspn(s, BLANKS);
-	for (len = strlen(s); len > 0 && strchr(BLANKS, s[len - 1]); len--)
-		s[len - 1] = 0;
-	return s;
 }
 
 /* "key = value", "key: value" or "key value". */
 static enum field field_of(char *line, char **value)
 {
-	static const struct {
-		const char *key;
-		enum field field;
-	} keys[] = { { "user", USER }, { "username", USER }, { "secret", SECRET }, { "password", SECRET } };
-	size_t len = strcspn(line, BLANKS "=:");
+	static const char *const keys[BARE][3] = {
+		[USER] = { "user", "username" },
+		[SECRET] = { "secret", "password" },
+		[TARGET_USER] = { "target_user", "username_in", "mutual_user" },
+		[TARGET_SECRET] = { "target_secret", "password_in", "mutual_secret" },
+	};
 
 	*value = line;
-	for (size_t i = 0; line[len] && i < sizeof(keys) / sizeof(keys[0]); i++) {
-		if (strlen(keys[i].key) != len || strncasecmp(line, keys[i].key, len) != 0)
-			continue;
-		line = trim(line + len);
-		*value = trim(line + (*line == '=' || *line == ':'));
-		return keys[i].field;
+	if (!strncasecmp(line, ISCSID_PREFIX, strlen(ISCSID_PREFIX)))
+		line += strlen(ISCSID_PREFIX);
+	for (enum field field = USER; field < BARE; field++) {
+		for (size_t i = 0; i < 3 && keys[field][i]; i++) {
+			size_t len = strlen(keys[field][i]), blanks;
+
+			if (strncasecmp(line, keys[field][i], len) != 0)
+				continue;
+			blanks = csv_text_blanks(line + len);
+			len += blanks;
+			if (line[len] == '=' || line[len] == ':')
+				len++;
+			else if (!blanks)
+				continue;
+			*value = csv_text_trim(line + len);
+			return field;
+		}
 	}
 	return BARE;
 }
 
-static void split(char *text, struct lines *l)
+static char *read_value(struct lines *l, char *value, unsigned number)
 {
-	char *line, *value;
+	size_t len = strlen(value);
 
-	for (unsigned number = 1; (line = strsep(&text, "\n")); number++) {
+	if (!l->literal)
+		value = csv_text_unquote(value);
+	if (strlen(value) != len && !l->changed)
+		l->changed = number;
+	return value;
+}
+
+static void split(struct lines *l)
+{
+	char *rest = l->text, *line, *value;
+
+	for (unsigned number = 1; (line = strsep(&rest, "\n")); number++) {
 		enum field field;
 
-		line = trim(line);
-		if (!*line || *line == '#')
+		line = csv_text_trim(line);
+		if (!*line || *line == '#' || (*line == ';' && !l->literal))
 			continue;
 		field = field_of(line, &value);
-		if (field == USER && !l->user) {
-			l->user = value;
-		} else if (field == SECRET && !l->secret) {
-			l->secret = value;
+		if (field != BARE && !l->value[field]) {
+			l->value[field] = read_value(l, value, number);
 		} else {
 			if (l->nbare < 2)
-				l->bare[l->nbare++] = line;
+				l->bare[l->nbare++] = read_value(l, line, number);
 			l->stray = l->stray ? l->stray : number;
 		}
 	}
@@ -109,75 +123,145 @@ static void split(char *text, struct lines *l)
 /* Fills in what has no key: the user comes before the secret, on a line of its own or as the first word. */
 static void complete(struct lines *l)
 {
-	char *first = l->bare[0];
+	char *first = l->bare[0], **user = &l->value[USER], **secret = &l->value[SECRET];
 
-	if (l->user && !l->secret) {
-		l->secret = first;
-	} else if (l->secret && !l->user) {
-		l->user = first;
+	if (*user && !*secret) {
+		*secret = first;
+	} else if (*secret && !*user) {
+		*user = first;
 	} else if (l->nbare == 2) {
-		l->user = first;
-		l->secret = l->bare[1];
+		*user = first;
+		*secret = l->bare[1];
 	} else if (first && strpbrk(first, BLANKS)) {
-		l->user = strsep(&first, BLANKS);
-		l->secret = trim(first);
+		*user = read_value(l, strsep(&first, BLANKS), l->stray);
+		*secret = read_value(l, csv_text_trim(first), l->stray);
 	} else {
-		l->secret = first;
+		*secret = first;
 	}
 }
 
 static void add(struct iscsi_chap *chap, const char *user, const char *secret, size_t secret_len)
 {
-	struct iscsi_account *a = &chap->account[chap->n];
+	struct iscsi_account a;
+	unsigned i = 0;
 
-	snprintf(a->user, sizeof(a->user), "%s", user);
-	snprintf(a->secret, sizeof(a->secret), "%.*s", (int)secret_len, secret);
-	if (chap->n == 0 || strcmp(a->user, a[-1].user) != 0 || strcmp(a->secret, a[-1].secret) != 0)
-		chap->n++;
+	snprintf(a.user, sizeof(a.user), "%s", user);
+	snprintf(a.secret, sizeof(a.secret), "%.*s", (int)secret_len, secret);
+	while (i < chap->n && (strcmp(a.user, chap->account[i].user) || strcmp(a.secret, chap->account[i].secret)))
+		i++;
+	if (i == chap->n && *a.secret)
+		chap->account[chap->n++] = a;
+	explicit_bzero(&a, sizeof(a));
 }
 
-static enum csv_err parse_keyed(const struct lines *l, const char *path, struct iscsi_chap *chap, struct csv_why *why)
+static bool fits(const char *value)
 {
-	if (l->stray)
-		return csv_fail(why, CSV_INVAL, FORM, "line %u of %s is unknown or repeats a key", l->stray, path);
-	if (!*l->user || !*l->secret)
-		return csv_fail(why, CSV_INVAL, FORM, "the CHAP %s in %s is empty", *l->user ? "secret" : "user", path);
-	if (strlen(l->user) >= ISCSI_CHAP_SIZE || strlen(l->secret) >= ISCSI_CHAP_SIZE)
+	return value && *value && strlen(value) < ISCSI_CHAP_SIZE;
+}
+
+static enum csv_err parse_keyed(const struct lines *literal, const struct lines *plain, const char *path,
+				struct iscsi_chap *chap, struct csv_why *why)
+{
+	const struct lines *const readings[][2] = { { literal, literal }, { plain, plain }, { plain, literal } };
+	const char *user = literal->value[USER], *secret = literal->value[SECRET];
+
+	if (plain->stray)
+		return csv_fail(why, CSV_INVAL, FORM, "line %u of %s is unknown or repeats a key", plain->stray, path);
+	if (!*user || !*secret)
+		return csv_fail(why, CSV_INVAL, FORM, "the CHAP %s in %s is empty", *user ? "secret" : "user", path);
+	for (size_t i = 0; i < sizeof(readings) / sizeof(readings[0]); i++) {
+		user = readings[i][0]->value[USER];
+		secret = readings[i][1]->value[SECRET];
+		if (fits(user) && fits(secret))
+			add(chap, user, secret, strlen(secret));
+	}
+	if (!chap->n)
 		return csv_fail(why, CSV_INVAL, "use a shorter one",
 				"the CHAP user or secret in %s has more than %d bytes", path, ISCSI_CHAP_SIZE - 1);
-	chap->n = 0;
-	add(chap, l->user, l->secret, strlen(l->secret));
 	return CSV_OK;
 }
 
-static enum csv_err parse(char *text, const char *name, const char *path, struct iscsi_chap *chap, struct csv_why *why)
+static enum csv_err parse_bare(const char *text, struct lines reading[2], const char *name, const char *path,
+			       struct iscsi_chap *chap, struct csv_why *why)
 {
-	size_t first_line = strcspn(text, "\r\n");
 	bool only_user = !strncmp(text, "user =", 6) || !strncmp(text, "user=", 5);
-	struct lines l = { 0 };
+	const char *whole_line = reading[1].nbare == 1 && !reading[1].value[USER] ? reading[1].bare[0] : NULL;
 
-	if (first_line > 0)
-		add(chap, name, text, first_line);
-	split(text, &l);
-	if (l.user && l.secret)
-		return parse_keyed(&l, path, chap, why);
-	complete(&l);
-	if (l.secret && *l.secret)
-		add(chap, l.user ? l.user : name, l.secret, strlen(l.secret));
-	else if (only_user || chap->n == 0)
+	add(chap, name, text, strcspn(text, "\n"));
+	if (whole_line && reading[1].changed)
+		add(chap, name, whole_line, strlen(whole_line));
+	for (struct lines *l = reading; l < reading + 2; l++) {
+		complete(l);
+		if (l->value[SECRET] && *l->value[SECRET]) {
+			add(chap, l->value[USER] ? l->value[USER] : name, l->value[SECRET], strlen(l->value[SECRET]));
+			only_user = false;
+		}
+	}
+	if (only_user || !chap->n)
 		return csv_fail(why, CSV_INVAL, FORM, "there is no CHAP secret in %s", path);
 	return CSV_OK;
 }
 
-enum csv_err csv_iscsi_chap_read(const char *name, struct iscsi_chap *chap, struct csv_why *why)
+/* The target's account has one reading, in which quotes and comments are not part of a value. */
+static enum csv_err parse_target(const struct lines *plain, const char *path, struct iscsi_chap *chap,
+				 struct csv_why *why)
 {
-	char path[96], text[FILE_MAX];
+	const char *user = plain->value[TARGET_USER], *secret = plain->value[TARGET_SECRET];
+
+	if (!user && !secret)
+		return CSV_OK;
+	if (!fits(user) || !fits(secret) || !plain->value[USER] || !plain->value[SECRET])
+		return csv_fail(why, CSV_INVAL, "set each to 1 to 255 bytes, in quotes if it starts with # or ;",
+				"mutual CHAP needs user, secret, target_user and target_secret in %s", path);
+	snprintf(chap->target.user, sizeof(chap->target.user), "%s", user);
+	snprintf(chap->target.secret, sizeof(chap->target.secret), "%s", secret);
+	return CSV_OK;
+}
+
+static enum csv_err parse(const char *text, struct lines reading[2], const char *name, const char *path,
+			  struct iscsi_chap *chap, struct csv_why *why)
+{
+	struct lines *plain = &reading[1];
 	enum csv_err err;
 
+	split(&reading[0]);
+	split(plain);
+	err = parse_target(plain, path, chap, why);
+	if (!err && plain->value[USER] && plain->value[SECRET])
+		err = parse_keyed(&reading[0], plain, path, chap, why);
+	else if (!err)
+		err = parse_bare(text, reading, name, path, chap, why);
+	chap->ambiguous_line = plain->changed;
+	return err;
+}
+
+static void wipe(char *text, size_t len)
+{
+	if (text)
+		explicit_bzero(text, len);
+	free(text);
+}
+
+enum csv_err csv_iscsi_chap_read(const char *name, struct iscsi_chap *chap, struct csv_why *why)
+{
+	struct lines reading[2] = { { .literal = true }, { .literal = false } };
+	char path[96], *text = NULL;
+	enum csv_err err;
+	size_t len;
+
 	snprintf(path, sizeof(path), DIRECTORY "/%.63s", name);
-	err = read_file(path, text, why);
-	if (err == CSV_OK)
-		err = parse(text, name, path, chap, why);
-	explicit_bzero(text, sizeof(text));
+	err = read_file(path, &text, why);
+	if (!text)
+		return err;
+	len = strlen(text);
+	reading[0].text = strdup(text);
+	reading[1].text = strdup(text);
+	if (reading[0].text && reading[1].text)
+		err = parse(text, reading, name, path, chap, why);
+	else
+		err = csv_fail(why, CSV_NOMEM, "", "out of memory");
+	wipe(reading[0].text, len);
+	wipe(reading[1].text, len);
+	wipe(text, len);
 	return err;
 }

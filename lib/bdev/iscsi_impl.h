@@ -54,11 +54,13 @@ enum csv_err csv_iscsi_parse(const char *url, struct iscsi_lun_name *name, struc
 
 #define ISCSI_CHAP_SIZE 256 /* of a user or secret, as libiscsi has it */
 
-/* What a CHAP file can mean: one account, or two that the login tries in turn. */
+/* What a CHAP file can mean: one account, or several that the login tries in turn. */
 struct iscsi_chap {
 	struct iscsi_account {
 		char user[ISCSI_CHAP_SIZE], secret[ISCSI_CHAP_SIZE];
-	} account[2];
+	} account[4];
+	struct iscsi_account target;     /* for mutual CHAP; an empty user: the target is not authenticated */
+	unsigned ambiguous_line;         /* the first with quotes or a comment that could be part of the value; 0: none */
 	unsigned n;                      /* 0: no CHAP */
 	unsigned current;                /* the one that was accepted last */
 };

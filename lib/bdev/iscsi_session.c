@@ -289,6 +289,12 @@ static enum csv_err not_authenticated(struct iscsi_dev *d, const char *portal, s
 		    why, CSV_ACCESS,
 		    "write user = USER and secret = SECRET into /etc/csvfs/chap/NAME (mode 0600) and append ?chap=NAME",
 		    "the iSCSI target %.64s at %.60s requires CHAP", d->name.target, portal);
+	if (d->chap.ambiguous_line)
+		return csv_fail(
+		    why, CSV_ACCESS, "check the user and the secret, and put a value with # or ; in quotes",
+		    "the iSCSI target %.40s refuses the CHAP account in /etc/csvfs/chap/%.40s, both with and "
+		    "without the quotes or comment in line %u",
+		    d->name.target, d->name.chap, d->chap.ambiguous_line);
 	return csv_fail(why, CSV_ACCESS, "check the lines user = USER and secret = SECRET against the target's account",
 			"the iSCSI target %.64s at %.40s refuses the CHAP account in /etc/csvfs/chap/%s",
 			d->name.target, portal, d->name.chap);

@@ -57,6 +57,8 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
             incoming = check_uri(words[1] if len(words) == 2 else "")
             vm = definition.load(Path(words[0]), node, env.get("CSV_DEFINITION_SHA256"))
             print(json.dumps(process.start(vm, node, incoming)))
+            for warning in () if incoming else vm.warnings:
+                print(f"vm-launch: warning: {warning}", file=sys.stderr)
     except (LaunchError, OSError) as error:
         print(f"{'csvfs' if hook else 'vm-launch'}: {error}", file=sys.stderr)
         return error.status if isinstance(error, LaunchError) else FAILED

@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A VM's definition: the ini file with every value checked and every file opened."""
-import configparser
 import hashlib
 import re
+import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from . import images
-from .errors import LaunchError
+from .errors import FAILED, LaunchError
 from .files import File, open_definition, open_named
 from .images import Layer
 from .node import Node
@@ -21,25 +21,16 @@ DEFAULT_MACHINE = "pc-q35-7.2"  # versioned: both ends of a migration need the s
 # rdrand saves the guest seconds of waiting for entropy; the rest is what x86-64-v2 programs expect.
 DEFAULT_CPU = "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+rdrand"
 
-KEYS = {
-    "vm": {"name", "memory", "cpus", "accel", "machine", "cpu", "kernel", "initrd", "append"},
-    "disk": {"path", "format", "size", "cache"},
-    "cdrom": {"path"},
-    "uefi": {"code", "nvram"},
-    "tpm": {"state"},
-    "nic": {"bridge", "mac"},
-    "serial": {"log"},
-}
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+DISPLAY = re.compile(r"none|vnc")
 ACCEL = re.compile(r"tcg|kvm")
 MACHINE = re.compile(r"(pc|q35|pc-q35-\d+\.\d+|pc-i440fx-\d+\.\d+)")
 CPU = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+=,-]*")
 BRIDGE = re.compile(r"[A-Za-z0-9._-]{1,15}")
 MAC = re.compile(r"[0-9a-f][02468ace](:[0-9a-f]{2}){5}")  # an even first octet keeps multicast addresses out
-SECTION = re.compile(r"(vm|serial|uefi|tpm|(disk|cdrom|nic) (\d{1,2}))")
-UNITS = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40}
 
 Section = Mapping[str, str]
+Sections = Mapping[str, Section]
 
 
 @dataclass
@@ -77,6 +68,8 @@ class Definition:
     tpm: File | None = None
     nics: list[Nic] = field(default_factory=list)
     serial_log: str | None = None
+    display: str = "none"
+    warnings: list[str] = field(default_factory=list)
 
     def images(self) -> list[File]:
         """The disk images and their backing files."""
@@ -88,47 +81,43 @@ class Definition:
         return [*self.images(), *claims, *self.cdroms, *(self.uefi or ()), *filter(None, (self.kernel, self.initrd))]
 
 
-def read_text(source: File, expected_hash: str | None) -> str:
+def read_text(source: File, expected_hash: str | None) -> bytes:
     """Text of the definition; its hash is compared over the very bytes that are used."""
     data = source.read(DEFINITION_MAX + 1)
     if len(data) > DEFINITION_MAX:
         raise LaunchError(f"{source.path}: larger than {DEFINITION_MAX} bytes")
     if expected_hash and hashlib.sha256(data).hexdigest() != expected_hash.lower():
         raise LaunchError(f"{source.path}: differs from the definition the source announced; migrate again")
+    return data
+
+
+def parse_sections(text: bytes, path: Path, node: Node) -> tuple[Sections, list[str]]:
+    """The sections in the normal form of lib/vmdef.h, and the parser's warnings."""
+    done = subprocess.run([node.parser, path, node.boot_dir], input=text, capture_output=True, check=False)
+    messages = done.stderr.decode(errors="backslashreplace").splitlines()
+    if done.returncode:
+        raise LaunchError(messages[-1] if messages else f"{node.parser} failed", max(done.returncode, FAILED))
+    sections: dict[str, dict[str, str]] = {}
     try:
-        return data.decode("utf-8")
+        for line in done.stdout.decode().split("\n")[:-1]:
+            if line.startswith("\t"):
+                key, _, value = line[1:].partition("=")
+                sections[next(reversed(sections))][key] = value
+            else:
+                sections[line] = {}
     except UnicodeDecodeError as error:
-        raise LaunchError(f"{source.path}: not UTF-8 text") from error
+        raise LaunchError(f"{path}: not UTF-8 text") from error
+    return sections, messages
 
 
-def parse_sections(text: str, path: Path) -> configparser.ConfigParser:
-    """The ini file with unknown sections, unknown keys and control characters refused."""
-    parser = configparser.ConfigParser(interpolation=None, default_section="\0", strict=True)
-    try:
-        parser.read_string(text, source=str(path))
-    except configparser.Error as error:
-        raise LaunchError(f"{path}: {' '.join(str(error).split())}") from error
-    for section in parser.sections():
-        match = SECTION.fullmatch(section)
-        if not match:
-            raise LaunchError(f"{path}: [{section!a:.40}]: unknown section")
-        for key, value in parser[section].items():
-            if key not in KEYS[match[2] or match[1]]:
-                raise LaunchError(f"{path}: [{section}] {key!a:.40}: unknown key")
-            if any(ord(char) < 32 or ord(char) == 127 for char in value):
-                raise LaunchError(f"{path}: [{section}] {key}: must be one line without control characters")
-    return parser
-
-
-def numbered(parser: configparser.ConfigParser, kind: str) -> list[str]:
+def numbered(parser: Sections, kind: str) -> list[str]:
     """Names of the sections "KIND N" in the order of their numbers."""
-    return sorted((name for name in parser.sections() if name.startswith(kind + " ")),
-                  key=lambda name: int(name.split()[1]))
+    return [name for name in parser if name.startswith(kind + " ")]
 
 
 def need(section: Section, key: str, where: str) -> str:
     """Value of a key that must be there."""
-    value = section.get(key, "").strip()
+    value = section.get(key, "")
     if not value:
         raise LaunchError(f"{where}: {key} is missing")
     return value
@@ -142,19 +131,11 @@ def matching(value: str, pattern: re.Pattern[str], where: str) -> str:
 
 
 def number_in(value: str, low: int, high: int, where: str) -> int:
-    """A whole number with an optional binary unit K M G T, low..high."""
-    match = re.fullmatch(r"([0-9]{1,19})([KMGT]?)", value)
-    number = int(match[1]) * UNITS[match[2]] if match else -1
+    """A whole number, low..high."""
+    number = int(value) if re.fullmatch(r"[0-9]{1,19}", value) else -1
     if not low <= number <= high:
         raise LaunchError(f"{where}: {value!a:.60} is not a number from {low} to {high}")
     return number
-
-
-def memory_mib(value: str, where: str) -> int:
-    """Memory in MiB: a bare number is MiB, a unit makes it bytes."""
-    if value.isdigit():
-        return number_in(value, 16, 1 << 22, where)
-    return number_in(value, 16 << 20, 4 << 40, where) >> 20
 
 
 def disk_size(section: Section, file: File, where: str) -> int | None:
@@ -163,7 +144,7 @@ def disk_size(section: Section, file: File, where: str) -> int | None:
         if file.path.suffix.lower() == ".vhd":
             raise LaunchError(f"{where}: size is missing; without it the guest would see the VHD's footer")
         return None
-    size = number_in(section["size"].strip(), SECTOR, 64 << 40, f"{where} size")
+    size = number_in(section["size"], SECTOR, 64 << 40, f"{where} size")
     if size % SECTOR:
         raise LaunchError(f"{where} size: {size} is no multiple of {SECTOR}")
     if size > file.entry.status.st_size:
@@ -192,10 +173,10 @@ def parse_disk(name: str, section: Section, source: File) -> Disk:
 def parse_nic(section: Section, where: str) -> Nic:
     """A [nic N] section."""
     return Nic(matching(need(section, "bridge", where), BRIDGE, f"{where} bridge"),
-               matching(need(section, "mac", where).lower(), MAC, f"{where} mac"))
+               matching(need(section, "mac", where), MAC, f"{where} mac"))
 
 
-def parse_platform(definition: Definition, parser: configparser.ConfigParser, node: Node) -> None:
+def parse_platform(definition: Definition, parser: Sections, node: Node) -> None:
     """The kernel, the initrd and the sections [cdrom N], [uefi] and [tpm]."""
     source = definition.source
 
@@ -212,10 +193,10 @@ def parse_platform(definition: Definition, parser: configparser.ConfigParser, no
     definition.cdroms = [named(name, "path", READ) for name in numbered(parser, "cdrom")]
     if len(definition.cdroms) > CDROMS_MAX:
         raise LaunchError(f"{source.path}: more than {CDROMS_MAX} [cdrom] sections")
-    if parser.has_section("uefi"):
+    if "uefi" in parser:
         nvram = named("uefi", "nvram", READ | WRITE)
         definition.uefi = named("uefi", "code", READ, node.boot_dir), nvram
-    if parser.has_section("tpm"):
+    if "tpm" in parser:
         definition.tpm = named("tpm", "state", READ | WRITE | SEARCH)
 
 
@@ -223,23 +204,25 @@ def load(path: Path, node: Node, expected_hash: str | None = None) -> Definition
     """Reads and checks a definition, and opens its files."""
     source = open_definition(path)
     path = source.path
-    parser = parse_sections(read_text(source, expected_hash), path)
-    if not parser.has_section("vm"):
+    parser, warnings = parse_sections(read_text(source, expected_hash), path, node)
+    if "vm" not in parser:
         raise LaunchError(f"{path}: no [vm] section")
     vm, where = parser["vm"], f"{path}: [vm]"
     definition = Definition(
         source=source,
         name=matching(need(vm, "name", where), NAME, f"{where} name"),
-        memory=memory_mib(need(vm, "memory", where), f"{where} memory"),
+        memory=number_in(need(vm, "memory", where), 16, 1 << 22, f"{where} memory in MiB"),
         cpus=number_in(vm.get("cpus", "1"), 1, 255, f"{where} cpus"),
         accel=matching(vm.get("accel", "tcg"), ACCEL, f"{where} accel"),
         machine=matching(vm.get("machine", DEFAULT_MACHINE), MACHINE, f"{where} machine"),
         cpu=matching(vm.get("cpu", DEFAULT_CPU), CPU, f"{where} cpu"),
-        append=vm.get("append", ""))
+        append=vm.get("append", ""),
+        display=matching(vm.get("display", "none"), DISPLAY, f"{where} display"),
+        warnings=warnings)
     parse_platform(definition, parser, node)
     definition.disks = [parse_disk(name, parser[name], source) for name in numbered(parser, "disk")]
     definition.nics = [parse_nic(parser[name], f"{path}: [{name}]") for name in numbered(parser, "nic")]
-    if parser.has_section("serial"):
+    if "serial" in parser:
         where = f"{path}: [serial]"
         definition.serial_log = matching(need(parser["serial"], "log", where), NAME, f"{where} log")
     return definition

@@ -15,6 +15,7 @@ class Node:
     wrapper: str
     note: str = ""
     drained: Path = Path("/var/lib/csvfs/drained")
+    parser: str = "csv-vm-parse"
 
     @classmethod
     def from_environment(cls, env: Mapping[str, str], programs: Path) -> "Node":
@@ -25,7 +26,8 @@ class Node:
                    env.get("CSV_QEMU", "qemu-system-x86_64"),
                    env.get("CSV_VM_EXEC", str(programs / "csv-vm-exec")),
                    env.get("CSV_INCOMING_FILE", ""),
-                   Path(env.get("CSV_STATE_DIR", "/var/lib/csvfs")) / "drained")
+                   Path(env.get("CSV_STATE_DIR", "/var/lib/csvfs")) / "drained",
+                   str(programs / "csv-vm-parse"))
 
     def as_vm(self, name: str) -> list[str]:
         """The prefix of a command whose process is to be part of that VM."""

@@ -1,67 +1,50 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "migrate/libvirt/conf.h"
 
-#include <errno.h>
-#include <ini.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/inifile.h"
 #include "lib/number.h"
 
-struct parse {
-	struct csv_domain_conf *conf;
-	char bad[120];
-};
-
-/* Of a value in double quotes what is between them. False: it has none, or does not fit. */
-static bool unquote(const char *value, char *to, size_t size)
+static enum csv_err read_line(const char *path, const struct csv_ini_line *l, struct csv_domain_conf *conf,
+			      struct csv_why *why)
 {
-	size_t len = strlen(value);
-
-	if (len < 2 || *value != '"' || value[len - 1] != '"' || len - 2 >= size)
-		return false;
-	memcpy(to, value + 1, len - 2);
-	to[len - 2] = 0;
-	return true;
-}
-
-/* inih's call-back: 0 means that the line is wrong. */
-static int on_line(void *arg, const char *section, const char *name, const char *value)
-{
-	const char *wanted = "is not known here";
-	struct parse *p = arg;
-	bool good = false;
+	const char *problem = "is not known here; the keys are run_dir and decide_seconds, outside any section";
 	uint64_t s;
 
-	if (!*section && !strcmp(name, "run_dir")) {
-		good = unquote(value, p->conf->run_dir, sizeof(p->conf->run_dir)) && *p->conf->run_dir == '/';
-		wanted = "is not a path in double quotes";
-	} else if (!*section && !strcmp(name, "decide_seconds")) {
-		good = csv_number(value, 1, 3600, &s);
-		p->conf->decide_ms = good ? (int)s * 1000 : 0;
-		wanted = "is not a number from 1 to 3600";
+	if (!*l->section && !strcmp(l->key, "run_dir")) {
+		if (snprintf(conf->run_dir, sizeof(conf->run_dir), "%s", l->value) < (int)sizeof(conf->run_dir) &&
+		    *l->value == '/')
+			return CSV_OK;
+		problem = *l->value == '/' ? "is too long" : "is not an absolute path";
+	} else if (!*l->section && !strcmp(l->key, "decide_seconds")) {
+		if (csv_number(l->value, 1, 3600, &s)) {
+			conf->decide_ms = (int)s * 1000;
+			return CSV_OK;
+		}
+		problem = "is not a number from 1 to 3600";
 	}
-	if (!good && !*p->bad)
-		snprintf(p->bad, sizeof(p->bad), "%.30s = %.40s %s", name, value, wanted);
-	return good;
+	return csv_fail(why, CSV_INVAL, "correct the line", "%.80s, line %u: %.30s = %.40s %s", path, l->number, l->key,
+			l->value, problem);
 }
 
 enum csv_err csv_domain_conf_read(const char *path, struct csv_domain_conf *conf, struct csv_why *why)
 {
-	struct parse p = { .conf = conf };
-	FILE *f = fopen(path, "re");
-	int line;
+	struct csv_why unread;
+	struct csv_ini ini;
+	enum csv_err err;
 
 	memset(conf, 0, sizeof(*conf));
 	conf->decide_ms = (int)CSV_DECIDE_S * 1000;
-	if (!f && errno == ENOENT)
-		return CSV_OK;
-	if (!f)
-		return csv_fail(why, csv_err_from_errno(errno), "", "%s: %s", path, strerror(errno));
-	line = ini_parse_file(f, on_line, &p);
-	fclose(f);
-	if (line)
-		return csv_fail(why, CSV_INVAL, "mend the line", "%.80s, line %d: %s", path, line,
-				*p.bad ? p.bad : "not understood");
-	return CSV_OK;
+	csv_why_init(&unread);
+	err = csv_ini_load(path, &ini, &unread);
+	if (err)
+		return err == CSV_NOENT ? CSV_OK : csv_fail(why, err, unread.hint, "%s", unread.text);
+	for (size_t i = 0; !err && i < ini.n; i++) {
+		if (ini.line[i].key)
+			err = read_line(path, &ini.line[i], conf, why);
+	}
+	csv_ini_free(&ini);
+	return err;
 }

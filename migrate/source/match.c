@@ -3,7 +3,6 @@
 
 #include <endian.h>
 #include <fcntl.h>
-#include <ini.h>
 #include <jansson.h>
 #include <limits.h>
 #include <stdio.h>
@@ -14,91 +13,43 @@
 
 #include "csv/disk.h"
 #include "lib/number.h"
+#include "lib/vmdef.h"
 
-#define NUMBERS 100u /* of sections: [disk 0] to [disk 99] */
-#define LINE_MAX_BYTES 65536
 #define SECTOR 512u
 #define FIX "correct the definition"
 
 /* A device as the definition has it. */
 struct entry {
-	char *path; /* NULL: there is no such section */
-	char format[16];
+	const char *path; /* NULL: the section describes no device of this role */
+	const char *format;
 	uint64_t size; /* 0: all of the file */
 };
 
 struct definition {
 	char dir[PATH_MAX];
-	char name[128]; /* of the VM; empty: none is given */
-	struct entry entry[CSV_DISK_ROLES][NUMBERS];
+	struct csv_vmdef parsed;
 };
 
 static const char *const role_names[CSV_DISK_ROLES] = { "disk", "cdrom", "firmware", "NVRAM" };
 
 /* ---- the definition ---- */
 
-static uint64_t size_of(const char *text)
+static struct entry entry_of(const struct csv_vmdef_section *s, enum csv_role_of_disk role)
 {
-	static const char units[] = "KMGT";
-	char *end;
-	uint64_t n = strtoull(text, &end, 10);
-	const char *unit = *end ? strchr(units, *end) : NULL;
+	static const char *const named_by[CSV_DISK_ROLES][2] = {
+		[CSV_DISK_PLAIN] = { "disk", "path" },
+		[CSV_DISK_CDROM] = { "cdrom", "path" },
+		[CSV_DISK_FIRMWARE] = { "uefi", "code" },
+		[CSV_DISK_NVRAM] = { "uefi", "nvram" },
+	};
+	const char *format = csv_vmdef_value(s, "format"), *size = csv_vmdef_value(s, "size");
+	struct entry e = { .format = format ? format : "raw" };
 
-	return unit ? n << (10 * (unit - units + 1)) : n;
-}
-
-static struct entry *entry_of(struct definition *def, const char *section, const char *key)
-{
-	uint64_t n;
-
-	if (!strncmp(section, "disk ", 5) && csv_number(section + 5, 0, NUMBERS - 1, &n))
-		return &def->entry[CSV_DISK_PLAIN][n];
-	if (!strncmp(section, "cdrom ", 6) && csv_number(section + 6, 0, NUMBERS - 1, &n))
-		return &def->entry[CSV_DISK_CDROM][n];
-	if (!strcmp(section, "uefi"))
-		return &def->entry[strcasecmp(key, "code") ? CSV_DISK_NVRAM : CSV_DISK_FIRMWARE][0];
-	return NULL;
-}
-
-/* What is not understood is left to vm-launch, which refuses it. */
-static int on_line(void *arg, const char *section, const char *key, const char *value)
-{
-	struct definition *def = arg;
-	struct entry *e = entry_of(def, section, key);
-
-	if (!strcmp(section, "vm") && !strcasecmp(key, "name"))
-		snprintf(def->name, sizeof(def->name), "%s", value);
-	if (!e)
-		return 1;
-	if (!strcasecmp(key, "format")) {
-		snprintf(e->format, sizeof(e->format), "%s", value);
-	} else if (!strcasecmp(key, "size")) {
-		e->size = size_of(value);
-	} else if (!strcasecmp(key, "path") || !strcasecmp(key, "code") || !strcasecmp(key, "nvram")) {
-		free(e->path);
-		e->path = strdup(value);
-		return e->path != NULL;
-	}
-	return 1;
-}
-
-static enum csv_err read_definition(const char *path, struct definition *def, struct csv_why *why)
-{
-	bool comments = ini_allow_inline_comments;
-	int longest = ini_max_line, line = -1;
-
-	ini_allow_inline_comments = false; /* as vm-launch reads it: a file's name may contain " ;" */
-	ini_max_line = LINE_MAX_BYTES;
-	if (realpath(path, def->dir))
-		line = ini_parse(def->dir, on_line, def);
-	ini_allow_inline_comments = comments;
-	ini_max_line = longest;
-	if (line < 0)
-		return csv_fail(why, CSV_NOENT, "give --definition PATH", "%.200s: cannot be read", path);
-	if (line > 0)
-		return csv_fail(why, CSV_INVAL, FIX, "%.200s, line %d: not understood", path, line);
-	*strrchr(def->dir, '/') = 0;
-	return CSV_OK;
+	if (!strcmp(s->kind, named_by[role][0]))
+		e.path = csv_vmdef_value(s, named_by[role][1]);
+	if (size)
+		csv_number(size, 0, UINT64_MAX, &e.size); /* vm-launch refuses what is no size */
+	return e;
 }
 
 /* ---- files ---- */
@@ -262,8 +213,8 @@ static enum csv_err match_role(const struct csv_layout *l, const struct definiti
 	const struct csv_layer *top;
 	unsigned index = 0;
 
-	for (unsigned n = 0; n < NUMBERS; n++) {
-		const struct entry *e = &def->entry[role][n];
+	for (unsigned n = 0; n < def->parsed.n; n++) {
+		const struct entry entry = entry_of(&def->parsed.section[n], role), *e = &entry;
 		enum csv_err err;
 
 		if (!e->path)
@@ -288,22 +239,23 @@ static enum csv_err match_role(const struct csv_layout *l, const struct definiti
 enum csv_err csv_match_definition(const struct csv_layout *l, const char *vm, const char *definition, bool allow_extra,
 				  struct csv_why *why)
 {
-	struct definition *def = calloc(1, sizeof(*def));
+	struct definition def;
+	const char *name;
 	enum csv_err err;
 
-	if (!def)
-		return csv_fail(why, CSV_NOMEM, "", "out of memory");
-	err = read_definition(definition, def, why);
-	if (!err && *def->name && strcmp(def->name, vm))
+	if (!realpath(definition, def.dir))
+		return csv_fail(why, CSV_NOENT, "give --definition PATH", "%.200s: cannot be read", definition);
+	err = csv_vmdef_read(def.dir, &def.parsed, why);
+	if (err)
+		return err;
+	*strrchr(def.dir, '/') = 0;
+	name = csv_vmdef_get(&def.parsed, "vm", "name");
+	if (name && *name && strcmp(name, vm))
 		err = csv_fail(why, CSV_INVAL, "restore the name; a VM can be renamed only while it is stopped",
 			       "the definition gives the VM another name than %s", vm);
-	for (unsigned role = 0; role < CSV_DISK_ROLES; role++) {
-		if (!err)
-			err = match_role(l, def, (enum csv_role_of_disk)role, allow_extra, why);
-		for (unsigned n = 0; n < NUMBERS; n++)
-			free(def->entry[role][n].path);
-	}
-	free(def);
+	for (unsigned role = 0; !err && role < CSV_DISK_ROLES; role++)
+		err = match_role(l, &def, (enum csv_role_of_disk)role, allow_extra, why);
+	csv_vmdef_free(&def.parsed);
 	return err;
 }
 

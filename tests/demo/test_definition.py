@@ -7,7 +7,7 @@ import struct
 
 import pytest
 
-from vm import launcher
+from vm import launcher, paths
 from migrate.launch import cli, files, identity, images, qemu
 from migrate.launch.definition import Nic, load
 from migrate.launch.errors import LaunchError
@@ -40,7 +40,8 @@ def volume(tmp_path):
 @pytest.fixture
 def node(tmp_path):
     """A node whose folders are all below tmp_path."""
-    return Node(tmp_path / "run", tmp_path / "boot", tmp_path / "log", "qemu-system-x86_64", "")
+    return Node(tmp_path / "run", tmp_path / "boot", tmp_path / "log", "qemu-system-x86_64", "",
+                parser=str(paths.ROOT / "build" / "bin" / "csv-vm-parse"))
 
 
 def parse(volume, node, text):

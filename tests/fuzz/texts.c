@@ -9,11 +9,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "csv/timeouts.h"
 #include "fs/opts.h"
 #include "lib/bdev/iscsi_impl.h"
+#include "lib/log.h"
 #include "lib/mountfile.h"
 #include "lib/number.h"
-#include "lockd/daemon/daemon.h"
+#include "lib/vmdef.h"
 #include "tests/fuzz/fuzz.h"
 #include "tools/csvadm/csvadm.h"
 
@@ -21,7 +23,9 @@ enum { AS_CONF, AS_LUN, AS_OPTIONS, AS_FIGURES, AS_MOUNTFILE, FORMS };
 
 static void conf(const uint8_t *data, size_t len)
 {
-	static struct csv_daemon_conf c;
+	struct csv_vmdef def;
+	struct csv_ini ini;
+	struct csv_config c;
 	struct csv_why why;
 	char path[64];
 	int fd = memfd_create("csv-fuzz-conf", MFD_CLOEXEC);
@@ -29,12 +33,15 @@ static void conf(const uint8_t *data, size_t len)
 	CSV_ASSERT(fd >= 0 && write(fd, data, len) == (ssize_t)len);
 	snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
 	csv_why_init(&why);
-	if (csv_conf_load(&c, path, &why) == CSV_OK) {
+	if (csv_config_read(path, &c, NULL, NULL, &why) == CSV_OK) {
 		CSV_ASSERT(c.reattach_ms <= CSV_REATTACH_MAX_MS && c.evict_ms <= CSV_EVICT_MAX_MS);
 		CSV_ASSERT(memchr(c.node, 0, sizeof(c.node)));
 	} else {
 		CSV_ASSERT(*why.text);
 	}
+	if (csv_ini_load(path, &ini, NULL) == CSV_OK && csv_vmdef_parse(&ini, path, NULL, NULL, &def, NULL) == CSV_OK)
+		csv_vmdef_free(&def);
+	csv_ini_free(&ini);
 	close(fd);
 }
 

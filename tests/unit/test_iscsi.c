@@ -162,6 +162,26 @@ static enum csv_err open_with_chap(const char *name, const char *text, mode_t mo
 	return err;
 }
 
+/* Needs a private /etc. */
+static void expect_initiator_names(void)
+{
+	static const char *const forms[] = {
+		"iqn.2026-01.org.example:N1\n",
+		"## By open-iscsi\nInitiatorName=iqn.2026-01.org.example:N1\n",
+		"\xef\xbb\xbf; ours\r\nInitiatorAlias=a\r\n  initiatorname = \"iqn.2026-01.org.example:N1\" # new\r\n",
+	};
+	char name[256];
+
+	for (size_t i = 0; i < sizeof(forms) / sizeof(forms[0]); i++) {
+		FILE *f = fopen("/etc/csvfs/initiatorname", "we");
+
+		assert_true(f && fputs(forms[i], f) >= 0 && !fclose(f));
+		csv_initiator_name(name, sizeof(name));
+		assert_string_equal(name, "iqn.2026-01.org.example:N1");
+	}
+	unlink("/etc/csvfs/initiatorname");
+}
+
 static void test_chap(void **state)
 {
 	static const struct {
@@ -174,6 +194,16 @@ static void test_chap(void **state)
 		{ "array", "user joe\nverysecret123\n" },
 		{ "array", "joe\nverysecret123\n" },
 		{ "array", "joe verysecret123\n" },
+		{ "array", "\xef\xbb\xbf  USER = \"joe\"\r\n; old\r\n\tSecret = 'verysecret123' # since May\r\n" },
+		{ "array", "node.session.auth.username = joe\nnode.session.auth.password = verysecret123\n" },
+		{ "array", "joe \"verysecret123\" ; since May\n" },
+		{ "joe", "\xef\xbb\xbf\"verysecret123\"\r\n" },
+		/* Quotes and # can be part of a secret. */
+		{ "array", "user = bob\nsecret = \"quoted #secret\"\n" },
+		{ "array", "user = \"bob\" # ours\nsecret = \"quoted #secret\"\n" },
+		{ "array", "user = bob\nsecret = '\"quoted #secret\"'\n" },
+		{ "array", "user = joe\nsecret = hushhush #1\n", CSV_ACCESS, "the quotes or comment in line 2" },
+		{ "array", "user = joe\nsecret = x\ntarget_user = t\n", CSV_INVAL, "mutual CHAP needs" },
 		/* The first line is the secret, and the file's name the user. */
 		{ "joe", "verysecret123\n" },
 		{ "joe", "verysecret123\nchanged in May\n" },
@@ -193,6 +223,7 @@ static void test_chap(void **state)
 	NEEDS_TGT();
 	tgt_chap("joe", "verysecret123");
 	tgt_chap("ann", "'secret=with blank'");
+	tgt_chap("bob", "'\"quoted #secret\"'");
 	/* The mount namespace is the test's own. */
 	assert_int_equal(mount("tmpfs", "/etc", "tmpfs", 0, NULL), 0);
 	assert_true(!mkdir("/etc/csvfs", 0755) && !mkdir("/etc/csvfs/chap", 0700));
@@ -203,6 +234,7 @@ static void test_chap(void **state)
 			fail_msg("case %zu: %s: %s", i, csv_err_text(err), why.text);
 		assert_null(strstr(why.text, "hushhush"));
 	}
+	expect_initiator_names();
 	assert_int_equal(open_with_chap("joe", "verysecret123\n", 0644, &why), CSV_ACCESS);
 	assert_non_null(strstr(why.hint, "0600"));
 	csv_why_init(&why);

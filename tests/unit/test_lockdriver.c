@@ -194,8 +194,12 @@ static void test_conf(void **state)
 	assert_int_equal(conf.decide_ms, 5000);
 	assert_int_equal(read_conf("\ndecide_seconds = 0\n", &conf, &why), CSV_INVAL);
 	assert_non_null(strstr(why.text, "line 2: decide_seconds = 0 is not a number from 1 to 3600"));
-	assert_int_equal(read_conf("run_dir = /run/other\n", &conf, &why), CSV_INVAL);
-	assert_non_null(strstr(why.text, "is not a path in double quotes"));
+	assert_int_equal(read_conf("\xef\xbb\xbfRun_Dir = /run/a # b\r\n  decide_seconds = '7'\r\n", &conf, &why),
+			 CSV_OK);
+	assert_string_equal(conf.run_dir, "/run/a");
+	assert_int_equal(conf.decide_ms, 7000);
+	assert_int_equal(read_conf("run_dir = other\n", &conf, &why), CSV_INVAL);
+	assert_non_null(strstr(why.text, "is not an absolute path"));
 	assert_int_equal(read_conf("decide_second = 5\n", &conf, &why), CSV_INVAL);
 	assert_non_null(strstr(why.text, "is not known here"));
 }
