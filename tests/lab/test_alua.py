@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """ALUA on the kernel's target: n1 reaches two controllers through dm-multipath, n2 through libiscsi."""
 import json
+import threading
 
 import pytest
 
@@ -15,6 +16,7 @@ POINT = "/run/csv/alua"
 DEVICE = "/dev/mapper/alua"
 PORTS = (3261, 3262)
 ACTIVE, STANDBY, UNAVAILABLE, TRANSITIONING = 0, 2, 3, 15  # SPC-4 table 306
+TRANSITION_S = 5
 
 # A portal group and a target port group for each port. Only the target changes their states (implicit ALUA).
 _CONTROLLERS = """
@@ -78,13 +80,19 @@ class Array:
         csvfs.csvadm(self.library, ["format", self.url, "--name", "alua", "--cluster", lab.instance.name, "--force",
                                     *lab.format_options])
 
+    def set_state(self, port, state):
+        self.lio.run(["sh", "-c", 'echo "$0" >"$1"', state,
+                      f"/sys/kernel/config/target/core/iblock_0/lun1/alua/p{port}/alua_access_state"])
+
+    def reinstate_paths(self):
+        for path in self.paths:
+            self.kernel.run(["dmsetup", "message", "alua", "0", f"reinstate_path {path}"])
+
     def set_states(self, *states):
         """Give each controller a state, then tell the kernel what multipathd would find out."""
         for port, state in zip(PORTS, states):
-            self.lio.run(["sh", "-c", 'echo "$0" >"$1"', state,
-                          f"/sys/kernel/config/target/core/iblock_0/lun1/alua/p{port}/alua_access_state"])
-        for path in self.paths:
-            self.kernel.run(["dmsetup", "message", "alua", "0", f"reinstate_path {path}"])
+            self.set_state(port, state)
+        self.reinstate_paths()
         self.kernel.run(["dmsetup", "message", "alua", "0", f"switch_group {states.index(ACTIVE) + 1}"])
 
     def mount(self, node):
@@ -157,10 +165,26 @@ def test_failover_while_mounted(array):
     array.set_states(STANDBY, ACTIVE)
     for node in nodes:
         array.mount(node)
-    for number, states in enumerate([(ACTIVE, UNAVAILABLE), (TRANSITIONING, ACTIVE), (ACTIVE, STANDBY)]):
-        array.set_states(*states)
+
+    def write_and_read_back(text):
         for node in nodes:
-            write(node, f"of-{node.name}", f"round {number}")
-    for reader, writer in (nodes, nodes[::-1]):
-        assert read(reader, f"of-{writer.name}") == "round 2"
+            write(node, f"of-{node.name}", text)
+        for reader, writer in (nodes, nodes[::-1]):
+            assert read(reader, f"of-{writer.name}") == text
+
+    array.set_states(ACTIVE, UNAVAILABLE)
+    write_and_read_back("round 1")
+    # Linux keeps a write on a controller in transition until the transition ends, whatever multipathd says meanwhile.
+    array.set_state(PORTS[1], ACTIVE)
+    array.reinstate_paths()
+    array.set_state(PORTS[0], TRANSITIONING)
+    end = threading.Timer(TRANSITION_S, array.set_state, (PORTS[0], STANDBY))
+    end.start()
+    try:
+        write(array.library, f"of-{array.library.name}", "interim")
+        write_and_read_back("round 2")
+    finally:
+        end.join()
+    array.set_states(ACTIVE, STANDBY)
+    write_and_read_back("round 3")
     assert [state(node) for node in nodes] == ["online", "online"]
