@@ -86,8 +86,8 @@ PARTS_check = idle:crash=cmocka:build/tests/crash idle:bugs-sim=cmocka:build/bug
 PARTS_check-rest = idle:asan-build="cmd:$(BUILD_ASAN) -s" idle:clang-build="cmd:$(BUILD_CLANG) -s" \
 	idle:sim=cmocka:build/tests/sim idle:fuzz=cmocka:build/tests/fuzz idle:asan-fuzz=cmocka:build/asan/tests/fuzz \
 	more-local="pytest:$(LONG_LOCAL) -n $(CLUSTERS)" more-cluster="$(ON_CLUSTERS) -m 'not safety and not qemu'" \
-	wait asan-unit=cmocka:build/asan/tests/unit guest=pytest:tests/demo \
-	more-vm="pytest:tests/cluster -n $(JOBS) --dist loadfile -m 'not safety and qemu'"
+	guest=pytest:tests/demo more-vm="pytest:tests/cluster -n $(JOBS) --dist loadfile -m 'not safety and qemu'" \
+	wait asan-unit=cmocka:build/asan/tests/unit
 
 PARTS_check-all = $(PARTS_check) $(PARTS_check-rest)
 
