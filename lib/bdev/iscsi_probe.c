@@ -115,8 +115,9 @@ static enum csv_err is_disk(struct iscsi_dev *d, struct csv_why *why)
 		return csv_fail(why, err, NULL, "the target does not answer INQUIRY");
 	inq = scsi_datain_unmarshall(call.task);
 	if (!inq || inq->qualifier != SCSI_INQUIRY_PERIPHERAL_QUALIFIER_CONNECTED)
-		err = csv_fail(why, CSV_NOENT, "check the LUN's number", "there is no LUN %d on %.100s", d->name.lun,
-			       d->name.target);
+		err = csv_fail(why, CSV_NOENT, "check the LUN's number, and that the LUN is mapped to this initiator",
+			       "there is no LUN %d on %.100s (initiator %.100s)", d->name.lun, d->name.target,
+			       d->initiator);
 	else if (inq->device_type != SCSI_INQUIRY_PERIPHERAL_DEVICE_TYPE_DIRECT_ACCESS)
 		err = csv_fail(why, CSV_INVAL, "check the LUN's number", "LUN %d on %.100s is no disk", d->name.lun,
 			       d->name.target);

@@ -231,6 +231,8 @@ static struct iscsi_context *new_context(struct iscsi_dev *d)
 	if (d->chap.n)
 		iscsi_set_initiator_username_pwd(ctx, d->chap.account[d->chap.current].user,
 						 d->chap.account[d->chap.current].secret);
+	if (*d->chap.target.user)
+		iscsi_set_target_username_pwd(ctx, d->chap.target.user, d->chap.target.secret);
 	return ctx;
 }
 
@@ -295,25 +297,52 @@ static enum csv_err not_authenticated(struct iscsi_dev *d, const char *portal, s
 		    "the iSCSI target %.40s refuses the CHAP account in /etc/csvfs/chap/%.40s, both with and "
 		    "without the quotes or comment in line %u",
 		    d->name.target, d->name.chap, d->chap.ambiguous_line);
-	return csv_fail(why, CSV_ACCESS, "check the lines user = USER and secret = SECRET against the target's account",
+	return csv_fail(why, CSV_ACCESS,
+			*d->chap.target.user
+			    ? "check user and secret against the target's account, and enable mutual CHAP on the target"
+			    : "check the lines user = USER and secret = SECRET against the target's account",
 			"the iSCSI target %.64s at %.40s refuses the CHAP account in /etc/csvfs/chap/%s",
 			d->name.target, portal, d->name.chap);
 }
 
 static enum csv_err refused(struct iscsi_dev *d, const char *portal, struct csv_why *why)
 {
+	/* libiscsi has no code for a target that fails mutual CHAP. Its texts for that name CHAP_N, CHAP_R or a CHAP
+	 * name. */
+	if (*d->chap.target.user && strstr(d->login_error, "CHAP"))
+		return csv_fail(
+		    why, CSV_ACCESS,
+		    "check target_user and target_secret against the target's own account. If they are right, "
+		    "another host may pose as the target",
+		    "the iSCSI target %.64s at %.40s fails mutual CHAP with /etc/csvfs/chap/%s", d->name.target, portal,
+		    d->name.chap);
 	switch (login_status(d)) {
 	case 0x0201:
 		return not_authenticated(d, portal, why);
 	case 0x0202:
 		return csv_fail(why, CSV_ACCESS, "check initiator name and CHAP secret against the target's list",
-				"the iSCSI target %.64s at %.60s refuses %.60s", d->name.target, portal, d->initiator);
+				"the iSCSI target %.64s at %.60s refuses this node", d->name.target, portal);
 	case 0x0203:
-		return csv_fail(why, CSV_NOENT, "check the IQN", "there is no iSCSI target %.100s at %.60s",
-				d->name.target, portal);
+		return csv_fail(why, CSV_NOENT, "check the IQN, and that the target admits this initiator",
+				"there is no iSCSI target %.100s at %.60s", d->name.target, portal);
 	default:
 		return unreachable(d, portal, reason_of(d), why);
 	}
+}
+
+/* Targets admit initiators by name, so a failed login ends with that name. The rest is cut if there is no room. */
+static enum csv_err name_initiator(const struct iscsi_dev *d, enum csv_err err, struct csv_why *why)
+{
+	char suffix[sizeof(why->text)];
+	size_t length, room;
+
+	if (!why)
+		return err;
+	snprintf(suffix, sizeof(suffix), " (initiator %.140s)", d->initiator);
+	length = strlen(why->text);
+	room = sizeof(why->text) - 1 - strlen(suffix);
+	memcpy(why->text + (length < room ? length : room), suffix, strlen(suffix) + 1);
+	return err;
 }
 
 /* One connection and login; REDIRECT leaves the new address in `to`. */
@@ -331,11 +360,11 @@ static enum csv_err attempt(struct iscsi_dev *d, const char *portal, uint64_t de
 	if (!wait_login(d, deadline) || d->login_status != SCSI_STATUS_GOOD)
 		return unreachable(d, portal, reason_of(d), why);
 	if (iscsi_login_async(d->ctx, login_cb, d) || !wait_login(d, deadline))
-		return unreachable(d, portal, "it does not answer the login", why);
+		return name_initiator(d, unreachable(d, portal, "it does not answer the login", why), why);
 	if (redirected(d))
 		snprintf(to, size, "%s", iscsi_get_target_address(d->ctx));
 	else if (d->login_status != SCSI_STATUS_GOOD)
-		return refused(d, portal, why);
+		return name_initiator(d, refused(d, portal, why), why);
 	return CSV_OK;
 }
 
@@ -409,8 +438,11 @@ enum csv_err csv_iscsi_login(struct iscsi_dev *d, int index, uint64_t deadline, 
 		__atomic_fetch_add(&d->dev.stats.sessions, 1, __ATOMIC_RELAXED);
 		err = csv_iscsi_test_ready(d, true, &text);
 		if (err != CSV_OK)
-			csv_fail(why, err, "check the LUN's number and its state on the target",
-				 "LUN %d of %.64s at %.60s is not ready: %s", d->name.lun, d->name.target, from, text);
+			csv_fail(
+			    why, err,
+			    "check the LUN's number and state on the target, and that it is mapped to this initiator",
+			    "LUN %d of %.64s at %.40s is not ready: %.40s (initiator %s)", d->name.lun, d->name.target,
+			    from, text, d->initiator);
 	}
 	if (err != CSV_OK)
 		csv_iscsi_drop(d);

@@ -243,6 +243,48 @@ static void test_chap(void **state)
 	assert_int_equal(umount("/etc"), 0);
 }
 
+static void assert_names_initiator(const struct csv_why *why)
+{
+	char name[224];
+
+	csv_initiator_name(name, sizeof(name));
+	if (!strstr(why->text, name))
+		fail_msg("%s is not in: %s", name, why->text);
+}
+
+static void assert_login_refused(const char *target_account, const char *says)
+{
+	struct csv_why why;
+	char text[200];
+
+	snprintf(text, sizeof(text), "user = joe\nsecret = verysecret123\n%s", target_account);
+	assert_int_equal(open_with_chap("array", text, 0600, &why), CSV_ACCESS);
+	if (!strstr(why.text, says) || strstr(why.text, "secret123") || !strstr(why.hint, "target"))
+		fail_msg("%s; %s", why.text, why.hint);
+	assert_names_initiator(&why);
+}
+
+static void test_mutual_chap(void **state)
+{
+	static const char right[] = "target_user = san\ntarget_secret = othersecret123\n";
+	struct csv_why why;
+	char text[200];
+
+	NEEDS_TGT();
+	assert_int_equal(mount("tmpfs", "/etc", "tmpfs", 0, NULL), 0);
+	assert_true(!mkdir("/etc/csvfs", 0755) && !mkdir("/etc/csvfs/chap", 0700));
+	assert_login_refused(right, "fails mutual CHAP"); /* the target admits everybody */
+	tgt_chap("joe", "verysecret123");
+	assert_login_refused(right, "CHAP"); /* it has no account of its own */
+	tgt_chap_outgoing("san", "othersecret123");
+	snprintf(text, sizeof(text), "user = joe\nsecret = verysecret123\n%s", right);
+	assert_int_equal(open_with_chap("array", text, 0600, &why), CSV_OK);
+	assert_int_equal(open_with_chap("array", "user = joe\nsecret = verysecret123\n", 0600, &why), CSV_OK);
+	assert_login_refused("target_user = san\ntarget_secret = wrongsecret123\n", "fails mutual CHAP");
+	assert_login_refused("target_user = nas\ntarget_secret = othersecret123\n", "fails mutual CHAP");
+	assert_int_equal(umount("/etc"), 0);
+}
+
 static void test_open_errors(void **state)
 {
 	struct csv_bdev *dev;
@@ -252,9 +294,11 @@ static void test_open_errors(void **state)
 	NEEDS_TGT();
 	csv_why_init(&why);
 	assert_int_equal(csv_bdev_open("iscsi://127.0.0.1/" TGT_IQN "/9", 0, &dev, &why), CSV_NOENT);
+	assert_names_initiator(&why);
 	csv_why_init(&why);
 	assert_int_equal(csv_bdev_open("iscsi://127.0.0.1/iqn.2026-01.no.such/1", 0, &dev, &why), CSV_NOENT);
 	assert_non_null(strstr(why.text, "iqn.2026-01.no.such"));
+	assert_names_initiator(&why);
 
 	/* The first portal is down, the second works. */
 	csv_bdev_close(open_lun("iscsi://127.0.0.9:3261,127.0.0.1/" TGT_IQN "/1"));
@@ -311,7 +355,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_names),	    WITH_TGT(test_round_trip),	   WITH_TGT(test_emulated_fua),
 		WITH_TGT(test_vectors_and_discard), WITH_TGT(test_many_in_flight), WITH_TGT(test_chap),
-		WITH_TGT(test_open_errors),
+		WITH_TGT(test_mutual_chap),	    WITH_TGT(test_open_errors),
 	};
 
 	return RIG_RUN(tests);

@@ -125,6 +125,12 @@ void tgt_chap(const char *user, const char *secret)
 	assert_int_equal(run(ADM "--op bind --mode account --tid 1 --user %s", user), 0);
 }
 
+void tgt_chap_outgoing(const char *user, const char *secret)
+{
+	assert_int_equal(run(ADM "--op new --mode account --user %s --password %s", user, secret), 0);
+	assert_int_equal(run(ADM "--op bind --mode account --tid 1 --user %s --outgoing", user), 0);
+}
+
 int tgt_image(void)
 {
 	return open(image, O_RDWR | O_CLOEXEC);

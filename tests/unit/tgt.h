@@ -21,6 +21,8 @@ void tgt_freeze(void);
 void tgt_thaw(void);
 /* Requires CHAP from here on. */
 void tgt_chap(const char *user, const char *secret);
+/* The target answers mutual CHAP with this account from here on. */
+void tgt_chap_outgoing(const char *user, const char *secret);
 /* Opens the image for a look past the target. */
 int tgt_image(void);
 /* Ends tgtd, removes the image. */
