@@ -3,6 +3,7 @@
 #include "tools/csvadm/commands.h"
 
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/setup/setup.h"
 
 #define FSCK_USAGE 16 /* fsck(8) */
 #define LUN "iscsi://10.0.0.5/iqn.2026-01.com.example:store/1"
@@ -75,6 +76,79 @@ const struct csv_command csv_commands[] = {
 		.example = "csvadm node rejoin",
 		.run = csv_cmd_node_rejoin,
 	},
+	{
+		.name = "cluster init",
+		.operands = "[NAME]",
+		.summary = "Create a cluster, or adopt an existing one",
+		.details = "The command writes corosync's configuration and key, the migration address and the TLS key "
+			   "for migrations. It starts corosync and csvlockd, and enables them at boot.\n"
+			   "If the node already belongs to a corosync cluster, the command adopts it and changes nothing "
+			   "in corosync. NAME is then optional. It is safe to run the command again.",
+		.options = CSV_OPTIONS(
+			{ "address", 'a', "ADDRESS", "This node's address for cluster traffic. The default is the "
+			  "address of its name, or its only address." },
+			{ "migration-address", 'm', "ADDRESS", "This node's address for migrations. The default is "
+			  "the cluster address." },
+			{ "name", 'n', "NAME", "This node's name. The default is the host name up to the first dot." }),
+		.example = "csvadm cluster init hv\n"
+			   "csvadm cluster init hv --address 10.0.2.1 --migration-address 10.0.3.1",
+		.run = csv_cmd_cluster_init,
+	},
+	{
+		.name = "cluster join",
+		.operands = "HOST",
+		.summary = "Add this node to the cluster that HOST belongs to",
+		.details = "The command logs in to each node as root by ssh. It fetches the keys, adds this node to every "
+			   "node list, and starts corosync and csvlockd. All nodes must be online, and their volumes "
+			   "can stay mounted. If the command is interrupted, run it again.\n"
+			   "In an adopted cluster, it only fetches the TLS key and starts csvlockd.",
+		.options = CSV_OPTIONS(
+			{ "address", 'a', "ADDRESS", "This node's address for cluster traffic. The default is the "
+			  "one that leads to the other nodes." },
+			{ "migration-address", 'm', "ADDRESS", "This node's address for migrations. The default is "
+			  "the one that leads to HOST's migration address." },
+			{ "name", 'n', "NAME", "This node's name. The default is the host name up to the first dot." }),
+		.example = "csvadm cluster join n1",
+		.run = csv_cmd_cluster_join,
+	},
+	{
+		.name = "cluster leave",
+		.summary = "Take this node out of its cluster",
+		.details = "The node must have no VMs and no volumes. The command stops and disables corosync and "
+			   "csvlockd, updates the other nodes by ssh, and deletes the keys here. In an adopted cluster it "
+			   "leaves corosync alone. If the command is interrupted, run it again.",
+		.options = CSV_OPTIONS({ "local", 'l', NULL, "Do not contact the other nodes. Run csvadm cluster remove "
+					 "on one of them afterwards." }),
+		.example = "csvadm cluster leave",
+		.run = csv_cmd_cluster_leave,
+	},
+	{
+		.name = "cluster remove",
+		.operands = "NODE...",
+		.summary = "Remove nodes that are gone for good",
+		.details = "Run it on any remaining node, and name all nodes that are offline. It updates the others by "
+			   "ssh. A node that still works uses csvadm cluster leave instead.",
+		.example = "csvadm cluster remove n3",
+		.run = csv_cmd_cluster_remove,
+	},
+	{
+		.name = "cluster peer",
+		.summary = "Answer another node's cluster command (internal)",
+		.details = "cluster join, leave and remove run this command on the other nodes through ssh.",
+		.example = "csvadm cluster peer",
+		.run = csv_cmd_cluster_peer,
+	},
+	{
+		.name = "doctor",
+		.operands = "[LUN...]",
+		.summary = "Check this node's setup and say how to fix it",
+		.details = "The command checks the node, the cluster, the volumes with their LUNs, and libvirt. It also "
+			   "checks each LUN that you name. It changes nothing. The exit code is 1 if it finds an error, "
+			   "and 0 if it finds only warnings.",
+		.example = "csvadm doctor\n"
+			   "csvadm doctor " LUN,
+		.run = csv_cmd_doctor,
+	},
 
 	/* ---- creating and mounting volumes ---- */
 	{
@@ -103,6 +177,27 @@ const struct csv_command csv_commands[] = {
 			{ "takeover", 't', NULL, "Remove those keys. Make sure first that no node has the LUN mounted." }),
 		.example = "csvadm format " LUN " --name vol1 --cluster hv",
 		.run = csv_cmd_format,
+	},
+	{
+		.name = "volume add",
+		.operands = "LUN DIR",
+		.summary = "Mount a volume on this node, now and at every boot",
+		.details = "The command creates DIR, writes the volume's line in /etc/fstab, and mounts it. A kernel disk "
+			   "is entered by its name in /dev/disk/by-id. It is safe to run the command again.",
+		.options = CSV_OPTIONS(
+			{ "options", 'o', "OPTION,...", "Mount options, such as path_timeout=60. _netdev and nofail are "
+			  "always added.", CSV_OPTION_SHORT | CSV_OPTION_LIST }),
+		.example = "csvadm volume add " LUN " /csv/vol1",
+		.run = csv_cmd_volume_add,
+	},
+	{
+		.name = "volume remove",
+		.operands = "VOLUME",
+		.summary = "Unmount a volume and stop mounting it at boot",
+		.details = "The volume's data and the other nodes are not affected. Name a volume that is not mounted by "
+			   "its directory or LUN.",
+		.example = "csvadm volume remove /csv/vol1",
+		.run = csv_cmd_volume_remove,
 	},
 	{
 		.name = "mount",

@@ -1,0 +1,249 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""csvadm cluster, volume add and doctor, on nodes that have nothing but the programs, sshd and Debian's corosync."""
+import json
+import signal
+import subprocess
+
+import pytest
+
+from commands import adm, refused
+from conftest import run_cluster
+from harness import Cluster
+from harness.instance import BIN
+from harness.shell import run
+from harness.wait import wait_until
+
+CONF = "/etc/corosync/corosync.conf"
+AUTHKEY = "/etc/corosync/authkey"
+PSK = "/etc/csvfs/tls/keys.psk"
+SETTINGS = "/etc/csvfs/csvfs.conf"
+POINT = "/run/csv/new vol"
+FSTAB = "# the administrator's\n/dev/vda1 / ext4 defaults 0 1\n"
+# What matters of the file that Debian's package installs and starts. The test bed may not move processes to a cgroup.
+SAMPLE = """\
+totem {
+    version: 2
+    cluster_name: debian
+}
+quorum {
+    provider: corosync_votequorum
+}
+nodelist {
+    node {
+        name: node1
+        nodeid: 1
+        ring0_addr: 127.0.0.1
+    }
+}
+system {
+    move_to_root_cgroup: no
+    allow_knet_handle_fallback: yes
+}
+"""
+WRITER = """
+import os, select, sys
+count = 0
+while not select.select([sys.stdin], [], [], 0.05)[0]:
+    with open(f"{sys.argv[1]}/file{count}", "w") as file:
+        file.write(str(count))
+        file.flush()
+        os.fsync(file.fileno())
+    count += 1
+print(count)
+"""
+
+
+def start_sshd(cluster, node):
+    """Root logs in from node to node with a key of this test."""
+    key = cluster.state / "ssh-key"
+    node.path("/run/sshd").mkdir(exist_ok=True)
+    node.path("/etc/ssh/ssh_config").write_text(
+        f"IdentityFile {key}\nIdentitiesOnly yes\nIdentityAgent none\nUserKnownHostsFile {key}.hosts\nBatchMode yes\n"
+        "KexAlgorithms curve25519-sha256\nLogLevel QUIET\n")
+    node.path("/etc/ssh/sshd_config").write_text(
+        f"HostKey {key}\nAuthorizedKeysFile {key}.pub\nStrictModes no\nPasswordAuthentication no\n"
+        f"SetEnv PATH={BIN}:/usr/sbin:/usr/bin:/sbin:/bin\n")
+    node.spawn("sshd", ["/usr/sbin/sshd", "-D", "-e"])
+    wait_until(f"sshd of {node.name}", node.path("/run/sshd.pid").exists, 20, dead=node.dead_reason("sshd"))
+
+
+@pytest.fixture(scope="module")
+def machines(request, instance_name):
+    for cluster in run_cluster(request, Cluster(f"{instance_name}-setup", use_csvfs=False, token_ms=3000)):
+        key = cluster.state / "ssh-key"
+        run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key])
+        key.with_suffix(".hosts").write_text("* " + key.with_suffix(".pub").read_text())
+        cluster.at_once(cluster.nodes, lambda node: start_sshd(cluster, node))
+        yield cluster
+
+
+def stop(node, *programs, number=signal.SIGTERM):
+    for program in programs:
+        node.signal(node.named(program), number)
+        wait_until(f"{program} to end", lambda name=program: not node.named(name), 30)
+
+
+def reinstall(node):
+    """The node as the package leaves it: corosync runs the sample."""
+    stop(node, "csvlockd-watch", "csvlockd", "corosync")
+    node.run(["sh", "-c", "rm -rf /etc/corosync/* /etc/csvfs/*"])
+    node.path(CONF).write_text(SAMPLE)
+    node.path("/etc/fstab").write_text(FSTAB)
+    node.run(["corosync"])
+
+
+def text(node, path):
+    return node.path(path).read_text()
+
+
+def doctor(node, *luns):
+    """The exit code, and the findings that are not `ok` by their check."""
+    done = node.run([BIN / "csvadm", "doctor", "--json", *luns], check=False, timeout=120)
+    report = json.loads(done.stdout)
+    found = [finding for finding in report["findings"] if finding["status"] != "ok"]
+    assert all(finding["fix"] for finding in found)
+    assert done.returncode == int(any(finding["status"] == "error" for finding in found)) == int(not report["healthy"])
+    return done.returncode, {finding["check"]: finding for finding in found}
+
+
+def assert_cluster(nodes):
+    """These nodes have the same files, and their corosync runs with them."""
+    for path in (CONF, AUTHKEY, PSK):
+        assert len({node.path(path).read_bytes() for node in nodes}) == 1, path
+    for node in nodes:
+        state = node.run(["corosync-quorumtool", "-s"]).stdout
+        assert f"Expected votes:   {len(nodes)}\n" in state and f"Total votes:      {len(nodes)}\n" in state, state
+        assert ("2Node" in state) == ("two_node: 1" in text(node, CONF)) == (len(nodes) == 2), state
+
+
+def test_existing_cluster_is_adopted_unchanged(machines):
+    """Runs first, while the test bed's own corosync is up."""
+    n1, n2, _ = machines.nodes
+    before = [(node.named("corosync"), node.run(["ls", "-l", "--full-time", "/etc/corosync"]).stdout) for node in (n1, n2)]
+    n1.path(SETTINGS).write_text("# mine\n[Node]\nrealtime = no\n")
+    refused(n1, 9, "cluster", "init", "other", parts=(machines.instance.name,))
+    assert not n1.path(PSK).exists()
+
+    assert adm(n1, "cluster", "init", "--migration-address", n1.address("mig"))["adopted"]
+    joined = adm(n2, "cluster", "join", n1.address("clus"))
+    assert joined["adopted"] and joined["migration_address"] == n2.address("mig")
+    assert text(n1, SETTINGS) == f"# mine\n[Node]\nrealtime = no\n\n[migration]\naddress = {n1.address('mig')}\ntls = yes\n"
+    assert text(n1, PSK) == text(n2, PSK)
+    assert adm(n2, "status")["node"]["cluster"] == machines.instance.name
+    refused(n1, 9, "cluster", "remove", "n3", parts=("does not manage",))
+
+    adm(n2, "cluster", "leave")
+    assert not n2.named("csvlockd") and not n2.path(PSK).exists()
+    assert before == [(node.named("corosync"), node.run(["ls", "-l", "--full-time", "/etc/corosync"]).stdout)
+                      for node in (n1, n2)]
+
+
+def create(machines):
+    """One node with a volume."""
+    n1, n2, _ = machines.nodes
+    assert doctor(n1)[1]["corosync"]["status"] == "error"
+    refused(n1, 2, "cluster", "init", "hv", parts=("--address", n1.address("clus")))
+    refused(n1, 2, "cluster", "init", "hv", "--address", n2.address("clus"), parts=("not an address of this node",))
+    refused(n2, 5, "cluster", "join", n1.address("clus"), parts=("cluster init",))
+    assert text(n1, CONF) == SAMPLE
+
+    made = adm(n1, "cluster", "init", "hv", "--address", n1.address("clus"), "--migration-address", n1.address("mig"))
+    assert made["quorate"] and not made["adopted"]
+    assert text(n1, CONF + ".before-csvfs") == SAMPLE
+    assert [n1.path(path).stat().st_mode & 0o777 for path in (AUTHKEY, PSK)] == [0o400, 0o600]
+    keys = [n1.path(path).read_bytes() for path in (AUTHKEY, PSK)]
+    assert adm(n1, "cluster", "init", "hv") == made
+    assert [n1.path(path).read_bytes() for path in (AUTHKEY, PSK)] == keys
+    refused(n1, 9, "cluster", "init", "other", parts=("already belongs",))
+
+    refused(n1, 9, "volume", "add", machines.lun, POINT, parts=("csvadm format",))
+    adm(n1, "format", machines.lun, "--name", "vol1", "--cluster", "hv", "--journal", "8M", "--slots", "4")
+    refused(n1, 2, "volume", "add", machines.lun, POINT, "-o", "nonsense", parts=("nonsense",))
+    refused(n1, 3, "volume", "add", machines.lun, "/run", parts=("not empty",))
+    assert text(n1, "/etc/fstab") == FSTAB
+    for _ in range(2):
+        adm(n1, "volume", "add", machines.lun, POINT + "/")
+        assert text(n1, "/etc/fstab") == f"{FSTAB}{machines.lun} /run/csv/new\\040vol csvfs _netdev,nofail 0 0\n"
+    entry, = json.loads(n1.run(["findmnt", "--fstab", "--json", "-t", "csvfs"]).stdout)["filesystems"]
+    assert (entry["source"], entry["target"]) == (machines.lun, POINT)
+
+
+def grow(machines):
+    """Two nodes join at the same time. The join of n3 fails halfway, and is repeated."""
+    n1, n2, n3 = machines.nodes
+    n3.path(AUTHKEY + ".csvfs-new").mkdir()
+    codes = machines.at_once([n2, n3], lambda node: node.run(
+        [BIN / "csvadm", "cluster", "join", n1.address("clus")], check=False, timeout=120).returncode)
+    assert codes[1] != 0 and "name: n3" in text(n1, CONF) and text(n3, CONF) == SAMPLE
+    n3.path(AUTHKEY + ".csvfs-new").rmdir()
+    assert adm(n3, "cluster", "join", n1.address("clus"), timeout=120)["migration_address"] == n3.address("mig")
+    if codes[0]:  # n3 came first, and n2 was told to wait for it
+        adm(n2, "cluster", "join", n1.address("clus"), timeout=120)
+    assert_cluster([n1, n2, n3])
+    for node in (n2, n3):
+        adm(node, "volume", "add", machines.lun, POINT)
+
+
+def examine(machines):
+    """doctor is content, and then finds each fault."""
+    n3 = machines.node("n3")
+    code, found = doctor(n3)
+    assert code == 0 and set(found) <= {"kvm", "hooks", "mount-helper", "lock-manager", "shared-filesystems", "apparmor"}, found
+    n3.path(PSK).chmod(0o644)
+    n3.path(SETTINGS).write_text(text(n3, SETTINGS) + "adress = 1\n")
+    n3.path("/etc/libvirt/qemu").mkdir(parents=True, exist_ok=True)
+    n3.path("/etc/libvirt/qemu.conf").write_text('#lock_manager = "csv"\n')
+    n3.path("/etc/libvirt/qemu/web1.xml").write_text(f"<source file='{POINT}/web1.img'/>")
+    code, found = doctor(n3, machines.lun.replace(machines.instance.iqn, "iqn.2026-01.org.example:none"))
+    assert code == 1
+    assert [found[check]["status"] for check in ("tls", "login", "lock-manager", "configuration")] == ["error"] * 3 + ["warning"]
+    assert "address" in found["configuration"]["message"]
+    assert "  fix:   run chown root" in n3.run([BIN / "csvadm", "doctor"], check=False).stdout
+    assert n3.path(PSK).stat().st_mode & 0o777 == 0o644
+
+
+def shrink(machines):
+    """n3 leaves. n2 dies and is removed."""
+    n1, n2, n3 = machines.nodes
+    refused(n3, 3, "cluster", "leave", parts=("csvadm volume remove",))
+    refused(n1, 3, "cluster", "remove", "n3", parts=("cluster leave",))
+    with open(n3.path(POINT + "/open"), "w"):
+        refused(n3, 3, "volume", "remove", "vol1")
+    assert "csvfs" in text(n3, "/etc/fstab")
+    adm(n3, "volume", "remove", "vol1")
+    assert text(n3, "/etc/fstab") == FSTAB
+    assert adm(n3, "cluster", "leave", timeout=120)["left"] == "hv"
+    assert text(n3, CONF) == SAMPLE and not n3.path(AUTHKEY).exists() and not n3.path(PSK).exists()
+    assert not n3.named("corosync") and not n3.named("csvlockd")
+    assert_cluster([n1, n2])
+
+    adm(n2, "umount", POINT)
+    refused(n2, 3, "cluster", "leave", parts=("/etc/fstab",))
+    stop(n2, "csvlockd-watch", "corosync")
+    wait_until("n2 to be offline", lambda: "members" in doctor(n1)[1] and "offline" in doctor(n1)[1]["members"]["message"], 60)
+    refused(n3, 5, "cluster", "join", n1.address("clus"), parts=("corosync does not run",))
+    assert [node["name"] for node in adm(n1, "cluster", "remove", "n2")["nodes"]] == ["n1"]
+    assert_cluster([n1])
+    adm(n2, "volume", "remove", POINT)
+    adm(n2, "cluster", "leave")
+    assert text(n2, CONF) == SAMPLE
+    assert_cluster([n1])
+
+
+def test_cluster_grows_and_shrinks_under_a_mounted_volume(machines):
+    n1 = machines.node("n1")
+    machines.at_once(machines.nodes, reinstall)
+    create(machines)
+    incarnation = adm(n1, "status")["volumes"][0]["incarnation"]
+    with n1.popen(["/usr/bin/python3", "-c", WRITER, POINT], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as writer:
+        grow(machines)
+        assert machines.node("n2").run(["cat", f"{POINT}/file0"]).stdout == "0"
+        examine(machines)
+        shrink(machines)
+        count = int(writer.communicate(timeout=60)[0])
+    assert [text(n1, f"{POINT}/file{number}") for number in range(count)] == [str(number) for number in range(count)]
+    volume, = adm(n1, "status")["volumes"]
+    assert (volume["state"], volume["incarnation"]) == ("online", incarnation)
+    adm(n1, "volume", "remove", POINT)
+    adm(n1, "cluster", "leave")
+    assert text(n1, CONF) == SAMPLE

@@ -1,0 +1,129 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The edits of corosync.conf and fstab keep everything that is not theirs. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "tools/csvadm/setup/coroconf.h"
+#include "tools/csvadm/setup/fstab.h"
+
+/* Replaces *text by its next version, and parses that. */
+static void change(char **text, struct csv_coroconf *conf, const struct csv_coro_node *added)
+{
+	char *next = csv_coroconf_change(*text, conf, added);
+
+	free(*text);
+	*text = next;
+	assert_true(csv_coroconf_parse(next, conf));
+}
+
+static void test_two_node_follows_the_node_count(void **state)
+{
+	struct csv_coro_node node = { .id = 1, .name = "n1", .address = { "fd00::1" } };
+	char *text = csv_coroconf_create("debian", &node);
+	struct csv_coroconf conf;
+
+	assert_true(csv_coroconf_parse(text, &conf));
+	assert_true(conf.managed && conf.encrypted && !conf.two_node && !csv_coroconf_is_sample(&conf));
+	assert_string_equal(conf.node[0].address[0], "fd00::1");
+	for (node.id = 2; node.id <= 4; node.id++) {
+		snprintf(node.name, sizeof(node.name), "n%u", node.id);
+		change(&text, &conf, &node);
+		assert_int_equal(conf.count, node.id);
+		assert_int_equal(conf.version, node.id);
+		assert_int_equal(conf.two_node, conf.count == 2);
+	}
+	for (unsigned left = 3; left >= 1; left--) {
+		conf.node[0].removed = true;
+		change(&text, &conf, NULL);
+		assert_int_equal(conf.count, left);
+		assert_int_equal(conf.node[0].id, 5 - left);
+		assert_int_equal(conf.two_node, left == 2);
+	}
+	assert_non_null(csv_coroconf_find(&conf, "n4"));
+	free(text);
+}
+
+static void test_administrators_settings_survive(void **state)
+{
+	char *text = strdup("totem {\n\t# slow: network {\n\ttoken: 5000\n\tcluster_name: hv\n}\n"
+			    "nodelist {\n\tnode {\n\t\tname: a\n\t\tnodeid: 7\n\t\tring0_addr: x\n\t\tring1_addr: y\n"
+			    "\t\tquorum_votes: 1\n\t}\n}\n"
+			    "quorum {\n\texpected_votes: 1\n\tdevice {\n\t\tmodel: net\n\t}\n}");
+	struct csv_coro_node node = { .id = 8, .name = "b", .address = { "v", "w" } };
+	struct csv_coroconf conf;
+
+	assert_true(csv_coroconf_parse(text, &conf));
+	assert_false(conf.managed);
+	change(&text, &conf, &node);
+	assert_string_equal(
+	    text,
+	    "totem {\n\t# slow: network {\n\ttoken: 5000\n\tcluster_name: hv\n    config_version: 1\n}\n"
+	    "nodelist {\n\tnode {\n\t\tname: a\n\t\tnodeid: 7\n\t\tring0_addr: x\n\t\tring1_addr: y\n"
+	    "\t\tquorum_votes: 1\n\t}\n"
+	    "    node {\n        nodeid: 8\n        name: b\n        ring0_addr: v\n        ring1_addr: w\n    }\n}\n"
+	    "quorum {\n\tdevice {\n\t\tmodel: net\n\t}\n}");
+	free(text);
+}
+
+static void test_only_the_loopback_example_is_the_sample(void **state)
+{
+	static const struct {
+		const char *name, *address;
+		bool sample;
+	} cases[] = { { "debian", "127.0.0.1", true }, { "debian", "10.0.0.1", false }, { "hv", "127.0.0.1", false } };
+	struct csv_coroconf conf;
+	char text[200];
+
+	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+		snprintf(text, sizeof(text), "totem {\ncluster_name: %s\n}\nnodelist {\nnode {\nring0_addr: %s\n}\n}\n",
+			 cases[i].name, cases[i].address);
+		assert_true(csv_coroconf_parse(text, &conf));
+		assert_int_equal(csv_coroconf_is_sample(&conf), cases[i].sample);
+	}
+	assert_false(csv_coroconf_parse("totem {\n", &conf));
+	assert_false(csv_coroconf_parse("}\n", &conf));
+	assert_false(csv_coroconf_parse("totem\n", &conf));
+}
+
+static void test_fstab_round_trip(void **state)
+{
+	static const char before[] = "  # /a /b csvfs x\n\nUUID=1\t/home/  ext4 defaults 0 2";
+	struct csv_fstab_entry entry = { .source = "/a b", .dir = "/t\tn\nb\\040#\xc3\xa4" }, read;
+	const char *rest;
+	char *text, *without;
+
+	assert_true(csv_fstab_set_options(&entry, "noauto,nofail,,path_timeout=60"));
+	text = csv_fstab_replace(before, NULL, &entry);
+	assert_string_equal(text + strlen(before),
+			    "\n/a\\040b /t\\011n\\012b\\134040#\xc3\xa4 csvfs nofail,path_timeout=60,_netdev 0 0\n");
+	rest = text;
+	assert_true(csv_fstab_next(&rest, &read) && !read.csvfs);
+	assert_string_equal(read.dir, "/home");
+	assert_true(csv_fstab_next(&rest, &read) && read.csvfs);
+	assert_string_equal(read.source, entry.source);
+	assert_string_equal(read.dir, entry.dir);
+	without = csv_fstab_replace(text, &read, NULL);
+	assert_memory_equal(without, before, strlen(before));
+	assert_string_equal(without + strlen(before), "\n");
+	assert_false(csv_fstab_next(&rest, &read));
+	free(without);
+	free(text);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_two_node_follows_the_node_count),
+		cmocka_unit_test(test_administrators_settings_survive),
+		cmocka_unit_test(test_only_the_loopback_example_is_the_sample),
+		cmocka_unit_test(test_fstab_round_trip),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

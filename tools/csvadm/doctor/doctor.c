@@ -1,0 +1,127 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* csvadm doctor: runs the checks and prints their findings. */
+#include "tools/csvadm/doctor/doctor.h"
+
+#include <limits.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/csvadm/setup/setup.h"
+
+void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *check, const char *fix, const char *fmt,
+		 ...)
+{
+	static const char *const words[] = { [CSV_FINE] = "ok", [CSV_WARNING] = "warning", [CSV_ERROR] = "error" };
+	json_t *finding = json_object();
+	char message[1024];
+	va_list ap;
+
+	va_start(ap, fmt);
+	vsnprintf(message, sizeof(message), fmt, ap);
+	va_end(ap);
+	csv_out_str(finding, "status", words[verdict]);
+	csv_out_str(finding, "area", d->area);
+	csv_out_str(finding, "check", check);
+	csv_out_message(finding, "message", message);
+	csv_out_message(finding, "fix", fix);
+	json_array_append_new(d->findings, finding);
+	d->count[verdict]++;
+}
+
+const char *csv_doctor_text(const json_t *object, const char *key)
+{
+	const char *text = json_string_value(json_object_get(object, key));
+
+	return text ? text : "";
+}
+
+bool csv_doctor_in_path(const char *program)
+{
+	char path[PATH_MAX];
+
+	if (strchr(program, '/'))
+		return !access(program, X_OK);
+	for (const char *dir = getenv("PATH"); dir && *dir; dir += strspn(dir, ":")) {
+		int length = (int)strcspn(dir, ":");
+
+		snprintf(path, sizeof(path), "%.*s/%s", length, dir, program);
+		if (!access(path, X_OK))
+			return true;
+		dir += length;
+	}
+	return false;
+}
+
+static void print_line(const char *status, const char *area, const char *text)
+{
+	printf("%-8s %-8s ", status, area);
+	for (; *text; text++)
+		putchar((unsigned char)*text < ' ' || *text == 0x7f ? '?' : *text);
+	putchar('\n');
+}
+
+/* A table would cut the sentences off. */
+static void print_text(const struct csv_doctor *d)
+{
+	json_t *finding;
+	size_t i;
+
+	json_array_foreach(d->findings, i, finding)
+	{
+		print_line(csv_doctor_text(finding, "status"), csv_doctor_text(finding, "area"),
+			   csv_doctor_text(finding, "message"));
+		if (*csv_doctor_text(finding, "fix"))
+			print_line("", "  fix:", csv_doctor_text(finding, "fix"));
+	}
+	printf("errors: %u, warnings: %u\n", d->count[CSV_ERROR], d->count[CSV_WARNING]);
+}
+
+static void examine(struct csv_doctor *d, char *const luns[], int count)
+{
+	struct csv_call status;
+	struct csv_why why;
+
+	csv_run(d->call, &status, CSV_WORDS("status"));
+	d->status = status.result;
+	d->status_error = status.why;
+	d->area = "node";
+	csv_why_init(&why);
+	if (csv_setup_load(&d->setup, &why))
+		csv_finding(d, CSV_ERROR, "configuration", *why.hint ? why.hint : "correct the file", "%s", why.text);
+	csv_doctor_node(d);
+	d->area = "cluster";
+	csv_doctor_cluster(d);
+	d->area = "volume";
+	csv_doctor_volumes(d);
+	for (int i = 0; i < count; i++)
+		csv_doctor_lun(d, luns[i], false);
+	d->area = "libvirt";
+	csv_doctor_libvirt(d);
+}
+
+enum csv_err csv_cmd_doctor(struct csv_call *c)
+{
+	struct csv_doctor d = { .call = c };
+
+	csv_next_option(c);
+	if (geteuid())
+		return csv_fail(&c->why, CSV_PERM, "run it as root", "this command needs root");
+	d.findings = json_array();
+	d.dirs = json_object();
+	examine(&d, c->argv + optind, c->argc - optind);
+	if (c->json)
+		c->result =
+		    json_pack("{sb si si sO}", "healthy", !d.count[CSV_ERROR], "errors", (int)d.count[CSV_ERROR],
+			      "warnings", (int)d.count[CSV_WARNING], "findings", d.findings);
+	else
+		print_text(&d);
+	c->exit_code = d.count[CSV_ERROR] ? 1 : 0;
+	json_decref(d.findings);
+	json_decref(d.dirs);
+	json_decref(d.status);
+	free(d.setup.text);
+	return CSV_OK;
+}

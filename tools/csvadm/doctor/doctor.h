@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* csvadm doctor: what its checks share. No check changes anything. */
+#ifndef CSV_TOOLS_DOCTOR_DOCTOR_H
+#define CSV_TOOLS_DOCTOR_DOCTOR_H
+
+#include "tools/csvadm/setup/node.h"
+
+/* An error stops volumes or VMs from working, now or after the next boot. */
+enum csv_verdict { CSV_FINE, CSV_WARNING, CSV_ERROR };
+
+struct csv_doctor {
+	struct csv_call *call;
+	struct csv_setup setup;
+	json_t *status;   /* of csvadm status; NULL if csvlockd does not answer */
+	struct csv_why status_error;
+	json_t *dirs;     /* the set of mount points, filled by csv_doctor_volumes() */
+	json_t *findings; /* the result */
+	const char *area; /* of the check that runs */
+	unsigned count[CSV_ERROR + 1];
+};
+
+/* `check` is a fixed word for scripts. `fix` is NULL only for CSV_FINE. */
+void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *check, const char *fix, const char *fmt, ...)
+	__attribute__((format(printf, 5, 6)));
+/* A string of a JSON object; never NULL. */
+const char *csv_doctor_text(const json_t *object, const char *key);
+bool csv_doctor_in_path(const char *program);
+
+void csv_doctor_node(struct csv_doctor *d);
+void csv_doctor_cluster(struct csv_doctor *d);
+/* The volumes that are mounted or in /etc/fstab. */
+void csv_doctor_volumes(struct csv_doctor *d);
+/* One LUN. It may be blank, unless `volume` is set. */
+void csv_doctor_lun(struct csv_doctor *d, const char *lun, bool volume);
+void csv_doctor_libvirt(struct csv_doctor *d);
+
+#endif

@@ -1,0 +1,124 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* csvadm doctor: this node's programs and settings. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/bdev/bdev.h"
+#include "lib/config.h"
+#include "lib/program.h"
+#include "lib/sha256.h"
+#include "lib/statedir.h"
+#include "tools/csvadm/doctor/doctor.h"
+#include "tools/csvadm/setup/address.h"
+#include "tools/csvadm/setup/services.h"
+
+static void check_programs(struct csv_doctor *d)
+{
+	static const char *const ours[] = { "csvfs", "csvlockd" };
+	const char *qemu = getenv("CSV_QEMU");
+	char path[PATH_MAX];
+
+	if (access("/dev/fuse", R_OK | W_OK))
+		csv_finding(d, CSV_ERROR, "fuse", "run modprobe fuse", "cannot use /dev/fuse: %m");
+	for (size_t i = 0; i < sizeof(ours) / sizeof(ours[0]); i++) {
+		csv_find_program(ours[i], path);
+		if (!csv_doctor_in_path(path))
+			csv_finding(d, CSV_ERROR, "programs", "install the csvfs package", "%s is not installed",
+				    ours[i]);
+	}
+	if (!csv_doctor_in_path(qemu && *qemu ? qemu : "qemu-system-x86_64"))
+		csv_finding(d, CSV_WARNING, "qemu", "run apt install qemu-system-x86 qemu-utils",
+			    "QEMU is not installed, so this node cannot run VMs");
+	else if (access("/dev/kvm", F_OK))
+		csv_finding(d, CSV_WARNING, "kvm",
+			    "enable virtualization in the firmware, and load kvm_intel or kvm_amd",
+			    "there is no /dev/kvm, so VMs are emulated and slow");
+	if (!csv_find_hook("vm-launch", path))
+		csv_finding(d, CSV_WARNING, "hooks",
+			    "reinstall csvfs, and let only root write to the hook and its directory",
+			    "%s is missing or unsafe, so VMs cannot migrate to this node", path);
+}
+
+static void on_config_warning(void *d, const char *text)
+{
+	csv_finding(d, CSV_WARNING, "configuration", "correct or remove the line, and restart csvlockd", "%s", text);
+}
+
+/* The fingerprint lets an administrator compare the nodes' keys without showing them. */
+static void check_tls_key(struct csv_doctor *d)
+{
+	const char *key = d->setup.keys.tls;
+	struct csv_sha256 hash;
+	uint8_t sum[32];
+	struct stat st;
+
+	if (stat(CSV_TLS_KEY, &st) || !strstr(key, "csvfs:")) {
+		csv_finding(d, CSV_ERROR, "tls", "run csvadm cluster join with another node's address to fetch the key",
+			    "migrations use TLS, but " CSV_TLS_KEY " is missing or holds no key");
+	} else if (st.st_uid || st.st_mode & 077) {
+		csv_finding(d, CSV_ERROR, "tls", "run chown root " CSV_TLS_KEY " and chmod 600 " CSV_TLS_KEY,
+			    "others than root can access " CSV_TLS_KEY);
+	} else {
+		csv_sha256_init(&hash);
+		csv_sha256_add(&hash, key, strlen(key));
+		csv_sha256_end(&hash, sum);
+		csv_finding(d, CSV_FINE, "tls", NULL, "migrations use TLS, with the key fingerprint %02x%02x%02x%02x",
+			    sum[0], sum[1], sum[2], sum[3]);
+	}
+}
+
+static void check_migration(struct csv_doctor *d)
+{
+	const char *fix = "run csvadm cluster init --migration-address ADDRESS";
+	struct csv_config config;
+
+	if (csv_config_read(NULL, &config, on_config_warning, d, NULL))
+		return; /* loading the setup has reported it */
+	if (d->setup.kind == CSV_SETUP_NONE)
+		return;
+	if (!*config.migration_address)
+		csv_finding(d, CSV_WARNING, "migration-address", fix,
+			    "no migration address is set, so csvadm migrate cannot bring VMs here");
+	else if (!csv_address_is_local(config.migration_address, NULL))
+		csv_finding(d, CSV_ERROR, "migration-address", fix,
+			    "the migration address %s is not an address of this node", config.migration_address);
+	else
+		csv_finding(d, CSV_FINE, "migration-address", NULL, "the migration address is %s",
+			    config.migration_address);
+	if (config.migration_tls)
+		check_tls_key(d);
+	else
+		csv_finding(
+		    d, CSV_WARNING, "tls",
+		    "run csvadm cluster init on one node and cluster join on the others, or set [migration] tls = yes",
+		    "migrations are neither encrypted nor authenticated");
+}
+
+static void check_enabled(struct csv_doctor *d, const char *service)
+{
+	char fix[64];
+
+	snprintf(fix, sizeof(fix), "run systemctl enable %s", service);
+	if (csv_run_program((const char *[]){ "systemctl", "--quiet", "is-enabled", service, NULL }, "", NULL))
+		csv_finding(d, CSV_WARNING, "boot", fix, "%s is not enabled at boot", service);
+}
+
+void csv_doctor_node(struct csv_doctor *d)
+{
+	char initiator[224], path[CSV_STATE_PATH_MAX];
+
+	csv_initiator_name(initiator, sizeof(initiator));
+	csv_finding(d, CSV_FINE, "initiator", NULL, "the iSCSI initiator name is %s", initiator);
+	check_programs(d);
+	check_migration(d);
+	if (csv_has_systemd() && d->setup.kind != CSV_SETUP_NONE) {
+		check_enabled(d, "corosync");
+		check_enabled(d, "csvlockd");
+	}
+	if (!access(csv_state_path(CSV_STATE_DRAINED, path), F_OK))
+		csv_finding(d, CSV_WARNING, "drained", "run csvadm node undrain",
+			    "this node is drained, and starts no VMs");
+}

@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* csvadm doctor: corosync and csvlockd. */
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/csvadm/doctor/doctor.h"
+#include "tools/csvadm/setup/services.h"
+
+static bool same_nodes(const struct csv_coroconf *a, const struct csv_coroconf *b)
+{
+	for (unsigned i = 0; i < a->count && i < b->count; i++)
+		if (*a->node[i].address[0] && strcmp(a->node[i].address[0], b->node[i].address[0]) != 0)
+			return false;
+	return a->count == b->count;
+}
+
+static void check_configuration(struct csv_doctor *d)
+{
+	const struct csv_coroconf *file = &d->setup.file, *live = &d->setup.live.conf;
+
+	if (strcmp(file->cluster, live->cluster) != 0 || file->version != live->version || !same_nodes(file, live))
+		csv_finding(d, CSV_WARNING, "corosync-conf",
+			    "repeat an interrupted csvadm cluster command, or make the file equal on all nodes and run "
+			    "corosync-cfgtool -R",
+			    CSV_COROSYNC_CONF " differs from the configuration that corosync runs with");
+	if (d->setup.kind == CSV_SETUP_MANAGED && !*d->setup.keys.corosync)
+		csv_finding(d, CSV_ERROR, "corosync-key",
+			    "run csvadm cluster join with another node's address to fetch it",
+			    CSV_COROSYNC_KEY " is missing, so corosync cannot start again");
+	if (!live->encrypted)
+		csv_finding(d, CSV_WARNING, "corosync-crypto", "set crypto_cipher and crypto_hash in corosync.conf",
+			    "corosync's traffic is not authenticated");
+	if (live->count == 2 && !live->two_node && !live->tie_breaker)
+		csv_finding(d, CSV_WARNING, "two-node", "add a quorum device, or two_node: 1 to the quorum section",
+			    "if one of the two nodes fails, the other loses quorum");
+	if (live->count > 2 && live->two_node)
+		csv_finding(d, CSV_WARNING, "two-node", "remove two_node from corosync.conf on all nodes",
+			    "two_node is set, but the cluster has %u nodes", live->count);
+}
+
+static bool is_lockd_member(const json_t *nodes, uint32_t id)
+{
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		const json_t *node = json_array_get(nodes, i);
+
+		if (json_integer_value(json_object_get(node, "id")) == id)
+			return !strcmp(csv_doctor_text(node, "state"), "member");
+	}
+	return false;
+}
+
+static void check_members(struct csv_doctor *d)
+{
+	const struct csv_corosync *live = &d->setup.live;
+	struct csv_call list = { 0 };
+	unsigned online = 0;
+
+	if (d->status)
+		csv_run(d->call, &list, CSV_WORDS("node", "list"));
+	for (unsigned i = 0; i < live->conf.count; i++) {
+		const struct csv_coro_node *node = &live->conf.node[i];
+		const char *name = *node->name ? node->name : node->address[0];
+
+		online += live->member[i];
+		if (!live->member[i])
+			csv_finding(
+			    d, CSV_WARNING, "members",
+			    "start it and allow UDP port 5405, or run csvadm cluster remove if it is gone for good",
+			    "node %s is offline", name);
+		else if (list.result && i != live->self &&
+			 !is_lockd_member(json_object_get(list.result, "nodes"), node->id))
+			csv_finding(d, CSV_WARNING, "members", "run csvadm doctor on that node",
+				    "node %s runs corosync, but its csvlockd is not a member", name);
+	}
+	json_decref(list.result);
+	csv_finding(d, live->quorate ? CSV_FINE : CSV_ERROR, "quorum",
+		    live->quorate ? NULL : "start the missing nodes, and check the cluster network",
+		    "cluster %s has %s, with %u of %u nodes online", live->conf.cluster,
+		    live->quorate ? "quorum" : "no quorum", online, live->conf.count);
+}
+
+static void check_lockd(struct csv_doctor *d)
+{
+	const json_t *node = json_object_get(d->status, "node");
+	const char *start =
+	    csv_has_systemd() ? "run systemctl start csvlockd" : "run csvlockd --log /var/log/csvlockd.log";
+
+	if (!d->status)
+		csv_finding(d, CSV_ERROR, "csvlockd", start, "csvlockd is not running, or does not answer");
+	else if (strcmp(csv_doctor_text(node, "state"), "member") != 0)
+		csv_finding(d, CSV_ERROR, "csvlockd", "make sure that corosync runs, and read csvlockd's log",
+			    "csvlockd runs, but is not a member of the cluster");
+	else
+		csv_finding(d, CSV_FINE, "csvlockd", NULL, "csvlockd runs as node %s", csv_doctor_text(node, "name"));
+}
+
+void csv_doctor_cluster(struct csv_doctor *d)
+{
+	const struct csv_corosync *live = &d->setup.live;
+
+	if (d->setup.kind == CSV_SETUP_NONE) {
+		csv_finding(d, CSV_ERROR, "corosync",
+			    "run csvadm cluster init NAME on the first node, and csvadm cluster join on the others",
+			    "this node is not in a cluster");
+		return;
+	}
+	if (!live->running) {
+		csv_finding(d, CSV_ERROR, "corosync",
+			    csv_has_systemd() ? "run systemctl start corosync" : "run corosync",
+			    "corosync is not running");
+	} else if (csv_coroconf_is_sample(&live->conf)) {
+		csv_finding(d, CSV_ERROR, "corosync",
+			    "restart corosync, or repeat an interrupted csvadm cluster command",
+			    "corosync still runs with Debian's sample configuration");
+	} else {
+		check_configuration(d);
+		check_members(d);
+	}
+	check_lockd(d);
+}

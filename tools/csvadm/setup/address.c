@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "tools/csvadm/setup/address.h"
+
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+static bool to_text(const struct sockaddr *a, char text[CSV_CORO_ADDRESS_SIZE])
+{
+	return a && (a->sa_family == AF_INET || a->sa_family == AF_INET6) &&
+	       !getnameinfo(a, a->sa_family == AF_INET ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6), text,
+			    CSV_CORO_ADDRESS_SIZE, NULL, 0, NI_NUMERICHOST);
+}
+
+/* Other nodes cannot use a loopback address, nor a link-local one, which has the name of an interface in it. */
+static bool usable(const char *address)
+{
+	return strncmp(address, "127.", 4) != 0 && strcmp(address, "::1") != 0 && !strchr(address, '%');
+}
+
+static struct addrinfo *resolve(const char *host)
+{
+	struct addrinfo hints = { .ai_socktype = SOCK_DGRAM }, *list;
+
+	return getaddrinfo(host, "5405", &hints, &list) ? NULL : list;
+}
+
+static bool on_interface(const char *address)
+{
+	char text[CSV_CORO_ADDRESS_SIZE];
+	struct ifaddrs *list;
+	bool found = false;
+
+	if (getifaddrs(&list))
+		return false;
+	for (const struct ifaddrs *i = list; i && !found; i = i->ifa_next)
+		found = to_text(i->ifa_addr, text) && !strcmp(text, address);
+	freeifaddrs(list);
+	return found;
+}
+
+bool csv_address_is_local(const char *host, char address[CSV_CORO_ADDRESS_SIZE])
+{
+	struct addrinfo *list = resolve(host);
+	char text[CSV_CORO_ADDRESS_SIZE];
+	bool found = false;
+
+	for (const struct addrinfo *a = list; a && !found; a = a->ai_next)
+		found = to_text(a->ai_addr, text) && on_interface(text);
+	if (list)
+		freeaddrinfo(list);
+	if (found && address)
+		memcpy(address, text, sizeof(text));
+	return found;
+}
+
+enum csv_err csv_address_given(const char *option, const char *host, char address[CSV_CORO_ADDRESS_SIZE],
+			       struct csv_why *why)
+{
+	const char *hint = "choose one that `ip address` shows and that the other nodes can reach";
+
+	if (!csv_address_is_local(host, address))
+		return csv_fail(why, CSV_USAGE, hint, "%s %.100s is not an address of this node", option, host);
+	if (!usable(address))
+		return csv_fail(why, CSV_USAGE, hint, "%s %.100s is a loopback or link-local address", option, host);
+	return CSV_OK;
+}
+
+bool csv_address_towards(const char *host, char address[CSV_CORO_ADDRESS_SIZE])
+{
+	struct addrinfo *list = resolve(host);
+	bool found = false;
+
+	for (const struct addrinfo *a = list; a && !found; a = a->ai_next) {
+		int fd = socket(a->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+		struct sockaddr_storage own = { 0 };
+		socklen_t size = sizeof(own);
+
+		if (fd < 0)
+			continue;
+		found = !connect(fd, a->ai_addr, a->ai_addrlen) && !getsockname(fd, (struct sockaddr *)&own, &size) &&
+			to_text((struct sockaddr *)&own, address);
+		close(fd);
+	}
+	if (list)
+		freeaddrinfo(list);
+	return found;
+}
+
+enum csv_err csv_address_default(const char *name, char address[CSV_CORO_ADDRESS_SIZE], struct csv_why *why)
+{
+	char text[CSV_CORO_ADDRESS_SIZE], all[160] = "";
+	struct ifaddrs *list = NULL;
+	unsigned count = 0;
+
+	if (csv_address_is_local(name, address) && usable(address))
+		return CSV_OK;
+	if (getifaddrs(&list))
+		list = NULL;
+	for (const struct ifaddrs *i = list; i; i = i->ifa_next) {
+		if (!(i->ifa_flags & IFF_UP) || !to_text(i->ifa_addr, text) || !usable(text))
+			continue;
+		memcpy(address, text, sizeof(text));
+		if (strlen(all) + strlen(text) + 3 < sizeof(all))
+			snprintf(all + strlen(all), sizeof(all) - strlen(all), "%s%s", count ? ", " : "", text);
+		count++;
+	}
+	if (list)
+		freeifaddrs(list);
+	if (!count)
+		return csv_fail(why, CSV_USAGE, "configure the network first", "this node has no network address");
+	if (count > 1)
+		return csv_fail(why, CSV_USAGE, "choose the one for cluster traffic with --address",
+				"this node has several addresses: %s", all);
+	return CSV_OK;
+}

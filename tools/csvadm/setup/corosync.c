@@ -1,0 +1,148 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "tools/csvadm/setup/corosync.h"
+
+#include <corosync/cfg.h>
+#include <corosync/cmap.h>
+#include <corosync/quorum.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define RETRIES 100
+#define RETRY_MS 100
+
+/* corosync answers TRY_AGAIN while its membership changes. */
+static bool try_again(cs_error_t result, int *tries)
+{
+	if (result != CS_ERR_TRY_AGAIN || ++*tries > RETRIES)
+		return false;
+	poll(NULL, 0, RETRY_MS);
+	return true;
+}
+
+/* A string or an unsigned number as text. */
+static bool get_text(cmap_handle_t map, const char *key, char *text, size_t size)
+{
+	union {
+		char text[256];
+		uint8_t u8;
+		uint32_t u32;
+		uint64_t u64;
+	} value;
+	size_t length = sizeof(value);
+	cmap_value_types_t type;
+
+	if (cmap_get(map, key, &value, &length, &type) != CS_OK)
+		return false;
+	if (type == CMAP_VALUETYPE_STRING)
+		snprintf(text, size, "%s", value.text);
+	else if (type == CMAP_VALUETYPE_UINT8)
+		snprintf(text, size, "%u", value.u8);
+	else if (type == CMAP_VALUETYPE_UINT32)
+		snprintf(text, size, "%" PRIu32, value.u32);
+	else if (type == CMAP_VALUETYPE_UINT64)
+		snprintf(text, size, "%" PRIu64, value.u64);
+	else
+		return false;
+	return true;
+}
+
+static void take_key(struct csv_coroconf *conf, const char *key, const char *value)
+{
+	static const char prefix[] = "nodelist.node.";
+	unsigned long index;
+	char *end;
+
+	if (strncmp(key, prefix, strlen(prefix)) != 0) {
+		csv_coroconf_set(conf, key, value);
+		return;
+	}
+	index = strtoul(key + strlen(prefix), &end, 10);
+	if (index >= CSV_CORO_NODES || *end != '.')
+		return;
+	if (index >= conf->count)
+		conf->count = (unsigned)index + 1;
+	csv_coroconf_set_node(&conf->node[index], end + 1, value);
+}
+
+static void read_keys(cmap_handle_t map, const char *prefix, struct csv_coroconf *conf)
+{
+	char key[CMAP_KEYNAME_MAXLEN + 1], value[256];
+	cmap_iter_handle_t iter;
+
+	if (cmap_iter_init(map, prefix, &iter) != CS_OK)
+		return;
+	while (cmap_iter_next(map, iter, key, NULL, NULL) == CS_OK)
+		if (get_text(map, key, value, sizeof(value)))
+			take_key(conf, key, value);
+	cmap_iter_finalize(map, iter);
+}
+
+static bool has_quorum(void)
+{
+	quorum_callbacks_t none = { 0 };
+	quorum_handle_t quorum;
+	int quorate = 0, tries = 0;
+	cs_error_t result;
+	uint32_t type;
+
+	do
+		result = quorum_initialize(&quorum, &none, &type);
+	while (try_again(result, &tries));
+	if (result != CS_OK)
+		return false;
+	while (try_again(quorum_getquorate(quorum, &quorate), &tries))
+		;
+	quorum_finalize(quorum);
+	return quorate;
+}
+
+void csv_corosync_query(struct csv_corosync *state)
+{
+	char key[64], value[256];
+	cmap_handle_t map;
+	cs_error_t result;
+	int tries = 0;
+
+	memset(state, 0, sizeof(*state));
+	do
+		result = cmap_initialize(&map);
+	while (try_again(result, &tries));
+	if (result != CS_OK)
+		return;
+	state->running = true;
+	read_keys(map, "totem.", &state->conf);
+	read_keys(map, "quorum.", &state->conf);
+	read_keys(map, "nodelist.node.", &state->conf);
+	if (cmap_get_uint32(map, "nodelist.local_node_pos", &state->self) != CS_OK || state->self > state->conf.count)
+		state->self = state->conf.count;
+	for (unsigned i = 0; i < state->conf.count; i++) {
+		snprintf(key, sizeof(key), "runtime.members.%" PRIu32 ".status", state->conf.node[i].id);
+		state->member[i] = get_text(map, key, value, sizeof(value)) && !strcmp(value, "joined");
+	}
+	cmap_finalize(map);
+	state->quorate = has_quorum();
+}
+
+enum csv_err csv_corosync_reload(struct csv_why *why)
+{
+	corosync_cfg_handle_t cfg;
+	cs_error_t result;
+	int tries = 0;
+
+	do
+		result = corosync_cfg_initialize(&cfg, NULL);
+	while (try_again(result, &tries));
+	if (result == CS_OK) {
+		do
+			result = corosync_cfg_reload_config(cfg);
+		while (try_again(result, &tries));
+		corosync_cfg_finalize(cfg);
+	}
+	if (result != CS_OK)
+		return csv_fail(why, CSV_NOCLUSTER, "see journalctl -u corosync, and run the command again",
+				"corosync did not load its new configuration (error %d)", (int)result);
+	return CSV_OK;
+}

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The corosync that runs on this node. */
+#ifndef CSV_TOOLS_SETUP_COROSYNC_H
+#define CSV_TOOLS_SETUP_COROSYNC_H
+
+#include "csv/err.h"
+#include "tools/csvadm/setup/coroconf.h"
+
+struct csv_corosync {
+	bool running; /* if not, everything else is zero */
+	bool quorate;
+	struct csv_coroconf conf;    /* what it has loaded, which may differ from the file */
+	unsigned self;               /* index in conf.node; conf.count if there is no node list */
+	bool member[CSV_CORO_NODES]; /* by index in conf.node */
+};
+
+void csv_corosync_query(struct csv_corosync *state);
+/* Makes every member read its own corosync.conf again. */
+enum csv_err csv_corosync_reload(struct csv_why *why);
+
+#endif

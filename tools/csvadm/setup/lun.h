@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* A LUN as /etc/fstab names it. */
+#ifndef CSV_TOOLS_SETUP_LUN_H
+#define CSV_TOOLS_SETUP_LUN_H
+
+#include <limits.h>
+
+#include "fs/disk/super.h"
+
+/*
+ * A name for the LUN that is still right after a reboot: a URL as it is, a file by its absolute path, and a kernel
+ * disk by a link in /dev/disk/by-id. NOENT: there is no such file, or the disk has no such link.
+ */
+enum csv_err csv_lun_stable_name(const char *lun, char name[PATH_MAX], struct csv_why *why);
+/* Whether two names are equal, or lead to the same file or device. */
+bool csv_lun_same(const char *a, const char *b);
+/* Reads the superblock. It does not write or register, so it is safe while the volume is in use. */
+enum csv_err csv_lun_read_super(const char *lun, struct csv_super *sb, struct csv_why *why);
+
+#endif

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* csvadm cluster peer: the far end of a session of peers.h. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/csvadm/setup/etc.h"
+#include "tools/csvadm/setup/node.h"
+#include "tools/csvadm/setup/setup.h"
+
+/* A foreign cluster's corosync.conf and authkey are never sent. */
+static json_t *describe(struct csv_setup *s)
+{
+	bool managed = s->kind == CSV_SETUP_MANAGED;
+	const struct csv_coro_node *self = managed ? csv_setup_self(&s->file) : NULL;
+	json_t *state = json_object();
+
+	if (s->kind == CSV_SETUP_NONE)
+		return state;
+	csv_out_str(state, "cluster", managed ? s->file.cluster : s->live.conf.cluster);
+	csv_out_u64(state, "id", self ? self->id : 0);
+	csv_out_str(state, "conf", managed ? s->text : NULL);
+	csv_out_str(state, "corosync_key", s->keys.corosync);
+	csv_out_str(state, "tls_key", s->keys.tls);
+	csv_out_str(state, "tls", s->migration.tls);
+	csv_out_str(state, "migration_address", s->migration.address);
+	csv_out_u64(state, "running_version", s->live.conf.version);
+	return state;
+}
+
+static enum csv_err write_conf(struct csv_setup *s, const char *text, struct csv_why *why)
+{
+	struct csv_coroconf conf;
+	enum csv_err err = csv_setup_load(s, why);
+
+	if (err)
+		return err;
+	if (s->kind != CSV_SETUP_MANAGED || !text || !csv_coroconf_parse(text, &conf) || !conf.managed ||
+	    strcmp(conf.cluster, s->file.cluster) != 0 || conf.version < s->file.version)
+		return csv_fail(why, CSV_PROTO, "run the command again",
+				"the new corosync.conf does not fit this node");
+	return csv_etc_write(CSV_COROSYNC_CONF, text, strlen(text), CSV_ETC_KEEP_MODE, why);
+}
+
+static enum csv_err perform(const json_t *message, struct csv_setup *s, int *lock, struct csv_why *why)
+{
+	const char *verb = json_string_value(json_object_get(message, "request"));
+
+	if (verb && !strcmp(verb, "state"))
+		return CSV_OK;
+	if (verb && !strcmp(verb, "lock"))
+		return *lock < 0 ? csv_etc_lock(lock, why) : CSV_OK;
+	if (verb && *lock >= 0 && !strcmp(verb, "write"))
+		return write_conf(s, json_string_value(json_object_get(message, "conf")), why);
+	if (verb && *lock >= 0 && !strcmp(verb, "reload"))
+		return csv_corosync_reload(why);
+	return csv_fail(why, CSV_PROTO, "install the same version of csvfs on all nodes",
+			"the request is not understood");
+}
+
+enum csv_err csv_cmd_cluster_peer(struct csv_call *c)
+{
+	struct csv_setup s = { 0 };
+	char *line = NULL;
+	size_t size = 0;
+	int lock = -1;
+
+	if (c->argc != 1 || isatty(STDIN_FILENO))
+		return csv_usage(c, "this command is only for other nodes, which call it through ssh");
+	while (getline(&line, &size, stdin) > 0) {
+		json_t *message = json_loads(line, 0, NULL), *answer;
+		struct csv_why why;
+		enum csv_err err;
+
+		csv_why_init(&why);
+		err = perform(message, &s, &lock, &why);
+		if (!err)
+			err = csv_setup_load(&s, &why);
+		answer = err ? json_pack("{si ss}", "code", (int)err, "hint", why.hint) : describe(&s);
+		if (err)
+			csv_out_message(answer, "error", why.text);
+		putchar('\n'); /* ends a line that a login script has left open */
+		json_dumpf(answer, stdout, JSON_COMPACT);
+		putchar('\n');
+		fflush(stdout);
+		json_decref(answer);
+		json_decref(message);
+	}
+	if (lock >= 0)
+		close(lock);
+	free(line);
+	free(s.text);
+	return CSV_OK;
+}

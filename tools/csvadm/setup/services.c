@@ -1,0 +1,212 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "tools/csvadm/setup/services.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <spawn.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/un.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "lib/program.h"
+#include "tools/csvadm/setup/corosync.h"
+#include "tools/csvadm/setup/etc.h"
+
+#define POLL_MS 100
+
+static const char *const names[] = { [CSV_COROSYNC] = "corosync", [CSV_LOCKD] = "csvlockd" };
+
+bool csv_has_systemd(void)
+{
+	return !access("/run/systemd/system", F_OK); /* sd_booted(3) */
+}
+
+/* The output goes to a file, because a daemon that inherits a pipe would keep it open. */
+enum csv_err csv_run_program(const char *const words[], const char *hint, struct csv_why *why)
+{
+	int output = memfd_create("output", MFD_CLOEXEC), status = 0, no;
+	posix_spawn_file_actions_t actions;
+	char text[180] = "";
+	ssize_t n;
+	pid_t pid;
+
+	if (output < 0)
+		return csv_fail(why, CSV_NOMEM, "", "cannot run %s: %m", words[0]);
+	posix_spawn_file_actions_init(&actions);
+	posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0);
+	posix_spawn_file_actions_adddup2(&actions, output, 1);
+	posix_spawn_file_actions_adddup2(&actions, output, 2);
+	no = posix_spawnp(&pid, words[0], &actions, NULL, (char *const *)(uintptr_t)words, environ);
+	posix_spawn_file_actions_destroy(&actions);
+	while (!no && waitpid(pid, &status, 0) < 0 && errno == EINTR)
+		;
+	n = pread(output, text, sizeof(text) - 1, 0);
+	close(output);
+	if (no)
+		return csv_fail(why, CSV_NOENT, "install it", "cannot run %s: %s", words[0], strerror(no));
+	text[n > 0 ? strcspn(text, "\n") : 0] = 0;
+	return status ? csv_fail(why, CSV_IO, hint, "%s failed%s%s", words[0], *text ? ": " : "", text) : CSV_OK;
+}
+
+static enum csv_err systemctl(struct csv_call *c, const char *verb, enum csv_service service)
+{
+	char hint[80];
+
+	snprintf(hint, sizeof(hint), "see journalctl -u %s, and run the command again", names[service]);
+	return csv_run_program((const char *[]){ "systemctl", "--quiet", verb, names[service], NULL }, hint, &c->why);
+}
+
+/* The process that listens on csvlockd's socket, or 0. */
+static pid_t lockd_pid(const struct csv_call *c)
+{
+	const char *dir = c->run_dir ? c->run_dir : getenv("CSV_RUN_DIR");
+	int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+	struct sockaddr_un address = { .sun_family = AF_UNIX };
+	struct ucred peer = { 0 };
+	socklen_t size = sizeof(peer);
+
+	if (fd < 0)
+		return 0;
+	snprintf(address.sun_path, sizeof(address.sun_path), "%s/lockd.sock", dir && *dir ? dir : "/run/csvfs");
+	if (connect(fd, (struct sockaddr *)&address, sizeof(address)) ||
+	    getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &size))
+		peer.pid = 0;
+	close(fd);
+	return peer.pid;
+}
+
+static bool corosync_answers(void)
+{
+	struct csv_corosync state;
+
+	csv_corosync_query(&state);
+	return state.running;
+}
+
+/* The holder of corosync's pid file, or 0. corosync keeps that lock until it has ended. */
+static pid_t corosync_pid(void)
+{
+	int fd = open("/run/corosync.pid", O_RDONLY | O_CLOEXEC);
+	struct flock lock = { .l_type = F_WRLCK };
+
+	if (fd < 0)
+		return 0;
+	if (fcntl(fd, F_GETLK, &lock) || lock.l_type == F_UNLCK)
+		lock.l_pid = 0;
+	close(fd);
+	return lock.l_pid;
+}
+
+bool csv_service_runs(struct csv_call *c, enum csv_service service)
+{
+	return service == CSV_LOCKD ? lockd_pid(c) > 0 : corosync_answers();
+}
+
+/* csvlockd's watchdog ends after the process that it watches, and a new csvlockd cannot start before. */
+static pid_t watchdog_of(pid_t pid)
+{
+	char path[64], *text, *field;
+	pid_t parent = 0;
+
+	snprintf(path, sizeof(path), "/proc/%d/status", (int)pid);
+	if (!csv_etc_read(path, &text, NULL, NULL) && text && (field = strstr(text, "\nPPid:")))
+		parent = (pid_t)strtol(field + strlen("\nPPid:"), NULL, 10);
+	free(text);
+	snprintf(path, sizeof(path), "/proc/%d/comm", (int)parent);
+	if (!csv_etc_read(path, &text, NULL, NULL) && text && !strcmp(text, "csvlockd-watch\n"))
+		pid = parent;
+	free(text);
+	return pid;
+}
+
+static enum csv_err stop_directly(struct csv_call *c, enum csv_service service)
+{
+	pid_t pid = service == CSV_LOCKD ? lockd_pid(c) : corosync_pid();
+	struct pollfd process = { .events = POLLIN };
+	bool ended;
+
+	if (pid <= 0)
+		return CSV_OK;
+	if (service == CSV_LOCKD)
+		pid = watchdog_of(pid);
+	process.fd = (int)syscall(SYS_pidfd_open, pid, 0);
+	if (process.fd < 0)
+		return errno == ESRCH ? CSV_OK : csv_fail(&c->why, CSV_IO, "", "cannot stop %s: %m", names[service]);
+	kill(pid, SIGTERM);
+	ended = poll(&process, 1, c->timeout_ms) > 0;
+	close(process.fd);
+	return ended ? CSV_OK
+		     : csv_fail(&c->why, CSV_TIMEOUT, "stop it, and run the command again", "%s (pid %d) does not stop",
+				names[service], (int)pid);
+}
+
+static enum csv_err start_directly(struct csv_call *c, enum csv_service service)
+{
+	char lockd[PATH_MAX];
+
+	if (service == CSV_COROSYNC)
+		return csv_run_program((const char *[]){ "corosync", NULL },
+				       "run corosync -f to see why, and run the command again", &c->why);
+	csv_find_program("csvlockd", lockd);
+	csv_warning(
+	    c, "systemd is not running. At each boot, run: corosync; csvlockd --log /var/log/csvlockd.log; mount -a");
+	return csv_run_program((const char *[]){ lockd, "--log", "/var/log/csvlockd.log", NULL },
+			       "see /var/log/csvlockd.log, and run the command again", &c->why);
+}
+
+enum csv_err csv_service_start(struct csv_call *c, enum csv_service service, bool restart)
+{
+	enum csv_err err;
+
+	if (csv_has_systemd()) {
+		err = systemctl(c, "enable", service);
+		return err ? err : systemctl(c, restart ? "restart" : "start", service);
+	}
+	err = restart ? stop_directly(c, service) : CSV_OK;
+	return err || csv_service_runs(c, service) ? err : start_directly(c, service);
+}
+
+enum csv_err csv_service_stop(struct csv_call *c, enum csv_service service)
+{
+	enum csv_err err = CSV_OK;
+
+	if (csv_has_systemd()) {
+		err = systemctl(c, "disable", service);
+		if (!err)
+			err = systemctl(c, "stop", service);
+	}
+	return err ? err : stop_directly(c, service);
+}
+
+enum csv_err csv_services_wait(struct csv_call *c, const char *cluster, bool quorum)
+{
+	struct csv_msg_welcome w;
+	struct csv_client *cl;
+
+	for (int waited_ms = 0;; waited_ms += POLL_MS) {
+		bool connected = !csv_lockd(c, &cl, &w);
+
+		csv_why_init(&c->why);
+		if (connected)
+			csv_client_close(cl);
+		connected = connected && w.nodeid && !strcmp(w.cluster, cluster);
+		if (connected && (w.quorate || !quorum))
+			return CSV_OK;
+		if (waited_ms >= c->timeout_ms && connected)
+			return csv_fail(&c->why, CSV_NOQUORUM,
+					"allow UDP port 5405 between the nodes, and run the command again",
+					"this node has no quorum after %d s", c->timeout_ms / 1000);
+		if (waited_ms >= c->timeout_ms)
+			return csv_fail(&c->why, CSV_NOCLUSTER, "run csvadm doctor",
+					"csvlockd has not connected to cluster %s after %d s", cluster,
+					c->timeout_ms / 1000);
+		poll(NULL, 0, POLL_MS);
+	}
+}

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Starts and stops corosync and csvlockd: through systemd if it runs, and directly otherwise. */
+#ifndef CSV_TOOLS_SETUP_SERVICES_H
+#define CSV_TOOLS_SETUP_SERVICES_H
+
+#include "tools/csvadm/csvadm.h"
+
+enum csv_service { CSV_COROSYNC, CSV_LOCKD };
+
+bool csv_has_systemd(void);
+/* Runs a program of PATH to its end. If it fails, the error holds the start of its output. words ends with NULL. */
+enum csv_err csv_run_program(const char *const words[], const char *hint, struct csv_why *why);
+
+bool csv_service_runs(struct csv_call *c, enum csv_service service);
+/* Enables the service for the next boot, and starts it unless it runs. With `restart`, a running one is restarted. */
+enum csv_err csv_service_start(struct csv_call *c, enum csv_service service, bool restart);
+/* Stops the service, and disables it for the next boot. */
+enum csv_err csv_service_stop(struct csv_call *c, enum csv_service service);
+/* Waits until csvlockd has connected to the corosync of that cluster and, if asked, until it has quorum. */
+enum csv_err csv_services_wait(struct csv_call *c, const char *cluster, bool quorum);
+
+#endif

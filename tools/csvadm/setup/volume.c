@@ -1,0 +1,314 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* csvadm volume add and volume remove: a mount together with its line in /etc/fstab. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/mountfile.h"
+#include "tools/csvadm/mounts.h"
+#include "tools/csvadm/setup/etc.h"
+#include "tools/csvadm/setup/fstab.h"
+#include "tools/csvadm/setup/lun.h"
+#include "tools/csvadm/setup/services.h"
+#include "tools/csvadm/setup/setup.h"
+
+/* Only csvfs's mount points are resolved: another entry may belong to a network filesystem that hangs. */
+static bool is_entry_for(const struct csv_fstab_entry *entry, const char *dir)
+{
+	char real[PATH_MAX];
+
+	return !strcmp(entry->dir, dir) || (entry->csvfs && realpath(entry->dir, real) && !strcmp(real, dir));
+}
+
+/* systemd makes its mount units from the file. */
+static enum csv_err write_fstab(const char *text, struct csv_why *why)
+{
+	enum csv_err err = text ? csv_etc_write(CSV_FSTAB, text, strlen(text), CSV_ETC_KEEP_MODE, why) : CSV_NOMEM;
+
+	if (err || !csv_has_systemd())
+		return err;
+	return csv_run_program((const char *[]){ "systemctl", "daemon-reload", NULL }, "run the command again", why);
+}
+
+static enum csv_err run_command(struct csv_call *c, const char *const words[])
+{
+	struct csv_call sub;
+	enum csv_err err = csv_run(c, &sub, words);
+
+	json_decref(sub.result);
+	if (err)
+		c->why = sub.why;
+	return err;
+}
+
+/* ---- volume add ---- */
+
+struct addition {
+	struct csv_fstab_entry entry, old; /* old.line is NULL if the directory has no entry yet */
+	const char *options;		   /* from the command line, or NULL */
+	struct csv_super sb;
+	char *fstab;
+	bool mounted;
+	char elsewhere[PATH_MAX]; /* another directory on which the volume is mounted */
+};
+
+/* A mount would wait for these conditions, and systemd would not pass its message on. */
+static enum csv_err check_cluster(struct csv_call *c, const struct addition *a)
+{
+	struct csv_msg_welcome w;
+	struct csv_client *cl;
+	bool connected = !csv_lockd(c, &cl, &w);
+
+	csv_why_init(&c->why);
+	if (connected)
+		csv_client_close(cl);
+	if (!*a->sb.cluster && connected && w.nodeid)
+		csv_warning(c, "volume %s was formatted without --cluster, so only one node can mount it", a->sb.name);
+	if (!*a->sb.cluster || csv_fstab_has_option(a->entry.options, "lock=local"))
+		return CSV_OK;
+	if (!connected || !w.nodeid)
+		return csv_fail(&c->why, CSV_NOCLUSTER,
+				"run csvadm cluster init or cluster join first, or see csvadm doctor",
+				"volume %s belongs to the cluster %s, and %s is not running", a->sb.name, a->sb.cluster,
+				connected ? "corosync" : "csvlockd");
+	if (strcmp(w.cluster, a->sb.cluster) != 0)
+		return csv_fail(&c->why, CSV_OTHERCLUSTER, "check the LUN's name",
+				"volume %s belongs to the cluster %s, and this node to %s", a->sb.name, a->sb.cluster,
+				w.cluster);
+	if (!w.quorate)
+		return csv_fail(&c->why, CSV_NOQUORUM, "start the other nodes, and run the command again",
+				"this node has no quorum");
+	return CSV_OK;
+}
+
+static enum csv_err make_directory(struct csv_call *c, const char *dir, char real[PATH_MAX])
+{
+	char path[PATH_MAX];
+	struct stat st;
+
+	snprintf(path, sizeof(path), "%s/", dir);
+	for (char *slash = path; (slash = strchr(slash + 1, '/')); *slash = '/') {
+		*slash = 0;
+		if (mkdir(path, 0755) && errno != EEXIST)
+			return csv_fail(&c->why, csv_err_from_errno(errno), "", "cannot create %.200s: %m", path);
+	}
+	if (!realpath(dir, real) || stat(real, &st))
+		return csv_fail(&c->why, csv_err_from_errno(errno), "", "%.200s: %m", dir);
+	return S_ISDIR(st.st_mode) ? CSV_OK : csv_fail(&c->why, CSV_NOTDIR, "", "%.200s is not a directory", dir);
+}
+
+static bool is_unused(const char *dir)
+{
+	DIR *listing = opendir(dir);
+	unsigned names = 0;
+	struct statx st;
+
+	while (listing && names <= 2 && readdir(listing))
+		names++;
+	if (listing)
+		closedir(listing);
+	return names <= 2 && !statx(AT_FDCWD, dir, 0, 0, &st) && !(st.stx_attributes & STATX_ATTR_MOUNT_ROOT);
+}
+
+static void note_mount(void *arg, const struct csv_mountfile *f)
+{
+	struct addition *a = arg;
+
+	if (!memcmp(f->uuid, a->sb.volume_uuid, sizeof(f->uuid)) && strcmp(f->dir, a->entry.dir) != 0)
+		snprintf(a->elsewhere, sizeof(a->elsewhere), "%s", f->dir);
+}
+
+static enum csv_err check_mounts(struct csv_call *c, struct addition *a)
+{
+	const char *dir = a->entry.dir;
+	char lun[PATH_MAX];
+
+	csv_mountfile_each(c->run_dir, note_mount, a);
+	if (*a->elsewhere)
+		return csv_fail(&c->why, CSV_BUSY, "use that directory, or run csvadm volume remove first",
+				"volume %s is already mounted on %.150s", a->sb.name, a->elsewhere);
+	a->mounted = csv_mount_lun(c->run_dir, dir, lun, sizeof(lun));
+	if (a->mounted && !csv_lun_same(lun, a->entry.source))
+		return csv_fail(&c->why, CSV_BUSY, "choose another directory, or run csvadm volume remove first",
+				"%.100s is already mounted on %.100s", lun, dir);
+	if (!a->mounted && !is_unused(dir))
+		return csv_fail(&c->why, CSV_NOTEMPTY, "choose an empty or new directory",
+				"%.180s is not empty, or is a mount point", dir);
+	return CSV_OK;
+}
+
+/* Without -o, an existing entry keeps its options. */
+static enum csv_err check_fstab(struct csv_call *c, struct addition *a)
+{
+	const char *hint = "run csvadm volume remove for it, or edit the file";
+	enum csv_err err = csv_etc_read(CSV_FSTAB, &a->fstab, NULL, &c->why);
+	struct csv_fstab_entry found;
+
+	for (const char *rest = a->fstab; !err && csv_fstab_next(&rest, &found);) {
+		bool same_dir = is_entry_for(&found, a->entry.dir);
+		bool same_lun = found.csvfs && csv_lun_same(found.source, a->entry.source);
+
+		if (same_dir != same_lun)
+			err = csv_fail(&c->why, CSV_EXIST, hint, CSV_FSTAB " already mounts %.110s on %.80s",
+				       found.source, found.dir);
+		else if (same_dir)
+			a->old = found;
+	}
+	if (!err && !csv_fstab_set_options(&a->entry, a->options ? a->options : a->old.options))
+		return csv_usage(c, "the mount options are too long");
+	return err;
+}
+
+/* Under systemd the mount unit starts csvfs, as at boot. Otherwise csvfs would end with the login session. */
+static enum csv_err mount_now(struct csv_call *c, const struct csv_fstab_entry *entry)
+{
+	char lun[PATH_MAX], hint[160];
+	enum csv_err err;
+
+	if (!csv_has_systemd())
+		return run_command(c, CSV_WORDS("mount", "-o", entry->options, "--", entry->source, entry->dir));
+	snprintf(hint, sizeof(hint), "see journalctl -u %.120s", entry->dir);
+	err = csv_run_program((const char *[]){ "systemctl", "start", "--", entry->dir, NULL }, hint, &c->why);
+	if (!err && !csv_mount_lun(c->run_dir, entry->dir, lun, sizeof(lun)))
+		return csv_fail(&c->why, CSV_IO, hint, "systemd did not mount the volume");
+	return err;
+}
+
+static enum csv_err add(struct csv_call *c, struct addition *a, const char *lun, const char *dir)
+{
+	enum csv_err err = csv_lun_stable_name(lun, a->entry.source, &c->why);
+	char *text;
+
+	if (!err)
+		err = csv_lun_read_super(a->entry.source, &a->sb, &c->why);
+	if (!err)
+		err = make_directory(c, dir, a->entry.dir);
+	if (!err)
+		err = check_fstab(c, a);
+	if (!err)
+		err = check_mounts(c, a);
+	if (!err && !a->mounted)
+		err = check_cluster(c, a);
+	if (err)
+		return err;
+	if (a->mounted && a->options && strcmp(a->entry.options, a->old.options) != 0)
+		csv_warning(c, "the volume is already mounted, so the options take effect at the next mount");
+	text = csv_fstab_replace(a->fstab, a->old.line ? &a->old : NULL, &a->entry);
+	err = write_fstab(text, &c->why);
+	free(text);
+	if (!err && !a->mounted)
+		err = mount_now(c, &a->entry);
+	if (err)
+		write_fstab(a->fstab ? a->fstab : "", NULL);
+	return err;
+}
+
+enum csv_err csv_cmd_volume_add(struct csv_call *c)
+{
+	struct addition a = { 0 };
+	enum csv_err err;
+	int lock;
+
+	while (csv_next_option(c) >= 0)
+		a.options = optarg;
+	if (!*c->argv[optind + 1])
+		return csv_usage(c, "the directory's name is empty");
+	err = csv_etc_lock(&lock, &c->why);
+	if (err)
+		return err;
+	err = add(c, &a, c->argv[optind], c->argv[optind + 1]);
+	close(lock);
+	free(a.fstab);
+	if (err)
+		return err;
+	c->result = json_object();
+	csv_out_str(c->result, "volume", a.sb.name);
+	csv_out_str(c->result, "mount", a.entry.dir);
+	csv_out_str(c->result, "lun", a.entry.source);
+	csv_out_str(c->result, "options", a.entry.options);
+	return CSV_OK;
+}
+
+/* ---- volume remove ---- */
+
+struct removal {
+	const char *name; /* a directory, a LUN, or the name of a mounted volume */
+	char dir[PATH_MAX];
+	bool mounted;
+};
+
+static void match_mount(void *arg, const struct csv_mountfile *f)
+{
+	struct removal *r = arg;
+
+	if (r->mounted ||
+	    (strcmp(f->dir, r->dir) != 0 && strcmp(f->volume, r->name) != 0 && !csv_lun_same(f->lun, r->name)))
+		return;
+	snprintf(r->dir, sizeof(r->dir), "%s", f->dir);
+	r->mounted = true;
+}
+
+static bool find_entry(const char *fstab, const struct removal *r, struct csv_fstab_entry *entry)
+{
+	while (csv_fstab_next(&fstab, entry))
+		if (entry->csvfs && (is_entry_for(entry, r->dir) || csv_lun_same(entry->source, r->name)))
+			return true;
+	return false;
+}
+
+/* The unmount comes first, so a volume that is in use keeps its entry. */
+static enum csv_err remove_volume(struct csv_call *c, struct removal *r, const char *fstab)
+{
+	struct csv_fstab_entry entry;
+	enum csv_err err = CSV_OK;
+	char lun[PATH_MAX], *text;
+	bool listed;
+
+	if (!realpath(r->name, r->dir))
+		snprintf(r->dir, sizeof(r->dir), "%s", r->name);
+	csv_mountfile_each(c->run_dir, match_mount, r);
+	listed = find_entry(fstab, r, &entry);
+	if (listed && !r->mounted)
+		memcpy(r->dir, entry.dir, sizeof(r->dir));
+	r->mounted = r->mounted || csv_mount_lun(c->run_dir, r->dir, lun, sizeof(lun));
+	if (!listed && !r->mounted)
+		return csv_fail(&c->why, CSV_NOENT, "give the volume's mount point",
+				"%.150s is neither mounted nor a volume in " CSV_FSTAB, r->name);
+	if (r->mounted)
+		err = run_command(c, CSV_WORDS("umount", "--", r->dir));
+	if (err || !listed)
+		return err;
+	text = csv_fstab_replace(fstab, &entry, NULL);
+	err = write_fstab(text, &c->why);
+	free(text);
+	return err;
+}
+
+enum csv_err csv_cmd_volume_remove(struct csv_call *c)
+{
+	struct removal r = { 0 };
+	char *fstab = NULL;
+	enum csv_err err;
+	int lock;
+
+	csv_next_option(c);
+	r.name = c->argv[optind];
+	err = csv_etc_lock(&lock, &c->why);
+	if (err)
+		return err;
+	err = csv_etc_read(CSV_FSTAB, &fstab, NULL, &c->why);
+	if (!err)
+		err = remove_volume(c, &r, fstab);
+	close(lock);
+	free(fstab);
+	if (!err) {
+		c->result = json_object();
+		csv_out_str(c->result, "removed", r.dir);
+	}
+	return err;
+}
