@@ -13,7 +13,9 @@
 #define CSV_FACTS_MAX 16384u
 
 /* This node's, into text of CSV_FACTS_MAX bytes, NUL included. What does not fit is left out, whole lines. */
-void csv_facts_gather(const struct csv_daemon *d, char *text);
+void csv_facts_gather(struct csv_daemon *d, char *text);
+/* Calls fn with each line "vm ..." that describes a VM of this node (facts_vms.c). */
+void csv_facts_vms(struct csv_daemon *d, void (*fn)(void *arg, const char *line), void *arg);
 /*
  * Copies what another node says, as far as it is lines of printable ASCII, each short enough for a record.  len: of
  * `from`, which has no NUL.

@@ -189,13 +189,35 @@ static void add_luns(struct out *o)
 	csv_lun_each("/sys", add_lun, o);
 }
 
-void csv_facts_gather(const struct csv_daemon *d, char *text)
+struct vm_list {
+	struct out *out;
+	unsigned count;
+};
+
+static void add_vm(void *arg, const char *line)
+{
+	struct vm_list *list = arg;
+
+	add(list->out, "%s\n", line);
+	list->count++;
+}
+
+/* The count comes last. If it is missing or too high, the reader knows that the list is incomplete. */
+static void add_vms(struct out *o, struct csv_daemon *d)
+{
+	struct vm_list list = { .out = o };
+
+	csv_facts_vms(d, add_vm, &list);
+	add(o, "vms %u\n", list.count);
+}
+
+void csv_facts_gather(struct csv_daemon *d, char *text)
 {
 	struct out o = { .text = text };
 	char path[CSV_STATE_PATH_MAX];
 
 	*text = 0;
-	/* The flags last: if anything has to be left out, it is they. */
+	/* The flags and the VMs come last, so they are left out first. */
 	if (!access(csv_state_path(CSV_STATE_DRAINED, path), F_OK))
 		add(&o, "drained yes\n");
 	add_memory(&o);
@@ -205,6 +227,7 @@ void csv_facts_gather(const struct csv_daemon *d, char *text)
 	add_networks(&o);
 	add_luns(&o);
 	add_cpu(&o);
+	add_vms(&o, d);
 }
 
 void csv_facts_accept(const char *from, size_t len, char *text)

@@ -3,6 +3,7 @@
 import contextlib
 import fcntl
 import os
+import shutil
 import socket
 import struct
 import subprocess
@@ -15,6 +16,7 @@ from .rights import ROOT, WRITE, Permissions, User
 
 TUNSETIFF = 0x400454CA
 IFF_TAP, IFF_NO_PI, IFF_VNET_HDR = 0x0002, 0x1000, 0x4000
+DISPLAY_SOCKET = "vnc"
 
 
 def bind_socket(path: Path) -> int:
@@ -23,6 +25,30 @@ def bind_socket(path: Path) -> int:
     with socket.socket(socket.AF_UNIX) as server:
         server.bind(str(path))
         return server.detach()
+
+
+def open_display_directory(name: str, node: Node, who: User) -> int:
+    """A directory in which QEMU can create its VNC socket, because QEMU takes no descriptor for that.
+
+    It lies inside a directory that only root can enter, so only the descriptor leads there.
+    """
+    private = node.run_file(name, "display")
+    shutil.rmtree(private, ignore_errors=True)
+    private.mkdir(mode=0o700)
+    (private / "qemu").mkdir(mode=0o700)
+    if not os.geteuid():
+        os.chown(private / "qemu", who.uid, who.gid)
+    return os.open(private / "qemu", os.O_PATH | os.O_DIRECTORY)
+
+
+def publish_display(name: str, node: Node) -> None:
+    """Before the guest runs, makes the VNC socket root's and moves it beside the VM's other sockets."""
+    private = node.run_file(name, "display")
+    created = private / "qemu" / DISPLAY_SOCKET
+    os.chown(created, os.geteuid(), os.getegid(), follow_symlinks=False)
+    created.chmod(0o600)
+    created.rename(node.run_file(name, "vnc"))
+    shutil.rmtree(private)
 
 
 def open_tap(bridge: str) -> int:

@@ -108,13 +108,16 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
     try:
         hold(take_vm_lock(definition, node))
         stale.check(definition, search=not incoming)
-        node.run_file(name, "err").unlink(missing_ok=True)
+        for kind in ("err", "vnc"):
+            node.run_file(name, kind).unlink(missing_ok=True)
         opened = Channels(hold(channels.bind_socket(node.run_file(name, "qmp"))),
                           hold(channels.bind_socket(node.run_file(name, "serial"))), watch_end)
         if definition.serial_log:
             opened.log = hold(channels.open_log(definition.serial_log, definition, node, who.user))
         if definition.tpm:
             opened.tpm = hold(start_tpm(definition, definition.tpm, node))
+        if definition.display == "vnc":
+            opened.display = hold(channels.open_display_directory(name, node, who.user))
         opened.taps = [hold(channels.open_tap(nic.bridge)) for nic in definition.nics]
         opened.luns = {index: hold(os.open(disk.device, os.O_PATH))
                        for index, disk in enumerate(definition.disks) if disk.device}
@@ -204,6 +207,8 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
             for file in definition.files():
                 if file.access & WRITE:
                     images.check_leased(file)
+            if definition.display == "vnc":
+                channels.publish_display(definition.name, node)
             watch.start(definition, ours, monitor, error_path)
             # Whoever migrates the VM away later has to send its definition along.
             node.run_file(definition.name, "definition").write_bytes(os.fsencode(definition.source.path) + b"\n")

@@ -6,6 +6,7 @@ No file name of a user reaches QEMU's key=value parser. A file is passed as a de
 import json
 from dataclasses import dataclass, field
 
+from .channels import DISPLAY_SOCKET
 from .definition import Definition, Disk, Nic
 from .files import File
 from .identity import Identity
@@ -17,12 +18,14 @@ DIRECT = {"direct": True, "no-flush": False}
 
 @dataclass
 class Channels:
-    """The descriptors that root opens for QEMU. luns: by the disk's index; watch: the watcher's monitor."""
+    """The descriptors that root opens for QEMU. luns: by the disk's index; watch: the watcher's monitor;
+    display: a directory in which QEMU creates its VNC socket."""
     qmp: int
     serial: int
     watch: int
     log: int | None = None
     tpm: int | None = None
+    display: int | None = None
     taps: list[int] = field(default_factory=list)
     luns: dict[int, int] = field(default_factory=dict)
 
@@ -47,6 +50,8 @@ class Command:
         for index, nic in enumerate(definition.nics):
             self.add_nic(index, nic)
         self.add_platform(definition)
+        if channels.display is not None:
+            self.add_display(channels.display)
         # The guest waits until the launcher has checked what QEMU opened.
         self.words += ["-incoming", "defer"] if incoming else ["-S"]
 
@@ -165,3 +170,10 @@ class Command:
         if definition.tpm:
             self.words += ["-chardev", f"socket,id=swtpm,fd={self.channels.tpm}",
                            "-tpmdev", "emulator,id=tpm,chardev=swtpm", "-device", "tpm-crb,tpmdev=tpm"]
+
+    def add_display(self, directory: int) -> None:
+        """A graphics card and a tablet for the pointer. They come last, so the other devices keep their addresses."""
+        self.words += ["-vnc", f"unix:/proc/self/fd/{directory}/{DISPLAY_SOCKET}"]
+        self.add_device("VGA", "vga", {})
+        self.add_device("qemu-xhci", "usb", {})
+        self.add_device("usb-tablet", "tablet", {})

@@ -188,6 +188,16 @@ enum csv_err csv_qmp_event(struct csv_qmp *q, const char *name, int timeout_ms, 
 	}
 }
 
+/* connect(2) blocks while the monitor has a client and its backlog is full. It then fails with EAGAIN. */
+static bool connect_within(int fd, const struct sockaddr_un *address, int timeout_ms)
+{
+	const struct timeval limit = { timeout_ms / 1000, timeout_ms % 1000 * 1000L }, none = { 0 };
+
+	return !setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit)) &&
+	       !connect(fd, (const struct sockaddr *)address, sizeof(*address)) &&
+	       !setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &none, sizeof(none));
+}
+
 enum csv_err csv_qmp_open(const char *path, int timeout_ms, struct csv_qmp **out, struct csv_why *why)
 {
 	struct sockaddr_un sa = { .sun_family = AF_UNIX };
@@ -199,9 +209,15 @@ enum csv_err csv_qmp_open(const char *path, int timeout_ms, struct csv_qmp **out
 		return CSV_NOMEM;
 	q->events = json_array();
 	q->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	errno = 0;
 	if (q->fd < 0 || snprintf(sa.sun_path, sizeof(sa.sun_path), "%s", path) >= (int)sizeof(sa.sun_path) ||
-	    connect(q->fd, (struct sockaddr *)&sa, sizeof(sa))) {
-		err = csv_fail(why, CSV_NOENT, "is the VM running on this node?", "no monitor of QEMU at %s", path);
+	    !connect_within(q->fd, &sa, timeout_ms)) {
+		if (errno == EAGAIN || errno == EINTR)
+			err = csv_fail(why, CSV_TIMEOUT, "its monitor serves one client at a time",
+				       "QEMU accepts no connection at %s", path);
+		else
+			err = csv_fail(why, CSV_NOENT, "is the VM running on this node?", "no monitor of QEMU at %s",
+				       path);
 		goto fail;
 	}
 	err = next_message(q, csv_qmp_now() + timeout_ms, &hello);

@@ -6,41 +6,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "lib/program.h"
-#include "lib/vmfile.h"
 
 #define ASK_MS 10000 /* what csvlockd can answer at once */
 #define LOOK_MS 20
 #define CANCEL_MS 10000 /* for a hook to call its migration off */
 #define HEAD_BYTES 40
 #define TAIL_BYTES 180
-
-/*
- * A monitor has room for one client, so it is not connected to: a datagram socket is turned away with EPROTOTYPE from a
- * stream socket that lives, and with ECONNREFUSED from the name that a dead one has left (unix(7)).
- */
-bool csv_vm_is_foreign(const char *run_dir, const char *vm)
-{
-	struct sockaddr_un monitor = { .sun_family = AF_UNIX };
-	char path[CSV_VM_PATH_MAX];
-	bool lives;
-	int fd;
-
-	if (!csv_vm_path(run_dir, vm, CSV_VM_MONITOR, path) || strlen(path) >= sizeof(monitor.sun_path))
-		return true;
-	strcpy(monitor.sun_path, path);
-	fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-	if (fd < 0)
-		return false; /* the migration will tell why */
-	lives = connect(fd, (struct sockaddr *)&monitor, sizeof(monitor)) && errno == EPROTOTYPE;
-	close(fd);
-	return !lives;
-}
 
 /* A long line loses its middle: libvirt puts a hook's command line and environment before the reason. */
 static enum csv_err fail_with_last_line(FILE *output, struct csv_why *why)

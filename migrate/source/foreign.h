@@ -7,9 +7,6 @@
 
 #include "migrate/source/request.h"
 
-/* Whether no QEMU has its monitor where vm-launch puts that of this VM.  run_dir NULL: the default. */
-bool csv_vm_is_foreign(const char *run_dir, const char *vm);
-
 struct csv_foreign_move {
 	const char *vm, *from, *to; /* from: this node */
 	const volatile sig_atomic_t *stop; /* once it is set the hook gets SIGINT, and 10 s later SIGKILL */

@@ -106,6 +106,7 @@ def test_there_and_back(hosts, web1):
     web1.write(n1, 1)
     n1.migrate("web1", n2)
     web1.is_on(n2)
+    assert [(vm["name"], vm["node"], vm["manager"]) for vm in csvadm(n1, "vm", "list")["vms"]] == [("web1", "n2", "libvirt")]
     web1.write(n2, 2)
     first = handoffs(n1)[-1]
     assert (first["from"], first["to"], first["outcome"], first["state"]) == ("n1", "n2", "moved", "done")

@@ -344,6 +344,7 @@ static void test_gather(void **state)
 	struct csv_daemon d = { .conf.migration_address = "10.1.0.1" };
 
 	csv_list_init(&d.peers);
+	csv_registry_init(&d);
 	csv_facts_gather(&d, text);
 	assert_non_null(strstr(text, "memory_available "));
 	assert_non_null(strstr(text, "\nmigration_address 10.1.0.1\n"));

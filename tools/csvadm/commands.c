@@ -333,6 +333,77 @@ const struct csv_command csv_commands[] = {
 		.example = "csvadm migrate history --vm web1",
 		.run = csv_cmd_migrate_history,
 	},
+	{
+		.name = "vm create",
+		.operands = "NAME",
+		.summary = "Define a VM, and create or import its disks",
+		.details = "The definition is written to vms/NAME/NAME.ini on the volume. No file is ever overwritten, and "
+			   "the VM is not started.\n"
+			   "The options for disks, CDs and bridges can be repeated. The guest tries to boot the disks in the "
+			   "given order, and then the CDs.",
+		.options = CSV_OPTIONS(
+			{ "import", 'i', "FILE", "Copy a disk image in any format that qemu-img reads to the volume." },
+			{ "disk", 'd', "FILE", "Use a raw, qcow2 or fixed VHD image that is already on the volume." },
+			{ "size", 's', "SIZE", "Create an empty disk of this size." },
+			{ "iso", 'o', "FILE", "Attach an ISO image that is on the volume as a CD." },
+			{ "bridge", 'b', "BRIDGE", "Add a network card on this bridge." },
+			{ "memory", 'm', "SIZE", "The guest's memory (default 1G). A plain number means MiB." },
+			{ "cpus", 'p', "N", "The number of processors (default 1)." },
+			{ "vnc", 'n', NULL, "Add a VNC display on a local socket that only root can use." },
+			{ "accel", 'a', "kvm|tcg", "Use KVM or emulation. The default is KVM if a test guest runs with it." },
+			{ "volume", 'v', "VOLUME", "Where to create the VM. The default is the volume of the first --disk or "
+			  "--iso, or the only volume." }),
+		.example = "csvadm vm create web1 --import debian.qcow2 --memory 2G --bridge br0\n"
+			   "csvadm vm create db1 --size 20G --iso /csv/vol1/debian.iso --vnc",
+		.run = csv_cmd_vm_create,
+	},
+	{
+		.name = "vm start",
+		.operands = "VM",
+		.summary = "Start a VM on this node",
+		.details = "VM is a name or the path of a definition. Exit code 3 means that the VM already runs on some "
+			   "node, that a disk is in use, or that this node is drained.",
+		.example = "csvadm vm start web1",
+		.run = csv_cmd_vm_start,
+	},
+	{
+		.name = "vm stop",
+		.operands = "[VM]",
+		.summary = "Shut a VM down and wait until it has ended",
+		.details = "Run it on the node where the VM runs. Exit code 0 means that the VM is stopped, also if it was "
+			   "before. Exit code 6 means that the guest did not shut down in time and still runs.",
+		.options = CSV_OPTIONS(
+			{ "timeout", 't', "SECONDS", "How long the guest gets to shut down (default 120, or 0 with --force)." },
+			{ "force", 'f', NULL, "End the VM after the timeout. For the guest this is like a power cut." },
+			{ "all", 'a', NULL, "Stop all VMs of this node in parallel, except those of libvirt." }),
+		.example = "csvadm vm stop web1\n"
+			   "csvadm vm stop --all --timeout 120 --force",
+		.run = csv_cmd_vm_stop,
+	},
+	{
+		.name = "vm list",
+		.summary = "List the VMs of the whole cluster",
+		.details = "The list has the running VMs of all nodes, including libvirt's domains, and the stopped VMs that "
+			   "are defined on this node's volumes.",
+		.example = "csvadm vm list",
+		.run = csv_cmd_vm_list,
+	},
+	{
+		.name = "vm show",
+		.operands = "VM",
+		.summary = "Show where a VM runs, and its hardware",
+		.details = "On the node where the VM runs, it also shows the guest's run state, QEMU's process and the sockets.",
+		.example = "csvadm vm show web1",
+		.run = csv_cmd_vm_show,
+	},
+	{
+		.name = "vm console",
+		.operands = "VM",
+		.summary = "Connect to the serial console of a VM",
+		.details = "Run it on the node where the VM runs. Press Ctrl-] to leave.",
+		.example = "csvadm vm console web1",
+		.run = csv_cmd_vm_console,
+	},
 
 	/* ---- images and pass-through disks ---- */
 	{

@@ -71,6 +71,12 @@ enum csv_err csv_cmd_migrate(struct csv_call *c);
 /* From now on Ctrl-C, SIGTERM and SIGHUP do not end the process, but set the flag that is returned. */
 const volatile sig_atomic_t *csv_mind_signals(void);
 enum csv_err csv_cmd_migrate_history(struct csv_call *c);
+enum csv_err csv_cmd_vm_create(struct csv_call *c);
+enum csv_err csv_cmd_vm_start(struct csv_call *c);
+enum csv_err csv_cmd_vm_stop(struct csv_call *c);
+enum csv_err csv_cmd_vm_list(struct csv_call *c);
+enum csv_err csv_cmd_vm_show(struct csv_call *c);
+enum csv_err csv_cmd_vm_console(struct csv_call *c);
 
 /* The program under its own name; argv[0] is not looked at. Returns the exit code. */
 int csv_csvadm_main(int argc, char **argv);

@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/running.h"
 #include "lib/statedir.h"
 #include "migrate/source/foreign.h"
 #include "tools/csvadm/csvadm.h"
@@ -149,7 +150,7 @@ static json_t *entry(const char *vm, const char *to, const char *error)
  */
 static json_t *send_away(struct drain *d, const char *vm, enum csv_vm_presence presence)
 {
-	bool foreign = csv_vm_is_foreign(d->c->run_dir, vm);
+	bool foreign = !csv_vm_is_launched(d->c->run_dir, vm);
 	struct csv_foreign_move m = { .vm = vm, .from = d->self, .stop = csv_mind_signals(), .outcome = CSV_HO_KEPT };
 	struct csv_why why;
 	enum csv_err err = CSV_NOENT;

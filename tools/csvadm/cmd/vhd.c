@@ -183,8 +183,7 @@ static int make_image(struct csv_call *c, const char *path, enum csv_err *err)
 	return fd;
 }
 
-/* "fixed", "dynamic", "differencing" by the footer; "raw" without a sound one. */
-static const char *type_of(int fd, uint64_t size, uint64_t *virtual_size)
+const char *csv_vhd_type(int fd, uint64_t size, uint64_t *virtual_size)
 {
 	struct vhd_footer f;
 
@@ -216,7 +215,7 @@ static enum csv_err describe(struct csv_call *c, const char *path)
 			close(fd);
 		return err;
 	}
-	type = type_of(fd, (uint64_t)st.st_size, &virtual_size);
+	type = csv_vhd_type(fd, (uint64_t)st.st_size, &virtual_size);
 	close(fd);
 	c->result = json_object();
 	csv_out_str(c->result, "path", path);

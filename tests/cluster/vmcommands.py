@@ -1,0 +1,56 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""What the tests of csvadm vm share: a small guest, and nodes that are left without VMs."""
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness.instance import BIN, ROOT
+
+INVALID, BUSY, MISSING, TIMED_OUT, KEPT = 2, 3, 4, 6, 10
+NOBODY = 65534
+VMS = "/run/csv/vol1/vms"
+
+
+def run(node, status, *words):
+    done = node.run([BIN / "csvadm", *words], check=False, timeout=200)
+    assert done.returncode == status, f"{words}: exit {done.returncode}: {done.stdout} {done.stderr}"
+    return done
+
+
+def csvadm(node, *words, status=0):
+    return json.loads(run(node, status, "--json", *words).stdout)
+
+
+def refused(node, status, *words):
+    """The one line of error."""
+    line, = run(node, status, *words).stderr.splitlines()
+    return line
+
+
+def echo_guest(directory):
+    """A raw disk with the guest of echo_guest.S."""
+    image = directory / "echo.raw"
+    if not image.exists():
+        subprocess.run(["as", "--32", "-o", directory / "echo.o", Path(__file__).with_name("echo_guest.S")], check=True)
+        subprocess.run(["objcopy", "-O", "binary", "-j", ".text", directory / "echo.o", image], check=True)
+        image.write_bytes(image.read_bytes().ljust(1 << 20, b"\0"))
+    return image
+
+
+def create(node, directory, name, *options):
+    return csvadm(node, "vm", "create", name, "--import", echo_guest(directory), "--memory", "32M", "--accel", "tcg",
+                  *options)
+
+
+@pytest.fixture
+def nodes(cluster):
+    for node in cluster.nodes:
+        node.run(["install", "-D", "-m", "755", ROOT / "migrate" / "hook" / "vm-launch", "/etc/csvfs/hooks/vm-launch"])
+        node.run(["rm", "-f", "/var/log/csvfs/vm/web1.log"])
+    yield cluster.nodes
+    for node in cluster.nodes:
+        csvadm(node, "vm", "stop", "--all", "--force")
+        node.run(["rm", "-f", "/var/log/csvfs/vm/web1.log"])
+    cluster.nodes[0].run(["rm", "-rf", VMS])

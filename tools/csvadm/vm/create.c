@@ -1,0 +1,359 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * csvadm vm create. Every file is created exclusively, and the definition gets its name last. If a step fails, the
+ * files that this run has created are removed, and no others.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <uuid/uuid.h>
+
+#include "lib/running.h"
+#include "tools/csvadm/onvolume.h"
+#include "tools/csvadm/vm/definition.h"
+#include "tools/csvadm/vm/disk.h"
+#include "tools/csvadm/vm/inventory.h"
+#include "tools/csvadm/vm/kvm.h"
+#include "tools/csvadm/vm/request.h"
+#include "tools/csvadm/vm/target.h"
+
+struct creation {
+	struct csv_call *c;
+	struct csv_vm_request *request;
+	char volume[PATH_MAX], dir[PATH_MAX], definition[PATH_MAX];
+	char *created[CSV_VM_DEVICES_MAX + 3]; /* the disks, the two directories and the draft of the definition */
+	unsigned ncreated;
+	int file;	 /* O_PATH descriptor of the newest file, or -1 */
+	char handle[32]; /* its name in /proc */
+};
+
+static enum csv_err fail_errno(struct creation *n, const char *action, const char *path)
+{
+	const char *hint = errno == EEXIST   ? "move it away, or choose another name for the VM"
+			   : errno == ENOSPC ? "free some space, or choose a smaller size"
+					     : "";
+
+	return csv_fail(&n->c->why, csv_err_from_errno(errno), hint, "cannot %s %s: %s", action, path, strerror(errno));
+}
+
+/* ---- checks before anything is created ---- */
+
+static bool lies_on(const char *path, const char *volume)
+{
+	struct stat file, root;
+	size_t length = strlen(volume);
+
+	return !strncmp(path, volume, length) && (!path[length] || path[length] == '/') && !stat(path, &file) &&
+	       !stat(volume, &root) && file.st_dev == root.st_dev;
+}
+
+static bool must_be_on_volume(const struct csv_vm_device *device)
+{
+	return device->kind == CSV_VM_EXISTING_DISK || device->kind == CSV_VM_ISO;
+}
+
+/* It is the volume of --volume, or that of the first disk or ISO that is used in place, or the only one. */
+static enum csv_err choose_volume(struct creation *n, const struct csv_inventory *inv)
+{
+	const struct csv_vm_request *r = n->request;
+	size_t count = json_array_size(inv->volumes);
+	char named[512], inside[PATH_MAX] = "";
+	struct csv_call *c = n->c;
+
+	if (r->volume) {
+		enum csv_err err = csv_volume_place(c, r->volume, named);
+
+		if (err)
+			return err;
+		if (!realpath(named, inside))
+			return fail_errno(n, "open", named);
+	}
+	for (unsigned i = 0; i < r->ndevices && !*inside; i++)
+		if (must_be_on_volume(&r->devices[i]))
+			memcpy(inside, r->devices[i].path, sizeof(inside));
+	for (size_t i = 0; i < count; i++) {
+		const char *dir = csv_vm_text(json_array_get(inv->volumes, i), "dir");
+
+		if (lies_on(inside, dir) || (!r->volume && count == 1 && !json_array_size(inv->offline)))
+			snprintf(n->volume, sizeof(n->volume), "%s", dir);
+	}
+	if (*n->volume)
+		return CSV_OK;
+	if (!count)
+		return csv_fail(&c->why, CSV_NOENT, "see csvadm status", "no volume is online on this node");
+	if (*inside)
+		return csv_fail(&c->why, CSV_INVAL, "csvadm volume list shows the volumes",
+				"%s is not on a volume that is online", inside);
+	return csv_fail(&c->why, CSV_USAGE, "choose one with --volume", "this node has several volumes");
+}
+
+static enum csv_err check_name_is_free(struct creation *n, const struct csv_inventory *inv)
+{
+	const json_t *row = json_array_get(inv->vms, 0);
+	const char *name = n->request->name;
+
+	if (!row)
+		return CSV_OK;
+	if (*csv_vm_text(row, "definition"))
+		return csv_fail(&n->c->why, CSV_EXIST, "choose another name", "%s is already defined in %s", name,
+				csv_vm_text(row, "definition"));
+	return csv_fail(&n->c->why, CSV_EXIST, "choose another name", "a VM named %s already runs on %s", name,
+			csv_vm_text(row, "node"));
+}
+
+static enum csv_err check_device(struct creation *n, struct csv_vm_device *device)
+{
+	if (!must_be_on_volume(device))
+		return CSV_OK;
+	if (!lies_on(device->path, n->volume))
+		return csv_fail(&n->c->why, CSV_INVAL,
+				device->kind == CSV_VM_ISO ? "copy it there first" : "use --import to copy it there",
+				"%s is not on the VM's volume %s", device->path, n->volume);
+	return device->kind == CSV_VM_ISO ? CSV_OK : csv_vm_disk_examine(device->path, &device->type, &n->c->why);
+}
+
+static enum csv_err check(struct creation *n)
+{
+	struct csv_inventory inv;
+	enum csv_err err = csv_inventory_read(n->c, n->request->name, &inv);
+
+	if (!err)
+		err = check_name_is_free(n, &inv);
+	if (!err)
+		err = choose_volume(n, &inv);
+	csv_inventory_free(&inv);
+	for (unsigned i = 0; !err && i < n->request->ndevices; i++)
+		err = check_device(n, &n->request->devices[i]);
+	return err;
+}
+
+static const char *choose_accel(struct csv_call *c)
+{
+	struct csv_why why;
+
+	csv_why_init(&why);
+	if (csv_kvm_works(&why))
+		return "kvm";
+	csv_warning(c, "the VM will be emulated, which is slow, because KVM does not work here: %s", why.text);
+	return "tcg";
+}
+
+/* ---- new files ---- */
+
+static void note_created(struct creation *n, const char *path)
+{
+	n->created[n->ncreated++] = strdup(path);
+}
+
+/* Enters the directory `name` below n->dir. */
+static enum csv_err make_directory(struct creation *n, const char *name)
+{
+	char path[PATH_MAX];
+
+	if (snprintf(path, sizeof(path), "%s/%s", n->dir, name) >= PATH_MAX - 2 * NAME_MAX)
+		return csv_fail(&n->c->why, CSV_NAMETOOLONG, "", "the path of the volume is too long");
+	if (!mkdir(path, 0755))
+		note_created(n, path);
+	else if (errno != EEXIST)
+		return fail_errno(n, "create", path);
+	if (!realpath(path, n->dir))
+		return fail_errno(n, "open", path);
+	if (!lies_on(n->dir, n->volume))
+		return csv_fail(&n->c->why, CSV_INVAL, "remove that link", "%s leads outside the volume", path);
+	return CSV_OK;
+}
+
+/*
+ * Creates the empty file NAME<suffix> in the VM's directory. It is not opened for writing, because the lease of an
+ * image outlasts close(2) by a moment and would keep qemu-img out. All writes go through n->handle, so whoever else can
+ * write the directory cannot redirect them.
+ */
+static enum csv_err make_file(struct creation *n, const char *suffix, mode_t mode, char path[PATH_MAX])
+{
+	struct stat st;
+
+	errno = ENAMETOOLONG;
+	if (snprintf(path, PATH_MAX, "%s/%s%s", n->dir, n->request->name, suffix) >= PATH_MAX ||
+	    mknod(path, S_IFREG | mode, 0))
+		return fail_errno(n, "create", path);
+	if (n->file >= 0)
+		close(n->file);
+	n->file = open(path, O_PATH | O_NOFOLLOW); /* qemu-img inherits it */
+	if (n->file < 0 || fstat(n->file, &st) || !S_ISREG(st.st_mode) || st.st_size || st.st_nlink != 1)
+		return csv_fail(&n->c->why, CSV_BUSY, "", "another program has replaced %s", path);
+	snprintf(n->handle, sizeof(n->handle), "/proc/self/fd/%d", n->file);
+	note_created(n, path);
+	return CSV_OK;
+}
+
+static enum csv_err make_disk(struct creation *n, struct csv_vm_device *disk, unsigned number)
+{
+	bool import = disk->kind == CSV_VM_IMPORTED_DISK;
+	char source[PATH_MAX], suffix[32];
+	enum csv_err err;
+	int fd;
+
+	memcpy(source, disk->path, sizeof(source));
+	disk->type.format = import ? "qcow2" : "raw";
+	snprintf(suffix, sizeof(suffix), "-disk%u.%s", number, disk->type.format);
+	err = make_file(n, suffix, 0600, disk->path);
+	if (err)
+		return err;
+	if (import)
+		return csv_vm_disk_import(source, n->handle, csv_mind_signals(), &n->c->why);
+	fd = open(n->handle, O_WRONLY | O_CLOEXEC);
+	if (fd < 0 || fallocate(fd, 0, 0, (off_t)disk->size) || fsync(fd))
+		err = fail_errno(n, "allocate", disk->path);
+	if (fd >= 0)
+		close(fd);
+	return err;
+}
+
+/* ---- the definition ---- */
+
+/* Paths are relative, because the volume may have another mount point on other nodes. */
+static void print_path(FILE *out, const char *dir, const char *path)
+{
+	size_t common = 0;
+	bool quoted;
+
+	for (size_t i = 0; dir[i] == path[i] || (!dir[i] && path[i] == '/'); i++) {
+		if (path[i] == '/')
+			common = i;
+		if (!dir[i])
+			break;
+	}
+	path += common + 1;
+	quoted = strpbrk(path, " #;'\"");
+	fprintf(out, "path = %s", quoted ? "\"" : "");
+	for (const char *at = dir + common; (at = strchr(at, '/')); at++)
+		fputs("../", out);
+	fprintf(out, "%s%s\n", path, quoted ? "\"" : "");
+}
+
+static void print_definition(FILE *out, const struct creation *n)
+{
+	const struct csv_vm_request *r = n->request;
+	unsigned disks = 0, cdroms = 0, nics = 0;
+
+	fprintf(out, "[vm]\nname = %s\nmemory = %" PRIu64 "M\ncpus = %" PRIu64 "\naccel = %s\n%s", r->name,
+		r->memory_mib, r->cpus, r->accel, r->vnc ? "display = vnc\n" : "");
+	for (const struct csv_vm_device *device = r->devices; device < r->devices + r->ndevices; device++) {
+		uuid_t random;
+
+		if (device->kind == CSV_VM_NIC) {
+			uuid_generate_random(random);
+			fprintf(out, "\n[nic %u]\nbridge = %s\nmac = 52:54:%02x:%02x:%02x:%02x\n", nics++,
+				device->bridge, random[0], random[1], random[2], random[3]);
+			continue;
+		}
+		if (device->kind == CSV_VM_ISO)
+			fprintf(out, "\n[cdrom %u]\n", cdroms++);
+		else
+			fprintf(out, "\n[disk %u]\nformat = %s\n", disks++, device->type.format);
+		print_path(out, n->dir, device->path);
+		if (device->type.size)
+			fprintf(out, "size = %" PRIu64 "\n", device->type.size);
+	}
+	fprintf(out, "\n[serial]\nlog = %s.log\n", r->name);
+}
+
+static enum csv_err write_draft(struct creation *n, char draft[PATH_MAX])
+{
+	char suffix[32];
+	enum csv_err err;
+	FILE *out;
+
+	snprintf(suffix, sizeof(suffix), ".ini.%d", (int)getpid());
+	err = make_file(n, suffix, 0644, draft);
+	if (err)
+		return err;
+	out = fopen(n->handle, "r+e");
+	if (!out)
+		return fail_errno(n, "write", draft);
+	print_definition(out, n);
+	if (fflush(out) || fsync(fileno(out)))
+		err = fail_errno(n, "write", draft);
+	fclose(out);
+	return err;
+}
+
+static enum csv_err publish(struct creation *n, const char *draft)
+{
+	enum csv_err err = CSV_OK;
+	int dir;
+
+	snprintf(n->definition, sizeof(n->definition), "%.*s", (int)(strrchr(draft, '.') - draft), draft);
+	if (*csv_mind_signals())
+		return csv_fail(&n->c->why, CSV_INTR, "", "the command was interrupted, and no VM was created");
+	if (renameat2(AT_FDCWD, draft, AT_FDCWD, n->definition, RENAME_NOREPLACE))
+		return fail_errno(n, "create", n->definition);
+	/* Another node may start the VM from now on, so its disks must stay. */
+	while (n->ncreated)
+		free(n->created[--n->ncreated]);
+	dir = open(n->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (dir < 0 || fsync(dir))
+		err = fail_errno(n, "sync", n->dir);
+	if (dir >= 0)
+		close(dir);
+	return err;
+}
+
+static enum csv_err create(struct creation *n)
+{
+	struct csv_vm_request *r = n->request;
+	char draft[PATH_MAX];
+	unsigned disks = 0;
+	enum csv_err err;
+
+	csv_mind_signals();
+	memcpy(n->dir, n->volume, sizeof(n->dir));
+	err = make_directory(n, CSV_VM_DIRECTORY);
+	if (!err)
+		err = make_directory(n, r->name);
+	for (struct csv_vm_device *device = r->devices; !err && device < r->devices + r->ndevices; device++) {
+		if (device->kind == CSV_VM_NEW_DISK || device->kind == CSV_VM_IMPORTED_DISK)
+			err = make_disk(n, device, disks);
+		disks += device->kind != CSV_VM_ISO && device->kind != CSV_VM_NIC;
+	}
+	if (!err)
+		err = write_draft(n, draft);
+	if (!err)
+		err = publish(n, draft);
+	if (n->file >= 0)
+		close(n->file);
+	while (n->ncreated) {
+		char *path = n->created[--n->ncreated];
+
+		if (path && remove(path) && errno != ENOTEMPTY)
+			csv_warning(n->c, "cannot remove %s: %s", path, strerror(errno));
+		free(path);
+	}
+	return err;
+}
+
+enum csv_err csv_cmd_vm_create(struct csv_call *c)
+{
+	struct csv_vm_request request;
+	struct creation n = { .c = c, .request = &request, .file = -1 };
+	enum csv_err err = csv_vm_request_parse(c, &request);
+
+	if (!err)
+		err = csv_vm_need_root(c);
+	if (!err)
+		err = check(&n);
+	if (err)
+		return err;
+	if (!request.accel)
+		request.accel = choose_accel(c);
+	err = create(&n);
+	if (err)
+		return err;
+	c->result = csv_vm_row(request.name, "stopped", NULL, CSV_MANAGER_LAUNCH, n.definition);
+	return csv_vm_describe(n.definition, c->result, &c->why);
+}

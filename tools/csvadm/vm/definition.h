@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* What csvadm vm reads from a definition. Each path is absolute and has no symbolic links. */
+#ifndef CSV_TOOLS_VM_DEFINITION_H
+#define CSV_TOOLS_VM_DEFINITION_H
+
+#include <jansson.h>
+#include <stdbool.h>
+
+#include "csv/err.h"
+
+/* Who holds the lease of a disk. */
+struct csv_vm_holder {
+	char vm[64], node[64];
+};
+
+/* Errors: NOENT (it cannot be read), INVAL. */
+enum csv_err csv_vm_defined_name(const char *definition, char *name, size_t size, struct csv_why *why);
+/* Whether a living node holds the lease of one of the definition's disks. */
+bool csv_vm_find_holder(const char *definition, struct csv_vm_holder *holder);
+/* Adds memory, cpus, accel, display, disks, cdroms and nics to `out`. Errors: NOENT, INVAL. */
+enum csv_err csv_vm_describe(const char *definition, json_t *out, struct csv_why *why);
+
+#endif

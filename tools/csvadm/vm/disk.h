@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The disks of csvadm vm create: examining an existing one, and filling a new file. */
+#ifndef CSV_TOOLS_VM_DISK_H
+#define CSV_TOOLS_VM_DISK_H
+
+#include <signal.h>
+#include <stdint.h>
+
+#include "csv/err.h"
+
+/* The values of a [disk] section. */
+struct csv_vm_disk_type {
+	const char *format;
+	uint64_t size; /* bytes that the guest sees of a fixed VHD; otherwise 0 */
+};
+
+/* For a disk that is to be used where it lies. INVAL: a VM cannot use this format. */
+enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type, struct csv_why *why);
+/* The bytes that the guest sees of a disk with this `format`; 0: not known. */
+uint64_t csv_vm_disk_size(const char *path, const char *format);
+/* Copies an image of any format that qemu-img reads into the file `to`, as qcow2. Both paths are absolute. */
+enum csv_err csv_vm_disk_import(const char *from, const char *to, const volatile sig_atomic_t *stop,
+				struct csv_why *why);
+
+#endif

@@ -1,0 +1,360 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Each node's csvlockd lists its VMs among its facts. A node may not answer, or run a release that lists none. The
+ * leases of a defined VM's disks then still say where it runs.
+ */
+#include "tools/csvadm/vm/inventory.h"
+
+#include <dirent.h>
+#include <limits.h>
+#include <mntent.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/number.h"
+#include "lib/running.h"
+#include "migrate/source/driver.h"
+#include "tools/csvadm/mounts.h"
+#include "tools/csvadm/preflight.h"
+#include "tools/csvadm/vm/definition.h"
+
+struct reader {
+	struct csv_call *c;
+	struct csv_inventory *inv;
+	const char *only;
+	json_t *nodes;	 /* name of each member -> its id */
+	json_t *mounts;	 /* mount point -> {name, state}, as csvlockd knows it */
+	json_t *running; /* {name, node, manager, leased} each */
+};
+
+const char *csv_vm_text(const json_t *object, const char *key)
+{
+	const char *text = json_string_value(json_object_get(object, key));
+
+	return text ? text : "";
+}
+
+json_t *csv_vm_row(const char *name, const char *state, const char *node, const char *manager, const char *definition)
+{
+	json_t *row = json_object();
+
+	csv_out_message(row, "name", name);
+	csv_out_str(row, "state", state);
+	csv_out_str(row, "node", node);
+	csv_out_str(row, "manager", manager);
+	csv_out_str(row, "definition", definition);
+	return row;
+}
+
+bool csv_vm_is_active(const json_t *row)
+{
+	return json_is_string(json_object_get(row, "node"));
+}
+
+static bool same(const json_t *a, const json_t *b, const char *key)
+{
+	return !strcmp(csv_vm_text(a, key), csv_vm_text(b, key));
+}
+
+/* ---- nodes and volumes ---- */
+
+static void on_status(void *arg, const struct csv_msg *msg)
+{
+	struct reader *r = arg;
+
+	if (msg->type == CSV_MSG_STATUS_VOLUME)
+		json_object_set_new_nocheck(r->mounts, msg->volume.mount,
+					    json_pack("{ssss}", "name", msg->volume.name, "state", msg->volume.state));
+	else if (msg->type == CSV_MSG_STATUS_NODE && (msg->node.self || !strcmp(msg->node.state, "member")))
+		json_object_set_new_nocheck(r->nodes, msg->node.name, json_integer(msg->node.nodeid));
+}
+
+/* The kernel also knows the volumes with lock=local. Of several mounts of one volume, the first counts. */
+static void add_volumes(struct reader *r)
+{
+	FILE *table = setmntent("/proc/self/mounts", "r");
+	json_t *seen = json_object();
+	const struct mntent *m;
+
+	while (table && (m = getmntent(table))) {
+		const json_t *known = json_object_get(r->mounts, m->mnt_dir);
+		const char *name = known ? csv_vm_text(known, "name") : m->mnt_dir;
+		const char *state = known ? csv_vm_text(known, "state") : "online";
+		bool readable = !strcmp(state, "online") || !strcmp(state, "frozen");
+		char device[CSV_MOUNT_DEVICE_SIZE];
+
+		if (strcmp(m->mnt_type, "fuse.csvfs") != 0)
+			continue;
+		csv_mount_device(m->mnt_dir, device);
+		if (*device && json_object_get(seen, device))
+			continue;
+		json_object_set_new(seen, device, json_true());
+		json_array_append_new(readable ? r->inv->volumes : r->inv->offline,
+				      json_pack("{ssssss}", "name", name, "dir", m->mnt_dir, "state", state));
+	}
+	if (table)
+		endmntent(table);
+	json_decref(seen);
+}
+
+/* ---- running VMs ---- */
+
+static void add_running(struct reader *r, const char *name, const char *node, const char *manager, bool leased)
+{
+	json_t *vm;
+
+	if (r->only && strcmp(name, r->only) != 0)
+		return;
+	vm = csv_vm_row(name, "running", node, manager, NULL);
+	json_object_set_new(vm, "leased", json_boolean(leased));
+	json_array_append_new(r->running, vm);
+}
+
+static void on_local_vm(void *arg, const char *name, const char *manager)
+{
+	struct reader *r = arg;
+
+	add_running(r, name, r->inv->self, manager, false);
+}
+
+static void on_fact(void *facts, const struct csv_msg *msg)
+{
+	if (msg->type == CSV_MSG_FACT && memchr(msg->text, 0, sizeof(msg->text)))
+		csv_facts_add(facts, msg->text);
+}
+
+/* Replaces each %XX by its byte. */
+static void unescape(char *text)
+{
+	char *out = text;
+
+	for (; *text; text++) {
+		if (*text == '%' && text[1] && text[2]) {
+			const char digits[] = { text[1], text[2], 0 };
+
+			*out++ = (char)strtoul(digits, NULL, 16);
+			text += 2;
+		} else {
+			*out++ = *text;
+		}
+	}
+	*out = 0;
+}
+
+static void ask_node(struct reader *r, struct csv_client *cl, const char *node, uint32_t id)
+{
+	struct csv_msg request = { .type = CSV_MSG_NODE_FACTS, .node.nodeid = id };
+	json_t *facts = json_object(), *lines, *line;
+	const char *announced;
+	uint64_t count;
+	size_t i;
+
+	csv_client_call(cl, &request, r->c->timeout_ms, on_fact, facts, NULL);
+	lines = json_object_get(facts, "vm");
+	json_array_foreach(lines, i, line)
+	{
+		char manager[32], leased[8], name[512];
+
+		if (sscanf(json_string_value(line), "%31s %7s %511s", manager, leased, name) != 3)
+			continue;
+		unescape(name);
+		add_running(r, name, node, manager, !strcmp(leased, "yes"));
+	}
+	announced = json_string_value(json_array_get(json_object_get(facts, "vms"), 0));
+	if (!announced && !lines && !strcmp(node, r->inv->self))
+		csv_running_each(r->c->run_dir, on_local_vm, r);
+	else if (!announced || !csv_number(announced, 0, json_array_size(lines), &count))
+		json_array_append_new(r->inv->unreported, json_string(node));
+	json_decref(facts);
+}
+
+static enum csv_err ask_cluster(struct reader *r, bool with_vms)
+{
+	struct csv_msg status = { .type = CSV_MSG_STATUS }, nodes = { .type = CSV_MSG_NODE_LIST };
+	struct csv_inventory *inv = r->inv;
+	struct csv_call *c = r->c;
+	struct csv_msg_welcome welcome;
+	struct csv_client *cl;
+	enum csv_err err = csv_lockd(c, &cl, &welcome);
+	const char *node;
+	json_t *id;
+
+	if (err == CSV_NOCLUSTER) {
+		csv_why_init(&c->why);
+		inv->alone = true;
+		gethostname(inv->self, sizeof(inv->self) - 1);
+		if (with_vms)
+			csv_running_each(c->run_dir, on_local_vm, r);
+		return CSV_OK;
+	}
+	if (err)
+		return err;
+	snprintf(inv->self, sizeof(inv->self), "%.63s", welcome.node);
+	err = csv_client_call(cl, &status, c->timeout_ms, on_status, r, &c->why);
+	if (!err)
+		err = csv_client_call(cl, &nodes, c->timeout_ms, on_status, r, &c->why);
+	json_object_foreach(r->nodes, node, id)
+	{
+		if (!err && with_vms)
+			ask_node(r, cl, node, (uint32_t)json_integer_value(id));
+	}
+	csv_client_close(cl);
+	return err;
+}
+
+static bool is_leased(const json_t *vm)
+{
+	return json_is_true(json_object_get(vm, "leased"));
+}
+
+/* During a migration two nodes have a QEMU for the VM, and at most one of them holds the leases. */
+static const json_t *other_end(const json_t *running, const json_t *vm)
+{
+	const json_t *other;
+	size_t i;
+
+	json_array_foreach(running, i, other)
+	{
+		if (same(vm, other, "name") && same(vm, other, "manager") && is_leased(vm) != is_leased(other))
+			return other;
+	}
+	return NULL;
+}
+
+static void list_running(struct reader *r)
+{
+	const json_t *vm;
+	size_t i;
+
+	json_array_foreach(r->running, i, vm)
+	{
+		struct csv_migrate_opts local = { .vm = csv_vm_text(vm, "name"), .run_dir = r->c->run_dir };
+		const char *node = csv_vm_text(vm, "node"), *manager = csv_vm_text(vm, "manager");
+		bool migrating = other_end(r->running, vm);
+		char definition[4096] = "";
+
+		if (migrating && !is_leased(vm))
+			continue;
+		if (!strcmp(node, r->inv->self) && !strcmp(manager, CSV_MANAGER_LAUNCH))
+			csv_migrate_definition(&local, definition, NULL);
+		json_array_append_new(
+		    r->inv->vms, csv_vm_row(local.vm, migrating ? "migrating" : "running", node, manager, definition));
+	}
+}
+
+/* ---- defined VMs ---- */
+
+/* The row of a running VM that was, or may have been, started from this definition. */
+static json_t *started_from(const json_t *vms, const char *name, const char *path)
+{
+	json_t *row;
+	size_t i;
+
+	json_array_foreach(vms, i, row)
+	{
+		const char *known = csv_vm_text(row, "definition");
+
+		if (csv_vm_is_active(row) && !strcmp(csv_vm_text(row, "name"), name) &&
+		    !strcmp(csv_vm_text(row, "manager"), CSV_MANAGER_LAUNCH) && (!*known || !strcmp(known, path)))
+			return row;
+	}
+	return NULL;
+}
+
+static void add_defined(struct csv_inventory *inv, const char *volume, const char *name)
+{
+	char path[PATH_MAX], real[PATH_MAX];
+	struct csv_vm_holder holder;
+	json_t *row;
+
+	snprintf(path, sizeof(path), "%s/" CSV_VM_DIRECTORY "/%s/%s.ini", volume, name, name);
+	if (!csv_name_ok(name, CSV_VMNAME_MAX) || !realpath(path, real))
+		return;
+	row = started_from(inv->vms, name, real);
+	if (row)
+		csv_out_str(row, "definition", real);
+	else if (csv_vm_find_holder(real, &holder) && !strcmp(holder.vm, name))
+		json_array_append_new(inv->vms, csv_vm_row(name, "running", holder.node, CSV_MANAGER_LAUNCH, real));
+	else
+		json_array_append_new(inv->vms, csv_vm_row(name, "stopped", NULL, CSV_MANAGER_LAUNCH, real));
+}
+
+static void list_defined(struct reader *r, const char *volume)
+{
+	const struct dirent *entry;
+	char path[PATH_MAX];
+	DIR *dir;
+
+	if (r->only) {
+		add_defined(r->inv, volume, r->only);
+		return;
+	}
+	snprintf(path, sizeof(path), "%s/" CSV_VM_DIRECTORY, volume);
+	dir = opendir(path);
+	while (dir && (entry = readdir(dir)))
+		add_defined(r->inv, volume, entry->d_name);
+	if (dir)
+		closedir(dir);
+}
+
+/* ---- the whole ---- */
+
+static json_t *sorted_by_name(json_t *vms)
+{
+	json_t *sorted = json_array(), *vm;
+	size_t i;
+
+	json_array_foreach(vms, i, vm)
+	{
+		size_t at = i;
+
+		while (at &&
+		       strverscmp(csv_vm_text(json_array_get(sorted, at - 1), "name"), csv_vm_text(vm, "name")) > 0)
+			at--;
+		json_array_insert(sorted, at, vm);
+	}
+	json_decref(vms);
+	return sorted;
+}
+
+static enum csv_err read_all(struct csv_call *c, const char *only, bool with_vms, struct csv_inventory *inv)
+{
+	struct reader r = { c, inv, only, json_object(), json_object(), json_array() };
+	enum csv_err err;
+
+	*inv = (struct csv_inventory){
+		.vms = json_array(), .volumes = json_array(), .offline = json_array(), .unreported = json_array()
+	};
+	err = ask_cluster(&r, with_vms);
+	if (!err)
+		add_volumes(&r);
+	list_running(&r);
+	for (size_t i = 0; with_vms && i < json_array_size(inv->volumes); i++)
+		list_defined(&r, csv_vm_text(json_array_get(inv->volumes, i), "dir"));
+	inv->vms = sorted_by_name(inv->vms);
+	json_decref(r.nodes);
+	json_decref(r.mounts);
+	json_decref(r.running);
+	return err;
+}
+
+enum csv_err csv_inventory_read(struct csv_call *c, const char *only, struct csv_inventory *inv)
+{
+	return read_all(c, only, true, inv);
+}
+
+enum csv_err csv_inventory_read_volumes(struct csv_call *c, struct csv_inventory *inv)
+{
+	return read_all(c, NULL, false, inv);
+}
+
+void csv_inventory_free(struct csv_inventory *inv)
+{
+	json_decref(inv->vms);
+	json_decref(inv->volumes);
+	json_decref(inv->offline);
+	json_decref(inv->unreported);
+	memset(inv, 0, sizeof(*inv));
+}

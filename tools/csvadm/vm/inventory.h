@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* All VMs of the cluster: those that run on any node, and those that are defined on this node's volumes. */
+#ifndef CSV_TOOLS_VM_INVENTORY_H
+#define CSV_TOOLS_VM_INVENTORY_H
+
+#include "tools/csvadm/csvadm.h"
+
+/* The definition of the VM NAME is VOLUME/vms/NAME/NAME.ini. */
+#define CSV_VM_DIRECTORY "vms"
+
+struct csv_inventory {
+	char self[CSV_NODENAME_MAX + 1]; /* this node */
+	json_t *vms;        /* {name, state, node, manager, definition} each, sorted by name */
+	json_t *volumes;    /* {name, dir} of each volume that can be read */
+	json_t *offline;    /* {name, dir, state} of each volume that would block or fail */
+	json_t *unreported; /* names of the members that did not list their VMs */
+	bool alone;         /* csvlockd does not run, so no other node was asked */
+};
+
+/* Fills *inv. With `only`, VMs of other names are left out. The caller frees *inv, also after an error. */
+enum csv_err csv_inventory_read(struct csv_call *c, const char *only, struct csv_inventory *inv);
+/* The same without the VMs. */
+enum csv_err csv_inventory_read_volumes(struct csv_call *c, struct csv_inventory *inv);
+void csv_inventory_free(struct csv_inventory *inv);
+
+/* A row of `vms`. NULL becomes null. */
+json_t *csv_vm_row(const char *name, const char *state, const char *node, const char *manager, const char *definition);
+/* Whether a row says that the VM runs, on whichever node. */
+bool csv_vm_is_active(const json_t *row);
+/* A string member of an object; "" if it is missing or null. */
+const char *csv_vm_text(const json_t *object, const char *key);
+
+#endif

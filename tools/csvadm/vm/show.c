@@ -1,0 +1,84 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* csvadm vm list and csvadm vm show. */
+#include "tools/csvadm/vm/show.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/running.h"
+#include "lib/vmfile.h"
+#include "tools/csvadm/vm/definition.h"
+#include "tools/csvadm/vm/inventory.h"
+#include "tools/csvadm/vm/qemu.h"
+
+static void warn_of_gaps(struct csv_call *c, const struct csv_inventory *inv)
+{
+	const json_t *item;
+	size_t i;
+
+	json_array_foreach(inv->unreported, i, item)
+	{
+		csv_warning(c, "%s has not listed all its VMs, so only the defined ones are known",
+			    json_string_value(item));
+	}
+	json_array_foreach(inv->offline, i, item)
+	{
+		csv_warning(c, "the VMs on volume %s may be missing, because its state is \"%s\"",
+			    csv_vm_text(item, "name"), csv_vm_text(item, "state"));
+	}
+}
+
+enum csv_err csv_cmd_vm_list(struct csv_call *c)
+{
+	struct csv_inventory inv;
+	enum csv_err err = csv_inventory_read(c, NULL, &inv);
+
+	if (!err && inv.alone && !json_array_size(inv.volumes) && !json_array_size(inv.vms))
+		err = csv_fail(&c->why, CSV_NOCLUSTER, "start it, and mount the volumes",
+			       "csvlockd does not run on this node");
+	if (!err) {
+		warn_of_gaps(c, &inv);
+		c->result = json_pack("{sO}", "vms", inv.vms);
+	}
+	csv_inventory_free(&inv);
+	return err;
+}
+
+json_t *csv_vm_state_json(const struct csv_call *c, const struct csv_vm_target *vm)
+{
+	static const char *const sockets[] = { CSV_VM_MONITOR, "serial", "vnc" };
+	bool launched = vm->here && !strcmp(vm->manager, CSV_MANAGER_LAUNCH);
+	pid_t pid = launched ? csv_vm_qemu_pid(c->run_dir, vm->name) : 0;
+	char status[CSV_VM_STATUS_SIZE] = "";
+	struct csv_qmp *monitor = launched ? csv_vm_monitor(c->run_dir, vm->name, status) : NULL;
+	json_t *out = csv_vm_target_json(vm);
+
+	if (monitor)
+		csv_qmp_close(monitor);
+	csv_out_str(out, "guest", status);
+	json_object_set_new(out, "pid", pid ? json_integer(pid) : json_null());
+	for (size_t i = 0; i < sizeof(sockets) / sizeof(sockets[0]); i++) {
+		char path[CSV_VM_PATH_MAX];
+		bool exists = launched && csv_vm_path(c->run_dir, vm->name, sockets[i], path) && !access(path, F_OK);
+
+		csv_out_str(out, sockets[i], exists ? path : NULL);
+	}
+	return out;
+}
+
+enum csv_err csv_cmd_vm_show(struct csv_call *c)
+{
+	struct csv_vm_target vm;
+	enum csv_err err = csv_vm_target(c, c->argv[1], &vm);
+	struct csv_why why;
+
+	if (!err)
+		err = csv_vm_locate(c, &vm);
+	if (err)
+		return err;
+	c->result = csv_vm_state_json(c, &vm);
+	csv_why_init(&why);
+	if (*vm.definition && csv_vm_describe(vm.definition, c->result, &why))
+		csv_warning(c, "%s", why.text);
+	return CSV_OK;
+}

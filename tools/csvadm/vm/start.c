@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* csvadm vm start. The look for a running VM only improves the message: the disks' leases keep a second one out. */
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/program.h"
+#include "lib/running.h"
+#include "tools/csvadm/vm/child.h"
+#include "tools/csvadm/vm/definition.h"
+#include "tools/csvadm/vm/show.h"
+
+#define LAUNCHER_PREFIX "vm-launch: "
+
+static enum csv_err fail_running(struct csv_call *c, const struct csv_vm_target *vm)
+{
+	return csv_fail(&c->why, CSV_BUSY, vm->here ? "" : "to move it, run csvadm migrate on that node",
+			"%s already runs on %s%s", vm->name, vm->node, vm->here ? ", which is this node" : "");
+}
+
+static enum csv_err check_startable(struct csv_call *c, const struct csv_vm_target *vm)
+{
+	char defined[NAME_MAX + 1];
+	enum csv_err err;
+
+	if (*vm->node && strcmp(vm->manager, CSV_MANAGER_LAUNCH) != 0)
+		return csv_fail(&c->why, CSV_BUSY, "", "%s named %s already runs on %s",
+				strcmp(vm->manager, CSV_MANAGER_LIBVIRT) != 0 ? "a QEMU" : "a libvirt domain", vm->name,
+				vm->node);
+	if (*vm->node)
+		return fail_running(c, vm);
+	err = csv_vm_defined_name(vm->definition, defined, sizeof(defined), &c->why);
+	if (!err && strcmp(defined, vm->name) != 0)
+		return csv_fail(&c->why, CSV_INVAL, "correct the name in its [vm] section", "%s defines %s, not %s",
+				vm->definition, defined, vm->name);
+	return err;
+}
+
+/* The site's hook starts the VM, as it does on the destination of a migration. */
+static enum csv_err find_launcher(struct csv_call *c, char path[PATH_MAX])
+{
+	if (csv_find_hook("vm-launch", path))
+		return CSV_OK;
+	if (!access(path, F_OK))
+		return csv_fail(&c->why, CSV_PERM, "correct its owner and mode, and those of its directory",
+				"users other than root can change the hook %s", path);
+	csv_find_program("csv-vm-launch", path);
+	return CSV_OK;
+}
+
+static enum csv_err launcher_failed(struct csv_call *c, struct csv_vm_target *vm, const struct csv_child *launcher)
+{
+	static const enum csv_err by_status[] = { [2] = CSV_INVAL, [3] = CSV_BUSY, [4] = CSV_NOENT };
+	enum csv_err err = launcher->status >= 2 && launcher->status <= 4 ? by_status[launcher->status] : CSV_IO;
+	const char *reason = launcher->last;
+	struct csv_vm_holder holder;
+
+	if (err == CSV_BUSY && csv_vm_find_holder(vm->definition, &holder)) {
+		if (!strcmp(holder.vm, vm->name))
+			return csv_fail(&c->why, err, "", "%s already runs on %s", vm->name, holder.node);
+		return csv_fail(&c->why, err, "stop that first", "a disk of %s is in use by %s on %s", vm->name,
+				holder.vm, holder.node);
+	}
+	if (!strncmp(reason, LAUNCHER_PREFIX, strlen(LAUNCHER_PREFIX)))
+		reason += strlen(LAUNCHER_PREFIX);
+	if (!*reason)
+		return csv_fail(&c->why, err, "", "vm-launch ended with status %d", launcher->status);
+	/* The launcher's advice ends its line, which may be longer than why.text. */
+	if (strlen(reason) >= sizeof(c->why.text))
+		fprintf(stderr, "%s\n", launcher->last);
+	return csv_fail(&c->why, err, "", "%s", reason);
+}
+
+enum csv_err csv_cmd_vm_start(struct csv_call *c)
+{
+	struct csv_child launcher = { 0 };
+	struct csv_vm_target vm;
+	char program[PATH_MAX];
+	enum csv_err err = csv_vm_need_root(c);
+
+	if (!err)
+		err = csv_vm_target(c, c->argv[1], &vm);
+	if (!err)
+		err = csv_vm_locate(c, &vm);
+	if (!err)
+		err = check_startable(c, &vm);
+	if (!err)
+		err = find_launcher(c, program);
+	if (!err)
+		err = csv_child_run((const char *const[]){ program, vm.definition, NULL }, &launcher, &c->why);
+	if (err)
+		return err;
+	if (launcher.status)
+		return launcher_failed(c, &vm, &launcher);
+	snprintf(vm.state, sizeof(vm.state), "running");
+	snprintf(vm.node, sizeof(vm.node), "%s", vm.self);
+	vm.here = true;
+	c->result = csv_vm_state_json(c, &vm);
+	return CSV_OK;
+}

@@ -1,0 +1,278 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * csvadm vm stop. Stopping needs only QEMU's process and monitor, so it works without csvlockd and without the volume.
+ *
+ * 1. Press the ACPI power button, and again every few seconds: a guest that is still booting misses it.
+ * 2. With --force, once the timeout has passed: SIGTERM, on which QEMU flushes and closes its disks. Then SIGKILL.
+ * 3. Wait until csvfs has released the disks, so that the VM can start on another node at once.
+ */
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/pidfd.h>
+#include <unistd.h>
+
+#include "lib/log.h"
+#include "lib/running.h"
+#include "lib/thread.h"
+#include "tools/csvadm/vm/qemu.h"
+#include "tools/csvadm/vm/target.h"
+
+#define TIMEOUT_DEFAULT_S 120
+#define TIMEOUT_MAX_S 86400
+#define PRESS_MS 3000	/* between two presses of the power button */
+#define SIGNAL_MS 10000 /* for QEMU to end after SIGTERM */
+#define KILL_MS 5000	/* and after SIGKILL */
+#define LAUNCH_MS 5000	/* for a VM that is just starting to get its QEMU */
+#define RELEASE_MS 5000
+#define POLL_MS 20
+
+struct options {
+	const char *run_dir;
+	uint64_t timeout_s;
+	bool force, all;
+};
+
+/* The stopping of one VM. With --all each has a thread. */
+struct job {
+	const struct options *options;
+	char name[NAME_MAX + 1];
+	pthread_t thread;
+	bool has_thread, forced;
+	struct csv_why why; /* why.err is the result */
+};
+
+/* A pidfd of the VM's QEMU; -1: there is none. */
+static int open_qemu(const struct job *job)
+{
+	const char *run_dir = job->options->run_dir;
+	double deadline = csv_qmp_now() + LAUNCH_MS;
+
+	while (csv_vm_is_launched(run_dir, job->name) && csv_qmp_now() < deadline) {
+		pid_t pid = csv_vm_qemu_pid(run_dir, job->name);
+		int qemu = pid ? pidfd_open(pid, 0) : -1;
+
+		if (qemu >= 0)
+			return qemu;
+		poll(NULL, 0, POLL_MS);
+	}
+	return -1;
+}
+
+static bool ends_within(int qemu, double ms)
+{
+	struct pollfd fd = { .fd = qemu, .events = POLLIN };
+
+	return poll(&fd, 1, ms > 0 ? (int)ms : 0) > 0;
+}
+
+/* `status` gets the guest's run state, or "" if the monitor has another client. */
+static void press_power_button(const struct job *job, char status[CSV_VM_STATUS_SIZE])
+{
+	struct csv_qmp *monitor = csv_vm_monitor(job->options->run_dir, job->name, status);
+
+	if (!monitor)
+		return;
+	if (!strcmp(status, "suspended"))
+		csv_qmp_run(monitor, "system_wakeup", NULL, CSV_VM_MONITOR_MS, NULL, NULL);
+	else if (!strcmp(status, "running"))
+		csv_qmp_run(monitor, "system_powerdown", NULL, CSV_VM_MONITOR_MS, NULL, NULL);
+	csv_qmp_close(monitor);
+}
+
+static enum csv_err shut_down(const struct job *job, int qemu, struct csv_why *why)
+{
+	static const char hint[] = "run the command again to wait longer, or add --force to end the VM";
+	unsigned seconds = (unsigned)job->options->timeout_s;
+	double deadline = csv_qmp_now() + seconds * 1000.0, left;
+	char status[CSV_VM_STATUS_SIZE];
+
+	do {
+		press_power_button(job, status);
+		if (!strcmp(status, "paused") || !strcmp(status, "internal-error") || !strcmp(status, "guest-panicked"))
+			return csv_fail(why, CSV_BUSY, "add --force to end the VM",
+					"the guest of %s cannot shut down, because its state is \"%s\"", job->name,
+					status);
+		left = deadline - csv_qmp_now();
+		if (ends_within(qemu, left < PRESS_MS ? left : PRESS_MS))
+			return CSV_OK;
+	} while (left > PRESS_MS);
+	if (!*status)
+		return csv_fail(why, CSV_TIMEOUT, hint, "%s still runs after %u s, and its monitor is busy", job->name,
+				seconds);
+	return csv_fail(why, CSV_TIMEOUT, hint, "%s has not shut down within %u s, and its state is \"%s\"", job->name,
+			seconds, status);
+}
+
+static void terminate(struct job *job, int qemu)
+{
+	job->forced = true;
+	pidfd_send_signal(qemu, SIGTERM, NULL, 0);
+	if (ends_within(qemu, SIGNAL_MS))
+		return;
+	pidfd_send_signal(qemu, SIGKILL, NULL, 0);
+	if (!ends_within(qemu, KILL_MS))
+		csv_fail(&job->why, CSV_TIMEOUT, "see csvadm status",
+			 "the QEMU of %s has been killed, but still waits for its storage", job->name);
+}
+
+static void on_handle(void *open, const struct csv_msg *msg)
+{
+	*(bool *)open |= msg->type == CSV_MSG_HANDLE;
+}
+
+/* The kernel tells csvfs of a close only after the process has ended, and swtpm ends after QEMU. */
+static void wait_for_release(const struct job *job)
+{
+	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
+	double deadline = csv_qmp_now() + RELEASE_MS;
+	struct csv_client *cl;
+
+	if (csv_client_open(job->options->run_dir, &hello, CSV_VM_MONITOR_MS, &cl, NULL, NULL))
+		return;
+	while (csv_qmp_now() < deadline) {
+		struct csv_msg request = { .type = CSV_MSG_HANDLE_LIST };
+		bool open = false;
+
+		snprintf(request.handle.vm, sizeof(request.handle.vm), "%.63s", job->name);
+		if (csv_client_call(cl, &request, CSV_VM_MONITOR_MS, on_handle, &open, NULL) || !open)
+			break;
+		poll(NULL, 0, POLL_MS);
+	}
+	csv_client_close(cl);
+}
+
+static void *run_job(void *arg)
+{
+	struct job *job = arg;
+	const struct options *o = job->options;
+	int qemu = open_qemu(job);
+
+	if (qemu < 0) {
+		if (csv_vm_is_launched(o->run_dir, job->name))
+			csv_fail(&job->why, CSV_IO, "stop it through its monitor", "cannot find the QEMU process of %s",
+				 job->name);
+		return NULL;
+	}
+	if (!o->force)
+		shut_down(job, qemu, &job->why);
+	else if (!o->timeout_s || shut_down(job, qemu, NULL))
+		terminate(job, qemu);
+	close(qemu);
+	if (!job->why.err)
+		wait_for_release(job);
+	return NULL;
+}
+
+static void init_job(struct job *job, const struct options *options, const char *name)
+{
+	*job = (struct job){ .options = options };
+	snprintf(job->name, sizeof(job->name), "%s", name);
+	csv_why_init(&job->why);
+}
+
+static json_t *result_of(const struct job *job)
+{
+	json_t *out = json_object();
+
+	csv_out_str(out, "name", job->name);
+	csv_out_str(out, "state", job->why.err ? "running" : "stopped");
+	json_object_set_new(out, "forced", json_boolean(job->forced));
+	return out;
+}
+
+static void on_vm(void *names, const char *name, const char *manager)
+{
+	if (!strcmp(manager, CSV_MANAGER_LAUNCH))
+		json_array_append_new(names, json_string(name));
+}
+
+static enum csv_err stop_all(struct csv_call *c, const struct options *options)
+{
+	json_t *names = json_array(), *list = json_array();
+	struct job *jobs;
+	size_t count;
+
+	csv_running_each(c->run_dir, on_vm, names);
+	count = json_array_size(names);
+	jobs = calloc(count + 1, sizeof(*jobs));
+	CSV_ASSERT(jobs);
+	for (size_t i = 0; i < count; i++) {
+		init_job(&jobs[i], options, json_string_value(json_array_get(names, i)));
+		jobs[i].has_thread = !csv_thread_start(&jobs[i].thread, run_job, &jobs[i]);
+	}
+	for (struct job *job = jobs; job < jobs + count; job++) {
+		json_t *result;
+
+		if (job->has_thread)
+			pthread_join(job->thread, NULL);
+		else
+			run_job(job);
+		result = result_of(job);
+		csv_out_message(result, "error", job->why.err ? job->why.text : NULL);
+		json_array_append_new(list, result);
+		if (job->why.err && !c->why.err)
+			c->why = job->why;
+	}
+	c->result = json_pack("{so}", "vms", list);
+	json_decref(names);
+	free(jobs);
+	return c->why.err;
+}
+
+/* A QEMU also ends when its guest has migrated. Then the VM has not stopped. */
+static enum csv_err check_not_moved(struct csv_call *c, struct csv_vm_target *vm)
+{
+	if (!csv_vm_locate(c, vm) && *vm->node && !vm->here && !strcmp(vm->manager, CSV_MANAGER_LAUNCH))
+		return csv_vm_fail_elsewhere(c, vm, "shutdown");
+	csv_why_init(&c->why);
+	return CSV_OK;
+}
+
+static enum csv_err stop_one(struct csv_call *c, const struct options *options, const char *argument)
+{
+	struct csv_vm_target vm;
+	enum csv_err err = csv_vm_target(c, argument, &vm);
+	struct job job;
+
+	if (err)
+		return err;
+	init_job(&job, options, vm.name);
+	if (csv_vm_is_launched(c->run_dir, vm.name)) {
+		run_job(&job);
+		c->why = job.why;
+		err = job.why.err ? job.why.err : check_not_moved(c, &vm);
+	} else {
+		err = csv_vm_locate(c, &vm);
+		if (!err && *vm.node)
+			err = csv_vm_fail_elsewhere(c, &vm, "shutdown");
+	}
+	if (!err)
+		c->result = result_of(&job);
+	return err;
+}
+
+enum csv_err csv_cmd_vm_stop(struct csv_call *c)
+{
+	struct options options = { .run_dir = c->run_dir, .timeout_s = UINT64_MAX };
+	enum csv_err err = CSV_OK;
+	int key;
+
+	while (!err && (key = csv_next_option(c)) >= 0) {
+		options.all |= key == 'a';
+		options.force |= key == 'f';
+		if (key == 't')
+			err = csv_number_option(c, "--timeout", 0, TIMEOUT_MAX_S, &options.timeout_s);
+	}
+	if (!err && options.all == (optind < c->argc))
+		err = csv_usage(c, "give either the name of a VM or --all");
+	if (!err)
+		err = csv_vm_need_root(c);
+	if (err)
+		return err;
+	if (options.timeout_s == UINT64_MAX)
+		options.timeout_s = options.force ? 0 : TIMEOUT_DEFAULT_S;
+	return options.all ? stop_all(c, &options) : stop_one(c, &options, c->argv[optind]);
+}

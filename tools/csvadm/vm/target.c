@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "tools/csvadm/vm/target.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/running.h"
+#include "tools/csvadm/vm/definition.h"
+#include "tools/csvadm/vm/inventory.h"
+
+enum csv_err csv_vm_need_root(struct csv_call *c)
+{
+	return geteuid() ? csv_fail(&c->why, CSV_PERM, "run it with sudo", "only root can use this command") : CSV_OK;
+}
+
+enum csv_err csv_vm_target(struct csv_call *c, const char *argument, struct csv_vm_target *vm)
+{
+	const char *suffix = strrchr(argument, '.');
+
+	memset(vm, 0, sizeof(*vm));
+	vm->by_path = strchr(argument, '/') || (suffix && !strcmp(suffix, ".ini"));
+	if (!vm->by_path) {
+		if (!*argument || snprintf(vm->name, sizeof(vm->name), "%s", argument) >= (int)sizeof(vm->name))
+			return csv_usage(c, "give the name of a VM or the path of its definition");
+		return CSV_OK;
+	}
+	if (!realpath(argument, vm->definition))
+		return csv_fail(&c->why, csv_err_from_errno(errno), "", "cannot open %s: %s", argument,
+				strerror(errno));
+	return csv_vm_defined_name(vm->definition, vm->name, sizeof(vm->name), &c->why);
+}
+
+static enum csv_err fail_not_found(struct csv_call *c, const struct csv_inventory *inv, const char *name)
+{
+	const json_t *offline = json_array_get(inv->offline, 0);
+	const char *state = csv_vm_text(offline, "state");
+
+	if (offline)
+		return csv_fail(&c->why, strcmp(state, "no quorum") != 0 ? CSV_UNREACH : CSV_NOQUORUM,
+				"see csvadm status", "cannot look for %s, because the state of volume %s is \"%s\"",
+				name, csv_vm_text(offline, "name"), state);
+	if (inv->alone && !json_array_size(inv->volumes))
+		return csv_fail(&c->why, CSV_NOCLUSTER, "start csvlockd and mount the volume",
+				"cannot look for %s, because csvlockd does not run on this node", name);
+	return csv_fail(&c->why, CSV_NOENT, "csvadm vm list shows all VMs", "there is no VM named %s", name);
+}
+
+/* A VM that runs here comes first, then one that runs elsewhere, then a stopped one. */
+static const json_t *best_row(const struct csv_inventory *inv)
+{
+	const json_t *best = NULL, *row;
+	size_t i;
+
+	json_array_foreach(inv->vms, i, row)
+	{
+		if (!best || !strcmp(csv_vm_text(row, "node"), inv->self) ||
+		    (csv_vm_is_active(row) && !csv_vm_is_active(best)))
+			best = row;
+	}
+	return best;
+}
+
+static void set_state(struct csv_vm_target *vm, const char *state, const char *node, const char *manager)
+{
+	snprintf(vm->state, sizeof(vm->state), "%s", state);
+	snprintf(vm->node, sizeof(vm->node), "%s", node);
+	snprintf(vm->manager, sizeof(vm->manager), "%s", manager);
+}
+
+static enum csv_err choose(struct csv_call *c, const struct csv_inventory *inv, struct csv_vm_target *vm)
+{
+	const json_t *row = best_row(inv);
+	struct csv_vm_holder holder;
+
+	if (vm->by_path && !csv_vm_is_active(row)) {
+		bool runs = csv_vm_find_holder(vm->definition, &holder) && !strcmp(holder.vm, vm->name);
+
+		set_state(vm, runs ? "running" : "stopped", runs ? holder.node : "", CSV_MANAGER_LAUNCH);
+		return CSV_OK;
+	}
+	if (!row)
+		return fail_not_found(c, inv, vm->name);
+	if (!csv_vm_is_active(row) && json_array_size(inv->vms) > 1)
+		return csv_fail(&c->why, CSV_INVAL, "give the path of the one that you mean",
+				"both %s and %s define this VM", csv_vm_text(row, "definition"),
+				csv_vm_text(json_array_get(inv->vms, 1), "definition"));
+	set_state(vm, csv_vm_text(row, "state"), csv_vm_text(row, "node"), csv_vm_text(row, "manager"));
+	if (!vm->by_path)
+		snprintf(vm->definition, sizeof(vm->definition), "%s", csv_vm_text(row, "definition"));
+	return CSV_OK;
+}
+
+enum csv_err csv_vm_locate(struct csv_call *c, struct csv_vm_target *vm)
+{
+	struct csv_inventory inv;
+	enum csv_err err = csv_inventory_read(c, vm->name, &inv);
+
+	if (!err)
+		err = choose(c, &inv, vm);
+	memcpy(vm->self, inv.self, sizeof(vm->self));
+	vm->here = !err && *vm->node && !strcmp(vm->node, inv.self);
+	csv_inventory_free(&inv);
+	return err;
+}
+
+json_t *csv_vm_target_json(const struct csv_vm_target *vm)
+{
+	return csv_vm_row(vm->name, vm->state, vm->node, vm->manager, vm->definition);
+}
+
+enum csv_err csv_vm_fail_elsewhere(struct csv_call *c, const struct csv_vm_target *vm, const char *virsh_command)
+{
+	char hint[sizeof(c->why.hint)];
+
+	if (!strcmp(vm->manager, CSV_MANAGER_LIBVIRT)) {
+		snprintf(hint, sizeof(hint), "use virsh %s on that node", virsh_command);
+		return csv_fail(&c->why, CSV_INVAL, hint, "%s is a libvirt domain on %s", vm->name, vm->node);
+	}
+	if (strcmp(vm->manager, CSV_MANAGER_LAUNCH) != 0)
+		return csv_fail(&c->why, CSV_INVAL, "use the program that started it",
+				"%s runs on %s, but csvadm did not start it", vm->name, vm->node);
+	return csv_fail(&c->why, CSV_BUSY, "run this command on that node", "%s runs on %s", vm->name, vm->node);
+}

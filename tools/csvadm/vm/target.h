@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The VM that a command's argument means: a name, or the path of a definition. */
+#ifndef CSV_TOOLS_VM_TARGET_H
+#define CSV_TOOLS_VM_TARGET_H
+
+#include <limits.h>
+
+#include "tools/csvadm/csvadm.h"
+
+struct csv_vm_target {
+	char name[NAME_MAX + 1];
+	char definition[PATH_MAX]; /* absolute; empty if it is not known */
+	bool by_path;		   /* the user gave the definition */
+	/* Set by csv_vm_locate(). */
+	char state[16];			 /* running, migrating or stopped */
+	char node[CSV_NODENAME_MAX + 1]; /* empty while it is stopped */
+	char manager[16];
+	char self[CSV_NODENAME_MAX + 1]; /* this node */
+	bool here;
+};
+
+/* Takes the name from the argument, or from the definition that it names. Asks no other node. */
+enum csv_err csv_vm_target(struct csv_call *c, const char *argument, struct csv_vm_target *vm);
+/*
+ * Finds out where the VM runs, and its definition. NOENT: there is no such VM. NOCLUSTER, NOQUORUM or UNREACH: none was
+ * found, but it may be on a volume that cannot be read now. INVAL: several volumes define it.
+ */
+enum csv_err csv_vm_locate(struct csv_call *c, struct csv_vm_target *vm);
+/* {name, state, node, manager, definition} of a located VM. */
+json_t *csv_vm_target_json(const struct csv_vm_target *vm);
+/* The error for a located VM that runs, but on another node (BUSY) or under another manager (INVAL). */
+enum csv_err csv_vm_fail_elsewhere(struct csv_call *c, const struct csv_vm_target *vm, const char *virsh_command);
+/* PERM unless the caller is root, who alone can reach a VM's sockets. */
+enum csv_err csv_vm_need_root(struct csv_call *c);
+
+#endif
