@@ -31,9 +31,11 @@ struct csv_mount;
 struct csv_ranges_cfg;
 struct csv_leases_cfg;
 struct csv_handles;
+struct csv_idle;
 struct csv_leases;
 struct csv_handoffs;
 struct csv_ranges;
+struct csv_sync_listener;
 struct csv_vms;
 struct csv_volops;
 struct fuse_session;
@@ -152,6 +154,8 @@ struct csv_mount {
 	struct csv_leases *leases;
 	struct csv_vms *vms;
 	struct fuse_session *se;
+	struct csv_idle *idle;			 /* while the session is served */
+	struct csv_sync_listener *sync_listener; /* NULL: none */
 
 	/* Allocation group that operations of this mount try first; UINT32_MAX: not chosen yet. */
 	_Atomic uint32_t ag_hint;

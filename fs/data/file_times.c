@@ -78,27 +78,31 @@ enum csv_err csv_data_journal_times(struct csv_data *d, struct csv_iref ref, uin
 	return err;
 }
 
-void csv_data_each_pending(struct csv_data *d, void (*fn)(void *arg, struct csv_file *f), void *arg)
+static void each_pending_in(struct csv_data *d, struct csv_list *chain, void (*fn)(void *arg, struct csv_file *f),
+			    void *arg)
 {
 	struct csv_file *batch[64];
+	struct csv_list *pos;
 	unsigned n = 0;
 
 	/* A round takes what fits; the rest has its turn a second later. */
 	pthread_mutex_lock(&d->lock);
-	for (unsigned i = 0; i < FILE_HASH && n < 64; i++) {
-		struct csv_list *pos;
+	csv_list_for_each(pos, chain) {
+		struct csv_file *f = csv_list_entry(pos, struct csv_file, link);
+		struct timespec mtime;
 
-		csv_list_for_each(pos, &d->hash[i]) {
-			struct csv_file *f = csv_list_entry(pos, struct csv_file, link);
-			struct timespec mtime;
-
-			if (n < 64 && f->count > 0 && !f->condemned && csv_file_times_pending(f, &mtime)) {
-				f->count++;
-				batch[n++] = f;
-			}
+		if (n < 64 && f->count > 0 && !f->condemned && csv_file_times_pending(f, &mtime)) {
+			f->count++;
+			batch[n++] = f;
 		}
 	}
 	pthread_mutex_unlock(&d->lock);
 	for (unsigned i = 0; i < n; i++)
 		fn(arg, batch[i]);
+}
+
+void csv_data_each_pending(struct csv_data *d, void (*fn)(void *arg, struct csv_file *f), void *arg)
+{
+	for (unsigned i = 0; i < FILE_HASH; i++)
+		each_pending_in(d, &d->hash[i], fn, arg);
 }

@@ -41,6 +41,8 @@ void csv_data_tick(struct csv_data *d);
 
 /* Flushes all writes that have been answered, of whatever file. The device's error, if it does not succeed. */
 enum csv_err csv_data_flush(struct csv_data *d);
+/* Starts a commit of the journal, and flushes if a write needs it. Waits only for the flush. */
+void csv_data_write_back(struct csv_data *d);
 /* Hook for csv_locks_on_release(), arg: struct csv_data.  Flushes if a write under `res` could still be sent again. */
 enum csv_err csv_data_before_release(void *arg, struct csv_fs *fs, struct csv_res res);
 
@@ -117,7 +119,7 @@ void csv_data_read(struct csv_data *d, struct csv_data_req *req);
 void csv_data_write(struct csv_data *d, struct csv_data_req *req);
 /*
  * fsync: commits what the file's durability needs and flushes all writes answered before (J4). datasync: pending times
- * are not looked at in either case: who wants them durable journals them first.
+ * are not looked at in either case: who wants them durable journals them first. req->file NULL: the whole journal.
  */
 void csv_data_sync(struct csv_data *d, struct csv_data_req *req, bool datasync);
 

@@ -44,20 +44,27 @@ static void start_flush(struct csv_data_req *req)
 	csv_bdev_submit(d->fs->dev, &req->io);
 }
 
+static uint64_t tid_of(struct csv_file *f)
+{
+	uint64_t tid;
+
+	pthread_mutex_lock(&f->lock);
+	tid = f->tid;
+	pthread_mutex_unlock(&f->lock);
+	return tid;
+}
+
 void sync_start(struct csv_data_req *req)
 {
 	struct csv_data *d = req->d;
 	struct csv_fs *fs = d->fs;
-	struct csv_file *f = req->file;
 	enum csv_err err = csv_fs_state(fs);
 
 	if (err != CSV_OK || fs->readonly) {
 		req->done(req, err);
 		return;
 	}
-	pthread_mutex_lock(&f->lock);
-	req->commit.tid = f->tid;
-	pthread_mutex_unlock(&f->lock);
+	req->commit.tid = req->file ? tid_of(req->file) : csv_journal_last_tid(fs);
 	req->commit.fn = commit_done;
 	atomic_store(&req->err, CSV_OK);
 	atomic_store(&req->parts, 1);
@@ -97,6 +104,16 @@ static enum csv_err flush_with(struct csv_data *d, enum csv_err (*flush)(struct 
 enum csv_err csv_data_flush(struct csv_data *d)
 {
 	return flush_with(d, csv_bdev_flush);
+}
+
+/* After a failed flush the writes are still kept, and the next fsync flushes again. */
+void csv_data_write_back(struct csv_data *d)
+{
+	if (d->fs->readonly || csv_fs_state(d->fs) != CSV_OK)
+		return;
+	csv_journal_start_commit(d->fs);
+	if (atomic_load(&d->write_seq) > atomic_load(&d->flush_seq))
+		csv_data_flush(d);
 }
 
 /*

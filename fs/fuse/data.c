@@ -26,6 +26,7 @@ static struct csv_freq *new_on_handle(fuse_req_t req, freq_body body, uint64_t f
 	r = freq_new(req, body);
 	if (!r)
 		return NULL;
+	r->io = true;
 	r->handle = h;
 	r->ref = h->ref;
 	r->data.file = h->file;

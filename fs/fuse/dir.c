@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fs/fuse/ops.h"
+#include "fs/fuse/sync.h"
 #include "fs/lock/opendir.h"
 
 /* ---- open and close ---------------------------------------------------------------- */
@@ -117,25 +118,13 @@ void op_readdir(fuse_req_t req, fuse_ino_t node, size_t size, off_t off, struct 
 		freq_start(r);
 }
 
-static void committed(struct csv_commit_wait *w, enum csv_err err)
-{
-	freq_end(csv_list_entry(w, struct csv_freq, commit), err);
-}
-
-/* All of the journal: which transactions touched this directory is not kept. */
-static enum csv_err fsyncdir_body(struct csv_freq *r)
-{
-	if (!r->m->fs.journal)
-		return CSV_OK;
-	r->commit.tid = csv_journal_last_tid(&r->m->fs);
-	r->commit.fn = committed;
-	csv_journal_commit_async(&r->m->fs, &r->commit);
-	return FREQ_LATER;
-}
-
+/*
+ * Which transactions touched a directory is not kept, so its fsync covers the whole volume.  That of the root also
+ * covers the times of open files: `csvadm volume sync` and syncfs(2) come this way.
+ */
 void op_fsyncdir(fuse_req_t req, fuse_ino_t node, int datasync, struct fuse_file_info *fi)
 {
-	struct csv_freq *r = freq_new(req, fsyncdir_body);
+	struct csv_freq *r = freq_new(req, node == FUSE_ROOT_ID ? sync_volume_body : sync_commit_body);
 
 	if (r)
 		freq_start(r);

@@ -344,6 +344,8 @@ static void start_release(struct csv_freq *r, struct csv_handle *h)
 	r->succeeded = true;
 	r->slow = true;
 	r->cleanup = release_cleanup;
+	if (h->writable)
+		freq_note_change(r);
 	locks_drop_handle(r->m, h);
 	freq_start(r);
 }

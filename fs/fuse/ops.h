@@ -116,6 +116,8 @@ void locks_drop_handle(struct csv_mount *m, struct csv_handle *h);
 
 /* times.c: journals the pending mtime of a file, into its lease or the inode; a body names its locks by it. Worker. */
 enum csv_err times_flush(struct csv_freq *r, struct csv_file *f);
+/* A request of our own, not yet started, that calls times_flush(). It takes over the hold on f. NULL: no memory. */
+struct csv_freq *times_request(struct csv_mount *m, struct csv_file *f);
 /* Once a second. */
 void times_tick(struct csv_mount *m);
 

@@ -9,6 +9,7 @@
 
 #include "fs/fuse/caller.h"
 #include "fs/fuse/inuse.h"
+#include "fs/fuse/sync.h"
 #include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease.h"
@@ -90,6 +91,8 @@ static void finish(struct csv_freq *r, enum csv_err err)
 {
 	lease_drop(r);
 	csv_op_done(&r->op);
+	if (r->changes)
+		idle_change_ended(r->m, r->io);
 	if (r->succeeded)
 		err = CSV_OK;
 	if (err == CSV_OK && r->reply)
@@ -278,10 +281,19 @@ void freq_tick(struct csv_mount *m)
 
 /* ---- locks ---------------------------------------------------------------------- */
 
+void freq_note_change(struct csv_freq *r)
+{
+	if (r->changes || !r->req)
+		return;
+	r->changes = true;
+	idle_change_begins(r->m, r->io);
+}
+
 enum csv_err freq_hold_volume(struct csv_freq *r)
 {
 	enum csv_err err = csv_volume_hold(&r->op);
 
+	freq_note_change(r);
 	return err == CSV_WAIT ? CSV_OK : err;
 }
 

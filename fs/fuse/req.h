@@ -39,6 +39,8 @@ struct csv_freq {
 	void (*cleanup)(struct csv_freq *r);   /* before it is freed, after the answer; NULL: nothing */
 	bool slow;                             /* changes metadata: runs in a worker, not in the receiving thread */
 	bool always;                           /* body runs even if the volume is out */
+	bool io;                               /* I/O on an open file, as guests send it */
+	bool changes;                          /* a caller's request that may change the volume: freq_note_change() */
 	bool succeeded;                        /* answered with success whatever the rest brings */
 	int noent;                             /* errno for CSV_NOENT if it is not ENOENT */
 	bool committed;                        /* NOSPC: freed blocks were waited for already */
@@ -128,6 +130,11 @@ struct csv_freq {
 			void *arg;
 			enum csv_err err;
 		} backing;
+		struct {
+			_Atomic unsigned parts;  /* files whose times are being journalled, plus one while they start */
+			struct csv_freq *parent; /* of such a part */
+			struct csv_flag *ended;  /* sync_listener.c */
+		} sync;
 		struct lockreq *retry;         /* locks.c: the request that runs again */
 		struct reaping *reaping;       /* reap.c: the round that it belongs to */
 	} u;
@@ -154,6 +161,9 @@ void freq_tick(struct csv_mount *m);
 enum csv_err freq_pause(struct csv_freq *r);
 /* Runs another body from here on, with no lock held: second half of a request. */
 void freq_next(struct csv_freq *r, freq_body body);
+
+/* What the request changes is committed soon after its end (idle.c). freq_hold_volume() calls this. */
+void freq_note_change(struct csv_freq *r);
 
 /* CSV_OK also if it is missing: name all, then ask freq_missing(). Errors are to be returned. EX: volume.0 too. */
 enum csv_err freq_hold(struct csv_freq *r, enum csv_res_type type, uint64_t id, enum csv_mode mode);

@@ -14,9 +14,11 @@
 #include <sys/mount.h>
 #include <unistd.h>
 
+#include "csv/timeouts.h"
 #include "fs/ctl/volume.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/rx.h"
+#include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
 #include "fs/lock/brl.h"
 #include "fs/lock/cache.h"
@@ -26,9 +28,12 @@
 #define MAX_IO (1u << 20)
 #define MAX_BACKGROUND 1024u /* above the sum of the guests' queue depths (U2) */
 #define TICK_MS 1000
+#define FUSEBLK_SYNCFS_MINOR 45u /* the protocol of Linux 6.18 */
 
 static void op_init(void *userdata, struct fuse_conn_info *conn)
 {
+	struct csv_mount *m = userdata;
+
 	conn->max_write = MAX_IO;
 	conn->max_read = MAX_IO;
 	conn->max_readahead = 0;
@@ -48,6 +53,8 @@ static void op_init(void *userdata, struct fuse_conn_info *conn)
 	/* wire.c adds what libfuse does not know to ask for. */
 	if (conn->capable & FUSE_CAP_ASYNC_DIO)
 		conn->want |= FUSE_CAP_ASYNC_DIO;
+	if (!m->opts.readonly && !wire_offers_syncfs() && conn->proto_minor >= FUSEBLK_SYNCFS_MINOR)
+		sync_listener_start(m);
 }
 
 static const struct fuse_lowlevel_ops ops = {
@@ -228,17 +235,23 @@ enum csv_err csv_session_serve(struct csv_mount *m)
 	struct ticker t = { .m = m, .lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER };
 	enum csv_err err;
 
-	if (pthread_create(&t.thread, NULL, tick, &t))
+	TRY(idle_start(m));
+	if (pthread_create(&t.thread, NULL, tick, &t)) {
+		idle_stop(m);
 		return CSV_NOMEM;
+	}
 	err = rx_run(m->se);
 	atomic_store(&m->stopping, true);
 	csv_mount_forget(m); /* whatever becomes of us from here on, nobody wants it back */
 	ticker_stop(&t);
-	csv_volops_stop(m->volops); /* what waits for the end of a freeze of ours goes on */
-	csv_ranges_out(m->ranges);  /* those who still wait for a lock are told */
+	csv_volops_stop(m->volops);			  /* what waits for the end of a freeze of ours goes on */
+	csv_ranges_out(m->ranges);			  /* those who still wait for a lock are told */
+	csv_bdev_full_at_most(m->dev, CSV_FULL_LEAVE_MS); /* a sync(2) may be waiting for space */
+	sync_listener_stop(m);
 	wait_idle(m);
 	csv_handle_each(m->handles, abandon, m);
 	wait_idle(m);
+	idle_stop(m);
 	close_directories(m);
 	return err;
 }

@@ -59,6 +59,7 @@ void op_fallocate(fuse_req_t req, fuse_ino_t node, int mode, off_t off, off_t le
 	r->handle = h;
 	r->ref = h->ref;
 	r->slow = true;
+	r->io = true;
 	r->u.falloc.mode = mode;
 	r->u.falloc.off = (uint64_t)off;
 	r->u.falloc.len = (uint64_t)len;

@@ -32,18 +32,25 @@ static enum csv_err tick_body(struct csv_freq *r)
 	return times_flush(r, r->file);
 }
 
-static void tick_one(void *arg, struct csv_file *f)
+struct csv_freq *times_request(struct csv_mount *m, struct csv_file *f)
 {
-	struct csv_mount *m = arg;
 	struct csv_freq *r = freq_new_own(m, tick_body);
 
 	if (!r) {
 		csv_file_put(m->data, f);
-		return;
+		return NULL;
 	}
 	r->file = f;
 	r->slow = true;
-	freq_start(r);
+	return r;
+}
+
+static void tick_one(void *arg, struct csv_file *f)
+{
+	struct csv_freq *r = times_request(arg, f);
+
+	if (r)
+		freq_start(r);
 }
 
 void times_tick(struct csv_mount *m)

@@ -12,6 +12,8 @@ int wire_watch(struct fuse_session *se);
  * keep them.
  */
 bool wire_write_kills_suid(void);
+/* While INIT is decoded in this thread: whether the kernel will send SYNCFS to this mount. */
+bool wire_offers_syncfs(void);
 /* While a CREATE is decoded in this thread: whether it stands for open(O_TMPFILE). */
 bool wire_is_tmpfile(void);
 

@@ -61,6 +61,7 @@ struct csv_commit_wait {
 };
 void csv_journal_commit_async(struct csv_fs *fs, struct csv_commit_wait *w);
 enum csv_err csv_journal_commit(struct csv_fs *fs, uint64_t tid); /* tid 0: everything until now; waits */
+void csv_journal_start_commit(struct csv_fs *fs);                 /* everything until now; does not wait */
 uint64_t csv_journal_last_tid(struct csv_fs *fs);                 /* number of the running transaction */
 bool csv_journal_is_durable(struct csv_fs *fs, uint64_t tid);
 

@@ -38,6 +38,18 @@ void csv_journal_commit_async(struct csv_fs *fs, struct csv_commit_wait *w)
 		w->fn(w, err);
 }
 
+void csv_journal_start_commit(struct csv_fs *fs)
+{
+	struct csv_journal *j = fs->journal;
+
+	pthread_mutex_lock(&j->mutex);
+	if (j->want_tid < newest(j)) {
+		j->want_tid = newest(j);
+		pthread_cond_broadcast(&j->wake);
+	}
+	pthread_mutex_unlock(&j->mutex);
+}
+
 struct sync_wait {
 	struct csv_commit_wait w;
 	pthread_mutex_t lock;

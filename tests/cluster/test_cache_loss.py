@@ -59,18 +59,21 @@ def wait_until_idle(cluster, node):
     return counts[-1]
 
 
-def write_and_lose(cluster, agent, offsets):
+def write_and_lose(cluster, agent, busy_path, offsets):
     """Writes a block at each offset of "disk", and restarts the target without them.  False: a flush came first."""
     flushes = wait_until_idle(cluster, agent.node)
     blocks = {offset: unique_block() for offset in offsets}
-    for offset, text in blocks.items():
-        agent.pwrite("disk", text, offset)
-    cluster.target.stop()
-    unflushed = volume(agent.node)["counters"]["flushes"] == flushes
-    if unflushed:
-        for text in blocks.values():
-            undo(cluster, text)
-    cluster.target.start()
+    with Agent(agent.node, seconds=SECONDS) as neighbour:  # csvfs flushes a volume that goes idle
+        neighbour.open("busy", busy_path, "O_RDWR")
+        neighbour.write_behind("busy", ["x" * BLOCK] * 2, True)
+        for offset, text in blocks.items():
+            agent.pwrite("disk", text, offset)
+        cluster.target.stop()
+        unflushed = volume(agent.node)["counters"]["flushes"] == flushes
+        if unflushed:
+            for text in blocks.values():
+                undo(cluster, text)
+        cluster.target.start()
     return unflushed and blocks
 
 
@@ -97,8 +100,10 @@ def check_from_n2(cluster, path, blocks):
 
 def test_target_loses_its_cache(cluster, place, guest):
     """An overwrite, a write into preallocated space and one beyond the end."""
-    for attempt in range(8):  # the journal's timer may flush in between
-        blocks = write_and_lose(cluster, guest, [at + attempt * BLOCK for at in (0, 2 * MIB, 16 * MIB)])
+    busy = f"{place}/busy"
+    guest.write_through(busy, "x" * 2 * records.SIZE, 0, "O_RDWR|O_CREAT")
+    for attempt in range(8):  # a timer may flush in between
+        blocks = write_and_lose(cluster, guest, busy, [at + attempt * BLOCK for at in (0, 2 * MIB, 16 * MIB)])
         if blocks:
             break
         guest.fsync("disk")

@@ -83,6 +83,15 @@ class Volume:
         subprocess.run(["umount", "-l", self.mnt], check=False, capture_output=True, timeout=60)
 
 
+def fsync(path):
+    """Of a volume's root, this syncs the volume. os.sync() would also wait for the volumes of other tests."""
+    fd = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)
+
+
 def as_user(uid, call, gid=None, groups=()):
     """What call() returns to an unprivileged process: 0, or the errno of its OSError."""
     pid = os.fork()

@@ -9,6 +9,8 @@ import threading
 
 import pytest
 
+from conftest import fsync
+
 BLOCK = 4096
 
 
@@ -88,7 +90,7 @@ def test_space_comes_back(mnt):
     os.close(fd)
     assert os.statvfs(mnt).f_bfree <= before - (256 << 8)
     os.unlink(mnt / "f")
-    os.sync()
+    fsync(mnt)
     assert os.statvfs(mnt).f_bfree >= before - 64
 
 
@@ -122,7 +124,7 @@ def test_unlinked_but_open(mnt):
     assert os.fstat(fd).st_nlink == 0
     before = os.statvfs(mnt).f_bfree
     os.close(fd)
-    os.sync()
+    fsync(mnt)
     assert os.statvfs(mnt).f_bfree >= before
 
 

@@ -10,6 +10,7 @@ import time
 
 import pytest
 
+from conftest import fsync
 from test_csvadm import set_feature
 
 
@@ -199,7 +200,7 @@ def test_umount_tells_that_the_volume_was_not_left_clean(volume):
         with pytest.raises(OSError):
             for n in range(1000):
                 (volume.mnt / f"f{n}").write_bytes(b"x")
-                os.sync()
+                fsync(volume.mnt)
         done = volume.csvadm("umount", volume.mnt, check=False)
         assert done.returncode == 1 and done.stdout == ""
         assert done.stderr.count("\n") == 1 and "clean" in done.stderr and "journal" in done.stderr

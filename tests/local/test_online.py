@@ -8,7 +8,7 @@ import threading
 import pytest
 
 import wounds
-from conftest import ROOT
+from conftest import ROOT, fsync
 
 
 def online(volume, what=None):
@@ -85,7 +85,7 @@ def test_busy_and_whole(volume, busy):
 def test_wound_is_found(volume, mnt):
     (mnt / "untouched").touch()
     number = (mnt / "untouched").stat().st_ino
-    os.sync()
+    fsync(volume.mnt)
     wounds.wait_home(volume.image, number)
     old = wounds.change(volume.image, number, wounds.NLINK, 5)
     try:
@@ -101,7 +101,7 @@ def test_wound_is_found_while_much_goes_on(volume, busy):
     (busy / "d").mkdir()
     (busy / "d" / "untouched").write_bytes(b"x" * 10000)
     number = (busy / "d" / "untouched").stat().st_ino
-    os.sync()
+    fsync(volume.mnt)
     wounds.wait_home(volume.image, number)
     old = wounds.change(volume.image, number, 96, 77)  # its count of blocks
     try:

@@ -1,0 +1,70 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""What makes changes durable besides an fsync of each file. A crash is a SIGKILL, which loses what is not committed."""
+import contextlib
+import os
+import platform
+import re
+import subprocess
+
+import pytest
+
+from conftest import fsync
+
+OVERWRITE = """
+import os, sys
+fd = os.open(sys.argv[1], os.O_RDWR | os.O_CREAT)
+os.pwrite(fd, bytes(4096), 0)
+os.fsync(fd)
+print(flush=True)
+while True:
+    os.pwrite(fd, bytes(4096), 0)
+"""
+KERNEL_REPORTS_SYNC = [int(number) for number in re.findall(r"\d+", platform.release())[:2]] >= [6, 18]
+
+
+@contextlib.contextmanager
+def busy_guest(mnt):
+    """Steady writes, which keep the volume from going idle."""
+    with subprocess.Popen(["/usr/bin/python3", "-c", OVERWRITE, mnt / "guest.img"], stdout=subprocess.PIPE,
+                          stderr=subprocess.DEVNULL) as guest:
+        try:
+            assert guest.stdout.readline()
+            yield
+        finally:
+            guest.kill()
+
+
+def crash_and_mount(volume, *descriptors):
+    volume.kill()
+    for fd in descriptors:
+        with contextlib.suppress(OSError):
+            os.close(fd)
+    volume.mount()
+
+
+def sync_everything(volume):
+    """As docs/LIMITS.md says: older kernels need the volume's name."""
+    subprocess.run(["sync", *([] if KERNEL_REPORTS_SYNC else [volume.mnt])], check=True)
+
+
+@pytest.mark.parametrize("sync", [sync_everything, lambda volume: fsync(volume.mnt)], ids=["sync", "fsync-of-root"])
+def test_sync_covers_open_files_on_a_busy_volume(volume, mnt, sync):
+    fd = os.open(mnt / "file", os.O_RDWR | os.O_CREAT)
+    os.fsync(fd)
+    with busy_guest(mnt):
+        os.write(fd, b"appended")
+        os.pwrite(fd, b"A", 0)
+        written = os.fstat(fd).st_mtime_ns
+        sync(volume)
+        crash_and_mount(volume, fd)
+    assert ((mnt / "file").read_bytes(), (mnt / "file").stat().st_mtime_ns) == (b"Appended", written)
+
+
+def test_fsync_covers_attributes(volume, mnt):
+    fd = os.open(mnt / "file", os.O_RDWR | os.O_CREAT)
+    os.fsync(fd)
+    os.fchmod(fd, 0o604)
+    os.setxattr(fd, "user.note", b"kept")
+    os.fsync(fd)
+    crash_and_mount(volume, fd)
+    assert ((mnt / "file").stat().st_mode & 0o777, os.getxattr(mnt / "file", "user.note")) == (0o604, b"kept")
