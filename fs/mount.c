@@ -57,9 +57,6 @@ static enum csv_err choose_kind(struct csv_mount *m, struct csv_why *why)
 	m->kind = &csv_mount_local;
 	if (!cluster)
 		return CSV_OK;
-	if (m->opts.readonly)
-		return csv_fail(why, CSV_USAGE, "mount it read-write",
-				"a cluster's volume cannot be mounted read-only");
 	if (!m->sb.cluster[0])
 		return csv_fail(why, CSV_INVAL, "mount with lock=local, or format it with --cluster",
 				"volume %s belongs to no cluster", m->sb.name);
@@ -78,8 +75,6 @@ static enum csv_err check_options(struct csv_mount *m, struct csv_why *why)
 				m->opts.lun);
 	if (m->opts.takeover && m->opts.readonly)
 		return csv_fail(why, CSV_USAGE, "mount it read-write", "a read-only mount takes nothing over");
-	if (!m->opts.path_timeout_ms)
-		m->opts.path_timeout_ms = CSV_PATH_MS;
 	return CSV_OK;
 }
 
@@ -139,6 +134,18 @@ static enum csv_err open_device(struct csv_mount *m, struct csv_why *why)
 	if (err != CSV_OK)
 		close_device(m);
 	return err;
+}
+
+/* A member of a cluster needs a slot and recovers other nodes. So there, only the kernel makes a mount read-only. */
+static enum csv_err open_device_for_kind(struct csv_mount *m, struct csv_why *why)
+{
+	enum csv_err err = open_device(m, why);
+
+	if (err != CSV_OK || !m->opts.readonly || m->kind != &csv_mount_cluster)
+		return err;
+	close_device(m);
+	m->opts.readonly = false;
+	return open_device(m, why);
 }
 
 static enum csv_err open_leases(struct csv_mount *m)
@@ -302,6 +309,7 @@ enum csv_err csv_mount_open(struct csv_mount *m, const struct csv_mount_opts *op
 
 	memset(m, 0, sizeof(*m));
 	m->opts = *opts;
+	m->flags = opts->flags;
 	m->env = csv_env_system();
 	m->slot = CSV_SLOT_NONE;
 	m->host_lock = -1;
@@ -311,9 +319,11 @@ enum csv_err csv_mount_open(struct csv_mount *m, const struct csv_mount_opts *op
 	csv_health_init(m);
 	err = csv_volops_new(m, &m->volops);
 	if (err == CSV_OK)
-		err = open_device(m, why);
+		err = open_device_for_kind(m, why);
 	if (err != CSV_OK)
 		goto out;
+	if (!m->opts.path_timeout_ms)
+		m->opts.path_timeout_ms = CSV_PATH_MS;
 	err = m->kind->join(m, why);
 	if (err != CSV_OK) {
 		close_device(m);

@@ -48,11 +48,11 @@ struct csv_mount_opts {
 	char dir[4096];			 /* absolute */
 	char node[CSV_NODENAME_MAX + 1]; /* host name unless given */
 	enum csv_mount_lock lock;
-	bool readonly;
+	unsigned long flags;		 /* MS_*: the options that every filesystem has */
+	bool readonly;			 /* nothing is written to the LUN, and no slot is taken */
 	bool foreground;
 	bool node_given;
 	bool sloppy;		    /* mount -s: unknown options get a warning instead of an error */
-	bool nosuid, nodev, noexec, noatime; /* the kernel's part, as mount(8) has it */
 	bool no_discard;	  /* what is freed is not given back to the LUN */
 	bool takeover;		  /* keys of others are removed, whoever has them (fs/ctl/keys.h) */
 	unsigned path_timeout_ms; /* 0: not given */
@@ -154,6 +154,7 @@ struct csv_mount {
 	struct csv_leases *leases;
 	struct csv_vms *vms;
 	struct fuse_session *se;
+	_Atomic unsigned long flags;		 /* opts.flags, or those of the last remount */
 	struct csv_idle *idle;			 /* while the session is served */
 	struct csv_sync_listener *sync_listener; /* NULL: none */
 

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/mount.h>
 #include <unistd.h>
 
 #include "lib/number.h"
@@ -14,7 +15,26 @@
 #define PATH_TIMEOUT_MAX_S 86400u
 #define OPTIONS                                                                                                        \
 	"lock=auto|cpg|dlm|local, ro, node=NAME, path_timeout=SECONDS, takeover, nodiscard, nosuid, nodev, noexec, "   \
-	"noatime, log=FILE, run_dir=DIR, foreground"
+	"noatime, sync, log=FILE, run_dir=DIR, foreground"
+
+/* The options that every filesystem has. The last one counts, as mount(8) puts "user,suid" in this order. */
+static const struct {
+	const char *set, *clear;
+	unsigned long flag;
+} generic[] = {
+	{ "ro", "rw", MS_RDONLY },
+	{ "nosuid", "suid", MS_NOSUID },
+	{ "nodev", "dev", MS_NODEV },
+	{ "noexec", "exec", MS_NOEXEC },
+	{ "nosymfollow", "symfollow", MS_NOSYMFOLLOW },
+	{ "sync", "async", MS_SYNCHRONOUS },
+	{ "dirsync", NULL, MS_DIRSYNC },
+	{ "noatime", "atime", MS_NOATIME },
+	{ "nodiratime", "diratime", MS_NODIRATIME },
+	{ "strictatime", "nostrictatime", MS_STRICTATIME },
+	{ "lazytime", "nolazytime", MS_LAZYTIME },
+};
+#define GENERIC_COUNT (sizeof(generic) / sizeof(generic[0]))
 
 static enum csv_err lock_option(struct csv_mount_opts *o, const char *value, struct csv_why *why)
 {
@@ -57,10 +77,10 @@ static bool ignored(const char *name)
 						  "comment", "user",	 "nouser", "users",   "nousers",
 						  "owner",   "noowner",	 "group",  "nogroup", "helper",
 						  "uhelper", "silent",	 "loud",   NULL };
-	static const char *const always_so[] = { "async",      "relatime",   "norelatime", "nostrictatime",
-						 "diratime",   "nodiratime", "lazytime",   "nolazytime",
-						 "nomand",     "noiversion", "symfollow",  "acl",
-						 "user_xattr", NULL };
+	static const char *const always_so[] = { "relatime",   "norelatime",  "nomand",
+						 "iversion",   "noiversion",  "acl",
+						 "user_xattr", "allow_other", "default_permissions",
+						 NULL };
 
 	return listed(for_others, name) || listed(always_so, name) || !strncasecmp(name, "x-", 2);
 }
@@ -68,31 +88,35 @@ static bool ignored(const char *name)
 /* Standard options that promise something that csvfs does not do. Even a sloppy mount refuses them. */
 static bool unsupported(const char *name)
 {
-	static const char *const names[] = { "sync",	  "dirsync",	"strictatime",	"nosymfollow", "mand",
-					     "iversion",  "noacl",	"nouser_xattr", "remount",     "context",
+	static const char *const names[] = { "mand",	  "noacl",	"nouser_xattr", "remount", "context",
 					     "fscontext", "defcontext", "rootcontext",	NULL };
 
 	return listed(names, name);
 }
 
-/* nosuid, suid and the like: the last one counts, as mount(8) puts "user,suid" in this order. */
-static bool kernel_option(struct csv_mount_opts *o, const char *name)
+static bool generic_option(struct csv_mount_opts *o, const char *name)
 {
-	bool no = !strncmp(name, "no", 2);
+	for (size_t i = 0; i < GENERIC_COUNT; i++) {
+		if (!strcmp(name, generic[i].set))
+			o->flags |= generic[i].flag;
+		else if (generic[i].clear && !strcmp(name, generic[i].clear))
+			o->flags &= ~generic[i].flag;
+		else
+			continue;
+		return true;
+	}
+	return false;
+}
 
-	if (no)
-		name += 2;
-	if (!strcmp(name, "suid"))
-		o->nosuid = no;
-	else if (!strcmp(name, "dev"))
-		o->nodev = no;
-	else if (!strcmp(name, "exec"))
-		o->noexec = no;
-	else if (!strcmp(name, "atime"))
-		o->noatime = no;
-	else
-		return false;
-	return true;
+void csv_opts_append_flags(unsigned long flags, char *text, size_t size)
+{
+	for (size_t i = 0; i < GENERIC_COUNT; i++) {
+		const char *name = flags & generic[i].flag ? generic[i].set : generic[i].clear;
+		size_t len = strlen(text);
+
+		if (name)
+			snprintf(text + len, size - len, "%s%s", len ? "," : "", name);
+	}
 }
 
 static enum csv_err one_option(struct csv_mount_opts *o, char *opt, struct csv_why *why)
@@ -114,8 +138,6 @@ static enum csv_err one_option(struct csv_mount_opts *o, char *opt, struct csv_w
 		o->log = value;
 	} else if (!strcmp(opt, "run_dir") && value) {
 		o->run_dir = value;
-	} else if ((!strcmp(opt, "ro") || !strcmp(opt, "rw")) && !value) {
-		o->readonly = opt[1] == 'o';
 	} else if (!strcmp(opt, "sloppy") && !value) {
 		o->sloppy = true;
 	} else if ((!strcmp(opt, "discard") || !strcmp(opt, "nodiscard")) && !value) {
@@ -126,7 +148,7 @@ static enum csv_err one_option(struct csv_mount_opts *o, char *opt, struct csv_w
 		o->foreground = true;
 	} else if (unsupported(opt)) {
 		return csv_fail(why, CSV_USAGE, "mount without it", "csvfs does not support the mount option %s", opt);
-	} else if (!ignored(opt) && (value || !kernel_option(o, opt))) {
+	} else if (!ignored(opt) && (value || !generic_option(o, opt))) {
 		if (!o->sloppy)
 			return csv_fail(why, CSV_USAGE, "known are " OPTIONS, "unknown mount option %.80s%s", opt,
 					value ? "=" : "");
@@ -182,9 +204,69 @@ enum csv_err csv_opts_parse(int argc, char **argv, struct csv_mount_opts *o, str
 		return err;
 	if (argc - optind != 2)
 		return csv_fail(why, CSV_USAGE, "csvfs LUN DIR [-f] [-o OPTIONS]", "LUN and directory are wanted");
+	o->readonly = o->flags & MS_RDONLY;
 	o->lun = argv[optind];
 	if (!realpath(argv[optind + 1], o->dir))
 		return csv_fail(why, CSV_NOENT, "make the directory first", "there is no directory %s",
 				argv[optind + 1]);
+	return CSV_OK;
+}
+
+/* ---- remount --------------------------------------------------------------------------- */
+
+/* mount(8) repeats these from the kernel's mount table or from fstab. They mean nothing to a mounted volume. */
+static bool repeated_by_mount(const char *option)
+{
+	static const char *const names[] = { "remount", "user_id", "group_id", "max_read", "seclabel", "wait", NULL };
+	char name[16];
+
+	snprintf(name, sizeof(name), "%.*s", (int)strcspn(option, "="), option);
+	return listed(names, name);
+}
+
+static bool same_text(const char *a, const char *b)
+{
+	return a == b || (a && b && !strcmp(a, b));
+}
+
+/* The first option that differs and cannot change while the volume is mounted; NULL: none. */
+static const char *fixed_change(const struct csv_mount_opts *now, const struct csv_mount_opts *to)
+{
+	if (to->lock != now->lock && to->lock != CSV_MOUNT_AUTO)
+		return "lock";
+	if (to->path_timeout_ms != now->path_timeout_ms)
+		return "path_timeout";
+	if (to->no_discard != now->no_discard)
+		return "discard";
+	if (strcmp(to->node, now->node))
+		return "node";
+	if (!same_text(to->log, now->log))
+		return "log";
+	return same_text(to->run_dir, now->run_dir) ? NULL : "run_dir";
+}
+
+enum csv_err csv_opts_remount(const struct csv_mount_opts *mounted, const char *engine, char *list,
+			      unsigned long *flags, struct csv_why *why)
+{
+	struct csv_mount_opts now = *mounted, to;
+	enum csv_err err = lock_option(&now, engine, why);
+	const char *fixed;
+	char *save = NULL;
+
+	to = now;
+	to.flags = 0;
+	to.sloppy = false;
+	for (char *p = strtok_r(list, ",", &save); p && err == CSV_OK; p = strtok_r(NULL, ",", &save))
+		err = repeated_by_mount(p) ? CSV_OK : one_option(&to, p, why);
+	if (err != CSV_OK)
+		return err;
+	fixed = fixed_change(&now, &to);
+	if (fixed)
+		return csv_fail(why, CSV_NOTSUP, "unmount the volume and mount it again with the new options",
+				"a remount cannot change the option %s", fixed);
+	if (now.readonly && !(to.flags & MS_RDONLY))
+		return csv_fail(why, CSV_ROFS, "unmount the volume and mount it again without ro",
+				"a volume that was mounted read-only with lock=local cannot become writable");
+	*flags = to.flags;
 	return CSV_OK;
 }

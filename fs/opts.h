@@ -6,5 +6,13 @@
 
 /* csvfs LUN DIR [-o OPTIONS] [-f]. CSV_USAGE with *why on anything else. */
 enum csv_err csv_opts_parse(int argc, char **argv, struct csv_mount_opts *o, struct csv_why *why);
+/*
+ * The MS_* flags that `list`, the options of a remount, asks for. `engine` is the name of the lock engine in use. Takes
+ * `list` apart. Errors: USAGE; NOTSUP and ROFS for a change that needs a new mount.
+ */
+enum csv_err csv_opts_remount(const struct csv_mount_opts *mounted, const char *engine, char *list,
+			      unsigned long *flags, struct csv_why *why);
+/* Appends to a list of options those that set exactly these MS_* flags, whatever came before them. */
+void csv_opts_append_flags(unsigned long flags, char *text, size_t size);
 
 #endif

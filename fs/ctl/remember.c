@@ -10,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "fs/mount.h"
+#include "fs/opts.h"
 #include "lib/log.h"
 #include "lib/mountfile.h"
 
@@ -36,6 +36,8 @@ void csv_mount_remember(struct csv_mount *m)
 		if (!name_lun(m->opts.lun, f->lun, sizeof(f->lun)) ||
 		    snprintf(f->opts, sizeof(f->opts), "%s", m->opts.given) >= (int)sizeof(f->opts))
 			err = CSV_NAMETOOLONG;
+		if (m->flags != m->opts.flags) /* it has been remounted */
+			csv_opts_append_flags(m->flags, f->opts, sizeof(f->opts));
 		snprintf(f->dir, sizeof(f->dir), "%s", m->opts.dir);
 		snprintf(f->volume, sizeof(f->volume), "%s", m->sb.name);
 		memcpy(f->uuid, m->sb.volume_uuid, sizeof(f->uuid));

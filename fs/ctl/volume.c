@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
 
 #include "fs/ctl/volops.h"
 #include "fs/journal/journal.h"
@@ -94,11 +95,12 @@ static void answer(struct csv_mount *m, struct csv_volume_ask *ask, enum csv_err
 
 static void run_ask(struct csv_volops *v, struct csv_volume_ask *ask)
 {
+	bool changes_volume = ask->io.op != CSV_VOLUME_FREEZE && ask->io.op != CSV_VOLUME_THAW;
 	enum csv_err err = CSV_USAGE;
 	struct csv_why why;
 
 	csv_why_init(&why);
-	if (v->m->fs.readonly)
+	if (v->m->fs.readonly || (v->m->flags & MS_RDONLY && changes_volume))
 		err = csv_fail(&why, CSV_ROFS, "", "the volume is mounted read-only");
 	else if (ask->io.op == CSV_VOLUME_FREEZE)
 		err = csv_freeze_begin(v, &ask->io, &why);

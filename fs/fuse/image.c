@@ -205,12 +205,20 @@ void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct f
 		op_ioctl_volume(req, in, in_size, out_size);
 		return;
 	}
+	if (cmd == CSV_IOC_REMOUNT && flags & FUSE_IOCTL_DIR) {
+		op_ioctl_remount(req, in, in_size, out_size);
+		return;
+	}
 	if (cmd != CSV_IOC_IMAGE) {
 		fuse_reply_err(req, ENOTTY);
 		return;
 	}
 	if (in_size != sizeof(*ask) || out_size != sizeof(*ask) || !is_sound(ask, flags & FUSE_IOCTL_DIR)) {
 		fuse_reply_err(req, EINVAL);
+		return;
+	}
+	if (ask->op != CSV_IMAGE_INFO && freq_is_readonly(freq_mount(req))) {
+		fuse_reply_err(req, EROFS);
 		return;
 	}
 	r = freq_new(req, !strcmp(ask->name, ".") ? directory : ask->op == CSV_IMAGE_INFO ? info : change);

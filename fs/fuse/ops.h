@@ -106,6 +106,9 @@ void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct f
 /* volume.c */
 void op_ioctl_volume(fuse_req_t req, const void *in, size_t in_size, size_t out_size);
 
+/* remount.c */
+void op_ioctl_remount(fuse_req_t req, const void *in, size_t in_size, size_t out_size);
+
 /* locks.c */
 void op_getlk(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi, struct flock *lock);
 void op_setlk(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi, struct flock *lock, int sleep);

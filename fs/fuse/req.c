@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
 #include <sys/sysmacros.h>
 
 #include "fs/fuse/caller.h"
@@ -86,6 +87,31 @@ static void lease_drop(struct csv_freq *r)
 	r->lease = NULL;
 }
 
+static void answer(struct csv_freq *r, enum csv_err err)
+{
+	if (err == CSV_OK && r->reply)
+		r->reply(r);
+	else if (r->req)
+		fuse_reply_err(r->req, err == CSV_NOENT && r->noent ? r->noent : csv_err_errno(err));
+	freq_free(r);
+}
+
+static void answer_when_durable(struct csv_data_req *req, enum csv_err err)
+{
+	struct csv_freq *r = csv_list_entry(req, struct csv_freq, data);
+
+	if (err != CSV_OK && (r->reply == freq_reply_open || r->reply == freq_reply_create))
+		handle_abandon(r->m, r->handle);
+	answer(r, err);
+}
+
+/* The mount option sync covers every change, and dirsync those that are not I/O on an open file. Nobody waits for a
+ * close. */
+static bool must_be_durable(const struct csv_freq *r)
+{
+	return r->changes && !r->always && r->m->flags & (r->io ? MS_SYNCHRONOUS : MS_SYNCHRONOUS | MS_DIRSYNC);
+}
+
 /* Locks first, then the answer: what the caller does next finds them free. */
 static void finish(struct csv_freq *r, enum csv_err err)
 {
@@ -95,11 +121,18 @@ static void finish(struct csv_freq *r, enum csv_err err)
 		idle_change_ended(r->m, r->io);
 	if (r->succeeded)
 		err = CSV_OK;
-	if (err == CSV_OK && r->reply)
-		r->reply(r);
-	else if (r->req)
-		fuse_reply_err(r->req, err == CSV_NOENT && r->noent ? r->noent : csv_err_errno(err));
-	freq_free(r);
+	if (err != CSV_OK || !must_be_durable(r)) {
+		answer(r, err);
+		return;
+	}
+	r->data.file = NULL;
+	r->data.done = answer_when_durable;
+	csv_data_sync(r->m->data, &r->data, false);
+}
+
+bool freq_is_readonly(struct csv_mount *m)
+{
+	return m->flags & MS_RDONLY;
 }
 
 bool freq_names(struct csv_freq *r, const char *name, const char *name2)

@@ -215,6 +215,9 @@ bool freq_leased_elsewhere(struct csv_freq *r);
 /* Attributes as this node sees them; inode held PR. */
 enum csv_err freq_getattr(struct csv_freq *r, struct csv_iref ref);
 
+/* The kernel refuses changes to a read-only mount, except for those that come as an ioctl. */
+bool freq_is_readonly(struct csv_mount *m);
+
 static inline struct csv_mount *freq_mount(fuse_req_t req)
 {
 	return fuse_req_userdata(req);

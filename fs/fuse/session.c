@@ -7,6 +7,8 @@
  * ENODEV in each of them.
  */
 #include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -99,56 +101,67 @@ static const struct fuse_lowlevel_ops ops = {
 
 /* ---- mount ------------------------------------------------------------------------- */
 
-/* libfuse splits options at commas; the name of a LUN may have some. */
-static void escape(char *out, size_t size, const char *in)
+/*
+ * csvfs calls mount(2) itself, because libfuse knows only some of the flags, and adds nosuid and nodev.  Returns the
+ * open /dev/fuse, or -1 with errno.
+ */
+static int mount_fuse(const struct csv_mount_opts *o)
 {
-	size_t n = 0;
+	char data[160];
+	struct stat st;
+	int fd, error;
 
-	for (; *in && n + 2 < size; in++) {
-		if (*in == ',' || *in == '\\')
-			out[n++] = '\\';
-		out[n++] = *in;
-	}
-	out[n] = 0;
+	if (stat(o->dir, &st)) /* do not cover a dead mount */
+		return -1;
+	fd = open("/dev/fuse", O_RDWR | O_CLOEXEC);
+	if (fd < 0)
+		return -1;
+	snprintf(data, sizeof(data),
+		 "fd=%d,rootmode=%o,user_id=%u,group_id=%u,allow_other,default_permissions,max_read=%u", fd, S_IFDIR,
+		 getuid(), getgid(), MAX_IO);
+	if (mount(o->lun, o->dir, "fuse.csvfs", o->flags, data) == 0)
+		return fd;
+	error = errno;
+	close(fd);
+	errno = error;
+	return -1;
 }
 
-/* Root mounts, and chooses who may make what on it: as on any disk filesystem, where libfuse has nosuid and nodev. */
-static void options(const struct csv_mount_opts *o, char *text, size_t size)
+static struct fuse_session *new_session(struct csv_mount *m)
 {
-	char lun[2048];
+	struct fuse_args args = FUSE_ARGS_INIT(0, NULL);
+	struct fuse_session *se = NULL;
+	char max_read[32];
 
-	escape(lun, sizeof(lun), o->lun);
-	snprintf(text, size, "-oallow_other,default_permissions,max_read=%u,subtype=csvfs,fsname=%s,%s,%s,%s%s%s",
-		 MAX_IO, lun, o->nosuid ? "nosuid" : "suid", o->nodev ? "nodev" : "dev", o->noexec ? "noexec" : "exec",
-		 o->noatime ? ",noatime" : "", o->readonly ? ",ro" : "");
+	snprintf(max_read, sizeof(max_read), "-omax_read=%u", MAX_IO);
+	if (!fuse_opt_add_arg(&args, "csvfs") && !fuse_opt_add_arg(&args, max_read))
+		se = fuse_session_new(&args, &ops, sizeof(ops), m);
+	fuse_opt_free_args(&args);
+	return se;
 }
 
 enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why)
 {
-	struct fuse_args args = FUSE_ARGS_INIT(0, NULL);
-	enum csv_err err = CSV_OK;
-	char text[2300];
+	char mounted[32];
+	int fd;
 
-	options(&m->opts, text, sizeof(text));
-	if (fuse_opt_add_arg(&args, "csvfs") || fuse_opt_add_arg(&args, text))
-		return csv_fail(why, CSV_NOMEM, "", "no memory for the FUSE session");
-	m->se = fuse_session_new(&args, &ops, sizeof(ops), m);
-	fuse_opt_free_args(&args);
+	m->se = new_session(m);
 	if (!m->se)
-		return csv_fail(why, CSV_INTERNAL, "", "libfuse refuses the mount's options");
-	if (fuse_session_mount(m->se, m->opts.dir)) {
-		err = csv_err_from_errno(errno);
-		csv_fail(why, err, "see whether it is a directory, and whether you may mount there",
-			 "cannot mount on %s: %s", m->opts.dir, strerror(errno));
-	} else if (wire_watch(m->se)) {
-		err = csv_fail(why, CSV_INTERNAL, "", "libfuse does not let us see its messages");
-		fuse_session_unmount(m->se);
+		return csv_fail(why, CSV_INTERNAL, "", "libfuse cannot make a session");
+	fd = mount_fuse(&m->opts);
+	if (fd < 0) {
+		enum csv_err err = csv_fail(why, csv_err_from_errno(errno),
+					    "see whether it is a directory, and whether you may mount there",
+					    "cannot mount on %s: %s", m->opts.dir, strerror(errno));
+
+		csv_session_close(m);
+		return err;
 	}
-	if (err != CSV_OK) {
-		fuse_session_destroy(m->se);
-		m->se = NULL;
-	}
-	return err;
+	snprintf(mounted, sizeof(mounted), "/dev/fd/%d", fd); /* tells libfuse to take the descriptor over */
+	if (fuse_session_mount(m->se, mounted) == 0 && wire_watch(m->se) == 0)
+		return CSV_OK;
+	csv_session_close(m);
+	return csv_fail(why, CSV_INTERNAL, "", "libfuse does not let us see its messages");
 }
 
 /* ---- serve -------------------------------------------------------------------------- */
@@ -258,11 +271,18 @@ enum csv_err csv_session_serve(struct csv_mount *m)
 
 void csv_session_close(struct csv_mount *m)
 {
+	struct pollfd connection;
+	bool mounted;
+
 	if (!m->se)
 		return;
-	fuse_session_unmount(m->se);
-	fuse_session_destroy(m->se);
+	/* POLLERR: the mount is gone, and the directory may have a new one by now. */
+	connection = (struct pollfd){ .fd = fuse_session_fd(m->se) };
+	mounted = connection.fd >= 0 && poll(&connection, 1, 0) == 0;
+	fuse_session_destroy(m->se); /* first, so that the unmount does not wait for an answer from us */
 	m->se = NULL;
+	if (mounted)
+		umount2(m->opts.dir, MNT_DETACH | UMOUNT_NOFOLLOW);
 }
 
 void csv_session_stop(struct csv_mount *m)

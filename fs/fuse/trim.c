@@ -104,7 +104,7 @@ void trim_start(fuse_req_t req, const void *in, size_t in_size, size_t out_size)
 		fuse_reply_err(req, fuse_req_ctx(req)->uid ? EPERM : EINVAL);
 		return;
 	}
-	if (freq_mount(req)->opts.readonly) {
+	if (freq_is_readonly(freq_mount(req))) {
 		fuse_reply_err(req, EROFS);
 		return;
 	}

@@ -60,4 +60,20 @@ static_assert(sizeof(struct csv_ioctl_volume) == 528, "same on both sides");
 #define CSV_IOC_VOLUME _IOWR('C', 0x52, struct csv_ioctl_volume)
 #define CSV_FREEZE_MAX_S 3600u
 
+/*
+ * On any directory of a mounted volume, for root: mount -o remount.  The caller has the options checked, passes `flags`
+ * to mount(2), and then has them applied.
+ */
+struct csv_ioctl_remount {
+	char options[4096];         /* in: as after -o, NUL-terminated */
+	uint32_t apply;             /* in: 0: only check them */
+	/* out: */
+	uint32_t err;               /* enum csv_err; else why and hint tell */
+	uint64_t flags;             /* MS_* */
+	char why[240], hint[160];   /* NUL-terminated */
+};
+static_assert(sizeof(struct csv_ioctl_remount) == 4512, "same on both sides");
+
+#define CSV_IOC_REMOUNT _IOWR('C', 0x53, struct csv_ioctl_remount)
+
 #endif

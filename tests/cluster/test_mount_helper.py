@@ -11,8 +11,10 @@ import subprocess
 import pytest
 
 from commands import volume
+from daemons import kill_program
 from harness.instance import MOUNT_POINT, ROOT
 from harness.wait import wait_until
+from test_remount import wait_back
 
 PREFIX = "/opt/csvfs"  # not in anybody's PATH
 SBIN = os.path.realpath("/sbin")
@@ -123,8 +125,8 @@ def test_what_does_not_mount(local):
                               (["/run/test/missing"], 32, "missing"),
                               (["-o", "nofail", "/run/test/blank"], 32, "blank"),
                               (["-o", "nonsense", IMAGE], 1, "nonsense"),
-                              (["-o", "sync", IMAGE], 1, "does not support"),
-                              (["-s", "-o", "nosymfollow", IMAGE], 1, "does not support")]:
+                              (["-o", "noacl", IMAGE], 1, "does not support"),
+                              (["-s", "-o", "mand", IMAGE], 1, "does not support")]:
         assert said in local.run("mount", "-t", "csvfs", *words, POINT, code=code).stderr
         assert local.mounts() == []
     assert "usage" in local.run("mount.csvfs", IMAGE, code=1).stderr
@@ -133,9 +135,56 @@ def test_what_does_not_mount(local):
 
 def test_sloppy_mount_and_remount(local):
     assert "nonsense" in local.run("mount", "-s", "-t", "csvfs", "-o", "nonsense=1,noexec", IMAGE, POINT).stderr
-    assert "mount it again" in local.run("mount", "-o", "remount,ro", POINT, code=32).stderr
+    local.run("mount", "-o", "remount,ro", POINT)
     [mounted] = local.mounts()
-    assert {"rw", "noexec"} <= mounted
+    assert {"ro", "noexec"} <= mounted
+
+
+@pytest.mark.parametrize("in_fstab", [False, True])
+def test_remount(local, in_fstab):
+    if in_fstab:
+        local.fstab(IMAGE, POINT, "_netdev,nofail,lock=local,nodiscard")
+    local.run("mount", "-t", "csvfs", "-o", "nodiscard", IMAGE, POINT)
+    [first] = local.mounts()
+    with open(local.node.path(f"{POINT}/file"), "w"):
+        assert "open for writing" in local.run("mount", "-o", "remount,ro", POINT, code=32).stderr
+    for options, code, said in [("nosuid,nonsense", 1, "nonsense"), ("nosuid,discard", 32, "mount it again"),
+                                ("nosuid,lock=dlm", 32, "mount it again")]:
+        assert said in local.run("mount", "-o", f"remount,{options}", POINT, code=code).stderr
+    assert local.mounts() == [first]
+    changed = "ro,nosuid,nodev,noexec,noatime,nodiratime,nosymfollow,sync,lazytime"
+    local.run("mount", "-o", f"remount,{changed}", POINT)
+    assert set(changed.split(",")) <= local.mounts()[0]
+    assert "Read-only" in local.run("touch", f"{POINT}/other", code=1).stderr
+    for words in (["vhd", "mark", f"{POINT}/file"], ["volume", "label", POINT, "other"]):
+        assert "read-only" in local.run(f"{PREFIX}/sbin/csvadm", *words, code=None).stderr.lower()
+    local.run("mount", "-o", "remount,rw,suid,dev,exec,atime,diratime,symfollow,async,nolazytime", POINT)
+    assert local.mounts() == [first]
+    local.run("touch", f"{POINT}/other")
+    assert "incarnation" in local.run("umount", "-v", POINT).stdout
+
+
+def test_read_only_mount_without_a_slot_stays_read_only(local):
+    local.run("mount", "-r", "-t", "csvfs", IMAGE, POINT)
+    assert "without ro" in local.run("mount", "-o", "remount,rw", POINT, code=32).stderr
+    local.run("mount", "-o", "remount,ro,noexec", POINT)
+    assert {"ro", "noexec"} <= local.mounts()[0]
+
+
+def test_read_only_in_a_cluster(cluster, admin, place):
+    """The mount that csvlockd makes after a crash has the options of the last remount."""
+    before = volume(admin.node)
+    admin.run("mount", "-o", "remount,ro,nodev", MOUNT_POINT)
+    try:
+        kill_program(admin.node, "csvfs")
+        wait_back(cluster, admin.node, before)
+        assert {"ro", "nodev"} <= admin.mounts(MOUNT_POINT)[0]
+        cluster.node("n2").run(["sh", "-c", f"echo new >{place}/file"])
+        assert admin.run("cat", f"{place}/file").stdout == "new\n"
+        assert "Read-only" in admin.run("rm", f"{place}/file", code=1).stderr
+    finally:
+        admin.run("mount", "-o", "remount,rw,dev", MOUNT_POINT)
+    admin.run("rm", f"{place}/file")
 
 
 def test_umount_of_a_volume_that_is_still_in_use(local):

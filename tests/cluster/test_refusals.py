@@ -117,7 +117,7 @@ def test_wrong_names(cluster, code, words, part):
 def test_mount_options_that_mean_nothing(cluster, outsider):
     """What a mount in a cluster cannot heed is refused, not ignored."""
     refused(outsider, 2, "mount", cluster.lun, MOUNT_POINT, "-o", "lock=cpg,node=elsewhere", parts=("elsewhere", "n3"))
-    refused(outsider, 2, "mount", cluster.lun, MOUNT_POINT, "-o", "lock=cpg,ro", parts=("read-only",))
+    refused(outsider, 2, "mount", cluster.lun, MOUNT_POINT, "-o", "lock=cpg,ro,takeover", parts=("read-only",))
     assert not outsider.mounted(MOUNT_POINT)
 
 

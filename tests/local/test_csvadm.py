@@ -150,11 +150,11 @@ def test_mount_names_a_bad_value(volume, tmp_path, options):
 
 
 def test_mount_refuses_what_means_nothing(volume, image, tmp_path):
-    """A file has no path to lose and no reservations; a cluster's volume is never mounted read-only."""
+    """A file has no path to lose and no reservations."""
     before = volume.read_bytes()
     refused(adm("mount", volume, tmp_path, "-o", "lock=local,path_timeout=5"), 2, "path_timeout")
     refused(adm("mount", volume, tmp_path, "-o", "lock=local,takeover"), 2, "takeover")
-    refused(adm("mount", volume, tmp_path, "-o", "lock=cpg,ro"), 2, "read-only")
+    refused(adm("mount", volume, tmp_path, "-o", "lock=cpg,ro"), 2, "no cluster")
     refused(adm("mount", volume, tmp_path, "-o", "colour=blue"), 2, "colour", "path_timeout")
     assert volume.read_bytes() == before
 

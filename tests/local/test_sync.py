@@ -68,3 +68,20 @@ def test_fsync_covers_attributes(volume, mnt):
     os.fsync(fd)
     crash_and_mount(volume, fd)
     assert ((mnt / "file").stat().st_mode & 0o777, os.getxattr(mnt / "file", "user.note")) == (0o604, b"kept")
+
+
+@pytest.mark.parametrize("option", ["sync", "dirsync"])
+def test_synchronous_mount(volume, option):
+    """Each call is the last one before a crash."""
+    file = volume.mnt / "file"
+    volume.mount(option)
+    file.touch()
+    volume.kill()
+    volume.mount(option)
+    file.rename(volume.mnt / "renamed")
+    volume.kill()
+    volume.mount(option)
+    fd = os.open(volume.mnt / "renamed", os.O_WRONLY | (0 if option == "sync" else os.O_SYNC))
+    os.write(fd, b"content")
+    crash_and_mount(volume, fd)
+    assert (volume.mnt / "renamed").read_bytes() == b"content"

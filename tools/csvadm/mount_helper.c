@@ -16,6 +16,7 @@
 
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/mounts.h"
+#include "tools/csvadm/remount.h"
 
 /* Exit codes of mount(8). */
 #define MOUNT_USAGE 1
@@ -132,8 +133,7 @@ static enum csv_err run_mount(struct csv_call *c, const struct helper *h)
 	enum csv_err err;
 
 	if (has_option(h->options, "remount"))
-		return csv_fail(&c->why, CSV_NOTSUP, "unmount the volume and mount it again with the new options",
-				"csvfs cannot change the options of a mounted volume");
+		return csv_remount(c, dir, h->options, h->given['f']);
 	if (h->given['f'] || mounted_under_another_name(lun, dir))
 		return CSV_OK;
 	if (has_option(h->options, "nofail") && *lun == '/' && access(lun, F_OK) && errno == ENOENT) {
