@@ -102,7 +102,8 @@ def doctor(node, *luns):
     report = json.loads(done.stdout)
     found = [finding for finding in report["findings"] if finding["status"] != "ok"]
     assert all(finding["fix"] for finding in found)
-    assert done.returncode == int(any(finding["status"] == "error" for finding in found)) == int(not report["healthy"])
+    errors = any(finding["status"] == "error" for finding in found)
+    assert (done.returncode, report["healthy"]) == (int(errors), not errors)
     return done.returncode, {finding["check"]: finding for finding in found}
 
 
@@ -116,26 +117,30 @@ def assert_cluster(nodes):
         assert ("2Node" in state) == ("two_node: 1" in text(node, CONF)) == (len(nodes) == 2), state
 
 
+def corosync_of(*nodes):
+    return [(node.named("corosync"), node.run(["ls", "-l", "--full-time", "/etc/corosync"]).stdout) for node in nodes]
+
+
 def test_existing_cluster_is_adopted_unchanged(machines):
     """Runs first, while the test bed's own corosync is up."""
     n1, n2, _ = machines.nodes
-    before = [(node.named("corosync"), node.run(["ls", "-l", "--full-time", "/etc/corosync"]).stdout) for node in (n1, n2)]
-    n1.path(SETTINGS).write_text("# mine\n[Node]\nrealtime = no\n")
+    before = corosync_of(n1, n2)
+    mine = "# mine\n[Node]\nrealtime = no\n"
+    n1.path(SETTINGS).write_text(mine)
     refused(n1, 9, "cluster", "init", "other", parts=(machines.instance.name,))
     assert not n1.path(PSK).exists()
 
     assert adm(n1, "cluster", "init", "--migration-address", n1.address("mig"))["adopted"]
     joined = adm(n2, "cluster", "join", n1.address("clus"))
     assert joined["adopted"] and joined["migration_address"] == n2.address("mig")
-    assert text(n1, SETTINGS) == f"# mine\n[Node]\nrealtime = no\n\n[migration]\naddress = {n1.address('mig')}\ntls = yes\n"
+    assert text(n1, SETTINGS) == f"{mine}\n[migration]\naddress = {n1.address('mig')}\ntls = yes\n"
     assert text(n1, PSK) == text(n2, PSK)
     assert adm(n2, "status")["node"]["cluster"] == machines.instance.name
     refused(n1, 9, "cluster", "remove", "n3", parts=("does not manage",))
 
     adm(n2, "cluster", "leave")
     assert not n2.named("csvlockd") and not n2.path(PSK).exists()
-    assert before == [(node.named("corosync"), node.run(["ls", "-l", "--full-time", "/etc/corosync"]).stdout)
-                      for node in (n1, n2)]
+    assert corosync_of(n1, n2) == before
 
 
 def create(machines):
@@ -188,7 +193,8 @@ def examine(machines):
     """doctor is content, and then finds each fault."""
     n3 = machines.node("n3")
     code, found = doctor(n3)
-    assert code == 0 and set(found) <= {"kvm", "hooks", "mount-helper", "lock-manager", "shared-filesystems", "apparmor"}, found
+    of_the_host = {"kvm", "hooks", "mount-helper", "dlm"}
+    assert code == 0 and all(check in of_the_host or found[check]["area"] == "libvirt" for check in found), found
     n3.path(PSK).chmod(0o644)
     n3.path(SETTINGS).write_text(text(n3, SETTINGS) + "adress = 1\n")
     n3.path("/etc/libvirt/qemu").mkdir(parents=True, exist_ok=True)
@@ -196,8 +202,8 @@ def examine(machines):
     n3.path("/etc/libvirt/qemu/web1.xml").write_text(f"<source file='{POINT}/web1.img'/>")
     code, found = doctor(n3, machines.lun.replace(machines.instance.iqn, "iqn.2026-01.org.example:none"))
     assert code == 1
-    assert [found[check]["status"] for check in ("tls", "login", "lock-manager", "configuration")] == ["error"] * 3 + ["warning"]
-    assert "address" in found["configuration"]["message"]
+    assert [found[check]["status"] for check in ("tls", "login", "lock-manager")] == ["error"] * 3
+    assert found["configuration"]["status"] == "warning" and "address" in found["configuration"]["message"]
     assert "  fix:   run chown root" in n3.run([BIN / "csvadm", "doctor"], check=False).stdout
     assert n3.path(PSK).stat().st_mode & 0o777 == 0o644
 
@@ -207,7 +213,9 @@ def shrink(machines):
     n1, n2, n3 = machines.nodes
     refused(n3, 3, "cluster", "leave", parts=("csvadm volume remove",))
     refused(n1, 3, "cluster", "remove", "n3", parts=("cluster leave",))
-    with open(n3.path(POINT + "/open"), "w"):
+    adm(n3, "vhd", "create", f"{POINT}/disk.vhd", "--size", "4M")
+    with open(n3.path(f"{POINT}/disk.vhd"), "r+b"):
+        refused(n3, 3, "cluster", "leave", parts=("node drain",))
         refused(n3, 3, "volume", "remove", "vol1")
     assert "csvfs" in text(n3, "/etc/fstab")
     adm(n3, "volume", "remove", "vol1")
@@ -220,8 +228,11 @@ def shrink(machines):
     adm(n2, "umount", POINT)
     refused(n2, 3, "cluster", "leave", parts=("/etc/fstab",))
     stop(n2, "csvlockd-watch", "corosync")
-    wait_until("n2 to be offline", lambda: "members" in doctor(n1)[1] and "offline" in doctor(n1)[1]["members"]["message"], 60)
+    wait_until("n2 to be offline", lambda: "offline" in doctor(n1)[1].get("members", {}).get("message", ""), 60)
     refused(n3, 5, "cluster", "join", n1.address("clus"), parts=("corosync does not run",))
+    n2.signal([n2.pid_of("sshd")], signal.SIGTERM)
+    wait_until("sshd to end", lambda: not n2.pid_of("sshd"), 30)
+    refused(n3, 6, "cluster", "join", n1.address("clus"), parts=("ssh root@", "cluster remove n2"))
     assert [node["name"] for node in adm(n1, "cluster", "remove", "n2")["nodes"]] == ["n1"]
     assert_cluster([n1])
     adm(n2, "volume", "remove", POINT)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The edits of corosync.conf and fstab keep everything that is not theirs. */
+/* The edits of corosync.conf and fstab keep everything that is not theirs, and disks get stable names. */
+#include <sched.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,10 +8,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
 #include <cmocka.h>
 
 #include "tools/csvadm/setup/coroconf.h"
 #include "tools/csvadm/setup/fstab.h"
+#include "tools/csvadm/setup/lun.h"
 
 /* Replaces *text by its next version, and parses that. */
 static void change(char **text, struct csv_coroconf *conf, const struct csv_coro_node *added)
@@ -116,6 +122,36 @@ static void test_fstab_round_trip(void **state)
 	free(text);
 }
 
+static void assert_stable_name(const char *lun, const char *expected)
+{
+	char name[PATH_MAX];
+
+	assert_int_equal(csv_lun_stable_name(lun, name, NULL), expected ? CSV_OK : CSV_NOENT);
+	if (expected)
+		assert_string_equal(name, expected);
+}
+
+/* The device nodes are in a /dev of the test's own, and are never opened. */
+static void test_disks_get_stable_names(void **state)
+{
+	assert_int_equal(unshare(CLONE_NEWNS), 0);
+	assert_int_equal(mount("none", "/", "none", MS_REC | MS_PRIVATE, NULL), 0);
+	assert_int_equal(mount("tmpfs", "/dev", "tmpfs", MS_NODEV, NULL), 0);
+	assert_false(mkdir("/dev/disk", 0755) || mkdir("/dev/disk/by-id", 0755) || chdir("/dev/disk/by-id"));
+	assert_false(mknod("/dev/sdb", S_IFBLK, makedev(240, 1)) || mknod("/dev/sdc", S_IFBLK, makedev(240, 2)) ||
+		     mknod("/dev/dm-0", S_IFBLK, makedev(240, 3)));
+	assert_false(symlink("../../sdb", "scsi-SIET_1") || symlink("../../sdb", "wwn-0x61") ||
+		     symlink("../../dm-0", "wwn-0x62") || symlink("../../dm-0", "dm-name-mpatha") ||
+		     symlink("../../dm-0", "dm-uuid-mpath-362"));
+	assert_stable_name("/dev/sdb", "/dev/disk/by-id/wwn-0x61");
+	assert_stable_name("scsi-SIET_1", "/dev/disk/by-id/wwn-0x61");
+	assert_stable_name("/dev/dm-0", "/dev/disk/by-id/dm-uuid-mpath-362");
+	assert_stable_name("/dev/sdc", NULL);
+	assert_stable_name("/dev/sdd", NULL);
+	assert_stable_name("iscsi://host/iqn.x/1?chap=san", "iscsi://host/iqn.x/1?chap=san");
+	assert_false(chdir("/") || umount("/dev"));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -123,6 +159,7 @@ int main(void)
 		cmocka_unit_test(test_administrators_settings_survive),
 		cmocka_unit_test(test_only_the_loopback_example_is_the_sample),
 		cmocka_unit_test(test_fstab_round_trip),
+		cmocka_unit_test(test_disks_get_stable_names),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -2,7 +2,9 @@
 /* csvadm doctor: corosync and csvlockd. */
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
+#include "lib/program.h"
 #include "tools/csvadm/doctor/doctor.h"
 #include "tools/csvadm/setup/services.h"
 
@@ -94,6 +96,22 @@ static void check_lockd(struct csv_doctor *d)
 		csv_finding(d, CSV_FINE, "csvlockd", NULL, "csvlockd runs as node %s", csv_doctor_text(node, "name"));
 }
 
+static void check_dlm(struct csv_doctor *d)
+{
+	char program[PATH_MAX];
+	struct csv_why why;
+
+	if (access("/etc/dlm/dlm.conf", F_OK))
+		return;
+	csv_why_init(&why);
+	csv_find_program("csv-dlm-space", program);
+	if (csv_run_program((const char *[]){ program, "--check", NULL }, "", &why))
+		csv_finding(d, CSV_WARNING, "dlm", "to use lock=dlm, set up the DLM as INSTALL.md describes",
+			    "the kernel's DLM is configured, but csvfs cannot use it: %s", why.text);
+	else
+		csv_finding(d, CSV_FINE, "dlm", NULL, "the kernel's DLM is usable");
+}
+
 void csv_doctor_cluster(struct csv_doctor *d)
 {
 	const struct csv_corosync *live = &d->setup.live;
@@ -115,6 +133,7 @@ void csv_doctor_cluster(struct csv_doctor *d)
 	} else {
 		check_configuration(d);
 		check_members(d);
+		check_dlm(d);
 	}
 	check_lockd(d);
 }

@@ -91,26 +91,40 @@ bool csv_address_towards(const char *host, char address[CSV_CORO_ADDRESS_SIZE])
 	return found;
 }
 
+#define LIST_SIZE 160
+
+/* Counts the usable addresses of a family, lists them in `all`, and leaves the last one in `address`. */
+static unsigned list_addresses(int family, char address[CSV_CORO_ADDRESS_SIZE], char all[LIST_SIZE])
+{
+	char text[CSV_CORO_ADDRESS_SIZE];
+	struct ifaddrs *list;
+	unsigned count = 0;
+
+	if (getifaddrs(&list))
+		return 0;
+	for (const struct ifaddrs *i = list; i; i = i->ifa_next) {
+		if (!(i->ifa_flags & IFF_UP) || !to_text(i->ifa_addr, text) || i->ifa_addr->sa_family != family ||
+		    !usable(text))
+			continue;
+		memcpy(address, text, sizeof(text));
+		if (strlen(all) + strlen(text) + 3 < LIST_SIZE)
+			snprintf(all + strlen(all), LIST_SIZE - strlen(all), "%s%s", count ? ", " : "", text);
+		count++;
+	}
+	freeifaddrs(list);
+	return count;
+}
+
 enum csv_err csv_address_default(const char *name, char address[CSV_CORO_ADDRESS_SIZE], struct csv_why *why)
 {
-	char text[CSV_CORO_ADDRESS_SIZE], all[160] = "";
-	struct ifaddrs *list = NULL;
-	unsigned count = 0;
+	char all[LIST_SIZE] = "";
+	unsigned count;
 
 	if (csv_address_is_local(name, address) && usable(address))
 		return CSV_OK;
-	if (getifaddrs(&list))
-		list = NULL;
-	for (const struct ifaddrs *i = list; i; i = i->ifa_next) {
-		if (!(i->ifa_flags & IFF_UP) || !to_text(i->ifa_addr, text) || !usable(text))
-			continue;
-		memcpy(address, text, sizeof(text));
-		if (strlen(all) + strlen(text) + 3 < sizeof(all))
-			snprintf(all + strlen(all), sizeof(all) - strlen(all), "%s%s", count ? ", " : "", text);
-		count++;
-	}
-	if (list)
-		freeifaddrs(list);
+	count = list_addresses(AF_INET, address, all);
+	if (!count)
+		count = list_addresses(AF_INET6, address, all);
 	if (!count)
 		return csv_fail(why, CSV_USAGE, "configure the network first", "this node has no network address");
 	if (count > 1)

@@ -15,7 +15,7 @@ enum csv_err csv_address_given(const char *option, const char *host, char addres
 			       struct csv_why *why);
 /* The address from which this node sends to `host`. No packet is sent. */
 bool csv_address_towards(const char *host, char address[CSV_CORO_ADDRESS_SIZE]);
-/* The address of the node's name, or else its only address. USAGE: there are several to choose from, or none. */
+/* The address of the node's name, or else its only IPv4 or IPv6 address. USAGE: there are several, or none. */
 enum csv_err csv_address_default(const char *name, char address[CSV_CORO_ADDRESS_SIZE], struct csv_why *why);
 
 #endif

@@ -71,9 +71,10 @@ static enum csv_err choose_migration(struct csv_call *c, const struct wish *w, c
 			"cannot find this node's address for migrations");
 }
 
-static enum csv_err finish(struct csv_call *c, const struct csv_setup *old, const char *cluster, bool quorum)
+static enum csv_err finish(struct csv_call *c, const struct csv_setup *old, const char *cluster, uint64_t version,
+			   bool quorum)
 {
-	enum csv_err err = csv_setup_start(c, old);
+	enum csv_err err = csv_setup_start(c, old, version);
 
 	if (!err)
 		err = csv_services_wait(c, cluster, quorum);
@@ -114,7 +115,7 @@ static enum csv_err adopt(struct csv_call *c, const struct wish *w, struct csv_s
 	}
 	csv_setup_make_keys(&s->keys);
 	err = csv_setup_write_migration(&m, s->keys.tls, &c->why);
-	return err ? err : finish(c, s, live->conf.cluster, false);
+	return err ? err : finish(c, s, live->conf.cluster, 0, false);
 }
 
 /* ---- cluster init ---- */
@@ -141,7 +142,7 @@ static enum csv_err create(struct csv_call *c, struct wish *w, struct csv_setup 
 	if (!err)
 		err = csv_setup_write_cluster(s, text, &s->keys, &c->why);
 	free(text);
-	return err ? err : finish(c, s, w->operand, true);
+	return err ? err : finish(c, s, w->operand, 0, true);
 }
 
 /* New keys are made only while the node is alone: otherwise they would differ from those of the other nodes. */
@@ -168,7 +169,7 @@ static enum csv_err resume(struct csv_call *c, const struct wish *w, struct csv_
 		err = csv_setup_write_migration(&m, s->keys.tls, &c->why);
 	if (!err)
 		err = csv_setup_write_cluster(s, s->text, &s->keys, &c->why);
-	return err ? err : finish(c, s, s->file.cluster, s->file.count == 1);
+	return err ? err : finish(c, s, s->file.cluster, 0, s->file.count == 1);
 }
 
 enum csv_err csv_cmd_cluster_init(struct csv_call *c)
@@ -231,11 +232,11 @@ static enum csv_err join_managed(struct csv_call *c, struct wish *w, struct csv_
 
 	if (!err)
 		err = csv_peers_lock(p, NULL);
-	if (!err && p->local.kind == CSV_SETUP_NONE)
+	self = csv_setup_self(&p->conf);
+	if (!err && (!self || p->local.kind == CSV_SETUP_NONE))
 		err = csv_setup_refuse_mounts(c, "join a cluster", &c->why);
 	if (err)
 		return err;
-	self = csv_setup_self(&p->conf);
 	err = self ? refuse_other_identity(c, w, self) : describe_new_node(c, &w->node, &p->conf);
 	if (!err)
 		err = choose_migration(c, w, &p->local, csv_peer_text(member, "migration_address"),
@@ -255,7 +256,7 @@ static enum csv_err join_managed(struct csv_call *c, struct wish *w, struct csv_
 		err = csv_setup_write_cluster(&p->local, p->text, &keys, &c->why);
 	if (!err)
 		err = csv_peers_reload(p);
-	return err ? err : finish(c, &p->local, p->conf.cluster, true);
+	return err ? err : finish(c, &p->local, p->conf.cluster, p->conf.version, true);
 }
 
 static enum csv_err join(struct csv_call *c, struct wish *w, struct csv_peers *p)

@@ -74,7 +74,7 @@ static void make_directory_of(const char *path)
 	}
 }
 
-static bool has_content(const char *path, const void *data, size_t size)
+bool csv_etc_has_content(const char *path, const void *data, size_t size)
 {
 	size_t old_size = 0;
 	bool same;
@@ -104,7 +104,7 @@ enum csv_err csv_etc_write(const char *path, const void *data, size_t size, mode
 	enum csv_err err = CSV_OK;
 	int fd;
 
-	if (has_content(path, data, size))
+	if (csv_etc_has_content(path, data, size))
 		return mode && chmod(path, mode) ? failed("change the mode of", path, why) : CSV_OK;
 	if (!realpath(path, target))
 		snprintf(target, sizeof(target), "%s", path);

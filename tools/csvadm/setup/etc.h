@@ -11,6 +11,7 @@
 
 /* *text is the content with a NUL appended, or NULL if the file does not exist. The caller frees it. size may be NULL. */
 enum csv_err csv_etc_read(const char *path, char **text, size_t *size, struct csv_why *why);
+bool csv_etc_has_content(const char *path, const void *data, size_t size);
 
 #define CSV_ETC_KEEP_MODE 0
 /*

@@ -109,7 +109,9 @@ enum csv_err csv_setup_write_cluster(const struct csv_setup *old, const char *te
 		key[i] = (uint8_t)strtoul((char[]){ keys->corosync[2 * i], keys->corosync[2 * i + 1], 0 }, NULL, 16);
 	if (old->kind == CSV_SETUP_NONE)
 		err = csv_etc_backup(CSV_COROSYNC_CONF, 0644, why);
-	if (!err && old->kind == CSV_SETUP_NONE)
+	/* An interrupted join may have written the cluster's key already, and no copy of that must stay after a leave.
+	 */
+	if (!err && old->kind == CSV_SETUP_NONE && !csv_etc_has_content(CSV_COROSYNC_KEY, key, size))
 		err = csv_etc_backup(CSV_COROSYNC_KEY, 0400, why);
 	if (!err)
 		err = csv_etc_write(CSV_COROSYNC_KEY, key, size, 0400, why);
@@ -155,16 +157,19 @@ enum csv_err csv_setup_refuse_mounts(struct csv_call *c, const char *action, str
  * csvlockd reads the migration address only when it starts, and an interrupted command may have written it. So an idle
  * csvlockd is always restarted. One that serves volumes is left to the administrator.
  */
-enum csv_err csv_setup_start(struct csv_call *c, const struct csv_setup *old)
+enum csv_err csv_setup_start(struct csv_call *c, const struct csv_setup *old, uint64_t version)
 {
 	bool idle = !csv_setup_refuse_mounts(c, "", NULL);
+	/* A node that was removed and joins again is no member, so the reload has not reached it. */
+	bool outdated = old->kind == CSV_SETUP_NONE || csv_coroconf_is_sample(&old->live.conf) ||
+			(idle && version && old->live.conf.version != version);
 	struct csv_migration_conf now;
 	enum csv_err err = csv_settings_read(&now, &c->why);
 
 	if (!err && !idle && strcmp(now.address, old->migration.address) != 0)
 		csv_warning(c, "restart csvlockd to make it use the migration address %s", now.address);
 	if (!err && old->kind != CSV_SETUP_FOREIGN)
-		err = csv_service_start(c, CSV_COROSYNC, old->live.running && csv_coroconf_is_sample(&old->live.conf));
+		err = csv_service_start(c, CSV_COROSYNC, outdated);
 	return err ? err : csv_service_start(c, CSV_LOCKD, idle);
 }
 

@@ -49,8 +49,11 @@ enum csv_err csv_setup_erase(const struct csv_setup *s, struct csv_why *why);
 
 /* BUSY if a volume of a cluster is mounted. `action` ends the hint: "unmount it before you ACTION". */
 enum csv_err csv_setup_refuse_mounts(struct csv_call *c, const char *action, struct csv_why *why);
-/* Starts corosync if the node is MANAGED, and csvlockd. `old` is the setup before the command changed it. */
-enum csv_err csv_setup_start(struct csv_call *c, const struct csv_setup *old);
+/*
+ * Starts corosync unless the node is FOREIGN, and csvlockd. `old` is the setup before the command changed it. `version` is
+ * the config_version that corosync must run with, or 0 for any.
+ */
+enum csv_err csv_setup_start(struct csv_call *c, const struct csv_setup *old, uint64_t version);
 /* Sets the command's result from the running corosync. */
 enum csv_err csv_setup_report(struct csv_call *c);
 

@@ -72,9 +72,7 @@ static enum csv_err session_lost(struct csv_peer *peer, struct csv_why *why)
 		return csv_fail(why, CSV_UNREACH, "install the same version of csvfs there", "%s %s", peer->host,
 				code == SHELL_NOT_FOUND ? "has no csvadm in root's PATH"
 							: "did not answer csvadm cluster peer");
-	snprintf(hint, sizeof(hint),
-		 "make `ssh root@%.46s` work from here. If that node is gone for good, run csvadm cluster remove",
-		 peer->host);
+	snprintf(hint, sizeof(hint), "make `ssh root@%.46s` work from this node", peer->host);
 	return csv_fail(why, CSV_UNREACH, hint, "cannot reach %s by ssh", peer->host);
 }
 
@@ -213,6 +211,9 @@ static enum csv_err lock_remote(struct csv_peers *p, const struct csv_coro_node 
 			peer = &p->peer[i];
 	if (!peer)
 		err = csv_peers_connect(p, node->address[0], &peer);
+	if (err == CSV_UNREACH)
+		snprintf(why->hint + strlen(why->hint), sizeof(why->hint) - strlen(why->hint),
+			 ", or run csvadm cluster remove %s on a member if it is gone for good", node->name);
 	if (!err)
 		err = request(peer, "lock", NULL, why);
 	if (err)

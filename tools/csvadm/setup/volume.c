@@ -281,6 +281,8 @@ static enum csv_err remove_volume(struct csv_call *c, struct removal *r, const c
 				"%.150s is neither mounted nor a volume in " CSV_FSTAB, r->name);
 	if (r->mounted)
 		err = run_command(c, CSV_WORDS("umount", "--", r->dir));
+	else if (csv_has_systemd()) /* the mount of the last boot may still wait for quorum or for the LUN */
+		csv_run_program((const char *[]){ "systemctl", "stop", "--", r->dir, NULL }, "", NULL);
 	if (err || !listed)
 		return err;
 	text = csv_fstab_replace(fstab, &entry, NULL);
