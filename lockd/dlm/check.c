@@ -29,11 +29,23 @@ static bool has_device(const char *name)
 	return has;
 }
 
+/*
+ * dlm 4.3 added a second parameter to dlmc_dump_config() and kept the library's soname, so the header does not tell
+ * which form is loaded.  Both forms accept a call with two arguments.
+ */
+static int dump_config(char *text)
+{
+	void (*volatile either)(void) = (void (*)(void))dlmc_dump_config;
+	int unused;
+
+	return ((int (*)(char *, int *))either)(text, &unused);
+}
+
 /* Of dlm_controld as it runs, which may not be what its file says today. 0: it does not answer. */
 static bool running_options(char **dump)
 {
 	*dump = calloc(1, DLMC_DUMP_SIZE + 1);
-	return *dump && dlmc_dump_config(*dump) >= 0 && **dump;
+	return *dump && dump_config(*dump) >= 0 && **dump;
 }
 
 static enum csv_dlm_check check_running(char *why, size_t size)

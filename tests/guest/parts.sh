@@ -5,7 +5,7 @@
 #                   out   its build folder
 #                   tree  the initramfs while it is put together
 # Set here: kernel, the unpacked kernel package, and vmlinux beside it; all guests share them.
-# Needs busybox-static, dpkg, apt.
+# Needs busybox-static, kmod, xz, zstd, dpkg, apt.
 
 parts=$root/tests/guest
 kernel=${CSV_GUEST_BUILD:-$root/build/guest}/kernel
@@ -57,7 +57,9 @@ fetch_kernel() {
 	rm -rf "$kernel.new"
 	dpkg-deb -x "$out/debs/${package}_"*.deb "$kernel.new"
 	rm -rf "$kernel.new/usr/share"
-	busybox depmod -b "$kernel.new" "$(ls "$kernel.new/lib/modules")"
+	# Debian 13 has the modules below /usr.
+	[ -e "$kernel.new/lib" ] || ln -s usr/lib "$kernel.new/lib"
+	PATH=$PATH:/usr/sbin depmod -b "$kernel.new" "$(ls "$kernel.new/lib/modules")"
 	rm -rf "$kernel"
 	mv "$kernel.new" "$kernel"
 	rm -rf "$out/debs"
@@ -86,8 +88,10 @@ add_modules() {
 	module_files "$@" >"$out/modules.list"
 	[ -s "$out/modules.list" ] || die "no modules found"
 	while read -r file; do
-		cp "$file" "$tree/modules/"
-		basename "$file"
+		# Debian 13 compresses its modules, and an emulated processor is slow to unpack them.
+		name=$(basename "$file" .xz)
+		xz --decompress --force --stdout "$file" >"$tree/modules/$name" || die "cannot unpack $file"
+		echo "$name"
 	done <"$out/modules.list" >"$tree/etc/modules"
 }
 
