@@ -17,11 +17,11 @@ void csv_bits_set(uint8_t *bits, uint32_t from, uint32_t n)
 void csv_bits_clear(uint8_t *bits, uint32_t from, uint32_t n)
 {
 	for (; n && from % 8; from++, n--)
-		bits[from / 8] &= (uint8_t) ~(1u << from % 8);
+		bits[from / 8] &= (uint8_t)(~(1u << from % 8));
 	memset(bits + from / 8, 0, n / 8);
 	from += n / 8 * 8;
 	for (n %= 8; n; from++, n--)
-		bits[from / 8] &= (uint8_t) ~(1u << from % 8);
+		bits[from / 8] &= (uint8_t)(~(1u << from % 8));
 }
 
 uint32_t csv_bits_next(const uint8_t *bits, uint32_t from, uint32_t end, bool value)

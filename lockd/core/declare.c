@@ -123,7 +123,7 @@ static bool get_lock(struct csv_rbuf *r, struct csv_res *res, enum csv_mode *mod
 	res->type = (enum csv_res_type)csv_get8(r);
 	res->id = csv_get64(r);
 	*mode = (enum csv_mode)csv_get8(r);
-	return !r->bad && res->type > CSV_RES_NONE && res->type<CSV_RES_TYPES && * mode> CSV_NL && *mode <= CSV_EX;
+	return !r->bad && res->type > CSV_RES_NONE && (res->type < CSV_RES_TYPES) && *mode > CSV_NL && *mode <= CSV_EX;
 }
 
 bool csv_apply_declare(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r)

@@ -13,10 +13,12 @@ struct set {
 	size_t n, room;
 };
 
+struct range {
+	uint64_t off, len; /* bytes */
+};
+
 struct crash_digests {
-	struct range {
-		uint64_t off, len; /* bytes */
-	} * range;
+	struct range *range;
 	size_t nranges;
 	struct set content, judged;
 };

@@ -172,7 +172,7 @@ static char *why_of(const struct shared *sh, uint64_t seed)
 uint64_t sim_batch_run(const struct sim_batch *b, uint64_t *tally, char **why)
 {
 	long cpus = sysconf(_SC_NPROCESSORS_ONLN);
-	unsigned workers = cpus < 1 ? 1 : cpus > (long)WORKERS_MAX ? WORKERS_MAX : (unsigned)cpus;
+	unsigned workers = (cpus < 1) ? 1 : cpus > (long)WORKERS_MAX ? WORKERS_MAX : (unsigned)cpus;
 	size_t size = size_of(b, workers);
 	struct shared *sh = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	double begin = seconds();

@@ -6,15 +6,12 @@
 #include "csv/disk.h"
 
 #define ELEMENT(type, name) sizeof(((struct type *)0)->name)
-#define F(type, name, ...)                                                                                             \
-	{                                                                                                              \
-#name, offsetof(struct type, name), ELEMENT(type, name), 1, __VA_ARGS__                                \
-	}
-#define A(type, name, ...)                                                                                             \
-	{                                                                                                              \
-#name, offsetof(struct type, name), ELEMENT(type, name[0]),                                            \
-		    ELEMENT(type, name) / ELEMENT(type, name[0]), __VA_ARGS__                                          \
-	}
+/* clang-format off */
+#define F(type, name, ...) { #name, offsetof(struct type, name), ELEMENT(type, name), 1, __VA_ARGS__ }
+#define A(type, name, ...) \
+	{ #name, offsetof(struct type, name), ELEMENT(type, name[0]), ELEMENT(type, name) / ELEMENT(type, name[0]), \
+	  __VA_ARGS__ }
+/* clang-format on */
 #define SHAPE(what, section, table, type, fields)                                                                      \
 	const struct shape shape_##what = {                                                                            \
 		#what, section, table, sizeof(struct type), sizeof(fields) / sizeof((fields)[0]), fields               \

@@ -110,12 +110,14 @@ static void on_inode(struct visit *v, struct csv_iref ref)
 
 /* ---- all of them ------------------------------------------------------------------------ */
 
+struct listed_name {
+	char name[256];
+	struct csv_iref ref;
+	uint8_t type;
+};
+
 struct names {
-	struct {
-		char name[256];
-		struct csv_iref ref;
-		uint8_t type;
-	} * e;
+	struct listed_name *e;
 	size_t n, room;
 };
 

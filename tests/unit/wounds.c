@@ -273,7 +273,7 @@ static void wrongly_free(struct wound_stage *s, struct csv_bdev *dev)
 	struct csv_disk_ag *ag = (void *)page2;
 	unsigned i = (unsigned)(s->file.ino - first);
 
-	b->bits[i / 8] &= (uint8_t) ~(1u << (i % 8));
+	b->bits[i / 8] &= (uint8_t)(~(1u << (i % 8)));
 	wound_put(dev, block, page);
 	wound_get(dev, first, page2);
 	ag->free[0] = csv_le16_of((uint16_t)(csv_le16_get(ag->free[0]) + 1));
