@@ -79,7 +79,7 @@ module_files() {
 	release=$(ls "$kernel/lib/modules")
 	for name in "$@"; do
 		/usr/bin/python3 "$parts/module-order" "$kernel/lib/modules/$release/modules.dep" "$name"
-	done | awk '!seen[$0]++' | sed "s|^|$kernel/lib/modules/$release/|"
+	done | awk 'NF && !seen[$0]++' | sed "s|^|$kernel/lib/modules/$release/|"
 }
 
 # add_modules NAME...: into the tree, which gets their order in /etc/modules.
