@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvlockd: one per node. Membership, locks, recovery and handoff of all csvfs volumes of the node. */
 #include <getopt.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -173,6 +174,7 @@ int main(int argc, char **argv)
 	struct csv_daemon d = { 0 };
 	struct service service = { &o, &d };
 	struct csv_supervised supervised = { .rest_ms = CSV_WATCHDOG_RESTART_MS, .serve = serve, .arg = &service };
+	char config[PATH_MAX];
 	struct csv_why why;
 	enum csv_err err;
 
@@ -185,6 +187,9 @@ int main(int argc, char **argv)
 	err = csv_conf_load(&d.conf, o.config, &why);
 	if (err)
 		return complain(err, &why);
+	/* [migration] tls is read again for each migration, also by the hook vm-launch. */
+	if (o.config && realpath(o.config, config))
+		setenv("CSV_CONFIG", config, 1);
 	if (!o.foreground && daemon(0, o.log ? 0 : 1)) {
 		err = csv_fail(&why, CSV_IO, "use --foreground", "cannot go into the background");
 		return complain(err, &why);

@@ -10,6 +10,7 @@
 
 #include "lib/scsi/lun.h"
 #include "lib/statedir.h"
+#include "lib/tls.h"
 #include "lockd/vm/facts.h"
 
 /* A line with its newline, so that it fits a record's text. */
@@ -189,6 +190,19 @@ static void add_luns(struct out *o)
 	csv_lun_each("/sys", add_lun, o);
 }
 
+static void add_tls(struct out *o)
+{
+	char fingerprint[CSV_TLS_FINGERPRINT_SIZE];
+	struct csv_tls tls;
+
+	if (csv_tls_load(&tls, NULL)) {
+		add(o, "migration_tls unusable\n");
+	} else if (tls.on) {
+		csv_tls_fingerprint(&tls, fingerprint);
+		add(o, "migration_tls %s\n", fingerprint);
+	}
+}
+
 struct vm_list {
 	struct out *out;
 	unsigned count;
@@ -223,6 +237,7 @@ void csv_facts_gather(struct csv_daemon *d, char *text)
 	add_memory(&o);
 	if (*d->conf.migration_address)
 		add(&o, "migration_address %s\n", d->conf.migration_address);
+	add_tls(&o);
 	add_volumes(&o, d);
 	add_networks(&o);
 	add_luns(&o);

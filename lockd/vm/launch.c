@@ -19,6 +19,7 @@
 
 #include "lib/program.h"
 #include "lib/sha256.h"
+#include "lib/tls.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/daemon/helper.h"
@@ -171,6 +172,14 @@ static void failed(struct launch *l, int status)
 	}
 }
 
+/* A site's own hook may know nothing of TLS. */
+static bool lacks_tls(const char *uri)
+{
+	struct csv_tls tls;
+
+	return (csv_tls_load(&tls, NULL) || tls.on) && strncmp(uri, CSV_TLS_SCHEME, strlen(CSV_TLS_SCHEME)) != 0;
+}
+
 static void ended(void *arg, int status)
 {
 	struct launch *l = arg;
@@ -190,7 +199,10 @@ static void ended(void *arg, int status)
 		csv_incoming_note(l->d, l->id, told ? (pid_t)strtol(text, NULL, 10) : 0);
 		field(l->output, "incoming", l->armed->plan.uri, sizeof(l->armed->plan.uri));
 	}
-	answer(l, CSV_OK, "");
+	if (h && h->plan.launch && lacks_tls(l->armed->plan.uri))
+		answer(l, CSV_INVAL, "the hook vm-launch did not set up TLS, which [migration] tls requires");
+	else
+		answer(l, CSV_OK, "");
 	forget(l);
 }
 

@@ -3,6 +3,8 @@
  * csv-vm-exec NAME COMMAND [ARGUMENT...]: tells csvlockd that this process, and what it starts, is the VM NAME, then
  * becomes COMMAND.  vm-launch starts QEMU with it, so that the VM has its name before its disks are
  * opened. Without csvlockd (lock=local) there is nobody to tell: COMMAND runs all the same.
+ *
+ * csv-vm-exec --tls-dir NAME: if this node migrates with TLS, writes the VM's key and prints its directory.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -10,6 +12,7 @@
 #include <unistd.h>
 
 #include "lib/client.h"
+#include "lib/tls.h"
 #include "lib/version.h"
 
 #define TELL_MS 10000
@@ -31,12 +34,28 @@ static enum csv_err tell(const char *name, struct csv_why *why)
 	return err;
 }
 
+static int print_tls_dir(const char *name)
+{
+	char dir[CSV_VM_PATH_MAX];
+	struct csv_tls tls;
+	struct csv_why why;
+
+	csv_why_init(&why);
+	if (csv_tls_load(&tls, &why) || (tls.on && csv_tls_export(&tls, NULL, name, dir, &why))) {
+		fprintf(stderr, "%s%s%s\n", why.text, *why.hint ? "; " : "", why.hint);
+		return csv_err_exit(why.err);
+	}
+	return tls.on && (puts(dir) < 0 || fflush(stdout));
+}
+
 int main(int argc, char **argv)
 {
 	struct csv_why why;
 	enum csv_err err;
 
 	csv_version_option("csv-vm-exec", argc, argv);
+	if (argc == 3 && !strcmp(argv[1], "--tls-dir"))
+		return print_tls_dir(argv[2]);
 	if (argc < 3 || !*argv[1] || strlen(argv[1]) > CSV_VMNAME_MAX) {
 		fprintf(stderr, "usage: csv-vm-exec NAME COMMAND [ARGUMENT...]\n");
 		return csv_err_exit(CSV_USAGE);

@@ -9,6 +9,7 @@ images      qcow2 backing chains, and what csvfs knows about a disk
 identity    the user that QEMU and swtpm run as
 qemu        QEMU's command line
 channels    sockets, taps and the log, which root opens for QEMU
+tls         the key for an incoming migration
 process     starts swtpm and QEMU
 stale       refuses a disk that a snapshot or a mirror has replaced
 watch       records such replacements while the VM runs

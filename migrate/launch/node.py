@@ -16,6 +16,7 @@ class Node:
     note: str = ""
     drained: Path = Path("/var/lib/csvfs/drained")
     parser: str = "csv-vm-parse"
+    tls_helper: str = "csv-vm-exec"
 
     @classmethod
     def from_environment(cls, env: Mapping[str, str], programs: Path) -> "Node":
@@ -27,7 +28,8 @@ class Node:
                    env.get("CSV_VM_EXEC", str(programs / "csv-vm-exec")),
                    env.get("CSV_INCOMING_FILE", ""),
                    Path(env.get("CSV_STATE_DIR", "/var/lib/csvfs")) / "drained",
-                   str(programs / "csv-vm-parse"))
+                   str(programs / "csv-vm-parse"),
+                   str(programs / "csv-vm-exec"))
 
     def as_vm(self, name: str) -> list[str]:
         """The prefix of a command whose process is to be part of that VM."""

@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from . import channels, identity, images, stale, watch
+from . import channels, identity, images, stale, tls, watch
 from .definition import Definition
 from .errors import BUSY, FAILED, LaunchError
 from .files import Entry, File
@@ -112,6 +112,8 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
             node.run_file(name, kind).unlink(missing_ok=True)
         opened = Channels(hold(channels.bind_socket(node.run_file(name, "qmp"))),
                           hold(channels.bind_socket(node.run_file(name, "serial"))), watch_end)
+        if incoming and (credentials := tls.open_credentials(name, node)) is not None:
+            opened.tls = hold(credentials)
         if definition.serial_log:
             opened.log = hold(channels.open_log(definition.serial_log, definition, node, who.user))
         if definition.tpm:
@@ -177,7 +179,7 @@ def check_opened(pid: int, monitor: Qmp, command: Command) -> None:
                               f" {block['file']!a:.200}; external data files are not supported")
 
 
-def run_or_listen(monitor: Qmp, incoming: str) -> str | None:
+def run_or_listen(monitor: Qmp, incoming: str, encrypted: bool) -> str | None:
     """Lets the guest run, or makes QEMU wait for it; then the URI with the port that it really got."""
     # The storage handoff needs the pause before the switch-over. Both ends are told, since either may be a source.
     monitor.execute("migrate-set-capabilities", capabilities=[
@@ -185,11 +187,14 @@ def run_or_listen(monitor: Qmp, incoming: str) -> str | None:
     if not incoming:
         monitor.execute("cont")
         return None
+    if encrypted:
+        monitor.execute("migrate-set-parameters", tls_creds=tls.CREDENTIALS)
     if incoming == "defer":
         return incoming
     monitor.execute("migrate-incoming", uri=incoming)
     addresses = monitor.execute("query-migrate").get("socket-address", [])
-    return f"{incoming.rsplit(':', 1)[0]}:{addresses[0]['port']}" if addresses else incoming
+    uri = f"{incoming.rsplit(':', 1)[0]}:{addresses[0]['port']}" if addresses else incoming
+    return uri.replace("tcp:", "tls:", 1) if encrypted else uri
 
 
 def start(definition: Definition, node: Node, incoming: str) -> dict[str, object]:
@@ -212,7 +217,7 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
             watch.start(definition, ours, monitor, error_path)
             # Whoever migrates the VM away later has to send its definition along.
             node.run_file(definition.name, "definition").write_bytes(os.fsencode(definition.source.path) + b"\n")
-            listening = run_or_listen(monitor, incoming)
+            listening = run_or_listen(monitor, incoming, command.channels.tls is not None)
     except BaseException:
         process.kill()
         process.wait()

@@ -6,6 +6,7 @@ No file name of a user reaches QEMU's key=value parser. A file is passed as a de
 import json
 from dataclasses import dataclass, field
 
+from . import tls
 from .channels import DISPLAY_SOCKET
 from .definition import Definition, Disk, Nic
 from .files import File
@@ -19,13 +20,14 @@ DIRECT = {"direct": True, "no-flush": False}
 @dataclass
 class Channels:
     """The descriptors that root opens for QEMU. luns: by the disk's index; watch: the watcher's monitor;
-    display: a directory in which QEMU creates its VNC socket."""
+    display: a directory in which QEMU creates its VNC socket; tls: the directory with the key."""
     qmp: int
     serial: int
     watch: int
     log: int | None = None
     tpm: int | None = None
     display: int | None = None
+    tls: int | None = None
     taps: list[int] = field(default_factory=list)
     luns: dict[int, int] = field(default_factory=dict)
 
@@ -52,6 +54,8 @@ class Command:
         self.add_platform(definition)
         if channels.display is not None:
             self.add_display(channels.display)
+        if channels.tls is not None:
+            self.words += tls.arguments(channels.tls)
         # The guest waits until the launcher has checked what QEMU opened.
         self.words += ["-incoming", "defer"] if incoming else ["-S"]
 

@@ -163,6 +163,27 @@ enum csv_err csv_qmp_run(struct csv_qmp *q, const char *command, json_t *args, i
 	return csv_fail(why, err, "", "QEMU did not answer %s: %s", command, csv_qmp_text(err));
 }
 
+enum csv_err csv_qmp_add_fd(struct csv_qmp *q, int fd, int timeout_ms, json_t **result, struct csv_why *why)
+{
+	union {
+		struct cmsghdr header;
+		char bytes[CMSG_SPACE(sizeof(fd))];
+	} control = { .bytes = { 0 } };
+	char blank = ' '; /* QEMU keeps the descriptor for the command that follows */
+	struct iovec data = { &blank, 1 };
+	struct msghdr message = {
+		.msg_iov = &data, .msg_iovlen = 1, .msg_control = &control, .msg_controllen = sizeof(control)
+	};
+
+	control.header.cmsg_len = CMSG_LEN(sizeof(fd));
+	control.header.cmsg_level = SOL_SOCKET;
+	control.header.cmsg_type = SCM_RIGHTS;
+	memcpy(CMSG_DATA(&control.header), &fd, sizeof(fd));
+	if (sendmsg(q->fd, &message, MSG_NOSIGNAL) != 1)
+		return csv_fail(why, CSV_NOTCONN, "", "cannot pass a file to QEMU: %s", strerror(errno));
+	return csv_qmp_run(q, "add-fd", NULL, timeout_ms, result, why);
+}
+
 enum csv_err csv_qmp_event(struct csv_qmp *q, const char *name, int timeout_ms, json_t **event)
 {
 	double deadline = csv_qmp_now() + timeout_ms;

@@ -19,6 +19,8 @@ void csv_qmp_close(struct csv_qmp *q);
  */
 enum csv_err csv_qmp_run(struct csv_qmp *q, const char *command, json_t *args, int timeout_ms, json_t **result,
 			 struct csv_why *why);
+/* Gives QEMU a copy of the descriptor. *result has its "fd" there, and the "fdset-id" for remove-fd. */
+enum csv_err csv_qmp_add_fd(struct csv_qmp *q, int fd, int timeout_ms, json_t **result, struct csv_why *why);
 /*
  * The next event of this name (also one that came during a command), as a whole message; NULL name: of any.  Others that
  * come before it are dropped.  TIMEOUT, NOTCONN.

@@ -169,6 +169,7 @@ static json_t *capability(const char *name)
 static enum csv_err start_copy(struct drive *d)
 {
 	json_t *caps = json_array(), *args = json_object();
+	char uri[CSV_HO_URI_MAX];
 	enum csv_err err;
 
 	json_array_append_new(caps, capability("events"));
@@ -176,11 +177,13 @@ static enum csv_err start_copy(struct drive *d)
 	json_object_set_new(args, "capabilities", caps);
 	err = csv_qmp_run(d->q, "migrate-set-capabilities", args, QMP_MS, NULL, d->why);
 	if (!err)
+		err = csv_drive_set_tls(d, uri);
+	if (!err)
 		err = csv_drive_limit(d);
 	if (err)
 		return err;
 	args = json_object();
-	json_object_set_new(args, "uri", json_string(d->r->handoff.ho.uri));
+	json_object_set_new(args, "uri", json_string(uri));
 	d->migrating = true;
 	return csv_qmp_run(d->q, "migrate", args, QMP_MS, NULL, d->why);
 }
@@ -278,8 +281,10 @@ enum csv_err csv_drive_wait_status(struct drive *d, const char *status, int time
 		json_decref(ev);
 		if (there)
 			return CSV_OK;
-		if (bad)
+		if (bad) {
+			csv_drive_explain_tls_failure(d);
 			return csv_fail(d->why, CSV_IO, "see QEMU's log on both nodes", "QEMU's migration has failed");
+		}
 	}
 	if (err == CSV_INTR)
 		return interrupted(d);

@@ -92,6 +92,15 @@ enum csv_err csv_drive_poll(struct drive *d, const char *status, double deadline
 /* It has begun: INVAL if QEMU would not wait for us before the switch-over. */
 enum csv_err csv_drive_must_pause(struct drive *d);
 
+/* ---- tls.c ---- */
+/*
+ * After the prepare: turns QEMU's TLS on or off as csvfs.conf says, and gives the URI for its command migrate.
+ * INVAL: the destination has the other setting, or the key cannot be used.
+ */
+enum csv_err csv_drive_set_tls(struct drive *d, char uri[CSV_HO_URI_MAX]);
+/* QEMU's migration has failed. Fills d->why if the TLS handshake was the cause. */
+void csv_drive_explain_tls_failure(struct drive *d);
+
 /* ---- blackout.c: --max-blackout ---- */
 /* Before the copy: QEMU is to stop the guest only when what is left takes less than its part of the time. */
 enum csv_err csv_drive_limit(struct drive *d);

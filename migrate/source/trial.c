@@ -149,7 +149,7 @@ enum csv_err csv_migrate_try(struct csv_client *cl, const struct csv_migrate_opt
 	struct csv_migrate_report r = { 0 };
 	struct drive d = { .o = o, .r = &r, .cl = cl, .why = why, .from = csv_qmp_now() };
 	enum csv_err err, ended;
-	char path[4096];
+	char path[4096], uri[CSV_HO_URI_MAX];
 
 	*steps = NULL;
 	err = csv_qmp_open(csv_drive_monitor(&d, path), QMP_MS, &d.q, why);
@@ -161,6 +161,8 @@ enum csv_err csv_migrate_try(struct csv_client *cl, const struct csv_migrate_opt
 		err = csv_drive_check_disks(&d, true);
 	if (!err)
 		err = csv_drive_prepare(&d);
+	if (!err && !d.left)
+		err = csv_drive_set_tls(&d, uri);
 	if (!err)
 		*steps = tell_all(&d);
 	if (d.prepared) {

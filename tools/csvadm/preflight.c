@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "csv/limits.h"
+#include "lib/tls.h"
 
 enum answer { GOOD, BAD, UNKNOWN };
 
@@ -233,6 +234,25 @@ static bool find_address(const json_t *facts, const struct net *ip, struct net *
 	return false;
 }
 
+/* A node that uses TLS reports the fingerprint of its key. */
+static enum answer tls(const struct csv_preflight *p, struct text *t)
+{
+	const char *here = fact(p->here, "migration_tls"), *there = fact(p->there, "migration_tls");
+
+	if (!strcmp(here, "unusable") || !strcmp(there, "unusable"))
+		return say(t, BAD,
+			   "%s cannot use its csvfs.conf or its TLS key: " CSV_TLS_KEY_FILE
+			   " must be the same on all nodes, belong to root and have mode 0600",
+			   strcmp(here, "unusable") != 0 ? p->to : "this node");
+	if (!p->here || !strcmp(here, there))
+		return GOOD;
+	if (*here && *there)
+		return say(t, BAD, "this node and %s have different TLS keys in " CSV_TLS_KEY_FILE, p->to);
+	return say(t, BAD,
+		   "%s requires TLS for migrations, but %s does not use it: compare [migration] tls in csvfs.conf",
+		   *here ? "this node" : p->to, *here ? p->to : "this node");
+}
+
 static enum answer network(const struct csv_preflight *p, struct text *t)
 {
 	struct net ip, found;
@@ -241,6 +261,8 @@ static enum answer network(const struct csv_preflight *p, struct text *t)
 
 	if (!p->there)
 		return say(t, UNKNOWN, "%s does not tell its addresses", p->to);
+	if (tls(p, t) == BAD)
+		return BAD;
 	listens(p, text);
 	if (!*text)
 		return say(t, BAD, "%s has no [migration] address in csvfs.conf, and no --uri was given", p->to);
