@@ -68,7 +68,7 @@ FSD_A     := $(BUILD)/libfsd.a
 TOOLS_A   := $(BUILD)/libtools.a
 
 LIBS_LIB   := -luring -liscsi -lisal
-LIBS_FSD   := -lfuse3
+LIBS_FSD   := -lfuse3 -lsystemd
 LIBS_TOOLS := -lsmartcols -ljansson -lblkid -luuid -lcmap -lquorum -lcfg
 LIBS_DLM   := -ldlm -ldlmcontrol
 LIBS_LOCKD := -lcpg -lcfg -lquorum -lcmap -lqb
@@ -153,7 +153,7 @@ $(BUILD)/bin/csv-handoff: $(call obj,migrate/hook/csv-handoff.c) $(MIGRATE_A) $(
 	$(call link,$^ $(LIBS_LIB) -ljansson -luuid)
 
 $(BUILD)/bin/csv-vm-exec: $(call obj,migrate/hook/csv-vm-exec.c) $(LIB_A)
-	$(call link,$^ $(LIBS_LIB))
+	$(call link,$^ $(LIBS_LIB) -lsystemd)
 
 $(BUILD)/bin/csv-vm-parse: $(call obj,migrate/hook/csv-vm-parse.c) $(LIB_A)
 	$(call link,$^)
@@ -179,29 +179,8 @@ format:
 lint:
 	@tools/dev/lint $(FILES) -- -std=gnu17 $(CPPFLAGS_ALL)
 
-PREFIX ?= /usr/local
-# Where libvirt looks for lock managers, whatever our PREFIX.
-LIBVIRT_LOCKS ?= /usr/lib/$(shell $(CC) -print-multiarch)/libvirt/lock-driver
-# Where mount(8) looks for its helpers, whatever our PREFIX. mkfs(8) and fsck(8) look there too.
-HELPERDIR ?= $(realpath /sbin)
-install: all
-	install -d $(DESTDIR)$(PREFIX)/sbin $(DESTDIR)/etc/csvfs/hooks $(DESTDIR)/etc/csvfs/chap $(DESTDIR)/var/lib/csvfs
-	install -m 755 $(BINS) $(LAUNCHER) $(DESTDIR)$(PREFIX)/sbin
-	install -D -m 644 -t $(DESTDIR)$(PREFIX)/lib/csvfs/launch migrate/launch/*.py
-	install -D -m 644 $(PLUGIN) $(DESTDIR)$(LIBVIRT_LOCKS)/csv.so
-	install -D -m 755 migrate/libvirt/qemu-hook $(DESTDIR)/etc/libvirt/hooks/qemu.d/csvfs
-	sed -i 's|/usr/local/sbin:|$(PREFIX)/sbin:|' $(DESTDIR)/etc/libvirt/hooks/qemu.d/csvfs
-	for name in mkfs mount fsck; do ln -sf csvadm $(DESTDIR)$(PREFIX)/sbin/$$name.csvfs; done
-	install -d $(DESTDIR)$(HELPERDIR)
-	for name in mkfs fsck mount mount.fuse umount.fuse; do \
-		ln -sfr $(DESTDIR)$(PREFIX)/sbin/csvadm $(DESTDIR)$(HELPERDIR)/$$name.csvfs || exit; \
-	done
-	chmod 700 $(DESTDIR)/etc/csvfs/chap
-	tools/setup/install-hooks $(DESTDIR)/etc/csvfs/hooks $(PREFIX)/sbin
-
 help::
 	@echo "make              build everything into build/bin"
-	@echo "make install      DESTDIR= PREFIX=/usr/local"
 	@echo "make format       clang-format all C files"
 	@echo "make lint         clang-tidy, flake8, shellcheck and mypy; FILES=... checks only those"
 	@echo "make clean        remove build/"
@@ -209,7 +188,8 @@ help::
 clean:
 	rm -rf build
 
+include dist/dist.mk
 include tests/tests.mk
 
-.PHONY: all clean setup format install help lint FORCE
+.PHONY: all clean setup format help lint FORCE
 -include $(foreach folder,$(wildcard $(sort $(BUILD) $(if $(SAME),build))),$(shell find $(folder)/obj -name '*.d' 2>/dev/null))

@@ -7,6 +7,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <fuse_lowlevel.h>
 #include <malloc.h>
 #include <pthread.h>
 #include <signal.h>
@@ -19,7 +20,10 @@
 #include "fs/opts.h"
 #include "lib/farewell.h"
 #include "lib/log.h"
+#include "lib/log_journal.h"
 #include "lib/version.h"
+#include "lib/protect.h"
+#include "lib/scope.h"
 
 #define DEFAULT_LOG "/var/log/csvfs.log"
 
@@ -138,6 +142,18 @@ static void *signal_thread(void *arg)
 
 /* ---- life -------------------------------------------------------------------------------- */
 
+/* Only a local volume stays in its mount unit: systemd may stop that one long after all scopes. */
+static void enter_scope(const struct csv_mount *m)
+{
+	struct csv_why why;
+
+	csv_why_init(&why);
+	if (m->kind == &csv_mount_local && csv_scope_in_mount_unit())
+		return;
+	if (csv_scope_enter(CSV_SCOPE_VOLUME, getpid(), m->opts.dir, &why))
+		csv_warn("%s; csvfs may be stopped together with the unit that started it", why.text);
+}
+
 static enum csv_err serve(struct csv_mount *m, struct signals *s, bool background)
 {
 	enum csv_err err;
@@ -145,6 +161,8 @@ static enum csv_err serve(struct csv_mount *m, struct signals *s, bool backgroun
 	csv_info("volume %s mounted on %s, slot %d, incarnation %u, lock=%s", m->sb.name, m->opts.dir, (int)m->slot,
 		 m->incarnation, m->kind->lock(m));
 	csv_mount_remember(m);
+	if (background)
+		enter_scope(m);
 	tell(CSV_OK, m, NULL);
 	if (background)
 		let_go();
@@ -154,6 +172,9 @@ static enum csv_err serve(struct csv_mount *m, struct signals *s, bool backgroun
 	err = csv_session_serve(m);
 	pthread_kill(s->thread, SIGUSR2);
 	pthread_join(s->thread, NULL);
+	/* Stays open until we exit. It shows a new mount of the LUN that we are ending (tools/csvadm/ending.c). */
+	if (err == CSV_OK)
+		(void)fcntl(fuse_session_fd(m->se), F_DUPFD_CLOEXEC, 0);
 	csv_session_close(m);
 	return err;
 }
@@ -195,12 +216,13 @@ static int run(const struct csv_mount_opts *opts, struct signals *s)
 	return csv_err_exit(err == CSV_OK ? closed : err);
 }
 
-/* NULL: standard error. */
-static const char *log_of(const struct csv_mount_opts *opts)
+static void open_log(const struct csv_mount_opts *opts)
 {
 	const char *log = opts->log ? opts->log : getenv("CSV_LOG");
 
-	return log || opts->foreground ? log : DEFAULT_LOG;
+	csv_log_open("csvfs", log, CSV_LOG_INFO);
+	if (!log && !opts->foreground && !csv_log_to_journal())
+		csv_log_open("csvfs", DEFAULT_LOG, CSV_LOG_INFO);
 }
 
 int main(int argc, char **argv)
@@ -223,7 +245,9 @@ int main(int argc, char **argv)
 	}
 	if (!opts.foreground)
 		go_background();
-	csv_log_open("csvfs", log_of(&opts), CSV_LOG_INFO);
+	open_log(&opts);
+	if (!csv_protect_self())
+		csv_debug("not permitted to protect csvfs from the OOM killer and from reclaim");
 	block_signals(&s.set);
 	return run(&opts, &s);
 }

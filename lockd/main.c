@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/protect.h"
 #include "lib/thread.h"
 #include "lib/version.h"
 #include "lockd/daemon/daemon.h"
@@ -194,6 +195,7 @@ int main(int argc, char **argv)
 		err = csv_fail(&why, CSV_IO, "use --foreground", "cannot go into the background");
 		return complain(err, &why);
 	}
+	(void)csv_protect_self(); /* where permitted; the child inherits it */
 	supervised.hang_ms = d.conf.watchdog_ms;
 	if (d.conf.realtime)
 		(void)csv_thread_prompt(); /* or a child that hangs in a loop could keep the only processor from us */

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "lib/program.h"
+#include "lib/protect.h"
 #include "lib/sha256.h"
 #include "lib/tls.h"
 #include "lockd/daemon/daemon.h"
@@ -117,6 +118,7 @@ static _Noreturn void child(int out, const struct csv_ho_plan *p, const char *mo
 	setenv("CSV_INCOMING_FILE", note, 1);
 	name_registrar();
 	snprintf(definition, sizeof(definition), "%s/%s", mount, p->definition);
+	csv_unprotect_self();
 	execl(hook, hook, definition, uri, (char *)NULL);
 	_exit(NO_HOOK);
 }

@@ -5,6 +5,7 @@
  * opened. Without csvlockd (lock=local) there is nobody to tell: COMMAND runs all the same.
  *
  * csv-vm-exec --tls-dir NAME: if this node migrates with TLS, writes the VM's key and prints its directory.
+ * csv-vm-exec --scope NAME: moves its parent, which is vm-launch, into a systemd scope for the VM NAME.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -12,6 +13,7 @@
 #include <unistd.h>
 
 #include "lib/client.h"
+#include "lib/scope.h"
 #include "lib/tls.h"
 #include "lib/version.h"
 
@@ -48,6 +50,19 @@ static int print_tls_dir(const char *name)
 	return tls.on && (puts(dir) < 0 || fflush(stdout));
 }
 
+static int scope_parent(const char *name)
+{
+	struct csv_why why;
+	enum csv_err err;
+
+	csv_why_init(&why);
+	err = csv_scope_enter(CSV_SCOPE_VM, getppid(), name, &why);
+	if (err)
+		fprintf(stderr, "csv-vm-exec: warning: %s; %s may be stopped together with the unit that started it\n",
+			why.text, name);
+	return csv_err_exit(err);
+}
+
 int main(int argc, char **argv)
 {
 	struct csv_why why;
@@ -56,6 +71,8 @@ int main(int argc, char **argv)
 	csv_version_option("csv-vm-exec", argc, argv);
 	if (argc == 3 && !strcmp(argv[1], "--tls-dir"))
 		return print_tls_dir(argv[2]);
+	if (argc == 3 && !strcmp(argv[1], "--scope"))
+		return scope_parent(argv[2]);
 	if (argc < 3 || !*argv[1] || strlen(argv[1]) > CSV_VMNAME_MAX) {
 		fprintf(stderr, "usage: csv-vm-exec NAME COMMAND [ARGUMENT...]\n");
 		return csv_err_exit(CSV_USAGE);

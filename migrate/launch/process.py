@@ -197,10 +197,17 @@ def run_or_listen(monitor: Qmp, incoming: str, encrypted: bool) -> str | None:
     return uri.replace("tcp:", "tls:", 1) if encrypted else uri
 
 
+def enter_scope(name: str, node: Node) -> None:
+    """Under systemd, gives the VM's processes a unit of their own. If that fails, the wrapper prints a warning."""
+    if node.wrapper and os.path.isdir("/run/systemd/system"):
+        subprocess.run([node.wrapper, "--scope", name], stdin=subprocess.DEVNULL, check=False)
+
+
 def start(definition: Definition, node: Node, incoming: str) -> dict[str, object]:
     """Starts the VM and returns the object that vm-launch prints."""
     if node.drained.exists():
         raise LaunchError("this node is drained: no VM is started on it until csvadm node undrain", BUSY)
+    enter_scope(definition.name, node)
     monitor_path, error_path = node.run_file(definition.name, "qmp"), node.run_file(definition.name, "err")
     ours, theirs = socket.socketpair()
     with theirs:

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/claim.h"
+#include "tools/csvadm/ending.h"
 
 #include <stdlib.h>
 #include <unistd.h>
@@ -120,6 +121,7 @@ enum csv_err csv_on_claimed(struct csv_call *c, const char *lun, csv_claimed_fn 
 	enum csv_err err;
 
 	c->what = lun;
+	csv_wait_for_ending_csvfs(lun, c->timeout_ms);
 	err = csv_bdev_open_kept(lun, CSV_BDEV_EXCLUSIVE, CSV_KEEP_TOOL_BYTES, &dev, &c->why);
 	if (err)
 		return err;

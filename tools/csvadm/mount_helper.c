@@ -8,6 +8,7 @@
 #include <sched.h>
 #include <spawn.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
@@ -15,6 +16,7 @@
 #include <unistd.h>
 
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/mount_wait.h"
 #include "tools/csvadm/mounts.h"
 #include "tools/csvadm/remount.h"
 
@@ -125,6 +127,23 @@ static void add_to_utab(char *lun, char *dir)
 		waitpid(pid, NULL, 0);
 }
 
+static bool asked_to_wait(const struct helper *h)
+{
+	return getenv("CSV_MOUNT_WAIT") || !strncmp(h->options, "wait=", 5) || strstr(h->options, ",wait=");
+}
+
+/* mount(8) passes the options of the fstab line too, and csvfs does not know wait=. */
+static enum csv_err run_remount(struct csv_call *c, const struct helper *h)
+{
+	char options[sizeof(h->options)];
+	struct csv_mount_wait unused;
+	enum csv_err err;
+
+	memcpy(options, h->options, sizeof(options));
+	err = csv_mount_wait_init(&unused, options, &c->why);
+	return err ? err : csv_remount(c, h->operand[1], options, h->given['f']);
+}
+
 static enum csv_err run_mount(struct csv_call *c, const struct helper *h)
 {
 	char verb[] = "mount", dash_o[] = "-o", dashes[] = "--", options[sizeof(h->options) + 8];
@@ -133,10 +152,11 @@ static enum csv_err run_mount(struct csv_call *c, const struct helper *h)
 	enum csv_err err;
 
 	if (has_option(h->options, "remount"))
-		return csv_remount(c, dir, h->options, h->given['f']);
+		return run_remount(c, h);
 	if (h->given['f'] || mounted_under_another_name(lun, dir))
 		return CSV_OK;
-	if (has_option(h->options, "nofail") && *lun == '/' && access(lun, F_OK) && errno == ENOENT) {
+	if (has_option(h->options, "nofail") && !asked_to_wait(h) && *lun == '/' && access(lun, F_OK) &&
+	    errno == ENOENT) {
 		csv_warning(c, "%s does not exist, so %s is not mounted (nofail)", lun, dir);
 		return CSV_OK;
 	}
@@ -149,7 +169,7 @@ static enum csv_err run_mount(struct csv_call *c, const struct helper *h)
 	if (!err && !h->given['n'] && !has_option(h->options, "_netdev")) /* mount(8) records _netdev by itself */
 		add_to_utab(lun, dir);
 	/* mount(8) always passes -o, and is silent on success. */
-	if (!err && (h->given['v'] || !h->given['o']))
+	if (!err && c->result && (h->given['v'] || !h->given['o']))
 		csv_out_print(c->result, false);
 	return err;
 }

@@ -15,6 +15,7 @@
 #include "lib/number.h"
 #include "tools/check/online.h"
 #include "tools/csvadm/claim.h"
+#include "tools/csvadm/ending.h"
 #include "tools/csvadm/mounts.h"
 #include "tools/csvadm/progress.h"
 #include "tools/repair/gate.h"
@@ -363,6 +364,7 @@ enum csv_err csv_cmd_check(struct csv_call *c)
 	if (w.online && csv_mount_lun(c->run_dir, c->what, lun, sizeof(lun)))
 		c->what = lun;
 	flags = (w.repair ? 0 : CSV_BDEV_RDONLY) | (w.online ? 0 : CSV_BDEV_EXCLUSIVE);
+	csv_wait_for_ending_csvfs(c->what, c->timeout_ms);
 	err = csv_bdev_open_kept(c->what, flags, CSV_KEEP_TOOL_BYTES, &dev, &c->why);
 	if (err) {
 		if (err == CSV_USAGE)

@@ -7,6 +7,7 @@
 #include "lib/bdev/bdev_keep.h"
 #include "lib/number.h"
 #include "tools/csvadm/claim.h"
+#include "tools/csvadm/ending.h"
 #include "tools/csvadm/foreign.h"
 
 struct wish {
@@ -145,6 +146,7 @@ enum csv_err csv_cmd_format(struct csv_call *c)
 	err = parse(c, &w);
 	if (err)
 		return err;
+	csv_wait_for_ending_csvfs(w.lun, c->timeout_ms);
 	err = csv_bdev_open_kept(w.lun, CSV_BDEV_EXCLUSIVE, CSV_KEEP_TOOL_BYTES, &dev, &c->why);
 	if (err)
 		return err;

@@ -7,6 +7,7 @@
 #include "fs/disk/keys.h"
 #include "fs/disk/super.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/ending.h"
 #include "tools/csvadm/foreign.h"
 #include "tools/csvadm/lun/probe.h"
 
@@ -110,6 +111,7 @@ static enum csv_err probe(struct csv_call *c, const char *lun, bool destructive)
 	sigemptyset(&set);
 	for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++)
 		sigaddset(&set, ends[i]);
+	csv_wait_for_ending_csvfs(lun, c->timeout_ms);
 	err = csv_bdev_open(lun, CSV_BDEV_EXCLUSIVE, &dev, &c->why);
 	if (err != CSV_OK)
 		return err;

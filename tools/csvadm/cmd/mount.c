@@ -13,6 +13,11 @@
 
 #include "lib/program.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/ending.h"
+#include "tools/csvadm/mount_wait.h"
+#include "tools/csvadm/mounts.h"
+
+#define NOTICE_MS 1000 /* a person is told why a mount takes longer than this */
 
 /* Child: csvfs with the pipe's end as CSV_READY_FD. It must not keep csvadm's standard output open. */
 static void become_csvfs(const char *lun, const char *dir, const char *opts, int ready)
@@ -38,19 +43,34 @@ static void become_csvfs(const char *lun, const char *dir, const char *opts, int
 	_exit(127);
 }
 
+static void explain_delay(const struct csv_call *c, int fd)
+{
+	struct pollfd p = { .fd = fd, .events = POLLIN };
+	struct csv_call ask = { .run_dir = c->run_dir, .timeout_ms = NOTICE_MS };
+	struct csv_msg_welcome welcome = { .quorate = true };
+	struct csv_client *cl;
+
+	if (!isatty(STDERR_FILENO) || poll(&p, 1, NOTICE_MS) != 0)
+		return;
+	if (!csv_lockd(&ask, &cl, &welcome))
+		csv_client_close(cl);
+	fputs(welcome.quorate ? "Waiting for the LUN, or for the recovery of a node...\n" : "Waiting for quorum...\n",
+	      stderr);
+}
+
 /* One line from csvfs, or its end. */
-static enum csv_err read_line(struct csv_call *c, int fd, char *line, size_t size)
+static enum csv_err read_line(struct csv_call *c, int fd, int timeout_ms, char *line, size_t size)
 {
 	size_t n = 0;
 
 	while (n < size - 1) {
 		struct pollfd p = { .fd = fd, .events = POLLIN };
 		ssize_t got;
-		int r = poll(&p, 1, c->timeout_ms);
+		int r = poll(&p, 1, timeout_ms);
 
 		if (r == 0)
 			return csv_fail(&c->why, CSV_TIMEOUT, "see csvfs's log; it goes on trying",
-					"csvfs is not ready after %d s", c->timeout_ms / 1000);
+					"csvfs is not ready after %d s", timeout_ms / 1000);
 		got = read(fd, line + n, 1);
 		if (got <= 0 || line[n] == '\n')
 			break;
@@ -121,30 +141,70 @@ static enum csv_err parse(struct csv_call *c, const char **lun, const char **dir
 	return CSV_OK;
 }
 
-enum csv_err csv_cmd_mount(struct csv_call *c)
+static enum csv_err attempt(struct csv_call *c, const struct csv_mount_wait *w, const char *lun, const char *dir,
+			    const char *opts)
 {
-	const char *lun = NULL, *dir = NULL, *opts = NULL;
-	char line[1024], real[PATH_MAX];
+	char line[1024];
+	enum csv_err err;
 	int ready[2];
 	pid_t pid;
-	enum csv_err err = parse(c, &lun, &dir, &opts);
 
-	if (err)
-		return err;
-	if (!realpath(dir, real) || pipe(ready))
+	csv_wait_for_ending_csvfs(lun, c->timeout_ms);
+	if (pipe(ready))
 		return csv_fail(&c->why, csv_err_from_errno(errno), "", "%s: %s", dir, strerror(errno));
 	pid = fork();
 	if (pid == 0) {
 		close(ready[0]);
-		become_csvfs(lun, real, opts, ready[1]);
+		become_csvfs(lun, dir, opts, ready[1]);
 	}
 	close(ready[1]);
-	if (pid < 0)
+	if (pid < 0) {
 		err = csv_fail(&c->why, CSV_NOMEM, "", "fork: %s", strerror(errno));
-	else
-		err = read_line(c, ready[0], line, sizeof(line));
+	} else {
+		if (!*w->told)
+			explain_delay(c, ready[0]);
+		err = read_line(c, ready[0], csv_mount_wait_answer_ms(w, c), line, sizeof(line));
+	}
 	close(ready[0]);
 	if (pid > 0 && err != CSV_TIMEOUT)
 		waitpid(pid, NULL, 0); /* it has gone into the background, or failed */
-	return err ? err : digest(c, line, real);
+	return err ? err : digest(c, line, dir);
+}
+
+static enum csv_err mount_and_retry(struct csv_call *c, const char *lun, const char *dir, char *opts)
+{
+	struct csv_mount_wait w;
+	char mounted[PATH_MAX];
+	enum csv_err err = csv_mount_wait_init(&w, opts, &c->why);
+
+	if (err)
+		return err;
+	while ((err = attempt(c, &w, lun, dir, opts))) {
+		/* If the directory is taken, a retry could only mount the volume when somebody has unmounted it. */
+		if (csv_mount_lun(c->run_dir, dir, mounted, sizeof(mounted)) || !csv_mount_wait_retry(&w, c, err))
+			break;
+	}
+	if (err == CSV_NOQUORUM)
+		snprintf(c->why.hint, sizeof(c->why.hint),
+			 "start csvlockd and corosync on more nodes, or wait for them with -o wait=forever");
+	/* systemd fails a mount unit whose helper fails, even if somebody has mounted the volume meanwhile. */
+	if (err && *w.told && csv_mount_lun(c->run_dir, dir, mounted, sizeof(mounted)) && !strcmp(mounted, lun))
+		return CSV_OK;
+	return err;
+}
+
+enum csv_err csv_cmd_mount(struct csv_call *c)
+{
+	const char *lun = NULL, *dir = NULL, *given = "";
+	char real[PATH_MAX], *opts;
+	enum csv_err err = parse(c, &lun, &dir, &given);
+
+	if (err)
+		return err;
+	opts = realpath(dir, real) ? strdup(given) : NULL;
+	if (!opts)
+		return csv_fail(&c->why, csv_err_from_errno(errno), "", "%s: %s", dir, strerror(errno));
+	err = mount_and_retry(c, lun, real, opts);
+	free(opts);
+	return err;
 }

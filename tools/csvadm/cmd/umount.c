@@ -18,6 +18,7 @@
 #include "lib/farewell.h"
 #include "lib/mountfile.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/ending.h"
 #include "tools/csvadm/mounts.h"
 
 struct place {
@@ -109,34 +110,12 @@ out:
 /* Whether /proc/PID is `csvfs LUN DIR ...` for this directory, in our mount namespace. */
 static bool serves(const char *pid, const char *dir)
 {
-	char path[300], exe[PATH_MAX], args[2 * PATH_MAX], *arg = args;
 	struct stat ours, theirs;
-	ssize_t n;
-	int fd;
+	char path[300];
 
-	snprintf(path, sizeof(path), "/proc/%s/exe", pid);
-	n = readlink(path, exe, sizeof(exe) - 1);
-	if (n <= 0)
-		return false;
-	exe[n] = 0;
 	snprintf(path, sizeof(path), "/proc/%s/ns/mnt", pid);
-	if (strcmp(basename(exe), "csvfs") && strcmp(basename(exe), "csvfs (deleted)")) /* replaced by an upgrade */
-		return false;
-	if (stat("/proc/self/ns/mnt", &ours) || stat(path, &theirs) || ours.st_ino != theirs.st_ino)
-		return false;
-	snprintf(path, sizeof(path), "/proc/%s/cmdline", pid);
-	fd = open(path, O_RDONLY | O_CLOEXEC);
-	n = fd < 0 ? 0 : read(fd, args, sizeof(args) - 1);
-	if (fd >= 0)
-		close(fd);
-	if (n <= 0)
-		return false;
-	args[n] = 0;
-	for (; arg < args + n; arg += strlen(arg) + 1) {
-		if (!strcmp(arg, dir))
-			return true;
-	}
-	return false;
+	return csv_process_is_csvfs(pid) && !stat("/proc/self/ns/mnt", &ours) && !stat(path, &theirs) &&
+	       ours.st_ino == theirs.st_ino && csv_process_has_argument(pid, dir);
 }
 
 /* The csvfs that serves the directory; 0 if none is found. */

@@ -1,0 +1,72 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+# make install, make uninstall and make deb.
+
+PREFIX ?= /usr/local
+# Other programs look for these files in fixed places, whatever our PREFIX is.
+LIBVIRT_LOCKS ?= /usr/lib/$(shell $(CC) -print-multiarch)/libvirt/lock-driver
+HELPERDIR ?= $(realpath /sbin)
+# systemd searches only two prefixes. For any other, it gets links in /etc/systemd.
+SYSTEMD_LINKS := $(if $(filter /usr /usr/local,$(abspath $(PREFIX))),,/etc/systemd)
+
+HELPERS    := mkfs fsck mount mount.fuse umount.fuse
+UNITS      := $(notdir $(wildcard dist/systemd/*))
+SYSTEMD    := $(addprefix system/,$(UNITS)) system-generators/csvfs-generator
+QEMU_HOOK  := $(DESTDIR)/etc/libvirt/hooks/qemu.d/csvfs
+SITE       := $(DESTDIR)/etc/csvfs
+TOP        := $(DESTDIR)$(PREFIX)
+# Only an installation on the running host concerns its systemd.
+RELOAD     := $(if $(DESTDIR),,[ ! -d /run/systemd/system ] || systemctl daemon-reload)
+
+install: all
+	install -d $(TOP)/sbin $(TOP)/lib/systemd/system $(DESTDIR)$(HELPERDIR) $(SITE)/hooks $(DESTDIR)/var/lib/csvfs
+	install -d -m 700 $(SITE)/chap
+	install -m 755 $(BINS) $(LAUNCHER) $(TOP)/sbin
+	install -D -m 644 -t $(TOP)/lib/csvfs/launch migrate/launch/*.py
+	install -m 755 dist/wait-lockspaces dist/wait-mounts $(TOP)/lib/csvfs
+	install -D -m 644 $(PLUGIN) $(DESTDIR)$(LIBVIRT_LOCKS)/csv.so
+	install -D -m 755 migrate/libvirt/qemu-hook $(QEMU_HOOK)
+	sed -i 's|/usr/local/sbin:|$(PREFIX)/sbin:|' $(QEMU_HOOK)
+	for name in mkfs mount fsck; do ln -sf csvadm $(TOP)/sbin/$$name.csvfs; done
+	for name in $(HELPERS); do ln -sfr $(TOP)/sbin/csvadm $(DESTDIR)$(HELPERDIR)/$$name.csvfs || exit; done
+	install -m 644 dist/systemd/* $(TOP)/lib/systemd/system
+	sed -i 's|@PREFIX@|$(PREFIX)|' $(addprefix $(TOP)/lib/systemd/system/,$(UNITS))
+	install -D -m 755 -t $(TOP)/lib/systemd/system-generators dist/csvfs-generator
+ifneq ($(SYSTEMD_LINKS),)
+	install -d $(addprefix $(DESTDIR)$(SYSTEMD_LINKS)/,system system-generators)
+	for name in $(SYSTEMD); do ln -sfr $(TOP)/lib/systemd/$$name $(DESTDIR)$(SYSTEMD_LINKS)/$$name || exit; done
+endif
+	install -D -m 644 -t $(TOP)/share/doc/csvfs docs/*.md
+	install -D -m 644 -t $(TOP)/share/doc/csvfs/internals docs/internals/*.md
+	[ -e $(SITE)/csvfs.conf ] || install -m 644 dist/csvfs.conf $(SITE)
+	tools/setup/install-hooks $(SITE)/hooks $(PREFIX)/sbin
+	$(RELOAD)
+
+may-uninstall:
+	$(if $(DESTDIR),,sh debian/prerm remove)
+
+# Keeps what the site has written or edited in /etc/csvfs, and the state in /var/lib/csvfs.
+uninstall: may-uninstall
+ifeq ($(DESTDIR),)
+	[ ! -d /run/systemd/system ] || systemctl disable csvlockd.service || true
+endif
+	rm -f $(addprefix $(TOP)/sbin/,$(notdir $(BINS) $(LAUNCHER)) mkfs.csvfs mount.csvfs fsck.csvfs)
+	rm -f $(HELPERS:%=$(DESTDIR)$(HELPERDIR)/%.csvfs) $(DESTDIR)$(LIBVIRT_LOCKS)/csv.so $(QEMU_HOOK)
+	rm -f $(addprefix $(TOP)/lib/systemd/,$(SYSTEMD))
+	$(if $(SYSTEMD_LINKS),rm -f $(addprefix $(DESTDIR)$(SYSTEMD_LINKS)/,$(SYSTEMD)))
+	rm -rf $(TOP)/lib/csvfs $(TOP)/share/doc/csvfs
+	! cmp -s dist/csvfs.conf $(SITE)/csvfs.conf || rm $(SITE)/csvfs.conf
+	tools/setup/install-hooks --remove $(SITE)/hooks
+	for dir in $(SITE)/hooks $(SITE)/chap $(SITE) $(DESTDIR)/var/lib/csvfs; do \
+		[ ! -d $$dir ] || rmdir --ignore-fail-on-non-empty $$dir; \
+	done
+	$(RELOAD)
+
+DEB_DIR ?= build/deb
+deb: $(if $(PREBUILT),all)
+	@dist/build-deb $(if $(PREBUILT),--prebuilt) $(DEB_DIR)
+
+help::
+	@echo "make install      DESTDIR= PREFIX=/usr/local; make uninstall takes the same"
+	@echo "make deb          a package for this Debian release, in build/deb; PREBUILT=1 packs build/bin as it is"
+
+.PHONY: install may-uninstall uninstall deb

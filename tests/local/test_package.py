@@ -1,0 +1,106 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""make deb, make install and make uninstall, with the programs that are built already."""
+import os
+import re
+import subprocess
+
+import pytest
+
+from conftest import ROOT
+
+CONFFILES = {"/etc/csvfs/csvfs.conf", "/etc/csvfs/hooks/vm-launch", "/etc/csvfs/hooks/vm-migrate",
+             "/etc/libvirt/hooks/qemu.d/csvfs"}
+
+
+def run(*words, code=0, **options):
+    done = subprocess.run(words, capture_output=True, text=True, timeout=600, check=False, **options)
+    assert done.returncode == code, (words, done.stdout, done.stderr)
+    return done
+
+
+def make(*words):
+    return run("env", "-u", "MAKEFLAGS", "make", "-s", "-o", "all", "-C", ROOT, *words)
+
+
+def files(top):
+    return {str(path.relative_to(top)) for path in top.rglob("*") if path.is_symlink() or not path.is_dir()}
+
+
+def dpkg(top, *words):
+    (top / "var/lib/dpkg").mkdir(parents=True, exist_ok=True)
+    run("dpkg", f"--root={top}", f"--log={top}/dpkg.log", "--force-script-chrootless", "--force-depends",
+        "--force-unsafe-io", *words)
+
+
+@pytest.fixture(scope="module")
+def deb(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("deb")
+    make("deb", "PREBUILT=1", f"DEB_DIR={folder}")
+    [package] = folder.glob("*.deb")
+    return package
+
+
+def test_lintian_finds_no_error(deb):
+    run("lintian", "--allow-root", "--fail-on", "error", deb)
+
+
+def test_package_description(deb):
+    version = re.search(r'CSV_VERSION "(.*)"', (ROOT / "include/csv/version.h").read_text())[1]
+    assert run("dpkg-deb", "-f", deb, "Version").stdout.startswith(f"{version}+deb")
+    series = ".".join(run("pkg-config", "--modversion", "libiscsi").stdout.split(".")[:2])
+    depends = run("dpkg-deb", "-f", deb, "Depends").stdout
+    assert re.search(rf"libiscsi\w+ \(>= {series}", depends) and f"(<< {series}.999)" in depends
+    assert set(run("dpkg-deb", "-I", deb, "conffiles").stdout.split()) == CONFFILES
+
+
+def test_install_upgrade_remove_and_purge(deb, tmp_path):
+    dpkg(tmp_path, "--install", deb)
+    programs = tmp_path / "usr/sbin"
+    for helper in ("mount", "mount.fuse", "umount.fuse", "mkfs", "fsck"):
+        assert (programs / f"{helper}.csvfs").resolve() == programs / "csvadm"
+    assert "usage" in run(programs / "csv-vm-launch", "--help", env={}).stdout
+    assert (tmp_path / "etc/csvfs/chap").stat().st_mode & 0o777 == 0o700
+    assert "ExecStart=/usr/sbin/csvlockd" in (tmp_path / "usr/lib/systemd/system/csvlockd.service").read_text()
+    assert not (tmp_path / "etc/systemd").exists()  # nothing is enabled
+    conf, secret = tmp_path / "etc/csvfs/csvfs.conf", tmp_path / "etc/csvfs/chap/san"
+    conf.write_text("[migration]\naddress = 192.0.2.7\n")
+    secret.write_text("secret")
+    dpkg(tmp_path, "--install", deb)
+    dpkg(tmp_path, "--remove", "csvfs")
+    assert "192.0.2.7" in conf.read_text() and not (programs / "csvadm").exists()
+    # libvirt still runs the hook of a removed package. It must not keep domains from starting.
+    run("unshare", "--mount", "sh", "-c", 'umount -ailn -t fuse.csvfs; exec "$0" web1 prepare begin -',
+        tmp_path / "etc/libvirt/hooks/qemu.d/csvfs", input="<domain/>")
+    dpkg(tmp_path, "--purge", "csvfs")
+    assert files(tmp_path / "etc") == {"csvfs/chap/san"} and files(tmp_path / "usr") == set()
+
+
+def test_removal_is_refused_while_a_volume_is_mounted(deb, mnt):
+    prerm = run("dpkg-deb", "-I", deb, "prerm").stdout
+    script = ["unshare", "--mount", "sh", "-c", f"mount -n -t tmpfs tmpfs /run || exit 9\n{prerm}", "prerm"]
+    assert str(mnt) in run(*script, "remove", code=1).stderr
+    assert run(*script, "upgrade", "1.0").stderr == ""
+
+
+@pytest.mark.parametrize("prefix", ["/usr/local", "/opt/csvfs"])
+def test_make_install_and_uninstall(tmp_path, prefix):
+    make("install", f"DESTDIR={tmp_path}", f"PREFIX={prefix}")
+    outside = {name for name in files(tmp_path) if not f"/{name}".startswith((prefix, "/etc/"))}
+    assert all(name.endswith((".csvfs", "/csv.so")) for name in outside), outside
+    units = tmp_path / ("usr/local/lib" if prefix == "/usr/local" else "etc") / "systemd"
+    assert f"ExecStart={prefix}/sbin/csvlockd" in (units / "system/csvlockd.service").read_text()
+    assert os.access(units / "system-generators/csvfs-generator", os.X_OK)
+    for name in files(tmp_path):
+        assert (tmp_path / name).resolve(strict=True).is_relative_to(tmp_path), name
+    make("uninstall", f"DESTDIR={tmp_path}", f"PREFIX={prefix}")
+    assert files(tmp_path) == set()
+
+
+def test_install_and_uninstall_keep_what_the_site_has_edited(tmp_path):
+    edited = {"etc/csvfs/csvfs.conf", "etc/csvfs/hooks/vm-launch", "etc/csvfs/hooks/vm-migrate"}
+    make("install", f"DESTDIR={tmp_path}")
+    for name in edited:
+        (tmp_path / name).write_text("# site\n")
+    make("install", f"DESTDIR={tmp_path}")
+    make("uninstall", f"DESTDIR={tmp_path}")
+    assert files(tmp_path) == edited and {(tmp_path / name).read_text() for name in edited} == {"# site\n"}

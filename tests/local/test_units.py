@@ -1,0 +1,78 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The units and the generator, as systemd itself loads them for a boot. `systemd --test` starts nothing."""
+import re
+import subprocess
+
+import pytest
+
+from conftest import ROOT
+
+FSTAB = r"""
+iscsi://192.0.2.1/iqn.2026-01.example:vms/1  /csv/vol1     csvfs       _netdev,nofail  0 0
+/dev/disk/by-id/wwn-0x1                      /csv/a\040b-c fuse.csvfs  nofail,_netdev  0 0
+iscsi://192.0.2.1/iqn.2026-01.example:vms/3  /csv/needed   csvfs       _netdev         0 0
+iscsi://192.0.2.1/iqn.2026-01.example:vms/4  /csv/own      csvfs       _netdev,nofail,x-systemd.mount-timeout=7min 0 0
+/srv/vol.img                                 /csv/local    csvfs       defaults        0 0
+"""
+ODD = r"csv-a\x20b\x2dc"
+# The other packages' services, reduced to their order.
+OTHERS = {"corosync": "network-online.target", "dlm": "corosync.service", "open-iscsi": "network-online.target",
+          "libvirtd": "remote-fs.target", "libvirt-guests": "libvirtd.service"}
+
+
+@pytest.fixture(scope="module")
+def units(tmp_path_factory):
+    """For each unit of a boot, the lines of systemd's dump as a set of (key, first word)."""
+    top = tmp_path_factory.mktemp("units")
+    (top / "fstab").write_text(FSTAB)
+    folder = top / "units"
+    folder.mkdir()
+    for unit in (ROOT / "dist/systemd").iterdir():
+        (folder / unit.name).write_text(unit.read_text().replace("@PREFIX@", "/usr"))
+    for name, after in OTHERS.items():
+        (folder / f"{name}.service").write_text(f"[Unit]\nAfter={after}\n[Service]\nExecStart=/bin/true\n")
+    wanted = ["remote-fs.target", *(f"{name}.service" for name in OTHERS),
+              "csvfs-vms.service", "csvfs-mounted@csv-vol1.target", f"csvfs-mounted@{ODD}.target"]  # by the scopes
+    (folder / "boot.target").write_text(f"[Unit]\nWants={' '.join(wanted)}\n")
+    for generator in ("/lib/systemd/system-generators/systemd-fstab-generator", ROOT / "dist/csvfs-generator"):
+        subprocess.run([generator, folder, folder, folder], env={"SYSTEMD_FSTAB": top / "fstab"}, check=True)
+    # systemd refuses --test for root.
+    done = subprocess.run(["setpriv", "--reuid=65534", "--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search",
+                           "/lib/systemd/systemd", "--test", "--system", "--no-pager", "--unit=boot.target"],
+                          env={"SYSTEMD_UNIT_PATH": f"{folder}:/lib/systemd/system", "PATH": "/usr/bin",
+                               "SYSTEMD_LOG_TARGET": "console"}, capture_output=True, text=True, check=True, timeout=120)
+    assert "cycle" not in done.stderr and str(folder) not in done.stderr, done.stderr
+    parts = re.split(r"^\t(?:->|→) Unit (\S+):$", done.stdout.partition("By jobs:")[0], flags=re.M)
+    return {name: set(re.findall(r"^\s+([^:\n]+): (\S+)", text, re.M)) for name, text in zip(parts[1::2], parts[2::2])}
+
+
+def stops_before(units, first):
+    """All units that systemd stops only when `first` has stopped."""
+    found, todo = set(), [first]
+    while todo:
+        later = {name for key, name in units[todo.pop()] if key == "After"} - found
+        found |= later
+        todo += later & units.keys()
+    return found
+
+
+def test_shutdown_order(units):
+    for mount in ("csv-vol1.mount", f"{ODD}.mount"):
+        for vms in ("csvfs-vms.service", "libvirt-guests.service", "libvirtd.service"):
+            assert mount in stops_before(units, vms)
+        assert {"csvlockd.service", "open-iscsi.service", "network-online.target"} <= stops_before(units, mount)
+    assert {"corosync.service", "dlm.service"} <= stops_before(units, "csvlockd.service")
+    assert "open-iscsi.service" in stops_before(units, "corosync.service")
+
+
+def test_mount_waits_without_a_limit(units):
+    for mount, limit in [("csv-vol1", "infinity"), (ODD, "infinity"), ("csv-needed", "15min"), ("csv-own", "7min")]:
+        assert {("Wants", "csvlockd.service"), ("Environment", "CSV_MOUNT_WAIT=forever"),
+                ("TimeoutSec", limit)} <= units[f"{mount}.mount"]
+    assert ("Wants", r"csvfs-iscsi-login@dev-disk-by\x2did-wwn\x2d0x1.service") in units[f"{ODD}.mount"]
+
+
+def test_restart_of_a_daemon_stops_nothing_else(units):
+    for daemon, own in (("csvlockd.service", set()), ("corosync.service", {"corosync-qdevice.service"})):
+        assert {name for key, name in units[daemon] if key in ("RequiredBy", "BoundBy", "ConsistsOf")} <= own
+    assert {("RefuseManualStop", "yes")} <= units["csvfs-vms.service"]
