@@ -9,6 +9,7 @@
 
 #include "csv/limits.h"
 #include "fs/data/io.h"
+#include "fs/stats.h"
 #include "lib/list.h"
 
 struct csv_lease_ref; /* fs/lease */
@@ -41,6 +42,7 @@ struct csv_handle {
 	enum csv_base base;             /* under the table's lock */
 	bool settling;                  /* a request is about to make it idle; under the table's lock */
 	bool closing;                   /* it brings none any more; under the table's lock */
+	struct csv_stats_user stats;
 };
 
 /* The invariant checker (lib/invariant.h). The caller holds the table's lock. */

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "fs/opts.h"
+#include "fs/stats_server.h"
 #include "lib/farewell.h"
 #include "lib/log.h"
 #include "lib/log_journal.h"
@@ -190,6 +191,7 @@ static void say_farewell(const struct csv_mount *m, bool out, enum csv_err err)
 static int run(const struct csv_mount_opts *opts, struct signals *s)
 {
 	static struct csv_mount m;
+	struct csv_stats_server *stats;
 	struct csv_why why;
 	enum csv_err err, closed;
 	bool out;
@@ -208,7 +210,9 @@ static int run(const struct csv_mount_opts *opts, struct signals *s)
 		tell(err, &m, &why);
 		return csv_err_exit(err);
 	}
+	stats = csv_stats_server_start(&m);
 	err = serve(&m, s, !opts->foreground);
+	csv_stats_server_stop(stats);
 	out = csv_fs_state(&m.fs) != CSV_OK;
 	closed = csv_mount_close(&m);
 	say_farewell(&m, out, err == CSV_OK ? closed : err);

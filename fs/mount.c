@@ -250,6 +250,7 @@ static void done(struct csv_mount *m)
 {
 	csv_volops_free(m->volops);
 	m->volops = NULL;
+	csv_stats_destroy(&m->stats);
 	pthread_cond_destroy(&m->refilled);
 	pthread_mutex_destroy(&m->lock);
 }
@@ -317,6 +318,7 @@ enum csv_err csv_mount_open(struct csv_mount *m, const struct csv_mount_opts *op
 	pthread_mutex_init(&m->lock, NULL);
 	pthread_cond_init(&m->refilled, NULL);
 	csv_health_init(m);
+	csv_stats_init(&m->stats);
 	err = csv_volops_new(m, &m->volops);
 	if (err == CSV_OK)
 		err = open_device_for_kind(m, why);

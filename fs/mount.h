@@ -25,6 +25,7 @@
 #include "fs/fs.h"
 #include "fs/lock/engine.h"
 #include "fs/lock/hold.h"
+#include "fs/stats.h"
 #include "lib/workq.h"
 
 struct csv_mount;
@@ -162,6 +163,7 @@ struct csv_mount {
 	_Atomic uint32_t ag_hint;
 
 	struct csv_volops *volops; /* what is done to the volume as a whole */
+	struct csv_stats stats;
 
 	pthread_mutex_t lock; /* covers what follows */
 	struct csv_health health;

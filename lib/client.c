@@ -49,13 +49,26 @@ static enum csv_err socket_address(const char *run_dir, struct sockaddr_un *sa, 
 	return CSV_OK;
 }
 
-static enum csv_err dial(struct csv_client *c, const struct sockaddr_un *sa, struct csv_why *why)
+/* ms 0: no limit. */
+static void limit_sends(int fd, int ms)
+{
+	const struct timeval limit = { .tv_sec = ms / 1000, .tv_usec = ms % 1000 * 1000L };
+
+	setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit));
+}
+
+static enum csv_err dial(struct csv_client *c, const struct sockaddr_un *sa, int timeout_ms, struct csv_why *why)
 {
 	c->fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
 	if (c->fd < 0)
 		return csv_fail(why, csv_err_from_errno(errno), "", "socket: %s", strerror(errno));
-	if (connect(c->fd, (const struct sockaddr *)sa, sizeof(*sa)) == 0)
+	limit_sends(c->fd, timeout_ms); /* connect() waits while the queue of a csvlockd that hangs is full */
+	if (connect(c->fd, (const struct sockaddr *)sa, sizeof(*sa)) == 0) {
+		limit_sends(c->fd, 0);
 		return CSV_OK;
+	}
+	if (errno == EAGAIN || errno == EINTR)
+		return csv_fail(why, CSV_TIMEOUT, "see csvlockd's log", "csvlockd does not accept connections");
 	if (errno == ENOENT || errno == ECONNREFUSED)
 		return csv_fail(why, CSV_NOCLUSTER, "start csvlockd, or mount with -o lock=local",
 				"csvlockd does not run here (%s)", sa->sun_path);
@@ -123,7 +136,7 @@ static enum csv_err negotiate(struct csv_client *c, const struct sockaddr_un *sa
 			      int timeout_ms, struct csv_msg_welcome *welcome, struct csv_why *why)
 {
 	for (unsigned version = CSV_PROTO_VERSION;; version--) {
-		enum csv_err err = dial(c, sa, why);
+		enum csv_err err = dial(c, sa, timeout_ms, why);
 
 		if (!err)
 			err = greet(c, hello, version, timeout_ms, welcome, why);

@@ -77,3 +77,30 @@ bool csv_program_is_incoming(pid_t thread)
 	free(arg);
 	return found;
 }
+
+/* QEMU takes "-name NAME,..." and "-name guest=NAME,...".  A comma in the name is doubled. */
+void csv_program_guest_name(pid_t pid, char name[CSV_VMNAME_MAX + 1])
+{
+	char path[48], *word = NULL;
+	bool follows = false;
+	size_t size = 0;
+	FILE *f;
+
+	snprintf(path, sizeof(path), "/proc/%d/cmdline", (int)pid);
+	f = fopen(path, "re");
+	*name = 0;
+	while (f && getdelim(&word, &size, 0, f) > 0) {
+		if (follows) {
+			const char *at = strncmp(word, "guest=", 6) ? word : word + 6;
+			size_t n = 0;
+
+			while (*at && n < CSV_VMNAME_MAX && (*at != ',' || *++at == ','))
+				name[n++] = *at++;
+			name[n] = 0;
+		}
+		follows = !strcmp(word, "-name") || !strcmp(word, "--name");
+	}
+	free(word);
+	if (f)
+		fclose(f);
+}

@@ -6,6 +6,8 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
+#include "csv/limits.h"
+
 /* A program of ours beside the running one if it is there (build folder, /usr/sbin), else its bare name, for execvp(3). */
 void csv_find_program(const char *name, char path[PATH_MAX]);
 /*
@@ -20,5 +22,7 @@ bool csv_program_is_qemu(pid_t thread);
  * if that cannot be found out.
  */
 bool csv_program_is_incoming(pid_t thread);
+/* The guest's name from the option -name of a QEMU; empty if there is none. */
+void csv_program_guest_name(pid_t pid, char name[CSV_VMNAME_MAX + 1]);
 
 #endif

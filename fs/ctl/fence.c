@@ -164,6 +164,14 @@ static enum csv_log_level level_of(struct csv_told *t, uint32_t incarnation, enu
 	return !news ? CSV_LOG_DEBUG : err ? CSV_LOG_ERROR : CSV_LOG_WARN;
 }
 
+static void count_step(struct csv_mount *m, struct csv_histogram *step, uint32_t err, double ms)
+{
+	if (err)
+		csv_counter_add(&m->stats.recovery_errors, 1);
+	else
+		csv_histogram_add_ms(step, ms);
+}
+
 void csv_fence_order(struct csv_link *l, const struct csv_msg *order)
 {
 	struct csv_msg msg = { .type = CSV_MSG_FENCE_DONE };
@@ -180,6 +188,7 @@ void csv_fence_order(struct csv_link *l, const struct csv_msg *order)
 		msg.fence.aborted ? "aborted" : "LUN reset", msg.fence.verify_ms);
 	pthread_mutex_lock(&l->lock);
 	l->fence_ms = msg.fence.mark_ms + msg.fence.preempt_ms + msg.fence.verify_ms;
+	count_step(l->m, &l->m->stats.fence, msg.err, l->fence_ms);
 	pthread_mutex_unlock(&l->lock);
 	csv_link_send(l, &msg);
 	if (msg.err == CSV_FENCED)
@@ -277,6 +286,7 @@ void csv_replay_order(struct csv_link *l, const struct csv_msg *order)
 	if (!msg.err)
 		l->recovered |= 1ull << v->slot;
 	l->replay_ms = msg.replay.replay_ms;
+	count_step(m, &m->stats.replay, msg.err, l->replay_ms);
 	l->recovery_slot = v->slot;
 	l->recovery_incarnation = v->incarnation;
 	m->env->wall(m->env, &l->recovery_sec, &nsec);

@@ -21,7 +21,10 @@ static void copy_read(struct csv_data_req *req, enum csv_err err)
 		freq_end(r, err);
 		return;
 	}
+	r->timer.bytes = len;
+	csv_io_end(&r->timer, false);
 	r->handle = to;
+	freq_count(r, CSV_STATS_WRITE);
 	r->ref = to->ref;
 	r->data = (struct csv_data_req){
 		.file = to->file,
@@ -49,6 +52,7 @@ void op_copy_file_range(fuse_req_t req, fuse_ino_t node_in, off_t off_in, struct
 		return;
 	len = len < PIECE ? len : PIECE;
 	r->handle = from;
+	freq_count(r, CSV_STATS_READ);
 	r->ref = from->ref;
 	r->reply = reply_write;
 	r->u.io.copy_to = to;

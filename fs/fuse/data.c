@@ -107,6 +107,7 @@ void op_read(fuse_req_t req, fuse_ino_t node, size_t size, off_t off, struct fus
 	r = new_on_handle(req, read_body, fi->fh);
 	if (!r)
 		return;
+	freq_count(r, CSV_STATS_READ);
 	r->reply = reply_read;
 	if (alloc_mem(r, size) != CSV_OK) {
 		freq_end(r, CSV_NOMEM);
@@ -215,6 +216,7 @@ void op_write(fuse_req_t req, fuse_ino_t node, const char *buf, size_t size, off
 	r = new_on_handle(req, write_body, fi->fh);
 	if (!r)
 		return;
+	freq_count(r, CSV_STATS_WRITE);
 	r->reply = reply_write;
 	if (take_payload(r, buf, size) != CSV_OK) {
 		freq_end(r, CSV_NOMEM);
@@ -259,6 +261,7 @@ void op_fsync(fuse_req_t req, fuse_ino_t node, int datasync, struct fuse_file_in
 
 	if (!r)
 		return;
+	freq_count(r, CSV_STATS_FLUSH);
 	r->u.io.datasync = datasync;
 	r->slow = !datasync; /* may journal times */
 	freq_start(r);

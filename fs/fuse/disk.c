@@ -190,6 +190,7 @@ enum csv_err disk_lease_late(struct csv_freq *r)
 	TRY(freq_lease(r));
 	csv_vm_of(r->m->vms, r->pid, s.vm);
 	csv_handle_with(r->m->handles, r->handle, give_share, &s);
+	csv_stats_open(&r->m->stats, &r->handle->stats, s.vm, r->handle->pid, r->ref.ino);
 	csv_mount_handle_tell(r->m, r->handle);
 	return CSV_OK;
 }

@@ -24,6 +24,7 @@ static void handle_drop(struct csv_mount *m, struct csv_handle *h)
 {
 	csv_mount_handle_gone(m, h);
 	csv_handle_del(m->handles, h);
+	csv_stats_close(&m->stats, &h->stats);
 	csv_hold_unpin(m->locks, csv_res(CSV_RES_OPEN, h->ref.ino));
 	if (h->uses)
 		csv_hold_unpin(m->locks, csv_res_use(h->ref.ino));
@@ -45,8 +46,10 @@ static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool us
 	h->writable = (h->flags & O_ACCMODE) != O_RDONLY;
 	h->image = r->attr.flags & CSV_INODE_IMAGE;
 	h->pid = csv_process_of(r->pid);
-	if (h->image)
+	if (h->image) {
 		csv_vm_of(r->m->vms, r->pid, h->vm);
+		csv_stats_open(&r->m->stats, &h->stats, h->vm, h->pid, ref.ino);
+	}
 	h->base = r->u.open.base;
 	h->lease = r->lease;
 	r->lease = NULL;

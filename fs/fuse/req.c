@@ -89,6 +89,7 @@ static void lease_drop(struct csv_freq *r)
 
 static void answer(struct csv_freq *r, enum csv_err err)
 {
+	csv_io_end(&r->timer, err != CSV_OK);
 	if (err == CSV_OK && r->reply)
 		r->reply(r);
 	else if (r->req)
@@ -121,6 +122,7 @@ static void finish(struct csv_freq *r, enum csv_err err)
 		idle_change_ended(r->m, r->io);
 	if (r->succeeded)
 		err = CSV_OK;
+	r->timer.bytes = r->data.result; /* the sync below resets it */
 	if (err != CSV_OK || !must_be_durable(r)) {
 		answer(r, err);
 		return;

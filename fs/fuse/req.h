@@ -66,6 +66,7 @@ struct csv_freq {
 	struct csv_file *file;                 /* held (csv_file_get) until the request is freed */
 	struct csv_data_req data;
 	struct csv_data_gate gate;
+	struct csv_io_timer timer;
 	void *mem;                             /* free()d with the request */
 	size_t mem_len;
 	union {
@@ -147,6 +148,11 @@ struct csv_freq *freq_new_own(struct csv_mount *m, freq_body body);
 /* Copies of the names; answers and frees r, and returns false, if there is no memory or a name is too long. */
 bool freq_names(struct csv_freq *r, const char *name, const char *name2);
 void freq_start(struct csv_freq *r);
+/* Counts the request for r->handle in the statistics, from now until it is answered. */
+static inline void freq_count(struct csv_freq *r, enum csv_stats_op op)
+{
+	csv_io_begin(&r->timer, &r->m->stats, &r->handle->stats, op);
+}
 /* Ends a request that went on as FREQ_LATER; err as from a body. */
 void freq_end(struct csv_freq *r, enum csv_err err);
 /* Runs the body again from its start, with no lock held, in a worker. */

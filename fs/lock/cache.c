@@ -294,6 +294,7 @@ static void up_granted(void *arg, struct csv_res res, enum csv_mode mode)
 		l->mode = mode;
 		l->fresh = true;
 		l->granted_ns = csv_locks_now_ns(c);
+		csv_histogram_add(&c->st.wait, l->granted_ns - l->asked_ns);
 		csv_lock_mark(l);
 	}
 	csv_locks_unlock(c);

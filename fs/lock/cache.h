@@ -6,6 +6,7 @@
 #include "fs/fs.h"
 #include "fs/lock/engine.h"
 #include "fs/lock/hold.h"
+#include "lib/histogram.h"
 #include "lib/workq.h"
 
 /* How long a just granted lock stays here although others want it, ms. */
@@ -86,6 +87,8 @@ struct csv_locks_stats {
 	uint64_t basts, demotions;
 	uint64_t cached; /* locks in memory */
 	uint64_t parked; /* operations */
+	uint64_t waiters; /* those of them that wait for a lock */
+	struct csv_histogram wait; /* from a request to its grant */
 };
 void csv_locks_stats(struct csv_locks *locks, struct csv_locks_stats *st);
 /* Locks kept at most; beyond, those that nobody has used for longest go down. 0: default. */

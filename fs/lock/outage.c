@@ -133,9 +133,11 @@ static void count_parked(struct csv_locks *c, struct csv_locks_stats *st)
 {
 	struct csv_list *pos;
 
-	st->parked = 0;
-	csv_list_for_each(pos, &c->parked)
+	st->parked = st->waiters = 0;
+	csv_list_for_each(pos, &c->parked) {
 		st->parked++;
+		st->waiters += !csv_list_entry(pos, struct csv_op, all)->awaits;
+	}
 }
 
 void csv_locks_stats(struct csv_locks *c, struct csv_locks_stats *st)

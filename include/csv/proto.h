@@ -83,6 +83,7 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(68, NODE_FENCE, "A -> L: node.nodeid: its slots go out; DONE when none is left unfenced or unreplayed") \
 	X(69, NODE_FACTS, "A -> L: node.nodeid: what would a VM find there?") \
 	X(70, FACT, "L -> A: text: a line \"key value\" of it") \
+	X(79, COUNTERS, "A -> L / L -> A, with `last`: raw is a struct csv_stats_node (lib/stats.h)") \
 	/* handoff: a bundle is told by one HO_FILE a file, then the record that counts them */ \
 	X(80, HO_REQUEST, "A -> L: ho.verb (prepare, commit, ...); answered by HO_ITEM when it is decided") \
 	X(81, HO_FILE, "A -> L, L -> F, F -> L, L -> A: ho_file.* of the record that follows (L -> A: that went before)") \

@@ -15,6 +15,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/peer.h"
+#include "lib/stats.h"
 #include "lockd/daemon/daemon.h"
 
 enum csv_err csv_access_group(struct csv_daemon_conf *conf, const char *name, struct csv_why *why)
@@ -39,22 +41,16 @@ enum csv_err csv_access_socket(const struct csv_daemon_conf *conf, const char *p
 	return chmod(path, conf->has_group ? 0660 : 0600) ? csv_err_from_errno(errno) : CSV_OK;
 }
 
-/* Is it one of the further groups of the process at the other end? */
-static bool among_groups(int s, gid_t gid)
+void csv_access_stats(const struct csv_daemon_conf *conf)
 {
-	socklen_t len = 0;
-	bool found = false;
-	gid_t *list;
+	struct sockaddr_un folder;
+	enum csv_err err = csv_stats_make_folder(conf->run_dir, &folder);
 
-	if (!getsockopt(s, SOL_SOCKET, SO_PEERGROUPS, NULL, &len) || errno != ERANGE)
-		return false; /* none, or the kernel does not tell */
-	list = malloc(len);
-	CSV_ASSERT(list);
-	if (!getsockopt(s, SOL_SOCKET, SO_PEERGROUPS, list, &len))
-		for (size_t i = 0; i < len / sizeof(*list); i++)
-			found |= list[i] == gid;
-	free(list);
-	return found;
+	if (!err && (chown(folder.sun_path, (uid_t)-1, conf->has_group ? conf->gid : getegid()) ||
+		     chmod(folder.sun_path, conf->has_group ? 0750 : 0700)))
+		err = csv_err_from_errno(errno);
+	if (err)
+		csv_warn("cannot set the permissions of %s/stats: %s", conf->run_dir, csv_err_text(err));
 }
 
 enum csv_access csv_access_of(const struct csv_daemon_conf *conf, int s, struct ucred *cred)
@@ -65,7 +61,7 @@ enum csv_access csv_access_of(const struct csv_daemon_conf *conf, int s, struct 
 		return CSV_ACCESS_NONE;
 	if (cred->uid == 0 || cred->uid == geteuid())
 		return CSV_ACCESS_ALL;
-	if (conf->has_group && (cred->gid == conf->gid || among_groups(s, conf->gid)))
+	if (conf->has_group && csv_peer_in_group(s, cred, conf->gid))
 		return CSV_ACCESS_LOOK;
 	return CSV_ACCESS_NONE;
 }
@@ -85,6 +81,7 @@ bool csv_access_may(enum csv_access access, enum csv_role role, uint32_t type)
 	case CSV_MSG_BRL_LIST:
 	case CSV_MSG_HANDLE_LIST:
 	case CSV_MSG_HO_LIST:
+	case CSV_MSG_COUNTERS:
 		return true;
 	default:
 		return false;

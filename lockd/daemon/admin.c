@@ -7,6 +7,7 @@
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/facts.h"
 #include "lockd/vm/handoff.h"
+#include "lockd/vm/timing.h"
 
 struct ask {
 	struct csv_peer *peer;
@@ -261,6 +262,9 @@ void csv_admin_request(struct csv_peer *p, const struct csv_msg *msg)
 		break;
 	case CSV_MSG_HANDLE_LIST:
 		csv_listing_begin(p, msg, NULL);
+		break;
+	case CSV_MSG_COUNTERS:
+		csv_timing_answer(p, msg->seq);
 		break;
 	case CSV_MSG_VM_SET:
 		if (!msg->vm.pid || !memchr(msg->vm.name, 0, sizeof(msg->vm.name))) {

@@ -132,6 +132,8 @@ enum csv_access {
 enum csv_err csv_access_group(struct csv_daemon_conf *conf, const char *name, struct csv_why *why);
 /* Owner and mode of the socket. */
 enum csv_err csv_access_socket(const struct csv_daemon_conf *conf, const char *path);
+/* Gives the group the same access to the statistics of the mounts (lib/stats.h). A failure is logged. */
+void csv_access_stats(const struct csv_daemon_conf *conf);
 /* What the process at the other end of a connection may do; its credentials in *cred. */
 enum csv_access csv_access_of(const struct csv_daemon_conf *conf, int s, struct ucred *cred);
 /* A record (enum csv_msg_type) of a client in that role; HELLO: may it have the role? */

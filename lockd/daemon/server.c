@@ -318,6 +318,7 @@ enum csv_err csv_server_open(struct csv_daemon *d, struct csv_why *why)
 	if (served(&sa))
 		return csv_fail(why, CSV_BUSY, "one csvlockd serves a node", "csvlockd runs already (%s)", sa.sun_path);
 	unlink(sa.sun_path);
+	csv_access_stats(&d->conf);
 	d->listen_fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (d->listen_fd < 0 || bind(d->listen_fd, (struct sockaddr *)&sa, sizeof(sa)) ||
 	    csv_access_socket(&d->conf, sa.sun_path) || listen(d->listen_fd, 64))

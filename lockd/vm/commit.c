@@ -21,6 +21,7 @@
 #include "lib/vmfile.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
+#include "lockd/vm/timing.h"
 
 /* After a csvfs has re-attached: time for it to list its handles, and for the destination to repeat its report. */
 #define SETTLE_NS (3 * CSV_WATCHDOG_BEAT_MS * CSV_NS_PER_MS)
@@ -174,7 +175,7 @@ static void request_commit(struct csv_daemon *d, const struct csv_handoff *h, st
 	if (csv_files_plugged(d, &h->plan, m->why) || lacks_files(h, t, false, m->why))
 		m->req = CSV_HO_REQ_ABORT;
 	if (t->sent != CSV_HO_REQ_COMMIT)
-		csv_handoff_time(m->id);
+		csv_timing_begin(m->id);
 	if (!m->until_ns)
 		m->until_ns = t->until_ns;
 	if (!m->until_ns && csv_ho_is_fetched(&h->plan))

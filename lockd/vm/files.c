@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/openpath.h"
 #include "lockd/daemon/daemon.h"
 #include "lib/hello.h"
 #include "lib/program.h"
@@ -106,7 +107,7 @@ static bool scan(struct scan *s)
 
 static void name_of(const struct csv_msg_handle *h, const char *mount, char path[CSV_HO_PATH_MAX])
 {
-	csv_registry_path(h, mount, path, CSV_HO_PATH_MAX);
+	csv_open_path(h->pid, h->ino, mount, path, CSV_HO_PATH_MAX);
 	if (!*path)
 		snprintf(path, CSV_HO_PATH_MAX, "inode %llu", (unsigned long long)h->ino);
 }
@@ -174,7 +175,7 @@ static void find_wanted(struct scan *s, const struct csv_msg_handle *h, const st
 	if (s->found || h->pid != s->pid || s->asked)
 		return;
 	s->asked = true;
-	csv_registry_path(&other, mount, path, sizeof(path));
+	csv_open_path(other.pid, other.ino, mount, path, sizeof(path));
 	s->found = *path;
 }
 

@@ -12,6 +12,7 @@
 
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
+#include "lockd/vm/timing.h"
 
 struct pending {
 	struct csv_list link;
@@ -42,28 +43,6 @@ static double now_ms(void)
 
 	clock_gettime(CLOCK_MONOTONIC, &ts);
 	return (double)ts.tv_sec * 1000 + (double)ts.tv_nsec / 1e6;
-}
-
-/* The last commit that was asked for here: when, when the source's answer was ordered, and how long it took in all; ms.
- */
-static struct {
-	uint8_t id[CSV_HO_ID];
-	double from, committed, took;
-} last_commit;
-
-/*
- * The guest was silent at the source, then the move was on its way to the destination, then it was silent there.  The
- * middle part is seen from one node only as the way there and back: from COMMITTED to ACTIVATED as they are ordered,
- * less the work between them, which the destination has measured, is one message; so is the way of COMMITTED.
- */
-static double blackout(const struct csv_handoff *h)
-{
-	const struct csv_ho_times *t = &h->times;
-	double way = last_commit.from + last_commit.took - last_commit.committed - t->activate;
-
-	if (t->silence <= 0 || t->first <= 0 || last_commit.took <= 0 || last_commit.committed <= 0)
-		return 0;
-	return t->silence + (way > 0 ? way : 0) + t->first;
 }
 
 /* ---- telling ---- */
@@ -110,10 +89,7 @@ static void send_item(struct csv_peer *p, uint64_t seq, const struct csv_handoff
 	ho->drain_ms = h->times.drain;
 	ho->journal_ms = h->times.journal;
 	ho->home_ms = h->times.home;
-	if (!memcmp(last_commit.id, h->plan.id, CSV_HO_ID) && last_commit.took > 0) {
-		ho->messages_ms = last_commit.took - h->times.drain - h->times.journal - h->times.home;
-		ho->blackout_ms = blackout(h);
-	}
+	csv_timing_fill(h, ho);
 	csv_peer_send(p, &msg);
 }
 
@@ -217,26 +193,6 @@ static void look(struct csv_daemon *d, struct pending *q)
 	forget(q);
 }
 
-void csv_handoff_time(const uint8_t id[CSV_HO_ID])
-{
-	memcpy(last_commit.id, id, CSV_HO_ID);
-	last_commit.from = now_ms();
-	last_commit.committed = last_commit.took = 0;
-}
-
-static void note_committed(struct csv_daemon *d)
-{
-	const struct csv_handoff *h;
-
-	if (!last_commit.from || last_commit.took > 0)
-		return;
-	h = csv_ho_find(csv_machine_handoffs(d->machine), last_commit.id);
-	if (h && h->state == CSV_HO_ACTIVATING && last_commit.committed <= 0)
-		last_commit.committed = now_ms();
-	if (h && h->outcome)
-		last_commit.took = now_ms() - last_commit.from;
-}
-
 void csv_handoff_poll(struct csv_daemon *d)
 {
 	struct csv_list *pos, *tmp;
@@ -244,7 +200,7 @@ void csv_handoff_poll(struct csv_daemon *d)
 
 	if (!d->machine)
 		return;
-	note_committed(d);
+	csv_timing_poll(d);
 	csv_list_for_each_safe(pos, tmp, &pendings)
 		look(d, csv_list_entry(pos, struct pending, link));
 	while ((armed = csv_machine_handoff_armed(d->machine))) {
@@ -265,6 +221,7 @@ void csv_handoff_beat(struct csv_daemon *d)
 {
 	csv_commit_poll(d, CSV_COMMIT_BEAT);
 	csv_handoff_poll(d);
+	csv_timing_beat(d);
 }
 
 static void submit(struct csv_peer *p, const struct csv_msg *msg, struct csv_ho_msg *m)

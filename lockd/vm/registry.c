@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/openpath.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
 
@@ -164,7 +165,7 @@ static void find_path(struct csv_daemon *d, struct handle *h)
 
 	if (!fs)
 		return;
-	csv_registry_path(&h->h, fs->hello.mount, path, sizeof(path));
+	csv_open_path(h->h.pid, h->h.ino, fs->hello.mount, path, sizeof(path));
 	if (*path)
 		memcpy(h->h.path, path, sizeof(path));
 }

@@ -14,6 +14,7 @@ from daemons import kill_program
 from harness import csvfs
 from harness.instance import BIN, ROOT
 from harness.wait import wait_until
+from metrics import Metrics
 from vm import bootsector, disk, qmp
 
 FAILED, UNREACHABLE, KEPT = 1, 6, 10
@@ -84,9 +85,15 @@ def test_migrates(cluster, web1):
     wait_until("the guest to write", lambda: len(records(n1)) > 100, 30)
     handles = csvadm(n1, "handle", "list", "--vm", "web1")["handles"]
     assert [h["state"] for h in handles if h["mode"] == "rw"] == ["leased"]
+    earlier = Metrics(n1.run([BIN / "csvadm", "metrics"]).stdout, lint=False)
     done = csvadm(n1, "migrate", "web1", "--to", "n2", "--uri", f"tcp:{n2.address('mig')}")
     assert done["outcome"] == "moved"
     assert [s["name"] for s in done["steps"]] == STEPS
+    later = Metrics(n1.run([BIN / "csvadm", "metrics"]).stdout)
+    gained = [later(f"csvfs_migration_blackout_seconds_{x}") - earlier(f"csvfs_migration_blackout_seconds_{x}")
+              for x in ("count", "sum")]
+    assert gained == pytest.approx([1, done["blackout_ms"] / 1000], abs=0.001)
+    assert any(size > 0 for _, size in earlier.select("csvfs_disk_io_bytes_total", vm="web1", op="write"))
     assert done["storage_step_ms"] > 0 and done["bytes"] > 0
     # Durations of two nodes added up, against wall clocks, which here are one and the same.
     traced = traced_ms(n1, n2)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Old and new nodes in one cluster, and old and new daemons on one node."""
 import errno
+import json
 
 import pytest
 
@@ -8,7 +9,8 @@ import records
 from agents import Agent, Recorder, errno_of
 from harness.instance import MOUNT_POINT, VOLUME
 from harness.wait import wait_until
-from versions import BOTH_WAYS
+from metrics import Metrics
+from versions import BOTH_WAYS, NEW
 
 IMAGE, FILE = f"{MOUNT_POINT}/disk.img", f"{MOUNT_POINT}/file"
 CREATE = "O_RDWR|O_CREAT"
@@ -102,3 +104,24 @@ def test_csvfs_reattaches_to_the_other_csvlockd(start_cluster, first, second):
         assert other.lost("files", f"{MOUNT_POINT}/files", files.acked()) == []
     assert [node.volume()["recovery"] for node in cluster.nodes] == [None, None]
     cluster.check_volume()
+
+
+@both_ways
+def test_top_and_metrics_report_what_the_daemons_know(start_cluster, first, second):
+    """This version's csvadm, with a csvfs of `first` and a csvlockd of `second`."""
+    cluster = start_cluster(first, first)
+    node, csvadm = cluster.nodes[0], NEW.bin / "csvadm"
+    with Agent(node, vm="web1") as vm:
+        vm.open("image", IMAGE, CREATE)
+        vm.pwrite("image", "leased", 0)
+        node.install(second)
+        node.restart_lockd()
+        metrics = Metrics(node.run([csvadm, "metrics"]).stdout, mountpoint=MOUNT_POINT)
+        report = json.loads(node.run([csvadm, "top", "--json"]).stdout)
+    assert metrics.state() == "online" and 0 < metrics("csvfs_volume_free_bytes") < metrics("csvfs_volume_size_bytes")
+    assert metrics("csvfs_volume_statistics_available") == (first == NEW)
+    assert metrics("csvfs_disk_io_bytes_total", op="write", vm="web1") == (6 if first == NEW else None)
+    assert metrics("csvfs_migration_blackout_seconds_count") == (0 if second == NEW else None)
+    disk, = report["disks"]
+    assert (disk["path"], disk["write_iops"]) == ("disk.img", 0 if first == NEW else None)
+    assert report["volumes"][0]["write_iops"] == 0

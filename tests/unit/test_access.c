@@ -143,7 +143,7 @@ static void test_root_alone(void **state)
 
 static void test_members_look(void **state)
 {
-	static const uint32_t looks[] = { CSV_MSG_STATUS, CSV_MSG_HANDLE_LIST };
+	static const uint32_t looks[] = { CSV_MSG_STATUS, CSV_MSG_HANDLE_LIST, CSV_MSG_COUNTERS };
 	static const uint32_t others[] = { CSV_MSG_NODE_FENCE, CSV_MSG_SHUTDOWN, CSV_MSG_VM_SET, CSV_MSG_HO_REQUEST,
 					   CSV_MSG_HO_FILE,    CSV_MSG_LOCK,	 CSV_MSG_DETACH, 999 };
 	const struct who *members[] = { &member, &further };

@@ -30,6 +30,33 @@ const struct csv_command csv_commands[] = {
 			   "csvadm status --json",
 		.run = csv_cmd_status,
 	},
+	{
+		.name = "top",
+		.summary = "Show IOPS, throughput and latency for each VM and disk",
+		.details = "The columns are reads, writes and flushes per second, MiB read and written per second, "
+			   "their mean latency in milliseconds, and pending requests. They cover this node only.\n"
+			   "On a terminal, the report refreshes until you press q. In a pipe or with --json, it is "
+			   "printed once unless you give --interval or --count. Each JSON report is one line.",
+		.options = CSV_OPTIONS(
+			{ "interval", 'i', "SECONDS", "Report after this time, from 0.1 to 3600 (default 1).",
+			  CSV_OPTION_SHORT },
+			{ "count", 'n', "N", "Stop after this many reports.", CSV_OPTION_SHORT }),
+		.example = "csvadm top\n"
+			   "csvadm top --json --interval 5 --count 12",
+		.run = csv_cmd_top,
+	},
+	{
+		.name = "metrics",
+		.summary = "Print this node's metrics for Prometheus",
+		.details = "The metrics cover volume states, space, I/O, lock waits, recoveries and migrations. If "
+			   "csvlockd or a volume is down, the command reports that in the metrics and succeeds.",
+		.options = CSV_OPTIONS(
+			{ "output", 'o', "FILE", "Replace this file atomically, for node_exporter's textfile collector. "
+			  "Everybody may read the file.", CSV_OPTION_SHORT }),
+		.example = "csvadm metrics\n"
+			   "csvadm metrics --output /var/lib/prometheus/node-exporter/csvfs.prom",
+		.run = csv_cmd_metrics,
+	},
 
 	/* ---- cluster and nodes ---- */
 	{

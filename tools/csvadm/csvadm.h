@@ -37,6 +37,8 @@ enum csv_err csv_cmd_umount(struct csv_call *c);
 /* The same for umount(8), with flags of umount2(2). It waits for csvfs only if this was the volume's last mount. */
 enum csv_err csv_umount(struct csv_call *c, const char *dir, int flags);
 enum csv_err csv_cmd_status(struct csv_call *c);
+enum csv_err csv_cmd_top(struct csv_call *c);
+enum csv_err csv_cmd_metrics(struct csv_call *c);
 enum csv_err csv_cmd_volume_list(struct csv_call *c);
 enum csv_err csv_cmd_volume_info(struct csv_call *c);
 enum csv_err csv_cmd_volume_label(struct csv_call *c);

@@ -73,31 +73,6 @@ static bool uses_device(pid_t pid, dev_t device)
 	return found;
 }
 
-/* QEMU takes "-name NAME,..." and "-name guest=NAME,...".  A comma in the name is doubled. */
-static void read_guest_name(pid_t pid, char name[CSV_VMNAME_MAX + 1])
-{
-	FILE *f = open_proc(pid, "cmdline");
-	bool follows = false;
-	char *word = NULL;
-	size_t size = 0;
-
-	*name = 0;
-	while (f && getdelim(&word, &size, 0, f) > 0) {
-		if (follows) {
-			const char *at = strncmp(word, "guest=", 6) ? word : word + 6;
-			size_t n = 0;
-
-			while (*at && n < CSV_VMNAME_MAX && (*at != ',' || *++at == ','))
-				name[n++] = *at++;
-			name[n] = 0;
-		}
-		follows = !strcmp(word, "-name") || !strcmp(word, "--name");
-	}
-	free(word);
-	if (f)
-		fclose(f);
-}
-
 static void search_volume(void *arg, const struct csv_mountfile *mount)
 {
 	const struct search *s = arg;
@@ -116,7 +91,7 @@ static void search_volume(void *arg, const struct csv_mountfile *mount)
 		if (!csv_number(e->d_name, 1, INT_MAX, &pid) || !csv_program_is_qemu((pid_t)pid) ||
 		    !uses_device((pid_t)pid, makedev(st.stx_dev_major, st.stx_dev_minor)))
 			continue;
-		read_guest_name((pid_t)pid, name);
+		csv_program_guest_name((pid_t)pid, name);
 		s->fn(s->arg, (pid_t)pid, name);
 	}
 	if (proc)

@@ -4,14 +4,14 @@
  * Nothing here touches the mount itself (L5): fdinfo has the inode number, and the link of a descriptor is the kernel's
  * memory.
  */
+#include "lib/openpath.h"
+
 #include <dirent.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-
-#include "lockd/daemon/daemon.h"
-#include "lockd/vm/handoff.h"
 
 static bool has_inode(const char *dir, const char *fd, uint64_t ino)
 {
@@ -45,20 +45,19 @@ static bool path_of(uint32_t pid, const char *fd, const char *mount, char *path,
 	return snprintf(path, size, "%s", target + len + 1) < (int)size;
 }
 
-void csv_registry_path(const struct csv_msg_handle *h, const char *mount, char *path, size_t size)
+void csv_open_path(uint32_t pid, uint64_t ino, const char *mount, char *path, size_t size)
 {
 	struct dirent *e;
 	char dir[64];
 	DIR *d;
 
 	path[0] = 0;
-	snprintf(dir, sizeof(dir), "/proc/%u/fdinfo", h->pid);
+	snprintf(dir, sizeof(dir), "/proc/%u/fdinfo", pid);
 	d = opendir(dir);
 	if (!d)
 		return;
 	while ((e = readdir(d))) {
-		if (e->d_name[0] != '.' && has_inode(dir, e->d_name, h->ino) &&
-		    path_of(h->pid, e->d_name, mount, path, size))
+		if (e->d_name[0] != '.' && has_inode(dir, e->d_name, ino) && path_of(pid, e->d_name, mount, path, size))
 			break;
 		path[0] = 0;
 	}

@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* csvadm metrics: one sample in Prometheus's text format, on standard output or in a file. */
+#include <errno.h>
+#include <limits.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/replace.h"
+#include "tools/csvadm/watch/prometheus.h"
+
+/* node_exporter runs as another user. */
+static void print_readable(FILE *out, const void *sample)
+{
+	fchmod(fileno(out), 0644);
+	csv_prometheus_print(out, sample);
+}
+
+static enum csv_err write_file(struct csv_call *c, const char *path, const struct csv_sample *sample)
+{
+	char fresh[PATH_MAX];
+	enum csv_err err;
+	struct stat st;
+
+	if (!lstat(path, &st) && !S_ISREG(st.st_mode))
+		return csv_fail(&c->why, CSV_INVAL, "name a file, such as DIR/csvfs.prom", "%s is not a regular file",
+				path);
+	/* The textfile collector reads only names that end in .prom. */
+	err = snprintf(fresh, sizeof(fresh), "%s.%d.tmp", path, (int)getpid()) < (int)sizeof(fresh)
+		  ? csv_replace_file(path, fresh, print_readable, sample)
+		  : CSV_NAMETOOLONG;
+	if (err)
+		return csv_fail(&c->why, err, "check that its directory exists, is writable and has free space",
+				"cannot write %s: %s", path, csv_err_text(err));
+	return CSV_OK;
+}
+
+enum csv_err csv_cmd_metrics(struct csv_call *c)
+{
+	struct csv_sample sample;
+	const char *path = NULL;
+	enum csv_err err;
+
+	while (csv_next_option(c) >= 0)
+		path = optarg;
+	if (c->json)
+		return csv_usage(c, "metrics have no JSON form; csvadm top and csvadm status have one");
+	if (path && !*path)
+		return csv_usage(c, "--output needs the name of a file");
+	err = csv_sample_take(c, &sample);
+	if (!err && path && strcmp(path, "-") != 0) {
+		err = write_file(c, path, &sample);
+	} else if (!err) {
+		csv_prometheus_print(stdout, &sample);
+		if (fflush(stdout) || ferror(stdout))
+			err = csv_fail(&c->why, CSV_IO, "", "cannot write the metrics: %s", strerror(errno));
+	}
+	csv_sample_free(&sample);
+	return err;
+}
