@@ -174,8 +174,12 @@ def create(machines):
 
 
 def grow(machines):
-    """Two nodes join at the same time. The join of n3 fails halfway, and is repeated."""
+    """n2 makes a cluster of its own by mistake. Then two nodes join at once, and n3 fails halfway and tries again."""
     n1, n2, n3 = machines.nodes
+    adm(n2, "cluster", "init", "hv", "--address", n2.address("clus"))
+    refused(n2, 9, "volume", "add", machines.lun, POINT, parts=("mounted by n1", "cluster join"))
+    adm(n2, "cluster", "leave")
+
     n3.path(AUTHKEY + ".csvfs-new").mkdir()
     codes = machines.at_once([n2, n3], lambda node: node.run(
         [BIN / "csvadm", "cluster", "join", n1.address("clus")], check=False, timeout=120).returncode)

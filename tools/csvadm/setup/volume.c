@@ -57,7 +57,51 @@ struct addition {
 	char elsewhere[PATH_MAX]; /* another directory on which the volume is mounted */
 };
 
-/* A mount would wait for these conditions, and systemd would not pass its message on. */
+static bool has_string(const json_t *object, const char *key, const char *value)
+{
+	const char *text = json_string_value(json_object_get(object, key));
+
+	return text && !strcmp(text, value);
+}
+
+static bool is_listed(const json_t *nodes, const char *name)
+{
+	for (size_t i = 0; i < json_array_size(nodes); i++)
+		if (has_string(json_array_get(nodes, i), "name", name))
+			return true;
+	return false;
+}
+
+/*
+ * Running cluster init instead of cluster join makes a second cluster of the same name. Its first mount would take the
+ * nodes of the first cluster for dead, and fence them.
+ */
+static enum csv_err refuse_strangers(struct csv_call *c, const struct addition *a)
+{
+	struct csv_call info, list;
+	const json_t *slots, *nodes;
+	enum csv_err err = CSV_OK;
+
+	csv_run(c, &info, CSV_WORDS("volume", "info", "--", a->entry.source));
+	csv_run(c, &list, CSV_WORDS("node", "list"));
+	slots = json_object_get(info.result, "slots");
+	nodes = json_object_get(list.result, "nodes");
+	for (size_t i = 0; !err && nodes && i < json_array_size(slots); i++) {
+		const json_t *slot = json_array_get(slots, i);
+		const char *node = json_string_value(json_object_get(slot, "node"));
+
+		if (node && has_string(slot, "state", "live") && !is_listed(nodes, node))
+			err = csv_fail(
+			    &c->why, CSV_OTHERCLUSTER,
+			    "run csvadm cluster leave, and then cluster join to that node. If it is off for good, "
+			    "use csvadm mount first",
+			    "volume %s is mounted by %s, which is not a node of this cluster", a->sb.name, node);
+	}
+	json_decref(info.result);
+	json_decref(list.result);
+	return err;
+}
+
 static enum csv_err check_cluster(struct csv_call *c, const struct addition *a)
 {
 	struct csv_msg_welcome w;
@@ -83,7 +127,7 @@ static enum csv_err check_cluster(struct csv_call *c, const struct addition *a)
 	if (!w.quorate)
 		return csv_fail(&c->why, CSV_NOQUORUM, "start the other nodes, and run the command again",
 				"this node has no quorum");
-	return CSV_OK;
+	return refuse_strangers(c, a);
 }
 
 static enum csv_err make_directory(struct csv_call *c, const char *dir, char real[PATH_MAX])
@@ -164,19 +208,11 @@ static enum csv_err check_fstab(struct csv_call *c, struct addition *a)
 	return err;
 }
 
-/* Under systemd the mount unit starts csvfs, as at boot. Otherwise csvfs would end with the login session. */
+/* Starting the mount unit instead would hide the errors: it retries for as long as the mount fails. */
 static enum csv_err mount_now(struct csv_call *c, const struct csv_fstab_entry *entry)
 {
-	char lun[PATH_MAX], hint[160];
-	enum csv_err err;
-
-	if (!csv_has_systemd())
-		return run_command(c, CSV_WORDS("mount", "-o", entry->options, "--", entry->source, entry->dir));
-	snprintf(hint, sizeof(hint), "see journalctl -u %.120s", entry->dir);
-	err = csv_run_program((const char *[]){ "systemctl", "start", "--", entry->dir, NULL }, hint, &c->why);
-	if (!err && !csv_mount_lun(c->run_dir, entry->dir, lun, sizeof(lun)))
-		return csv_fail(&c->why, CSV_IO, hint, "systemd did not mount the volume");
-	return err;
+	return run_command(c,
+			   CSV_WORDS("mount", "-o", entry->options, "-o", "wait=10", "--", entry->source, entry->dir));
 }
 
 static enum csv_err add(struct csv_call *c, struct addition *a, const char *lun, const char *dir)
