@@ -208,7 +208,7 @@ def examine(machines):
     assert code == 1
     assert [found[check]["status"] for check in ("tls", "login", "lock-manager")] == ["error"] * 3
     assert found["configuration"]["status"] == "warning" and "address" in found["configuration"]["message"]
-    assert "  fix:   run chown root" in n3.run([BIN / "csvadm", "doctor"], check=False).stdout
+    assert f"  fix:   {found['tls']['fix']}\n" in n3.run([BIN / "csvadm", "doctor"], check=False).stdout
     assert n3.path(PSK).stat().st_mode & 0o777 == 0o644
 
 

@@ -3,13 +3,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/bdev/bdev.h"
 #include "lib/config.h"
 #include "lib/program.h"
-#include "lib/sha256.h"
 #include "lib/statedir.h"
 #include "tools/csvadm/doctor/doctor.h"
 #include "tools/csvadm/setup/address.h"
@@ -50,24 +48,17 @@ static void on_config_warning(void *d, const char *text)
 /* The fingerprint lets an administrator compare the nodes' keys without showing them. */
 static void check_tls_key(struct csv_doctor *d)
 {
-	const char *key = d->setup.keys.tls;
-	struct csv_sha256 hash;
-	uint8_t sum[32];
-	struct stat st;
+	char fingerprint[CSV_TLS_FINGERPRINT_SIZE];
+	struct csv_why why;
+	struct csv_tls tls;
 
-	if (stat(CSV_TLS_KEY, &st) || !strstr(key, "csvfs:")) {
-		csv_finding(d, CSV_ERROR, "tls", "run csvadm cluster join with another node's address to fetch the key",
-			    "migrations use TLS, but " CSV_TLS_KEY " is missing or holds no key");
-	} else if (st.st_uid || st.st_mode & 077) {
-		csv_finding(d, CSV_ERROR, "tls", "run chown root " CSV_TLS_KEY " and chmod 600 " CSV_TLS_KEY,
-			    "others than root can access " CSV_TLS_KEY);
-	} else {
-		csv_sha256_init(&hash);
-		csv_sha256_add(&hash, key, strlen(key));
-		csv_sha256_end(&hash, sum);
-		csv_finding(d, CSV_FINE, "tls", NULL, "migrations use TLS, with the key fingerprint %02x%02x%02x%02x",
-			    sum[0], sum[1], sum[2], sum[3]);
+	csv_why_init(&why);
+	if (csv_tls_load(&tls, &why)) {
+		csv_finding(d, CSV_ERROR, "tls", why.hint, "%s", why.text);
+		return;
 	}
+	csv_tls_fingerprint(&tls, fingerprint);
+	csv_finding(d, CSV_FINE, "tls", NULL, "migrations use TLS, with the key fingerprint %s", fingerprint);
 }
 
 static void check_migration(struct csv_doctor *d)

@@ -14,6 +14,7 @@
 #define HOOK "/etc/libvirt/hooks/qemu.d/csvfs"
 #define AA_HELPER "/etc/apparmor.d/local/usr.lib.libvirt.virt-aa-helper"
 #define AA_DAEMON "/etc/apparmor.d/local/usr.sbin.libvirtd"
+#define AA_MODULAR "/etc/apparmor.d/local/usr.sbin.virtqemud"
 #define RESTART ", and restart libvirtd or virtqemud"
 
 /* The text after the = of the last line that sets `key`, to the end of the file. Empty if no line does. */
@@ -167,7 +168,8 @@ static void check_apparmor(struct csv_doctor *d)
 	csv_find_program("csv-vm-launch", launcher);
 	snprintf(fix, sizeof(fix), "add the line `%s PUx,` to " AA_DAEMON ", and run systemctl reload apparmor",
 		 launcher);
-	if (strncmp(launcher, "/usr/sbin/", strlen("/usr/sbin/")) != 0 && !file_contains(AA_DAEMON, launcher))
+	if (strncmp(launcher, "/usr/sbin/", strlen("/usr/sbin/")) != 0 && !file_contains(AA_DAEMON, launcher) &&
+	    !file_contains(AA_MODULAR, launcher))
 		csv_finding(d, CSV_WARNING, "apparmor", fix, "AppArmor keeps libvirtd from running %s", launcher);
 }
 

@@ -160,7 +160,7 @@ static enum csv_err resume(struct csv_call *c, const struct wish *w, struct csv_
 				"this node has none of the addresses in " CSV_COROSYNC_CONF);
 	if (s->file.count > 1 && (!*s->keys.tls || !*s->keys.corosync))
 		return csv_fail(&c->why, CSV_NOENT, "run csvadm cluster join with another node's address to fetch it",
-				"%s is missing", *s->keys.tls ? CSV_COROSYNC_KEY : CSV_TLS_KEY);
+				"%s is missing", *s->keys.tls ? CSV_COROSYNC_KEY : CSV_TLS_KEY_FILE);
 	err = refuse_other_identity(c, w, self);
 	if (!err)
 		err = choose_migration(c, w, s, "", self, &m);

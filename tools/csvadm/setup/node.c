@@ -26,11 +26,11 @@ static enum csv_err load_keys(struct csv_setup *s, struct csv_why *why)
 {
 	size_t size = 0;
 	char *text;
-	enum csv_err err = csv_etc_read(CSV_TLS_KEY, &text, &size, why);
+	enum csv_err err = csv_etc_read(CSV_TLS_KEY_FILE, &text, &size, why);
 
 	if (text && size >= sizeof(s->keys.tls))
-		err =
-		    csv_fail(why, CSV_INVAL, "keep only the line that starts with csvfs:", CSV_TLS_KEY " is too long");
+		err = csv_fail(why, CSV_INVAL,
+			       "keep only the line that starts with csvfs:", CSV_TLS_KEY_FILE " is too long");
 	else if (text)
 		memcpy(s->keys.tls, text, size + 1);
 	free(text);
@@ -94,7 +94,7 @@ void csv_setup_make_keys(struct csv_cluster_keys *keys)
 	if (!*keys->tls) {
 		env->random(env, bytes, TLS_KEY_BYTES);
 		to_hex(hex, bytes, TLS_KEY_BYTES);
-		snprintf(keys->tls, sizeof(keys->tls), "csvfs:%s\n", hex);
+		snprintf(keys->tls, sizeof(keys->tls), CSV_TLS_USER ":%s\n", hex);
 	}
 }
 
@@ -120,7 +120,7 @@ enum csv_err csv_setup_write_cluster(const struct csv_setup *old, const char *te
 
 enum csv_err csv_setup_write_migration(const struct csv_migration_conf *m, const char *key, struct csv_why *why)
 {
-	enum csv_err err = csv_etc_write(CSV_TLS_KEY, key, strlen(key), 0600, why);
+	enum csv_err err = csv_etc_write(CSV_TLS_KEY_FILE, key, strlen(key), 0600, why);
 
 	return err ? err : csv_settings_write(m, why);
 }
@@ -130,7 +130,7 @@ enum csv_err csv_setup_erase(const struct csv_setup *s, struct csv_why *why)
 	enum csv_err err = csv_settings_write(&(struct csv_migration_conf){ 0 }, why);
 
 	if (!err)
-		err = csv_etc_remove(CSV_TLS_KEY, why);
+		err = csv_etc_remove(CSV_TLS_KEY_FILE, why);
 	if (err || s->kind != CSV_SETUP_MANAGED)
 		return err;
 	err = csv_etc_remove(CSV_COROSYNC_KEY, why);

@@ -3,13 +3,13 @@
 #ifndef CSV_TOOLS_SETUP_NODE_H
 #define CSV_TOOLS_SETUP_NODE_H
 
+#include "lib/tls.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/setup/corosync.h"
 #include "tools/csvadm/setup/settings.h"
 
 #define CSV_COROSYNC_CONF "/etc/corosync/corosync.conf"
 #define CSV_COROSYNC_KEY "/etc/corosync/authkey"
-#define CSV_TLS_KEY "/etc/csvfs/tls/keys.psk"
 
 /* What all nodes share. An empty string stands for a missing file. */
 struct csv_cluster_keys {
