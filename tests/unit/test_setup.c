@@ -104,7 +104,7 @@ static void test_fstab_round_trip(void **state)
 	const char *rest;
 	char *text, *without;
 
-	assert_true(csv_fstab_set_options(&entry, "noauto,nofail,,path_timeout=60"));
+	assert_true(csv_fstab_set_options(&entry, "noauto,nofail,,path_timeout=60," CSV_FSTAB_REQUIRES_LOCKD));
 	text = csv_fstab_replace(before, NULL, &entry);
 	assert_string_equal(text + strlen(before),
 			    "\n/a\\040b /t\\011n\\012b\\134040#\xc3\xa4 csvfs nofail,path_timeout=60,_netdev 0 0\n");

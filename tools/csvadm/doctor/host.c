@@ -13,6 +13,8 @@
 #include "tools/csvadm/setup/address.h"
 #include "tools/csvadm/setup/services.h"
 
+#define OWN_UNIT "/etc/systemd/system/csvlockd.service"
+
 static void check_programs(struct csv_doctor *d)
 {
 	static const char *const ours[] = { "csvfs", "csvlockd" };
@@ -109,6 +111,10 @@ void csv_doctor_node(struct csv_doctor *d)
 		check_enabled(d, "corosync");
 		check_enabled(d, "csvlockd");
 	}
+	if (!access(OWN_UNIT, F_OK))
+		csv_finding(d, CSV_WARNING, "unit",
+			    "remove the file, and run systemctl daemon-reload and systemctl reenable csvlockd",
+			    OWN_UNIT " hides the unit that csvfs installs");
 	if (!access(csv_state_path(CSV_STATE_DRAINED, path), F_OK))
 		csv_finding(d, CSV_WARNING, "drained", "run csvadm node undrain",
 			    "this node is drained, and starts no VMs");

@@ -81,6 +81,9 @@ static void check_entry(struct csv_doctor *d, const struct csv_fstab_entry *entr
 	if (!csv_fstab_has_option(entry->options, "_netdev") || !csv_fstab_has_option(entry->options, "nofail"))
 		csv_finding(d, CSV_WARNING, "fstab", fix,
 			    "the entry for %s lacks _netdev or nofail, so it can block the boot", dir);
+	if (csv_fstab_has_option(entry->options, CSV_FSTAB_REQUIRES_LOCKD))
+		csv_finding(d, CSV_WARNING, "fstab", fix,
+			    "a restart of csvlockd unmounts %s, because its entry has " CSV_FSTAB_REQUIRES_LOCKD, dir);
 	if (!strncmp(entry->source, "/dev/sd", strlen("/dev/sd")) ||
 	    !strncmp(entry->source, "/dev/dm-", strlen("/dev/dm-")))
 		csv_finding(d, CSV_WARNING, "fstab", fix, "%s may be another disk after a reboot", entry->source);

@@ -8,6 +8,8 @@
 #include <stddef.h>
 
 #define CSV_FSTAB "/etc/fstab"
+/* With this option, systemd unmounts the volume whenever csvlockd is restarted. */
+#define CSV_FSTAB_REQUIRES_LOCKD "x-systemd.requires=csvlockd.service"
 
 /* The fields are unescaped, and `dir` has no trailing slash. */
 struct csv_fstab_entry {
@@ -20,7 +22,10 @@ struct csv_fstab_entry {
 /* Reads the next entry from *rest, which may be NULL, and moves *rest behind it. False: there is none. */
 bool csv_fstab_next(const char **rest, struct csv_fstab_entry *entry);
 bool csv_fstab_has_option(const char *options, const char *option);
-/* Sets entry->options: `options` (may be NULL) without noauto, and with _netdev and nofail. False: too long. */
+/*
+ * Sets entry->options: `options` (may be NULL) with _netdev and nofail, and without noauto and the
+ * option above. False: too long.
+ */
 bool csv_fstab_set_options(struct csv_fstab_entry *entry, const char *options);
 /*
  * The text (may be NULL) with the line of `old` replaced by one for `entry`. Without `old` the line is appended, and
