@@ -14,7 +14,7 @@
 #include "fs/fuse/sync.h"
 
 #define MS 1000000ull
-#define QUIET_MS 100u
+#define QUIET_MS 50u /* leaves the LUN 150 ms, if the volume is to be durable after 200 */
 #define METADATA_MS 1000u
 
 struct csv_idle {

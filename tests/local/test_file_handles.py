@@ -66,3 +66,19 @@ def test_handle_of_a_removed_file_is_stale(volume, mnt):
         with pytest.raises(OSError) as refused:
             opened(mnt, handle, os.fstat)
         assert refused.value.errno == errno.ESTALE
+
+
+def test_calls_on_a_file_that_was_removed_after_its_lookup(mnt):
+    """The ESTALE table of docs/LIMITS.md. Through an O_PATH descriptor, the kernel's retry also finds the old inode."""
+    (mnt / "file").touch()
+    fd = os.open(mnt / "file", os.O_PATH)
+    (mnt / "file").unlink()
+    path = f"/proc/self/fd/{fd}"
+    try:
+        for call, *arguments in ((os.fstat, fd), (os.stat, path), (os.open, path, os.O_RDONLY), (os.chmod, path, 0o600),
+                                 (os.truncate, path, 0), (os.listxattr, path)):
+            with pytest.raises(OSError) as refused:
+                call(*arguments)
+            assert refused.value.errno == errno.ESTALE, call
+    finally:
+        os.close(fd)

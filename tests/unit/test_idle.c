@@ -62,7 +62,7 @@ static void test_steady_io_is_left_alone(void **state)
 {
 	uint64_t flushes = rig.dev->stats.flushes, tid = 0;
 
-	for (unsigned i = 0; i < 60; i++, clock_ms += 50)
+	for (unsigned i = 0; i < 75; i++, clock_ms += 40)
 		tid = write_block(i, true);
 	idle_change_begins(&mount, true); /* a slow write */
 	clock_ms += 1000;
@@ -89,12 +89,12 @@ static void test_steady_metadata_is_committed_once_a_second(void **state)
 {
 	uint64_t tid = 0;
 
-	for (unsigned i = 0; i < 19; i++, clock_ms += 50)
+	for (unsigned i = 0; i < 24; i++, clock_ms += 40)
 		tid = write_block(i, false);
-	write_block(19, false);
+	write_block(24, false);
 	usleep(SETTLE_US);
 	assert_false(csv_journal_is_durable(&rig.fs, tid));
-	clock_ms += 50;
+	clock_ms += 40;
 	EVENTUALLY(csv_journal_is_durable(&rig.fs, tid));
 }
 
