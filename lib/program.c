@@ -42,22 +42,56 @@ bool csv_find_hook(const char *name, char path[PATH_MAX])
 	return safe(dir, true) && safe(path, false);
 }
 
-/* By the program, since QEMU renames its threads. After an upgrade the link ends in " (deleted)". */
-bool csv_program_is_qemu(pid_t thread)
+/* The file name of the thread's program, in `program`, or "". After an upgrade the link ends in " (deleted)". */
+static const char *program_name(pid_t thread, char program[PATH_MAX])
 {
-	char path[48], program[PATH_MAX], *name;
+	char path[48], *name;
 	ssize_t n;
 
 	snprintf(path, sizeof(path), "/proc/%d/exe", (int)thread);
-	n = thread > 0 ? readlink(path, program, sizeof(program) - 1) : -1;
+	n = thread > 0 ? readlink(path, program, PATH_MAX - 1) : -1;
 	if (n <= 0)
-		return false;
+		return "";
 	program[n] = 0;
 	name = strrchr(program, '/');
 	name = name ? name + 1 : program;
 	name[strcspn(name, " ")] = 0;
+	return name;
+}
+
+/* By the program, since QEMU renames its threads. */
+bool csv_program_is_qemu(pid_t thread)
+{
+	char program[PATH_MAX];
+	const char *name = program_name(thread, program);
+
 	return !strncmp(name, "qemu-system-", strlen("qemu-system-")) || !strcmp(name, "qemu-kvm") ||
 	       !strcmp(name, "kvm");
+}
+
+bool csv_program_is_libvirt(pid_t thread)
+{
+	char program[PATH_MAX];
+	const char *name = program_name(thread, program);
+
+	return !strcmp(name, "libvirtd") || !strcmp(name, "virtqemud");
+}
+
+pid_t csv_program_parent(pid_t thread)
+{
+	char path[48], line[128];
+	long parent = 0;
+	FILE *f;
+
+	snprintf(path, sizeof(path), "/proc/%d/status", (int)thread);
+	f = fopen(path, "re");
+	if (!f)
+		return 0;
+	while (!parent && fgets(line, sizeof(line), f))
+		if (!strncmp(line, "PPid:", strlen("PPid:")))
+			parent = strtol(line + strlen("PPid:"), NULL, 10);
+	fclose(f);
+	return (pid_t)parent;
 }
 
 /* proc(5): the arguments, each with its NUL. */

@@ -3,6 +3,7 @@
 #include <sys/statvfs.h>
 
 #include "fs/fuse/inuse.h"
+#include "fs/fuse/labels.h"
 #include "fs/fuse/ops.h"
 #include "fs/handoff/handles.h"
 #include "fs/handoff/handoff.h"
@@ -119,6 +120,8 @@ static enum csv_err setattr(struct csv_freq *r)
 	if (r->u.set.truncate)
 		TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
+	if (r->u.set.what & (CSV_SET_UID | CSV_SET_GID))
+		TRY(labels_check_chown(r));
 	if (r->u.set.what & CSV_SET_MTIME) {
 		TRY(freq_getattr(r, r->ref));
 		if (S_ISREG(r->attr.mode)) {

@@ -6,6 +6,7 @@
 
 #include "fs/fuse/disk.h"
 #include "fs/fuse/inuse.h"
+#include "fs/fuse/labels.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/stale.h"
 #include "fs/fuse/wire.h"
@@ -137,8 +138,8 @@ static enum csv_err mark_body(struct csv_freq *r)
 
 static enum csv_err open_body(struct csv_freq *r)
 {
-	bool writes = (r->u.open.flags & O_ACCMODE) != O_RDONLY, uses;
 	char vm[CSV_VMNAME_MAX + 1];
+	bool writes, uses;
 
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 	TRY(freq_hold(r, CSV_RES_OPEN, r->ref.ino, CSV_PR));
@@ -152,6 +153,8 @@ static enum csv_err open_body(struct csv_freq *r)
 	}
 	if (!r->attr.lease)
 		return handle_make(r, r->attr.ref, false);
+	labels_adjust_open(r);
+	writes = (r->u.open.flags & O_ACCMODE) != O_RDONLY;
 	TRY(stale_check_open(r, writes));
 	csv_vm_of(r->m->vms, r->pid, vm);
 	uses = !writes && csv_vm_is_name(vm);

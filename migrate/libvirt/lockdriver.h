@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * What libvirt 9.0 and a lock manager plugin of it know of each other.  libvirt publishes no header for this; the layout is
- * that of the releases named below and of no other, and the plugin refuses to be loaded by another (plugin.c).
- * tests/unit/test_lockdriver.c compares it with the plugin that libvirt itself ships.
+ * What libvirt and a lock manager plugin know of each other.  libvirt installs no header for this; its
+ * src/locking/lock_driver.h is the same in 9.0 and 11.3.  tests/unit/test_lockdriver.c compares this file with the
+ * plugin that libvirt itself ships.
  *
  * All calls return 0, or -1 after an error was reported to libvirt.  They come in any thread of libvirtd, several at a
  * time for different domains, and `acquire` with REGISTER_ONLY in a forked child that will be QEMU.
@@ -13,10 +13,12 @@
 #include <assert.h>
 #include <stddef.h>
 
-/* virGetVersion(): major * 1000000 + minor * 1000 + release. Of these releases only the last part may differ. */
-#define VLOCK_LIBVIRT_SERIES 9000u
-/* Of the interface, counted in the same way. */
+/* The major versions of libvirt that csvfs supports. */
+#define VLOCK_LIBVIRT_FIRST 9u
+#define VLOCK_LIBVIRT_LAST 11u
+/* Of the interface: major * 1000000 + minor * 1000 + micro, as in virGetVersion(). Only a new major is incompatible. */
 #define VLOCK_VERSION 1000000u
+#define VLOCK_MAJOR(version) ((version) / 1000000)
 
 /* Types of a parameter's value. */
 enum vlock_param_type { VLOCK_STRING, VLOCK_CSTRING, VLOCK_INT, VLOCK_LONG, VLOCK_UINT, VLOCK_ULONG, VLOCK_DOUBLE, VLOCK_UUID };
@@ -85,7 +87,7 @@ static_assert(sizeof(struct vlock_driver) == 72 && offsetof(struct vlock_driver,
 /* Name of the one symbol that libvirt looks for. */
 extern struct vlock_driver virLockDriverImpl;
 
-/* Functions of libvirt that the plugin looks up: private ones, bound to the series as well. */
+/* Functions of libvirt that the plugin looks up: the second is a private one. */
 #define VLOCK_GET_VERSION "virGetVersion"    /* int (unsigned long *version, const char *, unsigned long *) */
 #define VLOCK_REPORT "virReportErrorHelper" /* see vlock_report */
 typedef void vlock_report(int domain, int code, const char *file, const char *func, size_t line, const char *fmt, ...)

@@ -43,7 +43,11 @@ static int answer(enum csv_err err, struct csv_why *why)
 
 /* ---- life ---- */
 
-static enum csv_err check_series(unsigned int version, struct csv_why *why)
+/*
+ * libvirt does not start its QEMU driver if init fails, and then cannot manage even the domains that run.  So only an
+ * incompatible interface is refused.  An unknown release with the known interface gets a warning.
+ */
+static enum csv_err check_version(unsigned int interface, struct csv_why *why)
 {
 	int (*get)(unsigned long *lib, const char *type, unsigned long *driver);
 	unsigned long lib = 0;
@@ -51,10 +55,16 @@ static enum csv_err check_series(unsigned int version, struct csv_why *why)
 	*(void **)&get = dlsym(RTLD_DEFAULT, VLOCK_GET_VERSION);
 	if (!get || get(&lib, NULL, NULL))
 		return csv_fail(why, CSV_NOTSUP, "", "this libvirt does not tell its version");
-	if (lib / 1000 != VLOCK_LIBVIRT_SERIES || version != VLOCK_VERSION)
-		return csv_fail(why, CSV_NOTSUP, "remove lock_manager from qemu.conf, or install the csvfs made for it",
-				"csv.so is for libvirt %u.%u, this is %lu.%lu.%lu", VLOCK_LIBVIRT_SERIES / 1000,
-				VLOCK_LIBVIRT_SERIES % 1000, lib / 1000000, lib / 1000 % 1000, lib % 1000);
+	if (VLOCK_MAJOR(interface) != VLOCK_MAJOR(VLOCK_VERSION))
+		return csv_fail(
+		    why, CSV_NOTSUP, "upgrade csvfs, or remove lock_manager from qemu.conf",
+		    "libvirt %lu.%lu has version %u of the lock manager interface, and csv.so needs version %u",
+		    VLOCK_MAJOR(lib), lib / 1000 % 1000, VLOCK_MAJOR(interface), VLOCK_MAJOR(VLOCK_VERSION));
+	if (VLOCK_MAJOR(lib) < VLOCK_LIBVIRT_FIRST || VLOCK_MAJOR(lib) > VLOCK_LIBVIRT_LAST)
+		fprintf(stderr,
+			"csv.so: warning: csvfs supports libvirt %u.0 to %u.x, and this is %lu.%lu. Try a migration "
+			"before you rely on it.\n",
+			VLOCK_LIBVIRT_FIRST, VLOCK_LIBVIRT_LAST, VLOCK_MAJOR(lib), lib / 1000 % 1000);
 	return CSV_OK;
 }
 
@@ -66,7 +76,7 @@ static int init(unsigned int version, const char *config, unsigned int flags)
 	csv_why_init(&why);
 	*(void **)&report = dlsym(RTLD_DEFAULT, VLOCK_REPORT);
 	json_object_seed(0); /* now: a child that is forked while another thread does it would wait for that thread */
-	err = check_series(version, &why);
+	err = check_version(version, &why);
 	if (!err)
 		err = csv_domain_conf_read(config, &conf, &why);
 	return err ? fail(VLOCK_ERR_CONFIG, &why) : 0;

@@ -24,22 +24,27 @@ def with_arguments(xml, *words):
             .replace("</domain>", f"<qemu:commandline>{arguments}</qemu:commandline></domain>"))
 
 
+def memory_filler(host, folder, tmp_path):
+    """Arguments for QEMU that load 20 MiB of noise. The file is on the volume, where QEMU's user can reach it."""
+    (tmp_path / "fill").write_bytes(random.Random(1).randbytes(20 << 20))
+    host.node.run(["install", "-m", "644", tmp_path / "fill", folder])
+    return "-device", f"loader,file={folder}/fill,addr=0x800000,force-raw=on"
+
+
 @pytest.fixture
 def large(hosts, web1, tmp_path):  # noqa: F811
     """web1 with so much in its memory that a slow copy takes 20 s."""
-    (tmp_path / "fill").write_bytes(random.Random(1).randbytes(20 << 20))
     hosts[0].virsh("destroy", "web1")
-    web1.xml.write_text(with_arguments(web1.xml.read_text(), "-device",
-                                       f"loader,file={tmp_path}/fill,addr=0x800000,force-raw=on"))
+    web1.xml.write_text(with_arguments(web1.xml.read_text(), *memory_filler(hosts[0], web1.place, tmp_path)))
     hosts[0].virsh("create", web1.xml)
     web1.goes_on()
     return web1
 
 
-def migrate_with(source, to, fault, name="web1"):
+def migrate_with(source, to, fault, name="web1", *options):
     """Calls fault() while the memory is copied; returns virsh's CompletedProcess."""
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        job = pool.submit(source.migrate, name, to, "--bandwidth", "1", check=False)
+        job = pool.submit(source.migrate, name, to, "--bandwidth", "1", *options, check=False)
         wait_until("the copy", lambda: "Memory processed" in source.virsh("domjobinfo", name).stdout, 60,
                    dead=lambda: job.done() and job.result().stderr)
         fault()
@@ -153,12 +158,13 @@ def test_resume_and_commit_in_either_order(hosts, web1):  # noqa: F811
 def test_disks_that_qemu_does_not_lock(hosts, cluster, place, tmp_path, suspended):  # noqa: F811
     """As the claim of a pass-through disk is held: the commit waits until the guest has left, not until it stops."""
     n1, n2 = hosts
-    claim, device, xml = f"{place}/claim.raw", tmp_path / "device.raw", tmp_path / "web5.xml"
-    n1.node.run(["truncate", "-s", "1M", claim, device])
-    (tmp_path / "fill").write_bytes(random.Random(1).randbytes(20 << 20))
+    claim, device, xml = f"{place}/claim.raw", "/run/device.raw", tmp_path / "web5.xml"
+    for host in hosts:
+        host.node.run(["truncate", "-s", "1M", claim, device])
+        host.node.run(["chown", "libvirt-qemu:", claim])  # libvirt does not know of this file
     xml.write_text(with_arguments(domain_xml("web5", [device], tmp_path / "web5.log"),
                                   "-blockdev", f"driver=file,node-name=claim,filename={claim},locking=off",
-                                  "-device", f"loader,file={tmp_path}/fill,addr=0x800000,force-raw=on"))
+                                  *memory_filler(n1, place, tmp_path)))
     n1.virsh("create", xml, *["--paused"] * suspended)
 
     def stop():
@@ -166,7 +172,7 @@ def test_disks_that_qemu_does_not_lock(hosts, cluster, place, tmp_path, suspende
         assert csvadm(n1, "vhd", "info", claim)["lease"]["node"] == "n1" and handoffs(n1)[-1]["state"] == "prepared"
 
     try:
-        done = migrate_with(n1, n2, stop, "web5")
+        done = migrate_with(n1, n2, stop, "web5", "--unsafe")  # The stand-in for the device is a local file.
         assert done.returncode == 0, done.stderr
         if suspended:
             n2.virsh("resume", "web5")

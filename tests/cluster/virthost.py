@@ -1,9 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """libvirtd on a node of the cluster, set up as docs/LIBVIRT.md has it, and virsh there."""
 import contextlib
+import functools
+import os
+import subprocess
 import uuid
 
-from harness.instance import BIN, ROOT
+from harness.instance import BIN, MOUNT_POINT, ROOT
 from harness.wait import wait_until
 
 LIBVIRTD_CONF = """\
@@ -15,17 +18,13 @@ auth_unix_rw = "none"
 host_uuid = "{uuid}"
 log_outputs = "3:stderr"
 """
-# The last line is docs/LIBVIRT.md's; the others let it run in a namespace, without systemd and beside a second one.
-QEMU_CONF = """\
-user = "root"
-group = "root"
-dynamic_ownership = 0
-remember_owner = 0
+# The first two lines are docs/LIBVIRT.md's. The others let libvirtd run without systemd and beside a second one.
+QEMU_CONF = f"""\
+lock_manager = "csv"
+shared_filesystems = ["{os.path.dirname(MOUNT_POINT)}"]
 security_driver = "none"
-namespaces = []
 cgroup_controllers = []
 stdio_handler = "file"
-lock_manager = "csv"
 """
 # libvirtd wants its default user to exist, whom a package makes that would also start services. /etc is the node's own.
 MAKE_USER = """\
@@ -45,7 +44,7 @@ DOMAIN = """\
     <emulator>/usr/bin/qemu-system-x86_64</emulator>
     {disks}
     <controller type='usb' model='none'/>
-    <serial type='file'><source path='{log}' append='on'/></serial>
+    <serial type='file'><source path='{log}' append='on'><seclabel model='dac' relabel='no'/></source></serial>
     <memballoon model='none'/>
   </devices>
 </domain>
@@ -59,8 +58,17 @@ DISK = """\
 UEFI = "<loader readonly='yes' type='pflash'>{}</loader><nvram template='{}'>{}</nvram>"
 
 
+@functools.cache
+def has_shared_filesystems():
+    """Whether this libvirt knows that setting. Without it, a migration needs --unsafe."""
+    version = subprocess.run(["virsh", "--version"], capture_output=True, text=True, check=True).stdout
+    return tuple(map(int, version.split("."))) >= (10, 9)
+
+
 def domain_xml(name, paths, log, uefi=None):
     """A domain with these raw disks; it says on `log` what its guest says, wherever it runs.
+
+    The nodes share that file without libvirt knowing, so libvirt must not change its owner.
 
     uefi: paths of the firmware, of its variables as they are shipped, and of the domain's own; None: a BIOS
     """
@@ -120,7 +128,8 @@ class VirtHost:
 
     def migrate(self, name, to, *options, check=True):
         """virsh migrate to another VirtHost."""
-        return self.virsh("migrate", "--live", "--p2p", "--unsafe", "--migrateuri", f"tcp://{to.address}", *options,
+        unsafe = [] if has_shared_filesystems() or "--unsafe" in options else ["--unsafe"]
+        return self.virsh("migrate", "--live", "--p2p", *unsafe, "--migrateuri", f"tcp://{to.address}", *options,
                           name, f"qemu+tcp://{to.address}/system", check=check)
 
 

@@ -152,7 +152,8 @@ class InstalledVirtHost(virthost.VirtHost):
     def begin(self):
         self.node.run(["sh", "-c", virthost.MAKE_USER])
         self.write("libvirtd.conf", virthost.LIBVIRTD_CONF.format(address=self.address, uuid=uuid.uuid4()))
-        self.write("qemu.conf", virthost.QEMU_CONF)
+        self.write("qemu.conf", virthost.QEMU_CONF + 'user = "root"\ngroup = "root"\ndynamic_ownership = 0\n'
+                   'remember_owner = 0\n')  # The old csvfs needs these.
         self.node.run(["mkdir", "-p", "/var/log/csvfs/vm"])
         self.node.spawn("libvirtd", ["/usr/sbin/libvirtd", "--listen"])
 

@@ -122,7 +122,9 @@ static void test_series(void **state)
 	load();
 	assert_int_equal(virLockDriverImpl.init(VLOCK_VERSION, "/nowhere/qemu-csv.conf", 0), 0);
 	assert_int_equal(virLockDriverImpl.init(VLOCK_VERSION + 1000000, "/nowhere/qemu-csv.conf", 0), -1);
-	assert_non_null(strstr(last_error(), "csv.so is for libvirt 9.0, this is 9.0."));
+	assert_non_null(
+	    strstr(last_error(), "has version 2 of the lock manager interface, and csv.so needs version 1"));
+	assert_int_equal(virLockDriverImpl.init(VLOCK_VERSION + 1000, "/nowhere/qemu-csv.conf", 0), 0);
 }
 
 /* Disks that are not on csvfs are nobody's concern, with or without csvlockd. */
