@@ -24,18 +24,19 @@ def with_arguments(xml, *words):
             .replace("</domain>", f"<qemu:commandline>{arguments}</qemu:commandline></domain>"))
 
 
-def memory_filler(host, folder, tmp_path):
-    """Arguments for QEMU that load 20 MiB of noise. The file is on the volume, where QEMU's user can reach it."""
+def memory_filler(hosts, tmp_path):  # noqa: F811
+    """Arguments for QEMU that load 20 MiB of noise. Each node gets the file where QEMU's user can reach it."""
     (tmp_path / "fill").write_bytes(random.Random(1).randbytes(20 << 20))
-    host.node.run(["install", "-m", "644", tmp_path / "fill", folder])
-    return "-device", f"loader,file={folder}/fill,addr=0x800000,force-raw=on"
+    for host in hosts:
+        host.node.run(["install", "-m", "644", tmp_path / "fill", "/run/fill"])
+    return "-device", "loader,file=/run/fill,addr=0x800000,force-raw=on"
 
 
 @pytest.fixture
 def large(hosts, web1, tmp_path):  # noqa: F811
     """web1 with so much in its memory that a slow copy takes 20 s."""
     hosts[0].virsh("destroy", "web1")
-    web1.xml.write_text(with_arguments(web1.xml.read_text(), *memory_filler(hosts[0], web1.place, tmp_path)))
+    web1.xml.write_text(with_arguments(web1.xml.read_text(), *memory_filler(hosts, tmp_path)))
     hosts[0].virsh("create", web1.xml)
     web1.goes_on()
     return web1
@@ -164,7 +165,7 @@ def test_disks_that_qemu_does_not_lock(hosts, cluster, place, tmp_path, suspende
         host.node.run(["chown", "libvirt-qemu:", claim])  # libvirt does not know of this file
     xml.write_text(with_arguments(domain_xml("web5", [device], tmp_path / "web5.log"),
                                   "-blockdev", f"driver=file,node-name=claim,filename={claim},locking=off",
-                                  *memory_filler(n1, place, tmp_path)))
+                                  *memory_filler(hosts, tmp_path)))
     n1.virsh("create", xml, *["--paused"] * suspended)
 
     def stop():
