@@ -37,6 +37,7 @@ ifneq ($(SYSTEMD_LINKS),)
 endif
 	install -D -m 644 -t $(TOP)/share/doc/csvfs docs/*.md
 	install -D -m 644 -t $(TOP)/share/doc/csvfs/internals docs/internals/*.md
+	install -D -m 644 -t $(TOP)/share/doc/csvfs/examples dist/prometheus/csvfs.rules.yml
 	[ -e $(SITE)/csvfs.conf ] || install -m 644 dist/csvfs.conf $(SITE)
 	tools/setup/install-hooks $(SITE)/hooks $(PREFIX)/sbin
 	$(RELOAD)

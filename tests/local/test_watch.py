@@ -9,6 +9,7 @@ import re
 import select
 import shutil
 import signal
+import socket
 import struct
 import subprocess
 import sys
@@ -228,6 +229,17 @@ def test_frozen_stopped_and_dead_mounts_are_reported(volume, mnt):
     assert os.listdir(volume.dir / "run" / "stats") == [str(volume.proc.pid)]
     volume.umount()
     assert not os.listdir(volume.dir / "run" / "stats")
+
+
+def test_a_csvlockd_that_hangs_with_a_full_queue_counts_as_down(volume):
+    (volume.dir / "run").mkdir()
+    address = str(volume.dir / "run" / "lockd.sock")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as lockd, \
+            socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as queued:
+        lockd.bind(address)
+        lockd.listen(0)
+        queued.connect(address)
+        assert Metrics(volume.csvadm("--timeout", "1", "metrics").stdout, lint=False)("csvfs_lockd_up") == 0
 
 
 def test_output_file_is_replaced_and_bad_usage_is_refused(volume):
