@@ -71,7 +71,7 @@ static enum csv_err dial(struct csv_client *c, const struct sockaddr_un *sa, int
 		return csv_fail(why, CSV_TIMEOUT, "see csvlockd's log", "csvlockd does not accept connections");
 	if (errno == ENOENT || errno == ECONNREFUSED)
 		return csv_fail(why, CSV_NOCLUSTER, "start csvlockd, or mount with -o lock=local",
-				"csvlockd does not run here (%s)", sa->sun_path);
+				"csvlockd is not running on this node (%s)", sa->sun_path);
 	return csv_fail(why, csv_err_from_errno(errno), "", "%s: %s", sa->sun_path, strerror(errno));
 }
 

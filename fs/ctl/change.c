@@ -37,7 +37,8 @@ static enum csv_err change(struct csv_volops *v, change_fn fn, const struct csv_
 	taken = err == CSV_OK ? csv_fs_take_super(&m->fs, &sb) : csv_sole_look(m);
 	csv_sole_give(m, &sole);
 	if (err == CSV_OK && taken != CSV_OK)
-		return csv_fail(why, taken, "mount it again here", "this node cannot use it: %s", csv_err_text(taken));
+		return csv_fail(why, taken, "run csvadm node rejoin, or mount it again",
+				"this node cannot use the volume: %s", csv_err_text(taken));
 	return err;
 }
 
@@ -91,7 +92,7 @@ enum csv_err csv_change_name(struct csv_volops *v, struct csv_ioctl_volume *io, 
 
 	if (!is_name(io->volume))
 		return csv_fail(why, CSV_USAGE, "use 1 to 63 letters, digits, dots, underscores and dashes",
-				"that is no name for a volume");
+				"that is not a valid volume name");
 	snprintf(old, sizeof(old), "%s", v->m->fs.sb.name);
 	err = change(v, label, io, why);
 	csv_health_named(v->m);

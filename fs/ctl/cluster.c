@@ -323,7 +323,7 @@ static enum csv_err take_slot(struct csv_mount *m, struct csv_why *why)
 	 * asked. */
 	err = take(l, csv_res(CSV_RES_SLOT, c.slot.slot), CSV_EX, CSV_FS_ANSWER_MS);
 	if (err)
-		return csv_fail(why, err, "mount again", "the lock of slot %u cannot be had: %s", c.slot.slot,
+		return csv_fail(why, err, "mount again", "the lock of slot %u cannot be acquired: %s", c.slot.slot,
 				csv_err_text(err));
 	l->has_slot_lock = true;
 	m->slot = c.slot.slot;
@@ -363,8 +363,8 @@ static enum csv_err join_steps(struct csv_mount *m, struct csv_why *why)
 
 	err = take(l, csv_res(CSV_RES_MOUNT, 0), CSV_EX, CSV_FS_MOUNT_MS);
 	if (err)
-		return csv_fail(why, err, "see csvlockd's log: who holds `mount`, who is being recovered",
-				"no turn to mount: %s", csv_err_text(err));
+		return csv_fail(why, err, "csvlockd's log shows which node is mounting or being recovered",
+				"the mount lock cannot be acquired: %s", csv_err_text(err));
 	l->has_mount_lock = true;
 	err = csv_link_wait_view(l, any_view, NULL, CSV_FS_ANSWER_MS);
 	if (!err)
@@ -419,7 +419,7 @@ static enum csv_err join(struct csv_mount *m, struct csv_why *why)
 	m->kind_data = l;
 	m->nodeid = l->welcome.nodeid;
 	if (m->opts.node_given && strcmp(m->opts.node, l->welcome.node)) {
-		err = csv_fail(why, CSV_USAGE, "leave node= out, or mend the name in csvfs.conf or corosync.conf",
+		err = csv_fail(why, CSV_USAGE, "leave node= out, or correct the name in csvfs.conf or corosync.conf",
 			       "node=%s, but csvlockd says that this is %s", m->opts.node, l->welcome.node);
 		undo_join(m);
 		return err;

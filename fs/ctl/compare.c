@@ -99,7 +99,7 @@ static enum csv_err compare(struct csv_link *l, const struct csv_super *sb, cons
 	if (err || !over)
 		return err;
 	if (own)
-		return csv_fail(why, CSV_FENCED, "", "slot %u, which is ours, is over", s->slot);
+		return csv_fail(why, CSV_FENCED, "", "this node's slot %u has been fenced or released", s->slot);
 	f->what = CSV_MSG_OVER;
 	return CSV_OK;
 }

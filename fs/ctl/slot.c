@@ -79,7 +79,7 @@ enum csv_err csv_mount_register_key(struct csv_mount *m, uint64_t key, struct cs
 			break;
 		poll(NULL, 0, REGISTER_PAUSE_MS);
 	}
-	return err ? csv_fail(why, err, "csvadm needs a target that honours reservations of type 7",
+	return err ? csv_fail(why, err, "the target must support reservations of type 7; test it with csvadm lun check",
 			      "reservation on %s: %s", m->opts.lun, csv_err_text(err))
 		   : CSV_OK;
 }
@@ -123,7 +123,7 @@ enum csv_err csv_link_claim(struct csv_link *l, struct csv_slot *s, struct csv_w
 		l->key = s->pr_key;
 		err = csv_mount_register_key(m, s->pr_key, why);
 	}
-	return err ? csv_fail(why, err, "csvadm needs a target that honours reservations of type 7",
+	return err ? csv_fail(why, err, "the target must support reservations of type 7; test it with csvadm lun check",
 			      "reservation on %s: %s", m->opts.lun, csv_err_text(err))
 		   : CSV_OK;
 }

@@ -60,8 +60,9 @@ enum csv_err csv_sole_take(struct csv_mount *m, struct csv_sole *s, struct csv_w
 		if (err == CSV_TIMEOUT)
 			return csv_fail(
 			    why, err, "see `csvadm lock list` for who holds volume.0, and that node's state",
-			    "not every node has stopped writing within %u s; all go on", CSV_QUIESCE_MS / 1000);
-		return csv_fail(why, err, "", "the volume cannot be had: %s", csv_err_text(err));
+			    "not every node has stopped writing within %u s, so the operation was cancelled",
+			    CSV_QUIESCE_MS / 1000);
+		return csv_fail(why, err, "", "the volume cannot be locked: %s", csv_err_text(err));
 	}
 	err = csv_mount_quiesce(m);
 	if (err == CSV_OK)
@@ -69,7 +70,7 @@ enum csv_err csv_sole_take(struct csv_mount *m, struct csv_sole *s, struct csv_w
 	if (err == CSV_OK)
 		return err;
 	csv_sole_give(m, s);
-	return csv_fail(why, err, "see csvfs's log", "what this node had in memory cannot be written: %s",
+	return csv_fail(why, err, "see csvfs's log", "this node's cached changes cannot be written: %s",
 			csv_err_text(err));
 }
 

@@ -42,10 +42,10 @@ static enum csv_err plan(const struct csv_super *sb, uint64_t blocks, struct csv
 
 	*next = *sb;
 	if (blocks < least)
-		return csv_fail(
-		    why, CSV_INVAL, "make the LUN larger at its array; a disk of the kernel must be rescanned",
-		    "the LUN has %llu bytes; %llu are needed for the volume to grow",
-		    (unsigned long long)blocks << CSV_BLOCK_SHIFT, (unsigned long long)least << CSV_BLOCK_SHIFT);
+		return csv_fail(why, CSV_INVAL, "enlarge the LUN on the array, and rescan it if it is a kernel disk",
+				"the LUN has %llu bytes; %llu are needed for the volume to grow",
+				(unsigned long long)blocks << CSV_BLOCK_SHIFT,
+				(unsigned long long)least << CSV_BLOCK_SHIFT);
 	if (csv_geo_ag_count(blocks, sb->ag_start, sb->ag_blocks) > CSV_AG_COUNT_MAX)
 		return csv_fail(why, CSV_FBIG, "", "the volume can have %u groups of %llu blocks at most",
 				CSV_AG_COUNT_MAX, (unsigned long long)sb->ag_blocks);

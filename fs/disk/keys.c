@@ -168,8 +168,8 @@ enum csv_err csv_keys_host_lock(const struct csv_super *sb, bool shared, int *fd
 		close(*fd);
 		*fd = -1;
 		return csv_fail(why, CSV_BUSY,
-				"unmount it first; a copy of it becomes a volume of its own by csvadm volume new-uuid",
-				"this host has volume %s mounted already, or repairs it", sb->name);
+				"unmount it first; if this LUN is a copy, run csvadm volume new-uuid on it",
+				"this host has volume %s mounted already, or is repairing it", sb->name);
 	}
 	return CSV_OK;
 }

@@ -88,7 +88,7 @@ static enum csv_err super_check_features(const struct csv_disk_super *d, bool un
 	if (incompat == CSV_INCOMPAT_REPAIRING) {
 		if (!unrepaired)
 			return csv_fail(why, CSV_FEATURE, "run csvadm check --repair",
-					"a repair of the volume is under way, or was cut");
+					"a repair of the volume is running or was interrupted");
 		incompat = 0;
 	}
 	if (incompat)

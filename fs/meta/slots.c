@@ -64,7 +64,7 @@ static enum csv_err take_journal(struct csv_fs *fs, csv_journal_take_fn take, vo
 	free(room);
 	if (err == CSV_OK && !found)
 		return csv_fail(why, CSV_NOSPC, "delete or move something large",
-				"the slot's journal needs %llu free bytes in a row within one group of %llu",
+				"the slot's journal needs %llu contiguous free bytes within one group of %llu",
 				(unsigned long long)fs->sb.journal_blocks << CSV_BLOCK_SHIFT,
 				(unsigned long long)fs->sb.ag_blocks << CSV_BLOCK_SHIFT);
 	if (err == CSV_OK)

@@ -125,7 +125,7 @@ void csv_expel_lost(struct csv_daemon *d)
 		struct csv_peer *p = csv_peer_find(d, e->peer);
 
 		if (p)
-			csv_peer_error(p, e->seq, CSV_NOCLUSTER, "this node has lost the cluster");
+			csv_peer_error(p, e->seq, CSV_NOCLUSTER, "this node has lost its connection to the cluster");
 		forget(e);
 	}
 }

@@ -195,12 +195,13 @@ static bool on_hello(struct csv_peer *p, const struct csv_msg *msg)
 		return false;
 	}
 	if (!csv_access_may(p->access, (enum csv_role)h->role, CSV_MSG_HELLO)) {
-		csv_peer_error(p, msg->seq, CSV_PERM, "this is for root%s",
-			       d->conf.has_group ? "; members of the group of csvfs.conf may look" : "");
+		csv_peer_error(p, msg->seq, CSV_PERM, "only root may do this%s",
+			       d->conf.has_group ? "; the group in csvfs.conf may run the read-only commands" : "");
 		return false;
 	}
 	if (h->role == CSV_ROLE_FS && !d->machine) {
-		csv_peer_error(p, msg->seq, CSV_NOCLUSTER, "csvlockd has no cluster: corosync does not run here");
+		csv_peer_error(p, msg->seq, CSV_NOCLUSTER,
+			       "csvlockd has no cluster, because corosync is not running on this node");
 		return false;
 	}
 	if (h->role == CSV_ROLE_FS && strcmp(h->cluster, d->conf.machine.cluster)) {
@@ -224,7 +225,7 @@ static bool on_record(struct csv_peer *p, const struct csv_msg *msg)
 	if (!p->role)
 		return on_hello(p, msg);
 	if (!csv_access_may(p->access, p->role, msg->type)) {
-		csv_peer_error(p, msg->seq, CSV_PERM, "%s is for root", csv_msg_name(msg->type));
+		csv_peer_error(p, msg->seq, CSV_PERM, "only root may send %s", csv_msg_name(msg->type));
 		return true;
 	}
 	p->silent_ms = 0;

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "lib/version.h"
 #include "lib/vmdef.h"
 
 static void warn(void *arg, const char *text)
@@ -33,6 +34,7 @@ int main(int argc, char **argv)
 	struct csv_ini ini;
 	enum csv_err err;
 
+	csv_version_option("csv-vm-parse", argc, argv);
 	if (argc != 3 || argv[1][0] != '/') {
 		fputs("usage: csv-vm-parse ABSOLUTE_PATH BOOT_DIR <DEFINITION\n", stderr);
 		return csv_err_exit(CSV_USAGE);

@@ -74,8 +74,8 @@ enum csv_err csv_drive_hopeless(struct drive *d)
 	json_decref(info);
 	if (!copying || passes <= PASSES_MAX || expected <= d->o->max_blackout_ms)
 		return CSV_OK;
-	return csv_fail(d->why, CSV_KEPT, "allow it more, or try when the guest has less to do",
-			"the guest changes its memory too fast: it would stand still for %lld ms, %u are allowed",
+	return csv_fail(d->why, CSV_KEPT, "raise --max-blackout, or try again when the guest is less busy",
+			"the guest changes its memory too fast: it would pause for %lld ms, and the limit is %u ms",
 			(long long)expected, d->o->max_blackout_ms);
 }
 
@@ -100,11 +100,10 @@ enum csv_err csv_drive_in_time(struct drive *d)
 	rest = rest_ms(d);
 	spent = csv_qmp_now() - d->from - d->stopped;
 	if (spent + rest >= most)
-		return csv_fail(
-		    d->why, CSV_KEPT, "allow it more, or try when the node has less to do",
-		    "the guest has stood still for %.0f ms before its disks could move, and its last memory "
-		    "takes %.0f; %.0f are allowed",
-		    spent, rest, most);
+		return csv_fail(d->why, CSV_KEPT, "raise --max-blackout, or try again when the node is less busy",
+				"the guest paused for %.0f ms before its disks could move, its remaining memory takes "
+				"%.0f ms, and the limit is %.0f ms",
+				spent, rest, most);
 	d->within_ms = (uint32_t)(most - spent - rest);
 	d->within_ms += !d->within_ms;
 	return CSV_OK;

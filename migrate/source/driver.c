@@ -38,7 +38,7 @@ static bool is_stopped(const struct drive *d)
 
 static enum csv_err interrupted(struct drive *d)
 {
-	return csv_fail(d->why, CSV_INTR, "", "it was interrupted");
+	return csv_fail(d->why, CSV_INTR, "", "the migration was interrupted");
 }
 
 static const char *run_dir(const struct csv_migrate_opts *o)
@@ -131,7 +131,7 @@ enum csv_err csv_migrate_definition(const struct csv_migrate_opts *o, char defin
 	snprintf(path, sizeof(path), "%s/vm/%s.definition", run_dir(o), o->vm);
 	f = fopen(path, "re");
 	if (!f)
-		return csv_fail(why, CSV_NOENT, "give --definition PATH", "%s: where its definition lies is not known",
+		return csv_fail(why, CSV_NOENT, "give --definition PATH", "the definition of VM %s is not known",
 				o->vm);
 	n = fread(definition, 1, 4095, f);
 	fclose(f);

@@ -175,7 +175,7 @@ enum csv_err csv_drive_stay(struct drive *d, enum csv_err err)
 	if (d->r->outcome != CSV_HO_MOVED && err != CSV_BUSY)
 		return kept(d);
 	csv_why_init(d->why);
-	return csv_fail(d->why, CSV_BUSY, "csvadm handoff status tells whose the disks are",
+	return csv_fail(d->why, CSV_BUSY, "csvadm handoff status shows which node has the disks",
 			"somebody else has committed this handoff");
 }
 

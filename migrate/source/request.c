@@ -146,7 +146,7 @@ static enum csv_err call(struct csv_client *cl, struct csv_msg *req, int timeout
 	if (err != CSV_NOTCONN && err != CSV_TIMEOUT)
 		return err;
 	csv_why_init(why);
-	return csv_fail(why, CSV_UNREACH, "csvadm handoff status tells what became of it", "csvlockd did not answer");
+	return csv_fail(why, CSV_UNREACH, "csvadm handoff status shows the outcome", "csvlockd did not answer");
 }
 
 static enum csv_err request(struct csv_client *cl, enum csv_ho_request req, const uint8_t id[CSV_HO_ID],

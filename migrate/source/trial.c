@@ -25,7 +25,7 @@ static enum csv_err ask_migration(struct drive *d)
 	if (reason)
 		err = csv_fail(d->why, CSV_IO, "", "QEMU would not migrate it: %s", reason);
 	else if (status && (!strcmp(status, "setup") || !strcmp(status, "active") || !strcmp(status, "pre-switchover")))
-		err = csv_fail(d->why, CSV_BUSY, "", "a migration of it is under way already");
+		err = csv_fail(d->why, CSV_BUSY, "", "a migration of this VM is already running");
 	json_decref(info);
 	return err;
 }
@@ -138,7 +138,7 @@ static enum csv_err give_up(struct drive *d)
 	enum csv_err err = csv_drive_ask(d, CSV_HO_REQ_ABORT, d->why);
 
 	if (!err && d->r->outcome != CSV_HO_KEPT)
-		err = csv_fail(d->why, CSV_BUSY, "csvadm handoff status tells whose the disks are",
+		err = csv_fail(d->why, CSV_BUSY, "csvadm handoff status shows which node has the disks",
 			       "somebody else has committed this handoff");
 	return err;
 }

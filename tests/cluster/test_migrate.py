@@ -119,7 +119,7 @@ def test_looks_before_it_begins(cluster, web1):
     bad = csvadm(n1, *words, "tcp:10.99.0.1", "--check", check=2)
     assert not bad["ready"] and [c["check"] for c in bad["checks"] if c["ok"] is False] == ["network"]
     done = n1.run([BIN / "csvadm", *words, "tcp:10.99.0.1"], check=False)
-    assert done.returncode == 2 and "network: n2 has no interface that is up with 10.99.0.1" in done.stderr
+    assert done.returncode == 2 and "network: n2 has no active interface with the address 10.99.0.1" in done.stderr
     assert csvadm(n1, "handoff", "status")["handoffs"] == before
     # Nothing can listen there: it gets as far as the destination, and no further.
     tried = n1.run([BIN / "csvadm", *words, "tcp:10.99.0.1", "--override", "network"], check=False, timeout=150)
@@ -216,9 +216,38 @@ def test_drain(cluster, web1, addressed):
     goes_on(n3)
     tried = n1.run(["/usr/bin/python3", VM_LAUNCH, f"{place}/web1.ini"], check=False)
     assert tried.returncode == 3 and "drained" in tried.stderr
-    assert "run it there" in n3.run([BIN / "csvadm", "node", "undrain", "n1"], check=False).stderr
+    assert "run the command on that node" in n3.run([BIN / "csvadm", "node", "undrain", "n1"], check=False).stderr
     csvadm(n1, "node", "undrain", "n1")
     assert csvadm(n3, "migrate", "web1", "--to", "n1")["outcome"] == "moved"
+
+
+def on_terminal(node, *words):
+    """What csvadm shows on a pseudo-terminal."""
+    spawn = "import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)"
+    return node.run(["/usr/bin/python3", "-c", spawn, BIN / "csvadm", *words], input="", timeout=120).stdout
+
+
+def test_the_command_line_on_a_cluster(cluster, web1, addressed):
+    """Typos get suggestions, a path names its volume, tables fit, and a drain shows its progress."""
+    place, _ = web1
+    n1 = cluster.node("n1")
+    for code, meant, words in [(4, "web1", "migrate wbe1 --to n2"), (2, "n2", "migrate web1 --to N2"),
+                               (2, "memory", "migrate web1 --to n2 --override subnet --override memroy"),
+                               (4, "web1", "handoff prepare --vm wbe1 --to n2"), (4, "n3", "node fence N3 --yes"),
+                               (4, "vol1", "volume info vl1"), (4, "vol1", "lock list vl1"), (4, "vol1", "umount vl1")]:
+        assert csvadm(n1, *words.split(), check=code)["error"]["hint"] == f"did you mean {meant}?", words
+    assert csvadm(n1, "lock", "list", f"{place}/web1.raw")["locks"]
+    assert csvadm(n1, "volume", "info", f"{place}/web1.raw")["state"] == "online"
+    for words, offered in [("migrate w", "web1"), ("migrate web1 --to n3", "n3"), ("volume grow v", "vol1")]:
+        assert n1.run([BIN / "csvadm", "__complete", *words.split()]).stdout.split() == [offered]
+    for words in ("status", "node list", "handle list", "lock list vol1", "migrate web1 --to n2 --check"):
+        shown = on_terminal(n1, *words.split()).rpartition("\x1b[K")[2]
+        assert max(map(len, shown.splitlines())) <= 100 and not re.search(r'[{"]', shown), shown
+    assert re.search(r"^vol1 +online .* GiB .*/csv/vol1", on_terminal(n1, "status"), re.M)
+    shown = on_terminal(n1, "node", "drain")
+    to = re.search(r"\[1/1\] web1: moved to (n[23])", shown)[1]
+    assert f"web1: starting the incoming VM on {to}" in shown
+    goes_on(cluster.node(to))
 
 
 def test_drain_knows_a_vm_by_its_monitor(cluster, web1, addressed):
@@ -282,7 +311,7 @@ def test_guest_would_stand_still_for_too_long(cluster, web1):
             over = held.over()
         code, done, err = held.result()
     assert (code, done["outcome"]) == (KEPT, "kept"), (code, done, err)
-    assert "has stood still for" in err and "60 are allowed" in err
+    assert "the guest paused for" in err and "the limit is 60 ms" in err
     n1.run(["mv", "/run/csvfs/vm/web1.qmp.real", "/run/csvfs/vm/web1.qmp"])  # its monitor's place, which Held had taken
     goes_on(n1)
     assert downtime_limit(n1) == before
@@ -302,7 +331,7 @@ def test_never_converges(cluster, web1):
     done = n1.run([BIN / "csvadm", "--json", "migrate", "web1", "--to", "n2", "--uri", f"tcp:{n2.address('mig')}",
                    "--max-blackout", "10"], check=False, timeout=150)
     assert done.returncode == KEPT and json.loads(done.stdout)["outcome"] == "kept", done.stdout + done.stderr
-    assert "changes its memory too fast" in done.stderr and "10 are allowed" in done.stderr
+    assert "changes its memory too fast" in done.stderr and "the limit is 10 ms" in done.stderr
     goes_on(n1)
     assert downtime_limit(n1) == before
     assert (last_handoff(n1)["outcome"], last_handoff(n1)["owner"]) == ("kept", "n1")

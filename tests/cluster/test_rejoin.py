@@ -116,8 +116,8 @@ def test_fence_that_cannot_be_remembered(cluster):
 
 def test_refusals(cluster):
     node = cluster.node("n1")
-    refused(node, 2, "node", "rejoin", "n2", parts=("takes no argument",))
+    refused(node, 2, "node", "rejoin", "n2", parts=("unexpected argument 'n2'",))
     refused(node, 2, "node", "fence", "n2", parts=("--yes",))
-    refused(node, 2, "node", "fence", parts=("name of a node",))
+    refused(node, 2, "node", "fence", parts=("NODE is missing",))
     refused(node, 4, "node", "fence", "n9", "--yes", parts=("n9", "no node"))
     assert volume(cluster.node("n2"))["state"] == "online"

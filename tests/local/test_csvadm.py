@@ -68,7 +68,8 @@ def test_volume_info_reads_it_back(volume):
 
 
 @pytest.mark.parametrize("words, part", [
-    ([], "the argument LUN is missing"), (["--slots", "65"], "--slots"), (["--slots", "x"], "--slots"), (["--journal", "1"], "--journal"),
+    ([], "the argument LUN is missing"),
+    (["--slots", "65"], "--slots"), (["--slots", "x"], "--slots"), (["--journal", "1"], "--journal"),
     (["--name", "a/b"], "a/b"), (["--name", ""], "name"), (["--name", "x" * 64], "name"), (["--bogus"], "option")])
 def test_format_refuses_bad_words(image, words, part):
     before = unchanged(image)
@@ -355,7 +356,7 @@ def test_label(volume):
     assert adm("volume", "label", volume, "another").returncode == 0
     assert json.loads(adm("--json", "volume", "info", volume).stdout)["name"] == "another"
     assert uuid_of(volume) == before and adm("check", volume).returncode == 0
-    refused(adm("volume", "label", volume, "no/name"), 2, "no name")
+    refused(adm("volume", "label", volume, "no/name"), 2, "not a valid volume name")
     refused(adm("volume", "label", volume), 2)
 
 

@@ -10,6 +10,8 @@
 #include "lib/number.h"
 #include "lib/size.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/progress.h"
+#include "tools/csvadm/text.h"
 
 int csv_next_option(struct csv_call *c)
 {
@@ -72,7 +74,8 @@ void csv_warning(struct csv_call *c, const char *fmt, ...)
 	va_start(ap, fmt);
 	vsnprintf(text, sizeof(text), fmt, ap);
 	va_end(ap);
-	fprintf(stderr, "csvadm: %s: warning: %s\n", c->what, text);
+	csv_progress_clear();
+	csv_text_line(stderr, "csvadm: %s: warning: %s", c->what, text);
 }
 
 bool csv_parse_size(const char *text, uint64_t *bytes)

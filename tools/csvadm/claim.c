@@ -31,7 +31,7 @@ enum csv_err csv_claim(struct csv_call *c, struct csv_bdev *dev, const struct cs
 	free(st);
 	if (err == CSV_NOTSUP)
 		return CSV_OK;
-	return err ? csv_fail(&c->why, err, "", "reservation on the LUN: %s", csv_err_text(err)) : CSV_OK;
+	return err ? csv_fail(&c->why, err, "", "the reservation on the LUN failed: %s", csv_err_text(err)) : CSV_OK;
 }
 
 void csv_unclaim(struct csv_bdev *dev, uint64_t key)
@@ -87,7 +87,7 @@ enum csv_err csv_claim_repair(struct csv_call *c, struct csv_bdev *dev, const st
 	free(st);
 	if (err == CSV_NOTSUP)
 		return CSV_OK;
-	return err ? csv_fail(&c->why, err, "", "reservation on the LUN: %s", csv_err_text(err)) : CSV_OK;
+	return err ? csv_fail(&c->why, err, "", "the reservation on the LUN failed: %s", csv_err_text(err)) : CSV_OK;
 }
 
 void csv_unclaim_repair(struct csv_bdev *dev, uint64_t key, int lock)

@@ -62,7 +62,7 @@ enum csv_err csv_claim_find(const char *dir, const char *name, struct csv_claim_
 		if (read_claim(dir, file, f))
 			return CSV_OK;
 	}
-	return csv_fail(why, CSV_NOENT, "csvadm disk list shows them", "no LUN is registered by this name");
+	return csv_fail(why, CSV_NOENT, "see csvadm disk list", "no disk with this name is registered");
 }
 
 static const char *str(const json_t *o, const char *key)
@@ -104,9 +104,9 @@ static enum csv_err refuse_volume(struct csv_bdev *dev, struct csv_why *why)
 	if (err == CSV_NOTCSV)
 		return CSV_OK;
 	if (err == CSV_IO || err == CSV_UNREACH)
-		return csv_fail(why, err, "", "it cannot be read: %s", csv_err_text(err));
+		return csv_fail(why, err, "", "the LUN cannot be read: %s", csv_err_text(err));
 	return csv_fail(why, CSV_FOREIGN, "a VM would overwrite it; if it is not needed any more, wipe the LUN",
-			err ? "a csvfs volume is on it, damaged or unknown%s" : "the csvfs volume %s is on it",
+			err ? "the LUN holds a damaged or unknown csvfs volume%s" : "the LUN holds csvfs volume %s",
 			err ? "" : sb.name);
 }
 
@@ -120,7 +120,7 @@ static enum csv_err refuse_other_device(const char *lun, const char *id, struct 
 	if (err)
 		return err;
 	if (stat(lun, &given) || stat(path, &found) || given.st_rdev != found.st_rdev)
-		return csv_fail(why, CSV_NOTSUP, "give that", "the device of this LUN is %.100s", path);
+		return csv_fail(why, CSV_NOTSUP, "use that device", "the device of this LUN is %.100s", path);
 	return CSV_OK;
 }
 
@@ -130,19 +130,19 @@ enum csv_err csv_claim_lun(const char *lun, struct csv_bdev **dev, char id[CSV_L
 	enum csv_err err;
 
 	if (!strncmp(lun, "iscsi://", 8))
-		return csv_fail(why, CSV_USAGE, "log in to it with iscsiadm and give its device",
-				"reservations belong to a session, and the hypervisor would have another one than "
-				"csvfs");
+		return csv_fail(
+		    why, CSV_USAGE, "log in to it with iscsiadm and give its device",
+		    "a pass-through disk must be a block device, so that csvfs and QEMU share one iSCSI session");
 	if (stat(lun, &st))
 		return csv_fail(why, csv_err_from_errno(errno), "", "%s", strerror(errno));
 	if (!S_ISBLK(st.st_mode))
-		return csv_fail(why, CSV_USAGE, "give /dev/...", "no block device");
+		return csv_fail(why, CSV_USAGE, "give a device under /dev", "this is not a block device");
 	err = csv_bdev_open(lun, CSV_BDEV_EXCLUSIVE, dev, why);
 	if (err)
 		return err;
 	if (!(*dev)->ops->pr_status)
-		err = csv_fail(why, CSV_NOTSUP, "give a whole disk of a SAN, csvadm lun check tells what it honours",
-			       "it has no reservations: nothing would keep another node out");
+		err = csv_fail(why, CSV_NOTSUP, "use a whole SAN disk, and test it with csvadm lun check",
+			       "the device does not support reservations, so other nodes could write to it");
 	if (!err)
 		err = csv_lun_unused(lun, why);
 	if (!err)
@@ -232,7 +232,7 @@ enum csv_err csv_claim_make(const char *dir, const char *name, const char *id, s
 		return err;
 	err = make_hidden(hidden, id, why);
 	if (!err && renameat2(AT_FDCWD, hidden, AT_FDCWD, f->path, RENAME_NOREPLACE))
-		err = csv_fail(why, csv_err_from_errno(errno), errno == EEXIST ? "take another --name" : "", "%s: %s",
+		err = csv_fail(why, csv_err_from_errno(errno), errno == EEXIST ? "choose another --name" : "", "%s: %s",
 			       f->path, strerror(errno));
 	if (err) {
 		unlink(hidden);

@@ -26,7 +26,7 @@ static enum csv_err name_foreign(blkid_probe pr, const char *hint, struct csv_wh
 	if (no == 1)
 		return CSV_OK;
 	if (no != 0 && no != -2)
-		return csv_fail(why, CSV_IO, hint, "what is on it cannot be told: libblkid failed");
+		return csv_fail(why, CSV_IO, hint, "libblkid could not identify the content of the LUN");
 	blkid_reset_probe(pr);
 	while (blkid_do_probe(pr) == 0) {
 		if (blkid_probe_lookup_value(pr, "TYPE", &type, NULL) &&
@@ -34,7 +34,7 @@ static enum csv_err name_foreign(blkid_probe pr, const char *hint, struct csv_wh
 			continue;
 		snprintf(found + strlen(found), sizeof(found) - strlen(found), "%s%s", *found ? " and " : "", type);
 	}
-	return csv_fail(why, CSV_FOREIGN, hint, "%s is on it", *found ? found : "something");
+	return csv_fail(why, CSV_FOREIGN, hint, "the LUN holds %s", *found ? found : "unknown data");
 }
 
 static enum csv_err foreign_on_path(const char *path, const char *hint, struct csv_why *why)
@@ -43,7 +43,7 @@ static enum csv_err foreign_on_path(const char *path, const char *hint, struct c
 	enum csv_err err;
 
 	if (!pr)
-		return csv_fail(why, CSV_IO, hint, "what is on it cannot be told: libblkid does not open it");
+		return csv_fail(why, CSV_IO, hint, "libblkid could not open the LUN to identify its content");
 	err = name_foreign(pr, hint, why);
 	blkid_free_probe(pr);
 	return err;
@@ -89,7 +89,7 @@ static enum csv_err foreign_on_lun(struct csv_bdev *dev, const char *hint, struc
 	if (!err && (blkid_probe_set_device(pr, fd, 0, 0) || blkid_probe_set_sectorsize(pr, dev->geo.block)))
 		err = CSV_NOMEM;
 	if (err)
-		csv_fail(why, err, "", "its content cannot be read: %s", csv_err_text(err));
+		csv_fail(why, err, "", "the LUN's content cannot be read: %s", csv_err_text(err));
 	else
 		err = name_foreign(pr, hint, why);
 	blkid_free_probe(pr);

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "lib/version.h"
+#include "tools/csvadm/complete.h"
 #include "tools/csvadm/help.h"
 #include "tools/csvadm/names.h"
 #include "tools/csvadm/parse.h"
@@ -75,6 +76,10 @@ int main(int argc, char **argv)
 	int code;
 
 	csv_version_option(basename(argv[0]), argc, argv);
+	if (argc > 1 && !strcmp(argv[1], "__complete")) {
+		csv_complete(argc - 1, argv + 1);
+		return 0;
+	}
 	code = csv_other_name(basename(argv[0]), argc, argv);
 	return code >= 0 ? code : csv_csvadm_main(argc, argv);
 }

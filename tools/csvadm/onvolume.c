@@ -8,59 +8,29 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-struct place {
-	const char *name;
-	char dir[512];
-};
-
-static void on_volume(void *arg, const struct csv_msg *msg)
-{
-	struct place *p = arg;
-
-	if (msg->type == CSV_MSG_STATUS_VOLUME && !strncmp(msg->volume.name, p->name, sizeof(msg->volume.name)))
-		snprintf(p->dir, sizeof(p->dir), "%.255s", msg->volume.mount);
-}
-
-bool csv_volume_is_mounted(const char *name)
-{
-	struct stat st;
-
-	return !strchr(name, '/') || (!stat(name, &st) && S_ISDIR(st.st_mode));
-}
+#include "tools/csvadm/volumes.h"
 
 enum csv_err csv_volume_place(struct csv_call *c, const char *name, char dir[512])
 {
-	struct csv_msg req = { .type = CSV_MSG_STATUS };
-	struct place p = { .name = name };
-	struct csv_client *cl;
+	struct csv_mounted m;
+	struct stat st;
 	enum csv_err err;
 
-	if (strchr(name, '/')) {
-		if (snprintf(dir, 512, "%s", name) >= 512)
-			return csv_usage(c, "the directory's name is too long");
-		return CSV_OK;
-	}
-	err = csv_lockd(c, &cl, NULL);
-	if (err)
-		return err;
-	err = csv_client_call(cl, &req, c->timeout_ms, on_volume, &p, &c->why);
-	csv_client_close(cl);
-	if (err)
-		return err;
-	if (!p.dir[0])
-		return csv_fail(&c->why, CSV_NOENT,
-				"`csvadm volume list` shows those that are; with lock=local, give a directory",
-				"no such volume is mounted on this node");
-	memcpy(dir, p.dir, sizeof(p.dir));
-	return CSV_OK;
+	if (strchr(name, '/') && (stat(name, &st) || S_ISDIR(st.st_mode)))
+		return snprintf(dir, 512, "%s", name) < 512 ? CSV_OK : csv_usage(c, "the path is too long");
+	err = csv_volume_find(c, name, &m);
+	if (!err)
+		memcpy(dir, m.dir, sizeof(m.dir));
+	return err;
 }
 
 static enum csv_err refused(struct csv_call *c, int error)
 {
 	if (error == ENOTTY || error == ENOSYS || error == EINVAL)
-		return csv_fail(&c->why, CSV_INVAL, "give a directory of a mounted volume", "not on a csvfs volume");
+		return csv_fail(&c->why, CSV_INVAL, "give the name of a mounted volume, or a path inside it",
+				"this path is not on a csvfs volume");
 	if (error == EPERM || error == EACCES)
-		return csv_fail(&c->why, CSV_PERM, "", "only root may do that");
+		return csv_fail(&c->why, CSV_PERM, "", "only root may run this command");
 	return csv_fail(&c->why, csv_err_from_errno(error), "", "%s", strerror(error));
 }
 

@@ -6,11 +6,9 @@
 #include "csv/ioctl.h"
 #include "tools/csvadm/csvadm.h"
 
-/* True: `name` means a mounted volume, by its name or a directory; else it is a LUN. */
-bool csv_volume_is_mounted(const char *name);
 /*
- * Where a volume is mounted on this node: `name` is a directory of it, or what csvlockd knows the volume by.
- * Errors: NOENT (not mounted here), what talking to csvlockd may bring.
+ * A directory of the volume that `name` means (csv_volume_find()): `name` itself if it is the path of a directory, else
+ * the mount point.
  */
 enum csv_err csv_volume_place(struct csv_call *c, const char *name, char dir[512]);
 /* Does io->op there and waits for it; io is filled. The error is what csvfs says, c->why too. */

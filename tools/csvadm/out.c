@@ -6,7 +6,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 #include <uuid/uuid.h>
+
+#include "tools/csvadm/terminal.h"
+#include "tools/csvadm/text.h"
 
 void csv_out_str(json_t *obj, const char *key, const char *value)
 {
@@ -87,7 +91,8 @@ static void print_row(struct libscols_table *table, const json_t *item, const js
 		json_t *cell = json_object_get(item, key);
 		char *text = cell ? scalar_text(cell) : strdup("-");
 
-		scols_line_refer_data(line, n++, text);
+		scols_line_refer_data(line, n++, text ? csv_text_escape(text) : NULL);
+		free(text);
 	}
 }
 
@@ -106,11 +111,13 @@ static void print_table(const char *name, const json_t *list)
 	if (!json_is_object(first)) {
 		char *text = scalar_text(list);
 
-		printf("%s: %s\n", name, text);
+		csv_text_line(stdout, "%s: %s", name, text);
 		free(text);
 		return;
 	}
+	csv_text_use_utf8();
 	table = scols_new_table();
+	scols_table_enable_noencoding(table, 1); /* print_row() escapes */
 	json_object_foreach(first, key, v) scols_table_new_column(table, key, 0, 0);
 	json_array_foreach(list, i, item) print_row(table, item, first);
 	scols_print_table(table);
@@ -134,7 +141,7 @@ static void print_fields(const json_t *obj, const char *prefix)
 		} else if (!json_is_null(v)) {
 			char *text = scalar_text(v);
 
-			printf("%s: %s\n", name, text);
+			csv_text_line(stdout, "%s: %s", name, text);
 			free(text);
 		}
 	}
@@ -146,6 +153,8 @@ void csv_out_print(json_t *obj, bool json)
 		json_object_set_new(obj, "schema", json_integer(1));
 		json_dumpf(obj, stdout, JSON_INDENT(2));
 		putchar('\n');
+	} else if (isatty(STDOUT_FILENO)) {
+		csv_terminal_print(obj, csv_text_columns(STDOUT_FILENO));
 	} else {
 		print_fields(obj, "");
 	}
@@ -157,9 +166,9 @@ void csv_out_error(const char *what, const struct csv_why *why, bool json)
 	const char *text = *why->text ? why->text : csv_err_text(why->err);
 	json_t *obj, *e;
 
-	if (strcmp(what, "csvadm") != 0)
-		fputs("csvadm: ", stderr);
-	fprintf(stderr, "%s: %s%s%s\n", what, text, *why->hint ? "; " : "", why->hint);
+	fflush(stdout); /* a result stands before its error */
+	csv_text_line(stderr, "%s%s: %s%s%s", strcmp(what, "csvadm") ? "csvadm: " : "", what, text,
+		      *why->hint ? "; " : "", why->hint);
 	if (!json)
 		return;
 	obj = json_object();

@@ -2,7 +2,7 @@
 /*
  * Output of csvadm: a command builds one JSON object; it is shown as JSON, or as
  * text for people (lines "key: value", a table for each list of objects), so that
- * each field is named once.
+ * each field is named once. On a terminal the text is fitted to the screen (terminal.h).
  */
 #ifndef CSV_TOOLS_OUT_H
 #define CSV_TOOLS_OUT_H

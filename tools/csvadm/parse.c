@@ -28,6 +28,7 @@ struct reading {
 	bool help;	    /* the first word was "help" */
 	bool ended;	    /* "--" has ended the options */
 	struct csv_why why; /* the first mistake */
+	const struct csv_option *unfinished; /* the last word is this option, without its value */
 };
 
 /* ---- options ---- */
@@ -116,7 +117,8 @@ static int take(struct reading *r, struct given g, const char *attached, const c
 	const struct csv_option *o = g.option;
 
 	g.value = attached ? attached : o->value ? next : NULL;
-	if (o->value && !g.value)
+	r->unfinished = o->value && !g.value ? o : NULL;
+	if (r->unfinished)
 		csv_fail(&r->why, CSV_USAGE, "", "option --%s needs a value (%s)", o->name, o->value);
 	else if (!o->value && g.value)
 		csv_fail(&r->why, CSV_USAGE, "", "option --%s takes no value", o->name);
@@ -416,22 +418,50 @@ static enum csv_err parse(struct csv_call *c, struct reading *r, int argc, char 
 	return err ? err : build_argv(c, r, line);
 }
 
-enum csv_err csv_parse(struct csv_call *c, int argc, char **argv, struct csv_line *line)
+static bool reading_alloc(struct reading *r, int argc, char **argv)
 {
-	struct reading r = { 0 };
-	enum csv_err err = CSV_NOMEM;
 	size_t letters = 1;
 
-	*line = (struct csv_line){ 0 };
 	for (int i = 0; i < argc; i++)
 		letters += strlen(argv[i]) + 1; /* a word can hold one short option in each letter */
-	r.given = calloc(letters, sizeof(*r.given));
-	r.plain = calloc(letters, sizeof(*r.plain));
-	if (r.given && r.plain)
-		err = parse(c, &r, argc, argv, line);
-	free(r.given);
-	free(r.plain);
+	*r = (struct reading){ .given = calloc(letters, sizeof(*r->given)), .plain = calloc(letters, sizeof(char *)) };
+	return r->given && r->plain;
+}
+
+static void reading_free(struct reading *r)
+{
+	free(r->given);
+	free(r->plain);
+}
+
+enum csv_err csv_parse(struct csv_call *c, int argc, char **argv, struct csv_line *line)
+{
+	struct reading r;
+	enum csv_err err;
+
+	*line = (struct csv_line){ 0 };
+	err = reading_alloc(&r, argc, argv) ? parse(c, &r, argc, argv, line) : CSV_NOMEM;
+	reading_free(&r);
 	return err;
+}
+
+bool csv_parse_position(struct csv_call *c, int argc, char **argv, struct csv_position *at)
+{
+	struct csv_line unused = { 0 };
+	struct reading r;
+	bool ok = reading_alloc(&r, argc, argv);
+
+	if (ok) {
+		c->command = find_command(&r, argc, argv);
+		read_line(&r, c->command, argc, argv);
+		set_globals(c, &r, &unused);
+		*at = (struct csv_position){ .option = r.unfinished,
+					     .first = r.nplain ? r.plain[0] : NULL,
+					     .words = r.nplain };
+		at->operands = c->command ? r.nplain - name_words(&r) : 0;
+	}
+	reading_free(&r);
+	return ok;
 }
 
 void csv_line_free(struct csv_line *line)

@@ -26,6 +26,16 @@ struct csv_line {
 enum csv_err csv_parse(struct csv_call *c, int argc, char **argv, struct csv_line *line);
 void csv_line_free(struct csv_line *line);
 
+/* Where an unfinished command line ends. */
+struct csv_position {
+	const struct csv_option *option; /* the next word is the value of this option */
+	const char *first;               /* the first word that is not an option, or NULL */
+	int words, operands;             /* how many such words there are, and how many of them follow the command's name */
+};
+
+/* Reads an unfinished line for completion, and sets c->command and the global options. False: out of memory. */
+bool csv_parse_position(struct csv_call *c, int argc, char **argv, struct csv_position *at);
+
 /* The second word of the command's name if its first word is `noun`, else NULL. */
 const char *csv_command_verb(const struct csv_command *cmd, const char *noun);
 

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "csv/limits.h"
+#include "lib/nearest.h"
 #include "lib/tls.h"
 
 enum answer { GOOD, BAD, UNKNOWN };
@@ -97,17 +98,17 @@ static enum answer members(const struct csv_preflight *p, struct text *t)
 	const json_t *to = csv_named(p->nodes, p->to);
 
 	if (!p->node || !p->nodes)
-		return say(t, UNKNOWN, "csvlockd does not tell the nodes");
+		return say(t, UNKNOWN, "csvlockd did not report the nodes");
 	if (!strcmp(str(p->node, "name"), p->to))
 		return say(t, BAD, "%s is this node", p->to);
 	if (!to)
-		return say(t, BAD, "no node is called %s", p->to);
+		return say(t, BAD, "the cluster has no node named %s", p->to);
 	if (strcmp(str(to, "state"), "member"))
 		return say(t, BAD, "%s is %s", p->to, str(to, "state"));
 	if (!json_is_true(json_object_get(p->node, "quorate")))
 		return say(t, BAD, "this part of the cluster has no quorum");
 	if (*fact(p->there, "drained"))
-		return say(t, BAD, "%s is drained: csvadm node undrain there", p->to);
+		return say(t, BAD, "%s is drained: run csvadm node undrain there", p->to);
 	return say(t, GOOD, "%s and %s are members, with quorum", str(p->node, "name"), p->to);
 }
 
@@ -116,8 +117,8 @@ static enum answer nodes(const struct csv_preflight *p, struct text *t)
 	size_t n = json_array_size(p->nodes);
 
 	if (!p->nodes)
-		return say(t, UNKNOWN, "csvlockd does not tell the nodes");
-	return say(t, n <= CSV_SLOTS_MAX ? GOOD : BAD, "%zu of at most %u", n, CSV_SLOTS_MAX);
+		return say(t, UNKNOWN, "csvlockd did not report the nodes");
+	return say(t, n <= CSV_SLOTS_MAX ? GOOD : BAD, "the cluster has %zu of at most %u nodes", n, CSV_SLOTS_MAX);
 }
 
 /* One of the words of any of the lines is these n bytes. */
@@ -166,15 +167,16 @@ static enum answer processor(const struct csv_preflight *p, struct text *t)
 	char flag[64];
 
 	if (!p->needs.kvm)
-		return say(t, GOOD, "emulated: any will do");
+		return say(t, GOOD, "the VM's processor is emulated, so any host will do");
 	if (!*a || !*b)
-		return say(t, UNKNOWN, "%s does not tell its processor", *a ? p->to : "this node");
+		return say(t, UNKNOWN, "%s did not report its processor", *a ? p->to : "this node");
 	if (strcmp(fact(p->there, "kvm"), "yes"))
 		return say(t, BAD, "%s has no KVM", p->to);
 	if (strcmp(a, b))
 		return say(t, BAD, "%s here, %s on %s", a, b, p->to);
 	if (p->needs.host_cpu && lacks(p->here, p->there, flag))
-		return say(t, BAD, "the guest sees this node's processor, and that of %s has no %s", p->to, flag);
+		return say(t, BAD, "the guest uses this node's processor, and the processor of %s has no %s", p->to,
+			   flag);
 	return say(t, GOOD, "%s on both", a);
 }
 
@@ -260,19 +262,19 @@ static enum answer network(const struct csv_preflight *p, struct text *t)
 	char text[64];
 
 	if (!p->there)
-		return say(t, UNKNOWN, "%s does not tell its addresses", p->to);
+		return say(t, UNKNOWN, "%s did not report its addresses", p->to);
 	if (tls(p, t) == BAD)
 		return BAD;
 	listens(p, text);
 	if (!*text)
 		return say(t, BAD, "%s has no [migration] address in csvfs.conf, and no --uri was given", p->to);
 	if (!parse_net(text, &ip))
-		return say(t, UNKNOWN, "%s is no IP address", text);
+		return say(t, UNKNOWN, "%s is not an IP address", text);
 	if (!find_address(p->there, &ip, &found))
-		return say(t, BAD, "%s has no interface that is up with %s", p->to, text);
+		return say(t, BAD, "%s has no active interface with the address %s", p->to, text);
 	err = p->ping(text);
 	if (err == CSV_UNREACH)
-		return say(t, BAD, "%s does not answer a ping at %s: look at cables, VLANs and firewalls", p->to, text);
+		return say(t, BAD, "%s does not answer a ping at %s: check cables, VLANs and firewalls", p->to, text);
 	if (err)
 		return say(t, UNKNOWN, "no ping can be sent to %s: %s", text, csv_err_text(err));
 	return say(t, GOOD, "%s answers at %s", p->to, text);
@@ -287,7 +289,7 @@ static enum answer subnet(const struct csv_preflight *p, struct text *t)
 
 	listens(p, text);
 	if (!p->here || !parse_net(text, &ip) || !find_address(p->there, &ip, &there))
-		return say(t, UNKNOWN, "where %s listens is not known", p->to);
+		return say(t, UNKNOWN, "the migration address of %s is not known", p->to);
 	json_array_foreach(json_object_get(p->here, "address"), i, v)
 	{
 		if (parse_net(json_string_value(v), &here) && same_net(&here, &there, there.prefix))
@@ -324,7 +326,7 @@ static enum answer volume_online(const struct csv_preflight *p, const char *volu
 	if (strcmp(str(v, "state"), "online") && strcmp(str(v, "state"), "frozen"))
 		return say(t, BAD, "%s is %s on this node", volume, str(v, "state"));
 	if (!p->there)
-		return say(t, UNKNOWN, "%s does not tell its volumes", p->to);
+		return say(t, UNKNOWN, "%s did not report its volumes", p->to);
 	snprintf(mounted, sizeof(mounted), "%s mounted", volume);
 	if (!has(p->there, "volume", mounted))
 		return say(t, BAD, "%s is not mounted on %s, or has failed there", volume, p->to);
@@ -344,9 +346,9 @@ static enum answer reservations(const struct csv_preflight *p, struct text *t)
 		const json_t *r = json_object_get(csv_named(p->nodes, name[i]), "pr_registered");
 
 		if (!json_is_boolean(r))
-			return say(t, UNKNOWN, "the LUN does not tell who is registered");
+			return say(t, UNKNOWN, "the LUN's reservation keys cannot be read");
 		if (json_is_false(r))
-			return say(t, BAD, "%s is not registered at the LUN: what it writes would be refused", name[i]);
+			return say(t, BAD, "%s is not registered at the LUN: its writes would be refused", name[i]);
 	}
 	return say(t, GOOD, "both are registered at the LUN");
 }
@@ -359,13 +361,13 @@ static enum answer bridges(const struct csv_preflight *p, struct text *t)
 	if (!n)
 		return say(t, GOOD, "the VM has no network card");
 	if (!p->there)
-		return say(t, UNKNOWN, "%s does not tell its bridges", p->to);
+		return say(t, UNKNOWN, "%s did not report its bridges", p->to);
 	json_array_foreach(p->needs.bridges, i, b)
 	{
 		if (!has(p->there, "bridge", json_string_value(b)))
 			return say(t, BAD, "%s has no bridge %s", p->to, json_string_value(b));
 	}
-	return say(t, GOOD, "%zu on %s", n, p->to);
+	return say(t, GOOD, "%s has all %zu of the VM's bridges", p->to, n);
 }
 
 static enum answer memory(const struct csv_preflight *p, struct text *t)
@@ -374,8 +376,9 @@ static enum answer memory(const struct csv_preflight *p, struct text *t)
 	unsigned long long wanted = p->needs.memory >> 20;
 
 	if (!there)
-		return say(t, UNKNOWN, "%s does not tell its memory", p->to);
-	return say(t, wanted < there ? GOOD : BAD, "%llu MiB wanted, %llu available on %s", wanted, there, p->to);
+		return say(t, UNKNOWN, "%s did not report its memory", p->to);
+	return say(t, wanted < there ? GOOD : BAD, "the VM needs %llu MiB, and %llu MiB are available on %s", wanted,
+		   there, p->to);
 }
 
 static enum answer disks(const struct csv_preflight *p, struct text *t)
@@ -387,7 +390,7 @@ static enum answer disks(const struct csv_preflight *p, struct text *t)
 	if (p->mismatch)
 		return say(t, BAD, "%s: %s", p->mismatch->text, p->mismatch->hint);
 	if (!p->handles)
-		return say(t, UNKNOWN, "csvlockd does not tell what the VM has open");
+		return say(t, UNKNOWN, "csvlockd did not report the VM's open files");
 	json_array_foreach(p->handles, i, h)
 	{
 		if (strcmp(str(h, "mode"), "rw"))
@@ -401,8 +404,10 @@ static enum answer disks(const struct csv_preflight *p, struct text *t)
 		n++;
 	}
 	if (moved && !n) /* by a migration that was killed, and goes on now */
-		return say(t, GOOD, "%u have moved before the guest", moved);
-	return say(t, n ? GOOD : BAD, n ? "%u leased here" : "%u: the VM writes no image on this node", n);
+		return say(t, GOOD, "%u disks have already moved, ahead of the guest", moved);
+	if (!n)
+		return say(t, BAD, "the VM writes no image on this node");
+	return say(t, GOOD, "%u leased here", n);
 }
 
 static enum answer luns(const struct csv_preflight *p, struct text *t)
@@ -419,10 +424,10 @@ static enum answer luns(const struct csv_preflight *p, struct text *t)
 		if (has(p->there, "lun", json_string_value(id)))
 			continue;
 		if (!*fact(p->there, "luns") || json_array_size(json_object_get(p->there, "lun")) < there)
-			return say(t, UNKNOWN, "%s does not tell all its LUNs", p->to);
+			return say(t, UNKNOWN, "%s did not report all its LUNs", p->to);
 		return say(t, BAD, "%s does not see the LUN %s", p->to, json_string_value(id));
 	}
-	return say(t, GOOD, "%s sees all %zu", p->to, n);
+	return say(t, GOOD, "%s sees all %zu LUNs", p->to, n);
 }
 
 static enum answer volume_thawed(const struct csv_preflight *p, const char *volume, struct text *t)
@@ -502,4 +507,13 @@ bool csv_preflight_is_check(const char *name, size_t len)
 			return true;
 	}
 	return false;
+}
+
+const char *csv_preflight_nearest_check(const char *name)
+{
+	struct csv_nearest near = { .word = name };
+
+	for (unsigned i = 0; i < sizeof(checks) / sizeof(checks[0]); i++)
+		csv_nearest_offer(&near, checks[i].name);
+	return near.best;
 }

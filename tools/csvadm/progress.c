@@ -3,10 +3,15 @@
 
 #include <inttypes.h>
 #include <signal.h>
+#include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
+#include "tools/csvadm/text.h"
+
 #define BAR_CELLS 50u
+#define DEVICE_COLUMNS 40u
 
 void csv_progress_begin(struct csv_progress *p, int fd, const char *device)
 {
@@ -29,8 +34,10 @@ static unsigned percent(unsigned pass, uint64_t cur, uint64_t max)
 static void draw(const struct csv_progress *p, unsigned done)
 {
 	unsigned cells = done * BAR_CELLS / 100;
+	char *device = csv_text_escape(p->device);
 
-	fprintf(stderr, "\r%.40s: |", p->device);
+	fprintf(stderr, "\r%.*s: |", device ? (int)csv_text_fit(device, DEVICE_COLUMNS) : 0, device ? device : "");
+	free(device);
 	for (unsigned i = 0; i < BAR_CELLS; i++)
 		fputc(i < cells ? '=' : ' ', stderr);
 	fprintf(stderr, "| %3u%%", done);
@@ -59,4 +66,39 @@ void csv_progress_end(struct csv_progress *p)
 {
 	if (p->bar && p->pass)
 		fprintf(stderr, "\r\033[K");
+}
+
+static bool line_shown;
+
+void csv_progress_line(const char *fmt, ...)
+{
+	char raw[400], *text;
+	va_list ap;
+
+	if (!isatty(STDERR_FILENO))
+		return;
+	va_start(ap, fmt);
+	vsnprintf(raw, sizeof(raw), fmt, ap);
+	va_end(ap);
+	text = csv_text_escape(raw);
+	if (!text)
+		return;
+	/* A line that wraps could not be overwritten. */
+	fprintf(stderr, "\r%.*s\033[K", (int)csv_text_fit(text, csv_text_columns(STDERR_FILENO) - 1), text);
+	line_shown = true;
+	free(text);
+}
+
+void csv_progress_keep(void)
+{
+	if (line_shown)
+		fputc('\n', stderr);
+	line_shown = false;
+}
+
+void csv_progress_clear(void)
+{
+	if (line_shown)
+		fputs("\r\033[K", stderr);
+	line_shown = false;
 }

@@ -22,4 +22,11 @@ void csv_progress_step(void *arg, unsigned pass, uint64_t cur, uint64_t max);
 /* Wipes the bar away. */
 void csv_progress_end(struct csv_progress *p);
 
+/* Shows a line on standard error in place of the last one, if that is a terminal. */
+void csv_progress_line(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+/* Lets that line stay; the next one goes below it. */
+void csv_progress_keep(void);
+/* Removes that line, if there is one. */
+void csv_progress_clear(void);
+
 #endif

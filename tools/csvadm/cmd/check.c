@@ -5,10 +5,12 @@
  */
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "fs/disk/keys.h"
 #include "lib/bdev/bdev_keep.h"
@@ -18,6 +20,7 @@
 #include "tools/csvadm/ending.h"
 #include "tools/csvadm/mounts.h"
 #include "tools/csvadm/progress.h"
+#include "tools/csvadm/volumes.h"
 #include "tools/repair/gate.h"
 #include "tools/repair/paths.h"
 #include "tools/repair/repair.h"
@@ -124,9 +127,8 @@ static void advise(struct csv_call *c, bool repaired, bool done)
 	if (!done)
 		return; /* no superblock: the finding says why */
 	if (repaired)
-		csv_warning(c, "not all of it could be mended: run it once more; if that leaves something too, copy "
-			       "the files off and "
-			       "format anew");
+		csv_warning(c, "some errors could not be repaired; run the repair again, and if errors remain, copy "
+			       "the files elsewhere and format the LUN");
 	else
 		csv_warning(c, "the volume is damaged: unmount it everywhere and run csvadm check --repair");
 }
@@ -317,36 +319,56 @@ static enum csv_err check(struct csv_call *c, struct csv_bdev *dev, struct csv_p
 
 static enum csv_err parse(struct csv_call *c, struct wish *w)
 {
-	static const struct option longs[] = { { "progress-fd", required_argument, NULL, 'C' },
-					       { "online", no_argument, NULL, 'o' },
-					       { "repair", no_argument, NULL, 'R' },
-					       { 0 } };
 	uint64_t n;
 	int o;
 
 	*w = (struct wish){ .fd = -1 };
-	while ((o = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
+	while ((o = csv_next_option(c)) >= 0) {
 		w->online |= o == 'o';
 		w->repair |= o == 'R';
-		if (o == 'o' || o == 'R')
-			continue;
 		if (o != 'C')
-			return csv_usage(c, "unknown option");
+			continue;
 		if (!csv_number(optarg, 1, FD_MAX, &n) || fcntl((int)n, F_GETFD) < 0)
-			return csv_usage(c, "--progress-fd %.40s: no open descriptor", optarg);
+			return csv_usage(c, "--progress-fd %.40s: not an open file descriptor", optarg);
 		w->fd = (int)n;
 	}
 	if (w->online && w->repair)
-		return csv_usage(c, "--repair wants a volume that nobody has mounted, --online one that is in use");
-	if (c->argc - optind != 1)
-		return csv_usage(c, w->online ? "one LUN, volume or mount point is needed" : "one LUN is needed");
+		return csv_usage(
+		    c, "--repair and --online cannot be combined, because a repair needs the volume unmounted");
 	c->what = c->argv[optind];
 	return CSV_OK;
 }
 
+/* If c->what means a mounted volume, --online gets its LUN there. Anything else is left to be opened as a LUN. */
+static enum csv_err find_lun(struct csv_call *c, bool online)
+{
+	static struct csv_mounted m; /* c->what points into it after the command has returned */
+	const char *word = c->what;
+	char path[PATH_MAX];
+	struct stat st;
+	bool exists = !stat(word, &st), name = !exists && !strchr(word, '/');
+	enum csv_err err;
+
+	snprintf(path, sizeof(path), "%s%s", strchr(word, '/') ? "" : "./", word);
+	if (online && csv_mount_lun(c->run_dir, word, m.lun, sizeof(m.lun))) {
+		c->what = m.lun;
+		return CSV_OK;
+	}
+	if (!name && (online ? csv_is_lun(path) : !exists || !S_ISDIR(st.st_mode)))
+		return CSV_OK;
+	err = csv_volume_find(c, name ? word : path, &m);
+	if (online) {
+		c->what = err ? word : m.lun;
+		return err;
+	}
+	csv_why_init(&c->why);
+	return err ? CSV_OK
+		   : csv_fail(&c->why, CSV_BUSY, "use --online, or unmount it on all nodes and give its LUN",
+			      "the volume is mounted on %.200s", m.dir);
+}
+
 enum csv_err csv_cmd_check(struct csv_call *c)
 {
-	static char lun[4096]; /* c->what may be this when we have returned */
 	struct csv_progress progress;
 	struct csv_bdev *dev;
 	enum csv_err err;
@@ -361,8 +383,9 @@ enum csv_err csv_cmd_check(struct csv_call *c)
 	/* Each further arena takes 64 MiB of addresses, which RLIMIT_AS counts: as much as a check of a small volume
 	 * may. */
 	mallopt(M_ARENA_MAX, 1);
-	if (w.online && csv_mount_lun(c->run_dir, c->what, lun, sizeof(lun)))
-		c->what = lun;
+	err = find_lun(c, w.online);
+	if (err)
+		return err;
 	flags = (w.repair ? 0 : CSV_BDEV_RDONLY) | (w.online ? 0 : CSV_BDEV_EXCLUSIVE);
 	csv_wait_for_ending_csvfs(c->what, c->timeout_ms);
 	err = csv_bdev_open_kept(c->what, flags, CSV_KEEP_TOOL_BYTES, &dev, &c->why);

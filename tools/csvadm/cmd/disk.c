@@ -23,28 +23,21 @@ struct args {
 	const char *volume, *name;
 };
 
-static enum csv_err parse(struct csv_call *c, const char *want, struct args *a)
+static enum csv_err parse(struct csv_call *c, struct args *a)
 {
-	static const struct option longs[] = { { "volume", required_argument, NULL, 'v' },
-					       { "name", required_argument, NULL, 'n' },
-					       { 0 } };
 	int opt;
 
-	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
+	while ((opt = csv_next_option(c)) >= 0) {
 		if (opt == 'v')
 			a->volume = optarg;
-		else if (opt == 'n')
-			a->name = optarg;
 		else
-			return csv_usage(c, "unknown option, or an option without its value");
+			a->name = optarg;
 	}
-	if (c->argc - optind != (want ? 1 : 0))
-		return csv_usage(c, want ? "%s is needed" : "unknown argument%s", want ? want : "");
-	if (!want)
+	if (!c->command->operands)
 		return CSV_OK;
 	a->what = c->argv[optind];
 	c->what = a->what;
-	return a->volume ? CSV_OK : csv_usage(c, "--volume is needed");
+	return a->volume ? CSV_OK : csv_missing(c, "--volume");
 }
 
 /* ---- list ---------------------------------------------------------------------------------------- */
@@ -127,7 +120,7 @@ enum csv_err csv_cmd_disk_list(struct csv_call *c)
 	json_t *disks = json_array();
 	struct args a = { 0 };
 	char dir[512];
-	enum csv_err err = parse(c, NULL, &a);
+	enum csv_err err = parse(c, &a);
 
 	if (!err && a.volume) {
 		err = csv_volume_place(c, a.volume, dir);
@@ -152,9 +145,8 @@ static enum csv_err name_of(struct csv_call *c, const struct args *a, const char
 	snprintf(name, CSV_CLAIM_NAME_SIZE, "%.*s", (int)strcspn(id, " "), id);
 	if (a->name)
 		snprintf(name, CSV_CLAIM_NAME_SIZE, "%s", a->name);
-	if (a->name && (strlen(a->name) >= CSV_CLAIM_NAME_SIZE || !csv_name_ok(a->name, CSV_CLAIM_NAME_SIZE - 1)))
-		return csv_usage(c, "--name %.60s: letters, digits, '.', '_' and '-' only, %u at most", a->name,
-				 CSV_CLAIM_NAME_SIZE - 1);
+	if (a->name && csv_check_name(c, "disk", a->name, CSV_CLAIM_NAME_SIZE - 1))
+		return CSV_USAGE;
 	for (char *p = name; *p; p++) { /* iqn names have colons and commas */
 		if (strchr(":,/", *p))
 			*p = '_';
@@ -168,7 +160,7 @@ enum csv_err csv_cmd_disk_register(struct csv_call *c)
 	struct csv_claim_file f;
 	struct args a = { 0 };
 	struct csv_bdev *dev;
-	enum csv_err err = parse(c, "a LUN", &a);
+	enum csv_err err = parse(c, &a);
 
 	if (!err)
 		err = csv_claim_lun(a.what, &dev, id, &c->why);
@@ -197,9 +189,10 @@ static enum csv_err in_use(struct csv_call *c, const char *path)
 	if (err)
 		return err;
 	if (l.lease_mode == CSV_LEASE_NONE)
-		return csv_fail(&c->why, CSV_BUSY, "end it, csvfs's log names it",
-				"a process of this node writes to the LUN, past csvfs");
-	return csv_fail(&c->why, CSV_BUSY, "stop that VM", "VM %s on node %s has it", l.lease_vm, l.lease_node);
+		return csv_fail(&c->why, CSV_BUSY, "stop that process, which csvfs's log names",
+				"a process on this node writes to the LUN directly");
+	return csv_fail(&c->why, CSV_BUSY, "stop that VM", "VM %s on node %s is using the disk", l.lease_vm,
+			l.lease_node);
 }
 
 /* The lease of a file that is being closed, by a descriptor that still has it. */
@@ -211,8 +204,8 @@ static enum csv_err wait_free(struct csv_call *c, int fd)
 	for (int ms = 0; !err && l.lease_mode != CSV_LEASE_NONE; ms += 20) {
 		err = csv_image_look(fd, &l, &c->why);
 		if (!err && ms > CLOSE_MS)
-			return csv_fail(&c->why, CSV_BUSY, "sg_persist --out --clear removes it",
-					"the claim is removed, but csvfs has not given the LUN up: its key stays");
+			return csv_fail(&c->why, CSV_BUSY, "remove the key with sg_persist --out --clear",
+					"the claim is removed, but csvfs's reservation key is still on the LUN");
 		if (!err && l.lease_mode != CSV_LEASE_NONE)
 			usleep(20000);
 	}
@@ -240,9 +233,10 @@ static enum csv_err give_up(struct csv_call *c, const char *path)
 	if (fd < 0 && errno == ERANGE)
 		return remove_claim(c, path); /* taken so often that no key is left to take it with */
 	if (fd < 0)
-		return csv_fail(&c->why, csv_err_from_errno(errno),
-				"do it on a node that sees the LUN; if that is gone for good, delete the file",
-				"the LUN cannot be had, csvfs's log tells why: %s", strerror(errno));
+		return csv_fail(
+		    &c->why, csv_err_from_errno(errno),
+		    "run the command on a node that sees the LUN, or delete the claim file if the LUN no longer exists",
+		    "csvfs cannot reserve the LUN (see its log): %s", strerror(errno));
 	look = open(path, O_RDONLY | O_CLOEXEC);
 	err = remove_claim(c, path);
 	close(fd);
@@ -258,7 +252,7 @@ enum csv_err csv_cmd_disk_unregister(struct csv_call *c)
 	struct csv_claim_file f;
 	struct args a = { 0 };
 	char dir[512];
-	enum csv_err err = parse(c, "a disk's name", &a);
+	enum csv_err err = parse(c, &a);
 
 	if (!err)
 		err = csv_volume_place(c, a.volume, dir);

@@ -17,6 +17,8 @@
 #include "lib/statedir.h"
 #include "migrate/source/foreign.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/progress.h"
+#include "tools/csvadm/suggest.h"
 #include "tools/csvadm/vms.h"
 
 #define EXIT_MS 5000 /* for the QEMU of a VM that has moved to end */
@@ -112,18 +114,10 @@ static void sort_nodes(struct drain *d)
 static enum csv_err migrate(const struct drain *d, const char *vm, const char *to, enum csv_ho_outcome *outcome,
 			    struct csv_why *why)
 {
-	char verb[] = "migrate", option[] = "--to", name[CSV_VMNAME_MAX + 1], node[64];
-	char *argv[] = { verb, name, option, node, NULL };
-	struct csv_call sub = { .run_dir = d->c->run_dir, .timeout_ms = d->c->timeout_ms, .argc = 4, .argv = argv };
+	struct csv_call sub;
+	enum csv_err err = csv_run(d->c, &sub, CSV_WORDS("migrate", "--to", to, "--", vm));
 	const char *said;
-	enum csv_err err;
 
-	snprintf(name, sizeof(name), "%s", vm);
-	snprintf(node, sizeof(node), "%s", to);
-	csv_why_init(&sub.why);
-	sub.what = d->c->what;
-	optind = 0;
-	err = csv_cmd_migrate(&sub);
 	*why = sub.why;
 	said = json_string_value(json_object_get(sub.result, "outcome"));
 	if (said && !strcmp(said, "moved"))
@@ -159,10 +153,12 @@ static json_t *send_away(struct drain *d, const char *vm, enum csv_vm_presence p
 		return entry(vm, NULL, "it is being migrated to this node; wait for that to end, or cancel it");
 	m.reads_only = presence == CSV_VM_READS;
 	csv_why_init(&why);
-	csv_fail(&why, err, "", "%s", d->nto ? "it was interrupted" : "there is no other node"); /* if none is tried */
+	csv_fail(&why, err, "", "%s",
+		 d->nto ? "the drain was interrupted" : "there is no other node"); /* if none is tried */
 	sort_nodes(d);
 	for (unsigned i = 0; i < d->nto && m.outcome == CSV_HO_KEPT && !*m.stop; i++) {
 		m.to = d->to[i].name;
+		csv_progress_line("%s: migrating to %s", vm, m.to);
 		csv_why_init(&why);
 		err = foreign ? csv_migrate_foreign(d->cl, &m, &why) : migrate(d, vm, m.to, &m.outcome, &why);
 	}
@@ -208,6 +204,22 @@ static const char *next_vm(json_t *vms, const json_t *tried)
 	return NULL;
 }
 
+/* One line that stays on the terminal for each VM that has been tried. */
+static void show_progress(const char *vm, const json_t *entry, const json_t *tried, json_t *vms)
+{
+	size_t done = json_object_size(tried), total = done;
+	const char *other;
+	json_t *o;
+
+	json_object_foreach(vms, other, o)
+	{
+		total += !json_object_get(tried, other);
+	}
+	csv_progress_line("[%zu/%zu] %s: %s%s", done, total, vm, has_moved(entry) ? "moved to " : "not moved",
+			  has_moved(entry) ? json_string_value(json_object_get(entry, "to")) : "");
+	csv_progress_keep();
+}
+
 /* The node is examined again after each VM, so a VM that arrives meanwhile or does not leave is noticed. */
 static enum csv_err drain(struct drain *d)
 {
@@ -218,7 +230,9 @@ static enum csv_err drain(struct drain *d)
 	enum csv_err err;
 
 	while (!(err = find_remaining(d, tried, &vms)) && (vm = next_vm(vms, tried))) {
-		json_object_set_new_nocheck(tried, vm, send_away(d, vm, csv_vm_presence(vms, vm)));
+		o = send_away(d, vm, csv_vm_presence(vms, vm));
+		json_object_set_new_nocheck(tried, vm, o);
+		show_progress(vm, o, tried, vms);
 		json_decref(vms);
 	}
 	json_object_foreach(tried, vm, o)
@@ -231,8 +245,8 @@ static enum csv_err drain(struct drain *d)
 		json_array_append_new(list, o);
 	}
 	if (!err && left)
-		err = csv_fail(&c->why, CSV_BUSY, "migrate or end them, and run it again",
-			       "%u VMs are still here; no new one is started", left);
+		err = csv_fail(&c->why, CSV_BUSY, "migrate or stop them, then run the command again",
+			       "%u VM%s still here, and new VMs are blocked", left, left == 1 ? " is" : "s are");
 	c->result = json_object();
 	csv_out_str(c->result, "name", d->self);
 	json_object_set_new(c->result, "drained", json_boolean(!err));
@@ -249,13 +263,16 @@ static enum csv_err open_node(struct drain *d)
 	struct csv_call *c = d->c;
 	enum csv_err err;
 
-	if (c->argc > 2 || (c->argc == 2 && !csv_name_ok(c->argv[1], CSV_NODENAME_MAX)))
-		return csv_usage(c, "this node's name at most");
+	if (c->argc == 2 && csv_check_name(c, "node", c->argv[1], CSV_NODENAME_MAX))
+		return CSV_USAGE;
 	err = csv_lockd(c, &d->cl, NULL);
 	if (!err)
 		err = csv_client_call(d->cl, &req, c->timeout_ms, on_node, d, &c->why);
-	if (!err && c->argc == 2 && strcmp(c->argv[1], d->self))
-		err = csv_fail(&c->why, CSV_USAGE, "run it there", "this node is %s", d->self);
+	if (!err && c->argc == 2 && strcmp(c->argv[1], d->self)) {
+		err = csv_fail(&c->why, CSV_USAGE, "run the command on that node", "this node is %s, not %s", d->self,
+			       c->argv[1]);
+		csv_suggest(c, CSV_NAMES_NODE, c->argv[1]);
+	}
 	return err;
 }
 

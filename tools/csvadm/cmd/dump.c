@@ -8,6 +8,8 @@
 #include "lib/brl.h"
 #include "lib/lock_use.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/suggest.h"
+#include "tools/csvadm/volumes.h"
 
 static void on_lock(void *arg, const struct csv_msg *msg)
 {
@@ -69,26 +71,28 @@ static void on_range(void *arg, const struct csv_msg *msg)
 enum csv_err csv_cmd_lock_dump(struct csv_call *c)
 {
 	struct csv_msg req = { .type = CSV_MSG_LOCK_LIST };
+	char name[CSV_VOLNAME_MAX + 1];
 	struct csv_client *cl;
 	enum csv_err err;
 
-	if (c->argc != 2)
-		return csv_usage(c, "a volume is needed");
 	c->what = c->argv[1];
-	if (snprintf(req.volume.name, sizeof(req.volume.name), "%s", c->what) >= (int)sizeof(req.volume.name))
-		return csv_fail(&c->why, CSV_NOENT, "", "no volume has such a name");
-	err = csv_lockd(c, &cl, NULL);
+	err = csv_volume_name(c, c->what, name);
+	if (!err)
+		err = csv_lockd(c, &cl, NULL);
 	if (err)
 		return err;
+	snprintf(req.volume.name, sizeof(req.volume.name), "%s", name);
 	c->result = json_object();
 	json_object_set_new(c->result, "locks", json_array());
 	json_object_set_new(c->result, "ranges", json_array());
 	err = csv_client_call(cl, &req, c->timeout_ms, on_lock, json_object_get(c->result, "locks"), &c->why);
 	if (!err) {
 		req = (struct csv_msg){ .type = CSV_MSG_BRL_LIST };
-		snprintf(req.volume.name, sizeof(req.volume.name), "%s", c->what);
+		snprintf(req.volume.name, sizeof(req.volume.name), "%s", name);
 		err = csv_client_call(cl, &req, c->timeout_ms, on_range, json_object_get(c->result, "ranges"), &c->why);
 	}
 	csv_client_close(cl);
+	if (err == CSV_NOENT)
+		csv_suggest(c, CSV_NAMES_VOLUME, c->what);
 	return err;
 }

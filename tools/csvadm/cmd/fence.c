@@ -9,6 +9,7 @@
 
 #include "csv/disk.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/suggest.h"
 
 struct target {
 	const char *name;
@@ -33,7 +34,7 @@ static bool confirmed(const char *name)
 
 	if (!isatty(STDIN_FILENO))
 		return false;
-	fprintf(stderr, "All volumes of node %s are fenced; what runs there loses its disks. Go on? [y/N] ", name);
+	fprintf(stderr, "The VMs on node %s will lose access to their disks. Fence it? [y/N] ", name);
 	return fgets(line, sizeof(line), stdin) && (line[0] == 'y' || line[0] == 'Y');
 }
 
@@ -44,37 +45,36 @@ static enum csv_err fence(struct csv_call *c, struct csv_client *cl, struct targ
 
 	if (err)
 		return err;
-	if (!t->found)
-		return csv_fail(&c->why, CSV_NOENT, "see csvadm node list", "no node of the cluster has this name");
+	if (!t->found) {
+		csv_fail(&c->why, CSV_NOENT, "see csvadm node list", "no node of the cluster has this name");
+		csv_suggest(c, CSV_NAMES_NODE, t->name);
+		return CSV_NOENT;
+	}
 	req = (struct csv_msg){ .type = CSV_MSG_NODE_FENCE };
 	req.node.nodeid = t->node.nodeid;
 	err = csv_client_call(cl, &req, c->timeout_ms, NULL, NULL, &c->why);
 	if (err != CSV_TIMEOUT)
 		return err;
 	csv_why_init(&c->why);
-	return csv_fail(&c->why, CSV_TIMEOUT, "it goes on: see csvadm status, and csvlockd's log",
-			"it is to be fenced, but not all that it had is recovered after %d s", c->timeout_ms / 1000);
+	return csv_fail(&c->why, CSV_TIMEOUT, "the recovery continues; see csvadm status and csvlockd's log",
+			"the node is being fenced, but its volumes are not recovered after %d s", c->timeout_ms / 1000);
 }
 
 enum csv_err csv_cmd_node_fence(struct csv_call *c)
 {
-	static const struct option longs[] = { { "yes", no_argument, NULL, 'y' }, { 0 } };
 	struct target t = { 0 };
 	struct csv_client *cl;
 	enum csv_err err;
 	bool yes = false;
-	int opt;
 
-	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
-		if (opt != 'y')
-			return csv_usage(c, "unknown option");
+	while (csv_next_option(c) >= 0)
 		yes = true;
-	}
-	if (c->argc - optind != 1 || !csv_name_ok(c->argv[optind], CSV_NODENAME_MAX))
-		return csv_usage(c, "the name of a node is needed");
+	if (csv_check_name(c, "node", c->argv[optind], CSV_NODENAME_MAX))
+		return CSV_USAGE;
 	c->what = t.name = c->argv[optind];
 	if (!yes && !confirmed(t.name))
-		return csv_usage(c, "what runs on the node loses its disks: --yes says that this is meant");
+		return csv_fail(&c->why, CSV_USAGE, "add --yes to confirm",
+				"the VMs on this node will lose access to their disks");
 	err = csv_lockd(c, &cl, NULL);
 	if (err)
 		return err;

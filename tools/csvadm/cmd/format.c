@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "lib/bdev/bdev_keep.h"
-#include "lib/number.h"
 #include "tools/csvadm/claim.h"
 #include "tools/csvadm/ending.h"
 #include "tools/csvadm/foreign.h"
@@ -22,19 +21,18 @@ static enum csv_err parse_journal(struct csv_call *c, const char *text, uint32_t
 
 	if (!csv_parse_size(text, &bytes) || bytes % CSV_BLOCK_SIZE ||
 	    bytes / CSV_BLOCK_SIZE < CSV_JOURNAL_BLOCKS_MIN || bytes > 4ull << 30)
-		return csv_usage(c, "--journal %.40s: not a size from 512K to 4G", text);
+		return csv_usage(c, "--journal %.40s: not a multiple of 4K from 512K to 4G", text);
 	*blocks = (uint32_t)(bytes / CSV_BLOCK_SIZE);
 	return CSV_OK;
 }
 
-static enum csv_err parse_slots(struct csv_call *c, const char *text, uint32_t *slots)
+static enum csv_err parse_slots(struct csv_call *c, uint32_t *slots)
 {
-	uint64_t n;
+	uint64_t n = 0;
+	enum csv_err err = csv_number_option(c, "--slots", 1, CSV_SLOTS_MAX, &n);
 
-	if (!csv_number(text, 1, CSV_SLOTS_MAX, &n))
-		return csv_usage(c, "--slots %.40s: not a number from 1 to %u", text, CSV_SLOTS_MAX);
 	*slots = (uint32_t)n;
-	return CSV_OK;
+	return err;
 }
 
 static enum csv_err parse_option(struct csv_call *c, int opt, struct wish *w)
@@ -47,51 +45,35 @@ static enum csv_err parse_option(struct csv_call *c, int opt, struct wish *w)
 		w->f.cluster = optarg;
 		return CSV_OK;
 	case 's':
-		return parse_slots(c, optarg, &w->f.slots);
+		return parse_slots(c, &w->f.slots);
 	case 'j':
 		return parse_journal(c, optarg, &w->f.journal_blocks);
 	case 'f':
 		w->force = true;
 		return CSV_OK;
-	case 't':
-		w->takeover = true;
-		return CSV_OK;
 	default:
-		return csv_usage(c, "unknown option, or an option without its value");
+		w->takeover |= opt == 't';
+		return CSV_OK;
 	}
 }
 
 static enum csv_err parse(struct csv_call *c, struct wish *w)
 {
-	static const struct option longs[] = {
-		{ "name", required_argument, NULL, 'n' },
-		{ "cluster", required_argument, NULL, 'c' },
-		{ "slots", required_argument, NULL, 's' },
-		{ "journal", required_argument, NULL, 'j' },
-		{ "force", no_argument, NULL, 'f' },
-		{ "takeover", no_argument, NULL, 't' },
-		{ 0 },
-	};
 	enum csv_err err = CSV_OK;
 	int opt;
 
-	while (!err && (opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0)
+	while (!err && (opt = csv_next_option(c)) >= 0)
 		err = parse_option(c, opt, w);
 	if (err)
 		return err;
-	if (c->argc - optind != 1)
-		return csv_usage(c, "one LUN is needed");
 	w->lun = c->argv[optind];
 	c->what = w->lun;
 	if (!w->f.name)
-		return csv_fail(&c->why, CSV_USAGE, "give --name", "a volume needs a name");
-	if (!csv_name_ok(w->f.name, CSV_VOLNAME_MAX))
-		return csv_fail(&c->why, CSV_USAGE, "use 1 to 63 letters, digits, dots, underscores and dashes",
-				"%.80s is no name for a volume", w->f.name);
-	if (*w->f.cluster && !csv_name_ok(w->f.cluster, CSV_CLUSTER_MAX))
-		return csv_fail(&c->why, CSV_USAGE, "use the cluster_name of corosync.conf",
-				"%.80s is no name for a cluster", w->f.cluster);
-	return CSV_OK;
+		return csv_missing(c, "--name");
+	err = csv_check_name(c, "volume", w->f.name, CSV_VOLNAME_MAX);
+	if (!err && *w->f.cluster)
+		err = csv_check_name(c, "cluster", w->f.cluster, CSV_CLUSTER_MAX);
+	return err;
 }
 
 /* Without --force: there is nothing that anybody knows. `super`, `why`: what csv_super_read() said. */
@@ -100,17 +82,17 @@ static enum csv_err refuse_foreign(struct csv_call *c, struct csv_bdev *dev, con
 {
 	switch ((int)super) {
 	case CSV_OK:
-		return csv_fail(&c->why, CSV_FOREIGN, "use --force to lose it",
-				"csvfs volume %s of cluster %s is on it", sb->name,
+		return csv_fail(&c->why, CSV_FOREIGN, "use --force to overwrite it",
+				"the LUN holds csvfs volume %s of cluster %s", sb->name,
 				*sb->cluster ? sb->cluster : "(none)");
 	case CSV_FEATURE:
 	case CSV_DAMAGED:
 	case CSV_CHECKSUM:
 	case CSV_IDENTITY:
-		return csv_fail(&c->why, CSV_FOREIGN, "use --force to lose it",
-				"a csvfs volume that cannot be used is on it: %.150s", why->text);
+		return csv_fail(&c->why, CSV_FOREIGN, "use --force to overwrite it",
+				"the LUN holds a csvfs volume that cannot be used: %.150s", why->text);
 	case CSV_NOTCSV:
-		return csv_foreign(w->lun, dev, "use --force to lose it", &c->why);
+		return csv_foreign(w->lun, dev, "use --force to overwrite it", &c->why);
 	default:
 		return csv_fail(&c->why, super, "", "%.200s", why->text);
 	}

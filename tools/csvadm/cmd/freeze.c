@@ -2,7 +2,6 @@
 /* csvadm volume freeze, thaw: nobody writes to the LUN, while the array makes a snapshot of it. */
 #include <string.h>
 
-#include "lib/number.h"
 #include "tools/csvadm/onvolume.h"
 
 #define FREEZE_S 60u
@@ -26,19 +25,11 @@ static enum csv_err run(struct csv_call *c, const char *name, struct csv_ioctl_v
 
 static enum csv_err parse_freeze(struct csv_call *c, const char **name, struct csv_ioctl_volume *io)
 {
-	static const struct option longs[] = { { "timeout", required_argument, NULL, 't' }, { 0 } };
 	uint64_t seconds = FREEZE_S;
-	int opt;
 
-	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
-		if (opt != 't')
-			return csv_usage(c, "unknown option, or an option without its value");
-		if (!csv_number(optarg, 1, CSV_FREEZE_MAX_S, &seconds))
-			return csv_fail(&c->why, CSV_USAGE, "give whole seconds",
-					"--timeout %.40s is not a number from 1 to %u", optarg, CSV_FREEZE_MAX_S);
-	}
-	if (c->argc - optind != 1)
-		return csv_usage(c, "a volume or a directory of it is needed");
+	while (csv_next_option(c) >= 0)
+		if (csv_number_option(c, "--timeout", 1, CSV_FREEZE_MAX_S, &seconds))
+			return CSV_USAGE;
 	*name = c->argv[optind];
 	io->op = CSV_VOLUME_FREEZE;
 	io->seconds = (uint32_t)seconds;
@@ -65,8 +56,6 @@ enum csv_err csv_cmd_volume_thaw(struct csv_call *c)
 	char dir[512] = "";
 	enum csv_err err;
 
-	if (c->argc != 2)
-		return csv_usage(c, "a volume or a directory of it is needed");
 	err = run(c, c->argv[1], &io, dir);
 	if (!err)
 		csv_out_u64(c->result, "frozen_ms", io.frozen_ms);

@@ -2,6 +2,7 @@
 /* csvadm volume grow: a volume becomes as large as its LUN has become, mounted on any number of nodes or on none. */
 #include "tools/csvadm/claim.h"
 #include "tools/csvadm/onvolume.h"
+#include "tools/csvadm/volumes.h"
 
 static void result(struct csv_call *c, const char *name, const uint8_t uuid[16], uint64_t old_size, uint64_t size)
 {
@@ -39,8 +40,6 @@ static enum csv_err grow_mounted(struct csv_call *c, const char *name)
 
 enum csv_err csv_cmd_volume_grow(struct csv_call *c)
 {
-	if (c->argc != 2)
-		return csv_usage(c, "a volume, a directory of it, or the LUN of one that nobody has mounted is needed");
 	c->what = c->argv[1];
-	return csv_volume_is_mounted(c->what) ? grow_mounted(c, c->what) : csv_on_claimed(c, c->what, grow_claimed);
+	return csv_is_lun(c->what) ? csv_on_claimed(c, c->what, grow_claimed) : grow_mounted(c, c->what);
 }

@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "csv/timeouts.h"
-#include "lib/number.h"
 #include "migrate/source/request.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/suggest.h"
 
 /* A commit may have to wait for a recovery before the truth is known. */
 #define DECIDE_MS 120000
@@ -19,41 +19,43 @@ static int patience(const struct csv_call *c)
 
 static enum csv_err parse_prepare(struct csv_call *c, struct csv_prepare *p)
 {
-	static const struct option longs[] = {
-		{ "vm", required_argument, NULL, 'v' },
-		{ "pid", required_argument, NULL, 'p' },
-		{ "to", required_argument, NULL, 't' },
-		{ "definition", required_argument, NULL, 'd' },
-		{ "launch", no_argument, NULL, 'l' },
-		{ "uri", required_argument, NULL, 'u' },
-		{ 0 },
-	};
-	uint64_t pid;
+	enum csv_err err = CSV_OK;
+	uint64_t pid = 0;
 	int opt;
 
-	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
-		if (opt == 'v' && csv_name_ok(optarg, CSV_VMNAME_MAX))
+	while (!err && (opt = csv_next_option(c)) >= 0) {
+		if (opt == 'v')
 			p->vm = optarg;
-		else if (opt == 'p' && csv_number(optarg, 1, INT32_MAX, &pid))
-			p->pid = (uint32_t)pid;
 		else if (opt == 'p')
-			return csv_usage(c, "--pid %.40s: not a process number from 1 to %d", optarg, INT32_MAX);
-		else if (opt == 't' && csv_name_ok(optarg, CSV_NODENAME_MAX))
+			err = csv_number_option(c, "--pid", 1, INT32_MAX, &pid);
+		else if (opt == 't')
 			p->to = optarg;
 		else if (opt == 'd')
 			p->definition = optarg;
 		else if (opt == 'l')
 			p->launch = true;
-		else if (opt == 'u')
-			p->uri = optarg;
 		else
-			return csv_usage(c, "unknown option, or an option without its value");
+			p->uri = optarg;
 	}
+	if (err)
+		return err;
+	p->pid = (uint32_t)pid;
 	p->paths = c->argv + optind;
 	p->npaths = c->argc - optind;
-	if (!p->to || (p->vm != NULL) + (p->pid != 0) + (p->npaths > 0) != 1)
-		return csv_usage(c, "a node and one of VM, process, files are needed");
-	return CSV_OK;
+	if (!p->to)
+		return csv_missing(c, "--to");
+	if ((p->vm != NULL) + (p->pid != 0) + (p->npaths > 0) != 1)
+		return csv_usage(c, "give exactly one of --vm, --pid and PATH");
+	err = csv_check_name(c, "node", p->to, CSV_NODENAME_MAX);
+	return err || !p->vm ? err : csv_check_name(c, "VM", p->vm, CSV_VMNAME_MAX);
+}
+
+static enum csv_err parse_id(struct csv_call *c, const char *text, uint8_t id[CSV_HO_ID])
+{
+	if (csv_request_id(text, id))
+		return CSV_OK;
+	return csv_fail(&c->why, CSV_USAGE, "csvadm handoff status lists the ids",
+			"'%.60s' is not the id of a handoff, which has 32 hexadecimal digits", text);
 }
 
 enum csv_err csv_cmd_handoff_prepare(struct csv_call *c)
@@ -70,6 +72,10 @@ enum csv_err csv_cmd_handoff_prepare(struct csv_call *c)
 		return err;
 	err = csv_request_prepare(cl, &p, patience(c), &a, &c->why);
 	csv_client_close(cl);
+	if (err == CSV_NOENT && p.vm)
+		csv_suggest(c, CSV_NAMES_VM, p.vm);
+	if (err == CSV_NOENT || err == CSV_UNREACH)
+		csv_suggest(c, CSV_NAMES_NODE, p.to);
 	c->result = a.json;
 	return err;
 }
@@ -81,8 +87,8 @@ static enum csv_err on_id(struct csv_call *c, enum csv_ho_request req)
 	struct csv_client *cl;
 	enum csv_err err;
 
-	if (c->argc != 2 || !csv_request_id(c->argv[1], id))
-		return csv_usage(c, "the id of a handoff is needed: 32 hexadecimal digits");
+	if (parse_id(c, c->argv[1], id))
+		return CSV_USAGE;
 	c->what = c->argv[1];
 	err = csv_lockd(c, &cl, NULL);
 	if (err)
@@ -95,20 +101,17 @@ static enum csv_err on_id(struct csv_call *c, enum csv_ho_request req)
 
 enum csv_err csv_cmd_handoff_commit(struct csv_call *c)
 {
-	static const struct option longs[] = { { "within", required_argument, NULL, 'w' }, { 0 } };
 	struct csv_request_answer a = { 0 };
 	uint8_t id[CSV_HO_ID];
 	struct csv_client *cl;
 	uint64_t within = 0;
 	enum csv_err err;
-	int opt;
 
-	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
-		if (opt != 'w' || !csv_number(optarg, 1, CSV_HANDOFF_MS, &within))
-			return csv_usage(c, "--within takes ms from 1 to %u", CSV_HANDOFF_MS);
-	}
-	if (c->argc != optind + 1 || !csv_request_id(c->argv[optind], id))
-		return csv_usage(c, "the id of a handoff is needed: 32 hexadecimal digits");
+	while (csv_next_option(c) >= 0)
+		if (csv_number_option(c, "--within", 1, CSV_HANDOFF_MS, &within))
+			return CSV_USAGE;
+	if (parse_id(c, c->argv[optind], id))
+		return CSV_USAGE;
 	c->what = c->argv[optind];
 	err = csv_lockd(c, &cl, NULL);
 	if (err)
@@ -141,8 +144,8 @@ enum csv_err csv_cmd_handoff_status(struct csv_call *c)
 	enum csv_err err;
 	json_t *list;
 
-	if (c->argc > 2 || (c->argc == 2 && !csv_request_id(c->argv[1], id)))
-		return csv_usage(c, "takes one id of a handoff, or nothing");
+	if (c->argc == 2 && parse_id(c, c->argv[1], id))
+		return CSV_USAGE;
 	err = csv_lockd(c, &cl, NULL);
 	if (err)
 		return err;

@@ -6,6 +6,7 @@
 #include "fs/meta/renew.h"
 #include "tools/csvadm/claim.h"
 #include "tools/csvadm/onvolume.h"
+#include "tools/csvadm/volumes.h"
 
 static enum csv_err renew(struct csv_call *c, struct csv_bdev *dev, struct csv_super *sb)
 {
@@ -26,8 +27,6 @@ static enum csv_err renew(struct csv_call *c, struct csv_bdev *dev, struct csv_s
 
 enum csv_err csv_cmd_volume_new_uuid(struct csv_call *c)
 {
-	if (c->argc != 2)
-		return csv_usage(c, "one LUN is needed");
 	return csv_on_claimed(c, c->argv[1], renew);
 }
 
@@ -41,7 +40,7 @@ static enum csv_err label(struct csv_call *c, struct csv_bdev *dev, struct csv_s
 	snprintf(sb->name, sizeof(sb->name), "%s", c->argv[2]);
 	err = csv_super_write(dev, sb);
 	if (err)
-		return csv_fail(&c->why, err, "run it again", "the superblock cannot be written: %s",
+		return csv_fail(&c->why, err, "run the command again", "the superblock cannot be written: %s",
 				csv_err_text(err));
 	c->result = json_object();
 	csv_out_str(c->result, "volume", sb->name);
@@ -68,11 +67,11 @@ static enum csv_err label_mounted(struct csv_call *c, const char *name)
 
 enum csv_err csv_cmd_volume_label(struct csv_call *c)
 {
-	if (c->argc != 3)
-		return csv_usage(c, "a volume, a directory of it, or a LUN, and a name are needed");
+	enum csv_err err;
+
 	c->what = c->argv[1];
-	if (!csv_name_ok(c->argv[2], CSV_VOLNAME_MAX))
-		return csv_fail(&c->why, CSV_USAGE, "use 1 to 63 letters, digits, dots, underscores and dashes",
-				"%.80s is no name for a volume", c->argv[2]);
-	return csv_volume_is_mounted(c->what) ? label_mounted(c, c->what) : csv_on_claimed(c, c->what, label);
+	err = csv_check_name(c, "volume", c->argv[2], CSV_VOLNAME_MAX);
+	if (err)
+		return err;
+	return csv_is_lun(c->what) ? csv_on_claimed(c, c->what, label) : label_mounted(c, c->what);
 }

@@ -4,9 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/number.h"
 #include "lib/lock_use.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/suggest.h"
+#include "tools/csvadm/volumes.h"
 
 struct locks {
 	json_t *list;
@@ -57,30 +58,25 @@ static void on_lock(void *arg, const struct csv_msg *msg)
 
 enum csv_err csv_cmd_lock_list(struct csv_call *c)
 {
-	static const struct option longs[] = { { "inode", required_argument, NULL, 'i' }, { 0 } };
 	struct csv_msg req = { .type = CSV_MSG_LOCK_LIST };
 	struct locks to = { .inode = 0 };
 	struct csv_client *cl;
 	enum csv_err err;
-	int opt;
 
-	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
-		if (opt != 'i')
-			return csv_usage(c, "unknown option, or an option without its value");
-		if (!csv_number(optarg, 1, UINT64_MAX, &to.inode))
-			return csv_usage(c, "--inode %.40s: not the number of an inode, from 1 to 2^64 - 1", optarg);
-	}
-	if (c->argc - optind != 1)
-		return csv_usage(c, "a volume is needed");
+	while (csv_next_option(c) >= 0)
+		if (csv_number_option(c, "--inode", 1, UINT64_MAX, &to.inode))
+			return CSV_USAGE;
 	c->what = c->argv[optind];
-	if (snprintf(req.volume.name, sizeof(req.volume.name), "%s", c->what) >= (int)sizeof(req.volume.name))
-		return csv_fail(&c->why, CSV_NOENT, "", "no volume has such a name");
-	err = csv_lockd(c, &cl, NULL);
+	err = csv_volume_name(c, c->what, req.volume.name);
+	if (!err)
+		err = csv_lockd(c, &cl, NULL);
 	if (err)
 		return err;
 	to.list = json_array();
 	err = csv_client_call(cl, &req, c->timeout_ms, on_lock, &to, &c->why);
 	csv_client_close(cl);
+	if (err == CSV_NOENT)
+		csv_suggest(c, CSV_NAMES_VOLUME, c->what);
 	if (err) {
 		json_decref(to.list);
 		return err;
@@ -119,19 +115,15 @@ static void on_handle(void *arg, const struct csv_msg *msg)
 
 enum csv_err csv_cmd_handle_list(struct csv_call *c)
 {
-	static const struct option longs[] = { { "vm", required_argument, NULL, 'v' }, { 0 } };
 	struct csv_msg req = { .type = CSV_MSG_HANDLE_LIST };
 	struct csv_client *cl;
 	enum csv_err err;
-	int opt;
 
-	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
-		if (opt != 'v' || !csv_name_ok(optarg, CSV_VMNAME_MAX))
-			return csv_usage(c, "unknown option, or no name of a VM");
+	while (csv_next_option(c) >= 0) {
+		if (csv_check_name(c, "VM", optarg, CSV_VMNAME_MAX))
+			return CSV_USAGE;
 		snprintf(req.handle.vm, sizeof(req.handle.vm), "%s", optarg);
 	}
-	if (c->argc != optind)
-		return csv_usage(c, "takes no argument");
 	err = csv_lockd(c, &cl, NULL);
 	if (err)
 		return err;

@@ -14,50 +14,35 @@
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
 #define SIZE_MIN (64ull << 20)
 
-static enum csv_err parse(struct csv_call *c, const char **lun, bool *destructive)
-{
-	static const struct option longs[] = { { "destructive", no_argument, NULL, 'd' }, { 0 } };
-	int opt;
-
-	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
-		if (opt != 'd')
-			return csv_usage(c, "unknown option");
-		*destructive = true;
-	}
-	if (c->argc - optind != 1)
-		return csv_usage(c, "one LUN is needed");
-	*lun = c->argv[optind];
-	c->what = *lun;
-	return CSV_OK;
-}
-
 /* What speaks against a volume on it, and what makes it slower or weaker. */
 static void judge(const struct csv_bdev_geometry *geo, const struct csv_lun_report *r, json_t *against, json_t *notes)
 {
 	if (!r->type[TYPE])
 		json_array_append_new(
 		    against,
-		    json_string("it does not honour reservations of type 7 (write exclusive, all registrants): "
+		    json_string("the LUN does not support reservations of type 7 (write exclusive, all registrants): "
 				"a dead node could not be fenced"));
 	if (r->enforced_known && !r->enforced)
-		json_array_append_new(against, json_string("it lets a host that is not registered write"));
+		json_array_append_new(against,
+				      json_string("the LUN accepts writes from a host that is not registered"));
 	if (r->flush_fails)
 		json_array_append_new(
 		    against,
 		    json_string(
-			"it cannot flush its write cache (SYNCHRONIZE CACHE): turn the cache off at the target"));
+			"the LUN cannot flush its write cache (SYNCHRONIZE CACHE): turn the cache off at the target"));
 	if (geo->size < SIZE_MIN)
-		json_array_append_new(against, json_string("it is too small"));
+		json_array_append_new(against, json_string("the LUN is too small"));
 	if (!r->preempt_abort && !r->standing)
 		json_array_append_new(notes, json_string("PREEMPT AND ABORT is refused: each fence resets the LUN, and "
-							 "healthy nodes send again what that aborts"));
+							 "healthy nodes resend the aborted commands"));
 	if (!r->aptpl && !r->standing)
-		json_array_append_new(notes, json_string("reservations do not outlive the target's power (APTPL)"));
+		json_array_append_new(notes,
+				      json_string("reservations do not survive a power loss of the target (APTPL)"));
 	if (r->standing)
 		json_array_append_new(
 		    notes,
-		    json_string("a reservation without keys stands, which trying others would remove: what it had "
-				"is not known"));
+		    json_string(
+			"the LUN has a reservation without keys, so the tests that would remove it were skipped"));
 }
 
 static json_t *report(const struct csv_bdev_geometry *geo, const struct csv_lun_report *r)
@@ -95,8 +80,7 @@ static enum csv_err refuse_if_used(struct csv_call *c, struct csv_bdev *dev, con
 
 	if (err || ours || destructive)
 		return err;
-	return csv_foreign(
-	    lun, dev, "it may be in use without reservations: end its use everywhere and give --destructive", &c->why);
+	return csv_foreign(lun, dev, "make sure that no host uses it, then add --destructive", &c->why);
 }
 
 /* Nothing may be left behind: the signals that end a program wait for the end of the probe. */
@@ -135,11 +119,12 @@ static enum csv_err probe(struct csv_call *c, const char *lun, bool destructive)
 enum csv_err csv_cmd_lun_check(struct csv_call *c)
 {
 	bool destructive = false;
-	const char *lun = NULL;
-	enum csv_err err = parse(c, &lun, &destructive);
+	enum csv_err err;
 
-	if (err == CSV_OK)
-		err = probe(c, lun, destructive);
+	while (csv_next_option(c) >= 0)
+		destructive = true;
+	c->what = c->argv[optind];
+	err = probe(c, c->what, destructive);
 	if (err == CSV_OK && !json_is_true(json_object_get(c->result, "fit")))
 		c->exit_code = 1;
 	return err;

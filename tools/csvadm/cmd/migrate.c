@@ -7,18 +7,20 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "lib/number.h"
+#include "lib/size.h"
 #include "migrate/source/driver.h"
 #include "migrate/source/history.h"
-#include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/claims.h"
+#include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/ping.h"
 #include "tools/csvadm/preflight.h"
+#include "tools/csvadm/progress.h"
+#include "tools/csvadm/suggest.h"
 
 #define DECIDE_MS 120000
 #define BLACKOUT_MAX_MS 2000000 /* QEMU takes no higher downtime-limit */
 #define SEE_CHECK "see csvadm migrate VM --to NODE --check"
-#define HINT SEE_CHECK "; --override goes on all the same"
+#define HINT SEE_CHECK ", or use --override to continue anyway"
 
 struct wish {
 	struct csv_migrate_opts o;
@@ -27,64 +29,85 @@ struct wish {
 	const char *override; /* names of checks, with commas between them */
 };
 
-static bool are_checks(const char *names)
+static enum csv_err check_override(struct csv_call *c, const char *names)
 {
+	char name[64], hint[96] = "csvadm migrate --check lists the checks";
+	const char *meant;
+
 	for (size_t n; *names; names += n + (names[n] == ',')) {
 		n = strcspn(names, ",");
-		if (!csv_preflight_is_check(names, n))
-			return false;
+		if (csv_preflight_is_check(names, n))
+			continue;
+		snprintf(name, sizeof(name), "%.*s", (int)n, names);
+		meant = csv_preflight_nearest_check(name);
+		if (meant)
+			snprintf(hint, sizeof(hint), "did you mean %s?", meant);
+		return csv_fail(&c->why, CSV_USAGE, hint, "--override: there is no check named '%s'", name);
 	}
-	return true;
+	return CSV_OK;
 }
 
-static bool parse(struct csv_call *c, struct wish *w)
+static enum csv_err parse(struct csv_call *c, struct wish *w)
 {
-	static const struct option longs[] = {
-		{ "to", required_argument, NULL, 't' },		  { "uri", required_argument, NULL, 'u' },
-		{ "definition", required_argument, NULL, 'd' },	  { "check", no_argument, NULL, 'c' },
-		{ "override", required_argument, NULL, 'o' },	  { "dry-run", no_argument, NULL, 'n' },
-		{ "max-blackout", required_argument, NULL, 'b' }, { 0 },
-	};
 	struct csv_migrate_opts *o = &w->o;
-	uint64_t ms;
+	enum csv_err err = CSV_OK;
+	uint64_t ms = 0;
 	int opt;
 
-	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
-		if (opt == 't' && csv_name_ok(optarg, CSV_NODENAME_MAX))
+	while (!err && (opt = csv_next_option(c)) >= 0) {
+		if (opt == 't')
 			o->to = optarg;
-		else if (opt == 'u' && !strncmp(optarg, "tcp:", 4) && optarg[4])
+		else if (opt == 'u')
 			o->uri = optarg;
 		else if (opt == 'd')
 			o->definition = optarg;
 		else if (opt == 'c')
 			w->check = true;
-		else if (opt == 'b' && csv_number(optarg, 1, BLACKOUT_MAX_MS, &ms))
-			o->max_blackout_ms = (uint32_t)ms;
+		else if (opt == 'b')
+			err = csv_number_option(c, "--max-blackout", 1, BLACKOUT_MAX_MS, &ms);
 		else if (opt == 'n')
 			w->dry = true;
-		else if (opt == 'o' && are_checks(optarg))
+		else if (opt == 'o')
 			w->override = optarg;
-		else
-			return false;
 	}
-	if (c->argc - optind != 1 || !csv_name_ok(c->argv[optind], CSV_VMNAME_MAX))
-		return false;
+	if (err)
+		return err;
 	o->vm = c->argv[optind];
-	return o->to != NULL;
+	o->max_blackout_ms = (uint32_t)ms;
+	if (!o->to)
+		return csv_missing(c, "--to");
+	if (o->uri && (strncmp(o->uri, "tcp:", 4) != 0 || !o->uri[4]))
+		return csv_usage(c, "--uri %.80s: not of the form tcp:IP", o->uri);
+	if (csv_check_name(c, "VM", o->vm, CSV_VMNAME_MAX) || csv_check_name(c, "node", o->to, CSV_NODENAME_MAX))
+		return CSV_USAGE;
+	return w->override ? check_override(c, w->override) : CSV_OK;
 }
 
 /* ---- before it begins ------------------------------------------------------------------------ */
 
 /* Another command's result; NULL: it has none. The caller's to drop. */
-static json_t *result_of(const struct csv_call *c, enum csv_err (*command)(struct csv_call *c), int argc, char **argv)
+static json_t *result_of(const struct csv_call *c, const char *const words[])
 {
-	struct csv_call sub = { .run_dir = c->run_dir, .timeout_ms = c->timeout_ms, .argc = argc, .argv = argv };
+	struct csv_call sub;
 
-	csv_why_init(&sub.why);
-	sub.what = c->what;
-	optind = 0;
-	command(&sub);
+	csv_run(c, &sub, words);
 	return sub.result;
+}
+
+/* Replaces the error for a VM whose definition is not recorded by one that says what is the matter with that VM. */
+static void explain_unknown_vm(struct csv_call *c, const char *vm)
+{
+	json_t *names = csv_known_names(c, CSV_NAMES_VM);
+
+	csv_why_init(&c->why);
+	if (json_object_get(names, vm))
+		csv_fail(&c->why, CSV_NOENT, "use virsh migrate for a libvirt domain, or give --definition FILE",
+			 "the definition of this VM is not known, because csvfs did not start it");
+	else
+		csv_fail(&c->why, CSV_NOENT, "run the command on the VM's node, or give --definition FILE",
+			 "no VM with this name runs on this node");
+	csv_suggest_among(c, names, vm);
+	json_decref(names);
 }
 
 static void on_fact(void *arg, const struct csv_msg *msg)
@@ -113,22 +136,21 @@ static json_t *facts_of(struct csv_client *cl, const struct csv_call *c, const j
 /* All checks; *list is the caller's to drop. An error: the VM's definition cannot be read. */
 static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct wish *w, json_t **list)
 {
-	char name[] = "migrate", option[] = "--vm", vm[CSV_VMNAME_MAX + 1];
-	char *alone[] = { name, NULL }, *of_vm[] = { name, option, vm, NULL };
 	struct csv_preflight p = { .vm = w->o.vm, .to = w->o.to, .uri = w->o.uri, .ping = csv_ping };
 	json_t *status, *nodes, *handles, *luns, *here, *there, *jobs;
 	struct csv_why mismatch;
 	char definition[4096];
 	enum csv_err err = csv_migrate_definition(&w->o, definition, &c->why);
 
+	if (err == CSV_NOENT)
+		explain_unknown_vm(c, w->o.vm);
 	if (!err)
 		err = csv_vm_needs(definition, &p.needs, &c->why);
 	if (err)
 		goto out;
-	snprintf(vm, sizeof(vm), "%s", w->o.vm);
-	status = result_of(c, csv_cmd_status, 1, alone);
-	nodes = result_of(c, csv_cmd_node_list, 1, alone);
-	handles = result_of(c, csv_cmd_handle_list, 3, of_vm);
+	status = result_of(c, CSV_WORDS("status"));
+	nodes = result_of(c, CSV_WORDS("node", "list"));
+	handles = result_of(c, CSV_WORDS("handle", "list", "--vm", w->o.vm));
 	p.node = json_object_get(status, "node");
 	p.volumes = json_object_get(status, "volumes");
 	p.nodes = json_object_get(nodes, "nodes");
@@ -193,6 +215,8 @@ static enum csv_err before(struct csv_call *c, struct csv_client *cl, const stru
 	if (err)
 		return err;
 	err = judge(c, w, list);
+	if (err)
+		csv_suggest(c, CSV_NAMES_NODE, w->o.to);
 	if (!w->check && !w->dry) {
 		json_decref(list);
 		return err;
@@ -223,7 +247,7 @@ static void remember(struct csv_call *c, time_t began, enum csv_err err)
 	enum csv_err kept = csv_history_migration(c->result, began, err ? c->why.text : NULL);
 
 	if (kept)
-		csv_warning(c, "it is not in `migrate history`: %s", csv_err_text(kept));
+		csv_warning(c, "the migration could not be added to the history: %s", csv_err_text(kept));
 }
 
 static volatile sig_atomic_t stop;
@@ -246,25 +270,26 @@ const volatile sig_atomic_t *csv_mind_signals(void)
 
 static void show_progress(void *arg, uint64_t sent, uint64_t left)
 {
-	fprintf(stderr, "\r%s: %llu MiB of memory sent, %llu left \033[K", (const char *)arg,
-		(unsigned long long)sent >> 20, (unsigned long long)left >> 20);
+	const struct csv_migrate_opts *o = arg;
+	char sent_text[CSV_SIZE_TEXT_MAX], left_text[CSV_SIZE_TEXT_MAX];
+
+	csv_progress_line("%s: migrating to %s, %s of memory sent, %s left", o->vm, o->to,
+			  csv_size_text(sent, sent_text), csv_size_text(left, left_text));
 }
 
 static enum csv_err migrate(struct csv_call *c, struct csv_client *cl, struct wish *w)
 {
-	bool terminal = isatty(STDERR_FILENO);
 	struct csv_migrate_report r;
 	time_t began = time(NULL);
 	enum csv_err err;
 
 	if (stop) /* of several, in a drain, this one has not begun */
-		return csv_fail(&c->why, CSV_INTR, "", "it was interrupted");
+		return csv_fail(&c->why, CSV_INTR, "", "the migration was interrupted");
 	w->o.stop = csv_mind_signals();
-	w->o.progress = terminal ? show_progress : NULL;
-	w->o.progress_arg = (char *)(uintptr_t)w->o.vm;
+	w->o.progress = isatty(STDERR_FILENO) ? show_progress : NULL;
+	w->o.progress_arg = &w->o;
+	csv_progress_line("%s: starting the incoming VM on %s", w->o.vm, w->o.to);
 	err = csv_migrate(cl, &w->o, &r, &c->why);
-	if (terminal)
-		fputs("\r\033[K", stderr);
 	if (r.handoff.have) {
 		c->result = csv_migrate_json(&w->o, &r);
 		remember(c, began, err);
@@ -280,36 +305,35 @@ enum csv_err csv_cmd_migrate(struct csv_call *c)
 	struct csv_client *cl;
 	enum csv_err err;
 
-	if (!parse(c, &w))
-		return csv_usage(c, "a VM and a node are needed");
+	err = parse(c, &w);
+	if (err)
+		return err;
 	c->what = w.o.vm;
 	err = csv_lockd(c, &cl, NULL);
 	if (err)
 		return err;
+	csv_progress_line("%s: checking node %s", w.o.vm, w.o.to);
 	err = before(c, cl, &w);
 	if (!err && w.dry && !w.check)
 		err = rehearse(c, cl, &w);
 	else if (!err && !w.check)
 		err = migrate(c, cl, &w);
+	csv_progress_clear();
 	csv_client_close(cl);
 	return err;
 }
 
 enum csv_err csv_cmd_migrate_history(struct csv_call *c)
 {
-	static const struct option longs[] = { { "vm", required_argument, NULL, 'v' }, { 0 } };
 	const char *vm = NULL;
 	json_t *list;
 	enum csv_err err;
-	int opt;
 
-	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
-		if (opt != 'v' || !csv_name_ok(optarg, CSV_VMNAME_MAX))
-			return csv_usage(c, "unknown option, or no name of a VM");
+	while (csv_next_option(c) >= 0) {
+		if (csv_check_name(c, "VM", optarg, CSV_VMNAME_MAX))
+			return CSV_USAGE;
 		vm = optarg;
 	}
-	if (c->argc != optind)
-		return csv_usage(c, "takes no argument");
 	list = json_array();
 	err = csv_history_read(list, vm);
 	for (size_t i = 0; i < json_array_size(list) && !c->json; i++) {

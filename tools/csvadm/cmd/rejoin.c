@@ -89,8 +89,8 @@ static enum csv_err end_csvfs(struct csv_call *c, const struct volume *v)
 	if (in_state(&v->now, "down"))
 		return CSV_OK;
 	if (csv_mountfile_read(c->run_dir, v->dir, &f))
-		return csv_fail(&c->why, CSV_NOENT, "csvadm umount, then mount it again",
-				"csvlockd would not mount %s again: it has no file of it", v->dir);
+		return csv_fail(&c->why, CSV_NOENT, "run csvadm umount, then mount it again",
+				"csvlockd has no record of the mount on %s, so it cannot mount it again", v->dir);
 	fd = (int)syscall(SYS_pidfd_open, f.pid, 0);
 	bad = fd >= 0 && csv_mountfile_served(&f) ? (int)syscall(SYS_pidfd_send_signal, fd, SIGKILL, NULL, 0) : 0;
 	if (bad && errno != ESRCH)
@@ -153,8 +153,6 @@ enum csv_err csv_cmd_node_rejoin(struct csv_call *c)
 	enum csv_err err;
 	json_t *list;
 
-	if (c->argc != 1)
-		return csv_usage(c, "takes no argument");
 	r = (struct rejoin){ .first = true };
 	err = look(c, &r);
 	r.first = false;

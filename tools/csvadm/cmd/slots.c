@@ -4,9 +4,9 @@
  * One slot after the other, each a whole change of its own: between two of them all nodes go on.
  */
 #include "fs/meta/slots.h"
-#include "lib/number.h"
 #include "tools/csvadm/claim.h"
 #include "tools/csvadm/onvolume.h"
+#include "tools/csvadm/volumes.h"
 
 static uint32_t wanted;
 
@@ -14,7 +14,7 @@ static enum csv_err result(struct csv_call *c, const char *name, const uint8_t u
 			   enum csv_err err)
 {
 	if (err && added)
-		csv_warning(c, "%u of %u slots were added before that", added, wanted);
+		csv_warning(c, "%u of %u slots were added before the error", added, wanted);
 	if (err)
 		return err;
 	c->result = json_object();
@@ -84,7 +84,7 @@ static enum csv_err add_claimed(struct csv_call *c, struct csv_bdev *dev, struct
 	if (!err)
 		err = csv_fs_open(&fs, dev, csv_env_system(), false, 0, s.incarnation, &c->why);
 	if (err)
-		return csv_fail(&c->why, err, "", "slot 0 cannot be had: %s", csv_err_text(err));
+		return csv_fail(&c->why, err, "", "slot 0 cannot be used: %s", csv_err_text(err));
 	while (!err && added < wanted) {
 		err = csv_volume_add_slot(&fs, take_journal, NULL, &c->why);
 		added += !err;
@@ -104,21 +104,14 @@ static enum csv_err add_claimed(struct csv_call *c, struct csv_bdev *dev, struct
 
 enum csv_err csv_cmd_volume_slots(struct csv_call *c)
 {
-	static const struct option longs[] = { { "add", required_argument, NULL, 'a' }, { 0 } };
 	uint64_t n = 0;
-	int opt;
 
-	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
-		if (opt != 'a')
-			return csv_usage(c, "unknown option, or an option without its value");
-		if (!csv_number(optarg, 1, CSV_SLOTS_MAX - 1, &n))
-			return csv_usage(c, "--add %.40s is not a number from 1 to %u", optarg, CSV_SLOTS_MAX - 1);
-	}
-	if (c->argc - optind != 1 || !n)
-		return csv_usage(
-		    c,
-		    "a volume, a directory of it, or the LUN of one that nobody has mounted, and --add N are needed");
+	while (csv_next_option(c) >= 0)
+		if (csv_number_option(c, "--add", 1, CSV_SLOTS_MAX - 1, &n))
+			return CSV_USAGE;
+	if (!n)
+		return csv_missing(c, "--add");
 	wanted = (uint32_t)n;
 	c->what = c->argv[optind];
-	return csv_volume_is_mounted(c->what) ? add_mounted(c, c->what) : csv_on_claimed(c, c->what, add_claimed);
+	return csv_is_lun(c->what) ? csv_on_claimed(c, c->what, add_claimed) : add_mounted(c, c->what);
 }

@@ -99,8 +99,6 @@ static enum csv_err gather(struct csv_call *c, enum csv_msg_type type, struct an
 	struct csv_client *cl;
 	enum csv_err err;
 
-	if (c->argc != 1)
-		return csv_usage(c, "takes no argument");
 	err = csv_lockd(c, &cl, &w);
 	if (err)
 		return err;
@@ -132,7 +130,7 @@ enum csv_err csv_cmd_status(struct csv_call *c)
 	json_object_set_new(c->result, "node", a.node);
 	json_object_set_new(c->result, "volumes", a.volumes);
 	if (err == CSV_TIMEOUT)
-		csv_fail(&c->why, err, "see csvfs's log", "a csvfs of this node does not answer");
+		csv_fail(&c->why, err, "see csvfs's log", "the csvfs process of a volume does not answer");
 	return err;
 }
 

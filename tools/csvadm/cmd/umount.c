@@ -20,6 +20,7 @@
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/ending.h"
 #include "tools/csvadm/mounts.h"
+#include "tools/csvadm/volumes.h"
 
 struct place {
 	const char *asked;
@@ -138,8 +139,7 @@ static pid_t pid_of_mount(const char *dir)
 static enum csv_err tell(struct csv_call *c, const struct place *p, const struct csv_farewell *f)
 {
 	if (f->out)
-		csv_warning(
-		    c, "the volume was out on this node before (fenced or failed); its slot is recovered by another");
+		csv_warning(c, "the volume was already fenced or failed on this node; another node recovers its slot");
 	else if (f->err)
 		return csv_fail(&c->why, CSV_IO,
 				"see csvfs's log; the next mount, or another node, replays the journal",
@@ -155,7 +155,7 @@ static enum csv_err tell(struct csv_call *c, const struct place *p, const struct
 /* A mount point without its csvfs: nobody can say what was mounted there. */
 static void tell_dead(struct csv_call *c, const struct place *p)
 {
-	csv_warning(c, "its csvfs was dead; the next mount, or another node, replays its journal");
+	csv_warning(c, "the volume's csvfs was dead; the next mount, or another node, replays its journal");
 	c->result = json_object();
 	csv_out_str(c->result, "volume", NULL);
 	csv_out_str(c->result, "mount", p->dir);
@@ -175,7 +175,7 @@ static enum csv_err wait_end(struct csv_call *c, const struct place *p, pid_t pi
 	if (ear < 0 || !csv_farewell_read(ear, pid, &f))
 		return csv_fail(&c->why, CSV_IO,
 				"see csvfs's log; the next mount, or another node, replays the journal",
-				"%s is unmounted, but csvfs ended without a word", p->dir);
+				"%s is unmounted, but csvfs ended without reporting its result", p->dir);
 	return tell(c, p, &f);
 }
 
@@ -226,8 +226,21 @@ static enum csv_err umount_and_wait(struct csv_call *c, const char *name, int fl
 
 enum csv_err csv_cmd_umount(struct csv_call *c)
 {
-	return c->argc == 2 ? umount_and_wait(c, c->argv[1], 0, false)
-			    : csv_usage(c, "a directory or a volume is needed");
+	static struct csv_mounted m; /* c->what points into it after the command has returned */
+	const char *word = c->argv[1];
+	enum csv_err err = umount_and_wait(c, word, 0, false);
+
+	if (err != CSV_NOENT)
+		return err;
+	/* Neither a mount point nor a name that csvlockd knows: a path inside a volume, or the name of a local one. */
+	csv_why_init(&c->why);
+	err = csv_volume_find(c, word, &m);
+	if (!err)
+		return umount_and_wait(c, m.dir, 0, false);
+	if (err == CSV_NOENT && !strchr(word, '/'))
+		return err;
+	csv_why_init(&c->why);
+	return csv_fail(&c->why, CSV_NOENT, "", "no csvfs volume is mounted there");
 }
 
 enum csv_err csv_umount(struct csv_call *c, const char *dir, int flags)

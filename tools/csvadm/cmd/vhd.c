@@ -116,8 +116,8 @@ static enum csv_err fill(struct csv_call *c, int fd, uint64_t size)
 
 	if (fallocate(fd, 0, 0, (off_t)(size + SECTOR)))
 		return csv_fail(&c->why, csv_err_from_errno(errno),
-				errno == ENOSPC ? "free space or take a smaller size" : "", "cannot allocate: %s",
-				strerror(errno));
+				errno == ENOSPC ? "free some space or choose a smaller size" : "",
+				"cannot allocate: %s", strerror(errno));
 	make_footer(size, &f);
 	if (pwrite(fd, &f, sizeof(f), (off_t)size) != (ssize_t)sizeof(f) || fsync(fd))
 		return csv_fail(&c->why, csv_err_from_errno(errno), "", "cannot write the footer: %s", strerror(errno));
@@ -126,27 +126,22 @@ static enum csv_err fill(struct csv_call *c, int fd, uint64_t size)
 
 static enum csv_err parse_create(struct csv_call *c, const char **path, uint64_t *size)
 {
-	static const struct option longs[] = { { "size", required_argument, NULL, 's' },
-					       { "type", required_argument, NULL, 't' },
-					       { 0 } };
 	const char *text = NULL;
 	int opt;
 
-	while ((opt = getopt_long(c->argc, c->argv, "", longs, NULL)) >= 0) {
+	while ((opt = csv_next_option(c)) >= 0) {
 		if (opt == 's')
 			text = optarg;
-		else if (opt != 't')
-			return csv_usage(c, "unknown option, or an option without its value");
 		else if (strcmp(optarg, "fixed"))
-			return csv_usage(c, "--type %.40s: only fixed VHDs are made", optarg);
+			return csv_usage(c, "--type %.40s: only fixed VHDs are supported", optarg);
 	}
-	if (c->argc - optind != 1 || !text)
-		return csv_usage(c, "a path and --size are needed");
+	if (!text)
+		return csv_missing(c, "--size");
 	*path = c->argv[optind];
 	c->what = *path;
 	if (!csv_parse_size(text, size) || !*size || *size % SECTOR || *size > VHD_SIZE_MAX)
 		return csv_fail(&c->why, CSV_USAGE, "give a multiple of 512, at most 64T, as in --size 10G",
-				"%.40s is no size for a VHD", text);
+				"'%.40s' is not a valid size for a VHD", text);
 	return CSV_OK;
 }
 
@@ -168,7 +163,7 @@ static int make_image(struct csv_call *c, const char *path, enum csv_err *err)
 		return -1;
 	}
 	if (mknod(path, S_IFREG | 0600, 0)) {
-		*err = csv_fail(&c->why, csv_err_from_errno(errno), errno == EEXIST ? "take another name" : "", "%s",
+		*err = csv_fail(&c->why, csv_err_from_errno(errno), errno == EEXIST ? "choose another name" : "", "%s",
 				strerror(errno));
 		return -1;
 	}
@@ -254,14 +249,6 @@ enum csv_err csv_cmd_vhd_create(struct csv_call *c)
 	return err;
 }
 
-static enum csv_err one_path(struct csv_call *c)
-{
-	if (c->argc != 2)
-		return csv_usage(c, "a path is needed");
-	c->what = c->argv[1];
-	return CSV_OK;
-}
-
 /* A directory is asked about itself, as ".": the parent of a mount point is not on the volume. */
 static enum csv_err ask_directory(struct csv_call *c, uint32_t op)
 {
@@ -285,11 +272,10 @@ static enum csv_err ask_directory(struct csv_call *c, uint32_t op)
 static enum csv_err ask(struct csv_call *c, uint32_t op)
 {
 	struct csv_ioctl_image image;
-	enum csv_err err = one_path(c);
+	enum csv_err err = CSV_OK;
 	struct stat st;
 
-	if (err)
-		return err;
+	c->what = c->argv[1];
 	if (!stat(c->what, &st) && S_ISDIR(st.st_mode))
 		return ask_directory(c, op);
 	if (op != CSV_IMAGE_INFO)

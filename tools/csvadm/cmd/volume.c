@@ -5,49 +5,21 @@
 
 #include "fs/disk/super.h"
 #include "fs/meta/alloc.h"
-#include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/volumes.h"
 
-struct lun_of {
-	const char *volume;
-	char lun[256];
-	bool known; /* to csvlockd of this node, as follows */
-	char state[32], reason[128];
-	int64_t since;
-};
-
-static void on_volume(void *arg, const struct csv_msg *msg)
+/* For a mounted volume, m->status says how it is doing, if csvlockd serves it. */
+static enum csv_err find_lun(struct csv_call *c, const char *word, struct csv_mounted *m)
 {
-	struct lun_of *l = arg;
-
-	if (msg->type != CSV_MSG_STATUS_VOLUME || strncmp(msg->volume.name, l->volume, sizeof(msg->volume.name)))
-		return;
-	memcpy(l->lun, msg->volume.lun, sizeof(l->lun));
-	l->known = true;
-	snprintf(l->state, sizeof(l->state), "%.*s", (int)sizeof(msg->volume.state) - 1, msg->volume.state);
-	snprintf(l->reason, sizeof(l->reason), "%.*s", (int)sizeof(msg->volume.reason) - 1, msg->volume.reason);
-	l->since = msg->volume.since_sec;
-}
-
-/* A volume's name is looked up at csvlockd, everything with a slash is a LUN itself. */
-static enum csv_err find_lun(struct csv_call *c, struct lun_of *l)
-{
-	struct csv_msg req = { .type = CSV_MSG_STATUS };
-	struct csv_client *cl;
 	enum csv_err err;
 
-	if (strchr(l->volume, '/')) {
-		if (snprintf(l->lun, sizeof(l->lun), "%s", l->volume) >= (int)sizeof(l->lun))
+	if (csv_is_lun(word)) {
+		if (snprintf(m->lun, sizeof(m->lun), "%s", word) >= (int)sizeof(m->lun))
 			return csv_usage(c, "the LUN's name is too long");
 		return CSV_OK;
 	}
-	err = csv_lockd(c, &cl, NULL);
-	if (err)
-		return err;
-	err = csv_client_call(cl, &req, c->timeout_ms, on_volume, l, &c->why);
-	csv_client_close(cl);
-	l->lun[sizeof(l->lun) - 1] = 0;
-	if (!err && !*l->lun)
-		return csv_fail(&c->why, CSV_NOENT, "give its LUN instead", "the volume is not mounted on this node");
+	err = csv_volume_find(c, word, m);
+	if (!err && csv_volume_status(c, m))
+		csv_why_init(&c->why);
 	return err;
 }
 
@@ -71,7 +43,7 @@ static void on_feature(void *arg, const char *name)
 	json_array_append_new(arg, json_string(name));
 }
 
-static enum csv_err describe(struct csv_call *c, struct csv_bdev *dev, const struct lun_of *l)
+static enum csv_err describe(struct csv_call *c, struct csv_bdev *dev, const struct csv_mounted *l)
 {
 	struct csv_fs fs = { 0 };
 	uint64_t free_blocks = 0;
@@ -89,9 +61,9 @@ static enum csv_err describe(struct csv_call *c, struct csv_bdev *dev, const str
 	csv_out_uuid(c->result, "uuid", fs.sb.volume_uuid);
 	csv_out_str(c->result, "cluster", fs.sb.cluster);
 	csv_out_str(c->result, "lun", l->lun);
-	csv_out_str(c->result, "state", l->known ? l->state : NULL);
-	csv_out_str(c->result, "reason", l->known ? l->reason : NULL);
-	csv_out_time(c->result, "since", l->since);
+	csv_out_str(c->result, "state", l->served ? l->status.state : NULL);
+	csv_out_str(c->result, "reason", l->served ? l->status.reason : NULL);
+	csv_out_time(c->result, "since", l->status.since_sec);
 	csv_out_u64(c->result, "size", fs.sb.blocks * CSV_BLOCK_SIZE);
 	if (!err)
 		csv_out_u64(c->result, "free", free_blocks * CSV_BLOCK_SIZE);
@@ -117,15 +89,12 @@ static enum csv_err describe(struct csv_call *c, struct csv_bdev *dev, const str
 
 enum csv_err csv_cmd_volume_info(struct csv_call *c)
 {
-	struct lun_of l = { 0 };
+	struct csv_mounted l = { 0 };
 	struct csv_bdev *dev;
 	enum csv_err err;
 
-	if (c->argc != 2)
-		return csv_usage(c, "a volume or LUN is needed");
-	l.volume = c->argv[1];
-	c->what = l.volume;
-	err = find_lun(c, &l);
+	c->what = c->argv[1];
+	err = find_lun(c, c->what, &l);
 	if (err)
 		return err;
 	err = csv_bdev_open(l.lun, CSV_BDEV_RDONLY, &dev, &c->why);

@@ -301,7 +301,8 @@ static enum csv_err reservations(struct probe *p, struct csv_why *why)
 	if (err == CSV_NOTSUP)
 		return CSV_OK; /* no reservations at all: that is an answer */
 	return err == CSV_OK ? err
-			     : csv_fail(why, err, "try again", "trying the LUN's reservations: %s", csv_err_text(err));
+			     : csv_fail(why, err, "try again", "the test of the LUN's reservations failed: %s",
+					csv_err_text(err));
 }
 
 enum csv_err csv_lun_probe(struct csv_bdev *dev, struct csv_bdev *other, bool destructive, struct csv_lun_report *r,
@@ -313,15 +314,15 @@ enum csv_err csv_lun_probe(struct csv_bdev *dev, struct csv_bdev *other, bool de
 	memset(r, 0, sizeof(*r));
 	if (!dev->ops->scsi)
 		return csv_fail(why, CSV_NOTSUP, "give a LUN: iscsi://host/IQN/LUN, or its disk under /dev",
-				"it is no SCSI disk: it has no reservations");
+				"this is not a SCSI disk, so it has no reservations");
 	way_init(&p.own, dev);
 	way_init(&p.other, other);
 	p.block = malloc(dev->geo.block);
 	if (!p.block)
-		return csv_fail(why, CSV_NOMEM, "", "no memory");
+		return csv_fail(why, CSV_NOMEM, "", "out of memory");
 	err = read_last(&p);
 	if (err != CSV_OK)
-		csv_fail(why, err, "", "its last block cannot be read: %s", csv_err_text(err));
+		csv_fail(why, err, "", "the LUN's last block cannot be read: %s", csv_err_text(err));
 	if (err == CSV_OK)
 		err = reservations(&p, why);
 	if (err == CSV_OK)
