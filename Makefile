@@ -189,6 +189,7 @@ clean:
 	rm -rf build
 
 include dist/dist.mk
+include man/man.mk
 include tests/tests.mk
 
 .PHONY: all clean setup format help lint FORCE

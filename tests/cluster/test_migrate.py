@@ -243,7 +243,7 @@ def test_the_command_line_on_a_cluster(cluster, web1, addressed):
     for words in ("status", "node list", "handle list", "lock list vol1", "migrate web1 --to n2 --check"):
         shown = on_terminal(n1, *words.split()).rpartition("\x1b[K")[2]
         assert max(map(len, shown.splitlines())) <= 100 and not re.search(r'[{"]', shown), shown
-    assert re.search(r"^vol1 +online .* GiB .*/csv/vol1", on_terminal(n1, "status"), re.M)
+    assert re.search(r"^vol1 +online .*/csv/vol1 .* GiB", on_terminal(n1, "status"), re.M)
     shown = on_terminal(n1, "node", "drain")
     to = re.search(r"\[1/1\] web1: moved to (n[23])", shown)[1]
     assert f"web1: starting the incoming VM on {to}" in shown

@@ -6,6 +6,7 @@
 
 #include "lib/program.h"
 #include "lib/running.h"
+#include "tools/csvadm/text.h"
 #include "tools/csvadm/vm/child.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/show.h"
@@ -67,7 +68,7 @@ static enum csv_err launcher_failed(struct csv_call *c, struct csv_vm_target *vm
 		return csv_fail(&c->why, err, "", "vm-launch ended with status %d", launcher->status);
 	/* The launcher's advice ends its line, which may be longer than why.text. */
 	if (strlen(reason) >= sizeof(c->why.text))
-		fprintf(stderr, "%s\n", launcher->last);
+		csv_text_line(stderr, "%s", launcher->last);
 	return csv_fail(&c->why, err, "", "%s", reason);
 }
 

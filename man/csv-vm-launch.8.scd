@@ -1,0 +1,27 @@
+; SPDX-License-Identifier: GPL-2.0-or-later
+# NAME
+
+csv-vm-launch - start QEMU from a VM definition on a csvfs volume
+
+# SYNOPSIS
+
+*csv-vm-launch* _DEFINITION_ [_INCOMING-URI_]
+
+*csv-vm-launch* *--accept* _DEFINITION_
+
+*csv-vm-launch* *--accept-disk* _FILE_
+
+# DESCRIPTION
+
+csv-vm-launch is the program behind the hook /etc/csvfs/hooks/vm-launch. It checks a definition (*csvfs-vm*(5)), starts
+QEMU from it, and prints one line of JSON. With _INCOMING-URI_, which is tcp:ADDRESS:PORT or defer, the VM waits for a
+migration instead of booting.
+
+It refuses to start a VM from a disk that a snapshot or a mirror has left out of date. *--accept* declares that the disks
+of a definition are the right ones, and *--accept-disk* does the same for one file.
+
+@include docs/INTEGRATION.md The hooks
+
+# SEE ALSO
+
+*csvadm*(8), *csvfs-vm*(5), *csv-vm-exec*(8)

@@ -1,0 +1,61 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The man pages and bash completion, as `make install` leaves them."""
+import json
+import os
+import subprocess
+
+import pytest
+
+from conftest import BIN, ROOT
+
+
+def output(*argv, **more):
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=120, check=True, **more)
+    assert done.stderr == ""
+    return done.stdout
+
+
+def make(target, top):
+    output("env", "-u", "MAKEFLAGS", "make", "-s", "-C", ROOT, "--assume-old=all", target, f"DESTDIR={top}", "PREFIX=/p")
+
+
+@pytest.fixture(name="share", scope="module")
+def _share(tmp_path_factory):
+    top = tmp_path_factory.mktemp("installed")
+    make("install-man", top)
+    yield top / "p" / "share"
+    make("uninstall-man", top)
+    assert [path for path in top.rglob("*") if not path.is_dir()] == []
+
+
+def page(path):
+    """The words of a man page. A warning of groff fails the test."""
+    return " ".join(output("groff", "-man", "-ww", "-Tascii", "-P-cbou", "-rLL=5000n", "-Kutf8", path).split())
+
+
+def test_every_program_has_a_page(share):
+    helpers = [f"{name}.csvfs" for name in ("mkfs", "fsck", "mount", "mount.fuse", "umount.fuse")]
+    for name in [*(program.name for program in BIN.glob("csv*")), *helpers]:
+        assert name in page(share / "man" / "man8" / f"{name}.8").partition("SYNOPSIS")[0]
+    assert "[timeouts] evict_ms" in page(share / "man/man5/csvfs.conf.5")
+    assert "[vm] memory" in page(share / "man/man5/csvfs-vm.5")
+
+
+def test_csvadm_page_has_every_command_and_option(share):
+    text = page(share / "man/man8/csvadm.8")
+    for command in json.loads(output(BIN / "csvadm", "help", "--json"))["commands"]:
+        assert f"csvadm {command['usage']}" in text
+        assert all(option["usage"] in text for option in command["options"])
+
+
+@pytest.mark.parametrize("line, offered", [
+    ("csvadm vol", "volume"), ("csvadm --json volume fr", "freeze"), ("csvadm help vhd cr", "create"),
+    ("csvadm migrate h", "history"), ("csvadm migrate web1 --d", "--definition --dry-run"),
+    ("csvadm status --js", "--json"), ("csvadm vhd create x --type=f", "fixed"), ("csvadm vhd info ", "FILES"),
+    ("csvadm mount iscsi://host:3260/iqn.x:y/1 /m", "FILES"), ("csvadm volume grow ./", "FILES"),
+    ("csvadm --config ", "FILES"), ("csvadm format x --slots ", ""), ("csvadm status ", "")])
+def test_completion(share, line, offered):
+    script = 'compopt() { echo FILES; }; . "$0"; COMP_POINT=${#COMP_LINE}; _csvadm "$1"; echo "${COMPREPLY[@]}"'
+    said = output("bash", "-c", script, share / "bash-completion/completions/csvadm", BIN / "csvadm",
+                  env=os.environ | {"COMP_LINE": line, "CSV_RUN_DIR": "/nonexistent"})
+    assert sorted(set(said.split())) == offered.split()
