@@ -237,6 +237,7 @@ int main(int argc, char **argv)
 	enum csv_err err;
 
 	csv_version_option("csvfs", argc, argv);
+	csv_help_option("usage: csvfs [-f] LUN DIR [-o OPTION,...]", argc, argv);
 	/* Buffers of a megabyte come and go with each large request: no mmap and page faults for each. */
 	mallopt(M_MMAP_THRESHOLD, 64 << 20);
 	mallopt(M_TRIM_THRESHOLD, 256 << 20);

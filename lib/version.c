@@ -19,3 +19,13 @@ void csv_version_option(const char *program, int argc, char **argv)
 	csv_version_print(program);
 	exit(0);
 }
+
+void csv_help_option(const char *usage, int argc, char **argv)
+{
+	size_t len = strlen(usage);
+
+	if (argc < 2 || strcmp(argv[1], "--help") != 0)
+		return;
+	printf("%s%s", usage, len && usage[len - 1] == '\n' ? "" : "\n");
+	exit(0);
+}

@@ -7,4 +7,7 @@ void csv_version_print(const char *program);
 /* If the first argument is --version, prints the version and exits with 0. */
 void csv_version_option(const char *program, int argc, char **argv);
 
+/* If the first argument is --help, prints `usage` on standard output and exits with 0. */
+void csv_help_option(const char *usage, int argc, char **argv);
+
 #endif

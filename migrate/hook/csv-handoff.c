@@ -373,6 +373,7 @@ int main(int argc, char **argv)
 	bool attaches;
 
 	csv_version_option("csv-handoff", argc, argv);
+	csv_help_option(usage, argc, argv);
 	if (!parse(argc, argv, &a))
 		return bad_usage();
 	if (!strcmp(a.verb, "guest"))

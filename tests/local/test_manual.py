@@ -16,7 +16,8 @@ def output(*argv, **more):
 
 
 def make(target, top):
-    output("env", "-u", "MAKEFLAGS", "make", "-s", "-C", ROOT, "--assume-old=all", target, f"DESTDIR={top}", "PREFIX=/p")
+    output("env", "-u", "MAKEFLAGS", "make", "-s", "-C", ROOT, "--assume-old=all", target,
+           f"DESTDIR={top}", "PREFIX=/p")
 
 
 @pytest.fixture(name="share", scope="module")

@@ -59,6 +59,9 @@ def test_every_program_tells_its_version(tmp_path):
     for program in [*BIN.glob("csv*"), *tmp_path.iterdir()]:
         said = subprocess.run([program, "--version"], capture_output=True, text=True, timeout=60, check=True)
         assert said.stdout == f"{program.name} (csvfs) {VERSION}\n"
+    for program in [BIN / "csvfs", BIN / "csvlockd", BIN / "csv-handoff", *tmp_path.iterdir()]:
+        said = subprocess.run([program, "--help"], capture_output=True, text=True, timeout=60, check=True)
+        assert said.stdout.startswith("usage: ")
 
 
 def test_sizes_have_units_only_on_a_terminal(volume):

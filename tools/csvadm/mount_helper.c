@@ -15,6 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/version.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/mount_wait.h"
 #include "tools/csvadm/mounts.h"
@@ -90,6 +91,7 @@ static int run_helper(struct helper *h, int argc, char **argv)
 	struct csv_call c = { .timeout_ms = TIMEOUT_MS, .what = h->name, .exit_code = MOUNT_FAILED };
 	enum csv_err err;
 
+	csv_help_option(h->usage, argc, argv);
 	csv_why_init(&c.why);
 	err = parse(&c, h, argc, argv);
 	if (!err && h->namespace)

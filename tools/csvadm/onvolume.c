@@ -5,18 +5,26 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "tools/csvadm/volumes.h"
 
+/* Unlike stat(2), this asks csvfs for no attributes, for which a thaw might have to wait. */
+static bool is_file(const char *path)
+{
+	int fd = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+
+	if (fd >= 0)
+		close(fd);
+	return fd < 0 && errno == ENOTDIR;
+}
+
 enum csv_err csv_volume_place(struct csv_call *c, const char *name, char dir[512])
 {
 	struct csv_mounted m;
-	struct stat st;
 	enum csv_err err;
 
-	if (strchr(name, '/') && (stat(name, &st) || S_ISDIR(st.st_mode)))
+	if (strchr(name, '/') && !is_file(name))
 		return snprintf(dir, 512, "%s", name) < 512 ? CSV_OK : csv_usage(c, "the path is too long");
 	err = csv_volume_find(c, name, &m);
 	if (!err)

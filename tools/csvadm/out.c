@@ -154,7 +154,7 @@ void csv_out_print(json_t *obj, bool json)
 		json_dumpf(obj, stdout, JSON_INDENT(2));
 		putchar('\n');
 	} else if (isatty(STDOUT_FILENO)) {
-		csv_terminal_print(obj, csv_text_columns(STDOUT_FILENO));
+		csv_terminal_print(obj);
 	} else {
 		print_fields(obj, "");
 	}

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <unistd.h>
 
 #include "lib/size.h"
 #include "tools/csvadm/text.h"
@@ -115,16 +116,15 @@ static size_t print_piece(const char **text, size_t width)
 }
 
 /* "name: value". Only sentences are wrapped, so that a path can be copied in one piece. */
-static void print_field(const char *name, const char *key, json_t *v, size_t width)
+static void print_field(const char *name, const char *key, json_t *v)
 {
 	size_t indent = (size_t)printf("%s: ", name);
 	char *text = value_text(key, v);
-	const char *rest = text;
 
-	width = is_one_of(key, prose_keys) && width > indent + NARROWEST ? width - indent : SIZE_MAX;
-	for (print_piece(&rest, width); *rest; print_piece(&rest, width))
-		printf("\n%*s", (int)indent, "");
-	putchar('\n');
+	if (is_one_of(key, prose_keys))
+		csv_text_paragraph(text, indent);
+	else
+		puts(text);
 	free(text);
 }
 
@@ -251,9 +251,9 @@ static void print_row(const struct table *t, json_t *row)
 		free(cells[i]);
 }
 
-static void print_table(json_t *rows, size_t width)
+static void print_table(json_t *rows)
 {
-	struct table t = { .width = width };
+	struct table t = { .width = csv_text_columns(STDOUT_FILENO) };
 	json_t *hidden = json_array();
 
 	measure(&t, rows);
@@ -265,7 +265,7 @@ static void print_table(json_t *rows, size_t width)
 		if (c->hidden)
 			json_array_append_new(hidden, json_string(c->key));
 	if (json_array_size(hidden))
-		print_field("More with --json", "text", hidden, width);
+		print_field("More with --json", "text", hidden);
 	json_decref(hidden);
 }
 
@@ -281,7 +281,7 @@ static void begin(enum block *last, enum block next)
 	*last = next;
 }
 
-static void print_object(json_t *obj, const char *prefix, size_t width, enum block *last)
+static void print_object(json_t *obj, const char *prefix, enum block *last)
 {
 	char name[128];
 	const char *key;
@@ -291,27 +291,27 @@ static void print_object(json_t *obj, const char *prefix, size_t width, enum blo
 	{
 		snprintf(name, sizeof(name), "%s%s%s", prefix, key, json_is_object(v) ? "." : "");
 		if (json_is_object(v)) {
-			print_object(v, name, width, last);
+			print_object(v, name, last);
 		} else if (json_is_object(json_array_get(v, 0))) {
 			begin(last, TABLE);
-			print_table(v, width);
+			print_table(v);
 		} else if (json_is_array(v) && !json_array_size(v)) {
 			begin(last, FIELDS);
 			printf("%s: none\n", name);
 		} else if (json_is_array(v) && is_one_of(key, prose_keys)) {
 			begin(last, FIELDS);
 			for (size_t i = 0; i < json_array_size(v); i++)
-				print_field(name, key, json_array_get(v, i), width);
+				print_field(name, key, json_array_get(v, i));
 		} else if (!json_is_null(v)) {
 			begin(last, FIELDS);
-			print_field(name, key, v, width);
+			print_field(name, key, v);
 		}
 	}
 }
 
-void csv_terminal_print(json_t *result, size_t width)
+void csv_terminal_print(json_t *result)
 {
 	enum block last = NOTHING;
 
-	print_object(result, "", width, &last);
+	print_object(result, "", &last);
 }

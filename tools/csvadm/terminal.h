@@ -5,7 +5,7 @@
 
 #include <jansson.h>
 
-/* Prints to standard output, with human sizes and with tables of at most `width` columns. */
-void csv_terminal_print(json_t *result, size_t width);
+/* Prints to standard output, with human sizes and with tables that fit csv_text_columns(). */
+void csv_terminal_print(json_t *result);
 
 #endif

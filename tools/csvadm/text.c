@@ -4,9 +4,11 @@
 #include <locale.h>
 #include <stdarg.h>
 #include <stdbool.h>
+#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <unistd.h>
 #include <wchar.h>
 
 #define COLUMNS_MAX 100u
@@ -120,4 +122,22 @@ size_t csv_text_columns(int fd)
 	if (ioctl(fd, TIOCGWINSZ, &size) || !size.ws_col || size.ws_col > COLUMNS_MAX)
 		return COLUMNS_MAX;
 	return size.ws_col < COLUMNS_MIN ? COLUMNS_MIN : size.ws_col;
+}
+
+void csv_text_paragraph(const char *text, size_t indent)
+{
+	size_t columns = isatty(STDOUT_FILENO) ? csv_text_columns(STDOUT_FILENO) : SIZE_MAX;
+	size_t width = columns > indent + COLUMNS_MIN / 2 ? columns - indent : SIZE_MAX;
+	char *safe = csv_text_escape(text);
+
+	for (const char *rest = safe ? safe : ""; *rest;) {
+		size_t len = csv_text_fit(rest, width);
+
+		fwrite(rest, 1, len, stdout);
+		rest += len + (rest[len] == ' ');
+		if (*rest)
+			printf("\n%*s", (int)indent, "");
+	}
+	putchar('\n');
+	free(safe);
 }

@@ -13,6 +13,8 @@
 char *csv_text_escape(const char *text);
 /* fprintf(), with the whole output escaped and a newline added. */
 void csv_text_line(FILE *out, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Ends a line of standard output that has `indent` columns so far with `text`, escaped. On a terminal it is wrapped. */
+void csv_text_paragraph(const char *text, size_t indent);
 /* How many terminal columns the first `len` bytes of an escaped text take. */
 size_t csv_text_width(const char *text, size_t len);
 /* How many bytes of an escaped text fit `width` columns. A longer text is cut at a space if there is one. */

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "tools/csvadm/setup/setup.h"
+#include "tools/csvadm/text.h"
 
 void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *check, const char *fix, const char *fmt,
 		 ...)
@@ -57,10 +58,7 @@ bool csv_doctor_in_path(const char *program)
 
 static void print_line(const char *status, const char *area, const char *text)
 {
-	printf("%-8s %-8s ", status, area);
-	for (; *text; text++)
-		putchar((unsigned char)*text < ' ' || *text == 0x7f ? '?' : *text);
-	putchar('\n');
+	csv_text_paragraph(text, (size_t)printf("%-8s %-8s ", status, area));
 }
 
 /* A table would cut the sentences off. */

@@ -16,6 +16,8 @@
 #include "tools/csvadm/setup/lun.h"
 #include "tools/csvadm/setup/services.h"
 #include "tools/csvadm/setup/setup.h"
+#include "tools/csvadm/suggest.h"
+#include "tools/csvadm/volumes.h"
 
 /* Only csvfs's mount points are resolved: another entry may belong to a network filesystem that hangs. */
 static bool is_entry_for(const struct csv_fstab_entry *entry, const char *dir)
@@ -303,6 +305,7 @@ static enum csv_err remove_volume(struct csv_call *c, struct removal *r, const c
 	struct csv_fstab_entry entry;
 	enum csv_err err = CSV_OK;
 	char lun[PATH_MAX], *text;
+	struct csv_mounted inside;
 	bool listed;
 
 	if (!realpath(r->name, r->dir))
@@ -312,9 +315,18 @@ static enum csv_err remove_volume(struct csv_call *c, struct removal *r, const c
 	if (listed && !r->mounted)
 		memcpy(r->dir, entry.dir, sizeof(r->dir));
 	r->mounted = r->mounted || csv_mount_lun(c->run_dir, r->dir, lun, sizeof(lun));
-	if (!listed && !r->mounted)
-		return csv_fail(&c->why, CSV_NOENT, "give the volume's mount point",
-				"%.150s is neither mounted nor a volume in " CSV_FSTAB, r->name);
+	if (!listed && !r->mounted) {
+		if (csv_volume_find(c, r->name, &inside)) {
+			csv_why_init(&c->why);
+			csv_fail(&c->why, CSV_NOENT, "give the volume's mount point",
+				 "%.150s is neither mounted nor a volume in " CSV_FSTAB, r->name);
+			csv_suggest(c, CSV_NAMES_VOLUME, r->name);
+			return CSV_NOENT;
+		}
+		snprintf(r->dir, sizeof(r->dir), "%s", inside.dir);
+		r->mounted = true;
+		listed = find_entry(fstab, r, &entry);
+	}
 	if (r->mounted)
 		err = run_command(c, CSV_WORDS("umount", "--", r->dir));
 	else if (csv_has_systemd()) /* the mount of the last boot may still wait for quorum or for the LUN */

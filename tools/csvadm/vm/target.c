@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "lib/running.h"
+#include "tools/csvadm/suggest.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/inventory.h"
 
@@ -33,6 +34,23 @@ enum csv_err csv_vm_target(struct csv_call *c, const char *argument, struct csv_
 	return csv_vm_defined_name(vm->definition, vm->name, sizeof(vm->name), &c->why);
 }
 
+static void suggest_name(struct csv_call *c, const char *typed)
+{
+	struct csv_call quiet = *c;
+	struct csv_inventory all;
+	json_t *names = json_object(), *row;
+	size_t i;
+
+	csv_inventory_read(&quiet, NULL, &all);
+	json_array_foreach(all.vms, i, row)
+	{
+		json_object_set_new(names, csv_vm_text(row, "name"), json_true());
+	}
+	csv_suggest_among(c, names, typed);
+	json_decref(names);
+	csv_inventory_free(&all);
+}
+
 static enum csv_err fail_not_found(struct csv_call *c, const struct csv_inventory *inv, const char *name)
 {
 	const json_t *offline = json_array_get(inv->offline, 0);
@@ -45,7 +63,9 @@ static enum csv_err fail_not_found(struct csv_call *c, const struct csv_inventor
 	if (inv->alone && !json_array_size(inv->volumes))
 		return csv_fail(&c->why, CSV_NOCLUSTER, "start csvlockd and mount the volume",
 				"cannot look for %s, because csvlockd does not run on this node", name);
-	return csv_fail(&c->why, CSV_NOENT, "csvadm vm list shows all VMs", "there is no VM named %s", name);
+	csv_fail(&c->why, CSV_NOENT, "csvadm vm list shows all VMs", "there is no VM named %s", name);
+	suggest_name(c, name);
+	return CSV_NOENT;
 }
 
 /* A VM that runs here comes first, then one that runs elsewhere, then a stopped one. */
