@@ -157,6 +157,8 @@ static void enter_scope(const struct csv_mount *m)
 
 static enum csv_err serve(struct csv_mount *m, struct signals *s, bool background)
 {
+	/* Stays open until we exit. It shows a new mount of the LUN that we are ending (tools/csvadm/ending.c). */
+	int witness = fcntl(fuse_session_fd(m->se), F_DUPFD_CLOEXEC, 3);
 	enum csv_err err;
 
 	csv_info("volume %s mounted on %s, slot %d, incarnation %u, lock=%s", m->sb.name, m->opts.dir, (int)m->slot,
@@ -173,9 +175,8 @@ static enum csv_err serve(struct csv_mount *m, struct signals *s, bool backgroun
 	err = csv_session_serve(m);
 	pthread_kill(s->thread, SIGUSR2);
 	pthread_join(s->thread, NULL);
-	/* Stays open until we exit. It shows a new mount of the LUN that we are ending (tools/csvadm/ending.c). */
-	if (err == CSV_OK)
-		(void)fcntl(fuse_session_fd(m->se), F_DUPFD_CLOEXEC, 0);
+	if (err != CSV_OK && witness >= 0)
+		close(witness); /* it would keep a connection alive that nobody serves */
 	csv_session_close(m);
 	return err;
 }

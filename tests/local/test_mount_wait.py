@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""What a node that boots or shuts down needs of mount and umount: waiting for a LUN, for csvfs's end, and the journal."""
+"""A mount waits for a late LUN and for the end of an unmounted csvfs, and csvfs logs to the journal."""
 import os
 import select
 import signal

@@ -40,7 +40,8 @@ def units(tmp_path_factory):
     done = subprocess.run(["setpriv", "--reuid=65534", "--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search",
                            "/lib/systemd/systemd", "--test", "--system", "--no-pager", "--unit=boot.target"],
                           env={"SYSTEMD_UNIT_PATH": f"{folder}:/lib/systemd/system", "PATH": "/usr/bin",
-                               "SYSTEMD_LOG_TARGET": "console"}, capture_output=True, text=True, check=True, timeout=120)
+                               "SYSTEMD_LOG_TARGET": "console"},
+                          capture_output=True, text=True, check=True, timeout=120)
     assert "cycle" not in done.stderr and str(folder) not in done.stderr, done.stderr
     parts = re.split(r"^\t(?:->|→) Unit (\S+):$", done.stdout.partition("By jobs:")[0], flags=re.M)
     return {name: set(re.findall(r"^\s+([^:\n]+): (\S+)", text, re.M)) for name, text in zip(parts[1::2], parts[2::2])}
