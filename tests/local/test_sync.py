@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """What makes changes durable besides an fsync of each file. A crash is a SIGKILL, which loses what is not committed."""
 import contextlib
+import json
 import os
 import platform
 import re
@@ -85,3 +86,15 @@ def test_synchronous_mount(volume, option):
     os.write(fd, b"content")
     crash_and_mount(volume, fd)
     assert (volume.mnt / "renamed").read_bytes() == b"content"
+
+
+def test_volume_sync_command(volume, mnt):
+    fd = os.open(mnt / "file", os.O_RDWR | os.O_CREAT)
+    os.fsync(fd)
+    with busy_guest(mnt):
+        os.write(fd, b"appended")
+        done = volume.csvadm("--json", "volume", "sync", mnt / "file")
+        crash_and_mount(volume, fd)
+    assert json.loads(done.stdout)["mount"] == str(mnt)
+    assert (mnt / "file").read_bytes() == b"appended"
+    assert "not on a csvfs volume" in volume.csvadm("volume", "sync", volume.dir, check=False).stderr

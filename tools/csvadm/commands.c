@@ -308,6 +308,15 @@ const struct csv_command csv_commands[] = {
 		.run = csv_cmd_volume_thaw,
 	},
 	{
+		.name = "volume sync",
+		.operands = "VOLUME",
+		.summary = "Wait until this node's writes are durable",
+		.details = "On many kernels, sync(1) without a file name does not wait for a csvfs volume. "
+			   "This command always does. It does not cover the writes of other nodes.",
+		.example = "csvadm volume sync vol1",
+		.run = csv_cmd_volume_sync,
+	},
+	{
 		.name = "volume new-uuid",
 		.operands = "LUN",
 		.summary = "Turn a copy of a LUN into a separate volume",

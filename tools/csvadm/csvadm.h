@@ -45,6 +45,7 @@ enum csv_err csv_cmd_volume_label(struct csv_call *c);
 enum csv_err csv_cmd_volume_new_uuid(struct csv_call *c);
 enum csv_err csv_cmd_volume_freeze(struct csv_call *c);
 enum csv_err csv_cmd_volume_thaw(struct csv_call *c);
+enum csv_err csv_cmd_volume_sync(struct csv_call *c);
 enum csv_err csv_cmd_volume_grow(struct csv_call *c);
 enum csv_err csv_cmd_volume_slots(struct csv_call *c);
 enum csv_err csv_cmd_lun_check(struct csv_call *c);
