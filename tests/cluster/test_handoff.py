@@ -351,6 +351,17 @@ def test_history_of_a_hypervisor(cluster, disks):
         assert last["since"] and last["blackout_ms"] > 0
 
 
+BLOCK = 4096
+
+
+def begin_stalled_write(cluster, agent, name):
+    """An overwrite needs no lock and no metadata, so it goes straight to the frozen target."""
+    for _ in range(2):
+        agent.pwrite(name, "x" * BLOCK, 0)
+    cluster.target.freeze()
+    agent.begin("pwrite", name, "y" * BLOCK, 0)
+
+
 def test_commit_has_no_time_left(cluster, trio, disks):
     """A write is on its way to a LUN that does not answer: the source gives up in time, and is as it was."""
     source, destination, _ = trio
@@ -358,14 +369,13 @@ def test_commit_has_no_time_left(cluster, trio, disks):
     source.pwrite("d0", "one", 0)
     ident = prepare(cluster, disks)
     open_all(destination, disks, "O_RDWR")
-    cluster.target.freeze()
-    source.begin("pwrite", "d0", "two", 3)
+    begin_stalled_write(cluster, source, "d0")
     begun = time.monotonic()
     done = csvadm(cluster.node("n1"), "handoff", "commit", ident, "--within", "300", check=KEPT)
     assert time.monotonic() - begun >= 0.3  # The target is still frozen, so the commit has not waited for it.
     assert done["outcome"] == "kept" and "time for the commit was over" in done["reason"]
     cluster.target.thaw()
-    assert source.finish() == 3
+    assert source.finish() == BLOCK
     source.pwrite("d1", "goes on", 0)
     fails_with(errno.EBUSY, destination.pwrite, "d0", "no", 0)
     assert csvadm(cluster.node("n1"), "handoff", "status", ident)["owner"] == "n1"
@@ -383,11 +393,10 @@ def test_kept_revives_nobody_else(cluster, trio, disks):
     csvadm(cluster.node("n2"), "handoff", "commit", back)
     source.pwrite("new0", "again", 0)
     stays = prepare(cluster, disks)
-    cluster.target.freeze()
-    source.begin("pwrite", "new0", "here", 5)
+    begin_stalled_write(cluster, source, "new0")
     csvadm(cluster.node("n1"), "handoff", "commit", stays, "--within", "300", check=KEPT)
     cluster.target.thaw()
-    assert source.finish() == 4
+    assert source.finish() == BLOCK
     source.pwrite("new1", "goes on", 0)
     for name in ("d0", "d1"):
         fails_with(errno.ESTALE, source.pwrite, name, "late", 0)
