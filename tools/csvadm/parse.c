@@ -373,7 +373,7 @@ static enum csv_err build_argv(struct csv_call *c, const struct reading *r, stru
 			words[n++] = (char *)(uintptr_t)g->value;
 	}
 	if (options)
-		words[n++] = (char *)(uintptr_t) "--";
+		words[n++] = (char *)(uintptr_t)("--");
 	for (int i = first; i < r->nplain; i++)
 		words[n++] = r->plain[i];
 	c->argc = n;

@@ -23,10 +23,12 @@
 static void become_csvfs(const char *lun, const char *dir, const char *opts, int ready)
 {
 	char path[PATH_MAX], fd[16];
-	char *argv[] = {
-		path, (char *)(uintptr_t)lun, (char *)(uintptr_t)dir, (char *)(uintptr_t) "-o", (char *)(uintptr_t)opts,
-		NULL
-	};
+	char *argv[] = { path,
+			 (char *)(uintptr_t)lun,
+			 (char *)(uintptr_t)dir,
+			 (char *)(uintptr_t)("-o"),
+			 (char *)(uintptr_t)opts,
+			 NULL };
 	int null = open("/dev/null", O_RDWR);
 
 	csv_find_program("csvfs", path);
