@@ -85,6 +85,8 @@ static void stop(void)
 	waitpid(server, NULL, 0);
 	snprintf(path, sizeof(path), "%s/lockd.sock", run_dir);
 	unlink(path);
+	snprintf(path, sizeof(path), "%s/stats", run_dir);
+	rmdir(path);
 	rmdir(run_dir);
 }
 

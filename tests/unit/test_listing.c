@@ -73,11 +73,15 @@ static int open_all(void **state)
 
 static int close_all(void **state)
 {
+	char stats[128];
+
 	csv_list_del(&fs.link);
 	close(cl.fd);
 	csv_server_close(&d);
 	csv_registry_free(&d);
 	qb_loop_destroy(d.loop);
+	snprintf(stats, sizeof(stats), "%s/stats", run_dir);
+	rmdir(stats);
 	rmdir(run_dir);
 	free(cl.seen);
 	rig_close(&rig);
