@@ -11,6 +11,8 @@
 
 #include "lib/host.h"
 
+const char *const csv_stats_op_names[CSV_STATS_OPS] = { "read", "write", "flush" };
+
 void csv_io_merge(struct csv_io_counters to[CSV_STATS_OPS], const struct csv_io_counters from[CSV_STATS_OPS])
 {
 	for (unsigned op = 0; op < CSV_STATS_OPS; op++) {

@@ -21,6 +21,7 @@
 #define CSV_STATS_MAGIC 0x31545343u /* "CST1" */
 
 enum csv_stats_op { CSV_STATS_READ, CSV_STATS_WRITE, CSV_STATS_FLUSH, CSV_STATS_OPS };
+extern const char *const csv_stats_op_names[CSV_STATS_OPS];
 
 /* Requests of one kind. Every field only grows. */
 struct csv_io_counters {

@@ -45,7 +45,7 @@ static bool is_control(wchar_t wc)
 	       (wc >= 0x2066 && wc <= 0x2069);
 }
 
-char *csv_text_escape(const char *text)
+char *csv_text_escape_except(const char *text, const char *keep)
 {
 	char *copy = malloc(4 * strlen(text) + 1), *end = copy;
 
@@ -55,7 +55,7 @@ char *csv_text_escape(const char *text)
 		wchar_t wc;
 
 		for (size_t len = decode(text, &wc); len; len--, text++) {
-			if (is_control(wc))
+			if (is_control(wc) && !strchr(keep, *text))
 				end += sprintf(end, "\\x%02x", (unsigned char)*text);
 			else
 				*end++ = *text;
@@ -63,6 +63,11 @@ char *csv_text_escape(const char *text)
 	}
 	*end = 0;
 	return copy;
+}
+
+char *csv_text_escape(const char *text)
+{
+	return csv_text_escape_except(text, "");
 }
 
 void csv_text_line(FILE *out, const char *fmt, ...)
@@ -85,6 +90,14 @@ static size_t width_of(wchar_t wc)
 	int width = wcwidth(wc);
 
 	return width < 0 ? 1 : (size_t)width;
+}
+
+size_t csv_text_next_width(const char **text)
+{
+	wchar_t wc;
+
+	*text += decode(*text, &wc);
+	return width_of(wc);
 }
 
 size_t csv_text_width(const char *text, size_t len)

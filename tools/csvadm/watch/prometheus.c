@@ -7,7 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tools/csvadm/watch/names.h"
+#include "lib/log.h"
+#include "tools/csvadm/text.h"
 
 struct metric {
 	const char *name, *type, *help;
@@ -33,8 +34,9 @@ static struct writer begin(FILE *out, const char *prefix, const struct metric *m
 
 static void put_label(FILE *out, unsigned *count, const char *key, const char *value)
 {
-	char *text = csv_watch_escape(value, "\n");
+	char *text = csv_text_escape_except(value, "\n");
 
+	CSV_ASSERT(text);
 	fprintf(out, "%c%s=\"", (*count)++ ? ',' : '{', key);
 	for (const char *p = text; *p; p++) {
 		if (strchr("\\\"\n", *p))
@@ -285,7 +287,7 @@ static const struct metric io_metrics[IO_FIGURES] = {
 static void put_io(struct writer *w, enum io_figure figure, const struct csv_io_counters *io)
 {
 	for (unsigned op = 0; op < CSV_STATS_OPS; op++) {
-		with(w, "op", csv_watch_op_names[op]);
+		with(w, "op", csv_stats_op_names[op]);
 		if (figure == IO_DURATION)
 			put_histogram(w, &io[op].latency);
 		else if (figure == IO_ERRORS)

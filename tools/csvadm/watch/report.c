@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "lib/log.h"
-#include "tools/csvadm/watch/names.h"
+#include "tools/csvadm/text.h"
 
 /* What happened per second. Rates can be added, although each volume has an interval of its own. */
 struct rates {
@@ -83,7 +83,7 @@ static void set_name(json_t *o, const char *key, const char *name)
 	csv_out_str(o, key, name);
 	if (!*name || json_is_string(json_object_get(o, key)))
 		return;
-	text = csv_watch_escape(name, "");
+	text = csv_text_escape(name);
 	csv_out_str(o, key, text);
 	free(text);
 }
@@ -92,7 +92,7 @@ static void set_figure(json_t *o, unsigned op, const char *unit, bool known, dou
 {
 	char key[40];
 
-	snprintf(key, sizeof(key), "%s_%s", csv_watch_op_names[op], unit);
+	snprintf(key, sizeof(key), "%s_%s", csv_stats_op_names[op], unit);
 	json_object_set_new(o, key, known ? json_real(value) : json_null());
 }
 

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "lib/log.h"
-#include "tools/csvadm/watch/names.h"
+#include "tools/csvadm/text.h"
 #include "tools/csvadm/watch/report.h"
 
 #define CELL 6u /* columns of a figure */
@@ -39,15 +39,6 @@ struct screen {
 	unsigned lines; /* so far, whether they fitted or not */
 };
 
-static unsigned width_of(const char *text)
-{
-	unsigned width = 0;
-
-	while (*text)
-		width += csv_watch_next_width(&text);
-	return width;
-}
-
 /* The last row stays free for the number of lines that did not fit. */
 __attribute__((format(printf, 2, 3))) static void put_line(struct screen *s, const char *format, ...)
 {
@@ -63,9 +54,10 @@ __attribute__((format(printf, 2, 3))) static void put_line(struct screen *s, con
 	length = vasprintf(&raw, format, args);
 	va_end(args);
 	CSV_ASSERT(length >= 0);
-	text = csv_watch_escape(raw, "");
+	text = csv_text_escape(raw);
+	CSV_ASSERT(text);
 	for (end = next = text; *next; end = next)
-		if ((width += csv_watch_next_width(&next)) > s->width && s->width)
+		if ((width += csv_text_next_width(&next)) > s->width && s->width)
 			break;
 	fprintf(s->out, "%.*s\n", (int)(end - text), text);
 	free(text);
@@ -99,15 +91,17 @@ static void format_cell(char *cell, size_t size, const struct column *column, co
 /* row NULL: the titles. A name that is too long loses its beginning, because paths differ at their end. */
 static void put_row(struct screen *s, const char *indent, const char *name, const json_t *row)
 {
-	char *text = csv_watch_escape(name, ""), figures[2 * FIGURES_WIDTH], cell[CELL + 7];
-	unsigned room = s->name_width - (unsigned)strlen(indent), width = width_of(text);
+	char *text = csv_text_escape(name), figures[2 * FIGURES_WIDTH], cell[CELL + 7];
+	unsigned room = s->name_width - (unsigned)strlen(indent), width;
 	const char *shown = text, *dots = "";
 	int length = 0;
 
+	CSV_ASSERT(text);
+	width = (unsigned)csv_text_width(text, strlen(text));
 	if (s->width && width > room) {
 		dots = "...";
 		for (width += 3; width > room;)
-			width -= csv_watch_next_width(&shown);
+			width -= csv_text_next_width(&shown);
 	}
 	for (const struct column *column = columns; column < columns + COLUMNS; column++) {
 		format_cell(cell, sizeof(cell), column, json_object_get(row, column->key));
