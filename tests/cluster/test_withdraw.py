@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from agents import Agent, errno_of
-from commands import adm, refused, volume
+from commands import adm, refused, slot, volume
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT
 
@@ -173,8 +173,11 @@ def test_since_when_a_node_is_out(cluster):
     node = cluster.node("n3")
     before = node_state(node, "n1")
     assert before["state"] == "member"
+    gone = volume(cluster.node("n1"))["slot"]
     cluster.freeze("n1")
-    cluster.wait_until("n1 to be out and recovered", lambda: node_state(node, "n1")["state"] == "out", TAKE_OVER_S)
+    cluster.wait_until("n1's slot to be recovered",
+                       lambda: slot(node, gone)["state"] == "clean" and volume(node)["state"] == "online", TAKE_OVER_S)
+    cluster.wait_until("n1 to be out", lambda: node_state(node, "n1")["state"] == "out", TAKE_OVER_S)
     out = node_state(node, "n1")["since"]
     assert out > before["since"]
     cluster.wait_until("the clock to go on", lambda: clock(node) > out, 10)

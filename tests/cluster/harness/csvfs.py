@@ -77,8 +77,15 @@ def mount_options(node):
 
 def mount(node, lun):
     """Mount the volume on a node, unless it is mounted."""
-    if not node.mounted(MOUNT_POINT):
+    if node.mounted(MOUNT_POINT):
+        return
+    try:
         csvadm(node, ["mount", lun, MOUNT_POINT, "-o", mount_options(node)])
+    except HarnessError as error:
+        if not str(error).rstrip().endswith("is mounted on this node already"):
+            raise
+        wait_until(f"csvlockd of {node.name} to finish its restart of csvfs", lambda: node.mounted(MOUNT_POINT),
+                   60 * node.slowness)
 
 
 def volume_state(node):
