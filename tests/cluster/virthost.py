@@ -32,6 +32,9 @@ getent passwd libvirt-qemu && exit
 echo libvirt-qemu:x:64055:64055::/nonexistent:/usr/sbin/nologin >>/etc/passwd
 echo libvirt-qemu:x:64055: >>/etc/group
 """
+# libvirt tells its own labels from another host's by the boot time in utmp. Without this record the nodes would share
+# the host's uptime, and rounding would decide whether they look like one host.
+BOOT_RECORD = "[2] [00000] [~~  ] [reboot] [~] [ ] [0.0.0.0] [2020-01-01T00:{number:02}:00,000000+00:00]\n"
 DOMAIN = """\
 <domain type='qemu'>
   <name>{name}</name>
@@ -91,6 +94,7 @@ class VirtHost:
             (node.dir / "virt" / leaf).mkdir(parents=True, exist_ok=True)
             node.run(["mount", "-n", "--bind", node.dir / "virt" / leaf, f"/var/{leaf}"])
         node.run(["sh", "-c", MAKE_USER])
+        node.run(["utmpdump", "--reverse", "--output", "/run/utmp"], input=BOOT_RECORD.format(number=node.number))
         self.write("libvirtd.conf", LIBVIRTD_CONF.format(address=self.address, uuid=uuid.uuid4()))
         self.write("qemu.conf", QEMU_CONF)
         node.run(["install", "-D", "-m", "755", ROOT / "migrate" / "libvirt" / "qemu-hook",
