@@ -47,7 +47,7 @@ ifeq ($(BUILD),build/bugs)
 SAME := $(shell grep -rLE --include='*.c' 'lib/bug\.h|CSV_BUGS' lib fs lockd migrate tools tests)
 endif
 
-LIB_SRC     := $(call src,lib lib/bdev lib/scsi)
+LIB_SRC     := $(call src,lib lib/bdev lib/scsi lib/vhd)
 MIGCORE_SRC := $(call src,migrate/core)
 LOCKD_SRC   := $(filter-out lockd/main.c,$(call src,lockd lockd/core lockd/engine lockd/daemon lockd/vm))
 DLM_SRC     := $(filter-out lockd/dlm/csv-%.c,$(call src,lockd/dlm))
