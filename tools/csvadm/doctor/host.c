@@ -9,6 +9,7 @@
 #include "lib/config.h"
 #include "lib/program.h"
 #include "lib/statedir.h"
+#include "tools/csvadm/child.h"
 #include "tools/csvadm/doctor/doctor.h"
 #include "tools/csvadm/setup/address.h"
 #include "tools/csvadm/setup/services.h"
@@ -95,7 +96,7 @@ static void check_enabled(struct csv_doctor *d, const char *service)
 	char fix[64];
 
 	snprintf(fix, sizeof(fix), "run systemctl enable %s", service);
-	if (csv_run_program((const char *[]){ "systemctl", "--quiet", "is-enabled", service, NULL }, "", NULL))
+	if (csv_child_check((const char *[]){ "systemctl", "--quiet", "is-enabled", service, NULL }, "", NULL))
 		csv_finding(d, CSV_WARNING, "boot", fix, "%s is not enabled at boot", service);
 }
 

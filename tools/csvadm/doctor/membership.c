@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "lib/program.h"
+#include "tools/csvadm/child.h"
 #include "tools/csvadm/doctor/doctor.h"
 #include "tools/csvadm/setup/services.h"
 
@@ -105,7 +106,7 @@ static void check_dlm(struct csv_doctor *d)
 		return;
 	csv_why_init(&why);
 	csv_find_program("csv-dlm-space", program);
-	if (csv_run_program((const char *[]){ program, "--check", NULL }, "", &why))
+	if (csv_child_check((const char *[]){ program, "--check", NULL }, "", &why))
 		csv_finding(d, CSV_WARNING, "dlm", "to use lock=dlm, set up the DLM as INSTALL.md describes",
 			    "the kernel's DLM is configured, but csvfs cannot use it: %s", why.text);
 	else

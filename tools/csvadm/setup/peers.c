@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/setup/peers.h"
 
-#include <spawn.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -9,6 +8,7 @@
 #include <poll.h>
 #include <unistd.h>
 
+#include "tools/csvadm/child.h"
 #include "tools/csvadm/setup/address.h"
 #include "tools/csvadm/setup/etc.h"
 
@@ -30,22 +30,20 @@ static enum csv_err start_ssh(struct csv_peer *peer, struct csv_why *why)
 				peer->host,
 				"csvadm cluster peer",
 				NULL };
-	posix_spawn_file_actions_t actions;
-	int pair[2], no;
+	enum csv_err err;
+	int pair[2];
 
 	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair))
 		return csv_fail(why, CSV_NOMEM, "", "cannot run ssh: %m");
-	posix_spawn_file_actions_init(&actions);
-	posix_spawn_file_actions_adddup2(&actions, pair[1], 0);
-	posix_spawn_file_actions_adddup2(&actions, pair[1], 1);
-	no = posix_spawnp(&peer->ssh, words[0], &actions, NULL, (char *const *)(uintptr_t)words, environ);
-	posix_spawn_file_actions_destroy(&actions);
+	/* ssh asks for a password on the terminal, and reports its own errors. */
+	err = csv_child_start(words, (const int[]){ pair[1], pair[1], CSV_CHILD_INHERIT }, &peer->ssh, why);
 	close(pair[1]);
-	peer->stream = no ? NULL : fdopen(pair[0], "r");
+	peer->stream = err ? NULL : fdopen(pair[0], "r");
 	if (peer->stream)
 		return CSV_OK;
 	close(pair[0]);
-	return csv_fail(why, CSV_NOENT, "install openssh-client", "cannot run ssh: %s", strerror(no));
+	snprintf(why->hint, sizeof(why->hint), "install openssh-client");
+	return err ? err : CSV_NOMEM;
 }
 
 /* Returns ssh's exit code. The other side ends, and gives up its lock, when its input ends. */

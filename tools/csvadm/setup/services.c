@@ -4,18 +4,16 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "lib/program.h"
+#include "tools/csvadm/child.h"
 #include "tools/csvadm/setup/corosync.h"
 #include "tools/csvadm/setup/etc.h"
 
@@ -28,39 +26,12 @@ bool csv_has_systemd(void)
 	return !access("/run/systemd/system", F_OK); /* sd_booted(3) */
 }
 
-/* The output goes to a file, because a daemon that inherits a pipe would keep it open. */
-enum csv_err csv_run_program(const char *const words[], const char *hint, struct csv_why *why)
-{
-	int output = memfd_create("output", MFD_CLOEXEC), status = 0, no;
-	posix_spawn_file_actions_t actions;
-	char text[180] = "";
-	ssize_t n;
-	pid_t pid;
-
-	if (output < 0)
-		return csv_fail(why, CSV_NOMEM, "", "cannot run %s: %m", words[0]);
-	posix_spawn_file_actions_init(&actions);
-	posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0);
-	posix_spawn_file_actions_adddup2(&actions, output, 1);
-	posix_spawn_file_actions_adddup2(&actions, output, 2);
-	no = posix_spawnp(&pid, words[0], &actions, NULL, (char *const *)(uintptr_t)words, environ);
-	posix_spawn_file_actions_destroy(&actions);
-	while (!no && waitpid(pid, &status, 0) < 0 && errno == EINTR)
-		;
-	n = pread(output, text, sizeof(text) - 1, 0);
-	close(output);
-	if (no)
-		return csv_fail(why, CSV_NOENT, "install it", "cannot run %s: %s", words[0], strerror(no));
-	text[n > 0 ? strcspn(text, "\n") : 0] = 0;
-	return status ? csv_fail(why, CSV_IO, hint, "%s failed%s%s", words[0], *text ? ": " : "", text) : CSV_OK;
-}
-
 static enum csv_err systemctl(struct csv_call *c, const char *verb, enum csv_service service)
 {
 	char hint[80];
 
 	snprintf(hint, sizeof(hint), "see journalctl -u %s, and run the command again", names[service]);
-	return csv_run_program((const char *[]){ "systemctl", "--quiet", verb, names[service], NULL }, hint, &c->why);
+	return csv_child_check((const char *[]){ "systemctl", "--quiet", verb, names[service], NULL }, hint, &c->why);
 }
 
 /* The process that listens on csvlockd's socket, or 0. */
@@ -152,12 +123,12 @@ static enum csv_err start_directly(struct csv_call *c, enum csv_service service)
 	char lockd[PATH_MAX];
 
 	if (service == CSV_COROSYNC)
-		return csv_run_program((const char *[]){ "corosync", NULL },
+		return csv_child_check((const char *[]){ "corosync", NULL },
 				       "run corosync -f to see why, and run the command again", &c->why);
 	csv_find_program("csvlockd", lockd);
 	csv_warning(
 	    c, "systemd is not running. At each boot, run: corosync; csvlockd --log /var/log/csvlockd.log; mount -a");
-	return csv_run_program((const char *[]){ lockd, "--log", "/var/log/csvlockd.log", NULL },
+	return csv_child_check((const char *[]){ lockd, "--log", "/var/log/csvlockd.log", NULL },
 			       "see /var/log/csvlockd.log, and run the command again", &c->why);
 }
 

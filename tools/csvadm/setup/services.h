@@ -8,8 +8,6 @@
 enum csv_service { CSV_COROSYNC, CSV_LOCKD };
 
 bool csv_has_systemd(void);
-/* Runs a program of PATH to its end. If it fails, the error holds the start of its output. words ends with NULL. */
-enum csv_err csv_run_program(const char *const words[], const char *hint, struct csv_why *why);
 
 bool csv_service_runs(struct csv_call *c, enum csv_service service);
 /* Enables the service for the next boot, and starts it unless it runs. With `restart`, a running one is restarted. */

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "lib/mountfile.h"
+#include "tools/csvadm/child.h"
 #include "tools/csvadm/mounts.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/fstab.h"
@@ -34,7 +35,7 @@ static enum csv_err write_fstab(const char *text, struct csv_why *why)
 
 	if (err || !csv_has_systemd())
 		return err;
-	return csv_run_program((const char *[]){ "systemctl", "daemon-reload", NULL }, "run the command again", why);
+	return csv_child_check((const char *[]){ "systemctl", "daemon-reload", NULL }, "run the command again", why);
 }
 
 static enum csv_err run_command(struct csv_call *c, const char *const words[])
@@ -330,7 +331,7 @@ static enum csv_err remove_volume(struct csv_call *c, struct removal *r, const c
 	if (r->mounted)
 		err = run_command(c, CSV_WORDS("umount", "--", r->dir));
 	else if (csv_has_systemd()) /* the mount of the last boot may still wait for quorum or for the LUN */
-		csv_run_program((const char *[]){ "systemctl", "stop", "--", r->dir, NULL }, "", NULL);
+		csv_child_check((const char *[]){ "systemctl", "stop", "--", r->dir, NULL }, "", NULL);
 	if (err || !listed)
 		return err;
 	text = csv_fstab_replace(fstab, &entry, NULL);

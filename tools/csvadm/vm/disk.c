@@ -4,6 +4,7 @@
  * guest's disk. A file that is called .raw, or that ends in the footer of a fixed VHD, is therefore never taken for
  * qcow2.
  */
+#include "tools/csvadm/child.h"
 #include "tools/csvadm/vm/disk.h"
 
 #include <endian.h>
@@ -17,7 +18,6 @@
 
 #include "csv/disk.h"
 #include "tools/csvadm/image.h"
-#include "tools/csvadm/vm/child.h"
 
 #define QCOW2_SIZE_AT 24 /* offset of the virtual size, big-endian (QEMU's docs/interop/qcow2) */
 

@@ -4,6 +4,7 @@
  * support from the processor, runs only special kernels. So the processor must offer VT-x or AMD-V, and a boot sector
  * must run.
  */
+#include "tools/csvadm/child.h"
 #include "tools/csvadm/vm/kvm.h"
 
 #include <stdint.h>
@@ -12,8 +13,6 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
-
-#include "tools/csvadm/vm/child.h"
 
 #define PROBE_MS 15000 /* generous, because a wrong "no" makes the VM slow for good */
 #define SECTOR_BYTES 512

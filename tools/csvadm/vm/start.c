@@ -6,8 +6,8 @@
 
 #include "lib/program.h"
 #include "lib/running.h"
+#include "tools/csvadm/child.h"
 #include "tools/csvadm/text.h"
-#include "tools/csvadm/vm/child.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/show.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "tools/csvadm/vm/child.h"
+#include "tools/csvadm/child.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -15,8 +15,7 @@
 
 #define POLL_MS 10
 
-/* Returns 0 or an errno. */
-static int spawn(const char *const argv[], int output, pid_t *pid)
+enum csv_err csv_child_start(const char *const argv[], const int fds[3], pid_t *pid, struct csv_why *why)
 {
 	posix_spawn_file_actions_t actions;
 	union {
@@ -25,13 +24,20 @@ static int spawn(const char *const argv[], int output, pid_t *pid)
 	} words = { argv };
 	int error;
 
+	signal(SIGCHLD, SIG_DFL); /* if our parent ignored it, the exit status would be lost */
 	posix_spawn_file_actions_init(&actions);
-	posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
-	posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO);
-	posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+	for (int fd = STDERR_FILENO; fd >= STDIN_FILENO; fd--) {
+		if (fds[fd] == CSV_CHILD_NULL)
+			posix_spawn_file_actions_addopen(&actions, fd, "/dev/null", O_RDWR, 0);
+		else if (fds[fd] != CSV_CHILD_INHERIT)
+			posix_spawn_file_actions_adddup2(&actions, fds[fd], fd);
+	}
 	error = posix_spawnp(pid, argv[0], &actions, NULL, words.plain, environ);
 	posix_spawn_file_actions_destroy(&actions);
-	return error;
+	if (error)
+		return csv_fail(why, CSV_IO, error == ENOENT ? "install it" : "", "cannot run %s: %s", argv[0],
+				strerror(error));
+	return CSV_OK;
 }
 
 static enum csv_err wait_for(pid_t pid, struct csv_child *child)
@@ -53,6 +59,14 @@ static enum csv_err wait_for(pid_t pid, struct csv_child *child)
 	return child->stop && *child->stop ? CSV_INTR : err;
 }
 
+static void read_first_line(int output, struct csv_child *child)
+{
+	ssize_t length = pread(output, child->first, sizeof(child->first) - 1, 0);
+
+	child->first[length > 0 ? length : 0] = 0;
+	child->first[strcspn(child->first, "\n")] = 0;
+}
+
 static void read_last_line(int output, struct csv_child *child)
 {
 	off_t size = lseek(output, 0, SEEK_END), room = sizeof(child->last) - 1;
@@ -70,22 +84,31 @@ static void read_last_line(int output, struct csv_child *child)
 enum csv_err csv_child_run(const char *const argv[], struct csv_child *child, struct csv_why *why)
 {
 	/* A pipe would stay open for as long as any daemon that the program starts. */
-	int output = memfd_create("output", MFD_CLOEXEC), error;
+	int output = memfd_create("output", MFD_CLOEXEC);
 	enum csv_err err;
 	pid_t pid;
 
 	if (output < 0)
 		return csv_fail(why, CSV_IO, "", "cannot run %s: %s", argv[0], strerror(errno));
-	signal(SIGCHLD, SIG_DFL); /* if our parent ignored it, the exit status would be lost */
-	error = spawn(argv, output, &pid);
-	if (error) {
+	err = csv_child_start(argv, (const int[]){ CSV_CHILD_NULL, output, output }, &pid, why);
+	if (err) {
 		close(output);
-		return csv_fail(why, CSV_IO, error == ENOENT ? "install it" : "", "cannot run %s: %s", argv[0],
-				strerror(error));
+		return err;
 	}
 	err = wait_for(pid, child);
+	read_first_line(output, child);
 	read_last_line(output, child);
 	close(output);
 	return err ? csv_fail(why, err, "", "%s %s", argv[0], err == CSV_INTR ? "was interrupted" : "timed out")
 		   : CSV_OK;
+}
+
+enum csv_err csv_child_check(const char *const argv[], const char *hint, struct csv_why *why)
+{
+	struct csv_child child = { 0 };
+	enum csv_err err = csv_child_run(argv, &child, why);
+
+	if (err || !child.status)
+		return err;
+	return csv_fail(why, CSV_IO, hint, "%s failed%s%s", argv[0], *child.first ? ": " : "", child.first);
 }
