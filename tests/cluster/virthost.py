@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import os
+import struct
 import subprocess
 import uuid
 
@@ -34,7 +35,8 @@ echo libvirt-qemu:x:64055: >>/etc/group
 """
 # libvirt tells its own labels from another host's by the boot time in utmp. Without this record the nodes would share
 # the host's uptime, and rounding would decide whether they look like one host.
-BOOT_RECORD = "[2] [00000] [~~  ] [reboot] [~] [ ] [0.0.0.0] [2020-01-01T00:{number:02}:00,000000+00:00]\n"
+UTMP_RECORD = struct.Struct("<h338xI40x")  # ut_type and ut_tv.tv_sec of utmp(5)
+BOOT_TIME = 2
 DOMAIN = """\
 <domain type='qemu'>
   <name>{name}</name>
@@ -94,7 +96,7 @@ class VirtHost:
             (node.dir / "virt" / leaf).mkdir(parents=True, exist_ok=True)
             node.run(["mount", "-n", "--bind", node.dir / "virt" / leaf, f"/var/{leaf}"])
         node.run(["sh", "-c", MAKE_USER])
-        node.run(["utmpdump", "--reverse", "--output", "/run/utmp"], input=BOOT_RECORD.format(number=node.number))
+        node.path("/run/utmp").write_bytes(UTMP_RECORD.pack(BOOT_TIME, 1_600_000_000 + 60 * node.number))
         self.write("libvirtd.conf", LIBVIRTD_CONF.format(address=self.address, uuid=uuid.uuid4()))
         self.write("qemu.conf", QEMU_CONF)
         node.run(["install", "-D", "-m", "755", ROOT / "migrate" / "libvirt" / "qemu-hook",

@@ -18,6 +18,7 @@ ODD = r"csv-a\x20b\x2dc"
 # The other packages' services, reduced to their order.
 OTHERS = {"corosync": "network-online.target", "dlm": "corosync.service", "open-iscsi": "network-online.target",
           "libvirtd": "remote-fs.target", "libvirt-guests": "libvirtd.service"}
+MOUNT_CGROUPS = "mountpoint -q /sys/fs/cgroup || mount -n -r -t cgroup2 none /sys/fs/cgroup"
 
 
 @pytest.fixture(scope="module")
@@ -36,8 +37,9 @@ def units(tmp_path_factory):
     (folder / "boot.target").write_text(f"[Unit]\nWants={' '.join(wanted)}\n")
     for generator in ("/lib/systemd/system-generators/systemd-fstab-generator", ROOT / "dist/csvfs-generator"):
         subprocess.run([generator, folder, folder, folder], env={"SYSTEMD_FSTAB": top / "fstab"}, check=True)
-    # systemd refuses --test for root.
-    done = subprocess.run(["setpriv", "--reuid=65534", "--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search",
+    # systemd refuses --test for root, and it needs cgroups, which a chroot does not have.
+    done = subprocess.run(["unshare", "--mount", "sh", "-c", MOUNT_CGROUPS + ' && exec "$@"', "sh",
+                           "setpriv", "--reuid=65534", "--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search",
                            "/lib/systemd/systemd", "--test", "--system", "--no-pager", "--unit=boot.target"],
                           env={"SYSTEMD_UNIT_PATH": f"{folder}:/lib/systemd/system", "PATH": "/usr/bin",
                                "SYSTEMD_LOG_TARGET": "console"},
