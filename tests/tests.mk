@@ -164,6 +164,11 @@ lab-demo: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory all
 	@tests/lab/demo
 
+# Machines with systemd install the package and follow docs/INSTALL.md.
+lab-install: setup
+	@tests/install/run --release $(or $(RELEASE),bookworm) --lock $(or $(LOCK),cpg) --nodes $(or $(NODES),3) \
+		$(if $(LIBVIRT),--libvirt) $(if $(KEEP),--keep)
+
 # csvfs and GFS2 side by side on those machines.
 lab-bench: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory all
@@ -245,6 +250,7 @@ help::
 	@echo "make cluster-stop take it down"
 	@echo "make lab          tests on three virtual machines with Debian's kernel: DLM, open-iscsi, reservations"
 	@echo "make lab-demo     a VM inside those machines moves between them, and one of them dies"
+	@echo "make lab-install  machines with systemd follow the install guide: RELEASE=bookworm|trixie LOCK=cpg|dlm"
 	@echo "make lab-bench    csvfs and GFS2 side by side on those machines"
 	@echo "make matrix       who dies, in the middle of what: all of it, and what each costs; lab-matrix: on virtual machines"
 	@echo "make split        a cluster of two nodes, split N=100 times: one goes on"
@@ -262,4 +268,4 @@ help::
 
 .PHONY: tests guest build-tests build-check check check-rest check-all sim sim-table crash asan tsan cluster cluster-stop lab lab-demo lab-bench demo \
         demo-stop matrix lab-matrix model split bench-locks bench-volumes bench-handoff bench-leases lab-leases fuzz \
-        fuzzers compat soak vm-walk
+        fuzzers compat soak vm-walk lab-install

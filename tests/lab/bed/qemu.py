@@ -30,11 +30,18 @@ def words(machine):
     line += shared_folder("root", "/", ",readonly=on,multidevs=remap")
     line += shared_folder("packages", BUILD / "root", ",readonly=on")
     line += shared_folder("work", machine.instance.state, "")
+    line += cards(machine)
+    for path in machine.disks():
+        line += ["-drive", f"file={path},format=raw,if=virtio,cache=none"]
+    return line
+
+
+def cards(machine):
+    """A network card on each of the machine's taps."""
+    line = []
     for index, net in enumerate(NETS):
         line += ["-netdev", f"tap,id={net},ifname={fabric.port(machine.name, net)},script=no,downscript=no",
                  "-device", f"virtio-net-pci,netdev={net},mac=52:54:00:1a:{index:02x}:{machine.number:02x}"]
-    for path in machine.disks():
-        line += ["-drive", f"file={path},format=raw,if=virtio,cache=none"]
     return line
 
 

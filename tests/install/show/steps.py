@@ -1,0 +1,99 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The steps of a run, in their order."""
+import time
+from collections import Counter
+
+from harness.instance import ROOT
+
+from . import checks, guest, guide
+from .site import LUN, MOUNT, Host, Site
+
+INSTALL = ROOT / "docs" / "INSTALL.md"
+ALONE_S = 20  # several times as long as a mount by hand waits for quorum
+
+
+def follow(site: Site, blocks: list[guide.Block]) -> None:
+    """The nodes of a block type it at the same time."""
+    for block in blocks:
+        site.at_once([site.node(name) for name in block.nodes],
+                     lambda node: [node.type(command) for command in block.commands])
+    counts = Counter(name for block in blocks for name in block.nodes for _ in block.commands)
+    site.transcript.write(f"commands: {sum(len(block.commands) for block in blocks)} in the guide, {counts.total()}"
+                          f" typed ({', '.join(f'{count} on {name}' for name, count in counts.items())})")
+
+
+def install(site: Site, lock: str) -> None:
+    """Follow docs/INSTALL.md"""
+    for node in site.nodes:
+        node.upload(next(node.image.with_name("deb").glob("csvfs_*.deb")))
+    site.node("n1").upload(guest.make_image(site.state))
+    follow(site, guide.blocks(INSTALL, [node.name for node in site.nodes], {lock}))
+
+
+def inspect(site: Site, lock: str) -> None:
+    """Check what the guide has made"""
+    n1, n2 = site.nodes[:2]
+    site.at_once(site.nodes, lambda node: checks.healthy(node, lock))
+    vms = [(vm["name"], vm["state"], vm["node"]) for vm in n1.csvadm("vm", "list")["vms"]]
+    site.transcript.check("web1 runs on n2", vms == [("web1", "running", "n2")], vms)
+    guest.check_writes(n2, "web1")
+    site.transcript.check("web1 booted on n1 and not again on n2",
+                          ["BOOT" in guest.serial_log(node, "web1") for node in (n1, n2)] == [True, False])
+    checks.only_daemons_are_protected(n2)
+
+
+def reboot_cleanly(site: Site, node: Host, vms: str, lock: str) -> None:
+    """`vms` is the unit that stops the node's VMs."""
+    others = [other for other in site.nodes if other is not node]
+    before = site.at_once(others, checks.recoveries)
+    site.transcript.write(f"root@{node.name}:~# systemctl reboot")
+    node.popen(["systemctl", "reboot"]).wait()  # the agent may be stopped before it answers
+    node.wait_off()
+    slots = others[0].csvadm("volume", "info", LUN)["slots"]
+    live = sorted(slot["node"] for slot in slots if slot["state"] != "clean")
+    site.transcript.check(f"{node.name} has left its slot clean", live == [other.name for other in others], slots)
+    site.power_on([node])
+    checks.mounts_by_itself(node)
+    checks.stopped_in_order(node, vms, lock)
+    site.transcript.check("no node had to recover it", site.at_once(others, checks.recoveries) == before)
+    checks.healthy(node, lock)
+
+
+def reboot(site: Site, lock: str) -> None:
+    """Reboot n2 while web1 runs there"""
+    n1, n2 = site.nodes[:2]
+    site.transcript.write("This guest ignores the power button, so it gets 5 s instead of 120 s.")
+    n2.type("mkdir -p /run/systemd/system/csvfs-vms.service.d && printf '[Service]\\nEnvironment=GUEST_TIMEOUT=5\\n'"
+            " >/run/systemd/system/csvfs-vms.service.d/lab.conf && systemctl daemon-reload")
+    reboot_cleanly(site, n2, "csvfs-vms.service", lock)
+    guest.check_disk(n1, f"{MOUNT}/vms/web1/web1-disk0.qcow2", guest.acknowledged(n2, "web1"))
+
+
+def power_cut(site: Site, lock: str) -> None:
+    """Cut the power of all nodes and the target while a VM writes, and start them one by one"""
+    n1, n2, *rest = site.nodes
+    n1.type("csvadm vm create web2 --import debian.qcow2")
+    n1.type("csvadm vm start web2")
+    last = guest.check_writes(n1, "web2")
+    site.at_once(site.nodes, Host.kill)
+    site.target.stop()
+    site.transcript.write("All is off. n1 starts, and then the target.")
+    site.power_on([n1])
+    n1.ask("until systemctl --quiet is-active csvlockd; do sleep 1; done")
+    site.target.start()
+    time.sleep(ALONE_S)
+    n1.type(f"systemctl --no-pager --full status {MOUNT} || true")
+    site.transcript.check("n1 waits for quorum", checks.mount_state(n1) == "activating")
+    for node in [n2, *rest]:
+        site.transcript.write(f"{node.name} starts.")
+        site.power_on([node])
+        site.at_once([n1, n2] if node is n2 else [node], checks.mounts_by_itself)
+    site.at_once(site.nodes, lambda node: checks.healthy(node, lock))
+    guest.check_disk(n2, f"{MOUNT}/vms/web2/web2-disk0.qcow2", last)
+    site.at_once(site.nodes, lambda node: node.type("csvadm doctor"))
+    n2.type("csvadm vm start web2")
+    guest.check_writes(n2, "web2")
+    n2.type("csvadm vm stop web2 --force")
+
+
+STEPS = [install, inspect, reboot, power_cut]
