@@ -1,0 +1,297 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The log of a VHDX (MS-VHDX 2.3): a ring of entries, each with a header, descriptors and data sectors.
+ *
+ * Replay accepts any sequence of entries.  Our own entries are each a whole sequence, because the pages of one are
+ * durable in place before the next is written.  They alternate between the two halves of the log's first MiB, so a torn
+ * entry leaves the one before it intact.
+ */
+#include <stdlib.h>
+
+#include "lib/crc32c.h"
+#include "lib/vhd/vhdx.h"
+
+enum {
+	ENTRY_LEN = 8,
+	ENTRY_TAIL = 12,
+	ENTRY_SEQUENCE = 16,
+	ENTRY_COUNT = 24,
+	ENTRY_LOG_ID = 32,
+	ENTRY_FLUSHED_SIZE = 48,
+	ENTRY_LAST_SIZE = 56,
+	ENTRY_DESCRIPTORS = 64,
+};
+enum { DESC_TRAILING = 4, DESC_LEADING = 8, DESC_ZERO_LEN = 8, DESC_OFF = 16, DESC_SEQUENCE = 24, DESC_SIZE = 32 };
+enum { DATA_SEQUENCE_HIGH = 4, DATA_SEQUENCE_LOW = VHD_PAGE - 4 };
+
+#define HALF (MIB / 2)
+#define PAGES_PER_ENTRY ((VHD_PAGE - ENTRY_DESCRIPTORS) / DESC_SIZE)
+#define REDO_MAX 16384u /* twice the data sectors of the largest log */
+
+struct log {
+	uint8_t *data;
+	uint64_t len;
+	bool *valid;	  /* for each sector: a valid entry starts there */
+	uint64_t checked; /* bytes whose checksum was computed */
+};
+
+static const uint8_t *log_at(const struct log *log, uint64_t pos)
+{
+	return log->data + pos % log->len;
+}
+
+static const uint8_t *descriptor(const struct log *log, uint64_t entry, uint64_t i)
+{
+	return log_at(log, entry + ENTRY_DESCRIPTORS + i * DESC_SIZE);
+}
+
+/* The position of the first data sector, relative to the entry. */
+static uint64_t data_start(const uint8_t *header)
+{
+	return roundup(ENTRY_DESCRIPTORS + (uint64_t)get_le32(header + ENTRY_COUNT) * DESC_SIZE, VHD_PAGE);
+}
+
+static bool entry_is_valid(struct log *log, uint64_t pos, const uint8_t *log_id)
+{
+	const uint8_t *header = log_at(log, pos);
+	uint64_t len = get_le32(header + ENTRY_LEN), tail = get_le32(header + ENTRY_TAIL);
+	uint64_t sequence = get_le64(header + ENTRY_SEQUENCE), data = data_start(header);
+	uint32_t crc;
+
+	if (!has_tag(header, "loge") || memcmp(header + ENTRY_LOG_ID, log_id, 16) != 0 || !sequence || len % VHD_PAGE ||
+	    len > log->len || data > len || tail % VHD_PAGE || tail >= log->len)
+		return false;
+	for (uint64_t i = 0; i < get_le32(header + ENTRY_COUNT); i++) {
+		const uint8_t *desc = descriptor(log, pos, i), *sector = log_at(log, pos + data);
+
+		if (get_le64(desc + DESC_SEQUENCE) != sequence)
+			return false;
+		if (has_tag(desc, "zero"))
+			continue;
+		if (!has_tag(desc, "desc") || data == len || !has_tag(sector, "data") ||
+		    ((uint64_t)get_le32(sector + DATA_SEQUENCE_HIGH) << 32 | get_le32(sector + DATA_SEQUENCE_LOW)) !=
+			sequence)
+			return false;
+		data += VHD_PAGE;
+	}
+	crc = vhdx_checksum(header, VHD_PAGE);
+	for (uint64_t at = VHD_PAGE; at < len; at += VHD_PAGE)
+		crc = csv_crc32c(crc, log_at(log, pos + at), VHD_PAGE);
+	log->checked += len;
+	return crc == get_le32(header + VHDX_CHECKSUM);
+}
+
+static uint64_t next_entry(const struct log *log, uint64_t pos)
+{
+	return (pos + get_le32(log_at(log, pos) + ENTRY_LEN)) % log->len;
+}
+
+static uint64_t sequence_at(const struct log *log, uint64_t pos)
+{
+	return get_le64(log_at(log, pos) + ENTRY_SEQUENCE);
+}
+
+/* Whether valid entries with consecutive numbers lead from an entry's tail to itself. */
+static bool is_complete(const struct log *log, uint64_t head)
+{
+	uint64_t pos = get_le32(log_at(log, head) + ENTRY_TAIL);
+
+	for (uint64_t sequence = sequence_at(log, pos); pos != head; pos = next_entry(log, pos))
+		if (!log->valid[pos / VHD_PAGE] || sequence_at(log, next_entry(log, pos)) != ++sequence)
+			return false;
+	return true;
+}
+
+static enum csv_err add_entry(struct csv_vhd *d, const struct log *log, uint64_t pos, struct csv_why *why)
+{
+	const uint8_t *header = log_at(log, pos);
+	uint64_t count = get_le32(header + ENTRY_COUNT), data = pos + data_start(header);
+	uint64_t log_off = d->h.vhdx.log_off;
+	struct vhd_redo *redo;
+
+	if (d->h.vhdx.nredo + count > REDO_MAX)
+		return vhd_fail(d, why, CSV_FEATURE, "attach the disk once in Windows",
+				"the log holds more than %u changes", REDO_MAX);
+	redo = reallocarray(d->h.vhdx.redo, d->h.vhdx.nredo + count + 1, sizeof(*redo));
+	if (!redo)
+		return vhd_no_memory(why);
+	d->h.vhdx.redo = redo;
+	for (uint64_t i = 0; i < count; i++) {
+		const uint8_t *desc = descriptor(log, pos, i);
+		struct vhd_redo r = { .off = get_le64(desc + DESC_OFF), .len = get_le64(desc + DESC_ZERO_LEN) };
+
+		if (has_tag(desc, "desc")) {
+			r.len = VHD_PAGE;
+			r.source = log_off + data % log->len;
+			memcpy(r.leading, desc + DESC_LEADING, sizeof(r.leading));
+			memcpy(r.trailing, desc + DESC_TRAILING, sizeof(r.trailing));
+			data += VHD_PAGE;
+		}
+		if (r.off % VHD_PAGE || r.len % VHD_PAGE || r.off < VHDX_REGIONS_OFF(0) ||
+		    !lies_below(r.off, r.len, d->h.end) || (r.off < log_off + log->len && log_off < r.off + r.len))
+			return vhd_damaged(d, why, "the log changes the invalid offset %" PRIu64, r.off);
+		redo[d->h.vhdx.nredo++] = r;
+	}
+	return CSV_OK;
+}
+
+static enum csv_err find_changes(struct csv_vhd *d, struct log *log, struct csv_why *why)
+{
+	uint64_t head = 0, newest = 0, last_size;
+
+	TRY(vhd_pread(d, log->data, log->len, d->h.vhdx.log_off, why));
+	for (uint64_t pos = 0; pos < log->len; pos += VHD_PAGE) {
+		log->valid[pos / VHD_PAGE] = entry_is_valid(log, pos, d->h.vhdx.header + HEADER_LOG_ID);
+		if (log->checked > 4 * log->len)
+			return vhd_damaged(d, why, "the entries of the log overlap");
+	}
+	for (uint64_t pos = 0; pos < log->len; pos += VHD_PAGE) {
+		if (log->valid[pos / VHD_PAGE] && sequence_at(log, pos) > newest && is_complete(log, pos)) {
+			head = pos;
+			newest = sequence_at(log, pos);
+		}
+	}
+	/* QEMU names the log in the header before it writes the first entry, so a crash can leave none. */
+	if (!newest)
+		return CSV_OK;
+	if (get_le64(log_at(log, head) + ENTRY_FLUSHED_SIZE) > d->h.end)
+		return vhd_damaged(d, why, "the file is shorter than its log says; it has been truncated");
+	last_size = get_le64(log_at(log, head) + ENTRY_LAST_SIZE);
+	if (last_size > VHD_FILE_MAX)
+		return vhd_damaged(d, why, "the log has an invalid file size");
+	if (last_size > d->h.end)
+		d->h.end = roundup(last_size, MIB);
+	for (uint64_t pos = get_le32(log_at(log, head) + ENTRY_TAIL); pos != head; pos = next_entry(log, pos))
+		TRY(add_entry(d, log, pos, why));
+	return add_entry(d, log, head, why);
+}
+
+static bool log_is_named(const struct csv_vhd *d)
+{
+	return !all_zero(d->h.vhdx.header + HEADER_LOG_ID, 16);
+}
+
+enum csv_err vhdx_log_load(struct csv_vhd *d, struct csv_why *why)
+{
+	struct log log = { .len = d->h.vhdx.log_len };
+	enum csv_err err;
+
+	if (!log_is_named(d) || !log.len)
+		return CSV_OK;
+	if (get_le16(d->h.vhdx.header + HEADER_LOG_VERSION))
+		return vhd_fail(d, why, CSV_FEATURE, "", "the log has an unknown version");
+	if (log.len > CSV_VHD_LOG_MAX)
+		return vhd_fail(d, why, CSV_FEATURE, "attach the disk once in Windows",
+				"the log needs replay and is larger than %u MiB", CSV_VHD_LOG_MAX >> 20);
+	log.data = malloc(log.len);
+	log.valid = malloc(log.len / VHD_PAGE * sizeof(*log.valid));
+	err = log.data && log.valid ? find_changes(d, &log, why) : vhd_no_memory(why);
+	free(log.data);
+	free(log.valid);
+	return err;
+}
+
+enum csv_err vhdx_log_close(struct csv_vhd *d, struct csv_why *why)
+{
+	d->h.vhdx.log_id = (struct csv_vhd_id){ 0 };
+	if (!log_is_named(d))
+		return CSV_OK;
+	TRY(vhd_sync(d, why));
+	memset(d->h.vhdx.header + HEADER_LOG_ID, 0, 16);
+	return vhdx_write_headers(d, why);
+}
+
+enum csv_err vhdx_log_replay(struct csv_vhd *d, struct csv_why *why)
+{
+	struct csv_vhd_id id = vhd_id_random();
+	uint8_t page[VHD_PAGE];
+	uint64_t size;
+
+	if (!log_is_named(d))
+		return CSV_OK;
+	vhd_put_guid(d->h.vhdx.header + HEADER_FILE_WRITE_ID, &id);
+	TRY(vhdx_write_headers(d, why));
+	TRY(vhd_file_size(d, &size, why));
+	if (size < d->h.end)
+		TRY(vhd_set_size(d, d->h.end, why));
+	for (size_t i = 0; i < d->h.vhdx.nredo; i++) {
+		const struct vhd_redo *r = &d->h.vhdx.redo[i];
+
+		if (r->source) {
+			TRY(vhd_pread(d, page, sizeof(page), r->off, why));
+			TRY(vhd_pwrite(d, page, sizeof(page), r->off, why));
+		} else {
+			TRY(vhd_zero(d, r->off, r->len, true, why));
+		}
+	}
+	d->h.vhdx.nredo = 0;
+	return vhdx_log_close(d, why);
+}
+
+static void fill_entry(struct csv_vhd *d, uint8_t *entry, const struct vhd_update *updates, size_t count)
+{
+	uint64_t sequence = ++d->h.vhdx.log_sequence, size = d->h.end & ~(MIB - 1);
+	size_t len = (1 + count) * VHD_PAGE;
+
+	memset(entry, 0, VHD_PAGE);
+	put_tag(entry, "loge");
+	put_le32(entry + ENTRY_LEN, len);
+	put_le32(entry + ENTRY_TAIL, d->h.vhdx.log_half * HALF);
+	put_le64(entry + ENTRY_SEQUENCE, sequence);
+	put_le32(entry + ENTRY_COUNT, count);
+	vhd_put_guid(entry + ENTRY_LOG_ID, &d->h.vhdx.log_id);
+	put_le64(entry + ENTRY_FLUSHED_SIZE, size);
+	put_le64(entry + ENTRY_LAST_SIZE, size);
+	for (size_t i = 0; i < count; i++) {
+		uint8_t *desc = entry + ENTRY_DESCRIPTORS + i * DESC_SIZE, *sector = entry + (1 + i) * VHD_PAGE;
+
+		memcpy(sector, updates[i].data, VHD_PAGE);
+		put_tag(desc, "desc");
+		memcpy(desc + DESC_LEADING, sector, 8);
+		memcpy(desc + DESC_TRAILING, sector + DATA_SEQUENCE_LOW, 4);
+		put_le64(desc + DESC_OFF, updates[i].page->off);
+		put_le64(desc + DESC_SEQUENCE, sequence);
+		put_tag(sector, "data");
+		put_le32(sector + DATA_SEQUENCE_HIGH, sequence >> 32);
+		put_le32(sector + DATA_SEQUENCE_LOW, (uint32_t)sequence);
+	}
+	put_le32(entry + VHDX_CHECKSUM, vhdx_checksum(entry, len));
+}
+
+static enum csv_err write_entry(struct csv_vhd *d, const struct vhd_update *updates, size_t count, struct csv_why *why)
+{
+	size_t len = (1 + count) * VHD_PAGE;
+	uint8_t *entry = malloc(len);
+	enum csv_err err;
+
+	if (!entry)
+		return vhd_no_memory(why);
+	if (all_zero(&d->h.vhdx.log_id, sizeof(d->h.vhdx.log_id)))
+		d->h.vhdx.log_id = vhd_id_random();
+	fill_entry(d, entry, updates, count);
+	err = vhd_pwrite(d, entry, len, d->h.vhdx.log_off + d->h.vhdx.log_half * HALF, why);
+	free(entry);
+	TRY(err);
+	TRY(vhd_sync(d, why));
+	d->h.vhdx.log_half ^= 1;
+	if (log_is_named(d))
+		return CSV_OK;
+	/* The header names the log only now, so that no reader finds a log without an entry. */
+	vhd_put_guid(d->h.vhdx.header + HEADER_LOG_ID, &d->h.vhdx.log_id);
+	err = vhdx_write_headers(d, why);
+	if (err)
+		memset(d->h.vhdx.header + HEADER_LOG_ID, 0, 16);
+	return err;
+}
+
+enum csv_err vhdx_log_commit(struct csv_vhd *d, struct vhd_batch *b, struct csv_why *why)
+{
+	const struct vhd_update *updates = b->updates + b->done;
+	size_t count = MIN(b->count - b->done, PAGES_PER_ENTRY);
+
+	TRY(write_entry(d, updates, count, why));
+	for (size_t i = 0; i < count; i++)
+		TRY(vhd_pwrite(d, updates[i].data, VHD_PAGE, updates[i].page->off, why));
+	b->done += count;
+	return CSV_OK;
+}
