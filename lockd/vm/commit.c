@@ -41,6 +41,7 @@ struct tracked {
 	enum csv_ho_request sent;   /* our last request, which is not sent twice; 0: none */
 	struct csv_ho_plan *report; /* the destination's open files: as last sent there, as last received here */
 	unsigned repeats;	    /* source: how often the same report has come again */
+	bool compare;		    /* source: the report has not been compared in full yet */
 	uint64_t until_ns;	    /* source: time limit of the commit; 0: the default */
 	bool wanted;		    /* source: the destination has received the guest, or its TPM */
 	bool incoming_ended;	    /* destination: the process that waited for the guest has ended */
@@ -208,13 +209,28 @@ static bool is_due(struct csv_daemon *d, const struct csv_handoff *h, const stru
 	       csv_machine_writes_on(d->machine, p, p->dst.nodeid);
 }
 
+/* True: the handoff is refused.  A report that came while vm-launch ran is compared again when that has ended. */
+static bool refuse_foreign_files(struct csv_daemon *d, const struct csv_handoff *h, struct tracked *t)
+{
+	bool starting = h->plan.launch && h->state == CSV_HO_PREPARING, due = t->compare;
+	char why[CSV_HO_WHY_MAX];
+
+	t->compare &= starting;
+	/* Only while QEMU is active here: one that has finished may be closing its files. */
+	if (!due || !t->report->whole || !csv_machine_writes_on(d->machine, &h->plan, h->plan.src.nodeid) ||
+	    !csv_files_foreign(d, &h->plan, t->report, starting, why))
+		return false;
+	refuse(d, h, t, why);
+	return true;
+}
+
 static void follow_as_source(struct csv_daemon *d, const struct csv_handoff *h, struct tracked *t)
 {
 	bool unattended = is_implicit(h) || csv_ho_is_fetched(&h->plan), due;
 	char why[CSV_HO_WHY_MAX];
 	struct csv_ho_msg *m;
 
-	if (!is_uncommitted(h) || t->sent)
+	if (!is_uncommitted(h) || t->sent || refuse_foreign_files(d, h, t))
 		return;
 	/* A QEMU that inactivates its images may reopen them read-only, so a new disk has to be noticed before. */
 	if ((unattended || h->plan.launch) && csv_files_plugged(d, &h->plan, why)) {
@@ -251,17 +267,14 @@ static bool store_report(struct tracked *t, const struct csv_ho_plan *report)
 static void on_report(struct csv_daemon *d, const struct csv_handoff *h, const struct csv_ho_plan *report)
 {
 	struct tracked *t = track(h->plan.id);
-	char why[CSV_HO_WHY_MAX];
 
 	if (!csv_machine_is_attached(d->machine, &h->plan) || t->sent)
 		return;
 	if (now_ns() + CSV_WATCHDOG_BEAT_MS * 2 * CSV_NS_PER_MS < t->ready_ns)
 		return; /* our own list of handles may be incomplete */
 	t->repeats = store_report(t, report) ? 0 : t->repeats + 1;
-	/* Only while QEMU is active here: one that has finished may be closing its files. */
-	if (!t->repeats && report->whole && csv_machine_writes_on(d->machine, &h->plan, h->plan.src.nodeid) &&
-	    csv_files_foreign(d, &h->plan, report, why))
-		refuse(d, h, t, why);
+	t->compare |= !t->repeats;
+	refuse_foreign_files(d, h, t);
 }
 
 static void on_wanted(struct csv_daemon *d, const struct csv_handoff *h)

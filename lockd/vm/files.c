@@ -180,18 +180,18 @@ static void find_wanted(struct scan *s, const struct csv_msg_handle *h, const st
 }
 
 bool csv_files_foreign(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_plan *report,
-		       char why[CSV_HO_WHY_MAX])
+		       bool starting, char why[CSV_HO_WHY_MAX])
 {
 	for (unsigned i = 0; i < report->nfiles; i++) {
 		const struct csv_ho_file *f = &report->file[i];
 
-		if (index_of(plan, f) >= 0 ||
+		if (index_of(plan, f) >= 0 || (!f->epoch && starting) ||
 		    (!f->epoch && scan(&(struct scan){ .d = d, .plan = plan, .visit = find_wanted, .wanted = f })))
 			continue;
-		snprintf(why, CSV_HO_WHY_MAX,
-			 "the destination has opened %.64s, but the VM does not %s that file: start it there with the "
-			 "disks that it uses now",
-			 tail(f->path), f->epoch ? "write" : "use");
+		snprintf(why, CSV_HO_WHY_MAX, "the destination has opened %.64s, but the VM does not %s that file: %s",
+			 tail(f->path), f->epoch ? "write" : "use",
+			 f->epoch ? "start it there with the disks that it uses now"
+				  : "use the same disks there; if it is no disk, move it off the volume");
 		return true;
 	}
 	return false;

@@ -91,9 +91,12 @@ void csv_guest_close(void);
 bool csv_files_plugged(struct csv_daemon *d, const struct csv_ho_plan *plan, char why[CSV_HO_WHY_MAX]);
 /* Source: the destination has not opened a file of the plan. */
 bool csv_files_missing(const struct csv_ho_plan *plan, const struct csv_ho_plan *report, char why[CSV_HO_WHY_MAX]);
-/* Source: the destination has opened a file that the VM does not use, or writes one that the VM only reads. */
+/*
+ * Source: the destination has opened a file that the VM does not use, or writes one that the VM only reads.  While its
+ * QEMU is `starting`, reads do not count, because QEMU reads a kernel once and closes it.
+ */
 bool csv_files_foreign(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_plan *report,
-		       char why[CSV_HO_WHY_MAX]);
+		       bool starting, char why[CSV_HO_WHY_MAX]);
 bool csv_files_any_open(struct csv_daemon *d, const struct csv_ho_plan *plan);
 /* Destination: makes the report; csv_files_name() adds the paths of the files that are not in the plan. */
 void csv_files_incoming(struct csv_daemon *d, const struct csv_ho_plan *plan, struct csv_ho_plan *report);
