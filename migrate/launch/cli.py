@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import signal
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -25,6 +26,18 @@ def check_uri(uri: str) -> str:
     if uri != "defer" and not (match and int(match[3]) < 65536):
         raise LaunchError(f"incoming {uri!a:.80}: wanted tcp:ADDRESS:PORT, defer or -")
     return uri
+
+
+def report(text: str) -> None:
+    """Prints one line. File names and QEMU's messages may contain control characters, which are escaped."""
+    print("".join(char if char.isprintable() else ascii(char)[1:-1] for char in text), file=sys.stderr)
+
+
+def exit_on_signals() -> None:
+    """Makes the signals that end a program raise SystemExit, so that a half-started QEMU is ended too."""
+    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, lambda *_: sys.exit("vm-launch: the start was interrupted"))
 
 
 def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
@@ -56,10 +69,11 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
         else:
             incoming = check_uri(words[1] if len(words) == 2 else "")
             vm = definition.load(Path(words[0]), node, env.get("CSV_DEFINITION_SHA256"))
+            exit_on_signals()
             print(json.dumps(process.start(vm, node, incoming)))
             for warning in () if incoming else vm.warnings:
-                print(f"vm-launch: warning: {warning}", file=sys.stderr)
+                report(f"vm-launch: warning: {warning}")
     except (LaunchError, OSError) as error:
-        print(f"{'csvfs' if hook else 'vm-launch'}: {error}", file=sys.stderr)
+        report(f"{'csvfs' if hook else 'vm-launch'}: {error}")
         return error.status if isinstance(error, LaunchError) else FAILED
     return 0

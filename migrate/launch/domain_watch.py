@@ -37,7 +37,8 @@ def record_changes(name: str, written: dict[str, list[str]]) -> None:
         before = written.get(device, [])
         if before[-1:] != [path]:
             earlier = [other for other in before if other != path]
-            stale.record_switch([Path(other) for other in earlier], Path(path))
+            new, *old = (stale.on_volume(Path(each)) for each in (path, *earlier))
+            stale.record_switch([file.entry for file in old if file], new.entry if new else None, path)
             written[device] = [*earlier, path]
 
 

@@ -14,7 +14,7 @@ import shlex
 import stat
 import subprocess
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -62,14 +62,9 @@ def write_attribute(entry: Entry, name: str, value: dict[str, Any] | None) -> No
 
 
 def successor(entry: Entry) -> str | None:
-    """The name of the file that has replaced this one, UNKNOWN, or None."""
-    name: str | None = read_attribute(entry, MARK).get("by")
-    return name
-
-
-def set_successor(entry: Entry, name: str | None) -> None:
-    """Sets or removes the mark."""
-    write_attribute(entry, MARK, None if name is None else {"by": name})
+    """The present name of the file that has replaced this one, UNKNOWN, or None."""
+    mark = read_attribute(entry, MARK)
+    return locate(mark) if mark else None
 
 
 def is_newer_overlay(entry: Entry, base: File) -> bool:
@@ -80,7 +75,7 @@ def is_newer_overlay(entry: Entry, base: File) -> bool:
     file = File(entry, base.root, READ, frozenset())
     named = images.read_backing(file, "")
     return (named is not None and walk(entry.path.parent / images.plain_name(named[0])[0])[0].inode == base.entry.inode
-            and successor(entry) is None and images.holds_data(file))
+            and not read_attribute(entry, MARK) and images.holds_data(file))
 
 
 def newer_overlays(base: File) -> Iterator[Entry]:
@@ -127,34 +122,36 @@ def on_volume(path: Path) -> File | None:
     return File(entry, root, READ, frozenset()) if root and stat.S_ISREG(entry.status.st_mode) else None
 
 
-def predecessors(file: File) -> Iterator[File]:
+def predecessors(entry: Entry) -> Iterator[Entry]:
     """The files whose marks name this one, from earlier runs of the VM too."""
-    origin = read_attribute(file.entry, ORIGIN)
+    origin = read_attribute(entry, ORIGIN)
     for name in origin.get("files", []):
         older = on_volume(Path(name))
         if older and read_attribute(older.entry, MARK).get("by_id") == origin["id"]:
-            yield older
+            yield older.entry
 
 
-def record_switch(earlier: list[Path], current: Path) -> None:
-    """Marks the earlier files before it unmarks the current one: a crash then leaves too many marks, not too few."""
-    new = on_volume(current)
-    replaced = {older.entry.inode: older for file in map(on_volume, earlier) if file
-                for older in (*predecessors(file), file)}
-    mark: dict[str, Any] = {"by": str(current)}
-    if new:
-        replaced.pop(new.entry.inode, None)
-    if new and replaced:
-        origin = read_attribute(new.entry, ORIGIN)
-        names = list(dict.fromkeys(str(older.path) for older in (*predecessors(new), *replaced.values())))
+def record_switch(earlier: Iterable[Entry], current: Entry | None, name: str, may_switch: bool = False) -> None:
+    """Records that a disk has left the earlier files for the file `name`, which is `current` unless it is elsewhere.
+
+    may_switch: a block job is ready to leave that file too.
+    The earlier files are marked before the current one is unmarked: a crash then leaves too many marks, not too few.
+    """
+    replaced = {older.inode: older for entry in earlier for older in (*predecessors(entry), entry)}
+    mark: dict[str, Any] = {"by": name}
+    if current:
+        replaced.pop(current.inode, None)
+    if current and replaced:
+        origin = read_attribute(current, ORIGIN)
+        names = list(dict.fromkeys(str(older.path) for older in (*predecessors(current), *replaced.values())))
         while len(json.dumps(names)) > ORIGIN_BYTES:
             names.pop()
-        mark |= {"by_id": origin.get("id") or uuid.uuid4().hex, "by_inode": new.entry.status.st_ino}
-        write_attribute(new.entry, ORIGIN, {"id": mark["by_id"], "files": names})
+        mark |= {"by_id": origin.get("id") or uuid.uuid4().hex, "by_inode": current.status.st_ino}
+        write_attribute(current, ORIGIN, {"id": mark["by_id"], "files": names})
     for older in replaced.values():
-        write_attribute(older.entry, MARK, mark)
-    if new:
-        set_successor(new.entry, None)
+        write_attribute(older, MARK, mark)
+    if current:
+        write_attribute(current, MARK, {"by": UNKNOWN} if may_switch else None)
 
 
 def names_of_inode(directory: Path, inode: int) -> Iterator[Path]:
@@ -202,10 +199,10 @@ def check_written(path: Path, programs: Path) -> None:
         return  # libvirt reports it
     if not file:
         return
-    mark = read_attribute(file.entry, MARK)
-    newer = locate(mark) if mark else None
+    newer = successor(file.entry)
     if newer is not None and is_given_up(newer):
-        set_successor(file.entry, newer := None)
+        write_attribute(file.entry, MARK, None)
+        newer = None
     if newer is None:
         newer = next((str(overlay.path) for overlay in newer_overlays(file)), None)
     if newer is not None and not is_leased(file.path, programs):
@@ -224,6 +221,4 @@ def is_leased(path: Path, programs: Path) -> bool:
 
 def accept(file: File) -> None:
     """Declares a disk current. Its overlays become the outdated ones, since their base will change."""
-    for overlay in newer_overlays(file):
-        set_successor(overlay, str(file.path))
-    set_successor(file.entry, None)
+    record_switch(newer_overlays(file), file.entry, str(file.path))

@@ -33,9 +33,9 @@ IN_CLOSE_WRITE = 0x08  # inotify(7)
 
 @dataclass
 class Tracked:
-    """A disk. written: every file that the guest has written through it; marks: as they were last stored."""
+    """A disk. written: every file that the guest has written through it; recorded: what the marks say now."""
     written: dict[tuple[int, int], Entry] = field(default_factory=dict)
-    marks: dict[tuple[int, int], str | None] = field(default_factory=dict)
+    recorded: tuple[tuple[int, int] | str, bool] | None = None  # the current file, and whether a job may switch
 
 
 class Watcher:
@@ -52,7 +52,7 @@ class Watcher:
         self.nodes: dict[str, list[str]] = {}  # of the command line, each disk's top node first
         for index, disk in enumerate(definition.disks):
             entry = disk.top.file.entry
-            self.disks[f"virtio-disk{index}"] = Tracked({entry.inode: entry}, {entry.inode: None})
+            self.disks[f"virtio-disk{index}"] = Tracked({entry.inode: entry}, (entry.inode, False))
             self.nodes[f"virtio-disk{index}"] = [
                 f"disk{index}", *(f"disk{index}-{depth}" for depth in range(len(disk.backing)))]
             self.notify_on_close(entry)
@@ -84,20 +84,18 @@ class Watcher:
             return None
 
     def record(self, disk: Tracked, current: Entry | None, name: str, may_switch: bool) -> None:
-        """Marks the earlier files first: a crash in between then leaves too many marks, not too few."""
+        """Updates the marks if the disk's state has changed."""
         if current and current.inode not in disk.written:
             disk.written[current.inode] = current
             self.notify_on_close(current)
-        wanted: dict[tuple[int, int], str | None] = {
-            inode: str(current.path) if current else name
-            for inode in disk.written if not current or inode != current.inode}
-        if current:
-            wanted[current.inode] = stale.UNKNOWN if may_switch else None
-        for inode, mark in wanted.items():
-            if inode not in disk.marks or disk.marks[inode] != mark:
-                if is_linked(disk.written[inode]):
-                    stale.set_successor(disk.written[inode], mark)
-                disk.marks[inode] = mark
+        state = current.inode if current else name, may_switch
+        if state == disk.recorded:
+            return
+        disk.recorded = None  # in case only some of the marks get written
+        earlier = [entry for inode, entry in disk.written.items() if inode != state[0] and is_linked(entry)]
+        stale.record_switch(earlier, current if current and is_linked(current) else None,
+                            str(current.path) if current else name, may_switch)
+        disk.recorded = state
 
     def refresh(self) -> None:
         """Asks QEMU which file each disk writes to."""

@@ -143,6 +143,8 @@ def test_definition_grants_nothing(vm, tmp_path):
     (tmp_path / "host").write_text("host secret\n")
     vm.sh(f"ln -sf {tmp_path}/host web1.ini")
     assert "outside the volume" in vm.refusal()
+    vm.sh("mkdir '\033[2J\n'; ln -sf '\033[2J\n/vm.ini' web1.ini; touch '\033[2J\n/vm.ini'")
+    assert vm.refusal() == f"vm-launch: {vm.place}/\\x1b[2J\\n/vm.ini: no [vm] section\n"
 
 
 def test_swap_after_the_check(vm, tmp_path):
@@ -155,6 +157,27 @@ def test_swap_after_the_check(vm, tmp_path):
     vm.define("guest.raw", "raw")
     assert "was replaced" in vm.refusal(prefix=["env", f"CSV_VM_EXEC={wrapper}"], status=1)
     assert host.read_bytes() == (tmp_path / "guest.raw").read_bytes() and not vm.node.named("qemu-system-x86")
+
+
+def test_interrupted_start(vm, tmp_path):
+    """The launcher's terminal hangs up while QEMU starts. No paused QEMU may stay behind with the disks."""
+    wrapper = tmp_path / "wrapper"
+    wrapper.write_text('#!/bin/sh\nuntil [ -e "$CSV_INCOMING_FILE" ]; do sleep 0.01; done\n'
+                       'kill -HUP $PPID\nexec csv-vm-exec "$@"\n')
+    wrapper.chmod(0o755)
+    note = tmp_path / "note"
+    assert "interrupted" in vm.refusal(prefix=["env", f"CSV_VM_EXEC={wrapper}", f"CSV_INCOMING_FILE={note}"], status=1)
+    assert not Path("/proc", note.read_text().split()[0]).exists()
+
+
+def test_kernel_that_is_an_image(vm):
+    """QEMU opens a kernel only while it starts, so the two ends of a migration need not have the same file."""
+    halts = r"head -c 256K /dev/zero | tr '\0' '\364' >new.img; mv new.img kernel.img"
+    vm.sh(f"{halts}; sed -i '/^name/a kernel = kernel.img' web1.ini")
+    vm.node.run([HOOK, vm.definition])
+    vm.sh(halts)
+    address = vm.cluster.node("n2").address("mig")
+    assert csvadm(vm.node, "migrate", "web1", "--to", "n2", "--uri", f"tcp:{address}")["outcome"] == "moved"
 
 
 def test_snapshot_crash_and_commit(cluster, vm):
@@ -217,6 +240,8 @@ def test_mirror_and_going_back(cluster, vm):
     vm.job("drive-mirror", device="disk0", target=f"{vm.place}/copy.qcow2", sync="full")
     vm.kill()
     assert "copy.qcow2" in vm.refusal(cluster.node("n2"))
+    vm.sh("mkdir other; mv copy.qcow2 other/renamed.qcow2")
+    assert f"{vm.place}/other/renamed.qcow2" in vm.refusal()
     vm.node.run([HOOK, "--accept", vm.definition])
     vm.start(cluster.node("n3"))
     vm.job("drive-mirror", pivot=False, device="disk0", target=f"{vm.place}/second.qcow2", sync="full")
