@@ -129,6 +129,20 @@ def test_stop_all_with_guests_that_do_not_shut_down(nodes, tmp_path):  # noqa: F
     assert [vm[1] for vm in listed(n2)] == ["stopped"] * 3
 
 
+def test_stop_after_an_abandoned_migration(nodes, tmp_path):  # noqa: F811
+    """The handoff is prepared and a QEMU waits on n2, as if csvadm migrate had been killed."""
+    n1, n2, n3 = nodes
+    made = create(n1, tmp_path, "web1")
+    csvadm(n1, "vm", "start", "web1")
+    csvadm(n1, "handoff", "prepare", made["disks"][0]["disk"], "--to", "n2", "--definition", made["definition"],
+           "--launch", "--uri", f"tcp:{n2.address('mig')}")
+    wait_until("the guest", lambda: b"+" in (n1.dir / "vm" / "web1.log").read_bytes(), 60)
+    assert "add --force to cancel" in refused(n1, BUSY, "vm", "stop", "web1")
+    assert "csvadm vm stop --force on n1" in refused(n3, BUSY, "vm", "start", "web1")
+    assert csvadm(n1, "vm", "stop", "web1", "--force")["state"] == "stopped"
+    assert csvadm(n3, "vm", "start", "web1")["node"] == "n3"
+
+
 def test_list_has_vms_of_other_managers(nodes, place, tmp_path):  # noqa: F811
     n1, n2, _ = nodes
     n2.run(["cp", echo_guest(tmp_path), f"{place}/plain.raw"])
@@ -184,6 +198,11 @@ def test_create_overwrites_nothing_and_leaves_nothing(nodes, tmp_path):  # noqa:
     assert files(n1, VMS) == before and n1.run(["ls", VMS]).stdout.split() == ["web1", "web2"]
     n1.run(["cp", f"{VMS}/web1/web1.ini", f"{VMS}/web2/web2.ini"])
     assert "defines web1, not web2" in refused(n1, INVALID, "vm", "start", "web2")
+    n1.run(["ln", "-sf", damaged, f"{VMS}/web1/web1-disk0.qcow2"])  # vm show must not open the node's own files
+    assert csvadm(n1, "vm", "show", "web1")["disks"][0]["size"] is None
+    n1.run(["sh", "-c", 'rm "$0" && mkfifo "$0"', f"{VMS}/web2/web2.ini"])
+    assert [vm[0] for vm in listed(n1)] == ["web1", "web2"]
+    assert "not a regular file" in refused(n1, INVALID, "vm", "start", "web2")
 
 
 @pytest.mark.parametrize("flags, qemu, accel", [

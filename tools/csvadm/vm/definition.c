@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "csv/disk.h"
 #include "lib/image.h"
@@ -12,10 +13,21 @@
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/vm/disk.h"
 
+/* One FIFO under vms/ would otherwise block every command that lists the VMs. */
+static enum csv_err read_definition(const char *path, struct csv_vmdef *def, struct csv_why *why)
+{
+	struct stat st;
+
+	if (stat(path, &st) || S_ISREG(st.st_mode))
+		return csv_vmdef_read(path, def, why);
+	csv_fail(why, CSV_INVAL, "", "the definition %s is not a regular file", path);
+	return CSV_INVAL;
+}
+
 enum csv_err csv_vm_defined_name(const char *definition, char *name, size_t size, struct csv_why *why)
 {
 	struct csv_vmdef def;
-	enum csv_err err = csv_vmdef_read(definition, &def, why);
+	enum csv_err err = read_definition(definition, &def, why);
 	const char *value;
 
 	if (err)
@@ -48,7 +60,7 @@ bool csv_vm_find_holder(const char *definition, struct csv_vm_holder *holder)
 	struct csv_vmdef def;
 	bool found = false;
 
-	if (csv_vmdef_read(definition, &def, NULL))
+	if (read_definition(definition, &def, NULL))
 		return false;
 	for (size_t i = 0; i < def.n && !found; i++) {
 		char path[PATH_MAX];
@@ -72,16 +84,28 @@ static const char *or_default(const char *value, const char *otherwise)
 	return value ? value : otherwise;
 }
 
+/* A user's definition may name any file of the node, and even opening a device can have an effect. */
+static bool is_file_on_same_volume(const char *definition, const char *path)
+{
+	struct stat file, source;
+
+	return !stat(path, &file) && S_ISREG(file.st_mode) && !stat(definition, &source) &&
+	       file.st_dev == source.st_dev;
+}
+
 static json_t *describe_disk(const char *definition, const struct csv_vmdef_section *section)
 {
 	const char *format = or_default(csv_vmdef_value(section, "format"), "raw");
 	const char *limit = csv_vmdef_value(section, "size");
 	json_t *disk = json_object();
 	char path[PATH_MAX];
-	uint64_t size;
+	uint64_t size = 0;
 
 	resolve(definition, section, path);
-	size = limit ? strtoull(limit, NULL, 10) : csv_vm_disk_size(path, format);
+	if (limit)
+		size = strtoull(limit, NULL, 10);
+	else if (is_file_on_same_volume(definition, path))
+		size = csv_vm_disk_size(path, format);
 	csv_out_str(disk, "disk", path);
 	csv_out_str(disk, "format", format);
 	json_object_set_new(disk, "size", size ? json_integer((json_int_t)size) : json_null());
@@ -116,7 +140,7 @@ enum csv_err csv_vm_describe(const char *definition, json_t *out, struct csv_why
 			{ "cdrom", "cdroms", describe_cdrom },
 			{ "nic", "nics", describe_nic } };
 	struct csv_vmdef def;
-	enum csv_err err = csv_vmdef_read(definition, &def, why);
+	enum csv_err err = read_definition(definition, &def, why);
 
 	if (err)
 		return err;

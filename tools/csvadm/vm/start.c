@@ -9,12 +9,22 @@
 #include "tools/csvadm/child.h"
 #include "tools/csvadm/text.h"
 #include "tools/csvadm/vm/definition.h"
+#include "tools/csvadm/vm/release.h"
 #include "tools/csvadm/vm/show.h"
 
 #define LAUNCHER_PREFIX "vm-launch: "
 
 static enum csv_err fail_running(struct csv_call *c, const struct csv_vm_target *vm)
 {
+	char hint[sizeof(c->why.hint)];
+	struct csv_msg_ho handoff;
+
+	if (csv_vm_find_handoff(c->run_dir, vm->name, &handoff)) {
+		snprintf(hint, sizeof(hint), "wait for it, or end the VM with csvadm vm stop --force on %s",
+			 handoff.src_node);
+		return csv_fail(&c->why, CSV_BUSY, hint, "%s is in an unfinished migration from %s to %s", vm->name,
+				handoff.src_node, handoff.dst_node);
+	}
 	return csv_fail(&c->why, CSV_BUSY, vm->here ? "" : "to move it, run csvadm migrate on that node",
 			"%s already runs on %s%s", vm->name, vm->node, vm->here ? ", which is this node" : "");
 }

@@ -5,6 +5,7 @@
  * 1. Press the ACPI power button, and again every few seconds: a guest that is still booting misses it.
  * 2. With --force, once the timeout has passed: SIGTERM, on which QEMU flushes and closes its disks. Then SIGKILL.
  * 3. Wait until csvfs has released the disks, so that the VM can start on another node at once.
+ *    With --force, cancel a migration that the VM has left unfinished.
  */
 #include <poll.h>
 #include <signal.h>
@@ -18,6 +19,7 @@
 #include "lib/running.h"
 #include "lib/thread.h"
 #include "tools/csvadm/vm/qemu.h"
+#include "tools/csvadm/vm/release.h"
 #include "tools/csvadm/vm/target.h"
 
 #define TIMEOUT_DEFAULT_S 120
@@ -26,7 +28,7 @@
 #define SIGNAL_MS 10000 /* for QEMU to end after SIGTERM */
 #define KILL_MS 5000	/* and after SIGKILL */
 #define LAUNCH_MS 5000	/* for a VM that is just starting to get its QEMU */
-#define RELEASE_MS 5000
+#define CANCEL_MS 5000	/* for the QEMU that waited for a cancelled migration to end */
 #define POLL_MS 20
 
 struct options {
@@ -40,7 +42,8 @@ struct job {
 	const struct options *options;
 	char name[NAME_MAX + 1];
 	pthread_t thread;
-	bool has_thread, forced;
+	bool has_thread, forced, ended;
+	bool cancelled;	    /* an unfinished migration */
 	struct csv_why why; /* why.err is the result */
 };
 
@@ -118,35 +121,8 @@ static void terminate(struct job *job, int qemu)
 			 "the QEMU of %s has been killed, but still waits for its storage", job->name);
 }
 
-static void on_handle(void *open, const struct csv_msg *msg)
+static void end_qemu(struct job *job)
 {
-	*(bool *)open |= msg->type == CSV_MSG_HANDLE;
-}
-
-/* The kernel tells csvfs of a close only after the process has ended, and swtpm ends after QEMU. */
-static void wait_for_release(const struct job *job)
-{
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
-	double deadline = csv_qmp_now() + RELEASE_MS;
-	struct csv_client *cl;
-
-	if (csv_client_open(job->options->run_dir, &hello, CSV_VM_MONITOR_MS, &cl, NULL, NULL))
-		return;
-	while (csv_qmp_now() < deadline) {
-		struct csv_msg request = { .type = CSV_MSG_HANDLE_LIST };
-		bool open = false;
-
-		snprintf(request.handle.vm, sizeof(request.handle.vm), "%.63s", job->name);
-		if (csv_client_call(cl, &request, CSV_VM_MONITOR_MS, on_handle, &open, NULL) || !open)
-			break;
-		poll(NULL, 0, POLL_MS);
-	}
-	csv_client_close(cl);
-}
-
-static void *run_job(void *arg)
-{
-	struct job *job = arg;
 	const struct options *o = job->options;
 	int qemu = open_qemu(job);
 
@@ -154,15 +130,23 @@ static void *run_job(void *arg)
 		if (csv_vm_is_launched(o->run_dir, job->name))
 			csv_fail(&job->why, CSV_IO, "stop it through its monitor", "cannot find the QEMU process of %s",
 				 job->name);
-		return NULL;
+		return;
 	}
 	if (!o->force)
 		shut_down(job, qemu, &job->why);
 	else if (!o->timeout_s || shut_down(job, qemu, NULL))
 		terminate(job, qemu);
 	close(qemu);
-	if (!job->why.err)
-		wait_for_release(job);
+}
+
+static void *run_job(void *arg)
+{
+	struct job *job = arg;
+
+	end_qemu(job);
+	job->ended = !job->why.err;
+	if (job->ended)
+		csv_vm_release(job->options->run_dir, job->name, job->options->force, &job->cancelled, &job->why);
 	return NULL;
 }
 
@@ -178,7 +162,7 @@ static json_t *result_of(const struct job *job)
 	json_t *out = json_object();
 
 	csv_out_str(out, "name", job->name);
-	csv_out_str(out, "state", job->why.err ? "running" : "stopped");
+	csv_out_str(out, "state", job->ended ? "stopped" : "running");
 	json_object_set_new(out, "forced", json_boolean(job->forced));
 	return out;
 }
@@ -223,12 +207,27 @@ static enum csv_err stop_all(struct csv_call *c, const struct options *options)
 }
 
 /* A QEMU also ends when its guest has migrated. Then the VM has not stopped. */
-static enum csv_err check_not_moved(struct csv_call *c, struct csv_vm_target *vm)
+static enum csv_err check_not_elsewhere(struct csv_call *c, struct csv_vm_target *vm, int wait_ms)
 {
-	if (!csv_vm_locate(c, vm) && *vm->node && !vm->here && !strcmp(vm->manager, CSV_MANAGER_LAUNCH))
-		return csv_vm_fail_elsewhere(c, vm, "shutdown");
+	double deadline = csv_qmp_now() + wait_ms;
+
+	while (!csv_vm_locate(c, vm) && *vm->node && !strcmp(vm->manager, CSV_MANAGER_LAUNCH)) {
+		if (csv_qmp_now() >= deadline)
+			return vm->here ? CSV_OK : csv_vm_fail_elsewhere(c, vm, "shutdown");
+		poll(NULL, 0, POLL_MS);
+	}
 	csv_why_init(&c->why);
 	return CSV_OK;
+}
+
+/* The VM has no QEMU of vm-launch here. It may still have left a migration unfinished on this node. */
+static enum csv_err check_is_ours(struct csv_call *c, struct csv_vm_target *vm)
+{
+	enum csv_err err = csv_vm_locate(c, vm);
+
+	if (!err && *vm->node && strcmp(vm->manager, CSV_MANAGER_LAUNCH) != 0)
+		return csv_vm_fail_elsewhere(c, vm, "shutdown");
+	return err;
 }
 
 static enum csv_err stop_one(struct csv_call *c, const struct options *options, const char *argument)
@@ -237,18 +236,14 @@ static enum csv_err stop_one(struct csv_call *c, const struct options *options, 
 	enum csv_err err = csv_vm_target(c, argument, &vm);
 	struct job job;
 
+	if (!err && !csv_vm_is_launched(c->run_dir, vm.name))
+		err = check_is_ours(c, &vm);
 	if (err)
 		return err;
 	init_job(&job, options, vm.name);
-	if (csv_vm_is_launched(c->run_dir, vm.name)) {
-		run_job(&job);
-		c->why = job.why;
-		err = job.why.err ? job.why.err : check_not_moved(c, &vm);
-	} else {
-		err = csv_vm_locate(c, &vm);
-		if (!err && *vm.node)
-			err = csv_vm_fail_elsewhere(c, &vm, "shutdown");
-	}
+	run_job(&job);
+	c->why = job.why;
+	err = job.why.err ? job.why.err : check_not_elsewhere(c, &vm, job.cancelled ? CANCEL_MS : 0);
 	if (!err)
 		c->result = result_of(&job);
 	return err;
