@@ -193,14 +193,15 @@ def test_another_nvram(web1):
 def test_hook_opens_another_file(web1):
     """The definition is right, but the destination's own vm-launch does not follow it."""
     web1.start("os.qcow2", "a.raw")
-    web1.shell("sed s/a.raw/b.raw/ web1.ini >other.ini")
     web1.nodes[1].run(["sh", "-c", "cat >/etc/csvfs/hooks/vm-launch"],
                       input=f'#!/bin/sh\nunset CSV_DEFINITION_SHA256\nexec {VM_LAUNCH} {web1.place}/other.ini "$2"\n')
-    done = web1.try_to_migrate()
-    assert done.returncode != 0 and re.search("destination has opened .* does not write that file", done.stderr), done
-    assert last_handoff(web1.node)["outcome"] == "kept"
-    goes_on(web1.node)
-    wait_until("the incoming VM to be ended", lambda: not qemus(web1.nodes[1]), 30)
+    for edit, verb in (("s/a.raw/b.raw/", "write"), (r"$a [cdrom 0]\npath = b.raw", "use")):
+        web1.shell(f"sed '{edit}' web1.ini >other.ini")
+        done = web1.try_to_migrate()
+        assert done.returncode != 0 and re.search(f"destination has opened .* does not {verb} that", done.stderr), done
+        assert last_handoff(web1.node)["outcome"] == "kept"
+        goes_on(web1.node)
+        wait_until("the incoming VM to be ended", lambda: not qemus(web1.nodes[1]), 30)
 
 
 @pytest.mark.parametrize("change", ["snapshot", "resize"])

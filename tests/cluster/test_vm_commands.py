@@ -14,7 +14,7 @@ from harness.instance import BIN
 from harness.wait import wait_until
 from plainvm import PlainVm
 from vm import qmp
-from vmcommands import BUSY, INVALID, MISSING, NOBODY, TIMED_OUT, VMS, create, csvadm, echo_guest, refused
+from vmcommands import BUSY, INVALID, MISSING, NOBODY, TIMED_OUT, VMS, create, csvadm, echo_guest, refused, run
 from vmcommands import nodes  # noqa: F401
 
 pytestmark = pytest.mark.qemu
@@ -173,6 +173,9 @@ def test_create_reads_existing_disks(nodes, place):  # noqa: F811
     assert [block["inserted"]["image"]["virtual-size"] for block in monitor.execute("query-block")] == [*sizes, 2 << 20]
     assert len(monitor.execute("query-cpus-fast")) == 2
     monitor.close()
+    n1.run(["sh", "-ec", f"cd {VMS}/db1; truncate -s 1M cd 'cd #1'; printf '[vm]\\nname = db3\\nmemory = 16\\n"
+            "[cdrom 0]\\npath = cd #1\\n' >db3.ini"])
+    assert "line 5: all of the text counts" in run(n1, 0, "vm", "start", f"{VMS}/db1/db3.ini").stderr
     assert "use --import" in refused(n1, INVALID, "vm", "create", "db2", "--disk", f"{place}/dynamic.vhd")
 
 

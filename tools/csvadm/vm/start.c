@@ -13,6 +13,7 @@
 #include "tools/csvadm/vm/show.h"
 
 #define LAUNCHER_PREFIX "vm-launch: "
+#define WARNING_PREFIX "warning: "
 
 static enum csv_err fail_running(struct csv_call *c, const struct csv_vm_target *vm)
 {
@@ -82,6 +83,15 @@ static enum csv_err launcher_failed(struct csv_call *c, struct csv_vm_target *vm
 	return csv_fail(&c->why, err, "", "%s", reason);
 }
 
+/* The launcher's warnings come before its result. */
+static void repeat_warning(struct csv_call *c, const struct csv_child *launcher)
+{
+	const char *warning = strstr(launcher->first, WARNING_PREFIX);
+
+	if (warning)
+		csv_warning(c, "%s", warning + strlen(WARNING_PREFIX));
+}
+
 enum csv_err csv_cmd_vm_start(struct csv_call *c)
 {
 	struct csv_child launcher = { 0 };
@@ -103,6 +113,7 @@ enum csv_err csv_cmd_vm_start(struct csv_call *c)
 		return err;
 	if (launcher.status)
 		return launcher_failed(c, &vm, &launcher);
+	repeat_warning(c, &launcher);
 	snprintf(vm.state, sizeof(vm.state), "running");
 	snprintf(vm.node, sizeof(vm.node), "%s", vm.self);
 	vm.here = true;
