@@ -88,11 +88,12 @@ class Watcher:
         if current and current.inode not in disk.written:
             disk.written[current.inode] = current
             self.notify_on_close(current)
-        state = current.inode if current else name, may_switch
+        file: tuple[int, int] | str = current.inode if current else name
+        state = file, may_switch
         if state == disk.recorded:
             return
         disk.recorded = None  # in case only some of the marks get written
-        earlier = [entry for inode, entry in disk.written.items() if inode != state[0] and is_linked(entry)]
+        earlier = [entry for inode, entry in disk.written.items() if inode != file and is_linked(entry)]
         stale.record_switch(earlier, current if current and is_linked(current) else None,
                             str(current.path) if current else name, may_switch)
         disk.recorded = state
