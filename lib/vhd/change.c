@@ -36,10 +36,8 @@ static enum csv_err zero_last_block(struct csv_vhd *d, struct csv_why *why)
 	return vhd_zero(d, b.data + within, d->h.block_size - within, d->h.type != CSV_VHD_FIXED, why);
 }
 
-enum csv_err vhd_grow(struct csv_vhd *d, uint64_t size, const struct csv_vhd_id *id, struct csv_why *why)
+enum csv_err vhd_check_grow(const struct csv_vhd *d, uint64_t size, struct csv_why *why)
 {
-	enum csv_err err;
-
 	TRY(vhd_check_writable(d, why));
 	if (size < d->h.size)
 		return vhd_fail(d, why, CSV_INVAL, "", "the disk has %" PRIu64 " bytes and cannot shrink", d->h.size);
@@ -50,6 +48,16 @@ enum csv_err vhd_grow(struct csv_vhd *d, uint64_t size, const struct csv_vhd_id 
 	if (d->parent && d->parent->h.size > d->h.size)
 		return vhd_fail(d, why, CSV_INVAL, "copy it with csvadm vhd convert",
 				"the disk is smaller than its parent, so growing would uncover old data");
+	return CSV_OK;
+}
+
+enum csv_err vhd_grow(struct csv_vhd *d, uint64_t size, const struct csv_vhd_id *id, struct csv_why *why)
+{
+	enum csv_err err;
+
+	TRY(vhd_check_grow(d, size, why));
+	if (size == d->h.size)
+		return CSV_OK;
 	TRY(start(d, id, why));
 	err = zero_last_block(d, why);
 	if (!err)

@@ -158,14 +158,14 @@ static enum csv_err scan(struct scan *s, bool stop_at_error, struct csv_why *why
 	if (d->format == CSV_VHD_VHD)
 		s->starts = malloc(d->h.entries * sizeof(*s->starts));
 	else
-		s->taken = calloc(d->h.end / MIB / 8 + 1, 1);
+		s->taken = calloc((d->h.end + d->h.block_size) / MIB / 8 + 1, 1);
 	err = s->piece && (s->starts || s->taken) ? scan_table(s, stop_at_error, why) : vhd_no_memory(why);
 	free(s->piece);
 	free(s->starts);
 	free(s->taken);
 	/* A fixed VHDX keeps the space for blocks that have no place yet (MS-VHDX 2.6.2.1). */
 	if (d->h.type == CSV_VHD_FIXED && s->report->allocated_blocks < s->report->blocks)
-		s->used_end = s->used_bytes = d->h.end;
+		s->used_end = s->used_bytes = MAX(s->used_end, d->h.end);
 	return err;
 }
 

@@ -44,7 +44,12 @@ static enum csv_err begin(struct csv_vhd *d, const struct csv_vhd_id *id, struct
 	TRY(vhd_sync(d, why));
 	TRY(d->driver->begin(d, id, why));
 	d->h.next = roundup(used_end, d->format == CSV_VHD_VHD ? VHD_SECTOR : MIB);
-	return vhd_trim(d, why);
+	if (d->h.next <= d->h.end)
+		return vhd_trim(d, why);
+	/* The last block of a VHDX is incomplete, so its last sector would be guest data at an odd length. */
+	TRY(vhd_set_size(d, d->h.next, why));
+	d->h.end = d->h.next;
+	return vhd_sync(d, why);
 }
 
 enum csv_err vhd_begin(struct csv_vhd *d, const struct csv_vhd_id *id, struct csv_why *why)
@@ -76,9 +81,7 @@ static enum csv_err commit(struct csv_vhd *d, struct csv_why *why)
 	if (d->batch)
 		TRY(write_batch(d, why));
 	TRY(vhd_batch_take(d, why));
-	TRY(d->batch ? write_batch(d, why) : vhd_sync(d, why));
-	/* Another thread's sync may have consumed the error for our data. */
-	return vhd_check_writable(d, why);
+	return d->batch ? write_batch(d, why) : vhd_sync(d, why);
 }
 
 enum csv_err vhd_commit(struct csv_vhd *d, struct csv_why *why)

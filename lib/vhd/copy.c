@@ -127,6 +127,7 @@ static enum csv_err create_twin(struct csv_vhd *d, struct csv_vhd *out, struct c
 	out->h.id = d->h.id;
 	out->h.disk_id = d->h.disk_id;
 	out->h.link = d->h.link;
+	out->h.vhd = d->h.vhd;
 	TRY(vhd_create(out, why));
 	TRY(copy_metadata(d, out, why));
 	TRY(vhd_load(out, why));
@@ -189,7 +190,7 @@ static enum csv_err start_merge(struct csv_vhd *d, struct csv_why *why)
 	if (size < parent->h.size)
 		return csv_fail(why, CSV_INVAL, "copy it with csvadm vhd convert",
 				"the disk is smaller than its parent");
-	TRY(vhd_check_size(parent->format, size, parent->h.block_size, parent->h.sector_size, why));
+	TRY(vhd_check_grow(parent, size, why));
 	TRY(vhd_settle(d, why));
 	/* Damage in either file must stop the merge before anything changes. */
 	TRY(vhd_verify(d, &used_end, why));

@@ -218,6 +218,7 @@ struct vhd_run {
 };
 
 #define VHD_ENTRY_FREE UINT32_MAX
+#define VHDX_ENTRY_OLD_UNMAPPED 5u /* from version 0.95 of the specification */
 #define VHDX_ENTRY_FULL 6u /* also a sector bitmap that is present */
 #define VHDX_ENTRY_PARTIAL 7u
 #define VHDX_BITMAP_SECTORS (1ull << 23)
@@ -289,11 +290,12 @@ enum csv_err vhd_verify(struct csv_vhd *d, uint64_t *used_end, struct csv_why *w
 
 /* ---- create.c, change.c ---- */
 
-/* Creates a container with the geometry, identity and link of d->h. */
+/* Creates a container with the geometry, identity and link of d->h.  A VHD keeps a footer that is there already. */
 enum csv_err vhd_create(struct csv_vhd *d, struct csv_why *why);
 /* These two need the state lock exclusively, and leave the layer settled and unloaded. */
 enum csv_err vhd_grow(struct csv_vhd *d, uint64_t size, const struct csv_vhd_id *id, struct csv_why *why);
 enum csv_err vhd_set_link(struct csv_vhd *d, const struct csv_vhd_link *link, struct csv_why *why);
+enum csv_err vhd_check_grow(const struct csv_vhd *d, uint64_t size, struct csv_why *why);
 enum csv_err vhd_check_size(enum csv_vhd_format format, uint64_t size, uint32_t block_size, uint32_t sector_size,
 			    struct csv_why *why);
 

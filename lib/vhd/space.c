@@ -48,7 +48,11 @@ static enum csv_err find_room(struct csv_vhd *d, uint64_t len, uint64_t lead, ui
 	if (err && err != CSV_NOSPC && err != CSV_LUNFULL && err != CSV_FBIG)
 		d->failure = err; /* the file may have either length now */
 	TRY(err);
-	TRY(vhd_sync(d, why));
+	/* This sync could consume the error for a guest's data, so no flush may end before it has recorded that. */
+	pthread_mutex_lock(&d->committing);
+	err = vhd_sync(d, why);
+	pthread_mutex_unlock(&d->committing);
+	TRY(err);
 	d->h.end = end;
 	d->h.next = from;
 	d->h.reserve = MAX(d->h.reserve, count);

@@ -61,12 +61,22 @@ void vhd_entry_put(const struct csv_vhd *d, uint8_t *p, uint64_t value)
 		put_le64(p, value);
 }
 
+/* QEMU ends a VHDX with the disk's last byte, in the middle of the last block. */
+static uint64_t may_lack(const struct csv_vhd *d, uint64_t index)
+{
+	uint64_t blocks = vhd_blocks(d, d->h.size);
+
+	if (d->format == CSV_VHD_VHD || index != vhd_entry_of_block(d, blocks - 1))
+		return 0;
+	return blocks * d->h.block_size - d->h.size;
+}
+
 static enum csv_err check_place(const struct csv_vhd *d, uint64_t index, uint64_t off, uint64_t len,
 				struct csv_why *why)
 {
 	const char *area;
 
-	if (!lies_below(off, len, d->h.end))
+	if (!lies_below(off, len, d->h.end) && !lies_below(off, len - may_lack(d, index), d->h.end))
 		return vhd_damaged(d, why, "block table entry %" PRIu64 " points beyond the end of the file", index);
 	area = vhd_area_at(d, off, len);
 	return area ? vhd_damaged(d, why, "block table entry %" PRIu64 " points into the %s", index, area) : CSV_OK;
@@ -90,7 +100,7 @@ enum csv_err vhd_entry_decode(const struct csv_vhd *d, uint64_t index, uint64_t 
 	bitmap = vhd_is_bitmap_entry(d, index);
 	b->data = value & ~(MIB - 1);
 	/* Undefined, zero and unmapped blocks may all read as zeros, and none of them shows the parent. */
-	if (state <= 3 && !bitmap)
+	if ((state <= 3 || state == VHDX_ENTRY_OLD_UNMAPPED) && !bitmap)
 		b->state = VHD_ZERO;
 	else if (state == VHDX_ENTRY_FULL && (differencing || !bitmap))
 		b->state = VHD_FULL;

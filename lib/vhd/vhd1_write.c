@@ -79,7 +79,7 @@ static enum csv_err write_link(struct csv_vhd *d, const struct csv_vhd_link *lin
 	uint8_t *header = d->h.vhd.header, *locators = header + DYNAMIC_LOCATORS;
 	const char *name = *link->other ? link->other : vhd_base_name(link->relative);
 
-	memset(header + DYNAMIC_PARENT_ID, 0, VHD1_HEADER_LEN - DYNAMIC_PARENT_ID);
+	memset(header + DYNAMIC_PARENT_NAME, 0, VHD1_HEADER_LEN - DYNAMIC_PARENT_NAME);
 	memcpy(header + DYNAMIC_PARENT_ID, &link->id, sizeof(link->id));
 	vhd_to_utf16(name, true, header + DYNAMIC_PARENT_NAME, VHD1_NAME_LEN);
 	TRY(write_locator(d, locators, "W2ru", link->relative, off, why));
@@ -108,11 +108,10 @@ static enum csv_err create_dynamic(struct csv_vhd *d, struct csv_why *why)
 	return write_header_at(d, VHD_SECTOR, why);
 }
 
-static enum csv_err create(struct csv_vhd *d, struct csv_why *why)
+static void fill_footer(struct vhd_head *h)
 {
 	static const uint32_t types[] = { VHD1_FIXED, VHD1_DYNAMIC, VHD1_DIFFERENCING };
 	struct csv_env *env = csv_env_system();
-	struct vhd_head *h = &d->h;
 	uint8_t *footer = h->vhd.footer;
 	uint32_t nsec;
 	int64_t now;
@@ -121,7 +120,6 @@ static enum csv_err create(struct csv_vhd *d, struct csv_why *why)
 	put_tag(footer, VHD1_FOOTER_TAG);
 	put_be32(footer + FOOTER_FEATURES, 2); /* a reserved bit that is always set */
 	put_be32(footer + FOOTER_VERSION, VHD1_VERSION);
-	put_be64(footer + FOOTER_HEADER_OFF, h->block_size ? VHD_SECTOR : UINT64_MAX);
 	put_be32(footer + FOOTER_TIME, (uint32_t)(now - VHD1_EPOCH));
 	put_be32(footer + FOOTER_CREATOR_VERSION, VHD1_VERSION);
 	put_tag(footer + FOOTER_CREATOR_OS, "Wi2k");
@@ -129,6 +127,15 @@ static enum csv_err create(struct csv_vhd *d, struct csv_why *why)
 	put_size(footer, h->size);
 	put_be32(footer + FOOTER_TYPE, types[h->type]);
 	memcpy(footer + FOOTER_ID, &h->id, sizeof(h->id));
+}
+
+static enum csv_err create(struct csv_vhd *d, struct csv_why *why)
+{
+	struct vhd_head *h = &d->h;
+
+	if (!has_tag(h->vhd.footer, VHD1_FOOTER_TAG))
+		fill_footer(h);
+	put_be64(h->vhd.footer + FOOTER_HEADER_OFF, h->block_size ? VHD_SECTOR : UINT64_MAX);
 	if (h->block_size) {
 		TRY(create_dynamic(d, why));
 	} else {
@@ -215,6 +222,7 @@ static enum csv_err set_link(struct csv_vhd *d, const struct csv_vhd_link *link,
 	uint64_t home = get_be64(d->h.vhd.footer + FOOTER_HEADER_OFF), off;
 
 	TRY(vhd_claim(d, VHD1_HEADER_LEN + 2 * LOCATOR_ROOM, &off, why));
+	put_be32(d->h.vhd.header + DYNAMIC_PARENT_TIME, 0); /* as Windows 10 writes it */
 	TRY(write_link(d, link, off + VHD1_HEADER_LEN, why));
 	TRY(switch_header(d, off, why));
 	return switch_header(d, home, why);
