@@ -17,7 +17,7 @@ $(BUILD)/tests/%: $(BUILD)/obj/tests/%.o $(TEST_A) $(TOOLS_A) $(FSD_A) $(LIBVIRT
 $(BUILD)/tests/unit/test_nomem $(BUILD)/tests/unit/test_repair_fail: LDFLAGS_ALL += $(addprefix -Wl$(comma)--wrap=,malloc calloc realloc aligned_alloc strdup)
 
 # A program of libFuzzer for each target of tests/fuzz/fuzz.h (clang, VARIANT=fuzz).
-FUZZERS := machine state frames handoff dlm texts super slot group chunk inode tree lease orphan journal volume
+FUZZERS := machine state frames handoff dlm texts super slot group chunk inode tree lease orphan journal volume vhd vhdx
 $(BUILD)/obj/tests/fuzz/entry-%.o: tests/fuzz/entry.c
 	@mkdir -p $(@D)
 	@$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) -DFUZZ_TARGET=fuzz_$* -c -o $@ $<
@@ -135,10 +135,10 @@ crash:
 # Each target for FUZZ_S seconds, one after the other. What is found lies in build/fuzz/found, the inputs in build/fuzz/corpus.
 FUZZ_S ?= 30
 fuzz:
-	@$(MAKE) -j$(JOBS) --no-print-directory build/tests/fuzz/test_fuzz_wire build/tests/fuzz/test_fuzz_disk
+	@$(MAKE) -j$(JOBS) --no-print-directory build/tests/fuzz/test_fuzz_wire build/tests/fuzz/test_fuzz_disk build/tests/fuzz/test_fuzz_vhd
 	@$(MAKE) -j$(JOBS) --no-print-directory VARIANT=fuzz CC=clang fuzzers
 	@mkdir -p build/fuzz/corpus build/fuzz/found
-	@for t in wire disk; do FUZZ_CORPUS=build/fuzz/corpus build/tests/fuzz/test_fuzz_$$t || exit 1; done
+	@for t in wire disk vhd; do FUZZ_CORPUS=build/fuzz/corpus build/tests/fuzz/test_fuzz_$$t || exit 1; done
 	@tests/run $(foreach t,$(FUZZERS),"$(t)=cmd:build/fuzz/bin/fuzz-$(t) -max_total_time=$(FUZZ_S) -max_len=4096 -timeout=20 \
 		-rss_limit_mb=2048 -verbosity=0 -artifact_prefix=build/fuzz/found/$(t)- build/fuzz/corpus/$(t)")
 
