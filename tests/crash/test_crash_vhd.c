@@ -54,22 +54,22 @@ static bool survives(struct rig *r)
 	struct csv_vhd *d;
 	bool ok;
 
-	if (rig_open_file(r, r->depth - 1, CSV_VHD_READ, true, &d))
+	if (vrig_open_file(r, r->depth - 1, CSV_VHD_READ, true, &d))
 		return false;
-	ok = rig_read(r, d, &r->model) && is_allowed(&r->model) && growth_is_zero(r, d);
+	ok = vrig_read(r, d, &r->model) && is_allowed(&r->model) && growth_is_zero(r, d);
 	csv_vhd_close(d, NULL);
 	if (!ok || r->changes)
 		return false;
-	d = rig_open(r, run.merging ? CSV_VHD_MERGE : CSV_VHD_WRITE);
+	d = vrig_open(r, run.merging ? CSV_VHD_MERGE : CSV_VHD_WRITE);
 	if (run.merging) {
 		RIG_OK(r, csv_vhd_merge(d, NULL, &r->why));
 		r->depth--;
 	} else {
-		rig_work(r, d, 3);
+		vrig_work(r, d, 3);
 	}
 	RIG_OK(r, csv_vhd_close(d, &r->why));
-	d = rig_open(r, CSV_VHD_READ);
-	ok = rig_matches(r, d);
+	d = vrig_open(r, CSV_VHD_READ);
+	ok = vrig_matches(r, d);
 	csv_vhd_close(d, NULL);
 	return ok;
 }
@@ -80,12 +80,12 @@ static void cut(struct rig *live)
 
 	if (run.failures)
 		return;
-	r = rig_copy(live, &run.rng);
+	r = vrig_copy(live, &run.rng);
 	run.points++;
 	run.failures += !survives(r);
 	if (run.failures && !run.expect_failure)
 		printf("# crash point %u of %s: %s\n", run.points, r->files[r->depth - 1].name, r->why.text);
-	rig_free(r);
+	vrig_free(r);
 }
 
 static void flushed(struct rig *r)
@@ -96,7 +96,7 @@ static void flushed(struct rig *r)
 
 static struct rig *start(unsigned kind, uint64_t seed)
 {
-	struct rig *r = rig_new(&rig_kinds[kind], seed);
+	struct rig *r = vrig_new(&vrig_kinds[kind], seed);
 
 	run.rng = seed;
 	run.failures = 0;
@@ -107,15 +107,15 @@ static struct rig *start(unsigned kind, uint64_t seed)
 
 static void write_and_flush(struct rig *r, bool drop_barrier)
 {
-	struct csv_vhd *d = rig_open(r, CSV_VHD_WRITE);
+	struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE);
 	struct rig_op op;
 
-	rig_record(r, cut);
+	vrig_record(r, cut);
 	for (unsigned round = 0; round < 4; round++) {
 		while (run.nstates < STATES) {
-			rig_choose(r, &op);
+			vrig_choose(r, &op);
 			run.states[run.nstates++] = r->model;
-			RIG_OK(r, rig_apply(r, d, &op));
+			RIG_OK(r, vrig_apply(r, d, &op));
 		}
 		r->skip_next_sync = drop_barrier;
 		RIG_OK(r, round == 2 ? csv_vhd_settle(d, &r->why) : csv_vhd_flush(d, &r->why));
@@ -133,24 +133,24 @@ static void guest_writes(struct rig *r)
 /* Grows the disk so far that its table moves, and then changes the parent's path and merges. */
 static void administration(struct rig *r)
 {
-	struct csv_vhd *d = rig_open(r, CSV_VHD_WRITE), *parent;
+	struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE), *parent;
 	bool large = r->spec.format == CSV_VHD_VHDX && r->spec.type != CSV_VHD_FIXED;
 
-	rig_work(r, d, 6);
+	vrig_work(r, d, 6);
 	RIG_OK(r, csv_vhd_flush(d, &r->why));
 	flushed(r);
-	rig_record(r, cut);
+	vrig_record(r, cut);
 	RIG_OK(r, csv_vhd_grow(d, r->spec.size + (large ? 260 * KIB * MIB : 3 * MIB), &r->why));
 	RIG_OK(r, csv_vhd_close(d, &r->why));
 	if (r->depth == 1)
 		return;
-	RIG_OK(r, rig_open_file(r, r->depth - 1, CSV_VHD_WRITE, false, &d));
-	RIG_OK(r, rig_open_file(r, r->depth - 2, CSV_VHD_READ, true, &parent));
+	RIG_OK(r, vrig_open_file(r, r->depth - 1, CSV_VHD_WRITE, false, &d));
+	RIG_OK(r, vrig_open_file(r, r->depth - 2, CSV_VHD_READ, true, &parent));
 	RIG_OK(r, csv_vhd_set_parent(d, parent, r->files[r->depth - 2].name, "/mnt/a/b", false, &r->why));
 	RIG_OK(r, csv_vhd_close(parent, &r->why));
 	RIG_OK(r, csv_vhd_close(d, &r->why));
 	run.merging = true;
-	d = rig_open(r, CSV_VHD_MERGE);
+	d = vrig_open(r, CSV_VHD_MERGE);
 	RIG_OK(r, csv_vhd_merge(d, NULL, &r->why));
 	RIG_OK(r, csv_vhd_close(d, &r->why));
 }
@@ -167,7 +167,7 @@ static void on_every_kind(const char *name, void (*workload)(struct rig *r))
 
 			workload(r);
 			cut(r);
-			rig_free(r);
+			vrig_free(r);
 			assert_int_equal(run.failures, 0);
 		}
 	} while (wanted && run.points < strtoul(wanted, NULL, 0));
@@ -196,7 +196,7 @@ static void test_missing_barrier_is_found(void **state)
 			struct rig *r = start(kind, seed + i);
 
 			write_and_flush(r, true);
-			rig_free(r);
+			vrig_free(r);
 		}
 		assert_int_equal(run.failures, 1);
 	}

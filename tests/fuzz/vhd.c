@@ -23,16 +23,16 @@ static struct rig *copy_of_base(bool vhdx, unsigned type)
 					   : type ? 64 * KIB
 						  : 0 },
 					 type == 2 ? 2 : 1 };
-		struct rig *r = rig_new(&kind, 1);
-		struct csv_vhd *d = rig_open(r, CSV_VHD_WRITE);
+		struct rig *r = vrig_new(&kind, 1);
+		struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE);
 
-		rig_work(r, d, 4);
+		vrig_work(r, d, 4);
 		RIG_OK(r, csv_vhd_flush(d, &r->why));
-		bases[vhdx][type] = rig_copy(r, NULL);
+		bases[vhdx][type] = vrig_copy(r, NULL);
 		csv_vhd_close(d, NULL);
-		rig_free(r);
+		vrig_free(r);
 	}
-	return rig_copy(bases[vhdx][type], NULL);
+	return vrig_copy(bases[vhdx][type], NULL);
 }
 
 static void seal_vhd(struct mem_image *m, uint64_t off, size_t len, size_t field)
@@ -78,18 +78,18 @@ static void use(struct rig *r)
 	struct csv_vhd *d;
 	bool written;
 
-	if (rig_open_file(r, r->depth - 1, CSV_VHD_READ, true, &d))
+	if (vrig_open_file(r, r->depth - 1, CSV_VHD_READ, true, &d))
 		return;
-	rig_read(r, d, &r->model);
+	vrig_read(r, d, &r->model);
 	csv_vhd_close(d, NULL);
 	CSV_ASSERT(!r->changes);
-	if (rig_open_file(r, r->depth - 1, CSV_VHD_WRITE, true, &d))
+	if (vrig_open_file(r, r->depth - 1, CSV_VHD_WRITE, true, &d))
 		return;
 	memset(data, 0xa5, sizeof(data));
 	written = !csv_vhd_write(d, data, sizeof(data), 3 * MIB - 1000, NULL);
 	if (csv_vhd_close(d, NULL) || !written)
 		return;
-	d = rig_open(r, CSV_VHD_READ);
+	d = vrig_open(r, CSV_VHD_READ);
 	RIG_OK(r, csv_vhd_read(d, back, sizeof(back), 3 * MIB - 1000, &r->why));
 	RIG_OK(r, csv_vhd_check(d, 0, &report, &r->why));
 	CSV_ASSERT(!report.errors && !memcmp(data, back, sizeof(data)));
@@ -118,7 +118,7 @@ static void run(const uint8_t *data, size_t len, bool vhdx)
 	if (first < 0x80)
 		seal(m, vhdx);
 	use(r);
-	rig_free(r);
+	vrig_free(r);
 }
 
 static void run_vhd(const uint8_t *data, size_t len)

@@ -114,6 +114,33 @@ static enum csv_err inject(struct rig *r, bool new_space)
 	return r->fail_with;
 }
 
+static void add_pending(struct mem_file *f, struct mem_change c)
+{
+	if (c.what == WRITE) {
+		c.data = malloc(c.len);
+		mem_read(&f->now, c.data, c.len, c.off);
+	}
+	f->pending = reallocarray(f->pending, f->npending + 1, sizeof(c));
+	f->pending[f->npending++] = c;
+}
+
+/* A disk stores whole sectors, so a change to a part of one carries the rest of it as it is now. */
+static void record(struct mem_file *f, struct mem_change c)
+{
+	uint64_t end = c.off + c.len, from = roundup(c.off, 512), to = end - end % 512;
+
+	if (c.what == RESIZE) {
+		add_pending(f, c);
+		return;
+	}
+	if (c.off < from)
+		add_pending(f, (struct mem_change){ WRITE, from - 512, 512 });
+	if (from < to)
+		add_pending(f, (struct mem_change){ c.what, from, to - from });
+	if (from <= to && to < end)
+		add_pending(f, (struct mem_change){ WRITE, to, 512 });
+}
+
 static enum csv_err change(struct csv_vhd_file *file, struct mem_change c, const void *data)
 {
 	struct mem_file *f = (struct mem_file *)file;
@@ -129,12 +156,10 @@ static enum csv_err change(struct csv_vhd_file *file, struct mem_change c, const
 		f->rig->changes++;
 	}
 	pthread_mutex_unlock(&mutex);
-	if (err || !f->rig->hook) {
-		free(c.data);
+	free(c.data);
+	if (err || !f->rig->hook)
 		return err;
-	}
-	f->pending = reallocarray(f->pending, f->npending + 1, sizeof(c));
-	f->pending[f->npending++] = c;
+	record(f, c);
 	f->rig->hook(f->rig);
 	return CSV_OK;
 }
@@ -231,7 +256,7 @@ static void file_close(struct csv_vhd_file *f)
 {
 }
 
-struct rig *rig_empty(void)
+struct rig *vrig_empty(void)
 {
 	static const struct csv_vhd_file_ops ops = { file_read, file_write,	file_sync,
 						     file_size, file_set_size,	file_allocate,
@@ -245,7 +270,7 @@ struct rig *rig_empty(void)
 	return r;
 }
 
-void rig_free(struct rig *r)
+void vrig_free(struct rig *r)
 {
 	for (struct mem_file *f = r->files; f < r->files + RIG_FILES; f++) {
 		mem_resize(&f->now, 0);
@@ -259,7 +284,7 @@ void rig_free(struct rig *r)
 	free(r);
 }
 
-void rig_record(struct rig *r, void (*hook)(struct rig *r))
+void vrig_record(struct rig *r, void (*hook)(struct rig *r))
 {
 	for (unsigned i = 0; i < RIG_FILES; i++)
 		mem_copy(&r->files[i].durable, &r->files[i].now);
@@ -286,9 +311,9 @@ static void crash(struct mem_image *to, const struct mem_file *f, uint64_t *rng)
 	free(order);
 }
 
-struct rig *rig_copy(struct rig *r, uint64_t *rng)
+struct rig *vrig_copy(struct rig *r, uint64_t *rng)
 {
-	struct rig *copy = rig_empty();
+	struct rig *copy = vrig_empty();
 
 	copy->spec = r->spec;
 	copy->depth = r->depth;

@@ -5,7 +5,7 @@
 
 #include "tests/support/vhd_rig.h"
 
-const struct rig_kind rig_kinds[RIG_KINDS] = {
+const struct rig_kind vrig_kinds[RIG_KINDS] = {
 	{ { CSV_VHD_VHD, CSV_VHD_FIXED, 8 * MIB }, 1 },
 	{ { CSV_VHD_VHD, CSV_VHD_DYNAMIC, 3072 * MIB + 4096, 2 * MIB }, 1 },
 	{ { CSV_VHD_VHD, CSV_VHD_DYNAMIC, 8 * MIB + 512, 4 * KIB }, 3 },
@@ -16,7 +16,7 @@ const struct rig_kind rig_kinds[RIG_KINDS] = {
 	{ { CSV_VHD_VHDX, CSV_VHD_DYNAMIC, 65536 * MIB + 4096, 2 * MIB, 4096 }, 2 },
 };
 
-void rig_expect(struct rig *r, enum csv_err err, const char *call)
+void vrig_expect(struct rig *r, enum csv_err err, const char *call)
 {
 	if (!err)
 		return;
@@ -42,7 +42,7 @@ static void list_files(void *arg, const char *folder, void (*each)(void *ctx, co
 		each(ctx, ((struct rig *)arg)->files[i].name);
 }
 
-enum csv_err rig_open_file(struct rig *r, unsigned file, enum csv_vhd_mode mode, bool parents, struct csv_vhd **d)
+enum csv_err vrig_open_file(struct rig *r, unsigned file, enum csv_vhd_mode mode, bool parents, struct csv_vhd **d)
 {
 	const char *name = r->files[file].name;
 	struct csv_vhd_finder finder = { find_file, list_files, r };
@@ -52,11 +52,11 @@ enum csv_err rig_open_file(struct rig *r, unsigned file, enum csv_vhd_mode mode,
 	return csv_vhd_open(&r->files[file].file, &o, d, &r->why);
 }
 
-struct csv_vhd *rig_open(struct rig *r, enum csv_vhd_mode mode)
+struct csv_vhd *vrig_open(struct rig *r, enum csv_vhd_mode mode)
 {
 	struct csv_vhd *d;
 
-	RIG_OK(r, rig_open_file(r, r->depth - 1, mode, true, &d));
+	RIG_OK(r, vrig_open_file(r, r->depth - 1, mode, true, &d));
 	return d;
 }
 
@@ -68,9 +68,9 @@ static void add_layer(struct rig *r, const struct csv_vhd_spec *spec)
 	RIG_OK(r, csv_vhd_create(&f->file, spec, &r->why));
 }
 
-struct rig *rig_new(const struct rig_kind *kind, uint64_t seed)
+struct rig *vrig_new(const struct rig_kind *kind, uint64_t seed)
 {
-	struct rig *r = rig_empty();
+	struct rig *r = vrig_empty();
 	uint64_t size = kind->spec.size, half = size / 2 / MIB * MIB;
 	const uint64_t centers[RIG_WINDOWS] = { RIG_WINDOW / 2,	      MIB, 2 * MIB, half, half + 2 * MIB,
 						size - RIG_WINDOW / 2 };
@@ -83,16 +83,16 @@ struct rig *rig_new(const struct rig_kind *kind, uint64_t seed)
 	while (r->depth < kind->depth) {
 		struct csv_vhd_spec child = { r->spec.format, CSV_VHD_DIFFERENCING, 0, r->spec.block_size };
 
-		child.parent = rig_open(r, CSV_VHD_WRITE);
+		child.parent = vrig_open(r, CSV_VHD_WRITE);
 		child.parent_relative = r->files[r->depth - 1].name;
-		rig_work(r, child.parent, 10);
+		vrig_work(r, child.parent, 10);
 		add_layer(r, &child);
 		RIG_OK(r, csv_vhd_close(child.parent, &r->why));
 	}
 	return r;
 }
 
-void rig_choose(struct rig *r, struct rig_op *op)
+void vrig_choose(struct rig *r, struct rig_op *op)
 {
 	static const uint64_t grains[] = { 1, 512, 512, 4096 };
 	uint64_t w = csv_rng_next(&r->rng) % RIG_WINDOWS, grain = grains[csv_rng_next(&r->rng) % 4];
@@ -112,24 +112,24 @@ void rig_choose(struct rig *r, struct rig_op *op)
 	}
 }
 
-enum csv_err rig_apply(struct rig *r, struct csv_vhd *d, const struct rig_op *op)
+enum csv_err vrig_apply(struct rig *r, struct csv_vhd *d, const struct rig_op *op)
 {
 	if (op->what == RIG_WRITE)
 		return csv_vhd_write(d, op->data, op->len, op->off, &r->why);
 	return (op->what == RIG_ZERO ? csv_vhd_write_zeroes : csv_vhd_discard)(d, op->off, op->len, &r->why);
 }
 
-void rig_work(struct rig *r, struct csv_vhd *d, unsigned count)
+void vrig_work(struct rig *r, struct csv_vhd *d, unsigned count)
 {
 	struct rig_op op;
 
 	while (count--) {
-		rig_choose(r, &op);
-		RIG_OK(r, rig_apply(r, d, &op));
+		vrig_choose(r, &op);
+		RIG_OK(r, vrig_apply(r, d, &op));
 	}
 }
 
-bool rig_read(struct rig *r, struct csv_vhd *d, struct rig_content *content)
+bool vrig_read(struct rig *r, struct csv_vhd *d, struct rig_content *content)
 {
 	struct csv_vhd_report report = { 0 };
 	struct csv_vhd_extent e;
@@ -148,9 +148,9 @@ bool rig_read(struct rig *r, struct csv_vhd *d, struct rig_content *content)
 	return true;
 }
 
-bool rig_matches(struct rig *r, struct csv_vhd *d)
+bool vrig_matches(struct rig *r, struct csv_vhd *d)
 {
 	struct rig_content content;
 
-	return rig_read(r, d, &content) && !memcmp(&content, &r->model, sizeof(content));
+	return vrig_read(r, d, &content) && !memcmp(&content, &r->model, sizeof(content));
 }

@@ -49,27 +49,27 @@ struct rig_kind {
 	unsigned depth;
 };
 #define RIG_KINDS 8
-extern const struct rig_kind rig_kinds[RIG_KINDS];
+extern const struct rig_kind vrig_kinds[RIG_KINDS];
 
 /* Aborts with the engine's message. */
-#define RIG_OK(r, call) rig_expect(r, call, #call)
-void rig_expect(struct rig *r, enum csv_err err, const char *call);
+#define RIG_OK(r, call) vrig_expect(r, call, #call)
+void vrig_expect(struct rig *r, enum csv_err err, const char *call);
 
 void mem_read(const struct mem_image *m, void *buf, size_t len, uint64_t off);
 void mem_write(struct mem_image *m, const void *buf, size_t len, uint64_t off);
 void mem_resize(struct mem_image *m, uint64_t size);
-struct rig *rig_empty(void);
-void rig_free(struct rig *r);
+struct rig *vrig_empty(void);
+void vrig_free(struct rig *r);
 /* Starts to track which changes are durable. */
-void rig_record(struct rig *r, void (*hook)(struct rig *r));
+void vrig_record(struct rig *r, void (*hook)(struct rig *r));
 /* A copy.  With `rng` it is what a crash could leave: unsynced changes are kept, lost or torn, in any order. */
-struct rig *rig_copy(struct rig *r, uint64_t *rng);
+struct rig *vrig_copy(struct rig *r, uint64_t *rng);
 
 /* Creates a chain, and writes random data into each parent. */
-struct rig *rig_new(const struct rig_kind *kind, uint64_t seed);
+struct rig *vrig_new(const struct rig_kind *kind, uint64_t seed);
 /* Opens a file with its parents.  The cache is tiny, so that pages are evicted all the time. */
-enum csv_err rig_open_file(struct rig *r, unsigned file, enum csv_vhd_mode mode, bool parents, struct csv_vhd **d);
-struct csv_vhd *rig_open(struct rig *r, enum csv_vhd_mode mode);
+enum csv_err vrig_open_file(struct rig *r, unsigned file, enum csv_vhd_mode mode, bool parents, struct csv_vhd **d);
+struct csv_vhd *vrig_open(struct rig *r, enum csv_vhd_mode mode);
 
 struct rig_op {
 	enum { RIG_WRITE, RIG_ZERO, RIG_DISCARD } what;
@@ -77,11 +77,11 @@ struct rig_op {
 	uint8_t data[RIG_WINDOW];
 };
 /* Chooses a change, and applies it to the model. */
-void rig_choose(struct rig *r, struct rig_op *op);
-enum csv_err rig_apply(struct rig *r, struct csv_vhd *d, const struct rig_op *op);
-void rig_work(struct rig *r, struct csv_vhd *d, unsigned count);
+void vrig_choose(struct rig *r, struct rig_op *op);
+enum csv_err vrig_apply(struct rig *r, struct csv_vhd *d, const struct rig_op *op);
+void vrig_work(struct rig *r, struct csv_vhd *d, unsigned count);
 /* Reads the windows.  False if that fails, if a layer has errors, or if the map calls their data zeros. */
-bool rig_read(struct rig *r, struct csv_vhd *d, struct rig_content *content);
-bool rig_matches(struct rig *r, struct csv_vhd *d);
+bool vrig_read(struct rig *r, struct csv_vhd *d, struct rig_content *content);
+bool vrig_matches(struct rig *r, struct csv_vhd *d);
 
 #endif

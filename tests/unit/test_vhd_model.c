@@ -14,16 +14,16 @@
 
 static void assert_file_matches(struct rig *r)
 {
-	struct csv_vhd *d = rig_open(r, CSV_VHD_READ);
+	struct csv_vhd *d = vrig_open(r, CSV_VHD_READ);
 
-	assert_true(rig_matches(r, d));
+	assert_true(vrig_matches(r, d));
 	RIG_OK(r, csv_vhd_close(d, &r->why));
 }
 
 static void compact_top(struct rig *r)
 {
 	struct mem_file *top = &r->files[r->depth - 1], *out = &r->files[RIG_FILES - 1];
-	struct csv_vhd *d = rig_open(r, CSV_VHD_READ);
+	struct csv_vhd *d = vrig_open(r, CSV_VHD_READ);
 	struct csv_vhd_info before, after;
 	struct mem_image old = top->now;
 
@@ -32,9 +32,9 @@ static void compact_top(struct rig *r)
 	RIG_OK(r, csv_vhd_close(d, &r->why));
 	top->now = out->now;
 	out->now = old;
-	d = rig_open(r, CSV_VHD_READ);
+	d = vrig_open(r, CSV_VHD_READ);
 	RIG_OK(r, csv_vhd_info(d, 0, &after, &r->why));
-	assert_true(same_id(&before.id, &after.id) && rig_matches(r, d));
+	assert_true(same_id(&before.id, &after.id) && vrig_matches(r, d));
 	RIG_OK(r, csv_vhd_close(d, &r->why));
 }
 
@@ -43,12 +43,12 @@ static void test_random_work(void **state)
 	uint64_t seed = test_seed(__func__);
 
 	for (unsigned kind = 0; kind < RIG_KINDS; kind++) {
-		struct rig *r = rig_new(&rig_kinds[kind], seed + kind);
-		struct csv_vhd *d = rig_open(r, CSV_VHD_WRITE);
+		struct rig *r = vrig_new(&vrig_kinds[kind], seed + kind);
+		struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE);
 
 		for (unsigned round = 0; round < 20; round++) {
-			rig_work(r, d, 1 + round);
-			assert_true(rig_matches(r, d));
+			vrig_work(r, d, 1 + round);
+			assert_true(vrig_matches(r, d));
 			RIG_OK(r, round % 3 ? csv_vhd_flush(d, &r->why) : csv_vhd_settle(d, &r->why));
 			assert_file_matches(r);
 			if (round % 2)
@@ -58,13 +58,13 @@ static void test_random_work(void **state)
 		if (r->depth > 1 || r->spec.type != CSV_VHD_FIXED)
 			compact_top(r);
 		while (r->depth > 1) {
-			d = rig_open(r, CSV_VHD_MERGE);
+			d = vrig_open(r, CSV_VHD_MERGE);
 			RIG_OK(r, csv_vhd_merge(d, NULL, &r->why));
 			RIG_OK(r, csv_vhd_close(d, &r->why));
 			r->depth--;
 			assert_file_matches(r);
 		}
-		rig_free(r);
+		vrig_free(r);
 	}
 }
 
@@ -73,13 +73,13 @@ static void test_every_block_size(void **state)
 	for (unsigned format = CSV_VHD_VHD; format <= CSV_VHD_VHDX; format++) {
 		for (uint32_t block = format == CSV_VHD_VHD ? 512 : MIB; block <= 256 * MIB; block *= 2) {
 			struct rig_kind kind = { { format, CSV_VHD_DYNAMIC, MAX(block, 8 * MIB), block }, 2 };
-			struct rig *r = rig_new(&kind, block);
-			struct csv_vhd *d = rig_open(r, CSV_VHD_WRITE);
+			struct rig *r = vrig_new(&kind, block);
+			struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE);
 
-			rig_work(r, d, 10);
+			vrig_work(r, d, 10);
 			RIG_OK(r, csv_vhd_close(d, &r->why));
 			assert_file_matches(r);
-			rig_free(r);
+			vrig_free(r);
 		}
 	}
 }
@@ -87,7 +87,7 @@ static void test_every_block_size(void **state)
 /* Returns whether the n-th call was reached.  After the fault the change is repeated, and nothing may be missing. */
 static bool fail_nth_call(struct rig *r, uint64_t n, enum csv_err fault)
 {
-	struct csv_vhd *d = rig_open(r, CSV_VHD_WRITE);
+	struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE);
 	struct rig_content content;
 	struct rig_op op;
 
@@ -96,8 +96,8 @@ static bool fail_nth_call(struct rig *r, uint64_t n, enum csv_err fault)
 	for (unsigned i = 0; i < 3; i++) {
 		enum csv_err err;
 
-		rig_choose(r, &op);
-		err = rig_apply(r, d, &op);
+		vrig_choose(r, &op);
+		err = vrig_apply(r, d, &op);
 		if (!err)
 			err = csv_vhd_flush(d, &r->why);
 		if (!err)
@@ -105,12 +105,12 @@ static bool fail_nth_call(struct rig *r, uint64_t n, enum csv_err fault)
 		assert_true(r->failed);
 		assert_int_equal(err, fault);
 		r->fail_at = 0;
-		assert_true(rig_read(r, d, &content));
+		assert_true(vrig_read(r, d, &content));
 		if (fault != CSV_NOSPC) {
 			csv_vhd_close(d, NULL);
-			d = rig_open(r, CSV_VHD_WRITE);
+			d = vrig_open(r, CSV_VHD_WRITE);
 		}
-		RIG_OK(r, rig_apply(r, d, &op));
+		RIG_OK(r, vrig_apply(r, d, &op));
 	}
 	r->fail_at = 0;
 	RIG_OK(r, csv_vhd_close(d, &r->why));
@@ -123,25 +123,25 @@ static void test_full_volume_and_io_errors(void **state)
 	uint64_t seed = test_seed(__func__);
 
 	for (unsigned i = 0; i < 2 * RIG_KINDS; i++) {
-		struct rig *base = rig_new(&rig_kinds[i / 2], seed + i);
+		struct rig *base = vrig_new(&vrig_kinds[i / 2], seed + i);
 		bool reached = true;
 
 		for (uint64_t n = 1; reached; n++) {
-			struct rig *r = rig_copy(base, NULL);
+			struct rig *r = vrig_copy(base, NULL);
 
 			reached = fail_nth_call(r, n, i % 2 ? CSV_NOSPC : CSV_IO);
-			rig_free(r);
+			vrig_free(r);
 		}
-		rig_free(base);
+		vrig_free(base);
 	}
 }
 
 /* The writes dirty more pages than the cache may hold, and more than fit in one log entry. */
 static void test_64_tib(void **state)
 {
-	struct rig *r = rig_new(&(struct rig_kind){ { CSV_VHD_VHDX, CSV_VHD_DYNAMIC, 64ull << 40, MIB }, 1 }, 1);
+	struct rig *r = vrig_new(&(struct rig_kind){ { CSV_VHD_VHDX, CSV_VHD_DYNAMIC, 64ull << 40, MIB }, 1 }, 1);
 	uint64_t calls = r->calls, step = (64ull << 40) / 600, value;
-	struct csv_vhd *d = rig_open(r, CSV_VHD_WRITE);
+	struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE);
 	struct csv_vhd_extent e;
 
 	assert_in_range(r->calls - calls, 1, 16);
@@ -162,7 +162,7 @@ static void test_64_tib(void **state)
 	}
 	assert_int_equal(csv_vhd_write(d, &value, 1, 0, NULL), CSV_ROFS);
 	RIG_OK(r, csv_vhd_close(d, &r->why));
-	rig_free(r);
+	vrig_free(r);
 }
 
 #define THREADS 4u
@@ -200,8 +200,8 @@ static void *work(void *arg)
 static void test_threads(void **state)
 {
 	for (unsigned kind = 0; kind < RIG_KINDS; kind++) {
-		struct rig *r = rig_new(&rig_kinds[kind], kind);
-		struct csv_vhd *d = rig_open(r, CSV_VHD_WRITE);
+		struct rig *r = vrig_new(&vrig_kinds[kind], kind);
+		struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE);
 		struct worker workers[THREADS];
 
 		for (unsigned i = 0; i < THREADS; i++) {
@@ -214,7 +214,7 @@ static void test_threads(void **state)
 			assert_int_equal(workers[i].errors, 0);
 		RIG_OK(r, csv_vhd_close(d, &r->why));
 		assert_file_matches(r);
-		rig_free(r);
+		vrig_free(r);
 	}
 }
 

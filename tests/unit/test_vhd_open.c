@@ -15,8 +15,8 @@ enum { FIXED_VHD = 0, DYNAMIC_VHD = 1, VHD_CHAIN = 2, FIXED_VHDX = 4, DYNAMIC_VH
 
 static struct rig *written(unsigned kind)
 {
-	struct rig *r = rig_new(&rig_kinds[kind], 1);
-	struct csv_vhd *d = rig_open(r, CSV_VHD_WRITE);
+	struct rig *r = vrig_new(&vrig_kinds[kind], 1);
+	struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE);
 
 	for (unsigned w = 0; w < RIG_WINDOWS; w++) {
 		memset(r->model.window[w], 'a' + (int)w, RIG_WINDOW);
@@ -32,7 +32,7 @@ static void assert_opens_as(struct rig *r, const char *name, enum csv_vhd_format
 	struct csv_vhd *d;
 
 	snprintf(r->files[0].name, sizeof(r->files[0].name), "%s", name);
-	d = rig_open(r, CSV_VHD_READ);
+	d = vrig_open(r, CSV_VHD_READ);
 	RIG_OK(r, csv_vhd_info(d, 0, &info, &r->why));
 	assert_int_equal(info.format, format);
 	assert_int_equal(info.type, CSV_VHD_FIXED);
@@ -43,7 +43,7 @@ static void assert_refused(struct rig *r, enum csv_err err, const char *cause)
 {
 	uint64_t changes = r->changes;
 	struct csv_vhd *d;
-	enum csv_err got = rig_open_file(r, r->depth - 1, CSV_VHD_WRITE, true, &d);
+	enum csv_err got = vrig_open_file(r, r->depth - 1, CSV_VHD_WRITE, true, &d);
 
 	if (!got)
 		got = csv_vhd_write(d, "x", 1, 0, &r->why);
@@ -79,9 +79,9 @@ static void test_forged_signatures(void **state)
 	mem_resize(file, MIB);
 	mem_write(file, "guest", 5, 0);
 	assert_refused(fixed, CSV_FOREIGN, "neither");
-	rig_free(fixed);
-	rig_free(dynamic);
-	rig_free(vhdx);
+	vrig_free(fixed);
+	vrig_free(dynamic);
+	vrig_free(vhdx);
 }
 
 static void test_damage(void **state)
@@ -116,7 +116,7 @@ static void test_damage(void **state)
 		if (cases[i].off2)
 			mem_write(file, cases[i].bytes, 4, cases[i].off2);
 		assert_refused(r, cases[i].err, cases[i].cause);
-		rig_free(r);
+		vrig_free(r);
 	}
 }
 
@@ -132,12 +132,12 @@ static void test_harmless_faults(void **state)
 			mem_write(file, "oops", 4, i == 0 ? file->size - 400 : i == 1 ? 65 * KIB : 193 * KIB);
 		else
 			mem_resize(file, file->size - MIB + 4096);
-		d = rig_open(r, CSV_VHD_WRITE);
+		d = vrig_open(r, CSV_VHD_WRITE);
 		RIG_OK(r, csv_vhd_grow(d, r->spec.size + 2 * MIB, &r->why));
-		rig_work(r, d, 5);
-		assert_true(rig_matches(r, d));
+		vrig_work(r, d, 5);
+		assert_true(vrig_matches(r, d));
 		RIG_OK(r, csv_vhd_close(d, &r->why));
-		rig_free(r);
+		vrig_free(r);
 	}
 }
 
@@ -193,16 +193,16 @@ static void test_foreign_log(void **state)
 	}
 	for (unsigned i = 0; i < 3; i++) {
 		uint64_t changes = r->changes;
-		struct csv_vhd *d = rig_open(r, i == 1 ? CSV_VHD_WRITE : CSV_VHD_READ);
+		struct csv_vhd *d = vrig_open(r, i == 1 ? CSV_VHD_WRITE : CSV_VHD_READ);
 		struct csv_vhd_info info;
 
 		RIG_OK(r, csv_vhd_info(d, 0, &info, &r->why));
 		assert_int_equal(info.needs_replay, i == 0);
-		assert_true(rig_matches(r, d));
+		assert_true(vrig_matches(r, d));
 		RIG_OK(r, csv_vhd_close(d, &r->why));
 		assert_int_equal(r->changes != changes, i == 1);
 	}
-	rig_free(r);
+	vrig_free(r);
 }
 
 static bool collect(void *list, const char *path, bool from_root)
@@ -236,8 +236,8 @@ static void test_parents(void **state)
 		struct csv_vhd *d, *parent;
 
 		r->files[1].name[0] = 'D';
-		d = rig_open(r, CSV_VHD_READ);
-		assert_true(csv_vhd_depth(d) == 3 && rig_matches(r, d));
+		d = vrig_open(r, CSV_VHD_READ);
+		assert_true(csv_vhd_depth(d) == 3 && vrig_matches(r, d));
 		csv_vhd_close(d, NULL);
 		r->files[1].name[0] = 'x';
 		assert_refused(r, CSV_NOENT, "cannot find the parent .\\disk1.vhd");
@@ -246,14 +246,14 @@ static void test_parents(void **state)
 		r->files[0].name[4] = '0';
 		r->files[1].name[0] = 'd';
 
-		RIG_OK(r, rig_open_file(r, 1, CSV_VHD_WRITE, false, &d));
-		RIG_OK(r, rig_open_file(r, 2, CSV_VHD_READ, false, &parent));
+		RIG_OK(r, vrig_open_file(r, 1, CSV_VHD_WRITE, false, &d));
+		RIG_OK(r, vrig_open_file(r, 2, CSV_VHD_READ, false, &parent));
 		assert_int_equal(csv_vhd_set_parent(d, parent, r->files[2].name, NULL, false, NULL), CSV_IDENTITY);
 		RIG_OK(r, csv_vhd_set_parent(d, parent, r->files[2].name, NULL, true, &r->why));
 		csv_vhd_close(parent, NULL);
 		csv_vhd_close(d, NULL);
 		assert_refused(r, CSV_DAMAGED, "loop");
-		rig_free(r);
+		vrig_free(r);
 	}
 }
 
@@ -262,11 +262,11 @@ static void test_written_parent_is_refused(void **state)
 	struct rig *r = written(VHDX_CHAIN);
 	struct csv_vhd *d;
 
-	RIG_OK(r, rig_open_file(r, 0, CSV_VHD_WRITE, true, &d));
+	RIG_OK(r, vrig_open_file(r, 0, CSV_VHD_WRITE, true, &d));
 	RIG_OK(r, csv_vhd_write(d, "x", 1, 0, &r->why));
 	RIG_OK(r, csv_vhd_close(d, &r->why));
 	assert_refused(r, CSV_IDENTITY, "parent disk0.vhdx: it is another disk or has changed");
-	rig_free(r);
+	vrig_free(r);
 }
 
 int main(void)
