@@ -19,6 +19,9 @@ IQN = "iqn.2026-01.org.example:vms"
 LUN = f"iscsi://{PORTAL}/{IQN}/1"
 MOUNT = "/csv/vol1"
 PATIENCE_S = 600  # for a command, a boot or a shutdown
+# The nodes keep csvfs's default timeouts, such as 30 s to start QEMU, which an emulated node on a busy host can miss.
+# So their clocks run at half speed: their kernels are told that the time stamp counter is twice as fast as it is.
+CLOCK_SLOWDOWN = 2
 # After each message corosync's token goes round thirty times, as fast as it can. With encryption that would take most
 # of an emulated processor, so the cluster network delivers its packets only every 50 ms.
 SLOW_CLUSTER_NET = "filter-buffer,id=slow,netdev=clus,queue=tx,interval=50000"
@@ -42,9 +45,10 @@ class Host(Machine):
             run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", "base.img", disk])
         if self.console.exists():
             self.console.replace(self.dir / "console-before.log")
+        khz = int(run([self.image.with_name("tsc-khz")]).stdout) * CLOCK_SLOWDOWN
         line = ("console=ttyS0 loglevel=4 tsc=reliable mitigations=off random.trust_cpu=on panic=-1 net.ifnames=0"
-                f" cryptomgr.notests rcupdate.rcu_expedited=1 systemd.show_status=auto node={self.number}"
-                f" tsc_early_khz={run([self.image.with_name('tsc-khz')]).stdout.strip()}")
+                f" cryptomgr.notests rcupdate.rcu_expedited=1 systemd.show_status=auto tsc_early_khz={khz}"
+                f" node={self.number}")
         # Without svm the node offers no KVM, which would be emulated too.
         self.spawn_outside("qemu", [
             *self.fabric_words(), "qemu-system-x86_64", "-name", self.name, *qemu._MACHINE, "-m", "2048",
@@ -52,6 +56,9 @@ class Host(Machine):
             "-kernel", self.image.with_name("vmlinux"), "-initrd", self.image.with_name("initramfs.cpio"),
             "-append", line, "-serial", f"file:{self.console}", "-drive", f"file={disk},if=virtio,cache=unsafe",
             *qemu.cards(self), "-object", SLOW_CLUSTER_NET])
+
+    def finish_power_on(self) -> None:
+        wait_until(f"{self.name} to boot", self.ready, PATIENCE_S, every=0.5, dead=self.dead_reason("qemu"))
 
     def wait_off(self) -> None:
         """QEMU ends when its machine reboots or powers off."""

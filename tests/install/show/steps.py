@@ -9,7 +9,7 @@ from . import checks, guest, guide
 from .site import LUN, MOUNT, Host, Site
 
 INSTALL = ROOT / "docs" / "INSTALL.md"
-ALONE_S = 20  # several times as long as a mount by hand waits for quorum
+ALONE_S = 30  # several times as long as a mount by hand waits for quorum
 
 
 def follow(site: Site, blocks: list[guide.Block]) -> None:
