@@ -200,6 +200,32 @@ enum csv_err csv_volume_find(struct csv_call *c, const char *word, struct csv_mo
 	return err;
 }
 
+/* A path that cannot be examined, as on a fenced volume, may be a directory too. */
+static bool may_be_inner_directory(const char *word, const struct csv_mounted *m)
+{
+	struct csv_mounted above;
+	char real[PATH_MAX];
+	const char *rest;
+	struct stat st;
+
+	if (mount_above(word, &above) || strcmp(above.dir, m->dir) != 0)
+		return false;
+	rest = realpath(word, real) ? real : word;
+	rest += strnlen(rest, strlen(m->dir));
+	return rest[strspn(rest, "/")] && (stat(word, &st) || S_ISDIR(st.st_mode));
+}
+
+enum csv_err csv_volume_find_to_unmount(struct csv_call *c, const char *word, struct csv_mounted *m)
+{
+	enum csv_err err = csv_volume_find(c, word, m);
+
+	if (err || !may_be_inner_directory(word, m))
+		return err;
+	csv_fail(&c->why, CSV_NOENT, "", "no csvfs volume is mounted there");
+	snprintf(c->why.hint, sizeof(c->why.hint), "for the volume that contains it, give %.100s", m->dir);
+	return CSV_NOENT;
+}
+
 enum csv_err csv_volume_status(struct csv_call *c, struct csv_mounted *m)
 {
 	struct search s = { .m = m };

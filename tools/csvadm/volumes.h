@@ -23,6 +23,11 @@ bool csv_is_lun(const char *word);
  * that several volumes have; those of csv_lockd().
  */
 enum csv_err csv_volume_find(struct csv_call *c, const char *word, struct csv_mounted *m);
+/*
+ * The same, but a directory inside a volume is NOENT. It may be the mount point of another volume that is already
+ * unmounted, and a repeated command must not unmount the outer one. m->dir is then the outer mount point.
+ */
+enum csv_err csv_volume_find_to_unmount(struct csv_call *c, const char *word, struct csv_mounted *m);
 /* Asks csvlockd for m->status, unless it is filled. NOENT: csvlockd does not serve the volume. */
 enum csv_err csv_volume_status(struct csv_call *c, struct csv_mounted *m);
 /* The name by which csvlockd knows the volume that `word` means. */

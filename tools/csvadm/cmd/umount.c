@@ -232,12 +232,12 @@ enum csv_err csv_cmd_umount(struct csv_call *c)
 
 	if (err != CSV_NOENT)
 		return err;
-	/* Neither a mount point nor a name that csvlockd knows: a path inside a volume, or the name of a local one. */
+	/* Neither a mount point nor a name that csvlockd knows: a file on a volume, or the name of a local one. */
 	csv_why_init(&c->why);
-	err = csv_volume_find(c, word, &m);
+	err = csv_volume_find_to_unmount(c, word, &m);
 	if (!err)
 		return umount_and_wait(c, m.dir, 0, false);
-	if (err == CSV_NOENT && !strchr(word, '/'))
+	if (err == CSV_NOENT && (*m.dir || !strchr(word, '/')))
 		return err;
 	csv_why_init(&c->why);
 	return csv_fail(&c->why, CSV_NOENT, "", "no csvfs volume is mounted there");
