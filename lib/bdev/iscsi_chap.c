@@ -8,6 +8,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -245,11 +246,12 @@ static void wipe(char *text, size_t len)
 enum csv_err csv_iscsi_chap_read(const char *name, struct iscsi_chap *chap, struct csv_why *why)
 {
 	struct lines reading[2] = { { .literal = true }, { .literal = false } };
-	char path[96], *text = NULL;
+	const char *dir = getenv("CSV_CHAP_DIR");
+	char path[PATH_MAX], *text = NULL;
 	enum csv_err err;
 	size_t len;
 
-	snprintf(path, sizeof(path), DIRECTORY "/%.63s", name);
+	snprintf(path, sizeof(path), "%s/%.63s", dir ? dir : DIRECTORY, name);
 	err = read_file(path, &text, why);
 	if (!text)
 		return err;

@@ -234,6 +234,10 @@ static void test_chap(void **state)
 			fail_msg("case %zu: %s: %s", i, csv_err_text(err), why.text);
 		assert_null(strstr(why.text, "hushhush"));
 	}
+	assert_int_equal(rename("/etc/csvfs/chap", "/etc/moved") || setenv("CSV_CHAP_DIR", "/etc/moved", 1), 0);
+	assert_int_equal(csv_bdev_open(TGT_LUN "?chap=ann", 0, &dev, &why), CSV_OK);
+	csv_bdev_close(dev);
+	assert_int_equal(rename("/etc/moved", "/etc/csvfs/chap") || unsetenv("CSV_CHAP_DIR"), 0);
 	expect_initiator_names();
 	assert_int_equal(open_with_chap("joe", "verysecret123\n", 0644, &why), CSV_ACCESS);
 	assert_non_null(strstr(why.hint, "0600"));
