@@ -226,7 +226,7 @@ static const struct csv_peer *volume_of(struct csv_daemon *d, const uint8_t *uui
 /* Where the incoming VM is to listen: as the request wishes, else as this node's configuration says. */
 static bool choose_uri(const struct csv_daemon *d, const struct csv_ho_plan *p, char *uri, size_t size)
 {
-	const char *wish = p->uri;
+	const char *wish = p->uri, *address = d->conf.migration_address;
 
 	if (!p->launch)
 		return true;
@@ -237,9 +237,9 @@ static bool choose_uri(const struct csv_daemon *d, const struct csv_ho_plan *p, 
 		snprintf(uri, size, "%s%s", wish, port ? "" : ":0");
 		return true;
 	}
-	if (*wish || !*d->conf.migration_address)
+	if (*wish || !*address)
 		return false;
-	snprintf(uri, size, "tcp:%s:0", d->conf.migration_address);
+	snprintf(uri, size, *address != '[' && strchr(address, ':') ? "tcp:[%s]:0" : "tcp:%s:0", address);
 	return true;
 }
 

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from daemons import kill_program
+from harness import csvfs
 from harness.wait import wait_until
 from vmcommands import INVALID, KEPT, NOBODY, VMS, create, csvadm, refused, run
 from vmcommands import nodes  # noqa: F401
@@ -113,3 +115,24 @@ def test_the_destination_takes_no_clear_stream(web1):
     assert f"tls:{address}" in n2.run([HOOK, f"{VMS}/web1/web1.ini", f"tcp:{address}"]).stdout
     n1.run(["bash", "-c", r'printf "QEVM\0\0\0\3" >"/dev/tcp/${0/://}"', address])
     wait_until("the handshake to fail", lambda: "TLS" in n2.run(["cat", "/run/csvfs/vm/web1.err"]).stdout, 30)
+
+
+def restart_lockd(cluster, node):
+    kill_program(node, "csvlockd")
+    cluster.start_lockd([node])
+    csvfs.wait_online(node)
+
+
+def test_the_configured_address_may_be_ipv6(cluster, web1):
+    n1, n2, _ = web1
+    try:
+        for node in (n1, n2):
+            node.run(["ip", "address", "add", f"fd00:c5::{node.number}/64", "dev", "mig0", "nodad"])
+        n2.run(["tee", "-a", CONF], input="address = fd00:c5::2\n")
+        restart_lockd(cluster, n2)
+        assert csvadm(n1, "migrate", "web1", "--to", "n2")["outcome"] == "moved" and runs_on(n2)
+    finally:
+        configure(n2, "yes")
+        restart_lockd(cluster, n2)
+        for node in (n1, n2):
+            node.run(["ip", "-6", "address", "flush", "dev", "mig0", "scope", "global"])
