@@ -36,7 +36,7 @@ static bool add_line(struct csv_ini *ini, unsigned number, char *text)
 	if (!end || end == text)
 		return false;
 	*end = 0;
-	l->number = number;
+	l->number = l->last = number;
 	if (*text == '[') {
 		l->section = fold(text + 1);
 	} else {
@@ -67,11 +67,13 @@ static enum csv_err split(struct csv_ini *ini, const char *name, struct csv_why 
 		if (!*text || *text == '#' || *text == ';')
 			continue;
 		/* A value may stand, indented, on the line below its key. */
-		if (last && last->key && !*last->value && indent > key_indent && *text != '[' && !strchr(text, '='))
+		if (last && last->key && !*last->value && indent > key_indent && *text != '[' && !strchr(text, '=')) {
 			set_value(ini, last, text);
-		else if (!add_line(ini, number, text))
+			last->last = number;
+		} else if (!add_line(ini, number, text)) {
 			return csv_fail(why, CSV_INVAL, "write each setting on one line, and start a comment with #",
 					"%.160s, line %u: expected KEY = VALUE or [SECTION]", name, number);
+		}
 		key_indent = indent;
 	}
 	return CSV_OK;

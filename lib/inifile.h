@@ -14,6 +14,7 @@
 /* A section header or a setting. */
 struct csv_ini_line {
 	unsigned number;     /* from 1 */
+	unsigned last;       /* the same, or the number of a later line that holds the value */
 	const char *section; /* in lower case; empty before the first header */
 	const char *key;     /* in lower case; NULL: the line is the header of `section` */
 	char *value;         /* without quotes and comment; of a header: stray text after the bracket */

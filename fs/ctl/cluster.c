@@ -3,7 +3,7 @@
  * The mount in a cluster, step by step; who crashes after any of them leaves a state that the next mounter mends:
  *
  *	1. csvlockd: connected, same cluster, quorum; `mount` EX: one node at a time from here on; `volume` PR: nobody
- *	   has frozen it
+ *	   has frozen it; no other cluster of the same name has it mounted (foreign.c)
  *	2. a slot that is clean on disk and that nobody has in csvlockd's ordered view (J8).  If there is none and
  *	   nobody lives, any slot: it is recovered after 3
  *	3. our key of the slot's next incarnation registered, reservation of type 7 made sure of (F1): from here on
@@ -369,6 +369,8 @@ static enum csv_err join_steps(struct csv_mount *m, struct csv_why *why)
 	err = csv_link_wait_view(l, any_view, NULL, CSV_FS_ANSWER_MS);
 	if (!err)
 		err = take_volume(m, why);
+	if (!err)
+		err = csv_link_refuse_foreign(l, why);
 	if (!err)
 		err = take_slot(m, why);
 	if (!err)

@@ -115,6 +115,10 @@ enum csv_err csv_link_report_slots(struct csv_link *l, struct csv_why *why);
 #define CSV_LINK_LOOKS_MAX 100u /* at the slot table, by a mounter */
 #define CSV_LINK_LOOK_PAUSE_MS 200
 
+/* ---- foreign.c ---- */
+/* OTHERCLUSTER: a node of another cluster with the same name has the volume mounted, and there is no `takeover`. */
+enum csv_err csv_link_refuse_foreign(struct csv_link *l, struct csv_why *why);
+
 /* ---- slot.c: the slot block and the reservation key of this mount, under `mount` ---- */
 /* Registers the key of the next life of the slot *s, which gets its incarnation and key; the reservation stands. */
 enum csv_err csv_link_claim(struct csv_link *l, struct csv_slot *s, struct csv_why *why);

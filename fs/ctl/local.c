@@ -201,6 +201,7 @@ static enum csv_err take_slot(struct csv_mount *m, struct csv_why *why)
 	s.state = CSV_SLOT_LIVE;
 	s.incarnation++;
 	s.nodeid = 0;
+	memset(s.cluster_id, 0, sizeof(s.cluster_id));
 	s.pr_key = local_of(m) ? local_of(m)->key : 0;
 	s.mounted_sec = (uint64_t)sec;
 	s.fenced_by = CSV_SLOT_NONE;

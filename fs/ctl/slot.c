@@ -175,6 +175,7 @@ static enum csv_err write_live(struct csv_link *l, struct csv_slot *s)
 	s->mounted_sec = (uint64_t)sec;
 	s->fenced_by = CSV_SLOT_NONE;
 	snprintf(s->node, sizeof(s->node), "%s", m->opts.node);
+	memcpy(s->cluster_id, l->welcome.cluster_id, sizeof(s->cluster_id));
 	l->slot_written = true; /* whatever the answer is */
 	return csv_slot_write(m->dev, &m->sb, s);
 }

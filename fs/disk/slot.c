@@ -18,6 +18,7 @@ static void slot_decode(const struct csv_disk_slot *d, uint32_t slot, struct csv
 	s->journal_blocks = csv_le64_get(d->journal_blocks);
 	s->mounted_sec = csv_le64_get(d->mounted_sec);
 	memcpy(s->node, d->node, CSV_NODENAME_MAX);
+	memcpy(s->cluster_id, d->cluster_id, sizeof(s->cluster_id));
 	s->fenced_by = csv_le32_get(d->fenced_by_slot);
 	s->version = csv_le64_get(d->hdr.version);
 }
@@ -90,6 +91,7 @@ enum csv_err csv_slot_write(struct csv_bdev *dev, const struct csv_super *sb, st
 	d->journal_blocks = csv_le64_of(s->journal_blocks);
 	d->mounted_sec = csv_le64_of(s->mounted_sec);
 	memcpy(d->node, s->node, CSV_NODENAME_MAX);
+	memcpy(d->cluster_id, s->cluster_id, sizeof(d->cluster_id));
 	d->fenced_by_slot = csv_le32_of(s->fenced_by);
 	csv_block_seal(d, CSV_SLOT_BLOCK(s->slot));
 	err = csv_bdev_write(dev, (uint64_t)CSV_SLOT_BLOCK(s->slot) << CSV_BLOCK_SHIFT, d, CSV_BLOCK_SIZE, CSV_IO_FUA);

@@ -50,6 +50,7 @@ struct csv_slot {
 	uint64_t journal_start, journal_blocks;
 	uint64_t mounted_sec;
 	char node[CSV_NODENAME_MAX + 1];
+	char cluster_id[32];      /* NUL-padded, so not always terminated */
 	uint32_t fenced_by;       /* slot, or CSV_SLOT_NONE */
 	uint64_t version;
 };

@@ -137,7 +137,8 @@ struct csv_disk_slot {
 	uint8_t node[64];               /* node name, NUL-padded */
 	csv_le32 fenced_by_slot;        /* who marked it; CSV_SLOT_NONE if nobody */
 	csv_le32 reserved1;
-	uint8_t pad[4096 - 184];
+	uint8_t cluster_id[32];         /* of the mount's cluster, NUL-padded; empty if it has none */
+	uint8_t pad[4096 - 216];
 };
 static_assert(sizeof(struct csv_disk_slot) == 4096, "slot is a block");
 #define CSV_SLOT_NONE 0xffffffffu

@@ -129,6 +129,7 @@ struct csv_msg_welcome {
 	char node[64];
 	char cluster[64];
 	char engine[16];            /* of the volumes in use here: "dlm" if one has it, else "cpg" */
+	char cluster_id[32];        /* totem.csvfs_id of corosync.conf, NUL-padded; empty: none */
 };
 struct csv_msg_lock {
 	uint32_t res_type;          /* enum csv_res_type */

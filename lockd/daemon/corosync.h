@@ -15,6 +15,8 @@ enum csv_err csv_nodelist_open(struct csv_daemon *d, struct csv_why *why);
 void csv_nodelist_close(struct csv_daemon *d);
 /* Whether the node is in the list, or was removed from it while csvlockd ran: the DLM may still want it fenced. */
 bool csv_nodelist_knew(uint32_t nodeid);
+/* Fills in the id that tells this cluster from others of the same name. */
+void csv_nodelist_cluster_id(struct csv_msg_welcome *welcome);
 
 /* ---- verdict.c ---- */
 /* From the next turn of the loop, gives corosync's verdicts to the machine. NOCLUSTER: corosync does not answer. */

@@ -21,6 +21,7 @@
 static const char *const prefixes[] = {
 	NODE_PREFIX,
 	"totem.cluster_name",
+	"totem.csvfs_id",
 	"quorum.two_node",
 	"runtime.config.totem.token",
 	"runtime.config.totem.consensus",
@@ -40,6 +41,7 @@ static struct {
 	int fd;
 	struct entry entry[CSV_NODES_MAX]; /* by position in the list */
 	char cluster[CSV_CLUSTER_MAX + 1];
+	char cluster_id[sizeof(((struct csv_msg_welcome *)0)->cluster_id) + 1];
 	uint32_t two_node, token, consensus, reloading;
 } self;
 
@@ -53,6 +55,11 @@ bool csv_nodelist_knew(uint32_t nodeid)
 			return true;
 	}
 	return false;
+}
+
+void csv_nodelist_cluster_id(struct csv_msg_welcome *welcome)
+{
+	memcpy(welcome->cluster_id, self.cluster_id, sizeof(welcome->cluster_id));
 }
 
 /* False, and *to is 0, if the key was deleted or is no number. */
@@ -100,6 +107,8 @@ static void note_key(const char *key, const struct cmap_notify_value *v)
 		note_node_key(key + strlen(NODE_PREFIX), v);
 	else if (!strcmp(key, "totem.cluster_name"))
 		get_string(v, self.cluster, sizeof(self.cluster));
+	else if (!strcmp(key, "totem.csvfs_id"))
+		get_string(v, self.cluster_id, sizeof(self.cluster_id));
 	else if (!strcmp(key, "quorum.two_node"))
 		get_number(v, &self.two_node);
 	else if (!strcmp(key, "runtime.config.totem.token"))

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "lib/proto.h"
+#include "lockd/daemon/corosync.h"
 #include "lockd/daemon/dlm.h"
 #include "lockd/vm/facts.h"
 
@@ -152,6 +153,7 @@ static void welcome(struct csv_peer *p, uint64_t seq)
 			memcpy(msg.welcome.node, cfg->node[i].name, sizeof(msg.welcome.node));
 	}
 	memcpy(msg.welcome.cluster, cfg->cluster, sizeof(msg.welcome.cluster));
+	csv_nodelist_cluster_id(&msg.welcome);
 	snprintf(msg.welcome.engine, sizeof(msg.welcome.engine), "%s", csv_dlm_in_use(p->daemon) ? "dlm" : "cpg");
 	csv_peer_send(p, &msg);
 }

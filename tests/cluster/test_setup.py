@@ -51,18 +51,36 @@ while not select.select([sys.stdin], [], [], 0.05)[0]:
     count += 1
 print(count)
 """
+# Runs a command on a terminal, and types the password whenever it is asked for.
+TYPIST = """
+import os, pty, sys
+pid, terminal = pty.fork()
+if not pid:
+    os.execv(sys.argv[2], sys.argv[2:])
+try:
+    while said := os.read(terminal, 4096):
+        os.write(1, said)
+        if b"password:" in said:
+            os.write(terminal, sys.argv[1].encode() + b"\\n")
+except OSError:
+    pass
+sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+"""
+NET6 = "fd00:c5::"
 
 
 def start_sshd(cluster, node):
-    """Root logs in from node to node with a key of this test."""
+    """Root logs in from node to node with a key of this test, and over IPv6 only with a password."""
     key = cluster.state / "ssh-key"
     node.path("/run/sshd").mkdir(exist_ok=True)
     node.path("/etc/ssh/ssh_config").write_text(
+        f"Host {NET6}*\nBatchMode no\nHost *\n"
         f"IdentityFile {key}\nIdentitiesOnly yes\nIdentityAgent none\nUserKnownHostsFile {key}.hosts\nBatchMode yes\n"
         "KexAlgorithms curve25519-sha256\nLogLevel QUIET\n")
     node.path("/etc/ssh/sshd_config").write_text(
         f"HostKey {key}\nAuthorizedKeysFile {key}.pub\nStrictModes no\nPasswordAuthentication no\n"
-        f"SetEnv PATH={BIN}:/usr/sbin:/usr/bin:/sbin:/bin\n")
+        f"SetEnv PATH={BIN}:/usr/sbin:/usr/bin:/sbin:/bin\n"
+        f"Match Address {NET6}/64\nPubkeyAuthentication no\nPasswordAuthentication yes\nPermitRootLogin yes\n")
     node.spawn("sshd", ["/usr/sbin/sshd", "-D", "-e"])
     wait_until(f"sshd of {node.name}", node.path("/run/sshd.pid").exists, 20, dead=node.dead_reason("sshd"))
 
@@ -164,6 +182,7 @@ def create(machines):
     refused(n1, 9, "volume", "add", machines.lun, POINT, parts=("csvadm format",))
     adm(n1, "format", machines.lun, "--name", "vol1", "--cluster", "hv", "--journal", "8M", "--slots", "4")
     refused(n1, 2, "volume", "add", machines.lun, POINT, "-o", "nonsense", parts=("nonsense",))
+    refused(n1, 2, "volume", "add", machines.lun, POINT, "-o", "foreground", parts=("would block",))
     refused(n1, 3, "volume", "add", machines.lun, "/run", parts=("not empty",))
     assert text(n1, "/etc/fstab") == FSTAB
     for _ in range(2):
@@ -176,8 +195,9 @@ def create(machines):
 def grow(machines):
     """n2 makes a cluster of its own by mistake. Then two nodes join at once, and n3 fails halfway and tries again."""
     n1, n2, n3 = machines.nodes
-    adm(n2, "cluster", "init", "hv", "--address", n2.address("clus"))
-    refused(n2, 9, "volume", "add", machines.lun, POINT, parts=("mounted by n1", "cluster join"))
+    adm(n2, "cluster", "init", "hv", "--address", n2.address("clus"), "--name", "n1")  # as on a cloned system
+    for command in (["volume", "add"], ["mount"]):
+        refused(n2, 9, *command, machines.lun, POINT, parts=("mounted by n1", "cluster join"))
     adm(n2, "cluster", "leave")
 
     n3.path(AUTHKEY + ".csvfs-new").mkdir()
@@ -224,6 +244,12 @@ def shrink(machines):
     assert "csvfs" in text(n3, "/etc/fstab")
     adm(n3, "volume", "remove", "vol1")
     assert text(n3, "/etc/fstab") == FSTAB
+    for node in (n3, n1):
+        good = node.path(CONF).read_bytes()
+        node.path(CONF).write_bytes(good + "# Zürich\n".encode("latin-1"))
+        refused(n3, 2, "cluster", "leave", parts=("not UTF-8",))
+        assert n3.named("corosync")
+        node.path(CONF).write_bytes(good)
     assert adm(n3, "cluster", "leave", timeout=120)["left"] == "hv"
     assert text(n3, CONF) == SAMPLE and not n3.path(AUTHKEY).exists() and not n3.path(PSK).exists()
     assert not n3.named("corosync") and not n3.named("csvlockd")
@@ -245,10 +271,45 @@ def shrink(machines):
     assert_cluster([n1])
 
 
+def cut_power(machines, node):
+    """The volume is left as after a power cut. corosync goes on, because its start takes seconds."""
+    stop(node, "csvlockd-watch", "csvlockd", "csvfs", number=signal.SIGKILL)
+    node.run(["umount", "-i", "-l", POINT])
+    node.run(["rm", "-r", "/run/csvfs/mounts"])
+    machines.target.stop()
+    machines.target.start()
+
+
+def recover(machines):
+    """A cluster recovers its own slots, also without an id, as in the last release. Another one must take them over."""
+    n1, n2, _ = machines.nodes
+    for keep_id in (True, False):
+        cut_power(machines, n1)
+        if not keep_id:
+            n1.run(["corosync-cmapctl", "-d", "totem.csvfs_id"])
+            assert "csvfs_id" not in n1.run(["corosync-cmapctl"]).stdout
+        adm(n1, "cluster", "init")
+        adm(n1, "mount", machines.lun, POINT)
+    cut_power(machines, n1)
+    adm(n2, "cluster", "init", "hv", "--address", n2.address("clus"))
+    refused(n2, 9, "mount", machines.lun, POINT, parts=("mounted by n1", "-o takeover"))
+    adm(n2, "volume", "add", machines.lun, POINT, "-o", "takeover")
+    assert "csvfs" in text(n2, "/etc/fstab") and "takeover" not in text(n2, "/etc/fstab")
+    assert text(n2, f"{POINT}/file0") == "0"
+    adm(n2, "volume", "remove", POINT)
+
+
 def test_cluster_grows_and_shrinks_under_a_mounted_volume(machines):
-    n1 = machines.node("n1")
+    n1, _, n3 = machines.nodes
     machines.at_once(machines.nodes, reinstall)
-    create(machines)
+    wait_until("corosync to answer", lambda: not n3.run(["corosync-cmapctl"], check=False).returncode, 30)
+    n3.signal(n3.named("corosync"), signal.SIGSTOP)
+    with n3.popen([BIN / "csvadm", "doctor"], stdout=subprocess.PIPE, text=True) as waiting:
+        try:
+            create(machines)
+            assert "corosync does not answer" in waiting.communicate(timeout=60)[0]
+        finally:
+            n3.signal(n3.named("corosync"), signal.SIGCONT)
     incarnation = adm(n1, "status")["volumes"][0]["incarnation"]
     with n1.popen(["/usr/bin/python3", "-c", WRITER, POINT], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as writer:
         grow(machines)
@@ -259,6 +320,28 @@ def test_cluster_grows_and_shrinks_under_a_mounted_volume(machines):
     assert [text(n1, f"{POINT}/file{number}") for number in range(count)] == [str(number) for number in range(count)]
     volume, = adm(n1, "status")["volumes"]
     assert (volume["state"], volume["incarnation"]) == ("online", incarnation)
+    recover(machines)
     adm(n1, "volume", "remove", POINT)
     adm(n1, "cluster", "leave")
     assert text(n1, CONF) == SAMPLE
+
+
+def test_join_over_ipv6_with_a_password(machines):
+    """The new node prefers a temporary address for its connections, and that must not get into the node list."""
+    n1, _, n3 = machines.nodes
+    machines.at_once([n1, n3], reinstall)
+    for node in (n1, n3):
+        for name, value in (("accept_dad", "0"), ("use_tempaddr", "2")):
+            node.run(["tee", f"/proc/sys/net/ipv6/conf/clus0/{name}"], input=value)
+        node.run(["ip", "address", "add", f"{NET6}{node.number}/64", "dev", "clus0", "nodad", "mngtmpaddr"])
+    assert "temporary" in n3.run(["ip", "address", "show", "clus0"]).stdout
+    password = (machines.state / "ssh-key.pub").read_text().split()[1][-20:]
+    assert n1.run(["findmnt", "-n", "-o", "FSTYPE", "/etc"]).stdout.split()[-1] == "overlay"  # not the host's
+    n1.run(["chpasswd", "--crypt-method", "SHA512"], input=f"root:{password}\n")
+
+    adm(n1, "cluster", "init", "six", "--address", f"{NET6}1")
+    said = n3.run(["/usr/bin/python3", "-c", TYPIST, password, BIN / "csvadm", "cluster", "join", f"[{NET6}1]"],
+                  timeout=120).stdout
+    assert said.count("password:") == 1
+    assert_cluster([n1, n3])
+    assert f"ring0_addr: {NET6}3\n" in text(n1, CONF) and f"address = {NET6}3\n" in text(n3, SETTINGS)

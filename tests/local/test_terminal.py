@@ -122,5 +122,9 @@ def test_a_volume_by_name_or_by_any_path(volume):
     assert adm("volume", "info", mnt).stdout.startswith(f"name: {name}\n")
 
     adm("umount", mnt / "missing", code=4)
+    # A script that unmounts an inner volume twice must not unmount the outer one.
+    for command in (["umount"], ["volume", "remove"]):
+        adm(*command, mnt / "dir", code=4)
+        assert os.path.ismount(mnt)
     adm("umount", mnt / "dir" / "file")
     assert volume.wait_end() == 0 and not os.path.ismount(mnt)

@@ -15,8 +15,10 @@
 #include <cmocka.h>
 
 #include "tools/csvadm/setup/coroconf.h"
+#include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/fstab.h"
 #include "tools/csvadm/setup/lun.h"
+#include "tools/csvadm/setup/settings.h"
 
 /* Replaces *text by its next version, and parses that. */
 static void change(char **text, struct csv_coroconf *conf, const struct csv_coro_node *added)
@@ -31,7 +33,7 @@ static void change(char **text, struct csv_coroconf *conf, const struct csv_coro
 static void test_two_node_follows_the_node_count(void **state)
 {
 	struct csv_coro_node node = { .id = 1, .name = "n1", .address = { "fd00::1" } };
-	char *text = csv_coroconf_create("debian", &node);
+	char *text = csv_coroconf_create("debian", "0123", &node);
 	struct csv_coroconf conf;
 
 	assert_true(csv_coroconf_parse(text, &conf));
@@ -104,7 +106,7 @@ static void test_fstab_round_trip(void **state)
 	const char *rest;
 	char *text, *without;
 
-	assert_true(csv_fstab_set_options(&entry, "noauto,nofail,,path_timeout=60," CSV_FSTAB_REQUIRES_LOCKD));
+	assert_true(csv_fstab_set_options(&entry, "noauto,takeover,nofail,,path_timeout=60," CSV_FSTAB_REQUIRES_LOCKD));
 	text = csv_fstab_replace(before, NULL, &entry);
 	assert_string_equal(text + strlen(before),
 			    "\n/a\\040b /t\\011n\\012b\\134040#\xc3\xa4 csvfs nofail,path_timeout=60,_netdev 0 0\n");
@@ -119,6 +121,21 @@ static void test_fstab_round_trip(void **state)
 	assert_string_equal(without + strlen(before), "\n");
 	assert_false(csv_fstab_next(&rest, &read));
 	free(without);
+	free(text);
+}
+
+static void test_a_value_below_its_key_is_replaced_too(void **state)
+{
+	static const char before[] = "[migration]\naddress =\n    10.0.0.1\n# mine\n[node]\ngroup =\n    kvm\n";
+	char path[] = "/tmp/csvfs-conf-XXXXXX", *text;
+	int fd = mkstemp(path);
+
+	assert_int_equal(write(fd, before, strlen(before)), strlen(before));
+	assert_false(close(fd) || setenv("CSV_CONFIG", path, 1));
+	assert_int_equal(csv_settings_write(&(struct csv_migration_conf){ "10.0.0.2", "yes" }, NULL), CSV_OK);
+	assert_int_equal(csv_etc_read(path, &text, NULL, NULL), CSV_OK);
+	assert_false(unlink(path) || unsetenv("CSV_CONFIG"));
+	assert_string_equal(text, "[migration]\naddress = 10.0.0.2\ntls = yes\n# mine\n[node]\ngroup =\n    kvm\n");
 	free(text);
 }
 
@@ -159,6 +176,7 @@ int main(void)
 		cmocka_unit_test(test_administrators_settings_survive),
 		cmocka_unit_test(test_only_the_loopback_example_is_the_sample),
 		cmocka_unit_test(test_fstab_round_trip),
+		cmocka_unit_test(test_a_value_below_its_key_is_replaced_too),
 		cmocka_unit_test(test_disks_get_stable_names),
 	};
 

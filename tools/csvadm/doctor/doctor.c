@@ -87,7 +87,7 @@ static void examine(struct csv_doctor *d, char *const luns[], int count)
 	d->status_error = status.why;
 	d->area = "node";
 	csv_why_init(&why);
-	if (csv_setup_load(&d->setup, &why))
+	if (csv_setup_load(&d->setup, &why) && why.err != CSV_TIMEOUT)
 		csv_finding(d, CSV_ERROR, "configuration", *why.hint ? why.hint : "correct the file", "%s", why.text);
 	csv_doctor_node(d);
 	d->area = "cluster";

@@ -117,6 +117,11 @@ void csv_doctor_cluster(struct csv_doctor *d)
 {
 	const struct csv_corosync *live = &d->setup.live;
 
+	if (live->silent) {
+		csv_finding(d, CSV_ERROR, "corosync", "read corosync's log, and restart corosync if it hangs",
+			    "corosync does not answer");
+		return;
+	}
 	if (d->setup.kind == CSV_SETUP_NONE) {
 		csv_finding(d, CSV_ERROR, "corosync",
 			    "run csvadm cluster init NAME on the first node, and csvadm cluster join on the others",

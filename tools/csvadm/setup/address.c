@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#include <linux/in6.h>
 
 static bool to_text(const struct sockaddr *a, char text[CSV_CORO_ADDRESS_SIZE])
 {
@@ -22,11 +23,21 @@ static bool usable(const char *address)
 	return strncmp(address, "127.", 4) != 0 && strcmp(address, "::1") != 0 && !strchr(address, '%');
 }
 
+void csv_address_unbracket(const char *host, char bare[CSV_CORO_ADDRESS_SIZE])
+{
+	size_t length = strlen(host);
+	bool bracketed = *host == '[' && host[length - 1] == ']';
+
+	snprintf(bare, CSV_CORO_ADDRESS_SIZE, "%.*s", (int)length - 2 * bracketed, host + bracketed);
+}
+
 static struct addrinfo *resolve(const char *host)
 {
 	struct addrinfo hints = { .ai_socktype = SOCK_DGRAM }, *list;
+	char bare[CSV_CORO_ADDRESS_SIZE];
 
-	return getaddrinfo(host, "5405", &hints, &list) ? NULL : list;
+	csv_address_unbracket(host, bare);
+	return getaddrinfo(bare, "5405", &hints, &list) ? NULL : list;
 }
 
 static bool on_interface(const char *address)
@@ -82,6 +93,10 @@ bool csv_address_towards(const char *host, char address[CSV_CORO_ADDRESS_SIZE])
 
 		if (fd < 0)
 			continue;
+		/* A temporary address (RFC 8981) would expire within days. */
+		if (a->ai_family == AF_INET6)
+			setsockopt(fd, IPPROTO_IPV6, IPV6_ADDR_PREFERENCES, &(int){ IPV6_PREFER_SRC_PUBLIC },
+				   sizeof(int));
 		found = !connect(fd, a->ai_addr, a->ai_addrlen) && !getsockname(fd, (struct sockaddr *)&own, &size) &&
 			to_text((struct sockaddr *)&own, address);
 		close(fd);

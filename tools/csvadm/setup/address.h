@@ -8,6 +8,8 @@
 #include "csv/err.h"
 #include "tools/csvadm/setup/coroconf.h"
 
+/* Copies `host` without the brackets in which an IPv6 address may stand. The functions below accept both forms. */
+void csv_address_unbracket(const char *host, char bare[CSV_CORO_ADDRESS_SIZE]);
 /* Whether `host` is an address of one of this node's interfaces. `address` may be NULL. */
 bool csv_address_is_local(const char *host, char address[CSV_CORO_ADDRESS_SIZE]);
 /* Checks the value of an option: it must be local, and other nodes must be able to use it. */

@@ -147,7 +147,7 @@ static void print_node(FILE *out, const struct csv_coro_node *node)
 	fputs("    }\n", out);
 }
 
-char *csv_coroconf_create(const char *cluster, const struct csv_coro_node *first)
+char *csv_coroconf_create(const char *cluster, const char *id, const struct csv_coro_node *first)
 {
 	char *text = NULL;
 	size_t size;
@@ -160,9 +160,9 @@ char *csv_coroconf_create(const char *cluster, const struct csv_coro_node *first
 	    MARK
 	    " Remove this line to manage the file yourself.\n"
 	    "# csvadm keeps your other settings. If you edit the file, raise config_version and copy it to all nodes.\n"
-	    "totem {\n    version: 2\n    cluster_name: %s\n    config_version: 1\n    transport: knet\n"
-	    "    crypto_cipher: aes256\n    crypto_hash: sha256\n}\nnodelist {\n",
-	    cluster);
+	    "totem {\n    version: 2\n    cluster_name: %s\n    config_version: 1\n    csvfs_id: %s\n"
+	    "    transport: knet\n    crypto_cipher: aes256\n    crypto_hash: sha256\n}\nnodelist {\n",
+	    cluster, id);
 	print_node(out, first);
 	fputs("}\nquorum {\n    provider: corosync_votequorum\n}\n"
 	      "system {\n    move_to_root_cgroup: no\n    allow_knet_handle_fallback: yes\n}\n"

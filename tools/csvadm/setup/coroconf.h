@@ -43,7 +43,7 @@ bool csv_coroconf_is_sample(const struct csv_coroconf *conf);
 struct csv_coro_node *csv_coroconf_find(struct csv_coroconf *conf, const char *name);
 
 /* The text for a new cluster of one node. The caller frees it. NULL: out of memory. */
-char *csv_coroconf_create(const char *cluster, const struct csv_coro_node *first);
+char *csv_coroconf_create(const char *cluster, const char *id, const struct csv_coro_node *first);
 /* The next version of `text`, which was parsed into `conf`: without the removed nodes, and with `added` unless NULL. */
 char *csv_coroconf_change(const char *text, const struct csv_coroconf *conf, const struct csv_coro_node *added);
 

@@ -10,6 +10,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/env.h"
+#include "lib/thread.h"
+
 #define RETRIES 100
 #define RETRY_MS 100
 
@@ -99,17 +102,59 @@ static bool has_quorum(void)
 	return quorate;
 }
 
+struct connection {
+	struct csv_flag done;
+	cmap_handle_t map;
+	cs_error_t result;
+};
+
+static void *connect_in_thread(void *arg)
+{
+	struct connection *c = arg;
+
+	c->result = cmap_initialize(&c->map);
+	csv_flag_raise(&c->done);
+	return NULL;
+}
+
+/* cmap_initialize() waits forever for a corosync that hangs. After a timeout the thread stays behind, with its memory.
+ */
+static cs_error_t connect_cmap(cmap_handle_t *map)
+{
+	struct connection *c = calloc(1, sizeof(*c));
+	struct csv_env *env = csv_env_system();
+	cs_error_t result = CS_ERR_NO_MEMORY;
+	pthread_t thread;
+
+	if (!c)
+		return result;
+	csv_flag_init(&c->done);
+	if (!csv_thread_start(&thread, connect_in_thread, c)) {
+		if (!csv_flag_wait(&c->done, env->mono_ns(env) + CSV_COROSYNC_ANSWER_S * 1000000000ull)) {
+			pthread_detach(thread);
+			return CS_ERR_TIMEOUT;
+		}
+		pthread_join(thread, NULL);
+		*map = c->map;
+		result = c->result;
+	}
+	csv_flag_destroy(&c->done);
+	free(c);
+	return result;
+}
+
 void csv_corosync_query(struct csv_corosync *state)
 {
 	char key[64], value[256];
-	cmap_handle_t map;
+	cmap_handle_t map = 0;
 	cs_error_t result;
 	int tries = 0;
 
 	memset(state, 0, sizeof(*state));
 	do
-		result = cmap_initialize(&map);
+		result = connect_cmap(&map);
 	while (try_again(result, &tries));
+	state->silent = result == CS_ERR_TIMEOUT || result == CS_ERR_TRY_AGAIN;
 	if (result != CS_OK)
 		return;
 	state->running = true;

@@ -6,8 +6,11 @@
 #include "csv/err.h"
 #include "tools/csvadm/setup/coroconf.h"
 
+#define CSV_COROSYNC_ANSWER_S 5
+
 struct csv_corosync {
-	bool running; /* if not, everything else is zero */
+	bool silent;  /* there is a corosync, but it does not answer */
+	bool running; /* if not, everything below is zero */
 	bool quorate;
 	struct csv_coroconf conf;    /* what it has loaded, which may differ from the file */
 	unsigned self;               /* index in conf.node; conf.count if there is no node list */

@@ -123,8 +123,8 @@ static enum csv_err adopt(struct csv_call *c, const struct wish *w, struct csv_s
 static enum csv_err create(struct csv_call *c, struct wish *w, struct csv_setup *s)
 {
 	struct csv_migration_conf m;
+	char id[CSV_SETUP_ID_SIZE], *text;
 	enum csv_err err;
-	char *text;
 
 	if (!w->operand)
 		return csv_usage(c, "a new cluster needs a name");
@@ -136,7 +136,8 @@ static enum csv_err create(struct csv_call *c, struct wish *w, struct csv_setup 
 	if (err)
 		return err;
 	w->node.id = 1;
-	text = csv_coroconf_create(w->operand, &w->node);
+	csv_setup_make_id(id);
+	text = csv_coroconf_create(w->operand, id, &w->node);
 	csv_setup_make_keys(&s->keys);
 	err = text ? csv_setup_write_migration(&m, s->keys.tls, &c->why) : CSV_NOMEM;
 	if (!err)

@@ -70,7 +70,7 @@ bool csv_fstab_set_options(struct csv_fstab_entry *entry, const char *options)
 		return false;
 	*entry->options = 0;
 	while ((option = strsep(&rest, ",")))
-		if (*option && !csv_fstab_has_option("noauto," CSV_FSTAB_REQUIRES_LOCKD, option) &&
+		if (*option && !csv_fstab_has_option("noauto,takeover," CSV_FSTAB_REQUIRES_LOCKD, option) &&
 		    !csv_fstab_has_option(entry->options, option))
 			n += (size_t)snprintf(entry->options + n, sizeof(entry->options) - n, "%s%s", n ? "," : "",
 					      option);

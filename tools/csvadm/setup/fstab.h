@@ -23,8 +23,8 @@ struct csv_fstab_entry {
 bool csv_fstab_next(const char **rest, struct csv_fstab_entry *entry);
 bool csv_fstab_has_option(const char *options, const char *option);
 /*
- * Sets entry->options: `options` (may be NULL) with _netdev and nofail, and without noauto and the
- * option above. False: too long.
+ * Sets entry->options: `options` (may be NULL) with _netdev and nofail, and without noauto, the option above,
+ * and takeover, which would fence other hosts at every boot. False: too long.
  */
 bool csv_fstab_set_options(struct csv_fstab_entry *entry, const char *options);
 /*

@@ -56,6 +56,7 @@ static enum csv_setup_kind kind_of(const struct csv_setup *s)
 enum csv_err csv_setup_load(struct csv_setup *s, struct csv_why *why)
 {
 	enum csv_err err;
+	bool malformed;
 
 	free(s->text);
 	memset(s, 0, sizeof(*s));
@@ -64,13 +65,30 @@ enum csv_err csv_setup_load(struct csv_setup *s, struct csv_why *why)
 	err = csv_etc_read(CSV_COROSYNC_CONF, &s->text, NULL, why);
 	if (err)
 		return err;
-	if (s->text && !csv_coroconf_parse(s->text, &s->file) && s->file.managed)
-		return csv_fail(why, CSV_INVAL, "run corosync -t to find the line",
-				CSV_COROSYNC_CONF " has a syntax error");
+	malformed = s->text && !csv_coroconf_parse(s->text, &s->file);
 	csv_corosync_query(&s->live);
 	s->kind = kind_of(s);
 	err = load_keys(s, why);
-	return err ? err : csv_settings_read(&s->migration, why);
+	if (!err && malformed && s->file.managed)
+		err = csv_fail(why, CSV_INVAL, "run corosync -t to find the line",
+			       CSV_COROSYNC_CONF " has a syntax error");
+	if (!err)
+		err = csv_settings_read(&s->migration, why);
+	if (!err && s->live.silent)
+		err = csv_fail(why, CSV_TIMEOUT, "read corosync's log, and restart corosync if it hangs",
+			       "corosync does not answer");
+	return err;
+}
+
+enum csv_err csv_setup_check_utf8(const char *text, struct csv_why *why)
+{
+	json_t *string = json_string(text);
+
+	if (!string)
+		return csv_fail(why, CSV_INVAL, "save it as UTF-8, and run the command again",
+				CSV_COROSYNC_CONF " is not UTF-8");
+	json_decref(string);
+	return CSV_OK;
 }
 
 struct csv_coro_node *csv_setup_self(struct csv_coroconf *conf)
@@ -96,6 +114,15 @@ void csv_setup_make_keys(struct csv_cluster_keys *keys)
 		to_hex(hex, bytes, TLS_KEY_BYTES);
 		snprintf(keys->tls, sizeof(keys->tls), CSV_TLS_USER ":%s\n", hex);
 	}
+}
+
+void csv_setup_make_id(char id[CSV_SETUP_ID_SIZE])
+{
+	struct csv_env *env = csv_env_system();
+	uint8_t bytes[CSV_SETUP_ID_SIZE / 2];
+
+	env->random(env, bytes, sizeof(bytes));
+	to_hex(id, bytes, sizeof(bytes));
 }
 
 enum csv_err csv_setup_write_cluster(const struct csv_setup *old, const char *text, const struct csv_cluster_keys *keys,

@@ -32,12 +32,20 @@ struct csv_setup {
 	struct csv_migration_conf migration;
 };
 
-/* Needs root. Fills *s, which must be zeroed or loaded before. The caller frees s->text. */
+/*
+ * Needs root. Fills *s, which must be zeroed or loaded before. The caller frees s->text.
+ * TIMEOUT: corosync does not answer, and only s->live is missing.
+ */
 enum csv_err csv_setup_load(struct csv_setup *s, struct csv_why *why);
+/* INVAL: this text of corosync.conf cannot travel to other nodes, because JSON holds only UTF-8. */
+enum csv_err csv_setup_check_utf8(const char *text, struct csv_why *why);
 /* The entry of a node list that has an address of this node, or NULL. */
 struct csv_coro_node *csv_setup_self(struct csv_coroconf *conf);
 /* Fills the keys that are empty with random ones. */
 void csv_setup_make_keys(struct csv_cluster_keys *keys);
+/* A new cluster's id, by which mounts tell it from another cluster of the same name. */
+#define CSV_SETUP_ID_SIZE 33
+void csv_setup_make_id(char id[CSV_SETUP_ID_SIZE]);
 
 /* Writes the keys, and last corosync.conf, which makes the node MANAGED. It keeps copies of what a NONE node had. */
 enum csv_err csv_setup_write_cluster(const struct csv_setup *old, const char *text, const struct csv_cluster_keys *keys,

@@ -77,6 +77,8 @@ enum csv_err csv_cmd_cluster_peer(struct csv_call *c)
 		err = perform(message, &s, &lock, &why);
 		if (!err)
 			err = csv_setup_load(&s, &why);
+		if (!err && s.kind == CSV_SETUP_MANAGED)
+			err = csv_setup_check_utf8(s.text, &why);
 		answer = err ? json_pack("{si ss}", "code", (int)err, "hint", why.hint) : describe(&s);
 		if (err)
 			csv_out_message(answer, "error", why.text);

@@ -157,7 +157,7 @@ enum csv_err csv_peers_connect(struct csv_peers *p, const char *host, struct csv
 	if (p->count == sizeof(p->peer) / sizeof(p->peer[0]))
 		return csv_fail(&p->call->why, CSV_AGAIN, "run the command again", "the node list keeps changing");
 	*peer = &p->peer[p->count++];
-	snprintf((*peer)->host, sizeof((*peer)->host), "%s", host);
+	csv_address_unbracket(host, (*peer)->host);
 	err = start_ssh(*peer, &p->call->why);
 	if (!err)
 		err = request(*peer, "state", NULL, &p->call->why);
@@ -169,7 +169,10 @@ enum csv_err csv_peers_connect(struct csv_peers *p, const char *host, struct csv
 enum csv_err csv_peers_consider(struct csv_peers *p, const char *text, const char *key)
 {
 	struct csv_coroconf conf;
+	enum csv_err err = csv_setup_check_utf8(text, &p->call->why);
 
+	if (err)
+		return err;
 	if (!csv_coroconf_parse(text, &conf) || !conf.count)
 		return csv_fail(&p->call->why, CSV_INVAL, "fix it",
 				"the cluster's corosync.conf has no valid node list");

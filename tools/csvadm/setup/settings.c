@@ -49,6 +49,7 @@ static void print_keys(FILE *out, const struct csv_migration_conf *m)
 /* The two keys go directly below the first [migration] header, and are dropped wherever else they stand. */
 static void print_edited(FILE *out, char *text, const struct csv_ini *ini, const struct csv_migration_conf *m)
 {
+	unsigned drop_until = 0;
 	bool placed = false;
 	size_t next = 0;
 
@@ -57,7 +58,9 @@ static void print_edited(FILE *out, char *text, const struct csv_ini *ini, const
 		const struct csv_ini_line *parsed =
 		    next < ini->n && ini->line[next].number == number ? &ini->line[next++] : NULL;
 
-		if (!is_key(parsed, "address") && !is_key(parsed, "tls"))
+		if (is_key(parsed, "address") || is_key(parsed, "tls"))
+			drop_until = parsed->last;
+		if (number > drop_until)
 			fprintf(out, "%s\n", line);
 		if (in_migration(parsed) && !placed) {
 			print_keys(out, m);

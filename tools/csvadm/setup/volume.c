@@ -60,51 +60,6 @@ struct addition {
 	char elsewhere[PATH_MAX]; /* another directory on which the volume is mounted */
 };
 
-static bool has_string(const json_t *object, const char *key, const char *value)
-{
-	const char *text = json_string_value(json_object_get(object, key));
-
-	return text && !strcmp(text, value);
-}
-
-static bool is_listed(const json_t *nodes, const char *name)
-{
-	for (size_t i = 0; i < json_array_size(nodes); i++)
-		if (has_string(json_array_get(nodes, i), "name", name))
-			return true;
-	return false;
-}
-
-/*
- * Running cluster init instead of cluster join makes a second cluster of the same name. Its first mount would take the
- * nodes of the first cluster for dead, and fence them.
- */
-static enum csv_err refuse_strangers(struct csv_call *c, const struct addition *a)
-{
-	struct csv_call info, list;
-	const json_t *slots, *nodes;
-	enum csv_err err = CSV_OK;
-
-	csv_run(c, &info, CSV_WORDS("volume", "info", "--", a->entry.source));
-	csv_run(c, &list, CSV_WORDS("node", "list"));
-	slots = json_object_get(info.result, "slots");
-	nodes = json_object_get(list.result, "nodes");
-	for (size_t i = 0; !err && nodes && i < json_array_size(slots); i++) {
-		const json_t *slot = json_array_get(slots, i);
-		const char *node = json_string_value(json_object_get(slot, "node"));
-
-		if (node && has_string(slot, "state", "live") && !is_listed(nodes, node))
-			err = csv_fail(
-			    &c->why, CSV_OTHERCLUSTER,
-			    "run csvadm cluster leave, and then cluster join to that node. If it is off for good, "
-			    "use csvadm mount first",
-			    "volume %s is mounted by %s, which is not a node of this cluster", a->sb.name, node);
-	}
-	json_decref(info.result);
-	json_decref(list.result);
-	return err;
-}
-
 static enum csv_err check_cluster(struct csv_call *c, const struct addition *a)
 {
 	struct csv_msg_welcome w;
@@ -130,7 +85,7 @@ static enum csv_err check_cluster(struct csv_call *c, const struct addition *a)
 	if (!w.quorate)
 		return csv_fail(&c->why, CSV_NOQUORUM, "start the other nodes, and run the command again",
 				"this node has no quorum");
-	return refuse_strangers(c, a);
+	return CSV_OK;
 }
 
 static enum csv_err make_directory(struct csv_call *c, const char *dir, char real[PATH_MAX])
@@ -212,10 +167,12 @@ static enum csv_err check_fstab(struct csv_call *c, struct addition *a)
 }
 
 /* Starting the mount unit instead would hide the errors: it retries for as long as the mount fails. */
-static enum csv_err mount_now(struct csv_call *c, const struct csv_fstab_entry *entry)
+static enum csv_err mount_now(struct csv_call *c, const struct addition *a)
 {
-	return run_command(c,
-			   CSV_WORDS("mount", "-o", entry->options, "-o", "wait=10", "--", entry->source, entry->dir));
+	const struct csv_fstab_entry *entry = &a->entry;
+	const char *once = a->options && csv_fstab_has_option(a->options, "takeover") ? "wait=10,takeover" : "wait=10";
+
+	return run_command(c, CSV_WORDS("mount", "-o", entry->options, "-o", once, "--", entry->source, entry->dir));
 }
 
 static enum csv_err add(struct csv_call *c, struct addition *a, const char *lun, const char *dir)
@@ -241,7 +198,7 @@ static enum csv_err add(struct csv_call *c, struct addition *a, const char *lun,
 	err = write_fstab(text, &c->why);
 	free(text);
 	if (!err && !a->mounted)
-		err = mount_now(c, &a->entry);
+		err = mount_now(c, a);
 	if (err)
 		write_fstab(a->fstab ? a->fstab : "", NULL);
 	return err;
@@ -255,6 +212,8 @@ enum csv_err csv_cmd_volume_add(struct csv_call *c)
 
 	while (csv_next_option(c) >= 0)
 		a.options = optarg;
+	if (a.options && csv_fstab_has_option(a.options, "foreground"))
+		return csv_usage(c, "the option foreground would block this command and the boot");
 	if (!*c->argv[optind + 1])
 		return csv_usage(c, "the directory's name is empty");
 	err = csv_etc_lock(&lock, &c->why);
@@ -317,7 +276,7 @@ static enum csv_err remove_volume(struct csv_call *c, struct removal *r, const c
 		memcpy(r->dir, entry.dir, sizeof(r->dir));
 	r->mounted = r->mounted || csv_mount_lun(c->run_dir, r->dir, lun, sizeof(lun));
 	if (!listed && !r->mounted) {
-		if (csv_volume_find(c, r->name, &inside)) {
+		if (csv_volume_find_to_unmount(c, r->name, &inside)) {
 			csv_why_init(&c->why);
 			csv_fail(&c->why, CSV_NOENT, "give the volume's mount point",
 				 "%.150s is neither mounted nor a volume in " CSV_FSTAB, r->name);
