@@ -242,7 +242,8 @@ const struct csv_command csv_commands[] = {
 		.operands = "VOLUME",
 		.summary = "Unmount a volume on this node",
 		.details = "The command waits until csvfs has ended. Exit code 1 means that the volume is unmounted, but "
-			   "that another node or the next mount must replay its journal.",
+			   "that another node or the next mount must replay its journal. A directory inside the volume "
+			   "is refused, because it may be another volume's mount point.",
 		.example = "csvadm umount vol1\n"
 			   "csvadm umount /csv/vol1",
 		.run = csv_cmd_umount,
