@@ -279,7 +279,7 @@ def test_help_names_every_command():
 def test_vhd_create_refuses_bad_sizes(tmp_path):
     for size in ("0", "100", "x", "65T", "1G1"):
         refused(adm("vhd", "create", tmp_path / "d.vhd", "--size", size), 2, "size")
-    refused(adm("vhd", "create", tmp_path / "d.vhd", "--size", "1M", "--type", "dynamic"), 2, "fixed")
+    refused(adm("vhd", "create", tmp_path / "d.vhd", "--size", "1M", "--type", "sparse"), 2, "fixed")
     assert not (tmp_path / "d.vhd").exists()
 
 

@@ -10,6 +10,12 @@
 #define HANDOFF_ID "5f0c1d2e3a4b5c6d7e8f90a1b2c3d4e5"
 
 /* clang-format off */
+#define VHD_LAYOUT \
+	{ "block-size", 'b', "SIZE", "The unit in which the file grows: a power of two up to 256M, and at least 1M " \
+	  "for a VHDX. The default is Hyper-V's." }, \
+	{ "logical-sector-size", 'l', "512|4096", "The sector size that the guest sees. Only a VHDX can have 4096." }, \
+	{ "physical-sector-size", 'y', "512|4096", "The physical sector size that a VHDX reports." }
+
 const struct csv_option csv_global_options[] = {
 	{ "json", 'j', NULL, "Print the result, or the error, as one JSON object.", CSV_OPTION_SHORT },
 	{ "config", 'c', "FILE", "Read this file instead of /etc/csvfs/csvfs.conf.", CSV_OPTION_SHORT },
@@ -379,7 +385,8 @@ const struct csv_command csv_commands[] = {
 			   "The options for disks, CDs and bridges can be repeated. The guest tries to boot the disks in the "
 			   "given order, and then the CDs.",
 		.options = CSV_OPTIONS(
-			{ "import", 'i', "FILE", "Copy a disk image in any format that qemu-img reads to the volume." },
+			{ "import", 'i', "FILE", "Copy a disk image to the volume: a VHD or VHDX with its parents, or "
+			  "any format that qemu-img reads." },
 			{ "disk", 'd', "FILE", "Use a raw, qcow2 or fixed VHD image that is already on the volume." },
 			{ "size", 's', "SIZE", "Create an empty disk of this size." },
 			{ "iso", 'o', "FILE", "Attach an ISO image that is on the volume as a CD." },
@@ -447,19 +454,92 @@ const struct csv_command csv_commands[] = {
 		.heading = "Images and pass-through disks",
 		.name = "vhd create",
 		.operands = "PATH",
-		.summary = "Create a preallocated VHD on a volume",
+		.summary = "Create a VHD or VHDX on a volume",
+		.details = "A name that ends in .vhdx or .avhdx gives a VHDX, and any other a VHD. Of these disks, VMs can "
+			   "run only a fixed VHD.",
 		.options = CSV_OPTIONS(
-			{ "size", 's', "SIZE", "The size of the disk as the guest sees it.", CSV_OPTION_REQUIRED },
-			{ "type", 't', "fixed", "The type of VHD. Only fixed is supported." }),
-		.example = "csvadm vhd create /csv/vol1/web1.vhd --size 20GiB",
+			{ "size", 's', "SIZE", "The size of the disk as the guest sees it. Required without --parent." },
+			{ "type", 't', "fixed|dynamic|differencing", "The default is fixed, which reserves all space." },
+			{ "parent", 'p', "FILE", "Create a differencing disk on top of this disk." },
+			VHD_LAYOUT),
+		.example = "csvadm vhd create /csv/vol1/web1.vhd --size 20GiB\n"
+			   "csvadm vhd create /csv/vol1/data.vhdx --size 4TiB --type dynamic\n"
+			   "csvadm vhd create /csv/vol1/web2.avhdx --parent /csv/vol1/template.vhdx",
 		.run = csv_cmd_vhd_create,
 	},
 	{
 		.name = "vhd info",
 		.operands = "PATH",
-		.summary = "Show the type, the sizes and the lease of an image",
+		.summary = "Show the type, sizes, parents and lease of an image",
 		.example = "csvadm vhd info /csv/vol1/web1.vhd",
 		.run = csv_cmd_vhd_info,
+	},
+	{
+		.name = "vhd check",
+		.operands = "PATH",
+		.summary = "Check the structure of a VHD or VHDX and its parents",
+		.details = "Nothing is changed. Exit code 8 means that the disk is damaged, and 4 that a file is missing.",
+		.options = CSV_OPTIONS({ "format", 'f', "vhd|vhdx", "The format, if the name does not tell it." }),
+		.example = "csvadm vhd check /csv/vol1/web1.vhdx",
+		.run = csv_cmd_vhd_check,
+	},
+	{
+		.name = "vhd convert",
+		.operands = "FILE PATH",
+		.summary = "Copy a raw disk, VHD or VHDX into another kind of disk",
+		.details = "FILE is copied, with the data of all its parents, to the new disk PATH. The suffix of each name "
+			   "gives its format: .vhd or .avhd, .vhdx or .avhdx, and otherwise raw. PATH appears only when it "
+			   "is complete, and no file is overwritten.",
+		.options = CSV_OPTIONS(
+			{ "type", 't', "fixed|dynamic|differencing", "The default is fixed, which reserves all space. A raw "
+			  "disk is sparse unless you give fixed." },
+			{ "parent", 'p', "FILE", "Make a differencing disk that holds only what differs from this disk." },
+			VHD_LAYOUT,
+			{ "source-format", 'f', "raw|vhd|vhdx", "The format of the source, if its name does not tell it." }),
+		.example = "csvadm vhd convert /mnt/export/web1.avhdx /csv/vol1/web1.raw\n"
+			   "csvadm vhd convert /csv/vol1/web1.raw /mnt/export/web1.vhdx --type dynamic",
+		.run = csv_cmd_vhd_convert,
+	},
+	{
+		.name = "vhd resize",
+		.operands = "PATH",
+		.summary = "Enlarge a raw disk, VHD or VHDX that is not in use",
+		.details = "A disk cannot shrink, and the parent of another disk cannot grow. If a VM's definition gives "
+			   "the size of the disk, change it there too.",
+		.options = CSV_OPTIONS(
+			{ "size", 's', "SIZE", "The new size of the disk as the guest sees it.", CSV_OPTION_REQUIRED },
+			{ "format", 'f', "raw|vhd|vhdx", "The format, if the name does not tell it." }),
+		.example = "csvadm vhd resize /csv/vol1/web1.vhd --size 40GiB",
+		.run = csv_cmd_vhd_resize,
+	},
+	{
+		.name = "vhd compact",
+		.operands = "PATH",
+		.summary = "Free the unused space of a dynamic or differencing disk",
+		.details = "The disk is copied without its blocks of zeros, and the copy replaces it. So the volume needs "
+			   "room for the copy. The children of the disk stay valid.",
+		.example = "csvadm vhd compact /csv/vol1/data.vhdx",
+		.run = csv_cmd_vhd_compact,
+	},
+	{
+		.name = "vhd merge",
+		.operands = "PATH",
+		.summary = "Write a differencing disk into its parent, and remove it",
+		.details = "The children of the disk become children of the parent. The command refuses a parent that has "
+			   "another child. If it is interrupted, run it again.",
+		.example = "csvadm vhd merge /csv/vol1/web1.avhdx",
+		.run = csv_cmd_vhd_merge,
+	},
+	{
+		.name = "vhd set-parent",
+		.operands = "PATH",
+		.summary = "Tell a differencing disk where its parent is now",
+		.options = CSV_OPTIONS(
+			{ "parent", 'p', "FILE", "The parent, on the same volume.", CSV_OPTION_REQUIRED },
+			{ "force", 'f', NULL, "Accept a parent with another identity. Unless it has exactly the content of "
+			  "the old one, the guest's data will be corrupt." }),
+		.example = "csvadm vhd set-parent /csv/vol1/web2.avhdx --parent /csv/vol1/base/template.vhdx",
+		.run = csv_cmd_vhd_set_parent,
 	},
 	{
 		.name = "vhd mark",

@@ -10,7 +10,4 @@
 /* Adds image, extents and lease{mode, node, vm, epoch, since, alive} to `out`. */
 void csv_image_json(json_t *out, const struct csv_ioctl_image *image);
 
-/* "fixed", "dynamic" or "differencing" by the footer of a file of `size` bytes; "raw" without a valid one (cmd/vhd.c). */
-const char *csv_vhd_type(int fd, uint64_t size, uint64_t *virtual_size);
-
 #endif

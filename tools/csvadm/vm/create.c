@@ -205,7 +205,7 @@ static enum csv_err make_disk(struct creation *n, struct csv_vm_device *disk, un
 	if (err)
 		return err;
 	if (import)
-		return csv_vm_disk_import(source, n->handle, csv_mind_signals(), &n->c->why);
+		return csv_vm_disk_import(n->c, source, n->handle, disk->path);
 	fd = open(n->handle, O_WRONLY | O_CLOEXEC);
 	if (fd < 0 || fallocate(fd, 0, 0, (off_t)disk->size) || fsync(fd))
 		err = fail_errno(n, "allocate", disk->path);

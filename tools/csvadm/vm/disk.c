@@ -4,81 +4,77 @@
  * guest's disk. A file that is called .raw, or that ends in the footer of a fixed VHD, is therefore never taken for
  * qcow2.
  */
-#include "tools/csvadm/child.h"
 #include "tools/csvadm/vm/disk.h"
 
 #include <endian.h>
-#include <errno.h>
-#include <fcntl.h>
+#include <inttypes.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <string.h>
-#include <strings.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
 #include "csv/disk.h"
-#include "tools/csvadm/image.h"
+#include "tools/csvadm/child.h"
+#include "tools/csvadm/vhd/convert.h"
+#include "tools/csvadm/vhd/format.h"
+#include "tools/csvadm/vm/sources.h"
 
 #define QCOW2_SIZE_AT 24 /* offset of the virtual size, big-endian (QEMU's docs/interop/qcow2) */
+#define SECTOR 512u
 
-struct contents {
-	uint8_t head[512];
-	uint64_t file_size;
-	const char *vhd_type; /* as csv_vhd_type() */
-	uint64_t vhd_size;
-};
-
-static enum csv_err read_contents(const char *path, struct contents *found, struct csv_why *why)
+static enum csv_err guess_format(const char *path, struct csv_format_guess *guess, struct csv_why *why)
 {
-	int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-	off_t size = fd < 0 ? -1 : lseek(fd, 0, SEEK_END);
-	enum csv_err err = CSV_OK;
+	struct csv_why cause;
+	enum csv_err err;
 
-	*found = (struct contents){ .vhd_type = "raw" };
-	if (size < 0 || pread(fd, found->head, sizeof(found->head), 0) < 0) {
-		err = csv_fail(why, csv_err_from_errno(errno), "", "cannot read %s: %s", path, strerror(errno));
-	} else {
-		found->file_size = (uint64_t)size;
-		found->vhd_type = csv_vhd_type(fd, found->file_size, &found->vhd_size);
-	}
-	if (fd >= 0)
-		close(fd);
-	return err;
+	csv_why_init(&cause);
+	err = csv_format_guess(path, guess, &cause);
+	if (err)
+		return csv_chain_fail(why, err, "read", path, &cause);
+	if (!guess->file_size)
+		return csv_fail(why, CSV_INVAL, "use --size to create an empty disk", "%s is an empty file", path);
+	return CSV_OK;
 }
 
-static bool has_suffix(const char *path, const char *suffix)
+static bool is_qcow2(const struct csv_format_guess *guess)
 {
-	const char *dot = strrchr(path, '.');
-
-	return dot && !strcasecmp(dot, suffix);
+	return guess->other && !strcmp(guess->other, "qcow2");
 }
 
-/* The name of a format that is neither raw nor qcow2, by its magic number; NULL: none that we know. */
-static const char *foreign_format(const struct contents *found)
+/* The format to open a container with; RAW if the file is none. */
+static enum csv_vhd_format container_format(const struct csv_format_guess *guess)
 {
-	static const struct {
-		const char *name, *magic;
-		size_t offset;
-	} formats[] = { { "dynamic VHD", "conectix", 0 },
-			{ "VHDX", "vhdxfile", 0 },
-			{ "VMDK", "KDMV", 0 },
-			{ "VMDK", "# Disk DescriptorFile", 0 },
-			{ "VDI", "\x7f\x10\xda\xbe", 64 } };
-
-	for (size_t i = 0; i < sizeof(formats) / sizeof(formats[0]); i++)
-		if (!memcmp(found->head + formats[i].offset, formats[i].magic, strlen(formats[i].magic)))
-			return formats[i].name;
-	return NULL;
+	return guess->named != CSV_VHD_RAW || guess->named_raw ? guess->named : guess->found;
 }
 
-static bool is_qcow2(const struct contents *found)
+static bool is_fixed_vhd(const struct csv_vhd_info *info)
 {
-	return !memcmp(found->head, "QFI\xfb", 4);
+	return info->format == CSV_VHD_VHD && info->type == CSV_VHD_FIXED;
+}
+
+static enum csv_err examine_container(const char *path, enum csv_vhd_format format, uint64_t *size, struct csv_why *why)
+{
+	struct csv_chain chain;
+	struct csv_why cause;
+	enum csv_err err;
+
+	csv_why_init(&cause);
+	err = csv_chain_open(&chain, path, format, CSV_CHAIN_PEEK | CSV_CHAIN_ALONE, &cause);
+	if (err)
+		return csv_chain_fail(why, err == CSV_FOREIGN ? CSV_INVAL : err, "use", path, &cause);
+	csv_chain_close(&chain, CSV_OK, NULL);
+	if (!is_fixed_vhd(&chain.top))
+		return csv_fail(why, CSV_INVAL, "use --import, or make a raw disk of it with csvadm vhd convert",
+				"%s is a %s %s, which VMs cannot use", path, csv_vhd_type_name(chain.top.type),
+				csv_format_title(chain.top.format));
+	*size = chain.top.size;
+	return CSV_OK;
 }
 
 enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type, struct csv_why *why)
 {
-	struct contents found;
+	struct csv_format_guess guess;
 	enum csv_err err;
 
 	*type = (struct csv_vm_disk_type){ .format = "raw" };
@@ -86,60 +82,105 @@ enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type
 		type->format = "lun";
 		return CSV_OK;
 	}
-	err = read_contents(path, &found, why);
-	if (err)
+	err = guess_format(path, &guess, why);
+	if (err || guess.named_raw)
 		return err;
-	if (!found.file_size)
-		return csv_fail(why, CSV_INVAL, "use --size to create an empty disk", "%s is an empty file", path);
-	if (has_suffix(path, ".raw"))
-		return CSV_OK;
-	if (!strcmp(found.vhd_type, "fixed"))
-		type->size = found.vhd_size;
-	else if (foreign_format(&found))
-		return csv_fail(why, CSV_INVAL, "use --import to convert it", "%s is a %s image, which VMs cannot use",
-				path, foreign_format(&found));
-	else if (has_suffix(path, ".vhd"))
-		return csv_fail(why, CSV_INVAL, "use --import to convert it", "%s has no valid VHD footer", path);
-	else if (is_qcow2(&found))
+	if (container_format(&guess) != CSV_VHD_RAW)
+		return examine_container(path, container_format(&guess), &type->size, why);
+	if (is_qcow2(&guess))
 		type->format = "qcow2";
+	else if (guess.other)
+		return csv_fail(why, CSV_INVAL, "use --import to convert it", "%s is a %s image, which VMs cannot use",
+				path, guess.other);
 	return CSV_OK;
 }
 
 uint64_t csv_vm_disk_size(const char *path, const char *format)
 {
-	struct contents found;
+	struct csv_format_guess guess;
 	uint64_t size;
 
-	if (!strcmp(format, "lun") || read_contents(path, &found, NULL))
+	if (!strcmp(format, "lun") || csv_format_guess(path, &guess, NULL))
 		return 0;
 	if (!strcmp(format, "raw"))
-		return found.file_size;
-	memcpy(&size, found.head + QCOW2_SIZE_AT, sizeof(size));
-	return is_qcow2(&found) ? be64toh(size) & INT64_MAX : 0;
+		return guess.file_size;
+	memcpy(&size, guess.head + QCOW2_SIZE_AT, sizeof(size));
+	return is_qcow2(&guess) ? be64toh(size) & INT64_MAX : 0;
 }
 
-enum csv_err csv_vm_disk_import(const char *from, const char *to, const volatile sig_atomic_t *stop,
-				struct csv_why *why)
+/* ---- importing ---- */
+
+/* `option` says how qemu-img is to read `from`; NULL lets it guess. */
+static enum csv_err run_qemu_img(const char *option, const char *from, const char *to, struct csv_why *why)
 {
-	const char *argv[] = { "qemu-img", "convert", "-t", "writeback", "-O", "qcow2", from, to, NULL, NULL, NULL };
-	const char **format = &argv[8];
-	struct csv_child child = { .stop = stop };
-	struct contents found;
-	enum csv_err err = read_contents(from, &found, why);
+	const char *argv[] = { "qemu-img", "convert", "-t", "writeback", "-O", "qcow2", from, to, option, NULL };
+	struct csv_child child = { .stop = csv_mind_signals() };
+	enum csv_err err = csv_child_run(argv, &child, why);
+
+	return !err && child.status ? csv_fail(why, CSV_IO, "", "%s", child.last) : err;
+}
+
+/* Imports the first `size` bytes of an open file as they are. */
+static enum csv_err import_bytes(const struct csv_vhd_file *file, uint64_t size, const char *to, struct csv_why *why)
+{
+	char options[100];
+
+	snprintf(options, sizeof(options), "driver=raw,size=%" PRIu64 ",file.filename=/proc/%d/fd/%d", size,
+		 (int)getpid(), csv_vhd_file_fd(file));
+	return run_qemu_img("--image-opts", options, to, why);
+}
+
+/*
+ * qemu-img reads zeros for the parent of a differencing VHD, and refuses many a VHDX. So it gets the content as a raw
+ * disk, in a temporary file beside `name`.
+ */
+static enum csv_err import_container(struct csv_chain *source, const char *to, const char *name, struct csv_why *why)
+{
+	struct csv_vhd_spec spec = { .format = CSV_VHD_RAW, .type = CSV_VHD_DYNAMIC, .size = source->top.size };
+	struct csv_draft raw;
+	enum csv_err err;
+
+	if (is_fixed_vhd(&source->top))
+		return import_bytes(source->top.file, spec.size, to, why);
+	if (source->top.type == CSV_VHD_DIFFERENCING && csv_vhd_depth(source->disk) == 1)
+		return csv_fail(why, CSV_INVAL, "rename it to end in .avhd or .avhdx, or in .raw if it is a raw disk",
+				"the file looks like a differencing disk, and is not named as one");
+	err = csv_chain_verify(source, why);
+	if (err)
+		return err;
+	err = csv_draft_open(&raw, name, why);
+	if (!err)
+		err = csv_convert(source, &spec, &raw, why);
+	if (!err)
+		err = import_bytes(raw.file, spec.size, to, why);
+	csv_draft_close(&raw);
+	return err;
+}
+
+enum csv_err csv_vm_disk_import(struct csv_call *c, const char *from, const char *to, const char *name)
+{
+	struct csv_format_guess guess;
+	struct csv_chain source;
+	struct csv_why cause;
+	enum csv_err err = guess_format(from, &guess, &c->why);
 
 	if (err)
 		return err;
-	if (!found.file_size)
-		return csv_fail(why, CSV_INVAL, "use --size to create an empty disk", "%s is an empty file", from);
-	/* qemu-img would read zeros for the parent's data. */
-	if (!strcmp(found.vhd_type, "differencing"))
-		return csv_fail(why, CSV_INVAL, "merge it into its parent first", "%s is a differencing VHD", from);
-	if (has_suffix(from, ".raw") || !strcmp(found.vhd_type, "fixed")) {
-		format[0] = "-f";
-		format[1] = has_suffix(from, ".raw") ? "raw" : "vpc";
+	csv_why_init(&cause);
+	if (container_format(&guess) == CSV_VHD_RAW) {
+		err = guess.named_raw ? CSV_OK : csv_vm_sources_check(from, &cause);
+		if (!err)
+			err = run_qemu_img(guess.named_raw ? "-fraw" : NULL, from, to, &cause);
+	} else {
+		/* A header that a guest may have written must not lead to other files. */
+		err = csv_chain_open(&source, from, container_format(&guess),
+				     guess.named == CSV_VHD_RAW ? CSV_CHAIN_ALONE : 0, &cause);
+		if (!err && source.top.sector_size != SECTOR)
+			csv_warning(
+			    c, "%s has sectors of %u bytes, but the VM will see 512 and may not find its partitions",
+			    from, source.top.sector_size);
+		if (!err)
+			err = csv_chain_close(&source, import_container(&source, to, name, &cause), &cause);
 	}
-	err = csv_child_run(argv, &child, why);
-	if (!err && child.status)
-		return csv_fail(why, CSV_IO, "", "cannot import %s: %s", from, child.last);
-	return err;
+	return err ? csv_chain_fail(&c->why, err, "import", from, &cause) : CSV_OK;
 }

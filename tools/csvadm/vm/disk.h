@@ -3,10 +3,9 @@
 #ifndef CSV_TOOLS_VM_DISK_H
 #define CSV_TOOLS_VM_DISK_H
 
-#include <signal.h>
 #include <stdint.h>
 
-#include "csv/err.h"
+#include "tools/csvadm/csvadm.h"
 
 /* The values of a [disk] section. */
 struct csv_vm_disk_type {
@@ -18,8 +17,10 @@ struct csv_vm_disk_type {
 enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type, struct csv_why *why);
 /* The bytes that the guest sees of a disk with this `format`; 0: not known. */
 uint64_t csv_vm_disk_size(const char *path, const char *format);
-/* Copies an image of any format that qemu-img reads into the file `to`, as qcow2. Both paths are absolute. */
-enum csv_err csv_vm_disk_import(const char *from, const char *to, const volatile sig_atomic_t *stop,
-				struct csv_why *why);
+/*
+ * Copies a VHD or VHDX with its parents, or an image of any format that qemu-img reads, into the file `to`, as qcow2.
+ * `to` may be a path in /proc, and `name` is that file's path on the volume. All paths are absolute.
+ */
+enum csv_err csv_vm_disk_import(struct csv_call *c, const char *from, const char *to, const char *name);
 
 #endif

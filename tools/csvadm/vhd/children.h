@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* A parent does not know its children, so they are searched for. */
+#ifndef CSV_TOOLS_VHD_CHILDREN_H
+#define CSV_TOOLS_VHD_CHILDREN_H
+
+#include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/vhd/chain.h"
+
+/*
+ * Sets *paths to the differencing disks whose parent is this layer of the chain, without the chain's own layers. The
+ * search covers the whole volume. On another filesystem it covers the folders of the layer and of the chain's top, and
+ * those below them. It warns if it cannot read something. The caller drops *paths, a JSON array of byte strings, also
+ * after an error.
+ */
+enum csv_err csv_children_find(struct csv_call *c, struct csv_chain *chain, unsigned layer, json_t **paths);
+/* BUSY if there is such a disk, because the command is about to change the layer. */
+enum csv_err csv_children_refuse(struct csv_call *c, struct csv_chain *chain, unsigned layer);
+
+#endif

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "tools/csvadm/vm/sources.h"
+
+#include <errno.h>
+#include <jansson.h>
+#include <limits.h>
+#include <stdbool.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "tools/csvadm/child.h"
+
+#define BACKING_MAX 64u
+#define HINT "if you trust the image, make a single file of it with qemu-img convert"
+
+/* Without --backing-chain, qemu-img does not open the backing file. `format` may be NULL. */
+static enum csv_err ask_qemu_img(const char *path, const char *format, json_t **info, struct csv_why *why)
+{
+	const char *argv[] = { "qemu-img", "info", "--output=json", path, format ? "-f" : NULL, format, NULL };
+	int output = memfd_create("info", MFD_CLOEXEC);
+	enum csv_err err;
+	pid_t pid;
+
+	if (output < 0)
+		return csv_fail(why, CSV_IO, "", "cannot run qemu-img: %s", strerror(errno));
+	err = csv_child_start(argv, (const int[]){ CSV_CHILD_NULL, output, CSV_CHILD_NULL }, &pid, why);
+	if (!err) {
+		waitpid(pid, NULL, 0);
+		lseek(output, 0, SEEK_SET);
+		*info = json_loadfd(output, 0, NULL);
+	}
+	close(output);
+	if (err || *info)
+		return err;
+	/* A second run fetches the message. */
+	csv_child_check(argv, "", why);
+	return csv_fail(why, CSV_IO, "", "qemu-img cannot describe %s", path);
+}
+
+/* A name that does not begin with a slash is one of QEMU's protocols, such as nbd: or json:. */
+static enum csv_err check_name(const char *image, const char *name, struct csv_why *why)
+{
+	size_t folder = (size_t)(strrchr(image, '/') + 1 - image);
+	char real[PATH_MAX];
+	struct stat st;
+
+	if (!name)
+		return csv_fail(why, CSV_INVAL, HINT, "it refers to a file whose name is not known");
+	if (!strcmp(name, image))
+		return CSV_OK;
+	if (*name == '/' && !realpath(name, real))
+		return csv_fail(why, csv_err_from_errno(errno), "", "it refers to %s: %s", name, strerror(errno));
+	if (*name != '/' || strncmp(real, image, folder) != 0 || stat(real, &st) || !S_ISREG(st.st_mode))
+		return csv_fail(why, CSV_INVAL, HINT, "it refers to %s, which is not a file in its folder", name);
+	return CSV_OK;
+}
+
+static const char *text_of(const json_t *object, const char *key)
+{
+	return json_string_value(json_object_get(object, key));
+}
+
+static enum csv_err check_layer(const char *image, const char *path, const char *format, unsigned depth,
+				struct csv_why *why)
+{
+	json_t *info = NULL;
+	enum csv_err err = ask_qemu_img(path, format, &info, why);
+	const json_t *details = json_object_get(json_object_get(info, "format-specific"), "data");
+	const json_t *extents = json_object_get(details, "extents");
+	const char *backing = text_of(info, "full-backing-filename");
+
+	if (!err && json_object_get(details, "data-file"))
+		err = csv_fail(why, CSV_INVAL, HINT, "it has an external data file");
+	for (size_t i = 0; !err && i < json_array_size(extents); i++)
+		err = check_name(image, text_of(json_array_get(extents, i), "filename"), why);
+	if (!err && json_object_get(info, "backing-filename")) {
+		err = check_name(image, backing, why);
+		if (!err && depth == BACKING_MAX)
+			err = csv_fail(why, CSV_INVAL, "", "its backing files form a loop, or are more than %u",
+				       BACKING_MAX);
+		if (!err)
+			err = check_layer(image, backing, text_of(info, "backing-filename-format"), depth + 1, why);
+	}
+	json_decref(info);
+	return err;
+}
+
+enum csv_err csv_vm_sources_check(const char *path, struct csv_why *why)
+{
+	return check_layer(path, path, NULL, 0, why);
+}
