@@ -167,6 +167,7 @@ def parse_disk(name: str, section: Section, source: File) -> Disk:
         return Disk(name, Layer(file, "raw"), device=images.lun_device(file, f"{where} path"))
     if kind == "qcow2":
         return Disk(name, Layer(file, kind), images.backing_chain(file, where))
+    images.check_raw(file, where)
     return Disk(name, Layer(file, kind, disk_size(section, file, where)))
 
 

@@ -179,6 +179,49 @@ def test_create_reads_existing_disks(nodes, place):  # noqa: F811
     assert "use --import" in refused(n1, INVALID, "vm", "create", "db2", "--disk", f"{place}/dynamic.vhd")
 
 
+def test_hyper_v_disks_are_imported_and_never_run_as_raw(nodes, place, tmp_path):  # noqa: F811
+    n1, n2, _ = nodes
+    raw, parent, imports = tmp_path / "content.raw", [], []
+    for suffix in ("vhd", "vhdx"):
+        for name, content in ((f"base.{suffix}", b"a" * 8192), (f"child.a{suffix}", b"a" * 4096 + b"b" * 4096)):
+            raw.write_bytes(content.ljust(1 << 20, b"\0"))
+            csvadm(n1, "vhd", "convert", raw, f"{place}/{name}", *(parent or ["--type", "dynamic"]))
+            assert "csvadm vhd convert" in refused(n1, INVALID, "vm", "create", "db1", "--disk", f"{place}/{name}")
+            parent = [] if parent else ["--parent", f"{place}/{name}"]
+        imports += ["--import", f"{place}/{name}"]
+    fixed = f"{place}/fixed.vhd"
+    csvadm(n1, "vhd", "convert", raw, fixed)
+    made = csvadm(n1, "vm", "create", "db1", *imports, "--disk", fixed, "--memory", "16M", "--accel", "tcg")
+    for disk in made["disks"][:2]:
+        n1.run(["qemu-img", "compare", "-f", "qcow2", "-F", "raw", disk["disk"], raw])
+    assert len(n1.run(["ls", "-A", f"{VMS}/db1"]).stdout.split()) == 3
+    csvadm(n2, "vm", "start", "db1")
+    assert "in use by db1 on n2" in refused(n1, BUSY, "vhd", "resize", fixed, "--size", "2M")
+    csvadm(n2, "vm", "stop", "db1", "--force")
+    n1.run(["cp", f"{place}/base.vhdx", fixed])
+    assert "csvadm vhd convert" in refused(n2, INVALID, "vm", "start", "db1")
+
+
+def test_import_reads_only_the_folder_of_the_image(nodes, tmp_path):  # noqa: F811
+    n1, folder, secret = nodes[0], tmp_path / "download", tmp_path / "secret"
+    folder.mkdir()
+    secret.write_bytes(b"s" * 4096)
+    (folder / "base").write_bytes(b"b" * 4096)
+    (folder / "link").symlink_to(secret)
+    for name, backing, kind in (("good", "base", "raw"), ("direct", secret, "raw"), ("linked", "link", "raw"),
+                                ("deep", "direct", "qcow2")):
+        n1.run(["qemu-img", "create", "-f", "qcow2", "-b", backing, "-F", kind, folder / name])
+    n1.run(["qemu-img", "create", "-f", "qcow2", "-o", f"data_file={tmp_path}/data", folder / "external", "1M"])
+    n1.run(["qemu-img", "create", "-f", "vmdk", "-o", "subformat=monolithicFlat", folder / "d.vmdk", "4K"])
+    (folder / "extent").write_text((folder / "d.vmdk").read_text().replace("d-flat.vmdk", "../secret"))
+    for name in ("direct", "linked", "deep", "external", "extent"):
+        assert "if you trust" in refused(n1, INVALID, "vm", "create", "db1", "--import", folder / name,
+                                         "--accel", "tcg")
+    made = csvadm(n1, "vm", "create", "db1", "--import", folder / "good", "--import", folder / "d.vmdk",
+                  "--accel", "tcg")
+    n1.run(["qemu-img", "compare", "-f", "qcow2", "-F", "raw", made["disks"][0]["disk"], folder / "base"])
+
+
 def test_create_overwrites_nothing_and_leaves_nothing(nodes, tmp_path):  # noqa: F811
     n1, n2, _ = nodes
     guest, damaged = echo_guest(tmp_path), tmp_path / "damaged.qcow2"

@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import struct
+import subprocess
 
 import pytest
 
@@ -128,6 +129,34 @@ def test_bad(volume, node, old, new, message):
         parse(volume, node, GOOD.replace(old, new, 1))
     assert message in str(caught.value)
     assert "\n" not in str(caught.value)
+
+
+def make_container(path, *options):
+    raw = path.with_name("source.raw")
+    raw.write_bytes(bytes(1 << 20))
+    subprocess.run([paths.ROOT / "build/bin/csvadm", "vhd", "convert", raw, path, *options], check=True, timeout=60)
+
+
+@pytest.mark.parametrize("name, kind, message", [
+    ("d.vhd", "dynamic", "dynamic VHD"), ("d.avhd", "differencing", "differencing VHD"), ("d.VHDX", "fixed", "VHDX"),
+    ("d.vhdx", "dynamic", "VHDX")])
+def test_a_container_never_runs_as_raw(volume, node, name, kind, message):
+    make_container(volume / "base.vhd")
+    make_container(volume / name, "--type", kind, *(["--parent", volume / "base.vhd"] if kind == "differencing" else []))
+    (volume / "top.qcow2").write_bytes(qcow2_header(name.encode(), b"raw"))
+    for disk in (name, f"{name}\nsize = 512", "top.qcow2\nformat = qcow2"):
+        with pytest.raises(LaunchError, match=f"is a {message}, .* csvadm vhd convert"):
+            parse(volume, node, GOOD.replace("web1.vhd\nsize = 1M", disk))
+
+
+@pytest.mark.parametrize("name", ["d.vhd", "d.vhdx", "d.raw", "d.img"])
+@pytest.mark.parametrize("signature", [b"vhdxfile", b"conectix"])
+def test_a_signature_from_the_guest_stops_no_vm(volume, node, name, signature):
+    """The first release made a fixed VHD under any name."""
+    make_container(volume / "made.vhd")
+    with open((volume / "made.vhd").rename(volume / name), "r+b") as disk:
+        disk.write(signature)
+    assert parse(volume, node, GOOD.replace("web1.vhd", name)).disks[0].top.size == 1 << 20
 
 
 def test_symlink_in_the_state_of_a_tpm(volume, node):
