@@ -267,7 +267,10 @@ static enum answer network(const struct csv_preflight *p, struct text *t)
 		return BAD;
 	listens(p, text);
 	if (!*text)
-		return say(t, BAD, "%s has no [migration] address in csvfs.conf, and no --uri was given", p->to);
+		return say(t, BAD,
+			   "%s has no [migration] address in csvfs.conf, and no --uri was given; csvlockd reads the "
+			   "address when it starts",
+			   p->to);
 	if (!parse_net(text, &ip))
 		return say(t, UNKNOWN, "%s is not an IP address", text);
 	if (!find_address(p->there, &ip, &found))

@@ -20,7 +20,6 @@
 #define DECIDE_MS 120000
 #define BLACKOUT_MAX_MS 2000000 /* QEMU takes no higher downtime-limit */
 #define SEE_CHECK "see csvadm migrate VM --to NODE --check"
-#define HINT SEE_CHECK ", or use --override to continue anyway"
 
 struct wish {
 	struct csv_migrate_opts o;
@@ -104,7 +103,8 @@ static void explain_unknown_vm(struct csv_call *c, const char *vm)
 		csv_fail(&c->why, CSV_NOENT, "use virsh migrate for a libvirt domain, or give --definition FILE",
 			 "the definition of this VM is not known, because csvfs did not start it");
 	else
-		csv_fail(&c->why, CSV_NOENT, "run the command on the VM's node, or give --definition FILE",
+		csv_fail(&c->why, CSV_NOENT,
+			 "run the command on the node that csvadm vm list shows, or give --definition FILE",
 			 "no VM with this name runs on this node");
 	csv_suggest_among(c, names, vm);
 	json_decref(names);
@@ -198,9 +198,14 @@ static enum csv_err judge(struct csv_call *c, const struct wish *w, const json_t
 
 		if (!json_is_false(json_object_get(o, "ok")))
 			continue;
-		if (!overridden(w, name))
-			return csv_fail(&c->why, CSV_INVAL, strcmp(name, "disks") ? HINT : SEE_CHECK, "%s: %s", name,
-					text);
+		if (!overridden(w, name)) {
+			char hint[sizeof(c->why.hint)] = SEE_CHECK;
+
+			if (strcmp(name, "disks") != 0)
+				snprintf(hint, sizeof(hint), SEE_CHECK ", or use --override %s to skip this check",
+					 name);
+			return csv_fail(&c->why, CSV_INVAL, hint, "%s: %s", name, text);
+		}
 		if (!w->check)
 			csv_warning(c, "%s: %s", name, text);
 	}
