@@ -55,7 +55,10 @@ def stopped_in_order(node: Host, vms: str, lock: str) -> None:
     node.transcript.write("\n".join(lines))
     node.transcript.check(f"{node.name} stopped the VMs, the volume, {', '.join(units)} in this order",
                           len(lines) == len(events) and all(map(re.search, events, lines)), log)
-    node.transcript.check("no unit failed or had to be killed", not re.search("Failed|timed out|SIGKILL", log), log)
+    # libvirt leaves a guest that ignores the power button to systemd, which kills it.
+    trouble = [line for line in log.splitlines()
+               if re.search("Failed|timed out|SIGKILL", line) and ": machine-qemu" not in line]
+    node.transcript.check("no service or mount failed or had to be killed", not trouble, trouble)
 
 
 def recoveries(node: Host) -> int:
