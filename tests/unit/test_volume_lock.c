@@ -297,7 +297,9 @@ static void test_pin_in_time(void **state)
 
 	assert_int_equal(csv_volume_pin(rig.locks, until), CSV_TIMEOUT);
 	assert_true(csv_env_system()->mono_ns(csv_env_system()) >= until);
+	LOG("volume:PR volume-NL");
 	job_start(&pr, false, nothing); /* what was taken back is in nobody's way */
+	LOG("volume:PR volume-NL volume:PR");
 	granted(V, CSV_PR);
 	EVENTUALLY(pr.ready == 1);
 	csv_op_done(&pr.op);
