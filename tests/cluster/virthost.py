@@ -33,6 +33,8 @@ getent passwd libvirt-qemu && exit
 echo libvirt-qemu:x:64055:64055::/nonexistent:/usr/sbin/nologin >>/etc/passwd
 echo libvirt-qemu:x:64055: >>/etc/group
 """
+# If root can use KVM and QEMU's user cannot, libvirt probes QEMU again for each call, which takes seconds.
+HIDE_KVM = "[ ! -c /dev/kvm ] || { mknod -m 0 /run/no-kvm c 1 3 && mount -n --bind /run/no-kvm /dev/kvm; }"
 # libvirt tells its own labels from another host's by the boot time in utmp. Without this record the nodes would share
 # the host's uptime, and rounding would decide whether they look like one host.
 UTMP_RECORD = struct.Struct("<h338xI40x")  # ut_type and ut_tv.tv_sec of utmp(5)
@@ -96,6 +98,7 @@ class VirtHost:
             (node.dir / "virt" / leaf).mkdir(parents=True, exist_ok=True)
             node.run(["mount", "-n", "--bind", node.dir / "virt" / leaf, f"/var/{leaf}"])
         node.run(["sh", "-c", MAKE_USER])
+        node.run(["sh", "-c", HIDE_KVM])
         node.path("/run/utmp").write_bytes(UTMP_RECORD.pack(BOOT_TIME, 1_600_000_000 + 60 * node.number))
         self.write("libvirtd.conf", LIBVIRTD_CONF.format(address=self.address, uuid=uuid.uuid4()))
         self.write("qemu.conf", QEMU_CONF)
