@@ -89,9 +89,10 @@ def test_mac_moves_with_the_guest(lan, tmp_path, accel):
         with one.monitor() as monitor:
             monitor.migrate(uri)
         print(f"switch knows the new port {wait_port(lan['sw'], MAC, 'p2'):.0f} ms after completed")
+        log.wait_records(100, linux.BOOT_DEADLINE_S)  # QEMU announces the address before the guest runs again
         ping = subprocess.run(["ip", "netns", "exec", lan["n1"], "busybox", "ping", "-c", "2", "-w", "5",
-                               "10.77.7.100"], stdout=subprocess.DEVNULL, check=False)
-        assert ping.returncode == 0
+                               "10.77.7.100"], capture_output=True, text=True, check=False)
+        assert ping.returncode == 0, ping.stdout + ping.stderr
         one.quit()
         assert taps(lan["n1"]) == [] and len(taps(lan["n2"])) == 1
         log.wait_records(100, 10)
