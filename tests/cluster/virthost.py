@@ -34,7 +34,10 @@ echo libvirt-qemu:x:64055:64055::/nonexistent:/usr/sbin/nologin >>/etc/passwd
 echo libvirt-qemu:x:64055: >>/etc/group
 """
 # If root can use KVM and QEMU's user cannot, libvirt probes QEMU again for each call, which takes seconds.
-HIDE_KVM = "[ ! -c /dev/kvm ] || { mknod -m 0 /run/no-kvm c 1 3 && mount -n --bind /run/no-kvm /dev/kvm; }"
+HIDE_KVM = """\
+[ -c /dev/kvm ] && [ ! -e /run/no-kvm ] || exit 0
+mknod -m 0 /run/no-kvm c 1 3 && mount -n --bind /run/no-kvm /dev/kvm
+"""
 # libvirt tells its own labels from another host's by the boot time in utmp. Without this record the nodes would share
 # the host's uptime, and rounding would decide whether they look like one host.
 UTMP_RECORD = struct.Struct("<h338xI40x")  # ut_type and ut_tv.tv_sec of utmp(5)
