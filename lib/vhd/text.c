@@ -150,7 +150,7 @@ void vhd_from_utf16(const uint8_t *p, size_t len, bool big_endian, char *text, s
 
 static uint32_t next_char(const char **text)
 {
-	uint32_t c = (uint8_t) * *text;
+	uint32_t c = (uint8_t)(*text)[0];
 	unsigned bytes = c < 0x80 ? 1 : c < 0xe0 ? 2 : c < 0xf0 ? 3 : 4;
 
 	++*text;
