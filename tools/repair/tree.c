@@ -19,7 +19,7 @@ static bool room_for(struct rep *r, struct rep_tree *t, size_t len)
 		t->rec = more;
 		t->room = room;
 	}
-	if (t->vroom - t->nvalues < len) {
+	if (!t->values || t->vroom - t->nvalues < len) {
 		size_t room = 2 * t->vroom + 4096;
 		void *more = rep_realloc(r, t->values, room);
 
