@@ -109,6 +109,33 @@ enum csv_err csv_vhd_flush(struct csv_vhd *d, struct csv_why *why)
 	return err;
 }
 
+bool csv_vhd_is_clean(struct csv_vhd *d)
+{
+	bool clean = false;
+
+	if (pthread_rwlock_tryrdlock(&d->state))
+		return false;
+	if (!pthread_mutex_trylock(&d->committing)) {
+		clean = !d->batch && !d->ndirty && !d->failure;
+		pthread_mutex_unlock(&d->committing);
+	}
+	vhd_leave(d);
+	return clean;
+}
+
+enum csv_err csv_vhd_may_write(struct csv_vhd *d, struct csv_why *why)
+{
+	uint64_t used_end;
+	enum csv_err err;
+
+	TRY(vhd_enter(d, true, why));
+	err = vhd_check_name(d, d->h.end, why);
+	if (!err && d->h.block_size && !d->verified)
+		err = vhd_verify(d, &used_end, why);
+	vhd_leave(d);
+	return err;
+}
+
 enum csv_err vhd_settle(struct csv_vhd *d, struct csv_why *why)
 {
 	enum csv_err err = CSV_OK;
@@ -131,6 +158,12 @@ enum csv_err csv_vhd_settle(struct csv_vhd *d, struct csv_why *why)
 
 	pthread_rwlock_wrlock(&d->state);
 	err = vhd_settle(d, why);
+	if (!err && d->writable && d->loaded && d->h.vhdx.nredo) {
+		err = vhd_sync(d, why);
+		if (!err)
+			err = vhdx_log_replay(d, why);
+		d->loaded = !err;
+	}
 	if (!err && d->parent)
 		err = vhd_settle(d->parent, why); /* after an interrupted merge */
 	vhd_leave(d);

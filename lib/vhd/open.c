@@ -143,7 +143,7 @@ void csv_vhd_forget(struct csv_vhd *d, bool writable)
 {
 	pthread_rwlock_wrlock(&d->state);
 	vhd_cache_forget(d);
-	d->loaded = d->writing = false;
+	d->loaded = d->writing = d->verified = false;
 	d->writable = writable;
 	d->failure = CSV_OK;
 	vhd_leave(d);
@@ -202,7 +202,6 @@ static enum csv_err open_chain(struct csv_vhd *d, const struct csv_vhd_options *
 {
 	d->named = o->named;
 	d->writable = o->mode != CSV_VHD_READ;
-	d->verified = o->verified;
 	TRY(vhd_load(d, why));
 	for (struct csv_vhd *l = d; o->finder && l->h.type == CSV_VHD_DIFFERENCING; l = l->parent)
 		TRY(vhd_open_parent(d, l, o->finder, l == d && o->mode == CSV_VHD_MERGE, why));

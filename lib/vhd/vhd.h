@@ -158,7 +158,6 @@ struct csv_vhd_options {
 	const char *path;		     /* of the container; its parents are found from there */
 	const struct csv_vhd_finder *finder; /* used only during the call; NULL opens no parent, so I/O needing it fails */
 	size_t cache_bytes;		     /* 0: CSV_VHD_CACHE_DEFAULT */
-	bool verified; /* skips the scan of the table before the first write; only for a handoff from this engine */
 };
 
 struct csv_vhd;
@@ -206,6 +205,10 @@ enum csv_err csv_vhd_write_zeroes(struct csv_vhd *d, uint64_t off, uint64_t len,
 enum csv_err csv_vhd_discard(struct csv_vhd *d, uint64_t off, uint64_t len, struct csv_why *why);
 /* Makes all completed writes durable, including those that the caller sent itself after csv_vhd_try_map(). */
 enum csv_err csv_vhd_flush(struct csv_vhd *d, struct csv_why *why);
+/* True if no table has changes in memory, so that a sync of the file is a whole flush.  It never waits. */
+bool csv_vhd_is_clean(struct csv_vhd *d);
+/* Fails as the first write would for a damaged or misnamed container, and writes nothing. */
+enum csv_err csv_vhd_may_write(struct csv_vhd *d, struct csv_why *why);
 
 struct csv_vhd_extent {
 	uint64_t len;	/* at least 1, and at most what was asked for; the next extent may be of the same kind */
