@@ -33,32 +33,30 @@ static enum csv_err report(const struct csv_vhd *d, enum csv_err err, const char
 			verb, csv_err_text(err));
 }
 
-/* Lays one change from the log over bytes that were read from `off`. */
-static enum csv_err apply_redo(struct csv_vhd *d, const struct vhd_redo *r, uint8_t *buf, size_t len, uint64_t off)
+enum csv_err vhd_pread(struct csv_vhd *d, void *buf, size_t len, uint64_t off, struct csv_why *why)
 {
-	uint64_t from = MAX(off, r->off), to = MIN(off + len, r->off + r->len);
-	uint8_t page[VHD_PAGE];
+	TRY(report(d, d->file->ops->read(d->file, buf, len, off), "read", why));
+	for (size_t i = 0; i < d->h.vhdx.nredo; i++) {
+		const struct vhd_redo *r = &d->h.vhdx.redo[i];
+		uint64_t from = MAX(off, r->off), to = MIN(off + len, r->off + r->len);
 
-	if (from >= to)
-		return CSV_OK;
-	if (!r->source) {
-		memset(buf + (from - off), 0, to - from);
-		return CSV_OK;
+		if (from < to && r->page)
+			memcpy((uint8_t *)buf + (from - off), r->page + (from - r->off), to - from);
+		else if (from < to)
+			memset((uint8_t *)buf + (from - off), 0, to - from);
 	}
-	TRY(d->file->ops->read(d->file, page, sizeof(page), r->source));
-	memcpy(page, r->leading, sizeof(r->leading));
-	memcpy(page + sizeof(page) - sizeof(r->trailing), r->trailing, sizeof(r->trailing));
-	memcpy(buf + (from - off), page + (from - r->off), to - from);
 	return CSV_OK;
 }
 
-enum csv_err vhd_pread(struct csv_vhd *d, void *buf, size_t len, uint64_t off, struct csv_why *why)
+bool vhd_is_in_file(const struct csv_vhd *d, uint64_t off, uint64_t len)
 {
-	enum csv_err err = d->file->ops->read(d->file, buf, len, off);
+	for (size_t i = 0; i < d->h.vhdx.nredo; i++) {
+		const struct vhd_redo *r = &d->h.vhdx.redo[i];
 
-	for (size_t i = 0; !err && i < d->h.vhdx.nredo; i++)
-		err = apply_redo(d, &d->h.vhdx.redo[i], buf, len, off);
-	return report(d, err, "read", why);
+		if (off < r->off + r->len && r->off < off + len)
+			return false;
+	}
+	return !d->h.vhdx.short_size || lies_below(off, len, d->h.vhdx.short_size);
 }
 
 enum csv_err vhd_pwrite(struct csv_vhd *d, const void *buf, size_t len, uint64_t off, struct csv_why *why)
@@ -110,9 +108,17 @@ enum csv_err vhd_zero(struct csv_vhd *d, uint64_t off, uint64_t len, bool punch,
 
 void vhd_seek_data(struct csv_vhd *d, uint64_t off, uint64_t *start, uint64_t *end)
 {
-	if (d->h.vhdx.nredo || d->file->ops->seek_data(d->file, off, start, end) || *start < off ||
+	if (d->file->ops->seek_data(d->file, off, start, end) || *start < off ||
 	    (*end <= *start && *start != UINT64_MAX)) {
 		*start = off;
 		*end = UINT64_MAX;
+	}
+	for (size_t i = 0; i < d->h.vhdx.nredo; i++) {
+		const struct vhd_redo *r = &d->h.vhdx.redo[i];
+
+		if (r->page && off < r->off + r->len && MAX(off, r->off) < *start) {
+			*start = MAX(off, r->off);
+			*end = r->off + r->len;
+		}
 	}
 }

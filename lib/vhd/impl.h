@@ -42,8 +42,7 @@ struct vhd_area {
 /* One change from a VHDX log that is not in the file yet. */
 struct vhd_redo {
 	uint64_t off, len;
-	uint64_t source; /* the file offset of its data sector in the log; 0 for zeros */
-	uint8_t leading[8], trailing[4];
+	const uint8_t *page; /* NULL for zeros */
 };
 
 /* All that the headers say.  Loading fills it anew. */
@@ -79,8 +78,11 @@ struct vhd_head {
 		uint64_t size_off; /* of the metadata item */
 		uint64_t ratio;	   /* blocks for each sector bitmap */
 		uint64_t log_off, log_len;
+		/* A writer on another node can overwrite the log at any time, so a reader keeps the changes in memory. */
 		struct vhd_redo *redo;
-		size_t nredo;
+		uint8_t *redo_pages;
+		size_t nredo, redo_bytes;
+		uint64_t short_size; /* the file's length if replay will extend it, or 0 */
 		/* `committing` covers the rest, and `header` while writing. */
 		struct csv_vhd_id log_id; /* of the entries that we write; zeros before the first */
 		uint64_t log_sequence;
@@ -162,6 +164,8 @@ enum csv_err vhd_fail(const struct csv_vhd *d, struct csv_why *why, enum csv_err
 enum csv_err vhd_no_memory(struct csv_why *why);
 /* Shows the changes of a log that was replayed in memory. */
 enum csv_err vhd_pread(struct csv_vhd *d, void *buf, size_t len, uint64_t off, struct csv_why *why);
+/* Whether the file itself holds what vhd_pread() shows for the range. */
+bool vhd_is_in_file(const struct csv_vhd *d, uint64_t off, uint64_t len);
 enum csv_err vhd_pwrite(struct csv_vhd *d, const void *buf, size_t len, uint64_t off, struct csv_why *why);
 enum csv_err vhd_sync(struct csv_vhd *d, struct csv_why *why);
 enum csv_err vhd_file_size(struct csv_vhd *d, uint64_t *size, struct csv_why *why);

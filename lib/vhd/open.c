@@ -5,6 +5,8 @@
 #include "lib/vhd/vhd1.h"
 #include "lib/vhd/vhdx.h"
 
+#define LOAD_ATTEMPTS 8u
+
 /*
  * Rule V4.  A guest writes the start of a fixed VHD but not its end, and the end of a VHDX but not its start.  So a
  * file can carry both signatures, and then it is a VHDX only if its name and its length both say so.
@@ -67,19 +69,16 @@ enum csv_err vhd_add_area(struct csv_vhd *d, uint64_t off, uint64_t len, const c
 	return CSV_OK;
 }
 
-enum csv_err vhd_load(struct csv_vhd *d, struct csv_why *why)
+static enum csv_err load(struct csv_vhd *d, uint64_t size, struct csv_why *why)
 {
 	enum csv_vhd_format format;
-	uint64_t size;
 
 	vhd_cache_forget(d);
-	free(d->h.vhdx.redo);
+	vhdx_log_drop(d);
 	memset(&d->h, 0, sizeof(d->h));
 	d->h.sector_size = d->h.physical_sector_size = VHD_SECTOR;
-	TRY(vhd_file_size(d, &size, why));
 	if (d->named == CSV_VHD_RAW) {
 		d->h.end = d->h.size = size;
-		d->loaded = true;
 		return CSV_OK;
 	}
 	TRY(detect(d, size, &format, why));
@@ -89,9 +88,32 @@ enum csv_err vhd_load(struct csv_vhd *d, struct csv_why *why)
 	if (d->driver && format != d->format)
 		return vhd_fail(d, why, CSV_STALE, "open it again", "the format of the file has changed");
 	vhd_set_format(d, format);
-	TRY(d->driver->load(d, size, why));
-	d->loaded = true;
-	return CSV_OK;
+	return d->driver->load(d, size, why);
+}
+
+/* Rule V4: if a writer on another node changes the file's length meanwhile, guest data may lie at the old end. */
+enum csv_err vhd_load(struct csv_vhd *d, struct csv_why *why)
+{
+	enum csv_vhd_format known = d->format;
+	uint64_t size, before;
+
+	d->loaded = false;
+	TRY(vhd_file_size(d, &size, why));
+	for (unsigned i = 0; i < LOAD_ATTEMPTS; i++) {
+		struct csv_why cause;
+		enum csv_err err;
+
+		csv_why_init(&cause);
+		before = size;
+		err = load(d, size, &cause);
+		TRY(vhd_file_size(d, &size, why));
+		if (size == before || d->named == CSV_VHD_RAW) {
+			d->loaded = !err;
+			return err ? csv_fail(why, err, cause.hint, "%s", cause.text) : CSV_OK;
+		}
+		vhd_set_format(d, known);
+	}
+	return vhd_fail(d, why, CSV_DAMAGED, "try again", "the length of the file keeps changing");
 }
 
 /* Only layer 0 and, in a merge, its parent are ever unloaded. */
@@ -185,7 +207,7 @@ void vhd_layer_free(struct csv_vhd *d)
 	pthread_rwlock_destroy(&d->state);
 	pthread_mutex_destroy(&d->allocating);
 	pthread_mutex_destroy(&d->committing);
-	free(d->h.vhdx.redo);
+	vhdx_log_drop(d);
 	free(d->path);
 	free(d);
 }

@@ -103,6 +103,7 @@ static enum csv_err check_parent(struct search *s, struct csv_vhd *p, struct csv
 	struct csv_vhd *child = s->child;
 	char has[CSV_VHD_ID_TEXT], wanted[CSV_VHD_ID_TEXT];
 	bool in_chain = vhd_chain_has(s->top, p->file);
+	size_t redo_bytes;
 
 	p->named = child->format;
 	p->writable = s->writable;
@@ -123,6 +124,12 @@ static enum csv_err check_parent(struct search *s, struct csv_vhd *p, struct csv
 		return vhd_fail(p, why, CSV_DAMAGED, "run csvadm vhd set-parent", "the chain of parents is a loop");
 	if (p->h.sector_size != child->h.sector_size)
 		return vhd_fail(p, why, CSV_IDENTITY, HINT_SET_PARENT, "its sector size differs from the child's");
+	redo_bytes = p->h.vhdx.redo_bytes;
+	for (const struct csv_vhd *l = s->top; l; l = l->parent)
+		redo_bytes += l->h.vhdx.redo_bytes;
+	if (redo_bytes > CSV_VHD_LOG_MAX)
+		return vhd_fail(p, why, CSV_FEATURE, "attach the disk once in Windows",
+				"the logs of the chain need replay and hold more than %u MiB", CSV_VHD_LOG_MAX >> 20);
 	return CSV_OK;
 }
 

@@ -102,7 +102,7 @@ bool csv_vhd_try_map(struct csv_vhd *d, uint64_t off, uint64_t len, bool write, 
 	if (ok && write)
 		ok = d->writing && !d->failure && e->data && !e->layer;
 	else if (ok && e->data)
-		ok = !layer_of(d, e)->h.vhdx.nredo;
+		ok = vhd_is_in_file(layer_of(d, e), e->file_off, e->len);
 	vhd_leave(d);
 	return ok;
 }

@@ -5,7 +5,9 @@
  * A container is the file, and the disk is what a guest sees.  A chain is a container with its parents; its layers are
  * numbered from 0, the container that was opened.  All offsets and lengths are in bytes and need no alignment.
  *
- * Several threads may use one open disk.  The caller must keep other writers away from every file of the chain.
+ * Several threads may use one open disk.  A writer must keep other writers away from every file of the chain.  A reader
+ * may race with a writer of layer 0.  It then gets data that is no older than the last flush before its headers were
+ * loaded, or CSV_DAMAGED or CSV_CHECKSUM, after which it should call csv_vhd_forget() and try again.
  *
  * Each function that can fail fills `why` (which may be NULL) with the cause.  The text names a parent if the fault
  * lies there, but not the container itself.  It can quote paths from a container, so escape it for a terminal.
@@ -34,7 +36,7 @@
 #define CSV_VHD_SIZE_MAX (64ull << 40)		/* a VHDX, or a fixed VHD */
 #define CSV_VHD_SPARSE_SIZE_MAX (2040ull << 30) /* a dynamic or differencing VHD; Windows' limit for every VHD */
 #define CSV_VHD_BLOCKS_MAX (1u << 22)		/* blocks of a VHD: 2040 GiB in blocks of 512 KiB fit */
-#define CSV_VHD_LOG_MAX (32u << 20)		/* bytes of a VHDX log that needs replay */
+#define CSV_VHD_LOG_MAX (32u << 20)		/* bytes of a VHDX log that needs replay, and of all pages to replay in a chain */
 #define CSV_VHD_DEPTH_MAX 64u			/* layers of a chain */
 #define CSV_VHD_PATH_MAX 4096u			/* bytes of a path, with its NUL */
 #define CSV_VHD_CACHE_DEFAULT (16u << 20)	/* bytes of cached tables and bitmaps for a whole chain */

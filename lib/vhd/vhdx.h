@@ -52,6 +52,8 @@ size_t vhdx_locator_encode(const struct csv_vhd_link *link, uint8_t *item);
 /* vhdx_log.c */
 /* Finds the changes that need replay, and lists them in h.vhdx.redo. */
 enum csv_err vhdx_log_load(struct csv_vhd *d, struct csv_why *why);
+/* Frees that list. */
+void vhdx_log_drop(struct csv_vhd *d);
 /* Writes them into the file, and empties the log. */
 enum csv_err vhdx_log_replay(struct csv_vhd *d, struct csv_why *why);
 enum csv_err vhdx_log_commit(struct csv_vhd *d, struct vhd_batch *b, struct csv_why *why);

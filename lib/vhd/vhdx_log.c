@@ -31,7 +31,10 @@ enum { DATA_SEQUENCE_HIGH = 4, DATA_SEQUENCE_LOW = VHD_PAGE - 4 };
 struct log {
 	uint8_t *data;
 	uint64_t len;
-	bool *valid;	  /* for each sector: a valid entry starts there */
+	struct sector {
+		bool valid;	 /* a valid entry starts here */
+		uint32_t change; /* 1 + the index of the change whose page this is, or 0 */
+	} * sectors;
 	uint64_t checked; /* bytes whose checksum was computed */
 };
 
@@ -97,12 +100,12 @@ static bool is_complete(const struct log *log, uint64_t head)
 	uint64_t pos = get_le32(log_at(log, head) + ENTRY_TAIL);
 
 	for (uint64_t sequence = sequence_at(log, pos); pos != head; pos = next_entry(log, pos))
-		if (!log->valid[pos / VHD_PAGE] || sequence_at(log, next_entry(log, pos)) != ++sequence)
+		if (!log->sectors[pos / VHD_PAGE].valid || sequence_at(log, next_entry(log, pos)) != ++sequence)
 			return false;
 	return true;
 }
 
-static enum csv_err add_entry(struct csv_vhd *d, const struct log *log, uint64_t pos, struct csv_why *why)
+static enum csv_err add_entry(struct csv_vhd *d, struct log *log, uint64_t pos, struct csv_why *why)
 {
 	const uint8_t *header = log_at(log, pos);
 	uint64_t count = get_le32(header + ENTRY_COUNT), data = pos + data_start(header);
@@ -121,10 +124,12 @@ static enum csv_err add_entry(struct csv_vhd *d, const struct log *log, uint64_t
 		struct vhd_redo r = { .off = get_le64(desc + DESC_OFF), .len = get_le64(desc + DESC_ZERO_LEN) };
 
 		if (has_tag(desc, "desc")) {
+			uint8_t *page = log->data + data % log->len;
+
+			memcpy(page, desc + DESC_LEADING, 8);
+			memcpy(page + DATA_SEQUENCE_LOW, desc + DESC_TRAILING, 4);
+			log->sectors[data % log->len / VHD_PAGE].change = d->h.vhdx.nredo + 1;
 			r.len = VHD_PAGE;
-			r.source = log_off + data % log->len;
-			memcpy(r.leading, desc + DESC_LEADING, sizeof(r.leading));
-			memcpy(r.trailing, desc + DESC_TRAILING, sizeof(r.trailing));
 			data += VHD_PAGE;
 		}
 		if (r.off % VHD_PAGE || r.len % VHD_PAGE || r.off < VHDX_REGIONS_OFF(0) ||
@@ -135,18 +140,35 @@ static enum csv_err add_entry(struct csv_vhd *d, const struct log *log, uint64_t
 	return CSV_OK;
 }
 
+/*
+ * A live writer may have replaced entries while we read them, so that `head` is not the last one that it acknowledged.
+ * It has then replaced `head` or closed the log too, and it does either only when the changes are in place.
+ */
+static enum csv_err is_outdated(struct csv_vhd *d, const struct log *log, uint64_t head, bool *outdated,
+				struct csv_why *why)
+{
+	uint8_t entry[ENTRY_DESCRIPTORS], log_id[16];
+
+	TRY(vhd_pread(d, entry, sizeof(entry), d->h.vhdx.log_off + head, why));
+	TRY(vhd_pread(d, log_id, sizeof(log_id), VHDX_HEADER_OFF(d->h.vhdx.slot) + HEADER_LOG_ID, why));
+	*outdated = memcmp(entry, log_at(log, head), sizeof(entry)) != 0 ||
+		    memcmp(log_id, entry + ENTRY_LOG_ID, sizeof(log_id)) != 0;
+	return CSV_OK;
+}
+
 static enum csv_err find_changes(struct csv_vhd *d, struct log *log, struct csv_why *why)
 {
 	uint64_t head = 0, newest = 0, last_size;
+	bool outdated;
 
 	TRY(vhd_pread(d, log->data, log->len, d->h.vhdx.log_off, why));
 	for (uint64_t pos = 0; pos < log->len; pos += VHD_PAGE) {
-		log->valid[pos / VHD_PAGE] = entry_is_valid(log, pos, d->h.vhdx.header + HEADER_LOG_ID);
+		log->sectors[pos / VHD_PAGE].valid = entry_is_valid(log, pos, d->h.vhdx.header + HEADER_LOG_ID);
 		if (log->checked > 4 * log->len)
 			return vhd_damaged(d, why, "the entries of the log overlap");
 	}
 	for (uint64_t pos = 0; pos < log->len; pos += VHD_PAGE) {
-		if (log->valid[pos / VHD_PAGE] && sequence_at(log, pos) > newest && is_complete(log, pos)) {
+		if (log->sectors[pos / VHD_PAGE].valid && sequence_at(log, pos) > newest && is_complete(log, pos)) {
 			head = pos;
 			newest = sequence_at(log, pos);
 		}
@@ -154,16 +176,55 @@ static enum csv_err find_changes(struct csv_vhd *d, struct log *log, struct csv_
 	/* QEMU names the log in the header before it writes the first entry, so a crash can leave none. */
 	if (!newest)
 		return CSV_OK;
+	TRY(is_outdated(d, log, head, &outdated, why));
+	if (outdated)
+		return CSV_OK;
 	if (get_le64(log_at(log, head) + ENTRY_FLUSHED_SIZE) > d->h.end)
 		return vhd_damaged(d, why, "the file is shorter than its log says; it has been truncated");
 	last_size = get_le64(log_at(log, head) + ENTRY_LAST_SIZE);
 	if (last_size > VHD_FILE_MAX)
 		return vhd_damaged(d, why, "the log has an invalid file size");
-	if (last_size > d->h.end)
+	if (last_size > d->h.end) {
+		d->h.vhdx.short_size = d->h.end;
 		d->h.end = roundup(last_size, MIB);
+	}
 	for (uint64_t pos = get_le32(log_at(log, head) + ENTRY_TAIL); pos != head; pos = next_entry(log, pos))
 		TRY(add_entry(d, log, pos, why));
 	return add_entry(d, log, head, why);
+}
+
+/* Takes over the log's buffer, and shrinks it to the pages of the changes.  A copy would double the memory needed. */
+static void keep_pages(struct csv_vhd *d, struct log *log)
+{
+	size_t bytes = 0;
+	uint8_t *pages;
+
+	for (uint64_t pos = 0; pos < log->len; pos += VHD_PAGE) {
+		if (log->sectors[pos / VHD_PAGE].change) {
+			memmove(log->data + bytes, log->data + pos, VHD_PAGE);
+			bytes += VHD_PAGE;
+		}
+	}
+	if (!bytes)
+		return;
+	pages = realloc(log->data, bytes);
+	d->h.vhdx.redo_pages = pages ? pages : log->data;
+	log->data = NULL;
+	for (const struct sector *s = log->sectors; s < log->sectors + log->len / VHD_PAGE; s++) {
+		if (s->change) {
+			d->h.vhdx.redo[s->change - 1].page = d->h.vhdx.redo_pages + d->h.vhdx.redo_bytes;
+			d->h.vhdx.redo_bytes += VHD_PAGE;
+		}
+	}
+}
+
+void vhdx_log_drop(struct csv_vhd *d)
+{
+	free(d->h.vhdx.redo);
+	free(d->h.vhdx.redo_pages);
+	d->h.vhdx.redo = NULL;
+	d->h.vhdx.redo_pages = NULL;
+	d->h.vhdx.nredo = d->h.vhdx.redo_bytes = d->h.vhdx.short_size = 0;
 }
 
 static bool log_is_named(const struct csv_vhd *d)
@@ -184,10 +245,12 @@ enum csv_err vhdx_log_load(struct csv_vhd *d, struct csv_why *why)
 		return vhd_fail(d, why, CSV_FEATURE, "attach the disk once in Windows",
 				"the log needs replay and is larger than %u MiB", CSV_VHD_LOG_MAX >> 20);
 	log.data = malloc(log.len);
-	log.valid = malloc(log.len / VHD_PAGE * sizeof(*log.valid));
-	err = log.data && log.valid ? find_changes(d, &log, why) : vhd_no_memory(why);
+	log.sectors = calloc(log.len / VHD_PAGE, sizeof(*log.sectors));
+	err = log.data && log.sectors ? find_changes(d, &log, why) : vhd_no_memory(why);
+	if (!err)
+		keep_pages(d, &log);
 	free(log.data);
-	free(log.valid);
+	free(log.sectors);
 	return err;
 }
 
@@ -204,7 +267,6 @@ enum csv_err vhdx_log_close(struct csv_vhd *d, struct csv_why *why)
 enum csv_err vhdx_log_replay(struct csv_vhd *d, struct csv_why *why)
 {
 	struct csv_vhd_id id = vhd_id_random();
-	uint8_t page[VHD_PAGE];
 	uint64_t size;
 
 	if (!log_is_named(d))
@@ -217,14 +279,9 @@ enum csv_err vhdx_log_replay(struct csv_vhd *d, struct csv_why *why)
 	for (size_t i = 0; i < d->h.vhdx.nredo; i++) {
 		const struct vhd_redo *r = &d->h.vhdx.redo[i];
 
-		if (r->source) {
-			TRY(vhd_pread(d, page, sizeof(page), r->off, why));
-			TRY(vhd_pwrite(d, page, sizeof(page), r->off, why));
-		} else {
-			TRY(vhd_zero(d, r->off, r->len, true, why));
-		}
+		TRY(r->page ? vhd_pwrite(d, r->page, VHD_PAGE, r->off, why) : vhd_zero(d, r->off, r->len, true, why));
 	}
-	d->h.vhdx.nredo = 0;
+	vhdx_log_drop(d);
 	return vhdx_log_close(d, why);
 }
 
