@@ -70,6 +70,8 @@ enum csv_err csv_vhd_grow(struct csv_vhd *d, uint64_t size, struct csv_why *why)
 	enum csv_err err;
 
 	TRY(vhd_enter(d, true, why));
+	if (size > d->h.size && vhd_is_mirrored(d))
+		vhd_merge_spoil(d, CSV_BUSY, "the disk was resized");
 	err = vhd_grow(d, size, NULL, why);
 	vhd_leave(d);
 	return err;

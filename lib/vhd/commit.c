@@ -164,8 +164,6 @@ enum csv_err csv_vhd_settle(struct csv_vhd *d, struct csv_why *why)
 			err = vhdx_log_replay(d, why);
 		d->loaded = !err;
 	}
-	if (!err && d->parent)
-		err = vhd_settle(d->parent, why); /* after an interrupted merge */
 	vhd_leave(d);
 	return err;
 }

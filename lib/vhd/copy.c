@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Copies between disks: convert, compact and merge. */
+/* Copies between disks: convert and compact. */
 #include <stdlib.h>
 
 #include "lib/vhd/impl.h"
@@ -11,18 +11,17 @@ struct copy {
 	struct csv_vhd *from, *to;
 	uint64_t size;
 	bool top_only; /* copies only what layer 0 decides */
-	bool punch;    /* frees the space of zeros in `to` */
 	const struct csv_vhd_progress *progress;
 };
 
-static enum csv_err put_zeros(const struct copy *c, uint64_t off, uint64_t len, struct csv_why *why)
+enum csv_err vhd_copy_zeros(struct csv_vhd *to, uint64_t off, uint64_t len, struct csv_why *why)
 {
-	return c->punch ? csv_vhd_discard(c->to, off, len, why) : csv_vhd_write_zeroes(c->to, off, len, why);
+	return to->h.type == CSV_VHD_FIXED ? csv_vhd_write_zeroes(to, off, len, why)
+					   : csv_vhd_discard(to, off, len, why);
 }
 
-static enum csv_err copy_piece(const struct copy *c, uint8_t *buf, size_t len, uint64_t off, struct csv_why *why)
+enum csv_err vhd_copy_data(struct csv_vhd *to, const uint8_t *buf, size_t len, uint64_t off, struct csv_why *why)
 {
-	TRY(csv_vhd_read(c->from, buf, len, off, why));
 	for (size_t start = 0, end = 0; start < len; start = end) {
 		bool zero = false;
 
@@ -33,15 +32,15 @@ static enum csv_err copy_piece(const struct copy *c, uint8_t *buf, size_t len, u
 			else if (zero != all_zero(buf + end, n))
 				break;
 		}
-		TRY(zero ? put_zeros(c, off + start, end - start, why)
-			 : csv_vhd_write(c->to, buf + start, end - start, off + start, why));
+		TRY(zero ? vhd_copy_zeros(to, off + start, end - start, why)
+			 : csv_vhd_write(to, buf + start, end - start, off + start, why));
 	}
 	return CSV_OK;
 }
 
-static enum csv_err report_progress(const struct copy *c, uint64_t done, struct csv_why *why)
+enum csv_err vhd_report_progress(const struct csv_vhd_progress *p, uint64_t done, uint64_t total, struct csv_why *why)
 {
-	if (c->progress && c->progress->step && !c->progress->step(c->progress->arg, done, c->size))
+	if (p && p->step && !p->step(p->arg, done, total))
 		return csv_fail(why, CSV_INTR, "run the command again", "interrupted");
 	return CSV_OK;
 }
@@ -51,20 +50,21 @@ static enum csv_err copy_extents(const struct copy *c, uint8_t *buf, struct csv_
 	struct csv_vhd_extent e;
 
 	for (uint64_t off = 0; off < c->size; off += e.len) {
-		TRY(report_progress(c, off, why));
+		TRY(vhd_report_progress(c->progress, off, c->size, why));
 		TRY(csv_vhd_map(c->from, off, c->size - off, &e, why));
 		if (c->top_only && e.layer)
 			continue;
 		if (!e.data)
-			TRY(put_zeros(c, off, e.len, why));
+			TRY(vhd_copy_zeros(c->to, off, e.len, why));
 		for (uint64_t done = 0; e.data && done < e.len; done += PIECE) {
 			if (done)
-				TRY(report_progress(c, off + done, why));
-			TRY(copy_piece(c, buf, MIN(e.len - done, PIECE), off + done, why));
+				TRY(vhd_report_progress(c->progress, off + done, c->size, why));
+			TRY(csv_vhd_read(c->from, buf, MIN(e.len - done, PIECE), off + done, why));
+			TRY(vhd_copy_data(c->to, buf, MIN(e.len - done, PIECE), off + done, why));
 		}
 	}
 	TRY(csv_vhd_flush(c->to, why));
-	return report_progress(c, c->size, why);
+	return vhd_report_progress(c->progress, c->size, c->size, why);
 }
 
 static enum csv_err copy(struct csv_vhd *from, struct csv_vhd *to, bool top_only, const struct csv_vhd_progress *p,
@@ -80,7 +80,6 @@ static enum csv_err copy(struct csv_vhd *from, struct csv_vhd *to, bool top_only
 	TRY(csv_vhd_info(to, to->layer, &info, why));
 	if (info.size < c.size)
 		return csv_fail(why, CSV_INVAL, "", "the target is smaller than the source");
-	c.punch = info.type != CSV_VHD_FIXED;
 	buf = malloc(PIECE);
 	err = buf ? copy_extents(&c, buf, why) : vhd_no_memory(why);
 	free(buf);
@@ -159,75 +158,4 @@ enum csv_err csv_vhd_compact(struct csv_vhd *d, struct csv_vhd_file *out, const 
 	err = compact(d, twin, p, why);
 	vhd_layer_free(twin);
 	return err;
-}
-
-/* Rule V5: the child of a VHDX accepts both of the parent's identities before the parent changes from one to the other.
- */
-static enum csv_err begin_parent(struct csv_vhd *d, struct csv_vhd_id id, struct csv_why *why)
-{
-	TRY(vhd_settle(d->parent, why));
-	if (d->format == CSV_VHD_VHDX) {
-		struct csv_vhd_link link = d->h.link;
-
-		link.id = d->parent->h.id;
-		link.id2 = id;
-		/* The identity that we have read may come from a killed merge, and not be durable yet. */
-		TRY(vhd_sync(d->parent, why));
-		TRY(vhd_set_link(d, &link, why));
-	}
-	return vhd_begin(d->parent, &id, why);
-}
-
-static enum csv_err start_merge(struct csv_vhd *d, struct csv_why *why)
-{
-	struct csv_vhd *parent = d->parent;
-	struct csv_vhd_id id = vhd_id_random();
-	uint64_t size = d->h.size, used_end;
-
-	if (!parent)
-		return csv_fail(why, CSV_INVAL, "", "only a differencing disk can be merged into its parent");
-	TRY(vhd_check_writable(parent, why));
-	if (size < parent->h.size)
-		return csv_fail(why, CSV_INVAL, "copy it with csvadm vhd convert",
-				"the disk is smaller than its parent");
-	TRY(vhd_check_grow(parent, size, why));
-	TRY(vhd_settle(d, why));
-	/* Damage in either file must stop the merge before anything changes. */
-	TRY(vhd_verify(d, &used_end, why));
-	if (parent->h.block_size)
-		TRY(vhd_verify(parent, &used_end, why));
-	/* The parent may only take over what the child holds durably. */
-	TRY(vhd_sync(d, why));
-	TRY(begin_parent(d, id, why));
-	if (size == parent->h.size)
-		return CSV_OK;
-	TRY(vhd_grow(parent, size, &id, why));
-	TRY(vhd_load(parent, why));
-	return vhd_begin(parent, &id, why);
-}
-
-/* The parent now reads as the child does, so it may carry the child's identity. */
-static enum csv_err finish_merge(struct csv_vhd *d, struct csv_why *why)
-{
-	if (d->format == CSV_VHD_VHDX)
-		TRY(begin_parent(d, d->h.id, why));
-	return vhd_settle(d->parent, why);
-}
-
-static enum csv_err run_locked(struct csv_vhd *d, enum csv_err (*step)(struct csv_vhd *, struct csv_why *),
-			       struct csv_why *why)
-{
-	enum csv_err err;
-
-	TRY(vhd_enter(d, true, why));
-	err = step(d, why);
-	vhd_leave(d);
-	return err;
-}
-
-enum csv_err csv_vhd_merge(struct csv_vhd *d, const struct csv_vhd_progress *p, struct csv_why *why)
-{
-	TRY(run_locked(d, start_merge, why));
-	TRY(copy(d, d->parent, true, p, why));
-	return run_locked(d, finish_merge, why);
 }

@@ -27,8 +27,6 @@ static enum csv_err inherit(const struct csv_vhd_spec *spec, struct vhd_head *h,
 
 	if (!spec->parent || spec->format == CSV_VHD_RAW)
 		return csv_fail(why, CSV_INVAL, "", "a differencing disk must be a VHD or VHDX with a parent");
-	/* The parent's next write must change its identity again, or the child would not notice it. */
-	TRY(csv_vhd_settle(spec->parent, why));
 	TRY(csv_vhd_info(spec->parent, 0, &parent, why));
 	if (parent.format != spec->format)
 		return csv_fail(why, CSV_INVAL, "give the child the format of its parent",
@@ -114,11 +112,19 @@ enum csv_err vhd_create(struct csv_vhd *d, struct csv_why *why)
 	return vhd_sync(d, why);
 }
 
-enum csv_err csv_vhd_create(struct csv_vhd_file *f, const struct csv_vhd_spec *spec, struct csv_why *why)
+enum csv_err vhd_create_from(struct csv_vhd_file *f, const struct csv_vhd_spec *spec, struct csv_why *why)
 {
 	struct csv_vhd d = { .file = f };
 
 	vhd_set_format(&d, spec->format);
 	TRY(fill_head(spec, &d.h, why));
 	return vhd_create(&d, why);
+}
+
+enum csv_err csv_vhd_create(struct csv_vhd_file *f, const struct csv_vhd_spec *spec, struct csv_why *why)
+{
+	/* The parent's next write must change its identity again, or the child would not notice it. */
+	if (spec->parent)
+		TRY(csv_vhd_settle(spec->parent, why));
+	return vhd_create_from(f, spec, why);
 }

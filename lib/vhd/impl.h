@@ -5,6 +5,7 @@
  * The locks, in the order in which they are taken:
  *   state         shared by reads, writes and flushes; exclusive for all that changes the head.  That of layer 0 also
  *                 covers reading its parents
+ *   a range       of the disk, while layer 0 is merged; then come the locks of its parent, in this order
  *   allocating    held while a block gets its place in the file, but not while its data is written
  *   committing    held while changed pages go to the file
  *   cache->mutex  covers all pages, and is never held during I/O
@@ -103,7 +104,7 @@ struct csv_vhd {
 	pthread_rwlock_t state;
 	pthread_mutex_t allocating, committing;
 	bool writable;
-	bool loaded;	     /* the head is valid */
+	_Atomic bool loaded; /* the head is valid */
 	bool verified;	     /* no table entry is damaged */
 	bool writing;	     /* vhd_begin() has run, and vhd_settle() has not */
 	_Atomic int failure; /* an error after which the state of the file is unknown */
@@ -113,6 +114,7 @@ struct csv_vhd {
 	struct csv_list dirty;
 	_Atomic size_t ndirty;
 	struct vhd_batch *batch; /* taken from the dirty pages, and not yet written completely */
+	struct vhd_merge *merge; /* layer 0 only: a layer of the chain is being merged; `state` covers the pointer */
 };
 
 /* ---- cache.c ---- */
@@ -188,6 +190,8 @@ enum csv_err vhd_add_area(struct csv_vhd *d, uint64_t off, uint64_t len, const c
 /* The name of an area that overlaps the range, or NULL. */
 const char *vhd_area_at(const struct csv_vhd *d, uint64_t off, uint64_t len);
 bool vhd_is_loaded(const struct csv_vhd *d);
+/* Loads the heads that were dropped.  Needs the state lock exclusively. */
+enum csv_err vhd_reload(struct csv_vhd *d, struct csv_why *why);
 /* Takes the state lock with a loaded head.  On failure the lock is not held. */
 enum csv_err vhd_enter(struct csv_vhd *d, bool exclusive, struct csv_why *why);
 void vhd_leave(struct csv_vhd *d);
@@ -296,12 +300,39 @@ enum csv_err vhd_verify(struct csv_vhd *d, uint64_t *used_end, struct csv_why *w
 
 /* Creates a container with the geometry, identity and link of d->h.  A VHD keeps a footer that is there already. */
 enum csv_err vhd_create(struct csv_vhd *d, struct csv_why *why);
+/* csv_vhd_create() that does not settle the parent. */
+enum csv_err vhd_create_from(struct csv_vhd_file *f, const struct csv_vhd_spec *spec, struct csv_why *why);
 /* These two need the state lock exclusively, and leave the layer settled and unloaded. */
 enum csv_err vhd_grow(struct csv_vhd *d, uint64_t size, const struct csv_vhd_id *id, struct csv_why *why);
 enum csv_err vhd_set_link(struct csv_vhd *d, const struct csv_vhd_link *link, struct csv_why *why);
 enum csv_err vhd_check_grow(const struct csv_vhd *d, uint64_t size, struct csv_why *why);
 enum csv_err vhd_check_size(enum csv_vhd_format format, uint64_t size, uint32_t block_size, uint32_t sector_size,
 			    struct csv_why *why);
+
+/* ---- write.c, copy.c, merge.c, stack.c ---- */
+
+enum vhd_change { VHD_DATA, VHD_ZEROES, VHD_DISCARD };
+
+/* Zeros take no space in `to`, unless it is fixed. */
+enum csv_err vhd_copy_data(struct csv_vhd *to, const uint8_t *buf, size_t len, uint64_t off, struct csv_why *why);
+enum csv_err vhd_copy_zeros(struct csv_vhd *to, uint64_t off, uint64_t len, struct csv_why *why);
+enum csv_err vhd_report_progress(const struct csv_vhd_progress *p, uint64_t done, uint64_t total, struct csv_why *why);
+
+struct vhd_range {
+	struct csv_list link;
+	uint64_t start, end;
+};
+
+/* Whether layer 0 is being merged, so that its parent needs each write too.  These calls need the state lock. */
+bool vhd_is_mirrored(const struct csv_vhd *d);
+/* A mirrored write stands between these two.  `result` is that of the write to layer 0. */
+void vhd_mirror_begin(struct csv_vhd *d, struct vhd_range *range, uint64_t off, uint64_t len);
+void vhd_mirror_end(struct csv_vhd *d, struct vhd_range *range, enum csv_err result, enum vhd_change change,
+		    const void *buf, uint64_t len, uint64_t off);
+/* Makes a merge fail, if there is one. */
+void vhd_merge_spoil(struct csv_vhd *d, enum csv_err err, const char *cause);
+/* Closes a layer of the chain `top`.  Its parent takes its place and its path.  Returns the chain's new layer 0. */
+struct csv_vhd *vhd_layer_remove(struct csv_vhd *top, struct csv_vhd *l);
 
 /* What differs between VHD and VHDX. */
 struct vhd_driver {

@@ -116,16 +116,15 @@ enum csv_err vhd_load(struct csv_vhd *d, struct csv_why *why)
 	return vhd_fail(d, why, CSV_DAMAGED, "try again", "the length of the file keeps changing");
 }
 
-/* Only layer 0 and, in a merge, its parent are ever unloaded. */
 bool vhd_is_loaded(const struct csv_vhd *d)
 {
-	return d->loaded && (!d->parent || d->parent->loaded);
+	return d->loaded && (!d->parent || vhd_is_loaded(d->parent));
 }
 
-static enum csv_err reload(struct csv_vhd *d, struct csv_why *why)
+enum csv_err vhd_reload(struct csv_vhd *d, struct csv_why *why)
 {
-	if (d->parent && !d->parent->loaded)
-		TRY(vhd_load(d->parent, why));
+	if (d->parent)
+		TRY(vhd_reload(d->parent, why));
 	if (d->loaded)
 		return CSV_OK;
 	TRY(vhd_load(d, why));
@@ -148,7 +147,7 @@ enum csv_err vhd_enter(struct csv_vhd *d, bool exclusive, struct csv_why *why)
 			vhd_leave(d);
 		}
 		pthread_rwlock_wrlock(&d->state);
-		err = reload(d, why);
+		err = vhd_reload(d, why);
 		if (exclusive && !err)
 			return CSV_OK;
 		vhd_leave(d);
@@ -164,6 +163,7 @@ void vhd_leave(struct csv_vhd *d)
 void csv_vhd_forget(struct csv_vhd *d, bool writable)
 {
 	pthread_rwlock_wrlock(&d->state);
+	vhd_merge_spoil(d, CSV_STALE, "the disk has gone to another writer");
 	vhd_cache_forget(d);
 	d->loaded = d->writing = d->verified = false;
 	d->writable = writable;

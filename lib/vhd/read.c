@@ -100,7 +100,7 @@ bool csv_vhd_try_map(struct csv_vhd *d, uint64_t off, uint64_t len, bool write, 
 	ok = vhd_is_loaded(d) && len && lies_below(off, len, d->h.size) &&
 	     !vhd_resolve(d, off, len, VHD_CACHED, e, NULL);
 	if (ok && write)
-		ok = d->writing && !d->failure && e->data && !e->layer;
+		ok = d->writing && !d->failure && !vhd_is_mirrored(d) && e->data && !e->layer;
 	else if (ok && e->data)
 		ok = vhd_is_in_file(layer_of(d, e), e->file_off, e->len);
 	vhd_leave(d);

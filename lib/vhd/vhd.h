@@ -315,4 +315,43 @@ enum csv_err csv_vhd_compact(struct csv_vhd *d, struct csv_vhd_file *out, const 
  */
 enum csv_err csv_vhd_merge(struct csv_vhd *d, const struct csv_vhd_progress *p, struct csv_why *why);
 
+/* ---- Changing a chain that is in use ---- */
+
+/*
+ * A checkpoint takes three calls.  The first writes an empty child of `d` into the empty file `f`, and makes it ready for
+ * writing.  The child's parent is called `name`, in the same folder.  *child owns `f`; a failure closes it.
+ */
+enum csv_err csv_vhd_prepare_child(struct csv_vhd *d, struct csv_vhd_file *f, const char *name, struct csv_vhd **child,
+				   struct csv_why *why);
+/* Flushes `d`.  CSV_AGAIN: its identity or size has changed since the child was prepared, so prepare another. */
+enum csv_err csv_vhd_flush_for_child(struct csv_vhd *d, struct csv_vhd *child, struct csv_why *why);
+/*
+ * Makes `child` layer 0 of the chain, without I/O; use it instead of `d` from now on.  The two exchange their paths.
+ * Nobody else may use the disk from csv_vhd_flush_for_child() until this returns.
+ */
+void csv_vhd_push(struct csv_vhd *d, struct csv_vhd *child);
+/* Settles the layer that was pushed down, and makes it read-only.  Other threads may use the disk. */
+enum csv_err csv_vhd_seal_parent(struct csv_vhd *d, struct csv_why *why);
+
+/*
+ * Merges a layer into its parent while other threads use the disk: begin, copy, finish, and always end.  The caller lets
+ * the files of both be written, and for a VHD also that of the layer above.  The chain reads the same after a crash or an
+ * error at any point, but the parent by itself does not.
+ *
+ * While layer 0 is merged, each write goes to its parent too, and csv_vhd_try_map() refuses writes.  The caller must
+ * finish its own writes from earlier mappings between begin and copy.  An error in the parent fails only the merge.
+ */
+enum csv_err csv_vhd_merge_begin(struct csv_vhd *d, unsigned layer, struct csv_why *why);
+enum csv_err csv_vhd_merge_copy(struct csv_vhd *d, const struct csv_vhd_progress *p, struct csv_why *why);
+/*
+ * Afterwards the caller gives the parent's file the name of the merged file.  A lower layer has left the chain and is
+ * closed; its child finds the parent before and after that rename.  For layer 0 this only flushes the parent, and nobody
+ * else may use the disk until csv_vhd_pop().
+ */
+enum csv_err csv_vhd_merge_finish(struct csv_vhd *d, struct csv_why *why);
+/* Ends a finished merge of layer 0 without I/O, and closes that layer.  Use the result instead of `d` from now on. */
+struct csv_vhd *csv_vhd_pop(struct csv_vhd *d);
+/* Settles the layers that were written.  It does nothing if no merge has begun, or after csv_vhd_pop(). */
+enum csv_err csv_vhd_merge_end(struct csv_vhd *d, struct csv_why *why);
+
 #endif

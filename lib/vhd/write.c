@@ -6,16 +6,15 @@
  */
 #include "lib/vhd/impl.h"
 
-enum change { DATA, ZEROES, DISCARD };
-
-static enum csv_err put_in_file(struct csv_vhd *d, enum change change, const uint8_t *buf, uint64_t len, uint64_t off,
-				struct csv_why *why)
+static enum csv_err put_in_file(struct csv_vhd *d, enum vhd_change change, const uint8_t *buf, uint64_t len,
+				uint64_t off, struct csv_why *why)
 {
-	return change == DATA ? vhd_pwrite(d, buf, len, off, why) : vhd_zero(d, off, len, change == DISCARD, why);
+	return change == VHD_DATA ? vhd_pwrite(d, buf, len, off, why)
+				  : vhd_zero(d, off, len, change == VHD_DISCARD, why);
 }
 
-static enum csv_err put_in_block(struct csv_vhd *d, enum change change, const uint8_t *buf, uint64_t len, uint64_t off,
-				 struct csv_why *why)
+static enum csv_err put_in_block(struct csv_vhd *d, enum vhd_change change, const uint8_t *buf, uint64_t len,
+				 uint64_t off, struct csv_why *why)
 {
 	uint64_t block = off / d->h.block_size, within = off % d->h.block_size, first = within / d->h.sector_size;
 	struct vhd_block b;
@@ -33,7 +32,7 @@ static enum csv_err put_in_block(struct csv_vhd *d, enum change change, const ui
 }
 
 /* A sector that the range covers only in part must be in this layer already. */
-static enum csv_err put(struct csv_vhd *d, enum change change, const uint8_t *buf, uint64_t len, uint64_t off,
+static enum csv_err put(struct csv_vhd *d, enum vhd_change change, const uint8_t *buf, uint64_t len, uint64_t off,
 			struct csv_why *why)
 {
 	if (!d->h.block_size)
@@ -64,10 +63,10 @@ static enum csv_err copy_up(struct csv_vhd *d, uint64_t off, struct csv_why *why
 	if (run.state == VHD_FULL)
 		return CSV_OK;
 	TRY(vhd_read(d, sector, d->h.sector_size, off, why));
-	return put(d, DATA, sector, d->h.sector_size, off, why);
+	return put(d, VHD_DATA, sector, d->h.sector_size, off, why);
 }
 
-static enum csv_err put_bytes(struct csv_vhd *d, enum change change, const uint8_t *buf, uint64_t len, uint64_t off,
+static enum csv_err put_bytes(struct csv_vhd *d, enum vhd_change change, const uint8_t *buf, uint64_t len, uint64_t off,
 			      struct csv_why *why)
 {
 	TRY(copy_up(d, off, why));
@@ -76,14 +75,14 @@ static enum csv_err put_bytes(struct csv_vhd *d, enum change change, const uint8
 }
 
 /* Leaves alone what reads as zeros already.  A discard also visits holes here, because they may be preallocated. */
-static enum csv_err put_zeros(struct csv_vhd *d, enum change change, uint64_t len, uint64_t off, bool exclusive,
+static enum csv_err put_zeros(struct csv_vhd *d, enum vhd_change change, uint64_t len, uint64_t off, bool exclusive,
 			      struct csv_why *why)
 {
 	struct csv_vhd_extent e;
 
 	for (; len; off += e.len, len -= e.len) {
 		TRY(vhd_resolve(d, off, len, VHD_LOAD, &e, why));
-		if (e.layer || change == ZEROES) {
+		if (e.layer || change == VHD_ZEROES) {
 			struct csv_vhd_extent piece = e;
 
 			vhd_find_holes(d, &piece);
@@ -101,8 +100,8 @@ static bool needs_exclusive(const struct csv_vhd *d, uint64_t len, uint64_t off)
 	return !d->writing || splits_sector(d, off) || splits_sector(d, off + len);
 }
 
-static enum csv_err change_locked(struct csv_vhd *d, enum change change, const void *buf, uint64_t len, uint64_t off,
-				  bool exclusive, struct csv_why *why)
+static enum csv_err change_locked(struct csv_vhd *d, enum vhd_change change, const void *buf, uint64_t len,
+				  uint64_t off, bool exclusive, struct csv_why *why)
 {
 	TRY(vhd_check_writable(d, why));
 	TRY(vhd_check_range(d, off, len, why));
@@ -110,14 +109,16 @@ static enum csv_err change_locked(struct csv_vhd *d, enum change change, const v
 		return CSV_OK;
 	if (!d->writing)
 		TRY(vhd_begin(d, NULL, why));
-	return change == DATA ? put_bytes(d, DATA, buf, len, off, why) : put_zeros(d, change, len, off, exclusive, why);
+	return change == VHD_DATA ? put_bytes(d, VHD_DATA, buf, len, off, why)
+				  : put_zeros(d, change, len, off, exclusive, why);
 }
 
-static enum csv_err change_disk(struct csv_vhd *d, enum change change, const void *buf, uint64_t len, uint64_t off,
+static enum csv_err change_disk(struct csv_vhd *d, enum vhd_change change, const void *buf, uint64_t len, uint64_t off,
 				struct csv_why *why)
 {
+	struct vhd_range range;
 	enum csv_err err;
-	bool exclusive;
+	bool exclusive, mirrored;
 
 	TRY(vhd_enter(d, false, why));
 	exclusive = needs_exclusive(d, len, off);
@@ -125,22 +126,27 @@ static enum csv_err change_disk(struct csv_vhd *d, enum change change, const voi
 		vhd_leave(d);
 		TRY(vhd_enter(d, true, why));
 	}
+	mirrored = vhd_is_mirrored(d) && lies_below(off, len, d->h.size);
+	if (mirrored)
+		vhd_mirror_begin(d, &range, off, len);
 	err = change_locked(d, change, buf, len, off, exclusive, why);
+	if (mirrored)
+		vhd_mirror_end(d, &range, err, change, buf, len, off);
 	vhd_leave(d);
 	return err;
 }
 
 enum csv_err csv_vhd_write(struct csv_vhd *d, const void *buf, size_t len, uint64_t off, struct csv_why *why)
 {
-	return change_disk(d, DATA, buf, len, off, why);
+	return change_disk(d, VHD_DATA, buf, len, off, why);
 }
 
 enum csv_err csv_vhd_write_zeroes(struct csv_vhd *d, uint64_t off, uint64_t len, struct csv_why *why)
 {
-	return change_disk(d, ZEROES, NULL, len, off, why);
+	return change_disk(d, VHD_ZEROES, NULL, len, off, why);
 }
 
 enum csv_err csv_vhd_discard(struct csv_vhd *d, uint64_t off, uint64_t len, struct csv_why *why)
 {
-	return change_disk(d, DISCARD, NULL, len, off, why);
+	return change_disk(d, VHD_DISCARD, NULL, len, off, why);
 }
