@@ -13,7 +13,8 @@
 #define BUCKETS 1024u
 
 struct csv_handles {
-	pthread_mutex_t lock; /* covers all */
+	pthread_mutex_t reserved;
+	pthread_mutex_t lock; /* covers all below */
 	uint64_t last;
 	unsigned count;
 	struct csv_list bucket[BUCKETS];
@@ -39,6 +40,8 @@ const char *csv_handle_violation(const struct csv_handle *h)
 		return "only a write handle becomes idle";
 	if (h->closing && !h->image)
 		return "only the handle of an image is marked as closing";
+	if (h->view && !h->of_view)
+		return "only a handle that was opened as a view has one";
 	return NULL;
 }
 
@@ -54,6 +57,7 @@ enum csv_err csv_handles_new(struct csv_handles **out)
 
 	if (!t)
 		return CSV_NOMEM;
+	pthread_mutex_init(&t->reserved, NULL);
 	pthread_mutex_init(&t->lock, NULL);
 	for (unsigned i = 0; i < BUCKETS; i++)
 		csv_list_init(&t->bucket[i]);
@@ -65,6 +69,7 @@ void csv_handles_free(struct csv_handles *t)
 {
 	if (!t)
 		return;
+	pthread_mutex_destroy(&t->reserved);
 	pthread_mutex_destroy(&t->lock);
 	free(t);
 }
@@ -77,6 +82,34 @@ void csv_handle_add(struct csv_handles *t, struct csv_handle *h)
 	t->count++;
 	csv_list_push_back(&t->bucket[h->id % BUCKETS], &h->link);
 	pthread_mutex_unlock(&t->lock);
+}
+
+struct rival {
+	struct csv_iref image;
+	bool of_view, found;
+};
+
+static void find_rival(void *arg, struct csv_handle *h)
+{
+	struct rival *r = arg;
+
+	r->found |= h->writable && !h->revoked && h->of_view != r->of_view && h->ref.ino == r->image.ino;
+}
+
+bool csv_handle_reserve(struct csv_handles *t, struct csv_iref image, bool of_view)
+{
+	struct rival r = { image, of_view, false };
+
+	pthread_mutex_lock(&t->reserved);
+	csv_handle_each(t, find_rival, &r);
+	if (r.found)
+		csv_handle_unreserve(t);
+	return !r.found;
+}
+
+void csv_handle_unreserve(struct csv_handles *t)
+{
+	pthread_mutex_unlock(&t->reserved);
 }
 
 static struct csv_handle *find_locked(struct csv_handles *t, uint64_t id)

@@ -13,6 +13,7 @@
 #include "lib/list.h"
 
 struct csv_lease_ref; /* fs/lease */
+struct csv_view;      /* fs/view */
 
 /* Whether an incoming QEMU found an image to be another QEMU's backing file, and was refused (fs/fuse/stale.c). */
 enum csv_base { CSV_BASE_NO, CSV_BASE_OF_OTHERS, CSV_BASE_REFUSED };
@@ -24,6 +25,8 @@ struct csv_handle {
 	struct csv_file *file;          /* held */
 	int flags;                      /* open(2)'s */
 	bool writable;
+	bool of_view;                   /* it was opened by the name of the container's raw view */
+	struct csv_view *view;          /* held; set under the table's lock before the open is answered */
 	_Atomic bool image;             /* may become true later (fs/fuse/disk.h) */
 	uint32_t pid;                   /* thread group that opened it */
 	char vm[CSV_VMNAME_MAX + 1];    /* image: its VM then (fs/lease/vm.h) */
@@ -53,6 +56,12 @@ enum csv_err csv_handles_new(struct csv_handles **t);
 void csv_handles_free(struct csv_handles *t);
 /* Gives it a number, from 1 on, never used again in this mount. */
 void csv_handle_add(struct csv_handles *t, struct csv_handle *h);
+/*
+ * V6: a container and its view are never both open for writing.  reserve returns false if the other one is.  Otherwise
+ * no other reservation succeeds until csv_handle_unreserve(), before which the caller adds its handle.
+ */
+bool csv_handle_reserve(struct csv_handles *t, struct csv_iref image, bool of_view);
+void csv_handle_unreserve(struct csv_handles *t);
 struct csv_handle *csv_handle_find(struct csv_handles *t, uint64_t id); /* NULL: no such handle */
 void csv_handle_del(struct csv_handles *t, struct csv_handle *h);
 unsigned csv_handle_count(struct csv_handles *t);

@@ -194,6 +194,8 @@ static enum csv_err open_core(struct csv_mount *m, struct csv_why *why)
 		err = csv_handles_new(&m->handles);
 	if (err == CSV_OK)
 		err = csv_vms_new(&m->vms);
+	if (err == CSV_OK)
+		err = csv_views_new(&m->views);
 	ranges.workq = m->workq;
 	if (m->kind->ranges)
 		m->kind->ranges(m, &ranges);
@@ -217,6 +219,7 @@ static enum csv_err close_core(struct csv_mount *m)
 	enum csv_err err = CSV_OK;
 
 	csv_mount_handoffs_close(m);
+	csv_views_free(m->views);
 	csv_vms_free(m->vms);
 	csv_handles_free(m->handles);
 	csv_leases_free(m->leases);
@@ -235,6 +238,7 @@ static enum csv_err close_core(struct csv_mount *m)
 		csv_workq_free(m->workq);
 	if (m->engine)
 		m->engine->ops->close(m->engine);
+	m->views = NULL;
 	m->vms = NULL;
 	m->handles = NULL;
 	m->leases = NULL;

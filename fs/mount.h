@@ -37,6 +37,7 @@ struct csv_leases;
 struct csv_handoffs;
 struct csv_ranges;
 struct csv_sync_listener;
+struct csv_views;
 struct csv_vms;
 struct csv_volops;
 struct fuse_session;
@@ -153,6 +154,7 @@ struct csv_mount {
 	struct csv_ranges *ranges;	   /* byte-range locks */
 	struct csv_handoffs *handoffs;     /* NULL: no cluster */
 	struct csv_leases *leases;
+	struct csv_views *views;
 	struct csv_vms *vms;
 	struct fuse_session *se;
 	_Atomic unsigned long flags;		 /* opts.flags, or those of the last remount */
@@ -184,6 +186,12 @@ enum csv_err csv_session_serve(struct csv_mount *m);
 void csv_session_close(struct csv_mount *m);
 /* Any thread: take the mount out of the tree; the session ends when the last user has gone. */
 void csv_session_stop(struct csv_mount *m);
+
+/* The raw views of containers (fs/view). */
+enum csv_err csv_views_new(struct csv_views **views);
+void csv_views_free(struct csv_views *views);
+/* For a handoff that has closed the image's gate: waits for the I/O of its view, and writes the changed tables. */
+enum csv_err csv_views_quiet(struct csv_mount *m, struct csv_iref image, uint64_t until_ns);
 
 /* So that csvlockd mounts it again if this process dies (fs/ctl/remember.c): once the kernel has the mount, until it is gone. */
 void csv_mount_remember(struct csv_mount *m);

@@ -9,12 +9,20 @@
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
+#include "fs/view/view.h"
+
+/* The last step of a request that answers with attributes. */
+static enum csv_err stat_node(struct csv_freq *r)
+{
+	TRY(freq_getattr(r, r->ref));
+	return r->view.node ? view_stat(r) : CSV_OK;
+}
 
 static enum csv_err getattr(struct csv_freq *r)
 {
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
-	return freq_getattr(r, r->ref);
+	return stat_node(r);
 }
 
 void op_getattr(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)
@@ -23,7 +31,7 @@ void op_getattr(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)
 
 	if (!r)
 		return;
-	r->ref = freq_ref(r->m, node);
+	freq_set_node(r, node);
 	r->reply = freq_reply_attr;
 	freq_start(r);
 }
@@ -60,6 +68,19 @@ static void truncate_go(struct csv_data_gate *g)
 	freq_end(r, err);
 }
 
+enum csv_err truncate_start(struct csv_freq *r)
+{
+	struct csv_gates *g;
+
+	TRY(freq_file(r, r->ref));
+	TRY(freq_enter(r, true, &g));
+	r->gate.file = r->file;
+	r->gate.go = truncate_go;
+	csv_data_gate_open(r->m->data, &r->gate, 0, UINT64_MAX);
+	freq_leave(g);
+	return FREQ_LATER;
+}
+
 /* swtpm opens its empty lock file with O_TRUNC, which the kernel sends without a handle. */
 static bool writer_empties_empty_image(struct csv_freq *r)
 {
@@ -70,8 +91,6 @@ static bool writer_empties_empty_image(struct csv_freq *r)
 /* Which groups a shorter file frees from, csv_truncate() itself asks for. */
 static enum csv_err truncate_body(struct csv_freq *r)
 {
-	struct csv_gates *g;
-
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
@@ -84,18 +103,18 @@ static enum csv_err truncate_body(struct csv_freq *r)
 		if (csv_lease_held(r->m->leases, r->attr.ref, NULL))
 			return freq_getattr(r, r->ref);
 	}
+	if (r->attr.lease && !r->handle) {
+		if (!csv_handle_reserve(r->m->handles, r->attr.ref, false))
+			return CSV_BUSY; /* its view is being written */
+		csv_handle_unreserve(r->m->handles);
+	}
 	if (r->attr.lease && !(r->handle && r->handle->lease))
 		TRY(freq_lease(r));
 	else if (r->attr.lease)
 		TRY(inuse_check_handle(r));
 	r->groups.impatient = r->attr.lease != 0; /* as a discard */
-	TRY(freq_file(r, r->attr.ref));
-	TRY(freq_enter(r, true, &g));
-	r->gate.file = r->file;
-	r->gate.go = truncate_go;
-	csv_data_gate_open(r->m->data, &r->gate, 0, UINT64_MAX);
-	freq_leave(g);
-	return FREQ_LATER;
+	r->ref = r->attr.ref;
+	return truncate_start(r);
 }
 
 /* The kernel has taken set-id bits from the new mode, if it knew of any, but not all that a change of owner takes. */
@@ -116,6 +135,8 @@ static enum csv_err strip_for_owner(struct csv_freq *r)
 
 static enum csv_err setattr(struct csv_freq *r)
 {
+	if (r->view.node && r->u.set.truncate)
+		return view_resize(r);
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	if (r->u.set.truncate)
 		TRY(freq_hold_ags(r));
@@ -138,7 +159,7 @@ static enum csv_err setattr(struct csv_freq *r)
 	}
 	if (r->u.set.truncate)
 		TRY(privs_drop(r, r->ctx.uid != 0));
-	return r->u.set.truncate ? truncate_body(r) : freq_getattr(r, r->ref);
+	return r->u.set.truncate ? truncate_body(r) : stat_node(r);
 }
 
 static struct timespec now_of(struct csv_mount *m)
@@ -182,7 +203,7 @@ void op_setattr(fuse_req_t req, fuse_ino_t node, struct stat *st, int to_set, st
 
 	if (!r)
 		return;
-	r->ref = freq_ref(r->m, node);
+	freq_set_node(r, node);
 	r->reply = freq_reply_attr;
 	r->handle = fi ? csv_handle_find(r->m->handles, fi->fh) : NULL;
 	r->slow = true;

@@ -22,6 +22,7 @@
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
+#include "fs/view/view.h"
 #include "lib/lock_use.h"
 #include "lib/program.h"
 
@@ -57,6 +58,10 @@ static void step_handle(void *arg, struct csv_handle *h)
 		csv_hold_pin(&r->op, csv_res_use(h->ref.ino));
 		h->uses = true;
 	}
+	if (h->view && h->writable) {
+		view_hold(h->view);
+		r->view.held = h->view;
+	}
 	r->lease = h->lease;
 	h->idle = h->writable;
 	h->lease = NULL;
@@ -65,8 +70,11 @@ static void step_handle(void *arg, struct csv_handle *h)
 
 static enum csv_err close_body(struct csv_freq *r)
 {
-	enum csv_err err = csv_lease_close(r->m->leases, &r->op, r->lease);
+	enum csv_err err;
 
+	if (r->view.held)
+		return view_stop_writing(r, r->view.held);
+	err = csv_lease_close(r->m->leases, &r->op, r->lease);
 	if (err != CSV_WAIT)
 		r->lease = NULL;
 	return err;

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "fs/fuse/ops.h"
+#include "fs/view/view.h"
 
 #define PIECE (1u << 20)
 
@@ -21,6 +22,7 @@ static void copy_read(struct csv_data_req *req, enum csv_err err)
 		freq_end(r, err);
 		return;
 	}
+	view_leave(r);
 	r->timer.bytes = len;
 	csv_io_end(&r->timer, false);
 	r->handle = to;

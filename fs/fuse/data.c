@@ -9,6 +9,7 @@
 #include "fs/fuse/ops.h"
 #include "fs/fuse/wire.h"
 #include "fs/handoff/handles.h"
+#include "fs/view/view.h"
 
 /* Payloads up to this are copied; for larger ones the receiving thread gives its buffer away. */
 #define COPY_MAX (32u << 10)
@@ -50,9 +51,9 @@ static struct csv_freq *of_data(struct csv_data_req *req)
 	return csv_list_entry(req, struct csv_freq, data);
 }
 
-static void note_io(struct csv_freq *r)
+void freq_note_io(struct csv_freq *r)
 {
-	if (csv_handle_note_io(r->handle))
+	if (r->handle && csv_handle_note_io(r->handle))
 		csv_mount_first_io(r->m, r->handle);
 }
 
@@ -77,6 +78,8 @@ enum csv_err read_body(struct csv_freq *r)
 {
 	struct csv_gates *g;
 
+	if (view_comes_first(r))
+		return view_read(r);
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
 	TRY(freq_enter(r, false, &g));
@@ -140,7 +143,7 @@ static void write_done(struct csv_data_req *req, enum csv_err err)
 	r->ctx.need_ino = 0;
 	r->u.io.result = req->result;
 	if (err == CSV_OK)
-		note_io(r);
+		freq_note_io(r);
 	freq_end(r, err);
 }
 
@@ -164,7 +167,7 @@ static enum csv_err strip_privs(struct csv_freq *r)
 
 static enum csv_mode write_mode(const struct csv_freq *r)
 {
-	return r->handle->lease && !r->u.io.full && !r->u.io.strip ? CSV_PR : CSV_EX;
+	return (r->view.admitted || r->handle->lease) && !r->u.io.full && !r->u.io.strip ? CSV_PR : CSV_EX;
 }
 
 /*
@@ -175,6 +178,8 @@ enum csv_err write_body(struct csv_freq *r)
 {
 	struct csv_gates *g;
 
+	if (view_comes_first(r))
+		return view_write(r);
 	TRY(freq_wait(r, true));
 	TRY(freq_hold_volume(r));
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, write_mode(r)));
@@ -237,7 +242,7 @@ void op_write(fuse_req_t req, fuse_ino_t node, const char *buf, size_t size, off
 static void sync_done(struct csv_data_req *req, enum csv_err err)
 {
 	if (err == CSV_OK)
-		note_io(of_data(req));
+		freq_note_io(of_data(req));
 	freq_end(of_data(req), err);
 }
 
@@ -245,6 +250,8 @@ static enum csv_err fsync_body(struct csv_freq *r)
 {
 	if (r->handle->revoked)
 		return CSV_OK; /* H5: what was written was flushed before the image went */
+	if (view_comes_first(r))
+		TRY(view_flush(r));
 	if (!r->u.io.datasync) {
 		TRY(times_flush(r, r->data.file));
 		/* Changes to its mode, attributes and link count are not tracked by file. */

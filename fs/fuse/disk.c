@@ -55,6 +55,8 @@ bool disk_is_opened(const struct csv_freq *r)
 	int flags = r->u.open.flags, access = flags & O_ACCMODE;
 	uint64_t size = r->attr.size;
 
+	if (r->view.node)
+		return !freq_is_readonly(r->m);
 	/* Logs, pid files and swtpm's state are written through O_WRONLY or O_APPEND. A disk has to be readable. */
 	if (r->m->fs.readonly || access == O_WRONLY || flags & O_APPEND)
 		return false;
@@ -177,7 +179,7 @@ enum csv_err disk_lease_late(struct csv_freq *r)
 {
 	struct late_share s = { .r = r };
 
-	if (r->handle->image && !r->handle->idle && !r->leasing)
+	if (r->view.admitted || (r->handle->image && !r->handle->idle && !r->leasing))
 		return CSV_OK;
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	if (!r->attr.lease)

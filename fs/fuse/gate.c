@@ -9,6 +9,8 @@ enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g)
 	const struct csv_handle *h = r->handle;
 
 	*g = NULL;
+	if (r->view.admitted)
+		return CSV_OK;
 	if (h && h->revoked)
 		return CSV_STALE;
 	if (r->m->handoffs) {

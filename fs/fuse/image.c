@@ -10,6 +10,7 @@
 #include "fs/data/map.h"
 #include "fs/fuse/ops.h"
 #include "fs/lease/lease.h"
+#include "fs/view/view.h"
 
 #define EXTENTS_AT_ONCE 1000u /* looked up without letting others change metadata */
 
@@ -20,10 +21,14 @@ static struct csv_ioctl_image *image_of(struct csv_freq *r)
 
 static enum csv_err find(struct csv_freq *r)
 {
+	const char *name = image_of(r)->name;
+	enum csv_err err;
+
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
 	r->victim = r->ref;
-	return *image_of(r)->name ? csv_lookup(&r->ctx, r->ref, image_of(r)->name, &r->victim) : CSV_OK;
+	err = *name ? csv_lookup(&r->ctx, r->ref, name, &r->victim) : CSV_OK;
+	return err == CSV_NOENT && image_of(r)->op == CSV_IMAGE_INFO ? view_lookup(r, r->ref, name, &r->victim) : err;
 }
 
 /* From *lblk on, at most EXTENTS_AT_ONCE; fs->meta shared. */

@@ -57,7 +57,7 @@ static enum csv_err refuse(struct csv_freq *r, const struct users *u, const char
 	if (r->pauses < (*u->other ? PAUSES_OPEN_HERE : PAUSES_ELSEWHERE))
 		return freq_pause(r);
 	csv_warn("inode %llu: process %u may not remove, rename or change it: %s%s on node %s uses it",
-		 (unsigned long long)u->file.ino, r->pid, *vm ? "VM " : "a VM", vm, *node ? node : r->m->opts.node);
+		 (unsigned long long)u->file.ino, r->pid, *vm ? "VM " : "a VM or a differencing disk", vm, *node ? node : r->m->opts.node);
 	return CSV_BUSY;
 }
 
@@ -84,7 +84,7 @@ enum csv_err inuse_check_name(struct csv_freq *r, struct csv_iref file)
 	struct users u;
 
 	TRY(csv_getattr(&r->ctx, file, &r->attr));
-	if (!r->attr.lease || !r->m->handoffs)
+	if (!r->attr.lease)
 		return CSV_OK;
 	find_users(r, file, &u);
 	if (u.inside)
@@ -104,8 +104,6 @@ enum csv_err inuse_check_data(struct csv_freq *r)
 	struct users u;
 	enum csv_err err;
 
-	if (!r->m->handoffs)
-		return CSV_OK;
 	find_users(r, r->attr.ref, &u);
 	err = u.inside ? CSV_OK : check_readers(r, &u);
 	return err == CSV_BUSY ? CSV_LEASED : err;

@@ -11,6 +11,7 @@
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
 #include "fs/lock/opendir.h"
+#include "fs/view/view.h"
 #include "lib/bug.h"
 
 /* ---- lookup ---------------------------------------------------------------------- */
@@ -28,9 +29,16 @@ static enum csv_err find(struct csv_freq *r, struct csv_iref dir, const char *na
 static enum csv_err lookup(struct csv_freq *r)
 {
 	struct csv_iref ref;
+	enum csv_err err;
 
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(find(r, r->ref, r->name, CSV_PR, &ref));
+	err = find(r, r->ref, r->name, CSV_PR, &ref);
+	if (err == CSV_NOENT) {
+		TRY(view_lookup(r, r->ref, r->name, &ref));
+		r->reply = view_reply_entry;
+		return view_stat(r);
+	}
+	TRY(err);
 	if (CSV_LIE("LOOKUP", r->name))
 		return CSV_NOENT;
 	return freq_getattr(r, ref);
@@ -39,6 +47,8 @@ static enum csv_err lookup(struct csv_freq *r)
 /* The kernel looks up "." to open a file handle whose inode it no longer caches. The inode may be of any type. */
 static enum csv_err lookup_self(struct csv_freq *r)
 {
+	if (r->view.node)
+		return CSV_STALE;
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
 	TRY(freq_getattr(r, r->ref));
@@ -51,22 +61,30 @@ void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 
 	if (!r || !freq_names(r, name, NULL))
 		return;
-	r->ref = freq_ref(r->m, parent);
+	freq_set_node(r, parent);
 	r->reply = freq_reply_entry;
 	freq_start(r);
 }
 
-/* Node ids are inode numbers: there is nothing to forget, but a removed directory that nobody works in any more. */
+/* Node ids are inode numbers, so only views and removed directories have anything to forget. */
+static void forget(struct csv_mount *m, fuse_ino_t node, uint64_t nlookup)
+{
+	if (view_is_node(node))
+		view_forget(m, node, nlookup);
+	else
+		dir_forgotten(m, node);
+}
+
 void op_forget(fuse_req_t req, fuse_ino_t node, uint64_t nlookup)
 {
-	dir_forgotten(freq_mount(req), node);
+	forget(freq_mount(req), node, nlookup);
 	fuse_reply_none(req);
 }
 
 void op_forget_multi(fuse_req_t req, size_t count, struct fuse_forget_data *forgets)
 {
 	for (size_t i = 0; i < count; i++)
-		dir_forgotten(freq_mount(req), forgets[i].ino);
+		forget(freq_mount(req), forgets[i].ino, forgets[i].nlookup);
 	fuse_reply_none(req);
 }
 
@@ -202,6 +220,8 @@ static enum csv_err link_body(struct csv_freq *r)
 {
 	bool unnamed, image;
 
+	if (r->view.node)
+		return CSV_PERM;
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref2.ino, CSV_EX));
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
@@ -220,7 +240,7 @@ void op_link(fuse_req_t req, fuse_ino_t node, fuse_ino_t parent, const char *nam
 
 	if (!r || !freq_names(r, name, NULL))
 		return;
-	r->ref = freq_ref(r->m, node);
+	freq_set_node(r, node);
 	r->ref2 = freq_ref(r->m, parent);
 	r->reply = freq_reply_entry;
 	r->slow = true;
@@ -279,6 +299,12 @@ static enum csv_err rmdir_body(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
+/* The kernel has just found the name.  If the directory lacks it, it is a view, which goes only with its container. */
+static int errno_if_missing(const char *name)
+{
+	return csv_view_stem(name) ? EPERM : 0;
+}
+
 static void start_remove(fuse_req_t req, fuse_ino_t parent, const char *name, freq_body body)
 {
 	struct csv_freq *r = freq_new(req, body);
@@ -286,6 +312,7 @@ static void start_remove(fuse_req_t req, fuse_ino_t parent, const char *name, fr
 	if (!r || !freq_names(r, name, NULL))
 		return;
 	r->ref = freq_ref(r->m, parent);
+	r->noent = errno_if_missing(name);
 	r->slow = true;
 	freq_start(r);
 }
@@ -381,6 +408,7 @@ void op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t n
 	r->ref = freq_ref(r->m, parent);
 	r->ref2 = freq_ref(r->m, newparent);
 	r->u.rename.flags = flags;
+	r->noent = errno_if_missing(name);
 	r->slow = true;
 	freq_start(r);
 }

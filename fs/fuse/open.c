@@ -15,8 +15,11 @@
 #include "fs/lease/lease.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lease/vm.h"
+#include "fs/view/view.h"
 #include "lib/bug.h"
 #include "lib/program.h"
+
+#define RELEASE_PAUSES 20u /* of 50 ms: the kernel reports a close some time after close(2) has returned */
 
 /* ---- handles ---------------------------------------------------------------------- */
 
@@ -30,6 +33,7 @@ static void handle_drop(struct csv_mount *m, struct csv_handle *h)
 	if (h->uses)
 		csv_hold_unpin(m->locks, csv_res_use(h->ref.ino));
 	csv_file_put(m->data, h->file);
+	view_put(h->view);
 	free(h);
 }
 
@@ -45,6 +49,7 @@ static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool us
 	h->ref = ref;
 	h->flags = r->u.open.flags;
 	h->writable = (h->flags & O_ACCMODE) != O_RDONLY;
+	h->of_view = r->view.node != 0;
 	h->image = r->attr.flags & CSV_INODE_IMAGE;
 	h->pid = csv_process_of(r->pid);
 	if (h->image) {
@@ -126,6 +131,23 @@ static enum csv_err read_for_vm(struct csv_freq *r, const char *vm)
 	return err == CSV_LEASED ? CSV_OK : err;
 }
 
+static enum csv_err finish_open(struct csv_freq *r, bool writes_image, bool uses)
+{
+	enum csv_err err;
+
+	if (writes_image && !csv_handle_reserve(r->m->handles, r->attr.ref, r->view.node != 0)) {
+		if (r->pauses < RELEASE_PAUSES)
+			return freq_pause(r);
+		csv_warn("inode %llu: process %u may not write both the container and its raw view",
+			 (unsigned long long)r->attr.ref.ino, r->pid);
+		return CSV_BUSY;
+	}
+	err = handle_make(r, r->attr.ref, uses);
+	if (writes_image)
+		csv_handle_unreserve(r->m->handles);
+	return err == CSV_OK && r->view.node ? view_attach(r) : err;
+}
+
 static enum csv_err open_body(struct csv_freq *r);
 
 static enum csv_err mark_body(struct csv_freq *r)
@@ -152,7 +174,7 @@ static enum csv_err open_body(struct csv_freq *r)
 		return FREQ_LATER;
 	}
 	if (!r->attr.lease)
-		return handle_make(r, r->attr.ref, false);
+		return finish_open(r, false, false);
 	labels_adjust_open(r);
 	writes = (r->u.open.flags & O_ACCMODE) != O_RDONLY;
 	TRY(stale_check_open(r, writes));
@@ -161,7 +183,7 @@ static enum csv_err open_body(struct csv_freq *r)
 	if (uses)
 		TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));
 	TRY(writes ? lease_or_arm(r, vm) : read_for_vm(r, vm));
-	return handle_make(r, r->attr.ref, uses);
+	return finish_open(r, writes, uses);
 }
 
 void op_open(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)
@@ -170,7 +192,7 @@ void op_open(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)
 
 	if (!r)
 		return;
-	r->ref = freq_ref(r->m, node);
+	freq_set_node(r, node);
 	r->u.open.flags = fi->flags;
 	r->reply = freq_reply_open;
 	freq_start(r);
@@ -288,11 +310,27 @@ void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
 
 /* ---- close ------------------------------------------------------------------------------ */
 
+static enum csv_err flush_view_body(struct csv_freq *r)
+{
+	return r->view.stopped ? r->view.err : view_stop_writing(r, r->handle->view);
+}
+
+/* Durability is fsync's.  But whoever reads a container after close(2) must find what was written to its view. */
 void op_flush(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)
 {
-	/* Durability is fsync's. */
+	struct csv_handle *h = csv_handle_find(freq_mount(req)->handles, fi->fh);
+	struct csv_freq *r;
+
 	locks_drop_owner(freq_mount(req), fi->fh, fi->lock_owner);
-	fuse_reply_err(req, 0);
+	if (!h || !h->view || !h->writable || h->revoked) {
+		fuse_reply_err(req, 0);
+		return;
+	}
+	r = freq_new(req, flush_view_body);
+	if (!r)
+		return;
+	r->handle = h;
+	freq_start(r);
 }
 
 enum csv_err closed_body(struct csv_freq *r)
@@ -311,7 +349,10 @@ static enum csv_err release_body(struct csv_freq *r)
 	struct csv_handle *h = r->handle;
 	enum csv_err err = csv_fs_state(&r->m->fs);
 
-	csv_mount_handle_closes(r->m, h);
+	if (!r->view.stopped)
+		csv_mount_handle_closes(r->m, h);
+	if (h->view && h->writable && !r->view.stopped)
+		return view_stop_writing(r, h->view);
 	if (err == CSV_OK && h->writable && !h->lease)
 		err = times_flush(r, h->file);
 	if (err == CSV_OK && h->lease) {

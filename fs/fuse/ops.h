@@ -37,6 +37,8 @@ void reap_then_reply(struct csv_freq *r, struct csv_iref victim);
 void op_getattr(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi);
 void op_setattr(fuse_req_t req, fuse_ino_t node, struct stat *st, int to_set, struct fuse_file_info *fi);
 void op_statfs(fuse_req_t req, fuse_ino_t node);
+/* The end of a body that truncates r->ref to r->u.set.size; the inode and groups are held EX. */
+enum csv_err truncate_start(struct csv_freq *r);
 
 /* xattr.c */
 void op_getxattr(fuse_req_t req, fuse_ino_t node, const char *name, size_t size);
@@ -90,6 +92,8 @@ enum csv_err privs_drop(struct csv_freq *r, bool others);
 enum csv_err privs_of_chown(struct csv_freq *r, uint32_t *mode, uint32_t *bits);
 
 /* space.c */
+/* The body of an fallocate of r->data.file. */
+enum csv_err falloc_body(struct csv_freq *r);
 void op_fallocate(fuse_req_t req, fuse_ino_t node, int mode, off_t off, off_t len, struct fuse_file_info *fi);
 void op_lseek(fuse_req_t req, fuse_ino_t node, off_t off, int whence, struct fuse_file_info *fi);
 

@@ -16,10 +16,16 @@
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "fs/lock/volume.h"
+#include "fs/view/view.h"
 #include "lib/log.h"
 #include "lib/program.h"
 
 #define ROUNDS_MAX 96u /* runs again for ctx.need_ino: each adds an inode, all are among the op's holds */
+
+struct freq_waiter {
+	struct csv_flag over;
+	enum csv_err err;
+};
 
 static void op_run(struct csv_op *op);
 static void op_fail(struct csv_op *op, enum csv_err err);
@@ -67,6 +73,7 @@ static void freq_free(struct csv_freq *r)
 		r->cleanup(r);
 	if (r->file)
 		csv_file_put(m->data, r->file);
+	view_put(r->view.held);
 	free(r->name);
 	free(r->name2);
 	free(r->mem);
@@ -89,12 +96,18 @@ static void lease_drop(struct csv_freq *r)
 
 static void answer(struct csv_freq *r, enum csv_err err)
 {
+	struct freq_waiter *waiter = r->waiter;
+
 	csv_io_end(&r->timer, err != CSV_OK);
 	if (err == CSV_OK && r->reply)
 		r->reply(r);
 	else if (r->req)
 		fuse_reply_err(r->req, err == CSV_NOENT && r->noent ? r->noent : csv_err_errno(err));
 	freq_free(r);
+	if (waiter) {
+		waiter->err = err;
+		csv_flag_raise(&waiter->over);
+	}
 }
 
 static void answer_when_durable(struct csv_data_req *req, enum csv_err err)
@@ -114,10 +127,11 @@ static bool must_be_durable(const struct csv_freq *r)
 }
 
 /* Locks first, then the answer: what the caller does next finds them free. */
-static void finish(struct csv_freq *r, enum csv_err err)
+void freq_finish(struct csv_freq *r, enum csv_err err)
 {
 	lease_drop(r);
 	csv_op_done(&r->op);
+	view_leave(r);
 	if (r->changes)
 		idle_change_ended(r->m, r->io);
 	if (r->succeeded)
@@ -146,7 +160,7 @@ bool freq_names(struct csv_freq *r, const char *name, const char *name2)
 	if (err == CSV_OK && (!(r->name = strdup(name)) || (name2 && !(r->name2 = strdup(name2)))))
 		err = CSV_NOMEM;
 	if (err != CSV_OK)
-		finish(r, err);
+		freq_finish(r, err);
 	return err == CSV_OK;
 }
 
@@ -165,11 +179,16 @@ static void queue(struct csv_freq *r)
 	csv_workq_add(r->m->workq, &r->work);
 }
 
-/* From the start, without a lock: the new, larger set of locks is named from scratch (L7). */
-void freq_again(struct csv_freq *r)
+void freq_unlock(struct csv_freq *r)
 {
 	csv_op_done(&r->op);
 	csv_op_init(&r->op, r->m->locks, op_run, op_fail);
+}
+
+/* From the start, without a lock: the new, larger set of locks is named from scratch (L7). */
+void freq_again(struct csv_freq *r)
+{
+	freq_unlock(r);
 	queue(r);
 }
 
@@ -183,7 +202,7 @@ static void pending_free(struct csv_commit_wait *w, enum csv_err err)
 	struct csv_freq *r = csv_list_entry(w, struct csv_freq, commit);
 
 	if (err != CSV_OK) {
-		finish(r, err);
+		freq_finish(r, err);
 		return;
 	}
 	r->discards.fn = all_free;
@@ -194,8 +213,7 @@ static void pending_free(struct csv_commit_wait *w, enum csv_err err)
 static void wait_for_free(struct csv_freq *r)
 {
 	r->committed = true;
-	csv_op_done(&r->op);
-	csv_op_init(&r->op, r->m->locks, op_run, op_fail);
+	freq_unlock(r);
 	r->commit.tid = csv_journal_last_tid(&r->m->fs);
 	r->commit.fn = pending_free;
 	csv_journal_commit_async(&r->m->fs, &r->commit);
@@ -237,7 +255,7 @@ static void settle(struct csv_freq *r, enum csv_err err)
 	}
 	if (err == CSV_OK)
 		csv_groups_succeeded(&r->groups, &r->m->ag_hint);
-	finish(r, err);
+	freq_finish(r, err);
 }
 
 static void op_run(struct csv_op *op)
@@ -253,7 +271,7 @@ static void op_run(struct csv_op *op)
 
 static void op_fail(struct csv_op *op, enum csv_err err)
 {
-	finish(of_op(op), err);
+	freq_finish(of_op(op), err);
 }
 
 void freq_start(struct csv_freq *r)
@@ -262,6 +280,18 @@ void freq_start(struct csv_freq *r)
 		queue(r);
 	else
 		op_run(&r->op);
+}
+
+enum csv_err freq_run(struct csv_freq *r)
+{
+	struct freq_waiter waiter;
+
+	csv_flag_init(&waiter.over);
+	r->waiter = &waiter;
+	freq_start(r);
+	csv_flag_wait(&waiter.over, UINT64_MAX);
+	csv_flag_destroy(&waiter.over);
+	return waiter.err;
 }
 
 void freq_end(struct csv_freq *r, enum csv_err err)
@@ -350,20 +380,26 @@ enum csv_err freq_hold_ags(struct csv_freq *r)
 
 /* ---- node ids and attributes ------------------------------------------------------ */
 
-#define NODE_BITS 40
-
 struct csv_iref freq_ref(struct csv_mount *m, fuse_ino_t node)
 {
 	if (node == FUSE_ROOT_ID)
 		return (struct csv_iref){ m->fs.sb.root_inode, 0 };
-	return (struct csv_iref){ node & ((1ull << NODE_BITS) - 1), (uint32_t)(node >> NODE_BITS) };
+	if (view_is_node(node))
+		return view_node_ref(m, node);
+	return (struct csv_iref){ node & ((1ull << FREQ_NODE_BITS) - 1), (uint32_t)(node >> FREQ_NODE_BITS) };
+}
+
+void freq_set_node(struct csv_freq *r, fuse_ino_t node)
+{
+	r->ref = freq_ref(r->m, node);
+	r->view.node = view_is_node(node) ? node : 0;
 }
 
 fuse_ino_t freq_node(const struct csv_mount *m, struct csv_iref ref)
 {
 	if (ref.ino == m->fs.sb.root_inode)
 		return FUSE_ROOT_ID;
-	return ref.ino | (fuse_ino_t)ref.gen << NODE_BITS;
+	return ref.ino | (fuse_ino_t)ref.gen << FREQ_NODE_BITS;
 }
 
 void freq_stat(const struct csv_mount *m, const struct csv_attr *attr, struct stat *st)
@@ -436,8 +472,8 @@ enum csv_err freq_lease(struct csv_freq *r)
 		return CSV_OK;
 	csv_why_init(&why);
 	csv_vm_of(r->m->vms, r->pid, vm);
-	if (!r->leasing && r->m->handoffs && !csv_lease_held(r->m->leases, r->attr.ref, NULL)) {
-		if (!csv_handoffs_may_take(r->m->handoffs, r->attr.ref.ino))
+	if (!r->leasing && !csv_lease_held(r->m->leases, r->attr.ref, NULL)) {
+		if (r->m->handoffs && !csv_handoffs_may_take(r->m->handoffs, r->attr.ref.ino))
 			return CSV_LEASED; /* H3: a handoff decides whose it is */
 		/* A QEMU that waits for a migration opens what the same VM still uses at the source. */
 		err = csv_program_is_incoming((pid_t)r->pid) ? CSV_OK : inuse_check_data(r);

@@ -67,6 +67,19 @@ struct csv_freq {
 	struct csv_data_req data;
 	struct csv_data_gate gate;
 	struct csv_io_timer timer;
+	struct freq_waiter *waiter;            /* freq_run() */
+	struct {
+		fuse_ino_t node;               /* the request names a view by this node id; 0: it does not */
+		struct csv_view *held;         /* put with the request */
+		struct csv_view *entered;      /* left before the answer */
+		bool admitted;                 /* it has passed the handoff's gate for good, or serves one that has */
+		bool stopped;                  /* these two: view_stop_writing() */
+		enum csv_err err;
+		struct csv_work work;
+		freq_body job;
+		void (*done)(struct csv_data_req *req, enum csv_err err);
+		void *arg;
+	} view;                                /* fs/view */
 	void *mem;                             /* free()d with the request */
 	size_t mem_len;
 	union {
@@ -148,6 +161,8 @@ struct csv_freq *freq_new_own(struct csv_mount *m, freq_body body);
 /* Copies of the names; answers and frees r, and returns false, if there is no memory or a name is too long. */
 bool freq_names(struct csv_freq *r, const char *name, const char *name2);
 void freq_start(struct csv_freq *r);
+/* Starts a request of our own and waits for its result.  Not in a worker. */
+enum csv_err freq_run(struct csv_freq *r);
 /* Counts the request for r->handle in the statistics, from now until it is answered. */
 static inline void freq_count(struct csv_freq *r, enum csv_stats_op op)
 {
@@ -155,6 +170,10 @@ static inline void freq_count(struct csv_freq *r, enum csv_stats_op op)
 }
 /* Ends a request that went on as FREQ_LATER; err as from a body. */
 void freq_end(struct csv_freq *r, enum csv_err err);
+/* The same, but whatever the error, the request does not run again. */
+void freq_finish(struct csv_freq *r, enum csv_err err);
+/* Gives up all locks of the request. */
+void freq_unlock(struct csv_freq *r);
 /* Runs the body again from its start, with no lock held, in a worker. */
 void freq_again(struct csv_freq *r);
 /*
@@ -184,7 +203,11 @@ static inline enum csv_err freq_missing(struct csv_freq *r)
 }
 
 /* Node ids (U3): block number in the low 40 bits, generation above; the root is FUSE_ROOT_ID. */
+#define FREQ_NODE_BITS 40
+/* The node of a view gives its container. */
 struct csv_iref freq_ref(struct csv_mount *m, fuse_ino_t node);
+/* Sets r->ref and r->view.node. */
+void freq_set_node(struct csv_freq *r, fuse_ino_t node);
 fuse_ino_t freq_node(const struct csv_mount *m, struct csv_iref ref);
 void freq_stat(const struct csv_mount *m, const struct csv_attr *attr, struct stat *st);
 void freq_entry(const struct csv_mount *m, const struct csv_attr *attr, struct fuse_entry_param *e);
@@ -208,6 +231,9 @@ enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g);
 void freq_leave(struct csv_gates *g);
 /* The same for those who have to name locks first: waits here, without any. */
 enum csv_err freq_wait(struct csv_freq *r, bool write);
+
+/* A write or flush through r->handle is about to be acknowledged. */
+void freq_note_io(struct csv_freq *r);
 
 /* The file of the request's inode; kept until it is freed. */
 enum csv_err freq_file(struct csv_freq *r, struct csv_iref ref);

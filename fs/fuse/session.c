@@ -25,6 +25,7 @@
 #include "fs/lock/brl.h"
 #include "fs/lock/cache.h"
 #include "fs/lock/opendir.h"
+#include "fs/view/view.h"
 #include "lib/log.h"
 
 #define MAX_IO (1u << 20)
@@ -190,6 +191,7 @@ static void *tick(void *arg)
 			break;
 		pthread_mutex_unlock(&t->lock);
 		times_tick(t->m);
+		view_tick(t->m);
 		freq_tick(t->m);
 		csv_data_tick(t->m->data);
 		csv_health_tick(t->m);

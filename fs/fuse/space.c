@@ -8,6 +8,7 @@
 #include "fs/fuse/disk.h"
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
+#include "fs/view/view.h"
 
 /* In a worker; no other I/O touches the file. */
 static void falloc_go(struct csv_data_gate *g)
@@ -23,21 +24,24 @@ static void falloc_go(struct csv_data_gate *g)
 	freq_end(r, err);
 }
 
-static enum csv_err falloc_body(struct csv_freq *r)
+enum csv_err falloc_body(struct csv_freq *r)
 {
 	struct csv_gates *g;
 
+	if (view_comes_first(r))
+		return view_fallocate(r);
 	TRY(freq_wait(r, true));
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
 	TRY(disk_lease_late(r));
-	r->groups.impatient = r->handle->lease != NULL; /* a VM's discard does not wait for another node's path */
-	if (r->u.falloc.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE))
+	/* A VM's discard does not wait for another node's path. */
+	r->groups.impatient = !r->handle || r->handle->lease;
+	if (r->handle && r->u.falloc.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE))
 		TRY(inuse_check_handle(r));
 	TRY(privs_drop(r, r->ctx.uid != 0));
 	TRY(freq_enter(r, true, &g));
-	r->gate.file = r->handle->file;
+	r->gate.file = r->data.file;
 	r->gate.go = falloc_go;
 	csv_data_gate_open(r->m->data, &r->gate, 0, UINT64_MAX);
 	freq_leave(g);
@@ -58,6 +62,7 @@ void op_fallocate(fuse_req_t req, fuse_ino_t node, int mode, off_t off, off_t le
 		return;
 	r->handle = h;
 	r->ref = h->ref;
+	r->data.file = h->file;
 	r->slow = true;
 	r->io = true;
 	r->u.falloc.mode = mode;
@@ -68,6 +73,8 @@ void op_fallocate(fuse_req_t req, fuse_ino_t node, int mode, off_t off, off_t le
 
 static enum csv_err seek_body(struct csv_freq *r)
 {
+	if (view_comes_first(r))
+		return view_seek(r);
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
 	return csv_map_seek(&r->m->fs, r->ref, r->u.seek.off, r->u.seek.whence == SEEK_DATA, &r->u.seek.found);
@@ -90,6 +97,7 @@ void op_lseek(fuse_req_t req, fuse_ino_t node, off_t off, int whence, struct fus
 	if (!r)
 		return;
 	r->ref = freq_ref(r->m, node);
+	r->handle = csv_handle_find(r->m->handles, fi->fh);
 	r->reply = reply_seek;
 	r->noent = ENXIO;
 	r->u.seek.off = (uint64_t)off;

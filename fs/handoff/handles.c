@@ -294,6 +294,11 @@ static void state(void *arg, struct csv_iref image, enum csv_handle_state s, uin
 	csv_handle_each(m->handles, state_one, &e);
 }
 
+static enum csv_err quiet(void *arg, struct csv_iref image, uint64_t until_ns)
+{
+	return csv_views_quiet(arg, image, until_ns);
+}
+
 static enum csv_err send(void *arg, const struct csv_msg *msg)
 {
 	struct csv_mount *m = arg;
@@ -316,6 +321,7 @@ enum csv_err csv_mount_handoffs_open(struct csv_mount *m)
 					.ranges = ranges,
 					.last_io = last_io,
 					.opened = opened,
+					.quiet = quiet,
 					.arg = m };
 	enum csv_err err;
 

@@ -410,6 +410,16 @@ bool csv_lease_held(struct csv_leases *ls, struct csv_iref image, struct csv_lea
 	return held;
 }
 
+bool csv_lease_in_use(struct csv_leases *ls, struct csv_iref image)
+{
+	bool found;
+
+	pthread_mutex_lock(&ls->mutex);
+	found = csv_lease_find(ls, image.ino) != NULL;
+	pthread_mutex_unlock(&ls->mutex);
+	return found;
+}
+
 bool csv_lease_times(struct csv_leases *ls, struct csv_iref image, struct timespec *mtime, struct timespec *ctime)
 {
 	struct lease_image *im;

@@ -64,6 +64,8 @@ struct csv_iref csv_lease_image(const struct csv_lease_ref *ref);
 uint64_t csv_lease_epoch(const struct csv_lease_ref *ref);
 /* True if this mount holds the image's lease; *l (may be NULL) gets it. */
 bool csv_lease_held(struct csv_leases *ls, struct csv_iref image, struct csv_lease *l);
+/* True also while this mount takes the lease or gives it back. */
+bool csv_lease_in_use(struct csv_leases *ls, struct csv_iref image);
 
 /*
  * lun_watch.c.  The LUN of a claim has been taken under its lease: from now on it is taken again when the target forgets that.

@@ -143,6 +143,49 @@ static bool in_group(const struct csv_acl_caller *who, uint32_t gid)
 	return in;
 }
 
+/* acl(5), "Access check algorithm".  The group bits of the mode are the mask. */
+static bool allows(const struct csv_attr *attr, const struct acl *acl, size_t len, uint32_t uid,
+		   const struct csv_acl_caller *who, unsigned want)
+{
+	bool mask_allows = (attr->mode >> 3 & want) == want, in_some_group = false;
+
+	if (uid == attr->uid)
+		return (attr->mode >> 6 & want) == want;
+	if (!len && in_group(who, attr->gid))
+		return mask_allows;
+	for (unsigned i = 0; len && i < count_of(len); i++) {
+		unsigned tag = csv_le16_get(acl->entry[i].tag);
+		uint32_t id = tag == GROUP_OBJ ? attr->gid : csv_le32_get(acl->entry[i].id);
+		bool grants = (csv_le16_get(acl->entry[i].perm) & want) == want;
+		bool member = (tag == GROUP || tag == GROUP_OBJ) && in_group(who, id);
+
+		if ((tag == USER && id == uid) || (member && grants))
+			return grants && mask_allows;
+		in_some_group |= member;
+	}
+	return !in_some_group && (attr->mode & want) == want;
+}
+
+enum csv_err csv_acl_check(struct csv_ctx *ctx, struct csv_iref ref, uint32_t uid, const struct csv_acl_caller *who,
+			   unsigned want)
+{
+	struct csv_attr attr;
+	struct csv_buf *inode;
+	enum csv_err err;
+	union space s;
+	size_t len = 0;
+
+	csv_fs_lock_shared(ctx->fs);
+	err = csv_inode_get(ctx->fs, ref, &inode);
+	if (!err) {
+		csv_inode_attr(inode, &attr);
+		err = look(ctx->fs, inode, CSV_ACL_ACCESS_NAME, &s, &len);
+		csv_buf_put(ctx->fs, inode);
+	}
+	csv_fs_unlock(ctx->fs);
+	return err || !uid || allows(&attr, &s.acl, len, uid, who, want) ? err : CSV_ACCESS;
+}
+
 static enum csv_err set_access(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *inode, union space *s,
 			       size_t len, const struct csv_acl_caller *who)
 {

@@ -36,6 +36,13 @@ struct csv_acl_caller {
 enum csv_err csv_acl_set(struct csv_ctx *ctx, struct csv_iref ref, const char *name, const void *value, size_t len,
 			 struct csv_acl_caller who, uint64_t *tid);
 
+/*
+ * inode PR.  Whether the mode and the access ACL give a user the permissions `want` (4 read, 2 write, 1 search), for
+ * files that csvfs opens on his behalf.  ACCESS if not.  User 0 may do anything.
+ */
+enum csv_err csv_acl_check(struct csv_ctx *ctx, struct csv_iref ref, uint32_t uid, const struct csv_acl_caller *who,
+			   unsigned want);
+
 /* ---- within a transaction, for the operations that change or make inodes ---- */
 /* The mode of a dirty inode has been changed: the access ACL, if there is one, follows. */
 enum csv_err csv_acl_chmod(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *inode);

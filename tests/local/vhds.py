@@ -3,6 +3,7 @@
 import contextlib
 import hashlib
 import json
+import os
 import random
 import struct
 import subprocess
@@ -137,6 +138,25 @@ def read_pieces(disk, start, end, piece):
 def by_libvhdi(*paths):
     with libvhdi(*paths) as disk:
         return read_pieces(disk, 0, disk.get_media_size(), 4 * KIB)
+
+
+def view(path):
+    return path.with_name(path.name + "@raw")
+
+
+@contextlib.contextmanager
+def opened(path, flags=os.O_RDWR):
+    fd = os.open(path, flags)
+    try:
+        yield fd
+    finally:
+        os.close(fd)
+
+
+def refuses(code, call, *words):
+    with pytest.raises(OSError) as caught:
+        call(*words)
+    assert caught.value.errno == code
 
 
 def patch(path, at, data):

@@ -1,0 +1,202 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * When the cached tables of a view are valid (V6).
+ *
+ * The lease holder owns the view from its first request until its handle closes or a handoff takes the container.  No
+ * state of the format moves in a handoff: the source flushes, and the destination reads the headers when it needs them.
+ *
+ * Everybody else compares the lease's epoch before each request, because every writer raises it first.
+ */
+#include <stdlib.h>
+
+#include "fs/handoff/handoff.h"
+#include "fs/lease/lease.h"
+#include "fs/view/view_int.h"
+
+bool view_is_moving(struct csv_mount *m, struct csv_iref container)
+{
+	uint8_t id[16];
+
+	return m->handoffs && (!csv_handoffs_may_take(m->handoffs, container.ino) ||
+			       csv_handoffs_brought(m->handoffs, container.ino, id));
+}
+
+enum csv_err view_note_size(struct csv_view *v, struct csv_why *why)
+{
+	struct csv_vhd_info info;
+	bool moving = view_is_moving(v->m, v->ref);
+
+	TRY(csv_vhd_info(v->disk, 0, &info, why));
+	v->size = info.size;
+	v->size_fixed = moving;
+	return CSV_OK;
+}
+
+static void forget(struct csv_view *v, bool writable)
+{
+	v->quiet_epoch = 0;
+	csv_vhd_forget(v->disk, writable);
+	v->top->writable = writable;
+}
+
+/* ---- the owner ---- */
+
+enum csv_err view_own(struct csv_view *v, struct csv_why *why)
+{
+	enum csv_err err = CSV_OK;
+
+	if (v->owned)
+		return CSV_OK;
+	if (v->lost)
+		return csv_fail(why, CSV_IO, "close the disk and open it again", "earlier writes have been lost");
+	pthread_mutex_lock(&v->loading);
+	if (!v->owned) {
+		forget(v, true);
+		err = view_note_size(v, why);
+		if (err != CSV_OK)
+			forget(v, false);
+		v->owned = err == CSV_OK;
+	}
+	pthread_mutex_unlock(&v->loading);
+	return err;
+}
+
+enum csv_err view_disown(struct csv_view *v, bool settle, bool force, struct csv_why *why)
+{
+	enum csv_err err;
+
+	CSV_ASSERT(v->paused);
+	if (!v->owned)
+		return v->lost ? csv_fail(why, CSV_IO, "", "earlier writes have been lost") : CSV_OK;
+	/* Without changed tables the data is the container's like any file's, and whoever takes the lease flushes it.
+	 */
+	err = csv_vhd_is_clean(v->disk) ? CSV_OK : csv_vhd_flush(v->disk, why);
+	if (err != CSV_OK && !force)
+		return err;
+	v->lost = err != CSV_OK;
+	if (err == CSV_OK && settle)
+		err = csv_vhd_settle(v->disk, why);
+	pthread_mutex_lock(&v->loading);
+	v->size_fixed = view_is_moving(v->m, v->ref);
+	v->owned = false;
+	forget(v, false);
+	pthread_mutex_unlock(&v->loading);
+	return err;
+}
+
+/* ---- readers ---- */
+
+/* *arg is csv_view.quiet_epoch: the old value first, and then the present one. */
+static enum csv_err look_body(struct csv_freq *r)
+{
+	uint64_t *quiet_epoch = r->view.arg;
+	struct csv_fs *fs = &r->m->fs;
+	struct csv_lease l;
+	enum csv_err err;
+
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
+	TRY(freq_missing(r));
+	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	if (!r->attr.lease)
+		return CSV_LEASED; /* its writers leave no trace */
+	/* In a cluster a new holder writes the block home before its open returns, so a read saves the lock's messages.
+	 */
+	if (r->m->handoffs) {
+		TRY(csv_lease_peek(fs, r->ref, r->attr.lease, &l));
+		if (csv_lease_alive(r->m->leases, &l))
+			return CSV_LEASED;
+		if (l.epoch + 1 == *quiet_epoch)
+			return CSV_OK;
+	}
+	TRY(view_hold_unwritten(r));
+	csv_fs_lock_shared(fs);
+	err = csv_lease_read(fs, r->ref, r->attr.lease, &l);
+	csv_fs_unlock(fs);
+	if (err == CSV_OK)
+		*quiet_epoch = l.epoch + 1;
+	return err;
+}
+
+enum csv_err view_refresh(struct csv_view *v, struct csv_why *why)
+{
+	uint64_t quiet_epoch = v->quiet_epoch;
+	enum csv_err err;
+
+	if (v->owned)
+		return CSV_OK;
+	err = view_run(v->m, v->ref, look_body, &quiet_epoch);
+	if (err == CSV_LEASED)
+		quiet_epoch = 0;
+	else if (err != CSV_OK)
+		return err;
+	err = CSV_OK;
+	pthread_mutex_lock(&v->loading);
+	if (!v->owned && (!quiet_epoch || quiet_epoch != v->quiet_epoch)) {
+		forget(v, false);
+		err = view_note_size(v, why);
+		v->quiet_epoch = err == CSV_OK ? quiet_epoch : 0;
+	}
+	pthread_mutex_unlock(&v->loading);
+	return err;
+}
+
+/* ---- a handoff takes the container ---- */
+
+/* The work goes on if the handoff stops waiting for it, and then only costs a flush. */
+struct quieting {
+	struct csv_work work;
+	struct csv_view *view;
+	struct csv_flag over;
+	enum csv_err err;
+	_Atomic unsigned refs;
+};
+
+static void quieting_put(struct quieting *q)
+{
+	if (atomic_fetch_sub(&q->refs, 1) > 1)
+		return;
+	csv_flag_destroy(&q->over);
+	free(q);
+}
+
+static void quieting_work(struct csv_work *work)
+{
+	struct quieting *q = csv_list_entry(work, struct quieting, work);
+	struct csv_mount *m = q->view->m;
+	struct csv_why why;
+
+	csv_why_init(&why);
+	view_pause(q->view);
+	q->err = view_report(q->view->ref, "flush", view_disown(q->view, false, false, &why), &why);
+	view_resume(q->view);
+	view_put(q->view);
+	csv_flag_raise(&q->over);
+	quieting_put(q);
+	atomic_fetch_sub(&m->ops, 1);
+}
+
+enum csv_err csv_views_quiet(struct csv_mount *m, struct csv_iref image, uint64_t until_ns)
+{
+	struct quieting *q = calloc(1, sizeof(*q));
+	enum csv_err err;
+
+	if (!q)
+		return CSV_NOMEM;
+	*q = (struct quieting){ .work.fn = quieting_work, .view = view_get(m, image, false), .refs = 2 };
+	if (!q->view) {
+		free(q);
+		return CSV_OK;
+	}
+	csv_flag_init(&q->over);
+	atomic_fetch_add(&m->ops, 1);
+	err = view_pool_add(m->views->pool, &q->work);
+	if (err == CSV_OK) {
+		err = csv_flag_wait(&q->over, until_ns) ? q->err : CSV_TIMEOUT;
+	} else {
+		view_put(q->view);
+		quieting_put(q);
+		atomic_fetch_sub(&m->ops, 1);
+	}
+	quieting_put(q);
+	return err;
+}

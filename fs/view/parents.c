@@ -1,0 +1,271 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Finds the parents of a differencing disk for the process that opens its view (V7).  The kernel has checked only the
+ * container, so the walk checks each folder and file as the kernel would.  It cannot leave the volume.
+ *
+ * The engine sees the container's folder as the working directory, and the volume's root as "/".
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "fs/view/view_int.h"
+
+#define LINKS_MAX 8u
+#define STEPS_MAX 128u
+
+struct search {
+	struct csv_mount *m;
+	struct csv_iref folder, container;
+	uint32_t uid;
+	struct csv_acl_caller caller;
+};
+
+struct walk {
+	const struct search *search;
+	struct csv_attr at;
+	struct csv_iref folders[STEPS_MAX];
+	unsigned nfolders, links;
+	/* The step under way: */
+	const char *name;
+	char *target; /* of a symbolic link */
+};
+
+/* ---- permission ---- */
+
+struct access {
+	const struct search *search;
+	unsigned want;
+};
+
+static enum csv_err check_access(struct csv_freq *r, const struct search *s, unsigned want)
+{
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
+	TRY(freq_missing(r));
+	return csv_acl_check(&r->ctx, r->ref, s->uid, &s->caller, want);
+}
+
+static enum csv_err access_body(struct csv_freq *r)
+{
+	const struct access *a = r->view.arg;
+
+	return check_access(r, a->search, a->want);
+}
+
+static enum csv_err may(const struct search *s, struct csv_iref ref, unsigned want)
+{
+	return s->uid ? view_run(s->m, ref, access_body, &(struct access){ s, want }) : CSV_OK;
+}
+
+static enum csv_err refuse(const struct search *s, const char *path, enum csv_err err, struct csv_why *why)
+{
+	if (err == CSV_ACCESS)
+		return csv_fail(why, err, "give that user read access to the parent and its folders",
+				"user %u may not read the parent %s", s->uid, path);
+	if (err == CSV_LEASED)
+		return csv_fail(why, err, "stop what writes it", "the parent %s is open for writing", path);
+	if (err == CSV_INVAL)
+		return csv_fail(why, err, "run csvadm vhd mark on it", "the parent %s is not marked as an image", path);
+	return err;
+}
+
+/* The caller frees s->caller.groups.  If the groups cannot be read, the caller counts as being in none. */
+static enum csv_err search_start(struct search *s, struct csv_freq *r, struct csv_view *v)
+{
+	int room = r->ctx.uid ? fuse_req_getgroups(r->req, 0, NULL) : 0, n;
+	gid_t *groups;
+
+	*s = (struct search){ .m = r->m, .container = v->ref, .uid = r->ctx.uid, .caller.gid = r->ctx.gid };
+	if (room <= 0)
+		return CSV_OK;
+	s->caller.groups = groups = calloc((size_t)room, sizeof(*groups));
+	if (!groups)
+		return CSV_NOMEM;
+	n = fuse_req_getgroups(r->req, room, groups);
+	s->caller.n = n < 0 ? 0 : (unsigned)(n < room ? n : room);
+	return CSV_OK;
+}
+
+static void search_end(struct search *s)
+{
+	free((void *)(uintptr_t)s->caller.groups);
+}
+
+/* ---- walking ---- */
+
+static enum csv_err step_body(struct csv_freq *r)
+{
+	struct walk *w = r->view.arg;
+	struct csv_iref ref;
+
+	TRY(check_access(r, w->search, X_OK));
+	TRY(csv_lookup(&r->ctx, r->ref, w->name, &ref));
+	TRY(freq_hold(r, CSV_RES_INODE, ref.ino, CSV_PR));
+	TRY(freq_missing(r));
+	TRY(csv_getattr(&r->ctx, ref, &r->attr));
+	if (S_ISLNK(r->attr.mode))
+		return csv_readlink(&r->ctx, ref, &w->target);
+	w->at = r->attr;
+	return CSV_OK;
+}
+
+static enum csv_err walk(struct walk *w, const char *path);
+
+static enum csv_err follow(struct walk *w, const char *target)
+{
+	const char *mount = w->search->m->opts.dir;
+	size_t len = strlen(mount);
+
+	if (++w->links > LINKS_MAX)
+		return CSV_NOENT;
+	if (*target != '/')
+		return walk(w, target);
+	return !strncmp(target, mount, len) && target[len] == '/' ? walk(w, target + len) : CSV_NOENT;
+}
+
+static enum csv_err step(struct walk *w, const char *name)
+{
+	struct csv_mount *m = w->search->m;
+	enum csv_err err;
+	char *target;
+
+	if (!S_ISDIR(w->at.mode) || w->nfolders == STEPS_MAX ||
+	    (!strcmp(name, "..") && w->at.ref.ino == m->fs.sb.root_inode))
+		return CSV_NOENT;
+	w->folders[w->nfolders++] = w->at.ref;
+	w->name = name;
+	w->target = NULL;
+	TRY(view_run(m, w->at.ref, step_body, w));
+	target = w->target;
+	err = target ? follow(w, target) : CSV_OK;
+	free(target);
+	w->target = NULL;
+	return err;
+}
+
+static enum csv_err walk(struct walk *w, const char *path)
+{
+	if (*path == '/')
+		w->at = (struct csv_attr){ .ref.ino = w->search->m->fs.sb.root_inode, .mode = S_IFDIR };
+	for (size_t n; *path; path += n + (path[n] == '/')) {
+		char name[CSV_NAME_MAX + 1];
+
+		n = strcspn(path, "/");
+		if (n > CSV_NAME_MAX)
+			return CSV_NOENT;
+		snprintf(name, sizeof(name), "%.*s", (int)n, path);
+		if (n)
+			TRY(step(w, name));
+	}
+	return CSV_OK;
+}
+
+static enum csv_err walk_from_folder(struct walk *w, const struct search *s, const char *path)
+{
+	*w = (struct walk){ .search = s, .at = { .ref = s->folder, .mode = S_IFDIR } };
+	return walk(w, path);
+}
+
+/* ---- the engine's finder ---- */
+
+static enum csv_err open_parent(const struct search *s, const char *path, struct csv_vhd_file **out)
+{
+	struct view_file *f;
+	struct walk w;
+
+	TRY(walk_from_folder(&w, s, path));
+	if (!S_ISREG(w.at.mode))
+		return CSV_NOENT;
+	TRY(may(s, w.at.ref, R_OK));
+	/* The engine rejects the container itself, as a loop or as a namesake of its parent. */
+	TRY(view_file_open(s->m, w.at.ref, w.at.ref.ino != s->container.ino, &f));
+	f->folders = calloc(w.nfolders, sizeof(*f->folders));
+	if (!f->folders) {
+		f->base.ops->close(&f->base);
+		return CSV_NOMEM;
+	}
+	f->nfolders = w.nfolders;
+	memcpy(f->folders, w.folders, w.nfolders * sizeof(*f->folders));
+	*out = &f->base;
+	return CSV_OK;
+}
+
+static enum csv_err finder_open(void *arg, const char *path, bool writable, struct csv_vhd_file **f,
+				struct csv_why *why)
+{
+	return refuse(arg, path, open_parent(arg, path, f), why);
+}
+
+struct listing {
+	const struct search *search;
+	void (*each)(void *ctx, const char *name);
+	void *ctx;
+};
+
+static bool list_entry(void *arg, const char *name, struct csv_iref ref, uint8_t type, uint64_t cookie)
+{
+	const struct listing *l = arg;
+
+	l->each(l->ctx, name);
+	return true;
+}
+
+static enum csv_err list_body(struct csv_freq *r)
+{
+	struct listing *l = r->view.arg;
+
+	TRY(check_access(r, l->search, R_OK));
+	return csv_readdir(&r->ctx, r->ref, 0, list_entry, l);
+}
+
+static void finder_list(void *arg, const char *folder, void (*each)(void *ctx, const char *name), void *ctx)
+{
+	struct listing l = { arg, each, ctx };
+	struct walk w;
+
+	if (walk_from_folder(&w, l.search, folder) == CSV_OK && S_ISDIR(w.at.mode))
+		(void)view_run(l.search->m, w.at.ref, list_body, &l);
+}
+
+enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_iref folder, const char *name,
+			     struct csv_why *why)
+{
+	struct search s;
+	struct csv_vhd_finder finder = { .open = finder_open, .list = finder_list, .arg = &s, .root = "" };
+	struct csv_vhd_options o = { .named = csv_vhd_format_of_name(name), .path = name, .finder = &finder };
+	enum csv_err err = search_start(&s, r, v);
+
+	s.folder = folder;
+	if (err == CSV_OK)
+		err = view_file_open(r->m, v->ref, false, &v->top);
+	if (err == CSV_OK)
+		err = csv_vhd_open(&v->top->base, &o, &v->disk, why);
+	search_end(&s);
+	return err;
+}
+
+static enum csv_err check_layer(const struct search *s, const struct view_file *f)
+{
+	for (unsigned i = 0; i < f->nfolders; i++) {
+		enum csv_err err = may(s, f->folders[i], X_OK);
+
+		if (err != CSV_OK && err != CSV_STALE) /* a folder that has been removed hides nothing */
+			return err;
+	}
+	return may(s, f->ref, R_OK);
+}
+
+enum csv_err view_check_parents(struct csv_freq *r, struct csv_view *v, struct csv_why *why)
+{
+	struct csv_vhd_info info;
+	struct search s;
+	enum csv_err err = search_start(&s, r, v);
+
+	for (unsigned i = 1; err == CSV_OK && s.uid && i < csv_vhd_depth(v->disk); i++) {
+		err = csv_vhd_info(v->disk, i, &info, why);
+		if (err == CSV_OK)
+			err = refuse(&s, info.path, check_layer(&s, view_file_of(info.file)), why);
+	}
+	search_end(&s);
+	return err;
+}

@@ -1,0 +1,227 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The open views of a mount, and how requests enter one and wait for it. */
+#include <stdlib.h>
+
+#include "fs/view/view_int.h"
+
+enum csv_err csv_views_new(struct csv_views **out)
+{
+	struct csv_views *views = calloc(1, sizeof(*views));
+
+	if (!views || !(views->pool = view_pool_new())) {
+		free(views);
+		return CSV_NOMEM;
+	}
+	pthread_mutex_init(&views->lock, NULL);
+	csv_list_init(&views->views);
+	csv_list_init(&views->nodes);
+	*out = views;
+	return CSV_OK;
+}
+
+void csv_views_free(struct csv_views *views)
+{
+	if (!views)
+		return;
+	view_pool_free(views->pool);
+	CSV_ASSERT(csv_list_empty(&views->views));
+	view_nodes_free(views);
+	pthread_mutex_destroy(&views->lock);
+	free(views);
+}
+
+/* ---- references ---- */
+
+static struct csv_view *view_new(struct csv_mount *m, struct csv_iref container)
+{
+	struct csv_view *v = calloc(1, sizeof(*v));
+
+	if (!v)
+		return NULL;
+	v->m = m;
+	v->ref = container;
+	pthread_mutex_init(&v->lock, NULL);
+	pthread_mutex_init(&v->loading, NULL);
+	pthread_cond_init(&v->changed, NULL);
+	csv_list_init(&v->waiters);
+	csv_list_push_back(&m->views->views, &v->link);
+	return v;
+}
+
+struct csv_view *view_get(struct csv_mount *m, struct csv_iref container, bool create)
+{
+	struct csv_view *found = NULL;
+	struct csv_list *pos;
+
+	pthread_mutex_lock(&m->views->lock);
+	csv_list_for_each(pos, &m->views->views) {
+		struct csv_view *v = csv_list_entry(pos, struct csv_view, link);
+
+		if (v->ref.ino == container.ino && v->ref.gen == container.gen)
+			found = v;
+	}
+	if (!found && create)
+		found = view_new(m, container);
+	if (found)
+		found->refs++;
+	pthread_mutex_unlock(&m->views->lock);
+	return found;
+}
+
+void view_hold(struct csv_view *v)
+{
+	pthread_mutex_lock(&v->m->views->lock);
+	v->refs++;
+	pthread_mutex_unlock(&v->m->views->lock);
+}
+
+void view_put(struct csv_view *v)
+{
+	bool last;
+
+	if (!v)
+		return;
+	pthread_mutex_lock(&v->m->views->lock);
+	last = --v->refs == 0;
+	if (last)
+		csv_list_del(&v->link);
+	pthread_mutex_unlock(&v->m->views->lock);
+	if (!last)
+		return;
+	CSV_ASSERT(!v->entered && !v->paused);
+	/* A close that failed while it waited has not disowned the view, and the lease is gone.  Nothing is written. */
+	if (v->disk)
+		csv_vhd_forget(v->disk, false);
+	csv_vhd_close(v->disk, NULL);
+	pthread_mutex_destroy(&v->lock);
+	pthread_mutex_destroy(&v->loading);
+	pthread_cond_destroy(&v->changed);
+	free(v);
+}
+
+/* ---- requests ---- */
+
+enum csv_err view_enter(struct csv_freq *r, struct csv_view *v)
+{
+	bool paused;
+
+	pthread_mutex_lock(&v->lock);
+	paused = v->paused;
+	if (paused) {
+		csv_op_await(&r->op);
+		csv_list_push_back(&v->waiters, &r->view.work.link);
+	} else {
+		v->entered++;
+	}
+	pthread_mutex_unlock(&v->lock);
+	if (paused)
+		return CSV_WAIT;
+	r->view.entered = v;
+	r->ref = v->ref;
+	r->data.file = v->top->file;
+	return CSV_OK;
+}
+
+void view_leave(struct csv_freq *r)
+{
+	struct csv_view *v = r->view.entered;
+
+	if (!v)
+		return;
+	r->view.entered = NULL;
+	r->view.admitted = false;
+	pthread_mutex_lock(&v->lock);
+	if (--v->entered == 0 && v->paused)
+		pthread_cond_broadcast(&v->changed);
+	pthread_mutex_unlock(&v->lock);
+}
+
+void view_pause(struct csv_view *v)
+{
+	pthread_mutex_lock(&v->lock);
+	while (v->paused)
+		pthread_cond_wait(&v->changed, &v->lock);
+	v->paused = true;
+	while (v->entered)
+		pthread_cond_wait(&v->changed, &v->lock);
+	pthread_mutex_unlock(&v->lock);
+}
+
+void view_resume(struct csv_view *v)
+{
+	pthread_mutex_lock(&v->lock);
+	v->paused = false;
+	while (!csv_list_empty(&v->waiters)) {
+		struct csv_freq *r = csv_list_entry(v->waiters.next, struct csv_freq, view.work.link);
+
+		csv_list_del(&r->view.work.link);
+		csv_op_wake(&r->op);
+	}
+	pthread_cond_broadcast(&v->changed);
+	pthread_mutex_unlock(&v->lock);
+}
+
+static void run_job(struct csv_work *work)
+{
+	struct csv_freq *r = csv_list_entry(work, struct csv_freq, view.work);
+	enum csv_err err = r->view.job(r);
+
+	if (err != FREQ_LATER)
+		freq_finish(r, err);
+}
+
+enum csv_err view_offload(struct csv_freq *r, freq_body job)
+{
+	freq_unlock(r);
+	r->view.job = job;
+	r->view.work.fn = run_job;
+	TRY(view_pool_add(r->m->views->pool, &r->view.work));
+	return FREQ_LATER;
+}
+
+enum csv_err view_report(struct csv_iref container, const char *what, enum csv_err err, const struct csv_why *why)
+{
+	if (err != CSV_OK && err != CSV_NOSPC && err != CSV_WITHDRAWN && err != CSV_FENCED)
+		csv_warn("inode %llu: cannot %s its raw view: %s%s%s", (unsigned long long)container.ino, what,
+			 *why->text ? why->text : csv_err_text(err), *why->hint ? "; " : "", why->hint);
+	return err;
+}
+
+/* ---- once a second ---- */
+
+static enum csv_err tick_job(struct csv_freq *r)
+{
+	return csv_vhd_flush(r->view.held->disk, NULL); /* the guest's next flush meets the same error */
+}
+
+static enum csv_err tick_body(struct csv_freq *r)
+{
+	TRY(view_enter(r, r->view.held));
+	return view_offload(r, tick_job);
+}
+
+static void tick_ended(struct csv_freq *r)
+{
+	r->view.held->ticking = false;
+}
+
+void view_tick(struct csv_mount *m)
+{
+	struct csv_list *pos;
+
+	pthread_mutex_lock(&m->views->lock);
+	csv_list_for_each(pos, &m->views->views) {
+		struct csv_view *v = csv_list_entry(pos, struct csv_view, link);
+		struct csv_freq *r;
+
+		if (!v->owned || v->ticking || csv_vhd_is_clean(v->disk) || !(r = freq_new_own(m, tick_body)))
+			continue;
+		v->ticking = true;
+		v->refs++;
+		r->view.held = v;
+		r->cleanup = tick_ended;
+		r->slow = true;
+		freq_start(r);
+	}
+	pthread_mutex_unlock(&m->views->lock);
+}

@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* What the files of the view share. */
+#ifndef CSV_VIEW_INT_H
+#define CSV_VIEW_INT_H
+
+#include "fs/fuse/ops.h"
+#include "fs/view/pool.h"
+#include "fs/view/view.h"
+#include "lib/vhd/vhd.h"
+
+/* A reader that races with a writer of another node can find half of a change.  It then reads the headers again. */
+#define VIEW_READ_TRIES 4u
+
+struct csv_views {
+	struct view_pool *pool;
+	pthread_mutex_t lock; /* covers the rest, and each view's link, ref and refs */
+	struct csv_list views, nodes;
+	uint32_t last_node;
+};
+
+/* The disk of one container, shared by all handles of its view on this node. */
+struct csv_view {
+	struct csv_list link;
+	struct csv_mount *m;
+	struct csv_iref ref; /* the container */
+	unsigned refs;
+
+	pthread_mutex_t lock; /* covers these four */
+	pthread_cond_t changed;
+	unsigned entered; /* requests that may have I/O in flight */
+	bool paused;
+	struct csv_list waiters; /* requests that wait for the end of the pause */
+
+	pthread_mutex_t loading; /* held across I/O; covers changes to the rest */
+	struct csv_vhd *disk;	 /* NULL until the first open has succeeded */
+	struct view_file *top;
+	/*
+	 * V6: this node has the lease, and nobody else has written the container since its headers were read.  Only an
+	 * owned view has changes in memory or writes the container.  Ownership ends only during a pause.
+	 */
+	_Atomic bool owned;
+	_Atomic bool lost; /* changes had to be dropped, so every later write and flush fails */
+	_Atomic uint64_t
+	    quiet_epoch; /* not owned: 1 + the lease's epoch, if it had no holder at the last load; else 0 */
+	_Atomic uint64_t size;
+	_Atomic bool size_fixed; /* it was known during a handoff, which keeps the disk from growing */
+	_Atomic bool ticking;	 /* view_tick() has a flush under way */
+};
+
+/* A file of a chain. */
+struct view_file {
+	struct csv_vhd_file base;
+	struct csv_mount *m;
+	struct csv_iref ref;
+	struct csv_file *file;
+	bool parent; /* lease.I and use.I are pinned in PR, besides open.I */
+	_Atomic bool writable;
+	struct csv_iref *folders; /* those that the search for a parent went through */
+	unsigned nfolders;
+};
+
+static inline struct view_file *view_file_of(struct csv_vhd_file *f)
+{
+	return csv_list_entry(f, struct view_file, base);
+}
+
+static inline bool view_may_be_torn(enum csv_err err)
+{
+	return err == CSV_DAMAGED || err == CSV_CHECKSUM;
+}
+
+/* ---- node.c ---- */
+
+/* Where the container of a node was looked up. */
+enum csv_err view_node_place(struct csv_mount *m, fuse_ino_t node, struct csv_iref *folder,
+			     char name[CSV_NAME_MAX + 1]);
+void view_nodes_free(struct csv_views *views);
+
+/* ---- view.c ---- */
+
+/* Returns a held view.  NULL: there is none and `create` is false, or memory is short. */
+struct csv_view *view_get(struct csv_mount *m, struct csv_iref container, bool create);
+/* Counts the request until view_leave(), and gives it the container.  WAIT: the view is paused. */
+enum csv_err view_enter(struct csv_freq *r, struct csv_view *v);
+/* Keeps new requests out, and waits for those that have entered.  For a job that has not entered. */
+void view_pause(struct csv_view *v);
+void view_resume(struct csv_view *v);
+/* Gives up the request's locks, and runs `job` in a thread that may block.  Its result ends the request. */
+enum csv_err view_offload(struct csv_freq *r, freq_body job);
+/* Logs the cause of an error, which errno cannot carry, and returns the error. */
+enum csv_err view_report(struct csv_iref container, const char *what, enum csv_err err, const struct csv_why *why);
+
+/* ---- owner.c; all but the first one block ---- */
+
+/* Whether a handoff of the container has begun and is not finished. */
+bool view_is_moving(struct csv_mount *m, struct csv_iref container);
+/* The caller has a write handle with the lease, and has either passed the handoff's gate or paused the view. */
+enum csv_err view_own(struct csv_view *v, struct csv_why *why);
+/* Before a view that is not owned is read: drops what is cached, if another writer may have changed it. */
+enum csv_err view_refresh(struct csv_view *v, struct csv_why *why);
+/* The view is paused.  Unless `force` is set, a failed flush leaves it owned. */
+enum csv_err view_disown(struct csv_view *v, bool settle, bool force, struct csv_why *why);
+/* Takes the size from the engine; `loading` is held. */
+enum csv_err view_note_size(struct csv_view *v, struct csv_why *why);
+
+/* ---- file.c ---- */
+
+/* A request that the engine makes for a file.  NULL if memory is short. */
+struct csv_freq *view_request(struct csv_mount *m, struct csv_iref ref, freq_body body, void *arg);
+/* Runs such a request with no further fields, and waits for it. */
+enum csv_err view_run(struct csv_mount *m, struct csv_iref ref, freq_body body, void *arg);
+/* A step of a body, with the image in r->attr: holds lease.I in PR, or says LEASED if any node writes the image. */
+enum csv_err view_hold_unwritten(struct csv_freq *r);
+/* V7: a parent is protected from writers until it is closed.  LEASED: it has one.  INVAL: it is no image. */
+enum csv_err view_file_open(struct csv_mount *m, struct csv_iref ref, bool parent, struct view_file **f);
+
+/* ---- parents.c ---- */
+
+/* Opens v->disk for the caller of r, who has found the container under this name.  `loading` is held. */
+enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_iref folder, const char *name,
+			     struct csv_why *why);
+/* Whether the caller of r may read the parents of a disk that somebody else has opened. */
+enum csv_err view_check_parents(struct csv_freq *r, struct csv_view *v, struct csv_why *why);
+
+#endif
