@@ -216,6 +216,11 @@ bench-volumes: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/volumes
 
+# The raw view of a container beside a raw image and QEMU's own drivers.
+bench-views: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/bench/views
+
 # What it costs to move a VM's disks, and where the time goes.
 bench-handoff: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
@@ -256,6 +261,7 @@ help::
 	@echo "make split        a cluster of two nodes, split N=100 times: one goes on"
 	@echo "make bench-locks  what a lock costs, beside the messages below it"
 	@echo "make bench-volumes format, mount, umount and check of volumes of 1, 16 and 64 TiB, and with 10,000 images"
+	@echo "make bench-views  VHD and VHDX through their raw view, beside a raw image and QEMU's own drivers"
 	@echo "make bench-handoff what it costs to move 1, 4, 16 disks to another node, and a VM with them"
 	@echo "make bench-leases the storage step of a migration, csvfs and sanlock side by side; lab-leases: on virtual machines"
 	@echo "make model        random operations on two mounts, each compared with a model: OPS=200000 SEED=n"
@@ -267,5 +273,5 @@ help::
 	@echo "make asan, tsan   unit tests under the sanitizers"
 
 .PHONY: tests guest build-tests build-check check check-rest check-all sim sim-table crash asan tsan cluster cluster-stop lab lab-demo lab-bench demo \
-        demo-stop matrix lab-matrix model split bench-locks bench-volumes bench-handoff bench-leases lab-leases fuzz \
+        demo-stop matrix lab-matrix model split bench-locks bench-volumes bench-views bench-handoff bench-leases lab-leases fuzz \
         fuzzers compat soak vm-walk lab-install

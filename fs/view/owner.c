@@ -194,7 +194,7 @@ enum csv_err csv_views_quiet(struct csv_mount *m, struct csv_iref image, uint64_
 		err = csv_flag_wait(&q->over, until_ns) ? q->err : CSV_TIMEOUT;
 	} else {
 		view_put(q->view);
-		quieting_put(q);
+		q->refs = 1;
 		atomic_fetch_sub(&m->ops, 1);
 	}
 	quieting_put(q);
