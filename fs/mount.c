@@ -148,6 +148,15 @@ static enum csv_err open_device_for_kind(struct csv_mount *m, struct csv_why *wh
 	return open_device(m, why);
 }
 
+static enum csv_err before_release(void *arg, struct csv_fs *fs, struct csv_res res)
+{
+	struct csv_mount *m = arg;
+
+	if (res.type == CSV_RES_INODE)
+		csv_views_doubt(m->views, res.id);
+	return csv_data_before_release(m->data, fs, res);
+}
+
 static enum csv_err open_leases(struct csv_mount *m)
 {
 	struct csv_leases_cfg cfg = {
@@ -158,7 +167,7 @@ static enum csv_err open_leases(struct csv_mount *m)
 	if (m->kind->leases)
 		m->kind->leases(m, &cfg);
 	csv_locks_on_flush(m->locks, csv_times_before_flush, m->data);
-	csv_locks_on_release(m->locks, csv_data_before_release, m->data);
+	csv_locks_on_release(m->locks, before_release, m);
 	return csv_leases_new(&cfg, &m->leases);
 }
 
@@ -189,13 +198,13 @@ static enum csv_err open_core(struct csv_mount *m, struct csv_why *why)
 		err = csv_data_new(&m->fs, m->workq, &m->data);
 	}
 	if (err == CSV_OK)
+		err = csv_views_new(&m->views);
+	if (err == CSV_OK)
 		err = open_leases(m);
 	if (err == CSV_OK)
 		err = csv_handles_new(&m->handles);
 	if (err == CSV_OK)
 		err = csv_vms_new(&m->vms);
-	if (err == CSV_OK)
-		err = csv_views_new(&m->views);
 	ranges.workq = m->workq;
 	if (m->kind->ranges)
 		m->kind->ranges(m, &ranges);
@@ -219,7 +228,6 @@ static enum csv_err close_core(struct csv_mount *m)
 	enum csv_err err = CSV_OK;
 
 	csv_mount_handoffs_close(m);
-	csv_views_free(m->views);
 	csv_vms_free(m->vms);
 	csv_handles_free(m->handles);
 	csv_leases_free(m->leases);
@@ -234,6 +242,7 @@ static enum csv_err close_core(struct csv_mount *m)
 	}
 	csv_data_free(m->data);
 	csv_locks_free(m->locks);
+	csv_views_free(m->views);
 	if (m->workq)
 		csv_workq_free(m->workq);
 	if (m->engine)

@@ -190,6 +190,8 @@ void csv_session_stop(struct csv_mount *m);
 /* The raw views of containers (fs/view). */
 enum csv_err csv_views_new(struct csv_views **views);
 void csv_views_free(struct csv_views *views);
+/* The inode has got a writer on this node, or its lock goes to another node. */
+void csv_views_doubt(struct csv_views *views, uint64_t ino);
 /* For a handoff that has closed the image's gate: waits for the I/O of its view, and writes the changed tables. */
 enum csv_err csv_views_quiet(struct csv_mount *m, struct csv_iref image, uint64_t until_ns);
 

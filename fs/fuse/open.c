@@ -143,8 +143,10 @@ static enum csv_err finish_open(struct csv_freq *r, bool writes_image, bool uses
 		return CSV_BUSY;
 	}
 	err = handle_make(r, r->attr.ref, uses);
-	if (writes_image)
+	if (writes_image) {
 		csv_handle_unreserve(r->m->handles);
+		csv_views_doubt(r->m->views, r->attr.ref.ino);
+	}
 	return err == CSV_OK && r->view.node ? view_attach(r) : err;
 }
 

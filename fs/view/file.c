@@ -68,6 +68,7 @@ static enum csv_err transfer(struct csv_vhd_file *f, bool write, void *buf, size
 	r->data.off = off;
 	r->data.done = end_request;
 	r->u.io.kill_suid = true;
+	r->u.io.full = !view_file_of(f)->announced; /* makes the readers of other nodes drop their tables */
 	r->reply = note_result;
 	return freq_run(r);
 }
@@ -86,6 +87,7 @@ static enum csv_err file_write(struct csv_vhd_file *f, const void *buf, size_t l
 {
 	for (size_t at = 0, done; at < len; at += done)
 		TRY(transfer(f, true, (char *)(uintptr_t)buf + at, len - at, off + at, &done));
+	view_file_of(f)->announced = true;
 	return CSV_OK;
 }
 

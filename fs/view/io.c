@@ -94,7 +94,7 @@ enum csv_err view_read(struct csv_freq *r)
 	struct csv_vhd_extent e;
 
 	TRY(admit(r, false));
-	if (!v->owned || !csv_vhd_try_map(v->disk, r->data.off, r->data.len, false, &e) || e.len < r->data.len)
+	if (!view_is_valid(v) || !csv_vhd_try_map(v->disk, r->data.off, r->data.len, false, &e) || e.len < r->data.len)
 		return view_offload(r, read_job);
 	r->view.done = r->data.done;
 	r->data.done = mapped_read_done;

@@ -47,7 +47,7 @@ enum csv_err view_stat(struct csv_freq *r)
 {
 	struct csv_view *v = r->view.held = view_get(r->m, r->attr.ref, false);
 
-	if (!v || !(v->owned || (v->size_fixed && view_is_moving(r->m, r->attr.ref))))
+	if (!v || !(view_is_valid(v) || (v->size_fixed && view_is_moving(r->m, r->attr.ref))))
 		return view_offload(r, stat_job);
 	r->attr.size = v->size;
 	return CSV_OK;

@@ -5,7 +5,9 @@
  * The lease holder owns the view from its first request until its handle closes or a handoff takes the container.  No
  * state of the format moves in a handoff: the source flushes, and the destination reads the headers when it needs them.
  *
- * Everybody else compares the lease's epoch before each request, because every writer raises it first.
+ * A reader's tables are valid if the lease had no holder when it loaded them, and no writer has come since.  A writer
+ * on another node shows itself by taking the inode's lock away.  While there is one, each request loads the headers
+ * again.
  */
 #include <stdlib.h>
 
@@ -34,9 +36,10 @@ enum csv_err view_note_size(struct csv_view *v, struct csv_why *why)
 
 static void forget(struct csv_view *v, bool writable)
 {
-	v->quiet_epoch = 0;
+	v->valid_at = 0;
 	csv_vhd_forget(v->disk, writable);
 	v->top->writable = writable;
+	v->top->announced = false;
 }
 
 /* ---- the owner ---- */
@@ -86,55 +89,38 @@ enum csv_err view_disown(struct csv_view *v, bool settle, bool force, struct csv
 
 /* ---- readers ---- */
 
-/* *arg is csv_view.quiet_epoch: the old value first, and then the present one. */
+/* LEASED: the container may have a writer. */
 static enum csv_err look_body(struct csv_freq *r)
 {
-	uint64_t *quiet_epoch = r->view.arg;
-	struct csv_fs *fs = &r->m->fs;
-	struct csv_lease l;
-	enum csv_err err;
-
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
-	if (!r->attr.lease)
-		return CSV_LEASED; /* its writers leave no trace */
-	/* In a cluster a new holder writes the block home before its open returns, so a read saves the lock's messages.
-	 */
-	if (r->m->handoffs) {
-		TRY(csv_lease_peek(fs, r->ref, r->attr.lease, &l));
-		if (csv_lease_alive(r->m->leases, &l))
-			return CSV_LEASED;
-		if (l.epoch + 1 == *quiet_epoch)
-			return CSV_OK;
-	}
-	TRY(view_hold_unwritten(r));
-	csv_fs_lock_shared(fs);
-	err = csv_lease_read(fs, r->ref, r->attr.lease, &l);
-	csv_fs_unlock(fs);
-	if (err == CSV_OK)
-		*quiet_epoch = l.epoch + 1;
-	return err;
+	if (r->m->fs.readonly)
+		return CSV_OK;
+	/* A read of the lease saves the lock's messages for as long as another node writes. */
+	if (!r->attr.lease || (r->m->handoffs && freq_leased_elsewhere(r)))
+		return CSV_LEASED;
+	return view_hold_unwritten(r);
 }
 
 enum csv_err view_refresh(struct csv_view *v, struct csv_why *why)
 {
-	uint64_t quiet_epoch = v->quiet_epoch;
+	uint64_t doubts = v->doubts;
 	enum csv_err err;
+	bool written;
 
-	if (v->owned)
+	if (view_is_valid(v))
 		return CSV_OK;
-	err = view_run(v->m, v->ref, look_body, &quiet_epoch);
-	if (err == CSV_LEASED)
-		quiet_epoch = 0;
-	else if (err != CSV_OK)
+	err = view_run(v->m, v->ref, look_body, NULL);
+	written = err == CSV_LEASED;
+	if (err != CSV_OK && !written)
 		return err;
 	err = CSV_OK;
 	pthread_mutex_lock(&v->loading);
-	if (!v->owned && (!quiet_epoch || quiet_epoch != v->quiet_epoch)) {
+	if (!view_is_valid(v)) {
 		forget(v, false);
 		err = view_note_size(v, why);
-		v->quiet_epoch = err == CSV_OK ? quiet_epoch : 0;
+		v->valid_at = err == CSV_OK && !written ? doubts : 0;
 	}
 	pthread_mutex_unlock(&v->loading);
 	return err;

@@ -40,6 +40,7 @@ static struct csv_view *view_new(struct csv_mount *m, struct csv_iref container)
 		return NULL;
 	v->m = m;
 	v->ref = container;
+	v->doubts = 1;
 	pthread_mutex_init(&v->lock, NULL);
 	pthread_mutex_init(&v->loading, NULL);
 	pthread_cond_init(&v->changed, NULL);
@@ -66,6 +67,20 @@ struct csv_view *view_get(struct csv_mount *m, struct csv_iref container, bool c
 		found->refs++;
 	pthread_mutex_unlock(&m->views->lock);
 	return found;
+}
+
+void csv_views_doubt(struct csv_views *views, uint64_t ino)
+{
+	struct csv_list *pos;
+
+	pthread_mutex_lock(&views->lock);
+	csv_list_for_each(pos, &views->views) {
+		struct csv_view *v = csv_list_entry(pos, struct csv_view, link);
+
+		if (v->ref.ino == ino)
+			v->doubts++;
+	}
+	pthread_mutex_unlock(&views->lock);
 }
 
 void view_hold(struct csv_view *v)

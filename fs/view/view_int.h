@@ -40,8 +40,9 @@ struct csv_view {
 	 */
 	_Atomic bool owned;
 	_Atomic bool lost; /* changes had to be dropped, so every later write and flush fails */
-	_Atomic uint64_t
-	    quiet_epoch; /* not owned: 1 + the lease's epoch, if it had no holder at the last load; else 0 */
+	/* Not owned: the tables are valid while these two are equal.  `doubts` grows whenever a writer may have come.
+	 */
+	_Atomic uint64_t doubts, valid_at;
 	_Atomic uint64_t size;
 	_Atomic bool size_fixed; /* it was known during a handoff, which keeps the disk from growing */
 	_Atomic bool ticking;	 /* view_tick() has a flush under way */
@@ -55,6 +56,7 @@ struct view_file {
 	struct csv_file *file;
 	bool parent; /* lease.I and use.I are pinned in PR, besides open.I */
 	_Atomic bool writable;
+	_Atomic bool announced;	  /* it has been written under inode.I in EX since it became writable */
 	struct csv_iref *folders; /* those that the search for a parent went through */
 	unsigned nfolders;
 };
@@ -62,6 +64,11 @@ struct view_file {
 static inline struct view_file *view_file_of(struct csv_vhd_file *f)
 {
 	return csv_list_entry(f, struct view_file, base);
+}
+
+static inline bool view_is_valid(const struct csv_view *v)
+{
+	return v->owned || v->valid_at == v->doubts;
 }
 
 static inline bool view_may_be_torn(enum csv_err err)
