@@ -4,8 +4,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
+
+#include "lib/view_name.h"
 
 /* Opens the directory of a path; *name is its last part. */
 static int open_parent(const char *path, const char **name)
@@ -56,4 +60,16 @@ enum csv_err csv_image_look(int fd, struct csv_ioctl_image *image, struct csv_wh
 	memset(image, 0, sizeof(*image));
 	image->op = CSV_IMAGE_INFO;
 	return ioctl(fd, CSV_IOC_IMAGE, image) ? refusal(errno, why) : CSV_OK;
+}
+
+/* A real file may have such a name too, but only the view has the inode of the container. */
+bool csv_image_is_view(const char *path, char container[PATH_MAX])
+{
+	struct stat view, file;
+	char *suffix = realpath(path, container) ? strrchr(container, '@') : NULL;
+
+	if (!suffix || strcmp(suffix, CSV_VIEW_SUFFIX) != 0 || stat(container, &view))
+		return false;
+	*suffix = 0;
+	return !lstat(container, &file) && file.st_dev == view.st_dev && file.st_ino == view.st_ino;
 }

@@ -356,6 +356,8 @@ static_assert(sizeof(struct csv_disk_time) == 16, "time is 16 bytes");
 #define CSV_XATTR_LUN_PATHS "trusted.csvfs.lun.paths"
 /* Not on disk: what this node calls that LUN. */
 #define CSV_XATTR_DEVICE "trusted.csvfs.device"
+/* Set by vm-launch on a file with the name of a VHD or VHDX that a guest uses as a raw disk.  Any value counts. */
+#define CSV_XATTR_RAW "trusted.csvfs.raw"
 
 #define CSV_INODE_TREE_SIZE 3072u       /* data tree: extents, or directory, or symlink target */
 #define CSV_INODE_XTREE_SIZE 704u       /* attribute tree */

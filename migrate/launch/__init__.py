@@ -6,6 +6,8 @@ definition  the ini file, with every value checked
 files       opens the files that a definition names, confined to the volume
 rights      who may read, write or replace a file
 images      qcow2 backing chains, and what csvfs knows about a disk
+containers  VHD and VHDX files, their parents and their views
+raw_disk    whether QEMU gets a file itself or its view
 identity    the user that QEMU and swtpm run as
 qemu        QEMU's command line
 channels    sockets, taps and the log, which root opens for QEMU
@@ -17,6 +19,7 @@ watch       records such replacements while the VM runs
 The package also has the logic of libvirt's hook, which refuses replaced disks in the same way.
 
 domain        reads a domain's XML
+domain_disks  checks its VHD and VHDX disks
 domain_hook   what the hook does at each of libvirt's events
 domain_watch  records replacements while a domain runs
 """

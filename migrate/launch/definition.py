@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from . import images
+from . import images, raw_disk
 from .errors import FAILED, LaunchError
 from .files import File, open_definition, open_named
 from .images import Layer
@@ -41,6 +41,11 @@ class Disk:
     backing: list[Layer] = field(default_factory=list)
     device: str | None = None
 
+    @property
+    def layers(self) -> list[Layer]:
+        """The top one first."""
+        return [self.top, *self.backing]
+
 
 @dataclass
 class Nic:
@@ -72,8 +77,9 @@ class Definition:
     warnings: list[str] = field(default_factory=list)
 
     def images(self) -> list[File]:
-        """The disk images and their backing files."""
-        return [layer.file for disk in self.disks if not disk.device for layer in (disk.top, *disk.backing)]
+        """The disk images with their backing files and parents."""
+        return [file for disk in self.disks if not disk.device for layer in disk.layers
+                for file in (layer.file, *layer.parents)]
 
     def files(self) -> list[File]:
         """All files that QEMU opens."""
@@ -138,27 +144,23 @@ def number_in(value: str, low: int, high: int, where: str) -> int:
     return number
 
 
-def disk_size(section: Section, file: File, where: str) -> int | None:
-    """Virtual size of a raw disk in bytes, None for the whole file."""
+def disk_size(section: Section, where: str) -> int | None:
+    """The bytes that the guest sees of a raw disk, None for all."""
     if "size" not in section:
-        if file.path.suffix.lower() == ".vhd":
-            raise LaunchError(f"{where}: size is missing; without it the guest would see the VHD's footer")
         return None
     size = number_in(section["size"], SECTOR, 64 << 40, f"{where} size")
     if size % SECTOR:
         raise LaunchError(f"{where} size: {size} is no multiple of {SECTOR}")
-    if size > file.entry.status.st_size:
-        raise LaunchError(f"{where} size: {size} is more than the file's {file.entry.status.st_size} bytes")
     return size
 
 
-def parse_disk(name: str, section: Section, source: File) -> Disk:
+def parse_disk(name: str, section: Section, source: File, node: Node) -> Disk:
     """A [disk N] section."""
     where = f"{source.path}: [{name}]"
     file = open_named(need(section, "path", where), source, READ | WRITE, f"{where} path")
     kind = section.get("format", "raw")
-    if kind not in ("raw", "qcow2", "lun"):
-        raise LaunchError(f"{where} format: {kind!a:.40}: raw, qcow2 or lun (a fixed VHD is raw with size)")
+    if kind not in ("raw", "vhd", "vhdx", "qcow2", "lun"):
+        raise LaunchError(f"{where} format: {kind!a:.40}: wanted vhd, vhdx, raw, qcow2 or lun")
     if section.get("cache", "none") != "none":
         raise LaunchError(f"{where} cache: only none is safe for a migration")
     if kind != "raw" and "size" in section:
@@ -166,9 +168,10 @@ def parse_disk(name: str, section: Section, source: File) -> Disk:
     if kind == "lun":
         return Disk(name, Layer(file, "raw"), device=images.lun_device(file, f"{where} path"))
     if kind == "qcow2":
-        return Disk(name, Layer(file, kind), images.backing_chain(file, where))
-    images.check_raw(file, where)
-    return Disk(name, Layer(file, kind, disk_size(section, file, where)))
+        backing = [raw_disk.open_backing(layer, node.csvadm, where) if layer.format == "raw" else layer
+                   for layer in images.backing_chain(file, where)]
+        return Disk(name, Layer(file, kind), backing)
+    return Disk(name, raw_disk.open_top(file, kind != "raw", disk_size(section, where), node.csvadm, where))
 
 
 def parse_nic(section: Section, where: str) -> Nic:
@@ -221,7 +224,8 @@ def load(path: Path, node: Node, expected_hash: str | None = None) -> Definition
         display=matching(vm.get("display", "none"), DISPLAY, f"{where} display"),
         warnings=warnings)
     parse_platform(definition, parser, node)
-    definition.disks = [parse_disk(name, parser[name], source) for name in numbered(parser, "disk")]
+    definition.disks = [parse_disk(name, parser[name], source, node) for name in numbered(parser, "disk")]
+    warnings += [disk.top.warning for disk in definition.disks if disk.top.warning]
     definition.nics = [parse_nic(parser[name], f"{path}: [{name}]") for name in numbered(parser, "nic")]
     if "serial" in parser:
         where = f"{path}: [serial]"

@@ -2,7 +2,9 @@
 """The logic of libvirt's hook. The lock manager csv.so moves the disks; the hook does what libvirt tells it nothing of.
 
   migrate begin     A domain is about to migrate to this node. The node that has its disks prepares their handoff.
-  prepare begin     A domain is about to start. It is refused if a snapshot or block job has replaced a disk.
+  prepare begin     A domain is about to start. It is refused if a snapshot or block job has replaced a disk,
+                    or if it would write a VHD or VHDX as a raw disk.
+  start begin       QEMU's user is known now. The domain is refused if that user cannot open a view.
   started begin     A domain runs, and gets a watcher (domain_watch.py).
   reconnect begin   The same, after a restart of libvirtd.
   release end       A domain has ended here, or will not come. Nobody waits for its disks any more.
@@ -14,7 +16,7 @@ import sys
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import domain, domain_watch, stale
+from . import domain, domain_disks, domain_watch, stale
 
 NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager knows whether that is wrong
 
@@ -34,6 +36,9 @@ def run(name: str, operation: str, programs: Path) -> int:
     if operation == "prepare":
         for path in domain.lasting_disks(xml).values():
             stale.check_written(Path(path), programs)
+        domain_disks.check_formats(xml, programs / "csvadm")
+    elif operation == "start":
+        domain_disks.check_views(xml, programs / "csvadm")
     elif operation == "release":
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.

@@ -5,8 +5,9 @@ import fcntl
 import json
 import os
 import struct
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from .containers import Container
 from .errors import FAILED, MISSING, LaunchError
 from .files import Entry, File, open_named
 from .rights import READ
@@ -21,18 +22,26 @@ CSV_IOC_IMAGE = 0xC1B04351          # include/csv/ioctl.h: _IOWR('C', 0x51, 432 
 LUN_DEVICE = "trusted.csvfs.device"  # include/csv/disk.h
 IMAGE_ASK, IMAGE_ANSWER_AT = struct.Struct("<256sI172x"), 260
 IMAGE_INFO, IMAGE_MARK = 0, 1
-VHD_SUFFIXES, VHDX_SUFFIXES = (".vhd", ".avhd"), (".vhdx", ".avhdx")
-VHD_COOKIE, VHDX_SIGNATURE = b"conectix", b"vhdxfile"
-VHD_FOOTER = struct.Struct(">8s52xI448x")  # cookie and disk type
-VHD_FIXED, VHD_DIFFERENCING = 2, 4
 
 
 @dataclass
 class Layer:
-    """One file of a disk. format: raw or qcow2; size: bytes of a raw file that the guest sees, None for all."""
+    """One file of a disk.
+
+    format     raw or qcow2
+    size       bytes of a raw file that the guest sees, None for all
+    container  set if `file` is the view of a VHD or VHDX, whose parents csvfs reads with the rights of QEMU
+    discards   the guest's discards reach the file
+    misnamed   it is a raw file with the name of a container
+    """
     file: File
     format: str
     size: int | None = None
+    container: Container | None = None
+    parents: list[File] = field(default_factory=list)
+    discards: bool = False
+    misnamed: bool = False
+    warning: str | None = None
 
 
 def plain_name(name: str) -> tuple[str, int | None]:
@@ -91,36 +100,6 @@ def read_backing(file: File, where: str) -> tuple[str, str] | None:
     return os.fsdecode(name), kind
 
 
-def container_kind(file: File) -> str | None:
-    """What a file with the name of a VHD or VHDX is, unless it is a fixed VHD or has no signature.
-
-    Other files are never examined, and the footer of a fixed VHD counts before its first sector. Otherwise a guest
-    could write a signature that keeps its VM from starting or migrating.
-    """
-    suffix, size = file.path.suffix.lower(), file.entry.status.st_size
-    if suffix not in VHD_SUFFIXES + VHDX_SUFFIXES or size < VHD_FOOTER.size:
-        return None
-    with open(file.entry.handle, "rb", buffering=0) as image:
-        head, tail = (os.pread(image.fileno(), VHD_FOOTER.size, at).ljust(VHD_FOOTER.size, b"\0")
-                      for at in (0, size - VHD_FOOTER.size))
-    # The last sector of a VHDX, whose length is a whole number of MiB, may be the guest's.
-    if head.startswith(VHDX_SIGNATURE) and suffix in VHDX_SUFFIXES and size % (1 << 20) == 0:
-        return "VHDX"
-    if VHD_FOOTER.unpack(tail) == (VHD_COOKIE, VHD_FIXED):
-        return None
-    for cookie, kind in map(VHD_FOOTER.unpack, (head, tail)):
-        if cookie == VHD_COOKIE:
-            return "differencing VHD" if kind == VHD_DIFFERENCING else "dynamic VHD"
-    return "VHDX" if head.startswith(VHDX_SIGNATURE) else None
-
-
-def check_raw(file: File, where: str) -> None:
-    """Refuses a container that a guest would see, and destroy, in place of the disk inside it."""
-    if kind := container_kind(file):
-        raise LaunchError(f"{where}: {file.path.name!a:.200} is a {kind}, which VMs cannot use;"
-                          f" make a raw disk of it with csvadm vhd convert")
-
-
 def backing_chain(top: File, where: str) -> list[Layer]:
     """All files below a qcow2 image. Whoever can write one of them chooses the next."""
     chain: list[Layer] = []
@@ -132,7 +111,6 @@ def backing_chain(top: File, where: str) -> list[Layer]:
             raise LaunchError(f"{where}: {name!a:.200}: backing files in a circle, or more than {BACKING_MAX}")
         seen.add(above.entry.inode)
         if named[1] == "raw":
-            check_raw(above, where)
             return [*chain, Layer(above, "raw", size)]
         chain.append(Layer(above, "qcow2"))
     return chain

@@ -31,6 +31,11 @@ class Node:
                    str(programs / "csv-vm-parse"),
                    str(programs / "csv-vm-exec"))
 
+    @property
+    def csvadm(self) -> Path:
+        """It lies beside the parser."""
+        return Path(self.parser).with_name("csvadm")
+
     def as_vm(self, name: str) -> list[str]:
         """The prefix of a command whose process is to be part of that VM."""
         return [self.wrapper, name] if self.wrapper else []

@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from . import channels, identity, images, stale, tls, watch
+from . import channels, containers, identity, images, stale, tls, watch
 from .definition import Definition
 from .errors import BUSY, FAILED, LaunchError
 from .files import Entry, File
@@ -108,6 +108,9 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
     try:
         hold(take_vm_lock(definition, node))
         stale.check(definition, search=not incoming)
+        for disk in definition.disks:
+            if disk.top.misnamed:
+                stale.keep_raw(disk.top.file)
         for kind in ("err", "vnc"):
             node.run_file(name, kind).unlink(missing_ok=True)
         opened = Channels(hold(channels.bind_socket(node.run_file(name, "qmp"))),
@@ -179,6 +182,28 @@ def check_opened(pid: int, monitor: Qmp, command: Command) -> None:
                               f" {block['file']!a:.200}; external data files are not supported")
 
 
+def check_parents(definition: Definition, node: Node, who: Identity) -> None:
+    """A user with fewer rights than QEMU may have given a container another parent before QEMU opened it."""
+    for layer in (layer for disk in definition.disks for layer in disk.layers):
+        if layer.container and not all(author.covers(who.user) for file in (layer.file, *layer.parents)
+                                       for author in file.authors):
+            now = containers.examine(layer.container.file, node.csvadm)
+            if not now or now.problem or now.parents != layer.container.parents:
+                raise LaunchError(f"{layer.container.file.path}: was changed while the VM was starting; start it again",
+                                  FAILED)
+
+
+def explain(failure: LaunchError, definition: Definition, node: Node) -> LaunchError:
+    """csvfs refuses the view of a container with a damaged table, and can tell QEMU only an errno."""
+    if failure.status == FAILED:
+        for disk in definition.disks:
+            for container in filter(None, (layer.container for layer in disk.layers)):
+                if cause := containers.diagnose(container.file, node.csvadm,
+                                                f"{definition.source.path}: [{disk.section}]"):
+                    return cause
+    return failure
+
+
 def run_or_listen(monitor: Qmp, incoming: str, encrypted: bool) -> str | None:
     """Lets the guest run, or makes QEMU wait for it; then the URI with the port that it really got."""
     # The storage handoff needs the pause before the switch-over. Both ends are told, since either may be a source.
@@ -216,6 +241,7 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
         note_process(process.pid, node)
         with ours, contextlib.closing(connect_monitor(process, monitor_path, error_path)) as monitor:
             check_opened(process.pid, monitor, command)
+            check_parents(definition, node, command.identity)
             for file in definition.files():
                 if file.access & WRITE:
                     images.check_leased(file)
@@ -225,9 +251,11 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
             # Whoever migrates the VM away later has to send its definition along.
             node.run_file(definition.name, "definition").write_bytes(os.fsencode(definition.source.path) + b"\n")
             listening = run_or_listen(monitor, incoming, command.channels.tls is not None)
-    except BaseException:
+    except BaseException as error:
         process.kill()
         process.wait()
+        if isinstance(error, LaunchError):
+            raise explain(error, definition, node) from None
         raise
     return {"schema": 1, "pid": process.pid, "qmp": str(monitor_path),
-            "serial": str(node.run_file(definition.name, "serial")), "incoming": listening}
+            "serial": str(node.run_file(definition.name, "serial")), "incoming": listening, "views": 1}

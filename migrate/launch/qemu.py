@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from . import tls
 from .channels import DISPLAY_SOCKET
-from .definition import Definition, Disk, Nic
+from .definition import SECTOR, Definition, Disk, Nic
 from .files import File
 from .identity import Identity
 from .images import Layer
@@ -30,6 +30,14 @@ class Channels:
     tls: int | None = None
     taps: list[int] = field(default_factory=list)
     luns: dict[int, int] = field(default_factory=dict)
+
+
+def sector_sizes(disk: Disk) -> dict[str, int]:
+    """Partition tables count in sectors, so a VHDX with large ones needs a device with the same."""
+    container = disk.layers[-1].container
+    if not container or container.sector_size == SECTOR:
+        return {}
+    return {"logical_block_size": container.sector_size, "physical_block_size": container.sector_size}
 
 
 class Command:
@@ -124,8 +132,11 @@ class Command:
         source = ({"driver": "host_device", "filename": device, "locking": "off"} if device else
                   {"driver": "file", "filename": self.image_name(layer.file), "locking": "on"})
         self.nodes.add(f"file{suffix}")
-        options: dict[str, object] = {"file": {**source, "node-name": f"file{suffix}", "cache": DIRECT},
-                                      "cache": DIRECT, "read-only": read_only}
+        common: dict[str, object] = {"cache": DIRECT}
+        if layer.discards:
+            common["discard"] = "unmap"
+        options: dict[str, object] = {"file": {**source, "node-name": f"file{suffix}", **common},
+                                      **common, "read-only": read_only}
         if layer.size is not None:
             options["size"] = layer.size
         if layer.format == "qcow2":
@@ -147,7 +158,8 @@ class Command:
         # An error stops the guest instead of reaching it: while a failed migration's disks come back nobody holds
         # them for a moment, and what was refused then is retried when the guest continues.
         self.add_device("virtio-blk-pci", f"virtio-disk{index}",
-                        {"drive": top, "bootindex": index + 1, "write-cache": "on", "rerror": "stop", "werror": "stop"})
+                        {"drive": top, "bootindex": index + 1, "write-cache": "on", "rerror": "stop", "werror": "stop",
+                         **sector_sizes(disk)})
 
     def add_nic(self, index: int, nic: Nic) -> None:
         """A virtio card on a tap; no boot ROM, so that none has to match."""

@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from . import images
+from . import containers, images
 from .definition import Definition, Disk
 from .errors import LaunchError
 from .files import Entry, File, csvfs_mount, walk
@@ -59,6 +59,12 @@ def write_attribute(entry: Entry, name: str, value: dict[str, Any] | None) -> No
         os.fsync(directory)  # csvfs commits its journal
     finally:
         os.close(directory)
+
+
+def keep_raw(file: File) -> None:
+    """Before a guest writes a raw file with the name of a container: no header that it writes will ever count."""
+    if not containers.is_marked_raw(file):
+        write_attribute(file.entry, containers.RAW_MARK, {})
 
 
 def successor(entry: Entry) -> str | None:

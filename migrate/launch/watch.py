@@ -85,6 +85,11 @@ class Watcher:
 
     def record(self, disk: Tracked, current: Entry | None, name: str, may_switch: bool) -> None:
         """Updates the marks if the disk's state has changed."""
+        # A checkpoint gives a view the inode of the new child. The guest has not left the disk by that.
+        for entry in disk.written.values():
+            with contextlib.suppress(OSError):
+                entry.status = os.fstat(entry.descriptor)
+        disk.written = {entry.inode: entry for entry in disk.written.values()}
         if current and current.inode not in disk.written:
             disk.written[current.inode] = current
             self.notify_on_close(current)

@@ -7,10 +7,13 @@
 #include "migrate/qemu/layout.h"
 
 #include <dirent.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "lib/view_name.h"
 
 #define QMP_MS 10000
 #define FDSET "/dev/fdset/"
@@ -199,16 +202,28 @@ static const json_t *skip_filters(const json_t *stats)
 	return stats;
 }
 
+/* /proc adds a remark to a name that has been looked up anew since, as after a checkpoint. */
+static bool is_name_of_view(const char *name)
+{
+	const char *suffix = strrchr(name, '@');
+
+	return suffix && (!strcmp(suffix, CSV_VIEW_SUFFIX) || !strcmp(suffix, CSV_VIEW_SUFFIX " (deleted)"));
+}
+
 static void describe(struct reader *r, const json_t *stats, struct csv_layer *layer)
 {
 	const json_t *node = node_of(r, stats), *file;
+	char name[PATH_MAX];
 
 	while (json_object_get(stats, "parent"))
 		stats = json_object_get(stats, "parent");
 	file = node_of(r, stats);
 	snprintf(layer->format, sizeof(layer->format), "%s", is_protocol(node) ? "raw" : text(node, "drv"));
 	layer->size = (uint64_t)json_integer_value(json_object_get(json_object_get(node, "image"), "virtual-size"));
-	layer->id = identify(r, text(file, "file"), layer->name, sizeof(layer->name));
+	layer->id = identify(r, text(file, "file"), name, sizeof(name));
+	layer->view = is_name_of_view(name);
+	snprintf(layer->name, sizeof(layer->name), "%.*s", (int)sizeof(layer->name) - 1, name);
+	snprintf(layer->node, sizeof(layer->node), "%s", text(node, "node-name"));
 	r->l->passes_through |= !strcmp(text(file, "drv"), "host_device");
 	r->l->writes_at_close |= writes_at_close(node);
 }

@@ -24,6 +24,8 @@ struct csv_layer {
 	uint64_t size;	       /* as the guest sees it, bytes */
 	struct csv_file_id id; /* not known if QEMU has opened it under a name that is another file's now, or nobody's */
 	char name[256];	       /* for messages */
+	char node[64];	       /* the name of its format node */
+	bool view;	       /* QEMU has opened it under the name of a view, NAME@raw */
 };
 
 struct csv_layout {

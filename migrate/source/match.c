@@ -13,7 +13,9 @@
 
 #include "csv/disk.h"
 #include "lib/number.h"
+#include "lib/view_name.h"
 #include "lib/vmdef.h"
+#include "migrate/source/views.h"
 
 #define SECTOR 512u
 #define FIX "correct the definition"
@@ -177,6 +179,21 @@ static bool path_of(const struct definition *def, const struct entry *e, char pa
 	return n > 0 && resolve("", device, path);
 }
 
+/* What the destination's guest would see of a raw disk, VHD or VHDX whose section gives no size. */
+static uint64_t whole_size(const struct csv_layer *top, const char *path, const struct stat *file)
+{
+	char name[PATH_MAX + sizeof(CSV_VIEW_SUFFIX)];
+	struct stat view;
+
+	snprintf(name, sizeof(name), "%s" CSV_VIEW_SUFFIX, path);
+	if (top->view && !stat(name, &view) && view.st_ino == file->st_ino)
+		return (uint64_t)view.st_size;
+	/* On a mount without views, vm-launch hides the footer by itself. */
+	if (top->size < (uint64_t)file->st_size && top->size == csv_fixed_vhd_size(path))
+		return top->size;
+	return ((uint64_t)file->st_size + SECTOR - 1) / SECTOR * SECTOR;
+}
+
 static enum csv_err match_device(const struct csv_layout *l, const struct csv_layer *top, const struct definition *def,
 				 const struct entry *e, struct csv_why *why)
 {
@@ -198,7 +215,7 @@ static enum csv_err match_device(const struct csv_layout *l, const struct csv_la
 	if (strcmp(top->format, format))
 		return csv_fail(why, CSV_INVAL, FIX, "%s %u, %.60s, is used as %s, but the definition says %s", role,
 				top->index, tail(e->path), top->format, format);
-	size = e->size ? e->size : ((uint64_t)st.st_size + SECTOR - 1) / SECTOR * SECTOR;
+	size = e->size ? e->size : whole_size(top, path, &st);
 	if (!strcmp(format, "raw") && S_ISREG(st.st_mode) && size != top->size)
 		return csv_fail(why, CSV_INVAL, "set size in the definition",
 				"%s %u, %.60s, has %llu bytes for the guest, but would have %llu at the destination",

@@ -160,14 +160,14 @@ def test_create_reads_existing_disks(nodes, place):  # noqa: F811
     n1, n2, _ = nodes
     odd = f"{place}/é #1; a's.img"
     csvadm(n1, "vhd", "create", f"{place}/a.vhd", "--size", "3M")
-    for name, kind in ((odd, "qcow2"), (f"{place}/forged.raw", "qcow2"), (f"{place}/dynamic.vhd", "vpc")):
+    for name, kind in ((odd, "qcow2"), (f"{place}/forged.raw", "qcow2"), (f"{place}/other.vmdk", "vmdk")):
         n1.run(["qemu-img", "create", "-f", kind, name, "5M"])
     n1.run(["truncate", "-s", "2M", f"{place}/forged.raw", f"{place}/install.iso"])
     made = csvadm(n1, "vm", "create", "db1", "--disk", f"{place}/a.vhd", "--size", "1.5M", "--disk", odd,
                   "--disk", f"{place}/forged.raw", "--import", f"{place}/a.vhd", "--iso", f"{place}/install.iso",
                   "--memory", "16M", "--cpus", "2", "--accel", "tcg")
     sizes = [3 << 20, 3 << 19, 5 << 20, 2 << 20, 3 << 20]
-    assert [disk["format"] for disk in made["disks"]] == ["raw", "raw", "qcow2", "raw", "qcow2"]
+    assert [disk["format"] for disk in made["disks"]] == ["vhd", "raw", "qcow2", "raw", "qcow2"]
     assert [disk["size"] for disk in made["disks"]] == sizes and made["disks"][2]["disk"] == odd
     monitor = qmp.Client(n2.path(csvadm(n2, "vm", "start", "db1")["qmp"]))
     assert [block["inserted"]["image"]["virtual-size"] for block in monitor.execute("query-block")] == [*sizes, 2 << 20]
@@ -176,17 +176,16 @@ def test_create_reads_existing_disks(nodes, place):  # noqa: F811
     n1.run(["sh", "-ec", f"cd {VMS}/db1; truncate -s 1M cd 'cd #1'; printf '[vm]\\nname = db3\\nmemory = 16\\n"
             "[cdrom 0]\\npath = cd #1\\n' >db3.ini"])
     assert "line 5: all of the text counts" in run(n1, 0, "vm", "start", f"{VMS}/db1/db3.ini").stderr
-    assert "use --import" in refused(n1, INVALID, "vm", "create", "db2", "--disk", f"{place}/dynamic.vhd")
+    assert "use --import" in refused(n1, INVALID, "vm", "create", "db2", "--disk", f"{place}/other.vmdk")
 
 
-def test_hyper_v_disks_are_imported_and_never_run_as_raw(nodes, place, tmp_path):  # noqa: F811
+def test_hyper_v_disks_are_imported(nodes, place, tmp_path):  # noqa: F811
     n1, n2, _ = nodes
     raw, parent, imports = tmp_path / "content.raw", [], []
     for suffix in ("vhd", "vhdx"):
         for name, content in ((f"base.{suffix}", b"a" * 8192), (f"child.a{suffix}", b"a" * 4096 + b"b" * 4096)):
             raw.write_bytes(content.ljust(1 << 20, b"\0"))
             csvadm(n1, "vhd", "convert", raw, f"{place}/{name}", *(parent or ["--type", "dynamic"]))
-            assert "csvadm vhd convert" in refused(n1, INVALID, "vm", "create", "db1", "--disk", f"{place}/{name}")
             parent = [] if parent else ["--parent", f"{place}/{name}"]
         imports += ["--import", f"{place}/{name}"]
     fixed = f"{place}/fixed.vhd"
@@ -199,7 +198,7 @@ def test_hyper_v_disks_are_imported_and_never_run_as_raw(nodes, place, tmp_path)
     assert "in use by db1 on n2" in refused(n1, BUSY, "vhd", "resize", fixed, "--size", "2M")
     csvadm(n2, "vm", "stop", "db1", "--force")
     n1.run(["cp", f"{place}/base.vhdx", fixed])
-    assert "csvadm vhd convert" in refused(n2, INVALID, "vm", "start", "db1")
+    assert "is a dynamic VHDX; rename it" in refused(n2, INVALID, "vm", "start", "db1")
 
 
 def test_import_reads_only_the_folder_of_the_image(nodes, tmp_path):  # noqa: F811

@@ -102,6 +102,7 @@ BAD = [  # (what is replaced, by what, a part of the message)
     ("path = web1.vhd", "path = web1.vhd\nformat = lun", "knows its own"),
     ("path = web1.vhd\nsize = 1M", "path = web1.vhd\nformat = lun", "no registered LUN"),
     ("size = 1M", "", "size is missing"),
+    ("size = 1M", "format = vhd", "neither a VHD footer nor a VHDX signature"),
     ("size = 1M", "size = 2M", "more than the file"),
     ("size = 1M", "size = 1000", "no multiple"),
     ("size = 1M", "size = 1M,offset=512", "size"),
@@ -138,15 +139,32 @@ def make_container(path, *options):
 
 
 @pytest.mark.parametrize("name, kind, message", [
-    ("d.vhd", "dynamic", "dynamic VHD"), ("d.avhd", "differencing", "differencing VHD"), ("d.VHDX", "fixed", "VHDX"),
+    ("d.vhd", "dynamic", "VHD"), ("d.avhd", "differencing", "VHD"), ("d.VHDX", "fixed", "VHDX"),
     ("d.vhdx", "dynamic", "VHDX")])
 def test_a_container_never_runs_as_raw(volume, node, name, kind, message):
     make_container(volume / "base.vhd")
     make_container(volume / name, "--type", kind, *(["--parent", volume / "base.vhd"] if kind == "differencing" else []))
     (volume / "top.qcow2").write_bytes(qcow2_header(name.encode(), b"raw"))
-    for disk in (name, f"{name}\nsize = 512", "top.qcow2\nformat = qcow2"):
-        with pytest.raises(LaunchError, match=f"is a {message}, .* csvadm vhd convert"):
+    for disk in (name, f"{name}\nsize = 512", f"{name}\nformat = vhdx"):
+        with pytest.raises(LaunchError, match=f"is a {kind} {message}, and only a csvfs volume can present it"):
             parse(volume, node, GOOD.replace("web1.vhd\nsize = 1M", disk))
+    with pytest.raises(LaunchError, match=f"is a {kind} {message}; add @raw"):
+        parse(volume, node, GOOD.replace("web1.vhd\nsize = 1M", "top.qcow2\nformat = qcow2"))
+
+
+def test_a_fixed_vhd_needs_neither_a_size_nor_a_view(volume, node):
+    make_container(volume / "d.vhd")
+    (volume / "d.vhd@raw").hardlink_to(volume / "d.vhd")
+    definition = parse(volume, node, GOOD.replace("web1.vhd\nsize = 1M", "d.vhd"))
+    assert layers([definition.disks[0].top]) == [(volume / "d.vhd", "raw", 1 << 20)]
+
+
+@pytest.mark.parametrize("name, size", [("d.vhdx", None), ("d.vhd", (1 << 20) + 512)])
+def test_a_guest_that_saw_the_footer_still_sees_it(volume, node, name, size):
+    make_container(volume / "made.vhd")
+    (volume / "made.vhd").rename(volume / name)
+    top = parse(volume, node, GOOD.replace("web1.vhd\nsize = 1M", f"{name}\nsize = {size}" if size else name)).disks[0].top
+    assert (top.size, top.misnamed) == (size, True)
 
 
 @pytest.mark.parametrize("name", ["d.vhd", "d.vhdx", "d.raw", "d.img"])

@@ -387,7 +387,9 @@ const struct csv_command csv_commands[] = {
 		.options = CSV_OPTIONS(
 			{ "import", 'i', "FILE", "Copy a disk image to the volume: a VHD or VHDX with its parents, or "
 			  "any format that qemu-img reads." },
-			{ "disk", 'd', "FILE", "Use a raw, qcow2 or fixed VHD image that is already on the volume." },
+			{ "disk", 'd', "FILE", "Use a raw, qcow2, VHD or VHDX image that is already on the volume." },
+			{ "template", 't', "FILE", "Create a differencing disk whose parent is this VHD or VHDX on the "
+			  "volume. The parent must not be written afterwards." },
 			{ "size", 's', "SIZE", "Create an empty disk of this size." },
 			{ "iso", 'o', "FILE", "Attach an ISO image that is on the volume as a CD." },
 			{ "bridge", 'b', "BRIDGE", "Add a network card on this bridge." },
@@ -395,8 +397,8 @@ const struct csv_command csv_commands[] = {
 			{ "cpus", 'p', "N", "The number of processors (default 1)." },
 			{ "vnc", 'n', NULL, "Add a VNC display on a local socket that only root can use." },
 			{ "accel", 'a', "kvm|tcg", "Use KVM or emulation. The default is KVM if a test guest runs with it." },
-			{ "volume", 'v', "VOLUME", "Where to create the VM. The default is the volume of the first --disk or "
-			  "--iso, or the only volume." }),
+			{ "volume", 'v', "VOLUME", "Where to create the VM. The default is the volume of the first --disk, "
+			  "--template or --iso, or the only volume." }),
 		.example = "csvadm vm create web1 --import debian.qcow2 --memory 2G --bridge br0\n"
 			   "csvadm vm create db1 --size 20G --iso /csv/vol1/debian.iso --vnc",
 		.run = csv_cmd_vm_create,
@@ -503,9 +505,11 @@ const struct csv_command csv_commands[] = {
 	{
 		.name = "vhd resize",
 		.operands = "PATH",
-		.summary = "Enlarge a raw disk, VHD or VHDX that is not in use",
+		.summary = "Enlarge a raw disk, VHD or VHDX",
 		.details = "A disk cannot shrink, and the parent of another disk cannot grow. If a VM's definition gives "
-			   "the size of the disk, change it there too.",
+			   "the size of the disk, change it there too.\n"
+			   "If a VM of csvadm vm runs on the disk, run the command on its node. The guest sees the new size "
+			   "at once.",
 		.options = CSV_OPTIONS(
 			{ "size", 's', "SIZE", "The new size of the disk as the guest sees it.", CSV_OPTION_REQUIRED },
 			{ "format", 'f', "raw|vhd|vhdx", "The format, if the name does not tell it." }),

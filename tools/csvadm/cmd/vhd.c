@@ -158,7 +158,7 @@ static enum csv_err ask(struct csv_call *c, uint32_t op)
 	enum csv_err err;
 	struct stat st;
 
-	c->what = c->argv[1];
+	c->what = csv_format_operand(c->argv[1]);
 	if (!stat(c->what, &st) && S_ISDIR(st.st_mode))
 		return ask_directory(c, op);
 	err = csv_image_ask(c->what, op, &image, &c->why);

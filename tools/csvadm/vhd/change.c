@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -12,6 +13,7 @@
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/meter.h"
 #include "tools/csvadm/vhd/recipe.h"
+#include "tools/csvadm/vm/resize.h"
 
 static enum csv_err finish(struct csv_call *c, struct csv_chain *chain, enum csv_err err)
 {
@@ -21,7 +23,22 @@ static enum csv_err finish(struct csv_call *c, struct csv_chain *chain, enum csv
 
 /* ---- resize ---- */
 
-static enum csv_err grow(struct csv_call *c, struct csv_chain *chain, uint64_t size)
+/* QEMU would report a size that the format does not allow only as "Invalid argument". */
+static enum csv_err grow_running(struct csv_call *c, const struct csv_chain *chain, const struct csv_vm_target *vm,
+				 uint64_t size)
+{
+	struct csv_vhd_spec spec = { .format = chain->top.format,
+				     .type = chain->top.type == CSV_VHD_FIXED ? CSV_VHD_FIXED : CSV_VHD_DYNAMIC,
+				     .size = size,
+				     .block_size = chain->top.block_size,
+				     .sector_size = chain->top.sector_size };
+	enum csv_err err = csv_vhd_spec_check(&spec, &c->why);
+
+	return err ? err : csv_vm_resize(c, vm, chain, size);
+}
+
+/* vm: the one that writes the disk, or NULL. */
+static enum csv_err grow(struct csv_call *c, struct csv_chain *chain, const struct csv_vm_target *vm, uint64_t size)
 {
 	enum csv_err err;
 
@@ -32,7 +49,7 @@ static enum csv_err grow(struct csv_call *c, struct csv_chain *chain, uint64_t s
 				"the disk has %" PRIu64 " bytes, and shrinking it would lose data", chain->top.size);
 	err = csv_children_refuse(c, chain, 0);
 	if (!err)
-		err = csv_vhd_grow(chain->disk, size, &c->why);
+		err = vm ? grow_running(c, chain, vm, size) : csv_vhd_grow(chain->disk, size, &c->why);
 	if (!err)
 		csv_recipe_warn_size(c, chain->top.format, size);
 	return err;
@@ -42,6 +59,9 @@ enum csv_err csv_cmd_vhd_resize(struct csv_call *c)
 {
 	const char *text = NULL, *given = NULL;
 	struct csv_chain chain = { 0 };
+	struct csv_vm_target vm;
+	char real[PATH_MAX];
+	bool runs;
 	enum csv_vhd_format format;
 	enum csv_err err;
 	uint64_t size;
@@ -51,13 +71,15 @@ enum csv_err csv_cmd_vhd_resize(struct csv_call *c)
 		*(option == 's' ? &text : &given) = optarg;
 	if (!text)
 		return csv_missing(c, "--size");
-	c->what = c->argv[optind];
+	c->what = csv_format_operand(c->argv[optind]);
 	err = csv_recipe_size(c, text, &size);
 	if (!err)
 		err = csv_format_choose(c, c->what, "--format", given, true, &format);
-	if (!err)
-		err = csv_chain_open(&chain, c->what, format, CSV_CHAIN_WRITE, &c->why);
-	return finish(c, &chain, err ? err : grow(c, &chain, size));
+	if (err)
+		return err;
+	runs = realpath(c->what, real) && csv_vm_of_disk(c, real, &vm);
+	err = csv_chain_open(&chain, c->what, format, runs ? CSV_CHAIN_PEEK : CSV_CHAIN_WRITE, &c->why);
+	return finish(c, &chain, err ? err : grow(c, &chain, runs ? &vm : NULL, size));
 }
 
 /* ---- compact ---- */

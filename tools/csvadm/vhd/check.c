@@ -74,7 +74,7 @@ enum csv_err csv_cmd_vhd_check(struct csv_call *c)
 
 	while (csv_next_option(c) >= 0)
 		given = optarg;
-	c->what = c->argv[optind];
+	c->what = csv_format_operand(c->argv[optind]);
 	err = csv_format_choose(c, c->what, "--format", given, false, &format);
 	if (err)
 		return err;

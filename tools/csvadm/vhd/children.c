@@ -6,12 +6,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+
+#define DESCENDANTS_MAX 100 /* that are searched for children of their own */
 
 struct search {
 	struct csv_call *c;
 	struct csv_chain *chain;
 	struct csv_vhd_info parent;
 	json_t *paths;
+	bool nearby; /* leaves out the folders below */
 	bool warned;
 };
 
@@ -67,11 +71,13 @@ static enum csv_err search_below(struct search *s, char *const folders[])
 	enum csv_err err = CSV_OK;
 
 	while (tree && !err) {
-		const FTSENT *entry = fts_read(tree);
+		FTSENT *entry = fts_read(tree);
 
 		if (!entry)
 			break;
-		if (entry->fts_info == FTS_F && csv_vhd_format_of_name(entry->fts_name) != CSV_VHD_RAW)
+		if (entry->fts_info == FTS_D && entry->fts_level && s->nearby)
+			fts_set(tree, entry, FTS_SKIP);
+		else if (entry->fts_info == FTS_F && csv_vhd_format_of_name(entry->fts_name) != CSV_VHD_RAW)
 			err = examine(s, entry->fts_path);
 		else if ((entry->fts_info == FTS_DNR || entry->fts_info == FTS_NS || entry->fts_info == FTS_ERR) &&
 			 entry->fts_errno != ENOENT)
@@ -128,6 +134,54 @@ enum csv_err csv_children_refuse(struct csv_call *c, struct csv_chain *chain, un
 		err = csv_fail(&c->why, CSV_BUSY, "make an independent disk with csvadm vhd convert instead",
 			       "changing %s would ruin the disks that depend on it: %s%s",
 			       layer ? "the parent" : "this disk", json_string_value(json_array_get(paths, 0)), more);
+	json_decref(paths);
+	return err;
+}
+
+/* Appends the children of the container `path`. */
+static enum csv_err add_children(struct csv_call *c, const char *path, bool nearby, json_t *paths)
+{
+	struct csv_chain chain;
+	struct search s = { .c = c, .chain = &chain, .paths = paths, .nearby = nearby };
+	char folder[PATH_MAX], *folders[] = { folder, NULL };
+
+	if (csv_chain_open_container(&chain, path, CSV_CHAIN_PEEK | CSV_CHAIN_ALONE, NULL))
+		return CSV_OK;
+	s.parent = chain.top;
+	if (nearby || !csv_chain_volume(chain.path, chain.top.file, folder))
+		csv_chain_folder(chain.path, folder);
+	return csv_chain_close(&chain, search_below(&s, folders), NULL);
+}
+
+/* Hyper-V writes only the end of a branch, and the branch in use last. */
+static const char *newest_leaf(struct csv_call *c, json_t *paths)
+{
+	const char *newest = json_string_value(json_array_get(paths, 0));
+	time_t written = 0;
+
+	for (size_t i = 0; i < json_array_size(paths) && i < DESCENDANTS_MAX; i++) {
+		const char *path = json_string_value(json_array_get(paths, i));
+		size_t known = json_array_size(paths);
+		struct stat st;
+
+		if (add_children(c, path, true, paths) || json_array_size(paths) > known || stat(path, &st) ||
+		    st.st_mtime < written)
+			continue;
+		newest = path;
+		written = st.st_mtime;
+	}
+	return newest;
+}
+
+enum csv_err csv_children_refuse_vm(struct csv_call *c, const char *path, bool nearby)
+{
+	json_t *paths = json_array();
+	enum csv_err err = add_children(c, path, nearby, paths);
+
+	if (!err && json_array_size(paths))
+		err = csv_fail(&c->why, CSV_BUSY, "use that disk instead, or give the parent to vm create --template",
+			       "writing %s would ruin the disks that depend on it, of which the newest is %s",
+			       strrchr(path, '/') + 1, newest_leaf(c, paths));
 	json_decref(paths);
 	return err;
 }

@@ -15,5 +15,10 @@
 enum csv_err csv_children_find(struct csv_call *c, struct csv_chain *chain, unsigned layer, json_t **paths);
 /* BUSY if there is such a disk, because the command is about to change the layer. */
 enum csv_err csv_children_refuse(struct csv_call *c, struct csv_chain *chain, unsigned layer);
+/*
+ * BUSY if a VM must not write the container `path`, because it has children. The message names the descendant that was
+ * written last. `nearby` limits the search to the container's folder. A file that cannot be read has no children.
+ */
+enum csv_err csv_children_refuse_vm(struct csv_call *c, const char *path, bool nearby);
 
 #endif

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "lib/image.h"
 #include "tools/csvadm/vhd/guard.h"
 
 bool csv_format_has_suffix(const char *path, const char *suffix)
@@ -19,6 +20,13 @@ bool csv_format_has_suffix(const char *path, const char *suffix)
 const char *csv_format_title(enum csv_vhd_format format)
 {
 	return format == CSV_VHD_VHD ? "VHD" : format == CSV_VHD_VHDX ? "VHDX" : "raw disk";
+}
+
+const char *csv_format_operand(const char *path)
+{
+	static char container[PATH_MAX];
+
+	return csv_image_is_view(path, container) ? container : path;
 }
 
 static const char *other_format(const uint8_t *head)

@@ -24,6 +24,8 @@ struct csv_format_guess {
 bool csv_format_has_suffix(const char *path, const char *suffix);
 /* "VHD", "VHDX" or "raw disk", for messages. */
 const char *csv_format_title(enum csv_vhd_format format);
+/* The container if `path` is its view, and otherwise `path`. The result is valid until the next call. */
+const char *csv_format_operand(const char *path);
 /* A symbolic link counts by the name of its target. */
 enum csv_err csv_format_guess(const char *path, struct csv_format_guess *guess, struct csv_why *why);
 /*

@@ -15,6 +15,7 @@
 
 #include "lib/running.h"
 #include "tools/csvadm/onvolume.h"
+#include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/disk.h"
 #include "tools/csvadm/vm/inventory.h"
@@ -54,7 +55,7 @@ static bool lies_on(const char *path, const char *volume)
 
 static bool must_be_on_volume(const struct csv_vm_device *device)
 {
-	return device->kind == CSV_VM_EXISTING_DISK || device->kind == CSV_VM_ISO;
+	return device->kind == CSV_VM_EXISTING_DISK || device->kind == CSV_VM_CHILD_DISK || device->kind == CSV_VM_ISO;
 }
 
 /* It is the volume of --volume, or that of the first disk or ISO that is used in place, or the only one. */
@@ -108,13 +109,26 @@ static enum csv_err check_name_is_free(struct creation *n, const struct csv_inve
 
 static enum csv_err check_device(struct creation *n, struct csv_vm_device *device)
 {
+	enum csv_err err;
+
 	if (!must_be_on_volume(device))
 		return CSV_OK;
 	if (!lies_on(device->path, n->volume))
 		return csv_fail(&n->c->why, CSV_INVAL,
-				device->kind == CSV_VM_ISO ? "copy it there first" : "use --import to copy it there",
+				device->kind == CSV_VM_EXISTING_DISK ? "use --import to copy it there"
+								     : "copy it there first",
 				"%s is not on the VM's volume %s", device->path, n->volume);
-	return device->kind == CSV_VM_ISO ? CSV_OK : csv_vm_disk_examine(device->path, &device->type, &n->c->why);
+	if (device->kind == CSV_VM_ISO)
+		return CSV_OK;
+	err = csv_vm_disk_examine(device->path, &device->type, &n->c->why);
+	if (err)
+		return err;
+	if (csv_vm_disk_is_container(device->path, device->type.format))
+		return device->kind == CSV_VM_CHILD_DISK ? CSV_OK : csv_children_refuse_vm(n->c, device->path, false);
+	if (device->kind == CSV_VM_CHILD_DISK)
+		return csv_fail(&n->c->why, CSV_INVAL, "make one of it with csvadm vhd convert, or use --import",
+				"the template %s is not a VHD or VHDX", device->path);
+	return CSV_OK;
 }
 
 static enum csv_err check(struct creation *n)
@@ -199,13 +213,16 @@ static enum csv_err make_disk(struct creation *n, struct csv_vm_device *disk, un
 	int fd;
 
 	memcpy(source, disk->path, sizeof(source));
-	disk->type.format = import ? "qcow2" : "raw";
+	if (disk->kind != CSV_VM_CHILD_DISK)
+		disk->type.format = import ? "qcow2" : "raw";
 	snprintf(suffix, sizeof(suffix), "-disk%u.%s", number, disk->type.format);
 	err = make_file(n, suffix, 0600, disk->path);
 	if (err)
 		return err;
 	if (import)
 		return csv_vm_disk_import(n->c, source, n->handle, disk->path);
+	if (disk->kind == CSV_VM_CHILD_DISK)
+		return csv_vm_disk_derive(n->c, source, n->handle, disk->path);
 	fd = open(n->handle, O_WRONLY | O_CLOEXEC);
 	if (fd < 0 || fallocate(fd, 0, 0, (off_t)disk->size) || fsync(fd))
 		err = fail_errno(n, "allocate", disk->path);
@@ -317,7 +334,8 @@ static enum csv_err create(struct creation *n)
 	if (!err)
 		err = make_directory(n, r->name);
 	for (struct csv_vm_device *device = r->devices; !err && device < r->devices + r->ndevices; device++) {
-		if (device->kind == CSV_VM_NEW_DISK || device->kind == CSV_VM_IMPORTED_DISK)
+		if (device->kind == CSV_VM_NEW_DISK || device->kind == CSV_VM_IMPORTED_DISK ||
+		    device->kind == CSV_VM_CHILD_DISK)
 			err = make_disk(n, device, disks);
 		disks += device->kind != CSV_VM_ISO && device->kind != CSV_VM_NIC;
 	}

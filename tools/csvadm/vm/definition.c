@@ -10,7 +10,8 @@
 #include "csv/disk.h"
 #include "lib/image.h"
 #include "lib/vmdef.h"
-#include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/vhd/children.h"
+#include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vm/disk.h"
 
 /* One FIFO under vms/ would otherwise block every command that lists the VMs. */
@@ -91,6 +92,28 @@ static bool is_file_on_same_volume(const char *definition, const char *path)
 
 	return !stat(path, &file) && S_ISREG(file.st_mode) && !stat(definition, &source) &&
 	       file.st_dev == source.st_dev;
+}
+
+enum csv_err csv_vm_check_no_parent(struct csv_call *c, const char *definition)
+{
+	enum csv_err err = CSV_OK;
+	struct csv_vmdef def;
+
+	if (read_definition(definition, &def, NULL))
+		return CSV_OK; /* the launcher says why */
+	for (size_t i = 0; i < def.n && !err; i++) {
+		const char *format = or_default(csv_vmdef_value(&def.section[i], "format"), "raw"), *file;
+		char path[PATH_MAX];
+
+		if (strcmp(def.section[i].kind, "disk") != 0)
+			continue;
+		resolve(definition, &def.section[i], path);
+		file = csv_format_operand(path);
+		if (is_file_on_same_volume(definition, file) && csv_vm_disk_is_container(file, format))
+			err = csv_children_refuse_vm(c, file, true);
+	}
+	csv_vmdef_free(&def);
+	return err;
 }
 
 static json_t *describe_disk(const char *definition, const struct csv_vmdef_section *section)

@@ -6,7 +6,7 @@
 #include <jansson.h>
 #include <stdbool.h>
 
-#include "csv/err.h"
+#include "tools/csvadm/csvadm.h"
 
 /* Who holds the lease of a disk. */
 struct csv_vm_holder {
@@ -17,6 +17,8 @@ struct csv_vm_holder {
 enum csv_err csv_vm_defined_name(const char *definition, char *name, size_t size, struct csv_why *why);
 /* Whether a living node holds the lease of one of the definition's disks. */
 bool csv_vm_find_holder(const char *definition, struct csv_vm_holder *holder);
+/* BUSY if a disk of the definition is the parent of a VHD or VHDX in the same folder. */
+enum csv_err csv_vm_check_no_parent(struct csv_call *c, const char *definition);
 /* Adds memory, cpus, accel, display, disks, cdroms and nics to `out`. Errors: NOENT, INVAL. */
 enum csv_err csv_vm_describe(const char *definition, json_t *out, struct csv_why *why);
 

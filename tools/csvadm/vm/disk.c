@@ -18,6 +18,8 @@
 #include "tools/csvadm/child.h"
 #include "tools/csvadm/vhd/convert.h"
 #include "tools/csvadm/vhd/format.h"
+#include "tools/csvadm/vhd/guard.h"
+#include "tools/csvadm/vhd/recipe.h"
 #include "tools/csvadm/vm/sources.h"
 
 #define QCOW2_SIZE_AT 24 /* offset of the virtual size, big-endian (QEMU's docs/interop/qcow2) */
@@ -53,23 +55,34 @@ static bool is_fixed_vhd(const struct csv_vhd_info *info)
 	return info->format == CSV_VHD_VHD && info->type == CSV_VHD_FIXED;
 }
 
-static enum csv_err examine_container(const char *path, enum csv_vhd_format format, uint64_t *size, struct csv_why *why)
+static enum csv_err examine_container(const char *path, const struct csv_format_guess *guess,
+				      struct csv_vm_disk_type *type, struct csv_why *why)
 {
+	/* A header that a guest may have written must not lead to other files. */
+	unsigned flags = CSV_CHAIN_PEEK | (guess->named == CSV_VHD_RAW ? CSV_CHAIN_ALONE : 0);
 	struct csv_chain chain;
 	struct csv_why cause;
 	enum csv_err err;
 
 	csv_why_init(&cause);
-	err = csv_chain_open(&chain, path, format, CSV_CHAIN_PEEK | CSV_CHAIN_ALONE, &cause);
+	err = csv_chain_open(&chain, path, container_format(guess), flags, &cause);
 	if (err)
 		return csv_chain_fail(why, err == CSV_FOREIGN ? CSV_INVAL : err, "use", path, &cause);
 	csv_chain_close(&chain, CSV_OK, NULL);
-	if (!is_fixed_vhd(&chain.top))
-		return csv_fail(why, CSV_INVAL, "use --import, or make a raw disk of it with csvadm vhd convert",
-				"%s is a %s %s, which VMs cannot use", path, csv_vhd_type_name(chain.top.type),
-				csv_format_title(chain.top.format));
-	*size = chain.top.size;
+	if (guess->named != CSV_VHD_RAW)
+		type->format = csv_vhd_format_name(chain.top.format);
+	else if (is_fixed_vhd(&chain.top))
+		type->size = chain.top.size;
+	else
+		return csv_fail(why, CSV_INVAL, "rename it to end in .vhd or .vhdx, or in .raw if it is a raw disk",
+				"%s looks like a %s %s, and is not named as one", path,
+				csv_vhd_type_name(chain.top.type), csv_format_title(chain.top.format));
 	return CSV_OK;
+}
+
+static bool is_marked_raw(const char *path)
+{
+	return getxattr(path, CSV_XATTR_RAW, NULL, 0) >= 0;
 }
 
 enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type, struct csv_why *why)
@@ -85,8 +98,12 @@ enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type
 	err = guess_format(path, &guess, why);
 	if (err || guess.named_raw)
 		return err;
+	if (is_marked_raw(path)) {
+		type->size = guess.file_size - guess.file_size % SECTOR;
+		return CSV_OK;
+	}
 	if (container_format(&guess) != CSV_VHD_RAW)
-		return examine_container(path, container_format(&guess), &type->size, why);
+		return examine_container(path, &guess, type, why);
 	if (is_qcow2(&guess))
 		type->format = "qcow2";
 	else if (guess.other)
@@ -95,17 +112,48 @@ enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type
 	return CSV_OK;
 }
 
+bool csv_vm_disk_is_container(const char *path, const char *format)
+{
+	return csv_vhd_format_of_name(path) != CSV_VHD_RAW &&
+	       (!strncmp(format, "vhd", 3) || (!strcmp(format, "raw") && !is_marked_raw(path)));
+}
+
 uint64_t csv_vm_disk_size(const char *path, const char *format)
 {
 	struct csv_format_guess guess;
+	struct csv_chain chain;
 	uint64_t size;
 
 	if (!strcmp(format, "lun") || csv_format_guess(path, &guess, NULL))
 		return 0;
+	if (csv_vm_disk_is_container(path, format) &&
+	    !csv_chain_open_container(&chain, path, CSV_CHAIN_PEEK | CSV_CHAIN_ALONE, NULL)) {
+		csv_chain_close(&chain, CSV_OK, NULL);
+		return chain.top.size;
+	}
 	if (!strcmp(format, "raw"))
 		return guess.file_size;
 	memcpy(&size, guess.head + QCOW2_SIZE_AT, sizeof(size));
 	return is_qcow2(&guess) ? be64toh(size) & INT64_MAX : 0;
+}
+
+/* ---- templates ---- */
+
+enum csv_err csv_vm_disk_derive(struct csv_call *c, const char *template, const char *to, const char *name)
+{
+	struct csv_recipe recipe = { .parent_path = template };
+	struct csv_vhd_file *file = NULL;
+	enum csv_err err = csv_recipe_open_parent(c, &recipe, name);
+
+	if (err)
+		return csv_chain_close(&recipe.parent, err, NULL);
+	recipe.spec.format = recipe.parent.top.format;
+	err = csv_guard_open(to, true, &file, &c->why);
+	if (!err) {
+		err = csv_vhd_create(file, &recipe.spec, &c->why);
+		file->ops->close(file);
+	}
+	return csv_chain_close(&recipe.parent, err, &c->why);
 }
 
 /* ---- importing ---- */

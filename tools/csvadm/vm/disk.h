@@ -10,11 +10,13 @@
 /* The values of a [disk] section. */
 struct csv_vm_disk_type {
 	const char *format;
-	uint64_t size; /* bytes that the guest sees of a fixed VHD; otherwise 0 */
+	uint64_t size; /* of a raw disk that needs one, such as a fixed VHD under another name; otherwise 0 */
 };
 
 /* For a disk that is to be used where it lies. INVAL: a VM cannot use this format. */
 enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type, struct csv_why *why);
+/* Whether vm-launch looks for a VHD or VHDX in a disk with this `format`. */
+bool csv_vm_disk_is_container(const char *path, const char *format);
 /* The bytes that the guest sees of a disk with this `format`; 0: not known. */
 uint64_t csv_vm_disk_size(const char *path, const char *format);
 /*
@@ -22,5 +24,7 @@ uint64_t csv_vm_disk_size(const char *path, const char *format);
  * `to` may be a path in /proc, and `name` is that file's path on the volume. All paths are absolute.
  */
 enum csv_err csv_vm_disk_import(struct csv_call *c, const char *from, const char *to, const char *name);
+/* Makes the file `to` a differencing child of a VHD or VHDX. The paths are as for an import. */
+enum csv_err csv_vm_disk_derive(struct csv_call *c, const char *template, const char *to, const char *name);
 
 #endif

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "lib/number.h"
+#include "tools/csvadm/vhd/format.h"
 
 /* The limits of a definition. */
 #define NAME_LENGTH_MAX (CSV_VMNAME_MAX - 4) /* NAME.log has the same limit as a name */
@@ -73,7 +74,8 @@ static enum csv_err parse_file(struct csv_call *c, const struct csv_vm_request *
 	bool copied = device->kind == CSV_VM_IMPORTED_DISK;
 	struct stat st;
 
-	if (!realpath(optarg, device->path) || stat(device->path, &st))
+	if (!realpath(device->kind == CSV_VM_ISO || copied ? optarg : csv_format_operand(optarg), device->path) ||
+	    stat(device->path, &st))
 		return csv_fail(&c->why, csv_err_from_errno(errno), "", "cannot open %s: %s", optarg, strerror(errno));
 	if (!S_ISREG(st.st_mode) && !(copied && S_ISBLK(st.st_mode)))
 		return csv_fail(&c->why, CSV_INVAL, "", "%s is not a regular file", optarg);
@@ -81,7 +83,8 @@ static enum csv_err parse_file(struct csv_call *c, const struct csv_vm_request *
 		return csv_fail(&c->why, CSV_INVAL, "rename the file",
 				"the path %s contains a double quote or a control character, or is not UTF-8", optarg);
 	for (const struct csv_vm_device *other = r->devices; other < device; other++)
-		if (!copied && other->kind != CSV_VM_IMPORTED_DISK && !strcmp(other->path, device->path))
+		if (!copied && other->kind != CSV_VM_IMPORTED_DISK && !strcmp(other->path, device->path) &&
+		    (other->kind != CSV_VM_CHILD_DISK || device->kind != CSV_VM_CHILD_DISK))
 			return csv_usage(c, "%s is given twice", optarg);
 	return CSV_OK;
 }
@@ -106,6 +109,8 @@ static enum csv_err parse_option(struct csv_call *c, struct csv_vm_request *r, i
 		return add_device(c, r, CSV_VM_EXISTING_DISK);
 	case 'i':
 		return add_device(c, r, CSV_VM_IMPORTED_DISK);
+	case 't':
+		return add_device(c, r, CSV_VM_CHILD_DISK);
 	case 's':
 		return add_device(c, r, CSV_VM_NEW_DISK);
 	case 'o':
@@ -160,6 +165,7 @@ enum csv_err csv_vm_request_parse(struct csv_call *c, struct csv_vm_request *r)
 	if (count(r, CSV_VM_ISO) > CDROMS_MAX)
 		return csv_usage(c, "a VM can have at most %d ISO images", CDROMS_MAX);
 	if (count(r, CSV_VM_NIC) == r->ndevices)
-		return csv_usage(c, "the VM has nothing to boot from: give --disk, --import, --size or --iso");
+		return csv_usage(c,
+				 "the VM has nothing to boot from: give --disk, --import, --template, --size or --iso");
 	return CSV_OK;
 }

@@ -10,7 +10,7 @@
 
 #define CSV_VM_DEVICES_MAX 24 /* the PCI bus has no room for many more */
 
-enum csv_vm_device_kind { CSV_VM_EXISTING_DISK, CSV_VM_IMPORTED_DISK, CSV_VM_NEW_DISK, CSV_VM_ISO, CSV_VM_NIC };
+enum csv_vm_device_kind { CSV_VM_EXISTING_DISK, CSV_VM_IMPORTED_DISK, CSV_VM_NEW_DISK, CSV_VM_CHILD_DISK, CSV_VM_ISO, CSV_VM_NIC };
 
 struct csv_vm_device {
 	enum csv_vm_device_kind kind;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm vm start. The look for a running VM only improves the message: the disks' leases keep a second one out. */
+#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -60,6 +61,25 @@ static enum csv_err find_launcher(struct csv_call *c, char path[PATH_MAX])
 	return CSV_OK;
 }
 
+/* The launcher's advice ends its line, which may be longer than why.text. */
+static enum csv_err fail_with_line(struct csv_call *c, enum csv_err err, const char *definition, const char *line)
+{
+	const char *text = line, *advice;
+
+	if (strlen(line) < sizeof(c->why.text))
+		return csv_fail(&c->why, err, "", "%s", line);
+	if (!strncmp(text, definition, strlen(definition)))
+		text += strrchr(definition, '/') + 1 - definition;
+	advice = text + strlen(text);
+	while (advice > text &&
+	       (advice - text >= (ptrdiff_t)sizeof(c->why.text) || (*advice && strncmp(advice, "; ", 2) != 0)))
+		advice--;
+	if (advice > text && strlen(advice) < sizeof(c->why.hint))
+		return csv_fail(&c->why, err, *advice ? advice + 2 : "", "%.*s", (int)(advice - text), text);
+	csv_text_line(stderr, LAUNCHER_PREFIX "%s", line);
+	return csv_fail(&c->why, err, "", "%s", line);
+}
+
 static enum csv_err launcher_failed(struct csv_call *c, struct csv_vm_target *vm, const struct csv_child *launcher)
 {
 	static const enum csv_err by_status[] = { [2] = CSV_INVAL, [3] = CSV_BUSY, [4] = CSV_NOENT };
@@ -77,10 +97,7 @@ static enum csv_err launcher_failed(struct csv_call *c, struct csv_vm_target *vm
 		reason += strlen(LAUNCHER_PREFIX);
 	if (!*reason)
 		return csv_fail(&c->why, err, "", "vm-launch ended with status %d", launcher->status);
-	/* The launcher's advice ends its line, which may be longer than why.text. */
-	if (strlen(reason) >= sizeof(c->why.text))
-		csv_text_line(stderr, "%s", launcher->last);
-	return csv_fail(&c->why, err, "", "%s", reason);
+	return fail_with_line(c, err, vm->definition, reason);
 }
 
 /* The launcher's warnings come before its result. */
@@ -105,6 +122,8 @@ enum csv_err csv_cmd_vm_start(struct csv_call *c)
 		err = csv_vm_locate(c, &vm);
 	if (!err)
 		err = check_startable(c, &vm);
+	if (!err)
+		err = csv_vm_check_no_parent(c, vm.definition);
 	if (!err)
 		err = find_launcher(c, program);
 	if (!err)

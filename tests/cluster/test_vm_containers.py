@@ -1,0 +1,191 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""csvadm vm on VHD and VHDX files: starting, refusals, templates and resizing, with real QEMU."""
+import contextlib
+import os
+
+import pytest
+
+from harness.wait import wait_until
+from vm import qmp
+from vmcommands import BUSY, INVALID, MISSING, NOBODY, VMS, csvadm, echo_guest, refused, run
+from vmcommands import nodes  # noqa: F401
+
+pytestmark = pytest.mark.qemu
+MIB = 1 << 20
+SMALL = ["--memory", "32M", "--accel", "tcg"]
+
+
+@contextlib.contextmanager
+def monitor_of(node, name="web1"):
+    monitor = qmp.Client(node.path(f"/run/csvfs/vm/{name}.qmp"))
+    try:
+        yield monitor
+    finally:
+        monitor.close()
+
+
+def disks_of(node):
+    """The name of each file as QEMU has opened it, and the size that the guest sees."""
+    with monitor_of(node) as monitor:
+        files = {block["node-name"]: block["file"] for block in monitor.execute("query-named-block-nodes", flat=True)}
+        return [(os.path.basename(files[f"file{index}"]), block["inserted"]["image"]["virtual-size"])
+                for index, block in enumerate(monitor.execute("query-block"))]
+
+
+def guest_io(node, disk, command):
+    """Runs a command of qemu-io on the guest's side of a disk."""
+    with monitor_of(node) as monitor:
+        line = f'qemu-io -d /machine/peripheral/virtio-disk{disk}/virtio-backend "{command}"'
+        assert monitor.execute("human-monitor-command", **{"command-line": line}) == ""
+
+
+def content(node, path, length=4):
+    return node.run(["head", "-c", str(length), path]).stdout
+
+
+def define(node, place, *disks):
+    """A definition with these [disk] sections, each given from its path on."""
+    sections = "".join(f"[disk {index}]\npath = {disk}\n" for index, disk in enumerate(disks))
+    node.run(["sh", "-c", 'cat >"$0"', f"{place}/web1.ini"], input=f"[vm]\nname = web1\nmemory = 32\n{sections}")
+    return f"{place}/web1.ini"
+
+
+def dynamic(node, path, *options):
+    csvadm(node, "vhd", "create", path, "--type", "dynamic", "--size", "8M", *options)
+
+
+def migrate(source, destination):
+    csvadm(source, "migrate", "web1", "--to", destination.name, "--uri", f"tcp:{destination.address('mig')}")
+
+
+def stop(node):
+    csvadm(node, "vm", "stop", "--all", "--force")
+
+
+def test_a_vm_from_a_template_boots_and_grows(nodes, place, tmp_path):  # noqa: F811
+    n1, n2, _ = nodes
+    base, large, raw = f"{place}/base.vhdx", f"{place}/large.vhdx", f"{VMS}/web1/web1-disk3.raw"
+    csvadm(n1, "vhd", "convert", echo_guest(tmp_path), base, "--type", "dynamic")
+    dynamic(n1, large, "--logical-sector-size", "4096")
+    csvadm(n1, "vhd", "create", f"{place}/fixed.vhd", "--size", "2M")
+    before = n1.run(["sha256sum", base]).stdout
+    made = csvadm(n1, "vm", "create", "web1", "--template", base, "--disk", large, "--disk", f"{place}/fixed.vhd@raw",
+                  "--size", "1M", *SMALL)
+    assert [(disk["format"], disk["size"]) for disk in made["disks"]] == [
+        ("vhdx", MIB), ("vhdx", 8 * MIB), ("vhd", 2 * MIB), ("raw", MIB)]
+    csvadm(n1, "vm", "start", "web1")
+    wait_until("the guest", lambda: b"+" in (n1.dir / "vm" / "web1.log").read_bytes(), 60)
+    with monitor_of(n1) as monitor:
+        assert [monitor.execute("qom-get", path=f"/machine/peripheral/virtio-disk{disk}", property="logical_block_size")
+                for disk in (0, 1)] == [512, 4096]
+    guest_io(n1, 0, "write -P 97 0 4k")
+    guest_io(n1, 1, "write -P 98 0 4M")
+    guest_io(n1, 1, "flush")
+    full = csvadm(n1, "vhd", "info", f"{large}@raw")
+    assert (full["path"], full["type"], full["lease"]["vm"]) == (large, "dynamic", "web1")
+    guest_io(n1, 1, "discard 1M 3M")
+    assert csvadm(n1, "vhd", "info", large)["allocated"] <= full["allocated"] - 3 * MIB
+
+    assert "web1 on n1; run this command on that node" in refused(n2, BUSY, "vhd", "resize", large, "--size", "9M")
+    assert "shrinking" in refused(n1, INVALID, "vhd", "resize", large, "--size", "4M")
+    assert "4096" in refused(n1, INVALID, "vhd", "resize", large, "--size", str(9 * MIB + 512))
+    for path in (made["disks"][0]["disk"], f"{large}@raw", f"{place}/fixed.vhd", raw):
+        assert csvadm(n1, "vhd", "resize", path, "--size", "40M")["virtual_size"] == 40 * MIB
+    grown = [(name, 40 * MIB) for name in ("web1-disk0.vhdx@raw", "large.vhdx@raw", "fixed.vhd@raw", "web1-disk3.raw")]
+    assert disks_of(n1) == grown
+    migrate(n1, n2)
+    assert disks_of(n2) == grown
+    guest_io(n2, 1, "write -P 99 39M 1M")
+    guest_io(n2, 1, "flush")
+    stop(n2)
+    assert content(n1, f"{VMS}/web1/web1-disk0.vhdx@raw") == "aaaa" and n1.run(["sha256sum", base]).stdout == before
+    assert n1.run(["cat", f"{large}@raw"]).stdout == "b" * MIB + "\0" * (38 * MIB) + "c" * MIB
+
+
+def test_definitions_of_the_first_release(nodes, place):  # noqa: F811
+    """The guest also turns its raw disk into a perfect VHDX, which must change nothing."""
+    n1, n2, _ = nodes
+    csvadm(n1, "vhd", "create", f"{place}/fixed.vhd", "--size", "2M")
+    dynamic(n1, f"{place}/model.vhdx")
+    dynamic(n1, f"{place}/target.vhd")
+    n1.run(["sh", "-ec", f"cd {place}; truncate -s 3M raw.vhdx@raw; truncate -r model.vhdx raw.vhdx;"
+            "qemu-img create -f qcow2 qcow2.vhdx 5M; ln -s target.vhd link"])
+    length = int(n1.run(["stat", "-c", "%s", f"{place}/model.vhdx"]).stdout)
+    definition = define(n1, place, "fixed.vhd\nformat = raw\nsize = 2M", "raw.vhdx", "raw.vhdx@raw",
+                        "qcow2.vhdx\nformat = qcow2", "link")
+    expected = [("fixed.vhd@raw", 2 * MIB), ("raw.vhdx", length), ("raw.vhdx@raw", 3 * MIB), ("qcow2.vhdx", 5 * MIB),
+                ("target.vhd@raw", 8 * MIB)]
+    assert "'raw.vhdx' runs as a raw disk" in run(n1, 0, "vm", "start", definition).stderr
+    assert disks_of(n1) == expected
+    assert "remove size from the definition" in refused(n1, BUSY, "vhd", "resize", f"{place}/fixed.vhd", "--size", "3M")
+    guest_io(n1, 1, f"write -s {place}/model.vhdx 0 {length}")
+    assert csvadm(n1, "vhd", "info", f"{place}/raw.vhdx")["format"] == "vhdx"
+    migrate(n1, n2)
+    assert disks_of(n2) == expected
+    stop(n2)
+    csvadm(n1, "vm", "start", definition)
+    assert disks_of(n1) == expected
+
+
+def test_a_broken_chain_gets_one_error(nodes, place):  # noqa: F811
+    n1 = nodes[0]
+    dynamic(n1, f"{place}/base.vhdx")
+    dynamic(n1, f"{place}/table.vhd")
+    for child, parent in (("middle", "base.vhdx"), ("top", "middle.avhdx")):
+        csvadm(n1, "vhd", "create", f"{place}/{child}.avhdx", "--parent", f"{place}/{parent}")
+
+    def start(status, disk):
+        return refused(n1, status, "vm", "start", define(n1, place, disk))
+
+    def overwrite(name, offset):
+        n1.run(["dd", f"of={place}/{name}", "bs=1", f"seek={offset}", "conv=notrunc,fsync"], input="\x7f" * 16)
+
+    for line in (start(BUSY, "base.vhdx"), refused(n1, BUSY, "vm", "create", "web1", "--disk", f"{place}/base.vhdx")):
+        assert f"the newest is {place}/top.avhdx" in line
+    n1.run(["mv", f"{place}/base.vhdx", f"{place}/away"])
+    assert "cannot find the parent .\\base.vhdx" in start(MISSING, "top.avhdx")
+    dynamic(n1, f"{place}/base.vhdx")
+    assert "another disk or has changed" in start(INVALID, "top.avhdx")
+    for header in (64, 128):
+        overwrite("base.vhdx", header * 1024 + 100)
+    assert "checksum" in start(INVALID, "base.vhdx")
+    overwrite("table.vhd", 1536)
+    assert "the disk is damaged" in start(INVALID, "table.vhd")
+    n1.run(["touch", f"{place}/shadowed.vhdx@raw"])
+    dynamic(n1, f"{place}/shadowed.vhdx")
+    assert "another file has the name of its view" in start(INVALID, "shadowed.vhdx")
+    assert "is not a VHD or VHDX" in refused(n1, INVALID, "vm", "create", "web1", "--template", f"{place}/web1.ini")
+
+
+def test_a_user_reaches_only_parents_that_they_may_read(nodes, place):  # noqa: F811
+    n1 = nodes[0]
+    dynamic(n1, f"{place}/base.vhdx")
+    csvadm(n1, "vm", "create", "web1", "--template", f"{place}/base.vhdx", *SMALL)
+    n1.run(["chown", NOBODY, f"{VMS}/web1/web1-disk0.vhdx"])
+    assert "nobody can make the VM use this file but may not read it" in refused(n1, INVALID, "vm", "start", "web1")
+    n1.run(["chown", "-R", f"{NOBODY}:{NOBODY}", f"{VMS}/web1"])
+    assert "may not read it" in refused(n1, INVALID, "vm", "start", "web1")
+    n1.run(["chmod", "644", f"{place}/base.vhdx"])
+    pid = csvadm(n1, "vm", "start", "web1")["pid"]
+    assert n1.run(["ps", "-o", "uid=", pid]).stdout.strip() == str(NOBODY)
+    guest_io(n1, 0, "write -P 97 0 4k")
+    guest_io(n1, 0, "flush")
+    stop(n1)
+    assert content(n1, f"{VMS}/web1/web1-disk0.vhdx@raw") == "aaaa"
+
+
+def test_a_qcow2_snapshot_of_a_view(nodes, place):  # noqa: F811
+    n1, n2, _ = nodes
+    dynamic(n1, f"{place}/disk.vhdx")
+    definition = define(n1, place, "disk.vhdx")
+    csvadm(n1, "vm", "start", definition)
+    guest_io(n1, 0, "write -P 97 0 4k")
+    with monitor_of(n1) as monitor:
+        monitor.execute("blockdev-snapshot-sync", **{"node-name": "disk0", "snapshot-node-name": "top",
+                                                     "format": "qcow2", "snapshot-file": f"{place}/top.qcow2"})
+    guest_io(n1, 0, "write -P 98 4k 4k")
+    define(n1, place, "top.qcow2\nformat = qcow2")
+    migrate(n1, n2)
+    stop(n2)
+    n1.run(["qemu-io", "-r", "-c", "read -P 97 0 4k", "-c", "read -P 98 4k 4k", f"{place}/top.qcow2"])
+    assert "is out of date" in run(n1, INVALID, "vm", "start", define(n1, place, "disk.vhdx")).stderr
