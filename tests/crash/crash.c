@@ -173,6 +173,7 @@ bool crash_run(struct crash *c, const struct crash_scenario *s, uint64_t seed, u
 	c->seed = seed;
 	c->rng = seed;
 	c->shape = s->shape;
+	c->compare = s->compare;
 	if (!c->shape.blocks)
 		c->shape.blocks = BLOCKS_DEFAULT;
 	if (!c->shape.ag_blocks)

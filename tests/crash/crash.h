@@ -66,6 +66,11 @@
 	X(ALLOCATE_KEEP, "fallocate, keep size")                                                                       \
 	X(PUNCH, "punch hole")                                                                                         \
 	X(ZERO_RANGE, "zero range")                                                                                    \
+	X(DISK_WRITE, "write to a virtual disk")                                                                       \
+	X(DISK_ZERO, "zeros or discard in a virtual disk")                                                             \
+	X(DISK_FLUSH, "flush of a virtual disk")                                                                       \
+	X(DISK_SETTLE, "settling of a container")                                                                      \
+	X(DISK_GROW, "growth of a virtual disk")                                                                       \
 	X(ADOPT, "orphan adopted")                                                                                     \
 	X(RECOVER, "recovery")                                                                                         \
 	X(MOUNT, "mount, unmount")
@@ -130,12 +135,17 @@ struct crash_bounds {
 	uint32_t syncs; /* syncs that had returned: their numbers are below this */
 };
 
+struct crash;
+/* Judges the content of an image that has been recovered and checked. */
+typedef bool crash_compare_fn(struct crash *c, struct csv_bdev *image, const struct crash_bounds *b);
+
 struct crash {
 	struct csv_env env; /* the system's; first, so that it leads back here */
 	_Atomic bool drag;  /* whoever looks at the wall clock, as most transactions do, is kept for a moment */
 	const char *name;
 	uint64_t seed, rng;
 	struct crash_shape shape;
+	crash_compare_fn *compare;
 	struct csv_bdev *dev; /* the recorder */
 	struct csv_super sb;
 	struct csv_workq *workq;
@@ -175,6 +185,7 @@ struct crash_scenario {
 	struct crash_shape shape; /* zero fields: defaults */
 	bool half;		  /* flush-bounded cuts once instead of twice */
 	unsigned each;		  /* distinct images that the program is to have of each kind after this run */
+	crash_compare_fn *compare; /* NULL: the namespace and the files' data are compared with the states */
 };
 /*
  * Runs a scenario and its crashes: `images` of them (0: CRASH_N or the default). False: c->failure says what, and is

@@ -220,8 +220,8 @@ static bool judge(struct crash *c, struct csv_bdev **image, const struct crash_b
 	for (unsigned again = number % 32 == 10 ? 2 : number % 8 == 2; good && again; again--)
 		good = torn_recovery(c, image, b, seed + again);
 	c->upwards = number % 32 >= 16;
-	good =
-	    good && crash_recover(c, *image) && crash_check_clean(c, *image, "after replay") && compare(c, *image, b);
+	good = good && crash_recover(c, *image) && crash_check_clean(c, *image, "after replay") &&
+	       (c->compare ? c->compare : compare)(c, *image, b);
 	if (good && number % 8 == 3)
 		good = live_on(c, *image);
 	return good;

@@ -24,12 +24,17 @@ void vrig_expect(struct rig *r, enum csv_err err, const char *call)
 	abort();
 }
 
+static struct csv_vhd_file *file_at(struct rig *r, unsigned i)
+{
+	return r->stand_ins[i] ? r->stand_ins[i] : &r->files[i].file;
+}
+
 static enum csv_err find_file(void *arg, const char *path, bool writable, struct csv_vhd_file **f, struct csv_why *why)
 {
 	struct rig *r = arg;
 
 	for (unsigned i = 0; i < RIG_FILES; i++) {
-		*f = &r->files[i].file;
+		*f = file_at(r, i);
 		if (!strcmp(r->files[i].name, path))
 			return CSV_OK;
 	}
@@ -49,7 +54,7 @@ enum csv_err vrig_open_file(struct rig *r, unsigned file, enum csv_vhd_mode mode
 	struct csv_vhd_options o = { csv_vhd_format_of_name(name), mode, name, parents ? &finder : NULL, 40 * KIB };
 
 	csv_why_init(&r->why);
-	return csv_vhd_open(&r->files[file].file, &o, d, &r->why);
+	return csv_vhd_open(file_at(r, file), &o, d, &r->why);
 }
 
 struct csv_vhd *vrig_open(struct rig *r, enum csv_vhd_mode mode)

@@ -31,6 +31,7 @@ struct rig_content {
 
 struct rig {
 	struct mem_file files[RIG_FILES]; /* the base is first */
+	struct csv_vhd_file *stand_ins[RIG_FILES]; /* if set, the chain is opened on these instead */
 	struct csv_vhd_spec spec;	  /* of the base */
 	unsigned depth;
 	uint64_t rng, windows[RIG_WINDOWS];
