@@ -152,6 +152,7 @@ static enum csv_err scan(struct scan *s, bool stop_at_error, struct csv_why *why
 	enum csv_err err;
 
 	s->report->blocks = vhd_blocks(d, d->h.size);
+	s->used_end = d->h.vhd.paths_end;
 	for (unsigned i = 0; i < d->h.nareas; i++)
 		use(s, d->h.areas[i].off, d->h.areas[i].len);
 	s->piece = malloc(PIECE);

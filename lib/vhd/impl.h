@@ -70,6 +70,7 @@ struct vhd_head {
 	struct {
 		uint8_t footer[VHD_SECTOR], header[2 * VHD_SECTOR];
 		uint32_t bitmap_len; /* in front of each block */
+		uint64_t paths_end;  /* of the room that is reserved for the parent's paths */
 	} vhd;
 	struct {
 		uint8_t header[VHD_PAGE]; /* the current one */

@@ -99,13 +99,17 @@ enum csv_err vhd_entry_decode(const struct csv_vhd *d, uint64_t index, uint64_t 
 		return CSV_OK;
 	bitmap = vhd_is_bitmap_entry(d, index);
 	b->data = value & ~(MIB - 1);
-	/* Undefined, zero and unmapped blocks may all read as zeros, and none of them shows the parent. */
-	if ((state <= 3 || state == VHDX_ENTRY_OLD_UNMAPPED) && !bitmap)
+	/*
+	 * Undefined, zero and unmapped blocks may all read as zeros, and none of them shows the parent.  Microsoft's
+	 * own reader ignores sector bitmaps where there is no parent, and accepts a sector bitmap that is called
+	 * partial.
+	 */
+	if (bitmap ? !differencing : state <= 3 || state == VHDX_ENTRY_OLD_UNMAPPED)
 		b->state = VHD_ZERO;
-	else if (state == VHDX_ENTRY_FULL && (differencing || !bitmap))
-		b->state = VHD_FULL;
 	else if (state == VHDX_ENTRY_PARTIAL && differencing && !bitmap)
 		b->state = VHD_PARTIAL;
+	else if (state == VHDX_ENTRY_FULL || state == VHDX_ENTRY_PARTIAL)
+		b->state = VHD_FULL;
 	else
 		return vhd_damaged(d, why, "block table entry %" PRIu64 " has the invalid state %u", index, state);
 	return b->state == VHD_ZERO ? CSV_OK : check_place(d, index, b->data, bitmap ? MIB : d->h.block_size, why);

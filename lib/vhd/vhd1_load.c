@@ -71,7 +71,15 @@ static void decode_path(const uint8_t *data, size_t len, char *path)
 	vhd_from_utf16(data, len, big_endian, path, CSV_VHD_PATH_MAX);
 }
 
-/* The field for the locator's space is ignored: the specification counts it in sectors, and Windows in bytes. */
+/* Windows may fill this room when the parent moves.  The specification counts it in sectors, and Windows in bytes. */
+static void keep_room(struct vhd_head *h, uint64_t off, uint64_t len, uint64_t space)
+{
+	if (space < MAX(len, VHD_SECTOR))
+		space *= VHD_SECTOR;
+	if (off < h->end)
+		h->vhd.paths_end = MAX(h->vhd.paths_end, MIN(off + space, h->end));
+}
+
 static enum csv_err load_locator(struct csv_vhd *d, const uint8_t *locator, struct csv_why *why)
 {
 	struct csv_vhd_link *link = &d->h.link;
@@ -80,7 +88,10 @@ static enum csv_err load_locator(struct csv_vhd *d, const uint8_t *locator, stru
 	const char *text = (const char *)data;
 	char *path;
 
-	if (!get_be32(locator) || !len)
+	if (!get_be32(locator))
+		return CSV_OK;
+	keep_room(&d->h, off, len, get_be32(locator + LOCATOR_SPACE));
+	if (!len)
 		return CSV_OK;
 	TRY(vhd_add_area(d, off, len, "parent locator", why));
 	if (len >= sizeof(data))

@@ -105,6 +105,16 @@ static bool is_complete(const struct log *log, uint64_t head)
 	return true;
 }
 
+/* Replay extends the file for its changes, and to the size that the newest entry names (MS-VHDX 2.3.3). */
+static void extend(struct vhd_head *h, uint64_t size)
+{
+	if (size <= h->end)
+		return;
+	if (!h->vhdx.short_size)
+		h->vhdx.short_size = h->end;
+	h->end = roundup(size, MIB);
+}
+
 static enum csv_err add_entry(struct csv_vhd *d, struct log *log, uint64_t pos, struct csv_why *why)
 {
 	const uint8_t *header = log_at(log, pos);
@@ -133,8 +143,9 @@ static enum csv_err add_entry(struct csv_vhd *d, struct log *log, uint64_t pos, 
 			data += VHD_PAGE;
 		}
 		if (r.off % VHD_PAGE || r.len % VHD_PAGE || r.off < VHDX_REGIONS_OFF(0) ||
-		    !lies_below(r.off, r.len, d->h.end) || (r.off < log_off + log->len && log_off < r.off + r.len))
+		    !lies_below(r.off, r.len, VHD_FILE_MAX) || (r.off < log_off + log->len && log_off < r.off + r.len))
 			return vhd_damaged(d, why, "the log changes the invalid offset %" PRIu64, r.off);
+		extend(&d->h, r.off + r.len);
 		redo[d->h.vhdx.nredo++] = r;
 	}
 	return CSV_OK;
@@ -184,10 +195,7 @@ static enum csv_err find_changes(struct csv_vhd *d, struct log *log, struct csv_
 	last_size = get_le64(log_at(log, head) + ENTRY_LAST_SIZE);
 	if (last_size > VHD_FILE_MAX)
 		return vhd_damaged(d, why, "the log has an invalid file size");
-	if (last_size > d->h.end) {
-		d->h.vhdx.short_size = d->h.end;
-		d->h.end = roundup(last_size, MIB);
-	}
+	extend(&d->h, last_size);
 	for (uint64_t pos = get_le32(log_at(log, head) + ENTRY_TAIL); pos != head; pos = next_entry(log, pos))
 		TRY(add_entry(d, log, pos, why));
 	return add_entry(d, log, head, why);

@@ -49,12 +49,28 @@ struct metadata {
 	uint64_t others_end;	 /* of all items but the locator, within the region */
 };
 
+/* Windows has items that MS-VHDX does not list.  Their GUIDs are from Microsoft's reader in OpenVMM. */
+static enum csv_err check_other_item(struct csv_vhd *d, const struct csv_vhd_id *id, struct csv_why *why)
+{
+	static const char geometry[] = "da02d7bc-3d3a-423c-ac88-2a36ab21479b";
+	static const char memory_labels[] = "10e1ae8a-4b7e-4169-a40f-cd70de928393";
+	static const char incomplete[] = "71cc85f0-1b69-4e28-9558-c3bf83ae75d3";
+	char text[CSV_VHD_ID_TEXT];
+
+	csv_vhd_id_text(id, text);
+	if (!strcmp(text, geometry) || !strcmp(text, memory_labels))
+		return CSV_OK;
+	if (!strcmp(text, incomplete))
+		return vhd_fail(d, why, CSV_DAMAGED, "copy the file again when Windows is done",
+				"Windows has not finished creating the file");
+	return vhd_fail(d, why, CSV_FEATURE, "", "the VHDX requires the unknown metadata item %s", text);
+}
+
 static enum csv_err add_entry(struct csv_vhd *d, struct metadata *m, uint8_t *entry, struct csv_why *why)
 {
 	uint64_t off = get_le32(entry + ENTRY_OFF), len = get_le32(entry + ENTRY_LEN);
 	uint32_t flags = get_le32(entry + ENTRY_FLAGS);
 	struct csv_vhd_id id = vhd_get_guid(entry);
-	char text[CSV_VHD_ID_TEXT];
 	unsigned item = 0;
 
 	while (item < ITEMS && ((flags & IS_USER) || !same_id(&id, &items[item].id)))
@@ -63,11 +79,8 @@ static enum csv_err add_entry(struct csv_vhd *d, struct metadata *m, uint8_t *en
 		return vhd_damaged(d, why, "a metadata item lies outside its region");
 	if (len && item != LOCATOR)
 		m->others_end = MAX(m->others_end, off + len);
-	if (item == ITEMS && (flags & IS_REQUIRED))
-		return vhd_fail(d, why, CSV_FEATURE, "", "the VHDX requires the unknown metadata item %s",
-				csv_vhd_id_text(&id, text));
 	if (item == ITEMS)
-		return CSV_OK;
+		return flags & IS_REQUIRED ? check_other_item(d, &id, why) : CSV_OK;
 	if (m->entries[item] || len < items[item].len)
 		return vhd_damaged(d, why, "the metadata item for the %s is repeated or too short", items[item].name);
 	m->entries[item] = entry;

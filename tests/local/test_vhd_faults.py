@@ -13,8 +13,8 @@ import pytest
 
 from test_leases import Holder
 from vhds import (BUSY, DAMAGED, FOREIGN, KIB, MIB, MISSING, USAGE, VHDX_HEADERS, _folder, _place,  # noqa: F401
-                  _shared_volume, by_csvadm, generator, make_chain, patch, refused, run, same, scribble, set_vhd_id,
-                  store, vhd)
+                  _shared_volume, by_csvadm, by_libvhdi, generator, make_chain, patch, refused, run, same, scribble,
+                  set_vhd_id, store, vhd)
 
 BOTH = pytest.mark.parametrize("suffix", ["vhd", "vhdx"])
 CHANGES = "pwrite64,fdatasync,fsync,ftruncate,fallocate,linkat,rename,renameat,renameat2,unlink,unlinkat"
@@ -121,16 +121,21 @@ def test_a_loop(folder):
     all_refuse(folder, DAMAGED, "loop", child)
 
 
-def test_a_chain_past_the_limit(folder):
-    data = bytes(4 * KIB)
-    store(folder / "0.vhd", data)
-    for level in range(1, 64):
-        store(folder / f"{level}.vhd", data, "--parent", folder / f"{level - 1}.vhd")
-    assert vhd("check", folder / "63.vhd")["layers"] == 64
-    refused(folder, USAGE, "at most 64", "convert", folder / "0.vhd", folder / "64.vhd", "--parent", folder / "63.vhd")
-    lower = store(folder / "lower.vhd", data, "--parent", store(folder / "new.vhd", data))
-    run("vhd", "set-parent", folder / "1.vhd", "--parent", lower, "--force")
-    refused(folder, FOREIGN, "more than 64", "convert", folder / "63.vhd", folder / "out.raw")
+@BOTH
+def test_a_chain_past_the_limit(folder, suffix):
+    """Each of the 64 disks holds one piece of the data."""
+    data, disks = bytearray(256 * KIB), [folder / f"{level}.{suffix}" for level in range(65)]
+    for level in range(64):
+        data[level * 4 * KIB:(level + 1) * 4 * KIB] = bytes([level + 1]) * 4 * KIB
+        store(disks[level], data, "--block-size", "1M" if suffix == "vhdx" else "512K",
+              *(("--parent", disks[level - 1]) if level else ("--type", "dynamic")))
+    assert vhd("check", disks[63])["layers"] == 64
+    same(by_csvadm(disks[63]), data)
+    same(by_libvhdi(*disks[:64]), data)
+    refused(folder, USAGE, "at most 64", "convert", disks[0], disks[64], "--parent", disks[63])
+    lower = store(folder / f"lower.{suffix}", data, "--parent", store(folder / f"new.{suffix}", data))
+    run("vhd", "set-parent", disks[1], "--parent", lower, "--force")
+    refused(folder, FOREIGN, "more than 64", "convert", disks[63], folder / "out.raw")
 
 
 # ---- no space ----

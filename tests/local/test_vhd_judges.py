@@ -8,13 +8,14 @@ import pathlib
 import re
 import struct
 import subprocess
+import tempfile
 import uuid
 
 import pytest
 
 from vhds import (DAMAGED, KIB, MIB, MISSING, QEMU_FORMAT, SIZE, _folder, by_csvadm, by_libvhdi, by_qemu,  # noqa: F401
-                  generator, libvhdi, make_chain, qemu, ranges, read_pieces, refused, run, same, scribble, set_vhd_id,
-                  set_vhdx_id, store, vhd)
+                  generator, libvhdi, make_chain, patch, qemu, ranges, read_pieces, refused, run, same, scribble,
+                  set_vhd_id, set_vhdx_id, store, vhd)
 
 
 def write_with_qemu(rng, path, disk):
@@ -39,6 +40,24 @@ def test_both_judges_read_our_disk_and_qemu_writes_on(folder, name, options):
     same(by_libvhdi(path), data)
     data = write_with_qemu(rng, path, data)
     same(by_csvadm(path), data)
+
+
+@pytest.mark.parametrize("name, smallest", [("d.vhd", 12), ("d.vhdx", 20)])
+def test_qemu_reads_every_block_size(folder, name, smallest):
+    """The data straddles the end of the first block. QEMU misreads a VHD with blocks of less than 4 KiB."""
+    raw, path, piece = folder / "d.raw", folder / name, generator(name).randbytes(6 * KIB)
+    for block in (1 << shift for shift in range(smallest, 29)):
+        with open(raw, "wb") as file:
+            file.truncate(block + 64 * KIB)
+            file.seek(block - 3 * KIB)
+            file.write(piece)
+        assert vhd("convert", raw, path, "--type", "dynamic", "--block-size", block)["block_size"] == block
+        with tempfile.NamedTemporaryFile() as out:
+            window = {"driver": "raw", "offset": block - 4 * KIB, "size": 8 * KIB, "file": {
+                "driver": QEMU_FORMAT[path.suffix], "file": {"driver": "file", "filename": str(path)}}}
+            qemu("qemu-img", "convert", "json:" + json.dumps(window), out.name)
+            same(out.read(), bytes(KIB) + piece + bytes(KIB))
+        path.unlink()
 
 
 def test_libvhdi_reads_our_disk_with_large_sectors(folder):
@@ -200,6 +219,24 @@ def read_on_patterned_parent(child, info):
             same(found, expected)
             seen += found
     assert b"parent.." in seen and seen.replace(b"parent..", b"").strip(b"\0")
+    return parent, out
+
+
+def write_by_merge(path, raw, *parents):
+    """Changes a sample beside its data and at its end. `raw` has the sample's content, and gets the same changes."""
+    size, rng, places = raw.stat().st_size, generator(path.name), list(data_ranges(raw))
+    starts = [min(end, size - 64 * KIB) // (8 * KIB) * 8 * KIB for _, end in places[:4]] + [size - 64 * KIB]
+    for at in starts:
+        patch(raw, at, rng.randbytes(64 * KIB))
+    vhd("convert", raw, path.with_name("top" + path.suffix), "--parent", path)
+    vhd("merge", path.with_name("top" + path.suffix))
+    assert vhd("check", path)["clean"]
+    vhd("convert", path, path.with_name("merged.raw"))
+    qemu("qemu-img", "compare", "-f", "raw", "-F", "raw", raw, path.with_name("merged.raw"))
+    with libvhdi(*parents, path) as judge, open(raw, "rb") as expected:
+        for at in starts:
+            expected.seek(at)
+            same(read_pieces(judge, at, at + 64 * KIB, 512), expected.read(64 * KIB))
 
 
 if SAMPLES:
@@ -215,7 +252,11 @@ if SAMPLES:
         assert (info["type"], info["virtual_size"]) == (kind, int(size))
         if kind == "differencing":
             refused(folder, MISSING, expected.rpartition(", ")[2], "convert", path, folder / "out.raw")
-            read_on_patterned_parent(path, info)
+            parent, raw = read_on_patterned_parent(path, info)
+            write_by_merge(path, raw, parent)
         else:
             assert vhd("check", path)["clean"]
             assert hashlib.sha256(by_csvadm(path)).hexdigest() == expected
+            vhd("convert", path, folder / "out.raw")
+            write_by_merge(path, folder / "out.raw")
+            same(by_qemu(path), (folder / "out.raw").read_bytes())

@@ -104,7 +104,7 @@ static void test_damage(void **state)
 		{ DYNAMIC_VHDX, 2 * MIB + 64 * KIB, 0, "\0\0\x30\0", CSV_DAMAGED, "block size" },
 		{ DYNAMIC_VHDX, 3 * MIB + 8000, 0, "\6\0\x20\0", CSV_DAMAGED, "into the metadata region" },
 		{ DYNAMIC_VHDX, 3 * MIB + 8000, 0, "\6\0\x40\0", CSV_DAMAGED, "overlaps another block" },
-		{ DYNAMIC_VHDX, 3 * MIB + 8000, 0, "\7\0\x40\0", CSV_DAMAGED, "invalid state" },
+		{ DYNAMIC_VHDX, 3 * MIB + 8000, 0, "\4\0\x40\0", CSV_DAMAGED, "invalid state" },
 		{ VHDX_CHAIN, 3 * MIB + 32 * KIB, 0, "\0\0\0\0", CSV_DAMAGED, "no sector bitmap" },
 	};
 
