@@ -217,6 +217,27 @@ def op_write_behind(name, texts, again=False):
         threads[-1].start()
 
 
+def op_write_apart(name, first, count, step, flush=False):
+    """Writes `count` records from number `first`, each `step` bytes after the last. Returns the number of the first
+    one that it has not written, and the errno that has stopped it, or 0."""
+    for number in range(first, first + count):
+        try:
+            os.pwrite(files[name], records.content(number), number * step)
+            if flush:
+                os.fsync(files[name])
+        except OSError as error:
+            return [number, error.errno]
+    return [first + count, 0]
+
+
+def op_read_apart(name, first, count, step):
+    """One character for each place of op_write_apart(): r is its record, 0 is zeros, and X is anything else."""
+    def found(number):
+        known = {records.content(number): "r", bytes(records.SIZE): "0"}
+        return known.get(os.pread(files[name], records.SIZE, number * step), "X")
+    return "".join(map(found, range(first, first + count)))
+
+
 def op_outcomes():
     """Waits for what write_behind() started; the errno of each, 0 for success."""
     while threads:

@@ -3,6 +3,7 @@
 import json
 import subprocess
 
+from containers import BLOCK, VIEW, make_disk
 from harness.wait import wait_until
 from vm import bootsector, qmp
 
@@ -85,24 +86,26 @@ class PlainVm:
         self.end()
 
 
-def make_disks(node, place, tmp_path, count):
-    """The guest on the first of `count` raw disks on the volume, of which it writes all."""
+def make_disks(node, place, tmp_path, count, kinds=("raw",), size=0, block=BLOCK):
+    """The guest on the first of `count` disks on the volume, of which it writes all.
+
+    The disks take turns in having the `kinds` of containers.py. If the first is a view, each record has a block of its own.
+    """
+    stride = bootsector.STRIDE if kinds[0] == "raw" else BLOCK
+    size = max(size, bootsector.SLOTS * stride + BLOCK)
     image = tmp_path / "boot.raw"
     image.write_bytes(b"")
-    bootsector.install(image, disks=count)
-    disks = [f"{place}/disk{number}.raw" for number in range(count)]
-    for path in disks:
-        node.run(["truncate", "-s", bootsector.DISK_SIZE, path])
-    node.run(["dd", f"if={image}", f"of={disks[0]}", "conv=notrunc", "status=none"])
-    return [(path, "raw") for path in disks]
+    bootsector.install(image, disks=count, stride=stride)
+    return [(make_disk(node, f"{place}/disk{n}", kinds[n % len(kinds)], size, None if n else image, block), "raw")
+            for n in range(count)]
 
 
 def lost_records(node, disks, numbers, tmp_path):
     """Acknowledged records that a node does not find, of all disks; `disks`: raw ones."""
-    missing = []
+    missing, stride = [], BLOCK if disks[0][0].endswith(VIEW) else bootsector.STRIDE
     for at, (path, _) in enumerate(disks):
         copy = tmp_path / f"copy{at}"
         node.run(["cp", path, copy])
-        missing += bootsector.lost(copy, [n for n in numbers if n % len(disks) == at], len(disks))
+        missing += bootsector.lost(copy, [n for n in numbers if n % len(disks) == at], len(disks), stride)
         copy.unlink()
     return missing

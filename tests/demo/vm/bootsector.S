@@ -5,8 +5,8 @@
  * migrate many times, and for the question whether an accelerator works at all.
  *
  * Disks (bootsector.py has the same figures): sector 0 of the first this code; record n, one sector, on disk n mod
- * `disks` of those from the first one on, at sector 8 + 8 * (n * 40503 mod 4096). Its first word is n, the others follow
- * from it (fill).
+ * `disks` of those from the first one on, at sector 8 + stride * (n * 40503 mod 4096). Its first word is n, the others
+ * follow from it (fill).
  * Serial port: BOOT; then per record "R <n> 0", after its write has ended (with a host cache of none and no flush
  * negotiated, QEMU flushes each write); "E <what> <n>" and halt when something is wrong; "DONE" and halt after any
  * input.
@@ -113,7 +113,8 @@ fill_word:
 disk:
 	imul ecx, ebx, 40503
 	and ecx, SLOT_MASK
-	lea ecx, [ecx * 8 + 8]
+	imul ecx, dword ptr [stride]
+	add ecx, 8
 	mov dword ptr [packet_sector], ecx
 	mov word ptr [packet_buffer], di
 	push ax
@@ -184,7 +185,8 @@ packet_sector:
 	.quad 0
 drive:	.byte 0
 
-	.org 0x1f7
+	.org 0x1f3
+stride:	.long 8				/* bootsector.py patches it: sectors from one slot to the next */
 disks:	.byte 1				/* bootsector.py patches it: how many are written */
 first:	.long 0				/* bootsector.py patches it: number of the first record */
 	.org 0x1fe

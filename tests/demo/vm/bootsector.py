@@ -6,22 +6,25 @@ from . import paths
 
 SECTOR = 512            # bytes, also of a record
 SLOTS = 4096
+STRIDE = 4096           # bytes from one slot to the next, unless the guest is given another stride
+STRIDE_OFFSET = 0x1F3   # of the stride in the code, in sectors, u32
 DISKS_OFFSET = 0x1F7    # of the number of disks in the code, u8
 FIRST_OFFSET = 0x1F8    # of the first record's number, u32
 DISK_SIZE = 17 << 20    # bytes, enough for all slots
 
 
-def code(first=0, disks=1):
+def code(first=0, disks=1, stride=STRIDE):
     """The guest, for sector 0 of its first disk; its first record, number `first`, is on disk `first` mod `disks`."""
     sector = bytearray(paths.BOOTSECTOR.read_bytes())
     struct.pack_into("<BI", sector, DISKS_OFFSET, disks, first)
+    struct.pack_into("<I", sector, STRIDE_OFFSET, stride // SECTOR)
     return bytes(sector)
 
 
-def install(image, first=0, disks=1):
+def install(image, first=0, disks=1, stride=STRIDE):
     """Writes the guest into sector 0 of a raw image or fixed VHD."""
     with open(image, "r+b") as disk:
-        disk.write(code(first, disks))
+        disk.write(code(first, disks, stride))
 
 
 def record(number):
@@ -33,26 +36,26 @@ def record(number):
     return struct.pack(f"<{len(words)}I", *words)
 
 
-def offset(number):
+def offset(number, stride=STRIDE):
     """Where a record lies on the disk, in bytes."""
-    return (8 + 8 * (number * 40503 % SLOTS)) * SECTOR
+    return 8 * SECTOR + stride * (number * 40503 % SLOTS)
 
 
-def lost(image, numbers, disks=1):
+def lost(image, numbers, disks=1, stride=STRIDE):
     """Those of the acknowledged records that are not on the disk; a slot holds the newest of its numbers.
 
     The record after the last acknowledged one may have been written too. Of several disks: the numbers of this one.
     """
     newest = {}
     for number in sorted(numbers):
-        newest[offset(number)] = number
+        newest[offset(number, stride)] = number
     following = max(numbers, default=-disks) + disks
     missing = []
     with open(image, "rb") as disk:
         for place, number in newest.items():
             disk.seek(place)
             data = disk.read(SECTOR)
-            if data != record(number) and not (place == offset(following) and data == record(following)):
+            if data != record(number) and not (place == offset(following, stride) and data == record(following)):
                 missing.append(number)
     return sorted(missing)
 
