@@ -37,6 +37,7 @@ struct csv_leases;
 struct csv_handoffs;
 struct csv_ranges;
 struct csv_sync_listener;
+struct csv_view;
 struct csv_views;
 struct csv_vms;
 struct csv_volops;
@@ -192,6 +193,8 @@ enum csv_err csv_views_new(struct csv_views **views);
 void csv_views_free(struct csv_views *views);
 /* The inode has got a writer on this node, or its lock goes to another node. */
 void csv_views_doubt(struct csv_views *views, uint64_t ino);
+/* False if the view shows the bytes of its file, as that of a fixed VHD does. */
+bool csv_view_translates(const struct csv_view *view);
 /* For a handoff that has closed the image's gate: waits for the I/O of its view, and writes the changed tables. */
 enum csv_err csv_views_quiet(struct csv_mount *m, struct csv_iref image, uint64_t until_ns);
 

@@ -26,6 +26,9 @@ static void tell(struct csv_mount *m, const struct csv_handle *h, enum csv_handl
 {
 	struct csv_msg msg = { .type = CSV_MSG_HANDLE };
 
+	if (h->of_view && !h->view)
+		return; /* it is told when its disk is open */
+	msg.handle.view = h->view && csv_view_translates(h->view);
 	msg.handle.id = h->id;
 	msg.handle.ino = h->ref.ino;
 	msg.handle.gen = h->ref.gen;

@@ -315,6 +315,7 @@ static struct ho_bundle *bundle_new(struct csv_handoffs *hs, const struct ho_ord
 	for (unsigned i = 0; i < o->nfiles; i++)
 		b->file[i].ref = (struct csv_iref){ o->file[i].ino, o->file[i].gen };
 	pthread_mutex_lock(&hs->mutex);
+	b->number = ++hs->last_number;
 	csv_list_push_back(&hs->bundles, &b->link);
 	pthread_mutex_unlock(&hs->mutex);
 	return b;

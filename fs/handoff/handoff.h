@@ -72,6 +72,8 @@ void csv_handoffs_first_io(struct csv_handoffs *hs, const uint8_t id[16], uint64
  * returned; 0: none that is not finished has brought it here.
  */
 uint64_t csv_handoffs_brought(struct csv_handoffs *hs, uint64_t ino, uint8_t id[16]);
+/* A number for the image's latest handoff that is undecided, or that has brought it here and is not finished.  0: none. */
+uint64_t csv_handoffs_current(struct csv_handoffs *hs, uint64_t ino);
 struct csv_gates *csv_handoffs_gates(struct csv_handoffs *hs);
 
 /*

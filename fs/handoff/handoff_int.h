@@ -20,6 +20,7 @@ struct ho_file {
 struct ho_bundle {
 	struct csv_list link;
 	uint8_t id[CSV_HO_ID];
+	uint64_t number; /* on this mount, from 1 */
 	char vm[CSV_VMNAME_MAX + 1];
 	char taker[CSV_VMNAME_MAX + 1]; /* the destination: the VM that has the disks open there; empty: none yet.  `mutex` */
 	struct csv_ho_life src, dst;
@@ -66,7 +67,8 @@ struct csv_handoffs {
 	pthread_cond_t wake;
 	pthread_t thread;
 	bool stop;
-	struct csv_list bundles;
+	struct csv_list bundles; /* the oldest first */
+	uint64_t last_number;
 	struct csv_list orders; /* to be carried out */
 	unsigned line;		/* how often csvlockd was lost */
 	struct csv_list marks;	/* run marks asked for */

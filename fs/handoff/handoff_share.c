@@ -90,6 +90,22 @@ uint64_t csv_handoffs_brought(struct csv_handoffs *hs, uint64_t ino, uint8_t id[
 	return ns;
 }
 
+uint64_t csv_handoffs_current(struct csv_handoffs *hs, uint64_t ino)
+{
+	struct csv_list *pos;
+	uint64_t number = 0;
+
+	pthread_mutex_lock(&hs->mutex);
+	csv_list_for_each(pos, &hs->bundles) {
+		const struct ho_bundle *b = csv_list_entry(pos, struct ho_bundle, link);
+
+		if ((b->undecided || b->here) && csv_ho_has(b, ino))
+			number = b->number;
+	}
+	pthread_mutex_unlock(&hs->mutex);
+	return number;
+}
+
 void csv_handoffs_closed(struct csv_handoffs *hs, uint64_t ino, uint64_t last_io_ns)
 {
 	struct csv_list *pos;

@@ -2,6 +2,7 @@
 /* The size of a view, opening it, and what happens when a writer closes it. */
 #include <errno.h>
 
+#include "fs/handoff/handles.h"
 #include "fs/lease/lease.h"
 #include "fs/view/view_int.h"
 
@@ -47,7 +48,7 @@ enum csv_err view_stat(struct csv_freq *r)
 {
 	struct csv_view *v = r->view.held = view_get(r->m, r->attr.ref, false);
 
-	if (!v || !(view_is_valid(v) || (v->size_fixed && view_is_moving(r->m, r->attr.ref))))
+	if (!v || !view_knows_size(v))
 		return view_offload(r, stat_job);
 	r->attr.size = v->size;
 	return CSV_OK;
@@ -58,12 +59,13 @@ enum csv_err view_stat(struct csv_freq *r)
 /* During a handoff the guest stands still, and the source has checked the container. */
 static enum csv_err check_container(struct csv_freq *r, struct csv_view *v, struct csv_why *why)
 {
+	bool moving = view_is_moving(r->m, v->ref);
 	enum csv_err err;
 
-	if (v->owned || view_is_moving(r->m, v->ref))
+	if (v->owned || (moving && view_knows_size(v)))
 		return CSV_OK;
 	TRY(view_refresh(v, why));
-	if (!r->handle->writable)
+	if (!r->handle->writable || moving)
 		return CSV_OK;
 	pthread_mutex_lock(&v->loading);
 	err = v->owned ? CSV_OK : csv_vhd_may_write(v->disk, why);
@@ -91,6 +93,7 @@ static enum csv_err attach(struct csv_freq *r, struct csv_view *v, struct csv_wh
 static void give_view(void *arg, struct csv_handle *h)
 {
 	h->view = arg;
+	csv_mount_handle_tell(h->view->m, h);
 }
 
 static enum csv_err attach_job(struct csv_freq *r)
@@ -126,26 +129,58 @@ enum csv_err view_attach(struct csv_freq *r)
 
 /* ---- closing ---- */
 
+struct other_writer {
+	const struct csv_handle *handle;
+	bool found;
+};
+
+static bool may_write(const struct csv_handle *h)
+{
+	return h->writable && h->lease && !h->revoked;
+}
+
+static void find_other_writer(void *arg, struct csv_handle *h)
+{
+	struct other_writer *w = arg;
+
+	w->found |= h != w->handle && h->view == w->handle->view && may_write(h) && !h->closing;
+}
+
+/* That writer will flush the view when it closes.  It may be a VM that has come back to this node. */
+static bool has_other_writer(struct csv_mount *m, const struct csv_handle *h)
+{
+	struct other_writer w = { .handle = h };
+
+	csv_handle_each(m->handles, find_other_writer, &w);
+	return w.found;
+}
+
 /*
  * A settled container has no log, so any program can open it.  During a handoff that would only lengthen the guest's
  * pause.  The last writer settles it instead, even if it has written nothing.
  */
-static enum csv_err stop_job(struct csv_freq *r)
+static enum csv_err stop(struct csv_view *v, const struct csv_handle *h)
 {
-	struct csv_view *v = r->view.held;
-	const struct csv_handle *h = r->handle;
-	bool keeps_share = h && !h->closing;
+	bool others = h && has_other_writer(v->m, h), last = !others && (!h || h->closing), settle;
 	struct csv_why why;
-	bool settle;
+	enum csv_err err;
 
+	if (others && !may_write(h))
+		return CSV_OK;
 	csv_why_init(&why);
 	view_pause(v);
-	settle = !view_is_moving(r->m, v->ref);
-	if (settle && h && !h->idle && !h->revoked && csv_lease_held(r->m->leases, v->ref, NULL))
+	settle = !view_is_moving(v->m, v->ref);
+	if (settle && h && may_write(h) && csv_lease_held(v->m->leases, v->ref, NULL))
 		(void)view_own(v, NULL);
-	r->view.err = view_report(v->ref, "flush", view_disown(v, settle, !keeps_share, &why), &why);
+	err = view_report(v->ref, "flush", view_disown(v, settle, last, &why), &why);
 	view_resume(v);
-	view_put(v);
+	return err;
+}
+
+static enum csv_err stop_job(struct csv_freq *r)
+{
+	r->view.err = stop(r->view.held, r->handle);
+	view_put(r->view.held);
 	r->view.held = NULL;
 	r->view.stopped = true;
 	freq_again(r);

@@ -15,23 +15,38 @@
 #include "fs/lease/lease.h"
 #include "fs/view/view_int.h"
 
+static uint64_t handoff_of(struct csv_mount *m, struct csv_iref container)
+{
+	return m->handoffs ? csv_handoffs_current(m->handoffs, container.ino) : 0;
+}
+
 bool view_is_moving(struct csv_mount *m, struct csv_iref container)
 {
-	uint8_t id[16];
+	return handoff_of(m, container) != 0;
+}
 
-	return m->handoffs && (!csv_handoffs_may_take(m->handoffs, container.ino) ||
-			       csv_handoffs_brought(m->handoffs, container.ino, id));
+bool view_knows_size(struct csv_view *v)
+{
+	uint64_t handoff = v->size_handoff;
+
+	return view_is_valid(v) || (handoff && handoff == handoff_of(v->m, v->ref));
 }
 
 enum csv_err view_note_size(struct csv_view *v, struct csv_why *why)
 {
 	struct csv_vhd_info info;
-	bool moving = view_is_moving(v->m, v->ref);
+	uint64_t handoff = handoff_of(v->m, v->ref);
 
 	TRY(csv_vhd_info(v->disk, 0, &info, why));
 	v->size = info.size;
-	v->size_fixed = moving;
+	v->translates = info.format != CSV_VHD_VHD || info.type != CSV_VHD_FIXED;
+	v->size_handoff = handoff;
 	return CSV_OK;
+}
+
+bool csv_view_translates(const struct csv_view *v)
+{
+	return v->translates;
 }
 
 static void forget(struct csv_view *v, bool writable)
@@ -80,7 +95,7 @@ enum csv_err view_disown(struct csv_view *v, bool settle, bool force, struct csv
 	if (err == CSV_OK && settle)
 		err = csv_vhd_settle(v->disk, why);
 	pthread_mutex_lock(&v->loading);
-	v->size_fixed = view_is_moving(v->m, v->ref);
+	v->size_handoff = handoff_of(v->m, v->ref);
 	v->owned = false;
 	forget(v, false);
 	pthread_mutex_unlock(&v->loading);

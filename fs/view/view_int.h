@@ -44,7 +44,8 @@ struct csv_view {
 	 */
 	_Atomic uint64_t doubts, valid_at;
 	_Atomic uint64_t size;
-	_Atomic bool size_fixed; /* it was known during a handoff, which keeps the disk from growing */
+	_Atomic bool translates; /* it is no fixed VHD */
+	_Atomic uint64_t size_handoff; /* the handoff during which `size` was known, or 0 */
 	_Atomic bool ticking;	 /* view_tick() has a flush under way */
 };
 
@@ -97,10 +98,12 @@ enum csv_err view_offload(struct csv_freq *r, freq_body job);
 /* Logs the cause of an error, which errno cannot carry, and returns the error. */
 enum csv_err view_report(struct csv_iref container, const char *what, enum csv_err err, const struct csv_why *why);
 
-/* ---- owner.c; all but the first one block ---- */
+/* ---- owner.c; all but the first two block ---- */
 
 /* Whether a handoff of the container has begun and is not finished. */
 bool view_is_moving(struct csv_mount *m, struct csv_iref container);
+/* Whether v->size is right without a look at the container.  A handoff keeps the disk from growing. */
+bool view_knows_size(struct csv_view *v);
 /* The caller has a write handle with the lease, and has either passed the handoff's gate or paused the view. */
 enum csv_err view_own(struct csv_view *v, struct csv_why *why);
 /* Before a view that is not owned is read: drops what is cached, if another writer may have changed it. */

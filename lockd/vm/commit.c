@@ -170,10 +170,16 @@ static bool lacks_files(const struct csv_handoff *h, const struct tracked *t, bo
 	       csv_files_missing(&h->plan, t->report, why);
 }
 
+/* A destination sends its first report before it is armed, unless it has release 644b06f. */
+static bool views_differ(struct csv_daemon *d, const struct csv_handoff *h, const struct tracked *t, char *why)
+{
+	return h->plan.whole && h->state == CSV_HO_PREPARED && csv_files_views_differ(d, &h->plan, t->report, why);
+}
+
 /* Sends m, a request to commit.  If the files do not match, it is sent as a request to abort. */
 static void request_commit(struct csv_daemon *d, const struct csv_handoff *h, struct tracked *t, struct csv_ho_msg *m)
 {
-	if (csv_files_plugged(d, &h->plan, m->why) || lacks_files(h, t, false, m->why))
+	if (csv_files_plugged(d, &h->plan, m->why) || lacks_files(h, t, false, m->why) || views_differ(d, h, t, m->why))
 		m->req = CSV_HO_REQ_ABORT;
 	if (t->sent != CSV_HO_REQ_COMMIT)
 		csv_timing_begin(m->id);
@@ -233,7 +239,7 @@ static void follow_as_source(struct csv_daemon *d, const struct csv_handoff *h, 
 	if (!is_uncommitted(h) || t->sent || refuse_foreign_files(d, h, t))
 		return;
 	/* A QEMU that inactivates its images may reopen them read-only, so a new disk has to be noticed before. */
-	if ((unattended || h->plan.launch) && csv_files_plugged(d, &h->plan, why)) {
+	if (((unattended || h->plan.launch) && csv_files_plugged(d, &h->plan, why)) || views_differ(d, h, t, why)) {
 		refuse(d, h, t, why);
 		return;
 	}
@@ -386,7 +392,7 @@ bool csv_commit_expect(struct csv_daemon *d, const struct csv_handoff *h, uint64
 	if (!is_ready(d, h, t))
 		return false;
 	t->until_ns = until_ns;
-	if (csv_files_plugged(d, &h->plan, why) || lacks_files(h, t, true, why))
+	if (csv_files_plugged(d, &h->plan, why) || lacks_files(h, t, true, why) || views_differ(d, h, t, why))
 		refuse(d, h, t, why);
 	return true;
 }

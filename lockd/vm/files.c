@@ -3,9 +3,9 @@
  * Compares the images that a migrating VM has open on its two nodes, by volume, inode and generation.
  *
  * The destination lists its side in a report, which has the form of a plan: the handoff's volumes, and in file[] the
- * open images.  A file's epoch is 1 if it is open for writing.  `whole` is set if a QEMU has opened them: QEMU opens
- * all its disks before it accepts a guest, whereas another program may open some after the commit.  `launch`
- * is set if every csvfs that has one of the files has CSV_HELLO_WAITS.
+ * open images.  A file's epoch holds OPEN_ bits.  `whole` is set if a QEMU has opened them: QEMU opens all its disks
+ * before it accepts a guest, whereas another program may open some after the commit.  `launch` is set if every csvfs
+ * that has one of the files has CSV_HELLO_WAITS.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,6 +18,8 @@
 #include "lockd/vm/handoff.h"
 
 #define NO_VOLUME UINT32_MAX
+#define OPEN_WRITES 1u
+#define OPEN_VIEW 2u /* csv_msg_handle.view */
 
 /* A pass over the handles of one VM. */
 struct scan {
@@ -122,6 +124,20 @@ static const char *tail(const char *path)
 	return at;
 }
 
+static void add_file(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
+{
+	struct csv_ho_plan *r = s->report;
+	int at = index_of(r, f);
+
+	if (f->vol == NO_VOLUME || (at < 0 && r->nfiles == CSV_HO_FILES_MAX))
+		return;
+	if (at < 0) {
+		at = (int)r->nfiles++;
+		r->file[at] = (struct csv_ho_file){ .vol = f->vol, .ino = f->ino, .gen = f->gen };
+	}
+	r->file[at].epoch |= (h->writable ? OPEN_WRITES : 0) | (h->view ? OPEN_VIEW : 0);
+}
+
 /* ---- source ---- */
 
 static void find_plugged(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
@@ -184,34 +200,53 @@ bool csv_files_foreign(struct csv_daemon *d, const struct csv_ho_plan *plan, con
 {
 	for (unsigned i = 0; i < report->nfiles; i++) {
 		const struct csv_ho_file *f = &report->file[i];
+		bool writes = f->epoch & OPEN_WRITES;
 
-		if (index_of(plan, f) >= 0 || (!f->epoch && starting) ||
-		    (!f->epoch && scan(&(struct scan){ .d = d, .plan = plan, .visit = find_wanted, .wanted = f })))
+		if (index_of(plan, f) >= 0 || (!writes && starting) ||
+		    (!writes && scan(&(struct scan){ .d = d, .plan = plan, .visit = find_wanted, .wanted = f })))
 			continue;
 		snprintf(why, CSV_HO_WHY_MAX, "the destination has opened %.64s, but the VM does not %s that file: %s",
-			 tail(f->path), f->epoch ? "write" : "use",
-			 f->epoch ? "start it there with the disks that it uses now"
-				  : "use the same disks there; if it is no disk, move it off the volume");
+			 tail(f->path), writes ? "write" : "use",
+			 writes ? "start it there with the disks that it uses now"
+				: "use the same disks there; if it is no disk, move it off the volume");
+		return true;
+	}
+	return false;
+}
+
+/* A container and its view have one inode, but a guest that gets one in place of the other ruins the disk. */
+bool csv_files_views_differ(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_plan *report,
+			    char why[CSV_HO_WHY_MAX])
+{
+	static struct csv_ho_plan own; /* too large for the stack */
+
+	own.nfiles = 0;
+	scan(&(struct scan){ .d = d, .plan = plan, .visit = add_file, .report = &own });
+	for (unsigned i = 0; i < own.nfiles; i++) {
+		const struct csv_ho_file *f = &own.file[i];
+		int at = report ? index_of(report, f) : -1, planned = index_of(plan, f);
+		bool view = f->epoch & OPEN_VIEW;
+
+		if (view && !report) {
+			snprintf(why, CSV_HO_WHY_MAX,
+				 "the VM uses the raw view of a VHD or VHDX, but %s has not confirmed that it has "
+				 "views: upgrade csvfs there",
+				 plan->dst.node);
+			return true;
+		}
+		if (at < 0 || view == !!(report->file[at].epoch & OPEN_VIEW))
+			continue;
+		snprintf(why, CSV_HO_WHY_MAX,
+			 "%.64s is open as a raw view on the %s, but as the file itself on the %s: end the path in "
+			 "@raw on both nodes",
+			 tail(planned >= 0 ? plan->file[planned].path : report->file[at].path),
+			 view ? "source" : "destination", view ? "destination" : "source");
 		return true;
 	}
 	return false;
 }
 
 /* ---- destination ---- */
-
-static void add_file(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
-{
-	struct csv_ho_plan *r = s->report;
-	int at = index_of(r, f);
-
-	if (f->vol == NO_VOLUME || (at < 0 && r->nfiles == CSV_HO_FILES_MAX))
-		return;
-	if (at < 0) {
-		at = (int)r->nfiles++;
-		r->file[at] = (struct csv_ho_file){ .vol = f->vol, .ino = f->ino, .gen = f->gen };
-	}
-	r->file[at].epoch |= h->writable != 0;
-}
 
 void csv_files_incoming(struct csv_daemon *d, const struct csv_ho_plan *plan, struct csv_ho_plan *report)
 {

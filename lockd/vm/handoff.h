@@ -97,6 +97,9 @@ bool csv_files_missing(const struct csv_ho_plan *plan, const struct csv_ho_plan 
  */
 bool csv_files_foreign(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_plan *report,
 		       bool starting, char why[CSV_HO_WHY_MAX]);
+/* Source: one side has opened a container and the other its view.  No report: the destination is too old for views. */
+bool csv_files_views_differ(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_plan *report,
+			    char why[CSV_HO_WHY_MAX]);
 bool csv_files_any_open(struct csv_daemon *d, const struct csv_ho_plan *plan);
 /* Destination: makes the report; csv_files_name() adds the paths of the files that are not in the plan. */
 void csv_files_incoming(struct csv_daemon *d, const struct csv_ho_plan *plan, struct csv_ho_plan *report);

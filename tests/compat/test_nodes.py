@@ -10,7 +10,7 @@ from agents import Agent, Recorder, errno_of
 from harness.instance import MOUNT_POINT, VOLUME
 from harness.wait import wait_until
 from metrics import Metrics
-from versions import BOTH_WAYS, NEW
+from versions import BOTH_WAYS, NEW, OLD
 
 IMAGE, FILE = f"{MOUNT_POINT}/disk.img", f"{MOUNT_POINT}/file"
 CREATE = "O_RDWR|O_CREAT"
@@ -125,3 +125,20 @@ def test_top_and_metrics_report_what_the_daemons_know(start_cluster, first, seco
     disk, = report["disks"]
     assert (disk["path"], disk["write_iops"]) == ("disk.img", 0 if first == NEW else None)
     assert report["volumes"][0]["write_iops"] == 0
+
+
+def test_views_stay_away_from_an_old_node(start_cluster):
+    """An old node would give the guest the container's bytes. Those of a fixed VHD are the disk's, so it may move."""
+    new, old = start_cluster(NEW, OLD).nodes
+    for name, kind, outcome in (("fixed.vhd", "fixed", "moved"), ("dynamic.vhdx", "dynamic", "kept")):
+        path = f"{MOUNT_POINT}/{name}"
+        new.adm("vhd", "create", path, "--size", "4M", "--type", kind)
+        with Agent(new, vm=kind) as source:
+            source.open("disk", f"{path}@raw", "O_RDWR")
+            source.pwrite("disk", "guest", 0)
+            new.run(["csv-handoff", "prepare", "--vm", kind, "--to", old.name], check=False)
+            new.run(["csv-handoff", "commit", "--vm", kind], check=False)
+            handoff = new.adm("handoff", "status")["handoffs"][-1]
+            assert (handoff["vm"], handoff["outcome"]) == (kind, outcome)
+            assert errno_of(source.pwrite, "disk", "again", 0) == (errno.ESTALE if outcome == "moved" else 0)
+    assert "upgrade csvfs there" in handoff["reason"]
