@@ -208,6 +208,10 @@ static void lock_kick(struct csv_lock *l)
 			kick_bast(l);
 		if ((l->shrink || given_up(l)) && lock_idle(l) && l->mode != CSV_NL && csv_dir_guarded(l))
 			csv_lock_demote(l, CSV_NL);
+		/* A request without queueing sends no BAST, so an EX that is only pinned in PR would refuse it for
+		 * good. */
+		if (given_up(l) && l->mode == CSV_EX && l->pins[LOCK_PR] && csv_lock_can_demote(l, CSV_PR))
+			csv_lock_demote(l, CSV_PR);
 	}
 	if (!c->frozen && !c->out)
 		csv_lock_time_out(l);
