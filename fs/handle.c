@@ -40,6 +40,8 @@ const char *csv_handle_violation(const struct csv_handle *h)
 		return "only a write handle becomes idle";
 	if (h->closing && !h->image)
 		return "only the handle of an image is marked as closing";
+	if (h->shared && (!writes_image || h->revoked || h->idle || h->view))
+		return "a shared handle writes an image directly, and takes no part in handoffs (H11)";
 	if (h->view && !h->of_view)
 		return "only a handle that was opened as a view has one";
 	return NULL;

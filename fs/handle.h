@@ -38,6 +38,8 @@ struct csv_handle {
 	uint8_t handoff[16];            /* whose, */
 	uint64_t handoff_ns;            /* and when it ordered us to take up; both set before trace_first */
 	struct csv_lease_ref *lease;    /* write handle of an image: its share in the lease; a handoff may bring it */
+	bool shared;                    /* write handle of a shared image: it has no `lease` and no `view` (fs/fuse/shared.c) */
+	uint64_t shared_size;           /* then the bytes that it may read and write; set before the open is answered */
 	bool uses;                      /* it has pinned use.I (fs/fuse/inuse.h) */
 	_Atomic bool idle;              /* writable, but it has given its share up (fs/fuse/backing.c) */
 	bool writes, bars_writers;      /* what QEMU's locks say; under the table's lock */

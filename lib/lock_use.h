@@ -18,13 +18,20 @@ static inline struct csv_res csv_res_use(uint64_t ino)
 	return csv_res(CSV_RES_OPEN, ino | CSV_RES_USE_BIT);
 }
 
+/* share.I or share-view.I: held in PR by those who write a shared image by its own name, or by that of its view. */
+static inline struct csv_res csv_res_share(uint64_t ino, bool of_view)
+{
+	return csv_res(CSV_RES_OPEN, ino | (of_view ? 3 : 2) * CSV_RES_USE_BIT);
+}
+
 /* The name of any lock, as in "inode.17" or "use.17". */
 static inline void csv_res_to_text(struct csv_res res, char *text, size_t size)
 {
-	bool use = res.type == CSV_RES_OPEN && res.id & CSV_RES_USE_BIT;
+	static const char *const kinds[] = { NULL, "use", "share", "share-view" };
+	uint64_t kind = res.type == CSV_RES_OPEN ? res.id / CSV_RES_USE_BIT % 4 : 0;
 
-	snprintf(text, size, "%s.%llu", use ? "use" : csv_res_type_name(res.type),
-		 (unsigned long long)(use ? res.id & ~CSV_RES_USE_BIT : res.id));
+	snprintf(text, size, "%s.%llu", kind ? kinds[kind] : csv_res_type_name(res.type),
+		 (unsigned long long)(res.id - kind * CSV_RES_USE_BIT));
 }
 
 #endif

@@ -22,6 +22,7 @@ struct csv_file {
 	uint64_t tid;		  /* last transaction that its durability needs */
 	bool dirty;		  /* answered writes that no flush has covered */
 	uint64_t dirty_seq;	  /* d->write_seq of the last of them */
+	_Atomic bool shared;	  /* csv_file_is_shared(); needs no lock */
 	bool mtime_pending;
 	struct timespec mtime;
 };
@@ -46,6 +47,8 @@ void file_begin(struct csv_file *f);
 void file_end(struct csv_file *f);
 /* A write is about to be answered. now: its mtime, NULL if journalled. */
 void file_wrote(struct csv_data *d, struct csv_file *f, uint64_t tid, const struct timespec *now);
+/* The same for an overwrite that is durable already. */
+void file_wrote_through(struct csv_file *f, const struct timespec *now);
 /* A write has failed, but parts of it may be on the LUN, unflushed. */
 void file_wrote_part(struct csv_data *d, struct csv_file *f);
 /* A flush that began when d->write_seq was `seq` has succeeded. */

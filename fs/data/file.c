@@ -248,6 +248,14 @@ void file_wrote(struct csv_data *d, struct csv_file *f, uint64_t tid, const stru
 	pthread_mutex_unlock(&f->lock);
 }
 
+void file_wrote_through(struct csv_file *f, const struct timespec *now)
+{
+	pthread_mutex_lock(&f->lock);
+	f->mtime = *now;
+	f->mtime_pending = true;
+	pthread_mutex_unlock(&f->lock);
+}
+
 void file_flushed(struct csv_data *d, uint64_t seq)
 {
 	struct csv_list *pos, *tmp;

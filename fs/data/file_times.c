@@ -22,6 +22,11 @@ void csv_file_times_settled(struct csv_file *f, struct timespec mtime)
 	pthread_mutex_unlock(&f->lock);
 }
 
+bool csv_file_is_shared(struct csv_file *f)
+{
+	return f->shared;
+}
+
 void csv_file_times_forget(struct csv_file *f)
 {
 	pthread_mutex_lock(&f->lock);

@@ -75,6 +75,8 @@ void csv_data_overlay(struct csv_data *d, struct csv_attr *attr);
 enum csv_err csv_data_journal_times(struct csv_data *d, struct csv_iref ref, uint64_t *tid);
 bool csv_file_times_pending(struct csv_file *f, struct timespec *mtime);
 void csv_file_times_settled(struct csv_file *f, struct timespec mtime);
+/* Whether its last write was a shared one.  Journalling its times then stops the other nodes' I/O for a moment. */
+bool csv_file_is_shared(struct csv_file *f);
 /* The caller has set mtime himself: what is pending counts no more. */
 void csv_file_times_forget(struct csv_file *f);
 /* Calls fn, without a lock, for each file with pending times; each is held (csv_file_hold) for fn, who puts it. */
@@ -91,6 +93,8 @@ struct csv_data_req {
 	bool map_only; /* the caller holds inode PR only (leased image): if the map or size would have to change, or the
 			  file has capabilities (fs/meta/privs.h), done(CSV_WAIT) at once, nothing written; the caller
 			  takes EX, sees to these, and runs it again */
+	bool shared;   /* other nodes write the file too: the data goes to the LUN with FUA, so no copy is kept (H11) */
+	struct csv_file *escort; /* write: csv_data_drain() of this file, which the caller holds, waits for it too */
 	void (*done)(struct csv_data_req *req, enum csv_err err);
 	size_t result; /* bytes read or written */
 	uint64_t tid;  /* transaction that made the write visible; 0: none needed */

@@ -22,6 +22,8 @@ void write_end(struct csv_data_req *req, enum csv_err err)
 	atomic_fetch_add_explicit(&d->bytes_written, req->result, memory_order_relaxed);
 	csv_span_unlock(&f->spans, &req->span);
 	file_end(f);
+	if (req->escort)
+		file_end(req->escort);
 	if (err == CSV_OK && req->sync)
 		sync_start(req);
 	else
@@ -39,7 +41,10 @@ static void write_landed(struct csv_xfer *x, enum csv_err err)
 	if (err == CSV_OK) {
 		env->wall(env, &sec, &nsec);
 		now = (struct timespec){ sec, nsec };
-		file_wrote(req->d, req->file, 0, &now);
+		if (req->shared)
+			file_wrote_through(req->file, &now);
+		else
+			file_wrote(req->d, req->file, 0, &now);
 	}
 	write_end(req, err);
 }
@@ -161,7 +166,10 @@ void csv_data_write(struct csv_data *d, struct csv_data_req *req)
 		req->done(req, err);
 		return;
 	}
+	atomic_store_explicit(&req->file->shared, req->shared, memory_order_relaxed);
 	file_begin(req->file);
+	if (req->escort)
+		file_begin(req->escort);
 	if (req->append) {
 		/* The end of file must stand still. */
 		write_take_alone(req, 0, UINT64_MAX);

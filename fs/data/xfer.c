@@ -128,6 +128,7 @@ static void piece_submit(struct csv_xfer *x, struct csv_piece *p, enum csv_io_op
 	p->iov = (struct iovec){ x->mem + (from - x->start), to - from };
 	p->io = (struct csv_io){
 		.op = op,
+		.flags = op == CSV_IO_WRITE && x->req->shared ? CSV_IO_FUA : 0,
 		.off = p->phys * CSV_BLOCK_SIZE + (from - p->lblk * CSV_BLOCK_SIZE),
 		.len = to - from,
 		.iov = &p->iov,

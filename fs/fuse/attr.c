@@ -5,6 +5,7 @@
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/labels.h"
 #include "fs/fuse/ops.h"
+#include "fs/fuse/shared.h"
 #include "fs/handoff/handles.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease.h"
@@ -96,6 +97,8 @@ static enum csv_err truncate_body(struct csv_freq *r)
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	if (!S_ISREG(r->attr.mode))
 		return S_ISDIR(r->attr.mode) ? CSV_ISDIR : CSV_INVAL;
+	if (r->attr.flags & CSV_INODE_SHARED)
+		return CSV_PERM; /* H11 */
 	/* An incoming VM waits here for the commit.  Nothing is written, so the disks can still be taken back (H6). */
 	if (writer_empties_empty_image(r)) {
 		if (csv_handoffs_may_arm(r->m->handoffs, r->ref.ino))
@@ -135,6 +138,8 @@ static enum csv_err strip_for_owner(struct csv_freq *r)
 
 static enum csv_err setattr(struct csv_freq *r)
 {
+	if (r->u.set.truncate && shared_request(r))
+		return CSV_PERM; /* H11 */
 	if (r->view.node && r->u.set.truncate)
 		return view_resize(r);
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));

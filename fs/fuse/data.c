@@ -7,6 +7,7 @@
 
 #include "fs/fuse/disk.h"
 #include "fs/fuse/ops.h"
+#include "fs/fuse/shared.h"
 #include "fs/fuse/wire.h"
 #include "fs/handoff/handles.h"
 #include "fs/view/view.h"
@@ -80,6 +81,8 @@ enum csv_err read_body(struct csv_freq *r)
 
 	if (view_comes_first(r))
 		return view_read(r);
+	if (shared_request(r))
+		shared_prepare_read(r);
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
 	TRY(freq_enter(r, false, &g));
@@ -167,7 +170,9 @@ static enum csv_err strip_privs(struct csv_freq *r)
 
 static enum csv_mode write_mode(const struct csv_freq *r)
 {
-	return (r->view.admitted || r->handle->lease) && !r->u.io.full && !r->u.io.strip ? CSV_PR : CSV_EX;
+	bool leased = r->view.admitted || r->handle->lease || r->handle->shared;
+
+	return leased && !r->u.io.full && !r->u.io.strip ? CSV_PR : CSV_EX;
 }
 
 /*
@@ -180,6 +185,8 @@ enum csv_err write_body(struct csv_freq *r)
 
 	if (view_comes_first(r))
 		return view_write(r);
+	if (shared_request(r))
+		TRY(shared_prepare_write(r));
 	TRY(freq_wait(r, true));
 	TRY(freq_hold_volume(r));
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, write_mode(r)));
@@ -253,7 +260,8 @@ static enum csv_err fsync_body(struct csv_freq *r)
 	if (view_comes_first(r))
 		TRY(view_flush(r));
 	if (!r->u.io.datasync) {
-		TRY(times_flush(r, r->data.file));
+		if (!r->handle->shared)
+			TRY(times_flush(r, r->data.file));
 		/* Changes to its mode, attributes and link count are not tracked by file. */
 		csv_file_note_tid(r->data.file, csv_journal_last_tid(&r->m->fs));
 	}

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* I/O on handles while a handoff moves their image. */
 #include "fs/fuse/ops.h"
+#include "fs/fuse/shared.h"
 #include "fs/handoff/handoff.h"
 
 /* Nothing is submitted while a gate changes: see fs/handoff/gate.h. */
@@ -11,6 +12,8 @@ enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g)
 	*g = NULL;
 	if (r->view.admitted)
 		return CSV_OK;
+	if (write && shared_request(r))
+		return shared_enter(r, g);
 	if (h && h->revoked)
 		return CSV_STALE;
 	if (r->m->handoffs) {

@@ -89,17 +89,34 @@ enum csv_err image_lease_now(struct csv_freq *r, struct csv_lease *l)
 	return err;
 }
 
+/* Each writer of a shared image holds lease.I, so the lock is free exactly if there is none. */
+static enum csv_err probe_sharers(struct csv_freq *r, struct csv_ioctl_image *out)
+{
+	enum csv_err err = csv_hold_noqueue(&r->op, csv_res(CSV_RES_LEASE, r->attr.ref.ino), CSV_EX);
+
+	if (err != CSV_OK && err != CSV_BUSY)
+		return err;
+	out->lease_mode = CSV_LEASE_SHARED;
+	out->lease_alive = err == CSV_BUSY;
+	return CSV_OK;
+}
+
 static enum csv_err lease_info(struct csv_freq *r, struct csv_ioctl_image *out)
 {
+	bool shared = r->attr.flags & CSV_INODE_SHARED;
 	struct csv_lease l;
 
 	if (!r->attr.lease)
 		return CSV_OK;
+	if (shared && out->lease_mode != CSV_LEASE_SHARED) /* an earlier run of the request may have asked */
+		TRY(probe_sharers(r, out));
 	TRY(image_lease_now(r, &l));
+	out->lease_epoch = l.epoch;
+	if (shared && !csv_lease_alive(r->m->leases, &l))
+		return CSV_OK;
 	out->lease_mode = l.mode;
 	out->lease_run = l.run;
 	out->lease_nodeid = l.nodeid;
-	out->lease_epoch = l.epoch;
 	out->lease_since = l.since_sec;
 	out->lease_alive = csv_lease_alive(r->m->leases, &l);
 	memcpy(out->lease_vm, l.vm, sizeof(out->lease_vm));
@@ -135,10 +152,34 @@ static enum csv_err unleased(struct csv_freq *r)
 	return err ? err : csv_lease_alive(r->m->leases, &l) ? CSV_BUSY : CSV_OK;
 }
 
+static uint32_t flags_after(uint32_t op, uint32_t flags)
+{
+	switch (op) {
+	case CSV_IMAGE_MARK:
+		return flags | CSV_INODE_IMAGE;
+	case CSV_IMAGE_SHARE:
+		return flags | CSV_INODE_IMAGE | CSV_INODE_SHARED;
+	case CSV_IMAGE_UNSHARE:
+		return flags & ~CSV_INODE_SHARED;
+	default:
+		return 0;
+	}
+}
+
+/* A write into a hole would stop the other nodes' I/O. */
+static enum csv_err check_written(struct csv_freq *r)
+{
+	uint64_t hole;
+
+	r->noent = ENXIO;
+	TRY(csv_map_seek(&r->m->fs, r->attr.ref, 0, false, &hole));
+	return hole < r->attr.size ? CSV_NOENT : CSV_OK;
+}
+
 /* Nobody may have the file open, on any node: an open without a lease would go on writing beside the first holder. */
 static enum csv_err change(struct csv_freq *r)
 {
-	bool mark = image_of(r)->op == CSV_IMAGE_MARK;
+	uint32_t flags;
 
 	TRY(find(r));
 	TRY(freq_hold(r, CSV_RES_INODE, r->victim.ino, CSV_EX));
@@ -152,10 +193,13 @@ static enum csv_err change(struct csv_freq *r)
 		return S_ISDIR(r->attr.mode) ? CSV_ISDIR : CSV_INVAL;
 	if (r->ctx.uid != 0 && r->ctx.uid != r->attr.uid)
 		return CSV_PERM;
-	if (!!(r->attr.flags & CSV_INODE_IMAGE) != mark) {
+	if (image_of(r)->op == CSV_IMAGE_SHARE)
+		TRY(check_written(r));
+	flags = flags_after(image_of(r)->op, r->attr.flags);
+	if (flags != r->attr.flags) {
 		if (r->attr.lease)
 			TRY(unleased(r));
-		r->attr.flags = mark ? r->attr.flags | CSV_INODE_IMAGE : 0;
+		r->attr.flags = flags;
 		TRY(csv_setattr(&r->ctx, r->victim, CSV_SET_FLAGS, &r->attr, &r->tid));
 	}
 	freq_next(r, info);
@@ -191,7 +235,9 @@ static void reply(struct csv_freq *r)
 /* A directory is asked about one of its names, a file about itself. */
 static bool is_sound(const struct csv_ioctl_image *ask, bool dir)
 {
-	if (!memchr(ask->name, 0, sizeof(ask->name)) || ask->op > CSV_IMAGE_UNMARK)
+	if (!memchr(ask->name, 0, sizeof(ask->name)) || ask->op > CSV_IMAGE_UNSHARE)
+		return false;
+	if (ask->op >= CSV_IMAGE_SHARE && !strcmp(ask->name, "."))
 		return false;
 	return dir ? *ask->name != 0 : !*ask->name && ask->op == CSV_IMAGE_INFO;
 }

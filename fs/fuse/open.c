@@ -8,6 +8,7 @@
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/labels.h"
 #include "fs/fuse/ops.h"
+#include "fs/fuse/shared.h"
 #include "fs/fuse/stale.h"
 #include "fs/fuse/wire.h"
 #include "fs/handoff/handles.h"
@@ -32,6 +33,8 @@ static void handle_drop(struct csv_mount *m, struct csv_handle *h)
 	csv_hold_unpin(m->locks, csv_res(CSV_RES_OPEN, h->ref.ino));
 	if (h->uses)
 		csv_hold_unpin(m->locks, csv_res_use(h->ref.ino));
+	if (h->shared)
+		shared_unpin(m, h);
 	csv_file_put(m->data, h->file);
 	view_put(h->view);
 	free(h);
@@ -65,6 +68,8 @@ static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool us
 	h->uses = uses;
 	if (uses)
 		csv_hold_pin(&r->op, csv_res_use(ref.ino));
+	if (r->u.open.shared)
+		shared_pin(r, h);
 	CSV_STOP("OPEN", "leased");
 	csv_handle_add(r->m->handles, h);
 	csv_mount_handle_join(r->m, h);
@@ -82,6 +87,11 @@ static bool awaits_guest(struct csv_freq *r)
 	       !csv_mount_is_writer(r->m, r->attr.ref, csv_process_of(r->pid));
 }
 
+static enum csv_err take_lease(struct csv_freq *r)
+{
+	return shared_is_wanted(r) ? shared_hold(r) : freq_lease(r);
+}
+
 /*
  * An image that is about to come here by a handoff is opened without a share: armed.  A QEMU that waits for a migration
  * shows that one is wanted; and whose disks may come back waits for them.
@@ -93,10 +103,10 @@ static enum csv_err lease_or_arm(struct csv_freq *r, const char *vm)
 	bool back;
 
 	if (!hs)
-		return freq_lease(r);
+		return take_lease(r);
 	err = csv_handoffs_arm(hs, r->attr.ref.ino, vm);
 	if (err == CSV_NOENT)
-		err = freq_lease(r);
+		err = take_lease(r);
 	if (err != CSV_LEASED)
 		return err;
 	back = csv_handoffs_may_return(hs, r->attr.ref.ino, vm);
@@ -165,6 +175,7 @@ static enum csv_err open_body(struct csv_freq *r)
 	char vm[CSV_VMNAME_MAX + 1];
 	bool writes, uses;
 
+	r->u.open.shared = false;
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 	TRY(freq_hold(r, CSV_RES_OPEN, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
@@ -181,7 +192,7 @@ static enum csv_err open_body(struct csv_freq *r)
 	writes = (r->u.open.flags & O_ACCMODE) != O_RDONLY;
 	TRY(stale_check_open(r, writes));
 	csv_vm_of(r->m->vms, r->pid, vm);
-	uses = !writes && csv_vm_is_name(vm);
+	uses = (!writes || r->attr.flags & CSV_INODE_SHARED) && csv_vm_is_name(vm);
 	if (uses)
 		TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));
 	TRY(writes ? lease_or_arm(r, vm) : read_for_vm(r, vm));

@@ -99,6 +99,7 @@ struct csv_freq {
 		struct {
 			struct csv_new what;   /* create */
 			int flags;             /* open(2)'s */
+			bool shared;           /* shared_hold() has succeeded in this run */
 			bool marked;           /* disk_mark_opened() has run */
 			enum csv_base base;    /* of the new handle */
 			uint64_t refused_ns;   /* since when it waits for another node's image; 0: not */

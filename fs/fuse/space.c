@@ -8,6 +8,7 @@
 #include "fs/fuse/disk.h"
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
+#include "fs/fuse/shared.h"
 #include "fs/view/view.h"
 
 /* In a worker; no other I/O touches the file. */
@@ -30,6 +31,8 @@ enum csv_err falloc_body(struct csv_freq *r)
 
 	if (view_comes_first(r))
 		return view_fallocate(r);
+	if (shared_request(r))
+		return shared_fallocate(r);
 	TRY(freq_wait(r, true));
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
@@ -75,6 +78,8 @@ static enum csv_err seek_body(struct csv_freq *r)
 {
 	if (view_comes_first(r))
 		return view_seek(r);
+	if (shared_request(r))
+		return shared_seek(r);
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
 	return csv_map_seek(&r->m->fs, r->ref, r->u.seek.off, r->u.seek.whence == SEEK_DATA, &r->u.seek.found);

@@ -105,7 +105,8 @@ enum csv_err stale_check_open(struct csv_freq *r, bool writes)
 	struct csv_env *env = r->m->fs.env;
 	struct process p = { .ino = r->attr.ref.ino, .now_ns = env->mono_ns(env) };
 
-	if (!r->m->handoffs || r->lease || r->leasing || !csv_program_is_incoming((pid_t)r->pid))
+	if (!r->m->handoffs || r->lease || r->leasing || r->attr.flags & CSV_INODE_SHARED ||
+	    !csv_program_is_incoming((pid_t)r->pid))
 		return CSV_OK;
 	p.pid = csv_process_of(r->pid);
 	csv_handle_each(r->m->handles, note_handle, &p);

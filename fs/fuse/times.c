@@ -47,8 +47,13 @@ struct csv_freq *times_request(struct csv_mount *m, struct csv_file *f)
 
 static void tick_one(void *arg, struct csv_file *f)
 {
-	struct csv_freq *r = times_request(arg, f);
+	struct csv_mount *m = arg;
+	struct csv_freq *r = NULL;
 
+	if (csv_file_is_shared(f))
+		csv_file_put(m->data, f); /* its times wait for the close */
+	else
+		r = times_request(m, f);
 	if (r)
 		freq_start(r);
 }

@@ -33,7 +33,7 @@ static void tell(struct csv_mount *m, const struct csv_handle *h, enum csv_handl
 	msg.handle.ino = h->ref.ino;
 	msg.handle.gen = h->ref.gen;
 	msg.handle.pid = h->pid;
-	msg.handle.writable = h->writable && !h->idle;
+	msg.handle.writable = h->writable && !h->idle && !h->shared;
 	msg.handle.state = state;
 	msg.handle.epoch = epoch;
 	csv_vm_of(m->vms, h->pid, msg.handle.vm);
@@ -45,6 +45,8 @@ static enum csv_handle_state state_of(struct csv_mount *m, const struct csv_hand
 	struct csv_lease l;
 
 	*epoch = 0;
+	if (h->shared)
+		return CSV_HANDLE_SHARED;
 	if (!h->writable || h->idle)
 		return CSV_HANDLE_OPEN;
 	if (h->revoked)
@@ -103,7 +105,7 @@ struct each {
 
 static bool meant(const struct each *e, const struct csv_handle *h)
 {
-	return h->writable && h->image && h->ref.ino == e->image.ino && h->ref.gen == e->image.gen;
+	return h->writable && h->image && !h->shared && h->ref.ino == e->image.ino && h->ref.gen == e->image.gen;
 }
 
 static void revoke_one(void *arg, struct csv_handle *h)
@@ -220,7 +222,7 @@ void csv_mount_handle_join(struct csv_mount *m, struct csv_handle *h)
 {
 	struct each e = { .m = m };
 
-	if (!in_cluster(m) || !h->image || !h->writable)
+	if (!in_cluster(m) || !h->image || !h->writable || h->shared)
 		return;
 	csv_handle_with(m->handles, h, join_one, &e);
 	if (e.on)

@@ -259,6 +259,8 @@ static enum csv_err hold_parent(struct csv_freq *r)
 
 	if (!r->attr.lease && !r->m->fs.readonly)
 		return CSV_INVAL;
+	if (r->attr.flags & CSV_INODE_SHARED)
+		return CSV_PERM; /* its writers hold lease.I in PR too */
 	TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));
 	err = view_hold_unwritten(r);
 	return err == CSV_LEASED && r->pauses < RELEASE_PAUSES ? freq_pause(r) : err;

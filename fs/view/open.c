@@ -8,7 +8,8 @@
 
 /* ---- size ---- */
 
-static enum csv_err read_size(struct csv_freq *r, const char *name, uint64_t *size)
+/* *flat, unless it is NULL: the disk is simply the start of its container. */
+static enum csv_err read_size(struct csv_freq *r, const char *name, uint64_t *size, bool *flat)
 {
 	struct csv_vhd_options o = { .named = csv_vhd_format_of_name(name), .path = name };
 	struct csv_vhd_info info;
@@ -21,6 +22,9 @@ static enum csv_err read_size(struct csv_freq *r, const char *name, uint64_t *si
 	err = csv_vhd_info(disk, 0, &info, NULL);
 	if (err == CSV_OK)
 		*size = info.size;
+	if (flat)
+		*flat = err == CSV_OK && info.format == CSV_VHD_VHD && info.type == CSV_VHD_FIXED &&
+			csv_vhd_may_write(disk, NULL) == CSV_OK;
 	csv_vhd_close(disk, NULL);
 	return err;
 }
@@ -39,7 +43,7 @@ static enum csv_err stat_job(struct csv_freq *r)
 		memcpy(name, r->name, csv_view_stem(r->name));
 	r->attr.size = r->view.held ? r->view.held->size : 0;
 	do
-		err = read_size(r, name, &r->attr.size);
+		err = read_size(r, name, &r->attr.size, NULL);
 	while (view_may_be_torn(err) && ++tries < VIEW_READ_TRIES);
 	return view_may_be_torn(err) || err == CSV_FOREIGN || err == CSV_FEATURE ? CSV_OK : err;
 }
@@ -118,9 +122,28 @@ static enum csv_err attach_job(struct csv_freq *r)
 	return err == CSV_STALE ? CSV_BUSY : err;
 }
 
+/* H11: a shared handle needs no engine.  It reads and writes the container, up to the footer. */
+static enum csv_err attach_shared_job(struct csv_freq *r)
+{
+	char name[CSV_NAME_MAX + 1];
+	struct csv_iref folder;
+	struct csv_why why;
+	bool flat = false;
+	enum csv_err err = view_node_place(r->m, r->view.node, &folder, name);
+
+	csv_why_init(&why);
+	if (err == CSV_OK)
+		err = read_size(r, name, &r->handle->shared_size, &flat);
+	if (err == CSV_OK && !flat)
+		err = csv_fail(&why, CSV_INVAL, "run csvadm vhd unshare on it", "it is shared, but is no fixed VHD");
+	if (view_report(r->handle->ref, "open", err, &why) != CSV_OK)
+		handle_abandon(r->m, r->handle);
+	return err;
+}
+
 enum csv_err view_attach(struct csv_freq *r)
 {
-	enum csv_err err = view_offload(r, attach_job);
+	enum csv_err err = view_offload(r, r->handle->shared ? attach_shared_job : attach_job);
 
 	if (err != FREQ_LATER)
 		handle_abandon(r->m, r->handle);

@@ -64,6 +64,8 @@ static enum csv_err refuse(const struct search *s, const char *path, enum csv_er
 				"user %u may not read the parent %s", s->uid, path);
 	if (err == CSV_LEASED)
 		return csv_fail(why, err, "stop what writes it", "the parent %s is open for writing", path);
+	if (err == CSV_PERM)
+		return csv_fail(why, err, "run csvadm vhd unshare on it", "the parent %s is a shared disk", path);
 	if (err == CSV_INVAL)
 		return csv_fail(why, err, "run csvadm vhd mark on it", "the parent %s is not marked as an image", path);
 	return err;

@@ -121,7 +121,8 @@ struct csv_freq *view_request(struct csv_mount *m, struct csv_iref ref, freq_bod
 enum csv_err view_run(struct csv_mount *m, struct csv_iref ref, freq_body body, void *arg);
 /* A step of a body, with the image in r->attr: holds lease.I in PR, or says LEASED if any node writes the image. */
 enum csv_err view_hold_unwritten(struct csv_freq *r);
-/* V7: a parent is protected from writers until it is closed.  LEASED: it has one.  INVAL: it is no image. */
+/* V7: a parent is protected from writers until it is closed.  LEASED: it has one.  INVAL: it is no image.
+ * PERM: it is shared. */
 enum csv_err view_file_open(struct csv_mount *m, struct csv_iref ref, bool parent, struct view_file **f);
 
 /* ---- parents.c ---- */

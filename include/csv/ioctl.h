@@ -16,6 +16,8 @@
 #define CSV_IMAGE_INFO 0u   /* anybody */
 #define CSV_IMAGE_MARK 1u   /* owner or root: the file is an image from now on; EBUSY while anybody has it open */
 #define CSV_IMAGE_UNMARK 2u /* the reverse; EBUSY while it is leased, too */
+#define CSV_IMAGE_SHARE 3u  /* like MARK: several VMs may write the image at once; ENXIO if it has holes */
+#define CSV_IMAGE_UNSHARE 4u /* the reverse; an image stays one */
 
 struct csv_ioctl_image {
 	char name[256];             /* in: a regular file in the directory, NUL-terminated; ".": the directory's own flag */
@@ -23,6 +25,7 @@ struct csv_ioctl_image {
 	/* out, as things are after op: */
 	uint32_t image;             /* 1: has leases; of a directory: new files in it will */
 	uint64_t extents;           /* pieces of the map that are not holes */
+	/* A shared image that has no exclusive holder says SHARED.  Then alive is 1 while it has a writer. */
 	uint32_t lease_mode;        /* enum csv_lease_mode; NONE: nobody's, and what follows tells of the last holder */
 	uint32_t lease_run;         /* 1: the holder may have written */
 	uint32_t lease_nodeid, lease_alive; /* alive: 0 if the holder is out, so that the lease may be taken */

@@ -200,7 +200,14 @@ struct csv_msg_brl_item {
 	char node[64];
 	char behind_node[64];       /* empty: nobody's is, or it is not known yet */
 };
-enum csv_handle_state { CSV_HANDLE_OPEN, CSV_HANDLE_ARMED, CSV_HANDLE_LEASED, CSV_HANDLE_PARKED, CSV_HANDLE_REVOKED };
+enum csv_handle_state {
+	CSV_HANDLE_OPEN,
+	CSV_HANDLE_ARMED,
+	CSV_HANDLE_LEASED,
+	CSV_HANDLE_PARKED,
+	CSV_HANDLE_REVOKED,
+	CSV_HANDLE_SHARED, /* writes a shared image; `writable` is 0, so that every release leaves it out of handoffs */
+};
 struct csv_msg_handle {
 	uint64_t id;                /* registry number, unique on this node and mount */
 	uint64_t ino;

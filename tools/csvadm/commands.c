@@ -463,6 +463,7 @@ const struct csv_command csv_commands[] = {
 			{ "size", 's', "SIZE", "The size of the disk as the guest sees it. Required without --parent." },
 			{ "type", 't', "fixed|dynamic|differencing", "The default is fixed, which reserves all space." },
 			{ "parent", 'p', "FILE", "Create a differencing disk on top of this disk." },
+			{ "shared", 'S', NULL, "Let several VMs write the disk at once, as vhd share does." },
 			VHD_LAYOUT),
 		.example = "csvadm vhd create /csv/vol1/web1.vhd --size 20GiB\n"
 			   "csvadm vhd create /csv/vol1/data.vhdx --size 4TiB --type dynamic\n"
@@ -544,6 +545,24 @@ const struct csv_command csv_commands[] = {
 			  "the old one, the guest's data will be corrupt." }),
 		.example = "csvadm vhd set-parent /csv/vol1/web2.avhdx --parent /csv/vol1/base/template.vhdx",
 		.run = csv_cmd_vhd_set_parent,
+	},
+	{
+		.name = "vhd share",
+		.operands = "PATH",
+		.summary = "Let several VMs write a raw disk or a fixed VHD at once",
+		.details = "The disk must not be in use. Space that was never written is filled with zeros first. The guests "
+			   "must coordinate their writes, and cannot use SCSI reservations for that.",
+		.options = CSV_OPTIONS({ "format", 'f', "raw|vhd", "The format, if the name does not tell it." }),
+		.example = "csvadm vhd share /csv/vol1/quorum.raw",
+		.run = csv_cmd_vhd_share,
+	},
+	{
+		.name = "vhd unshare",
+		.operands = "PATH",
+		.summary = "Make a shared disk an ordinary image again",
+		.details = "The disk must not be in use.",
+		.example = "csvadm vhd unshare /csv/vol1/quorum.raw",
+		.run = csv_cmd_vhd_unshare,
 	},
 	{
 		.name = "vhd mark",

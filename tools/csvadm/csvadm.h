@@ -65,6 +65,8 @@ enum csv_err csv_cmd_vhd_resize(struct csv_call *c);
 enum csv_err csv_cmd_vhd_compact(struct csv_call *c);
 enum csv_err csv_cmd_vhd_merge(struct csv_call *c);
 enum csv_err csv_cmd_vhd_set_parent(struct csv_call *c);
+enum csv_err csv_cmd_vhd_share(struct csv_call *c);
+enum csv_err csv_cmd_vhd_unshare(struct csv_call *c);
 enum csv_err csv_cmd_vhd_mark(struct csv_call *c);
 enum csv_err csv_cmd_vhd_unmark(struct csv_call *c);
 enum csv_err csv_cmd_disk_register(struct csv_call *c);

@@ -11,7 +11,7 @@ static const char *mode_name(uint32_t mode)
 
 void csv_image_json(json_t *out, const struct csv_ioctl_image *image)
 {
-	bool held = image->lease_mode != CSV_LEASE_NONE;
+	bool held = image->lease_mode == CSV_LEASE_EXCLUSIVE, shared = image->lease_mode == CSV_LEASE_SHARED;
 	json_t *lease = json_object();
 
 	csv_out_u64(out, "extents", image->extents);
@@ -26,6 +26,6 @@ void csv_image_json(json_t *out, const struct csv_ioctl_image *image)
 	csv_out_str(lease, "vm", held ? image->lease_vm : NULL);
 	csv_out_u64(lease, "epoch", image->lease_epoch);
 	csv_out_time(lease, "since", held ? (int64_t)image->lease_since : 0);
-	json_object_set_new(lease, "alive", held ? json_boolean(image->lease_alive) : json_null());
+	json_object_set_new(lease, "alive", held || shared ? json_boolean(image->lease_alive) : json_null());
 	json_object_set_new(out, "lease", lease);
 }

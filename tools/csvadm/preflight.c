@@ -396,7 +396,7 @@ static enum answer disks(const struct csv_preflight *p, struct text *t)
 		return say(t, UNKNOWN, "csvlockd did not report the VM's open files");
 	json_array_foreach(p->handles, i, h)
 	{
-		if (strcmp(str(h, "mode"), "rw"))
+		if (strcmp(str(h, "mode"), "rw") || !strcmp(str(h, "state"), "shared"))
 			continue;
 		if (!strcmp(str(h, "state"), "revoked")) {
 			moved++;

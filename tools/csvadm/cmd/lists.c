@@ -18,7 +18,7 @@ static bool wanted(const struct locks *to, const struct csv_msg_lock *l)
 {
 	if (!to->inode)
 		return true;
-	return (l->res_id & ~CSV_RES_USE_BIT) == to->inode &&
+	return l->res_id % CSV_RES_USE_BIT == to->inode &&
 	       (l->res_type == CSV_RES_INODE || l->res_type == CSV_RES_OPEN || l->res_type == CSV_RES_LEASE);
 }
 
@@ -88,7 +88,7 @@ enum csv_err csv_cmd_lock_list(struct csv_call *c)
 
 static const char *handle_state(uint32_t state)
 {
-	static const char *const names[] = { "open", "armed", "leased", "parked", "revoked" };
+	static const char *const names[] = { "open", "armed", "leased", "parked", "revoked", "shared" };
 
 	return state < sizeof(names) / sizeof(names[0]) ? names[state] : "?";
 }
@@ -105,7 +105,7 @@ static void on_handle(void *arg, const struct csv_msg *msg)
 	csv_out_str(o, "path", h->path);
 	csv_out_str(o, "node", h->node);
 	csv_out_u64(o, "pid", h->pid);
-	csv_out_str(o, "mode", h->writable ? "rw" : "ro");
+	csv_out_str(o, "mode", h->writable || h->state == CSV_HANDLE_SHARED ? "rw" : "ro");
 	csv_out_str(o, "state", handle_state(h->state));
 	csv_out_u64(o, "epoch", h->epoch);
 	csv_out_str(o, "vm", h->vm);

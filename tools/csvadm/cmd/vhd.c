@@ -14,8 +14,9 @@
 #include "tools/csvadm/vhd/describe.h"
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/recipe.h"
+#include "tools/csvadm/vhd/share.h"
 
-static enum csv_err parse_create(struct csv_call *c, struct csv_recipe *recipe)
+static enum csv_err parse_create(struct csv_call *c, struct csv_recipe *recipe, bool *shared)
 {
 	struct csv_vhd_spec *spec = &recipe->spec;
 	const char *text = NULL;
@@ -25,6 +26,8 @@ static enum csv_err parse_create(struct csv_call *c, struct csv_recipe *recipe)
 	while (!err && (opt = csv_next_option(c)) >= 0) {
 		if (opt == 's')
 			text = optarg;
+		else if (opt == 'S')
+			*shared = true;
 		else
 			err = csv_recipe_option(c, recipe, opt);
 	}
@@ -46,7 +49,8 @@ static enum csv_err parse_create(struct csv_call *c, struct csv_recipe *recipe)
 	spec->format = csv_vhd_format_of_name(c->what);
 	if (spec->format == CSV_VHD_RAW)
 		spec->format = spec->parent ? recipe->parent.top.format : CSV_VHD_VHD;
-	return csv_vhd_spec_check(spec, &c->why);
+	err = *shared ? csv_share_check(spec->format, spec->type, &c->why) : CSV_OK;
+	return err ? err : csv_vhd_spec_check(spec, &c->why);
 }
 
 /*
@@ -108,11 +112,14 @@ enum csv_err csv_cmd_vhd_create(struct csv_call *c)
 	struct csv_recipe recipe = { 0 };
 	struct csv_env *env = csv_env_system();
 	uint64_t start = env->mono_ns(env);
-	enum csv_err err = parse_create(c, &recipe);
+	bool shared = false;
+	enum csv_err err = parse_create(c, &recipe, &shared);
 	double elapsed;
 
 	if (!err)
 		err = create(c, c->what, &recipe.spec);
+	if (!err && shared)
+		err = csv_share(c->what, &c->why);
 	csv_chain_close(&recipe.parent, err, NULL);
 	if (err)
 		return err;

@@ -121,10 +121,19 @@ static enum csv_err fail_busy(const char *path, struct csv_why *why)
 {
 	struct csv_ioctl_image image;
 
-	if (!csv_image_ask(path, CSV_IMAGE_INFO, &image, NULL) && has_writer(&image))
+	if (!csv_image_ask(path, CSV_IMAGE_INFO, &image, NULL) && has_writer(&image) && *image.lease_vm)
 		return csv_fail(why, CSV_BUSY, "stop that first", "the disk is in use by %.63s on %.63s",
 				image.lease_vm, image.lease_node);
 	return csv_fail(why, CSV_BUSY, "stop that first", "the disk is in use by a VM or another program");
+}
+
+enum csv_err csv_guard_refuse_shared(int fd, struct csv_why *why)
+{
+	struct csv_ioctl_image image;
+
+	if (csv_image_look(fd, &image, NULL) || image.lease_mode != CSV_LEASE_SHARED)
+		return CSV_OK;
+	return csv_fail(why, CSV_INVAL, "stop its VMs, and run csvadm vhd unshare first", "the disk is shared");
 }
 
 /* `vhd compact` may have put a new file in its place, or `vhd merge` may have removed it, before the lock was free. */
@@ -164,8 +173,12 @@ enum csv_err csv_guard_open(const char *path, bool write, struct csv_vhd_file **
 	close(held);
 	if (err)
 		return err;
-	if (still_named(path, fd))
+	if (!still_named(path, fd))
+		err = csv_fail(why, CSV_BUSY, "try again", "another program has just replaced or removed the file");
+	else if (write)
+		err = csv_guard_refuse_shared(fd, why);
+	if (!err)
 		return csv_vhd_file_from_fd(fd, f, why);
 	close(fd);
-	return csv_fail(why, CSV_BUSY, "try again", "another program has just replaced or removed the file");
+	return err;
 }

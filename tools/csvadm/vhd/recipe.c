@@ -8,6 +8,7 @@
 
 #include "tools/csvadm/vhd/draft.h"
 #include "tools/csvadm/vhd/format.h"
+#include "tools/csvadm/vhd/guard.h"
 
 #define SECTOR 512u
 #define QEMU_BLOCK_MIN 4096u
@@ -63,6 +64,9 @@ enum csv_err csv_recipe_relative(const char *child, const struct csv_chain *pare
 	char folder[PATH_MAX], parent_folder[PATH_MAX];
 	struct stat here, there;
 
+	if (csv_guard_refuse_shared(csv_vhd_file_fd(parent->top.file), NULL))
+		return csv_fail(why, CSV_INVAL, "run csvadm vhd unshare on it first",
+				"a shared disk cannot be a parent");
 	csv_chain_folder(child, folder);
 	csv_chain_folder(parent->path, parent_folder);
 	if (stat(folder, &here) || stat(parent_folder, &there))

@@ -69,7 +69,7 @@ bool csv_vm_find_holder(const char *definition, struct csv_vm_holder *holder)
 		if (strcmp(def.section[i].kind, "disk") != 0)
 			continue;
 		resolve(definition, &def.section[i], path);
-		found = !csv_image_ask(path, CSV_IMAGE_INFO, &image, NULL) && image.lease_mode != CSV_LEASE_NONE &&
+		found = !csv_image_ask(path, CSV_IMAGE_INFO, &image, NULL) && image.lease_mode == CSV_LEASE_EXCLUSIVE &&
 			image.lease_alive;
 	}
 	csv_vmdef_free(&def);
