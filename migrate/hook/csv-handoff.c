@@ -188,7 +188,8 @@ static const char *find_unused(const char *self, const struct args *a)
 	struct csv_disks one;
 
 	for (unsigned i = 0; i < a->npaths; i++) {
-		if (!csv_disks_look(a->paths + i, 1, self, a->vm, &one, NULL) && one.images && !one.here && !*one.node)
+		if (!csv_disks_look(a->paths + i, 1, self, a->vm, &one, NULL) && one.images && !one.shared &&
+		    !one.here && !*one.node)
 			return a->paths[i];
 	}
 	return NULL;

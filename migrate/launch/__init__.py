@@ -13,6 +13,7 @@ qemu        QEMU's command line
 channels    sockets, taps and the log, which root opens for QEMU
 tls         the key for an incoming migration
 process     starts swtpm and QEMU
+shared      disks that several VMs write
 stale       refuses a disk that a snapshot or a mirror has replaced
 watch       records such replacements while the VM runs
 

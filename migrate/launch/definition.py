@@ -23,6 +23,7 @@ DEFAULT_CPU = "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+rdrand"
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 DISPLAY = re.compile(r"none|vnc")
+YES_NO = re.compile(r"yes|no")
 ACCEL = re.compile(r"tcg|kvm")
 MACHINE = re.compile(r"(pc|q35|pc-q35-\d+\.\d+|pc-i440fx-\d+\.\d+)")
 CPU = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+=,-]*")
@@ -40,6 +41,7 @@ class Disk:
     top: Layer
     backing: list[Layer] = field(default_factory=list)
     device: str | None = None
+    shared: bool = False
 
     @property
     def layers(self) -> list[Layer]:
@@ -165,13 +167,17 @@ def parse_disk(name: str, section: Section, source: File, node: Node) -> Disk:
         raise LaunchError(f"{where} cache: only none is safe for a migration")
     if kind != "raw" and "size" in section:
         raise LaunchError(f"{where} size: a {kind} disk knows its own")
+    is_shared = matching(section.get("shared", "no"), YES_NO, f"{where} shared") == "yes"
+    if is_shared and kind in ("lun", "qcow2"):
+        raise LaunchError(f"{where} shared: only a raw disk or a fixed VHD can be shared")
     if kind == "lun":
         return Disk(name, Layer(file, "raw"), device=images.lun_device(file, f"{where} path"))
     if kind == "qcow2":
         backing = [raw_disk.open_backing(layer, node.csvadm, where) if layer.format == "raw" else layer
                    for layer in images.backing_chain(file, where)]
         return Disk(name, Layer(file, kind), backing)
-    return Disk(name, raw_disk.open_top(file, kind != "raw", disk_size(section, where), node.csvadm, where))
+    return Disk(name, raw_disk.open_top(file, kind != "raw", disk_size(section, where), node.csvadm, where),
+                shared=is_shared)
 
 
 def parse_nic(section: Section, where: str) -> Nic:

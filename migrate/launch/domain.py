@@ -42,6 +42,12 @@ def disks(domain: ElementTree.Element, skip: tuple[str, ...] = ("readonly",)) ->
     return found
 
 
+def shareable_disks(domain: ElementTree.Element) -> list[str]:
+    """The paths that the domain wants to write together with other domains."""
+    private = disks(domain, ("readonly", "shareable"))
+    return [path for device, path in disks(domain).items() if device not in private]
+
+
 def lasting_disks(domain: ElementTree.Element) -> dict[str, str]:
     """The disks whose writes outlive the domain."""
     return disks(domain, ("readonly", "transient"))

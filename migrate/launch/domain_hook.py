@@ -3,7 +3,7 @@
 
   migrate begin     A domain is about to migrate to this node. The node that has its disks prepares their handoff.
   prepare begin     A domain is about to start. It is refused if a snapshot or block job has replaced a disk,
-                    or if it would write a VHD or VHDX as a raw disk.
+                    or if it would write a VHD or VHDX as a raw disk. Its <shareable/> disks become shared.
   start begin       QEMU's user is known now. The domain is refused if that user cannot open a view.
   started begin     A domain runs, and gets a watcher (domain_watch.py).
   reconnect begin   The same, after a restart of libvirtd.
@@ -16,7 +16,7 @@ import sys
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import domain, domain_disks, domain_watch, stale
+from . import domain, domain_disks, domain_watch, shared, stale
 
 NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager knows whether that is wrong
 
@@ -37,6 +37,7 @@ def run(name: str, operation: str, programs: Path) -> int:
         for path in domain.lasting_disks(xml).values():
             stale.check_written(Path(path), programs)
         domain_disks.check_formats(xml, programs / "csvadm")
+        shared.share_for_domain(xml, programs / "csvadm")
     elif operation == "start":
         domain_disks.check_views(xml, programs / "csvadm")
     elif operation == "release":

@@ -20,7 +20,7 @@ QCOW2_L1_MAX = 32 << 20             # bytes: QEMU's limit
 BACKING_MAX = 16                    # files below a disk
 CSV_IOC_IMAGE = 0xC1B04351          # include/csv/ioctl.h: _IOWR('C', 0x51, 432 bytes)
 LUN_DEVICE = "trusted.csvfs.device"  # include/csv/disk.h
-IMAGE_ASK, IMAGE_ANSWER_AT = struct.Struct("<256sI172x"), 260
+IMAGE_ASK, IMAGE_ANSWER = struct.Struct("<256sI172x"), struct.Struct("<260xI8xI8xI")
 IMAGE_INFO, IMAGE_MARK = 0, 1
 
 
@@ -124,19 +124,33 @@ def holds_data(file: File) -> bool:
         return bool(image.read(min(entries * 8, QCOW2_L1_MAX)).strip(b"\0"))
 
 
-def lacks_lease(directory: Entry, name: str, where: str, operation: int = IMAGE_INFO) -> bool:
-    """Whether the file lies on csvfs and is not marked as an image after the operation."""
+@dataclass
+class ImageState:
+    """The fields of struct csv_ioctl_image that the launcher needs."""
+    image: int
+    lease_mode: int
+    alive: int
+
+
+def ask_image(directory: Entry, name: str, where: str, operation: int = IMAGE_INFO) -> ImageState | None:
+    """What csvfs says about the file after the operation. None: it lies on another filesystem."""
     asked = bytearray(IMAGE_ASK.pack(os.fsencode(name), operation))
     descriptor = os.open(directory.handle, os.O_RDONLY | os.O_DIRECTORY)
     try:
         fcntl.ioctl(descriptor, CSV_IOC_IMAGE, asked)
     except OSError as error:
         if error.errno in (errno.ENOTTY, errno.ENOSYS, errno.EINVAL):
-            return False  # another filesystem
+            return None
         raise LaunchError(f"{where}: {name}: {error.strerror}", FAILED) from error
     finally:
         os.close(descriptor)
-    return not struct.unpack_from("<I", asked, IMAGE_ANSWER_AT)[0]
+    return ImageState(*IMAGE_ANSWER.unpack_from(asked))
+
+
+def lacks_lease(directory: Entry, name: str, where: str, operation: int = IMAGE_INFO) -> bool:
+    """Whether the file lies on csvfs and is not marked as an image after the operation."""
+    state = ask_image(directory, name, where, operation)
+    return state is not None and not state.image
 
 
 def check_leased(file: File) -> None:

@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from . import channels, containers, identity, images, stale, tls, watch
+from . import channels, containers, identity, images, shared, stale, tls, watch
 from .definition import Definition
 from .errors import BUSY, FAILED, LaunchError
 from .files import Entry, File
@@ -109,6 +109,8 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
         hold(take_vm_lock(definition, node))
         stale.check(definition, search=not incoming)
         for disk in definition.disks:
+            shared.check(disk.top.file, disk.shared, f"{definition.source.path}: [{disk.section}]")
+        for disk in definition.disks:
             if disk.top.misnamed:
                 stale.keep_raw(disk.top.file)
         for kind in ("err", "vnc"):
@@ -127,6 +129,9 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
         opened.luns = {index: hold(os.open(disk.device, os.O_PATH))
                        for index, disk in enumerate(definition.disks) if disk.device}
         command = Command(definition, who, opened, incoming)
+        if definition.disks and all(disk.shared for disk in definition.disks):
+            anchor = shared.make_anchor(definition.source, name, who.user)
+            command.add_anchor(anchor)
         return spawn(name, node, who, [node.qemu, *command.words], [watch_end, *held, *command.passed],
                      as_root=open_luns(definition, opened.luns)), command
     finally:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from . import tls
 from .channels import DISPLAY_SOCKET
 from .definition import SECTOR, Definition, Disk, Nic
-from .files import File
+from .files import Entry, File
 from .identity import Identity
 from .images import Layer
 
@@ -155,11 +155,18 @@ class Command:
                                                     "auto-read-only": False, "locking": "off"})
             device = self.fdset(self.channels.luns[index])
         top = self.add_layer(str(index), disk.top, below, read_only=False, device=device)
+        sharing: dict[str, object] = {"share-rw": True} if disk.shared else {}
         # An error stops the guest instead of reaching it: while a failed migration's disks come back nobody holds
         # them for a moment, and what was refused then is retried when the guest continues.
         self.add_device("virtio-blk-pci", f"virtio-disk{index}",
                         {"drive": top, "bootindex": index + 1, "write-cache": "on", "rerror": "stop", "werror": "stop",
-                         **sector_sizes(disk)})
+                         **sector_sizes(disk), **sharing})
+
+    def add_anchor(self, anchor: Entry) -> None:
+        """QEMU only keeps it open for writing (shared.make_anchor)."""
+        self.passed.append(anchor.descriptor)
+        self.add_node("anchor", "file", {"filename": anchor.handle, "read-only": False, "auto-read-only": False,
+                                         "locking": "off"})
 
     def add_nic(self, index: int, nic: Nic) -> None:
         """A virtio card on a tap; no boot ROM, so that none has to match."""

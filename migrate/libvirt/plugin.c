@@ -16,6 +16,7 @@
 #include "migrate/libvirt/conf.h"
 #include "migrate/libvirt/domain.h"
 #include "migrate/libvirt/lockdriver.h"
+#include "migrate/target/disks.h"
 
 static struct csv_domain_conf conf;
 static vlock_report *report;
@@ -155,6 +156,8 @@ static int add(struct vlock *l, unsigned int type, const char *name, size_t npar
 	}
 	if (flags & VLOCK_READONLY)
 		return 0;
+	if (flags & VLOCK_SHARED && csv_disks_check_shareable(name, dom->vm, &why))
+		return answer(CSV_LEASED, &why);
 	disk = realloc(dom->disk, (dom->ndisks + 1) * sizeof(*disk));
 	if (disk)
 		dom->disk = disk;

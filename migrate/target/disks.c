@@ -36,7 +36,8 @@ static enum csv_err look(const char *path, const char *self, const char *vm, str
 	if (err)
 		return err;
 	d->images++; /* if it is none yet, it becomes one when the VM opens it */
-	if (image.lease_mode == CSV_LEASE_NONE || !image.lease_alive)
+	d->shared += image.lease_mode == CSV_LEASE_SHARED;
+	if (image.lease_mode != CSV_LEASE_EXCLUSIVE || !image.lease_alive)
 		return CSV_OK;
 	if (strcmp(image.lease_vm, vm))
 		return csv_fail(why, CSV_LEASED, "stop that VM first", "%.80s is in use by VM %s on node %s", path,
@@ -51,6 +52,20 @@ static enum csv_err look(const char *path, const char *self, const char *vm, str
 	snprintf(d->node, sizeof(d->node), "%s", image.lease_node);
 	d->path = path;
 	return CSV_OK;
+}
+
+enum csv_err csv_disks_check_shareable(const char *path, const char *vm, struct csv_why *why)
+{
+	struct csv_ioctl_image image;
+
+	if (ask(path, &image, NULL) || image.lease_mode != CSV_LEASE_EXCLUSIVE || !image.lease_alive ||
+	    !strcmp(image.lease_vm, vm))
+		return CSV_OK;
+	csv_fail(why, CSV_LEASED, "", "the disk is not shared, and VM %s uses it on node %s", image.lease_vm,
+		 image.lease_node);
+	snprintf(why->hint, sizeof(why->hint), "stop that VM, and run csvadm vhd share %s",
+		 strlen(path) < 120 ? path : "on the disk");
+	return CSV_LEASED;
 }
 
 enum csv_err csv_disks_look(char *const *paths, unsigned n, const char *self, const char *vm, struct csv_disks *d,

@@ -8,6 +8,7 @@
 
 struct csv_disks {
 	unsigned images;                 /* how many are on csvfs */
+	unsigned shared;                 /* how many of those are shared, and so belong to no VM */
 	unsigned here;                   /* how many this VM has on this node: a handoff has brought them */
 	char node[CSV_NODENAME_MAX + 1]; /* another node, on which this VM has some of them; empty: none */
 	const char *path;                /* one of those; the caller's string */
@@ -20,5 +21,7 @@ struct csv_disks {
  */
 enum csv_err csv_disks_look(char *const *paths, unsigned n, const char *self, const char *vm, struct csv_disks *d,
 			    struct csv_why *why);
+/* For a disk that VM `vm` wants to share.  LEASED: it is not shared, and another VM has it. */
+enum csv_err csv_disks_check_shareable(const char *path, const char *vm, struct csv_why *why);
 
 #endif

@@ -24,7 +24,7 @@ def drive_words(number, path, kind, fixed):
 class PlainVm:
     """The one-sector guest on some disks; `with` ends it. Two monitors: the test's, and /run/NAME.second."""
 
-    def __init__(self, node, disks, log, name="plain", incoming=False, memory=32, wrapper=(), fixed=False):
+    def __init__(self, node, disks, log, name="plain", incoming=False, memory=32, wrapper=(), fixed=False, shared=()):
         self.node, self.disks, self.log, self.name = node, disks, log, name
         self.uri = f"tcp:{node.address('mig')}:{PORT}"
         words = [*wrapper, "qemu-system-x86_64", "-machine", "pc", "-accel", "tcg,tb-size=32", "-smp", "1,maxcpus=2",
@@ -35,7 +35,8 @@ class PlainVm:
             words += ["-qmp", f"unix:/run/{name}.{end},server=on,wait=off"]
         for number, (path, kind) in enumerate(disks):
             words += drive_words(number, path, kind, fixed) + [
-                "-device", f"virtio-blk-pci,drive=d{number},bootindex={number + 1},werror=stop,rerror=stop"]
+                "-device", f"virtio-blk-pci,drive=d{number},bootindex={number + 1},werror=stop,rerror=stop"
+                + ",share-rw=on" * (path in shared)]
         if incoming:
             words += ["-incoming", self.uri]
         self.child = node.popen(words, env=dict(node.environment(), PATH=PATH), stderr=subprocess.PIPE, text=True)

@@ -63,7 +63,7 @@ DISK = """\
     <disk type='file' device='disk'>
       <driver name='qemu' type='raw' cache='none'/>
       <source file='{path}'/>
-      <target dev='{target}' bus='ide'/>
+      <target dev='{target}' bus='ide'/>{more}
     </disk>"""
 UEFI = "<loader readonly='yes' type='pflash'>{}</loader><nvram template='{}'>{}</nvram>"
 
@@ -75,14 +75,15 @@ def has_shared_filesystems():
     return tuple(map(int, version.split("."))) >= (10, 9)
 
 
-def domain_xml(name, paths, log, uefi=None):
+def domain_xml(name, paths, log, uefi=None, shared=()):
     """A domain with these raw disks; it says on `log` what its guest says, wherever it runs.
 
     The nodes share that file without libvirt knowing, so libvirt must not change its owner.
 
     uefi: paths of the firmware, of its variables as they are shipped, and of the domain's own; None: a BIOS
     """
-    disks = "".join(DISK.format(path=path, target=f"hd{letter}") for path, letter in zip(paths, "abcd"))
+    disks = "".join(DISK.format(path=path, target=f"hd{letter}", more="<shareable/>" * (path in shared))
+                    for path, letter in zip(paths, "abcd"))
     return DOMAIN.format(name=name, uuid=uuid.uuid4(), disks=disks, log=log, memory=128 if uefi else 32,
                          firmware=UEFI.format(*uefi) if uefi else "")
 
