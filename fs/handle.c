@@ -137,6 +137,18 @@ struct csv_handle *csv_handle_find(struct csv_handles *t, uint64_t id)
 	return found;
 }
 
+struct csv_iref csv_handle_ref(struct csv_handles *t, const struct csv_handle *h)
+{
+	struct csv_iref ref;
+
+	if (!h->of_view)
+		return h->ref;
+	pthread_mutex_lock(&t->lock);
+	ref = h->ref;
+	pthread_mutex_unlock(&t->lock);
+	return ref;
+}
+
 void csv_handle_del(struct csv_handles *t, struct csv_handle *h)
 {
 	pthread_mutex_lock(&t->lock);

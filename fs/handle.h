@@ -21,7 +21,7 @@ enum csv_base { CSV_BASE_NO, CSV_BASE_OF_OTHERS, CSV_BASE_REFUSED };
 struct csv_handle {
 	struct csv_list link;           /* in its hash chain */
 	uint64_t id;
-	struct csv_iref ref;
+	struct csv_iref ref;            /* of a view: a checkpoint changes this and `file` under the table's lock */
 	struct csv_file *file;          /* held */
 	int flags;                      /* open(2)'s */
 	bool writable;
@@ -65,6 +65,8 @@ void csv_handle_add(struct csv_handles *t, struct csv_handle *h);
 bool csv_handle_reserve(struct csv_handles *t, struct csv_iref image, bool of_view);
 void csv_handle_unreserve(struct csv_handles *t);
 struct csv_handle *csv_handle_find(struct csv_handles *t, uint64_t id); /* NULL: no such handle */
+/* h->ref, for a request that has not entered the handle's view. */
+struct csv_iref csv_handle_ref(struct csv_handles *t, const struct csv_handle *h);
 void csv_handle_del(struct csv_handles *t, struct csv_handle *h);
 unsigned csv_handle_count(struct csv_handles *t);
 /* FLUSH: a descriptor of the handle is being closed.  If it is the last one, RELEASE follows. */

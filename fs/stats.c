@@ -129,6 +129,14 @@ void csv_stats_open(struct csv_stats *s, struct csv_stats_user *u, const char *v
 	pthread_mutex_unlock(&s->lock);
 }
 
+void csv_stats_move(struct csv_stats *s, struct csv_stats_user *u, uint64_t ino)
+{
+	pthread_mutex_lock(&s->lock);
+	if (u->disk)
+		u->disk->record.ino = ino;
+	pthread_mutex_unlock(&s->lock);
+}
+
 /* Its requests stay in the volume's figures. */
 static void forget_oldest(struct csv_stats *s)
 {

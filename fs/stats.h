@@ -55,6 +55,8 @@ void csv_stats_destroy(struct csv_stats *s);
  * has a disk already.  Without memory they count among the other files.
  */
 void csv_stats_open(struct csv_stats *s, struct csv_stats_user *u, const char *vm, uint32_t pid, uint64_t ino);
+/* The handle's disk goes on in another image, with the same counters. */
+void csv_stats_move(struct csv_stats *s, struct csv_stats_user *u, uint64_t ino);
 /* The handle has no request left. */
 void csv_stats_close(struct csv_stats *s, struct csv_stats_user *u);
 

@@ -73,7 +73,7 @@ build-check: build-tests
 
 # The suite has two halves, which share no test. Work that only computes runs in the background (idle:, see tests/run)
 # while the tests with mounts and clusters wait.
-LONG_LOCAL := $(addprefix tests/local/test_,$(addsuffix .py,freeze model online times repair package vhd_commands vhd_faults vhd_judges))
+LONG_LOCAL := $(addprefix tests/local/test_,$(addsuffix .py,freeze model online times repair package checkpoints vhd_commands vhd_faults vhd_judges))
 ON_CLUSTERS = pytest:tests/cluster -n $(CLUSTERS) --dist loadfile
 
 PARTS_check = idle:crash=cmocka:build/tests/crash idle:bugs-sim=cmocka:build/bugs/tests/sim \

@@ -50,7 +50,7 @@ static void step_handle(void *arg, struct csv_handle *h)
 
 	if (h->id != r->u.backing.handle)
 		return;
-	s->due = has_needless_share(h);
+	s->due = has_needless_share(h) && h->ref.ino == r->ref.ino;
 	h->settling = s->due && !s->give_up;
 	if (!s->due || !s->give_up)
 		return;
@@ -107,7 +107,7 @@ static void start_giving_up(struct csv_mount *m, const struct csv_handle *h)
 
 	if (!r)
 		return;
-	r->ref = h->ref;
+	r->ref = csv_handle_ref(m->handles, h);
 	r->u.backing.handle = h->id;
 	r->slow = true;
 	freq_start(r);
@@ -197,7 +197,7 @@ void backing_before_lock(struct csv_mount *m, const struct csv_brl *lock, uint32
 		return;
 	}
 	r->handle = h; /* the lock's request is not answered yet, so the handle stays */
-	r->ref = h->ref;
+	r->ref = csv_handle_ref(m->handles, h);
 	r->pid = thread;
 	r->u.backing.go = go;
 	r->u.backing.arg = arg;

@@ -29,9 +29,7 @@ static struct csv_freq *new_on_handle(fuse_req_t req, freq_body body, uint64_t f
 	if (!r)
 		return NULL;
 	r->io = true;
-	r->handle = h;
-	r->ref = h->ref;
-	r->data.file = h->file;
+	freq_set_handle(r, h);
 	return r;
 }
 

@@ -260,6 +260,10 @@ void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct f
 		op_ioctl_remount(req, in, in_size, out_size);
 		return;
 	}
+	if (cmd == CSV_IOC_CHECKPOINT && flags & FUSE_IOCTL_DIR) {
+		view_ioctl_checkpoint(req, in, in_size, out_size);
+		return;
+	}
 	if (cmd != CSV_IOC_IMAGE) {
 		fuse_reply_err(req, ENOTTY);
 		return;

@@ -158,11 +158,13 @@ static struct lockreq *lockreq_new(fuse_req_t req, struct fuse_file_info *fi, co
 	struct csv_mount *m = freq_mount(req);
 	struct csv_handle *h = csv_handle_find(m->handles, fi->fh);
 	struct lockreq *q = h ? calloc(1, sizeof(*q)) : NULL;
+	struct csv_iref file;
 
 	if (!q) {
 		fuse_reply_err(req, h ? ENOMEM : EBADF);
 		return NULL;
 	}
+	file = csv_handle_ref(m->handles, h);
 	q->m = m;
 	q->req = req;
 	q->refs = 2; /* done() and the one who starts it */
@@ -170,8 +172,8 @@ static struct lockreq *lockreq_new(fuse_req_t req, struct fuse_file_info *fi, co
 	q->range.done = done;
 	q->range.leased = h->lease != NULL;
 	q->range.brl = (struct csv_brl){
-		.ino = h->ref.ino,
-		.gen = h->ref.gen,
+		.ino = file.ino,
+		.gen = file.gen,
 		.handle = h->id,
 		.owner = fi->lock_owner,
 		.start = (uint64_t)l->l_start,
@@ -267,18 +269,17 @@ void locks_drop_owner(struct csv_mount *m, uint64_t handle, uint64_t owner)
 {
 	struct csv_handle *h = csv_handle_find(m->handles, handle);
 	struct lockreq *q = h ? calloc(1, sizeof(*q)) : NULL;
+	struct csv_iref file;
 
 	if (h)
 		csv_handle_note_flush(h);
 	if (!q)
 		return;
+	file = csv_handle_ref(m->handles, h);
 	q->range.done = dropped;
-	q->range.brl = (struct csv_brl){ .ino = h->ref.ino,
-					 .gen = h->ref.gen,
-					 .handle = h->id,
-					 .owner = owner,
-					 .end = UINT64_MAX,
-					 .type = F_UNLCK };
+	q->range.brl = (struct csv_brl){
+		.ino = file.ino, .gen = file.gen, .handle = h->id, .owner = owner, .end = UINT64_MAX, .type = F_UNLCK
+	};
 	csv_range_set(m->ranges, &q->range);
 }
 

@@ -377,6 +377,7 @@ static enum csv_err release_body(struct csv_freq *r)
 	if (err == CSV_WAIT)
 		return err;
 	CSV_STOP("CLOSE", "given");
+	r->ref = h->ref;
 	handle_drop(r->m, r->handle);
 	r->handle = NULL;
 	if (err != CSV_OK)
@@ -399,7 +400,6 @@ static void release_cleanup(struct csv_freq *r)
 static void start_release(struct csv_freq *r, struct csv_handle *h)
 {
 	r->handle = h;
-	r->ref = h->ref;
 	r->always = true;
 	r->succeeded = true;
 	r->slow = true;

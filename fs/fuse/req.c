@@ -395,6 +395,13 @@ void freq_set_node(struct csv_freq *r, fuse_ino_t node)
 	r->view.node = view_is_node(node) ? node : 0;
 }
 
+void freq_set_handle(struct csv_freq *r, struct csv_handle *h)
+{
+	r->handle = h;
+	r->ref = csv_handle_ref(r->m->handles, h);
+	r->data.file = h->of_view ? NULL : h->file;
+}
+
 fuse_ino_t freq_node(const struct csv_mount *m, struct csv_iref ref)
 {
 	if (ref.ino == m->fs.sb.root_inode)

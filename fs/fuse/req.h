@@ -209,6 +209,8 @@ static inline enum csv_err freq_missing(struct csv_freq *r)
 struct csv_iref freq_ref(struct csv_mount *m, fuse_ino_t node);
 /* Sets r->ref and r->view.node. */
 void freq_set_node(struct csv_freq *r, fuse_ino_t node);
+/* Sets r->handle, r->ref and r->data.file.  A request gets the file of a view when it enters that. */
+void freq_set_handle(struct csv_freq *r, struct csv_handle *h);
 fuse_ino_t freq_node(const struct csv_mount *m, struct csv_iref ref);
 void freq_stat(const struct csv_mount *m, const struct csv_attr *attr, struct stat *st);
 void freq_entry(const struct csv_mount *m, const struct csv_attr *attr, struct fuse_entry_param *e);

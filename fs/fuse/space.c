@@ -63,9 +63,7 @@ void op_fallocate(fuse_req_t req, fuse_ino_t node, int mode, off_t off, off_t le
 	r = freq_new(req, falloc_body);
 	if (!r)
 		return;
-	r->handle = h;
-	r->ref = h->ref;
-	r->data.file = h->file;
+	freq_set_handle(r, h);
 	r->slow = true;
 	r->io = true;
 	r->u.falloc.mode = mode;

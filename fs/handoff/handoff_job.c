@@ -288,6 +288,8 @@ static enum csv_ho_job_end hold(struct csv_handoffs *hs, struct ho_bundle *b, st
 	for (unsigned i = 0; i < b->nfiles && err == CSV_OK; i++) {
 		if (!csv_lease_held(hs->cfg.leases, b->file[i].ref, NULL))
 			err = CSV_STALE; /* or lease.I may not even be pinned here */
+		else if (csv_lease_is_barred(hs->cfg.leases, b->file[i].ref))
+			return csv_ho_no(b, CSV_BUSY, "a checkpoint is changing the VM's disks");
 	}
 	if (err != CSV_OK && err != CSV_TIMEOUT)
 		return csv_ho_no(b, err, "not all leases are this node's: %s", csv_err_text(err));

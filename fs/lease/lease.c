@@ -157,14 +157,20 @@ static void *retry_thread(void *arg)
 	return NULL;
 }
 
+/* With the mutex. */
+static enum csv_err retry_later(struct csv_leases *ls, struct csv_op *op)
+{
+	if (csv_list_empty(&ls->retries))
+		pthread_cond_signal(&ls->wake);
+	return wait_in(&ls->retries, op);
+}
+
 enum csv_err csv_lease_pause(struct csv_leases *ls, struct csv_op *op)
 {
 	enum csv_err err;
 
 	pthread_mutex_lock(&ls->mutex);
-	if (csv_list_empty(&ls->retries))
-		pthread_cond_signal(&ls->wake);
-	err = wait_in(&ls->retries, op);
+	err = retry_later(ls, op);
 	pthread_mutex_unlock(&ls->mutex);
 	return err;
 }
@@ -316,6 +322,8 @@ static enum csv_err look(struct csv_leases *ls, struct csv_op *op, struct csv_ir
 			return wait_in(&im->waiters, op);
 		if (strcmp(im->l.vm, vm) != 0)
 			return refuse(ls, &im->l, vm, why);
+		if (im->barred)
+			return retry_later(ls, op);
 		im->shares++;
 		ref->im = im;
 		CSV_ASSERT_NO(csv_lease_violation(im));

@@ -32,6 +32,7 @@ struct lease_image {
 	enum lease_state state;
 	struct csv_op *owner;
 	unsigned shares;
+	bool barred;		 /* HELD: csv_lease_bar() */
 	bool late;		 /* HELD ahead of lease.I, which is not pinned yet: the block must not be written */
 	uint8_t taken_by[16];	 /* GONE: the handoff that has taken it away, and may bring it back */
 	struct csv_lease l;	 /* as written last */

@@ -165,7 +165,8 @@ enum csv_err csv_lease_share(struct csv_leases *ls, struct csv_iref image, const
 		return CSV_NOMEM;
 	pthread_mutex_lock(&ls->mutex);
 	im = csv_lease_find(ls, image.ino);
-	if (im && im->state == LEASE_HELD && im->image.gen == image.gen && (!vm || !strcmp(vm, im->l.vm))) {
+	if (im && im->state == LEASE_HELD && !im->barred && im->image.gen == image.gen &&
+	    (!vm || !strcmp(vm, im->l.vm))) {
 		im->shares++;
 		(*ref)->im = im;
 		CSV_ASSERT_NO(csv_lease_violation(im));
@@ -176,4 +177,35 @@ enum csv_err csv_lease_share(struct csv_leases *ls, struct csv_iref image, const
 	free(*ref);
 	*ref = NULL;
 	return CSV_STALE;
+}
+
+void csv_lease_bar(struct csv_lease_ref *ref, bool on)
+{
+	pthread_mutex_lock(&ref->im->ls->mutex);
+	ref->im->barred = on;
+	pthread_mutex_unlock(&ref->im->ls->mutex);
+}
+
+bool csv_lease_is_barred(struct csv_leases *ls, struct csv_iref image)
+{
+	const struct lease_image *im;
+	bool barred;
+
+	pthread_mutex_lock(&ls->mutex);
+	im = csv_lease_find(ls, image.ino);
+	barred = im && im->barred;
+	pthread_mutex_unlock(&ls->mutex);
+	return barred;
+}
+
+void csv_lease_move_share(struct csv_lease_ref *ref, const struct csv_lease_ref *from, const struct csv_lease_ref *to)
+{
+	pthread_mutex_lock(&to->im->ls->mutex);
+	if (ref->im == from->im) {
+		from->im->shares--;
+		to->im->shares++;
+		ref->im = to->im;
+		CSV_ASSERT_NO(csv_lease_violation(from->im));
+	}
+	pthread_mutex_unlock(&to->im->ls->mutex);
 }

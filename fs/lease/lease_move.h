@@ -39,4 +39,13 @@ bool csv_lease_has_left(const struct csv_lease_ref *ref, uint8_t id[16]);
  */
 enum csv_err csv_lease_share(struct csv_leases *ls, struct csv_iref image, const char *vm, struct csv_lease_ref **ref);
 
+/*
+ * While a checkpoint changes the file of a VM's handles, the leases of both files are barred: opens wait, nobody gets a
+ * further share, and no handoff commits.  A bar ends with the lease at the latest.
+ */
+void csv_lease_bar(struct csv_lease_ref *ref, bool on);
+bool csv_lease_is_barred(struct csv_leases *ls, struct csv_iref image);
+/* Turns a share in the lease of `from` into one in the lease of `to`.  Any other share stays as it is. */
+void csv_lease_move_share(struct csv_lease_ref *ref, const struct csv_lease_ref *from, const struct csv_lease_ref *to);
+
 #endif

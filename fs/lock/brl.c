@@ -14,6 +14,43 @@ struct apart {
 	struct decided own;
 };
 
+/* The present file of a handle that has changed files. */
+struct moved {
+	struct csv_list link;
+	uint64_t handle, ino;
+	uint32_t gen;
+};
+
+static struct moved *moved_of(struct csv_ranges *r, uint64_t handle)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &r->moved) {
+		struct moved *m = csv_list_entry(pos, struct moved, link);
+
+		if (m->handle == handle)
+			return m;
+	}
+	return NULL;
+}
+
+static void moved_free(struct moved *m)
+{
+	if (m)
+		csv_list_del(&m->link);
+	free(m);
+}
+
+static void follow_move(struct csv_ranges *r, struct csv_brl *b)
+{
+	const struct moved *m = moved_of(r, b->handle);
+
+	if (m) {
+		b->ino = m->ino;
+		b->gen = m->gen;
+	}
+}
+
 static void decided_init(struct decided *d)
 {
 	d->table = csv_brl_new();
@@ -299,6 +336,7 @@ static void attempt(struct csv_ranges *r, struct csv_range_req *req)
 {
 	struct decided *d = decided_of(r, req->want.handle);
 
+	follow_move(r, &req->want);
 	if (!req->test)
 		give_up_shared(r, d, req);
 	if (!r->cfg.send || d != &r->all) {
@@ -395,6 +433,7 @@ void csv_range_drop(struct csv_ranges *r, uint64_t handle)
 
 	pthread_mutex_lock(&r->mutex);
 	a = apart_of(r, handle);
+	moved_free(moved_of(r, handle));
 	csv_delegation_bequeath(r, handle);
 	if (!a && is_at_lockd(r, handle))
 		tell_drop(r, handle);
@@ -427,9 +466,13 @@ struct moving {
 static void move_one(void *arg, const struct csv_brl *b)
 {
 	const struct moving *mv = arg;
+	struct csv_brl lock = *b;
 
-	if (b->handle == mv->handle && csv_brl_set(mv->to, b, NULL) && mv->tell)
-		tell(mv->r, b, &mv->r->reqs);
+	if (b->handle != mv->handle)
+		return;
+	follow_move(mv->r, &lock);
+	if (csv_brl_set(mv->to, &lock, NULL) && mv->tell)
+		tell(mv->r, &lock, &mv->r->reqs);
 }
 
 /* Takes out all requests of a handle: somebody else is about to decide them.  Late answers find nobody. */
@@ -493,20 +536,42 @@ void csv_range_set_apart(struct csv_ranges *r, uint64_t handle)
 	ranges_unlock(r);
 }
 
-void csv_range_rejoin(struct csv_ranges *r, uint64_t handle)
+static void rejoin(struct csv_ranges *r, uint64_t handle)
 {
 	struct moving mv = { r, handle, r->all.table, true };
+	struct apart *a = apart_of(r, handle);
 	struct csv_list taken;
-	struct apart *a;
 
-	pthread_mutex_lock(&r->mutex);
-	a = apart_of(r, handle);
 	if (a) {
 		take_out(r, handle, &taken);
 		csv_brl_walk(a->own.table, move_one, &mv);
 		apart_free(a);
 		attempt_again(r, &taken);
 	}
+}
+
+void csv_range_rejoin(struct csv_ranges *r, uint64_t handle)
+{
+	pthread_mutex_lock(&r->mutex);
+	rejoin(r, handle);
+	ranges_unlock(r);
+}
+
+void csv_range_move(struct csv_ranges *r, uint64_t handle, uint64_t ino, uint32_t gen, bool leased)
+{
+	struct csv_range_req first = { .want = { .ino = ino, .gen = gen, .handle = handle, .type = F_RDLCK },
+				       .leased = leased };
+	struct moved *m = malloc(sizeof(*m));
+
+	CSV_ASSERT(m);
+	*m = (struct moved){ .handle = handle, .ino = ino, .gen = gen };
+	csv_range_set_apart(r, handle);
+	pthread_mutex_lock(&r->mutex);
+	moved_free(moved_of(r, handle));
+	csv_list_push_back(&r->moved, &m->link);
+	if (r->cfg.send && !r->out && apart_of(r, handle))
+		csv_delegation_want(r, &first);
+	rejoin(r, handle);
 	ranges_unlock(r);
 }
 
@@ -661,6 +726,7 @@ enum csv_err csv_ranges_new(const struct csv_ranges_cfg *cfg, struct csv_ranges 
 	r->cfg = *cfg;
 	pthread_mutex_init(&r->mutex, NULL);
 	csv_list_init(&r->apart);
+	csv_list_init(&r->moved);
 	csv_list_init(&r->reqs);
 	csv_list_init(&r->finished);
 	csv_list_init(&r->delegations);
@@ -675,6 +741,8 @@ void csv_ranges_free(struct csv_ranges *r)
 		return;
 	while (!csv_list_empty(&r->apart))
 		apart_free(csv_list_entry(r->apart.next, struct apart, link));
+	while (!csv_list_empty(&r->moved))
+		moved_free(csv_list_entry(r->moved.next, struct moved, link));
 	csv_delegation_forget(r);
 	csv_brl_free(r->all.table);
 	pthread_mutex_destroy(&r->mutex);

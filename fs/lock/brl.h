@@ -66,6 +66,11 @@ void csv_range_drop(struct csv_ranges *r, uint64_t handle);
 void csv_range_set_apart(struct csv_ranges *r, uint64_t handle);
 /* The image is here again: the locks that the handle has by now are told to csvlockd. No-op if it was not apart. */
 void csv_range_rejoin(struct csv_ranges *r, uint64_t handle);
+/*
+ * The handle is now one of another file, in which nobody has locks.  Its locks and requests go there, and so do later
+ * requests that still name the old file.  `leased` is as in a request.
+ */
+void csv_range_move(struct csv_ranges *r, uint64_t handle, uint64_t ino, uint32_t gen, bool leased);
 
 /*
  * For the link to csvlockd.  It is lost: freeze.  Connected again: declare tells the locks that stand, and them alone;

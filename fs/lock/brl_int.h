@@ -28,6 +28,7 @@ struct csv_ranges {
 	pthread_mutex_t mutex;
 	struct decided all;	  /* but what is apart; where csvlockd decides nobody waits here */
 	struct csv_list apart;	  /* of struct apart */
+	struct csv_list moved;	  /* of struct moved */
 	struct csv_list reqs;	  /* ASKED and WAITING */
 	struct csv_list finished; /* done() to be called when the mutex is free */
 	struct csv_list delegations;

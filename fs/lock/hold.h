@@ -137,6 +137,8 @@ void csv_op_wake(struct csv_op *op);
  * not obeyed.
  */
 void csv_hold_pin(struct csv_op *op, struct csv_res res);
+/* One more pin on a lock that is pinned in PR. */
+void csv_hold_pin_again(struct csv_locks *locks, struct csv_res res);
 void csv_hold_unpin(struct csv_locks *locks, struct csv_res res);
 /*
  * csvlockd is lost, so nothing is granted nor given up, and this node has the lock: pinned in PR as it is, without an

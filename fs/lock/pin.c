@@ -26,6 +26,17 @@ void csv_hold_pin(struct csv_op *op, struct csv_res res)
 	csv_locks_unlock(c);
 }
 
+void csv_hold_pin_again(struct csv_locks *c, struct csv_res res)
+{
+	struct csv_lock *l;
+
+	csv_locks_lock(c);
+	l = csv_lock_find(c, res);
+	CSV_ASSERT(l && l->pins[LOCK_PR]);
+	l->pins[LOCK_PR]++;
+	csv_locks_unlock(c);
+}
+
 bool csv_hold_keep(struct csv_locks *c, struct csv_res res)
 {
 	struct csv_lock *l;

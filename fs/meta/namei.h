@@ -85,6 +85,8 @@ struct csv_rename {
 	unsigned flags;
 };
 enum csv_err csv_rename(struct csv_ctx *ctx, const struct csv_rename *r, uint32_t *replaced_nlink, uint64_t *tid);
+/* Several renames with RENAME_EXCHANGE in one transaction: all or none. */
+enum csv_err csv_exchange_all(struct csv_ctx *ctx, const struct csv_rename *r, unsigned n, uint64_t *tid);
 /* inode PR; *target is to be freed. */
 enum csv_err csv_readlink(struct csv_ctx *ctx, struct csv_iref ref, char **target);
 

@@ -13,7 +13,8 @@
 #include "fs/meta/namei_int.h"
 #include "fs/meta/op.h"
 
-#define DEPTH_MAX 65536u /* directories above one another; more is a circle on disk */
+#define DEPTH_MAX 65536u    /* directories above one another; more is a circle on disk */
+#define EXCHANGE_CREDITS 6u /* two directories, a leaf of each, and two inodes */
 
 /* One rename under way. Buffers are NULL until they are there. */
 struct mv {
@@ -262,4 +263,24 @@ enum csv_err csv_rename(struct csv_ctx *ctx, const struct csv_rename *r, uint32_
 		*replaced_nlink = m.replaced ? csv_le32_get(csv_inode_of(m.replaced)->nlink) : 0;
 	unload(&m);
 	return csv_op_end(ctx, m.txn, err, 1, tid);
+}
+
+enum csv_err csv_exchange_all(struct csv_ctx *ctx, const struct csv_rename *r, unsigned n, uint64_t *tid)
+{
+	struct csv_txn *txn;
+	enum csv_err err = csv_txn_begin(ctx->fs, n * EXCHANGE_CREDITS, &txn);
+
+	if (err)
+		return err;
+	for (unsigned i = 0; i < n && !err; i++) {
+		struct mv m = { .r = &r[i], .ctx = ctx, .txn = txn };
+
+		CSV_ASSERT(r[i].flags == RENAME_EXCHANGE);
+		assert_locks(ctx->fs, &r[i]);
+		err = check_args(&r[i]);
+		if (!err)
+			err = run(&m);
+		unload(&m);
+	}
+	return csv_op_end(ctx, txn, err, 1, tid);
 }

@@ -207,17 +207,28 @@ static enum csv_err file_seek_data(struct csv_vhd_file *f, uint64_t off, uint64_
 
 /* ---- opening and closing ---- */
 
+static struct csv_res pinned_lock(const struct view_file *f, enum view_pin pin)
+{
+	if (pin == VIEW_PIN_USE)
+		return csv_res_use(f->ref.ino);
+	return csv_res(pin == VIEW_PIN_OPEN ? CSV_RES_OPEN : CSV_RES_LEASE, f->ref.ino);
+}
+
+void view_file_unpin(struct view_file *f, unsigned pins)
+{
+	for (unsigned pin = VIEW_PIN_LEASE; pin; pin >>= 1)
+		if (pin & pins & f->pins)
+			csv_hold_unpin(f->m->locks, pinned_lock(f, pin));
+	f->pins &= ~pins;
+}
+
 static void file_close(struct csv_vhd_file *base)
 {
 	struct view_file *f = view_file_of(base);
 	struct csv_freq *last_close = freq_new_own(f->m, closed_body);
 
-	if (f->parent) {
-		csv_hold_unpin(f->m->locks, csv_res(CSV_RES_LEASE, f->ref.ino));
-		csv_hold_unpin(f->m->locks, csv_res_use(f->ref.ino));
-	}
 	csv_file_put(f->m->data, f->file);
-	csv_hold_unpin(f->m->locks, csv_res(CSV_RES_OPEN, f->ref.ino));
+	view_file_unpin(f, VIEW_PIN_PARENT);
 	if (last_close) {
 		last_close->ref = f->ref;
 		last_close->slow = true;
@@ -266,22 +277,36 @@ static enum csv_err hold_parent(struct csv_freq *r)
 	return err == CSV_LEASED && r->pauses < RELEASE_PAUSES ? freq_pause(r) : err;
 }
 
-static enum csv_err open_body(struct csv_freq *r)
+struct pinning {
+	struct view_file *f;
+	unsigned pins;
+};
+
+static enum csv_err pin_body(struct csv_freq *r)
 {
-	struct view_file *f = r->view.arg;
+	const struct pinning *p = r->view.arg;
+	struct view_file *f = p->f;
 
 	TRY(freq_hold(r, CSV_RES_OPEN, r->ref.ino, CSV_PR));
 	TRY(hold_inode(r));
-	if (f->parent)
+	if (p->pins & VIEW_PIN_LEASE)
 		TRY(hold_parent(r));
-	f->ref = r->attr.ref;
-	TRY(csv_file_get(r->m->data, f->ref, &f->file));
-	csv_hold_pin(&r->op, csv_res(CSV_RES_OPEN, f->ref.ino));
-	if (f->parent) {
-		csv_hold_pin(&r->op, csv_res_use(f->ref.ino));
-		csv_hold_pin(&r->op, csv_res(CSV_RES_LEASE, f->ref.ino));
+	else if (p->pins & VIEW_PIN_USE)
+		TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));
+	if (!f->file) {
+		f->ref = r->attr.ref;
+		TRY(csv_file_get(r->m->data, f->ref, &f->file));
 	}
+	for (unsigned pin = VIEW_PIN_LEASE; pin; pin >>= 1)
+		if (pin & p->pins & ~f->pins)
+			csv_hold_pin(&r->op, pinned_lock(f, pin));
+	f->pins |= p->pins;
 	return CSV_OK;
+}
+
+enum csv_err view_file_pin(struct view_file *f, unsigned pins)
+{
+	return view_run(f->m, f->ref, pin_body, &(struct pinning){ f, pins });
 }
 
 enum csv_err view_file_open(struct csv_mount *m, struct csv_iref ref, bool parent, struct view_file **out)
@@ -293,8 +318,8 @@ enum csv_err view_file_open(struct csv_mount *m, struct csv_iref ref, bool paren
 		return CSV_NOMEM;
 	f->base = (struct csv_vhd_file){ .ops = &file_ops, .inode = ref.ino };
 	f->m = m;
-	f->parent = parent;
-	err = view_run(m, ref, open_body, f);
+	f->ref = ref;
+	err = view_file_pin(f, parent ? VIEW_PIN_PARENT : VIEW_PIN_OPEN);
 	if (err == CSV_OK)
 		*out = f;
 	else

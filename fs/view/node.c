@@ -38,11 +38,6 @@ static struct view_node *by_id(struct csv_views *views, fuse_ino_t id)
 	return NULL;
 }
 
-static bool same_file(struct csv_iref a, struct csv_iref b)
-{
-	return a.ino == b.ino && a.gen == b.gen;
-}
-
 static struct view_node *by_place(struct csv_views *views, const struct view_node *like)
 {
 	struct csv_list *pos;
@@ -50,7 +45,7 @@ static struct view_node *by_place(struct csv_views *views, const struct view_nod
 	csv_list_for_each(pos, &views->nodes) {
 		struct view_node *n = csv_list_entry(pos, struct view_node, link);
 
-		if (same_file(n->container, like->container) && same_file(n->folder, like->folder) &&
+		if (view_same_file(n->container, like->container) && view_same_file(n->folder, like->folder) &&
 		    !strcmp(n->name, like->name))
 			return n;
 	}
@@ -97,6 +92,38 @@ enum csv_err view_node_place(struct csv_mount *m, fuse_ino_t node, struct csv_ir
 	}
 	pthread_mutex_unlock(&m->views->lock);
 	return n ? CSV_OK : CSV_STALE;
+}
+
+enum csv_err view_node_find(struct csv_mount *m, uint64_t ino, struct csv_iref *container, struct csv_iref *folder)
+{
+	enum csv_err err = CSV_STALE;
+	struct csv_list *pos;
+
+	pthread_mutex_lock(&m->views->lock);
+	csv_list_for_each(pos, &m->views->nodes) {
+		const struct view_node *n = csv_list_entry(pos, struct view_node, link);
+
+		if (n->container.ino == ino) {
+			*container = n->container;
+			*folder = n->folder;
+			err = CSV_OK;
+			break; /* the newest node is first */
+		}
+	}
+	pthread_mutex_unlock(&m->views->lock);
+	return err;
+}
+
+void view_nodes_move(struct csv_views *views, struct csv_iref from, struct csv_iref to, const char *old_name)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &views->nodes) {
+		struct view_node *n = csv_list_entry(pos, struct view_node, link);
+
+		if (view_same_file(n->container, from) && strcmp(n->name, old_name) != 0)
+			n->container = to;
+	}
 }
 
 static void container_name(const char *view, char name[CSV_NAME_MAX + 1])

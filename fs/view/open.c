@@ -2,8 +2,10 @@
 /* The size of a view, opening it, and what happens when a writer closes it. */
 #include <errno.h>
 
+#include "csv/ioctl.h"
 #include "fs/handoff/handles.h"
 #include "fs/lease/lease.h"
+#include "fs/meta/xattr.h"
 #include "fs/view/view_int.h"
 
 /* ---- size ---- */
@@ -77,6 +79,19 @@ static enum csv_err check_container(struct csv_freq *r, struct csv_view *v, stru
 	return err;
 }
 
+/* *arg is the name by which the container is opened. */
+static enum csv_err not_deleting_body(struct csv_freq *r)
+{
+	char name[CSV_NAME_MAX + 1] = "";
+	size_t len;
+
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
+	TRY(freq_missing(r));
+	if (csv_xattr_get(&r->ctx, r->ref, CSV_XATTR_DELETING, name, CSV_NAME_MAX, &len) != CSV_OK)
+		return CSV_OK;
+	return strcmp(name, r->view.arg) != 0 ? CSV_OK : CSV_BUSY;
+}
+
 static enum csv_err attach(struct csv_freq *r, struct csv_view *v, struct csv_why *why)
 {
 	char name[CSV_NAME_MAX + 1];
@@ -85,6 +100,10 @@ static enum csv_err attach(struct csv_freq *r, struct csv_view *v, struct csv_wh
 	bool first;
 
 	TRY(view_node_place(r->m, r->view.node, &folder, name));
+	err = view_run(r->m, r->handle->ref, not_deleting_body, name);
+	if (err == CSV_BUSY)
+		csv_fail(why, err, "finish that with csvadm vm checkpoint delete", "its checkpoint is being deleted");
+	TRY(err);
 	pthread_mutex_lock(&v->loading);
 	first = !v->disk;
 	err = first ? view_open_chain(r, v, folder, name, why) : view_check_parents(r, v, why);
@@ -94,10 +113,25 @@ static enum csv_err attach(struct csv_freq *r, struct csv_view *v, struct csv_wh
 	return err == CSV_OK ? check_container(r, v, why) : err;
 }
 
+struct attaching {
+	struct csv_view *view;
+	fuse_ino_t node;
+};
+
+/* V9: a checkpoint moves the nodes and then the handles, so an open that it has missed finds its node changed. */
 static void give_view(void *arg, struct csv_handle *h)
 {
-	h->view = arg;
-	csv_mount_handle_tell(h->view->m, h);
+	const struct attaching *a = arg;
+	struct csv_view *v = a->view;
+	bool current;
+
+	pthread_mutex_lock(&v->m->views->lock);
+	current = view_same_file(v->ref, h->ref);
+	pthread_mutex_unlock(&v->m->views->lock);
+	if (!current || !view_same_file(view_node_ref(v->m, a->node), h->ref))
+		return;
+	h->view = v;
+	csv_mount_handle_tell(v->m, h);
 }
 
 static enum csv_err attach_job(struct csv_freq *r)
@@ -112,14 +146,15 @@ static enum csv_err attach_job(struct csv_freq *r)
 		err = v ? attach(r, v, &why) : CSV_NOMEM;
 	} while (view_may_be_torn(err) && ++tries < VIEW_READ_TRIES);
 	if (view_report(r->handle->ref, "open", err, &why) == CSV_OK) {
-		csv_handle_with(r->m->handles, r->handle, give_view, v);
-		return CSV_OK;
+		csv_handle_with(r->m->handles, r->handle, give_view, &(struct attaching){ v, r->view.node });
+		if (r->handle->view)
+			return CSV_OK;
 	}
 	view_put(v);
 	handle_abandon(r->m, r->handle);
 	/* With ENOENT the container would seem to be missing, and with ESTALE the kernel would try again. */
 	r->noent = ENOLINK;
-	return err == CSV_STALE ? CSV_BUSY : err;
+	return err == CSV_OK ? CSV_STALE : err == CSV_STALE ? CSV_BUSY : err;
 }
 
 /* H11: a shared handle needs no engine.  It reads and writes the container, up to the footer. */
@@ -195,7 +230,9 @@ static enum csv_err stop(struct csv_view *v, const struct csv_handle *h)
 	settle = !view_is_moving(v->m, v->ref);
 	if (settle && h && may_write(h) && csv_lease_held(v->m->leases, v->ref, NULL))
 		(void)view_own(v, NULL);
-	err = view_report(v->ref, "flush", view_disown(v, settle, last, &why), &why);
+	/* The close of one of several descriptors must not end a merge. */
+	err = !last && v->changing && v->owned ? csv_vhd_flush(v->disk, &why) : view_disown(v, settle, last, &why);
+	view_report(v->ref, "flush", err, &why);
 	view_resume(v);
 	return err;
 }

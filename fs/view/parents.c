@@ -72,12 +72,12 @@ static enum csv_err refuse(const struct search *s, const char *path, enum csv_er
 }
 
 /* The caller frees s->caller.groups.  If the groups cannot be read, the caller counts as being in none. */
-static enum csv_err search_start(struct search *s, struct csv_freq *r, struct csv_view *v)
+static enum csv_err search_start(struct search *s, struct csv_freq *r, struct csv_iref container)
 {
 	int room = r->ctx.uid ? fuse_req_getgroups(r->req, 0, NULL) : 0, n;
 	gid_t *groups;
 
-	*s = (struct search){ .m = r->m, .container = v->ref, .uid = r->ctx.uid, .caller.gid = r->ctx.gid };
+	*s = (struct search){ .m = r->m, .container = container, .uid = r->ctx.uid, .caller.gid = r->ctx.gid };
 	if (room <= 0)
 		return CSV_OK;
 	s->caller.groups = groups = calloc((size_t)room, sizeof(*groups));
@@ -91,6 +91,17 @@ static enum csv_err search_start(struct search *s, struct csv_freq *r, struct cs
 static void search_end(struct search *s)
 {
 	free((void *)(uintptr_t)s->caller.groups);
+}
+
+enum csv_err view_caller_may(struct csv_freq *r, struct csv_iref ref, unsigned want)
+{
+	struct search s;
+	enum csv_err err = search_start(&s, r, ref);
+
+	if (err == CSV_OK)
+		err = may(&s, ref, want);
+	search_end(&s);
+	return err;
 }
 
 /* ---- walking ---- */
@@ -235,7 +246,7 @@ enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_
 	struct search s;
 	struct csv_vhd_finder finder = { .open = finder_open, .list = finder_list, .arg = &s, .root = "" };
 	struct csv_vhd_options o = { .named = csv_vhd_format_of_name(name), .path = name, .finder = &finder };
-	enum csv_err err = search_start(&s, r, v);
+	enum csv_err err = search_start(&s, r, v->ref);
 
 	s.folder = folder;
 	if (err == CSV_OK)
@@ -261,7 +272,7 @@ enum csv_err view_check_parents(struct csv_freq *r, struct csv_view *v, struct c
 {
 	struct csv_vhd_info info;
 	struct search s;
-	enum csv_err err = search_start(&s, r, v);
+	enum csv_err err = search_start(&s, r, v->ref);
 
 	for (unsigned i = 1; err == CSV_OK && s.uid && i < csv_vhd_depth(v->disk); i++) {
 		err = csv_vhd_info(v->disk, i, &info, why);

@@ -58,7 +58,7 @@ struct csv_view *view_get(struct csv_mount *m, struct csv_iref container, bool c
 	csv_list_for_each(pos, &m->views->views) {
 		struct csv_view *v = csv_list_entry(pos, struct csv_view, link);
 
-		if (v->ref.ino == container.ino && v->ref.gen == container.gen)
+		if (view_same_file(v->ref, container) || view_same_file(v->successor, container))
 			found = v;
 	}
 	if (!found && create)

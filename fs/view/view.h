@@ -50,6 +50,10 @@ enum csv_err view_seek(struct csv_freq *r);
 /* Grows the disk to r->u.set.size, and runs r->body again without the truncation. */
 enum csv_err view_resize(struct csv_freq *r);
 
+/* ---- checkpoint.c ---- */
+
+void view_ioctl_checkpoint(fuse_req_t req, const void *in, size_t in_size, size_t out_size);
+
 /* ---- view.c ---- */
 
 void view_hold(struct csv_view *v);

@@ -13,7 +13,7 @@
 
 struct csv_views {
 	struct view_pool *pool;
-	pthread_mutex_t lock; /* covers the rest, and each view's link, ref and refs */
+	pthread_mutex_t lock; /* covers the rest, and each view's link, ref, successor and refs */
 	struct csv_list views, nodes;
 	uint32_t last_node;
 };
@@ -23,7 +23,11 @@ struct csv_view {
 	struct csv_list link;
 	struct csv_mount *m;
 	struct csv_iref ref; /* the container */
+	/* The file that a checkpoint is about to make the container.  Nobody else gets a view of it.  ino 0: none. */
+	struct csv_iref successor;
 	unsigned refs;
+	_Atomic bool changing;	   /* a checkpoint is being created or deleted; only that changes ref, disk and top */
+	_Atomic unsigned permille; /* how far its merge is */
 
 	pthread_mutex_t lock; /* covers these four */
 	pthread_cond_t changed;
@@ -49,13 +53,21 @@ struct csv_view {
 	_Atomic bool ticking;	 /* view_tick() has a flush under way */
 };
 
+/* The locks that a file of a chain keeps in PR. */
+enum view_pin {
+	VIEW_PIN_OPEN = 1,
+	VIEW_PIN_USE = 2,
+	VIEW_PIN_LEASE = 4,
+	VIEW_PIN_PARENT = VIEW_PIN_OPEN | VIEW_PIN_USE | VIEW_PIN_LEASE,
+};
+
 /* A file of a chain. */
 struct view_file {
 	struct csv_vhd_file base;
 	struct csv_mount *m;
 	struct csv_iref ref;
 	struct csv_file *file;
-	bool parent; /* lease.I and use.I are pinned in PR, besides open.I */
+	unsigned pins; /* enum view_pin */
 	_Atomic bool writable;
 	_Atomic bool announced;	  /* it has been written under inode.I in EX since it became writable */
 	struct csv_iref *folders; /* those that the search for a parent went through */
@@ -72,6 +84,11 @@ static inline bool view_is_valid(const struct csv_view *v)
 	return v->owned || v->valid_at == v->doubts;
 }
 
+static inline bool view_same_file(struct csv_iref a, struct csv_iref b)
+{
+	return a.ino == b.ino && a.gen == b.gen;
+}
+
 static inline bool view_may_be_torn(enum csv_err err)
 {
 	return err == CSV_DAMAGED || err == CSV_CHECKSUM;
@@ -82,6 +99,10 @@ static inline bool view_may_be_torn(enum csv_err err)
 /* Where the container of a node was looked up. */
 enum csv_err view_node_place(struct csv_mount *m, fuse_ino_t node, struct csv_iref *folder,
 			     char name[CSV_NAME_MAX + 1]);
+/* The container with this inode number, and its folder.  STALE: the kernel knows no view of it. */
+enum csv_err view_node_find(struct csv_mount *m, uint64_t ino, struct csv_iref *container, struct csv_iref *folder);
+/* Under the lock of the views: `to` replaces the container `from`, which has just got the name `old_name`. */
+void view_nodes_move(struct csv_views *views, struct csv_iref from, struct csv_iref to, const char *old_name);
 void view_nodes_free(struct csv_views *views);
 
 /* ---- view.c ---- */
@@ -124,9 +145,14 @@ enum csv_err view_hold_unwritten(struct csv_freq *r);
 /* V7: a parent is protected from writers until it is closed.  LEASED: it has one.  INVAL: it is no image.
  * PERM: it is shared. */
 enum csv_err view_file_open(struct csv_mount *m, struct csv_iref ref, bool parent, struct view_file **f);
+/* Pinning can fail as the open of a parent does.  A lock that is pinned or unpinned already stays so. */
+enum csv_err view_file_pin(struct view_file *f, unsigned pins);
+void view_file_unpin(struct view_file *f, unsigned pins);
 
 /* ---- parents.c ---- */
 
+/* ACCESS unless the caller of r has the permissions `want` on a file or folder. */
+enum csv_err view_caller_may(struct csv_freq *r, struct csv_iref ref, unsigned want);
 /* Opens v->disk for the caller of r, who has found the container under this name.  `loading` is held. */
 enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_iref folder, const char *name,
 			     struct csv_why *why);

@@ -79,4 +79,34 @@ static_assert(sizeof(struct csv_ioctl_remount) == 4512, "same on both sides");
 
 #define CSV_IOC_REMOUNT _IOWR('C', 0x53, struct csv_ioctl_remount)
 
+/*
+ * On any directory of a mounted volume: the part of a checkpoint that needs the open raw views (docs/CHECKPOINTS.md).  Each
+ * operation exchanges two names in the folder of each disk.  The caller is root, or owns the files and may write the
+ * folders.  It keeps the views open, if only with O_PATH.
+ */
+#define CSV_CHECKPOINT_CREATE 0u   /* `name` is the disk.  `other` is an empty file, which becomes its child */
+#define CSV_CHECKPOINT_DELETE 1u   /* `name` is a layer of the disk, and is merged into its parent `other`; a signal stops it */
+#define CSV_CHECKPOINT_REVERT 2u   /* `name` is the disk, which the caller has open for writing.  Nothing else changes */
+#define CSV_CHECKPOINT_PROGRESS 3u /* of the DELETE that runs on the first disk */
+#define CSV_CHECKPOINT_DISKS_MAX 32u
+#define CSV_CHECKPOINT_FILE_MAX 239u
+/* The name under which the file is half merged.  Its view cannot be opened by that name. */
+#define CSV_XATTR_DELETING "user.csvfs.deleting"
+
+struct csv_ioctl_checkpoint {
+	uint32_t op, ndisks;        /* in */
+	/* out: */
+	uint32_t err;               /* enum csv_err; else why and hint tell */
+	uint32_t permille;          /* PROGRESS */
+	uint64_t held_us;           /* the longest time for which I/O was held */
+	char why[240], hint[160];   /* NUL-terminated */
+	struct csv_ioctl_checkpoint_disk {
+		uint64_t inode;     /* in: st_ino of the disk's view */
+		char name[CSV_CHECKPOINT_FILE_MAX + 1], other[CSV_CHECKPOINT_FILE_MAX + 1]; /* in: NUL-terminated */
+	} disk[CSV_CHECKPOINT_DISKS_MAX];
+};
+static_assert(sizeof(struct csv_ioctl_checkpoint) == 16040, "same on both sides");
+
+#define CSV_IOC_CHECKPOINT _IOWR('C', 0x60, struct csv_ioctl_checkpoint)
+
 #endif

@@ -163,7 +163,7 @@ void vhd_leave(struct csv_vhd *d)
 void csv_vhd_forget(struct csv_vhd *d, bool writable)
 {
 	pthread_rwlock_wrlock(&d->state);
-	vhd_merge_spoil(d, CSV_STALE, "the disk has gone to another writer");
+	vhd_merge_spoil(d, CSV_STALE, "the disk was closed, or has gone to another node");
 	vhd_cache_forget(d);
 	d->loaded = d->writing = d->verified = false;
 	d->writable = writable;

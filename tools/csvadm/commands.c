@@ -450,6 +450,25 @@ const struct csv_command csv_commands[] = {
 		.example = "csvadm vm console web1",
 		.run = csv_cmd_vm_console,
 	},
+	{
+		.name = "vm checkpoint",
+		.operands = "create|list|delete|revert VM [NAME]",
+		.summary = "Create, list, delete or revert to checkpoints",
+		.details = "A checkpoint keeps all VHD and VHDX disks of a VM as they were at one instant. It holds no memory.\n"
+			   "create and delete work while the VM runs, on its node. delete merges the later changes into the "
+			   "checkpoint's files; if it is interrupted, run it again. revert needs the VM stopped, and discards "
+			   "all changes since the checkpoint. list works on any node, and shows the views to back up.",
+		.options = CSV_OPTIONS(
+			{ "partial", 'p', NULL, "Let create and revert leave out the disks that they cannot cover, such as raw "
+			  "and qcow2 disks." },
+			{ "drop-later", 'l', NULL, "Let revert remove the checkpoints that are newer than NAME." },
+			{ "disk", 'd', "FILE", "Use this disk instead of looking for the VM's own, as for a libvirt domain that "
+			  "does not run on this node. Repeat it for each disk." }),
+		.example = "csvadm vm checkpoint create web1 nightly\n"
+			   "csvadm vm checkpoint list web1\n"
+			   "csvadm vm checkpoint delete web1 nightly",
+		.run = csv_cmd_vm_checkpoint,
+	},
 
 	/* ---- images and pass-through disks ---- */
 	{

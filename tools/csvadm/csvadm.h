@@ -87,6 +87,7 @@ enum csv_err csv_cmd_vm_start(struct csv_call *c);
 enum csv_err csv_cmd_vm_stop(struct csv_call *c);
 enum csv_err csv_cmd_vm_list(struct csv_call *c);
 enum csv_err csv_cmd_vm_show(struct csv_call *c);
+enum csv_err csv_cmd_vm_checkpoint(struct csv_call *c);
 enum csv_err csv_cmd_vm_console(struct csv_call *c);
 
 /* The program under its own name; argv[0] is not looked at. Returns the exit code. */

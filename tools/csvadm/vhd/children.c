@@ -48,13 +48,21 @@ static void warn_unread(struct search *s, const char *path, const char *reason)
 	s->warned = true;
 }
 
+/* An interrupted checkpoint command can leave such a file, which holds nothing that is needed. */
+static bool names_itself(const struct csv_chain *file)
+{
+	const char *relative = file->top.link.relative;
+
+	return !strncmp(relative, ".\\", 2) && !strcmp(relative + 2, strrchr(file->path, '/') + 1);
+}
+
 static enum csv_err examine(struct search *s, const char *path)
 {
 	struct csv_chain file;
 	enum csv_err err = csv_chain_open_container(&file, path, CSV_CHAIN_PEEK | CSV_CHAIN_ALONE, NULL);
 	bool child = !err && file.top.type == CSV_VHD_DIFFERENCING && file.top.format == s->parent.format &&
 		     names_id(&file.top.link, &s->parent.id) && !same_file(file.top.file, s->chain->top.file) &&
-		     !same_file(file.top.file, s->parent.file);
+		     !same_file(file.top.file, s->parent.file) && !names_itself(&file);
 
 	csv_chain_close(&file, CSV_OK, NULL);
 	if (err == CSV_ACCESS || err == CSV_IO)
@@ -138,8 +146,7 @@ enum csv_err csv_children_refuse(struct csv_call *c, struct csv_chain *chain, un
 	return err;
 }
 
-/* Appends the children of the container `path`. */
-static enum csv_err add_children(struct csv_call *c, const char *path, bool nearby, json_t *paths)
+enum csv_err csv_children_add(struct csv_call *c, const char *path, bool nearby, json_t *paths)
 {
 	struct csv_chain chain;
 	struct search s = { .c = c, .chain = &chain, .paths = paths, .nearby = nearby };
@@ -164,7 +171,7 @@ static const char *newest_leaf(struct csv_call *c, json_t *paths)
 		size_t known = json_array_size(paths);
 		struct stat st;
 
-		if (add_children(c, path, true, paths) || json_array_size(paths) > known || stat(path, &st) ||
+		if (csv_children_add(c, path, true, paths) || json_array_size(paths) > known || stat(path, &st) ||
 		    st.st_mtime < written)
 			continue;
 		newest = path;
@@ -176,7 +183,7 @@ static const char *newest_leaf(struct csv_call *c, json_t *paths)
 enum csv_err csv_children_refuse_vm(struct csv_call *c, const char *path, bool nearby)
 {
 	json_t *paths = json_array();
-	enum csv_err err = add_children(c, path, nearby, paths);
+	enum csv_err err = csv_children_add(c, path, nearby, paths);
 
 	if (!err && json_array_size(paths))
 		err = csv_fail(&c->why, CSV_BUSY, "use that disk instead, or give the parent to vm create --template",

@@ -13,6 +13,8 @@
  * after an error.
  */
 enum csv_err csv_children_find(struct csv_call *c, struct csv_chain *chain, unsigned layer, json_t **paths);
+/* Appends the children of the container `path`. `nearby` is as below. */
+enum csv_err csv_children_add(struct csv_call *c, const char *path, bool nearby, json_t *paths);
 /* BUSY if there is such a disk, because the command is about to change the layer. */
 enum csv_err csv_children_refuse(struct csv_call *c, struct csv_chain *chain, unsigned layer);
 /*

@@ -13,8 +13,6 @@
 
 #include "tools/csvadm/vhd/chain.h"
 
-#define ACL "system.posix_acl_access"
-
 static enum csv_err fail_errno(struct csv_why *why, const char *action)
 {
 	const char *hint = errno == EEXIST ? "choose another name" : errno == ENOSPC ? "free some space" : "";
@@ -104,23 +102,35 @@ enum csv_err csv_draft_publish(struct csv_draft *draft, struct csv_why *why)
 	return csv_draft_sync_name(draft->path, why);
 }
 
-static int copy_attributes(int from, int to)
+/* Gives `to` the value that `from` has, or lacks, of each attribute that the file `listed` has. */
+static int copy_listed(int listed, int from, int to, const char *except)
 {
 	static char names[XATTR_LIST_MAX], value[XATTR_SIZE_MAX];
-	ssize_t total = flistxattr(from, names, sizeof(names));
+	ssize_t total = flistxattr(listed, names, sizeof(names));
 
 	if (total < 0)
 		return errno == EOPNOTSUPP ? 0 : -1;
-	/* The folder's default ACL may have given the new file an ACL that the old one lacks. */
-	if (fremovexattr(to, ACL) && errno != ENODATA && errno != EOPNOTSUPP)
-		return -1;
 	for (const char *name = names; name < names + total; name += strlen(name) + 1) {
 		ssize_t length = fgetxattr(from, name, value, sizeof(value));
 
-		if (length < 0 || fsetxattr(to, name, value, (size_t)length, 0))
+		if (except && !strncmp(name, except, strlen(except)))
+			continue;
+		if (length >= 0 ? listed == from && fsetxattr(to, name, value, (size_t)length, 0)
+				: errno != ENODATA || (strncmp(name, "security.", 9) != 0 && fremovexattr(to, name)))
 			return -1;
 	}
 	return 0;
+}
+
+/* The folder's default ACL may have given `to` an ACL that `from` lacks. */
+int csv_draft_copy_rights(int from, int to, const char *except)
+{
+	struct stat st;
+
+	if (fstat(from, &st) || fchown(to, st.st_uid, st.st_gid) || fchmod(to, S_IWUSR | (st.st_mode & ACCESSPERMS)) ||
+	    copy_listed(to, from, to, except) || copy_listed(from, from, to, except))
+		return -1;
+	return fchmod(to, st.st_mode & ALLPERMS);
 }
 
 enum csv_err csv_draft_replace(struct csv_draft *draft, int old, struct csv_why *why)
@@ -129,8 +139,7 @@ enum csv_err csv_draft_replace(struct csv_draft *draft, int old, struct csv_why 
 	char name[PATH_MAX];
 	struct stat st, named;
 
-	if (fstat(old, &st) || fchown(fd, st.st_uid, st.st_gid) || copy_attributes(old, fd) ||
-	    fchmod(fd, st.st_mode & ALLPERMS))
+	if (fstat(old, &st) || csv_draft_copy_rights(old, fd, NULL))
 		return fail_errno(why, "give the new file the owner and attributes of the old one");
 	if (fsync(fd))
 		return fail_errno(why, "write the new file");

@@ -21,6 +21,11 @@ enum csv_err csv_draft_open(struct csv_draft *draft, const char *path, struct cs
 enum csv_err csv_draft_publish(struct csv_draft *draft, struct csv_why *why);
 /* The same, but it takes the place of the file `old`, with its owner, mode and extended attributes. */
 enum csv_err csv_draft_replace(struct csv_draft *draft, int old, struct csv_why *why);
+/*
+ * Gives an open file the owner, mode and extended attributes of another, except those that begin with `except` (which may
+ * be NULL). Returns 0, or -1 with errno.
+ */
+int csv_draft_copy_rights(int from, int to, const char *except);
 /* Closes it. A draft that has not got its name disappears. */
 void csv_draft_close(struct csv_draft *draft);
 /* Makes the creation or removal of this absolute path durable. */

@@ -43,16 +43,22 @@ enum csv_err csv_vm_defined_name(const char *definition, char *name, size_t size
 	return err;
 }
 
-/* The file that a section's `path` names. If it is missing, the result is the path as it is written. */
-static void resolve(const char *definition, const struct csv_vmdef_section *section, char path[PATH_MAX])
+/* The file that a section's `key` names. If it is missing, the result is the path as it is written. */
+static void resolve_key(const char *definition, const struct csv_vmdef_section *section, const char *key,
+			char path[PATH_MAX])
 {
-	const char *name = csv_vmdef_value(section, "path");
+	const char *name = csv_vmdef_value(section, key);
 	int directory = name && *name == '/' ? 0 : (int)(strrchr(definition, '/') + 1 - definition);
 	char joined[PATH_MAX];
 
 	snprintf(joined, sizeof(joined), "%.*s%s", directory, definition, name ? name : "");
 	if (!realpath(joined, path))
 		memcpy(path, joined, sizeof(joined));
+}
+
+static void resolve(const char *definition, const struct csv_vmdef_section *section, char path[PATH_MAX])
+{
+	resolve_key(definition, section, "path", path);
 }
 
 bool csv_vm_find_holder(const char *definition, struct csv_vm_holder *holder)
@@ -114,6 +120,34 @@ enum csv_err csv_vm_check_no_parent(struct csv_call *c, const char *definition)
 	}
 	csv_vmdef_free(&def);
 	return err;
+}
+
+enum csv_err csv_vm_written_files(const char *definition, json_t *containers, json_t *others, json_t *state,
+				  struct csv_why *why)
+{
+	struct csv_vmdef def;
+	enum csv_err err = read_definition(definition, &def, why);
+
+	if (err)
+		return err;
+	for (const struct csv_vmdef_section *section = def.section; section < def.section + def.n; section++) {
+		const char *format = or_default(csv_vmdef_value(section, "format"), "raw"), *file;
+		const char *key = !strcmp(section->kind, "uefi")  ? "nvram"
+				  : !strcmp(section->kind, "tpm") ? "state"
+								  : NULL;
+		char path[PATH_MAX];
+
+		resolve_key(definition, section, key ? key : "path", path);
+		if (key && csv_vmdef_value(section, key))
+			json_array_append_new(state, json_string_nocheck(path));
+		if (strcmp(section->kind, "disk") != 0)
+			continue;
+		file = csv_format_operand(path);
+		json_array_append_new(csv_vm_disk_is_container(file, format) ? containers : others,
+				      json_string_nocheck(file));
+	}
+	csv_vmdef_free(&def);
+	return CSV_OK;
 }
 
 static json_t *describe_disk(const char *definition, const struct csv_vmdef_section *section)

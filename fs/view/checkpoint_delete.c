@@ -1,0 +1,221 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Deletes a checkpoint: merges the layer above it into its file, in the engine that serves the guest (rule V9).
+ *
+ * 1. For every disk, take the leases of the lower layers that will be written.  Nobody else may have them open.
+ * 2. Mark the checkpoint's files durably, because from here on they no longer hold the checkpoint.
+ * 3. For one disk after the other, merge, and exchange the names of the two files.  csvadm removes the merged one.
+ *
+ * The chain reads the same after a crash or an error at any point, and the same request then finishes the work.
+ */
+#include "fs/meta/xattr.h"
+#include "fs/view/checkpoint.h"
+#include "lib/bug.h"
+
+#define RELEASE_PAUSES 20u /* of 50 ms: the kernel reports a close some time after close(2) has returned */
+
+/* ---- claiming ---- */
+
+static struct view_file *file_of_layer(struct ckpt_disk *d, unsigned layer, enum csv_vhd_format *format)
+{
+	struct csv_vhd_info info;
+
+	if (csv_vhd_info(d->view->disk, layer, &info, NULL) != CSV_OK)
+		return NULL;
+	*format = info.format;
+	return view_file_of(info.file);
+}
+
+static enum csv_err is_marked_body(struct csv_freq *r)
+{
+	size_t len;
+
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
+	TRY(freq_missing(r));
+	return csv_xattr_get(&r->ctx, r->ref, CSV_XATTR_DELETING, NULL, 0, &len);
+}
+
+/* Every file that is written must be the caller's, and so far only the two named ones have been checked. */
+static enum csv_err check_owner_body(struct csv_freq *r)
+{
+	const struct ckpt_disk *d = r->view.arg;
+
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
+	TRY(freq_missing(r));
+	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	return !d->job->r->ctx.uid || d->job->r->ctx.uid == r->attr.uid ? CSV_OK : CSV_PERM;
+}
+
+static enum csv_err choose_layers(struct ckpt_disk *d)
+{
+	struct view_file *files[CSV_VHD_DEPTH_MAX];
+	enum csv_vhd_format format = CSV_VHD_RAW;
+	unsigned depth = csv_vhd_depth(d->view->disk), parent = 0;
+
+	for (unsigned i = 0; i < depth; i++) {
+		files[i] = file_of_layer(d, i, &format);
+		if (!files[i])
+			return CSV_IO;
+		if (files[i]->ref.ino == d->names.replaced.ino)
+			parent = i;
+	}
+	/* A VHD above the merged layer is linked to the parent before the exchange, and a crash can come between. */
+	if (parent && files[parent - 1]->ref.ino != d->names.moved.ino && format == CSV_VHD_VHD)
+		d->merged = view_run(d->job->m, d->names.replaced, is_marked_body, NULL) == CSV_OK;
+	if (d->merged)
+		return CSV_OK;
+	if (!parent || files[parent - 1]->ref.ino != d->names.moved.ino)
+		return csv_fail(&d->why, CSV_IDENTITY, "compare with csvadm vhd info", "its parent is no longer %.100s",
+				d->names.to);
+	d->layer = parent - 1;
+	if (d->layer && format == CSV_VHD_VHD)
+		TRY(view_run(d->job->m, files[d->layer - 1]->ref, check_owner_body, d));
+	d->claims[CKPT_OTHER].file = files[parent];
+	if (d->layer)
+		d->claims[CKPT_NAMED].file = files[d->layer];
+	if (d->layer > 1 && format == CSV_VHD_VHD)
+		d->claims[CKPT_ABOVE].file = files[d->layer - 1];
+	return CSV_OK;
+}
+
+/* Backups and other chains keep open.I of a file.  Our own pins on it are gone.  Ask freq_missing() next. */
+static enum csv_err hold_unused(struct csv_freq *r, struct ckpt_disk *d)
+{
+	for (unsigned i = 0; i < CKPT_CLAIMS; i++) {
+		const struct view_file *f = d->claims[i].file;
+		enum csv_err err = f ? csv_hold_noqueue(&r->op, csv_res(CSV_RES_OPEN, f->ref.ino), CSV_EX) : CSV_OK;
+		const char *node = csv_hold_busy_node(&r->op);
+
+		if (err == CSV_BUSY && r->pauses < RELEASE_PAUSES)
+			return freq_pause(r);
+		if (err == CSV_BUSY)
+			return csv_fail(&d->why, err, "wait for the backup, or stop the VM that depends on it",
+					"%.100s is in use%s%s", i == CKPT_OTHER ? d->names.to : d->names.from,
+					*node ? " on " : "", node);
+		if (err != CSV_OK && err != CSV_WAIT)
+			return err;
+	}
+	return CSV_OK;
+}
+
+static enum csv_err check_unused_body(struct csv_freq *r)
+{
+	TRY(hold_unused(r, r->view.arg));
+	return freq_missing(r);
+}
+
+static enum csv_err claim_layers(struct ckpt_disk *d)
+{
+	TRY(choose_layers(d));
+	for (unsigned i = 0; i < CKPT_CLAIMS; i++)
+		if (d->claims[i].file)
+			view_file_unpin(d->claims[i].file, VIEW_PIN_OPEN);
+	TRY(view_run(d->job->m, d->top, check_unused_body, d));
+	for (unsigned i = 0; i < CKPT_CLAIMS; i++) {
+		if (!d->claims[i].file)
+			continue;
+		view_file_unpin(d->claims[i].file, VIEW_PIN_LEASE);
+		TRY(ckpt_take_lease(d, &d->claims[i]));
+	}
+	return d->layer || d->merged ? CSV_OK : ckpt_reserve_successor(d, d->names.replaced);
+}
+
+/* A backup that has begun since the claim is found here, and a later one finds the mark. */
+static enum csv_err mark_body(struct csv_freq *r)
+{
+	struct ckpt_job *job = r->view.arg;
+
+	ckpt_each_disk(d, job)
+		TRY(freq_hold(r, CSV_RES_INODE, d->names.replaced.ino, CSV_EX));
+	ckpt_each_disk(d, job)
+		TRY(ckpt_report(d, hold_unused(r, d)));
+	TRY(freq_hold_ags(r));
+	TRY(freq_missing(r));
+	ckpt_each_disk(d, job)
+		TRY(csv_xattr_set(&r->ctx, d->names.replaced, CSV_XATTR_DELETING, d->names.to, strlen(d->names.to), 0,
+				  &r->tid));
+	return CSV_OK;
+}
+
+/* ---- merging ---- */
+
+static bool keep_merging(void *arg, uint64_t done, uint64_t total)
+{
+	struct ckpt_disk *d = arg;
+	struct ckpt_job *job = d->job;
+	unsigned permille = (unsigned)((1000 * (uint64_t)(d - job->disks) + done * 1000 / total) / job->ndisks);
+
+	ckpt_each_disk(each, job)
+		each->view->permille = permille;
+	if (done)
+		CSV_STOP("CHECKPOINT", "merging");
+	return ckpt_check_resting(d) == CSV_OK && !fuse_req_interrupted(job->r->req);
+}
+
+static enum csv_err flush_parent(struct ckpt_disk *d)
+{
+	return csv_vhd_merge_finish(d->view->disk, &d->why);
+}
+
+static struct csv_vhd *pop_child(struct ckpt_disk *d)
+{
+	return csv_vhd_pop(d->view->disk);
+}
+
+/* The engine may close a layer here, and opens of the view walk the layers under `loading`. */
+static enum csv_err finish_lower(struct ckpt_disk *d)
+{
+	struct csv_view *v = d->view;
+	unsigned depth = csv_vhd_depth(v->disk);
+	uint64_t since_ns = csv_stats_now_ns();
+	enum csv_err err;
+
+	view_pause(v);
+	pthread_mutex_lock(&v->loading);
+	err = csv_vhd_merge_finish(v->disk, &d->why);
+	pthread_mutex_unlock(&v->loading);
+	view_resume(v);
+	ckpt_note_held(d->job, since_ns);
+	if (csv_vhd_depth(v->disk) < depth)
+		d->claims[CKPT_NAMED].file = NULL;
+	return err == CSV_OK ? ckpt_exchange(d, 1) : err;
+}
+
+static enum csv_err merge(struct ckpt_disk *d)
+{
+	struct csv_view *v = d->view;
+	enum csv_err err;
+
+	TRY(csv_vhd_merge_begin(v->disk, d->layer, &d->why));
+	/* Writes that were mapped before the merge began are not mirrored, so they must end before the copy. */
+	view_pause(v);
+	view_resume(v);
+	err = csv_vhd_merge_copy(v->disk, &(struct csv_vhd_progress){ keep_merging, d }, &d->why);
+	TRY(err == CSV_INTR ? d->why.err : err);
+	return d->layer ? finish_lower(d) : ckpt_switch(d, 1, flush_parent, pop_child);
+}
+
+static enum csv_err delete_one(struct ckpt_disk *d)
+{
+	enum csv_err err, ended;
+
+	if (d->merged)
+		return ckpt_exchange(d, 1);
+	for (unsigned i = 0; i < CKPT_CLAIMS; i++)
+		if (d->claims[i].file)
+			TRY(view_file_pin(d->claims[i].file, VIEW_PIN_OPEN));
+	err = merge(d);
+	ended = csv_vhd_merge_end(d->view->disk, &d->why);
+	return err != CSV_OK ? err : ended;
+}
+
+enum csv_err ckpt_delete(struct ckpt_job *job)
+{
+	TRY(ckpt_in_parallel(job->disks, job->ndisks, claim_layers));
+	TRY(view_run(job->m, job->disks->top, mark_body, job));
+	TRY(csv_journal_commit(&job->m->fs, 0));
+	CSV_STOP("CHECKPOINT", "marked");
+	ckpt_each_disk(d, job)
+		TRY(ckpt_report(d, delete_one(d)));
+	return CSV_OK;
+}

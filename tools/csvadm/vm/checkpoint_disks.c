@@ -1,0 +1,261 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * csvfs changes checkpoints behind a view that is open for writing.  If the VM does not run, the command opens the view
+ * itself, which also keeps the VM from starting.  A flock(2) on the disk keeps other checkpoint commands away.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "csv/disk.h"
+#include "lib/image.h"
+#include "lib/view_name.h"
+#include "tools/csvadm/vhd/format.h"
+#include "tools/csvadm/vhd/guard.h"
+#include "tools/csvadm/vm/checkpoint.h"
+#include "tools/csvadm/vm/definition.h"
+#include "tools/csvadm/vm/inventory.h"
+
+/* csvfs learns of a close only after close(2) has returned, so a lease outlasts its program by a moment. */
+#define RELEASE_TRIES 100
+#define RELEASE_MS 20
+
+/* ---- finding ---- */
+
+/* Whether the array holds the path, or a folder above it. */
+static bool covers(const json_t *paths, const char *path)
+{
+	for (size_t i = 0; i < json_array_size(paths); i++) {
+		const char *known = json_string_value(json_array_get(paths, i));
+		size_t length = strlen(known);
+
+		if (!strncmp(known, path, length) && (!path[length] || path[length] == '/'))
+			return true;
+	}
+	return false;
+}
+
+static void add_handle(struct csv_ckpt_vm *vm, const json_t *handle, const json_t *volumes, json_t *containers)
+{
+	const char *state = csv_vm_text(handle, "state"), *file;
+	char path[PATH_MAX] = "";
+
+	if (strcmp(state, "shared") != 0 &&
+	    (strcmp(csv_vm_text(handle, "mode"), "rw") != 0 || !strcmp(state, "revoked")))
+		return;
+	for (size_t i = 0; i < json_array_size(volumes); i++)
+		if (!strcmp(csv_vm_text(json_array_get(volumes, i), "name"), csv_vm_text(handle, "volume")))
+			snprintf(path, sizeof(path), "%s/%s", csv_vm_text(json_array_get(volumes, i), "dir"),
+				 csv_vm_text(handle, "path"));
+	file = csv_format_operand(path);
+	if (!covers(containers, file) && !covers(vm->others, file) && !covers(vm->state, file))
+		json_array_append_new(file == path ? vm->others : containers, json_string_nocheck(file));
+}
+
+/* A libvirt domain has no definition, and any VM may have got a disk since it was started. */
+static enum csv_err add_open_disks(struct csv_ckpt_vm *vm, json_t *containers)
+{
+	struct csv_inventory inv;
+	struct csv_call list = { 0 };
+	enum csv_err err = csv_inventory_read_volumes(vm->c, &inv);
+	const json_t *handles;
+
+	if (!err && (err = csv_run(vm->c, &list, CSV_WORDS("handle", "list", "--vm", vm->target.name))))
+		vm->c->why = list.why;
+	handles = json_object_get(list.result, "handles");
+	for (size_t i = 0; i < json_array_size(handles); i++)
+		add_handle(vm, json_array_get(handles, i), inv.volumes, containers);
+	json_decref(list.result);
+	csv_inventory_free(&inv);
+	return err;
+}
+
+static enum csv_err list_disks(struct csv_ckpt_vm *vm, json_t *containers)
+{
+	struct csv_vm_target *target = &vm->target;
+	enum csv_err err = csv_vm_locate(vm->c, target);
+
+	if (!err && *target->definition)
+		err = csv_vm_written_files(target->definition, containers, vm->others, vm->state, &vm->c->why);
+	else if (!err && !target->here)
+		err = csv_fail(&vm->c->why, CSV_BUSY, "run this command on that node, or name the disks with --disk",
+			       "%s runs on %s, and only that node knows its disks", target->name, target->node);
+	return !err && target->here ? add_open_disks(vm, containers) : err;
+}
+
+static enum csv_err add_disk(struct csv_ckpt_vm *vm, const char *given)
+{
+	struct csv_why *why = &vm->c->why;
+	struct csv_ckpt_disk *d = &vm->disks[vm->ndisks];
+	struct csv_ioctl_image image;
+	char path[PATH_MAX], known[PATH_MAX];
+	enum csv_err err;
+
+	if (!realpath(csv_format_operand(given), path))
+		return csv_fail(why, csv_err_from_errno(errno), "", "cannot find %s: %s", given, strerror(errno));
+	if (csv_vhd_format_of_name(path) == CSV_VHD_RAW)
+		return csv_fail(why, CSV_INVAL, "convert it with csvadm vhd convert", "%s is not a VHD or VHDX", given);
+	err = csv_image_ask(path, CSV_IMAGE_INFO, &image, NULL);
+	if (err)
+		return csv_fail(why, err, "", "cannot use %s: %s", given,
+				err == CSV_INVAL ? "it is not a file on a volume" : csv_err_text(err));
+	if (image.lease_mode == CSV_LEASE_SHARED)
+		return json_array_append_new(vm->others, json_string_nocheck(path)) ? CSV_NOMEM : CSV_OK;
+	for (const struct csv_ckpt_disk *other = vm->disks; other < d; other++)
+		if (!strcmp(path, csv_ckpt_path(other, other->file, known)))
+			return CSV_OK;
+	if (vm->ndisks == CSV_CHECKPOINT_DISKS_MAX)
+		return csv_fail(why, CSV_INVAL, "", "a checkpoint has at most %u disks", CSV_CHECKPOINT_DISKS_MAX);
+	if (snprintf(d->file, sizeof(d->file), "%s", strrchr(path, '/') + 1) >= (int)sizeof(d->file))
+		return csv_fail(why, CSV_NAMETOOLONG, "rename it", "the name of %.100s is too long", path);
+	csv_chain_folder(path, d->folder);
+	d->view = -1;
+	vm->ndisks++;
+	return csv_ckpt_read(d, why);
+}
+
+enum csv_err csv_ckpt_find_disks(struct csv_ckpt_vm *vm, const json_t *given)
+{
+	json_t *containers = json_deep_copy(given);
+	enum csv_err err;
+
+	vm->others = json_array();
+	vm->state = json_array();
+	err = json_array_size(given) ? CSV_OK : list_disks(vm, containers);
+	for (size_t i = 0; !err && i < json_array_size(containers); i++)
+		err = add_disk(vm, json_string_value(json_array_get(containers, i)));
+	json_decref(containers);
+	return err;
+}
+
+/* ---- holding ---- */
+
+static enum csv_err fail_in_use(struct csv_ckpt_vm *vm, const struct csv_ckpt_disk *d,
+				const struct csv_ioctl_image *image, const char *hint)
+{
+	return csv_fail(&vm->c->why, CSV_BUSY, hint, "%.80s is in use by %.63s on %.63s", d->file, image->lease_vm,
+			image->lease_node);
+}
+
+/* A holder without a VM's name is called PID:START. */
+static bool holder_is_running(const struct csv_ckpt_vm *vm, const char *holder)
+{
+	char *end;
+	long pid = strtol(holder, &end, 10);
+
+	if (*end == ':')
+		return pid > 0 && (!kill((pid_t)pid, 0) || errno == EPERM);
+	return !strcmp(holder, vm->target.name) && strcmp(vm->target.state, "stopped") != 0;
+}
+
+static enum csv_err open_view(struct csv_ckpt_vm *vm, struct csv_ckpt_disk *d, const char *path, const char *view)
+{
+	struct csv_ioctl_image image;
+
+	for (int tries = 0; tries < RELEASE_TRIES; tries++, poll(NULL, 0, RELEASE_MS)) {
+		enum csv_err err = csv_image_ask(path, CSV_IMAGE_INFO, &image, &vm->c->why);
+		bool leased = image.lease_mode != CSV_LEASE_NONE && image.lease_alive;
+
+		if (err)
+			return err;
+		if (leased && image.lease_nodeid && *vm->target.self && strcmp(image.lease_node, vm->target.self) != 0)
+			continue;
+		if (leased && !holder_is_running(vm, image.lease_vm))
+			continue;
+		d->view = open(view, (leased ? O_RDONLY : O_RDWR) | O_NOFOLLOW | O_CLOEXEC);
+		if (d->view >= 0)
+			return CSV_OK;
+		return csv_fail(&vm->c->why, csv_err_from_errno(errno),
+				errno == EACCES ? "run the command as root"
+						: "csvadm vhd check and the log of csvfs say why",
+				"cannot open %.160s: %s", view, strerror(errno));
+	}
+	return fail_in_use(vm, d, &image,
+			   strcmp(image.lease_vm, vm->target.name) != 0 ? "stop that first"
+									: "run this command on that node");
+}
+
+/* A revert must work with a damaged disk, whose view cannot be opened for reading. */
+static enum csv_err open_stopped(struct csv_ckpt_vm *vm, struct csv_ckpt_disk *d, const char *path, const char *view)
+{
+	struct csv_why cause;
+	enum csv_err err;
+
+	csv_why_init(&cause);
+	err = csv_guard_open(path, true, &d->guard, &cause);
+	if (err) {
+		d->guard = NULL;
+		return csv_chain_fail(&vm->c->why, err, "replace", path, &cause);
+	}
+	d->view = open(view, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	if (d->view < 0)
+		return csv_fail(&vm->c->why, CSV_NOTSUP, "mount its volume again", "%.200s has no raw view", path);
+	return CSV_OK;
+}
+
+static enum csv_err hold_disk(struct csv_ckpt_vm *vm, struct csv_ckpt_disk *d, bool stopped)
+{
+	char path[PATH_MAX], view[PATH_MAX + sizeof(CSV_VIEW_SUFFIX)];
+	struct stat file, opened, first;
+	enum csv_err err;
+
+	snprintf(view, sizeof(view), "%s" CSV_VIEW_SUFFIX, csv_ckpt_path(d, d->file, path));
+	if (stat(path, &file) || stat(vm->disks->folder, &first))
+		return csv_fail(&vm->c->why, csv_err_from_errno(errno), "", "%.200s: %s", path, strerror(errno));
+	if (file.st_dev != first.st_dev)
+		return csv_fail(&vm->c->why, CSV_INVAL, "move the VM's disks to one volume",
+				"%.80s and %.80s lie on different volumes, which cannot change in one act",
+				vm->disks->file, d->file);
+	if (geteuid() && geteuid() != file.st_uid)
+		return csv_fail(&vm->c->why, CSV_PERM, "run the command as root", "another user owns %.200s", path);
+	err = stopped ? open_stopped(vm, d, path, view) : open_view(vm, d, path, view);
+	if (err)
+		return err;
+	if (flock(stopped ? csv_vhd_file_fd(d->guard) : d->view, LOCK_EX | LOCK_NB))
+		return csv_fail(&vm->c->why, CSV_BUSY, "wait for it", "another command is changing %.200s", path);
+	if (stat(path, &file) || fstat(d->view, &opened) || opened.st_ino != file.st_ino)
+		return csv_fail(&vm->c->why, CSV_BUSY, "rename that file", "another file has the name %.200s", view);
+	return CSV_OK;
+}
+
+enum csv_err csv_ckpt_hold_disks(struct csv_ckpt_vm *vm, bool stopped)
+{
+	struct csv_vm_target *target = &vm->target;
+	enum csv_err err = CSV_OK;
+
+	if (*target->node && stopped)
+		return csv_fail(&vm->c->why, CSV_BUSY, "stop it first", "%s runs on %s", target->name, target->node);
+	if (*target->node && *target->self && !target->here)
+		return csv_fail(&vm->c->why, CSV_BUSY, "run this command on that node", "%s runs on %s", target->name,
+				target->node);
+	if (!*target->state) {
+		struct csv_inventory inv;
+
+		err = csv_inventory_read_volumes(vm->c, &inv);
+		memcpy(target->self, inv.self, sizeof(target->self));
+		csv_inventory_free(&inv);
+	}
+	for (unsigned i = 0; !err && i < vm->ndisks; i++)
+		err = hold_disk(vm, &vm->disks[i], stopped);
+	return err;
+}
+
+void csv_ckpt_free(struct csv_ckpt_vm *vm)
+{
+	for (struct csv_ckpt_disk *d = vm->disks; d < vm->disks + vm->ndisks; d++) {
+		if (d->view >= 0)
+			close(d->view);
+		if (d->guard)
+			d->guard->ops->close(d->guard);
+	}
+	json_decref(vm->others);
+	json_decref(vm->state);
+	free(vm);
+}
