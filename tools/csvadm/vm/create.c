@@ -276,6 +276,8 @@ static void print_definition(FILE *out, const struct creation *n)
 		print_path(out, n->dir, device->path);
 		if (device->type.size)
 			fprintf(out, "size = %" PRIu64 "\n", device->type.size);
+		if (device->type.shared)
+			fprintf(out, "shared = yes\n");
 	}
 	fprintf(out, "\n[serial]\nlog = %s.log\n", r->name);
 }

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "csv/disk.h"
+#include "lib/image.h"
 #include "tools/csvadm/child.h"
 #include "tools/csvadm/vhd/convert.h"
 #include "tools/csvadm/vhd/format.h"
@@ -87,10 +88,12 @@ static bool is_marked_raw(const char *path)
 
 enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type, struct csv_why *why)
 {
+	struct csv_ioctl_image image;
 	struct csv_format_guess guess;
 	enum csv_err err;
 
 	*type = (struct csv_vm_disk_type){ .format = "raw" };
+	type->shared = !csv_image_ask(path, CSV_IMAGE_INFO, &image, NULL) && image.lease_mode == CSV_LEASE_SHARED;
 	if (getxattr(path, CSV_XATTR_LUN, NULL, 0) >= 0) {
 		type->format = "lun";
 		return CSV_OK;

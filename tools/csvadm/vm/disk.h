@@ -3,6 +3,7 @@
 #ifndef CSV_TOOLS_VM_DISK_H
 #define CSV_TOOLS_VM_DISK_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "tools/csvadm/csvadm.h"
@@ -11,6 +12,7 @@
 struct csv_vm_disk_type {
 	const char *format;
 	uint64_t size; /* of a raw disk that needs one, such as a fixed VHD under another name; otherwise 0 */
+	bool shared;
 };
 
 /* For a disk that is to be used where it lies. INVAL: a VM cannot use this format. */
