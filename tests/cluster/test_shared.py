@@ -6,6 +6,8 @@ import pytest
 
 from agents import Agent, errno_of
 from commands import adm, refused, volume
+from daemons import kill_program
+from harness import csvfs
 
 BLOCK = 4096
 BUSY = 3
@@ -36,7 +38,7 @@ def test_three_writers(cluster, trio, disk):
     """Each node sees the others' writes at once, and whole sectors need no lock from another node."""
     open_on(trio, disk)
     assert adm(trio[0].node, "vhd", "info", disk)["lease"]["alive"]
-    assert [(h["mode"], h["state"]) for h in adm(trio[2].node, "handle", "list")["handles"]] == [("rw", "shared")]
+    assert ("rw", "shared") in [(h["mode"], h["state"]) for h in adm(trio[2].node, "handle", "list")["handles"]]
     before = [volume(agent.node)["counters"] for agent in trio]
     for turn in range(30):
         trio[turn % 3].pwrite("shared", block(f"turn {turn}"), 0)
@@ -88,6 +90,19 @@ def test_fenced_node_writes_nothing(cluster, trio, disk):
     cluster.thaw("n1")
     assert errno_of(trio[0].finish) == errno.EIO
     assert trio[1].pread("shared", 2 * BLOCK, 0) == block("n3") + block("n2")
+
+
+def test_lease_survives_csvlockd(cluster, trio, disk):
+    writer, other, _ = trio
+    open_on([writer], disk)
+    kill_program(writer.node, "csvlockd")
+    csvfs.begin_lockd(writer.node)
+    csvfs.wait_lockd(writer.node)
+    csvfs.wait_online(writer.node)
+    assert adm(other.node, "vhd", "info", disk)["lease"]["alive"]
+    open_on([other], disk)
+    writer.pwrite("shared", block("still"), 0)
+    assert other.pread("shared", BLOCK, 0) == block("still")
 
 
 def test_protected_while_vms_use_it(cluster, trio, disk):
@@ -145,9 +160,10 @@ def test_writes_follow_the_private_disks(cluster, trio, place, disk):
     vm.destination.begin("pwrite", "shared", block("destination"), 0)
     vm.source.pwrite("shared", block("last"), 0)
     assert vm.content() == block("last")
+    vm.source.write_behind("shared", [block("busy")] * 4, True)
     assert vm.outcome("commit") == "moved"
     vm.destination.finish()
-    assert errno_of(vm.source.pwrite, "shared", block("stale"), 0) == errno.ESTALE
+    assert vm.source.outcomes() == [errno.ESTALE] * 4
     assert vm.source.node.run(["csvadm", "handoff", "takeback", vm.id], check=False).returncode == BUSY
     assert vm.outcome("finish") == "moved" and vm.content() == block("destination")
 

@@ -7,7 +7,9 @@ import contextlib
 
 import pytest
 
+import test_attach
 from commands import adm
+from harness.instance import BIN
 from plainvm import PlainVm
 from virthost import domain_xml, running
 from vm import bootsector, paths
@@ -54,7 +56,7 @@ def stack(cluster):
         yield exits
 
 
-@pytest.mark.parametrize("fixed, shared", [(False, "shared.raw"), (True, "shared.vhd@raw")], ids=["drive", "blockdev"])
+@pytest.mark.parametrize("fixed, shared", [(False, "shared.raw"), (True, "shared.vhd@raw")], ids=["plain", "attach"])
 def test_one_migrates_and_one_is_killed(cluster, place, tmp_path, stack, fixed, shared):
     n1, n2, n3 = cluster.nodes
     if shared.endswith("@raw"):
@@ -63,19 +65,27 @@ def test_one_migrates_and_one_is_killed(cluster, place, tmp_path, stack, fixed, 
     adm(n1, "vhd", "share", guests.shared.removesuffix("@raw"))
 
     def start(name, node, incoming=False):
-        return stack.enter_context(PlainVm(node, [(path, "raw") for path in guests.disks[name]], guests.logs[name].path,
-                                           name, incoming, fixed=fixed, shared=[guests.shared]))
+        attaches = fixed and name == "a"  # test_attach.Agent moves the VM web2
+        return stack.enter_context(PlainVm(
+            node, [(path, "raw") for path in guests.disks[name]], guests.logs[name].path, "web2" if attaches else name,
+            incoming, wrapper=(BIN / "csv-vm-exec", "web2") if attaches else (), fixed=fixed, shared=[guests.shared]))
 
-    def migrate(vm, node):
+    def migrate(vm, node, finished=lambda: True):
         incoming = start("a", node, incoming=True)
-        assert vm.migrate(incoming.uri) == "completed"
+        assert vm.migrate(incoming.uri) == "completed" and finished()
         vm.end()
         guests.go_on("a")
         return incoming
 
     a, _ = start("a", n1), start("b", n3)
     guests.go_on()
-    a = migrate(a, n2)
+    if fixed:
+        with test_attach.Agent(cluster) as agent:
+            assert len(agent.prepared()["files"]) == 1
+            test_attach.set_pause(a)
+            a = migrate(a, n2, lambda: agent.result()[0] == 0)
+    else:
+        a = migrate(a, n2)
     guests.go_on()
     cluster.kill("n3")
     guests.go_on("a")
@@ -114,15 +124,15 @@ def test_vm_launch(nodes, place, tmp_path):  # noqa: F811
     both = define("both", "[disk 0]\npath = private.raw\n[disk 1]\npath = shared.vhd\nshared = yes\n")
     assert f"run csvadm vhd share {path}" in refused(n1, INVALID, "vm", "start", both)
     adm(n1, "vhd", "share", path)
-    assert "add shared = yes" in refused(n1, INVALID, "vm", "start", define("only", "[disk 0]\npath = shared.vhd\n"))
-    only = define("only", "[disk 0]\npath = shared.vhd\nshared = yes\n")
-    adm(n3, "vm", "start", only)
-    refused(n2, BUSY, "vm", "start", only)
+    assert "add shared = yes" in refused(n1, INVALID, "vm", "start", define("other", "[disk 0]\npath = shared.vhd\n"))
     adm(n1, "vm", "start", both)
+    adm(n3, "vm", "create", "only", "--disk", path, "--memory", "32M", "--accel", "tcg")
+    adm(n3, "vm", "start", "only")
+    refused(n2, BUSY, "vm", "start", "only")
     migrate_and_stop("both", n1, 2)
     adm(n3, "vm", "stop", "only", "--force")
     install(path, 1)
-    adm(n3, "vm", "start", only)
+    adm(n3, "vm", "start", "only")
     migrate_and_stop("only", n3, 1)
 
 
