@@ -23,6 +23,13 @@ $(BUILD)/obj/tests/fuzz/entry-%.o: tests/fuzz/entry.c
 	@$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) -DFUZZ_TARGET=fuzz_$* -c -o $@ $<
 $(BUILD)/bin/fuzz-%: $(BUILD)/obj/tests/fuzz/entry-%.o $(TEST_A) $(TOOLS_A) $(FSD_A) $(LIBVIRT_A) $(MIGRATE_A) $(CORE_A) $(LOCKD_A) $(DLM_A) $(MIGCORE_A) $(LIB_A)
 	$(call link,-fsanitize=fuzzer $< -Wl$(comma)--start-group $(filter %.a,$^) -Wl$(comma)--end-group -lcmocka $(LIBS_LIB) $(LIBS_FSD) $(LIBS_TOOLS) $(LIBS_LOCKD) $(LIBS_DLM))
+# These two need only lib/, which makes their build short.
+$(BUILD)/bin/fuzz-vhd $(BUILD)/bin/fuzz-vhdx: $(BUILD)/bin/fuzz-%: $(BUILD)/obj/tests/fuzz/entry-%.o \
+		$(call obj,tests/fuzz/fuzz.c tests/fuzz/vhd.c tests/support/vhd_mem.c tests/support/vhd_rig.c) $(LIB_A)
+	$(call link,-fsanitize=fuzzer $^ $(LIBS_LIB))
+ifeq ($(VARIANT),fuzz)
+$(call obj,tests/support/vhd_mem.c tests/support/vhd_rig.c): CFLAGS_ALL += -fno-sanitize=fuzzer-no-link
+endif
 fuzzers: $(addprefix $(BUILD)/bin/fuzz-,$(FUZZERS))
 
 # Looks at the LUN from outside: no code of ours in it.

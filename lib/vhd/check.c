@@ -134,10 +134,13 @@ static enum csv_err scan_table(struct scan *s, bool stop_at_error, struct csv_wh
 		if (data >= off + len)
 			continue;
 		TRY(vhd_pread(d, s->piece, len, off, why));
-		if (d->format == CSV_VHD_VHDX && all_zero(s->piece, len))
-			continue;
-		for (size_t i = 0; i < len; i += width)
-			scan_entry(s, (at + i) / width, vhd_entry_get(d, s->piece + i));
+		for (size_t page = 0, n; page < len; page += n) {
+			n = MIN(len - page, VHD_PAGE);
+			if (d->format == CSV_VHD_VHDX && all_zero(s->piece + page, n))
+				continue;
+			for (size_t i = page; i < page + n; i += width)
+				scan_entry(s, (at + i) / width, vhd_entry_get(d, s->piece + i));
+		}
 	}
 	if (d->format == CSV_VHD_VHD)
 		check_vhd_overlaps(s);
@@ -155,7 +158,7 @@ static enum csv_err scan(struct scan *s, bool stop_at_error, struct csv_why *why
 	s->used_end = d->h.vhd.paths_end;
 	for (unsigned i = 0; i < d->h.nareas; i++)
 		use(s, d->h.areas[i].off, d->h.areas[i].len);
-	s->piece = malloc(PIECE);
+	s->piece = malloc(MIN(d->h.entries * vhd_entry_size(d), PIECE));
 	if (d->format == CSV_VHD_VHD)
 		s->starts = malloc(d->h.entries * sizeof(*s->starts));
 	else

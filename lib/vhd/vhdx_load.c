@@ -95,22 +95,23 @@ static enum csv_err load_region(struct csv_vhd *d, const uint8_t *entry, struct 
 	return add_region(d, off, len, table ? "block table" : metadata ? "metadata region" : "optional region", why);
 }
 
-static enum csv_err load_regions(struct csv_vhd *d, uint8_t *tables, struct csv_why *why)
+static enum csv_err load_regions(struct csv_vhd *d, uint8_t *const tables[2], struct csv_why *why)
 {
-	const uint8_t *table = tables;
+	const uint8_t *table = tables[0];
 	uint32_t count;
 
-	TRY(vhd_pread(d, tables, 2 * VHDX_TABLE_LEN, VHDX_REGIONS_OFF(0), why));
+	for (unsigned slot = 0; slot < 2; slot++)
+		TRY(vhd_pread(d, tables[slot], VHDX_TABLE_LEN, VHDX_REGIONS_OFF(slot), why));
 	if (!is_good(table, "regi", VHDX_TABLE_LEN)) {
-		table += VHDX_TABLE_LEN;
+		table = tables[1];
 		d->h.bad_copy = "first region table";
 		if (!is_good(table, "regi", VHDX_TABLE_LEN))
 			return vhd_fail(d, why, CSV_CHECKSUM, VHD_HINT_DAMAGED,
 					"both region tables have a wrong checksum");
-	} else if (memcmp(table, table + VHDX_TABLE_LEN, VHDX_TABLE_LEN) != 0) {
+	} else if (memcmp(table, tables[1], VHDX_TABLE_LEN) != 0) {
 		d->h.bad_copy = "second region table";
 	}
-	d->h.vhdx.regions_off = VHDX_REGIONS_OFF(table != tables);
+	d->h.vhdx.regions_off = VHDX_REGIONS_OFF(table != tables[0]);
 	count = get_le32(table + REGIONS_COUNT);
 	if (count > VHDX_TABLE_ENTRIES_MAX)
 		return vhd_damaged(d, why, "the region table has too many entries");
@@ -123,7 +124,7 @@ static enum csv_err load_regions(struct csv_vhd *d, uint8_t *tables, struct csv_
 
 enum csv_err vhdx_load(struct csv_vhd *d, uint64_t file_size, struct csv_why *why)
 {
-	uint8_t creator[2 * (sizeof(d->h.creator) - 1)], *tables;
+	uint8_t creator[2 * (sizeof(d->h.creator) - 1)], *tables[2];
 	enum csv_err err;
 
 	if (file_size > VHD_FILE_MAX)
@@ -134,9 +135,11 @@ enum csv_err vhdx_load(struct csv_vhd *d, uint64_t file_size, struct csv_why *wh
 	TRY(load_header(d, why));
 	/* The log can change everything that is read from here on. */
 	TRY(vhdx_log_load(d, why));
-	tables = malloc(2 * VHDX_TABLE_LEN);
-	err = tables ? load_regions(d, tables, why) : vhd_no_memory(why);
-	free(tables);
+	for (unsigned slot = 0; slot < 2; slot++)
+		tables[slot] = malloc(VHDX_TABLE_LEN);
+	err = tables[0] && tables[1] ? load_regions(d, tables, why) : vhd_no_memory(why);
+	free(tables[0]);
+	free(tables[1]);
 	TRY(err);
 	TRY(vhdx_meta_load(d, why));
 	d->h.entries = vhd_entries_for(d, d->h.size);

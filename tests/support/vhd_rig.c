@@ -73,6 +73,15 @@ static void add_layer(struct rig *r, const struct csv_vhd_spec *spec)
 	RIG_OK(r, csv_vhd_create(&f->file, spec, &r->why));
 }
 
+void vrig_add_child(struct rig *r, struct csv_vhd *parent)
+{
+	struct csv_vhd_spec child = { r->spec.format, CSV_VHD_DIFFERENCING, 0, r->spec.block_size, .parent = parent };
+
+	child.parent_relative = r->files[r->depth - 1].name;
+	add_layer(r, &child);
+	RIG_OK(r, csv_vhd_close(parent, &r->why));
+}
+
 struct rig *vrig_new(const struct rig_kind *kind, uint64_t seed)
 {
 	struct rig *r = vrig_empty();
@@ -86,13 +95,10 @@ struct rig *vrig_new(const struct rig_kind *kind, uint64_t seed)
 		r->windows[i] = centers[i] - RIG_WINDOW / 2;
 	add_layer(r, &r->spec);
 	while (r->depth < kind->depth) {
-		struct csv_vhd_spec child = { r->spec.format, CSV_VHD_DIFFERENCING, 0, r->spec.block_size };
+		struct csv_vhd *parent = vrig_open(r, CSV_VHD_WRITE);
 
-		child.parent = vrig_open(r, CSV_VHD_WRITE);
-		child.parent_relative = r->files[r->depth - 1].name;
-		vrig_work(r, child.parent, 10);
-		add_layer(r, &child);
-		RIG_OK(r, csv_vhd_close(child.parent, &r->why));
+		vrig_work(r, parent, 10);
+		vrig_add_child(r, parent);
 	}
 	return r;
 }

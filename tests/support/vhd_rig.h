@@ -68,6 +68,8 @@ struct rig *vrig_copy(struct rig *r, uint64_t *rng);
 
 /* Creates a chain, and writes random data into each parent. */
 struct rig *vrig_new(const struct rig_kind *kind, uint64_t seed);
+/* Puts a new layer on top of the open chain, and closes that. */
+void vrig_add_child(struct rig *r, struct csv_vhd *parent);
 /* Opens a file with its parents.  The cache is tiny, so that pages are evicted all the time. */
 enum csv_err vrig_open_file(struct rig *r, unsigned file, enum csv_vhd_mode mode, bool parents, struct csv_vhd **d);
 struct csv_vhd *vrig_open(struct rig *r, enum csv_vhd_mode mode);
