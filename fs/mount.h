@@ -195,8 +195,8 @@ void csv_views_free(struct csv_views *views);
 void csv_views_doubt(struct csv_views *views, uint64_t ino);
 /* False if the view shows the bytes of its file, as that of a fixed VHD does. */
 bool csv_view_translates(const struct csv_view *view);
-/* For a handoff that has closed the image's gate: waits for the I/O of its view, and writes the changed tables. */
-enum csv_err csv_views_quiet(struct csv_mount *m, struct csv_iref image, uint64_t until_ns);
+/* For a handoff that has closed the images' gates: waits for the I/O of their views, and writes the changed tables. */
+enum csv_err csv_views_quiet(struct csv_mount *m, const struct csv_iref *images, unsigned n, uint64_t until_ns);
 
 /* So that csvlockd mounts it again if this process dies (fs/ctl/remember.c): once the kernel has the mount, until it is gone. */
 void csv_mount_remember(struct csv_mount *m);

@@ -299,9 +299,9 @@ static void state(void *arg, struct csv_iref image, enum csv_handle_state s, uin
 	csv_handle_each(m->handles, state_one, &e);
 }
 
-static enum csv_err quiet(void *arg, struct csv_iref image, uint64_t until_ns)
+static enum csv_err quiet(void *arg, const struct csv_iref *images, unsigned n, uint64_t until_ns)
 {
-	return csv_views_quiet(arg, image, until_ns);
+	return csv_views_quiet(arg, images, n, until_ns);
 }
 
 static enum csv_err send(void *arg, const struct csv_msg *msg)

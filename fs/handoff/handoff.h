@@ -52,8 +52,8 @@ struct csv_handoffs_cfg {
 	void (*state)(void *arg, struct csv_iref image, enum csv_handle_state state, uint64_t epoch);
 	/* Byte-range locks of the image's write handles, revoked ones aside: told to nobody any more (gone), or the cluster's again. */
 	void (*ranges)(void *arg, struct csv_iref image, bool gone);
-	/* This one blocks, and may be NULL.  The gate is closed: brings what a raw view has in memory into the image. */
-	enum csv_err (*quiet)(void *arg, struct csv_iref image, uint64_t until_ns);
+	/* This one blocks, and may be NULL.  The gates are closed: brings what raw views have in memory into the images. */
+	enum csv_err (*quiet)(void *arg, const struct csv_iref *images, unsigned n, uint64_t until_ns);
 	void *arg;
 };
 enum csv_err csv_handoffs_new(const struct csv_handoffs_cfg *cfg, struct csv_handoffs **hs);

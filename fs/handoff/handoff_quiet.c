@@ -69,13 +69,16 @@ enum csv_err csv_ho_quiet(struct csv_handoffs *hs, struct ho_bundle *b, uint64_t
 {
 	struct csv_data *d = hs->cfg.data;
 	struct csv_file *f[CSV_HO_FILES_MAX];
+	struct csv_iref images[CSV_HO_FILES_MAX];
 	enum csv_err err = CSV_OK;
 	unsigned n = 0;
 
 	for (; n < b->nfiles && err == CSV_OK; n += err == CSV_OK)
 		err = csv_file_get(d, b->file[n].ref, &f[n]);
-	for (unsigned i = 0; i < n && err == CSV_OK && hs->cfg.quiet; i++)
-		err = hs->cfg.quiet(hs->cfg.arg, b->file[i].ref, until_ns);
+	for (unsigned i = 0; i < n; i++)
+		images[i] = b->file[i].ref;
+	if (err == CSV_OK && hs->cfg.quiet)
+		err = hs->cfg.quiet(hs->cfg.arg, images, n, until_ns);
 	for (unsigned i = 0; i < n && err == CSV_OK; i++)
 		err = csv_data_drain(d, f[i], until_ns);
 	for (unsigned i = 0; i < n; i++) {

@@ -11,6 +11,7 @@
  */
 #include <stdlib.h>
 
+#include "fs/handoff/agent.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease.h"
 #include "fs/view/view_int.h"
@@ -176,28 +177,55 @@ static void quieting_work(struct csv_work *work)
 	atomic_fetch_sub(&m->ops, 1);
 }
 
-enum csv_err csv_views_quiet(struct csv_mount *m, struct csv_iref image, uint64_t until_ns)
+/* With the gate closed, only a request that has entered or a close that has paused the view can still own it. */
+static bool is_quiet(struct csv_view *v)
 {
-	struct quieting *q = calloc(1, sizeof(*q));
-	enum csv_err err;
+	bool quiet;
 
-	if (!q)
-		return CSV_NOMEM;
-	*q = (struct quieting){ .work.fn = quieting_work, .view = view_get(m, image, false), .refs = 2 };
-	if (!q->view) {
-		free(q);
-		return CSV_OK;
-	}
-	csv_flag_init(&q->over);
-	atomic_fetch_add(&m->ops, 1);
-	err = view_pool_add(m->views->pool, &q->work);
-	if (err == CSV_OK) {
-		err = csv_flag_wait(&q->over, until_ns) ? q->err : CSV_TIMEOUT;
-	} else {
-		view_put(q->view);
-		q->refs = 1;
+	pthread_mutex_lock(&v->lock);
+	quiet = !v->entered && !v->paused && !v->owned && !v->lost;
+	pthread_mutex_unlock(&v->lock);
+	return quiet;
+}
+
+/* *started stays NULL if there is nothing to wait for. */
+static enum csv_err quieting_start(struct csv_mount *m, struct csv_iref image, struct quieting **started)
+{
+	struct csv_view *v = view_get(m, image, false);
+	bool needed = v && !is_quiet(v);
+	struct quieting *q = needed ? calloc(1, sizeof(*q)) : NULL;
+
+	if (q) {
+		*q = (struct quieting){ .work.fn = quieting_work, .view = v, .refs = 2 };
+		csv_flag_init(&q->over);
+		atomic_fetch_add(&m->ops, 1);
+		if (view_pool_add(m->views->pool, &q->work) == CSV_OK) {
+			*started = q;
+			return CSV_OK;
+		}
 		atomic_fetch_sub(&m->ops, 1);
+		q->refs = 1;
+		quieting_put(q);
 	}
-	quieting_put(q);
+	view_put(v);
+	return needed ? CSV_NOMEM : CSV_OK;
+}
+
+/* All views flush at once, so that they share the journal's commits and the LUN's flushes. */
+enum csv_err csv_views_quiet(struct csv_mount *m, const struct csv_iref *images, unsigned n, uint64_t until_ns)
+{
+	struct quieting *q[CSV_HO_FILES_MAX] = { 0 };
+	enum csv_err err = CSV_OK;
+
+	CSV_ASSERT(n <= CSV_HO_FILES_MAX);
+	for (unsigned i = 0; i < n && err == CSV_OK; i++)
+		err = quieting_start(m, images[i], &q[i]);
+	for (unsigned i = 0; i < n; i++) {
+		if (!q[i])
+			continue;
+		if (err == CSV_OK)
+			err = csv_flag_wait(&q[i]->over, until_ns) ? q[i]->err : CSV_TIMEOUT;
+		quieting_put(q[i]);
+	}
 	return err;
 }
