@@ -5,8 +5,10 @@ import json
 import subprocess
 import time
 import uuid
+import zlib
 
 from agents import Agent, errno_of
+from containers import BLOCK, make_disk
 from harness.errors import HarnessError, WaitTimeout
 from harness.instance import BIN
 
@@ -18,13 +20,16 @@ from .victims import CERTAIN
 
 DISKS = range(2)
 WRITTEN, WAITING, OWNED, LATE = "acknowledged", "the first write", "owner's", "late one"
-WAITING_AT, OWNED_AT = 4096, 8192  # bytes
+UNFLUSHED = "not flushed"
+WAITING_AT, OWNED_AT, UNFLUSHED_AT = BLOCK, 2 * BLOCK, 3 * BLOCK  # bytes; each write allocates
+# The kinds of the two disks. A cell always has the same pair.
+PAIRS = [("vhdx", "raw"), ("chain", "raw"), ("vhd", "raw"), ("raw", "vhdx")]
 
 
 class Step:
     """A handoff from n1 to n2 that has come to a place and stands there. To the rows of rows.py it is their scene.
 
-    Its disks are images, and the stage's pass-through disk behind them if it has one.
+    Its disks are a raw image and a view, and the stage's pass-through disk behind them if it has one.
     """
 
     def __init__(self, stage, row, side, place):
@@ -32,7 +37,9 @@ class Step:
         self.row, self.side, self.place = row, side, place
         self.victim = self.cluster.node(side)
         self.heirs_nodes = [stage.witness]
-        self.paths = [f"{stage.folder}/{uuid.uuid4().hex[:8]}.raw" for _ in DISKS]
+        kinds = PAIRS[zlib.crc32(f"{row.name} {side} {place.name}".encode()) % len(PAIRS)]
+        self.paths = [make_disk(self.cluster.node(SOURCE), f"{stage.folder}/{uuid.uuid4().hex[:8]}", kind, 4 * BLOCK)
+                      for kind in kinds]
         if stage.claim:
             stage.claim.wait_free()
             self.paths.append(stage.claim.path)
@@ -71,6 +78,8 @@ class Step:
         for number in DISKS:
             self.agents[SOURCE].pwrite(f"d{number}", WRITTEN, 0)
             self.agents[SOURCE].fsync(f"d{number}")
+        for number in DISKS:
+            self.agents[SOURCE].pwrite(f"d{number}", UNFLUSHED, UNFLUSHED_AT)
 
     def stop(self):
         """The next to come to the place stays there."""
@@ -190,6 +199,8 @@ class Step:
     def owner_writes(self, outcome):
         """The owner can write all disks, on the handles that he has; if he is out, who comes next can. His name."""
         owner = SOURCE if outcome == "kept" else DESTINATION
+        if outcome == "moved" or not self.is_out(SOURCE):
+            self.records += [(number, UNFLUSHED, UNFLUSHED_AT) for number in DISKS]
         if self.is_out(owner):
             owner = self.stage.witness.name
             self.cluster.wait_until("the disks to be free for another start", lambda: self.opens(owner), self.bed.seconds)
