@@ -3,7 +3,9 @@
  * The program that the demo's guest runs: it writes records without pause and says on the serial port
  * which of them are durable.
  *
- *   recorder DATA-FILE
+ *   recorder DATA-FILE [COPY-DISK]
+ *
+ * Every eighth record also goes to COPY-DISK, at the offset that it has in DATA-FILE.
  *
  * Parameters come from the kernel's command line (see params.h). Lines on the serial port:
  *   READY <n>     records follow, the first is n
@@ -33,12 +35,13 @@
 
 #define SERIAL "/dev/ttyS0"
 #define READ_BACK_EVERY 16 /* records between two read-backs */
+#define COPY_EVERY 8	   /* the same in verify */
 #define MARK_EVERY 64	   /* records between two changes of the directory */
 
 struct recorder {
 	struct params params;
 	int serial;
-	int data;
+	int data, copy;	  /* copy: -1 if there is none */
 	const char *mark; /* small file replaced by rename: gives the guest's own journal work */
 	char input[16];	  /* what came on the serial line since the last newline */
 	size_t input_used;
@@ -119,17 +122,24 @@ static off_t place(uint64_t seq)
 	return (off_t)record_slot(seq) * RECORD_SLOT_SIZE;
 }
 
-static void write_record(struct recorder *rec, uint64_t seq)
+static void store(struct recorder *rec, int fd, uint64_t seq)
 {
 	size_t length = record_fill(rec->buf, seq, rec->params.seed);
-	ssize_t done = pwrite(rec->data, rec->buf, length, place(seq));
+	ssize_t done = pwrite(fd, rec->buf, length, place(seq));
 
 	if (done >= 0 && (size_t)done != length)
 		errno = ENOSPC;
 	if (done < 0 || (size_t)done != length)
 		fail(rec, "write", seq);
-	if (fdatasync(rec->data))
+	if (fdatasync(fd))
 		fail(rec, "fdatasync", seq);
+}
+
+static void write_record(struct recorder *rec, uint64_t seq)
+{
+	if (rec->copy >= 0 && seq % COPY_EVERY == 0)
+		store(rec, rec->copy, seq);
+	store(rec, rec->data, seq);
 	say(rec, "R %llu %llu\n", (unsigned long long)seq, now_ms());
 }
 
@@ -232,14 +242,19 @@ static void open_data(struct recorder *rec, const char *path)
 
 int main(int argc, char **argv)
 {
-	struct recorder rec = { .mark = "/mnt/mark" };
+	struct recorder rec = { .copy = -1, .mark = "/mnt/mark" };
 
-	if (argc != 2)
+	if (argc != 2 && argc != 3)
 		return 2;
 	open_serial(&rec);
 	if (params_read("/proc/cmdline", &rec.params))
 		fail(&rec, "csv.start, csv.count or csv.seed is no number", 0);
 	open_data(&rec, argv[1]);
+	if (argc == 3) {
+		rec.copy = open(argv[2], O_RDWR | O_DIRECT);
+		if (rec.copy < 0)
+			fail(&rec, argv[2], 0);
+	}
 	beacon_start();
 	run(&rec);
 	return 0;

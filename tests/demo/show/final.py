@@ -8,7 +8,7 @@ from harness import csvfs
 from harness.instance import MOUNT_POINT
 from vm.paths import VERIFY
 
-from .guest import SEED
+from .guest import SEED, VHDX
 from .stage import VM
 from .timeline import require
 
@@ -29,7 +29,7 @@ def stop_guest(stage, node):
 def verify(stage, node):
     """Every acknowledged record, and the guest's filesystem, from a node that never ran the VM."""
     argv = stage.cluster.node(node).enter_words() + [str(VERIFY), stage.image, *map(str, stage.log_files()), "--seed",
-                                                      str(SEED)]
+                                                      str(SEED), "--copy", f"{VHDX}@raw"]
     done = subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=False, timeout=120)
     return json.loads(done.stdout)
 
@@ -44,6 +44,9 @@ def run(stage, report, runs_on, reader):
     report["fsck_clean"] = found["fsck_clean"]
     stage.timeline.say(f"{found['acked']} records acknowledged ({rate:.0f}/s), {found['lost']} lost;"
                        f" guest's fsck {'clean' if found['fsck_clean'] else 'NOT CLEAN'}")
+    stage.adm(reader, "vhd", "check", VHDX)  # any exit code but 0 ends the demo
+    report["vhdx_records"] = found["copied"]
+    stage.timeline.say(f"{found['copied']} of them also went to the dynamic VHDX; csvadm vhd check: clean")
     for node in stage.cluster.nodes:
         if node.mounted(MOUNT_POINT):
             stage.adm(node.name, "umount", MOUNT_POINT)
@@ -51,6 +54,7 @@ def run(stage, report, runs_on, reader):
     report["check_clean"] = check["clean"]
     stage.timeline.say(f"csvadm check: {'clean' if check['clean'] else check['findings']}")
     require(found["lost"] == 0 and found["acked"] >= RECORDS_LEAST, f"{found['lost']} of {found['acked']} records lost")
+    require(found["copied"] >= RECORDS_LEAST // 10, f"the VHDX has only {found['copied']} records")
     require(rate >= RATE_LEAST, f"only {rate:.0f} records a second")
     require(found["fsck_clean"] and check["clean"], "a filesystem is not clean")
 
