@@ -22,16 +22,15 @@ TRACE = {"last": re.compile(r"last I/O before the handoff at (\d+) ns"),
 
 
 def trace(cluster, node, which):
-    """Wall clock, in ns, of the newest such line in a node's csvfs log; None if there is none. All nodes are on this host."""
+    """Wall clock, in ns, of such lines in a node's csvfs log, one for each disk. All nodes are on this host."""
     text = (cluster.node(node).dir / "csvfs.log").read_text(encoding="utf-8", errors="replace")
-    found = TRACE[which].findall(text)
-    return int(found[-1]) if found else None
+    return [int(ns) for ns in TRACE[which].findall(text)]
 
 
 def blackout(cluster, source, destination):
     """From csvfs's own trace of guest I/O: last completion at the source, first at the destination; monotonic ns."""
-    last = trace(cluster, source, "last")
-    first = wait_until("the first I/O at the destination", lambda: trace(cluster, destination, "first"), 10)
+    last = max(trace(cluster, source, "last"), default=None)
+    first = min(wait_until("the first I/O at the destination", lambda: trace(cluster, destination, "first"), 10))
     require(last and first > last, f"csvfs's traces say {last} and {first}")
     offset = time.time_ns() - time.monotonic_ns()
     return last - offset, first - offset
