@@ -92,10 +92,10 @@ def behind(view: File) -> File | None:
     return sibling(view, name) if name != view.path.name and has_suffix(Path(name)) else None
 
 
-def ask(csvadm: Path, verb: str, file: File) -> tuple[int, dict[str, Any]]:
+def ask(csvadm: Path, verb: str, file: File, *options: str) -> tuple[int, dict[str, Any]]:
     """The exit status and the result of csvadm vhd VERB."""
-    done = subprocess.run([csvadm, "--json", "vhd", verb, file.path], stdin=subprocess.DEVNULL, capture_output=True,
-                          check=False)
+    done = subprocess.run([csvadm, "--json", "vhd", verb, *options, file.path], stdin=subprocess.DEVNULL,
+                          capture_output=True, check=False)
     try:
         return done.returncode, json.loads(done.stdout)
     except ValueError as error:
@@ -155,6 +155,12 @@ def check_chain(container: Container, csvadm: Path, where: str) -> None:
     if container.problem:
         raise (diagnose(container.file, csvadm, where)
                or LaunchError(f"{where}: {container.file.path.name!a:.200}: {container.problem}"))
+
+
+def newest_child(file: File, csvadm: Path) -> str | None:
+    """The last disk that was written of those that depend on a container."""
+    child: str | None = ask(csvadm, "info", file, "--children")[1].get("newest_child")
+    return child
 
 
 def open_parents(container: Container, where: str) -> list[File]:

@@ -32,7 +32,7 @@ def check_plain(file: File, csvadm: Path) -> None:
         return
     container = containers.examine(file, csvadm)
     if not container:
-        stale.keep_raw(file)
+        stale.mark_raw(file, True)
     elif container.size and not container.is_fixed_vhd and not container.in_use:
         raise LaunchError(f"{str(file.path)!a} is a {container.kind}, which the guest would destroy as a raw disk."
                           f" Append @raw to the disk's source file")
@@ -56,14 +56,17 @@ def qemu_user(xml: ElementTree.Element) -> rights.User | None:
 
 
 def check_views(xml: ElementTree.Element, csvadm: Path) -> None:
-    """QEMU would report only an errno. libvirt gives it the container, but knows nothing of the parents."""
+    """libvirt gives the container to QEMU's user, but knows nothing of its parents and children."""
     who = qemu_user(xml)
-    for file, _ in raw_disks(xml):
+    for file, writes in raw_disks(xml):
         viewed = containers.behind(file)
         if not viewed:
             continue
         container = containers.require(viewed, csvadm, "disk")
         containers.check_chain(container, csvadm, "disk")
+        if writes and not container.in_use and (child := containers.newest_child(viewed, csvadm)):
+            raise LaunchError(f"writing {str(viewed.path)!a} would ruin the disks that depend on it. Use the newest of"
+                              f" them instead, {child + containers.VIEW_SUFFIX!a}")
         for parent in container.parents:
             found = stale.on_volume(parent)
             if who and who != rights.ROOT and found and not found.allows(who):

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Starts swtpm and QEMU, and checks the result. After start() QEMU is either usable or gone."""
 import contextlib
+import errno
 import fcntl
 import os
 import re
@@ -110,9 +111,8 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
         stale.check(definition, search=not incoming)
         for disk in definition.disks:
             shared.check(disk.top.file, disk.shared, f"{definition.source.path}: [{disk.section}]")
-        for disk in definition.disks:
-            if disk.top.misnamed:
-                stale.keep_raw(disk.top.file)
+            if disk.top.misnamed or disk.top.container:
+                stale.mark_raw(disk.top.file, disk.top.misnamed)
         for kind in ("err", "vnc"):
             node.run_file(name, kind).unlink(missing_ok=True)
         opened = Channels(hold(channels.bind_socket(node.run_file(name, "qmp"))),
@@ -199,13 +199,17 @@ def check_parents(definition: Definition, node: Node, who: Identity) -> None:
 
 
 def explain(failure: LaunchError, definition: Definition, node: Node) -> LaunchError:
-    """csvfs refuses the view of a container with a damaged table, and can tell QEMU only an errno."""
-    if failure.status == FAILED:
-        for disk in definition.disks:
-            for container in filter(None, (layer.container for layer in disk.layers)):
-                if cause := containers.diagnose(container.file, node.csvadm,
-                                                f"{definition.source.path}: [{disk.section}]"):
-                    return cause
+    """When csvfs refuses a view, it can tell QEMU only an errno."""
+    for disk in definition.disks:
+        where = f"{definition.source.path}: [{disk.section}]"
+        for layer in disk.layers:
+            if not layer.container or layer.container.in_use:
+                continue
+            if failure.status == BUSY and f"{layer.file.path}': {os.strerror(errno.EBUSY)}" in str(failure):
+                return LaunchError(f"{where}: {layer.container.file.path.name!a:.200} is in use as a parent or backing"
+                                   f" file, or one of its parents is being written; stop that VM first", BUSY)
+            if failure.status == FAILED and (cause := containers.diagnose(layer.container.file, node.csvadm, where)):
+                return cause
     return failure
 
 

@@ -61,10 +61,10 @@ def write_attribute(entry: Entry, name: str, value: dict[str, Any] | None) -> No
         os.close(directory)
 
 
-def keep_raw(file: File) -> None:
-    """Before a guest writes a raw file with the name of a container: no header that it writes will ever count."""
-    if not containers.is_marked_raw(file):
-        write_attribute(file.entry, containers.RAW_MARK, {})
+def mark_raw(file: File, raw: bool) -> None:
+    """Before a guest writes a file with the name of a container. If it is raw, no header in it will ever count."""
+    if containers.is_marked_raw(file) != raw:
+        write_attribute(file.entry, containers.RAW_MARK, {} if raw else None)
 
 
 def successor(entry: Entry) -> str | None:

@@ -34,11 +34,12 @@ def test_a_differencing_disk_starts_grows_and_migrates(hosts, create, place):  #
         return host.node.run(["stat", "-c", "%U", child, base]).stdout.split()
 
     assert "Append @raw" in create(child).stderr
+    assert f"Use the newest of them instead, '{child}@raw'" in create(f"{base}@raw").stderr
     n1.node.run(["mv", base, f"{place}/away"])
     assert "cannot find the parent" in create(f"{child}@raw").stderr
     n1.node.run(["mv", f"{place}/away", base])
     assert f"may not read '{base}'" in create(f"{child}@raw").stderr
-    n1.node.run(["chmod", "644", base])
+    n1.node.run(["setfacl", "-m", "u:libvirt-qemu:r", base])
     create(f"{child}@raw", check=True)
     assert owners(n1) == ["libvirt-qemu", "root"]
     write(n1, "write -P 97 0 1M")

@@ -123,8 +123,13 @@ def test_definitions_of_the_first_release(nodes, place):  # noqa: F811
     migrate(n1, n2)
     assert disks_of(n2) == expected
     stop(n2)
+    assert "add --format raw" in refused(n1, INVALID, "vhd", "resize", f"{place}/raw.vhdx", "--size", "1G")
     csvadm(n1, "vm", "start", definition)
     assert disks_of(n1) == expected
+    stop(n1)
+    n1.run(["mv", f"{place}/raw.vhdx", f"{place}/meant.vhdx"])
+    csvadm(n1, "vm", "start", define(n1, place, "meant.vhdx\nformat = vhdx"))
+    assert csvadm(n1, "vhd", "resize", f"{place}/meant.vhdx", "--size", "9M")["virtual_size"] == 9 * MIB
 
 
 def test_a_broken_chain_gets_one_error(nodes, place):  # noqa: F811
@@ -172,6 +177,18 @@ def test_a_user_reaches_only_parents_that_they_may_read(nodes, place):  # noqa: 
     guest_io(n1, 0, "flush")
     stop(n1)
     assert content(n1, f"{VMS}/web1/web1-disk0.vhdx@raw") == "aaaa"
+
+
+def test_no_vm_writes_a_template(nodes, place):  # noqa: F811
+    n1, n2, _ = nodes
+    dynamic(n1, f"{place}/base.vhdx")
+    csvadm(n1, "vm", "create", "clone", "--template", f"{place}/base.vhdx", *SMALL)
+    definition = define(n1, place, "base.vhdx")
+    assert f"the newest is {VMS}/clone/clone-disk0.vhdx" in refused(n2, BUSY, "vm", "start", definition)
+    csvadm(n1, "vm", "start", "clone")
+    csvadm(n1, "vm", "create", "twin", "--template", f"{place}/base.vhdx", *SMALL)
+    done = n2.run(["/etc/csvfs/hooks/vm-launch", definition], check=False)
+    assert done.returncode == BUSY and "is in use as a parent" in done.stderr
 
 
 def test_a_qcow2_snapshot_of_a_view(nodes, place):  # noqa: F811

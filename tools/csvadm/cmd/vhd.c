@@ -11,6 +11,7 @@
 #include "lib/env.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/image.h"
+#include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vhd/describe.h"
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/recipe.h"
@@ -158,14 +159,14 @@ static bool is_container(const char *path)
 	return !csv_format_guess(path, &guess, NULL) && guess.found != CSV_VHD_RAW && !guess.named_raw;
 }
 
-/* Does op to the command's path, and describes the result. */
-static enum csv_err ask(struct csv_call *c, uint32_t op)
+/* Does op to the path, and describes the result. */
+static enum csv_err ask(struct csv_call *c, const char *path, uint32_t op)
 {
 	struct csv_ioctl_image image;
 	enum csv_err err;
 	struct stat st;
 
-	c->what = csv_format_operand(c->argv[1]);
+	c->what = csv_format_operand(path);
 	if (!stat(c->what, &st) && S_ISDIR(st.st_mode))
 		return ask_directory(c, op);
 	err = csv_image_ask(c->what, op, &image, &c->why);
@@ -179,15 +180,26 @@ static enum csv_err ask(struct csv_call *c, uint32_t op)
 
 enum csv_err csv_cmd_vhd_info(struct csv_call *c)
 {
-	return ask(c, CSV_IMAGE_INFO);
+	char newest[PATH_MAX];
+	bool children = false;
+	enum csv_err err;
+
+	while (csv_next_option(c) >= 0)
+		children = true;
+	err = ask(c, c->argv[optind], CSV_IMAGE_INFO);
+	if (err || !children)
+		return err;
+	err = csv_children_newest(c, c->what, true, newest);
+	csv_out_message(c->result, "newest_child", *newest ? newest : NULL);
+	return err;
 }
 
 enum csv_err csv_cmd_vhd_mark(struct csv_call *c)
 {
-	return ask(c, CSV_IMAGE_MARK);
+	return ask(c, c->argv[1], CSV_IMAGE_MARK);
 }
 
 enum csv_err csv_cmd_vhd_unmark(struct csv_call *c)
 {
-	return ask(c, CSV_IMAGE_UNMARK);
+	return ask(c, c->argv[1], CSV_IMAGE_UNMARK);
 }

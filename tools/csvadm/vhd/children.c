@@ -7,6 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
+
+#include "csv/disk.h"
 
 #define DESCENDANTS_MAX 100 /* that are searched for children of their own */
 
@@ -180,15 +183,24 @@ static const char *newest_leaf(struct csv_call *c, json_t *paths)
 	return newest;
 }
 
-enum csv_err csv_children_refuse_vm(struct csv_call *c, const char *path, bool nearby)
+enum csv_err csv_children_newest(struct csv_call *c, const char *path, bool quick, char newest[PATH_MAX])
 {
 	json_t *paths = json_array();
-	enum csv_err err = csv_children_add(c, path, nearby, paths);
+	enum csv_err err = csv_children_add(c, path, quick && getxattr(path, CSV_XATTR_TEMPLATE, NULL, 0) < 0, paths);
 
-	if (!err && json_array_size(paths))
-		err = csv_fail(&c->why, CSV_BUSY, "use that disk instead, or give the parent to vm create --template",
-			       "writing %s would ruin the disks that depend on it, of which the newest is %s",
-			       strrchr(path, '/') + 1, newest_leaf(c, paths));
+	snprintf(newest, PATH_MAX, "%s", !err && json_array_size(paths) ? newest_leaf(c, paths) : "");
 	json_decref(paths);
 	return err;
+}
+
+enum csv_err csv_children_refuse_vm(struct csv_call *c, const char *path, bool quick)
+{
+	char newest[PATH_MAX];
+	enum csv_err err = csv_children_newest(c, path, quick, newest);
+
+	if (err || !*newest)
+		return err;
+	return csv_fail(&c->why, CSV_BUSY, "use that disk instead, or give the parent to vm create --template",
+			"writing %s would ruin the disks that depend on it, of which the newest is %s",
+			strrchr(path, '/') + 1, newest);
 }

@@ -18,9 +18,11 @@ enum csv_err csv_children_add(struct csv_call *c, const char *path, bool nearby,
 /* BUSY if there is such a disk, because the command is about to change the layer. */
 enum csv_err csv_children_refuse(struct csv_call *c, struct csv_chain *chain, unsigned layer);
 /*
- * BUSY if a VM must not write the container `path`, because it has children. The message names the descendant that was
- * written last. `nearby` limits the search to the container's folder. A file that cannot be read has no children.
+ * The descendant of the container `path` that was written last; empty if there is none, or the file is no container.
+ * A `quick` search covers only the container's folder, unless it is a template of csvadm vm create.
  */
-enum csv_err csv_children_refuse_vm(struct csv_call *c, const char *path, bool nearby);
+enum csv_err csv_children_newest(struct csv_call *c, const char *path, bool quick, char newest[PATH_MAX]);
+/* BUSY if there is one, because a VM is about to write the container. `path` is absolute. */
+enum csv_err csv_children_refuse_vm(struct csv_call *c, const char *path, bool quick);
 
 #endif

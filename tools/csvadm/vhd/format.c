@@ -6,7 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/xattr.h>
 
+#include "csv/disk.h"
 #include "lib/image.h"
 #include "tools/csvadm/vhd/guard.h"
 
@@ -54,6 +56,7 @@ enum csv_err csv_format_guess(const char *path, struct csv_format_guess *guess, 
 
 	*guess = (struct csv_format_guess){ .named = csv_vhd_format_of_name(name),
 					    .named_raw = csv_format_has_suffix(name, ".raw") };
+	guess->marked_raw = guess->named != CSV_VHD_RAW && getxattr(name, CSV_XATTR_RAW, NULL, 0) >= 0;
 	err = csv_guard_peek(name, &f, why);
 	if (err)
 		return err;
@@ -87,6 +90,11 @@ enum csv_err csv_format_choose(struct csv_call *c, const char *path, const char 
 		return parse(c, option, given, format);
 	err = csv_format_guess(path, &guess, &c->why);
 	*format = guess.named;
+	if (!err && guess.marked_raw) {
+		snprintf(hint, sizeof(hint), "add %s raw, or %s %s if you have replaced its content", option, option,
+			 csv_vhd_format_name(guess.named));
+		return csv_fail(&c->why, CSV_INVAL, hint, "a VM has used the file as a raw disk in spite of its name");
+	}
 	if (err || guess.named != CSV_VHD_RAW || (guess.found == CSV_VHD_RAW && !guess.other))
 		return err;
 	seems = guess.found != CSV_VHD_RAW ? csv_format_title(guess.found) : guess.other;

@@ -16,6 +16,7 @@ struct csv_format_guess {
 	enum csv_vhd_format found; /* by the signatures */
 	const char *other;	   /* "qcow2", "VMDK" or "VDI" if the file begins like one; otherwise NULL */
 	bool named_raw;		   /* the suffix is .raw */
+	bool marked_raw;	   /* it is named as a container, but a guest has used it as a raw disk */
 	uint64_t file_size;
 	uint8_t head[512];
 };

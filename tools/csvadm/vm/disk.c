@@ -7,6 +7,7 @@
 #include "tools/csvadm/vm/disk.h"
 
 #include <endian.h>
+#include <errno.h>
 #include <inttypes.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -81,11 +82,6 @@ static enum csv_err examine_container(const char *path, const struct csv_format_
 	return CSV_OK;
 }
 
-static bool is_marked_raw(const char *path)
-{
-	return getxattr(path, CSV_XATTR_RAW, NULL, 0) >= 0;
-}
-
 enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type, struct csv_why *why)
 {
 	struct csv_ioctl_image image;
@@ -101,7 +97,7 @@ enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type
 	err = guess_format(path, &guess, why);
 	if (err || guess.named_raw)
 		return err;
-	if (is_marked_raw(path)) {
+	if (guess.marked_raw) {
 		type->size = guess.file_size - guess.file_size % SECTOR;
 		return CSV_OK;
 	}
@@ -118,7 +114,7 @@ enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type
 bool csv_vm_disk_is_container(const char *path, const char *format)
 {
 	return csv_vhd_format_of_name(path) != CSV_VHD_RAW &&
-	       (!strncmp(format, "vhd", 3) || (!strcmp(format, "raw") && !is_marked_raw(path)));
+	       (!strncmp(format, "vhd", 3) || (!strcmp(format, "raw") && getxattr(path, CSV_XATTR_RAW, NULL, 0) < 0));
 }
 
 uint64_t csv_vm_disk_size(const char *path, const char *format)
@@ -151,6 +147,10 @@ enum csv_err csv_vm_disk_derive(struct csv_call *c, const char *template, const 
 	if (err)
 		return csv_chain_close(&recipe.parent, err, NULL);
 	recipe.spec.format = recipe.parent.top.format;
+	if (getxattr(template, CSV_XATTR_TEMPLATE, NULL, 0) < 0 &&
+	    fsetxattr(csv_vhd_file_fd(recipe.parent.top.file), CSV_XATTR_TEMPLATE, "1", 1, 0))
+		csv_warning(c, "cannot mark %s as a template, so vm start will not protect it: %s", template,
+			    strerror(errno));
 	err = csv_guard_open(to, true, &file, &c->why);
 	if (!err) {
 		err = csv_vhd_create(file, &recipe.spec, &c->why);
@@ -218,10 +218,12 @@ enum csv_err csv_vm_disk_import(struct csv_call *c, const char *from, const char
 	if (err)
 		return err;
 	csv_why_init(&cause);
-	if (container_format(&guess) == CSV_VHD_RAW) {
-		err = guess.named_raw ? CSV_OK : csv_vm_sources_check(from, &cause);
+	if (guess.marked_raw || container_format(&guess) == CSV_VHD_RAW) {
+		bool raw = guess.named_raw || guess.marked_raw;
+
+		err = raw ? CSV_OK : csv_vm_sources_check(from, &cause);
 		if (!err)
-			err = run_qemu_img(guess.named_raw ? "-fraw" : NULL, from, to, &cause);
+			err = run_qemu_img(raw ? "-fraw" : NULL, from, to, &cause);
 	} else {
 		/* A header that a guest may have written must not lead to other files. */
 		err = csv_chain_open(&source, from, container_format(&guess),
