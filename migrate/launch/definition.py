@@ -176,8 +176,9 @@ def parse_disk(name: str, section: Section, source: File, node: Node) -> Disk:
         backing = [raw_disk.open_backing(layer, node.csvadm, where) if layer.format == "raw" else layer
                    for layer in images.backing_chain(file, where)]
         return Disk(name, Layer(file, kind), backing)
-    return Disk(name, raw_disk.open_top(file, kind != "raw", disk_size(section, where), node.csvadm, where),
-                shared=is_shared)
+    top = raw_disk.open_top(file, kind != "raw", disk_size(section, where), node.csvadm, where)
+    top.discards &= not is_shared  # A shared disk must keep all its blocks.
+    return Disk(name, top, shared=is_shared)
 
 
 def parse_nic(section: Section, where: str) -> Nic:

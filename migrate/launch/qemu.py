@@ -135,8 +135,8 @@ class Command:
         common: dict[str, object] = {"cache": DIRECT}
         if layer.discards:
             common["discard"] = "unmap"
-        options: dict[str, object] = {"file": {**source, "node-name": f"file{suffix}", **common},
-                                      **common, "read-only": read_only}
+        file: dict[str, object] = {**source, "node-name": f"file{suffix}"}
+        options: dict[str, object] = {"file": file | common, **common, "read-only": read_only}
         if layer.size is not None:
             options["size"] = layer.size
         if layer.format == "qcow2":

@@ -62,6 +62,15 @@ def stop(node):
     csvadm(node, "vm", "stop", "--all", "--force")
 
 
+def name_itself(path):
+    """Gives the header of a differencing VHD the ID from its own footer as that of the parent."""
+    with open(path, "r+b") as file:
+        footer, header = file.read(512), bytearray(file.read(1024))
+        header[36:56] = bytes(4) + footer[68:84]
+        header[36:40] = (~sum(header) & 0xFFFFFFFF).to_bytes(4, "big")
+        os.pwrite(file.fileno(), header, 512)
+
+
 def test_a_vm_from_a_template_boots_and_grows(nodes, place, tmp_path):  # noqa: F811
     n1, n2, _ = nodes
     base, large, raw = f"{place}/base.vhdx", f"{place}/large.vhdx", f"{VMS}/web1/web1-disk3.raw"
@@ -154,6 +163,10 @@ def test_a_broken_chain_gets_one_error(nodes, place):  # noqa: F811
     for header in (64, 128):
         overwrite("base.vhdx", header * 1024 + 100)
     assert "checksum" in start(INVALID, "base.vhdx")
+    csvadm(n1, "vhd", "create", f"{place}/loop.avhd", "--parent", f"{place}/table.vhd")
+    n1.run(["sh", "-ec", f"cd {place}; mkdir loop; mv loop.avhd loop/table.vhd"])
+    name_itself(n1.path(f"{place}/loop/table.vhd"))
+    assert "is a loop" in start(INVALID, "loop/table.vhd")
     overwrite("table.vhd", 1536)
     assert "the disk is damaged" in start(INVALID, "table.vhd")
     n1.run(["touch", f"{place}/shadowed.vhdx@raw"])
