@@ -205,10 +205,12 @@ def test_no_vm_writes_a_template(nodes, place):  # noqa: F811
 
 
 def test_a_qcow2_snapshot_of_a_view(nodes, place):  # noqa: F811
+    """A checkpoint has given the disk another inode and type before. The snapshot replaces that new file."""
     n1, n2, _ = nodes
-    dynamic(n1, f"{place}/disk.vhdx")
-    definition = define(n1, place, "disk.vhdx")
+    csvadm(n1, "vhd", "create", f"{place}/disk.vhd", "--size", "8M")
+    definition = define(n1, place, "disk.vhd\nsize = 8M")
     csvadm(n1, "vm", "start", definition)
+    csvadm(n1, "vm", "checkpoint", "create", "web1", "first")
     guest_io(n1, 0, "write -P 97 0 4k")
     with monitor_of(n1) as monitor:
         monitor.execute("blockdev-snapshot-sync", **{"node-name": "disk0", "snapshot-node-name": "top",
@@ -218,4 +220,6 @@ def test_a_qcow2_snapshot_of_a_view(nodes, place):  # noqa: F811
     migrate(n1, n2)
     stop(n2)
     n1.run(["qemu-io", "-r", "-c", "read -P 97 0 4k", "-c", "read -P 98 4k 4k", f"{place}/top.qcow2"])
-    assert "is out of date" in run(n1, INVALID, "vm", "start", define(n1, place, "disk.vhdx")).stderr
+    assert "is out of date" in run(n1, INVALID, "vm", "start", define(n1, place, "disk.vhd")).stderr
+    frozen = csvadm(n1, "vhd", "info", f"{place}/disk.vhd")["chain"][1]["path"]
+    assert os.listxattr(n1.path(frozen)) == []
