@@ -211,6 +211,7 @@ static void move_view(struct ckpt_disk *d, struct csv_vhd *(*apply)(struct ckpt_
 	v->successor = (struct csv_iref){ 0 };
 	pthread_mutex_unlock(&views->lock);
 	pthread_mutex_unlock(&v->loading);
+	(void)view_note_size(v, NULL); /* csvlockd must learn whether the disk is a fixed VHD now */
 	csv_handle_each(v->m->handles, move_handle, d);
 	view_file_unpin(v->top, VIEW_PIN_USE);
 	d->share = next->share;
