@@ -182,11 +182,6 @@ static bool lacks_tls(const char *uri)
 	return (csv_tls_load(&tls, NULL) || tls.on) && strncmp(uri, CSV_TLS_SCHEME, strlen(CSV_TLS_SCHEME)) != 0;
 }
 
-static bool needs_views(const struct csv_ho_plan *p)
-{
-	return p->launch && !strncmp(p->uri, CSV_HO_NEEDS_VIEWS, strlen(CSV_HO_NEEDS_VIEWS));
-}
-
 static void ended(void *arg, int status)
 {
 	struct launch *l = arg;
@@ -208,8 +203,6 @@ static void ended(void *arg, int status)
 	}
 	if (h && h->plan.launch && lacks_tls(l->armed->plan.uri))
 		answer(l, CSV_INVAL, "the hook vm-launch did not set up TLS, which [migration] tls requires");
-	else if (h && needs_views(&h->plan) && !field(l->output, "views", text, sizeof(text)))
-		answer(l, CSV_INVAL, "the hook vm-launch cannot run VHD and VHDX disks: install the current one");
 	else
 		answer(l, CSV_OK, "");
 	forget(l);
@@ -233,8 +226,7 @@ static const struct csv_peer *volume_of(struct csv_daemon *d, const uint8_t *uui
 /* Where the incoming VM is to listen: as the request wishes, else as this node's configuration says. */
 static bool choose_uri(const struct csv_daemon *d, const struct csv_ho_plan *p, char *uri, size_t size)
 {
-	const char *wish = p->uri + (needs_views(p) ? strlen(CSV_HO_NEEDS_VIEWS) : 0),
-		   *address = d->conf.migration_address;
+	const char *wish = p->uri, *address = d->conf.migration_address;
 
 	if (!p->launch)
 		return true;
@@ -318,7 +310,7 @@ void csv_launch_start(struct csv_daemon *d, struct csv_ho_msg *armed)
 		answer(l, CSV_INVAL, "a VM without definition cannot be started");
 	} else if (!choose_uri(d, &h->plan, uri, sizeof(uri))) {
 		answer(l, CSV_INVAL,
-		       "no address to listen on is known: give --uri tcp:IP, or [migration] address in csvfs.conf");
+		       "where to listen is not known: give --uri tcp:IP, or [migration] address in csvfs.conf");
 	} else if (!spawn(l, &h->plan, fs->hello.mount, uri)) {
 		answer(l, CSV_NOMEM, "vm-launch cannot be started");
 	} else {

@@ -23,12 +23,6 @@
  * migration, and locks them when the guest comes (docs/internals/HANDOFF.md, Without a hook).
  */
 #define CSV_HO_IMPLICIT "implicit"
-/*
- * Before the uri that a plan with `launch` wishes: the VM's disks need views.  The first release takes that for a bad
- * address, and refuses with CSV_HO_NO_ADDRESS.
- */
-#define CSV_HO_NEEDS_VIEWS "views:"
-#define CSV_HO_NO_ADDRESS "where to listen is not known"
 
 /* One life of one mount: (slot, incarnation) of the volume, and where it lives. */
 struct csv_ho_life {

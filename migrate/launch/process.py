@@ -267,4 +267,4 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
             raise explain(error, definition, node) from None
         raise
     return {"schema": 1, "pid": process.pid, "qmp": str(monitor_path),
-            "serial": str(node.run_file(definition.name, "serial")), "incoming": listening, "views": 1}
+            "serial": str(node.run_file(definition.name, "serial")), "incoming": listening}

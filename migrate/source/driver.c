@@ -8,7 +8,6 @@
 #include "lib/vmfile.h"
 #include "migrate/source/driver_int.h"
 #include "migrate/source/match.h"
-#include "migrate/source/views.h"
 
 #define MEMORY_MS 3600000
 #define BLACKOUT_MS 1000 /* a guest that does no I/O for so long leaves it unknown */
@@ -148,7 +147,7 @@ enum csv_err csv_drive_prepare(struct drive *d)
 
 	p.definition = d->definition;
 	if (!csv_drive_find_left(d))
-		err = csv_views_prepare(d->cl, &p, d->o->timeout_ms, &d->r->handoff, d->why);
+		err = csv_request_prepare(d->cl, &p, d->o->timeout_ms, &d->r->handoff, d->why);
 	d->prepared = !err;
 	d->r->outcome = (enum csv_ho_outcome)d->r->handoff.ho.outcome;
 	if (!err && !*d->r->handoff.ho.uri)

@@ -13,9 +13,9 @@
 
 #include "csv/disk.h"
 #include "lib/number.h"
+#include "lib/vhd/vhd.h"
 #include "lib/view_name.h"
 #include "lib/vmdef.h"
-#include "migrate/source/views.h"
 
 #define SECTOR 512u
 #define FIX "correct the definition"
@@ -179,6 +179,23 @@ static bool path_of(const struct definition *def, const struct entry *e, char pa
 	return n > 0 && resolve("", device, path);
 }
 
+/* The size of the disk inside a fixed VHD; 0 for any other file. */
+static uint64_t fixed_vhd_size(const char *path)
+{
+	struct csv_vhd_options options = { .named = csv_vhd_format_of_name(path), .path = path };
+	struct csv_vhd_file *file;
+	struct csv_vhd_info info;
+	struct csv_vhd *disk;
+	bool fixed;
+
+	if (csv_vhd_file_from_fd(open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC), &file, NULL) ||
+	    csv_vhd_open(file, &options, &disk, NULL))
+		return 0;
+	fixed = !csv_vhd_info(disk, 0, &info, NULL) && info.format == CSV_VHD_VHD && info.type == CSV_VHD_FIXED;
+	csv_vhd_close(disk, NULL);
+	return fixed ? info.size : 0;
+}
+
 /* What the destination's guest would see of a raw disk, VHD or VHDX whose section gives no size. */
 static uint64_t whole_size(const struct csv_layer *top, const char *path, const struct stat *file)
 {
@@ -189,7 +206,7 @@ static uint64_t whole_size(const struct csv_layer *top, const char *path, const 
 	if (top->view && !stat(name, &view) && view.st_ino == file->st_ino)
 		return (uint64_t)view.st_size;
 	/* On a mount without views, vm-launch hides the footer by itself. */
-	if (top->size < (uint64_t)file->st_size && top->size == csv_fixed_vhd_size(path))
+	if (top->size < (uint64_t)file->st_size && top->size == fixed_vhd_size(path))
 		return top->size;
 	return ((uint64_t)file->st_size + SECTOR - 1) / SECTOR * SECTOR;
 }

@@ -28,7 +28,7 @@ def test_only_a_fixed_vhd_moves_to_the_release(start_cluster):
     new.adm("vm", "start", define(new, "dynamic", "disk.vhdx"))
     for source, destination in ((new, old), (old, new)):
         assert source.adm("migrate", "fixed", "--to", destination.name)["outcome"] == "moved"
-    assert "n1 runs an older release" in refusal(new, "dynamic", "n1")
+    assert "n1 has not confirmed that it has views" in refusal(new, "dynamic", "n1")
 
     new.adm("vhd", "create", f"{MOUNT_POINT}/created.vhdx", "--type", "dynamic", "--size", "4M")
     created = new.adm("vm", "create", "created", "--disk", f"{MOUNT_POINT}/created.vhdx", "--accel", "tcg")
@@ -40,7 +40,7 @@ def test_only_a_fixed_vhd_moves_to_the_release(start_cluster):
     old.restart_lockd()
     current = old.read(VM_LAUNCH)
     old.write(VM_LAUNCH, hook, "755")
-    assert "the hook vm-launch cannot run VHD and VHDX disks" in refusal(new, "dynamic", "n1")
+    assert "as the file itself on the destination" in refusal(new, "dynamic", "n1")
     old.write(VM_LAUNCH, current, "755")
     assert "mount its volume again" in refusal(new, "dynamic", "n1")
     define(new, "fixed", "fixed.vhd")

@@ -6,7 +6,6 @@
 
 #include "csv/timeouts.h"
 #include "migrate/source/request.h"
-#include "migrate/source/views.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/suggest.h"
 
@@ -71,7 +70,7 @@ enum csv_err csv_cmd_handoff_prepare(struct csv_call *c)
 	err = csv_lockd(c, &cl, NULL);
 	if (err)
 		return err;
-	err = csv_views_prepare(cl, &p, patience(c), &a, &c->why);
+	err = csv_request_prepare(cl, &p, patience(c), &a, &c->why);
 	csv_client_close(cl);
 	if (err == CSV_NOENT && p.vm)
 		csv_suggest(c, CSV_NAMES_VM, p.vm);
