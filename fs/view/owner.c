@@ -11,7 +11,6 @@
  */
 #include <stdlib.h>
 
-#include "fs/handoff/agent.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease.h"
 #include "fs/view/view_int.h"
@@ -147,6 +146,7 @@ enum csv_err view_refresh(struct csv_view *v, struct csv_why *why)
 /* The work goes on if the handoff stops waiting for it, and then only costs a flush. */
 struct quieting {
 	struct csv_work work;
+	struct quieting *next; /* of the same handoff */
 	struct csv_view *view;
 	struct csv_flag over;
 	enum csv_err err;
@@ -188,7 +188,7 @@ static bool is_quiet(struct csv_view *v)
 	return quiet;
 }
 
-/* *started stays NULL if there is nothing to wait for. */
+/* Adds to the list `started` if there is something to wait for. */
 static enum csv_err quieting_start(struct csv_mount *m, struct csv_iref image, struct quieting **started)
 {
 	struct csv_view *v = view_get(m, image, false);
@@ -196,7 +196,7 @@ static enum csv_err quieting_start(struct csv_mount *m, struct csv_iref image, s
 	struct quieting *q = needed ? calloc(1, sizeof(*q)) : NULL;
 
 	if (q) {
-		*q = (struct quieting){ .work.fn = quieting_work, .view = v, .refs = 2 };
+		*q = (struct quieting){ .work.fn = quieting_work, .next = *started, .view = v, .refs = 2 };
 		csv_flag_init(&q->over);
 		atomic_fetch_add(&m->ops, 1);
 		if (view_pool_add(m->views->pool, &q->work) == CSV_OK) {
@@ -214,18 +214,18 @@ static enum csv_err quieting_start(struct csv_mount *m, struct csv_iref image, s
 /* All views flush at once, so that they share the journal's commits and the LUN's flushes. */
 enum csv_err csv_views_quiet(struct csv_mount *m, const struct csv_iref *images, unsigned n, uint64_t until_ns)
 {
-	struct quieting *q[CSV_HO_FILES_MAX] = { 0 };
+	struct quieting *started = NULL;
 	enum csv_err err = CSV_OK;
 
-	CSV_ASSERT(n <= CSV_HO_FILES_MAX);
 	for (unsigned i = 0; i < n && err == CSV_OK; i++)
-		err = quieting_start(m, images[i], &q[i]);
-	for (unsigned i = 0; i < n; i++) {
-		if (!q[i])
-			continue;
+		err = quieting_start(m, images[i], &started);
+	while (started) {
+		struct quieting *q = started;
+
+		started = q->next;
 		if (err == CSV_OK)
-			err = csv_flag_wait(&q[i]->over, until_ns) ? q[i]->err : CSV_TIMEOUT;
-		quieting_put(q[i]);
+			err = csv_flag_wait(&q->over, until_ns) ? q->err : CSV_TIMEOUT;
+		quieting_put(q);
 	}
 	return err;
 }
