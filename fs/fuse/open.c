@@ -190,6 +190,8 @@ static enum csv_err open_body(struct csv_freq *r)
 		return finish_open(r, false, false);
 	labels_adjust_open(r);
 	writes = (r->u.open.flags & O_ACCMODE) != O_RDONLY;
+	if (writes && r->view.node && !(r->attr.mode & (S_IWUSR | S_IWGRP | S_IWOTH)))
+		return CSV_ACCESS; /* also for root: the file of a checkpoint has such a mode */
 	TRY(stale_check_open(r, writes));
 	csv_vm_of(r->m->vms, r->pid, vm);
 	uses = (!writes || r->attr.flags & CSV_INODE_SHARED) && csv_vm_is_name(vm);

@@ -13,7 +13,7 @@
 #include "fs/lease/vm.h"
 
 #define RELEASE_PAUSES 20u /* of 50 ms: the kernel reports csvadm's close some time after close(2) has returned */
-#define CREATE_TRIES 5u
+#define TRIES 5u
 #define RETRY_MS 50
 
 enum csv_err ckpt_report(struct ckpt_disk *d, enum csv_err err)
@@ -23,6 +23,14 @@ enum csv_err ckpt_report(struct ckpt_disk *d, enum csv_err err)
 	return csv_fail(&d->job->why, err,
 			err == CSV_NOSPC ? "free some space, and run the command again" : d->why.hint, "%.80s: %s",
 			d->names.from, *d->why.text ? d->why.text : csv_err_text(err));
+}
+
+bool ckpt_tries_again(enum csv_err err, unsigned *tries)
+{
+	if (err != CSV_AGAIN || ++*tries == TRIES)
+		return false;
+	poll(NULL, 0, RETRY_MS);
+	return true;
 }
 
 enum csv_err ckpt_check_resting(struct ckpt_disk *d)
@@ -303,8 +311,9 @@ static enum csv_err create(struct ckpt_job *job)
 
 	ckpt_each_disk(d, job)
 		TRY(ckpt_report(d, ckpt_reserve_successor(d, d->names.replaced)));
-	while ((err = try_create(job)) == CSV_AGAIN && ++tries < CREATE_TRIES)
-		poll(NULL, 0, RETRY_MS);
+	do
+		err = try_create(job);
+	while (ckpt_tries_again(err, &tries));
 	return err;
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * One CSV_IOC_CHECKPOINT (rule V9).  It runs in a thread of the pool, and all these calls block.
+ * One CSV_IOC_CHECKPOINT (rule V8).  It runs in a thread of the pool, and all these calls block.
  *
  *	checkpoint.c         decodes and checks the request; create and revert
  *	checkpoint_delete.c  the online merge
@@ -57,6 +57,8 @@ struct ckpt_job {
 
 /* Makes d->why, or else the error's own text, the job's result.  Returns `err`. */
 enum csv_err ckpt_report(struct ckpt_disk *d, enum csv_err err);
+/* For a loop around a step that can say AGAIN: whether to repeat it, after a short wait. */
+bool ckpt_tries_again(enum csv_err err, unsigned *tries);
 /* BUSY if a handoff of the disk has begun. */
 enum csv_err ckpt_check_resting(struct ckpt_disk *d);
 /* Makes the file of the claim OTHER the view's successor.  BUSY: it has a view of its own. */

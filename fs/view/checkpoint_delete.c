@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Deletes a checkpoint: merges the layer above it into its file, in the engine that serves the guest (rule V9).
+ * Deletes a checkpoint: merges the layer above it into its file, in the engine that serves the guest (rule V8).
  *
  * 1. For every disk, take the leases of the lower layers that will be written.  Nobody else may have them open.
  * 2. Mark the checkpoint's files durably, because from here on they no longer hold the checkpoint.
@@ -107,6 +107,8 @@ static enum csv_err check_unused_body(struct csv_freq *r)
 static enum csv_err claim_layers(struct ckpt_disk *d)
 {
 	TRY(choose_layers(d));
+	if (!d->merged)
+		TRY(csv_vhd_merge_check(d->view->disk, d->layer, &d->why));
 	for (unsigned i = 0; i < CKPT_CLAIMS; i++)
 		if (d->claims[i].file)
 			view_file_unpin(d->claims[i].file, VIEW_PIN_OPEN);
@@ -162,37 +164,54 @@ static struct csv_vhd *pop_child(struct ckpt_disk *d)
 	return csv_vhd_pop(d->view->disk);
 }
 
-/* The engine may close a layer here, and opens of the view walk the layers under `loading`. */
+/* The pause also ends the writes that were mapped before, which the engine would not mirror. */
+static enum csv_err begin(struct ckpt_disk *d)
+{
+	return csv_vhd_merge_begin(d->view->disk, d->layer, &d->why);
+}
+
 static enum csv_err finish_lower(struct ckpt_disk *d)
 {
+	unsigned depth = csv_vhd_depth(d->view->disk);
+	enum csv_err err = csv_vhd_merge_finish(d->view->disk, &d->why);
+
+	if (csv_vhd_depth(d->view->disk) < depth)
+		d->claims[CKPT_NAMED].file = NULL;
+	return err;
+}
+
+/* Opens of the view walk the layers under `loading`. */
+static enum csv_err run_paused(struct ckpt_disk *d, enum csv_err (*step)(struct ckpt_disk *d))
+{
 	struct csv_view *v = d->view;
-	unsigned depth = csv_vhd_depth(v->disk);
 	uint64_t since_ns = csv_stats_now_ns();
 	enum csv_err err;
 
 	view_pause(v);
 	pthread_mutex_lock(&v->loading);
-	err = csv_vhd_merge_finish(v->disk, &d->why);
+	err = step(d);
 	pthread_mutex_unlock(&v->loading);
 	view_resume(v);
 	ckpt_note_held(d->job, since_ns);
-	if (csv_vhd_depth(v->disk) < depth)
-		d->claims[CKPT_NAMED].file = NULL;
-	return err == CSV_OK ? ckpt_exchange(d, 1) : err;
+	return err;
 }
 
 static enum csv_err merge(struct ckpt_disk *d)
 {
-	struct csv_view *v = d->view;
 	enum csv_err err;
+	unsigned tries = 0;
 
-	TRY(csv_vhd_merge_begin(v->disk, d->layer, &d->why));
-	/* Writes that were mapped before the merge began are not mirrored, so they must end before the copy. */
-	view_pause(v);
-	view_resume(v);
-	err = csv_vhd_merge_copy(v->disk, &(struct csv_vhd_progress){ keep_merging, d }, &d->why);
-	TRY(err == CSV_INTR ? d->why.err : err);
-	return d->layer ? finish_lower(d) : ckpt_switch(d, 1, flush_parent, pop_child);
+	TRY(ckpt_check_resting(d));
+	TRY(run_paused(d, begin));
+	TRY(csv_vhd_merge_copy(d->view->disk, &(struct csv_vhd_progress){ keep_merging, d }, &d->why));
+	if (d->layer) {
+		TRY(run_paused(d, finish_lower));
+		return ckpt_exchange(d, 1);
+	}
+	do
+		err = ckpt_switch(d, 1, flush_parent, pop_child);
+	while (ckpt_tries_again(err, &tries));
+	return err;
 }
 
 static enum csv_err delete_one(struct ckpt_disk *d)
@@ -205,6 +224,8 @@ static enum csv_err delete_one(struct ckpt_disk *d)
 		if (d->claims[i].file)
 			TRY(view_file_pin(d->claims[i].file, VIEW_PIN_OPEN));
 	err = merge(d);
+	if (err == CSV_INTR)
+		err = d->why.err; /* a migration is reported as such */
 	ended = csv_vhd_merge_end(d->view->disk, &d->why);
 	return err != CSV_OK ? err : ended;
 }

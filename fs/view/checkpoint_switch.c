@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Gives open views another container, without their programs noticing (rule V9).
+ * Gives open views another container, without their programs noticing (rule V8).
  *
  * 1. Bar the old leases, so that no handoff commits and no new writer opens.  The new leases are barred already.
  * 2. Pin the cluster locks of step 5.  Another node may be slow to give them up, and the guest must not wait for that.

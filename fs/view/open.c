@@ -118,7 +118,7 @@ struct attaching {
 	fuse_ino_t node;
 };
 
-/* V9: a checkpoint moves the nodes and then the handles, so an open that it has missed finds its node changed. */
+/* V8: a checkpoint moves the nodes and then the handles, so an open that it has missed finds its node changed. */
 static void give_view(void *arg, struct csv_handle *h)
 {
 	const struct attaching *a = arg;

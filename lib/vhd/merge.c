@@ -129,6 +129,13 @@ static enum csv_err verify(struct csv_vhd *l, struct csv_why *why)
 	return l->verified || !l->h.block_size ? CSV_OK : vhd_verify(l, &used_end, why);
 }
 
+static enum csv_err check_sizes(const struct csv_vhd *d, struct csv_why *why)
+{
+	if (d->h.size >= d->parent->h.size)
+		return CSV_OK;
+	return csv_fail(why, CSV_INVAL, "copy it with csvadm vhd convert", "the disk is smaller than its parent");
+}
+
 static enum csv_err start(struct csv_vhd *d, struct csv_why *why)
 {
 	struct csv_vhd *parent = d->parent;
@@ -136,9 +143,7 @@ static enum csv_err start(struct csv_vhd *d, struct csv_why *why)
 	uint64_t size = d->h.size;
 
 	TRY(vhd_check_writable(parent, why));
-	if (size < parent->h.size)
-		return csv_fail(why, CSV_INVAL, "copy it with csvadm vhd convert",
-				"the disk is smaller than its parent");
+	TRY(check_sizes(d, why));
 	TRY(vhd_check_grow(parent, size, why));
 	TRY(vhd_settle(d, why));
 	/* Damage in either file must stop the merge before anything changes. */
@@ -176,28 +181,44 @@ static enum csv_err begin_locked(struct csv_vhd *d, struct csv_vhd *child, bool 
 	return err;
 }
 
-static enum csv_err begin(struct csv_vhd *d, unsigned layer, bool online, struct csv_why *why)
+static enum csv_err find_child(struct csv_vhd *d, unsigned layer, struct csv_vhd **child, struct csv_why *why)
+{
+	TRY(vhd_layer_at(d, layer, child, why));
+	if (!(*child)->parent)
+		return csv_fail(why, CSV_INVAL, "", "only a differencing disk can be merged into its parent");
+	return CSV_OK;
+}
+
+/* Nobody writes the lower layers, so their tables can be scanned beside the guest's I/O. */
+enum csv_err csv_vhd_merge_check(struct csv_vhd *d, unsigned layer, struct csv_why *why)
 {
 	struct csv_vhd *child;
 	enum csv_err err = CSV_OK;
 
-	TRY(vhd_layer_at(d, layer, &child, why));
-	if (!child->parent)
-		return csv_fail(why, CSV_INVAL, "", "only a differencing disk can be merged into its parent");
-	/* A large table takes long to scan.  Nobody writes the lower layers, so the guest need not wait for theirs. */
-	for (struct csv_vhd *l = layer ? child : child->parent; online && l != child->parent->parent; l = l->parent) {
-		TRY(vhd_enter(d, false, why));
+	TRY(find_child(d, layer, &child, why));
+	TRY(vhd_enter(d, false, why));
+	for (struct csv_vhd *l = layer ? child : child->parent; !err && l != child->parent->parent; l = l->parent) {
 		err = verify(l, why);
 		l->verified = !err;
-		vhd_leave(d);
-		TRY(err);
 	}
-	TRY(vhd_enter(d, true, why));
-	if (online)
-		err = vhd_check_writable(d, why);
 	if (!err)
-		err =
-		    d->merge ? csv_fail(why, CSV_BUSY, "", "a merge is running") : begin_locked(d, child, online, why);
+		err = check_sizes(child, why);
+	vhd_leave(d);
+	return err;
+}
+
+static enum csv_err begin(struct csv_vhd *d, unsigned layer, bool online, struct csv_why *why)
+{
+	struct csv_vhd *child;
+	enum csv_err err;
+
+	TRY(find_child(d, layer, &child, why));
+	TRY(vhd_enter(d, true, why));
+	err = online ? vhd_check_writable(d, why) : CSV_OK;
+	if (!err && d->merge)
+		err = csv_fail(why, CSV_BUSY, "", "a merge is running");
+	if (!err)
+		err = begin_locked(d, child, online, why);
 	vhd_leave(d);
 	return err;
 }

@@ -342,6 +342,8 @@ enum csv_err csv_vhd_seal_parent(struct csv_vhd *d, struct csv_why *why);
  * finish its own writes from earlier mappings between begin and copy.  An error in the parent fails only the merge.
  */
 enum csv_err csv_vhd_merge_begin(struct csv_vhd *d, unsigned layer, struct csv_why *why);
+/* Optional, before begin: finds damage without a change, and spares begin the scan, during which all I/O would wait. */
+enum csv_err csv_vhd_merge_check(struct csv_vhd *d, unsigned layer, struct csv_why *why);
 enum csv_err csv_vhd_merge_copy(struct csv_vhd *d, const struct csv_vhd_progress *p, struct csv_why *why);
 /*
  * Afterwards the caller gives the parent's file the name of the merged file.  A lower layer has left the chain and is

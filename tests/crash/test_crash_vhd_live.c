@@ -64,8 +64,10 @@ static struct csv_vhd *open_top(struct rig *r)
 static enum csv_err merge(struct guest *g, unsigned layer, const struct csv_vhd_progress *p)
 {
 	struct mem_file *child = file_of(g, layer), *parent = file_of(g, layer + 1);
-	enum csv_err err = csv_vhd_merge_begin(g->d, layer, &g->r->why), ended;
+	enum csv_err err = csv_vhd_merge_check(g->d, layer, &g->r->why), ended;
 
+	if (!err)
+		err = csv_vhd_merge_begin(g->d, layer, &g->r->why);
 	if (!err)
 		err = csv_vhd_merge_copy(g->d, p, &g->r->why);
 	if (!err)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm vm checkpoint, with a thread as the guest."""
+import concurrent.futures
 import contextlib
 import errno
 import fcntl
@@ -84,12 +85,15 @@ class Guest(threading.Thread):
     def __enter__(self):
         return self
 
-    def __exit__(self, *_):
+    def end(self):
         self.ending = True
         self.join()
-        for fd in self.fds:
+        while self.fds:
             with contextlib.suppress(OSError):
-                os.close(fd)
+                os.close(self.fds.pop())
+
+    def __exit__(self, *_):
+        self.end()
 
 
 class Vm:
@@ -156,7 +160,7 @@ def test_checkpoints_of_a_running_guest(place):
             assert count_of(by_libvhdi(*chain)) == frozen["four"][index]
         for file in vm.files("four"):
             assert not file.stat().st_mode & 0o222
-        refuses(errno.EBUSY, os.open, view(vm.files("four")[0]), os.O_RDWR)
+        refuses(errno.EBUSY, os.open, vm.files("four")[0], os.O_RDWR)
         for name in ("two", "four", "one", "three"):
             guest.advance()
             del frozen[name]
@@ -216,6 +220,7 @@ def test_a_stopped_vm_is_reverted(place):
     vm = Vm(place, "a.vhdx", "b.vhd")
     one = work(vm, 0)
     vm.do("create", "one")
+    refuses(errno.EACCES, os.open, view(vm.files("one")[0]), os.O_RDWR)
     vm.refused(BUSY, "exists", "create", "one")
     vm.refused(MISSING, "no checkpoint named other", "revert", "other")
     two = work(vm, one)
@@ -369,6 +374,7 @@ def test_csvfs_dies_in_a_delete(volume, stop, where, name):
     counts = vm.counts()
     assert vm.states() == {each: "deleting" if each == name else "ready" for each in frozen}
     refuses(errno.EBUSY, os.open, view(vm.files(name)[1]), os.O_RDONLY)
+    assert "being deleted" in run("vhd", "convert", vm.files(name)[1], volume.dir / "copy.raw", code=BUSY).stderr
     assert "being deleted" in run(*vm.words("revert", name, "--drop-later"), code=USAGE).stderr
     vm.do("delete", name)
     del frozen[name]
@@ -393,11 +399,11 @@ def test_csvfs_dies_in_a_revert(volume, stop, where, reverted):
 
 
 @contextlib.contextmanager
-def held_in_merge(stop, vm):
+def held_at(stop, where, words, stderr=subprocess.DEVNULL):
+    """A command for which csvfs stands still at a named place."""
     held = stop.with_suffix(".held")
-    stop.write_text("CHECKPOINT.merging hold\n")
-    with subprocess.Popen([BIN / "csvadm", *vm.words("delete", "one")], stdout=subprocess.DEVNULL,
-                          stderr=subprocess.DEVNULL) as command:
+    stop.write_text(f"CHECKPOINT.{where} hold\n")
+    with subprocess.Popen([BIN / "csvadm", *words], stdout=subprocess.DEVNULL, stderr=stderr) as command:
         wait_for(held.exists)
         try:
             yield command
@@ -408,18 +414,73 @@ def held_in_merge(stop, vm):
 def test_the_command_or_the_guest_ends_during_a_merge(volume, stop):
     vm = Vm(volume.mnt, "a.vhdx")
     vm.do("create", "one")
+    screen, terminal = os.openpty()
     with Guest(vm.disks) as guest:
         guest.advance(SLOTS)
-        with held_in_merge(stop, vm) as command:
+        with held_at(stop, "merging", vm.words("delete", "one"), terminal) as command:
             assert "another command" in run(*vm.words("create", "two"), code=BUSY).stderr
+            assert b"merging: " in os.read(screen, 100)
             command.send_signal(signal.SIGKILL)
             guest.advance(SLOTS)
         assert vm.states() == {"one": "deleting"}
-        with held_in_merge(stop, vm) as command:
+        with held_at(stop, "merging", vm.words("delete", "one")) as command:
             guest.advance(SLOTS)
-            guest.__exit__()
-            guest.fds = []
+            guest.end()
+    os.close(screen)
+    os.close(terminal)
+    vm.wait_until_stopped()
     assert vm.counts() == [guest.count]
-    if vm.states():
+    if command.returncode:  # unless the merge was over before the kernel reported the close
         vm.do("delete", "one")
     assert count_of(by_qemu(vm.disks[0])) == guest.count
+
+
+def test_a_first_write_comes_between_the_preparation_and_the_pause(volume, stop):
+    """It gives a VHDX a new identity, which the child must record."""
+    vm = Vm(volume.mnt, "a.vhdx")
+    with opened(view(vm.disks[0])) as fd:
+        with held_at(stop, "prepared", vm.words("create", "one")) as command:
+            os.pwrite(fd, record(1), STRIDE)
+        os.pwrite(fd, record(2), 2 * STRIDE)
+    assert command.returncode == 0 and (vm.counts("one"), vm.counts()) == ([1], [2])
+
+
+def test_opens_and_closes_race_with_checkpoints(place):
+    """Whoever opens the disk's name must get the present disk, and never a checkpoint's file."""
+    vm = Vm(place, "a.vhdx")
+    ending = threading.Event()
+
+    def reopen(at, flags):
+        count = 0
+        while not ending.is_set():
+            try:
+                fd = os.open(view(vm.disks[0]), flags)
+            except OSError as error:
+                assert error.errno in (errno.EBUSY, errno.ESTALE, errno.EACCES)
+                continue
+            fcntl.lockf(fd, fcntl.LOCK_SH, 1, at)
+            assert os.pread(fd, 8, at) == struct.pack("<Q", count)
+            if flags == os.O_RDWR:
+                count += 1
+                os.pwrite(fd, struct.pack("<Q", count), at)
+            os.close(fd)
+            ending.wait(0.02)
+        return count
+
+    def insist(*words):
+        wait_for(lambda: run(*vm.words(*words), code=None).returncode != BUSY)
+
+    with opened(view(vm.disks[0])), concurrent.futures.ThreadPoolExecutor(2) as pool:
+        writer, reader = pool.submit(reopen, 0, os.O_RDWR), pool.submit(reopen, MIB, os.O_RDONLY)
+        try:
+            for _ in range(int(os.environ.get("ROUNDS", 3))):
+                insist("create", "one")
+                frozen = vm.files("one")[0].read_bytes()
+                insist("create", "two")
+                same(vm.files("one")[0].read_bytes(), frozen)
+                insist("delete", "one")
+                insist("delete", "two")
+                vm.has_only()
+        finally:
+            ending.set()
+    assert reader.result() == 0 and by_qemu(vm.disks[0])[:8] == struct.pack("<Q", writer.result()) != bytes(8)

@@ -7,7 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 
+#include "csv/ioctl.h"
 #include "tools/csvadm/vhd/guard.h"
 
 #define PATH_SHOWN 100 /* bytes of a path in a message; a longer one is shown by its last part */
@@ -101,6 +103,14 @@ static void list_folder(void *arg, const char *folder, void (*each)(void *ctx, c
 
 /* ---- opening ---- */
 
+static bool is_half_merged(const char *path, const struct csv_vhd_file *f)
+{
+	char name[NAME_MAX + 1] = "";
+
+	return fgetxattr(csv_vhd_file_fd(f), CSV_XATTR_DELETING, name, NAME_MAX) > 0 &&
+	       !strcmp(name, strrchr(path, '/') + 1);
+}
+
 /* Takes `f`. chain->path is set. */
 static enum csv_err attach(struct csv_chain *chain, struct csv_vhd_file *f, enum csv_vhd_format format, unsigned flags,
 			   struct csv_why *why)
@@ -112,6 +122,11 @@ static enum csv_err attach(struct csv_chain *chain, struct csv_vhd_file *f, enum
 	struct csv_vhd_options options = { .named = format, .mode = CSV_VHD_READ, .path = chain->path };
 	enum csv_err err;
 
+	if (!(flags & CSV_CHAIN_PEEK) && is_half_merged(chain->path, f)) {
+		f->ops->close(f);
+		return csv_fail(why, CSV_BUSY, "finish that with csvadm vm checkpoint delete",
+				"its checkpoint is being deleted");
+	}
 	if (flags & (CSV_CHAIN_WRITE | CSV_CHAIN_MERGE)) {
 		options.mode = flags & CSV_CHAIN_MERGE ? CSV_VHD_MERGE : CSV_VHD_WRITE;
 		finder.written[0] = f->inode;
