@@ -57,7 +57,8 @@ static enum csv_err refuse(struct csv_freq *r, const struct users *u, const char
 	if (r->pauses < (*u->other ? PAUSES_OPEN_HERE : PAUSES_ELSEWHERE))
 		return freq_pause(r);
 	csv_warn("inode %llu: process %u may not remove, rename or change it: %s%s on node %s uses it",
-		 (unsigned long long)u->file.ino, r->pid, *vm ? "VM " : "a VM or a differencing disk", vm, *node ? node : r->m->opts.node);
+		 (unsigned long long)u->file.ino, r->pid, *vm ? "VM " : "a VM or a differencing disk", vm,
+		 *node ? node : r->m->opts.node);
 	return CSV_BUSY;
 }
 
