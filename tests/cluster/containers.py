@@ -39,6 +39,7 @@ def make_disk(node, stem, kind, size, start=None, block=BLOCK):
     if start:
         node.run(["dd", f"if={start}", f"of={base}{view}", "conv=notrunc", "status=none"])
     for child in children:
+        node.run(["chmod", "a+r", base])  # libvirt gives only the child to QEMU's user
         adm(node, "vhd", "create", child, "--parent", base, *blocks)
         base = child
     return base + view

@@ -9,7 +9,7 @@ import pytest
 
 import containers
 from commands import adm
-from containers import BLOCK, KINDS, VIEW, container, files_of
+from containers import BLOCK, KINDS, VIEW, container
 from harness import csvfs
 from harness.errors import WaitTimeout
 from harness.instance import BIN
@@ -175,7 +175,6 @@ def test_libvirt(cluster, hosts, place, disks, log, tmp_path):  # noqa: F811
     n1, n2 = hosts
     xml, wrong = tmp_path / "views.xml", tmp_path / "wrong.xml"
     xml.write_text(domain_xml("views", [path for path, _ in disks], log.path))
-    n1.node.run(["chmod", "a+r", *files_of(f"{place}/disk0", "chain")[:-1]])  # for QEMU's user
     n1.virsh("create", xml)
     try:
         log.wait_records(MORE, 60)

@@ -6,12 +6,14 @@ import struct
 from pathlib import Path
 
 from commands import adm
+from containers import BLOCK, container
 from daemons import stop_pids
 from harness.wait import wait_until
 from vm import bootsector, disk
 
 NAME = "walker"
 PATIENCE_S = 120
+EXTRA_BLOCKS = 512  # of a hot-plugged disk; a life has less than half as many checks
 # Disks get any of these endings: protection must not depend on a file's name.
 SUFFIXES = [".qcow2", ".snap1", "", ".2026-01-01"]
 
@@ -27,7 +29,8 @@ class Guest:
         self.files = 0
         self.chain = [self.new_path()]  # the first disk's files, the base first
         self.size = bootsector.DISK_SIZE
-        self.extras = {}  # path of each hot-plugged disk: the byte that it was last filled with
+        self.extras = {}  # path of each hot-plugged disk: how many blocks check_extras() has written to
+        self.extra_files = {}  # the same paths: the files that each disk consists of
         self.console = ""
         self.positions = {}  # how far each serial log has been read
 
@@ -89,17 +92,20 @@ class Guest:
         if not self.paused:
             wait_until("the guest to write", lambda: self.acknowledged() >= count + 10, PATIENCE_S)
             for path in (self.chain[-1], *self.extras):
-                assert adm(self.node, "vhd", "info", path)["lease"]["node"] == self.node.name
+                assert adm(self.node, "vhd", "info", container(path))["lease"]["node"] == self.node.name
             self.check_extras()
         self.check_records(self.chain[-1], count)
 
     def check_extras(self):
-        for path, value in self.extras.items():
-            self.qemu_io(path, f"write -P {value % 255 + 1} 4k 4k")
+        """Each check allocates a block and flushes. Its second write is not flushed, and must survive the next step."""
+        for path, last in self.extras.items():
+            number = self.extras[path] = last + 1
+            self.qemu_io(path, f"write -P {number} {number * BLOCK} 4k")
             self.qemu_io(path, "flush")
-            self.extras[path] = value % 255 + 1
-            self.other_node().run(["qemu-io", "-r", "-U", "-f", "raw", "-c", "read -P 77 0 4k",
-                                   "-c", f"read -P {self.extras[path]} 4k 4k", path])
+            reads = ["read -P 77 0 4k", *(f"read -P {n} {n * BLOCK} 4k" for n in range(1, number + 1)),
+                     *(f"read -P {n} {(EXTRA_BLOCKS - n) * BLOCK} 4k" for n in range(1, number))]
+            self.other_node().run(["qemu-io", "-r", "-U", "-f", "raw", *(f"-c{read}" for read in reads), path])
+            self.qemu_io(path, f"write -P {number} {(EXTRA_BLOCKS - number) * BLOCK} 4k")
 
     def check_records(self, path, count):
         """Another node reads the image. Each place has the last of the first `count` records, or a later one."""

@@ -1,16 +1,18 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The steps of the walk, and their order. Each step says what its exit code promises, and Guest.check() verifies it."""
 import collections
+import itertools
 import json
 import random
 import uuid
 
 from commands import adm
+from containers import BLOCK, KINDS, files_of, make_disk
 from daemons import kill_pids, lockd_pids
 from harness import csvfs
 from harness.instance import MOUNT_POINT
 
-from .guest import PATIENCE_S
+from .guest import EXTRA_BLOCKS, PATIENCE_S
 
 LIFE = 50  # steps, after which the VM is deleted and a new one is started
 CHAIN_MAX, EXTRAS_MAX = 4, 2
@@ -52,11 +54,19 @@ def hot_plug(vm):
         path = vm.rng.choice(list(vm.extras))
         vm.unplug(path)
         del vm.extras[path]
-        return vm.remove([path])
-    path = vm.new_path()
-    vm.other_node().run(["truncate", "-s", "1M", path])
+        return vm.remove(vm.extra_files.pop(path))
+    return plug(vm, vm.rng.choice(["raw", *KINDS]))
+
+
+def plug(vm, kind):
+    stem = vm.new_path()
+    if kind == "raw":
+        path, files = stem, [stem]
+        vm.other_node().run(["truncate", "-s", str(EXTRA_BLOCKS * BLOCK), path])
+    else:
+        path, files = make_disk(vm.other_node(), stem, kind, EXTRA_BLOCKS * BLOCK), files_of(stem, kind)
     vm.plug(path)
-    vm.extras[path] = 0
+    vm.extras[path], vm.extra_files[path] = 0, files
     vm.qemu_io(path, "write -P 77 0 4k")
 
 
@@ -88,7 +98,7 @@ def restart_csvlockd(vm):
 
 def interfere(vm):
     """A careless command on any node is refused."""
-    path = vm.rng.choice([*vm.chain, *vm.extras])
+    path = vm.rng.choice([*vm.chain, *itertools.chain(*vm.extra_files.values())])
     command = vm.rng.choice([["rm", path], ["truncate", "-s", "0", path], ["cp", "-f", "/etc/hostname", path]])
     done = vm.rng.choice(vm.cluster.nodes).run(["env", "LC_ALL=C", *command], check=False)
     assert done.returncode != 0 and "busy" in done.stderr, (command, done.stderr)
@@ -156,6 +166,7 @@ def walk(cluster, make_guest, folder, seed, count):
         vm = make_guest(cluster, place, folder, random.Random(rng.random()))
         try:
             vm.start()
+            plug(vm, vm.rng.choice(KINDS))  # so that every step meets a view
             vm.check()
             for number, step in enumerate(steps[first:first + LIFE], first + 1):
                 print(f"{number}: {step.__name__} on {vm.node.name}{', paused' if vm.paused else ''}", flush=True)
