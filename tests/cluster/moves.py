@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """What the measurements of handoffs have in common: disks that move between two nodes, and a LUN in memory."""
+import itertools
 import json
 import subprocess
 
+from containers import DEFAULT_BLOCK, make_disk
 from harness.instance import BIN, ROOT
 from harness.target import Target
 from harness.wait import wait_until
@@ -42,13 +44,17 @@ class Disks:
     agents   processes on two nodes (agents.Agent); the first one makes the disks
     extents  at least so many in the first disk
     busy     whether the source writes until the disks are gone; else it has stopped, as a guest has that migrates
+    kind     of containers.py
+    growing  the source writes each disk in new places before each move, and does not flush
     """
 
-    def __init__(self, agents, folder, count, size, extents, busy=True):
+    def __init__(self, agents, folder, count, size, extents, busy=True, kind="raw", growing=False):
         self.agents, self.at, self.last, self.busy = agents, 0, None, busy
-        self.paths = [f"{folder}/d{number}.raw" for number in range(count)]
+        self.growing, self.blocks = growing, itertools.count(1)
         self.names = [f"d{number}" for number in range(count)]
         agents[0].call("mkdir", folder)
+        self.paths = [f"{folder}/{name}.raw" if kind == "raw" else
+                      make_disk(agents[0].node, f"{folder}/{name}", kind, size, block=None) for name in self.names]
         for number, (name, path) in enumerate(zip(self.names, self.paths)):
             agents[0].open(name, path, "O_RDWR|O_CREAT")
             agents[0].ftruncate(name, size)
@@ -60,6 +66,8 @@ class Disks:
         ident = csvadm(source.node, "handoff", "prepare", *self.paths, "--to", other.node.name)["id"]
         for name, path in zip(self.names, self.paths):
             other.open(name, path, "O_RDWR")
+        for name in self.names if self.growing else []:
+            source.pwrite(name, "new", next(self.blocks) * DEFAULT_BLOCK)
         source.write_behind(self.names[0], ["the guest"], self.busy)
         other.begin("pwrite", self.names[0], "the guest", 0)  # waits
         assert csvadm(source.node, "handoff", "commit", ident)["outcome"] == "moved"

@@ -37,6 +37,13 @@ def test_handoff(cluster, other):
     assert case[0] in bench.report({case[0]: found}, {}, ROUNDS)
 
 
+def test_handoff_of_views(cluster):
+    bench = program(ROOT / "tests" / "bench" / "handoff")
+    found = bench.measure_views(cluster, 1)
+    assert all(moves[0]["blackout"] > moves[0]["journal"] > 0 for moves in found.values()), found
+    assert "VHDX, 64 TiB" in bench.report(found, {}, 1)
+
+
 def test_leases_table():
     bench = program(ROOT / "tests" / "bench" / "leases")
     cases = [{"disks": count, "engine": "cpg", "csvfs": [{"step": 4.0, "messages": 3.0}] * 3,
