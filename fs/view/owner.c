@@ -52,6 +52,8 @@ bool csv_view_translates(const struct csv_view *v)
 static void forget(struct csv_view *v, bool writable)
 {
 	v->valid_at = 0;
+	if (writable)
+		v->top->writable = true; /* first, because a merge may write as soon as the engine lets it */
 	csv_vhd_forget(v->disk, writable);
 	v->top->writable = writable;
 	v->top->announced = false;
