@@ -399,7 +399,7 @@ void freq_set_handle(struct csv_freq *r, struct csv_handle *h)
 {
 	r->handle = h;
 	r->ref = csv_handle_ref(r->m->handles, h);
-	r->data.file = h->of_view ? NULL : h->file;
+	r->data.file = h->view ? NULL : h->file;
 }
 
 fuse_ino_t freq_node(const struct csv_mount *m, struct csv_iref ref)
