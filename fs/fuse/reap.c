@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "fs/fuse/ops.h"
+#include "lib/bug.h"
 #include "lib/log.h"
 
 /*
@@ -85,6 +86,7 @@ static enum csv_err reap(struct csv_freq *r)
 	TRY(csv_file_condemn(r->m->data, r->victim));
 	err = csv_inode_destroy(&r->ctx, r->victim);
 	csv_file_bury(r->m->data, r->victim, err == CSV_OK);
+	CSV_STOP("REAP", "freed");
 	return err;
 }
 

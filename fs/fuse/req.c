@@ -35,6 +35,17 @@ static struct csv_freq *of_op(struct csv_op *op)
 	return csv_list_entry(op, struct csv_freq, op);
 }
 
+/* Only for r->ctx itself, and not for a copy. */
+static bool has_needed(const struct csv_ctx *ctx, uint64_t ino)
+{
+	const struct csv_freq *r = csv_list_entry((uintptr_t)ctx, struct csv_freq, ctx);
+
+	for (unsigned i = 0; i < r->nup; i++)
+		if (r->up[i] == ino)
+			return true;
+	return false;
+}
+
 struct csv_freq *freq_new_own(struct csv_mount *m, freq_body body)
 {
 	struct csv_freq *r = calloc(1, sizeof(*r));
@@ -44,6 +55,7 @@ struct csv_freq *freq_new_own(struct csv_mount *m, freq_body body)
 	r->m = m;
 	r->body = body;
 	r->ctx.fs = &m->fs;
+	r->ctx.has_needed = has_needed;
 	csv_op_init(&r->op, m->locks, op_run, op_fail);
 	atomic_fetch_add(&m->ops, 1);
 	return r;
@@ -224,10 +236,7 @@ static bool take_need_ino(struct csv_freq *r)
 {
 	uint64_t ino = r->ctx.need_ino;
 
-	for (unsigned i = 0; i < r->nup; i++)
-		if (r->up[i] == ino)
-			return false;
-	if (!ino || r->nup == ROUNDS_MAX)
+	if (!ino || has_needed(&r->ctx, ino) || r->nup == ROUNDS_MAX)
 		return false;
 	if (!r->up && !(r->up = calloc(ROUNDS_MAX, sizeof(*r->up))))
 		return false;

@@ -152,7 +152,8 @@ static enum csv_err check_new_lock(struct csv_ctx *ctx, uint64_t block)
 {
 	struct csv_lockctx *locks = ctx->fs->locks;
 
-	if (!locks || locks->holds(locks, csv_res(CSV_RES_INODE, block), CSV_EX))
+	if (!locks || (locks->holds(locks, csv_res(CSV_RES_INODE, block), CSV_EX) &&
+		       (!ctx->has_needed || ctx->has_needed(ctx, block))))
 		return CSV_OK;
 	ctx->need_ino = block;
 	return CSV_WAIT;

@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """open(O_TMPFILE), and linkat to give the file a name."""
+import concurrent.futures
 import errno
 import json
 import os
 import stat
+import time
 
 import pytest
 
-from conftest import as_user
+from conftest import ROOT, as_user
 
 MIB = 1 << 20
 
@@ -95,3 +97,28 @@ def test_close_and_crash_free_it_unless_it_has_a_name(volume, mnt):
     volume.remount()
     assert os.listdir(mnt) == ["name"] and (mnt / "name").read_bytes() == b"content"
     assert os.statvfs(mnt).f_bfree > before - 256
+
+
+def test_it_takes_the_inode_of_a_file_that_is_just_being_freed(volume, monkeypatch):
+    """The request that frees the old file still has the inode's locks, which must not count as the new file's."""
+    stop, held = volume.dir / "stop", volume.dir / "stop.held"
+    monkeypatch.setenv("CSV_STOP_FILE", str(stop))
+    volume.bin = ROOT / "build" / "bugs" / "bin"
+    volume.mount()
+    old = os.open(volume.mnt, os.O_TMPFILE | os.O_RDWR)
+    inode = os.fstat(old).st_ino
+    stop.write_text("REAP.freed hold\n")
+    os.close(old)
+    deadline = time.monotonic() + 60
+    while not held.exists():
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        opening = pool.submit(os.open, volume.mnt, os.O_TMPFILE | os.O_RDWR)
+        concurrent.futures.wait([opening], timeout=0.5)
+        held.unlink()
+        new = opening.result()
+    assert os.fstat(new).st_ino == inode
+    os.close(new)
+    volume.umount()
+    volume.check()
