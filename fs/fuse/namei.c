@@ -14,6 +14,8 @@
 #include "fs/view/view.h"
 #include "lib/bug.h"
 
+#define CANDIDATES_MAX 8u /* blocks whose locks a create holds, because one of them may become its inode */
+
 /* ---- lookup ---------------------------------------------------------------------- */
 
 /* Finds name in dir (held) and takes the inode in `mode`: *ref. WAIT: run again. */
@@ -125,6 +127,11 @@ enum csv_err create_hold(struct csv_freq *r, const struct csv_new *what)
 {
 	bool image;
 
+	/* Other creates have taken the earlier blocks.  That is progress, so it does not count against this one. */
+	if (r->nup > CANDIDATES_MAX) {
+		r->up[0] = r->up[r->nup - 1];
+		r->nup = r->rounds = 1;
+	}
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));

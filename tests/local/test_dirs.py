@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Directories that are removed while somebody has them open or works in them."""
+import concurrent.futures
 import errno
 import json
 import os
@@ -87,3 +88,15 @@ def test_unmounted_with_one(volume):
     os.close(fd)
     assert volume.wait_end() == 0
     assert json.loads(volume.csvadm("--json", "check", volume.image).stdout)["inodes"] == 1
+
+
+def test_many_threads_create_at_once(mnt):
+    """All are offered the same block for their inode, and only one gets it."""
+    def fill(number):
+        (mnt / str(number)).mkdir()
+        for name in "abcde":
+            (mnt / str(number) / name).touch(exist_ok=False)
+
+    with concurrent.futures.ThreadPoolExecutor(200) as pool:
+        list(pool.map(fill, range(200)))
+    assert len(list(mnt.glob("*/*"))) == 1000
