@@ -45,12 +45,16 @@ BENCH_SRC := $(call src,tests/bench)
 $(BUILD)/bin/lock-bench: $(call obj,$(BENCH_SRC)) $(FSD_A) $(MIGRATE_A) $(CORE_A) $(LIB_A)
 	$(call link,$^ $(LIBS_LIB) $(LIBS_FSD) -luuid -lcpg -ldlm)
 
+# The ceiling of FUSE, for make bench.
+$(BUILD)/bin/bare-fuse: $(BUILD)/obj/tests/bench/bare/bare-fuse.o
+	$(call link,$^ -luring)
+
 # The programs of one folder: tests-unit, tests-sim, tests-crash, tests-fuzz.
 FOLDERS := unit sim crash fuzz
 $(foreach folder,$(FOLDERS),$(eval tests-$(folder): $(filter $(BUILD)/tests/$(folder)/%,$(TESTS))))
 .PHONY: $(addprefix tests-,$(FOLDERS))
 
-tests: $(TESTS) $(BUILD)/bin/lun-witness $(BUILD)/bin/dlm-probe $(BUILD)/bin/lock-bench
+tests: $(TESTS) $(BUILD)/bin/lun-witness $(BUILD)/bin/dlm-probe $(BUILD)/bin/lock-bench $(BUILD)/bin/bare-fuse
 
 # Compilers, and tests with virtual machines, get one processor each.
 JOBS ?= $(shell nproc)
@@ -213,6 +217,13 @@ split: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/matrix/split $(N)
 
+# I/O and metadata operations, beside the last release and the limits outside csvfs. ARGS go to tests/bench/run.
+bench:
+	@tools/setup/packages --bench
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/bare-fuse
+	@tests/compat/build-release -j$(JOBS)
+	@set -f; tests/bench/run $(ARGS)
+
 # What a lock costs, and the messages below it, in the same run.
 bench-locks: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/lock-bench
@@ -266,6 +277,7 @@ help::
 	@echo "make lab-bench    csvfs and GFS2 side by side on those machines"
 	@echo "make matrix       who dies, in the middle of what: all of it, and what each costs; lab-matrix: on virtual machines"
 	@echo "make split        a cluster of two nodes, split N=100 times: one goes on"
+	@echo "make bench        I/O and metadata beside the last release, a plain file and bare FUSE; ARGS=--help lists the rows"
 	@echo "make bench-locks  what a lock costs, beside the messages below it"
 	@echo "make bench-volumes format, mount, umount and check of volumes of 1, 16 and 64 TiB, and with 10,000 images"
 	@echo "make bench-views  VHD and VHDX through their raw view, beside a raw image and QEMU's own drivers"
@@ -280,5 +292,5 @@ help::
 	@echo "make asan, tsan   unit tests under the sanitizers"
 
 .PHONY: tests guest build-tests build-check check check-rest check-all sim sim-table crash asan tsan cluster cluster-stop lab lab-demo lab-bench demo \
-        demo-stop matrix lab-matrix model split bench-locks bench-volumes bench-views bench-handoff bench-leases lab-leases fuzz \
+        demo-stop matrix lab-matrix model split bench bench-locks bench-volumes bench-views bench-handoff bench-leases lab-leases fuzz \
         fuzzers compat soak vm-walk lab-install

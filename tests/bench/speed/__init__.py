@@ -1,0 +1,13 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The parts of `make bench`. docs/internals/TESTING.md describes the method.
+
+candidates  starts and stops what is compared
+loads       runs one load and measures it
+rows        says which loads run on which candidates
+runner      lets the cases of a row take turns, and computes the statistics
+report      writes the table and the plot
+"""
+import sys
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "cluster"))  # for the test bed's harness

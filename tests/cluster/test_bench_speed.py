@@ -1,0 +1,40 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The parts of `make bench` on which every figure rests: the bare FUSE server and the runner."""
+import sys
+
+import pytest
+
+from harness.instance import ROOT
+
+sys.path.append(str(ROOT / "tests" / "bench"))
+
+from speed import candidates, loads, runner  # noqa: E402
+
+
+@pytest.mark.parametrize("threads", [0, 4])
+def test_bare_fuse_moves_the_data(tmp_path, threads):
+    image = candidates.fill(tmp_path / "image", 4 * candidates.MIB)
+    job = ["--rw=randwrite", "--bssplit=4k/90:1m/10", "--ioengine=libaio", "--iodepth=32", "--verify=crc32c",
+           "--verify_state_save=0", "--end_fsync=1"]
+    before = image.read_bytes()
+    with candidates.bare_fuse(image, threads) as server:
+        assert loads.fio(server.path, job).count > 0
+        candidates.run("dd", f"if={server.path}", f"of={tmp_path}/copy", "bs=1M", "iflag=direct")
+    assert (tmp_path / "copy").read_bytes() == image.read_bytes() != before
+
+
+def test_cases_take_turns_and_are_compared_within_a_round():
+    order = []
+
+    def case(name, values, versus=()):
+        def measure():
+            order.append(name)
+            value = values.pop(0)
+            return {"rate": value, "p99_us": value}
+        return runner.Case(name, "", measure, versus)
+
+    _, found = runner.compare([case("a", [10, 20, 40]), case("b", [20, 10, 10], ["a"])], ["rate", "p99_us"], 3)
+    assert "".join(order) == "abbaab"
+    assert found["metrics"]["rate"] == {"median": 10, "min": 10, "max": 20}
+    assert found["ratios"] == [{"versus": "a", "metric": "rate", "median": 0.5, "min": 0.25, "max": 2},
+                               {"versus": "a", "metric": "p99_us", "median": 2, "min": 0.5, "max": 4}]
