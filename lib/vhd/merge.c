@@ -11,7 +11,8 @@
 
 #include "lib/vhd/impl.h"
 
-#define PIECE MIB /* a guest's write may have to wait for the copy of one piece */
+#define PIECE MIB		/* a guest's write may have to wait for the copy of one piece */
+#define SHORT_EXTENT (64 * KIB) /* reading it costs no more than looking for its holes */
 
 struct vhd_merge {
 	struct csv_vhd *child, *parent; /* child is NULL once it has left the chain */
@@ -256,7 +257,7 @@ static enum csv_err copy_next(struct vhd_merge *m, struct csv_vhd_extent *rest, 
 	TRY(check_unspoiled(m, why));
 	if (!rest->len) {
 		TRY(vhd_resolve(m->child, *off, m->size - *off, VHD_LOAD, rest, why));
-		if (!rest->layer)
+		if (!rest->layer && rest->len > SHORT_EXTENT)
 			vhd_find_holes(m->child, rest);
 	}
 	piece = *rest;
