@@ -103,6 +103,16 @@ static enum csv_err create_regions(struct csv_vhd *d, uint64_t table_len, struct
 	return err;
 }
 
+/* Nearly every child needs this bitmap.  Without it, libvhdi 20210425 takes the file's signature for the first bits. */
+static enum csv_err create_first_bitmap(struct csv_vhd *d, uint64_t off, struct csv_why *why)
+{
+	uint8_t entry[8];
+
+	put_le64(entry, off | VHDX_ENTRY_FULL);
+	TRY(vhd_set_size(d, off + MIB, why));
+	return vhd_pwrite(d, entry, sizeof(entry), TABLE_OFF + d->h.vhdx.ratio * sizeof(entry), why);
+}
+
 static enum csv_err create(struct csv_vhd *d, struct csv_why *why)
 {
 	struct vhd_head *h = &d->h;
@@ -116,6 +126,8 @@ static enum csv_err create(struct csv_vhd *d, struct csv_why *why)
 	TRY(vhd_set_size(d, end, why));
 	TRY(create_regions(d, data - TABLE_OFF, why));
 	TRY(vhdx_meta_create(d, why));
+	if (h->type == CSV_VHD_DIFFERENCING)
+		TRY(create_first_bitmap(d, data, why));
 	if (h->type == CSV_VHD_FIXED) {
 		TRY(vhd_allocate(d, 0, end, why));
 		h->size = 0; /* every entry is new */

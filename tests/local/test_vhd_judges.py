@@ -182,6 +182,13 @@ def data_ranges(path):
             yield start, end
 
 
+@pytest.mark.parametrize("suffix", ["vhd", "vhdx"])
+def test_libvhdi_reads_an_empty_child(folder, suffix):
+    data = generator(suffix).randbytes(SIZE)
+    base = store(folder / f"base.{suffix}", data, "--type", "dynamic")
+    same(by_libvhdi(base, store(folder / f"child.a{suffix}", data, "--parent", base)), data)
+
+
 def misread_by_libvhdi(child):
     """Offsets of a VHD's sectors whose bit is clear but follows a set bit in its byte. libvhdi takes them for set."""
     data = child.read_bytes()
