@@ -10,16 +10,22 @@
 
 /* ---- size ---- */
 
-/* *flat, unless it is NULL: the disk is simply the start of its container. */
-static enum csv_err read_size(struct csv_freq *r, const char *name, uint64_t *size, bool *flat)
+static enum csv_err pin_body(struct csv_freq *r)
+{
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
+	TRY(freq_missing(r));
+	csv_hold_pin(&r->op, csv_res(CSV_RES_INODE, r->ref.ino));
+	return CSV_OK;
+}
+
+/* Closes f. */
+static enum csv_err read_headers(struct view_file *f, const char *name, uint64_t *size, bool *flat)
 {
 	struct csv_vhd_options o = { .named = csv_vhd_format_of_name(name), .path = name };
 	struct csv_vhd_info info;
 	struct csv_vhd *disk;
-	struct view_file *f;
 	enum csv_err err;
 
-	TRY(view_file_open(r->m, r->attr.ref, false, &f));
 	TRY(csv_vhd_open(&f->base, &o, &disk, NULL));
 	err = csv_vhd_info(disk, 0, &info, NULL);
 	if (err == CSV_OK)
@@ -28,6 +34,28 @@ static enum csv_err read_size(struct csv_freq *r, const char *name, uint64_t *si
 		*flat = err == CSV_OK && info.format == CSV_VHD_VHD && info.type == CSV_VHD_FIXED &&
 			csv_vhd_may_write(disk, NULL) == CSV_OK;
 	csv_vhd_close(disk, NULL);
+	return err;
+}
+
+/*
+ * *flat, unless it is NULL: the disk is simply the start of its container.
+ *
+ * A guest that allocates on another node would take the inode's lock back between any two reads, so it is pinned.  The
+ * reads need no other lock.
+ */
+static enum csv_err read_size(struct csv_freq *r, const char *name, uint64_t *size, bool *flat)
+{
+	struct view_file *f;
+	enum csv_err err;
+
+	TRY(view_file_open(r->m, r->attr.ref, false, &f));
+	err = view_run(r->m, r->attr.ref, pin_body, NULL);
+	if (err != CSV_OK) {
+		f->base.ops->close(&f->base);
+		return err;
+	}
+	err = read_headers(f, name, size, flat);
+	csv_hold_unpin(r->m->locks, csv_res(CSV_RES_INODE, r->attr.ref.ino));
 	return err;
 }
 

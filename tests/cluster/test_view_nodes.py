@@ -6,7 +6,7 @@ import re
 import pytest
 
 from agents import errno_of
-from commands import adm
+from commands import adm, volume
 from containers import BLOCK, KINDS, VIEW, files_of, make_disk
 from harness import csvfs
 from test_handoff import opens
@@ -61,6 +61,22 @@ def test_child_of_a_disk_that_is_written(trio, place):
     child = make_disk(first.node, f"{place}/disk", "chain", SIZE)
     first.open("base", files_of(f"{place}/disk", "chain")[0] + VIEW, "O_RDWR")
     assert errno_of(second.open, "disk", child, "O_RDONLY") == errno.EBUSY
+
+
+def test_stat_beside_a_writer(trio, place):
+    """libvirt calls stat often during a migration. Its reads of the headers must not each fetch the inode's lock."""
+    writer, other, _ = trio
+    path, count = make_disk(writer.node, f"{place}/disk", "vhdx", 1024 * SIZE), 5
+    writer.open("disk", path, "O_RDWR")
+    assert writer.write_apart("disk", 0, 1, BLOCK, True) == [1, 0]
+    writer.begin("write_apart", "disk", 1, 1 << 19, BLOCK, True)
+    assert other.call("stat", path)["st_size"] == 1024 * SIZE
+    before = volume(other.node)["counters"]["lock_requests"]
+    for _ in range(count):
+        other.call("stat", path)
+    # A lookup and a getattr, each with the lock for itself and then to open, read and close the container.
+    requests = volume(other.node)["counters"]["lock_requests"] - before
+    assert requests <= 8 * count
 
 
 @pytest.mark.parametrize("kind", KINDS)
