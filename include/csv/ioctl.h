@@ -92,6 +92,8 @@ static_assert(sizeof(struct csv_ioctl_remount) == 4512, "same on both sides");
 #define CSV_CHECKPOINT_FILE_MAX 239u
 /* The name under which the file is half merged.  Its view cannot be opened by that name. */
 #define CSV_XATTR_DELETING "user.csvfs.deleting"
+/* On a disk whose parent FILE is a checkpoint: TIME/NAME/FILE. */
+#define CSV_XATTR_CHECKPOINT "user.csvfs.checkpoint"
 
 struct csv_ioctl_checkpoint {
 	uint32_t op, ndisks;        /* in */

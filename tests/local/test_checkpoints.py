@@ -258,6 +258,22 @@ def test_a_checkpoint_that_is_in_use_stays(place):
     vm.has_only()
 
 
+def test_other_disks_and_commands_do_not_collide_with_checkpoints(place):
+    vhd("create", place / "base.vhdx", "--size", SIZE, "--type", "dynamic")
+    vhd("create", place / "a.vhdx", "--parent", place / "base.vhdx")
+    vhd("create", place / "clone.vhdx", "--parent", place / "a.vhdx")
+    vm = Vm(place, "a.vhdx")
+    vm.refused(BUSY, "clone.vhdx depends on a.vhdx", "create", "one")
+    (place / "clone.vhdx").unlink()
+    vm.do("create", "one")
+    vm.refused(BUSY, "the checkpoint one exists", "create", "ONE")
+    for file in (*vm.disks, *vm.files("one")):
+        assert "csvadm vm checkpoint delete" in run("vhd", "merge", file, code=BUSY).stderr
+    assert vm.states() == {"one": "ready"}
+    vm.do("delete", "one")
+    vhd("merge", vm.disks[0])
+
+
 def test_no_disk_is_left_out_silently(place, volume):
     (place / "data.raw").write_bytes(bytes(MIB))
     vm = Vm(place, "a.vhdx", extra="[disk 7]\npath = data.raw\n")

@@ -11,8 +11,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
+#include "csv/ioctl.h"
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vhd/describe.h"
 #include "tools/csvadm/vhd/draft.h"
@@ -50,6 +52,21 @@ static enum csv_err open_children(struct merge *m)
 	return err;
 }
 
+/* A merge would overwrite the checkpoint's file, or remove it. */
+static enum csv_err refuse_checkpoint(struct merge *m, const struct csv_chain *child, const char *parent_path)
+{
+	char record[400] = "";
+	const char *file;
+
+	if (fgetxattr(csv_vhd_file_fd(child->top.file), CSV_XATTR_CHECKPOINT, record, sizeof(record) - 1) < 0)
+		return CSV_OK;
+	file = strrchr(record, '/');
+	if (!file || strcmp(file, strrchr(parent_path, '/')) != 0)
+		return CSV_OK;
+	return csv_fail(&m->c->why, CSV_BUSY, "use csvadm vm checkpoint delete", "%.200s is a checkpoint of a VM",
+			file + 1);
+}
+
 static enum csv_err prepare(struct merge *m)
 {
 	struct csv_why *why = &m->c->why;
@@ -70,10 +87,16 @@ static enum csv_err prepare(struct merge *m)
 	if (!err)
 		err = csv_chain_dup(parent.file, &m->parent_file, why);
 	if (!err)
+		err = refuse_checkpoint(m, &m->chain, m->parent_path);
+	if (!err)
 		err = csv_chain_verify(&m->chain, why);
 	if (!err)
 		err = csv_children_refuse(m->c, &m->chain, 1);
-	return err ? err : open_children(m);
+	if (!err)
+		err = open_children(m);
+	for (size_t i = 0; !err && i < m->nchildren; i++)
+		err = refuse_checkpoint(m, &m->children[i], m->chain.path);
+	return err;
 }
 
 static enum csv_err copy_down(struct merge *m)

@@ -212,14 +212,18 @@ static enum csv_err create(struct command *cmd)
 		char path[PATH_MAX];
 		struct stat st;
 
-		if (csv_ckpt_named(d, cmd->name))
-			return csv_fail(why, CSV_EXIST, "choose another name", "the checkpoint %s exists", cmd->name);
+		for (unsigned i = 0; i < d->count; i++)
+			if (!strcasecmp(d->checkpoints[i].name, cmd->name)) /* the files must also differ on Windows */
+				return csv_fail(why, CSV_EXIST, "choose another name", "the checkpoint %s exists",
+						d->checkpoints[i].name);
 		if (!csv_ckpt_file_name(d, cmd->name, ckpt.file))
 			return csv_fail(why, CSV_NAMETOOLONG, "choose a shorter name",
 					"a file's name would be too long");
 		if (!lstat(csv_ckpt_path(d, ckpt.file, path), &st))
 			return csv_fail(why, CSV_EXIST, "choose another name", "%.200s exists", path);
-		err = csv_ckpt_draft_child(d, &ckpt, why);
+		err = csv_ckpt_refuse_dependents(vm->c, d, d->file);
+		if (!err)
+			err = csv_ckpt_draft_child(d, &ckpt, why);
 		add_request(cmd, d, d->file, ckpt.file);
 	}
 	return err ? err : ask(cmd, CSV_CHECKPOINT_CREATE);
@@ -309,8 +313,8 @@ static enum csv_err change(struct command *cmd, enum csv_err (*action)(struct co
 	enum csv_err err = CSV_OK;
 
 	if (!vm->ndisks)
-		err = csv_fail(why, CSV_INVAL, "convert its disks with csvadm vhd convert",
-			       "the VM has no VHD or VHDX disk of its own");
+		err = csv_fail(why, CSV_INVAL, "give it a disk made by csvadm vhd create or convert",
+			       "the VM has no VHD or VHDX disk that is not shared");
 	if (!err)
 		err = csv_ckpt_hold_disks(vm, action == revert);
 	if (!err)

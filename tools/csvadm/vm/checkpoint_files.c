@@ -20,8 +20,7 @@
 #include "tools/csvadm/vm/checkpoint.h"
 
 #define OWN_XATTRS "user.csvfs."
-#define RECORD OWN_XATTRS "checkpoint" /* TIME/NAME/FILE */
-#define DROPPED OWN_XATTRS "dropped"   /* FILE/FILE/...: the later checkpoints that the revert to this file removes */
+#define DROPPED OWN_XATTRS "dropped" /* FILE/FILE/...: the later checkpoints that the revert to this file removes */
 #define DROPPED_MAX (CSV_VHD_DEPTH_MAX * CSV_CKPT_FILE_SIZE)
 #define WRITE_BITS (S_IWUSR | S_IWGRP | S_IWOTH)
 
@@ -79,7 +78,7 @@ static bool read_record(const struct csv_ckpt_disk *d, const char *child, struct
 	int end = 0;
 
 	*ckpt = (struct csv_ckpt){ 0 };
-	if (!read_text(d, child, RECORD, text, sizeof(text)))
+	if (!read_text(d, child, CSV_XATTR_CHECKPOINT, text, sizeof(text)))
 		return false;
 	ckpt->time_ns = strtoll(text, &name, 10);
 	errno = ENODATA;
@@ -256,7 +255,7 @@ static enum csv_err open_draft(const struct csv_ckpt_disk *d, const char *file, 
 	int length = snprintf(record, sizeof(record), "%" PRId64 "/%s/%s", parent->time_ns, parent->name, parent->file);
 	enum csv_err err = csv_draft_open(draft, csv_ckpt_path(d, file, path), why);
 
-	if (!err && fsetxattr(csv_vhd_file_fd(draft->file), RECORD, record, (size_t)length, 0))
+	if (!err && fsetxattr(csv_vhd_file_fd(draft->file), CSV_XATTR_CHECKPOINT, record, (size_t)length, 0))
 		return fail_errno(why, "record the checkpoint on", file);
 	return err;
 }
