@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 
 #include "fs/data/io.h"
+#include "fs/data/thin.h"
 
 #define FILE_HASH 256u
 
@@ -37,6 +38,7 @@ struct csv_data {
 	_Atomic uint64_t flush_seq; /* all up to this one are covered by a flush */
 	uint64_t resent_logged;	    /* these two: csv_keep_status at the last tick */
 	bool write_through_logged;
+	struct thin thin;
 	_Atomic uint64_t reads, writes, bytes_read, bytes_written, converted, zeroed, flushes;
 };
 
@@ -78,6 +80,7 @@ struct csv_piece {
 struct csv_xfer {
 	struct csv_data_req *req;
 	uint64_t size;	       /* of the file when it was looked at */
+	bool image;	       /* slow writes: the file is an image */
 	bool caps;	       /* map_only: it had capabilities */
 	uint64_t need_first, need_last; /* blocks that a write has to be alone on, its own as a rule */
 	uint64_t start, end;   /* bytes moved to or from the LUN: [off, off+len) rounded out to whole units */

@@ -50,6 +50,7 @@ static enum csv_err look(struct csv_xfer *x)
 	err = csv_inode_get(fs, req->file->ref, &inode);
 	if (err == CSV_OK) {
 		x->size = csv_le64_get(csv_inode_of(inode)->size);
+		x->image = thin_applies(inode);
 		if (req->append)
 			req->off = x->size;
 		x->need_first = req->off / CSV_BLOCK_SIZE;
@@ -64,11 +65,18 @@ static enum csv_err look(struct csv_xfer *x)
 	return err;
 }
 
+struct fill {
+	struct csv_piece *hole;
+	bool ahead; /* in whole runs (thin.c) */
+};
+
 static enum csv_err step_alloc(struct csv_txn *txn, struct csv_data_req *req, struct csv_buf *inode, void *arg)
 {
-	struct csv_piece *hole = arg;
+	const struct fill *fill = arg;
+	struct csv_piece *hole = fill->hole;
 	uint64_t done = 0;
-	enum csv_err err = csv_map_alloc(txn, &req->ctx, inode, hole->lblk, hole->len, &done);
+	enum csv_err err = fill->ahead ? thin_alloc(&req->d->thin, txn, &req->ctx, inode, hole->lblk, hole->len, &done)
+				       : csv_map_alloc(txn, &req->ctx, inode, hole->lblk, hole->len, &done);
 
 	if (err != CSV_OK)
 		return err;
@@ -76,6 +84,18 @@ static enum csv_err step_alloc(struct csv_txn *txn, struct csv_data_req *req, st
 	hole->lblk += done;
 	hole->len -= done;
 	return CSV_OK;
+}
+
+/* Allocates the front of the hole.  If a whole run finds no space, the write's own blocks still may. */
+static enum csv_err fill_some(struct csv_xfer *x, struct csv_piece *hole)
+{
+	struct csv_data_req *req = x->req;
+	bool ahead = x->image && thin_prepare(&req->d->thin, req->d->fs, x->size, hole->lblk, hole->len);
+	enum csv_err err = in_txn(req, step_alloc, &(struct fill){ hole, ahead }, &req->tid);
+
+	if (err == CSV_NOSPC && ahead)
+		err = in_txn(req, step_alloc, &(struct fill){ hole, false }, &req->tid);
+	return err;
 }
 
 /* All holes of the range become unwritten blocks. */
@@ -91,7 +111,7 @@ static enum csv_err fill_holes(struct csv_xfer *x)
 			continue;
 		any = true;
 		while (hole.len > 0) {
-			err = in_txn(x->req, step_alloc, &hole, &x->req->tid);
+			err = fill_some(x, &hole);
 			if (err != CSV_OK)
 				return err;
 		}

@@ -130,6 +130,25 @@ enum csv_err csv_map_alloc(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_
 	return CSV_OK;
 }
 
+enum csv_err map_alloc_around(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *inode, struct blocks hole,
+			      struct blocks needed, struct ext *got)
+{
+	struct csv_tree t = map_tree(ctx->fs, inode);
+	unsigned records = 0;
+	struct run run;
+	enum csv_err err = take(txn, ctx, &t, hole.first, hole.end - hole.first, &run);
+
+	if (err)
+		return err;
+	/* A piece that is shorter than the hole moves to where it is needed. */
+	if (ext_end(&run.ext) < needed.end)
+		run.ext.lblk = needed.first + run.ext.len < hole.end ? needed.first : hole.end - run.ext.len;
+	CSV_ASSERT(hole.first <= run.ext.lblk && run.ext.lblk <= needed.first);
+	CSV_ASSERT(needed.first < ext_end(&run.ext) && ext_end(&run.ext) <= hole.end);
+	*got = run.ext;
+	return record(txn, ctx, &t, &run, &records);
+}
+
 /* ---- written and unwritten --------------------------------------------------------- */
 
 /* Gives the allocated blocks of the range their kind; at most `max` records are changed. *done blocks from lblk are. */

@@ -7,6 +7,7 @@
 #include <linux/falloc.h>
 
 #include "fs/data/map_int.h"
+#include "fs/data/thin.h"
 #include "fs/meta/op.h"
 
 struct falloc {
@@ -14,6 +15,7 @@ struct falloc {
 	struct csv_iref ref;
 	uint64_t off, end;    /* bytes */
 	uint64_t first, last; /* whole blocks within: [first, last), empty if first >= last */
+	struct blocks freed;  /* by a punch: those, and in an image the rest of each run that it empties */
 	uint64_t tid;
 };
 
@@ -176,8 +178,12 @@ static enum csv_err look(struct falloc *f, bool punch, uint64_t *size)
 	if (!err) {
 		err = check_file(inode);
 		*size = csv_le64_get(csv_inode_of(inode)->size);
-		if (!err && punch && f->first < f->last)
-			err = csv_map_groups(fs, inode, f->first, f->last - f->first, &groups);
+		f->freed = (struct blocks){ f->first, f->last };
+		if (!err && punch && f->first < f->last) {
+			err = f->ctx->exact_punch ? CSV_OK : thin_widen_punch(fs, inode, &f->freed);
+			if (!err)
+				err = csv_map_groups(fs, inode, f->freed.first, f->freed.end - f->freed.first, &groups);
+		}
 		csv_buf_put(fs, inode);
 	}
 	csv_fs_unlock(fs);
@@ -203,7 +209,7 @@ static enum csv_err punch(struct falloc *f)
 	if (!err)
 		err = zero_edges(f);
 	if (!err)
-		err = zero_course(f, step_punch, f->first, f->last);
+		err = zero_course(f, step_punch, f->freed.first, f->freed.end);
 	return err ? err : course(f, step_touch, 0, 1);
 }
 

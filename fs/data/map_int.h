@@ -51,6 +51,17 @@ enum csv_err ext_mark(struct csv_txn *txn, const struct csv_agset *ags, const st
 /* Adds n to the inode's count of blocks; the inode is dirty. */
 void map_account(struct csv_buf *inode, int64_t n);
 
+/* Logical blocks [first, end) of a file. */
+struct blocks {
+	uint64_t first, end;
+};
+/*
+ * Allocates one unwritten extent in `hole`, as long as the held groups have it in one piece.  *got includes the first
+ * block of `needed`, which is a part of the hole.  Locks and errors as csv_map_alloc().
+ */
+enum csv_err map_alloc_around(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *inode, struct blocks hole,
+			      struct blocks needed, struct ext *got);
+
 /* The extent, all of it, that has this block, which is mapped; inode PR, fs->meta shared. NOENT: it is not. */
 enum csv_err map_extent(struct csv_fs *fs, struct csv_buf *inode, uint64_t lblk, struct ext *e);
 /* Writes zeros to blocks of the LUN. Not flushed. Blocks: fs->meta is not held meanwhile. */

@@ -37,6 +37,8 @@ void csv_alloc_free(struct csv_fs *fs);
  */
 enum csv_err csv_alloc_data(struct csv_txn *txn, const struct csv_agset *ags, uint64_t goal, uint64_t want,
 			    uint64_t *start, uint64_t *len);
+/* Whether a group, held EX, has `len` free blocks in one piece. */
+enum csv_err csv_alloc_has_piece(struct csv_fs *fs, uint32_t ag, uint64_t len, bool *has);
 /*
  * Gives data blocks back; the group is held EX. DAMAGED if any is free already, is not data, or if they span groups
  * (no run that csv_alloc_data() gave does).

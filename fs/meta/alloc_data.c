@@ -142,6 +142,20 @@ enum csv_err csv_alloc_data(struct csv_txn *txn, const struct csv_agset *ags, ui
 	return err;
 }
 
+enum csv_err csv_alloc_has_piece(struct csv_fs *fs, uint32_t ag, uint64_t len, bool *has)
+{
+	struct csv_group g;
+	struct csv_run run;
+	enum csv_err err = csv_group_get(fs, ag, &g);
+
+	if (err != CSV_OK)
+		return err;
+	err = csv_group_search(&g, 0, len, &run);
+	*has = run.len >= len;
+	csv_group_put(&g);
+	return err;
+}
+
 /* True if the run touches a metadata chunk or a journal of the group. */
 static bool hits_metadata(const struct csv_group *g, uint64_t off, uint64_t len)
 {

@@ -21,6 +21,7 @@ struct csv_ctx {
 	uint32_t umask;
 	struct csv_agset ags;   /* held EX */
 	bool keep_blocks;       /* punch and truncate mark blocks of other groups unwritten instead of asking for those */
+	bool exact_punch;       /* a punch frees nothing outside its range, even in an image (fs/data/thin.h) */
 	/*
 	 * Out, each time an operation ends with NOSPC or WAIT: groups that it wants locked EX as well.  NOSPC with none:
 	 * the volume is full (but see csv_alloc_pending).  WAIT: lock what is asked for and run the operation again; what it

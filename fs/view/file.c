@@ -150,6 +150,7 @@ static enum csv_err change_space(struct csv_vhd_file *f, int mode, uint64_t off,
 	struct csv_freq *r;
 
 	TRY(file_request(f, true, falloc_body, NULL, &r));
+	r->ctx.exact_punch = !view_file_of(f)->frees_runs;
 	r->u.falloc.mode = mode | FALLOC_FL_KEEP_SIZE;
 	r->u.falloc.off = off;
 	r->u.falloc.len = len;

@@ -240,6 +240,15 @@ static void finder_list(void *arg, const char *folder, void (*each)(void *ctx, c
 		(void)view_run(l.search->m, w.at.ref, list_body, &l);
 }
 
+/* A fixed disk keeps its preallocation.  A VHD has bitmaps between its data, whose space must stay allocated (V3). */
+static bool may_free_runs(struct csv_vhd *disk)
+{
+	struct csv_vhd_info info;
+
+	return csv_vhd_info(disk, 0, &info, NULL) == CSV_OK && info.format == CSV_VHD_VHDX &&
+	       info.type != CSV_VHD_FIXED;
+}
+
 enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_iref folder, const char *name,
 			     struct csv_why *why)
 {
@@ -253,6 +262,8 @@ enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_
 		err = view_file_open(r->m, v->ref, false, &v->top);
 	if (err == CSV_OK)
 		err = csv_vhd_open(&v->top->base, &o, &v->disk, why);
+	if (err == CSV_OK)
+		v->top->frees_runs = may_free_runs(v->disk);
 	search_end(&s);
 	return err;
 }

@@ -48,9 +48,9 @@ struct csv_view {
 	 */
 	_Atomic uint64_t doubts, valid_at;
 	_Atomic uint64_t size;
-	_Atomic bool translates; /* it is no fixed VHD */
+	_Atomic bool translates;       /* it is no fixed VHD */
 	_Atomic uint64_t size_handoff; /* the handoff during which `size` was known, or 0 */
-	_Atomic bool ticking;	 /* view_tick() has a flush under way */
+	_Atomic bool ticking;	       /* view_tick() has a flush under way */
 };
 
 /* The locks that a file of a chain keeps in PR. */
@@ -67,7 +67,8 @@ struct view_file {
 	struct csv_mount *m;
 	struct csv_iref ref;
 	struct csv_file *file;
-	unsigned pins; /* enum view_pin */
+	unsigned pins;	 /* enum view_pin */
+	bool frees_runs; /* a punch may free more than its range (fs/data/thin.h) */
 	_Atomic bool writable;
 	_Atomic bool announced;	  /* it has been written under inode.I in EX since it became writable */
 	struct csv_iref *folders; /* those that the search for a parent went through */

@@ -108,7 +108,8 @@ static void move_to_volume(struct mem_image *from, struct csv_vhd_file *to, bool
 }
 
 /* Builds the chain in memory and copies it to the volume.  The record starts after that. */
-static void start(struct crash *c, unsigned kind)
+/* Without `images` the files get no runs (fs/data/thin.c), so every new block of theirs needs space. */
+static void start(struct crash *c, unsigned kind, bool images)
 {
 	struct rig *r = vrig_new(&vrig_kinds[kind], c->seed + kind);
 
@@ -120,6 +121,8 @@ static void start(struct crash *c, unsigned kind)
 	for (unsigned i = 0; i < r->depth; i++)
 		assert_int_equal(crash_create(c, crash_root(c), r->files[i].name, S_IFREG | 0600, &run.refs[i]),
 				 CSV_OK);
+	for (unsigned i = 0; !images && i < r->depth; i++)
+		assert_int_equal(crash_setattr(c, run.refs[i], CSV_SET_FLAGS, &(struct csv_attr){ 0 }), CSV_OK);
 	attach(&run.live, c->me);
 	for (unsigned i = 0; i < r->depth; i++)
 		move_to_volume(&r->files[i].now, &run.live.files[i].file, !i && r->spec.type == CSV_VHD_FIXED);
@@ -210,7 +213,7 @@ static void finish(struct crash *c)
 
 static void work_on(struct crash *c, unsigned kind)
 {
-	start(c, kind);
+	start(c, kind, true);
 	work(c);
 	finish(c);
 }
@@ -227,7 +230,7 @@ static void make_room(struct crash *c, struct crash_node *n)
 
 static void work_on_full_volume(struct crash *c, unsigned kind)
 {
-	start(c, kind);
+	start(c, kind, false);
 	while (csv_vhd_is_clean(run.live.disk))
 		change(c);
 	flush(c, false);
