@@ -15,7 +15,7 @@ import pytest
 
 from vhds import (DAMAGED, KIB, MIB, MISSING, QEMU_FORMAT, SIZE, _folder, by_csvadm, by_libvhdi, by_qemu,  # noqa: F401
                   generator, libvhdi, make_chain, patch, qemu, ranges, read_pieces, refused, run, same, scribble,
-                  set_vhd_id, set_vhdx_id, store, vhd)
+                  set_vhd_id, set_vhdx_id, store, vhd, view)
 
 
 def write_with_qemu(rng, path, disk):
@@ -267,3 +267,14 @@ if SAMPLES:
             vhd("convert", path, folder / "out.raw")
             write_by_merge(path, folder / "out.raw")
             same(by_qemu(path), (folder / "out.raw").read_bytes())
+
+    @pytest.mark.parametrize("name, expected", [(row[0], row[3]) for row in sample_rows() if " " not in row[3]])
+    def test_view_of_a_sample(mnt, name, expected):
+        path = mnt / name
+        path.write_bytes(gzip.decompress((pathlib.Path(SAMPLES) / f"{name}.gz").read_bytes()))
+        data = view(path).read_bytes()
+        assert hashlib.sha256(data).hexdigest() == expected
+        data = scribble(generator(name), data)
+        with view(path).open("r+b") as disk:
+            disk.write(data)
+        same(by_qemu(path), data)

@@ -25,7 +25,7 @@ def fallocate(fd, mode, at, length):
 
 def work_at_random(rng, fd, data, start, end, steps, unit=1):
     for _ in range(steps):
-        length = min(rng.choice((unit, 700, 4 * KIB, 70 * KIB, 1100 * KIB)), (end - start) // 2) // unit * unit
+        length = min(rng.choice((1, 700, 4 * KIB, 70 * KIB, 1100 * KIB)), (end - start) // 2) // unit * unit or unit
         at = rng.randrange(start, end - length + 1, unit)
         step = rng.choice(("write", "write", "write", "read", "read", PUNCH, ZERO, "sync"))
         if step == "write":
@@ -72,6 +72,17 @@ def test_threads_write_a_chain_and_leave_its_parents_alone(place, suffix):
     same(by_csvadm(paths[-1]), data)
     same(view(paths[-1]).read_bytes(), data)
     assert [path.read_bytes() for path in paths[:-1]] == parents
+
+
+@pytest.mark.parametrize("suffix", ["vhd", "vhdx"])
+def test_libvhdi_reads_a_child_that_was_written_through_its_view(place, suffix):
+    """libvhdi misreads a VHD's bitmap unless each of its bytes is all ones or all zeros, so the steps are 4 KiB."""
+    paths, contents = make_chain(place, suffix, generator(suffix))
+    child, data = place / f"top.a{suffix}", bytearray(contents[-1])
+    vhd("create", child, "--parent", paths[-1])
+    with opened(view(child)) as fd:
+        work_at_random(generator(child.name), fd, data, 0, SIZE, 40, 4 * KIB)
+    same(by_libvhdi(*paths, child), data)
 
 
 def test_qemu_uses_it_with_its_raw_driver(place):

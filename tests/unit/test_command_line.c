@@ -88,7 +88,7 @@ static void test_lines(void **state)
 		{ "-oro mount a b -o lock=local", "mount: -o ro,lock=local -o ro,lock=local -- a b" },
 		{ "format x --name --help", "format: --name --help -- x" },
 		{ "format x --j 8M --c hv --t", "format: --journal 8M --cluster hv --takeover -- x" },
-		{ "vhd info -- --json", "vhd info: --json" },
+		{ "volume info -- --json", "volume info: --json" },
 		{ "-- format x --name y", "format: --name y -- x" },
 		{ "volume label help help", "volume label: help help" },
 		{ "volume", "volume:" },
