@@ -146,7 +146,8 @@ struct csv_freq {
 			enum csv_err err;
 		} backing;
 		struct {
-			_Atomic unsigned parts;  /* files whose times are being journalled, plus one while they start */
+			_Atomic unsigned parts;  /* files whose times or tables are being written, plus one while they start */
+			_Atomic unsigned views;  /* those of them that are views and have not succeeded */
 			struct csv_freq *parent; /* of such a part */
 			struct csv_flag *ended;  /* sync_listener.c */
 		} sync;

@@ -5,7 +5,7 @@
 
 #include "fs/fuse/req.h"
 
-/* Bodies: they make every change durable that this node has acknowledged. The second includes the times of open files. */
+/* Bodies: they make every change durable that this node has acknowledged. Only the second includes times and views. */
 enum csv_err sync_commit_body(struct csv_freq *r);
 enum csv_err sync_volume_body(struct csv_freq *r);
 

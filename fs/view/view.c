@@ -202,26 +202,22 @@ enum csv_err view_report(struct csv_iref container, const char *what, enum csv_e
 	return err;
 }
 
-/* ---- once a second ---- */
+/* ---- flushes that no guest has asked for ---- */
 
-static enum csv_err tick_job(struct csv_freq *r)
+static enum csv_err flush_job(struct csv_freq *r)
 {
 	return csv_vhd_flush(r->view.held->disk, NULL); /* the guest's next flush meets the same error */
 }
 
-static enum csv_err tick_body(struct csv_freq *r)
+static enum csv_err flush_body(struct csv_freq *r)
 {
 	TRY(view_enter(r, r->view.held));
-	return view_offload(r, tick_job);
+	return view_offload(r, flush_job);
 }
 
-static void tick_ended(struct csv_freq *r)
+static enum csv_err flush_each(struct csv_mount *m, bool tick, void (*start)(void *arg, struct csv_freq *r), void *arg)
 {
-	r->view.held->ticking = false;
-}
-
-void view_tick(struct csv_mount *m)
-{
+	enum csv_err err = CSV_OK;
 	struct csv_list *pos;
 
 	pthread_mutex_lock(&m->views->lock);
@@ -229,14 +225,40 @@ void view_tick(struct csv_mount *m)
 		struct csv_view *v = csv_list_entry(pos, struct csv_view, link);
 		struct csv_freq *r;
 
-		if (!v->owned || v->ticking || csv_vhd_is_clean(v->disk) || !(r = freq_new_own(m, tick_body)))
+		if (!v->owned || csv_vhd_is_clean(v->disk) || (tick && v->ticking))
 			continue;
-		v->ticking = true;
+		r = freq_new_own(m, flush_body);
+		if (!r) {
+			err = CSV_NOMEM;
+			continue;
+		}
 		v->refs++;
 		r->view.held = v;
-		r->cleanup = tick_ended;
 		r->slow = true;
-		freq_start(r);
+		start(arg, r);
 	}
 	pthread_mutex_unlock(&m->views->lock);
+	return err;
+}
+
+enum csv_err view_flush_all(struct csv_mount *m, void (*start)(void *arg, struct csv_freq *r), void *arg)
+{
+	return flush_each(m, false, start, arg);
+}
+
+static void tick_ended(struct csv_freq *r)
+{
+	r->view.held->ticking = false;
+}
+
+static void start_tick(void *arg, struct csv_freq *r)
+{
+	r->view.held->ticking = true;
+	r->cleanup = tick_ended;
+	freq_start(r);
+}
+
+void view_tick(struct csv_mount *m)
+{
+	(void)flush_each(m, true, start_tick, NULL);
 }

@@ -61,6 +61,8 @@ void view_hold(struct csv_view *v);
 void view_put(struct csv_view *v);
 /* The request has finished its I/O on a view, if it had any. */
 void view_leave(struct csv_freq *r);
+/* Makes a request that flushes the tables of each view that has changed some.  `start` must start it, and not wait. */
+enum csv_err view_flush_all(struct csv_mount *m, void (*start)(void *arg, struct csv_freq *r), void *arg);
 /* Once a second: flushes the tables of views whose guests do not. */
 void view_tick(struct csv_mount *m);
 

@@ -11,6 +11,7 @@ import subprocess
 
 import pytest
 
+from conftest import fsync
 from vhds import (KIB, MIB, SIZE, _place, _shared_volume, by_csvadm, by_libvhdi, by_qemu, generator,  # noqa: F401
                   make_chain, opened, patch, qemu, refuses, same, scribble, store, vhd, view)
 
@@ -244,6 +245,20 @@ def test_flushed_writes_survive_a_crash(volume, name):
     same(by_qemu(path), found)
     volume.umount()
     volume.check()
+
+
+def test_a_sync_of_the_volume_covers_views(volume):
+    volume.mount()
+    path = volume.mnt / "d.vhdx"
+    vhd("create", path, "--size", SIZE, "--type", "dynamic", "--block-size", "1M")
+    fd = os.open(view(path), os.O_RDWR)
+    os.pwrite(fd, b"synced", MIB)
+    fsync(volume.mnt)  # as csvadm volume sync does; a child process would flush the view by closing fd
+    volume.kill()
+    refuses(errno.ENOTCONN, os.close, fd)
+    volume.mount()
+    assert view(path).read_bytes()[MIB:].startswith(b"synced")
+    volume.umount()
 
 
 @pytest.mark.parametrize("volume", [{"size": "96M"}], indirect=True)
