@@ -100,6 +100,9 @@ def test_destination_loses_one(cluster, disks, pair):
     kill_pids(node, [pid for pid in node.named("csvfs") if SECOND in node.run(["cat", f"/proc/{pid}/cmdline"]).stdout])
     cluster.wait_until("the handoff to be kept", lambda: status(cluster, ident)["outcome"] == "kept", 30)
     assert writes(source) == [0, 0]
+    # csvlockd mounts the volume again. If it did so after the clean-up, the node's key would stay on the LUN.
+    cluster.wait_until("the volume to be mounted again",
+                       lambda: not node.run(["test", "-f", disks[1]], check=False).returncode, 30)
 
 
 def test_source_dies_in_the_commit(cluster, disks, pair):

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvfs dies, its node does not: csvlockd mounts the volume again, without anybody's hand."""
+import ctypes
 import os
 import signal
 
@@ -12,6 +13,7 @@ from records import RECORDS, SIZE, SLOTS
 from takeover import rejoined
 
 BACK_S = 60
+PR_SET_CHILD_SUBREAPER = 36
 
 
 def is_back(node, before):
@@ -95,6 +97,27 @@ def test_given_up_by_hand(cluster):
     cluster.wait_until("csvlockd to give it up", lambda: volume(node) == {}, 20)
     with Agent(node) as agent:
         assert errno_of(agent.call, "stat", f"{MOUNT_POINT}/.") == 0  # the bare directory
+    csvfs.mount(node, cluster.lun)
+    rejoined(cluster, "n1", before)
+
+
+def test_given_up_before_its_process_is_reaped(cluster):
+    """This process adopts csvfs, and leaves it a zombie until csvadm umount has run."""
+    node, libc = cluster.node("n1"), ctypes.CDLL(None)
+    node.run(["csvadm", "umount", MOUNT_POINT])
+    assert libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0
+    try:
+        csvfs.mount(node, cluster.lun)
+    finally:
+        libc.prctl(PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
+    before, pid = volume(node), pid_of(node, "csvfs")
+    os.kill(pid, signal.SIGKILL)
+    os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+    node.run(["csvadm", "umount", MOUNT_POINT])
+    remembered = node.run(["ls", "/run/csvfs/mounts"]).stdout
+    os.waitpid(pid, 0)
+    assert remembered == ""
+    cluster.wait_until("csvlockd to give it up", lambda: volume(node) == {}, 20)
     csvfs.mount(node, cluster.lun)
     rejoined(cluster, "n1", before)
 

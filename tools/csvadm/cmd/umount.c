@@ -59,12 +59,22 @@ static bool find_mount(const char *dir, char *found, size_t size)
 	return yes;
 }
 
+/* A process that has ended keeps its entry in /proc until its parent reaps it, but loses its program. */
+static bool has_ended(pid_t pid)
+{
+	char path[32], first;
+
+	snprintf(path, sizeof(path), "/proc/%d/exe", (int)pid);
+	return readlink(path, &first, 1) < 0 && errno == ENOENT;
+}
+
 /* A mount whose csvfs has died: csvlockd gives it up when its file is gone. */
 static void see_whether_dead(const struct csv_call *c, struct place *p)
 {
 	struct csv_mountfile *f = malloc(sizeof(*f));
 
-	p->dead = f && csv_mountfile_read(c->run_dir, p->dir, f) == CSV_OK && !csv_mountfile_served(f);
+	p->dead =
+	    f && csv_mountfile_read(c->run_dir, p->dir, f) == CSV_OK && (!csv_mountfile_served(f) || has_ended(f->pid));
 	free(f);
 	p->found |= p->dead;
 }
