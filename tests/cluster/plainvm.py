@@ -106,7 +106,7 @@ def lost_records(node, disks, numbers, tmp_path):
     missing, stride = [], BLOCK if disks[0][0].endswith(VIEW) else bootsector.STRIDE
     for at, (path, _) in enumerate(disks):
         copy = tmp_path / f"copy{at}"
-        node.run(["cp", path, copy])
+        node.run(["cp", path, copy], timeout=300)
         missing += bootsector.lost(copy, [n for n in numbers if n % len(disks) == at], len(disks), stride)
         copy.unlink()
     return missing

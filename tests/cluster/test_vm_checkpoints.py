@@ -20,10 +20,11 @@ from vm import bootsector
 from vmcommands import BUSY, refused
 
 pytestmark = pytest.mark.qemu
+COPY_S = 300  # The guest allocates a block for each record, so a slow run also has more to copy.
 
 
 def checkpoint(node, *words):
-    result = adm(node, "vm", "checkpoint", *words)
+    result = adm(node, "vm", "checkpoint", *words, timeout=COPY_S)
     if "held_ms" in result:
         print(f"{words[0]} {words[2]}: I/O was held for {result['held_ms']} ms")
     return result
@@ -38,7 +39,7 @@ def back_up(node, views, folder):
     found = set()
     for view in views:
         copy = folder / "backup.raw"
-        node.run(["qemu-img", "convert", "-f", "raw", "-O", "raw", view, copy])
+        node.run(["qemu-img", "convert", "-f", "raw", "-O", "raw", view, copy], timeout=COPY_S)
         with copy.open("rb", buffering=0) as disk:
             for slot in range(bootsector.SLOTS):
                 sector = os.pread(disk.fileno(), bootsector.SECTOR, bootsector.offset(slot, BLOCK))
@@ -88,7 +89,7 @@ def test_back_up_migrate_delete_and_revert(cluster, place, tmp_path, hooks):  # 
     for path, _ in four:
         containers.check(n3, path)
     by_qemu = tmp_path / "by-qemu.raw"
-    n3.run(["qemu-img", "convert", "-f", "vhdx", "-O", "raw", container(four[1][0]), by_qemu])
+    n3.run(["qemu-img", "convert", "-f", "vhdx", "-O", "raw", container(four[1][0]), by_qemu], timeout=COPY_S)
     assert bootsector.lost(by_qemu, range(1, newest + 1, 4), 4, BLOCK) == []
     adm(n1, "vm", "start", vm)
     goes_on(n1)
