@@ -13,6 +13,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/view_name.h"
+
 static bool has_inode(const char *dir, const char *fd, uint64_t ino)
 {
 	unsigned long long found = 0;
@@ -45,7 +47,7 @@ static bool path_of(uint32_t pid, const char *fd, const char *mount, char *path,
 	return snprintf(path, size, "%s", target + len + 1) < (int)size;
 }
 
-void csv_open_path(uint32_t pid, uint64_t ino, const char *mount, char *path, size_t size)
+void csv_open_path(uint32_t pid, uint64_t ino, bool of_view, const char *mount, char *path, size_t size)
 {
 	struct dirent *e;
 	char dir[64];
@@ -62,4 +64,6 @@ void csv_open_path(uint32_t pid, uint64_t ino, const char *mount, char *path, si
 		path[0] = 0;
 	}
 	closedir(d);
+	if (of_view && csv_view_stem(path))
+		path[csv_view_stem(path)] = 0;
 }

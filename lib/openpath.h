@@ -2,13 +2,15 @@
 #ifndef CSV_LIB_OPENPATH_H
 #define CSV_LIB_OPENPATH_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 /*
  * The path, inside `mount`, of the inode that a process has open.  Empty if it does not have it open, or not below
- * that mount point.  Reads only /proc, so a volume that hangs does not block the caller.
+ * that mount point.  Reads only /proc, so a volume that hangs does not block the caller.  With `of_view`, the process has
+ * the file's raw view open, and the path is the file's own.
  */
-void csv_open_path(uint32_t pid, uint64_t ino, const char *mount, char *path, size_t size);
+void csv_open_path(uint32_t pid, uint64_t ino, bool of_view, const char *mount, char *path, size_t size);
 
 #endif

@@ -29,6 +29,7 @@ static void tell(struct csv_mount *m, const struct csv_handle *h, enum csv_handl
 	if (h->of_view && !h->view)
 		return; /* it is told when its disk is open */
 	msg.handle.view = h->view && csv_view_translates(h->view);
+	msg.handle.of_view = h->of_view;
 	msg.handle.id = h->id;
 	msg.handle.ino = h->ref.ino;
 	msg.handle.gen = h->ref.gen;

@@ -64,7 +64,7 @@ def test_back_up_migrate_delete_and_revert(cluster, place, tmp_path, hooks):  # 
         goes_on(n1)
     newest = back_up(n3, views_of(n3, vm, "two"), tmp_path)
     assert {handle["path"] for handle in adm(n1, "handle", "list", "--vm", "web1")["handles"]} == {
-        path.split("/", 4)[4] for path, _ in four}
+        container(path).split("/", 4)[4] for path, _ in four}
 
     with Agent(n3) as backup:
         backup.open("backup", views_of(n3, vm, "three")[2], "O_RDONLY")

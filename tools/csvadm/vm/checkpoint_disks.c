@@ -56,7 +56,8 @@ static void add_handle(struct csv_ckpt_vm *vm, const json_t *handle, const json_
 				 csv_vm_text(handle, "path"));
 	file = csv_format_operand(path);
 	if (!covers(containers, file) && !covers(vm->others, file) && !covers(vm->state, file))
-		json_array_append_new(file == path ? vm->others : containers, json_string_nocheck(file));
+		json_array_append_new(csv_vhd_format_of_name(file) == CSV_VHD_RAW ? vm->others : containers,
+				      json_string_nocheck(file));
 }
 
 /* A libvirt domain has no definition, and any VM may have got a disk since it was started. */
