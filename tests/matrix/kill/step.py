@@ -8,7 +8,7 @@ import uuid
 import zlib
 
 from agents import Agent, errno_of
-from containers import BLOCK, make_disk
+from containers import BLOCK, container, make_disk
 from harness.errors import HarnessError, WaitTimeout
 from harness.instance import BIN
 
@@ -128,7 +128,7 @@ class Step:
         """The record, as a node tells it that has no part in it."""
         done = self.stage.witness.run([BIN / "csvadm", "--json", "handoff", "status"], timeout=self.bed.seconds, check=False)
         told = json.loads(done.stdout).get("handoffs", []) if done.stdout.startswith("{") else []
-        return next((h for h in reversed(told) if any(f["path"] and self.paths[0].endswith(f["path"]) for f in h["files"])), None)
+        return next((h for h in reversed(told) if any(f["path"] and container(self.paths[0]).endswith(f["path"]) for f in h["files"])), None)
 
     def open_incoming(self):
         """The destination opens what is prepared, though the source may be dying.
