@@ -4,6 +4,8 @@
 
 #include <string.h>
 
+#include "fs/lock/ahead.h"
+
 #define CANCEL_NS 10000000u /* between two tries to cancel an operation that is just being run */
 
 /* ---- giving and taking one hold --------------------------------------------- */
@@ -387,6 +389,41 @@ enum csv_err csv_hold_within(struct csv_op *op, struct csv_res res, unsigned lim
 {
 	CSV_ASSERT(limit_ms <= UINT16_MAX);
 	return hold(op, res, CSV_EX, HOLD_TIMED, limit_ms);
+}
+
+bool csv_hold_cached(struct csv_op *op, struct csv_res res, enum csv_mode mode)
+{
+	struct csv_locks *c = op->locks;
+	struct csv_op_hold *e;
+	bool held = false;
+
+	csv_locks_lock(c);
+	e = find_hold(op, res);
+	if (e) {
+		held = e->have && csv_mode_covers((enum csv_mode)e->mode, mode);
+		e->named |= held;
+	} else if (csv_lock_find(c, res) && add_hold(op, res, &e) == CSV_OK) {
+		e->mode = (uint8_t)mode;
+		held = e->named = try_give(e->lock, op, e, false, false) == CSV_OK;
+		if (!held)
+			forget(op, e);
+	}
+	csv_locks_unlock(c);
+	return held;
+}
+
+void csv_locks_ahead(struct csv_locks *c, const uint64_t *inodes, unsigned n, enum csv_mode mode)
+{
+	csv_locks_lock(c);
+	for (unsigned i = 0; i < n; i++) {
+		struct csv_lock *l = csv_lock_get(c, csv_res(CSV_RES_INODE, inodes[i]));
+
+		if (!l)
+			break;
+		csv_lock_request(l, mode, false);
+		csv_lock_put(l);
+	}
+	csv_locks_unlock(c);
 }
 
 const char *csv_hold_busy_node(const struct csv_op *op)
