@@ -180,10 +180,11 @@ lab-install: setup
 	@tests/install/run --release $(or $(RELEASE),bookworm) --lock $(or $(LOCK),cpg) --nodes $(or $(NODES),3) \
 		$(if $(LIBVIRT),--libvirt) $(if $(KEEP),--keep)
 
-# csvfs and GFS2 side by side on those machines.
+# csvfs, the last release, GFS2 and OCFS2 side by side on those machines. ARGS go to tests/lab/bench.
 lab-bench: setup
-	@$(MAKE) -j$(JOBS) --no-print-directory all
-	@tests/lab/bench
+	@$(MAKE) -j$(JOBS) --no-print-directory all $(BUILD)/bin/bare-fuse
+	@tests/compat/build-release -j$(JOBS)
+	@tests/lab/bench $(ARGS)
 
 # Random operations on two mounts of a volume, each compared with a model. SEED=n replays.
 OPS ?= 200000
@@ -274,7 +275,7 @@ help::
 	@echo "make lab          tests on three virtual machines with Debian's kernel: DLM, open-iscsi, reservations"
 	@echo "make lab-demo     a VM inside those machines moves between them, and one of them dies"
 	@echo "make lab-install  machines with systemd follow the install guide: RELEASE=bookworm|trixie LOCK=cpg|dlm"
-	@echo "make lab-bench    csvfs and GFS2 side by side on those machines"
+	@echo "make lab-bench    csvfs, the last release, GFS2 and OCFS2 side by side on those machines"
 	@echo "make matrix       who dies, in the middle of what: all of it, and what each costs; lab-matrix: on virtual machines"
 	@echo "make split        a cluster of two nodes, split N=100 times: one goes on"
 	@echo "make bench        I/O and metadata beside the last release, a plain file and bare FUSE; ARGS=--help lists the rows"

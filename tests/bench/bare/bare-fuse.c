@@ -223,16 +223,17 @@ int main(int argc, char **argv)
 	char options[96], *end = NULL;
 	unsigned long threads = argc == 4 ? strtoul(argv[3], &end, 10) : 0;
 	const char *ready = getenv("CSV_READY_FD");
-	struct stat st;
+	off_t size;
 
 	if (!end || *end || end == argv[3] || threads > SLOTS)
 		errx(2, "usage: bare-fuse FILE MOUNTPOINT THREADS, with 1 to %u threads, or 0 for io_uring", SLOTS);
 	file_fd = open(argv[1], O_RDWR | O_DIRECT);
 	if (file_fd < 0 && errno == EINVAL) /* tmpfs before Linux 6.6; csvfs does the same */
 		file_fd = open(argv[1], O_RDWR);
-	if (file_fd < 0 || fstat(file_fd, &st))
+	size = file_fd < 0 ? -1 : lseek(file_fd, 0, SEEK_END); /* fstat() has no size for a disk */
+	if (size < 0)
 		err(1, "cannot open %s", argv[1]);
-	file_size = (uint64_t)st.st_size;
+	file_size = (uint64_t)size;
 	fuse_fd = open("/dev/fuse", O_RDWR);
 	if (fuse_fd < 0)
 		err(1, "cannot open /dev/fuse");

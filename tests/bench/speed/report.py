@@ -1,17 +1,31 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The table and the plot. Both are made from the rows of the JSON report."""
+import datetime
+import os
+import platform
+import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 from harness import shell
+from harness.instance import ROOT
 
 from .candidates import RELEASE, THIS
 
 HEADINGS = {"rate": "per second", "reader_rate": "reader, MiB/s", "mean_us": "µs each", "cpu_us": "CPU µs",
             "server_cpu_us": "of it servers", "peak_mib": "peak MiB", "messages": "messages", "p99_us": "p99 µs",
-            "max_us": "longest µs"}
+            "max_us": "longest µs", "seconds": "seconds", "ms": "ms each"}
 COLORS = {RELEASE: "#999999", THIS: "#0072b2"}
+
+
+def describe_run() -> dict[str, Any]:
+    """The first keys of a JSON report: what was measured, when and where."""
+    models = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    return {"schema": 1, "date": datetime.datetime.now(datetime.timezone.utc).isoformat(timespec="seconds"),
+            "commit": shell.run(["git", "-C", ROOT, "describe", "--always", "--dirty"], check=False).stdout.strip(),
+            "kernel": platform.release(), "processor": models[0] if models else platform.machine(),
+            "processors": os.cpu_count(), "load_before": os.getloadavg()[0]}
 
 
 def number(value: float) -> str:

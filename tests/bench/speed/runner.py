@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 T = TypeVar("T")
 Sample = dict[str, float]
-LOWER_IS_BETTER = {"p99_us"}
+LOWER_IS_BETTER = {"p99_us", "seconds", "ms"}
 
 
 @dataclass
@@ -52,6 +52,11 @@ def ratio(metric: str, ours: Sequence[Sample], theirs: Sequence[Sample]) -> dict
 def compare(cases: Sequence[Case], metrics: Sequence[str], rounds: int) -> list[dict[str, Any]]:
     """Runs the cases, and returns their entries for the JSON report."""
     samples = dict(zip((case.name for case in cases), interleave([case.measure for case in cases], rounds)))
+    return summarize(cases, samples, metrics)
+
+
+def summarize(cases: Sequence[Case], samples: dict[str, list[Sample]], metrics: Sequence[str]) -> list[dict[str, Any]]:
+    """The entries for samples that have been taken, one for each round under each case's name."""
     return [{"name": case.name, "candidate": case.candidate, "variant": case.variant, "facts": case.facts,
              "metrics": {key: spread([sample[key] for sample in samples[case.name]]) for key in samples[case.name][0]},
              "ratios": [{"versus": other, "metric": metric, **ratio(metric, samples[case.name], samples[other])}
