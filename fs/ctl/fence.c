@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "csv/timeouts.h"
 #include "fs/ctl/link.h"
 #include "lib/bdev/bdev_keep.h"
 #include "lib/bug.h"
@@ -276,6 +277,8 @@ void csv_replay_order(struct csv_link *l, const struct csv_msg *order)
 			settle_failed_replay(m);
 	}
 	msg.replay.replay_ms = ms_since(m, &t);
+	if (!msg.err && msg.replay.replay_ms < CSV_REPLAY_MIN_MS) /* the dead mount's kernel still answers stat (U1) */
+		poll(NULL, 0, (int)(CSV_REPLAY_MIN_MS - msg.replay.replay_ms));
 	msg.replay.transactions = res.transactions;
 	msg.replay.blocks = res.written;
 	csv_log(level_of(&l->replay_told[v->slot % CSV_SLOTS_MAX], v->incarnation, (enum csv_err)msg.err),

@@ -2,6 +2,7 @@
 /* Attributes: getattr, setattr with truncation, statfs. */
 #include <sys/statvfs.h>
 
+#include "fs/fuse/attr_cache.h"
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/labels.h"
 #include "fs/fuse/ops.h"
@@ -23,7 +24,7 @@ static enum csv_err getattr(struct csv_freq *r)
 {
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
-	return stat_node(r);
+	return r->view.node ? stat_node(r) : attr_cache_get(r, r->ref, CSV_ATTRS_GETATTR);
 }
 
 void op_getattr(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)

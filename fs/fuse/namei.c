@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/sysmacros.h>
 
+#include "fs/fuse/attr_cache.h"
 #include "fs/fuse/caller.h"
 #include "fs/fuse/disk.h"
 #include "fs/fuse/inuse.h"
@@ -43,7 +44,7 @@ static enum csv_err lookup(struct csv_freq *r)
 	TRY(err);
 	if (CSV_LIE("LOOKUP", r->name))
 		return CSV_NOENT;
-	return freq_getattr(r, ref);
+	return attr_cache_get(r, ref, CSV_ATTRS_LOOKUP);
 }
 
 /* The kernel looks up "." to open a file handle whose inode it no longer caches. The inode may be of any type. */
@@ -68,13 +69,15 @@ void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	freq_start(r);
 }
 
-/* Node ids are inode numbers, so only views and removed directories have anything to forget. */
+/* Node ids are inode numbers, so there is no table of them, except for views. */
 static void forget(struct csv_mount *m, fuse_ino_t node, uint64_t nlookup)
 {
-	if (view_is_node(node))
+	if (view_is_node(node)) {
 		view_forget(m, node, nlookup);
-	else
-		dir_forgotten(m, node);
+		return;
+	}
+	csv_attrs_evicted(m->locks, freq_ref(m, node).ino);
+	dir_forgotten(m, node);
 }
 
 void op_forget(fuse_req_t req, fuse_ino_t node, uint64_t nlookup)

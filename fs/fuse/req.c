@@ -450,6 +450,7 @@ void freq_reply_entry(struct csv_freq *r)
 	struct fuse_entry_param e;
 
 	freq_entry(r->m, &r->attr, &e);
+	e.attr_timeout = r->attr_timeout;
 	fuse_reply_entry(r->req, &e);
 }
 
@@ -458,7 +459,7 @@ void freq_reply_attr(struct csv_freq *r)
 	struct stat st;
 
 	freq_stat(r->m, &r->attr, &st);
-	fuse_reply_attr(r->req, &st, 0);
+	fuse_reply_attr(r->req, &st, r->attr_timeout);
 }
 
 static void at_least(struct timespec *t, struct timespec least)

@@ -59,6 +59,7 @@ struct csv_freq {
 	struct csv_iref victim;                /* reap.c */
 	char *name, *name2;                    /* copies */
 	struct csv_attr attr;
+	double attr_timeout;                   /* seconds for which the kernel may cache it (attr_cache.h) */
 	struct csv_handle *handle;
 	struct csv_lease_ref *lease;           /* share that this request has taken and nobody else owns yet */
 	bool leasing;                          /* csv_lease_open() has said WAIT */

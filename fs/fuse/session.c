@@ -18,6 +18,7 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/volume.h"
+#include "fs/fuse/attr_cache.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/rx.h"
 #include "fs/fuse/sync.h"
@@ -255,7 +256,9 @@ enum csv_err csv_session_serve(struct csv_mount *m)
 		idle_stop(m);
 		return CSV_NOMEM;
 	}
+	attr_cache_start(m);
 	err = rx_run(m->se);
+	attr_cache_stop(m);
 	atomic_store(&m->stopping, true);
 	csv_mount_forget(m); /* whatever becomes of us from here on, nobody wants it back */
 	ticker_stop(&t);

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/xattr.h>
 
+#include "fs/fuse/attr_cache.h"
 #include "fs/fuse/ops.h"
 #include "fs/lease/lun.h"
 #include "fs/meta/acl.h"
@@ -35,7 +36,7 @@ static struct csv_freq *new_request(fuse_req_t req, fuse_ino_t node, const char 
 
 	if (!r)
 		return NULL;
-	r->ref = freq_ref(r->m, node);
+	freq_set_node(r, node);
 	if (!name)
 		return r;
 	if (!freq_names(r, name, NULL))
@@ -61,6 +62,8 @@ static enum csv_err get_body(struct csv_freq *r)
 {
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
+	if (!r->view.node && csv_acl_kind_of(r->name) != CSV_ACL_NONE)
+		TRY(attr_cache_acl(r));
 	return csv_xattr_get(&r->ctx, r->ref, r->name, r->mem, r->u.xattr.size, &r->mem_len);
 }
 

@@ -10,6 +10,7 @@
 #ifndef CSV_LOCK_CACHE_INT_H
 #define CSV_LOCK_CACHE_INT_H
 
+#include "fs/lock/attrs.h"
 #include "fs/lock/cache.h"
 #include "lib/invariant.h"
 
@@ -26,6 +27,15 @@ enum { LOCK_PR, LOCK_EX, LOCK_MODES };
 
 /* Whether open.I is kept for the directories that are open here (opendir.h). */
 enum dir_guard { GUARD_NONE, GUARD_WANTED, GUARD_PINNED, GUARD_FAILED };
+
+/* What the kernel may have cached under inode.I (attrs.h). */
+struct csv_lock_attrs {
+	uint64_t node;			  /* the kernel's name for the inode */
+	_Atomic uint64_t grants, revoked; /* equal: nothing is cached. Also read without the mutex */
+	uint64_t lookup_ns;		  /* of the last grant to a LOOKUP that is not revoked; 0: none */
+	uint32_t thread;		  /* that asked last, if `asked` */
+	bool asked, applied;
+};
 
 /* invariants.c states what always holds.  A lock at NL, STABLE, without references and dirs, is freed. */
 struct csv_lock {
@@ -53,6 +63,7 @@ struct csv_lock {
 	bool unused;		   /* no operation has named it since csv_locks_release_unused() */
 	uint64_t asked_ns, granted_ns, wake_ns;
 	uint64_t request; /* number of the last request */
+	struct csv_lock_attrs attrs;
 	char busy_node[CSV_NODENAME_MAX + 1];
 };
 
@@ -69,6 +80,9 @@ struct csv_locks {
 	void *on_release_arg;
 	csv_locks_quiesce_fn on_quiesce;
 	void *on_quiesce_arg;
+	csv_attrs_invalidate_fn invalidate;
+	void *invalidate_arg;
+	unsigned invalidating; /* calls of it outside the mutex */
 	pthread_mutex_t mutex;
 	pthread_cond_t timer_wake, idle;
 	pthread_t timer;
@@ -114,6 +128,14 @@ void csv_lock_request(struct csv_lock *l, enum csv_mode mode, bool noqueue);
 enum csv_mode csv_lock_wanted(const struct csv_lock *l, bool *noqueue);
 /* True if others want it, its time is over and no pin keeps it: no new holds. */
 bool csv_lock_bast_due(struct csv_lock *l);
+
+/* attrs.c */
+/* Without the mutex: the operation is about to give up its holds. */
+void csv_attrs_after_change(const struct csv_op *op);
+/* Without the mutex: the lock is about to go to NL. */
+void csv_attrs_drop(struct csv_lock *l);
+/* With the mutex: the volume is out. */
+void csv_attrs_out(void *arg, struct csv_lock *l);
 
 /* invariants.c */
 const char *csv_lock_violation(const struct csv_lock *l);

@@ -60,6 +60,8 @@ static void demote_work(struct csv_work *work)
 		demote_failed(l, err);
 		return;
 	}
+	if (l->target == CSV_NL)
+		csv_attrs_drop(l);
 	if (l->target == CSV_NL && row->drop)
 		row->drop(c->fs, l->res);
 	/* NOTCONN: csvlockd is lost, and csv_locks_declare() will tell the next one the truth. */

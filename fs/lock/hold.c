@@ -440,6 +440,7 @@ void csv_op_park(struct csv_op *op)
 {
 	struct csv_locks *c = op->locks;
 
+	csv_attrs_after_change(op);
 	csv_locks_lock(c);
 	if (op->awaits)
 		forget_all(op);
@@ -529,6 +530,7 @@ void csv_op_done(struct csv_op *op)
 {
 	struct csv_locks *c = op->locks;
 
+	csv_attrs_after_change(op);
 	csv_locks_lock(c);
 	CSV_ASSERT(!op->parked && !op->awaits);
 	forget_all(op);

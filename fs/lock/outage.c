@@ -17,6 +17,7 @@ void csv_locks_out(struct csv_locks *c, enum csv_err err)
 	csv_locks_lock(c);
 	if (!c->out) {
 		c->out = err ? err : CSV_WITHDRAWN;
+		for_each_lock(c, csv_attrs_out, NULL);
 		csv_op_fail_parked(c);
 	}
 	csv_locks_unlock(c);

@@ -62,6 +62,8 @@
 #define CSV_PATH_MS 120000u          /* default of path_timeout: paused, then failed */
 #define CSV_FULL_LEAVE_MS 10000u     /* an unmount waits for space at the array; else the journal is left to be replayed */
 #define CSV_HANDOFF_MS 30000u        /* handoff_timeout: how long an armed handle's write waits, and a commit for the source */
+#define CSV_ATTR_CACHE_MS 8u         /* the kernel caches attributes. Short, because a killed csvfs cannot invalidate them */
+#define CSV_REPLAY_MIN_MS 25u        /* a replay takes at least so long: they have expired then, also with HZ=100 (U1) */
 
 /* hooks */
 #define CSV_LAUNCH_MS 30000u         /* a vm-launch that takes longer is ended */
@@ -73,6 +75,7 @@
 /* SEEN of a member that hangs is not waited for in vain. */
 #define CSV_EVICT_MAX_MS (CSV_FS_ATTACH_MS - CSV_VIEW_MS - 2 * CSV_GROUP_BEAT_MS)
 
+static_assert(CSV_ATTR_CACHE_MS <= 10 && CSV_REPLAY_MIN_MS > 20, "the kernel rounds up to a tick, and adds one");
 static_assert(CSV_WATCHDOG_MS >= CSV_WATCHDOG_MIN_MS, "a late loop is not a hung one");
 static_assert(CSV_EVICT_MS >= CSV_EVICT_MIN_MS(CSV_WATCHDOG_MS), "the local watchdog comes first");
 static_assert(CSV_EVICT_MS <= CSV_EVICT_MAX_MS, "who attaches outlasts an eviction");
