@@ -22,6 +22,7 @@
 #include "csv/err.h"
 #include "csv/lock.h"
 #include "lib/bdev/bdev.h"
+#include "lib/loop.h"
 #include "lib/env.h"
 #include "lib/log.h"
 
@@ -127,10 +128,16 @@ static inline void csv_fs_assert_lock(struct csv_fs *fs, struct csv_res res, enu
 
 static inline void csv_fs_lock_shared(struct csv_fs *fs)
 {
+	if (pthread_rwlock_tryrdlock(&fs->meta) == 0)
+		return;
+	csv_loop_leave();
 	pthread_rwlock_rdlock(&fs->meta);
 }
 static inline void csv_fs_lock_excl(struct csv_fs *fs)
 {
+	if (pthread_rwlock_trywrlock(&fs->meta) == 0)
+		return;
+	csv_loop_leave();
 	pthread_rwlock_wrlock(&fs->meta);
 }
 static inline void csv_fs_unlock(struct csv_fs *fs)

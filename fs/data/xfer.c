@@ -8,13 +8,11 @@
 
 enum csv_err xfer_new(struct csv_data_req *req, struct csv_xfer **out)
 {
-	struct csv_xfer *x = calloc(1, sizeof(*x));
+	struct csv_xfer *x = malloc(sizeof(*x));
 
 	if (!x)
 		return CSV_NOMEM;
-	x->req = req;
-	x->piece = &x->first;
-	x->room = 1;
+	*x = (struct csv_xfer){ .req = req, .piece = &x->first, .room = 1 };
 	*out = x;
 	return CSV_OK;
 }

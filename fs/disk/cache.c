@@ -186,6 +186,12 @@ void csv_buf_put(struct csv_fs *fs, struct csv_buf *buf)
 	pthread_mutex_unlock(&fs->cache->mutex);
 }
 
+static void await_load(struct csv_cache *c)
+{
+	csv_loop_leave();
+	pthread_cond_wait(&c->loaded, &c->mutex);
+}
+
 /*
  * A block that is covered by another lock than the caller has is not what he looks for: it was freed, and may be
  * anything. He gets no reference, for whoever gives up that other lock relies on it that nobody has one.  Nor does he
@@ -202,7 +208,7 @@ static enum csv_err find_covered(struct csv_fs *fs, uint64_t block, struct csv_r
 			return CSV_OK;
 		if (!(*b)->loading)
 			return CSV_IDENTITY;
-		pthread_cond_wait(&c->loaded, &c->mutex);
+		await_load(c);
 	}
 }
 
@@ -218,7 +224,7 @@ enum csv_err csv_cache_get(struct csv_fs *fs, uint64_t block, struct csv_res res
 	if (err == CSV_OK && b) {
 		cache_ref(c, b);
 		while (b->loading)
-			pthread_cond_wait(&c->loaded, &c->mutex);
+			await_load(c);
 		err = b->load_err;
 		if (err != CSV_OK)
 			cache_unref(c, b);

@@ -2,18 +2,15 @@
 /* Read, write, fsync. */
 #include <errno.h>
 #include <fcntl.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "fs/fuse/disk.h"
 #include "fs/fuse/ops.h"
+#include "fs/fuse/rx.h"
 #include "fs/fuse/shared.h"
 #include "fs/fuse/wire.h"
 #include "fs/handoff/handles.h"
 #include "fs/view/view.h"
-
-/* Payloads up to this are copied; for larger ones the receiving thread gives its buffer away. */
-#define COPY_MAX (32u << 10)
+#include "lib/log.h"
 
 /* A request on a handle; NULL: answered. */
 static struct csv_freq *new_on_handle(fuse_req_t req, freq_body body, uint64_t fh)
@@ -56,9 +53,11 @@ void freq_note_io(struct csv_freq *r)
 		csv_mount_first_io(r->m, r->handle);
 }
 
-static enum csv_err alloc_mem(struct csv_freq *r, size_t len)
+/* The data of a READ or WRITE stays in the slot that the request has arrived in. */
+static void keep_slot(struct csv_freq *r)
 {
-	return posix_memalign(&r->mem, CSV_BLOCK_SIZE, len ? len : 1) ? CSV_NOMEM : CSV_OK;
+	r->slot = rx_keep_slot();
+	r->data.buf = slot_data(r->slot);
 }
 
 /* ---- read -------------------------------------------------------------------------------- */
@@ -70,7 +69,7 @@ static void read_done(struct csv_data_req *req, enum csv_err err)
 
 static void reply_read(struct csv_freq *r)
 {
-	fuse_reply_buf(r->req, r->mem, r->data.result);
+	fuse_reply_buf(r->req, slot_data(r->slot), r->data.result);
 }
 
 enum csv_err read_body(struct csv_freq *r)
@@ -113,13 +112,10 @@ void op_read(fuse_req_t req, fuse_ino_t node, size_t size, off_t off, struct fus
 		return;
 	freq_count(r, CSV_STATS_READ);
 	r->reply = reply_read;
-	if (alloc_mem(r, size) != CSV_OK) {
-		freq_end(r, CSV_NOMEM);
-		return;
-	}
+	CSV_ASSERT(size <= SLOT_DATA_MAX);
+	keep_slot(r);
 	r->data.off = (uint64_t)off;
 	r->data.len = only_at_end ? 1 : size;
-	r->data.buf = r->mem;
 	r->data.done = only_at_end ? misaligned_read_done : read_done;
 	freq_start(r);
 }
@@ -202,19 +198,6 @@ enum csv_err write_body(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
-/* The payload lies in the receiving thread's buffer, on a page boundary. */
-static enum csv_err take_payload(struct csv_freq *r, const char *buf, size_t size)
-{
-	if (size > COPY_MAX && (r->mem = session_take_buffer()) != NULL) {
-		r->data.buf = (void *)(uintptr_t)buf;
-		return CSV_OK;
-	}
-	TRY(alloc_mem(r, size));
-	memcpy(r->mem, buf, size);
-	r->data.buf = r->mem;
-	return CSV_OK;
-}
-
 void op_write(fuse_req_t req, fuse_ino_t node, const char *buf, size_t size, off_t off, struct fuse_file_info *fi)
 {
 	struct csv_freq *r;
@@ -228,10 +211,8 @@ void op_write(fuse_req_t req, fuse_ino_t node, const char *buf, size_t size, off
 		return;
 	freq_count(r, CSV_STATS_WRITE);
 	r->reply = reply_write;
-	if (take_payload(r, buf, size) != CSV_OK) {
-		freq_end(r, CSV_NOMEM);
-		return;
-	}
+	keep_slot(r);
+	CSV_ASSERT(r->data.buf == buf);
 	r->data.off = (uint64_t)off;
 	r->data.len = size;
 	/* The flags of the moment: fcntl(2) changes O_APPEND. The kernel does not sync after direct writes. */

@@ -128,7 +128,4 @@ struct csv_freq *times_request(struct csv_mount *m, struct csv_file *f);
 /* Once a second. */
 void times_tick(struct csv_mount *m);
 
-/* rx.c: the memory that holds the request being decoded in this thread becomes the caller's; to be free()d. NULL: no. */
-void *session_take_buffer(void);
-
 #endif

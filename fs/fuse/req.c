@@ -10,6 +10,7 @@
 
 #include "fs/fuse/caller.h"
 #include "fs/fuse/inuse.h"
+#include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
@@ -88,6 +89,7 @@ static void freq_free(struct csv_freq *r)
 	view_put(r->view.held);
 	free(r->name);
 	free(r->name2);
+	slot_put(r->slot);
 	free(r->mem);
 	free(r->up);
 	csv_groups_reset(&r->groups);

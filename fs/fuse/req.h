@@ -81,6 +81,7 @@ struct csv_freq {
 		void (*done)(struct csv_data_req *req, enum csv_err err);
 		void *arg;
 	} view;                                /* fs/view */
+	struct fuse_slot *slot;                /* of a READ or WRITE */
 	void *mem;                             /* free()d with the request */
 	size_t mem_len;
 	union {

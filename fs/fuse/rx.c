@@ -1,87 +1,72 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/*
- * Receiving threads.  Each has a buffer placed so that the payload of a WRITE begins on a
- * page: a WRITE's headers are 80 bytes.  A body that wants to keep the payload takes the
- * buffer, and the thread gets a new one.
- */
+/* Receives the FUSE requests in a run-to-completion loop (lib/loop.h), each into a slot. */
 #include "fs/fuse/rx.h"
 
 #include <errno.h>
-#include <linux/fuse.h>
-#include <pthread.h>
-#include <stdlib.h>
+#include <fcntl.h>
+#include <stdatomic.h>
 #include <string.h>
+#include <unistd.h>
 
-#include "csv/limits.h"
-#include "fs/fuse/ops.h"
 #include "lib/log.h"
+#include "lib/loop.h"
 
-#define THREADS 8u
-#define HEADERS (sizeof(struct fuse_in_header) + sizeof(struct fuse_write_in))
-static_assert(HEADERS == 80, "headers of a WRITE");
-/* What libfuse 3.14 reads at once: 256 pages and a page for headers. */
-#define READ_SIZE (256u * 4096u + 4096u)
-#define PAGE CSV_BLOCK_SIZE
+#define NO_MEMORY_PAUSE_US 10000
 
-static __thread void *buffer; /* this thread's; NULL: taken */
+struct receiver {
+	struct fuse_session *se;
+	_Atomic int error;
+};
 
-void *session_take_buffer(void)
+static __thread struct fuse_slot *current; /* of the request that this thread decodes; NULL: the request has kept it */
+
+struct fuse_slot *rx_keep_slot(void)
 {
-	void *taken = buffer;
+	struct fuse_slot *slot = current;
 
-	buffer = NULL;
-	return taken;
+	CSV_ASSERT(slot);
+	current = NULL;
+	return slot;
 }
 
-static bool have_buffer(void)
+static enum csv_loop_result serve(void *arg)
 {
-	return buffer || posix_memalign(&buffer, PAGE, READ_SIZE + PAGE) == 0;
-}
+	struct receiver *rx = arg;
+	struct fuse_buf buf = { 0 };
+	int res;
 
-static void *receive(void *arg)
-{
-	struct fuse_session *se = arg;
-	int res = 0;
-
-	while (!fuse_session_exited(se)) {
-		struct fuse_buf buf = { 0 };
-
-		if (!have_buffer()) {
-			csv_warn("no memory to receive a request");
-			continue;
-		}
-		buf.mem = (char *)buffer + PAGE - HEADERS;
-		res = fuse_session_receive_buf(se, &buf);
-		if (res == -EINTR || res == -EAGAIN)
-			continue;
-		if (res <= 0)
-			break;
-		fuse_session_process_buf(se, &buf);
+	if (fuse_session_exited(rx->se) || rx->error)
+		return CSV_LOOP_ENDED;
+	current = slot_get();
+	if (!current) {
+		csv_warn("no memory to receive a request");
+		usleep(NO_MEMORY_PAUSE_US);
+		return CSV_LOOP_EMPTY;
 	}
-	free(buffer);
-	buffer = NULL;
-	return (void *)(intptr_t)(res < 0 ? res : 0);
+	buf.mem = slot_message(current);
+	res = fuse_session_receive_buf(rx->se, &buf);
+	if (res > 0)
+		fuse_session_process_buf(rx->se, &buf);
+	slot_put(current);
+	if (res > 0 || res == -EINTR)
+		return CSV_LOOP_SERVED;
+	if (res == -EAGAIN)
+		return CSV_LOOP_EMPTY;
+	if (res < 0 && res != -ENODEV)
+		rx->error = -res;
+	return CSV_LOOP_ENDED;
 }
 
 enum csv_err rx_run(struct fuse_session *se)
 {
-	pthread_t thread[THREADS];
-	unsigned n = 0;
-	int bad = 0;
+	struct receiver rx = { .se = se };
+	int fd = fuse_session_fd(se);
 
-	for (; n < THREADS; n++)
-		if (pthread_create(&thread[n], NULL, receive, se))
-			break;
-	if (n == 0)
+	if (fcntl(fd, F_SETFL, O_NONBLOCK))
+		rx.error = errno;
+	else if (csv_loop_run(fd, serve, &rx) != CSV_OK)
 		return CSV_NOMEM;
-	while (n > 0) {
-		void *res;
-
-		pthread_join(thread[--n], &res);
-		if ((intptr_t)res != 0 && (intptr_t)res != -ENODEV)
-			bad = (int)(intptr_t)res;
-	}
-	if (bad)
-		csv_error("receiving FUSE requests failed: %s", strerror(-bad));
-	return bad ? CSV_IO : CSV_OK;
+	if (rx.error)
+		csv_error("receiving FUSE requests failed: %s", strerror(rx.error));
+	return rx.error ? CSV_IO : CSV_OK;
 }

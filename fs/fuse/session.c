@@ -29,7 +29,7 @@
 #include "fs/view/view.h"
 #include "lib/log.h"
 
-#define MAX_IO (1u << 20)
+#define MAX_IO SLOT_DATA_MAX
 #define MAX_BACKGROUND 1024u /* above the sum of the guests' queue depths (U2) */
 #define TICK_MS 1000
 #define FUSEBLK_SYNCFS_MINOR 45u /* the protocol of Linux 6.18 */
@@ -196,6 +196,7 @@ static void *tick(void *arg)
 		freq_tick(t->m);
 		csv_data_tick(t->m->data);
 		csv_health_tick(t->m);
+		slots_trim();
 		pthread_mutex_lock(&t->lock);
 	}
 	pthread_mutex_unlock(&t->lock);

@@ -12,6 +12,7 @@
 
 #include "lib/bdev/bdev_impl.h"
 #include "lib/list.h"
+#include "lib/loop.h"
 #include "lib/workq.h"
 
 #define FILE_PIECE_VECS 16
@@ -20,6 +21,7 @@ struct file_dev;
 
 struct file_req {
 	struct csv_list link;    /* ring: waits for a free place */
+	struct csv_loop_io loop; /* ring: goes through the caller's loop instead */
 	struct csv_work work;    /* pool */
 	struct file_dev *f;
 	struct csv_io *io;

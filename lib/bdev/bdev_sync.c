@@ -5,6 +5,7 @@
 
 #include "lib/bdev/bdev_impl.h"
 #include "lib/list.h"
+#include "lib/loop.h"
 
 struct csv_bdev_batch {
 	struct csv_bdev *dev;
@@ -25,6 +26,7 @@ struct batch_io {
 
 static void batch_init(struct csv_bdev_batch *batch, struct csv_bdev *dev)
 {
+	csv_loop_leave();
 	*batch = (struct csv_bdev_batch){ .dev = dev, .err = CSV_OK };
 	pthread_mutex_init(&batch->lock, NULL);
 	pthread_cond_init(&batch->idle, NULL);

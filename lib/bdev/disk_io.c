@@ -116,7 +116,8 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	}
 	/* Last, for with it the device may be closed. */
 	d->ninflight--;
-	pthread_cond_broadcast(&d->changed);
+	if (later || d->shut || d->closing || d->guard.state != CSV_PATH_ONLINE)
+		pthread_cond_broadcast(&d->changed);
 	pthread_mutex_unlock(&d->lock);
 }
 
@@ -142,14 +143,12 @@ void csv_disk_submit(struct csv_bdev *dev, struct csv_io *io)
 		io->done(io, err);
 		return;
 	}
-	req = calloc(1, sizeof(*req));
+	req = malloc(sizeof(*req));
 	if (!req) {
 		io->done(io, CSV_NOMEM);
 		return;
 	}
-	req->d = d;
-	req->user = io;
-	req->io = *io;
+	*req = (struct disk_req){ .d = d, .user = io, .io = *io };
 	req->io.done = io_done;
 	csv_list_init(&req->link);
 	csv_bdev_count(dev, io);

@@ -124,13 +124,12 @@ void file_submit(struct csv_bdev *dev, struct csv_io *io)
 		io->done(io, err);
 		return;
 	}
-	req = calloc(1, sizeof(*req));
+	req = malloc(sizeof(*req));
 	if (!req) {
 		io->done(io, CSV_NOMEM);
 		return;
 	}
-	req->f = f;
-	req->io = io;
+	*req = (struct file_req){ .f = f, .io = io };
 	csv_bdev_count(dev, io);
 	pthread_mutex_lock(&f->lock);
 	f->inflight++;

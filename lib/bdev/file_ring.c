@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * File engine on io_uring: any thread submits under a lock, one thread reaps.
+ * File engine on io_uring: any thread submits under a lock, one thread reaps.  The leader of a run-to-completion loop
+ * (lib/loop.h) uses that loop's ring instead, and completes its requests itself.
  *
  * At most RING_DEPTH pieces are in the ring, so that neither queue of it can
  * overflow; more requests wait in a list.  No registered buffers: they count
@@ -80,10 +81,28 @@ static void feed(struct file_ring *r)
 		enter(r);
 }
 
+static void ring_push(struct file_dev *f, struct file_req *req);
+
+static void loop_prepare(struct csv_loop_io *io, struct io_uring_sqe *sqe)
+{
+	prepare(sqe, csv_list_entry(io, struct file_req, loop));
+}
+
+static void loop_done(struct csv_loop_io *io, int result)
+{
+	struct file_req *req = csv_list_entry(io, struct file_req, loop);
+
+	if (file_req_piece_done(req, result))
+		ring_push(req->f, req);
+}
+
 static void ring_push(struct file_dev *f, struct file_req *req)
 {
 	struct file_ring *r = f->engine_data;
 
+	req->loop = (struct csv_loop_io){ loop_prepare, loop_done };
+	if (csv_loop_submit(&req->loop))
+		return;
 	pthread_mutex_lock(&r->lock);
 	csv_list_push_back(&r->waiting, &req->link);
 	feed(r);

@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * A run-to-completion loop.  One thread, the leader, receives requests, submits their I/O to the loop's io_uring, and
+ * runs the completions.  A request therefore never moves to another thread, and requests that arrive together share
+ * system calls.
+ *
+ * The code that serves a request may block.  A spare thread then becomes the leader, and the old leader finishes its
+ * request as an ordinary thread.  That happens at once if the code calls csv_loop_leave(), and otherwise within 10 ms.
+ * The last free thread receives no request, so I/O completes even if all other threads wait for it.
+ */
+#ifndef CSV_LIB_LOOP_H
+#define CSV_LIB_LOOP_H
+
+#include <stdbool.h>
+
+#include "csv/err.h"
+
+#define CSV_LOOP_THREADS 9u
+
+struct io_uring_sqe;
+
+enum csv_loop_result {
+	CSV_LOOP_SERVED,
+	CSV_LOOP_EMPTY, /* no request is waiting */
+	CSV_LOOP_ENDED, /* no request will come any more */
+};
+
+/*
+ * Calls serve() while `fd` is readable.  It takes one request, without waiting for one.  Several threads may be inside
+ * it, at most CSV_LOOP_THREADS - 1.  Returns when serve() has said ENDED, all its calls have returned, and the loop's
+ * I/O is complete.  Without io_uring the loop still receives, and csv_loop_submit() refuses.
+ */
+enum csv_err csv_loop_run(int fd, enum csv_loop_result (*serve)(void *arg), void *arg);
+
+struct csv_loop_io {
+	void (*prepare)(struct csv_loop_io *io, struct io_uring_sqe *sqe);
+	void (*done)(struct csv_loop_io *io, int result); /* must not wait for other I/O */
+};
+
+/* False: the calling thread leads no loop, or the ring is full.  The caller must then do the I/O in another way. */
+bool csv_loop_submit(struct csv_loop_io *io);
+
+/* Call this before waiting for another thread or for I/O.  It does nothing unless the calling thread leads a loop. */
+void csv_loop_leave(void);
+
+#endif
