@@ -36,6 +36,7 @@ struct csv_idle;
 struct csv_leases;
 struct csv_handoffs;
 struct csv_ranges;
+struct csv_readahead;
 struct csv_sync_listener;
 struct csv_view;
 struct csv_views;
@@ -160,6 +161,7 @@ struct csv_mount {
 	struct fuse_session *se;
 	_Atomic unsigned long flags;		 /* opts.flags, or those of the last remount */
 	struct csv_idle *idle;			 /* while the session is served */
+	struct csv_readahead *readahead;	 /* the same; NULL: none */
 	struct csv_sync_listener *sync_listener; /* NULL: none */
 
 	/* Allocation group that operations of this mount try first; UINT32_MAX: not chosen yet. */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fs/fuse/ops.h"
+#include "fs/fuse/readahead.h"
 #include "fs/fuse/sync.h"
 #include "fs/lock/opendir.h"
 
@@ -111,6 +112,8 @@ void op_readdir(fuse_req_t req, fuse_ino_t node, size_t size, off_t off, struct 
 	r->reply = reply_buf;
 	r->u.dir.size = size;
 	r->u.dir.cookie = (uint64_t)off;
+	if (off == 0)
+		readahead_listing(r);
 	r->mem = malloc(size);
 	if (!r->mem)
 		freq_end(r, CSV_NOMEM);

@@ -11,6 +11,7 @@
 #include "fs/fuse/disk.h"
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
+#include "fs/fuse/readahead.h"
 #include "fs/lock/opendir.h"
 #include "fs/view/view.h"
 #include "lib/bug.h"
@@ -44,6 +45,7 @@ static enum csv_err lookup(struct csv_freq *r)
 	TRY(err);
 	if (CSV_LIE("LOOKUP", r->name))
 		return CSV_NOENT;
+	readahead_lookup(r, ref.ino);
 	return attr_cache_get(r, ref, CSV_ATTRS_LOOKUP);
 }
 

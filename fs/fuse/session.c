@@ -20,6 +20,7 @@
 #include "fs/ctl/volume.h"
 #include "fs/fuse/attr_cache.h"
 #include "fs/fuse/ops.h"
+#include "fs/fuse/readahead.h"
 #include "fs/fuse/rx.h"
 #include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
@@ -258,6 +259,7 @@ enum csv_err csv_session_serve(struct csv_mount *m)
 		return CSV_NOMEM;
 	}
 	attr_cache_start(m);
+	readahead_start(m);
 	err = rx_run(m->se);
 	attr_cache_stop(m);
 	atomic_store(&m->stopping, true);
@@ -268,6 +270,7 @@ enum csv_err csv_session_serve(struct csv_mount *m)
 	csv_bdev_full_at_most(m->dev, CSV_FULL_LEAVE_MS); /* a sync(2) may be waiting for space */
 	sync_listener_stop(m);
 	wait_idle(m);
+	readahead_stop(m);
 	csv_handle_each(m->handles, abandon, m);
 	wait_idle(m);
 	idle_stop(m);
