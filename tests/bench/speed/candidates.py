@@ -100,10 +100,15 @@ def mounted(folder: Path, build: Path = BIN, *options: str) -> contextlib.Abstra
     return fuse_server([build / "csvfs", "-f", folder / "lun", folder / "mnt", "-o", text], folder / "mnt")
 
 
+def offers_fuse_over_io_uring() -> bool:
+    switch = Path("/sys/module/fuse/parameters/enable_uring")
+    return switch.exists() and switch.read_text().strip() == "Y"
+
+
 @contextlib.contextmanager
-def bare_fuse(image: Path, threads: int) -> Iterator[Candidate]:
-    """With 0 threads it uses io_uring."""
-    point = image.with_name("bare")
+def bare_fuse(image: Path, threads: int | str) -> Iterator[Candidate]:
+    """With 0 threads it does its I/O through io_uring. With "queues" the requests come that way too."""
+    point = image.with_name(f"bare-{threads}")
     point.touch()
     with fuse_server([BIN / "bare-fuse", image, point, threads], point) as pid:
         yield Candidate(BARE, point, [pid])

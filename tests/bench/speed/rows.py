@@ -10,7 +10,8 @@ from functools import partial
 from pathlib import Path
 
 from . import loads
-from .candidates import BARE, BUILDS, FILE, ISCSI, RELEASE, THIS, XFS, Bed, Candidate, bare_fuse, fill
+from .candidates import (BARE, BUILDS, FILE, ISCSI, RELEASE, THIS, XFS, Bed, Candidate, bare_fuse, fill,
+                         offers_fuse_over_io_uring)
 from .loads import BLOCK, Work, fio, measure
 from .runner import Case, Sample
 
@@ -87,6 +88,9 @@ def data_path(options: Sequence[str], queue: int, stage: Stage) -> Iterator[Case
     bare = stage.cleanup.enter_context(bare_fuse(plain, threads))
     yield Case(BARE, "", partial(fio_sample, bare, Path(bare.path), timed), [FILE],
                {"threads": threads or "one, with io_uring"})
+    if offers_fuse_over_io_uring():
+        queues = stage.cleanup.enter_context(bare_fuse(plain, "queues"))
+        yield Case(BARE, "over io_uring", partial(fio_sample, queues, Path(queues.path), timed), [BARE, FILE])
     for each in stage.having(*BUILDS):
         yield Case(each.name, "", partial(fio_sample, each, stage.image(each), timed), [BARE, FILE])
 
