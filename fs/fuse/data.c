@@ -5,8 +5,8 @@
 
 #include "fs/fuse/disk.h"
 #include "fs/fuse/ops.h"
-#include "fs/fuse/rx.h"
 #include "fs/fuse/shared.h"
+#include "fs/fuse/slot.h"
 #include "fs/fuse/wire.h"
 #include "fs/handoff/handles.h"
 #include "fs/view/view.h"
@@ -22,9 +22,7 @@ static struct csv_freq *new_on_handle(fuse_req_t req, freq_body body, uint64_t f
 		fuse_reply_err(req, EBADF);
 		return NULL;
 	}
-	r = freq_new(req, body);
-	if (!r)
-		return NULL;
+	r = freq_new_in_slot(req, body);
 	r->io = true;
 	freq_set_handle(r, h);
 	return r;
@@ -51,13 +49,6 @@ void freq_note_io(struct csv_freq *r)
 {
 	if (r->handle && csv_handle_note_io(r->handle))
 		csv_mount_first_io(r->m, r->handle);
-}
-
-/* The data of a READ or WRITE stays in the slot that the request has arrived in. */
-static void keep_slot(struct csv_freq *r)
-{
-	r->slot = rx_keep_slot();
-	r->data.buf = slot_data(r->slot);
 }
 
 /* ---- read -------------------------------------------------------------------------------- */
@@ -113,7 +104,6 @@ void op_read(fuse_req_t req, fuse_ino_t node, size_t size, off_t off, struct fus
 	freq_count(r, CSV_STATS_READ);
 	r->reply = reply_read;
 	CSV_ASSERT(size <= SLOT_DATA_MAX);
-	keep_slot(r);
 	r->data.off = (uint64_t)off;
 	r->data.len = only_at_end ? 1 : size;
 	r->data.done = only_at_end ? misaligned_read_done : read_done;
@@ -211,7 +201,6 @@ void op_write(fuse_req_t req, fuse_ino_t node, const char *buf, size_t size, off
 		return;
 	freq_count(r, CSV_STATS_WRITE);
 	r->reply = reply_write;
-	keep_slot(r);
 	CSV_ASSERT(r->data.buf == buf);
 	r->data.off = (uint64_t)off;
 	r->data.len = size;

@@ -10,7 +10,7 @@
 
 #include "fs/fuse/caller.h"
 #include "fs/fuse/inuse.h"
-#include "fs/fuse/slot.h"
+#include "fs/fuse/rx.h"
 #include "fs/fuse/sync.h"
 #include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
@@ -47,12 +47,14 @@ static bool has_needed(const struct csv_ctx *ctx, uint64_t ino)
 	return false;
 }
 
-struct csv_freq *freq_new_own(struct csv_mount *m, freq_body body)
+/* The room for holds is half of a request, and needs no clearing. */
+static struct csv_freq *init(struct csv_freq *r, struct csv_mount *m, freq_body body)
 {
-	struct csv_freq *r = calloc(1, sizeof(*r));
+	static_assert(offsetof(struct csv_freq, op) == 0, "the operation comes first");
+	static_assert(offsetof(struct csv_op, hold) + sizeof(r->op.hold) == sizeof(r->op), "its holds come last");
 
-	if (!r)
-		return NULL;
+	memset(r, 0, offsetof(struct csv_op, hold));
+	memset((char *)r + sizeof(r->op), 0, sizeof(*r) - sizeof(r->op));
 	r->m = m;
 	r->body = body;
 	r->ctx.fs = &m->fs;
@@ -62,20 +64,43 @@ struct csv_freq *freq_new_own(struct csv_mount *m, freq_body body)
 	return r;
 }
 
-struct csv_freq *freq_new(fuse_req_t req, freq_body body)
+static struct csv_freq *set_caller(struct csv_freq *r, fuse_req_t req)
 {
 	const struct fuse_ctx *c = fuse_req_ctx(req);
-	struct csv_freq *r = freq_new_own(freq_mount(req), body);
 
-	if (!r) {
-		fuse_reply_err(req, ENOMEM);
-		return NULL;
-	}
 	r->req = req;
 	r->ctx.uid = c->uid;
 	r->ctx.gid = c->gid;
 	r->pid = (uint32_t)c->pid;
 	return r;
+}
+
+struct csv_freq *freq_new_own(struct csv_mount *m, freq_body body)
+{
+	struct csv_freq *r = malloc(sizeof(*r));
+
+	return r ? init(r, m, body) : NULL;
+}
+
+struct csv_freq *freq_new(fuse_req_t req, freq_body body)
+{
+	struct csv_freq *r = freq_new_own(freq_mount(req), body);
+
+	if (r)
+		return set_caller(r, req);
+	fuse_reply_err(req, ENOMEM);
+	return NULL;
+}
+
+struct csv_freq *freq_new_in_slot(fuse_req_t req, freq_body body)
+{
+	struct fuse_slot *slot = rx_keep_slot();
+	struct csv_freq *r = init(slot_state(slot), freq_mount(req), body);
+
+	static_assert(sizeof(*r) <= SLOT_STATE_MAX, "a request fits into its slot");
+	r->slot = slot;
+	r->data.buf = slot_data(slot);
+	return set_caller(r, req);
 }
 
 static void freq_free(struct csv_freq *r)
@@ -89,11 +114,13 @@ static void freq_free(struct csv_freq *r)
 	view_put(r->view.held);
 	free(r->name);
 	free(r->name2);
-	slot_put(r->slot);
 	free(r->mem);
 	free(r->up);
 	csv_groups_reset(&r->groups);
-	free(r);
+	if (r->slot)
+		slot_put(r->slot);
+	else
+		free(r);
 	atomic_fetch_sub(&m->ops, 1);
 }
 

@@ -81,7 +81,7 @@ struct csv_freq {
 		void (*done)(struct csv_data_req *req, enum csv_err err);
 		void *arg;
 	} view;                                /* fs/view */
-	struct fuse_slot *slot;                /* of a READ or WRITE */
+	struct fuse_slot *slot;                /* that it lives in; NULL: it is on the heap */
 	void *mem;                             /* free()d with the request */
 	size_t mem_len;
 	union {
@@ -160,6 +160,8 @@ struct csv_freq {
 
 /* NULL: out of memory, answered. */
 struct csv_freq *freq_new(fuse_req_t req, freq_body body);
+/* The same for I/O, without an allocation: it lives in the slot that it has arrived in, and data.buf points there. */
+struct csv_freq *freq_new_in_slot(fuse_req_t req, freq_body body);
 /* Work of our own: nobody waits for an answer (reply is called all the same, on success). NULL: out of memory. */
 struct csv_freq *freq_new_own(struct csv_mount *m, freq_body body);
 /* Copies of the names; answers and frees r, and returns false, if there is no memory or a name is too long. */

@@ -8,17 +8,27 @@
 #include <assert.h>
 #include <linux/fuse.h>
 #include <pthread.h>
+#include <stddef.h>
 #include <sys/mman.h>
+
+#ifdef __SANITIZE_ADDRESS__
+#include <sanitizer/asan_interface.h>
+#else
+#define ASAN_POISON_MEMORY_REGION(address, size) ((void)0)
+#define ASAN_UNPOISON_MEMORY_REGION(address, size) ((void)0)
+#endif
 
 #define PAGE 4096u
 #define HEADERS (sizeof(struct fuse_in_header) + sizeof(struct fuse_write_in))
 static_assert(sizeof(struct fuse_read_in) == sizeof(struct fuse_write_in), "READ and WRITE have equal headers");
 
 struct fuse_slot {
+	char state[SLOT_STATE_MAX];
 	struct fuse_slot *next;
-	char padding[PAGE - HEADERS - sizeof(struct fuse_slot *)];
+	char padding[PAGE - (SLOT_STATE_MAX + sizeof(struct fuse_slot *) + HEADERS) % PAGE];
 	char message[HEADERS + SLOT_DATA_MAX + PAGE];
 };
+static_assert((offsetof(struct fuse_slot, message) + HEADERS) % PAGE == 0, "O_DIRECT can use the data in place");
 
 static struct {
 	pthread_mutex_t lock;
@@ -39,8 +49,10 @@ struct fuse_slot *slot_get(void)
 			spare.unused = spare.count;
 	}
 	pthread_mutex_unlock(&spare.lock);
-	if (slot)
+	if (slot) {
+		ASAN_UNPOISON_MEMORY_REGION(slot->state, sizeof(slot->state));
 		return slot;
+	}
 	slot = mmap(NULL, sizeof(*slot), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 	if (slot == MAP_FAILED)
 		return NULL;
@@ -52,6 +64,7 @@ void slot_put(struct fuse_slot *slot)
 {
 	if (!slot)
 		return;
+	ASAN_POISON_MEMORY_REGION(slot->state, sizeof(slot->state));
 	pthread_mutex_lock(&spare.lock);
 	slot->next = spare.top;
 	spare.top = slot;
@@ -77,9 +90,15 @@ void slots_trim(void)
 	while (slot) {
 		struct fuse_slot *next = slot->next;
 
+		ASAN_UNPOISON_MEMORY_REGION(slot->state, sizeof(slot->state));
 		munmap(slot, sizeof(*slot));
 		slot = next;
 	}
+}
+
+void *slot_state(struct fuse_slot *slot)
+{
+	return slot->state;
 }
 
 void *slot_message(struct fuse_slot *slot)
