@@ -2,9 +2,9 @@
 /*
  * The FUSE session: mount, receive, end.
  *
- * Threads of our own receive requests, because libfuse's loop would leave the payload of
+ * csvfs receives the requests itself (rx.c), because libfuse's loop would leave the payload of
  * a WRITE on an odd address, and O_DIRECT would need a copy.  The end of the mount shows as
- * ENODEV in each of them.
+ * ENODEV there.
  */
 #include <errno.h>
 #include <fcntl.h>

@@ -133,7 +133,7 @@ static void unblock(unsigned count)
 		sem_post(&rig.unblock);
 }
 
-static void requests_are_received_while_io_is_in_flight(void **state)
+static void test_receives_while_io_is_in_flight(void **state)
 {
 	start_io(20);
 	assert_int_equal(rig.completed, 0);
@@ -141,7 +141,7 @@ static void requests_are_received_while_io_is_in_flight(void **state)
 	assert_false(submit()); /* this thread leads no loop */
 }
 
-static void a_blocked_leader_is_replaced(void **state)
+static void test_blocked_leader_is_replaced(void **state)
 {
 	start_io(1);
 	send_requests(BLOCK, 1);
@@ -153,7 +153,7 @@ static void a_blocked_leader_is_replaced(void **state)
 	unblock(2);
 }
 
-static void io_completes_while_every_request_blocks(void **state)
+static void test_io_completes_while_every_request_blocks(void **state)
 {
 	start_io(3);
 	send_requests(BLOCK, 2 * CSV_LOOP_THREADS);
@@ -166,7 +166,7 @@ static void io_completes_while_every_request_blocks(void **state)
 	EVENTUALLY(rig.blocked == 2 * CSV_LOOP_THREADS);
 }
 
-static void a_full_ring_refuses(void **state)
+static void test_full_ring_refuses(void **state)
 {
 	send_requests(IO, 1000);
 	EVENTUALLY(rig.submitted + rig.refused == 1000);
@@ -174,7 +174,7 @@ static void a_full_ring_refuses(void **state)
 	finish_io(rig.submitted);
 }
 
-static void the_end_waits_for_io(void **state)
+static void test_end_waits_for_io(void **state)
 {
 	start_io(2);
 	close(rig.requests[1]);
@@ -188,11 +188,11 @@ static void the_end_waits_for_io(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(requests_are_received_while_io_is_in_flight, start, stop),
-		cmocka_unit_test_setup_teardown(a_blocked_leader_is_replaced, start, stop),
-		cmocka_unit_test_setup_teardown(io_completes_while_every_request_blocks, start, stop),
-		cmocka_unit_test_setup_teardown(a_full_ring_refuses, start, stop),
-		cmocka_unit_test_setup_teardown(the_end_waits_for_io, start, stop),
+		cmocka_unit_test_setup_teardown(test_receives_while_io_is_in_flight, start, stop),
+		cmocka_unit_test_setup_teardown(test_blocked_leader_is_replaced, start, stop),
+		cmocka_unit_test_setup_teardown(test_io_completes_while_every_request_blocks, start, stop),
+		cmocka_unit_test_setup_teardown(test_full_ring_refuses, start, stop),
+		cmocka_unit_test_setup_teardown(test_end_waits_for_io, start, stop),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
