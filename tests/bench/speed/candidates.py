@@ -39,16 +39,21 @@ def run(*words: object) -> str:
     return str(shell.run(words, timeout=3600).stdout)
 
 
+def uncached(path: Path) -> Path:
+    """While one page of a file is cached, the kernel ends each direct write to it in a worker thread."""
+    with open(path, "rb") as file:
+        os.fsync(file.fileno())
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    return path
+
+
 def fill(path: Path, size: int) -> Path:
     """Writes a file in order. The data is not zero, because some disks skip zeros."""
     block = b"\xa5" * MIB
     with open(path, "wb") as file:
         for _ in range(size // MIB):
             file.write(block)
-        file.flush()
-        os.fsync(file.fileno())
-        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    return path
+    return uncached(path)
 
 
 def lun_size(image_size: int) -> int:
@@ -92,6 +97,7 @@ def format_volume(folder: Path, build: Path = BIN) -> None:
     """Formats the file `lun` in the folder."""
     (folder / "mnt").mkdir()
     run(build / "csvadm", "format", folder / "lun", "--name", "bench")
+    uncached(folder / "lun")
 
 
 def mounted(folder: Path, build: Path = BIN, *options: str) -> contextlib.AbstractContextManager[int]:
