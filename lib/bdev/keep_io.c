@@ -28,7 +28,8 @@
 #include "lib/thread.h"
 
 #define TICK_NS 1000000000ull
-#define FLUSH_TRIES 32u /* a target that loses its cache at every flush will never take these writes */
+#define SHRINK_TICKS 30u /* guests write in bursts, and each fresh page costs a page fault */
+#define FLUSH_TRIES 32u	 /* a target that loses its cache at every flush will never take these writes */
 
 static void on_done(struct csv_io *io, enum csv_err err);
 
@@ -343,10 +344,10 @@ static bool step(struct keep_dev *k)
 	return true;
 }
 
-/* Once a second.  `idle`: nothing was written since the last time. */
-static void tick(struct keep_dev *k, bool idle)
+/* Once a second.  `idle`: for how many ticks nothing has been written. */
+static void tick(struct keep_dev *k, unsigned idle)
 {
-	if (idle)
+	if (idle >= SHRINK_TICKS)
 		keep_store_shrink(&k->store);
 	if (k->closing || csv_bdev_stopped(&k->dev))
 		return;
@@ -358,14 +359,14 @@ void *keep_thread(void *arg)
 {
 	struct keep_dev *k = arg;
 	uint64_t next_tick = csv_env_system()->mono_ns(NULL) + TICK_NS, seq_at_tick = 0;
+	unsigned idle = 0;
 
 	pthread_mutex_lock(&k->lock);
 	while (!k->closing || k->inflight || !csv_list_empty(&k->waiting)) {
 		struct timespec until = csv_mono_timespec(next_tick);
 
 		if (csv_env_system()->mono_ns(NULL) >= next_tick) {
-			bool idle = k->seq == seq_at_tick;
-
+			idle = k->seq == seq_at_tick ? idle + 1 : 0;
 			seq_at_tick = k->seq;
 			tick(k, idle);
 			next_tick = csv_env_system()->mono_ns(NULL) + TICK_NS;
