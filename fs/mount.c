@@ -174,7 +174,7 @@ static enum csv_err open_leases(struct csv_mount *m)
 /* Step 3, in parts that each undo nothing: close_core() copes with whatever is there. */
 static enum csv_err open_core(struct csv_mount *m, struct csv_why *why)
 {
-	struct csv_ranges_cfg ranges = { .nodeid = m->nodeid };
+	struct csv_ranges_cfg ranges = { .nodeid = m->nodeid, .env = m->env };
 	enum csv_err err = csv_fs_open(&m->fs, m->dev, m->env, m->opts.readonly, m->slot, m->incarnation, why);
 
 	if (err != CSV_OK)

@@ -10,6 +10,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/loop.h"
+
 #define TRIES 100
 #define PAUSE_NS 1000000l
 
@@ -41,6 +43,7 @@ bool csv_caller_is_process(pid_t thread)
 		struct timespec pause = { 0, PAUSE_NS };
 
 		if (!strncmp(line, "running", 7) && i < TRIES) {
+			csv_loop_leave();
 			nanosleep(&pause, NULL);
 			continue;
 		}

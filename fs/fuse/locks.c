@@ -27,6 +27,7 @@ struct lockreq {
 	struct csv_range_req range;
 	struct csv_brl asked; /* range.brl is overwritten by the answer */
 	unsigned tries;
+	pid_t waiter;	      /* the thread of an fcntl request that may wait; else 0 */
 	struct csv_list link; /* in waiting */
 	struct csv_mount *m;
 	fuse_req_t req;
@@ -171,6 +172,7 @@ static struct lockreq *lockreq_new(fuse_req_t req, struct fuse_file_info *fi, co
 	q->vm = h->vm;
 	q->range.done = done;
 	q->range.leased = h->lease != NULL;
+	q->range.plain = !h->image;
 	q->range.brl = (struct csv_brl){
 		.ino = file.ino,
 		.gen = file.gen,
@@ -183,6 +185,16 @@ static struct lockreq *lockreq_new(fuse_req_t req, struct fuse_file_info *fi, co
 	};
 	atomic_fetch_add(&m->ops, 1);
 	return q;
+}
+
+/* It takes /proc to tell what kind of lock it is, and only a request that waits needs to know. */
+static void set(struct lockreq *q)
+{
+	if (q->waiter && csv_range_set_at_once(q->m->ranges, &q->range))
+		return;
+	if (q->waiter)
+		q->range.process = csv_caller_is_process(q->waiter);
+	csv_range_set(q->m->ranges, &q->range);
 }
 
 static void start(struct lockreq *q)
@@ -199,7 +211,7 @@ static void start(struct lockreq *q)
 	if (q->test)
 		csv_range_test(m->ranges, &q->range);
 	else
-		csv_range_set(m->ranges, &q->range);
+		set(q);
 	/* An interrupt that came before the set has found nothing to cancel. */
 	pthread_mutex_lock(&waiting.lock);
 	late = q->cancelled;
@@ -240,7 +252,7 @@ void op_setlk(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi, struct
 	if (!q)
 		return;
 	q->range.wait = sleep && lock->l_type != F_UNLCK;
-	q->range.process = q->range.wait && csv_caller_is_process(fuse_req_ctx(req)->pid);
+	q->waiter = q->range.wait ? fuse_req_ctx(req)->pid : 0;
 	backing_before_lock(q->m, &q->range.brl, (uint32_t)fuse_req_ctx(req)->pid, start_if_allowed, q);
 }
 

@@ -4,6 +4,7 @@
 #include <poll.h>
 
 #include "fs/lock/cache_int.h"
+#include "lib/loop.h"
 
 /* How long a thread may take to apply the reply to its LOOKUP. */
 #define REPLY_NS 100000000u
@@ -102,8 +103,10 @@ static void revoke_grants(struct csv_lock *l)
 	until_ns = l->attrs.lookup_ns ? l->attrs.lookup_ns + REPLY_NS : 0;
 	c->invalidating++;
 	csv_locks_unlock(c);
-	while (invalidate && !invalidate(arg, node) && csv_locks_now_ns(c) < until_ns)
+	while (invalidate && !invalidate(arg, node) && csv_locks_now_ns(c) < until_ns) {
+		csv_loop_leave();
 		poll(NULL, 0, 1);
+	}
 	csv_locks_lock(c);
 	if (grants > l->attrs.revoked)
 		l->attrs.revoked = grants;

@@ -95,6 +95,8 @@ static void finish(struct csv_ranges *r, struct csv_range_req *req, enum csv_err
 	leave_line(r, req);
 	csv_list_del(&req->link);
 	r->told -= req->told;
+	if (r->unsent == req)
+		r->unsent = NULL;
 	req->waited = req->state != REQ_IDLE;
 	req->state = REQ_DONE;
 	req->err = (uint16_t)err;
@@ -144,6 +146,23 @@ void csv_range_to_msg(const struct csv_brl *b, uint32_t type, uint64_t seq, stru
 					 .space = b->space };
 }
 
+static void send_unsent(struct csv_ranges *r)
+{
+	struct csv_msg msg;
+
+	if (!r->unsent)
+		return;
+	csv_range_to_msg(&r->unsent->want, CSV_MSG_BRL_SET, r->unsent->seq, &msg);
+	r->unsent = NULL;
+	r->cfg.send(r->cfg.arg, &msg);
+}
+
+void csv_ranges_send(struct csv_ranges *r, const struct csv_msg *msg)
+{
+	send_unsent(r);
+	r->cfg.send(r->cfg.arg, msg);
+}
+
 /* NOTCONN is no error here: the request stays ASKED and csv_ranges_thaw() sends it again. */
 static void ask(struct csv_ranges *r, struct csv_range_req *req)
 {
@@ -156,7 +175,7 @@ static void ask(struct csv_ranges *r, struct csv_range_req *req)
 	csv_range_to_msg(&req->want, req->test ? CSV_MSG_BRL_TEST : CSV_MSG_BRL_SET, req->seq, &msg);
 	if (!req->test && req->wait)
 		msg.brl.wait = req->process ? CSV_BRL_WAIT_PROCESS : CSV_BRL_WAIT;
-	r->cfg.send(r->cfg.arg, &msg);
+	csv_ranges_send(r, &msg);
 }
 
 /* Whether csvlockd may have a lock of this owner, or of this handle, that is not in the table yet. */
@@ -180,6 +199,19 @@ static void nobodys(struct csv_range_req *req, enum csv_err err)
 	free(req);
 }
 
+static struct csv_range_req *new_report(struct csv_ranges *r, const struct csv_brl *want, struct csv_list *before)
+{
+	struct csv_range_req *req = calloc(1, sizeof(*req));
+
+	CSV_ASSERT(req);
+	req->want = req->brl = *want;
+	req->done = nobodys;
+	req->told = !asked_for(r, want, false);
+	r->told += req->told;
+	csv_list_push_back(before, &req->link);
+	return req;
+}
+
 /*
  * Tells csvlockd what has been done to the table already.  It goes the way of all requests: among the declarations to a
  * new csvlockd it would be a breach of the protocol, and what that has been told before must be corrected afterwards.
@@ -190,18 +222,34 @@ static void nobodys(struct csv_range_req *req, enum csv_err err)
  */
 static void tell(struct csv_ranges *r, const struct csv_brl *want, struct csv_list *before)
 {
-	struct csv_range_req *req;
+	if (r->cfg.send && !r->out)
+		ask(r, new_report(r, want, before));
+}
 
-	if (!r->cfg.send || r->out)
+static bool replaces(const struct csv_brl *b, const struct csv_brl *earlier)
+{
+	return b->ino == earlier->ino && b->gen == earlier->gen && b->space == earlier->space &&
+	       b->owner == earlier->owner && b->handle == earlier->handle && b->start <= earlier->start &&
+	       b->end >= earlier->end;
+}
+
+/*
+ * While an earlier report is unanswered, the latest one of a turn waits for the next answer or record.  If the report
+ * after it replaces it, as an unlock does its lock, it is never sent.
+ */
+static void tell_lazily(struct csv_ranges *r, const struct csv_brl *want)
+{
+	if (r->unsent && replaces(want, &r->unsent->want))
+		finish(r, r->unsent, CSV_OK);
+	send_unsent(r);
+	if (!r->told) {
+		tell(r, want, &r->reqs);
 		return;
-	req = calloc(1, sizeof(*req));
-	CSV_ASSERT(req);
-	req->want = req->brl = *want;
-	req->done = nobodys;
-	req->told = !asked_for(r, want, false);
-	r->told += req->told;
-	csv_list_push_back(before, &req->link);
-	ask(r, req);
+	}
+	r->unsent = new_report(r, want, &r->reqs);
+	r->unsent->state = REQ_ASKED;
+	r->unsent->seq = ++r->seq;
+	CSV_ASSERT(r->unsent->told);
 }
 
 /* ---- decided here ----------------------------------------------------------------- */
@@ -327,7 +375,11 @@ static bool decide_alone(struct csv_ranges *r, struct csv_range_req *req)
 	news = !req->test && (req->want.type != F_UNLCK || csv_brl_has(r->all.table, &req->want, NULL));
 	if (!decide(r, &r->all, req))
 		return false;
-	if (news && req->err == CSV_OK)
+	if (!news || req->err != CSV_OK)
+		return true;
+	if (csv_turn_use(r, &req->want))
+		tell_lazily(r, &req->want);
+	else
 		tell(r, &req->want, &r->reqs);
 	return true;
 }
@@ -343,6 +395,7 @@ static void attempt(struct csv_ranges *r, struct csv_range_req *req)
 		decide_or_wait(r, d, req);
 	} else if (!decide_alone(r, req)) {
 		csv_delegation_want(r, req);
+		csv_turn_want(r, req);
 		ask_if_needed(r, req);
 	}
 }
@@ -357,9 +410,9 @@ static void refuse(struct csv_ranges *r, struct csv_range_req *req)
 	finish(r, req, unlock ? CSV_OK : CSV_WITHDRAWN);
 }
 
+/* With the mutex, which it releases. */
 static void start(struct csv_ranges *r, struct csv_range_req *req, bool test)
 {
-	pthread_mutex_lock(&r->mutex);
 	req->brl.node = r->cfg.nodeid;
 	req->want = req->brl;
 	req->test = test;
@@ -379,11 +432,28 @@ static void start(struct csv_ranges *r, struct csv_range_req *req, bool test)
 
 void csv_range_set(struct csv_ranges *r, struct csv_range_req *req)
 {
+	pthread_mutex_lock(&r->mutex);
 	start(r, req, false);
+}
+
+bool csv_range_set_at_once(struct csv_ranges *r, struct csv_range_req *req)
+{
+	struct csv_brl *b = &req->brl;
+
+	pthread_mutex_lock(&r->mutex);
+	b->node = r->cfg.nodeid;
+	if (!csv_brl_sound(b) || apart_of(r, b->handle) || moved_of(r, b->handle) ||
+	    (r->cfg.send && !csv_delegation_here(r, b)) || csv_brl_test(r->all.table, b, NULL)) {
+		pthread_mutex_unlock(&r->mutex);
+		return false;
+	}
+	start(r, req, false);
+	return true;
 }
 
 void csv_range_test(struct csv_ranges *r, struct csv_range_req *req)
 {
+	pthread_mutex_lock(&r->mutex);
 	start(r, req, true);
 }
 
@@ -403,7 +473,7 @@ void csv_range_cancel(struct csv_ranges *r, struct csv_range_req *req)
 	end_if_unheard(r, req);
 	/* Its answer decides: OK, or INTR. */
 	if (req->state == REQ_ASKED && req->want.type != F_UNLCK)
-		r->cfg.send(r->cfg.arg, &(struct csv_msg){ .type = CSV_MSG_BRL_CANCEL, .seq = req->seq });
+		csv_ranges_send(r, &(struct csv_msg){ .type = CSV_MSG_BRL_CANCEL, .seq = req->seq });
 	ranges_unlock(r);
 }
 
@@ -415,7 +485,7 @@ static void tell_drop(struct csv_ranges *r, uint64_t handle)
 	if (!r->cfg.send || r->out)
 		return;
 	csv_range_to_msg(&b, CSV_MSG_BRL_DROP, ++r->seq, &msg);
-	r->cfg.send(r->cfg.arg, &msg);
+	csv_ranges_send(r, &msg);
 }
 
 /* Whether csvlockd may have something of the handle, or has it waiting. */
@@ -480,6 +550,7 @@ static void take_out(struct csv_ranges *r, uint64_t handle, struct csv_list *out
 {
 	struct csv_list *pos, *tmp;
 
+	send_unsent(r);
 	csv_list_init(out);
 	csv_list_for_each_safe(pos, tmp, &r->reqs) {
 		struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
@@ -620,6 +691,7 @@ void csv_ranges_result(struct csv_ranges *r, const struct csv_msg *msg)
 	struct csv_range_req *req;
 
 	pthread_mutex_lock(&r->mutex);
+	send_unsent(r);
 	req = csv_delegation_result(r, msg) ? NULL : asked_by_seq(r, msg->seq);
 	if (req && !msg->err && !req->test && !req->told)
 		take(r, &req->want);
@@ -638,7 +710,7 @@ static void tell_one(void *arg, const struct csv_brl *b)
 
 	csv_range_to_msg(b, CSV_MSG_BRL_SET, 0, &msg);
 	msg.brl.declare = 1;
-	r->cfg.send(r->cfg.arg, &msg);
+	csv_ranges_send(r, &msg);
 }
 
 /* Whether the owner has all of the range locked. */
@@ -723,6 +795,10 @@ enum csv_err csv_ranges_new(const struct csv_ranges_cfg *cfg, struct csv_ranges 
 
 	if (!r)
 		return CSV_NOMEM;
+	if (cfg->send && cfg->workq && csv_workq_new(1, &r->timer)) {
+		free(r);
+		return CSV_NOMEM;
+	}
 	r->cfg = *cfg;
 	pthread_mutex_init(&r->mutex, NULL);
 	csv_list_init(&r->apart);
@@ -739,6 +815,8 @@ void csv_ranges_free(struct csv_ranges *r)
 {
 	if (!r)
 		return;
+	if (r->timer)
+		csv_workq_free(r->timer);
 	while (!csv_list_empty(&r->apart))
 		apart_free(csv_list_entry(r->apart.next, struct apart, link));
 	while (!csv_list_empty(&r->moved))

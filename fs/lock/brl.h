@@ -16,6 +16,7 @@
 #include "csv/proto.h"
 #include "lib/brl.h"
 #include "lib/brl_wait.h"
+#include "lib/env.h"
 #include "lib/list.h"
 #include "lib/workq.h"
 
@@ -28,6 +29,7 @@ struct csv_ranges_cfg {
 	enum csv_err (*send)(void *arg, const struct csv_msg *msg);
 	bool (*quorate)(void *arg); /* with send: whether csvlockd has a quorum, as it said last */
 	void *arg;
+	struct csv_env *env; /* the clock of turns (turns.c); NULL: none is asked for */
 };
 enum csv_err csv_ranges_new(const struct csv_ranges_cfg *cfg, struct csv_ranges **r);
 void csv_ranges_free(struct csv_ranges *r); /* no request is under way: csv_ranges_out() has ended them */
@@ -36,6 +38,7 @@ struct csv_range_req {
 	struct csv_brl brl; /* in; node is filled in; after LOCKED or TEST: whose lock is in the way */
 	bool wait;	    /* set: wait until it can be had (F_SETLKW) */
 	bool leased;	    /* the handle writes an image whose lease is here: others hardly lock anything there */
+	bool plain;	    /* the file is no image: a handle that locks it often gets turns */
 	bool process;	    /* and the owner is a process (not OFD, not flock): DEADLK if it would wait for itself */
 	/*
 	 * Once, from within the call or any other thread.  set: OK; LOCKED; INTR (cancelled); DEADLK;
@@ -53,6 +56,8 @@ struct csv_range_req {
 	uint8_t state, test, cancelled, told;
 };
 void csv_range_set(struct csv_ranges *r, struct csv_range_req *req);
+/* The same if this node can grant it alone and at once.  False: nothing was done. */
+bool csv_range_set_at_once(struct csv_ranges *r, struct csv_range_req *req);
 void csv_range_test(struct csv_ranges *r, struct csv_range_req *req);
 /* INTERRUPT: a request that waits, or that nobody can answer now, ends with INTR; one being answered ends as it does. */
 void csv_range_cancel(struct csv_ranges *r, struct csv_range_req *req);
@@ -78,6 +83,8 @@ void csv_range_move(struct csv_ranges *r, uint64_t handle, uint64_t ino, uint32_
  */
 void csv_ranges_result(struct csv_ranges *r, const struct csv_msg *msg); /* BRL_RESULT */
 void csv_ranges_recall(struct csv_ranges *r, uint64_t ino, uint32_t gen); /* BRL_RECALL */
+/* Returns the recalled turns whose time is over; true: others are left.  With cfg.workq a thread does this. */
+bool csv_ranges_end_turns(struct csv_ranges *r);
 void csv_ranges_freeze(struct csv_ranges *r);
 void csv_ranges_declare(struct csv_ranges *r);
 void csv_ranges_thaw(struct csv_ranges *r);

@@ -23,6 +23,29 @@ struct decided {
 	struct csv_brl_waits waits;
 };
 
+/* A file whose locks this node decides alone. */
+struct delegation {
+	struct csv_list link;
+	uint64_t ino;
+	uint32_t gen;
+	uint64_t handle; /* as long as this one is open, or another one that has locks in the file */
+	uint64_t seq;	 /* of the request; 0: it is granted */
+	bool back;	 /* not granted yet, and wanted back: it goes as soon as it comes */
+	bool turn;	 /* turns.c; the rest is only for a turn */
+	bool recalled;
+	uint64_t asked_ns, until_ns;
+};
+
+#define TURNS_MAX 64u
+
+/* What decides when a handle asks for a turn. */
+struct habit {
+	uint64_t handle;
+	bool queued;		/* its last request was a lock that went to csvlockd */
+	unsigned skip, backoff; /* unlocks before it asks again: still, and after the last time */
+	unsigned used;		/* decisions in its last turn */
+};
+
 struct csv_ranges {
 	struct csv_ranges_cfg cfg;
 	pthread_mutex_t mutex;
@@ -32,6 +55,12 @@ struct csv_ranges {
 	struct csv_list reqs;	  /* ASKED and WAITING */
 	struct csv_list finished; /* done() to be called when the mutex is free */
 	struct csv_list delegations;
+	unsigned turns; /* among the delegations */
+	struct habit habits[TURNS_MAX]; /* by handle; a collision only forgets one */
+	struct csv_workq *timer;	/* ends recalled turns; NULL: the user does */
+	struct csv_work timer_work;
+	bool timing;
+	struct csv_range_req *unsent; /* the last report of a turn, while an earlier one is unanswered */
 	unsigned told; /* requests of `reqs` */
 	uint64_t seq;
 	bool out;
@@ -45,9 +74,15 @@ static inline bool csv_range_is_open(const struct csv_range_req *req)
 }
 
 void csv_range_to_msg(const struct csv_brl *b, uint32_t type, uint64_t seq, struct csv_msg *msg);
+/* Every record goes this way, so that none overtakes r->unsent. */
+void csv_ranges_send(struct csv_ranges *r, const struct csv_msg *msg);
 
 /* ---- delegation.c: docs/internals/PROTOCOL.md, "Byte ranges" ---- */
 
+struct delegation *csv_delegation_find(struct csv_ranges *r, uint64_t ino, uint32_t gen);
+/* For b's handle and file, which has none.  NULL: no memory. */
+struct delegation *csv_delegation_ask(struct csv_ranges *r, const struct csv_brl *b, bool turn);
+void csv_delegation_give_back(struct csv_ranges *r, struct delegation *g);
 /* Asks for the delegation of the request's file, with the first lock of a handle that says that it has the lease. */
 void csv_delegation_want(struct csv_ranges *r, const struct csv_range_req *req);
 /* Whether a request about the file of b may be decided by the table here. */
@@ -60,5 +95,15 @@ void csv_delegation_bequeath(struct csv_ranges *r, uint64_t handle);
 void csv_delegation_return(struct csv_ranges *r, uint64_t handle);
 /* None is left, and nobody is told. */
 void csv_delegation_forget(struct csv_ranges *r);
+
+/* ---- turns.c ---- */
+
+/* The request is about to go to csvlockd. */
+void csv_turn_want(struct csv_ranges *r, const struct csv_range_req *req);
+/* b was decided under a delegation.  True: that is a turn. */
+bool csv_turn_use(struct csv_ranges *r, const struct csv_brl *b);
+/* csvlockd has granted it, or wants it back.  Both may free g. */
+void csv_turn_begin(struct csv_ranges *r, struct delegation *g);
+void csv_turn_recall(struct csv_ranges *r, struct delegation *g);
 
 #endif

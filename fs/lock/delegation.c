@@ -11,17 +11,7 @@
 /* So many decisions may be unconfirmed. Who locks faster than csvlockd can be told has to wait for it. */
 #define TOLD_MAX 64u
 
-/* A file whose locks this node decides alone. */
-struct delegation {
-	struct csv_list link;
-	uint64_t ino;
-	uint32_t gen;
-	uint64_t handle; /* as long as this one is open, or another one that has locks in the file */
-	uint64_t seq;	 /* of the request; 0: it is granted */
-	bool back;	 /* not granted yet, and wanted back: it goes as soon as it comes */
-};
-
-static struct delegation *find(struct csv_ranges *r, uint64_t ino, uint32_t gen)
+struct delegation *csv_delegation_find(struct csv_ranges *r, uint64_t ino, uint32_t gen)
 {
 	struct csv_list *pos;
 
@@ -34,8 +24,9 @@ static struct delegation *find(struct csv_ranges *r, uint64_t ino, uint32_t gen)
 	return NULL;
 }
 
-static void forget(struct delegation *g)
+static void forget(struct csv_ranges *r, struct delegation *g)
 {
+	r->turns -= g->turn;
 	csv_list_del(&g->link);
 	free(g);
 }
@@ -46,12 +37,13 @@ static uint64_t ask(struct csv_ranges *r, const struct delegation *g, uint32_t t
 	struct csv_msg msg;
 
 	csv_range_to_msg(&b, CSV_MSG_BRL_SET, ++r->seq, &msg);
-	r->cfg.send(r->cfg.arg, &msg);
+	msg.brl.wait = g->turn && type != F_UNLCK ? CSV_BRL_WAIT : CSV_BRL_NOWAIT;
+	csv_ranges_send(r, &msg);
 	return msg.seq;
 }
 
 /* What was decided under it has been told before. */
-static void give_back(struct csv_ranges *r, struct delegation *g)
+void csv_delegation_give_back(struct csv_ranges *r, struct delegation *g)
 {
 	if (g->seq) {
 		g->back = true;
@@ -59,26 +51,31 @@ static void give_back(struct csv_ranges *r, struct delegation *g)
 	}
 	if (!r->out)
 		ask(r, g, F_UNLCK);
-	forget(g);
+	forget(r, g);
+}
+
+struct delegation *csv_delegation_ask(struct csv_ranges *r, const struct csv_brl *b, bool turn)
+{
+	struct delegation *g = malloc(sizeof(*g));
+
+	if (!g)
+		return NULL; /* it takes longer */
+	*g = (struct delegation){ .ino = b->ino, .gen = b->gen, .handle = b->handle, .turn = turn };
+	r->turns += turn;
+	csv_list_push_back(&r->delegations, &g->link);
+	g->seq = ask(r, g, F_WRLCK);
+	return g;
 }
 
 /* With the first lock of a handle that says so. */
 void csv_delegation_want(struct csv_ranges *r, const struct csv_range_req *req)
 {
 	const struct csv_brl *b = &req->want;
-	struct delegation *g;
 
-	if (!req->leased || req->test || b->type == F_UNLCK || r->frozen || find(r, b->ino, b->gen) ||
+	if (!req->leased || req->test || b->type == F_UNLCK || r->frozen || csv_delegation_find(r, b->ino, b->gen) ||
 	    csv_brl_has_handle(r->all.table, r->cfg.nodeid, b->handle))
 		return;
-	g = calloc(1, sizeof(*g));
-	if (!g)
-		return; /* it takes longer */
-	g->ino = b->ino;
-	g->gen = b->gen;
-	g->handle = b->handle;
-	csv_list_push_back(&r->delegations, &g->link);
-	g->seq = ask(r, g, F_WRLCK);
+	csv_delegation_ask(r, b, false);
 }
 
 struct heir {
@@ -115,7 +112,7 @@ void csv_delegation_bequeath(struct csv_ranges *r, uint64_t handle)
 		csv_brl_each_in_file(r->all.table, &file, is_heir, &h);
 		g->handle = h.handle;
 		if (!h.handle)
-			give_back(r, g);
+			csv_delegation_give_back(r, g);
 	}
 }
 
@@ -129,7 +126,7 @@ void csv_delegation_return(struct csv_ranges *r, uint64_t handle)
 		struct csv_brl file = { .ino = g->ino, .gen = g->gen };
 
 		if (g->handle == handle || csv_brl_each_in_file(r->all.table, &file, is_of_handle, &handle))
-			give_back(r, g);
+			csv_delegation_give_back(r, g);
 	}
 }
 
@@ -144,9 +141,11 @@ bool csv_delegation_result(struct csv_ranges *r, const struct csv_msg *msg)
 			continue;
 		g->seq = 0;
 		if (msg->err)
-			forget(g);
+			forget(r, g);
 		else if (g->back)
-			give_back(r, g);
+			csv_delegation_give_back(r, g);
+		else if (g->turn)
+			csv_turn_begin(r, g);
 		return true;
 	}
 	return false;
@@ -158,7 +157,7 @@ bool csv_delegation_result(struct csv_ranges *r, const struct csv_msg *msg)
  */
 bool csv_delegation_here(struct csv_ranges *r, const struct csv_brl *b)
 {
-	const struct delegation *g = find(r, b->ino, b->gen);
+	const struct delegation *g = csv_delegation_find(r, b->ino, b->gen);
 	struct csv_list *pos;
 
 	if (!g || g->seq || r->told >= TOLD_MAX || !r->cfg.quorate(r->cfg.arg))
@@ -175,7 +174,7 @@ bool csv_delegation_here(struct csv_ranges *r, const struct csv_brl *b)
 void csv_delegation_forget(struct csv_ranges *r)
 {
 	while (!csv_list_empty(&r->delegations))
-		forget(csv_list_entry(r->delegations.next, struct delegation, link));
+		forget(r, csv_list_entry(r->delegations.next, struct delegation, link));
 }
 
 void csv_ranges_recall(struct csv_ranges *r, uint64_t ino, uint32_t gen)
@@ -183,8 +182,10 @@ void csv_ranges_recall(struct csv_ranges *r, uint64_t ino, uint32_t gen)
 	struct delegation *g;
 
 	pthread_mutex_lock(&r->mutex);
-	g = find(r, ino, gen);
-	if (g) /* else it is on its way back */
-		give_back(r, g);
+	g = csv_delegation_find(r, ino, gen);
+	if (g && g->turn)
+		csv_turn_recall(r, g);
+	else if (g) /* else it is on its way back */
+		csv_delegation_give_back(r, g);
 	pthread_mutex_unlock(&r->mutex);
 }

@@ -29,6 +29,8 @@
 #define CSV_GROUP_VERSION 9u
 /* From this version on, a view takes its quorum from corosync (quorum.c). Operations and snapshot are those of 8. */
 #define CSV_GROUP_VERSION_QUORUM 9u
+/* From this version on, a delegation may be granted while other mounts wait (ranges.c). */
+#define CSV_GROUP_VERSION_TURNS 9u
 #define CSV_GROUP_HEADER 30u
 #define CSV_GROUP_VERSION_OFF 4u
 #define CSV_GROUP_VID_OFF 6u

@@ -10,7 +10,8 @@
  *
  * Delegation: a mount decides about a file's locks alone, and tells what it has decided.  It is given to whom asks
  * while no other mount has or wants a lock there.  Another mount's request waits until it is back: the recall.  All
- * that was decided under it is told before, so the table is whole again then.
+ * that was decided under it is told before, so the table is whole again then.  From version 9 on, a request that says
+ * WAIT is for a turn: it is granted also while others wait, and then recalled at once.
  *
  * Declaration: after a merge the table may list outdated ranges of a mount that is lost or was fenced by the other
  * side.  At the thaw each such mount has declared anew or is recovered.  So a declared range that conflicts waits in
@@ -141,20 +142,25 @@ static bool gives_way(enum csv_err err, const struct csv_brl *req)
 	return err == CSV_OK && req->type != F_WRLCK;
 }
 
+static void recall(struct csv_machine *m, const struct csv_space *sp, const struct csv_brl *delegation)
+{
+	struct csv_msg msg = { .type = CSV_MSG_BRL_RECALL };
+	struct csv_local *c = csv_local_at(m, sp, csv_place_by_id(sp, delegation->node));
+
+	msg.brl.ino = delegation->ino;
+	msg.brl.gen = delegation->gen;
+	if (c)
+		csv_act_client(m, c->id, &msg);
+}
+
 /* True: another mount has the file's delegation, and is told that it is wanted back. */
 static bool recalled(struct csv_machine *m, const struct csv_space *sp, const struct csv_brl *req)
 {
-	struct csv_msg msg = { .type = CSV_MSG_BRL_RECALL };
-	struct csv_local *c;
 	struct csv_brl has;
 
 	if (req->type == F_UNLCK || !csv_brl_delegated(sp->brl, req, &has))
 		return false;
-	c = csv_local_at(m, sp, csv_place_by_id(sp, has.node));
-	msg.brl.ino = has.ino;
-	msg.brl.gen = has.gen;
-	if (c)
-		csv_act_client(m, c->id, &msg);
+	recall(m, sp, &has);
 	return true;
 }
 
@@ -232,10 +238,10 @@ static bool wanted_by_others(const struct csv_space *sp, const struct csv_brl *o
 	return false;
 }
 
-static bool may_delegate(const struct csv_machine *m, const struct csv_space *sp, const struct csv_brl *req)
+static bool may_delegate(const struct csv_machine *m, const struct csv_space *sp, const struct csv_brl *req, bool turn)
 {
 	return may_grant(m, sp) && !csv_brl_delegated(sp->brl, req, NULL) && !csv_brl_of_others(sp->brl, req) &&
-	       !wanted_by_others(sp, req);
+	       (turn || !wanted_by_others(sp, req));
 }
 
 /*
@@ -243,15 +249,15 @@ static bool may_delegate(const struct csv_machine *m, const struct csv_space *sp
  * well, and must be in the table before anybody else's are.
  */
 static void apply_delegation(struct csv_machine *m, struct csv_space *sp, const struct csv_place *p, uint64_t seq,
-			     const struct csv_brl *req)
+			     enum csv_brl_how how, const struct csv_brl *req)
 {
-	bool back = req->type == F_UNLCK;
+	bool back = req->type == F_UNLCK, turn = how == CSV_BRL_HOW_WAIT && m->version >= CSV_GROUP_VERSION_TURNS;
 
 	if (back && !may_grant(m, sp) && !CSV_BUG(DELEGATION_OVERTAKES)) {
 		csv_brl_wait_new(sp, p->id, seq, CSV_BRL_HOW_SET, req);
 		return;
 	}
-	if (!back && !may_delegate(m, sp, req)) {
+	if (!back && !may_delegate(m, sp, req, turn)) {
 		answer(m, sp, p, seq, CSV_LOCKED, req);
 		return;
 	}
@@ -259,6 +265,8 @@ static void apply_delegation(struct csv_machine *m, struct csv_space *sp, const 
 	answer(m, sp, p, seq, CSV_OK, req);
 	if (back)
 		wake_file(m, sp, req);
+	else if (wanted_by_others(sp, req))
+		recall(m, sp, req);
 }
 
 static bool has_to_wait(const struct csv_machine *m, const struct csv_space *sp, const struct csv_brl *req)
@@ -281,7 +289,7 @@ bool csv_apply_brl(struct csv_machine *m, uint32_t sender, struct csv_space *sp,
 		return true;
 	req.node = p->id;
 	if (req.space == CSV_BRL_DELEGATION) {
-		apply_delegation(m, sp, p, seq, &req);
+		apply_delegation(m, sp, p, seq, (enum csv_brl_how)how, &req);
 		return true;
 	}
 	if ((how != CSV_BRL_HOW_TEST && has_to_wait(m, sp, &req)) || recalled(m, sp, &req)) {

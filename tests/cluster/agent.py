@@ -125,6 +125,21 @@ def op_posix_many(name, kind, count, step):
         fcntl.fcntl(files[name], fcntl.F_SETLK, flock_struct(kind, number * step, 1))
 
 
+def op_lock_and_unlock(name, count):
+    for _ in range(count):
+        op_posix_wait(name, "w", 0, 1)
+        op_posix_lock(name, "u", 0, 1)
+
+
+def op_count_under_lock(name, count):
+    """Adds 1 to the first counter of op_add_in_pairs(), `count` times, with idle locks between."""
+    for _ in range(count):
+        op_lock_and_unlock(name, 10)
+        op_posix_wait(name, "w", 0, 1)
+        os.pwrite(files[name], (op_sum(name, 1) + 1).to_bytes(8, "little"), 0)
+        op_posix_lock(name, "u", 0, 1)
+
+
 def op_add_in_pairs(name, slots, count, seed):
     """Adds 1 to two of the counters in the file's blocks, `count` times, under the locks of both; who would wait for
     itself starts anew.  Returns how often that was."""

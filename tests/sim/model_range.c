@@ -13,6 +13,7 @@ static uint64_t tell_delegation(struct sim *s, unsigned n, uint32_t type)
 	msg.brl.end = UINT64_MAX;
 	msg.brl.type = type;
 	msg.brl.space = CSV_BRL_DELEGATION;
+	msg.brl.wait = n % 2 ? CSV_BRL_WAIT : CSV_BRL_NOWAIT; /* every other node asks for turns */
 	sim_fs_tell(s, n, &msg);
 	return msg.seq;
 }

@@ -11,7 +11,17 @@
 #define PROCESS 1u /* the owner of POSIX locks, through whatever handle; of others the handle is */
 #define ALL ((1u << RIG_NODES) - 1)
 
+#define STEP_NS 200000u
+
 struct rw rw;
+static uint64_t clock_ns;
+
+static uint64_t read_clock(struct csv_env *env)
+{
+	return clock_ns;
+}
+
+static struct csv_env clock_env = { .mono_ns = read_clock };
 
 unsigned rw_pick(unsigned below)
 {
@@ -137,7 +147,8 @@ static struct rw_ask *idle(struct rw_mount *m, unsigned h, bool process)
 static void ask(struct rw_mount *m, struct rw_ask *a, const struct csv_brl *b, bool test)
 {
 	*a = (struct rw_ask){ .q = { .brl = *b, .done = done }, .open = true };
-	a->q.leased = rw_pick(4);
+	a->q.plain = rw.plain;
+	a->q.leased = !rw.plain && rw_pick(4);
 	a->q.wait = !test && b->type != F_UNLCK && !rw_pick(4);
 	a->q.process = a->q.wait && b->owner == PROCESS;
 	note(m, test ? "tests" : a->q.wait ? "waits for" : "sets", b);
@@ -199,6 +210,8 @@ void rw_step(void)
 	struct rw_mount *m = &rw.mount[rw_pick(RW_MOUNTS)];
 	unsigned what = rw_pick(24);
 
+	clock_ns += STEP_NS;
+	csv_ranges_end_turns(m->ranges);
 	if (what < 6)
 		ask_any(rw_pick(3) ? &rw.mount[0] : m);
 	else if (what < 8)
@@ -296,7 +309,9 @@ void rw_settle(void)
 {
 	for (bool more = true; more;) {
 		more = recover();
+		clock_ns += STEP_NS;
 		for (unsigned n = 0; n < RW_MOUNTS; n++) {
+			more |= csv_ranges_end_turns(rw.mount[n].ranges);
 			more |= deliver_up(&rw.mount[n], rig_record);
 			more |= deliver_down(&rw.mount[n]);
 		}
@@ -311,6 +326,7 @@ void rw_open(uint64_t seed, FILE *trace)
 	memset(&rw, 0, sizeof(rw));
 	rw.trace = trace;
 	rw.trouble = (enum rw_trouble)(seed % RW_TROUBLES);
+	rw.plain = seed / RW_TROUBLES % 3 == 2;
 	rw.last_handle = 100;
 	rig_open(&rw.rig, RIG_NODES);
 	rig_mount_all(&rw.rig);
@@ -319,6 +335,7 @@ void rw_open(uint64_t seed, FILE *trace)
 		struct rw_mount *m = &rw.mount[n];
 		struct csv_ranges_cfg cfg = { .nodeid = n + 1, .send = send_up, .quorate = is_quorate, .arg = m };
 
+		cfg.env = &clock_env;
 		CSV_ASSERT(csv_ranges_new(&cfg, &m->ranges) == CSV_OK);
 		m->quorate = true;
 		for (unsigned h = 0; h < RW_HANDLES; h++)

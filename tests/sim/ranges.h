@@ -47,6 +47,7 @@ extern struct rw {
 	struct rw_mount mount[RW_MOUNTS];
 	uint64_t last_handle;
 	enum rw_trouble trouble;
+	bool plain;  /* the file is no image, so its delegations are turns */
 	FILE *trace; /* NULL: none */
 } rw;
 

@@ -25,6 +25,11 @@ static bool is_quorate(void *arg)
 	return !rr.no_quorum;
 }
 
+static uint64_t read_clock(struct csv_env *env)
+{
+	return rr.now_ns;
+}
+
 int ranges_up_local(void **state)
 {
 	struct csv_ranges_cfg cfg = { .nodeid = 1 };
@@ -35,7 +40,8 @@ int ranges_up_local(void **state)
 
 int ranges_up(void **state)
 {
-	struct csv_ranges_cfg cfg = { .nodeid = 1, .send = send_msg, .quorate = is_quorate };
+	static struct csv_env env = { .mono_ns = read_clock };
+	struct csv_ranges_cfg cfg = { .nodeid = 1, .send = send_msg, .quorate = is_quorate, .env = &env };
 
 	rr.nsent = 0;
 	rr.no_quorum = false;

@@ -9,6 +9,7 @@ extern struct ranges_rig {
 	struct csv_ranges *ranges;
 	struct csv_msg sent[64]; /* to csvlockd; later ones are lost */
 	unsigned nsent;
+	uint64_t now_ns;
 	bool no_quorum; /* that csvlockd has */
 } rr;
 

@@ -115,6 +115,49 @@ static void test_delegation(void **state)
 	assert_int_equal(result_of(3, t), CSV_LOCKED);
 }
 
+/* Node 1 has a lock that node 2 waits for, and asks for a turn. */
+static enum csv_err ask_for_turn(uint64_t *waiter)
+{
+	struct csv_msg msg = { .type = CSV_MSG_BRL_SET };
+
+	msg.brl = (struct csv_msg_brl){ .ino = 9, .end = UINT64_MAX, .type = F_WRLCK, .space = CSV_BRL_DELEGATION };
+	msg.brl.wait = CSV_BRL_WAIT;
+	ASK(CSV_OK, 1, F_WRLCK, CSV_BRL_NOWAIT);
+	*waiter = ask(2, F_WRLCK, CSV_BRL_WAIT);
+	assert_int_equal(result_of(1, delegation(1, F_WRLCK)), CSV_LOCKED);
+	return result_of(1, rig_record(&rig, 1, &msg));
+}
+
+static void test_turn(void **state)
+{
+	uint64_t waiter;
+
+	assert_int_equal(ask_for_turn(&waiter), CSV_OK);
+	assert_true(recalled(1));
+	ASK(CSV_OK, 1, F_UNLCK, CSV_BRL_NOWAIT);
+	assert_int_equal(result_of(2, waiter), CSV_WAIT);
+	assert_int_equal(result_of(1, delegation(1, F_UNLCK)), CSV_OK);
+	assert_int_equal(result_of(2, waiter), CSV_OK);
+}
+
+/* Release 644b06f refuses it, and all members must decide alike. */
+static void test_no_turn_in_version_8(void **state)
+{
+	uint64_t waiter;
+
+	rig_close(&rig);
+	rig_open(&rig, 3);
+	rig.versions[1][0] = rig.versions[1][1] = 8;
+	for (unsigned node = 1; node <= 3; node++)
+		rig_restart(&rig, node);
+	rig_group(&rig, 7, false);
+	rig_settle(&rig);
+	rig_mount_all(&rig);
+	assert_int_equal(ask_for_turn(&waiter), CSV_LOCKED);
+	ASK(CSV_OK, 1, F_UNLCK, CSV_BRL_NOWAIT);
+	assert_int_equal(result_of(2, waiter), CSV_OK);
+}
+
 /* While another slot is out what is told waits, and so does the delegation's return: it must not get before it. */
 static void test_delegation_while_frozen(void **state)
 {
@@ -601,6 +644,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(test_delegation),
+		T(test_turn),
+		T(test_no_turn_in_version_8),
 		T(test_delegation_while_frozen),
 		T(test_delegation_in_other_line),
 		T(test_recall_is_lost),
