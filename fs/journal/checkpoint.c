@@ -95,6 +95,39 @@ static bool is_meant(const struct csv_cbuf *b, const struct csv_res *res, unsign
 	return meant;
 }
 
+struct home_waiter {
+	struct csv_list link;
+	const struct csv_res *res;
+	unsigned nres;
+};
+
+/* Locks that are given up at the same time share one flush: the first writer takes the others' blocks along. */
+static bool is_awaited(const struct csv_journal *j, const struct csv_cbuf *b)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &j->home_waiters) {
+		const struct home_waiter *w = csv_list_entry(pos, struct home_waiter, link);
+
+		if (w->nres && is_meant(b, w->res, w->nres))
+			return true;
+	}
+	return false;
+}
+
+static void lock_home(struct csv_journal *j, const struct csv_res *res, unsigned nres)
+{
+	struct home_waiter w = { .res = res, .nres = nres };
+
+	pthread_mutex_lock(&j->mutex);
+	csv_list_push_back(&j->home_waiters, &w.link);
+	pthread_mutex_unlock(&j->mutex);
+	pthread_mutex_lock(&j->home_lock);
+	pthread_mutex_lock(&j->mutex);
+	csv_list_del(&w.link);
+	pthread_mutex_unlock(&j->mutex);
+}
+
 /* Step 1: *list is to be freed. */
 static enum csv_err collect(struct csv_journal *j, const struct csv_res *res, unsigned nres, struct csv_jimage ***list,
 			    size_t *n)
@@ -112,7 +145,7 @@ static enum csv_err collect(struct csv_journal *j, const struct csv_res *res, un
 		for (uint32_t i = 0; out && t->left && i < t->n; i++) {
 			struct csv_jimage *img = &t->images[i];
 
-			if (img->buf && is_meant(img->buf, res, nres))
+			if (img->buf && (is_meant(img->buf, res, nres) || is_awaited(j, img->buf)))
 				out[(*n)++] = img;
 		}
 	}
@@ -218,7 +251,7 @@ static enum csv_err home(struct csv_journal *j, const struct csv_res *res, unsig
 	enum csv_err err;
 	bool trim;
 
-	pthread_mutex_lock(&j->home_lock);
+	lock_home(j, res, nres);
 	err = csv_fs_state(j->fs);
 	if (err == CSV_OK)
 		err = csv_home_write(j, res, nres);

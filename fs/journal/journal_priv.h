@@ -78,6 +78,7 @@ struct csv_journal {
 	uint64_t durable_tid;
 	uint64_t want_tid;      /* highest that anybody asked for */
 	struct csv_list waiters; /* csv_commit_wait */
+	struct csv_list home_waiters; /* checkpoint.c: those who wait for home_lock to write the blocks of some locks */
 	unsigned interval_ms;
 	bool stop;
 	bool want_home;

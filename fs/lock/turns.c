@@ -3,8 +3,8 @@
  * Turns: delegations of plain files that a handle locks and unlocks again and again.
  *
  * A handle asks for a turn just before an unlock, when no other node can have a conflicting lock.  csvlockd grants it
- * even if other nodes wait, and recalls it at once.  The node keeps it for a minimum time, as it does a cluster lock, so
- * nodes that contend for a file hand it over once for many locks.  A handle whose turns are refused, or hardly used,
+ * even if other nodes wait, and recalls it at once.  The node keeps it for a minimum time, as it does a cluster lock,
+ * so nodes that contend for a file hand it over once for many locks.  A handle whose turns are refused, or hardly used,
  * asks less and less often.
  */
 #include <fcntl.h>

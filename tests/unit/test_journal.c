@@ -266,6 +266,45 @@ static void test_superseded(void **state)
 	teardown(&c);
 }
 
+static void *sync_core_res(void *arg)
+{
+	return (void *)(intptr_t)csv_journal_sync_res(arg, core_res());
+}
+
+static bool has_home_waiter(struct csv_journal *j)
+{
+	bool waits;
+
+	pthread_mutex_lock(&j->mutex);
+	waits = !csv_list_empty(&j->home_waiters);
+	pthread_mutex_unlock(&j->mutex);
+	return waits;
+}
+
+/* Who writes one lock's blocks home also writes those of a lock that waits behind it. */
+static void test_shared_home_write(void **state)
+{
+	struct csv_res other = csv_res(CSV_RES_LEASE, 8);
+	pthread_t waiter;
+	struct core c;
+	uint64_t a;
+	void *err;
+
+	setup(&c);
+	a = core_block_new(&c);
+	core_block_set(&c, a, 1);
+	pthread_mutex_lock(&c.fs.journal->home_lock);
+	assert_int_equal(pthread_create(&waiter, NULL, sync_core_res, &c.fs), 0);
+	while (!has_home_waiter(c.fs.journal))
+		sched_yield();
+	assert_ok(csv_home_write(c.fs.journal, &other, 1));
+	assert_int_equal(core_home_value(&c, a), 1);
+	pthread_mutex_unlock(&c.fs.journal->home_lock);
+	pthread_join(waiter, &err);
+	assert_null(err);
+	teardown(&c);
+}
+
 static void test_sync_res(void **state)
 {
 	struct csv_res other = csv_res(CSV_RES_LEASE, 8);
@@ -674,14 +713,23 @@ static void test_threads(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_abort),	      cmocka_unit_test(test_abort_on_running),
-		cmocka_unit_test(test_credits),	      cmocka_unit_test(test_commit_crash),
-		cmocka_unit_test(test_wrap),	      cmocka_unit_test(test_home_image),
-		cmocka_unit_test(test_superseded),    cmocka_unit_test(test_sync_res),
-		cmocka_unit_test(test_large),	      cmocka_unit_test(test_order),
-		cmocka_unit_test(test_generation),    cmocka_unit_test(test_write_error),
-		cmocka_unit_test(test_withdraw_open), cmocka_unit_test(test_verify_before_write),
-		cmocka_unit_test(test_hooks),	      cmocka_unit_test(test_threads),
+		cmocka_unit_test(test_abort),
+		cmocka_unit_test(test_abort_on_running),
+		cmocka_unit_test(test_credits),
+		cmocka_unit_test(test_commit_crash),
+		cmocka_unit_test(test_wrap),
+		cmocka_unit_test(test_home_image),
+		cmocka_unit_test(test_superseded),
+		cmocka_unit_test(test_sync_res),
+		cmocka_unit_test(test_shared_home_write),
+		cmocka_unit_test(test_large),
+		cmocka_unit_test(test_order),
+		cmocka_unit_test(test_generation),
+		cmocka_unit_test(test_write_error),
+		cmocka_unit_test(test_withdraw_open),
+		cmocka_unit_test(test_verify_before_write),
+		cmocka_unit_test(test_hooks),
+		cmocka_unit_test(test_threads),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
