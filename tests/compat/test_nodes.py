@@ -47,6 +47,12 @@ def test_nodes_share_a_volume(start_cluster, first, second):
             writer, reader = (holder, other) if turn % 2 else (other, holder)
             writer.pwrite("file", f"turn {turn}", 0)
             assert reader.pread("file", 6, 0) == f"turn {turn}"
+        for agent in (holder, other):  # the new node asks for turns, which the old one must respect
+            agent.open("counter", f"{MOUNT_POINT}/counter", CREATE)
+            agent.lock_and_unlock("counter", 5)
+        for agent in (holder, other):
+            agent.begin("count_under_lock", "counter", 10)
+        assert [holder.finish(), other.finish(), holder.sum("counter", 1)] == [None, None, 20]
         other.begin("posix_wait", "file", "w", 10, 10)
         holder.posix_lock("file", "u", 10, 10)
         other.finish()
