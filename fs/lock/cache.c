@@ -31,17 +31,27 @@ static bool lock_idle(const struct csv_lock *l)
 	return l->state == LOCK_STABLE && !l->refs && !lock_pinned(l) && !l->dirs;
 }
 
-/* Too many: those that were not used for longest go. They leave the list, so that each is marked once. */
-static void locks_shrink(struct csv_locks *c)
+void csv_lock_leave_lru(struct csv_lock *l)
 {
-	while (c->nlocks > c->limit && !csv_list_empty(&c->lru)) {
-		struct csv_lock *l = csv_list_entry(c->lru.next, struct csv_lock, lru);
+	l->c->nidle -= !csv_list_empty(&l->lru);
+	csv_list_del(&l->lru);
+}
 
-		csv_list_del(&l->lru);
-		l->shrink = true;
-		csv_lock_mark(l);
-		if (c->demoting >= 64)
-			break;
+/* Beyond the limit the oldest locks go.  One that cannot go yet comes back here, and pushes no other one out. */
+static void enter_lru(struct csv_lock *l)
+{
+	struct csv_locks *c = l->c;
+
+	csv_list_push_back(&c->lru, &l->lru);
+	c->nidle++;
+	if (l->shrink)
+		return;
+	while (c->nidle > c->limit) {
+		struct csv_lock *oldest = csv_list_entry(c->lru.next, struct csv_lock, lru);
+
+		csv_lock_leave_lru(oldest);
+		oldest->shrink = true;
+		csv_lock_mark(oldest);
 	}
 }
 
@@ -62,12 +72,10 @@ struct csv_lock *csv_lock_get(struct csv_locks *c, struct csv_res res)
 		csv_list_init(&l->waiters);
 		csv_list_push_back(bucket_of(c, res), &l->hash);
 		c->nlocks++;
-		if (c->nlocks > c->limit)
-			locks_shrink(c);
 	}
 	l->refs++;
 	l->shrink = l->unused = false;
-	csv_list_del(&l->lru);
+	csv_lock_leave_lru(l);
 	return l;
 }
 
@@ -88,7 +96,7 @@ void csv_lock_mark(struct csv_lock *l)
 static void lock_free(struct csv_lock *l)
 {
 	csv_list_del(&l->hash);
-	csv_list_del(&l->lru);
+	csv_lock_leave_lru(l);
 	csv_list_del(&l->todo);
 	csv_list_del(&l->window);
 	l->c->nlocks--;
@@ -221,7 +229,7 @@ static void lock_kick(struct csv_lock *l)
 	if (l->mode == CSV_NL)
 		lock_free(l);
 	else if (csv_list_empty(&l->lru))
-		csv_list_push_back(&c->lru, &l->lru);
+		enter_lru(l);
 }
 
 /* The engine refused to take the request: gone with the connection (thaw asks again), or for another reason. */

@@ -91,7 +91,7 @@ struct csv_locks_stats {
 	struct csv_histogram wait; /* from a request to its grant */
 };
 void csv_locks_stats(struct csv_locks *locks, struct csv_locks_stats *st);
-/* Locks kept at most; beyond, those that nobody has used for longest go down. 0: default. */
+/* Idle locks kept at most; beyond, those that nobody has used for longest go down. 0: default. */
 void csv_locks_set_limit(struct csv_locks *locks, unsigned limit);
 
 #endif

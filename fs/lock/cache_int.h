@@ -15,7 +15,8 @@
 #include "lib/invariant.h"
 
 #define LOCK_BUCKETS 8192u
-#define LOCK_LIMIT_DEFAULT 131072u
+/* Idle locks.  Every csvlockd stores those of all nodes, and sends them to a node that joins (docs/LIMITS.md). */
+#define LOCK_LIMIT_DEFAULT 32768u
 
 enum lock_state {
 	LOCK_STABLE,	 /* mode is what we have */
@@ -91,7 +92,8 @@ struct csv_locks {
 	unsigned demoting; /* locks in DEMOTING */
 	unsigned upcalls;  /* of csv_locks_unlock() outside the mutex; free() waits for them */
 	uint64_t thaws;
-	unsigned limit, nlocks;
+	unsigned nlocks;
+	unsigned nidle, limit; /* locks in `lru`, and the most that stay there */
 	struct csv_list todo, send, window, lru, parked;
 	struct csv_locks_stats st;
 	struct csv_list bucket[LOCK_BUCKETS];
@@ -120,6 +122,7 @@ struct csv_lock *csv_lock_find(struct csv_locks *c, struct csv_res res);
 struct csv_lock *csv_lock_get(struct csv_locks *c, struct csv_res res); /* finds or makes; +1 ref; NULL: no memory */
 void csv_lock_put(struct csv_lock *l);
 void csv_lock_mark(struct csv_lock *l);
+void csv_lock_leave_lru(struct csv_lock *l);
 void csv_locks_lock(struct csv_locks *c);
 void csv_locks_unlock(struct csv_locks *c);
 /* If the lock is idle, asks for it. */

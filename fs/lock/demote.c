@@ -86,7 +86,7 @@ void csv_lock_demote(struct csv_lock *l, enum csv_mode target)
 	CSV_ASSERT_NO(csv_lock_violation(l));
 	l->bast = CSV_NL; /* this is the answer; what comes from now on is news */
 	l->c->demoting++;
-	csv_list_del(&l->lru);
+	csv_lock_leave_lru(l);
 	csv_list_del(&l->window);
 	l->work.fn = demote_work;
 	csv_workq_add(l->mode == CSV_PR && l->res.type != CSV_RES_VOLUME ? l->c->no_io : l->c->workq, &l->work);

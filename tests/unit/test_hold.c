@@ -483,6 +483,8 @@ static void test_limit(void **state)
 	}
 	EVENTUALLY((csv_locks_stats(rig.locks, &st), st.cached <= 9));
 	assert_int_equal(csv_locks_mode(rig.locks, csv_res(CSV_RES_AG, 39)), CSV_PR);
+	for (unsigned i = 0; i < 40; i++) /* only the oldest have gone */
+		EVENTUALLY(csv_locks_mode(rig.locks, csv_res(CSV_RES_AG, i)) == (i < 32 ? CSV_NL : CSV_PR));
 }
 
 static void test_local_engine(void **state)
