@@ -242,6 +242,8 @@ int main(int argc, char **argv)
 	/* Buffers of a megabyte come and go with each large request: no mmap and page faults for each. */
 	mallopt(M_MMAP_THRESHOLD, 64 << 20);
 	mallopt(M_TRIM_THRESHOLD, 256 << 20);
+	/* With a heap for each thread, each would keep its own peak, and the memory would grow with the cores. */
+	mallopt(M_ARENA_MAX, 1);
 	take_ready_fd();
 	csv_why_init(&why);
 	err = csv_opts_parse(argc, argv, &opts, &why);

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Getting metadata blocks: read once, verified after the read, checked for type and owner each time. */
+#include <string.h>
+
 #include "fs/disk/buf_priv.h"
 #include "fs/disk/geometry.h"
 #include "fs/disk/super.h"
@@ -17,11 +19,13 @@ static enum csv_err cbuf_expect(const struct csv_cbuf *b, uint32_t magic, uint64
 static enum csv_err cbuf_load(struct csv_fs *fs, struct csv_cbuf *b, uint32_t magic, uint64_t owner, bool lazy)
 {
 	csv_verifier verify = csv_verifier_of(magic);
+	_Alignas(CSV_BLOCK_SIZE) uint8_t page[CSV_BLOCK_SIZE]; /* for direct I/O */
 	enum csv_err err;
 
-	err = csv_bdev_read(fs->dev, b->pub.block << CSV_BLOCK_SHIFT, b->pub.data, CSV_BLOCK_SIZE);
+	err = csv_bdev_read(fs->dev, b->pub.block << CSV_BLOCK_SHIFT, page, CSV_BLOCK_SIZE);
 	if (err != CSV_OK)
 		return err;
+	memcpy(b->pub.data, page, CSV_BLOCK_SIZE);
 	err = csv_block_verify(b->pub.data, fs->sb.uuid, b->pub.block, magic, NULL);
 	if (err == CSV_OK)
 		err = cbuf_expect(b, magic, owner);

@@ -11,7 +11,7 @@
 
 #include "fs/fs.h"
 
-/* data is 4096 bytes, aligned to 4096, beginning with struct csv_block_hdr; the rest is private to buf.c and journal/. */
+/* data is 4096 bytes, not page-aligned, beginning with struct csv_block_hdr; the rest is private to buf.c and journal/. */
 struct csv_buf {
 	uint64_t block;
 	struct csv_res res;

@@ -7,7 +7,7 @@
 #include "fs/disk/buf_priv.h"
 
 #define CACHE_BUCKETS 8192u
-#define CACHE_RES_BUCKETS 1024u
+#define CACHE_RES_BUCKETS 8192u
 #define CACHE_LIMIT_DEFAULT 16384u
 
 struct csv_cache {
@@ -55,12 +55,6 @@ enum csv_err csv_cache_new(struct csv_fs *fs, struct csv_cache **cache)
 	return CSV_OK;
 }
 
-static void cbuf_free(struct csv_cbuf *b)
-{
-	free(b->pub.data);
-	free(b);
-}
-
 /* Takes a buffer out of the table; mutex held. */
 static void cache_unhash(struct csv_cache *c, struct csv_cbuf *b)
 {
@@ -84,7 +78,7 @@ void csv_cache_free(struct csv_cache *cache)
 
 			CSV_ASSERT(b->refs == 0);
 			cache_unhash(cache, b);
-			cbuf_free(b);
+			free(b);
 		}
 	pthread_cond_destroy(&cache->loaded);
 	pthread_mutex_destroy(&cache->mutex);
@@ -98,7 +92,7 @@ static void cache_shrink(struct csv_cache *c)
 		struct csv_cbuf *b = csv_list_entry(c->lru.next, struct csv_cbuf, lru);
 
 		cache_unhash(c, b);
-		cbuf_free(b);
+		free(b);
 	}
 }
 
@@ -127,17 +121,11 @@ static struct csv_cbuf *cache_find(struct csv_cache *c, uint64_t block)
 
 static struct csv_cbuf *cbuf_new(uint64_t block, struct csv_res res)
 {
-	struct csv_cbuf *b = calloc(1, sizeof(*b));
+	struct csv_cbuf *b = malloc(sizeof(*b) + CSV_BLOCK_SIZE); /* malloc needs two pages for an aligned one */
 
 	if (!b)
 		return NULL;
-	b->pub.data = aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE);
-	if (!b->pub.data) {
-		free(b);
-		return NULL;
-	}
-	b->pub.block = block;
-	b->pub.res = res;
+	*b = (struct csv_cbuf){ .pub = { .block = block, .res = res, .data = b + 1 } };
 	csv_list_init(&b->hash);
 	csv_list_init(&b->by_res);
 	csv_list_init(&b->lru);
@@ -162,7 +150,7 @@ static void cache_unref(struct csv_cache *c, struct csv_cbuf *b)
 	if (--b->refs > 0)
 		return;
 	if (csv_list_empty(&b->hash)) { /* loading failed */
-		cbuf_free(b);
+		free(b);
 		return;
 	}
 	csv_list_push_back(&c->lru, &b->lru);
@@ -282,7 +270,7 @@ void csv_cache_drop(struct csv_fs *fs, struct csv_res res)
 			continue;
 		CSV_ASSERT(b->refs == 0);
 		cache_unhash(c, b);
-		cbuf_free(b);
+		free(b);
 	}
 	pthread_mutex_unlock(&c->mutex);
 }
@@ -299,7 +287,7 @@ void csv_cache_forget(struct csv_fs *fs, uint64_t block, unsigned n)
 			continue;
 		CSV_ASSERT(b->refs == 0);
 		cache_unhash(c, b);
-		cbuf_free(b);
+		free(b);
 	}
 	pthread_mutex_unlock(&c->mutex);
 }
