@@ -17,7 +17,7 @@ struct csv_handles {
 	pthread_mutex_t lock; /* covers all below */
 	uint64_t last;
 	unsigned count;
-	struct csv_list bucket[BUCKETS];
+	struct csv_list bucket[BUCKETS], by_inode[BUCKETS], by_process[BUCKETS];
 };
 
 /*
@@ -47,10 +47,23 @@ const char *csv_handle_violation(const struct csv_handle *h)
 	return NULL;
 }
 
-static void visit(struct csv_handle *h, void (*fn)(void *arg, struct csv_handle *h), void *arg)
+/* Groups begin at round numbers, so the low bits of an inode's number are a poor hash. */
+static struct csv_list *inode_chain(struct csv_handles *t, uint64_t ino)
 {
+	return &t->by_inode[(ino * 0x9e3779b97f4a7c15ull >> 32) % BUCKETS];
+}
+
+/* fn may move the handle to another inode, as a checkpoint does. */
+static void visit(struct csv_handles *t, struct csv_handle *h, void (*fn)(void *arg, struct csv_handle *h), void *arg)
+{
+	uint64_t ino = h->ref.ino;
+
 	fn(arg, h);
 	CSV_ASSERT_NO(csv_handle_violation(h));
+	if (h->ref.ino == ino)
+		return;
+	csv_list_del(&h->by_inode);
+	csv_list_push_back(inode_chain(t, h->ref.ino), &h->by_inode);
 }
 
 enum csv_err csv_handles_new(struct csv_handles **out)
@@ -61,8 +74,11 @@ enum csv_err csv_handles_new(struct csv_handles **out)
 		return CSV_NOMEM;
 	pthread_mutex_init(&t->reserved, NULL);
 	pthread_mutex_init(&t->lock, NULL);
-	for (unsigned i = 0; i < BUCKETS; i++)
+	for (unsigned i = 0; i < BUCKETS; i++) {
 		csv_list_init(&t->bucket[i]);
+		csv_list_init(&t->by_inode[i]);
+		csv_list_init(&t->by_process[i]);
+	}
 	*out = t;
 	return CSV_OK;
 }
@@ -83,11 +99,12 @@ void csv_handle_add(struct csv_handles *t, struct csv_handle *h)
 	CSV_ASSERT_NO(csv_handle_violation(h));
 	t->count++;
 	csv_list_push_back(&t->bucket[h->id % BUCKETS], &h->link);
+	csv_list_push_back(inode_chain(t, h->ref.ino), &h->by_inode);
+	csv_list_push_back(&t->by_process[h->pid % BUCKETS], &h->by_process);
 	pthread_mutex_unlock(&t->lock);
 }
 
 struct rival {
-	struct csv_iref image;
 	bool of_view, found;
 };
 
@@ -95,15 +112,15 @@ static void find_rival(void *arg, struct csv_handle *h)
 {
 	struct rival *r = arg;
 
-	r->found |= h->writable && !h->revoked && h->of_view != r->of_view && h->ref.ino == r->image.ino;
+	r->found |= h->writable && !h->revoked && h->of_view != r->of_view;
 }
 
 bool csv_handle_reserve(struct csv_handles *t, struct csv_iref image, bool of_view)
 {
-	struct rival r = { image, of_view, false };
+	struct rival r = { of_view, false };
 
 	pthread_mutex_lock(&t->reserved);
-	csv_handle_each(t, find_rival, &r);
+	csv_handle_each_of_inode(t, image.ino, find_rival, &r);
 	if (r.found)
 		csv_handle_unreserve(t);
 	return !r.found;
@@ -154,6 +171,8 @@ void csv_handle_del(struct csv_handles *t, struct csv_handle *h)
 	pthread_mutex_lock(&t->lock);
 	CSV_ASSERT_NO(csv_handle_violation(h));
 	csv_list_del(&h->link);
+	csv_list_del(&h->by_inode);
+	csv_list_del(&h->by_process);
 	t->count--;
 	pthread_mutex_unlock(&t->lock);
 }
@@ -175,7 +194,37 @@ void csv_handle_each(struct csv_handles *t, void (*fn)(void *arg, struct csv_han
 	pthread_mutex_lock(&t->lock);
 	for (unsigned i = 0; i < BUCKETS; i++)
 		csv_list_for_each_safe(pos, tmp, &t->bucket[i])
-			visit(csv_list_entry(pos, struct csv_handle, link), fn, arg);
+			visit(t, csv_list_entry(pos, struct csv_handle, link), fn, arg);
+	pthread_mutex_unlock(&t->lock);
+}
+
+void csv_handle_each_of_inode(struct csv_handles *t, uint64_t ino, void (*fn)(void *arg, struct csv_handle *h),
+			      void *arg)
+{
+	struct csv_list *pos, *tmp, *chain = inode_chain(t, ino);
+
+	pthread_mutex_lock(&t->lock);
+	csv_list_for_each_safe(pos, tmp, chain) {
+		struct csv_handle *h = csv_list_entry(pos, struct csv_handle, by_inode);
+
+		if (h->ref.ino == ino)
+			visit(t, h, fn, arg);
+	}
+	pthread_mutex_unlock(&t->lock);
+}
+
+void csv_handle_each_of_process(struct csv_handles *t, uint32_t pid, void (*fn)(void *arg, struct csv_handle *h),
+				void *arg)
+{
+	struct csv_list *pos, *chain = &t->by_process[pid % BUCKETS];
+
+	pthread_mutex_lock(&t->lock);
+	csv_list_for_each(pos, chain) {
+		struct csv_handle *h = csv_list_entry(pos, struct csv_handle, by_process);
+
+		if (h->pid == pid)
+			visit(t, h, fn, arg);
+	}
 	pthread_mutex_unlock(&t->lock);
 }
 
@@ -183,7 +232,7 @@ void csv_handle_with(struct csv_handles *t, struct csv_handle *h, void (*fn)(voi
 		     void *arg)
 {
 	pthread_mutex_lock(&t->lock);
-	visit(h, fn, arg);
+	visit(t, h, fn, arg);
 	pthread_mutex_unlock(&t->lock);
 }
 

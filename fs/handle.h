@@ -19,7 +19,7 @@ struct csv_view;      /* fs/view */
 enum csv_base { CSV_BASE_NO, CSV_BASE_OF_OTHERS, CSV_BASE_REFUSED };
 
 struct csv_handle {
-	struct csv_list link;           /* in its hash chain */
+	struct csv_list link, by_inode, by_process; /* in the table's hash chains */
 	uint64_t id;
 	struct csv_iref ref;            /* of a view: a checkpoint changes this and `file` under the table's lock */
 	struct csv_file *file;          /* held */
@@ -83,5 +83,10 @@ uint64_t csv_handle_wall_ns(uint64_t mono_ns);
 /* Calls fn for each / for this one, under the table's lock. */
 void csv_handle_each(struct csv_handles *t, void (*fn)(void *arg, struct csv_handle *h), void *arg);
 void csv_handle_with(struct csv_handles *t, struct csv_handle *h, void (*fn)(void *arg, struct csv_handle *h), void *arg);
+/* The same for the handles of one inode, or of one process.  These do not walk the whole table. */
+void csv_handle_each_of_inode(struct csv_handles *t, uint64_t ino, void (*fn)(void *arg, struct csv_handle *h),
+			      void *arg);
+void csv_handle_each_of_process(struct csv_handles *t, uint32_t pid, void (*fn)(void *arg, struct csv_handle *h),
+				void *arg);
 
 #endif

@@ -79,7 +79,7 @@ static void find_writer(void *arg, struct csv_handle *h)
 {
 	struct writer *w = arg;
 
-	if (h->writable && h->ref.ino == w->ref.ino && h->pid != w->except)
+	if (h->writable && h->pid != w->except)
 		w->pid = h->pid;
 }
 
@@ -88,7 +88,7 @@ static enum csv_err check_no_writer(struct csv_freq *r)
 {
 	struct writer w = { .ref = r->attr.ref, .except = r->handle ? r->handle->pid : csv_process_of(r->pid) };
 
-	csv_handle_each(r->m->handles, find_writer, &w);
+	csv_handle_each_of_inode(r->m->handles, w.ref.ino, find_writer, &w);
 	if (!w.pid)
 		return CSV_OK;
 	if (r->pauses < CLOSE_PAUSES)

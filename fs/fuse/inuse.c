@@ -35,7 +35,7 @@ static void note_user(void *arg, struct csv_handle *h)
 {
 	struct users *u = arg;
 
-	if (h->ref.ino != u->file.ino || !h->image || h->revoked || h->closing || !csv_vm_is_name(h->vm))
+	if (!h->image || h->revoked || h->closing || !csv_vm_is_name(h->vm))
 		return;
 	if (!strcmp(h->vm, u->caller))
 		u->inside = true;
@@ -47,7 +47,7 @@ static void find_users(struct csv_freq *r, struct csv_iref file, struct users *u
 {
 	*u = (struct users){ .file = file };
 	csv_vm_of(r->m->vms, r->pid, u->caller);
-	csv_handle_each(r->m->handles, note_user, u);
+	csv_handle_each_of_inode(r->m->handles, file.ino, note_user, u);
 }
 
 /* vm and node may be empty. */

@@ -284,7 +284,7 @@ static void find_tmpfile(void *arg, struct csv_handle *h)
 {
 	struct tmpfile_search *s = arg;
 
-	s->found |= h->ref.ino == s->ref.ino && h->ref.gen == s->ref.gen && (h->flags & O_TMPFILE) == O_TMPFILE;
+	s->found |= h->ref.gen == s->ref.gen && (h->flags & O_TMPFILE) == O_TMPFILE;
 }
 
 /*
@@ -301,7 +301,7 @@ enum csv_err tmpfile_hold_unnamed(struct csv_freq *r, bool *unnamed)
 		return CSV_OK;
 	TRY(freq_hold(r, CSV_RES_OPEN, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
-	csv_handle_each(r->m->handles, find_tmpfile, &s);
+	csv_handle_each_of_inode(r->m->handles, s.ref.ino, find_tmpfile, &s);
 	*unnamed = s.found;
 	return CSV_OK;
 }

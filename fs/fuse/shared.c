@@ -133,7 +133,6 @@ enum standing { NO_DISK, LEASED, ARMED, REVOKED };
 
 struct escort {
 	struct csv_data *data;
-	uint32_t pid;
 	enum standing standing;
 	struct csv_file *file; /* held; NULL with NO_DISK */
 };
@@ -148,7 +147,7 @@ static enum standing standing_of(const struct csv_handle *h)
 static void consider(void *arg, struct csv_handle *h)
 {
 	struct escort *e = arg;
-	enum standing standing = h->pid == e->pid ? standing_of(h) : NO_DISK;
+	enum standing standing = standing_of(h);
 
 	if (standing <= e->standing)
 		return;
@@ -162,9 +161,9 @@ static void consider(void *arg, struct csv_handle *h)
 /* The escort becomes r->file, so it is held until the request ends. */
 static enum standing find_escort(struct csv_freq *r)
 {
-	struct escort e = { .data = r->m->data, .pid = r->handle->pid };
+	struct escort e = { .data = r->m->data };
 
-	csv_handle_each(r->m->handles, consider, &e);
+	csv_handle_each_of_process(r->m->handles, r->handle->pid, consider, &e);
 	if (r->file)
 		csv_file_put(e.data, r->file);
 	r->data.escort = r->file = e.file;

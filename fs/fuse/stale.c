@@ -43,7 +43,7 @@ static void note_handle(void *arg, struct csv_handle *h)
 {
 	struct process *p = arg;
 
-	if (h->pid != p->pid || !h->image)
+	if (!h->image)
 		return;
 	if (h->ref.ino != p->ino) {
 		p->has_overlay |= h->writable;
@@ -59,7 +59,7 @@ static void set_base(void *arg, struct csv_handle *h)
 {
 	const struct process *p = arg;
 
-	if (h->pid == p->pid && h->ref.ino == p->ino)
+	if (h->ref.ino == p->ino)
 		h->base = p->base;
 }
 
@@ -109,7 +109,7 @@ enum csv_err stale_check_open(struct csv_freq *r, bool writes)
 	    !csv_program_is_incoming((pid_t)r->pid))
 		return CSV_OK;
 	p.pid = csv_process_of(r->pid);
-	csv_handle_each(r->m->handles, note_handle, &p);
+	csv_handle_each_of_process(r->m->handles, p.pid, note_handle, &p);
 	if (!p.has_open && !has_writer(r)) {
 		enum csv_err err = test_lock(r);
 
@@ -120,7 +120,7 @@ enum csv_err stale_check_open(struct csv_freq *r, bool writes)
 	if (writes && p.base == CSV_BASE_OF_OTHERS) {
 		/* After a block commit the image is this VM's disk, which QEMU reopens without any overlay. */
 		p.base = p.has_overlay ? CSV_BASE_NO : CSV_BASE_REFUSED;
-		csv_handle_each(r->m->handles, set_base, &p);
+		csv_handle_each_of_process(r->m->handles, p.pid, set_base, &p);
 	}
 	r->u.open.base = p.base;
 	if (!writes || p.base == CSV_BASE_NO)

@@ -128,7 +128,7 @@ static void revoke(void *arg, struct csv_iref image, const uint8_t *id, bool on)
 	struct csv_mount *m = arg;
 	struct each e = { .m = m, .image = image, .id = id, .on = on };
 
-	csv_handle_each(m->handles, revoke_one, &e);
+	csv_handle_each_of_inode(m->handles, image.ino, revoke_one, &e);
 }
 
 static void ranges_one(void *arg, struct csv_handle *h)
@@ -148,7 +148,7 @@ static void ranges(void *arg, struct csv_iref image, bool gone)
 	struct csv_mount *m = arg;
 	struct each e = { .m = m, .image = image, .on = gone };
 
-	csv_handle_each(m->handles, ranges_one, &e);
+	csv_handle_each_of_inode(m->handles, image.ino, ranges_one, &e);
 }
 
 bool csv_mount_brought(struct csv_mount *m, struct csv_iref image, const char *vm)
@@ -171,7 +171,7 @@ bool csv_mount_is_writer(struct csv_mount *m, struct csv_iref image, uint32_t pi
 {
 	struct each e = { .m = m, .image = image, .pid = pid };
 
-	csv_handle_each(m->handles, writer_one, &e);
+	csv_handle_each_of_inode(m->handles, image.ino, writer_one, &e);
 	return e.on;
 }
 
@@ -199,7 +199,7 @@ static void adopt(void *arg, struct csv_iref image, const uint8_t *id, uint64_t 
 	struct csv_mount *m = arg;
 	struct each e = { .m = m, .image = image, .id = id, .ns = ordered_ns };
 
-	csv_handle_each(m->handles, adopt_one, &e);
+	csv_handle_each_of_inode(m->handles, image.ino, adopt_one, &e);
 }
 
 static void join_one(void *arg, struct csv_handle *h)
@@ -257,7 +257,7 @@ static uint64_t last_io(void *arg, struct csv_iref image)
 	struct csv_mount *m = arg;
 	struct each e = { .m = m, .image = image };
 
-	csv_handle_each(m->handles, last_io_one, &e);
+	csv_handle_each_of_inode(m->handles, image.ino, last_io_one, &e);
 	return e.ns;
 }
 
@@ -274,7 +274,7 @@ static unsigned opened(void *arg, struct csv_iref image, const char *vm)
 	struct csv_mount *m = arg;
 	struct each e = { .m = m, .image = image, .vm = vm };
 
-	csv_handle_each(m->handles, count_one, &e);
+	csv_handle_each_of_inode(m->handles, image.ino, count_one, &e);
 	return (unsigned)e.epoch;
 }
 
@@ -297,7 +297,7 @@ static void state(void *arg, struct csv_iref image, enum csv_handle_state s, uin
 	struct csv_mount *m = arg;
 	struct each e = { .m = m, .image = image, .state = s, .epoch = epoch };
 
-	csv_handle_each(m->handles, state_one, &e);
+	csv_handle_each_of_inode(m->handles, image.ino, state_one, &e);
 }
 
 static enum csv_err quiet(void *arg, const struct csv_iref *images, unsigned n, uint64_t until_ns)

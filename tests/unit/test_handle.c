@@ -34,11 +34,63 @@ static void test_broken_handles(void **state)
 	HANDLE("closing", WRITER, .closing = true);
 }
 
+static void count(void *arg, struct csv_handle *h)
+{
+	++*(unsigned *)arg;
+}
+
+static void move_from_7_to_5000(void *arg, struct csv_handle *h)
+{
+	if (h->ref.ino == 7)
+		h->ref.ino = 5000;
+}
+
+static unsigned of_inode(struct csv_handles *t, uint64_t ino)
+{
+	unsigned n = 0;
+
+	csv_handle_each_of_inode(t, ino, count, &n);
+	return n;
+}
+
+static unsigned of_process(struct csv_handles *t, uint32_t pid)
+{
+	unsigned n = 0;
+
+	csv_handle_each_of_process(t, pid, count, &n);
+	return n;
+}
+
+/* There are more inodes and processes than hash chains. */
+static void test_visits_only_one_inode_or_process(void **state)
+{
+	static struct csv_handle handles[6000];
+	struct csv_handles *t;
+
+	assert_int_equal(csv_handles_new(&t), CSV_OK);
+	for (unsigned i = 0; i < 6000; i++) {
+		handles[i] = (struct csv_handle){ READER, .ref.ino = i % 3000, .pid = i % 2000 };
+		csv_handle_add(t, &handles[i]);
+	}
+	for (unsigned i = 0; i < 2000; i++) {
+		assert_int_equal(of_inode(t, i), 2);
+		assert_int_equal(of_process(t, i), 3);
+	}
+	csv_handle_each(t, move_from_7_to_5000, NULL);
+	assert_int_equal(of_inode(t, 7), 0);
+	assert_int_equal(of_inode(t, 5000), 2);
+	csv_handle_del(t, &handles[7]);
+	assert_int_equal(of_inode(t, 5000), 1);
+	assert_int_equal(of_process(t, 7), 2);
+	csv_handles_free(t);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_good_handles),
 		cmocka_unit_test(test_broken_handles),
+		cmocka_unit_test(test_visits_only_one_inode_or_process),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
