@@ -12,9 +12,7 @@ enum csv_err csv_data_new(struct csv_fs *fs, struct csv_workq *workq, struct csv
 		return CSV_NOMEM;
 	d->fs = fs;
 	d->workq = workq;
-	pthread_mutex_init(&d->lock, NULL);
-	for (unsigned i = 0; i < FILE_HASH; i++)
-		csv_list_init(&d->hash[i]);
+	file_table_init(d);
 	*out = d;
 	return CSV_OK;
 }
@@ -23,8 +21,7 @@ void csv_data_free(struct csv_data *d)
 {
 	if (!d)
 		return;
-	file_drop_all(d);
-	pthread_mutex_destroy(&d->lock);
+	file_table_destroy(d);
 	free(d);
 }
 

@@ -7,11 +7,11 @@
 
 #include "fs/data/io.h"
 #include "fs/data/thin.h"
-
-#define FILE_HASH 256u
+#include "lib/omap.h"
 
 struct csv_file {
-	struct csv_list link; /* in its hash chain; d->lock */
+	struct csv_omap_node node;  /* in d->files; d->lock */
+	struct csv_list dirty_link; /* in d->dirty while it is dirty */
 	struct csv_iref ref;
 	unsigned count; /* d->lock */
 	bool condemned; /* d->lock: its inode is just being destroyed */
@@ -31,8 +31,10 @@ struct csv_file {
 struct csv_data {
 	struct csv_fs *fs;
 	struct csv_workq *workq;
-	pthread_mutex_t lock; /* covers hash */
-	struct csv_list hash[FILE_HASH];
+	pthread_mutex_t dirty_lock; /* covers `dirty`; taken last, also under a file's lock */
+	struct csv_list dirty;
+	pthread_mutex_t lock;  /* covers `files` */
+	struct csv_omap files; /* by inode number */
 	unsigned lingering;	    /* files in it that nobody uses, but with unflushed writes; lock */
 	_Atomic uint64_t write_seq; /* writes answered */
 	_Atomic uint64_t flush_seq; /* all up to this one are covered by a flush */
@@ -43,6 +45,11 @@ struct csv_data {
 };
 
 /* ---- file.c ---- */
+void file_table_init(struct csv_data *d);
+static inline struct csv_file *file_at(struct csv_omap_node *n)
+{
+	return n ? csv_omap_entry(n, struct csv_file, node) : NULL;
+}
 /* The file if it is in use here, held (csv_file_put). */
 struct csv_file *file_find_held(struct csv_data *d, struct csv_iref ref);
 void file_begin(struct csv_file *f);
@@ -58,7 +65,7 @@ void file_flushed(struct csv_data *d, uint64_t seq);
 /* Whether this inode has unflushed writes, in use or not. */
 bool file_is_dirty(struct csv_data *d, uint64_t ino);
 /* At the end of the mount: no file is in use. */
-void file_drop_all(struct csv_data *d);
+void file_table_destroy(struct csv_data *d);
 
 /* ---- io_sync.c ---- */
 /* Commits and flushes for a sync, or for a write with `sync` that has been done; ends the request. */

@@ -5,23 +5,24 @@
 #include "fs/data/data_int.h"
 #include "lib/thread.h"
 
-static struct csv_list *chain(struct csv_data *d, uint64_t ino)
+static int compare(const void *key, const struct csv_omap_node *n)
 {
-	return &d->hash[(ino * 0x9e3779b97f4a7c15ull) >> 56];
+	uint64_t a = *(const uint64_t *)key, b = csv_omap_entry(n, const struct csv_file, node)->ref.ino;
+
+	return (a > b) - (a < b);
 }
-static_assert(FILE_HASH == 256, "chain() takes 8 bits");
+
+void file_table_init(struct csv_data *d)
+{
+	pthread_mutex_init(&d->lock, NULL);
+	csv_omap_init(&d->files, compare);
+	pthread_mutex_init(&d->dirty_lock, NULL);
+	csv_list_init(&d->dirty);
+}
 
 static struct csv_file *find(struct csv_data *d, uint64_t ino)
 {
-	struct csv_list *pos, *head = chain(d, ino);
-
-	csv_list_for_each(pos, head) {
-		struct csv_file *f = csv_list_entry(pos, struct csv_file, link);
-
-		if (f->ref.ino == ino)
-			return f;
-	}
-	return NULL;
+	return file_at(csv_omap_find(&d->files, &ino));
 }
 
 static struct csv_file *make(struct csv_data *d, struct csv_iref ref)
@@ -37,13 +38,17 @@ static struct csv_file *make(struct csv_data *d, struct csv_iref ref)
 	/* Whatever was done to it before we looked: its first fsync commits that too. */
 	if (d->fs->journal)
 		f->tid = csv_journal_last_tid(d->fs);
-	csv_list_push_back(chain(d, ref.ino), &f->link);
+	csv_list_init(&f->dirty_link);
+	csv_omap_insert(&d->files, &ref.ino, &f->node);
 	return f;
 }
 
-static void destroy(struct csv_file *f)
+static void destroy(struct csv_data *d, struct csv_file *f)
 {
-	csv_list_del(&f->link);
+	pthread_mutex_lock(&d->dirty_lock);
+	csv_list_del(&f->dirty_link);
+	pthread_mutex_unlock(&d->dirty_lock);
+	csv_omap_del(&d->files, &f->node);
 	csv_spans_destroy(&f->spans);
 	pthread_cond_destroy(&f->idle);
 	pthread_mutex_destroy(&f->lock);
@@ -59,7 +64,7 @@ static bool drop_or_keep(struct csv_data *d, struct csv_file *f)
 	dirty = f->dirty;
 	pthread_mutex_unlock(&f->lock);
 	if (!dirty)
-		destroy(f);
+		destroy(d, f);
 	return dirty;
 }
 
@@ -73,7 +78,7 @@ enum csv_err csv_file_get(struct csv_data *d, struct csv_iref ref, struct csv_fi
 	/* Another generation, unused: a former life of the block. */
 	if (f && f->ref.gen != ref.gen && f->count == 0) {
 		d->lingering--;
-		destroy(f);
+		destroy(d, f);
 		f = NULL;
 	}
 	if (f && (f->condemned || f->ref.gen != ref.gen)) {
@@ -160,7 +165,7 @@ void csv_file_bury(struct csv_data *d, struct csv_iref ref, bool gone)
 	f->condemned = false;
 	f->count = 0;
 	if (gone)
-		destroy(f);
+		destroy(d, f);
 	else if (drop_or_keep(d, f))
 		d->lingering++;
 	pthread_mutex_unlock(&d->lock);
@@ -219,9 +224,18 @@ enum csv_err csv_data_drain(struct csv_data *d, struct csv_file *f, uint64_t unt
 
 /* ---- unflushed writes --------------------------------------------------------- */
 
-/* f->lock held. */
+static void list_dirty(struct csv_data *d, struct csv_file *f)
+{
+	pthread_mutex_lock(&d->dirty_lock);
+	csv_list_push_back(&d->dirty, &f->dirty_link);
+	pthread_mutex_unlock(&d->dirty_lock);
+}
+
+/* f->lock held.  The file is listed before the write gets its number, so a flush that covers the write finds it. */
 static void mark_dirty(struct csv_data *d, struct csv_file *f)
 {
+	if (!f->dirty)
+		list_dirty(d, f);
 	f->dirty = true;
 	f->dirty_seq = atomic_fetch_add(&d->write_seq, 1) + 1;
 }
@@ -258,20 +272,24 @@ void file_wrote_through(struct csv_file *f, const struct timespec *now)
 
 void file_flushed(struct csv_data *d, uint64_t seq)
 {
-	struct csv_list *pos, *tmp;
+	struct csv_list taken, *pos, *tmp;
 
 	pthread_mutex_lock(&d->lock);
-	for (unsigned i = 0; i < FILE_HASH; i++) {
-		csv_list_for_each_safe(pos, tmp, &d->hash[i]) {
-			struct csv_file *f = csv_list_entry(pos, struct csv_file, link);
+	pthread_mutex_lock(&d->dirty_lock);
+	csv_list_insert(&d->dirty, &taken); /* becomes the head of the whole list */
+	csv_list_del(&d->dirty);
+	pthread_mutex_unlock(&d->dirty_lock);
+	csv_list_for_each_safe(pos, tmp, &taken) {
+		struct csv_file *f = csv_list_entry(pos, struct csv_file, dirty_link);
 
-			pthread_mutex_lock(&f->lock);
-			if (f->dirty_seq <= seq)
-				f->dirty = false;
-			pthread_mutex_unlock(&f->lock);
-			if (f->count == 0 && !drop_or_keep(d, f))
-				d->lingering--;
-		}
+		pthread_mutex_lock(&f->lock);
+		csv_list_del(&f->dirty_link);
+		f->dirty = f->dirty_seq > seq;
+		if (f->dirty)
+			list_dirty(d, f);
+		pthread_mutex_unlock(&f->lock);
+		if (f->count == 0 && !drop_or_keep(d, f))
+			d->lingering--;
 	}
 	if (atomic_load(&d->flush_seq) < seq)
 		atomic_store(&d->flush_seq, seq);
@@ -294,14 +312,14 @@ bool file_is_dirty(struct csv_data *d, uint64_t ino)
 	return dirty;
 }
 
-void file_drop_all(struct csv_data *d)
+void file_table_destroy(struct csv_data *d)
 {
-	for (unsigned i = 0; i < FILE_HASH; i++) {
-		while (!csv_list_empty(&d->hash[i])) {
-			struct csv_file *f = csv_list_entry(d->hash[i].next, struct csv_file, link);
+	struct csv_file *f;
 
-			CSV_ASSERT(f->count == 0);
-			destroy(f);
-		}
+	while ((f = file_at(csv_omap_first(&d->files)))) {
+		CSV_ASSERT(f->count == 0);
+		destroy(d, f);
 	}
+	pthread_mutex_destroy(&d->dirty_lock);
+	pthread_mutex_destroy(&d->lock);
 }

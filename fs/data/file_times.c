@@ -83,31 +83,35 @@ enum csv_err csv_data_journal_times(struct csv_data *d, struct csv_iref ref, uin
 	return err;
 }
 
-static void each_pending_in(struct csv_data *d, struct csv_list *chain, void (*fn)(void *arg, struct csv_file *f),
-			    void *arg)
+#define BATCH 64u /* files that are checked without releasing d->lock */
+
+/* Begins at inode *next, and moves it on.  False: there are no more files. */
+static bool each_pending_from(struct csv_data *d, uint64_t *next, void (*fn)(void *arg, struct csv_file *f), void *arg)
 {
-	struct csv_file *batch[64];
-	struct csv_list *pos;
+	struct csv_file *batch[BATCH], *f;
 	unsigned n = 0;
 
-	/* A round takes what fits; the rest has its turn a second later. */
 	pthread_mutex_lock(&d->lock);
-	csv_list_for_each(pos, chain) {
-		struct csv_file *f = csv_list_entry(pos, struct csv_file, link);
+	f = file_at(csv_omap_ceil(&d->files, next));
+	for (unsigned i = 0; f && i < BATCH; i++, f = file_at(csv_omap_next(&f->node))) {
 		struct timespec mtime;
 
-		if (n < 64 && f->count > 0 && !f->condemned && csv_file_times_pending(f, &mtime)) {
+		if (f->count > 0 && !f->condemned && csv_file_times_pending(f, &mtime)) {
 			f->count++;
 			batch[n++] = f;
 		}
 	}
+	*next = f ? f->ref.ino : 0;
 	pthread_mutex_unlock(&d->lock);
 	for (unsigned i = 0; i < n; i++)
 		fn(arg, batch[i]);
+	return *next != 0;
 }
 
 void csv_data_each_pending(struct csv_data *d, void (*fn)(void *arg, struct csv_file *f), void *arg)
 {
-	for (unsigned i = 0; i < FILE_HASH; i++)
-		each_pending_in(d, &d->hash[i], fn, arg);
+	uint64_t next = 0;
+
+	while (each_pending_from(d, &next, fn, arg))
+		continue;
 }
