@@ -12,7 +12,7 @@
 #define VIEW_BLOCK 2u
 
 struct view_node {
-	struct csv_list link;
+	struct csv_omap_node by_id, by_container;
 	fuse_ino_t id;
 	uint32_t generation;
 	uint64_t lookups;
@@ -25,26 +25,54 @@ bool view_is_node(fuse_ino_t node)
 	return (node & ((1ull << FREQ_NODE_BITS) - 1)) == VIEW_BLOCK;
 }
 
+static int compare(uint64_t a, uint64_t b)
+{
+	return (a > b) - (a < b);
+}
+
+static int compare_id(const void *key, const struct csv_omap_node *at)
+{
+	return compare(*(const fuse_ino_t *)key, csv_omap_entry(at, const struct view_node, by_id)->id);
+}
+
+/* By the container's inode number, and then the newest node first.  The key is a node. */
+static int compare_container(const void *key, const struct csv_omap_node *at)
+{
+	const struct view_node *a = key, *b = csv_omap_entry(at, const struct view_node, by_container);
+	int order = compare(a->container.ino, b->container.ino);
+
+	return order ? order : compare(b->generation, a->generation);
+}
+
+void view_nodes_init(struct csv_views *views)
+{
+	csv_omap_init(&views->nodes_by_id, compare_id);
+	csv_omap_init(&views->nodes_by_container, compare_container);
+}
+
 static struct view_node *by_id(struct csv_views *views, fuse_ino_t id)
 {
-	struct csv_list *pos;
+	struct csv_omap_node *at = csv_omap_find(&views->nodes_by_id, &id);
 
-	csv_list_for_each(pos, &views->nodes) {
-		struct view_node *n = csv_list_entry(pos, struct view_node, link);
+	return at ? csv_omap_entry(at, struct view_node, by_id) : NULL;
+}
 
-		if (n->id == id)
-			return n;
-	}
-	return NULL;
+/* The node of a container that follows `after`, or with NULL its newest one. */
+static struct view_node *next_of(struct csv_views *views, uint64_t ino, const struct view_node *after)
+{
+	const struct view_node newest = { .container.ino = ino, .generation = UINT32_MAX };
+	struct csv_omap_node *at =
+	    after ? csv_omap_next(&after->by_container) : csv_omap_ceil(&views->nodes_by_container, &newest);
+	struct view_node *n = at ? csv_omap_entry(at, struct view_node, by_container) : NULL;
+
+	return n && n->container.ino == ino ? n : NULL;
 }
 
 static struct view_node *by_place(struct csv_views *views, const struct view_node *like)
 {
-	struct csv_list *pos;
+	struct view_node *n = NULL;
 
-	csv_list_for_each(pos, &views->nodes) {
-		struct view_node *n = csv_list_entry(pos, struct view_node, link);
-
+	while ((n = next_of(views, like->container.ino, n))) {
 		if (view_same_file(n->container, like->container) && view_same_file(n->folder, like->folder) &&
 		    !strcmp(n->name, like->name))
 			return n;
@@ -63,8 +91,16 @@ static struct view_node *add(struct csv_views *views, const struct view_node *li
 		n->generation = ++views->last_node;
 		n->id = (fuse_ino_t)n->generation << FREQ_NODE_BITS | VIEW_BLOCK;
 	} while (by_id(views, n->id));
-	csv_list_push_front(&views->nodes, &n->link);
+	csv_omap_insert(&views->nodes_by_id, &n->id, &n->by_id);
+	csv_omap_insert(&views->nodes_by_container, n, &n->by_container);
 	return n;
+}
+
+static void drop(struct csv_views *views, struct view_node *n)
+{
+	csv_omap_del(&views->nodes_by_id, &n->by_id);
+	csv_omap_del(&views->nodes_by_container, &n->by_container);
+	free(n);
 }
 
 struct csv_iref view_node_ref(struct csv_mount *m, fuse_ino_t node)
@@ -96,33 +132,27 @@ enum csv_err view_node_place(struct csv_mount *m, fuse_ino_t node, struct csv_ir
 
 enum csv_err view_node_find(struct csv_mount *m, uint64_t ino, struct csv_iref *container, struct csv_iref *folder)
 {
-	enum csv_err err = CSV_STALE;
-	struct csv_list *pos;
+	struct view_node *n;
 
 	pthread_mutex_lock(&m->views->lock);
-	csv_list_for_each(pos, &m->views->nodes) {
-		const struct view_node *n = csv_list_entry(pos, struct view_node, link);
-
-		if (n->container.ino == ino) {
-			*container = n->container;
-			*folder = n->folder;
-			err = CSV_OK;
-			break; /* the newest node is first */
-		}
+	n = next_of(m->views, ino, NULL);
+	if (n) {
+		*container = n->container;
+		*folder = n->folder;
 	}
 	pthread_mutex_unlock(&m->views->lock);
-	return err;
+	return n ? CSV_OK : CSV_STALE;
 }
 
 void view_nodes_move(struct csv_views *views, struct csv_iref from, struct csv_iref to, const char *old_name)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &views->nodes) {
-		struct view_node *n = csv_list_entry(pos, struct view_node, link);
-
-		if (view_same_file(n->container, from) && strcmp(n->name, old_name) != 0)
-			n->container = to;
+	for (struct view_node *n = next_of(views, from.ino, NULL), *next; n; n = next) {
+		next = next_of(views, from.ino, n);
+		if (!view_same_file(n->container, from) || !strcmp(n->name, old_name))
+			continue;
+		csv_omap_del(&views->nodes_by_container, &n->by_container);
+		n->container = to;
+		csv_omap_insert(&views->nodes_by_container, n, &n->by_container);
 	}
 }
 
@@ -178,16 +208,15 @@ void view_forget(struct csv_mount *m, fuse_ino_t node, uint64_t lookups)
 	if (n && n->lookups > lookups) {
 		n->lookups -= lookups;
 	} else if (n) {
-		csv_list_del(&n->link);
-		free(n);
+		drop(m->views, n);
 	}
 	pthread_mutex_unlock(&m->views->lock);
 }
 
 void view_nodes_free(struct csv_views *views)
 {
-	struct csv_list *pos, *next;
+	struct csv_omap_node *at;
 
-	csv_list_for_each_safe(pos, next, &views->nodes)
-		free(csv_list_entry(pos, struct view_node, link));
+	while ((at = csv_omap_first(&views->nodes_by_id)))
+		drop(views, csv_omap_entry(at, struct view_node, by_id));
 }

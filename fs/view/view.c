@@ -14,7 +14,7 @@ enum csv_err csv_views_new(struct csv_views **out)
 	}
 	pthread_mutex_init(&views->lock, NULL);
 	csv_list_init(&views->views);
-	csv_list_init(&views->nodes);
+	view_nodes_init(views);
 	*out = views;
 	return CSV_OK;
 }

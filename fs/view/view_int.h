@@ -6,6 +6,7 @@
 #include "fs/fuse/ops.h"
 #include "fs/view/pool.h"
 #include "fs/view/view.h"
+#include "lib/omap.h"
 #include "lib/vhd/vhd.h"
 
 /* A reader that races with a writer of another node can find half of a change.  It then reads the headers again. */
@@ -14,7 +15,8 @@
 struct csv_views {
 	struct view_pool *pool;
 	pthread_mutex_t lock; /* covers the rest, and each view's link, ref, successor and refs */
-	struct csv_list views, nodes;
+	struct csv_list views;
+	struct csv_omap nodes_by_id, nodes_by_container;
 	uint32_t last_node;
 };
 
@@ -104,6 +106,7 @@ enum csv_err view_node_place(struct csv_mount *m, fuse_ino_t node, struct csv_ir
 enum csv_err view_node_find(struct csv_mount *m, uint64_t ino, struct csv_iref *container, struct csv_iref *folder);
 /* Under the lock of the views: `to` replaces the container `from`, which has just got the name `old_name`. */
 void view_nodes_move(struct csv_views *views, struct csv_iref from, struct csv_iref to, const char *old_name);
+void view_nodes_init(struct csv_views *views);
 void view_nodes_free(struct csv_views *views);
 
 /* ---- view.c ---- */
