@@ -17,6 +17,12 @@ struct csv_jimage;
 /* More locks than this since the block was last clean: it counts as touched by every lock. */
 #define CSV_BUF_TAGS 3
 
+struct csv_buf_tag {
+	struct csv_list link; /* journal/tags.c */
+	struct csv_cbuf *buf;
+	struct csv_res res;
+};
+
 struct csv_cbuf {
 	struct csv_buf pub;             /* res: changed with fs->meta exclusive and the cache's mutex */
 
@@ -35,7 +41,7 @@ struct csv_cbuf {
 	struct csv_jimage *committed;   /* newest durable image that is not home yet */
 	bool held;                      /* the journal has its reference */
 	uint64_t op;                    /* last operation that saved a pre-image of it */
-	struct csv_res tags[CSV_BUF_TAGS]; /* locks that covered it since it was last clean */
+	struct csv_buf_tag tags[CSV_BUF_TAGS]; /* locks that covered it since it was last clean */
 	unsigned ntags;                 /* CSV_BUF_TAGS + 1: more */
 };
 

@@ -26,7 +26,7 @@ void csv_jbuf_release(struct csv_journal *j, struct csv_cbuf *b)
 	if (!b->held || !csv_list_empty(&b->run) || b->frozen || b->committed)
 		return;
 	b->held = false;
-	b->ntags = 0;
+	csv_jtags_clear(b);
 	csv_buf_put(j->fs, &b->pub);
 }
 
@@ -75,24 +75,18 @@ static enum csv_err write_images(struct csv_journal *j, struct csv_jimage **img,
 	return err;
 }
 
-static size_t count_left(const struct csv_journal *j)
+struct found {
+	struct csv_jimage **images; /* NULL: they are only counted */
+	size_t n;
+};
+
+static void take_committed(void *arg, struct csv_cbuf *b)
 {
-	struct csv_list *pos;
-	size_t n = 0;
+	struct found *f = arg;
 
-	csv_list_for_each(pos, &j->log)
-		n += csv_list_entry(pos, struct csv_jtxn, link)->left;
-	return n;
-}
-
-/* nres 0: everything is meant. */
-static bool is_meant(const struct csv_cbuf *b, const struct csv_res *res, unsigned nres)
-{
-	bool meant = !nres;
-
-	for (unsigned i = 0; i < nres && !meant; i++)
-		meant = csv_cbuf_touched_by(b, res[i]);
-	return meant;
+	if (b->committed && f->images)
+		f->images[f->n] = b->committed;
+	f->n += b->committed != NULL;
 }
 
 struct home_waiter {
@@ -100,20 +94,6 @@ struct home_waiter {
 	const struct csv_res *res;
 	unsigned nres;
 };
-
-/* Locks that are given up at the same time share one flush: the first writer takes the others' blocks along. */
-static bool is_awaited(const struct csv_journal *j, const struct csv_cbuf *b)
-{
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &j->home_waiters) {
-		const struct home_waiter *w = csv_list_entry(pos, struct home_waiter, link);
-
-		if (w->nres && is_meant(b, w->res, w->nres))
-			return true;
-	}
-	return false;
-}
 
 static void lock_home(struct csv_journal *j, const struct csv_res *res, unsigned nres)
 {
@@ -128,30 +108,58 @@ static void lock_home(struct csv_journal *j, const struct csv_res *res, unsigned
 	pthread_mutex_unlock(&j->mutex);
 }
 
-/* Step 1: *list is to be freed. */
-static enum csv_err collect(struct csv_journal *j, const struct csv_res *res, unsigned nres, struct csv_jimage ***list,
-			    size_t *n)
+/* Locks that are given up at the same time share one flush: the first writer takes the others' blocks along. */
+static void find_awaited(struct csv_journal *j, struct found *f)
 {
-	struct csv_jimage **out;
 	struct csv_list *pos;
 
-	*n = 0;
-	*list = NULL;
-	pthread_mutex_lock(&j->mutex);
-	out = malloc((count_left(j) + 1) * sizeof(struct csv_jimage *));
+	csv_list_for_each(pos, &j->home_waiters) {
+		const struct home_waiter *w = csv_list_entry(pos, struct home_waiter, link);
+
+		csv_jtags_each(&j->tags, w->res, w->nres, take_committed, f);
+	}
+}
+
+/* nres 0: everything is meant. Mutex held. */
+static void find_committed(struct csv_journal *j, const struct csv_res *res, unsigned nres, struct found *f)
+{
+	struct csv_list *pos;
+
+	f->n = 0;
+	if (nres) {
+		csv_jtags_each(&j->tags, res, nres, take_committed, f);
+		find_awaited(j, f);
+		return;
+	}
 	csv_list_for_each(pos, &j->log) {
 		struct csv_jtxn *t = csv_list_entry(pos, struct csv_jtxn, link);
 
-		for (uint32_t i = 0; out && t->left && i < t->n; i++) {
-			struct csv_jimage *img = &t->images[i];
-
-			if (img->buf && (is_meant(img->buf, res, nres) || is_awaited(j, img->buf)))
-				out[(*n)++] = img;
-		}
+		for (uint32_t i = 0; t->left && i < t->n; i++)
+			if (t->images[i].buf)
+				take_committed(f, t->images[i].buf);
 	}
+}
+
+/* Step 1: *list is sorted by home, has each image once, and is to be freed. */
+static enum csv_err collect(struct csv_journal *j, const struct csv_res *res, unsigned nres, struct csv_jimage ***list,
+			    size_t *n)
+{
+	struct found f = { 0 };
+
+	*n = 0;
+	pthread_mutex_lock(&j->mutex);
+	find_committed(j, res, nres, &f);
+	*list = f.images = malloc((f.n + 1) * sizeof(struct csv_jimage *));
+	if (f.images)
+		find_committed(j, res, nres, &f);
 	pthread_mutex_unlock(&j->mutex);
-	*list = out;
-	return out ? CSV_OK : CSV_NOMEM;
+	if (!f.images)
+		return CSV_NOMEM;
+	qsort(f.images, f.n, sizeof(struct csv_jimage *), by_home);
+	for (size_t i = 0; i < f.n; i++)
+		if (*n == 0 || f.images[i] != f.images[*n - 1])
+			f.images[(*n)++] = f.images[i];
+	return CSV_OK;
 }
 
 /* Step 3. */
@@ -181,7 +189,6 @@ enum csv_err csv_home_write(struct csv_journal *j, const struct csv_res *res, un
 
 	err = collect(j, res, nres, &img, &n);
 	if (err == CSV_OK && n) {
-		qsort(img, n, sizeof(struct csv_jimage *), by_home);
 		err = write_images(j, img, n);
 		if (err == CSV_OK)
 			mark_home(j, img, n);
@@ -277,19 +284,22 @@ enum csv_err csv_journal_checkpoint(struct csv_fs *fs)
 	return err == CSV_OK ? home(fs->journal, NULL, 0) : err;
 }
 
-/* Number of the newest transaction, not durable yet, in which `res` covered a block; 0: none. Mutex held. */
-static uint64_t tid_touching(struct csv_journal *j, struct csv_res res)
-{
-	struct csv_jtxn *c = j->committing;
-	struct csv_list *pos;
+/* What the journal has of some locks. */
+struct touched {
+	struct csv_journal *j;
+	bool any;
+	uint64_t tid; /* of the newest transaction that is not durable yet; 0: none */
+};
 
-	csv_list_for_each(pos, &j->running->blocks)
-		if (csv_cbuf_touched_by(csv_list_entry(pos, struct csv_cbuf, run), res))
-			return j->running->tid;
-	for (uint32_t i = 0; c && i < c->n; i++)
-		if (csv_cbuf_touched_by(c->images[i].buf, res))
-			return c->tid;
-	return 0;
+static void note_touched(void *arg, struct csv_cbuf *b)
+{
+	struct touched *t = arg;
+
+	t->any = true;
+	if (!csv_list_empty(&b->run))
+		t->tid = t->j->running->tid;
+	else if (b->frozen && !t->tid)
+		t->tid = b->frozen->txn->tid;
 }
 
 /*
@@ -299,20 +309,18 @@ static uint64_t tid_touching(struct csv_journal *j, struct csv_res res)
 enum csv_err csv_journal_sync_many(struct csv_fs *fs, const struct csv_res *res, unsigned n)
 {
 	struct csv_journal *j = fs->journal;
+	struct touched t = { .j = j };
 	enum csv_err err = CSV_OK;
-	uint64_t tid = 0;
 
 	if (!j || !n)
 		return CSV_OK;
 	pthread_mutex_lock(&j->mutex);
-	for (unsigned i = 0; i < n; i++) {
-		uint64_t one = tid_touching(j, res[i]);
-
-		tid = one > tid ? one : tid;
-	}
+	csv_jtags_each(&j->tags, res, n, note_touched, &t);
 	pthread_mutex_unlock(&j->mutex);
-	if (tid)
-		err = csv_journal_commit(fs, tid);
+	if (!t.any) /* a tag stays until its block is home and flushed, so there is no checkpoint to wait for */
+		return csv_fs_state(fs);
+	if (t.tid)
+		err = csv_journal_commit(fs, t.tid);
 	return err == CSV_OK ? home(j, res, n) : err;
 }
 

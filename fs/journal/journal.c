@@ -56,6 +56,7 @@ static void journal_init(struct csv_journal *j, struct csv_fs *fs)
 	csv_list_init(&j->log);
 	csv_list_init(&j->waiters);
 	csv_list_init(&j->home_waiters);
+	csv_jtags_init(&j->tags);
 	pthread_mutex_init(&j->home_lock, NULL);
 	pthread_mutex_init(&j->mutex, NULL);
 	pthread_condattr_init(&attr);

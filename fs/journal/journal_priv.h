@@ -7,6 +7,7 @@
  *   record.c      what a transaction looks like in the journal, and its writes
  *   wait.c        who waits for a commit
  *   checkpoint.c  images home, tail forward, sync of one lock
+ *   tags.c        the buffers of one lock
  *   head.c        first block of a journal
  *   scan.c        reading a journal back; replay.c what recovery does with it
  *   journal.c     open, close
@@ -57,6 +58,12 @@ struct csv_jtxn {
 	unsigned left;          /* images that are not done */
 };
 
+#define CSV_JTAG_BITS 13
+
+struct csv_jtags {
+	struct csv_list chain[1u << CSV_JTAG_BITS], of_all;
+};
+
 struct csv_journal {
 	struct csv_fs *fs;
 	uint64_t start;         /* block of the head */
@@ -86,6 +93,7 @@ struct csv_journal {
 	uint64_t last_commit_ns;
 	uint64_t unhomed_ns;    /* first commit since all went home for the last time; 0: none */
 	struct csv_journal_stats stats;
+	struct csv_jtags tags;
 
 	pthread_t commit_thread, home_thread;
 	uint64_t next_op;       /* fs->meta */
@@ -109,15 +117,13 @@ static inline uint32_t csv_jring_add(uint32_t ring, uint32_t pos, uint32_t n)
 	return (uint32_t)(((uint64_t)pos - 1 + n) % ring + 1);
 }
 
-static inline bool csv_cbuf_touched_by(const struct csv_cbuf *b, struct csv_res res)
-{
-	if (b->ntags > CSV_BUF_TAGS)
-		return true;
-	for (unsigned i = 0; i < b->ntags; i++)
-		if (csv_res_eq(b->tags[i], res))
-			return true;
-	return false;
-}
+/* tags.c; the mutex is held. */
+void csv_jtags_init(struct csv_jtags *t);
+void csv_jtags_add(struct csv_jtags *t, struct csv_cbuf *b, struct csv_res res);
+void csv_jtags_clear(struct csv_cbuf *b);
+/* Calls fn for each buffer that one of res[] has covered since it was last clean, once for each such lock. */
+void csv_jtags_each(struct csv_jtags *t, const struct csv_res *res, unsigned n,
+		    void (*fn)(void *arg, struct csv_cbuf *b), void *arg);
 
 struct csv_jtxn *csv_jtxn_new(uint64_t tid);
 void csv_jtxn_free(struct csv_jtxn *t);

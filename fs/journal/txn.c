@@ -131,22 +131,13 @@ void **csv_txn_private(struct csv_txn *txn)
 	return &txn->private;
 }
 
-static void note_res(struct csv_cbuf *b, struct csv_res res)
-{
-	if (csv_cbuf_touched_by(b, res))
-		return;
-	if (b->ntags < CSV_BUF_TAGS)
-		b->tags[b->ntags] = res;
-	b->ntags++;
-}
-
 void csv_journal_note_res(struct csv_fs *fs, struct csv_cbuf *b, struct csv_res res)
 {
 	struct csv_journal *j = fs->journal;
 
 	pthread_mutex_lock(&j->mutex);
 	CSV_ASSERT(!csv_list_empty(&b->run)); /* csv_txn_dirty() comes first */
-	note_res(b, res);
+	csv_jtags_add(&j->tags, b, res);
 	pthread_mutex_unlock(&j->mutex);
 }
 
@@ -165,7 +156,7 @@ static bool join_running(struct csv_journal *j, struct csv_cbuf *b)
 		csv_list_push_back(&r->blocks, &b->run);
 		b->held = true;
 	}
-	note_res(b, b->pub.res);
+	csv_jtags_add(&j->tags, b, b->pub.res);
 	pthread_mutex_unlock(&j->mutex);
 	if (ref)
 		csv_buf_ref(j->fs, b);

@@ -357,6 +357,44 @@ static void test_sync_res(void **state)
 	teardown(&c);
 }
 
+/* Giving up locks writes their own blocks home, each once, however many locks have covered it. */
+static void test_sync_of_many_locks(void **state)
+{
+	struct csv_res res[CSV_BUF_TAGS + 1];
+	struct csv_journal_stats before, after;
+	uint64_t block, other;
+	struct csv_buf *buf;
+	struct csv_txn *txn;
+	struct core c;
+
+	setup(&c);
+	block = core_block_new(&c);
+	other = core_block_new(&c);
+	for (unsigned n = 1; n <= CSV_BUF_TAGS + 1; n++) {
+		res[n - 1] = csv_res(CSV_RES_LEASE, 1000 + n);
+		for (unsigned first = 0; first < n; first++) {
+			assert_ok(csv_journal_checkpoint(&c.fs));
+			core_block_set(&c, other, n);
+			assert_ok(csv_txn_begin(&c.fs, 0, &txn));
+			assert_ok(csv_buf_get(&c.fs, block, CSV_MAGIC_LEASE, CORE_OWNER, core_res(), &buf));
+			assert_ok(csv_txn_dirty(txn, buf));
+			((struct csv_disk_lease *)buf->data)->epoch = csv_le64_of(10 * n + first);
+			for (unsigned i = 0; i < n; i++)
+				csv_journal_note_res(&c.fs, csv_cbuf_of(buf), res[i]);
+			csv_buf_put(&c.fs, buf);
+			csv_txn_end(txn);
+
+			csv_journal_stats(&c.fs, &before);
+			assert_ok(csv_journal_sync_many(&c.fs, res + first, n - first));
+			assert_int_equal(core_home_value(&c, block), 10 * n + first);
+			assert_ok(csv_journal_sync_many(&c.fs, res, n));
+			csv_journal_stats(&c.fs, &after);
+			assert_int_equal(after.blocks_home - before.blocks_home, 1);
+		}
+	}
+	teardown(&c);
+}
+
 /* More blocks than one descriptor names. */
 static void test_large(void **state)
 {
@@ -722,6 +760,7 @@ int main(void)
 		cmocka_unit_test(test_superseded),
 		cmocka_unit_test(test_sync_res),
 		cmocka_unit_test(test_shared_home_write),
+		cmocka_unit_test(test_sync_of_many_locks),
 		cmocka_unit_test(test_large),
 		cmocka_unit_test(test_order),
 		cmocka_unit_test(test_generation),
