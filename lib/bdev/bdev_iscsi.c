@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Block device on an iSCSI LUN: open, close, submit, and the loop of its thread. */
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -13,20 +12,11 @@
 
 #define OPEN_PAUSE_MS 500ull
 
-static void wake(struct iscsi_dev *d)
-{
-	uint64_t one = 1;
-
-	while (write(d->wake, &one, sizeof(one)) < 0 && errno == EINTR)
-		;
-}
-
 static void iscsi_submit(struct csv_bdev *dev, struct csv_io *io)
 {
 	struct iscsi_dev *d = (struct iscsi_dev *)dev;
 	enum csv_err err = csv_bdev_check(dev, io, d->rdonly);
 	struct iscsi_req *req;
-	bool first;
 
 	/* A discard is a hint. */
 	if (err != CSV_OK || (io->op != CSV_IO_FLUSH && io->len == 0) ||
@@ -41,13 +31,7 @@ static void iscsi_submit(struct csv_bdev *dev, struct csv_io *io)
 	}
 	req->io = io;
 	csv_bdev_count(dev, io);
-	pthread_mutex_lock(&d->lock);
-	first = csv_list_empty(&d->incoming);
-	csv_list_push_back(&d->incoming, &req->link);
-	/* Under the lock: once it is taken over and done, the device may be closed. */
-	if (first)
-		wake(d);
-	pthread_mutex_unlock(&d->lock);
+	csv_iscsi_submit(d, req);
 }
 
 static enum csv_err run_ctl(struct csv_bdev *dev, struct iscsi_ctl *ctl)
@@ -57,7 +41,7 @@ static enum csv_err run_ctl(struct csv_bdev *dev, struct iscsi_ctl *ctl)
 	csv_list_init(&ctl->link);
 	pthread_mutex_lock(&d->lock);
 	csv_list_push_back(&d->ctls, &ctl->link);
-	wake(d);
+	csv_iscsi_wake(d);
 	while (!ctl->done)
 		pthread_cond_wait(&d->changed, &d->lock);
 	pthread_mutex_unlock(&d->lock);
@@ -263,6 +247,7 @@ static void *thread_main(void *arg)
 	struct csv_why why;
 
 	csv_why_init(&why);
+	pthread_mutex_lock(&d->session);
 	err = first_login(d, &why);
 	d->dev.generation = 0;
 	if (err == CSV_OK)
@@ -276,6 +261,7 @@ static void *thread_main(void *arg)
 	if (err == CSV_OK)
 		loop(d);
 	csv_iscsi_logout(d);
+	pthread_mutex_unlock(&d->session);
 	return NULL;
 }
 
@@ -287,6 +273,7 @@ static void destroy(struct iscsi_dev *d)
 	pthread_cond_destroy(&d->changed);
 	csv_guard_destroy(&d->guard);
 	pthread_mutex_destroy(&d->lock);
+	pthread_mutex_destroy(&d->session);
 	free(d);
 }
 
@@ -296,7 +283,7 @@ static void iscsi_close(struct csv_bdev *dev)
 
 	pthread_mutex_lock(&d->lock);
 	d->closing = true;
-	wake(d);
+	csv_iscsi_wake(d);
 	pthread_mutex_unlock(&d->lock);
 	pthread_join(d->thread, NULL);
 	destroy(d);
@@ -324,6 +311,7 @@ static struct iscsi_dev *create(unsigned flags)
 	d->dev.ops = &iscsi_ops;
 	d->rdonly = flags & CSV_BDEV_RDONLY;
 	pthread_mutex_init(&d->lock, NULL);
+	pthread_mutex_init(&d->session, NULL);
 	pthread_cond_init(&d->changed, NULL);
 	csv_guard_init(&d->guard, &d->dev, &csv_iscsi_guard_ops, &d->lock, &d->changed);
 	csv_list_init(&d->incoming);

@@ -6,14 +6,16 @@
  *   iscsi_url.c      the name of a LUN
  *   iscsi_auth.c     initiator name
  *   iscsi_chap.c     CHAP user and secret
- *   iscsi_session.c  login, loss of the session, the event pump and its clock
+ *   iscsi_session.c  login, loss of the session
+ *   iscsi_pump.c     sending and receiving; the session's clock
  *   iscsi_call.c     single commands that the thread waits for
  *   iscsi_probe.c    size and abilities of the LUN
  *   iscsi_io.c       requests, split into commands; their ends and retries
  *   iscsi_pr.c       the SCSI port: single commands for pr.c, and what other threads ask for
  *   iscsi_guard.c    the way back after a loss or conflict (F2), as guard.c decides it
  *
- * Everything but the part of struct iscsi_dev marked `shared` belongs to the thread.
+ * Everything but the part of struct iscsi_dev marked `shared` belongs to the thread,
+ * which lends it to a submitting thread only while it sleeps (iscsi_pump.c).
  * The thread may wait for a command of its own inside csv_iscsi_call(), which goes on
  * pumping events: I/O completes and is issued meanwhile.  Hence the one rule: code
  * that runs in a libiscsi call-back only notes (lost, check) and moves list elements;
@@ -127,6 +129,7 @@ struct iscsi_dev {
 	pthread_cond_t changed;     /* a ctl is done, or the open */
 	struct csv_list incoming;   /* requests */
 	struct csv_list ctls;
+	bool asleep;                /* the thread must be woken for a new request */
 	bool closing;
 	bool opened;                /* the open has ended: */
 	enum csv_err open_err;
@@ -134,6 +137,7 @@ struct iscsi_dev {
 	struct csv_guard guard;     /* only the thread sets its state */
 
 	/* the thread's */
+	pthread_mutex_t session;    /* covers all below; taken before `lock` */
 	struct iscsi_context *ctx;  /* NULL: no session, no attempt */
 	bool up;                    /* logged in */
 	bool gate;                  /* requests may be issued */
@@ -150,6 +154,7 @@ struct iscsi_dev {
 	uint64_t conflict_ms;       /* first conflict since a write, or what was refused, went through; 0: none */
 	unsigned checks;            /* that were made since then */
 	bool nop_out;               /* a ping is under way */
+	bool owes_ack;              /* bytes were received, and none were sent since */
 	bool unknown_writes;        /* the last loss left writes of unknown fate */
 	char peer[80];              /* address and port of this session's portal; empty: not known */
 	char writes_at[80];         /* and of the one that carried writes last */
@@ -172,11 +177,19 @@ uint64_t csv_iscsi_now(void); /* ms, monotonic */
 /* True if the device is being closed and nothing is left to do. */
 bool csv_iscsi_may_end(struct iscsi_dev *d);
 
-/* ---- iscsi_session.c ---- */
+/* ---- iscsi_pump.c ---- */
+/* Sends the request, or hands it to the thread.  Any thread; never waits for the target. */
+void csv_iscsi_submit(struct iscsi_dev *d, struct iscsi_req *req);
+/* Ends the thread's current or next wait for events.  The caller holds `lock` or `session`. */
+void csv_iscsi_wake(struct iscsi_dev *d);
+/* Restarts the count of the target's silence. */
+void csv_iscsi_heard(struct iscsi_dev *d);
 /* Waits for events for at most `ms`, handles them, issues what may be issued. */
 void csv_iscsi_pump(struct iscsi_dev *d, unsigned ms);
 /* Pumps events for `ms`. */
 void csv_iscsi_rest(struct iscsi_dev *d, unsigned ms);
+
+/* ---- iscsi_session.c ---- */
 /*
  * Logs in at the portal with this index by `deadline`; unit attentions are cleared.
  * UNREACH, ACCESS, NOENT, IO; TIMEOUT: the LUN is not ready there.
@@ -231,6 +244,8 @@ enum csv_err csv_iscsi_probe(struct iscsi_dev *d, struct csv_why *why);
 enum csv_err csv_iscsi_probe_again(struct iscsi_dev *d);
 
 /* ---- iscsi_io.c ---- */
+/* True if a command may be sent now (F2). */
+bool csv_iscsi_may_issue(const struct iscsi_dev *d);
 void csv_iscsi_issue(struct iscsi_dev *d);
 /* After the context was destroyed: takes back the commands that libiscsi has forgotten without a call-back. */
 void csv_iscsi_reclaim(struct iscsi_dev *d);

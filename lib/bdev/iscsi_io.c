@@ -228,11 +228,16 @@ static struct iscsi_cmd *due_retry(struct iscsi_dev *d, uint64_t now)
 	return NULL;
 }
 
+bool csv_iscsi_may_issue(const struct iscsi_dev *d)
+{
+	return d->up && d->gate && !d->lost && !d->check && !d->leave_ms && d->ninflight < ISCSI_DEPTH;
+}
+
 void csv_iscsi_issue(struct iscsi_dev *d)
 {
 	uint64_t now = csv_iscsi_now();
 
-	while (d->up && d->gate && !d->lost && !d->check && !d->leave_ms && d->ninflight < ISCSI_DEPTH) {
+	while (csv_iscsi_may_issue(d)) {
 		struct iscsi_cmd *cmd = due_retry(d, now);
 
 		if (!cmd && csv_list_empty(&d->queue))

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The session: log in, notice its loss, pump its events.
+ * The session: log in, and end it when it is lost.
  *
  * libiscsi's automatic reconnect is off: it would resend everything at once, before
  * anybody has looked whether this host is fenced.  Its time-outs are not used either:
@@ -8,16 +8,11 @@
  * still be executed by the target later.  The only way to be rid of a command is its
  * answer or the end of its session.
  */
-#include <errno.h>
 #include <netdb.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include "lib/env.h"
 #include "lib/bdev/iscsi_impl.h"
@@ -44,144 +39,6 @@ void csv_iscsi_note_not_ready(struct iscsi_dev *d, uint64_t *since, const char *
 	if (!d->lost)
 		snprintf(d->reason, sizeof(d->reason), "the LUN is not accessible at %.60s: %s",
 			 d->name.portal[d->portal], reason);
-}
-
-/* Takes over what other threads have submitted. */
-static void take_incoming(struct iscsi_dev *d)
-{
-	uint64_t n;
-
-	while (read(d->wake, &n, sizeof(n)) < 0 && errno == EINTR)
-		;
-	pthread_mutex_lock(&d->lock);
-	while (!csv_list_empty(&d->incoming)) {
-		struct csv_list *l = d->incoming.next;
-
-		csv_list_del(l);
-		csv_list_push_back(&d->queue, l);
-	}
-	pthread_mutex_unlock(&d->lock);
-}
-
-static void nop_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
-{
-	struct iscsi_dev *d = arg;
-
-	d->nop_out = false;
-}
-
-/* Any byte is a sign of life: a long answer on a slow network ends late, and a ping's waits behind it. */
-static void heard(struct iscsi_dev *d)
-{
-	d->turn_ms = csv_iscsi_now();
-	d->silent_ms = 0;
-}
-
-/*
- * A target that has been silent for a third of the patience is asked for a sign of life (NOP-Out); one that is silent
- * to its end has lost the session.  A turn counts for a third at most: if this process, or the whole node, stood still,
- * nobody has asked, and the answers that came meanwhile are read first.
- */
-static void check_silence(struct iscsi_dev *d, uint64_t turn)
-{
-	unsigned patience = csv_iscsi_patience(d);
-
-	d->silent_ms += turn < patience / 3 ? turn : patience / 3;
-	if (d->silent_ms > patience)
-		csv_iscsi_note_lost(d, "the target does not answer");
-	else if (!d->nop_out && d->silent_ms >= patience / 3)
-		d->nop_out = iscsi_nop_out_async(d->ctx, nop_cb, NULL, 0, d) == 0;
-}
-
-/* The clock of a session.  One is lost too if the target answers, but keeps a command for 3 * ISCSI_SILENCE_MS. */
-static void check_clock(struct iscsi_dev *d)
-{
-	uint64_t now = csv_iscsi_now(), turn = now - d->turn_ms;
-	struct iscsi_cmd *oldest = NULL;
-	uint64_t age;
-
-	d->turn_ms = now;
-	if (!d->up || d->lost)
-		return;
-	check_silence(d, turn);
-	if (d->lost || csv_list_empty(&d->inflight))
-		return;
-	oldest = csv_list_entry(d->inflight.next, struct iscsi_cmd, link);
-	age = now - oldest->sent_ms;
-	/* A reset by another host ends commands without an answer to us. */
-	if (age > 3ull * ISCSI_SILENCE_MS ||
-	    (d->cleared_ms && oldest->sent_ms <= d->cleared_ms && now - d->cleared_ms > ISCSI_SILENCE_MS / 3))
-		csv_iscsi_note_lost(d, "the target does not answer a command");
-}
-
-static int poll_events(struct iscsi_dev *d, struct pollfd *fds)
-{
-	fds[0] = (struct pollfd){ .fd = d->wake, .events = POLLIN };
-	fds[1] = (struct pollfd){ .fd = -1 };
-	if (!d->ctx || d->lost || iscsi_get_fd(d->ctx) < 0)
-		return 1;
-	fds[1].fd = iscsi_get_fd(d->ctx);
-	fds[1].events = (short)iscsi_which_events(d->ctx);
-	return 2;
-}
-
-/*
- * A target whose Nagle algorithm is on sends the end of an answer when its beginning was acknowledged, and the kernel
- * takes 40 ms for that where it hopes to send something along.  This holds until the kernel changes its mind.
- */
-static void acknowledge(struct iscsi_dev *d)
-{
-	int yes = 1;
-
-	(void)setsockopt(iscsi_get_fd(d->ctx), IPPROTO_TCP, TCP_QUICKACK, &yes, sizeof(yes));
-}
-
-/*
- * libiscsi tells a lost session in two ways: iscsi_service() fails, or, where it
- * would reconnect by itself, it only cancels what is under way.  If the target asks
- * for a logout, libiscsi logs out by itself and tells nobody.
- */
-static void service(struct iscsi_dev *d, int revents)
-{
-	if (revents & POLLIN)
-		heard(d);
-	if (iscsi_service(d->ctx, revents) < 0 || iscsi_get_fd(d->ctx) < 0)
-		csv_iscsi_note_lost(d, "connection to the target lost");
-	else if (d->up && !iscsi_is_logged_in(d->ctx))
-		csv_iscsi_note_lost(d, "the target asked for a logout");
-	else if (revents & POLLIN)
-		acknowledge(d);
-}
-
-void csv_iscsi_pump(struct iscsi_dev *d, unsigned ms)
-{
-	struct pollfd fds[2];
-	int n;
-
-	take_incoming(d);
-	csv_iscsi_issue(d);
-	n = poll_events(d, fds);
-	/* Delayed commands and the clock want a look now and then. */
-	if (ms > 100 && (d->nop_out || !csv_list_empty(&d->inflight)))
-		ms = 100;
-	if (ms > CSV_SCSI_DELAY_MS && !csv_list_empty(&d->retry))
-		ms = CSV_SCSI_DELAY_MS;
-	if (poll(fds, (nfds_t)n, (int)ms) > 0) {
-		if (fds[0].revents)
-			take_incoming(d);
-		if (n > 1 && fds[1].revents)
-			service(d, fds[1].revents);
-	}
-	check_clock(d);
-	csv_iscsi_issue(d);
-}
-
-void csv_iscsi_rest(struct iscsi_dev *d, unsigned ms)
-{
-	uint64_t until = csv_iscsi_now() + ms, now;
-
-	while ((now = csv_iscsi_now()) < until)
-		csv_iscsi_pump(d, (unsigned)(until - now));
 }
 
 void csv_iscsi_drop(struct iscsi_dev *d)
@@ -434,7 +291,7 @@ enum csv_err csv_iscsi_login(struct iscsi_dev *d, int index, uint64_t deadline, 
 	if (err == CSV_OK) {
 		d->up = true;
 		note_peer(d);
-		heard(d);
+		csv_iscsi_heard(d);
 		__atomic_fetch_add(&d->dev.stats.sessions, 1, __ATOMIC_RELAXED);
 		err = csv_iscsi_test_ready(d, true, &text);
 		if (err != CSV_OK)
