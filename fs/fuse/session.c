@@ -14,6 +14,7 @@
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/mount.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "csv/timeouts.h"
@@ -111,10 +112,10 @@ static const struct fuse_lowlevel_ops ops = {
 static int mount_fuse(const struct csv_mount_opts *o)
 {
 	char data[160];
-	struct stat st;
+	struct statvfs st;
 	int fd, error;
 
-	if (stat(o->dir, &st)) /* do not cover a dead mount */
+	if (statvfs(o->dir, &st)) /* do not cover a dead mount, whose stat may still be cached */
 		return -1;
 	fd = open("/dev/fuse", O_RDWR | O_CLOEXEC);
 	if (fd < 0)

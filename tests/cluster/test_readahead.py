@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A listing that looks at its files in order gets their locks ahead. Other listings leave them alone."""
 import os
+import signal
 
 import pytest
 
 from commands import adm, volume
-from harness.instance import VOLUME
+from daemons import pid_of, stop_pids
+from harness.instance import MOUNT_POINT, VOLUME
 from harness.wait import wait_until
 
 FILES = 100
@@ -52,3 +54,19 @@ def test_writers_of_images_keep_their_locks(cluster, place):
     for entry in entries[:20]:
         entry.stat()
     assert held_by_n2(cluster, entries) == list(range(20))
+
+
+def test_unmount_does_not_wait_for_fetches(cluster, place):
+    one, two = cluster.node("n1"), cluster.node("n2")
+    for entry in reversed(make_files(cluster, place)[:2]):
+        entry.stat()
+    holder = [pid_of(one, "csvfs")]
+    stop_pids(one, holder)
+    try:
+        with os.scandir(two.path(place)) as entries:
+            for entry in list(entries)[:2]:
+                entry.stat()
+        two.run(["csvadm", "umount", MOUNT_POINT], timeout=30)
+        wait_until("n2's csvfs to end", lambda: not two.named("csvfs"), 20)
+    finally:
+        one.signal(holder, signal.SIGCONT)
