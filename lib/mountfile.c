@@ -49,13 +49,16 @@ static bool path_of(const char *run_dir, const char *dir, char *path, size_t siz
 
 /* ---- processes ---- */
 
-uint64_t csv_process_start(pid_t pid)
+/* *ended: it is a zombie without other threads, so its files are closed and its pidfd is readable. */
+static uint64_t read_process(pid_t pid, bool *ended)
 {
 	char path[64], text[1024], *p;
 	uint64_t start = 0;
+	bool zombie;
 	ssize_t n;
 	int fd;
 
+	*ended = false;
 	snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
 	fd = pid > 0 ? open(path, O_RDONLY | O_CLOEXEC) : -1;
 	if (fd < 0)
@@ -65,18 +68,30 @@ uint64_t csv_process_start(pid_t pid)
 	text[n > 0 ? n : 0] = 0;
 	/* The name is in brackets and may have anything in it; behind it is field 3, the state. */
 	p = strrchr(text, ')');
-	for (int field = 2; p && field < 22; field++)
+	zombie = p && !strncmp(p, ") Z", 3);
+	for (int field = 3; p && field <= 22; field++) {
 		p = strchr(p + 1, ' ');
+		if (p && field == 20) /* the number of threads */
+			*ended = zombie && !strncmp(p, " 1 ", 3);
+	}
 	if (p)
 		sscanf(p, " %" SCNu64, &start);
 	return start;
 }
 
+uint64_t csv_process_start(pid_t pid)
+{
+	bool ended;
+
+	return read_process(pid, &ended);
+}
+
 bool csv_mountfile_served(const struct csv_mountfile *f)
 {
-	uint64_t start = csv_process_start(f->pid);
+	bool ended;
+	uint64_t start = read_process(f->pid, &ended);
 
-	return start && start == f->start;
+	return start && start == f->start && !ended;
 }
 
 /* ---- write ---- */

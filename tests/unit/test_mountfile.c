@@ -95,6 +95,8 @@ static void test_served(void **state)
 	f.start = csv_process_start(f.pid);
 	assert_true(csv_mountfile_served(&f));
 	close(hold[1]);
+	assert_int_equal(waitid(P_PID, (id_t)f.pid, &(siginfo_t){ 0 }, WEXITED | WNOWAIT), 0);
+	assert_false(csv_mountfile_served(&f)); /* a zombie */
 	assert_int_equal(waitpid(f.pid, NULL, 0), f.pid);
 	assert_false(csv_mountfile_served(&f));
 	close(hold[0]);
