@@ -5,9 +5,11 @@ import json
 import subprocess
 
 from containers import DEFAULT_BLOCK, make_disk
-from harness.instance import BIN, ROOT
+from harness.csvfs import program
+from harness.instance import ROOT
 from harness.target import Target
 from harness.wait import wait_until
+from plainvm import PlainVm
 
 STEPS = ["drain", "journal", "home", "messages"]  # of a commit, as `handoff status` tells them
 
@@ -35,7 +37,7 @@ class MemoryTarget(Target):
 
 def csvadm(node, *words):
     """What csvadm says on a node."""
-    return json.loads(node.run([BIN / "csvadm", "--json", *words], timeout=60).stdout)
+    return json.loads(node.run([program(node, "csvadm"), "--json", *words], timeout=60).stdout)
 
 
 class Disks:
@@ -91,6 +93,56 @@ class Disks:
         csvadm(self.agents[0].node, "handoff", "finish", self.last)  # until then they are kept for a take-back
         for name in self.names:
             self.agents[self.at].close(name)
+
+
+class Guest:
+    """The one-sector guest, which migrates between two nodes. `with` ends it.
+
+    log   the SerialLog that it writes
+    hook  whether csv-handoff attach runs beside each migration
+    """
+
+    def __init__(self, nodes, disks, log, name, hook):
+        self.nodes, self.log, self.hook = nodes, log, hook
+        self.vm = self.start(nodes[0], disks, name, incoming=False)
+
+    def start(self, node, disks, name, incoming):
+        wrapper = (program(node, "csv-vm-exec"), name) if self.hook else ()
+        return PlainVm(node, disks, self.log.path, name, incoming=incoming, wrapper=wrapper)
+
+    def attach(self, to):
+        """Starts csv-handoff attach, and waits until it has prepared."""
+        vm = self.vm
+        words = [program(vm.node, "csv-handoff"), "attach", "--qmp", f"/run/{vm.name}.second", "--vm", vm.name,
+                 "--to", to.name]
+        child = vm.node.popen(words, stdout=subprocess.PIPE, text=True)
+        child.stdout.readline()
+        vm.monitor.execute("migrate-set-capabilities",
+                           capabilities=[{"capability": "pause-before-switchover", "state": True}])
+        return child
+
+    def migrate(self):
+        """To the other node. Returns the guest's longest silence and the storage step (None without a hook), in ms."""
+        log, to = self.log, self.nodes[self.vm.node is self.nodes[0]]
+        log.wait_records(50, 60)
+        agent = self.attach(to) if self.hook else None
+        with self.vm as source:
+            self.vm = self.start(to, source.disks, source.name, incoming=True)
+            log.wait_records(50, 60)
+            begin = log.records[-1].host_ns
+            status = source.migrate(self.vm.uri)
+            assert status == "completed", status
+            told = json.loads(agent.communicate(timeout=60)[0]) if agent else {}
+            log.wait_records(50, 60)
+            pause = log.gap_around(begin, log.records[-1].host_ns)
+        assert log.error is None, log.error
+        return {"pause": pause, "step": told.get("storage_step_ms")}
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.vm.end()
 
 
 def percentile(values, part):

@@ -3,6 +3,7 @@
 
 candidates  starts and stops what is compared
 loads       runs one load and measures it
+migration   has the rows about migrations
 rows        says which loads run on which candidates
 runner      lets the cases of a row take turns, and computes the statistics
 report      writes the table and the plot
@@ -11,3 +12,4 @@ import sys
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "cluster"))  # for the test bed's harness
+sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "demo"))  # for the guest

@@ -30,6 +30,7 @@ class Candidate:
     messages: Callable[[], int] | None = None  # the cluster messages that its nodes have sent so far
     elsewhere: Path | None = None              # the same folder on another node
     enter: Sequence[str] = ()                  # the command that enters its network
+    cluster: Cluster | None = None             # the test bed that it runs on
 
 
 Bed = dict[str, Candidate]

@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 T = TypeVar("T")
 Sample = dict[str, float]
-LOWER_IS_BETTER = {"p99_us", "seconds", "ms"}
+LOWER_IS_BETTER = {"p99_us", "seconds", "ms", "pause_ms", "step_p99_ms"}
 
 
 @dataclass
