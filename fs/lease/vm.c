@@ -2,6 +2,7 @@
 #include "fs/lease/vm.h"
 
 #include <pthread.h>
+#include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -51,6 +52,9 @@ uint32_t csv_process_of(uint32_t tid)
 	uint32_t pid = tid;
 	FILE *f;
 
+	/* Signal 0 is not sent. The call finds the thread only if it leads its process, and is cheaper than procfs. */
+	if (tgkill((pid_t)tid, (pid_t)tid, 0) == 0)
+		return tid;
 	snprintf(path, sizeof(path), "/proc/%u/status", tid);
 	f = fopen(path, "re");
 	if (!f)
@@ -149,6 +153,18 @@ enum csv_err csv_vm_set(struct csv_vms *v, uint32_t pid, const char *name)
 	return err;
 }
 
+/* A process starts no earlier than its ancestors, so only such a registration can be that of an ancestor. */
+static bool any_started_by(struct csv_vms *v, uint64_t start)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &v->list) {
+		if (csv_list_entry(pos, struct vm, link)->start <= start)
+			return true;
+	}
+	return false;
+}
+
 static bool find_name(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX + 1])
 {
 	uint64_t start = 0, first = 0;
@@ -162,6 +178,8 @@ static bool find_name(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX 
 			break;
 		if (p == pid)
 			first = start;
+		if (!any_started_by(v, start))
+			break;
 		vm = find(v, p, start);
 	}
 	if (vm)
