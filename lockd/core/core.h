@@ -259,7 +259,7 @@ void csv_evict_vote(struct csv_machine *m, uint32_t sender, struct csv_rbuf *r);
 
 /* ---- pending.c: what is granted is told when it cannot be taken back ---- */
 void csv_pending_add(struct csv_machine *m, const struct csv_local *c, const struct csv_msg *msg);
-void csv_pending_run(struct csv_machine *m);
+void csv_pending_run(struct csv_machine *m, bool may_sync);
 void csv_pending_clear(struct csv_machine *m);
 
 /* ---- transfer.c ---- */

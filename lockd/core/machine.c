@@ -145,11 +145,13 @@ void csv_machine_step(struct csv_machine *m, const struct csv_event *ev, struct 
 	case CSV_EV_DLM:
 		csv_dlm_said(m, ev->dlm);
 		break;
+	case CSV_EV_CAUGHT_UP:
+		break;
 	}
 	if (m->phase != CSV_PHASE_EVICTED) {
 		csv_views_flush(m);
 		csv_recover_release(m);
-		csv_pending_run(m);
+		csv_pending_run(m, !ev->batched);
 		csv_dlm_run(m);
 	}
 	m->out = NULL;

@@ -59,6 +59,7 @@ enum csv_event_type {
 	CSV_EV_RING,	/* corosync has a new ring; in order with messages, also once after our own join */
 	CSV_EV_VERDICT, /* corosync says whether this node has quorum in a ring; not in order with anything else */
 	CSV_EV_NODES,	/* corosync's node list has changed */
+	CSV_EV_CAUGHT_UP, /* ends a run of batched messages; one SYNC confirms them all (pending.c) */
 };
 /* GRANT, DENY: of the request with this number. LOST: a lock that was claimed is not there. */
 enum csv_dlm_said { CSV_DLM_SAID_GRANT, CSV_DLM_SAID_DENY, CSV_DLM_SAID_BAST, CSV_DLM_SAID_LOST };
@@ -84,6 +85,7 @@ struct csv_event {
 	uint32_t sender;
 	const void *data;
 	size_t len;
+	bool batched; /* more messages may follow at once, and CAUGHT_UP follows the last */
 	/*
 	 * CLIENT, CLIENT_GONE: the daemon's number of the connection, never used again; the machine ignores roles other
 	 * than FS.  The first record is HELLO, which the daemon has answered with WELCOME.

@@ -120,7 +120,7 @@ static bool is_behind(const struct csv_machine *m, const struct pending *p)
 	return false;
 }
 
-void csv_pending_run(struct csv_machine *m)
+void csv_pending_run(struct csv_machine *m, bool may_sync)
 {
 	struct csv_list *pos, *tmp;
 	bool sync = false, kept = false;
@@ -143,7 +143,7 @@ void csv_pending_run(struct csv_machine *m)
 			sync |= p->pos >= m->synced;
 		}
 	}
-	if (sync) {
+	if (sync && may_sync) {
 		struct csv_wbuf w = csv_send_begin(m, CSV_G_SYNC, NULL);
 
 		csv_send_submit(m, &w);

@@ -32,6 +32,7 @@ struct csv_group {
 	uint32_t ring[CSV_NODES_MAX];
 	struct csv_list out;
 	struct csv_backlog backlog;
+	bool batching; /* on_readable() is taking messages */
 	bool retrying;
 	qb_loop_timer_handle retry;
 };
@@ -53,6 +54,7 @@ static void on_deliver(cpg_handle_t h, const struct cpg_name *name, uint32_t nod
 	if (!g)
 		return;
 	csv_backlog_took(&g->backlog, len);
+	ev.batched = g->batching;
 	csv_driver_step(g->daemon, &ev);
 }
 
@@ -167,10 +169,13 @@ static int32_t on_readable(int32_t fd, int32_t revents, void *arg)
 
 	if (!(revents & (POLLHUP | POLLERR | POLLNVAL)))
 		rc = CS_OK;
+	d->group->batching = true;
 	for (int i = 0; i < DELIVER_MAX && rc == CS_OK && !d->evicted; i++)
 		rc = cpg_dispatch(d->group->cpg, CS_DISPATCH_ONE_NONBLOCKING);
+	d->group->batching = false;
 	if (rc == CS_ERR_TRY_AGAIN)
 		csv_backlog_ring_empty(&d->group->backlog);
+	csv_driver_step(d, &(struct csv_event){ .type = CSV_EV_CAUGHT_UP });
 	if (!d->evicted && (rc == CS_OK || rc == CS_ERR_TRY_AGAIN))
 		return 0;
 	if (d->evicted)
