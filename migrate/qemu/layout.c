@@ -23,7 +23,8 @@
 struct reader {
 	struct csv_qmp *q;
 	struct csv_layout *l;
-	json_t *devices, *stats, *nodes, *fdsets, *cpus;
+	json_t *devices, *stats, *nodes, *fdsets;
+	const json_t *addresses;  /* that are known already; may be NULL */
 	char fds[48];		  /* /proc/PID/fd */
 	struct csv_file_id *open; /* what these descriptors refer to */
 	size_t nopen;
@@ -77,8 +78,7 @@ static enum csv_err list_descriptors(struct reader *r)
 	DIR *dir;
 
 	/* A thread's directory in /proc shows its process's descriptors. */
-	snprintf(r->fds, sizeof(r->fds), "/proc/%lld/fd",
-		 (long long)json_integer_value(json_object_get(json_array_get(r->cpus, 0), "thread-id")));
+	snprintf(r->fds, sizeof(r->fds), "/proc/%lld/fd", r->l->thread);
 	dir = opendir(r->fds);
 	while (dir && (e = readdir(dir))) {
 		struct csv_file_id *more;
@@ -260,20 +260,42 @@ static enum csv_role_of_disk role_of(const json_t *info)
 }
 
 /* A disk that was plugged into a free slot is listed last, but the guest knows it by its slot. */
-static json_int_t address_of(struct reader *r, const json_t *info)
+static json_int_t ask_address(struct csv_qmp *q, const json_t *info)
 {
 	const char *qdev = text(info, "qdev"), *end = strstr(qdev, VIRTIO);
 	json_int_t address = -1;
 	json_t *value = NULL;
 
 	if (end &&
-	    !csv_qmp_run(r->q, "qom-get",
-			 json_pack("{s:s%, s:s}", "path", qdev, (size_t)(end - qdev), "property", "addr"), QMP_MS,
-			 &value, NULL) &&
+	    !csv_qmp_run(q, "qom-get", json_pack("{s:s%, s:s}", "path", qdev, (size_t)(end - qdev), "property", "addr"),
+			 QMP_MS, &value, NULL) &&
 	    json_is_integer(value))
 		address = json_integer_value(value);
 	json_decref(value);
 	return address;
+}
+
+static json_int_t address_of(struct reader *r, const json_t *info)
+{
+	const json_t *known = json_object_get(r->addresses, text(info, "qdev"));
+
+	return known ? json_integer_value(known) : ask_address(r->q, info);
+}
+
+void csv_layout_note_addresses(struct csv_qmp *q, struct csv_layout *l)
+{
+	json_t *devices = NULL;
+	const json_t *info;
+	size_t i;
+
+	if (l->addresses || csv_qmp_run(q, "query-block", NULL, QMP_MS, &devices, NULL))
+		return;
+	l->addresses = json_object();
+	json_array_foreach(devices, i, info)
+	{
+		json_object_set_new(l->addresses, text(info, "qdev"), json_integer(ask_address(q, info)));
+	}
+	json_decref(devices);
 }
 
 static int by_position(const void *a, const void *b)
@@ -317,41 +339,66 @@ static bool has_tpm(struct csv_qmp *q)
 	return any;
 }
 
-enum csv_err csv_layout_read(struct csv_qmp *q, struct csv_layout *l, struct csv_why *why)
+static enum csv_err find_thread(struct csv_qmp *q, struct csv_layout *l, struct csv_why *why)
 {
-	struct reader r = { .q = q, .l = l };
+	json_t *cpus = NULL;
+	enum csv_err err = csv_qmp_run(q, "query-cpus-fast", NULL, QMP_MS, &cpus, why);
+
+	l->thread = json_integer_value(json_object_get(json_array_get(cpus, 0), "thread-id"));
+	json_decref(cpus);
+	return err;
+}
+
+/* before: NULL for the first reading. */
+static enum csv_err read_layout(struct csv_qmp *q, const struct csv_layout *before, struct csv_layout *l,
+				struct csv_why *why)
+{
+	struct reader r = { .q = q, .l = l, .addresses = before ? before->addresses : NULL };
 	const struct {
 		const char *command;
 		json_t **result;
 	} queries[] = { { "query-block", &r.devices },
 			{ "query-blockstats", &r.stats },
 			{ "query-named-block-nodes", &r.nodes },
-			{ "query-fdsets", &r.fdsets },
-			{ "query-cpus-fast", &r.cpus } };
+			{ "query-fdsets", &r.fdsets } };
 	const size_t n = sizeof(queries) / sizeof(queries[0]);
 	enum csv_err err = CSV_OK;
 
-	memset(l, 0, sizeof(*l));
+	*l = (struct csv_layout){ .thread = before ? before->thread : 0 };
 	for (size_t i = 0; i < n && !err; i++)
 		err = csv_qmp_run(q, queries[i].command, NULL, QMP_MS, queries[i].result, why);
+	if (!err && !before)
+		err = find_thread(q, l, why);
 	if (!err)
 		err = list_descriptors(&r);
 	if (!err)
 		err = add_devices(&r);
-	if (!err) {
+	if (!err && !before)
 		keep_renamed(&r);
+	if (!err)
 		l->has_tpm = has_tpm(q);
-	}
 	for (size_t i = 0; i < n; i++)
 		json_decref(*queries[i].result);
 	free(r.open);
 	return err == CSV_NOMEM ? csv_fail(why, err, "", "out of memory") : err;
 }
 
+enum csv_err csv_layout_read(struct csv_qmp *q, struct csv_layout *l, struct csv_why *why)
+{
+	return read_layout(q, NULL, l, why);
+}
+
+enum csv_err csv_layout_read_again(struct csv_qmp *q, const struct csv_layout *before, struct csv_layout *l,
+				   struct csv_why *why)
+{
+	return read_layout(q, before, l, why);
+}
+
 void csv_layout_free(struct csv_layout *l)
 {
 	free(l->layer);
 	free(l->renamed);
+	json_decref(l->addresses);
 	memset(l, 0, sizeof(*l));
 }
 

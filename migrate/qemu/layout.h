@@ -36,10 +36,17 @@ struct csv_layout {
 	bool passes_through;	/* a disk is a block device of the host */
 	bool has_tpm;
 	bool writes_at_close;	/* an image has persistent bitmaps or lazy refcounts */
+	long long thread;	/* one of QEMU's, by which /proc shows its descriptors */
+	json_t *addresses;	/* of the devices, by their path; NULL before csv_layout_note_addresses() */
 };
 
 /* Errors as csv_qmp_run(), and NOMEM.  *l is to be freed in any case. */
 enum csv_err csv_layout_read(struct csv_qmp *q, struct csv_layout *l, struct csv_why *why);
+/* QEMU is migrating, and adds no device until that ends.  Saves csv_layout_read_again() one question for each disk. */
+void csv_layout_note_addresses(struct csv_qmp *q, struct csv_layout *l);
+/* For a comparison with `before` while the guest is paused.  It reuses what cannot change, and leaves out `renamed`. */
+enum csv_err csv_layout_read_again(struct csv_qmp *q, const struct csv_layout *before, struct csv_layout *l,
+				   struct csv_why *why);
 void csv_layout_free(struct csv_layout *l);
 const struct csv_layer *csv_layout_find(const struct csv_layout *l, enum csv_role_of_disk role, unsigned index,
 					unsigned depth); /* NULL: none */

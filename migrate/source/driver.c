@@ -110,7 +110,7 @@ enum csv_err csv_drive_check_disks(struct drive *d, bool allow_extra)
 enum csv_err csv_drive_disks_unchanged(struct drive *d)
 {
 	struct csv_layout now;
-	enum csv_err err = csv_layout_read(d->q, &now, d->why);
+	enum csv_err err = csv_layout_read_again(d->q, &d->layout, &now, d->why);
 
 	if (!err)
 		err = csv_match_layouts(&d->layout, &now, d->why);
@@ -273,6 +273,8 @@ enum csv_err csv_drive_wait_status(struct drive *d, const char *status, int time
 		name = json_string_value(json_object_get(ev, "event"));
 		if (!strcmp(name, "STOP"))
 			d->stopped = time_of(d, ev);
+		if (!strcmp(name, "MIGRATION") && !strcmp(status_of(ev), "setup"))
+			csv_layout_note_addresses(d->q, &d->layout);
 		if (d->attached && !strcmp(name, "MIGRATION") && !strcmp(status_of(ev), "active"))
 			err = csv_drive_must_pause(d);
 		there = !strcmp(name, "MIGRATION") && !strcmp(status_of(ev), status);
