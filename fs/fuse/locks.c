@@ -121,6 +121,9 @@ static void done(struct csv_range_req *range, enum csv_err err)
 	if (!q->test && err == CSV_OK && range->brl.type != F_UNLCK && m->handoffs && range->brl.start <= QEMU_WRITES &&
 	    range->brl.end >= QEMU_WRITES)
 		csv_handoffs_want(m->handoffs, range->brl.ino, q->vm);
+	if (!q->test && err == CSV_OK && range->brl.type == F_UNLCK && m->handoffs &&
+	    csv_handoffs_is_leaving(m->handoffs, range->brl.ino))
+		csv_ranges_offer(m->ranges, range->brl.ino, range->brl.gen);
 	if (q->test && (err == CSV_OK || err == CSV_LOCKED))
 		reply_test(q, err);
 	else

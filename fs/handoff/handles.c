@@ -151,6 +151,21 @@ static void ranges(void *arg, struct csv_iref image, bool gone)
 	csv_handle_each_of_inode(m->handles, image.ino, ranges_one, &e);
 }
 
+static void claim_one(void *arg, struct csv_handle *h)
+{
+	const struct each *e = arg;
+
+	if (h->ref.ino == e->image.ino && h->ref.gen == e->image.gen && !h->revoked && !h->closing)
+		csv_ranges_claim(e->m->ranges, h->ref.ino, h->ref.gen, h->id);
+}
+
+static void claim(void *arg, struct csv_iref image)
+{
+	struct csv_mount *m = arg;
+
+	csv_handle_each(m->handles, claim_one, &(struct each){ .m = m, .image = image });
+}
+
 bool csv_mount_brought(struct csv_mount *m, struct csv_iref image, const char *vm)
 {
 	static const uint8_t none[16];
@@ -325,6 +340,7 @@ enum csv_err csv_mount_handoffs_open(struct csv_mount *m)
 					.adopt = adopt,
 					.state = state,
 					.ranges = ranges,
+					.claim = claim,
 					.last_io = last_io,
 					.opened = opened,
 					.quiet = quiet,

@@ -392,6 +392,8 @@ static void forget(struct csv_handoffs *hs, struct ho_bundle *b)
 		csv_gate_set(hs->gates, b->file[i].ref.ino, CSV_GATE_OPEN);
 	while (b->untold)
 		tell_state(hs, b);
+	csv_ho_stop_fetching(b);
+	csv_ho_unpin_uses(hs, b);
 	csv_ho_drop_shares(hs, b);
 	pthread_mutex_lock(&hs->mutex);
 	csv_list_del(&b->link);
@@ -464,6 +466,11 @@ static void obey(struct csv_handoffs *hs, struct ho_order *o)
 			settle_unnamed(hs);
 		return;
 	}
+	if (ho->released) {
+		if (b)
+			csv_ho_fetch_released(hs, b, ho->released);
+		return;
+	}
 	if (!b && !csv_ho_agent_begins((enum csv_ho_state)ho->state))
 		return;
 	if (!b)
@@ -494,6 +501,8 @@ static void obey(struct csv_handoffs *hs, struct ho_order *o)
 	if (verb == CSV_HO_EXPECT && b->agent.dst)
 		csv_ho_look_ahead(hs, b);
 	carry_out(hs, b, &acts);
+	if (verb == CSV_HO_REVOKE || verb == CSV_HO_DECIDED)
+		csv_ho_unpin_uses(hs, b);
 	if (verb == CSV_HO_ARM || verb == CSV_HO_RESUME)
 		csv_pulls_look(hs, true);
 	if (verb == CSV_HO_ACTIVATE && b->asked && !b->runs) /* csvlockd may not have heard it */

@@ -8,6 +8,7 @@
  *	handoff_job.c  what the jobs do on disk
  *	handoff_arm.c  who may have the disks open at the destination before they come
  *	handoff_take.c ... of the destination, when it takes up
+ *	handoff_ahead.c locks that are requested before QEMU needs them
  *	handoff_op.c   with which locks
  *	handoff_lun.c  ... and at pass-through disks
  *	handoff_mark.c the run mark
@@ -52,6 +53,8 @@ struct csv_handoffs_cfg {
 	void (*state)(void *arg, struct csv_iref image, enum csv_handle_state state, uint64_t epoch);
 	/* Byte-range locks of the image's write handles, revoked ones aside: told to nobody any more (gone), or the cluster's again. */
 	void (*ranges)(void *arg, struct csv_iref image, bool gone);
+	/* Requests the delegation of the image's byte-range locks, if a handle has it open. */
+	void (*claim)(void *arg, struct csv_iref image);
 	/* This one blocks, and may be NULL.  The gates are closed: brings what raw views have in memory into the images. */
 	enum csv_err (*quiet)(void *arg, const struct csv_iref *images, unsigned n, uint64_t until_ns);
 	void *arg;
@@ -93,6 +96,8 @@ enum csv_err csv_handoffs_pull(struct csv_handoffs *hs, struct csv_op *op, struc
 			       uint32_t thread, uint64_t *from_ns);
 void csv_handoffs_want(struct csv_handoffs *hs, uint64_t ino, const char *vm);
 
+/* This node is the source of an undecided handoff of the image. */
+bool csv_handoffs_is_leaving(struct csv_handoffs *hs, uint64_t ino);
 /* A lease of this image may be taken here by the usual rules: no undecided handoff has it (H3). */
 bool csv_handoffs_may_take(struct csv_handoffs *hs, uint64_t ino);
 /* A handoff of this image to us is prepared. */

@@ -14,6 +14,8 @@ struct ho_file {
 	struct csv_claim claim;	     /* the LUN that it stands for; known with `block` */
 	struct csv_lease armed;	     /* destination: what it said when we armed; block 0: we have not */
 	struct csv_lease_ref *share; /* ours, until the handoff is over */
+	bool uses;		     /* source: use.I is pinned */
+	struct ho_op *fetch;	     /* destination: reads the inode ahead of its use; NULL: none was begun */
 };
 
 /* One handoff. The thread's alone, but for what `mutex` of csv_handoffs covers: link, ino's, undecided, armed. */
@@ -33,6 +35,7 @@ struct ho_bundle {
 	bool given;	     /* source: the commit is durable, the leases are still to go home */
 	bool went;	     /* source: our handles have lost the disks, or at least their byte ranges */
 	struct ho_op **ahead; /* destination: taken up, and lease.I is on its way: an operation a file; NULL: not so */
+	bool released;	     /* destination: the source's QEMU has released all its write locks */
 	unsigned untold;     /* files of whose handles csvlockd's registry is still to be told the state */
 	bool implicit;	     /* nobody has asked for it (pull.c) */
 	bool launched;	     /* csvlockd has started the incoming VM */
@@ -100,6 +103,17 @@ bool csv_ho_is_ours(const struct ho_bundle *b, const struct csv_lease *l);
 bool csv_ho_is_sources(const struct ho_bundle *b, const struct ho_file *f, const struct csv_lease *l);
 /* The next epoch of a lease, without the run mark. id: of the handoff, or NULL. mtime: 0: as it is. */
 void csv_ho_name_holder(struct csv_lease *l, const struct csv_ho_life *to, const uint8_t *id, struct timespec mtime);
+/* ---- handoff_ahead.c ---- */
+/* Source: holds use.I, which QEMU needs when it reopens its disks for reading.  It is unpinned with the outcome. */
+void csv_ho_pin_uses(struct csv_handoffs *hs, struct ho_bundle *b);
+void csv_ho_unpin_uses(struct csv_handoffs *hs, struct ho_bundle *b);
+/*
+ * Destination: requests the inode's lock and the delegation of byte ranges, without waiting.  The first is for
+ * csv_msg_ho.released, the second for all that is missing after the commit.
+ */
+void csv_ho_fetch_released(struct csv_handoffs *hs, struct ho_bundle *b, uint64_t ino);
+void csv_ho_fetch_rest(struct csv_handoffs *hs, struct ho_bundle *b);
+void csv_ho_stop_fetching(struct ho_bundle *b); /* before the bundle is freed */
 /* ---- handoff_arm.c ---- */
 /* Whether the VM that is to get the disks here has one of them open. */
 bool csv_ho_in_use(struct csv_handoffs *hs, struct ho_bundle *b);

@@ -84,6 +84,7 @@ void csv_ho_warm(struct csv_handoffs *hs, struct ho_bundle *b)
 	if (csv_volume_pin(hs->cfg.locks, fs->env->mono_ns(fs->env)) != CSV_OK)
 		return;
 	csv_ho_find_leases(hs, b);
+	csv_ho_pin_uses(hs, b);
 	csv_volume_unpin(hs->cfg.locks);
 }
 

@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "lib/lock_use.h"
+
 static void op_end(struct ho_op *j, enum csv_err err)
 {
 	j->err = err;
@@ -15,13 +17,18 @@ static void op_fail(struct csv_op *op, enum csv_err err)
 	op_end(csv_list_entry(op, struct ho_op, op), err);
 }
 
+static struct csv_res lock_of(const struct ho_op *j, uint64_t ino)
+{
+	return j->type == HO_RES_USE ? csv_res_use(ino) : csv_res(j->type, ino);
+}
+
 static void op_run(struct csv_op *op)
 {
 	struct ho_op *j = csv_list_entry(op, struct ho_op, op);
 	enum csv_err err = CSV_OK;
 
 	for (unsigned i = j->first; i < j->end && (err == CSV_OK || err == CSV_WAIT); i++)
-		err = csv_hold(op, csv_res(j->type, j->b->file[i].ref.ino), j->mode);
+		err = csv_hold(op, lock_of(j, j->b->file[i].ref.ino), j->mode);
 	if (csv_op_waits(op)) {
 		csv_op_park(op);
 		return;

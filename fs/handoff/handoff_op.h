@@ -5,6 +5,8 @@
 
 #include "fs/handoff/handoff_int.h"
 
+#define HO_RES_USE CSV_RES_TYPES /* as the type of an operation's locks: use.I */
+
 struct ho_op {
 	struct csv_op op;
 	struct csv_handoffs *hs;

@@ -120,6 +120,21 @@ void csv_handoffs_closed(struct csv_handoffs *hs, uint64_t ino, uint64_t last_io
 	pthread_mutex_unlock(&hs->mutex);
 }
 
+bool csv_handoffs_is_leaving(struct csv_handoffs *hs, uint64_t ino)
+{
+	struct csv_list *pos;
+	bool leaving = false;
+
+	pthread_mutex_lock(&hs->mutex);
+	csv_list_for_each(pos, &hs->bundles) {
+		const struct ho_bundle *b = csv_list_entry(pos, struct ho_bundle, link);
+
+		leaving |= b->undecided && b->src.slot == hs->cfg.fs->slot && csv_ho_has(b, ino);
+	}
+	pthread_mutex_unlock(&hs->mutex);
+	return leaving;
+}
+
 bool csv_handoffs_may_return(struct csv_handoffs *hs, uint64_t ino, const char *vm)
 {
 	struct csv_list *pos;

@@ -13,10 +13,8 @@
 #include "fs/handoff/handoff_op.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lock/volume.h"
-#include "fs/meta/namei.h"
 #include "lib/bug.h"
 
-#define WARM_NS 10000000ull  /* for what nobody has asked for yet */
 #define LOOK_NS 100000000ull /* so long a look counts: a lost path is noticed much later */
 
 static enum csv_err take_up(struct ho_op *j)
@@ -168,32 +166,12 @@ static enum csv_err take_up_ahead(struct csv_handoffs *hs, struct ho_bundle *b)
 	return err;
 }
 
-static enum csv_err look_at_inode(struct ho_op *j)
-{
-	struct csv_ctx ctx = { .fs = j->hs->cfg.fs };
-	struct csv_attr attr;
-
-	return csv_getattr(&ctx, j->b->file[j->first].ref, &attr);
-}
-
-/*
- * The hypervisor is about to ask for the sizes of its disks, one after the other, and the guest to write: that takes
- * their inodes, which the source may have had for itself.
- */
-static void warm_inodes(struct csv_handoffs *hs, struct ho_bundle *b)
-{
-	struct ho_op *j[CSV_HO_FILES_MAX];
-
-	csv_ho_begin_each(hs, b, CSV_RES_INODE, CSV_PR, look_at_inode, j);
-	(void)csv_ho_await_each(b, j, now_ns(hs) + WARM_NS);
-}
-
 void csv_ho_secure(struct csv_handoffs *hs, struct ho_bundle *b)
 {
 	enum csv_err err;
 
 	CSV_STOP("ACTIVATE", "ahead");
-	warm_inodes(hs, b);
+	csv_ho_fetch_rest(hs, b);
 	err = end_fetch(hs, b, UINT64_MAX);
 	if (err != CSV_OK && csv_fs_state(hs->cfg.fs) == CSV_OK)
 		csv_fs_withdraw(hs->cfg.fs, err, "a lease that was handed to this node cannot be held");

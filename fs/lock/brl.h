@@ -76,6 +76,10 @@ void csv_range_rejoin(struct csv_ranges *r, uint64_t handle);
  * requests that still name the old file.  `leased` is as in a request.
  */
 void csv_range_move(struct csv_ranges *r, uint64_t handle, uint64_t ino, uint32_t gen, bool leased);
+/* The handle is about to take locks: requests the file's delegation, which is refused if another node has locks there. */
+void csv_ranges_claim(struct csv_ranges *r, uint64_t ino, uint32_t gen, uint64_t handle);
+/* Another node is about to take locks in the file: returns its delegation, if no lock is left here. */
+void csv_ranges_offer(struct csv_ranges *r, uint64_t ino, uint32_t gen);
 
 /*
  * For the link to csvlockd.  It is lost: freeze.  Connected again: declare tells the locks that stand, and them alone;

@@ -78,6 +78,14 @@ void csv_delegation_want(struct csv_ranges *r, const struct csv_range_req *req)
 	csv_delegation_ask(r, b, false);
 }
 
+void csv_ranges_claim(struct csv_ranges *r, uint64_t ino, uint32_t gen, uint64_t handle)
+{
+	pthread_mutex_lock(&r->mutex);
+	if (r->cfg.send && !r->out && !r->frozen && !csv_delegation_find(r, ino, gen))
+		csv_delegation_ask(r, &(struct csv_brl){ .ino = ino, .gen = gen, .handle = handle }, false);
+	pthread_mutex_unlock(&r->mutex);
+}
+
 struct heir {
 	uint64_t of, handle; /* another one than `of` that has locks in the file; 0: there is none */
 };
@@ -186,6 +194,18 @@ void csv_ranges_recall(struct csv_ranges *r, uint64_t ino, uint32_t gen)
 	if (g && g->turn)
 		csv_turn_recall(r, g);
 	else if (g) /* else it is on its way back */
+		csv_delegation_give_back(r, g);
+	pthread_mutex_unlock(&r->mutex);
+}
+
+void csv_ranges_offer(struct csv_ranges *r, uint64_t ino, uint32_t gen)
+{
+	const struct csv_brl file = { .ino = ino, .gen = gen };
+	struct delegation *g;
+
+	pthread_mutex_lock(&r->mutex);
+	g = csv_delegation_find(r, ino, gen);
+	if (g && !g->turn && !csv_brl_each_in_file(r->all.table, &file, is_heir, &(struct heir){ 0 }))
 		csv_delegation_give_back(r, g);
 	pthread_mutex_unlock(&r->mutex);
 }

@@ -272,7 +272,10 @@ struct csv_msg_ho {
 	 */
 	uint64_t until_ns;
 	struct csv_msg_image deciding; /* HO_ORDER: an image whose lease tells what has become of all */
+	/* HO_ORDER EXPECT, without files: the source's QEMU has released this inode's write lock; 0: it is no such hint */
+	uint64_t released;
 };
+#define CSV_HO_RELEASED_ALL UINT64_MAX /* in place of an inode: it has released the last one, on all volumes */
 /* A handoff on several volumes whose record is lost: what does the deciding one say? (fs/handoff/handoff_lost.c) */
 struct csv_msg_look {
 	uint8_t id[16];

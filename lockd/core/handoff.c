@@ -413,20 +413,26 @@ static bool is_of_node(void *arg, const struct csv_brl *l)
 	return p && p->nodeid == w->nodeid && l->end != UINT64_MAX;
 }
 
+bool csv_machine_writes_file_on(const struct csv_machine *m, const struct csv_ho_plan *plan, unsigned index,
+				uint32_t nodeid)
+{
+	const struct csv_ho_file *f = &plan->file[index];
+	struct whose w = { csv_space_find(&m->state, csv_ho_uuid(plan, f->vol)), nodeid };
+	/* Nobody's, so that everybody's conflicts. */
+	const struct csv_brl all = { .ino = f->ino,
+				     .gen = f->gen,
+				     .node = UINT32_MAX,
+				     .start = QEMU_WRITES,
+				     .end = QEMU_WRITES,
+				     .type = F_WRLCK };
+
+	return w.sp && csv_brl_each_conflict(w.sp->brl, &all, is_of_node, &w);
+}
+
 bool csv_machine_writes_on(const struct csv_machine *m, const struct csv_ho_plan *plan, uint32_t nodeid)
 {
 	for (unsigned i = 0; i < plan->nfiles; i++) {
-		const struct csv_ho_file *f = &plan->file[i];
-		struct whose w = { csv_space_find(&m->state, csv_ho_uuid(plan, f->vol)), nodeid };
-		/* Nobody's, so that everybody's conflicts. */
-		const struct csv_brl all = { .ino = f->ino,
-					     .gen = f->gen,
-					     .node = UINT32_MAX,
-					     .start = QEMU_WRITES,
-					     .end = QEMU_WRITES,
-					     .type = F_WRLCK };
-
-		if (w.sp && csv_brl_each_conflict(w.sp->brl, &all, is_of_node, &w))
+		if (csv_machine_writes_file_on(m, plan, i, nodeid))
 			return true;
 	}
 	return false;

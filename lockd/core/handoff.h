@@ -39,6 +39,9 @@ struct csv_ho_msg *csv_machine_handoff_wanted(struct csv_machine *m);
  * (block/file-posix.c: RAW_LOCK_PERM_BASE, and the bit number of BLK_PERM_WRITE).
  */
 bool csv_machine_writes_on(const struct csv_machine *m, const struct csv_ho_plan *plan, uint32_t nodeid);
+/* The same for plan->file[index] alone. */
+bool csv_machine_writes_file_on(const struct csv_machine *m, const struct csv_ho_plan *plan, unsigned index,
+				uint32_t nodeid);
 /* Whether this node's csvfs of each volume of the plan is attached, and has declared its locks. */
 bool csv_machine_is_attached(struct csv_machine *m, const struct csv_ho_plan *plan);
 

@@ -18,6 +18,7 @@
 
 #include "csv/ioctl.h"
 #include "lib/env.h"
+#include "lib/hello.h"
 #include "lib/vmfile.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
@@ -37,14 +38,15 @@
 struct tracked {
 	struct csv_list link;
 	uint8_t id[CSV_HO_ID];
-	uint64_t ready_ns;	    /* locks and handles of this node are not known before this time */
-	enum csv_ho_request sent;   /* our last request, which is not sent twice; 0: none */
-	struct csv_ho_plan *report; /* the destination's open files: as last sent there, as last received here */
-	unsigned repeats;	    /* source: how often the same report has come again */
-	bool compare;		    /* source: the report has not been compared in full yet */
-	uint64_t until_ns;	    /* source: time limit of the commit; 0: the default */
-	bool wanted;		    /* source: the destination has received the guest, or its TPM */
-	bool incoming_ended;	    /* destination: the process that waited for the guest has ended */
+	uint64_t ready_ns;	       /* locks and handles of this node are not known before this time */
+	enum csv_ho_request sent;      /* our last request, which is not sent twice; 0: none */
+	struct csv_ho_plan *report;    /* the destination's open files: as last sent there, as last received here */
+	unsigned repeats;	       /* source: how often the same report has come again */
+	bool compare;		       /* source: the report has not been compared in full yet */
+	uint64_t until_ns;	       /* source: time limit of the commit; 0: the default */
+	bool wanted;		       /* source: the destination has received the guest, or its TPM */
+	bool locked[CSV_HO_FILES_MAX]; /* destination: the source had this file's write lock at the last step */
+	bool incoming_ended;	       /* destination: the process that waited for the guest has ended */
 };
 
 static struct csv_list all = CSV_LIST_INIT(all);
@@ -314,11 +316,49 @@ static void send_report(struct csv_daemon *d, const struct csv_handoff *h, struc
 	send_to_peer(d, h, CSV_HO_WANT_REPORT, t->report);
 }
 
+/* A csvfs of release 644b06f would take this hint for the start of the commit. */
+static void send_released(struct csv_daemon *d, const struct csv_handoff *h, unsigned vol, uint64_t ino)
+{
+	struct csv_msg msg = { .type = CSV_MSG_HO_ORDER, .ho = { .verb = CSV_HO_EXPECT, .released = ino } };
+	struct csv_list *pos;
+
+	memcpy(msg.ho.id, h->plan.id, CSV_HO_ID);
+	csv_list_for_each(pos, &d->peers) {
+		struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
+
+		if (p->role == CSV_ROLE_FS && p->hello.watched & CSV_HELLO_WAITS &&
+		    !memcmp(p->hello.uuid, csv_ho_uuid(&h->plan, vol), sizeof(p->hello.uuid)))
+			csv_peer_send(p, &msg);
+	}
+}
+
+/* Tells our csvfs when it can fetch the locks that the incoming QEMU will need (fs/handoff/handoff_ahead.c). */
+static void report_releases(struct csv_daemon *d, const struct csv_handoff *h, struct tracked *t)
+{
+	const struct csv_ho_plan *p = &h->plan;
+	bool any_released = false, any_locked = false;
+
+	for (unsigned i = 0; i < p->nfiles; i++) {
+		bool locked = csv_machine_writes_file_on(d->machine, p, i, p->src.nodeid);
+
+		if (t->locked[i] && !locked) {
+			send_released(d, h, p->file[i].vol, p->file[i].ino);
+			any_released = true;
+		}
+		t->locked[i] = locked;
+		any_locked |= locked;
+	}
+	for (unsigned vol = 0; any_released && !any_locked && vol <= p->nparts; vol++)
+		send_released(d, h, vol, CSV_HO_RELEASED_ALL);
+}
+
 static void follow_as_destination(struct csv_daemon *d, const struct csv_handoff *h, struct tracked *t,
 				  enum csv_commit_cause cause)
 {
 	static const char ended[] = "the incoming VM has ended";
 
+	if (h->state == CSV_HO_PREPARED)
+		report_releases(d, h, t);
 	if (t->incoming_ended && is_uncommitted(h))
 		request_once(d, t, CSV_HO_REQ_ABORT, ended);
 	/* The source's QEMU reopens its images when the destination fails to load the guest, and waits for them. */
