@@ -140,6 +140,10 @@ static inline void csv_fs_lock_excl(struct csv_fs *fs)
 	csv_loop_leave();
 	pthread_rwlock_wrlock(&fs->meta);
 }
+static inline bool csv_fs_try_lock_excl(struct csv_fs *fs)
+{
+	return pthread_rwlock_trywrlock(&fs->meta) == 0;
+}
 static inline void csv_fs_unlock(struct csv_fs *fs)
 {
 	pthread_rwlock_unlock(&fs->meta);

@@ -24,6 +24,7 @@ struct csv_file {
 	bool dirty;		  /* answered writes that no flush has covered */
 	uint64_t dirty_seq;	  /* d->write_seq of the last of them */
 	_Atomic bool shared;	  /* csv_file_is_shared(); needs no lock */
+	_Atomic bool filling;	  /* its last write needed a transaction; needs no lock */
 	bool mtime_pending;
 	struct timespec mtime;
 };
@@ -125,7 +126,7 @@ enum csv_err zero_extents(struct csv_xfer *x);
 
 /* ---- io_write.c, io_slow.c ---- */
 
-/* In a worker, range held exclusively: everything that is not a plain overwrite. */
+/* Range held exclusively: everything that is not a plain overwrite.  Waits if it allocates or reads an edge. */
 void write_slow(struct csv_data_req *req);
 /* Queues for the blocks alone, then write_slow(). */
 void write_take_alone(struct csv_data_req *req, uint64_t first, uint64_t last);

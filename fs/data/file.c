@@ -251,6 +251,7 @@ void file_wrote(struct csv_data *d, struct csv_file *f, uint64_t tid, const stru
 {
 	pthread_mutex_lock(&f->lock);
 	mark_dirty(d, f);
+	atomic_store_explicit(&f->filling, tid != 0, memory_order_relaxed);
 	if (tid > f->tid)
 		f->tid = tid;
 	if (now) {

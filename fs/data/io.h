@@ -5,7 +5,7 @@
  *
  * A write goes: map look-up; where it is all written, within the size and made of whole
  * device blocks: straight to the LUN, beside other such writes.  Else, alone on its blocks
- * (J7) and in a worker: blocks allocated unwritten (transaction 1), edges filled up, data
+ * (J7): blocks allocated unwritten (transaction 1), edges filled up, data
  * written, converted and size set (transaction 2), then done: a write that was answered
  * has its conversion in the map.  A read of holes and unwritten blocks gives zeros.  A write
  * to mapped blocks never fails for space, however full the volume (io_zero.c).
@@ -121,6 +121,8 @@ void csv_data_read(struct csv_data *d, struct csv_data_req *req);
  * Nothing was written then. FBIG, ROFS.
  */
 void csv_data_write(struct csv_data *d, struct csv_data_req *req);
+/* True: an attempt with map_only would end with CSV_WAIT.  It looks only if the file's last write did.  Inode PR. */
+bool csv_data_write_fills(struct csv_data *d, const struct csv_data_req *req);
 /*
  * fsync: commits what the file's durability needs and flushes all writes answered before (J4). datasync: pending times
  * are not looked at in either case: who wants them durable journals them first. req->file NULL: the whole journal.

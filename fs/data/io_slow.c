@@ -17,16 +17,14 @@
 /* Changes the inode in a transaction of its own; `step` does it. */
 typedef enum csv_err (*step_fn)(struct csv_txn *txn, struct csv_data_req *req, struct csv_buf *inode, void *arg);
 
-static enum csv_err in_txn(struct csv_data_req *req, step_fn step, void *arg, uint64_t *tid)
+/* Ends the transaction. */
+static enum csv_err run_step(struct csv_txn *txn, struct csv_data_req *req, step_fn step, void *arg, uint64_t *tid)
 {
 	struct csv_fs *fs = req->d->fs;
 	uint64_t want = req->len / CSV_BLOCK_SIZE + 2;
 	struct csv_buf *inode;
-	struct csv_txn *txn;
-	enum csv_err err = csv_op_begin(&req->ctx, &txn);
+	enum csv_err err;
 
-	if (err != CSV_OK)
-		return err;
 	err = csv_inode_get(fs, req->file->ref, &inode);
 	if (err == CSV_OK) {
 		err = csv_txn_dirty(txn, inode);
@@ -35,6 +33,14 @@ static enum csv_err in_txn(struct csv_data_req *req, step_fn step, void *arg, ui
 		csv_buf_put(fs, inode);
 	}
 	return csv_op_end(&req->ctx, txn, err, want, tid);
+}
+
+static enum csv_err in_txn(struct csv_data_req *req, step_fn step, void *arg, uint64_t *tid)
+{
+	struct csv_txn *txn;
+	enum csv_err err = csv_op_begin(&req->ctx, &txn);
+
+	return err == CSV_OK ? run_step(txn, req, step, arg, tid) : err;
 }
 
 /* ---- look-up and allocation --------------------------------------------------- */
@@ -306,9 +312,29 @@ static void convert_work(struct csv_work *work)
 		write_end(req, err);
 }
 
+/* The usual first write, into one unwritten extent, needs no worker if its transaction need not wait. */
+static bool convert_at_once(struct csv_xfer *x)
+{
+	struct csv_data_req *req = x->req;
+	struct convert c = { &x->piece[0], true };
+	struct csv_txn *txn;
+
+	if (x->n != 1 || c.piece->kind != CSV_MAP_UNWRITTEN || csv_txn_try_begin(req->d->fs, &txn) != CSV_OK)
+		return false;
+	if (run_step(txn, req, step_convert, &c, &req->tid) != CSV_OK)
+		return false;
+	atomic_fetch_add_explicit(&req->d->converted, c.piece->len, memory_order_relaxed);
+	file_wrote(req->d, req->file, req->tid, NULL);
+	return true;
+}
+
+/* May run in the device's thread, which must not wait. */
 static void slow_landed(struct csv_xfer *x, enum csv_err err)
 {
-	/* We may be in the device's thread: transactions are a worker's. */
+	if (err == CSV_OK && convert_at_once(x)) {
+		write_end(x->req, CSV_OK);
+		return;
+	}
 	x->req->work.fn = convert_work;
 	csv_workq_add(x->req->d->workq, &x->req->work);
 }

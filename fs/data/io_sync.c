@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * fsync: the commit of the file's transactions and a flush of the device side by side
- * (the journal orders its own data itself).  The flush always is our own: the last flush of a
- * commit that was under way already need not cover the last overwrite.
+ * fsync commits the file's transactions and flushes the device.  A commit that has not begun yet does both.  Otherwise
+ * a flush of our own runs beside it, because the flush of a commit that is under way may have missed the last
+ * overwrite.
  */
 #include "fs/data/data_int.h"
 #include "lib/bdev/bdev_keep.h"
@@ -24,6 +24,15 @@ static void commit_done(struct csv_commit_wait *w, enum csv_err err)
 	sync_part_done(csv_list_entry(w, struct csv_data_req, commit), err);
 }
 
+static void commit_and_flush_done(struct csv_commit_wait *w, enum csv_err err)
+{
+	struct csv_data_req *req = csv_list_entry(w, struct csv_data_req, commit);
+
+	if (err == CSV_OK)
+		file_flushed(req->d, req->flush_seq);
+	sync_part_done(req, err);
+}
+
 static void flush_done(struct csv_io *io, enum csv_err err)
 {
 	struct csv_data_req *req = io->arg;
@@ -37,11 +46,8 @@ static void flush_done(struct csv_io *io, enum csv_err err)
 
 static void start_flush(struct csv_data_req *req)
 {
-	struct csv_data *d = req->d;
-
-	atomic_fetch_add_explicit(&d->flushes, 1, memory_order_relaxed);
 	req->io = (struct csv_io){ .op = CSV_IO_FLUSH, .done = flush_done, .arg = req };
-	csv_bdev_submit(d->fs->dev, &req->io);
+	csv_bdev_submit(req->d->fs->dev, &req->io);
 }
 
 static uint64_t tid_of(struct csv_file *f)
@@ -59,6 +65,7 @@ void sync_start(struct csv_data_req *req)
 	struct csv_data *d = req->d;
 	struct csv_fs *fs = d->fs;
 	enum csv_err err = csv_fs_state(fs);
+	bool flush;
 
 	if (err != CSV_OK || fs->readonly) {
 		req->done(req, err);
@@ -69,11 +76,17 @@ void sync_start(struct csv_data_req *req)
 	atomic_store(&req->err, CSV_OK);
 	atomic_store(&req->parts, 1);
 	req->flush_seq = atomic_load(&d->write_seq);
+	flush = req->flush_seq > atomic_load(&d->flush_seq);
+	atomic_fetch_add_explicit(&d->flushes, flush, memory_order_relaxed);
 	if (req->commit.tid && !csv_journal_is_durable(fs, req->commit.tid)) {
+		if (flush && csv_journal_will_flush(fs, req->commit.tid)) {
+			req->commit.fn = commit_and_flush_done;
+			flush = false;
+		}
 		atomic_fetch_add(&req->parts, 1);
-		csv_journal_commit_async(fs, &req->commit);
+		csv_journal_commit_direct(fs, &req->commit);
 	}
-	if (req->flush_seq > atomic_load(&d->flush_seq)) {
+	if (flush) {
 		atomic_fetch_add(&req->parts, 1);
 		start_flush(req);
 	}

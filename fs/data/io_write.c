@@ -2,7 +2,7 @@
 /*
  * Writing.  Range shared, look-up; if all is written, within the size and made of whole
  * device blocks, it goes straight to the LUN.  Else the range is taken again, alone (J7),
- * and io_slow.c goes on in a worker.
+ * and io_slow.c goes on, in a worker if it has to wait for something.
  */
 #include <stdlib.h>
 
@@ -81,12 +81,26 @@ static void slow_granted(struct csv_span *r)
 	csv_workq_add(req->d->workq, &req->work);
 }
 
-void write_take_alone(struct csv_data_req *req, uint64_t first, uint64_t last)
+/* False: write_slow() will run in a worker when the blocks are free. */
+static bool lock_alone(struct csv_data_req *req, uint64_t first, uint64_t last)
 {
 	req->work.fn = slow_work;
 	req->span = (struct csv_span){ .first = first, .last = last, .excl = true, .granted = slow_granted };
-	if (csv_span_lock(&req->file->spans, &req->span))
+	return csv_span_lock(&req->file->spans, &req->span);
+}
+
+void write_take_alone(struct csv_data_req *req, uint64_t first, uint64_t last)
+{
+	if (lock_alone(req, first, last))
 		csv_workq_add(req->d->workq, &req->work);
+}
+
+/* Whole blocks that are allocated already need no transaction and no read before their data goes out. */
+static bool needs_worker(const struct csv_xfer *x)
+{
+	const struct csv_data_req *req = x->req;
+
+	return req->off + req->len > x->size || (req->off | req->len) % CSV_BLOCK_SIZE || !xfer_all(x, KINDS_MAPPED);
 }
 
 static void go_alone(struct csv_data_req *req)
@@ -94,7 +108,10 @@ static void go_alone(struct csv_data_req *req)
 	uint64_t first = req->span.first, last = req->span.last;
 
 	csv_span_unlock(&req->file->spans, &req->span);
-	write_take_alone(req, first, last);
+	if (needs_worker(req->xfer))
+		write_take_alone(req, first, last);
+	else if (lock_alone(req, first, last))
+		write_slow(req);
 }
 
 /* Range held shared, whole device blocks. */
@@ -147,6 +164,23 @@ static enum csv_err write_check(struct csv_data_req *req)
 	if (!req->append && (req->off > CSV_FILE_SIZE_MAX || req->len > CSV_FILE_SIZE_MAX - req->off))
 		return CSV_FBIG;
 	return xfer_new(req, &req->xfer);
+}
+
+bool csv_data_write_fills(struct csv_data *d, const struct csv_data_req *req)
+{
+	struct csv_map map = { .kind = CSV_MAP_WRITTEN };
+	struct csv_buf *inode;
+
+	if (!atomic_load_explicit(&req->file->filling, memory_order_relaxed) || req->off >= CSV_FILE_SIZE_MAX)
+		return false;
+	csv_fs_lock_shared(d->fs);
+	if (csv_inode_get(d->fs, req->file->ref, &inode) == CSV_OK) {
+		if (csv_map_lookup(d->fs, inode, req->off / CSV_BLOCK_SIZE, 1, &map) != CSV_OK)
+			map.kind = CSV_MAP_WRITTEN; /* the write itself reports the error */
+		csv_buf_put(d->fs, inode);
+	}
+	csv_fs_unlock(d->fs);
+	return map.kind != CSV_MAP_WRITTEN;
 }
 
 void csv_data_write(struct csv_data *d, struct csv_data_req *req)

@@ -6,6 +6,8 @@
 #include "fs/disk/geometry.h"
 #include "fs/disk/super.h"
 
+_Thread_local bool csv_cache_only;
+
 /* Type and owner as the caller expects them; also for blocks that were in the cache already. */
 static enum csv_err cbuf_expect(const struct csv_cbuf *b, uint32_t magic, uint64_t owner)
 {

@@ -19,6 +19,9 @@ struct csv_buf {
 	_Atomic bool no_caps; /* fs/meta/privs.h */
 };
 
+/* Set during an operation of csv_txn_try_begin(): this thread gets AGAIN instead of waiting for the LUN. */
+extern _Thread_local bool csv_cache_only;
+
 enum csv_err csv_cache_new(struct csv_fs *fs, struct csv_cache **cache);
 void csv_cache_free(struct csv_cache *cache);
 

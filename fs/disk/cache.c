@@ -209,6 +209,8 @@ enum csv_err csv_cache_get(struct csv_fs *fs, uint64_t block, struct csv_res res
 	*mine = false;
 	pthread_mutex_lock(&c->mutex);
 	err = find_covered(fs, block, res, &b);
+	if (err == CSV_OK && csv_cache_only && (!b || b->loading))
+		err = CSV_AGAIN;
 	if (err == CSV_OK && b) {
 		cache_ref(c, b);
 		while (b->loading)

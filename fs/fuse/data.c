@@ -177,6 +177,11 @@ enum csv_err write_body(struct csv_freq *r)
 	if (r->u.io.full || r->u.io.strip)
 		TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
+	if (!r->u.io.full && csv_data_write_fills(r->m->data, &r->data)) {
+		r->u.io.full = true;
+		freq_unlock(r);
+		return write_body(r);
+	}
 	TRY(disk_lease_late(r));
 	TRY(strip_privs(r));
 	TRY(freq_enter(r, true, &g));

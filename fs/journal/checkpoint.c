@@ -355,7 +355,7 @@ void *csv_home_main(void *arg)
 		if (!due && !j->stop) {
 			clock_gettime(CLOCK_MONOTONIC, &ts);
 			ts.tv_sec += 1;
-			pthread_cond_timedwait(&j->wake, &j->mutex, &ts);
+			pthread_cond_timedwait(&j->home_wake, &j->mutex, &ts);
 			due = home_due(j);
 		}
 		j->want_home = false;

@@ -5,8 +5,8 @@
  *   1. freeze    with fs->meta exclusive: images of all its blocks are copied, a new
  *                running transaction starts; operations go on meanwhile
  *   2. build     descriptors, checksums, commit block; each image is verified
- *   3. write     ordered: descriptors and images - flush - commit block - flush;
- *                else all at once - flush: the commit's checksum covers them (J3)
+ *   3. write     a flush if it is ordered; then the whole record, durably: the
+ *                commit's checksum covers descriptors and images (J3)
  *   4. durable   images take the place of older ones that were not home yet; hooks,
  *                then waiters, are told
  *
@@ -19,8 +19,8 @@
 
 #include "fs/journal/journal_priv.h"
 
-/* Room for blocks that join while the record is being allocated. */
-#define FREEZE_SLACK 64u
+/* Room for blocks that join while the record is being allocated.  It doubles with each attempt. */
+#define FREEZE_SLACK 8u
 
 struct csv_jtxn *csv_jtxn_new(uint64_t tid)
 {
@@ -63,12 +63,14 @@ static void freeze_block(struct csv_journal *j, struct csv_jtxn *t, struct csv_c
 	b->frozen = img;
 }
 
-/* Makes the running transaction the committing one; fs->meta exclusive, mutex held. */
-static void freeze_locked(struct csv_journal *j, struct csv_jtxn *next)
+/* Makes the running transaction the committing one. */
+void csv_commit_freeze(struct csv_journal *j, struct csv_jtxn *next, uint8_t *rec, struct csv_jimage *images)
 {
 	struct csv_jtxn *t = j->running;
 	uint32_t i = 0;
 
+	t->rec = rec;
+	t->images = images;
 	next->tid = t->tid + 1;
 	j->running = next;
 	j->committing = t;
@@ -91,12 +93,13 @@ static enum csv_err freeze(struct csv_journal *j)
 	struct csv_jimage *images = NULL;
 	struct csv_jtxn *next = NULL;
 	uint8_t *rec = NULL;
-	uint32_t room;
+	uint32_t room, slack = FREEZE_SLACK;
 	bool done;
 
 	do {
 		pthread_mutex_lock(&j->mutex);
-		room = j->running->n + FREEZE_SLACK;
+		room = j->running->n + slack;
+		slack *= 2;
 		pthread_mutex_unlock(&j->mutex);
 		free(rec);
 		free(images);
@@ -109,11 +112,8 @@ static enum csv_err freeze(struct csv_journal *j)
 		csv_fs_lock_excl(j->fs);
 		pthread_mutex_lock(&j->mutex);
 		done = j->running->n <= room;
-		if (done) {
-			j->running->rec = rec;
-			j->running->images = images;
-			freeze_locked(j, next);
-		}
+		if (done)
+			csv_commit_freeze(j, next, rec, images);
 		pthread_mutex_unlock(&j->mutex);
 		csv_fs_unlock(j->fs);
 	} while (!done);
@@ -126,7 +126,7 @@ nomem:
 }
 
 /* Step 4: the images become what checkpoints write (J5). */
-static void make_durable(struct csv_journal *j, struct csv_jtxn *t)
+void csv_commit_durable(struct csv_journal *j, struct csv_jtxn *t)
 {
 	pthread_mutex_lock(&j->mutex);
 	for (uint32_t i = 0; i < t->n; i++) {
@@ -153,25 +153,19 @@ static void make_durable(struct csv_journal *j, struct csv_jtxn *t)
 		j->stats.blocks_journalled += t->n;
 		if (j->used > j->ring / 2 && !j->want_home) {
 			j->want_home = true;
-			pthread_cond_broadcast(&j->wake);
+			pthread_cond_signal(&j->home_wake);
 		}
 	}
 	pthread_mutex_unlock(&j->mutex);
 }
 
-static void commit_one(struct csv_journal *j)
+/* Step 4, or the end of the volume if steps 2 and 3 have given an error. */
+static void finish(struct csv_journal *j, enum csv_err err)
 {
+	struct csv_jtxn *t = j->committing;
+	bool empty = t->n == 0;
 	struct csv_list hooks;
-	struct csv_jtxn *t;
-	enum csv_err err;
-	bool empty;
 
-	err = freeze(j);
-	if (err != CSV_OK) {
-		csv_fs_withdraw(j->fs, err, "transaction cannot be committed: %s", csv_err_text(err));
-		return;
-	}
-	t = j->committing;
 	csv_list_init(&hooks);
 	while (!csv_list_empty(&t->hooks)) {
 		struct csv_list *pos = t->hooks.next;
@@ -179,23 +173,38 @@ static void commit_one(struct csv_journal *j)
 		csv_list_del(pos);
 		csv_list_push_back(&hooks, pos);
 	}
-	if (t->n) {
-		err = csv_record_build(j, t);
-		if (err == CSV_OK)
-			err = csv_record_write(j, t);
-	}
 	if (err != CSV_OK) {
 		csv_fs_withdraw(j->fs, err == CSV_FENCED ? CSV_FENCED : CSV_IO, "journal cannot be written: %s",
 				csv_err_text(err));
 		csv_journal_run_hooks(&hooks, csv_fs_state(j->fs));
 		return; /* t stays in j->committing until close */
 	}
-	empty = t->n == 0;
-	make_durable(j, t); /* in the log now: a checkpoint may free it at any time */
+	csv_commit_durable(j, t);
 	if (empty)
 		csv_jtxn_free(t);
 	csv_journal_run_hooks(&hooks, CSV_OK);
-	csv_journal_tell(j, CSV_OK);
+}
+
+static void commit_one(struct csv_journal *j)
+{
+	enum csv_err err = freeze(j);
+
+	if (err != CSV_OK) {
+		csv_fs_withdraw(j->fs, err, "transaction cannot be committed: %s", csv_err_text(err));
+		return;
+	}
+	if (j->committing->n) {
+		err = csv_record_build(j, j->committing);
+		if (err == CSV_OK)
+			err = csv_record_write(j, j->committing);
+	}
+	finish(j, err);
+}
+
+/* Only this thread can wait for a full array, so it writes the record again from the start. */
+static void take_over(struct csv_journal *j)
+{
+	finish(j, j->direct.err == CSV_LUNFULL ? csv_record_write(j, j->committing) : j->direct.err);
 }
 
 /* The volume is withdrawn: nothing will become durable any more. */
@@ -226,7 +235,7 @@ static bool wait_for_work(struct csv_journal *j)
 
 	if (j->want_tid > j->durable_tid)
 		return true;
-	if (j->stop)
+	if (j->stop || !csv_list_empty(&j->waiters))
 		return false;
 	if (j->interval_ms && j->running->n && csv_fs_state(j->fs) == CSV_OK) {
 		due = j->running->since_ns + j->interval_ms * 1000000ull;
@@ -243,20 +252,40 @@ static bool wait_for_work(struct csv_journal *j)
 	return false;
 }
 
+/* Before the waiters are told, so that their next commit can be a direct one. */
+static void release(struct csv_journal *j)
+{
+	pthread_mutex_lock(&j->mutex);
+	j->committer = COMMITTER_NONE;
+	pthread_mutex_unlock(&j->mutex);
+}
+
 void *csv_commit_main(void *arg)
 {
 	struct csv_journal *j = arg;
-	bool work, stop;
+	bool work, handed_over, stop;
 
 	do {
 		pthread_mutex_lock(&j->mutex);
-		work = wait_for_work(j);
-		stop = j->stop && !work;
+		while (j->committer == COMMITTER_DIRECT) {
+			j->direct.awaited = true;
+			pthread_cond_wait(&j->wake, &j->mutex);
+		}
+		handed_over = j->committer == COMMITTER_HANDED_OVER;
+		work = handed_over || wait_for_work(j);
+		if (work)
+			j->committer = COMMITTER_THREAD;
+		stop = j->stop && j->committer == COMMITTER_NONE;
 		pthread_mutex_unlock(&j->mutex);
+		if (handed_over)
+			take_over(j);
+		else if (work && csv_fs_state(j->fs) == CSV_OK)
+			commit_one(j);
+		if (work)
+			release(j);
+		csv_journal_tell(j, CSV_OK);
 		if (csv_fs_state(j->fs) != CSV_OK)
 			fail_all(j);
-		else if (work)
-			commit_one(j);
 	} while (!stop);
 	return NULL;
 }

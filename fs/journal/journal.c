@@ -62,12 +62,14 @@ static void journal_init(struct csv_journal *j, struct csv_fs *fs)
 	pthread_condattr_init(&attr);
 	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
 	pthread_cond_init(&j->wake, &attr);
+	pthread_cond_init(&j->home_wake, &attr);
 	pthread_condattr_destroy(&attr);
 }
 
 static void journal_free(struct csv_journal *j)
 {
 	pthread_cond_destroy(&j->wake);
+	pthread_cond_destroy(&j->home_wake);
 	pthread_mutex_destroy(&j->mutex);
 	pthread_mutex_destroy(&j->home_lock);
 	csv_jtxn_free(j->running);
@@ -79,6 +81,7 @@ static void stop_threads(struct csv_journal *j, bool home_too)
 	pthread_mutex_lock(&j->mutex);
 	j->stop = true;
 	pthread_cond_broadcast(&j->wake);
+	pthread_cond_signal(&j->home_wake);
 	pthread_mutex_unlock(&j->mutex);
 	pthread_join(j->commit_thread, NULL);
 	if (home_too)
@@ -180,6 +183,7 @@ void csv_journal_set_interval(struct csv_fs *fs, unsigned ms)
 	pthread_mutex_lock(&j->mutex);
 	j->interval_ms = ms;
 	pthread_cond_broadcast(&j->wake);
+	pthread_cond_signal(&j->home_wake);
 	pthread_mutex_unlock(&j->mutex);
 }
 

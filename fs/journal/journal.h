@@ -7,7 +7,7 @@
  * handle keeps pre-images, so that an operation that fails half-way is undone in
  * memory as if it had never been.  The commit takes images of all blocks of the
  * running transaction (J5), lets a new one start, and writes:
- *   data (already out) and images -> flush -> commit block -> flush   (J3)
+ *   data (already out) -> flush -> images and commit block -> flush   (J3)
  * The first flush is skipped if no handle was ordered (csv_txn_ordered).
  * Checkpoint writes the last *committed* image of each block home; the tail moves
  * after the flush that follows.
@@ -27,6 +27,11 @@ struct csv_txn;
  * Errors: ROFS, WITHDRAWN, FENCED, NOMEM, IO; then nothing is held.
  */
 enum csv_err csv_txn_begin(struct csv_fs *fs, unsigned credits, struct csv_txn **txn);
+/*
+ * The same for a thread that must not wait, with the default credits.  AGAIN: it would have to.  The operation gets
+ * AGAIN too if it needs a block that is not cached, or a new tree node.
+ */
+enum csv_err csv_txn_try_begin(struct csv_fs *fs, struct csv_txn **txn);
 struct csv_fs *csv_txn_fs(struct csv_txn *txn);
 /* Before the first change to buf in this operation. NOMEM, INTERNAL (credits used up): abort the operation. */
 enum csv_err csv_txn_dirty(struct csv_txn *txn, struct csv_buf *buf);
@@ -60,10 +65,14 @@ struct csv_commit_wait {
 	void (*fn)(struct csv_commit_wait *w, enum csv_err err);
 };
 void csv_journal_commit_async(struct csv_fs *fs, struct csv_commit_wait *w);
+/* The same, and faster for a small transaction.  w->tid is not 0.  w->fn may run in the device's thread. */
+void csv_journal_commit_direct(struct csv_fs *fs, struct csv_commit_wait *w);
 enum csv_err csv_journal_commit(struct csv_fs *fs, uint64_t tid); /* tid 0: everything until now; waits */
 void csv_journal_start_commit(struct csv_fs *fs);                 /* everything until now; does not wait */
 uint64_t csv_journal_last_tid(struct csv_fs *fs);                 /* number of the running transaction */
 bool csv_journal_is_durable(struct csv_fs *fs, uint64_t tid);
+/* Whether the commit of `tid` has not begun and will flush the device: it then covers all writes that are done by now. */
+bool csv_journal_will_flush(struct csv_fs *fs, uint64_t tid);
 
 /* Before a lock is given up: commits what touches `res`, writes its blocks home, flushes. Not with fs->meta held. */
 enum csv_err csv_journal_sync_res(struct csv_fs *fs, struct csv_res res);

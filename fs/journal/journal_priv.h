@@ -4,6 +4,7 @@
  *
  *   txn.c         handles: begin, dirty, end, abort
  *   commit.c      the commit thread: freeze, write, durable
+ *   direct.c      a small commit without that thread
  *   record.c      what a transaction looks like in the journal, and its writes
  *   wait.c        who waits for a commit
  *   checkpoint.c  images home, tail forward, sync of one lock
@@ -48,6 +49,7 @@ struct csv_jtxn {
 	unsigned n;             /* of them */
 	struct csv_list hooks;  /* csv_txn_hook, on durable */
 	bool ordered;
+	bool changed;           /* an operation that has ended has blocks in it, so it will have a record */
 	uint64_t since_ns;      /* first change, monotonic */
 	/* Frozen. */
 	uint64_t seq;           /* on disk */
@@ -64,6 +66,26 @@ struct csv_jtags {
 	struct csv_list chain[1u << CSV_JTAG_BITS], of_all;
 };
 
+enum csv_record_step { RECORD_END, RECORD_FLUSH, RECORD_WRITE, RECORD_WRITE_FUA };
+
+/* Only one commit runs at a time. */
+enum csv_committer {
+	COMMITTER_NONE,
+	COMMITTER_THREAD,
+	COMMITTER_DIRECT,
+	COMMITTER_HANDED_OVER, /* a direct commit has failed, and the thread is to go on with it */
+};
+
+/* The state of direct.c.  It belongs to the commit that runs. */
+struct csv_jdirect {
+	struct csv_commit_wait *waiter;
+	const enum csv_record_step *step; /* the next one */
+	struct csv_io io;
+	struct iovec iov;
+	enum csv_err err; /* why it was handed over */
+	bool awaited;     /* the commit thread waits for its end; under the mutex */
+};
+
 struct csv_journal {
 	struct csv_fs *fs;
 	uint64_t start;         /* block of the head */
@@ -73,9 +95,12 @@ struct csv_journal {
 	uint64_t head_version;  /* home_lock */
 
 	pthread_mutex_t mutex;  /* all below */
-	pthread_cond_t wake;    /* the two threads */
+	pthread_cond_t wake;    /* the commit thread, and operations that wait for the end of `quiet` */
+	pthread_cond_t home_wake; /* the home thread */
 	struct csv_jtxn *running;
 	struct csv_jtxn *committing; /* NULL: none */
+	enum csv_committer committer;
+	struct csv_jdirect direct;
 	struct csv_list log;    /* durable transactions from the tail on, oldest first */
 	uint32_t commit_pos;    /* where the next transaction to become durable starts */
 	uint64_t commit_seq;    /* its sequence */
@@ -132,8 +157,13 @@ void csv_jbuf_release(struct csv_journal *j, struct csv_cbuf *b);
 
 /* commit.c */
 void *csv_commit_main(void *arg);
+/* Step 1, with memory for the record and the images of the running transaction.  fs->meta exclusive, mutex held. */
+void csv_commit_freeze(struct csv_journal *j, struct csv_jtxn *next, uint8_t *rec, struct csv_jimage *images);
+/* Step 4, without hooks and waiters.  A checkpoint may free t from then on, unless it is empty. */
+void csv_commit_durable(struct csv_journal *j, struct csv_jtxn *t);
 /* record.c: steps 2, and 3 with 4, of a commit (see commit.c); no lock held. */
 enum csv_err csv_record_build(struct csv_journal *j, struct csv_jtxn *t);
+const enum csv_record_step *csv_record_steps(const struct csv_journal *j, const struct csv_jtxn *t);
 enum csv_err csv_record_write(struct csv_journal *j, struct csv_jtxn *t);
 /* wait.c: tells everybody whose transaction is durable, or all if err. Mutex not held. */
 void csv_journal_tell(struct csv_journal *j, enum csv_err err);

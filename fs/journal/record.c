@@ -85,8 +85,8 @@ enum csv_err csv_record_build(struct csv_journal *j, struct csv_jtxn *t)
 	return CSV_OK;
 }
 
-/* Writes blocks [from, to) of the record; they may wrap around the end of the journal. */
-static enum csv_err write_record(struct csv_journal *j, struct csv_jtxn *t, uint32_t from, uint32_t to, unsigned flags)
+/* Writes the record, which may wrap around the end of the journal. */
+static enum csv_err write_record(struct csv_journal *j, struct csv_jtxn *t, unsigned flags)
 {
 	struct csv_bdev_batch *batch;
 	enum csv_err err;
@@ -97,8 +97,8 @@ static enum csv_err write_record(struct csv_journal *j, struct csv_jtxn *t, uint
 	err = csv_bdev_batch_begin(j->fs->dev, &batch);
 	if (err != CSV_OK)
 		return err;
-	while (from < to) {
-		uint32_t pos = csv_jring_add(j->ring, t->pos, from), n = to - from;
+	for (uint32_t from = 0; from < t->rec_blocks;) {
+		uint32_t pos = csv_jring_add(j->ring, t->pos, from), n = t->rec_blocks - from;
 
 		if (n > j->ring - pos + 1)
 			n = j->ring - pos + 1;
@@ -111,39 +111,38 @@ static enum csv_err write_record(struct csv_journal *j, struct csv_jtxn *t, uint
 	return csv_bdev_batch_wait(batch);
 }
 
-/* Step 3 for a transaction whose data must be durable first. */
-static enum csv_err write_ordered(struct csv_journal *j, struct csv_jtxn *t)
+/*
+ * J3.  The commit block's checksum covers the record, so the record goes out in one piece.  It does not cover file
+ * data, which must therefore be durable first.  Every commit has a flush: csv_journal_will_flush() and J2 rely on that.
+ */
+const enum csv_record_step *csv_record_steps(const struct csv_journal *j, const struct csv_jtxn *t)
 {
-	uint32_t body = t->rec_blocks - 1;
-	enum csv_err err;
+	static const enum csv_record_step with_fua[] = { RECORD_FLUSH, RECORD_WRITE_FUA, RECORD_END },
+					  ordered[] = { RECORD_FLUSH, RECORD_WRITE, RECORD_FLUSH, RECORD_END },
+					  plain[] = { RECORD_WRITE, RECORD_FLUSH, RECORD_END },
+					  unflushed[] = { RECORD_WRITE, RECORD_END };
 
-	err = write_record(j, t, 0, body, 0);
-	if (err != CSV_OK)
-		return err;
-	if (!CSV_BUG(NO_FLUSH_BEFORE_COMMIT)) {
-		err = csv_bdev_flush_patient(j->fs->dev);
-		if (err != CSV_OK)
-			return err;
-	}
-	if (j->fs->dev->geo.fua)
-		return write_record(j, t, body, t->rec_blocks, CSV_IO_FUA);
-	err = write_record(j, t, body, t->rec_blocks, 0);
-	return err == CSV_OK ? csv_bdev_flush_patient(j->fs->dev) : err;
-}
-
-static enum csv_err write_plain(struct csv_journal *j, struct csv_jtxn *t)
-{
-	enum csv_err err = write_record(j, t, 0, t->rec_blocks, 0);
-
-	return err == CSV_OK && !CSV_BUG(ACK_BEFORE_FLUSH) ? csv_bdev_flush_patient(j->fs->dev) : err;
+	if (!t->ordered)
+		return CSV_BUG(ACK_BEFORE_FLUSH) ? unflushed : plain;
+	if (CSV_BUG(NO_FLUSH_BEFORE_COMMIT))
+		return plain;
+	return j->fs->dev->geo.fua && t->rec_blocks <= WRITE_PIECE ? with_fua : ordered;
 }
 
 /* Step 3. */
 enum csv_err csv_record_write(struct csv_journal *j, struct csv_jtxn *t)
 {
+	enum csv_err err = CSV_OK;
+
 	if (CSV_BUG(HOME_BEFORE_COMMIT))
 		for (uint32_t i = 0; i < t->n; i++)
 			csv_bdev_write(j->fs->dev, t->images[i].buf->pub.block << CSV_BLOCK_SHIFT, t->images[i].data,
 				       CSV_BLOCK_SIZE, 0);
-	return t->ordered ? write_ordered(j, t) : write_plain(j, t);
+	for (const enum csv_record_step *step = csv_record_steps(j, t); err == CSV_OK && *step != RECORD_END; step++) {
+		if (*step == RECORD_FLUSH)
+			err = csv_bdev_flush_patient(j->fs->dev);
+		else
+			err = write_record(j, t, *step == RECORD_WRITE_FUA ? CSV_IO_FUA : 0);
+	}
+	return err;
 }

@@ -91,7 +91,17 @@ static enum csv_err begin_locked(struct csv_fs *fs, unsigned credits)
 	return err;
 }
 
-enum csv_err csv_txn_begin(struct csv_fs *fs, unsigned credits, struct csv_txn **txn)
+static enum csv_err try_begin_locked(struct csv_fs *fs, unsigned credits)
+{
+	if (!csv_fs_try_lock_excl(fs))
+		return CSV_AGAIN;
+	if (csv_fs_state(fs) == CSV_OK && !csv_journal_is_quiet(fs) && has_room(fs->journal, credits))
+		return CSV_OK;
+	csv_fs_unlock(fs);
+	return CSV_AGAIN;
+}
+
+static enum csv_err begin(struct csv_fs *fs, unsigned credits, bool may_wait, struct csv_txn **txn)
 {
 	struct csv_txn *t;
 	enum csv_err err;
@@ -111,14 +121,25 @@ enum csv_err csv_txn_begin(struct csv_fs *fs, unsigned credits, struct csv_txn *
 	csv_list_init(&t->pres);
 	csv_list_init(&t->durable);
 	csv_list_init(&t->aborted);
-	err = begin_locked(fs, credits);
+	err = may_wait ? begin_locked(fs, credits) : try_begin_locked(fs, credits);
 	if (err != CSV_OK) {
 		free(t);
 		return err;
 	}
 	t->op = ++fs->journal->next_op;
+	csv_cache_only = !may_wait;
 	*txn = t;
 	return CSV_OK;
+}
+
+enum csv_err csv_txn_begin(struct csv_fs *fs, unsigned credits, struct csv_txn **txn)
+{
+	return begin(fs, credits, true, txn);
+}
+
+enum csv_err csv_txn_try_begin(struct csv_fs *fs, struct csv_txn **txn)
+{
+	return begin(fs, 0, false, txn);
 }
 
 struct csv_fs *csv_txn_fs(struct csv_txn *txn)
@@ -223,6 +244,7 @@ static void merge(struct csv_jtxn *r, struct csv_txn *txn)
 		csv_list_push_back(&r->hooks, pos);
 	}
 	r->ordered |= txn->ordered;
+	r->changed |= txn->used > 0;
 }
 
 uint64_t csv_txn_end(struct csv_txn *txn)
@@ -240,6 +262,7 @@ uint64_t csv_txn_end(struct csv_txn *txn)
 		pthread_cond_broadcast(&j->wake);
 	}
 	pthread_mutex_unlock(&j->mutex);
+	csv_cache_only = false;
 	csv_fs_unlock(fs);
 	free_pres(txn);
 	free(txn);
@@ -279,6 +302,7 @@ void csv_txn_abort(struct csv_txn *txn)
 		csv_list_del(pos);
 		hook->fn(hook, CSV_INTR);
 	}
+	csv_cache_only = false;
 	csv_fs_unlock(fs);
 	free_pres(txn);
 	free(txn);

@@ -112,6 +112,17 @@ bool csv_journal_is_durable(struct csv_fs *fs, uint64_t tid)
 	return durable;
 }
 
+bool csv_journal_will_flush(struct csv_fs *fs, uint64_t tid)
+{
+	struct csv_journal *j = fs->journal;
+	bool will;
+
+	pthread_mutex_lock(&j->mutex);
+	will = tid == j->running->tid && j->running->changed;
+	pthread_mutex_unlock(&j->mutex);
+	return will;
+}
+
 void csv_journal_tell(struct csv_journal *j, enum csv_err err)
 {
 	struct csv_list *pos, *tmp, told;

@@ -17,6 +17,8 @@ enum csv_err tree_node_new(struct csv_txn *txn, const struct csv_agset *ags, con
 	struct csv_block_hdr *hdr;
 	enum csv_err err;
 
+	if (csv_cache_only)
+		return CSV_AGAIN; /* a new chunk would wait for the LUN */
 	err = csv_alloc_meta(txn, ags, goal, CSV_MAGIC_TREE, ino, csv_res(CSV_RES_INODE, ino), buf);
 	if (err)
 		return err;

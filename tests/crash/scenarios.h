@@ -30,6 +30,7 @@ void crash_run_xattrs(struct crash *c);
 void crash_run_falloc(struct crash *c);
 void crash_run_o_append(struct crash *c);
 void crash_run_neighbours(struct crash *c);
+void crash_run_synced_writes(struct crash *c);
 
 /* ---- moves.c ---- */
 void crash_run_lease_moves(struct crash *c);

@@ -109,3 +109,27 @@ void crash_run_neighbours(struct crash *c)
 		beside(c, f);
 	}
 }
+
+/* J3: each fdatasync follows a first write or an overwrite, and shares its flush with a commit if it may. */
+void crash_run_synced_writes(struct crash *c)
+{
+	struct csv_iref ref[FILES];
+
+	if (!make_files(c, ref))
+		return;
+	expect(c, crash_truncate(c, ref[0], 256 * KIB), "truncate");
+	expect(c, crash_fallocate(c, ref[1], 0, 0, 256 * KIB), "fallocate");
+	write_at(c, ref[2], 0, 512, 1);
+	for (unsigned i = 0; i < 50 && crash_good(c); i++) {
+		struct csv_iref f = ref[crash_pick(c, 2)];
+
+		write_at(c, f, crash_pick(c, 64) * 8, 8, 1);
+		if (crash_pick(c, 4) == 0)
+			crash_commit_later(c);
+		if (crash_pick(c, 3) == 0) {
+			f = ref[2];
+			write_at(c, f, crash_pick(c, 64) * 8, 8, 1);
+		}
+		crash_sync(c, f);
+	}
+}

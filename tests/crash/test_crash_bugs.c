@@ -47,6 +47,7 @@ static void no_flush_before_commit(void **state)
 {
 	FIND(NO_FLUSH_BEFORE_COMMIT, "convert", crash_run_convert, { 0 });
 	FIND(NO_FLUSH_BEFORE_COMMIT, "append", crash_run_append, { .no_fua = true });
+	FIND(NO_FLUSH_BEFORE_COMMIT, "synced_writes", crash_run_synced_writes, { 0 });
 }
 
 static void replay_ignores_version(void **state)

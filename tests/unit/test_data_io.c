@@ -401,6 +401,55 @@ static void test_sync_write(void **state)
 	iorig_free(&r);
 }
 
+/* A first write and its fdatasync send the data, one flush and one journal record, which has FUA. */
+static void test_commands_of_a_synced_write(void **state)
+{
+	unsigned char buf[4096] = { 1 };
+	struct csv_bdev_stats *st;
+	struct iorig r;
+
+	iorig_make(&r, 512, false);
+	iorig_cache(&r);
+	csv_journal_set_interval(&r.fs, 0);
+	st = &r.kept->stats;
+	assert_ok(iorig_fallocate(&r, 0, 0, SPACE));
+	assert_ok(iorig_sync(&r));
+	for (unsigned i = 0; i < 8; i++) {
+		uint64_t writes = st->writes, flushes = st->flushes, reads = st->reads;
+
+		assert_ok(iorig_write(&r, i * 8192, buf, sizeof(buf)));
+		assert_ok(iorig_sync(&r));
+		assert_true(csv_file_is_synced(r.data, r.file));
+		assert_int_equal(csv_bdev_keep_status(r.kept).kept, 0);
+		assert_int_equal(st->writes - writes, 2);
+		assert_int_equal(st->flushes - flushes, 1);
+		assert_int_equal(st->reads, reads);
+	}
+	iorig_free(&r);
+}
+
+/* A commit that has begun, or that has nothing to write, cannot stand in for the flush of an fsync. */
+static void test_flush_of_a_commit(void **state)
+{
+	unsigned char buf[4096] = { 1 };
+	struct iorig r;
+	uint64_t tid;
+
+	iorig_make(&r, 512, false);
+	csv_journal_set_interval(&r.fs, 0);
+	assert_ok(iorig_write(&r, 0, buf, sizeof(buf)));
+	tid = csv_journal_last_tid(&r.fs);
+	assert_true(csv_journal_will_flush(&r.fs, tid));
+	iorig_stop(&r, true);
+	csv_journal_start_commit(&r.fs);
+	while (csv_journal_last_tid(&r.fs) == tid)
+		sched_yield();
+	assert_false(csv_journal_will_flush(&r.fs, tid));
+	assert_false(csv_journal_will_flush(&r.fs, tid + 1));
+	iorig_stop(&r, false);
+	iorig_free(&r);
+}
+
 /* J4: a commit that nobody has asked for by fsync does not show a block's previous content either. */
 static void test_commit_after_loss(void **state)
 {
@@ -687,15 +736,25 @@ static void test_crash_4096(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_model_512),      cmocka_unit_test(test_model_4096),
-		cmocka_unit_test(test_neighbours_512), cmocka_unit_test(test_neighbours_4096),
-		cmocka_unit_test(test_append),	       cmocka_unit_test(test_read_while_write),
-		cmocka_unit_test(test_map_only),       cmocka_unit_test(test_commit_after_loss),
-		cmocka_unit_test(test_sync_write),     cmocka_unit_test(test_sync_writes_at_once),
-		cmocka_unit_test(test_release),	       cmocka_unit_test(test_lost_edges),
-		cmocka_unit_test(test_lost_zeros),     cmocka_unit_test(test_losses_512),
-		cmocka_unit_test(test_losses_4096),    cmocka_unit_test(test_crash_512),
+		cmocka_unit_test(test_model_512),
+		cmocka_unit_test(test_model_4096),
+		cmocka_unit_test(test_neighbours_512),
+		cmocka_unit_test(test_neighbours_4096),
+		cmocka_unit_test(test_append),
+		cmocka_unit_test(test_read_while_write),
+		cmocka_unit_test(test_map_only),
+		cmocka_unit_test(test_commit_after_loss),
+		cmocka_unit_test(test_sync_write),
+		cmocka_unit_test(test_sync_writes_at_once),
+		cmocka_unit_test(test_release),
+		cmocka_unit_test(test_lost_edges),
+		cmocka_unit_test(test_lost_zeros),
+		cmocka_unit_test(test_losses_512),
+		cmocka_unit_test(test_losses_4096),
+		cmocka_unit_test(test_crash_512),
 		cmocka_unit_test(test_crash_4096),
+		cmocka_unit_test(test_commands_of_a_synced_write),
+		cmocka_unit_test(test_flush_of_a_commit),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -4,6 +4,7 @@
 #include <stdatomic.h>
 
 #include "core.h"
+#include "lib/thread.h"
 #include "fs/journal/journal_priv.h"
 #include "lib/bdev/bdev_keep.h"
 
@@ -432,6 +433,7 @@ static void test_large(void **state)
 /* ---- order of writes, errors, lost flushes -------------------------------- */
 
 struct log {
+	bool full; /* the failure is LUNFULL */
 	char text[256];
 	unsigned n;
 	uint64_t journal, end; /* bytes */
@@ -460,15 +462,13 @@ static enum csv_err log_watch(void *arg, const struct csv_io *io)
 	} else {
 		const struct csv_block_hdr *h = io->iov[0].iov_base;
 		bool journal = io->off >= l->journal && io->off < l->end;
+		char record = io->flags & CSV_IO_FUA ? 'u' : 'j';
 
-		log_add(l, !journal								      ? 'h'
-			   : io->len == CSV_BLOCK_SIZE && csv_le32_get(h->magic) == CSV_MAGIC_JCOMMIT ? 'c'
-			   : csv_le32_get(h->magic) == CSV_MAGIC_JHEAD				      ? 'H'
-												      : 'j');
+		log_add(l, !journal ? 'h' : csv_le32_get(h->magic) == CSV_MAGIC_JHEAD ? 'H' : record);
 	}
 	if (l->bump && now == l->bump_at)
 		__atomic_add_fetch(&l->bump->generation, 1, __ATOMIC_ACQ_REL);
-	return now == l->fail_at ? CSV_IO : CSV_OK;
+	return now != l->fail_at ? CSV_OK : l->full ? CSV_LUNFULL : CSV_IO;
 }
 
 static void log_start(struct log *l, struct core *c)
@@ -510,12 +510,12 @@ static void test_order(void **state)
 	log_start(&l, &c);
 	set_ordered(&c, a, 2);
 	assert_ok(csv_journal_commit(&c.fs, 0));
-	assert_string_equal(l.text, "jFc"); /* the device has FUA */
+	assert_string_equal(l.text, "Fu"); /* the data first; the device has FUA */
 	c.watch.dev.geo.fua = false;
 	log_start(&l, &c);
 	set_ordered(&c, a, 3);
 	assert_ok(csv_journal_commit(&c.fs, 0));
-	assert_string_equal(l.text, "jFcF");
+	assert_string_equal(l.text, "FjF");
 	log_start(&l, &c);
 	assert_ok(csv_journal_checkpoint(&c.fs));
 	assert_string_equal(l.text, "hFH");
@@ -525,9 +525,80 @@ static void test_order(void **state)
 	teardown(&c);
 }
 
+struct told {
+	struct csv_commit_wait wait;
+	struct csv_flag over;
+	enum csv_err err;
+	pthread_t thread;
+};
+
+static void note_told(struct csv_commit_wait *w, enum csv_err err)
+{
+	struct told *t = csv_list_entry(w, struct told, wait);
+
+	t->err = err;
+	t->thread = pthread_self();
+	csv_flag_raise(&t->over);
+}
+
+/* The device answers within submit, so a commit that needs no other thread ends in this one. */
+static enum csv_err commit_direct(struct core *c, bool *in_caller)
+{
+	struct told t = { .wait = { .tid = csv_journal_last_tid(&c->fs), .fn = note_told } };
+
+	csv_flag_init(&t.over);
+	csv_journal_commit_direct(&c->fs, &t.wait);
+	csv_flag_wait(&t.over, UINT64_MAX);
+	csv_flag_destroy(&t.over);
+	*in_caller = pthread_equal(t.thread, pthread_self());
+	return t.err;
+}
+
+/* J3: a direct commit has the same order.  The commit thread waits for a full array, and reports other errors. */
+static void test_direct_commit(void **state)
+{
+	for (int at = 0; at < 2; at++) {
+		bool in_caller;
+		struct core c;
+		struct log l;
+		uint64_t a;
+
+		setup(&c);
+		a = core_block_new(&c);
+		log_start(&l, &c);
+		assert_ok(commit_direct(&c, &in_caller));
+		assert_string_equal(l.text, "jF");
+		assert_true(in_caller);
+		log_start(&l, &c);
+		set_ordered(&c, a, 2);
+		assert_ok(commit_direct(&c, &in_caller));
+		assert_string_equal(l.text, "Fu");
+		assert_true(in_caller);
+
+		log_start(&l, &c);
+		l.fail_at = at;
+		l.full = true;
+		set_ordered(&c, a, 3);
+		assert_ok(commit_direct(&c, &in_caller));
+		assert_string_equal(l.text, at ? "FuFu" : "FFu");
+
+		log_start(&l, &c);
+		l.fail_at = at;
+		set_ordered(&c, a, 4);
+		assert_int_not_equal(commit_direct(&c, &in_caller), CSV_OK);
+		assert_string_equal(l.text, at ? "Fu" : "F");
+		assert_int_not_equal(csv_fs_state(&c.fs), CSV_OK);
+		c.watch.watch = NULL;
+		core_restart(&c);
+		assert_int_equal(core_block_get(&c, a), 3);
+		teardown(&c);
+	}
+}
+
 /* J4: a session loss between write and flush: written again. */
 static void test_generation(void **state)
 {
+	static _Alignas(CSV_BLOCK_SIZE) uint8_t data[CSV_BLOCK_SIZE];
 	struct csv_bdev *kept;
 	struct core c;
 	struct log l;
@@ -554,9 +625,10 @@ static void test_generation(void **state)
 	log_start(&l, &c);
 	l.bump = c.dev;
 	l.bump_at = 1;
+	assert_ok(csv_bdev_write(kept, (c.sb.blocks - 2) << CSV_BLOCK_SHIFT, data, sizeof(data), 0));
 	set_ordered(&c, a, 11);
 	assert_ok(csv_journal_commit(&c.fs, 0));
-	assert_string_equal(l.text, "jFjFc"); /* the commit block waits for a flush that counts */
+	assert_string_equal(l.text, "hFhFu"); /* the record waits for a flush that counts */
 	c.fs.dev = c.dev;
 	csv_bdev_close(kept);
 	c.watch.watch = NULL;
@@ -582,6 +654,7 @@ static void test_write_error(void **state)
 
 	for (int at = 0; at < 3; at++) {
 		setup(&c);
+		c.watch.dev.geo.fua = false; /* three requests */
 		a = core_block_new(&c);
 		assert_ok(csv_journal_checkpoint(&c.fs));
 		c.fs.on_withdraw = withdrawn;
@@ -763,6 +836,7 @@ int main(void)
 		cmocka_unit_test(test_sync_of_many_locks),
 		cmocka_unit_test(test_large),
 		cmocka_unit_test(test_order),
+		cmocka_unit_test(test_direct_commit),
 		cmocka_unit_test(test_generation),
 		cmocka_unit_test(test_write_error),
 		cmocka_unit_test(test_withdraw_open),
