@@ -3,6 +3,8 @@
 #include "fs/data/map_int.h"
 #include "fs/disk/geometry.h"
 
+#define GROWING_BLOCKS_MIN 256u
+
 enum csv_err csv_map_lookup(struct csv_fs *fs, struct csv_buf *inode, uint64_t lblk, uint64_t maxlen,
 			    struct csv_map *map)
 {
@@ -52,6 +54,16 @@ struct run {
 	struct ext prev, ext;
 };
 
+/* Whether the run continues an image beyond its end.  A small image, such as a VM's firmware state, gets no room. */
+static bool grows_image(const struct csv_tree *t, const struct run *run, uint64_t len)
+{
+	const struct csv_disk_inode *di = csv_inode_of(t->inode);
+	uint64_t lblk = run->ext.lblk;
+
+	return csv_le32_get(di->flags) & CSV_INODE_IMAGE && lblk >= GROWING_BLOCKS_MIN && run->prev.len &&
+	       lblk + len > blk_ceil(csv_le64_get(di->size)) && lblk - ext_end(&run->prev) < CSV_GROW_ROOM;
+}
+
 /* Takes a run for the front of the hole [lblk, lblk+len). NOSPC: nothing changed. */
 static enum csv_err take(struct csv_txn *txn, struct csv_ctx *ctx, const struct csv_tree *t, uint64_t lblk,
 			 uint64_t len, struct run *run)
@@ -62,10 +74,15 @@ static enum csv_err take(struct csv_txn *txn, struct csv_ctx *ctx, const struct 
 	run->ext = (struct ext){ .lblk = lblk, .unwritten = true };
 	if (!err)
 		err = csv_txn_dirty(txn, t->inode);
-	if (!err)
-		err = csv_alloc_data(txn, &ctx->ags, goal, len < UINT32_MAX ? len : UINT32_MAX, &run->ext.phys,
-				     &run->ext.len);
-	return err;
+	if (err)
+		return err;
+	if (len > UINT32_MAX)
+		len = UINT32_MAX;
+	if (!grows_image(t, run, len))
+		return csv_alloc_data(txn, &ctx->ags, goal, len, &run->ext.phys, &run->ext.len);
+	/* A write that has overtaken others leaves their places free. */
+	goal += lblk - ext_end(&run->prev);
+	return csv_alloc_growing(txn, &ctx->ags, goal, len, &run->ext.phys, &run->ext.len);
 }
 
 /* How many of `len` blocks from `phys` on one unwritten extent takes. */

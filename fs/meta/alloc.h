@@ -37,6 +37,13 @@ void csv_alloc_free(struct csv_fs *fs);
  */
 enum csv_err csv_alloc_data(struct csv_txn *txn, const struct csv_agset *ags, uint64_t goal, uint64_t want,
 			    uint64_t *start, uint64_t *len);
+/*
+ * The same for a file that grows at its end.  If the run cannot begin at the goal, it leaves CSV_GROW_ROOM free blocks on
+ * both sides where it can: behind it for this file, and before it for the file that may be growing there.
+ */
+#define CSV_GROW_ROOM 2048u
+enum csv_err csv_alloc_growing(struct csv_txn *txn, const struct csv_agset *ags, uint64_t goal, uint64_t want,
+			       uint64_t *start, uint64_t *len);
 /* Whether a group, held EX, has `len` free blocks in one piece. */
 enum csv_err csv_alloc_has_piece(struct csv_fs *fs, uint32_t ag, uint64_t len, bool *has);
 /*

@@ -118,8 +118,20 @@ fail:
 	return err;
 }
 
-enum csv_err csv_alloc_data(struct csv_txn *txn, const struct csv_agset *ags, uint64_t goal, uint64_t want,
-			    uint64_t *start, uint64_t *len)
+/* Moves the run into the middle of a free piece of its group, if there is one with room on both sides. */
+static enum csv_err make_room(struct csv_group *g, struct csv_run *run)
+{
+	uint64_t want = run->len + 2ull * CSV_GROW_ROOM;
+	struct csv_run piece;
+	enum csv_err err = csv_group_search(g, run->off, want, &piece);
+
+	if (err == CSV_OK && piece.len == want)
+		run->off = piece.off + CSV_GROW_ROOM;
+	return err;
+}
+
+static enum csv_err alloc_data(struct csv_txn *txn, const struct csv_agset *ags, uint64_t goal, uint64_t want,
+			       bool growing, uint64_t *start, uint64_t *len)
 {
 	struct csv_fs *fs = csv_txn_fs(txn);
 	struct csv_group g;
@@ -133,13 +145,28 @@ enum csv_err csv_alloc_data(struct csv_txn *txn, const struct csv_agset *ags, ui
 	if (err != CSV_OK)
 		return err;
 	csv_fs_assert_lock(fs, csv_ag_res(g.ag), CSV_EX);
-	err = csv_group_take(txn, &g, run.off, run.len);
+	if (growing && g.first + run.off != goal && run.len < CSV_GROW_ROOM)
+		err = make_room(&g, &run);
+	if (err == CSV_OK)
+		err = csv_group_take(txn, &g, run.off, run.len);
 	if (err == CSV_OK) {
 		*start = g.first + run.off;
 		*len = run.len;
 	}
 	csv_group_put(&g);
 	return err;
+}
+
+enum csv_err csv_alloc_data(struct csv_txn *txn, const struct csv_agset *ags, uint64_t goal, uint64_t want,
+			    uint64_t *start, uint64_t *len)
+{
+	return alloc_data(txn, ags, goal, want, false, start, len);
+}
+
+enum csv_err csv_alloc_growing(struct csv_txn *txn, const struct csv_agset *ags, uint64_t goal, uint64_t want,
+			       uint64_t *start, uint64_t *len)
+{
+	return alloc_data(txn, ags, goal, want, true, start, len);
 }
 
 enum csv_err csv_alloc_has_piece(struct csv_fs *fs, uint32_t ag, uint64_t len, bool *has)

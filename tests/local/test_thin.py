@@ -65,6 +65,23 @@ def test_images_filled_at_random_have_few_extents(mnt):
         assert vhd("info", path)["extents"] <= 2 * size // MIB
 
 
+@pytest.mark.parametrize("order", [range(4), (1, 3, 0, 2)], ids=["in order", "overtaking"])
+def test_images_that_grow_side_by_side_have_few_extents(mnt, order):
+    """Only the first MiB of each may be in pieces.  No space is taken ahead."""
+    paths, size, cluster = [mnt / f"{number}.qcow2" for number in range(3)], 12 * MIB, 16 * BLOCK
+    offsets = [start + number * cluster for start in range(0, size, 4 * cluster) for number in order]
+    with contextlib.ExitStack() as stack:
+        fds = [stack.enter_context(thin(path, 0)) for path in paths]
+        for offset in offsets:
+            for fd in fds:
+                os.pwrite(fd, block_for(offset + fd) * 16, offset)
+        for fd in fds:
+            assert os.pread(fd, size, 0) == b"".join(block_for(offset + fd) * 16 for offset in sorted(offsets))
+    for path in paths:
+        assert vhd("info", path)["extents"] <= MIB // cluster + 4
+        assert allocated(path) <= size + BLOCK
+
+
 def test_a_dynamic_vhdx_filled_at_random_has_few_extents(mnt):
     path, size = mnt / "d.vhdx", 8 * MIB
     vhd("create", path, "--size", size, "--type", "dynamic")
