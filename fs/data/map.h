@@ -53,7 +53,10 @@ enum csv_err csv_truncate(struct csv_ctx *ctx, struct csv_iref ref, uint64_t siz
  */
 enum csv_err csv_fallocate(struct csv_ctx *ctx, struct csv_iref ref, int mode, uint64_t off, uint64_t len,
 			   uint64_t *tid);
-/* Adds the groups that hold blocks of [lblk, lblk+len) and the tree nodes above, as many as fit; fs->meta shared. */
+/*
+ * Adds the groups that hold blocks of [lblk, lblk+len) and the tree nodes above, as many as fit.  fs->meta is held shared,
+ * and is released for moments on the way.
+ */
 enum csv_err csv_map_groups(struct csv_fs *fs, struct csv_buf *inode, uint64_t lblk, uint64_t len,
 			    struct csv_agset *set);
 /* inode PR. SEEK_DATA, SEEK_HOLE (unwritten counts as hole). NOENT = ENXIO at the edge. Takes fs->meta. */

@@ -61,9 +61,13 @@ static enum csv_err in_txn(struct falloc *f, falloc_step fn, uint64_t *pos, uint
 static enum csv_err course_rest(struct falloc *f, falloc_step fn, uint64_t *pos, uint64_t *len)
 {
 	enum csv_err err = CSV_OK;
+	unsigned steps = 0;
 
-	while (!err && *len > 0)
+	while (!err && *len > 0) {
 		err = in_txn(f, fn, pos, len);
+		if (!err && *len > 0)
+			err = csv_op_pace(f->ctx, &steps);
+	}
 	return err;
 }
 

@@ -3,6 +3,9 @@
 #include "fs/data/map_int.h"
 #include "fs/meta/op.h"
 
+/* A scan lets a waiting transaction in after so many records.  Until then, that one keeps out all other I/O. */
+#define SCAN_RECORDS 128u
+
 /* The last extent that has blocks in [lblk, end). NOENT: none. */
 static enum csv_err last_in(const struct csv_tree *t, uint64_t lblk, uint64_t end, struct ext *e)
 {
@@ -108,7 +111,11 @@ enum csv_err csv_map_groups(struct csv_fs *fs, struct csv_buf *inode, uint64_t l
 	enum csv_err err = CSV_OK;
 	uint64_t first = lblk;
 
-	while (!err && pos < end && set->n < CSV_AGSET_MAX) {
+	for (unsigned n = 1; !err && pos < end && set->n < CSV_AGSET_MAX; n++) {
+		if (n % SCAN_RECORDS == 0) {
+			csv_fs_unlock(fs);
+			csv_fs_lock_shared(fs);
+		}
 		err = ext_at_or_after(&t, pos, &e);
 		if (err || e.lblk >= end)
 			break;

@@ -106,6 +106,7 @@ enum csv_err csv_truncate(struct csv_ctx *ctx, struct csv_iref ref, uint64_t siz
 {
 	struct trunc tr = { .ctx = ctx, .ref = ref, .size = size, .first = blk_ceil(size) };
 	bool more = true;
+	unsigned steps = 0;
 	uint64_t old = 0;
 	enum csv_err err;
 
@@ -119,7 +120,10 @@ enum csv_err csv_truncate(struct csv_ctx *ctx, struct csv_iref ref, uint64_t siz
 		err = look(&tr, &old);
 	if (!err)
 		err = zero_edge(&tr, old);
-	while (!err && more)
+	while (!err && more) {
 		err = step(&tr, attr, tid, &more);
+		if (!err && more)
+			err = csv_op_pace(ctx, &steps);
+	}
 	return err;
 }

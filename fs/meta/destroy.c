@@ -106,11 +106,15 @@ static enum csv_err destroy_step(struct csv_ctx *ctx, struct csv_iref ref, bool 
 enum csv_err csv_inode_destroy(struct csv_ctx *ctx, struct csv_iref ref)
 {
 	bool more = true;
+	unsigned steps = 0;
 	enum csv_err err = CSV_OK;
 
 	csv_fs_assert_lock(ctx->fs, csv_res(CSV_RES_INODE, ref.ino), CSV_EX);
-	while (!err && more)
+	while (!err && more) {
 		err = destroy_step(ctx, ref, &more);
+		if (!err && more)
+			err = csv_op_pace(ctx, &steps);
+	}
 	return err;
 }
 

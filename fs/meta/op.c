@@ -2,6 +2,7 @@
 #include "fs/meta/op.h"
 
 #define NEED_AT_ONCE 32u /* groups asked for after one NOSPC, at most */
+#define STEPS_PER_COMMIT 64u
 
 bool csv_ctx_take_need(struct csv_ctx *ctx)
 {
@@ -71,6 +72,11 @@ enum csv_err csv_op_group_of(struct csv_ctx *ctx, uint64_t block)
 		return CSV_OK;
 	csv_agset_add(&ctx->need, ag);
 	return CSV_WAIT;
+}
+
+enum csv_err csv_op_pace(struct csv_ctx *ctx, unsigned *steps)
+{
+	return ++*steps % STEPS_PER_COMMIT ? CSV_OK : csv_journal_commit(ctx->fs, 0);
 }
 
 void csv_inode_touch(struct csv_fs *fs, struct csv_buf *buf, unsigned what)

@@ -21,6 +21,12 @@ enum csv_err csv_op_groups(struct csv_ctx *ctx, const struct csv_agset *groups);
 /* Within a step: CSV_OK if the block's group is held, else WAIT with it in ctx->need. */
 enum csv_err csv_op_group_of(struct csv_ctx *ctx, uint64_t block);
 
+/*
+ * Between the steps of an operation that frees blocks; *steps counts them.  It commits now and then, because other files'
+ * I/O waits while a long list of freed blocks is changed (J2) or a large transaction is captured.
+ */
+enum csv_err csv_op_pace(struct csv_ctx *ctx, unsigned *steps);
+
 #define CSV_TOUCH_M 1u
 #define CSV_TOUCH_C 2u
 /* Sets mtime, ctime of a dirty inode to now. */

@@ -101,6 +101,37 @@ static void test_list_errors(void **state)
 	vol_free(&v);
 }
 
+/* Other I/O waits while the list of freed blocks is changed, so a large delete, truncation or punch keeps it short. */
+static void test_large_frees_commit_on_the_way(void **state)
+{
+	const uint64_t extents = 2000, size = 2 * extents * BLK;
+
+	for (int how = 0; how < 3; how++) {
+		struct csv_iref ref;
+		struct vol v;
+
+		vol_make(&v, shape);
+		csv_journal_set_interval(&v.fs, 0);
+		v.fs.no_discard = true;
+		ref = make(&v, "file", S_IFREG | 0600);
+		for (uint64_t off = 0; off < size; off += 2 * BLK)
+			VOL_OK(&v, csv_fallocate(&v.ctx, ref, 0, off, BLK, NULL));
+		if (how == 0) {
+			VOL_OK(&v, csv_unlink(&v.ctx, vol_root(&v), "file", ref, NULL, NULL));
+			VOL_OK(&v, csv_inode_destroy(&v.ctx, ref));
+		} else if (how == 1) {
+			VOL_OK(&v, csv_truncate(&v.ctx, ref, 0, NULL, NULL));
+		} else {
+			VOL_OK(&v,
+			       csv_fallocate(&v.ctx, ref, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 0, size, NULL));
+		}
+		assert_in_range(csv_alloc_pending(&v.fs), 0, 640);
+		vol_remount(&v);
+		vol_check(&v, NULL);
+		vol_free(&v);
+	}
+}
+
 /* An image with extents in several groups goes in steps, each asking for what it needs; all steps are whole. */
 static void test_steps(void **state)
 {
@@ -260,7 +291,7 @@ int main(void)
 		cmocka_unit_test(test_many),	    cmocka_unit_test(test_list_errors),
 		cmocka_unit_test(test_steps),	    cmocka_unit_test(test_full),
 		cmocka_unit_test(test_nospc),	    cmocka_unit_test(test_gone_elsewhere),
-		cmocka_unit_test(test_damaged_map),
+		cmocka_unit_test(test_damaged_map), cmocka_unit_test(test_large_frees_commit_on_the_way),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
