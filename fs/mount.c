@@ -168,6 +168,7 @@ static enum csv_err open_leases(struct csv_mount *m)
 		m->kind->leases(m, &cfg);
 	csv_locks_on_flush(m->locks, csv_times_before_flush, m->data);
 	csv_locks_on_release(m->locks, before_release, m);
+	csv_locks_on_demote(m->locks, csv_data_demoted, m->data);
 	return csv_leases_new(&cfg, &m->leases);
 }
 

@@ -16,6 +16,8 @@ struct csv_file {
 	unsigned count; /* d->lock */
 	bool condemned; /* d->lock: its inode is just being destroyed */
 	struct csv_spans spans;
+	_Atomic bool written_elsewhere;	       /* these two: written.c */
+	struct written_map *_Atomic written;
 
 	pthread_mutex_t lock; /* covers all below */
 	pthread_cond_t idle;
@@ -53,6 +55,8 @@ static inline struct csv_file *file_at(struct csv_omap_node *n)
 }
 /* The file if it is in use here, held (csv_file_put). */
 struct csv_file *file_find_held(struct csv_data *d, struct csv_iref ref);
+/* Any generation, in use or not.  d->lock held. */
+struct csv_file *file_find(struct csv_data *d, uint64_t ino);
 void file_begin(struct csv_file *f);
 void file_end(struct csv_file *f);
 /* A write is about to be answered. now: its mtime, NULL if journalled. */
@@ -105,7 +109,8 @@ struct csv_xfer {
 /* NOMEM. */
 enum csv_err xfer_new(struct csv_data_req *req, struct csv_xfer **x);
 void xfer_free(struct csv_xfer *x);
-/* Looks the blocks of [from, to) up, and the capabilities; fs->meta shared. Replaces the pieces. */
+/* Looks the blocks of [from, to) up, and the capabilities; fs->meta shared. Replaces the pieces.
+ * Without an inode it uses the remembered extents. */
 enum csv_err xfer_map(struct csv_xfer *x, struct csv_buf *inode, uint64_t from, uint64_t to);
 /* Submits pieces of `x->mem` for [start, end) which `want` allows by kind; landed() runs once. */
 void xfer_submit(struct csv_xfer *x, enum csv_io_op op, unsigned kinds);
@@ -114,6 +119,13 @@ void xfer_submit(struct csv_xfer *x, enum csv_io_op op, unsigned kinds);
 /* True if each piece is of one of these kinds. */
 bool xfer_all(const struct csv_xfer *x, unsigned kinds);
 enum csv_err xfer_bounce(struct csv_xfer *x, uint64_t start, uint64_t end);
+
+/* ---- written.c ---- */
+
+/* After a read has been looked up in the inode; fs->meta shared. */
+void written_remember(struct csv_xfer *x, struct csv_buf *inode);
+/* As csv_map_lookup(), in the remembered extents.  NOENT: they do not have the block. */
+enum csv_err written_lookup(struct csv_file *f, uint64_t lblk, uint64_t maxlen, struct csv_map *map);
 
 /* ---- io_zero.c ---- */
 

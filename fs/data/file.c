@@ -20,7 +20,7 @@ void file_table_init(struct csv_data *d)
 	csv_list_init(&d->dirty);
 }
 
-static struct csv_file *find(struct csv_data *d, uint64_t ino)
+struct csv_file *file_find(struct csv_data *d, uint64_t ino)
 {
 	return file_at(csv_omap_find(&d->files, &ino));
 }
@@ -50,6 +50,7 @@ static void destroy(struct csv_data *d, struct csv_file *f)
 	pthread_mutex_unlock(&d->dirty_lock);
 	csv_omap_del(&d->files, &f->node);
 	csv_spans_destroy(&f->spans);
+	free(f->written);
 	pthread_cond_destroy(&f->idle);
 	pthread_mutex_destroy(&f->lock);
 	free(f);
@@ -74,7 +75,7 @@ enum csv_err csv_file_get(struct csv_data *d, struct csv_iref ref, struct csv_fi
 	struct csv_file *f;
 
 	pthread_mutex_lock(&d->lock);
-	f = find(d, ref.ino);
+	f = file_find(d, ref.ino);
 	/* Another generation, unused: a former life of the block. */
 	if (f && f->ref.gen != ref.gen && f->count == 0) {
 		d->lingering--;
@@ -101,7 +102,7 @@ struct csv_file *file_find_held(struct csv_data *d, struct csv_iref ref)
 	struct csv_file *f;
 
 	pthread_mutex_lock(&d->lock);
-	f = find(d, ref.ino);
+	f = file_find(d, ref.ino);
 	if (f && (f->count == 0 || f->condemned || f->ref.gen != ref.gen))
 		f = NULL;
 	if (f)
@@ -137,7 +138,7 @@ enum csv_err csv_file_condemn(struct csv_data *d, struct csv_iref ref)
 	struct csv_file *f;
 
 	pthread_mutex_lock(&d->lock);
-	f = find(d, ref.ino);
+	f = file_find(d, ref.ino);
 	if (f && f->count > 0) {
 		err = CSV_BUSY;
 	} else if (f) {
@@ -160,7 +161,7 @@ void csv_file_bury(struct csv_data *d, struct csv_iref ref, bool gone)
 	struct csv_file *f;
 
 	pthread_mutex_lock(&d->lock);
-	f = find(d, ref.ino);
+	f = file_find(d, ref.ino);
 	CSV_ASSERT(f && f->condemned && f->count == 1);
 	f->condemned = false;
 	f->count = 0;
@@ -303,7 +304,7 @@ bool file_is_dirty(struct csv_data *d, uint64_t ino)
 	bool dirty = false;
 
 	pthread_mutex_lock(&d->lock);
-	f = find(d, ino);
+	f = file_find(d, ino);
 	if (f) {
 		pthread_mutex_lock(&f->lock);
 		dirty = f->dirty;

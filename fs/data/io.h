@@ -94,6 +94,8 @@ struct csv_data_req {
 			  file has capabilities (fs/meta/privs.h), done(CSV_WAIT) at once, nothing written; the caller
 			  takes EX, sees to these, and runs it again */
 	bool shared;   /* other nodes write the file too: the data goes to the LUN with FUA, so no copy is kept (H11) */
+	bool remembered; /* read: the caller holds inode CR only, and csv_data_is_remembered() is true */
+	bool may_remember; /* read: csv_file_wants_extents(), and the node has the inode in PR, not more */
 	struct csv_file *escort; /* write: csv_data_drain() of this file, which the caller holds, waits for it too */
 	void (*done)(struct csv_data_req *req, enum csv_err err);
 	size_t result; /* bytes read or written */
@@ -113,7 +115,16 @@ struct csv_data_req {
 	_Atomic unsigned parts;
 	bool datasync;
 };
-/* Locks held until done(): read: inode PR; write: inode EX, or PR with map_only. */
+/*
+ * Reading beside a writer on another node (written.c).  The answer of csv_data_is_remembered() stays true for as long as
+ * the caller holds the inode.
+ */
+bool csv_file_wants_extents(struct csv_file *f);
+bool csv_data_is_remembered(const struct csv_data_req *req);
+/* Hook for csv_locks_on_demote(), arg: struct csv_data. */
+void csv_data_demoted(void *arg, struct csv_res res, enum csv_mode kept);
+
+/* Locks held until done(): read: inode PR; write: inode PW, or PR with map_only. */
 void csv_data_read(struct csv_data *d, struct csv_data_req *req);
 /*
  * result is less than len (which becomes that) where space ran out on the way.  NOSPC: not even the first hole, or block

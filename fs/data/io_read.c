@@ -63,6 +63,8 @@ static enum csv_err read_look(struct csv_xfer *x)
 	if (req->off < x->size) {
 		req->result = x->size - req->off < req->len ? x->size - req->off : req->len;
 		err = xfer_map(x, inode, req->off, req->off + req->result);
+		if (err == CSV_OK)
+			written_remember(x, inode);
 	}
 	csv_buf_put(fs, inode);
 	return err;
@@ -81,9 +83,14 @@ static void read_start(struct csv_data_req *req)
 		return;
 	}
 	x = req->xfer;
-	csv_fs_lock_shared(fs);
-	err = read_look(x);
-	csv_fs_unlock(fs);
+	if (req->remembered) {
+		req->result = req->len;
+		err = xfer_map(x, NULL, req->off, req->off + req->len);
+	} else {
+		csv_fs_lock_shared(fs);
+		err = read_look(x);
+		csv_fs_unlock(fs);
+	}
 	if (err == CSV_OK && req->result > 0)
 		err = read_place(x);
 	if (err != CSV_OK || req->result == 0) {

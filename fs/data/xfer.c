@@ -60,7 +60,7 @@ static enum csv_err grow(struct csv_xfer *x)
 enum csv_err xfer_map(struct csv_xfer *x, struct csv_buf *inode, uint64_t from, uint64_t to)
 {
 	uint64_t lblk = from / CSV_BLOCK_SIZE, end = (to - 1) / CSV_BLOCK_SIZE + 1;
-	enum csv_err err = x->req->map_only ? csv_privs_caps(x->req->d->fs, inode, &x->caps) : CSV_OK;
+	enum csv_err err = inode && x->req->map_only ? csv_privs_caps(x->req->d->fs, inode, &x->caps) : CSV_OK;
 
 	x->n = 0;
 	if (err != CSV_OK)
@@ -71,7 +71,8 @@ enum csv_err xfer_map(struct csv_xfer *x, struct csv_buf *inode, uint64_t from, 
 
 		if (x->n == x->room && (err = grow(x)) != CSV_OK)
 			return err;
-		err = csv_map_lookup(x->req->d->fs, inode, lblk, end - lblk, &map);
+		err = inode ? csv_map_lookup(x->req->d->fs, inode, lblk, end - lblk, &map)
+			    : written_lookup(x->req->file, lblk, end - lblk, &map);
 		if (err != CSV_OK)
 			return err;
 		CSV_ASSERT(map.lblk == lblk && map.len > 0 && map.len <= end - lblk);

@@ -9,6 +9,7 @@
 #include "fs/fuse/slot.h"
 #include "fs/fuse/wire.h"
 #include "fs/handoff/handles.h"
+#include "fs/lock/cache.h"
 #include "fs/view/view.h"
 #include "lib/log.h"
 
@@ -63,6 +64,28 @@ static void reply_read(struct csv_freq *r)
 	fuse_reply_buf(r->req, slot_data(r->slot), r->data.result);
 }
 
+/*
+ * L10: CR is enough for a read of remembered extents.  They may be gone by the time that the hold is given.  A view's
+ * own reads always take PR, because only its loss tells the view that its tables may have changed.
+ */
+static enum csv_err hold_for_read(struct csv_freq *r)
+{
+	struct csv_res inode = csv_res(CSV_RES_INODE, r->ref.ino);
+
+	r->data.remembered = !r->view.admitted && csv_data_is_remembered(&r->data);
+	if (r->data.remembered) {
+		TRY(freq_hold(r, inode.type, inode.id, CSV_CR));
+		TRY(freq_missing(r));
+		r->data.remembered = csv_data_is_remembered(&r->data);
+		if (r->data.remembered)
+			return CSV_OK;
+	}
+	TRY(freq_hold(r, inode.type, inode.id, CSV_PR));
+	TRY(freq_missing(r));
+	r->data.may_remember = csv_file_wants_extents(r->data.file) && csv_locks_mode(r->m->locks, inode) == CSV_PR;
+	return CSV_OK;
+}
+
 enum csv_err read_body(struct csv_freq *r)
 {
 	struct csv_gates *g;
@@ -71,8 +94,7 @@ enum csv_err read_body(struct csv_freq *r)
 		return view_read(r);
 	if (shared_request(r))
 		shared_prepare_read(r);
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(hold_for_read(r));
 	TRY(freq_enter(r, false, &g));
 	csv_data_read(r->m->data, &r->data); /* r may be gone */
 	freq_leave(g);
@@ -152,11 +174,14 @@ static enum csv_err strip_privs(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
+/* A write never moves or frees a written block, so PW lets other nodes go on reading those (L10). */
 static enum csv_mode write_mode(const struct csv_freq *r)
 {
 	bool leased = r->view.admitted || r->handle->lease || r->handle->shared;
 
-	return leased && !r->u.io.full && !r->u.io.strip ? CSV_PR : CSV_EX;
+	if (!leased || r->u.io.strip)
+		return CSV_EX;
+	return r->u.io.full ? CSV_PW : CSV_PR;
 }
 
 /*

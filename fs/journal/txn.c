@@ -191,7 +191,7 @@ enum csv_err csv_txn_dirty(struct csv_txn *txn, struct csv_buf *buf)
 
 	if (b->op == txn->op)
 		return CSV_OK;
-	csv_fs_assert_lock(txn->fs, buf->res, CSV_EX);
+	csv_fs_assert_lock(txn->fs, buf->res, buf->res.type == CSV_RES_INODE ? CSV_PW : CSV_EX);
 	if (txn->used == txn->credits)
 		return CSV_INTERNAL;
 	pre = malloc(sizeof(*pre));

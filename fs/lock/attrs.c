@@ -120,7 +120,7 @@ static void revoke_grants(struct csv_lock *l)
 void csv_attrs_after_change(const struct csv_op *op)
 {
 	for (unsigned i = 0; i < op->nholds; i++)
-		if (op->hold[i].have && op->hold[i].mode == CSV_EX)
+		if (op->hold[i].have && op->hold[i].mode >= CSV_PW)
 			revoke_grants(op->hold[i].lock);
 }
 

@@ -110,7 +110,7 @@ void csv_lock_request(struct csv_lock *l, enum csv_mode mode, bool noqueue)
 	if (l->c->no_path && (l->res.type == CSV_RES_INODE || l->res.type == CSV_RES_AG))
 		return;
 	l->state = LOCK_REQUESTING;
-	l->asked = mode;
+	l->asked = mode == CSV_PW && !l->read_elsewhere ? CSV_EX : mode; /* EX also serves a later discard */
 	l->noqueue = noqueue;
 	l->bast = CSV_NL;
 	l->asked_ns = csv_locks_now_ns(l->c);
@@ -123,7 +123,10 @@ void csv_lock_request(struct csv_lock *l, enum csv_mode mode, bool noqueue)
 /* What others want can be given, as far as this node's long holds go; *target: the mode that remains. */
 static bool bast_target(const struct csv_lock *l, enum csv_mode *target)
 {
-	*target = l->mode == CSV_EX && l->bast <= CSV_PR ? CSV_PR : CSV_NL;
+	if (l->mode >= CSV_PW)
+		*target = l->bast <= CSV_PR ? CSV_PR : CSV_NL;
+	else
+		*target = l->mode == CSV_PR && l->bast == CSV_PW ? CSV_CR : CSV_NL;
 	return !l->pins[LOCK_EX] && (*target == CSV_PR || !l->pins[LOCK_PR]);
 }
 
@@ -366,8 +369,8 @@ static bool ctx_holds(struct csv_lockctx *ctx, struct csv_res res, enum csv_mode
 	if (l && l->state == LOCK_DEMOTING)
 		yes = csv_mode_covers(l->mode, mode);
 	if (l && !yes && csv_mode_covers(l->mode, mode))
-		yes = l->holds[LOCK_EX] || l->pins[LOCK_EX] ||
-		      (mode != CSV_EX && (l->holds[LOCK_PR] || l->pins[LOCK_PR]));
+		yes =
+		    l->holds[LOCK_EX] || l->pins[LOCK_EX] || (mode < CSV_PW && (l->holds[LOCK_PR] || l->pins[LOCK_PR]));
 	pthread_mutex_unlock(&c->mutex);
 	return yes;
 }
@@ -456,6 +459,12 @@ void csv_locks_on_release(struct csv_locks *c, csv_locks_flush_fn fn, void *arg)
 {
 	c->on_release = fn;
 	c->on_release_arg = arg;
+}
+
+void csv_locks_on_demote(struct csv_locks *c, csv_locks_demote_fn fn, void *arg)
+{
+	c->on_demote = fn;
+	c->on_demote_arg = arg;
 }
 
 void csv_locks_on_flush(struct csv_locks *c, csv_locks_flush_fn fn, void *arg)

@@ -44,6 +44,9 @@ typedef enum csv_err (*csv_locks_flush_fn)(void *arg, struct csv_fs *fs, struct 
 void csv_locks_on_flush(struct csv_locks *locks, csv_locks_flush_fn fn, void *arg);
 /* Runs in the worker after the row's flush, whichever mode is given up: the last step before others get the lock. */
 void csv_locks_on_release(struct csv_locks *locks, csv_locks_flush_fn fn, void *arg);
+/* Runs after that, with the mode that remains. */
+typedef void (*csv_locks_demote_fn)(void *arg, struct csv_res res, enum csv_mode kept);
+void csv_locks_on_demote(struct csv_locks *locks, csv_locks_demote_fn fn, void *arg);
 
 /*
  * Run in the worker before volume.0 goes to NL, from whatever mode, and no operation of this node holds it: when it has

@@ -24,6 +24,7 @@ enum lock_state {
 	LOCK_DEMOTING,	 /* at mode, going down to `target`; a worker flushes. At NL: it takes a request back */
 };
 
+/* Holds in CR count as LOCK_PR, and holds in PW as LOCK_EX. */
 enum { LOCK_PR, LOCK_EX, LOCK_MODES };
 
 /* Whether open.I is kept for the directories that are open here (opendir.h). */
@@ -54,6 +55,7 @@ struct csv_lock {
 	enum csv_mode bast;	   /* strongest mode that others want; NL: nobody */
 	bool noqueue;		   /* REQUESTING */
 	bool fresh;		   /* granted, waiters not yet served */
+	bool read_elsewhere;	   /* it has gone down to PR for another node */
 	bool shrink;		   /* one too many: to NL when idle */
 	const struct csv_op *excl; /* its hold excludes this node's others */
 	unsigned refs;		   /* csv_op_hold entries */
@@ -79,6 +81,8 @@ struct csv_locks {
 	void *on_flush_arg;
 	csv_locks_flush_fn on_release;
 	void *on_release_arg;
+	csv_locks_demote_fn on_demote;
+	void *on_demote_arg;
 	csv_locks_quiesce_fn on_quiesce;
 	void *on_quiesce_arg;
 	csv_attrs_invalidate_fn invalidate;
@@ -101,7 +105,7 @@ struct csv_locks {
 
 static inline unsigned lock_index(enum csv_mode mode)
 {
-	return mode == CSV_EX ? LOCK_EX : LOCK_PR;
+	return mode >= CSV_PW ? LOCK_EX : LOCK_PR;
 }
 static inline bool lock_pinned(const struct csv_lock *l)
 {

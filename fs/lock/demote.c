@@ -50,9 +50,9 @@ static void demote_work(struct csv_work *work)
 	/* res, mode and target do not change while the state is DEMOTING. */
 	if (l->res.type == CSV_RES_VOLUME && l->target == CSV_NL && c->on_quiesce)
 		err = c->on_quiesce(c->on_quiesce_arg);
-	if (!err && l->mode == CSV_EX && c->on_flush)
+	if (!err && l->mode >= CSV_PW && c->on_flush)
 		err = c->on_flush(c->on_flush_arg, c->fs, l->res);
-	if (!err && l->mode == CSV_EX && row->flush)
+	if (!err && l->mode >= CSV_PW && row->flush)
 		err = row->flush(c->fs, l->res);
 	if (!err && c->on_release)
 		err = c->on_release(c->on_release_arg, c->fs, l->res);
@@ -60,10 +60,12 @@ static void demote_work(struct csv_work *work)
 		demote_failed(l, err);
 		return;
 	}
-	if (l->target == CSV_NL)
+	if (l->target < CSV_PR)
 		csv_attrs_drop(l);
-	if (l->target == CSV_NL && row->drop)
+	if (l->target < CSV_PR && row->drop)
 		row->drop(c->fs, l->res);
+	if (c->on_demote)
+		c->on_demote(c->on_demote_arg, l->res, l->target);
 	/* NOTCONN: csvlockd is lost, and csv_locks_declare() will tell the next one the truth. */
 	c->engine->ops->unlock(c->engine, l->res, l->target);
 	csv_locks_lock(c);
@@ -83,13 +85,14 @@ void csv_lock_demote(struct csv_lock *l, enum csv_mode target)
 	CSV_ASSERT(l->state == LOCK_STABLE);
 	l->state = LOCK_DEMOTING;
 	l->target = target;
+	l->read_elsewhere |= target == CSV_PR;
 	CSV_ASSERT_NO(csv_lock_violation(l));
 	l->bast = CSV_NL; /* this is the answer; what comes from now on is news */
 	l->c->demoting++;
 	csv_lock_leave_lru(l);
 	csv_list_del(&l->window);
 	l->work.fn = demote_work;
-	csv_workq_add(l->mode == CSV_PR && l->res.type != CSV_RES_VOLUME ? l->c->no_io : l->c->workq, &l->work);
+	csv_workq_add(l->mode <= CSV_PR && l->res.type != CSV_RES_VOLUME ? l->c->no_io : l->c->workq, &l->work);
 }
 
 /* The engine forgets the request; had it granted it by now, what it granted is given up. */

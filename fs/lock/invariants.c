@@ -13,9 +13,9 @@ const char *csv_lock_violation(const struct csv_lock *l)
 
 	if (l->state == LOCK_REQUESTING && l->mode != CSV_NL)
 		return "a lock is requested only from NL (L7)";
-	if (l->state == LOCK_DEMOTING && l->target != CSV_NL && (l->target != CSV_PR || l->mode != CSV_EX))
-		return "a lock goes down to NL, or from EX to PR";
-	if ((l->holds[LOCK_EX] || l->pins[LOCK_EX]) && kept != CSV_EX)
+	if (l->state == LOCK_DEMOTING && l->target != CSV_NL && l->target != (l->mode >= CSV_PW ? CSV_PR : CSV_CR))
+		return "a lock goes down to NL, from EX or PW to PR, or from PR to CR";
+	if ((l->holds[LOCK_EX] || l->pins[LOCK_EX]) && kept < CSV_PW)
 		return "a lock with an EX hold or pin stays in EX";
 	if ((l->holds[LOCK_PR] || l->pins[LOCK_PR]) && kept == CSV_NL)
 		return "a lock with a PR hold or pin stays above NL";

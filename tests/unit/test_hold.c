@@ -145,6 +145,51 @@ static void test_parks_and_caches(void **state)
 	LOG("A:PR");
 }
 
+/* L10: a reader keeps CR beside a PW, without its cached blocks, and gives that up for an EX. */
+static void test_reader_keeps_cr(void **state)
+{
+	struct job j;
+
+	job_start1(&j, A, CSV_PR);
+	granted(A, CSV_PR);
+	EVENTUALLY(j.ready == 1);
+	csv_op_done(&j.op);
+	bast(A, CSV_PW);
+	EVENTUALLY(csv_locks_mode(rig.locks, A) == CSV_CR);
+	assert_int_equal(rig.dropped, 1);
+	job_start1(&j, A, CSV_CR);
+	assert_int_equal(j.ready, 1);
+	bast(A, CSV_EX);
+	assert_int_equal(csv_locks_mode(rig.locks, A), CSV_CR);
+	csv_op_done(&j.op);
+	EVENTUALLY(csv_locks_mode(rig.locks, A) == CSV_NL);
+}
+
+/* L10: a writer asks for PW only after another node has read.  PW is flushed like EX, but does not stand in for it. */
+static void test_writer_takes_pw(void **state)
+{
+	struct job j;
+
+	job_start1(&j, A, CSV_PW);
+	LOG("A:EX");
+	granted(A, CSV_EX);
+	EVENTUALLY(j.ready == 1);
+	csv_op_done(&j.op);
+	bast(A, CSV_PR);
+	EVENTUALLY(csv_locks_mode(rig.locks, A) == CSV_PR);
+	job_start1(&j, A, CSV_PW);
+	LOG("A:EX A-PR A-NL A:PW");
+	granted(A, CSV_PW);
+	EVENTUALLY(j.ready == 1);
+	csv_op_done(&j.op);
+	job_start1(&j, A, CSV_EX);
+	LOG("A:EX A-PR A-NL A:PW A-NL A:EX");
+	assert_int_equal(rig.flushed, 2);
+	granted(A, CSV_EX);
+	EVENTUALLY(j.ready == 1);
+	csv_op_done(&j.op);
+}
+
 /* PR becomes EX by way of NL, after the holds have run out (L7). */
 static void test_no_upgrade_in_place(void **state)
 {
@@ -510,6 +555,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(test_parks_and_caches),
 		T(test_no_upgrade_in_place),
+		T(test_reader_keeps_cr),
+		T(test_writer_takes_pw),
 		T(test_own_upgrade),
 		T(test_bast_waits_for_holds_and_flushes),
 		T(test_bast_before_grant),

@@ -1,0 +1,88 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""One node fills a thin image while another reads it (L10)."""
+import contextlib
+import random
+
+import pytest
+
+from agents import Agent
+from commands import volume
+
+BLOCK = 4096
+MIB = 1 << 20
+SIZE = 8 * MIB  # its first MiB is written
+SEED = 1
+
+
+def requests(*agents):
+    return [volume(agent.node)["counters"]["lock_requests"] for agent in agents]
+
+
+def settle(writer, reader, hole):
+    """After a few turns the writer has the inode in PW, and the reader has CR and the written extents."""
+    for turn in range(3):
+        reader.pread("disk", 1, 0)
+        writer.pwrite("disk", "w", hole + turn * BLOCK)
+
+
+@contextlib.contextmanager
+def side_by_side(cluster, path):
+    with Agent(cluster.node("n1")) as writer, Agent(cluster.node("n2")) as reader:
+        writer.open("disk", path, "O_RDWR|O_CREAT")
+        writer.fill("disk", MIB)
+        writer.ftruncate("disk", SIZE)
+        reader.open("disk", path, "O_RDONLY")
+        settle(writer, reader, MIB)
+        yield writer, reader
+
+
+def test_neither_side_asks_for_a_lock(cluster, place):
+    with side_by_side(cluster, f"{place}/disk.raw") as (writer, reader):
+        before = requests(writer, reader)
+        for number in range(40):
+            text, offset = f"overwrite {number}", number * BLOCK
+            writer.pwrite("disk", "first write", 2 * MIB + number * 30 * BLOCK)
+            writer.pwrite("disk", text, offset)
+            assert reader.pread("disk", len(text), offset) == text
+        assert requests(writer, reader) == before
+
+
+def test_the_reader_sees_new_blocks_and_the_new_end(cluster, place):
+    with side_by_side(cluster, f"{place}/disk.raw") as (writer, reader):
+        for offset in (MIB + 99 * BLOCK, 5 * MIB, SIZE + 5, SIZE + 8):
+            writer.pwrite("disk", "new", offset)
+            assert reader.pread("disk", 3, offset) == "new"
+            settle(writer, reader, 3 * MIB + offset // MIB * 16 * BLOCK)
+
+
+@pytest.mark.parametrize("node", ["writer", "reader"])
+@pytest.mark.parametrize("how", ["punch", "truncate"])
+def test_the_reader_sees_blocks_go_and_move(cluster, place, node, how):
+    with side_by_side(cluster, f"{place}/disk.raw") as (writer, reader):
+        if node == "reader":
+            writer.close("disk")
+            writer = reader
+            writer.until_done(30, "open", "again", f"{place}/disk.raw", "O_RDWR")
+        name = "again" if node == "reader" else "disk"
+        if how == "punch":
+            writer.punch(name, 0, MIB)
+        else:
+            writer.ftruncate(name, 0)
+            writer.ftruncate(name, SIZE)
+        writer.pwrite(name, "moved", 0)
+        assert reader.pread("disk", 2 * BLOCK, 0) == "moved".ljust(2 * BLOCK, "\0")
+
+
+def test_random_changes(cluster, place):
+    print(f"seed {SEED}")
+    rng, blocks = random.Random(SEED), ["Z"] * (MIB // BLOCK) + ["w"] * 3 + ["\0"] * 61
+    with side_by_side(cluster, f"{place}/disk.raw") as (writer, reader):
+        for _ in range(300):
+            block, what = rng.randrange(len(blocks) - 96, len(blocks)), rng.random()
+            if what < 0.05:
+                writer.punch("disk", block * BLOCK, BLOCK)
+                blocks[block] = "\0"
+            elif what < 0.5:
+                blocks[block] = rng.choice("abcdefgh")
+                writer.pwrite("disk", blocks[block], block * BLOCK)
+            assert reader.pread("disk", 1, block * BLOCK) == blocks[block]
