@@ -19,9 +19,6 @@
 
 #include "fs/journal/journal_priv.h"
 
-/* Room for blocks that join while the record is being allocated.  It doubles with each attempt. */
-#define FREEZE_SLACK 8u
-
 struct csv_jtxn *csv_jtxn_new(uint64_t tid)
 {
 	struct csv_jtxn *t = calloc(1, sizeof(*t));
@@ -63,19 +60,33 @@ static void freeze_block(struct csv_journal *j, struct csv_jtxn *t, struct csv_c
 	b->frozen = img;
 }
 
-/* Makes the running transaction the committing one. */
-void csv_commit_freeze(struct csv_journal *j, struct csv_jtxn *next, uint8_t *rec, struct csv_jimage *images)
+/* The record has its exact size, because it stays in memory until the tail has passed it. */
+static bool allocate_record(struct csv_jtxn *t)
 {
-	struct csv_jtxn *t = j->running;
+	t->rec = aligned_alloc(CSV_BLOCK_SIZE, (size_t)csv_jrec_blocks(t->n) * CSV_BLOCK_SIZE);
+	t->images = t->rec ? calloc(t->n, sizeof(*t->images)) : NULL;
+	if (t->images)
+		return true;
+	free(t->rec);
+	t->rec = NULL;
+	return false;
+}
+
+/* Makes the running transaction the committing one. */
+enum csv_err csv_commit_freeze(struct csv_journal *j)
+{
+	struct csv_jtxn *t = j->running, *next = csv_jtxn_new(0);
 	uint32_t i = 0;
 
-	t->rec = rec;
-	t->images = images;
+	if (!next || (t->n && !allocate_record(t))) {
+		csv_jtxn_free(next);
+		return CSV_NOMEM;
+	}
 	next->tid = t->tid + 1;
 	j->running = next;
 	j->committing = t;
 	if (t->n == 0)
-		return; /* hooks alone: nothing to write */
+		return CSV_OK; /* hooks alone: nothing to write */
 	t->seq = j->commit_seq;
 	t->pos = j->commit_pos;
 	t->rec_blocks = csv_jrec_blocks(t->n);
@@ -85,44 +96,20 @@ void csv_commit_freeze(struct csv_journal *j, struct csv_jtxn *next, uint8_t *re
 	CSV_ASSERT(i == t->n);
 	j->used += t->rec_blocks;
 	CSV_ASSERT(j->used <= j->ring); /* csv_txn_begin() saw to it */
+	return CSV_OK;
 }
 
-/* Step 1. The memory is got before fs->meta is taken, as much as the transaction seems to need. */
+/* Step 1. */
 static enum csv_err freeze(struct csv_journal *j)
 {
-	struct csv_jimage *images = NULL;
-	struct csv_jtxn *next = NULL;
-	uint8_t *rec = NULL;
-	uint32_t room, slack = FREEZE_SLACK;
-	bool done;
+	enum csv_err err;
 
-	do {
-		pthread_mutex_lock(&j->mutex);
-		room = j->running->n + slack;
-		slack *= 2;
-		pthread_mutex_unlock(&j->mutex);
-		free(rec);
-		free(images);
-		if (!next)
-			next = csv_jtxn_new(0);
-		rec = aligned_alloc(CSV_BLOCK_SIZE, (size_t)csv_jrec_blocks(room) * CSV_BLOCK_SIZE);
-		images = calloc(room, sizeof(*images));
-		if (!next || !rec || !images)
-			goto nomem;
-		csv_fs_lock_excl(j->fs);
-		pthread_mutex_lock(&j->mutex);
-		done = j->running->n <= room;
-		if (done)
-			csv_commit_freeze(j, next, rec, images);
-		pthread_mutex_unlock(&j->mutex);
-		csv_fs_unlock(j->fs);
-	} while (!done);
-	return CSV_OK;
-nomem:
-	free(rec);
-	free(images);
-	csv_jtxn_free(next);
-	return CSV_NOMEM;
+	csv_fs_lock_excl(j->fs);
+	pthread_mutex_lock(&j->mutex);
+	err = csv_commit_freeze(j);
+	pthread_mutex_unlock(&j->mutex);
+	csv_fs_unlock(j->fs);
+	return err;
 }
 
 /* Step 4: the images become what checkpoints write (J5). */

@@ -4,8 +4,6 @@
  * The caller freezes and builds the transaction, and the completion of each write or flush submits the next one.  The
  * steps are those of commit.c, and that thread takes over after any error.
  */
-#include <stdlib.h>
-
 #include "fs/journal/journal_priv.h"
 
 #define DIRECT_BLOCKS_MAX 16u
@@ -21,31 +19,16 @@ static bool may_commit(const struct csv_journal *j, uint64_t tid)
 
 static bool try_freeze(struct csv_journal *j, uint64_t tid)
 {
-	struct csv_jimage *images = NULL;
-	struct csv_jtxn *next = NULL;
-	uint8_t *rec = NULL;
 	bool frozen;
 
 	if (!csv_fs_try_lock_excl(j->fs))
 		return false;
 	pthread_mutex_lock(&j->mutex);
-	if (csv_fs_state(j->fs) == CSV_OK && may_commit(j, tid)) {
-		next = csv_jtxn_new(0);
-		rec = aligned_alloc(CSV_BLOCK_SIZE, (size_t)csv_jrec_blocks(j->running->n) * CSV_BLOCK_SIZE);
-		images = calloc(j->running->n, sizeof(*images));
-	}
-	frozen = next && rec && images;
-	if (frozen) {
+	frozen = csv_fs_state(j->fs) == CSV_OK && may_commit(j, tid) && csv_commit_freeze(j) == CSV_OK;
+	if (frozen)
 		j->committer = COMMITTER_DIRECT;
-		csv_commit_freeze(j, next, rec, images);
-	}
 	pthread_mutex_unlock(&j->mutex);
 	csv_fs_unlock(j->fs);
-	if (!frozen) {
-		csv_jtxn_free(next);
-		free(rec);
-		free(images);
-	}
 	return frozen;
 }
 

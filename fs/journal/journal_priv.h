@@ -157,8 +157,8 @@ void csv_jbuf_release(struct csv_journal *j, struct csv_cbuf *b);
 
 /* commit.c */
 void *csv_commit_main(void *arg);
-/* Step 1, with memory for the record and the images of the running transaction.  fs->meta exclusive, mutex held. */
-void csv_commit_freeze(struct csv_journal *j, struct csv_jtxn *next, uint8_t *rec, struct csv_jimage *images);
+/* Step 1.  fs->meta exclusive, mutex held.  NOMEM: nothing has changed. */
+enum csv_err csv_commit_freeze(struct csv_journal *j);
 /* Step 4, without hooks and waiters.  A checkpoint may free t from then on, unless it is empty. */
 void csv_commit_durable(struct csv_journal *j, struct csv_jtxn *t);
 /* record.c: steps 2, and 3 with 4, of a commit (see commit.c); no lock held. */
