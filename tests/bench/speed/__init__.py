@@ -6,6 +6,7 @@ loads       runs one load and measures it
 migration   has the rows about migrations
 rows        says which loads run on which candidates
 space       has the rows for growing images and for freeing blocks
+scales      has the rows of `make bench-growth`
 runner      lets the cases of a row take turns, and computes the statistics
 report      writes the table and the plot
 """
