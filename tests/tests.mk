@@ -84,7 +84,7 @@ build-check: build-tests
 
 # The suite has two halves, which share no test. Work that only computes runs in the background (idle:, see tests/run)
 # while the tests with mounts and clusters wait.
-LONG_LOCAL := $(addprefix tests/local/test_,$(addsuffix .py,freeze model online times repair package checkpoints vhd_commands vhd_faults vhd_judges))
+LONG_LOCAL := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair package checkpoints vhd_commands vhd_faults vhd_judges))
 ON_CLUSTERS = pytest:tests/cluster -n $(CLUSTERS) --dist loadfile
 
 PARTS_check = idle:crash=cmocka:build/tests/crash idle:bugs-sim=cmocka:build/bugs/tests/sim \
@@ -230,6 +230,11 @@ bench-locks: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/lock-bench
 	@tests/bench/locks
 
+# How time and memory grow with the work. ARGS go to tests/bench/growth.
+bench-growth: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/bench/growth $(ARGS)
+
 # What the size of a volume costs.
 bench-volumes: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
@@ -280,6 +285,7 @@ help::
 	@echo "make split        a cluster of two nodes, split N=100 times: one goes on"
 	@echo "make bench        I/O and metadata beside the last release, a plain file and bare FUSE; ARGS=--help lists the rows"
 	@echo "make bench-locks  what a lock costs, beside the messages below it"
+	@echo "make bench-growth time and memory at ten times the files, locks and images, and with 16 nodes"
 	@echo "make bench-volumes format, mount, umount and check of volumes of 1, 16 and 64 TiB, and with 10,000 images"
 	@echo "make bench-views  VHD and VHDX through their raw view, beside a raw image and QEMU's own drivers"
 	@echo "make bench-handoff what it costs to move 1, 4, 16 disks to another node, and a VM with them"
@@ -293,5 +299,5 @@ help::
 	@echo "make asan, tsan   unit tests under the sanitizers"
 
 .PHONY: tests guest build-tests build-check check check-rest check-all sim sim-table crash asan tsan cluster cluster-stop lab lab-demo lab-bench demo \
-        demo-stop matrix lab-matrix model split bench bench-locks bench-volumes bench-views bench-handoff bench-leases lab-leases fuzz \
+        demo-stop matrix lab-matrix model split bench bench-growth bench-locks bench-volumes bench-views bench-handoff bench-leases lab-leases fuzz \
         fuzzers compat soak vm-walk lab-install
