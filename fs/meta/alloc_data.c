@@ -8,6 +8,8 @@
 
 /* A run at the goal this long is taken, whatever else there is: 8 MiB. */
 #define GOAL_ENOUGH 2048u
+/* Less room is not made, because metadata chunks and the runs of thin images need long pieces. */
+#define GROW_ROOM_MIN 256u
 
 /* Free blocks from `off` on without a break, up to `want`, whole stretches and the rest of the first one. */
 static enum csv_err run_at(struct csv_group *g, uint64_t off, uint64_t want, struct csv_run *run)
@@ -118,15 +120,14 @@ fail:
 	return err;
 }
 
-/* Moves the run into the middle of a free piece of its group, if there is one with room on both sides. */
+/* Moves the run into the middle of a free piece of its group: one with the full room, or else the longest. */
 static enum csv_err make_room(struct csv_group *g, struct csv_run *run)
 {
-	uint64_t want = run->len + 2ull * CSV_GROW_ROOM;
 	struct csv_run piece;
-	enum csv_err err = csv_group_search(g, run->off, want, &piece);
+	enum csv_err err = csv_group_search(g, run->off, run->len + 2ull * CSV_GROW_ROOM, &piece);
 
-	if (err == CSV_OK && piece.len == want)
-		run->off = piece.off + CSV_GROW_ROOM;
+	if (err == CSV_OK && piece.len >= run->len + 2ull * GROW_ROOM_MIN)
+		run->off = piece.off + (piece.len - run->len) / 2;
 	return err;
 }
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from . import loads
 from .candidates import BUILDS, MIB, Candidate, run
-from .loads import BLOCK, measure
-from .rows import READ_IN_ORDER, Row, Stage, depth, fio_sample, scratch, thin
+from .loads import measure
+from .rows import RANDOM_WRITE, READ_IN_ORDER, Row, Stage, depth, fio_sample, scratch, thin
 from .runner import Case, Sample
 
 CLUSTER = 64 << 10  # of a qcow2 image
@@ -35,7 +35,7 @@ def grow(stage: Stage) -> Iterator[Case]:
 
 
 def free(stage: Stage) -> Iterator[Case]:
-    """The image has an extent for every second block, but at most 32,768."""
+    """The file has an extent for each of up to 16,384 scattered blocks, like a thin image of release 644b06f."""
     size = min(stage.size, 256 * MIB)
 
     def punch(image: Path) -> None:
@@ -45,8 +45,8 @@ def free(stage: Stage) -> Iterator[Case]:
         with scratch(candidate) as folder:
             image = thin(folder / "old", size)
             if action:
-                loads.fio(image, [f"--rw=write:{BLOCK}", "--bs=4k", *depth(32), f"--size={size}",
-                                  f"--io_size={size // 2}", "--end_fsync=1"])
+                loads.fio(image, [*RANDOM_WRITE, *depth(32), f"--size={size}", f"--io_size={size // 4}",
+                                  "--end_fsync=1"])
             disturb = partial(action, image) if action else lambda: None
             return measure(candidate, partial(loads.guest_beside, guest, disturb, stage.seconds / 4))
 
