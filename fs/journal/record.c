@@ -121,12 +121,12 @@ const enum csv_record_step *csv_record_steps(const struct csv_journal *j, const 
 					  ordered[] = { RECORD_FLUSH, RECORD_WRITE, RECORD_FLUSH, RECORD_END },
 					  plain[] = { RECORD_WRITE, RECORD_FLUSH, RECORD_END },
 					  unflushed[] = { RECORD_WRITE, RECORD_END };
+	const enum csv_record_step *steps;
 
 	if (!t->ordered)
 		return CSV_BUG(ACK_BEFORE_FLUSH) ? unflushed : plain;
-	if (CSV_BUG(NO_FLUSH_BEFORE_COMMIT))
-		return plain;
-	return j->fs->dev->geo.fua && t->rec_blocks <= WRITE_PIECE ? with_fua : ordered;
+	steps = j->fs->dev->geo.fua && t->rec_blocks <= WRITE_PIECE ? with_fua : ordered;
+	return CSV_BUG(NO_FLUSH_BEFORE_COMMIT) ? steps + 1 : steps;
 }
 
 /* Step 3. */
