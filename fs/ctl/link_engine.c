@@ -2,6 +2,8 @@
 /* The link as the lock cache's engine: requests go to csvlockd. The answers come in by on_lock() of link.c. */
 #include "fs/ctl/link.h"
 
+#include <string.h>
+
 static struct csv_link *link_of(struct csv_engine *e)
 {
 	return csv_list_entry(e, struct csv_link, engine);
@@ -29,6 +31,17 @@ static enum csv_err cluster_lock(struct csv_engine *e, struct csv_res res, enum 
 	return csv_link_send(l, &msg);
 }
 
+static_assert(CSV_ENGINE_INODES_MAX <= CSV_LOCK_INODES_MAX, "one record holds them");
+
+static bool cluster_lock_inodes(struct csv_engine *e, const uint64_t *ids, unsigned n, enum csv_mode mode)
+{
+	struct csv_msg msg = { .type = CSV_MSG_LOCK_INODES, .inodes = { .mode = mode, .n = n } };
+	struct csv_link *l = link_of(e);
+
+	memcpy(msg.inodes.id, ids, n * sizeof(*ids));
+	return l->welcome.lock_inodes && csv_link_send(l, &msg) == CSV_OK;
+}
+
 static enum csv_err cluster_unlock(struct csv_engine *e, struct csv_res res, enum csv_mode keep)
 {
 	struct csv_msg msg = { .type = CSV_MSG_UNLOCK };
@@ -49,4 +62,10 @@ static void cluster_close(struct csv_engine *e)
 	pthread_mutex_unlock(&l->lock);
 }
 
-const struct csv_engine_ops csv_link_engine_ops = { "cpg", cluster_lock, cluster_unlock, cluster_close };
+const struct csv_engine_ops csv_link_engine_ops = {
+	.name = "cpg",
+	.lock = cluster_lock,
+	.unlock = cluster_unlock,
+	.close = cluster_close,
+	.lock_inodes = cluster_lock_inodes,
+};

@@ -12,6 +12,8 @@
 #include "csv/err.h"
 #include "csv/lock.h"
 
+#define CSV_ENGINE_INODES_MAX 120u
+
 struct csv_engine;
 
 struct csv_engine_up {
@@ -33,6 +35,8 @@ struct csv_engine_ops {
 	enum csv_err (*unlock)(struct csv_engine *e, struct csv_res res, enum csv_mode keep);
 	void (*close)(struct csv_engine *e); /* no upcall comes after it */
 	bool alone;			     /* no other node can ask */
+	/* lock() with queueing for up to CSV_ENGINE_INODES_MAX inodes, in one message. False or NULL: none was sent. */
+	bool (*lock_inodes)(struct csv_engine *e, const uint64_t *ids, unsigned n, enum csv_mode mode);
 };
 
 struct csv_engine {

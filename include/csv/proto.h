@@ -41,6 +41,7 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(12, DENY, "L -> F: NOQUEUE request not granted; lock.holder_* say who has it") \
 	X(13, BAST, "L -> F: somebody wants lock.res in lock.mode: give way; lock.holder_node, if told, is who") \
 	X(14, UNLOCK, "F -> L: I now have only lock.mode (NL: nothing) on lock.res") \
+	X(15, LOCK_INODES, "F -> L: a LOCK for each of inodes.*; only if welcome.lock_inodes says so") \
 	/* mount life */ \
 	X(20, ATTACH, "F -> L: my slot is live on disk and registered; slot.*") \
 	X(21, ATTACHED, "L -> F: ordered; view.live holds at that point") \
@@ -130,6 +131,13 @@ struct csv_msg_welcome {
 	char cluster[64];
 	char engine[16];            /* of the volumes in use here: "dlm" if one has it, else "cpg" */
 	char cluster_id[32];        /* totem.csvfs_id of corosync.conf, NUL-padded; empty: none */
+	uint32_t lock_inodes;       /* to F: 1: csvlockd knows LOCK_INODES */
+};
+#define CSV_LOCK_INODES_MAX 120u
+struct csv_msg_inodes {
+	uint32_t mode;              /* enum csv_mode */
+	uint32_t n;                 /* 1..CSV_LOCK_INODES_MAX */
+	uint64_t id[CSV_LOCK_INODES_MAX];
 };
 struct csv_msg_lock {
 	uint32_t res_type;          /* enum csv_res_type */
@@ -329,6 +337,7 @@ struct csv_msg {
 		struct csv_msg_hello hello;
 		struct csv_msg_welcome welcome;
 		struct csv_msg_lock lock;
+		struct csv_msg_inodes inodes;
 		struct csv_msg_slot slot;
 		struct csv_msg_view view;
 		struct csv_msg_fence fence;

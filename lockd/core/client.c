@@ -73,7 +73,8 @@ static void submit_lock(struct csv_machine *m, struct csv_local *c, const struct
 	csv_send_submit(m, &w);
 }
 
-static void on_lock(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
+/* False: the csvfs has broken the protocol. */
+static bool on_lock(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
 {
 	const struct csv_msg_lock *l = &msg->lock;
 	bool mounting = csv_res_mounting((enum csv_res_type)l->res_type);
@@ -83,20 +84,20 @@ static void on_lock(struct csv_machine *m, struct csv_local *c, const struct csv
 	if (!csv_msg_lock_sound(l) || l->mode == CSV_NL || (l->flags & ~(CSV_LOCKF_NOQUEUE | CSV_LOCKF_DECLARE)) ||
 	    declare != (c->phase == CSV_LOCAL_DECLARING)) {
 		protocol_error(m, c, msg->seq, "bad LOCK");
-		return;
+		return false;
 	}
 	if (!declare && !has_slot(c) && !mounting && l->mode != CSV_PR && l->mode != CSV_CR) {
 		protocol_error(m, c, msg->seq, "LOCK before ATTACHED");
-		return;
+		return false;
 	}
 	h = csv_hold_make(c, csv_res((enum csv_res_type)l->res_type, l->res_id));
 	if (h->held != CSV_NL || h->want != CSV_NL) {
 		protocol_error(m, c, msg->seq, "LOCK of what it has or asked for");
-		return;
+		return false;
 	}
 	if (declare) {
 		h->held = (enum csv_mode)l->mode;
-		return;
+		return true;
 	}
 	h->want = (enum csv_mode)l->mode;
 	h->flags = l->flags;
@@ -106,6 +107,26 @@ static void on_lock(struct csv_machine *m, struct csv_local *c, const struct csv
 		csv_dlm_ask(m, c, h);
 	else if (!c->redeclare)
 		submit_lock(m, c, h);
+	return true;
+}
+
+static void on_lock_inodes(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
+{
+	struct csv_msg one = { .type = CSV_MSG_LOCK, .seq = msg->seq };
+	bool sound = true;
+
+	if (!msg->inodes.n || msg->inodes.n > CSV_LOCK_INODES_MAX) {
+		protocol_error(m, c, msg->seq, "bad LOCK_INODES");
+		return;
+	}
+	one.lock.res_type = CSV_RES_INODE;
+	one.lock.mode = msg->inodes.mode;
+	csv_bundle_begin(m);
+	for (uint32_t i = 0; sound && i < msg->inodes.n; i++) {
+		one.lock.res_id = msg->inodes.id[i];
+		sound = on_lock(m, c, &one);
+	}
+	csv_bundle_end(m);
 }
 
 static void submit_unlock(struct csv_machine *m, const struct csv_local *c, struct csv_res res, enum csv_mode mode)
@@ -421,6 +442,9 @@ void csv_client_record(struct csv_machine *m, uint64_t client, const struct csv_
 	switch (msg->type) {
 	case CSV_MSG_LOCK:
 		on_lock(m, c, msg);
+		break;
+	case CSV_MSG_LOCK_INODES:
+		on_lock_inodes(m, c, msg);
 		break;
 	case CSV_MSG_UNLOCK:
 		on_unlock(m, c, msg);

@@ -177,6 +177,7 @@ struct csv_machine {
 	struct csv_list fifo; /* own operations not delivered yet, csv_kept */
 	uint64_t op_seq;
 	uint64_t applied;   /* operations of this view */
+	struct csv_wbuf bundle; /* being filled, within one step; else empty */
 	uint64_t synced;    /* own operations sent so far say more than this - 1 */
 	uint64_t confirmed; /* those that came back say more than this - 1 (pending.c) */
 	struct csv_list pending;
@@ -220,6 +221,9 @@ bool csv_msg_header(struct csv_rbuf *r, struct csv_group_hdr *h);
 /* Starts an operation on a volume: header and uuid. To be ended by csv_send_submit(), which takes w. */
 struct csv_wbuf csv_send_begin(struct csv_machine *m, enum csv_group_kind kind, const uint8_t *uuid);
 void csv_send_submit(struct csv_machine *m, struct csv_wbuf *w);
+/* The operations that are submitted between these two calls, which must be LOCKs, share one multicast if the view can. */
+void csv_bundle_begin(struct csv_machine *m);
+void csv_bundle_end(struct csv_machine *m);
 void csv_fifo_resend(struct csv_machine *m);
 void csv_fifo_delivered(struct csv_machine *m, uint64_t seq);
 void csv_fifo_clear(struct csv_machine *m);

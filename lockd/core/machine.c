@@ -79,6 +79,29 @@ static void deliver_op(struct csv_machine *m, const struct csv_event *ev, const 
 	}
 }
 
+/* Every member stops at the same malformed part. */
+static void deliver_bundle(struct csv_machine *m, const struct csv_event *ev)
+{
+	struct csv_rbuf all = { .data = ev->data, .len = ev->len, .pos = CSV_GROUP_HEADER };
+
+	while (all.pos < all.len) {
+		struct csv_event part = *ev;
+		struct csv_group_hdr h;
+		struct csv_rbuf r;
+
+		part.len = csv_get32(&all);
+		part.data = (const uint8_t *)ev->data + all.pos;
+		r = (struct csv_rbuf){ .data = part.data, .len = part.len };
+		if (all.bad || part.len > all.len - all.pos || !csv_msg_header(&r, &h) || h.kind != CSV_G_LOCK) {
+			csv_act_log(m, CSV_LOG_ERROR, "the rest of a malformed bundle from node %u is ignored",
+				    ev->sender);
+			return;
+		}
+		deliver_op(m, &part, &h);
+		all.pos += part.len;
+	}
+}
+
 static void deliver(struct csv_machine *m, const struct csv_event *ev)
 {
 	struct csv_rbuf r = { .data = ev->data, .len = ev->len };
@@ -104,6 +127,8 @@ static void deliver(struct csv_machine *m, const struct csv_event *ev)
 		csv_evict_vote(m, ev->sender, &r);
 	else if (h.kind == CSV_G_QUORUM)
 		csv_quorum_deliver(m, ev->sender, &r);
+	else if (h.kind == CSV_G_BUNDLE && h.version >= CSV_GROUP_VERSION_BUNDLE)
+		deliver_bundle(m, ev);
 	else
 		deliver_op(m, ev, &h);
 }

@@ -31,6 +31,8 @@
 #define CSV_GROUP_VERSION_QUORUM 9u
 /* From this version on, a delegation may be granted while other mounts wait (ranges.c). */
 #define CSV_GROUP_VERSION_TURNS 9u
+/* From this version on, a view may carry BUNDLE (send.c). */
+#define CSV_GROUP_VERSION_BUNDLE 9u
 #define CSV_GROUP_HEADER 30u
 #define CSV_GROUP_VERSION_OFF 4u
 #define CSV_GROUP_VID_OFF 6u
@@ -62,6 +64,7 @@
 	X(26, OVER, "a life of a slot is over on disk")                                                                \
 	X(30, LOCK, "want")                                                                                            \
 	X(31, UNLOCK, "give way")                                                                                      \
+	X(32, BUNDLE, "several LOCKs in one multicast")                                                                \
 	X(40, FENCED, "result of a FENCE order")                                                                       \
 	X(41, REPLAYED, "result of a REPLAY order")                                                                    \
 	X(42, RETRY, "another round after a failed order")                                                             \

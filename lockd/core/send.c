@@ -4,6 +4,9 @@
  * a view that it names; each new view sends what is left again, in order.  So an operation is applied exactly once in
  * a line of views: all members of a view either apply a message or drop it, by its header alone, and its sender sees
  * which.
+ *
+ * A BUNDLE only carries operations, each with its own header, and is delivered as if they had come one after the other.
+ * It is not kept: after a change of view its operations are sent again singly, so that any version can read them.
  */
 #include <endian.h>
 #include <stdlib.h>
@@ -74,7 +77,28 @@ static void send_kept(struct csv_machine *m, struct csv_kept *k)
 	memcpy(k->data + CSV_GROUP_VID_OFF, &vid, sizeof(vid));
 	memcpy(k->data + CSV_GROUP_UPTO_OFF, &upto, sizeof(upto));
 	m->synced = m->applied + 1;
-	csv_act_send(m, k->data, k->len);
+	if (!m->bundle.len) {
+		csv_act_send(m, k->data, k->len);
+		return;
+	}
+	csv_put32(&m->bundle, (uint32_t)k->len);
+	csv_put(&m->bundle, k->data, k->len);
+}
+
+void csv_bundle_begin(struct csv_machine *m)
+{
+	if (m->phase != CSV_PHASE_FORMED || m->version < CSV_GROUP_VERSION_BUNDLE)
+		return;
+	csv_msg_begin(&m->bundle, CSV_G_BUNDLE, m->state.vid, 0);
+	m->bundle.data[CSV_GROUP_VERSION_OFF] = (uint8_t)m->version;
+}
+
+void csv_bundle_end(struct csv_machine *m)
+{
+	if (m->bundle.len > CSV_GROUP_HEADER)
+		csv_act_send(m, m->bundle.data, m->bundle.len);
+	csv_wbuf_free(&m->bundle);
+	m->bundle = (struct csv_wbuf){ 0 };
 }
 
 void csv_send_submit(struct csv_machine *m, struct csv_wbuf *w)

@@ -112,6 +112,79 @@ static void test_waiting_operation(void **state)
 	assert_int_equal(rig.errors, 0);
 }
 
+#define BATCH 50u
+
+static struct csv_msg batch(uint64_t first)
+{
+	struct csv_msg msg = { .type = CSV_MSG_LOCK_INODES, .inodes = { .mode = CSV_EX, .n = BATCH } };
+
+	for (unsigned i = 0; i < BATCH; i++)
+		msg.inodes.id[i] = first + i;
+	return msg;
+}
+
+static void expect_batch_granted(uint64_t first)
+{
+	rig_settle(&rig);
+	for (unsigned i = 0; i < BATCH; i++) {
+		const struct csv_msg *grant = rig_take(&rig, 1, CSV_MSG_GRANT);
+
+		assert_non_null(grant);
+		assert_int_equal(grant->lock.res_id, first + i);
+	}
+	assert_null(rig_take(&rig, 1, CSV_MSG_GRANT));
+	assert_true(rig_same(&rig, ALL));
+	assert_int_equal(rig.errors, 0);
+}
+
+/* A batch costs one multicast and one SYNC. If an old node joins meanwhile, or is there, each LOCK goes alone. */
+static void test_bundle(void **state)
+{
+	struct csv_msg msg = batch(100);
+	struct csv_event ev = { .type = CSV_EV_CLIENT, .msg = &msg };
+	struct csv_actions acts = { 0 };
+
+	rig_mount(&rig, 1, 0);
+	rig_forget(&rig);
+	rig_record_unconfirmed(&rig, 1, &msg);
+	assert_null(rig_take(&rig, 1, CSV_MSG_GRANT));
+	assert_int_equal(rig.head->data[CSV_GROUP_VERSION_OFF + 1], CSV_G_SYNC);
+	assert_null(rig.head->next);
+	expect_batch_granted(100);
+
+	msg = batch(200);
+	ev.client = rig.client[0];
+	csv_machine_step(rig.m[0], &ev, &acts); /* and is lost with the configuration */
+	csv_actions_free(&acts);
+	replace(3, OLDEST, OLDEST, ALL);
+	expect_version(ALL, OLDEST);
+	expect_batch_granted(200);
+
+	msg = batch(300);
+	rig_record_unconfirmed(&rig, 1, &msg);
+	assert_int_equal(rig.head->data[CSV_GROUP_VERSION_OFF + 1], CSV_G_LOCK);
+	expect_batch_granted(300);
+}
+
+static void test_bad_batches(void **state)
+{
+	struct csv_msg msg = batch(100);
+	struct csv_wbuf w;
+
+	rig_mount(&rig, 1, 0);
+	csv_msg_begin(&w, CSV_G_BUNDLE, 0, 0);
+	w.data[CSV_GROUP_VERSION_OFF] = NOW;
+	csv_put32(&w, 1000); /* longer than the rest */
+	rig_send_raw(&rig, 2, w.data, w.len);
+	csv_wbuf_free(&w);
+	rig_settle(&rig);
+	assert_int_equal(rig.errors, 3);
+	assert_true(rig_same(&rig, ALL));
+	msg.inodes.n = CSV_LOCK_INODES_MAX + 1;
+	rig_record(&rig, 1, &msg);
+	assert_true(rig.closed[0]);
+}
+
 static const char *text(const char *format, ...) __attribute__((format(printf, 1, 2)));
 static const char *text(const char *format, ...)
 {
@@ -242,6 +315,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(test_upgrade, open_three, close_rig),
 		cmocka_unit_test_setup_teardown(test_waiting_operation, open_three, close_rig),
+		cmocka_unit_test_setup_teardown(test_bundle, open_three, close_rig),
+		cmocka_unit_test_setup_teardown(test_bad_batches, open_three, close_rig),
 		cmocka_unit_test_setup_teardown(test_old_one_is_refused, open_three, close_rig),
 		cmocka_unit_test_setup_teardown(test_new_one_is_refused, open_three, close_rig),
 		cmocka_unit_test_setup_teardown(test_state_decides, open_three, close_rig),
