@@ -44,6 +44,7 @@ enum csv_err csv_alloc_new(struct csv_fs *fs)
 	for (uint32_t i = 0; i < fs->sb.ag_count; i++)
 		a->ag[i].hint = csv_ag_len(&fs->sb, i) - csv_ag_own(csv_ag_len(&fs->sb, i));
 	pthread_mutex_init(&a->mutex, NULL);
+	pthread_mutex_init(&a->growing, NULL);
 	pthread_condattr_init(&attr);
 	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
 	pthread_cond_init(&a->settled, &attr);
@@ -88,6 +89,7 @@ void csv_alloc_free(struct csv_fs *fs)
 		free(a->ag[i].pending);
 	pthread_cond_destroy(&a->settled);
 	pthread_mutex_destroy(&a->mutex);
+	pthread_mutex_destroy(&a->growing);
 	free(a->ag);
 	free(a);
 	fs->alloc = NULL;

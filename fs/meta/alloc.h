@@ -60,8 +60,22 @@ enum csv_err csv_alloc_meta(struct csv_txn *txn, const struct csv_agset *ags, ui
 			    uint64_t owner, struct csv_res res, struct csv_buf **buf);
 /* For an inode the owner is its own number: magic INODE, owner UINT64_MAX means "itself". Same with res.id. */
 #define CSV_OWNER_SELF UINT64_MAX
+/* The same for an inode, which gets the block `wish` if that is free. It adds no chunk. */
+enum csv_err csv_alloc_inode_at(struct csv_txn *txn, const struct csv_agset *ags, uint64_t wish, struct csv_buf **buf);
 /* Frees a metadata block: it becomes a tombstone (J1). Its group is held EX. buf is released, whatever the result. */
 enum csv_err csv_free_meta(struct csv_txn *txn, struct csv_buf *buf);
+
+/*
+ * The free metadata blocks of a group, which is held EX; not with fs->meta held.  These calls only save a transaction its
+ * I/O.  They report no error, because the transaction will meet it again.
+ */
+#define CSV_SPARES_MAX 128u
+/* Adds chunks until `want` blocks are free, unless the group is nearly full. The caller may write to the LUN. */
+void csv_spares_grow(struct csv_fs *fs, uint32_t ag, unsigned want);
+/* Lists up to `max`, in the order in which they will be allocated. Returns their number. */
+unsigned csv_spares_list(struct csv_fs *fs, uint32_t ag, uint64_t *blocks, unsigned max);
+/* Reads the first `want` (at most CSV_SPARES_MAX) into the cache. */
+void csv_spares_read(struct csv_fs *fs, uint32_t ag, unsigned want);
 
 /*
  * Free data blocks: sum of the group headers, cached ones as they are, others read past the cache, at most once a

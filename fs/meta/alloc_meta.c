@@ -5,8 +5,8 @@
  * Before a transaction can turn a run of data blocks into a chunk, each of its
  * blocks gets a valid header of this volume at home, flushed.  So replay finds a
  * version to compare with at the home of every metadata block, and nothing that a
- * guest wrote there while it was data.  This one write is waited for with fs->meta
- * held; it happens once per mchunk_blocks metadata blocks.
+ * guest wrote there while it was data.  Creates add chunks beforehand (alloc_spare.c).
+ * A transaction that still finds no free block waits for this write with fs->meta held.
  */
 #include <stdlib.h>
 
@@ -39,13 +39,13 @@ static void build_free(struct csv_fs *fs, void *page, uint64_t blkno, uint32_t a
 	csv_block_seal(page, blkno);
 }
 
-/* Writes the headers home; durable when it returns. */
-static enum csv_err lay_out(struct csv_fs *fs, uint32_t ag, uint64_t start)
+enum csv_err csv_chunk_lay_out(struct csv_fs *fs, uint32_t ag, uint64_t start, uint8_t **written)
 {
 	size_t size = (size_t)fs->sb.mchunk_blocks * CSV_BLOCK_SIZE;
 	uint8_t *pages = aligned_alloc(CSV_BLOCK_SIZE, size);
 	enum csv_err err;
 
+	*written = pages;
 	if (!pages)
 		return CSV_NOMEM;
 	err = csv_bdev_read(fs->dev, start << CSV_BLOCK_SHIFT, pages, size);
@@ -55,9 +55,6 @@ static enum csv_err lay_out(struct csv_fs *fs, uint32_t ag, uint64_t start)
 		err = csv_bdev_write(fs->dev, start << CSV_BLOCK_SHIFT, pages, size, 0);
 	if (err == CSV_OK && !CSV_BUG(CHUNK_NOT_FLUSHED))
 		err = csv_bdev_flush(fs->dev);
-	free(pages);
-	/* An attempt that was undone may have left buffers of the older versions. */
-	csv_cache_forget(fs, start, fs->sb.mchunk_blocks);
 	return err;
 }
 
@@ -66,29 +63,30 @@ static enum csv_err get_block(struct csv_group *g, uint64_t off, uint32_t magic,
 	return csv_buf_get(g->fs, g->first + off, magic, g->ag, csv_ag_res(g->ag), buf);
 }
 
-/* Adds a chunk to the group. NOSPC: no run of blocks is long enough, or the header has no place left. */
-static enum csv_err add_chunk(struct csv_txn *txn, struct csv_group *g)
+enum csv_err csv_chunk_find(struct csv_group *g, struct csv_run *run)
+{
+	uint32_t size = g->fs->sb.mchunk_blocks;
+	enum csv_err err;
+
+	if (csv_le32_get(g->d->mchunks) == CSV_AG_MCHUNKS_MAX || csv_le64_get(g->d->free_total) < size)
+		return CSV_NOSPC;
+	err = csv_group_search(g, 0, size, run);
+	return err == CSV_OK && run->len < size ? CSV_NOSPC : err;
+}
+
+enum csv_err csv_chunk_add(struct csv_txn *txn, struct csv_group *g, const struct csv_run *run)
 {
 	uint32_t n = csv_le32_get(g->d->mchunks), size = g->fs->sb.mchunk_blocks;
 	struct csv_disk_mchunk *d;
 	struct csv_buf *buf;
-	struct csv_run run;
 	enum csv_err err;
 
-	if (n == CSV_AG_MCHUNKS_MAX || csv_le64_get(g->d->free_total) < size)
+	if (n == CSV_AG_MCHUNKS_MAX)
 		return CSV_NOSPC;
-	err = csv_group_search(g, 0, size, &run);
+	err = csv_group_take(txn, g, run->off, size);
 	if (err != CSV_OK)
 		return err;
-	if (run.len < size)
-		return CSV_NOSPC;
-	err = lay_out(g->fs, g->ag, g->first + run.off);
-	if (err != CSV_OK)
-		return err;
-	err = csv_group_take(txn, g, run.off, size);
-	if (err != CSV_OK)
-		return err;
-	err = get_block(g, run.off, CSV_MAGIC_FREE, &buf);
+	err = get_block(g, run->off, CSV_MAGIC_FREE, &buf);
 	if (err != CSV_OK)
 		return err;
 	err = csv_txn_dirty(txn, buf);
@@ -96,12 +94,27 @@ static enum csv_err add_chunk(struct csv_txn *txn, struct csv_group *g)
 		csv_buf_become(g->fs, buf, CSV_MAGIC_MCHUNK, g->ag, csv_ag_res(g->ag));
 		d = buf->data;
 		d->used = csv_le64_of(1);
-		g->d->mchunk[n].start = csv_le32_of((uint32_t)run.off);
+		g->d->mchunk[n].start = csv_le32_of((uint32_t)run->off);
 		g->d->mchunk[n].free = csv_le16_of((uint16_t)(size - 1));
 		g->d->mchunks = csv_le32_of(n + 1);
 	}
 	csv_buf_put(g->fs, buf);
 	return err;
+}
+
+static enum csv_err add_chunk(struct csv_txn *txn, struct csv_group *g)
+{
+	struct csv_run run;
+	uint8_t *pages;
+	enum csv_err err = csv_chunk_find(g, &run);
+
+	if (err != CSV_OK)
+		return err;
+	err = csv_chunk_lay_out(g->fs, g->ag, g->first + run.off, &pages);
+	free(pages);
+	/* An attempt that was undone may have left buffers of the older versions. */
+	csv_cache_forget(g->fs, g->first + run.off, g->fs->sb.mchunk_blocks);
+	return err == CSV_OK ? csv_chunk_add(txn, g, &run) : err;
 }
 
 /* Chunk of the group with a free block, or UINT32_MAX. */
@@ -115,8 +128,22 @@ static uint32_t chunk_with_room(const struct csv_group *g)
 	return UINT32_MAX;
 }
 
-/* Marks a free block of chunk i as used: *off. */
-static enum csv_err chunk_take(struct csv_txn *txn, struct csv_group *g, uint32_t i, uint64_t *off)
+/* The chunk of the group that holds `off`; UINT32_MAX: none. */
+static uint32_t chunk_of(const struct csv_group *g, uint64_t off)
+{
+	uint32_t n = csv_le32_get(g->d->mchunks);
+
+	for (uint32_t i = 0; i < n; i++) {
+		uint64_t start = csv_le32_get(g->d->mchunk[i].start);
+
+		if (off > start && off < start + g->fs->sb.mchunk_blocks)
+			return i;
+	}
+	return UINT32_MAX;
+}
+
+/* Marks a free block of chunk i as used: *off. That is `wish` if it is such a block. */
+static enum csv_err chunk_take(struct csv_txn *txn, struct csv_group *g, uint32_t i, uint64_t wish, uint64_t *off)
 {
 	uint64_t start = csv_le32_get(g->d->mchunk[i].start), used;
 	struct csv_disk_mchunk *d;
@@ -130,6 +157,8 @@ static enum csv_err chunk_take(struct csv_txn *txn, struct csv_group *g, uint32_
 	d = buf->data;
 	used = csv_le64_get(d->used);
 	bit = ~used ? (unsigned)__builtin_ctzll(~used) : 64;
+	if (wish > start && wish - start < g->fs->sb.mchunk_blocks && !(used >> (wish - start) & 1))
+		bit = (unsigned)(wish - start);
 	if (bit >= g->fs->sb.mchunk_blocks)
 		err = CSV_DAMAGED; /* the group header says that there is room */
 	if (err == CSV_OK)
@@ -146,12 +175,15 @@ static enum csv_err chunk_take(struct csv_txn *txn, struct csv_group *g, uint32_
 }
 
 /* One metadata block of this group. NOSPC: no chunk has room, and none was to be added (grow false) or could be. */
-static enum csv_err group_alloc_meta(struct csv_txn *txn, struct csv_group *g, bool grow, struct csv_buf **buf)
+static enum csv_err group_alloc_meta(struct csv_txn *txn, struct csv_group *g, uint64_t wish, bool grow,
+				     struct csv_buf **buf)
 {
-	uint32_t i = chunk_with_room(g);
+	uint32_t i = wish ? chunk_of(g, wish) : UINT32_MAX;
 	enum csv_err err;
 	uint64_t off;
 
+	if (i == UINT32_MAX || !csv_le16_get(g->d->mchunk[i].free))
+		i = chunk_with_room(g);
 	if (i == UINT32_MAX) {
 		if (!grow)
 			return CSV_NOSPC;
@@ -161,7 +193,7 @@ static enum csv_err group_alloc_meta(struct csv_txn *txn, struct csv_group *g, b
 		i = chunk_with_room(g);
 	}
 	csv_fs_assert_lock(g->fs, csv_ag_res(g->ag), CSV_EX);
-	err = chunk_take(txn, g, i, &off);
+	err = chunk_take(txn, g, i, wish, &off);
 	if (err != CSV_OK)
 		return err;
 	err = get_block(g, off, CSV_MAGIC_FREE, buf);
@@ -176,8 +208,8 @@ static enum csv_err group_alloc_meta(struct csv_txn *txn, struct csv_group *g, b
 }
 
 /* The goal's group first, then the set in its order; NOSPC if no group has one. */
-static enum csv_err set_alloc_meta(struct csv_txn *txn, const struct csv_agset *ags, uint64_t goal, bool grow,
-				   struct csv_buf **buf)
+static enum csv_err set_alloc_meta(struct csv_txn *txn, const struct csv_agset *ags, uint64_t goal, bool exact,
+				   bool grow, struct csv_buf **buf)
 {
 	struct csv_fs *fs = csv_txn_fs(txn);
 	uint32_t goal_ag = goal && csv_geo_in_group(&fs->sb, goal, 1) ? csv_fs_ag_of(fs, goal) : UINT32_MAX;
@@ -191,7 +223,7 @@ static enum csv_err set_alloc_meta(struct csv_txn *txn, const struct csv_agset *
 			continue;
 		err = csv_group_get(fs, ag, &g);
 		if (err == CSV_OK)
-			err = group_alloc_meta(txn, &g, grow, buf);
+			err = group_alloc_meta(txn, &g, exact && k == 0 ? goal - g.first : 0, grow, buf);
 		csv_group_put(&g);
 	}
 	return err;
@@ -203,26 +235,24 @@ enum csv_err csv_alloc_meta(struct csv_txn *txn, const struct csv_agset *ags, ui
 	enum csv_err err;
 
 	*buf = NULL;
-	err = set_alloc_meta(txn, ags, goal, false, buf);
+	err = set_alloc_meta(txn, ags, goal, false, false, buf);
 	if (err == CSV_NOSPC)
-		err = set_alloc_meta(txn, ags, goal, true, buf);
+		err = set_alloc_meta(txn, ags, goal, false, true, buf);
 	if (err == CSV_OK)
 		csv_buf_become(csv_txn_fs(txn), *buf, magic, owner, res);
 	return err;
 }
 
-/* The chunk of the group that holds `off`; UINT32_MAX: none. */
-static uint32_t chunk_of(const struct csv_group *g, uint64_t off)
+enum csv_err csv_alloc_inode_at(struct csv_txn *txn, const struct csv_agset *ags, uint64_t wish, struct csv_buf **buf)
 {
-	uint32_t n = csv_le32_get(g->d->mchunks);
+	enum csv_err err;
 
-	for (uint32_t i = 0; i < n; i++) {
-		uint64_t start = csv_le32_get(g->d->mchunk[i].start);
-
-		if (off > start && off < start + g->fs->sb.mchunk_blocks)
-			return i;
-	}
-	return UINT32_MAX;
+	*buf = NULL;
+	err = set_alloc_meta(txn, ags, wish, true, false, buf);
+	if (err == CSV_OK)
+		csv_buf_become(csv_txn_fs(txn), *buf, CSV_MAGIC_INODE, CSV_OWNER_SELF,
+			       csv_res(CSV_RES_INODE, CSV_OWNER_SELF));
+	return err;
 }
 
 /* Clears the block's bit in its chunk. */

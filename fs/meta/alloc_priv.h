@@ -9,6 +9,7 @@
  *   trim.c           discards of what has been free for long
  *   alloc_data.c     where data goes
  *   alloc_meta.c     metadata chunks and blocks (J1)
+ *   alloc_spare.c    free metadata blocks, prepared before a transaction needs them
  *   alloc_journal.c  journals of slots that are added
  *   bits.c           runs of bits
  *
@@ -41,6 +42,7 @@ struct csv_ag_mem {
 };
 
 struct csv_alloc {
+	pthread_mutex_t growing;        /* held while csv_spares_grow() adds a chunk; taken before fs->meta */
 	pthread_mutex_t mutex;          /* all below; durable hooks run without fs->meta */
 	struct csv_ag_mem *ag;          /* sb.ag_count */
 	uint64_t pending_blocks;
@@ -121,6 +123,14 @@ static inline uint64_t csv_stretch_end(const struct csv_group *g, uint32_t i)
  * stay whole, the first that is long enough, else the longest.
  */
 enum csv_err csv_group_search(struct csv_group *g, uint64_t near, uint64_t want, struct csv_run *run);
+
+/* ---- alloc_meta.c ----------------------------------------------------------- */
+/* Free blocks for a new chunk. NOSPC: no run is long enough, or the group's header has no place left. */
+enum csv_err csv_chunk_find(struct csv_group *g, struct csv_run *run);
+/* Writes its headers home and flushes them. *written is what was written; the caller frees it, also after an error. */
+enum csv_err csv_chunk_lay_out(struct csv_fs *fs, uint32_t ag, uint64_t start, uint8_t **written);
+/* Makes a run that has been laid out a chunk of the group. The cache has no older buffer of it. */
+enum csv_err csv_chunk_add(struct csv_txn *txn, struct csv_group *g, const struct csv_run *run);
 
 /* ---- alloc_pending.c -------------------------------------------------------- */
 enum csv_err csv_freed_add(struct csv_txn *txn, uint32_t ag, uint64_t off, uint64_t len);
