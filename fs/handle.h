@@ -28,7 +28,7 @@ struct csv_handle {
 	bool of_view;                   /* it was opened by the name of the container's raw view */
 	struct csv_view *view;          /* held; set under the table's lock before the open is answered */
 	_Atomic bool image;             /* may become true later (fs/fuse/disk.h) */
-	uint32_t pid;                   /* thread group that opened it */
+	uint32_t pid;                   /* thread group that opened it; 0 if it only reads a plain file */
 	char vm[CSV_VMNAME_MAX + 1];    /* image: its VM then (fs/lease/vm.h) */
 	_Atomic bool revoked;           /* H5: its image has gone to another node; reads and writes fail, all else succeeds */
 	uint8_t revoked_by[16];         /* the handoff that has; under the table's lock */
@@ -40,6 +40,7 @@ struct csv_handle {
 	struct csv_lease_ref *lease;    /* write handle of an image: its share in the lease; a handoff may bring it */
 	bool shared;                    /* write handle of a shared image: it has no `lease` and no `view` (fs/fuse/shared.c) */
 	uint64_t shared_size;           /* then the bytes that it may read and write; set before the open is answered */
+	bool counted;                   /* it is counted instead of pinning open.I (fs/lock/opendir.h) */
 	bool uses;                      /* it has pinned use.I (fs/fuse/inuse.h) */
 	_Atomic bool idle;              /* writable, but it has given its share up (fs/fuse/backing.c) */
 	bool writes, bars_writers;      /* what QEMU's locks say; under the table's lock */

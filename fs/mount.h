@@ -131,6 +131,22 @@ struct csv_health {
 	unsigned tell_s;   /* when it has lasted so long, it is logged */
 };
 
+/* Runs of creates and unlinks (fs/fuse/ahead.h). These are hints, so a lost update does no harm. */
+struct csv_ahead {
+	_Atomic unsigned creates;   /* recent ones; halved every second */
+	_Atomic int until_refill;   /* creates until more blocks are prepared */
+	_Atomic bool refilling;
+	_Atomic unsigned waiters;   /* creates that have had to wait for a block's locks and have not ended */
+	_Atomic unsigned turn;	    /* which free block the last of them was given */
+	_Atomic uint64_t dir;	    /* of the last unlink */
+	_Atomic bool unlinking;	    /* there has been one since the last tick */
+	_Atomic unsigned hits;	    /* unlinks there that needed no message */
+	_Atomic unsigned misses;    /* the others */
+	_Atomic unsigned listed;    /* its entries that have been prepared or skipped */
+	_Atomic uint64_t cookie;    /* of the last of those; UINT64_MAX: there are no more */
+	_Atomic unsigned running;   /* requests that prepare a file */
+};
+
 struct csv_mount {
 	struct csv_mount_opts opts;
 	char warning[160]; /* for who mounts; empty: none */
@@ -166,6 +182,7 @@ struct csv_mount {
 
 	/* Allocation group that operations of this mount try first; UINT32_MAX: not chosen yet. */
 	_Atomic uint32_t ag_hint;
+	struct csv_ahead ahead;
 
 	struct csv_volops *volops; /* what is done to the volume as a whole */
 	struct csv_stats stats;

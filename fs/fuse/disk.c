@@ -15,6 +15,7 @@
 #include "fs/handoff/handles.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
+#include "fs/lock/opendir.h"
 #include "lib/program.h"
 
 #define SECTOR 512u
@@ -29,6 +30,7 @@ static enum csv_err mark(struct csv_freq *r, const struct csv_attr *attr)
 	struct csv_attr to = { .flags = attr->flags | CSV_INODE_IMAGE, .ctime = attr->ctime };
 
 	TRY(csv_setattr(&r->ctx, attr->ref, CSV_SET_FLAGS | CSV_SET_CTIME, &to, &r->tid));
+	csv_plain_publish(r->m->locks, attr->ref.ino);
 	/* An open that cannot get lease.I reads the new block from the LUN (csv_lease_peek). */
 	return csv_journal_sync_res(&r->m->fs, csv_res(CSV_RES_LEASE, attr->ref.ino));
 }

@@ -6,17 +6,20 @@
 #include <string.h>
 #include <sys/sysmacros.h>
 
+#include "fs/fuse/ahead.h"
 #include "fs/fuse/attr_cache.h"
 #include "fs/fuse/caller.h"
 #include "fs/fuse/disk.h"
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/readahead.h"
+#include "fs/lock/ahead.h"
 #include "fs/lock/opendir.h"
 #include "fs/view/view.h"
 #include "lib/bug.h"
 
 #define CANDIDATES_MAX 8u /* blocks whose locks a create holds, because one of them may become its inode */
+#define CREATE_BLOCKS 4u  /* metadata blocks that are enough for nearly every create */
 
 /* ---- lookup ---------------------------------------------------------------------- */
 
@@ -101,7 +104,7 @@ void op_forget_multi(fuse_req_t req, size_t count, struct fuse_forget_data *forg
 static enum csv_err makes_image(struct csv_freq *r, const struct csv_new *what, bool *image)
 {
 	*image = false;
-	if (!S_ISREG(what->mode) || !r->name || r->nup == 0)
+	if (!S_ISREG(what->mode) || !r->name)
 		return CSV_OK;
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	*image = csv_name_is_image(r->name) || (!what->log && r->attr.flags & CSV_INODE_IMAGE_INHERIT);
@@ -128,6 +131,17 @@ static enum csv_err hold_new_inode(struct csv_freq *r, uint64_t ino)
 	return FREQ_LATER;
 }
 
+/* These two are only for r->ctx itself, and not for a copy. */
+static bool hold_if_named(struct csv_ctx *ctx, uint64_t ino)
+{
+	return freq_has_needed(csv_list_entry(ctx, struct csv_freq, ctx), ino);
+}
+
+static bool hold_if_cached(struct csv_ctx *ctx, uint64_t ino)
+{
+	return csv_hold_cached(&csv_list_entry(ctx, struct csv_freq, ctx)->op, csv_res(CSV_RES_INODE, ino), CSV_EX);
+}
+
 enum csv_err create_hold(struct csv_freq *r, const struct csv_new *what)
 {
 	bool image;
@@ -141,6 +155,11 @@ enum csv_err create_hold(struct csv_freq *r, const struct csv_new *what)
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
 	TRY(makes_image(r, what, &image));
+	if (r->ctx.ags.n)
+		csv_spares_grow(&r->m->fs, r->ctx.ags.ag[0], CREATE_BLOCKS);
+	/* Images and files without a name need a second lock, which is never cached. */
+	r->ctx.hold_new = image || !r->name ? hold_if_named : hold_if_cached;
+	r->ctx.new_ino = r->nup ? r->up[r->nup - 1] : 0;
 	/* The new inode's own locks, of which csv_create() has told the number. */
 	for (unsigned i = 0; i < r->nup; i++) {
 		TRY(hold_new_inode(r, r->up[i]));
@@ -150,10 +169,23 @@ enum csv_err create_hold(struct csv_freq *r, const struct csv_new *what)
 	return freq_missing(r);
 }
 
+enum csv_err create_named(struct csv_freq *r, const struct csv_new *what)
+{
+	enum csv_err err;
+
+	TRY(create_hold(r, what));
+	err = csv_create(&r->ctx, r->ref, r->name, what, &r->attr, &r->tid);
+	if (err == CSV_WAIT && r->ctx.need_ino)
+		ahead_spread(r);
+	TRY(err);
+	csv_inode_created(r->m->locks, r->attr.ref.ino);
+	ahead_created(r);
+	return CSV_OK;
+}
+
 static enum csv_err make(struct csv_freq *r)
 {
-	TRY(create_hold(r, &r->u.mk.what));
-	return csv_create(&r->ctx, r->ref, r->name, &r->u.mk.what, &r->attr, &r->tid);
+	return create_named(r, &r->u.mk.what);
 }
 
 static void start_make(struct csv_freq *r, fuse_ino_t parent, mode_t mode)
@@ -289,8 +321,8 @@ static enum csv_err unlink_body(struct csv_freq *r)
 	TRY(err);
 	if (nlink > 0)
 		return CSV_OK;
-	reap_then_reply(r, victim);
-	return FREQ_LATER;
+	ahead_unlinked(r, victim.ino);
+	return reap_then_reply(r, victim);
 }
 
 static enum csv_err rmdir_body(struct csv_freq *r)
@@ -307,8 +339,7 @@ static enum csv_err rmdir_body(struct csv_freq *r)
 	TRY(err);
 	if (csv_dir_keep(r->m->locks, victim.ino))
 		return CSV_OK;
-	reap_then_reply(r, victim);
-	return FREQ_LATER;
+	return reap_then_reply(r, victim);
 }
 
 /* The kernel has just found the name.  If the directory lacks it, it is a view, which goes only with its container. */
@@ -406,8 +437,7 @@ static enum csv_err rename_body(struct csv_freq *r)
 	if (csv_getattr(&r->ctx, mv.replaced, &r->attr) == CSV_OK && S_ISDIR(r->attr.mode) &&
 	    csv_dir_keep(r->m->locks, mv.replaced.ino))
 		return CSV_OK;
-	reap_then_reply(r, mv.replaced);
-	return FREQ_LATER;
+	return reap_then_reply(r, mv.replaced);
 }
 
 void op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t newparent, const char *newname,

@@ -16,6 +16,7 @@
 #include "fs/lease/lease.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lease/vm.h"
+#include "fs/lock/opendir.h"
 #include "fs/view/view.h"
 #include "lib/bug.h"
 #include "lib/program.h"
@@ -30,7 +31,10 @@ static void handle_drop(struct csv_mount *m, struct csv_handle *h)
 	csv_mount_handle_gone(m, h);
 	csv_handle_del(m->handles, h);
 	csv_stats_close(&m->stats, &h->stats);
-	csv_hold_unpin(m->locks, csv_res(CSV_RES_OPEN, h->ref.ino));
+	if (h->counted)
+		csv_plain_close(m->locks, h->ref.ino);
+	else
+		csv_hold_unpin(m->locks, csv_res(CSV_RES_OPEN, h->ref.ino));
 	if (h->uses)
 		csv_hold_unpin(m->locks, csv_res_use(h->ref.ino));
 	if (h->shared)
@@ -40,7 +44,10 @@ static void handle_drop(struct csv_mount *m, struct csv_handle *h)
 	free(h);
 }
 
-/* inode PR and open.I PR are held, with `uses` also use.I PR; the last two become the handle's. */
+/*
+ * inode PR is held, and open.I PR or a count of csv_plain_open(); with `uses` also use.I PR.  All but the first become
+ * the handle's.
+ */
 static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 {
 	struct csv_handle *h;
@@ -54,7 +61,9 @@ static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool us
 	h->writable = (h->flags & O_ACCMODE) != O_RDONLY;
 	h->of_view = r->view.node != 0;
 	h->image = r->attr.flags & CSV_INODE_IMAGE;
-	h->pid = csv_process_of(r->pid);
+	h->counted = r->u.open.counted;
+	if (h->writable || !h->counted)
+		h->pid = csv_process_of(r->pid);
 	if (h->image) {
 		csv_vm_of(r->m->vms, r->pid, h->vm);
 		csv_stats_open(&r->m->stats, &h->stats, h->vm, h->pid, ref.ino);
@@ -64,7 +73,8 @@ static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool us
 	r->lease = NULL;
 	h->file = r->file;
 	csv_file_hold(r->m->data, h->file);
-	csv_hold_pin(&r->op, csv_res(CSV_RES_OPEN, ref.ino));
+	if (!h->counted)
+		csv_hold_pin(&r->op, csv_res(CSV_RES_OPEN, ref.ino));
 	h->uses = uses;
 	if (uses)
 		csv_hold_pin(&r->op, csv_res_use(ref.ino));
@@ -160,6 +170,28 @@ static enum csv_err finish_open(struct csv_freq *r, bool writes_image, bool uses
 	return err == CSV_OK && r->view.node ? view_attach(r) : err;
 }
 
+/* Another request of this node may have freed the file before it was counted, so its attributes are read again. */
+static enum csv_err open_plain(struct csv_freq *r)
+{
+	enum csv_err err;
+
+	TRY(csv_plain_open(&r->op, r->ref.ino));
+	r->u.open.counted = true;
+	err = freq_getattr(r, r->attr.ref);
+	if (err == CSV_OK && r->attr.lease)
+		err = CSV_AGAIN;
+	if (err == CSV_OK)
+		err = handle_make(r, r->attr.ref, false);
+	if (err == CSV_OK)
+		return CSV_OK;
+	r->u.open.counted = false;
+	csv_plain_close(r->m->locks, r->ref.ino);
+	if (err != CSV_AGAIN)
+		return err;
+	freq_again(r); /* it has just become an image */
+	return FREQ_LATER;
+}
+
 static enum csv_err open_body(struct csv_freq *r);
 
 static enum csv_err mark_body(struct csv_freq *r)
@@ -177,9 +209,13 @@ static enum csv_err open_body(struct csv_freq *r)
 
 	r->u.open.shared = false;
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_hold(r, CSV_RES_OPEN, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
 	TRY(freq_getattr(r, r->ref));
+	if (r->attr.lease || r->view.node) {
+		TRY(freq_hold(r, CSV_RES_OPEN, r->ref.ino, CSV_PR));
+		TRY(freq_missing(r));
+		TRY(freq_getattr(r, r->ref)); /* only open.I keeps this node from freeing or unmarking it */
+	}
 	if (!S_ISREG(r->attr.mode))
 		return S_ISDIR(r->attr.mode) ? CSV_ISDIR : CSV_INVAL;
 	if (!r->attr.lease && !r->u.open.marked && disk_is_opened(r)) {
@@ -187,7 +223,7 @@ static enum csv_err open_body(struct csv_freq *r)
 		return FREQ_LATER;
 	}
 	if (!r->attr.lease)
-		return finish_open(r, false, false);
+		return r->view.node ? finish_open(r, false, false) : open_plain(r);
 	labels_adjust_open(r);
 	writes = (r->u.open.flags & O_ACCMODE) != O_RDONLY;
 	if (writes && r->view.node && !(r->attr.mode & (S_IWUSR | S_IWGRP | S_IWOTH)))
@@ -251,8 +287,12 @@ static enum csv_err create_body(struct csv_freq *r)
 {
 	enum csv_err err;
 
-	TRY(create_hold(r, &r->u.open.what));
-	err = csv_create(&r->ctx, r->ref, r->name, &r->u.open.what, &r->attr, &r->tid);
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
+	TRY(freq_missing(r));
+	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	/* The answer takes a read of procfs, and matters only in a marked directory. */
+	r->u.open.what.log = r->attr.flags & CSV_INODE_IMAGE_INHERIT && disk_creates_log(r);
+	err = create_named(r, &r->u.open.what);
 	if (err == CSV_EXIST)
 		return came_between(r);
 	if (err != CSV_OK)
@@ -260,8 +300,7 @@ static enum csv_err create_body(struct csv_freq *r)
 	CSV_STOP("CREATE", "made");
 	/* From here on it is an open like any other; it must not be made twice. */
 	r->ref = r->attr.ref;
-	freq_next(r, open_body);
-	return FREQ_LATER;
+	return freq_continue(r, open_body);
 }
 
 /* The file is an orphan from the start. open.I is held before it exists, or a scan of the orphans could free it. */
@@ -317,7 +356,6 @@ void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
 	r->ctx.umask = fuse_req_ctx(req)->umask;
 	r->u.open.flags = fi->flags | (unnamed ? O_TMPFILE : 0);
 	r->u.open.what.mode = (mode & ~(mode_t)S_IFMT) | S_IFREG;
-	r->u.open.what.log = disk_creates_log(r);
 	r->reply = freq_reply_create;
 	r->slow = true;
 	freq_start(r);
@@ -355,8 +393,7 @@ enum csv_err closed_body(struct csv_freq *r)
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	if (r->attr.nlink > 0)
 		return CSV_OK;
-	reap_then_reply(r, r->ref);
-	return FREQ_LATER;
+	return reap_then_reply(r, r->ref);
 }
 
 static enum csv_err release_body(struct csv_freq *r)
@@ -382,10 +419,7 @@ static enum csv_err release_body(struct csv_freq *r)
 	r->ref = h->ref;
 	handle_drop(r->m, r->handle);
 	r->handle = NULL;
-	if (err != CSV_OK)
-		return CSV_OK;
-	freq_next(r, closed_body);
-	return FREQ_LATER;
+	return err == CSV_OK ? freq_continue(r, closed_body) : CSV_OK;
 }
 
 /* However it ended, also while parked: the handle is gone. */
@@ -404,7 +438,6 @@ static void start_release(struct csv_freq *r, struct csv_handle *h)
 	r->handle = h;
 	r->always = true;
 	r->succeeded = true;
-	r->slow = true;
 	r->cleanup = release_cleanup;
 	if (h->writable)
 		freq_note_change(r);
@@ -416,20 +449,26 @@ void op_release(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)
 {
 	struct csv_freq *r;
 	struct csv_handle *h = csv_handle_find(freq_mount(req)->handles, fi->fh);
+	struct timespec mtime;
 
 	if (!h) {
 		fuse_reply_err(req, EBADF);
 		return;
 	}
 	r = freq_new(req, release_body);
-	if (r)
-		start_release(r, h);
+	if (!r)
+		return;
+	/* Most closes of plain files have nothing to write. */
+	r->slow = !h->counted || h->image || csv_file_times_pending(h->file, &mtime);
+	start_release(r, h);
 }
 
 void handle_abandon(struct csv_mount *m, struct csv_handle *h)
 {
 	struct csv_freq *r = freq_new_own(m, release_body);
 
-	if (r)
-		start_release(r, h);
+	if (!r)
+		return;
+	r->slow = true;
+	start_release(r, h);
 }

@@ -29,9 +29,11 @@ void op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t n
 
 /* Locks of a csv_create() in r->ref. */
 enum csv_err create_hold(struct csv_freq *r, const struct csv_new *what);
+/* create_hold() and csv_create() of r->name; r->attr is the new inode. */
+enum csv_err create_named(struct csv_freq *r, const struct csv_new *what);
 
-/* reap.c: the request has succeeded; before it is answered, frees the inode if nobody has it open. */
-void reap_then_reply(struct csv_freq *r, struct csv_iref victim);
+/* reap.c, the end of a body: the request has succeeded; before it is answered, frees the inode if nobody has it open. */
+enum csv_err reap_then_reply(struct csv_freq *r, struct csv_iref victim);
 
 /* attr.c */
 void op_getattr(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi);

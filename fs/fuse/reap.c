@@ -100,7 +100,7 @@ static enum csv_err reap_body(struct csv_freq *r)
 	return err;
 }
 
-void reap_then_reply(struct csv_freq *r, struct csv_iref victim)
+enum csv_err reap_then_reply(struct csv_freq *r, struct csv_iref victim)
 {
 	r->victim = victim;
 	r->succeeded = true;
@@ -109,7 +109,10 @@ void reap_then_reply(struct csv_freq *r, struct csv_iref victim)
 	r->groups.impatient = r->req != NULL;
 	r->ctx.ags.n = 0;
 	r->rounds = 0;
+	if (r->slow)
+		return freq_continue(r, reap_body);
 	freq_next(r, reap_body);
+	return FREQ_LATER;
 }
 
 /* ---- all of our list: at mount, and after each recovery -------------------------------- */

@@ -8,6 +8,7 @@
 #include <sys/mount.h>
 #include <sys/sysmacros.h>
 
+#include "fs/fuse/ahead.h"
 #include "fs/fuse/caller.h"
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/rx.h"
@@ -36,11 +37,8 @@ static struct csv_freq *of_op(struct csv_op *op)
 	return csv_list_entry(op, struct csv_freq, op);
 }
 
-/* Only for r->ctx itself, and not for a copy. */
-static bool has_needed(const struct csv_ctx *ctx, uint64_t ino)
+bool freq_has_needed(const struct csv_freq *r, uint64_t ino)
 {
-	const struct csv_freq *r = csv_list_entry((uintptr_t)ctx, struct csv_freq, ctx);
-
 	for (unsigned i = 0; i < r->nup; i++)
 		if (r->up[i] == ino)
 			return true;
@@ -58,7 +56,6 @@ static struct csv_freq *init(struct csv_freq *r, struct csv_mount *m, freq_body 
 	r->m = m;
 	r->body = body;
 	r->ctx.fs = &m->fs;
-	r->ctx.has_needed = has_needed;
 	csv_op_init(&r->op, m->locks, op_run, op_fail);
 	atomic_fetch_add(&m->ops, 1);
 	return r;
@@ -265,7 +262,7 @@ static bool take_need_ino(struct csv_freq *r)
 {
 	uint64_t ino = r->ctx.need_ino;
 
-	if (!ino || has_needed(&r->ctx, ino) || r->nup == ROUNDS_MAX)
+	if (!ino || freq_has_needed(r, ino) || r->nup == ROUNDS_MAX)
 		return false;
 	if (!r->up && !(r->up = calloc(ROUNDS_MAX, sizeof(*r->up))))
 		return false;
@@ -349,6 +346,13 @@ void freq_next(struct csv_freq *r, freq_body body)
 	freq_again(r);
 }
 
+enum csv_err freq_continue(struct csv_freq *r, freq_body body)
+{
+	r->body = body;
+	freq_unlock(r);
+	return body(r);
+}
+
 /*
  * Whether it would leave something half done: a share in a lease, an inode that is to be freed, the first transactions
  * of a truncation or an fallocate.  To have been run before is no reason: every create is, and was undone.
@@ -370,6 +374,16 @@ static bool is_given_up(struct csv_op *op)
 	       csv_caller_is_killed((pid_t)r->pid);
 }
 
+static bool is_optional(struct csv_op *op)
+{
+	return op->run == op_run && of_op(op)->optional;
+}
+
+void freq_cancel_optional(struct csv_mount *m)
+{
+	csv_ops_cancel(m->locks, is_optional, CSV_INTR);
+}
+
 void freq_tick(struct csv_mount *m)
 {
 	bool path_lost;
@@ -379,6 +393,7 @@ void freq_tick(struct csv_mount *m)
 	pthread_mutex_unlock(&m->lock);
 	csv_locks_path(m->locks, path_lost);
 	csv_ops_cancel(m->locks, is_given_up, CSV_INTR);
+	ahead_tick(m);
 	csv_groups_tick(m->locks, &m->fs, atomic_load(&m->ag_hint));
 }
 

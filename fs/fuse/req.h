@@ -39,6 +39,7 @@ struct csv_freq {
 	void (*cleanup)(struct csv_freq *r);   /* before it is freed, after the answer; NULL: nothing */
 	bool slow;                             /* changes metadata: runs in a worker, not in the receiving thread */
 	bool always;                           /* body runs even if the volume is out */
+	bool optional;                         /* it only prepares for others: an unmount does not wait for its locks */
 	bool io;                               /* I/O on an open file, as guests send it */
 	bool changes;                          /* a caller's request that may change the volume: freq_note_change() */
 	bool succeeded;                        /* answered with success whatever the rest brings */
@@ -102,6 +103,7 @@ struct csv_freq {
 			struct csv_new what;   /* create */
 			int flags;             /* open(2)'s */
 			bool shared;           /* shared_hold() has succeeded in this run */
+			bool counted;          /* csv_plain_open() has succeeded in this run */
 			bool marked;           /* disk_mark_opened() has run */
 			enum csv_base base;    /* of the new handle */
 			uint64_t refused_ns;   /* since when it waits for another node's image; 0: not */
@@ -188,10 +190,14 @@ void freq_again(struct csv_freq *r);
  * It also tells the lock cache whether the path to the LUN is lost, and gives up unused groups.
  */
 void freq_tick(struct csv_mount *m);
+/* Ends the optional requests that wait for a lock. */
+void freq_cancel_optional(struct csv_mount *m);
 /* Returns CSV_WAIT, for the body to return: it runs again in about 50 ms and holds no lock meanwhile. */
 enum csv_err freq_pause(struct csv_freq *r);
 /* Runs another body from here on, with no lock held: second half of a request. */
 void freq_next(struct csv_freq *r, freq_body body);
+/* The same in the calling thread. The caller returns the result. */
+enum csv_err freq_continue(struct csv_freq *r, freq_body body);
 
 /* What the request changes is committed soon after its end (idle.c). freq_hold_volume() calls this. */
 void freq_note_change(struct csv_freq *r);
@@ -202,6 +208,8 @@ enum csv_err freq_hold(struct csv_freq *r, enum csv_res_type type, uint64_t id, 
 enum csv_err freq_hold_volume(struct csv_freq *r);
 /* The groups that the request frees in, or else one to allocate from, EX: ctx.ags. */
 enum csv_err freq_hold_ags(struct csv_freq *r);
+/* Whether ctx.need_ino has named this inode before: it is in r->up. */
+bool freq_has_needed(const struct csv_freq *r, uint64_t ino);
 /* CSV_WAIT if something is missing by now; else what others have done to the volume as a whole is known. */
 static inline enum csv_err freq_missing(struct csv_freq *r)
 {

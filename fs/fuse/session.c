@@ -244,9 +244,11 @@ static void wait_idle(struct csv_mount *m)
 {
 	unsigned ms = 0;
 
-	for (; atomic_load(&m->ops) > 0; usleep(1000))
+	for (; atomic_load(&m->ops) > 0; usleep(1000)) {
+		freq_cancel_optional(m);
 		if (++ms % 10000 == 0)
 			csv_warn("unmount waits for %llu requests", (unsigned long long)atomic_load(&m->ops));
+	}
 }
 
 enum csv_err csv_session_serve(struct csv_mount *m)

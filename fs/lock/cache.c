@@ -28,7 +28,7 @@ struct csv_lock *csv_lock_find(struct csv_locks *c, struct csv_res res)
 
 static bool lock_idle(const struct csv_lock *l)
 {
-	return l->state == LOCK_STABLE && !l->refs && !lock_pinned(l) && !l->dirs;
+	return l->state == LOCK_STABLE && !l->refs && !lock_pinned(l) && !lock_counted(l);
 }
 
 void csv_lock_leave_lru(struct csv_lock *l)
@@ -175,7 +175,7 @@ static bool kick_waiters(struct csv_lock *l)
 	}
 	if (csv_mode_covers(l->mode, want) || !csv_lock_can_demote(l, CSV_NL))
 		return false;
-	if (l->bast == CSV_NL || csv_dir_guarded(l)) /* for this node's own sake it goes as it is (opendir.h) */
+	if (l->bast == CSV_NL ? csv_file_guarded(l) : csv_dir_guarded(l))
 		csv_lock_demote(l, CSV_NL);
 	return true;
 }
@@ -244,6 +244,7 @@ static void send_failed(struct csv_locks *c, struct csv_res res, uint64_t reques
 		return;
 	l->state = LOCK_STABLE;
 	if (err != CSV_NOTCONN) {
+		csv_open_released(l);
 		csv_lock_refuse(l, err, true);
 		csv_dir_guard_failed(l);
 	}
@@ -251,24 +252,56 @@ static void send_failed(struct csv_locks *c, struct csv_res res, uint64_t reques
 		csv_lock_mark(l);
 }
 
-static void send_request(struct csv_locks *c)
-{
-	struct csv_lock *l = csv_list_entry(c->send.next, struct csv_lock, send);
-	struct csv_res res = l->res;
-	uint64_t request = l->request, thaws = c->thaws;
-	enum csv_mode asked = l->asked;
-	bool noqueue = l->noqueue;
-	enum csv_err err;
+/* Requests that differ only in their resource's number. */
+struct requests {
+	enum csv_res_type type;
+	enum csv_mode mode;
+	bool noqueue;
+	unsigned n;
+	uint64_t id[CSV_ENGINE_INODES_MAX], number[CSV_ENGINE_INODES_MAX];
+	enum csv_err err[CSV_ENGINE_INODES_MAX];
+};
 
-	csv_list_del(&l->send);
+/* Takes the first request off the list, and those behind it that can share its message. */
+static void take_requests(struct csv_locks *c, struct requests *q)
+{
+	q->n = 0;
+	while (!csv_list_empty(&c->send) && q->n < CSV_ENGINE_INODES_MAX) {
+		struct csv_lock *l = csv_list_entry(c->send.next, struct csv_lock, send);
+		bool shares = l->res.type == CSV_RES_INODE && !l->noqueue;
+
+		if (q->n && (!shares || l->asked != q->mode))
+			return;
+		csv_list_del(&l->send);
+		q->type = l->res.type;
+		q->mode = l->asked;
+		q->noqueue = l->noqueue;
+		q->id[q->n] = l->res.id;
+		q->number[q->n++] = l->request;
+		if (!shares)
+			return;
+	}
+}
+
+static void send_requests(struct csv_locks *c)
+{
+	const struct csv_engine_ops *ops = c->engine->ops;
+	uint64_t thaws = c->thaws;
+	struct requests q;
+	bool sent;
+
+	take_requests(c, &q);
 	c->upcalls++;
 	pthread_mutex_unlock(&c->mutex);
-	err = c->engine->ops->lock(c->engine, res, asked, noqueue);
+	sent = q.n > 1 && ops->lock_inodes && ops->lock_inodes(c->engine, q.id, q.n, q.mode);
+	for (unsigned i = 0; i < q.n; i++)
+		q.err[i] = sent ? CSV_OK : ops->lock(c->engine, csv_res(q.type, q.id[i]), q.mode, q.noqueue);
 	pthread_mutex_lock(&c->mutex);
 	if (--c->upcalls == 0)
 		pthread_cond_broadcast(&c->idle);
-	if (err)
-		send_failed(c, res, request, thaws, err);
+	for (unsigned i = 0; i < q.n; i++)
+		if (q.err[i])
+			send_failed(c, csv_res(q.type, q.id[i]), q.number[i], thaws, q.err[i]);
 }
 
 void csv_locks_lock(struct csv_locks *c)
@@ -285,7 +318,7 @@ void csv_locks_unlock(struct csv_locks *c)
 			csv_list_del(&l->todo);
 			lock_kick(l);
 		} else if (!csv_list_empty(&c->send)) {
-			send_request(c);
+			send_requests(c);
 		} else {
 			break;
 		}
@@ -308,6 +341,7 @@ static void up_granted(void *arg, struct csv_res res, enum csv_mode mode)
 		l->state = LOCK_STABLE;
 		l->mode = mode;
 		l->fresh = true;
+		csv_open_granted(l);
 		l->granted_ns = csv_locks_now_ns(c);
 		csv_histogram_add(&c->st.wait, l->granted_ns - l->asked_ns);
 		csv_lock_mark(l);
@@ -329,6 +363,7 @@ static void up_denied(void *arg, struct csv_res res, const char *holder_node)
 		l->state = LOCK_STABLE;
 		strncpy(l->busy_node, holder_node ? holder_node : "", sizeof(l->busy_node) - 1);
 		csv_lock_refuse(l, CSV_BUSY, false);
+		csv_open_released(l);
 		csv_lock_mark(l);
 	}
 	csv_locks_unlock(c);

@@ -27,7 +27,7 @@ enum lock_state {
 /* Holds in CR count as LOCK_PR, and holds in PW as LOCK_EX. */
 enum { LOCK_PR, LOCK_EX, LOCK_MODES };
 
-/* Whether open.I is kept for the directories that are open here (opendir.h). */
+/* Whether open.I is kept for the directories and plain files that are open here (opendir.h). */
 enum dir_guard { GUARD_NONE, GUARD_WANTED, GUARD_PINNED, GUARD_FAILED };
 
 /* What the kernel may have cached under inode.I (attrs.h). */
@@ -39,7 +39,7 @@ struct csv_lock_attrs {
 	bool asked, applied;
 };
 
-/* invariants.c states what always holds.  A lock at NL, STABLE, without references and dirs, is freed. */
+/* invariants.c states what always holds.  A lock at NL, STABLE, without references and counted opens, is freed. */
 struct csv_lock {
 	struct csv_list hash;
 	struct csv_list lru;	 /* idle with a mode: oldest first */
@@ -62,7 +62,10 @@ struct csv_lock {
 	unsigned holds[LOCK_MODES], pins[LOCK_MODES];
 	unsigned dirs;		   /* open.I: so often the directory is open here */
 	bool known;		   /* one of them until the kernel forgets it */
+	unsigned files;		   /* open.I: so often the plain file is open here */
 	enum dir_guard guard;
+	bool only_here;		   /* inode.I in EX: no other node has it open */
+	bool implied;		   /* open.I: `excl` rests on the inode's only_here, and not on a grant */
 	bool unused;		   /* no operation has named it since csv_locks_release_unused() */
 	uint64_t asked_ns, granted_ns, wake_ns;
 	uint64_t request; /* number of the last request */
@@ -111,6 +114,10 @@ static inline bool lock_pinned(const struct csv_lock *l)
 {
 	return l->pins[LOCK_PR] || l->pins[LOCK_EX];
 }
+static inline bool lock_counted(const struct csv_lock *l)
+{
+	return l->dirs || l->files;
+}
 static inline bool lock_held(const struct csv_lock *l)
 {
 	return l->holds[LOCK_PR] || l->holds[LOCK_EX];
@@ -150,6 +157,11 @@ const char *csv_lock_violation(const struct csv_lock *l);
 /* opendir.c */
 /* Whether inode.I may go to NL; else it is marked again as soon as open.I is here. */
 bool csv_dir_guarded(struct csv_lock *inode);
+/* The same when this node turns its own PR into EX, and knows of no other request. */
+bool csv_file_guarded(struct csv_lock *inode);
+/* These two do nothing unless the lock is open.I. It has been granted; it has gone down, or has not been granted. */
+void csv_open_granted(struct csv_lock *l);
+void csv_open_released(struct csv_lock *l);
 /* A stable open.I: asks for it, or pins it, if it is wanted. */
 void csv_dir_guard(struct csv_lock *open);
 /* It cannot be had: inode.I does not wait for it. */

@@ -74,6 +74,7 @@ static void demote_work(struct csv_work *work)
 	l->shrink = false;
 	if (l->mode == CSV_NL)
 		l->bast = CSV_NL;
+	csv_open_released(l);
 	c->st.demotions++;
 	csv_lock_mark(l);
 	demote_over(c);
@@ -86,6 +87,7 @@ void csv_lock_demote(struct csv_lock *l, enum csv_mode target)
 	l->state = LOCK_DEMOTING;
 	l->target = target;
 	l->read_elsewhere |= target == CSV_PR;
+	l->only_here = false;
 	CSV_ASSERT_NO(csv_lock_violation(l));
 	l->bast = CSV_NL; /* this is the answer; what comes from now on is news */
 	l->c->demoting++;
@@ -104,6 +106,7 @@ static void take_back_work(struct csv_work *work)
 	c->engine->ops->unlock(c->engine, l->res, CSV_NL);
 	csv_locks_lock(c);
 	l->state = LOCK_STABLE;
+	csv_open_released(l);
 	csv_lock_mark(l);
 	demote_over(c);
 	csv_locks_unlock(c);

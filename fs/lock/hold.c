@@ -12,7 +12,19 @@
 
 static bool others_hold(const struct csv_lock *l)
 {
-	return l->excl || lock_held(l) || lock_pinned(l) || l->dirs;
+	return l->excl || lock_held(l) || lock_pinned(l) || lock_counted(l);
+}
+
+/* If l is open.I and the operation holds inode.I in EX: that lock. Else NULL. */
+static struct csv_lock *inode_of(const struct csv_op *op, const struct csv_lock *l)
+{
+	for (unsigned i = 0; l->res.type == CSV_RES_OPEN && i < op->nholds; i++) {
+		const struct csv_op_hold *e = &op->hold[i];
+
+		if (e->have && e->mode == CSV_EX && csv_res_eq(e->lock->res, csv_res(CSV_RES_INODE, l->res.id)))
+			return e->lock;
+	}
+	return NULL;
 }
 
 /*
@@ -24,12 +36,14 @@ static enum csv_err try_give(struct csv_lock *l, const struct csv_op *op, struct
 			     bool privileged)
 {
 	bool excl = ((e->noqueue && !e->if_free) || e->sole) && e->mode == CSV_EX;
+	struct csv_lock *inode = excl ? inode_of(op, l) : NULL;
+	bool implied = inode && inode->only_here; /* opendir.h */
 
 	if (l->c->frozen || l->c->out)
 		return CSV_WAIT;
 	if (excl && others_hold(l))
 		return e->sole ? CSV_WAIT : CSV_BUSY;
-	if (l->state != LOCK_STABLE || l->excl || !csv_mode_covers(l->mode, (enum csv_mode)e->mode))
+	if (l->excl || (!implied && (l->state != LOCK_STABLE || !csv_mode_covers(l->mode, (enum csv_mode)e->mode))))
 		return CSV_WAIT;
 	if (!privileged && csv_lock_bast_due(l))
 		return CSV_WAIT;
@@ -39,6 +53,7 @@ static enum csv_err try_give(struct csv_lock *l, const struct csv_op *op, struct
 	l->holds[lock_index((enum csv_mode)e->mode)]++;
 	if (excl)
 		l->excl = op;
+	l->implied = implied;
 	e->have = true;
 	return CSV_OK;
 }
@@ -52,8 +67,10 @@ static void release(struct csv_op *op, struct csv_op_hold *e)
 	e->have = false;
 	CSV_ASSERT(l->holds[lock_index((enum csv_mode)e->mode)] > 0);
 	l->holds[lock_index((enum csv_mode)e->mode)]--;
-	if (l->excl == op)
+	if (l->excl == op) {
 		l->excl = NULL;
+		l->implied = false;
+	}
 	if (l->bast != CSV_NL || !csv_list_empty(&l->waiters))
 		csv_lock_mark(l);
 }

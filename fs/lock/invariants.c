@@ -15,7 +15,7 @@ const char *csv_lock_violation(const struct csv_lock *l)
 		return "a lock is requested only from NL (L7)";
 	if (l->state == LOCK_DEMOTING && l->target != CSV_NL && l->target != (l->mode >= CSV_PW ? CSV_PR : CSV_CR))
 		return "a lock goes down to NL, from EX or PW to PR, or from PR to CR";
-	if ((l->holds[LOCK_EX] || l->pins[LOCK_EX]) && kept < CSV_PW)
+	if ((l->holds[LOCK_EX] || l->pins[LOCK_EX]) && kept < CSV_PW && !l->implied)
 		return "a lock with an EX hold or pin stays in EX";
 	if ((l->holds[LOCK_PR] || l->pins[LOCK_PR]) && kept == CSV_NL)
 		return "a lock with a PR hold or pin stays above NL";
@@ -23,9 +23,13 @@ const char *csv_lock_violation(const struct csv_lock *l)
 		return "each hold has a reference to its lock";
 	if (!l->refs && !csv_list_empty(&l->waiters))
 		return "each waiting operation has a reference to its lock";
-	if (l->excl && (!l->holds[LOCK_EX] || l->holds[LOCK_PR] || l->dirs))
+	if (l->excl && (!l->holds[LOCK_EX] || l->holds[LOCK_PR] || lock_counted(l)))
 		return "an exclusive hold is in EX, without readers or open directories";
-	if (l->guard != GUARD_NONE && !l->dirs)
+	if (l->implied && !l->excl)
+		return "only an exclusive hold does without a grant";
+	if (l->only_here && kept != CSV_EX)
+		return "only an inode in EX is known to be open on no other node";
+	if (l->guard != GUARD_NONE && !lock_counted(l))
 		return "only the lock of an open directory is guarded";
 	if (l->guard == GUARD_PINNED && !lock_pinned(l))
 		return "a guarded directory has its pin";

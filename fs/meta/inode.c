@@ -152,8 +152,8 @@ static enum csv_err check_new_lock(struct csv_ctx *ctx, uint64_t block)
 {
 	struct csv_lockctx *locks = ctx->fs->locks;
 
-	if (!locks || (locks->holds(locks, csv_res(CSV_RES_INODE, block), CSV_EX) &&
-		       (!ctx->has_needed || ctx->has_needed(ctx, block))))
+	if (!locks || ((!ctx->hold_new || ctx->hold_new(ctx, block)) &&
+		       locks->holds(locks, csv_res(CSV_RES_INODE, block), CSV_EX)))
 		return CSV_OK;
 	ctx->need_ino = block;
 	return CSV_WAIT;
@@ -165,8 +165,10 @@ enum csv_err csv_inode_new(struct csv_txn *txn, struct csv_ctx *ctx, uint64_t go
 	struct csv_disk_inode *di;
 	enum csv_err err;
 
-	err = csv_alloc_meta(txn, &ctx->ags, goal, CSV_MAGIC_INODE, CSV_OWNER_SELF,
-			     csv_res(CSV_RES_INODE, CSV_OWNER_SELF), buf);
+	err = ctx->new_ino ? csv_alloc_inode_at(txn, &ctx->ags, ctx->new_ino, buf) : CSV_NOSPC;
+	if (err == CSV_NOSPC)
+		err = csv_alloc_meta(txn, &ctx->ags, goal, CSV_MAGIC_INODE, CSV_OWNER_SELF,
+				     csv_res(CSV_RES_INODE, CSV_OWNER_SELF), buf);
 	if (err)
 		return err;
 	err = check_new_lock(ctx, (*buf)->block);

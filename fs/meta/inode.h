@@ -30,11 +30,12 @@ struct csv_ctx {
 	 */
 	struct csv_agset need;
 	uint64_t need_ino;      /* out, WAIT: inode that has to be held PR too; 0: none */
+	uint64_t new_ino;       /* block that a new inode should get, because the caller holds its locks; 0: any */
 	/*
-	 * Whether the caller itself holds the locks of a new inode, after need_ino has named it.  The node may also hold
-	 * them for the operation that has just freed that block.  NULL: no other operation runs.
+	 * Whether the caller itself holds the locks of a new inode, or gets them without waiting.  The node may also hold
+	 * them for the operation that has just freed that block.  Called with fs->meta held.  NULL: no other operation runs.
 	 */
-	bool (*has_needed)(const struct csv_ctx *ctx, uint64_t ino);
+	bool (*hold_new)(struct csv_ctx *ctx, uint64_t ino);
 };
 /* For who runs an operation again: adds ctx->need to ctx->ags; false if nothing new came in. */
 bool csv_ctx_take_need(struct csv_ctx *ctx);

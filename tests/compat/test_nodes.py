@@ -70,6 +70,20 @@ def test_nodes_share_a_volume(start_cluster, first, second):
 
 
 @both_ways
+def test_runs_of_creates_and_unlinks(start_cluster, first, second):
+    """A file that is open on one node survives its unlink on the other, also amid locks that were taken ahead."""
+    cluster = start_cluster(first, second)
+    n1, n2 = cluster.nodes
+    n1.run(["sh", "-ec", 'for i in $(seq 80); do echo $i >"$0$i"; done', FILE])
+    with Agent(n1) as holder:
+        holder.open("file", f"{FILE}80", "O_RDONLY")
+        n2.run(["sh", "-ec", 'rm "$0"*; for i in $(seq 80); do echo new >"$0$i"; done', FILE])
+        assert holder.pread("file", 10, 0) == "80\n"
+    assert n1.run(["sh", "-c", 'cat "$0"*', FILE]).stdout == "new\n" * 80
+    cluster.check_volume()
+
+
+@both_ways
 def test_survivor_recovers_the_other_version(start_cluster, first, second):
     cluster = start_cluster(first, second)
     victim, survivor = cluster.nodes

@@ -47,7 +47,7 @@ struct job {
 	struct csv_op op;
 	struct csv_res res;
 	enum csv_mode mode;
-	bool opens, noqueue;
+	bool opens, plain, noqueue;
 	enum csv_err last;
 	_Atomic int ready, failed;
 };
@@ -58,7 +58,7 @@ static void job_run(struct csv_op *op)
 
 	j->last = j->noqueue ? csv_hold_noqueue(op, j->res, j->mode) : csv_hold(op, j->res, j->mode);
 	if (j->opens && !csv_op_waits(op))
-		j->last = csv_dir_open(op, DIR);
+		j->last = j->plain ? csv_plain_open(op, DIR) : csv_dir_open(op, DIR);
 	if (csv_op_waits(op))
 		csv_op_park(op);
 	else
@@ -250,6 +250,101 @@ static void test_refused(void **state)
 	assert_int_equal(csv_dirs_close(rig.locks), 0);
 }
 
+static void hold_inode(struct job *j, enum csv_mode mode)
+{
+	job_start(j, INODE, mode);
+	granted(INODE, mode);
+	EVENTUALLY(j->ready == 1);
+}
+
+/* Unlike a directory, an open file is never left unguarded. */
+static void test_own_upgrade_of_a_file(void **state)
+{
+	struct job open = { .opens = true, .plain = true }, write = { 0 };
+
+	hold_inode(&open, CSV_PR);
+	csv_op_done(&open.op);
+	job_start(&write, INODE, CSV_EX);
+	SETTLE();
+	LOG("inode:PR open:PR");
+	granted(OPEN, CSV_PR);
+	LOG("inode:PR open:PR inode-NL inode:EX");
+	granted(INODE, CSV_EX);
+	EVENTUALLY(write.ready == 1);
+	csv_op_done(&write.op);
+	csv_plain_close(rig.locks, DIR);
+	LOG("inode:PR open:PR inode-NL inode:EX open-NL");
+}
+
+/* No message is needed to free it, but this node's own opens still count, and still have to wait. */
+static void test_created_here(void **state)
+{
+	struct job made = { .opens = true, .plain = true }, late = { .opens = true, .plain = true };
+
+	hold_inode(&made, CSV_EX);
+	csv_inode_created(rig.locks, DIR);
+	assert_int_equal(csv_hold_noqueue(&made.op, OPEN, CSV_EX), CSV_BUSY);
+	csv_plain_close(rig.locks, DIR);
+	assert_int_equal(csv_hold_noqueue(&made.op, OPEN, CSV_EX), CSV_OK);
+	LOG("inode:EX");
+	job_start(&late, INODE, CSV_PR);
+	granted(OPEN, CSV_PR);
+	SETTLE();
+	assert_int_equal(late.ready, 0);
+	csv_op_done(&made.op);
+	EVENTUALLY(late.ready == 1);
+	csv_op_done(&late.op);
+	csv_plain_close(rig.locks, DIR);
+}
+
+/* The answer is good only for as long as inode.I stays in EX. */
+static void test_probe(void **state)
+{
+	struct job j = { 0 };
+
+	hold_inode(&j, CSV_EX);
+	csv_open_probe(rig.locks, DIR);
+	denied(OPEN);
+	assert_false(csv_inode_is_only_here(rig.locks, DIR));
+	csv_open_probe(rig.locks, DIR);
+	granted(OPEN, CSV_EX);
+	assert_true(csv_inode_is_only_here(rig.locks, DIR));
+	LOG("inode:EX open:EX? open:EX? open-NL");
+	csv_op_done(&j.op);
+	bast(INODE, CSV_PR);
+	LOG("inode:EX open:EX? open:EX? open-NL inode-PR");
+	assert_false(csv_inode_is_only_here(rig.locks, DIR));
+}
+
+/* Otherwise the node that gets inode.I next would take the probe for an open, and never free the file. */
+static void test_probe_ends_before_the_inode_goes(void **state)
+{
+	struct job j = { 0 };
+
+	hold_inode(&j, CSV_EX);
+	csv_open_probe(rig.locks, DIR);
+	csv_op_done(&j.op);
+	bast(INODE, CSV_EX);
+	SETTLE();
+	LOG("inode:EX open:EX?");
+	granted(OPEN, CSV_EX);
+	LOG("inode:EX open:EX? open-NL inode-NL");
+}
+
+/* A checkpoint tests for open.I of an image without taking inode.I. */
+static void test_file_becomes_an_image(void **state)
+{
+	struct job open = { .opens = true, .plain = true };
+
+	hold_inode(&open, CSV_EX);
+	csv_plain_publish(rig.locks, DIR);
+	csv_op_done(&open.op);
+	granted(OPEN, CSV_PR);
+	assert_true(csv_hold_pinned(rig.locks, OPEN));
+	csv_plain_close(rig.locks, DIR);
+	LOG("inode:EX open:PR open-NL");
+}
+
 #define TEST(fn) cmocka_unit_test_setup_teardown(fn, setup, teardown)
 
 int main(void)
@@ -264,6 +359,11 @@ int main(void)
 		TEST(test_csvlockd_lost_in_between),
 		TEST(test_closed_in_between),
 		TEST(test_refused),
+		TEST(test_own_upgrade_of_a_file),
+		TEST(test_created_here),
+		TEST(test_probe),
+		TEST(test_probe_ends_before_the_inode_goes),
+		TEST(test_file_becomes_an_image),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
