@@ -86,6 +86,14 @@ static bool may_prepare(const struct csv_ahead *a)
 	       done + BATCH <= (trust < ON_TRUST ? trust : ON_TRUST) + hits * PER_HIT;
 }
 
+static void start_run(struct csv_ahead *a)
+{
+	a->cookie = 0;
+	a->misses = 0;
+	a->hits = 0;
+	a->listed = 0;
+}
+
 void ahead_unlinked(struct csv_freq *r, uint64_t ino)
 {
 	struct csv_ahead *a = &r->m->ahead;
@@ -96,7 +104,7 @@ void ahead_unlinked(struct csv_freq *r, uint64_t ino)
 	if (r->m->kind->alone)
 		return;
 	if (atomic_exchange(&a->dir, r->ref.ino) != r->ref.ino)
-		a->cookie = a->misses = a->hits = a->listed = 0;
+		start_run(a);
 	a->unlinking = true;
 	if (csv_inode_is_only_here(r->m->locks, ino))
 		a->hits++;
