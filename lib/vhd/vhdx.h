@@ -56,6 +56,8 @@ enum csv_err vhdx_log_load(struct csv_vhd *d, struct csv_why *why);
 void vhdx_log_drop(struct csv_vhd *d);
 /* Writes them into the file, and empties the log. */
 enum csv_err vhdx_log_replay(struct csv_vhd *d, struct csv_why *why);
+/* The same, but the log is empty only when the caller has written the headers. */
+enum csv_err vhdx_log_apply(struct csv_vhd *d, struct csv_why *why);
 enum csv_err vhdx_log_commit(struct csv_vhd *d, struct vhd_batch *b, struct csv_why *why);
 /* Empties a log whose entries have all been written in place. */
 enum csv_err vhdx_log_close(struct csv_vhd *d, struct csv_why *why);

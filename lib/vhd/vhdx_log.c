@@ -27,6 +27,7 @@ enum { DATA_SEQUENCE_HIGH = 4, DATA_SEQUENCE_LOW = VHD_PAGE - 4 };
 #define HALF (MIB / 2)
 #define PAGES_PER_ENTRY ((VHD_PAGE - ENTRY_DESCRIPTORS) / DESC_SIZE)
 #define REDO_MAX 16384u /* twice the data sectors of the largest log */
+#define COMPARED_MAX 4u /* pages; to read more takes longer than to write the headers */
 
 struct log {
 	uint8_t *data;
@@ -262,17 +263,45 @@ enum csv_err vhdx_log_load(struct csv_vhd *d, struct csv_why *why)
 	return err;
 }
 
+/* The header in the file names the log until it is written again. */
+static enum csv_err leave_log(struct csv_vhd *d, struct csv_why *why)
+{
+	TRY(vhd_sync(d, why));
+	memset(d->h.vhdx.header + HEADER_LOG_ID, 0, 16);
+	return CSV_OK;
+}
+
 enum csv_err vhdx_log_close(struct csv_vhd *d, struct csv_why *why)
 {
 	d->h.vhdx.log_id = (struct csv_vhd_id){ 0 };
 	if (!log_is_named(d))
 		return CSV_OK;
-	TRY(vhd_sync(d, why));
-	memset(d->h.vhdx.header + HEADER_LOG_ID, 0, 16);
+	TRY(leave_log(d, why));
 	return vhdx_write_headers(d, why);
 }
 
-enum csv_err vhdx_log_replay(struct csv_vhd *d, struct csv_why *why)
+/* Whether a replay would leave every byte as it is.  That is so after a writer that flushed, as in a handoff. */
+static bool is_in_place(struct csv_vhd *d)
+{
+	uint8_t page[VHD_PAGE];
+
+	if (d->h.vhdx.short_size || d->h.vhdx.nredo > COMPARED_MAX)
+		return false;
+	for (size_t i = 0; i < d->h.vhdx.nredo; i++) {
+		const struct vhd_redo *r = &d->h.vhdx.redo[i];
+
+		if (!r->page || d->file->ops->read(d->file, page, VHD_PAGE, r->off) ||
+		    memcmp(page, r->page, VHD_PAGE) != 0)
+			return false;
+	}
+	return true;
+}
+
+/*
+ * The file needs a new GUID before its first change (MS-VHDX 2.2.2).  Pages that are in place are written all the same,
+ * because nobody has promised that they are durable there.
+ */
+enum csv_err vhdx_log_apply(struct csv_vhd *d, struct csv_why *why)
 {
 	struct csv_vhd_id id = vhd_id_random();
 	uint64_t size;
@@ -280,7 +309,8 @@ enum csv_err vhdx_log_replay(struct csv_vhd *d, struct csv_why *why)
 	if (!log_is_named(d))
 		return CSV_OK;
 	vhd_put_guid(d->h.vhdx.header + HEADER_FILE_WRITE_ID, &id);
-	TRY(vhdx_write_headers(d, why));
+	if (!is_in_place(d))
+		TRY(vhdx_write_headers(d, why));
 	TRY(vhd_file_size(d, &size, why));
 	if (size < d->h.end)
 		TRY(vhd_set_size(d, d->h.end, why));
@@ -290,7 +320,16 @@ enum csv_err vhdx_log_replay(struct csv_vhd *d, struct csv_why *why)
 		TRY(r->page ? vhd_pwrite(d, r->page, VHD_PAGE, r->off, why) : vhd_zero(d, r->off, r->len, true, why));
 	}
 	vhdx_log_drop(d);
-	return vhdx_log_close(d, why);
+	d->h.vhdx.log_id = (struct csv_vhd_id){ 0 };
+	return leave_log(d, why);
+}
+
+enum csv_err vhdx_log_replay(struct csv_vhd *d, struct csv_why *why)
+{
+	if (!log_is_named(d))
+		return CSV_OK;
+	TRY(vhdx_log_apply(d, why));
+	return vhdx_write_headers(d, why);
 }
 
 static void fill_entry(struct csv_vhd *d, uint8_t *entry, const struct vhd_update *updates, size_t count)

@@ -136,14 +136,20 @@ static bool is_sector_size(uint32_t size)
 static enum csv_err load_items(struct csv_vhd *d, const struct metadata *m, struct csv_why *why)
 {
 	struct vhd_head *h = &d->h;
-	uint8_t values[LOCATOR][VALUE_MAX];
+	uint64_t first_off = h->vhdx.meta_off + VHDX_TABLE_LEN;
+	uint8_t values[LOCATOR][VALUE_MAX], first[VHD_PAGE];
 	uint32_t flags;
 
+	/* The items usually follow the table, so one read has them all.  The region is at least 1 MiB long. */
+	TRY(vhd_pread(d, first, sizeof(first), first_off, why));
 	for (unsigned item = 0; item < LOCATOR; item++) {
 		uint64_t off = 0;
 
 		TRY(find_item(d, m, item, &off, why));
-		TRY(vhd_pread(d, values[item], items[item].len, off, why));
+		if (lies_below(off - first_off, items[item].len, sizeof(first)))
+			memcpy(values[item], first + (off - first_off), items[item].len);
+		else
+			TRY(vhd_pread(d, values[item], items[item].len, off, why));
 		if (item == DISK_SIZE)
 			h->vhdx.size_off = off;
 	}

@@ -42,7 +42,7 @@ static enum csv_err begin(struct csv_vhd *d, const struct csv_vhd_id *id, struct
 	if (!d->h.vhdx.log_len)
 		return vhd_fail(d, why, CSV_FEATURE, "copy it with csvadm vhd convert",
 				"the VHDX has no log, so it cannot be written safely");
-	TRY(vhdx_log_replay(d, why));
+	TRY(vhdx_log_apply(d, why));
 	return write_ids(d, id, why);
 }
 

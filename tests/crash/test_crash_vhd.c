@@ -130,6 +130,24 @@ static void guest_writes(struct rig *r)
 	write_and_flush(r, false);
 }
 
+/* Each writer flushes and does not settle, as in a handoff.  The next one finds the log's pages in place. */
+static void handoffs(struct rig *r)
+{
+	struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE);
+	struct rig_op op;
+
+	vrig_record(r, cut);
+	for (unsigned round = 0; round < 3; round++) {
+		vrig_choose(r, &op);
+		run.states[run.nstates++] = r->model;
+		RIG_OK(r, vrig_apply(r, d, &op));
+		RIG_OK(r, csv_vhd_flush(d, &r->why));
+		flushed(r);
+		csv_vhd_forget(d, true);
+	}
+	RIG_OK(r, csv_vhd_close(d, &r->why));
+}
+
 /* Grows the disk so far that its table moves, and then changes the parent's path and merges. */
 static void administration(struct rig *r)
 {
@@ -179,6 +197,11 @@ static void test_guest_writes(void **state)
 	on_every_kind(__func__, guest_writes);
 }
 
+static void test_handoffs(void **state)
+{
+	on_every_kind(__func__, handoffs);
+}
+
 static void test_grow_set_parent_merge(void **state)
 {
 	on_every_kind(__func__, administration);
@@ -206,6 +229,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_guest_writes),
+		cmocka_unit_test(test_handoffs),
 		cmocka_unit_test(test_grow_set_parent_merge),
 		cmocka_unit_test(test_missing_barrier_is_found),
 	};

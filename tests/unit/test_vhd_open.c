@@ -205,6 +205,42 @@ static void test_foreign_log(void **state)
 	vrig_free(r);
 }
 
+static uint64_t header_writes(struct rig *r)
+{
+	uint8_t sequence[2][8];
+
+	for (unsigned slot = 0; slot < 2; slot++)
+		mem_read(&r->files[0].now, sequence[slot], 8, VHDX_HEADER_OFF(slot) + HEADER_SEQUENCE);
+	return MAX(get_le64(sequence[0]), get_le64(sequence[1]));
+}
+
+/* A migrated guest's first write waits for each header.  Only a replay that changes the file needs a second pair. */
+static void test_first_write_after_a_handoff(void **state)
+{
+	for (unsigned torn = 0; torn < 2; torn++) {
+		struct rig *r = vrig_new(&vrig_kinds[DYNAMIC_VHDX], 1);
+		struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE);
+		struct csv_vhd_info info;
+		uint64_t before;
+
+		memset(r->model.window[0], 'a', 512);
+		RIG_OK(r, csv_vhd_write(d, r->model.window[0], 512, r->windows[0], &r->why));
+		RIG_OK(r, csv_vhd_flush(d, &r->why));
+		csv_vhd_forget(d, true);
+		if (torn)
+			mem_write(&r->files[0].now, "torn", 4, 3 * MIB);
+		before = header_writes(r);
+		RIG_OK(r, csv_vhd_write(d, r->model.window[0], 512, r->windows[0], &r->why));
+		assert_int_equal(header_writes(r) - before, torn ? 4 : 2);
+		csv_vhd_forget(d, false);
+		RIG_OK(r, csv_vhd_info(d, 0, &info, &r->why));
+		assert_false(info.needs_replay);
+		assert_true(vrig_matches(r, d));
+		RIG_OK(r, csv_vhd_close(d, &r->why));
+		vrig_free(r);
+	}
+}
+
 static bool collect(void *list, const char *path, bool from_root)
 {
 	size_t len = strlen(list);
@@ -272,13 +308,10 @@ static void test_written_parent_is_refused(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_forged_signatures),
-		cmocka_unit_test(test_damage),
-		cmocka_unit_test(test_foreign_log),
-		cmocka_unit_test(test_harmless_faults),
-		cmocka_unit_test(test_candidates),
-		cmocka_unit_test(test_parents),
-		cmocka_unit_test(test_written_parent_is_refused),
+		cmocka_unit_test(test_forged_signatures), cmocka_unit_test(test_damage),
+		cmocka_unit_test(test_foreign_log),	  cmocka_unit_test(test_first_write_after_a_handoff),
+		cmocka_unit_test(test_harmless_faults),	  cmocka_unit_test(test_candidates),
+		cmocka_unit_test(test_parents),		  cmocka_unit_test(test_written_parent_is_refused),
 	};
 
 	return cmocka_run_group_tests_name("vhd-open", tests, NULL, NULL);
