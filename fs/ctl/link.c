@@ -69,14 +69,13 @@ static void on_lock(struct csv_link *l, const struct csv_msg *msg)
 {
 	struct csv_res res = csv_res((enum csv_res_type)msg->lock.res_type, msg->lock.res_id);
 	enum csv_mode mode = (enum csv_mode)msg->lock.mode;
-	bool up, ours;
+	bool up;
 
 	pthread_mutex_lock(&l->lock);
 	up = l->cache_up;
-	ours = res.type != CSV_RES_VOLUME || csv_link_note_volume(l, msg);
+	if (res.type == CSV_RES_VOLUME && msg->type == CSV_MSG_BAST)
+		csv_link_note_volume_bast(l, mode);
 	pthread_mutex_unlock(&l->lock);
-	if (!ours)
-		return;
 	if (res.type == CSV_RES_VOLUME && msg->type == CSV_MSG_BAST)
 		csv_health_wanted(l->m, msg->lock.holder_node);
 	if (!up || res.type == CSV_RES_MOUNT) {
@@ -84,12 +83,10 @@ static void on_lock(struct csv_link *l, const struct csv_msg *msg)
 			answer(l, msg);
 		return;
 	}
-	if (msg->type == CSV_MSG_GRANT)
-		l->engine.up.granted(l->engine.up.arg, res, mode);
-	else if (msg->type == CSV_MSG_DENY)
-		l->engine.up.denied(l->engine.up.arg, res, msg->lock.holder_node);
-	else
+	if (msg->type == CSV_MSG_BAST)
 		l->engine.up.bast(l->engine.up.arg, res, mode);
+	else
+		csv_link_answer_cache(l, res, msg);
 }
 
 /* ---- handoffs ---- */
@@ -375,6 +372,8 @@ enum csv_err csv_link_open(struct csv_mount *m, struct csv_link **out, struct cs
 	l->engine.ops = &csv_link_engine_ops;
 	csv_list_init(&l->calls);
 	csv_list_init(&l->early);
+	csv_list_init(&l->taken_back);
+	pthread_mutex_init(&l->answering, NULL);
 	pthread_mutex_init(&l->lock, NULL);
 	pthread_condattr_init(&attr);
 	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
@@ -412,6 +411,8 @@ void csv_link_close(struct csv_link *l)
 	if (l->adopter)
 		csv_workq_free(l->adopter);
 	pthread_cond_destroy(&l->wake);
+	csv_link_forget_requests(l);
+	pthread_mutex_destroy(&l->answering);
 	pthread_mutex_destroy(&l->lock);
 	free(l);
 }

@@ -29,6 +29,9 @@ struct csv_link {
 	struct csv_workq *teller;         /* one thread; waits for nothing but the adopter's count, and that shortly */
 	struct csv_workq *adopter;        /* one thread: takes locks, which orders of the worker may have to free first */
 
+	pthread_mutex_t answering;        /* held while the cache gets a GRANT or DENY; covers taken_back; before `lock` */
+	struct csv_list taken_back;
+
 	pthread_mutex_t lock;
 	pthread_cond_t wake;              /* something below changed */
 	bool cache_up;                    /* engine.up is set: GRANT and so on go to the cache */
@@ -42,7 +45,6 @@ struct csv_link {
 	bool has_mount_lock, has_slot_lock;
 	bool has_volume_lock;             /* PR, and the cache does not know yet */
 	enum csv_mode volume_bast;        /* that came meanwhile */
-	uint64_t volume_seq;              /* of the cache's last request for volume.0: one that was taken back may be granted still */
 	char refusal[200];                /* why csvlockd does not take this mount; empty: it does */
 	uint32_t minority_rank;           /* from the grant of `mount` */
 	uint64_t key;                     /* registered for the slot that is being taken; 0: none */
@@ -148,14 +150,15 @@ enum csv_err csv_link_may_obey(struct csv_link *l);
 
 /* ---- link_engine.c ---- */
 extern const struct csv_engine_ops csv_link_engine_ops; /* of csv_link.engine */
+/* Passes a GRANT or DENY on, unless its request was taken back (L11). */
+void csv_link_answer_cache(struct csv_link *l, struct csv_res res, const struct csv_msg *msg);
+void csv_link_forget_requests(struct csv_link *l); /* when the link is closed */
 
 /* ---- link_volume.c: volume.0 ---- */
-/* A record about it. False: the answer to a request that the cache has taken back. lock held. */
-bool csv_link_note_volume(struct csv_link *l, const struct csv_msg *msg);
+/* A BAST for it. lock held. */
+void csv_link_note_volume_bast(struct csv_link *l, enum csv_mode wanted);
 /* The mount has had it (PR) since before the cache was there: the first time the cache gets that. False: it has not. */
 bool csv_link_hand_volume_over(struct csv_link *l);
-/* The number that the next request bears. */
-uint64_t csv_link_next_volume_seq(struct csv_link *l);
 
 /* ---- reattach.c ---- */
 void csv_link_lost(struct csv_link *l); /* in the worker */

@@ -2,11 +2,32 @@
 /* The link as the lock cache's engine: requests go to csvlockd. The answers come in by on_lock() of link.c. */
 #include "fs/ctl/link.h"
 
+#include <stdlib.h>
 #include <string.h>
+
+#include "fs/lock/volume.h"
+
+/* L11: a request that was taken back.  Its answer may still be on its way, with a number below `seq`. */
+struct taken_back {
+	struct csv_list link;
+	struct csv_res res;
+	uint64_t seq;
+};
 
 static struct csv_link *link_of(struct csv_engine *e)
 {
 	return csv_list_entry(e, struct csv_link, engine);
+}
+
+/* csvlockd also goes by this number, when it drops a grant that it has not told yet. */
+static uint64_t next_seq(struct csv_link *l)
+{
+	uint64_t seq;
+
+	pthread_mutex_lock(&l->lock);
+	seq = ++l->seq;
+	pthread_mutex_unlock(&l->lock);
+	return seq;
 }
 
 static enum csv_err cluster_lock(struct csv_engine *e, struct csv_res res, enum csv_mode mode, bool noqueue)
@@ -19,11 +40,9 @@ static enum csv_err cluster_lock(struct csv_engine *e, struct csv_res res, enum 
 		e->up.granted(e->up.arg, res, CSV_EX);
 		return CSV_OK;
 	}
-	if (res.type == CSV_RES_VOLUME) {
-		if (mode == CSV_PR && csv_link_hand_volume_over(l))
-			return CSV_OK;
-		msg.seq = csv_link_next_volume_seq(l);
-	}
+	if (res.type == CSV_RES_VOLUME && mode == CSV_PR && csv_link_hand_volume_over(l))
+		return CSV_OK;
+	msg.seq = next_seq(l);
 	msg.lock.res_type = res.type;
 	msg.lock.res_id = res.id;
 	msg.lock.mode = mode;
@@ -38,6 +57,7 @@ static bool cluster_lock_inodes(struct csv_engine *e, const uint64_t *ids, unsig
 	struct csv_msg msg = { .type = CSV_MSG_LOCK_INODES, .inodes = { .mode = mode, .n = n } };
 	struct csv_link *l = link_of(e);
 
+	msg.seq = next_seq(l);
 	memcpy(msg.inodes.id, ids, n * sizeof(*ids));
 	return l->welcome.lock_inodes && csv_link_send(l, &msg) == CSV_OK;
 }
@@ -50,6 +70,58 @@ static enum csv_err cluster_unlock(struct csv_engine *e, struct csv_res res, enu
 	msg.lock.res_id = res.id;
 	msg.lock.mode = keep;
 	return csv_link_send(link_of(e), &msg);
+}
+
+static void cluster_take_back(struct csv_engine *e, struct csv_res res)
+{
+	struct csv_link *l = link_of(e);
+	struct taken_back *t = malloc(sizeof(*t));
+
+	CSV_ASSERT(t);
+	cluster_unlock(e, res, CSV_NL);
+	t->res = res;
+	t->seq = next_seq(l);
+	pthread_mutex_lock(&l->answering);
+	csv_list_push_back(&l->taken_back, &t->link);
+	pthread_mutex_unlock(&l->answering);
+}
+
+/* The answer to any later request shows that csvlockd has had the UNLOCK, so the entry is no longer needed. */
+static bool is_taken_back(struct csv_link *l, struct csv_res res, uint64_t seq)
+{
+	struct csv_list *pos, *tmp;
+	bool found = false;
+
+	csv_list_for_each_safe(pos, tmp, &l->taken_back) {
+		struct taken_back *t = csv_list_entry(pos, struct taken_back, link);
+
+		if (seq < t->seq) {
+			found |= csv_res_eq(t->res, res);
+			continue;
+		}
+		csv_list_del(&t->link);
+		free(t);
+	}
+	return found;
+}
+
+void csv_link_answer_cache(struct csv_link *l, struct csv_res res, const struct csv_msg *msg)
+{
+	const struct csv_engine_up *up = &l->engine.up;
+
+	pthread_mutex_lock(&l->answering);
+	if (!is_taken_back(l, res, msg->seq)) {
+		if (msg->type == CSV_MSG_GRANT)
+			up->granted(up->arg, res, (enum csv_mode)msg->lock.mode);
+		else
+			up->denied(up->arg, res, msg->lock.holder_node);
+	}
+	pthread_mutex_unlock(&l->answering);
+}
+
+void csv_link_forget_requests(struct csv_link *l)
+{
+	(void)is_taken_back(l, CSV_VOLUME_RES, UINT64_MAX);
 }
 
 /* The link lives on: DETACH comes after the cache has gone. */
@@ -68,4 +140,5 @@ const struct csv_engine_ops csv_link_engine_ops = {
 	.unlock = cluster_unlock,
 	.close = cluster_close,
 	.lock_inodes = cluster_lock_inodes,
+	.take_back = cluster_take_back,
 };

@@ -103,7 +103,10 @@ static void take_back_work(struct csv_work *work)
 	struct csv_lock *l = csv_list_entry(work, struct csv_lock, work);
 	struct csv_locks *c = l->c;
 
-	c->engine->ops->unlock(c->engine, l->res, CSV_NL);
+	if (c->engine->ops->take_back)
+		c->engine->ops->take_back(c->engine, l->res);
+	else
+		c->engine->ops->unlock(c->engine, l->res, CSV_NL);
 	csv_locks_lock(c);
 	l->state = LOCK_STABLE;
 	csv_open_released(l);

@@ -37,6 +37,8 @@ struct csv_engine_ops {
 	bool alone;			     /* no other node can ask */
 	/* lock() with queueing for up to CSV_ENGINE_INODES_MAX inodes, in one message. False or NULL: none was sent. */
 	bool (*lock_inodes)(struct csv_engine *e, const uint64_t *ids, unsigned n, enum csv_mode mode);
+	/* unlock() to NL of a request.  No answer to it comes after this call.  NULL: unlock() does that already. */
+	void (*take_back)(struct csv_engine *e, struct csv_res res);
 };
 
 struct csv_engine {
