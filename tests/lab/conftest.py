@@ -12,7 +12,8 @@ from harness.instance import ROOT
 sys.path.append(str(ROOT / "tests" / "demo"))  # vm: what the imported tests import
 
 # Tests of the cluster that test_cluster.py has imported.
-pytest.register_assert_rewrite("test_coherence", "test_deaths", "test_exclusion", "test_handoff", "test_migrate")
+pytest.register_assert_rewrite("test_backup", "test_coherence", "test_deaths", "test_exclusion", "test_handoff",
+                               "test_migrate")
 
 
 def pytest_configure(config):

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The cluster's tests on machines: the same code, over the kernel's DLM, its initiator and its block layer."""
 # ruff: noqa: F401
+from test_backup import test_neither_side_asks_for_a_lock, test_the_reader_sees_blocks_go_and_move
 from test_coherence import (
     test_append_from_two_nodes_loses_nothing,
     test_attributes,
