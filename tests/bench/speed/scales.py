@@ -98,7 +98,7 @@ def cache(meter: Meter, count: int) -> None:
             list_long(folder)
     unmount(meter.cluster, [other])
     os.kill(other.pid_of("csvlockd"), signal.SIGTERM)
-    meter.cluster.wait_until("csvlockd to end", lambda: not other.named("csvlockd"), 30)
+    meter.cluster.wait_until("csvlockd to end", lambda: not other.pid_of("csvlockd"), 30)
     with meter.step("another node joins"):  # it gets the locks of the first one
         meter.cluster.start(other.name)
 
