@@ -54,8 +54,8 @@ def test_io_on_a_leased_image_sends_nothing(cluster, place, name, make):
             assert before[1] == requests
             assert messages(one) == before, f"locks that have changed: {sorted(held ^ locks(one))}"
             assert lister.lines > listed + 10
-        # They do count: a new file takes locks.
-        one.run(["touch", f"{place}/new"])
+        # They do count: a new image takes its lease. A plain file may find its lock taken ahead.
+        one.run(["touch", f"{place}/new.img"])
         assert messages(one) != before
 
 
