@@ -37,6 +37,7 @@ struct csv_leases;
 struct csv_handoffs;
 struct csv_ranges;
 struct csv_readahead;
+struct csv_redirect;
 struct csv_sync_listener;
 struct csv_view;
 struct csv_views;
@@ -105,6 +106,7 @@ extern const struct csv_mount_kind csv_mount_cluster; /* fs/ctl/cluster.c */
 /* Volume state as `csvadm status` shows it: the worst that holds. */
 enum csv_volume_state {
 	CSV_VOL_ONLINE,
+	CSV_VOL_REDIRECTED, /* I/O goes through another node */
 	CSV_VOL_FROZEN,	    /* writes wait: somebody has the volume for himself */
 	CSV_VOL_NOQUORUM,   /* no new locks */
 	CSV_VOL_RECOVERING, /* the volume is frozen: no new locks */
@@ -119,6 +121,8 @@ struct csv_health {
 	char out_reason[128];
 	bool path_waits, full, lockd_lost, frozen, no_quorum;
 	char path_reason[128];
+	bool redirected; /* through this node, for path_reason */
+	char through[CSV_NODENAME_MAX + 1];
 	char waits_for[104]; /* frozen */
 	bool quiet;	     /* volume.0 is another node's, wanted_by's if that is known */
 	char wanted_by[CSV_NODENAME_MAX + 1];
@@ -185,6 +189,7 @@ struct csv_mount {
 	struct csv_ahead ahead;
 
 	struct csv_volops *volops; /* what is done to the volume as a whole */
+	struct csv_redirect *redirect; /* NULL: no cluster */
 	struct csv_stats stats;
 
 	pthread_mutex_t lock; /* covers what follows */
@@ -229,6 +234,8 @@ struct csv_msg_volume;
 void csv_health_init(struct csv_mount *m);
 void csv_health_out(struct csv_mount *m, enum csv_err err, const char *reason); /* the first one counts */
 void csv_health_path(struct csv_mount *m, bool waits, const char *reason);
+void csv_health_through(struct csv_mount *m, const char *node); /* before csv_health_redirected() */
+void csv_health_redirected(struct csv_mount *m, const char *reason); /* until csv_health_path() */
 void csv_health_full(struct csv_mount *m, bool waits); /* the journal waits for space at the array */
 void csv_health_lockd(struct csv_mount *m, bool lost);
 void csv_health_view(struct csv_mount *m, const struct csv_msg_view *v);

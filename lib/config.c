@@ -27,6 +27,7 @@ static const struct key {
 } keys[] = {
 	{ "migration", "address", TEXT_AT(migration_address) },
 	{ "migration", "tls", BOOLEAN, AT(migration_tls) },
+	{ "migration", "redirect", BOOLEAN, AT(redirect) },
 	{ "node", "group", TEXT_AT(group) },
 	{ "node", "name", TEXT_AT(node) },
 	{ "node", "realtime", BOOLEAN, AT(realtime) },
@@ -189,7 +190,8 @@ enum csv_err csv_config_read(const char *path, struct csv_config *config, csv_wa
 	struct csv_ini ini;
 	enum csv_err err;
 
-	*config = (struct csv_config){ .reattach_ms = CSV_REATTACH_MS,
+	*config = (struct csv_config){ .redirect = true,
+				       .reattach_ms = CSV_REATTACH_MS,
 				       .watchdog_ms = CSV_WATCHDOG_MS,
 				       .evict_ms = CSV_EVICT_MS,
 				       .csvfs_ms = CSV_FS_SILENT_MS };

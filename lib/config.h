@@ -16,6 +16,7 @@ struct csv_config {
 	unsigned reattach_ms, watchdog_ms, evict_ms, csvfs_ms;
 	char migration_address[64];
 	bool migration_tls;
+	bool redirect;
 };
 
 /* Gets one sentence that names the file and the line. */

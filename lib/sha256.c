@@ -108,3 +108,25 @@ enum csv_err csv_sha256_file(const char *path, uint64_t max, uint64_t *size, uin
 	csv_sha256_end(&s, sum);
 	return err;
 }
+
+static void hash_with_key(const uint8_t *key, size_t key_size, uint8_t pad, const void *data, size_t size,
+			  uint8_t sum[32])
+{
+	struct csv_sha256 hash;
+	uint8_t block[sizeof(hash.block)];
+
+	for (size_t i = 0; i < sizeof(block); i++)
+		block[i] = (i < key_size ? key[i] : 0) ^ pad;
+	csv_sha256_init(&hash);
+	csv_sha256_add(&hash, block, sizeof(block));
+	csv_sha256_add(&hash, data, size);
+	csv_sha256_end(&hash, sum);
+}
+
+void csv_sha256_hmac(const uint8_t *key, size_t key_size, const void *data, size_t size, uint8_t sum[32])
+{
+	uint8_t inner[32];
+
+	hash_with_key(key, key_size, 0x36, data, size, inner);
+	hash_with_key(key, key_size, 0x5c, inner, sizeof(inner), sum);
+}

@@ -15,6 +15,8 @@ struct csv_sha256 {
 void csv_sha256_init(struct csv_sha256 *s);
 void csv_sha256_add(struct csv_sha256 *s, const void *data, size_t len);
 void csv_sha256_end(struct csv_sha256 *s, uint8_t sum[32]);
+/* HMAC (RFC 2104) with a key of at most 64 bytes. */
+void csv_sha256_hmac(const uint8_t *key, size_t key_size, const void *data, size_t size, uint8_t sum[32]);
 /* Of a whole file, at most `max` bytes (FBIG beyond). Errors: NOENT, ACCESS, IO, ... */
 enum csv_err csv_sha256_file(const char *path, uint64_t max, uint64_t *size, uint8_t sum[32]);
 #endif

@@ -77,27 +77,12 @@ enum csv_err csv_tls_load(struct csv_tls *tls, struct csv_why *why)
 	return err;
 }
 
-/* One of the two rounds of HMAC (RFC 2104). */
-static void hash_with_key(const struct csv_tls *tls, uint8_t pad, const void *data, size_t size, uint8_t sum[SUM_BYTES])
-{
-	uint8_t block[sizeof(tls->key)];
-	struct csv_sha256 hash;
-
-	for (size_t i = 0; i < sizeof(block); i++)
-		block[i] = tls->key[i] ^ pad;
-	csv_sha256_init(&hash);
-	csv_sha256_add(&hash, block, sizeof(block));
-	csv_sha256_add(&hash, data, size);
-	csv_sha256_end(&hash, sum);
-}
-
 /* HMAC-SHA-256 of the label, in hexadecimal. */
 static void derive(const struct csv_tls *tls, const char *label, char text[2 * SUM_BYTES + 1])
 {
-	uint8_t inner[SUM_BYTES], outer[SUM_BYTES];
+	uint8_t outer[SUM_BYTES];
 
-	hash_with_key(tls, 0x36, label, strlen(label), inner);
-	hash_with_key(tls, 0x5c, inner, sizeof(inner), outer);
+	csv_sha256_hmac(tls->key, sizeof(tls->key), label, strlen(label), outer);
 	for (size_t i = 0; i < sizeof(outer); i++)
 		snprintf(text + 2 * i, 3, "%02x", outer[i]);
 }

@@ -13,6 +13,7 @@
 #include "lib/version.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/dlm.h"
+#include "lockd/daemon/paths.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/daemon/supervise.h"
 
@@ -85,6 +86,8 @@ static void on_beat(void *arg)
 	csv_watchdog_beat(d);
 	csv_history_beat(d);
 	csv_handoff_beat(d);
+	csv_paths_send(d);
+	csv_blockers_beat(d);
 	qb_loop_timer_add(d->loop, QB_LOOP_LOW, CSV_WATCHDOG_BEAT_MS * CSV_NS_PER_MS, d, on_beat, &d->beat);
 }
 

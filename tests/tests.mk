@@ -245,6 +245,11 @@ bench-views: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/views
 
+# The pauses and the throughput of redirected I/O.
+bench-redirect: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/bench/redirect $(ARGS)
+
 # What it costs to move a VM's disks, and where the time goes.
 bench-handoff: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
@@ -288,6 +293,7 @@ help::
 	@echo "make bench-growth time and memory at ten times the files, locks and images, and with 16 nodes"
 	@echo "make bench-volumes format, mount, umount and check of volumes of 1, 16 and 64 TiB, and with 10,000 images"
 	@echo "make bench-views  VHD and VHDX through their raw view, beside a raw image and QEMU's own drivers"
+	@echo "make bench-redirect the pauses when a storage cable is pulled and plugged in, and throughput through a relay"
 	@echo "make bench-handoff what it costs to move 1, 4, 16 disks to another node, and a VM with them"
 	@echo "make bench-leases the storage step of a migration, csvfs and sanlock side by side; lab-leases: on virtual machines"
 	@echo "make model        random operations on two mounts, each compared with a model: OPS=200000 SEED=n"
@@ -299,5 +305,5 @@ help::
 	@echo "make asan, tsan   unit tests under the sanitizers"
 
 .PHONY: tests guest build-tests build-check check check-rest check-all sim sim-table crash asan tsan cluster cluster-stop lab lab-demo lab-bench demo \
-        demo-stop matrix lab-matrix model split bench bench-growth bench-locks bench-volumes bench-views bench-handoff bench-leases lab-leases fuzz \
+        demo-stop matrix lab-matrix model split bench bench-growth bench-locks bench-volumes bench-views bench-redirect bench-handoff bench-leases lab-leases fuzz \
         fuzzers compat soak vm-walk lab-install

@@ -19,6 +19,13 @@ groups:
         annotations:
           summary: "Volume {{ $labels.volume }} is waiting for its LUN or the cluster. csvadm status shows why."
 
+      - alert: CsvfsVolumeRedirected
+        expr: csvfs_volume_state{state="redirected"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Volume {{ $labels.volume }} reaches its LUN through another node. Restore this node's path."
+
       - alert: CsvfsVolumeFrozen
         expr: csvfs_volume_state{state="frozen"} == 1
         for: 2m

@@ -29,6 +29,7 @@
 #include "csv/timeouts.h"
 #include "fs/ctl/keys.h"
 #include "fs/ctl/link.h"
+#include "fs/ctl/redirect.h"
 #include "fs/lock/cache.h"
 #include "fs/lease/lease.h"
 #include "fs/lock/volume.h"
@@ -234,9 +235,15 @@ void csv_mount_path_state(void *arg, enum csv_path_state state, const char *reas
 	switch (state) {
 	case CSV_PATH_ONLINE:
 		csv_health_path(m, false, "");
+		csv_redirect_set_state(m->redirect, CSV_ROUTE_DIRECT);
+		break;
+	case CSV_PATH_REDIRECTED:
+		csv_health_redirected(m, reason);
+		csv_redirect_set_state(m->redirect, CSV_ROUTE_REDIRECTED);
 		break;
 	case CSV_PATH_PAUSED:
 		csv_health_path(m, true, reason);
+		csv_redirect_set_state(m->redirect, CSV_ROUTE_LOST);
 		break;
 	case CSV_PATH_FAILED:
 		csv_fs_withdraw(&m->fs, CSV_UNREACH, "%s", reason);
@@ -245,6 +252,18 @@ void csv_mount_path_state(void *arg, enum csv_path_state state, const char *reas
 		csv_fs_withdraw(&m->fs, CSV_FENCED, "%s", reason);
 		break;
 	}
+}
+
+static unsigned find_relay(void *arg, unsigned index, struct csv_relay *relay)
+{
+	const struct csv_mount *m = arg;
+
+	return csv_redirect_relay(m->redirect, index, relay);
+}
+
+static void note_through(void *arg, const char *node)
+{
+	csv_health_through(arg, node);
 }
 
 void csv_mount_guard(struct csv_mount *m, uint64_t key)
@@ -256,6 +275,8 @@ void csv_mount_guard(struct csv_mount *m, uint64_t key)
 		.state = csv_mount_path_state,
 		.arg = m,
 		.path_timeout_ms = m->opts.path_timeout_ms,
+		.relay = find_relay,
+		.through = note_through,
 	};
 
 	m->dev->ops->set_guard(m->dev, &g);
@@ -444,6 +465,7 @@ static enum csv_err opened(struct csv_mount *m, struct csv_why *why)
 	enum csv_err err;
 
 	csv_link_up(l);
+	csv_redirect_announce(m->redirect);
 	err = csv_mount_pin_slot(m);
 	if (err)
 		return csv_fail(why, err, "", "slot lock: %s", csv_err_text(err));

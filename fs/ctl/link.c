@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include "csv/timeouts.h"
+#include "fs/ctl/redirect.h"
 #include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/vm.h"
@@ -181,6 +182,9 @@ static void on_record(void *arg, const struct csv_msg *msg)
 		if (l->m->vms)
 			csv_vm_set(l->m->vms, msg->vm.pid, msg->vm.name);
 		break;
+	case CSV_MSG_PATH:
+		csv_redirect_record(l->m->redirect, msg);
+		break;
 	case CSV_MSG_SHUTDOWN:
 		csv_session_stop(l->m);
 		break;
@@ -207,6 +211,7 @@ static void on_lost(void *arg)
 {
 	struct csv_link *l = arg;
 
+	csv_redirect_lost(l->m->redirect);
 	pthread_mutex_lock(&l->lock);
 	l->lost = true;
 	l->has_volume_lock = false; /* it is not declared: the next csvlockd does not know of it */
@@ -217,11 +222,11 @@ static void on_lost(void *arg)
 
 /* ---- records to csvlockd ------------------------------------------------------------------ */
 
-/* What csvlockd keeps to itself is not counted: answers to people, this node's handles, J6, signs of life. */
+/* What csvlockd keeps to itself is not counted: answers to people, this node's handles, J6, signs of life, the path. */
 static bool goes_on(unsigned type)
 {
 	return type != CSV_MSG_STATUS_VOLUME && type != CSV_MSG_HANDLE && type != CSV_MSG_HANDLE_GONE &&
-	       type != CSV_MSG_IN_USE && type != CSV_MSG_PING;
+	       type != CSV_MSG_IN_USE && type != CSV_MSG_PING && type != CSV_MSG_PATH;
 }
 
 enum csv_err csv_link_send(struct csv_link *l, const struct csv_msg *msg)
@@ -379,7 +384,8 @@ enum csv_err csv_link_open(struct csv_mount *m, struct csv_link **out, struct cs
 	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
 	pthread_cond_init(&l->wake, &attr);
 	pthread_condattr_destroy(&attr);
-	err = csv_workq_new(1, &l->worker);
+	m->redirect = csv_redirect_new(l);
+	err = m->redirect ? csv_workq_new(1, &l->worker) : CSV_NOMEM;
 	if (!err)
 		err = csv_workq_new(1, &l->teller);
 	if (!err)
@@ -410,6 +416,8 @@ void csv_link_close(struct csv_link *l)
 		csv_workq_free(l->teller);
 	if (l->adopter)
 		csv_workq_free(l->adopter);
+	csv_redirect_free(l->m->redirect);
+	l->m->redirect = NULL;
 	pthread_cond_destroy(&l->wake);
 	csv_link_forget_requests(l);
 	pthread_mutex_destroy(&l->answering);

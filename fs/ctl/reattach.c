@@ -12,6 +12,7 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/link.h"
+#include "fs/ctl/redirect.h"
 #include "fs/handoff/handles.h"
 #include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
@@ -155,6 +156,7 @@ static void thaw(struct csv_mount *m)
 	csv_locks_thaw(m->locks);
 	csv_ranges_thaw(m->ranges);
 	csv_mount_handles_tell(m);
+	csv_redirect_announce(m->redirect);
 	csv_health_lockd(m, false);
 	csv_info("attached to csvlockd again");
 }

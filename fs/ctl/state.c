@@ -16,9 +16,8 @@
 
 const char *csv_volume_state_name(enum csv_volume_state state)
 {
-	static const char *const names[] = {
-		"online", "frozen", "no quorum", "recovering", "paused", "fenced", "failed"
-	};
+	static const char *const names[] = { "online",	   "redirected", "frozen", "no quorum",
+					     "recovering", "paused",	 "fenced", "failed" };
 
 	return (unsigned)state < sizeof(names) / sizeof(names[0]) ? names[state] : "?";
 }
@@ -36,7 +35,9 @@ static enum csv_volume_state judge(const struct csv_health *h)
 		return CSV_VOL_RECOVERING;
 	if (h->no_quorum)
 		return CSV_VOL_NOQUORUM;
-	return h->quiet || h->frozen_here[0] ? CSV_VOL_FROZEN : CSV_VOL_ONLINE;
+	if (h->quiet || h->frozen_here[0])
+		return CSV_VOL_FROZEN;
+	return h->redirected ? CSV_VOL_REDIRECTED : CSV_VOL_ONLINE;
 }
 
 static void find_reason(struct csv_health *h)
@@ -66,6 +67,9 @@ static void find_reason(struct csv_health *h)
 		else
 			snprintf(h->reason, sizeof(h->reason), "writes wait: node %s has the volume for itself",
 				 h->wanted_by[0] ? h->wanted_by : "(unknown)");
+		break;
+	case CSV_VOL_REDIRECTED:
+		memcpy(h->reason, h->path_reason, sizeof(h->reason));
 		break;
 	case CSV_VOL_ONLINE:
 		h->reason[0] = 0;
@@ -147,6 +151,25 @@ void csv_health_path(struct csv_mount *m, bool waits, const char *reason)
 
 	pthread_mutex_lock(&m->lock);
 	h->path_waits = waits;
+	h->redirected = false;
+	snprintf(h->path_reason, sizeof(h->path_reason), "%s", reason);
+	follow(m);
+}
+
+void csv_health_through(struct csv_mount *m, const char *node)
+{
+	pthread_mutex_lock(&m->lock);
+	snprintf(m->health.through, sizeof(m->health.through), "%s", node);
+	pthread_mutex_unlock(&m->lock);
+}
+
+void csv_health_redirected(struct csv_mount *m, const char *reason)
+{
+	struct csv_health *h = &m->health;
+
+	pthread_mutex_lock(&m->lock);
+	h->path_waits = false;
+	h->redirected = true;
 	snprintf(h->path_reason, sizeof(h->path_reason), "%s", reason);
 	follow(m);
 }
@@ -236,6 +259,8 @@ void csv_mount_status_brief(struct csv_mount *m, struct csv_msg_volume *v)
 	snprintf(v->state, sizeof(v->state), "%s", csv_volume_state_name(m->health.state));
 	memcpy(v->reason, m->health.reason, sizeof(v->reason));
 	v->since_sec = m->health.since;
+	if (m->health.redirected && !m->health.out)
+		memcpy(v->through, m->health.through, sizeof(v->through));
 	pthread_mutex_unlock(&m->lock);
 	v->slot = m->slot;
 	v->incarnation = m->incarnation;

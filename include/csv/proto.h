@@ -93,7 +93,11 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(85, HO_LIST, "A -> L: ho.id, or zero: all") \
 	X(86, HO_ITEM, "L -> A: ho.* as the record stands") \
 	X(87, HO_PULL, "F -> L: an implicit handoff: pull.*; not answered, HO_ORDERs tell what comes of it") \
-	X(88, HO_LOOK, "F -> L -> F: look.*, a question or its answer, to this node's csvfs of another volume")
+	X(88, HO_LOOK, "F -> L -> F: look.*, a question or its answer, to this node's csvfs of another volume") \
+	/* redirected I/O */ \
+	X(100, PATH, "F -> L: path.* of this mount / L -> F, once it has sent one: of each mount of the volume, then `last`") \
+	X(101, WAIT_LIST, "A -> L: which nodes keep this one waiting?") \
+	X(102, WAIT_ITEM, "L -> A: wait.*")
 
 enum csv_msg_type {
 #define CSV_MSG_ENUM(n, name, text) CSV_MSG_##name = n,
@@ -315,7 +319,7 @@ struct csv_msg_volume {
 	char name[64];
 	char mount[256];
 	char lun[256];
-	char state[32];             /* online, no quorum, recovering, paused, fenced, failed */
+	char state[32];             /* online, redirected, no quorum, recovering, paused, fenced, failed */
 	char reason[128];
 	int64_t since_sec;          /* Unix time */
 	uint32_t slot, incarnation;
@@ -325,6 +329,25 @@ struct csv_msg_volume {
 	double recovery_fence_ms, recovery_replay_ms;
 	uint32_t recovery_slot, recovery_incarnation; /* whose */
 	char engine[8];             /* of its locks */
+	char through[64];           /* the node through which I/O is redirected; empty: none */
+};
+enum csv_route { CSV_ROUTE_NONE, CSV_ROUTE_DIRECT, CSV_ROUTE_REDIRECTED, CSV_ROUTE_LOST };
+/* A mount's path to its LUN, and its relay (lib/relay.h). */
+struct csv_msg_path {
+	uint8_t uuid[16];           /* L -> F */
+	uint32_t nodeid;            /* L -> F */
+	uint32_t state;             /* enum csv_route */
+	uint32_t port;              /* of the relay; 0: there is none */
+	uint32_t reserved;
+	uint8_t secret[32];
+	char address[64];           /* the node's migration address; empty: it takes no part in redirected I/O */
+	char node[64];              /* L -> F */
+};
+struct csv_msg_wait {
+	char volume[64];
+	char node[64];
+	char reason[200];
+	char advice[320];
 };
 
 struct csv_msg {
@@ -352,6 +375,8 @@ struct csv_msg {
 		struct csv_msg_ho_file ho_file;
 		struct csv_msg_pull pull;
 		struct csv_msg_look look;
+		struct csv_msg_path path;
+		struct csv_msg_wait wait;
 		char text[512];         /* ERROR: why; what to do. FACT */
 		uint8_t raw[CSV_PROTO_MSG_SIZE - 24];
 	};

@@ -45,7 +45,8 @@ enum csv_err csv_bdev_look_size(struct csv_bdev *dev)
 
 void csv_bdev_generation_bump(struct csv_bdev *dev)
 {
-	__atomic_add_fetch(&dev->generation, 1, __ATOMIC_ACQ_REL);
+	for (; dev; dev = dev->above)
+		__atomic_add_fetch(&dev->generation, 1, __ATOMIC_ACQ_REL);
 }
 
 enum csv_err csv_bdev_check(const struct csv_bdev *dev, const struct csv_io *io, bool rdonly)

@@ -22,6 +22,7 @@
 #include <sys/uio.h>
 
 #include "csv/err.h"
+#include "lib/relay.h"
 
 struct csv_bdev;
 struct csv_io;
@@ -69,6 +70,7 @@ enum csv_path_state {
 	CSV_PATH_PAUSED,          /* requests wait for the path */
 	CSV_PATH_FAILED,          /* path_timeout has passed: requests fail with CSV_UNREACH */
 	CSV_PATH_FENCED,          /* our slot is fenced: all requests fail with CSV_FENCED */
+	CSV_PATH_REDIRECTED,      /* requests go through another node's relay (F7) */
 };
 
 enum csv_slot_verdict {
@@ -90,6 +92,10 @@ struct csv_bdev_guard {
 	void (*state)(void *arg, enum csv_path_state state, const char *reason);
 	void *arg;
 	unsigned path_timeout_ms;
+	/* Optional.  Returns the number of relays, and copies the one with this index, modulo that, unless `relay` is NULL. */
+	unsigned (*relay)(void *arg, unsigned index, struct csv_relay *relay);
+	/* Optional.  Names the relay's node, just before the state becomes REDIRECTED. */
+	void (*through)(void *arg, const char *node);
 };
 
 /* SCSI persistent reservations (SPC-4 5.12, 6.15, 6.16). Types as in SPC-4 table "persistent reservation type". */
@@ -121,6 +127,8 @@ struct csv_bdev_ops {
 	enum csv_err (*scsi)(struct csv_bdev *dev, struct csv_scsi_cmd *cmd);
 	void (*set_guard)(struct csv_bdev *dev, const struct csv_bdev_guard *guard); /* copied; NULL: none */
 	enum csv_err (*capacity)(struct csv_bdev *dev, uint64_t *size); /* bytes, as it is now; NULL: it never changes */
+	/* Where a relay on this node reaches the LUN, the best portal first; returns their count.  NULL: nowhere. */
+	unsigned (*portals)(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE]);
 	void (*close)(struct csv_bdev *dev); /* waits for requests in flight */
 };
 
@@ -149,6 +157,7 @@ struct csv_bdev {
 	 * flush covers (J4).  Read with csv_bdev_generation().
 	 */
 	uint64_t generation;
+	struct csv_bdev *above;   /* a device whose generation grows with this one's, or NULL */
 	int stopped;              /* csv_bdev_stop() */
 	struct csv_bdev_full *full; /* NULL: nobody waits for space */
 };

@@ -160,7 +160,7 @@ static enum csv_err once(struct disk_dev *d, struct pr_call *c)
 
 	switch (c->op) {
 	case PR_REGISTER:
-		d->paths.look(d);
+		csv_disk_look(d);
 		return csv_disk_register(d, c->key);
 	case PR_RESERVE:
 		return reserve(d, c->key, c->type);
@@ -308,6 +308,7 @@ static void disk_close(struct csv_bdev *dev)
 
 	end_thread(d);
 	pthread_join(d->watch, NULL);
+	csv_bdev_close(d->route.relay);
 	csv_bdev_close(d->inner);
 	d->paths.close(d->paths.data);
 	destroy(d);
@@ -323,6 +324,7 @@ static const struct csv_bdev_ops disk_ops = {
 	.scsi = disk_scsi,
 	.set_guard = disk_set_guard,
 	.capacity = disk_capacity,
+	.portals = csv_disk_portals,
 	.close = disk_close,
 };
 

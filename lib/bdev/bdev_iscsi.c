@@ -175,6 +175,8 @@ static void loop(struct iscsi_dev *d)
 			csv_iscsi_leave(d);
 		else if (d->check)
 			csv_iscsi_check(d);
+		else if (d->direct_works)
+			csv_iscsi_return(d);
 		else if (!ctl)
 			csv_iscsi_pump(d, 1000);
 		else if (csv_iscsi_pr_run(d, ctl)) /* else again, on the next session */
@@ -234,7 +236,7 @@ static enum csv_err first_login(struct iscsi_dev *d, struct csv_why *why)
 		enum csv_err err = try_first_login(d, deadline, &not_ready, why);
 		uint64_t now = csv_iscsi_now();
 
-		if (err == CSV_OK || !not_ready || now + (now - began) + 2 * OPEN_PAUSE_MS > deadline)
+		if (err == CSV_OK || !not_ready || d->single || now + (now - began) + 2 * OPEN_PAUSE_MS > deadline)
 			return err;
 		csv_iscsi_rest(d, OPEN_PAUSE_MS);
 	}
@@ -262,6 +264,7 @@ static void *thread_main(void *arg)
 		loop(d);
 	csv_iscsi_logout(d);
 	pthread_mutex_unlock(&d->session);
+	csv_iscsi_stop_prober(d);
 	return NULL;
 }
 
@@ -299,6 +302,7 @@ static const struct csv_bdev_ops iscsi_ops = {
 	.scsi = iscsi_scsi,
 	.set_guard = iscsi_set_guard,
 	.capacity = iscsi_capacity,
+	.portals = csv_iscsi_portals,
 	.close = iscsi_close,
 };
 
@@ -322,8 +326,34 @@ static struct iscsi_dev *create(unsigned flags)
 	csv_iscsi_port_init(d);
 	csv_initiator_name(d->initiator, sizeof(d->initiator));
 	csv_env_system()->random(NULL, &d->isid, sizeof(d->isid));
+	d->route.direct_isid = d->route.last_isid = d->isid;
 	d->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	return d;
+}
+
+/* Starts the thread and waits for its login.  After an error, `d` is freed. */
+static enum csv_err start(struct iscsi_dev *d, struct csv_bdev **dev, struct csv_why *why)
+{
+	enum csv_err err;
+
+	if (d->wake < 0 || csv_thread_start(&d->thread, thread_main, d)) {
+		destroy(d);
+		return csv_fail(why, CSV_NOMEM, NULL, "cannot start a thread for the iSCSI session");
+	}
+	pthread_mutex_lock(&d->lock);
+	while (!d->opened)
+		pthread_cond_wait(&d->changed, &d->lock);
+	err = d->open_err;
+	pthread_mutex_unlock(&d->lock);
+	if (err == CSV_OK) {
+		*dev = &d->dev;
+		return CSV_OK;
+	}
+	pthread_join(d->thread, NULL);
+	if (why && why->err == CSV_OK)
+		*why = d->open_why;
+	destroy(d);
+	return err;
 }
 
 /*
@@ -340,23 +370,74 @@ enum csv_err csv_bdev_iscsi_open(const char *url, unsigned flags, struct csv_bde
 	err = csv_iscsi_parse(url, &d->name, why);
 	if (err == CSV_OK && d->name.chap[0])
 		err = csv_iscsi_chap_read(d->name.chap, &d->chap, why);
-	if (err == CSV_OK && (d->wake < 0 || csv_thread_start(&d->thread, thread_main, d)))
-		err = csv_fail(why, CSV_NOMEM, NULL, "cannot start a thread for the iSCSI session");
-	if (err != CSV_OK)
-		goto fail;
-	pthread_mutex_lock(&d->lock);
-	while (!d->opened)
-		pthread_cond_wait(&d->changed, &d->lock);
-	err = d->open_err;
-	pthread_mutex_unlock(&d->lock);
-	if (err == CSV_OK) {
-		*dev = &d->dev;
-		return CSV_OK;
-	}
-	pthread_join(d->thread, NULL);
-	if (why && why->err == CSV_OK)
-		*why = d->open_why;
-fail:
+	if (err == CSV_OK)
+		return start(d, dev, why);
 	destroy(d);
 	return err;
+}
+
+/* ---- a single session, for redirected I/O ---- */
+
+enum csv_err csv_iscsi_open_single(const struct iscsi_login *login, struct csv_bdev **dev)
+{
+	struct iscsi_dev *d = create(0);
+
+	if (!d)
+		return CSV_NOMEM;
+	d->single = true;
+	d->guard.had_owner = true; /* a device whose owner has left does not reconnect */
+	d->dev.above = login->above;
+	d->name = login->name;
+	d->chap = login->chap;
+	memcpy(d->initiator, login->initiator, sizeof(d->initiator));
+	csv_iscsi_set_route(d, login->relay, login->choice);
+	return start(d, dev, NULL);
+}
+
+bool csv_iscsi_has_ended(struct csv_bdev *dev)
+{
+	struct iscsi_dev *d = (struct iscsi_dev *)dev;
+	enum csv_err err;
+	bool ended;
+
+	pthread_mutex_lock(&d->lock);
+	ended = csv_guard_dead(&d->guard, &err);
+	pthread_mutex_unlock(&d->lock);
+	return ended;
+}
+
+static struct csv_bdev *lender_of(struct csv_scsi_port *port)
+{
+	return csv_list_entry(port, struct csv_lent_port, port)->lender;
+}
+
+static enum csv_err lent_command(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd)
+{
+	return iscsi_scsi(lender_of(port), cmd);
+}
+
+static enum csv_err lent_reset(struct csv_scsi_port *port)
+{
+	struct iscsi_ctl ctl = { .op = ISCSI_CTL_RESET };
+
+	return run_ctl(lender_of(port), &ctl);
+}
+
+static size_t lent_transport_id(struct csv_scsi_port *port, uint8_t *id)
+{
+	struct csv_scsi_port *own = &((struct iscsi_dev *)lender_of(port))->port;
+
+	return own->transport_id(own, id);
+}
+
+void csv_iscsi_lend_port(struct csv_bdev *dev, struct csv_lent_port *lent)
+{
+	lent->lender = dev;
+	lent->port = (struct csv_scsi_port){
+		.command = lent_command,
+		.reset = lent_reset,
+		.transport_id = lent_transport_id,
+		.retries = true,
+		.tgtd = ((struct iscsi_dev *)dev)->port.tgtd,
+	};
 }

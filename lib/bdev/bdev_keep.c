@@ -41,6 +41,11 @@ static void keep_set_guard(struct csv_bdev *dev, const struct csv_bdev_guard *gu
 	below_of(dev)->ops->set_guard(below_of(dev), guard);
 }
 
+static unsigned keep_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE])
+{
+	return below_of(dev)->ops->portals(below_of(dev), list);
+}
+
 static enum csv_err keep_capacity(struct csv_bdev *dev, uint64_t *size)
 {
 	enum csv_err err = csv_bdev_look_size(below_of(dev));
@@ -83,6 +88,7 @@ static struct csv_bdev_ops ops_over(const struct csv_bdev_ops *below)
 		.scsi = below->scsi ? keep_scsi : NULL,
 		.set_guard = below->set_guard ? keep_set_guard : NULL,
 		.capacity = keep_capacity,
+		.portals = below->portals ? keep_portals : NULL,
 		.close = keep_close,
 	};
 }

@@ -52,9 +52,34 @@ static struct disk_dev *disk_of(struct csv_bdev *dev)
 /* The kernel's errors do not tell a lost path from a bad block. */
 static enum csv_err read_block(struct csv_bdev *dev, uint64_t block, void *buf)
 {
-	enum csv_err err = csv_bdev_read(disk_of(dev)->inner, block * CSV_BLOCK_SIZE, buf, CSV_BLOCK_SIZE);
+	enum csv_err err = csv_bdev_read(csv_disk_carrier(disk_of(dev)), block * CSV_BLOCK_SIZE, buf, CSV_BLOCK_SIZE);
 
 	return err == CSV_OK ? CSV_OK : CSV_UNREACH;
+}
+
+static bool has_old_session(struct csv_bdev *dev)
+{
+	return disk_of(dev)->route.moved;
+}
+
+/* After a change of route (F7).  register_key() then registers the other paths again. */
+static enum csv_err end_old_session(struct csv_bdev *dev, uint64_t key)
+{
+	struct disk_dev *d = disk_of(dev);
+	struct csv_scsi_port *port = d->path[d->current % d->npaths]; /* it has just answered */
+	enum csv_pr_type type = d->held_type ? d->held_type : CSV_PR_WRITE_EXCLUSIVE_ALL_REG;
+	enum csv_err err = csv_pr_register_lasting(port, key);
+	bool unknown_writes, aborted;
+
+	pthread_mutex_lock(&d->lock);
+	unknown_writes = d->unknown_writes;
+	pthread_mutex_unlock(&d->lock);
+	if (err == CSV_OK && unknown_writes)
+		err = csv_pr_end_lost_session(port, key, type);
+	else if (err == CSV_OK)
+		err = csv_pr_remove_lost_sessions(port, key, type, &aborted);
+	d->route.moved = err != CSV_OK;
+	return err;
 }
 
 /*
@@ -92,6 +117,8 @@ static void fail_all(struct csv_bdev *dev, enum csv_err err)
 
 const struct csv_guard_ops csv_disk_guard_ops = {
 	.read_block = read_block,
+	.has_old_session = has_old_session,
+	.end_old_session = end_old_session,
 	.register_key = register_key,
 	.reserve_again = reserve_again,
 	.unregister = unregister,
@@ -101,17 +128,70 @@ const struct csv_guard_ops csv_disk_guard_ops = {
 
 /* ---- the way back ------------------------------------------------------------------------------- */
 
-/* Steps 2 to 5. */
-static enum csv_guard_outcome verify(struct disk_dev *d)
+static bool is_unsettled(enum csv_guard_outcome v)
+{
+	return v == CSV_GUARD_LOST || v == CSV_GUARD_UNSURE;
+}
+
+/* Steps 2 to 5 on the present route.  A relay that fails them is closed. */
+static enum csv_guard_outcome verify_route(struct disk_dev *d)
+{
+	enum csv_guard_outcome v;
+
+	csv_disk_look(d);
+	v = csv_disk_test_ready(d) == CSV_OK ? csv_guard_verify(&d->guard) : CSV_GUARD_LOST;
+	if (is_unsettled(v))
+		csv_disk_close_relay(d);
+	return v;
+}
+
+/* The relay in use, unless the direct path is back; then the direct path; then a few relays. */
+static enum csv_guard_outcome verify_routes(struct disk_dev *d, const char *reason, unsigned round)
 {
 	enum csv_guard_outcome v = CSV_GUARD_LOST;
+	struct csv_relay relay;
+	bool returning;
+
+	pthread_mutex_lock(&d->lock);
+	returning = d->route.direct_works && d->guard.has_owner;
+	pthread_mutex_unlock(&d->lock);
+	if (returning) {
+		csv_guard_begin_return(&d->guard, csv_disk_now());
+		csv_disk_close_relay(d);
+	} else if (d->route.relay) {
+		v = verify_route(d);
+		if (!is_unsettled(v))
+			return v;
+		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);
+	}
+	/* A command for a session that is being recovered would wait in the kernel. */
+	if (!csv_guard_relay(&d->guard, 0, NULL) || !csv_disk_direct_is_down(d))
+		v = verify_route(d);
+	for (unsigned i = 0; v == CSV_GUARD_LOST && i < CSV_GUARD_RELAYS; i++) {
+		if (csv_guard_relay(&d->guard, d->route.turn, &relay) <= i)
+			break;
+		d->route.turn++;
+		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);
+		if (csv_disk_open_relay(d, &relay, round))
+			v = verify_route(d);
+	}
+	return v;
+}
+
+static enum csv_guard_outcome verify(struct disk_dev *d, const char *reason, unsigned round)
+{
+	enum csv_guard_outcome v;
 
 	pthread_mutex_lock(&d->pr_lock);
-	d->paths.look(d);
-	if (csv_disk_test_ready(d) == CSV_OK)
-		v = csv_guard_verify(&d->guard);
+	v = verify_routes(d, reason, round);
 	pthread_mutex_unlock(&d->pr_lock);
 	return v;
+}
+
+/* Only this thread changes the route. */
+static void resume(struct disk_dev *d, const char *text)
+{
+	csv_guard_resume(&d->guard, d->route.relay ? d->route.node : NULL, text, csv_disk_now());
 }
 
 /* Step 1; the gate is shut until come_back(). False: given up, while the kernel still has something. */
@@ -124,7 +204,7 @@ static bool stand_still(struct disk_dev *d, const char *reason)
 	d->shut++;
 	while (d->ninflight > 0 && !csv_guard_dead(&d->guard, &err)) {
 		csv_disk_wait(d, &d->changed, TICK_MS);
-		if (d->ninflight == 0 || d->guard.state != CSV_PATH_ONLINE)
+		if (d->ninflight == 0 || d->guard.state == CSV_PATH_PAUSED)
 			continue;
 		pthread_mutex_unlock(&d->lock);
 		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);
@@ -152,7 +232,7 @@ static bool come_back(struct disk_dev *d, uint64_t since)
 	d->way_backs++;
 	pthread_mutex_unlock(&d->lock);
 	snprintf(text, sizeof(text), "the LUN is back after %.1f s", (double)(csv_disk_now() - since) / 1000);
-	csv_guard_set_state(&d->guard, CSV_PATH_ONLINE, text);
+	resume(d, text);
 	csv_disk_send_held(d);
 	return true;
 }
@@ -203,7 +283,7 @@ struct looks {
  */
 static void look_until(struct disk_dev *d, const struct looks *l)
 {
-	unsigned backoff = CSV_GUARD_BACKOFF_MIN_MS;
+	unsigned backoff = CSV_GUARD_BACKOFF_MIN_MS, round = 0;
 
 	do {
 		enum csv_guard_outcome v;
@@ -214,7 +294,7 @@ static void look_until(struct disk_dev *d, const struct looks *l)
 		pthread_mutex_lock(&d->lock);
 		d->check = false; /* what comes in from here on asks for another look */
 		pthread_mutex_unlock(&d->lock);
-		v = verify(d);
+		v = verify(d, l->reason, round++);
 		/* The guard may have gone meanwhile. */
 		next = csv_guard_settle(&d->guard, v, csv_guard_may_resend(&d->guard), l->in_vain);
 		if (next == CSV_PATH_PAUSED) {
@@ -369,10 +449,10 @@ static void look_for_answer(struct disk_dev *d)
 	bool paused;
 
 	pthread_mutex_lock(&d->lock);
-	paused = d->guard.state == CSV_PATH_PAUSED;
+	paused = d->guard.state == CSV_PATH_PAUSED && !d->check && !d->route.hurrying;
 	pthread_mutex_unlock(&d->lock);
 	if (paused && csv_disk_silence(d) <= DISK_STALL_MS)
-		csv_guard_set_state(&d->guard, CSV_PATH_ONLINE, "the LUN answers again");
+		resume(d, "the LUN answers again");
 }
 
 static void step(struct disk_dev *d)

@@ -8,6 +8,7 @@
  *   disk_guard.c   the device's thread: the way back after a conflict or a lost path (F2), flushes that count (J4)
  *   disk_watch.c   the thread that enforces the path time-out
  *   disk_sg.c      SG_IO as a port (lib/scsi/scsi.h), one for each path
+ *   disk_redirect.c  I/O through another node's relay (F7); disk_session.c: what it needs to know of open-iscsi
  *
  * The kernel carries the I/O (file_*.c, the device inside), logs in again by itself, sends again what was under way,
  * and tells of that only by errors: a conflict, where the registration went with the session; EIO and the like, where
@@ -19,6 +20,7 @@
 #define CSV_LIB_DISK_IMPL_H
 
 #include <pthread.h>
+#include <sys/types.h>
 
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/guard.h"
@@ -48,6 +50,24 @@ struct disk_paths {
 	void (*look)(struct disk_dev *d);
 	void (*close)(void *data);
 	void *data;
+	dev_t rdev;                 /* of the disk or the multipath device; 0: none */
+};
+
+/* Redirected I/O. */
+struct disk_route {
+	struct csv_bdev *relay;     /* replaces `inner`; NULL: none.  Changed with pr_lock and lock */
+	bool direct_works;          /* lock: the watch asks for the return */
+	_Atomic bool hurrying;      /* the watch has paused the device, and will ask for a check */
+	/* pr_lock */
+	struct csv_lent_port port;  /* of `relay`; replaces the paths */
+	char node[CSV_NODENAME_MAX + 1]; /* the relay's */
+	unsigned turn;              /* index of the relay to try next */
+	bool moved;                 /* a session of another route may still have the key */
+	/* the watch's */
+	uint64_t up_ms;             /* since when the kernel has had a session again; 0: it has none */
+	_Atomic uint64_t ping_ms;   /* when the ping was sent; 0: none is under way */
+	struct csv_io ping;
+	struct iovec ping_vec;
 };
 
 struct disk_dev {
@@ -85,6 +105,7 @@ struct disk_dev {
 	unsigned checks;            /* that were made since then */
 	uint64_t way_backs;         /* ends of ways back, for who waits for one */
 	struct csv_guard guard;
+	struct disk_route route;
 };
 
 uint64_t csv_disk_now(void); /* ms, monotonic */
@@ -106,6 +127,24 @@ void csv_disk_finish(struct disk_req *req, enum csv_err err);
 /* ---- disk_guard.c ---- */
 extern const struct csv_guard_ops csv_disk_guard_ops;
 void *csv_disk_thread(void *arg);
+
+/* ---- disk_redirect.c ---- */
+unsigned csv_disk_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE]);
+/* Once a second, in the watch: hurries the kernel off a lost path, and asks for the return to it. */
+void csv_disk_watch_route(struct disk_dev *d);
+/* True if the disk has iSCSI sessions and none is logged in. */
+bool csv_disk_direct_is_down(struct disk_dev *d);
+/* These three need pr_lock, and the first two that no request is under way. */
+bool csv_disk_open_relay(struct disk_dev *d, const struct csv_relay *relay, unsigned choice);
+void csv_disk_close_relay(struct disk_dev *d);
+/* Sets `path`: the kernel's paths as they are now, or the relay. */
+void csv_disk_look(struct disk_dev *d);
+
+/* Where requests go.  The caller holds pr_lock or lock. */
+static inline struct csv_bdev *csv_disk_carrier(const struct disk_dev *d)
+{
+	return d->route.relay ? d->route.relay : d->inner;
+}
 
 /* ---- disk_watch.c ---- */
 void *csv_disk_watch(void *arg);

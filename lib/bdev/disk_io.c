@@ -124,12 +124,14 @@ static void io_done(struct csv_io *io, enum csv_err err)
 /* Lock held; it is given up to send, and taken again. */
 static void send(struct disk_dev *d, struct disk_req *req)
 {
+	struct csv_bdev *carrier = csv_disk_carrier(d);
+
 	csv_list_push_back(&d->inflight, &req->link);
 	d->ninflight++;
 	req->sent_ms = csv_disk_now();
 	req->generation = csv_bdev_generation(&d->dev);
 	pthread_mutex_unlock(&d->lock);
-	csv_bdev_submit(d->inner, &req->io);
+	csv_bdev_submit(carrier, &req->io);
 	pthread_mutex_lock(&d->lock);
 }
 

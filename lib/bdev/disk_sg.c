@@ -389,6 +389,6 @@ enum csv_err csv_disk_sg_paths(const char *path, bool rdonly, struct disk_paths 
 		free(l);
 		return err;
 	}
-	*paths = (struct disk_paths){ .look = look, .close = close_paths, .data = l };
+	*paths = (struct disk_paths){ .look = look, .close = close_paths, .data = l, .rdev = st.st_rdev };
 	return CSV_OK;
 }

@@ -55,6 +55,7 @@ void *csv_disk_watch(void *arg)
 
 	while (!over) {
 		look(d);
+		csv_disk_watch_route(d);
 		pthread_mutex_lock(&d->lock);
 		if (!d->over)
 			csv_disk_wait(d, &d->ended, TICK_MS);

@@ -15,10 +15,14 @@
  * that is already fenced from registering at all.  If an unmount removes the owner between steps 4 and 5, nobody can
  * judge the slot, so the guard removes the key and fails the path.
  *
+ * A session through another node's relay takes the same steps, with the same key (F7).  The relay only copies bytes,
+ * so the proof holds for it too.  A change of route always passes PAUSED, and step 4 then ends the earlier sessions.
+ *
  * iscsi_guard.c and disk_guard.c do steps 1, 2 and 6 for their transports.
  */
 #include "lib/bdev/guard.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "csv/limits.h"
@@ -66,6 +70,13 @@ unsigned csv_guard_next_backoff(unsigned ms)
 	return ms * 2 < CSV_GUARD_BACKOFF_MAX_MS ? ms * 2 : CSV_GUARD_BACKOFF_MAX_MS;
 }
 
+unsigned csv_guard_next_hold(unsigned ms, uint64_t returned_ms, uint64_t now)
+{
+	if (!returned_ms || now - returned_ms >= CSV_GUARD_HOLD_MAX_MS)
+		return CSV_GUARD_HOLD_MIN_MS;
+	return ms * 2 < CSV_GUARD_HOLD_MAX_MS ? ms * 2 : CSV_GUARD_HOLD_MAX_MS;
+}
+
 unsigned csv_guard_conflict_pause(unsigned checks)
 {
 	return checks ? CSV_GUARD_BACKOFF_MIN_MS << (checks < 5 ? checks : 5) : 0;
@@ -82,6 +93,11 @@ static bool is_final(enum csv_path_state state)
 	return state == CSV_PATH_FAILED || state == CSV_PATH_FENCED;
 }
 
+static bool flows(enum csv_path_state state)
+{
+	return state == CSV_PATH_ONLINE || state == CSV_PATH_REDIRECTED;
+}
+
 bool csv_guard_dead(const struct csv_guard *g, enum csv_err *err)
 {
 	*err = g->state == CSV_PATH_FENCED ? CSV_FENCED : CSV_UNREACH;
@@ -90,14 +106,18 @@ bool csv_guard_dead(const struct csv_guard *g, enum csv_err *err)
 
 const char *csv_guard_violation(const struct csv_guard *g, enum csv_path_state before)
 {
-	if ((unsigned)g->state > CSV_PATH_FENCED)
-		return "a path is online, paused, failed or fenced";
+	if ((unsigned)g->state > CSV_PATH_REDIRECTED)
+		return "a path is online, paused, failed, fenced or redirected";
 	if (is_final(before) && g->state != before)
 		return "a failed or fenced path keeps its state";
 	if (g->state == CSV_PATH_FENCED && !g->slot_fenced)
 		return "only the slot decides that a path is fenced (F2)";
-	if (g->slot_fenced && g->state == CSV_PATH_ONLINE && before != CSV_PATH_ONLINE)
+	if (g->slot_fenced && flows(g->state) && !flows(before))
 		return "a path does not come back after its slot was found fenced (F2)";
+	if (flows(g->state) && flows(before) && g->state != before)
+		return "a path is paused while its route changes (F7)";
+	if (g->state == CSV_PATH_REDIRECTED && !g->had_owner)
+		return "only a mount, which has a slot and a key, is redirected (F7)";
 	if ((g->has_owner || g->slot_fenced) && !g->had_owner)
 		return "a path remembers that it had an owner";
 	return NULL;
@@ -194,7 +214,28 @@ bool csv_guard_may_resend(struct csv_guard *g)
 	return may;
 }
 
+unsigned csv_guard_relay(struct csv_guard *g, unsigned index, struct csv_relay *relay)
+{
+	unsigned n = 0;
+
+	pthread_mutex_lock(&g->callbacks);
+	if (g->has_owner && g->owner.relay)
+		n = g->owner.relay(g->owner.arg, index, relay);
+	pthread_mutex_unlock(&g->callbacks);
+	return n;
+}
+
 /* ---- the state of the path ---- */
+
+unsigned csv_guard_return_hold(struct csv_guard *g)
+{
+	unsigned ms;
+
+	pthread_mutex_lock(g->lock);
+	ms = g->state == CSV_PATH_REDIRECTED ? g->hold_ms : 0;
+	pthread_mutex_unlock(g->lock);
+	return ms;
+}
 
 void csv_guard_set_state(struct csv_guard *g, enum csv_path_state state, const char *reason)
 {
@@ -207,12 +248,44 @@ void csv_guard_set_state(struct csv_guard *g, enum csv_path_state state, const c
 	changed = !is_final(before) && state != before;
 	if (changed)
 		g->state = state;
+	if (changed && before == CSV_PATH_ONLINE)
+		snprintf(g->direct_reason, sizeof(g->direct_reason), "%s", reason);
 	CSV_ASSERT_NO(csv_guard_violation(g, before));
 	pthread_cond_broadcast(g->changed);
 	pthread_mutex_unlock(g->lock);
 	if (changed && g->has_owner && g->owner.state)
 		g->owner.state(g->owner.arg, state, reason);
 	pthread_mutex_unlock(&g->callbacks);
+}
+
+void csv_guard_resume(struct csv_guard *g, const char *node, const char *text, uint64_t now)
+{
+	char reason[sizeof(g->direct_reason) + 128];
+
+	pthread_mutex_lock(&g->callbacks);
+	pthread_mutex_lock(g->lock);
+	if (node && !g->redirected)
+		g->hold_ms = csv_guard_next_hold(g->hold_ms, g->returned_ms, now);
+	else if (!node && g->redirected)
+		g->returned_ms = now;
+	g->redirected = node != NULL;
+	if (node)
+		snprintf(reason, sizeof(reason), "through node %.63s, because the direct path failed: %s", node,
+			 g->direct_reason);
+	pthread_mutex_unlock(g->lock);
+	if (node && g->has_owner && g->owner.through)
+		g->owner.through(g->owner.arg, node);
+	csv_guard_set_state(g, node ? CSV_PATH_REDIRECTED : CSV_PATH_ONLINE, node ? reason : text);
+	pthread_mutex_unlock(&g->callbacks);
+}
+
+void csv_guard_begin_return(struct csv_guard *g, uint64_t now)
+{
+	pthread_mutex_lock(g->lock);
+	g->redirected = false;
+	g->returned_ms = now;
+	pthread_mutex_unlock(g->lock);
+	csv_guard_set_state(g, CSV_PATH_PAUSED, "returning to the direct path");
 }
 
 /* The owner hears of the state first, so that a caller whose request fails finds the reason there. */

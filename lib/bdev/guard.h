@@ -11,6 +11,9 @@
 #define CSV_GUARD_NO_OWNER_MS 30000u /* the path timeout if no owner gives one */
 #define CSV_GUARD_BACKOFF_MIN_MS 100u
 #define CSV_GUARD_BACKOFF_MAX_MS 2000u
+#define CSV_GUARD_RELAYS 3u	     /* relays that are tried before the direct path has its next turn */
+#define CSV_GUARD_HOLD_MIN_MS 2000u  /* how long the direct path must work before redirected I/O returns to it */
+#define CSV_GUARD_HOLD_MAX_MS 64000u /* and the most, for a path that keeps failing */
 #define CSV_GUARD_REFUSED "the LUN refuses this host's writes though it is registered"
 
 /* The result of one attempt to recover the path. */
@@ -57,6 +60,10 @@ struct csv_guard {
 	bool slot_fenced;            /* the owner has judged its slot to be fenced */
 	bool unconfirmed;            /* step 4 has run, and step 5 has not yet found the slot live */
 	uint64_t key;                /* from the last successful pr_register(); 0: not registered */
+	char direct_reason[160];     /* why the direct path was lost last */
+	bool redirected;             /* I/O was redirected last, and no return has begun */
+	uint64_t returned_ms;        /* when I/O last returned from a relay; 0: never */
+	unsigned hold_ms;            /* see csv_guard_next_hold() */
 };
 
 /* ---- Decisions.  These take no lock and do no I/O.  Times are milliseconds of the monotonic clock. ---- */
@@ -71,6 +78,8 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 uint64_t csv_guard_deadline(uint64_t since, uint64_t now, unsigned timeout_ms);
 /* The pause that follows one of `ms` between two attempts.  The first is CSV_GUARD_BACKOFF_MIN_MS. */
 unsigned csv_guard_next_backoff(unsigned ms);
+/* How long the direct path must work this time.  It doubles if the last return, at `returned_ms`, did not last. */
+unsigned csv_guard_next_hold(unsigned ms, uint64_t returned_ms, uint64_t now);
 /*
  * For conflicts that come back.  `checks` is the number of slot checks since the first conflict, which came at
  * `conflict_ms` (0: a write has succeeded since).  These give the pause before the next check, and whether it is the last.
@@ -95,9 +104,17 @@ void csv_guard_note_key(struct csv_guard *g, uint64_t key);
 unsigned csv_guard_timeout(struct csv_guard *g); /* the path timeout, ms */
 /* Whether held requests may be sent again once the path is back. */
 bool csv_guard_may_resend(struct csv_guard *g);
+/* The owner's relay(); 0 without one. */
+unsigned csv_guard_relay(struct csv_guard *g, unsigned index, struct csv_relay *relay);
+/* How long the direct path must work before I/O returns to it, ms; 0: the state is not REDIRECTED. */
+unsigned csv_guard_return_hold(struct csv_guard *g);
 
 /* Sets the state and tells the owner if it has changed.  FAILED and FENCED are final. */
 void csv_guard_set_state(struct csv_guard *g, enum csv_path_state state, const char *reason);
+/* Requests flow again: sets REDIRECTED if they go through `node`, or ONLINE with `text` if that is NULL. */
+void csv_guard_resume(struct csv_guard *g, const char *node, const char *text, uint64_t now);
+/* Sets PAUSED, because the direct path seems to work again. */
+void csv_guard_begin_return(struct csv_guard *g, uint64_t now);
 /* Sets FAILED and fails all held requests. */
 void csv_guard_fail(struct csv_guard *g, const char *reason);
 /* Fails the device and returns true if it may not resend. */

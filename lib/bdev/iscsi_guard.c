@@ -33,25 +33,31 @@ static enum csv_err read_block(struct csv_bdev *dev, uint64_t block, void *buf)
 
 static bool left_elsewhere(struct csv_bdev *dev)
 {
-	return csv_iscsi_left_elsewhere(iscsi_of(dev));
+	return csv_iscsi_left_elsewhere(iscsi_of(dev)) || iscsi_of(dev)->route.moved;
 }
 
 /*
  * Step 2, where a write of unknown fate went to another portal.  That may belong to another portal group, say to a
  * controller of the array that has hung: the old session lives on there, with a key that is good, and its write would
  * be executed late, over newer ones.  So its registration goes, and its commands with it.
+ * The same holds for a session of another route (F7).  Its registration goes even if it has no such write.
  */
 static enum csv_err end_elsewhere(struct csv_bdev *dev, uint64_t key)
 {
 	struct iscsi_dev *d = iscsi_of(dev);
 	enum csv_pr_type type = d->port.held ? d->port.held : CSV_PR_WRITE_EXCLUSIVE_ALL_REG;
 	enum csv_err err = csv_pr_register(&d->port, key);
+	bool aborted;
 
-	if (err == CSV_OK)
+	if (err == CSV_OK && csv_iscsi_left_elsewhere(d))
 		err = csv_pr_end_lost_session(&d->port, key, type);
-	if (err == CSV_OK)
-		snprintf(d->writes_at, sizeof(d->writes_at), "%s", d->peer);
-	return err;
+	else if (err == CSV_OK)
+		err = csv_pr_remove_lost_sessions(&d->port, key, type, &aborted);
+	if (err != CSV_OK)
+		return err;
+	snprintf(d->writes_at, sizeof(d->writes_at), "%s", d->peer);
+	d->route.moved = false;
+	return CSV_OK;
 }
 
 static enum csv_err register_key(struct csv_bdev *dev, uint64_t key)
@@ -105,12 +111,13 @@ const struct csv_guard_ops csv_iscsi_guard_ops = {
 /*
  * A node that has lost its path gives up path_timeout after the target's last sign of life.  A third of that is for the
  * way back, so a silent session ends before.  But not lightly: what was written and not flushed in it is lost (J4).
+ * If a relay could take over, waiting costs more than that.
  */
 unsigned csv_iscsi_patience(struct iscsi_dev *d)
 {
 	unsigned ms = csv_guard_timeout(&d->guard) / 3 * 2;
 
-	if (ms < ISCSI_SILENCE_MIN_MS)
+	if (ms < ISCSI_SILENCE_MIN_MS || d->single || csv_iscsi_may_redirect(d))
 		ms = ISCSI_SILENCE_MIN_MS;
 	return ms < ISCSI_SILENCE_MS ? ms : ISCSI_SILENCE_MS;
 }
@@ -177,19 +184,28 @@ static bool settle(struct iscsi_dev *d, enum csv_guard_outcome v, bool in_vain)
 	snprintf(text, sizeof(text), "session is back after %.1f s", (double)(csv_iscsi_now() - d->lost_ms) / 1000);
 	d->check = false;
 	csv_iscsi_open_gate(d);
-	csv_guard_set_state(&d->guard, CSV_PATH_ONLINE, text);
+	d->direct_works = false;
+	csv_guard_resume(&d->guard, d->route.relayed ? d->route.relay.node : NULL, text, csv_iscsi_now());
+	if (d->route.relayed)
+		csv_iscsi_start_prober(d);
 	return true;
 }
 
-/* Tries each portal once.  True if the course of the device is settled. */
-static bool try_portals(struct iscsi_dev *d, int first, uint64_t deadline)
+/* Tries each portal once, and then a few relays.  True if the course of the device is settled. */
+static bool try_portals(struct iscsi_dev *d, int first, unsigned round, uint64_t deadline)
 {
+	unsigned relays = csv_guard_relay(&d->guard, 0, NULL);
+	int n = d->name.nportals, all = n + (int)(relays < CSV_GUARD_RELAYS ? relays : CSV_GUARD_RELAYS);
 	uint64_t lost_ms = d->lost_ms;
-	int n = d->name.nportals;
 
-	for (int i = 0; i < n; i++) {
-		enum csv_guard_outcome v = try_portal(d, (first + i) % n, share_of(deadline, n - i));
+	for (int i = 0; i < all; i++) {
+		enum csv_guard_outcome v;
+		struct csv_relay relay;
 
+		if (i >= n && !csv_guard_relay(&d->guard, d->route.turn++, &relay))
+			break;
+		csv_iscsi_set_route(d, i >= n ? &relay : NULL, round);
+		v = try_portal(d, (first + i) % n, share_of(deadline, all - i));
 		d->lost_ms = lost_ms; /* a session that was only tried is no new loss */
 		if (settle(d, v, false))
 			return true;
@@ -200,7 +216,7 @@ static bool try_portals(struct iscsi_dev *d, int first, uint64_t deadline)
 void csv_iscsi_come_back(struct iscsi_dev *d)
 {
 	uint64_t deadline = csv_guard_deadline(d->lost_ms, csv_iscsi_now(), csv_guard_timeout(&d->guard)), now;
-	unsigned backoff = CSV_GUARD_BACKOFF_MIN_MS;
+	unsigned backoff = CSV_GUARD_BACKOFF_MIN_MS, round = 0;
 	int first = d->first_portal;
 	char reason[160];
 
@@ -212,7 +228,7 @@ void csv_iscsi_come_back(struct iscsi_dev *d)
 	snprintf(reason, sizeof(reason), "%s", d->reason);
 	csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);
 	while (csv_iscsi_now() < deadline && !csv_iscsi_may_end(d)) {
-		if (try_portals(d, first, deadline) || csv_guard_give_up_if_ownerless(&d->guard))
+		if (try_portals(d, first, round++, deadline) || csv_guard_give_up_if_ownerless(&d->guard))
 			return;
 		now = csv_iscsi_now();
 		csv_iscsi_rest(d, now + backoff < deadline ? backoff : now < deadline ? (unsigned)(deadline - now) : 0);
@@ -222,6 +238,28 @@ void csv_iscsi_come_back(struct iscsi_dev *d)
 		return;
 	snprintf(reason, sizeof(reason), "no way to the target for %u s", csv_guard_timeout(&d->guard) / 1000);
 	csv_guard_fail(&d->guard, reason);
+}
+
+static void drain(struct iscsi_dev *d)
+{
+	uint64_t until = csv_iscsi_now() + DRAIN_MS;
+
+	while (d->ninflight > 0 && !d->lost && csv_iscsi_now() < until)
+		csv_iscsi_pump(d, 100);
+}
+
+/* If the direct path fails after all, csv_iscsi_come_back() goes on to the relays. */
+void csv_iscsi_return(struct iscsi_dev *d)
+{
+	d->direct_works = false;
+	if (!d->route.relayed || !csv_guard_has_owner(&d->guard))
+		return;
+	csv_guard_begin_return(&d->guard, csv_iscsi_now());
+	d->gate = false;
+	drain(d);
+	if (d->ninflight == 0)
+		csv_iscsi_logout(d);
+	csv_iscsi_drop(d);
 }
 
 /*
@@ -234,11 +272,11 @@ void csv_iscsi_come_back(struct iscsi_dev *d)
  */
 void csv_iscsi_leave(struct iscsi_dev *d)
 {
-	uint64_t since = d->leave_ms, now = csv_iscsi_now(), waited = now - since;
+	uint64_t since = d->leave_ms, waited = csv_iscsi_now() - since;
 	char reason[160];
 
 	snprintf(reason, sizeof(reason), "%s", d->reason);
-	if (waited >= csv_guard_timeout(&d->guard)) {
+	if (waited >= csv_guard_timeout(&d->guard) || d->single) {
 		csv_guard_fail(&d->guard, reason);
 		return;
 	}
@@ -248,8 +286,7 @@ void csv_iscsi_leave(struct iscsi_dev *d)
 		return;
 	}
 	csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);
-	while (d->ninflight > 0 && !d->lost && csv_iscsi_now() < now + DRAIN_MS)
-		csv_iscsi_pump(d, 100);
+	drain(d);
 	csv_iscsi_drop(d);
 	d->lost_ms = since;
 	d->first_portal = (d->portal + 1) % d->name.nportals;

@@ -13,6 +13,7 @@
  *   iscsi_io.c       requests, split into commands; their ends and retries
  *   iscsi_pr.c       the SCSI port: single commands for pr.c, and what other threads ask for
  *   iscsi_guard.c    the way back after a loss or conflict (F2), as guard.c decides it
+ *   iscsi_redirect.c sessions through another node's relay, and the return from them (F7)
  *
  * Everything but the part of struct iscsi_dev marked `shared` belongs to the thread,
  * which lends it to a submitting thread only while it sleeps (iscsi_pump.c).
@@ -98,7 +99,8 @@ struct iscsi_cmd {
 	struct iovec vec[];
 };
 
-enum iscsi_ctl_op { ISCSI_CTL_REGISTER, ISCSI_CTL_RESERVE, ISCSI_CTL_PREEMPT, ISCSI_CTL_STATUS, ISCSI_CTL_SCSI };
+enum iscsi_ctl_op { ISCSI_CTL_REGISTER, ISCSI_CTL_RESERVE, ISCSI_CTL_PREEMPT, ISCSI_CTL_STATUS, ISCSI_CTL_SCSI,
+		    ISCSI_CTL_RESET };
 
 /* A blocking operation of another thread, on its stack until `done`. */
 struct iscsi_ctl {
@@ -114,13 +116,38 @@ struct iscsi_ctl {
 	bool done;
 };
 
+/* How the session reaches the target. */
+struct iscsi_route {
+	bool relayed;               /* this session, or this attempt, goes through: */
+	struct csv_relay relay;
+	unsigned choice;            /* of the relay's portals */
+	unsigned turn;              /* index of the relay to try next */
+	uint32_t direct_isid;
+	uint32_t last_isid;         /* of the last session */
+	bool moved;                 /* a session with another ISID may still have the key */
+	bool has_relays;            /* the owner knew of one at asked_ms */
+	uint64_t asked_ms;
+	struct iscsi_prober *prober; /* NULL until the first redirect */
+};
+
+/* What csv_iscsi_open_single() needs. */
+struct iscsi_login {
+	struct iscsi_lun_name name;
+	char initiator[224];
+	struct iscsi_chap chap;
+	const struct csv_relay *relay; /* NULL: the portals in `name` */
+	unsigned choice;
+	struct csv_bdev *above;     /* see struct csv_bdev */
+};
+
 struct iscsi_dev {
 	struct csv_bdev dev;
 	struct iscsi_lun_name name;
 	char initiator[224];
 	struct iscsi_chap chap;
-	uint32_t isid;              /* the same at each login: the target then ends the old session first (RFC 7143 6.3.5) */
+	uint32_t isid;              /* the same at each direct login: the target then ends the old session (RFC 7143 6.3.5) */
 	bool rdonly;
+	bool single;                /* see csv_iscsi_open_single() */
 	pthread_t thread;
 	int wake;                   /* eventfd */
 
@@ -135,6 +162,8 @@ struct iscsi_dev {
 	enum csv_err open_err;
 	struct csv_why open_why;
 	struct csv_guard guard;     /* only the thread sets its state */
+	char direct_portal[CSV_TCP_ADDRESS_SIZE]; /* the address of the last direct session */
+	_Atomic bool direct_works;  /* the prober says so */
 
 	/* the thread's */
 	pthread_mutex_t session;    /* covers all below; taken before `lock` */
@@ -156,8 +185,9 @@ struct iscsi_dev {
 	bool nop_out;               /* a ping is under way */
 	bool owes_ack;              /* bytes were received, and none were sent since */
 	bool unknown_writes;        /* the last loss left writes of unknown fate */
-	char peer[80];              /* address and port of this session's portal; empty: not known */
-	char writes_at[80];         /* and of the one that carried writes last */
+	struct iscsi_route route;
+	char peer[144];             /* address, port and ISID of this session; empty: not known */
+	char writes_at[144];        /* and of the one that carried writes last */
 	bool login_done;
 	int login_status;
 	char login_error[160];
@@ -176,6 +206,22 @@ uint64_t csv_iscsi_now(void); /* ms, monotonic */
 /* ---- bdev_iscsi.c ---- */
 /* True if the device is being closed and nothing is left to do. */
 bool csv_iscsi_may_end(struct iscsi_dev *d);
+/* Opens a device with one session.  When that is lost, all requests fail with UNREACH, and nothing is sent again. */
+enum csv_err csv_iscsi_open_single(const struct iscsi_login *login, struct csv_bdev **dev);
+/* Whether such a device has lost its session. */
+bool csv_iscsi_has_ended(struct csv_bdev *dev);
+/* Fills in a port through which other threads send commands in that session. */
+void csv_iscsi_lend_port(struct csv_bdev *dev, struct csv_lent_port *lent);
+
+/* ---- iscsi_redirect.c ---- */
+/* Whether the session goes through a relay, or could. */
+bool csv_iscsi_may_redirect(struct iscsi_dev *d);
+/* The next login goes through this relay; NULL: directly to a portal. */
+void csv_iscsi_set_route(struct iscsi_dev *d, const struct csv_relay *relay, unsigned choice);
+unsigned csv_iscsi_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE]);
+/* From now on `direct_works` is set when redirected I/O may return. */
+void csv_iscsi_start_prober(struct iscsi_dev *d);
+void csv_iscsi_stop_prober(struct iscsi_dev *d);
 
 /* ---- iscsi_pump.c ---- */
 /* Sends the request, or hands it to the thread.  Any thread; never waits for the target. */
@@ -267,6 +313,8 @@ unsigned csv_iscsi_busy_ms(struct iscsi_dev *d);
 void csv_iscsi_come_back(struct iscsi_dev *d);
 /* Ends the session with a portal that cannot serve the LUN (leave_ms). */
 void csv_iscsi_leave(struct iscsi_dev *d);
+/* Ends the session through a relay, because the direct path works again. */
+void csv_iscsi_return(struct iscsi_dev *d);
 void csv_iscsi_check(struct iscsi_dev *d);
 
 #endif

@@ -130,6 +130,9 @@ bool csv_iscsi_pr_run(struct iscsi_dev *d, struct iscsi_ctl *ctl)
 	case ISCSI_CTL_SCSI:
 		ctl->err = csv_scsi_run(&d->port, ctl->cmd) == CSV_SCSI_LOST ? CSV_UNREACH : CSV_OK;
 		break;
+	case ISCSI_CTL_RESET:
+		ctl->err = port_reset(&d->port);
+		break;
 	}
 	if (ctl->err == CSV_UNREACH && d->up)
 		csv_iscsi_note_not_ready(d, &ctl->not_ready_ms, "not ready");

@@ -8,11 +8,9 @@
  * still be executed by the target later.  The only way to be rid of a command is its
  * answer or the end of its session.
  */
-#include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
 
 #include "lib/env.h"
 #include "lib/bdev/iscsi_impl.h"
@@ -206,6 +204,11 @@ static enum csv_err name_initiator(const struct iscsi_dev *d, enum csv_err err, 
 static enum csv_err attempt(struct iscsi_dev *d, const char *portal, uint64_t deadline, char *to, size_t size,
 			    struct csv_why *why)
 {
+	uint64_t connect_by = csv_iscsi_now() + CSV_RELAY_STEP_MS;
+
+	/* A dead portal must not keep a relay waiting. */
+	if (connect_by > deadline || !(d->single || csv_iscsi_may_redirect(d)))
+		connect_by = deadline;
 	d->login_error[0] = 0;
 	d->ctx = new_context(d);
 	if (!d->ctx)
@@ -214,8 +217,10 @@ static enum csv_err attempt(struct iscsi_dev *d, const char *portal, uint64_t de
 		snprintf(d->login_error, sizeof(d->login_error), "%s", iscsi_get_error(d->ctx));
 		return unreachable(d, portal, reason_of(d), why);
 	}
-	if (!wait_login(d, deadline) || d->login_status != SCSI_STATUS_GOOD)
+	if (!wait_login(d, connect_by) || d->login_status != SCSI_STATUS_GOOD)
 		return unreachable(d, portal, reason_of(d), why);
+	if (d->route.relayed && csv_relay_greet(iscsi_get_fd(d->ctx), &d->route.relay, d->route.choice) != CSV_OK)
+		return unreachable(d, portal, "the relay does not serve this node", why);
 	if (iscsi_login_async(d->ctx, login_cb, d) || !wait_login(d, deadline))
 		return name_initiator(d, unreachable(d, portal, "it does not answer the login", why), why);
 	if (redirected(d))
@@ -246,15 +251,18 @@ static enum csv_err attempt_accounts(struct iscsi_dev *d, const char *portal, ui
 /* The address itself: a name, or a portal that redirects, may lead elsewhere the next time. */
 static void note_peer(struct iscsi_dev *d)
 {
-	struct sockaddr_storage addr;
-	socklen_t len = sizeof(addr);
-	char host[64], port[8];
+	char address[CSV_TCP_ADDRESS_SIZE];
 
+	csv_tcp_peer(iscsi_get_fd(d->ctx), address);
 	d->peer[0] = 0;
-	if (!getpeername(iscsi_get_fd(d->ctx), (struct sockaddr *)&addr, &len) &&
-	    !getnameinfo((struct sockaddr *)&addr, len, host, sizeof(host), port, sizeof(port),
-			 NI_NUMERICHOST | NI_NUMERICSERV))
-		snprintf(d->peer, sizeof(d->peer), "%s %s", host, port);
+	if (*address)
+		snprintf(d->peer, sizeof(d->peer), "%s %08x", address, d->isid);
+	d->route.moved |= d->isid != d->route.last_isid;
+	d->route.last_isid = d->isid;
+	pthread_mutex_lock(&d->lock);
+	if (!d->route.relayed)
+		memcpy(d->direct_portal, address, sizeof(address));
+	pthread_mutex_unlock(&d->lock);
 }
 
 void csv_iscsi_open_gate(struct iscsi_dev *d)
@@ -271,7 +279,7 @@ bool csv_iscsi_left_elsewhere(const struct iscsi_dev *d)
 
 enum csv_err csv_iscsi_login(struct iscsi_dev *d, int index, uint64_t deadline, struct csv_why *why)
 {
-	const char *portal = d->name.portal[index], *text;
+	const char *portal = d->route.relayed ? d->route.relay.address : d->name.portal[index], *text;
 	char from[256], to[256] = "";
 	enum csv_err err;
 
@@ -281,7 +289,7 @@ enum csv_err csv_iscsi_login(struct iscsi_dev *d, int index, uint64_t deadline, 
 		d->lost = false;
 		to[0] = 0;
 		err = attempt_accounts(d, from, deadline, to, sizeof(to), why);
-		if (err != CSV_OK || !to[0])
+		if (err != CSV_OK || !to[0] || d->route.relayed) /* a relay serves only its own portals */
 			break;
 		csv_iscsi_drop(d);
 		snprintf(from, sizeof(from), "%s", to);

@@ -305,27 +305,32 @@ enum csv_err csv_pr_fence(struct csv_scsi_port *port, uint64_t key, uint64_t vic
  * others' commands.  If no other session has the key, an earlier attempt may have removed it, whose answer was lost:
  * nobody knows then whether the commands are dead, and it takes the reset.
  */
-enum csv_err csv_pr_end_lost_session(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type)
+enum csv_err csv_pr_remove_lost_sessions(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type, bool *aborted)
 {
 	enum csv_err err = csv_pr_reserve(port, key, type);
 	enum csv_scsi_answer r;
 	uint32_t generation;
 	unsigned before, n;
-	bool aborted;
 
 	if (err == CSV_OK || err == CSV_CONFLICT)
 		err = csv_pr_count_key(port, key, &before, &generation);
 	if (err != CSV_OK)
 		return err;
 	r = csv_pr_out(port, CSV_PR_PREEMPT_AND_ABORT, type, key, key, false);
-	aborted = r == CSV_SCSI_GOOD && before > 1;
+	*aborted = r == CSV_SCSI_GOOD && before > 1;
 	if (r == CSV_SCSI_REFUSED)
 		r = port->tgtd ? csv_pr_become_holder(port, type, key)
 			       : csv_pr_out(port, CSV_PR_PREEMPT, type, key, key, false);
 	if (r != CSV_SCSI_GOOD && r != CSV_SCSI_CONFLICT)
 		return csv_scsi_err(r);
 	err = csv_pr_count_key(port, key, &n, &generation);
-	if (err == CSV_OK && n > 1)
-		err = CSV_IO;
+	return err == CSV_OK && n > 1 ? CSV_IO : err;
+}
+
+enum csv_err csv_pr_end_lost_session(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type)
+{
+	bool aborted;
+	enum csv_err err = csv_pr_remove_lost_sessions(port, key, type, &aborted);
+
 	return err != CSV_OK || aborted ? err : port->reset(port);
 }

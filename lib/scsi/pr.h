@@ -42,6 +42,8 @@ enum csv_err csv_pr_fence(struct csv_scsi_port *port, uint64_t key, uint64_t vic
  * some targets all its registrations are the same, and ours goes too.  IO: one of them stands.
  */
 enum csv_err csv_pr_end_lost_session(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type);
+/* Its first half, which is enough if no lost session has a write.  *aborted: their commands are dead already. */
+enum csv_err csv_pr_remove_lost_sessions(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type, bool *aborted);
 
 /* pr_holder.c: makes our registration the one that tgtd takes for the reservation's maker. REFUSED: as it was. */
 enum csv_scsi_answer csv_pr_become_holder(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key);

@@ -79,6 +79,12 @@ struct csv_scsi_port {
 	enum csv_pr_type held;       /* what was reserved last through this port, to be made again (F1) */
 };
 
+/* A port that sends its commands through another block device. */
+struct csv_lent_port {
+	struct csv_scsi_port port;
+	struct csv_bdev *lender;
+};
+
 /* Sends a command, and sends it again as the table says (scsi_sense.h).  With GOOD, cmd->status is GOOD too. */
 enum csv_scsi_answer csv_scsi_run(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd);
 /*

@@ -178,6 +178,9 @@ unsigned csv_machine_absent(const struct csv_machine *m, uint32_t *nodeids);
 uint64_t csv_machine_digest(const struct csv_machine *m);
 /* Changes whenever csv_machine_nodes() or a view may show something new. */
 uint64_t csv_machine_news(const struct csv_machine *m);
+const char *csv_machine_node_name(const struct csv_machine *m, uint32_t nodeid);
+/* Another node that holds a lock for which this node's mount of the volume has waited long; 0: none, or the DLM knows. */
+uint32_t csv_machine_blocker(const struct csv_machine *m, const uint8_t *uuid);
 /* Calls fn for each node of the configuration. */
 void csv_machine_nodes(const struct csv_machine *m, void (*fn)(void *arg, const struct csv_msg_node *n), void *arg);
 /*

@@ -173,3 +173,48 @@ void csv_waits_beat(struct csv_machine *m)
 	csv_list_for_each(pos, &m->locals)
 		beat_local(m, csv_list_entry(pos, struct csv_local, link));
 }
+
+const char *csv_machine_node_name(const struct csv_machine *m, uint32_t nodeid)
+{
+	return csv_node_name(m, nodeid);
+}
+
+static uint32_t holder_in_the_way(const struct csv_machine *m, const struct csv_space *sp, const struct csv_hold *h)
+{
+	const struct csv_rsb *r = csv_rsb_find(sp, h->res);
+	struct csv_list *pos;
+
+	if (!r)
+		return 0;
+	csv_list_for_each(pos, &r->holders) {
+		const struct csv_lkb *l = csv_list_entry(pos, const struct csv_lkb, link);
+
+		if (l->place->nodeid != m->cfg.nodeid && !csv_mode_compatible(l->mode, h->want))
+			return l->place->nodeid;
+	}
+	return 0;
+}
+
+/* A wait for a recovery, for quorum or for the whole volume is the volume's state, and has its own reason. */
+uint32_t csv_machine_blocker(const struct csv_machine *m, const uint8_t *uuid)
+{
+	const struct csv_space *sp = m->has_state ? csv_space_find(&m->state, uuid) : NULL;
+	struct csv_list *local, *pos;
+	uint32_t nodeid = 0;
+
+	if (!sp || !m->quorate || csv_space_frozen(sp))
+		return 0;
+	csv_list_for_each(local, &m->locals) {
+		const struct csv_local *c = csv_list_entry(local, const struct csv_local, link);
+
+		if (memcmp(c->uuid, uuid, sizeof(c->uuid)) != 0)
+			continue;
+		csv_list_for_each(pos, &c->waiting) {
+			const struct csv_hold *h = csv_list_entry(pos, const struct csv_hold, wait);
+
+			if (!nodeid && h->waited_ms >= CSV_WAIT_TELL_MS && h->res.type != CSV_RES_VOLUME)
+				nodeid = holder_in_the_way(m, sp, h);
+		}
+	}
+	return nodeid;
+}

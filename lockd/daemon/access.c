@@ -82,6 +82,7 @@ bool csv_access_may(enum csv_access access, enum csv_role role, uint32_t type)
 	case CSV_MSG_HANDLE_LIST:
 	case CSV_MSG_HO_LIST:
 	case CSV_MSG_COUNTERS:
+	case CSV_MSG_WAIT_LIST:
 		return true;
 	default:
 		return false;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lockd/daemon/daemon.h"
+#include "lockd/daemon/paths.h"
 #include "lockd/vm/facts.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/vm/timing.h"
@@ -262,6 +263,9 @@ void csv_admin_request(struct csv_peer *p, const struct csv_msg *msg)
 		break;
 	case CSV_MSG_HANDLE_LIST:
 		csv_listing_begin(p, msg, NULL);
+		break;
+	case CSV_MSG_WAIT_LIST:
+		csv_blockers_request(p, msg->seq);
 		break;
 	case CSV_MSG_COUNTERS:
 		csv_timing_answer(p, msg->seq);

@@ -10,6 +10,7 @@
  *   access.c   who may ask what there
  *   admin.c    questions of csvadm; listing.c: long lists
  *   nodes.c    since when each node is in its state
+ *   paths.c    the mounts' paths and relays; blockers.c: the nodes that keep this one waiting
  *   driver.c   feeds the pure machine and carries out its actions
  *   helper.c   children that find something out for the loop
  *   supervise.c the process around it that kills it when it hangs
@@ -54,6 +55,7 @@ struct csv_daemon_conf {
 	unsigned detect_ms;               /* corosync's token and consensus: a node's death is noticed so late */
 	unsigned status_ms;               /* how long an answer of a csvfs to STATUS is waited for */
 	char migration_address[64];       /* where incoming VMs listen; empty: the request says it */
+	bool redirect;                    /* this node takes part in redirected I/O, if it has that address */
 	gid_t gid;                        /* with has_group: its members may look (access.c) */
 	bool has_group;
 	struct csv_machine_cfg machine;   /* filled from cmap */
@@ -159,6 +161,8 @@ struct csv_peer {
 	uint64_t await_seq;
 	qb_loop_timer_handle await_timer;
 	struct csv_ho_plan *ho;           /* files of the handoff request that is to come; or NULL */
+	uint32_t blockers;                /* a csvfs: the checksum of whom it waits for (blockers.c) */
+	uint64_t blockers_ms;             /* when that was logged */
 };
 /* A csvfs, whether its volume is out or not. */
 static inline bool csv_peer_mounts(const struct csv_peer *p)

@@ -14,6 +14,7 @@
 #include "lib/proto.h"
 #include "lockd/daemon/corosync.h"
 #include "lockd/daemon/dlm.h"
+#include "lockd/daemon/paths.h"
 #include "lockd/vm/facts.h"
 
 /* A client that leaves this many records unread is not reading any more. */
@@ -53,6 +54,7 @@ void csv_peer_close(struct csv_peer *p)
 	free(p->ho);
 	if (p->role == CSV_ROLE_FS) {
 		csv_registry_peer_gone(p);
+		csv_paths_peer_gone(p);
 		csv_driver_step(d, &ev);
 	}
 	while (!csv_list_empty(&p->out)) {
@@ -244,7 +246,7 @@ static bool on_record(struct csv_peer *p, const struct csv_msg *msg)
 		csv_admin_request(p, msg);
 	else if (p->role == CSV_ROLE_OUT)
 		csv_admin_answer(p, msg); /* nothing else of it counts */
-	else if (!csv_admin_answer(p, msg) && !csv_registry_record(p, msg))
+	else if (!csv_admin_answer(p, msg) && !csv_registry_record(p, msg) && !csv_paths_record(p, msg))
 		csv_driver_step(p->daemon, &ev);
 	return true;
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Message: magic u32, version u8, kind u8, two bytes of zero, node u32, its askers's number u32, token u64; then, in an
- * ANSWER, the facts.  `node` is who is asked; only the one that asked takes the answer, by its token.
+ * ANSWER, the facts.  `node` is who is asked; only the one that asked takes the answer, by its token.  A PATH has only
+ * the first three fields, and then a body for paths.c.  The first release ignores it.
  */
 #include <corosync/cpg.h>
 #include <poll.h>
@@ -10,6 +11,7 @@
 #include <sys/uio.h>
 
 #include "csv/types.h"
+#include "lockd/daemon/paths.h"
 #include "lockd/vm/facts.h"
 
 #define GROUP_NAME "csvfs-facts"
@@ -19,7 +21,7 @@
 #define ANSWER_MS 3000u
 #define JOIN_MS 200u /* between two tries to get into the group */
 
-enum kind { ASK = 1, ANSWER = 2 };
+enum kind { ASK = 1, ANSWER = 2, PATH = 3 };
 
 struct header {
 	csv_le32 magic;
@@ -65,11 +67,18 @@ static void tell(struct csv_peer *p, uint64_t seq, char *text)
 	csv_peer_send(p, &done);
 }
 
-static bool multicast(const struct header *h, const char *text)
+static bool multicast(const struct header *h, const void *body, size_t len)
 {
-	struct iovec iov[2] = { { (void *)(uintptr_t)h, sizeof(*h) }, { (void *)(uintptr_t)text, strlen(text) } };
+	struct iovec iov[2] = { { (void *)(uintptr_t)h, sizeof(*h) }, { (void *)(uintptr_t)body, len } };
 
 	return cpg_fd >= 0 && cpg_mcast_joined(cpg, CPG_TYPE_AGREED, iov, 2) == CS_OK;
+}
+
+bool csv_facts_send_path(const void *body, size_t len)
+{
+	const struct header h = { .magic = csv_le32_of(MAGIC), .version = VERSION, .kind = PATH };
+
+	return multicast(&h, body, len);
 }
 
 /* ---- from the group ---- */
@@ -82,7 +91,7 @@ static void answer(struct csv_daemon *d, const struct header *ask)
 	CSV_ASSERT(text);
 	h.kind = ANSWER;
 	csv_facts_gather(d, text);
-	multicast(&h, text); /* not taken: the asker hears nothing, and says so */
+	multicast(&h, text, strlen(text)); /* not taken: the asker hears nothing, and says so */
 	free(text);
 }
 
@@ -125,6 +134,22 @@ static void on_deliver(cpg_handle_t handle, const struct cpg_name *name, uint32_
 		answer(d, &h);
 	else if (h.kind == ANSWER && csv_le32_get(h.asker) == d->conf.machine.nodeid)
 		take(&h, nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
+	else if (h.kind == PATH)
+		csv_paths_take(d, nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
+}
+
+static void on_members(cpg_handle_t handle, const struct cpg_name *name, const struct cpg_address *members,
+		       size_t nmembers, const struct cpg_address *left, size_t nleft, const struct cpg_address *joined,
+		       size_t njoined)
+{
+	void *d = NULL;
+
+	cpg_context_get(handle, &d);
+	for (size_t i = 0; d && i < nleft; i++)
+		csv_paths_left(d, left[i].nodeid);
+	/* A node may also be back already: corosync can report its new csvlockd before the end of the old one. */
+	if (d)
+		csv_paths_repeat(d);
 }
 
 static int32_t on_readable(int32_t fd, int32_t revents, void *arg)
@@ -148,7 +173,7 @@ static void on_again(void *arg)
 static cs_error_t join(struct csv_daemon *d)
 {
 	struct cpg_name name = { .length = sizeof(GROUP_NAME) - 1, .value = GROUP_NAME };
-	cpg_model_v1_data_t model = { .cpg_deliver_fn = on_deliver };
+	cpg_model_v1_data_t model = { .cpg_deliver_fn = on_deliver, .cpg_confchg_fn = on_members };
 	cs_error_t rc = cpg_model_initialize(&cpg, CPG_MODEL_V1, (cpg_model_data_t *)&model, d);
 
 	if (rc != CS_OK)
@@ -194,6 +219,7 @@ void csv_facts_close(struct csv_daemon *d)
 			csv_peer_error(p, q->seq, CSV_NOCLUSTER, "this node has lost the cluster");
 		forget(q);
 	}
+	csv_paths_forget();
 	if (trying)
 		qb_loop_timer_del(d->loop, again);
 	trying = false;
@@ -235,7 +261,7 @@ void csv_facts_request(struct csv_peer *p, const struct csv_msg *msg)
 	h.node = csv_le32_of(msg->node.nodeid);
 	h.asker = csv_le32_of(d->conf.machine.nodeid);
 	h.token = csv_le64_of(++last_token);
-	if (!multicast(&h, "")) {
+	if (!multicast(&h, "", 0)) {
 		csv_peer_error(p, msg->seq, CSV_AGAIN, "corosync takes no message at the moment");
 		return;
 	}

@@ -28,5 +28,7 @@ void csv_facts_close(struct csv_daemon *d); /* who waits is told NOCLUSTER */
 /* NODE_FACTS: answered by FACT records and DONE, or TIMEOUT. */
 void csv_facts_request(struct csv_peer *p, const struct csv_msg *msg);
 void csv_facts_gone(struct csv_peer *p);
+/* Multicasts a message of lockd/daemon/paths.c, which shares the group.  False: corosync does not take it now. */
+bool csv_facts_send_path(const void *body, size_t len);
 
 #endif

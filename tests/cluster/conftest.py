@@ -22,7 +22,7 @@ sys.path.append(str(ROOT / "tests" / "demo"))  # vm: virtual machines on a node
 
 
 # Files that take more than a minute, the longest first: begun last, one of them would run alone at the end.
-LONG = ["handoff_stops", "freeze", "matrix", "deaths", "withdraw", "handoff_daemons", "quorum", "rejoin", "groups", "handoff",
+LONG = ["handoff_stops", "freeze", "matrix", "deaths", "withdraw", "redirect", "handoff_daemons", "quorum", "rejoin", "groups", "handoff",
         "range_waits", "in_use", "handoff_lost", "grow", "remount", "join", "setup"]
 SAFETY_CASES = 4  # `make check` runs at most this many cases of a parametrized test.
 

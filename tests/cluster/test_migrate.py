@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from daemons import kill_program
+import redirect
 from harness import csvfs
 from harness.instance import BIN, ROOT
 from harness.wait import wait_until
@@ -20,7 +20,6 @@ from vm import bootsector, disk, qmp
 FAILED, UNREACHABLE, KEPT = 1, 6, 10
 MONITOR = Path(__file__).with_name("monitor.py")
 VM_LAUNCH = ROOT / "migrate" / "hook" / "vm-launch"
-CONF = "/etc/csvfs/csvfs.conf"
 SLOW = 300000  # bytes a second: less than the guest changes
 STEPS = ["connect_create", "memory_copy", "final_copy", "storage_handoff", "online", "cleanup_announce"]
 pytestmark = pytest.mark.qemu
@@ -191,17 +190,27 @@ def test_dry_run_finds_what_is_wrong(cluster, web1):
 @pytest.fixture
 def addressed(cluster):
     """Every node knows where incoming VMs are to listen."""
+    with redirect.addresses(cluster):
+        yield
     for node in cluster.nodes:
-        node.run(["sh", "-c", 'printf "[migration]\\naddress = %s\\n" "$1" >"$0"', CONF, node.address("mig")])
-        kill_program(node, "csvlockd")
-        csvfs.begin_lockd(node)
-    for node in cluster.nodes:
-        csvfs.wait_lockd(node)
-        csvfs.wait_online(node)
-    yield
-    for node in cluster.nodes:
-        node.remove_file(CONF)
         node.run([BIN / "csvadm", "node", "undrain"])
+
+
+def test_redirected_node_is_drained(cluster, web1, addressed):
+    """The guest keeps writing when its node's storage cable is pulled. It can migrate from and to that node."""
+    n1 = cluster.node("n1")
+    goes_on(n1)
+    cluster.lun_cut("n1")
+    redirect.wait_redirected(cluster, n1)
+    goes_on(n1)
+    assert [vm["name"] for vm in csvadm(n1, "vm", "list")["vms"] if vm["state"] == "running"] == ["web1"]
+    moved, = csvadm(n1, "node", "drain")["migrations"]
+    destination = cluster.node(moved["to"])
+    goes_on(destination)
+    csvadm(n1, "node", "undrain")
+    assert csvadm(destination, "migrate", "web1", "--to", "n1")["outcome"] == "moved"
+    goes_on(n1)
+    assert csvfs.volume_state(n1) == "redirected"
 
 
 def test_drain(cluster, web1, addressed):

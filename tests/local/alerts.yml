@@ -39,6 +39,7 @@ tests:
       - {series: 'csvfs_cluster_nodes{state="out"}', values: '1x20'}
       - {series: 'csvfs_volume_state{volume="a",mountpoint="/csv/a",state="fenced"}', values: '1x20'}
       - {series: 'csvfs_volume_state{volume="b",state="frozen"}', values: '1x20'}
+      - {series: 'csvfs_volume_state{volume="d",state="redirected"}', values: '1x20'}
       - {series: 'csvfs_volume_state{volume="c",state="paused"}', values: '1x19 0'}
       - {series: 'csvfs_volume_state{volume="c",state="recovering"}', values: '0x19 1'}
       - {series: 'csvfs_volume_size_bytes', values: '1000x20'}
@@ -61,6 +62,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="CsvfsVolumeDown"}', value: 1}
           - {labels: '{alertname="CsvfsVolumeWaiting"}', value: 1}
+          - {labels: '{alertname="CsvfsVolumeRedirected"}', value: 1}
           - {labels: '{alertname="CsvfsVolumeFrozen"}', value: 1}
           - {labels: '{alertname="CsvfsLockdDown"}', value: 1}
           - {labels: '{alertname="CsvfsNoQuorum"}', value: 1}

@@ -26,7 +26,7 @@ static struct {
 } t;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
-static const char *const state_names[] = { "online", "paused", "failed", "fenced" };
+static const char *const state_names[] = { "online", "paused", "failed", "fenced", "redirected" };
 
 static void trace(const char *word)
 {
@@ -112,9 +112,17 @@ static void on_state(void *arg, enum csv_path_state state, const char *reason)
 	snprintf(t.reason, sizeof(t.reason), "%s", reason);
 }
 
-static const struct csv_bdev_guard owner = {
-	.slot_block = SLOT_BLOCK, .pr_key = KEY, .judge = judge, .state = on_state, .path_timeout_ms = 9000
-};
+static void on_through(void *arg, const char *node)
+{
+	trace(node);
+}
+
+static const struct csv_bdev_guard owner = { .through = on_through,
+					     .slot_block = SLOT_BLOCK,
+					     .pr_key = KEY,
+					     .judge = judge,
+					     .state = on_state,
+					     .path_timeout_ms = 9000 };
 
 static void start(struct script script, bool owned)
 {
@@ -194,6 +202,10 @@ static void test_tool_sends_no_command(void **state)
 static void start_in(enum csv_path_state state, bool slot_fenced)
 {
 	start((struct script){ .verdict[0] = CSV_VERDICT_FENCED }, true);
+	if (state == CSV_PATH_REDIRECTED) {
+		csv_guard_set_state(&t.g, CSV_PATH_PAUSED, "");
+		csv_guard_set_state(&t.g, state, "");
+	}
 	if (slot_fenced || state == CSV_PATH_FENCED)
 		assert_int_equal(csv_guard_verify(&t.g), CSV_GUARD_FENCED);
 	csv_guard_set_state(&t.g, state, "");
@@ -215,8 +227,9 @@ static void check_decision(const struct decision *d, enum csv_path_state from, b
 		[CSV_PATH_PAUSED] = { "stop failed UNREACH", "unregister stop fenced FENCED" },
 		[CSV_PATH_FAILED] = { "stop UNREACH", "unregister stop UNREACH" },
 		[CSV_PATH_FENCED] = { "stop FENCED", "unregister stop FENCED" },
+		[CSV_PATH_REDIRECTED] = { "stop failed UNREACH", "unregister stop fenced FENCED" },
 	};
-	bool ends_now = d->reason && (from == CSV_PATH_ONLINE || from == CSV_PATH_PAUSED);
+	bool ends_now = d->reason && from != CSV_PATH_FAILED && from != CSV_PATH_FENCED;
 
 	start_in(from, d->outcome == CSV_GUARD_FENCED);
 	assert_int_equal(csv_guard_settle(&t.g, d->outcome, may_resend, refused), d->next);
@@ -239,7 +252,7 @@ static void test_every_state_with_every_outcome(void **state)
 	unsigned checked = 0;
 
 	for (const struct decision *d = decisions; d < decisions + COUNT(decisions); d++)
-		for (int from = CSV_PATH_ONLINE; from <= CSV_PATH_FENCED; from++)
+		for (int from = CSV_PATH_ONLINE; from <= CSV_PATH_REDIRECTED; from++)
 			for (int facts = 0; facts < 4; facts++) {
 				int may_resend = facts & 1, refused = facts >> 1;
 
@@ -248,7 +261,7 @@ static void test_every_state_with_every_outcome(void **state)
 				check_decision(d, (enum csv_path_state)from, may_resend, refused);
 				checked++;
 			}
-	assert_int_equal(checked, 4 * 5 * 2 * 2);
+	assert_int_equal(checked, 5 * 5 * 2 * 2);
 }
 
 static void test_owner_hears_of_each_change_once(void **state)
@@ -267,6 +280,44 @@ static void test_owner_hears_of_each_change_once(void **state)
 	csv_guard_set_state(&t.g, CSV_PATH_PAUSED, "why");
 	assert_int_equal(t.g.state, CSV_PATH_PAUSED);
 	assert_string_equal(t.trace, "");
+}
+
+static void test_redirect_and_return(void **state)
+{
+	start((struct script){ 0 }, true);
+	assert_int_equal(csv_guard_relay(&t.g, 0, NULL), 0);
+	csv_guard_set_state(&t.g, CSV_PATH_PAUSED, "no answer");
+	assert_int_equal(csv_guard_return_hold(&t.g), 0);
+	csv_guard_resume(&t.g, "n2", "back", 1000);
+	assert_int_equal(csv_guard_return_hold(&t.g), CSV_GUARD_HOLD_MIN_MS);
+	/* The loss of a relay is not the reason for the redirect. */
+	csv_guard_set_state(&t.g, CSV_PATH_PAUSED, "relay lost");
+	csv_guard_resume(&t.g, "n3", "back", 2000);
+	assert_string_equal(t.reason, "through node n3, because the direct path failed: no answer");
+	assert_int_equal(csv_guard_return_hold(&t.g), CSV_GUARD_HOLD_MIN_MS);
+	csv_guard_begin_return(&t.g, 3000);
+	csv_guard_resume(&t.g, NULL, "back", 3000);
+	assert_string_equal(t.trace, "paused n2 redirected paused n3 redirected paused online");
+	assert_int_equal(csv_guard_return_hold(&t.g), 0);
+}
+
+/* Each return that fails, or does not last, doubles the time for which the direct path must work. */
+static void test_flapping_path(void **state)
+{
+	static const unsigned holds[] = { 2000, 4000, 8000, 16000, 32000, 64000, 64000 };
+	uint64_t now = 1000;
+
+	start((struct script){ 0 }, true);
+	for (size_t i = 0; i < COUNT(holds); i++) {
+		csv_guard_set_state(&t.g, CSV_PATH_PAUSED, "no answer");
+		csv_guard_resume(&t.g, "n2", "", now += 5000);
+		assert_int_equal(csv_guard_return_hold(&t.g), holds[i]);
+		csv_guard_begin_return(&t.g, now += holds[i]);
+		if (i % 2)
+			csv_guard_resume(&t.g, NULL, "", now);
+	}
+	csv_guard_resume(&t.g, "n2", "", now + CSV_GUARD_HOLD_MAX_MS);
+	assert_int_equal(csv_guard_return_hold(&t.g), CSV_GUARD_HOLD_MIN_MS);
 }
 
 static void test_who_may_resend(void **state)
@@ -315,11 +366,19 @@ static void test_invariants(void **state)
 		{ CSV_PATH_ONLINE, CSV_PATH_ONLINE, true, true, NULL }, /* just after the slot was read */
 		{ CSV_PATH_PAUSED, CSV_PATH_FENCED, true, true, NULL },
 		{ CSV_PATH_PAUSED, CSV_PATH_FAILED, true, true, NULL }, /* the timeout came first */
-		{ CSV_PATH_ONLINE, CSV_PATH_FENCED + 1, true, false, "online, paused" },
+		{ CSV_PATH_ONLINE, CSV_PATH_REDIRECTED + 1, true, false, "online, paused" },
 		{ CSV_PATH_FAILED, CSV_PATH_ONLINE, true, false, "keeps its state" },
 		{ CSV_PATH_FENCED, CSV_PATH_FAILED, true, true, "keeps its state" },
 		{ CSV_PATH_PAUSED, CSV_PATH_FENCED, true, false, "only the slot" },
 		{ CSV_PATH_PAUSED, CSV_PATH_ONLINE, true, true, "does not come back" },
+		{ CSV_PATH_PAUSED, CSV_PATH_REDIRECTED, true, false, NULL },
+		{ CSV_PATH_REDIRECTED, CSV_PATH_PAUSED, true, false, NULL },
+		{ CSV_PATH_REDIRECTED, CSV_PATH_FENCED, true, true, NULL },
+		{ CSV_PATH_ONLINE, CSV_PATH_REDIRECTED, true, false, "while its route changes" },
+		{ CSV_PATH_REDIRECTED, CSV_PATH_ONLINE, true, false, "while its route changes" },
+		{ CSV_PATH_PAUSED, CSV_PATH_REDIRECTED, true, true, "does not come back" },
+		{ CSV_PATH_PAUSED, CSV_PATH_REDIRECTED, false, false, "only a mount" },
+		{ CSV_PATH_FAILED, CSV_PATH_REDIRECTED, true, false, "keeps its state" },
 		{ CSV_PATH_ONLINE, CSV_PATH_ONLINE, false, false, "had an owner" },
 	};
 
@@ -341,6 +400,8 @@ int main(void)
 		cmocka_unit_test(test_tool_sends_no_command),
 		cmocka_unit_test(test_every_state_with_every_outcome),
 		cmocka_unit_test(test_owner_hears_of_each_change_once),
+		cmocka_unit_test(test_redirect_and_return),
+		cmocka_unit_test(test_flapping_path),
 		cmocka_unit_test(test_who_may_resend),
 		cmocka_unit_test(test_times),
 		cmocka_unit_test(test_invariants),

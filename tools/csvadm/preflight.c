@@ -326,7 +326,8 @@ static enum answer volume_online(const struct csv_preflight *p, const char *volu
 
 	if (!v)
 		return say(t, UNKNOWN, "the state of %s is not known here", volume);
-	if (strcmp(str(v, "state"), "online") && strcmp(str(v, "state"), "frozen"))
+	if (strcmp(str(v, "state"), "online") && strcmp(str(v, "state"), "redirected") &&
+	    strcmp(str(v, "state"), "frozen"))
 		return say(t, BAD, "%s is %s on this node", volume, str(v, "state"));
 	if (!p->there)
 		return say(t, UNKNOWN, "%s did not report its volumes", p->to);

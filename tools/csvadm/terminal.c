@@ -23,14 +23,32 @@ static const char *const size_keys[] = {
 	"size", "*_size", "bytes", "*_bytes", "free", "used", "allocated", "memory", NULL,
 };
 /* Keys whose values are sentences. */
-static const char *const prose_keys[] = { "text", "reason", "error", "notes", "against", NULL };
+static const char *const prose_keys[] = { "text", "reason", "error", "notes", "against", "advice", NULL };
 /* Columns that hold too many figures for a cell. */
 static const char *const nested_keys[] = { "counters", "recovery", "ms", "steps", "handoff", NULL };
 /* Columns that a table which is too wide leaves out, in this order. */
 static const char *const minor_keys[] = {
-	"uuid",	 "incarnation", "generation",	   "epoch", "engine", "handle", "uri",
-	"by",	 "driver",	"storage_step_ms", "lun",   "files",  "slot",	"volume",
-	"owner", "since",	"bytes",	   "block", "pid",    NULL,
+	"redirected_through",
+	"uuid",
+	"incarnation",
+	"generation",
+	"epoch",
+	"engine",
+	"handle",
+	"uri",
+	"by",
+	"driver",
+	"storage_step_ms",
+	"lun",
+	"files",
+	"slot",
+	"volume",
+	"owner",
+	"since",
+	"bytes",
+	"block",
+	"pid",
+	NULL,
 };
 
 static bool is_one_of(const char *key, const char *const patterns[])

@@ -10,7 +10,7 @@ from harness.instance import BIN, MOUNT_POINT, Instance
 from recoverylog import recovery_times
 
 LATE_S = 30  # for late writes of a machine that wakes up
-ALIVE = ("online", "recovering", "paused", "no quorum")
+ALIVE = ("online", "redirected", "recovering", "paused", "no quorum")
 
 
 class Bed:
@@ -86,7 +86,7 @@ class Bed:
         for node in self.cluster.nodes:
             if not self.cluster.has_links(node):
                 self.cluster.create_links(node)
-            for net in ("clus", "stor"):
+            for net in ("clus", "stor", "mig"):
                 self.cluster.set_link(node.name, net, True)
         self.cluster.power_on(self.cluster.nodes)
         self.cluster.mount(self.cluster.nodes)

@@ -177,6 +177,11 @@ def check_lives(scene, before):
 
 def play(bed, row, column):
     """The cell's entry in the report."""
+    with row.setting(bed.cluster, bed.cluster.node(VICTIM)):
+        return play_scene(bed, row, column)
+
+
+def play_scene(bed, row, column):
     entry = {"row": row.name, "column": column.name, "goes_on": row.goes_on, "load": os.getloadavg()[0]}
     start = time.monotonic()
     scene = Scene(bed, row)

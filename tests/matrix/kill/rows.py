@@ -1,15 +1,20 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Who dies or stands still. A row is what is done to the victim of a scene, and what brings it back.
 
+setting()  what the cluster needs for the whole cell
 strike()   the fault; it notes the moment by scene.mark()
 follow()   what has to be done before anybody can go on: quorum, or an administrator's word
 repair()   undoes the fault, as far as it is not the node's own business (Bed.settle)
 """
+import contextlib
 import signal
 
+import redirect
 from commands import adm
 from daemons import kill_pids, kill_program, lockd_pids, pid_of, stop_pids
+from harness import csvfs
 from harness.errors import HarnessError
+from harness.instance import MOUNT_POINT
 
 from .beds import recoverer
 
@@ -27,6 +32,9 @@ class Row:
 
     def __init__(self, name, text):
         self.name, self.text = name, text
+
+    def setting(self, cluster, victim):
+        return contextlib.nullcontext()
 
     def strike(self, scene):
         raise NotImplementedError
@@ -139,6 +147,62 @@ class LinkCut(Row):
         scene.cluster.set_link(scene.victim.name, self.net, True)
 
 
+class PathRedirected(Row):
+    """The victim's storage cable is pulled. The nodes have migration addresses, so another one relays its I/O (F7)."""
+
+    goes_on = True
+
+    @contextlib.contextmanager
+    def setting(self, cluster, victim):
+        """The bed's path_timeout is too short for a redirect, so the victim mounts with the default."""
+        def mount_with(options):
+            victim.options = options
+            csvfs.csvadm(victim, ["umount", MOUNT_POINT])
+            csvfs.mount(victim, cluster.lun)
+
+        usual = victim.options
+        mount_with([])
+        try:
+            with redirect.addresses(cluster):
+                yield
+        finally:
+            mount_with(usual)
+
+    def cut(self, scene):
+        scene.cluster.lun_cut(scene.victim.name)
+        return redirect.wait_redirected(scene.cluster, scene.victim)
+
+    def strike(self, scene):
+        scene.mark()
+        self.cut(scene)
+
+    def repair(self, scene):
+        scene.cluster.lun_heal(scene.victim.name)
+        csvfs.wait_online(scene.victim)
+
+
+class RelayLost(PathRedirected):
+    def strike(self, scene):
+        relay = self.cut(scene)
+        scene.mark()
+        scene.cluster.set_link(relay.name, "mig", False)
+        redirect.wait_redirected(scene.cluster, scene.victim, but=relay)
+
+
+class RedirectedNodeFrozen(PathRedirected):
+    goes_on = False
+    expels = wakes = True
+
+    def strike(self, scene):
+        self.cut(scene)
+        scene.mark()
+        scene.cluster.freeze(scene.victim.name)
+
+    def repair(self, scene):
+        scene.cluster.thaw(scene.victim.name)
+        scene.cluster.lun_heal(scene.victim.name)
+
+
 class TargetRestarts(Row):
     """Sessions and reservations are gone; nobody is fenced."""
 
@@ -224,6 +288,9 @@ ROWS = [
     Stopped("corosync-frozen", "the node is out, until it merges", corosync),
     LinkCut("cluster-link-cut", "the node is alone, without quorum", "clus"),
     LinkCut("lun-path-cut", "the node gives the volume up after path_timeout", "stor"),
+    PathRedirected("lun-path-redirected", "another node relays the I/O, until the path is back"),
+    RelayLost("relay-lost", "the redirected node moves to another relay"),
+    RedirectedNodeFrozen("redirected-node-frozen", "it is fenced, and wakes up with its session through the relay"),
     TargetRestarts("target-restarted", "sessions and reservations are lost"),
     SecondDeath("second-death", "another node dies during the recovery"),
     RecovererDies("recoverer-dies", "with the fence on its way"),

@@ -78,7 +78,8 @@ void csv_nodes_registered(json_t *nodes, const json_t *volumes)
 		const char *lun = json_string_value(json_object_get(v, "lun"));
 
 		/* A LUN whose path is gone would only cost its time-out. */
-		if (lun && state && (!strcmp(state, "online") || !strcmp(state, "recovering")))
+		if (lun && state && !json_is_string(json_object_get(v, "redirected_through")) &&
+		    (!strcmp(state, "online") || !strcmp(state, "recovering")))
 			look(nodes, seen, lun);
 	}
 	json_decref(seen);

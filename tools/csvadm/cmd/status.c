@@ -9,6 +9,7 @@ struct answer {
 	json_t *node;
 	json_t *nodes;
 	json_t *volumes;
+	json_t *waits;
 	const struct csv_msg_welcome *w;
 };
 
@@ -65,6 +66,7 @@ static json_t *volume_json(const struct csv_msg_volume *v)
 	csv_out_u64(counters, "flushes", v->flushes);
 	json_object_set_new(o, "counters", counters);
 	json_object_set_new(o, "recovery", recovery_json(v));
+	csv_out_str(o, "redirected_through", v->through);
 	return o;
 }
 
@@ -91,7 +93,18 @@ static void on_answer(void *arg, const struct csv_msg *msg)
 	}
 }
 
-/* Asks csvlockd `type` and gathers all it says. */
+static void on_wait(void *arg, const struct csv_msg *msg)
+{
+	json_t *o = json_object();
+
+	csv_out_str(o, "volume", msg->wait.volume);
+	csv_out_str(o, "node", msg->wait.node);
+	csv_out_str(o, "reason", msg->wait.reason);
+	csv_out_str(o, "advice", msg->wait.advice);
+	json_array_append_new(arg, o);
+}
+
+/* Asks csvlockd `type` and gathers all it says; also whom it waits for, if a->waits is a list. */
 static enum csv_err gather(struct csv_call *c, enum csv_msg_type type, struct answer *a)
 {
 	struct csv_msg req = { .type = type };
@@ -107,6 +120,10 @@ static enum csv_err gather(struct csv_call *c, enum csv_msg_type type, struct an
 	a->nodes = json_array();
 	a->volumes = json_array();
 	err = csv_client_call(cl, &req, c->timeout_ms, on_answer, a, &c->why);
+	/* A csvlockd of the first release refuses this. */
+	if (!err && a->waits)
+		csv_client_call(cl, &(struct csv_msg){ .type = CSV_MSG_WAIT_LIST }, c->timeout_ms, on_wait, a->waits,
+				NULL);
 	csv_client_close(cl);
 	a->w = NULL;
 	return err;
@@ -120,15 +137,18 @@ static void drop(json_t *v)
 /* A csvfs that does not answer is an error, but what the others said is shown all the same. */
 enum csv_err csv_cmd_status(struct csv_call *c)
 {
-	struct answer a = { 0 };
+	struct answer a = { .waits = json_array() };
 	enum csv_err err = gather(c, CSV_MSG_STATUS, &a);
 
-	if (!a.volumes)
+	if (!a.volumes) {
+		drop(a.waits);
 		return err;
+	}
 	drop(a.nodes);
 	c->result = json_object();
 	json_object_set_new(c->result, "node", a.node);
 	json_object_set_new(c->result, "volumes", a.volumes);
+	json_object_set_new(c->result, "waiting_for", a.waits);
 	if (err == CSV_TIMEOUT)
 		csv_fail(&c->why, err, "see csvfs's log", "the csvfs process of a volume does not answer");
 	return err;

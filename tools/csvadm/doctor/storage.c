@@ -131,6 +131,9 @@ static void check_mounted(struct csv_doctor *d, const json_t *volume)
 	}
 	if (!strcmp(state, "online"))
 		csv_finding(d, CSV_FINE, "state", NULL, "volume %s is online on %s", name, dir);
+	else if (!strcmp(state, "redirected"))
+		csv_finding(d, CSV_ERROR, "state", "restore this node's path to the LUN, or drain the node",
+			    "volume %s is redirected %s", name, reason);
 	else if (!strcmp(state, "fenced") || !strcmp(state, "failed") || !strcmp(state, "withdrawn"))
 		csv_finding(d, CSV_ERROR, "state", "remove the cause, stop this node's VMs, and run csvadm node rejoin",
 			    "volume %s is %s%s%s", name, state, *reason ? ": " : "", reason);

@@ -82,7 +82,7 @@ static void add_volumes(struct reader *r)
 		const json_t *known = json_object_get(r->mounts, m->mnt_dir);
 		const char *name = known ? csv_vm_text(known, "name") : m->mnt_dir;
 		const char *state = known ? csv_vm_text(known, "state") : "online";
-		bool readable = !strcmp(state, "online") || !strcmp(state, "frozen");
+		bool readable = !strcmp(state, "online") || !strcmp(state, "redirected") || !strcmp(state, "frozen");
 		char device[CSV_MOUNT_DEVICE_SIZE];
 
 		if (strcmp(m->mnt_type, "fuse.csvfs") != 0)

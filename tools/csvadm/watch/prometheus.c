@@ -158,7 +158,7 @@ static void print_node(FILE *out, const struct csv_sample *s)
 static void put_state(struct writer *w, const struct csv_stats_volume *v)
 {
 	static const char *const states[] = { "online", "frozen", "no quorum", "recovering", "paused",
-					      "fenced", "failed", "down",      "unknown" };
+					      "fenced", "failed", "down",      "unknown",    "redirected" };
 	bool listed = false;
 
 	for (unsigned i = 0; i < sizeof(states) / sizeof(states[0]); i++) {

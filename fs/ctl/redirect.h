@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* A mount's part in redirected I/O (F7): it runs a relay for the other nodes, and knows theirs. */
+#ifndef CSV_CTL_REDIRECT_H
+#define CSV_CTL_REDIRECT_H
+
+#include "fs/ctl/link.h"
+
+struct csv_redirect *csv_redirect_new(struct csv_link *l);
+/* After the device's guard has been removed, and csvlockd's connection closed. */
+void csv_redirect_free(struct csv_redirect *r);
+/* Tells csvlockd the state of the path: when the mount is open, and after it has attached again. */
+void csv_redirect_announce(struct csv_redirect *r);
+/* This and csv_redirect_relay() accept NULL, which stands for a mount without a cluster. */
+void csv_redirect_set_state(struct csv_redirect *r, enum csv_route state);
+/* PATH from csvlockd. */
+void csv_redirect_record(struct csv_redirect *r, const struct csv_msg *msg);
+/* csvlockd is lost in the middle of a list, perhaps.  The relays that are known stay. */
+void csv_redirect_lost(struct csv_redirect *r);
+/* As csv_bdev_guard.relay. */
+unsigned csv_redirect_relay(struct csv_redirect *r, unsigned index, struct csv_relay *relay);
+
+#endif

@@ -1,0 +1,225 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Redirected I/O for a disk of the kernel (F7).
+ *
+ * The kernel's initiator cannot be sent through a relay.  So csvfs logs in there itself, with libiscsi and under
+ * open-iscsi's initiator name and CHAP account.  That session replaces the kernel's device and its paths until the
+ * kernel has logged in again.  It never reconnects or resends: disk_guard.c does both, as for the kernel.
+ *
+ * The route changes only when the kernel has given back every request.  One that it still held could be sent again
+ * later, from memory that has been reused.  The kernel would take over two minutes for that, so the watch hurries it.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "csv/limits.h"
+#include "lib/bdev/disk_impl.h"
+#include "lib/bdev/disk_session.h"
+#include "lib/bdev/iscsi_impl.h"
+
+#define SILENCE_MS 2000 /* of the kernel's device, after which the watch tests the portals */
+
+static unsigned count_sessions(const struct disk_session *list, unsigned n, enum disk_session_state state)
+{
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < n; i++)
+		count += csv_disk_session_state(&list[i]) == state;
+	return count;
+}
+
+unsigned csv_disk_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE])
+{
+	struct disk_session sessions[DISK_SESSIONS];
+	unsigned all = csv_disk_sessions(((struct disk_dev *)dev)->paths.rdev, sessions), n = 0;
+
+	for (unsigned i = 0; i < all; i++)
+		if (csv_disk_session_state(&sessions[i]) == DISK_SESSION_UP)
+			n += csv_disk_session_portal(&sessions[i], list[n]);
+	return n;
+}
+
+/* ---- the session through a relay; the device's thread, with pr_lock and no request under way ---- */
+
+bool csv_disk_direct_is_down(struct disk_dev *d)
+{
+	struct disk_session sessions[DISK_SESSIONS];
+	unsigned n = csv_disk_sessions(d->paths.rdev, sessions);
+
+	return n && !count_sessions(sessions, n, DISK_SESSION_UP);
+}
+
+static void set_relay(struct disk_dev *d, struct csv_bdev *relay)
+{
+	pthread_mutex_lock(&d->lock);
+	d->route.relay = relay;
+	d->route.direct_works = false;
+	pthread_mutex_unlock(&d->lock);
+	/* Nobody sees what the target forgets between two sessions (J4). */
+	csv_bdev_generation_bump(&d->dev);
+	d->route.moved = true;
+}
+
+bool csv_disk_open_relay(struct disk_dev *d, const struct csv_relay *relay, unsigned choice)
+{
+	struct disk_session sessions[DISK_SESSIONS];
+	struct csv_bdev *dev = NULL;
+	struct iscsi_login login;
+
+	if (csv_disk_sessions(d->paths.rdev, sessions) && csv_disk_session_login(&sessions[0], &login)) {
+		login.relay = relay;
+		login.choice = choice;
+		login.above = &d->dev;
+		csv_iscsi_open_single(&login, &dev);
+	}
+	explicit_bzero(&login, sizeof(login));
+	if (!dev || dev->geo.block != d->dev.geo.block || dev->geo.size < csv_bdev_size(&d->dev)) {
+		csv_bdev_close(dev);
+		return false;
+	}
+	csv_iscsi_lend_port(dev, &d->route.port);
+	memcpy(d->route.node, relay->node, sizeof(d->route.node));
+	set_relay(d, dev);
+	return true;
+}
+
+void csv_disk_close_relay(struct disk_dev *d)
+{
+	struct csv_bdev *relay = d->route.relay;
+
+	if (!relay)
+		return;
+	set_relay(d, NULL);
+	d->npaths = 0;
+	csv_bdev_close(relay);
+}
+
+void csv_disk_look(struct disk_dev *d)
+{
+	if (!d->route.relay) {
+		d->paths.look(d);
+		return;
+	}
+	d->path[0] = &d->route.port.port;
+	d->npaths = 1;
+	csv_disk_port_init(d, d->path[0]);
+}
+
+/* ---- the watch's part ---- */
+
+static void ping_done(struct csv_io *io, enum csv_err err)
+{
+	struct disk_dev *d = io->arg;
+
+	free(io->iov->iov_base);
+	d->route.ping_ms = 0;
+}
+
+/*
+ * The kernel's timeout cannot be shortened once it has begun, so csvfs must notice a lost path first, also while it is
+ * idle.  The ping is no request of the device: its result decides nothing.  Returns how long it has been under way.
+ */
+static uint64_t ping(struct disk_dev *d)
+{
+	struct disk_route *r = &d->route;
+	uint64_t since = r->ping_ms;
+
+	if (since)
+		return csv_disk_now() - since;
+	r->ping_vec = (struct iovec){ aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE), CSV_BLOCK_SIZE };
+	if (!r->ping_vec.iov_base)
+		return 0;
+	r->ping = (struct csv_io){
+		.op = CSV_IO_READ, .len = CSV_BLOCK_SIZE, .iov = &r->ping_vec, .niov = 1, .done = ping_done, .arg = d
+	};
+	r->ping_ms = csv_disk_now();
+	csv_bdev_submit(d->inner, &r->ping);
+	return 0;
+}
+
+/* A slow target still accepts connections. */
+static bool a_portal_answers(struct disk_dev *d)
+{
+	char portals[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE];
+	unsigned n = csv_disk_portals(&d->dev, portals);
+
+	for (unsigned i = 0; i < n; i++)
+		if (csv_tcp_answers(portals[i], CSV_RELAY_STEP_MS))
+			return true;
+	return false;
+}
+
+static bool a_relay_works(struct disk_dev *d)
+{
+	struct csv_relay relay;
+
+	for (unsigned i = 0; i < CSV_GUARD_RELAYS && csv_guard_relay(&d->guard, i, &relay) > i; i++)
+		if (csv_relay_works(&relay))
+			return true;
+	return false;
+}
+
+/*
+ * Makes the kernel fail what it holds.  A session whose disks others use keeps its timeout, because they would get
+ * errors that they could have waited out.
+ */
+static void hurry(const struct disk_session *sessions, unsigned n)
+{
+	for (unsigned i = 0; i < n; i++) {
+		if (!csv_disk_session_is_shared(&sessions[i]))
+			csv_disk_session_shorten_timeout(&sessions[i]);
+		csv_disk_session_disconnect(&sessions[i]);
+	}
+}
+
+static void watch_direct(struct disk_dev *d, const struct disk_session *sessions, unsigned n)
+{
+	uint64_t silence = csv_guard_relay(&d->guard, 0, NULL) ? ping(d) : 0;
+
+	for (unsigned i = 0; !silence && i < n; i++)
+		csv_disk_session_restore_timeout(&sessions[i]);
+	if (silence < SILENCE_MS || !count_sessions(sessions, n, DISK_SESSION_UP) || a_portal_answers(d) ||
+	    !a_relay_works(d))
+		return;
+	d->route.hurrying = true;
+	csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, "the target does not answer");
+	hurry(sessions, n);
+	pthread_mutex_lock(&d->lock);
+	if (d->guard.has_owner && !d->route.relay)
+		csv_disk_want_check(d, "the target does not answer");
+	d->route.hurrying = false;
+	pthread_mutex_unlock(&d->lock);
+}
+
+static void watch_relay(struct disk_dev *d, bool direct_up, unsigned hold_ms)
+{
+	struct disk_route *r = &d->route;
+	uint64_t now = csv_disk_now();
+
+	if (!direct_up || !r->up_ms)
+		r->up_ms = direct_up ? now : 0;
+	pthread_mutex_lock(&d->lock);
+	if (r->relay && d->guard.has_owner) {
+		r->direct_works = direct_up && now - r->up_ms >= hold_ms;
+		if (r->direct_works)
+			csv_disk_want_check(d, "the direct path is back");
+		else if (csv_iscsi_has_ended(r->relay))
+			csv_disk_want_check(d, "connection to the relay lost");
+	}
+	pthread_mutex_unlock(&d->lock);
+}
+
+void csv_disk_watch_route(struct disk_dev *d)
+{
+	struct disk_session sessions[DISK_SESSIONS];
+	unsigned hold_ms = csv_guard_return_hold(&d->guard), n;
+
+	if (!hold_ms)
+		d->route.up_ms = 0;
+	n = csv_disk_sessions(d->paths.rdev, sessions);
+	if (hold_ms)
+		watch_relay(d, count_sessions(sessions, n, DISK_SESSION_UP), hold_ms);
+	else if (n)
+		watch_direct(d, sessions, n);
+}

@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Redirected I/O with libiscsi (F7): the route of a session, and the return to the direct path.
+ *
+ * A relay is a portal of last resort (iscsi_guard.c).  Each session through one gets an ISID of its own, so the target
+ * keeps its registration apart from all others.  After every change of route the guard removes the registrations of the
+ * earlier sessions.  Whatever a relay or an old connection still holds is then refused.
+ *
+ * While I/O is redirected, a second thread tests the direct path with a session that has no key and only reads.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "csv/limits.h"
+#include "lib/bdev/iscsi_impl.h"
+#include "lib/env.h"
+#include "lib/thread.h"
+
+#define ASK_MS 500    /* how long the owner's answer about relays is trusted */
+#define PROBE_MS 1000 /* between two tests of the direct path */
+
+struct iscsi_prober {
+	struct iscsi_dev *d;
+	struct iscsi_login login;
+	struct csv_flag stop;
+	pthread_t thread;
+};
+
+bool csv_iscsi_may_redirect(struct iscsi_dev *d)
+{
+	struct iscsi_route *r = &d->route;
+
+	if (d->turn_ms - r->asked_ms >= ASK_MS) {
+		r->asked_ms = d->turn_ms;
+		r->has_relays = csv_guard_relay(&d->guard, 0, NULL) > 0;
+	}
+	return r->has_relays || r->relayed;
+}
+
+void csv_iscsi_set_route(struct iscsi_dev *d, const struct csv_relay *relay, unsigned choice)
+{
+	d->route.relayed = relay != NULL;
+	d->isid = d->route.direct_isid;
+	if (!relay)
+		return;
+	d->route.relay = *relay;
+	d->route.choice = choice;
+	csv_env_system()->random(NULL, &d->isid, sizeof(d->isid));
+}
+
+/* The portal in use comes first: it is known to work, and the target may have redirected the login to it. */
+unsigned csv_iscsi_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE])
+{
+	struct iscsi_dev *d = (struct iscsi_dev *)dev;
+	unsigned n = 0;
+
+	pthread_mutex_lock(&d->lock);
+	if (*d->direct_portal)
+		memcpy(list[n++], d->direct_portal, sizeof(list[0]));
+	pthread_mutex_unlock(&d->lock);
+	for (int i = 0; i < d->name.nportals; i++)
+		memcpy(list[n++], d->name.portal[i], sizeof(list[0]));
+	return n;
+}
+
+/* ---- the test of the direct path ---- */
+
+/* False: the device is closing. */
+static bool pause_for(struct iscsi_prober *p, unsigned ms)
+{
+	return !csv_flag_wait(&p->stop, (csv_iscsi_now() + ms) * 1000000);
+}
+
+/* A session must last for `ms`, and read at its start and its end. */
+static bool direct_path_holds(struct iscsi_prober *p, unsigned ms)
+{
+	uint8_t block[CSV_BLOCK_SIZE];
+	struct csv_bdev *probe;
+	bool holds;
+
+	if (csv_iscsi_open_single(&p->login, &probe) != CSV_OK)
+		return false;
+	holds = pause_for(p, ms) && csv_bdev_read(probe, 0, block, sizeof(block)) == CSV_OK;
+	csv_bdev_close(probe);
+	return holds;
+}
+
+static void *probe_thread(void *arg)
+{
+	struct iscsi_prober *p = arg;
+
+	while (pause_for(p, PROBE_MS)) {
+		unsigned ms = csv_guard_return_hold(&p->d->guard);
+
+		if (ms && direct_path_holds(p, ms))
+			p->d->direct_works = true;
+	}
+	return NULL;
+}
+
+static void free_prober(struct iscsi_prober *p)
+{
+	csv_flag_destroy(&p->stop);
+	explicit_bzero(&p->login, sizeof(p->login));
+	free(p);
+}
+
+/* Without the thread, I/O returns to the direct path only when the relay fails. */
+void csv_iscsi_start_prober(struct iscsi_dev *d)
+{
+	struct iscsi_prober *p = d->route.prober ? NULL : calloc(1, sizeof(*p));
+
+	if (!p)
+		return;
+	p->d = d;
+	p->login.name = d->name;
+	p->login.chap = d->chap;
+	memcpy(p->login.initiator, d->initiator, sizeof(p->login.initiator));
+	csv_flag_init(&p->stop);
+	if (csv_thread_start(&p->thread, probe_thread, p))
+		free_prober(p);
+	else
+		d->route.prober = p;
+}
+
+void csv_iscsi_stop_prober(struct iscsi_dev *d)
+{
+	struct iscsi_prober *p = d->route.prober;
+
+	if (!p)
+		return;
+	csv_flag_raise(&p->stop);
+	pthread_join(p->thread, NULL);
+	free_prober(p);
+	d->route.prober = NULL;
+}

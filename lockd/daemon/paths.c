@@ -1,0 +1,220 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "lockd/daemon/paths.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "csv/types.h"
+#include "lib/env.h"
+#include "lockd/vm/facts.h"
+
+/* The body of a message.  A later version may append to it. */
+struct wire {
+	uint8_t uuid[16];
+	uint8_t secret[32];
+	csv_le32 state, port;
+	char address[64];
+};
+static_assert(sizeof(struct wire) == 120, "120 bytes on the wire");
+
+/* One of this node's mounts.  It outlives its csvfs until the group has been told. */
+struct own {
+	struct csv_list link;
+	uint64_t peer; /* 0: it has gone */
+	bool unsent;
+	struct wire wire;
+};
+
+static struct csv_list known = CSV_LIST_INIT(known), owns = CSV_LIST_INIT(owns);
+
+const struct csv_known_path *csv_paths_next(const uint8_t *uuid, const struct csv_known_path *before)
+{
+	for (struct csv_list *pos = before ? before->link.next : known.next; pos != &known; pos = pos->next) {
+		const struct csv_known_path *k = csv_list_entry(pos, struct csv_known_path, link);
+
+		if (!memcmp(k->path.uuid, uuid, sizeof(k->path.uuid)))
+			return k;
+	}
+	return NULL;
+}
+
+/* ---- to this node's csvfs ---- */
+
+static void send_list(struct csv_peer *fs)
+{
+	const struct csv_known_path *k = NULL;
+
+	while ((k = csv_paths_next(fs->hello.uuid, k)))
+		csv_peer_send(fs, &(struct csv_msg){ .type = CSV_MSG_PATH, .path = k->path });
+	csv_peer_send(fs, &(struct csv_msg){ .type = CSV_MSG_PATH, .last = 1 });
+}
+
+/* Only a csvfs that has reported its own path knows the record. */
+static void send_lists(struct csv_daemon *d, const uint8_t *uuid)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &owns) {
+		const struct own *o = csv_list_entry(pos, struct own, link);
+		struct csv_peer *fs =
+		    memcmp(o->wire.uuid, uuid, sizeof(o->wire.uuid)) ? NULL : csv_peer_find(d, o->peer);
+
+		if (fs)
+			send_list(fs);
+	}
+}
+
+/* ---- from the group ---- */
+
+static void remove_known(struct csv_daemon *d, struct csv_known_path *k)
+{
+	csv_list_del(&k->link);
+	send_lists(d, k->path.uuid);
+	free(k);
+}
+
+static struct csv_known_path *find_or_add(const uint8_t *uuid, uint32_t nodeid)
+{
+	struct csv_known_path *k;
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &known) {
+		k = csv_list_entry(pos, struct csv_known_path, link);
+		if (k->nodeid == nodeid && !memcmp(k->path.uuid, uuid, sizeof(k->path.uuid)))
+			return k;
+	}
+	k = calloc(1, sizeof(*k));
+	CSV_ASSERT(k);
+	k->nodeid = k->path.nodeid = nodeid;
+	memcpy(k->path.uuid, uuid, sizeof(k->path.uuid));
+	csv_list_push_back(&known, &k->link);
+	return k;
+}
+
+void csv_paths_take(struct csv_daemon *d, uint32_t nodeid, const void *body, size_t len)
+{
+	struct csv_known_path *k;
+	uint32_t state;
+	struct wire w;
+
+	if (len < sizeof(w) || !d->machine)
+		return;
+	memcpy(&w, body, sizeof(w));
+	state = csv_le32_get(w.state);
+	k = find_or_add(w.uuid, nodeid);
+	if (state == CSV_ROUTE_NONE) {
+		remove_known(d, k);
+		return;
+	}
+	if (state != k->path.state)
+		k->since_ms = csv_env_system()->mono_ns(NULL) / CSV_NS_PER_MS;
+	k->path.state = state;
+	k->path.port = csv_le32_get(w.port);
+	memcpy(k->path.secret, w.secret, sizeof(w.secret));
+	snprintf(k->path.address, sizeof(k->path.address), "%.63s", w.address);
+	snprintf(k->path.node, sizeof(k->path.node), "%s", csv_machine_node_name(d->machine, nodeid));
+	send_lists(d, w.uuid);
+}
+
+void csv_paths_left(struct csv_daemon *d, uint32_t nodeid)
+{
+	struct csv_list *pos, *tmp;
+
+	csv_list_for_each_safe(pos, tmp, &known) {
+		struct csv_known_path *k = csv_list_entry(pos, struct csv_known_path, link);
+
+		if (k->nodeid == nodeid)
+			remove_known(d, k);
+	}
+}
+
+void csv_paths_forget(void)
+{
+	struct csv_list *pos, *tmp;
+
+	csv_list_for_each_safe(pos, tmp, &known)
+		free(csv_list_entry(pos, struct csv_known_path, link));
+	csv_list_init(&known);
+}
+
+/* ---- to the group ---- */
+
+/* In order, because a mount that has gone may have a successor. */
+void csv_paths_send(struct csv_daemon *d)
+{
+	struct csv_list *pos, *tmp;
+
+	csv_list_for_each_safe(pos, tmp, &owns) {
+		struct own *o = csv_list_entry(pos, struct own, link);
+
+		if (o->unsent && !csv_facts_send_path(&o->wire, sizeof(o->wire)) && d->machine)
+			return;
+		o->unsent = false;
+		if (!o->peer) {
+			csv_list_del(&o->link);
+			free(o);
+		}
+	}
+}
+
+void csv_paths_repeat(struct csv_daemon *d)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &owns)
+		csv_list_entry(pos, struct own, link)->unsent = true;
+	csv_paths_send(d);
+}
+
+static struct own *own_of(const struct csv_peer *fs)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &owns) {
+		struct own *o = csv_list_entry(pos, struct own, link);
+
+		if (o->peer == fs->id)
+			return o;
+	}
+	return NULL;
+}
+
+bool csv_paths_record(struct csv_peer *fs, const struct csv_msg *msg)
+{
+	const struct csv_daemon_conf *conf = &fs->daemon->conf;
+	struct own *o;
+
+	if (msg->type != CSV_MSG_PATH)
+		return false;
+	o = own_of(fs);
+	if (!o) {
+		o = calloc(1, sizeof(*o));
+		CSV_ASSERT(o);
+		o->peer = fs->id;
+		csv_list_push_back(&owns, &o->link);
+	}
+	memcpy(o->wire.uuid, fs->hello.uuid, sizeof(o->wire.uuid));
+	memcpy(o->wire.secret, msg->path.secret, sizeof(o->wire.secret));
+	o->wire.state = csv_le32_of(msg->path.state);
+	/* The address may have changed with a restart of csvlockd, and csvfs does not listen there yet. */
+	if (conf->redirect)
+		sscanf(conf->migration_address + (*conf->migration_address == '['), "%63[^]]", o->wire.address);
+	o->wire.port =
+	    csv_le32_of(strncmp(msg->path.address, o->wire.address, sizeof(o->wire.address)) ? 0 : msg->path.port);
+	o->unsent = true;
+	csv_paths_send(fs->daemon);
+	return true;
+}
+
+void csv_paths_peer_gone(struct csv_peer *fs)
+{
+	struct own *o = own_of(fs);
+
+	if (!o)
+		return;
+	o->peer = 0;
+	o->wire.state = csv_le32_of(CSV_ROUTE_NONE);
+	o->unsent = true;
+	csv_paths_send(fs->daemon);
+}

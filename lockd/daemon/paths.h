@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The state of every mount's path to its LUN, and the relays that the mounts offer (F7).
+ *
+ * Each csvfs reports its own.  csvlockd multicasts that in the group of facts.c, and gives each of its csvfs the list for
+ * its volume.  None of this is replicated state, and no safety depends on it.  csvlockd carries no relayed byte.
+ */
+#ifndef CSV_LOCKD_PATHS_H
+#define CSV_LOCKD_PATHS_H
+
+#include "lockd/daemon/daemon.h"
+
+/* Another node's mount, or one of this node's. */
+struct csv_known_path {
+	struct csv_list link;
+	uint32_t nodeid;
+	uint64_t since_ms; /* when it got its state, by the monotonic clock */
+	struct csv_msg_path path;
+};
+
+/* ---- paths.c ---- */
+/* PATH from a csvfs; false: another record. */
+bool csv_paths_record(struct csv_peer *fs, const struct csv_msg *msg);
+void csv_paths_peer_gone(struct csv_peer *fs); /* it is not in d->peers any more */
+/* From the group: a message, a node that has left, and any change of its members. */
+void csv_paths_take(struct csv_daemon *d, uint32_t nodeid, const void *body, size_t len);
+void csv_paths_left(struct csv_daemon *d, uint32_t nodeid);
+void csv_paths_repeat(struct csv_daemon *d);
+/* Sends what corosync has not taken yet. */
+void csv_paths_send(struct csv_daemon *d);
+void csv_paths_forget(void);
+/* The known mount of the volume after `before` (NULL: the first), or NULL. */
+const struct csv_known_path *csv_paths_next(const uint8_t *uuid, const struct csv_known_path *before);
+
+/* ---- blockers.c: the nodes that keep this one waiting ---- */
+void csv_blockers_request(struct csv_peer *admin, uint64_t seq); /* WAIT_LIST */
+void csv_blockers_beat(struct csv_daemon *d);			 /* logs them */
+
+#endif
