@@ -6,7 +6,10 @@ import random
 import pytest
 
 from agents import Agent
-from commands import volume
+from commands import adm, volume
+from daemons import kill_program
+from harness import csvfs
+from harness.instance import VOLUME
 
 BLOCK = 4096
 MIB = 1 << 20
@@ -70,6 +73,46 @@ def test_the_reader_sees_blocks_go_and_move(cluster, place, node, how):
             writer.ftruncate(name, 0)
             writer.ftruncate(name, SIZE)
         writer.pwrite(name, "moved", 0)
+        assert reader.pread("disk", 2 * BLOCK, 0) == "moved".ljust(2 * BLOCK, "\0")
+
+
+def inode_lock(node, path):
+    """The listed mode and the holders.  A stat would take PR, so the inode's number comes from the directory."""
+    directory, name = path.rsplit("/", 1)
+    script = f"import os; print(*(e.inode() for e in os.scandir({directory!r}) if e.name == {name!r}))"
+    resource = "inode." + node.run(["/usr/bin/python3", "-c", script]).stdout.strip()
+    lock, = (lock for lock in adm(node, "lock", "list", VOLUME)["locks"] if lock["resource"] == resource)
+    return lock["mode"], sorted(lock["holders"])
+
+
+@pytest.mark.parametrize("name", ["n1", "n2"], ids=["writer", "reader"])
+def test_cr_outlasts_a_restart_of_csvlockd(cluster, place, name):
+    with side_by_side(cluster, f"{place}/disk.raw") as (writer, reader):
+        node = cluster.node(name)
+        kill_program(node, "csvlockd")
+        csvfs.begin_lockd(node)
+        csvfs.wait_lockd(node)
+        csvfs.wait_online(node)
+        assert inode_lock(reader.node, f"{place}/disk.raw") == ("PW", ["n1:PW", "n2:CR"])
+        writer.punch("disk", 0, MIB)
+        writer.pwrite("disk", "moved", 0)
+        assert reader.pread("disk", 2 * BLOCK, 0) == "moved".ljust(2 * BLOCK, "\0")
+
+
+def test_handoff_to_the_node_of_the_reader(cluster, place):
+    path = f"{place}/disk.raw"
+    with side_by_side(cluster, path) as (writer, reader), Agent(reader.node) as successor:
+        ident = adm(writer.node, "handoff", "prepare", path, "--to", "n2")["id"]
+        successor.open("disk", path, "O_RDWR")
+        settle(writer, reader, 2 * MIB)
+        writer.pwrite("disk", "first write", 7 * MIB)
+        writer.pwrite("disk", "overwrite", 0)
+        assert inode_lock(reader.node, path) == ("PW", ["n1:PW", "n2:CR"])
+        assert adm(writer.node, "handoff", "commit", ident)["outcome"] == "moved"
+        assert successor.pread("disk", 9, 0) == "overwrite"
+        assert successor.pread("disk", 11, 7 * MIB) == "first write"
+        successor.punch("disk", 0, MIB)
+        successor.pwrite("disk", "moved", 0)
         assert reader.pread("disk", 2 * BLOCK, 0) == "moved".ljust(2 * BLOCK, "\0")
 
 

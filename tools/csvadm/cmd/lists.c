@@ -50,7 +50,8 @@ static void on_lock(void *arg, const struct csv_msg *msg)
 	if (msg->type != CSV_MSG_LOCK_ITEM || l->res_type >= CSV_RES_TYPES || l->mode > CSV_EX || !wanted(to, l))
 		return;
 	o = resource(to->list, l);
-	if (!l->waiting)
+	/* The strongest holder's mode is shown.  Only CR can be held beside a different mode. */
+	if (!l->waiting && (l->mode != CSV_CR || json_is_null(json_object_get(o, "mode"))))
 		csv_out_str(o, "mode", csv_mode_name((enum csv_mode)l->mode));
 	snprintf(text, sizeof(text), "%.63s:%s", l->holder_node, csv_mode_name((enum csv_mode)l->mode));
 	json_array_append_new(json_object_get(o, l->waiting ? "waiters" : "holders"), json_string(text));
