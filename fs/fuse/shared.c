@@ -5,7 +5,7 @@
  *
  * Writes are overwrites under the inode's lock in PR, so nodes do not wait for each other.  Each one is durable when it
  * is answered, because a kept copy could be sent again over another node's newer write (J4).  A write that needs more
- * than that takes the inode in EX, which stops the other nodes' I/O on the image until the write is durable.
+ * than that takes the inode in PW, which stops the other nodes' writes to the image until the write is durable.
  *
  * A shared image takes no part in a handoff.  But a guest must write it only where and when it may write its own disks,
  * or two copies of the guest could both write.  So each write passes the gate of a private disk of its process, called
