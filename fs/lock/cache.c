@@ -223,6 +223,8 @@ static void lock_kick(struct csv_lock *l)
 		 * good. */
 		if (given_up(l) && l->mode == CSV_EX && l->pins[LOCK_PR] && csv_lock_can_demote(l, CSV_PR))
 			csv_lock_demote(l, CSV_PR);
+		if (fresh)
+			csv_open_settled(l);
 	}
 	if (!c->frozen && !c->out)
 		csv_lock_time_out(l);
@@ -244,7 +246,7 @@ static void send_failed(struct csv_locks *c, struct csv_res res, uint64_t reques
 		return;
 	l->state = LOCK_STABLE;
 	if (err != CSV_NOTCONN) {
-		csv_open_released(l);
+		csv_open_settled(l);
 		csv_lock_refuse(l, err, true);
 		csv_dir_guard_failed(l);
 	}
@@ -363,7 +365,7 @@ static void up_denied(void *arg, struct csv_res res, const char *holder_node)
 		l->state = LOCK_STABLE;
 		strncpy(l->busy_node, holder_node ? holder_node : "", sizeof(l->busy_node) - 1);
 		csv_lock_refuse(l, CSV_BUSY, false);
-		csv_open_released(l);
+		csv_open_settled(l);
 		csv_lock_mark(l);
 	}
 	csv_locks_unlock(c);

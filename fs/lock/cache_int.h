@@ -159,9 +159,10 @@ const char *csv_lock_violation(const struct csv_lock *l);
 bool csv_dir_guarded(struct csv_lock *inode);
 /* The same when this node turns its own PR into EX, and knows of no other request. */
 bool csv_file_guarded(struct csv_lock *inode);
-/* These two do nothing unless the lock is open.I. It has been granted; it has gone down, or has not been granted. */
+/* These two do nothing unless the lock is open.I. */
 void csv_open_granted(struct csv_lock *l);
-void csv_open_released(struct csv_lock *l);
+/* A request or a demotion has ended, in whatever way. inode.I may have been waiting for that. */
+void csv_open_settled(struct csv_lock *l);
 /* A stable open.I: asks for it, or pins it, if it is wanted. */
 void csv_dir_guard(struct csv_lock *open);
 /* It cannot be had: inode.I does not wait for it. */

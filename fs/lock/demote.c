@@ -74,7 +74,7 @@ static void demote_work(struct csv_work *work)
 	l->shrink = false;
 	if (l->mode == CSV_NL)
 		l->bast = CSV_NL;
-	csv_open_released(l);
+	csv_open_settled(l);
 	c->st.demotions++;
 	csv_lock_mark(l);
 	demote_over(c);
@@ -109,7 +109,7 @@ static void take_back_work(struct csv_work *work)
 		c->engine->ops->unlock(c->engine, l->res, CSV_NL);
 	csv_locks_lock(c);
 	l->state = LOCK_STABLE;
-	csv_open_released(l);
+	csv_open_settled(l);
 	csv_lock_mark(l);
 	demote_over(c);
 	csv_locks_unlock(c);

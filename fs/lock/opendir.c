@@ -197,7 +197,7 @@ void csv_plain_publish(struct csv_locks *c, uint64_t ino)
 	csv_locks_unlock(c);
 }
 
-void csv_open_released(struct csv_lock *l)
+void csv_open_settled(struct csv_lock *l)
 {
 	if (l->res.type == CSV_RES_OPEN)
 		mark_inode(l);

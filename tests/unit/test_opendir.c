@@ -331,6 +331,27 @@ static void test_probe_ends_before_the_inode_goes(void **state)
 	LOG("inode:EX open:EX? open-NL inode-NL");
 }
 
+/* An operation that waits for inode.I keeps open.I from going down, so the grant itself has to end the inode's wait. */
+static void test_probe_of_an_operation_that_waits(void **state)
+{
+	struct job reader = { 0 }, marker = { .res = INODE, .mode = CSV_EX };
+
+	hold_inode(&reader, CSV_PR);
+	csv_op_init(&marker.op, rig.locks, job_run, job_fail);
+	assert_int_equal(csv_hold(&marker.op, INODE, CSV_EX), CSV_WAIT);
+	assert_int_equal(csv_hold_noqueue(&marker.op, OPEN, CSV_EX), CSV_WAIT);
+	csv_op_park(&marker.op);
+	SETTLE();
+	bast(INODE, CSV_EX);
+	csv_op_done(&reader.op);
+	LOG("inode:PR open:EX?");
+	granted(OPEN, CSV_EX);
+	LOG("inode:PR open:EX? inode-NL inode:EX");
+	granted(INODE, CSV_EX);
+	EVENTUALLY(marker.ready == 1);
+	csv_op_done(&marker.op);
+}
+
 /* A checkpoint tests for open.I of an image without taking inode.I. */
 static void test_file_becomes_an_image(void **state)
 {
@@ -363,6 +384,7 @@ int main(void)
 		TEST(test_created_here),
 		TEST(test_probe),
 		TEST(test_probe_ends_before_the_inode_goes),
+		TEST(test_probe_of_an_operation_that_waits),
 		TEST(test_file_becomes_an_image),
 	};
 
