@@ -72,6 +72,7 @@ static void on_lock(struct csv_link *l, const struct csv_msg *msg)
 	enum csv_mode mode = (enum csv_mode)msg->lock.mode;
 	bool up;
 
+	pthread_mutex_lock(&l->answering);
 	pthread_mutex_lock(&l->lock);
 	up = l->cache_up;
 	if (res.type == CSV_RES_VOLUME && msg->type == CSV_MSG_BAST)
@@ -79,15 +80,11 @@ static void on_lock(struct csv_link *l, const struct csv_msg *msg)
 	pthread_mutex_unlock(&l->lock);
 	if (res.type == CSV_RES_VOLUME && msg->type == CSV_MSG_BAST)
 		csv_health_wanted(l->m, msg->lock.holder_node);
-	if (!up || res.type == CSV_RES_MOUNT) {
-		if (msg->type != CSV_MSG_BAST)
-			answer(l, msg);
-		return;
-	}
-	if (msg->type == CSV_MSG_BAST)
-		l->engine.up.bast(l->engine.up.arg, res, mode);
-	else
+	if (up && res.type != CSV_RES_MOUNT)
 		csv_link_answer_cache(l, res, msg);
+	else if (msg->type != CSV_MSG_BAST)
+		answer(l, msg);
+	pthread_mutex_unlock(&l->answering);
 }
 
 /* ---- handoffs ---- */

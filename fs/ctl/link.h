@@ -29,7 +29,7 @@ struct csv_link {
 	struct csv_workq *teller;         /* one thread; waits for nothing but the adopter's count, and that shortly */
 	struct csv_workq *adopter;        /* one thread: takes locks, which orders of the worker may have to free first */
 
-	pthread_mutex_t answering;        /* held while the cache gets a GRANT or DENY; covers taken_back; before `lock` */
+	pthread_mutex_t answering;        /* held during each upcall to the cache; covers taken_back; before `lock` */
 	struct csv_list taken_back;
 
 	pthread_mutex_t lock;
@@ -150,7 +150,7 @@ enum csv_err csv_link_may_obey(struct csv_link *l);
 
 /* ---- link_engine.c ---- */
 extern const struct csv_engine_ops csv_link_engine_ops; /* of csv_link.engine */
-/* Passes a GRANT or DENY on, unless its request was taken back (L11). */
+/* Passes a BAST on, or a GRANT or DENY whose request was not taken back (L11). `answering` is held. */
 void csv_link_answer_cache(struct csv_link *l, struct csv_res res, const struct csv_msg *msg);
 void csv_link_forget_requests(struct csv_link *l); /* when the link is closed */
 

@@ -109,14 +109,14 @@ void csv_link_answer_cache(struct csv_link *l, struct csv_res res, const struct 
 {
 	const struct csv_engine_up *up = &l->engine.up;
 
-	pthread_mutex_lock(&l->answering);
-	if (!is_taken_back(l, res, msg->seq)) {
+	if (msg->type == CSV_MSG_BAST) {
+		up->bast(up->arg, res, (enum csv_mode)msg->lock.mode);
+	} else if (!is_taken_back(l, res, msg->seq)) {
 		if (msg->type == CSV_MSG_GRANT)
 			up->granted(up->arg, res, (enum csv_mode)msg->lock.mode);
 		else
 			up->denied(up->arg, res, msg->lock.holder_node);
 	}
-	pthread_mutex_unlock(&l->answering);
 }
 
 void csv_link_forget_requests(struct csv_link *l)
@@ -129,9 +129,11 @@ static void cluster_close(struct csv_engine *e)
 {
 	struct csv_link *l = link_of(e);
 
+	pthread_mutex_lock(&l->answering);
 	pthread_mutex_lock(&l->lock);
 	l->cache_up = false;
 	pthread_mutex_unlock(&l->lock);
+	pthread_mutex_unlock(&l->answering);
 }
 
 const struct csv_engine_ops csv_link_engine_ops = {

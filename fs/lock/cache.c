@@ -428,7 +428,10 @@ static void locks_destroy(struct csv_locks *c)
 {
 	if (c->no_io)
 		csv_workq_free(c->no_io);
-	c->engine->ops->close(c->engine);
+	c->engine->ops->close(c->engine); /* until then, grants and BASTs may still look for their lock */
+	for (unsigned i = 0; i < LOCK_BUCKETS; i++)
+		while (!csv_list_empty(&c->bucket[i]))
+			lock_free(csv_list_entry(c->bucket[i].next, struct csv_lock, hash));
 	pthread_cond_destroy(&c->timer_wake);
 	pthread_cond_destroy(&c->idle);
 	pthread_mutex_destroy(&c->mutex);
@@ -481,9 +484,6 @@ void csv_locks_free(struct csv_locks *c)
 		pthread_cond_wait(&c->idle, &c->mutex);
 	csv_locks_unlock(c);
 	pthread_join(c->timer, NULL);
-	for (unsigned i = 0; i < LOCK_BUCKETS; i++)
-		while (!csv_list_empty(&c->bucket[i]))
-			lock_free(csv_list_entry(c->bucket[i].next, struct csv_lock, hash));
 	locks_destroy(c);
 }
 
