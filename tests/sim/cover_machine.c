@@ -324,6 +324,13 @@ static bool any(const struct csv_event *ev, const struct csv_slot *slot)
 	return true;
 }
 
+static enum sim_tally fate_of_bundle(const struct csv_machine *m, const struct csv_group_hdr *h)
+{
+	if (h->vid == m->state.vid && m->phase == CSV_PHASE_FORMED)
+		return SIM_T_BUNDLES;
+	return h->vid == m->state.vid && m->phase == CSV_PHASE_LOADING ? SIM_T_BUNDLES_KEPT : SIM_T_BUNDLES_DROPPED;
+}
+
 static void note_message(struct sim *s, const struct csv_machine *m, const struct csv_event *ev)
 {
 	struct csv_rbuf r = { .data = ev->data, .len = ev->len };
@@ -334,6 +341,10 @@ static void note_message(struct sim *s, const struct csv_machine *m, const struc
 	if (!csv_msg_header(&r, &h) || h.kind == CSV_G_QUORUM)
 		return;
 	s->tally[SIM_T_PHASES + m->phase * MESSAGES + message_of(m, ev->sender, &h)]++;
+	if (h.kind == CSV_G_BUNDLE) {
+		s->tally[fate_of_bundle(m, &h)]++;
+		return;
+	}
 	if (m->phase == CSV_PHASE_HELLO && h.kind == CSV_G_HELLO && h.vid == m->start)
 		note_each_slot(s, m, OP_VIEW, any, NULL);
 	if (m->phase != CSV_PHASE_FORMED || h.vid != m->state.vid || h.kind < CSV_G_JOIN ||
@@ -362,5 +373,7 @@ void sim_cover(struct sim *s, unsigned n, const struct csv_event *ev)
 			note_each_slot(s, m, OP_LEAVES, leaves, ev);
 	} else if (ev->type == CSV_EV_MSG) {
 		note_message(s, m, ev);
+	} else if (ev->type == CSV_EV_CLIENT && ev->msg->type == CSV_MSG_LOCK_INODES && !s->dlm.used) {
+		s->tally[SIM_T_BATCHES_OLD] += m->phase == CSV_PHASE_FORMED && m->version < CSV_GROUP_VERSION_BUNDLE;
 	}
 }

@@ -21,6 +21,10 @@ enum sim_tally {
 	SIM_T_JOINS,
 	SIM_T_FORM_MSGS,
 	SIM_T_FORM_BYTES,
+	SIM_T_BUNDLES,	       /* applied at a member */
+	SIM_T_BUNDLES_DROPPED, /* delivered after their view had ended */
+	SIM_T_BUNDLES_KEPT,    /* delivered to a member that was loading the state */
+	SIM_T_BATCHES_OLD,     /* LOCK_INODES in a view whose version has no BUNDLE */
 	SIM_T_LIVES,
 	SIM_T_ANSWERS = SIM_T_LIVES + CSV_LIVES * SIM_COVER_OPS,
 	SIM_T_PHASES = SIM_T_ANSWERS + CSV_STEPS * SIM_COVER_ANSWERS,

@@ -90,7 +90,7 @@ static void tell_ring(struct sim *s, unsigned n)
 		sim_step(s, n, &(struct csv_event){ .type = CSV_EV_RING, .ring = nd->ring->seq });
 }
 
-static void deliver_entry(struct sim *s, unsigned n, const struct sim_entry *e)
+static void deliver_entry(struct sim *s, unsigned n, const struct sim_entry *e, bool batched)
 {
 	struct sim_node *nd = &s->node[n];
 	struct csv_event ev = { .type = CSV_EV_MSG, .sender = e->node + 1, .data = e->data, .len = e->len };
@@ -111,10 +111,22 @@ static void deliver_entry(struct sim *s, unsigned n, const struct sim_entry *e)
 			tell_conf(s, n, nd->group & ~(1ull << e->node), 0);
 		break;
 	case SIM_MSG:
+		ev.batched = batched;
 		if (nd->daemon && nd->joined && (nd->group >> e->node & 1))
 			sim_step(s, n, &ev);
 		break;
 	}
+}
+
+/* csvlockd takes what has arrived, up to a limit. */
+static void deliver_batch(struct sim *s, unsigned n)
+{
+	struct sim_node *nd = &s->node[n];
+
+	for (uint64_t left = 1 + sim_rand(s, 8); left && nd->ring && nd->cursor < nd->ring->n; left--)
+		deliver_entry(s, n, &nd->ring->log[nd->cursor++], true);
+	if (nd->daemon && nd->joined)
+		sim_step(s, n, &(struct csv_event){ .type = CSV_EV_CAUGHT_UP });
 }
 
 static void pump_event(struct sim *s, uint64_t n, uint64_t b, void *data)
@@ -124,7 +136,10 @@ static void pump_event(struct sim *s, uint64_t n, uint64_t b, void *data)
 	nd->pump = false;
 	if (!nd->ring || nd->cursor == nd->ring->n)
 		return;
-	deliver_entry(s, (unsigned)n, &nd->ring->log[nd->cursor++]);
+	if (s->batches)
+		deliver_batch(s, (unsigned)n);
+	else
+		deliver_entry(s, (unsigned)n, &nd->ring->log[nd->cursor++], false);
 	sim_cpg_pump(s, (unsigned)n);
 }
 
@@ -245,7 +260,7 @@ static void flush_old(struct sim *s, struct sim_ring *old, uint64_t together)
 			const struct sim_entry *e = &old->log[nd->cursor];
 
 			if (have[nd->cursor++])
-				deliver_entry(s, i, e);
+				deliver_entry(s, i, e, false);
 		}
 	}
 	free(have);

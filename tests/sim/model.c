@@ -45,6 +45,14 @@ void sim_fs_tell(struct sim *s, unsigned n, struct csv_msg *msg)
 	sim_at(s, at - s->now, (int)n, &s->node[n].daemon_life, to_machine, n, fs->conn, copy);
 }
 
+static void note_request(const struct sim *s, struct sim_lock *l, enum csv_mode mode, bool noqueue, uint64_t seq)
+{
+	l->want = mode;
+	l->noqueue = noqueue;
+	l->seq = seq;
+	l->since = s->now;
+}
+
 static void tell_lock(struct sim *s, unsigned n, uint32_t type, uint64_t id, struct sim_lock *l, enum csv_mode mode,
 		      uint32_t flags)
 {
@@ -55,12 +63,22 @@ static void tell_lock(struct sim *s, unsigned n, uint32_t type, uint64_t id, str
 	msg.lock.mode = mode;
 	msg.lock.flags = flags;
 	sim_fs_tell(s, n, &msg);
-	if (flags & CSV_LOCKF_DECLARE)
-		return;
-	l->want = mode;
-	l->noqueue = flags & CSV_LOCKF_NOQUEUE;
-	l->seq = msg.seq;
-	l->since = s->now;
+	if (!(flags & CSV_LOCKF_DECLARE))
+		note_request(s, l, mode, flags & CSV_LOCKF_NOQUEUE, msg.seq);
+}
+
+/* Requests every inode lock that it neither has nor waits for. There is at least one. */
+static void tell_lock_inodes(struct sim *s, unsigned n, enum csv_mode mode)
+{
+	struct csv_msg msg = { .type = CSV_MSG_LOCK_INODES, .inodes.mode = mode };
+	struct sim_lock *lock = s->node[n].fs.lock;
+
+	for (uint32_t i = 1; i <= SIM_INODES; i++)
+		if (lock[i].held == CSV_NL && lock[i].want == CSV_NL)
+			msg.inodes.id[msg.inodes.n++] = i;
+	sim_fs_tell(s, n, &msg);
+	for (uint32_t i = 0; i < msg.inodes.n; i++)
+		note_request(s, &lock[msg.inodes.id[i]], mode, false, msg.seq);
 }
 
 static void tell_unlock(struct sim *s, unsigned n, uint32_t type, uint64_t id, struct sim_lock *l, enum csv_mode mode)
@@ -487,6 +505,8 @@ static void work_on(struct sim *s, unsigned n, uint32_t i)
 	} else if (l->want != CSV_NL) {
 		if (!s->calm && sim_chance(s, 3))
 			tell_unlock(s, n, CSV_RES_INODE, i, l, CSV_NL); /* takes it back */
+	} else if (l->held == CSV_NL && s->batches && sim_chance(s, 50)) {
+		tell_lock_inodes(s, n, sim_chance(s, 60) ? CSV_EX : CSV_PR);
 	} else if (l->held == CSV_NL) {
 		tell_lock(s, n, CSV_RES_INODE, i, l, sim_chance(s, 60) ? CSV_EX : CSV_PR,
 			  sim_chance(s, 10) ? CSV_LOCKF_NOQUEUE : 0);

@@ -286,6 +286,7 @@ struct sim {
 	int lost;  /* the node whose csvlockd never goes on; -1: none */
 	bool hangs; /* a run with little else than csvlockds that hang */
 	bool splits; /* a run with long splits in which every side has quorum */
+	bool batches; /* a run in which csvfs sends LOCK_INODES, and csvlockd takes several messages at once */
 	struct sim_node node[SIM_NODES];
 	struct sim_event *heap;
 	size_t nheap, capheap;
@@ -344,6 +345,8 @@ char *sim_run(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *cou
 char *sim_run_many(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
 /* The same with long splits in which every side has quorum, so that only the LUN keeps the sides apart. */
 char *sim_run_split(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
+/* The same with batches of inode locks and of delivered messages. */
+char *sim_run_batches(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
 
 /* ---- faults.c ---- */
 void sim_boot_event(struct sim *s, uint64_t n, uint64_t b, void *data);

@@ -407,6 +407,12 @@ static void shape_split(struct sim *s)
 	s->splits = true;
 }
 
+static void shape_batches(struct sim *s)
+{
+	shape_few(s);
+	s->batches = true;
+}
+
 static void run(struct sim *s)
 {
 	s->lost = -1;
@@ -501,4 +507,9 @@ char *sim_run_many(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count
 char *sim_run_split(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count)
 {
 	return run_seed(seed, shape_split, trace, tally, count);
+}
+
+char *sim_run_batches(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count)
+{
+	return run_seed(seed, shape_batches, trace, tally, count);
 }
