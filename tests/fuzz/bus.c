@@ -35,6 +35,8 @@ static void carry_out(struct fuzz_bus *b, struct csv_actions *acts)
 			b->timers[b->ntimers++] = a->timer;
 		else if (a->type == CSV_ACT_REJOIN)
 			b->out = true;
+		else if (a->type == CSV_ACT_LOG && a->level <= CSV_LOG_ERROR)
+			b->errors++;
 	}
 	csv_actions_free(acts);
 }

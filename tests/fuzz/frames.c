@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Records of csvfs, as csvlockd gets them over its socket: sound in size, and in nothing else.  Two clients speak, one
- * of them may go and come again; the machine is alone in the group, so all that it sends comes back at once.
+ * of them may go and come again.  All that the machine sends comes back at once, and the other members only say SEEN.
  *
  * An input is steps: client and kind of record, how many bytes of it, which are laid over one that is nearly sound.
  */
@@ -35,6 +35,12 @@ static struct csv_msg nearly_sound(uint8_t type, uint64_t seq)
 	case CSV_MSG_LOCK:
 		msg.lock.res_type = CSV_RES_MOUNT;
 		msg.lock.mode = CSV_EX;
+		break;
+	case CSV_MSG_LOCK_INODES:
+		msg.inodes.mode = CSV_EX;
+		msg.inodes.n = 3;
+		for (unsigned i = 0; i < CSV_LOCK_INODES_MAX; i++)
+			msg.inodes.id[i] = 100 + i;
 		break;
 	case CSV_MSG_ATTACH:
 	case CSV_MSG_REATTACH:
@@ -80,7 +86,23 @@ static void dlm_says(struct fuzz_bus *b, struct fuzz_in *in)
 	fuzz_bus_step(b, &ev);
 }
 
-static void run(const uint8_t *data, size_t len)
+static void others_see(struct fuzz_bus *b, const struct csv_local *c)
+{
+	struct csv_wbuf w = { 0 };
+
+	if (!c || c->phase != CSV_LOCAL_ATTACHING)
+		return;
+	csv_put(&w, c->uuid, sizeof(c->uuid));
+	csv_put32(&w, c->slot.slot);
+	csv_put32(&w, c->slot.incarnation);
+	for (uint32_t node = 2; node <= 3; node++)
+		fuzz_bus_message(b, node, CSV_G_SEEN, w.data, w.len);
+	csv_wbuf_free(&w);
+	fuzz_bus_settle(b);
+}
+
+/* Returns the number of errors that the machine has logged. */
+static unsigned play(const uint8_t *data, size_t len)
 {
 	struct csv_event gone = { .type = CSV_EV_CLIENT_GONE };
 	uint64_t client[2] = { 1, 2 }, next = 2, seq = 0;
@@ -105,9 +127,16 @@ static void run(const uint8_t *data, size_t len)
 			record(&b, &in, client[which], types[step], ++seq);
 		}
 		fuzz_bus_settle(&b);
+		others_see(&b, csv_local_by_id(b.m, client[which]));
 	}
 	fuzz_bus_check(&b);
 	fuzz_bus_close(&b);
+	return b.errors;
+}
+
+static void run(const uint8_t *data, size_t len)
+{
+	play(data, len);
 }
 
 static void put(struct fuzz_out *out, uint8_t type, const void *over, uint8_t at, uint8_t len)
@@ -125,6 +154,10 @@ static size_t seed(unsigned i, uint8_t *data)
 {
 	struct csv_msg_lock slot = { .res_type = CSV_RES_SLOT, .mode = CSV_EX };
 	struct csv_msg_lock inode = { .res_type = CSV_RES_INODE, .mode = CSV_PR, .res_id = 5 };
+	struct {
+		uint32_t mode, n;
+		uint64_t id[2];
+	} batch = { CSV_EX, i == 2 ? CSV_LOCK_INODES_MAX : 2, { 6, 7 } };
 	struct fuzz_out out = { data, 0 };
 
 	if (i > 2)
@@ -134,6 +167,7 @@ static size_t seed(unsigned i, uint8_t *data)
 	put(&out, CSV_MSG_LOCK, &slot, 0, 16);
 	put(&out, CSV_MSG_ATTACH, "", 0, 0);
 	put(&out, CSV_MSG_LOCK, &inode, 0, 16);
+	put(&out, CSV_MSG_LOCK_INODES, &batch, 0, sizeof(batch));
 	put(&out, CSV_MSG_BRL_SET, "", 0, 0);
 	if (i == 2) {
 		fuzz_put8(&out, STEP_GONE);
@@ -142,6 +176,7 @@ static size_t seed(unsigned i, uint8_t *data)
 	} else {
 		put(&out, CSV_MSG_DETACH, "", 0, 0);
 	}
+	CSV_ASSERT(!play(data, out.len)); /* else the seed has fallen behind the protocol, and reaches little */
 	return out.len;
 }
 

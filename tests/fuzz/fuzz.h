@@ -73,6 +73,7 @@ struct fuzz_bus {
 	struct fuzz_packet *head, **tail; /* own messages on their way */
 	uint64_t timers[64];
 	unsigned ntimers;
+	unsigned errors; /* that the machine has logged */
 	bool out; /* evicted: nothing more happens */
 };
 /* Members (bit i: node i + 1); node 1 is ours. */

@@ -6,12 +6,13 @@
  * An input is steps: a byte that says which, and what it needs.
  */
 #include <endian.h>
+#include <fcntl.h>
 #include <string.h>
 
 #include "lockd/core/core.h"
 #include "tests/fuzz/fuzz.h"
 
-enum { STEP_MESSAGE, STEP_RAW, STEP_CONF, STEP_TIMERS, STEP_SETTLE, STEP_FORM, STEPS };
+enum { STEP_MESSAGE, STEP_RAW, STEP_CONF, STEP_TIMERS, STEP_SETTLE, STEP_FORM, STEP_BUNDLE, STEPS };
 
 static const uint8_t volume[16] = "fuzz";
 
@@ -35,6 +36,31 @@ static void message(struct fuzz_bus *b, struct fuzz_in *in, bool raw)
 	}
 	len += fuzz_take(in, body + len, want);
 	fuzz_bus_message(b, 2 + (sender & 1), kind, body, len);
+}
+
+/* sender, number of parts; the kind, length and body of each; then an offset, and bits to flip there. */
+static void bundle(struct fuzz_bus *b, struct fuzz_in *in)
+{
+	uint8_t sender = fuzz_u8(in), at, flip;
+	struct csv_wbuf all = { 0 };
+
+	for (unsigned parts = 1 + fuzz_u8(in) % 4; parts; parts--) {
+		struct csv_wbuf part;
+		uint8_t body[255];
+
+		csv_msg_begin(&part, (enum csv_group_kind)kinds[fuzz_u8(in) % KINDS], b->m->state.vid, 1);
+		part.data[CSV_GROUP_VERSION_OFF] = (uint8_t)b->m->version;
+		csv_put(&part, volume, sizeof(volume));
+		csv_put(&part, body, fuzz_take(in, body, fuzz_u8(in)));
+		csv_put32(&all, (uint32_t)part.len);
+		csv_put(&all, part.data, part.len);
+		csv_wbuf_free(&part);
+	}
+	at = fuzz_u8(in);
+	flip = fuzz_u8(in);
+	all.data[at % all.len] ^= flip;
+	fuzz_bus_message(b, 2 + (sender & 1), CSV_G_BUNDLE, all.data, all.len);
+	csv_wbuf_free(&all);
 }
 
 static void run(const uint8_t *data, size_t len)
@@ -66,6 +92,9 @@ static void run(const uint8_t *data, size_t len)
 		case STEP_FORM:
 			fuzz_bus_form(&b, false);
 			break;
+		case STEP_BUNDLE:
+			bundle(&b, &in);
+			break;
 		}
 	}
 	fuzz_bus_settle(&b);
@@ -83,14 +112,19 @@ static uint8_t index_of(enum csv_group_kind kind)
 	return 0;
 }
 
-static void put_message(struct fuzz_out *out, uint32_t sender, enum csv_group_kind kind, struct csv_wbuf *body)
+static void put_body(struct fuzz_out *out, enum csv_group_kind kind, struct csv_wbuf *body)
 {
-	fuzz_put8(out, STEP_MESSAGE);
-	fuzz_put8(out, (uint8_t)(sender - 2));
 	fuzz_put8(out, index_of(kind));
 	fuzz_put8(out, (uint8_t)body->len);
 	fuzz_put(out, body->data, body->len);
 	csv_wbuf_free(body);
+}
+
+static void put_message(struct fuzz_out *out, uint32_t sender, enum csv_group_kind kind, struct csv_wbuf *body)
+{
+	fuzz_put8(out, STEP_MESSAGE);
+	fuzz_put8(out, (uint8_t)(sender - 2));
+	put_body(out, kind, body);
 }
 
 static struct csv_wbuf life(uint32_t slot, uint32_t incarnation)
@@ -117,10 +151,11 @@ static void put_join(struct fuzz_out *out, uint32_t node)
 	csv_put64(&w, 10 + node);
 	csv_put8(&w, CSV_ENGINE_CPG);
 	csv_put8(&w, 0);
+	csv_put_str(&w, "lu");
 	put_message(out, node, CSV_G_JOIN, &w);
 }
 
-static void put_lock(struct fuzz_out *out, uint32_t node, enum csv_res_type type, uint64_t id, enum csv_mode mode)
+static struct csv_wbuf lock(enum csv_res_type type, uint64_t id, enum csv_mode mode)
 {
 	struct csv_wbuf w = { 0 };
 
@@ -129,7 +164,28 @@ static void put_lock(struct fuzz_out *out, uint32_t node, enum csv_res_type type
 	csv_put8(&w, (uint8_t)mode);
 	csv_put32(&w, 0);
 	csv_put64(&w, 5);
+	return w;
+}
+
+static void put_lock(struct fuzz_out *out, uint32_t node, enum csv_res_type type, uint64_t id, enum csv_mode mode)
+{
+	struct csv_wbuf w = lock(type, id, mode);
+
 	put_message(out, node, CSV_G_LOCK, &w);
+}
+
+static void put_bundle(struct fuzz_out *out, uint32_t node, uint64_t first, uint8_t parts)
+{
+	fuzz_put8(out, STEP_BUNDLE);
+	fuzz_put8(out, (uint8_t)(node - 2));
+	fuzz_put8(out, parts - 1);
+	for (uint8_t i = 0; i < parts; i++) {
+		struct csv_wbuf w = lock(CSV_RES_INODE, first + i, CSV_EX);
+
+		put_body(out, CSV_G_LOCK, &w);
+	}
+	fuzz_put8(out, 0);
+	fuzz_put8(out, 0);
 }
 
 static void put_attach(struct fuzz_out *out, uint32_t node, uint32_t slot)
@@ -170,6 +226,17 @@ static void put_brl(struct fuzz_out *out, uint32_t node, uint8_t how)
 	put_message(out, node, CSV_G_BRL, &w);
 }
 
+static void put_turn(struct fuzz_out *out, uint32_t node, uint32_t type)
+{
+	struct csv_brl l = csv_brl_delegation(9, 1, 0, type);
+	struct csv_wbuf w = { 0 };
+
+	csv_put64(&w, 9);
+	csv_put8(&w, type == F_UNLCK ? CSV_BRL_HOW_SET : CSV_BRL_HOW_WAIT);
+	csv_brl_put(&w, &l);
+	put_message(out, node, CSV_G_BRL, &w);
+}
+
 static void put_recovery(struct fuzz_out *out, uint32_t recoverer, uint32_t slot, uint32_t round)
 {
 	for (unsigned replay = 0; replay < 2; replay++) {
@@ -187,16 +254,22 @@ static size_t seed(unsigned i, uint8_t *data)
 	struct fuzz_out out = { data, 0 };
 	struct csv_wbuf w;
 
-	if (i > 3)
+	if (i > 4)
 		return 0;
 	put_attach(&out, 2, 0);
 	if (i > 0)
 		put_attach(&out, 3, 1);
 	put_lock(&out, 2, CSV_RES_INODE, 5, CSV_EX);
 	put_lock(&out, 3, CSV_RES_INODE, 5, CSV_PR);
-	if (i == 1) {
+	if (i == 1 || i == 4) {
 		put_brl(&out, 2, CSV_BRL_HOW_SET);
 		put_brl(&out, 3, CSV_BRL_HOW_WAIT_PROCESS);
+	}
+	if (i == 4) {
+		put_turn(&out, 2, F_WRLCK);
+		put_bundle(&out, 2, 6, 3);
+		put_bundle(&out, 3, 7, 3);
+		put_turn(&out, 2, F_UNLCK);
 	}
 	if (i == 2) { /* node 3 dies, node 2 recovers its slot */
 		fuzz_put8(&out, STEP_CONF);
@@ -275,11 +348,15 @@ static size_t seed_state(unsigned i, uint8_t *data)
 
 		if (step == STEP_MESSAGE || step == STEP_RAW)
 			message(&b, &in, step == STEP_RAW);
+		else if (step == STEP_BUNDLE)
+			bundle(&b, &in);
 		else if (step == STEP_CONF)
 			fuzz_u8(&in);
 		else
 			fuzz_bus_settle(&b);
 	}
+	CSV_ASSERT(!b.errors); /* else the seed has fallen behind the protocol, and reaches little */
+	CSV_ASSERT(i != 4 || csv_rsb_find(csv_space_find(&b.m->state, volume), csv_res(CSV_RES_INODE, 9)));
 	csv_state_write(&b.m->state, &w);
 	len = w.len < FUZZ_MAX ? w.len : FUZZ_MAX;
 	memcpy(data, w.data, len);
