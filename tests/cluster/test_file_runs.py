@@ -6,6 +6,8 @@ import pytest
 
 from agents import errno_of
 from commands import adm, volume
+from daemons import kill_program
+from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT, VOLUME
 
 FILES = 200
@@ -108,6 +110,30 @@ def test_open_file_survives_its_unlink_elsewhere(cluster, trio, place, how):
     assert one.nlink("f") == 0 and one.pread("f", 10, 0) == "kept"
     one.close("f")
     cluster.wait_until("the file's end", lambda: inodes(cluster) == before, BACK_S)
+
+
+@pytest.mark.parametrize("restarted", ["n1", "n1 n2 n3"])
+def test_open_files_survive_a_restart_of_csvlockd(cluster, trio, place, restarted):
+    """n1 has the inode lock of the three files in EX, in PR and not at all. Only for the last it has the open lock."""
+    one, two, _ = trio
+    before = inodes(cluster)
+    create(two.node, place, 8)
+    one.open("created", f"{place}/created", "O_RDWR|O_CREAT")
+    one.pwrite("created", "kept", 0)
+    one.open("read", f"{place}/f7", "O_RDONLY")
+    one.open("guarded", f"{place}/f8", "O_RDONLY")
+    spent(two.node, "chmod 600 f8", place)
+    nodes = [cluster.node(name) for name in restarted.split()]
+    for node in nodes:
+        kill_program(node, "csvlockd")
+    for step in csvfs.begin_lockd, csvfs.wait_lockd, csvfs.wait_online:
+        for node in nodes:
+            step(node)
+    spent(two.node, "rm f* created; for i in $(seq 9); do echo other >g$i; done", place)
+    for name, text in {"created": "kept", "read": "7\n", "guarded": "8\n"}.items():
+        assert one.nlink(name) == 0 and one.pread(name, 10, 0) == text
+        one.close(name)
+    cluster.wait_until("the files' end", lambda: inodes(cluster) == before + 9, BACK_S)
 
 
 def test_file_that_is_open_elsewhere_cannot_be_marked(cluster, trio, place):
