@@ -12,6 +12,13 @@
 #define KIB 1024ull
 #define MIB (1024 * KIB)
 
+/* glibc's roundup() cuts the result to 32 bits if the unit is an unsigned constant. */
+#undef roundup
+static inline uint64_t align_up(uint64_t value, uint64_t unit)
+{
+	return howmany(value, unit) * unit;
+}
+
 /* Defines get_le32(), put_be64() and so on, for any alignment. */
 #define VHD_ACCESSORS(order, bits) \
 	static inline uint##bits##_t get_##order##bits(const uint8_t *p) \

@@ -39,7 +39,7 @@ static void entry_error(struct scan *s, uint64_t index, const char *text)
 static void use(struct scan *s, uint64_t off, uint64_t len)
 {
 	s->used_end = MAX(s->used_end, off + len);
-	s->used_bytes += roundup(len, s->d->h.block_size >= 2 * MIB ? VHD_PAGE : 1);
+	s->used_bytes += align_up(len, s->d->h.block_size >= 2 * MIB ? VHD_PAGE : 1);
 }
 
 /* The scan has come to entry `index` without meeting the sector bitmap that an earlier block needs. */

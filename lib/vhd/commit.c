@@ -43,7 +43,7 @@ static enum csv_err begin(struct csv_vhd *d, const struct csv_vhd_id *id, struct
 	/* A writer that was killed may have left changes that we have read but that are not durable yet. */
 	TRY(vhd_sync(d, why));
 	TRY(d->driver->begin(d, id, why));
-	d->h.next = roundup(used_end, d->format == CSV_VHD_VHD ? VHD_SECTOR : MIB);
+	d->h.next = align_up(used_end, d->format == CSV_VHD_VHD ? VHD_SECTOR : MIB);
 	if (d->h.next <= d->h.end)
 		return vhd_trim(d, why);
 	/* The last block of a VHDX is incomplete, so its last sector would be guest data at an odd length. */

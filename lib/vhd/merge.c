@@ -49,7 +49,7 @@ static bool overlaps_locked(struct vhd_merge *m, const struct vhd_range *range)
 /* A range waits only for those that came before it, so a busy guest cannot starve the copy. */
 static void lock_range(struct vhd_merge *m, struct vhd_range *range, uint64_t off, uint64_t len)
 {
-	*range = (struct vhd_range){ .start = off - off % VHD_PAGE, .end = roundup(off + len, VHD_PAGE) };
+	*range = (struct vhd_range){ .start = off - off % VHD_PAGE, .end = align_up(off + len, VHD_PAGE) };
 	pthread_mutex_lock(&m->mutex);
 	csv_list_push_back(&m->ranges, &range->link);
 	while (overlaps_locked(m, range))

@@ -15,9 +15,9 @@
 static uint64_t place(const struct csv_vhd *d, uint64_t off, uint64_t lead)
 {
 	if (d->format == CSV_VHD_VHDX)
-		return roundup(off, MIB);
+		return align_up(off, MIB);
 	/* Windows aligns the data too.  With smaller blocks the padding would push a full disk beyond 2 TiB. */
-	return d->h.block_size >= 2 * MIB ? roundup(off + lead, VHD_PAGE) - lead : off;
+	return d->h.block_size >= 2 * MIB ? align_up(off + lead, VHD_PAGE) - lead : off;
 }
 
 static enum csv_err write_end(struct csv_vhd *d, uint64_t end, struct csv_why *why)
@@ -183,7 +183,7 @@ static enum csv_err extend_table(struct csv_vhd *d, uint64_t entries, uint64_t t
 				 struct csv_why *why)
 {
 	unsigned width = vhd_entry_size(d);
-	uint64_t total = roundup(entries * width, VHD_SECTOR);
+	uint64_t total = align_up(entries * width, VHD_SECTOR);
 
 	for (uint64_t at = 0; at < total; at += TABLE_PIECE) {
 		size_t len = MIN(total - at, TABLE_PIECE),

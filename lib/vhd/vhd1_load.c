@@ -146,7 +146,7 @@ static enum csv_err load_header(struct csv_vhd *d, struct csv_why *why)
 	h->vhd.bitmap_len = howmany(h->block_size / VHD_SECTOR, 8 * VHD_SECTOR) * VHD_SECTOR;
 	h->entries = get_be32(header + DYNAMIC_ENTRIES);
 	h->table_off = get_be64(header + DYNAMIC_TABLE_OFF);
-	h->table_len = roundup(h->entries * 4, VHD_SECTOR);
+	h->table_len = align_up(h->entries * 4, VHD_SECTOR);
 	if (h->entries > CSV_VHD_BLOCKS_MAX)
 		return vhd_fail(d, why, CSV_FEATURE, "", "the block table has %" PRIu64 " entries, and the limit is %u",
 				h->entries, CSV_VHD_BLOCKS_MAX);

@@ -67,10 +67,10 @@ static enum csv_err write_locator(struct csv_vhd *d, uint8_t *locator, const cha
 	if (!len || len == SIZE_MAX)
 		return CSV_OK;
 	put_tag(locator, tag);
-	put_be32(locator + LOCATOR_SPACE, roundup(len, VHD_SECTOR)); /* in bytes, as Windows writes it */
+	put_be32(locator + LOCATOR_SPACE, align_up(len, VHD_SECTOR)); /* in bytes, as Windows writes it */
 	put_be32(locator + LOCATOR_LEN, len);
 	put_be64(locator + LOCATOR_OFF, off);
-	return vhd_pwrite(d, data, roundup(len, VHD_SECTOR), off, why);
+	return vhd_pwrite(d, data, align_up(len, VHD_SECTOR), off, why);
 }
 
 /* Writes the paths into 2 * LOCATOR_ROOM bytes at `off`, and refers to them in the header in memory. */
@@ -100,7 +100,7 @@ static enum csv_err create_dynamic(struct csv_vhd *d, struct csv_why *why)
 	put_be32(header + DYNAMIC_BLOCK_SIZE, h->block_size);
 	h->size = 0; /* every entry is new */
 	TRY(vhd_table_extend(d, size, table_off, 0, why));
-	h->end = table_off + roundup(entries * 4, VHD_SECTOR);
+	h->end = table_off + align_up(entries * 4, VHD_SECTOR);
 	if (h->type == CSV_VHD_DIFFERENCING) {
 		TRY(write_link(d, &h->link, h->end, why));
 		h->end += 2 * LOCATOR_ROOM;
@@ -191,7 +191,7 @@ static enum csv_err make_room_dynamic(struct csv_vhd *d, uint64_t size, struct c
 	uint64_t entries = vhd_blocks(d, size), table_off = d->h.table_off;
 
 	if (entries * 4 > d->h.table_len)
-		TRY(vhd_claim(d, roundup(entries * 4, VHD_SECTOR), &table_off, why));
+		TRY(vhd_claim(d, align_up(entries * 4, VHD_SECTOR), &table_off, why));
 	TRY(vhd_table_extend(d, size, table_off, 0, why));
 	TRY(vhd_sync(d, why));
 	put_be64(d->h.vhd.header + DYNAMIC_TABLE_OFF, table_off);

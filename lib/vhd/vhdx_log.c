@@ -52,7 +52,7 @@ static const uint8_t *descriptor(const struct log *log, uint64_t entry, uint64_t
 /* The position of the first data sector, relative to the entry. */
 static uint64_t data_start(const uint8_t *header)
 {
-	return roundup(ENTRY_DESCRIPTORS + (uint64_t)get_le32(header + ENTRY_COUNT) * DESC_SIZE, VHD_PAGE);
+	return align_up(ENTRY_DESCRIPTORS + (uint64_t)get_le32(header + ENTRY_COUNT) * DESC_SIZE, VHD_PAGE);
 }
 
 static bool entry_is_valid(struct log *log, uint64_t pos, const uint8_t *log_id)
@@ -113,7 +113,7 @@ static void extend(struct vhd_head *h, uint64_t size)
 		return;
 	if (!h->vhdx.short_size)
 		h->vhdx.short_size = h->end;
-	h->end = roundup(size, MIB);
+	h->end = align_up(size, MIB);
 }
 
 static enum csv_err add_entry(struct csv_vhd *d, struct log *log, uint64_t pos, struct csv_why *why)

@@ -220,7 +220,7 @@ static enum csv_err replace_locator(struct csv_vhd *d, struct metadata *m, const
 {
 	uint8_t item[VHDX_LOCATOR_MAX] = { 0 }, *entry = m->entries[LOCATOR];
 	size_t len = vhdx_locator_encode(link, item);
-	uint64_t off = roundup(m->others_end, 8);
+	uint64_t off = align_up(m->others_end, 8);
 
 	if (!entry || !lies_below(off, len, d->h.vhdx.meta_len))
 		return vhd_fail(d, why, CSV_FEATURE, "", "the metadata region has no room for the parent's path");

@@ -82,7 +82,7 @@ static void put_region(uint8_t *entry, const struct csv_vhd_id *id, uint64_t off
 
 static uint64_t table_len_for(const struct csv_vhd *d, uint64_t size)
 {
-	return roundup(vhd_entries_for(d, size) * 8, MIB);
+	return align_up(vhd_entries_for(d, size) * 8, MIB);
 }
 
 static enum csv_err create_regions(struct csv_vhd *d, uint64_t table_len, struct csv_why *why)

@@ -261,8 +261,8 @@ static void test_threads_write_during_a_merge(void **state)
 	pthread_t threads[3];
 	struct guest g;
 
-	for (unsigned kind = 0; kind < RIG_KINDS; kind++) {
-		start(&g, kind, seed + kind);
+	for (unsigned round = 0; round < 40 * RIG_KINDS; round++) {
+		start(&g, round % RIG_KINDS, seed + round);
 		checkpoint(&g);
 		for (unsigned i = 0; i < 3; i++)
 			assert_int_equal(pthread_create(&threads[i], NULL, overwrite, &g), 0);

@@ -127,7 +127,7 @@ static void add_pending(struct mem_file *f, struct mem_change c)
 /* A disk stores whole sectors, so a change to a part of one carries the rest of it as it is now. */
 static void record(struct mem_file *f, struct mem_change c)
 {
-	uint64_t end = c.off + c.len, from = roundup(c.off, 512), to = end - end % 512;
+	uint64_t end = c.off + c.len, from = align_up(c.off, 512), to = end - end % 512;
 
 	if (c.what == RESIZE) {
 		add_pending(f, c);

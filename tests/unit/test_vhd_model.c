@@ -218,6 +218,31 @@ static void test_threads(void **state)
 	}
 }
 
+/* Blocks must not wrap around to the start of a file that outgrows 32 bits. */
+static void test_file_beyond_4_gib(void **state)
+{
+	for (unsigned i = 0; i < 4; i++) {
+		enum csv_vhd_format format = i / 2 ? CSV_VHD_VHDX : CSV_VHD_VHD;
+		struct rig_kind kind = { { format, CSV_VHD_DYNAMIC, 9216 * MIB, 2 * MIB, 512 }, 1 + i % 2 };
+		struct rig *r = vrig_new(&kind, i);
+		struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE);
+		uint64_t stamp;
+
+		for (uint64_t off = MIB / 2; off < kind.spec.size; off += 2 * MIB)
+			RIG_OK(r, csv_vhd_write(d, &off, sizeof(off), off, &r->why));
+		RIG_OK(r, csv_vhd_close(d, &r->why));
+		assert_true(r->files[r->depth - 1].now.size > kind.spec.size);
+		d = vrig_open(r, CSV_VHD_WRITE);
+		for (uint64_t off = MIB / 2; off < kind.spec.size; off += 2 * MIB) {
+			RIG_OK(r, csv_vhd_read(d, &stamp, sizeof(stamp), off, &r->why));
+			assert_int_equal(stamp, off);
+		}
+		assert_true(vrig_read(r, d, &r->model));
+		RIG_OK(r, csv_vhd_close(d, &r->why));
+		vrig_free(r);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -225,6 +250,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(test_every_block_size),
 		cmocka_unit_test(test_full_volume_and_io_errors),
 		cmocka_unit_test(test_64_tib),
+		cmocka_unit_test(test_file_beyond_4_gib),
 		cmocka_unit_test(test_threads),
 	};
 

@@ -156,7 +156,7 @@ static void test_items_outside_the_specification(void **state)
 /* Appends a log with one entry, which writes `count` pages full of `byte` from `off` (MS-VHDX 2.3.1). */
 static void append_log(struct mem_image *file, uint64_t off, uint32_t count, uint8_t byte)
 {
-	uint64_t data = roundup(64 + 32ull * count, VHD_PAGE), len = data + (uint64_t)count * VHD_PAGE;
+	uint64_t data = align_up(64 + 32ull * count, VHD_PAGE), len = data + (uint64_t)count * VHD_PAGE;
 	uint64_t log_off = file->size;
 	uint8_t *entry = calloc(1, len), header[VHD_PAGE];
 
@@ -178,7 +178,7 @@ static void append_log(struct mem_image *file, uint64_t off, uint32_t count, uin
 	}
 	put_le32(entry + VHDX_CHECKSUM, vhdx_checksum(entry, len));
 	mem_write(file, entry, len, log_off);
-	mem_resize(file, log_off + roundup(len, MIB));
+	mem_resize(file, log_off + align_up(len, MIB));
 	free(entry);
 	for (unsigned slot = 0; slot < 2; slot++) {
 		mem_read(file, header, sizeof(header), VHDX_HEADER_OFF(slot));

@@ -112,7 +112,7 @@ static enum csv_err complete(struct csv_call *c, struct csv_recipe *recipe, cons
 		if (!spec->physical_sector_size)
 			spec->physical_sector_size = MAX(source->physical_sector_size, spec->sector_size);
 	}
-	spec->size = roundup(source->size, MAX(spec->sector_size, SECTOR));
+	spec->size = roundup(source->size, (uint64_t)MAX(spec->sector_size, SECTOR));
 	return csv_vhd_spec_check(spec, &c->why);
 }
 
