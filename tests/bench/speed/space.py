@@ -60,6 +60,6 @@ def free(stage: Stage) -> Iterator[Case]:
 
 LOCAL = [
     Row("grow", "1 MiB sequential read of an image that grew at its end", grow, 0.9),
-    Row("free", "A guest's 99th percentile while blocks are freed", free, compared=("p99_us",),
+    Row("free", "A guest's p99 latency while blocks are freed", free, compared=("p99_us",),
         shown=("p99_us", "max_us")),
 ]
