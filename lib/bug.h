@@ -26,6 +26,7 @@
 	X(F4_NO_RECOVERER_FENCE)  /* recovery: a new recoverer starts while the old one may still write */ \
 	X(L5_EVICT_WITHOUT_QUORUM) /* membership: one vote evicts, whoever is left */ \
 	X(F5_MARK_ONCE)           /* recovery: the slot is not marked again after the preempt */ \
+	X(F7_OLD_SESSION_STAYS)   /* guard: the sessions of earlier routes keep their key */ \
 	X(H3_OFFER_TO_ANYONE)     /* handoff: an offered lease goes to whoever asks */ \
 	X(H4_UNPARK_ON_UNKNOWN)   /* handoff: parked writes go on when the commit's fate is unknown */ \
 	X(H6_TAKEBACK_AFTER_RUN)  /* handoff: taken back though the destination has written */ \

@@ -67,7 +67,7 @@ guest:
 	@tests/demo/vm/build
 
 # Of the test build, beside the simulator.
-BUGS_TESTS := build/bugs/tests/crash/test_crash_bugs build/bugs/tests/unit/test_recover
+BUGS_TESTS := build/bugs/tests/crash/test_crash_bugs build/bugs/tests/unit/test_recover build/bugs/tests/unit/test_iscsi_routes
 
 STRICT = $(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror
 BUILD_CLANG = $(STRICT) CC=clang BUILD=build/clang OPT=-O0 all
@@ -89,6 +89,7 @@ ON_CLUSTERS = pytest:tests/cluster -n $(CLUSTERS) --dist loadfile
 
 PARTS_check = idle:crash=cmocka:build/tests/crash idle:bugs-sim=cmocka:build/bugs/tests/sim \
 	idle:bugs-crash=cmocka:build/bugs/tests/crash/test_crash_bugs idle:bugs-fence=cmocka:build/bugs/tests/unit/test_recover \
+	bugs-routes=cmocka:build/bugs/tests/unit/test_iscsi_routes \
 	idle:includes=cmd:tools/dev/check-includes idle:style=cmd:tools/dev/check-style idle:lint="cmd:make -s lint" \
 	safety=cmd:tests/cluster/safety.py unit=cmocka:build/tests/unit \
 	local="pytest:tests/local -n $(CLUSTERS) $(addprefix --ignore=,$(LONG_LOCAL))" \

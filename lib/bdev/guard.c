@@ -26,6 +26,7 @@
 #include <stdlib.h>
 
 #include "csv/limits.h"
+#include "lib/bug.h"
 #include "lib/invariant.h"
 
 /* ---- decisions ---- */
@@ -360,7 +361,7 @@ static enum csv_guard_outcome check_slot(struct csv_guard *g, void *block)
 
 static bool has_old_session(struct csv_guard *g)
 {
-	return g->ops->has_old_session && g->ops->has_old_session(g->dev);
+	return !CSV_BUG(F7_OLD_SESSION_STAYS) && g->ops->has_old_session && g->ops->has_old_session(g->dev);
 }
 
 /* Step 4.  A target that has lost all keys has lost the reservation too (F1), so the guard takes that again. */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The SCSI port of a session (lib/scsi/scsi.h), and what other threads ask of it. */
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/bdev/iscsi_impl.h"
@@ -56,6 +57,16 @@ static void port_rest(struct csv_scsi_port *port, unsigned ms)
 	csv_iscsi_rest(dev_of(port), ms);
 }
 
+static enum csv_err port_hold_io(struct csv_scsi_port *port)
+{
+	struct iscsi_dev *d = dev_of(port);
+
+	d->gate = false;
+	while (d->ninflight > 0 && d->up && !d->lost)
+		csv_iscsi_pump(d, 100);
+	return d->up && !d->lost ? CSV_OK : CSV_UNREACH;
+}
+
 /*
  * LOGICAL UNIT RESET and its answer: no command that any host had queued before it
  * will be executed after it (SAM-5 7.7).  Our own commands are let through first, so
@@ -70,10 +81,7 @@ static enum csv_err port_reset(struct csv_scsi_port *port)
 	const char *text;
 	int res;
 
-	d->gate = false;
-	while (d->ninflight > 0 && d->up && !d->lost)
-		csv_iscsi_pump(d, 100);
-	if (!d->up || d->lost)
+	if (port_hold_io(port) != CSV_OK)
 		return CSV_UNREACH;
 	res = iscsi_task_mgmt_async(d->ctx, d->name.lun, ISCSI_TM_LUN_RESET, 0xffffffff, 0, csv_iscsi_call_cb, &call);
 	if (!csv_iscsi_call_wait_sent(&call, res == 0))
@@ -105,9 +113,26 @@ void csv_iscsi_port_init(struct iscsi_dev *d)
 		.event = port_event,
 		.rest = port_rest,
 		.reset = port_reset,
+		.hold_io = port_hold_io,
 		.transport_id = port_transport_id,
 		.owner = d,
 	};
+}
+
+/* If a fence fails after it has held the I/O, the session may have a spare key.  The guard then registers the right
+ * one. */
+static void fence(struct iscsi_dev *d, struct iscsi_ctl *ctl)
+{
+	bool gate = d->gate;
+
+	ctl->err = csv_pr_fence(&d->port, ctl->key, ctl->victim, ctl->type, &ctl->aborted);
+	if (!d->up || d->gate == gate)
+		return;
+	if (ctl->err != CSV_OK && !d->lost) {
+		d->check = true;
+		snprintf(d->reason, sizeof(d->reason), "a fence has failed");
+	}
+	d->gate = gate;
 }
 
 bool csv_iscsi_pr_run(struct iscsi_dev *d, struct iscsi_ctl *ctl)
@@ -122,7 +147,7 @@ bool csv_iscsi_pr_run(struct iscsi_dev *d, struct iscsi_ctl *ctl)
 		ctl->err = csv_pr_reserve(&d->port, ctl->key, ctl->type);
 		break;
 	case ISCSI_CTL_PREEMPT:
-		ctl->err = csv_pr_fence(&d->port, ctl->key, ctl->victim, ctl->type, &ctl->aborted);
+		fence(d, ctl);
 		break;
 	case ISCSI_CTL_STATUS:
 		ctl->err = csv_pr_status(&d->port, ctl->st);

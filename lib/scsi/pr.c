@@ -226,16 +226,32 @@ static enum csv_scsi_answer preempt(const struct fence *f, uint64_t victim)
 	return csv_pr_out(f->port, CSV_PR_PREEMPT, f->type, f->key, victim, false);
 }
 
+static enum csv_err remove_lost_before_fence(const struct fence *f)
+{
+	uint32_t generation;
+	unsigned n = 0;
+	enum csv_err err = f->port->hold_io ? csv_pr_count_key(f->port, f->key, &n, &generation) : CSV_OK;
+
+	if (err != CSV_OK || n < 2)
+		return err;
+	err = f->port->hold_io(f->port);
+	return err == CSV_OK ? csv_pr_tgtd_remove_lost(f->port, f->type, f->key) : err;
+}
+
 /* tgtd: it must remember us as the reservation's maker, whatever the victim does meanwhile (pr_holder.c). */
 static enum csv_scsi_answer preempt_tgtd(const struct fence *f)
 {
 	enum csv_scsi_answer r = CSV_SCSI_REFUSED;
+	enum csv_err err;
 
 	/* In a duel: all other registrations go, and we become the maker, in one step. */
 	if (only_two(f))
 		r = preempt(f, 0);
 	if (r != CSV_SCSI_REFUSED)
 		return r;
+	err = remove_lost_before_fence(f);
+	if (err != CSV_OK)
+		return err == CSV_CONFLICT ? CSV_SCSI_CONFLICT : err == CSV_UNREACH ? CSV_SCSI_LOST : CSV_SCSI_ERROR;
 	r = csv_pr_become_holder(f->port, f->type, f->key);
 	if (r != CSV_SCSI_GOOD && r != CSV_SCSI_REFUSED)
 		return r;
@@ -296,6 +312,8 @@ enum csv_err csv_pr_fence(struct csv_scsi_port *port, uint64_t key, uint64_t vic
 		if (gone)
 			return f.aborted ? CSV_OK : port->reset(port);
 		port->rest(port, FENCE_PAUSE_MS);
+		if (port->tgtd)
+			csv_pr_tgtd_finish_move(port, type, key, victim);
 	}
 	return CSV_CONFLICT;
 }
@@ -318,6 +336,11 @@ enum csv_err csv_pr_remove_lost_sessions(struct csv_scsi_port *port, uint64_t ke
 		return err;
 	r = csv_pr_out(port, CSV_PR_PREEMPT_AND_ABORT, type, key, key, false);
 	*aborted = r == CSV_SCSI_GOOD && before > 1;
+	if (r == CSV_SCSI_REFUSED && port->tgtd && before > 1) {
+		err = csv_pr_tgtd_remove_lost(port, type, key);
+		if (err != CSV_OK)
+			return err;
+	}
 	if (r == CSV_SCSI_REFUSED)
 		r = port->tgtd ? csv_pr_become_holder(port, type, key)
 			       : csv_pr_out(port, CSV_PR_PREEMPT, type, key, key, false);

@@ -48,6 +48,14 @@ enum csv_err csv_pr_remove_lost_sessions(struct csv_scsi_port *port, uint64_t ke
 /* pr_holder.c: makes our registration the one that tgtd takes for the reservation's maker. REFUSED: as it was. */
 enum csv_scsi_answer csv_pr_become_holder(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key);
 /*
+ * Removes the other registrations of `key` at tgtd, and keeps the reservation whole.  They stay if tgtd refuses the move.
+ * No write of ours may be under way.  After an error, none may follow until the guard has checked the slot (F2).
+ * CONFLICT: this host was preempted, or another host is in the middle of a move.
+ */
+enum csv_err csv_pr_tgtd_remove_lost(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key);
+/* Takes over the reservation if the victim has died in the middle of a move.  Until then nobody can reserve. */
+void csv_pr_tgtd_finish_move(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key, uint64_t victim);
+/*
  * The TransportID as tgtd makes it of a session (SPC-4 7.6.4.6, but that the initiator session id is not in text).
  * Length in bytes, a multiple of 4; 0: the name is too long.
  */

@@ -21,6 +21,9 @@
  * refused all the while, whatever the freed memory says.  Of a host with several paths step 2 removes the registrations
  * of the other paths: they register again when they meet the conflict (F6).  Other targets never see this: a move to
  * the own nexus is against SPC-4 5.12.8.
+ *
+ * That second try works only if tgtd has not used the freed memory again.  A host that can hold its writes therefore
+ * removes its lost sessions first, with csv_pr_tgtd_remove_lost(), which never frees the maker.
  */
 #include <string.h>
 
@@ -28,6 +31,9 @@
 
 #define OPCODE_OUT 0x5f
 #define HEADER_LEN 24 /* SPC-4 table 228: keys, flags, port, length of the TransportID */
+#define REGISTER 0    /* the service action that checks the old key */
+#define SPARE_PREFIX 0xC500ull
+#define SPARES 0xF0u /* the prefixes of all other keys of csvfs lie above */
 
 size_t csv_pr_tgtd_transport_id(const char *initiator, const uint8_t isid[6], uint8_t *id)
 {
@@ -79,4 +85,100 @@ enum csv_scsi_answer csv_pr_become_holder(struct csv_scsi_port *port, enum csv_p
 			typed = csv_pr_out(port, CSV_PR_PREEMPT, type, key, key, false);
 	}
 	return moved == CSV_SCSI_GOOD ? typed : moved;
+}
+
+/* ---- lost sessions ---- */
+
+static uint64_t spare_key(uint64_t key, unsigned index)
+{
+	return (SPARE_PREFIX + index) << 48 | (key & ((1ull << 48) - 1));
+}
+
+static bool is_spare_of(uint64_t spare, uint64_t key)
+{
+	unsigned index = (unsigned)((spare >> 48) - SPARE_PREFIX);
+
+	return index < SPARES && spare == spare_key(key, index);
+}
+
+/* An attempt that loses its session leaves its spare key registered. */
+static enum csv_err find_free_spare(struct csv_scsi_port *port, uint64_t key, unsigned *index)
+{
+	for (*index = 0; *index < SPARES; ++*index) {
+		uint32_t generation;
+		unsigned n;
+		enum csv_err err = csv_pr_count_key(port, spare_key(key, *index), &n, &generation);
+
+		if (err != CSV_OK || n == 0)
+			return err;
+	}
+	return CSV_IO;
+}
+
+/* Steps 1 to 3.  NOTSUP: tgtd has refused the move, and the session has `key` again. */
+static enum csv_err move_under_spare(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key, uint64_t spare)
+{
+	enum csv_err err = csv_scsi_err(csv_pr_out(port, REGISTER, CSV_PR_NONE, key, spare, false)), moved;
+
+	if (err != CSV_OK)
+		return err;
+	moved = csv_scsi_err(move_to_self(port, spare));
+	if (moved != CSV_NOTSUP)
+		err =
+		    moved == CSV_OK ? csv_scsi_err(csv_pr_out(port, CSV_PR_PREEMPT, type, spare, spare, false)) : moved;
+	if (err == CSV_OK)
+		err = csv_scsi_err(csv_pr_out(port, REGISTER, CSV_PR_NONE, spare, key, false));
+	return err == CSV_OK ? moved : err;
+}
+
+/*
+ * tgtd moves the reservation only to the first registration of a key, and that is a lost session's.
+ *
+ *	1. The session changes to a spare key that no other registration has.
+ *	2. It becomes the maker under that key.
+ *	3. It changes back.
+ *	4. It checks that the lost registrations are still there.
+ *	5. It preempts its own key, which removes them, and the spare keys of earlier attempts.
+ *
+ * A fence between steps 1 and 3 misses this session, but removes the lost registrations.  Step 4 notices that, and the
+ * session then unregisters.  The caller sends no write meanwhile, so nothing passes after the fence.
+ */
+enum csv_err csv_pr_tgtd_remove_lost(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key)
+{
+	enum csv_err err = csv_pr_reserve(port, key, type), moved;
+	uint32_t generation;
+	unsigned index, n;
+
+	if (err == CSV_OK)
+		err = csv_pr_count_key(port, key, &n, &generation);
+	if (err != CSV_OK || n < 2)
+		return err;
+	err = find_free_spare(port, key, &index);
+	if (err != CSV_OK)
+		return err;
+	moved = move_under_spare(port, type, key, spare_key(key, index));
+	if (moved != CSV_OK && moved != CSV_NOTSUP)
+		return moved;
+	err = csv_pr_count_key(port, key, &n, &generation);
+	if (err != CSV_OK)
+		return err;
+	if (n < 2) {
+		err = csv_pr_register(port, 0);
+		return err == CSV_OK ? CSV_CONFLICT : err;
+	}
+	if (moved != CSV_OK)
+		return CSV_OK;
+	while (index-- > 0)
+		csv_pr_out(port, CSV_PR_PREEMPT, type, key, spare_key(key, index), false);
+	return csv_scsi_err(csv_pr_out(port, CSV_PR_PREEMPT, type, key, key, false));
+}
+
+/* A PREEMPT of the maker of a reservation without a type makes its sender the maker, and sets the type. */
+void csv_pr_tgtd_finish_move(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key, uint64_t victim)
+{
+	struct csv_pr_status st;
+
+	if (csv_pr_status(port, &st) == CSV_OK && st.type == CSV_PR_NONE &&
+	    (st.holder == victim || is_spare_of(st.holder, victim)))
+		csv_pr_out(port, CSV_PR_PREEMPT, type, key, st.holder, false);
 }

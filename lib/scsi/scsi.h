@@ -70,6 +70,8 @@ struct csv_scsi_port {
 	 * NOTSUP: refused.
 	 */
 	enum csv_err (*reset)(struct csv_scsi_port *port);
+	/* Optional.  Ends our own commands, and sends no more I/O until the fence has returned. */
+	enum csv_err (*hold_io)(struct csv_scsi_port *port);
 	/* tgtd's TransportID of this initiator port, at most CSV_TRANSPORT_ID_MAX bytes; 0: not known. */
 	size_t (*transport_id)(struct csv_scsi_port *port, uint8_t *id);
 	void *owner;                 /* the device's, for the call-backs */

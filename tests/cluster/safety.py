@@ -60,7 +60,8 @@ def problems():
         yield from (f"Rule {rule} names the bug {bug}, which lib/bug.h does not define."
                     for bug in rule_bugs if bug not in bugs)
     # These are the sources of the programs that `make check` runs from the build with deliberate bugs.
-    sources = [*TESTS.glob("sim/test_*.c"), TESTS / "crash" / "test_crash_bugs.c", TESTS / "unit" / "test_recover.c"]
+    sources = [*TESTS.glob("sim/test_*.c"), TESTS / "crash" / "test_crash_bugs.c", TESTS / "unit" / "test_recover.c",
+               TESTS / "unit" / "test_iscsi_routes.c"]
     code = re.sub(r"/\*.*?\*/", "", " ".join(path.read_text() for path in sources), flags=re.S)
     words = set(re.findall(r"\w+", code.replace("CSV_BUG_", "")))
     yield from (f"No test of `make check` switches on the deliberate bug {bug}." for bug in sorted(bugs - words))

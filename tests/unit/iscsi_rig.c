@@ -34,12 +34,23 @@ static void on_state(void *arg, enum csv_path_state state, const char *reason)
 		n->paused++;
 	if (state == CSV_PATH_ONLINE)
 		n->online++;
+	if (state == CSV_PATH_REDIRECTED)
+		n->redirected++;
 	if (state == CSV_PATH_FAILED)
 		n->failed++;
 	if (state == CSV_PATH_FENCED)
 		n->fenced++;
 	if (getenv("VERBOSE"))
 		print_message("node %d: state %d: %s\n", (int)n->key, (int)state, reason);
+}
+
+static unsigned offer_relay(void *arg, unsigned index, struct csv_relay *relay)
+{
+	const struct node *n = arg;
+
+	if (relay)
+		*relay = *n->relay;
+	return 1;
 }
 
 struct csv_bdev *open_lun(const char *lun)
@@ -85,6 +96,7 @@ void node_guard(struct node *n, unsigned path_timeout_ms)
 		.state = on_state,
 		.arg = n,
 		.path_timeout_ms = path_timeout_ms,
+		.relay = n->relay ? offer_relay : NULL,
 	};
 
 	n->dev->ops->set_guard(n->dev, &guard);

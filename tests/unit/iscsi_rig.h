@@ -30,6 +30,8 @@ struct node {
 	uint64_t key;
 	atomic_int judged, paused, online, failed, fenced;
 	atomic_uint_fast64_t state_ms; /* of the last change */
+	const struct csv_relay *relay; /* that node_guard() offers; NULL: none */
+	atomic_int redirected;
 };
 
 uint64_t now_ms(void);

@@ -15,6 +15,8 @@ bool tgt_enter(uint64_t image_size);
 void tgt_start(void);
 /* The LUN gives another vendor from here on: csvfs does not know tgtd by it, and treats it like any target. */
 void tgt_disguise(void);
+/* Opens or closes a further portal at this port of 127.0.0.1.  Its connections outlive it. */
+void tgt_portal(unsigned port, bool open);
 /* SIGKILL: sessions and registrations are lost, what was acknowledged is in the image. */
 void tgt_kill(void);
 void tgt_freeze(void);

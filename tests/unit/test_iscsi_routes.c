@@ -1,0 +1,294 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Fences and late writes at a real tgtd, after a node has lost a session or changed its route (F1, F7). */
+#include <netinet/in.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "lib/bdev/iscsi_impl.h"
+#include "lib/bug.h"
+#include "lib/scsi/pr.h"
+#include "tests/unit/iscsi_rig.h"
+#include "tests/unit/other_port.h"
+
+#define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
+#define PATH_MS 30000
+#define OWN_PORT 3262 /* a portal that only one node uses */
+#define OWN_LUN "iscsi://127.0.0.1:3262/" TGT_IQN "/1"
+#define HANGING_LUN "iscsi://127.0.0.1:3261/" TGT_IQN "/1"
+#define DATA 500 /* a block */
+
+static struct csv_relay_server *server;
+static struct csv_relay relay = { .node = "relay" };
+
+static unsigned portals(void *arg, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE])
+{
+	csv_tcp_address("127.0.0.1", 3260, list[0]);
+	return 1;
+}
+
+static void report(void *arg, const char *client, const char *portal)
+{
+}
+
+static int setup(void **state)
+{
+	const struct csv_relay_owner owner = { .portals = portals, .report = report };
+	unsigned port = 0;
+
+	assert_true(rig_possible);
+	rig_setup(state);
+	tgt_portal(OWN_PORT, true);
+	assert_int_equal(csv_relay_start("127.0.0.1", &port, &owner, &server), 0);
+	csv_relay_new_secret(server, relay.secret);
+	csv_tcp_address("127.0.0.1", port, relay.address);
+	return 0;
+}
+
+static int teardown(void **state)
+{
+	csv_relay_stop(server);
+	return rig_teardown(state);
+}
+
+static void allow_relay(struct node *n)
+{
+	n->relay = &relay;
+	node_guard(n, PATH_MS);
+}
+
+static void break_connection(void)
+{
+	for (int fd = 0; fd < 256; fd++) {
+		struct sockaddr_in peer = { 0 };
+
+		if (!getpeername(fd, (struct sockaddr *)&peer, &(socklen_t){ sizeof(peer) }) &&
+		    peer.sin_family == AF_INET && ntohs(peer.sin_port) == OWN_PORT)
+			shutdown(fd, SHUT_RDWR);
+	}
+}
+
+/* The node at OWN_LUN logs in again with the same ISID. */
+static void reconnect(struct node *n)
+{
+	int online = n->online;
+
+	break_connection();
+	wait_until(&n->online, online + 1, PATH_MS);
+}
+
+static void redirect(struct node *n)
+{
+	allow_relay(n);
+	tgt_portal(OWN_PORT, false);
+	break_connection();
+	wait_until(&n->redirected, 1, PATH_MS);
+}
+
+static enum csv_err write_letter(struct csv_bdev *dev, char c)
+{
+	char buf[BLOCK];
+
+	memset(buf, c, BLOCK);
+	return csv_bdev_write(dev, DATA * BLOCK, buf, BLOCK, 0);
+}
+
+static char letter_on_lun(void)
+{
+	int fd = tgt_image();
+	char c;
+
+	assert_int_equal(pread(fd, &c, 1, DATA * BLOCK), 1);
+	close(fd);
+	return c;
+}
+
+/* The reservation is whole: it has its type and these keys, and a host without a key reads but does not write. */
+static void expect_reserved(struct node *a, struct node *b)
+{
+	struct csv_bdev *outsider = open_lun(TGT_LUN);
+	struct csv_pr_status st;
+
+	assert_int_equal(outsider->ops->pr_status(outsider, &st), CSV_OK);
+	assert_int_equal(st.type, TYPE);
+	assert_true(st.nkeys == 2 && has_key(&st, a->key) && has_key(&st, b->key));
+	assert_int_equal(write_letter(a->dev, 'a'), CSV_OK);
+	assert_int_equal(write_letter(b->dev, 'b'), CSV_OK);
+	assert_int_not_equal(write_letter(outsider, 'x'), CSV_OK);
+	assert_int_equal(letter_on_lun(), 'b');
+	csv_bdev_close(outsider);
+}
+
+/* ---- fences ---- */
+
+static void fence_and_close(struct node *recoverer, struct node *victim, struct node *bystander)
+{
+	mark_slot(recoverer->dev, victim->key, FENCED);
+	assert_int_equal(recoverer->dev->ops->pr_preempt(recoverer->dev, recoverer->key, victim->key, TYPE, NULL),
+			 CSV_OK);
+	assert_int_equal(write_letter(victim->dev, 'v'), CSV_FENCED);
+	expect_reserved(recoverer, bystander);
+	node_close(victim);
+	node_close(bystander);
+	node_close(recoverer);
+}
+
+/* The node that loses its session has made the reservation, so tgtd remembers the lost registration. */
+static void fence_after(void (*lose_session)(struct node *), bool recoverer)
+{
+	struct node a, b, c;
+
+	node_open_at(&a, OWN_LUN, 0xa, PATH_MS);
+	node_open(&b, 0xb, PATH_MS);
+	node_open(&c, 0xc, PATH_MS);
+	lose_session(&a);
+	fence_and_close(recoverer ? &a : &b, recoverer ? &b : &a, &c);
+}
+
+static void test_recoverer_has_reconnected(void **state)
+{
+	fence_after(reconnect, true);
+}
+
+static void test_victim_has_reconnected(void **state)
+{
+	fence_after(reconnect, false);
+}
+
+static void test_recoverer_is_redirected(void **state)
+{
+	fence_after(redirect, true);
+}
+
+static void test_victim_is_redirected(void **state)
+{
+	fence_after(redirect, false);
+}
+
+/* ---- a node that is fenced in the middle of removing its lost sessions ---- */
+
+static struct {
+	struct csv_lent_port lent;
+	enum csv_err (*command)(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd);
+	struct node *recoverer;
+	int commands_left;
+	bool dies;
+} stall;
+
+static void fence_stalled_node(void)
+{
+	struct csv_bdev *dev = stall.recoverer->dev;
+
+	assert_int_equal(dev->ops->pr_preempt(dev, stall.recoverer->key, 0xa, TYPE, NULL), CSV_OK);
+}
+
+static enum csv_err stalling_command(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd)
+{
+	if (stall.commands_left-- == 0)
+		fence_stalled_node();
+	return stall.dies && stall.commands_left < 0 ? CSV_UNREACH : stall.command(port, cmd);
+}
+
+/* Returns false if the node had finished before so many commands. */
+static bool fence_after_commands(int commands, bool dies, struct node *b, struct node *c)
+{
+	struct csv_bdev *lost = open_lun(TGT_LUN), *dev = open_lun(TGT_LUN);
+	struct csv_pr_status st;
+	bool stalled;
+
+	assert_int_equal(lost->ops->pr_register(lost, 0xa), CSV_OK);
+	csv_iscsi_lend_port(lost, &stall.lent);
+	assert_int_equal(csv_pr_become_holder(&stall.lent.port, TYPE, 0xa), CSV_SCSI_GOOD);
+	csv_bdev_close(lost);
+	assert_int_equal(dev->ops->pr_register(dev, 0xa), CSV_OK);
+	csv_iscsi_lend_port(dev, &stall.lent);
+	stall.command = stall.lent.port.command;
+	stall.lent.port.command = stalling_command;
+	stall.recoverer = b;
+	stall.commands_left = commands;
+	stall.dies = dies;
+	csv_pr_tgtd_remove_lost(&stall.lent.port, TYPE, 0xa);
+	stalled = stall.commands_left < 0;
+	if (!stalled)
+		fence_stalled_node();
+	if (!dies)
+		assert_int_not_equal(write_letter(dev, 'v'), CSV_OK);
+	csv_bdev_close(dev);
+	/* A node that has died may leave its spare key.  The next mount removes that in the same way. */
+	assert_int_equal(c->dev->ops->pr_status(c->dev, &st), CSV_OK);
+	assert_false(has_key(&st, 0xa));
+	for (unsigned i = 0; dies && i < st.nkeys; i++)
+		if (st.keys[i] != b->key && st.keys[i] != c->key)
+			assert_int_equal(c->dev->ops->pr_preempt(c->dev, c->key, st.keys[i], TYPE, NULL), CSV_OK);
+	expect_reserved(b, c);
+	return stalled;
+}
+
+static void test_fenced_at_every_step(void **state)
+{
+	struct node b, c;
+	int commands = 0;
+
+	node_open(&b, 0xb, PATH_MS);
+	node_open(&c, 0xc, PATH_MS);
+	while (fence_after_commands(commands, false, &b, &c) && fence_after_commands(commands, true, &b, &c))
+		commands++;
+	assert_true(commands >= 6);
+	node_close(&b);
+	node_close(&c);
+}
+
+/* ---- late writes ---- */
+
+/* The direct path hangs with a write.  The node sends it again through the relay, and then overwrites it. */
+static char letter_after_late_write(void)
+{
+	struct node a;
+
+	other_port_open();
+	node_open_at(&a, HANGING_LUN, 0xa, PATH_MS);
+	allow_relay(&a);
+	other_port_hang();
+	assert_int_equal(write_letter(a.dev, 'o'), CSV_OK);
+	wait_until(&a.redirected, 1, PATH_MS);
+	assert_int_equal(write_letter(a.dev, 'n'), CSV_OK);
+	assert_int_equal(other_port_waiting(), 1);
+	other_port_wake();
+	node_close(&a);
+	return letter_on_lun();
+}
+
+static void test_late_write_is_refused(void **state)
+{
+	assert_int_equal(letter_after_late_write(), 'n');
+}
+
+#ifdef CSV_BUGS
+static void test_old_session_is_found(void **state)
+{
+	char letter;
+
+	csv_bug_set(1ul << CSV_BUG_F7_OLD_SESSION_STAYS);
+	letter = letter_after_late_write();
+	csv_bug_set(0);
+	assert_int_equal(letter, 'o');
+}
+#endif
+
+#define WITH_RELAY(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		WITH_RELAY(test_recoverer_has_reconnected), WITH_RELAY(test_victim_has_reconnected),
+		WITH_RELAY(test_recoverer_is_redirected),   WITH_RELAY(test_victim_is_redirected),
+		WITH_RELAY(test_fenced_at_every_step),	    WITH_RELAY(test_late_write_is_refused),
+#ifdef CSV_BUGS
+		WITH_RELAY(test_old_session_is_found),
+#endif
+	};
+
+	/* tgtd then overwrites what it frees at once, and not only when it happens to use that memory again. */
+	setenv("GLIBC_TUNABLES", "glibc.malloc.tcache_count=0:glibc.malloc.perturb=3", 1);
+	return RIG_RUN(tests);
+}
