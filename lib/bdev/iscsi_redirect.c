@@ -102,7 +102,7 @@ static void *probe_thread(void *arg)
 static void free_prober(struct iscsi_prober *p)
 {
 	csv_flag_destroy(&p->stop);
-	explicit_bzero(&p->login, sizeof(p->login));
+	explicit_bzero(p, sizeof(*p));
 	free(p);
 }
 
