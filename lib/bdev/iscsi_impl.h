@@ -183,7 +183,6 @@ struct iscsi_dev {
 	uint64_t conflict_ms;       /* first conflict since a write, or what was refused, went through; 0: none */
 	unsigned checks;            /* that were made since then */
 	bool nop_out;               /* a ping is under way */
-	bool owes_ack;              /* bytes were received, and none were sent since */
 	bool unknown_writes;        /* the last loss left writes of unknown fate */
 	struct iscsi_route route;
 	char peer[144];             /* address, port and ISID of this session; empty: not known */

@@ -82,9 +82,15 @@ static bool has_output(const struct iscsi_dev *d)
 	return d->up && has_socket(d) && (iscsi_which_events(d->ctx) & POLLOUT);
 }
 
-static void set_quickack(struct iscsi_dev *d, int value)
+/*
+ * A target may hold back the rest of its answers until the last packet is acknowledged, and the kernel delays that by
+ * 40 ms in the hope of sending it along with data.  The setting lasts only until the kernel changes its mind.
+ */
+static void acknowledge(struct iscsi_dev *d)
 {
-	(void)setsockopt(iscsi_get_fd(d->ctx), IPPROTO_TCP, TCP_QUICKACK, &value, sizeof(value));
+	int yes = 1;
+
+	(void)setsockopt(iscsi_get_fd(d->ctx), IPPROTO_TCP, TCP_QUICKACK, &yes, sizeof(yes));
 }
 
 /*
@@ -98,29 +104,15 @@ static void service(struct iscsi_dev *d, int revents)
 		csv_iscsi_note_lost(d, "connection to the target lost");
 	else if (d->up && !iscsi_is_logged_in(d->ctx))
 		csv_iscsi_note_lost(d, "the target asked for a logout");
+	else if (revents & POLLIN)
+		acknowledge(d);
 }
 
 /* Sends what libiscsi has queued, as far as the socket takes it. */
 static void transmit(struct iscsi_dev *d)
 {
-	if (!has_output(d))
-		return;
-	service(d, POLLOUT);
-	d->owes_ack = false;
-}
-
-/*
- * A target may hold back the rest of its answers until the last packet is acknowledged, and the kernel delays that by
- * 40 ms in the hope of sending it along with data.  An acknowledgement of its own costs a packet, so it is sent only if
- * more answers are due and no command has carried it.  The second call lets the kernel delay the next one again.
- */
-static void acknowledge(struct iscsi_dev *d)
-{
-	if (d->owes_ack && has_socket(d) && iscsi_queue_length(d->ctx) > 0) {
-		set_quickack(d, 1);
-		set_quickack(d, 0);
-	}
-	d->owes_ack = false;
+	if (has_output(d))
+		service(d, POLLOUT);
 }
 
 /* ---- other threads ---- */
@@ -224,9 +216,7 @@ static int wait_for_events(struct iscsi_dev *d, unsigned ms)
 		ms = 100;
 	if (ms > CSV_SCSI_DELAY_MS && !csv_list_empty(&d->retry))
 		ms = CSV_SCSI_DELAY_MS;
-	if (set_asleep(d, true))
-		acknowledge(d);
-	else
+	if (!set_asleep(d, true))
 		ms = 0;
 	pthread_mutex_unlock(&d->session);
 	poll(fds, 2, (int)ms);
@@ -247,10 +237,8 @@ void csv_iscsi_pump(struct iscsi_dev *d, unsigned ms)
 	revents = wait_for_events(d, d->lost && !was_lost ? 0 : ms);
 	if (d->up)
 		revents &= ~POLLOUT; /* that is for transmit() */
-	if (revents & POLLIN) {
+	if (revents & POLLIN)
 		csv_iscsi_heard(d);
-		d->owes_ack = true;
-	}
 	if (revents)
 		service(d, revents);
 	check_clock(d);

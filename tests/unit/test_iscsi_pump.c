@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Which thread sends an iSCSI command, and in how many packets (lib/bdev/iscsi_pump.c). */
-#include <linux/tcp.h>
-#include <netinet/in.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -53,15 +51,6 @@ static int idle_socket(struct csv_bdev *dev)
 	return fd;
 }
 
-static unsigned packets_without_data(struct csv_bdev *dev)
-{
-	struct tcp_info info;
-	socklen_t size = sizeof(info);
-
-	assert_int_equal(getsockopt(idle_socket(dev), IPPROTO_TCP, TCP_INFO, &info, &size), 0);
-	return info.tcpi_segs_out - info.tcpi_data_segs_out;
-}
-
 static unsigned long bytes_written_by_this_thread(void)
 {
 	FILE *file = fopen("/proc/thread-self/io", "re");
@@ -94,21 +83,6 @@ static void test_caller_sends(void **state)
 	assert_false(sigismember(&mask, SIGPIPE));
 	assert_int_equal(csv_bdev_read(dev, 0, back, (size_t)WRITES * BLOCK), CSV_OK);
 	assert_memory_equal(data, back, (size_t)WRITES * BLOCK);
-	csv_bdev_close(dev);
-}
-
-/* The kernel still acknowledges by itself after a pause of 40 ms, which a busy machine can cause now and then. */
-static void test_command_carries_acknowledgement(void **state)
-{
-	struct csv_bdev *dev;
-	unsigned before;
-
-	NEEDS_TGT();
-	dev = open_lun(TGT_LUN);
-	before = packets_without_data(dev);
-	for (size_t i = 0; i < WRITES; i++)
-		assert_int_equal(csv_bdev_write(dev, i * BLOCK, data, BLOCK, 0), CSV_OK);
-	assert_in_range(packets_without_data(dev) - before, 0, WRITES * 3 / 4);
 	csv_bdev_close(dev);
 }
 
@@ -193,7 +167,6 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		WITH_TGT(test_caller_sends),
-		WITH_TGT(test_command_carries_acknowledgement),
 		WITH_TGT(test_caller_fills_socket),
 		WITH_TGT(test_caller_loses_session),
 		WITH_TGT(test_fenced_caller_sends_nothing),
