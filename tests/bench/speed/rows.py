@@ -234,5 +234,6 @@ CLUSTERED = [
         ("rate", "reader_rate", "messages", "cpu_us")),
     Row("create", "Create, write and close a small file", create, 10, shown=METADATA),
     Row("open", "Open and close a file again", reopen, shown=METADATA),
-    Row("stall", "A guest's p99 latency beside creates and a delete", stall, compared=("p99_us",), shown=("p99_us", "max_us")),
+    Row("stall", "A guest's p99 latency beside creates and a delete", stall,
+        compared=("p99_us",), shown=("p99_us", "max_us")),
 ]
