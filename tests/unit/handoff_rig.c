@@ -65,6 +65,7 @@ int handoff_rig_down(void **state)
 {
 	assert_int_equal(close_lease(0, hr.at_source), CSV_OK);
 	for (unsigned n = 0; n < 2; n++) {
+		csv_ho_stop_fetching(hr.bundle[n]);
 		csv_ho_drop_shares(hr.hs[n], hr.bundle[n]);
 		csv_handoffs_free(hr.hs[n]);
 		free(hr.bundle[n]);
