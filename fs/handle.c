@@ -5,17 +5,20 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include "lib/invariant.h"
 #include "lib/log.h"
+#include "lib/shm_rows.h"
 
 #define BUCKETS 1024u
+#define ROWS_MAX (1u << 24)
 
 struct csv_handles {
 	pthread_mutex_t reserved;
-	pthread_mutex_t lock; /* covers all below */
-	uint64_t last;
+	pthread_mutex_t lock;  /* covers all below */
+	struct csv_rows *rows; /* their counter is the last number that was given */
 	unsigned count;
 	struct csv_list bucket[BUCKETS], by_inode[BUCKETS], by_process[BUCKETS];
 };
@@ -53,6 +56,39 @@ static struct csv_list *inode_chain(struct csv_handles *t, uint64_t ino)
 	return &t->by_inode[(ino * 0x9e3779b97f4a7c15ull >> 32) % BUCKETS];
 }
 
+/* A close gives the lease up without the table's lock, and is repeated after a crash.  So it leaves the row as it is.
+ */
+static void remember(struct csv_handles *t, struct csv_handle *h)
+{
+	struct csv_handle_row row = { 0 };
+
+	if (h->closing)
+		return;
+	row.h = (struct csv_handle){ .id = h->id,
+				     .ref = h->ref,
+				     .flags = h->flags,
+				     .writable = h->writable,
+				     .of_view = h->of_view,
+				     .image = h->image,
+				     .pid = h->pid,
+				     .revoked = h->revoked,
+				     .shared = h->shared,
+				     .shared_size = h->shared_size,
+				     .counted = h->counted,
+				     .uses = h->uses,
+				     .idle = h->idle,
+				     .writes = h->writes,
+				     .bars_writers = h->bars_writers,
+				     .bars_ns = h->bars_ns,
+				     .base = h->base,
+				     .abandoned = h->abandoned,
+				     .opened_by = h->opened_by };
+	memcpy(row.h.vm, h->vm, sizeof(h->vm));
+	memcpy(row.h.revoked_by, h->revoked_by, sizeof(h->revoked_by));
+	row.leased = h->lease != NULL;
+	csv_rows_put(t->rows, &h->row, &row, sizeof(row));
+}
+
 /* fn may move the handle to another inode, as a checkpoint does. */
 static void visit(struct csv_handles *t, struct csv_handle *h, void (*fn)(void *arg, struct csv_handle *h), void *arg)
 {
@@ -60,6 +96,7 @@ static void visit(struct csv_handles *t, struct csv_handle *h, void (*fn)(void *
 
 	fn(arg, h);
 	CSV_ASSERT_NO(csv_handle_violation(h));
+	remember(t, h);
 	if (h->ref.ino == ino)
 		return;
 	csv_list_del(&h->by_inode);
@@ -70,8 +107,10 @@ enum csv_err csv_handles_new(struct csv_handles **out)
 {
 	struct csv_handles *t = calloc(1, sizeof(*t));
 
-	if (!t)
+	if (!t || csv_rows_open("handles", sizeof(struct csv_handle_row), ROWS_MAX, &t->rows)) {
+		free(t);
 		return CSV_NOMEM;
+	}
 	pthread_mutex_init(&t->reserved, NULL);
 	pthread_mutex_init(&t->lock, NULL);
 	for (unsigned i = 0; i < BUCKETS; i++) {
@@ -87,6 +126,7 @@ void csv_handles_free(struct csv_handles *t)
 {
 	if (!t)
 		return;
+	csv_rows_close(t->rows);
 	pthread_mutex_destroy(&t->reserved);
 	pthread_mutex_destroy(&t->lock);
 	free(t);
@@ -95,13 +135,30 @@ void csv_handles_free(struct csv_handles *t)
 void csv_handle_add(struct csv_handles *t, struct csv_handle *h)
 {
 	pthread_mutex_lock(&t->lock);
-	h->id = ++t->last;
+	if (!h->id)
+		h->id = ++*csv_rows_counter(t->rows);
 	CSV_ASSERT_NO(csv_handle_violation(h));
+	remember(t, h);
 	t->count++;
 	csv_list_push_back(&t->bucket[h->id % BUCKETS], &h->link);
 	csv_list_push_back(inode_chain(t, h->ref.ino), &h->by_inode);
 	csv_list_push_back(&t->by_process[h->pid % BUCKETS], &h->by_process);
 	pthread_mutex_unlock(&t->lock);
+}
+
+struct csv_rows *csv_handle_rows(struct csv_handles *t)
+{
+	return t->rows;
+}
+
+uint64_t csv_handles_last(struct csv_handles *t)
+{
+	return *csv_rows_counter(t->rows);
+}
+
+void csv_handles_continue(struct csv_handles *t, uint64_t last)
+{
+	*csv_rows_counter(t->rows) = last;
 }
 
 struct rival {
@@ -170,6 +227,7 @@ void csv_handle_del(struct csv_handles *t, struct csv_handle *h)
 {
 	pthread_mutex_lock(&t->lock);
 	CSV_ASSERT_NO(csv_handle_violation(h));
+	csv_rows_del(t->rows, &h->row);
 	csv_list_del(&h->link);
 	csv_list_del(&h->by_inode);
 	csv_list_del(&h->by_process);

@@ -18,6 +18,7 @@ struct csv_view;      /* fs/view */
 /* Whether an incoming QEMU found an image to be another QEMU's backing file, and was refused (fs/fuse/stale.c). */
 enum csv_base { CSV_BASE_NO, CSV_BASE_OF_OTHERS, CSV_BASE_REFUSED };
 
+/* A new member needs a column in fs/reload/handles.c and a place in remember() of fs/handle.c, or a successor loses it. */
 struct csv_handle {
 	struct csv_list link, by_inode, by_process; /* in the table's hash chains */
 	uint64_t id;
@@ -48,17 +49,33 @@ struct csv_handle {
 	enum csv_base base;             /* under the table's lock */
 	bool settling;                  /* a request is about to make it idle; under the table's lock */
 	bool closing;                   /* it brings none any more; under the table's lock */
+	bool apart;                     /* a handoff has set its byte ranges apart; under the table's lock */
+	bool abandoned;                 /* the kernel does not have it, so no RELEASE will come; under the table's lock */
+	uint64_t opened_by;             /* the kernel's number of that request */
+	uint32_t row;                   /* in shared memory */
 	struct csv_stats_user stats;
+};
+
+/* What survives a crash (K3).  The table writes it when a handle is added, and after each callback. */
+struct csv_handle_row {
+	struct csv_handle h; /* without pointers */
+	bool leased;
 };
 
 /* The invariant checker (lib/invariant.h). The caller holds the table's lock. */
 const char *csv_handle_violation(const struct csv_handle *h);
 
 struct csv_handles;
+struct csv_rows;
 enum csv_err csv_handles_new(struct csv_handles **t);
 void csv_handles_free(struct csv_handles *t);
-/* Gives it a number, from 1 on, never used again in this mount. */
+/* Gives it a number, from 1 on, never used again in this mount.  A restored handle keeps its own. */
 void csv_handle_add(struct csv_handles *t, struct csv_handle *h);
+/* The rows of a dead process.  A handle that is added with its `row` set keeps that row. */
+struct csv_rows *csv_handle_rows(struct csv_handles *t);
+/* For a reload, while no request runs: the last number that was given. */
+uint64_t csv_handles_last(struct csv_handles *t);
+void csv_handles_continue(struct csv_handles *t, uint64_t last);
 /*
  * V6: a container and its view are never both open for writing.  reserve returns false if the other one is.  Otherwise
  * no other reservation succeeds until csv_handle_unreserve(), before which the caller adds its handle.

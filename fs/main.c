@@ -14,19 +14,24 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "fs/opts.h"
+#include "fs/reload/reload.h"
 #include "fs/stats_server.h"
+#include "lib/bug.h"
 #include "lib/farewell.h"
 #include "lib/log.h"
 #include "lib/log_journal.h"
 #include "lib/version.h"
 #include "lib/protect.h"
+#include "lib/reload.h"
 #include "lib/scope.h"
 
 #define DEFAULT_LOG "/var/log/csvfs.log"
+#define SHARED_ROOM (256ull << 30)
 
 /* ---- telling who waits ------------------------------------------------------------- */
 
@@ -155,26 +160,42 @@ static void enter_scope(const struct csv_mount *m)
 		csv_warn("%s; csvfs may be stopped together with the unit that started it", why.text);
 }
 
-static enum csv_err serve(struct csv_mount *m, struct signals *s, bool background)
+static void announce(struct csv_mount *m)
 {
-	/* Stays open until we exit. It shows a new mount of the LUN that we are ending (tools/csvadm/ending.c). */
-	int witness = fcntl(fuse_session_fd(m->se), F_DUPFD_CLOEXEC, 3);
-	enum csv_err err;
+	bool background = !m->opts.foreground;
 
 	csv_info("volume %s mounted on %s, slot %d, incarnation %u, lock=%s", m->sb.name, m->opts.dir, (int)m->slot,
 		 m->incarnation, m->kind->lock(m));
 	csv_mount_remember(m);
+	csv_reload_open(m);
 	if (background)
 		enter_scope(m);
+	csv_keeper_start(m); /* in that scope */
 	tell(CSV_OK, m, NULL);
 	if (background)
 		let_go();
+}
+
+/* *out: the volume was out before the unmount wrote anything. */
+static enum csv_err serve(struct csv_mount *m, struct signals *s, bool *out)
+{
+	/* Stays open until we exit. It shows a new mount of the LUN that we are ending (tools/csvadm/ending.c). */
+	int witness = fcntl(fuse_session_fd(m->se), F_DUPFD_CLOEXEC, 3);
+	enum csv_err err = CSV_NOMEM;
+
+	if (!m->resumed)
+		announce(m);
 	s->m = m;
-	if (pthread_create(&s->thread, NULL, signal_thread, s))
-		return CSV_NOMEM;
-	err = csv_session_serve(m);
-	pthread_kill(s->thread, SIGUSR2);
-	pthread_join(s->thread, NULL);
+	if (!CSV_LIE("MOUNT", "threads") && pthread_create(&s->thread, NULL, signal_thread, s) == 0) {
+		err = csv_session_serve(m);
+		pthread_kill(s->thread, SIGUSR2);
+		pthread_join(s->thread, NULL);
+	}
+	*out = csv_fs_state(&m->fs) != CSV_OK;
+	/* K1: no successor comes during the unmount, so it must not be needed for the journal's tail. */
+	if (!m->fs.readonly)
+		(void)csv_journal_commit(&m->fs, 0);
+	csv_keeper_dismiss();
 	if (err != CSV_OK && witness >= 0)
 		close(witness); /* it would keep a connection alive that nobody serves */
 	csv_session_close(m);
@@ -189,36 +210,59 @@ static void say_farewell(const struct csv_mount *m, bool out, enum csv_err err)
 	csv_farewell_send(&f);
 }
 
-static int run(const struct csv_mount_opts *opts, struct signals *s)
+static int run(struct csv_mount *m, struct signals *s)
 {
-	static struct csv_mount m;
-	struct csv_stats_server *stats;
+	struct csv_stats_server *stats = csv_stats_server_start(m);
+	bool out = false;
+	enum csv_err err = serve(m, s, &out), closed;
+
+	csv_stats_server_stop(stats);
+	closed = csv_mount_close(m);
+	say_farewell(m, out, err == CSV_OK ? closed : err);
+	csv_info("volume %s unmounted%s", m->sb.name, closed == CSV_OK ? "" : ", not cleanly");
+	return csv_err_exit(err == CSV_OK ? closed : err);
+}
+
+/* The shared memory is a sparse file, and all of it is mapped. */
+static enum csv_err make_room(int resource, const char *name, struct csv_why *why)
+{
+	struct rlimit limit;
+
+	if (getrlimit(resource, &limit) || limit.rlim_cur >= SHARED_ROOM)
+		return CSV_OK;
+	limit.rlim_cur = limit.rlim_max;
+	if (limit.rlim_max >= SHARED_ROOM && !setrlimit(resource, &limit))
+		return CSV_OK;
+	return csv_fail(why, CSV_NOMEM, "set that limit to unlimited",
+			"the hard limit of `%s` is too low: csvfs reserves up to %llu GiB, of which it uses little",
+			name, SHARED_ROOM >> 30);
+}
+
+static int mount_and_run(struct csv_mount *m, const struct csv_mount_opts *opts, struct signals *s)
+{
 	struct csv_why why;
-	enum csv_err err, closed;
-	bool out;
+	enum csv_err err;
 
 	csv_why_init(&why);
-	err = csv_mount_open(&m, opts, &why);
+	err = make_room(RLIMIT_FSIZE, "ulimit -f", &why);
+	if (err == CSV_OK)
+		err = make_room(RLIMIT_AS, "ulimit -v", &why);
+	if (err == CSV_OK)
+		err = csv_keeper_prepare();
+	if (err == CSV_OK)
+		err = csv_mount_open(m, opts, &why);
 	if (err == CSV_OK) {
-		err = csv_mount_still_wanted(&m)
-			  ? csv_session_open(&m, &why)
+		err = csv_mount_still_wanted(m)
+			  ? csv_session_open(m, &why)
 			  : csv_fail(&why, CSV_NOENT, "", "%s is not to be mounted any more", opts->dir);
 		if (err != CSV_OK)
-			csv_mount_close(&m);
+			csv_mount_close(m);
 	}
-	if (err != CSV_OK) {
-		csv_fail(&why, err, "", "%s", csv_err_text(err));
-		tell(err, &m, &why);
-		return csv_err_exit(err);
-	}
-	stats = csv_stats_server_start(&m);
-	err = serve(&m, s, !opts->foreground);
-	csv_stats_server_stop(stats);
-	out = csv_fs_state(&m.fs) != CSV_OK;
-	closed = csv_mount_close(&m);
-	say_farewell(&m, out, err == CSV_OK ? closed : err);
-	csv_info("volume %s unmounted%s", m.sb.name, closed == CSV_OK ? "" : ", not cleanly");
-	return csv_err_exit(err == CSV_OK ? closed : err);
+	if (err == CSV_OK)
+		return run(m, s);
+	csv_fail(&why, err, "", "%s", csv_err_text(err));
+	tell(err, m, &why);
+	return csv_err_exit(err);
 }
 
 static void open_log(const struct csv_mount_opts *opts)
@@ -230,8 +274,17 @@ static void open_log(const struct csv_mount_opts *opts)
 		csv_log_open("csvfs", DEFAULT_LOG, CSV_LOG_INFO);
 }
 
+static int resume_and_run(struct csv_mount *m, typeof(csv_reload_resume) *resume, struct signals *s)
+{
+	(void)csv_protect_self();
+	block_signals(&s->set);
+	resume(m, open_log);
+	return run(m, s);
+}
+
 int main(int argc, char **argv)
 {
+	static struct csv_mount m;
 	struct csv_mount_opts opts;
 	struct csv_why why;
 	struct signals s;
@@ -244,6 +297,13 @@ int main(int argc, char **argv)
 	mallopt(M_TRIM_THRESHOLD, 256 << 20);
 	/* With a heap for each thread, each would keep its own peak, and the memory would grow with the cores. */
 	mallopt(M_ARENA_MAX, 1);
+	if (argc == 2 && !strcmp(argv[1], CSV_RELOAD_TRIAL))
+		return csv_reload_trial();
+	csv_reload_init(argc, argv);
+	if (csv_crash_is_successor())
+		return resume_and_run(&m, csv_crash_resume, &s);
+	if (csv_reload_is_successor())
+		return resume_and_run(&m, csv_reload_resume, &s);
 	take_ready_fd();
 	csv_why_init(&why);
 	err = csv_opts_parse(argc, argv, &opts, &why);
@@ -257,5 +317,5 @@ int main(int argc, char **argv)
 	if (!csv_protect_self())
 		csv_debug("not permitted to protect csvfs from the OOM killer and from reclaim");
 	block_signals(&s.set);
-	return run(&opts, &s);
+	return mount_and_run(&m, &opts, &s);
 }

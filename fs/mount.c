@@ -17,6 +17,7 @@
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "fs/lock/volume.h"
+#include "fs/meta/discard.h"
 #include "lib/bdev/bdev_keep.h"
 #include "lib/log.h"
 #include "lib/scsi/lu.h"
@@ -32,6 +33,7 @@ static void on_withdraw(void *arg, enum csv_err err, const char *reason)
 
 	csv_error("volume %s is out on this node: %s (%s)", m->sb.name, csv_err_text(err), reason);
 	csv_bdev_stop(m->dev);
+	csv_keeper_dismiss();
 	csv_health_out(m, err, reason);
 	if (m->locks)
 		csv_locks_out(m->locks, err);
@@ -67,6 +69,8 @@ static enum csv_err choose_kind(struct csv_mount *m, struct csv_why *why)
 /* Options that this device gives no meaning to are refused, not ignored. */
 static enum csv_err check_options(struct csv_mount *m, struct csv_why *why)
 {
+	if (m->resumed)
+		return CSV_OK; /* the defaults have been filled in */
 	if (m->opts.path_timeout_ms && !m->dev->ops->set_guard)
 		return csv_fail(why, CSV_USAGE, "leave path_timeout= out", "%s has no path that could be lost",
 				m->opts.lun);
@@ -98,7 +102,7 @@ static enum csv_err check_super(struct csv_mount *m, struct csv_why *why)
 static enum csv_err only_one(struct csv_mount *m, struct csv_why *why)
 {
 	bool shared = m->kind == &csv_mount_cluster || (m->opts.readonly && !m->dev->ops->pr_register);
-	enum csv_err err = csv_keys_host_lock(&m->sb, shared, &m->host_lock, why);
+	enum csv_err err = m->resumed ? CSV_OK : csv_keys_host_lock(&m->sb, shared, &m->host_lock, why);
 
 	if (err != CSV_OK)
 		return err;
@@ -175,7 +179,7 @@ static enum csv_err open_leases(struct csv_mount *m)
 /* Step 3, in parts that each undo nothing: close_core() copes with whatever is there. */
 static enum csv_err open_core(struct csv_mount *m, struct csv_why *why)
 {
-	struct csv_ranges_cfg ranges = { .nodeid = m->nodeid, .env = m->env };
+	struct csv_ranges_cfg ranges = { .nodeid = m->nodeid, .env = m->env, .log = "byte ranges" };
 	enum csv_err err = csv_fs_open(&m->fs, m->dev, m->env, m->opts.readonly, m->slot, m->incarnation, why);
 
 	if (err != CSV_OK)
@@ -183,7 +187,9 @@ static enum csv_err open_core(struct csv_mount *m, struct csv_why *why)
 	m->fs_open = true;
 	m->fs.no_discard = m->opts.no_discard;
 	m->fs.stale = !m->opts.readonly; /* until the cache has volume.0 */
-	err = csv_workq_new(WORKERS, &m->workq);
+	err = csv_discard_pace(&m->fs);
+	if (err == CSV_OK)
+		err = csv_workq_new(WORKERS, &m->workq);
 	if (err == CSV_OK) {
 		struct csv_engine *engine = m->engine;
 
@@ -229,6 +235,8 @@ static enum csv_err close_core(struct csv_mount *m)
 	enum csv_err err = CSV_OK;
 
 	csv_mount_handoffs_close(m);
+	if (m->locks)
+		csv_locks_keep_all(m->locks);
 	csv_vms_free(m->vms);
 	csv_handles_free(m->handles);
 	csv_leases_free(m->leases);
@@ -318,10 +326,8 @@ static enum csv_err settle_in(struct csv_mount *m, struct csv_why *why)
 	return err;
 }
 
-enum csv_err csv_mount_open(struct csv_mount *m, const struct csv_mount_opts *opts, struct csv_why *why)
+static enum csv_err init(struct csv_mount *m, const struct csv_mount_opts *opts)
 {
-	enum csv_err err;
-
 	memset(m, 0, sizeof(*m));
 	m->opts = *opts;
 	m->flags = opts->flags;
@@ -333,7 +339,28 @@ enum csv_err csv_mount_open(struct csv_mount *m, const struct csv_mount_opts *op
 	pthread_cond_init(&m->refilled, NULL);
 	csv_health_init(m);
 	csv_stats_init(&m->stats);
-	err = csv_volops_new(m, &m->volops);
+	return csv_volops_new(m, &m->volops);
+}
+
+enum csv_err csv_mount_resume(struct csv_mount *m, const struct csv_mount_opts *opts, int host_lock,
+			      enum csv_err (*rejoin)(struct csv_mount *m, void *arg, struct csv_why *why), void *arg,
+			      struct csv_why *why)
+{
+	enum csv_err err = init(m, opts);
+
+	m->resumed = true;
+	m->host_lock = host_lock;
+	if (err == CSV_OK)
+		err = open_device(m, why);
+	if (err == CSV_OK)
+		err = rejoin(m, arg, why);
+	return err == CSV_OK ? open_core(m, why) : err;
+}
+
+enum csv_err csv_mount_open(struct csv_mount *m, const struct csv_mount_opts *opts, struct csv_why *why)
+{
+	enum csv_err err = init(m, opts);
+
 	if (err == CSV_OK)
 		err = open_device_for_kind(m, why);
 	if (err != CSV_OK)

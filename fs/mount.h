@@ -38,6 +38,7 @@ struct csv_handoffs;
 struct csv_ranges;
 struct csv_readahead;
 struct csv_redirect;
+struct csv_reload;
 struct csv_sync_listener;
 struct csv_view;
 struct csv_views;
@@ -183,6 +184,10 @@ struct csv_mount {
 	struct csv_idle *idle;			 /* while the session is served */
 	struct csv_readahead *readahead;	 /* the same; NULL: none */
 	struct csv_sync_listener *sync_listener; /* NULL: none */
+	struct csv_reload *reload;		 /* NULL: the mount cannot be reloaded */
+	bool resumed;				 /* an earlier program has made the mount */
+	bool crashed;				 /* and has died */
+	uint32_t restarts;			 /* after crashes, since the mount was made */
 
 	/* Allocation group that operations of this mount try first; UINT32_MAX: not chosen yet. */
 	_Atomic uint32_t ag_hint;
@@ -202,11 +207,29 @@ struct csv_mount {
 
 /* Steps 1 to 5. On failure all is undone and *why says what to tell. */
 enum csv_err csv_mount_open(struct csv_mount *m, const struct csv_mount_opts *opts, struct csv_why *why);
+/*
+ * Steps 1 to 3 for the successor of a reload.  rejoin() stands in for kind->join, with the slot that the mount has.
+ * Nothing is undone after a failure, because the mount lives on in another program.
+ */
+enum csv_err csv_mount_resume(struct csv_mount *m, const struct csv_mount_opts *opts, int host_lock,
+			      enum csv_err (*rejoin)(struct csv_mount *m, void *arg, struct csv_why *why), void *arg,
+			      struct csv_why *why);
+/* For rejoin(): registers the key again, unless the slot is fenced, and guards the device (fs/reload/mount.c). */
+enum csv_err csv_mount_resume_key(struct csv_mount *m, uint64_t key, struct csv_why *why);
+/* What a mount with lock=local has on a LUN (fs/ctl/local.c).  A key of 0: it is on a file. */
+struct csv_local_claim {
+	uint64_t key;
+	uint8_t slot0[CSV_BLOCK_SIZE]; /* read-only: the block as it was */
+};
+void csv_local_claim(struct csv_mount *m, struct csv_local_claim *claim);
+enum csv_err csv_local_resume(struct csv_mount *m, const struct csv_local_claim *claim, struct csv_why *why);
 /* After the session: backwards through the steps. Returns the error of the clean close, if any. */
 enum csv_err csv_mount_close(struct csv_mount *m);
 
 /* Step 6 (fs/fuse/session.c). mounted() is called once when the kernel has the mount. Returns when it is gone. */
 enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why);
+/* The same for a mount that exists; takes its open /dev/fuse. */
+enum csv_err csv_session_adopt(struct csv_mount *m, int fd, struct csv_why *why);
 enum csv_err csv_session_serve(struct csv_mount *m);
 void csv_session_close(struct csv_mount *m);
 /* Any thread: take the mount out of the tree; the session ends when the last user has gone. */
@@ -224,9 +247,19 @@ enum csv_err csv_views_quiet(struct csv_mount *m, const struct csv_iref *images,
 
 /* So that csvlockd mounts it again if this process dies (fs/ctl/remember.c): once the kernel has the mount, until it is gone. */
 void csv_mount_remember(struct csv_mount *m);
+/* Updates the file, unless somebody has given the mount up. */
+void csv_mount_refresh(struct csv_mount *m);
+/* The same for a successor that has no mount yet, if the file names it as the keeper. */
+void csv_mount_succeed(const struct csv_mount_opts *opts);
 void csv_mount_forget(struct csv_mount *m);
 /* False: csvlockd has begun this mount, and somebody has given it up since. */
 bool csv_mount_still_wanted(const struct csv_mount *m);
+
+/* The keeper (fs/reload/keeper.h).  Any thread; without a keeper these do nothing. */
+void csv_keeper_update(struct csv_mount *m);	  /* the flags have changed, or INIT has come */
+void csv_keeper_update_sync(struct csv_mount *m); /* m->sync_listener has changed */
+void csv_keeper_dismiss(void);			  /* from now on a crash ends the mount */
+pid_t csv_keeper_pid(void);
 
 /* State for status (fs/ctl/state.c). Any thread. */
 struct csv_msg_view;
@@ -280,7 +313,7 @@ enum csv_err csv_mount_pin_slot(struct csv_mount *m);
  */
 enum csv_err csv_recover_slot(struct csv_bdev *dev, const struct csv_super *sb, uint32_t slot, uint32_t incarnation,
 			      const struct csv_replay_ops *ops, struct csv_replay_result *res, struct csv_why *why);
-/* Moves the orphans of a slot that nobody has (dead and replayed; its lock is taken meanwhile) to our own list. */
+/* Moves the orphans of a dead and replayed slot to our own list. BUSY: another node has the slot's lock. */
 enum csv_err csv_adopt_orphans(struct csv_mount *m, uint32_t slot);
 /* Frees the orphans of our own slot and waits for it: at mount, and after a recovery. Those that somebody has open stay. */
 enum csv_err csv_reap_own_orphans(struct csv_mount *m, struct csv_why *why);

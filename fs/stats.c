@@ -119,8 +119,13 @@ void csv_stats_open(struct csv_stats *s, struct csv_stats_user *u, const char *v
 	/* Other processes share the empty name: a name for each would give a collector new series without end. */
 	if (!registered && csv_program_is_qemu((pid_t)pid))
 		csv_program_guest_name((pid_t)pid, guest);
+	csv_stats_join(s, u, registered ? vm : guest, pid, ino);
+}
+
+void csv_stats_join(struct csv_stats *s, struct csv_stats_user *u, const char *name, uint32_t pid, uint64_t ino)
+{
 	pthread_mutex_lock(&s->lock);
-	if (!u->disk && (u->disk = open_disk(s, registered ? vm : guest, ino))) {
+	if (!u->disk && (u->disk = open_disk(s, name, ino))) {
 		u->pid = pid;
 		u->disk->record.open++;
 		csv_list_push_back(&u->disk->users, &u->link);
@@ -164,6 +169,40 @@ void csv_stats_close(struct csv_stats *s, struct csv_stats_user *u)
 			forget_oldest(s);
 	}
 	pthread_mutex_unlock(&s->lock);
+}
+
+/* ---- for a reload ---- */
+
+const struct csv_stats_disk *csv_stats_disk_of(const struct csv_stats_user *u)
+{
+	return u->disk ? &u->disk->record : NULL;
+}
+
+void csv_stats_each_disk(struct csv_stats *s,
+			 void (*fn)(void *arg, const struct csv_stats_disk *record, uint64_t closed_ns), void *arg)
+{
+	struct csv_list *pos;
+
+	pthread_mutex_lock(&s->lock);
+	csv_list_for_each(pos, &s->open)
+		fn(arg, &disk_at(pos)->record, 0);
+	csv_list_for_each(pos, &s->closed)
+		fn(arg, &disk_at(pos)->record, disk_at(pos)->closed_ns);
+	pthread_mutex_unlock(&s->lock);
+}
+
+enum csv_err csv_stats_add_disk(struct csv_stats *s, const struct csv_stats_disk *record, uint64_t closed_ns)
+{
+	struct csv_disk_stats *d = malloc(sizeof(*d));
+
+	if (!d)
+		return CSV_NOMEM;
+	*d = (struct csv_disk_stats){ .record = *record, .closed_ns = closed_ns };
+	d->record.open = 0;
+	csv_list_init(&d->users);
+	csv_list_push_back(&s->closed, &d->link);
+	s->nclosed++;
+	return CSV_OK;
 }
 
 /* ---- reading ---- */

@@ -71,4 +71,11 @@ void csv_io_end(struct csv_io_timer *t, bool failed);
 struct csv_stats_disk *csv_stats_read(struct csv_stats *s, const char *mount, struct csv_stats_volume *volume,
 				      uint32_t *ndisks);
 
+/* For a reload.  A disk is added as closed, and each of its handles joins it under the name in its record. */
+const struct csv_stats_disk *csv_stats_disk_of(const struct csv_stats_user *u);
+void csv_stats_each_disk(struct csv_stats *s,
+			 void (*fn)(void *arg, const struct csv_stats_disk *record, uint64_t closed_ns), void *arg);
+enum csv_err csv_stats_add_disk(struct csv_stats *s, const struct csv_stats_disk *record, uint64_t closed_ns);
+void csv_stats_join(struct csv_stats *s, struct csv_stats_user *u, const char *name, uint32_t pid, uint64_t ino);
+
 #endif

@@ -2,7 +2,8 @@
 /*
  * Deliberate bugs, to show that a test would find them.  In the normal build
  * CSV_BUG() is the constant 0 and the compiler drops the code; in the test build
- * (make variable VARIANT=bugs, -DCSV_BUGS) csv_bug_set() switches one on.
+ * (make variable VARIANT=bugs, -DCSV_BUGS) csv_bug_on() switches one on, and so does
+ * CSV_BUG=NAME in the environment.
  */
 #ifndef CSV_LIB_BUG_H
 #define CSV_LIB_BUG_H
@@ -26,6 +27,13 @@
 	X(F4_NO_RECOVERER_FENCE)  /* recovery: a new recoverer starts while the old one may still write */ \
 	X(L5_EVICT_WITHOUT_QUORUM) /* membership: one vote evicts, whoever is left */ \
 	X(F5_MARK_ONCE)           /* recovery: the slot is not marked again after the preempt */ \
+	X(C1_HALF_OPERATION)      /* successor: the pages of an interrupted operation count */ \
+	X(C1_HOME_UNCOMMITTED)    /* successor: blocks go home without a commit */ \
+	X(C1_NOT_ORDERED)         /* successor: its commit does not wait for the data that it makes visible */ \
+	X(C2_RECEIPT_LATE)        /* journal: the receipt is signed after the operation counts */ \
+	X(C3_COPY_IN_PLACE)       /* kept writes: a copy is overwritten where it is */ \
+	X(C4_SESSION_STAYS)       /* successor: the crashed process's session keeps its key and its commands */ \
+	X(C5_TABLES_IGNORED)      /* view: the first write cuts off the blocks that only inherited tables name */ \
 	X(F7_OLD_SESSION_STAYS)   /* guard: the sessions of earlier routes keep their key */ \
 	X(H3_OFFER_TO_ANYONE)     /* handoff: an offered lease goes to whoever asks */ \
 	X(H4_UNPARK_ON_UNKNOWN)   /* handoff: parked writes go on when the commit's fate is unknown */ \
@@ -34,6 +42,7 @@
 	X(H8_OTHERS_STAY)         /* handoff: the other volumes do not follow what the deciding one has become */ \
 	X(H8_OWN_MARK)            /* handoff: another volume than the deciding one makes a run mark of its own */ \
 	X(H5_OLD_REVOKE)          /* handoff: an order of one that is over is obeyed once more */ \
+	X(H12_COMMIT_FORGOTTEN)   /* handoff: a successor takes an interrupted commit for one that has not happened */ \
 	X(SEEN_NOT_AWAITED)       /* mount: attached when the first member has seen it */ \
 	X(GRANT_TOLD_EARLY)       /* engine: told before an own message has come back */ \
 	X(L1_GRANT_WITHOUT_QUORUM) /* engine: a minority grants */ \
@@ -41,6 +50,12 @@
 	X(L1_OWN_VERDICT_IGNORED) /* quorum: a node fences although its own corosync denies quorum */ \
 	X(DENY_LOST)              /* engine: who does not want to wait is not told that he would have to */ \
 	X(L3_BACK_AFTER_FENCE)    /* mount: who comes back is taken in though his fence was ordered */ \
+	X(L12_RELEASED_BEFORE_REPLAY) /* restart: the locks of a crashed csvfs go at once */ \
+	X(L12_BAST_FORGOTTEN)     /* restart: the successor is not told who wants its locks */ \
+	X(L12_ORDER_FORGOTTEN)    /* restart: it is not given the recovery orders again */ \
+	X(L12_WAITS_FOREVER)      /* restart: the wait for the successor has no limit */ \
+	X(L12_LATE_RANGE_STAYS)   /* restart: a byte range that is granted to the dead process stays */ \
+	X(L12_DELEGATED_RANGE_LOST) /* restart: one that it had not reported yet is not set */ \
 	X(L9_STALE_LINE_WINS)     /* membership: the line that saw less goes on */ \
 	X(L9_OVER_GOES_ON)        /* mount: whose slot is over on disk stays alive */ \
 	X(L9_NO_DOUBT)            /* membership: a line that was not quorate believes what it knows */ \
@@ -49,10 +64,21 @@
 	X(J6_NOBODY_USES_IT)      /* recovery: whoever asks is told that nobody uses the torn block */ \
 	X(DLM_TOLD_WHILE_FROZEN)  /* dlm: what the DLM grants is told while a slot is out */ \
 	X(DLM_TOLD_EARLY)         /* dlm: it is told before own operations have come back */ \
+	X(L4_THAW_BEFORE_CLAIMED) /* dlm: grants resume before a returning mount's locks are adopted */ \
+	X(L4_DROP_AT_CLOSE)       /* dlm: a connection that closes before its REATTACH takes the node's orphans along */ \
+	X(L4_LEAVES_TOO_EARLY)    /* dlm: a csvlockd without state leaves the lockspace before csvfs has connected */ \
 	X(DELEGATION_OVERTAKES)   /* byte ranges: a delegation is back before what was decided under it is in the table */ \
 	X(CLOSE_LOSES_UNLOCK)     /* byte ranges: an unlock that waits for the thaw goes with its handle */ \
 	X(GIVEN_UP_DECLARED)      /* byte ranges: the next csvlockd is told of a lock that the last one was to take back */ \
 	X(UNLOCK_TOLD_FIRST)      /* byte ranges: the answer to an unlock overtakes that to the lock before it */ \
+	X(R1_VIEWS_NOT_FLUSHED)   /* reload: the pause leaves the views' changed tables in memory */ \
+	X(R2_TOKEN_STAYS)         /* reload: the successor continues without taking the token */ \
+	X(R3_SLOT_NOT_CHECKED)    /* reload: the successor registers although its slot is fenced */ \
+	X(K1_NEVER_GIVES_UP)      /* keeper: it starts successors without end */ \
+	X(K2_ANSWERED_REPEATED)   /* successor: it serves every request that it finds in a slot */ \
+	X(K3_SHARE_FORGOTTEN)     /* successor: a restored handle has no share in its lease */ \
+	X(K4_CHAIN_STAYS)         /* checkpoint: a view keeps its row while the names are exchanged */ \
+	X(K5_NOBODY_BLAMED)       /* successor: no crash counts against a request */ \
 	X(RANGES_OF_THE_DEAD)     /* byte ranges outlive the mount that had them */
 
 enum csv_bug {
@@ -63,12 +89,17 @@ enum csv_bug {
 };
 
 #ifdef CSV_BUGS
-extern unsigned long csv_bug_mask;
-#define CSV_BUG(name) ((csv_bug_mask >> CSV_BUG_##name) & 1ul)
-/* Sets the switched-on bugs: a mask of 1 << CSV_BUG_*. */
-static inline void csv_bug_set(unsigned long mask)
+extern enum csv_bug csv_bug_now; /* CSV_BUG_COUNT: none */
+#define CSV_BUG(name) (csv_bug_now == CSV_BUG_##name)
+/* At most one bug is on at a time. */
+static inline void csv_bug_on(enum csv_bug bug)
 {
-	csv_bug_mask = mask;
+	csv_bug_now = bug;
+}
+
+static inline void csv_bug_off(void)
+{
+	csv_bug_now = CSV_BUG_COUNT;
 }
 #else
 #define CSV_BUG(name) 0
@@ -79,8 +110,10 @@ static inline void csv_bug_set(unsigned long mask)
  * CSV_STOP_FILE says "COMMIT.durable die", the process kills itself there; "COMMIT.durable hold": it stands there until
  * FILE.held, which it makes, is removed.  Each once: the file is removed.  In the normal build there is nothing.
  *
- * CSV_LIE() is such a place too, and true, once, if the file says "lie" of it: an answer is given that was true a moment
- * ago, as if another node had changed things since.  "lies": as long as the file is there.
+ * CSV_LIE() is such a place too, and true, once, if the file says "lie" of it: an answer is given that was true a
+ * moment ago, as if another node had changed things since.  "lies": as long as the file is there.
+ *
+ * For as long as the file is there, "deep" overflows the stack at a place, and "aside" aborts in another thread.
  */
 #ifdef CSV_BUGS
 void csv_stop_here(const char *work, const char *place);
@@ -90,6 +123,14 @@ int csv_lie_here(const char *work, const char *place);
 #else
 #define CSV_STOP(work, place) ((void)0)
 #define CSV_LIE(work, place) 0
+#endif
+
+/* A point between two stores to shared memory.  In the test build it calls the hook, which can simulate a crash there. */
+#ifdef CSV_BUGS
+extern void (*csv_crash_hook)(void);
+#define CSV_CRASH_POINT() (csv_crash_hook ? csv_crash_hook() : (void)0)
+#else
+#define CSV_CRASH_POINT() ((void)0)
 #endif
 
 #endif

@@ -169,25 +169,50 @@ enum csv_err csv_client_open(const char *run_dir, const struct csv_msg_hello *he
 	return CSV_OK;
 }
 
+enum csv_err csv_client_adopt(int fd, struct csv_client **out)
+{
+	*out = malloc(sizeof(**out));
+	if (!*out)
+		return CSV_NOMEM;
+	**out = (struct csv_client){ .fd = fd, .stop = { -1, -1 } };
+	return CSV_OK;
+}
+
+int csv_client_fd(const struct csv_client *c)
+{
+	return c->fd;
+}
+
+/* False: the connection has ended. */
+static bool pass_record_on(struct csv_client *c)
+{
+	struct csv_msg msg;
+	bool received;
+
+	if (c->ev.reading)
+		pthread_mutex_lock(c->ev.reading);
+	received = receive(c, &msg, -1) == CSV_OK;
+	if (received)
+		c->ev.record(c->ev.arg, &msg);
+	else if (c->ev.lost)
+		c->ev.lost(c->ev.arg);
+	if (c->ev.reading)
+		pthread_mutex_unlock(c->ev.reading);
+	return received;
+}
+
 /* Reads until the other end closes (then says so once) or close() asks to stop. */
 static void *reader(void *arg)
 {
 	struct csv_client *c = arg;
-	struct csv_msg msg;
 
 	for (;;) {
 		struct pollfd p[2] = { { .fd = c->fd, .events = POLLIN }, { .fd = c->stop[0], .events = POLLIN } };
 
 		if (poll(p, 2, -1) < 0 && errno == EINTR)
 			continue;
-		if (p[1].revents)
+		if (p[1].revents || !pass_record_on(c))
 			return NULL;
-		if (receive(c, &msg, -1)) {
-			if (c->ev.lost)
-				c->ev.lost(c->ev.arg);
-			return NULL;
-		}
-		c->ev.record(c->ev.arg, &msg);
 	}
 }
 

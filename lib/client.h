@@ -6,6 +6,8 @@
 #ifndef CSV_LOCKD_CLIENT_H
 #define CSV_LOCKD_CLIENT_H
 
+#include <pthread.h>
+
 #include "csv/proto.h"
 
 struct csv_client;
@@ -14,6 +16,7 @@ struct csv_client_events {
 	void (*record)(void *arg, const struct csv_msg *msg); /* in the client's thread, in order; must not block long */
 	void (*lost)(void *arg);                              /* connection closed by the other end; last call */
 	void *arg;
+	pthread_mutex_t *reading; /* may be NULL; the thread holds it while it receives and passes on a record */
 };
 
 /*
@@ -22,6 +25,9 @@ struct csv_client_events {
  */
 enum csv_err csv_client_open(const char *run_dir, const struct csv_msg_hello *hello, int timeout_ms,
 			     struct csv_client **c, struct csv_msg_welcome *welcome, struct csv_why *why);
+/* For a reload: takes over a connection that another program has opened, and gives this one's descriptor. */
+enum csv_err csv_client_adopt(int fd, struct csv_client **c);
+int csv_client_fd(const struct csv_client *c);
 /* csvfs: from now on a thread reads and calls back. */
 enum csv_err csv_client_start(struct csv_client *c, const struct csv_client_events *ev);
 /* Sends one record; any thread. NOTCONN once the connection is lost. */

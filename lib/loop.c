@@ -29,7 +29,7 @@
 struct loop {
 	enum csv_loop_result (*serve)(void *arg);
 	void *arg;
-	int fd, epoll_fd;
+	int fd, wake_fd, epoll_fd;
 	bool has_ring;
 	struct io_uring ring;
 
@@ -157,7 +157,9 @@ static void await(struct loop *l, struct source *s)
 	} else if (s->readable) {
 		io_uring_submit(&l->ring);
 	} else if (idle && !s->polled) {
-		s->readable = poll(&(struct pollfd){ .fd = l->fd, .events = POLLIN }, 1, -1) > 0;
+		struct pollfd fds[] = { { .fd = l->fd, .events = POLLIN }, { .fd = l->wake_fd, .events = POLLIN } };
+
+		s->readable = poll(fds, 2, -1) > 0;
 	} else {
 		if (!s->polled && (sqe = io_uring_get_sqe(&l->ring)) != NULL) {
 			io_uring_prep_poll_add(sqe, l->epoll_fd, POLLIN);
@@ -263,12 +265,16 @@ static bool start_ring(struct loop *l)
 
 	if (l->epoll_fd < 0 || epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, l->fd, &readable))
 		return false;
+	if (l->wake_fd >= 0 && epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, l->wake_fd, &readable))
+		return false;
 	return io_uring_queue_init(2 * DEPTH, &l->ring, IORING_SETUP_COOP_TASKRUN | IORING_SETUP_TASKRUN_FLAG) == 0;
 }
 
-enum csv_err csv_loop_run(int fd, enum csv_loop_result (*serve)(void *arg), void *arg)
+enum csv_err csv_loop_run(int fd, int wake_fd, enum csv_loop_result (*serve)(void *arg), void *arg)
 {
-	struct loop l = { .serve = serve, .arg = arg, .fd = fd, .epoll_fd = epoll_create1(EPOLL_CLOEXEC) };
+	struct loop l = {
+		.serve = serve, .arg = arg, .fd = fd, .wake_fd = wake_fd, .epoll_fd = epoll_create1(EPOLL_CLOEXEC)
+	};
 	pthread_t thread[CSV_LOOP_THREADS];
 	unsigned started = 0;
 	bool enough;
@@ -278,7 +284,7 @@ enum csv_err csv_loop_run(int fd, enum csv_loop_result (*serve)(void *arg), void
 	csv_cond_init_mono(&l.needed);
 	pthread_cond_init(&l.relieved, NULL);
 	pthread_mutex_lock(&l.lock);
-	while (started < CSV_LOOP_THREADS && pthread_create(&thread[started], NULL, work, &l) == 0)
+	while (started < CSV_LOOP_THREADS && csv_thread_start(&thread[started], work, &l) == 0)
 		started++;
 	enough = started >= 2;
 	l.over = !enough;

@@ -28,9 +28,10 @@ enum csv_loop_result {
 /*
  * Calls serve() while `fd` is readable.  It takes one request, without waiting for one.  Several threads may be inside
  * it, at most CSV_LOOP_THREADS - 1.  Returns when serve() has said ENDED, all its calls have returned, and the loop's
- * I/O is complete.  Without io_uring the loop still receives, and csv_loop_submit() refuses.
+ * I/O is complete.  Without io_uring the loop still receives, and csv_loop_submit() refuses.  It also
+ * calls serve() when `wake_fd` (-1: none) is readable, so that another thread can make it end.
  */
-enum csv_err csv_loop_run(int fd, enum csv_loop_result (*serve)(void *arg), void *arg);
+enum csv_err csv_loop_run(int fd, int wake_fd, enum csv_loop_result (*serve)(void *arg), void *arg);
 
 struct csv_loop_io {
 	void (*prepare)(struct csv_loop_io *io, struct io_uring_sqe *sqe);

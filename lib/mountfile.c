@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -86,12 +87,24 @@ uint64_t csv_process_start(pid_t pid)
 	return read_process(pid, &ended);
 }
 
-bool csv_mountfile_served(const struct csv_mountfile *f)
+bool csv_process_has_ended(pid_t pid)
 {
 	bool ended;
-	uint64_t start = read_process(f->pid, &ended);
 
-	return start && start == f->start && !ended;
+	return read_process(pid, &ended) ? ended : kill(pid, 0) && errno == ESRCH;
+}
+
+static bool lives(pid_t pid, uint64_t since)
+{
+	bool ended;
+	uint64_t start = read_process(pid, &ended);
+
+	return start && start == since && !ended;
+}
+
+bool csv_mountfile_served(const struct csv_mountfile *f)
+{
+	return lives(f->pid, f->start);
 }
 
 /* ---- write ---- */
@@ -110,6 +123,7 @@ static void print(FILE *out, const void *arg)
 		fprintf(out, "%02x", f->uuid[i]);
 	fprintf(out, "\nslot=%u\nincarnation=%u\npid=%d\nstart=%" PRIu64 "\n", f->slot, f->incarnation, (int)f->pid,
 		f->start);
+	fprintf(out, "keeper=%d\nkeeper_start=%" PRIu64 "\n", (int)f->keeper, f->keeper_start);
 }
 
 enum csv_err csv_mountfile_write(const char *run_dir, const struct csv_mountfile *f)
@@ -178,6 +192,10 @@ static bool take_line(struct csv_mountfile *f, char *line)
 		return sscanf(value, "%u", &f->incarnation) == 1;
 	if (!strcmp(line, "start"))
 		return sscanf(value, "%" SCNu64, &f->start) == 1;
+	if (!strcmp(line, "keeper"))
+		return sscanf(value, "%d", &f->keeper) == 1;
+	if (!strcmp(line, "keeper_start"))
+		return sscanf(value, "%" SCNu64, &f->keeper_start) == 1;
 	if (!strcmp(line, "pid")) {
 		if (sscanf(value, "%d", &pid) != 1)
 			return false;
@@ -224,6 +242,10 @@ static enum csv_err read_path(const char *path, struct csv_mountfile *f)
 	}
 	err = parse(in, f);
 	fclose(in);
+	if (err == CSV_OK && !csv_mountfile_served(f) && lives(f->keeper, f->keeper_start)) {
+		f->pid = f->keeper;
+		f->start = f->keeper_start;
+	}
 	return err;
 }
 

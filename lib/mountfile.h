@@ -22,6 +22,8 @@ struct csv_mountfile {
 	uint32_t slot, incarnation;
 	pid_t pid;                /* of the csvfs that serves it */
 	uint64_t start;           /* when that process began: field 22 of /proc/PID/stat */
+	pid_t keeper;             /* becomes csvfs if that dies, and a read then returns it as `pid`; 0: none */
+	uint64_t keeper_start;
 };
 
 /* run_dir NULL: CSV_RUN_DIR or /run/csvfs. */
@@ -36,6 +38,7 @@ void csv_mountfile_each(const char *run_dir, void (*fn)(void *arg, const struct 
 
 /* When a process began; 0: there is none. */
 uint64_t csv_process_start(pid_t pid);
+bool csv_process_has_ended(pid_t pid); /* it is gone, or a zombie */
 bool csv_mountfile_served(const struct csv_mountfile *f); /* its process lives */
 
 #endif

@@ -4,17 +4,52 @@
 #include <errno.h>
 #include <sched.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <time.h>
+
+#define SPARE_STACK 32768u
+
+struct start {
+	void *(*fn)(void *arg);
+	void *arg;
+};
+
+/* A handler of SIGSEGV needs another stack to see an overflow.  A sanitizer has set up its own. */
+static void *run(void *arg)
+{
+	struct start start = *(struct start *)arg;
+	char spare[SPARE_STACK];
+	stack_t old;
+	bool ours = !sigaltstack(NULL, &old) && old.ss_flags & SS_DISABLE &&
+		    !sigaltstack(&(stack_t){ .ss_sp = spare, .ss_size = sizeof(spare) }, NULL);
+	void *result;
+
+	free(arg);
+	result = start.fn(start.arg);
+	if (ours)
+		sigaltstack(&old, NULL);
+	return result;
+}
 
 int csv_thread_start(pthread_t *thread, void *(*fn)(void *arg), void *arg)
 {
+	struct start *start = malloc(sizeof(*start));
 	sigset_t all, old;
 	int res;
 
+	if (!start)
+		return ENOMEM;
+	*start = (struct start){ fn, arg };
 	sigfillset(&all);
+	sigdelset(&all, SIGSEGV); /* if blocked, these end the program without running its handler */
+	sigdelset(&all, SIGBUS);
+	sigdelset(&all, SIGFPE);
+	sigdelset(&all, SIGILL);
 	pthread_sigmask(SIG_SETMASK, &all, &old);
-	res = pthread_create(thread, NULL, fn, arg);
+	res = pthread_create(thread, NULL, run, start);
 	pthread_sigmask(SIG_SETMASK, &old, NULL);
+	if (res)
+		free(start);
 	return res;
 }
 

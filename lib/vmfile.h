@@ -19,5 +19,7 @@
  * '/', begins with '.' or is too long).
  */
 bool csv_vm_path(const char *run_dir, const char *vm, const char *kind, char path[CSV_VM_PATH_MAX]);
+/* RUN_DIR/ha, where Pacemaker's agents keep their files. Returns `path`. */
+const char *csv_ha_directory(const char *run_dir, char path[CSV_VM_PATH_MAX]);
 
 #endif

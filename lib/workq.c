@@ -5,12 +5,14 @@
 #include <stdbool.h>
 #include <stdlib.h>
 
+#include "lib/thread.h"
+
 struct csv_workq {
 	pthread_mutex_t lock;
 	pthread_cond_t wake;
 	struct csv_list todo;
 	bool stop;
-	unsigned threads;
+	unsigned threads, running;
 	pthread_t thread[];
 };
 
@@ -29,9 +31,11 @@ static void *worker(void *arg)
 			break;
 		work = csv_list_entry(q->todo.next, struct csv_work, link);
 		csv_list_del(&work->link);
+		q->running++;
 		pthread_mutex_unlock(&q->lock);
 		work->fn(work);
 		pthread_mutex_lock(&q->lock);
+		q->running--;
 	}
 	pthread_mutex_unlock(&q->lock);
 	return NULL;
@@ -47,7 +51,7 @@ enum csv_err csv_workq_new(unsigned threads, struct csv_workq **out)
 	pthread_cond_init(&q->wake, NULL);
 	csv_list_init(&q->todo);
 	for (; q->threads < threads; q->threads++) {
-		if (pthread_create(&q->thread[q->threads], NULL, worker, q)) {
+		if (csv_thread_start(&q->thread[q->threads], worker, q)) {
 			csv_workq_free(q);
 			return CSV_NOMEM;
 		}
@@ -62,6 +66,16 @@ void csv_workq_add(struct csv_workq *q, struct csv_work *work)
 	csv_list_push_back(&q->todo, &work->link);
 	pthread_cond_signal(&q->wake);
 	pthread_mutex_unlock(&q->lock);
+}
+
+bool csv_workq_is_idle(struct csv_workq *q)
+{
+	bool idle;
+
+	pthread_mutex_lock(&q->lock);
+	idle = !q->running && csv_list_empty(&q->todo);
+	pthread_mutex_unlock(&q->lock);
+	return idle;
 }
 
 void csv_workq_free(struct csv_workq *q)

@@ -3,6 +3,8 @@
 #ifndef CSV_LIB_WORKQ_H
 #define CSV_LIB_WORKQ_H
 
+#include <stdbool.h>
+
 #include "csv/err.h"
 #include "lib/list.h"
 
@@ -17,5 +19,7 @@ enum csv_err csv_workq_new(unsigned threads, struct csv_workq **q);
 void csv_workq_add(struct csv_workq *q, struct csv_work *work);
 /* Waits until all work is done, ends the threads. */
 void csv_workq_free(struct csv_workq *q);
+/* No work is queued or running. */
+bool csv_workq_is_idle(struct csv_workq *q);
 
 #endif

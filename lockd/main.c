@@ -9,11 +9,13 @@
 #include <unistd.h>
 
 #include "lib/protect.h"
+#include "lib/reload.h"
 #include "lib/thread.h"
 #include "lib/version.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/dlm.h"
 #include "lockd/daemon/paths.h"
+#include "lockd/daemon/reload.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/daemon/supervise.h"
 
@@ -111,6 +113,7 @@ static enum csv_err start(struct csv_daemon *d, struct csv_why *why)
 	csv_list_init(&d->peers);
 	csv_list_init(&d->timers);
 	csv_registry_init(d);
+	csv_registry_load_names(d);
 	csv_list_init(&d->nodes);
 	d->listen_fd = -1;
 	signal(SIGPIPE, SIG_IGN);
@@ -148,6 +151,7 @@ static int serve(int beat_fd, const char *news, void *arg)
 	enum csv_err err;
 
 	csv_why_init(&why);
+	csv_lockd_reload_forget();
 	csv_log_open("csvlockd", s->o->log, s->o->debug ? CSV_LOG_DEBUG : CSV_LOG_INFO);
 	if (*news)
 		csv_error("%s", news);
@@ -157,6 +161,7 @@ static int serve(int beat_fd, const char *news, void *arg)
 	if (err)
 		return complain(err, &why);
 	qb_loop_run(d->loop);
+	csv_registry_store_names(d);
 	/* Leave the group first. A csvfs whose connection closes before that is reported as dead, and gets fenced. */
 	csv_driver_stop(d);
 	csv_server_close(d);
@@ -172,7 +177,17 @@ static int serve(int beat_fd, const char *news, void *arg)
 	return 0;
 }
 
-int main(int argc, char **argv)
+static int trial(void)
+{
+	static struct csv_daemon_conf conf;
+	struct csv_why why;
+
+	csv_why_init(&why);
+	return csv_reload_verdict(csv_conf_load(&conf, NULL, &why), &why);
+}
+
+/* `reloaded`: the program before this one has set CSV_CONFIG, and has gone into the background. */
+static int run(int argc, char **argv, bool reloaded)
 {
 	struct options o = { 0 };
 	struct csv_daemon d = { 0 };
@@ -182,11 +197,12 @@ int main(int argc, char **argv)
 	struct csv_why why;
 	enum csv_err err;
 
-	csv_version_option("csvlockd", argc, argv);
 	if (!parse(argc, argv, &o)) {
 		fputs(usage, stderr);
 		return csv_err_exit(CSV_USAGE);
 	}
+	if (reloaded)
+		o.config = NULL;
 	csv_why_init(&why);
 	err = csv_conf_load(&d.conf, o.config, &why);
 	if (err)
@@ -194,7 +210,7 @@ int main(int argc, char **argv)
 	/* [migration] tls is read again for each migration, also by the hook vm-launch. */
 	if (o.config && realpath(o.config, config))
 		setenv("CSV_CONFIG", config, 1);
-	if (!o.foreground && daemon(0, o.log ? 0 : 1)) {
+	if (!o.foreground && !reloaded && daemon(0, o.log ? 0 : 1)) {
 		err = csv_fail(&why, CSV_IO, "use --foreground", "cannot go into the background");
 		return complain(err, &why);
 	}
@@ -202,5 +218,14 @@ int main(int argc, char **argv)
 	supervised.hang_ms = d.conf.watchdog_ms;
 	if (d.conf.realtime)
 		(void)csv_thread_prompt(); /* or a child that hangs in a loop could keep the only processor from us */
+	csv_lockd_reload_offer(&supervised, d.conf.run_dir, d.conf.reattach_ms);
 	return csv_supervise(&supervised);
+}
+
+int main(int argc, char **argv)
+{
+	csv_version_option("csvlockd", argc, argv);
+	if (argc == 2 && !strcmp(argv[1], CSV_RELOAD_TRIAL))
+		return trial();
+	return csv_lockd_reload_end(run(argc, argv, csv_lockd_reload_begin()), argv);
 }

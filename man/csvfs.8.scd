@@ -14,10 +14,14 @@ It reads and writes the LUN directly, and takes its cluster locks through *csvlo
 
 *mount*(8) and *csvadm mount* start csvfs and wait until the volume is online. Run it by hand only for debugging.
 
+csvfs has one child, *csv-keeper*. If csvfs is killed or crashes, the keeper starts a successor that continues the mount.
+SIGTERM unmounts the volume. If files are open, it detaches the mount like *umount -l*, and csvfs ends when the last one
+is closed.
+
 # OPTIONS
 
 *-f*
-	Stay in the foreground.
+	Stay in the foreground, and start no keeper.
 
 *-o* _OPTION_,...
 	The mount options, which *mount.csvfs*(8) lists.

@@ -36,6 +36,11 @@ fuzzers: $(addprefix $(BUILD)/bin/fuzz-,$(FUZZERS))
 $(BUILD)/bin/lun-witness: $(BUILD)/obj/tests/cluster/witness/lun-witness.o
 	$(call link,$^ -liscsi)
 
+# Delays one write of tgtd.
+build/lib/slow-write.so: tests/cluster/witness/slow-write.c
+	@mkdir -p $(@D)
+	@$(CC) -std=gnu17 -D_GNU_SOURCE $(WARN) $(WERROR) -shared -fPIC -o $@ $<
+
 # Drives the kernel's DLM in the lab.
 $(BUILD)/bin/dlm-probe: $(BUILD)/obj/tests/lab/probe/dlm-probe.o
 	$(call link,$^ -ldlm)
@@ -54,7 +59,7 @@ FOLDERS := unit sim crash fuzz
 $(foreach folder,$(FOLDERS),$(eval tests-$(folder): $(filter $(BUILD)/tests/$(folder)/%,$(TESTS))))
 .PHONY: $(addprefix tests-,$(FOLDERS))
 
-tests: $(TESTS) $(BUILD)/bin/lun-witness $(BUILD)/bin/dlm-probe $(BUILD)/bin/lock-bench $(BUILD)/bin/bare-fuse
+tests: $(TESTS) build/lib/slow-write.so $(BUILD)/bin/lun-witness $(BUILD)/bin/dlm-probe $(BUILD)/bin/lock-bench $(BUILD)/bin/bare-fuse
 
 # Compilers, and tests with virtual machines, get one processor each.
 JOBS ?= $(shell nproc)
@@ -67,7 +72,9 @@ guest:
 	@tests/demo/vm/build
 
 # Of the test build, beside the simulator.
-BUGS_TESTS := build/bugs/tests/crash/test_crash_bugs build/bugs/tests/unit/test_recover build/bugs/tests/unit/test_iscsi_routes
+KILL_TESTS := $(addprefix build/bugs/tests/,crash/test_crash_kills crash/test_crash_vhd_kills unit/test_keep_crash)
+BUGS_TESTS := build/bugs/tests/crash/test_crash_bugs build/bugs/tests/unit/test_recover build/bugs/tests/unit/test_iscsi_routes \
+	$(KILL_TESTS)
 
 STRICT = $(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror
 BUILD_CLANG = $(STRICT) CC=clang BUILD=build/clang OPT=-O0 all
@@ -84,12 +91,13 @@ build-check: build-tests
 
 # The suite has two halves, which share no test. Work that only computes runs in the background (idle:, see tests/run)
 # while the tests with mounts and clusters wait.
-LONG_LOCAL := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair package checkpoints vhd_commands vhd_faults vhd_judges))
+LONG_LOCAL := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair package checkpoints reload keeper vhd_commands vhd_faults vhd_judges))
 ON_CLUSTERS = pytest:tests/cluster -n $(CLUSTERS) --dist loadfile
 
 PARTS_check = idle:crash=cmocka:build/tests/crash idle:bugs-sim=cmocka:build/bugs/tests/sim \
 	idle:bugs-crash=cmocka:build/bugs/tests/crash/test_crash_bugs idle:bugs-fence=cmocka:build/bugs/tests/unit/test_recover \
 	bugs-routes=cmocka:build/bugs/tests/unit/test_iscsi_routes \
+	$(foreach test,$(KILL_TESTS),idle:bugs-$(notdir $(test))=cmocka:$(test)) \
 	idle:includes=cmd:tools/dev/check-includes idle:style=cmd:tools/dev/check-style idle:lint="cmd:make -s lint" \
 	safety=cmd:tests/cluster/safety.py unit=cmocka:build/tests/unit \
 	local="pytest:tests/local -n $(CLUSTERS) $(addprefix --ignore=,$(LONG_LOCAL))" \
@@ -99,7 +107,7 @@ PARTS_check-rest = idle:asan-build="cmd:$(BUILD_ASAN) -s" idle:clang-build="cmd:
 	idle:sim=cmocka:build/tests/sim idle:fuzz=cmocka:build/tests/fuzz idle:asan-fuzz=cmocka:build/asan/tests/fuzz \
 	more-local="pytest:$(LONG_LOCAL) -n $(CLUSTERS)" more-cluster="$(ON_CLUSTERS) -m 'not safety and not qemu'" \
 	guest=pytest:tests/demo more-vm="pytest:tests/cluster -n $(JOBS) --dist loadfile -m 'not safety and qemu'" \
-	wait asan-unit=cmocka:build/asan/tests/unit
+	wait soak=pytest:tests/soak asan-unit=cmocka:build/asan/tests/unit
 
 PARTS_check-all = $(PARTS_check) $(PARTS_check-rest)
 
@@ -117,17 +125,23 @@ compat: setup
 
 # The tests that take a seed, ROUNDS times with a new one. Stops at the first round that fails; SEED=n repeats that round.
 ROUNDS ?= $(if $(SEED),1,10)
-soak: setup
+reseed: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all tests guest
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all build/bugs/tests/crash/test_crash_bugs
 	@for round in $$(seq $(ROUNDS)); do \
 		seed=$(or $(SEED),$$(shuf -n 1 -i 2-2147483647)); \
-		SEED=$$seed WALK_SEED=$$seed tests/run soak-fuzz=cmocka:build/tests/fuzz soak-crash=cmocka:build/tests/crash \
-			soak-unit=cmocka:build/tests/unit soak-bugs=cmocka:build/bugs/tests/crash/test_crash_bugs \
-			soak-local="pytest:$(addprefix tests/local/,test_data.py test_mount.py test_model.py) -n $(JOBS)" \
-			soak-cluster="pytest:$(addprefix tests/cluster/,test_model.py test_handoff_stops.py::test_by_seed test_vm_walk.py)" \
-			|| { echo "Round $$round failed. To repeat it, run: make soak SEED=$$seed"; exit 1; }; \
+		SEED=$$seed WALK_SEED=$$seed tests/run reseed-fuzz=cmocka:build/tests/fuzz reseed-crash=cmocka:build/tests/crash \
+			reseed-unit=cmocka:build/tests/unit reseed-bugs=cmocka:build/bugs/tests/crash/test_crash_bugs \
+			reseed-local="pytest:$(addprefix tests/local/,test_data.py test_mount.py test_model.py) -n $(JOBS)" \
+			reseed-cluster="pytest:$(addprefix tests/cluster/,test_model.py test_handoff_stops.py::test_by_seed test_vm_walk.py)" \
+			|| { echo "Round $$round failed. To repeat it, run: make reseed SEED=$$seed"; exit 1; }; \
 	done
+
+# Linux guests verify their disks under random faults, for an hour or for DURATION seconds.
+soak: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest $(BUILD)/bin/lun-witness
+	@$(if $(SANITIZER),$(STRICT) VARIANT='$(SANITIZER)' all)
+	@tests/soak/run $(if $(SANITIZER),--sanitizer '$(SANITIZER)') $(if $(DURATION),--seconds '$(DURATION)') $(if $(SEED),--seed '$(SEED)') $(if $(FAULTS),--faults '$(FAULTS)')
 
 SEEDS ?= 5000
 sim:
@@ -167,7 +181,7 @@ cluster-stop:
 
 # The same parts on virtual machines with the stock kernel: its DLM, its iSCSI initiator, its block layer.
 lab: setup
-	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/dlm-probe
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/dlm-probe build/lib/slow-write.so
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all # csvfs that stops at places
 	@CSV_TEST_SECONDS=1800 tests/run lab=pytest:tests/lab
 
@@ -251,6 +265,11 @@ bench-redirect: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/redirect $(ARGS)
 
+# The time from a node's death until Pacemaker has started its VM elsewhere.
+bench-failover: setup
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest
+	@tests/bench/failover $(ARGS)
+
 # What it costs to move a VM's disks, and where the time goes.
 bench-handoff: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
@@ -278,7 +297,8 @@ help::
 	@echo "make check        install what is missing, build with warnings as errors, test every safety rule"
 	@echo "make check-all    the whole suite; check-rest runs only what make check leaves out"
 	@echo "make compat       build the last release from git history; test volumes, mixed clusters and commands against it"
-	@echo "make soak         the random tests with new seeds, ROUNDS=10 times; SEED=n repeats a round"
+	@echo "make soak         guests verify their disks under random faults: DURATION=3600 (seconds) SEED=n FAULTS=kill,cut,..."
+	@echo "make reseed       the random tests with new seeds, ROUNDS=10 times; SEED=n repeats a round"
 	@echo "make demo         a running VM's disk moves between three nodes on this machine; KEEP=1 leaves them up"
 	@echo "make demo-stop    remove every trace of the demo"
 	@echo "make cluster      bring up a cluster on this machine (NODES=3 LUN_SIZE=8G)"
@@ -295,6 +315,7 @@ help::
 	@echo "make bench-volumes format, mount, umount and check of volumes of 1, 16 and 64 TiB, and with 10,000 images"
 	@echo "make bench-views  VHD and VHDX through their raw view, beside a raw image and QEMU's own drivers"
 	@echo "make bench-redirect the pauses when a storage cable is pulled and plugged in, and throughput through a relay"
+	@echo "make bench-failover how long Pacemaker takes to restart the VM of a dead node"
 	@echo "make bench-handoff what it costs to move 1, 4, 16 disks to another node, and a VM with them"
 	@echo "make bench-leases the storage step of a migration, csvfs and sanlock side by side; lab-leases: on virtual machines"
 	@echo "make model        random operations on two mounts, each compared with a model: OPS=200000 SEED=n"
@@ -306,5 +327,5 @@ help::
 	@echo "make asan, tsan   unit tests under the sanitizers"
 
 .PHONY: tests guest build-tests build-check check check-rest check-all sim sim-table crash asan tsan cluster cluster-stop lab lab-demo lab-bench demo \
-        demo-stop matrix lab-matrix model split bench bench-growth bench-locks bench-volumes bench-views bench-redirect bench-handoff bench-leases lab-leases fuzz \
-        fuzzers compat soak vm-walk lab-install
+        demo-stop matrix lab-matrix model split bench bench-growth bench-locks bench-volumes bench-views bench-redirect bench-failover bench-handoff bench-leases lab-leases fuzz \
+        fuzzers compat reseed soak vm-walk lab-install

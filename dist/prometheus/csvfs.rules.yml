@@ -33,6 +33,12 @@ groups:
         annotations:
           summary: "Volume {{ $labels.volume }} is still frozen, and writes are waiting. Run csvadm volume thaw."
 
+      - alert: CsvfsCrashed
+        expr: increase(csvfs_restarts_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The csvfs of volume {{ $labels.volume }} has crashed and was restarted. Read its log."
+
       - alert: CsvfsLockdDown
         expr: csvfs_lockd_up == 0
         for: 1m

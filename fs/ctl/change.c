@@ -10,6 +10,7 @@
 #include "fs/disk/super.h"
 #include "fs/journal/journal.h"
 #include "fs/meta/slots.h"
+#include "lib/bug.h"
 #include "lib/log.h"
 
 typedef enum csv_err (*change_fn)(struct csv_mount *m, struct csv_super *sb, const struct csv_ioctl_volume *io,
@@ -48,16 +49,23 @@ static enum csv_err grow(struct csv_mount *m, struct csv_super *sb, const struct
 	return csv_volume_grow(m->dev, sb, why);
 }
 
-enum csv_err csv_change_size(struct csv_volops *v, struct csv_ioctl_volume *io, struct csv_why *why)
+enum csv_err csv_change_size(struct csv_volops *v, struct csv_volume_ask *ask, struct csv_why *why)
 {
+	struct csv_ioctl_volume *io = &ask->io;
 	struct csv_mount *m = v->m;
 	enum csv_err err = csv_bdev_look_size(m->dev);
 
 	if (err != CSV_OK)
 		return csv_fail(why, err, "", "the size of the LUN cannot be read: %s", csv_err_text(err));
-	io->old_size = m->fs.sb.blocks * CSV_BLOCK_SIZE;
+	if (!ask->note->old_size)
+		ask->note->old_size = m->fs.sb.blocks * CSV_BLOCK_SIZE;
+	io->old_size = ask->note->old_size;
 	err = change(v, grow, io, why);
 	io->size = m->fs.sb.blocks * CSV_BLOCK_SIZE;
+	if (err == CSV_INVAL && ask->repeated && io->size > io->old_size) { /* the crashed process has finished it */
+		csv_why_init(why);
+		err = CSV_OK;
+	}
 	if (err == CSV_OK)
 		csv_info("volume %s: grown from %llu to %llu bytes", m->fs.sb.name, (unsigned long long)io->old_size,
 			 (unsigned long long)io->size);
@@ -137,6 +145,7 @@ enum csv_err csv_change_slots(struct csv_volops *v, struct csv_ioctl_volume *io,
 	err = csv_volume_add_slot(&m->fs, take_journal, m, why);
 	if (err != CSV_OK)
 		csv_sole_look(m);
+	CSV_STOP("SLOT", "added");
 	io->slots = m->fs.sb.slots;
 	csv_sole_give(m, &sole);
 	if (err == CSV_OK)

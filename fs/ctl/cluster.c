@@ -33,6 +33,7 @@
 #include "fs/lock/cache.h"
 #include "fs/lease/lease.h"
 #include "fs/lock/volume.h"
+#include "lib/ha_marks.h"
 #include "lib/log.h"
 
 #define REFUSAL_MS 1000 /* until the thread that reads has read what is there */
@@ -75,16 +76,6 @@ static bool any_view(const struct csv_msg_view *v, void *arg)
 	return true;
 }
 
-static bool free_in_view(struct csv_link *l, uint32_t n)
-{
-	bool yes;
-
-	pthread_mutex_lock(&l->lock);
-	yes = !((l->view.live | l->view.out) >> n & 1);
-	pthread_mutex_unlock(&l->lock);
-	return yes;
-}
-
 struct choice {
 	struct csv_slot slot;
 	bool found;
@@ -103,7 +94,7 @@ static enum csv_err look_for_slot(struct csv_mount *m, bool any, struct choice *
 
 		if (err)
 			return err;
-		if (!any && (s.state != CSV_SLOT_CLEAN || !free_in_view(l, n)))
+		if (!any && (s.state != CSV_SLOT_CLEAN || csv_link_slot_taken(l, n)))
 			continue;
 		if (!c->found || (!strcmp(s.node, m->opts.node) && strcmp(c->slot.node, m->opts.node)))
 			c->slot = s;
@@ -573,6 +564,7 @@ static void leases(struct csv_mount *m, struct csv_leases_cfg *cfg)
 
 static void out(struct csv_mount *m)
 {
+	csv_ha_end_vms(m->opts.run_dir, m->sb.volume_uuid, m->sb.name);
 	csv_link_out(link_of(m));
 }
 

@@ -141,6 +141,7 @@ static enum csv_err fence(struct csv_link *l, const struct csv_msg_slot *v, stru
 		return err;
 	if (!err)
 		victim = csv_slot_key(&s);
+	CSV_STOP("FENCE", "marked");
 	err = m->dev->ops->pr_preempt(m->dev, own, victim, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, &aborted);
 	f->preempt_ms = ms_since(m, &t);
 	f->aborted = aborted;
@@ -276,6 +277,7 @@ void csv_replay_order(struct csv_link *l, const struct csv_msg *order)
 		if (msg.err)
 			settle_failed_replay(m);
 	}
+	CSV_STOP("REPLAY", "done");
 	msg.replay.replay_ms = ms_since(m, &t);
 	if (!msg.err && msg.replay.replay_ms < CSV_REPLAY_MIN_MS) /* the dead mount's kernel still answers stat (U1) */
 		poll(NULL, 0, (int)(CSV_REPLAY_MIN_MS - msg.replay.replay_ms));
@@ -298,6 +300,24 @@ void csv_replay_order(struct csv_link *l, const struct csv_msg *order)
 }
 
 /*
+ * If a new mount has taken the slot, it frees the orphans itself.  The slot's lock can also be busy for a moment while
+ * the DLM drops the dead mount's locks.
+ */
+static enum csv_err adopt_slot(struct csv_link *l, uint32_t slot)
+{
+	for (unsigned waited = 0; waited < ASK_MS; waited += ASK_PAUSE_MS) {
+		enum csv_err err = csv_adopt_orphans(l->m, slot);
+
+		if (err != CSV_BUSY)
+			return err;
+		if (csv_link_slot_taken(l, slot))
+			return CSV_OK;
+		poll(NULL, 0, ASK_PAUSE_MS);
+	}
+	return CSV_BUSY;
+}
+
+/*
  * Orphans of a recovered slot go to our list.  What cannot be taken now stays on its list, where the next mount finds
  * it. Then our list is looked through: what only the dead had open can be freed (U4).
  */
@@ -316,7 +336,8 @@ void csv_link_adopt(struct csv_link *l)
 	for (uint32_t n = 0; n < CSV_SLOTS_MAX; n++) {
 		if (!(slots >> n & 1))
 			continue;
-		if (csv_adopt_orphans(l->m, n))
+		CSV_STOP("ORPHANS", "recovered");
+		if (adopt_slot(l, n))
 			csv_warn("orphans of slot %u are left for later", n);
 	}
 	csv_why_init(&why);

@@ -63,6 +63,7 @@ enum csv_err csv_freeze_begin(struct csv_volops *v, struct csv_ioctl_volume *io,
 	f->began_ns = now_ns(v);
 	f->until_ns = f->began_ns + io->seconds * 1000000000ull;
 	f->bytes_written = v->m->dev->stats.bytes_written;
+	*v->unthawed = true;
 	f->frozen = true;
 	io->since = (uint64_t)f->since_sec;
 	show(v, io->seconds);
@@ -93,24 +94,43 @@ void csv_freeze_end(struct csv_volops *v, const char *why)
 	csv_warn("volume %s: the freeze has ended by itself: %s", v->m->fs.sb.name, f->ended);
 }
 
-enum csv_err csv_freeze_thaw(struct csv_volops *v, struct csv_ioctl_volume *io, struct csv_why *why)
+/* A successor cannot know whether another node was recovered while it started, which writes to the LUN. */
+void csv_volops_crashed(struct csv_volops *v)
 {
-	struct csv_freeze *f = &v->freeze;
-	enum csv_err err = CSV_OK;
+	if (!*v->unthawed)
+		return;
+	snprintf(v->freeze.ended, sizeof(v->freeze.ended), "csvfs has crashed on this node");
+	csv_warn("volume %s: the freeze has ended by itself: %s", v->m->fs.sb.name, v->freeze.ended);
+}
 
-	if (f->ended[0]) {
+enum csv_err csv_freeze_thaw(struct csv_volops *v, struct csv_volume_ask *ask, struct csv_why *why)
+{
+	struct csv_volume_note *note = ask->note;
+	struct csv_freeze *f = &v->freeze;
+
+	if (note->thaw == CSV_THAW_BROKEN) {
+		csv_fail(why, CSV_TIMEOUT, AGAIN, "the freeze has not lasted, and csvfs has crashed during the thaw");
+	} else if (note->thaw == CSV_THAW_INTACT) {
+		csv_info("volume %s: the freeze has lasted until its thaw, before the crash", v->m->fs.sb.name);
+	} else if (f->ended[0]) {
 		csv_fail(why, CSV_TIMEOUT, AGAIN, "the freeze has ended by itself: %s", f->ended);
-		f->ended[0] = 0;
-		return CSV_TIMEOUT;
-	}
-	if (!f->frozen)
+	} else if (!f->frozen) {
 		return csv_fail(why, CSV_NOENT, "thaw on the node that has frozen it; `csvadm status` tells which",
 				"this node has not frozen the volume");
-	io->since = (uint64_t)f->since_sec;
-	io->frozen_ms = (now_ns(v) - f->began_ns) / 1000000u;
-	if (!kept_still(v))
-		err = csv_fail(why, CSV_INTERNAL, AGAIN, "this node has written to the LUN while it was frozen");
-	let_go(v);
-	csv_info("volume %s: thawed after %llu ms", v->m->fs.sb.name, (unsigned long long)io->frozen_ms);
-	return err;
+	} else {
+		note->since = (uint64_t)f->since_sec;
+		note->frozen_ms = (now_ns(v) - f->began_ns) / 1000000u;
+		if (!kept_still(v))
+			csv_fail(why, CSV_INTERNAL, AGAIN, "this node has written to the LUN while it was frozen");
+	}
+	note->thaw = why->err ? CSV_THAW_BROKEN : CSV_THAW_INTACT;
+	ask->io.since = note->since;
+	ask->io.frozen_ms = note->frozen_ms;
+	*v->unthawed = false;
+	f->ended[0] = 0;
+	if (f->frozen) {
+		let_go(v);
+		csv_info("volume %s: thawed after %llu ms", v->m->fs.sb.name, (unsigned long long)note->frozen_ms);
+	}
+	return why->err;
 }

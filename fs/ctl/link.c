@@ -15,6 +15,7 @@
 #include "lib/log.h"
 #include "lib/proto.h"
 #include "lib/hello.h"
+#include "lib/shm.h"
 
 void csv_link_deadline(struct timespec *ts, unsigned ms)
 {
@@ -133,11 +134,23 @@ static void refused(struct csv_link *l, const struct csv_msg *msg)
 	pthread_mutex_unlock(&l->lock);
 }
 
+/* L12: csvlockd repeats what a successor needs of the records that were meant for the dead process. */
+static bool is_stale(struct csv_link *l, const struct csv_msg *msg)
+{
+	uint64_t until = l->stale_until;
+
+	if (until && msg->type == CSV_MSG_DONE && msg->seq == until)
+		l->stale_until = 0;
+	return until && msg->type != CSV_MSG_PING && msg->type != CSV_MSG_FENCED && msg->type != CSV_MSG_SHUTDOWN;
+}
+
 /* Nothing here may wait for the LUN: csvlockd would take that for a hang (lockd/daemon/watchdog.c). */
 static void on_record(void *arg, const struct csv_msg *msg)
 {
 	struct csv_link *l = arg;
 
+	if (is_stale(l, msg))
+		return;
 	switch (msg->type) {
 	case CSV_MSG_PING:
 		csv_link_send(l, msg);
@@ -242,6 +255,7 @@ enum csv_err csv_link_send(struct csv_link *l, const struct csv_msg *msg)
 void csv_link_out(struct csv_link *l)
 {
 	pthread_mutex_lock(&l->lock);
+	l->kept->out = true;
 	l->out = true;
 	csv_client_shutdown(l->client);
 	pthread_cond_broadcast(&l->wake);
@@ -281,6 +295,16 @@ enum csv_err csv_link_call(struct csv_link *l, struct csv_msg *msg, unsigned tim
 	csv_list_del(&c.link);
 	pthread_mutex_unlock(&l->lock);
 	return err;
+}
+
+bool csv_link_slot_taken(struct csv_link *l, uint32_t slot)
+{
+	bool taken;
+
+	pthread_mutex_lock(&l->lock);
+	taken = (l->view.live | l->view.out) >> slot & 1;
+	pthread_mutex_unlock(&l->lock);
+	return taken;
 }
 
 enum csv_err csv_link_wait_view(struct csv_link *l, bool (*fn)(const struct csv_msg_view *v, void *arg), void *arg,
@@ -335,7 +359,7 @@ void csv_link_up(struct csv_link *l)
 
 enum csv_err csv_link_start(struct csv_link *l)
 {
-	struct csv_client_events ev = { .record = on_record, .lost = on_lost, .arg = l };
+	struct csv_client_events ev = { .record = on_record, .lost = on_lost, .arg = l, .reading = &l->reading };
 
 	return csv_client_start(l->client, &ev);
 }
@@ -362,14 +386,14 @@ static enum csv_err find_quorum(struct csv_link *l, struct csv_why *why)
 	}
 }
 
-enum csv_err csv_link_open(struct csv_mount *m, struct csv_link **out, struct csv_why *why)
+enum csv_err csv_link_new(struct csv_mount *m, struct csv_link **out)
 {
 	struct csv_link *l = calloc(1, sizeof(*l));
 	pthread_condattr_t attr;
 	enum csv_err err;
 
 	if (!l)
-		return csv_fail(why, CSV_NOMEM, "", "out of memory");
+		return CSV_NOMEM;
 	l->m = m;
 	l->engine.ops = &csv_link_engine_ops;
 	csv_list_init(&l->calls);
@@ -377,16 +401,30 @@ enum csv_err csv_link_open(struct csv_mount *m, struct csv_link **out, struct cs
 	csv_list_init(&l->taken_back);
 	pthread_mutex_init(&l->answering, NULL);
 	pthread_mutex_init(&l->lock, NULL);
+	pthread_mutex_init(&l->reading, NULL);
 	pthread_condattr_init(&attr);
 	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
 	pthread_cond_init(&l->wake, &attr);
 	pthread_condattr_destroy(&attr);
 	m->redirect = csv_redirect_new(l);
-	err = m->redirect ? csv_workq_new(1, &l->worker) : CSV_NOMEM;
+	l->kept = csv_shm_map("link", sizeof(*l->kept), NULL);
+	err = m->redirect && l->kept ? csv_workq_new(1, &l->worker) : CSV_NOMEM;
 	if (!err)
 		err = csv_workq_new(1, &l->teller);
 	if (!err)
 		err = csv_workq_new(1, &l->adopter);
+	if (err)
+		csv_link_close(l);
+	else
+		*out = l;
+	return err;
+}
+
+enum csv_err csv_link_open(struct csv_mount *m, struct csv_link **out, struct csv_why *why)
+{
+	struct csv_link *l = NULL;
+	enum csv_err err = csv_link_new(m, &l);
+
 	if (!err)
 		err = find_quorum(l, why);
 	if (!err)
@@ -406,6 +444,8 @@ void csv_link_close(struct csv_link *l)
 	pthread_mutex_lock(&l->lock);
 	l->leaving = true;
 	pthread_mutex_unlock(&l->lock);
+	if (l->hold)
+		l->hold(-1);
 	csv_client_close(l->client);
 	if (l->worker)
 		csv_workq_free(l->worker);
@@ -415,9 +455,11 @@ void csv_link_close(struct csv_link *l)
 		csv_workq_free(l->adopter);
 	csv_redirect_free(l->m->redirect);
 	l->m->redirect = NULL;
+	csv_shm_unmap(l->kept, sizeof(*l->kept));
 	pthread_cond_destroy(&l->wake);
 	csv_link_forget_requests(l);
 	pthread_mutex_destroy(&l->answering);
 	pthread_mutex_destroy(&l->lock);
+	pthread_mutex_destroy(&l->reading);
 	free(l);
 }

@@ -20,6 +20,20 @@
 #include "fs/mount.h"
 #include "lib/client.h"
 
+/* L11: a request that was taken back.  Its answer may still be on its way, with a number below `seq`. */
+struct taken_back {
+	struct csv_list link;
+	struct csv_res res;
+	uint64_t seq;
+};
+
+/* What a successor needs to know of the link, in shared memory (restart.c). */
+struct csv_link_kept {
+	struct csv_msg_welcome welcome;
+	uint32_t engine; /* enum csv_lock_engine */
+	_Atomic bool out;
+};
+
 struct csv_link {
 	struct csv_engine engine;         /* first: the lock cache's upcalls come in here */
 	struct csv_mount *m;
@@ -28,6 +42,7 @@ struct csv_link {
 	struct csv_workq *worker;         /* one thread */
 	struct csv_workq *teller;         /* one thread; waits for nothing but the adopter's count, and that shortly */
 	struct csv_workq *adopter;        /* one thread: takes locks, which orders of the worker may have to free first */
+	pthread_mutex_t reading;          /* who holds it keeps the next record in the socket; taken before `lock` */
 
 	pthread_mutex_t answering;        /* held during each upcall to the cache; covers taken_back; before `lock` */
 	struct csv_list taken_back;
@@ -53,6 +68,11 @@ struct csv_link {
 	uint64_t recovered;               /* bit n: we replayed slot n and have not adopted its orphans */
 	bool reap;                        /* somebody was out: our own orphans may be free now */
 	bool leaving;
+	struct csv_link_kept *kept;
+	void (*hold)(int fd);             /* gives the keeper its copy of the connection; may be NULL */
+	bool inherited;                   /* the worker's: `client` is a crashed csvfs's, and nothing is declared yet */
+	_Atomic uint64_t stale_until;     /* records are for that csvfs until the DONE with this number; 0: none is */
+	uint64_t taken_over_ns;
 	struct csv_handoffs *handoffs;    /* HO_* records go there; NULL: they are kept in `early` */
 	struct csv_list early;
 	double fence_ms, replay_ms;       /* of our last recovery of another's slot */
@@ -67,6 +87,8 @@ struct csv_link {
 	} fence_told[CSV_SLOTS_MAX], replay_told[CSV_SLOTS_MAX];
 };
 
+/* A link without a connection. */
+enum csv_err csv_link_new(struct csv_mount *m, struct csv_link **l);
 /* Connects, checks cluster and quorum. NOCLUSTER, OTHERCLUSTER, NOQUORUM, ... */
 enum csv_err csv_link_open(struct csv_mount *m, struct csv_link **l, struct csv_why *why);
 void csv_link_close(struct csv_link *l);
@@ -81,6 +103,8 @@ void csv_link_up(struct csv_link *l);
  * the client's thread.  Here and below it waits for timeout_ms and as long as corosync needs to notice a death.
  */
 enum csv_err csv_link_call(struct csv_link *l, struct csv_msg *msg, unsigned timeout_ms);
+/* Whether csvlockd's latest view has a mount in the slot, alive or still to be recovered. */
+bool csv_link_slot_taken(struct csv_link *l, uint32_t slot);
 /* Waits until fn(view) holds. */
 enum csv_err csv_link_wait_view(struct csv_link *l, bool (*fn)(const struct csv_msg_view *v, void *arg), void *arg,
 				unsigned timeout_ms);
@@ -159,6 +183,9 @@ void csv_link_forget_requests(struct csv_link *l); /* when the link is closed */
 void csv_link_note_volume_bast(struct csv_link *l, enum csv_mode wanted);
 /* The mount has had it (PR) since before the cache was there: the first time the cache gets that. False: it has not. */
 bool csv_link_hand_volume_over(struct csv_link *l);
+
+/* ---- restart.c ---- */
+void csv_link_connected(struct csv_link *l); /* `client` and `welcome` are new.  lock held */
 
 /* ---- reattach.c ---- */
 void csv_link_lost(struct csv_link *l); /* in the worker */

@@ -7,13 +7,6 @@
 
 #include "fs/lock/volume.h"
 
-/* L11: a request that was taken back.  Its answer may still be on its way, with a number below `seq`. */
-struct taken_back {
-	struct csv_list link;
-	struct csv_res res;
-	uint64_t seq;
-};
-
 static struct csv_link *link_of(struct csv_engine *e)
 {
 	return csv_list_entry(e, struct csv_link, engine);

@@ -266,6 +266,45 @@ static enum csv_err join(struct csv_mount *m, struct csv_why *why)
 	return err;
 }
 
+/* ---- a reload ------------------------------------------------------------------------------- */
+
+void csv_local_claim(struct csv_mount *m, struct csv_local_claim *claim)
+{
+	*claim = (struct csv_local_claim){ .key = local_of(m) ? local_of(m)->key : 0 };
+	if (local_of(m) && m->opts.readonly)
+		memcpy(claim->slot0, local_of(m)->slot0, CSV_BLOCK_SIZE);
+}
+
+/* F2 for a read-only mount: slot 0's block is the same before and after the key is registered. */
+static enum csv_err resume_watch(struct csv_mount *m, const uint8_t *slot0, struct csv_why *why)
+{
+	struct local *l = local_of(m);
+	enum csv_err err =
+	    csv_bdev_read(m->dev, (uint64_t)CSV_SLOT_BLOCK(0) << CSV_BLOCK_SHIFT, l->slot0, CSV_BLOCK_SIZE);
+
+	if (!err && !memcmp(l->slot0, slot0, CSV_BLOCK_SIZE)) {
+		err = csv_mount_register_key(m, l->key, why);
+		if (!err)
+			err = watch_slot0(m, why);
+	}
+	if (!err && memcmp(l->slot0, slot0, CSV_BLOCK_SIZE) != 0)
+		return csv_fail(why, CSV_FENCED, "", "another host has taken the volume over");
+	return err;
+}
+
+enum csv_err csv_local_resume(struct csv_mount *m, const struct csv_local_claim *claim, struct csv_why *why)
+{
+	enum csv_err err = open_local(m, why);
+
+	if (err == CSV_OK && local_of(m)) {
+		local_of(m)->key = claim->key;
+		err = m->opts.readonly ? resume_watch(m, claim->slot0, why) : csv_mount_resume_key(m, claim->key, why);
+	}
+	return err == CSV_OK ? csv_engine_local(&m->engine) : err;
+}
+
+/* ---- 5. and 6. ------------------------------------------------------------------------------ */
+
 static enum csv_err opened(struct csv_mount *m, struct csv_why *why)
 {
 	enum csv_err err;

@@ -6,17 +6,26 @@
  *
  * The connection of a volume that is out ends too.  It has nothing to declare, for its slot is recovered; it connects
  * again only to be seen.
+ *
+ * The successor of a crashed csvfs starts frozen, and declares on the connection that it has inherited (restart.c).
  */
 #include <poll.h>
 #include <string.h>
 
 #include "csv/timeouts.h"
+#include "fs/ctl/ha.h"
 #include "fs/ctl/link.h"
 #include "fs/ctl/redirect.h"
 #include "fs/handoff/handles.h"
 #include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
+#include "lib/bug.h"
 #include "lib/log.h"
+
+/* A csvlockd that is being reloaded is back within milliseconds, and all I/O waits for it. */
+#define SOON_MS (5 * CSV_FS_TRY_MS)
+#define SOON_TRY_MS 5u
+#define SLOT_CHECK_MS SOON_MS
 
 static void declare_lock(void *arg, struct csv_res res, enum csv_mode mode)
 {
@@ -47,6 +56,8 @@ static enum csv_err connect_again(struct csv_link *l, enum csv_role role)
 	if (role == CSV_ROLE_OUT || !l->out) {
 		old = l->client;
 		l->client = fresh;
+		l->stale_until = 0;
+		csv_link_connected(l);
 	}
 	pthread_mutex_unlock(&l->lock);
 	csv_client_close(old ? old : fresh);
@@ -80,9 +91,12 @@ static enum csv_err declare(struct csv_link *l)
 	memcpy(msg.slot.node, m->opts.node, sizeof(msg.slot.node));
 	pthread_mutex_lock(&l->lock);
 	msg.seq = ++l->seq;
+	l->stale_until = l->inherited ? msg.seq : 0;
+	l->inherited = false;
 	pthread_mutex_unlock(&l->lock);
 	csv_client_send(l->client, &msg);
 	csv_locks_declare(m->locks, declare_lock, l->client);
+	CSV_STOP("REATTACH", "locks");
 	err = found(l);
 	if (err)
 		return err;
@@ -131,10 +145,13 @@ static bool is_lost(struct csv_link *l)
 /* False: the mount ends, or the volume is out, before there was a csvlockd. */
 static bool find_again(struct csv_link *l)
 {
-	for (unsigned waited = 0; !is_leaving(l) && !is_out(l); waited += CSV_FS_TRY_MS) {
+	for (unsigned waited = 0, pause; !is_leaving(l) && !is_out(l); waited += pause) {
+		pause = waited < SOON_MS ? SOON_TRY_MS : CSV_FS_TRY_MS;
 		if (waited == CSV_FS_GIVE_UP_MS)
 			csv_fs_withdraw(&l->m->fs, CSV_NOTCONN, "csvlockd did not come back");
-		poll(NULL, 0, CSV_FS_TRY_MS);
+		if (waited && waited % SLOT_CHECK_MS == 0)
+			csv_ha_check_slot(l);
+		poll(NULL, 0, (int)pause);
 		if (connect_again(l, CSV_ROLE_FS) == CSV_OK)
 			return true;
 	}
@@ -166,9 +183,11 @@ static void come_back(struct csv_link *l)
 	struct csv_mount *m = l->m;
 	enum csv_err err;
 
-	freeze(m);
-	if (!find_again(l))
-		return;
+	if (!l->inherited) {
+		freeze(m);
+		if (!find_again(l))
+			return;
+	}
 	err = declare(l);
 	if (!err)
 		err = csv_link_wait_view(l, in_view, m, CSV_FS_ATTACH_MS);

@@ -63,7 +63,10 @@ static enum csv_err adopt_body(struct csv_mount *m, struct csv_op *op, void *arg
 	err = csv_volume_hold(op);
 	if (err != CSV_OK && err != CSV_WAIT)
 		return err;
-	csv_hold(op, csv_res(CSV_RES_SLOT, a->slot), CSV_EX);
+	/* A new mount in the slot never gives this lock up. */
+	err = csv_hold_if_free(op, csv_res(CSV_RES_SLOT, a->slot));
+	if (err != CSV_OK && err != CSV_WAIT)
+		return err;
 	/* Our list may need a further block. */
 	err = csv_groups_hold(&a->groups, op, &a->ctx, atomic_load(&m->ag_hint));
 	if (err != CSV_OK)

@@ -14,6 +14,8 @@
 #include "lib/log.h"
 #include "lib/mountfile.h"
 
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* or a refresh could undo a forget */
+
 static bool is_remembered(const struct csv_mount *m)
 {
 	return m->kind == &csv_mount_cluster && !m->opts.foreground;
@@ -27,7 +29,15 @@ static bool name_lun(const char *lun, char *out, size_t size)
 	return snprintf(out, size, "%s", strstr(lun, "://") || !realpath(lun, real) ? lun : real) < (int)size;
 }
 
-void csv_mount_remember(struct csv_mount *m)
+static void name_processes(struct csv_mountfile *f)
+{
+	f->pid = getpid();
+	f->start = csv_process_start(f->pid);
+	f->keeper = csv_keeper_pid();
+	f->keeper_start = csv_process_start(f->keeper);
+}
+
+static void write_file(struct csv_mount *m)
 {
 	struct csv_mountfile *f = calloc(1, sizeof(*f));
 	enum csv_err err = f ? CSV_OK : CSV_NOMEM;
@@ -43,8 +53,7 @@ void csv_mount_remember(struct csv_mount *m)
 		memcpy(f->uuid, m->sb.volume_uuid, sizeof(f->uuid));
 		f->slot = m->slot;
 		f->incarnation = m->incarnation;
-		f->pid = getpid();
-		f->start = csv_process_start(f->pid);
+		name_processes(f);
 		if (!err)
 			err = csv_mountfile_write(m->opts.run_dir, f);
 	}
@@ -54,15 +63,62 @@ void csv_mount_remember(struct csv_mount *m)
 	free(f);
 }
 
-void csv_mount_forget(struct csv_mount *m)
+void csv_mount_remember(struct csv_mount *m)
+{
+	pthread_mutex_lock(&lock);
+	write_file(m);
+	pthread_mutex_unlock(&lock);
+}
+
+/* A later mount on the same directory has written its own. */
+static bool has_file(const struct csv_mount *m)
 {
 	struct csv_mountfile *f = malloc(sizeof(*f));
+	bool ours = f && is_remembered(m) && csv_mountfile_read(m->opts.run_dir, m->opts.dir, f) == CSV_OK &&
+		    !memcmp(f->uuid, m->sb.volume_uuid, sizeof(f->uuid)) && f->slot == m->slot &&
+		    f->incarnation == m->incarnation;
 
-	/* A later mount on the same directory has written its own. */
-	if (f && is_remembered(m) && csv_mountfile_read(m->opts.run_dir, m->opts.dir, f) == CSV_OK &&
-	    f->pid == getpid())
-		csv_mountfile_remove(m->opts.run_dir, m->opts.dir);
 	free(f);
+	return ours;
+}
+
+/* The rest of the file stays, because a relative path of the LUN cannot be resolved after the mount. */
+static void update_processes(const struct csv_mount_opts *opts, bool known_to_be_ours)
+{
+	struct csv_mountfile *f = malloc(sizeof(*f));
+	enum csv_err err = CSV_OK;
+
+	if (f && csv_mountfile_read(opts->run_dir, opts->dir, f) == CSV_OK &&
+	    (known_to_be_ours || f->pid == getpid())) {
+		name_processes(f);
+		err = csv_mountfile_write(opts->run_dir, f);
+	}
+	if (err)
+		csv_warn("the file of the mount on %s cannot be updated: %s", opts->dir, csv_err_text(err));
+	free(f);
+}
+
+void csv_mount_refresh(struct csv_mount *m)
+{
+	pthread_mutex_lock(&lock);
+	if (has_file(m))
+		update_processes(&m->opts, true);
+	pthread_mutex_unlock(&lock);
+}
+
+void csv_mount_succeed(const struct csv_mount_opts *opts)
+{
+	pthread_mutex_lock(&lock);
+	update_processes(opts, false);
+	pthread_mutex_unlock(&lock);
+}
+
+void csv_mount_forget(struct csv_mount *m)
+{
+	pthread_mutex_lock(&lock);
+	if (has_file(m))
+		csv_mountfile_remove(m->opts.run_dir, m->opts.dir);
+	pthread_mutex_unlock(&lock);
 }
 
 bool csv_mount_still_wanted(const struct csv_mount *m)

@@ -180,16 +180,6 @@ static enum csv_err write_live(struct csv_link *l, struct csv_slot *s)
 	return csv_slot_write(m->dev, &m->sb, s);
 }
 
-static bool in_view(struct csv_link *l, uint32_t n)
-{
-	bool yes;
-
-	pthread_mutex_lock(&l->lock);
-	yes = (l->view.live | l->view.out) >> n & 1;
-	pthread_mutex_unlock(&l->lock);
-	return yes;
-}
-
 /* Keys of the table: of slots in use or to be recovered, and of those that are clean and about to be given up. */
 static enum csv_err table_keys(struct csv_link *l, uint64_t *keys, unsigned *n, struct csv_why *why)
 {
@@ -203,7 +193,7 @@ static enum csv_err table_keys(struct csv_link *l, uint64_t *keys, unsigned *n, 
 		if (err)
 			return err;
 		/* Whoever else has written our slot loses its key. */
-		if (i != m->slot && (s.state != CSV_SLOT_CLEAN || in_view(l, i)))
+		if (i != m->slot && (s.state != CSV_SLOT_CLEAN || csv_link_slot_taken(l, i)))
 			keys[(*n)++] = csv_slot_key(&s);
 	}
 	return CSV_OK;

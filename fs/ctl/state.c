@@ -264,6 +264,7 @@ void csv_mount_status_brief(struct csv_mount *m, struct csv_msg_volume *v)
 	pthread_mutex_unlock(&m->lock);
 	v->slot = m->slot;
 	v->incarnation = m->incarnation;
+	v->restarts = m->restarts;
 }
 
 void csv_mount_status(struct csv_mount *m, struct csv_msg_volume *v)

@@ -31,6 +31,7 @@ struct csv_volops {
 	bool stop, joined;
 	char broken[160]; /* not empty: the freeze is over */
 	struct csv_freeze freeze;
+	_Atomic bool *unthawed; /* in shared memory: a freeze has begun, and nobody has been told of its end */
 };
 
 /*
@@ -47,9 +48,9 @@ enum csv_err csv_sole_look(struct csv_mount *m);
 
 /* freeze.c; in the thread, without the lock. */
 enum csv_err csv_freeze_begin(struct csv_volops *v, struct csv_ioctl_volume *io, struct csv_why *why);
-enum csv_err csv_freeze_thaw(struct csv_volops *v, struct csv_ioctl_volume *io, struct csv_why *why);
+enum csv_err csv_freeze_thaw(struct csv_volops *v, struct csv_volume_ask *ask, struct csv_why *why);
 /* change.c; the same. What the superblock says becomes another thing, for all nodes. */
-enum csv_err csv_change_size(struct csv_volops *v, struct csv_ioctl_volume *io, struct csv_why *why);
+enum csv_err csv_change_size(struct csv_volops *v, struct csv_volume_ask *ask, struct csv_why *why);
 enum csv_err csv_change_name(struct csv_volops *v, struct csv_ioctl_volume *io, struct csv_why *why);
 enum csv_err csv_change_slots(struct csv_volops *v, struct csv_ioctl_volume *io, struct csv_why *why);
 /* freeze.c: it ends without having been asked to; why is told to who thaws. */

@@ -12,7 +12,10 @@
 #include "fs/ctl/volops.h"
 #include "fs/journal/journal.h"
 #include "fs/lock/volume.h"
+#include "lib/bug.h"
 #include "lib/log.h"
+#include "lib/shm.h"
+#include "lib/thread.h"
 
 /* ---- the volume for ourselves ------------------------------------------------------------ */
 
@@ -106,13 +109,17 @@ static void run_ask(struct csv_volops *v, struct csv_volume_ask *ask)
 	else if (ask->io.op == CSV_VOLUME_FREEZE)
 		err = csv_freeze_begin(v, &ask->io, &why);
 	else if (ask->io.op == CSV_VOLUME_THAW)
-		err = csv_freeze_thaw(v, &ask->io, &why);
+		err = csv_freeze_thaw(v, ask, &why);
 	else if (ask->io.op == CSV_VOLUME_GROW)
-		err = csv_change_size(v, &ask->io, &why);
+		err = csv_change_size(v, ask, &why);
 	else if (ask->io.op == CSV_VOLUME_LABEL)
 		err = csv_change_name(v, &ask->io, &why);
+	else if (ask->io.op == CSV_VOLUME_SLOT && ask->repeated) /* C2 */
+		err = csv_fail(&why, CSV_INTR, "count the slots with csvadm volume info before you run it again",
+			       "csvfs has crashed meanwhile, and may have added the slot");
 	else if (ask->io.op == CSV_VOLUME_SLOT)
 		err = csv_change_slots(v, &ask->io, &why);
+	CSV_STOP("VOLUME", "done");
 	answer(v->m, ask, err, &why);
 }
 
@@ -213,7 +220,9 @@ enum csv_err csv_volops_new(struct csv_mount *m, struct csv_volops **out)
 	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
 	pthread_cond_init(&v->wake, &attr);
 	pthread_condattr_destroy(&attr);
-	if (pthread_create(&v->thread, NULL, work, v)) {
+	v->unthawed = csv_shm_map("freeze", sizeof(*v->unthawed), NULL);
+	if (!v->unthawed || csv_thread_start(&v->thread, work, v)) {
+		csv_shm_unmap(v->unthawed, sizeof(*v->unthawed));
 		free(v);
 		return CSV_NOMEM;
 	}
@@ -248,6 +257,7 @@ void csv_volops_free(struct csv_volops *v)
 	if (!v)
 		return;
 	csv_volops_stop(v);
+	csv_shm_unmap(v->unthawed, sizeof(*v->unthawed));
 	pthread_cond_destroy(&v->wake);
 	pthread_mutex_destroy(&v->lock);
 	free(v);

@@ -25,10 +25,19 @@ void csv_mount_refilled(struct csv_mount *m);
 
 /* ---- volume.c ---- */
 
+/* What a request leaves for a successor that serves it again (C2).  It is zero at first. */
+struct csv_volume_note {
+	uint64_t old_size;	   /* GROW: when it began */
+	uint64_t since, frozen_ms; /* THAW: its answer */
+	_Atomic enum { CSV_THAW_NOT_YET, CSV_THAW_INTACT, CSV_THAW_BROKEN } thaw;
+};
+
 /* What an administrator asks for; answered by done(), once, in whatever thread. */
 struct csv_volume_ask {
 	struct csv_list link;
 	struct csv_ioctl_volume io; /* in and out */
+	bool repeated;              /* a process that has crashed may have done it */
+	struct csv_volume_note *note; /* in shared memory */
 	void (*done)(struct csv_volume_ask *ask);
 };
 
@@ -42,5 +51,7 @@ void csv_volops_ask(struct csv_volops *v, struct csv_volume_ask *ask);
 /* Somebody writes to the LUN without volume.0, or the volume is out: a freeze is worth nothing any more. Does not
  * block. */
 void csv_volops_broken(struct csv_volops *v, const char *why);
+/* This process succeeds one that has crashed.  A freeze by that one has ended, and the thaw will say so. */
+void csv_volops_crashed(struct csv_volops *v);
 
 #endif

@@ -13,6 +13,10 @@ enum csv_err csv_data_new(struct csv_fs *fs, struct csv_workq *workq, struct csv
 	d->fs = fs;
 	d->workq = workq;
 	file_table_init(d);
+	if (file_shadows_open(d) != CSV_OK) {
+		csv_data_free(d);
+		return CSV_NOMEM;
+	}
 	*out = d;
 	return CSV_OK;
 }
@@ -22,6 +26,7 @@ void csv_data_free(struct csv_data *d)
 	if (!d)
 		return;
 	file_table_destroy(d);
+	file_shadows_close(d);
 	free(d);
 }
 

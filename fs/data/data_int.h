@@ -29,12 +29,13 @@ struct csv_file {
 	_Atomic bool filling;	  /* its last write needed a transaction; needs no lock */
 	bool mtime_pending;
 	struct timespec mtime;
+	struct csv_shm_page *shadow; /* file_shadow.c */
 };
 
 struct csv_data {
 	struct csv_fs *fs;
 	struct csv_workq *workq;
-	pthread_mutex_t dirty_lock; /* covers `dirty`; taken last, also under a file's lock */
+	pthread_mutex_t dirty_lock; /* covers `dirty` and `shadows`; taken last, also under a file's lock */
 	struct csv_list dirty;
 	pthread_mutex_t lock;  /* covers `files` */
 	struct csv_omap files; /* by inode number */
@@ -44,6 +45,9 @@ struct csv_data {
 	uint64_t resent_logged;	    /* these two: csv_keep_status at the last tick */
 	bool write_through_logged;
 	struct thin thin;
+	struct csv_shm_pool *shadows;	 /* NULL: no successor will come */
+	struct inherited_time *inherited; /* a predecessor's pending times, until their files are in use; lock */
+	size_t ninherited;
 	_Atomic uint64_t reads, writes, bytes_read, bytes_written, converted, zeroed, flushes;
 };
 
@@ -62,7 +66,7 @@ void file_end(struct csv_file *f);
 /* A write is about to be answered. now: its mtime, NULL if journalled. */
 void file_wrote(struct csv_data *d, struct csv_file *f, uint64_t tid, const struct timespec *now);
 /* The same for an overwrite that is durable already. */
-void file_wrote_through(struct csv_file *f, const struct timespec *now);
+void file_wrote_through(struct csv_data *d, struct csv_file *f, const struct timespec *now);
 /* A write has failed, but parts of it may be on the LUN, unflushed. */
 void file_wrote_part(struct csv_data *d, struct csv_file *f);
 /* A flush that began when d->write_seq was `seq` has succeeded. */
@@ -71,6 +75,18 @@ void file_flushed(struct csv_data *d, uint64_t seq);
 bool file_is_dirty(struct csv_data *d, uint64_t ino);
 /* At the end of the mount: no file is in use. */
 void file_table_destroy(struct csv_data *d);
+
+/* ---- file_shadow.c ---- */
+enum csv_err file_shadows_open(struct csv_data *d);
+void file_shadows_close(struct csv_data *d);
+/* These two need f->lock. */
+void file_set_pending(struct csv_data *d, struct csv_file *f, const struct timespec *mtime);
+void file_clear_pending(struct csv_file *f);
+/* NULL is allowed. */
+void file_shadow_drop(struct csv_data *d, struct csv_shm_page *shadow);
+/* These two need d->lock.  A new file gets a predecessor's pending time, until all handles have been restored. */
+void file_shadow_inherit(struct csv_data *d, struct csv_file *f);
+void file_shadows_forget(struct csv_data *d);
 
 /* ---- io_sync.c ---- */
 /* Commits and flushes for a sync, or for a write with `sync` that has been done; ends the request. */

@@ -39,6 +39,7 @@ static struct csv_file *make(struct csv_data *d, struct csv_iref ref)
 	if (d->fs->journal)
 		f->tid = csv_journal_last_tid(d->fs);
 	csv_list_init(&f->dirty_link);
+	file_shadow_inherit(d, f);
 	csv_omap_insert(&d->files, &ref.ino, &f->node);
 	return f;
 }
@@ -48,6 +49,7 @@ static void destroy(struct csv_data *d, struct csv_file *f)
 	pthread_mutex_lock(&d->dirty_lock);
 	csv_list_del(&f->dirty_link);
 	pthread_mutex_unlock(&d->dirty_lock);
+	file_shadow_drop(d, f->shadow);
 	csv_omap_del(&d->files, &f->node);
 	csv_spans_destroy(&f->spans);
 	free(f->written);
@@ -255,20 +257,17 @@ void file_wrote(struct csv_data *d, struct csv_file *f, uint64_t tid, const stru
 	atomic_store_explicit(&f->filling, tid != 0, memory_order_relaxed);
 	if (tid > f->tid)
 		f->tid = tid;
-	if (now) {
-		f->mtime = *now;
-		f->mtime_pending = true;
-	} else {
-		f->mtime_pending = false;
-	}
+	if (now)
+		file_set_pending(d, f, now);
+	else
+		file_clear_pending(f);
 	pthread_mutex_unlock(&f->lock);
 }
 
-void file_wrote_through(struct csv_file *f, const struct timespec *now)
+void file_wrote_through(struct csv_data *d, struct csv_file *f, const struct timespec *now)
 {
 	pthread_mutex_lock(&f->lock);
-	f->mtime = *now;
-	f->mtime_pending = true;
+	file_set_pending(d, f, now);
 	pthread_mutex_unlock(&f->lock);
 }
 

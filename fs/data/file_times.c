@@ -18,7 +18,7 @@ void csv_file_times_settled(struct csv_file *f, struct timespec mtime)
 {
 	pthread_mutex_lock(&f->lock);
 	if (f->mtime.tv_sec == mtime.tv_sec && f->mtime.tv_nsec == mtime.tv_nsec)
-		f->mtime_pending = false;
+		file_clear_pending(f);
 	pthread_mutex_unlock(&f->lock);
 }
 
@@ -30,7 +30,7 @@ bool csv_file_is_shared(struct csv_file *f)
 void csv_file_times_forget(struct csv_file *f)
 {
 	pthread_mutex_lock(&f->lock);
-	f->mtime_pending = false;
+	file_clear_pending(f);
 	pthread_mutex_unlock(&f->lock);
 }
 

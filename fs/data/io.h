@@ -96,6 +96,7 @@ struct csv_data_req {
 	bool shared;   /* other nodes write the file too: the data goes to the LUN with FUA, so no copy is kept (H11) */
 	bool remembered; /* read: the caller holds inode CR only, and csv_data_is_remembered() is true */
 	bool may_remember; /* read: csv_file_wants_extents(), and the node has the inode in PR, not more */
+	struct csv_receipt *receipt; /* append: signed with the new size (C2); NULL: none */
 	struct csv_file *escort; /* write: csv_data_drain() of this file, which the caller holds, waits for it too */
 	void (*done)(struct csv_data_req *req, enum csv_err err);
 	size_t result; /* bytes read or written */

@@ -259,6 +259,10 @@ static enum csv_err step_convert(struct csv_txn *txn, struct csv_data_req *req, 
 	if (csv_le64_get(di->size) < req->off + req->len)
 		di->size = csv_le64_of(req->off + req->len);
 	di->mtime = di->ctime = csv_now(req->d->fs);
+	if (req->append && req->receipt) {
+		req->receipt->bytes = req->len;
+		csv_txn_sign(txn, req->receipt);
+	}
 	return CSV_OK;
 }
 

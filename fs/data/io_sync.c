@@ -166,6 +166,7 @@ void csv_data_tick(struct csv_data *d)
 
 	report_cache(d);
 	pthread_mutex_lock(&d->lock);
+	file_shadows_forget(d);
 	lingering = d->lingering > 0;
 	pthread_mutex_unlock(&d->lock);
 	if (!lingering || d->fs->readonly || csv_fs_state(d->fs) != CSV_OK)

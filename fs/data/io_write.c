@@ -42,7 +42,7 @@ static void write_landed(struct csv_xfer *x, enum csv_err err)
 		env->wall(env, &sec, &nsec);
 		now = (struct timespec){ sec, nsec };
 		if (req->shared)
-			file_wrote_through(req->file, &now);
+			file_wrote_through(req->d, req->file, &now);
 		else
 			file_wrote(req->d, req->file, 0, &now);
 	}

@@ -13,9 +13,10 @@
 struct falloc {
 	struct csv_ctx *ctx;
 	struct csv_iref ref;
-	uint64_t off, end;    /* bytes */
-	uint64_t first, last; /* whole blocks within: [first, last), empty if first >= last */
-	struct blocks freed;  /* by a punch: those, and in an image the rest of each run that it empties */
+	uint64_t off, end;	     /* bytes */
+	uint64_t first, last;	     /* whole blocks within: [first, last), empty if first >= last */
+	struct blocks freed;	     /* by a punch: those, and in an image the rest of each run that it empties */
+	struct csv_receipt *receipt; /* step_size() or step_touch() is the last step */
 	uint64_t tid;
 };
 
@@ -137,6 +138,7 @@ static enum csv_err step_size(struct csv_txn *txn, struct falloc *f, struct csv_
 
 	if (csv_le64_get(di->size) < f->end)
 		di->size = csv_le64_of(f->end);
+	csv_txn_sign(txn, f->receipt);
 	*len = 0;
 	return CSV_OK;
 }
@@ -144,6 +146,7 @@ static enum csv_err step_size(struct csv_txn *txn, struct falloc *f, struct csv_
 static enum csv_err step_touch(struct csv_txn *txn, struct falloc *f, struct csv_buf *inode, uint64_t *pos,
 			       uint64_t *len)
 {
+	csv_txn_sign(txn, f->receipt);
 	*len = 0;
 	return CSV_OK;
 }
@@ -244,7 +247,7 @@ static enum csv_err zero_range(struct falloc *f, bool keep_size)
 enum csv_err csv_fallocate(struct csv_ctx *ctx, struct csv_iref ref, int mode, uint64_t off, uint64_t len,
 			   uint64_t *tid)
 {
-	struct falloc f = { .ctx = ctx, .ref = ref, .off = off, .end = off + len };
+	struct falloc f = { .ctx = ctx, .ref = ref, .off = off, .end = off + len, .receipt = ctx->receipt };
 	bool keep = mode & FALLOC_FL_KEEP_SIZE;
 	enum csv_err err;
 
@@ -255,6 +258,7 @@ enum csv_err csv_fallocate(struct csv_ctx *ctx, struct csv_iref ref, int mode, u
 		return CSV_FBIG;
 	f.first = blk_ceil(f.off);
 	f.last = blk_floor(f.end);
+	ctx->receipt = NULL;
 	ctx->need.n = 0;
 	ctx->need_ino = 0;
 	err = csv_fs_state(ctx->fs);

@@ -19,6 +19,7 @@ struct trunc {
 	uint64_t size;	/* to be */
 	uint64_t first; /* blocks from here on go, if shrinking */
 	bool shrink;	/* or the same size: blocks beyond the end go too */
+	struct csv_receipt *receipt;
 };
 
 static enum csv_err get_file(struct csv_fs *fs, struct csv_iref ref, struct csv_buf **inode)
@@ -99,12 +100,14 @@ static enum csv_err step(struct trunc *tr, struct csv_attr *attr, uint64_t *tid,
 		err = step_in(txn, tr, inode, attr, more);
 		csv_buf_put(tr->ctx->fs, inode);
 	}
+	if (!err && !*more)
+		csv_txn_sign(txn, tr->receipt);
 	return csv_op_end(tr->ctx, txn, err, 1, tid);
 }
 
 enum csv_err csv_truncate(struct csv_ctx *ctx, struct csv_iref ref, uint64_t size, struct csv_attr *attr, uint64_t *tid)
 {
-	struct trunc tr = { .ctx = ctx, .ref = ref, .size = size, .first = blk_ceil(size) };
+	struct trunc tr = { .ctx = ctx, .ref = ref, .size = size, .first = blk_ceil(size), .receipt = ctx->receipt };
 	bool more = true;
 	unsigned steps = 0;
 	uint64_t old = 0;
@@ -113,6 +116,7 @@ enum csv_err csv_truncate(struct csv_ctx *ctx, struct csv_iref ref, uint64_t siz
 	csv_fs_assert_lock(ctx->fs, csv_res(CSV_RES_INODE, ref.ino), CSV_EX);
 	if (size > CSV_FILE_SIZE_MAX)
 		return CSV_FBIG;
+	ctx->receipt = NULL;
 	ctx->need.n = 0;
 	ctx->need_ino = 0;
 	err = csv_fs_state(ctx->fs);

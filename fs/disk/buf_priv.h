@@ -13,6 +13,7 @@
 #include "lib/list.h"
 
 struct csv_jimage;
+struct csv_shm_page;
 
 /* More locks than this since the block was last clean: it counts as touched by every lock. */
 #define CSV_BUF_TAGS 3
@@ -39,6 +40,7 @@ struct csv_cbuf {
 	struct csv_list run;            /* in the running transaction's list; else empty */
 	struct csv_jimage *frozen;      /* image that is being committed */
 	struct csv_jimage *committed;   /* newest durable image that is not home yet */
+	struct csv_shm_page *shadow;    /* its copy after the last operation of the running transaction */
 	bool held;                      /* the journal has its reference */
 	uint64_t op;                    /* last operation that saved a pre-image of it */
 	struct csv_buf_tag tags[CSV_BUF_TAGS]; /* locks that covered it since it was last clean */

@@ -5,6 +5,7 @@
 #include "fs/fuse/attr_cache.h"
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/labels.h"
+#include "fs/fuse/once.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/shared.h"
 #include "fs/handoff/handles.h"
@@ -12,6 +13,7 @@
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "fs/view/view.h"
+#include "lib/bug.h"
 
 /* The last step of a request that answers with attributes. */
 static enum csv_err stat_node(struct csv_freq *r)
@@ -55,7 +57,7 @@ static enum csv_err unlease_body(struct csv_freq *r)
 static void truncate_go(struct csv_data_gate *g)
 {
 	struct csv_freq *r = csv_list_entry(g, struct csv_freq, gate);
-	enum csv_err err = csv_truncate(&r->ctx, r->ref, r->u.set.size, &r->attr, &r->tid);
+	enum csv_err err = ONCE(r, csv_truncate(&r->ctx, r->ref, r->u.set.size, &r->attr, &r->tid));
 
 	if (err == CSV_OK) {
 		csv_file_times_forget(r->file);
@@ -137,6 +139,11 @@ static enum csv_err strip_for_owner(struct csv_freq *r)
 	return CSV_OK;
 }
 
+static enum csv_err set_fields(struct csv_freq *r)
+{
+	return csv_setattr(&r->ctx, r->ref, r->u.set.what, &r->u.set.to, &r->tid);
+}
+
 static enum csv_err setattr(struct csv_freq *r)
 {
 	if (r->u.set.truncate && shared_request(r))
@@ -160,12 +167,19 @@ static enum csv_err setattr(struct csv_freq *r)
 	if (r->u.set.what & (CSV_SET_UID | CSV_SET_GID))
 		TRY(strip_for_owner(r));
 	if (r->u.set.what) {
-		TRY(csv_setattr(&r->ctx, r->ref, r->u.set.what, &r->u.set.to, &r->tid));
+		TRY(r->u.set.truncate ? set_fields(r) : ONCE(r, set_fields(r)));
 		r->u.set.what = 0; /* a second run has only the size left */
 	}
 	if (r->u.set.truncate)
 		TRY(privs_drop(r, r->ctx.uid != 0));
 	return r->u.set.truncate ? truncate_body(r) : stat_node(r);
+}
+
+static enum csv_err setattr_rest(struct csv_freq *r)
+{
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
+	TRY(freq_missing(r));
+	return stat_node(r);
 }
 
 static struct timespec now_of(struct csv_mount *m)
@@ -214,7 +228,8 @@ void op_setattr(fuse_req_t req, fuse_ino_t node, struct stat *st, int to_set, st
 	r->handle = fi ? csv_handle_find(r->m->handles, fi->fh) : NULL;
 	r->slow = true;
 	decode(r, st, to_set);
-	freq_start(r);
+	CSV_STOP("SETATTR", "decoded");
+	once_start(r, setattr_rest);
 }
 
 /* ---- statfs --------------------------------------------------------------------------- */

@@ -23,6 +23,7 @@
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "fs/view/view.h"
+#include "lib/bug.h"
 #include "lib/lock_use.h"
 #include "lib/program.h"
 
@@ -88,6 +89,7 @@ static enum csv_err give_up_body(struct csv_freq *r)
 	csv_handle_each(r->m->handles, step_handle, &s);
 	if (!s.due)
 		return CSV_OK;
+	CSV_STOP("IDLE", "settling");
 	/* A handoff that has the file in its plan decides about the lease until it is over. */
 	if (r->pauses < SETTLE_PAUSES || (hs && !csv_handoffs_may_take(hs, r->ref.ino)))
 		return freq_pause(r);
@@ -96,21 +98,28 @@ static enum csv_err give_up_body(struct csv_freq *r)
 	csv_handle_each(r->m->handles, step_handle, &s);
 	if (!r->lease)
 		return CSV_OK;
+	CSV_STOP("IDLE", "unflushed");
 	freq_next(r, close_body);
 	return FREQ_LATER;
 }
 
-/* Without memory the lease stays until the handle is closed. */
-static void start_giving_up(struct csv_mount *m, const struct csv_handle *h)
+/* With the table's lock.  Without memory the lease stays until the handle is closed. */
+static void give_up_if_needless(void *m, struct csv_handle *h)
 {
-	struct csv_freq *r = freq_new_own(m, give_up_body);
+	struct csv_freq *r = has_needless_share(h) && !h->settling ? freq_new_own(m, give_up_body) : NULL;
 
 	if (!r)
 		return;
-	r->ref = csv_handle_ref(m->handles, h);
+	h->settling = true;
+	r->ref = h->ref;
 	r->u.backing.handle = h->id;
 	r->slow = true;
 	freq_start(r);
+}
+
+void backing_resume(struct csv_mount *m)
+{
+	csv_handle_each(m->handles, give_up_if_needless, m);
 }
 
 /* ---- taking it ---------------------------------------------------------------------------- */
@@ -150,9 +159,10 @@ static void taken(struct csv_freq *r)
 /* ---- locks -------------------------------------------------------------------------------- */
 
 struct change {
+	struct csv_mount *m;
 	const struct csv_brl *lock;
 	uint64_t now_ns;
-	bool give_up, take; /* out */
+	bool take; /* out */
 };
 
 static void note_byte(const struct csv_brl *lock, uint64_t byte, bool *locked)
@@ -163,30 +173,30 @@ static void note_byte(const struct csv_brl *lock, uint64_t byte, bool *locked)
 		*locked = true;
 }
 
+/* `take` does not depend on h->writes, which a crashed csvfs may have set for this very request. */
 static void note_lock(void *arg, struct csv_handle *h)
 {
 	struct change *c = arg;
-	bool wrote = h->writes;
+	bool will_write = false;
 
 	if (!h->bars_writers)
 		h->bars_ns = c->now_ns;
+	note_byte(c->lock, QEMU_WRITES, &will_write);
 	note_byte(c->lock, QEMU_WRITES, &h->writes);
 	note_byte(c->lock, NO_WRITERS_BYTE, &h->bars_writers);
-	c->take = h->writes && !wrote && h->writable && !h->revoked && (h->idle || !h->image);
-	c->give_up = has_needless_share(h) && !h->settling;
-	h->settling |= c->give_up;
+	c->take = will_write && h->writable && !h->revoked && (h->idle || !h->image);
+	give_up_if_needless(c->m, h);
 }
 
 void backing_before_lock(struct csv_mount *m, const struct csv_brl *lock, uint32_t thread,
 			 void (*go)(void *arg, enum csv_err err), void *arg)
 {
 	struct csv_handle *h = csv_handle_find(m->handles, lock->handle);
-	struct change c = { .lock = lock, .now_ns = m->fs.env->mono_ns(m->fs.env) };
+	struct change c = { .m = m, .lock = lock, .now_ns = m->fs.env->mono_ns(m->fs.env) };
 	struct csv_freq *r;
 
 	csv_handle_with(m->handles, h, note_lock, &c);
-	if (c.give_up)
-		start_giving_up(m, h);
+	CSV_STOP("SETLK", "noted");
 	if (!c.take || (!h->image && !csv_program_is_qemu((pid_t)thread))) {
 		go(arg, CSV_OK);
 		return;

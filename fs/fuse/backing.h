@@ -16,5 +16,7 @@
  */
 void backing_before_lock(struct csv_mount *m, const struct csv_brl *lock, uint32_t thread,
 			 void (*go)(void *arg, enum csv_err err), void *arg);
+/* After a crash: the handles that were about to give their leases up do so now. */
+void backing_resume(struct csv_mount *m);
 
 #endif

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 
 #include "fs/fuse/disk.h"
+#include "fs/fuse/once.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/shared.h"
 #include "fs/fuse/slot.h"
@@ -11,6 +12,7 @@
 #include "fs/handoff/handles.h"
 #include "fs/lock/cache.h"
 #include "fs/view/view.h"
+#include "lib/bug.h"
 #include "lib/log.h"
 
 /* A request on a handle; NULL: answered. */
@@ -20,7 +22,7 @@ static struct csv_freq *new_on_handle(fuse_req_t req, freq_body body, uint64_t f
 	struct csv_freq *r;
 
 	if (!h) {
-		fuse_reply_err(req, EBADF);
+		fuse_reply_err(req, EIO); /* a crash has taken it (K4) */
 		return NULL;
 	}
 	r = freq_new_in_slot(req, body);
@@ -137,6 +139,7 @@ void op_read(fuse_req_t req, fuse_ino_t node, size_t size, off_t off, struct fus
 void reply_write(struct csv_freq *r)
 {
 	fuse_reply_write(r->req, r->u.io.result);
+	CSV_STOP("WRITE", "answered");
 }
 
 static void write_done(struct csv_data_req *req, enum csv_err err)
@@ -148,6 +151,8 @@ static void write_done(struct csv_data_req *req, enum csv_err err)
 		freq_again(r);
 		return;
 	}
+	if (err == CSV_OK && req->append)
+		CSV_STOP("ONCE", "signed");
 	r->ctx.need = req->ctx.need;
 	r->ctx.need_ino = 0;
 	r->u.io.result = req->result;
@@ -218,6 +223,12 @@ enum csv_err write_body(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
+static enum csv_err append_rest(struct csv_freq *r)
+{
+	r->u.io.result = r->receipt->bytes;
+	return CSV_OK;
+}
+
 void op_write(fuse_req_t req, fuse_ino_t node, const char *buf, size_t size, off_t off, struct fuse_file_info *fi)
 {
 	struct csv_freq *r;
@@ -239,7 +250,8 @@ void op_write(fuse_req_t req, fuse_ino_t node, const char *buf, size_t size, off
 	r->u.io.full = r->data.append;
 	r->u.io.kill_suid = wire_write_kills_suid();
 	r->data.sync = fi->flags & O_DSYNC; /* O_SYNC has that bit too */
-	freq_start(r);
+	r->data.receipt = r->receipt;
+	once_start(r, append_rest);
 }
 
 /* ---- fsync ------------------------------------------------------------------------------- */

@@ -62,8 +62,13 @@ void op_opendir(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)
 void op_releasedir(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)
 {
 	struct csv_mount *m = freq_mount(req);
+	struct csv_freq *r = freq_new(req, closed_body);
 
-	dir_close(m, freq_ref(m, node), freq_new(req, closed_body));
+	/* It may have been counted already.  A count that is too high only delays freeing the directory. */
+	if (r && r->repeated)
+		after_close(r, freq_ref(m, node));
+	else
+		dir_close(m, freq_ref(m, node), r);
 }
 
 void dir_forgotten(struct csv_mount *m, fuse_ino_t node)

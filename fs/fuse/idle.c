@@ -12,6 +12,7 @@
 #include <time.h>
 
 #include "fs/fuse/sync.h"
+#include "lib/thread.h"
 
 #define MS 1000000ull
 #define QUIET_MS 50u /* leaves the LUN 150 ms, if the volume is to be durable after 200 */
@@ -125,7 +126,7 @@ enum csv_err idle_start(struct csv_mount *m)
 	m->idle->m = m;
 	pthread_mutex_init(&m->idle->lock, NULL);
 	csv_cond_init_mono(&m->idle->wake);
-	if (pthread_create(&m->idle->thread, NULL, commit_when_due, m->idle) == 0)
+	if (csv_thread_start(&m->idle->thread, commit_when_due, m->idle) == 0)
 		return CSV_OK;
 	idle_free(m);
 	return CSV_NOMEM;

@@ -16,6 +16,8 @@
 #include "fs/fuse/backing.h"
 #include "fs/fuse/caller.h"
 #include "fs/fuse/ops.h"
+#include "fs/fuse/rx.h"
+#include "fs/fuse/wire.h"
 #include "fs/lock/brl.h"
 #include "fs/handoff/handoff.h"
 
@@ -34,14 +36,18 @@ struct lockreq {
 	const char *vm; /* of the handle, which lives until the answer */
 	bool test;
 	bool cancelled; /* waiting.lock */
-	unsigned refs;	/* waiting.lock */
+	bool suspended; /* waiting.lock: only a reload has cancelled it, so it is not answered */
+	struct fuse_slot *slot;
+	unsigned refs; /* waiting.lock */
 };
 
 /* Requests that an INTERRUPT may have to find; by their FUSE request, for which libfuse vouches. */
 static struct {
 	pthread_mutex_t lock;
 	struct csv_list list;
-} waiting = { PTHREAD_MUTEX_INITIALIZER, CSV_LIST_INIT(waiting.list) };
+	struct csv_list held; /* suspended ones, the oldest first; they do not count in m->ops */
+	bool holding;
+} waiting = { PTHREAD_MUTEX_INITIALIZER, CSV_LIST_INIT(waiting.list), CSV_LIST_INIT(waiting.held) };
 
 static void put(struct lockreq *q)
 {
@@ -50,8 +56,10 @@ static void put(struct lockreq *q)
 	pthread_mutex_lock(&waiting.lock);
 	last = --q->refs == 0;
 	pthread_mutex_unlock(&waiting.lock);
-	if (last)
-		free(q);
+	if (!last)
+		return;
+	slot_put(q->slot);
+	free(q);
 }
 
 static void reply_test(struct lockreq *q, enum csv_err err)
@@ -108,6 +116,39 @@ static bool retry_after_release(struct lockreq *q)
 	return true;
 }
 
+static void resume(struct lockreq *q)
+{
+	pthread_mutex_lock(&waiting.lock);
+	q->refs++;
+	q->suspended = q->cancelled = false;
+	pthread_mutex_unlock(&waiting.lock);
+	q->range.brl = q->asked;
+	start(q);
+}
+
+/* True: a reload has ended the wait, and the request will run again. */
+static bool hold_if_suspended(struct lockreq *q)
+{
+	struct csv_list *next = &waiting.held;
+	bool suspended, held;
+
+	pthread_mutex_lock(&waiting.lock);
+	suspended = q->suspended;
+	held = suspended && waiting.holding;
+	while (held && next->prev != &waiting.held &&
+	       slot_message(csv_list_entry(next->prev, struct lockreq, link)->slot)->unique >
+		   slot_message(q->slot)->unique)
+		next = next->prev;
+	if (held) {
+		csv_list_push_back(next, &q->link);
+		atomic_fetch_sub(&q->m->ops, 1);
+	}
+	pthread_mutex_unlock(&waiting.lock);
+	if (suspended && !held)
+		resume(q);
+	return suspended;
+}
+
 static void done(struct csv_range_req *range, enum csv_err err)
 {
 	struct lockreq *q = csv_list_entry(range, struct lockreq, range);
@@ -116,7 +157,7 @@ static void done(struct csv_range_req *range, enum csv_err err)
 	pthread_mutex_lock(&waiting.lock);
 	csv_list_del(&q->link);
 	pthread_mutex_unlock(&waiting.lock);
-	if (err == CSV_LOCKED && retry_after_release(q))
+	if ((err == CSV_LOCKED && retry_after_release(q)) || (err == CSV_INTR && hold_if_suspended(q)))
 		return;
 	if (!q->test && err == CSV_OK && range->brl.type != F_UNLCK && m->handoffs && range->brl.start <= QEMU_WRITES &&
 	    range->brl.end >= QEMU_WRITES)
@@ -145,6 +186,7 @@ static void interrupted(fuse_req_t req, void *arg)
 		if (w->req == req) {
 			w->refs++;
 			w->cancelled = true;
+			w->suspended = false;
 			q = w;
 			break;
 		}
@@ -171,6 +213,7 @@ static struct lockreq *lockreq_new(fuse_req_t req, struct fuse_file_info *fi, co
 	file = csv_handle_ref(m->handles, h);
 	q->m = m;
 	q->req = req;
+	q->slot = rx_keep_slot();
 	q->refs = 2; /* done() and the one who starts it */
 	q->vm = h->vm;
 	q->range.done = done;
@@ -244,6 +287,7 @@ static void start_if_allowed(void *arg, enum csv_err err)
 		return;
 	}
 	fuse_reply_err(q->req, csv_err_errno(err));
+	slot_put(q->slot);
 	free(q);
 	atomic_fetch_sub(&m->ops, 1);
 }
@@ -271,6 +315,61 @@ void op_flock(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi, int op
 	q->range.brl.space = CSV_BRL_FLOCK;
 	q->range.wait = !(op & (LOCK_NB | LOCK_UN));
 	start(q);
+}
+
+/* ---- for a reload ------------------------------------------------------------------------ */
+
+static struct lockreq *suspend_next(void)
+{
+	struct lockreq *q = NULL;
+	struct csv_list *pos;
+
+	pthread_mutex_lock(&waiting.lock);
+	waiting.holding = true;
+	csv_list_for_each(pos, &waiting.list) {
+		struct lockreq *w = csv_list_entry(pos, struct lockreq, link);
+
+		if (w->range.wait && !w->cancelled) {
+			w->refs++;
+			w->suspended = w->cancelled = true;
+			q = w;
+			break;
+		}
+	}
+	pthread_mutex_unlock(&waiting.lock);
+	return q;
+}
+
+void locks_suspend_waiters(struct csv_mount *m)
+{
+	for (struct lockreq *q; (q = suspend_next()); put(q))
+		csv_range_cancel(m->ranges, &q->range);
+}
+
+void locks_each_suspended(void (*fn)(void *arg, const struct fuse_in_header *request), void *arg)
+{
+	struct csv_list *pos;
+
+	pthread_mutex_lock(&waiting.lock);
+	csv_list_for_each(pos, &waiting.held)
+		fn(arg, slot_message(csv_list_entry(pos, struct lockreq, link)->slot));
+	pthread_mutex_unlock(&waiting.lock);
+}
+
+void locks_resume_waiters(struct csv_mount *m)
+{
+	pthread_mutex_lock(&waiting.lock);
+	waiting.holding = false;
+	while (!csv_list_empty(&waiting.held)) {
+		struct lockreq *q = csv_list_entry(waiting.held.next, struct lockreq, link);
+
+		csv_list_del(&q->link);
+		atomic_fetch_add(&m->ops, 1);
+		pthread_mutex_unlock(&waiting.lock);
+		resume(q);
+		pthread_mutex_lock(&waiting.lock);
+	}
+	pthread_mutex_unlock(&waiting.lock);
 }
 
 /* ---- the end of locks ------------------------------------------------------------------- */

@@ -11,6 +11,7 @@
 #include "fs/fuse/caller.h"
 #include "fs/fuse/disk.h"
 #include "fs/fuse/inuse.h"
+#include "fs/fuse/once.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/readahead.h"
 #include "fs/lock/ahead.h"
@@ -174,7 +175,7 @@ enum csv_err create_named(struct csv_freq *r, const struct csv_new *what)
 	enum csv_err err;
 
 	TRY(create_hold(r, what));
-	err = csv_create(&r->ctx, r->ref, r->name, what, &r->attr, &r->tid);
+	err = ONCE(r, csv_create(&r->ctx, r->ref, r->name, what, &r->attr, &r->tid));
 	if (err == CSV_WAIT && r->ctx.need_ino)
 		ahead_spread(r);
 	TRY(err);
@@ -188,6 +189,15 @@ static enum csv_err make(struct csv_freq *r)
 	return create_named(r, &r->u.mk.what);
 }
 
+static enum csv_err entry_of_receipt(struct csv_freq *r)
+{
+	struct csv_iref ref = once_file(r);
+
+	TRY(freq_hold(r, CSV_RES_INODE, ref.ino, CSV_PR));
+	TRY(freq_missing(r));
+	return freq_getattr(r, ref);
+}
+
 static void start_make(struct csv_freq *r, fuse_ino_t parent, mode_t mode)
 {
 	r->ref = freq_ref(r->m, parent);
@@ -195,7 +205,7 @@ static void start_make(struct csv_freq *r, fuse_ino_t parent, mode_t mode)
 	r->u.mk.what.mode = mode;
 	r->reply = freq_reply_entry;
 	r->slow = true;
-	freq_start(r);
+	once_start(r, entry_of_receipt);
 }
 
 void op_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t rdev)
@@ -260,6 +270,28 @@ void op_readlink(fuse_req_t req, fuse_ino_t node)
 	freq_start(r);
 }
 
+static void note_named(struct csv_freq *r, struct csv_iref file, bool image)
+{
+	if (r->receipt) {
+		r->receipt->ino = file.ino;
+		r->receipt->gen = file.gen;
+		r->receipt->image = image;
+	}
+}
+
+/* The predecessor may not have come to disk_mark_named().  As there, a failure leaves the mark to a VM's first open. */
+static enum csv_err mark_of_receipt(struct csv_freq *r)
+{
+	r->ref = once_file(r);
+	return r->receipt->image && disk_mark(r, false) == CSV_WAIT ? CSV_WAIT : CSV_OK;
+}
+
+static enum csv_err link_rest(struct csv_freq *r)
+{
+	TRY(mark_of_receipt(r));
+	return freq_continue(r, entry_of_receipt);
+}
+
 static enum csv_err link_body(struct csv_freq *r)
 {
 	bool unnamed, image;
@@ -272,7 +304,8 @@ static enum csv_err link_body(struct csv_freq *r)
 	TRY(freq_missing(r));
 	TRY(tmpfile_hold_unnamed(r, &unnamed));
 	TRY(disk_hold_named(r, r->ref, unnamed, &image));
-	TRY((unnamed ? csv_link_orphan : csv_link)(&r->ctx, r->ref, r->ref2, r->name, &r->attr, &r->tid));
+	note_named(r, r->ref, image);
+	TRY(ONCE(r, (unnamed ? csv_link_orphan : csv_link)(&r->ctx, r->ref, r->ref2, r->name, &r->attr, &r->tid)));
 	if (image)
 		disk_mark_named(r, r->ref);
 	return freq_getattr(r, r->attr.ref);
@@ -288,7 +321,7 @@ void op_link(fuse_req_t req, fuse_ino_t node, fuse_ino_t parent, const char *nam
 	r->ref2 = freq_ref(r->m, parent);
 	r->reply = freq_reply_entry;
 	r->slow = true;
-	freq_start(r);
+	once_start(r, link_rest);
 }
 
 /*
@@ -316,7 +349,7 @@ static enum csv_err unlink_body(struct csv_freq *r)
 	TRY(find(r, r->ref, r->name, CSV_EX, &victim));
 	TRY(inuse_check_name(r, victim));
 	do
-		err = csv_unlink(&r->ctx, r->ref, r->name, victim, &nlink, &r->tid);
+		err = ONCE(r, csv_unlink(&r->ctx, r->ref, r->name, victim, &nlink, &r->tid));
 	while (may_after_all(r, err));
 	TRY(err);
 	if (nlink > 0)
@@ -334,7 +367,7 @@ static enum csv_err rmdir_body(struct csv_freq *r)
 	TRY(freq_hold_ags(r));
 	TRY(find(r, r->ref, r->name, CSV_EX, &victim));
 	do
-		err = csv_rmdir(&r->ctx, r->ref, r->name, victim, &r->tid);
+		err = ONCE(r, csv_rmdir(&r->ctx, r->ref, r->name, victim, &r->tid));
 	while (may_after_all(r, err));
 	TRY(err);
 	if (csv_dir_keep(r->m->locks, victim.ino))
@@ -357,7 +390,7 @@ static void start_remove(fuse_req_t req, fuse_ino_t parent, const char *name, fr
 	r->ref = freq_ref(r->m, parent);
 	r->noent = errno_if_missing(name);
 	r->slow = true;
-	freq_start(r);
+	once_start(r, NULL); /* a successor frees all orphans */
 }
 
 void op_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -426,8 +459,9 @@ static enum csv_err rename_body(struct csv_freq *r)
 	TRY(rename_find(r, &mv));
 	TRY(rename_check_use(r, &mv));
 	TRY(disk_hold_named(r, mv.moved, r->ref.ino != r->ref2.ino, &image));
+	note_named(r, mv.moved, image);
 	do
-		err = csv_rename(&r->ctx, &mv, &nlink, &r->tid);
+		err = ONCE(r, csv_rename(&r->ctx, &mv, &nlink, &r->tid));
 	while (may_after_all(r, err));
 	TRY(err);
 	if (image)
@@ -452,5 +486,5 @@ void op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t n
 	r->u.rename.flags = flags;
 	r->noent = errno_if_missing(name);
 	r->slow = true;
-	freq_start(r);
+	once_start(r, mark_of_receipt);
 }

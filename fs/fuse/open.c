@@ -7,8 +7,10 @@
 #include "fs/fuse/disk.h"
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/labels.h"
+#include "fs/fuse/once.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/shared.h"
+#include "fs/fuse/slot.h"
 #include "fs/fuse/stale.h"
 #include "fs/fuse/wire.h"
 #include "fs/handoff/handles.h"
@@ -28,8 +30,12 @@
 /* Gives up what a handle has. */
 static void handle_drop(struct csv_mount *m, struct csv_handle *h)
 {
-	csv_mount_handle_gone(m, h);
+	/* First, because a handoff reports each handle in the table to csvlockd, and sets its byte ranges apart. */
 	csv_handle_del(m->handles, h);
+	if (h->apart)
+		locks_drop_handle(m, h);
+	csv_mount_handle_gone(m, h);
+	CSV_STOP("CLOSE", "told");
 	csv_stats_close(&m->stats, &h->stats);
 	if (h->counted)
 		csv_plain_close(m->locks, h->ref.ino);
@@ -57,6 +63,7 @@ static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool us
 	if (!h)
 		return CSV_NOMEM;
 	h->ref = ref;
+	h->opened_by = slot_message(r->slot)->unique;
 	h->flags = r->u.open.flags;
 	h->writable = (h->flags & O_ACCMODE) != O_RDONLY;
 	h->of_view = r->view.node != 0;
@@ -303,6 +310,12 @@ static enum csv_err create_body(struct csv_freq *r)
 	return freq_continue(r, open_body);
 }
 
+static enum csv_err create_rest(struct csv_freq *r)
+{
+	r->ref = once_file(r);
+	return freq_continue(r, open_body);
+}
+
 /* The file is an orphan from the start. open.I is held before it exists, or a scan of the orphans could free it. */
 static enum csv_err tmpfile_body(struct csv_freq *r)
 {
@@ -358,7 +371,7 @@ void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
 	r->u.open.what.mode = (mode & ~(mode_t)S_IFMT) | S_IFREG;
 	r->reply = freq_reply_create;
 	r->slow = true;
-	freq_start(r);
+	once_start(r, create_rest);
 }
 
 /* ---- close ------------------------------------------------------------------------------ */
@@ -401,6 +414,7 @@ static enum csv_err release_body(struct csv_freq *r)
 	struct csv_handle *h = r->handle;
 	enum csv_err err = csv_fs_state(&r->m->fs);
 
+	CSV_ASSERT(!h->image || !CSV_LIE("CLOSE", "crashes"));
 	if (!r->view.stopped)
 		csv_mount_handle_closes(r->m, h);
 	if (h->view && h->writable && !r->view.stopped)
@@ -451,19 +465,21 @@ void op_release(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)
 	struct csv_handle *h = csv_handle_find(freq_mount(req)->handles, fi->fh);
 	struct timespec mtime;
 
-	if (!h) {
-		fuse_reply_err(req, EBADF);
-		return;
-	}
-	r = freq_new(req, release_body);
+	r = freq_new(req, h ? release_body : closed_body);
 	if (!r)
 		return;
+	if (!h) { /* a crash has taken the handle, perhaps just before its file was freed */
+		freq_set_node(r, node);
+		r->succeeded = true;
+		freq_start(r);
+		return;
+	}
 	/* Most closes of plain files have nothing to write. */
 	r->slow = !h->counted || h->image || csv_file_times_pending(h->file, &mtime);
 	start_release(r, h);
 }
 
-void handle_abandon(struct csv_mount *m, struct csv_handle *h)
+void handle_release(struct csv_mount *m, struct csv_handle *h)
 {
 	struct csv_freq *r = freq_new_own(m, release_body);
 
@@ -471,4 +487,15 @@ void handle_abandon(struct csv_mount *m, struct csv_handle *h)
 		return;
 	r->slow = true;
 	start_release(r, h);
+}
+
+static void mark_abandoned(void *arg, struct csv_handle *h)
+{
+	h->abandoned = true;
+}
+
+void handle_abandon(struct csv_mount *m, struct csv_handle *h)
+{
+	csv_handle_with(m->handles, h, mark_abandoned, NULL);
+	handle_release(m, h);
 }

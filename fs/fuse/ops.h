@@ -4,14 +4,7 @@
 #define CSV_FUSE_OPS_H
 
 #include "fs/fuse/req.h"
-
-/* In bodies and what they call: an error is the caller's result. */
-#define TRY(call) \
-	do { \
-		enum csv_err try_err = (call); \
-		if (try_err != CSV_OK) \
-			return try_err; \
-	} while (0)
+#include "lib/try.h"
 
 /* namei.c */
 void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name);
@@ -122,6 +115,11 @@ void op_flock(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi, int op
 /* FLUSH: the POSIX locks of one owner on one file. RELEASE: whatever came through the handle. */
 void locks_drop_owner(struct csv_mount *m, uint64_t handle, uint64_t owner);
 void locks_drop_handle(struct csv_mount *m, struct csv_handle *h);
+/* For a reload: ends the waits for locks without answering them.  Call it until m->ops is 0.  resume starts them again. */
+struct fuse_in_header;
+void locks_suspend_waiters(struct csv_mount *m);
+void locks_each_suspended(void (*fn)(void *arg, const struct fuse_in_header *request), void *arg);
+void locks_resume_waiters(struct csv_mount *m);
 
 /* times.c: journals the pending mtime of a file, into its lease or the inode; a body names its locks by it. Worker. */
 enum csv_err times_flush(struct csv_freq *r, struct csv_file *f);

@@ -12,6 +12,8 @@
 #include "lib/bug.h"
 #include "lib/log.h"
 
+#define IN_USE_PAUSES 100u /* of 50 ms */
+
 /*
  * Locks of the inode itself and, if it is an image, its lease. BUSY: somebody has it open.  *gone: it has been freed,
  * and its block may be another inode by now, which is none of our business: open.I is not touched, or who frees that
@@ -56,8 +58,8 @@ static enum csv_err hold_groups(struct csv_freq *r)
 static enum csv_err reap_body(struct csv_freq *r);
 
 /*
- * Another node does not give a group up. The caller gets its answer now, because the kernel keeps the directory locked
- * until then; a request of our own waits for the group. Without memory for that, the inode stays on the orphan list.
+ * The inode cannot be freed at once. The caller gets its answer now, because the kernel keeps the directory locked
+ * until then; a request of our own waits. Without memory for that, the inode stays on the orphan list.
  */
 static enum csv_err reap_later(struct csv_freq *r)
 {
@@ -82,8 +84,12 @@ static enum csv_err reap(struct csv_freq *r)
 		return csv_inode_destroy(&r->ctx, r->victim); /* only its entry is left */
 	TRY(hold_groups(r));
 	if (r->ctx.keep_blocks)
-		return reap_later(r);
-	TRY(csv_file_condemn(r->m->data, r->victim));
+		return reap_later(r); /* another node does not give a group up */
+	err = csv_file_condemn(r->m->data, r->victim);
+	/* No handle is left to free it later. Its last user is an answered request or a flush, which ends soon. */
+	if (err == CSV_BUSY && r->pauses < IN_USE_PAUSES)
+		return r->req ? reap_later(r) : freq_pause(r);
+	TRY(err);
 	err = csv_inode_destroy(&r->ctx, r->victim);
 	csv_file_bury(r->m->data, r->victim, err == CSV_OK);
 	CSV_STOP("REAP", "freed");

@@ -19,6 +19,7 @@
 #include "fs/lease/vm.h"
 #include "fs/lock/volume.h"
 #include "fs/view/view.h"
+#include "lib/bug.h"
 #include "lib/log.h"
 #include "lib/program.h"
 
@@ -61,11 +62,15 @@ static struct csv_freq *init(struct csv_freq *r, struct csv_mount *m, freq_body 
 	return r;
 }
 
-static struct csv_freq *set_caller(struct csv_freq *r, fuse_req_t req)
+static struct csv_freq *set_caller(struct csv_freq *r, fuse_req_t req, struct fuse_slot *slot)
 {
 	const struct fuse_ctx *c = fuse_req_ctx(req);
 
 	r->req = req;
+	r->slot = slot;
+	static_assert(sizeof(*r->receipt) <= sizeof(slot_history(slot)->receipt), "a slot has room for it");
+	r->receipt = (void *)slot_history(slot)->receipt;
+	r->repeated = slot_history(slot)->repeated;
 	r->ctx.uid = c->uid;
 	r->ctx.gid = c->gid;
 	r->pid = (uint32_t)c->pid;
@@ -84,7 +89,7 @@ struct csv_freq *freq_new(fuse_req_t req, freq_body body)
 	struct csv_freq *r = freq_new_own(freq_mount(req), body);
 
 	if (r)
-		return set_caller(r, req);
+		return set_caller(r, req, rx_keep_slot());
 	fuse_reply_err(req, ENOMEM);
 	return NULL;
 }
@@ -95,29 +100,30 @@ struct csv_freq *freq_new_in_slot(fuse_req_t req, freq_body body)
 	struct csv_freq *r = init(slot_state(slot), freq_mount(req), body);
 
 	static_assert(sizeof(*r) <= SLOT_STATE_MAX, "a request fits into its slot");
-	r->slot = slot;
 	r->data.buf = slot_data(slot);
-	return set_caller(r, req);
+	return set_caller(r, req, slot);
 }
 
 static void freq_free(struct csv_freq *r)
 {
 	struct csv_mount *m = r->m;
+	struct fuse_slot *slot = r->slot;
 
 	if (r->cleanup)
 		r->cleanup(r);
-	if (r->file)
+	if (r->file) {
+		CSV_STOP("REQUEST", "answered");
 		csv_file_put(m->data, r->file);
+	}
 	view_put(r->view.held);
 	free(r->name);
 	free(r->name2);
 	free(r->mem);
 	free(r->up);
 	csv_groups_reset(&r->groups);
-	if (r->slot)
-		slot_put(r->slot);
-	else
+	if (!slot || r != slot_state(slot))
 		free(r);
+	slot_put(slot);
 	atomic_fetch_sub(&m->ops, 1);
 }
 
@@ -132,11 +138,25 @@ static void lease_drop(struct csv_freq *r)
 	r->lease = NULL;
 }
 
+/* EIO tells the caller nothing, so the log gives the reason, once a second. Views and withdrawals log their own. */
+static void explain_eio(const struct csv_freq *r, enum csv_err err)
+{
+	static _Atomic uint64_t logged_second;
+	struct csv_fs *fs = &r->m->fs;
+	uint64_t second = 1 + fs->env->mono_ns(fs->env) / 1000000000u;
+
+	if (!r->view.node && csv_fs_state(fs) == CSV_OK && atomic_exchange(&logged_second, second) != second)
+		csv_error("inode %llu: a request fails with EIO: %s. Look for damage with csvadm check --online",
+			  (unsigned long long)r->ref.ino, csv_err_text(err));
+}
+
 static void answer(struct csv_freq *r, enum csv_err err)
 {
 	struct freq_waiter *waiter = r->waiter;
 
 	csv_io_end(&r->timer, err != CSV_OK);
+	if (err != CSV_OK && r->req && csv_err_errno(err) == EIO)
+		explain_eio(r, err);
 	if (err == CSV_OK && r->reply)
 		r->reply(r);
 	else if (r->req)
@@ -297,11 +317,14 @@ static void op_run(struct csv_op *op)
 {
 	struct csv_freq *r = of_op(op);
 	enum csv_err err = csv_fs_state(&r->m->fs);
+	uint64_t outer = slot_run(r->slot);
 
+	CSV_ASSERT(!r->name || !CSV_LIE("CRASHES", r->name));
 	if (err == CSV_OK || r->always)
 		err = r->body(r);
 	if (err != FREQ_LATER)
 		settle(r, err);
+	slot_running = outer;
 }
 
 static void op_fail(struct csv_op *op, enum csv_err err)
@@ -526,14 +549,19 @@ static void lease_times(struct csv_freq *r)
 enum csv_err freq_lease(struct csv_freq *r)
 {
 	char vm[CSV_VMNAME_MAX + 1];
+	struct csv_lease here;
 	struct csv_why why;
 	enum csv_err err;
+	bool held;
 
 	if (r->lease)
 		return CSV_OK;
 	csv_why_init(&why);
 	csv_vm_of(r->m->vms, r->pid, vm);
-	if (!r->leasing && !csv_lease_held(r->m->leases, r->attr.ref, NULL)) {
+	held = csv_lease_held(r->m->leases, r->attr.ref, &here);
+	if (held && strcmp(here.vm, vm) != 0 && r->pauses < FREQ_PAUSES_HOLDER)
+		return freq_pause(r);
+	if (!r->leasing && !held) {
 		if (r->m->handoffs && !csv_handoffs_may_take(r->m->handoffs, r->attr.ref.ino))
 			return CSV_LEASED; /* H3: a handoff decides whose it is */
 		/* A QEMU that waits for a migration opens what the same VM still uses at the source. */

@@ -35,55 +35,57 @@ struct csv_freq {
 	struct csv_mount *m;
 	fuse_req_t req;
 	freq_body body;
-	void (*reply)(struct csv_freq *r);     /* success; NULL: an empty answer */
-	void (*cleanup)(struct csv_freq *r);   /* before it is freed, after the answer; NULL: nothing */
-	bool slow;                             /* changes metadata: runs in a worker, not in the receiving thread */
-	bool always;                           /* body runs even if the volume is out */
-	bool optional;                         /* it only prepares for others: an unmount does not wait for its locks */
-	bool io;                               /* I/O on an open file, as guests send it */
-	bool changes;                          /* a caller's request that may change the volume: freq_note_change() */
-	bool succeeded;                        /* answered with success whatever the rest brings */
-	int noent;                             /* errno for CSV_NOENT if it is not ENOENT */
-	bool committed;                        /* NOSPC: freed blocks were waited for already */
-	unsigned pauses;                       /* times run again after freq_pause() */
-	unsigned rounds;                       /* times run again for ctx.need_ino */
+	void (*reply)(struct csv_freq *r);   /* success; NULL: an empty answer */
+	void (*cleanup)(struct csv_freq *r); /* before it is freed, after the answer; NULL: nothing */
+	bool slow;			     /* changes metadata: runs in a worker, not in the receiving thread */
+	bool always;			     /* body runs even if the volume is out */
+	bool optional;			     /* it only prepares for others: an unmount does not wait for its locks */
+	bool io;			     /* I/O on an open file, as guests send it */
+	bool changes;			     /* a caller's request that may change the volume: freq_note_change() */
+	bool repeated;			     /* a process that has crashed may have done some or all of it */
+	bool succeeded;			     /* answered with success whatever the rest brings */
+	int noent;			     /* errno for CSV_NOENT if it is not ENOENT */
+	bool committed;			     /* NOSPC: freed blocks were waited for already */
+	unsigned pauses;		     /* times run again after freq_pause() */
+	unsigned rounds;		     /* times run again for ctx.need_ino */
 	struct csv_commit_wait commit;
 	struct csv_discard_wait discards;
 	struct csv_ctx ctx;
+	struct csv_receipt *receipt; /* once.h; NULL for a request of our own */
 	struct csv_groups groups;
-	uint64_t *up;                          /* directories to hold PR too (ctx.need_ino), as they were asked for */
+	uint64_t *up; /* directories to hold PR too (ctx.need_ino), as they were asked for */
 	unsigned nup;
 	uint64_t tid;
 
-	struct csv_iref ref, ref2;             /* node ids of the request */
-	uint64_t not_leased;                   /* inuse.c: inode whose lease names no other VM; 0: none yet */
-	struct csv_iref victim;                /* reap.c */
-	char *name, *name2;                    /* copies */
+	struct csv_iref ref, ref2; /* node ids of the request */
+	uint64_t not_leased;	   /* inuse.c: inode whose lease names no other VM; 0: none yet */
+	struct csv_iref victim;	   /* reap.c */
+	char *name, *name2;	   /* copies */
 	struct csv_attr attr;
-	double attr_timeout;                   /* seconds for which the kernel may cache it (attr_cache.h) */
+	double attr_timeout; /* seconds for which the kernel may cache it (attr_cache.h) */
 	struct csv_handle *handle;
-	struct csv_lease_ref *lease;           /* share that this request has taken and nobody else owns yet */
-	bool leasing;                          /* csv_lease_open() has said WAIT */
-	uint32_t pid;                          /* who asks */
-	struct csv_file *file;                 /* held (csv_file_get) until the request is freed */
+	struct csv_lease_ref *lease; /* share that this request has taken and nobody else owns yet */
+	bool leasing;		     /* csv_lease_open() has said WAIT */
+	uint32_t pid;		     /* who asks */
+	struct csv_file *file;	     /* held (csv_file_get) until the request is freed */
 	struct csv_data_req data;
 	struct csv_data_gate gate;
 	struct csv_io_timer timer;
-	struct freq_waiter *waiter;            /* freq_run() */
+	struct freq_waiter *waiter; /* freq_run() */
 	struct {
-		fuse_ino_t node;               /* the request names a view by this node id; 0: it does not */
-		struct csv_view *held;         /* put with the request */
-		struct csv_view *entered;      /* left before the answer */
-		bool admitted;                 /* it has passed the handoff's gate for good, or serves one that has */
-		bool stopped;                  /* these two: view_stop_writing() */
+		fuse_ino_t node;	  /* the request names a view by this node id; 0: it does not */
+		struct csv_view *held;	  /* put with the request */
+		struct csv_view *entered; /* left before the answer */
+		bool admitted;		  /* it has passed the handoff's gate for good, or serves one that has */
+		bool stopped;		  /* these two: view_stop_writing() */
 		enum csv_err err;
 		struct csv_work work;
 		freq_body job;
 		void (*done)(struct csv_data_req *req, enum csv_err err);
 		void *arg;
-	} view;                                /* fs/view */
-	struct fuse_slot *slot;                /* that it lives in; NULL: it is on the heap */
-	void *mem;                             /* free()d with the request */
+	} view;			/* fs/view */
+	struct fuse_slot *slot; /* has the kernel's message; NULL: a request of our own */
+	void *mem;		/* free()d with the request */
 	size_t mem_len;
 	union {
 		struct {
@@ -100,22 +102,22 @@ struct csv_freq {
 			enum csv_err err;
 		} set;
 		struct {
-			struct csv_new what;   /* create */
-			int flags;             /* open(2)'s */
-			bool shared;           /* shared_hold() has succeeded in this run */
-			bool counted;          /* csv_plain_open() has succeeded in this run */
-			bool marked;           /* disk_mark_opened() has run */
-			enum csv_base base;    /* of the new handle */
-			uint64_t refused_ns;   /* since when it waits for another node's image; 0: not */
+			struct csv_new what; /* create */
+			int flags;	     /* open(2)'s */
+			bool shared;	     /* shared_hold() has succeeded in this run */
+			bool counted;	     /* csv_plain_open() has succeeded in this run */
+			bool marked;	     /* disk_mark_opened() has run */
+			enum csv_base base;  /* of the new handle */
+			uint64_t refused_ns; /* since when it waits for another node's image; 0: not */
 		} open;
 		struct {
 			size_t size;
 			uint64_t cookie;
 		} dir;
 		struct {
-			bool full;             /* second try: EX and groups */
-			bool kill_suid;        /* the writer may not leave set-id bits */
-			bool strip;            /* there are some, or capabilities: EX and groups, in a worker */
+			bool full;	/* second try: EX and groups */
+			bool kill_suid; /* the writer may not leave set-id bits */
+			bool strip;	/* there are some, or capabilities: EX and groups, in a worker */
 			bool datasync;
 			size_t result;
 			struct csv_handle *copy_to; /* copy.c */
@@ -132,31 +134,32 @@ struct csv_freq {
 		struct {
 			struct csv_trim trim;
 			uint32_t ag;
-			uint64_t start, len;   /* bytes, as the caller gave them */
-			uint64_t next;         /* in the group */
+			uint64_t start, len;	/* bytes, as the caller gave them */
+			uint64_t next;		/* in the group */
 			uint64_t from, to, min; /* blocks of the volume; blocks */
-			uint64_t done;         /* blocks */
+			uint64_t done;		/* blocks */
 		} trim;
 		struct {
-			size_t size;           /* of the caller's buffer */
+			size_t size; /* of the caller's buffer */
 			int flags;
 			struct csv_acl_caller keep_sgid;
-			uint32_t *groups;      /* the caller's; free()d with the request */
+			uint32_t *groups; /* the caller's; free()d with the request */
 		} xattr;
 		struct {
-			uint64_t handle;       /* its number */
+			uint64_t handle; /* its number */
 			void (*go)(void *arg, enum csv_err err);
 			void *arg;
 			enum csv_err err;
 		} backing;
 		struct {
-			_Atomic unsigned parts;  /* files whose times or tables are being written, plus one while they start */
-			_Atomic unsigned views;  /* those of them that are views and have not succeeded */
+			_Atomic unsigned
+			    parts; /* files whose times or tables are being written, plus one while they start */
+			_Atomic unsigned views;	 /* those of them that are views and have not succeeded */
 			struct csv_freq *parent; /* of such a part */
-			struct csv_flag *ended;  /* sync_listener.c */
+			struct csv_flag *ended;	 /* sync_listener.c */
 		} sync;
-		struct lockreq *retry;         /* locks.c: the request that runs again */
-		struct reaping *reaping;       /* reap.c: the round that it belongs to */
+		struct lockreq *retry;	 /* locks.c: the request that runs again */
+		struct reaping *reaping; /* reap.c: the round that it belongs to */
 	} u;
 };
 
@@ -194,6 +197,8 @@ void freq_tick(struct csv_mount *m);
 void freq_cancel_optional(struct csv_mount *m);
 /* Returns CSV_WAIT, for the body to return: it runs again in about 50 ms and holds no lock meanwhile. */
 enum csv_err freq_pause(struct csv_freq *r);
+/* Pauses before another VM's lease refuses an open: the kernel may not have delivered its holder's RELEASE yet. */
+#define FREQ_PAUSES_HOLDER 5u
 /* Runs another body from here on, with no lock held: second half of a request. */
 void freq_next(struct csv_freq *r, freq_body body);
 /* The same in the calling thread. The caller returns the result. */
@@ -235,12 +240,13 @@ void freq_reply_attr(struct csv_freq *r);
 void freq_reply_open(struct csv_freq *r);
 void freq_reply_create(struct csv_freq *r);
 
-/* open.c: gives a handle up that the kernel never got. */
+/* open.c: closes a handle in a worker.  abandon is for one that the kernel never got, and takes the table's lock. */
+void handle_release(struct csv_mount *m, struct csv_handle *h);
 void handle_abandon(struct csv_mount *m, struct csv_handle *h);
 
 /*
- * I/O on an image, past handoffs (fs/handoff/gate.h). enter: OK: submit at once, then leave *g. WAIT: return it.  STALE: the
- * handle is revoked; BUSY: it is armed and nothing came of it.
+ * I/O on an image, past handoffs (fs/handoff/gate.h). enter: OK: submit at once, then leave *g. WAIT: return it. STALE:
+ * the handle is revoked; BUSY: it is armed and nothing came of it.
  */
 struct csv_gates;
 enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g);
@@ -254,8 +260,8 @@ void freq_note_io(struct csv_freq *r);
 /* The file of the request's inode; kept until it is freed. */
 enum csv_err freq_file(struct csv_freq *r, struct csv_iref ref);
 /*
- * Takes a share in the lease of r->attr's image for the VM of the request's process. CSV_WAIT: park and run again with all
- * locks named; LEASED: another VM has it or reads it, the log says which.
+ * Takes a share in the lease of r->attr's image for the VM of the request's process. CSV_WAIT: park and run again with
+ * all locks named; LEASED: another VM has it or reads it, the log says which.
  */
 enum csv_err freq_lease(struct csv_freq *r);
 /* Whether another living node holds the lease of the image in r->attr. */

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fs/fuse/wire.h"
 #include "lib/log.h"
 #include "lib/loop.h"
 
@@ -15,6 +16,7 @@
 
 struct receiver {
 	struct fuse_session *se;
+	const _Atomic bool *stop;
 	_Atomic int error;
 };
 
@@ -29,25 +31,38 @@ struct fuse_slot *rx_keep_slot(void)
 	return slot;
 }
 
+void rx_serve(struct fuse_session *se, struct fuse_slot *slot)
+{
+	uint64_t outer = slot_run(slot);
+
+	current = slot;
+	wire_decode(se, slot_message(slot));
+	slot_running = outer;
+	slot_put(current);
+	current = NULL;
+}
+
 static enum csv_loop_result serve(void *arg)
 {
 	struct receiver *rx = arg;
 	struct fuse_buf buf = { 0 };
+	struct fuse_slot *slot;
 	int res;
 
-	if (fuse_session_exited(rx->se) || rx->error)
+	if (fuse_session_exited(rx->se) || rx->error || (rx->stop && *rx->stop))
 		return CSV_LOOP_ENDED;
-	current = slot_get();
-	if (!current) {
+	slot = slot_get();
+	if (!slot) {
 		csv_warn("no memory to receive a request");
 		usleep(NO_MEMORY_PAUSE_US);
 		return CSV_LOOP_EMPTY;
 	}
-	buf.mem = slot_message(current);
+	buf.mem = slot_message(slot);
 	res = fuse_session_receive_buf(rx->se, &buf);
 	if (res > 0)
-		fuse_session_process_buf(rx->se, &buf);
-	slot_put(current);
+		rx_serve(rx->se, slot_received(slot));
+	else
+		slot_put(slot);
 	if (res > 0 || res == -EINTR)
 		return CSV_LOOP_SERVED;
 	if (res == -EAGAIN)
@@ -57,14 +72,14 @@ static enum csv_loop_result serve(void *arg)
 	return CSV_LOOP_ENDED;
 }
 
-enum csv_err rx_run(struct fuse_session *se)
+enum csv_err rx_run(struct fuse_session *se, const _Atomic bool *stop, int wake_fd)
 {
-	struct receiver rx = { .se = se };
+	struct receiver rx = { .se = se, .stop = stop };
 	int fd = fuse_session_fd(se);
 
 	if (fcntl(fd, F_SETFL, O_NONBLOCK))
 		rx.error = errno;
-	else if (csv_loop_run(fd, serve, &rx) != CSV_OK)
+	else if (csv_loop_run(fd, wake_fd, serve, &rx) != CSV_OK)
 		return CSV_NOMEM;
 	if (rx.error)
 		csv_error("receiving FUSE requests failed: %s", strerror(rx.error));

@@ -22,14 +22,16 @@
 #include "fs/fuse/attr_cache.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/readahead.h"
-#include "fs/fuse/rx.h"
+#include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
 #include "fs/lock/brl.h"
 #include "fs/lock/cache.h"
 #include "fs/lock/opendir.h"
+#include "fs/reload/reload.h"
 #include "fs/view/view.h"
 #include "lib/log.h"
+#include "lib/thread.h"
 
 #define MAX_IO SLOT_DATA_MAX
 #define MAX_BACKGROUND 1024u /* above the sum of the guests' queue depths (U2) */
@@ -59,8 +61,9 @@ static void op_init(void *userdata, struct fuse_conn_info *conn)
 	/* wire.c adds what libfuse does not know to ask for. */
 	if (conn->capable & FUSE_CAP_ASYNC_DIO)
 		conn->want |= FUSE_CAP_ASYNC_DIO;
-	if (!m->opts.readonly && !wire_offers_syncfs() && conn->proto_minor >= FUSEBLK_SYNCFS_MINOR)
+	if (!m->opts.readonly && !m->resumed && !wire_offers_syncfs() && conn->proto_minor >= FUSEBLK_SYNCFS_MINOR)
 		sync_listener_start(m);
+	csv_keeper_update(m);
 }
 
 static const struct fuse_lowlevel_ops ops = {
@@ -138,15 +141,29 @@ static struct fuse_session *new_session(struct csv_mount *m)
 	char max_read[32];
 
 	snprintf(max_read, sizeof(max_read), "-omax_read=%u", MAX_IO);
-	if (!fuse_opt_add_arg(&args, "csvfs") && !fuse_opt_add_arg(&args, max_read))
+	if (slots_open() == CSV_OK && !fuse_opt_add_arg(&args, "csvfs") && !fuse_opt_add_arg(&args, max_read))
 		se = fuse_session_new(&args, &ops, sizeof(ops), m);
 	fuse_opt_free_args(&args);
 	return se;
 }
 
-enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why)
+static bool attach(struct fuse_session *se, int fd)
 {
 	char mounted[32];
+
+	snprintf(mounted, sizeof(mounted), "/dev/fd/%d", fd); /* tells libfuse to take the descriptor over */
+	return fuse_session_mount(se, mounted) == 0 && wire_watch(se) == 0;
+}
+
+enum csv_err csv_session_adopt(struct csv_mount *m, int fd, struct csv_why *why)
+{
+	m->se = new_session(m);
+	return m->se && attach(m->se, fd) ? CSV_OK
+					  : csv_fail(why, CSV_INTERNAL, "", "libfuse cannot take the mount over");
+}
+
+enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why)
+{
 	int fd;
 
 	m->se = new_session(m);
@@ -161,8 +178,7 @@ enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why)
 		csv_session_close(m);
 		return err;
 	}
-	snprintf(mounted, sizeof(mounted), "/dev/fd/%d", fd); /* tells libfuse to take the descriptor over */
-	if (fuse_session_mount(m->se, mounted) == 0 && wire_watch(m->se) == 0)
+	if (attach(m->se, fd))
 		return CSV_OK;
 	csv_session_close(m);
 	return csv_fail(why, CSV_INTERNAL, "", "libfuse does not let us see its messages");
@@ -215,10 +231,22 @@ static void ticker_stop(struct ticker *t)
 	csv_locks_path(t->m->locks, false); /* no tick will report that the path is back */
 }
 
+static void ticker_switch(void *arg, bool on)
+{
+	struct ticker *t = arg;
+
+	if (!on) {
+		ticker_stop(t);
+		return;
+	}
+	t->stop = false;
+	CSV_ASSERT(csv_thread_start(&t->thread, tick, t) == 0);
+}
+
 /* The kernel drops the RELEASE requests that were on their way when the mount went. */
 static void abandon(void *arg, struct csv_handle *h)
 {
-	handle_abandon(arg, h);
+	handle_release(arg, h);
 }
 
 /*
@@ -257,13 +285,13 @@ enum csv_err csv_session_serve(struct csv_mount *m)
 	enum csv_err err;
 
 	TRY(idle_start(m));
-	if (pthread_create(&t.thread, NULL, tick, &t)) {
+	if (csv_thread_start(&t.thread, tick, &t)) {
 		idle_stop(m);
 		return CSV_NOMEM;
 	}
 	attr_cache_start(m);
 	readahead_start(m);
-	err = rx_run(m->se);
+	err = csv_reload_serve(m, ticker_switch, &t);
 	attr_cache_stop(m);
 	atomic_store(&m->stopping, true);
 	csv_mount_forget(m); /* whatever becomes of us from here on, nobody wants it back */
@@ -272,6 +300,7 @@ enum csv_err csv_session_serve(struct csv_mount *m)
 	csv_ranges_out(m->ranges);			  /* those who still wait for a lock are told */
 	csv_bdev_full_at_most(m->dev, CSV_FULL_LEAVE_MS); /* a sync(2) may be waiting for space */
 	sync_listener_stop(m);
+	csv_reload_close(m);
 	wait_idle(m);
 	readahead_stop(m);
 	csv_handle_each(m->handles, abandon, m);

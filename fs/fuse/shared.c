@@ -24,8 +24,7 @@
 #include "lib/program.h"
 
 /* Pauses of 50 ms. */
-#define PAUSES_LIVING 5u   /* for an exclusive lease whose RELEASE may be on its way */
-#define PAUSES_RIVAL 20u   /* the same, for a writer that uses the other name */
+#define PAUSES_RIVAL 20u   /* for a writer that uses the other name, whose RELEASE may be on its way */
 #define PAUSES_NOBODY 100u /* for a lock that another node only tests, or is just taking */
 
 /* ---- opening ------------------------------------------------------------------------------ */
@@ -39,7 +38,7 @@ bool shared_is_wanted(struct csv_freq *r)
 
 static enum csv_err refuse(struct csv_freq *r, const struct csv_lease *l)
 {
-	if (r->pauses < PAUSES_LIVING)
+	if (r->pauses < FREQ_PAUSES_HOLDER)
 		return freq_pause(r);
 	csv_warn("inode %llu, process %u: cannot share the image, because VM %s on node %s has its exclusive lease",
 		 (unsigned long long)r->attr.ref.ino, r->pid, l->vm, l->node);

@@ -7,6 +7,7 @@
 
 #include "fs/fuse/disk.h"
 #include "fs/fuse/inuse.h"
+#include "fs/fuse/once.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/shared.h"
 #include "fs/view/view.h"
@@ -15,7 +16,8 @@
 static void falloc_go(struct csv_data_gate *g)
 {
 	struct csv_freq *r = csv_list_entry(g, struct csv_freq, gate);
-	enum csv_err err = csv_fallocate(&r->ctx, r->ref, r->u.falloc.mode, r->u.falloc.off, r->u.falloc.len, &r->tid);
+	enum csv_err err =
+	    ONCE(r, csv_fallocate(&r->ctx, r->ref, r->u.falloc.mode, r->u.falloc.off, r->u.falloc.len, &r->tid));
 
 	if (err == CSV_OK) {
 		csv_file_times_forget(r->gate.file);
@@ -69,7 +71,7 @@ void op_fallocate(fuse_req_t req, fuse_ino_t node, int mode, off_t off, off_t le
 	r->u.falloc.mode = mode;
 	r->u.falloc.off = (uint64_t)off;
 	r->u.falloc.len = (uint64_t)len;
-	freq_start(r);
+	once_start(r, NULL);
 }
 
 static enum csv_err seek_body(struct csv_freq *r)
@@ -90,8 +92,13 @@ static void reply_seek(struct csv_freq *r)
 
 void op_lseek(fuse_req_t req, fuse_ino_t node, off_t off, int whence, struct fuse_file_info *fi)
 {
+	struct csv_handle *h = csv_handle_find(freq_mount(req)->handles, fi->fh);
 	struct csv_freq *r;
 
+	if (!h) {
+		fuse_reply_err(req, EIO); /* a crash has taken it (K4) */
+		return;
+	}
 	if ((whence != SEEK_DATA && whence != SEEK_HOLE) || off < 0) {
 		fuse_reply_err(req, off < 0 ? ENXIO : EINVAL);
 		return;
@@ -100,7 +107,7 @@ void op_lseek(fuse_req_t req, fuse_ino_t node, off_t off, int whence, struct fus
 	if (!r)
 		return;
 	r->ref = freq_ref(r->m, node);
-	r->handle = csv_handle_find(r->m->handles, fi->fh);
+	r->handle = h;
 	r->reply = reply_seek;
 	r->noent = ENXIO;
 	r->u.seek.off = (uint64_t)off;

@@ -4,6 +4,7 @@
 
 #include "fs/fuse/ops.h"
 #include "fs/view/view.h"
+#include "lib/bug.h"
 
 static void synced(struct csv_data_req *req, enum csv_err err)
 {
@@ -63,6 +64,7 @@ static void start_view(void *arg, struct csv_freq *r)
 
 enum csv_err sync_volume_body(struct csv_freq *r)
 {
+	CSV_STOP("SYNC", "begun");
 	atomic_store(&r->u.sync.parts, 1);
 	csv_data_each_pending(r->m->data, start_times, r);
 	if (view_flush_all(r->m, start_view, r) != CSV_OK)

@@ -24,5 +24,10 @@ void idle_change_ended(struct csv_mount *m, bool io);
 void sync_listener_start(struct csv_mount *m);
 /* Waits for the sync that is being served. */
 void sync_listener_stop(struct csv_mount *m);
+/* For a reload, in the main thread.  An adopted listener is paused.  pause is false if a sync has not ended in time. */
+bool sync_listener_pause(struct csv_mount *m, uint64_t until_ns);
+void sync_listener_continue(struct csv_mount *m);
+void sync_listener_descriptors(const struct csv_mount *m, int fd[2]);
+enum csv_err sync_listener_adopt(struct csv_mount *m, int fuse, int mount);
 
 #endif

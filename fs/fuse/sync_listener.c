@@ -5,7 +5,7 @@
  * The volume itself cannot be such a mount: its type would no longer be fuse.csvfs, and its source would have to be a
  * block device.  But sync(2) visits every superblock.  So csvfs serves a second, empty fuseblk filesystem that is
  * attached to no directory, and syncs the volume whenever that one gets FUSE_SYNCFS.  Its block device is a loop device
- * on one page of memory.  Only descriptors keep all this alive, so it disappears with the process.
+ * on one page of memory.  Only descriptors keep all this alive, so it disappears with csvfs and its keeper.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -23,6 +23,9 @@
 #include <unistd.h>
 
 #include "fs/fuse/sync.h"
+#include "fs/fuse/wire.h"
+#include "lib/shm.h"
+#include "lib/thread.h"
 
 #define LOOP_NAME "csvfs-sync"
 #define LOOP_ATTEMPTS 32
@@ -31,8 +34,10 @@
 
 struct csv_sync_listener {
 	struct csv_mount *m;
+	struct fuse_in_header *request; /* the last one; in shared memory, for a successor */
 	pthread_t thread;
-	int fuse, mount, stop; /* /dev/fuse, the detached mount, an eventfd; -1: not open */
+	pthread_mutex_t serving; /* held from reading a request to its answer */
+	int fuse, mount, stop;	 /* /dev/fuse, the detached mount, an eventfd; -1: not open */
 };
 
 static void close_keeping_errno(int fd)
@@ -149,16 +154,18 @@ static void *serve(void *arg)
 {
 	struct csv_sync_listener *l = arg;
 	struct pollfd fds[] = { { .fd = l->stop, .events = POLLIN }, { .fd = l->fuse, .events = POLLIN } };
-	union {
-		struct fuse_in_header head;
-		char bytes[FUSE_MIN_READ_BUFFER];
-	} in;
 
-	while (poll(fds, 2, -1) < 0 || !fds[0].revents) {
-		if (read(l->fuse, &in, sizeof(in)) > 0)
-			serve_request(l, &in.head);
-		else if (errno != EAGAIN && errno != EINTR && errno != ENOENT)
-			break;
+	pthread_mutex_lock(&l->serving);
+	if (l->request->opcode != FUSE_INTERRUPT && wire_is_awaited(l->fuse, l->request->unique))
+		serve_request(l, l->request);
+	pthread_mutex_unlock(&l->serving);
+	for (bool ended = false; !ended && (poll(fds, 2, -1) < 0 || !fds[0].revents);) {
+		pthread_mutex_lock(&l->serving);
+		if (read(l->fuse, l->request, FUSE_MIN_READ_BUFFER) > 0)
+			serve_request(l, l->request);
+		else
+			ended = errno != EAGAIN && errno != EINTR && errno != ENOENT;
+		pthread_mutex_unlock(&l->serving);
 	}
 	return NULL;
 }
@@ -171,21 +178,36 @@ static void listener_free(struct csv_sync_listener *l)
 	close_keeping_errno(l->fuse);
 	close_keeping_errno(l->mount);
 	close_keeping_errno(l->stop);
+	csv_shm_unmap(l->request, FUSE_MIN_READ_BUFFER);
 	free(l);
+}
+
+static struct csv_sync_listener *listener_new(struct csv_mount *m)
+{
+	struct csv_sync_listener *l = malloc(sizeof(*l));
+	struct fuse_in_header *request = l ? csv_shm_map("sync request", FUSE_MIN_READ_BUFFER, NULL) : NULL;
+
+	if (!request) {
+		free(l);
+		return NULL;
+	}
+	*l = (struct csv_sync_listener){
+		.m = m, .request = request, .serving = PTHREAD_MUTEX_INITIALIZER, .stop = eventfd(0, EFD_CLOEXEC)
+	};
+	return l;
 }
 
 void sync_listener_start(struct csv_mount *m)
 {
-	struct csv_sync_listener *l = calloc(1, sizeof(*l));
+	struct csv_sync_listener *l = listener_new(m);
 
 	if (!l)
 		return;
-	l->m = m;
-	l->stop = eventfd(0, EFD_CLOEXEC);
 	l->fuse = l->stop < 0 ? -1 : open("/dev/fuse", O_RDWR | O_CLOEXEC | O_NONBLOCK);
 	l->mount = l->fuse < 0 ? -1 : mount_detached(l->fuse);
-	if (l->mount >= 0 && (errno = pthread_create(&l->thread, NULL, serve, l)) == 0) {
+	if (l->mount >= 0 && (errno = csv_thread_start(&l->thread, serve, l)) == 0) {
 		m->sync_listener = l;
+		csv_keeper_update_sync(m);
 		return;
 	}
 	csv_info("sync(2) will not wait for this volume: cannot mount fuseblk on a loop device: %s", strerror(errno));
@@ -200,6 +222,43 @@ void sync_listener_stop(struct csv_mount *m)
 		return;
 	eventfd_write(l->stop, 1);
 	pthread_join(l->thread, NULL);
-	listener_free(l);
 	m->sync_listener = NULL;
+	csv_keeper_update_sync(m);
+	listener_free(l);
+}
+
+/* ---- for a successor --------------------------------------------------------------------- */
+
+bool sync_listener_pause(struct csv_mount *m, uint64_t until_ns)
+{
+	while (m->sync_listener && pthread_mutex_trylock(&m->sync_listener->serving)) {
+		if (m->env->mono_ns(m->env) > until_ns)
+			return false;
+		poll(NULL, 0, 1);
+	}
+	return true;
+}
+
+void sync_listener_continue(struct csv_mount *m)
+{
+	if (m->sync_listener)
+		pthread_mutex_unlock(&m->sync_listener->serving);
+}
+
+void sync_listener_descriptors(const struct csv_mount *m, int fd[2])
+{
+	fd[0] = m->sync_listener ? m->sync_listener->fuse : -1;
+	fd[1] = m->sync_listener ? m->sync_listener->mount : -1;
+}
+
+enum csv_err sync_listener_adopt(struct csv_mount *m, int fuse, int mount)
+{
+	struct csv_sync_listener *l = m->sync_listener = listener_new(m);
+
+	if (!l)
+		return CSV_NOMEM;
+	l->fuse = fuse;
+	l->mount = mount;
+	pthread_mutex_lock(&l->serving);
+	return l->stop < 0 || csv_thread_start(&l->thread, serve, l) ? CSV_NOMEM : CSV_OK;
 }

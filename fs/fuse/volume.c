@@ -6,11 +6,13 @@
 
 #include "fs/ctl/volume.h"
 #include "fs/fuse/ops.h"
+#include "fs/fuse/rx.h"
 
 struct request {
 	struct csv_volume_ask ask;
 	struct csv_mount *m;
 	fuse_req_t req;
+	struct fuse_slot *slot;
 };
 
 /* Whatever came of it stands in the answer; the ioctl itself has succeeded. */
@@ -20,6 +22,7 @@ static void reply(struct csv_volume_ask *ask)
 	struct csv_mount *m = r->m;
 
 	fuse_reply_ioctl(r->req, 0, &ask->io, sizeof(ask->io));
+	slot_put(r->slot);
 	free(r);
 	atomic_fetch_sub(&m->ops, 1);
 }
@@ -45,6 +48,10 @@ void op_ioctl_volume(fuse_req_t req, const void *in, size_t in_size, size_t out_
 	}
 	r->m = freq_mount(req);
 	r->req = req;
+	r->slot = rx_keep_slot();
+	r->ask.repeated = slot_history(r->slot)->repeated;
+	static_assert(sizeof(*r->ask.note) <= sizeof(slot_history(r->slot)->receipt), "a slot has room for it");
+	r->ask.note = (void *)slot_history(r->slot)->receipt;
 	r->ask.done = reply;
 	r->ask.io.op = io->op;
 	r->ask.io.seconds = io->seconds;

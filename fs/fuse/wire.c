@@ -11,14 +11,22 @@
  * TMPFILE has the layout of CREATE, and so has its answer.  libfuse gets it as a CREATE.
  *
  * SYNCFS is asked for if the kernel offers it.  libfuse gets it as an FSYNCDIR of the root.
+ *
+ * libfuse before 3.18 clears FATTR_FH in the message of a SETATTR, so it gets a copy.
+ *
+ * An answer to INTERRUPT fails with ENOENT unless the kernel waits for the interrupted request, whether or not there
+ * was an INTERRUPT.  With EAGAIN it makes the kernel send that again (fuse_dev_do_write() in Linux).
  */
 #include "fs/fuse/wire.h"
 
+#include <errno.h>
 #include <linux/fuse.h>
 #include <stddef.h>
 #include <string.h>
 #include <sys/uio.h>
 #include <unistd.h>
+
+#define INTERRUPT_BIT 1u /* of a request's number */
 
 #ifndef FUSE_HAS_SYNCFS
 #define FUSE_HAS_SYNCFS (1ULL << 44)
@@ -29,32 +37,26 @@ static __thread uint64_t init_flags;  /* what the kernel offers; 0: it is at non
 static __thread uint32_t write_flags; /* of the WRITE that it is at; else 0 */
 static __thread uint32_t opcode;      /* of the request that it is at, as the kernel sent it */
 
-static void set_opcode(void *request, uint32_t to)
-{
-	memcpy((char *)request + offsetof(struct fuse_in_header, opcode), &to, sizeof(to));
-}
-
-/* Returns the new length. The buffer is large enough for any request. */
-static ssize_t syncfs_to_fsyncdir(void *request, struct fuse_in_header head)
-{
-	struct {
-		struct fuse_in_header head;
-		struct fuse_fsync_in fsync;
-	} in = { .head = head };
-
-	in.head.len = sizeof(in);
-	in.head.opcode = FUSE_FSYNCDIR;
-	in.head.nodeid = FUSE_ROOT_ID;
-	memcpy(request, &in, sizeof(in));
-	return sizeof(in);
-}
+static struct wire_request init_request;
 
 static uint64_t flags_of(const struct fuse_init_in *init)
 {
 	return init->flags | (init->flags & FUSE_INIT_EXT ? (uint64_t)init->flags2 << 32 : 0);
 }
 
-static ssize_t read_request(int fd, void *buf, size_t len, void *userdata)
+void wire_copy(struct wire_request *to, const struct fuse_in_header *request)
+{
+	to->size = request->len < sizeof(to->bytes) ? request->len : sizeof(to->bytes);
+	memmove(to->bytes, request, to->size);
+	wire_message(to)->len = to->size;
+}
+
+const struct wire_request *wire_init_request(void)
+{
+	return &init_request;
+}
+
+static void note_request(const struct fuse_in_header *request)
 {
 	struct {
 		struct fuse_in_header head;
@@ -63,18 +65,66 @@ static ssize_t read_request(int fd, void *buf, size_t len, void *userdata)
 			struct fuse_write_in write;
 		};
 	} in = { 0 };
-	ssize_t n = read(fd, buf, len);
 
-	if (n < (ssize_t)sizeof(in.head))
-		return n;
-	memcpy(&in, buf, (size_t)n < sizeof(in) ? (size_t)n : sizeof(in));
+	memcpy(&in, request, request->len < sizeof(in) ? request->len : sizeof(in));
 	init_unique = in.head.unique;
 	init_flags = in.head.opcode == FUSE_INIT ? flags_of(&in.init) : 0;
 	write_flags = in.head.opcode == FUSE_WRITE ? in.write.write_flags : 0;
 	opcode = in.head.opcode;
+	if (opcode == FUSE_INIT)
+		wire_copy(&init_request, request);
+}
+
+/* The original stays as it is, for a successor. */
+static void decode_as(struct fuse_session *se, const struct fuse_in_header *request, uint32_t other)
+{
+	struct wire_request copy = { 0 };
+	struct fuse_in_header *head = wire_message(&copy);
+
+	wire_copy(&copy, request);
+	head->opcode = other;
+	if (other == FUSE_FSYNCDIR) {
+		head->len = sizeof(*head) + sizeof(struct fuse_fsync_in);
+		head->nodeid = FUSE_ROOT_ID;
+		memset(head + 1, 0, sizeof(struct fuse_fsync_in));
+	}
+	fuse_session_process_buf(se, &(struct fuse_buf){ .mem = head, .size = head->len });
+}
+
+void wire_decode(struct fuse_session *se, struct fuse_in_header *request)
+{
+	note_request(request);
 	if (opcode == FUSE_TMPFILE)
-		set_opcode(buf, FUSE_CREATE);
-	return opcode == FUSE_SYNCFS ? syncfs_to_fsyncdir(buf, in.head) : n;
+		decode_as(se, request, FUSE_CREATE);
+	else if (opcode == FUSE_SYNCFS)
+		decode_as(se, request, FUSE_FSYNCDIR);
+	else if (opcode == FUSE_SETATTR)
+		decode_as(se, request, FUSE_SETATTR);
+	else
+		fuse_session_process_buf(se, &(struct fuse_buf){ .mem = request, .size = request->len });
+	init_flags = 0;
+}
+
+static bool send_error(int fuse, uint64_t unique, int error)
+{
+	const struct fuse_out_header out = { .len = sizeof(out), .error = -error, .unique = unique };
+
+	return write(fuse, &out, sizeof(out)) >= 0;
+}
+
+void wire_fail(int fuse, uint64_t unique, int error)
+{
+	send_error(fuse, unique, error);
+}
+
+bool wire_is_awaited(int fuse, uint64_t unique)
+{
+	return unique && send_error(fuse, unique | INTERRUPT_BIT, 0);
+}
+
+void wire_repeat_interrupt(int fuse, uint64_t unique)
+{
+	send_error(fuse, unique | INTERRUPT_BIT, EAGAIN);
 }
 
 bool wire_offers_syncfs(void)
@@ -107,6 +157,11 @@ static void complete(const struct iovec *iov, int count)
 		out->flags |= FUSE_INIT_EXT;
 		out->flags2 |= FUSE_HAS_SYNCFS >> 32;
 	}
+}
+
+static ssize_t read_request(int fd, void *buf, size_t len, void *userdata)
+{
+	return read(fd, buf, len);
 }
 
 static ssize_t write_reply(int fd, struct iovec *iov, int count, void *userdata)

@@ -9,6 +9,7 @@
 #include <sys/xattr.h>
 
 #include "fs/fuse/attr_cache.h"
+#include "fs/fuse/once.h"
 #include "fs/fuse/ops.h"
 #include "fs/lease/lun.h"
 #include "fs/meta/acl.h"
@@ -166,8 +167,9 @@ static enum csv_err set_body(struct csv_freq *r)
 		return CSV_PERM; /* it is not kept: see device_body() */
 	TRY(hold_to_change(r));
 	if (csv_acl_kind_of(r->name) != CSV_ACL_NONE)
-		return csv_acl_set(&r->ctx, r->ref, r->name, r->mem, r->mem_len, r->u.xattr.keep_sgid, &r->tid);
-	return csv_xattr_set(&r->ctx, r->ref, r->name, r->mem, r->mem_len, r->u.xattr.flags, &r->tid);
+		return ONCE(r,
+			    csv_acl_set(&r->ctx, r->ref, r->name, r->mem, r->mem_len, r->u.xattr.keep_sgid, &r->tid));
+	return ONCE(r, csv_xattr_set(&r->ctx, r->ref, r->name, r->mem, r->mem_len, r->u.xattr.flags, &r->tid));
 }
 
 static enum csv_err remove_body(struct csv_freq *r)
@@ -175,7 +177,7 @@ static enum csv_err remove_body(struct csv_freq *r)
 	enum csv_err err;
 
 	TRY(hold_to_change(r));
-	err = csv_xattr_remove(&r->ctx, r->ref, r->name, &r->tid);
+	err = ONCE(r, csv_xattr_remove(&r->ctx, r->ref, r->name, &r->tid));
 	/* As other filesystems have it: no ACL is what was wanted. */
 	return err == CSV_NODATA && csv_acl_kind_of(r->name) != CSV_ACL_NONE ? CSV_OK : err;
 }
@@ -223,7 +225,7 @@ void op_setxattr(fuse_req_t req, fuse_ino_t node, const char *name, const char *
 		memcpy(r->mem, value, size);
 	err = r->mem ? note_groups(r) : CSV_NOMEM;
 	if (err == CSV_OK)
-		freq_start(r);
+		once_start(r, NULL);
 	else
 		freq_end(r, err);
 }
@@ -235,5 +237,5 @@ void op_removexattr(fuse_req_t req, fuse_ino_t node, const char *name)
 	if (!r)
 		return;
 	r->slow = true;
-	freq_start(r);
+	once_start(r, NULL);
 }

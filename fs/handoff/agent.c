@@ -201,6 +201,18 @@ void csv_ho_agent_again(struct csv_ho_agent *a, struct csv_ho_agent_acts *out)
 	}
 }
 
+/* A commit that has not happened waits to be ordered again, because its handoff may have been forgotten meanwhile. */
+void csv_ho_agent_crashed(struct csv_ho_agent *a, enum csv_ho_job_end commit, struct csv_ho_agent_acts *out)
+{
+	a->next = CSV_HO_NOTHING;
+	if (a->running == CSV_HO_COMMIT && (commit == CSV_HO_JOB_NO || CSV_BUG(H12_COMMIT_FORGOTTEN)))
+		a->running = CSV_HO_NOTHING;
+	else if (a->running == CSV_HO_COMMIT)
+		csv_ho_agent_job(a, commit, CSV_HO_EV_COUNT, out);
+	else if (a->running)
+		start(a, a->running, out);
+}
+
 /* ---- without a record ---- */
 
 static bool has_given(const struct csv_ho_agent *a)

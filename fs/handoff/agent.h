@@ -76,6 +76,12 @@ void csv_ho_agent_job(struct csv_ho_agent *a, enum csv_ho_job_end end, enum csv_
 void csv_ho_agent_again(struct csv_ho_agent *a, struct csv_ho_agent_acts *out);
 
 /*
+ * H12: csvfs has crashed, and its successor has this agent.  An interrupted job runs again, and meets what it has done as
+ * done.  For a COMMIT, `commit` says what the leases show instead: OK if they have moved, NO if not.
+ */
+void csv_ho_agent_crashed(struct csv_ho_agent *a, enum csv_ho_job_end commit, struct csv_ho_agent_acts *out);
+
+/*
  * ---- When every csvlockd has died, and the record with them: no order comes any more, and no job is running. ----
  *
  * What this csvfs knows of the outcome without reading a lease; NONE: nothing.  vol: which of the bundle's volumes it

@@ -11,7 +11,6 @@
 #include "fs/lock/brl.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease_move.h"
-#include "fs/lease/vm.h"
 #include "fs/handoff/handles.h"
 #include "lib/log.h"
 
@@ -37,7 +36,8 @@ static void tell(struct csv_mount *m, const struct csv_handle *h, enum csv_handl
 	msg.handle.writable = h->writable && !h->idle && !h->shared;
 	msg.handle.state = state;
 	msg.handle.epoch = epoch;
-	csv_vm_of(m->vms, h->pid, msg.handle.vm);
+	/* Not from /proc: the opener may be gone, or in an exec whose closes wait for the table's lock. */
+	memcpy(msg.handle.vm, h->vm, sizeof(h->vm));
 	csv_link_send(m->kind_data, &msg); /* lost: all are told again after the re-attachment */
 }
 
@@ -137,6 +137,7 @@ static void ranges_one(void *arg, struct csv_handle *h)
 
 	if (!meant(e, h) || h->revoked)
 		return;
+	h->apart = e->on;
 	if (e->on)
 		csv_range_set_apart(e->m->ranges, h->id);
 	else

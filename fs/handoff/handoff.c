@@ -6,7 +6,9 @@
 
 #include "csv/timeouts.h"
 #include "fs/handoff/handoff_int.h"
+#include "fs/lock/volume.h"
 #include "lib/bug.h"
+#include "lib/thread.h"
 
 /* Pause before a job whose end is not known is run again. */
 #define AGAIN_NS 1000000000ull
@@ -234,15 +236,18 @@ static bool tell_registry(struct csv_handoffs *hs)
 	return false;
 }
 
+/* The destination's first write waits for its run mark (H6); the source has written already. */
+static enum csv_gate_mode gate_of(const struct ho_bundle *b, enum csv_ho_handles h)
+{
+	return h == CSV_HO_H_LEASED && b->agent.dst && !b->runs ? CSV_GATE_RUN : modes[h].gate;
+}
+
 /* Handles first, then the gate: what it lets go must meet the new state. */
 static bool set_handles(struct csv_handoffs *hs, struct ho_bundle *b, enum csv_ho_handles h)
 {
-	enum csv_gate_mode gate = modes[h].gate;
+	enum csv_gate_mode gate = gate_of(b, h);
 	bool back = h == CSV_HO_H_LEASED && b->agent.src;
 
-	/* The destination's first write waits for its run mark (H6); the source has written already. */
-	if (h == CSV_HO_H_LEASED && b->agent.dst && !b->runs)
-		gate = CSV_GATE_RUN;
 	/* Parked for as long as the lease is not here again: the volume is withdrawn, or another VM has it. */
 	if (back && csv_ho_resume(hs, b) != CSV_OK)
 		return false;
@@ -272,6 +277,8 @@ static bool set_handles(struct csv_handoffs *hs, struct ho_bundle *b, enum csv_h
 	}
 	b->late &= h == CSV_HO_H_PARKED;
 	b->untold = b->nfiles;
+	b->applied = h;
+	csv_ho_keep(hs, b);
 	return true;
 }
 
@@ -366,6 +373,7 @@ static void carry_out(struct csv_handoffs *hs, struct ho_bundle *b, struct csv_h
 {
 	bool good = true;
 
+	csv_ho_keep(hs, b);
 	for (unsigned i = 0; i < acts->n && good; i++) {
 		if (acts->a[i].todo == CSV_HO_DO_HANDLES) {
 			good = set_handles(hs, b, acts->a[i].handles);
@@ -397,6 +405,7 @@ static void forget(struct csv_handoffs *hs, struct ho_bundle *b)
 	csv_ho_drop_shares(hs, b);
 	pthread_mutex_lock(&hs->mutex);
 	csv_list_del(&b->link);
+	csv_ho_unkeep(b);
 	pthread_mutex_unlock(&hs->mutex);
 	free(b);
 }
@@ -508,6 +517,7 @@ static void obey(struct csv_handoffs *hs, struct ho_order *o)
 	if (verb == CSV_HO_ACTIVATE && b->asked && !b->runs) /* csvlockd may not have heard it */
 		csv_ho_tell_event(hs, b->id, CSV_HO_EV_WRITES, 0);
 	b->over |= verb == CSV_HO_DECIDED && ho->state == CSV_HO_DONE;
+	csv_ho_keep(hs, b);
 	if (b->over && !csv_ho_waits_for_vm(hs, b))
 		forget(hs, b);
 }
@@ -572,9 +582,81 @@ static void run_again(struct csv_handoffs *hs)
 	}
 }
 
+/* ---- after a crash (H12) ---- */
+
+static bool is_half_done(const struct ho_bundle *b)
+{
+	return b->applied != b->agent.handles || b->agent.running || b->given;
+}
+
+/* Whatever a half-done step will decide, no I/O passes until it has. */
+static void set_gates_again(struct csv_handoffs *hs, struct ho_bundle *b)
+{
+	enum csv_gate_mode gate = b->applied != b->agent.handles ? CSV_GATE_PARKED : gate_of(b, b->applied);
+
+	b->again_ns = now_ns(hs) + AGAIN_NS;
+	for (unsigned i = 0; i < b->nfiles && gate != CSV_GATE_OPEN; i++)
+		csv_gate_set(hs->gates, b->file[i].ref.ino, gate);
+}
+
+/* It waits for volume.0 first, and so for csvlockd: half of an answer must not be sent. */
+static void repeat_step(struct csv_handoffs *hs, struct ho_bundle *b)
+{
+	struct csv_ho_agent_acts acts = { 0 };
+
+	if (is_half_done(b)) {
+		if (csv_volume_pin(hs->cfg.locks, UINT64_MAX) != CSV_OK)
+			return;
+		csv_volume_unpin(hs->cfg.locks);
+	}
+	if (b->given)
+		csv_ho_committed(hs, b);
+	if (b->applied != b->agent.handles && !set_handles(hs, b, b->agent.handles))
+		return;
+	if (!b->agent.running)
+		csv_ho_secure_again(hs, b);
+	csv_ho_agent_crashed(&b->agent, b->agent.running == CSV_HO_COMMIT ? csv_ho_finish_commit(hs, b) : CSV_HO_JOB_NO,
+			     &acts);
+	carry_out(hs, b, &acts);
+}
+
+/* With the mutex.  It is over before the first order is obeyed. */
+static void inherit(struct csv_handoffs *hs)
+{
+	struct csv_list *pos;
+	enum csv_err err;
+
+	pthread_mutex_unlock(&hs->mutex);
+	err = csv_ho_restore(hs);
+	csv_list_for_each(pos, &hs->bundles)
+		set_gates_again(hs, csv_list_entry(pos, struct ho_bundle, link));
+	pthread_mutex_lock(&hs->mutex);
+	hs->inherit_err = err;
+	hs->inheriting = false;
+	pthread_cond_broadcast(&hs->wake);
+	pthread_mutex_unlock(&hs->mutex);
+	for (pos = hs->bundles.next; err == CSV_OK && pos != &hs->bundles; pos = pos->next)
+		repeat_step(hs, csv_list_entry(pos, struct ho_bundle, link));
+	pthread_mutex_lock(&hs->mutex);
+}
+
+enum csv_err csv_handoffs_inherit(struct csv_handoffs *hs)
+{
+	pthread_mutex_lock(&hs->mutex);
+	hs->inheriting = true;
+	pthread_cond_broadcast(&hs->wake);
+	while (hs->inheriting)
+		pthread_cond_wait(&hs->wake, &hs->mutex);
+	pthread_mutex_unlock(&hs->mutex);
+	return hs->inherit_err;
+}
+
+/* ---- the thread ---- */
+
 static bool is_idle(const struct csv_handoffs *hs)
 {
-	return !hs->stop && csv_list_empty(&hs->orders) && csv_list_empty(&hs->marks) && csv_list_empty(&hs->firsts);
+	return !hs->stop && !hs->inheriting && csv_list_empty(&hs->orders) && csv_list_empty(&hs->marks) &&
+	       csv_list_empty(&hs->firsts);
 }
 
 static void *thread(void *arg)
@@ -597,7 +679,11 @@ static void *thread(void *arg)
 			ts.tv_sec++;
 			pthread_cond_timedwait(&hs->wake, &hs->mutex, &ts);
 		}
+		hs->working = true;
+		if (hs->inheriting)
+			inherit(hs);
 		work(hs);
+		hs->working = false;
 		pthread_mutex_unlock(&hs->mutex);
 		run_again(hs);
 		csv_pulls_look(hs, false);
@@ -609,6 +695,16 @@ static void *thread(void *arg)
 }
 
 /* ---- life ---- */
+
+bool csv_handoffs_are_idle(struct csv_handoffs *hs)
+{
+	bool idle;
+
+	pthread_mutex_lock(&hs->mutex);
+	idle = is_idle(hs) && !hs->working && !hs->parts && csv_list_empty(&hs->bundles) && csv_list_empty(&hs->pulls);
+	pthread_mutex_unlock(&hs->mutex);
+	return idle;
+}
 
 enum csv_err csv_handoffs_new(const struct csv_handoffs_cfg *cfg, struct csv_handoffs **out)
 {
@@ -625,12 +721,15 @@ enum csv_err csv_handoffs_new(const struct csv_handoffs_cfg *cfg, struct csv_han
 	csv_list_init(&hs->pulls);
 	pthread_mutex_init(&hs->mutex, NULL);
 	pthread_cond_init(&hs->wake, NULL);
-	err = csv_gates_new(cfg->fs, on_mark, hs, &hs->gates);
-	if (err == CSV_OK && pthread_create(&hs->thread, NULL, thread, hs)) {
+	err = csv_ho_kept_open(hs);
+	if (err == CSV_OK)
+		err = csv_gates_new(cfg->fs, on_mark, hs, &hs->gates);
+	if (err == CSV_OK && csv_thread_start(&hs->thread, thread, hs)) {
 		csv_gates_free(hs->gates);
 		err = CSV_NOMEM;
 	}
 	if (err != CSV_OK) {
+		csv_ho_kept_close(hs);
 		free(hs);
 		return err;
 	}
@@ -665,6 +764,7 @@ void csv_handoffs_free(struct csv_handoffs *hs)
 	free_list(&hs->marks, offsetof(struct ho_mark, link));
 	free_list(&hs->firsts, offsetof(struct ho_first, link));
 	free(hs->parts);
+	csv_ho_kept_close(hs);
 	csv_gates_free(hs->gates);
 	pthread_cond_destroy(&hs->wake);
 	pthread_mutex_destroy(&hs->mutex);

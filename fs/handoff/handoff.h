@@ -13,6 +13,7 @@
  *	handoff_lun.c  ... and at pass-through disks
  *	handoff_mark.c the run mark
  *	handoff_share.c what keeps the leases here until it is over
+ *	handoff_crash.c what a successor needs after a crash
  *	pull.c         those that nobody has asked for
  */
 #ifndef CSV_LOCK_HANDOFF_H
@@ -66,6 +67,11 @@ void csv_handoffs_closed(struct csv_handoffs *hs, uint64_t ino, uint64_t last_io
 void csv_handoffs_free(struct csv_handoffs *hs);
 /* HO_FILE, HO_ORDER of csvlockd, in order. False: another record. */
 bool csv_handoffs_record(struct csv_handoffs *hs, const struct csv_msg *msg);
+/*
+ * After a crash, when handles and leases are restored and no request is served yet: continues the dead process's handoffs.
+ * Their gates are set when this returns.  NOMEM, DAMAGED.
+ */
+enum csv_err csv_handoffs_inherit(struct csv_handoffs *hs);
 /* csvlockd is lost: what it does not name when it is back (SYNC) is settled from disk. */
 void csv_handoffs_lost(struct csv_handoffs *hs);
 /* The first I/O of a handle that was adopted so has completed just now. Any thread, does not block. */
@@ -78,6 +84,8 @@ uint64_t csv_handoffs_brought(struct csv_handoffs *hs, uint64_t ino, uint8_t id[
 /* A number for the image's latest handoff that is undecided, or that has brought it here and is not finished.  0: none. */
 uint64_t csv_handoffs_current(struct csv_handoffs *hs, uint64_t ino);
 struct csv_gates *csv_handoffs_gates(struct csv_handoffs *hs);
+/* No handoff is known or asked for.  The answer is certain only while no record is being passed in. */
+bool csv_handoffs_are_idle(struct csv_handoffs *hs);
 
 /*
  * This node has given the image of this VM away, and the handoff is not finished: it may be taken back.  A QEMU whose migration fails

@@ -64,8 +64,10 @@ static bool takes(struct ho_bundle *b, const char *vm, const char *old)
 {
 	bool may = !*b->taker || !strcmp(b->taker, vm) || !strcmp(b->vm, vm) || (old && !strcmp(b->taker, old));
 
-	if (may)
+	if (may) {
 		snprintf(b->taker, sizeof(b->taker), "%s", vm);
+		csv_ho_keep_taker(b);
+	}
 	return may;
 }
 

@@ -29,11 +29,14 @@ struct ho_bundle {
 	unsigned nfiles;
 	struct ho_file file[CSV_HO_FILES_MAX];
 	struct csv_ho_agent agent;
+	enum csv_ho_handles applied; /* agent.handles, once handles and gates have followed it */
+	struct ho_kept *kept;	     /* its copy for a successor; NULL: none.  `mutex` */
 	_Atomic uint64_t closed_io_ns; /* any thread: the last write of handles that have been closed; 0: none */
 	bool undecided, armed;
 	bool late;	     /* the commit's time was over before the gate was closed */
 	bool given;	     /* source: the commit is durable, the leases are still to go home */
 	bool went;	     /* source: our handles have lost the disks, or at least their byte ranges */
+	bool returned;	     /* destination: the leases are durably the source's again */
 	struct ho_op **ahead; /* destination: taken up, and lease.I is on its way: an operation a file; NULL: not so */
 	bool released;	     /* destination: the source's QEMU has released all its write locks */
 	unsigned untold;     /* files of whose handles csvlockd's registry is still to be told the state */
@@ -70,6 +73,10 @@ struct csv_handoffs {
 	pthread_cond_t wake;
 	pthread_t thread;
 	bool stop;
+	bool working; /* the thread may have taken an order off the list */
+	bool inheriting; /* the thread is to restore the bundles of a crashed csvfs */
+	enum csv_err inherit_err;
+	struct ho_all_kept *kept; /* handoff_crash.c; NULL: no successor needs them */
 	struct csv_list bundles; /* the oldest first */
 	uint64_t last_number;
 	struct csv_list orders; /* to be carried out */
@@ -88,6 +95,11 @@ struct csv_handoffs {
 enum csv_ho_job_end csv_ho_job(struct csv_handoffs *hs, struct ho_bundle *b, enum csv_ho_verb verb);
 /* COMMIT was answered: the leases go home, and lease.I to whoever asks. */
 void csv_ho_committed(struct csv_handoffs *hs, struct ho_bundle *b);
+/*
+ * A crash has interrupted COMMIT.  OK: it had reached the journal, and the job is finished now.  NO: nothing has happened.
+ * UNKNOWN: the volume is withdrawn.
+ */
+enum csv_ho_job_end csv_ho_finish_commit(struct csv_handoffs *hs, struct ho_bundle *b);
 /* For jobs: why it is not possible; returns NO. */
 enum csv_ho_job_end csv_ho_no(struct ho_bundle *b, enum csv_err err, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
@@ -114,6 +126,14 @@ void csv_ho_unpin_uses(struct csv_handoffs *hs, struct ho_bundle *b);
 void csv_ho_fetch_released(struct csv_handoffs *hs, struct ho_bundle *b, uint64_t ino);
 void csv_ho_fetch_rest(struct csv_handoffs *hs, struct ho_bundle *b);
 void csv_ho_stop_fetching(struct ho_bundle *b); /* before the bundle is freed */
+/* ---- handoff_crash.c ---- */
+enum csv_err csv_ho_kept_open(struct csv_handoffs *hs);
+void csv_ho_kept_close(struct csv_handoffs *hs);
+void csv_ho_keep(struct csv_handoffs *hs, struct ho_bundle *b); /* a successor will continue from here */
+void csv_ho_keep_taker(const struct ho_bundle *b);		/* with the mutex, in any thread */
+void csv_ho_unkeep(const struct ho_bundle *b);
+/* Brings the dead process's bundles back, with their shares in the leases.  NOMEM, DAMAGED. */
+enum csv_err csv_ho_restore(struct csv_handoffs *hs);
 /* ---- handoff_arm.c ---- */
 /* Whether the VM that is to get the disks here has one of them open. */
 bool csv_ho_in_use(struct csv_handoffs *hs, struct ho_bundle *b);
@@ -129,6 +149,7 @@ enum csv_ho_job_end csv_ho_seize(struct csv_handoffs *hs, struct ho_bundle *b);
  * takes.  b->ahead.  Until then no lease block may be written here.  A failure withdraws the volume.
  */
 void csv_ho_secure(struct csv_handoffs *hs, struct ho_bundle *b);
+void csv_ho_secure_again(struct csv_handoffs *hs, struct ho_bundle *b); /* after a crash, if a lease still lacks lease.I */
 /*
  * handoff_quiet.c.  The gate keeps new I/O away: what is in flight ends and is flushed; mtime[] is what of the files' times
  * only memory knows, for the leases.  TIMEOUT: not by until_ns of CLOCK_MONOTONIC.

@@ -165,8 +165,10 @@ static enum csv_err give_one(struct csv_txn *txn, struct ho_bundle *b, unsigned 
 
 	if (err != CSV_OK)
 		return err;
-	if (back && csv_ho_is_sources(b, f, &l))
+	if (back && csv_ho_is_sources(b, f, &l)) {
+		f->epoch = l.epoch;
 		return CSV_OK; /* given back by one who could not tell any more */
+	}
 	if (back ? !csv_ho_is_ours(b, &l) : !csv_ho_is_life(&l, &b->src))
 		return CSV_STALE;
 	if (back && !csv_ho_may_return(l.run))
@@ -304,6 +306,15 @@ static enum csv_ho_job_end hold(struct csv_handoffs *hs, struct ho_bundle *b, st
 	return CSV_HO_JOB_OK;
 }
 
+static void note_given(struct csv_handoffs *hs, struct ho_bundle *b)
+{
+	/* Without a hook (pull.c) the source has unlocked already, and what it locks later has to meet the
+	 * destination's: so its QEMU finds that the guest has left. */
+	if (!b->implicit)
+		drop_ranges(hs, b);
+	b->given = b->went = true;
+}
+
 static enum csv_ho_job_end commit(struct csv_handoffs *hs, struct ho_bundle *b)
 {
 	struct timespec mtime[CSV_HO_FILES_MAX];
@@ -318,15 +329,38 @@ static enum csv_ho_job_end commit(struct csv_handoffs *hs, struct ho_bundle *b)
 	if (end != CSV_HO_JOB_OK)
 		return end;
 	CSV_STOP("COMMIT", "durable");
-	/* Without a hook (pull.c) the source has unlocked already, and what it locks later has to meet the
-	 * destination's: so its QEMU finds that the guest has left. */
-	if (!b->implicit)
-		drop_ranges(hs, b);
+	note_given(hs, b);
 	b->times = (struct csv_ho_times){ .drain = quiet_at - from,
 					  .journal = now_ms(hs) - quiet_at,
 					  .silence = silence(hs, b) };
-	b->given = b->went = true;
 	return CSV_HO_JOB_OK;
+}
+
+/* The leases are read at home, so a transaction that was not durable at the crash is durable then. */
+enum csv_ho_job_end csv_ho_finish_commit(struct csv_handoffs *hs, struct ho_bundle *b)
+{
+	enum csv_err err = csv_volume_pin(hs->cfg.locks, UINT64_MAX);
+	struct csv_lease l;
+	bool moved = true;
+
+	if (err != CSV_OK)
+		return CSV_HO_JOB_UNKNOWN;
+	bring_home(hs, b);
+	err = csv_ho_find_leases(hs, b);
+	for (unsigned i = 0; i < b->nfiles && moved && err == CSV_OK; i++) {
+		err = csv_lease_peek(hs->cfg.fs, b->file[i].ref, b->file[i].block, &l);
+		moved = err == CSV_OK && csv_ho_is_ours(b, &l);
+		if (moved)
+			b->file[i].epoch = l.epoch;
+	}
+	csv_volume_unpin(hs->cfg.locks);
+	if (err != CSV_OK)
+		csv_fs_withdraw(hs->cfg.fs, err, "cannot read the leases of an interrupted handoff");
+	if (csv_fs_state(hs->cfg.fs) != CSV_OK)
+		return CSV_HO_JOB_UNKNOWN;
+	if (moved)
+		note_given(hs, b);
+	return moved ? CSV_HO_JOB_OK : CSV_HO_JOB_NO;
 }
 
 /* ---- back ---- */
@@ -340,6 +374,14 @@ static bool all_held(struct csv_handoffs *hs, const struct ho_bundle *b)
 	return true;
 }
 
+/* H12: once lease.I has gone, the source may keep it for as long as its VM runs.  A successor must not wait for it. */
+static void note_returned(struct csv_handoffs *hs, struct ho_bundle *b)
+{
+	bring_home(hs, b);
+	b->returned = true;
+	csv_ho_keep(hs, b);
+}
+
 /* The leases name us, or still the source, and we have never taken them up: nothing here has written. */
 static enum csv_err give_untaken(struct ho_op *j)
 {
@@ -348,7 +390,7 @@ static enum csv_err give_untaken(struct ho_op *j)
 
 	if (end != CSV_HO_JOB_OK)
 		return end == CSV_HO_JOB_UNKNOWN ? CSV_INTERNAL : j->b->err;
-	bring_home(j->hs, j->b);
+	note_returned(j->hs, j->b);
 	return CSV_OK;
 }
 
@@ -358,9 +400,9 @@ static enum csv_ho_job_end give_back(struct csv_handoffs *hs, struct ho_bundle *
 	enum csv_ho_job_end end;
 	enum csv_err err;
 
-	if (!all_held(hs, b)) {
-		err = csv_ho_find_leases(hs, b);
-		if (err == CSV_OK)
+	if (b->returned || !all_held(hs, b)) {
+		err = b->returned ? CSV_OK : csv_ho_find_leases(hs, b);
+		if (err == CSV_OK && !b->returned)
 			err = csv_ho_run(hs, b, CSV_RES_LEASE, CSV_EX, give_untaken);
 		if (err == CSV_INTERNAL)
 			return CSV_HO_JOB_UNKNOWN;
@@ -382,7 +424,9 @@ static enum csv_ho_job_end give_back(struct csv_handoffs *hs, struct ho_bundle *
 		return end;
 	CSV_STOP("RETURN", "durable");
 	drop_ranges(hs, b);
+	note_returned(hs, b);
 	let_go(hs, b);
+	CSV_STOP("RETURN", "gone");
 	csv_ho_drop_shares(hs, b);
 	return CSV_HO_JOB_OK;
 }
@@ -460,13 +504,16 @@ static enum csv_err come_back(struct ho_op *j)
 
 enum csv_err csv_ho_resume(struct csv_handoffs *hs, struct ho_bundle *b)
 {
+	const struct ho_file *f = &b->file[0];
 	struct csv_lease l;
 	enum csv_err err;
 
 	if (!b->went)
 		return CSV_OK;
-	if (csv_lease_held(hs->cfg.leases, b->file[0].ref, &l) && csv_ho_is_sources(b, &b->file[0], &l))
-		return CSV_OK; /* RECLAIM has them already */
+	/* RECLAIM may have them already.  What a crash has interrupted runs again, because the LUNs come last. */
+	if (b->agent.done == CSV_HO_RECLAIM && csv_lease_held(hs->cfg.leases, f->ref, &l) &&
+	    csv_ho_is_sources(b, f, &l))
+		return CSV_OK;
 	err = none_is_taken(hs, b);
 	if (err == CSV_OK)
 		err = csv_ho_run(hs, b, CSV_RES_LEASE, CSV_EX, come_back);

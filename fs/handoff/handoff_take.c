@@ -105,7 +105,8 @@ static enum csv_err adopt_all(struct csv_handoffs *hs, struct ho_bundle *b)
 		csv_ho_name_holder(&l, &b->dst, b->id, as_it_was);
 		csv_ho_name_taker(hs, b, &l);
 		l.epoch = f->epoch;
-		err = csv_lease_adopt(hs->cfg.leases, NULL, &l, &f->share);
+		if (!f->share)
+			err = csv_lease_adopt(hs->cfg.leases, NULL, &l, &f->share);
 	}
 	return err;
 }
@@ -121,8 +122,11 @@ static enum csv_err secure(struct ho_op *j)
 		err = CSV_STALE;
 	if (err != CSV_OK)
 		return err;
+	pthread_mutex_lock(&j->hs->mutex); /* the handoffs' thread may be in csv_ho_keep() */
 	f->epoch = l->epoch;
-	csv_lease_secure(j->hs->cfg.leases, &j->op, l);
+	pthread_mutex_unlock(&j->hs->mutex);
+	if (csv_lease_is_late(j->hs->cfg.leases, f->ref))
+		csv_lease_secure(j->hs->cfg.leases, &j->op, l);
 	return CSV_OK;
 }
 
@@ -175,6 +179,16 @@ void csv_ho_secure(struct csv_handoffs *hs, struct ho_bundle *b)
 	err = end_fetch(hs, b, UINT64_MAX);
 	if (err != CSV_OK && csv_fs_state(hs->cfg.fs) == CSV_OK)
 		csv_fs_withdraw(hs->cfg.fs, err, "a lease that was handed to this node cannot be held");
+}
+
+void csv_ho_secure_again(struct csv_handoffs *hs, struct ho_bundle *b)
+{
+	bool late = false;
+
+	for (unsigned i = 0; i < b->nfiles; i++)
+		late |= b->here && csv_lease_is_late(hs->cfg.leases, b->file[i].ref);
+	if (late && begin_fetch(hs, b) == CSV_OK)
+		csv_ho_secure(hs, b);
 }
 
 /* ---- jobs ---- */

@@ -15,7 +15,7 @@
 #include <time.h>
 
 #include "fs/disk/super.h"
-#include "fs/journal/journal_priv.h"
+#include "fs/journal/shadow.h"
 #include "lib/bug.h"
 
 /* Home writes in flight at once. */
@@ -175,6 +175,7 @@ static void mark_home(struct csv_journal *j, struct csv_jimage **img, size_t n)
 		b->committed = NULL;
 		img[i]->buf = NULL;
 		img[i]->txn->left--;
+		csv_shadow_drop(j, &img[i]->shadow);
 		csv_jbuf_release(j, b);
 	}
 	j->stats.blocks_home += n;

@@ -7,8 +7,8 @@
  *   2. build     descriptors, checksums, commit block; each image is verified
  *   3. write     a flush if it is ordered; then the whole record, durably: the
  *                commit's checksum covers descriptors and images (J3)
- *   4. durable   images take the place of older ones that were not home yet; hooks,
- *                then waiters, are told
+ *   4. durable   hooks run; images take the place of older ones that were not home yet;
+ *                waiters are told
  *
  * Steps 2 and 3 are in record.c.  An error in 1 to 3 withdraws the volume: whether the transaction is durable is
  * then unknown, and only replay decides.
@@ -17,7 +17,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "fs/journal/journal_priv.h"
+#include "fs/journal/shadow.h"
 
 struct csv_jtxn *csv_jtxn_new(uint64_t tid)
 {
@@ -41,19 +41,29 @@ void csv_jtxn_free(struct csv_jtxn *t)
 	free(t);
 }
 
+void csv_commit_stamp(const struct csv_journal *j, struct csv_block_hdr *h, uint64_t seq)
+{
+	h->version = csv_le64_of(csv_le64_get(h->version) + 1); /* J1: once per block and transaction */
+	h->slot = csv_le16_of((uint16_t)j->fs->slot);
+	h->incarnation = csv_le32_of(j->fs->incarnation);
+	h->seq = csv_le64_of(seq);
+}
+
 /* Copies one block of the running transaction into its record; fs->meta exclusive, mutex held. */
 static void freeze_block(struct csv_journal *j, struct csv_jtxn *t, struct csv_cbuf *b, uint32_t i)
 {
 	struct csv_jimage *img = &t->images[i];
-	struct csv_block_hdr *h = b->pub.data;
 
 	CSV_ASSERT(!b->frozen);
-	h->version = csv_le64_of(csv_le64_get(h->version) + 1); /* J1: once per block and transaction */
-	h->slot = csv_le16_of((uint16_t)j->fs->slot);
-	h->incarnation = csv_le32_of(j->fs->incarnation);
-	h->seq = csv_le64_of(t->seq);
+#ifdef CSV_BUGS /* nobody has changed the block without csv_txn_dirty() */
+	CSV_ASSERT(!j->shadow || !memcmp(csv_shm_page_data(j->shadow->pool, b->shadow), b->pub.data, CSV_BLOCK_SIZE));
+#endif
+	csv_commit_stamp(j, b->pub.data, t->seq);
 	img->txn = t;
 	img->buf = b;
+	img->home = b->pub.block;
+	img->shadow = b->shadow;
+	b->shadow = NULL;
 	img->data = t->rec + (size_t)csv_jrec_image(i) * CSV_BLOCK_SIZE;
 	memcpy(img->data, b->pub.data, CSV_BLOCK_SIZE);
 	csv_list_del(&b->run);
@@ -61,7 +71,7 @@ static void freeze_block(struct csv_journal *j, struct csv_jtxn *t, struct csv_c
 }
 
 /* The record has its exact size, because it stays in memory until the tail has passed it. */
-static bool allocate_record(struct csv_jtxn *t)
+bool csv_jtxn_allocate(struct csv_jtxn *t)
 {
 	t->rec = aligned_alloc(CSV_BLOCK_SIZE, (size_t)csv_jrec_blocks(t->n) * CSV_BLOCK_SIZE);
 	t->images = t->rec ? calloc(t->n, sizeof(*t->images)) : NULL;
@@ -78,7 +88,7 @@ enum csv_err csv_commit_freeze(struct csv_journal *j)
 	struct csv_jtxn *t = j->running, *next = csv_jtxn_new(0);
 	uint32_t i = 0;
 
-	if (!next || (t->n && !allocate_record(t))) {
+	if (!next || (t->n && !csv_jtxn_allocate(t))) {
 		csv_jtxn_free(next);
 		return CSV_NOMEM;
 	}
@@ -112,10 +122,23 @@ static enum csv_err freeze(struct csv_journal *j)
 	return err;
 }
 
-/* Step 4: the images become what checkpoints write (J5). */
+/*
+ * Step 4: the images become what checkpoints write (J5).  The hooks discard and reuse freed blocks (J2).  So they run
+ * when a successor would no longer write over the record, and before any thread can give their groups away.
+ */
 void csv_commit_durable(struct csv_journal *j, struct csv_jtxn *t)
 {
+	if (t->n) {
+		pthread_mutex_lock(&j->mutex);
+		csv_shadow_durable(j, t->tid, t->seq + 1, csv_jring_add(j->ring, t->pos, t->rec_blocks));
+		pthread_mutex_unlock(&j->mutex);
+	}
+	csv_journal_run_hooks(&t->hooks, CSV_OK);
 	pthread_mutex_lock(&j->mutex);
+	if (t->n) {
+		j->commit_pos = csv_jring_add(j->ring, j->commit_pos, t->rec_blocks);
+		j->commit_seq++;
+	}
 	for (uint32_t i = 0; i < t->n; i++) {
 		struct csv_cbuf *b = t->images[i].buf;
 		struct csv_jimage *older = b->committed;
@@ -125,6 +148,7 @@ void csv_commit_durable(struct csv_journal *j, struct csv_jtxn *t)
 		if (older) { /* a newer durable image covers it: nobody needs the older one at home */
 			older->buf = NULL;
 			older->txn->left--;
+			csv_shadow_drop(j, &older->shadow);
 		}
 	}
 	j->durable_tid = t->tid;
@@ -134,8 +158,6 @@ void csv_commit_durable(struct csv_journal *j, struct csv_jtxn *t)
 		j->unhomed_ns = j->last_commit_ns;
 	if (t->n) {
 		csv_list_push_back(&j->log, &t->link);
-		j->commit_pos = csv_jring_add(j->ring, j->commit_pos, t->rec_blocks);
-		j->commit_seq++;
 		j->stats.commits++;
 		j->stats.blocks_journalled += t->n;
 		if (j->used > j->ring / 2 && !j->want_home) {
@@ -151,25 +173,16 @@ static void finish(struct csv_journal *j, enum csv_err err)
 {
 	struct csv_jtxn *t = j->committing;
 	bool empty = t->n == 0;
-	struct csv_list hooks;
 
-	csv_list_init(&hooks);
-	while (!csv_list_empty(&t->hooks)) {
-		struct csv_list *pos = t->hooks.next;
-
-		csv_list_del(pos);
-		csv_list_push_back(&hooks, pos);
-	}
 	if (err != CSV_OK) {
 		csv_fs_withdraw(j->fs, err == CSV_FENCED ? CSV_FENCED : CSV_IO, "journal cannot be written: %s",
 				csv_err_text(err));
-		csv_journal_run_hooks(&hooks, csv_fs_state(j->fs));
+		csv_journal_run_hooks(&t->hooks, csv_fs_state(j->fs));
 		return; /* t stays in j->committing until close */
 	}
 	csv_commit_durable(j, t);
 	if (empty)
 		csv_jtxn_free(t);
-	csv_journal_run_hooks(&hooks, CSV_OK);
 }
 
 static void commit_one(struct csv_journal *j)

@@ -2,7 +2,8 @@
 /* The journal of this mount: opened, closed, set. */
 #include <stdlib.h>
 
-#include "fs/journal/journal_priv.h"
+#include "fs/journal/shadow.h"
+#include "lib/thread.h"
 
 /* The journal must hold nothing: what a dead life left is for recovery to replay first. */
 static enum csv_err open_head(struct csv_journal *j, struct csv_jhead *h, struct csv_why *why)
@@ -24,6 +25,14 @@ static enum csv_err open_head(struct csv_journal *j, struct csv_jhead *h, struct
 	return err == CSV_NOENT ? CSV_OK : err;
 }
 
+static void take_head(struct csv_journal *j, const struct csv_jhead *h)
+{
+	j->start = h->start;
+	j->head_version = h->version;
+	j->tail_pos = j->commit_pos = h->tail_pos;
+	j->tail_seq = j->commit_seq = h->tail_seq;
+}
+
 /* From here on, the journal belongs to this life. */
 static enum csv_err claim(struct csv_journal *j, struct csv_why *why)
 {
@@ -34,15 +43,38 @@ static enum csv_err claim(struct csv_journal *j, struct csv_why *why)
 	err = open_head(j, &h, why);
 	if (err != CSV_OK)
 		return err;
-	h.incarnation = fs->incarnation;
-	err = csv_jhead_write(fs->dev, &fs->sb, &h);
+	if (h.incarnation != fs->incarnation) { /* R2: the successor of a reload writes nothing yet */
+		h.incarnation = fs->incarnation;
+		err = csv_jhead_write(fs->dev, &fs->sb, &h);
+	}
 	if (err != CSV_OK)
 		return csv_fail(why, err, "", "journal head of slot %u cannot be written: %s", fs->slot,
 				csv_err_text(err));
-	j->start = h.start;
-	j->head_version = h.version;
-	j->tail_pos = j->commit_pos = h.tail_pos;
-	j->tail_seq = j->commit_seq = h.tail_seq;
+	take_head(j, &h);
+	return CSV_OK;
+}
+
+static enum csv_err inherit(struct csv_journal *j, struct csv_why *why)
+{
+	struct csv_fs *fs = j->fs;
+	struct csv_jhead h;
+
+	TRY(csv_jhead_read(fs->dev, &fs->sb, fs->slot, &h, why));
+	if (h.incarnation != fs->incarnation)
+		return csv_fail(why, CSV_FENCED, "", "the journal of slot %u belongs to another mount now", fs->slot);
+	take_head(j, &h);
+	return csv_shadow_inherit(j, why);
+}
+
+static enum csv_err claim_or_inherit(struct csv_journal *j, struct csv_why *why)
+{
+	bool inherited;
+	enum csv_err err = csv_shadow_open(j, &inherited);
+
+	if (err != CSV_OK)
+		return csv_fail(why, err, "", "the journal's shared memory cannot be used: %s", csv_err_text(err));
+	TRY(inherited ? inherit(j, why) : claim(j, why));
+	csv_shadow_start(j);
 	return CSV_OK;
 }
 
@@ -73,6 +105,7 @@ static void journal_free(struct csv_journal *j)
 	pthread_mutex_destroy(&j->mutex);
 	pthread_mutex_destroy(&j->home_lock);
 	csv_jtxn_free(j->running);
+	csv_shadow_close(j);
 	free(j);
 }
 
@@ -90,9 +123,9 @@ static void stop_threads(struct csv_journal *j, bool home_too)
 
 static enum csv_err start_threads(struct csv_journal *j)
 {
-	if (pthread_create(&j->commit_thread, NULL, csv_commit_main, j))
+	if (csv_thread_start(&j->commit_thread, csv_commit_main, j))
 		return CSV_NOMEM;
-	if (pthread_create(&j->home_thread, NULL, csv_home_main, j)) {
+	if (csv_thread_start(&j->home_thread, csv_home_main, j)) {
 		stop_threads(j, false);
 		return CSV_NOMEM;
 	}
@@ -112,7 +145,7 @@ enum csv_err csv_journal_open(struct csv_fs *fs, struct csv_why *why)
 		journal_free(j);
 		return csv_fail(why, CSV_NOMEM, "", "no memory for the journal");
 	}
-	err = claim(j, why);
+	err = claim_or_inherit(j, why);
 	if (err == CSV_OK) {
 		fs->journal = j;
 		err = start_threads(j);

@@ -44,7 +44,7 @@ void csv_txn_ordered(struct csv_txn *txn);
 void **csv_txn_private(struct csv_txn *txn);
 /*
  * Runs fn when the transaction is durable (err CSV_OK) or will never be; in the commit thread, no lock held, before
- * those who wait for the commit are told; not if aborted.
+ * any other thread can see it as durable; not if aborted.
  */
 struct csv_txn_hook {
 	struct csv_list link;
@@ -53,6 +53,21 @@ struct csv_txn_hook {
 void csv_txn_on_durable(struct csv_txn *txn, struct csv_txn_hook *hook);
 /* Runs fn if this operation is aborted, fs->meta still held. */
 void csv_txn_on_abort(struct csv_txn *txn, struct csv_txn_hook *hook);
+/*
+ * C2: tells the successor of a crashed csvfs whether a request has had its effect.  It lies in shared memory and starts as
+ * zeros.  Whoever signs it fills in the results first.
+ */
+struct csv_receipt {
+	_Atomic uint64_t op; /* the journal's */
+	uint64_t ino;        /* these two: the file that was made or got a name */
+	uint32_t gen;
+	bool image;          /* that name is to make it an image */
+	uint64_t bytes;      /* that a write has appended */
+};
+/* The receipt is signed if and only if this operation counts.  NULL is allowed. */
+void csv_txn_sign(struct csv_txn *txn, struct csv_receipt *receipt);
+/* NULL is not signed.  Takes no lock. */
+bool csv_receipt_is_signed(struct csv_fs *fs, const struct csv_receipt *receipt);
 /* Ends the operation; its changes are in the running transaction, whose number (> 0, growing) is returned. */
 uint64_t csv_txn_end(struct csv_txn *txn);
 /* Undoes all changes of this operation. */
@@ -93,7 +108,8 @@ unsigned csv_journal_credits_max(struct csv_fs *fs);
 /* A running transaction is committed after this time at the latest; 0: only when asked or large. Default 5000. */
 void csv_journal_set_interval(struct csv_fs *fs, unsigned ms);
 
-enum csv_err csv_journal_open(struct csv_fs *fs, struct csv_why *why); /* slot's journal is clean; starts the commit thread */
+/* The slot's journal is clean, or a crashed predecessor has left its shadow (shadow.h).  Starts the commit thread. */
+enum csv_err csv_journal_open(struct csv_fs *fs, struct csv_why *why);
 enum csv_err csv_journal_close(struct csv_fs *fs);
 struct csv_journal_stats {
 	uint64_t commits, blocks_journalled, blocks_home, checkpoints;

@@ -11,6 +11,7 @@
  *   tags.c        the buffers of one lock
  *   head.c        first block of a journal
  *   scan.c        reading a journal back; replay.c what recovery does with it
+ *   shadow.c      copies in shared memory; inherit.c what a successor does with them
  *   journal.c     open, close
  *
  * Locks, outer first: home_lock, fs->meta, journal mutex, the cache's mutex.
@@ -33,11 +34,14 @@
 #define CSV_JOURNAL_INTERVAL_MS 5000u
 
 struct csv_jtxn;
+struct csv_shadow;
 
 struct csv_jimage {
 	struct csv_jtxn *txn;
 	struct csv_cbuf *buf;   /* NULL: done */
+	uint64_t home;
 	void *data;             /* in the transaction's record */
+	struct csv_shm_page *shadow;
 };
 
 /* One transaction: running, then frozen (committing), then in the log until the tail has passed it. */
@@ -119,6 +123,7 @@ struct csv_journal {
 	uint64_t unhomed_ns;    /* first commit since all went home for the last time; 0: none */
 	struct csv_journal_stats stats;
 	struct csv_jtags tags;
+	struct csv_shadow *shadow; /* NULL: no successor will come */
 
 	pthread_t commit_thread, home_thread;
 	uint64_t next_op;       /* fs->meta */
@@ -151,12 +156,16 @@ void csv_jtags_each(struct csv_jtags *t, const struct csv_res *res, unsigned n,
 		    void (*fn)(void *arg, struct csv_cbuf *b), void *arg);
 
 struct csv_jtxn *csv_jtxn_new(uint64_t tid);
+/* Memory for the record of t->n images.  False: there is none. */
+bool csv_jtxn_allocate(struct csv_jtxn *t);
 void csv_jtxn_free(struct csv_jtxn *t);
 /* The journal needs the buffer no more, if that is so: gives its reference back. Mutex held. */
 void csv_jbuf_release(struct csv_journal *j, struct csv_cbuf *b);
 
 /* commit.c */
 void *csv_commit_main(void *arg);
+/* Gives a block its next version, and the number of the transaction that commits it. */
+void csv_commit_stamp(const struct csv_journal *j, struct csv_block_hdr *h, uint64_t seq);
 /* Step 1.  fs->meta exclusive, mutex held.  NOMEM: nothing has changed. */
 enum csv_err csv_commit_freeze(struct csv_journal *j);
 /* Step 4, without hooks and waiters.  A checkpoint may free t from then on, unless it is empty. */

@@ -30,7 +30,7 @@ static void *rec_init(struct csv_journal *j, struct csv_jtxn *t, uint32_t i, uin
 static enum csv_err build_image(struct csv_journal *j, struct csv_jimage *img)
 {
 	csv_verifier verify = csv_verifier_of(csv_le32_get(((struct csv_block_hdr *)img->data)->magic));
-	uint64_t home = img->buf->pub.block;
+	uint64_t home = img->home;
 	struct csv_why why;
 	enum csv_err err;
 
@@ -54,7 +54,7 @@ static void build_desc(struct csv_journal *j, struct csv_jtxn *t, uint32_t index
 	d->count = csv_le32_of(n);
 	d->more = csv_le32_of(first + n < t->n);
 	for (uint32_t i = 0; i < n; i++) {
-		d->entry[i].block = csv_le64_of(t->images[first + i].buf->pub.block);
+		d->entry[i].block = csv_le64_of(t->images[first + i].home);
 		d->entry[i].crc = csv_le32_of(csv_crc32c(0, t->images[first + i].data, CSV_BLOCK_SIZE));
 	}
 	csv_block_seal(d, rec_block(j, t, at));
@@ -136,7 +136,7 @@ enum csv_err csv_record_write(struct csv_journal *j, struct csv_jtxn *t)
 
 	if (CSV_BUG(HOME_BEFORE_COMMIT))
 		for (uint32_t i = 0; i < t->n; i++)
-			csv_bdev_write(j->fs->dev, t->images[i].buf->pub.block << CSV_BLOCK_SHIFT, t->images[i].data,
+			csv_bdev_write(j->fs->dev, t->images[i].home << CSV_BLOCK_SHIFT, t->images[i].data,
 				       CSV_BLOCK_SIZE, 0);
 	for (const enum csv_record_step *step = csv_record_steps(j, t); err == CSV_OK && *step != RECORD_END; step++) {
 		if (*step == RECORD_FLUSH)

@@ -296,7 +296,7 @@ static enum csv_err apply_some(struct replay *r, const struct rimage *img, size_
 	return err == CSV_OK ? write_homes(r, img, h, n, write) : err;
 }
 
-/* Pass 3, with the flush. */
+/* Pass 3, between two flushes. */
 static enum csv_err apply(struct replay *r, bool write)
 {
 	enum csv_err err = CSV_OK;
@@ -305,6 +305,8 @@ static enum csv_err apply(struct replay *r, bool write)
 	if (!r->pages)
 		return csv_fail(r->why, CSV_NOMEM, "", "no memory for replay");
 	r->res->written = r->res->skipped_older = r->res->skipped_in_use = 0;
+	if (write) /* J5: the last record may be only in the target's cache */
+		err = csv_bdev_flush(r->dev);
 	for (size_t i = 0; i < r->nimages && err == CSV_OK; i += APPLY_BATCH)
 		err = apply_some(r, r->images + i, r->nimages - i < APPLY_BATCH ? r->nimages - i : APPLY_BATCH, write);
 	if (err == CSV_OK && write)

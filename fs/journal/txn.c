@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fs/journal/journal_priv.h"
+#include "fs/journal/shadow.h"
 #include "lib/bug.h"
 
 /* A buffer as it was before this operation first changed it. */
@@ -17,6 +17,7 @@ struct csv_pre {
 	struct csv_res res;
 	bool was_running; /* an earlier operation of the transaction had changed it already */
 	bool fresh;
+	struct csv_shm_page *shadow; /* while the operation ends: the copy that it replaces */
 	uint8_t page[CSV_BLOCK_SIZE];
 };
 
@@ -27,6 +28,7 @@ struct csv_txn {
 	struct csv_list pres; /* newest first */
 	struct csv_list durable, aborted;
 	bool ordered;
+	struct csv_receipt *receipt;
 	void *private;
 };
 
@@ -216,6 +218,11 @@ void csv_txn_ordered(struct csv_txn *txn)
 	txn->ordered = true;
 }
 
+void csv_txn_sign(struct csv_txn *txn, struct csv_receipt *receipt)
+{
+	txn->receipt = receipt;
+}
+
 void csv_txn_on_durable(struct csv_txn *txn, struct csv_txn_hook *hook)
 {
 	csv_list_push_back(&txn->durable, &hook->link);
@@ -247,6 +254,22 @@ static void merge(struct csv_jtxn *r, struct csv_txn *txn)
 	r->changed |= txn->used > 0;
 }
 
+/* C1: the older copies stay until one store has made all the new ones count.  Mutex held. */
+static void update_shadow(struct csv_journal *j, struct csv_txn *txn)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &txn->pres) {
+		struct csv_pre *pre = csv_list_entry(pos, struct csv_pre, link);
+
+		pre->shadow = pre->buf->shadow;
+		pre->buf->shadow = csv_shadow_copy(j, pre->buf);
+	}
+	csv_shadow_end_op(j, txn->receipt);
+	csv_list_for_each(pos, &txn->pres)
+		csv_shadow_drop(j, &csv_list_entry(pos, struct csv_pre, link)->shadow);
+}
+
 uint64_t csv_txn_end(struct csv_txn *txn)
 {
 	struct csv_fs *fs = txn->fs;
@@ -254,6 +277,8 @@ uint64_t csv_txn_end(struct csv_txn *txn)
 	uint64_t tid;
 
 	pthread_mutex_lock(&j->mutex);
+	if (j->shadow)
+		update_shadow(j, txn);
 	merge(j->running, txn);
 	tid = j->running->tid;
 	/* A large transaction is committed early, so that the next finds room. */

@@ -87,6 +87,7 @@ void csv_lease_image_free(struct lease_image *im)
 	CSV_ASSERT(csv_list_empty(&im->waiters));
 	csv_lease_lun_free(im);
 	csv_lun_forget(im);
+	csv_rows_del(im->ls->rows, &im->row);
 	csv_list_del(&im->link);
 	free(im);
 }
@@ -301,7 +302,7 @@ static enum csv_err taken(struct lease_image *im, enum csv_err err, struct csv_l
 		im->state = LEASE_HELD;
 		im->shares = 1;
 		ref->im = im;
-		CSV_ASSERT_NO(csv_lease_violation(im));
+		csv_lease_changed(im);
 	}
 	pthread_mutex_unlock(&ls->mutex);
 	return err;
@@ -310,8 +311,8 @@ static enum csv_err taken(struct lease_image *im, enum csv_err err, struct csv_l
 /* ---- open ---------------------------------------------------------------------------- */
 
 /* With the mutex. INTERNAL: *mine is to be taken by this operation. */
-static enum csv_err look(struct csv_leases *ls, struct csv_op *op, struct csv_iref image, const char *vm,
-			 struct csv_lease_ref *ref, struct lease_image **mine, struct csv_why *why)
+static enum csv_err look(struct csv_leases *ls, struct csv_op *op, struct csv_iref image, uint64_t block,
+			 const char *vm, struct csv_lease_ref *ref, struct lease_image **mine, struct csv_why *why)
 {
 	struct lease_image *im = csv_lease_find(ls, image.ino);
 
@@ -326,7 +327,7 @@ static enum csv_err look(struct csv_leases *ls, struct csv_op *op, struct csv_ir
 			return retry_later(ls, op);
 		im->shares++;
 		ref->im = im;
-		CSV_ASSERT_NO(csv_lease_violation(im));
+		csv_lease_changed(im);
 		return CSV_OK;
 	}
 	if (!im) {
@@ -335,7 +336,8 @@ static enum csv_err look(struct csv_leases *ls, struct csv_op *op, struct csv_ir
 			return CSV_NOMEM;
 		im->state = LEASE_TAKING;
 		im->owner = op;
-		CSV_ASSERT_NO(csv_lease_violation(im));
+		im->l.block = block;
+		csv_lease_changed(im);
 	}
 	*mine = im;
 	return CSV_INTERNAL;
@@ -355,7 +357,7 @@ enum csv_err csv_lease_open(struct csv_leases *ls, struct csv_op *op, struct csv
 		return CSV_NOMEM;
 	}
 	pthread_mutex_lock(&ls->mutex);
-	err = look(ls, op, image, vm, *ref, &im, why);
+	err = look(ls, op, image, block, vm, *ref, &im, why);
 	pthread_mutex_unlock(&ls->mutex);
 	if (im) {
 		err = take(im, block, vm, why);
@@ -451,8 +453,10 @@ enum csv_err csv_leases_new(const struct csv_leases_cfg *cfg, struct csv_leases 
 	struct csv_leases *ls = calloc(1, sizeof(*ls));
 	pthread_condattr_t attr;
 
-	if (!ls)
+	if (!ls || csv_lease_rows_open(ls)) {
+		free(ls);
 		return CSV_NOMEM;
+	}
 	ls->cfg = *cfg;
 	pthread_mutex_init(&ls->mutex, NULL);
 	pthread_condattr_init(&attr);
@@ -462,7 +466,8 @@ enum csv_err csv_leases_new(const struct csv_leases_cfg *cfg, struct csv_leases 
 	csv_cond_init_mono(&ls->watch_wake);
 	csv_list_init(&ls->images);
 	csv_list_init(&ls->retries);
-	if (pthread_create(&ls->retry, NULL, retry_thread, ls)) {
+	if (csv_thread_start(&ls->retry, retry_thread, ls)) {
+		csv_rows_close(ls->rows);
 		free(ls);
 		return CSV_NOMEM;
 	}
@@ -481,6 +486,7 @@ void csv_leases_free(struct csv_leases *ls)
 	pthread_join(ls->retry, NULL);
 	while (!csv_list_empty(&ls->images))
 		csv_lease_image_free(csv_list_entry(ls->images.next, struct lease_image, link));
+	csv_rows_close(ls->rows);
 	pthread_cond_destroy(&ls->watch_wake);
 	pthread_cond_destroy(&ls->wake);
 	pthread_mutex_destroy(&ls->mutex);

@@ -9,8 +9,11 @@
 #include <stdlib.h>
 
 #include "fs/lease/lease_int.h"
+#include "fs/lease/lease_move.h"
+#include "fs/lock/cache.h"
 #include "fs/lock/volume.h"
 #include "fs/meta/op.h"
+#include "lib/bug.h"
 
 /* ---- times ------------------------------------------------------------------------ */
 
@@ -23,7 +26,7 @@ static enum csv_err read_own(struct csv_leases *ls, const struct lease_image *im
 }
 
 /* The block may not be written yet (csv_lease_adopt): neither has anybody written to the image here. */
-static bool is_late(struct csv_leases *ls, struct csv_iref image)
+bool csv_lease_is_late(struct csv_leases *ls, struct csv_iref image)
 {
 	const struct lease_image *im;
 	bool late;
@@ -35,33 +38,62 @@ static bool is_late(struct csv_leases *ls, struct csv_iref image)
 	return late;
 }
 
+/*
+ * Keeps lease.I here until csv_locks_return(), because a handoff or the last close can unpin it at any moment.  A held
+ * lease has that lock in EX, so this does not wait.  False: the lease is not held.
+ */
+static bool borrow_lock(struct csv_leases *ls, struct csv_iref image)
+{
+	const struct lease_image *im;
+	bool borrowed;
+
+	pthread_mutex_lock(&ls->mutex);
+	im = csv_lease_find(ls, image.ino);
+	borrowed = im && im->state == LEASE_HELD && !im->late && csv_locks_borrow(ls->cfg.locks, lease_res(im));
+	pthread_mutex_unlock(&ls->mutex);
+	return borrowed;
+}
+
+static enum csv_err write_times(struct csv_leases *ls, const struct lease_image *im, struct timespec mtime,
+				uint64_t *tid)
+{
+	struct csv_lease l;
+	struct csv_txn *txn;
+	enum csv_err err = csv_txn_begin(ls->cfg.fs, 0, &txn);
+
+	if (err)
+		return err;
+	err = read_own(ls, im, &l);
+	if (!err) {
+		l.mtime = l.ctime = mtime;
+		err = csv_lease_write(txn, &l);
+	}
+	if (err)
+		csv_txn_abort(txn);
+	else
+		*tid = csv_txn_end(txn);
+	return err;
+}
+
 enum csv_err csv_lease_sync_times(struct csv_leases *ls, struct csv_file *file, uint64_t *tid)
 {
 	struct csv_iref ref = csv_file_ref(file);
 	struct lease_image im = { .image = ref };
 	struct timespec mtime;
-	struct csv_lease l;
-	struct csv_txn *txn;
 	enum csv_err err;
 
 	*tid = 0;
 	if (!csv_lease_held(ls, ref, &im.l))
 		return CSV_NOENT;
-	if (!csv_file_times_pending(file, &mtime) || is_late(ls, ref))
+	if (!csv_file_times_pending(file, &mtime) || csv_lease_is_late(ls, ref))
 		return CSV_OK;
-	err = csv_txn_begin(ls->cfg.fs, 0, &txn);
+	if (!borrow_lock(ls, ref))
+		return CSV_NOENT;
+	CSV_STOP("TIMES", "leased");
+	err = write_times(ls, &im, mtime, tid);
+	csv_locks_return(ls->cfg.locks, lease_res(&im));
 	if (err)
-		return err;
-	err = read_own(ls, &im, &l);
-	if (!err) {
-		l.mtime = l.ctime = mtime;
-		err = csv_lease_write(txn, &l);
-	}
-	if (err) {
-		csv_txn_abort(txn);
 		return err == CSV_STALE ? CSV_NOENT : err;
-	}
-	*tid = csv_txn_end(txn);
 	csv_file_note_tid(file, *tid);
 	csv_file_times_settled(file, mtime);
 	csv_lease_note_times(ls, ref, mtime);
@@ -77,6 +109,7 @@ void csv_lease_note_times(struct csv_leases *ls, struct csv_iref image, struct t
 	if (im && im->state != LEASE_TAKING) {
 		im->l.mtime = im->l.ctime = mtime;
 		im->times = true;
+		csv_lease_changed(im);
 	}
 	pthread_mutex_unlock(&ls->mutex);
 }
@@ -87,8 +120,10 @@ void csv_lease_forget_times(struct csv_leases *ls, struct csv_iref image)
 
 	pthread_mutex_lock(&ls->mutex);
 	im = csv_lease_find(ls, image.ino);
-	if (im && im->state != LEASE_TAKING)
+	if (im && im->state != LEASE_TAKING) {
 		im->times = false;
+		csv_lease_changed(im);
+	}
 	pthread_mutex_unlock(&ls->mutex);
 }
 
@@ -191,7 +226,7 @@ static enum csv_err give_back(struct lease_image *im)
 	struct csv_file *file = NULL;
 	bool times;
 
-	if (err)
+	if (err || im->late) /* late: a crash has interrupted the adoption, and the block may not be written */
 		return err;
 	/* Asked for in any case: whether a time is pending is only certain when no write can come any more. */
 	err = csv_volume_hold(im->owner);
@@ -235,13 +270,13 @@ static bool drop_share(struct lease_image *im, struct csv_op *op)
 	if (im->state == LEASE_HELD && im->shares == 1) {
 		im->state = LEASE_GIVING;
 		im->owner = op;
-		CSV_ASSERT_NO(csv_lease_violation(im));
+		csv_lease_changed(im);
 		return true;
 	}
 	if (--im->shares == 0)
 		csv_lease_image_free(im);
 	else
-		CSV_ASSERT_NO(csv_lease_violation(im));
+		csv_lease_changed(im);
 	return false;
 }
 

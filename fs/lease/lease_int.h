@@ -5,6 +5,7 @@
 
 #include "fs/lease/lease.h"
 #include "lib/invariant.h"
+#include "lib/shm_rows.h"
 
 enum lease_state {
 	LEASE_TAKING, /* owner takes it */
@@ -38,6 +39,7 @@ struct lease_image {
 	struct csv_lease l;	 /* as written last */
 	bool times;		 /* l.mtime, l.ctime are later than the inode's: into it at the end */
 	struct lun_watch *watch; /* NULL: no LUN, or nobody has taken it yet */
+	uint32_t row;		 /* in shared memory */
 	struct csv_list waiters; /* operations that wait for the end of TAKING or GIVING */
 	struct lease_lun *lun;	 /* TAKING, GIVING: the owner has sent for the LUN that this stands for */
 	/* TAKING */
@@ -63,6 +65,7 @@ struct csv_leases {
 	pthread_t retry;
 	bool stop;
 	struct csv_list images;
+	struct csv_rows *rows;
 	struct csv_list retries; /* struct lease_waiter: operations that run again a little later */
 	/* lun_watch.c */
 	pthread_t watcher;
@@ -78,6 +81,9 @@ static inline struct csv_res lease_res(const struct lease_image *im)
 }
 /* invariants.c; with the mutex. */
 const char *csv_lease_violation(const struct lease_image *im);
+/* lease_rows.c; with the mutex.  After each change: checks the invariants, and writes what a successor needs. */
+void csv_lease_changed(struct lease_image *im);
+enum csv_err csv_lease_rows_open(struct csv_leases *ls);
 /* By inode; one that is GONE is not found. */
 struct lease_image *csv_lease_find(struct csv_leases *ls, uint64_t ino);
 struct lease_image *csv_lease_image_new(struct csv_leases *ls, struct csv_iref image);

@@ -20,7 +20,7 @@ void csv_lease_gone(struct csv_leases *ls, struct csv_iref image, const uint8_t 
 		csv_lun_forget(im);
 		im->times = false;
 		pinned = !im->late;
-		CSV_ASSERT_NO(csv_lease_violation(im));
+		csv_lease_changed(im);
 	}
 	pthread_mutex_unlock(&ls->mutex);
 	if (pinned)
@@ -79,6 +79,8 @@ enum csv_err csv_lease_again(struct csv_leases *ls, struct csv_op *op, const str
 	struct lease_image *im;
 	bool shares;
 
+	if (csv_lease_held(ls, l->image, NULL))
+		return CSV_OK; /* before a crash */
 	pthread_mutex_lock(&ls->mutex);
 	im = find_gone(ls, l->image.ino, id);
 	shares = im != NULL;
@@ -86,7 +88,7 @@ enum csv_err csv_lease_again(struct csv_leases *ls, struct csv_op *op, const str
 		im->state = LEASE_HELD;
 		im->l = *l;
 		im->times = l->mtime.tv_sec != 0;
-		CSV_ASSERT_NO(csv_lease_violation(im));
+		csv_lease_changed(im);
 	}
 	pthread_mutex_unlock(&ls->mutex);
 	if (!shares) /* nobody here has the image open any more: the block must not go on naming us */
@@ -113,7 +115,7 @@ enum csv_err csv_lease_adopt(struct csv_leases *ls, struct csv_op *op, const str
 		im->shares = 1;
 		im->late = !op;
 		(*ref)->im = im;
-		CSV_ASSERT_NO(csv_lease_violation(im));
+		csv_lease_changed(im);
 	}
 	pthread_mutex_unlock(&ls->mutex);
 	if (err) {
@@ -139,7 +141,7 @@ void csv_lease_secure(struct csv_leases *ls, struct csv_op *op, const struct csv
 	memcpy(im->l.vm, vm, sizeof(vm));
 	im->times = l->mtime.tv_sec != 0;
 	im->late = false;
-	CSV_ASSERT_NO(csv_lease_violation(im));
+	csv_lease_changed(im);
 	pthread_mutex_unlock(&ls->mutex);
 }
 
@@ -169,7 +171,7 @@ enum csv_err csv_lease_share(struct csv_leases *ls, struct csv_iref image, const
 	    (!vm || !strcmp(vm, im->l.vm))) {
 		im->shares++;
 		(*ref)->im = im;
-		CSV_ASSERT_NO(csv_lease_violation(im));
+		csv_lease_changed(im);
 	}
 	pthread_mutex_unlock(&ls->mutex);
 	if ((*ref)->im)
@@ -177,6 +179,24 @@ enum csv_err csv_lease_share(struct csv_leases *ls, struct csv_iref image, const
 	free(*ref);
 	*ref = NULL;
 	return CSV_STALE;
+}
+
+enum csv_err csv_lease_share_again(struct csv_leases *ls, struct csv_iref image, const uint8_t id[16],
+				   struct csv_lease_ref **ref)
+{
+	struct lease_image *im;
+
+	pthread_mutex_lock(&ls->mutex);
+	im = find_gone(ls, image.ino, id);
+	if (!im)
+		im = csv_lease_find(ls, image.ino);
+	*ref = im ? malloc(sizeof(**ref)) : NULL;
+	if (*ref) {
+		im->shares++;
+		(*ref)->im = im;
+	}
+	pthread_mutex_unlock(&ls->mutex);
+	return *ref ? CSV_OK : im ? CSV_NOMEM : CSV_STALE;
 }
 
 void csv_lease_bar(struct csv_lease_ref *ref, bool on)

@@ -31,6 +31,10 @@ enum csv_err csv_lease_adopt(struct csv_leases *ls, struct csv_op *op, const str
  * source did not know it (csv_ho_name_taker).
  */
 void csv_lease_secure(struct csv_leases *ls, struct csv_op *op, const struct csv_lease *l);
+bool csv_lease_is_late(struct csv_leases *ls, struct csv_iref image); /* adopted, and not secured yet */
+/* After a crash: the share that handoff `id` had in a lease that is held here, or that it has taken away.  STALE: there is none. */
+enum csv_err csv_lease_share_again(struct csv_leases *ls, struct csv_iref image, const uint8_t id[16],
+				   struct csv_lease_ref **ref);
 /* Whether a handoff has taken the lease away from this share; then id is its. */
 bool csv_lease_has_left(const struct csv_lease_ref *ref, uint8_t id[16]);
 /*

@@ -140,6 +140,7 @@ void csv_lun_watch(struct csv_leases *ls, struct csv_iref image, const struct cs
 		w->claim = *claim;
 		im->watch = w;
 		w = NULL;
+		csv_lease_changed(im);
 	}
 	if (!ls->watching)
 		ls->watching = !csv_thread_start(&ls->watcher, watch_thread, ls);

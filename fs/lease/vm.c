@@ -9,19 +9,23 @@
 #include <string.h>
 
 #include "lib/list.h"
+#include "lib/shm_rows.h"
 
-#define ANCESTORS_MAX 64 /* how far up a registration is looked for */
+#define ROWS_MAX (1u << 22) /* the most processes that Linux can have */
+#define ANCESTORS_MAX 64    /* how far up a registration is looked for */
 
 struct vm {
 	struct csv_list link;
 	uint32_t pid;
 	uint64_t start; /* of the process, in clock ticks since boot: tells a reused pid */
 	char name[CSV_VMNAME_MAX + 1];
+	uint32_t row; /* in shared memory, where it is a copy of this struct */
 };
 
 struct csv_vms {
 	pthread_mutex_t mutex;
 	struct csv_list list;
+	struct csv_rows *rows;
 };
 
 /* Reads parent and start time from /proc/PID/stat (proc(5): fields 4 and 22). False: no such process. */
@@ -65,20 +69,36 @@ uint32_t csv_process_of(uint32_t tid)
 	return pid;
 }
 
+static enum csv_err inherit(void *arg, const void *row, uint32_t number)
+{
+	struct csv_vms *v = arg;
+	struct vm *vm = malloc(sizeof(*vm));
+
+	if (!vm)
+		return CSV_NOMEM;
+	*vm = *(const struct vm *)row;
+	vm->row = number;
+	csv_list_push_back(&v->list, &vm->link);
+	return CSV_OK;
+}
+
 enum csv_err csv_vms_new(struct csv_vms **out)
 {
 	struct csv_vms *v = calloc(1, sizeof(*v));
 
-	if (!v)
+	if (!v || csv_rows_open("VM names", sizeof(struct vm), ROWS_MAX, &v->rows)) {
+		free(v);
 		return CSV_NOMEM;
+	}
 	pthread_mutex_init(&v->mutex, NULL);
 	csv_list_init(&v->list);
 	*out = v;
-	return CSV_OK;
+	return csv_rows_each(v->rows, inherit, v);
 }
 
-static void remove_vm(struct vm *vm)
+static void remove_vm(struct csv_vms *v, struct vm *vm)
 {
+	csv_rows_del(v->rows, &vm->row);
 	csv_list_del(&vm->link);
 	free(vm);
 }
@@ -88,7 +108,8 @@ void csv_vms_free(struct csv_vms *v)
 	if (!v)
 		return;
 	while (!csv_list_empty(&v->list))
-		remove_vm(csv_list_entry(v->list.next, struct vm, link));
+		remove_vm(v, csv_list_entry(v->list.next, struct vm, link));
+	csv_rows_close(v->rows);
 	pthread_mutex_destroy(&v->mutex);
 	free(v);
 }
@@ -106,6 +127,36 @@ static struct vm *find(struct csv_vms *v, uint32_t pid, uint64_t start)
 	return NULL;
 }
 
+void csv_vms_each(struct csv_vms *v, void (*fn)(void *arg, const struct csv_vm_record *vm), void *arg)
+{
+	struct csv_list *pos;
+
+	pthread_mutex_lock(&v->mutex);
+	csv_list_for_each(pos, &v->list) {
+		const struct vm *vm = csv_list_entry(pos, struct vm, link);
+		struct csv_vm_record record = { .pid = vm->pid, .start = vm->start };
+
+		memcpy(record.name, vm->name, sizeof(record.name));
+		fn(arg, &record);
+	}
+	pthread_mutex_unlock(&v->mutex);
+}
+
+enum csv_err csv_vms_add(struct csv_vms *v, const struct csv_vm_record *record)
+{
+	struct vm *vm = malloc(sizeof(*vm));
+
+	if (!vm)
+		return CSV_NOMEM;
+	*vm = (struct vm){ .pid = record->pid, .start = record->start };
+	memcpy(vm->name, record->name, sizeof(vm->name));
+	pthread_mutex_lock(&v->mutex);
+	csv_list_push_back(&v->list, &vm->link);
+	csv_rows_put(v->rows, &vm->row, vm, sizeof(*vm));
+	pthread_mutex_unlock(&v->mutex);
+	return CSV_OK;
+}
+
 /* Registrations of processes that are gone. */
 static void sweep(struct csv_vms *v)
 {
@@ -117,7 +168,7 @@ static void sweep(struct csv_vms *v)
 		struct vm *vm = csv_list_entry(pos, struct vm, link);
 
 		if (!process_stat(vm->pid, &ppid, &start) || start != vm->start)
-			remove_vm(vm);
+			remove_vm(v, vm);
 	}
 }
 
@@ -134,7 +185,7 @@ enum csv_err csv_vm_set(struct csv_vms *v, uint32_t pid, const char *name)
 	sweep(v);
 	vm = find(v, pid, start);
 	if (vm && !*name) {
-		remove_vm(vm);
+		remove_vm(v, vm);
 	} else if (*name) {
 		if (!vm) {
 			vm = calloc(1, sizeof(*vm));
@@ -145,6 +196,7 @@ enum csv_err csv_vm_set(struct csv_vms *v, uint32_t pid, const char *name)
 			vm->pid = pid;
 			vm->start = start;
 			snprintf(vm->name, sizeof(vm->name), "%.*s", CSV_VMNAME_MAX, name);
+			csv_rows_put(v->rows, &vm->row, vm, sizeof(*vm));
 		} else {
 			err = CSV_NOMEM;
 		}

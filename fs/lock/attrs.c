@@ -55,6 +55,10 @@ static bool grant(struct csv_lock *l, uint64_t node, enum csv_attrs_request requ
 	if (request == CSV_ATTRS_LOOKUP)
 		a->lookup_ns = csv_locks_now_ns(l->c);
 	a->grants++;
+	if (request == CSV_ATTRS_ACL && !a->acl) {
+		a->acl = true;
+		csv_kernel_row_update(l);
+	}
 	return true;
 }
 
@@ -110,8 +114,11 @@ static void revoke_grants(struct csv_lock *l)
 	csv_locks_lock(c);
 	if (grants > l->attrs.revoked)
 		l->attrs.revoked = grants;
-	if (!is_granted(l))
+	if (!is_granted(l)) {
 		l->attrs.lookup_ns = 0;
+		l->attrs.acl = false;
+		csv_kernel_row_update(l);
+	}
 	if (--c->invalidating == 0)
 		pthread_cond_broadcast(&c->idle);
 	csv_locks_unlock(c);

@@ -7,20 +7,6 @@
 #include "lib/bug.h"
 #include "lib/log.h"
 
-/* A handle set apart, and its locks: nobody else's business. */
-struct apart {
-	struct csv_list link;
-	uint64_t handle;
-	struct decided own;
-};
-
-/* The present file of a handle that has changed files. */
-struct moved {
-	struct csv_list link;
-	uint64_t handle, ino;
-	uint32_t gen;
-};
-
 static struct moved *moved_of(struct csv_ranges *r, uint64_t handle)
 {
 	struct csv_list *pos;
@@ -84,6 +70,21 @@ static struct decided *decided_of(struct csv_ranges *r, uint64_t handle)
 	return a ? &a->own : &r->all;
 }
 
+struct csv_brl_table *csv_range_table_of(struct csv_ranges *r, uint64_t handle)
+{
+	return decided_of(r, handle)->table;
+}
+
+/* csv_brl_set(), for a successor too. */
+static bool set(struct csv_ranges *r, struct csv_brl_table *t, const struct csv_brl *b, struct csv_brl *conflict)
+{
+	bool news = b->type != F_UNLCK || csv_brl_has(t, b, NULL), done = csv_brl_set(t, b, conflict);
+
+	if (done && news)
+		csv_range_note(r, RANGE_SET, b);
+	return done;
+}
+
 static void leave_line(struct csv_ranges *r, struct csv_range_req *req)
 {
 	if (req->state == REQ_WAITING)
@@ -92,6 +93,8 @@ static void leave_line(struct csv_ranges *r, struct csv_range_req *req)
 
 static void finish(struct csv_ranges *r, struct csv_range_req *req, enum csv_err err)
 {
+	if (err && csv_range_is_open(req) && req->want.type == F_RDLCK && csv_brl_has(r->all.table, &req->want, NULL))
+		r->log_limit = 0; /* it may be logged as a release, and has not happened */
 	leave_line(r, req);
 	csv_list_del(&req->link);
 	r->told -= req->told;
@@ -113,6 +116,7 @@ static void done_work(struct csv_work *work)
 /* Calls done() of what has finished, with the mutex released. */
 static void ranges_unlock(struct csv_ranges *r)
 {
+	csv_range_log_tidy(r);
 	while (!csv_list_empty(&r->finished)) {
 		struct csv_range_req *req = csv_list_entry(r->finished.next, struct csv_range_req, link);
 
@@ -170,6 +174,8 @@ static void ask(struct csv_ranges *r, struct csv_range_req *req)
 
 	req->state = REQ_ASKED;
 	req->seq = ++r->seq; /* an answer to an earlier asking finds nobody */
+	if (csv_range_gives_up(r, req))
+		csv_range_note(r, RANGE_RELEASE, &req->want);
 	if (r->frozen)
 		return;
 	csv_range_to_msg(&req->want, req->test ? CSV_MSG_BRL_TEST : CSV_MSG_BRL_SET, req->seq, &msg);
@@ -258,7 +264,7 @@ static void tell_lazily(struct csv_ranges *r, const struct csv_brl *want)
 static bool decide(struct csv_ranges *r, struct decided *d, struct csv_range_req *req)
 {
 	req->brl = req->want;
-	if (req->test ? !csv_brl_test(d->table, &req->want, &req->brl) : csv_brl_set(d->table, &req->want, &req->brl)) {
+	if (req->test ? !csv_brl_test(d->table, &req->want, &req->brl) : set(r, d->table, &req->want, &req->brl)) {
 		finish(r, req, CSV_OK);
 		return true;
 	}
@@ -343,7 +349,7 @@ static void give_up_shared(struct csv_ranges *r, struct decided *d, struct csv_r
 	    !csv_brl_has(d->table, &req->want, &has) || has.type != F_RDLCK)
 		return;
 	none.type = F_UNLCK;
-	csv_brl_set(d->table, &none, NULL);
+	set(r, d->table, &none, NULL);
 	if (d == &r->all)
 		tell(r, &none, &req->link);
 	wake(r, d, &none);
@@ -406,8 +412,24 @@ static void refuse(struct csv_ranges *r, struct csv_range_req *req)
 	bool unlock = !req->test && req->want.type == F_UNLCK;
 
 	if (unlock && !req->told)
-		csv_brl_set(decided_of(r, req->want.handle)->table, &req->want, NULL);
+		set(r, decided_of(r, req->want.handle)->table, &req->want, NULL);
 	finish(r, req, unlock ? CSV_OK : CSV_WITHDRAWN);
+}
+
+/* An unlock adds a range only if it splits one. */
+static bool has_no_room(struct csv_ranges *r, const struct csv_brl *want)
+{
+	uint64_t count = csv_brl_count(r->all.table);
+	struct csv_brl has, here = *want;
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &r->apart)
+		count += csv_brl_count(csv_list_entry(pos, struct apart, link)->own.table);
+	if (count < RANGES_MAX)
+		return false;
+	follow_move(r, &here);
+	return want->type != F_UNLCK || (csv_brl_has(csv_range_table_of(r, want->handle), &here, &has) &&
+					 has.start < want->start && has.end > want->end);
 }
 
 /* With the mutex, which it releases. */
@@ -425,6 +447,8 @@ static void start(struct csv_ranges *r, struct csv_range_req *req, bool test)
 		finish(r, req, CSV_INVAL);
 	else if (r->out)
 		refuse(r, req);
+	else if (!test && has_no_room(r, &req->want))
+		finish(r, req, CSV_NOLCK);
 	else
 		attempt(r, req);
 	ranges_unlock(r);
@@ -503,6 +527,8 @@ void csv_range_drop(struct csv_ranges *r, uint64_t handle)
 
 	pthread_mutex_lock(&r->mutex);
 	a = apart_of(r, handle);
+	if (a || moved_of(r, handle) || csv_brl_has_handle(r->all.table, r->cfg.nodeid, handle))
+		csv_range_note(r, RANGE_DROP, &(struct csv_brl){ .handle = handle });
 	moved_free(moved_of(r, handle));
 	csv_delegation_bequeath(r, handle);
 	if (!a && is_at_lockd(r, handle))
@@ -510,9 +536,11 @@ void csv_range_drop(struct csv_ranges *r, uint64_t handle)
 	csv_list_for_each_safe(pos, tmp, &r->reqs) {
 		struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
 
-		if (req->want.handle != handle || req->test || req->told)
+		if (req->want.handle != handle || req->test || (req->told && !r->frozen))
 			continue;
-		if (req->wait)
+		if (req->told)
+			finish(r, req, CSV_OK); /* the thaw would send it behind the drop */
+		else if (req->wait)
 			finish(r, req, CSV_INTR);
 		else
 			req->want.type = F_UNLCK; /* whatever the answer will be, it has nothing */
@@ -550,6 +578,8 @@ static void take_out(struct csv_ranges *r, uint64_t handle, struct csv_list *out
 {
 	struct csv_list *pos, *tmp;
 
+	if (!csv_list_empty(&r->reqs))
+		r->log_limit = 0; /* a release that is logged ahead may concern locks that change tables now */
 	send_unsent(r);
 	csv_list_init(out);
 	csv_list_for_each_safe(pos, tmp, &r->reqs) {
@@ -579,31 +609,37 @@ static void attempt_again(struct csv_ranges *r, struct csv_list *taken)
 	}
 }
 
-void csv_range_set_apart(struct csv_ranges *r, uint64_t handle)
+static void set_apart(struct csv_ranges *r, uint64_t handle)
 {
 	struct moving mv = { r, handle, NULL, false };
 	struct csv_list taken;
 	struct apart *a;
 	bool told;
 
+	if (apart_of(r, handle))
+		return;
+	csv_delegation_return(r, handle);
+	told = is_at_lockd(r, handle);
+	take_out(r, handle, &taken);
+	a = calloc(1, sizeof(*a));
+	CSV_ASSERT(a);
+	a->handle = handle;
+	decided_init(&a->own);
+	mv.to = a->own.table;
+	csv_list_push_back(&r->apart, &a->link);
+	csv_brl_walk(r->all.table, move_one, &mv);
+	csv_brl_drop_handle(r->all.table, r->cfg.nodeid, handle);
+	if (told)
+		tell_drop(r, handle);
+	attempt_again(r, &taken);
+	wake_all(r, &r->all);
+}
+
+void csv_range_set_apart(struct csv_ranges *r, uint64_t handle)
+{
 	pthread_mutex_lock(&r->mutex);
-	if (!apart_of(r, handle)) {
-		csv_delegation_return(r, handle);
-		told = is_at_lockd(r, handle);
-		take_out(r, handle, &taken);
-		a = calloc(1, sizeof(*a));
-		CSV_ASSERT(a);
-		a->handle = handle;
-		decided_init(&a->own);
-		mv.to = a->own.table;
-		csv_list_push_back(&r->apart, &a->link);
-		csv_brl_walk(r->all.table, move_one, &mv);
-		csv_brl_drop_handle(r->all.table, r->cfg.nodeid, handle);
-		if (told)
-			tell_drop(r, handle);
-		attempt_again(r, &taken);
-		wake_all(r, &r->all);
-	}
+	csv_range_note(r, RANGE_APART, &(struct csv_brl){ .handle = handle });
+	set_apart(r, handle);
 	ranges_unlock(r);
 }
 
@@ -624,6 +660,7 @@ static void rejoin(struct csv_ranges *r, uint64_t handle)
 void csv_range_rejoin(struct csv_ranges *r, uint64_t handle)
 {
 	pthread_mutex_lock(&r->mutex);
+	csv_range_note(r, RANGE_REJOIN, &(struct csv_brl){ .handle = handle });
 	rejoin(r, handle);
 	ranges_unlock(r);
 }
@@ -636,13 +673,15 @@ void csv_range_move(struct csv_ranges *r, uint64_t handle, uint64_t ino, uint32_
 
 	CSV_ASSERT(m);
 	*m = (struct moved){ .handle = handle, .ino = ino, .gen = gen };
-	csv_range_set_apart(r, handle);
 	pthread_mutex_lock(&r->mutex);
+	csv_range_note(r, RANGE_MOVE, &first.want);
+	set_apart(r, handle);
 	moved_free(moved_of(r, handle));
 	csv_list_push_back(&r->moved, &m->link);
 	if (r->cfg.send && !r->out && apart_of(r, handle))
 		csv_delegation_want(r, &first);
 	rejoin(r, handle);
+	csv_range_log_rewrite(r); /* the handle's requests were logged under both files */
 	ranges_unlock(r);
 }
 
@@ -675,15 +714,28 @@ static void take(struct csv_ranges *r, const struct csv_brl *granted)
 {
 	struct csv_list *pos;
 
-	if (csv_brl_set(r->all.table, granted, NULL))
+	if (set(r, r->all.table, granted, NULL))
 		return;
 	csv_list_for_each(pos, &r->reqs) {
 		const struct csv_range_req *o = csv_list_entry(pos, const struct csv_range_req, link);
 
 		if (csv_range_is_open(o) && o->want.type == F_UNLCK)
-			csv_brl_set(r->all.table, &o->want, NULL);
+			set(r, r->all.table, &o->want, NULL);
 	}
-	csv_brl_set(r->all.table, granted, NULL);
+	set(r, r->all.table, granted, NULL);
+}
+
+/* The log must not end with a lock that its owner is already giving up. */
+static void note_releases_again(struct csv_ranges *r, const struct csv_range_req *answered)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &r->reqs) {
+		const struct csv_range_req *o = csv_list_entry(pos, const struct csv_range_req, link);
+
+		if (o != answered && o->want.owner == answered->want.owner && csv_range_gives_up(r, o))
+			csv_range_note(r, RANGE_RELEASE, &o->want);
+	}
 }
 
 void csv_ranges_result(struct csv_ranges *r, const struct csv_msg *msg)
@@ -695,6 +747,8 @@ void csv_ranges_result(struct csv_ranges *r, const struct csv_msg *msg)
 	req = csv_delegation_result(r, msg) ? NULL : asked_by_seq(r, msg->seq);
 	if (req && !msg->err && !req->test && !req->told)
 		take(r, &req->want);
+	if (req && !msg->err && r->log)
+		note_releases_again(r, req);
 	if (req && msg->err == CSV_LOCKED)
 		from_msg(&msg->brl, &req->brl);
 	if (req)
@@ -726,18 +780,18 @@ static bool has_all(const struct csv_ranges *r, const struct csv_brl *range)
 	return false;
 }
 
+bool csv_range_is_release(const struct csv_ranges *r, const struct csv_brl *b)
+{
+	return b->type == F_UNLCK || (b->type == F_RDLCK && has_all(r, b));
+}
+
 /*
  * What gives something up is never refused.  csvlockd may have done it before it was lost, and somebody else may have a
  * lock there by now: so it is done before what stands is declared.  False: the request is none of these.
  */
 static bool give_up(struct csv_ranges *r, const struct csv_range_req *req)
 {
-	const struct csv_brl *b = &req->want;
-
-	if (!csv_range_is_open(req) || CSV_BUG(GIVEN_UP_DECLARED) ||
-	    (b->type != F_UNLCK && (b->type != F_RDLCK || !has_all(r, b))))
-		return false;
-	return csv_brl_set(r->all.table, b, NULL);
+	return csv_range_gives_up(r, req) && !CSV_BUG(GIVEN_UP_DECLARED) && set(r, r->all.table, &req->want, NULL);
 }
 
 void csv_ranges_freeze(struct csv_ranges *r)
@@ -795,7 +849,8 @@ enum csv_err csv_ranges_new(const struct csv_ranges_cfg *cfg, struct csv_ranges 
 
 	if (!r)
 		return CSV_NOMEM;
-	if (cfg->send && cfg->workq && csv_workq_new(1, &r->timer)) {
+	if (csv_range_log_open(r, cfg->log) || (cfg->send && cfg->workq && csv_workq_new(1, &r->timer))) {
+		csv_range_log_close(r);
 		free(r);
 		return CSV_NOMEM;
 	}
@@ -823,6 +878,7 @@ void csv_ranges_free(struct csv_ranges *r)
 		moved_free(csv_list_entry(r->moved.next, struct moved, link));
 	csv_delegation_forget(r);
 	csv_brl_free(r->all.table);
+	csv_range_log_close(r);
 	pthread_mutex_destroy(&r->mutex);
 	free(r);
 }

@@ -30,6 +30,7 @@ struct csv_ranges_cfg {
 	bool (*quorate)(void *arg); /* with send: whether csvlockd has a quorum, as it said last */
 	void *arg;
 	struct csv_env *env; /* the clock of turns (turns.c); NULL: none is asked for */
+	const char *log;     /* the region of shared memory in which the locks survive a crash; NULL: none */
 };
 enum csv_err csv_ranges_new(const struct csv_ranges_cfg *cfg, struct csv_ranges **r);
 void csv_ranges_free(struct csv_ranges *r); /* no request is under way: csv_ranges_out() has ended them */
@@ -92,6 +93,12 @@ bool csv_ranges_end_turns(struct csv_ranges *r);
 void csv_ranges_freeze(struct csv_ranges *r);
 void csv_ranges_declare(struct csv_ranges *r);
 void csv_ranges_thaw(struct csv_ranges *r);
+/*
+ * After a crash, before any request.  inherit restores the dead process's locks, frozen if csvlockd decides; requests get
+ * numbers above seq.  DAMAGED.  drop_closed then drops the locks of the handles that the successor does not have.
+ */
+enum csv_err csv_ranges_inherit(struct csv_ranges *r, uint64_t seq);
+void csv_ranges_drop_closed(struct csv_ranges *r, bool (*is_open)(void *arg, uint64_t handle), void *arg);
 /* The volume is out: all requests end with WITHDRAWN, now and later; unlocking works, and tells nobody. */
 void csv_ranges_out(struct csv_ranges *r);
 

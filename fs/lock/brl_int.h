@@ -10,6 +10,8 @@
 
 #include "fs/lock/brl.h"
 
+#define RANGES_MAX (1u << 20) /* on one mount; requests that are under way can add a few */
+
 enum req_state {
 	REQ_IDLE,
 	REQ_ASKED,   /* csvlockd has been asked, and has it wait where it must; while frozen: is to be asked */
@@ -46,6 +48,20 @@ struct habit {
 	unsigned used;		/* decisions in its last turn */
 };
 
+/* A handle set apart, and its locks: nobody else's business. */
+struct apart {
+	struct csv_list link;
+	uint64_t handle;
+	struct decided own;
+};
+
+/* The present file of a handle that has changed files. */
+struct moved {
+	struct csv_list link;
+	uint64_t handle, ino;
+	uint32_t gen;
+};
+
 struct csv_ranges {
 	struct csv_ranges_cfg cfg;
 	pthread_mutex_t mutex;
@@ -63,6 +79,8 @@ struct csv_ranges {
 	struct csv_range_req *unsent; /* the last report of a turn, while an earlier one is unanswered */
 	unsigned told; /* requests of `reqs` */
 	uint64_t seq;
+	struct csv_range_log *log; /* brl_log.c; NULL: none */
+	uint64_t log_limit;	   /* entries, above which it is rewritten; 0: it has to be */
 	bool out;
 	bool frozen; /* csvlockd is lost, or is told what stands: nothing is asked */
 };
@@ -76,6 +94,29 @@ static inline bool csv_range_is_open(const struct csv_range_req *req)
 void csv_range_to_msg(const struct csv_brl *b, uint32_t type, uint64_t seq, struct csv_msg *msg);
 /* Every record goes this way, so that none overtakes r->unsent. */
 void csv_ranges_send(struct csv_ranges *r, const struct csv_msg *msg);
+
+/* The table that has this handle's locks. */
+struct csv_brl_table *csv_range_table_of(struct csv_ranges *r, uint64_t handle);
+/* It cannot be refused, because it unlocks, or makes shared what its owner has. */
+bool csv_range_is_release(const struct csv_ranges *r, const struct csv_brl *b);
+static inline bool csv_range_gives_up(const struct csv_ranges *r, const struct csv_range_req *req)
+{
+	return csv_range_is_open(req) && csv_range_is_release(r, &req->want);
+}
+
+/* ---- brl_log.c ---- */
+
+/*
+ * SET has a whole range.  So has RELEASE, an open request that counts only if it still is a release behind the earlier ones.
+ * The others stand for the calls of brl.h, and have their handle, ino and gen.
+ */
+enum range_change { RANGE_SET = 1, RANGE_RELEASE, RANGE_DROP, RANGE_APART, RANGE_REJOIN, RANGE_MOVE };
+enum csv_err csv_range_log_open(struct csv_ranges *r, const char *name);
+void csv_range_log_close(struct csv_ranges *r);
+void csv_range_note(struct csv_ranges *r, enum range_change change, const struct csv_brl *b);
+/* Both need all changes to be complete.  tidy rewrites the log if it has grown long. */
+void csv_range_log_rewrite(struct csv_ranges *r);
+void csv_range_log_tidy(struct csv_ranges *r);
 
 /* ---- delegation.c: docs/internals/PROTOCOL.md, "Byte ranges" ---- */
 

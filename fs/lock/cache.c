@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/thread.h"
+
 static struct csv_list *bucket_of(struct csv_locks *c, struct csv_res res)
 {
 	uint64_t h = (res.id * 8 + (uint64_t)res.type) * 0x9e3779b97f4a7c15ull;
@@ -99,13 +101,14 @@ static void lock_free(struct csv_lock *l)
 	csv_lock_leave_lru(l);
 	csv_list_del(&l->todo);
 	csv_list_del(&l->window);
+	csv_lock_free_row(l);
 	l->c->nlocks--;
 	free(l);
 }
 
 void csv_lock_request(struct csv_lock *l, enum csv_mode mode, bool noqueue)
 {
-	if (l->state != LOCK_STABLE || l->mode != CSV_NL || l->c->frozen || l->c->out)
+	if (l->state != LOCK_STABLE || l->mode != CSV_NL || l->c->frozen || l->c->still || l->c->out)
 		return;
 	if (l->c->no_path && (l->res.type == CSV_RES_INODE || l->res.type == CSV_RES_AG))
 		return;
@@ -211,7 +214,7 @@ static void lock_kick(struct csv_lock *l)
 	struct csv_locks *c = l->c;
 	bool fresh = l->fresh;
 
-	if (l->state == LOCK_STABLE && !c->frozen && !c->out) {
+	if (l->state == LOCK_STABLE && !c->frozen && !c->still && !c->out) {
 		l->fresh = false;
 		csv_dir_guard(l);
 		csv_lock_serve(l, fresh);
@@ -342,6 +345,7 @@ static void up_granted(void *arg, struct csv_res res, enum csv_mode mode)
 	if (!stray) {
 		l->state = LOCK_STABLE;
 		l->mode = mode;
+		csv_lock_note(l, mode);
 		l->fresh = true;
 		csv_open_granted(l);
 		l->granted_ns = csv_locks_now_ns(c);
@@ -432,6 +436,8 @@ static void locks_destroy(struct csv_locks *c)
 	for (unsigned i = 0; i < LOCK_BUCKETS; i++)
 		while (!csv_list_empty(&c->bucket[i]))
 			lock_free(csv_list_entry(c->bucket[i].next, struct csv_lock, hash));
+	csv_lock_modes_close(c);
+	csv_rows_close(c->kernel_rows);
 	pthread_cond_destroy(&c->timer_wake);
 	pthread_cond_destroy(&c->idle);
 	pthread_mutex_destroy(&c->mutex);
@@ -461,13 +467,23 @@ enum csv_err csv_locks_new(struct csv_fs *fs, struct csv_workq *workq, struct cs
 	for (unsigned i = 0; i < LOCK_BUCKETS; i++)
 		csv_list_init(&c->bucket[i]);
 	init_sync(c);
-	if (csv_workq_new(1, &c->no_io) || pthread_create(&c->timer, NULL, csv_locks_timer, c)) {
+	if (csv_lock_modes_open(c) || csv_kernel_rows_open(c) || csv_workq_new(1, &c->no_io) ||
+	    csv_thread_start(&c->timer, csv_locks_timer, c)) {
 		locks_destroy(c);
 		return CSV_NOMEM;
 	}
 	engine->up = (struct csv_engine_up){ up_granted, up_denied, up_bast, c };
 	*locks = c;
 	return CSV_OK;
+}
+
+void csv_locks_keep_all(struct csv_locks *c)
+{
+	csv_locks_lock(c);
+	c->still = true;
+	while (c->demoting)
+		pthread_cond_wait(&c->idle, &c->mutex);
+	csv_locks_unlock(c);
 }
 
 void csv_locks_free(struct csv_locks *c)

@@ -34,6 +34,8 @@ extern const struct csv_lock_row csv_lock_rows[CSV_RES_TYPES];
  */
 enum csv_err csv_locks_new(struct csv_fs *fs, struct csv_workq *workq, struct csv_engine *engine,
 			   const struct csv_lock_row *rows, struct csv_locks **locks);
+/* Waits for the locks that are going down, and lets no other one start. After this, what their hooks use may be freed. */
+void csv_locks_keep_all(struct csv_locks *locks);
 /* No operation exists any more. Nothing is flushed and nothing unlocked: csv_fs_close() and DETACH do both at once. */
 void csv_locks_free(struct csv_locks *locks);
 struct csv_lockctx *csv_locks_ctx(struct csv_locks *locks);

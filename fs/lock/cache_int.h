@@ -13,6 +13,7 @@
 #include "fs/lock/attrs.h"
 #include "fs/lock/cache.h"
 #include "lib/invariant.h"
+#include "lib/shm_rows.h"
 
 #define LOCK_BUCKETS 8192u
 /* Idle locks.  Every csvlockd stores those of all nodes, and sends them to a node that joins (docs/LIMITS.md). */
@@ -37,6 +38,7 @@ struct csv_lock_attrs {
 	uint64_t lookup_ns;		  /* of the last grant to a LOOKUP that is not revoked; 0: none */
 	uint32_t thread;		  /* that asked last, if `asked` */
 	bool asked, applied;
+	bool acl; /* among the grants */
 };
 
 /* invariants.c states what always holds.  A lock at NL, STABLE, without references and counted opens, is freed. */
@@ -69,7 +71,9 @@ struct csv_lock {
 	bool unused;		   /* no operation has named it since csv_locks_release_unused() */
 	uint64_t asked_ns, granted_ns, wake_ns;
 	uint64_t request; /* number of the last request */
+	uint32_t row;	  /* in csv_locks.modes; 0: none */
 	struct csv_lock_attrs attrs;
+	uint32_t kernel_row;
 	char busy_node[CSV_NODENAME_MAX + 1];
 };
 
@@ -95,14 +99,18 @@ struct csv_locks {
 	pthread_cond_t timer_wake, idle;
 	pthread_t timer;
 	bool stop, frozen, no_path;
+	bool still; /* a reload or an unmount: holds are given, but no lock is asked for or goes down */
 	enum csv_err out;
 	unsigned demoting; /* locks in DEMOTING */
 	unsigned upcalls;  /* of csv_locks_unlock() outside the mutex; free() waits for them */
 	uint64_t thaws;
+	struct csv_lock_modes *modes; /* survive.c; NULL: no successor needs them */
+	uint32_t free_row;
 	unsigned nlocks;
 	unsigned nidle, limit; /* locks in `lru`, and the most that stay there */
 	struct csv_list todo, send, window, lru, parked;
 	struct csv_locks_stats st;
+	struct csv_rows *kernel_rows;
 	struct csv_list bucket[LOCK_BUCKETS];
 };
 
@@ -150,6 +158,18 @@ void csv_attrs_after_change(const struct csv_op *op);
 void csv_attrs_drop(struct csv_lock *l);
 /* With the mutex: the volume is out. */
 void csv_attrs_out(void *arg, struct csv_lock *l);
+
+/* survive.c */
+enum csv_err csv_lock_modes_open(struct csv_locks *c);
+void csv_lock_modes_close(struct csv_locks *c);
+/* A successor will have the lock in this mode.  Only the first call for a lock needs the mutex. */
+void csv_lock_note(struct csv_lock *l, enum csv_mode mode);
+void csv_lock_free_row(struct csv_lock *l);
+
+/* kernel.c */
+enum csv_err csv_kernel_rows_open(struct csv_locks *c);
+/* After each change of dirs, known or attrs.acl. */
+void csv_kernel_row_update(struct csv_lock *l);
 
 /* invariants.c */
 const char *csv_lock_violation(const struct csv_lock *l);

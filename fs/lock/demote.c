@@ -7,6 +7,8 @@
  */
 #include "fs/lock/cache_int.h"
 
+#include "lib/bug.h"
+
 bool csv_lock_can_demote(const struct csv_lock *l, enum csv_mode target)
 {
 	if (l->state != LOCK_STABLE || l->holds[LOCK_EX] || l->pins[LOCK_EX])
@@ -47,6 +49,7 @@ static void demote_work(struct csv_work *work)
 	const struct csv_lock_row *row = &c->rows[l->res.type];
 	enum csv_err err = CSV_OK;
 
+	CSV_STOP("DEMOTE", "begun");
 	/* res, mode and target do not change while the state is DEMOTING. */
 	if (l->res.type == CSV_RES_VOLUME && l->target == CSV_NL && c->on_quiesce)
 		err = c->on_quiesce(c->on_quiesce_arg);
@@ -66,6 +69,7 @@ static void demote_work(struct csv_work *work)
 		row->drop(c->fs, l->res);
 	if (c->on_demote)
 		c->on_demote(c->on_demote_arg, l->res, l->target);
+	csv_lock_note(l, l->target);
 	/* NOTCONN: csvlockd is lost, and csv_locks_declare() will tell the next one the truth. */
 	c->engine->ops->unlock(c->engine, l->res, l->target);
 	csv_locks_lock(c);

@@ -14,6 +14,7 @@ static enum csv_err count_open(struct csv_op *op, struct csv_res res, bool dir, 
 	if (l) {
 		*counted = !l->excl;
 		*(dir ? &l->dirs : &l->files) += *counted;
+		csv_kernel_row_update(l);
 		csv_lock_put(l);
 	}
 	csv_locks_unlock(c);
@@ -73,6 +74,14 @@ static void closed(struct csv_lock *l)
 	csv_lock_mark(l);
 }
 
+static void close_dir(struct csv_lock *l)
+{
+	l->dirs--;
+	csv_kernel_row_update(l);
+	if (l->dirs == 0)
+		closed(l);
+}
+
 void csv_dir_close(struct csv_locks *c, uint64_t ino)
 {
 	struct csv_lock *l;
@@ -80,8 +89,7 @@ void csv_dir_close(struct csv_locks *c, uint64_t ino)
 	csv_locks_lock(c);
 	l = csv_lock_find(c, csv_res(CSV_RES_OPEN, ino));
 	CSV_ASSERT(l && l->dirs > 0);
-	if (--l->dirs == 0)
-		closed(l);
+	close_dir(l);
 	csv_locks_unlock(c);
 }
 
@@ -108,6 +116,7 @@ bool csv_dir_keep(struct csv_locks *c, uint64_t ino)
 	if (kept) {
 		l->known = true;
 		l->dirs++;
+		csv_kernel_row_update(l);
 	}
 	if (l)
 		csv_lock_put(l);
@@ -125,8 +134,7 @@ bool csv_dir_forget(struct csv_locks *c, uint64_t ino)
 	kept = l && l->known;
 	if (kept) {
 		l->known = false;
-		if (--l->dirs == 0)
-			closed(l);
+		close_dir(l);
 	}
 	csv_locks_unlock(c);
 	return kept;
@@ -145,9 +153,9 @@ unsigned csv_dirs_close(struct csv_locks *c)
 
 			if (!l->dirs)
 				continue;
-			l->dirs = 0;
+			l->dirs = 1;
 			l->known = false;
-			closed(l);
+			close_dir(l);
 			n++;
 		}
 	}

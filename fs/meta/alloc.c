@@ -51,6 +51,7 @@ enum csv_err csv_alloc_new(struct csv_fs *fs)
 	pthread_condattr_destroy(&attr);
 	csv_list_init(&a->discards);
 	csv_list_init(&a->ready);
+	csv_list_init(&a->paced);
 	csv_list_init(&a->waits);
 	a->fs = fs;
 	fs->alloc = a;

@@ -60,8 +60,9 @@ enum csv_err csv_alloc_meta(struct csv_txn *txn, const struct csv_agset *ags, ui
 			    uint64_t owner, struct csv_res res, struct csv_buf **buf);
 /* For an inode the owner is its own number: magic INODE, owner UINT64_MAX means "itself". Same with res.id. */
 #define CSV_OWNER_SELF UINT64_MAX
-/* The same for an inode, which gets the block `wish` if that is free. It adds no chunk. */
-enum csv_err csv_alloc_inode_at(struct csv_txn *txn, const struct csv_agset *ags, uint64_t wish, struct csv_buf **buf);
+/* The same, but *buf is still a free block under its group's lock. It is the block `wish` (0: none) if that is free. */
+enum csv_err csv_alloc_meta_block(struct csv_txn *txn, const struct csv_agset *ags, uint64_t wish, uint64_t goal,
+				  struct csv_buf **buf);
 /* Frees a metadata block: it becomes a tombstone (J1). Its group is held EX. buf is released, whatever the result. */
 enum csv_err csv_free_meta(struct csv_txn *txn, struct csv_buf *buf);
 

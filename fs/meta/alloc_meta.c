@@ -229,29 +229,23 @@ static enum csv_err set_alloc_meta(struct csv_txn *txn, const struct csv_agset *
 	return err;
 }
 
+enum csv_err csv_alloc_meta_block(struct csv_txn *txn, const struct csv_agset *ags, uint64_t wish, uint64_t goal,
+				  struct csv_buf **buf)
+{
+	enum csv_err err;
+
+	*buf = NULL;
+	err = set_alloc_meta(txn, ags, wish ? wish : goal, wish != 0, false, buf);
+	return err == CSV_NOSPC ? set_alloc_meta(txn, ags, goal, false, true, buf) : err;
+}
+
 enum csv_err csv_alloc_meta(struct csv_txn *txn, const struct csv_agset *ags, uint64_t goal, uint32_t magic,
 			    uint64_t owner, struct csv_res res, struct csv_buf **buf)
 {
-	enum csv_err err;
+	enum csv_err err = csv_alloc_meta_block(txn, ags, 0, goal, buf);
 
-	*buf = NULL;
-	err = set_alloc_meta(txn, ags, goal, false, false, buf);
-	if (err == CSV_NOSPC)
-		err = set_alloc_meta(txn, ags, goal, false, true, buf);
 	if (err == CSV_OK)
 		csv_buf_become(csv_txn_fs(txn), *buf, magic, owner, res);
-	return err;
-}
-
-enum csv_err csv_alloc_inode_at(struct csv_txn *txn, const struct csv_agset *ags, uint64_t wish, struct csv_buf **buf)
-{
-	enum csv_err err;
-
-	*buf = NULL;
-	err = set_alloc_meta(txn, ags, wish, true, false, buf);
-	if (err == CSV_OK)
-		csv_buf_become(csv_txn_fs(txn), *buf, CSV_MAGIC_INODE, CSV_OWNER_SELF,
-			       csv_res(CSV_RES_INODE, CSV_OWNER_SELF));
 	return err;
 }
 

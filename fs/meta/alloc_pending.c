@@ -29,6 +29,14 @@ static void freed_free(struct freed *f)
 	free(f);
 }
 
+/* Mutex held. */
+static void set_pending(struct csv_alloc *a, uint64_t blocks)
+{
+	a->pending_blocks = blocks;
+	if (a->backlog)
+		*a->backlog = blocks;
+}
+
 void csv_freed_forget(struct csv_alloc *a, uint64_t id, const uint32_t *ags, unsigned nags)
 {
 	pthread_mutex_lock(&a->mutex);
@@ -38,7 +46,7 @@ void csv_freed_forget(struct csv_alloc *a, uint64_t id, const uint32_t *ags, uns
 
 		for (unsigned i = 0; i < m->npending; i++) {
 			if (m->pending[i].id == id)
-				a->pending_blocks -= m->pending[i].len;
+				set_pending(a, a->pending_blocks - m->pending[i].len);
 			else
 				m->pending[kept++] = m->pending[i];
 		}
@@ -95,6 +103,7 @@ static bool discard(struct freed *f)
 	d->id = f->id;
 	d->ags = f->ags;
 	d->nags = f->nags;
+	d->optional = true;
 	d->done = on_discarded;
 	csv_discard_start(f->alloc->fs, d);
 	return true;
@@ -250,7 +259,7 @@ enum csv_err csv_freed_add(struct csv_txn *txn, uint32_t ag, uint64_t off, uint6
 	if (err == CSV_OK)
 		err = insert(&a->ag[ag], f->id, off, len);
 	if (err == CSV_OK)
-		a->pending_blocks += len;
+		set_pending(a, a->pending_blocks + len);
 	pthread_mutex_unlock(&a->mutex);
 	return err;
 }
@@ -263,7 +272,7 @@ enum csv_err csv_freed_hold(struct csv_fs *fs, uint32_t ag, uint64_t id, const s
 	pthread_mutex_lock(&a->mutex);
 	err = insert(&a->ag[ag], id, run->off, run->len);
 	if (err == CSV_OK)
-		a->pending_blocks += run->len;
+		set_pending(a, a->pending_blocks + run->len);
 	pthread_mutex_unlock(&a->mutex);
 	return err;
 }

@@ -23,6 +23,7 @@
 #include "fs/disk/geometry.h"
 #include "fs/meta/alloc.h"
 #include "fs/meta/discard.h"
+#include "lib/workq.h"
 
 #define CSV_BITMAP_BYTES (CSV_BITS_PER_BLOCK / 8)
 
@@ -46,6 +47,7 @@ struct csv_alloc {
 	pthread_mutex_t mutex;          /* all below; durable hooks run without fs->meta */
 	struct csv_ag_mem *ag;          /* sb.ag_count */
 	uint64_t pending_blocks;
+	uint64_t *backlog; /* its copy in shared memory; NULL: none */
 	uint64_t next_id;
 	struct csv_fs *fs;
 	struct csv_list discards;       /* csv_discard.link: all batches, oldest first */
@@ -53,6 +55,13 @@ struct csv_alloc {
 	struct csv_list waits;          /* csv_discard_wait.link */
 	uint64_t discard_order;         /* of the latest batch */
 	unsigned flying;                /* runs under way */
+	struct csv_workq *pacer;        /* waits out the rests; NULL: no batch is paced */
+	struct csv_work rest;
+	struct csv_list paced;          /* csv_discard.turn: the paced batches, oldest first */
+	unsigned npaced;                /* these, and the one whose piece is under way */
+	uint64_t quickest_ns;           /* the LUN's quickest answer to a piece, or 0 */
+	uint64_t rest_ns;
+	bool pacing;                    /* a piece is under way, or the rest after it */
 	bool pumping, no_discard;
 	pthread_cond_t settled;         /* a batch is over */
 	uint64_t scanned_ns;            /* last time that headers were read for csv_alloc_free_blocks() */
@@ -81,6 +90,10 @@ struct csv_discard {
 	uint32_t *ags;                  /* the owner's, as `run` */
 	struct csv_run *run;            /* off: in blocks of the volume; none of them empty */
 	uint64_t discarded;             /* blocks, so far */
+	bool optional;                  /* set by the owner: nobody waits for the result */
+	bool paced, dropped;
+	uint64_t piece;                 /* length of the next piece, in multiples of the smallest */
+	uint64_t sent_ns;
 	void (*done)(struct csv_discard *d); /* the last word; any thread */
 };
 

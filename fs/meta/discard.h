@@ -15,9 +15,11 @@
 /* Shorter runs are left for csv_trim_start(), which meets them when their neighbours are free, too: 64 KiB. */
 #define CSV_DISCARD_MIN 16u
 
+/* From now on, freed space is discarded in pieces with rests between them, so that the LUN has time for other I/O. */
+enum csv_err csv_discard_pace(struct csv_fs *fs);
 /* Blocks until nothing of the group is being discarded; the caller has seen to it that nothing new begins. */
 void csv_discard_wait_ag(struct csv_fs *fs, uint32_t ag);
-/* Blocks until all discards that have begun are answered. No thread of the device's. */
+/* Blocks until all discards that have begun are answered, or dropped if there is a backlog. No thread of the device's. */
 void csv_discard_settle(struct csv_fs *fs);
 /* For the end: blocks until all is done, at most CSV_DISCARD_END_MS; then only until nothing is under way. */
 #define CSV_DISCARD_END_MS 3000u

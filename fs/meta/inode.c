@@ -165,10 +165,7 @@ enum csv_err csv_inode_new(struct csv_txn *txn, struct csv_ctx *ctx, uint64_t go
 	struct csv_disk_inode *di;
 	enum csv_err err;
 
-	err = ctx->new_ino ? csv_alloc_inode_at(txn, &ctx->ags, ctx->new_ino, buf) : CSV_NOSPC;
-	if (err == CSV_NOSPC)
-		err = csv_alloc_meta(txn, &ctx->ags, goal, CSV_MAGIC_INODE, CSV_OWNER_SELF,
-				     csv_res(CSV_RES_INODE, CSV_OWNER_SELF), buf);
+	err = csv_alloc_meta_block(txn, &ctx->ags, ctx->new_ino, goal, buf);
 	if (err)
 		return err;
 	err = check_new_lock(ctx, (*buf)->block);
@@ -176,6 +173,8 @@ enum csv_err csv_inode_new(struct csv_txn *txn, struct csv_ctx *ctx, uint64_t go
 		csv_buf_put(ctx->fs, *buf);
 		return err;
 	}
+	/* Only now: a lock that is not held can leave at any moment, and drops the buffers under it. */
+	csv_buf_become(ctx->fs, *buf, CSV_MAGIC_INODE, CSV_OWNER_SELF, csv_res(CSV_RES_INODE, CSV_OWNER_SELF));
 	di = csv_inode_of(*buf);
 	di->gen = csv_le32_of(new_generation(di));
 	di->mode = csv_le32_of(mode);

@@ -36,6 +36,7 @@ struct csv_ctx {
 	 * them for the operation that has just freed that block.  Called with fs->meta held.  NULL: no other operation runs.
 	 */
 	bool (*hold_new)(struct csv_ctx *ctx, uint64_t ino);
+	struct csv_receipt *receipt; /* C2: the operation's last transaction signs it; NULL: none */
 };
 /* For who runs an operation again: adds ctx->need to ctx->ags; false if nothing new came in. */
 bool csv_ctx_take_need(struct csv_ctx *ctx);

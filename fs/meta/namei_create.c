@@ -134,6 +134,10 @@ static enum csv_err create_in(struct csv_txn *txn, struct csv_ctx *ctx, struct c
 			dd->nlink = csv_le32_of(csv_le32_get(dd->nlink) + 1);
 		if (attr)
 			csv_inode_attr(inode, attr);
+		if (ctx->receipt) {
+			ctx->receipt->ino = inode->block;
+			ctx->receipt->gen = csv_inode_ref(inode).gen;
+		}
 	}
 	csv_buf_put(ctx->fs, inode);
 	return err;

@@ -45,6 +45,8 @@ enum csv_err csv_op_end(struct csv_ctx *ctx, struct csv_txn *txn, enum csv_err e
 			want_groups(ctx, want);
 		return err;
 	}
+	if (ctx->receipt)
+		csv_txn_sign(txn, ctx->receipt);
 	t = csv_txn_end(txn);
 	if (tid)
 		*tid = t;

@@ -9,7 +9,7 @@
 enum csv_err csv_op_begin(struct csv_ctx *ctx, struct csv_txn **txn);
 /*
  * Ends it if err is CSV_OK, *tid (if not NULL) gets its number; else aborts. NOSPC: ctx->need gets groups that may have
- * room for `want` blocks. Returns err.
+ * room for `want` blocks. Returns err.  It signs ctx->receipt, so an operation of several steps takes that out first.
  */
 enum csv_err csv_op_end(struct csv_ctx *ctx, struct csv_txn *txn, enum csv_err err, uint64_t want, uint64_t *tid);
 

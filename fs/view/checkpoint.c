@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "fs/fuse/once.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lease/vm.h"
 
@@ -363,6 +364,8 @@ static enum csv_err checkpoint_job(struct csv_freq *r)
 		    (struct csv_rename){ .from = io->disk[i].name, .to = io->disk[i].other, .flags = RENAME_EXCHANGE };
 	}
 	io->err = run(job);
+	if (io->err == CSV_OK)
+		io->err = csv_fs_state(&r->m->fs);
 	if (io->err == CSV_AGAIN)
 		csv_fail(&job->why, CSV_AGAIN, "try again", "a disk is being opened, closed or resized");
 	snprintf(io->why, sizeof(io->why), "%.239s", job->why.text);
@@ -382,6 +385,19 @@ static enum csv_err checkpoint_body(struct csv_freq *r)
 	if (view_node_find(r->m, io->disk[0].inode, &top, &folder) == CSV_OK)
 		r->view.held = view_get(r->m, top, false);
 	io->permille = r->view.held ? r->view.held->permille : 0;
+	return CSV_OK;
+}
+
+/* A predecessor has received the request (C2).  Only a delete exchanges the names of one disk after the other. */
+static enum csv_err repeated_body(struct csv_freq *r)
+{
+	struct csv_ioctl_checkpoint *io = r->mem;
+
+	if (once_is_done(r) && (io->op != CSV_CHECKPOINT_DELETE || io->ndisks == 1))
+		return CSV_OK;
+	io->err = CSV_INTR;
+	snprintf(io->why, sizeof(io->why), "csvfs has crashed meanwhile, and has been restarted");
+	snprintf(io->hint, sizeof(io->hint), "run the command again");
 	return CSV_OK;
 }
 
@@ -422,5 +438,7 @@ void view_ioctl_checkpoint(fuse_req_t req, const void *in, size_t in_size, size_
 	io->ndisks = ask->ndisks;
 	memcpy(io->disk, ask->disk, sizeof(io->disk));
 	r->reply = reply;
+	if (r->repeated && io->op != CSV_CHECKPOINT_PROGRESS)
+		r->body = repeated_body;
 	freq_start(r);
 }

@@ -173,10 +173,17 @@ static enum csv_err begin(struct ckpt_disk *d)
 static enum csv_err finish_lower(struct ckpt_disk *d)
 {
 	unsigned depth = csv_vhd_depth(d->view->disk);
-	enum csv_err err = csv_vhd_merge_finish(d->view->disk, &d->why);
+	enum csv_err err;
 
+	d->view->leaving = d->layer;
+	view_remember(d->view);
+	CSV_STOP("CHECKPOINT", "relinking");
+	err = csv_vhd_merge_finish(d->view->disk, &d->why);
+	CSV_STOP("CHECKPOINT", "relinked");
 	if (csv_vhd_depth(d->view->disk) < depth)
 		d->claims[CKPT_NAMED].file = NULL;
+	d->view->leaving = 0;
+	view_remember(d->view);
 	return err;
 }
 

@@ -6,14 +6,15 @@
  * 2. Pin the cluster locks of step 5.  Another node may be slow to give them up, and the guest must not wait for that.
  * 3. Pause every view.  A write that waits here is not acknowledged, so no later write depends on it.
  * 4. Flush every view.
- * 5. Exchange the names of all disks in one transaction, and commit it.  A crash before that keeps the old files, and a
- *    crash after it the new ones.  Both read the same.
+ * 5. Exchange the names of all disks in one transaction.
  * 6. Move the views, their nodes and their handles.  Nothing here can fail.
- * 7. Resume.
+ * 7. Commit.  A loss of power before that keeps the old files, and one after it the new ones.  Both read the same.
+ * 8. Resume.
  */
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "fs/fuse/once.h"
 #include "fs/handoff/handles.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lock/brl.h"
@@ -57,6 +58,7 @@ struct exchange {
 	uint64_t inodes[3 * CSV_CHECKPOINT_DISKS_MAX]; /* each once */
 	unsigned n, ninodes;
 	uint64_t tid;
+	struct csv_receipt *receipt;
 };
 
 static void add_inode(struct exchange *x, uint64_t ino)
@@ -110,27 +112,42 @@ static enum csv_err exchange_body(struct csv_freq *r)
 	struct exchange *x = r->view.arg;
 
 	TRY(hold_names(r));
+	r->ctx.receipt = x->receipt;
 	return csv_exchange_all(&r->ctx, x->names, x->n, &x->tid);
 }
 
-/* A commit that fails has withdrawn the volume, so nothing is written to either file afterwards. */
-enum csv_err ckpt_exchange(struct ckpt_disk *disks, unsigned n)
+static enum csv_err exchange(struct ckpt_disk *disks, unsigned n, uint64_t *tid)
 {
-	struct csv_mount *m = disks->job->m;
 	struct exchange x;
 	enum csv_err err;
 
 	list_names(&x, disks, n);
+	x.receipt = once_is_done(disks->job->r) ? NULL : disks->job->r->receipt;
 	CSV_STOP("CHECKPOINT", "flushed");
-	err = view_run(m, disks->top, exchange_body, &x);
+	err = view_run(disks->job->m, disks->top, exchange_body, &x);
 	if (err == CSV_STALE || err == CSV_NOENT)
 		return csv_fail(&disks->job->why, CSV_BUSY, "try again",
 				"another program has renamed one of the files");
 	TRY(err);
 	CSV_STOP("CHECKPOINT", "transaction");
-	TRY(csv_journal_commit(&m->fs, x.tid));
+	*tid = x.tid;
+	return CSV_OK;
+}
+
+/* A commit that fails has withdrawn the volume, so nothing is written to either file afterwards. */
+static enum csv_err commit(struct csv_mount *m, uint64_t tid)
+{
+	TRY(csv_journal_commit(&m->fs, tid));
 	CSV_STOP("CHECKPOINT", "durable");
 	return CSV_OK;
+}
+
+enum csv_err ckpt_exchange(struct ckpt_disk *disks, unsigned n)
+{
+	uint64_t tid = 0;
+
+	TRY(exchange(disks, n, &tid));
+	return commit(disks->job->m, tid);
 }
 
 /* ---- handles ---- */
@@ -213,6 +230,7 @@ static void move_view(struct ckpt_disk *d, struct csv_vhd *(*apply)(struct ckpt_
 	pthread_mutex_unlock(&v->loading);
 	(void)view_note_size(v, NULL); /* csvlockd must learn whether the disk is a fixed VHD now */
 	csv_handle_each(v->m->handles, move_handle, d);
+	view_remember(v);
 	view_file_unpin(v->top, VIEW_PIN_USE);
 	d->share = next->share;
 	*next = (struct ckpt_claim){ .share = old_share };
@@ -228,15 +246,27 @@ void ckpt_note_held(struct ckpt_job *job, uint64_t since_ns)
 static enum csv_err switch_paused(struct ckpt_disk *disks, unsigned n, enum csv_err (*flush)(struct ckpt_disk *d),
 				  struct csv_vhd *(*apply)(struct ckpt_disk *d))
 {
+	enum csv_err err;
+	uint64_t tid = 0;
+
 	for (struct ckpt_disk *d = disks; d < disks + n; d++) {
 		TRY(ckpt_report(d, ckpt_check_writers(d)));
 		TRY(ckpt_report(d, view_own(d->view, &d->why)));
 	}
 	TRY(ckpt_in_parallel(disks, n, flush));
-	TRY(ckpt_exchange(disks, n));
-	for (struct ckpt_disk *d = disks; d < disks + n; d++)
-		move_view(d, apply);
-	return CSV_OK;
+	/* K4: until it has moved, a successor could not tell which file a handle may write. */
+	for (struct ckpt_disk *d = disks; d < disks + n && !CSV_BUG(K4_CHAIN_STAYS); d++)
+		view_forget_chain(d->view);
+	err = exchange(disks, n, &tid);
+	for (struct ckpt_disk *d = disks; d < disks + n; d++) {
+		if (err == CSV_OK)
+			move_view(d, apply);
+		else
+			view_remember(d->view);
+	}
+	if (err == CSV_OK)
+		(void)commit(disks->job->m, tid); /* the views have moved in any case; the ioctl reports a withdrawal */
+	return err;
 }
 
 static enum csv_err switch_barred(struct ckpt_disk *disks, unsigned n, enum csv_err (*flush)(struct ckpt_disk *d),

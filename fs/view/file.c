@@ -208,7 +208,7 @@ static enum csv_err file_seek_data(struct csv_vhd_file *f, uint64_t off, uint64_
 
 /* ---- opening and closing ---- */
 
-static struct csv_res pinned_lock(const struct view_file *f, enum view_pin pin)
+struct csv_res view_pinned_lock(const struct view_file *f, enum view_pin pin)
 {
 	if (pin == VIEW_PIN_USE)
 		return csv_res_use(f->ref.ino);
@@ -219,7 +219,7 @@ void view_file_unpin(struct view_file *f, unsigned pins)
 {
 	for (unsigned pin = VIEW_PIN_LEASE; pin; pin >>= 1)
 		if (pin & pins & f->pins)
-			csv_hold_unpin(f->m->locks, pinned_lock(f, pin));
+			csv_hold_unpin(f->m->locks, view_pinned_lock(f, pin));
 	f->pins &= ~pins;
 }
 
@@ -249,6 +249,8 @@ static const struct csv_vhd_file_ops file_ops = {
 	.zero = file_zero,
 	.seek_data = file_seek_data,
 	.close = file_close,
+	.shadow_make = view_shadow_make,
+	.shadow_drop = view_shadow_drop,
 };
 
 enum csv_err view_hold_unwritten(struct csv_freq *r)
@@ -300,7 +302,7 @@ static enum csv_err pin_body(struct csv_freq *r)
 	}
 	for (unsigned pin = VIEW_PIN_LEASE; pin; pin >>= 1)
 		if (pin & p->pins & ~f->pins)
-			csv_hold_pin(&r->op, pinned_lock(f, pin));
+			csv_hold_pin(&r->op, view_pinned_lock(f, pin));
 	f->pins |= p->pins;
 	return CSV_OK;
 }
@@ -310,16 +312,31 @@ enum csv_err view_file_pin(struct view_file *f, unsigned pins)
 	return view_run(f->m, f->ref, pin_body, &(struct pinning){ f, pins });
 }
 
+static struct view_file *file_new(struct csv_mount *m, struct csv_iref ref)
+{
+	struct view_file *f = malloc(sizeof(*f));
+
+	if (f)
+		*f = (struct view_file){ .base = { .ops = &file_ops, .inode = ref.ino }, .m = m, .ref = ref };
+	return f;
+}
+
+enum csv_err view_file_adopt(struct csv_mount *m, struct csv_iref ref, unsigned pins, struct view_file **f)
+{
+	*f = file_new(m, ref);
+	if (!*f)
+		return CSV_NOMEM;
+	(*f)->pins = pins;
+	return csv_file_get(m->data, ref, &(*f)->file);
+}
+
 enum csv_err view_file_open(struct csv_mount *m, struct csv_iref ref, bool parent, struct view_file **out)
 {
-	struct view_file *f = calloc(1, sizeof(*f));
+	struct view_file *f = file_new(m, ref);
 	enum csv_err err;
 
 	if (!f)
 		return CSV_NOMEM;
-	f->base = (struct csv_vhd_file){ .ops = &file_ops, .inode = ref.ino };
-	f->m = m;
-	f->ref = ref;
 	err = view_file_pin(f, parent ? VIEW_PIN_PARENT : VIEW_PIN_OPEN);
 	if (err == CSV_OK)
 		*out = f;

@@ -21,6 +21,8 @@ static enum csv_err admit(struct csv_freq *r, bool write)
 	struct csv_view *v = r->handle->view;
 	enum csv_err err;
 
+	if (v->unreadable)
+		return CSV_IO;
 	if (write && (r->handle->idle || r->leasing)) {
 		TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
 		TRY(freq_missing(r));

@@ -10,15 +10,7 @@
 
 /* In place of an inode's block number.  Block 2 is a slot block on every volume. */
 #define VIEW_BLOCK 2u
-
-struct view_node {
-	struct csv_omap_node by_id, by_container;
-	fuse_ino_t id;
-	uint32_t generation;
-	uint64_t lookups;
-	struct csv_iref container, folder;
-	char name[CSV_NAME_MAX + 1]; /* of the container */
-};
+#define ROWS_MAX (1u << 24)
 
 bool view_is_node(fuse_ino_t node)
 {
@@ -44,10 +36,21 @@ static int compare_container(const void *key, const struct csv_omap_node *at)
 	return order ? order : compare(b->generation, a->generation);
 }
 
-void view_nodes_init(struct csv_views *views)
+enum csv_err view_nodes_init(struct csv_views *views)
 {
 	csv_omap_init(&views->nodes_by_id, compare_id);
 	csv_omap_init(&views->nodes_by_container, compare_container);
+	return csv_rows_open("view nodes", sizeof(struct view_node), ROWS_MAX, &views->node_rows);
+}
+
+/*
+ * A crash can repeat a LOOKUP and lose a FORGET.  Both leave the count too high, which only keeps the node until the
+ * unmount.
+ */
+static void remember(struct csv_views *views, struct view_node *n)
+{
+	*csv_rows_counter(views->node_rows) = views->last_node;
+	csv_rows_put(views->node_rows, &n->row, n, sizeof(*n));
 }
 
 static struct view_node *by_id(struct csv_views *views, fuse_ino_t id)
@@ -98,6 +101,7 @@ static struct view_node *add(struct csv_views *views, const struct view_node *li
 
 static void drop(struct csv_views *views, struct view_node *n)
 {
+	csv_rows_del(views->node_rows, &n->row);
 	csv_omap_del(&views->nodes_by_id, &n->by_id);
 	csv_omap_del(&views->nodes_by_container, &n->by_container);
 	free(n);
@@ -152,6 +156,7 @@ void view_nodes_move(struct csv_views *views, struct csv_iref from, struct csv_i
 			continue;
 		csv_omap_del(&views->nodes_by_container, &n->by_container);
 		n->container = to;
+		remember(views, n);
 		csv_omap_insert(&views->nodes_by_container, n, &n->by_container);
 	}
 }
@@ -189,6 +194,7 @@ void view_reply_entry(struct csv_freq *r)
 		n = add(views, &like);
 	if (n) {
 		n->lookups++;
+		remember(views, n);
 		e.ino = n->id;
 		e.generation = n->generation;
 	}
@@ -207,6 +213,7 @@ void view_forget(struct csv_mount *m, fuse_ino_t node, uint64_t lookups)
 	n = by_id(m->views, node);
 	if (n && n->lookups > lookups) {
 		n->lookups -= lookups;
+		remember(m->views, n);
 	} else if (n) {
 		drop(m->views, n);
 	}
@@ -219,4 +226,35 @@ void view_nodes_free(struct csv_views *views)
 
 	while ((at = csv_omap_first(&views->nodes_by_id)))
 		drop(views, csv_omap_entry(at, struct view_node, by_id));
+	csv_rows_close(views->node_rows);
+}
+
+void view_nodes_each(struct csv_views *views, void (*fn)(void *arg, const struct view_node *n), void *arg)
+{
+	for (struct csv_omap_node *at = csv_omap_first(&views->nodes_by_id); at; at = csv_omap_next(at))
+		fn(arg, csv_omap_entry(at, struct view_node, by_id));
+}
+
+enum csv_err view_node_adopt(struct csv_views *views, const struct view_node *saved)
+{
+	struct view_node *n = malloc(sizeof(*n));
+
+	if (!n)
+		return CSV_NOMEM;
+	*n = *saved;
+	remember(views, n);
+	csv_omap_insert(&views->nodes_by_id, &n->id, &n->by_id);
+	csv_omap_insert(&views->nodes_by_container, n, &n->by_container);
+	return CSV_OK;
+}
+
+static enum csv_err inherit(void *views, const void *row, uint32_t number)
+{
+	return view_node_adopt(views, row);
+}
+
+enum csv_err view_nodes_inherit(struct csv_views *views)
+{
+	views->last_node = (uint32_t)*csv_rows_counter(views->node_rows);
+	return csv_rows_each(views->node_rows, inherit, views);
 }

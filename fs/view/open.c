@@ -137,6 +137,8 @@ static enum csv_err attach(struct csv_freq *r, struct csv_view *v, struct csv_wh
 	err = first ? view_open_chain(r, v, folder, name, why) : view_check_parents(r, v, why);
 	if (err == CSV_OK && first)
 		err = view_note_size(v, why);
+	if (first && v->disk)
+		view_remember(v);
 	pthread_mutex_unlock(&v->loading);
 	return err == CSV_OK ? check_container(r, v, why) : err;
 }
@@ -185,6 +187,11 @@ static enum csv_err attach_job(struct csv_freq *r)
 	return err == CSV_OK ? CSV_STALE : err == CSV_STALE ? CSV_BUSY : err;
 }
 
+static void set_shared_size(void *size, struct csv_handle *h)
+{
+	h->shared_size = *(const uint64_t *)size;
+}
+
 /* H11: a shared handle needs no engine.  It reads and writes the container, up to the footer. */
 static enum csv_err attach_shared_job(struct csv_freq *r)
 {
@@ -192,11 +199,13 @@ static enum csv_err attach_shared_job(struct csv_freq *r)
 	struct csv_iref folder;
 	struct csv_why why;
 	bool flat = false;
+	uint64_t size = 0;
 	enum csv_err err = view_node_place(r->m, r->view.node, &folder, name);
 
 	csv_why_init(&why);
 	if (err == CSV_OK)
-		err = read_size(r, name, &r->handle->shared_size, &flat);
+		err = read_size(r, name, &size, &flat);
+	csv_handle_with(r->m->handles, r->handle, set_shared_size, &size);
 	if (err == CSV_OK && !flat)
 		err = csv_fail(&why, CSV_INVAL, "run csvadm vhd unshare on it", "it is shared, but is no fixed VHD");
 	if (view_report(r->handle->ref, "open", err, &why) != CSV_OK)

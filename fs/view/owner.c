@@ -90,10 +90,11 @@ enum csv_err view_disown(struct csv_view *v, bool settle, bool force, struct csv
 		return v->lost ? csv_fail(why, CSV_IO, "", "earlier writes have been lost") : CSV_OK;
 	/* Without changed tables the data is the container's like any file's, and whoever takes the lease flushes it.
 	 */
-	err = csv_vhd_is_clean(v->disk) ? CSV_OK : csv_vhd_flush(v->disk, why);
+	err = v->lost || csv_vhd_is_clean(v->disk) ? CSV_OK : csv_vhd_flush(v->disk, why);
 	if (err != CSV_OK && !force)
 		return err;
-	v->lost = err != CSV_OK;
+	if (err != CSV_OK)
+		view_lose(v, false);
 	if (err == CSV_OK && settle)
 		err = csv_vhd_settle(v->disk, why);
 	pthread_mutex_lock(&v->loading);
@@ -219,6 +220,9 @@ enum csv_err csv_views_quiet(struct csv_mount *m, const struct csv_iref *images,
 	struct quieting *started = NULL;
 	enum csv_err err = CSV_OK;
 
+	/* C5: after a crash, handoffs continue before the views have their pages. */
+	if (m->views->ninherited && !csv_flag_wait(&m->views->taken_over, until_ns))
+		return CSV_TIMEOUT;
 	for (unsigned i = 0; i < n && err == CSV_OK; i++)
 		err = quieting_start(m, images[i], &started);
 	while (started) {

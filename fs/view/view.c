@@ -2,6 +2,7 @@
 /* The open views of a mount, and how requests enter one and wait for it. */
 #include <stdlib.h>
 
+#include "fs/fuse/slot.h"
 #include "fs/view/view_int.h"
 
 enum csv_err csv_views_new(struct csv_views **out)
@@ -14,7 +15,10 @@ enum csv_err csv_views_new(struct csv_views **out)
 	}
 	pthread_mutex_init(&views->lock, NULL);
 	csv_list_init(&views->views);
-	view_nodes_init(views);
+	if (view_nodes_init(views) || view_chains_open(views) || view_shadows_open(views)) {
+		csv_views_free(views);
+		return CSV_NOMEM;
+	}
 	*out = views;
 	return CSV_OK;
 }
@@ -26,6 +30,8 @@ void csv_views_free(struct csv_views *views)
 	view_pool_free(views->pool);
 	CSV_ASSERT(csv_list_empty(&views->views));
 	view_nodes_free(views);
+	view_shadows_close(views);
+	csv_rows_close(views->chain_rows);
 	pthread_mutex_destroy(&views->lock);
 	free(views);
 }
@@ -34,10 +40,11 @@ void csv_views_free(struct csv_views *views)
 
 static struct csv_view *view_new(struct csv_mount *m, struct csv_iref container)
 {
-	struct csv_view *v = calloc(1, sizeof(*v));
+	struct csv_view *v = m->views->count < VIEWS_MAX ? calloc(1, sizeof(*v)) : NULL;
 
 	if (!v)
 		return NULL;
+	m->views->count++;
 	v->m = m;
 	v->ref = container;
 	v->doubts = 1;
@@ -98,8 +105,11 @@ void view_put(struct csv_view *v)
 		return;
 	pthread_mutex_lock(&v->m->views->lock);
 	last = --v->refs == 0;
-	if (last)
+	if (last) {
 		csv_list_del(&v->link);
+		csv_rows_del(v->m->views->chain_rows, &v->row);
+		v->m->views->count--;
+	}
 	pthread_mutex_unlock(&v->m->views->lock);
 	if (!last)
 		return;
@@ -108,6 +118,7 @@ void view_put(struct csv_view *v)
 	if (v->disk)
 		csv_vhd_forget(v->disk, false);
 	csv_vhd_close(v->disk, NULL);
+	view_forget_loss(v);
 	pthread_mutex_destroy(&v->lock);
 	pthread_mutex_destroy(&v->loading);
 	pthread_cond_destroy(&v->changed);
@@ -179,10 +190,12 @@ void view_resume(struct csv_view *v)
 static void run_job(struct csv_work *work)
 {
 	struct csv_freq *r = csv_list_entry(work, struct csv_freq, view.work);
+	uint64_t outer = slot_run(r->slot);
 	enum csv_err err = r->view.job(r);
 
 	if (err != FREQ_LATER)
 		freq_finish(r, err);
+	slot_running = outer;
 }
 
 enum csv_err view_offload(struct csv_freq *r, freq_body job)

@@ -22,6 +22,14 @@ enum csv_err view_lookup(struct csv_freq *r, struct csv_iref dir, const char *na
 void view_reply_entry(struct csv_freq *r);
 void view_forget(struct csv_mount *m, fuse_ino_t node, uint64_t lookups);
 
+/* ---- after a crash (shadow.c) ---- */
+
+/*
+ * C5: gives each view the changes of its tables that the predecessor had not written.  The views and their handles are
+ * restored, and no request is served yet.  It reads the containers.  A view that cannot take its changes fails for good.
+ */
+void csv_views_take_over(struct csv_mount *m);
+
 /* ---- opening and closing (open.c) ---- */
 
 /* The last step of a request that has a container in r->attr: puts the size of its disk there. */

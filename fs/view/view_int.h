@@ -7,17 +7,30 @@
 #include "fs/view/pool.h"
 #include "fs/view/view.h"
 #include "lib/omap.h"
+#include "lib/shm_rows.h"
+#include "lib/thread.h"
 #include "lib/vhd/vhd.h"
 
 /* A reader that races with a writer of another node can find half of a change.  It then reads the headers again. */
 #define VIEW_READ_TRIES 4u
 
+#define VIEWS_MAX 65536u
+#define VIEW_FOLDERS_MAX 128u
+
 struct csv_views {
 	struct view_pool *pool;
 	pthread_mutex_t lock; /* covers the rest, and each view's link, ref, successor and refs */
 	struct csv_list views;
+	unsigned count;
+	struct csv_rows *node_rows, *chain_rows;
 	struct csv_omap nodes_by_id, nodes_by_container;
 	uint32_t last_node;
+
+	pthread_mutex_t shadows_lock; /* taken last */
+	struct csv_shm_pool *shadows; /* NULL: no successor will come */
+	struct csv_shm_page **inherited; /* a predecessor's, until csv_views_take_over() */
+	_Atomic size_t ninherited;
+	struct csv_flag taken_over;
 };
 
 /* The disk of one container, shared by all handles of its view on this node. */
@@ -28,6 +41,8 @@ struct csv_view {
 	/* The file that a checkpoint is about to make the container.  Nobody else gets a view of it.  ino 0: none. */
 	struct csv_iref successor;
 	unsigned refs;
+	uint32_t row;		   /* in chain_rows */
+	unsigned leaving;	   /* the layer that a merge may have unlinked, although the row lists it; 0: none */
 	_Atomic bool changing;	   /* a checkpoint is being created or deleted; only that changes ref, disk and top */
 	_Atomic unsigned permille; /* how far its merge is */
 
@@ -46,6 +61,8 @@ struct csv_view {
 	 */
 	_Atomic bool owned;
 	_Atomic bool lost; /* changes had to be dropped, so every later write and flush fails */
+	_Atomic bool unreadable;   /* and every read too */
+	struct csv_shm_page *loss; /* tells a successor of these two */
 	/* Not owned: the tables are valid while these two are equal.  `doubts` grows whenever a writer may have come.
 	 */
 	_Atomic uint64_t doubts, valid_at;
@@ -99,6 +116,18 @@ static inline bool view_may_be_torn(enum csv_err err)
 
 /* ---- node.c ---- */
 
+struct view_node {
+	struct csv_omap_node by_id, by_container;
+	fuse_ino_t id;
+	uint32_t generation, row;
+	uint64_t lookups;
+	struct csv_iref container, folder;
+	char name[CSV_NAME_MAX + 1]; /* of the container */
+};
+
+/* For a reload, while no request runs. */
+void view_nodes_each(struct csv_views *views, void (*fn)(void *arg, const struct view_node *n), void *arg);
+enum csv_err view_node_adopt(struct csv_views *views, const struct view_node *saved);
 /* Where the container of a node was looked up. */
 enum csv_err view_node_place(struct csv_mount *m, fuse_ino_t node, struct csv_iref *folder,
 			     char name[CSV_NAME_MAX + 1]);
@@ -106,8 +135,39 @@ enum csv_err view_node_place(struct csv_mount *m, fuse_ino_t node, struct csv_ir
 enum csv_err view_node_find(struct csv_mount *m, uint64_t ino, struct csv_iref *container, struct csv_iref *folder);
 /* Under the lock of the views: `to` replaces the container `from`, which has just got the name `old_name`. */
 void view_nodes_move(struct csv_views *views, struct csv_iref from, struct csv_iref to, const char *old_name);
-void view_nodes_init(struct csv_views *views);
+enum csv_err view_nodes_init(struct csv_views *views);
+/* After a crash. */
+enum csv_err view_nodes_inherit(struct csv_views *views);
 void view_nodes_free(struct csv_views *views);
+
+/* ---- chain_rows.c ---- */
+
+/* One file of a chain. */
+struct view_layer {
+	uint32_t layer;
+	struct view_file f; /* without pointers */
+	uint64_t folder_ino[VIEW_FOLDERS_MAX];
+	uint32_t folder_gen[VIEW_FOLDERS_MAX];
+	char path[CSV_VHD_PATH_MAX];
+	enum csv_vhd_format named, format;
+	/* Of the whole view: */
+	uint64_t size;
+	bool translates, lost, unreadable;
+};
+
+void view_layer_save(const struct csv_view *v, unsigned layer, struct view_layer *to);
+/* Makes a held view from its layers, the container first.  It neither reads nor pins. */
+enum csv_err view_adopt(struct csv_mount *m, const struct view_layer *layers, unsigned depth, struct csv_view **v);
+enum csv_err view_chains_open(struct csv_views *views);
+/* Writes the view's row, when its chain has changed.  Without a row, its handles do not survive a crash (K4). */
+void view_remember(struct csv_view *v);
+void view_forget_chain(struct csv_view *v);
+/* After a crash: returns an array of all views, each held.  Their files are pinned if this node has the locks. */
+enum csv_err view_chains_inherit(struct csv_mount *m, struct csv_view ***views, unsigned *count);
+/* Finds out whether the layer `leaving` has left.  It blocks. */
+void view_settle_chain(struct csv_view *v);
+/* Gets the other pins, which a merge had given up.  It blocks.  If that fails, so does the view (V7). */
+void view_protect_parents(struct csv_view *v);
 
 /* ---- view.c ---- */
 
@@ -149,9 +209,26 @@ enum csv_err view_hold_unwritten(struct csv_freq *r);
 /* V7: a parent is protected from writers until it is closed.  LEASED: it has one.  INVAL: it is no image.
  * PERM: it is shared. */
 enum csv_err view_file_open(struct csv_mount *m, struct csv_iref ref, bool parent, struct view_file **f);
+/* For a reload: the lock cache has these pins already. */
+enum csv_err view_file_adopt(struct csv_mount *m, struct csv_iref ref, unsigned pins, struct view_file **f);
 /* Pinning can fail as the open of a parent does.  A lock that is pinned or unpinned already stays so. */
 enum csv_err view_file_pin(struct view_file *f, unsigned pins);
 void view_file_unpin(struct view_file *f, unsigned pins);
+struct csv_res view_pinned_lock(const struct view_file *f, enum view_pin pin);
+
+/* ---- shadow.c ---- */
+
+enum csv_err view_shadows_open(struct csv_views *views);
+void view_shadows_close(struct csv_views *views);
+/* For struct csv_vhd_file_ops. */
+enum csv_err view_shadow_make(struct csv_vhd_file *base, const void *page, struct csv_vhd_shadow *shadow);
+void view_shadow_drop(struct csv_vhd_file *base, void *id);
+/* Sets v->lost, also for a successor.  The view is paused. */
+void view_lose(struct csv_view *v, bool unreadable);
+/* After csv_views_take_over(), and before unused leases go: flushes the view if no handle may write it.  It blocks. */
+void view_flush_if_left(struct csv_view *v);
+/* The view is being freed. */
+void view_forget_loss(struct csv_view *v);
 
 /* ---- parents.c ---- */
 

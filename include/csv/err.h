@@ -69,7 +69,8 @@
 	X(NODATA, ENODATA, 4, "no such attribute") \
 	X(RANGE, ERANGE, 2, "buffer too small") \
 	X(TOOBIG, E2BIG, 2, "value too large") \
-	X(MEDIUM, EIO, 8, "the disk cannot read it any more")
+	X(MEDIUM, EIO, 8, "the disk cannot read it any more") \
+	X(NOLCK, ENOLCK, 1, "too many byte-range locks")
 
 enum csv_err {
 #define CSV_ERR_ENUM(name, no, code, text) CSV_##name,

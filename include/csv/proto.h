@@ -51,6 +51,7 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(25, REATTACH, "F -> L: csvlockd came back: my slot.*; followed by LOCK records with CSV_LOCKF_DECLARE") \
 	X(26, DECLARED, "F -> L: that was all") \
 	X(27, OVER, "F -> L: the life slot.* is in view.live, but over on disk, and its key is gone: put it out") \
+	X(28, RESTART, "F -> L: my predecessor on this connection has crashed; REATTACH follows. Only if welcome.restarts says so") \
 	/* recovery: csvlockd decides, a csvfs of the volume acts */ \
 	X(30, FENCE, "L -> F: mark slot.* fenced, preempt its key, verify, mark again (F1, F5)") \
 	X(31, FENCE_DONE, "F -> L: result in err; fence.*") \
@@ -136,6 +137,7 @@ struct csv_msg_welcome {
 	char engine[16];            /* of the volumes in use here: "dlm" if one has it, else "cpg" */
 	char cluster_id[32];        /* totem.csvfs_id of corosync.conf, NUL-padded; empty: none */
 	uint32_t lock_inodes;       /* to F: 1: csvlockd knows LOCK_INODES */
+	uint32_t restarts;          /* to F: 1: csvlockd knows RESTART */
 };
 #define CSV_LOCK_INODES_MAX 120u
 struct csv_msg_inodes {
@@ -330,8 +332,9 @@ struct csv_msg_volume {
 	uint32_t recovery_slot, recovery_incarnation; /* whose */
 	char engine[8];             /* of its locks */
 	char through[64];           /* the node through which I/O is redirected; empty: none */
+	uint64_t restarts;          /* of csvfs after a crash, since the mount was made */
 };
-enum csv_route { CSV_ROUTE_NONE, CSV_ROUTE_DIRECT, CSV_ROUTE_REDIRECTED, CSV_ROUTE_LOST };
+enum csv_route { CSV_ROUTE_NONE, CSV_ROUTE_DIRECT, CSV_ROUTE_REDIRECTED, CSV_ROUTE_LOST, CSV_ROUTE_RESTARTING };
 /* A mount's path to its LUN, and its relay (lib/relay.h). */
 struct csv_msg_path {
 	uint8_t uuid[16];           /* L -> F */

@@ -6,6 +6,21 @@
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/iov.h"
 
+__thread struct csv_bdev_access csv_bdev_inherited;
+
+void csv_bdev_inherit(struct csv_bdev_access access)
+{
+	csv_bdev_inherited = access;
+}
+
+enum csv_err csv_bdev_take_over(struct csv_bdev *dev)
+{
+	if (!dev->ops->take_over)
+		return CSV_OK;
+	dev->ops->take_over(dev);
+	return csv_bdev_flush(dev);
+}
+
 enum csv_err csv_bdev_open(const char *lun, unsigned flags, struct csv_bdev **dev, struct csv_why *why)
 {
 	*dev = NULL;

@@ -55,6 +55,7 @@ struct csv_bdev_geometry {
 	uint32_t block;           /* logical block: 512 or 4096 */
 	bool fua;                 /* DPOFUA: FUA without a flush */
 	bool discard;
+	uint64_t discard_unit;    /* bytes that the LUN frees at a time, or 0 if it does not say */
 };
 
 /* Counters since open, for `csvadm status`; read without locking. */
@@ -129,6 +130,8 @@ struct csv_bdev_ops {
 	enum csv_err (*capacity)(struct csv_bdev *dev, uint64_t *size); /* bytes, as it is now; NULL: it never changes */
 	/* Where a relay on this node reaches the LUN, the best portal first; returns their count.  NULL: nowhere. */
 	unsigned (*portals)(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE]);
+	/* Later requests wait until no write of a crashed predecessor can land.  NULL: the open has waited for that. */
+	void (*take_over)(struct csv_bdev *dev);
 	void (*close)(struct csv_bdev *dev); /* waits for requests in flight */
 };
 
@@ -146,11 +149,26 @@ struct csv_bdev_full {
 	uint64_t until_ms;                   /* monotonic; 0: as long as it takes */
 };
 
+/* What makes a device this host's way to the LUN.  A successor that opens the device with it loses no claim (R3). */
+struct csv_bdev_access {
+	int fd;        /* of a file or kernel disk, with its O_EXCL and its lock; 0: none */
+	uint32_t isid; /* libiscsi: a login with the same one replaces the session; 0: none */
+	bool crashed;  /* instead of these: the predecessor has died, and shared memory has what it has left */
+};
+/* Devices that this thread opens from now on use it, with their own copy of the descriptor.  Zero ends that. */
+void csv_bdev_inherit(struct csv_bdev_access access);
+/*
+ * For a device that was opened with `crashed`: ends the predecessor's writes in flight (C4), sends its kept writes again
+ * (C3), and flushes.  The caller has checked its slot, registered its key and set the guard (F2), and has written nothing.
+ */
+enum csv_err csv_bdev_take_over(struct csv_bdev *dev);
+
 /* Every back end's struct starts with this one. */
 struct csv_bdev {
 	const struct csv_bdev_ops *ops;
 	struct csv_bdev_geometry geo;
 	struct csv_bdev_stats stats;
+	struct csv_bdev_access access;
 	/*
 	 * Grows at each session loss, power-on unit attention or lost registration:
 	 * a flush only counts if it is the same as before the first write that the

@@ -281,6 +281,22 @@ static void disk_set_guard(struct csv_bdev *dev, const struct csv_bdev_guard *gu
 	csv_guard_set_owner(&d->guard, guard);
 }
 
+/* C4.  O_EXCL has waited for the kernel's requests.  A session through a relay was the dead process's own. */
+static void disk_take_over(struct csv_bdev *dev)
+{
+	struct disk_dev *d = (struct disk_dev *)dev;
+
+	if (!d->trail || !d->trail->relayed)
+		return;
+	pthread_mutex_lock(&d->pr_lock);
+	d->route.moved = true;
+	pthread_mutex_lock(&d->lock);
+	d->unknown_writes = true;
+	csv_disk_want_check(d, "ending the session of the crashed csvfs");
+	pthread_mutex_unlock(&d->lock);
+	pthread_mutex_unlock(&d->pr_lock);
+}
+
 /* ---- open and close -------------------------------------------------------------------------------- */
 
 static void destroy(struct disk_dev *d)
@@ -290,6 +306,7 @@ static void destroy(struct disk_dev *d)
 	pthread_mutex_destroy(&d->lock);
 	csv_guard_destroy(&d->guard);
 	pthread_mutex_destroy(&d->pr_lock);
+	csv_bdev_trail_close(d->trail);
 	free(d);
 }
 
@@ -325,6 +342,7 @@ static const struct csv_bdev_ops disk_ops = {
 	.set_guard = disk_set_guard,
 	.capacity = disk_capacity,
 	.portals = csv_disk_portals,
+	.take_over = disk_take_over,
 	.close = disk_close,
 };
 
@@ -353,6 +371,7 @@ enum csv_err csv_disk_new(struct csv_bdev *inner, bool rdonly, bool cached, cons
 	}
 	d->dev.ops = &disk_ops;
 	d->dev.geo = inner->geo;
+	d->dev.access = inner->access;
 	d->inner = inner;
 	d->rdonly = rdonly;
 	d->cached = cached;
@@ -410,8 +429,13 @@ enum csv_err csv_bdev_disk_open(const char *path, unsigned flags, struct csv_bde
 		return csv_fail(why, err, NULL, "cannot prepare %.150s: %s", path, csv_err_text(err));
 	}
 	*dev = disk;
-	if (has_reservations(disk))
+	if (!has_reservations(disk)) {
+		csv_bdev_close(disk);
+		return csv_bdev_file_open(path, flags, dev, why);
+	}
+	if (!(flags & CSV_BDEV_EXCLUSIVE) || (((struct disk_dev *)disk)->trail = csv_bdev_trail_open()))
 		return CSV_OK;
 	csv_bdev_close(disk);
-	return csv_bdev_file_open(path, flags, dev, why);
+	*dev = NULL;
+	return csv_fail(why, CSV_NOMEM, NULL, "not enough memory to open %.150s", path);
 }

@@ -83,6 +83,7 @@ static enum csv_err device_geometry(struct file_dev *f, const struct stat *st)
 	f->dev.geo.block = (uint32_t)block;
 	f->dev.geo.fua = queue_value(st->st_rdev, "fua") != 0;
 	f->dev.geo.discard = queue_value(st->st_rdev, "discard_max_bytes") != 0;
+	f->dev.geo.discard_unit = queue_value(st->st_rdev, "discard_granularity");
 	f->mem_align = (uint32_t)block;
 	return CSV_OK;
 }
@@ -125,9 +126,12 @@ static enum csv_err geometry(struct file_dev *f, const char *path, struct csv_wh
 	return CSV_OK;
 }
 
+/* C4: a lost path can hold a crashed process's requests, and so its lock.  Its successor waits as for that path. */
 static enum csv_err busy(const char *path, const char *holder, struct csv_why *why)
 {
-	return csv_fail(why, CSV_BUSY, "unmount it there or end that program first", "%.100s is in use%s%s", path,
+	enum csv_err err = csv_bdev_inherited.crashed ? CSV_UNREACH : CSV_BUSY;
+
+	return csv_fail(why, err, "unmount it there or end that program first", "%.100s is in use%s%s", path,
 			holder[0] ? " by " : "", holder);
 }
 
@@ -203,6 +207,15 @@ static enum csv_err open_fd(struct file_dev *f, const char *path, unsigned flags
 	return busy(path, holder, why);
 }
 
+static enum csv_err inherit_fd(struct file_dev *f, const char *path, struct csv_why *why)
+{
+	f->fd = fcntl(csv_bdev_inherited.fd, F_DUPFD_CLOEXEC, 3);
+	if (f->fd < 0)
+		return csv_fail(why, csv_err_from_errno(errno), NULL, "cannot take %.150s over: %m", path);
+	f->direct = fcntl(f->fd, F_GETFL) & O_DIRECT;
+	return CSV_OK;
+}
+
 /* CSV_BDEV_NO_URING in the environment switches to threads, for tests and odd kernels. */
 static enum csv_err start_engine(struct file_dev *f, struct csv_why *why)
 {
@@ -228,7 +241,7 @@ enum csv_err csv_bdev_file_open(const char *path, unsigned flags, struct csv_bde
 	f->direct = !(flags & CSV_BDEV_BUFFERED);
 	pthread_mutex_init(&f->lock, NULL);
 	pthread_cond_init(&f->idle, NULL);
-	err = open_fd(f, path, flags, why);
+	err = csv_bdev_inherited.fd ? inherit_fd(f, path, why) : open_fd(f, path, flags, why);
 	if (err != CSV_OK)
 		goto out_free;
 	err = geometry(f, path, why);
@@ -240,6 +253,7 @@ enum csv_err csv_bdev_file_open(const char *path, unsigned flags, struct csv_bde
 		err = start_engine(f, why);
 	if (err != CSV_OK)
 		goto out_close;
+	f->dev.access.fd = f->fd;
 	*dev = &f->dev;
 	return CSV_OK;
 

@@ -38,4 +38,6 @@ void csv_holder_of_device(const char *path, char *buf, size_t size);
 /* Names another process that has a block device open for writing; empty: none that can be seen. */
 void csv_writer_of_device(const char *path, char *buf, size_t size);
 
+extern __thread struct csv_bdev_access csv_bdev_inherited;
+
 #endif

@@ -87,6 +87,13 @@ static enum csv_err iscsi_scsi(struct csv_bdev *dev, struct csv_scsi_cmd *cmd)
 	return run_ctl(dev, &ctl);
 }
 
+static void iscsi_take_over(struct csv_bdev *dev)
+{
+	struct iscsi_ctl ctl = { .op = ISCSI_CTL_TAKE_OVER };
+
+	run_ctl(dev, &ctl); /* if the device has failed, so will each request */
+}
+
 /* READ CAPACITY (16), SBC-3 5.16. */
 static enum csv_err iscsi_capacity(struct csv_bdev *dev, uint64_t *size)
 {
@@ -242,6 +249,22 @@ static enum csv_err first_login(struct iscsi_dev *d, struct csv_why *why)
 	}
 }
 
+/* A predecessor that was redirected has left its relay.  The direct path comes second, because it was dead. */
+static enum csv_err first_login_on_any_route(struct iscsi_dev *d, struct csv_why *why)
+{
+	if (d->succeeds && d->trail->relayed) {
+		struct csv_relay relay = d->trail->relay;
+		bool not_ready;
+
+		relay.node[sizeof(relay.node) - 1] = relay.address[sizeof(relay.address) - 1] = 0;
+		csv_iscsi_set_route(d, &relay, d->trail->choice);
+		if (try_first_login(d, csv_iscsi_now() + ISCSI_LOGIN_MS, &not_ready, why) == CSV_OK)
+			return CSV_OK;
+		csv_iscsi_set_route(d, NULL, 0);
+	}
+	return first_login(d, why);
+}
+
 static void *thread_main(void *arg)
 {
 	struct iscsi_dev *d = arg;
@@ -250,7 +273,7 @@ static void *thread_main(void *arg)
 
 	csv_why_init(&why);
 	pthread_mutex_lock(&d->session);
-	err = first_login(d, &why);
+	err = first_login_on_any_route(d, &why);
 	d->dev.generation = 0;
 	if (err == CSV_OK)
 		csv_iscsi_open_gate(d);
@@ -273,6 +296,7 @@ static void destroy(struct iscsi_dev *d)
 	if (d->wake >= 0)
 		close(d->wake);
 	explicit_bzero(&d->chap, sizeof(d->chap));
+	csv_bdev_trail_close(d->trail);
 	pthread_cond_destroy(&d->changed);
 	csv_guard_destroy(&d->guard);
 	pthread_mutex_destroy(&d->lock);
@@ -303,6 +327,7 @@ static const struct csv_bdev_ops iscsi_ops = {
 	.set_guard = iscsi_set_guard,
 	.capacity = iscsi_capacity,
 	.portals = csv_iscsi_portals,
+	.take_over = iscsi_take_over,
 	.close = iscsi_close,
 };
 
@@ -326,6 +351,9 @@ static struct iscsi_dev *create(unsigned flags)
 	csv_iscsi_port_init(d);
 	csv_initiator_name(d->initiator, sizeof(d->initiator));
 	csv_env_system()->random(NULL, &d->isid, sizeof(d->isid));
+	d->inherited = csv_bdev_inherited.isid != 0;
+	if (d->inherited)
+		d->isid = csv_bdev_inherited.isid;
 	d->route.direct_isid = d->route.last_isid = d->isid;
 	d->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	return d;
@@ -346,6 +374,10 @@ static enum csv_err start(struct iscsi_dev *d, struct csv_bdev **dev, struct csv
 	err = d->open_err;
 	pthread_mutex_unlock(&d->lock);
 	if (err == CSV_OK) {
+		/* tgtd gives every session its own registration anyway, so its successor takes the next ISID. */
+		d->dev.access.isid = d->route.direct_isid + d->port.tgtd;
+		if (d->trail)
+			d->trail->isid = d->dev.access.isid;
 		*dev = &d->dev;
 		return CSV_OK;
 	}
@@ -356,9 +388,20 @@ static enum csv_err start(struct iscsi_dev *d, struct csv_bdev **dev, struct csv
 	return err;
 }
 
+static enum csv_err open_trail(struct iscsi_dev *d, struct csv_why *why)
+{
+	d->trail = csv_bdev_trail_open();
+	if (!d->trail)
+		return csv_fail(why, CSV_NOMEM, NULL, "out of memory");
+	d->succeeds = csv_bdev_inherited.crashed;
+	if (d->succeeds)
+		d->isid = d->route.direct_isid = d->route.last_isid = d->trail->isid;
+	return CSV_OK;
+}
+
 /*
- * CSV_BDEV_EXCLUSIVE means nothing here: who has the LUN is told by the keys at the target, which a mount registers and
- * everybody who wants the volume for himself looks at (fs/disk/keys.h).
+ * CSV_BDEV_EXCLUSIVE keeps nobody out here: who has the LUN is told by the keys at the target, which a mount registers
+ * and everybody who wants the volume for himself looks at (fs/disk/keys.h).
  */
 enum csv_err csv_bdev_iscsi_open(const char *url, unsigned flags, struct csv_bdev **dev, struct csv_why *why)
 {
@@ -370,6 +413,8 @@ enum csv_err csv_bdev_iscsi_open(const char *url, unsigned flags, struct csv_bde
 	err = csv_iscsi_parse(url, &d->name, why);
 	if (err == CSV_OK && d->name.chap[0])
 		err = csv_iscsi_chap_read(d->name.chap, &d->chap, why);
+	if (err == CSV_OK && flags & CSV_BDEV_EXCLUSIVE)
+		err = open_trail(d, why);
 	if (err == CSV_OK)
 		return start(d, dev, why);
 	destroy(d);

@@ -89,6 +89,7 @@ static struct csv_bdev_ops ops_over(const struct csv_bdev_ops *below)
 		.set_guard = below->set_guard ? keep_set_guard : NULL,
 		.capacity = keep_capacity,
 		.portals = below->portals ? keep_portals : NULL,
+		.take_over = keep_take_over,
 		.close = keep_close,
 	};
 }
@@ -98,18 +99,21 @@ enum csv_err csv_bdev_keep(struct csv_bdev *below, size_t bytes, struct csv_bdev
 	struct keep_dev *k = calloc(1, sizeof(*k));
 	enum keep_mode mode;
 
-	if (!k || keep_store_init(&k->store, bytes) != CSV_OK) {
+	if (!k || keep_store_init(&k->store, bytes, csv_bdev_inherited.crashed) != CSV_OK) {
 		free(k);
 		return CSV_NOMEM;
 	}
 	k->ops = ops_over(below->ops);
 	k->dev.ops = &k->ops;
 	k->dev.geo = below->geo;
+	k->dev.access = below->access;
 	k->below = below;
 	k->generation = csv_bdev_generation(below);
 	mode = keep_ask_mode(below);
 	k->write_through = mode == KEEP_MODE_THROUGH;
 	k->unsure = mode == KEEP_MODE_UNKNOWN;
+	if (csv_bdev_inherited.crashed)
+		keep_inherit(k);
 	csv_list_init(&k->waiting);
 	csv_list_init(&k->writing);
 	pthread_mutex_init(&k->lock, NULL);

@@ -62,6 +62,32 @@ static bool has_old_session(struct csv_bdev *dev)
 	return disk_of(dev)->route.moved;
 }
 
+/*
+ * The kernel logs in again and repeats its commands by itself.  tgtd refuses those with a conflict, because the new
+ * session is not registered.  That is the only sign that it may still be executing the originals.
+ */
+static bool has_unknown_writes(struct disk_dev *d, const struct csv_scsi_port *port)
+{
+	bool unknown;
+
+	pthread_mutex_lock(&d->lock);
+	unknown = d->unknown_writes || (d->conflicted && port->tgtd);
+	pthread_mutex_unlock(&d->lock);
+	return unknown;
+}
+
+static enum csv_err await_old_writes(struct csv_bdev *dev, uint64_t key)
+{
+	struct disk_dev *d = disk_of(dev);
+	struct csv_scsi_port *port = d->path[d->current % d->npaths];
+	bool needed = key && !d->awaited && has_unknown_writes(d, port);
+	enum csv_err err = needed ? csv_pr_await_replaced_session(port, key) : CSV_OK;
+
+	/* The other paths report the reset, which starts another check.  That one must not reset again. */
+	d->awaited |= needed && err == CSV_OK;
+	return err;
+}
+
 /* After a change of route (F7).  register_key() then registers the other paths again. */
 static enum csv_err end_old_session(struct csv_bdev *dev, uint64_t key)
 {
@@ -69,16 +95,16 @@ static enum csv_err end_old_session(struct csv_bdev *dev, uint64_t key)
 	struct csv_scsi_port *port = d->path[d->current % d->npaths]; /* it has just answered */
 	enum csv_pr_type type = d->held_type ? d->held_type : CSV_PR_WRITE_EXCLUSIVE_ALL_REG;
 	enum csv_err err = csv_pr_register_lasting(port, key);
-	bool unknown_writes, aborted;
+	bool aborted;
 
-	pthread_mutex_lock(&d->lock);
-	unknown_writes = d->unknown_writes;
-	pthread_mutex_unlock(&d->lock);
-	if (err == CSV_OK && unknown_writes)
+	if (err == CSV_OK && has_unknown_writes(d, port))
 		err = csv_pr_end_lost_session(port, key, type);
 	else if (err == CSV_OK)
 		err = csv_pr_remove_lost_sessions(port, key, type, &aborted);
 	d->route.moved = err != CSV_OK;
+	d->awaited = err == CSV_OK;
+	if (d->trail && err == CSV_OK && !d->route.relay)
+		d->trail->relayed = false;
 	return err;
 }
 
@@ -119,6 +145,7 @@ const struct csv_guard_ops csv_disk_guard_ops = {
 	.read_block = read_block,
 	.has_old_session = has_old_session,
 	.end_old_session = end_old_session,
+	.await_old_writes = await_old_writes,
 	.register_key = register_key,
 	.reserve_again = reserve_again,
 	.unregister = unregister,
@@ -226,7 +253,7 @@ static bool come_back(struct disk_dev *d, uint64_t since)
 		pthread_mutex_unlock(&d->lock);
 		return false;
 	}
-	d->conflicted = d->unknown_writes = false;
+	d->conflicted = d->unknown_writes = d->awaited = false;
 	d->lost_ms = 0;
 	d->shut--;
 	d->way_backs++;

@@ -24,6 +24,7 @@
 
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/guard.h"
+#include "lib/bdev/trail.h"
 #include "lib/list.h"
 #include "lib/scsi/scsi.h"
 
@@ -95,6 +96,7 @@ struct disk_dev {
 	bool check;                 /* the way back is to be gone before anything is sent */
 	bool conflicted;            /* by a reservation conflict */
 	bool unknown_writes;        /* a write has failed with its path: its fate is unknown */
+	bool awaited;               /* this reconnect has waited for the old sessions' writes; only its thread uses it */
 	bool closing;
 	bool over;                  /* the device's thread has ended; `ended` tells the watch */
 	pthread_cond_t ended;
@@ -106,6 +108,7 @@ struct disk_dev {
 	uint64_t way_backs;         /* ends of ways back, for who waits for one */
 	struct csv_guard guard;
 	struct disk_route route;
+	struct csv_bdev_trail *trail; /* NULL: not a mount's device */
 };
 
 uint64_t csv_disk_now(void); /* ms, monotonic */

@@ -59,6 +59,8 @@ static void set_relay(struct disk_dev *d, struct csv_bdev *relay)
 	/* Nobody sees what the target forgets between two sessions (J4). */
 	csv_bdev_generation_bump(&d->dev);
 	d->route.moved = true;
+	if (d->trail)
+		d->trail->relayed = true;
 }
 
 bool csv_disk_open_relay(struct disk_dev *d, const struct csv_relay *relay, unsigned choice)

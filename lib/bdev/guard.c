@@ -364,11 +364,18 @@ static bool has_old_session(struct csv_guard *g)
 	return !CSV_BUG(F7_OLD_SESSION_STAYS) && g->ops->has_old_session && g->ops->has_old_session(g->dev);
 }
 
+static enum csv_err await_old_writes(struct csv_guard *g, uint64_t key)
+{
+	if (CSV_BUG(F7_OLD_SESSION_STAYS) || !g->ops->await_old_writes)
+		return CSV_OK;
+	return g->ops->await_old_writes(g->dev, key);
+}
+
 /* Step 4.  A target that has lost all keys has lost the reservation too (F1), so the guard takes that again. */
 static enum csv_guard_outcome register_again(struct csv_guard *g)
 {
 	uint64_t key = csv_guard_owner_key(g);
-	enum csv_err err = has_old_session(g) ? g->ops->end_old_session(g->dev, key) : CSV_OK;
+	enum csv_err err = has_old_session(g) ? g->ops->end_old_session(g->dev, key) : await_old_writes(g, key);
 
 	if (err != CSV_OK)
 		return outcome_of(err);
@@ -388,7 +395,7 @@ enum csv_guard_outcome csv_guard_verify(struct csv_guard *g)
 		if (g->unconfirmed)
 			return CSV_GUARD_ABANDONED;
 		/* Without an owner's key the guard cannot end an old session, so only the same portal will do. */
-		return has_old_session(g) ? CSV_GUARD_UNSURE : CSV_GUARD_VERIFIED;
+		return has_old_session(g) ? CSV_GUARD_UNSURE : outcome_of(await_old_writes(g, 0));
 	}
 	block = aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE);
 	if (!block)

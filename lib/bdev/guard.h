@@ -36,6 +36,8 @@ struct csv_guard_ops {
 	/* Optional: whether an earlier session may still execute writes.  end_old_session() then aborts them. */
 	bool (*has_old_session)(struct csv_bdev *dev);
 	enum csv_err (*end_old_session)(struct csv_bdev *dev, uint64_t key);
+	/* Optional, instead of that: waits for the writes of a session that a new login has replaced.  key 0: no owner. */
+	enum csv_err (*await_old_writes)(struct csv_bdev *dev, uint64_t key);
 	enum csv_err (*register_key)(struct csv_bdev *dev, uint64_t key);
 	/* Takes the reservation that this device had, if it had one. */
 	enum csv_err (*reserve_again)(struct csv_bdev *dev, uint64_t key);

@@ -13,6 +13,7 @@
 
 #include "csv/timeouts.h"
 #include "lib/bdev/iscsi_impl.h"
+#include "lib/bug.h"
 #include "lib/scsi/pr.h"
 
 #define DRAIN_MS 2000 /* for the answers of a portal that is being left */
@@ -49,15 +50,24 @@ static enum csv_err end_elsewhere(struct csv_bdev *dev, uint64_t key)
 	enum csv_err err = csv_pr_register(&d->port, key);
 	bool aborted;
 
-	if (err == CSV_OK && csv_iscsi_left_elsewhere(d))
+	if (err == CSV_OK && d->unknown_writes)
 		err = csv_pr_end_lost_session(&d->port, key, type);
 	else if (err == CSV_OK)
 		err = csv_pr_remove_lost_sessions(&d->port, key, type, &aborted);
 	if (err != CSV_OK)
 		return err;
 	snprintf(d->writes_at, sizeof(d->writes_at), "%s", d->peer);
-	d->route.moved = false;
+	d->route.moved = d->unknown_writes = false;
 	return CSV_OK;
+}
+
+static enum csv_err await_old_writes(struct csv_bdev *dev, uint64_t key)
+{
+	struct iscsi_dev *d = iscsi_of(dev);
+	enum csv_err err = d->unknown_writes ? csv_pr_await_replaced_session(&d->port, key) : CSV_OK;
+
+	d->unknown_writes = err != CSV_OK;
+	return err;
 }
 
 static enum csv_err register_key(struct csv_bdev *dev, uint64_t key)
@@ -98,6 +108,7 @@ const struct csv_guard_ops csv_iscsi_guard_ops = {
 	.read_block = read_block,
 	.has_old_session = left_elsewhere,
 	.end_old_session = end_elsewhere,
+	.await_old_writes = await_old_writes,
 	.register_key = register_key,
 	.reserve_again = reserve_again,
 	.unregister = unregister,
@@ -141,9 +152,8 @@ static uint64_t share_of(uint64_t deadline, int n)
 /*
  * One login at one portal and, if it succeeds, steps 3 to 5.
  *
- * The rest of half a second: a target must end the old session's commands before it
- * grants the new login, but tgtd lets those run on that its worker threads have taken
- * up.  They take milliseconds; a new write to the same block must not overtake them.
+ * The rest of half a second is a precaution for a target that lets the old session's commands run on, and that
+ * await_old_writes() does not know to do so.
  */
 static enum csv_guard_outcome try_portal(struct iscsi_dev *d, int portal, uint64_t deadline)
 {
@@ -306,6 +316,26 @@ static void note_lost_registration(struct iscsi_dev *d)
 	/* Without an answer it is taken for lost. */
 	if (csv_pr_count_key(&d->port, csv_guard_owner_key(&d->guard), &n, &pr_generation) != CSV_OK || n == 0)
 		csv_bdev_generation_bump(&d->dev);
+}
+
+/*
+ * C4.  The kernel goes on sending what the dead process had put into its socket, and the target goes on executing it.
+ * So these are writes of unknown fate, and try_portal() and end_elsewhere() apply.
+ */
+void csv_iscsi_take_over(struct iscsi_dev *d)
+{
+	if (!d->succeeds)
+		return;
+	d->succeeds = false;
+	if (CSV_BUG(C4_SESSION_STAYS))
+		return;
+	d->gate = false;
+	d->unknown_writes = d->check = true;
+	snprintf(d->writes_at, sizeof(d->writes_at), "%.143s", d->trail->writes_at);
+	snprintf(d->reason, sizeof(d->reason), "%s", /* a redirected node shows it for as long as that lasts */
+		 d->route.relayed ? "no portal answered when csvfs restarted"
+				  : "ending the session of the crashed csvfs");
+	csv_iscsi_rest(d, ISCSI_SETTLE_MS);
 }
 
 /* The session stands, but a conflict or a unit attention says that our registration may not. */

@@ -31,6 +31,7 @@
 
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/guard.h"
+#include "lib/bdev/trail.h"
 #include "lib/list.h"
 #include "lib/scsi/scsi.h"
 
@@ -100,7 +101,7 @@ struct iscsi_cmd {
 };
 
 enum iscsi_ctl_op { ISCSI_CTL_REGISTER, ISCSI_CTL_RESERVE, ISCSI_CTL_PREEMPT, ISCSI_CTL_STATUS, ISCSI_CTL_SCSI,
-		    ISCSI_CTL_RESET };
+		    ISCSI_CTL_RESET, ISCSI_CTL_TAKE_OVER };
 
 /* A blocking operation of another thread, on its stack until `done`. */
 struct iscsi_ctl {
@@ -147,6 +148,7 @@ struct iscsi_dev {
 	struct iscsi_chap chap;
 	uint32_t isid;              /* the same at each direct login: the target then ends the old session (RFC 7143 6.3.5) */
 	bool rdonly;
+	bool inherited;             /* the session before a reload may still be registered */
 	bool single;                /* see csv_iscsi_open_single() */
 	pthread_t thread;
 	int wake;                   /* eventfd */
@@ -187,6 +189,8 @@ struct iscsi_dev {
 	struct iscsi_route route;
 	char peer[144];             /* address, port and ISID of this session; empty: not known */
 	char writes_at[144];        /* and of the one that carried writes last */
+	struct csv_bdev_trail *trail; /* NULL: not a mount's device */
+	bool succeeds;              /* a crashed predecessor's session has not been dealt with, and the trail names it */
 	bool login_done;
 	int login_status;
 	char login_error[160];
@@ -315,5 +319,7 @@ void csv_iscsi_leave(struct iscsi_dev *d);
 /* Ends the session through a relay, because the direct path works again. */
 void csv_iscsi_return(struct iscsi_dev *d);
 void csv_iscsi_check(struct iscsi_dev *d);
+/* Has the guard treat a crashed predecessor's session as a lost one of this device. */
+void csv_iscsi_take_over(struct iscsi_dev *d);
 
 #endif

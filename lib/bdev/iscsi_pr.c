@@ -135,11 +135,26 @@ static void fence(struct iscsi_dev *d, struct iscsi_ctl *ctl)
 	d->gate = gate;
 }
 
+/*
+ * tgtd would keep one more registration after each reload.  The successor has sent no write yet, and it checks its slot
+ * after this (R3).  A failed attempt may leave the session without its key, and the rest to the next reload or fence.
+ */
+static enum csv_err register_key(struct iscsi_dev *d, uint64_t key)
+{
+	enum csv_err err = csv_pr_register(&d->port, key);
+
+	if (err != CSV_OK || !key || !d->inherited || !d->port.tgtd)
+		return err;
+	d->inherited = false;
+	err = csv_pr_tgtd_remove_lost(&d->port, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, key);
+	return err == CSV_OK ? err : csv_pr_register(&d->port, key);
+}
+
 bool csv_iscsi_pr_run(struct iscsi_dev *d, struct iscsi_ctl *ctl)
 {
 	switch (ctl->op) {
 	case ISCSI_CTL_REGISTER:
-		ctl->err = csv_pr_register(&d->port, ctl->key);
+		ctl->err = register_key(d, ctl->key);
 		if (ctl->err == CSV_OK)
 			csv_guard_note_key(&d->guard, ctl->key);
 		break;
@@ -157,6 +172,9 @@ bool csv_iscsi_pr_run(struct iscsi_dev *d, struct iscsi_ctl *ctl)
 		break;
 	case ISCSI_CTL_RESET:
 		ctl->err = port_reset(&d->port);
+		break;
+	case ISCSI_CTL_TAKE_OVER:
+		csv_iscsi_take_over(d);
 		break;
 	}
 	if (ctl->err == CSV_UNREACH && d->up)

@@ -144,6 +144,8 @@ static enum csv_err limits(struct iscsi_dev *d)
 			d->max_transfer = bl->max_xfer_len * block;
 		if (bl && bl->max_unmap && bl->max_unmap < d->max_unmap)
 			d->max_unmap = bl->max_unmap;
+		if (bl)
+			d->dev.geo.discard_unit = (uint64_t)bl->opt_unmap_gran * block;
 		csv_iscsi_call_free(&call);
 	}
 	d->max_unmap *= block;

@@ -265,10 +265,21 @@ static void note_peer(struct iscsi_dev *d)
 	pthread_mutex_unlock(&d->lock);
 }
 
+static void note_trail(struct iscsi_dev *d)
+{
+	_Static_assert(sizeof(d->trail->writes_at) == sizeof(d->writes_at), "the same text");
+	memcpy(d->trail->writes_at, d->writes_at, sizeof(d->writes_at));
+	d->trail->relay = d->route.relay;
+	d->trail->choice = d->route.choice;
+	d->trail->relayed = d->route.relayed;
+}
+
 void csv_iscsi_open_gate(struct iscsi_dev *d)
 {
 	d->unknown_writes = false;
 	snprintf(d->writes_at, sizeof(d->writes_at), "%s", d->peer);
+	if (d->trail && !d->succeeds)
+		note_trail(d);
 	d->gate = true;
 }
 

@@ -49,6 +49,7 @@ struct keep_dev {
 	uint64_t seq;            /* number of acknowledged writes */
 	uint64_t generation;     /* of the device below, when the copies were last sent */
 	bool behind;             /* the target may lack copies even in that generation: sending or flushing them failed */
+	bool inherited;          /* a predecessor's copies wait for keep_take_over() */
 	bool resending;          /* no request is sent */
 	struct keep_req own_flush;
 	bool own_flushing, want_flush;
@@ -67,6 +68,9 @@ struct keep_dev {
 /* ---- keep_io.c ---- */
 void keep_submit(struct csv_bdev *dev, struct csv_io *io);
 void *keep_thread(void *arg);
+/* Before the thread starts: the store holds what a predecessor has left. */
+void keep_inherit(struct keep_dev *k);
+void keep_take_over(struct csv_bdev *dev);
 
 /* ---- keep_mode.c ---- */
 /* Asks the LUN, and waits. */

@@ -21,6 +21,7 @@
  * durable only after a flush, or after the LUN has said again that it has no cache; it is asked once a second.  If it
  * turns up with a cache after a possible loss, such writes may be gone, and the device fails for good.
  */
+#include <stdatomic.h>
 #include <stdlib.h>
 
 #include "lib/env.h"
@@ -76,7 +77,7 @@ static bool may_send(struct keep_dev *k, const struct keep_req *req)
 /* Why the request is to fail without being sent, if it is. */
 static enum csv_err refusal(struct keep_dev *k, const struct keep_req *req)
 {
-	if (k->lost)
+	if (k->lost || (k->inherited && req->io.op == CSV_IO_FLUSH)) /* that would drop the copies unsent (C3) */
 		return CSV_IO;
 	return modifies(req) && csv_bdev_stopped(&k->dev) ? CSV_WITHDRAWN : req->err;
 }
@@ -127,6 +128,17 @@ static void answer_unlock(struct keep_dev *k, struct keep_req *req, enum csv_err
 	}
 }
 
+static bool has_unconfirmed(const struct keep_dev *k)
+{
+	return k->unkept > k->confirmed;
+}
+
+static void write_notes(struct keep_dev *k)
+{
+	atomic_store_explicit(&k->store.notes->lost, k->lost, memory_order_release);
+	atomic_store_explicit(&k->store.notes->unconfirmed, k->suspect || has_unconfirmed(k), memory_order_release);
+}
+
 static void wrote(struct keep_dev *k, const struct keep_req *req)
 {
 	k->seq++;
@@ -135,6 +147,7 @@ static void wrote(struct keep_dev *k, const struct keep_req *req)
 	} else if (k->write_through && !k->unsure && !cache_lost(k)) {
 		keep_store_drop_range(&k->store, req->io.off, req->io.len);
 		k->unkept = k->seq;
+		write_notes(k);
 	} else {
 		keep_store_put(&k->store, &req->io, k->seq);
 		k->want_flush |= k->store.used > k->store.room / 2;
@@ -155,6 +168,7 @@ static bool flushed(struct keep_dev *k, struct keep_req *req, enum csv_err *err)
 	keep_store_drop_until(&k->store, req->covers);
 	if (k->confirmed < req->covers)
 		k->confirmed = req->covers;
+	write_notes(k);
 	return true;
 }
 
@@ -240,11 +254,6 @@ void keep_submit(struct csv_bdev *dev, struct csv_io *io)
 
 /* ---- the thread; lock held, but released for every wait ----------------------------------------- */
 
-static bool has_unconfirmed(const struct keep_dev *k)
-{
-	return k->unkept > k->confirmed;
-}
-
 static void ask_cache_mode(struct keep_dev *k)
 {
 	uint64_t seq = k->seq;
@@ -263,6 +272,7 @@ static void ask_cache_mode(struct keep_dev *k)
 	k->suspect = false;
 	k->write_through = mode == KEEP_MODE_THROUGH;
 	k->want_flush |= !k->write_through && has_unconfirmed(k);
+	write_notes(k);
 }
 
 /* Steps 1 to 3. */
@@ -270,6 +280,7 @@ static void resend(struct keep_dev *k)
 {
 	enum csv_err err = CSV_OK;
 	uint64_t generation, bytes = 0;
+	bool held_back = k->inherited;
 
 	k->resending = true;
 	while (k->inflight)
@@ -278,14 +289,14 @@ static void resend(struct keep_dev *k)
 	k->suspect |= has_unconfirmed(k);
 	if (!csv_bdev_stopped(&k->dev))
 		ask_cache_mode(k);
-	if (k->store.used && !k->lost) {
+	if (k->store.used && !k->lost && !held_back) {
 		pthread_mutex_unlock(&k->lock);
 		err = keep_store_send(&k->store, k->below, &k->dev, &bytes);
 		pthread_mutex_lock(&k->lock);
 	}
 	k->resent += bytes;
 	k->generation = generation;
-	k->behind = err != CSV_OK;
+	k->behind = err != CSV_OK || (held_back && !k->inherited);
 	k->resending = false;
 	if (err != CSV_OK)
 		fail_dependents(k, err);
@@ -353,6 +364,32 @@ static void tick(struct keep_dev *k, unsigned idle)
 		return;
 	if (k->suspect || (k->unsure && !idle) || (k->write_through && has_unconfirmed(k)))
 		ask_cache_mode(k);
+}
+
+/* ---- after a crash of csvfs (C3) ------------------------------------------------------------------- */
+
+/* Nobody has watched the target since the crash, so that counts as a possible loss of its cache. */
+void keep_inherit(struct keep_dev *k)
+{
+	k->inherited = true;
+	k->seq = 1;
+	k->lost = k->store.notes->lost;
+	if (k->store.notes->unconfirmed) {
+		k->unkept = k->seq;
+		k->write_through = k->unsure = k->suspect = true;
+	}
+}
+
+void keep_take_over(struct csv_bdev *dev)
+{
+	struct keep_dev *k = (struct keep_dev *)dev;
+
+	if (k->below->ops->take_over)
+		k->below->ops->take_over(k->below);
+	pthread_mutex_lock(&k->lock);
+	k->inherited = false;
+	k->behind = true; /* the next flush sends the copies first */
+	pthread_mutex_unlock(&k->lock);
 }
 
 void *keep_thread(void *arg)

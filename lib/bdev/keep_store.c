@@ -2,57 +2,28 @@
 /* The copies of unflushed writes. */
 #include "lib/bdev/keep_store.h"
 
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 
 #include "lib/bdev/iov.h"
+#include "lib/bug.h"
 #include "lib/log.h"
+#include "lib/shm.h"
 
 #define SECTOR 512u
+#define ALIGNMENT 65536u /* the largest page size */
+#define NOTES_BYTES 64u
 #define SEND_BYTES (1u << 20) /* size of the buffer in which neighbouring copies are joined for sending */
 
+/* A successor uses only the last three. */
 struct keep_page {
 	struct csv_list link;	/* by_age or unused */
 	struct keep_page *next; /* in its hash chain */
 	uint64_t number;	/* offset on the LUN / KEEP_PAGE */
 	uint64_t seq;		/* of the last write to it */
-	unsigned valid;		/* one bit for each sector that it holds; never 0 while in use */
+	_Atomic unsigned valid; /* one bit for each sector that it holds; 0 while it is unused */
 };
-
-enum csv_err keep_store_init(struct keep_store *s, size_t bytes)
-{
-	void *data;
-
-	*s = (struct keep_store){ .room = bytes / KEEP_PAGE };
-	csv_list_init(&s->by_age);
-	csv_list_init(&s->unused);
-	data = mmap(NULL, s->room * KEEP_PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-	s->data = data == MAP_FAILED ? NULL : data;
-	s->pages = calloc(s->room, sizeof(*s->pages));
-	s->hash = calloc(s->room, sizeof(struct keep_page *));
-	if (s->data && s->pages && s->hash)
-		return CSV_OK;
-	keep_store_destroy(s);
-	return CSV_NOMEM;
-}
-
-void keep_store_destroy(struct keep_store *s)
-{
-	if (s->data)
-		munmap(s->data, s->room * KEEP_PAGE);
-	free(s->pages);
-	free(s->hash);
-}
-
-void keep_store_shrink(struct keep_store *s)
-{
-	if (s->used || !s->touched)
-		return;
-	madvise(s->data, s->room * KEEP_PAGE, MADV_DONTNEED);
-	csv_list_init(&s->unused);
-	s->touched = 0;
-}
 
 /* ---- pages ---------------------------------------------------------------------------------- */
 
@@ -71,30 +42,39 @@ static struct keep_page **link_to(const struct keep_store *s, uint64_t number)
 	return at;
 }
 
-/* Finds or makes the page, and takes it off its list. */
-static struct keep_page *take_page(struct keep_store *s, uint64_t number)
+static void set_valid(struct keep_page *p, unsigned valid)
 {
-	struct keep_page **at = link_to(s, number), *p = *at;
+	CSV_CRASH_POINT();
+	atomic_store_explicit(&p->valid, valid, memory_order_release);
+	atomic_signal_fence(memory_order_seq_cst); /* before the page's next use */
+	CSV_CRASH_POINT();
+}
 
-	if (p) {
-		csv_list_del(&p->link);
-		return p;
-	}
-	CSV_ASSERT(s->used < s->room);
+static struct keep_page *unused_page(struct keep_store *s)
+{
+	struct keep_page *p;
+
 	if (csv_list_empty(&s->unused)) {
-		p = &s->pages[s->touched++];
-	} else {
-		p = csv_list_entry(s->unused.next, struct keep_page, link);
-		csv_list_del(&p->link);
+		CSV_ASSERT(s->touched <= s->room);
+		return &s->pages[s->touched++];
 	}
-	*p = (struct keep_page){ .number = number };
-	*at = p;
-	s->used++;
+	p = csv_list_entry(s->unused.next, struct keep_page, link);
+	csv_list_del(&p->link);
 	return p;
+}
+
+static void add_page(struct keep_store *s, struct keep_page *p)
+{
+	CSV_ASSERT(s->used < s->room);
+	p->next = NULL;
+	*link_to(s, p->number) = p;
+	csv_list_push_back(&s->by_age, &p->link);
+	s->used++;
 }
 
 static void drop_page(struct keep_store *s, struct keep_page *p)
 {
+	set_valid(p, 0);
 	*link_to(s, p->number) = p->next;
 	csv_list_del(&p->link);
 	csv_list_push_front(&s->unused, &p->link);
@@ -120,6 +100,82 @@ static size_t next_run(unsigned *bits, size_t *at)
 	return (size_t)n * SECTOR;
 }
 
+/* ---- the store ------------------------------------------------------------------------------ */
+
+static size_t aligned(size_t size)
+{
+	return (size + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
+}
+
+/* The pool has one page more than `room`, for put_page(). */
+static size_t index_size(const struct keep_store *s)
+{
+	return aligned(NOTES_BYTES + (s->room + 1) * sizeof(struct keep_page));
+}
+
+static size_t data_size(const struct keep_store *s)
+{
+	return aligned((s->room + 1) * KEEP_PAGE);
+}
+
+/* A crash in put_page() can leave two pages for one place. */
+static void inherit_pages(struct keep_store *s)
+{
+	struct csv_list *pos;
+
+	for (s->touched = s->room + 1; s->touched && !s->pages[s->touched - 1].valid;)
+		s->touched--;
+	for (struct keep_page *p = s->pages; p < s->pages + s->touched; p++) {
+		struct keep_page *twin = p->valid ? *link_to(s, p->number) : NULL;
+
+		if (twin && twin->seq < p->seq)
+			drop_page(s, twin);
+		else if (twin)
+			set_valid(p, 0);
+		if (p->valid)
+			add_page(s, p);
+		else
+			csv_list_push_back(&s->unused, &p->link);
+	}
+	csv_list_for_each(pos, &s->by_age)
+		csv_list_entry(pos, struct keep_page, link)->seq = 1;
+}
+
+enum csv_err keep_store_init(struct keep_store *s, size_t bytes, bool inherit)
+{
+	*s = (struct keep_store){ .room = bytes / KEEP_PAGE };
+	csv_list_init(&s->by_age);
+	csv_list_init(&s->unused);
+	s->notes = csv_shm_map("kept", index_size(s) + data_size(s), NULL);
+	s->hash = calloc(s->room, sizeof(struct keep_page *));
+	if (!s->notes || !s->hash) {
+		keep_store_destroy(s);
+		return CSV_NOMEM;
+	}
+	s->pages = (void *)((char *)s->notes + NOTES_BYTES);
+	s->data = (unsigned char *)s->notes + index_size(s);
+	if (inherit)
+		inherit_pages(s);
+	else
+		csv_shm_clear(s->notes, index_size(s));
+	return CSV_OK;
+}
+
+void keep_store_destroy(struct keep_store *s)
+{
+	csv_shm_unmap(s->notes, index_size(s) + data_size(s));
+	free(s->hash);
+}
+
+void keep_store_shrink(struct keep_store *s)
+{
+	if (s->used || !s->touched)
+		return;
+	csv_shm_clear(s->data, data_size(s));
+	csv_list_init(&s->unused);
+	s->touched = 0;
+}
+
 /* ---- requests ------------------------------------------------------------------------------- */
 
 static size_t pages_in(uint64_t off, uint64_t len)
@@ -132,20 +188,37 @@ size_t keep_store_need(const struct csv_io *write)
 	return pages_in(write->off, write->len);
 }
 
+/* C3: a sector's copy is never overwritten.  Another page takes its page's place when it is complete. */
+static void put_page(struct keep_store *s, uint64_t number, const struct csv_io *write, uint64_t seq)
+{
+	struct keep_page *old = *link_to(s, number), *p = old;
+	unsigned had = old ? old->valid : 0, bits = sectors_in(number, write->off, write->len), valid = had | bits;
+	size_t at, len;
+
+	if (!old || (had & bits && !CSV_BUG(C3_COPY_IN_PLACE))) {
+		p = unused_page(s);
+		p->number = number;
+		if (had & ~bits)
+			memcpy(data_of(s, p), data_of(s, old), KEEP_PAGE);
+	}
+	p->seq = seq;
+	len = next_run(&bits, &at);
+	csv_iov_gather(write->iov, write->niov, number * KEEP_PAGE + at - write->off, data_of(s, p) + at, len);
+	set_valid(p, valid);
+	if (p == old) {
+		csv_list_del(&p->link);
+		csv_list_push_back(&s->by_age, &p->link);
+		return;
+	}
+	if (old)
+		drop_page(s, old);
+	add_page(s, p);
+}
+
 void keep_store_put(struct keep_store *s, const struct csv_io *write, uint64_t seq)
 {
-	for (size_t i = 0; i < pages_in(write->off, write->len); i++) {
-		struct keep_page *p = take_page(s, write->off / KEEP_PAGE + i);
-		unsigned bits = sectors_in(p->number, write->off, write->len);
-		size_t at, len;
-
-		p->valid |= bits;
-		p->seq = seq;
-		csv_list_push_back(&s->by_age, &p->link);
-		len = next_run(&bits, &at);
-		csv_iov_gather(write->iov, write->niov, p->number * KEEP_PAGE + at - write->off, data_of(s, p) + at,
-			       len);
-	}
+	for (size_t i = 0; i < pages_in(write->off, write->len); i++)
+		put_page(s, write->off / KEEP_PAGE + i, write, seq);
 }
 
 void keep_store_overlay(const struct keep_store *s, const struct csv_io *read)
@@ -165,7 +238,7 @@ void keep_store_overlay(const struct keep_store *s, const struct csv_io *read)
 
 static void drop_sectors(struct keep_store *s, struct keep_page *p, uint64_t off, uint64_t len)
 {
-	p->valid &= ~sectors_in(p->number, off, len);
+	set_valid(p, p->valid & ~sectors_in(p->number, off, len));
 	if (!p->valid)
 		drop_page(s, p);
 }

@@ -3,6 +3,8 @@
  * The copies of unflushed writes, for bdev_keep.c: a fixed pool of 4096-byte pages, indexed by their place on the LUN.
  * A page holds only the newest content of each of its sectors.  The caller does the locking.  Offsets and lengths are
  * bytes, in multiples of 512.
+ *
+ * The pages lie in shared memory.  Wherever the process dies, each sector has a whole copy of an acknowledged write (C3).
  */
 #ifndef CSV_LIB_KEEP_STORE_H
 #define CSV_LIB_KEEP_STORE_H
@@ -14,18 +16,24 @@
 
 struct keep_page;
 
+/* What the device tells a successor about the writes that have no copy. */
+struct keep_notes {
+	_Atomic bool unconfirmed, lost;
+};
+
 struct keep_store {
 	size_t room, used;       /* pages */
 	size_t touched;          /* pages at the start of the pool that have been used since the last shrink */
+	struct keep_notes *notes; /* these three: one region; the kernel provides memory only for what is touched */
 	struct keep_page *pages;
-	unsigned char *data;     /* mapped; the kernel provides memory only for what is touched */
+	unsigned char *data;
 	struct keep_page **hash; /* `room` chains */
 	struct csv_list by_age;  /* pages in use, the least recently written first */
 	struct csv_list unused;
 };
 
-/* NOMEM. */
-enum csv_err keep_store_init(struct keep_store *s, size_t bytes);
+/* With `inherit` it starts with a predecessor's copies, all with `seq` 1.  NOMEM. */
+enum csv_err keep_store_init(struct keep_store *s, size_t bytes, bool inherit);
 void keep_store_destroy(struct keep_store *s);
 /* Gives the memory of an empty store back to the system. */
 void keep_store_shrink(struct keep_store *s);

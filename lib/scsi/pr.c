@@ -357,3 +357,29 @@ enum csv_err csv_pr_end_lost_session(struct csv_scsi_port *port, uint64_t key, e
 
 	return err != CSV_OK || aborted ? err : port->reset(port);
 }
+
+/*
+ * A target must end those commands before it grants the login (RFC 7143 6.3.5).  tgtd lets them run on, but answers a
+ * reset only when they are done.
+ *
+ * After a restart of tgtd the commands are gone, and resets from all nodes at once would only delay each other.  A
+ * missing key proves a restart if no key has been removed.  The generation counts registrations and removals, so it
+ * then equals the number of keys.
+ */
+enum csv_err csv_pr_await_replaced_session(struct csv_scsi_port *port, uint64_t key)
+{
+	uint64_t *keys;
+	uint32_t generation;
+	unsigned n;
+	enum csv_err err;
+	bool restarted;
+
+	if (!port->tgtd)
+		return CSV_OK;
+	err = read_keys(port, &keys, &n, &generation);
+	if (err != CSV_OK)
+		return err;
+	restarted = key && !contains(keys, n, key) && generation == n;
+	free(keys);
+	return restarted ? CSV_OK : port->reset(port);
+}

@@ -44,6 +44,8 @@ enum csv_err csv_pr_fence(struct csv_scsi_port *port, uint64_t key, uint64_t vic
 enum csv_err csv_pr_end_lost_session(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type);
 /* Its first half, which is enough if no lost session has a write.  *aborted: their commands are dead already. */
 enum csv_err csv_pr_remove_lost_sessions(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type, bool *aborted);
+/* Waits for the commands of a session that a new login has replaced.  Call it before registering.  key 0: it had none. */
+enum csv_err csv_pr_await_replaced_session(struct csv_scsi_port *port, uint64_t key);
 
 /* pr_holder.c: makes our registration the one that tgtd takes for the reservation's maker. REFUSED: as it was. */
 enum csv_scsi_answer csv_pr_become_holder(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key);

@@ -53,8 +53,10 @@ static enum csv_err set_bits(struct csv_vhd *d, uint64_t bitmap, uint64_t first,
 			continue;
 		TRY(get_page(d, bitmap, first, VHD_UPDATE, &p, &start, why));
 		p->bitmap = true;
+		TRY(vhd_page_shadow(d, p, why));
 		for (uint64_t bit = start; bit < start + n; bit++)
 			p->data[bit / 8] = present ? p->data[bit / 8] | mask(d, bit) : p->data[bit / 8] & ~mask(d, bit);
+		vhd_page_changed(p, start / 8, howmany(start + n, 8) - start / 8);
 	}
 	return CSV_OK;
 }

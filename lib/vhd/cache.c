@@ -5,6 +5,8 @@
  */
 #include <stdlib.h>
 
+#include "lib/bug.h"
+#include "lib/log.h"
 #include "lib/vhd/impl.h"
 
 #define BUCKET_BITS 13
@@ -146,6 +148,16 @@ static enum csv_err allocate(struct csv_vhd *d, uint64_t off, uint32_t len, stru
 	return vhd_allocate(d, off, len, why);
 }
 
+static void make_dirty(struct csv_vhd *d, struct vhd_page *p)
+{
+	if (p->dirty)
+		return;
+	p->dirty = true;
+	csv_list_del(&p->list);
+	csv_list_push_back(&d->dirty, &p->list);
+	d->ndirty++;
+}
+
 enum csv_err vhd_page_get(struct csv_vhd *d, uint64_t off, uint32_t len, enum vhd_access access, struct vhd_page **page,
 			  struct csv_why *why)
 {
@@ -162,14 +174,91 @@ enum csv_err vhd_page_get(struct csv_vhd *d, uint64_t off, uint32_t len, enum vh
 		TRY(get(d, off, len, true, page, why));
 		(*page)->allocated = true;
 	}
-	if (!(*page)->dirty) {
-		(*page)->dirty = true;
-		csv_list_del(&(*page)->list);
-		csv_list_push_back(&d->dirty, &(*page)->list);
-		d->ndirty++;
-	}
+	make_dirty(d, *page);
 	return CSV_OK;
 }
+
+/* ---- shadows (rule C5) ---- */
+
+enum csv_err vhd_page_shadow(struct csv_vhd *d, struct vhd_page *p, struct csv_why *why)
+{
+	struct csv_vhd_shadow s = { .off = p->off, .len = p->len, .bitmap = p->bitmap };
+
+	if (p->shadow || !d->file->ops->shadow_make)
+		return CSV_OK;
+	if (d->file->ops->shadow_make(d->file, p->data, &s))
+		return vhd_no_memory(why);
+	p->shadow_id = s.id;
+	p->shadow = s.data;
+	return CSV_OK;
+}
+
+/* Whole words, so that a crash tears no entry.  Each bit of a bitmap is right by itself. */
+void vhd_page_changed(struct vhd_page *p, size_t at, size_t len)
+{
+	uint64_t word;
+
+	for (size_t i = at / sizeof(word); p->shadow && i * sizeof(word) < at + len; i++) {
+		word = 0;
+		memcpy(&word, p->data + i * sizeof(word), MIN(sizeof(word), p->len - i * sizeof(word)));
+		__atomic_store_n((uint64_t *)(void *)p->shadow + i, word, __ATOMIC_RELEASE);
+		CSV_CRASH_POINT();
+	}
+}
+
+static void drop_shadow(struct csv_vhd *d, struct vhd_page *p)
+{
+	if (p->shadow)
+		d->file->ops->shadow_drop(d->file, p->shadow_id);
+	p->shadow = NULL;
+}
+
+static enum csv_err inherit(struct csv_vhd *d, const struct csv_vhd_shadow *s, struct csv_why *why)
+{
+	struct vhd_page *p;
+
+	if (!d->h.block_size || !s->len || s->len > VHD_PAGE || !lies_below(s->off, s->len, d->h.end) ||
+	    (s->bitmap ? vhd_area_at(d, s->off, s->len) != NULL
+		       : s->off < d->h.table_off || !lies_below(s->off - d->h.table_off, s->len, d->h.table_len)))
+		return vhd_damaged(d, why, "a page that a crashed writer has left does not fit the file");
+	TRY(get(d, s->off, s->len, true, &p, why));
+	memcpy(p->data, s->data, s->len);
+	p->allocated = true;
+	p->bitmap = s->bitmap;
+	p->shadow_id = s->id;
+	p->shadow = s->data;
+	make_dirty(d, p);
+	return CSV_OK;
+}
+
+enum csv_err csv_vhd_inherit(struct csv_vhd *d, const struct csv_vhd_shadow *shadow, struct csv_why *why)
+{
+	enum csv_err err;
+
+	TRY(vhd_enter(d, true, why));
+	CSV_ASSERT(d->writable && !d->writing);
+	d->verified = false;
+	vhd_cache_lock(d);
+	err = inherit(d, shadow, why);
+	vhd_cache_unlock(d);
+	vhd_leave(d);
+	return err;
+}
+
+void vhd_cache_overlay(struct csv_vhd *d, uint8_t *buf, size_t len, uint64_t off)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &d->dirty) {
+		const struct vhd_page *p = csv_list_entry(pos, struct vhd_page, list);
+		uint64_t from = MAX(off, p->off), to = MIN(off + len, p->off + p->len);
+
+		if (from < to)
+			memcpy(buf + (from - off), p->data + (from - p->off), to - from);
+	}
+}
+
+/* ---- batches ---- */
 
 /*
  * A block's bits must be durable before its entry, and so must the entry of its sector bitmap, which lies later in the
@@ -222,8 +311,10 @@ void vhd_batch_release(struct csv_vhd *d)
 		struct vhd_page *p = d->batch->updates[i].page;
 
 		p->in_batch = false;
-		if (!p->dirty)
-			csv_list_push_back(&d->cache->lru, &p->list);
+		if (p->dirty)
+			continue;
+		drop_shadow(d, p);
+		csv_list_push_back(&d->cache->lru, &p->list);
 	}
 	vhd_cache_unlock(d);
 	free(d->batch);
@@ -235,8 +326,12 @@ void vhd_cache_forget(struct csv_vhd *d)
 {
 	vhd_batch_release(d);
 	vhd_cache_lock(d);
-	while (d->ndirty)
-		csv_list_push_front(&d->cache->lru, &take_dirty(d)->list);
+	while (d->ndirty) {
+		struct vhd_page *p = take_dirty(d);
+
+		drop_shadow(d, p);
+		csv_list_push_front(&d->cache->lru, &p->list);
+	}
 	d->epoch = ++d->cache->epochs;
 	vhd_cache_unlock(d);
 }

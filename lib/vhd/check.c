@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "lib/bug.h"
 #include "lib/vhd/impl.h"
 
 #define PIECE (256 * KIB)
@@ -129,11 +130,13 @@ static enum csv_err scan_table(struct scan *s, bool stop_at_error, struct csv_wh
 		size_t len = MIN(total - at, PIECE);
 
 		/* In a VHDX a hole is a run of free entries. */
-		if (d->format == CSV_VHD_VHDX && off >= data_end)
+		if (d->format == CSV_VHD_VHDX && off >= data_end && !d->ndirty)
 			vhd_seek_data(d, off, &data, &data_end);
 		if (data >= off + len)
 			continue;
 		TRY(vhd_pread(d, s->piece, len, off, why));
+		if (!CSV_BUG(C5_TABLES_IGNORED))
+			vhd_cache_overlay(d, s->piece, len, off);
 		for (size_t page = 0, n; page < len; page += n) {
 			n = MIN(len - page, VHD_PAGE);
 			if (d->format == CSV_VHD_VHDX && all_zero(s->piece + page, n))

@@ -59,8 +59,17 @@ enum csv_err vhd_begin(struct csv_vhd *d, const struct csv_vhd_id *id, struct cs
 	TRY(vhd_check_writable(d, why));
 	err = begin(d, id, why);
 	d->writing = !err;
-	d->loaded = !err;
+	/* A reload would drop inherited pages, and with them acknowledged writes. */
+	if (err && d->ndirty)
+		d->failure = err;
+	d->loaded = !err || d->ndirty;
 	return err;
+}
+
+/* Only pages from csv_vhd_inherit() are dirty before a writer has begun.  Needs the state lock. */
+static bool has_inherited(const struct csv_vhd *d)
+{
+	return !d->writing && d->ndirty;
 }
 
 /* Rule V1: the sync makes durable the data that the batch refers to, and the pages of the log entry before. */
@@ -104,7 +113,13 @@ enum csv_err csv_vhd_flush(struct csv_vhd *d, struct csv_why *why)
 	enum csv_err err;
 
 	pthread_rwlock_rdlock(&d->state);
-	err = d->writable ? vhd_commit(d, why) : CSV_OK;
+	if (has_inherited(d)) {
+		vhd_leave(d);
+		pthread_rwlock_wrlock(&d->state);
+	}
+	err = has_inherited(d) ? vhd_begin(d, NULL, why) : CSV_OK;
+	if (!err && d->writable)
+		err = vhd_commit(d, why);
 	vhd_leave(d);
 	return err;
 }
@@ -140,6 +155,8 @@ enum csv_err vhd_settle(struct csv_vhd *d, struct csv_why *why)
 {
 	enum csv_err err = CSV_OK;
 
+	if (has_inherited(d))
+		TRY(vhd_begin(d, NULL, why));
 	if (!d->writing)
 		return d->failure ? vhd_check_writable(d, why) : CSV_OK;
 	TRY(vhd_commit(d, why));

@@ -18,6 +18,7 @@
 #include <stdatomic.h>
 
 #include "lib/list.h"
+#include "lib/try.h"
 #include "lib/vhd/bytes.h"
 
 #define VHD_SECTOR 512u
@@ -25,14 +26,6 @@
 #define VHD_AREAS_MAX 32u
 #define VHD_FILE_MAX (128ull << 40) /* twice the largest disk; it bounds the memory of a scan */
 #define VHD_HINT_DAMAGED "restore the file from a backup"
-
-/* Returns from the calling function if the call fails. */
-#define TRY(call) \
-	do { \
-		enum csv_err try_ = (call); \
-		if (try_ != CSV_OK) \
-			return try_; \
-	} while (0)
 
 /* A part of the file that holds no block. */
 struct vhd_area {
@@ -128,6 +121,8 @@ struct vhd_page {
 	bool loading, dirty, in_batch;
 	bool allocated; /* the file has space for it, so writing it cannot fail for lack of space */
 	bool bitmap;
+	void *shadow_id; /* these two: struct csv_vhd_shadow, while the page is dirty or in a batch */
+	uint8_t *shadow;
 	uint8_t data[];
 };
 
@@ -155,6 +150,11 @@ enum vhd_access {
 /* Needs the cache's lock, and may drop it for a while.  *page is valid until the next call or the unlock. */
 enum csv_err vhd_page_get(struct csv_vhd *d, uint64_t off, uint32_t len, enum vhd_access access, struct vhd_page **page,
 			  struct csv_why *why);
+/* Under the cache's lock.  A change that a guest's write depends on stands between these two, which keep its shadow. */
+enum csv_err vhd_page_shadow(struct csv_vhd *d, struct vhd_page *p, struct csv_why *why);
+void vhd_page_changed(struct vhd_page *p, size_t at, size_t len);
+/* Lays the dirty pages over bytes that were read from the file.  Needs the state lock exclusively. */
+void vhd_cache_overlay(struct csv_vhd *d, uint8_t *buf, size_t len, uint64_t off);
 /* Moves the dirty pages into d->batch, which stays NULL if there are none. */
 enum csv_err vhd_batch_take(struct csv_vhd *d, struct csv_why *why);
 void vhd_batch_release(struct csv_vhd *d);

@@ -363,6 +363,26 @@ enum csv_err csv_vhd_merge_finish(struct csv_vhd *d, struct csv_why *why)
 	return err;
 }
 
+/* Both chains read the same (V5), but only the one that the files name can be loaded. */
+enum csv_err csv_vhd_merge_recover(struct csv_vhd *d, unsigned layer, struct csv_why *why)
+{
+	struct csv_vhd *child, *above;
+	enum csv_err err;
+
+	TRY(find_child(d, layer, &child, why));
+	TRY(vhd_layer_at(d, layer - 1, &above, why));
+	pthread_rwlock_wrlock(&d->state);
+	err = vhd_reload(child, why);
+	if (!err)
+		err = vhd_load(above, why);
+	if (!err && !vhd_link_accepts(&above->h.link, &child->h.id) &&
+	    vhd_link_accepts(&above->h.link, &child->parent->h.id))
+		vhd_layer_remove(d, child);
+	above->loaded = false; /* the next use checks its link */
+	vhd_leave(d);
+	return err;
+}
+
 static void forget_merge(struct csv_vhd *d)
 {
 	pthread_cond_destroy(&d->merge->unlocked);

@@ -216,6 +216,7 @@ static void close_chain(struct csv_vhd *d)
 {
 	if (d->parent)
 		close_chain(d->parent);
+	vhd_cache_forget(d); /* its shadows need the file */
 	d->file->ops->close(d->file);
 	vhd_layer_free(d);
 }
@@ -265,6 +266,33 @@ enum csv_err csv_vhd_close(struct csv_vhd *d, struct csv_why *why)
 unsigned csv_vhd_depth(const struct csv_vhd *d)
 {
 	return 1 + (d->parent ? csv_vhd_depth(d->parent) : 0);
+}
+
+struct csv_vhd_layer csv_vhd_layer(const struct csv_vhd *d, unsigned layer)
+{
+	if (layer)
+		return csv_vhd_layer(d->parent, layer - 1);
+	return (struct csv_vhd_layer){ d->file, d->path, d->named, d->format };
+}
+
+static struct csv_vhd *adopt_chain(const struct csv_vhd_layer *l, unsigned depth, struct csv_vhd *child)
+{
+	struct csv_vhd *d = vhd_layer_new(l->file, l->path, child, 0);
+
+	if (!d)
+		return NULL;
+	d->named = l->named;
+	vhd_set_format(d, l->format);
+	if (depth == 1 || (d->parent = adopt_chain(l + 1, depth - 1, d)))
+		return d;
+	vhd_layer_free(d);
+	return NULL;
+}
+
+enum csv_err csv_vhd_adopt(const struct csv_vhd_layer *layers, unsigned depth, struct csv_vhd **d)
+{
+	*d = adopt_chain(layers, depth, NULL);
+	return *d ? CSV_OK : CSV_NOMEM;
 }
 
 enum csv_err vhd_layer_at(struct csv_vhd *d, unsigned layer, struct csv_vhd **found, struct csv_why *why)

@@ -87,7 +87,8 @@ struct csv_vhd *vhd_layer_remove(struct csv_vhd *top, struct csv_vhd *l)
 	l->parent->named = l->named;
 	exchange_paths(l, l->parent);
 	renumber(top);
-	l->layer = 1; /* it does not own the cache */
+	l->layer = 1;	     /* it does not own the cache */
+	vhd_cache_forget(l); /* its shadows need the file */
 	l->file->ops->close(l->file);
 	vhd_layer_free(l);
 	return top;

@@ -119,6 +119,7 @@ enum csv_err vhd_entry_decode(const struct csv_vhd *d, uint64_t index, uint64_t 
 struct slot {
 	uint8_t *at;
 	uint64_t left;
+	struct vhd_page *page;
 };
 
 static enum csv_err get_slot(struct csv_vhd *d, uint64_t index, enum vhd_access access, struct slot *s,
@@ -128,7 +129,7 @@ static enum csv_err get_slot(struct csv_vhd *d, uint64_t index, enum vhd_access 
 	struct vhd_page *p;
 
 	TRY(vhd_page_get(d, d->h.table_off + start, MIN(VHD_PAGE, d->h.table_len - start), access, &p, why));
-	*s = (struct slot){ p->data + (byte - start), (start + p->len - byte) / vhd_entry_size(d) };
+	*s = (struct slot){ p->data + (byte - start), (start + p->len - byte) / vhd_entry_size(d), p };
 	return CSV_OK;
 }
 
@@ -158,7 +159,11 @@ enum csv_err vhd_entry_set(struct csv_vhd *d, uint64_t index, uint64_t value, st
 	vhd_cache_lock(d);
 	err = get_slot(d, index, VHD_UPDATE, &s, why);
 	if (!err)
+		err = vhd_page_shadow(d, s.page, why);
+	if (!err) {
 		vhd_entry_put(d, s.at, value);
+		vhd_page_changed(s.page, (size_t)(s.at - s.page->data), vhd_entry_size(d));
+	}
 	vhd_cache_unlock(d);
 	return err;
 }

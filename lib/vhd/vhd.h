@@ -49,6 +49,15 @@ struct csv_vhd_file {
 	uint64_t device, inode; /* two files are the same if both numbers are equal */
 };
 
+/* A copy of a changed page of a table or bitmap, in memory that survives a crash of the process. */
+struct csv_vhd_shadow {
+	void *id;      /* the backend's; NULL: there is no copy */
+	uint8_t *data; /* aligned to 8 bytes */
+	uint64_t off;  /* in the file */
+	uint32_t len;
+	bool bitmap;
+};
+
 /*
  * The calls block, and may come from several threads.  Buffers and ranges have any alignment.  After a crash, each
  * 512-byte sector of a write that no sync covered is old or new.  Space that was never written reads as zeros.
@@ -69,6 +78,12 @@ struct csv_vhd_file_ops {
 	/* Finds the first data [*start, *end) at or after off.  Both are UINT64_MAX if none.  May return CSV_NOTSUP. */
 	enum csv_err (*seek_data)(struct csv_vhd_file *f, uint64_t off, uint64_t *start, uint64_t *end);
 	void (*close)(struct csv_vhd_file *f);
+	/*
+	 * Optional, and these two do not block.  The first copies a page before its first change, and sets `id` and `data`
+	 * unless it keeps no copies.  The engine makes each change in the copy too, and drops it when the file has them all.
+	 */
+	enum csv_err (*shadow_make)(struct csv_vhd_file *f, const void *page, struct csv_vhd_shadow *shadow);
+	void (*shadow_drop)(struct csv_vhd_file *f, void *id);
 };
 
 /* A file on a descriptor without O_DIRECT.  It owns fd from now on, and closes it on failure too. */
@@ -190,6 +205,18 @@ struct csv_vhd_info {
 
 /* The number of open layers. */
 unsigned csv_vhd_depth(const struct csv_vhd *d);
+/* How an open layer was opened.  Unlike csv_vhd_info(), this reads nothing. */
+struct csv_vhd_layer {
+	struct csv_vhd_file *file;
+	const char *path;
+	enum csv_vhd_format named, format;
+};
+struct csv_vhd_layer csv_vhd_layer(const struct csv_vhd *d, unsigned layer);
+/*
+ * Continues a chain that another process had open, with the container first.  It reads nothing, and the disk is as after
+ * csv_vhd_forget(d, false).  On success the disk owns the files.
+ */
+enum csv_err csv_vhd_adopt(const struct csv_vhd_layer *layers, unsigned depth, struct csv_vhd **d);
 /* Fails only for a layer that is not open, or if it must reload after csv_vhd_forget() and cannot. */
 enum csv_err csv_vhd_info(struct csv_vhd *d, unsigned layer, struct csv_vhd_info *info, struct csv_why *why);
 
@@ -240,6 +267,12 @@ enum csv_err csv_vhd_settle(struct csv_vhd *d, struct csv_why *why);
  * CSV_STALE if the format or the parent has changed.  `writable` is the new mode; the file must allow it.
  */
 void csv_vhd_forget(struct csv_vhd *d, bool writable);
+
+/*
+ * Takes a shadow that a crashed writer has left as a change of layer 0, and owns it after a success.  It writes nothing.
+ * The disk is writable, and has not been written since its headers were read.
+ */
+enum csv_err csv_vhd_inherit(struct csv_vhd *d, const struct csv_vhd_shadow *shadow, struct csv_why *why);
 
 /* ---- Administration ---- */
 
@@ -351,6 +384,9 @@ enum csv_err csv_vhd_merge_copy(struct csv_vhd *d, const struct csv_vhd_progress
  * else may use the disk until csv_vhd_pop().
  */
 enum csv_err csv_vhd_merge_finish(struct csv_vhd *d, struct csv_why *why);
+/* After csv_vhd_adopt(), if a crash has interrupted that for a lower layer: the layer leaves if it is unlinked already.
+ */
+enum csv_err csv_vhd_merge_recover(struct csv_vhd *d, unsigned layer, struct csv_why *why);
 /* Ends a finished merge of layer 0 without I/O, and closes that layer.  Use the result instead of `d` from now on. */
 struct csv_vhd *csv_vhd_pop(struct csv_vhd *d);
 /* Settles the layers that were written.  It does nothing if no merge has begun, or after csv_vhd_pop(). */

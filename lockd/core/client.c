@@ -10,7 +10,7 @@
 
 #include "lockd/core/core.h"
 
-static void protocol_error(struct csv_machine *m, struct csv_local *c, uint64_t seq, const char *what)
+void csv_protocol_error(struct csv_machine *m, struct csv_local *c, uint64_t seq, const char *what)
 {
 	bool bound = c->phase != CSV_LOCAL_FENCED;
 
@@ -83,16 +83,16 @@ static bool on_lock(struct csv_machine *m, struct csv_local *c, const struct csv
 
 	if (!csv_msg_lock_sound(l) || l->mode == CSV_NL || (l->flags & ~(CSV_LOCKF_NOQUEUE | CSV_LOCKF_DECLARE)) ||
 	    declare != (c->phase == CSV_LOCAL_DECLARING)) {
-		protocol_error(m, c, msg->seq, "bad LOCK");
+		csv_protocol_error(m, c, msg->seq, "bad LOCK");
 		return false;
 	}
 	if (!declare && !has_slot(c) && !mounting && l->mode != CSV_PR && l->mode != CSV_CR) {
-		protocol_error(m, c, msg->seq, "LOCK before ATTACHED");
+		csv_protocol_error(m, c, msg->seq, "LOCK before ATTACHED");
 		return false;
 	}
 	h = csv_hold_make(c, csv_res((enum csv_res_type)l->res_type, l->res_id));
 	if (h->held != CSV_NL || h->want != CSV_NL) {
-		protocol_error(m, c, msg->seq, "LOCK of what it has or asked for");
+		csv_protocol_error(m, c, msg->seq, "LOCK of what it has or asked for");
 		return false;
 	}
 	if (declare) {
@@ -116,7 +116,7 @@ static void on_lock_inodes(struct csv_machine *m, struct csv_local *c, const str
 	bool sound = true;
 
 	if (!msg->inodes.n || msg->inodes.n > CSV_LOCK_INODES_MAX) {
-		protocol_error(m, c, msg->seq, "bad LOCK_INODES");
+		csv_protocol_error(m, c, msg->seq, "bad LOCK_INODES");
 		return;
 	}
 	one.lock.res_type = CSV_RES_INODE;
@@ -139,23 +139,8 @@ static void submit_unlock(struct csv_machine *m, const struct csv_local *c, stru
 	csv_send_submit(m, &w);
 }
 
-static void on_unlock(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
+void csv_local_unlock(struct csv_machine *m, struct csv_local *c, struct csv_hold *h, enum csv_mode mode)
 {
-	const struct csv_msg_lock *l = &msg->lock;
-	enum csv_mode mode = (enum csv_mode)l->mode;
-	struct csv_hold *h;
-
-	if (!csv_msg_lock_sound(l) || c->phase == CSV_LOCAL_DECLARING) {
-		protocol_error(m, c, msg->seq, "bad UNLOCK");
-		return;
-	}
-	h = csv_hold_find(c, csv_res((enum csv_res_type)l->res_type, l->res_id));
-	if (!h)
-		return; /* e.g. denied in the meantime, or moved by a handoff */
-	if (mode != CSV_NL && (h->held == CSV_NL || !csv_mode_covers(h->held, mode))) {
-		protocol_error(m, c, msg->seq, "UNLOCK to a higher mode");
-		return;
-	}
 	if (csv_dlm_routed(c, h->res))
 		csv_dlm_give(m, c, h, mode);
 	else if (!c->redeclare)
@@ -163,6 +148,26 @@ static void on_unlock(struct csv_machine *m, struct csv_local *c, const struct c
 	h->held = mode;
 	h->want = h->got = CSV_NL;
 	csv_hold_put(m, c, h);
+}
+
+static void on_unlock(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
+{
+	const struct csv_msg_lock *l = &msg->lock;
+	enum csv_mode mode = (enum csv_mode)l->mode;
+	struct csv_hold *h;
+
+	if (!csv_msg_lock_sound(l) || c->phase == CSV_LOCAL_DECLARING) {
+		csv_protocol_error(m, c, msg->seq, "bad UNLOCK");
+		return;
+	}
+	h = csv_hold_find(c, csv_res((enum csv_res_type)l->res_type, l->res_id));
+	if (!h)
+		return; /* e.g. denied in the meantime, or moved by a handoff */
+	if (mode != CSV_NL && (h->held == CSV_NL || !csv_mode_covers(h->held, mode))) {
+		csv_protocol_error(m, c, msg->seq, "UNLOCK to a higher mode");
+		return;
+	}
+	csv_local_unlock(m, c, h, mode);
 }
 
 static bool slot_is_sound(const struct csv_msg_slot *s)
@@ -187,7 +192,7 @@ void csv_slot_submit(struct csv_machine *m, const uint8_t *uuid, enum csv_group_
 static void on_attach(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
 {
 	if (!slot_is_sound(&msg->slot) || c->phase != CSV_LOCAL_JOINED || !msg->slot.incarnation) {
-		protocol_error(m, c, msg->seq, "bad ATTACH");
+		csv_protocol_error(m, c, msg->seq, "bad ATTACH");
 		return;
 	}
 	c->slot = msg->slot;
@@ -201,7 +206,7 @@ static void on_reattach(struct csv_machine *m, struct csv_local *c, const struct
 {
 	if (!slot_is_sound(&msg->slot) || c->phase != CSV_LOCAL_JOINED || c->holds.count ||
 	    c->wants == CSV_ENGINE_AUTO) {
-		protocol_error(m, c, msg->seq, "bad REATTACH");
+		csv_protocol_error(m, c, msg->seq, "bad REATTACH");
 		return;
 	}
 	c->engine = c->wants;
@@ -224,7 +229,7 @@ static void on_found(struct csv_machine *m, struct csv_local *c, const struct cs
 	uint32_t n = msg->slot.slot;
 
 	if (!slot_is_sound(&msg->slot) || c->phase == CSV_LOCAL_DECLARING) {
-		protocol_error(m, c, msg->seq, "bad DIRTY or OVER");
+		csv_protocol_error(m, c, msg->seq, "bad DIRTY or OVER");
 		return;
 	}
 	c->dirty |= 1ull << n;
@@ -249,7 +254,7 @@ static void submit_detach(struct csv_machine *m, struct csv_local *c)
 static void on_detach(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
 {
 	if (!has_slot(c) || !msg->seq) {
-		protocol_error(m, c, msg->seq, "DETACH without a slot");
+		csv_protocol_error(m, c, msg->seq, "DETACH without a slot");
 		return;
 	}
 	c->detach_seq = msg->seq;
@@ -308,7 +313,7 @@ static void submit_brl(struct csv_machine *m, struct csv_local *c, const struct 
 	csv_send_submit(m, &w);
 }
 
-static void on_brl(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
+void csv_local_range(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
 {
 	struct csv_brl l = csv_brl_of(&msg->brl);
 	bool declaring = c->phase == CSV_LOCAL_DECLARING, set = msg->type == CSV_MSG_BRL_SET;
@@ -317,7 +322,7 @@ static void on_brl(struct csv_machine *m, struct csv_local *c, const struct csv_
 	/* A request taken for a declaration would make a lock that nobody has, and wait for its answer for ever. */
 	if (!csv_brl_sound(&l) || (!has_slot(c) && !declaring) || declaring != !!msg->brl.declare ||
 	    (declaring && (!set || l.type == F_UNLCK)) || msg->brl.wait > CSV_BRL_WAIT_PROCESS) {
-		protocol_error(m, c, msg->seq, "bad byte-range request");
+		csv_protocol_error(m, c, msg->seq, "bad byte-range request");
 		return;
 	}
 	/* A delegation stands until all that was decided under it is in order: ranges.c. */
@@ -341,6 +346,13 @@ static void submit_cancel(struct csv_machine *m, const struct csv_local *c, uint
 	csv_send_submit(m, &w);
 }
 
+void csv_local_cancel_range(struct csv_machine *m, const struct csv_local *c, struct csv_brl_ask *a)
+{
+	if (!a->cancelled && !c->redeclare)
+		submit_cancel(m, c, a->msg.seq);
+	a->cancelled = true;
+}
+
 static void on_brl_cancel(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
 {
 	struct csv_list *pos;
@@ -348,11 +360,8 @@ static void on_brl_cancel(struct csv_machine *m, struct csv_local *c, const stru
 	csv_list_for_each(pos, &c->brl_asks) {
 		struct csv_brl_ask *a = csv_list_entry(pos, struct csv_brl_ask, link);
 
-		if (a->msg.seq != msg->seq || a->cancelled)
-			continue;
-		a->cancelled = true;
-		if (!c->redeclare)
-			submit_cancel(m, c, msg->seq);
+		if (a->msg.seq == msg->seq)
+			csv_local_cancel_range(m, c, a);
 	}
 }
 
@@ -418,6 +427,10 @@ void csv_local_resubmit(struct csv_machine *m, struct csv_local *c)
 
 static void on_fenced_one(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
 {
+	if (msg->type == CSV_MSG_RESTART) {
+		csv_local_fenced(m, c); /* its predecessor may have been told */
+		return;
+	}
 	/* What it gives up stays its own until its slot is replayed. What it asks for it does not get. */
 	if (msg->type == CSV_MSG_UNLOCK || msg->type == CSV_MSG_BRL_DROP || msg->type == CSV_MSG_BRL_CANCEL ||
 	    msg->type == CSV_MSG_DONE || msg->type == CSV_MSG_FENCE_DONE || msg->type == CSV_MSG_REPLAY_DONE)
@@ -439,6 +452,8 @@ void csv_client_record(struct csv_machine *m, uint64_t client, const struct csv_
 		on_fenced_one(m, c, msg);
 		return;
 	}
+	if (csv_restart_record(m, c, msg))
+		return;
 	switch (msg->type) {
 	case CSV_MSG_LOCK:
 		on_lock(m, c, msg);
@@ -478,7 +493,7 @@ void csv_client_record(struct csv_machine *m, uint64_t client, const struct csv_
 		break;
 	case CSV_MSG_BRL_SET:
 	case CSV_MSG_BRL_TEST:
-		on_brl(m, c, msg);
+		csv_local_range(m, c, msg);
 		break;
 	case CSV_MSG_BRL_DROP:
 		on_brl_drop(m, c, msg);
@@ -504,21 +519,38 @@ void csv_client_record(struct csv_machine *m, uint64_t client, const struct csv_
 	}
 }
 
+static bool claims_slot(const struct csv_local *c)
+{
+	return c->phase == CSV_LOCAL_ATTACHING || has_slot(c);
+}
+
+void csv_local_submit_gone(struct csv_machine *m, const struct csv_local *c)
+{
+	bool slot = claims_slot(c);
+	struct csv_wbuf w = csv_send_begin(m, CSV_G_GONE, c->uuid);
+
+	csv_put32(&w, slot ? c->slot.slot : CSV_NO_SLOT);
+	csv_put32(&w, slot ? c->slot.incarnation : 0);
+	csv_send_submit(m, &w);
+}
+
+void csv_local_put_out(struct csv_machine *m, struct csv_local *c, const char *why)
+{
+	if (claims_slot(c)) {
+		csv_local_submit_gone(m, c);
+		csv_local_fenced(m, c);
+	}
+	csv_local_close(m, c, why);
+}
+
 void csv_client_gone(struct csv_machine *m, uint64_t client)
 {
 	struct csv_local *c = csv_local_by_id(m, client);
-	struct csv_wbuf w;
 
 	if (!c)
 		return;
-	if (c->phase != CSV_LOCAL_FENCED) {
-		bool slot = c->phase == CSV_LOCAL_ATTACHING || has_slot(c);
-
-		w = csv_send_begin(m, CSV_G_GONE, c->uuid);
-		csv_put32(&w, slot ? c->slot.slot : CSV_NO_SLOT);
-		csv_put32(&w, slot ? c->slot.incarnation : 0);
-		csv_send_submit(m, &w);
-	}
+	if (c->phase != CSV_LOCAL_FENCED)
+		csv_local_submit_gone(m, c);
 	csv_local_free(m, c);
 }
 

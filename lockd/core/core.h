@@ -56,6 +56,9 @@ struct csv_hold {
 	enum csv_mode want; /* NL: asks for nothing */
 	uint32_t flags;
 	uint64_t seq; /* of the request */
+	/* restart.c: */
+	enum csv_mode wanted;	/* the strongest BAST that the csvfs was sent */
+	enum csv_mode declared; /* by the successor */
 	/* waits.c: */
 	bool waits;	     /* is in csv_local.waiting; it may have ended since */
 	bool beaten;	     /* a beat has come since */
@@ -95,11 +98,18 @@ enum csv_local_phase {
 	CSV_LOCAL_FENCED, /* its slot is out, or it is closed: nothing of it counts any more */
 };
 
+/* After a crash of the csvfs (restart.c).  This is independent of its phase. */
+enum csv_restart {
+	CSV_RESTART_NONE,
+	CSV_RESTART_WAITING,   /* RESTART came */
+	CSV_RESTART_DECLARING, /* and REATTACH, to a member that knows the mount's locks */
+};
+
 enum csv_order_kind { CSV_ORDER_NONE, CSV_ORDER_FENCE, CSV_ORDER_REPLAY };
 struct csv_order {
 	enum csv_order_kind kind;
 	uint32_t incarnation, round;
-	bool held; /* not passed to the csvfs yet: corosync on this node does not confirm quorum */
+	bool held; /* not passed to the csvfs yet: it restarts, or corosync on this node does not confirm quorum */
 };
 
 /* A csvfs connected to this member. At most one of a volume that is not FENCED. */
@@ -113,6 +123,7 @@ struct csv_local {
 	uint64_t attach_seq;
 	bool tell_attached;    /* REATTACHING: it waits for ATTACHED */
 	bool redeclare;	       /* state was lost: declare as soon as no order is outstanding */
+	bool claiming;	       /* the DLM's engine has not answered CLAIMED yet */
 	uint64_t detach_seq;   /* not 0: DETACH asked */
 	uint64_t verify_seq;   /* not 0: asked to compare the slot table */
 	uint32_t verify_round; /* that asking's */
@@ -135,6 +146,9 @@ struct csv_local {
 	bool viewed;
 	struct csv_msg_view view; /* last one sent */
 	struct csv_ho_msg *ho;	  /* answer to a handoff order, as far as it came; or NULL */
+	enum csv_restart restart;
+	uint64_t restart_timer;
+	struct csv_brl_table *declared_brl; /* by the successor; NULL unless it restarts */
 };
 
 enum csv_timer_kind { CSV_TIMER_EXPIRE, CSV_TIMER_RETRY, CSV_TIMER_VERIFY };
@@ -188,7 +202,7 @@ struct csv_machine {
 	uint64_t next_seq; /* of records we start */
 	bool orders_held;  /* some csv_order.held may be set */
 	unsigned nlate;	   /* csv_hold.is_late, of all */
-	unsigned nexpelled; /* as in the state, of all lines that this machine has been in */
+	unsigned nexpelled; /* fences that have succeeded, in any line that this machine has been in */
 	struct csv_expelled expelled[CSV_NODES_MAX];
 	struct csv_ho_msg *ho_armed[CSV_HANDOFF_ARMED];
 	struct csv_handoff_replies ho_replies; /* for the daemon to fetch */
@@ -303,10 +317,19 @@ bool csv_apply_declare_brl(struct csv_machine *m, uint32_t sender, struct csv_sp
 bool csv_apply_declared(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
 /* Sends a local csvfs's holdings. */
 void csv_declare_local(struct csv_machine *m, struct csv_local *c);
+/* Tells the group that the DLM has its locks, unless that is still unknown or another declaration is due. */
+void csv_declare_confirmed(struct csv_machine *m, const struct csv_local *c);
 /* After the state was exchanged for another one: every local csvfs declares again, or is closed if it has no slot. */
 void csv_declare_all(struct csv_machine *m);
 /* Those who had to answer orders first, and have. */
 void csv_declare_waiting(struct csv_machine *m);
+
+/* ---- restart.c ---- */
+bool csv_restart_record(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg); /* false: not ours */
+bool csv_restart_timer(struct csv_machine *m, uint64_t timer);					/* the same */
+/* ---- restart_ranges.c ---- */
+void csv_restart_cancel_ranges(struct csv_machine *m, struct csv_local *c);
+void csv_restart_settle_ranges(struct csv_machine *m, struct csv_local *c);
 
 /* ---- lockd/engine/cpg_space.c: locks ---- */
 bool csv_apply_lock(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
@@ -338,7 +361,7 @@ void csv_dlm_open(struct csv_machine *m, const struct csv_local *c, const struct
 void csv_dlm_ask(struct csv_machine *m, struct csv_local *c, struct csv_hold *h);
 /* It has only mode now; h is as it was before. */
 void csv_dlm_give(struct csv_machine *m, struct csv_local *c, const struct csv_hold *h, enum csv_mode mode);
-void csv_dlm_claim(struct csv_machine *m, const struct csv_local *c);
+void csv_dlm_claim(struct csv_machine *m, struct csv_local *c);
 /* A life of this node (nodeid is ours, or nothing happens) has nothing any more. */
 void csv_dlm_place_gone(struct csv_machine *m, const struct csv_space *sp, uint32_t nodeid);
 /* A life of a node is recovered. If nobody is there to drop its locks in the DLM, the node has to leave it. */
@@ -362,6 +385,7 @@ void csv_inuse_again(struct csv_machine *m); /* a new view: what was asked is as
 bool csv_apply_expel(struct csv_machine *m, uint32_t sender, struct csv_rbuf *r);
 bool csv_is_expelled(const struct csv_state *s, uint32_t nodeid);
 void csv_expelled_forget(struct csv_machine *m, uint32_t nodeid); /* it mounts anew */
+void csv_expelled_note(struct csv_machine *m);   /* after each step: remembers the fences that have succeeded */
 void csv_expelled_recall(struct csv_machine *m); /* a view is formed: what another line of state must know, too */
 
 /* ---- recover.c ---- */
@@ -406,6 +430,14 @@ void csv_client_record(struct csv_machine *m, uint64_t client, const struct csv_
 void csv_client_gone(struct csv_machine *m, uint64_t client);
 void csv_locals_clear(struct csv_machine *m);
 void csv_local_join(struct csv_machine *m, struct csv_local *c);
+void csv_protocol_error(struct csv_machine *m, struct csv_local *c, uint64_t seq, const char *what);
+/* These four act as if the csvfs had sent UNLOCK, BRL_SET or BRL_TEST, BRL_CANCEL, or had closed.  The first may free h. */
+void csv_local_unlock(struct csv_machine *m, struct csv_local *c, struct csv_hold *h, enum csv_mode mode);
+void csv_local_range(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg);
+void csv_local_cancel_range(struct csv_machine *m, const struct csv_local *c, struct csv_brl_ask *a);
+void csv_local_submit_gone(struct csv_machine *m, const struct csv_local *c);
+/* Closes the connection, and has the slot recovered.  csv_local_close() alone leaves the slot as it is. */
+void csv_local_put_out(struct csv_machine *m, struct csv_local *c, const char *why);
 /* ATTACH, DIRTY or OVER. */
 void csv_slot_submit(struct csv_machine *m, const uint8_t *uuid, enum csv_group_kind kind, const struct csv_msg_slot *s,
 		     uint64_t seq);
@@ -427,6 +459,8 @@ void csv_hold_put(struct csv_machine *m, struct csv_local *c, struct csv_hold *h
 void csv_holds_free(struct csv_machine *m, struct csv_local *c);
 void csv_local_error(struct csv_machine *m, struct csv_local *c, uint64_t seq, enum csv_err err, const char *fmt, ...)
     __attribute__((format(printf, 5, 6)));
+/* Sends msg as a BAST for h, in msg->lock.mode. */
+void csv_local_bast(struct csv_machine *m, const struct csv_local *c, struct csv_hold *h, const struct csv_msg *msg);
 void csv_local_done(struct csv_machine *m, struct csv_local *c, uint64_t seq);
 void csv_local_fenced(struct csv_machine *m, struct csv_local *c);
 void csv_local_close(struct csv_machine *m, struct csv_local *c, const char *why);

@@ -10,6 +10,13 @@
  * goes the safe way: out, fence, replay.  Everything else is over: the csvfs gets FENCED.
  *
  * A REATTACH also says that none of the csvfs's replay writes is outstanding (F4).
+ *
+ * With lock=dlm the declared locks may be gone from the DLM, and another node may already have been granted them.  So
+ * the volume stays frozen until the DLM has confirmed them (L4).  The slot is LIVE meanwhile, because the DLM answers
+ * nothing while a dead node awaits recovery, and this mount may be the only one that can recover it.
+ *
+ * The confirmation is a DECLARE without locks, behind DECLARED.  Version 8 ignores that, so it can wait in the fifo
+ * while the version changes.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -103,6 +110,8 @@ bool csv_apply_reattach(struct csv_machine *m, uint32_t sender, struct csv_space
 	/* Without a live mount this group could fence nobody, so the sender may have worked with another one since. */
 	unwatched = !unknown && csv_space_deserted(sp) && m->version >= CSV_GROUP_VERSION_QUORUM;
 	take_over(sp, p, slot, &now);
+	if (engine == CSV_ENGINE_DLM && m->version >= CSV_GROUP_VERSION_CLAIMS)
+		sp->claiming |= 1ull << slot;
 	if (!sp->verified || unwatched)
 		csv_space_doubt(sp); /* who has looked at the slot table has not looked at it as alive */
 	if (unknown && sp->verified)
@@ -126,6 +135,16 @@ static bool get_lock(struct csv_rbuf *r, struct csv_res *res, enum csv_mode *mod
 	return !r->bad && res->type > CSV_RES_NONE && (res->type < CSV_RES_TYPES) && *mode > CSV_NL && *mode <= CSV_EX;
 }
 
+static void confirm(struct csv_machine *m, struct csv_space *sp, uint32_t sender)
+{
+	const struct csv_place *p = csv_place_bound(sp, sender);
+
+	if (!p || p->slot == CSV_NO_SLOT)
+		return;
+	sp->claiming &= ~(1ull << p->slot);
+	m->view_dirty = true;
+}
+
 bool csv_apply_declare(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r)
 {
 	struct csv_place *p = declaring(sp, sender);
@@ -140,6 +159,8 @@ bool csv_apply_declare(struct csv_machine *m, uint32_t sender, struct csv_space 
 	}
 	if (!csv_get_end(&check))
 		return false;
+	if (!n)
+		confirm(m, sp, sender);
 	for (uint32_t i = 0; p && i < n; i++) {
 		get_lock(r, &res, &mode);
 		if (csv_space_declare(sp, p, res, mode))
@@ -258,6 +279,17 @@ static void declare_holds(struct batch *b)
 	csv_wbuf_free(&b->body);
 }
 
+void csv_declare_confirmed(struct csv_machine *m, const struct csv_local *c)
+{
+	struct csv_wbuf w;
+
+	if (c->engine != CSV_ENGINE_DLM || c->claiming || c->redeclare)
+		return;
+	w = csv_send_begin(m, CSV_G_DECLARE, c->uuid);
+	csv_put32(&w, 0);
+	csv_send_submit(m, &w);
+}
+
 void csv_declare_local(struct csv_machine *m, struct csv_local *c)
 {
 	struct batch b = { .m = m, .c = c };
@@ -277,6 +309,7 @@ void csv_declare_local(struct csv_machine *m, struct csv_local *c)
 	w = csv_send_begin(m, CSV_G_DECLARED, c->uuid);
 	csv_send_submit(m, &w);
 	c->redeclare = false;
+	csv_declare_confirmed(m, c);
 	c->verify_seq = 0;
 	if (c->phase == CSV_LOCAL_DECLARING)
 		c->tell_attached = true;

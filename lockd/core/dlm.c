@@ -123,7 +123,7 @@ void csv_dlm_give(struct csv_machine *m, struct csv_local *c, const struct csv_h
 }
 
 /* What csvfs declares is the truth (L3); the engine finds it, or says LOST. */
-void csv_dlm_claim(struct csv_machine *m, const struct csv_local *c)
+void csv_dlm_claim(struct csv_machine *m, struct csv_local *c)
 {
 	struct csv_omap_node *n;
 
@@ -135,18 +135,34 @@ void csv_dlm_claim(struct csv_machine *m, const struct csv_local *c)
 			      (struct csv_dlm_order){
 				  .verb = CSV_DLM_DO_CLAIM, .res = h->res, .mode = h->held, .client = c->id });
 	}
-	order(m, c->uuid, (struct csv_dlm_order){ .verb = CSV_DLM_DO_CLAIMED });
+	c->claiming = true;
+	order(m, c->uuid, (struct csv_dlm_order){ .verb = CSV_DLM_DO_CLAIMED, .client = c->id });
+}
+
+/* Whether this node's orphans may belong to a mount that has yet to claim them.  c: the connected csvfs, or NULL. */
+static bool claims_are_due(const struct csv_machine *m, const struct csv_space *sp, const struct csv_local *c)
+{
+	if (c)
+		return c->again && (c->phase == CSV_LOCAL_JOINED || c->phase == CSV_LOCAL_DECLARING);
+	for (unsigned i = 0; i < CSV_SLOTS_MAX; i++) {
+		const struct csv_slot *s = &sp->slot[i];
+
+		if (s->nodeid == m->cfg.nodeid && (s->life == CSV_LIFE_LOST || (s->life == CSV_LIFE_OUT && !s->asked)))
+			return !CSV_BUG(L4_DROP_AT_CLOSE);
+	}
+	return false;
 }
 
 /*
  * The mount that this node has now, if it has one, keeps what it has: a slot of a former life may be found on disk when
- * the next one has been at work for long.
+ * the next one has been at work for long.  While claims are due nothing goes.  CLAIMED, or the end of that mount, does
+ * it.
  */
 void csv_dlm_place_gone(struct csv_machine *m, const struct csv_space *sp, uint32_t nodeid)
 {
 	const struct csv_local *c = csv_local_of(m, sp->uuid);
 
-	if (sp->engine == CSV_ENGINE_DLM && nodeid == m->cfg.nodeid)
+	if (sp->engine == CSV_ENGINE_DLM && nodeid == m->cfg.nodeid && !claims_are_due(m, sp, c))
 		order(m, sp->uuid,
 		      (struct csv_dlm_order){ .verb = CSV_DLM_DO_DROP, .client = c && c->holds.count ? c->id : 0 });
 }
@@ -214,7 +230,7 @@ static void tell_bast(struct csv_machine *m, const struct csv_local *c, struct c
 		return;
 	csv_msg_lock_fill(&msg.lock, h->res, h->bast);
 	h->bast = CSV_NL;
-	csv_act_client(m, c->id, &msg);
+	csv_local_bast(m, c, h, &msg);
 }
 
 static void tell_grant(struct csv_machine *m, struct csv_local *c, struct csv_hold *h)
@@ -267,6 +283,10 @@ void csv_dlm_said(struct csv_machine *m, const struct csv_dlm_saying *ev)
 	struct csv_local *c = csv_local_of(m, ev->uuid);
 	struct csv_hold *h = c ? csv_hold_find(c, ev->res) : NULL;
 
+	if (ev->what == CSV_DLM_SAID_CLAIMED && c && c->id == ev->seq) {
+		c->claiming = false;
+		csv_declare_confirmed(m, c);
+	}
 	if (!h)
 		return;
 	switch (ev->what) {
@@ -281,7 +301,9 @@ void csv_dlm_said(struct csv_machine *m, const struct csv_dlm_saying *ev)
 		break;
 	case CSV_DLM_SAID_LOST:
 		if (h->held != CSV_NL)
-			csv_local_close(m, c, "a lock that it holds is not in the DLM any more");
+			csv_local_put_out(m, c, "a lock that it holds is not in the DLM any more");
+		break;
+	case CSV_DLM_SAID_CLAIMED:
 		break;
 	}
 }

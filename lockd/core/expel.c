@@ -6,6 +6,9 @@
  * What the DLM is told then ends the node's locks there.  A mount of it that nobody here knows of, because all
  * csvlockds have been restarted, must not come back and say that it has them: the node stays expelled until it mounts
  * anew.
+ *
+ * A member remembers that, beyond its state and its process, only from the moment at which the fence has succeeded.
+ * Before that nobody relies on it, and a request on the losing side of a split must not put the winner out later.
  */
 #include <string.h>
 
@@ -65,11 +68,22 @@ void csv_expelled_recall(struct csv_machine *m)
 	for (unsigned i = 0; i < m->nexpelled; i++) {
 		const struct csv_expelled *known = find(m->state.expelled, m->state.nexpelled, m->expelled[i].nodeid);
 
-		if (!m->expelled[i].over && !(known && known->id == m->expelled[i].id))
+		if (known && known->id == m->expelled[i].id)
+			m->expelled[i] = *known;
+		else if (!m->expelled[i].over)
 			submit(m, m->expelled[i].nodeid);
 	}
-	for (unsigned i = 0; i < m->state.nexpelled; i++)
-		note(m->expelled, &m->nexpelled, &m->state.expelled[i]);
+}
+
+void csv_expelled_note(struct csv_machine *m)
+{
+	for (unsigned i = 0; i < m->state.nexpelled; i++) {
+		const struct csv_expelled *e = &m->state.expelled[i];
+		const struct csv_expelled *noted = find(m->expelled, m->nexpelled, e->nodeid);
+
+		if (!(noted && noted->id == e->id && !noted->over) && csv_machine_expelled(m, e->nodeid))
+			note(m->expelled, &m->nexpelled, e);
+	}
 }
 
 static void expel_from(struct csv_machine *m, struct csv_space *sp, uint32_t nodeid)
@@ -101,7 +115,6 @@ bool csv_apply_expel(struct csv_machine *m, uint32_t sender, struct csv_rbuf *r)
 	csv_act_log(m, CSV_LOG_WARN, "node %s is to be fenced, says node %s", csv_node_name(m, nodeid),
 		    csv_node_name(m, sender));
 	note(m->state.expelled, &m->state.nexpelled, &e);
-	note(m->expelled, &m->nexpelled, &e);
 	csv_for_each_space(sp, &m->state) expel_from(m, sp, nodeid);
 	return true;
 }
@@ -141,4 +154,9 @@ bool csv_machine_expelled(const struct csv_machine *m, uint32_t nodeid)
 			return false; /* a slot of it may be found on disk yet, and others have the volume mounted */
 	}
 	return true;
+}
+
+bool csv_machine_expel_void(const struct csv_machine *m, uint32_t nodeid)
+{
+	return m->phase == CSV_PHASE_FORMED && csv_list_empty(&m->fifo) && !csv_is_expelled(&m->state, nodeid);
 }

@@ -95,7 +95,7 @@ static void send_order(struct csv_machine *m, const struct csv_local *c, const s
 
 static bool hears(const struct csv_local *c)
 {
-	return c && c->phase == CSV_LOCAL_ATTACHED;
+	return c && c->phase == CSV_LOCAL_ATTACHED && !c->restart;
 }
 
 static void host_order(void *arg, const struct csv_handoff *h, unsigned vol, enum csv_ho_verb verb, uint32_t slot,
@@ -354,7 +354,7 @@ void csv_handoff_record(struct csv_machine *m, struct csv_local *c, const struct
 		c->ho = NULL;
 	}
 	if (!ok)
-		csv_local_close(m, c, "a handoff record is malformed");
+		csv_local_put_out(m, c, "a handoff record is malformed");
 }
 
 void csv_handoff_pass_look(struct csv_machine *m, const struct csv_local *c, const struct csv_msg *msg)

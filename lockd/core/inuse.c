@@ -58,7 +58,7 @@ void csv_inuse_record(struct csv_machine *m, struct csv_local *c, const struct c
 	bool known = sp && m->phase != CSV_PHASE_LOADING && !c->redeclare;
 
 	if (!csv_msg_lock_sound(&msg->lock)) {
-		csv_local_close(m, c, "bad IN_USE");
+		csv_local_put_out(m, c, "bad IN_USE");
 		return;
 	}
 	if (known && csv_dlm_routed(c, res))

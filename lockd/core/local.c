@@ -67,6 +67,7 @@ void csv_local_free(struct csv_machine *m, struct csv_local *c)
 		free(a);
 	}
 	csv_brl_free(c->brl);
+	csv_brl_free(c->declared_brl);
 	free(c->ho);
 	csv_list_del(&c->link);
 	free(c);
@@ -159,6 +160,12 @@ void csv_local_error(struct csv_machine *m, struct csv_local *c, uint64_t seq, e
 	vsnprintf(msg.text, sizeof(msg.text), fmt, ap);
 	va_end(ap);
 	csv_act_client(m, c->id, &msg);
+}
+
+void csv_local_bast(struct csv_machine *m, const struct csv_local *c, struct csv_hold *h, const struct csv_msg *msg)
+{
+	h->wanted = csv_mode_join(h->wanted, (enum csv_mode)msg->lock.mode);
+	csv_act_client(m, c->id, msg);
 }
 
 void csv_local_done(struct csv_machine *m, struct csv_local *c, uint64_t seq)

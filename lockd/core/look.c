@@ -2,6 +2,7 @@
 /* Looking into the machine: for status, lists and tests. Changes nothing. */
 #include <string.h>
 
+#include "lib/bug.h"
 #include "lockd/core/core.h"
 
 bool csv_machine_formed(const struct csv_machine *m)
@@ -97,6 +98,20 @@ void csv_machine_nodes(const struct csv_machine *m, void (*fn)(void *arg, const 
 		look_for_slot(m, &n, &out);
 		strcpy(n.state, out ? "recovering" : n.member ? "member" : "out");
 		fn(arg, &n);
+	}
+}
+
+void csv_machine_unrecovered(const struct csv_machine *m, void (*fn)(void *arg, const char *volume, const char *node),
+			     void *arg)
+{
+	const struct csv_space *sp;
+
+	csv_for_each_space(sp, &m->state)
+	{
+		for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++) {
+			if (sp->slot[i].life == CSV_LIFE_OUT && csv_space_deserted(sp))
+				fn(arg, sp->name, sp->slot[i].node);
+		}
 	}
 }
 
@@ -201,11 +216,15 @@ void csv_machine_view(const struct csv_machine *m, const uint8_t *uuid, struct c
 		csv_space_view(sp, csv_machine_quorate(m), view);
 }
 
-bool csv_machine_dlm_unused(const struct csv_machine *m, const uint8_t *uuid)
+bool csv_machine_dlm_unused(const struct csv_machine *m, const uint8_t *uuid,
+			    bool (*may_claim)(void *arg, const uint8_t *uuid), void *arg)
 {
 	const struct csv_space *sp = csv_space_find(&m->state, uuid);
 
 	if (m->phase != CSV_PHASE_FORMED || !m->has_state || csv_local_of((struct csv_machine *)m, uuid))
 		return false;
-	return !sp || !csv_space_has_node(sp, m->cfg.nodeid);
+	if (sp && csv_space_has_node(sp, m->cfg.nodeid))
+		return false;
+	/* Only a verified state knows every mount.  Until then nothing is granted, so orphans hold nobody up. */
+	return (sp && sp->verified) || !may_claim(arg, uuid) || CSV_BUG(L4_LEAVES_TOO_EARLY);
 }

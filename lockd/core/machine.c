@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "csv/timeouts.h"
 #include "lockd/core/core.h"
 
 static int node_cmp(const void *a, const void *b)
@@ -35,6 +36,8 @@ enum csv_err csv_machine_new(const struct csv_machine_cfg *cfg, struct csv_machi
 		m->cfg.version_min = CSV_GROUP_VERSION_MIN;
 		m->cfg.version_max = CSV_GROUP_VERSION;
 	}
+	if (!m->cfg.restart_ms)
+		m->cfg.restart_ms = CSV_RESTART_MS;
 	csv_nodes_set(m, cfg);
 	csv_quorum_init(m);
 	csv_state_init(&m->state);
@@ -178,6 +181,7 @@ void csv_machine_step(struct csv_machine *m, const struct csv_event *ev, struct 
 		csv_recover_release(m);
 		csv_pending_run(m, !ev->batched);
 		csv_dlm_run(m);
+		csv_expelled_note(m);
 	}
 	m->out = NULL;
 }

@@ -9,7 +9,7 @@
  * Inside: view formation (view.c), quorum (quorum.c), eviction of members that hang (evict.c) and state transfer
  * (transfer.c), mounts and slots of a volume (mount.c), the lock engine (lockd/engine/cpg_space.c) or the way to another one (dlm.c), recovery
  * (recover.c, inuse.c, expel.c), byte-range locks (ranges.c); what local clients hold (client.c) and its declaration
- * (declare.c).  docs/internals/PROTOCOL.md and docs/internals/RECOVERY.md are these in prose.
+ * (declare.c, and restart.c after a crash of csvfs).  docs/internals/PROTOCOL.md and docs/internals/RECOVERY.md are these in prose.
  */
 #ifndef CSV_LOCKD_MACHINE_H
 #define CSV_LOCKD_MACHINE_H
@@ -35,6 +35,7 @@ struct csv_machine_cfg {
 	struct csv_machine_node node[CSV_NODES_MAX]; /* all configured nodes */
 	bool two_node;				     /* one of two is quorate (F5) */
 	unsigned reattach_ms; /* how long a dead csvlockd of a living node is waited for (L3); 0: not at all */
+	unsigned restart_ms;  /* how long the successor of a crashed csvfs is waited for (L12); 0: CSV_RESTART_MS */
 	unsigned beat_ms;     /* between two signs of life of a member; 0: none, and nobody is evicted */
 	unsigned evict_ms;    /* a member that has been silent for so long is evicted (L5) */
 	uint8_t version_min, version_max; /* of messages; 0: what this build knows (msg.h). Others are for tests */
@@ -61,8 +62,11 @@ enum csv_event_type {
 	CSV_EV_NODES,	/* corosync's node list has changed */
 	CSV_EV_CAUGHT_UP, /* ends a run of batched messages; one SYNC confirms them all (pending.c) */
 };
-/* GRANT, DENY: of the request with this number. LOST: a lock that was claimed is not there. */
-enum csv_dlm_said { CSV_DLM_SAID_GRANT, CSV_DLM_SAID_DENY, CSV_DLM_SAID_BAST, CSV_DLM_SAID_LOST };
+/*
+ * GRANT, DENY: of the request with this number. LOST: a lock that was claimed is not there.
+ * CLAIMED: each claim of the client with this number is adopted, or was reported LOST.  It names no resource.
+ */
+enum csv_dlm_said { CSV_DLM_SAID_GRANT, CSV_DLM_SAID_DENY, CSV_DLM_SAID_BAST, CSV_DLM_SAID_LOST, CSV_DLM_SAID_CLAIMED };
 struct csv_dlm_saying {
 	enum csv_dlm_said what;
 	uint8_t uuid[16];
@@ -119,7 +123,7 @@ enum csv_dlm_verb {
 	CSV_DLM_DO_LOCK,    /* res in mode, or (noqueue) not at all; answered by GRANT or DENY with seq */
 	CSV_DLM_DO_UNLOCK,  /* res goes down to mode; NL: or its request is taken back */
 	CSV_DLM_DO_CLAIM,   /* the csvfs has res in mode since before: an orphan, if it is not known */
-	CSV_DLM_DO_CLAIMED, /* that was all: what is not claimed goes */
+	CSV_DLM_DO_CLAIMED, /* that was all: what is not claimed goes; answered by CLAIMED */
 	CSV_DLM_DO_DROP,    /* what is not this client's goes, orphans too */
 };
 struct csv_dlm_order {
@@ -129,7 +133,7 @@ struct csv_dlm_order {
 	enum csv_mode mode;
 	bool noqueue;
 	uint64_t seq;
-	uint64_t client; /* LOCK, CLAIM, DROP: whose; 0: nobody's */
+	uint64_t client; /* LOCK, CLAIM, CLAIMED, DROP: whose; 0: nobody's */
 };
 struct csv_action {
 	enum csv_action_type type;
@@ -183,6 +187,9 @@ const char *csv_machine_node_name(const struct csv_machine *m, uint32_t nodeid);
 uint32_t csv_machine_blocker(const struct csv_machine *m, const uint8_t *uuid);
 /* Calls fn for each node of the configuration. */
 void csv_machine_nodes(const struct csv_machine *m, void (*fn)(void *arg, const struct csv_msg_node *n), void *arg);
+/* Calls fn for each slot that is out on a volume which no node has mounted, so that nobody can recover it. */
+void csv_machine_unrecovered(const struct csv_machine *m, void (*fn)(void *arg, const char *volume, const char *node),
+			     void *arg);
 /*
  * Lists that may be very long are read in pieces, between which the state may change: what is there all the time is told
  * once, what comes or goes perhaps.  *at says how far one is; all zeros: nothing was read.  A piece has `max` items, of
@@ -202,8 +209,15 @@ bool csv_machine_locks(const struct csv_machine *m, const uint8_t *uuid, struct 
 bool csv_machine_ranges(const struct csv_machine *m, const uint8_t *uuid, struct csv_look *at, unsigned max,
 			void (*fn)(void *arg, const struct csv_msg_brl_item *b), void *arg);
 void csv_machine_view(const struct csv_machine *m, const uint8_t *uuid, struct csv_msg_view *view);
-/* Whether this node may leave the DLM's lockspace of the volume: it has no mount there, nor anything to be recovered. */
-bool csv_machine_dlm_unused(const struct csv_machine *m, const uint8_t *uuid);
+/*
+ * Whether this node may leave the DLM's lockspace of the volume: it has no mount there, nor anything to be recovered.
+ * may_claim() says whether a csvfs of this host may still come for its locks.  It is asked only if the state cannot tell.
+ */
+bool csv_machine_dlm_unused(const struct csv_machine *m, const uint8_t *uuid,
+			    bool (*may_claim)(void *arg, const uint8_t *uuid), void *arg);
+
+/* This csvfs has crashed, and its successor has not declared its locks yet. */
+bool csv_machine_restarting(struct csv_machine *m, uint64_t client);
 
 /* No own operation is on its way. */
 bool csv_machine_quiet(const struct csv_machine *m);
@@ -222,6 +236,8 @@ void csv_machine_ended(struct csv_machine *m, bool (*lives)(void *arg, const uin
 void csv_machine_expel(struct csv_machine *m, uint32_t nodeid, struct csv_actions *out);
 /* Its slots went out and are all fenced and replayed, as far as a quorate group knows. */
 bool csv_machine_expelled(const struct csv_machine *m, uint32_t nodeid);
+/* An EXPEL that this machine has sent can no longer succeed: its state was replaced, or the node has mounted anew. */
+bool csv_machine_expel_void(const struct csv_machine *m, uint32_t nodeid);
 /*
  * The nodes that this machine remembers as expelled, at most CSV_NODES_MAX; how many. The next machine of this node is
  * told of them before its first step: else all would have forgotten them if all csvlockds ended.

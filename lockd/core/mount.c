@@ -72,8 +72,8 @@ void csv_slot_out(struct csv_machine *m, struct csv_space *sp, uint32_t slot, co
 void csv_slot_free(struct csv_machine *m, struct csv_space *sp, uint32_t slot)
 {
 	struct csv_slot *s = &sp->slot[slot];
+	uint32_t nodeid = s->nodeid;
 
-	csv_dlm_place_gone(m, sp, s->nodeid);
 	if (s->life == CSV_LIFE_OUT)
 		csv_dlm_recovered(m, sp, s->nodeid);
 	if (s->place)
@@ -81,6 +81,8 @@ void csv_slot_free(struct csv_machine *m, struct csv_space *sp, uint32_t slot)
 	if (s->incarnation > s->dead)
 		s->dead = s->incarnation;
 	slot_reset(s);
+	csv_dlm_place_gone(m, sp, nodeid);
+	sp->claiming &= ~(1ull << slot);
 	if (sp->rec == slot)
 		sp->rec = CSV_NO_SLOT;
 	m->view_dirty = true;
@@ -249,7 +251,10 @@ bool csv_apply_gone(struct csv_machine *m, uint32_t sender, struct csv_space *sp
 	if (p && p->slot != CSV_NO_SLOT) {
 		csv_slot_out(m, sp, p->slot, "its csvfs has gone");
 	} else if (p) {
-		csv_dlm_place_gone(m, sp, sender);
+		/* The node's DLM locks may be a successor's.  They go with its next CLAIMED, its slot or the lockspace.
+		 */
+		if (CSV_BUG(L4_DROP_AT_CLOSE))
+			csv_dlm_place_gone(m, sp, sender);
 		csv_place_free(sp, p);
 		csv_space_kick(m, sp);
 	}
@@ -273,6 +278,7 @@ static bool order_outstanding(const struct csv_machine *m, const struct csv_spac
 static void replace_life(struct csv_machine *m, struct csv_space *sp, const struct csv_msg_slot *found)
 {
 	struct csv_slot *s = &sp->slot[found->slot];
+	uint32_t nodeid = s->nodeid;
 
 	if (order_outstanding(m, sp, s)) {
 		sp->verifier = CSV_NO_SLOT; /* its answer does not count */
@@ -280,13 +286,13 @@ static void replace_life(struct csv_machine *m, struct csv_space *sp, const stru
 	}
 	if (s->life != CSV_LIFE_OUT)
 		csv_slot_out(m, sp, found->slot, "the disk knows a later life of it");
-	csv_dlm_place_gone(m, sp, s->nodeid);
 	if (s->place)
 		csv_place_free(sp, s->place);
 	s->was_rec = false;
 	s->step = s->fail = CSV_STEP_WAIT;
 	s->fails = 0;
 	fill_slot(s, found);
+	csv_dlm_place_gone(m, sp, nodeid);
 	m->view_dirty = true;
 	csv_space_kick(m, sp);
 }

@@ -27,12 +27,14 @@
  */
 #define CSV_GROUP_VERSION_MIN 8u
 #define CSV_GROUP_VERSION 9u
-/* From this version on, a view takes its quorum from corosync (quorum.c). Operations and snapshot are those of 8. */
+/* From this version on, a view takes its quorum from corosync (quorum.c). */
 #define CSV_GROUP_VERSION_QUORUM 9u
 /* From this version on, a delegation may be granted while other mounts wait (ranges.c). */
 #define CSV_GROUP_VERSION_TURNS 9u
 /* From this version on, a view may carry BUNDLE (send.c). */
 #define CSV_GROUP_VERSION_BUNDLE 9u
+/* From this version on, grants wait until the DLM has confirmed the locks of a mount that has returned (declare.c). */
+#define CSV_GROUP_VERSION_CLAIMS 9u
 #define CSV_GROUP_HEADER 30u
 #define CSV_GROUP_VERSION_OFF 4u
 #define CSV_GROUP_VID_OFF 6u

@@ -62,7 +62,7 @@ static void tell_grant(struct csv_machine *m, struct csv_local *c, const struct 
 	msg->type = CSV_MSG_BAST;
 	msg->seq = 0;
 	msg->lock.mode = l->bast;
-	csv_act_client(m, c->id, msg);
+	csv_local_bast(m, c, h, msg);
 }
 
 static void tell(struct csv_machine *m, struct pending *p)

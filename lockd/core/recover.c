@@ -129,14 +129,17 @@ static enum csv_step step_of(enum csv_order_kind kind)
 	return kind == CSV_ORDER_FENCE ? CSV_STEP_FENCING : CSV_STEP_REPLAYING;
 }
 
-/* The group may count as quorate while corosync on this node disagrees (quorum.c). Then the order is held. */
+/*
+ * The group may count as quorate while corosync on this node disagrees (quorum.c). Then the order is held,
+ * as it is while the csvfs restarts (restart.c).
+ */
 static void pass_order(struct csv_machine *m, struct csv_local *c, const struct csv_space *sp, uint32_t slot)
 {
 	struct csv_order *o = &c->order[slot];
 	struct csv_msg msg = { .type = o->kind == CSV_ORDER_FENCE ? CSV_MSG_FENCE : CSV_MSG_REPLAY };
 	const struct csv_slot *s = &sp->slot[slot];
 
-	o->held = !csv_quorum_confirmed(m);
+	o->held = c->restart || !csv_quorum_confirmed(m);
 	m->orders_held |= o->held;
 	if (o->held)
 		return;
@@ -186,7 +189,9 @@ void csv_recover_release(struct csv_machine *m)
 		for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++) {
 			if (!c->order[i].held)
 				continue;
-			if (!order_stands(m, c, sp, i)) {
+			if (c->restart) {
+				m->orders_held = true; /* F4: the dead process's writes may not have ended */
+			} else if (!order_stands(m, c, sp, i)) {
 				c->order[i] = (struct csv_order){ 0 };
 				c->orders--;
 			} else if (m->phase == CSV_PHASE_FORMED && m->quorate) {
@@ -196,6 +201,8 @@ void csv_recover_release(struct csv_machine *m)
 			}
 		}
 	}
+	if (m->phase == CSV_PHASE_FORMED)
+		csv_declare_waiting(m);
 }
 
 /* Step 3. */

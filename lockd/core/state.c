@@ -303,7 +303,7 @@ bool csv_space_settled(const struct csv_space *sp)
 
 bool csv_space_frozen(const struct csv_space *sp)
 {
-	if (!sp->verified)
+	if (!sp->verified || (sp->claiming && !CSV_BUG(L4_THAW_BEFORE_CLAIMED)))
 		return true;
 	if (CSV_BUG(L1_GRANT_BEFORE_REPLAY))
 		return false;
@@ -366,7 +366,12 @@ static void tell_what_is_due(const struct csv_space *sp, char *text, size_t size
 		return;
 	if (!sp->verified && sp->verify_err)
 		snprintf(text, size, "the slot table, which cannot be compared: %s", csv_err_text(sp->verify_err));
-	else if (!tell_of_slot(sp, false, text, size))
+	else if (tell_of_slot(sp, false, text, size))
+		return;
+	else if (sp->verified)
+		snprintf(text, size, "the DLM to confirm the locks of node %.24s",
+			 sp->slot[__builtin_ctzll(sp->claiming)].node);
+	else
 		snprintf(text, size, "the slots on disk to be compared with the cluster's");
 }
 

@@ -124,6 +124,7 @@ struct csv_space {
 	uint32_t rec_last;	 /* the search for the next one starts behind it */
 	bool rec_stale;		 /* the recoverer was away: its orders are void */
 	uint32_t round;		 /* of recovery: answers of another round are void */
+	uint64_t claiming;	 /* bit i: the DLM has not confirmed the locks that slot i has declared; declare.c */
 	uint32_t next_place;
 	struct csv_slot slot[CSV_SLOTS_MAX];
 	struct csv_list places;

@@ -156,6 +156,37 @@ static bool read_handoffs(struct csv_rbuf *r, struct csv_ho_table *t)
 	return ok;
 }
 
+/* This part is empty in a view of version 8, whose members could not read it. */
+static void write_claims(struct csv_wbuf *w, const struct csv_state *s)
+{
+	const struct csv_space *sp;
+
+	csv_for_each_space(sp, s)
+	{
+		if (!sp->claiming)
+			continue;
+		csv_put(w, sp->uuid, sizeof(sp->uuid));
+		csv_put64(w, sp->claiming);
+	}
+}
+
+static bool read_claims(struct csv_rbuf *r, struct csv_state *s)
+{
+	while (r->pos < r->len) {
+		struct csv_space *sp;
+		uint64_t claiming;
+		uint8_t uuid[16];
+
+		csv_get(r, uuid, sizeof(uuid));
+		claiming = csv_get64(r);
+		sp = r->bad ? NULL : csv_space_find(s, uuid);
+		if (!sp || sp->claiming || !claiming)
+			return false;
+		sp->claiming = claiming;
+	}
+	return true;
+}
+
 void csv_state_write(const struct csv_state *s, struct csv_wbuf *w)
 {
 	const struct csv_space *sp;
@@ -176,6 +207,7 @@ void csv_state_write(const struct csv_state *s, struct csv_wbuf *w)
 	csv_put32(w, (uint32_t)s->spaces.count);
 	csv_for_each_space(sp, s) write_space(w, sp);
 	write_handoffs(w, &s->ho);
+	write_claims(w, s);
 }
 
 /* Somebody has it in every life but these: free, or found dirty on disk. */
@@ -363,7 +395,7 @@ bool csv_state_read(struct csv_state *s, const uint8_t *data, size_t len)
 		if (!read_space(&r, s))
 			return false;
 	}
-	return read_handoffs(&r, &s->ho) && csv_get_end(&r);
+	return read_handoffs(&r, &s->ho) && read_claims(&r, s) && csv_get_end(&r);
 }
 
 void csv_transfer_send(struct csv_machine *m)

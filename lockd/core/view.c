@@ -308,6 +308,8 @@ static void enter_view(struct csv_machine *m, const bool *in_line)
 	{
 		if (unsure)
 			csv_space_doubt(sp);
+		if (m->version < CSV_GROUP_VERSION_CLAIMS)
+			sp->claiming = 0;
 		csv_mount_expect(m, sp);
 		for (unsigned i = 0; i < CSV_SLOTS_MAX; i++)
 			sp->slot[i].seen = 0;

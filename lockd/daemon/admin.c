@@ -118,7 +118,11 @@ static void ask_volumes(struct csv_peer *p, uint64_t seq)
 	csv_list_for_each(pos, &d->peers) {
 		struct csv_peer *fs = csv_list_entry(pos, struct csv_peer, link);
 
-		if (csv_peer_mounts(fs) && !fs->closing)
+		if (!csv_peer_mounts(fs) || fs->closing)
+			continue;
+		if (fs->restart_sec)
+			csv_restart_status(fs, p, seq);
+		else
 			ask_one(p, fs);
 	}
 	if (csv_list_empty(&p->asked)) {
@@ -178,6 +182,20 @@ bool csv_admin_answer(struct csv_peer *fs, const struct csv_msg *msg)
 	csv_peer_send(p, &fwd);
 	finish_if_all(p);
 	return true;
+}
+
+void csv_admin_restarting(struct csv_peer *fs)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &fs->daemon->peers) {
+		struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
+
+		if (!take_asked(p, fs->id))
+			continue;
+		csv_restart_status(fs, p, p->await_seq);
+		finish_if_all(p);
+	}
 }
 
 void csv_admin_gone(struct csv_peer *gone)

@@ -48,6 +48,15 @@ static void describe(struct csv_msg_wait *w, const struct csv_peer *fs, const ch
 	snprintf(w->node, sizeof(w->node), "%s", node);
 }
 
+static void describe_restart(struct csv_msg_wait *w, const struct csv_peer *fs, const char *node)
+{
+	describe(w, fs, node);
+	snprintf(w->reason, sizeof(w->reason),
+		 "its csvfs has crashed, and it keeps its locks while a new one takes over");
+	snprintf(w->advice, sizeof(w->advice), "wait. After %u s at most, it continues or is recovered",
+		 CSV_RESTART_MS / 1000);
+}
+
 /* Calls fn for each node that has kept this mount waiting for a while, or could.  Returns their count. */
 static unsigned each_blocker(const struct csv_peer *fs, blocker_fn *fn, struct csv_peer *to, uint64_t seq)
 {
@@ -62,6 +71,12 @@ static unsigned each_blocker(const struct csv_peer *fs, blocker_fn *fn, struct c
 		return 0;
 	holder = csv_machine_blocker(d->machine, fs->hello.uuid);
 	while ((k = csv_paths_next(fs->hello.uuid, k))) {
+		if (k->path.state == CSV_ROUTE_RESTARTING && k->nodeid != d->conf.machine.nodeid) {
+			holder = k->nodeid == holder ? 0 : holder;
+			describe_restart(&w, fs, k->path.node);
+			fn(to, seq, &w);
+			n++;
+		}
 		if (k->path.state != CSV_ROUTE_LOST ||
 		    (k->nodeid != holder && now_ms() - k->since_ms < CSV_WAIT_TELL_MS))
 			continue;

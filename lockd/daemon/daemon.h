@@ -15,6 +15,7 @@
  *   helper.c   children that find something out for the loop
  *   supervise.c the process around it that kills it when it hangs
  *   remount.c  mounts whose csvfs has died; watchdog.c: or stands still
+ *   restart.c  mounts whose csvfs has crashed and has a successor
  *   dlm.c      a process for each lockspace of the DLM; dlm_fit.c: can the DLM be used; dlm_release.c:
  *              does it wait for a fence that dlm_controld has forgotten
  *   expel.c    nodes that are to be fenced; memory.c: the file in which they are remembered; kill.c: nodes whose corosync
@@ -152,6 +153,7 @@ struct csv_peer {
 	enum csv_role role;               /* 0 until HELLO */
 	bool closing;
 	unsigned silent_ms;               /* since its last record, in beats (watchdog.c) */
+	unsigned ended_ms;                /* since its process has ended, in beats */
 	bool in_hello;                    /* its HELLO waits for dlm_fit.c */
 	struct csv_msg_hello hello;
 	struct csv_list out;              /* records that the socket did not take yet */
@@ -163,6 +165,8 @@ struct csv_peer {
 	struct csv_ho_plan *ho;           /* files of the handoff request that is to come; or NULL */
 	uint32_t blockers;                /* a csvfs: the checksum of whom it waits for (blockers.c) */
 	uint64_t blockers_ms;             /* when that was logged */
+	int64_t restart_sec;              /* Unix time since which a successor takes the mount over; 0: none does */
+	uint32_t slot, incarnation;       /* as its RESTART says */
 };
 /* A csvfs, whether its volume is out or not. */
 static inline bool csv_peer_mounts(const struct csv_peer *p)
@@ -184,6 +188,7 @@ void csv_peer_close(struct csv_peer *p); /* at once; the machine hears of it */
 void csv_admin_request(struct csv_peer *p, const struct csv_msg *msg);
 /* A record of csvfs that answers an admin's question (STATUS_VOLUME); false: not one of these. */
 bool csv_admin_answer(struct csv_peer *fs, const struct csv_msg *msg);
+void csv_admin_restarting(struct csv_peer *fs); /* answers the questions that it has left open */
 void csv_admin_gone(struct csv_peer *p); /* not in d->peers any more */
 
 /* ---- listing.c ---- */
@@ -210,6 +215,10 @@ void csv_nodes_forget(struct csv_daemon *d);
 /* ---- watchdog.c ---- */
 void csv_watchdog_beat(struct csv_daemon *d); /* each CSV_WATCHDOG_BEAT_MS: a csvfs that was silent for too long is killed */
 
+/* ---- restart.c ---- */
+void csv_restart_follow(struct csv_peer *fs, const struct csv_msg *msg); /* after the machine has had RESTART or DECLARED */
+void csv_restart_status(const struct csv_peer *fs, struct csv_peer *admin, uint64_t seq); /* answers STATUS for it */
+
 /* ---- remount.c ---- */
 void csv_remount_look(struct csv_daemon *d); /* at start, and when a csvfs has gone: whose mount nobody serves is mounted again */
 void csv_remount_status(struct csv_peer *admin, uint64_t seq); /* the mounts that are down, as STATUS_VOLUME */
@@ -217,6 +226,9 @@ void csv_remount_free(struct csv_daemon *d);
 
 /* ---- registry.c ---- */
 void csv_registry_init(struct csv_daemon *d);
+/* A csvlockd that ends in order leaves the names of the VMs to the next one. */
+void csv_registry_store_names(struct csv_daemon *d);
+void csv_registry_load_names(struct csv_daemon *d);
 bool csv_registry_record(struct csv_peer *fs, const struct csv_msg *msg); /* HANDLE, HANDLE_GONE; false: another record */
 void csv_registry_peer_gone(struct csv_peer *fs);
 void csv_registry_vm_set(struct csv_daemon *d, const struct csv_msg_vm *vm);

@@ -5,7 +5,8 @@
  * once.
  *
  * A lockspace is joined when the volume's first csvfs comes, and left when this node has neither a mount nor a slot
- * that is still to be recovered.  One that a predecessor of ours has left in the kernel is treated alike.
+ * that is still to be recovered.  One that a predecessor of ours has left in the kernel is treated alike, but its
+ * orphans stay while a csvfs of this host may still claim them.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -17,6 +18,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/host.h"
 #include "lib/program.h"
 #include "lockd/daemon/dlm.h"
 #include "lockd/engine/dlm_table.h"
@@ -399,6 +401,13 @@ void csv_dlm_order(struct csv_daemon *d, const struct csv_dlm_order *o)
 		again_later(s);
 }
 
+static bool may_claim(void *arg, const uint8_t *uuid)
+{
+	const struct space *s = arg;
+
+	return !csv_dlm_table_dropped(s->table) && csv_host_has(CSV_HOST_DIR, uuid);
+}
+
 void csv_dlm_look(struct csv_daemon *d)
 {
 	struct csv_list *pos, *tmp;
@@ -406,7 +415,7 @@ void csv_dlm_look(struct csv_daemon *d)
 	csv_list_for_each_safe(pos, tmp, &spaces) {
 		struct space *s = csv_list_entry(pos, struct space, link);
 
-		if (!s->leaving && csv_machine_dlm_unused(d->machine, s->uuid))
+		if (!s->leaving && csv_machine_dlm_unused(d->machine, s->uuid, may_claim, s))
 			leave(s);
 	}
 }

@@ -97,11 +97,16 @@ void csv_expel_look(struct csv_daemon *d)
 		struct expel *e = csv_list_entry(pos, struct expel, link);
 		struct csv_msg done = { .type = CSV_MSG_DONE, .seq = e->seq, .last = 1 };
 		struct csv_peer *p = csv_peer_find(d, e->peer);
+		bool fenced = csv_machine_expelled(d->machine, e->nodeid);
 
-		if (!csv_machine_expelled(d->machine, e->nodeid))
+		if (!fenced && !csv_machine_expel_void(d->machine, e->nodeid))
 			continue;
-		if (p)
+		if (p && fenced)
 			csv_peer_send(p, &done);
+		else if (p)
+			csv_peer_error(
+			    p, e->seq, CSV_NOCLUSTER,
+			    "the node was not fenced, because the cluster changed meanwhile; see csvadm node list");
 		forget(e);
 	}
 }

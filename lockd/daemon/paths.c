@@ -207,6 +207,18 @@ bool csv_paths_record(struct csv_peer *fs, const struct csv_msg *msg)
 	return true;
 }
 
+void csv_paths_restarting(struct csv_peer *fs)
+{
+	struct own *o = own_of(fs);
+
+	if (!o)
+		return;
+	o->wire.state = csv_le32_of(CSV_ROUTE_RESTARTING);
+	o->wire.port = csv_le32_of(0);
+	o->unsent = true;
+	csv_paths_send(fs->daemon);
+}
+
 void csv_paths_peer_gone(struct csv_peer *fs)
 {
 	struct own *o = own_of(fs);

@@ -22,6 +22,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/ha_marks.h"
+#include "lib/host.h"
 #include "lib/mountfile.h"
 #include "lib/program.h"
 #include "lockd/daemon/daemon.h"
@@ -101,6 +103,35 @@ __attribute__((noreturn)) static void child(struct remount *r, int ready)
 	setenv("CSV_RUN_DIR", r->d->conf.run_dir, 1);
 	execvp(path, argv);
 	give_up(ready, "%s: %s", path, strerror(errno));
+}
+
+/* ---- highly available VMs ---- */
+
+/*
+ * The mount's file is no proof: it does not yet name the keeper of a successor that has just started, and the volume
+ * may have been mounted elsewhere since. The host lock is, unless an older csvfs that is out still holds it.
+ */
+static bool is_lost(struct csv_daemon *d, const uint8_t uuid[16])
+{
+	bool works = false, out = false;
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &d->peers) {
+		const struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
+
+		if (!memcmp(p->hello.uuid, uuid, sizeof(p->hello.uuid))) {
+			works |= p->role == CSV_ROLE_FS;
+			out |= p->role == CSV_ROLE_OUT;
+		}
+	}
+	return (out && !works) || !csv_host_has(CSV_HOST_DIR, uuid);
+}
+
+/* A4. The process and its connection end in either order, so both call this, and so does each attempt. */
+static void end_vms(const struct remount *r)
+{
+	if (r->pidfd < 0 && is_lost(r->d, r->file.uuid))
+		csv_ha_end_vms(r->d->conf.run_dir, r->file.uuid, r->file.volume);
 }
 
 /* ---- attempts ---- */
@@ -204,6 +235,7 @@ static void on_timer(void *arg)
 	r->timing = false;
 	if (!still_down(r))
 		return;
+	end_vms(r);
 	if (d->machine && csv_machine_quorate(d->machine)) {
 		start(r);
 		return;
@@ -226,6 +258,7 @@ static void down(struct remount *r)
 	r->why[0] = 0;
 	csv_error("csvfs (process %d) of volume %s on %s has died; it is mounted again in %u s", (int)r->file.pid,
 		  r->file.volume, r->file.dir, r->pause_s);
+	end_vms(r);
 	later(r);
 }
 
@@ -266,8 +299,11 @@ static void look_at(void *arg, const struct csv_mountfile *f)
 	struct remount *r;
 
 	csv_list_for_each(pos, &remounts) {
-		if (!strcmp(csv_list_entry(pos, struct remount, link)->file.dir, f->dir))
+		r = csv_list_entry(pos, struct remount, link);
+		if (!strcmp(r->file.dir, f->dir)) {
+			end_vms(r);
 			return;
+		}
 	}
 	r = calloc(1, sizeof(*r));
 	CSV_ASSERT(r);

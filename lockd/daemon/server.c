@@ -147,7 +147,7 @@ static void welcome(struct csv_peer *p, uint64_t seq)
 	struct csv_msg msg = { .type = CSV_MSG_WELCOME, .seq = seq };
 
 	msg.welcome.version = p->hello.version;
-	msg.welcome.lock_inodes = p->hello.role == CSV_ROLE_FS;
+	msg.welcome.lock_inodes = msg.welcome.restarts = p->hello.role == CSV_ROLE_FS;
 	msg.welcome.nodeid = cfg->nodeid;
 	msg.welcome.detect_ms = p->daemon->conf.detect_ms;
 	msg.welcome.quorate = p->daemon->machine && csv_machine_quorate(p->daemon->machine);
@@ -248,7 +248,31 @@ static bool on_record(struct csv_peer *p, const struct csv_msg *msg)
 		csv_admin_answer(p, msg); /* nothing else of it counts */
 	else if (!csv_admin_answer(p, msg) && !csv_registry_record(p, msg) && !csv_paths_record(p, msg))
 		csv_driver_step(p->daemon, &ev);
+	if (p->role == CSV_ROLE_FS && (msg->type == CSV_MSG_RESTART || msg->type == CSV_MSG_DECLARED))
+		csv_restart_follow(p, msg);
 	return true;
+}
+
+/* After a failed reload, another process may continue a mount on the same connection.  The watchdog needs its pid. */
+static ssize_t receive(struct csv_peer *p, struct csv_msg *msg)
+{
+	union {
+		struct cmsghdr head;
+		char space[CMSG_SPACE(sizeof(struct ucred))];
+	} control;
+	struct iovec iov = { msg, sizeof(*msg) };
+	struct msghdr header = {
+		.msg_iov = &iov, .msg_iovlen = 1, .msg_control = &control, .msg_controllen = sizeof(control)
+	};
+	ssize_t n = recvmsg(p->fd, &header, MSG_DONTWAIT | MSG_TRUNC);
+	struct ucred cred;
+
+	if (n > 0 && p->role == CSV_ROLE_FS && header.msg_controllen && control.head.cmsg_type == SCM_CREDENTIALS) {
+		memcpy(&cred, CMSG_DATA(&control.head), sizeof(cred));
+		if (cred.pid)
+			p->pid = (uint32_t)cred.pid;
+	}
+	return n;
 }
 
 /* Returns 0 to stay in the loop. A peer may be closed here and nowhere else while its record is handled. */
@@ -259,7 +283,7 @@ static int32_t on_peer(int32_t fd, int32_t revents, void *arg)
 	ssize_t n;
 
 	for (int i = 0; i < 64 && !p->closing; i++) {
-		n = recv(fd, &msg, sizeof(msg), MSG_DONTWAIT | MSG_TRUNC);
+		n = receive(p, &msg);
 		if (n < 0 && (errno == EAGAIN || errno == EINTR))
 			break;
 		if (n != (ssize_t)sizeof(msg) || !on_record(p, &msg))
@@ -288,6 +312,7 @@ static int32_t on_connect(int32_t fd, int32_t revents, void *arg)
 	p->daemon = d;
 	p->fd = s;
 	p->id = ++d->next_peer;
+	setsockopt(s, SOL_SOCKET, SO_PASSCRED, &(int){ 1 }, sizeof(int));
 	p->access = csv_access_of(&d->conf, s, &cred);
 	p->pid = (uint32_t)cred.pid;
 	csv_list_init(&p->out);

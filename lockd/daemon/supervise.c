@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Nothing in the parent can hang: it opens and writes no file (its child logs what is to be said) and waits only in
- * poll().
+ * poll().  Only a reload runs another program, for a limited time.
  *
  * It counts its own turns, not time: a turn without a beat counts as TURN ms.  If the whole node stood still, parent
  * and child alike, the parent has lost one turn when it wakes, and the child has time to beat.
@@ -36,6 +36,7 @@ struct supervisor {
 	bool beaten;	/* it gave a beat */
 	bool killed;	/* it hung */
 	bool stopping;	/* SIGTERM or SIGINT came */
+	bool reloading; /* control() has said so */
 	bool told;	/* the service manager was told that we are ready */
 	int status;	/* waitpid()'s, when it has ended */
 	char news[128]; /* for the next child */
@@ -129,22 +130,32 @@ static bool reap(struct supervisor *v)
 static bool turn(struct supervisor *v)
 {
 	struct pollfd p[] = { { .fd = v->signals, .events = POLLIN },
-			      { .fd = v->child ? v->beats : -1, .events = POLLIN } };
+			      { .fd = v->child ? v->beats : -1, .events = POLLIN },
+			      { .fd =
+				    v->s->control && v->child && !v->stopping && !v->reloading ? v->s->control_fd : -1,
+				.events = POLLIN } };
 	char buf[64];
-	int n = poll(p, 2, (int)TURN_MS);
+	int n = poll(p, 3, (int)TURN_MS);
 
 	if (n <= 0)
 		return n == 0;
 	if (p[0].revents)
 		on_signal(v);
+	if (p[2].revents && v->s->control()) {
+		v->reloading = true;
+		kill(v->child, SIGTERM);
+	}
 	if (!p[1].revents)
 		return false;
 	if (read(v->beats, buf, sizeof(buf)) > 0) {
 		v->beaten = true;
 		tell_ready(v);
+		if (v->s->ready && !v->reloading)
+			v->s->ready();
 		return false;
 	}
-	return poll(p, 1, (int)TURN_MS) == 0; /* the pipe is closed: it is about to end */
+	/* The pipe is closed, so it is about to end.  Its SIGCHLD may have come already. */
+	return !p[0].revents && poll(p, 1, (int)TURN_MS) == 0;
 }
 
 /* Until the child has ended. A SIGKILL that does not take effect (the child waits for a device) is not repeated. */
@@ -153,6 +164,7 @@ static void watch(struct supervisor *v)
 	unsigned quiet_ms = 0;
 
 	while (!reap(v)) {
+		unsigned limit_ms = v->s->start_ms ? v->s->start_ms : v->s->hang_ms;
 		bool beaten = v->beaten;
 
 		v->beaten = false;
@@ -161,7 +173,7 @@ static void watch(struct supervisor *v)
 		else if (v->beaten)
 			quiet_ms = 0;
 		v->beaten |= beaten;
-		if (v->s->hang_ms && quiet_ms >= v->s->hang_ms && !v->killed) {
+		if (limit_ms && quiet_ms >= limit_ms && !v->killed) {
 			v->killed = true;
 			kill(v->child, SIGKILL);
 		}
@@ -175,7 +187,7 @@ static int judge(struct supervisor *v, pid_t was)
 		return WEXITSTATUS(v->status) + 1;
 	if (v->stopping)
 		return 1;
-	if (v->killed) {
+	if (v->killed && !v->s->start_ms) {
 		snprintf(v->news, sizeof(v->news), "the csvlockd before this one (pid %d) hung for %u ms: killed",
 			 (int)was, v->s->hang_ms);
 		return 0;
@@ -204,6 +216,8 @@ static int run(struct supervisor *v)
 		}
 		was = v->child;
 		watch(v);
+		if (v->reloading && !v->stopping)
+			return CSV_SUPERVISE_RELOAD;
 		end = judge(v, was);
 		if (end)
 			break;

@@ -6,6 +6,10 @@
 #ifndef CSV_LOCKD_SUPERVISE_H
 #define CSV_LOCKD_SUPERVISE_H
 
+#include <stdbool.h>
+
+#define CSV_SUPERVISE_RELOAD (-1) /* instead of an exit code: control() has ended the child */
+
 struct csv_supervised {
 	unsigned hang_ms; /* without a beat for so long: killed; 0: never */
 	unsigned rest_ms; /* pause before another one after a crash */
@@ -15,6 +19,11 @@ struct csv_supervised {
 	 */
 	int (*serve)(int beat_fd, const char *news, void *arg);
 	void *arg;
+	/* For a reload; all four may be zero. */
+	unsigned start_ms; /* replaces hang_ms until ready() clears it; a child that hangs then has no successor */
+	int control_fd;
+	bool (*control)(void); /* control_fd is readable.  True: the child is to end, as after SIGTERM */
+	void (*ready)(void);   /* a child has given a beat */
 };
 
 /*

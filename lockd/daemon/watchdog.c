@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A csvfs that stands still on a node that is well has its locks for ever, and leaves a handoff undecided.  It is
- * killed; from there on it has died like any other: fence, replay, a new mount (remount.c).
+ * killed; from there on it has crashed like any other.
+ *
+ * The keeper holds the connection of a crashed csvfs open.  If it hangs and starts no successor, the connection is
+ * closed here.  From RESTART on, the machine bounds the wait (lockd/core/restart.c).
  *
  * PING is answered by the thread that reads our records, which never waits for the LUN: a csvfs may take as long as its
  * I/O takes.  Silence is counted in our own beats and not by a clock: if the node stood still, both have lost the time.
@@ -9,6 +12,7 @@
 #include <signal.h>
 #include <string.h>
 
+#include "lib/mountfile.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
 
@@ -60,17 +64,37 @@ static void look(struct csv_peer *fs)
 		csv_peer_send(fs, &(struct csv_msg){ .type = CSV_MSG_PING });
 }
 
+/* One that has answered the last PING need not be looked up. */
+static bool has_ended(const struct csv_peer *fs)
+{
+	return (fs->silent_ms || !fs->daemon->conf.csvfs_ms) && csv_process_has_ended((pid_t)fs->pid);
+}
+
+static void wait_for_successor(struct csv_peer *fs)
+{
+	if (fs->ended_ms < CSV_RESTART_MS)
+		return;
+	csv_error("volume %s: its csvfs (pid %u) has ended, and no successor has come within %u ms", fs->hello.volume,
+		  fs->pid, fs->ended_ms);
+	csv_peer_close(fs);
+}
+
 void csv_watchdog_beat(struct csv_daemon *d)
 {
-	struct csv_list *pos;
+	struct csv_list *pos, *tmp;
 
-	if (!d->machine || !d->conf.csvfs_ms)
+	if (!d->machine)
 		return;
-	csv_list_for_each(pos, &d->peers) {
+	csv_list_for_each_safe(pos, tmp, &d->peers) {
 		struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
 
 		/* pid 0: it is of a pid namespace that we do not see. */
-		if (p->role == CSV_ROLE_FS && p->hello.watched && p->pid)
+		if (p->role != CSV_ROLE_FS || !p->hello.watched || !p->pid || p->restart_sec)
+			continue;
+		p->ended_ms = has_ended(p) ? p->ended_ms + CSV_WATCHDOG_BEAT_MS : 0;
+		if (p->ended_ms)
+			wait_for_successor(p);
+		else if (d->conf.csvfs_ms)
 			look(p);
 	}
 }

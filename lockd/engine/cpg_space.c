@@ -91,7 +91,7 @@ static void tell_bast(struct csv_machine *m, struct csv_space *sp, const struct 
 	csv_msg_lock_fill(&msg.lock, l->rsb->res, by->mode);
 	msg.lock.holder_nodeid = by->place->nodeid;
 	memccpy(msg.lock.holder_node, csv_node_name(m, by->place->nodeid), 0, sizeof(msg.lock.holder_node) - 1);
-	csv_act_client(m, c->id, &msg);
+	csv_local_bast(m, c, h, &msg);
 }
 
 static void send_basts(struct csv_machine *m, struct csv_space *sp, struct csv_rsb *r)

@@ -42,7 +42,10 @@ struct csv_dlm_table {
 	struct csv_dlm_host host;
 	struct csv_omap by_res, by_cookie;
 	uint64_t next_cookie;
-	bool purging; /* a PURGE is not answered yet */
+	bool purging;	  /* a PURGE is not answered yet */
+	bool dropped;	  /* everything was dropped, and no lock has been ordered since */
+	size_t adopting;  /* locks in LS_ADOPTING */
+	uint64_t claimer; /* the client whose CLAIMED is not answered yet; 0: none */
 };
 
 static int cmp_res(const void *key, const struct csv_omap_node *n)
@@ -122,6 +125,11 @@ size_t csv_dlm_table_count(const struct csv_dlm_table *t)
 	return t->by_res.count;
 }
 
+bool csv_dlm_table_dropped(const struct csv_dlm_table *t)
+{
+	return t->dropped;
+}
+
 /* ---- out ---- */
 
 static void send(struct csv_dlm_table *t, struct lock *l, enum csv_dlm_op op, enum csv_mode mode)
@@ -147,6 +155,23 @@ static void say(struct csv_dlm_table *t, const struct lock *l, enum csv_dlm_said
 {
 	struct csv_dlm_saying s = { .what = what, .res = l->res, .mode = mode, .seq = seq };
 
+	t->host.say(t->host.arg, &s);
+}
+
+static void adopt(struct csv_dlm_table *t, struct lock *l, enum csv_mode mode)
+{
+	t->adopting += l->state != LS_ADOPTING;
+	l->state = LS_ADOPTING;
+	send(t, l, CSV_DLM_ADOPT, mode);
+}
+
+static void say_claimed(struct csv_dlm_table *t)
+{
+	struct csv_dlm_saying s = { .what = CSV_DLM_SAID_CLAIMED, .seq = t->claimer };
+
+	if (!t->claimer || t->adopting)
+		return;
+	t->claimer = 0;
 	t->host.say(t->host.arg, &s);
 }
 
@@ -230,8 +255,7 @@ static void claim(struct csv_dlm_table *t, const struct csv_dlm_order *o)
 
 	if (!l) {
 		l = make(t, o->res);
-		l->state = LS_ADOPTING;
-		send(t, l, CSV_DLM_ADOPT, o->mode);
+		adopt(t, l, o->mode);
 	} else if (!l->told || !csv_mode_covers(l->want, o->mode)) {
 		say(t, l, CSV_DLM_SAID_LOST, CSV_NL, 0);
 		return;
@@ -308,18 +332,23 @@ void csv_dlm_table_order(struct csv_dlm_table *t, const struct csv_dlm_order *o)
 	case CSV_DLM_DO_OPEN:
 		break;
 	case CSV_DLM_DO_LOCK:
+		t->dropped = false;
 		lock(t, o);
 		break;
 	case CSV_DLM_DO_UNLOCK:
 		unlock(t, o);
 		break;
 	case CSV_DLM_DO_CLAIM:
+		t->dropped = false;
 		claim(t, o);
 		break;
 	case CSV_DLM_DO_CLAIMED:
 		release_but_claimed(t);
+		t->claimer = o->client;
+		say_claimed(t);
 		break;
 	case CSV_DLM_DO_DROP:
+		t->dropped |= !o->client;
 		release_but(t, o->client);
 		break;
 	}
@@ -357,6 +386,7 @@ static void adopted(struct csv_dlm_table *t, struct lock *l, const struct csv_dl
 	l->state = r->status ? LS_NONE : LS_HELD;
 	l->granted = r->status ? CSV_NL : (enum csv_mode)r->mode;
 	l->bast = CSV_EX;
+	t->adopting--;
 	if (l->told && !csv_mode_covers(l->granted, l->want)) {
 		say(t, l, CSV_DLM_SAID_LOST, CSV_NL, 0);
 		l->want = CSV_NL;
@@ -364,6 +394,7 @@ static void adopted(struct csv_dlm_table *t, struct lock *l, const struct csv_dl
 	}
 	say_bast(t, l);
 	go_on(t, l);
+	say_claimed(t);
 }
 
 static void done(struct csv_dlm_table *t, struct lock *l, const struct csv_dlm_res *r)
@@ -423,8 +454,7 @@ void csv_dlm_table_again(struct csv_dlm_table *t)
 		struct lock *l = of_res(n);
 
 		/* Where it was going, or was. ADOPT finds it in any mode. */
-		l->state = LS_ADOPTING;
-		send(t, l, CSV_DLM_ADOPT, l->granted != CSV_NL ? l->granted : l->sent);
+		adopt(t, l, l->granted != CSV_NL ? l->granted : l->sent);
 	}
 	if (t->purging) /* not otherwise: a mount that comes back may be about to claim */
 		purge(t);

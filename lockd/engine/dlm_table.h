@@ -31,6 +31,8 @@ void csv_dlm_table_event(struct csv_dlm_table *t, const struct csv_dlm_res *r);
 /* Another csv-dlm-space serves the volume: what the last one held is adopted, what it had asked for asked again (L4). */
 void csv_dlm_table_again(struct csv_dlm_table *t);
 size_t csv_dlm_table_count(const struct csv_dlm_table *t); /* locks that it has or asks for */
+/* Everything was dropped, orphans too, and no lock has been ordered since: a csvfs could claim nothing. */
+bool csv_dlm_table_dropped(const struct csv_dlm_table *t);
 
 /* "i:1234": the resource's name in the DLM. */
 void csv_dlm_name(struct csv_res res, char name[CSV_DLM_NAME_MAX]);

@@ -169,6 +169,11 @@ static void add_volumes(struct out *o, const struct csv_daemon *d)
 	}
 }
 
+static void add_unrecovered(void *arg, const char *volume, const char *node)
+{
+	add(arg, "unrecovered %s %s\n", volume, node);
+}
+
 static void count_lun(void *arg, const char *disk, const char *id)
 {
 	++*(unsigned *)arg;
@@ -239,6 +244,8 @@ void csv_facts_gather(struct csv_daemon *d, char *text)
 		add(&o, "migration_address %s\n", d->conf.migration_address);
 	add_tls(&o);
 	add_volumes(&o, d);
+	if (d->machine)
+		csv_machine_unrecovered(d->machine, add_unrecovered, &o);
 	add_networks(&o);
 	add_luns(&o);
 	add_cpu(&o);

@@ -2,14 +2,18 @@
 /*
  * This node's open handles, as its csvfs tell them, and which process belongs to
  * which VM.  Both can be rebuilt: handles from csvfs, VM names from vm-launch and
- * the hooks; so they die with csvlockd.
+ * the hooks.  So they die with a csvlockd that crashes.
  */
 #include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
+#include "lib/mountfile.h"
 #include "lib/openpath.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
@@ -143,6 +147,58 @@ void csv_registry_vm_set(struct csv_daemon *d, const struct csv_msg_vm *vm)
 		if (p->role == CSV_ROLE_FS)
 			csv_peer_send(p, &msg);
 	}
+}
+
+/* A record of RUN_DIR/vm-names. */
+struct stored_name {
+	uint64_t start; /* tells a process from a later one with its pid */
+	struct csv_msg_vm vm;
+};
+
+static void names_path(const struct csv_daemon *d, char path[PATH_MAX])
+{
+	snprintf(path, PATH_MAX, "%s/vm-names", d->conf.run_dir);
+}
+
+void csv_registry_store_names(struct csv_daemon *d)
+{
+	char path[PATH_MAX];
+	struct csv_list *pos;
+	bool stored;
+	int fd;
+
+	if (csv_list_empty(&d->vms))
+		return;
+	names_path(d, path);
+	fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
+	stored = fd >= 0;
+	csv_list_for_each(pos, &d->vms) {
+		struct stored_name name = { .vm = csv_list_entry(pos, struct vm, link)->vm };
+
+		name.start = csv_process_start((pid_t)name.vm.pid);
+		stored = stored && write(fd, &name, sizeof(name)) == sizeof(name);
+	}
+	if (!stored)
+		csv_warn("cannot store the names of the VMs in %s: %s", path, strerror(errno));
+	if (fd >= 0)
+		close(fd);
+}
+
+void csv_registry_load_names(struct csv_daemon *d)
+{
+	struct stored_name name;
+	char path[PATH_MAX];
+	int fd;
+
+	names_path(d, path);
+	fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	if (fd < 0)
+		return;
+	while (read(fd, &name, sizeof(name)) == sizeof(name))
+		if (name.start && name.start == csv_process_start((pid_t)name.vm.pid))
+			csv_registry_vm_set(d, &name.vm);
+	close(fd);
+	unlink(path);
 }
 
 void csv_registry_greet(struct csv_peer *fs)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A client of QEMU's monitor."""
 import json
+import os
 import socket
 from pathlib import Path
 from typing import Any
@@ -21,7 +22,8 @@ class Qmp:
         try:
             if self.sock is not peer:
                 self.sock.connect(str(peer))
-            self.read_message()  # the greeting
+            while "QMP" not in self.read_message():  # An event for the previous client may precede the greeting.
+                pass
             self.execute("qmp_capabilities")
         except BaseException:
             self.sock.close()
@@ -39,12 +41,15 @@ class Qmp:
 
     def execute(self, command: str, **arguments: object) -> Any:
         """Runs a command and returns its result; a refusal is a LaunchError."""
-        message = {"execute": command, "arguments": {key.replace("_", "-"): value for key, value in arguments.items()}}
+        message = {"execute": command, "id": os.urandom(8).hex(),
+                   "arguments": {key.replace("_", "-"): value for key, value in arguments.items()}}
         self.sock.sendall(json.dumps(message).encode() + b"\n")
         while True:
             answer = self.read_message()
             if "event" in answer:
                 self.events.append(answer)
+            elif answer.get("id") != message["id"]:
+                continue  # the late answer to an earlier command, or to the previous client
             elif "error" in answer:
                 raise LaunchError(f"{command}: {answer['error']['desc']}", FAILED)
             else:

@@ -9,6 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/try.h"
 #include "migrate/qemu/qmp.h"
 
 #define LINE_MAX_BYTES (4u << 20) /* a message larger than this is not QEMU's */
@@ -18,6 +19,7 @@ struct csv_qmp {
 	char *buf;
 	size_t len, cap;
 	json_t *events; /* array, oldest first */
+	json_int_t id;	/* of the last command; it starts at the time in ns, so no other client has used it */
 };
 
 double csv_qmp_now(void)
@@ -119,6 +121,7 @@ static enum csv_err send_command(struct csv_qmp *q, const char *command, json_t 
 	char *text;
 
 	json_object_set_new(msg, "execute", json_string(command));
+	json_object_set_new(msg, "id", json_integer(++q->id));
 	if (args)
 		json_object_set_new(msg, "arguments", args);
 	text = json_dumps(msg, JSON_COMPACT);
@@ -150,6 +153,11 @@ enum csv_err csv_qmp_run(struct csv_qmp *q, const char *command, json_t *args, i
 			break;
 		if (json_object_get(msg, "event")) {
 			json_array_append_new(q->events, msg);
+			continue;
+		}
+		/* The answer to a command that has timed out, or to one of the previous client. */
+		if (json_integer_value(json_object_get(msg, "id")) != q->id) {
+			json_decref(msg);
 			continue;
 		}
 		part = json_object_get(msg, "error");
@@ -219,16 +227,29 @@ static bool connect_within(int fd, const struct sockaddr_un *address, int timeou
 	       !setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &none, sizeof(none));
 }
 
+/* Messages for the previous client may precede the greeting. */
+static enum csv_err await_greeting(struct csv_qmp *q, double deadline)
+{
+	for (bool greeted = false; !greeted;) {
+		json_t *msg;
+
+		TRY(next_message(q, deadline, &msg));
+		greeted = json_object_get(msg, "QMP") != NULL;
+		json_decref(msg);
+	}
+	return CSV_OK;
+}
+
 enum csv_err csv_qmp_open(const char *path, int timeout_ms, struct csv_qmp **out, struct csv_why *why)
 {
 	struct sockaddr_un sa = { .sun_family = AF_UNIX };
 	struct csv_qmp *q = calloc(1, sizeof(*q));
 	enum csv_err err;
-	json_t *hello;
 
 	if (!q)
 		return CSV_NOMEM;
 	q->events = json_array();
+	q->id = (json_int_t)(csv_qmp_now() * 1e6);
 	q->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	errno = 0;
 	if (q->fd < 0 || snprintf(sa.sun_path, sizeof(sa.sun_path), "%s", path) >= (int)sizeof(sa.sun_path) ||
@@ -241,12 +262,11 @@ enum csv_err csv_qmp_open(const char *path, int timeout_ms, struct csv_qmp **out
 				       path);
 		goto fail;
 	}
-	err = next_message(q, csv_qmp_now() + timeout_ms, &hello);
+	err = await_greeting(q, csv_qmp_now() + timeout_ms);
 	if (err) {
 		csv_fail(why, err, "its monitor serves one client at a time", "QEMU does not greet at %s", path);
 		goto fail;
 	}
-	json_decref(hello);
 	err = csv_qmp_run(q, "qmp_capabilities", NULL, timeout_ms, NULL, why);
 	if (err)
 		goto fail;

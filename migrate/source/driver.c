@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+#include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "lib/vmfile.h"
 #include "migrate/source/driver_int.h"
@@ -15,6 +18,7 @@
 #define LOOK_MS 250
 #define RESTART_MS 10000 /* a csvlockd that has died is back, and has the records again */
 #define RETRY_MS 50
+#define EXIT_POLL_MS 5
 
 double csv_drive_since(const struct drive *d)
 {
@@ -387,10 +391,26 @@ static void count_bytes(struct drive *d)
 {
 	json_t *info = NULL;
 
-	if (csv_qmp_run(d->q, "query-migrate", NULL, QMP_MS, &info, NULL))
+	if (!d->q || csv_qmp_run(d->q, "query-migrate", NULL, QMP_MS, &info, NULL))
 		return;
 	d->r->bytes = (uint64_t)json_integer_value(json_object_get(json_object_get(info, "ram"), "transferred"));
 	json_decref(info);
+}
+
+/* The guest has left this QEMU.  vm-launch refuses the VM on this node until QEMU's exit has released the lock file. */
+static void end_qemu(struct drive *d)
+{
+	double deadline = csv_qmp_now() + QMP_MS;
+	char path[CSV_VM_PATH_MAX];
+	int lock = csv_vm_path(d->o->run_dir, d->o->vm, "lock", path) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+
+	if (d->q)
+		csv_qmp_run(d->q, "quit", NULL, QMP_MS, NULL, NULL);
+	if (lock < 0)
+		return;
+	while (flock(lock, LOCK_SH | LOCK_NB) && csv_qmp_now() < deadline)
+		poll(NULL, 0, EXIT_POLL_MS);
+	close(lock);
 }
 
 static void finish(struct drive *d)
@@ -404,7 +424,7 @@ static void finish(struct drive *d)
 	if (!d->r->outcome)
 		d->r->outcome = CSV_HO_MOVED; /* the commit said so, and QEMU */
 	if (!d->attached)
-		csv_qmp_run(d->q, "quit", NULL, QMP_MS, NULL, NULL); /* the guest has left this process */
+		end_qemu(d);
 	end(d, CSV_STEP_CLEANUP_ANNOUNCE);
 	d->r->blackout_ms = csv_request_blackout(d->cl, d->r->handoff.ho.id, BLACKOUT_MS);
 }

@@ -30,10 +30,11 @@ static enum csv_err commit(struct drive *d)
 	return err;
 }
 
-static enum csv_err let_qemu_continue(struct drive *d)
+/* QEMU's migration thread may take the global lock first. The answer then comes only after the final copy. */
+static enum csv_err let_qemu_continue(struct drive *d, int timeout_ms)
 {
 	d->asked = true;
-	return csv_qmp_run(d->q, "migrate-continue", json_pack("{s:s}", "state", "pre-switchover"), QMP_MS, NULL,
+	return csv_qmp_run(d->q, "migrate-continue", json_pack("{s:s}", "state", "pre-switchover"), timeout_ms, NULL,
 			   d->why);
 }
 
@@ -64,7 +65,7 @@ static enum csv_err commit_first(struct drive *d, bool continued)
 	if (err)
 		return err;
 	end_storage_step(d, d->switchover);
-	if ((!continued && let_qemu_continue(d)) || wait_completed(d, SWITCH_MS))
+	if ((!continued && let_qemu_continue(d, SWITCH_MS)) || wait_completed(d, SWITCH_MS))
 		return csv_drive_come_back(d);
 	return CSV_OK;
 }
@@ -135,11 +136,11 @@ static enum csv_err continue_and_commit(struct drive *d)
 	/* While its swtpm waits, the destination reads nothing.  The remaining devices may not fit the socket's
 	 * buffers. */
 	bool may_stall = d->layout.has_tpm && !d->layout.writes_at_close;
-	enum csv_err err = let_qemu_continue(d);
+	int timeout_ms = may_stall ? STALL_MS : SWITCH_MS;
+	enum csv_err err = let_qemu_continue(d, timeout_ms);
 
-	if (err)
-		return commit_afterwards(d, err, watched);
-	err = wait_completed(d, may_stall ? STALL_MS : SWITCH_MS);
+	if (!err)
+		err = wait_completed(d, timeout_ms);
 	if (err != CSV_TIMEOUT || !may_stall)
 		return commit_afterwards(d, err, watched);
 	csv_why_init(d->why);

@@ -34,6 +34,12 @@ def refused(node, code, *words, parts=(), timeout=60):
     return done.stderr
 
 
+def findings(node, area=None):
+    """The findings of csvadm doctor by their check, of all areas or of one."""
+    report = json.loads(node.run([BIN / "csvadm", "--json", "doctor"], check=False).stdout)
+    return {each["check"]: each for each in report["findings"] if area in (None, each["area"])}
+
+
 def noted(node, ident):
     """The one entry of a handoff in the node's history of migrations, as soon as it is there."""
     entry, = wait_until("the migration to be noted",

@@ -15,7 +15,7 @@ import pytest
 
 import safety
 from fixtures import load, place, trio  # noqa: F401
-from harness import Cluster, Instance, leftovers, logs, signals
+from harness import Cluster, Instance, csvfs, leftovers, logs, signals
 from harness.instance import ROOT
 
 sys.path.append(str(ROOT / "tests" / "demo"))  # vm: virtual machines on a node
@@ -54,6 +54,22 @@ def pytest_configure(config):
         os.environ["CSV_CLUSTER"] = f"{Instance.from_environment('pytest').name}-{worker}"
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_call(item):
+    """A failure begins with what the daemons have complained of, because their logs may be gone when it is read."""
+    cluster = item.funcargs.get("session_cluster")
+    item.log_sizes = cluster and (cluster.instance, logs.sizes(cluster.instance))
+    yield
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item, call):
+    report = (yield).get_result()
+    crash = getattr(report.longrepr, "reprcrash", None)
+    if crash and call.when == "call" and item.log_sizes:
+        crash.message = "\n".join([crash.message, *logs.complaints_since(*item.log_sizes)])
+
+
 def run_cluster(request, cluster):
     """Generator for a session fixture: bring up, hand over, always tear down."""
     cluster.down()  # what a killed run may have left
@@ -88,6 +104,8 @@ def session_bare_cluster(request, instance_name):
 def cluster(session_cluster):
     yield session_cluster
     session_cluster.heal()
+    for node in session_cluster.nodes:
+        csvfs.restore_path_timeout(node, session_cluster.lun)
 
 
 @pytest.fixture

@@ -20,12 +20,33 @@ def lockd_pids(node):
     return parent, int(children[0])
 
 
-def kill_pids(node, pids, seconds=10):
-    """SIGKILL; returns when all of them are gone."""
-    node.signal(pids, signal.SIGKILL)
+def keepers_of(node, pid):
+    """The children of a csvfs: its keeper, or none."""
+    return [int(child) for child in node.run(["pgrep", "-P", str(pid)], check=False).stdout.split()]
+
+
+def wait_gone(node, pids, seconds=10):
     for pid in pids:
         wait_until(f"the end of process {pid} of {node.name}", lambda p=pid: node.state_of(p) in procs.GONE,
                    seconds * node.slowness)
+
+
+def kill_pids(node, pids, seconds=10):
+    """SIGKILL; returns when all of them are gone. The keeper of a csvfs is killed first, so no successor comes."""
+    servers = sorted(set(pids) & set(node.named("csvfs")))
+    if servers:
+        node.signal(servers, signal.SIGSTOP)  # or it would replace its keeper
+    pids = [keeper for pid in servers for keeper in keepers_of(node, pid)] + list(pids)
+    node.signal(pids, signal.SIGKILL)
+    wait_gone(node, pids, seconds)
+
+
+def crash(node, pid=None, seconds=10):
+    """SIGKILL to a csvfs alone. Returns when its successor runs, which need not serve the mount yet."""
+    others = set(node.named("csvfs"))
+    node.signal([pid or pid_of(node, "csvfs")], signal.SIGKILL)
+    return wait_until("a successor", lambda: set(node.named("csvfs")) - others, seconds * node.slowness,
+                      every=0.01).pop()
 
 
 def kill_program(node, role, seconds=10):

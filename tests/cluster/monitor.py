@@ -3,7 +3,8 @@
 
 monitor.py SOCKET COMMAND...: takes SOCKET's place and hands everything on. Before it hands on the first of the COMMANDs
 it prints "held" and waits for a line on standard input, then it does so for the next. "go" hands the command on; "drop"
-does, too, but closes the driver's connection instead of bringing it QEMU's answer.
+does, too, but closes the driver's connection instead of bringing it QEMU's answer. "late" delays the answer until the
+migration has completed, as QEMU does when its migration thread takes the global lock first.
 """
 import os
 import select
@@ -11,11 +12,21 @@ import socket
 import sys
 
 
-def held(qemu, data):
+def delay_answer(driver: socket.socket, qemu: socket.socket) -> None:
+    text = b""
+    while b'"completed"' not in text and (more := qemu.recv(1 << 16)):
+        text += more
+    driver.sendall(text)
+
+
+def held(driver, qemu, data):
     """Tells that a command is here and waits for what is to become of it; whether its answer is to get lost."""
     print("held", flush=True)
-    drop = sys.stdin.readline().strip() == "drop"
+    word = sys.stdin.readline().strip()
+    drop = word == "drop"
     qemu.sendall(data)
+    if word == "late":
+        delay_answer(driver, qemu)
     while drop and b'"return"' not in qemu.recv(1 << 16):
         pass
     return drop
@@ -30,7 +41,7 @@ def pump(driver, qemu, commands):
                 return
             if end is driver and commands and f'"{commands[0]}"'.encode() in data:
                 commands.pop(0)
-                if held(qemu, data):
+                if held(driver, qemu, data):
                     return
             else:
                 (qemu if end is driver else driver).sendall(data)

@@ -61,7 +61,9 @@ def problems():
                     for bug in rule_bugs if bug not in bugs)
     # These are the sources of the programs that `make check` runs from the build with deliberate bugs.
     sources = [*TESTS.glob("sim/test_*.c"), TESTS / "crash" / "test_crash_bugs.c", TESTS / "unit" / "test_recover.c",
-               TESTS / "unit" / "test_iscsi_routes.c"]
+               TESTS / "unit" / "test_iscsi_routes.c", *TESTS.glob("crash/test_crash_*kills.c"),
+               TESTS / "unit" / "test_keep_crash.c", *TESTS.glob("local/test_*_rules.py"),
+               TESTS / "cluster" / "test_reload.py"]
     code = re.sub(r"/\*.*?\*/", "", " ".join(path.read_text() for path in sources), flags=re.S)
     words = set(re.findall(r"\w+", code.replace("CSV_BUG_", "")))
     yield from (f"No test of `make check` switches on the deliberate bug {bug}." for bug in sorted(bugs - words))

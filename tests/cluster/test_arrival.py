@@ -105,7 +105,8 @@ def test_destination_fails_after_it_has_loaded_the_tpm(cluster, place, qcow2, ho
     assert csvadm(n2, "vhd", "info", f"{place}/tpm/.lock")["lease"]["node"] == "n1"
 
 
-def test_tpm_with_small_socket_buffers(cluster, place, qcow2, hooks):  # noqa: F811
+@pytest.mark.parametrize("answer", ["go", "late"])
+def test_tpm_with_small_socket_buffers(cluster, place, qcow2, hooks, answer):  # noqa: F811
     """The source's QEMU cannot finish while the destination's swtpm waits for the commit."""
     n1, n2 = cluster.nodes[:2]
     start_with_tpm(n1, place, "disk0.raw")
@@ -114,7 +115,9 @@ def test_tpm_with_small_socket_buffers(cluster, place, qcow2, hooks):  # noqa: F
     try:
         for node, name, _ in limits:
             node.run(["sysctl", "-w", f"{name}=4096 4096 4096"])
-        ends = {step["name"]: step["end_ms"] for step in migrate(n1, n2)["steps"]}
+        with held_monitor(n1, "/run/csvfs/vm/web1.qmp", "migrate-continue") as proxy:
+            proxy.stdin.write(f"{answer}\n")
+            ends = {step["name"]: step["end_ms"] for step in migrate(n1, n2)["steps"]}
     finally:
         for node, name, before in limits:
             node.run(["sysctl", "-w", f"{name}={before}"])

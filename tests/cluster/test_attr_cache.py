@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from daemons import pid_of
+from daemons import keepers_of, pid_of
 from test_coherence import acl
 
 ROUNDS = 10
@@ -51,10 +51,13 @@ def test_cached_acl_goes_with_the_lock(paths):
 
 def test_killed_csvfs_leaves_no_old_attributes(cluster, paths):
     pid = pid_of(cluster.node("n1"), "csvfs")
+    keeper, = keepers_of(cluster.node("n1"), pid)
     one = os.open(paths[0], os.O_PATH)
     try:
+        os.kill(keeper, signal.SIGSTOP)
         cache(lambda: os.fstat(one))
         os.kill(pid, signal.SIGKILL)
+        os.kill(keeper, signal.SIGKILL)
         os.chown(paths[1], 4711, 0)
         with pytest.raises(OSError) as refused:
             os.fstat(one)

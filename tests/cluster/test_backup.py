@@ -39,15 +39,26 @@ def side_by_side(cluster, path):
         yield writer, reader
 
 
+def groups(node):
+    return {lock["resource"] for lock in adm(node, "lock", "list", VOLUME)["locks"]
+            if lock["resource"].startswith("ag.") and f"{node.name}:EX" in lock["holders"]}
+
+
 def test_neither_side_asks_for_a_lock(cluster, place):
-    with side_by_side(cluster, f"{place}/disk.raw") as (writer, reader):
-        before = requests(writer, reader)
-        for number in range(40):
-            text, offset = f"overwrite {number}", number * BLOCK
-            writer.pwrite("disk", "first write", 2 * MIB + number * 30 * BLOCK)
-            writer.pwrite("disk", text, offset)
-            assert reader.pread("disk", len(text), offset) == text
-        assert requests(writer, reader) == before
+    """If the writer fills its allocation group, it has to lock another. The next image then counts."""
+    for image in range(4):
+        with side_by_side(cluster, f"{place}/disk{image}.raw") as (writer, reader):
+            held, before = groups(writer.node), requests(writer, reader)
+            for number in range(40):
+                text, offset = f"overwrite {number}", number * BLOCK
+                writer.pwrite("disk", "first write", 2 * MIB + number * 30 * BLOCK)
+                writer.pwrite("disk", text, offset)
+                assert reader.pread("disk", len(text), offset) == text
+            after = requests(writer, reader)
+            assert after[1] == before[1]
+            if groups(writer.node) <= held:
+                break
+    assert after == before
 
 
 def test_the_reader_sees_new_blocks_and_the_new_end(cluster, place):

@@ -12,6 +12,7 @@ import pytest
 import records
 from agents import Agent, Recorder
 from commands import volume
+from daemons import crash
 from harness import csvfs
 from harness.instance import MOUNT_POINT
 
@@ -59,7 +60,7 @@ def wait_until_idle(cluster, node):
     return counts[-1]
 
 
-def write_and_lose(cluster, agent, busy_path, offsets):
+def write_and_lose(cluster, agent, busy_path, offsets, meanwhile):
     """Writes a block at each offset of "disk", and restarts the target without them.  False: a flush came first."""
     flushes = wait_until_idle(cluster, agent.node)
     blocks = {offset: unique_block() for offset in offsets}
@@ -73,6 +74,7 @@ def write_and_lose(cluster, agent, busy_path, offsets):
         if unflushed:
             for text in blocks.values():
                 undo(cluster, text)
+        meanwhile(agent.node)
         cluster.target.start()
     return unflushed and blocks
 
@@ -98,12 +100,13 @@ def check_from_n2(cluster, path, blocks):
             assert reader.pread("disk", BLOCK, offset) == text
 
 
-def test_target_loses_its_cache(cluster, place, guest):
+def lose_and_check(cluster, place, guest, meanwhile):
     """An overwrite, a write into preallocated space and one beyond the end."""
     busy = f"{place}/busy"
     guest.write_through(busy, "x" * 2 * records.SIZE, 0, "O_RDWR|O_CREAT")
     for attempt in range(8):  # a timer may flush in between
-        blocks = write_and_lose(cluster, guest, busy, [at + attempt * BLOCK for at in (0, 2 * MIB, 16 * MIB)])
+        offsets = [at + attempt * BLOCK for at in (0, 2 * MIB, 16 * MIB)]
+        blocks = write_and_lose(cluster, guest, busy, offsets, meanwhile)
         if blocks:
             break
         guest.fsync("disk")
@@ -113,6 +116,14 @@ def test_target_loses_its_cache(cluster, place, guest):
     guest.fsync("disk")
     check_from_n2(cluster, f"{place}/disk.img", blocks)
     cluster.wait_until("the log to report it", lambda: "were sent again" in log_of(guest.node), SECONDS)
+
+
+def test_target_loses_its_cache(cluster, place, guest):
+    lose_and_check(cluster, place, guest, lambda node: None)
+
+
+def test_csvfs_crashes_while_the_target_restarts(cluster, place, guest):
+    lose_and_check(cluster, place, guest, crash)
 
 
 def test_nothing_is_sent_over_another_nodes_write(cluster, place, guest):

@@ -77,7 +77,7 @@ def test_a_handoff_of_the_frozen_files_does_not_commit(cluster, agents, disks): 
 
     before = handoffs()
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        with held_at(source.node, "durable", words("create", disks)) as create:
+        with held_at(source.node, "transaction", words("create", disks)) as create:
             prepared = pool.submit(prepare, cluster, frozen)
             wait_until("the handoff to begin", lambda: prepared.done() or handoffs() > before, 30)
             stop_file(source.node).write_text("CHECKPOINT.resumed hold")

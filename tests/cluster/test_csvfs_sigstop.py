@@ -6,10 +6,11 @@ import pytest
 
 from agents import Agent
 from commands import volume
-from daemons import pid_of, stop_pids
+from daemons import keepers_of, pid_of, stop_pids, wait_gone
 from records import RECORDS
 from takeover import nothing_lost, rejoined
 from test_deaths import CONF, restart_lockd
+from test_handoff import opens
 
 SILENCE_S = 3
 
@@ -26,13 +27,27 @@ def watched(cluster):
 
 
 def test_stands_still(cluster, place, watched, load):
-    """Nobody does anything: the others get its image, and it is mounted again."""
-    before = volume(watched)
-    stop_pids(watched, [pid_of(watched, "csvfs")])
+    """Nobody does anything: a successor continues the mount."""
+    before, pid = volume(watched), pid_of(watched, "csvfs")
+    stop_pids(watched, [pid])
+    wait_gone(watched, [pid], 20)
+    for recorder in load:
+        recorder.wait_more(RECORDS)
+    after = volume(watched)
+    assert (after["incarnation"], after["restarts"]) == (before["incarnation"], before["restarts"] + 1)
+
+
+def test_stands_still_with_its_keeper(cluster, place, watched, load):
+    """No successor comes: the others get its image after 20 s. It is mounted again when the keeper has gone."""
+    before, pid = volume(watched), pid_of(watched, "csvfs")
+    keepers = keepers_of(watched, pid)
+    stop_pids(watched, [*keepers, pid])
     try:
-        cluster.wait_until("its writers to fail", lambda: all(recorder.failed() for recorder in load), 20)
+        with Agent(cluster.node("n2")) as other:
+            cluster.wait_until("the image to be free", lambda: opens(other, f"{place}/disk.img"), 60)
     finally:
         cluster.thaw("n1")
+    cluster.wait_until("its writers to fail", lambda: all(recorder.failed() for recorder in load), 20)
     nothing_lost(cluster.node("n2"), place, load)
     rejoined(cluster, "n1", before)
 

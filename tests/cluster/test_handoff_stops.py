@@ -6,11 +6,13 @@ Both sides run the test build of csvfs (make VARIANT=bugs all), which stops at p
 import errno
 import random
 import sys
+import time
 import uuid
 
 import pytest
 
 from agents import Agent
+from commands import volume
 from daemons import kill_program
 from harness import csvfs
 from harness.instance import ROOT
@@ -122,6 +124,46 @@ def test_closed_while_they_come(stage, disks):
     ident = move_while(stage, disks, DESTINATION, "CLOSE.given", "close", "d0")
     csvadm(stage.cluster.node(DESTINATION), "handoff", "finish", ident)
     stage.cluster.wait_until("the disk to be free", lambda: opens(stage.agents["n3"], disks[0]), 10)
+
+
+def test_closed_while_they_go(stage, disks):
+    """The handoff reports the new state of each handle. That must not bring a closed one back into the list."""
+    node, pid = stage.cluster.node(SOURCE), stage.agents[SOURCE].child.pid
+
+    def states():
+        return [handle["state"] for handle in csvadm(node, "handle", "list")["handles"] if handle["pid"] == pid]
+
+    ident = prepare(stage.cluster, disks)
+    hold_at(node, "CLOSE.told")
+    stage.agents[SOURCE].close("d1")
+    stage.cluster.wait_until("the close", held_file(node).exists, 10, every=0.01)
+    assert csvadm(node, "handoff", "commit", ident)["outcome"] == "moved"
+    stage.cluster.wait_until("the other handle to be revoked", lambda: set(states()) == {"revoked"}, 10)
+    let_go(node)
+    csvadm(node, "handoff", "finish", ident)
+    assert states() == ["revoked"]
+
+
+@pytest.mark.parametrize("how", ["handoff", "close"])
+def test_lease_leaves_while_its_times_are_written(stage, disks, how):
+    """csvfs writes them once a second, in a request that holds no lock and that no close waits for."""
+    node, agent = stage.cluster.node(SOURCE), stage.agents[SOURCE]
+    ident = prepare(stage.cluster, disks) if how == "handoff" else None
+    restarts = volume(node)["restarts"]
+    hold_at(node, "TIMES.leased")
+    stage.cluster.wait_until("the times of an overwrite to be written",
+                             lambda: agent.pwrite("d0", "x" * 4096, 0) and held_file(node).exists(), 10)
+    if ident:
+        assert csvadm(node, "handoff", "commit", ident)["outcome"] == "moved"
+    else:
+        agent.close("d0")
+    time.sleep(0.3)  # The lease's lock would leave meanwhile, if nothing kept it.
+    let_go(node)
+    if ident:
+        csvadm(node, "handoff", "finish", ident)
+    stage.cluster.wait_until("the disk to be free", lambda: opens(stage.agents["n3"], disks[0]), 10)
+    node.run(["sync", disks[0]])
+    assert volume(node)["restarts"] == restarts
 
 
 # ---- a request that the death of csvlockd overtakes ---------------------------------------------

@@ -5,12 +5,12 @@ import json
 import os
 import signal
 import subprocess
-from pathlib import Path
 
 import pytest
 
 from agents import Agent, errno_of
 from commands import adm, refused, volume
+from daemons import kill_pids
 from harness import csvfs, procs
 from harness.instance import BIN, MOUNT_POINT
 from harness.wait import wait_until
@@ -50,14 +50,14 @@ class Lun:
     def pid(self, name, lun=None):
         """The csvfs that serves the LUN on a node, or None."""
         for pid in self.cluster.node(name).pids():
-            words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-            if words[0].endswith(b"csvfs") and (lun or self.url).encode() in words:
+            words = procs.arguments_of(pid)
+            if words[0].endswith("csvfs") and (lun or self.url) in words:
                 return pid
         return None
 
     def kill(self, name, lun=None):
         pid = self.pid(name, lun)
-        os.kill(pid, signal.SIGKILL)
+        kill_pids(self.cluster.node(name), [pid])
         wait_until("the end of csvfs", lambda: not procs.alive(pid), 10)
         self.cluster.node(name).run(["umount", "-l", POINT])
 
@@ -68,8 +68,7 @@ class Lun:
         for node in self.cluster.nodes:
             pid = self.pid(node.name)
             if pid:
-                os.kill(pid, signal.SIGKILL)
-                os.kill(pid, signal.SIGCONT)
+                kill_pids(node, [pid])
                 wait_until("the end of csvfs", lambda p=pid: not procs.alive(p), 10)
             if node.mounted(POINT):
                 node.run(["umount", "-l", POINT])

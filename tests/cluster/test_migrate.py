@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 import redirect
+from daemons import stop_pids
 from harness import csvfs
 from harness.instance import BIN, ROOT
 from harness.wait import wait_until
@@ -518,6 +519,35 @@ def test_drain_is_killed(cluster, web1, addressed, command, reaches):
     goes_on(held.n2)
     wait_until("QEMU of n1 to be gone", lambda: not qemus(held.n1), 10)
     assert (last_handoff(held.n1)["outcome"], last_handoff(held.n1)["state"]) == ("moved", "done")
+
+
+def test_source_vm_dies_before_it_reports_the_end(cluster, web1):
+    """The guest has arrived, and csvadm has no monitor left."""
+    with Held(cluster, "qmp_capabilities") as held:
+        held.go_on("drop")
+        held.wait()
+        goes_on(held.n2)
+        kill_qemu(held.n1)
+        code, done, err = held.end()
+    assert (code, done["outcome"]) == (0, "moved"), (code, done, err)
+    assert last_handoff(held.n1)["state"] == "done"
+
+
+def test_command_waits_for_the_old_qemu(cluster, web1):
+    """Until that has exited, the VM cannot come back. Here it cannot close its disk for a second."""
+    with Held(cluster, "quit") as held:
+        held.go_on()
+        held.wait()
+        goes_on(held.n2)
+        server = held.n1.named("csvfs")
+        stop_pids(held.n1, server)
+        try:
+            held.go_on()
+            with pytest.raises(subprocess.TimeoutExpired):
+                held.migrate.wait(1)
+        finally:
+            held.n1.signal(server, signal.SIGCONT)
+        assert held.result()[0] == 0 and not qemus(held.n1)
 
 
 def test_monitor_is_lost_at_the_switch_over(cluster, web1):

@@ -255,6 +255,7 @@ def test_ten_thousand(trio, path):
         csvfs.wait_lockd(one.node)
         csvfs.wait_online(one.node)
         assert errno_of(one.posix_lock, "f", "r", 2 * MANY - 2, 1) == errno.EAGAIN
-        assert len([r for r in ranges(two.node, path) if r["state"] == "holds"]) == MANY
+        wait_until("n2 to have applied n1's whole declaration",
+                   lambda: len([r for r in ranges(two.node, path) if r["state"] == "holds"]) == MANY, 30)
         many.kill()
         two.finish(SOON_S)

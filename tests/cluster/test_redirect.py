@@ -12,9 +12,9 @@ import pytest
 import late
 import redirect
 from agents import Agent, errno_of
-from commands import adm, slot, volume
-from daemons import kill_program, pid_of, stop_pids
-from harness import csvfs
+from commands import adm, findings, refused, slot, volume
+from daemons import crash, kill_program, pid_of, stop_pids
+from harness import csvfs, procs
 from harness.instance import BIN, MOUNT_POINT
 from records import RECORDS, SIZE
 from redirect import WAIT_S, wait_redirected
@@ -94,7 +94,7 @@ def frozen(relay):
     ptrace = ctypes.CDLL(None).ptrace
     ptrace.argtypes = [ctypes.c_long] * 4
     tasks = Path(f"/proc/{pid_of(relay, 'csvfs')}/task").iterdir()
-    threads = [int(task.name) for task in tasks if (task / "comm").read_text() == "csvfs-relay\n"]
+    threads = [int(task.name) for task in tasks if procs.name_of(task.name) == "csvfs-relay"]
     assert len(threads) == 3  # one accepts, and two copy
     try:
         for thread in threads:
@@ -238,6 +238,23 @@ def test_old_connection_does_not_overwrite_newer_writes(cluster, owner):
         one.run(["nft", "delete", "table", "inet", "csv-no-syn"])
 
 
+def test_redirected_node_crashes(cluster, place, load):
+    """Its successor logs in through the relay, and later returns to the direct path (C4)."""
+    one = cluster.node("n1")
+    before = life(one)
+    cut(cluster)
+    go_on(load)
+    crash(one)
+    go_on(load)
+    assert volume(one)["state"] == "redirected"
+    assert "the direct path failed: no portal answered" in volume(one)["reason"]
+    cluster.lun_heal("n1")
+    cluster.wait_until("the direct path", lambda: volume(one)["state"] == "online", WAIT_S)
+    go_on(load)
+    assert life(one) == before
+    nothing_lost(cluster.node("n2"), place, load)
+
+
 def waits_for_n1(cluster, node, reason):
     """The node's status and log name n1, this reason and what to do."""
     def told():
@@ -302,3 +319,28 @@ def test_redirect_can_be_turned_off(cluster):
         csvfs.wait_online(one)
     finally:
         redirect.configure(cluster, three, redirect.address_lines(three), True)
+
+
+def test_doctor_warns_of_missing_addresses(cluster):
+    one, two, three = cluster.nodes
+    try:
+        redirect.configure(cluster, three, "", False)
+        assert "this node has no migration address" in findings(three)["redirect"]["message"]
+        assert "redirect" not in findings(one)
+        redirect.configure(cluster, two, "[migration]\nredirect = no\n", False)
+        assert "redirect" not in findings(two)
+        warning = findings(one)["redirect"]
+        assert warning["status"] == "warning" and "no other node" in warning["message"]
+    finally:
+        for node in (two, three):
+            redirect.configure(cluster, node, redirect.address_lines(node), True)
+
+
+def test_reloaded_nodes_redirect_and_refuse_another_reload(cluster, place, load):
+    for node in cluster.nodes:
+        adm(node, "node", "reload", MOUNT_POINT)
+    cut(cluster)
+    go_on(load)
+    refused(cluster.node("n1"), 3, "node", "reload", parts=["the volume is redirected"])
+    refused(cluster.node("n2"), 3, "node", "reload", parts=["another node has lost its path"])
+    nothing_lost(cluster.node("n2"), place, load)

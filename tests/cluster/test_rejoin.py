@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm node fence puts a node out that others have to do without; csvadm node rejoin brings one back without a reboot."""
 import errno
+import subprocess
 
 import pytest
 
 from agents import Agent, errno_of
 from commands import adm, refused, volume
-from harness.instance import MOUNT_POINT, VOLUME
+from harness.instance import BIN, MOUNT_POINT, VOLUME
 from test_withdraw import TAKE_OVER_S, mount_short, state_becomes
 
 
@@ -112,6 +113,23 @@ def test_fence_that_cannot_be_remembered(cluster):
     state_becomes(cluster, "n1", "fenced", "")
     adm(one, "node", "rejoin")
     assert is_new(volume(one), before)
+
+
+def test_fence_on_the_losing_side_of_a_split(cluster):
+    """It fails when the link returns, and the node that it named keeps its mount."""
+    one, two = cluster.node("n1"), cluster.node("n2")
+    loser, winner = volume(one), volume(two)
+    cluster.net_cut("n1")
+    cluster.wait_members(["n1"], ["n1"], quorate=False)
+    fence = one.popen([BIN / "csvadm", "--timeout", "120", "node", "fence", "n2", "--yes"], stderr=subprocess.PIPE, text=True)
+    cluster.wait_until("n1 to order the fence",
+                       lambda: "node n2 is to be fenced, says node n1" in (one.dir / "csvlockd.log").read_text(), 30)
+    cluster.wait_until("n1 to be recovered", lambda: any(has_recovered(n, loser) for n in cluster.nodes[1:]), TAKE_OVER_S)
+    cluster.net_heal("n1")
+    assert "the node was not fenced" in fence.communicate(timeout=60)[1] and fence.returncode == 5
+    state_becomes(cluster, "n1", "fenced", "")
+    adm(one, "node", "rejoin")
+    assert volume(two)["state"] == "online" and not is_new(volume(two), winner)
 
 
 def test_refusals(cluster):

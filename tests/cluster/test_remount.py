@@ -5,8 +5,8 @@ import os
 import signal
 
 from agents import Agent, Recorder, errno_of
-from commands import adm, volume
-from daemons import kill_program, pid_of
+from commands import adm, findings, volume
+from daemons import kill_pids, kill_program, pid_of
 from harness import csvfs
 from harness.instance import MOUNT_POINT
 from records import RECORDS, SIZE, SLOTS
@@ -111,7 +111,7 @@ def test_given_up_before_its_process_is_reaped(cluster):
     finally:
         libc.prctl(PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
     before, pid = volume(node), pid_of(node, "csvfs")
-    os.kill(pid, signal.SIGKILL)
+    kill_pids(node, [pid])
     os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
     node.run(["csvadm", "umount", MOUNT_POINT])
     remembered = node.run(["ls", "/run/csvfs/mounts"]).stdout
@@ -135,3 +135,15 @@ def test_unmount_is_no_death(cluster):
     cluster.wait_until("csvfs to end", lambda: volume(node) == {}, 20)
     assert node.run(["ls", "/run/csvfs/mounts"]).stdout == ""
     assert adm(node, "status")["volumes"] == []
+
+
+def test_doctor_reports_a_detached_mount(cluster, place):
+    node = cluster.node("n1")
+    assert findings(node)["state"]["status"] == "ok"
+    with Agent(node) as user:
+        user.open("file", f"{place}/file", "O_RDWR|O_CREAT")
+        node.run(["umount", "--lazy", MOUNT_POINT])
+        found = findings(node)["state"]
+    cluster.wait_until("csvfs to end", lambda: volume(node) == {}, 20)
+    csvfs.mount(node, cluster.lun)
+    assert found["status"] == "error" and "has been detached" in found["message"]

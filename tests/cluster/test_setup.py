@@ -8,6 +8,7 @@ import pytest
 
 from commands import adm, refused
 from conftest import run_cluster
+from daemons import kill_pids
 from harness import Cluster
 from harness.instance import BIN
 from harness.shell import run
@@ -273,7 +274,8 @@ def shrink(machines):
 
 def cut_power(machines, node):
     """The volume is left as after a power cut. corosync goes on, because its start takes seconds."""
-    stop(node, "csvlockd-watch", "csvlockd", "csvfs", number=signal.SIGKILL)
+    stop(node, "csvlockd-watch", "csvlockd", number=signal.SIGKILL)
+    kill_pids(node, node.named("csvfs"))
     node.run(["umount", "-i", "-l", POINT])
     node.run(["rm", "-r", "/run/csvfs/mounts"])
     machines.target.stop()

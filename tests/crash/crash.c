@@ -68,14 +68,15 @@ static bool format(struct crash *c)
 	return true;
 }
 
-static bool setup(struct crash *c)
+static bool setup(struct crash *c, bool kills)
 {
 	c->states_room = 64;
 	c->state = calloc(c->states_room, sizeof(*c->state));
 	if (!c->state || csv_workq_new(3, &c->workq) != CSV_OK)
 		return crash_failed(c, "no memory");
 	c->me = &c->node[0];
-	if (!format(c) || !crash_mount(c, c->dev, 0, c->me) || !crash_walk(c, &c->me->fs, &c->state[0]))
+	if (!format(c) || !crash_mount(c, kills ? crash_kills_prepare(c) : c->dev, 0, c->me) ||
+	    !crash_walk(c, &c->me->fs, &c->state[0]))
 		return false;
 	/* From here on; what a cut between format and mount leaves is another test. */
 	return csv_record_reset(c->dev) == CSV_OK || crash_failed(c, "recorder");
@@ -182,14 +183,18 @@ bool crash_run(struct crash *c, const struct crash_scenario *s, uint64_t seed, u
 		c->shape.journal_blocks = CSV_JOURNAL_BLOCKS_MIN;
 	if (!c->shape.sector)
 		c->shape.sector = 512;
-	good = setup(c);
+	good = setup(c, s->kills);
 	if (good) {
+		if (s->kills)
+			crash_kills_begin(c, images);
 		s->run(c);
+		if (s->kills)
+			crash_kills_end(c);
 		good = crash_good(c);
 	}
 	for (unsigned i = 0; i < CRASH_NODES; i++)
 		crash_kill(&c->node[i]); /* writes nothing more */
-	good = good && cut_all(c, s, images ? images : crash_budget());
+	good = s->kills ? crash_kills_judge(c) : good && cut_all(c, s, images ? images : crash_budget());
 	c->ns = now_ns() - start;
 	return good;
 }

@@ -133,6 +133,7 @@ struct crash_bounds {
 	uint32_t meta;	/* all operations up to this one */
 	uint32_t begun; /* none beyond this one */
 	uint32_t syncs; /* syncs that had returned: their numbers are below this */
+	uint32_t written; /* the data of all operations up to this one, synced or not */
 };
 
 struct crash;
@@ -159,6 +160,7 @@ struct crash {
 	} count[CRASH_KINDS];
 
 	uint32_t op; /* number of the last operation; state[op] is after it */
+	_Atomic uint32_t ended; /* the last one that has ended */
 	char what[80];
 	struct crash_state *state;
 	uint32_t states_room;
@@ -186,6 +188,7 @@ struct crash_scenario {
 	bool half;		  /* flush-bounded cuts once instead of twice */
 	unsigned each;		  /* distinct images that the program is to have of each kind after this run */
 	crash_compare_fn *compare; /* NULL: the namespace and the files' data are compared with the states */
+	bool kills;		   /* the process crashes instead (kills.c), `images` times; one mount only */
 };
 /*
  * Runs a scenario and its crashes: `images` of them (0: CRASH_N or the default). False: c->failure says what, and is
@@ -257,6 +260,16 @@ struct crash_digests *crash_digests_new(struct csv_bdev *record);
 void crash_digests_free(struct crash_digests *d);
 /* *fresh: no image before had this content. Returns false if there was one with the same bounds too: it is judged. */
 bool crash_digests_add(struct crash_digests *d, struct csv_bdev *image, const struct crash_bounds *b, bool *fresh);
+
+/* ---- kills.c ---- */
+/* Returns the device to mount. */
+struct csv_bdev *crash_kills_prepare(struct crash *c);
+/* Around the scenario. */
+void crash_kills_begin(struct crash *c, unsigned count);
+void crash_kills_end(struct crash *c);
+bool crash_kills_judge(struct crash *c);
+/* For the operation that has just begun.  NULL: it has none. */
+struct csv_receipt *crash_receipt(struct crash *c, enum crash_kind kind);
 
 /* ---- slow.c ---- */
 void crash_env_init(struct crash *c);
@@ -360,6 +373,8 @@ void crash_bounds_note(struct crash *c);
 enum crash_kind crash_kind_at(const struct crash *c, size_t cut);
 /* Makes and judges the image of one cut. */
 bool crash_image(struct crash *c, size_t cut, uint64_t seed, unsigned number);
+/* Recovers, checks and compares an image, which it may replace.  `number` chooses further checks. */
+bool crash_judge(struct crash *c, struct csv_bdev **image, const struct crash_bounds *b, uint64_t seed, unsigned number);
 bool crash_check_clean(struct crash *c, struct csv_bdev *dev, const char *when);
 
 #endif

@@ -64,6 +64,8 @@ static void waiter_init(struct crash *c, struct waiter *w, struct csv_file *f)
 	pthread_mutex_init(&w->lock, NULL);
 	pthread_cond_init(&w->cond, NULL);
 	w->req.ctx = c->me->ctx;
+	w->req.receipt = w->req.ctx.receipt;
+	w->req.ctx.receipt = NULL;
 	w->req.file = f;
 	w->req.done = on_done;
 }
@@ -285,7 +287,7 @@ static uint32_t synced_op(const struct crash *c, struct csv_iref ref, const stru
 	for (uint32_t i = 0; i < b->syncs; i++)
 		if (same(c->synced[i].ref, ref))
 			op = c->synced[i].op;
-	return op;
+	return op > b->written ? op : b->written;
 }
 
 static bool covers(const struct crash_event *e, struct csv_iref ref, uint64_t sector)

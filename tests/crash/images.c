@@ -210,8 +210,7 @@ static bool live_on(struct crash *c, struct csv_bdev *image)
 	return good && crash_check_clean(c, image, "after going on");
 }
 
-static bool judge(struct crash *c, struct csv_bdev **image, const struct crash_bounds *b, uint64_t seed,
-		  unsigned number)
+bool crash_judge(struct crash *c, struct csv_bdev **image, const struct crash_bounds *b, uint64_t seed, unsigned number)
 {
 	bool good = true;
 
@@ -240,7 +239,7 @@ bool crash_image(struct crash *c, size_t cut, uint64_t seed, unsigned number)
 		c->images++;
 		count->images++;
 		count->distinct += fresh;
-		good = judge(c, &image, b, seed, number);
+		good = crash_judge(c, &image, b, seed, number);
 	}
 	if (!good) {
 		char what[sizeof(c->failure)];

@@ -39,12 +39,15 @@ void crash_begin_op(struct crash *c, enum crash_kind kind, bool steps, const cha
 	if (getenv("CRASH_TRACE"))
 		printf("  %u: %s\n", c->op, c->what);
 	crash_mark(c, CRASH_BEGIN, c->op);
+	c->me->ctx.receipt = crash_receipt(c, kind);
 }
 
 void crash_end_op(struct crash *c)
 {
 	enum crash_kind kind = c->state[c->op].kind;
 
+	c->me->ctx.receipt = NULL;
+	c->ended = c->op;
 	crash_walk(c, &c->me->fs, &c->state[c->op]);
 	c->state[c->op].kind = kind;
 	memcpy(c->state[c->op].what, c->what, sizeof(c->what));

@@ -25,9 +25,9 @@ static void find(enum csv_bug bug, const char *name, const struct crash_scenario
 	for (unsigned i = 0; i < SEEDS_MAX; i++, seed++) {
 		bool good;
 
-		csv_bug_set(1ul << bug);
+		csv_bug_on(bug);
 		good = crash_run(&c, s, seed, crash_budget());
-		csv_bug_set(0);
+		csv_bug_off();
 		images += c.images;
 		if (!good)
 			printf("# bug %s: found by %s in %u images, SEED=%llu: %s\n", name, s->name, images,

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The volume on the kernel's block device, mounted on all machines: its fence and its way back go through SG_IO."""
 import json
+import re
 import subprocess
 
 import pytest
@@ -206,6 +207,11 @@ def set_path(node, device, state):
               verb])
 
 
+def resets(lab):
+    """How many LOGICAL UNIT RESETs tgtd has logged."""
+    return len(re.findall(r"abort_task_set\(\d+\) found 0 0", (lab.target.dir / "tgtd.log").read_text()))
+
+
 def test_every_path_of_a_multipath_device(volume):
     one, two, _ = volume.nodes
     one.cast_out()  # started anew afterwards, without the multipath device
@@ -236,9 +242,11 @@ def test_every_path_of_a_multipath_device(volume):
     wait_until("the path to be registered", lambda: is_registered(one, paths[1]), EVENT_S)
     writer.read_on(20)
     # One path loses its registration, as with its session: a conflict there is no fence.
+    before = resets(volume)
     one.run(["sh", "-c", f"sg_persist --no-inquiry --out --register-ignore --param-sark=0 {_PATH}", paths[0]])
     writer.read_on(20)
     wait_until("the path to be registered", lambda: is_registered(one, paths[0]), EVENT_S)
+    assert resets(volume) - before <= 1  # The other path's report of a reset causes no further one.
     # Unmounted while a path is away: the key that is left there hinders nobody, and the next mount removes it.
     set_path(one, paths[0], "offline")
     left_key = key(one)

@@ -1,15 +1,20 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A volume with lock=dlm on all machines: the kernel's DLM grants its locks, gated by the fence agent."""
+import errno
 import re
+import signal
 
 import pytest
 
 from agents import errno_of
 from commands import adm, refused, volume
+from daemons import kill_program, pid_of, stop_pids
 from disks import EVENT_S
 from harness import csvfs
 from harness.instance import MOUNT_POINT
 from harness.wait import wait_until
+from test_handoff import opens
+from test_keeper import life, restart
 
 FOLDER = f"{MOUNT_POINT}/dlm"
 
@@ -42,6 +47,42 @@ def test_csvlockd_is_killed(lab, folder, trio):
     assert volume(node)["state"] == "online"
     one.close("d")
     wait_until("the lease to be given back", lambda: not errno_of(two.open, "d", f"{folder}/disk.raw", "O_RDWR"), EVENT_S)
+
+
+def test_csvfs_crashes(lab, place, trio):
+    """The successor has the lease, the DLM locks and the writes that were acknowledged and not flushed (L12)."""
+    (one, two, _), node, image = trio, lab.nodes[0], f"{place}/disk.raw"
+    before = life(node)
+    assert volume(node)["engine"] == "dlm"
+    one.open("d", image, "O_RDWR|O_CREAT")
+    one.pwrite("d", "before", 0)
+    restart(node)
+    assert errno_of(two.open, "d", image, "O_RDWR") == errno.EBUSY
+    one.pwrite("d", ", after", 6)
+    one.fsync("d")
+    assert life(node) == before
+    one.close("d")
+    lab.wait_until("the lease to be given back", lambda: opens(two, image), 10)
+    two.open("d", image, "O_RDONLY")
+    assert two.pread("d", 64, 0) == "before, after"
+
+
+def test_orphans_wait_for_a_slow_csvfs(lab, place, trio):
+    """All csvlockds restart, and n1's has a view before its csvfs connects. It must stay in the lockspace (L4)."""
+    (one, two, _), node, image = trio, lab.nodes[0], f"{place}/disk.raw"
+    before, pid = life(node), pid_of(node, "csvfs")
+    one.open("d", image, "O_RDWR|O_CREAT")
+    stop_pids(node, [pid])
+    try:
+        lab.at_once(lab.nodes, lambda each: kill_program(each, "csvlockd"))
+        lab.start_lockd(lab.nodes)
+        lab.wait_until("n1's view", lambda: (adm(node, "status")["node"] or {}).get("quorate"), 10)
+    finally:
+        node.signal([pid], signal.SIGCONT)
+    lab.at_once(lab.nodes, csvfs.wait_online)
+    one.pwrite("d", "still mine", 0)
+    assert errno_of(two.open, "d", image, "O_RDWR") == errno.EBUSY
+    assert life(node) == before
 
 
 def test_lockspace_is_left(lab, folder):

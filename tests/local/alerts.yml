@@ -25,6 +25,7 @@ tests:
       - {series: 'csvfs_lock_wait_seconds_bucket{le="1"}', values: '0+100x20'}
       - {series: 'csvfs_lock_wait_seconds_bucket{le="+Inf"}', values: '0+100x20'}
       - {series: 'csvfs_recoveries_total', values: '2x10 0x9'}
+      - {series: 'csvfs_restarts_total', values: '2x10 0x9'}
       - {series: 'csvfs_migration_blackout_seconds_bucket{le="2.5"}', values: '0x10 1x9'}
       - {series: 'csvfs_migration_blackout_seconds_count', values: '0x10 1x9'}
     promql_expr_test:
@@ -54,6 +55,7 @@ tests:
       - {series: 'csvfs_lock_wait_seconds_bucket{le="2.5"}', values: '0+100x20'}
       - {series: 'csvfs_lock_wait_seconds_bucket{le="+Inf"}', values: '0+100x20'}
       - {series: 'csvfs_recoveries_total', values: '0x10 1x9'}
+      - {series: 'csvfs_restarts_total', values: '0x10 1x9'}
       - {series: 'csvfs_migration_blackout_seconds_bucket{le="2.5"}', values: '0x20'}
       - {series: 'csvfs_migration_blackout_seconds_count', values: '0x10 1x9'}
     promql_expr_test:
@@ -64,6 +66,7 @@ tests:
           - {labels: '{alertname="CsvfsVolumeWaiting"}', value: 1}
           - {labels: '{alertname="CsvfsVolumeRedirected"}', value: 1}
           - {labels: '{alertname="CsvfsVolumeFrozen"}', value: 1}
+          - {labels: '{alertname="CsvfsCrashed"}', value: 1}
           - {labels: '{alertname="CsvfsLockdDown"}', value: 1}
           - {labels: '{alertname="CsvfsNoQuorum"}', value: 1}
           - {labels: '{alertname="CsvfsNodeOut"}', value: 1}

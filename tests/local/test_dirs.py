@@ -24,10 +24,10 @@ def inodes(volume):
     return json.loads(volume.csvadm("--json", "check", "--online", volume.image).stdout)["inodes"]
 
 
-def wait_freed(volume):
-    """Only the root is left.  The kernel tells when it has forgotten a directory, after the rmdir."""
+def wait_freed(volume, left=1):
+    """Only `left` inodes remain, with the root.  The kernel tells when it has forgotten a directory, after the rmdir."""
     deadline = time.monotonic() + 30
-    while inodes(volume) > 1:
+    while inodes(volume) > left:
         assert time.monotonic() < deadline
         time.sleep(0.01)
 
@@ -57,6 +57,7 @@ def test_open(volume, mnt, replaced):
     fails(errno.ENOENT, os.stat, "x", dir_fd=fd)
     os.fchmod(fd, 0o711)
     assert os.fstat(fd).st_mode & 0o777 == 0o711
+    wait_freed(volume, left=2)
     assert inodes(volume) == 2
     os.close(fd)
     wait_freed(volume)
@@ -72,6 +73,7 @@ def test_worked_in(volume, mnt, replaced):
         assert os.listdir(".") == []
         fails(errno.ENOENT, os.mkdir, "x")
         assert os.stat("..").st_ino == mnt.stat().st_ino
+        wait_freed(volume, left=2)
         assert inodes(volume) == 2
     finally:
         os.chdir("/")

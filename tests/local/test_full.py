@@ -2,6 +2,7 @@
 """What the volume lies on is full: writers are told, the mount waits, and goes on when there is space again."""
 import errno
 import os
+import re
 import subprocess
 import threading
 import time
@@ -88,7 +89,8 @@ def test_full_and_extended(thin, place):
     worker.join(120)
     assert not worker.is_alive()
     assert len(names) == 2000
-    wait_until("the mount goes on", lambda: thin.log.read_text().rstrip().endswith("state online"), 30)
+    # A line about the writes that were sent again may follow the last change of state.
+    wait_until("the mount goes on", lambda: re.findall(r": state (\w+)", thin.log.read_text())[-1] == "online", 30)
 
     with open(full, "rb") as file:
         for i in range(n):

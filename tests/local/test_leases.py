@@ -260,3 +260,20 @@ def test_image_of_others_and_of_nothing(volume, mnt):
     assert vhd(volume, "mark", mnt / "nothing", code=4)["error"]["code"] == "noent"
     os.mkfifo(mnt / "pipe.vhd")
     vhd(volume, "mark", mnt / "pipe.vhd", code=2)
+
+
+ONE_AFTER_THE_OTHER = """
+import os, sys
+for _ in range(60):
+    pid = os.fork()
+    if not pid:
+        os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT)
+        os._exit(0)
+    assert os.waitpid(pid, 0)[1] == 0
+"""
+
+
+def test_next_program_gets_the_lease_of_one_that_has_ended(mnt):
+    """The kernel tells csvfs of a close in the background, so on a busy mount the next open can overtake it."""
+    runs = [subprocess.Popen([sys.executable, "-c", ONE_AFTER_THE_OTHER, mnt / f"{n}.img"]) for n in range(24)]
+    assert [run.wait(120) for run in runs] == [0] * len(runs)

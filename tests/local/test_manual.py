@@ -54,6 +54,7 @@ def test_csvadm_page_has_every_command_and_option(share):
     ("csvadm migrate h", "history"), ("csvadm migrate web1 --d", "--definition --dry-run"),
     ("csvadm status --js", "--json"), ("csvadm vhd create x --type=f", "fixed"), ("csvadm vhd info ", "FILES"),
     ("csvadm mount iscsi://host:3260/iqn.x:y/1 /m", "FILES"), ("csvadm volume grow ./", "FILES"),
+    ("csvadm vm ha e", "enable"),
     ("csvadm --config ", "FILES"), ("csvadm format x --slots ", ""), ("csvadm status ", "")])
 def test_completion(share, line, offered):
     script = 'compopt() { echo FILES; }; . "$0"; COMP_POINT=${#COMP_LINE}; _csvadm "$1"; echo "${COMPREPLY[@]}"'

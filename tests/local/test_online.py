@@ -97,6 +97,21 @@ def test_wound_is_found(volume, mnt):
     assert online(volume)[0] == 0
 
 
+def test_log_gives_the_reason_for_eio(volume, mnt):
+    (mnt / "file").touch()
+    number = (mnt / "file").stat().st_ino
+    volume.umount()
+    old = wounds.read(volume.image, number)
+    wounds.restore(volume.image, number, old[:-1] + bytes([old[-1] ^ 1]))
+    volume.mount()
+    try:
+        with pytest.raises(OSError, match="Input/output error"):
+            (mnt / "file").stat()
+        assert "a request fails with EIO: bad checksum" in volume.log.read_text()
+    finally:
+        wounds.restore(volume.image, number, old)
+
+
 def test_wound_is_found_while_much_goes_on(volume, busy):
     (busy / "d").mkdir()
     (busy / "d" / "untouched").write_bytes(b"x" * 10000)

@@ -36,12 +36,12 @@ def dpkg(top, *words):
 def deb(tmp_path_factory):
     folder = tmp_path_factory.mktemp("deb")
     make("deb", "PREBUILT=1", f"DEB_DIR={folder}")
-    [package] = folder.glob("*.deb")
+    [package] = folder.glob("csvfs_*.deb")
     return package
 
 
 def test_lintian_finds_no_error(deb):
-    run("lintian", "--allow-root", "--fail-on", "error", deb)
+    run("lintian", "--allow-root", "--fail-on", "error", *deb.parent.glob("*.deb"))
 
 
 def test_package_description(deb):
@@ -75,6 +75,22 @@ def test_install_upgrade_remove_and_purge(deb, tmp_path):
     assert files(tmp_path / "etc") == {"csvfs/chap/san"} and files(tmp_path / "usr") == set()
 
 
+def test_ha_package(deb, tmp_path):
+    [package] = deb.parent.glob("csvfs-ha_*.deb")
+    assert "pacemaker" in run("dpkg-deb", "-f", package, "Depends").stdout
+    assert "pacemaker" not in run("dpkg-deb", "-f", deb, "Depends", "Recommends").stdout
+    dpkg(tmp_path, "--install", deb)
+    assert "install the package csvfs-ha" in run(tmp_path / "usr/sbin/csvadm", "vm", "ha", "list", code=1).stderr
+    without = files(tmp_path / "usr")
+    dpkg(tmp_path, "--install", package)
+    for agent in ("vm", "node"):
+        assert f'name="{agent}"' in run(tmp_path / "usr/lib/ocf/resource.d/csvfs" / agent, "meta-data", env={}).stdout
+    assert "<action" in run(tmp_path / "usr/sbin/fence_csvfs", input="action=metadata\n", env={}).stdout
+    assert (tmp_path / "usr/lib/systemd/system/pacemaker.service.d/csvfs.conf").exists()
+    dpkg(tmp_path, "--purge", "csvfs-ha")
+    assert files(tmp_path / "usr") == without
+
+
 def test_removal_is_refused_while_a_volume_is_mounted(deb, mnt):
     prerm = run("dpkg-deb", "-I", deb, "prerm").stdout
     script = ["unshare", "--mount", "sh", "-c", f"mount -n -t tmpfs tmpfs /run || exit 9\n{prerm}", "prerm"]
@@ -92,6 +108,8 @@ def test_make_install_and_uninstall(tmp_path, prefix):
     assert os.access(units / "system-generators/csvfs-generator", os.X_OK)
     for name in files(tmp_path):
         assert (tmp_path / name).resolve(strict=True).is_relative_to(tmp_path), name
+    make("install-ha", f"DESTDIR={tmp_path}", f"PREFIX={prefix}")
+    assert (tmp_path / "usr/sbin/fence_csvfs").resolve() == tmp_path / prefix[1:] / "sbin/csv-ha"
     make("uninstall", f"DESTDIR={tmp_path}", f"PREFIX={prefix}")
     assert files(tmp_path) == set()
 

@@ -76,6 +76,7 @@ def test_mount_waits_without_a_limit(units):
 
 
 def test_restart_of_a_daemon_stops_nothing_else(units):
-    for daemon, own in (("csvlockd.service", set()), ("corosync.service", {"corosync-qdevice.service"})):
+    others = {"corosync-qdevice.service", "pacemaker.service"}  # Debian's own units of these require corosync.
+    for daemon, own in (("csvlockd.service", set()), ("corosync.service", others)):
         assert {name for key, name in units[daemon] if key in ("RequiredBy", "BoundBy", "ConsistsOf")} <= own
     assert {("RefuseManualStop", "yes")} <= units["csvfs-vms.service"]

@@ -176,15 +176,6 @@ void sim_check_grant(struct sim *s, unsigned n, uint32_t inode, enum csv_mode mo
 		sim_fail(s, "inode %u: node %u finds another write than the acknowledged one", inode, n + 1);
 }
 
-static bool replays(const struct sim_fs *fs)
-{
-	for (unsigned i = 0; i < SIM_SLOTS; i++) {
-		if (fs->job[i].kind == CSV_ORDER_REPLAY && fs->job[i].left)
-			return true;
-	}
-	return false;
-}
-
 static bool knows(const struct sim_fs *a, const struct sim_fs *b)
 {
 	return (a->view.live | a->view.out) >> b->slot & 1 && a->view.incarnation[b->slot] == b->incarnation;
@@ -204,7 +195,7 @@ void sim_check_replay(struct sim *s, unsigned n)
 
 		if (i == n || !in_use(s, o))
 			continue;
-		if (replays(o) && !s->quorum.mixed) /* version 8 does not wait for a lost mount */
+		if (sim_fs_replays(o) && !s->quorum.mixed) /* version 8 does not wait for a lost mount */
 			sim_fail(s, "nodes %u and %u replay at the same time", n + 1, i + 1);
 		if (o->state < FS_RUN || knows(fs, o))
 			continue;

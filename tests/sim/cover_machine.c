@@ -69,7 +69,6 @@ static const struct sim_never never_ops[] = {
 	{ CSV_LIFE_DECLARING, OP_BRL, "submitted behind DECLARED (csv_declare_local)" },
 	{ CSV_LIFE_DECLARING, OP_BRL_DROP, "submitted behind DECLARED (csv_declare_local)" },
 	{ CSV_LIFE_DECLARING, OP_BRL_CANCEL, "submitted behind DECLARED (csv_declare_local)" },
-	{ CSV_LIFE_LIVE, OP_DECLARE, "behind a REATTACH, which makes it DECLARING or is refused" },
 	{ CSV_LIFE_LIVE, OP_DECLARE_BRL, "behind a REATTACH, which makes it DECLARING or is refused" },
 	{ CSV_LIFE_LIVE, OP_DECLARED, "behind a REATTACH, which makes it DECLARING or is refused" },
 	{ CSV_LIFE_LOST, OP_GONE, "takes a csvfs that dies while its declaration waits for a view", true },

@@ -107,7 +107,8 @@ static void said(struct sim *s, uint64_t n, uint64_t b, void *data)
 	struct csv_dlm_saying *what = data;
 	struct csv_event ev = { .type = CSV_EV_DLM, .dlm = what };
 
-	if (what->what == CSV_DLM_SAID_LOST && !s->dlm.node[n].stale && counts(s, (unsigned)n, what->res))
+	if (what->what == CSV_DLM_SAID_LOST && !s->dlm.node[n].stale && s->dlm.node[n].robbed != s->node[n].fs.key &&
+	    counts(s, (unsigned)n, what->res))
 		sim_fail(s, "node %u: the DLM has lost a lock", (unsigned)n + 1);
 	sim_step(s, (unsigned)n, &ev);
 }
@@ -489,15 +490,22 @@ static void forget_if_empty(struct sim *s)
 	s->dlm.gone = 0;
 }
 
-/* A node without use of it leaves the lockspace. */
+static bool may_claim(void *arg, const uint8_t *uuid)
+{
+	const struct sim_dlm_node *dn = arg;
+
+	return !(dn->table && csv_dlm_table_dropped(dn->table)) && dn->sim->node[dn->index].fs.state != FS_DEAD;
+}
+
+/* A node without use of it leaves the lockspace, also one that an earlier csvlockd has joined. */
 static void leave_unused(struct sim *s, unsigned n)
 {
 	struct sim_dlm_node *dn = &s->dlm.node[n];
 	struct csv_dlm_order drop_all = { .verb = CSV_DLM_DO_DROP };
 
-	if (!dn->joined || !dn->table || stopped(s, n) || !csv_machine_dlm_unused(s->node[n].m, s->dlm.uuid))
+	if (!dn->joined || stopped(s, n) || !csv_machine_dlm_unused(s->node[n].m, s->dlm.uuid, may_claim, dn))
 		return;
-	csv_dlm_table_order(dn->table, &drop_all);
+	sim_dlm_order(s, n, &drop_all);
 	if (csv_dlm_table_count(dn->table))
 		return;
 	drop_orphans(s, n);
@@ -543,11 +551,32 @@ void sim_dlm_init(struct sim *s, const uint8_t *uuid)
 		sim_at(s, 40 * SIM_MS, -1, NULL, look, 0, 0, NULL);
 }
 
+/*
+ * A restarted csvlockd finds no orphans, and its csv-dlm-space is slow to say so.  Every node is in its view, and so
+ * knows that the mount was lost.  A view of version 8 is not protected against this.
+ */
+static void lose_orphans(struct sim *s, unsigned n)
+{
+	struct sim_dlm_node *dn = &s->dlm.node[n];
+	const struct csv_machine *m = s->node[n].m;
+
+	if (!s->restarts || s->calm || s->quorum.mixed || stopped(s, n) || !csv_machine_formed(m) ||
+	    m->nconf < s->nnodes || !sim_chance(s, 15))
+		return;
+	sim_trace(s, "DLM: the orphans of n%u are lost", n + 1);
+	s->faults++;
+	dn->robbed = s->node[n].fs.key;
+	drop_orphans(s, n);
+	dn->to_last = (dn->to_last > s->now ? dn->to_last : s->now) + sim_rand(s, 300 * SIM_MS);
+}
+
 void sim_dlm_order(struct sim *s, unsigned n, const struct csv_dlm_order *o)
 {
 	struct sim_dlm_node *dn = &s->dlm.node[n];
 	struct csv_dlm_host host = { on_send, on_say, on_broken, dn };
 
+	if (o->verb == CSV_DLM_DO_CLAIM && (!dn->table || !csv_dlm_table_count(dn->table)))
+		lose_orphans(s, n);
 	if (!dn->table)
 		dn->table = csv_dlm_table_new(&host);
 	if (!dn->joined && !dn->stale && !(s->dlm.gone >> n & 1)) {

@@ -165,6 +165,7 @@ void ho_new_life(struct world *w, unsigned v, unsigned n); /* of who was recover
 bool ho_all_held(const struct world *w, unsigned v, unsigned n);
 void ho_take_order(struct world *w, unsigned v, unsigned n);
 void ho_job_step(struct world *w, unsigned v, unsigned n);
+bool ho_restart(struct world *w, unsigned v, unsigned n); /* it crashes, and a successor takes over; false: it is dead */
 bool ho_go_home(struct world *w, unsigned v, unsigned n); /* false: there was nothing to bring */
 bool ho_try_again(struct world *w, unsigned v, unsigned n); /* false: there was nothing to try */
 bool ho_follow(struct world *w, unsigned v, unsigned n); /* a step without a record; false: it waits */

@@ -246,6 +246,22 @@ static enum csv_ho_event_type found(const struct world *w, unsigned v)
 	return w->lease[v][0].slot == SRC ? CSV_HO_EV_IS_SRC : CSV_HO_EV_IS_OTHER;
 }
 
+/* The running job waits for the drain, or for lease.I. */
+static bool is_held_up(const struct world *w, unsigned v, unsigned n)
+{
+	const struct fs *x = &w->node[n].fs[v];
+	enum csv_ho_verb verb = x->agent.running;
+	bool drains = verb == CSV_HO_EXPECT || verb == CSV_HO_HOLD || verb == CSV_HO_COMMIT || verb == CSV_HO_RETURN;
+
+	return (drains && x->inflight) || (verb == CSV_HO_RETURN && w->away[v]);
+}
+
+static void set_apart(struct world *w, unsigned v, unsigned n)
+{
+	w->node[n].fs[v].apart = true;
+	ho_send_ranges(w, v, n, false);
+}
+
 void ho_job_step(struct world *w, unsigned v, unsigned n)
 {
 	struct fs *x = &w->node[n].fs[v];
@@ -253,12 +269,7 @@ void ho_job_step(struct world *w, unsigned v, unsigned n)
 	struct csv_ho_agent_acts acts = { 0 };
 	enum csv_ho_job_end end;
 
-	if ((verb == CSV_HO_EXPECT || verb == CSV_HO_HOLD || verb == CSV_HO_COMMIT || verb == CSV_HO_RETURN) &&
-	    x->inflight)
-		return; /* drain */
-	if (verb == CSV_HO_RETURN && w->away[v])
-		return; /* lease.I */
-	if (x->phase++ < 1)
+	if (is_held_up(w, v, n) || x->phase++ < 1)
 		return;
 	end = run_job(w, v, n, verb);
 	w->count.events++;
@@ -266,12 +277,33 @@ void ho_job_step(struct world *w, unsigned v, unsigned n)
 		 end == CSV_HO_JOB_OK	? "ok"
 		 : end == CSV_HO_JOB_NO ? "no"
 					: "unknown");
-	if (verb == CSV_HO_COMMIT && end == CSV_HO_JOB_OK) { /* before the answer */
-		x->apart = true;
-		ho_send_ranges(w, v, n, false);
-	}
+	if (verb == CSV_HO_COMMIT && end == CSV_HO_JOB_OK) /* before the answer */
+		set_apart(w, v, n);
 	csv_ho_agent_job(&x->agent, end, found(w, v), &acts);
 	carry_out(w, v, n, &acts);
+}
+
+/* H12.  The job's transaction may have reached the journal.  Queued orders are lost, and csvlockd repeats its own. */
+bool ho_restart(struct world *w, unsigned v, unsigned n)
+{
+	struct fs *x = &w->node[n].fs[v];
+	enum csv_ho_verb verb = x->agent.running;
+	struct csv_ho_agent_acts acts = { 0 };
+	enum csv_ho_job_end end = CSV_HO_JOB_NO;
+
+	if (!x->on || x->path_lost)
+		return false;
+	if (verb && !is_held_up(w, v, n) && ho_any(w, 2))
+		end = run_job(w, v, n, verb);
+	ho_trace(w, "n%u.%u csvfs crashes in %s, and is restarted", n + 1, v, csv_ho_verb_name(verb));
+	if (verb == CSV_HO_COMMIT && end == CSV_HO_JOB_OK)
+		set_apart(w, v, n);
+	x->norders = 0;
+	csv_ho_agent_crashed(&x->agent, end, &acts);
+	carry_out(w, v, n, &acts);
+	if (x->attached)
+		csv_ho_greet(&w->node[n].table, ho_uuid(v), n, x->incarnation);
+	return true;
 }
 
 /* A csvfs whose volume is out does not try again. */

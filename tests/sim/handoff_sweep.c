@@ -31,8 +31,9 @@ enum fault {
 	HOOK_ABORTS, /* or its orchestrator gives up */
 	THIRD_STARTS,
 	RECORDS_LOST,
-	LOCKD_HANGS,		/* + side: it is evicted, its csvfs go on until they are fenced */
-	BLOW = LOCKD_HANGS + 2, /* + (blow * NODES + node) * VOLS + volume */
+	LOCKD_HANGS,			/* + side: it is evicted, its csvfs go on until they are fenced */
+	RESTARTS = LOCKD_HANGS + 2,	/* + node * VOLS + volume: a csvfs crashes, and has a successor */
+	BLOW = RESTARTS + NODES * VOLS, /* + (blow * NODES + node) * VOLS + volume */
 	FAULTS = BLOW + HO_BLOWS * NODES * VOLS
 };
 
@@ -236,6 +237,9 @@ static bool strike(struct run *r, unsigned fault)
 		return v < (blow == HO_END_FS ? r->w.vols : 1) && ho_strike(&r->w, blow, v, n) &&
 		       (blow == HO_END_LOCKD || is_out(r, n));
 	}
+	if (fault >= RESTARTS)
+		return (fault - RESTARTS) % VOLS < r->w.vols &&
+		       ho_restart(&r->w, (fault - RESTARTS) % VOLS, (fault - RESTARTS) / VOLS);
 	if (fault >= LOCKD_HANGS)
 		return hang_lockd(r, fault - LOCKD_HANGS);
 	if (fault == RECORDS_LOST)

@@ -11,7 +11,7 @@
 
 const uint8_t sim_volume[16] = { 'v', 'o', 'l' };
 
-static void set_state(struct sim *s, unsigned n, enum sim_fs_state state)
+void sim_fs_set_state(struct sim *s, unsigned n, enum sim_fs_state state)
 {
 	s->node[n].fs.state = state;
 	s->node[n].fs.state_since = s->now;
@@ -91,7 +91,7 @@ static void tell_unlock(struct sim *s, unsigned n, uint32_t type, uint64_t id, s
 	l->held = mode;
 	l->want = CSV_NL;
 	l->bast = CSV_NL;
-	l->releasing = false;
+	l->releasing = l->inherited = false;
 	sim_fs_tell(s, n, &msg);
 }
 
@@ -113,6 +113,16 @@ static void start_later(struct sim *s, unsigned n)
 	       NULL);
 }
 
+static void close_connection(struct sim *s, unsigned n)
+{
+	struct sim_fs *fs = &s->node[n].fs;
+	uint64_t at = fs->to_machine_last + 1 > s->now ? fs->to_machine_last + 1 : s->now;
+
+	if (fs->conn && s->node[n].daemon)
+		sim_at(s, at - s->now, (int)n, &s->node[n].daemon_life, gone_event, n, fs->conn, NULL);
+	fs->conn = 0;
+}
+
 /* The process is gone, its commands are not. */
 void sim_fs_die(struct sim *s, unsigned n, const char *why)
 {
@@ -122,11 +132,7 @@ void sim_fs_die(struct sim *s, unsigned n, const char *why)
 	if (fs->state == FS_DEAD)
 		return;
 	sim_trace(s, "n%u csvfs ends: %s", n + 1, why);
-	if (fs->conn && s->node[n].daemon) {
-		uint64_t at = fs->to_machine_last + 1 > s->now ? fs->to_machine_last + 1 : s->now;
-
-		sim_at(s, at - s->now, (int)n, &s->node[n].daemon_life, gone_event, n, fs->conn, NULL);
-	}
+	close_connection(s, n);
 	sim_check_ends(s, n);
 	*fs = (struct sim_fs){ .life = life + 1, .state_since = s->now };
 	start_later(s, n);
@@ -162,7 +168,7 @@ static void start_event(struct sim *s, uint64_t n, uint64_t life, void *data)
 	}
 	nd->fs.life++;
 	connect_daemon(s, (unsigned)n);
-	set_state(s, (unsigned)n, FS_WAIT_MOUNT);
+	sim_fs_set_state(s, (unsigned)n, FS_WAIT_MOUNT);
 	tell_lock(s, (unsigned)n, CSV_RES_MOUNT, 0, &nd->fs.mount, CSV_EX, 0);
 }
 
@@ -189,7 +195,7 @@ static void ask_slot(struct sim *s, unsigned n)
 		fs->incarnation = s->disk.slot[k].incarnation + 1;
 		fs->slotlock = (struct sim_lock){ 0 };
 		tell_lock(s, n, CSV_RES_SLOT, k, &fs->slotlock, CSV_EX, CSV_LOCKF_NOQUEUE);
-		set_state(s, n, FS_WAIT_SLOT);
+		sim_fs_set_state(s, n, FS_WAIT_SLOT);
 		return;
 	}
 	if (fs->view.live || fs->takeover) {
@@ -200,7 +206,7 @@ static void ask_slot(struct sim *s, unsigned n)
 	fs->slot = n % s->nslots;
 	fs->slotlock = (struct sim_lock){ 0 };
 	tell_lock(s, n, CSV_RES_SLOT, fs->slot, &fs->slotlock, CSV_EX, CSV_LOCKF_NOQUEUE);
-	set_state(s, n, FS_WAIT_SLOT);
+	sim_fs_set_state(s, n, FS_WAIT_SLOT);
 }
 
 struct sim_command sim_command(struct sim *s, unsigned n, enum sim_write what)
@@ -237,7 +243,7 @@ static void attach(struct sim *s, unsigned n)
 	msg.slot.pr_key = fs->key;
 	msg.slot.nodeid = n + 1;
 	strcpy(msg.slot.node, "node");
-	set_state(s, n, FS_WAIT_ATTACH);
+	sim_fs_set_state(s, n, FS_WAIT_ATTACH);
 	sim_fs_tell(s, n, &msg);
 	sim_spite(s, n, SIM_ATTACH);
 }
@@ -290,7 +296,7 @@ static void slot_written(struct sim *s, unsigned n, const struct sim_command *c,
 		sim_submit(s, &again); /* a foreign write came between; with its key gone it was the last */
 		return;
 	}
-	set_state(s, n, FS_REPORT);
+	sim_fs_set_state(s, n, FS_REPORT);
 	report_or_attach(s, n);
 }
 
@@ -339,7 +345,7 @@ static void write_slot(struct sim *s, unsigned n)
 	if (!fs->key)
 		fs->key = ++s->next_key;
 	sim_key_add(s, fs->key);
-	set_state(s, n, FS_WRITE_SLOT);
+	sim_fs_set_state(s, n, FS_WRITE_SLOT);
 	if (s->disk.slot[fs->slot].state != SIM_CLEAN || s->disk.slot[fs->slot].incarnation + 1 != fs->incarnation) {
 		sim_fs_die(s, n, "slot taken meanwhile");
 		return;
@@ -403,7 +409,7 @@ static void mount_if_recovered(struct sim *s, unsigned n)
 	if (found)
 		return;
 	tell_unlock(s, n, CSV_RES_MOUNT, 0, &fs->mount, CSV_NL);
-	set_state(s, n, FS_RUN);
+	sim_fs_set_state(s, n, FS_RUN);
 	sim_trace(s, "n%u mounted, slot %u.%u key %llu", n + 1, fs->slot, fs->incarnation, (unsigned long long)fs->key);
 }
 
@@ -510,7 +516,7 @@ static void work_on(struct sim *s, unsigned n, uint32_t i)
 	} else if (l->held == CSV_NL) {
 		tell_lock(s, n, CSV_RES_INODE, i, l, sim_chance(s, 60) ? CSV_EX : CSV_PR,
 			  sim_chance(s, 10) ? CSV_LOCKF_NOQUEUE : 0);
-	} else if (l->bast != CSV_NL || sim_chance(s, 10)) {
+	} else if (l->bast != CSV_NL || (!l->inherited && sim_chance(s, 10))) {
 		l->releasing = true;
 		release(s, n, i);
 	} else if (l->held == CSV_EX && !l->writing) {
@@ -519,6 +525,58 @@ static void work_on(struct sim *s, unsigned n, uint32_t i)
 		else
 			write_inode(s, n, i);
 	}
+}
+
+static bool crashes_here(struct sim *s, unsigned n)
+{
+	if (!s->restarts || s->calm || !sim_chance(s, 5))
+		return false;
+	sim_fs_crash(s, n);
+	return true;
+}
+
+void sim_fs_declare(struct sim *s, unsigned n)
+{
+	struct sim_fs *fs = &s->node[n].fs;
+	struct csv_msg msg = { .type = CSV_MSG_REATTACH };
+
+	if (crashes_here(s, n))
+		return;
+	msg.slot.slot = fs->slot;
+	msg.slot.incarnation = fs->incarnation;
+	msg.slot.pr_key = fs->key;
+	msg.slot.nodeid = n + 1;
+	strcpy(msg.slot.node, "node");
+	sim_fs_tell(s, n, &msg);
+	for (uint32_t i = 1; i <= SIM_INODES; i++) {
+		if (fs->lock[i].held != CSV_NL)
+			tell_lock(s, n, CSV_RES_INODE, i, &fs->lock[i], fs->lock[i].held, CSV_LOCKF_DECLARE);
+	}
+	tell_lock(s, n, CSV_RES_SLOT, fs->slot, &fs->slotlock, CSV_EX, CSV_LOCKF_DECLARE);
+	if (fs->range.held) {
+		msg = (struct csv_msg){ .type = CSV_MSG_BRL_SET };
+		msg.brl = (struct csv_msg_brl){ .ino = 7, .handle = 1, .owner = n, .start = 100, .end = 200 };
+		msg.brl.type = fs->range.write ? F_WRLCK : F_RDLCK;
+		msg.brl.declare = 1;
+		sim_fs_tell(s, n, &msg);
+	}
+	if (crashes_here(s, n))
+		return;
+	msg = (struct csv_msg){ .type = CSV_MSG_DECLARED };
+	sim_fs_tell(s, n, &msg);
+	fs->stale_until = fs->state == FS_RESTARTING ? msg.seq : 0;
+	sim_fs_set_state(s, n, FS_WAIT_REATTACH);
+	sim_fs_crash_soon(s, n);
+}
+
+/* A crash before the keeper has the new connection closes it. */
+static void reconnect(struct sim *s, unsigned n)
+{
+	connect_daemon(s, n);
+	if (crashes_here(s, n))
+		close_connection(s, n);
+	else
+		sim_fs_declare(s, n);
 }
 
 static void flush_step(struct sim *s, unsigned n);
@@ -531,7 +589,7 @@ static void tick(struct sim *s, uint64_t n, uint64_t life, void *data)
 	sim_check_bounds(s, (unsigned)n);
 	if (fs->state == FS_RUN) {
 		if (fs->umount_wanted && !sim_fs_busy(fs)) {
-			set_state(s, (unsigned)n, FS_FLUSH);
+			sim_fs_set_state(s, (unsigned)n, FS_FLUSH);
 			return;
 		}
 		for (uint32_t i = 1; i <= SIM_INODES; i++) {
@@ -552,31 +610,7 @@ static void tick(struct sim *s, uint64_t n, uint64_t life, void *data)
 	} else if (fs->state == FS_WAIT_RECOVERY) {
 		mount_if_recovered(s, (unsigned)n);
 	} else if (fs->state == FS_CUT && s->node[n].daemon && !fs->conn && !sim_fs_busy(fs) && sim_chance(s, 30)) {
-		struct csv_msg msg = { .type = CSV_MSG_REATTACH };
-
-		connect_daemon(s, (unsigned)n);
-		msg.slot.slot = fs->slot;
-		msg.slot.incarnation = fs->incarnation;
-		msg.slot.pr_key = fs->key;
-		msg.slot.nodeid = (uint32_t)n + 1;
-		strcpy(msg.slot.node, "node");
-		sim_fs_tell(s, (unsigned)n, &msg);
-		for (uint32_t i = 1; i <= SIM_INODES; i++) {
-			if (fs->lock[i].held != CSV_NL)
-				tell_lock(s, (unsigned)n, CSV_RES_INODE, i, &fs->lock[i], fs->lock[i].held,
-					  CSV_LOCKF_DECLARE);
-		}
-		tell_lock(s, (unsigned)n, CSV_RES_SLOT, fs->slot, &fs->slotlock, CSV_EX, CSV_LOCKF_DECLARE);
-		if (fs->range.held) {
-			msg = (struct csv_msg){ .type = CSV_MSG_BRL_SET };
-			msg.brl = (struct csv_msg_brl){ .ino = 7, .handle = 1, .owner = n, .start = 100, .end = 200 };
-			msg.brl.type = fs->range.write ? F_WRLCK : F_RDLCK;
-			msg.brl.declare = 1;
-			sim_fs_tell(s, (unsigned)n, &msg);
-		}
-		msg = (struct csv_msg){ .type = CSV_MSG_DECLARED };
-		sim_fs_tell(s, (unsigned)n, &msg);
-		set_state(s, (unsigned)n, FS_WAIT_REATTACH);
+		reconnect(s, (unsigned)n);
 	}
 }
 
@@ -594,7 +628,7 @@ static void slot_cleaned(struct sim *s, unsigned n, const struct sim_command *c,
 	if (fs->state != FS_CLEAN_SLOT)
 		return;
 	sim_key_del(s, fs->key);
-	set_state(s, n, FS_WAIT_DETACH);
+	sim_fs_set_state(s, n, FS_WAIT_DETACH);
 	sim_fs_tell(s, n, &msg);
 }
 
@@ -604,7 +638,7 @@ static void flush_step(struct sim *s, unsigned n)
 	struct sim_command c;
 
 	if (sim_fs_busy(fs)) {
-		set_state(s, n, FS_RUN);
+		sim_fs_set_state(s, n, FS_RUN);
 		return;
 	}
 	for (uint32_t i = 1; i <= SIM_INODES; i++) {
@@ -617,11 +651,21 @@ static void flush_step(struct sim *s, unsigned n)
 	c.state = SIM_CLEAN;
 	c.only_incarnation = fs->incarnation;
 	c.done = slot_cleaned;
-	set_state(s, n, FS_CLEAN_SLOT);
+	sim_fs_set_state(s, n, FS_CLEAN_SLOT);
 	sim_submit(s, &c);
 }
 
 /* ---- what csvlockd says ---- */
+
+void sim_fs_forget_requests(struct sim_fs *fs)
+{
+	for (uint32_t i = 1; i <= SIM_INODES; i++) {
+		fs->lock[i].want = fs->lock[i].bast = CSV_NL;
+		fs->lock[i].releasing = false;
+	}
+	fs->range.asked = fs->range.alone = fs->range.back = false;
+	fs->range.alone_seq = 0;
+}
 
 void sim_fs_cut(struct sim *s, unsigned n)
 {
@@ -630,17 +674,14 @@ void sim_fs_cut(struct sim *s, unsigned n)
 	if (fs->state == FS_DEAD)
 		return;
 	fs->conn = 0;
+	if (fs->state == FS_RESTARTING && !fs->successor_hangs)
+		return;
 	if (fs->state != FS_RUN && fs->state != FS_WAIT_REATTACH && fs->state != FS_CUT) {
 		sim_fs_die(s, n, "csvlockd went away during mount or unmount");
 		return;
 	}
-	for (uint32_t i = 1; i <= SIM_INODES; i++) {
-		fs->lock[i].want = fs->lock[i].bast = CSV_NL;
-		fs->lock[i].releasing = false;
-	}
-	fs->range.asked = fs->range.alone = fs->range.back = false;
-	fs->range.alone_seq = 0;
-	set_state(s, n, FS_CUT);
+	sim_fs_forget_requests(fs);
+	sim_fs_set_state(s, n, FS_CUT);
 	sim_fs_orders_cut(s, n);
 }
 
@@ -694,12 +735,12 @@ static void on_attached(struct sim *s, unsigned n, const struct csv_msg *msg)
 	fs->view = msg->view;
 	if (fs->state == FS_WAIT_REATTACH) {
 		sim_trace(s, "n%u re-attached", n + 1);
-		set_state(s, n, FS_RUN);
+		sim_fs_set_state(s, n, FS_RUN);
 		return;
 	}
 	if (fs->state != FS_WAIT_ATTACH)
 		return;
-	set_state(s, n, FS_WAIT_RECOVERY);
+	sim_fs_set_state(s, n, FS_WAIT_RECOVERY);
 	if (!report_slots(s, n, &found))
 		sim_fs_die(s, n, "finds its slot over while it mounts");
 }
@@ -737,7 +778,7 @@ void sim_fs_record(struct sim *s, unsigned n, uint64_t conn, const struct csv_ms
 	struct sim_fs *fs = &s->node[n].fs;
 	struct sim_lock *l;
 
-	if (!conn || fs->conn != conn)
+	if (!conn || fs->conn != conn || sim_fs_is_stale(fs, msg))
 		return;
 	if (msg->type != CSV_MSG_BAST)
 		sim_trace(s, "n%u csvfs <- %s %llu", n + 1, csv_msg_name(msg->type), (unsigned long long)msg->seq);

@@ -18,6 +18,15 @@ bool sim_fs_busy(const struct sim_fs *fs)
 	return false;
 }
 
+bool sim_fs_replays(const struct sim_fs *fs)
+{
+	for (unsigned i = 0; i < SIM_SLOTS; i++) {
+		if (fs->job[i].kind == CSV_ORDER_REPLAY && fs->job[i].left)
+			return true;
+	}
+	return fs->was_replaying;
+}
+
 static void finish(struct sim *s, unsigned n, uint32_t slot, enum csv_err err)
 {
 	struct sim_fs *fs = &s->node[n].fs;
@@ -257,6 +266,7 @@ void sim_fs_order(struct sim *s, unsigned n, const struct csv_msg *msg)
 		sim_fail(s, "node %u: order for slot %u while another is at work", n + 1, slot);
 	*j = (struct sim_job){ .conn = fs->conn, .seq = msg->seq, .incarnation = msg->slot.incarnation };
 	j->key = msg->slot.pr_key;
+	sim_fs_crash_soon(s, n);
 	if (msg->type == CSV_MSG_FENCE) {
 		j->kind = CSV_ORDER_FENCE;
 		j->unheard = sim_quorum_elsewhere(s, n);

@@ -5,7 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fs/lock/brl_int.h"
 #include "lib/log.h"
+#include "lib/shm.h"
 #include "lockd/core/core.h"
 
 #define PROCESS 1u /* the owner of POSIX locks, through whatever handle; of others the handle is */
@@ -57,7 +59,7 @@ static enum csv_err send_up(void *arg, const struct csv_msg *msg)
 {
 	struct rw_mount *m = arg;
 
-	if (m->lost)
+	if (m->lost || m->restarting)
 		return CSV_NOTCONN;
 	push(&m->up, msg);
 	return CSV_OK;
@@ -110,6 +112,8 @@ static bool deliver_down(struct rw_mount *m)
 	if (m->down.head == m->down.tail)
 		return false;
 	m->down.head++;
+	if (m->restarting)
+		return true;
 	b = csv_brl_of(&msg->brl);
 	if (msg->type == CSV_MSG_VIEW || msg->type == CSV_MSG_ATTACHED) {
 		m->quorate = msg->view.quorate;
@@ -173,9 +177,10 @@ static void ask_any(struct rw_mount *m)
 	b.start = flock ? 0 : rw_pick(6);
 	/*
 	 * Never shared what is its own exclusively in part: that may be refused, and if the answer is lost with
-	 * csvlockd, nobody knows which of it is exclusive still.
+	 * csvlockd or csvfs, nobody knows which of it is exclusive still.
 	 */
-	b.end = flock ? UINT64_MAX : b.start + (rw.trouble == RW_LOST && b.type == F_RDLCK ? 0 : rw_pick(3));
+	b.end = flock ? UINT64_MAX
+		      : b.start + ((rw.trouble == RW_LOST || rw.crashes) && b.type == F_RDLCK ? 0 : rw_pick(3));
 	if (a)
 		ask(m, a, &b, b.type != F_UNLCK && !rw_pick(5));
 }
@@ -238,6 +243,7 @@ static void part(unsigned together)
 static void lose_lockd(struct rw_mount *m)
 {
 	m->lost = true;
+	m->restarting = false;
 	m->up.head = m->up.tail;
 	m->down.head = m->down.tail;
 	csv_ranges_freeze(m->ranges);
@@ -283,7 +289,7 @@ void rw_begin(void)
 
 static bool recover(void)
 {
-	unsigned orders = rig_obey(&rw.rig, 1, CSV_OK) + rig_obey(&rw.rig, 2, CSV_OK);
+	unsigned orders = (rw.mount[0].restarting ? 0 : rig_obey(&rw.rig, 1, CSV_OK)) + rig_obey(&rw.rig, 2, CSV_OK);
 
 	collect();
 	return orders;
@@ -318,13 +324,91 @@ void rw_settle(void)
 	}
 }
 
+/* ---- a crash ---- */
+
+static void open_ranges(struct rw_mount *m, bool logs)
+{
+	struct csv_ranges_cfg cfg = { .nodeid = node_of(m), .send = send_up, .quorate = is_quorate, .arg = m };
+
+	cfg.env = &clock_env;
+	cfg.log = logs ? "byte ranges" : NULL;
+	CSV_ASSERT(csv_ranges_new(&cfg, &m->ranges) == CSV_OK);
+}
+
+static void never_done(struct csv_range_req *q, enum csv_err err)
+{
+}
+
+/* Its last records may not have been sent, and the last one that was may be decided and not answered. */
+struct csv_ranges *rw_crash(void)
+{
+	struct rw_mount *m = &rw.mount[0];
+	struct csv_ranges *dead = m->ranges;
+
+	if (rw.trace)
+		fprintf(rw.trace, "n1 crashes\n");
+	for (unsigned left = rw_pick(m->up.tail - m->up.head + 1); left; left--)
+		deliver_up(m, rig_record);
+	m->up.head = m->up.tail;
+	if (!m->lost)
+		rig_record(&rw.rig, 1, &(struct csv_msg){ .type = CSV_MSG_RESTART });
+	m->restarting = !m->lost;
+	collect();
+	csv_range_log_close(dead);
+	dead->log = NULL;
+	for (unsigned i = 0; i < RW_ASKS; i++)
+		m->ask[i].q.done = never_done;
+	csv_ranges_freeze(dead);
+	open_ranges(m, true);
+	CSV_ASSERT(csv_ranges_inherit(m->ranges, dead->seq + 1) == CSV_OK);
+	return dead;
+}
+
+/* A program that is killed meanwhile does not ask again. */
+void rw_repeat(void)
+{
+	struct rw_mount *m = &rw.mount[0];
+
+	for (struct rw_ask *a = m->ask; a < m->ask + RW_ASKS; a++) {
+		a->open &= rw_pick(4) != 0;
+		if (!a->open)
+			continue;
+		a->q.brl = a->q.want;
+		a->q.done = done;
+		note(m, "repeats", &a->q.brl);
+		(a->q.test ? csv_range_test : csv_range_set)(m->ranges, &a->q);
+	}
+}
+
+void rw_declare(void)
+{
+	struct csv_msg msg = { .type = CSV_MSG_REATTACH, .slot = { .incarnation = 1, .pr_key = 101, .node = "n1" } };
+	struct rw_mount *m = &rw.mount[0];
+
+	if (!m->restarting)
+		return;
+	if (rw.trace)
+		fprintf(rw.trace, "n1 declares\n");
+	m->restarting = false;
+	rig_record(&rw.rig, 1, &msg);
+	csv_ranges_declare(m->ranges);
+	while (deliver_up(m, rig_record))
+		;
+	m->down.head = m->down.tail;
+	rig_record(&rw.rig, 1, &(struct csv_msg){ .type = CSV_MSG_DECLARED });
+	collect();
+	csv_ranges_thaw(m->ranges);
+}
+
 /* ---- life ---- */
 
-void rw_open(uint64_t seed, FILE *trace)
+void rw_open(uint64_t seed, FILE *trace, bool crashes)
 {
+	CSV_ASSERT(!crashes || csv_shm_create() == CSV_OK);
 	srand((unsigned)seed);
 	memset(&rw, 0, sizeof(rw));
 	rw.trace = trace;
+	rw.crashes = crashes;
 	rw.trouble = (enum rw_trouble)(seed % RW_TROUBLES);
 	rw.plain = seed / RW_TROUBLES % 3 == 2;
 	rw.last_handle = 100;
@@ -333,10 +417,8 @@ void rw_open(uint64_t seed, FILE *trace)
 	rig_forget(&rw.rig);
 	for (unsigned n = 0; n < RW_MOUNTS; n++) {
 		struct rw_mount *m = &rw.mount[n];
-		struct csv_ranges_cfg cfg = { .nodeid = n + 1, .send = send_up, .quorate = is_quorate, .arg = m };
 
-		cfg.env = &clock_env;
-		CSV_ASSERT(csv_ranges_new(&cfg, &m->ranges) == CSV_OK);
+		open_ranges(m, crashes && !n);
 		m->quorate = true;
 		for (unsigned h = 0; h < RW_HANDLES; h++)
 			m->handle[h] = ++rw.last_handle;

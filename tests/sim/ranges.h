@@ -38,6 +38,7 @@ struct rw_mount {
 	struct csv_ranges *ranges;
 	struct rw_queue up, down; /* records to csvlockd, and from it */
 	bool lost, quorate;
+	bool restarting; /* it has crashed, and its successor has not declared yet */
 	uint64_t handle[RW_HANDLES];
 	struct rw_ask ask[RW_ASKS]; /* i: through handle[i % RW_HANDLES] */
 };
@@ -48,15 +49,20 @@ extern struct rw {
 	uint64_t last_handle;
 	enum rw_trouble trouble;
 	bool plain;  /* the file is no image, so its delegations are turns */
+	bool crashes;
 	FILE *trace; /* NULL: none */
 } rw;
 
-void rw_open(uint64_t seed, FILE *trace);
+void rw_open(uint64_t seed, FILE *trace, bool crashes); /* crashes: the first mount logs its locks for a successor */
 void rw_close(void);
 unsigned rw_pick(unsigned below); /* by the seed */
 void rw_step(void);		  /* somebody does something, or a record arrives */
 void rw_begin(void);		  /* the trouble */
 void rw_end(void);
+/* The first mount crashes, and a successor has its locks.  Returns the dead one's ranges, frozen, to be freed. */
+struct csv_ranges *rw_crash(void);
+void rw_repeat(void);  /* the successor is given the requests that were not answered */
+void rw_declare(void); /* it declares, unless csvlockd was lost meanwhile */
 void rw_settle(void); /* all records arrive, everybody is recovered */
 
 #endif

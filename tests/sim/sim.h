@@ -6,7 +6,8 @@
  *	cpg.c    total order per ring, delays, partition, merge, last messages seen by few (EVS, agreed delivery)
  *	quorum.c corosync's votequorum, and changes of its node list
  *	disk.c   LUN: slots, reservation keys, home blocks, journals, commands that land late or not at all
- *	model.c  csvfs: mounts, locks, writes, byte ranges (model_range.c), recovery orders (model_recover.c)
+ *	model.c  csvfs: mounts, locks, writes, byte ranges (model_range.c), recovery orders (model_recover.c),
+ *	         successors after a crash (model_restart.c)
  *	world.c  clock, queue of events, daemons, run
  *	faults.c boots, crashes, freezes, partitions
  *	dlm.c    the kernel's DLM and dlm_controld, in every other run
@@ -34,6 +35,7 @@
 #define SIM_REST (3000 * SIM_MS) /* quiet for so long: nothing more will happen */
 #define SIM_BOUND (10000 * SIM_MS) /* answered by then, once the faults have ended */
 #define SIM_REATTACH_MS 1500u
+#define SIM_RESTART_MS 2500u
 #define SIM_BEAT_MS 400u
 #define SIM_EVICT_MS 2000u
 #define SIM_WATCHDOG_MS 1000u
@@ -150,6 +152,7 @@ enum sim_fs_state {
 	FS_RUN,
 	FS_CUT, /* csvlockd has gone: no new I/O */
 	FS_WAIT_REATTACH,
+	FS_RESTARTING, /* it has crashed, and its successor has not declared yet */
 	FS_FLUSH, /* unmounting */
 	FS_CLEAN_SLOT,
 	FS_WAIT_DETACH,
@@ -161,6 +164,7 @@ struct sim_lock {
 	bool noqueue;
 	enum csv_mode bast; /* NL: none */
 	bool releasing;
+	bool inherited; /* from a crashed process: it goes only when it is wanted, so a lost BAST shows */
 	bool writing; /* journal or home write in flight */
 	bool dirty;   /* home is older than what the journal has */
 	uint64_t version, value;
@@ -208,6 +212,9 @@ struct sim_fs {
 	uint64_t to_machine_last, to_fs_last;
 	uint64_t report_seq; /* FS_REPORT: of the last DIRTY or OVER, until it is answered */
 	bool reported_alone; /* no mount was alive when it was sent */
+	uint64_t stale_until; /* records are the crashed process's until the DONE with this number; 0: none is */
+	bool was_replaying;   /* that process was, and its writes may not have ended */
+	bool successor_hangs;
 	bool umount_wanted;
 	bool takeover; /* no slot is clean and nobody lives: recovers one itself */
 };
@@ -259,6 +266,7 @@ struct sim_dlm_node {
 	bool joined;		     /* in the lockspace, with this life of the node */
 	uint64_t life;
 	bool stale; /* the others have dropped it; it knows when dlm_controld ends it */
+	uint64_t robbed; /* key of the last mount whose orphans were lost on purpose */
 	uint64_t agent_next; /* when the agent is called again */
 	uint64_t to_last, from_last;
 	struct csv_dlm_res *results; /* arrived, csvlockd hangs */
@@ -287,6 +295,7 @@ struct sim {
 	bool hangs; /* a run with little else than csvlockds that hang */
 	bool splits; /* a run with long splits in which every side has quorum */
 	bool batches; /* a run in which csvfs sends LOCK_INODES, and csvlockd takes several messages at once */
+	bool restarts; /* a run in which csvfs often crashes and has a keeper */
 	struct sim_node node[SIM_NODES];
 	struct sim_event *heap;
 	size_t nheap, capheap;
@@ -300,7 +309,7 @@ struct sim {
 	uint32_t stray_sender; /* of the last operation that was sent too late */
 	uint64_t stray_seq;    /* 0: none */
 	uint64_t stray_sum;
-	uint64_t steps, faults, grants, recoveries, evictions;
+	uint64_t steps, faults, grants, recoveries, evictions, restarted;
 	uint64_t views, joins; /* views formed; members of them, in all */
 	uint64_t form_msgs, form_bytes; /* START, HELLO and SNAPSHOT sent */
 	uint64_t rest_since; /* all is well since then; 0: it is not */
@@ -347,6 +356,8 @@ char *sim_run_many(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count
 char *sim_run_split(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
 /* The same with batches of inode locks and of delivered messages. */
 char *sim_run_batches(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
+/* The same with crashes of csvfs that a successor takes over. */
+char *sim_run_restarts(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
 
 /* ---- faults.c ---- */
 void sim_boot_event(struct sim *s, uint64_t n, uint64_t b, void *data);
@@ -420,6 +431,14 @@ void sim_fs_record(struct sim *s, unsigned n, uint64_t conn, const struct csv_ms
 void sim_fs_tell(struct sim *s, unsigned n, struct csv_msg *msg);
 struct sim_command sim_command(struct sim *s, unsigned n, enum sim_write what);
 void sim_fs_poke(struct sim *s, unsigned but); /* all others write home what they can, now */
+void sim_fs_set_state(struct sim *s, unsigned n, enum sim_fs_state state);
+void sim_fs_forget_requests(struct sim_fs *fs);
+void sim_fs_declare(struct sim *s, unsigned n); /* REATTACH to DECLARED */
+/* model_restart.c */
+void sim_fs_crash(struct sim *s, unsigned n);
+void sim_fs_crash_soon(struct sim *s, unsigned n); /* sometimes, in a run with restarts */
+void sim_restart_event(struct sim *s, uint64_t a, uint64_t b, void *data); /* one crash, and schedules the next */
+bool sim_fs_is_stale(struct sim_fs *fs, const struct csv_msg *msg);
 /* model_range.c */
 void sim_range_work(struct sim *s, unsigned n);
 void sim_range_result(struct sim *s, unsigned n, const struct csv_msg *msg);
@@ -428,6 +447,7 @@ void sim_range_give_back(struct sim *s, unsigned n); /* the delegation */
 void sim_fs_order(struct sim *s, unsigned n, const struct csv_msg *msg);
 bool sim_fs_in_use(struct sim *s, unsigned n, const struct csv_msg *msg);
 void sim_fs_orders_cut(struct sim *s, unsigned n);
+bool sim_fs_replays(const struct sim_fs *fs); /* a write of a replay is on its way */
 bool sim_fs_busy(const struct sim_fs *fs);
 
 /* ---- check.c ---- */

@@ -111,16 +111,16 @@ static void test_every_step_finds_bugs(void **state)
 {
 	static const enum csv_bug bugs[] = { CSV_BUG_H3_OFFER_TO_ANYONE, CSV_BUG_H4_UNPARK_ON_UNKNOWN,
 					     CSV_BUG_H4_LOOKS_TOO_EARLY, CSV_BUG_H6_TAKEBACK_AFTER_RUN,
-					     CSV_BUG_H8_OTHERS_STAY };
+					     CSV_BUG_H8_OTHERS_STAY,	 CSV_BUG_H12_COMMIT_FORGOTTEN };
 	uint64_t tally[HO_TALLIES] = { 0 };
 	char text[200];
 
 	for (unsigned i = 0; i < sizeof(bugs) / sizeof(bugs[0]); i++) {
 		bool good;
 
-		csv_bug_set(1ul << bugs[i]);
+		csv_bug_on(bugs[i]);
 		good = sweep(1, tally, text, NULL);
-		csv_bug_set(0);
+		csv_bug_off();
 		if (good)
 			fail_msg("bug %u of the list is not found", i);
 	}
@@ -132,9 +132,9 @@ static void find_bug(enum csv_bug bug, const char *name)
 	uint64_t tally[HO_TALLIES] = { 0 }, seed;
 	char *why = NULL;
 
-	csv_bug_set(1ul << bug);
+	csv_bug_on(bug);
 	seed = sim_batch_run(&batch, tally, &why);
-	csv_bug_set(0);
+	csv_bug_off();
 	assert_true(seed);
 	printf("# bug %s: found at seed %llu: %s\n", name, (unsigned long long)seed, why);
 	free(why);

@@ -44,15 +44,15 @@ static char *run_seed(uint64_t seed, uint64_t *tally, struct sim_count *count)
 	return sim_run(seed, NULL, NULL, count);
 }
 
-static void find(unsigned long mask, const char *name)
+static void find(enum csv_bug bug, const char *name)
 {
 	struct sim_batch batch = { name, run_seed, sim_env("BUG_SEEDS", 10000), 0 };
 	char *why = NULL;
 	uint64_t seed;
 
-	csv_bug_set(mask);
+	csv_bug_on(bug);
 	seed = sim_batch_run(&batch, NULL, &why);
-	csv_bug_set(0);
+	csv_bug_off();
 	if (!seed)
 		fail_msg("%s is not found in %llu seeds", name, (unsigned long long)batch.seeds);
 	printf("# bug %s: found at seed %llu: %s\n", name, (unsigned long long)seed, why);
@@ -62,7 +62,7 @@ static void find(unsigned long mask, const char *name)
 #define FIND(name)                                                                                                     \
 	static void test_##name(void **state)                                                                          \
 	{                                                                                                              \
-		find(1ul << CSV_BUG_##name, #name);                                                                    \
+		find(CSV_BUG_##name, #name);                                                                           \
 	}
 BUGS(FIND)
 #else

@@ -28,6 +28,8 @@
 #endif
 #define STEPS 250u
 
+static bool crashes; /* the first mount crashes in each run */
+
 /* Locks of one mount as text. */
 struct list {
 	FILE *f;
@@ -99,23 +101,56 @@ static char *check(void)
 	return why;
 }
 
+/* L12: the successor has exactly the locks that the dead process would have declared to a new csvlockd. */
+static char *crash(void)
+{
+	struct csv_ranges *both[] = { rw_crash(), NULL };
+	char *text[2], *why = NULL;
+	size_t len;
+
+	both[1] = rw.mount[0].ranges;
+	for (unsigned i = 0; i < 2; i++) {
+		struct list to = { .f = open_memstream(&text[i], &len) };
+
+		csv_brl_walk(both[i]->all.table, put, &to);
+		fclose(to.f);
+	}
+	if (strcmp(text[0], text[1]))
+		CSV_ASSERT(asprintf(&why, "n1 had%s; its successor has%s", text[0], text[1]) > 0);
+	free(text[0]);
+	free(text[1]);
+	csv_ranges_out(both[0]);
+	csv_ranges_free(both[0]);
+	rw_repeat();
+	return why;
+}
+
 static char *run(uint64_t seed, FILE *trace)
 {
-	unsigned from, until;
-	char *why;
+	unsigned from, until, crash_at = STEPS, declare_at = STEPS;
+	char *why = NULL;
 
-	rw_open(seed, trace);
+	rw_open(seed, trace, crashes);
 	from = rw_pick(STEPS / 2);
 	until = from + 1 + rw_pick(STEPS / 4);
+	if (crashes) {
+		crash_at = from / 2 + rw_pick(until);
+		declare_at = crash_at + rw_pick(STEPS / 16);
+	}
 	for (unsigned i = 0; i < STEPS; i++) {
+		if (i == crash_at)
+			why = crash();
+		if (i == declare_at)
+			rw_declare();
 		if (i == from)
 			rw_begin();
 		if (i == until)
 			rw_end();
 		rw_step();
 	}
+	rw_declare();
 	rw_settle();
-	why = check();
+	why = why ? why : check();
 	if (trace && why)
 		fprintf(trace, "FAILED: %s\n", why);
 	rw_close();
@@ -143,6 +178,14 @@ static void test_seeds(void **state)
 	sim_batch_test(&batch, NULL, replay);
 }
 
+static void test_crashes(void **state)
+{
+	struct sim_batch batch = { "ranges with a crash", run_seed, sim_env("SEEDS", SEEDS), 0 };
+
+	crashes = true;
+	sim_batch_test(&batch, NULL, replay);
+}
+
 #ifdef CSV_BUGS
 static void find(enum csv_bug bug, const char *name)
 {
@@ -150,9 +193,10 @@ static void find(enum csv_bug bug, const char *name)
 	char *why = NULL;
 	uint64_t seed;
 
-	csv_bug_set(1ul << bug);
+	crashes = !strncmp(name, "L12_", 4);
+	csv_bug_on(bug);
 	seed = sim_batch_run(&batch, NULL, &why);
-	csv_bug_set(0);
+	csv_bug_off();
 	assert_true(seed);
 	printf("# bug %s: found at seed %llu: %s\n", name, (unsigned long long)seed, why);
 	free(why);
@@ -160,6 +204,8 @@ static void find(enum csv_bug bug, const char *name)
 #define BUGS(X)                                                                                                        \
 	X(CLOSE_LOSES_UNLOCK)                                                                                          \
 	X(UNLOCK_TOLD_FIRST)                                                                                           \
+	X(L12_LATE_RANGE_STAYS)                                                                                        \
+	X(L12_DELEGATED_RANGE_LOST)                                                                                    \
 	X(GIVEN_UP_DECLARED)
 #define FIND(name)                                                                                                     \
 	static void test_##name(void **state)                                                                          \
@@ -171,7 +217,7 @@ BUGS(FIND)
 
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(test_seeds),
+	const struct CMUnitTest tests[] = { cmocka_unit_test(test_seeds), cmocka_unit_test(test_crashes),
 #ifdef CSV_BUGS
 #define TEST(name) cmocka_unit_test(test_##name),
 					    BUGS(TEST)

@@ -320,6 +320,7 @@ void sim_daemon_start(struct sim *s, unsigned n)
 
 	sim_quorum_nodes(s, &cfg);
 	cfg.reattach_ms = SIM_REATTACH_MS;
+	cfg.restart_ms = SIM_RESTART_MS;
 	cfg.beat_ms = SIM_BEAT_MS;
 	cfg.evict_ms = SIM_EVICT_MS;
 	cfg.boot = csv_rng_next(&s->rng);
@@ -413,6 +414,12 @@ static void shape_batches(struct sim *s)
 	s->batches = true;
 }
 
+static void shape_restarts(struct sim *s)
+{
+	shape_few(s);
+	s->restarts = true;
+}
+
 static void run(struct sim *s)
 {
 	s->lost = -1;
@@ -424,6 +431,8 @@ static void run(struct sim *s)
 		sim_at(s, sim_rand(s, 1500) * SIM_MS, -1, NULL, sim_boot_event, i, 0, NULL);
 	sim_at(s, (1500 + sim_rand(s, 3000)) * SIM_MS, -1, NULL, sim_fault_event, 0, 0, NULL);
 	sim_at(s, 1000 * SIM_MS, -1, NULL, stray_event, 0, 0, NULL);
+	if (s->restarts)
+		sim_at(s, 2000 * SIM_MS, -1, NULL, sim_restart_event, 0, 0, NULL);
 	sim_at(s, s->faults_end, -1, NULL, calm_event, 0, 0, NULL);
 	while (!s->over && s->nheap && s->heap[0].time <= SIM_END) {
 		struct sim_event e = pop(s);
@@ -463,6 +472,7 @@ static void count_up(const struct sim *s, uint64_t *tally)
 	tally[SIM_T_GRANTS] += s->grants;
 	tally[SIM_T_RECOVERIES] += s->recoveries;
 	tally[SIM_T_EVICTIONS] += s->evictions;
+	tally[SIM_T_RESTARTS] += s->restarted;
 	tally[SIM_T_REFUSED] += s->disk.refused;
 	tally[SIM_T_VIEWS] += s->views;
 	tally[SIM_T_JOINS] += s->joins;
@@ -512,4 +522,9 @@ char *sim_run_split(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_coun
 char *sim_run_batches(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count)
 {
 	return run_seed(seed, shape_batches, trace, tally, count);
+}
+
+char *sim_run_restarts(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count)
+{
+	return run_seed(seed, shape_restarts, trace, tally, count);
 }

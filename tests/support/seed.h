@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * The seed of all random tests: SEED from the environment, or 1.  No test takes a seed from the clock, so a run that
- * gates a change is the same each time.  `make soak` sets SEED to new values.  tests/cluster/harness/seed.py does the
+ * gates a change is the same each time.  `make reseed` sets SEED to new values.  tests/cluster/harness/seed.py does the
  * same for pytest.
  */
 #ifndef CSV_TESTS_SEED_H

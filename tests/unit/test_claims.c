@@ -258,6 +258,18 @@ static void test_cannot_take_up(void **state)
 	assert_int_equal(target.key, key_of(3));
 }
 
+/* H12: the source's csvfs crashed when it had the leases again, and not yet the LUN.  Its successor resumes again. */
+static void test_resumes_again(void **state)
+{
+	assert_int_equal(handoff_job(1, CSV_HO_ARM), CSV_HO_JOB_OK);
+	handoff_commit();
+	assert_int_equal(handoff_job(1, CSV_HO_RETURN), CSV_HO_JOB_OK);
+	assert_int_equal(csv_ho_resume(hr.hs[0], hr.bundle[0]), CSV_OK);
+	target.key = key_of(2);
+	assert_int_equal(csv_ho_resume(hr.hs[0], hr.bundle[0]), CSV_OK);
+	assert_int_equal(target.key, key_of(3));
+}
+
 /* The destination died when it had taken the LUN, but before it answered: its VM was not started. */
 static void test_dies_before_the_answer(void **state)
 {
@@ -335,6 +347,7 @@ int main(void)
 		T(test_closed_meanwhile, up, lease_rig_down),
 		T(test_moves, up_handoff, handoff_rig_down),
 		T(test_cannot_take_up, up_handoff, handoff_rig_down),
+		T(test_resumes_again, up_handoff, handoff_rig_down),
 		T(test_dies_before_the_answer, up_handoff, handoff_rig_down),
 		T(test_refused_before_anything_moves, up_handoff, handoff_rig_down),
 	};

@@ -240,11 +240,11 @@ static void test_cuts(void **state)
 static void test_bugs_are_found(void **state)
 {
 #ifdef CSV_BUGS
-	csv_bug_set(1ul << CSV_BUG_NO_FLUSH_BEFORE_COMMIT);
+	csv_bug_on(CSV_BUG_NO_FLUSH_BEFORE_COMMIT);
 	assert_true(crash_run(1, 4, 128, false) > 0);
-	csv_bug_set(1ul << CSV_BUG_HOME_BEFORE_COMMIT);
+	csv_bug_on(CSV_BUG_HOME_BEFORE_COMMIT);
 	assert_true(crash_run(1, 4, 128, false) > 0);
-	csv_bug_set(0);
+	csv_bug_off();
 #else
 	print_message("(deliberate bugs are in the build VARIANT=bugs)\n");
 #endif
@@ -307,10 +307,10 @@ static void test_crash_idle_node_replay(void **state)
 	idle_node_replay(&value);
 	assert_int_equal(value, 42);
 #ifdef CSV_BUGS
-	csv_bug_set(1ul << CSV_BUG_REPLAY_IGNORES_VERSION);
+	csv_bug_on(CSV_BUG_REPLAY_IGNORES_VERSION);
 	idle_node_replay(&value);
 	assert_int_equal(value, 5); /* the bug does harm, and this test sees it */
-	csv_bug_set(0);
+	csv_bug_off();
 #endif
 }
 

@@ -4,7 +4,10 @@
 
 #include "core.h"
 #include "fs/disk/geometry.h"
+#include "fs/journal/shadow.h"
+#include "fs/meta/alloc_priv.h"
 #include "fs/meta/discard.h"
+#include "lib/shm.h"
 #include "lib/thread.h"
 
 #define RUN CSV_DISCARD_MIN
@@ -215,6 +218,74 @@ static void test_not_taken_before(void **state)
 	teardown(&c);
 }
 
+/* Answers the one discard that is held, and returns the block at which it ended. */
+static uint64_t answer_one(void)
+{
+	struct csv_io *io;
+	uint64_t end;
+
+	while (!held.nheld)
+		sched_yield();
+	pthread_mutex_lock(&held.lock);
+	assert_int_equal(held.nheld, 1);
+	io = held.held[--held.nheld];
+	pthread_mutex_unlock(&held.lock);
+	end = (io->off + io->len) / CSV_BLOCK_SIZE;
+	io->done(io, CSV_OK);
+	return end;
+}
+
+/* Frees a run on a paced volume whose discards are held.  Returns its first block. */
+static uint64_t give_paced(struct core *c, uint64_t unit, uint64_t len)
+{
+	uint64_t a;
+
+	setup(c);
+	assert_ok(csv_discard_pace(&c->fs));
+	held.dev.geo.discard_unit = unit * CSV_BLOCK_SIZE;
+	a = take(c, len);
+	assert_ok(csv_journal_commit(&c->fs, 0));
+	held.hold = true;
+	give(c, a, len);
+	assert_ok(csv_journal_commit(&c->fs, 0));
+	return a;
+}
+
+/* A long run goes in pieces that end at the LUN's units, and stays reserved until the last one is answered. */
+static void test_pieces(void **state)
+{
+	const uint64_t unit = 96, len = 1000;
+	struct core c;
+	uint64_t a = give_paced(&c, unit, len), end = answer_one();
+
+	assert_true(end > a && end <= a + 3 * unit);
+	while (end < a + len) {
+		assert_int_equal(end % unit, 0);
+		assert_int_equal(csv_alloc_pending(&c.fs), len);
+		end = answer_one();
+	}
+	csv_discard_settle(&c.fs);
+	assert_int_equal(held.blocks, len);
+	assert_int_equal(csv_alloc_pending(&c.fs), 0);
+	teardown(&c);
+}
+
+/* When somebody waits for the space, the remainder of the run goes at once. */
+static void test_waiter_ends_the_pacing(void **state)
+{
+	struct csv_discard_wait w = { .fn = woken };
+	const uint64_t len = 1000;
+	struct core c;
+	uint64_t a = give_paced(&c, 0, len);
+
+	csv_discard_wait_async(&c.fs, &w);
+	assert_true(answer_one() <= a + 256);
+	assert_int_equal(answer_one(), a + len);
+	assert_int_equal(held.blocks, len);
+	teardown(&c);
+	assert_true(w.upto == UINT64_MAX);
+}
+
 struct sync {
 	struct core *c;
 	uint32_t ag;
@@ -288,6 +359,106 @@ static void test_all_settles(void **state)
 	assert_true(s.over);
 	assert_int_equal(csv_alloc_pending(&c.fs), 0);
 	teardown(&c);
+}
+
+/* A freeze or a reload stops all I/O, so it must not wait for the discards of a large delete. */
+static void test_settling_drops_a_backlog(void **state)
+{
+	const uint64_t len = 1000;
+	struct core c;
+	struct sync s = { .c = &c };
+	uint64_t a = give_paced(&c, 0, len);
+	struct csv_discard *d = csv_list_entry(held.held[0], struct csv_discard, io);
+	pthread_t thread;
+
+	assert_int_equal(pthread_create(&thread, NULL, run_settle, &s), 0);
+	for (bool dropped = false; !dropped; sched_yield()) {
+		pthread_mutex_lock(&c.fs.alloc->mutex);
+		dropped = d->dropped;
+		pthread_mutex_unlock(&c.fs.alloc->mutex);
+	}
+	assert_false(s.over); /* the piece that is under way could still erase new data */
+	assert_true(answer_one() < a + len);
+	pthread_join(thread, NULL);
+	assert_int_equal(held.seen, 1);
+	assert_int_equal(take(&c, len), a);
+	teardown(&c);
+}
+
+struct slow_hook {
+	struct csv_txn_hook hook;
+	struct sync sync;
+	pthread_t thread;
+	bool over_too_early;
+};
+
+/* Delays the commit thread before it reaches the discard's hook. Meanwhile another node asks for the group. */
+static void ask_for_the_group(struct csv_txn_hook *hook, enum csv_err err)
+{
+	struct slow_hook *h = csv_list_entry(hook, struct slow_hook, hook);
+
+	CSV_ASSERT(!pthread_create(&h->thread, NULL, run_sync, &h->sync));
+	for (unsigned ms = 0; ms < 200 && !h->sync.over; ms++)
+		nanosleep(&(struct timespec){ .tv_nsec = 1000000 }, NULL);
+	h->over_too_early = h->sync.over;
+}
+
+static void test_lock_waits_for_a_discard_that_has_not_begun(void **state)
+{
+	struct core c;
+	struct slow_hook h = { .hook.fn = ask_for_the_group, .sync.c = &c };
+	struct csv_txn *txn;
+	uint64_t a;
+
+	setup(&c);
+	a = take(&c, 2 * RUN);
+	h.sync.ag = csv_fs_ag_of(&c.fs, a);
+	assert_ok(csv_journal_commit(&c.fs, 0));
+	assert_ok(csv_txn_begin(&c.fs, 0, &txn));
+	csv_txn_on_durable(txn, &h.hook);
+	assert_ok(csv_free_data(txn, a, 2 * RUN));
+	csv_txn_end(txn);
+	assert_ok(csv_journal_commit(&c.fs, 0));
+	assert_int_equal(pthread_join(h.thread, NULL), 0);
+	assert_int_equal(held.blocks, 2 * RUN);
+	teardown(&c);
+	assert_false(h.over_too_early);
+}
+
+struct probe {
+	struct csv_txn_hook hook;
+	const struct csv_shadow_state *state;
+	uint64_t seen_tid;
+};
+
+static void read_shadow(struct csv_txn_hook *hook, enum csv_err err)
+{
+	struct probe *p = csv_list_entry(hook, struct probe, hook);
+
+	p->seen_tid = p->state->end[p->state->current].tid;
+}
+
+/* Else a successor would write over the record, and a power cut could undo the free after its discard. */
+static void test_successor_knows_the_commit_before_its_discard(void **state)
+{
+	struct probe p = { .hook.fn = read_shadow };
+	struct csv_txn *txn;
+	struct core c;
+	uint64_t a, tid;
+
+	assert_ok(csv_shm_create());
+	setup(&c);
+	p.state = c.fs.journal->shadow->state;
+	a = take(&c, 2 * RUN);
+	assert_ok(csv_journal_commit(&c.fs, 0));
+	assert_ok(csv_txn_begin(&c.fs, 0, &txn));
+	csv_txn_on_durable(txn, &p.hook);
+	assert_ok(csv_free_data(txn, a, 2 * RUN));
+	tid = csv_txn_end(txn);
+	assert_ok(csv_journal_commit(&c.fs, 0));
+	assert_int_equal(held.blocks, 2 * RUN);
+	teardown(&c);
+	assert_int_equal(p.seen_tid, tid);
 }
 
 /* A hint: what the LUN does not take is free all the same, and it is not asked again. */
@@ -458,13 +629,18 @@ int main(void)
 		cmocka_unit_test(test_long_runs),
 		cmocka_unit_test(test_abort),
 		cmocka_unit_test(test_not_taken_before),
+		cmocka_unit_test(test_pieces),
+		cmocka_unit_test(test_waiter_ends_the_pacing),
 		cmocka_unit_test(test_all_settles),
+		cmocka_unit_test(test_settling_drops_a_backlog),
 		cmocka_unit_test(test_lock_waits),
+		cmocka_unit_test(test_lock_waits_for_a_discard_that_has_not_begun),
 		cmocka_unit_test(test_error),
 		cmocka_unit_test(test_many),
 		cmocka_unit_test(test_not_wanted),
 		cmocka_unit_test(test_trim),
 		cmocka_unit_test(test_trim_holds_its_blocks),
+		cmocka_unit_test(test_successor_knows_the_commit_before_its_discard), /* last: it makes memory shared */
 	};
 
 	return cmocka_run_group_tests_name("discard", tests, NULL, NULL);

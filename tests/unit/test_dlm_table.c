@@ -276,6 +276,34 @@ static void test_claims_of_known_locks(void **state)
 	csv_dlm_table_free(r.t);
 }
 
+/* CLAIMED is answered once, behind every LOST, also if csv-dlm-space dies in between. */
+static void test_claimed_is_answered_last(void **state)
+{
+	struct csv_dlm_req q;
+	struct rig r;
+
+	open_rig(&r);
+	order(&r, CSV_DLM_DO_CLAIM, CSV_EX, 0, false, 8);
+	q = one_sent(&r, CSV_DLM_ADOPT);
+	order(&r, CSV_DLM_DO_CLAIMED, CSV_NL, 0, false, 8);
+	csv_dlm_table_again(r.t);
+	assert_int_equal(r.nsaid, 0);
+	event(&r, CSV_DLM_DONE, q.cookie, CSV_NL, ENOENT);
+	assert_int_equal(r.nsaid, 2);
+	assert_int_equal(r.said[0].what, CSV_DLM_SAID_LOST);
+	assert_int_equal(r.said[1].what, CSV_DLM_SAID_CLAIMED);
+	assert_int_equal(r.said[1].seq, 8);
+	r.nsaid = 0;
+	order(&r, CSV_DLM_DO_CLAIMED, CSV_NL, 0, false, 9); /* a mount without locks */
+	one_said(&r, CSV_DLM_SAID_CLAIMED);
+	assert_false(csv_dlm_table_dropped(r.t));
+	order(&r, CSV_DLM_DO_DROP, CSV_NL, 0, false, 0);
+	assert_true(csv_dlm_table_dropped(r.t));
+	order(&r, CSV_DLM_DO_LOCK, CSV_EX, 1, false, 10);
+	assert_false(csv_dlm_table_dropped(r.t));
+	csv_dlm_table_free(r.t);
+}
+
 /* A former life's slot is found and recovered while this one is at work. */
 static void test_drop_spares_the_living(void **state)
 {
@@ -329,6 +357,7 @@ static void test_purge_is_repeated(void **state)
 	nothing(&r);
 	order(&r, CSV_DLM_DO_CLAIMED, CSV_NL, 0, false, 8);
 	one_sent(&r, CSV_DLM_PURGE);
+	one_said(&r, CSV_DLM_SAID_CLAIMED);
 	csv_dlm_table_again(r.t);
 	one_sent(&r, CSV_DLM_PURGE);
 	event(&r, CSV_DLM_DONE, 0, CSV_NL, 0);
@@ -366,6 +395,7 @@ int main(void)
 		cmocka_unit_test(test_bast),
 		cmocka_unit_test(test_claims),
 		cmocka_unit_test(test_claims_of_known_locks),
+		cmocka_unit_test(test_claimed_is_answered_last),
 		cmocka_unit_test(test_drop_spares_the_living),
 		cmocka_unit_test(test_again),
 		cmocka_unit_test(test_purge_is_repeated),

@@ -77,6 +77,7 @@ static struct {
 	bool passes;	   /* tells of each pass of the copy, one after the other */
 	pthread_t copier;
 	bool events;	/* tells of its migration; else it cannot be made to any more */
+	bool leftovers; /* sends an event and an answer that were meant for its previous client */
 	char log[4096]; /* commands */
 } qemu;
 
@@ -161,16 +162,20 @@ static void *qemu_thread(void *arg)
 
 	qemu.fd = accept(qemu.listener, NULL, NULL);
 	in = fdopen(qemu.fd, "r");
+	if (qemu.leftovers)
+		say(json_pack("{s:s}", "event", "RESUME"));
 	say(json_pack("{s:{}}", "QMP"));
+	if (qemu.leftovers)
+		say(json_pack("{s:{s:s}}", "error", "desc", "of an earlier command"));
 	while (fgets(line, sizeof(line), in)) {
-		json_t *o = json_loads(line, 0, NULL);
+		json_t *o = json_loads(line, 0, NULL), *id = json_object_get(o, "id");
 		const char *command = json_string_value(json_object_get(o, "execute"));
 		bool refused = !strcmp(command, "migrate-set-capabilities") && strcmp(qemu.status, "none") != 0;
 
 		if (strncmp(command, "query", 5) != 0)
 			snprintf(qemu.log + strlen(qemu.log), sizeof(qemu.log) - strlen(qemu.log), "%s ", command);
-		say(refused ? json_pack("{s:{s:s}}", "error", "desc", "not during a migration")
-			    : json_pack("{s:o}", "return", result_of(command)));
+		say(refused ? json_pack("{s:{s:s}, s:O*}", "error", "desc", "not during a migration", "id", id)
+			    : json_pack("{s:o, s:O*}", "return", result_of(command), "id", id));
 		carry_out(command);
 		json_decref(o);
 	}
@@ -258,6 +263,12 @@ static void test_good_day(void **state)
 	moves();
 	assert_int_equal(record.asked[CSV_HO_REQ_PREPARE], 1);
 	assert_true(was_told("migrate") && was_told("migrate-continue"));
+}
+
+static void test_messages_for_the_previous_client(void **state)
+{
+	qemu.leftovers = true;
+	moves();
 }
 
 /* ---- left behind by a csvadm that was killed ------------------------------------------------------ */
@@ -389,6 +400,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(test_good_day),
+		T(test_messages_for_the_previous_client),
 		T(test_left_before_the_copy),
 		T(test_left_copying),
 		T(test_left_waiting),

@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Fences and late writes at a real tgtd, after a node has lost a session or changed its route (F1, F7). */
 #include <netinet/in.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/wait.h>
 
 #include "lib/bdev/iscsi_impl.h"
 #include "lib/bug.h"
 #include "lib/scsi/pr.h"
+#include "lib/shm.h"
 #include "tests/unit/iscsi_rig.h"
 #include "tests/unit/other_port.h"
 
@@ -268,23 +272,163 @@ static void test_old_session_is_found(void **state)
 {
 	char letter;
 
-	csv_bug_set(1ul << CSV_BUG_F7_OLD_SESSION_STAYS);
+	csv_bug_on(CSV_BUG_F7_OLD_SESSION_STAYS);
 	letter = letter_after_late_write();
-	csv_bug_set(0);
+	csv_bug_off();
 	assert_int_equal(letter, 'o');
 }
 #endif
+
+/* ---- a crash of the process (C4) ---- */
+
+static void take_over_at(struct node *n, const char *lun)
+{
+	csv_bdev_inherit((struct csv_bdev_access){ .crashed = true });
+	node_open_at(n, lun, 0xa, PATH_MS);
+	csv_bdev_inherit((struct csv_bdev_access){ 0 });
+	assert_int_equal(csv_bdev_take_over(n->dev), CSV_OK);
+}
+
+#ifdef __SANITIZE_THREAD__
+const char *__tsan_default_options(void);
+const char *__tsan_default_options(void)
+{
+	return "die_after_fork=0"; /* the children start threads */
+}
+#endif
+
+static int child_ready[2];
+
+/* Starts a process that runs `life` until it is killed, and returns when that has called tell_parent(). */
+static pid_t start_child(void (*life)(void))
+{
+	pid_t pid;
+	char c;
+
+	assert_int_equal(pipe(child_ready), 0);
+	pid = fork();
+	if (pid == 0) {
+		prctl(PR_SET_PDEATHSIG, SIGKILL);
+		life();
+		for (;;)
+			pause();
+	}
+	close(child_ready[1]);
+	assert_int_equal(read(child_ready[0], &c, 1), 1);
+	close(child_ready[0]);
+	return pid;
+}
+
+static void tell_parent(void)
+{
+	assert_int_equal(write(child_ready[1], "", 1), 1);
+}
+
+static void kill_child(pid_t pid)
+{
+	kill(pid, SIGKILL);
+	assert_int_equal(waitpid(pid, NULL, 0), pid);
+}
+
+static void write_when_continued(void)
+{
+	static struct node a;
+
+	node_open_at(&a, HANGING_LUN, 0xa, PATH_MS);
+	tell_parent();
+	raise(SIGSTOP);
+	write_letter(a.dev, 'o');
+}
+
+static char letter_after_crash(void)
+{
+	struct node a, b;
+	pid_t pid;
+
+	node_open(&b, 0xb, PATH_MS);
+	assert_int_equal(csv_shm_create(), CSV_OK);
+	other_port_open();
+	pid = start_child(write_when_continued);
+	assert_int_equal(waitpid(pid, NULL, WUNTRACED), pid);
+	other_port_hang();
+	kill(pid, SIGCONT);
+	while (!other_port_waiting())
+		usleep(1000);
+	kill_child(pid);
+	take_over_at(&a, TGT_LUN);
+	assert_int_equal(write_letter(a.dev, 'n'), CSV_OK);
+	other_port_wake();
+	node_close(&a);
+	node_close(&b);
+	return letter_on_lun();
+}
+
+static void test_write_of_a_crashed_process_is_refused(void **state)
+{
+	assert_int_equal(letter_after_crash(), 'n');
+}
+
+#ifdef CSV_BUGS
+static void test_crashed_session_is_found(void **state)
+{
+	char letter;
+
+	csv_bug_on(CSV_BUG_C4_SESSION_STAYS);
+	letter = letter_after_crash();
+	csv_bug_off();
+	assert_int_equal(letter, 'o');
+}
+#endif
+
+static void live_redirected(void)
+{
+	static struct node a;
+
+	node_open_at(&a, OWN_LUN, 0xa, PATH_MS);
+	redirect(&a);
+	tell_parent();
+}
+
+static void succeed(void)
+{
+	static struct node a;
+
+	take_over_at(&a, OWN_LUN);
+	tell_parent();
+}
+
+/* The direct path stays down.  No registration is left over, and tgtd's reservation stays whole. */
+static void test_redirected_node_crashes(void **state)
+{
+	struct node a, b;
+
+	node_open(&b, 0xb, PATH_MS);
+	assert_int_equal(csv_shm_create(), CSV_OK);
+	kill_child(start_child(live_redirected));
+	kill_child(start_child(succeed));
+	take_over_at(&a, OWN_LUN);
+	assert_int_equal(a.redirected, 1);
+	expect_reserved(&a, &b);
+	node_close(&a);
+	node_close(&b);
+}
 
 #define WITH_RELAY(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		WITH_RELAY(test_recoverer_has_reconnected), WITH_RELAY(test_victim_has_reconnected),
-		WITH_RELAY(test_recoverer_is_redirected),   WITH_RELAY(test_victim_is_redirected),
-		WITH_RELAY(test_fenced_at_every_step),	    WITH_RELAY(test_late_write_is_refused),
+		WITH_RELAY(test_recoverer_has_reconnected),
+		WITH_RELAY(test_victim_has_reconnected),
+		WITH_RELAY(test_recoverer_is_redirected),
+		WITH_RELAY(test_victim_is_redirected),
+		WITH_RELAY(test_fenced_at_every_step),
+		WITH_RELAY(test_late_write_is_refused),
+		WITH_RELAY(test_write_of_a_crashed_process_is_refused),
+		WITH_RELAY(test_redirected_node_crashes),
 #ifdef CSV_BUGS
 		WITH_RELAY(test_old_session_is_found),
+		WITH_RELAY(test_crashed_session_is_found),
 #endif
 	};
 

@@ -15,6 +15,7 @@
 #include "lib/env.h"
 #include "lib/bdev/iov.h"
 #include "lib/scsi/scsi.h"
+#include "lib/shm.h"
 
 #define PAGE 4096u
 #define SIZE (512 * PAGE)
@@ -534,6 +535,74 @@ static void test_cache_switched_on_and_lost(void **state)
 	assert_true(status().lost);
 }
 
+/* ---- a crash of the process (C3) ------------------------------------------------------------- */
+
+static void restart(void)
+{
+	csv_bdev_close(dev);
+	pthread_mutex_init(&t.lock, NULL);
+	csv_bdev_inherit((struct csv_bdev_access){ .crashed = true });
+	assert_ok(csv_bdev_keep(&t.dev, ROOM, &dev));
+	csv_bdev_inherit((struct csv_bdev_access){ 0 });
+}
+
+static int shared_with_cache(void **state)
+{
+	return csv_shm_create() || start(false);
+}
+
+static int shared_without_cache(void **state)
+{
+	return csv_shm_create() || start(true);
+}
+
+/* Nothing is sent before the successor has checked its slot, not even after a reported loss. */
+static void test_successor_sends_the_copies(void **state)
+{
+	assert_ok(put(0, 2 * PAGE, 'a', 0));
+	assert_ok(put(512, 512, 'b', 0));
+	restart();
+	restart();
+	lose(true);
+	assert_true(reads(512, 512, 'b'));
+	assert_true(has(t.seen, 0, 2 * PAGE, 'o'));
+	assert_ok(csv_bdev_take_over(dev));
+	assert_true(has(t.medium, 0, 512, 'a') && has(t.medium, 512, 512, 'b') && has(t.medium, 1024, PAGE, 'a'));
+	restart();
+	assert_int_equal(status().kept, 0);
+}
+
+/* A flush would drop the copies, which have not been sent. */
+static void test_no_flush_before_the_take_over(void **state)
+{
+	assert_ok(put(0, PAGE, 'a', 0));
+	restart();
+	lose(true);
+	assert_int_equal(csv_bdev_flush(dev), CSV_IO);
+	assert_ok(csv_bdev_take_over(dev));
+	assert_true(has(t.medium, 0, PAGE, 'a'));
+}
+
+static void test_successor_on_a_write_through_lun(void **state)
+{
+	assert_ok(put(0, PAGE, 'a', 0));
+	restart();
+	assert_ok(csv_bdev_take_over(dev));
+	assert_true(reads(0, PAGE, 'a'));
+}
+
+/* The LUN is asked once a second, so the write comes after its last answer. */
+static void test_successor_finds_a_cache(void **state)
+{
+	t.unregistered = true;
+	assert_ok(put(0, PAGE, 'a', 0));
+	t.write_through = false;
+	restart();
+	t.unregistered = false;
+	assert_int_equal(csv_bdev_take_over(dev), CSV_IO);
+	assert_true(status().lost);
+}
+
 #define CACHED(test) cmocka_unit_test_setup_teardown(test, with_cache, stop)
 #define UNCACHED(test) cmocka_unit_test_setup_teardown(test, without_cache, stop)
 
@@ -558,6 +627,10 @@ int main(void)
 		UNCACHED(test_back_with_cache),
 		UNCACHED(test_no_answer_for_a_while),
 		UNCACHED(test_cache_switched_on_and_lost),
+		cmocka_unit_test_setup_teardown(test_successor_sends_the_copies, shared_with_cache, stop),
+		cmocka_unit_test_setup_teardown(test_no_flush_before_the_take_over, shared_with_cache, stop),
+		cmocka_unit_test_setup_teardown(test_successor_on_a_write_through_lun, shared_without_cache, stop),
+		cmocka_unit_test_setup_teardown(test_successor_finds_a_cache, shared_without_cache, stop),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -78,7 +78,7 @@ static enum csv_loop_result serve(void *arg)
 
 static void *run(void *arg)
 {
-	rig.returned = csv_loop_run(rig.requests[0], serve, NULL) == CSV_OK;
+	rig.returned = csv_loop_run(rig.requests[0], -1, serve, NULL) == CSV_OK;
 	return NULL;
 }
 

@@ -197,6 +197,20 @@ static void test_claims(void **state)
 	rig_close(&rig);
 }
 
+/* Another node can get the lock now, so the volume must be frozen until the mount is fenced and replayed. */
+static void test_lost_lock_puts_the_mount_out(void **state)
+{
+	open_dlm(3);
+	mount_all();
+	rig_said(&rig, 2, CSV_DLM_SAID_GRANT, inode, CSV_EX, ask(2, CSV_EX));
+	rig_said(&rig, 2, CSV_DLM_SAID_LOST, inode, CSV_NL, 0);
+	assert_non_null(rig_take(&rig, 2, CSV_MSG_FENCED));
+	rig_gone(&rig, 2);
+	assert_int_equal(rig_view(&rig, 1).out, 2);
+	assert_true(rig_view(&rig, 1).frozen);
+	rig_close(&rig);
+}
+
 /* A fresh mount on a node that has left locks behind: they are nobody's. */
 static void test_fresh_mount_drops(void **state)
 {
@@ -301,7 +315,7 @@ static void test_expelled(void **state)
 		;
 	assert_true(csv_machine_expelled(rig.m[0], 3));
 	assert_true(csv_machine_expelled(rig.m[1], 3));
-	assert_true(csv_machine_dlm_unused(rig.m[2], rig_volume));
+	assert_true(csv_machine_dlm_unused(rig.m[2], rig_volume, NULL, NULL));
 	rig_expel(&rig, 2, 3); /* nothing more to do */
 	assert_true(csv_machine_expelled(rig.m[1], 3));
 	rig_close(&rig);
@@ -507,6 +521,7 @@ int main(void)
 		cmocka_unit_test(test_request_waits_for_the_thaw),
 		cmocka_unit_test(test_no_grant_without_quorum),
 		cmocka_unit_test(test_claims),
+		cmocka_unit_test(test_lost_lock_puts_the_mount_out),
 		cmocka_unit_test(test_fresh_mount_drops),
 		cmocka_unit_test(test_former_life_is_found_late),
 		cmocka_unit_test(test_in_use_is_asked_of_all),

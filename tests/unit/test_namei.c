@@ -342,6 +342,35 @@ static void hold(struct held *h, enum csv_res_type type, uint64_t id, enum csv_m
 	h->mode[h->n++] = mode;
 }
 
+/* As the worker does that gives the lock of the free block to another node. */
+static bool lose_lock(struct csv_ctx *ctx, uint64_t ino)
+{
+	csv_cache_drop(ctx->fs, csv_res(CSV_RES_INODE, ino));
+	return false;
+}
+
+static void test_lock_of_the_new_inode_goes_away(void **state)
+{
+	struct held h = { .base.holds = holds };
+	struct csv_new file = { .mode = S_IFREG | 0600 };
+	struct csv_attr attr;
+	struct csv_iref root;
+	struct vol v;
+
+	vol_make(&v, shape);
+	h.v = &v;
+	root = vol_root(&v);
+	v.fs.locks = &h.base;
+	hold(&h, CSV_RES_INODE, root.ino, CSV_EX);
+	v.ctx.hold_new = lose_lock;
+	assert_int_equal(VOL_RUN(&v, csv_create(&v.ctx, root, "f", &file, &attr, NULL)), CSV_WAIT);
+	v.ctx.hold_new = NULL;
+	hold(&h, CSV_RES_INODE, v.ctx.need_ino, CSV_EX);
+	VOL_OK(&v, csv_create(&v.ctx, root, "f", &file, &attr, NULL));
+	v.fs.locks = NULL;
+	vol_free(&v);
+}
+
 /* Each operation does with the locks that namei.h names: what lacks would fail an assertion. */
 static void test_locks(void **state)
 {
@@ -475,7 +504,8 @@ int main(void)
 		cmocka_unit_test(test_attributes),  cmocka_unit_test(test_stale),
 		cmocka_unit_test(test_removed_dir), cmocka_unit_test(test_sticky),
 		cmocka_unit_test(test_many_names),  cmocka_unit_test(test_nospc),
-		cmocka_unit_test(test_locks),	    cmocka_unit_test(test_rename_walk),
+		cmocka_unit_test(test_locks),	    cmocka_unit_test(test_lock_of_the_new_inode_goes_away),
+		cmocka_unit_test(test_rename_walk),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -50,6 +50,28 @@ static void test_local(void **state)
 	assert_int_equal(rr.nsent, 0);
 }
 
+static int set_now(uint32_t type, uint64_t start, uint64_t end)
+{
+	struct range_ask a;
+
+	range_ask(&a, 1, type, start, end, false);
+	return a.err;
+}
+
+/* An unlock in the middle of a range makes two of it. */
+static void test_too_many_ranges(void **state)
+{
+	const uint64_t rest = 2ull * (1u << 20);
+
+	assert_int_equal(set_now(F_WRLCK, 0, UINT64_MAX), CSV_OK);
+	for (uint64_t byte = 1; byte < rest - 1; byte += 2)
+		assert_int_equal(set_now(F_UNLCK, byte, byte), CSV_OK);
+	assert_int_equal(set_now(F_UNLCK, rest, rest), CSV_NOLCK);
+	assert_int_equal(set_now(F_RDLCK, 1, 1), CSV_NOLCK);
+	assert_int_equal(set_now(F_UNLCK, 0, 0), CSV_OK);
+	assert_int_equal(set_now(F_RDLCK, 1, 1), CSV_OK);
+}
+
 static void test_cancel_and_drop_of_waiters(void **state)
 {
 	struct range_ask a, b, c;
@@ -600,6 +622,7 @@ int main(void)
 		CLUSTER(test_rejoin_among_declarations),
 		CLUSTER(test_nothing_to_unlock),
 		LOCAL(test_cancel_and_drop_of_waiters),
+		LOCAL(test_too_many_ranges),
 		CLUSTER(test_out),
 		CLUSTER(test_cluster),
 		CLUSTER(test_cluster_waits),

@@ -285,9 +285,9 @@ static void test_marks_twice(void **state)
 static void test_mark_once_is_found(void **state)
 {
 	fake->before_preempt = unmount_lands_late;
-	csv_bug_set(1ul << CSV_BUG_F5_MARK_ONCE);
+	csv_bug_on(CSV_BUG_F5_MARK_ONCE);
 	assert_int_equal(fence(), CSV_OK);
-	csv_bug_set(0);
+	csv_bug_off();
 	assert_int_equal(slot_state(DEAD_SLOT), CSV_SLOT_CLEAN); /* its journal would never be replayed */
 }
 #endif

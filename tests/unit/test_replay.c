@@ -436,6 +436,7 @@ static void test_image_changes(void **state)
 }
 
 struct cut {
+	bool wrote;
 	unsigned left;
 	struct csv_bdev *bump;
 };
@@ -477,14 +478,15 @@ static enum csv_err bump_once(void *arg, const struct csv_io *io)
 {
 	struct cut *cut = arg;
 
-	if (io->op == CSV_IO_FLUSH && cut->left) {
+	cut->wrote |= io->op == CSV_IO_WRITE;
+	if (io->op == CSV_IO_FLUSH && cut->wrote && cut->left) {
 		cut->left--;
 		__atomic_add_fetch(&cut->bump->generation, 1, __ATOMIC_ACQ_REL);
 	}
 	return CSV_OK;
 }
 
-/* J4: the flush of the replay did not count. */
+/* J4: the flush behind the replay's writes did not count. */
 static void test_replay_generation(void **state)
 {
 	struct csv_replay_result res;
@@ -577,6 +579,38 @@ static void test_fuzz(void **state)
 	core_free(&c);
 }
 
+struct order {
+	bool flushed, written_early;
+};
+
+static enum csv_err note_order(void *arg, const struct csv_io *io)
+{
+	struct order *o = arg;
+
+	o->flushed |= io->op == CSV_IO_FLUSH;
+	o->written_early |= io->op == CSV_IO_WRITE && !o->flushed;
+	return CSV_OK;
+}
+
+/* J5: the dead node's last record may be only in the target's cache. */
+static void test_flush_before_home(void **state)
+{
+	struct csv_replay_result res;
+	struct order order = { 0 };
+	struct core c;
+
+	core_make(&c, 4096, CSV_JOURNAL_BLOCKS_MIN);
+	core_open(&c);
+	assert_ok(csv_journal_commit(&c.fs, core_block_set(&c, core_block_new(&c), 1)));
+	core_crash(&c);
+	c.watch.watch = note_order;
+	c.watch.arg = &order;
+	core_replay(&c, &res);
+	assert_true(res.written > 0);
+	assert_false(order.written_early);
+	core_free(&c);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -588,6 +622,7 @@ int main(void)
 		cmocka_unit_test(test_torn_for_a_moment),
 		cmocka_unit_test(test_torn_and_changing),
 		cmocka_unit_test(test_gap),
+		cmocka_unit_test(test_flush_before_home),
 		cmocka_unit_test(test_end),
 		cmocka_unit_test(test_long),
 		cmocka_unit_test(test_image_changes),

@@ -120,7 +120,7 @@ static void test_inode_gets_the_block_that_it_wishes(void **state)
 	assert_int_equal(csv_spares_list(&c.fs, 0, blocks, 5), 5);
 	assert_ok(csv_txn_begin(&c.fs, 0, &txn));
 	for (unsigned taken = 0; taken < 2; taken++) {
-		assert_ok(csv_alloc_inode_at(txn, &c.ags, blocks[4], &buf));
+		assert_ok(csv_alloc_meta_block(txn, &c.ags, blocks[4], 0, &buf));
 		assert_int_equal(buf->block, blocks[taken ? 0 : 4]);
 		csv_buf_put(&c.fs, buf);
 	}

@@ -110,6 +110,19 @@ const struct csv_command csv_commands[] = {
 		.run = csv_cmd_node_rejoin,
 	},
 	{
+		.name = "node reload",
+		.operands = "[VOLUME...]",
+		.summary = "Switch to the installed version while VMs run",
+		.details = "The command replaces csvlockd and the csvfs of every mount by the programs that are installed "
+			   "beside csvadm. Mounts, open files, leases and locks stay, and I/O pauses briefly. If you name "
+			   "volumes, it replaces only their csvfs.\n"
+			   "It changes nothing while a VM migrates, a checkpoint changes, or a volume is not online. If a "
+			   "new program cannot start, the old one continues. A mount of the first release keeps running, "
+			   "and is listed as needing a drain.",
+		.example = "csvadm node reload",
+		.run = csv_cmd_node_reload,
+	},
+	{
 		.name = "cluster init",
 		.operands = "[NAME]",
 		.summary = "Create a cluster, or adopt an existing one",
@@ -468,6 +481,19 @@ const struct csv_command csv_commands[] = {
 			   "csvadm vm checkpoint list web1\n"
 			   "csvadm vm checkpoint delete web1 nightly",
 		.run = csv_cmd_vm_checkpoint,
+	},
+	{
+		.name = "vm ha",
+		.operands = "enable|disable|list|setup [VM]",
+		.summary = "Let Pacemaker restart a VM when its node dies",
+		.details = "It needs the package csvfs-ha, and Pacemaker running on the nodes. It works on any of them.\n"
+			   "enable makes a VM highly available, and disable undoes that. Neither starts nor stops the VM. Keep "
+			   "using vm start, vm stop, migrate and node drain, which tell Pacemaker what they do. list shows the "
+			   "highly available VMs. setup only adds the fence device and the node agent, which enable does too.\n"
+			   "Exit code 5 means that Pacemaker does not run or has no quorum.",
+		.example = "csvadm vm ha enable web1\n"
+			   "csvadm vm ha list",
+		.run = csv_cmd_vm_ha,
 	},
 
 	/* ---- images and pass-through disks ---- */

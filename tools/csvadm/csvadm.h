@@ -52,6 +52,7 @@ enum csv_err csv_cmd_lun_check(struct csv_call *c);
 enum csv_err csv_cmd_node_list(struct csv_call *c);
 enum csv_err csv_cmd_node_fence(struct csv_call *c);
 enum csv_err csv_cmd_node_rejoin(struct csv_call *c);
+enum csv_err csv_cmd_node_reload(struct csv_call *c);
 enum csv_err csv_cmd_node_drain(struct csv_call *c);
 enum csv_err csv_cmd_node_undrain(struct csv_call *c);
 enum csv_err csv_cmd_lock_list(struct csv_call *c);
@@ -88,6 +89,7 @@ enum csv_err csv_cmd_vm_stop(struct csv_call *c);
 enum csv_err csv_cmd_vm_list(struct csv_call *c);
 enum csv_err csv_cmd_vm_show(struct csv_call *c);
 enum csv_err csv_cmd_vm_checkpoint(struct csv_call *c);
+enum csv_err csv_cmd_vm_ha(struct csv_call *c);
 enum csv_err csv_cmd_vm_console(struct csv_call *c);
 
 /* The program under its own name; argv[0] is not looked at. Returns the exit code. */

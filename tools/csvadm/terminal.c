@@ -39,6 +39,7 @@ static const char *const minor_keys[] = {
 	"by",
 	"driver",
 	"storage_step_ms",
+	"restarts",
 	"lun",
 	"files",
 	"slot",

@@ -204,7 +204,7 @@ def clustered_csvfs(name: str, cluster: Cluster) -> Candidate:
     csvfs, = first.named("csvfs")
     assert os.path.samefile(f"/proc/{csvfs}/exe", BUILDS[name] / "csvfs")
     return Candidate(name, first.path(MOUNT_POINT), [*daemons, cluster.target.pid_of("tgtd")], csvfs,
-                     messages=messages, elsewhere=second.path(MOUNT_POINT))
+                     messages=messages, elsewhere=second.path(MOUNT_POINT), cluster=cluster)
 
 
 @contextlib.contextmanager

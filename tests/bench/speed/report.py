@@ -68,9 +68,12 @@ def plot(rows: Sequence[dict[str, Any]], path: Path) -> None:
     styles = {name: f"with xerrorbars pointtype 7 pointsize 0.6 linecolor '{color}'" for name, color in COLORS.items()}
     styles["goal"] = "with points pointtype 2 linecolor '#d55e00'"
     drawn = [name for name in points if points[name]]
+    if not drawn:
+        return
     values = [1.0, *(float(word) for name in drawn for point in points[name]
                      for column, word in enumerate(point.split()) if column != 1)]
-    script = [f"set terminal svg size 1100,{130 + 26 * len(labels)} font 'sans-serif,12' noenhanced background 'white'",
+    script = [f"set terminal svg size 1200,{130 + 26 * len(labels)} font 'sans-serif,12' noenhanced background 'white'",
+              "set lmargin at screen 0.53",
               "set logscale x 2", f"set xrange [{min(values) / 1.5}:{max(values) * 1.5}]", "set format x '%.3g'",
               f"set yrange [{len(labels) - 0.4}:-0.6]", "set grid", "set key above",
               "set xlabel 'Speed relative to the reference (median and range)'",

@@ -4,6 +4,7 @@ import contextlib
 import os
 import shutil
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -11,7 +12,7 @@ from pathlib import Path
 
 from . import loads
 from .candidates import (BARE, BUILDS, FILE, ISCSI, RELEASE, THIS, XFS, Bed, Candidate, bare_fuse, fill,
-                         offers_fuse_over_io_uring)
+                         offers_fuse_over_io_uring, run)
 from .loads import BLOCK, Work, fio, measure
 from .runner import Case, Sample
 
@@ -26,6 +27,17 @@ def scratch(candidate: Candidate) -> Iterator[Path]:
         yield folder
     finally:
         shutil.rmtree(folder)
+        if candidate.cluster:
+            run("sync", candidate.path)
+            wait_for_discards(candidate.cluster.target.backing_file(1))
+
+
+def wait_for_discards(lun: Path) -> None:
+    """A mount discards freed space in the background, which would disturb the next sample."""
+    before = None
+    while (blocks := lun.stat().st_blocks) != before:
+        before = blocks
+        time.sleep(0.1)
 
 
 @dataclass
@@ -221,6 +233,8 @@ LOCAL = [
     Row("write-32", "4 KiB random write, depth 32", partial(data_path, RANDOM_WRITE, 32), 0.95),
     Row("mixed", "4 KiB random, 70 % reads", partial(data_path, ["--rw=randrw", "--rwmixread=70", "--bs=4k"], 1)),
     Row("stream", "1 MiB sequential write", partial(data_path, ["--rw=write", "--bs=1m"], 1)),
+    Row("stream-sync", "1 MiB sequential write, flushed every 16 MiB",
+        partial(data_path, ["--rw=write", "--bs=1m", "--fdatasync=16"], 1)),
     Row("thin", "1 MiB sequential read of a thin image", thin_read, 0.9),
     Row("sync", "4 KiB write and fdatasync", write_and_sync, 0.5),
 ]

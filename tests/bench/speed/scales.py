@@ -13,6 +13,7 @@ from pathlib import Path
 
 from agents import Agent
 from commands import adm
+from daemons import keepers_of, pid_of
 from harness import Cluster, csvfs
 from harness.instance import MOUNT_POINT
 from harness.node import Node
@@ -175,8 +176,11 @@ def nodes(meter: Meter, _: int) -> None:
         disks.close()
     (volume(first) / "last").write_bytes(DATA)
     sync(volume(first) / "last")
+    server = pid_of(first, "csvfs")
+    keepers = keepers_of(first, server)
+    first.signal(keepers, signal.SIGSTOP)
     with meter.step("recovery"):
-        os.kill(first.named("csvfs")[0], signal.SIGKILL)
+        first.signal([server, *keepers], signal.SIGKILL)
         assert (volume(second) / "last").read_bytes() == DATA
 
 

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvfs on a node: csvlockd, formatting the volume, mounting it."""
+import contextlib
 import json
+import re
 import subprocess
 
 from .errors import HarnessError
@@ -86,6 +88,18 @@ def mount(node, lun):
             raise
         wait_until(f"csvlockd of {node.name} to finish its restart of csvfs", lambda: node.mounted(MOUNT_POINT),
                    60 * node.slowness)
+
+
+def restore_path_timeout(node, lun):
+    """Mounts the volume again if a test has left it with a path_timeout of its own, which a rejoin keeps."""
+    in_use = set()
+    for file in node.path("/run/csvfs/mounts").glob("*"):
+        with contextlib.suppress(FileNotFoundError):  # another volume is just being unmounted
+            in_use.update(re.findall(r"path_timeout=\d+", file.read_text()))
+    if in_use - set(node.options):
+        csvadm(node, ["umount", MOUNT_POINT])
+        mount(node, lun)
+        wait_online(node)
 
 
 def volume_state(node):

@@ -55,6 +55,15 @@ def name_of(pid):
         return ""
 
 
+def arguments_of(pid: int) -> list[str]:
+    """The words of a process's command line; [''] if it has ended, as any process from a listing may have."""
+    try:
+        with open(f"/proc/{pid}/cmdline", "rb") as file:
+            return os.fsdecode(file.read()).split("\0")
+    except OSError:
+        return [""]
+
+
 def recorded(pidfile):
     """Pid from a file written by shell.spawn_detached(), if that process lives, else None.
 

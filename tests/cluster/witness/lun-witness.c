@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A witness outside csvfs: looks at the LUN with libiscsi alone, sharing no code
- * with the project, and (but for `sleep`) without registering or reserving anything.
+ * with the project, and (but for `sleep` and `clear`) without registering or reserving anything.
  *
  *	lun-witness URL keys               registered keys and the reservation, as JSON
  *	lun-witness URL read BLOCK COUNT   4096-byte blocks to standard output
+ *	lun-witness URL clear              removes all keys and the reservation
  *	lun-witness URL sleep KEY BLOCK    a mounter that stands still: registers, reads the block, says "ready"; at a
  *	                                   line on standard input it writes the block back and says "written" or
  *"refused"
@@ -123,18 +124,26 @@ static void read_blocks(struct iscsi_context *ctx, int lun, uint64_t block, uint
 	}
 }
 
+static void reserve_out(struct iscsi_context *ctx, int lun, int action, uint64_t key)
+{
+	struct scsi_persistent_reserve_out_basic data = { .reservation_key = key,
+							  .service_action_reservation_key = key };
+	struct scsi_task *t =
+	    iscsi_persistent_reserve_out_sync(ctx, lun, action, SCSI_PERSISTENT_RESERVE_SCOPE_LU, 0, &data);
+
+	if (!t || t->status != SCSI_STATUS_GOOD)
+		die("PERSISTENT RESERVE OUT", ctx);
+	scsi_free_scsi_task(t);
+}
+
 static void sleeper(struct iscsi_context *ctx, int lun, uint64_t key, uint64_t block)
 {
-	struct scsi_persistent_reserve_out_basic reg = { .service_action_reservation_key = key };
 	int status = SCSI_STATUS_CHECK_CONDITION, sector = (int)sector_size(ctx, lun);
 	uint64_t lba = block * (BLOCK / (uint32_t)sector);
 	unsigned char data[BLOCK];
 	struct scsi_task *t;
 
-	t = iscsi_persistent_reserve_out_sync(ctx, lun, SCSI_PERSISTENT_RESERVE_REGISTER_AND_IGNORE_EXISTING_KEY,
-					      SCSI_PERSISTENT_RESERVE_SCOPE_LU, 0, &reg);
-	if (!t || t->status != SCSI_STATUS_GOOD)
-		die("REGISTER", ctx);
+	reserve_out(ctx, lun, SCSI_PERSISTENT_RESERVE_REGISTER_AND_IGNORE_EXISTING_KEY, key);
 	t = iscsi_read16_sync(ctx, lun, lba, BLOCK, sector, 0, 0, 0, 0, 0);
 	if (!t || t->status != SCSI_STATUS_GOOD)
 		die("READ", ctx);
@@ -159,6 +168,10 @@ int main(int argc, char **argv)
 	if (argc == 3 && !strcmp(argv[2], "keys")) {
 		ctx = login(argv[1], &lun);
 		keys(ctx, lun);
+	} else if (argc == 3 && !strcmp(argv[2], "clear")) {
+		ctx = login(argv[1], &lun);
+		reserve_out(ctx, lun, SCSI_PERSISTENT_RESERVE_REGISTER_AND_IGNORE_EXISTING_KEY, 1);
+		reserve_out(ctx, lun, SCSI_PERSISTENT_RESERVE_CLEAR, 1);
 	} else if (argc == 5 && !strcmp(argv[2], "read")) {
 		ctx = login(argv[1], &lun);
 		read_blocks(ctx, lun, strtoull(argv[3], NULL, 0), strtoull(argv[4], NULL, 0));
@@ -166,7 +179,7 @@ int main(int argc, char **argv)
 		ctx = login(argv[1], &lun);
 		sleeper(ctx, lun, strtoull(argv[3], NULL, 0), strtoull(argv[4], NULL, 0));
 	} else {
-		fprintf(stderr, "usage: lun-witness URL keys | read BLOCK COUNT | sleep KEY BLOCK\n");
+		fprintf(stderr, "usage: lun-witness URL keys | clear | read BLOCK COUNT | sleep KEY BLOCK\n");
 		return 2;
 	}
 	iscsi_logout_sync(ctx);

@@ -10,6 +10,7 @@ VM = ROOT / "tests" / "demo" / "vm"
 VM_LAUNCH = ROOT / "migrate" / "hook" / "vm-launch"
 BUILD = Path(os.environ.get("CSV_GUEST_BUILD", ROOT / "build" / "guest"))
 VERIFY = GUEST / "verify"
+EXERCISER = BUILD / "exerciser"
 KERNEL = BUILD / "vmlinux"
 INITRD = BUILD / "initramfs.cpio"
 BOOTSECTOR = BUILD / "bootsector.bin"

@@ -25,7 +25,8 @@ def follow(site: Site, blocks: list[guide.Block]) -> None:
 def install(site: Site, lock: str) -> None:
     """Follow docs/INSTALL.md"""
     for node in site.nodes:
-        node.upload(next(node.image.with_name("deb").glob("csvfs_*.deb")))
+        for package in node.image.with_name("deb").glob("*.deb"):
+            node.upload(package)
     site.node("n1").upload(guest.make_image(site.state))
     follow(site, guide.blocks(INSTALL, [node.name for node in site.nodes], {lock}))
 
@@ -39,6 +40,35 @@ def inspect(site: Site, lock: str) -> None:
     guest.check_writes(n2, "web1")
     site.transcript.check("web1 booted on n1 and not again on n2",
                           ["BOOT" in guest.serial_log(node, "web1") for node in (n1, n2)] == [True, False])
+    checks.only_daemons_are_protected(n2)
+
+
+def upgrade(site: Site, lock: str) -> None:
+    """Follow docs/UPGRADE.md on n2 while web1 runs there"""
+    n2 = site.nodes[1]
+    processes = "systemctl show --property=MainPID,NRestarts csvlockd; pgrep -x csvfs; pgrep -x qemu-system-x86"
+    before = n2.ask(processes)
+    said = n2.type("dpkg -i csvfs_*.deb")
+    site.transcript.check("the package has reloaded csvlockd and csvfs", said.count("reloaded") == 2, said)
+    programs = n2.ask("for pid in $(pgrep -x 'csvfs|csvlockd|csvlockd-watch'); do readlink /proc/$pid/exe; done")
+    site.transcript.check("no process runs a replaced program", "(deleted)" not in programs, programs)
+    site.transcript.check("systemd saw no restart", n2.ask(processes) == before)
+    guest.check_writes(n2, "web1")
+    checks.healthy(n2, lock)
+
+
+def crash(site: Site, lock: str) -> None:
+    """Kill csvfs on n2 while web1 runs there"""
+    n2 = site.nodes[1]
+    unit = f"systemctl show --property=ActiveState,ActiveEnterTimestampMonotonic {MOUNT}"
+    before = n2.ask(unit)
+    n2.type(f"kill -9 {int(n2.ask('pgrep -x csvfs'))}")
+    guest.check_writes(n2, "web1")
+    after = n2.ask(unit)
+    site.transcript.check("the mount unit has stayed active", "ActiveState=active" in after and after == before, after)
+    restarts = [volume["restarts"] for volume in n2.csvadm("status")["volumes"]]
+    site.transcript.check("the status counts one restart", restarts == [1], restarts)
+    checks.healthy(n2, lock)
     checks.only_daemons_are_protected(n2)
 
 
@@ -96,4 +126,4 @@ def power_cut(site: Site, lock: str) -> None:
     n2.type("csvadm vm stop web2 --force")
 
 
-STEPS = [install, inspect, reboot, power_cut]
+STEPS = [install, inspect, upgrade, crash, reboot, power_cut]

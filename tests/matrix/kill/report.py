@@ -22,7 +22,7 @@ def text_of(entry):
 
 def line_of(entry):
     """A cell as it is reported when it has been played."""
-    text = f"{entry['row']:20} {entry['column']:8} {text_of(entry):30}"
+    text = f"{entry['row']:28} {entry['column']:8} {text_of(entry):30}"
     if "failed" in entry:
         return f"{text} {entry['failed']}"
     if "impossible" in entry:

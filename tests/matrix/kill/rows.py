@@ -8,15 +8,22 @@ repair()   undoes the fault, as far as it is not the node's own business (Bed.se
 """
 import contextlib
 import signal
+import subprocess
 
 import redirect
 from commands import adm
-from daemons import kill_pids, kill_program, lockd_pids, pid_of, stop_pids
+from daemons import crash, kill_pids, kill_program, lockd_pids, pid_of, stop_pids
 from harness import csvfs
 from harness.errors import HarnessError
 from harness.instance import MOUNT_POINT
 
 from .beds import recoverer
+from .stage import BUGS, equip, held_file, hold_at, let_go, strip
+
+
+def mount_again(cluster, node):
+    csvfs.csvadm(node, ["umount", MOUNT_POINT])
+    csvfs.mount(node, cluster.lun)
 
 
 class Row:
@@ -29,6 +36,7 @@ class Row:
     wakes = False      # after the repair it tries to go on with what it had begun
     gives_up = False   # nobody puts the victim out but it itself, if the fault lasts for long enough
     within_ms = None   # time limit of a handoff's commit
+    reloads = False    # it begins with a reload, which a node refuses during a handoff
 
     def __init__(self, name, text):
         self.name, self.text = name, text
@@ -83,6 +91,16 @@ class ProgramKilled(Row):
     def repair(self, scene):
         if self.expels:
             scene.cluster.power_on([scene.victim])
+
+
+class CsvfsCrashed(Row):
+    """Its keeper lives, so a successor continues the mount (K1)."""
+
+    goes_on = True
+
+    def strike(self, scene):
+        scene.mark()
+        crash(scene.victim, seconds=scene.bed.seconds)
 
 
 class LockdStruck(Row):
@@ -157,8 +175,7 @@ class PathRedirected(Row):
         """The bed's path_timeout is too short for a redirect, so the victim mounts with the default."""
         def mount_with(options):
             victim.options = options
-            csvfs.csvadm(victim, ["umount", MOUNT_POINT])
-            csvfs.mount(victim, cluster.lun)
+            mount_again(cluster, victim)
 
         usual = victim.options
         mount_with([])
@@ -189,6 +206,13 @@ class RelayLost(PathRedirected):
         redirect.wait_redirected(scene.cluster, scene.victim, but=relay)
 
 
+class RedirectedCsvfsCrashed(PathRedirected):
+    def strike(self, scene):
+        self.cut(scene)
+        scene.mark()
+        crash(scene.victim, seconds=scene.bed.seconds)
+
+
 class RedirectedNodeFrozen(PathRedirected):
     goes_on = False
     expels = wakes = True
@@ -201,6 +225,57 @@ class RedirectedNodeFrozen(PathRedirected):
     def repair(self, scene):
         scene.cluster.thaw(scene.victim.name)
         scene.cluster.lun_heal(scene.victim.name)
+
+
+class Reloaded(Row):
+    goes_on = reloads = True
+
+    def strike(self, scene):
+        scene.mark()
+        adm(scene.victim, "node", "reload")
+
+
+class Successor(Row):
+    """A new csvfs takes over after a reload or a crash, and stands at `place` when the row `then` strikes."""
+
+    def __init__(self, name, text, place, then):
+        super().__init__(name, text)
+        self.place, self.then, self.command = place, then, None
+        self.goes_on, self.expels, self.wakes = then.goes_on, then.expels, then.wakes
+        self.reloads = place.startswith("RELOAD.")
+
+    @contextlib.contextmanager
+    def setting(self, cluster, victim):
+        """Only the test build of csvfs stops at places."""
+        equip(victim)
+        try:
+            mount_again(cluster, victim)
+            yield
+        finally:
+            let_go(victim)
+            strip(victim)
+            if self.command:
+                self.command.kill()
+                self.command.wait()
+        mount_again(cluster, victim)
+
+    def strike(self, scene):
+        hold_at(scene.victim, self.place)
+        if self.reloads:
+            self.command = scene.victim.popen([BUGS / "csvadm", "node", "reload", MOUNT_POINT],
+                                              stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        else:
+            crash(scene.victim, seconds=scene.bed.seconds)
+        scene.cluster.wait_until(f"the successor to reach {self.place}", held_file(scene.victim).exists,
+                                 scene.bed.seconds)
+        self.then.strike(scene)
+        let_go(scene.victim)
+
+    def follow(self, scene):
+        self.then.follow(scene)
+
+    def repair(self, scene):
+        self.then.repair(scene)
 
 
 class TargetRestarts(Row):
@@ -278,7 +353,8 @@ ROWS = [
     NodeKilled("node-killed", "SIGKILL to all of the node; its TCP connections end in order"),
     NodeWithoutPower("node-without-power", "no last packet"),
     NodeFrozen("node-frozen", "it wakes up when the others have gone on"),
-    ProgramKilled("csvfs-killed", "its csvlockd mounts the volume again", "csvfs", False),
+    CsvfsCrashed("csvfs-crashed", "its keeper starts a successor"),
+    ProgramKilled("csvfs-killed", "with its keeper: its csvlockd mounts the volume again", "csvfs", False),
     CsvfsFrozen("csvfs-frozen", "until csvadm node fence", csvfs_process),
     LockdStruck("csvlockd-crashed", "its supervisor starts another one in time", kill_pids),
     ProgramKilled("csvlockd-killed", "with its supervisor: it does not come back in time", "csvlockd", True),
@@ -290,7 +366,22 @@ ROWS = [
     LinkCut("lun-path-cut", "the node gives the volume up after path_timeout", "stor"),
     PathRedirected("lun-path-redirected", "another node relays the I/O, until the path is back"),
     RelayLost("relay-lost", "the redirected node moves to another relay"),
+    RedirectedCsvfsCrashed("redirected-csvfs-crashed", "the successor needs the relay too"),
     RedirectedNodeFrozen("redirected-node-frozen", "it is fenced, and wakes up with its session through the relay"),
+    Reloaded("reloaded", "csvadm node reload replaces csvlockd and csvfs"),
+    Successor("reloading-node-killed", "in the pause of a reload", "RELOAD.opened", NodeKilled("", "")),
+    Successor("reloading-node-frozen", "it is fenced, and the successor wakes up", "RELOAD.restored", NodeFrozen("", "")),
+    Successor("reloading-target-restarted", "the successor has lost its new session", "RELOAD.opened",
+              TargetRestarts("", "")),
+    Successor("reloading-csvfs-crashed", "the old program continues", "RELOAD.opened", CsvfsCrashed("", "")),
+    Successor("restarting-csvfs-crashed", "the next successor takes over", "RESTART.opened", CsvfsCrashed("", "")),
+    Successor("restarting-node-killed", "after the successor's replay", "RESTART.restored", NodeKilled("", "")),
+    Successor("restarting-node-frozen", "it is fenced, and the successor wakes up before its replay", "RESTART.opened",
+              NodeFrozen("", "")),
+    Successor("restarting-csvlockd-crashed", "neither daemon has its state in its heap", "RESTART.opened",
+              LockdStruck("", "", kill_pids)),
+    Successor("restarting-target-restarted", "the successor has lost its new session", "RESTART.opened",
+              TargetRestarts("", "")),
     TargetRestarts("target-restarted", "sessions and reservations are lost"),
     SecondDeath("second-death", "another node dies during the recovery"),
     RecovererDies("recoverer-dies", "with the fence on its way"),

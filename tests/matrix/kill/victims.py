@@ -35,6 +35,8 @@ class HookStruck(Row):
 class CsvfsLeftFrozen(Row):
     """No administrator comes."""
 
+    goes_on = True
+
     def strike(self, scene):
         pid = pid_of(scene.victim, "csvfs")
         scene.mark()
@@ -53,7 +55,7 @@ class TimeOver(Row):
 
 
 TIME_OVER = TimeOver("time-over", "the commit's limit")
-FROZEN = CsvfsLeftFrozen("csvfs-frozen", "its csvlockd kills it, and mounts the volume again")
+FROZEN = CsvfsLeftFrozen("csvfs-frozen", "its csvlockd kills it, and a successor takes the mount over")
 STRUCK = [row("csvfs-killed"), FROZEN,
           *map(row, ("csvlockd-crashed", "csvlockd-frozen", "node-killed", "node-frozen", "cluster-link-cut", "lun-path-cut"))]
 HOOKS = [HookStruck("hook-killed", "the program that asked for the step", signal.SIGKILL),

@@ -19,6 +19,7 @@
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/progress.h"
 #include "tools/csvadm/suggest.h"
+#include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vms.h"
 
 #define EXIT_MS 5000 /* for the QEMU of a VM that has moved to end */
@@ -283,8 +284,10 @@ enum csv_err csv_cmd_node_drain(struct csv_call *c)
 
 	if (!err)
 		err = mark(true, &c->why);
-	if (!err)
+	if (!err) {
+		csv_ha_publish(c);
 		err = drain(&d);
+	}
 	if (d.cl)
 		csv_client_close(d.cl);
 	return err;
@@ -301,6 +304,7 @@ enum csv_err csv_cmd_node_undrain(struct csv_call *c)
 		csv_client_close(d.cl);
 	if (err)
 		return err;
+	csv_ha_publish(c);
 	c->result = json_object();
 	csv_out_str(c->result, "name", d.self);
 	json_object_set_new(c->result, "drained", json_false());

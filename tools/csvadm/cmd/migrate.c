@@ -16,6 +16,7 @@
 #include "tools/csvadm/preflight.h"
 #include "tools/csvadm/progress.h"
 #include "tools/csvadm/suggest.h"
+#include "tools/csvadm/vm/ha.h"
 
 #define DECIDE_MS 120000
 #define BLACKOUT_MAX_MS 2000000 /* QEMU takes no higher downtime-limit */
@@ -287,9 +288,15 @@ static enum csv_err migrate(struct csv_call *c, struct csv_client *cl, struct wi
 	struct csv_migrate_report r;
 	time_t began = time(NULL);
 	enum csv_err err;
+	bool managed;
+	int hold;
 
 	if (stop) /* of several, in a drain, this one has not begun */
 		return csv_fail(&c->why, CSV_INTR, "", "the migration was interrupted");
+	err = csv_ha_prepare(c, w->o.vm, w->o.to, "", &managed);
+	if (err)
+		return err == CSV_BUSY ? (c->why.err = CSV_INVAL) : err; /* as for any other check */
+	hold = csv_ha_hold(c, w->o.vm);
 	w->o.stop = csv_mind_signals();
 	w->o.progress = isatty(STDERR_FILENO) ? show_progress : NULL;
 	w->o.progress_arg = &w->o;
@@ -299,6 +306,9 @@ static enum csv_err migrate(struct csv_call *c, struct csv_client *cl, struct wi
 		c->result = csv_migrate_json(&w->o, &r);
 		remember(c, began, err);
 	}
+	if (managed && r.handoff.have && r.outcome == CSV_HO_MOVED)
+		csv_ha_running(c, w->o.vm, w->o.to);
+	csv_ha_release(hold);
 	json_decref(r.handoff.json);
 	return err;
 }

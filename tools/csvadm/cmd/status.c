@@ -67,6 +67,7 @@ static json_t *volume_json(const struct csv_msg_volume *v)
 	json_object_set_new(o, "counters", counters);
 	json_object_set_new(o, "recovery", recovery_json(v));
 	csv_out_str(o, "redirected_through", v->through);
+	csv_out_u64(o, "restarts", v->restarts);
 	return o;
 }
 

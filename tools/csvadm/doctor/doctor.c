@@ -11,6 +11,7 @@
 
 #include "tools/csvadm/setup/setup.h"
 #include "tools/csvadm/text.h"
+#include "tools/csvadm/vm/ha.h"
 
 void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *check, const char *fix, const char *fmt,
 		 ...)
@@ -77,6 +78,29 @@ static void print_text(const struct csv_doctor *d)
 	printf("errors: %u, warnings: %u\n", d->count[CSV_ERROR], d->count[CSV_WARNING]);
 }
 
+/* The checks themselves are in ha/doctor.py. */
+static void examine_ha(struct csv_doctor *d)
+{
+	json_t *answer, *finding;
+	struct csv_why why;
+	size_t i;
+
+	csv_why_init(&why);
+	answer = csv_ha_examine(&why);
+	if (why.err)
+		csv_finding(d, CSV_ERROR, "pacemaker", "see Pacemaker's log", "%s", why.text);
+	json_array_foreach(json_object_get(answer, "findings"), i, finding)
+	{
+		const char *status = csv_doctor_text(finding, "status");
+		enum csv_verdict verdict = !strcmp(status, "error") ? CSV_ERROR : CSV_WARNING;
+
+		csv_finding(d, !strcmp(status, "ok") ? CSV_FINE : verdict, csv_doctor_text(finding, "check"),
+			    json_string_value(json_object_get(finding, "fix")), "%s",
+			    csv_doctor_text(finding, "message"));
+	}
+	json_decref(answer);
+}
+
 static void examine(struct csv_doctor *d, char *const luns[], int count)
 {
 	struct csv_call status;
@@ -98,6 +122,8 @@ static void examine(struct csv_doctor *d, char *const luns[], int count)
 		csv_doctor_lun(d, luns[i], false);
 	d->area = "libvirt";
 	csv_doctor_libvirt(d);
+	d->area = "ha";
+	examine_ha(d);
 }
 
 enum csv_err csv_cmd_doctor(struct csv_call *c)

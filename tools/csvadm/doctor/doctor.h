@@ -28,6 +28,8 @@ bool csv_doctor_in_path(const char *program);
 
 void csv_doctor_node(struct csv_doctor *d);
 void csv_doctor_cluster(struct csv_doctor *d);
+/* Needs a running corosync. */
+void csv_doctor_facts(struct csv_doctor *d);
 /* The volumes that are mounted or in /etc/fstab. */
 void csv_doctor_volumes(struct csv_doctor *d);
 /* One LUN. It may be blank, unless `volume` is set. */

@@ -139,6 +139,7 @@ void csv_doctor_cluster(struct csv_doctor *d)
 	} else {
 		check_configuration(d);
 		check_members(d);
+		csv_doctor_facts(d);
 		check_dlm(d);
 	}
 	check_lockd(d);

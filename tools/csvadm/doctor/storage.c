@@ -120,7 +120,7 @@ static void check_mounted(struct csv_doctor *d, const json_t *volume)
 	const char *dir = csv_doctor_text(volume, "mount"), *lun = csv_doctor_text(volume, "lun");
 	const char *reason = csv_doctor_text(volume, "reason");
 	json_int_t size = json_integer_value(json_object_get(volume, "size"));
-	char fix[1024];
+	char fix[1024], device[CSV_MOUNT_DEVICE_SIZE];
 
 	if (!json_object_get(d->dirs, dir)) {
 		json_object_set_new_nocheck(d->dirs, dir, json_true());
@@ -129,7 +129,11 @@ static void check_mounted(struct csv_doctor *d, const json_t *volume)
 		csv_finding(d, CSV_WARNING, "fstab", fix,
 			    "volume %s is not in " CSV_FSTAB ", so it is not mounted at boot", name);
 	}
-	if (!strcmp(state, "online"))
+	csv_mount_device(dir, device);
+	if (!strcmp(state, "online") && !csv_mount_seen_by("self", device))
+		csv_finding(d, CSV_ERROR, "state", "stop the VMs and programs that use it, and mount it again",
+			    "volume %s is still in use, but has been detached from %s", name, dir);
+	else if (!strcmp(state, "online"))
 		csv_finding(d, CSV_FINE, "state", NULL, "volume %s is online on %s", name, dir);
 	else if (!strcmp(state, "redirected"))
 		csv_finding(d, CSV_ERROR, "state", "restore this node's path to the LUN, or drain the node",

@@ -61,6 +61,17 @@ static void resolve(const char *definition, const struct csv_vmdef_section *sect
 	resolve_key(definition, section, "path", path);
 }
 
+enum csv_err csv_vm_check_defined_name(const char *definition, const char *name, struct csv_why *why)
+{
+	char defined[NAME_MAX + 1];
+	enum csv_err err = csv_vm_defined_name(definition, defined, sizeof(defined), why);
+
+	if (!err && strcmp(defined, name) != 0)
+		return csv_fail(why, CSV_INVAL, "correct the name in its [vm] section", "%s defines %s, not %s",
+				definition, defined, name);
+	return err;
+}
+
 bool csv_vm_find_holder(const char *definition, struct csv_vm_holder *holder)
 {
 	struct csv_ioctl_image image;

@@ -15,6 +15,8 @@ struct csv_vm_holder {
 
 /* Errors: NOENT (it cannot be read), INVAL. */
 enum csv_err csv_vm_defined_name(const char *definition, char *name, size_t size, struct csv_why *why);
+/* The same errors, and INVAL if the definition gives the VM another name. */
+enum csv_err csv_vm_check_defined_name(const char *definition, const char *name, struct csv_why *why);
 /* Whether a living node holds the lease of one of the definition's disks. */
 bool csv_vm_find_holder(const char *definition, struct csv_vm_holder *holder);
 /* BUSY if a disk of the definition is a template, or the parent of a VHD or VHDX in the same folder. */

@@ -10,6 +10,7 @@
 #include "tools/csvadm/child.h"
 #include "tools/csvadm/text.h"
 #include "tools/csvadm/vm/definition.h"
+#include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/release.h"
 #include "tools/csvadm/vm/show.h"
 
@@ -33,20 +34,13 @@ static enum csv_err fail_running(struct csv_call *c, const struct csv_vm_target 
 
 static enum csv_err check_startable(struct csv_call *c, const struct csv_vm_target *vm)
 {
-	char defined[NAME_MAX + 1];
-	enum csv_err err;
-
 	if (*vm->node && strcmp(vm->manager, CSV_MANAGER_LAUNCH) != 0)
 		return csv_fail(&c->why, CSV_BUSY, "", "%s named %s already runs on %s",
 				strcmp(vm->manager, CSV_MANAGER_LIBVIRT) != 0 ? "a QEMU" : "a libvirt domain", vm->name,
 				vm->node);
 	if (*vm->node)
 		return fail_running(c, vm);
-	err = csv_vm_defined_name(vm->definition, defined, sizeof(defined), &c->why);
-	if (!err && strcmp(defined, vm->name) != 0)
-		return csv_fail(&c->why, CSV_INVAL, "correct the name in its [vm] section", "%s defines %s, not %s",
-				vm->definition, defined, vm->name);
-	return err;
+	return csv_vm_check_defined_name(vm->definition, vm->name, &c->why);
 }
 
 /* The site's hook starts the VM, as it does on the destination of a migration. */
@@ -114,6 +108,7 @@ enum csv_err csv_cmd_vm_start(struct csv_call *c)
 	struct csv_child launcher = { 0 };
 	struct csv_vm_target vm;
 	char program[PATH_MAX];
+	bool managed = false;
 	enum csv_err err = csv_vm_need_root(c);
 
 	if (!err)
@@ -127,12 +122,17 @@ enum csv_err csv_cmd_vm_start(struct csv_call *c)
 	if (!err)
 		err = find_launcher(c, program);
 	if (!err)
+		err = csv_ha_prepare(c, vm.name, vm.self, vm.definition, &managed);
+	/* Pacemaker starts a VM that should run as soon as its failures are cleared. */
+	if (!err && !(managed && csv_vm_is_launched(c->run_dir, vm.name)))
 		err = csv_child_run((const char *const[]){ program, vm.definition, NULL }, &launcher, &c->why);
 	if (err)
 		return err;
 	if (launcher.status)
 		return launcher_failed(c, &vm, &launcher);
 	repeat_warning(c, &launcher);
+	if (managed)
+		csv_ha_running(c, vm.name, vm.self);
 	snprintf(vm.state, sizeof(vm.state), "running");
 	snprintf(vm.node, sizeof(vm.node), "%s", vm.self);
 	vm.here = true;

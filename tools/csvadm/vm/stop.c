@@ -6,6 +6,7 @@
  * 2. With --force, once the timeout has passed: SIGTERM, on which QEMU flushes and closes its disks. Then SIGKILL.
  * 3. Wait until csvfs has released the disks, so that the VM can start on another node at once.
  *    With --force, cancel a migration that the VM has left unfinished.
+ * 4. Tell Pacemaker, so that it does not restart a highly available VM.
  */
 #include <poll.h>
 #include <signal.h>
@@ -18,6 +19,7 @@
 #include "lib/log.h"
 #include "lib/running.h"
 #include "lib/thread.h"
+#include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/qemu.h"
 #include "tools/csvadm/vm/release.h"
 #include "tools/csvadm/vm/target.h"
@@ -42,6 +44,7 @@ struct job {
 	const struct options *options;
 	char name[NAME_MAX + 1];
 	pthread_t thread;
+	int hold; /* csv_ha_hold() */
 	bool has_thread, forced, ended;
 	bool cancelled;	    /* an unfinished migration */
 	struct csv_why why; /* why.err is the result */
@@ -150,9 +153,9 @@ static void *run_job(void *arg)
 	return NULL;
 }
 
-static void init_job(struct job *job, const struct options *options, const char *name)
+static void init_job(struct csv_call *c, struct job *job, const struct options *options, const char *name)
 {
-	*job = (struct job){ .options = options };
+	*job = (struct job){ .options = options, .hold = csv_ha_hold(c, name) };
 	snprintf(job->name, sizeof(job->name), "%s", name);
 	csv_why_init(&job->why);
 }
@@ -184,7 +187,7 @@ static enum csv_err stop_all(struct csv_call *c, const struct options *options)
 	jobs = calloc(count + 1, sizeof(*jobs));
 	CSV_ASSERT(jobs);
 	for (size_t i = 0; i < count; i++) {
-		init_job(&jobs[i], options, json_string_value(json_array_get(names, i)));
+		init_job(c, &jobs[i], options, json_string_value(json_array_get(names, i)));
 		jobs[i].has_thread = !csv_thread_start(&jobs[i].thread, run_job, &jobs[i]);
 	}
 	for (struct job *job = jobs; job < jobs + count; job++) {
@@ -194,6 +197,9 @@ static enum csv_err stop_all(struct csv_call *c, const struct options *options)
 			pthread_join(job->thread, NULL);
 		else
 			run_job(job);
+		if (job->ended)
+			csv_ha_stopped(c, job->name, false, &job->why);
+		csv_ha_release(job->hold);
 		result = result_of(job);
 		csv_out_message(result, "error", job->why.err ? job->why.text : NULL);
 		json_array_append_new(list, result);
@@ -240,10 +246,13 @@ static enum csv_err stop_one(struct csv_call *c, const struct options *options, 
 		err = check_is_ours(c, &vm);
 	if (err)
 		return err;
-	init_job(&job, options, vm.name);
+	init_job(c, &job, options, vm.name);
 	run_job(&job);
 	c->why = job.why;
 	err = job.why.err ? job.why.err : check_not_elsewhere(c, &vm, job.cancelled ? CANCEL_MS : 0);
+	if (!err)
+		err = csv_ha_stopped(c, vm.name, true, &c->why);
+	csv_ha_release(job.hold);
 	if (!err)
 		c->result = result_of(&job);
 	return err;

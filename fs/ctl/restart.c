@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * For the link, a crash of csvfs is a loss of csvlockd (L3) that begins with RESTART on the old connection.  If that
+ * connection has ended too, the same declaration goes to the next csvlockd.
+ */
+#include "fs/ctl/restart.h"
+
+#include <poll.h>
+#include <unistd.h>
+
+#include "csv/timeouts.h"
+#include "fs/ctl/link.h"
+#include "fs/ctl/volume.h"
+#include "fs/handle.h"
+#include "fs/handoff/handoff.h"
+#include "fs/lock/survive.h"
+#include "fs/lock/volume.h"
+#include "lib/bug.h"
+
+void csv_link_connected(struct csv_link *l)
+{
+	l->kept->welcome = l->welcome;
+	if (l->view.engine)
+		l->kept->engine = l->view.engine;
+	if (l->hold)
+		l->hold(l->welcome.restarts && !l->out ? csv_client_fd(l->client) : -1);
+}
+
+void csv_link_keep(struct csv_mount *m, void (*hold)(int fd))
+{
+	struct csv_link *l = m->kind_data;
+
+	if (m->kind != &csv_mount_cluster)
+		return;
+	pthread_mutex_lock(&l->lock);
+	l->hold = hold;
+	csv_link_connected(l);
+	pthread_mutex_unlock(&l->lock);
+}
+
+enum csv_err csv_link_take_over(struct csv_mount *m, int fd, struct csv_why *why)
+{
+	struct csv_msg msg = { .type = CSV_MSG_RESTART, .slot = { .slot = m->slot, .incarnation = m->incarnation } };
+	struct csv_link *l;
+	enum csv_err err = csv_link_new(m, &l);
+
+	if (err == CSV_OK)
+		err = csv_client_adopt(fd, &l->client);
+	if (err != CSV_OK)
+		return csv_fail(why, err, "", "no memory for the link to csvlockd");
+	if (l->kept->out)
+		return csv_fail(why, CSV_WITHDRAWN, "", "the volume was out on this node");
+	if (fd < 0 || !l->kept->welcome.restarts)
+		return csv_fail(why, CSV_NOTSUP, "upgrade csvlockd",
+				"csvlockd does not keep the locks of a crashed csvfs");
+	l->welcome = l->kept->welcome;
+	l->view.engine = l->kept->engine;
+	l->has_slot_lock = l->reap = l->lost = l->inherited = true;
+	/* No process makes a request in each nanosecond, so old answers cannot be taken for new ones. */
+	l->seq = l->taken_over_ns = m->env->mono_ns(m->env);
+	m->kind_data = l;
+	m->engine = &l->engine;
+	csv_client_send(l->client, &msg);
+	CSV_STOP("RESTART", "announced");
+	return CSV_OK;
+}
+
+enum csv_err csv_mount_restore_locks(struct csv_mount *m, struct csv_why *why)
+{
+	enum csv_err err = csv_locks_inherit(m->locks);
+
+	if (err == CSV_OK)
+		err = csv_ranges_inherit(m->ranges, m->env->mono_ns(m->env));
+	if (err == CSV_OK && !m->fs.readonly && !csv_locks_repin(m->locks, csv_res(CSV_RES_SLOT, m->slot), CSV_EX))
+		err = CSV_DAMAGED;
+	return err ? csv_fail(why, err, "", "cannot restore the locks: %s", csv_err_text(err)) : CSV_OK;
+}
+
+static bool is_open(void *handles, uint64_t id)
+{
+	return csv_handle_find(handles, id) != NULL;
+}
+
+/* U1: nobody knows what the kernel has cached, so no lock goes down and nothing changes until that has expired. */
+static void outlast_attributes(struct csv_link *l)
+{
+	uint64_t ms = (l->m->env->mono_ns(l->m->env) - l->taken_over_ns) / 1000000;
+
+	if (ms < CSV_REPLAY_MIN_MS)
+		poll(NULL, 0, (int)(CSV_REPLAY_MIN_MS - ms));
+}
+
+enum csv_err csv_mount_go_on(struct csv_mount *m, struct csv_why *why)
+{
+	enum csv_err err = m->handoffs ? csv_handoffs_inherit(m->handoffs) : CSV_OK;
+
+	if (err != CSV_OK)
+		return csv_fail(why, err, "", "cannot restore the handoffs: %s", csv_err_text(err));
+	csv_ranges_drop_closed(m->ranges, is_open, m->handles);
+	csv_volops_crashed(m->volops);
+	if (m->kind == &csv_mount_cluster && csv_locks_mode(m->locks, CSV_VOLUME_RES) == CSV_NL)
+		csv_health_quiet(m, true);
+	if (!m->fs.readonly && csv_mount_refill(m) != CSV_OK)
+		return csv_fail(why, CSV_NOMEM, "", "no memory for the mount");
+	if (m->kind == &csv_mount_cluster) {
+		outlast_attributes(m->kind_data);
+		csv_link_up(m->kind_data);
+	} else {
+		poll(NULL, 0, CSV_REPLAY_MIN_MS);
+	}
+	return CSV_OK;
+}

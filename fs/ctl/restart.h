@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The locks of a mount across a crash of csvfs (L12, docs/internals/RECOVERY.md).  The successor makes these calls in the
+ * order in which they stand here.
+ */
+#ifndef CSV_CTL_RESTART_H
+#define CSV_CTL_RESTART_H
+
+#include "fs/mount.h"
+
+/*
+ * The keeper holds a copy of the connection to csvlockd, so that it outlives this process.  `hold` is called now and after
+ * each reconnect.  It must replace the earlier copy, or with -1 close it.  With lock=local nothing happens.
+ */
+void csv_link_keep(struct csv_mount *m, void (*hold)(int fd));
+
+/*
+ * In a cluster: takes over that connection, which may have ended, and the descriptor.  Sets m->kind_data and m->engine.
+ * WITHDRAWN: the volume was out.  NOTSUP: csvlockd cannot keep the locks.  Another attempt would fail too.
+ */
+enum csv_err csv_link_take_over(struct csv_mount *m, int fd, struct csv_why *why);
+/*
+ * The mount's core is open: restores its locks and byte ranges.  In a cluster no hold is given until csv_mount_go_on(),
+ * and the caller restores the pins meanwhile (fs/lock/survive.h).
+ */
+enum csv_err csv_mount_restore_locks(struct csv_mount *m, struct csv_why *why);
+/* Handles and leases are restored: continues the handoffs, and declares the locks in the background. */
+enum csv_err csv_mount_go_on(struct csv_mount *m, struct csv_why *why);
+
+#endif

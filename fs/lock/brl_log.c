@@ -1,0 +1,183 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The byte ranges of a mount across a crash of csvfs (L12): a log of their changes in shared memory.
+ *
+ * A lock is logged before its request is answered, and a release before csvlockd is told.  When the log has grown to
+ * twice the size of what stands, that is written to the other half of the region, and one store switches halves.
+ */
+#include <fcntl.h>
+#include <stdatomic.h>
+
+#include "fs/lock/brl_int.h"
+#include "lib/log.h"
+#include "lib/shm.h"
+
+#define ENTRIES_MAX (8 * RANGES_MAX) /* twice what stands, and what one move of a handle can add */
+#define SLACK 1024u
+
+struct entry {
+	uint32_t change; /* enum range_change */
+	struct csv_brl brl;
+};
+
+struct csv_range_log {
+	_Atomic uint64_t end; /* the number of entries << 1 | the half */
+	_Alignas(65536) struct entry half[2][ENTRIES_MAX];
+};
+
+enum csv_err csv_range_log_open(struct csv_ranges *r, const char *name)
+{
+	if (!name || csv_shm_fd() < 0)
+		return CSV_OK;
+	r->log = csv_shm_map(name, sizeof(*r->log), NULL);
+	r->log_limit = SLACK;
+	return r->log ? CSV_OK : CSV_NOMEM;
+}
+
+void csv_range_log_close(struct csv_ranges *r)
+{
+	csv_shm_unmap(r->log, sizeof(*r->log));
+}
+
+/* Returns the end behind the new entry. */
+static uint64_t append(struct csv_range_log *log, uint64_t end, enum range_change change, const struct csv_brl *b)
+{
+	CSV_ASSERT(end >> 1 < ENTRIES_MAX);
+	log->half[end & 1][end >> 1] = (struct entry){ change, *b };
+	return end + 2;
+}
+
+void csv_range_note(struct csv_ranges *r, enum range_change change, const struct csv_brl *b)
+{
+	if (r->log)
+		atomic_store_explicit(&r->log->end, append(r->log, r->log->end, change, b), memory_order_release);
+}
+
+/* ---- starting afresh ---- */
+
+struct copy {
+	struct csv_range_log *log;
+	uint64_t end;
+};
+
+static void put(struct copy *to, enum range_change change, const struct csv_brl *b)
+{
+	to->end = append(to->log, to->end, change, b);
+}
+
+static void put_lock(void *to, const struct csv_brl *b)
+{
+	put(to, RANGE_SET, b);
+}
+
+static void put_all(struct csv_ranges *r, struct copy *to)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &r->moved) {
+		const struct moved *m = csv_list_entry(pos, const struct moved, link);
+
+		put(to, RANGE_MOVE, &(struct csv_brl){ .handle = m->handle, .ino = m->ino, .gen = m->gen });
+	}
+	csv_list_for_each(pos, &r->apart) {
+		const struct apart *a = csv_list_entry(pos, const struct apart, link);
+
+		put(to, RANGE_APART, &(struct csv_brl){ .handle = a->handle });
+		csv_brl_walk(a->own.table, put_lock, to);
+	}
+	csv_brl_walk(r->all.table, put_lock, to);
+	csv_list_for_each(pos, &r->reqs) {
+		const struct csv_range_req *req = csv_list_entry(pos, const struct csv_range_req, link);
+
+		if (csv_range_gives_up(r, req))
+			put(to, RANGE_RELEASE, &req->want);
+	}
+}
+
+void csv_range_log_rewrite(struct csv_ranges *r)
+{
+	struct copy to = { r->log };
+	uint64_t old;
+
+	if (!r->log)
+		return;
+	old = r->log->end;
+	to.end = !(old & 1);
+	put_all(r, &to);
+	atomic_store_explicit(&r->log->end, to.end, memory_order_release);
+	r->log_limit = 2 * (to.end >> 1) + SLACK;
+	if (old >> 1 > 8 * SLACK)
+		csv_shm_clear(r->log->half[old & 1], sizeof(r->log->half[0]));
+}
+
+void csv_range_log_tidy(struct csv_ranges *r)
+{
+	if (r->log && r->log->end >> 1 > r->log_limit)
+		csv_range_log_rewrite(r);
+}
+
+/* ---- the successor ---- */
+
+static bool repeat(struct csv_ranges *r, const struct entry *e)
+{
+	const struct csv_brl *b = &e->brl;
+
+	switch ((enum range_change)e->change) {
+	case RANGE_SET:
+	case RANGE_RELEASE:
+		if (!csv_brl_sound(b))
+			return false;
+		if (e->change == RANGE_SET || csv_range_is_release(r, b))
+			csv_brl_set(csv_range_table_of(r, b->handle), b, NULL);
+		return true;
+	case RANGE_DROP:
+		csv_range_drop(r, b->handle);
+		return true;
+	case RANGE_APART:
+		csv_range_set_apart(r, b->handle);
+		return true;
+	case RANGE_REJOIN:
+		csv_range_rejoin(r, b->handle);
+		return true;
+	case RANGE_MOVE:
+		csv_range_move(r, b->handle, b->ino, b->gen, false);
+		return true;
+	}
+	return false;
+}
+
+/* No other thread knows of the ranges yet.  Meanwhile they neither log nor send. */
+enum csv_err csv_ranges_inherit(struct csv_ranges *r, uint64_t seq)
+{
+	struct csv_range_log *log = r->log;
+	struct csv_ranges_cfg cfg = r->cfg;
+	bool sound = log && log->end >> 1 <= ENTRIES_MAX;
+
+	r->log = NULL;
+	r->cfg.send = NULL;
+	for (uint64_t i = 0; sound && i < log->end >> 1; i++)
+		sound = repeat(r, &log->half[log->end & 1][i]);
+	r->log = log;
+	r->cfg = cfg;
+	r->seq = seq;
+	r->frozen = cfg.send != NULL;
+	return sound ? CSV_OK : CSV_DAMAGED;
+}
+
+void csv_ranges_drop_closed(struct csv_ranges *r, bool (*is_open)(void *arg, uint64_t handle), void *arg)
+{
+	struct csv_range_log *log = r->log;
+	uint64_t end = log->end;
+
+	/* The entries stay where they are, because the log is not rewritten meanwhile. */
+	r->log_limit = UINT64_MAX;
+	for (uint64_t i = 0; i < end >> 1; i++) {
+		const struct entry *e = &log->half[end & 1][i];
+
+		if (e->change != RANGE_DROP && !is_open(arg, e->brl.handle))
+			csv_range_drop(r, e->brl.handle);
+	}
+	pthread_mutex_lock(&r->mutex);
+	csv_range_log_rewrite(r);
+	pthread_mutex_unlock(&r->mutex);
+}

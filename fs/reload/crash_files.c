@@ -1,0 +1,227 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Restores leases, views and handles after a crash (K3).  A handle that lacks one of its parts is left out, so that
+ * every request on it fails (K4).  The others are not affected.
+ */
+#include <stdlib.h>
+
+#include "fs/data/data_int.h"
+#include "fs/fuse/backing.h"
+#include "fs/fuse/wire.h"
+#include "fs/lease/lease_rows.h"
+#include "fs/lock/survive.h"
+#include "fs/reload/parts.h"
+#include "fs/view/view_int.h"
+#include "lib/bug.h"
+#include "lib/lock_use.h"
+#include "lib/shm_rows.h"
+
+#define PINS_MAX 4u
+
+/* ---- one handle ---- */
+
+/* The locks that handle_drop() unpins. */
+static unsigned pins_of(const struct csv_handle *h, struct csv_res res[PINS_MAX])
+{
+	unsigned n = 0;
+
+	if (!h->counted)
+		res[n++] = csv_res(CSV_RES_OPEN, h->ref.ino);
+	if (h->uses)
+		res[n++] = csv_res_use(h->ref.ino);
+	if (h->shared) {
+		res[n++] = csv_res_share(h->ref.ino, h->of_view);
+		res[n++] = csv_res(CSV_RES_LEASE, h->ref.ino);
+	}
+	return n;
+}
+
+static bool pin_all(struct csv_locks *locks, const struct csv_handle *h)
+{
+	struct csv_res res[PINS_MAX];
+	unsigned n = pins_of(h, res), pinned = 0;
+
+	while (pinned < n && csv_locks_repin(locks, res[pinned], CSV_PR))
+		pinned++;
+	if (pinned == n)
+		return true;
+	while (pinned)
+		csv_hold_unpin(locks, res[--pinned]);
+	return false;
+}
+
+/* STALE: a part is missing, and the handle has none. */
+static enum csv_err find_view_and_pin(struct csv_mount *m, struct csv_handle *h)
+{
+	bool needs_view = h->of_view && !h->shared && !h->abandoned;
+
+	h->view = needs_view ? view_get(m, h->ref, false) : NULL;
+	if ((!needs_view || h->view) && pin_all(m->locks, h))
+		return h->counted ? csv_locks_reopen(m->locks, h->ref.ino, false) : CSV_OK;
+	view_put(h->view);
+	return CSV_STALE;
+}
+
+/* A writer whose lease has gone is being closed.  It must not write in any case. */
+static enum csv_err share_lease(struct csv_mount *m, struct csv_handle *h)
+{
+	enum csv_err err = csv_lease_share_of_handle(m->leases, h->ref, h->revoked ? h->revoked_by : NULL,
+						     h->writable ? NULL : h->vm, &h->lease);
+
+	if (err != CSV_STALE)
+		return err;
+	h->revoked = h->writable && h->image;
+	return CSV_OK;
+}
+
+static enum csv_err connect_handle(struct csv_mount *m, struct csv_handle *h, bool leased)
+{
+	TRY(find_view_and_pin(m, h));
+	TRY(csv_file_get(m->data, h->ref, &h->file));
+	if (leased && !CSV_BUG(K3_SHARE_FORGOTTEN))
+		TRY(share_lease(m, h));
+	if (h->image)
+		csv_stats_open(&m->stats, &h->stats, h->vm, h->pid, h->ref.ino);
+	csv_handle_note_flush(h); /* its RELEASE may be on its way (fs/fuse/locks.c) */
+	return csv_handle_violation(h) ? CSV_DAMAGED : CSV_OK;
+}
+
+static enum csv_err restore_handle(void *arg, const void *saved, uint32_t number)
+{
+	const struct csv_handle_row *row = saved;
+	struct csv_mount *m = arg;
+	struct csv_handle *h;
+	enum csv_err err;
+
+	if (wire_is_awaited(fuse_session_fd(m->se), row->h.opened_by)) { /* the open runs again */
+		csv_rows_del(csv_handle_rows(m->handles), &number);
+		return CSV_OK;
+	}
+	h = malloc(sizeof(*h));
+	if (!h)
+		return CSV_NOMEM;
+	*h = row->h;
+	h->row = number;
+	err = connect_handle(m, h, row->leased);
+	if (err == CSV_OK) {
+		csv_handle_add(m->handles, h);
+		return CSV_OK;
+	}
+	if (err == CSV_STALE) {
+		csv_error("inode %llu: the open file of process %u cannot be restored after the crash; its I/O fails "
+			  "until it is opened again",
+			  (unsigned long long)h->ref.ino, h->pid);
+		csv_rows_del(csv_handle_rows(m->handles), &number);
+	}
+	free(h);
+	return err == CSV_STALE ? CSV_OK : err;
+}
+
+struct leaving_out {
+	struct csv_rows *rows;
+	uint64_t handle;
+};
+
+static enum csv_err leave_out(void *arg, const void *saved, uint32_t number)
+{
+	const struct csv_handle_row *row = saved;
+	const struct leaving_out *l = arg;
+
+	if (row->h.id == l->handle)
+		csv_rows_del(l->rows, &number);
+	return CSV_OK;
+}
+
+/* K5: closing it crashes csvfs.  Its lease, view and byte ranges go like any that no handle has. */
+void crash_files_leave_out(void *m, uint64_t handle)
+{
+	struct csv_rows *rows = csv_handle_rows(((struct csv_mount *)m)->handles);
+
+	(void)csv_rows_each(rows, leave_out, &(struct leaving_out){ rows, handle });
+}
+
+enum csv_err crash_files_restore(struct crash_files *f)
+{
+	struct csv_mount *m = f->m;
+
+	TRY(csv_leases_inherit(m->leases, &f->shares, &f->nshares));
+	TRY(view_nodes_inherit(m->views));
+	TRY(view_chains_inherit(m, &f->views, &f->nviews));
+	return csv_rows_each(csv_handle_rows(m->handles), restore_handle, m);
+}
+
+/* ---- when locks can be had again ---- */
+
+static enum csv_err close_share_body(struct csv_freq *r)
+{
+	enum csv_err err = csv_lease_close(r->m->leases, &r->op, r->lease);
+
+	if (err != CSV_WAIT)
+		r->lease = NULL;
+	return err;
+}
+
+/* It starts in this thread, so an open that is repeated finds an unused lease on its way back already. */
+static void close_share(struct csv_mount *m, struct csv_lease_ref *share)
+{
+	struct csv_freq *r = freq_new_own(m, close_share_body);
+
+	CSV_ASSERT(r);
+	r->lease = share;
+	freq_start(r);
+}
+
+static void release_if_abandoned(void *m, struct csv_handle *h)
+{
+	if (h->abandoned)
+		handle_release(m, h);
+}
+
+void crash_files_settle(struct crash_files *f)
+{
+	struct csv_mount *m = f->m;
+
+	for (unsigned i = 0; i < f->nviews; i++)
+		view_settle_chain(f->views[i]);
+	csv_views_take_over(m);
+	for (unsigned i = 0; i < f->nviews; i++)
+		view_flush_if_left(f->views[i]);
+	for (unsigned i = 0; i < f->nshares; i++)
+		close_share(m, f->shares[i]);
+	for (unsigned i = 0; i < f->nviews; i++) {
+		view_protect_parents(f->views[i]);
+		view_put(f->views[i]);
+	}
+	csv_handle_each(m->handles, release_if_abandoned, m);
+	backing_resume(m);
+	free(f->shares);
+	free(f->views);
+}
+
+struct reaping_work {
+	struct csv_work work;
+	struct csv_mount *m;
+};
+
+static void reap(struct csv_work *work)
+{
+	struct csv_mount *m = csv_list_entry(work, struct reaping_work, work)->m;
+	struct csv_why why;
+
+	csv_why_init(&why);
+	if (csv_reap_own_orphans(m, &why) != CSV_OK)
+		csv_warn("%s", why.text);
+	atomic_fetch_sub(&m->ops, 1);
+}
+
+/* In a cluster the link does this, as after a recovery. */
+void crash_files_reap(struct csv_mount *m)
+{
+	static struct reaping_work reaping = { .work.fn = reap };
+
+	if (m->kind != &csv_mount_local || m->fs.readonly)
+		return;
+	reaping.m = m;
+	atomic_fetch_add(&m->ops, 1);
+	csv_workq_add(m->workq, &reaping.work);
+}

@@ -1,0 +1,344 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""csvadm node reload in a cluster: the other nodes notice nothing, and nothing that this node has is lost."""
+import errno
+import json
+import os
+import signal
+import subprocess
+
+import pytest
+
+import containers
+from agents import Agent, errno_of
+from commands import adm, refused, volume
+from daemons import keepers_of, kill_program, lockd_pids, pid_of
+from harness import procs
+from harness.instance import BIN, MOUNT_POINT, ROOT, VOLUME
+from metrics import Metrics
+from plainvm import PlainVm
+from records import RECORDS
+from test_coherence import acl
+from test_handoff import csvadm, hand_over, lease, open_all, opens, prepare
+from test_local import POINT, lun  # noqa: F401
+from test_view_migration import MORE, disks, has_all_of, log  # noqa: F401
+
+CREATE = "O_RDWR|O_CREAT"
+BUSY = 3
+STOPPING = ROOT / "build" / "bugs" / "bin"  # its programs can be stopped at named places
+
+
+def reload(node, *volumes):
+    done = adm(node, "node", "reload", *volumes)
+    assert done["csvlockd"] == (None if volumes else "reloaded")
+    assert [v["result"] for v in done["volumes"] if v["mount"] in (volumes or [MOUNT_POINT])] == ["reloaded"]
+
+
+def reload_into_pause(cluster, node, point):
+    """Returns the command, and the file that holds the new csvfs at its start until it is removed."""
+    held = node.dir / "stop.held"
+    held.unlink(missing_ok=True)  # an earlier test may have killed a process that was held
+    (node.dir / "stop").write_text("RELOAD.executed hold")
+    command = node.popen([STOPPING / "csvadm", "node", "reload", point])
+    cluster.wait_until("the pause", held.exists, 30)
+    return command, held
+
+
+def identity(node):
+    return volume(node)["slot"], volume(node)["incarnation"], pid_of(node, "csvfs"), lockd_pids(node)[0]
+
+
+def keys(cluster):
+    """tgtd lists a key once for each session that has registered it."""
+    return sorted(json.loads(cluster.node("n3").run([BIN / "lun-witness", cluster.lun, "keys"]).stdout)["keys"])
+
+
+def sessions(node):
+    return node.run(["ss", "-Htn", "state", "established", "dport", "=", ":3260"]).stdout.count("\n")
+
+
+def test_writers_ride_through(cluster, place, load, trio):
+    n1 = cluster.node("n1")
+    disk = containers.make_disk(n1, f"{place}/vm", "chain", 1 << 30)
+    trio[0].open("view", disk, "O_RDWR")
+    before = identity(n1), set(keys(cluster))
+    for turn in range(3):
+        assert trio[0].write_apart("view", 4 * turn, 4, containers.BLOCK) == [4 * turn + 4, 0]
+        cluster.node("n2").run(["touch", f"{place}/n2-{turn}"])
+        reload(n1)
+        for recorder in load:
+            recorder.wait_more(RECORDS)
+    assert (identity(n1), set(keys(cluster))) == before
+    assert trio[1].lost("image", f"{place}/disk.img", load[0].acked()) == []
+    assert trio[1].lost("files", f"{place}/files", load[1].acked()) == []
+    trio[0].close("view")
+    containers.check(n1, disk)
+    trio[1].open("view", disk, "O_RDONLY")
+    assert trio[1].read_apart("view", 0, 14, containers.BLOCK) == "r" * 12 + "00"
+
+
+def test_sessions_and_registrations_do_not_pile_up(cluster, load):
+    for node in (*cluster.nodes, *cluster.nodes):
+        reload(node, MOUNT_POINT)
+    assert [sessions(node) for node in cluster.nodes] == [1, 1, 1]
+    assert len(keys(cluster)) == 3
+    load[0].wait_more(RECORDS)
+
+
+def test_leases_locks_and_names_stay(cluster, place, trio):
+    n1, other = cluster.node("n1"), trio[1]
+    image, base, file = f"{place}/disk.img", f"{place}/base.img", f"{place}/file"
+    n1.run(["truncate", "-s", "1M", base])
+    with Agent(n1, vm="web1") as vm, Agent(n1) as plain:
+        vm.open("image", image, CREATE)
+        vm.pwrite("image", "leased", 0)
+        vm.ofd_lock("image", "w", 100, 2)
+        vm.open("base", base, "O_RDONLY")
+        plain.open("file", file, CREATE)
+        plain.pwrite("file", "open", 0)
+        plain.flock("file", "LOCK_EX")
+        other.open("file", file, "O_RDWR")
+        other.posix_lock("file", "w", 0, 1)
+        trio[0].open("file", file, "O_RDWR")
+        trio[0].begin("posix_wait", "file", "w", 0, 1)
+        cluster.wait_until("the wait", lambda: len(adm(n1, "lock", "dump", VOLUME)["ranges"]) >= 4, 10)
+        before = lease(n1, image), adm(n1, "handle", "list", "--vm", "web1")
+        counted = Metrics(n1.run([BIN / "csvadm", "metrics"]).stdout, lint=False)
+        reload(n1, MOUNT_POINT)
+        Metrics(n1.run([BIN / "csvadm", "metrics"]).stdout, lint=False).assert_not_behind(counted)
+        reload(n1)
+        assert lease(n1, image) == before[0]
+        handles = adm(n1, "handle", "list", "--vm", "web1")["handles"]
+        assert len(handles) == 2 and all(handle in before[1]["handles"] for handle in handles)
+        assert errno_of(other.open, "image", image, "O_RDWR") == errno.EBUSY
+        assert errno_of(other.call, "unlink", base) == errno.EBUSY
+        assert errno_of(other.flock, "file", "LOCK_EX") == errno.EAGAIN
+        other.open("image", image, "O_RDONLY")
+        assert errno_of(other.ofd_lock, "image", "r", 100, 1) == errno.EAGAIN
+        vm.open("again", image, "O_RDWR")  # only the same VM may
+        other.posix_lock("file", "u", 0, 1)
+        trio[0].finish()
+        other.close("file")
+        other.call("unlink", file)
+        assert plain.pread("file", 4, 0) == "open"
+    cluster.wait_until("the lease to be given back", lambda: opens(other, image), 10)
+
+
+def test_inherited_handle_keeps_its_vm(cluster, place):
+    """The process that opened the image has ended. Its child has the handle until its input is closed."""
+    n1 = cluster.node("n1")
+    script = f"exec 3<>{place}/disk.img 4<&0; cat <&4 &"
+
+    def listed():
+        return "heir" in [handle["vm"] for handle in adm(n1, "handle", "list")["handles"]]
+
+    with n1.popen([BIN / "csv-vm-exec", "heir", "/bin/sh", "-c", script], stdin=subprocess.PIPE) as opener:
+        assert opener.wait(30) == 0
+        cluster.wait_until("the handle", listed, 10)
+        reload(n1)
+        cluster.wait_until("the handle after the reload", listed, 10)
+    cluster.wait_until("the close", lambda: not listed(), 10)
+
+
+def test_cached_acl_goes_with_the_lock(cluster, place):
+    one, two = (cluster.node(name).path(f"{place}/file") for name in ("n1", "n2"))
+    with open(one, "wb") as file:
+        for mask in (1, 2):
+            os.setxattr(two, "system.posix_acl_access", bytes.fromhex(acl(4711, mask)))
+            assert os.getxattr(file.fileno(), "system.posix_acl_access").hex() == acl(4711, mask)
+            reload(cluster.node("n1"), MOUNT_POINT)
+
+
+def test_shared_image_stays_shared(cluster, place, trio):
+    n1, path = cluster.node("n1"), f"{place}/shared.raw"
+    n1.run(["dd", "if=/dev/zero", f"of={path}", "bs=1M", "count=1", "status=none"])
+    adm(n1, "vhd", "share", path)
+    trio[0].open("d", path, "O_RDWR")
+    trio[0].pwrite("d", "1" * 4096, 0)
+    reload(n1, MOUNT_POINT)
+    trio[1].open("d", path, "O_RDWR")
+    trio[1].pwrite("d", "2" * 4096, 0)
+    assert trio[0].pread("d", 1, 0) == "2"
+    assert errno_of(trio[0].pwrite, "d", "x", 1 << 20) == errno.EFBIG
+
+
+def test_handoffs_before_and_after(cluster, place, trio):
+    """A reload is refused during a handoff. Afterwards the source's handles stay revoked, and the VM can move on."""
+    (n1, n2, _), images = cluster.nodes, [f"{place}/web1.raw"]
+    open_all(trio[0], images)
+    trio[0].ofd_lock("d0", "w", 100, 2)
+    ident = prepare(cluster, images)
+    child = lockd_pids(n1)[1]
+    for words in ([], [MOUNT_POINT]):
+        refused(n1, BUSY, "node", "reload", *words, parts=["a VM is being migrated"])
+    assert lockd_pids(n1)[1] == child
+    open_all(trio[1], images, "O_RDWR")
+    csvadm(n1, "handoff", "commit", ident)
+    trio[1].pwrite("d0", "n2", 0)
+    cluster.wait_until("the handoff to be active", lambda: adm(n1, "handoff", "status", ident)["state"] == "active", 20)
+    for node in (n1, n2):
+        refused(node, BUSY, "node", "reload", parts=["unfinished", f"csvadm handoff finish {ident}"])
+        refused(node, BUSY, "node", "reload", MOUNT_POINT, parts=["csvadm handoff finish"])
+    csvadm(n2, "handoff", "finish", ident)
+    for node in (n1, n2):
+        cluster.wait_until("the end of the handoff",
+                           lambda: node.run([BIN / "csvadm", "node", "reload"], check=False).returncode == 0, 20)
+    assert errno_of(trio[0].pwrite, "d0", "late", 0) == errno.ESTALE
+    trio[1].ofd_lock("d0", "w", 100, 2)
+    trio[0].ofd_lock("d0", "w", 100, 2)  # its locks are still set apart
+    trio[0].close("d0")
+    csvadm(cluster.node("n3"), "handoff", "finish", hand_over(cluster, images, trio[2], "n2", "n3"))
+    assert trio[2].pread("d0", 2, 0) == "n2"
+
+
+def test_refused_while_another_node_has_frozen_the_volume(cluster):
+    n1, n2, _ = cluster.nodes
+    child = lockd_pids(n1)[1]
+    adm(n2, "volume", "freeze", VOLUME)
+    try:
+        refused(n1, BUSY, "node", "reload", parts=["the volume is frozen"])
+    finally:
+        adm(n2, "volume", "thaw", VOLUME)
+    assert lockd_pids(n1)[1] == child
+
+
+def test_refused_during_a_recovery(cluster):
+    n1, _, n3 = cluster.nodes
+    kill_program(n3, "csvlockd")
+    cluster.wait_until("the recovery", lambda: volume(n1)["state"] == "recovering", 10)
+    refused(n1, BUSY, "node", "reload", parts=["the volume is recovering"])
+    cluster.start_lockd([n3])
+
+
+def test_reloaded_node_can_be_fenced(cluster, place, trio):
+    """R3: the key is the same, so a fence removes it. The node that fences has been reloaded too."""
+    n1, n2, _ = cluster.nodes
+    trio[0].open("d", f"{place}/disk.img", CREATE)
+    trio[0].pwrite("d", "unflushed", 0)
+    for node in (n1, n2, n2):
+        reload(node, MOUNT_POINT)
+    count = len(set(keys(cluster)))
+    adm(n2, "node", "fence", "n1", "--yes")
+    assert len(set(keys(cluster))) == count - 1
+    assert errno_of(trio[0].pwrite, "d", "late", 0) == errno.EIO
+    refused(n1, BUSY, "node", "reload", parts=["the volume is fenced"])
+    trio[1].open("d", f"{place}/disk.img", "O_RDWR")
+    assert trio[1].pread("d", 9, 0) == "unflushed"
+
+
+@pytest.mark.parametrize("options", [(), ("ro",)])
+def test_local_mount_on_a_lun(cluster, lun, options):  # noqa: F811
+    n1 = cluster.node("n1")
+    lun.mount("n1", *options)
+    before = lun.keys()
+    reload(n1, POINT)
+    assert lun.keys() == before
+    lun.refused("n2")
+    n1.run(["ls", POINT] if options else ["touch", f"{POINT}/file"])
+    lun.umount("n1")
+    assert lun.keys() == []
+
+
+@pytest.mark.parametrize("bug", ["", "R3_SLOT_NOT_CHECKED"])
+def test_mount_that_is_taken_over_in_the_pause_writes_nothing(cluster, lun, trio, bug):  # noqa: F811
+    """With lock=local nothing but the slot tells the successor that it is out."""
+    n1, path = cluster.node("n1"), f"{POINT}/disk.img"
+    n1.run(["env", f"CSV_STOP_FILE={n1.dir / 'stop'}", f"CSV_BUG={bug}", BIN / "csvadm", "mount", lun.url, POINT,
+            *lun.options(n1)])
+    pid = lun.pid("n1")
+    trio[0].open("d", path, CREATE)
+    trio[0].pwrite("d", "1" * 4096, 0)
+    command, held = reload_into_pause(cluster, n1, POINT)
+    os.kill(keeper := keepers_of(n1, pid)[0], signal.SIGSTOP)  # or it would end a slow test's pause
+    trio[0].begin("pwrite", "d", "L" * 4096, 0)
+    lun.mount("n2", "takeover")
+    os.kill(keeper, signal.SIGKILL)
+    held.unlink()
+    command.wait(60)
+    errno_of(trio[0].finish)
+    trio[1].open("d", path, "O_RDONLY")
+    assert trio[1].pread("d", 1, 0) == ("L" if bug else "1")
+
+
+def test_package_upgrade_reloads(cluster, load):
+    n1 = cluster.node("n1")
+    done = n1.run(["env", f"PATH={BIN}:/usr/bin:/bin", "sh", ROOT / "debian/postinst", "configure", "0.1"])
+    assert done.stdout.count("reloaded") == 2, done.stdout + done.stderr
+    load[0].wait_more(RECORDS)
+
+
+@pytest.fixture
+def stoppable(cluster):
+    """n1, whose daemons pass the name of a stop file on to their successors."""
+    n1 = cluster.node("n1")
+    n1.variables = {"CSV_STOP_FILE": str(n1.dir / "stop")}
+    adm(n1, "umount", MOUNT_POINT)
+    kill_program(n1, "csvlockd")
+    cluster.start_lockd([n1])
+    cluster.mount([n1])
+    n1.variables = {}
+    return n1
+
+
+def test_node_that_is_fenced_in_the_pause_stays_out(cluster, stoppable, trio, place):
+    n1, n2, _ = cluster.nodes
+    path = f"{place}/disk.img"
+    trio[0].open("d", path, CREATE)
+    trio[0].pwrite("d", "n1", 0)
+    command, held = reload_into_pause(cluster, n1, MOUNT_POINT)
+    trio[0].begin("pwrite", "d", "late", 0)
+    adm(n2, "node", "fence", "n1", "--yes")
+    trio[1].open("d", path, "O_RDWR")
+    held.unlink()
+    assert command.wait(60) == 1
+    assert errno_of(trio[0].finish) in (errno.ENOTCONN, errno.ECONNABORTED)
+    assert trio[1].pread("d", 4, 0) == "n1"
+
+
+def test_successors_that_fail(cluster, stoppable, load, trio, place):
+    """Both pass their trial run, and die or hang when they have replaced the old program."""
+    n1, before, listed = stoppable, identity(stoppable), set(keys(cluster))
+    for stop, words, text in (("child die", [], "the new csvlockd did not start"),
+                              ("child hold", [], "the new csvlockd did not start"),
+                              ("restored die", [MOUNT_POINT], "crashed")):
+        cluster.wait_until("n1 to be online", lambda: volume(n1).get("state") == "online", 30)
+        (n1.dir / "stop").write_text(f"RELOAD.{stop}")
+        done = n1.run([STOPPING / "csvadm", "node", "reload", *words], check=False)
+        assert done.returncode == 1 and text in done.stderr, done.stderr
+        (n1.dir / "stop.held").unlink(missing_ok=True)
+        load[0].wait_more(RECORDS)
+    after = identity(n1)
+    assert after[:2] == before[:2] and set(keys(cluster)) == listed
+    assert [os.readlink(f"/proc/{pid}/exe") for pid in after[2:]] == [str(BIN / "csvfs"), str(BIN / "csvlockd")]
+    reload(n1)
+    assert trio[1].lost("image", f"{place}/disk.img", load[0].acked()) == []
+    kill_program(n1, "csvfs")  # csvlockd knows the new process, and mounts the volume again
+    cluster.wait_until("a new mount", lambda: volume(n1).get("state") == "online" and
+                       (volume(n1)["slot"], volume(n1)["incarnation"]) != before[:2], 60)
+
+
+def test_path_is_lost_in_the_pause(cluster, stoppable, load, trio, place):
+    """The successor cannot open the LUN, so the old program's keeper starts one that waits for the path."""
+    n1, before = stoppable, identity(stoppable)
+    command, held = reload_into_pause(cluster, n1, MOUNT_POINT)
+    cluster.lun_cut("n1")
+    held.unlink()
+    cluster.wait_until("the successor to give up", lambda: n1.state_of(before[2]) in procs.GONE, 30)
+    cluster.lun_heal("n1")
+    assert command.wait(60) == 1
+    load[0].wait_more(RECORDS)
+    assert identity(n1)[:2] == before[:2]
+    assert trio[1].lost("image", f"{place}/disk.img", load[0].acked()) == []
+
+
+@pytest.mark.qemu
+def test_guest_on_vhd_and_vhdx_rides_through(cluster, disks, log, tmp_path):  # noqa: F811
+    """Each record of the guest allocates a block. It migrates after the reloads."""
+    n1, n2, n3 = cluster.nodes
+    with PlainVm(n1, disks, log.path) as vm:
+        for _ in range(3):
+            log.wait_records(MORE, 60)
+            reload(n1)
+        with PlainVm(n2, disks, log.path, incoming=True) as incoming:
+            assert vm.migrate(incoming.uri) == "completed"
+            log.wait_records(MORE, 60)
+    has_all_of(n3, disks, log, tmp_path)

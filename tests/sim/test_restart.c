@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The faults of test_machine.c, and many crashes of a csvfs whose successor takes the mount over (L12).
+ * RESTART_SEEDS=n runs seeds 1..n; SEED=n runs that one and prints its trace.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <cmocka.h>
+
+#include "lib/bug.h"
+#include "tests/sim/cover_machine.h"
+#include "tests/sim/seeds.h"
+
+#ifdef CSV_BUGS
+#define SEEDS 50 /* with no bug switched on */
+#else
+#define SEEDS 300
+#endif
+
+static char *run_seed(uint64_t seed, uint64_t *tally, struct sim_count *count)
+{
+	return sim_run_restarts(seed, NULL, tally, count);
+}
+
+static bool replay(uint64_t seed, FILE *trace)
+{
+	struct sim_count count;
+	char *why = sim_run_restarts(seed, trace, NULL, &count);
+
+	free(why);
+	return !why;
+}
+
+static void test_seeds(void **state)
+{
+	struct sim_batch batch = { "restarts", run_seed, sim_env("RESTART_SEEDS", SEEDS), SIM_TALLIES };
+	uint64_t tally[SIM_TALLIES] = { 0 };
+
+	if (!sim_batch_test(&batch, tally, replay))
+		return;
+	printf("# restarts: %llu successors have declared\n", (unsigned long long)tally[SIM_T_RESTARTS]);
+	assert_true(tally[SIM_T_RESTARTS] > batch.seeds);
+}
+
+#ifdef CSV_BUGS
+static void test_finds_bugs(void **state)
+{
+	static const enum csv_bug bugs[] = { CSV_BUG_L12_RELEASED_BEFORE_REPLAY, CSV_BUG_L12_BAST_FORGOTTEN,
+					     CSV_BUG_L12_ORDER_FORGOTTEN,	 CSV_BUG_L12_WAITS_FOREVER,
+					     CSV_BUG_L4_THAW_BEFORE_CLAIMED,	 CSV_BUG_L4_DROP_AT_CLOSE,
+					     CSV_BUG_L4_LEAVES_TOO_EARLY };
+	struct sim_batch batch = { "restarts", run_seed, sim_env("BUG_SEEDS", 2000), SIM_TALLIES };
+	uint64_t tally[SIM_TALLIES] = { 0 }, seed;
+	char *why;
+
+	for (unsigned i = 0; i < sizeof(bugs) / sizeof(bugs[0]); i++) {
+		csv_bug_on(bugs[i]);
+		seed = sim_batch_run(&batch, tally, &why);
+		csv_bug_off();
+		if (!seed)
+			fail_msg("bug %u of the list is not found", i);
+		printf("# bug %u: found at seed %llu: %s\n", i, (unsigned long long)seed, why);
+		free(why);
+	}
+}
+#endif
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_seeds),
+#ifdef CSV_BUGS
+		cmocka_unit_test(test_finds_bugs),
+#endif
+	};
+
+	return cmocka_run_group_tests_name("restarts of csvfs under faults", tests, NULL, NULL);
+}
