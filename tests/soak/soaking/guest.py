@@ -1,0 +1,129 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""One VM of the soak. It runs the exerciser on a raw, a qcow2 and a VHDX disk."""
+import socket
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+
+from commands import adm
+from harness import WaitTimeout, procs, wait_until
+from harness.instance import BIN, MOUNT_POINT
+from harness.node import Node
+from harness.shell import run
+from vm import accel, linux, paths
+
+from . import SoakFailed, require
+from .guestlog import GuestLog
+from .site import PATIENCE_S, Site
+
+FORMATS = ("raw", "qcow2", "vhdx")
+LEAKED_CLUSTERS = 3  # an exit code of qemu-img check; QEMU leaves such clusters behind in a power cut
+STAYED = (2, 10)  # the exit codes of a migration after which the VM still runs on its source
+ROUNDS_AFTER = 10  # so many rounds show that a guest works again
+
+
+class Guest:
+    """node: where it should run."""
+
+    def __init__(self, site: Site, name: str, seed: int, node: Node, folder: Path) -> None:
+        self.site, self.name, self.seed, self.node = site, name, seed, node
+        self.disks = {kind: f"{MOUNT_POINT}/{name}.{kind}" for kind in FORMATS}
+        self.has_lost_power = False
+        self.log = GuestLog(folder / f"{name}.log")
+
+    def create(self, mebibytes: int) -> None:
+        node, size = self.node, f"{mebibytes}M"
+        node.run(["truncate", "-s", size, self.disks["raw"]])
+        node.run(["qemu-img", "create", "-f", "qcow2", self.disks["qcow2"], size])
+        # With small blocks, every new zone of the exerciser allocates one.
+        adm(node, "vhd", "create", self.disks["vhdx"], "--type", "dynamic", "--size", size, "--block-size", "1M")
+        made = adm(node, "vm", "create", self.name, "--memory", f"{linux.MEMORY_MIB}M", "--accel", accel.choose(),
+                   *(word for disk in self.disks.values() for word in ("--disk", disk)))
+        boot = (f"[vm]\nkernel = {paths.KERNEL.name}\ninitrd = {paths.INITRD.name}\n"
+                f"append = {linux.KERNEL_LINE} csv.exercise=1 csv.seed={self.seed}\n")
+        definition = node.path(made["definition"])
+        definition.write_text(definition.read_text().replace("[vm]\n", boot))
+        for each in self.site.nodes:
+            (each.dir / "vm" / self.log.path.name).symlink_to(self.log.path)
+
+    # -- waiting ----------------------------------------------------------
+
+    def qemus(self) -> list[Node]:
+        """The node of each QEMU process of this VM."""
+        return [node for node in self.site.nodes for pid in node.named("qemu-system-x86")
+                if f"guest={self.name}" in procs.arguments_of(pid)]
+
+    def wait(self, what: str, condition: Callable[[], object], every: float = 0.03) -> None:
+        """QEMU does not pass an I/O error on but pauses the guest, so that error shows here too."""
+        def check() -> object:
+            self.log.read()
+            return condition()
+
+        try:
+            wait_until(f"{self.name} to {what}", check, PATIENCE_S, every)
+        except WaitTimeout:
+            state = adm(self.node, "vm", "show", self.name).get("guest") or "gone"
+            raise SoakFailed(f"{self.name} did not {what} within {PATIENCE_S} s; its state on {self.node.name} is"
+                             f" {state}") from None
+
+    def wait_rounds(self) -> None:
+        self.log.read()
+        goal = max(self.log.round, self.log.flushed) + ROUNDS_AFTER
+        self.wait("continue", lambda: self.log.round >= goal)
+
+    def tell(self, line: str, what: str, condition: Callable[[], object]) -> None:
+        """QEMU may drop the input of a client that has left, so this one stays until the guest has acted."""
+        with socket.socket(socket.AF_UNIX) as serial:
+            serial.connect(str(self.node.path(f"/run/csvfs/vm/{self.name}.serial")))
+            serial.sendall(f"{line}\n".encode())
+            self.wait(what, condition)
+
+    def require_once(self) -> None:
+        names = [node.name for node in self.qemus()]
+        require(names == [self.node.name], f"{self.name} should run once, on {self.node.name}, but runs on {names}")
+
+    # -- its life ---------------------------------------------------------
+
+    def start(self) -> None:
+        adm(self.node, "vm", "start", self.name)
+
+    def wait_restart(self) -> None:
+        self.has_lost_power, self.log.state = True, "off"
+        self.node = wait_until(f"Pacemaker to restart {self.name}", self.qemus, PATIENCE_S, every=0.2)[0]
+
+    def resume(self) -> None:
+        """Tells a guest that is booting what its predecessor has flushed, and waits until it has checked that."""
+        self.wait("boot", lambda: self.log.state == "booted")
+        self.tell(f"FROM {self.log.flushed}", "check its disks", lambda: self.log.state == "running")
+
+    def migrate(self, to: Node, may_stay: bool = False) -> None:
+        done = self.node.run([BIN / "csvadm", "migrate", self.name, "--to", to.name], check=False,
+                             timeout=2 * PATIENCE_S)
+        if done.returncode == 0:
+            self.node = to
+        else:
+            require(may_stay and done.returncode in STAYED, f"migrating {self.name} from {self.node.name} to {to.name}:"
+                                                            f" exit {done.returncode}: {done.stderr}")
+
+    def protect(self, on: bool) -> None:
+        adm(self.node, "vm", "ha", "enable" if on else "disable", self.name, timeout=PATIENCE_S)
+
+    def stop(self) -> None:
+        self.tell("STOP", "power off", lambda: not self.qemus())
+        self.log.close()
+        self.log.read()
+        require(self.log.state == "done", f"{self.name} was ended before it had shut down")
+
+    def verify(self) -> None:
+        """Checks every sector of a stopped VM from another node. qemu-img reads the VHDX, and not csvfs's view."""
+        node = next(node for node in self.site.nodes if node is not self.node)
+        done = node.run(["qemu-img", "check", self.disks["qcow2"]], check=False, timeout=600)
+        require(done.returncode == 0 or (done.returncode == LEAKED_CLUSTERS and self.has_lost_power),
+                f"qemu-img check of {self.disks['qcow2']}:\n{done.stdout}{done.stderr}")
+        adm(node, "vhd", "check", self.disks["vhdx"])
+        with tempfile.TemporaryDirectory(dir=self.site.state) as folder:
+            copies = [f"{folder}/{kind}" for kind in FORMATS]
+            for kind, copy in zip(FORMATS, copies):
+                node.run(["qemu-img", "convert", "-f", kind, "-O", "raw", self.disks[kind], copy], timeout=600)
+            done = run([paths.EXERCISER, "--check", self.log.round, self.seed, *copies], check=False, timeout=600)
+        require(done.returncode == 0, f"the disks of {self.name}, read on {node.name}: {done.stdout}{done.stderr}")

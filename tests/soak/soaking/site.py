@@ -1,0 +1,91 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The soak's cluster. Its nodes have the settings that `csvadm cluster init` writes, and corosync's default token."""
+import os
+import shutil
+from collections import Counter
+from pathlib import Path
+
+import daemons
+import havms
+import pacemaker
+import redirect
+from commands import adm, volume
+from harness import Cluster, Instance
+from harness.instance import BIN, MOUNT_POINT, ROOT
+from harness.node import Node
+from vm import paths
+
+from . import require
+
+PATIENCE_S = 90
+
+
+class Site(Cluster):
+    """kills: how often each node's csvfs has been killed since the node booted. lockds: the pids of its csvlockd."""
+
+    def __init__(self) -> None:
+        super().__init__(Instance.from_environment("soak").name, nodes=4, lun_size="16G", token_ms=3000)
+        for node in self.nodes:
+            node.variables = {"CSV_QEMU": str(ROOT / "tests" / "soak" / "qemu")}
+        self.kills: Counter[str] = Counter()
+        self.lockds: dict[str, tuple[int, int]] = {}
+
+    def sanitize(self, variant: str, reports: Path) -> None:
+        """The daemons will be those of build/VARIANT. A process with a finding writes it to REPORTS.PID."""
+        for node in self.nodes:
+            node.bin = ROOT / "build" / variant / "bin"
+            node.variables |= {f"{name}_OPTIONS": f"log_path={reports}" for name in ("ASAN", "UBSAN", "TSAN")}
+
+    def build(self) -> None:
+        super().build()
+        key = f"csvfs:{os.urandom(32).hex()}\n"
+        for node in self.nodes:
+            etc, boot = node.dir / "etc", node.dir / "lib" / "boot"
+            for folder in (etc / "hooks", etc / "tls", boot):
+                folder.mkdir(parents=True)
+            (etc / "csvfs.conf").write_text(redirect.address_lines(node) + "tls = yes\n")
+            (etc / "tls" / "keys.psk").touch(0o600)
+            (etc / "tls" / "keys.psk").write_text(key)
+            shutil.copy(paths.VM_LAUNCH, etc / "hooks")
+            for file in (paths.KERNEL, paths.INITRD):
+                shutil.copy(file, boot)
+
+    def lives(self) -> dict[str, tuple[int, int]]:
+        """Waits until the volume is online everywhere. Returns each node's slot and incarnation."""
+        def online(node: Node) -> tuple[int, int] | None:
+            now = volume(node)
+            require(now.get("state") not in (None, "failed", "fenced"),
+                    f"the volume on {node.name} is {now.get('state', 'not mounted')}: {now.get('reason')}")
+            return (now["slot"], now["incarnation"]) if now["state"] == "online" else None
+
+        return {node.name: self.wait_until(f"the volume to be online on {node.name}", lambda: online(node),
+                                           PATIENCE_S, every=0.2) for node in self.nodes}
+
+    def crash(self, node: Node, pid: int | None = None) -> int:
+        """Kills csvfs, and returns the pid of its successor."""
+        self.kills[node.name] += 1
+        return daemons.crash(node, pid)
+
+    def require_no_crash(self) -> None:
+        """A daemon that crashes by itself is replaced so quickly that no guest would report it."""
+        for node in self.nodes:
+            restarts, kills, pids = volume(node)["restarts"], self.kills[node.name], daemons.lockd_pids(node)
+            require(restarts == kills, f"csvfs on {node.name} has had {restarts} restarts for {kills} kills")
+            require(self.lockds.setdefault(node.name, pids) == pids, f"csvlockd on {node.name} has crashed")
+
+    def key_of(self, node: Node) -> str:
+        slots = adm(node, "volume", "info", self.lun)["slots"]
+        return next(slot["pr_key"] for slot in slots if slot["node"] == node.name and slot["state"] == "live")
+
+    def revive(self, node: Node) -> None:
+        del self.kills[node.name], self.lockds[node.name]
+        self.start(node.name)
+        redirect.forget_neighbours(self)
+        pacemaker.start(self, [node])
+        havms.wait_ready(self)
+
+    def check(self) -> None:
+        """Unmounts the volume everywhere, and runs csvadm check."""
+        self.at_once(self.nodes, lambda node: adm(node, "umount", MOUNT_POINT))
+        done = self.nodes[-1].run([BIN / "csvadm", "check", self.lun], check=False, timeout=600)
+        require(done.returncode == 0, f"csvadm check exits with {done.returncode}:\n{done.stdout}{done.stderr}")

@@ -1,0 +1,137 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The course of a soak: start the guests, strike one fault after the other, and check everything."""
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import havms
+import pacemaker
+from harness.node import Node
+
+from . import faults, growth, require
+from .guest import Guest
+from .site import Site
+
+GUESTS = 2
+KILLS_PER_HOUR = 200
+
+
+class Soak:
+    """events: the faults so far. samples: the daemons' usage after each. lives: slot and incarnation by node."""
+
+    def __init__(self, seed: int, seconds: int, kinds: list[faults.Kind], folder: Path) -> None:
+        self.seed, self.seconds, self.kinds = seed, seconds, kinds
+        self.site = Site()
+        self.guests = [Guest(self.site, f"vm{n + 1}", (seed * GUESTS + n) % 2**32, self.site.nodes[n], folder)
+                       for n in range(GUESTS)]
+        self.events: list[dict[str, Any]] = []
+        self.samples: list[growth.Sample] = []
+        self.lives: dict[str, tuple[int, int]] = {}
+        self.check_clean: bool | None = None
+        self.began = time.monotonic()
+
+    def has(self, name: str) -> bool:
+        return any(kind.name == name for kind in self.kinds)
+
+    def guests_on(self, node: Node) -> list[Guest]:
+        return [guest for guest in self.guests if guest.node is node]
+
+    def wait_rounds(self) -> None:
+        for guest in self.guests:
+            guest.wait_rounds()
+
+    def start(self) -> None:
+        def start_guest(guest: Guest) -> None:
+            # About what the exerciser covers in the run, so that the disks allocate space until its end.
+            guest.create(min(32 + self.seconds // 2, 2048))
+            guest.start()
+
+        self.site.down()
+        self.site.up()
+        self.lives = self.site.lives()
+        self.site.at_once(self.guests, start_guest)
+        with ThreadPoolExecutor() as pool:
+            jobs = [pool.submit(guest.resume) for guest in self.guests]
+            if self.has("death"):
+                pacemaker.start(self.site)
+            for job in jobs:
+                job.result()
+        if self.has("death"):
+            for guest in self.guests:
+                guest.protect(True)
+            havms.wait_ready(self.site)
+        self.settle()
+        self.began = time.monotonic()
+
+    def settle(self) -> None:
+        """After a fault, all guests work, each runs once, no daemon has crashed and no node has a new mount."""
+        lives = self.site.lives()
+        require(lives == self.lives, f"a living node has a new mount: slots and incarnations {self.lives}, now {lives}")
+        self.wait_rounds()
+        for guest in self.guests:
+            guest.require_once()
+        self.site.require_no_crash()
+
+    def strike(self, name: str, node: Node, action: Callable[[], None]) -> None:
+        """One event, with the longest pause of the guests on the node and of the others."""
+        struck = self.guests if name == "target" else self.guests_on(node)
+        event = {"kind": name, "node": node.name, "at_s": round(time.monotonic() - self.began, 3), "time": time.time(),
+                 "rounds": {guest.name: guest.log.round for guest in self.guests}}
+        self.events.append(event)
+        print(f"{event['at_s']:7.1f} s  {name:14} {node.name} {' '.join(guest.name for guest in struck):8}", end="",
+              flush=True)
+        for guest in self.guests:
+            guest.log.take_pause()
+        try:
+            action()
+            self.settle()
+            pauses = {guest: round(guest.log.take_pause(), 1) for guest in self.guests}
+            event["pause_ms"] = max((pauses[guest] for guest in struck), default=None)
+            event["others_ms"] = max((pauses[guest] for guest in self.guests if guest not in struck), default=None)
+            print(f"pause {event['pause_ms']:.0f} ms" if struck else "", end="")
+        finally:
+            print(flush=True)
+        self.samples.append({key: value for each in self.site.nodes
+                             for key, value in growth.sample(each.name, each.pids()).items()})
+
+    def play(self, step: faults.Step) -> None:
+        node = self.site.node(step.node)
+        if step.guest is not None:
+            guest = self.guests[step.guest]
+            if guest.node.name not in step.kind.nodes:
+                self.strike("migration", guest.node, lambda: guest.migrate(node))
+            node = guest.node
+        time.sleep(step.rest_s)
+        self.strike(step.kind.name, node, lambda: step.kind.strike(self, node, step))
+
+    def finish(self) -> None:
+        if self.has("death"):
+            for guest in self.guests:
+                guest.protect(False)  # or Pacemaker would start it again
+            self.settle()
+        self.site.at_once(self.guests, Guest.stop)
+        self.site.at_once(self.guests, Guest.verify)
+        self.check_clean = False
+        self.site.check()
+        self.check_clean = True
+        leaks = growth.leaks(self.samples)
+        require(not leaks, "these have grown in the last three quarters of the run: " + "; ".join(leaks))
+        if self.seconds >= 3600 and self.has("kill"):
+            kills, wanted = sum(event["kind"] == "kill" for event in self.events), KILLS_PER_HOUR * self.seconds // 3600
+            require(kills >= wanted, f"csvfs was killed only {kills} times, and not {wanted}; run on an idle machine")
+
+    def run(self) -> None:
+        """Every kind strikes at least once, however short the run is."""
+        self.start()
+        for number, step in enumerate(faults.plan(self.seed, self.kinds, GUESTS)):
+            if number >= len(self.kinds) and time.monotonic() - self.began >= self.seconds:
+                break
+            self.play(step)
+        self.finish()
+
+    def close(self) -> None:
+        for guest in self.guests:
+            guest.log.close()
+        self.site.down()

@@ -1,0 +1,177 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The soak's checks notice what they are meant to notice. The exerciser runs on the host here, on plain files."""
+import itertools
+import os
+import shutil
+import signal
+import struct
+import subprocess
+import sys
+
+import pytest
+
+from soaking import SoakFailed, faults, growth
+from soaking.guestlog import GuestLog
+from vm import paths
+
+SEED, SECTOR, SIZE = "7", 512, 16 << 20
+ROUNDS = 330  # the first zones are zeroed by then
+
+
+class Exerciser(subprocess.Popen):
+
+    def __init__(self, disks, flushed):
+        super().__init__([paths.EXERCISER, SEED, *disks], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.stdin.write(f"FROM {flushed}\n")
+        self.stdin.flush()
+
+    def next(self, word):
+        return int(next(line for line in self.stdout if line.startswith(f"{word} ")).split()[1])
+
+    def stop(self):
+        """The last line."""
+        self.stdin.write("STOP\n")
+        self.stdin.flush()
+        return self.stdout.readlines()[-1]
+
+
+def blank(folder):
+    disks = [folder / "a", folder / "b"]
+    for disk in disks:
+        disk.touch()
+        os.truncate(disk, SIZE)
+    return disks
+
+
+def check(disks, last):
+    done = subprocess.run([paths.EXERCISER, "--check", str(last), SEED, *disks], capture_output=True, text=True)
+    assert done.returncode == bool(done.stdout), done
+    return done.stdout
+
+
+def write(disk, offset, data):
+    with open(disk, "r+b") as file:
+        os.pwrite(file.fileno(), data, offset)
+
+
+def oldest(disk):
+    """The offset of the written sector with the lowest round."""
+    data = disk.read_bytes()
+    rounds = ((struct.unpack_from("<I", data, at + 16)[0], at) for at in range(0, SIZE, SECTOR))
+    return min(found for found in rounds if found[0])[1]
+
+
+@pytest.fixture(scope="module")
+def reference(tmp_path_factory):
+    """Disks after a run, its last round, and the rounds that it has flushed on the way."""
+    paths.build_all()
+    disks, flushes = blank(tmp_path_factory.mktemp("reference")), [0]
+    with Exerciser(disks, 0) as guest:
+        while flushes[-1] < ROUNDS:
+            flushes.append(guest.next("F"))
+        last = int(guest.stop().removeprefix("F "))
+    return disks, last, flushes
+
+
+@pytest.fixture
+def disks(reference, tmp_path):
+    return [tmp_path / shutil.copy(disk, tmp_path) for disk in reference[0]]
+
+
+def test_good_disks_pass(disks, reference):
+    assert check(disks, reference[1]) == ""
+    assert "lost record" in check(disks, reference[1] + 1)
+
+
+DAMAGES = {
+    "zeros": ("lost", lambda disks, at: bytes(SECTOR)),
+    "one bit": ("wrong", lambda disks, at: bytes([*(old := disks[1].read_bytes()[at:at + SECTOR])[:-1], old[-1] ^ 1])),
+    "another disk's": ("wrong", lambda disks, at: disks[0].read_bytes()[oldest(disks[0]):][:SECTOR]),
+}
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_one_bad_sector_is_found(disks, reference, damage):
+    (word, content), at = DAMAGES[damage], oldest(disks[1])
+    write(disks[1], at, content(disks, at))
+    wanted = f"{word} record on disk 1 at byte {at}:"
+    assert wanted in check(disks, reference[1])
+    with Exerciser(disks, reference[1]) as booted:
+        assert wanted in booted.stdout.read()
+
+
+def test_data_in_freed_space_is_found(disks, reference):
+    write(disks[0], 0, b"somebody's secret")
+    assert "wrong record on disk 0 at byte 0: wanted zeros" in check(disks, reference[1])
+
+
+def test_living_guest_notices_lost_unflushed_writes(reference, tmp_path):
+    """A disk returns to its state at a flush. No line STOP is needed for the guest to find out."""
+    disks = blank(tmp_path)
+    with Exerciser(disks, 0) as guest:
+        guest.next("F")
+        flushed = disks[0].read_bytes()
+        goal = guest.next("R") + 20
+        while guest.next("R") < goal or disks[0].read_bytes() == flushed:
+            pass
+        guest.send_signal(signal.SIGSTOP)
+        os.waitpid(guest.pid, os.WUNTRACED)
+        write(disks[0], 0, flushed)
+        guest.send_signal(signal.SIGCONT)
+        assert "E check: lost record on disk 0" in guest.stdout.read()
+
+
+def test_power_cut_may_lose_only_unflushed_writes(reference, tmp_path):
+    """One disk has nothing after the flush, and the other has writes that followed it."""
+    disks = blank(tmp_path)
+    with Exerciser(disks, 0) as guest:
+        flushed = guest.next("F")
+        guest.next("R")
+        guest.kill()
+        flushed = max([flushed, *(int(line[2:]) for line in guest.stdout if line.startswith("F "))])
+    later = next(each for each in reference[2] if each > flushed)
+    with Exerciser(disks, later + 1) as guest:
+        assert "lost record" in guest.stdout.read()
+    with Exerciser(disks, flushed) as guest:
+        guest.next("R")
+        assert check(disks, int(guest.stop().removeprefix("F "))) == ""
+
+
+@pytest.mark.parametrize("lines, text", [(["R 5 1", "R 6 2", "R 6 2"], "runs twice"),
+                                         (["R 5 1", "HELLO"], "runs twice"),
+                                         (["E write: Input/output error"], "Input/output error")])
+def test_bad_log_fails(tmp_path, lines, text):
+    with GuestLog(tmp_path / "vm1.log") as log:
+        for line in ["HELLO", "READY", "F 4", *lines[:-1]]:
+            log.consume(line)
+        with pytest.raises(SoakFailed, match=text):
+            log.consume(lines[-1])
+
+
+LEAKER = """import ctypes, os, sys
+ctypes.CDLL(None).prctl(15, b"csvfs")
+kept, shared = [], os.memfd_create("state")
+for line in sys.stdin:
+    exec(line)
+    print(flush=True)"""
+
+
+@pytest.mark.parametrize("work, found", [("kept.append(os.dup(0))", ["n1 csvfs descriptors"]),
+                                         ("kept.append(b'x' * (40 << 10))", ["n1 csvfs KiB"]),
+                                         ("os.write(shared, bytes(20 << 10))", ["n1 shared KiB"]),
+                                         ("kept.append(b'x' * (8 << 20) if len(kept) == 125 else None)", [])])
+def test_leak_is_told_from_a_cache(work, found):
+    samples = []
+    with subprocess.Popen([sys.executable, "-c", LEAKER], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as child:
+        for _ in range(growth.MIN_SAMPLES):
+            os.write(child.stdin.fileno(), f"{work}\n".encode())
+            child.stdout.readline()
+            samples.append(growth.sample("n1", {child.pid}))
+    assert [leak.partition(":")[0] for leak in growth.leaks(samples)] == found
+
+
+def test_seed_decides_the_faults():
+    def steps(seed):
+        return list(itertools.islice(faults.plan(seed, faults.KINDS, 2), 100))
+
+    assert steps(1) == steps(1) != steps(2)
