@@ -104,13 +104,11 @@ static void wait_for_path(const struct reload_head *head, struct keeper_memory *
 	keeping_start_again();
 }
 
-/* The end of the keeper closes the last copies of the descriptors, so csvlockd and the kernel learn of it at once. */
 __attribute__((noreturn)) static void give_up(const struct reload_head *head, const struct csv_why *why)
 {
 	csv_error("cannot continue the mount on %s: %s%s%s", head->opts.dir, why->text, *why->hint ? "; " : "",
 		  why->hint);
-	csv_keeper_dismiss();
-	_exit(csv_err_exit(why->err));
+	keeping_exit(csv_err_exit(why->err));
 }
 
 void csv_crash_resume(struct csv_mount *m, void (*open_log)(const struct csv_mount_opts *opts))

@@ -24,7 +24,7 @@
 
 #define IN_A_ROW_MAX 10u
 #define HEALTHY_NS 10000000000ull /* a process that crashes by itself sooner than this has not been a success */
-#define ORDERS_SIZE (sizeof(KEEPER_VARIABLE) + (size_t)12 * (1 + RELOAD_FDS))
+#define ORDERS_SIZE (sizeof(KEEPER_VARIABLE) + (size_t)12 * (2 + RELOAD_FDS))
 
 struct keeper_memory *keeper_memory(void)
 {
@@ -44,6 +44,7 @@ bool keeper_read_orders(struct keeper_orders *o)
 	if (!text)
 		return false;
 	o->role = (int32_t)strtol(text, &text, 10);
+	o->parent = (int32_t)strtol(text, &text, 10);
 	for (unsigned i = 0; i < RELOAD_FDS; i++)
 		o->fd[i] = (int32_t)strtol(text, &text, 10);
 	unsetenv(KEEPER_VARIABLE);
@@ -52,7 +53,7 @@ bool keeper_read_orders(struct keeper_orders *o)
 
 static char **environment_with(const struct keeper_orders *o, char text[ORDERS_SIZE])
 {
-	char *end = text + sprintf(text, KEEPER_VARIABLE "=%d", o->role);
+	char *end = text + sprintf(text, KEEPER_VARIABLE "=%d %d", o->role, o->parent);
 
 	for (unsigned i = 0; i < RELOAD_FDS; i++)
 		end += sprintf(end, " %d", o->fd[i]);
@@ -90,16 +91,22 @@ static int spawn(const struct keeper_orders *o, char **environment, pid_t *pid)
 int keeper_spawn(struct keeper_orders *o)
 {
 	int process = (int)syscall(SYS_pidfd_open, getpid(), 0), error;
+	struct keeper_memory *k = keeper_memory();
 	char text[ORDERS_SIZE], **environment;
 	pid_t pid = 0;
 
 	if (process < 0)
 		return errno;
 	o->fd[RELOAD_FD_PROCESS] = process;
+	o->parent = getpid();
 	environment = environment_with(o, text);
+	if (!k->keeper)
+		k->spawner = o->parent;
 	error = environment ? spawn(o, environment, &pid) : ENOMEM;
+	CSV_STOP("KEEPER", "spawned");
 	if (!error)
-		keeper_memory()->keeper = pid;
+		k->keeper = pid;
+	k->spawner = 0;
 	free(environment);
 	close(process);
 	o->fd[RELOAD_FD_PROCESS] = 0;
@@ -170,8 +177,10 @@ static bool is_in_charge(const struct keeper_orders *o, const struct keeper_memo
 {
 	struct pollfd token = { .fd = o->fd[RELOAD_FD_TOKEN], .events = POLLIN };
 	bool taken = token.fd && poll(&token, 1, 0) == 0;
+	pid_t keeper = k->keeper;
+	bool named = keeper ? keeper == getpid() : k->spawner == o->parent;
 
-	return k->keeper == getpid() && (!token.fd || taken == (o->role == KEEPER_WAITS_NEW));
+	return named && (!token.fd || taken == (o->role == KEEPER_WAITS_NEW));
 }
 
 static void count_crash(struct keeper_memory *k)
@@ -214,6 +223,7 @@ void keeper_main(struct keeper_orders *o)
 	k->verdict = killed && was_starting					 ? KEEPER_TOO_SLOW
 		     : k->in_a_row > IN_A_ROW_MAX && !CSV_BUG(K1_NEVER_GIVES_UP) ? KEEPER_TOO_OFTEN
 										 : KEEPER_GO_ON;
+	k->spawner = 0;
 	k->keeper = 0;
 	if (k->verdict == KEEPER_GO_ON)
 		(void)keeper_spawn(o); /* after a failure the successor tries again */

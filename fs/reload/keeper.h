@@ -20,6 +20,7 @@ enum keeper_role {
 /* What a process is started with. */
 struct keeper_orders {
 	int32_t role;
+	int32_t parent;		/* the process that has started this keeper */
 	int32_t fd[RELOAD_FDS]; /* 0: none */
 };
 
@@ -28,6 +29,7 @@ enum keeper_verdict { KEEPER_GO_ON, KEEPER_TOO_OFTEN, KEEPER_TOO_SLOW };
 /* In shared memory.  Times are of CLOCK_MONOTONIC. */
 struct keeper_memory {
 	_Atomic pid_t keeper;	      /* only this one may take over; 0: none */
+	_Atomic pid_t spawner;	      /* with `keeper` 0: its child may take over, whose pid it has yet to store */
 	_Atomic uint64_t deadline_ns; /* of a successor's start; 0: none */
 	_Atomic uint64_t serving_ns;  /* since when the present process serves; 0: it does not yet */
 	_Atomic int fault;	      /* the signal with which csvfs has crashed by itself; 0: none */
@@ -57,6 +59,8 @@ __attribute__((noreturn)) void keeper_main(struct keeper_orders *o);
 /* ---- keeping.c ---- */
 /* For a successor, which has a keeper already.  *description is that of keeping_start(). */
 enum csv_err keeping_inherit(const struct keeper_orders *o, struct csv_state *description, struct csv_why *why);
+/* Ends the keeper and then this process, whose exit closes the last copies of the descriptors. */
+__attribute__((noreturn)) void keeping_exit(int code);
 /* Executes this successor again. */
 __attribute__((noreturn)) void keeping_start_again(void);
 /*

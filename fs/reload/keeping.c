@@ -17,6 +17,7 @@
 #include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/reload/keeper.h"
+#include "lib/bug.h"
 #include "lib/shm.h"
 #include "lib/shm_rows.h"
 
@@ -121,6 +122,8 @@ static void *watch(void *arg)
 			continue;
 		if (pid)
 			csv_warn("the keeper (process %d) has died, and is replaced", (int)pid);
+		keeper_memory()->keeper = 0;
+		end(pid);
 		replace();
 	}
 	return NULL;
@@ -196,6 +199,16 @@ enum csv_err keeping_inherit(const struct keeper_orders *o, struct csv_state *de
 	start_watching();
 	TRY(csv_rows_each(self.description, read_description, description));
 	return self.row ? CSV_OK : CSV_DAMAGED;
+}
+
+void keeping_exit(int code)
+{
+	pthread_mutex_lock(&self.lock);
+	self.dismissed = true;
+	if (self.description)
+		replace();
+	CSV_STOP("RESTART", "ending");
+	_exit(code);
 }
 
 void keeping_start_again(void)

@@ -103,9 +103,9 @@ class Kept:
         for pid in self.servers():
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGSTOP)
-                for victim in (*children(pid), pid):
-                    with ending(victim):
-                        os.kill(victim, signal.SIGKILL)
+            for victim in (*children(pid), pid):
+                with contextlib.suppress(ProcessLookupError), ending(victim):
+                    os.kill(victim, signal.SIGKILL)
 
 
 @pytest.fixture(name="unmounted")

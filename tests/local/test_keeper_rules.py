@@ -11,11 +11,15 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import test_reload
-from kept import _kept, _stoppable, _unmounted, ending, open_files, read  # noqa: F401
+from kept import SERVED, _kept, _stoppable, _unmounted, ending, open_files, read  # noqa: F401
 from test_checkpoints import Guest, Vm
 from test_reload import BLOCK, STOPPING, Writer, make_disks, wait_for
 from test_watch import scrape
 from vhds import MIB, opened, refuses, run, vhd, view
+
+
+def sleeps(keeper):
+    return "(csv-keeper) S" in read(keeper, "stat")
 
 
 def test_keeper_is_replaced_and_ends_with_the_mount(kept):
@@ -32,6 +36,19 @@ def test_keeper_is_replaced_and_ends_with_the_mount(kept):
     assert scrape(kept.volume)("csvfs_restarts_total") == 1
     with ending(kept.keeper()):
         kept.umount()
+
+
+@pytest.mark.parametrize("first", ["keeper", "server"])
+def test_keeper_takes_over_before_its_pid_is_stored(stoppable, first):
+    """One of the two is killed. The other dies as soon as it has started the next keeper."""
+    (stoppable.mnt / "file").write_text("unflushed")
+    victim = getattr(stoppable, first)()
+    stoppable.stop.write_text("KEEPER.spawned die")
+    os.kill(victim, signal.SIGKILL)
+    wait_for("a successor", lambda: SERVED in stoppable.log())
+    assert not stoppable.stop.exists()
+    assert (stoppable.mnt / "file").read_text() == "unflushed"
+    stoppable.umount()
 
 
 @pytest.mark.parametrize("bug", ["", "K2_ANSWERED_REPEATED"])
@@ -143,12 +160,13 @@ def test_deadline_ends_when_the_successor_may_wait_for_others(stoppable, place, 
     stoppable.kill()
     wait_for("the pause", stoppable.held.exists)
     successor, keeper = stoppable.server(), stoppable.keeper()
+    wait_for("the keeper to sleep", lambda: sleeps(keeper))
     stoppable.stop.write_text("KEEPER.late lie")
     os.kill(keeper, signal.SIGKILL)
     wait_for("the next keeper", lambda: not stoppable.stop.exists())
     if goes_on:
         keeper = stoppable.keeper()
-        wait_for("it to sleep", lambda: "(csv-keeper) R" not in read(keeper, "stat"))
+        wait_for("it to sleep", lambda: sleeps(keeper))
         stoppable.held.unlink()
         os.statvfs(stoppable.mnt)
         assert stoppable.server() == successor
@@ -196,6 +214,20 @@ def test_keeper_gives_up_if_no_successor_starts(stoppable):
     stoppable.volume.csvadm("umount", stoppable.mnt)
     stoppable.mount()
     assert (stoppable.mnt / "file").read_bytes() == b"flushed"
+
+
+def test_mount_fails_only_when_the_last_successor_has_ended(stoppable):
+    """Otherwise `csvadm umount` would find a process, and wait for a result that it never reports."""
+    keeper = stoppable.keeper()
+    stoppable.volume.image.unlink()
+    stoppable.volume.image.write_bytes(bytes(MIB))
+    stoppable.stop.write_text("RESTART.ending hold")
+    stoppable.kill()
+    wait_for("the successor to give up", stoppable.held.exists)
+    assert "/dev/fuse" in open_files(keeper).values()
+    with ending(keeper):
+        stoppable.held.unlink()
+    assert "csvfs was dead" in stoppable.volume.csvadm("umount", stoppable.mnt).stderr
 
 
 def test_bug_keeper_never_gives_up(unmounted):
