@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The soak's checks notice what they are meant to notice. The exerciser runs on the host here, on plain files."""
+import contextlib
 import itertools
 import os
 import shutil
@@ -27,6 +28,13 @@ class Exerciser(subprocess.Popen):
 
     def next(self, word):
         return int(next(line for line in self.stdout if line.startswith(f"{word} ")).split()[1])
+
+    @contextlib.contextmanager
+    def paused(self):
+        self.send_signal(signal.SIGSTOP)
+        os.waitpid(self.pid, os.WUNTRACED)
+        yield
+        self.send_signal(signal.SIGCONT)
 
     def stop(self):
         """The last line."""
@@ -110,15 +118,23 @@ def test_living_guest_notices_lost_unflushed_writes(reference, tmp_path):
     disks = blank(tmp_path)
     with Exerciser(disks, 0) as guest:
         guest.next("F")
-        flushed = disks[0].read_bytes()
+        with guest.paused():
+            flushed = disks[0].read_bytes()
         goal = guest.next("R") + 20
         while guest.next("R") < goal or disks[0].read_bytes() == flushed:
             pass
-        guest.send_signal(signal.SIGSTOP)
-        os.waitpid(guest.pid, os.WUNTRACED)
-        write(disks[0], 0, flushed)
-        guest.send_signal(signal.SIGCONT)
-        assert "E check: lost record on disk 0" in guest.stdout.read()
+        with guest.paused():
+            write(disks[0], 0, flushed)
+        assert guest.stdout.readlines()[-1].startswith("E check: lost record on disk 0")
+
+
+def test_pause_does_not_disturb_a_flush(reference, tmp_path):
+    with Exerciser(blank(tmp_path), 0) as guest:
+        for _ in range(100):
+            guest.next("R")
+            with guest.paused():
+                pass
+        assert guest.stop().startswith("F ")
 
 
 def test_power_cut_may_lose_only_unflushed_writes(reference, tmp_path):

@@ -91,9 +91,13 @@ static unsigned submit(const char *what)
 
 	for (unsigned i = 0; i < count; i++)
 		list[i] = &requests[i].iocb;
-	if (syscall(SYS_io_submit, context, (long)count, list) != count ||
-	    syscall(SYS_io_getevents, context, (long)count, (long)count, events, NULL) != count)
+	if (syscall(SYS_io_submit, context, (long)count, list) != count)
 		fail(what, strerror(errno));
+	for (long done = 0, got; done<count; done += got> 0 ? got : 0) {
+		got = syscall(SYS_io_getevents, context, count - done, count - done, events + done, NULL);
+		if (got < 0 && errno != EINTR) /* SIGSTOP interrupts the wait */
+			fail(what, strerror(errno));
+	}
 	for (unsigned i = 0; i < count; i++)
 		if (events[i].res != (int64_t)events[i].data)
 			fail(what, events[i].res < 0 ? strerror((int)-events[i].res) : "short transfer");
