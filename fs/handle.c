@@ -45,7 +45,7 @@ const char *csv_handle_violation(const struct csv_handle *h)
 		return "only the handle of an image is marked as closing";
 	if (h->shared && (!writes_image || h->revoked || h->idle || h->view))
 		return "a shared handle writes an image directly, and takes no part in handoffs (H11)";
-	if (h->view && !h->of_view)
+	if (h->view && !h->view_node)
 		return "only a handle that was opened as a view has one";
 	return NULL;
 }
@@ -68,7 +68,7 @@ static void remember(struct csv_handles *t, struct csv_handle *h)
 				     .ref = h->ref,
 				     .flags = h->flags,
 				     .writable = h->writable,
-				     .of_view = h->of_view,
+				     .view_node = h->view_node,
 				     .image = h->image,
 				     .pid = h->pid,
 				     .revoked = h->revoked,
@@ -169,7 +169,7 @@ static void find_rival(void *arg, struct csv_handle *h)
 {
 	struct rival *r = arg;
 
-	r->found |= h->writable && !h->revoked && h->of_view != r->of_view;
+	r->found |= h->writable && !h->revoked && (h->view_node != 0) != r->of_view;
 }
 
 bool csv_handle_reserve(struct csv_handles *t, struct csv_iref image, bool of_view)
@@ -215,7 +215,7 @@ struct csv_iref csv_handle_ref(struct csv_handles *t, const struct csv_handle *h
 {
 	struct csv_iref ref;
 
-	if (!h->of_view)
+	if (!h->view_node)
 		return h->ref;
 	pthread_mutex_lock(&t->lock);
 	ref = h->ref;

@@ -26,7 +26,7 @@ struct csv_handle {
 	struct csv_file *file;          /* held */
 	int flags;                      /* open(2)'s */
 	bool writable;
-	bool of_view;                   /* it was opened by the name of the container's raw view */
+	uint64_t view_node;             /* the node id, if it was opened by the name of the container's raw view; or 0 */
 	struct csv_view *view;          /* held; set under the table's lock before the open is answered */
 	_Atomic bool image;             /* may become true later (fs/fuse/disk.h) */
 	uint32_t pid;                   /* thread group that opened it; 0 if it only reads a plain file */

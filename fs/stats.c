@@ -247,7 +247,7 @@ static void update_path(struct csv_stats *s, struct csv_stats_disk *disk, uint32
 	char path[sizeof(disk->path)] = "";
 	struct csv_disk_stats *d;
 
-	csv_open_path(pid, disk->ino, false, mount, path, sizeof(path));
+	csv_open_path(pid, disk->ino, 0, mount, path, sizeof(path));
 	if (!*path || !strcmp(path, disk->path))
 		return;
 	memcpy(disk->path, path, sizeof(path));

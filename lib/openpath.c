@@ -7,6 +7,7 @@
 #include "lib/openpath.h"
 
 #include <dirent.h>
+#include <fcntl.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -31,6 +32,27 @@ static bool has_inode(const char *dir, const char *fd, uint64_t ino)
 	return found == ino;
 }
 
+/*
+ * A checkpoint changes the inode number of a view, and the kernel may keep the old one.  The node id stays.  FUSE puts
+ * it into the first two words of a file handle, without asking csvfs.
+ */
+static bool has_node(uint32_t pid, const char *fd, uint64_t node)
+{
+	union {
+		struct file_handle head;
+		char room[sizeof(struct file_handle) + MAX_HANDLE_SZ];
+	} handle = { .head.handle_bytes = MAX_HANDLE_SZ };
+	char link[64 + 256];
+	uint32_t words[2];
+	int mount_id;
+
+	snprintf(link, sizeof(link), "/proc/%u/fd/%.200s", pid, fd);
+	if (name_to_handle_at(AT_FDCWD, link, &handle.head, &mount_id, AT_SYMLINK_FOLLOW))
+		return false;
+	memcpy(words, handle.head.f_handle, sizeof(words));
+	return ((uint64_t)words[0] << 32 | words[1]) == node;
+}
+
 static bool path_of(uint32_t pid, const char *fd, const char *mount, char *path, size_t size)
 {
 	char link[64 + 256], target[4096];
@@ -47,7 +69,7 @@ static bool path_of(uint32_t pid, const char *fd, const char *mount, char *path,
 	return snprintf(path, size, "%s", target + len + 1) < (int)size;
 }
 
-void csv_open_path(uint32_t pid, uint64_t ino, bool of_view, const char *mount, char *path, size_t size)
+void csv_open_path(uint32_t pid, uint64_t ino, uint64_t view_node, const char *mount, char *path, size_t size)
 {
 	struct dirent *e;
 	char dir[64];
@@ -59,11 +81,12 @@ void csv_open_path(uint32_t pid, uint64_t ino, bool of_view, const char *mount, 
 	if (!d)
 		return;
 	while ((e = readdir(d))) {
-		if (e->d_name[0] != '.' && has_inode(dir, e->d_name, ino) && path_of(pid, e->d_name, mount, path, size))
+		if (e->d_name[0] != '.' && path_of(pid, e->d_name, mount, path, size) &&
+		    (view_node ? has_node(pid, e->d_name, view_node) : has_inode(dir, e->d_name, ino)))
 			break;
 		path[0] = 0;
 	}
 	closedir(d);
-	if (of_view && csv_view_stem(path))
+	if (view_node && csv_view_stem(path))
 		path[csv_view_stem(path)] = 0;
 }

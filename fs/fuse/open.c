@@ -66,7 +66,7 @@ static enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool us
 	h->opened_by = slot_message(r->slot)->unique;
 	h->flags = r->u.open.flags;
 	h->writable = (h->flags & O_ACCMODE) != O_RDONLY;
-	h->of_view = r->view.node != 0;
+	h->view_node = r->view.node;
 	h->image = r->attr.flags & CSV_INODE_IMAGE;
 	h->counted = r->u.open.counted;
 	if (h->writable || !h->counted)

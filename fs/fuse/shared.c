@@ -115,14 +115,14 @@ void shared_pin(struct csv_freq *r, struct csv_handle *h)
 {
 	h->shared = true;
 	h->shared_size = r->attr.size;
-	csv_hold_pin(&r->op, csv_res_share(h->ref.ino, h->of_view));
+	csv_hold_pin(&r->op, csv_res_share(h->ref.ino, h->view_node != 0));
 	csv_hold_pin(&r->op, csv_res(CSV_RES_LEASE, h->ref.ino));
 }
 
 void shared_unpin(struct csv_mount *m, const struct csv_handle *h)
 {
 	csv_hold_unpin(m->locks, csv_res(CSV_RES_LEASE, h->ref.ino));
-	csv_hold_unpin(m->locks, csv_res_share(h->ref.ino, h->of_view));
+	csv_hold_unpin(m->locks, csv_res_share(h->ref.ino, h->view_node != 0));
 }
 
 /* ---- the escort ----------------------------------------------------------------------------- */

@@ -25,10 +25,10 @@ static void tell(struct csv_mount *m, const struct csv_handle *h, enum csv_handl
 {
 	struct csv_msg msg = { .type = CSV_MSG_HANDLE };
 
-	if (h->of_view && !h->view)
+	if (h->view_node && !h->view)
 		return; /* it is told when its disk is open */
 	msg.handle.view = h->view && csv_view_translates(h->view);
-	msg.handle.of_view = h->of_view;
+	msg.handle.view_node = h->view_node;
 	msg.handle.id = h->id;
 	msg.handle.ino = h->ref.ino;
 	msg.handle.gen = h->ref.gen;

@@ -30,7 +30,7 @@ static unsigned pins_of(const struct csv_handle *h, struct csv_res res[PINS_MAX]
 	if (h->uses)
 		res[n++] = csv_res_use(h->ref.ino);
 	if (h->shared) {
-		res[n++] = csv_res_share(h->ref.ino, h->of_view);
+		res[n++] = csv_res_share(h->ref.ino, h->view_node != 0);
 		res[n++] = csv_res(CSV_RES_LEASE, h->ref.ino);
 	}
 	return n;
@@ -53,7 +53,7 @@ static bool pin_all(struct csv_locks *locks, const struct csv_handle *h)
 /* STALE: a part is missing, and the handle has none. */
 static enum csv_err find_view_and_pin(struct csv_mount *m, struct csv_handle *h)
 {
-	bool needs_view = h->of_view && !h->shared && !h->abandoned;
+	bool needs_view = h->view_node && !h->shared && !h->abandoned;
 
 	h->view = needs_view ? view_get(m, h->ref, false) : NULL;
 	if ((!needs_view || h->view) && pin_all(m->locks, h))

@@ -38,7 +38,7 @@ struct saved_handle {
 
 #define ROW struct saved_handle
 CSV_TABLE(handle, CSV_COLUMN(h.id), CSV_COLUMN(h.ref.ino), CSV_COLUMN(h.ref.gen), CSV_COLUMN(h.flags),
-	  CSV_COLUMN(h.writable), CSV_COLUMN(h.of_view), CSV_COLUMN(h.image), CSV_COLUMN(h.pid), CSV_COLUMN(h.vm),
+	  CSV_COLUMN(h.writable), CSV_COLUMN(h.view_node), CSV_COLUMN(h.image), CSV_COLUMN(h.pid), CSV_COLUMN(h.vm),
 	  CSV_COLUMN(h.revoked), CSV_COLUMN(h.revoked_by), CSV_COLUMN(h.last_io_ns), CSV_COLUMN(h.flushed_ns),
 	  CSV_COLUMN(h.trace_first), CSV_COLUMN(h.handoff), CSV_COLUMN(h.handoff_ns), CSV_COLUMN(h.shared),
 	  CSV_COLUMN(h.shared_size), CSV_COLUMN(h.counted), CSV_COLUMN(h.uses), CSV_COLUMN(h.idle),

@@ -235,7 +235,8 @@ struct csv_msg_handle {
 	char volume[64];            /* to A */
 	char path[CSV_PROTO_PATH_MAX]; /* inside the volume, as far as known */
 	uint32_t view;              /* 1: a raw view whose bytes are not the file's own, so not that of a fixed VHD */
-	uint32_t of_view;           /* 1: any raw view.  `path` is still the container's */
+	uint32_t reserved;
+	uint64_t view_node;         /* the FUSE node id of any raw view, or 0.  `path` is still the container's */
 };
 struct csv_msg_vm {
 	uint32_t pid;

@@ -109,7 +109,7 @@ static bool scan(struct scan *s)
 
 static void name_of(const struct csv_msg_handle *h, const char *mount, char path[CSV_HO_PATH_MAX])
 {
-	csv_open_path(h->pid, h->ino, h->of_view, mount, path, CSV_HO_PATH_MAX);
+	csv_open_path(h->pid, h->ino, h->view_node, mount, path, CSV_HO_PATH_MAX);
 	if (!*path)
 		snprintf(path, CSV_HO_PATH_MAX, "inode %llu", (unsigned long long)h->ino);
 }
@@ -191,7 +191,7 @@ static void find_wanted(struct scan *s, const struct csv_msg_handle *h, const st
 	if (s->found || h->pid != s->pid || s->asked)
 		return;
 	s->asked = true;
-	csv_open_path(other.pid, other.ino, false, mount, path, sizeof(path));
+	csv_open_path(other.pid, other.ino, 0, mount, path, sizeof(path));
 	s->found = *path;
 }
 

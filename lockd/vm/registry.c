@@ -221,7 +221,7 @@ static void find_path(struct csv_daemon *d, struct handle *h)
 
 	if (!fs)
 		return;
-	csv_open_path(h->h.pid, h->h.ino, h->h.of_view, fs->hello.mount, path, sizeof(path));
+	csv_open_path(h->h.pid, h->h.ino, h->h.view_node, fs->hello.mount, path, sizeof(path));
 	if (*path)
 		memcpy(h->h.path, path, sizeof(path));
 }

@@ -90,3 +90,12 @@ def test_a_handoff_of_the_frozen_files_does_not_commit(cluster, agents, disks): 
     close_all(source)
     sound_with(third, disks, 8)
     sound_with(third, [f"{path}@raw" for path in frozen], 4)
+
+
+def test_handles_keep_their_paths_after_a_checkpoint(agents, disks):  # noqa: F811
+    """The kernel keeps a view's old inode number if nobody asks for the new one, or if guest I/O overtakes the reply."""
+    node = agents[0].node
+    with held_at(node, "resumed", words("create", disks)) as create:
+        create.kill()
+    paths = {handle["path"] for handle in adm(node, "handle", "list")["handles"] if handle["mode"] == "rw"}
+    assert paths == {container(path).split("/", 4)[4] for path in disks}

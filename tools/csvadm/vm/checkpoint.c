@@ -164,7 +164,7 @@ static enum csv_err ask(struct command *cmd, uint32_t op)
 	if (error)
 		return csv_fail(why, csv_err_from_errno(error), "see csvadm status, and then csvadm vm checkpoint list",
 				"csvfs has not answered: %s", strerror(error));
-	/* csvadm handle list and top find a disk's path by the inode number that the kernel has seen last. */
+	/* csvadm top finds a disk's path by the inode number that the kernel has seen last. */
 	for (unsigned i = 0; op != CSV_CHECKPOINT_REVERT && i < cmd->vm->ndisks; i++)
 		(void)fstat(cmd->vm->disks[i].view, &st);
 	if (!io->err)

@@ -42,14 +42,18 @@ static bool covers(const json_t *paths, const char *path)
 	return false;
 }
 
-static void add_handle(struct csv_ckpt_vm *vm, const json_t *handle, const json_t *volumes, json_t *containers)
+static enum csv_err add_handle(struct csv_ckpt_vm *vm, const json_t *handle, const json_t *volumes, json_t *containers)
 {
 	const char *state = csv_vm_text(handle, "state"), *file;
 	char path[PATH_MAX] = "";
 
 	if (strcmp(state, "shared") != 0 &&
 	    (strcmp(csv_vm_text(handle, "mode"), "rw") != 0 || !strcmp(state, "revoked")))
-		return;
+		return CSV_OK;
+	if (!*csv_vm_text(handle, "path"))
+		return csv_fail(&vm->c->why, CSV_NOENT, "try again, or name the disks with --disk",
+				"cannot find the name of a disk that %s has open on %.63s", vm->target.name,
+				csv_vm_text(handle, "volume"));
 	for (size_t i = 0; i < json_array_size(volumes); i++)
 		if (!strcmp(csv_vm_text(json_array_get(volumes, i), "name"), csv_vm_text(handle, "volume")))
 			snprintf(path, sizeof(path), "%s/%s", csv_vm_text(json_array_get(volumes, i), "dir"),
@@ -58,6 +62,7 @@ static void add_handle(struct csv_ckpt_vm *vm, const json_t *handle, const json_
 	if (!covers(containers, file) && !covers(vm->others, file) && !covers(vm->state, file))
 		json_array_append_new(csv_vhd_format_of_name(file) == CSV_VHD_RAW ? vm->others : containers,
 				      json_string_nocheck(file));
+	return CSV_OK;
 }
 
 /* A libvirt domain has no definition, and any VM may have got a disk since it was started. */
@@ -71,8 +76,8 @@ static enum csv_err add_open_disks(struct csv_ckpt_vm *vm, json_t *containers)
 	if (!err && (err = csv_run(vm->c, &list, CSV_WORDS("handle", "list", "--vm", vm->target.name))))
 		vm->c->why = list.why;
 	handles = json_object_get(list.result, "handles");
-	for (size_t i = 0; i < json_array_size(handles); i++)
-		add_handle(vm, json_array_get(handles, i), inv.volumes, containers);
+	for (size_t i = 0; !err && i < json_array_size(handles); i++)
+		err = add_handle(vm, json_array_get(handles, i), inv.volumes, containers);
 	json_decref(list.result);
 	csv_inventory_free(&inv);
 	return err;
