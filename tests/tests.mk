@@ -180,10 +180,13 @@ cluster-stop:
 	@tests/cluster/down
 
 # The same parts on virtual machines with the stock kernel: its DLM, its iSCSI initiator, its block layer.
-lab: setup
+# lab-safety runs only the files that a safety rule names.
+TESTS_lab        = tests/lab
+TESTS_lab-safety = $(addprefix tests/,$(sort $(shell grep -o 'lab/test_[a-z_]*\.py' docs/SAFETY.md)))
+lab lab-safety: setup
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/dlm-probe build/lib/slow-write.so
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all # csvfs that stops at places
-	@CSV_TEST_SECONDS=1800 tests/run lab=pytest:tests/lab
+	@CSV_TEST_SECONDS=1800 tests/run $@="pytest:$(TESTS_$@)"
 
 # A VM inside the machines moves between them, and one of them dies.
 lab-demo: setup
@@ -304,6 +307,7 @@ help::
 	@echo "make cluster      bring up a cluster on this machine (NODES=3 LUN_SIZE=8G)"
 	@echo "make cluster-stop take it down"
 	@echo "make lab          tests on three virtual machines with Debian's kernel: DLM, open-iscsi, reservations"
+	@echo "make lab-safety   only those of them that guard a safety rule"
 	@echo "make lab-demo     a VM inside those machines moves between them, and one of them dies"
 	@echo "make lab-install  machines with systemd follow the install guide: RELEASE=bookworm|trixie LOCK=cpg|dlm"
 	@echo "make lab-bench    csvfs, the last release, GFS2 and OCFS2 side by side on those machines"
@@ -326,6 +330,6 @@ help::
 	@echo "make fuzz         libFuzzer (clang) on all that is read from disk, wire and files, FUZZ_S=30 seconds each"
 	@echo "make asan, tsan   unit tests under the sanitizers"
 
-.PHONY: tests guest build-tests build-check check check-rest check-all sim sim-table crash asan tsan cluster cluster-stop lab lab-demo lab-bench demo \
+.PHONY: tests guest build-tests build-check check check-rest check-all sim sim-table crash asan tsan cluster cluster-stop lab lab-safety lab-demo lab-bench demo \
         demo-stop matrix lab-matrix model split bench bench-growth bench-locks bench-volumes bench-views bench-redirect bench-failover bench-handoff bench-leases lab-leases fuzz \
         fuzzers compat reseed soak vm-walk lab-install
