@@ -93,7 +93,7 @@ def test_a_handoff_of_the_frozen_files_does_not_commit(cluster, agents, disks): 
 
 
 def test_handles_keep_their_paths_after_a_checkpoint(agents, disks):  # noqa: F811
-    """The kernel keeps a view's old inode number if nobody asks for the new one, or if guest I/O overtakes the reply."""
+    """The kernel keeps a view's old inode number if nobody asks again, or if guest I/O overtakes the reply."""
     node = agents[0].node
     with held_at(node, "resumed", words("create", disks)) as create:
         create.kill()
