@@ -6,6 +6,7 @@ too, so the host's stay as they are.
 """
 import json
 import os
+import signal
 import subprocess
 
 import pytest
@@ -199,6 +200,24 @@ def test_umount_of_a_volume_that_is_still_in_use(local):
         assert "in use" in local.run("umount", POINT, code=32).stderr
         local.run("umount", "-l", POINT)
         assert local.mounts() == []
+
+
+def test_umount_waits_although_another_mount_gets_the_device_number(local):
+    """The kernel gives the number to the next mount as soon as umount(2) has returned."""
+    local.run("cp", "--sparse=always", IMAGE, "/run/test/other-lun")
+    local.run("mkdir", "/run/test/other")
+    local.run("mount", "-t", "csvfs", IMAGE, POINT)
+    stopped = ["strace", "-D", "-o", "/dev/null", "-e", "inject=umount2:signal=STOP"]
+    with local.node.popen([*stopped, f"{SBIN}/umount.fuse.csvfs", POINT, "-v"], stdout=subprocess.PIPE,
+                          text=True) as helper:
+        try:
+            wait_until("the mount to go", lambda: not local.mounts(), 60)
+            local.run("mount", "-t", "csvfs", "/run/test/other-lun", "/run/test/other")
+        finally:
+            helper.send_signal(signal.SIGCONT)
+        said = helper.communicate(timeout=120)[0]
+    local.run("umount", "/run/test/other")
+    assert helper.returncode == 0 and "incarnation" in said
 
 
 def test_mount_in_another_namespace(local):

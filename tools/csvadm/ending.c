@@ -64,28 +64,50 @@ static bool is_same_lun(const struct statx *a, const struct statx *b)
 	return a->stx_dev_major == b->stx_dev_major && a->stx_dev_minor == b->stx_dev_minor && a->stx_ino == b->stx_ino;
 }
 
-/* file: the LUN's status, or NULL for a URL. */
-static bool is_ending(const char *pid, int pidfd, const char *lun, const struct statx *file)
+/* What the open descriptors of a csvfs say about it. */
+struct descriptors {
+	bool has_lun, has_fuse, connection_ended;
+};
+
+/* file: the LUN's status, or NULL if it has none or is of no interest. */
+static struct descriptors read_descriptors(pid_t pid, int pidfd, const struct statx *file)
 {
-	bool uses_lun = csv_process_has_argument(pid, lun), ended = false;
+	struct descriptors d = { 0 };
 	struct dirent *e;
-	char path[300];
+	char path[32];
 	DIR *fds;
 
-	snprintf(path, sizeof(path), "/proc/%s/fd", pid);
+	snprintf(path, sizeof(path), "/proc/%d/fd", (int)pid);
 	fds = opendir(path);
 	while (fds && (e = readdir(fds))) {
 		struct statx st;
 
 		if (statx(dirfd(fds), e->d_name, AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO, &st))
 			continue;
-		uses_lun |= file && is_same_lun(file, &st);
-		if (!ended && S_ISCHR(st.stx_mode) && makedev(st.stx_rdev_major, st.stx_rdev_minor) == FUSE_DEVICE)
-			ended = connection_has_ended(pidfd, atoi(e->d_name));
+		d.has_lun |= file && is_same_lun(file, &st);
+		if (!d.connection_ended && S_ISCHR(st.stx_mode) &&
+		    makedev(st.stx_rdev_major, st.stx_rdev_minor) == FUSE_DEVICE) {
+			d.has_fuse = true;
+			d.connection_ended = connection_has_ended(pidfd, atoi(e->d_name));
+		}
 	}
 	if (fds)
 		closedir(fds);
-	return uses_lun && ended;
+	return d;
+}
+
+bool csv_process_has_connection(pid_t pid, int pidfd)
+{
+	struct descriptors d = read_descriptors(pid, pidfd, NULL);
+
+	return d.has_fuse && !d.connection_ended;
+}
+
+static bool is_ending(const char *pid, int pidfd, const char *lun, const struct statx *file)
+{
+	struct descriptors d = read_descriptors(atoi(pid), pidfd, file);
+
+	return d.connection_ended && (d.has_lun || csv_process_has_argument(pid, lun));
 }
 
 void csv_wait_for_ending_csvfs(const char *lun, int timeout_ms)

@@ -203,6 +203,12 @@ static bool mounted_elsewhere(const char *device)
 	return found;
 }
 
+/* The device number alone does not tell: once a connection has ended, the next mount may get its number. */
+static bool goes_on_serving(pid_t pid, int pidfd, const char *device)
+{
+	return mounted_elsewhere(device) && csv_process_has_connection(pid, pidfd);
+}
+
 /* as_helper: for umount(8), which succeeds when the mount point is free, also if csvfs has to go on serving others. */
 static enum csv_err umount_and_wait(struct csv_call *c, const char *name, int flags, bool as_helper)
 {
@@ -223,7 +229,7 @@ static enum csv_err umount_and_wait(struct csv_call *c, const char *name, int fl
 	}
 	csv_mount_device(p.dir, device);
 	err = unmount(c, &p);
-	if (!err && pidfd >= 0 && !(as_helper && (flags & MNT_DETACH || mounted_elsewhere(device))))
+	if (!err && pidfd >= 0 && !(as_helper && (flags & MNT_DETACH || goes_on_serving(pid, pidfd, device))))
 		err = wait_end(c, &p, pid, pidfd, ear);
 	else if (!err && (p.dead || !as_helper))
 		tell_dead(c, &p);
