@@ -18,7 +18,7 @@
 #include "fs/journal/shadow.h"
 #include "lib/bug.h"
 
-/* Home writes in flight at once. */
+/* Blocks of one batch of home writes. */
 #define HOME_BATCH 512u
 
 void csv_jbuf_release(struct csv_journal *j, struct csv_cbuf *b)
@@ -39,26 +39,32 @@ static int by_home(const void *a, const void *b)
 	return (p > q) - (p < q);
 }
 
+/* Neighbours go out in one request. */
 static enum csv_err write_batch(struct csv_journal *j, struct csv_jimage **img, size_t n)
 {
+	struct iovec iov[HOME_BATCH];
 	struct csv_bdev_batch *batch;
 	enum csv_err err;
 
 	err = csv_fs_state(j->fs);
 	if (err != CSV_OK)
 		return err;
-	err = csv_bdev_batch_begin(j->fs->dev, &batch);
+	err = csv_bdev_batch_begin_paced(j->fs->dev, &batch);
 	if (err != CSV_OK)
 		return err;
-	for (size_t i = 0; i < n; i++) {
-		const struct csv_block_hdr *h = img[i]->data;
+	for (size_t i = 0, first = 0; i < n; i++) {
+		size_t run = i + 1 - first;
 
+		iov[i] = (struct iovec){ img[i]->data, CSV_BLOCK_SIZE };
 		if (CSV_BUG(HOME_LIVE_BUFFER) && img[i]->buf) {
-			h = img[i]->buf->pub.data;
-			csv_block_seal(img[i]->buf->pub.data, csv_le64_get(h->block));
+			iov[i].iov_base = img[i]->buf->pub.data;
+			csv_block_seal(iov[i].iov_base, img[i]->home);
 		}
-		csv_bdev_batch_write(batch, csv_le64_get(h->block) << CSV_BLOCK_SHIFT, h, CSV_BLOCK_SIZE,
-				     CSV_IO_PATIENT);
+		if (i + 1 < n && img[i + 1]->home == img[i]->home + 1 && run < CSV_PACE_PIECE / CSV_BLOCK_SIZE)
+			continue;
+		csv_bdev_batch_writev(batch, img[first]->home << CSV_BLOCK_SHIFT, iov + first, (int)run,
+				      CSV_IO_PATIENT);
+		first = i + 1;
 	}
 	return csv_bdev_batch_wait(batch);
 }

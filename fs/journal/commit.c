@@ -15,9 +15,12 @@
  */
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <time.h>
 
 #include "fs/journal/shadow.h"
+
+#define LARGE_BLOCKS 64u
 
 struct csv_jtxn *csv_jtxn_new(uint64_t tid)
 {
@@ -70,16 +73,17 @@ static void freeze_block(struct csv_journal *j, struct csv_jtxn *t, struct csv_c
 	b->frozen = img;
 }
 
-/* The record has its exact size, because it stays in memory until the tail has passed it. */
-bool csv_jtxn_allocate(struct csv_jtxn *t)
+/* The record has little room to spare, because it stays in memory until the tail has passed it. */
+bool csv_jtxn_allocate(struct csv_jtxn *t, unsigned n)
 {
-	t->rec = aligned_alloc(CSV_BLOCK_SIZE, (size_t)csv_jrec_blocks(t->n) * CSV_BLOCK_SIZE);
-	t->images = t->rec ? calloc(t->n, sizeof(*t->images)) : NULL;
-	if (t->images)
+	if (n <= t->room)
 		return true;
 	free(t->rec);
-	t->rec = NULL;
-	return false;
+	free(t->images);
+	t->rec = aligned_alloc(CSV_BLOCK_SIZE, (size_t)csv_jrec_blocks(n) * CSV_BLOCK_SIZE);
+	t->images = calloc(n, sizeof(*t->images));
+	t->room = t->rec && t->images ? n : 0;
+	return t->room;
 }
 
 /* Makes the running transaction the committing one. */
@@ -88,7 +92,7 @@ enum csv_err csv_commit_freeze(struct csv_journal *j)
 	struct csv_jtxn *t = j->running, *next = csv_jtxn_new(0);
 	uint32_t i = 0;
 
-	if (!next || (t->n && !csv_jtxn_allocate(t))) {
+	if (!next || !csv_jtxn_allocate(t, t->n)) {
 		csv_jtxn_free(next);
 		return CSV_NOMEM;
 	}
@@ -109,11 +113,29 @@ enum csv_err csv_commit_freeze(struct csv_journal *j)
 	return CSV_OK;
 }
 
+/*
+ * Guests wait during the freeze, and most of its time would be page faults in the new record.  So a large record gets
+ * its pages beforehand, with room for the operations that end meanwhile.
+ */
+static void prepare_record(struct csv_journal *j)
+{
+	struct csv_jtxn *t;
+	unsigned n;
+
+	pthread_mutex_lock(&j->mutex);
+	t = j->running;
+	n = t->n;
+	pthread_mutex_unlock(&j->mutex);
+	if (n >= LARGE_BLOCKS && csv_jtxn_allocate(t, n + n / 8))
+		madvise(t->rec, (size_t)csv_jrec_blocks(t->room) * CSV_BLOCK_SIZE, MADV_POPULATE_WRITE);
+}
+
 /* Step 1. */
 static enum csv_err freeze(struct csv_journal *j)
 {
 	enum csv_err err;
 
+	prepare_record(j);
 	csv_fs_lock_excl(j->fs);
 	pthread_mutex_lock(&j->mutex);
 	err = csv_commit_freeze(j);

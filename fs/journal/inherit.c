@@ -135,7 +135,7 @@ static enum csv_err write_record(struct csv_journal *j, struct csv_jtxn *t, cons
 	t->rec_blocks = csv_jrec_blocks(t->n);
 	if (t->rec_blocks > j->ring)
 		return CSV_DAMAGED;
-	if (!csv_jtxn_allocate(t))
+	if (!csv_jtxn_allocate(t, t->n))
 		return CSV_NOMEM;
 	for (unsigned i = 0; i < t->n; i++) {
 		t->images[i].home = found->page[i]->key[SHADOW_HOME];

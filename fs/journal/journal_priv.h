@@ -61,6 +61,7 @@ struct csv_jtxn {
 	uint32_t rec_blocks;    /* descriptors, images, commit */
 	uint8_t *rec;           /* exactly what lies in the journal */
 	struct csv_jimage *images; /* n of them */
+	unsigned room;          /* images that these two could hold */
 	unsigned left;          /* images that are not done */
 };
 
@@ -156,8 +157,8 @@ void csv_jtags_each(struct csv_jtags *t, const struct csv_res *res, unsigned n,
 		    void (*fn)(void *arg, struct csv_cbuf *b), void *arg);
 
 struct csv_jtxn *csv_jtxn_new(uint64_t tid);
-/* Memory for the record of t->n images.  False: there is none. */
-bool csv_jtxn_allocate(struct csv_jtxn *t);
+/* Memory for a record of n images, unless it has that.  Only for the committer.  False: there is none. */
+bool csv_jtxn_allocate(struct csv_jtxn *t, unsigned n);
 void csv_jtxn_free(struct csv_jtxn *t);
 /* The journal needs the buffer no more, if that is so: gives its reference back. Mutex held. */
 void csv_jbuf_release(struct csv_journal *j, struct csv_cbuf *b);

@@ -6,7 +6,7 @@
 #include "lib/crc32c.h"
 
 /* Blocks of one write request. */
-#define WRITE_PIECE 256u
+#define WRITE_PIECE (CSV_PACE_PIECE / CSV_BLOCK_SIZE)
 
 /* Absolute block number of record block i. */
 static uint64_t rec_block(const struct csv_journal *j, const struct csv_jtxn *t, uint32_t i)
@@ -94,7 +94,7 @@ static enum csv_err write_record(struct csv_journal *j, struct csv_jtxn *t, unsi
 	err = csv_fs_state(j->fs);
 	if (err != CSV_OK)
 		return err;
-	err = csv_bdev_batch_begin(j->fs->dev, &batch);
+	err = csv_bdev_batch_begin_paced(j->fs->dev, &batch);
 	if (err != CSV_OK)
 		return err;
 	for (uint32_t from = 0; from < t->rec_blocks;) {

@@ -18,7 +18,7 @@
 #include "fs/disk/super.h"
 #include "fs/meta/alloc_priv.h"
 
-/* A group with fewer free chunks than this gets a chunk only when a transaction needs one. */
+/* A group with fewer free chunks than this gets a chunk only when it has no spare block left. */
 #define PLENTY_CHUNKS 16u
 
 static bool lacks_spares(const struct csv_group *g, unsigned want)
@@ -28,6 +28,8 @@ static bool lacks_spares(const struct csv_group *g, unsigned want)
 
 	while (n-- > 0 && spares < want)
 		spares += csv_le16_get(g->d->mchunk[n].free);
+	if (spares == 0)
+		return true;
 	return spares < want && csv_le64_get(g->d->free_total) >= (uint64_t)PLENTY_CHUNKS * g->fs->sb.mchunk_blocks;
 }
 
@@ -91,23 +93,31 @@ static void fill(struct csv_fs *fs, uint32_t ag, struct csv_cbuf *b, const void 
 		csv_buf_put(fs, &b->pub);
 }
 
-/* Step 3. The pages of step 2 go into the cache, so that nobody reads them back. */
-static enum csv_err adopt(struct csv_txn *txn, uint32_t ag, const struct csv_run *run, const uint8_t *pages)
+/* The pages of step 2 go into the cache, so that nobody reads them back.  Guests get a turn after each page. */
+static void cache_pages(struct csv_fs *fs, uint32_t ag, uint64_t start, const uint8_t *pages)
 {
-	struct csv_fs *fs = csv_txn_fs(txn);
-	struct csv_group g;
-	enum csv_err err = csv_group_get(fs, ag, &g);
-
-	if (err != CSV_OK)
-		return err;
-	csv_cache_forget(fs, g.first + run->off, fs->sb.mchunk_blocks);
+	csv_fs_lock_excl(fs);
+	csv_cache_forget(fs, start, fs->sb.mchunk_blocks);
+	csv_fs_unlock(fs);
 	for (uint32_t i = 0; i < fs->sb.mchunk_blocks; i++) {
-		struct csv_cbuf *b = claim(fs, ag, g.first + run->off + i);
+		struct csv_cbuf *b;
 
+		csv_fs_lock_shared(fs);
+		b = claim(fs, ag, start + i);
+		csv_fs_unlock(fs);
 		if (b)
 			fill(fs, ag, b, pages + (size_t)i * CSV_BLOCK_SIZE, CSV_OK);
 	}
-	err = csv_chunk_add(txn, &g, run);
+}
+
+/* Step 3. */
+static enum csv_err adopt(struct csv_txn *txn, uint32_t ag, const struct csv_run *run)
+{
+	struct csv_group g;
+	enum csv_err err = csv_group_get(csv_txn_fs(txn), ag, &g);
+
+	if (err == CSV_OK)
+		err = csv_chunk_add(txn, &g, run);
 	csv_group_put(&g);
 	return err;
 }
@@ -122,11 +132,13 @@ static enum csv_err add_chunk(struct csv_fs *fs, uint32_t ag)
 
 	if (err == CSV_OK)
 		err = csv_chunk_lay_out(fs, ag, start, &pages);
-	if (err == CSV_OK)
+	if (err == CSV_OK) {
+		cache_pages(fs, ag, start, pages);
 		err = csv_txn_begin(fs, 0, &txn);
+	}
 	csv_freed_forget(fs->alloc, id, &ag, 1);
 	if (err == CSV_OK)
-		err = adopt(txn, ag, &run, pages);
+		err = adopt(txn, ag, &run);
 	if (err == CSV_OK)
 		csv_txn_end(txn);
 	else if (txn)

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "fs/meta/op.h"
 
+#include <sched.h>
+
 #define NEED_AT_ONCE 32u /* groups asked for after one NOSPC, at most */
 #define STEPS_PER_COMMIT 64u
+#define STEPS_PER_YIELD 8u
 
 bool csv_ctx_take_need(struct csv_ctx *ctx)
 {
@@ -78,7 +81,10 @@ enum csv_err csv_op_group_of(struct csv_ctx *ctx, uint64_t block)
 
 enum csv_err csv_op_pace(struct csv_ctx *ctx, unsigned *steps)
 {
-	return ++*steps % STEPS_PER_COMMIT ? CSV_OK : csv_journal_commit(ctx->fs, 0);
+	/* Linux may wake a guest's thread on this processor, and let it wait there until the next tick. */
+	if (++*steps % STEPS_PER_YIELD == 0)
+		sched_yield();
+	return *steps % STEPS_PER_COMMIT ? CSV_OK : csv_journal_commit(ctx->fs, 0);
 }
 
 void csv_inode_touch(struct csv_fs *fs, struct csv_buf *buf, unsigned what)

@@ -241,7 +241,19 @@ void csv_bdev_full_at_most(struct csv_bdev *dev, unsigned ms);
 struct csv_bdev_batch;
 enum csv_err csv_bdev_batch_begin(struct csv_bdev *dev, struct csv_bdev_batch **batch);
 enum csv_err csv_bdev_batch_write(struct csv_bdev_batch *batch, uint64_t off, const void *buf, size_t len, unsigned flags);
+/* The vector must stay as it is until the wait has returned. */
+enum csv_err csv_bdev_batch_writev(struct csv_bdev_batch *batch, uint64_t off, const struct iovec *iov, int niov,
+				   unsigned flags);
 enum csv_err csv_bdev_batch_read(struct csv_bdev_batch *batch, uint64_t off, void *buf, size_t len);
 enum csv_err csv_bdev_batch_wait(struct csv_bdev_batch *batch); /* waits and frees */
+
+/*
+ * Guests share the device's queue, and would wait behind a large batch.  A paced batch has at most CSV_PACE_BYTES in
+ * CSV_PACE_REQUESTS requests in flight, so adding a request may wait.  No request should exceed CSV_PACE_PIECE.
+ */
+#define CSV_PACE_REQUESTS 16u
+#define CSV_PACE_BYTES (256u << 10)
+#define CSV_PACE_PIECE (CSV_PACE_BYTES / 2)
+enum csv_err csv_bdev_batch_begin_paced(struct csv_bdev *dev, struct csv_bdev_batch **batch);
 
 #endif

@@ -4,14 +4,17 @@
 #include <stdlib.h>
 
 #include "lib/bdev/bdev_impl.h"
+#include "lib/bdev/iov.h"
 #include "lib/list.h"
 #include "lib/loop.h"
 
 struct csv_bdev_batch {
 	struct csv_bdev *dev;
-	pthread_mutex_t lock; /* covers the next three */
+	bool paced;
+	pthread_mutex_t lock; /* covers the next four */
 	pthread_cond_t idle;
 	unsigned inflight;
+	uint64_t bytes;	      /* in flight */
 	enum csv_err err;     /* the first, but for those of patient requests that met LUNFULL */
 	bool full;	      /* there are such */
 	struct batch_io *ios; /* all, for the end; the caller's thread only */
@@ -44,9 +47,15 @@ static void batch_done(struct csv_io *io, enum csv_err err)
 	else if (batch->err == CSV_OK)
 		batch->err = err;
 	/* Signal under the lock: the waiter frees the batch as soon as it has it. */
-	if (--batch->inflight == 0)
+	batch->bytes -= io->len;
+	if (--batch->inflight == 0 || batch->paced)
 		pthread_cond_signal(&batch->idle);
 	pthread_mutex_unlock(&batch->lock);
+}
+
+static bool is_crowded(const struct csv_bdev_batch *batch, uint64_t len)
+{
+	return batch->inflight >= CSV_PACE_REQUESTS || (batch->inflight && batch->bytes + len > CSV_PACE_BYTES);
 }
 
 static void batch_submit(struct csv_bdev_batch *batch, struct batch_io *b)
@@ -54,7 +63,10 @@ static void batch_submit(struct csv_bdev_batch *batch, struct batch_io *b)
 	b->io.done = batch_done;
 	b->io.arg = batch;
 	pthread_mutex_lock(&batch->lock);
+	while (batch->paced && is_crowded(batch, b->io.len))
+		pthread_cond_wait(&batch->idle, &batch->lock);
 	batch->inflight++;
+	batch->bytes += b->io.len;
 	pthread_mutex_unlock(&batch->lock);
 	csv_bdev_submit(batch->dev, &b->io);
 }
@@ -131,8 +143,18 @@ enum csv_err csv_bdev_batch_begin(struct csv_bdev *dev, struct csv_bdev_batch **
 	return CSV_OK;
 }
 
-static enum csv_err batch_add(struct csv_bdev_batch *batch, enum csv_io_op op, uint64_t off, void *buf, size_t len,
-			      unsigned flags)
+enum csv_err csv_bdev_batch_begin_paced(struct csv_bdev *dev, struct csv_bdev_batch **batch)
+{
+	enum csv_err err = csv_bdev_batch_begin(dev, batch);
+
+	if (err == CSV_OK)
+		(*batch)->paced = true;
+	return err;
+}
+
+/* A vector of one element is copied. */
+static enum csv_err batch_add(struct csv_bdev_batch *batch, enum csv_io_op op, uint64_t off, const struct iovec *iov,
+			      int niov, unsigned flags)
 {
 	struct batch_io *b = malloc(sizeof(*b));
 
@@ -146,8 +168,9 @@ static enum csv_err batch_add(struct csv_bdev_batch *batch, enum csv_io_op op, u
 	}
 	b->next = batch->ios;
 	batch->ios = b;
-	b->iov = (struct iovec){ buf, len };
-	b->io = (struct csv_io){ .op = op, .flags = flags, .off = off, .len = len, .iov = &b->iov, .niov = 1 };
+	b->iov = iov[0];
+	b->io = (struct csv_io){ .op = op, .flags = flags, .off = off, .len = csv_iov_len(iov, niov), .niov = niov };
+	b->io.iov = niov == 1 ? &b->iov : iov;
 	b->again = false;
 	batch_submit(batch, b);
 	return CSV_OK;
@@ -156,12 +179,18 @@ static enum csv_err batch_add(struct csv_bdev_batch *batch, enum csv_io_op op, u
 enum csv_err csv_bdev_batch_write(struct csv_bdev_batch *batch, uint64_t off, const void *buf, size_t len,
 				  unsigned flags)
 {
-	return batch_add(batch, CSV_IO_WRITE, off, (void *)(uintptr_t)buf, len, flags);
+	return batch_add(batch, CSV_IO_WRITE, off, &(struct iovec){ (void *)(uintptr_t)buf, len }, 1, flags);
+}
+
+enum csv_err csv_bdev_batch_writev(struct csv_bdev_batch *batch, uint64_t off, const struct iovec *iov, int niov,
+				   unsigned flags)
+{
+	return batch_add(batch, CSV_IO_WRITE, off, iov, niov, flags);
 }
 
 enum csv_err csv_bdev_batch_read(struct csv_bdev_batch *batch, uint64_t off, void *buf, size_t len)
 {
-	return batch_add(batch, CSV_IO_READ, off, buf, len, 0);
+	return batch_add(batch, CSV_IO_READ, off, &(struct iovec){ buf, len }, 1, 0);
 }
 
 enum csv_err csv_bdev_batch_wait(struct csv_bdev_batch *batch)

@@ -69,6 +69,41 @@ static void test_transactions_do_no_io(void **state)
 	assert_int_equal(core_block_get(&c, blocks[WANT - 1]), 5);
 }
 
+static uint64_t free_blocks(void)
+{
+	struct csv_buf *buf;
+	uint64_t count;
+
+	csv_fs_lock_shared(&c.fs);
+	assert_ok(csv_buf_get(&c.fs, c.sb.ag_start, CSV_MAGIC_AG, 0, csv_res(CSV_RES_AG, 0), &buf));
+	count = csv_le64_get(((const struct csv_disk_ag *)buf->data)->free_total);
+	csv_buf_put(&c.fs, buf);
+	csv_fs_unlock(&c.fs);
+	return count;
+}
+
+static void test_nearly_full_group_grows_when_it_must(void **state)
+{
+	uint64_t blocks[WANT], start, len, leave = 4 * c.sb.mchunk_blocks, excess;
+	struct csv_txn *txn;
+
+	while ((excess = free_blocks() - leave) > 0) {
+		assert_ok(csv_txn_begin(&c.fs, 0, &txn));
+		assert_ok(csv_alloc_data(txn, &c.ags, 0, excess, &start, &len));
+		csv_txn_end(txn);
+	}
+	while (csv_spares_list(&c.fs, 0, blocks, 1)) {
+		csv_spares_grow(&c.fs, 0, WANT);
+		core_block_new(&c);
+	}
+	assert_int_equal(free_blocks(), leave);
+	watch(count);
+	csv_spares_grow(&c.fs, 0, WANT);
+	core_block_new(&c);
+	assert_int_equal(under_meta, 0);
+	assert_int_equal(free_blocks(), leave - c.sb.mchunk_blocks);
+}
+
 static uint64_t data_start, data_len, laid_out;
 
 /* While the headers are written, a guest allocates data. */
@@ -133,6 +168,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		TEST(test_transactions_do_no_io),
+		TEST(test_nearly_full_group_grows_when_it_must),
 		TEST(test_data_keeps_out_of_a_new_chunk),
 		TEST(test_no_chunk_without_the_flush),
 		TEST(test_inode_gets_the_block_that_it_wishes),
