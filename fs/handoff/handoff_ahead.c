@@ -8,7 +8,7 @@
 #include "fs/data/map.h"
 #include "fs/handoff/handoff_op.h"
 #include "fs/lease/vm.h"
-#include "fs/lock/ahead.h"
+#include "fs/lock/cache.h"
 #include "fs/lock/volume.h"
 #include "fs/meta/inode.h"
 #include "lib/lock_use.h"
@@ -78,13 +78,14 @@ static void stop_fetching(struct ho_file *f)
 }
 
 /*
- * This node has had the inode's lock since it armed.  If it has lost it, the guest allocates in that disk, and its next
- * write will probably need the lock in EX.  csv_locks_ahead() requests it in just that case.
+ * This node has had the inode's lock in PR since it armed.  If it has less now, the guest allocates in that disk, and its
+ * next write will probably need PW.
  */
 static void fetch_inode(struct csv_handoffs *hs, struct ho_bundle *b, unsigned i)
 {
-	csv_locks_ahead(hs->cfg.locks, &b->file[i].ref.ino, 1, CSV_EX);
-	b->file[i].fetch = csv_ho_op_new(hs, b, i, i + 1, CSV_RES_INODE, CSV_PR, read_inode);
+	enum csv_mode has = csv_locks_mode(hs->cfg.locks, csv_res(CSV_RES_INODE, b->file[i].ref.ino));
+
+	b->file[i].fetch = csv_ho_op_new(hs, b, i, i + 1, CSV_RES_INODE, has < CSV_PR ? CSV_PW : CSV_PR, read_inode);
 }
 
 /*

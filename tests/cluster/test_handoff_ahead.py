@@ -92,6 +92,21 @@ def test_destination_locks_its_disks_without_a_request(prepared, how):
             destination.ofd_lock(disk, "r", NO_WRITERS, 1)
 
 
+def test_destination_fetches_the_write_lock_of_a_disk_that_it_has_read(prepared):
+    """The source allocates in PW while another node reads, so the destination still has CR at the release."""
+    source, destination, disks, _ = prepared
+    inodes = [f"inode.{number}" for number in source.node.run(["stat", "-c", "%i", *disks]).stdout.split()]
+    for disk in disks:
+        destination.pread(disk, 7, 0)
+        source.pwrite(disk, "more", 4 << 20)
+    assert {(inode, "n2:CR") for inode in inodes} <= set(locks(destination.node))
+    for disk in disks:
+        source.ofd_lock(disk, "u", 0, 0)
+    wait_until("the destination to fetch the inodes for writing",
+               lambda: {(inode, "n2:EX") for inode in inodes} <= set(locks(destination.node)),
+               10 * destination.node.slowness)
+
+
 def test_source_can_resume_and_meets_the_destinations_locks(prepared):
     source, destination, disks, _ = prepared
     release_until_delegated(source, destination, disks, lambda disk: source.ofd_lock(disk, "u", 0, 0))

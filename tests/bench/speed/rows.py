@@ -203,15 +203,22 @@ def stall(stage: Stage) -> Iterator[Case]:
             os.fsync(file.fileno())
         return image.unlink
 
-    def sample(candidate: Candidate, image: Path, prepare: Callable[[Path], Callable[[], object]]) -> Sample:
+    def sample(candidate: Candidate, image: Path, prepare: Callable[[Path], Callable[[], object]],
+               other_node: bool = False) -> Sample:
         with scratch(candidate) as folder:
+            if other_node:
+                assert candidate.elsewhere
+                folder = candidate.elsewhere / folder.name
             return measure(candidate, partial(loads.guest_beside, image, prepare(folder), stage.seconds))
 
     for each in stage.having(*BUILDS):
         image = stage.image(each)
         yield Case(each.name, "alone", partial(sample, each, image, nothing))
         for variant, prepare in (("creates", creates), ("large delete", delete)):
-            yield Case(each.name, variant, partial(sample, each, image, prepare), [f"{each.name}, alone"])
+            control = f"{variant} on another node"
+            yield Case(each.name, control, partial(sample, each, image, prepare, True), [f"{each.name}, alone"])
+            yield Case(each.name, variant, partial(sample, each, image, prepare),
+                       [f"{each.name}, alone", f"{each.name}, {control}"])
 
 
 @dataclass
