@@ -78,8 +78,8 @@ static void stop_fetching(struct ho_file *f)
 }
 
 /*
- * This node has had the inode's lock in PR since it armed.  If it has less now, the guest allocates in that disk, and its
- * next write will probably need PW.
+ * This node has had the inode's lock in PR since it armed.  If it has less now, the guest allocates in that disk, and
+ * its next write will probably need PW.
  */
 static void fetch_inode(struct csv_handoffs *hs, struct ho_bundle *b, unsigned i)
 {

@@ -11,13 +11,14 @@ from functools import partial
 from pathlib import Path
 
 from . import loads
-from .candidates import (BARE, BUILDS, FILE, ISCSI, RELEASE, THIS, XFS, Bed, Candidate, bare_fuse, fill,
+from .candidates import (BARE, BUILDS, FILE, ISCSI, MIB, RELEASE, THIS, XFS, Bed, Candidate, bare_fuse, fill,
                          offers_fuse_over_io_uring, run)
 from .loads import BLOCK, Work, fio, measure
 from .runner import Case, Sample
 
 RANDOM_READ, RANDOM_WRITE = ["--rw=randread", "--bs=4k"], ["--rw=randwrite", "--bs=4k"]
 READ_IN_ORDER = ["--rw=read", "--bs=1m"]
+UNFLUSHED, FLUSHING = 32 * MIB, "flushed every 32 MiB"  # half of CSV_KEEP_MOUNT_BYTES
 
 
 @contextlib.contextmanager
@@ -87,7 +88,8 @@ def fio_sample(candidate: Candidate, image: Path, options: Sequence[str]) -> Sam
     return sample
 
 
-def data_path(options: Sequence[str], queue: int, stage: Stage) -> Iterator[Case]:
+def data_path(options: Sequence[str], queue: int, stage: Stage, write_size: int = 0) -> Iterator[Case]:
+    """With `write_size`, the bare server is also measured with the flushes that csvfs sends by itself."""
     timed = stage.timed([*options, *depth(queue)])
     plain = stage.image(stage.bed[FILE])
 
@@ -100,11 +102,15 @@ def data_path(options: Sequence[str], queue: int, stage: Stage) -> Iterator[Case
     bare = stage.cleanup.enter_context(bare_fuse(plain, threads))
     yield Case(BARE, "", partial(fio_sample, bare, Path(bare.path), timed), [FILE],
                {"threads": threads or "one, with io_uring"})
+    if write_size:
+        flushed = [*timed, f"--fdatasync={UNFLUSHED // write_size}"]
+        yield Case(BARE, FLUSHING, partial(fio_sample, bare, Path(bare.path), flushed), [BARE])
     if offers_fuse_over_io_uring():
         queues = stage.cleanup.enter_context(bare_fuse(plain, "queues"))
         yield Case(BARE, "over io_uring", partial(fio_sample, queues, Path(queues.path), timed), [BARE, FILE])
     for each in stage.having(*BUILDS):
-        yield Case(each.name, "", partial(fio_sample, each, stage.image(each), timed), [BARE, FILE])
+        yield Case(each.name, "", partial(fio_sample, each, stage.image(each), timed),
+                   [BARE, FILE, f"{BARE}, {FLUSHING}"])
 
 
 def thin_read(stage: Stage) -> Iterator[Case]:
@@ -188,11 +194,12 @@ def reopen(stage: Stage) -> Iterator[Case]:
 
 
 def stall(stage: Stage) -> Iterator[Case]:
+    """The same work on another node shares only the target and the processors with the guest."""
     def nothing(folder: Path) -> Callable[[], object]:
         return lambda: None
 
     def creates(folder: Path) -> Callable[[], object]:
-        return partial(loads.create_files, folder, stage.seconds)
+        return partial(loads.create_files, folder, 2 * stage.seconds)  # long enough for a commit
 
     def delete(folder: Path) -> Callable[[], object]:
         """The image is twice the usual size and fully allocated, after scattered writes to every 32nd block."""
@@ -236,10 +243,10 @@ METADATA = ("rate", "mean_us", "messages", "cpu_us")
 LOCAL = [
     Row("read-1", "4 KiB random read, depth 1", partial(data_path, RANDOM_READ, 1), 0.95),
     Row("read-32", "4 KiB random read, depth 32", partial(data_path, RANDOM_READ, 32), 0.95),
-    Row("write-1", "4 KiB random write, depth 1", partial(data_path, RANDOM_WRITE, 1), 0.95),
-    Row("write-32", "4 KiB random write, depth 32", partial(data_path, RANDOM_WRITE, 32), 0.95),
+    Row("write-1", "4 KiB random write, depth 1", partial(data_path, RANDOM_WRITE, 1, write_size=BLOCK), 0.95),
+    Row("write-32", "4 KiB random write, depth 32", partial(data_path, RANDOM_WRITE, 32, write_size=BLOCK), 0.95),
     Row("mixed", "4 KiB random, 70 % reads", partial(data_path, ["--rw=randrw", "--rwmixread=70", "--bs=4k"], 1)),
-    Row("stream", "1 MiB sequential write", partial(data_path, ["--rw=write", "--bs=1m"], 1)),
+    Row("stream", "1 MiB sequential write", partial(data_path, ["--rw=write", "--bs=1m"], 1, write_size=MIB)),
     Row("stream-sync", "1 MiB sequential write, flushed every 16 MiB",
         partial(data_path, ["--rw=write", "--bs=1m", "--fdatasync=16"], 1)),
     Row("thin", "1 MiB sequential read of a thin image", thin_read, 0.9),
