@@ -182,6 +182,7 @@ static int trial(void)
 	static struct csv_daemon_conf conf;
 	struct csv_why why;
 
+	csv_log_set_level(CSV_LOG_ERROR); /* any output fails the trial; the real start logs the warnings */
 	csv_why_init(&why);
 	return csv_reload_verdict(csv_conf_load(&conf, NULL, &why), &why);
 }

@@ -17,6 +17,7 @@ from harness.instance import BIN, MOUNT_POINT, ROOT, VOLUME
 from metrics import Metrics
 from plainvm import PlainVm
 from records import RECORDS
+from redirect import CONF
 from test_coherence import acl
 from test_handoff import csvadm, hand_over, lease, open_all, opens, prepare
 from test_local import POINT, lun  # noqa: F401
@@ -257,6 +258,16 @@ def test_mount_that_is_taken_over_in_the_pause_writes_nothing(cluster, lun, trio
     errno_of(trio[0].finish)
     trio[1].open("d", path, "O_RDONLY")
     assert trio[1].pread("d", 1, 0) == ("L" if bug else "1")
+
+
+def test_a_warning_about_the_configuration_does_not_stop_it(cluster):
+    n1 = cluster.node("n1")
+    n1.run(["sh", "-c", 'mkdir -p /etc/csvfs; printf "[migration]\\nadress = 3\\n" >"$0"', CONF])
+    try:
+        adm(n1, "node", "reload")
+    finally:
+        n1.run(["rm", CONF])
+    refused(n1, 4, "node", "reload", "vl1", parts=["csvadm: vl1: "])
 
 
 def test_package_upgrade_reloads(cluster, load):

@@ -63,8 +63,10 @@ static enum csv_err find_mounts(struct csv_call *c, struct node *n)
 	for (int i = 1; i < c->argc; i++) {
 		enum csv_err err = csv_volume_find(c, c->argv[i], &m);
 
-		if (err)
+		if (err) {
+			c->what = c->argv[i];
 			return err;
+		}
 		add_mount(n, m.dir);
 	}
 	return CSV_OK;
