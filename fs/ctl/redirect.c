@@ -165,15 +165,17 @@ unsigned csv_redirect_relay(struct csv_redirect *r, unsigned index, struct csv_r
 	return n;
 }
 
-bool csv_redirect_in_use(struct csv_redirect *r)
+bool csv_redirect_in_use(struct csv_redirect *r, struct csv_msg_path *user)
 {
 	bool used = false;
 
 	if (!r)
 		return false;
 	pthread_mutex_lock(&r->lock);
-	for (unsigned i = 0; i < r->all.n; i++)
-		used |= r->all.path[i].state != CSV_ROUTE_DIRECT && r->all.path[i].nodeid != r->l->m->nodeid;
+	for (unsigned i = 0; i < r->all.n && !used; i++) {
+		*user = r->all.path[i];
+		used = user->state != CSV_ROUTE_DIRECT && user->nodeid != r->l->m->nodeid;
+	}
 	pthread_mutex_unlock(&r->lock);
 	return used;
 }

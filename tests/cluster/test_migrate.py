@@ -103,6 +103,9 @@ def test_migrates(cluster, web1):
     wait_until("the guest to go on", lambda: len(records(n2)) > before + 100, 30)
     owner = csvadm(n2, "handle", "list", "--vm", "web1")["handles"]
     assert [h["state"] for h in owner if h["mode"] == "rw"] == ["leased"]
+    wait_until("the old QEMU's files to close", lambda: not csvadm(n1, "handle", "list", "--vm", "web1")["handles"], 10)
+    again = n1.run([BIN / "csvadm", "migrate", "web1", "--to", "n3", "--definition", f"{place}/web1.ini"], check=False)
+    assert again.returncode == 4 and "the VM runs on n2" in again.stderr, again.stderr
     back = csvadm(n2, "migrate", "web1", "--to", "n1", "--uri", f"tcp:{n1.address('mig')}")
     assert back["outcome"] == "moved"
     before = len(records(n1))
@@ -197,6 +200,11 @@ def addressed(cluster):
         node.run([BIN / "csvadm", "node", "undrain"])
 
 
+def volumes_check(node, to):
+    checks = csvadm(node, "migrate", "web1", "--to", to, "--check")["checks"]
+    return next(check["text"] for check in checks if check["check"] == "volumes")
+
+
 def test_redirected_node_is_drained(cluster, web1, addressed):
     """The guest keeps writing when its node's storage cable is pulled. It can migrate from and to that node."""
     n1 = cluster.node("n1")
@@ -205,10 +213,12 @@ def test_redirected_node_is_drained(cluster, web1, addressed):
     redirect.wait_redirected(cluster, n1)
     goes_on(n1)
     assert [vm["name"] for vm in csvadm(n1, "vm", "list")["vms"] if vm["state"] == "running"] == ["web1"]
+    assert "is redirected here" in volumes_check(n1, "n2")
     moved, = csvadm(n1, "node", "drain")["migrations"]
     destination = cluster.node(moved["to"])
     goes_on(destination)
     csvadm(n1, "node", "undrain")
+    assert "is redirected on n1" in volumes_check(destination, "n1")
     assert csvadm(destination, "migrate", "web1", "--to", "n1")["outcome"] == "moved"
     goes_on(n1)
     assert csvfs.volume_state(n1) == "redirected"

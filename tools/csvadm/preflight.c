@@ -334,6 +334,10 @@ static enum answer volume_online(const struct csv_preflight *p, const char *volu
 	snprintf(mounted, sizeof(mounted), "%s mounted", volume);
 	if (!has(p->there, "volume", mounted))
 		return say(t, BAD, "%s is not mounted on %s, or has failed there", volume, p->to);
+	if (has(p->there, "redirected", volume))
+		return say(t, GOOD, "%s is redirected on %s, which has lost its own path to the LUN", volume, p->to);
+	if (!strcmp(str(v, "state"), "redirected"))
+		return say(t, GOOD, "%s is redirected here, and online on %s", volume, p->to);
 	return say(t, GOOD, "%s is online on both", volume);
 }
 

@@ -17,6 +17,7 @@
 #include "tools/csvadm/progress.h"
 #include "tools/csvadm/suggest.h"
 #include "tools/csvadm/vm/ha.h"
+#include "tools/csvadm/vm/target.h"
 
 #define DECIDE_MS 120000
 #define BLACKOUT_MAX_MS 2000000 /* QEMU takes no higher downtime-limit */
@@ -111,6 +112,18 @@ static void explain_unknown_vm(struct csv_call *c, const char *vm)
 	json_decref(names);
 }
 
+/* A definition stays recorded here after its VM has left. */
+static enum csv_err check_not_elsewhere(struct csv_call *c, const char *name)
+{
+	struct csv_vm_target vm = { 0 };
+
+	snprintf(vm.name, sizeof(vm.name), "%s", name);
+	if (csv_vm_locate(c, &vm) == CSV_OK && *vm.node && !vm.here)
+		return csv_fail(&c->why, CSV_NOENT, "run this command on that node", "the VM runs on %s", vm.node);
+	csv_why_init(&c->why);
+	return CSV_OK;
+}
+
 static void on_fact(void *arg, const struct csv_msg *msg)
 {
 	if (msg->type == CSV_MSG_FACT && memchr(msg->text, 0, sizeof(msg->text)))
@@ -163,7 +176,10 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 	csv_why_init(&mismatch);
 	if (csv_migrate_check_disks(&w->o, &mismatch) == CSV_INVAL)
 		p.mismatch = &mismatch;
-	*list = csv_preflight_judge(&p);
+	if (p.handles && !json_array_size(p.handles))
+		err = check_not_elsewhere(c, w->o.vm);
+	if (!err)
+		*list = csv_preflight_judge(&p);
 	json_decref(jobs);
 	json_decref(status);
 	json_decref(nodes);
