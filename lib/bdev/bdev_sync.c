@@ -46,8 +46,8 @@ static void batch_done(struct csv_io *io, enum csv_err err)
 		batch->full = true;
 	else if (batch->err == CSV_OK)
 		batch->err = err;
-	/* Signal under the lock: the waiter frees the batch as soon as it has it. */
 	batch->bytes -= io->len;
+	/* Signal under the lock: the waiter frees the batch as soon as it has it. */
 	if (--batch->inflight == 0 || batch->paced)
 		pthread_cond_signal(&batch->idle);
 	pthread_mutex_unlock(&batch->lock);
