@@ -283,6 +283,7 @@ void csv_admin_request(struct csv_peer *p, const struct csv_msg *msg)
 		csv_listing_begin(p, msg, NULL);
 		break;
 	case CSV_MSG_WAIT_LIST:
+		csv_paths_list_redirected(p, msg->seq);
 		csv_blockers_request(p, msg->seq);
 		break;
 	case CSV_MSG_COUNTERS:

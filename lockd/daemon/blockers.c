@@ -31,16 +31,6 @@ static const char *why_no_redirect(const struct csv_known_path *lost)
 	return "no node with a path offers a relay";
 }
 
-static bool has_lost_path(const uint8_t *uuid, uint32_t nodeid)
-{
-	const struct csv_known_path *k = NULL;
-
-	while ((k = csv_paths_next(uuid, k)))
-		if (k->nodeid == nodeid)
-			return k->path.state == CSV_ROUTE_LOST;
-	return false;
-}
-
 static void describe(struct csv_msg_wait *w, const struct csv_peer *fs, const char *node)
 {
 	*w = (struct csv_msg_wait){ 0 };
@@ -67,7 +57,7 @@ static unsigned each_blocker(const struct csv_peer *fs, blocker_fn *fn, struct c
 	uint32_t holder;
 
 	/* Without a path of its own, this node has nothing to gain from the others' locks. */
-	if (fs->role != CSV_ROLE_FS || !d->machine || has_lost_path(fs->hello.uuid, d->conf.machine.nodeid))
+	if (fs->role != CSV_ROLE_FS || !d->machine || csv_paths_route(fs) == CSV_ROUTE_LOST)
 		return 0;
 	holder = csv_machine_blocker(d->machine, fs->hello.uuid);
 	while ((k = csv_paths_next(fs->hello.uuid, k))) {

@@ -39,6 +39,33 @@ const struct csv_known_path *csv_paths_next(const uint8_t *uuid, const struct cs
 	return NULL;
 }
 
+enum csv_route csv_paths_route(const struct csv_peer *fs)
+{
+	const struct csv_known_path *k = NULL;
+
+	while ((k = csv_paths_next(fs->hello.uuid, k)))
+		if (k->nodeid == fs->daemon->conf.machine.nodeid)
+			return (enum csv_route)k->path.state;
+	return CSV_ROUTE_NONE;
+}
+
+/* Users without root may ask, so the answer must not contain the relay's secret. */
+void csv_paths_list_redirected(struct csv_peer *admin, uint64_t seq)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &known) {
+		const struct csv_known_path *k = csv_list_entry(pos, struct csv_known_path, link);
+		struct csv_msg msg = { .type = CSV_MSG_REDIRECT_ITEM, .seq = seq };
+
+		if (k->path.state != CSV_ROUTE_REDIRECTED || k->nodeid == admin->daemon->conf.machine.nodeid)
+			continue;
+		memcpy(msg.path.uuid, k->path.uuid, sizeof(msg.path.uuid));
+		memcpy(msg.path.node, k->path.node, sizeof(msg.path.node));
+		csv_peer_send(admin, &msg);
+	}
+}
+
 /* ---- to this node's csvfs ---- */
 
 static void send_list(struct csv_peer *fs)

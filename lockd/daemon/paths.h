@@ -32,6 +32,10 @@ void csv_paths_send(struct csv_daemon *d);
 void csv_paths_forget(void);
 /* The known mount of the volume after `before` (NULL: the first), or NULL. */
 const struct csv_known_path *csv_paths_next(const uint8_t *uuid, const struct csv_known_path *before);
+/* The route of one of this node's mounts. NONE: it has not reported one. */
+enum csv_route csv_paths_route(const struct csv_peer *fs);
+/* Sends a REDIRECT_ITEM for each redirected mount of the other nodes. */
+void csv_paths_list_redirected(struct csv_peer *admin, uint64_t seq);
 
 /* ---- blockers.c: the nodes that keep this one waiting ---- */
 void csv_blockers_request(struct csv_peer *admin, uint64_t seq); /* WAIT_LIST */

@@ -143,6 +143,9 @@ def test_redirect_and_return(cluster, place, load):
     for node in (two, three):
         assert "0" in node.run(["ls", f"{place}/files"], timeout=WAIT_S).stdout.split()
         assert volume(node)["state"] == "online" and adm(node, "status")["waiting_for"] == []
+        assert volume(node)["redirected_nodes"] == ["n1"]
+    assert volume(one)["redirected_nodes"] is None
+    assert "node n1 has lost its path" in findings(relay)["relay"]["message"]
 
     # The relay is no part of csvlockd.
     sessions = log_of(relay, "csvfs").count("relaying I/O")
@@ -158,6 +161,7 @@ def test_redirect_and_return(cluster, place, load):
     cluster.set_link("n1", "mig", False)
     go_on(load)
     assert (volume(one)["state"], volume(one)["redirected_through"], life(one)) == ("online", None, before)
+    assert volume(relay)["redirected_nodes"] is None and "relay" not in findings(relay)
     assert late.keys(cluster).count(key) == 1
     nothing_lost(two, place, load)
 
@@ -242,6 +246,7 @@ def test_redirected_node_crashes(cluster, place, load):
     """Its successor logs in through the relay, and later returns to the direct path (C4)."""
     one = cluster.node("n1")
     before = life(one)
+    assert "restarts" not in findings(one)
     cut(cluster)
     go_on(load)
     crash(one)
@@ -252,6 +257,7 @@ def test_redirected_node_crashes(cluster, place, load):
     cluster.wait_until("the direct path", lambda: volume(one)["state"] == "online", WAIT_S)
     go_on(load)
     assert life(one) == before
+    assert "has crashed or been killed 1 time since" in findings(one)["restarts"]["message"]
     nothing_lost(cluster.node("n2"), place, load)
 
 

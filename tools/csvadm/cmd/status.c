@@ -2,6 +2,7 @@
 /* csvadm status, node list, volume list: what csvlockd and the csvfs of this node tell. */
 #include <stdio.h>
 #include <string.h>
+#include <uuid/uuid.h>
 
 #include "tools/csvadm/csvadm.h"
 
@@ -68,6 +69,7 @@ static json_t *volume_json(const struct csv_msg_volume *v)
 	json_object_set_new(o, "recovery", recovery_json(v));
 	csv_out_str(o, "redirected_through", v->through);
 	csv_out_u64(o, "restarts", v->restarts);
+	json_object_set_new(o, "redirected_nodes", json_null()); /* add_redirected() */
 	return o;
 }
 
@@ -94,15 +96,41 @@ static void on_answer(void *arg, const struct csv_msg *msg)
 	}
 }
 
-static void on_wait(void *arg, const struct csv_msg *msg)
+static void add_redirected(json_t *volumes, const struct csv_msg_path *path)
+{
+	char uuid[UUID_STR_LEN];
+
+	uuid_unparse_lower(path->uuid, uuid);
+	for (size_t i = 0; i < json_array_size(volumes); i++) {
+		json_t *volume = json_array_get(volumes, i);
+
+		if (strcmp(json_string_value(json_object_get(volume, "uuid")), uuid) != 0)
+			continue;
+		if (json_is_null(json_object_get(volume, "redirected_nodes")))
+			json_object_set_new(volume, "redirected_nodes", json_array());
+		json_array_append_new(json_object_get(volume, "redirected_nodes"), json_string(path->node));
+	}
+}
+
+static json_t *wait_json(const struct csv_msg_wait *w)
 {
 	json_t *o = json_object();
 
-	csv_out_str(o, "volume", msg->wait.volume);
-	csv_out_str(o, "node", msg->wait.node);
-	csv_out_str(o, "reason", msg->wait.reason);
-	csv_out_str(o, "advice", msg->wait.advice);
-	json_array_append_new(arg, o);
+	csv_out_str(o, "volume", w->volume);
+	csv_out_str(o, "node", w->node);
+	csv_out_str(o, "reason", w->reason);
+	csv_out_str(o, "advice", w->advice);
+	return o;
+}
+
+static void on_other_node(void *arg, const struct csv_msg *msg)
+{
+	struct answer *a = arg;
+
+	if (msg->type == CSV_MSG_REDIRECT_ITEM)
+		add_redirected(a->volumes, &msg->path);
+	else if (msg->type == CSV_MSG_WAIT_ITEM && a->waits)
+		json_array_append_new(a->waits, wait_json(&msg->wait));
 }
 
 /* Asks csvlockd `type` and gathers all it says; also whom it waits for, if a->waits is a list. */
@@ -122,8 +150,8 @@ static enum csv_err gather(struct csv_call *c, enum csv_msg_type type, struct an
 	a->volumes = json_array();
 	err = csv_client_call(cl, &req, c->timeout_ms, on_answer, a, &c->why);
 	/* A csvlockd of the first release refuses this. */
-	if (!err && a->waits)
-		csv_client_call(cl, &(struct csv_msg){ .type = CSV_MSG_WAIT_LIST }, c->timeout_ms, on_wait, a->waits,
+	if (!err && json_array_size(a->volumes))
+		csv_client_call(cl, &(struct csv_msg){ .type = CSV_MSG_WAIT_LIST }, c->timeout_ms, on_other_node, a,
 				NULL);
 	csv_client_close(cl);
 	a->w = NULL;

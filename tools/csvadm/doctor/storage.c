@@ -114,6 +114,23 @@ static void check_fstab(struct csv_doctor *d)
 			    "/sbin/mount.csvfs is missing, so mount(8) cannot mount volumes at boot");
 }
 
+/* The guests have survived these faults, so an administrator may not have noticed them. */
+static void check_survived(struct csv_doctor *d, const json_t *volume)
+{
+	const json_t *redirected = json_object_get(volume, "redirected_nodes");
+	json_int_t restarts = json_integer_value(json_object_get(volume, "restarts"));
+	const char *name = csv_doctor_text(volume, "name");
+
+	for (size_t i = 0; i < json_array_size(redirected); i++)
+		csv_finding(d, CSV_WARNING, "relay", "restore its path, or drain it, before you stop this node",
+			    "node %s has lost its path to volume %s, and may need this node as its relay",
+			    json_string_value(json_array_get(redirected, i)), name);
+	if (restarts)
+		csv_finding(d, CSV_WARNING, "restarts", "find the cause in csvfs's log, and report a crash as a bug",
+			    "the csvfs of volume %s has crashed or been killed %lld time%s since it was mounted", name,
+			    restarts, restarts == 1 ? "" : "s");
+}
+
 static void check_mounted(struct csv_doctor *d, const json_t *volume)
 {
 	const char *name = csv_doctor_text(volume, "name"), *state = csv_doctor_text(volume, "state");
@@ -147,6 +164,7 @@ static void check_mounted(struct csv_doctor *d, const json_t *volume)
 	if (json_integer_value(json_object_get(volume, "free")) < size / 100 * LOW_SPACE_PERCENT)
 		csv_finding(d, CSV_WARNING, "space", "delete files, or enlarge the LUN and run csvadm volume grow",
 			    "volume %s has less than %d%% free space", name, LOW_SPACE_PERCENT);
+	check_survived(d, volume);
 }
 
 void csv_doctor_volumes(struct csv_doctor *d)
