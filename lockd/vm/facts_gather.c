@@ -164,14 +164,14 @@ static void add_volumes(struct out *o, const struct csv_daemon *d)
 
 	csv_list_for_each(pos, &d->peers) {
 		const struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-		const struct csv_known_path *k = NULL;
 
 		if (!csv_peer_mounts(p) || p->closing)
 			continue;
 		add(o, "volume %s %s\n", p->hello.volume, p->role == CSV_ROLE_FS ? "mounted" : "out");
-		while ((k = csv_paths_next(p->hello.uuid, k)))
-			if (k->nodeid == d->conf.machine.nodeid && k->path.state == CSV_ROUTE_REDIRECTED)
-				add(o, "redirected %s\n", p->hello.volume);
+		if (csv_paths_route(p) == CSV_ROUTE_REDIRECTED)
+			add(o, "redirected %s\n", p->hello.volume);
+		else if (csv_paths_route(p) == CSV_ROUTE_LOST)
+			add(o, "path_lost %s\n", p->hello.volume);
 	}
 }
 

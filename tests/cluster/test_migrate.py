@@ -104,8 +104,10 @@ def test_migrates(cluster, web1):
     owner = csvadm(n2, "handle", "list", "--vm", "web1")["handles"]
     assert [h["state"] for h in owner if h["mode"] == "rw"] == ["leased"]
     wait_until("the old QEMU's files to close", lambda: not csvadm(n1, "handle", "list", "--vm", "web1")["handles"], 10)
-    again = n1.run([BIN / "csvadm", "migrate", "web1", "--to", "n3", "--definition", f"{place}/web1.ini"], check=False)
-    assert again.returncode == 4 and "the VM runs on n2" in again.stderr, again.stderr
+    again = n1.run([BIN / "csvadm", "--json", "migrate", "web1", "--to", "n3", "--definition", f"{place}/web1.ini",
+                    "--uri", f"tcp:{cluster.node('n3').address('mig')}", "--check"], check=False)
+    assert again.returncode == 2 and "the VM runs on n2" in again.stderr, again.stderr
+    assert [check["check"] for check in json.loads(again.stdout)["checks"] if check["ok"] is False] == ["disks"]
     back = csvadm(n2, "migrate", "web1", "--to", "n1", "--uri", f"tcp:{n1.address('mig')}")
     assert back["outcome"] == "moved"
     before = len(records(n1))
@@ -222,6 +224,31 @@ def test_redirected_node_is_drained(cluster, web1, addressed):
     assert csvadm(destination, "migrate", "web1", "--to", "n1")["outcome"] == "moved"
     goes_on(n1)
     assert csvfs.volume_state(n1) == "redirected"
+
+
+def test_drain_prefers_a_node_with_its_own_path(cluster, web1, addressed):
+    """The nodes share their memory, so chance could pick the right one once, but hardly each time."""
+    cluster.lun_cut("n2")
+    redirect.wait_redirected(cluster, cluster.node("n2"))
+    for source, destination in [("n1", "n3"), ("n3", "n1")] * 2:
+        moved, = csvadm(cluster.node(source), "node", "drain")["migrations"]
+        csvadm(cluster.node(source), "node", "undrain")
+        assert moved["to"] == destination
+    goes_on(cluster.node("n1"))
+
+
+def test_destination_without_a_path_is_refused(cluster, web1):
+    """Without migration addresses, n2 is not redirected."""
+    n1, n2 = cluster.node("n1"), cluster.node("n2")
+    words = ["migrate", "web1", "--to", "n2", "--uri", f"tcp:{n2.address('mig')}"]
+    cluster.lun_cut("n2")
+    wait_until("n1 to know of the lost path", lambda: csvadm(n1, "status")["waiting_for"], redirect.WAIT_S)
+    done = n1.run([BIN / "csvadm", *words, "--check"], check=False)
+    assert done.returncode == 2 and "vol1 is paused on n2, which has lost its path" in done.stderr, done.stderr
+    cluster.lun_heal("n2")
+    wait_until("n1 to know that it is back", lambda: not csvadm(n1, "status")["waiting_for"], redirect.WAIT_S)
+    assert csvadm(n1, *words)["outcome"] == "moved"
+    goes_on(n2)
 
 
 def test_drain(cluster, web1, addressed):

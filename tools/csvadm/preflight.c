@@ -334,6 +334,8 @@ static enum answer volume_online(const struct csv_preflight *p, const char *volu
 	snprintf(mounted, sizeof(mounted), "%s mounted", volume);
 	if (!has(p->there, "volume", mounted))
 		return say(t, BAD, "%s is not mounted on %s, or has failed there", volume, p->to);
+	if (has(p->there, "path_lost", volume))
+		return say(t, BAD, "%s is paused on %s, which has lost its path to the LUN", volume, p->to);
 	if (has(p->there, "redirected", volume))
 		return say(t, GOOD, "%s is redirected on %s, which has lost its own path to the LUN", volume, p->to);
 	if (!strcmp(str(v, "state"), "redirected"))
@@ -395,6 +397,8 @@ static enum answer disks(const struct csv_preflight *p, struct text *t)
 	const json_t *h;
 	size_t i;
 
+	if (p->elsewhere)
+		return say(t, BAD, "the VM runs on %s: run this command there", p->elsewhere);
 	if (p->mismatch)
 		return say(t, BAD, "%s: %s", p->mismatch->text, p->mismatch->hint);
 	if (!p->handles)

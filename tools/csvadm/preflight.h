@@ -35,6 +35,7 @@ struct csv_preflight {
 	const json_t *luns;        /* of its pass-through disks, as `disk list` names them */
 	const json_t *here, *there; /* facts: an array of values for each key */
 	const json_t *jobs;        /* of its QEMU, as query-jobs has them */
+	const char *elsewhere;     /* the other node that runs the VM; NULL: none is known */
 	const struct csv_why *mismatch; /* how its QEMU's disks differ from the definition; NULL: no difference is known */
 	enum csv_err (*ping)(const char *ip); /* as csv_ping(); which address is meant follows from the facts */
 };

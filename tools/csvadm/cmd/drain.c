@@ -28,7 +28,8 @@
 struct node {
 	char name[64];
 	uint32_t id;
-	uint64_t memory; /* available, bytes */
+	uint64_t memory;      /* available, bytes */
+	enum csv_route route; /* the worst of its volumes */
 };
 
 struct drain {
@@ -85,14 +86,22 @@ static void on_fact(void *arg, const struct csv_msg *msg)
 {
 	struct node *n = arg;
 
-	if (msg->type == CSV_MSG_FACT)
-		sscanf(msg->text, "memory_available %" SCNu64, &n->memory);
+	if (msg->type != CSV_MSG_FACT)
+		return;
+	sscanf(msg->text, "memory_available %" SCNu64, &n->memory);
+	if (!strncmp(msg->text, "path_lost ", strlen("path_lost ")))
+		n->route = CSV_ROUTE_LOST;
+	else if (!strncmp(msg->text, "redirected ", strlen("redirected ")) && n->route == CSV_ROUTE_DIRECT)
+		n->route = CSV_ROUTE_REDIRECTED;
 }
 
-static int by_memory(const void *a, const void *b)
+/* Nodes with their own paths come first, then redirected ones, and those without a path last. */
+static int by_route_and_memory(const void *a, const void *b)
 {
 	const struct node *x = a, *y = b;
 
+	if (x->route != y->route)
+		return x->route < y->route ? -1 : 1;
 	return (x->memory < y->memory) - (x->memory > y->memory);
 }
 
@@ -103,10 +112,11 @@ static void sort_nodes(struct drain *d)
 		struct csv_msg req = { .type = CSV_MSG_NODE_FACTS };
 
 		d->to[i].memory = 0;
+		d->to[i].route = CSV_ROUTE_DIRECT;
 		req.node.nodeid = d->to[i].id;
 		csv_client_call(d->cl, &req, d->c->timeout_ms, on_fact, &d->to[i], NULL);
 	}
-	qsort(d->to, d->nto, sizeof(d->to[0]), by_memory);
+	qsort(d->to, d->nto, sizeof(d->to[0]), by_route_and_memory);
 }
 
 /* ---- away with them ----------------------------------------------------------------------- */

@@ -113,15 +113,12 @@ static void explain_unknown_vm(struct csv_call *c, const char *vm)
 }
 
 /* A definition stays recorded here after its VM has left. */
-static enum csv_err check_not_elsewhere(struct csv_call *c, const char *name)
+static bool runs_elsewhere(const struct csv_call *c, const char *name, struct csv_vm_target *vm)
 {
-	struct csv_vm_target vm = { 0 };
+	struct csv_call quiet = *c;
 
-	snprintf(vm.name, sizeof(vm.name), "%s", name);
-	if (csv_vm_locate(c, &vm) == CSV_OK && *vm.node && !vm.here)
-		return csv_fail(&c->why, CSV_NOENT, "run this command on that node", "the VM runs on %s", vm.node);
-	csv_why_init(&c->why);
-	return CSV_OK;
+	snprintf(vm->name, sizeof(vm->name), "%s", name);
+	return csv_vm_locate(&quiet, vm) == CSV_OK && *vm->node && !vm->here;
 }
 
 static void on_fact(void *arg, const struct csv_msg *msg)
@@ -152,6 +149,7 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 {
 	struct csv_preflight p = { .vm = w->o.vm, .to = w->o.to, .uri = w->o.uri, .ping = csv_ping };
 	json_t *status, *nodes, *handles, *luns, *here, *there, *jobs;
+	struct csv_vm_target located = { 0 };
 	struct csv_why mismatch;
 	char definition[4096];
 	enum csv_err err = csv_migrate_definition(&w->o, definition, &c->why);
@@ -176,10 +174,9 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 	csv_why_init(&mismatch);
 	if (csv_migrate_check_disks(&w->o, &mismatch) == CSV_INVAL)
 		p.mismatch = &mismatch;
-	if (p.handles && !json_array_size(p.handles))
-		err = check_not_elsewhere(c, w->o.vm);
-	if (!err)
-		*list = csv_preflight_judge(&p);
+	if (p.handles && !json_array_size(p.handles) && runs_elsewhere(c, w->o.vm, &located))
+		p.elsewhere = located.node;
+	*list = csv_preflight_judge(&p);
 	json_decref(jobs);
 	json_decref(status);
 	json_decref(nodes);
