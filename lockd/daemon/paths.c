@@ -49,6 +49,22 @@ enum csv_route csv_paths_route(const struct csv_peer *fs)
 	return CSV_ROUTE_NONE;
 }
 
+const char *csv_paths_dependent(const struct csv_peer *fs)
+{
+	const struct csv_known_path *k = NULL;
+	const char *redirected = NULL;
+
+	if (csv_paths_route(fs) != CSV_ROUTE_DIRECT)
+		return NULL;
+	while ((k = csv_paths_next(fs->hello.uuid, k))) {
+		if (k->nodeid != fs->daemon->conf.machine.nodeid && k->path.state == CSV_ROUTE_DIRECT && k->path.port)
+			return NULL;
+		if (k->path.state == CSV_ROUTE_REDIRECTED)
+			redirected = k->path.node;
+	}
+	return redirected;
+}
+
 /* Users without root may ask, so the answer must not contain the relay's secret. */
 void csv_paths_list_redirected(struct csv_peer *admin, uint64_t seq)
 {

@@ -34,6 +34,8 @@ void csv_paths_forget(void);
 const struct csv_known_path *csv_paths_next(const uint8_t *uuid, const struct csv_known_path *before);
 /* The route of one of this node's mounts. NONE: it has not reported one. */
 enum csv_route csv_paths_route(const struct csv_peer *fs);
+/* The name of a redirected node that has no other relay than this mount, or NULL. */
+const char *csv_paths_dependent(const struct csv_peer *fs);
 /* Sends a REDIRECT_ITEM for each redirected mount of the other nodes. */
 void csv_paths_list_redirected(struct csv_peer *admin, uint64_t seq);
 

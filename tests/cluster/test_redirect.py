@@ -181,6 +181,20 @@ def test_relay_node_dies(cluster, place, load):
     assert slot(second, before[0])["state"] == "clean"
 
 
+def test_last_relay_is_not_drained(cluster):
+    _, two, three = cluster.nodes
+    csvfs.csvadm(three, ["umount", MOUNT_POINT])
+    try:
+        cut(cluster)
+        cluster.wait_until("n2 to know of it", lambda: volume(two)["redirected_nodes"], WAIT_S)
+        refused(two, 3, "node", "drain", parts=["node n1 reaches volume vol1 only through this node"])
+        csvfs.mount(three, cluster.lun)
+        cluster.wait_until("n3's relay to allow the drain",
+                           lambda: two.run([BIN / "csvadm", "node", "drain"], check=False).returncode == 0, WAIT_S)
+    finally:
+        adm(two, "node", "undrain")
+
+
 def test_frozen_relay_writes_nothing_after_the_fence(cluster, place, owner):
     one, three = cluster.node("n1"), cluster.node("n3")
     key = key_of(cluster, one)

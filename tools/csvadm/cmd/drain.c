@@ -36,6 +36,7 @@ struct drain {
 	struct csv_call *c;
 	struct csv_client *cl;
 	char self[64];
+	uint32_t self_id;
 	struct node to[CSV_SLOTS_MAX];
 	unsigned nto;
 };
@@ -75,6 +76,7 @@ static void on_node(void *arg, const struct csv_msg *msg)
 		return;
 	if (msg->node.self) {
 		snprintf(d->self, sizeof(d->self), "%.63s", msg->node.name);
+		d->self_id = msg->node.nodeid;
 	} else if (!strcmp(msg->node.state, "member") && d->nto < CSV_SLOTS_MAX) {
 		snprintf(n->name, sizeof(n->name), "%.63s", msg->node.name);
 		n->id = msg->node.nodeid;
@@ -287,11 +289,32 @@ static enum csv_err open_node(struct drain *d)
 	return err;
 }
 
+static void on_own_fact(void *why, const struct csv_msg *msg)
+{
+	char volume[64], node[64];
+
+	if (msg->type == CSV_MSG_FACT && sscanf(msg->text, "last_relay %63s %63s", volume, node) == 2)
+		csv_fail(why, CSV_BUSY, "first restore its path, or drain it and unmount the volume there",
+			 "node %s reaches volume %s only through this node", node, volume);
+}
+
+/* A drained node is stopped next. The VMs of a node that needs its relay would then lose their disks. */
+static enum csv_err check_not_last_relay(struct drain *d)
+{
+	struct csv_msg req = { .type = CSV_MSG_NODE_FACTS, .node.nodeid = d->self_id };
+
+	csv_why_init(&d->c->why);
+	csv_client_call(d->cl, &req, d->c->timeout_ms, on_own_fact, &d->c->why, NULL);
+	return d->c->why.err;
+}
+
 enum csv_err csv_cmd_node_drain(struct csv_call *c)
 {
 	struct drain d = { .c = c };
 	enum csv_err err = open_node(&d);
 
+	if (!err)
+		err = check_not_last_relay(&d);
 	if (!err)
 		err = mark(true, &c->why);
 	if (!err) {
