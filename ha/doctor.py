@@ -62,9 +62,11 @@ def check_nodes(cib: Cib, volumes: list[Json]) -> Iterator[Finding]:
                    "mount the volume on every node")
 
 
-def check_vms(cib: Cib, volumes: list[Json]) -> Iterator[Finding]:
-    """A definition is looked for only on a volume that answers."""
-    readable = tuple(f"{volume['mount']}/" for volume in volumes if volume["state"] in ("online", "redirected"))
+def check_vms(cib: Cib, volumes: list[Json], waits: list[Json]) -> Iterator[Finding]:
+    """A definition is looked for only on a volume that answers, and that waits for no other node."""
+    blocked = {wait["volume"] for wait in waits}
+    readable = tuple(f"{volume['mount']}/" for volume in volumes
+                     if volume["state"] in ("online", "redirected") and volume["name"] not in blocked)
     status = commands.live.resources()
     for vm in cib.vms().values():
         state = commands.row(vm, status.get(vm.id))["state"]
@@ -87,13 +89,14 @@ def findings() -> Iterator[Finding]:
         return
     if not is_used(cib):
         return
-    volumes = programs.volumes()
+    status = programs.ask("status")
+    volumes = status.get("volumes", [])
     nodes = ", ".join(sorted(cib.online()))
     yield "ok", "pacemaker", f"Pacemaker runs on {nodes}; highly available VMs: {len(cib.vms())}", None
     yield from check_host()
     yield from check_options(cib)
     yield from check_nodes(cib, volumes)
-    yield from check_vms(cib, volumes)
+    yield from check_vms(cib, volumes, status.get("waiting_for", []))
 
 
 def examine() -> Json:

@@ -2,6 +2,7 @@
 #include "lib/vmdef.h"
 
 #include <ctype.h>
+#include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
@@ -299,7 +300,10 @@ enum csv_err csv_vmdef_read(const char *path, struct csv_vmdef *def, struct csv_
 
 	*def = (struct csv_vmdef){ 0 };
 	if (!realpath(path, real))
-		return csv_fail(why, CSV_NOENT, "give --definition PATH", "%.160s: cannot be read: %m", path);
+		return csv_fail(why, CSV_NOENT,
+				errno == EIO || errno == ENOTCONN ? "see the state of its volume in csvadm status"
+								  : "give --definition PATH",
+				"%.160s: cannot be read: %m", path);
 	err = csv_ini_load(real, &ini, why);
 	if (err)
 		return err == CSV_INVAL || err == CSV_NOMEM ? err : CSV_NOENT;

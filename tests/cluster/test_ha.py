@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm vm ha with real Pacemaker: the commands that cooperate with it, and restarts after a failure."""
+import select
 import shutil
 import signal
+import subprocess
 
 import pytest
 
+import commands
 import havms
 import pacemaker
 import redirect
@@ -271,6 +274,31 @@ def test_pauses_restart_nothing(cluster, tmp_path):
     cluster.wait_until("the guest to write", lambda: len(havms.records(n1, "db2")) > written, WAIT_S)
     assert qemus(cluster, "db2") == {"n1": pid} and not failures(n2, "csvfs-vm-db2")
     assert not actions(cluster, "csvfs-vm-db2", "stop")
+
+
+def test_commands_answer_while_a_node_has_no_route(cluster, tmp_path):
+    """n1 reaches neither the LUN nor a relay, and keeps the lock of the volume's root directory."""
+    n1, n2, _ = cluster.nodes
+    havms.create_writer(n1, tmp_path, "db9")
+    csvadm(n1, "vm", "start", "db9")
+    csvadm(n1, "vm", "ha", "enable", "db9")
+    cluster.set_link("n1", "mig", False)
+    try:
+        n1.run(["touch", MOUNT_POINT])
+        cluster.lun_cut("n1")
+        cluster.wait_until("n2 to know of it", lambda: csvadm(n2, "status")["waiting_for"], WAIT_S)
+        assert "is waiting for node n1" in commands.findings(n2)["waiting"]["message"]
+        assert "is paused" in commands.findings(n1)["state"]["message"]
+        done = n2.run([BIN / "csvadm", "vm", "list"])
+        assert "db9 running n1" in " ".join(done.stdout.split()) and "waiting for node n1" in done.stderr
+        check = n1.popen([BIN / "csvadm", "migrate", "db9", "--to", "n2", "--check"], stderr=subprocess.PIPE, text=True)
+        assert select.select([check.stderr], [], [], 30)[0] and "volume vol1 is paused" in check.stderr.readline()
+    finally:
+        cluster.lun_heal("n1")
+        cluster.set_link("n1", "mig", True)
+        csvfs.wait_online(n1)
+    check.communicate(timeout=WAIT_S)
+    is_on(cluster, "db9", n1)
 
 
 def test_libvirt_domain(cluster, tmp_path):

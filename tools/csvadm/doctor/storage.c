@@ -167,6 +167,19 @@ static void check_mounted(struct csv_doctor *d, const json_t *volume)
 	check_survived(d, volume);
 }
 
+static void check_waits(struct csv_doctor *d)
+{
+	const json_t *waits = json_object_get(d->status, "waiting_for");
+
+	for (size_t i = 0; i < json_array_size(waits); i++) {
+		const json_t *w = json_array_get(waits, i);
+
+		csv_finding(d, CSV_ERROR, "waiting", csv_doctor_text(w, "advice"),
+			    "volume %s is waiting for node %s: %s", csv_doctor_text(w, "volume"),
+			    csv_doctor_text(w, "node"), csv_doctor_text(w, "reason"));
+	}
+}
+
 void csv_doctor_volumes(struct csv_doctor *d)
 {
 	const json_t *volumes = json_object_get(d->status, "volumes");
@@ -174,6 +187,7 @@ void csv_doctor_volumes(struct csv_doctor *d)
 	check_fstab(d);
 	for (size_t i = 0; i < json_array_size(volumes); i++)
 		check_mounted(d, json_array_get(volumes, i));
+	check_waits(d);
 	if (d->status_error.err == CSV_TIMEOUT)
 		csv_finding(d, CSV_ERROR, "state", "read csvfs's log, and check the storage network", "%s",
 			    d->status_error.text);

@@ -71,6 +71,20 @@ static void on_status(void *arg, const struct csv_msg *msg)
 		json_object_set_new_nocheck(r->nodes, msg->node.name, json_integer(msg->node.nodeid));
 }
 
+/* Reading a volume that waits for another node could block for minutes. */
+static void on_wait(void *arg, const struct csv_msg *msg)
+{
+	struct reader *r = arg;
+	const char *dir;
+	json_t *mount;
+
+	json_object_foreach(r->mounts, dir, mount)
+	{
+		if (msg->type == CSV_MSG_WAIT_ITEM && !strcmp(csv_vm_text(mount, "name"), msg->wait.volume))
+			json_object_set_new(mount, "state", json_sprintf("waiting for node %s", msg->wait.node));
+	}
+}
+
 /* The kernel also knows the volumes with lock=local. Of several mounts of one volume, the first counts. */
 static void add_volumes(struct reader *r)
 {
@@ -195,6 +209,9 @@ static enum csv_err ask_cluster(struct reader *r, bool with_vms)
 	err = csv_client_call(cl, &status, c->timeout_ms, on_status, r, &c->why);
 	if (!err)
 		err = csv_client_call(cl, &nodes, c->timeout_ms, on_status, r, &c->why);
+	/* A list may have gaps, but a command for one VM needs its volume and waits. The first release refuses this. */
+	if (!err && with_vms && !r->only)
+		csv_client_call(cl, &(struct csv_msg){ .type = CSV_MSG_WAIT_LIST }, c->timeout_ms, on_wait, r, NULL);
 	json_object_foreach(r->nodes, node, id)
 	{
 		if (!err && with_vms)
