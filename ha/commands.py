@@ -127,7 +127,7 @@ def enable(name: str, definition: str, node: str) -> Json:
         forget(resources.vm_id(name))
         resources.add_vm(section, name, definition, bool(node))
     resource = cib.vms()[name].id if name in cib.vms() else resources.vm_id(name)
-    resources.add_volume_rule(constraints, resource, uuid)
+    resources.add_volume_rules(constraints, resource, uuid)
     live.merge(change)
     return row(live.settle(resource).vms()[name], live.resources().get(resource)) | {"ha": True}
 
@@ -190,7 +190,7 @@ def running(name: str, node: str) -> Json:
             place(live, vm, node)
             live.settle(vm.id)
         finally:
-            live.delete(f"//constraints/rsc_location[@id='{resources.PREFERENCE}{vm.id}']")
+            live.delete(resources.preference_xpath(vm.id))
     return {}
 
 

@@ -1,44 +1,65 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""ocf:csvfs:node runs on every node, and sets a node attribute for each volume that is mounted there.
+"""ocf:csvfs:node runs on every node, and sets two node attributes for each volume that is mounted there.
 
-A VM's location rule reads the attribute, so Pacemaker starts the VM only where it can run. The agent itself never fails
-because of a volume.
+A VM's location rules read them, so Pacemaker starts the VM only where it can run, and prefers nodes with their own path
+to the LUN. The agent itself never fails because of a volume.
 """
+import json
 import os
 from pathlib import Path
 
 from . import guest, ocf, programs
 
-ATTRIBUTE_PREFIX = "csvfs-volume-"
+ATTRIBUTE_PREFIX, SCORE_PREFIX = "csvfs-volume-", "csvfs-path-"
 READY, DRAINED, UNAVAILABLE = "ready", "drained", "unavailable"
-PUBLISHED = guest.HA_DIR / "attributes"  # their names
+OWN_PATH_SCORE, SCORES = 400, {"redirected": 200, "paused": 0}  # by the volume's state
+PUBLISHED = guest.HA_DIR / "attributes"  # the directory of each volume that has attributes, by its UUID
 STARTED = guest.HA_DIR / "started"       # exists while the resource is started
 DRAIN_MARK = Path(os.environ.get("CSV_STATE_DIR") or "/var/lib/csvfs") / "drained"
 
 OPERATIONS = {"start": {"timeout": "60s"}, "stop": {"timeout": "60s"}, "monitor": {"timeout": "60s", "interval": "5s"}}
 META_DATA = ocf.meta_data("node", ocf.descriptions(
     "The csvfs volumes of a node", f"Sets the node attribute {ATTRIBUTE_PREFIX}UUID to {READY}, {DRAINED} or"
-    f" {UNAVAILABLE} for each csvfs volume of the node. Run it as a clone."), "", OPERATIONS)
+    f" {UNAVAILABLE} for each csvfs volume of the node, and {SCORE_PREFIX}UUID to a score for its path to the LUN."
+    " Run it as a clone."), "", OPERATIONS)
 
 
 def value_of(volume: programs.Json) -> str:
-    """After a node's death the survivors' volumes are recovering, or briefly without quorum. They stay ready."""
-    if programs.is_out(volume) or volume["state"] in ("down", "paused"):
+    """A volume that pauses or recovers stays ready. Pacemaker would stop a VM that it cannot place anywhere."""
+    if programs.is_out(volume) or volume["state"] == "down":
         return UNAVAILABLE
     return DRAINED if DRAIN_MARK.exists() else READY
 
 
+def update(attribute: str, value: object) -> None:
+    programs.run(["attrd_updater", "--name", attribute, *(["--delete"] if value is None else ["--update", str(value)])])
+
+
+def read_published() -> dict[str, str]:
+    try:
+        return dict(json.loads(guest.read(PUBLISHED)))
+    except ValueError:
+        return {}
+
+
 def publish() -> None:
-    values: dict[str, str] = {}
+    """While csvlockd or csvfs restarts, the status lacks a volume that is still mounted. That counts as a pause."""
     # A fenced mount may stand beside a new one.
-    for volume in sorted(programs.volumes(), key=programs.is_out, reverse=True):
-        values[ATTRIBUTE_PREFIX + volume["uuid"]] = value_of(volume)
-    gone = set(guest.read(PUBLISHED).split()) - values.keys()
-    guest.replace(PUBLISHED, "".join(f"{attribute}\n" for attribute in values))
-    for attribute in gone:
-        programs.run(["attrd_updater", "--name", attribute, "--delete"])
-    for attribute, value in values.items():
-        programs.run(["attrd_updater", "--name", attribute, "--update", value])
+    listed = {volume["uuid"]: volume for volume in sorted(programs.volumes(), key=programs.is_out, reverse=True)}
+    directories = {uuid: volume["mount"] for uuid, volume in listed.items()}
+    unlisted = {directory for _, _, directory in guest.csvfs_mounts()} - set(directories.values())
+    for uuid, directory in read_published().items():
+        if uuid in listed:
+            continue
+        update(SCORE_PREFIX + uuid, None)
+        if directory in unlisted:
+            directories[uuid] = directory
+        else:
+            update(ATTRIBUTE_PREFIX + uuid, None)
+    guest.replace(PUBLISHED, json.dumps(directories))
+    for uuid, volume in listed.items():
+        update(SCORE_PREFIX + uuid, SCORES.get(volume["state"], OWN_PATH_SCORE))
+        update(ATTRIBUTE_PREFIX + uuid, value_of(volume))
 
 
 def start() -> int:
@@ -56,7 +77,7 @@ def monitor() -> int:
 
 def stop() -> int:
     """The attributes stay. In a standby or a shutdown this runs while VMs migrate away, and a change would make
-    Pacemaker plan anew. If it then chose another destination, it would reboot the guest.
+    Pacemaker plan anew. If it then chose another destination for a libvirt domain, it would reboot the guest.
     """
     STARTED.unlink(missing_ok=True)
     return ocf.SUCCESS

@@ -9,10 +9,10 @@ from xml.etree.ElementTree import Element, SubElement
 from . import node_agent, vm_agent
 
 FENCE, NODE = "csvfs-fence", "csvfs-node"
-PREFERENCE = "csvfs.prefer."
+PREFERENCE, DESTINATION = "csvfs.prefer.", "csvfs.destination."
 # Pacemaker starts nothing on a node with a negative score. Stickiness outweighs the penalty, so a VM that runs is not
-# moved when its node is drained or its volume pauses.
-PENALTY, STICKINESS = "-1000", "100000"
+# moved when its node is drained. It also outweighs the scores of paths, and that of a migration's destination.
+PENALTY, DESTINATION_SCORE, STICKINESS = "-1000", "10000", "100000"
 RETRY = {"failure-timeout": "60s"}
 
 
@@ -61,17 +61,26 @@ def add_vm(section: Element, name: str, definition: str, runs: bool) -> None:
         "migration-threshold": "3", **RETRY})
 
 
-def add_volume_rule(section: Element, resource: str, uuid: str) -> None:
+def add_volume_rules(section: Element, resource: str, uuid: str) -> None:
     attribute = node_agent.ATTRIBUTE_PREFIX + uuid
     location = SubElement(section, "rsc_location", id=f"csvfs.volume.{resource}", rsc=resource)
     rule = SubElement(location, "rule", {"id": f"csvfs.rule.{resource}", "score": PENALTY, "boolean-op": "or"})
     SubElement(rule, "expression", id=f"csvfs.unmounted.{resource}", attribute=attribute, operation="not_defined")
     SubElement(rule, "expression", id=f"csvfs.not-ready.{resource}", attribute=attribute, operation="ne",
                value=node_agent.READY)
+    score = node_agent.SCORE_PREFIX + uuid
+    location = SubElement(section, "rsc_location", id=f"csvfs.path.{resource}", rsc=resource)
+    rule = SubElement(location, "rule", {"id": f"csvfs.path-rule.{resource}", "score-attribute": score})
+    SubElement(rule, "expression", id=f"csvfs.has-path.{resource}", attribute=score, operation="defined")
 
 
-def preference(resource: str, node: str) -> Element:
-    """A change that puts the resource on that node."""
+def preference(resource: str, node: str, kind: str = PREFERENCE) -> Element:
+    """A change that puts the resource on that node, or with DESTINATION keeps its migration going there."""
     top, _, constraints = new_configuration()
-    SubElement(constraints, "rsc_location", id=PREFERENCE + resource, rsc=resource, node=node, score="INFINITY")
+    SubElement(constraints, "rsc_location", id=kind + resource, rsc=resource, node=node,
+               score=DESTINATION_SCORE if kind == DESTINATION else "INFINITY")
     return top
+
+
+def preference_xpath(resource: str, kind: str = PREFERENCE) -> str:
+    return f"//constraints/rsc_location[@id='{kind}{resource}']"

@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import sys
 import time
 
 from . import guest, ocf, programs
@@ -12,6 +13,7 @@ from .programs import HaError
 SHUTDOWN_S = 120  # the default of shutdown_timeout
 KILL_S = 30       # of a stop's timeout are kept for ending QEMU and releasing its disks
 BUSY_S = 3        # for the lease of a QEMU that has just ended to become free
+RETRY_S = 30      # for a migration to succeed after its first failure. No other recovery begins meanwhile
 POLL_S = 0.2
 NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,62}")
 SECONDS = re.compile(r"[0-9]{1,4}")
@@ -80,18 +82,42 @@ def monitor() -> int:
     return ocf.fail(ocf.ERR_GENERIC, f"{name()} has lost its disks") if found is State.LOST else ocf.NOT_RUNNING
 
 
+def keep_destination(node: str | None) -> None:
+    """Any change in the cluster makes Pacemaker plan anew, and between migrate_to and migrate_from a VM has no
+    stickiness. Another choice would reboot the guest, so a constraint holds the destination. None removes it.
+    """
+    if not ocf.parameter("CRM_meta_on_node"):
+        return
+    from . import resources
+    from .pacemaker import Pacemaker
+    resource = os.environ.get("OCF_RESOURCE_INSTANCE", "")
+    try:
+        if node:
+            Pacemaker().merge(resources.preference(resource, node, resources.DESTINATION))
+        else:
+            Pacemaker().delete(resources.preference_xpath(resource, resources.DESTINATION))
+    except HaError as error:
+        print(f"cannot change the constraint for the destination of {name()}: {error}", file=sys.stderr)
+
+
+def arrived() -> int:
+    """The end of a start or a migration. A start also follows every migration that has failed."""
+    keep_destination(None)
+    return require_running()
+
+
 def start() -> int:
     began = time.monotonic()
     while state() is not State.RUNNING:
         done = programs.run(["csvadm", "vm", "start", ocf.parameter("definition")], timeout=time_limit())
         if not done.returncode:
-            return require_running()
+            break
         retry_s = {BUSY: BUSY_S, NO_CLUSTER: time_limit() / 2, UNREACHABLE: time_limit() / 2}.get(done.returncode, 0)
         if time.monotonic() - began >= retry_s:
             return ocf.fail(ocf.ERR_INSTALLED if done.returncode == MISSING else ocf.ERR_GENERIC,
                             programs.complaint(done))
         time.sleep(POLL_S)
-    return ocf.SUCCESS
+    return arrived()
 
 
 def is_released() -> bool:
@@ -147,8 +173,18 @@ def stop() -> int:
     return ocf.SUCCESS
 
 
+def why_not_retry(target: str) -> str:
+    """Pacemaker fences a node, and restarts its VMs, only after this action. So a lost member ends the attempts."""
+    if target not in programs.run(["crm_node", "--partition"]).stdout.split():
+        return f"{target} has left the cluster"
+    return "this node has no quorum" if lacks_quorum() else ""
+
+
 def migrate_to() -> int:
-    """If csvadm migrate has moved the VM already, nothing is left to do. migrate_from checks that it has arrived."""
+    """If csvadm migrate has moved the VM already, nothing is left to do. migrate_from checks that it has arrived.
+
+    Pacemaker reboots the guest after a failure. A pause of either node can cause one, so the agent retries (A3).
+    """
     target = ocf.parameter("CRM_meta_migrate_target")
     if not target:
         return ocf.fail(ocf.ERR_ARGS, "the destination of the migration is not given")
@@ -156,10 +192,19 @@ def migrate_to() -> int:
         time.sleep(POLL_S)
     if not guest.is_launched(name()):
         return ocf.SUCCESS
-    done = programs.run(["csvadm", "migrate", "--to", target, "--", name()], timeout=time_limit())
-    return ocf.fail(ocf.ERR_GENERIC, programs.complaint(done)) if done.returncode else ocf.SUCCESS
+    give_up = None
+    while (done := programs.run(["csvadm", "migrate", "--to", target, "--", name()], timeout=time_limit())).returncode:
+        give_up = give_up or time.monotonic() + RETRY_S
+        if time.monotonic() > give_up or state() is not State.RUNNING:
+            return ocf.fail(ocf.ERR_GENERIC, programs.complaint(done))
+        if reason := why_not_retry(target):
+            return ocf.fail(ocf.ERR_GENERIC, reason)
+        print(f"the migration will be retried: {programs.complaint(done)}", file=sys.stderr, flush=True)
+        time.sleep(1)
+    keep_destination(target)
+    return ocf.SUCCESS
 
 
 def main(words: list[str]) -> int:
     return ocf.dispatch(words, META_DATA, {"start": start, "stop": stop, "monitor": monitor, "migrate_to": migrate_to,
-                                           "migrate_from": require_running}, validate)
+                                           "migrate_from": arrived}, validate)

@@ -51,6 +51,13 @@ def revive(cluster):
     wait_ready(cluster)
 
 
+def stop_vms(cluster):
+    """Stops the VMs on the nodes that live."""
+    for node in cluster.nodes:
+        if node.pid_of(pacemaker.ROLE) and not node.frozen and csvfs.volume_state(node) in ("online", "redirected"):
+            csvadm(node, "vm", "stop", "--all", "--force")
+
+
 def wait_ready(cluster):
     def ready():
         return len(pacemaker.status(cluster.nodes[-1]).findall("node_attributes/node/attribute[@value='ready']"))

@@ -46,9 +46,7 @@ def cluster(pacemaker_cluster):
     """Each test uses VMs of its own. They are stopped afterwards, on the nodes that live."""
     havms.revive(pacemaker_cluster)
     yield pacemaker_cluster
-    for node in pacemaker_cluster.nodes:
-        if node.pid_of(pacemaker.ROLE) and not node.frozen and csvfs.volume_state(node) == "online":
-            csvadm(node, "vm", "stop", "--all", "--force")
+    havms.stop_vms(pacemaker_cluster)
 
 
 def listed(node, name):
