@@ -5,7 +5,6 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +16,7 @@
 #include "lib/statedir.h"
 #include "migrate/source/foreign.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/facts.h"
 #include "tools/csvadm/progress.h"
 #include "tools/csvadm/suggest.h"
 #include "tools/csvadm/vm/ha.h"
@@ -84,17 +84,9 @@ static void on_node(void *arg, const struct csv_msg *msg)
 	}
 }
 
-static void on_fact(void *arg, const struct csv_msg *msg)
+static const char *first_value(const json_t *facts, const char *key)
 {
-	struct node *n = arg;
-
-	if (msg->type != CSV_MSG_FACT)
-		return;
-	sscanf(msg->text, "memory_available %" SCNu64, &n->memory);
-	if (!strncmp(msg->text, "path_lost ", strlen("path_lost ")))
-		n->route = CSV_ROUTE_LOST;
-	else if (!strncmp(msg->text, "redirected ", strlen("redirected ")) && n->route == CSV_ROUTE_DIRECT)
-		n->route = CSV_ROUTE_REDIRECTED;
+	return json_string_value(json_array_get(json_object_get(facts, key), 0)) ?: "";
 }
 
 /* Nodes with their own paths come first, then redirected ones, and those without a path last. */
@@ -111,12 +103,13 @@ static int by_route_and_memory(const void *a, const void *b)
 static void sort_nodes(struct drain *d)
 {
 	for (unsigned i = 0; i < d->nto; i++) {
-		struct csv_msg req = { .type = CSV_MSG_NODE_FACTS };
+		json_t *facts = csv_facts_of(d->cl, d->to[i].id, d->c->timeout_ms);
 
-		d->to[i].memory = 0;
-		d->to[i].route = CSV_ROUTE_DIRECT;
-		req.node.nodeid = d->to[i].id;
-		csv_client_call(d->cl, &req, d->c->timeout_ms, on_fact, &d->to[i], NULL);
+		d->to[i].memory = strtoull(first_value(facts, "memory_available"), NULL, 10);
+		d->to[i].route = *first_value(facts, "path_lost")    ? CSV_ROUTE_LOST
+				 : *first_value(facts, "redirected") ? CSV_ROUTE_REDIRECTED
+								     : CSV_ROUTE_DIRECT;
+		json_decref(facts);
 	}
 	qsort(d->to, d->nto, sizeof(d->to[0]), by_route_and_memory);
 }
@@ -289,23 +282,18 @@ static enum csv_err open_node(struct drain *d)
 	return err;
 }
 
-static void on_own_fact(void *why, const struct csv_msg *msg)
-{
-	char volume[64], node[64];
-
-	if (msg->type == CSV_MSG_FACT && sscanf(msg->text, "last_relay %63s %63s", volume, node) == 2)
-		csv_fail(why, CSV_BUSY, "first restore its path, or drain it and unmount the volume there",
-			 "node %s reaches volume %s only through this node", node, volume);
-}
-
 /* A drained node is stopped next. The VMs of a node that needs its relay would then lose their disks. */
 static enum csv_err check_not_last_relay(struct drain *d)
 {
-	struct csv_msg req = { .type = CSV_MSG_NODE_FACTS, .node.nodeid = d->self_id };
+	json_t *facts = csv_facts_of(d->cl, d->self_id, d->c->timeout_ms);
+	char volume[64], node[64];
+	bool last = sscanf(first_value(facts, "last_relay"), "%63s %63s", volume, node) == 2;
 
-	csv_why_init(&d->c->why);
-	csv_client_call(d->cl, &req, d->c->timeout_ms, on_own_fact, &d->c->why, NULL);
-	return d->c->why.err;
+	json_decref(facts);
+	if (!last)
+		return CSV_OK;
+	return csv_fail(&d->c->why, CSV_BUSY, "first restore its path, or drain it and unmount the volume there",
+			"node %s reaches volume %s only through this node", node, volume);
 }
 
 enum csv_err csv_cmd_node_drain(struct csv_call *c)

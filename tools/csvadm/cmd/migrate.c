@@ -12,6 +12,7 @@
 #include "migrate/source/history.h"
 #include "tools/csvadm/claims.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/facts.h"
 #include "tools/csvadm/ping.h"
 #include "tools/csvadm/preflight.h"
 #include "tools/csvadm/progress.h"
@@ -121,30 +122,13 @@ static bool runs_elsewhere(const struct csv_call *c, const char *name, struct cs
 	return csv_vm_locate(&quiet, vm) == CSV_OK && *vm->node && !vm->here;
 }
 
-static void on_fact(void *arg, const struct csv_msg *msg)
-{
-	if (msg->type == CSV_MSG_FACT && memchr(msg->text, 0, sizeof(msg->text)))
-		csv_facts_add(arg, msg->text);
-}
-
 /* NULL: nobody told them. */
 static json_t *facts_of(struct csv_client *cl, const struct csv_call *c, const json_t *node)
 {
-	struct csv_msg req = { .type = CSV_MSG_NODE_FACTS };
-	json_t *facts;
-
-	if (!node)
-		return NULL;
-	facts = json_object();
-	req.node.nodeid = (uint32_t)json_integer_value(json_object_get(node, "id"));
-	if (csv_client_call(cl, &req, c->timeout_ms, on_fact, facts, NULL)) {
-		json_decref(facts);
-		return NULL;
-	}
-	return facts;
+	return node ? csv_facts_of(cl, (uint32_t)json_integer_value(json_object_get(node, "id")), c->timeout_ms) : NULL;
 }
 
-/* Most pauses end within seconds, and Pacemaker would reboot the guest after a refusal. So the command waits. */
+/* The command reads the definition, and so waits for a paused volume. Most pauses end within seconds. */
 static void warn_of_pause(struct csv_call *c, const char *definition)
 {
 	json_t *status = result_of(c, CSV_WORDS("status")), *volumes = json_object_get(status, "volumes");

@@ -5,26 +5,14 @@
 
 #include "lib/config.h"
 #include "tools/csvadm/doctor/doctor.h"
-#include "tools/csvadm/preflight.h"
+#include "tools/csvadm/facts.h"
 
 #define ADDRESS_FIX "set [migration] address in csvfs.conf on every node, and restart csvlockd there"
-
-static void on_fact(void *facts, const struct csv_msg *msg)
-{
-	if (msg->type == CSV_MSG_FACT && memchr(msg->text, 0, sizeof(msg->text)))
-		csv_facts_add(facts, msg->text);
-}
 
 /* NULL if the node does not answer. */
 static json_t *facts_of(struct csv_doctor *d, struct csv_client *cl, unsigned index)
 {
-	struct csv_msg request = { .type = CSV_MSG_NODE_FACTS, .node.nodeid = d->setup.live.conf.node[index].id };
-	json_t *facts = json_object();
-
-	if (!csv_client_call(cl, &request, d->call->timeout_ms, on_fact, facts, NULL))
-		return facts;
-	json_decref(facts);
-	return NULL;
+	return csv_facts_of(cl, d->setup.live.conf.node[index].id, d->call->timeout_ms);
 }
 
 static void check_unrecovered(struct csv_doctor *d, const json_t *own)

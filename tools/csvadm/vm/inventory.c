@@ -16,8 +16,8 @@
 #include "lib/number.h"
 #include "lib/running.h"
 #include "migrate/source/driver.h"
+#include "tools/csvadm/facts.h"
 #include "tools/csvadm/mounts.h"
-#include "tools/csvadm/preflight.h"
 #include "tools/csvadm/vm/definition.h"
 
 struct reader {
@@ -71,7 +71,12 @@ static void on_status(void *arg, const struct csv_msg *msg)
 		json_object_set_new_nocheck(r->nodes, msg->node.name, json_integer(msg->node.nodeid));
 }
 
-/* Reading a volume that waits for another node could block for minutes. */
+static bool is_readable(const char *state)
+{
+	return !strcmp(state, "online") || !strcmp(state, "redirected") || !strcmp(state, "frozen");
+}
+
+/* Reading a volume that waits for another node could block for minutes. A worse state of its own stays. */
 static void on_wait(void *arg, const struct csv_msg *msg)
 {
 	struct reader *r = arg;
@@ -80,7 +85,8 @@ static void on_wait(void *arg, const struct csv_msg *msg)
 
 	json_object_foreach(r->mounts, dir, mount)
 	{
-		if (msg->type == CSV_MSG_WAIT_ITEM && !strcmp(csv_vm_text(mount, "name"), msg->wait.volume))
+		if (msg->type == CSV_MSG_WAIT_ITEM && !strcmp(csv_vm_text(mount, "name"), msg->wait.volume) &&
+		    is_readable(csv_vm_text(mount, "state")))
 			json_object_set_new(mount, "state", json_sprintf("waiting for node %s", msg->wait.node));
 	}
 }
@@ -96,7 +102,6 @@ static void add_volumes(struct reader *r)
 		const json_t *known = json_object_get(r->mounts, m->mnt_dir);
 		const char *name = known ? csv_vm_text(known, "name") : m->mnt_dir;
 		const char *state = known ? csv_vm_text(known, "state") : "online";
-		bool readable = !strcmp(state, "online") || !strcmp(state, "redirected") || !strcmp(state, "frozen");
 		char device[CSV_MOUNT_DEVICE_SIZE];
 
 		if (strcmp(m->mnt_type, "fuse.csvfs") != 0)
@@ -105,7 +110,7 @@ static void add_volumes(struct reader *r)
 		if (*device && json_object_get(seen, device))
 			continue;
 		json_object_set_new(seen, device, json_true());
-		json_array_append_new(readable ? r->inv->volumes : r->inv->offline,
+		json_array_append_new(is_readable(state) ? r->inv->volumes : r->inv->offline,
 				      json_pack("{ssssss}", "name", name, "dir", m->mnt_dir, "state", state));
 	}
 	if (table)
@@ -133,12 +138,6 @@ static void on_local_vm(void *arg, const char *name, const char *manager)
 	add_running(r, name, r->inv->self, manager, false);
 }
 
-static void on_fact(void *facts, const struct csv_msg *msg)
-{
-	if (msg->type == CSV_MSG_FACT && memchr(msg->text, 0, sizeof(msg->text)))
-		csv_facts_add(facts, msg->text);
-}
-
 /* Replaces each %XX by its byte. */
 static void unescape(char *text)
 {
@@ -159,13 +158,11 @@ static void unescape(char *text)
 
 static void ask_node(struct reader *r, struct csv_client *cl, const char *node, uint32_t id)
 {
-	struct csv_msg request = { .type = CSV_MSG_NODE_FACTS, .node.nodeid = id };
-	json_t *facts = json_object(), *lines, *line;
+	json_t *facts = csv_facts_of(cl, id, r->c->timeout_ms), *lines, *line;
 	const char *announced;
 	uint64_t count;
 	size_t i;
 
-	csv_client_call(cl, &request, r->c->timeout_ms, on_fact, facts, NULL);
 	lines = json_object_get(facts, "vm");
 	json_array_foreach(lines, i, line)
 	{

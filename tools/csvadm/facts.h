@@ -1,0 +1,13 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Asks a node's csvlockd for its facts (lockd/vm/facts.h). */
+#ifndef CSV_TOOLS_FACTS_H
+#define CSV_TOOLS_FACTS_H
+
+#include <jansson.h>
+
+#include "lib/client.h"
+
+/* An object with an array of values for each key, which the caller drops. NULL if the node does not answer. */
+json_t *csv_facts_of(struct csv_client *cl, uint32_t nodeid, int timeout_ms);
+
+#endif
