@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A volume on an array that is unlike tgtd: CHAP, ALUA, no SYNCHRONIZE CACHE (16). All through csvadm and the mount."""
-import os
 import subprocess
 from pathlib import Path
 
@@ -20,15 +19,9 @@ INVALID_OPCODE = "status=2 sense=7205200000000000"
 @pytest.fixture
 def node(cluster):
     """The node that mounts LUN 2, which is empty before and after the test."""
-    def erase():
-        with open(cluster.target.backing_file(2), "r+b") as file:
-            size = file.seek(0, os.SEEK_END)
-            file.truncate(0)
-            file.truncate(size)
-
-    erase()
+    cluster.target.erase(2)
     yield cluster.node("n1")
-    erase()
+    cluster.target.erase(2)
 
 
 @pytest.fixture

@@ -28,10 +28,7 @@ def agents(cluster):
 def mount_second(cluster):
     """A function that mounts a second volume on a node."""
     lun = cluster.instance.lun_url(2)
-    with open(cluster.target.backing_file(2), "r+b") as file:
-        size = file.seek(0, 2)
-        file.truncate(0)
-        file.truncate(size)
+    cluster.target.erase(2)
     adm(cluster.node("n3"), "format", lun, "--name", "vol2", "--cluster", cluster.instance.name, "--journal", "16M")
 
     def mount(node):

@@ -19,6 +19,7 @@ from harness.instance import BIN, MOUNT_POINT
 from records import RECORDS, SIZE
 from redirect import WAIT_S, wait_redirected
 
+SECOND = "/run/csv/vol2"
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
 NO_NEW_CONNECTIONS = """
 table inet csv-no-syn {
@@ -179,6 +180,38 @@ def test_relay_node_dies(cluster, place, load):
     nothing_lost(second, place, load)
     csvfs.csvadm(one, ["umount", MOUNT_POINT])
     assert slot(second, before[0])["state"] == "clean"
+
+
+def test_redirect_with_chap(cluster):
+    """The volume is on LUN 2. The account applies to the whole target, so n1 first unmounts the other volume."""
+    one, two, _ = cluster.nodes
+    lun, account = f"{cluster.instance.lun_url(2)}?chap=san", ["--user", "hypervisors"]
+    adm(one, "umount", MOUNT_POINT)
+    cluster.target.tgtadm(["--op", "new", "--mode", "account", *account, "--password", "a-long-secret"])
+    cluster.target.admin("bind", "account", *account)
+    try:
+        for node in (one, two):
+            node.run(["install", "-D", "-m", "600", "/dev/stdin", "/etc/csvfs/chap/san"],
+                     input="user = hypervisors\nsecret = a-long-secret\n")
+        adm(one, "format", lun, "--name", "vol2", "--cluster", cluster.instance.name, "--journal", "16M", "--force")
+        for node in (one, two):
+            node.run(["mkdir", "-p", SECOND])
+            csvfs.csvadm(node, ["mount", lun, SECOND, "-o", f"log={node.dir}/csvfs-vol2.log"])
+        with Agent(one, seconds=WAIT_S) as guest:
+            guest.open("disk", f"{SECOND}/disk.raw", "O_RDWR|O_CREAT")
+            guest.pwrite("disk", "before", 0)
+            cluster.lun_cut("n1")
+            guest.pwrite("disk", "after", 6)
+            guest.fsync("disk")
+        assert [each["redirected_through"] for each in adm(one, "status")["volumes"]] == ["n2"]
+        assert two.run(["cat", f"{SECOND}/disk.raw"]).stdout == "beforeafter"
+    finally:
+        cluster.lun_heal("n1")
+        for node in (one, two):
+            node.run(["csvadm", "umount", SECOND], check=False)
+            node.remove_file("/etc/csvfs/chap/san")
+        cluster.target.tgtadm(["--op", "delete", "--mode", "account", *account])
+        cluster.target.erase(2)
 
 
 def test_last_relay_is_not_drained(cluster):

@@ -36,6 +36,13 @@ class Target(Box):
         """The file behind LUN `number`."""
         return self.dir / f"lun{number}.img"
 
+    def erase(self, number):
+        """Fill LUN `number` with zeros."""
+        with open(self.backing_file(number), "r+b") as file:
+            size = file.seek(0, 2)
+            file.truncate(0)
+            file.truncate(size)
+
     def create_luns(self, size):
         """Make the backing files, sparse, of `size` bytes each."""
         self.dir.mkdir(parents=True, exist_ok=True)
