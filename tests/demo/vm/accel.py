@@ -28,7 +28,9 @@ def choose():
     if cache.exists():
         return cache.read_text(encoding="ascii").strip()
     answer = "kvm" if os.access("/dev/kvm", os.R_OK | os.W_OK) and works("kvm") else "tcg"
-    cache.write_text(answer + "\n", encoding="ascii")
+    with tempfile.NamedTemporaryFile("w", dir=cache.parent, delete=False) as draft:  # Others may read the cache now.
+        draft.write(answer + "\n")
+    os.replace(draft.name, cache)
     return answer
 
 
