@@ -242,7 +242,8 @@ void csv_health_named(struct csv_mount *m)
 	csv_fs_unlock(&m->fs);
 	pthread_mutex_lock(&m->lock);
 	other = strcmp(m->sb.name, name) != 0;
-	memcpy(m->sb.name, name, sizeof(m->sb.name));
+	if (other) /* log lines read the name without the lock */
+		memcpy(m->sb.name, name, sizeof(m->sb.name));
 	pthread_mutex_unlock(&m->lock);
 	if (other && m->kind->named)
 		m->kind->named(m);
