@@ -436,6 +436,8 @@ enum csv_err csv_iscsi_open_single(const struct iscsi_login *login, struct csv_b
 	d->chap = login->chap;
 	memcpy(d->initiator, login->initiator, sizeof(d->initiator));
 	csv_iscsi_set_route(d, login->relay, login->choice);
+	if (login->isid)
+		d->isid = *login->isid;
 	return start(d, dev, NULL);
 }
 

@@ -6,6 +6,8 @@
 #include "csv/limits.h"
 #include "lib/bdev/iscsi_impl.h"
 
+#define RESET_UNANSWERED "tgt does not answer a LUN reset, and may be waiting for a dead node; set its nop_interval"
+
 void csv_iscsi_call_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 {
 	struct iscsi_call *call = arg;
@@ -31,7 +33,8 @@ bool csv_iscsi_call_wait_sent(struct iscsi_call *call, bool sent)
 	while (!call->done && !d->lost) {
 		csv_iscsi_pump(d, 100);
 		if (csv_iscsi_now() > deadline)
-			csv_iscsi_note_lost(d, "the target does not answer a command");
+			csv_iscsi_note_lost(d, call->task || !d->port.tgtd ? "the target does not answer a command"
+									   : RESET_UNANSWERED);
 	}
 	if (call->done && !d->lost)
 		return true;

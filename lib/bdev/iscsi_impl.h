@@ -139,6 +139,7 @@ struct iscsi_login {
 	const struct csv_relay *relay; /* NULL: the portals in `name` */
 	unsigned choice;
 	struct csv_bdev *above;     /* see struct csv_bdev */
+	const uint32_t *isid;       /* of a session that this one is to replace; NULL: a new one */
 };
 
 struct iscsi_dev {
@@ -225,6 +226,8 @@ unsigned csv_iscsi_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CS
 /* From now on `direct_works` is set when redirected I/O may return. */
 void csv_iscsi_start_prober(struct iscsi_dev *d);
 void csv_iscsi_stop_prober(struct iscsi_dev *d);
+/* Makes the target close the connections of this node's sessions on earlier routes. */
+void csv_iscsi_close_old_sessions(struct iscsi_dev *d);
 
 /* ---- iscsi_pump.c ---- */
 /* Sends the request, or hands it to the thread.  Any thread; never waits for the target. */

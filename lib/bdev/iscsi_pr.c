@@ -6,6 +6,8 @@
 #include "lib/bdev/iscsi_impl.h"
 #include "lib/scsi/pr.h"
 
+#define RESET_SLOW_MS 500 /* after which tgtd is taken to wait for a dead connection */
+
 static struct iscsi_dev *dev_of(struct csv_scsi_port *port)
 {
 	return port->owner;
@@ -68,6 +70,21 @@ static enum csv_err port_hold_io(struct csv_scsi_port *port)
 }
 
 /*
+ * tgtd answers a reset only when it has sent the answers of all earlier commands.  Those of a session whose path is cut
+ * can fill its connection, and would wait for TCP to give up.  Closing that connection drops only the answers: the
+ * reset still waits for the commands that are being executed.
+ */
+static void unblock_reset(struct iscsi_dev *d, const struct iscsi_call *call)
+{
+	uint64_t until = csv_iscsi_now() + RESET_SLOW_MS;
+
+	while (!call->done && !d->lost && csv_iscsi_now() < until)
+		csv_iscsi_pump(d, 100);
+	if (!call->done && !d->lost)
+		csv_iscsi_close_old_sessions(d);
+}
+
+/*
  * LOGICAL UNIT RESET and its answer: no command that any host had queued before it
  * will be executed after it (SAM-5 7.7).  Our own commands are let through first, so
  * that none of them is among the aborted.
@@ -84,6 +101,8 @@ static enum csv_err port_reset(struct csv_scsi_port *port)
 	if (port_hold_io(port) != CSV_OK)
 		return CSV_UNREACH;
 	res = iscsi_task_mgmt_async(d->ctx, d->name.lun, ISCSI_TM_LUN_RESET, 0xffffffff, 0, csv_iscsi_call_cb, &call);
+	if (res == 0 && port->tgtd)
+		unblock_reset(d, &call);
 	if (!csv_iscsi_call_wait_sent(&call, res == 0))
 		return CSV_UNREACH;
 	if (call.response != ISCSI_TMR_FUNC_COMPLETE)

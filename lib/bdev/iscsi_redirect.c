@@ -64,6 +64,55 @@ unsigned csv_iscsi_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CS
 	return n;
 }
 
+/* A login to the same LUN as the same initiator, on the direct path.  The caller wipes it. */
+static void copy_login(const struct iscsi_dev *d, struct iscsi_login *login)
+{
+	*login = (struct iscsi_login){ .name = d->name, .chap = d->chap };
+	memcpy(login->initiator, d->initiator, sizeof(login->initiator));
+}
+
+/* ---- sessions of earlier routes ---- */
+
+/*
+ * A login with its ISID ends a session (RFC 7143 6.3.5).  The new one registers no key and writes nothing.
+ *
+ * tgtd looks for the old session only in a login's security stage, which libiscsi skips unless it has an account.
+ * A target that needs none then chooses the method None, and never sees the account.
+ */
+static void close_session(struct iscsi_dev *d, uint32_t isid)
+{
+	struct iscsi_login login;
+	struct csv_bdev *session;
+
+	if (isid == d->isid)
+		return;
+	copy_login(d, &login);
+	login.relay = d->route.relayed ? &d->route.relay : NULL;
+	login.choice = d->route.choice;
+	login.isid = &isid;
+	if (!login.chap.n) {
+		login.chap.n = 1;
+		strcpy(login.chap.account[0].user, "none");
+		strcpy(login.chap.account[0].secret, "none");
+	}
+	if (csv_iscsi_open_single(&login, &session) == CSV_OK)
+		csv_bdev_close(session);
+	explicit_bzero(&login, sizeof(login));
+}
+
+/* These are the session that had the last writes, which may be a crashed predecessor's, and the direct one. */
+void csv_iscsi_close_old_sessions(struct iscsi_dev *d)
+{
+	const char *text = strrchr(d->writes_at, ' ');
+	uint32_t writer = text ? (uint32_t)strtoul(text, NULL, 16) : d->isid;
+
+	if (d->single)
+		return;
+	close_session(d, writer);
+	if (writer != d->route.direct_isid)
+		close_session(d, d->route.direct_isid);
+}
+
 /* ---- the test of the direct path ---- */
 
 /* False: the device is closing. */
@@ -114,9 +163,7 @@ void csv_iscsi_start_prober(struct iscsi_dev *d)
 	if (!p)
 		return;
 	p->d = d;
-	p->login.name = d->name;
-	p->login.chap = d->chap;
-	memcpy(p->login.initiator, d->initiator, sizeof(p->login.initiator));
+	copy_login(d, &p->login);
 	csv_flag_init(&p->stop);
 	if (csv_thread_start(&p->thread, probe_thread, p))
 		free_prober(p);

@@ -31,6 +31,7 @@ class Target(Box):
     def __init__(self, instance, luns=1):
         super().__init__(instance, fabric.TARGET)
         self.luns = luns
+        self.options = []  # for tgtd
 
     def backing_file(self, number):
         """The file behind LUN `number`."""
@@ -62,7 +63,7 @@ class Target(Box):
         self.finish_power_on()
         if self.pid_of("tgtd"):
             return
-        self.spawn("tgtd", ["tgtd", "-f", "-C", CONTROL_PORT])
+        self.spawn("tgtd", ["tgtd", "-f", "-C", CONTROL_PORT, *self.options])
         wait_until("tgtd to answer its control port", self.answers, 10,
                    dead=self.dead_reason("tgtd"))
         if f":{PORT}" not in self.tgtadm(["--op", "show", "--mode", "portal"]).stdout:
@@ -82,6 +83,11 @@ class Target(Box):
         serial = f"csv-{self.instance.name}-{number}"
         self.admin("update", "logicalunit", *lun, "--params",
                    f"thin_provisioning=1,scsi_sn={serial}")
+
+    def set_pings(self, on):
+        """Whether tgtd closes the connection of a new session that is silent for 5 s. Until tgtd ends."""
+        self.admin("update", "target", "-n", "nop_count", "-v", "4")
+        self.admin("update", "target", "-n", "nop_interval", "-v", "1" if on else "0")
 
     def add_portal(self):
         """A second portal, until tgtd ends."""

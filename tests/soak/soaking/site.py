@@ -25,6 +25,7 @@ class Site(Cluster):
 
     def __init__(self) -> None:
         super().__init__(Instance.from_environment("soak").name, nodes=4, lun_size="16G", token_ms=3000)
+        self.target.options = ["--iscsi", "nop_interval=1,nop_count=4"]  # as in docs/DISKS.md
         for node in self.nodes:
             node.variables = {"CSV_QEMU": str(ROOT / "tests" / "soak" / "qemu")}
         self.kills: Counter[str] = Counter()

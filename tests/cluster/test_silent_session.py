@@ -1,0 +1,124 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A node falls silent while tgt has more answers for it than its connection can hold.
+
+tgt answers a LUN reset only when it has sent those answers, or has closed the connection.
+"""
+import contextlib
+import subprocess
+
+import pytest
+
+import redirect
+from agents import Agent
+from commands import volume
+from harness import csvfs
+from harness.instance import MOUNT_POINT
+from redirect import WAIT_S
+
+READERS = 16
+HEADER, BLOCK, MIB = 48, 4096, 1 << 20  # bytes; HEADER is that of an iSCSI command
+READ = 'exec 3<"$0"; echo open; read go; dd bs=1M count=1 skip="$1" status=none <&3 | wc -c'
+
+
+@pytest.fixture(scope="module", autouse=True)
+def addresses(session_cluster):
+    with redirect.addresses(session_cluster):
+        yield
+
+
+@pytest.fixture
+def guest(cluster, place):
+    """A process on n1 with an open image, and readers that each read 1 MiB of it when their input ends."""
+    node, path = cluster.node("n1"), f"{place}/disk.bin"
+    redirect.forget_neighbours(cluster)
+    node.run(["dd", "if=/dev/urandom", f"of={path}", "bs=1M", f"count={READERS + 1}", "conv=fsync"])
+    with contextlib.ExitStack() as stack:
+        agent = stack.enter_context(Agent(node, seconds=WAIT_S))
+        agent.open("disk", path, "O_RDWR")
+        agent.pwrite("disk", "old".ljust(BLOCK), 0)
+        agent.fsync("disk")
+        agent.readers = [stack.enter_context(node.popen(["sh", "-c", READ, path, n + 1], stdin=subprocess.PIPE,
+                                                        stdout=subprocess.PIPE, text=True)) for n in range(READERS)]
+        assert [reader.stdout.readline() for reader in agent.readers] == ["open\n"] * READERS
+        yield agent
+        cluster.heal()  # After a failure, the processes can end only then.
+
+
+@contextlib.contextmanager
+def requests_held(cluster, guest, sender):
+    """A write and the reads wait in the stopped target. It serves them after the caller's fault."""
+    def unread():
+        listing = cluster.target.run(["ss", "-Htn", "state", "established", "dst", sender.address("stor")]).stdout
+        return sum(int(row.split()[0]) for row in listing.splitlines())
+
+    cluster.target.freeze()
+    try:
+        guest.write_behind("disk", ["new".ljust(BLOCK)])
+        cluster.wait_until("the write to reach the target", lambda: unread() >= BLOCK, WAIT_S)
+        before = unread()
+        for reader in guest.readers:
+            reader.stdin.close()
+        cluster.wait_until("the reads too", lambda: unread() >= before + HEADER * READERS // 2, WAIT_S)
+        yield
+    finally:
+        cluster.target.thaw()
+
+
+def check_goes_on(cluster, guest, place):
+    assert guest.outcomes() == [0]
+    assert [int(reader.stdout.read()) for reader in guest.readers] == [MIB] * READERS
+    guest.fsync("disk")
+    assert cluster.node("n3").run(["head", "-c", "3", f"{place}/disk.bin"]).stdout == "new"
+
+
+def test_redirect(cluster, guest, place):
+    with requests_held(cluster, guest, cluster.node("n1")):
+        cluster.lun_cut("n1")
+    redirect.wait_redirected(cluster, cluster.node("n1"))
+    check_goes_on(cluster, guest, place)
+
+
+def test_relay_loses_its_path(cluster, guest, place):
+    """The silent connection is the relay's, and carries n1's session."""
+    n1 = cluster.node("n1")
+    cluster.lun_cut("n1")
+    relay = redirect.wait_redirected(cluster, n1)
+    guest.fsync("disk")
+    with requests_held(cluster, guest, relay):
+        cluster.lun_cut(relay.name)
+    redirect.wait_redirected(cluster, n1, but=relay)
+    check_goes_on(cluster, guest, place)
+
+
+@pytest.fixture
+def pinging_target(cluster):
+    """tgt as docs/DISKS.md sets it up. The setting applies to new sessions."""
+    cluster.target.set_pings(True)
+    csvfs.csvadm(cluster.node("n1"), ["umount", MOUNT_POINT])
+    csvfs.mount(cluster.node("n1"), cluster.lun)
+    yield
+    cluster.target.set_pings(False)
+
+
+def check_recovered(cluster, place):
+    n2 = cluster.node("n2")
+    assert n2.run(["head", "-c", "3", f"{place}/disk.bin"], timeout=WAIT_S).stdout in ("old", "new")
+    cluster.wait_until("the recovery to end", lambda: volume(n2)["state"] == "online", WAIT_S)
+
+
+def test_fence(cluster, pinging_target, guest, place):
+    with requests_held(cluster, guest, cluster.node("n1")):
+        cluster.poweroff("n1")
+    check_recovered(cluster, place)
+
+
+def test_blocked_fence_is_reported_and_can_be_released(cluster, guest, place):
+    """The steps of docs/TROUBLESHOOTING.md, on a tgt without pings."""
+    n1, *others = cluster.nodes
+    logs = {node.dir / "csvfs.log": (node.dir / "csvfs.log").stat().st_size for node in others}
+    with requests_held(cluster, guest, n1):
+        cluster.poweroff("n1")
+    cluster.wait_until("the log line", lambda: any(b"tgt does not answer a LUN reset" in log.read_bytes()[start:]
+                                                   for log, start in logs.items()), 2 * WAIT_S, every=0.5)
+    cluster.target.run(["ss", "--kill", "--tcp", "dst", n1.address("stor")])
+    check_recovered(cluster, place)
