@@ -92,11 +92,10 @@ def test_relay_loses_its_path(cluster, guest, place):
 
 @pytest.fixture
 def pinging_target(cluster):
-    """tgt as docs/DISKS.md sets it up. The setting applies to new sessions."""
+    """tgt as docs/DISKS.md sets it up. A session keeps the setting of its login, so only this one of n1 has it."""
     cluster.target.set_pings(True)
     csvfs.csvadm(cluster.node("n1"), ["umount", MOUNT_POINT])
     csvfs.mount(cluster.node("n1"), cluster.lun)
-    yield
     cluster.target.set_pings(False)
 
 
