@@ -114,6 +114,7 @@ def test_volume_stays_ready_while_csvlockd_restarts(cluster):
     csvfs.wait_online(n1)
     csvadm(n1, "umount", MOUNT_POINT)
     cluster.wait_until("both attributes to go", lambda: attributes() == [], WAIT_S)
+    csvfs.mount(n1, cluster.lun)  # The next test would reboot n1, and Pacemaker would then fence its new mount.
 
 
 def test_destination_stays_when_the_scores_change(cluster, tmp_path):
@@ -176,3 +177,4 @@ def test_last_relay_reboots(cluster, tmp_path):
     csvadm(n2, "vm", "stop", "db1", "--force")
     n1.run(["cp", path, tmp_path / "after.raw"])
     assert bootsector.lost(tmp_path / "after.raw", havms.records(n1, "db1") + havms.records(n2, "db1")) == []
+    csvfs.mount(n3, cluster.lun)
