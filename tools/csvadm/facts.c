@@ -21,3 +21,8 @@ json_t *csv_facts_of(struct csv_client *cl, uint32_t nodeid, int timeout_ms)
 	json_decref(facts);
 	return NULL;
 }
+
+const char *csv_fact(const json_t *facts, const char *key)
+{
+	return json_string_value(json_array_get(json_object_get(facts, key), 0)) ?: "";
+}

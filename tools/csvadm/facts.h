@@ -9,5 +9,7 @@
 
 /* An object with an array of values for each key, which the caller drops. NULL if the node does not answer. */
 json_t *csv_facts_of(struct csv_client *cl, uint32_t nodeid, int timeout_ms);
+/* The first value of a fact; "" if there is none. */
+const char *csv_fact(const json_t *facts, const char *key);
 
 #endif

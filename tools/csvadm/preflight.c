@@ -10,6 +10,7 @@
 #include "csv/limits.h"
 #include "lib/nearest.h"
 #include "lib/tls.h"
+#include "tools/csvadm/facts.h"
 
 enum answer { GOOD, BAD, UNKNOWN };
 
@@ -57,14 +58,6 @@ static const char *str(const json_t *o, const char *key)
 	return s ? s : "";
 }
 
-/* First value of a fact; "" if there is none. */
-static const char *fact(const json_t *facts, const char *key)
-{
-	const char *s = json_string_value(json_array_get(json_object_get(facts, key), 0));
-
-	return s ? s : "";
-}
-
 static bool has(const json_t *facts, const char *key, const char *value)
 {
 	const json_t *v;
@@ -107,7 +100,7 @@ static enum answer members(const struct csv_preflight *p, struct text *t)
 		return say(t, BAD, "%s is %s", p->to, str(to, "state"));
 	if (!json_is_true(json_object_get(p->node, "quorate")))
 		return say(t, BAD, "this part of the cluster has no quorum");
-	if (*fact(p->there, "drained"))
+	if (*csv_fact(p->there, "drained"))
 		return say(t, BAD, "%s is drained: run csvadm node undrain there", p->to);
 	return say(t, GOOD, "%s and %s are members, with quorum", str(p->node, "name"), p->to);
 }
@@ -163,14 +156,14 @@ static bool lacks(const json_t *here, const json_t *there, char flag[64])
 
 static enum answer processor(const struct csv_preflight *p, struct text *t)
 {
-	const char *a = fact(p->here, "cpu_vendor"), *b = fact(p->there, "cpu_vendor");
+	const char *a = csv_fact(p->here, "cpu_vendor"), *b = csv_fact(p->there, "cpu_vendor");
 	char flag[64];
 
 	if (!p->needs.kvm)
 		return say(t, GOOD, "the VM's processor is emulated, so any host will do");
 	if (!*a || !*b)
 		return say(t, UNKNOWN, "%s did not report its processor", *a ? p->to : "this node");
-	if (strcmp(fact(p->there, "kvm"), "yes"))
+	if (strcmp(csv_fact(p->there, "kvm"), "yes"))
 		return say(t, BAD, "%s has no KVM", p->to);
 	if (strcmp(a, b))
 		return say(t, BAD, "%s here, %s on %s", a, b, p->to);
@@ -212,7 +205,7 @@ static bool same_net(const struct net *a, const struct net *b, unsigned bits)
 /* Where the incoming VM will listen: the IP of the request, else of the destination's configuration. */
 static void listens(const struct csv_preflight *p, char ip[64])
 {
-	const char *at = p->uri ? p->uri + strlen("tcp:") : fact(p->there, "migration_address");
+	const char *at = p->uri ? p->uri + strlen("tcp:") : csv_fact(p->there, "migration_address");
 
 	if (*at == '[')
 		snprintf(ip, 64, "%.*s", (int)strcspn(at + 1, "]"), at + 1);
@@ -239,7 +232,7 @@ static bool find_address(const json_t *facts, const struct net *ip, struct net *
 /* A node that uses TLS reports the fingerprint of its key. */
 static enum answer tls(const struct csv_preflight *p, struct text *t)
 {
-	const char *here = fact(p->here, "migration_tls"), *there = fact(p->there, "migration_tls");
+	const char *here = csv_fact(p->here, "migration_tls"), *there = csv_fact(p->there, "migration_tls");
 
 	if (!strcmp(here, "unusable") || !strcmp(there, "unusable"))
 		return say(t, BAD,
@@ -382,7 +375,7 @@ static enum answer bridges(const struct csv_preflight *p, struct text *t)
 
 static enum answer memory(const struct csv_preflight *p, struct text *t)
 {
-	unsigned long long there = strtoull(fact(p->there, "memory_available"), NULL, 10) >> 20;
+	unsigned long long there = strtoull(csv_fact(p->there, "memory_available"), NULL, 10) >> 20;
 	unsigned long long wanted = p->needs.memory >> 20;
 
 	if (!there)
@@ -424,7 +417,7 @@ static enum answer disks(const struct csv_preflight *p, struct text *t)
 
 static enum answer luns(const struct csv_preflight *p, struct text *t)
 {
-	unsigned long there = strtoul(fact(p->there, "luns"), NULL, 10);
+	unsigned long there = strtoul(csv_fact(p->there, "luns"), NULL, 10);
 	size_t n = json_array_size(p->luns), i;
 	const json_t *id;
 
@@ -435,7 +428,7 @@ static enum answer luns(const struct csv_preflight *p, struct text *t)
 	{
 		if (has(p->there, "lun", json_string_value(id)))
 			continue;
-		if (!*fact(p->there, "luns") || json_array_size(json_object_get(p->there, "lun")) < there)
+		if (!*csv_fact(p->there, "luns") || json_array_size(json_object_get(p->there, "lun")) < there)
 			return say(t, UNKNOWN, "%s did not report all its LUNs", p->to);
 		return say(t, BAD, "%s does not see the LUN %s", p->to, json_string_value(id));
 	}

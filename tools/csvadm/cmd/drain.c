@@ -84,11 +84,6 @@ static void on_node(void *arg, const struct csv_msg *msg)
 	}
 }
 
-static const char *first_value(const json_t *facts, const char *key)
-{
-	return json_string_value(json_array_get(json_object_get(facts, key), 0)) ?: "";
-}
-
 /* Nodes with their own paths come first, then redirected ones, and those without a path last. */
 static int by_route_and_memory(const void *a, const void *b)
 {
@@ -105,10 +100,10 @@ static void sort_nodes(struct drain *d)
 	for (unsigned i = 0; i < d->nto; i++) {
 		json_t *facts = csv_facts_of(d->cl, d->to[i].id, d->c->timeout_ms);
 
-		d->to[i].memory = strtoull(first_value(facts, "memory_available"), NULL, 10);
-		d->to[i].route = *first_value(facts, "path_lost")    ? CSV_ROUTE_LOST
-				 : *first_value(facts, "redirected") ? CSV_ROUTE_REDIRECTED
-								     : CSV_ROUTE_DIRECT;
+		d->to[i].memory = strtoull(csv_fact(facts, "memory_available"), NULL, 10);
+		d->to[i].route = *csv_fact(facts, "path_lost")	  ? CSV_ROUTE_LOST
+				 : *csv_fact(facts, "redirected") ? CSV_ROUTE_REDIRECTED
+								  : CSV_ROUTE_DIRECT;
 		json_decref(facts);
 	}
 	qsort(d->to, d->nto, sizeof(d->to[0]), by_route_and_memory);
@@ -287,7 +282,7 @@ static enum csv_err check_not_last_relay(struct drain *d)
 {
 	json_t *facts = csv_facts_of(d->cl, d->self_id, d->c->timeout_ms);
 	char volume[64], node[64];
-	bool last = sscanf(first_value(facts, "last_relay"), "%63s %63s", volume, node) == 2;
+	bool last = sscanf(csv_fact(facts, "last_relay"), "%63s %63s", volume, node) == 2;
 
 	json_decref(facts);
 	if (!last)
