@@ -57,6 +57,14 @@ def sessions(node):
     return node.run(["ss", "-Htn", "state", "established", "dport", "=", ":3260"]).stdout.count("\n")
 
 
+def test_reload_just_after_a_crash(cluster):
+    """The successor does not listen yet. It needs no drain."""
+    node = cluster.node("n1")
+    script = 'kill -KILL "$0"; exec "$1" --json node reload'
+    done = node.run(["sh", "-c", script, pid_of(node, "csvfs"), BIN / "csvadm"])
+    assert [v["result"] for v in json.loads(done.stdout)["volumes"]] == ["reloaded"], done.stderr
+
+
 def test_writers_ride_through(cluster, place, load, trio):
     n1 = cluster.node("n1")
     disk = containers.make_disk(n1, f"{place}/vm", "chain", 1 << 30)

@@ -17,6 +17,7 @@
 #include "tools/csvadm/volumes.h"
 
 #define REATTACH_LOOK_MS 50
+#define SUCCESSOR_MS 3000
 
 struct daemon {
 	char name[CSV_MOUNT_DEVICE_SIZE]; /* of its socket */
@@ -139,12 +140,25 @@ static enum csv_err ask(struct csv_call *c, struct daemon *d, enum csv_reload_op
 	return d->reachable ? err : CSV_OK;
 }
 
+/* After a crash, the successor listens only when it serves the mount.  A mount of the first release never does. */
+static enum csv_err check_mount(struct csv_call *c, struct daemon *mount)
+{
+	enum csv_err err;
+
+	for (int ms = 0; !(err = ask(c, mount, CSV_RELOAD_CHECK)) && !mount->reachable && ms < SUCCESSOR_MS;
+	     ms += REATTACH_LOOK_MS) {
+		csv_why_init(&c->why);
+		poll(NULL, 0, REATTACH_LOOK_MS);
+	}
+	return err;
+}
+
 static enum csv_err check_all(struct csv_call *c, struct node *n)
 {
 	enum csv_err err = c->argc > 1 ? CSV_OK : check_migrations(c, n);
 
 	for (unsigned i = 0; i < n->nmounts && !err; i++)
-		err = ask(c, &n->mounts[i], CSV_RELOAD_CHECK);
+		err = check_mount(c, &n->mounts[i]);
 	return err || !n->lockd_runs ? err : ask(c, &n->lockd, CSV_RELOAD_CHECK);
 }
 
