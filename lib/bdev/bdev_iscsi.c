@@ -438,6 +438,7 @@ enum csv_err csv_iscsi_open_single(const struct iscsi_login *login, struct csv_b
 	csv_iscsi_set_route(d, login->relay, login->choice);
 	if (login->isid)
 		d->isid = *login->isid;
+	d->open_iscsi = login->open_iscsi;
 	return start(d, dev, NULL);
 }
 

@@ -97,14 +97,18 @@ static enum csv_err end_old_session(struct csv_bdev *dev, uint64_t key)
 	enum csv_err err = csv_pr_register_lasting(port, key);
 	bool aborted;
 
+	if (err == CSV_OK && port->tgtd)
+		csv_disk_close_old_sessions(d);
 	if (err == CSV_OK && has_unknown_writes(d, port))
 		err = csv_pr_end_lost_session(port, key, type);
 	else if (err == CSV_OK)
 		err = csv_pr_remove_lost_sessions(port, key, type, &aborted);
 	d->route.moved = err != CSV_OK;
 	d->awaited = err == CSV_OK;
-	if (d->trail && err == CSV_OK && !d->route.relay)
-		d->trail->relayed = false;
+	if (d->trail && err == CSV_OK) {
+		d->trail->isid = d->route.isid;
+		d->trail->relayed = d->route.relay != NULL;
+	}
 	return err;
 }
 
@@ -218,7 +222,7 @@ static enum csv_guard_outcome verify(struct disk_dev *d, const char *reason, uns
 /* Only this thread changes the route. */
 static void resume(struct disk_dev *d, const char *text)
 {
-	csv_guard_resume(&d->guard, d->route.relay ? d->route.node : NULL, text, csv_disk_now());
+	csv_guard_resume(&d->guard, d->route.relay ? d->route.through.node : NULL, text, csv_disk_now());
 }
 
 /* Step 1; the gate is shut until come_back(). False: given up, while the kernel still has something. */

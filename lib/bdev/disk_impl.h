@@ -61,7 +61,9 @@ struct disk_route {
 	_Atomic bool hurrying;      /* the watch has paused the device, and will ask for a check */
 	/* pr_lock */
 	struct csv_lent_port port;  /* of `relay`; replaces the paths */
-	char node[CSV_NODENAME_MAX + 1]; /* the relay's */
+	struct csv_relay through;   /* what `relay` was opened with */
+	unsigned choice;
+	uint32_t isid;              /* of `relay`; 0: none */
 	unsigned turn;              /* index of the relay to try next */
 	bool moved;                 /* a session of another route may still have the key */
 	/* the watch's */
@@ -137,9 +139,11 @@ unsigned csv_disk_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV
 void csv_disk_watch_route(struct disk_dev *d);
 /* True if the disk has iSCSI sessions and none is logged in. */
 bool csv_disk_direct_is_down(struct disk_dev *d);
-/* These three need pr_lock, and the first two that no request is under way. */
+/* These four need pr_lock, and the first two that no request is under way. */
 bool csv_disk_open_relay(struct disk_dev *d, const struct csv_relay *relay, unsigned choice);
 void csv_disk_close_relay(struct disk_dev *d);
+/* Makes the target close the connections of this node's sessions on earlier routes (iscsi_tgt.c). */
+void csv_disk_close_old_sessions(struct disk_dev *d);
 /* Sets `path`: the kernel's paths as they are now, or the relay. */
 void csv_disk_look(struct disk_dev *d);
 

@@ -40,6 +40,24 @@ unsigned csv_disk_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV
 	return n;
 }
 
+/* A login as the initiator of session `s`, on the route in use.  The caller erases it. */
+static bool copy_login(struct disk_dev *d, const struct disk_session *s, struct iscsi_login *login)
+{
+	char portals[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE];
+
+	if (!csv_disk_session_login(s, login))
+		return false;
+	if (d->route.relay) {
+		login->relay = &d->route.through;
+		login->choice = d->route.choice;
+		return true;
+	}
+	if (!csv_disk_portals(&d->dev, portals))
+		return false;
+	snprintf(login->name.portal[0], sizeof(login->name.portal[0]), "%s", portals[0]);
+	return true;
+}
+
 /* ---- the session through a relay; the device's thread, with pr_lock and no request under way ---- */
 
 bool csv_disk_direct_is_down(struct disk_dev *d)
@@ -56,6 +74,7 @@ static void set_relay(struct disk_dev *d, struct csv_bdev *relay)
 	d->route.relay = relay;
 	d->route.direct_works = false;
 	pthread_mutex_unlock(&d->lock);
+	d->route.isid = relay ? ((struct iscsi_dev *)relay)->isid : 0;
 	/* Nobody sees what the target forgets between two sessions (J4). */
 	csv_bdev_generation_bump(&d->dev);
 	d->route.moved = true;
@@ -81,7 +100,8 @@ bool csv_disk_open_relay(struct disk_dev *d, const struct csv_relay *relay, unsi
 		return false;
 	}
 	csv_iscsi_lend_port(dev, &d->route.port);
-	memcpy(d->route.node, relay->node, sizeof(d->route.node));
+	d->route.through = *relay;
+	d->route.choice = choice;
 	set_relay(d, dev);
 	return true;
 }
@@ -95,6 +115,28 @@ void csv_disk_close_relay(struct disk_dev *d)
 	set_relay(d, NULL);
 	d->npaths = 0;
 	csv_bdev_close(relay);
+}
+
+/*
+ * These are the kernel's sessions that have lost their connection, and the last one through a relay.  A reset through
+ * the kernel cannot be interrupted, so they are closed before it, whether they would block it or not.
+ */
+void csv_disk_close_old_sessions(struct disk_dev *d)
+{
+	uint32_t relayed = d->trail ? d->trail->isid : 0;
+	struct disk_session sessions[DISK_SESSIONS];
+	unsigned n = csv_disk_sessions(d->paths.rdev, sessions);
+	struct iscsi_login login;
+
+	for (unsigned i = 0; i < n; i++) {
+		if (csv_disk_session_state(&sessions[i]) == DISK_SESSION_UP || !copy_login(d, &sessions[i], &login))
+			continue;
+		login.open_iscsi = true;
+		csv_iscsi_close_session(&login, sessions[i].id);
+	}
+	if (n && relayed && relayed != d->route.isid && copy_login(d, &sessions[0], &login))
+		csv_iscsi_close_session(&login, relayed);
+	explicit_bzero(&login, sizeof(login));
 }
 
 void csv_disk_look(struct disk_dev *d)

@@ -6,7 +6,7 @@
 #include "csv/limits.h"
 #include "lib/bdev/iscsi_impl.h"
 
-#define RESET_UNANSWERED "tgt does not answer a LUN reset, and may be waiting for a dead node; set its nop_interval"
+#define RESET_UNANSWERED "tgt does not answer a LUN reset, and may be waiting for a dead node; see TROUBLESHOOTING.md"
 
 void csv_iscsi_call_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 {

@@ -14,6 +14,7 @@
  *   iscsi_pr.c       the SCSI port: single commands for pr.c, and what other threads ask for
  *   iscsi_guard.c    the way back after a loss or conflict (F2), as guard.c decides it
  *   iscsi_redirect.c sessions through another node's relay, and the return from them (F7)
+ *   iscsi_tgt.c      silent connections on tgtd
  *
  * Everything but the part of struct iscsi_dev marked `shared` belongs to the thread,
  * which lends it to a submitting thread only while it sleeps (iscsi_pump.c).
@@ -44,6 +45,7 @@
 #define ISCSI_OPEN_MS 10000           /* bound of an open */
 #define ISCSI_LOGIN_MS 5000           /* bound of one attempt to log in */
 #define ISCSI_SETTLE_MS 500           /* see csv_iscsi_come_back() */
+#define OPEN_ISCSI_OUI 0x00023d       /* open-iscsi's ISIDs are this and the session's number */
 
 struct iscsi_lun_name {
 	char portal[ISCSI_PORTALS][128]; /* host[:port], [v6][:port] */
@@ -140,6 +142,7 @@ struct iscsi_login {
 	unsigned choice;
 	struct csv_bdev *above;     /* see struct csv_bdev */
 	const uint32_t *isid;       /* of a session that this one is to replace; NULL: a new one */
+	bool open_iscsi;            /* that session is the kernel's, and `isid` is its number */
 };
 
 struct iscsi_dev {
@@ -148,6 +151,7 @@ struct iscsi_dev {
 	char initiator[224];
 	struct iscsi_chap chap;
 	uint32_t isid;              /* the same at each direct login: the target then ends the old session (RFC 7143 6.3.5) */
+	bool open_iscsi;            /* `isid` is the number of a session of the kernel */
 	bool rdonly;
 	bool inherited;             /* the session before a reload may still be registered */
 	bool single;                /* see csv_iscsi_open_single() */
@@ -228,6 +232,10 @@ void csv_iscsi_start_prober(struct iscsi_dev *d);
 void csv_iscsi_stop_prober(struct iscsi_dev *d);
 /* Makes the target close the connections of this node's sessions on earlier routes. */
 void csv_iscsi_close_old_sessions(struct iscsi_dev *d);
+
+/* ---- iscsi_tgt.c ---- */
+/* Makes the target close the connection of this initiator's session with that ISID.  It erases *login. */
+void csv_iscsi_close_session(struct iscsi_login *login, uint32_t isid);
 
 /* ---- iscsi_pump.c ---- */
 /* Sends the request, or hands it to the thread.  Any thread; never waits for the target. */

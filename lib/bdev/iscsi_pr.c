@@ -69,11 +69,7 @@ static enum csv_err port_hold_io(struct csv_scsi_port *port)
 	return d->up && !d->lost ? CSV_OK : CSV_UNREACH;
 }
 
-/*
- * tgtd answers a reset only when it has sent the answers of all earlier commands.  Those of a session whose path is cut
- * can fill its connection, and would wait for TCP to give up.  Closing that connection drops only the answers: the
- * reset still waits for the commands that are being executed.
- */
+/* iscsi_tgt.c says why a reset can be blocked. */
 static void unblock_reset(struct iscsi_dev *d, const struct iscsi_call *call)
 {
 	uint64_t until = csv_iscsi_now() + RESET_SLOW_MS;

@@ -73,31 +73,16 @@ static void copy_login(const struct iscsi_dev *d, struct iscsi_login *login)
 
 /* ---- sessions of earlier routes ---- */
 
-/*
- * A login with its ISID ends a session (RFC 7143 6.3.5).  The new one registers no key and writes nothing.
- *
- * tgtd looks for the old session only in a login's security stage, which libiscsi skips unless it has an account.
- * A target that needs none then chooses the method None, and never sees the account.
- */
 static void close_session(struct iscsi_dev *d, uint32_t isid)
 {
 	struct iscsi_login login;
-	struct csv_bdev *session;
 
 	if (isid == d->isid)
 		return;
 	copy_login(d, &login);
 	login.relay = d->route.relayed ? &d->route.relay : NULL;
 	login.choice = d->route.choice;
-	login.isid = &isid;
-	if (!login.chap.n) {
-		login.chap.n = 1;
-		strcpy(login.chap.account[0].user, "none");
-		strcpy(login.chap.account[0].secret, "none");
-	}
-	if (csv_iscsi_open_single(&login, &session) == CSV_OK)
-		csv_bdev_close(session);
-	explicit_bzero(&login, sizeof(login));
+	csv_iscsi_close_session(&login, isid);
 }
 
 /* These are the session that had the last writes, which may be a crashed predecessor's, and the direct one. */

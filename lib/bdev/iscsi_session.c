@@ -82,7 +82,10 @@ static struct iscsi_context *new_context(struct iscsi_dev *d)
 	iscsi_set_noautoreconnect(ctx, 1);
 	iscsi_set_session_type(ctx, ISCSI_SESSION_NORMAL);
 	iscsi_set_targetname(ctx, d->name.target);
-	iscsi_set_isid_random(ctx, d->isid >> 8, d->isid & 0xff);
+	if (d->open_iscsi)
+		iscsi_set_isid_oui(ctx, OPEN_ISCSI_OUI, d->isid);
+	else
+		iscsi_set_isid_random(ctx, d->isid >> 8, d->isid & 0xff);
 	if (d->chap.n)
 		iscsi_set_initiator_username_pwd(ctx, d->chap.account[d->chap.current].user,
 						 d->chap.account[d->chap.current].secret);

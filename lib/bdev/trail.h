@@ -11,8 +11,8 @@
 
 struct csv_bdev_trail {
 	_Atomic bool relayed; /* a session through a relay may have writes, or a registration */
+	uint32_t isid; /* libiscsi: for the successor's direct sessions; a kernel disk: of the last relayed one, or 0 */
 	/* libiscsi only: */
-	uint32_t isid;       /* for the successor's direct sessions */
 	char writes_at[144]; /* the session that has carried writes last */
 	struct csv_relay relay;
 	unsigned choice;

@@ -11,13 +11,19 @@ import pytest
 import redirect
 from agents import Agent
 from commands import volume
-from harness import csvfs
-from harness.instance import MOUNT_POINT
 from redirect import WAIT_S
 
 READERS = 16
 HEADER, BLOCK, MIB = 48, 4096, 1 << 20  # bytes; HEADER is that of an iSCSI command
-READ = 'exec 3<"$0"; echo open; read go; dd bs=1M count=1 skip="$1" status=none <&3 | wc -c'
+# One process that is running already, so that all reads start at once on a slow machine too.
+READ = f"""
+import concurrent.futures, os, sys
+fd = os.open(sys.argv[1], os.O_RDONLY)
+with concurrent.futures.ThreadPoolExecutor({READERS}) as pool:
+    print("open", flush=True)
+    sys.stdin.read()
+    print(sum(pool.map(lambda n: len(os.pread(fd, {MIB}, (n + 1) * {MIB})), range({READERS}))))
+"""
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -28,7 +34,7 @@ def addresses(session_cluster):
 
 @pytest.fixture
 def guest(cluster, place):
-    """A process on n1 with an open image, and readers that each read 1 MiB of it when their input ends."""
+    """A process on n1 with an open image, and a reader whose threads each read 1 MiB of it when its input ends."""
     node, path = cluster.node("n1"), f"{place}/disk.bin"
     redirect.forget_neighbours(cluster)
     node.run(["dd", "if=/dev/urandom", f"of={path}", "bs=1M", f"count={READERS + 1}", "conv=fsync"])
@@ -37,9 +43,9 @@ def guest(cluster, place):
         agent.open("disk", path, "O_RDWR")
         agent.pwrite("disk", "old".ljust(BLOCK), 0)
         agent.fsync("disk")
-        agent.readers = [stack.enter_context(node.popen(["sh", "-c", READ, path, n + 1], stdin=subprocess.PIPE,
-                                                        stdout=subprocess.PIPE, text=True)) for n in range(READERS)]
-        assert [reader.stdout.readline() for reader in agent.readers] == ["open\n"] * READERS
+        agent.reader = stack.enter_context(node.popen(["/usr/bin/python3", "-c", READ, path], stdin=subprocess.PIPE,
+                                                      stdout=subprocess.PIPE, text=True))
+        assert agent.reader.stdout.readline() == "open\n"
         yield agent
         cluster.heal()  # After a failure, the processes can end only then.
 
@@ -56,8 +62,7 @@ def requests_held(cluster, guest, sender):
         guest.write_behind("disk", ["new".ljust(BLOCK)])
         cluster.wait_until("the write to reach the target", lambda: unread() >= BLOCK, WAIT_S)
         before = unread()
-        for reader in guest.readers:
-            reader.stdin.close()
+        guest.reader.stdin.close()
         cluster.wait_until("the reads too", lambda: unread() >= before + HEADER * READERS // 2, WAIT_S)
         yield
     finally:
@@ -66,7 +71,7 @@ def requests_held(cluster, guest, sender):
 
 def check_goes_on(cluster, guest, place):
     assert guest.outcomes() == [0]
-    assert [int(reader.stdout.read()) for reader in guest.readers] == [MIB] * READERS
+    assert int(guest.reader.stdout.read()) == MIB * READERS
     guest.fsync("disk")
     assert cluster.node("n3").run(["head", "-c", "3", f"{place}/disk.bin"]).stdout == "new"
 
@@ -90,13 +95,25 @@ def test_relay_loses_its_path(cluster, guest, place):
     check_goes_on(cluster, guest, place)
 
 
+def test_relay_loses_its_path_as_the_direct_one_returns(cluster, guest, place):
+    n1 = cluster.node("n1")
+    cluster.lun_cut("n1")
+    relay = redirect.wait_redirected(cluster, n1)
+    guest.fsync("disk")
+    with requests_held(cluster, guest, relay):
+        cluster.lun_cut(relay.name)
+        cluster.set_link("n1", "mig", False)
+        cluster.lun_heal("n1")
+    check_goes_on(cluster, guest, place)
+    assert volume(n1)["state"] == "online"
+
+
 @pytest.fixture
-def pinging_target(cluster):
-    """tgt as docs/DISKS.md sets it up. A session keeps the setting of its login, so only this one of n1 has it."""
-    cluster.target.set_pings(True)
-    csvfs.csvadm(cluster.node("n1"), ["umount", MOUNT_POINT])
-    csvfs.mount(cluster.node("n1"), cluster.lun)
-    cluster.target.set_pings(False)
+def impatient_target(cluster):
+    """The target's host as docs/DISKS.md sets it up."""
+    before = cluster.target.set_tcp_retries(5)
+    yield
+    cluster.target.set_tcp_retries(before)
 
 
 def check_recovered(cluster, place):
@@ -105,14 +122,14 @@ def check_recovered(cluster, place):
     cluster.wait_until("the recovery to end", lambda: volume(n2)["state"] == "online", WAIT_S)
 
 
-def test_fence(cluster, pinging_target, guest, place):
+def test_fence(cluster, impatient_target, guest, place):
     with requests_held(cluster, guest, cluster.node("n1")):
         cluster.poweroff("n1")
     check_recovered(cluster, place)
 
 
 def test_blocked_fence_is_reported_and_can_be_released(cluster, guest, place):
-    """The steps of docs/TROUBLESHOOTING.md, on a tgt without pings."""
+    """The steps of docs/TROUBLESHOOTING.md, on a target with the default TCP settings."""
     n1, *others = cluster.nodes
     logs = {node.dir / "csvfs.log": (node.dir / "csvfs.log").stat().st_size for node in others}
     with requests_held(cluster, guest, n1):

@@ -13,7 +13,7 @@ sys.path.append(str(ROOT / "tests" / "demo"))  # vm: what the imported tests imp
 
 # Tests of the cluster that test_cluster.py has imported.
 pytest.register_assert_rewrite("test_backup", "test_coherence", "test_deaths", "test_exclusion", "test_handoff",
-                               "test_migrate")
+                               "test_migrate", "test_silent_session")
 
 
 def pytest_configure(config):

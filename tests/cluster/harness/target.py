@@ -31,7 +31,6 @@ class Target(Box):
     def __init__(self, instance, luns=1):
         super().__init__(instance, fabric.TARGET)
         self.luns = luns
-        self.options = []  # for tgtd
 
     def backing_file(self, number):
         """The file behind LUN `number`."""
@@ -63,7 +62,7 @@ class Target(Box):
         self.finish_power_on()
         if self.pid_of("tgtd"):
             return
-        self.spawn("tgtd", ["tgtd", "-f", "-C", CONTROL_PORT, *self.options])
+        self.spawn("tgtd", ["tgtd", "-f", "-C", CONTROL_PORT])
         wait_until("tgtd to answer its control port", self.answers, 10,
                    dead=self.dead_reason("tgtd"))
         if f":{PORT}" not in self.tgtadm(["--op", "show", "--mode", "portal"]).stdout:
@@ -84,10 +83,11 @@ class Target(Box):
         self.admin("update", "logicalunit", *lun, "--params",
                    f"thin_provisioning=1,scsi_sn={serial}")
 
-    def set_pings(self, on):
-        """Whether tgtd closes the connection of a new session that is silent for 5 s. Until tgtd ends."""
-        self.admin("update", "target", "-n", "nop_count", "-v", "4")
-        self.admin("update", "target", "-n", "nop_interval", "-v", "1" if on else "0")
+    def set_tcp_retries(self, count):
+        """How often the target's TCP resends before it closes a connection. Returns the previous count."""
+        before = int(self.run(["sysctl", "-n", "net.ipv4.tcp_retries2"]).stdout)
+        self.run(["sysctl", "-w", f"net.ipv4.tcp_retries2={count}"])
+        return before
 
     def add_portal(self):
         """A second portal, until tgtd ends."""

@@ -25,7 +25,6 @@ class Site(Cluster):
 
     def __init__(self) -> None:
         super().__init__(Instance.from_environment("soak").name, nodes=4, lun_size="16G", token_ms=3000)
-        self.target.options = ["--iscsi", "nop_interval=1,nop_count=4"]  # as in docs/DISKS.md
         for node in self.nodes:
             node.variables = {"CSV_QEMU": str(ROOT / "tests" / "soak" / "qemu")}
         self.kills: Counter[str] = Counter()
@@ -36,6 +35,10 @@ class Site(Cluster):
         for node in self.nodes:
             node.bin = ROOT / "build" / variant / "bin"
             node.variables |= {f"{name}_OPTIONS": f"log_path={reports}" for name in ("ASAN", "UBSAN", "TSAN")}
+
+    def bring_up(self) -> None:
+        super().bring_up()
+        self.target.set_tcp_retries(5)  # as in docs/DISKS.md
 
     def build(self) -> None:
         super().build()

@@ -1,0 +1,17 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The redirects of tests/cluster/test_silent_session.py, for a volume on a disk of open-iscsi."""
+import pytest
+
+import redirect
+from test_silent_session import (  # noqa: F401
+    guest,
+    test_redirect,
+    test_relay_loses_its_path,
+    test_relay_loses_its_path_as_the_direct_one_returns,
+)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def addresses(session_lab):
+    with redirect.addresses(session_lab):
+        yield
