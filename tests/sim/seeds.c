@@ -20,6 +20,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "lib/bug.h"
 #include "lib/log.h"
 #include "tests/sim/seeds.h"
 
@@ -179,7 +180,7 @@ uint64_t sim_batch_run(const struct sim_batch *b, uint64_t *tally, char **why)
 	uint64_t failed;
 
 	CSV_ASSERT(sh != MAP_FAILED && b->seeds);
-	atomic_init(&sh->next, 1);
+	atomic_init(&sh->next, b->skip + 1);
 	for (unsigned i = 0; i < workers; i++)
 		start(sh, b, i);
 	for (unsigned i = 0; i < workers; i++)
@@ -190,7 +191,7 @@ uint64_t sim_batch_run(const struct sim_batch *b, uint64_t *tally, char **why)
 	}
 	failed = atomic_load(&sh->failed);
 	*why = failed ? why_of(sh, failed) : NULL;
-	if (!failed)
+	if (!failed && !b->skip)
 		print(b, sh, workers, seconds() - begin);
 	munmap(sh, size);
 	return failed;
@@ -248,3 +249,26 @@ bool sim_batch_test(const struct sim_batch *b, uint64_t *tally, bool (*replay)(u
 	}
 	return true;
 }
+
+#ifdef CSV_BUGS
+void sim_find_bug(int bug, const char *name, uint64_t known, sim_seed_fn run, size_t ntally)
+{
+	const struct sim_batch one = { name, run, known, ntally, known - 1 };
+	const struct sim_batch all = { name, run, sim_env("BUG_SEEDS", 10000), ntally };
+	uint64_t *tally = calloc(ntally + 1, sizeof(*tally)), seed;
+	char *why = NULL;
+
+	CSV_ASSERT(tally && known);
+	csv_bug_on(bug);
+	seed = sim_batch_run(&one, tally, &why);
+	if (!seed)
+		seed = sim_batch_run(&all, tally, &why);
+	csv_bug_off();
+	free(tally);
+	if (!seed)
+		fail_msg("%s is not found in %llu seeds", name, (unsigned long long)all.seeds);
+	printf("# bug %s: found at seed %llu%s: %s\n", name, (unsigned long long)seed,
+	       seed == known ? "" : " (put this seed into the test's list)", why);
+	free(why);
+}
+#endif

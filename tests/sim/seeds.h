@@ -25,6 +25,7 @@ struct sim_batch {
 	sim_seed_fn run;
 	uint64_t seeds; /* 1..seeds */
 	size_t ntally;	/* counters of run's own */
+	uint64_t skip;	/* so many of the first seeds are left out */
 };
 
 /*
@@ -44,6 +45,12 @@ bool sim_replay(bool (*fn)(uint64_t seed, FILE *trace), uint64_t seed, bool all)
  * all (false).  Else it runs the batch, and fails with the trace of the lowest seed that does.
  */
 bool sim_batch_test(const struct sim_batch *b, uint64_t *tally, bool (*replay)(uint64_t seed, FILE *trace));
+
+/*
+ * Fails the test unless a seed finds a deliberate bug (enum csv_bug) in the test build.  It tries `known` first.  If a
+ * change has made that seed miss, it searches the first BUG_SEEDS (10000) and prints the seed to write down instead.
+ */
+void sim_find_bug(int bug, const char *name, uint64_t known, sim_seed_fn run, size_t ntally);
 
 /* A number from the environment, or what is to be taken without it. */
 uint64_t sim_env(const char *name, uint64_t otherwise);

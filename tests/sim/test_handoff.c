@@ -126,31 +126,18 @@ static void test_every_step_finds_bugs(void **state)
 	}
 }
 
-static void find_bug(enum csv_bug bug, const char *name)
-{
-	struct sim_batch batch = { name, run_seed, sim_env("BUG_SEEDS", 10000), HO_TALLIES };
-	uint64_t tally[HO_TALLIES] = { 0 }, seed;
-	char *why = NULL;
-
-	csv_bug_on(bug);
-	seed = sim_batch_run(&batch, tally, &why);
-	csv_bug_off();
-	assert_true(seed);
-	printf("# bug %s: found at seed %llu: %s\n", name, (unsigned long long)seed, why);
-	free(why);
-}
 #define BUGS(X)                                                                                                        \
-	X(H3_OFFER_TO_ANYONE)                                                                                          \
-	X(H4_UNPARK_ON_UNKNOWN)                                                                                        \
-	X(H6_TAKEBACK_AFTER_RUN)                                                                                       \
-	X(H4_LOOKS_TOO_EARLY)                                                                                          \
-	X(H5_OLD_REVOKE)                                                                                               \
-	X(H8_OTHERS_STAY)                                                                                              \
-	X(H8_OWN_MARK)
-#define FIND(name)                                                                                                     \
+	X(H3_OFFER_TO_ANYONE, 1)                                                                                       \
+	X(H4_UNPARK_ON_UNKNOWN, 225)                                                                                   \
+	X(H6_TAKEBACK_AFTER_RUN, 2)                                                                                    \
+	X(H4_LOOKS_TOO_EARLY, 170)                                                                                     \
+	X(H5_OLD_REVOKE, 54)                                                                                           \
+	X(H8_OTHERS_STAY, 46)                                                                                          \
+	X(H8_OWN_MARK, 702)
+#define FIND(name, seed)                                                                                               \
 	static void test_##name(void **state)                                                                          \
 	{                                                                                                              \
-		find_bug(CSV_BUG_##name, #name);                                                                       \
+		sim_find_bug(CSV_BUG_##name, #name, seed, run_seed, HO_TALLIES);                                       \
 	}
 BUGS(FIND)
 #endif
@@ -160,7 +147,7 @@ int main(void)
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_replays_exactly), cmocka_unit_test(test_faults),
 					    cmocka_unit_test(test_every_step),
 #ifdef CSV_BUGS
-#define TEST(name) cmocka_unit_test(test_##name),
+#define TEST(name, seed) cmocka_unit_test(test_##name),
 					    cmocka_unit_test(test_every_step_finds_bugs), BUGS(TEST)
 #endif
 	};

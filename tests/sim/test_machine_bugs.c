@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Shows that the simulator finds what it is there for: with each deliberate bug of the engine some seed fails.
- * BUG_SEEDS=n tries seeds 1..n (default 3000).  Without -DCSV_BUGS the bugs do not exist, and that is asserted.
+ * Without -DCSV_BUGS the bugs do not exist, and that is asserted.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -15,28 +15,28 @@
 #include "tests/sim/seeds.h"
 #include "tests/sim/sim.h"
 
-/* X(name of lib/bug.h) */
+/* X(name of lib/bug.h, a seed that finds it) */
 #define BUGS(X)                                                                                                        \
-	X(L1_GRANT_BEFORE_REPLAY)                                                                                      \
-	X(F4_NO_RECOVERER_FENCE)                                                                                       \
-	X(L5_EVICT_WITHOUT_QUORUM)                                                                                     \
-	X(SEEN_NOT_AWAITED)                                                                                            \
-	X(GRANT_TOLD_EARLY)                                                                                            \
-	X(L1_GRANT_WITHOUT_QUORUM)                                                                                     \
-	X(L1_STALE_VERDICT)                                                                                            \
-	X(L1_OWN_VERDICT_IGNORED)                                                                                      \
-	X(DENY_LOST)                                                                                                   \
-	X(L3_BACK_AFTER_FENCE)                                                                                         \
-	X(L9_STALE_LINE_WINS)                                                                                          \
-	X(L9_OVER_GOES_ON)                                                                                             \
-	X(L9_NO_DOUBT)                                                                                                 \
-	X(LATE_OPS_LOST)                                                                                               \
-	X(REPLAY_WITHOUT_FENCE)                                                                                        \
-	X(J6_NOBODY_USES_IT)                                                                                           \
-	X(DLM_TOLD_WHILE_FROZEN)                                                                                       \
-	X(DLM_TOLD_EARLY)                                                                                              \
-	X(DELEGATION_OVERTAKES)                                                                                        \
-	X(RANGES_OF_THE_DEAD)
+	X(L1_GRANT_BEFORE_REPLAY, 28)                                                                                  \
+	X(F4_NO_RECOVERER_FENCE, 85)                                                                                   \
+	X(L5_EVICT_WITHOUT_QUORUM, 4)                                                                                  \
+	X(SEEN_NOT_AWAITED, 70)                                                                                        \
+	X(GRANT_TOLD_EARLY, 805)                                                                                       \
+	X(L1_GRANT_WITHOUT_QUORUM, 10)                                                                                 \
+	X(L1_STALE_VERDICT, 6)                                                                                         \
+	X(L1_OWN_VERDICT_IGNORED, 50)                                                                                  \
+	X(DENY_LOST, 1)                                                                                                \
+	X(L3_BACK_AFTER_FENCE, 96)                                                                                     \
+	X(L9_STALE_LINE_WINS, 5)                                                                                       \
+	X(L9_OVER_GOES_ON, 643)                                                                                        \
+	X(L9_NO_DOUBT, 333)                                                                                            \
+	X(LATE_OPS_LOST, 1)                                                                                            \
+	X(REPLAY_WITHOUT_FENCE, 4)                                                                                     \
+	X(J6_NOBODY_USES_IT, 678)                                                                                      \
+	X(DLM_TOLD_WHILE_FROZEN, 80)                                                                                   \
+	X(DLM_TOLD_EARLY, 3)                                                                                           \
+	X(DELEGATION_OVERTAKES, 1655)                                                                                  \
+	X(RANGES_OF_THE_DEAD, 2)
 
 #ifdef CSV_BUGS
 static char *run_seed(uint64_t seed, uint64_t *tally, struct sim_count *count)
@@ -44,31 +44,16 @@ static char *run_seed(uint64_t seed, uint64_t *tally, struct sim_count *count)
 	return sim_run(seed, NULL, NULL, count);
 }
 
-static void find(enum csv_bug bug, const char *name)
-{
-	struct sim_batch batch = { name, run_seed, sim_env("BUG_SEEDS", 10000), 0 };
-	char *why = NULL;
-	uint64_t seed;
-
-	csv_bug_on(bug);
-	seed = sim_batch_run(&batch, NULL, &why);
-	csv_bug_off();
-	if (!seed)
-		fail_msg("%s is not found in %llu seeds", name, (unsigned long long)batch.seeds);
-	printf("# bug %s: found at seed %llu: %s\n", name, (unsigned long long)seed, why);
-	free(why);
-}
-
-#define FIND(name)                                                                                                     \
+#define FIND(name, seed)                                                                                               \
 	static void test_##name(void **state)                                                                          \
 	{                                                                                                              \
-		find(CSV_BUG_##name, #name);                                                                           \
+		sim_find_bug(CSV_BUG_##name, #name, seed, run_seed, 0);                                                \
 	}
 BUGS(FIND)
 #else
 static void test_no_bugs(void **state)
 {
-#define NONE(name) assert_int_equal(CSV_BUG(name), 0);
+#define NONE(name, seed) assert_int_equal(CSV_BUG(name), 0);
 	BUGS(NONE)
 }
 #endif
@@ -77,7 +62,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 #ifdef CSV_BUGS
-#define TEST(name) cmocka_unit_test(test_##name),
+#define TEST(name, seed) cmocka_unit_test(test_##name),
 		BUGS(TEST)
 #else
 		cmocka_unit_test(test_no_bugs),

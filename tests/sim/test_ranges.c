@@ -187,30 +187,17 @@ static void test_crashes(void **state)
 }
 
 #ifdef CSV_BUGS
-static void find(enum csv_bug bug, const char *name)
-{
-	struct sim_batch batch = { name, run_seed, sim_env("BUG_SEEDS", 10000), 0 };
-	char *why = NULL;
-	uint64_t seed;
-
-	crashes = !strncmp(name, "L12_", 4);
-	csv_bug_on(bug);
-	seed = sim_batch_run(&batch, NULL, &why);
-	csv_bug_off();
-	assert_true(seed);
-	printf("# bug %s: found at seed %llu: %s\n", name, (unsigned long long)seed, why);
-	free(why);
-}
 #define BUGS(X)                                                                                                        \
-	X(CLOSE_LOSES_UNLOCK)                                                                                          \
-	X(UNLOCK_TOLD_FIRST)                                                                                           \
-	X(L12_LATE_RANGE_STAYS)                                                                                        \
-	X(L12_DELEGATED_RANGE_LOST)                                                                                    \
-	X(GIVEN_UP_DECLARED)
-#define FIND(name)                                                                                                     \
+	X(CLOSE_LOSES_UNLOCK, 1348)                                                                                    \
+	X(UNLOCK_TOLD_FIRST, 330)                                                                                      \
+	X(L12_LATE_RANGE_STAYS, 184)                                                                                   \
+	X(L12_DELEGATED_RANGE_LOST, 107)                                                                               \
+	X(GIVEN_UP_DECLARED, 1117)
+#define FIND(name, seed)                                                                                               \
 	static void test_##name(void **state)                                                                          \
 	{                                                                                                              \
-		find(CSV_BUG_##name, #name);                                                                           \
+		crashes = !strncmp(#name, "L12_", 4);                                                                  \
+		sim_find_bug(CSV_BUG_##name, #name, seed, run_seed, 0);                                                \
 	}
 BUGS(FIND)
 #endif
@@ -219,7 +206,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_seeds), cmocka_unit_test(test_crashes),
 #ifdef CSV_BUGS
-#define TEST(name) cmocka_unit_test(test_##name),
+#define TEST(name, seed) cmocka_unit_test(test_##name),
 					    BUGS(TEST)
 #endif
 	};

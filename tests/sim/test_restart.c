@@ -47,25 +47,17 @@ static void test_seeds(void **state)
 }
 
 #ifdef CSV_BUGS
+#define FIND(name, seed) sim_find_bug(CSV_BUG_##name, #name, seed, run_seed, SIM_TALLIES)
+
 static void test_finds_bugs(void **state)
 {
-	static const enum csv_bug bugs[] = { CSV_BUG_L12_RELEASED_BEFORE_REPLAY, CSV_BUG_L12_BAST_FORGOTTEN,
-					     CSV_BUG_L12_ORDER_FORGOTTEN,	 CSV_BUG_L12_WAITS_FOREVER,
-					     CSV_BUG_L4_THAW_BEFORE_CLAIMED,	 CSV_BUG_L4_DROP_AT_CLOSE,
-					     CSV_BUG_L4_LEAVES_TOO_EARLY };
-	struct sim_batch batch = { "restarts", run_seed, sim_env("BUG_SEEDS", 2000), SIM_TALLIES };
-	uint64_t tally[SIM_TALLIES] = { 0 }, seed;
-	char *why;
-
-	for (unsigned i = 0; i < sizeof(bugs) / sizeof(bugs[0]); i++) {
-		csv_bug_on(bugs[i]);
-		seed = sim_batch_run(&batch, tally, &why);
-		csv_bug_off();
-		if (!seed)
-			fail_msg("bug %u of the list is not found", i);
-		printf("# bug %u: found at seed %llu: %s\n", i, (unsigned long long)seed, why);
-		free(why);
-	}
+	FIND(L12_RELEASED_BEFORE_REPLAY, 1);
+	FIND(L12_BAST_FORGOTTEN, 1);
+	FIND(L12_ORDER_FORGOTTEN, 12);
+	FIND(L12_WAITS_FOREVER, 14);
+	FIND(L4_THAW_BEFORE_CLAIMED, 234);
+	FIND(L4_DROP_AT_CLOSE, 89);
+	FIND(L4_LEAVES_TOO_EARLY, 18);
 }
 #endif
 
