@@ -169,9 +169,11 @@ $(BUILD)/bin/csv-dlm-space: $(call obj,lockd/dlm/csv-dlm-space.c) $(DLM_A) $(LIB
 $(BUILD)/bin/csv-dlm-fence: $(call obj,lockd/dlm/csv-dlm-fence.c) $(DLM_A) $(LIB_A)
 	$(call link,$^)
 
-# Installs what is missing (apt), on a machine where nothing is there yet.
+# Installs missing packages: all that the tests need, or one group of tools/setup/packages.
 setup:
 	@tools/setup/packages
+setup-%: FORCE
+	@tools/setup/packages $*
 
 format:
 	@git ls-files '*.c' | xargs clang-format -i
@@ -181,6 +183,7 @@ lint:
 
 help::
 	@echo "make              build everything into build/bin"
+	@echo "make setup        install the packages of all tests; setup-build, setup-deb and setup-lint install only those"
 	@echo "make format       clang-format all C files"
 	@echo "make lint         clang-tidy, flake8, shellcheck and mypy; FILES=... checks only those"
 	@echo "make clean        remove build/"

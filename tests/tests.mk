@@ -61,87 +61,110 @@ $(foreach folder,$(FOLDERS),$(eval tests-$(folder): $(filter $(BUILD)/tests/$(fo
 
 tests: $(TESTS) build/lib/slow-write.so $(BUILD)/bin/lun-witness $(BUILD)/bin/dlm-probe $(BUILD)/bin/lock-bench $(BUILD)/bin/bare-fuse
 
-# Compilers, and tests with virtual machines, get one processor each.
+# Compilers that run at the same time. tests/run derives the size of its pool from it.
 JOBS ?= $(shell nproc)
-# Clusters, mounts or unit tests that run at the same time: they wait as much as they compute.
-CLUSTERS ?= $(shell expr $(JOBS) '*' 3 / 2)
 PYTEST := /usr/bin/python3 -m pytest -q -p no:cacheprovider
+STRICT = $(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror
 
 guest:
 	@tests/demo/guest/build
 	@tests/demo/vm/build
 
-# Of the test build, beside the simulator.
-KILL_TESTS := $(addprefix build/bugs/tests/,crash/test_crash_kills crash/test_crash_vhd_kills unit/test_keep_crash)
-BUGS_TESTS := build/bugs/tests/crash/test_crash_bugs build/bugs/tests/unit/test_recover build/bugs/tests/unit/test_iscsi_routes \
-	$(KILL_TESTS)
+# Each test program runs in one build. The unit tests and the fuzzers run under ASan. Those that have deliberate bugs
+# run in the test build too, and those that do less under ASan run in the normal build too.
+BUGS_TESTS  := $(addprefix build/bugs/tests/,crash/test_crash_bugs crash/test_crash_kills crash/test_crash_vhd_kills \
+	unit/test_core_crash unit/test_iscsi_routes unit/test_keep_crash unit/test_recover)
+CRASH_TESTS := $(filter-out $(subst /bugs/,/,$(BUGS_TESTS)),$(filter build/tests/crash/%,$(TESTS)))
+FULL_UNIT   := build/tests/unit/test_check_memory build/tests/unit/test_fields
+FULL_FUZZ   := build/tests/fuzz/test_fuzz_disk
+WITNESSES   := build/lib/slow-write.so build/bin/lun-witness
+LONG_LOCAL  := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair package checkpoints reload keeper vhd_commands vhd_faults vhd_judges))
 
-STRICT = $(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror
-BUILD_CLANG = $(STRICT) CC=clang BUILD=build/clang OPT=-O0 all
-BUILD_ASAN  = $(STRICT) VARIANT=asan tests-unit tests-fuzz
+# A suite has packages (tools/setup/packages), a target build-SUITE, and parts for tests/run. check and check-rest share
+# no test.
+SUITES := check check-rest check-all compat lab lab-safety
 
-build-tests:
-	@$(STRICT) all tests guest
-	@$(STRICT) VARIANT=bugs all tests-sim $(BUGS_TESTS)
+PARTS_check = unit="cmocka:build/asan/tests/unit $(FULL_UNIT)" crash="cmocka:$(CRASH_TESTS)" \
+	bugs="cmocka:build/bugs/tests/sim $(BUGS_TESTS)" \
+	includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
+	safety=cmd:tests/cluster/safety.py local="pytest:tests/local $(addprefix --ignore=,$(LONG_LOCAL))" \
+	cluster="pytest:tests/cluster -m safety"
+build-check: build-common
+	@$(STRICT) $(CRASH_TESTS) $(FULL_UNIT)
+	@$(STRICT) VARIANT=bugs tests-sim $(BUGS_TESTS)
+	@$(STRICT) VARIANT=asan tests-unit
 
 # The build with clang is there for its warnings. Nothing runs it.
-build-check: build-tests
-	@$(BUILD_CLANG)
-	@$(BUILD_ASAN)
-
-# The suite has two halves, which share no test. Work that only computes runs in the background (idle:, see tests/run)
-# while the tests with mounts and clusters wait.
-LONG_LOCAL := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair package checkpoints reload keeper vhd_commands vhd_faults vhd_judges))
-ON_CLUSTERS = pytest:tests/cluster -n $(CLUSTERS) --dist loadfile
-
-PARTS_check = idle:crash=cmocka:build/tests/crash idle:bugs-sim=cmocka:build/bugs/tests/sim \
-	idle:bugs-crash=cmocka:build/bugs/tests/crash/test_crash_bugs idle:bugs-fence=cmocka:build/bugs/tests/unit/test_recover \
-	bugs-routes=cmocka:build/bugs/tests/unit/test_iscsi_routes \
-	$(foreach test,$(KILL_TESTS),idle:bugs-$(notdir $(test))=cmocka:$(test)) \
-	idle:includes=cmd:tools/dev/check-includes idle:style=cmd:tools/dev/check-style idle:lint="cmd:make -s lint" \
-	safety=cmd:tests/cluster/safety.py unit=cmocka:build/tests/unit \
-	local="pytest:tests/local -n $(CLUSTERS) $(addprefix --ignore=,$(LONG_LOCAL))" \
-	cluster="$(ON_CLUSTERS) -m 'safety and not qemu'" vm="pytest:tests/cluster -m 'safety and qemu'" wait
-
-PARTS_check-rest = idle:asan-build="cmd:$(BUILD_ASAN) -s" idle:clang-build="cmd:$(BUILD_CLANG) -s" \
-	idle:sim=cmocka:build/tests/sim idle:fuzz=cmocka:build/tests/fuzz idle:asan-fuzz=cmocka:build/asan/tests/fuzz \
-	more-local="pytest:$(LONG_LOCAL) -n $(CLUSTERS)" more-cluster="$(ON_CLUSTERS) -m 'not safety and not qemu'" \
-	guest=pytest:tests/demo more-vm="pytest:tests/cluster -n $(JOBS) --dist loadfile -m 'not safety and qemu'" \
-	wait soak=pytest:tests/soak asan-unit=cmocka:build/asan/tests/unit
+PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=clang BUILD=build/clang OPT=-O0 all" \
+	sim=cmocka:build/tests/sim fuzz="cmocka:build/asan/tests/fuzz $(FULL_FUZZ)" more-local="pytest:$(LONG_LOCAL)" \
+	more-cluster="pytest:tests/cluster -m 'not safety'" guest=pytest:tests/demo soak=pytest:tests/soak
+build-check-rest: build-common
+	@$(STRICT) tests-sim $(FULL_FUZZ) build/bin/lock-bench build/bin/bare-fuse
+	@$(STRICT) VARIANT=asan tests-fuzz
 
 PARTS_check-all = $(PARTS_check) $(PARTS_check-rest)
+build-check-all build-tests: build-check build-check-rest
 
-check check-rest check-all: setup
-	@$(MAKE) --no-print-directory build-tests
-	@tests/leftovers --before
-	@JOBS=$(CLUSTERS) tests/run $(PARTS_$@) leftovers=cmd:tests/leftovers
-
-# This tree beside the last release, which is built from git history (docs/internals/COMPATIBILITY.md).
-compat: setup
-	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+# This tree beside the releases, which are built from git history (docs/internals/COMPATIBILITY.md).
+PARTS_compat = compat=pytest:tests/compat
+build-compat: build-product
 	@tests/compat/build-release -j$(JOBS)
-	@tests/demo/vm/build
-	@tests/run compat="pytest:tests/compat -n $(JOBS)"
+
+# The same parts on virtual machines with the stock kernel: its DLM, its iSCSI initiator, its block layer.
+# lab-safety runs only the files that a safety rule names. Two labs at once would starve each other.
+PARTS_lab        = serial:lab=pytest:tests/lab
+PARTS_lab-safety = serial:lab-safety="pytest:$(addprefix tests/,$(sort $(shell grep -o 'lab/test_[a-z_]*\.py' docs/SAFETY.md)))"
+build-lab build-lab-safety: build-common
+	@$(STRICT) build/bin/dlm-probe
+	@tests/lab/build
+
+build-product:
+	@$(STRICT) all guest
+# The test build's daemons can stop at named places.
+build-common: build-product
+	@$(STRICT) $(WITNESSES)
+	@$(STRICT) VARIANT=bugs all
+
+# The suites that one call of make names share one pool, as in: make check-rest compat lab-safety
+WANTED := $(filter $(SUITES),$(MAKECMDGOALS))
+$(SUITES): run-suites
+	@:
+run-suites:
+	@tools/setup/packages $(subst check-all,check-rest,$(WANTED:lab-safety=lab))
+	@$(MAKE) -j1 --no-print-directory $(addprefix build-,$(WANTED))
+	@$(if $(filter check-rest check-all,$(WANTED)),test -d "$$VHD_SAMPLES" || \
+		echo "VHD_SAMPLES names no folder$(comma) so the tests of public VHD and VHDX files are left out.")
+	@tests/run $(foreach suite,$(WANTED),$(PARTS_$(suite)))
+
+# What a release must pass beyond .ci/run. PARTS=... selects some of it.
+RELEASE_PARTS := lab matrix lab-matrix lab-install soak-short
+release-check:
+	@$(if $(filter-out $(RELEASE_PARTS),$(PARTS)),$(error release-check has no part named \
+		$(filter-out $(RELEASE_PARTS),$(PARTS)); choose from: $(RELEASE_PARTS)))
+	@tests/stages $(foreach part,$(or $(PARTS),$(RELEASE_PARTS)),"make --no-print-directory $(part)")
 
 # The tests that take a seed, ROUNDS times with a new one. Stops at the first round that fails; SEED=n repeats that round.
 ROUNDS ?= $(if $(SEED),1,10)
-reseed: setup
+reseed: setup-check-rest
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all tests guest
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all build/bugs/tests/crash/test_crash_bugs
 	@for round in $$(seq $(ROUNDS)); do \
 		seed=$(or $(SEED),$$(shuf -n 1 -i 2-2147483647)); \
 		SEED=$$seed WALK_SEED=$$seed tests/run reseed-fuzz=cmocka:build/tests/fuzz reseed-crash=cmocka:build/tests/crash \
 			reseed-unit=cmocka:build/tests/unit reseed-bugs=cmocka:build/bugs/tests/crash/test_crash_bugs \
-			reseed-local="pytest:$(addprefix tests/local/,test_data.py test_mount.py test_model.py) -n $(JOBS)" \
+			reseed-local="pytest:$(addprefix tests/local/,test_data.py test_mount.py test_model.py)" \
 			reseed-cluster="pytest:$(addprefix tests/cluster/,test_model.py test_handoff_stops.py::test_by_seed test_vm_walk.py)" \
 			|| { echo "Round $$round failed. To repeat it, run: make reseed SEED=$$seed"; exit 1; }; \
 	done
 
 # Linux guests verify their disks under random faults, for an hour or for DURATION seconds.
-soak: setup
+soak: setup-soak
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest $(BUILD)/bin/lun-witness
 	@$(if $(SANITIZER),$(STRICT) VARIANT='$(SANITIZER)' all)
 	@tests/soak/run $(if $(SANITIZER),--sanitizer '$(SANITIZER)') $(if $(DURATION),--seconds '$(DURATION)') $(if $(SEED),--seed '$(SEED)') $(if $(FAULTS),--faults '$(FAULTS)')
+
+soak-short:
+	@$(MAKE) --no-print-directory soak DURATION=300 SEED=$(or $(SEED),1)
 
 SEEDS ?= 5000
 sim:
@@ -172,59 +195,50 @@ asan tsan:
 	@$(MAKE) -j$(JOBS) --no-print-directory VARIANT=$@ tests
 	@tests/run $@=cmocka:build/$@/tests/unit
 
-cluster: setup
+cluster: setup-cluster
 	@$(MAKE) -j$(JOBS) --no-print-directory all
 	@tests/cluster/up --nodes $(or $(NODES),3) --lun-size $(or $(LUN_SIZE),8G)
 
 cluster-stop:
 	@tests/cluster/down
 
-# The same parts on virtual machines with the stock kernel: its DLM, its iSCSI initiator, its block layer.
-# lab-safety runs only the files that a safety rule names.
-TESTS_lab        = tests/lab
-TESTS_lab-safety = $(addprefix tests/,$(sort $(shell grep -o 'lab/test_[a-z_]*\.py' docs/SAFETY.md)))
-lab lab-safety: setup
-	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/dlm-probe build/lib/slow-write.so
-	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all # csvfs that stops at places
-	@CSV_TEST_SECONDS=1800 tests/run $@="pytest:$(TESTS_$@)"
-
 # A VM inside the machines moves between them, and one of them dies.
-lab-demo: setup
+lab-demo: setup-lab
 	@$(MAKE) -j$(JOBS) --no-print-directory all
 	@tests/lab/demo
 
 # Machines with systemd install the package and follow docs/INSTALL.md.
-lab-install: setup
+lab-install: setup-lab-install
 	@tests/install/run --release $(or $(RELEASE),bookworm) --lock $(or $(LOCK),cpg) --nodes $(or $(NODES),3) \
 		$(if $(LIBVIRT),--libvirt) $(if $(KEEP),--keep)
 
 # csvfs, the last release, GFS2 and OCFS2 side by side on those machines. ARGS go to tests/lab/bench.
-lab-bench: setup
+lab-bench: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory all $(BUILD)/bin/bare-fuse
-	@tests/compat/build-release -j$(JOBS)
+	@tests/compat/build-release 0.2.0 -j$(JOBS)
 	@tests/lab/bench $(ARGS)
 
 # Random operations on two mounts of a volume, each compared with a model. SEED=n replays.
 OPS ?= 200000
-model: setup
+model: setup-cluster
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/model/run --ops $(OPS) $(if $(SEED),--seed $(SEED)) --shrink
 
 # Random work on a running VM, under libvirt and under vm-launch. SEED=n replays.
 STEPS ?= 1000
-vm-walk: setup
+vm-walk: setup-check
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest
 	@WALK_STEPS=$$(($(STEPS) / 2)) WALK_SEED=$(or $(SEED),$$$$) $(PYTEST) -s --basetemp=build/vm-walk tests/cluster/test_vm_walk.py
 
 # Who dies, and in the middle of what: every pair of the two, on five nodes of this host. Then a handoff, struck at each of its steps.
-matrix: setup
+matrix: setup-pytest
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all
 	@tests/matrix/run
 	@tests/matrix/handoff
 
 # The same on three virtual machines, with the kernel's DLM.
-lab-matrix: setup
+lab-matrix: setup-lab
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror VARIANT=bugs all
 	@tests/matrix/run --lab
@@ -232,64 +246,63 @@ lab-matrix: setup
 
 # A cluster of two nodes, split N times.
 split: N = 100
-split: setup
+split: setup-cluster
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/matrix/split $(N)
 
 # I/O and metadata operations, beside the last release and the limits outside csvfs. ARGS go to tests/bench/run.
-bench:
-	@tools/setup/packages --bench
+bench: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/bare-fuse
-	@tests/compat/build-release -j$(JOBS)
+	@tests/compat/build-release 0.2.0 -j$(JOBS)
 	@set -f; tests/bench/run $(ARGS)
 
 # What a lock costs, and the messages below it, in the same run.
-bench-locks: setup
+bench-locks: setup-cluster
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/lock-bench
 	@tests/bench/locks
 
 # How time and memory grow with the work. ARGS go to tests/bench/growth.
-bench-growth: setup
+bench-growth: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/growth $(ARGS)
 
 # What the size of a volume costs.
-bench-volumes: setup
+bench-volumes: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/volumes
 
 # The raw view of a container beside a raw image and QEMU's own drivers.
-bench-views: setup
+bench-views: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/views
 
 # The pauses and the throughput of redirected I/O.
-bench-redirect: setup
+bench-redirect: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/redirect $(ARGS)
 
 # The time from a node's death until Pacemaker has started its VM elsewhere.
-bench-failover: setup
+bench-failover: setup-soak
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest
 	@tests/bench/failover $(ARGS)
 
 # What it costs to move a VM's disks, and where the time goes.
-bench-handoff: setup
+bench-handoff: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/handoff
 
 # The same beside sanlock, whose leases lie in memory here.
-bench-leases: setup
+bench-leases: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/leases
 
 # On virtual machines, where both have a LUN at the same target.
-lab-leases: setup
+lab-leases: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/leases --lab
 
 # The main job: a VM's disk moves between nodes, live and after a node's death.
-demo: setup
+demo: setup-demo
 	@$(MAKE) -j$(JOBS) --no-print-directory all $(BUILD)/bin/lun-witness
 	@tests/demo/run
 
@@ -299,7 +312,8 @@ demo-stop:
 help::
 	@echo "make check        install what is missing, build with warnings as errors, test every safety rule"
 	@echo "make check-all    the whole suite; check-rest runs only what make check leaves out"
-	@echo "make compat       build the last release from git history; test volumes, mixed clusters and commands against it"
+	@echo "make compat       build the releases from git history; test volumes, mixed clusters and commands against them"
+	@echo "make release-check what a release must pass beyond .ci/run; PARTS='$(RELEASE_PARTS)'"
 	@echo "make soak         guests verify their disks under random faults: DURATION=3600 (seconds) SEED=n FAULTS=kill,cut,..."
 	@echo "make reseed       the random tests with new seeds, ROUNDS=10 times; SEED=n repeats a round"
 	@echo "make demo         a running VM's disk moves between three nodes on this machine; KEEP=1 leaves them up"
@@ -330,6 +344,7 @@ help::
 	@echo "make fuzz         libFuzzer (clang) on all that is read from disk, wire and files, FUZZ_S=30 seconds each"
 	@echo "make asan, tsan   unit tests under the sanitizers"
 
-.PHONY: tests guest build-tests build-check check check-rest check-all sim sim-table crash asan tsan cluster cluster-stop lab lab-safety lab-demo lab-bench demo \
+.PHONY: $(SUITES) $(addprefix build-,$(SUITES) product common tests) run-suites release-check soak-short
+.PHONY: tests guest sim sim-table crash asan tsan cluster cluster-stop lab-demo lab-bench demo \
         demo-stop matrix lab-matrix model split bench bench-growth bench-locks bench-volumes bench-views bench-redirect bench-failover bench-handoff bench-leases lab-leases fuzz \
-        fuzzers compat reseed soak vm-walk lab-install
+        fuzzers reseed soak vm-walk lab-install

@@ -1,14 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Fixtures: one cluster start serves many tests, each of which may break it.
+"""Fixtures: each test file starts a fresh cluster, which its tests share and may break.
 
 `cluster`       nodes with csvfs mounted; instance CSV_CLUSTER (default: pytest)
 `bare_cluster`  the same without csvfs, for tests of the test bed itself; the
                 instance's name ends in -bare, so both may live at once
 
-Every test gets the cluster whole, whatever the one before did to it.  With `-n 2 --dist loadfile` (pytest-xdist) each
-worker has clusters of its own, and takes one file after the other; tests marked `qemu` want the machine for themselves.
+Every test gets the cluster whole, whatever the one before did to it.
 """
-import os
 import sys
 
 import pytest
@@ -21,9 +19,6 @@ from harness.instance import ROOT
 sys.path.append(str(ROOT / "tests" / "demo"))  # vm: virtual machines on a node
 
 
-# Files that take more than a minute, the longest first: begun last, one of them would run alone at the end.
-LONG = ["handoff_stops", "freeze", "matrix", "deaths", "withdraw", "redirect", "handoff_daemons", "quorum", "rejoin", "groups", "handoff",
-        "range_waits", "in_use", "handoff_lost", "grow", "remount", "join", "setup"]
 SAFETY_CASES = 4  # `make check` runs at most this many cases of a parametrized test.
 
 
@@ -40,18 +35,13 @@ def mark_safety_tests(items):
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
     mark_safety_tests(items)
-    places = {f"test_{name}": place for place, name in enumerate(LONG)}
-    items.sort(key=lambda item: places.get(item.path.stem, len(LONG)))
 
 
 def pytest_configure(config):
     # A terminated run shall tear down like an interrupted one.
     signals.unify()
-    config.addinivalue_line("markers", "qemu: wants the machine for itself, for virtual machines or a load that is measured out")
+    config.addinivalue_line("markers", "qemu: runs virtual machines, or another heavy load")
     config.addinivalue_line("markers", "safety: docs/SAFETY.md names the test, so `make check` runs it")
-    worker = os.environ.get("PYTEST_XDIST_WORKER")
-    if worker:
-        os.environ["CSV_CLUSTER"] = f"{Instance.from_environment('pytest').name}-{worker}"
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -71,14 +61,15 @@ def pytest_runtest_makereport(item, call):
 
 
 def run_cluster(request, cluster):
-    """Generator for a session fixture: bring up, hand over, always tear down."""
+    """Generator for a fixture: bring up, hand over, always tear down."""
     cluster.down()  # what a killed run may have left
     cluster.up()
+    failed = request.session.testsfailed
     try:
         yield cluster
     finally:
-        if request.session.testsfailed:
-            logs.keep(cluster.instance, ROOT / "build" / "logs" / cluster.instance.name)
+        if request.session.testsfailed > failed:
+            logs.keep(cluster.instance, ROOT / "build" / "logs" / f"{request.path.stem}-{cluster.instance.name}")
         cluster.down()
         assert leftovers.find(cluster.instance) == []
 
@@ -89,12 +80,12 @@ def instance_name():
     return Instance.from_environment("pytest").name
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def session_cluster(request, instance_name):
     yield from run_cluster(request, Cluster(instance_name, luns=2))
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def session_bare_cluster(request, instance_name):
     # A short token: the tests wait for deaths to be noticed.
     yield from run_cluster(request, Cluster(f"{instance_name}-bare", token_ms=400, use_csvfs=False))

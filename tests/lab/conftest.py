@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Fixtures: one start of the lab serves all tests, each of which may break it."""
+"""Fixtures: each test file starts a fresh lab, which its tests share and may break."""
 import sys
 
 import pytest
@@ -22,16 +22,17 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "qemu: of the cluster's tests, some of which are imported here")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def session_lab(request):
     lab = Lab(Instance.from_environment("pytest-lab").name, use_csvfs=True, fencing=True)
     lab.down()  # what a killed run may have left
     lab.up()
+    failed = request.session.testsfailed
     try:
         yield lab
     finally:
-        if request.session.testsfailed:
-            logs.keep(lab.instance, ROOT / "build" / "logs" / lab.instance.name)
+        if request.session.testsfailed > failed:
+            logs.keep(lab.instance, ROOT / "build" / "logs" / f"{request.path.stem}-{lab.instance.name}")
         lab.down()
         assert leftovers.find(lab.instance) == []
 
