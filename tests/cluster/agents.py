@@ -9,7 +9,7 @@ from pathlib import Path
 
 from harness.errors import HarnessError
 from harness.instance import BIN
-from harness.wait import wait_until
+from harness.wait import patient, wait_until
 
 AGENT = Path(__file__).with_name("agent.py")
 RECORDER = Path(__file__).with_name("recorder.py")
@@ -38,9 +38,9 @@ class Agent:
 
     def finish(self, seconds=None):
         """Result of the operation that was begun."""
-        seconds = self.seconds if seconds is None else seconds * self.node.slowness
+        seconds = patient(self.seconds if seconds is None else seconds * self.node.slowness)
         if not select.select([self.child.stdout], [], [], seconds)[0]:
-            raise HarnessError(f"the process on {self.node.name} does not answer within {seconds} s")
+            raise HarnessError(f"the process on {self.node.name} does not answer within {seconds:g} s")
         line = self.child.stdout.readline()
         if not line:
             raise HarnessError(f"the process on {self.node.name} has ended")
@@ -85,9 +85,10 @@ class Follower:
         self.wait_lines(self.lines + count, seconds)
 
     def wait_lines(self, count, seconds=30):
-        """Waits until it has printed so many lines."""
-        wait_until(f"{count} lines from {self.node.name}", lambda: self.lines >= count, seconds * self.node.slowness,
-                   dead=self.dead)
+        """Waits until it has printed so many lines. The limit applies to each line, so their rate does not matter."""
+        while (seen := self.lines) < count:
+            wait_until(f"line {seen + 1} of {count} from {self.node.name}", lambda: self.lines > seen,
+                       seconds * self.node.slowness, dead=self.dead)
 
     def failed(self):
         """Whether it has ended by itself."""

@@ -7,6 +7,7 @@ import pytest
 from agents import Agent
 from commands import volume
 from daemons import keepers_of, pid_of, stop_pids, wait_gone
+from harness.wait import Strict
 from records import RECORDS
 from takeover import nothing_lost, rejoined
 from test_deaths import CONF, restart_lockd
@@ -30,7 +31,7 @@ def test_stands_still(cluster, place, watched, load):
     """Nobody does anything: a successor continues the mount."""
     before, pid = volume(watched), pid_of(watched, "csvfs")
     stop_pids(watched, [pid])
-    wait_gone(watched, [pid], 20)
+    wait_gone(watched, [pid], Strict(45))  # the default of csvfs_ms is 60 s
     for recorder in load:
         recorder.wait_more(RECORDS)
     after = volume(watched)

@@ -12,6 +12,7 @@ from commands import adm, slot, volume
 from daemons import kill_program
 from harness import csvfs
 from harness.instance import MOUNT_POINT
+from harness.wait import Strict
 from records import RECORDS
 from takeover import TAKE_OVER_S, nothing_lost, rejoined
 
@@ -129,6 +130,8 @@ def test_node_dies_after_its_csvlockd(cluster, place, load, patient):
     kill_program(cluster.node("n1"), "csvlockd")
     cluster.wait_until("n2 to wait for it", lambda: volume(cluster.node("n2"))["state"] == "recovering", 10)
     cluster.poweroff("n1")
+    cluster.wait_until("the recovery, before reattach_ms is over",
+                       lambda: slot(cluster.node("n2"), before["slot"])["state"] == "clean", Strict(45))
     nothing_lost(cluster.node("n2"), place, load)
     cluster.start("n1")
     rejoined(cluster, "n1", before)

@@ -3,9 +3,10 @@
 import subprocess
 
 from harness import procs
+from harness.wait import PATIENCE_S
 
 ALL = ["n1", "n2", "n3"]
-NOTICE_S = 10  # many times the 0.9 s that a token of 400 ms takes; machines can be busy
+NOTICE_S = 10  # for corosync to notice a change
 
 # Connects to the target and stays: what is left of it after a fault tells the fault's kind.
 _CONNECT = "import socket, time; s = socket.create_connection(('%s', %d)); print('on', flush=True); time.sleep(600)"
@@ -30,7 +31,7 @@ def test_kill_and_start(bare_cluster):
     child = node.popen(["sh", "-c", "echo on; exec sleep 600"], stdout=subprocess.PIPE, text=True)
     assert child.stdout.readline() == "on\n"
     bare_cluster.kill("n1")
-    assert child.wait(5) == -9
+    assert child.wait(PATIENCE_S) == -9
     assert not node.up and not node.pids()
     bare_cluster.wait_members(["n2", "n3"], ["n2", "n3"], NOTICE_S, quorate=True)
     bare_cluster.start("n1")
@@ -53,12 +54,12 @@ def test_kill_closes_connections_poweroff_does_not(bare_cluster):
     child = open_connection(bare_cluster, "n1")
     assert connections(bare_cluster, "n1") == 1
     bare_cluster.kill("n1")
-    child.wait(5)
+    child.wait(PATIENCE_S)
     bare_cluster.wait_until("the target to see the connection end",
                             lambda: connections(bare_cluster, "n1") == 0, 5)
     child = open_connection(bare_cluster, "n2")
     bare_cluster.poweroff("n2")
-    child.wait(5)
+    child.wait(PATIENCE_S)
     assert connections(bare_cluster, "n2") == 1
     bare_cluster.start("n2")
     assert connections(bare_cluster, "n2") == 1

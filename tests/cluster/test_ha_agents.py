@@ -9,12 +9,13 @@ from commands import adm, findings, volume
 from daemons import crash, keepers_of, kill_pids, kill_program, pid_of, stop_pids, wait_gone
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT, ROOT
+from harness.wait import Strict
 from havms import WAIT_S, csvfs_pids, qemus
 from pacemaker import AGENTS, copy_agents
 from vmcommands import VMS, create, csvadm
 from vmcommands import nodes  # noqa: F401
 
-GIVE_UP_S = 60  # after which a csvfs without csvlockd withdraws anyway
+BEFORE_GIVE_UP_S = Strict(45)  # after 60 s, a csvfs without csvlockd withdraws anyway
 SECOND = "/run/csv/vol2"
 SUCCESS, FAILED, NOT_INSTALLED, NOT_CONFIGURED, NOT_RUNNING = 0, 1, 5, 6, 7
 
@@ -188,7 +189,7 @@ def test_idle_node_without_corosync_notices_its_fence(cluster, nodes, tmp_path):
     for verb in ("freeze", "thaw"):  # leaves nothing to be written
         csvadm(victim, "volume", verb, "vol1")
     kill_program(victim, "corosync")
-    cluster.wait_until("csvfs to end the VM", lambda: not qemus(cluster, "web1"), GIVE_UP_S / 3)
+    cluster.wait_until("csvfs to end the VM", lambda: not qemus(cluster, "web1"), BEFORE_GIVE_UP_S)
 
 
 @pytest.mark.qemu
@@ -203,7 +204,7 @@ def test_vm_ends_when_the_successor_gives_up(cluster, nodes, tmp_path):  # noqa:
     victim.signal([server], signal.SIGKILL)
     assert fence(heir, action="off", plug=victim.name).returncode == 0
     victim.signal(keepers, signal.SIGCONT)
-    cluster.wait_until("the node to end the VM", lambda: not qemus(cluster, "web1"), GIVE_UP_S / 3)
+    cluster.wait_until("the node to end the VM", lambda: not qemus(cluster, "web1"), BEFORE_GIVE_UP_S)
     csvfs.wait_online(victim)
 
 
@@ -242,7 +243,7 @@ def test_domain_on_two_volumes_fails_with_either(cluster, mount_second, nodes, p
         assert monitor() == SUCCESS and qemus(cluster, "dom1") == domain
 
         kill_pids(n1, [successor])
-        cluster.wait_until("the node to end the domain", lambda: not qemus(cluster, "dom1"), GIVE_UP_S / 3)
+        cluster.wait_until("the node to end the domain", lambda: not qemus(cluster, "dom1"), BEFORE_GIVE_UP_S)
 
         # A csvfs that is told to stop detaches its mount and lives on. Only the monitor notices that.
         remounted = second_csvfs()

@@ -179,7 +179,7 @@ def test_killed_between_create_and_open(stage):
         let_go(node)
         maker.child.kill()
         try:
-            maker.child.wait(20)
+            maker.child.wait(45)
         finally:
             csvfs.begin_lockd(node)
             csvfs.wait_lockd(node)

@@ -8,6 +8,7 @@ import pytest
 from harness import HarnessError, Instance, WaitTimeout, hostmounts, procs, wait_until
 from harness.corosync import parse_quorumtool
 from harness.size import parse_size
+from harness.wait import PATIENCE_S, Strict, patient
 from recoverylog import parts, recovery_times
 from records import KEPT, content, lost_of_names
 
@@ -39,7 +40,12 @@ def test_instance_owns_only_its_namespaces():
 
 def test_wait_names_what_it_waited_for():
     with pytest.raises(WaitTimeout, match="for the moon to rise; last answer: ''"):
-        wait_until("the moon to rise", lambda: "", 0.05)
+        wait_until("the moon to rise", lambda: "", Strict(0.05))
+
+
+def test_only_strict_limits_stay_short():
+    assert patient(5) == PATIENCE_S and patient(Strict(5) * 2) == 10
+    assert patient(patient(300)) == patient(300) > 300
 
 
 def test_wait_stops_when_pointless():

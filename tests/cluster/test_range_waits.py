@@ -12,7 +12,7 @@ from commands import adm
 from daemons import kill_program
 from harness import csvfs
 from harness.instance import VOLUME
-from harness.wait import wait_until
+from harness.wait import Strict, wait_until
 from takeover import TAKE_OVER_S
 
 SOON_S = 5    # two messages between nodes, many times over
@@ -95,7 +95,7 @@ def test_waiting_sends_nothing(trio, path):
     begin(two, path, "posix_wait", "f", "w", 0, 10)
     before = sent()
     with pytest.raises(Exception, match="does not answer"):
-        two.finish(1.5)  # 15 tries, when it was asked for ten times a second
+        two.finish(Strict(1.5))  # 15 tries, when it was asked for ten times a second
     assert sent() - before < 8
     one.posix_lock("f", "u", 0, 10)
     two.finish(SOON_S)

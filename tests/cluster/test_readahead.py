@@ -7,6 +7,7 @@ import pytest
 
 from commands import adm, volume
 from daemons import pid_of, stop_pids
+from harness import procs
 from harness.instance import MOUNT_POINT, VOLUME
 from harness.wait import wait_until
 
@@ -68,5 +69,6 @@ def test_unmount_does_not_wait_for_fetches(cluster, place):
                 entry.stat()
         two.run(["csvadm", "umount", MOUNT_POINT], timeout=30)
         wait_until("n2's csvfs to end", lambda: not two.named("csvfs"), 20)
+        assert one.state_of(holder[0]) in procs.STOPPED  # csvlockd has not replaced it yet
     finally:
         one.signal(holder, signal.SIGCONT)

@@ -4,6 +4,8 @@ import subprocess
 
 import pytest
 
+from harness.wait import PATIENCE_S
+
 
 def inquiry(cluster, name):
     """Run iscsi-inq on a node; returns its exit code."""
@@ -43,4 +45,4 @@ def test_freeze_and_thaw(bare_cluster):
     with pytest.raises(subprocess.TimeoutExpired):
         child.wait(0.5)
     bare_cluster.target.thaw()
-    assert child.wait(10) == 0
+    assert child.wait(PATIENCE_S) == 0

@@ -8,7 +8,7 @@ import pytest
 
 from harness import HarnessError
 from harness.instance import BIN
-from harness.wait import wait_until
+from harness.wait import Strict, wait_until
 
 EVENT_S = 120
 
@@ -32,7 +32,7 @@ def test_a_command_is_as_if_it_ran_here(lab):
     assert node.run(["no-such-program"], check=False).returncode == 127
     assert node.run(["sh", "-c", "kill -KILL $$"], check=False).returncode == -signal.SIGKILL
     with pytest.raises(HarnessError, match="no end after"):
-        node.run(["sleep", "1000"], timeout=1)
+        node.run(["sleep", "1000"], timeout=Strict(1))
     wait_until("the command to end with its caller",
                lambda: "sleep" not in node.run(["ps", "-A", "-o", "comm="]).stdout.split(), EVENT_S)
 

@@ -5,7 +5,7 @@ import os
 from .errors import HarnessError
 from .instance import address
 from .shell import run, tail
-from .wait import wait_until
+from .wait import Strict, wait_until
 
 _TOTEM = """\
 totem {{
@@ -109,7 +109,7 @@ def reload(cluster, running):
 def membership(node):
     """What a node believes: {'quorate': bool, 'members': {ids}}, or None if it does not answer."""
     try:
-        done = node.run(["corosync-quorumtool", "-s", "-p"], check=False, timeout=5 * node.slowness)
+        done = node.run(["corosync-quorumtool", "-s", "-p"], check=False, timeout=Strict(20) * node.slowness)
     except HarnessError:
         return None
     return parse_quorumtool(done.stdout)
@@ -147,5 +147,5 @@ def wait_members(node, expected, seconds, quorate=None):
     if quorate is not None:
         what += " with quorum" if quorate else " without quorum"
     gone = node.dead_reason("corosync")
-    return wait_until(what, check, seconds, every=0.05,
+    return wait_until(what, check, seconds,
                       dead=lambda: gone() and f"{gone()}{tail(log_file(node))}")

@@ -8,7 +8,7 @@ import subprocess
 from .errors import HarnessError
 from .instance import BIN, MOUNT_POINT, VOLUME
 from .shell import tail, text_of
-from .wait import wait_until
+from .wait import Strict, patient, wait_until
 
 # States of a volume (None: not mounted) from which only a new start leads back.
 BAD_STATES = (None, "failed", "fenced", "withdrawn")
@@ -50,7 +50,7 @@ def csvadm(node, words, timeout=None):
     A file and not a pipe: a daemon left behind by `mount` may keep its
     standard output open, and nobody would see the end of a pipe.
     """
-    timeout = timeout or 60 * node.slowness
+    timeout = patient(timeout or 60 * node.slowness)
     log = node.dir / "csvadm.log"
     argv = [program(node, "csvadm"), *words]
     with open(log, "ab") as output:
@@ -62,7 +62,7 @@ def csvadm(node, words, timeout=None):
         except subprocess.TimeoutExpired:
             child.kill()
             child.wait()
-            raise HarnessError(f"{node.name}: no end after {timeout} s: {text_of(argv)}\n{tail(log)}") from None
+            raise HarnessError(f"{node.name}: no end after {timeout:g} s: {text_of(argv)}\n{tail(log)}") from None
     if code != 0:
         raise HarnessError(f"{node.name}: exit {code}: {text_of(argv)}\n{tail(log)}")
 
@@ -105,7 +105,7 @@ def restore_path_timeout(node, lun):
 def volume_state(node):
     """State of the volume on a node in csvadm's words ('online', ...), or None if it has none."""
     try:
-        done = node.run([BIN / "csvadm", "--json", "status"], timeout=10 * node.slowness, check=False)
+        done = node.run([BIN / "csvadm", "--json", "status"], timeout=Strict(30) * node.slowness, check=False)
     except HarnessError:
         return None
     return state_in(done.stdout)
@@ -123,4 +123,4 @@ def state_in(text):
 def wait_online(node):
     """Wait until the volume is online on a node; recoveries in progress take their time."""
     wait_until(f"{VOLUME} to be online on {node.name}",
-               lambda: volume_state(node) == "online", 60 * node.slowness, every=0.1)
+               lambda: volume_state(node) == "online", 60 * node.slowness)

@@ -7,7 +7,7 @@ import time
 
 from .errors import HarnessError
 
-WAIT_S = 120  # longer than any up or down takes
+WAIT_S = 600  # longer than any up or down takes
 
 
 @contextlib.contextmanager

@@ -4,7 +4,7 @@ import shlex
 import subprocess
 
 from .errors import HarnessError
-from .wait import wait_until
+from .wait import patient, wait_until
 
 # Writes its pid and start time before it becomes the program, so they are on
 # disk even if the harness is killed right after the start.
@@ -20,7 +20,7 @@ def text_of(argv):
 def run(argv, timeout=30, check=True, **options):
     """Run a program to its end and return its CompletedProcess (text).
 
-    timeout  seconds; the program is killed and HarnessError raised after it
+    timeout  seconds, see wait.patient(); the program is killed and HarnessError raised after it
     check    raise HarnessError if the exit code is not 0
     options  go to subprocess.run, `input` for instance
     """
@@ -30,12 +30,13 @@ def run(argv, timeout=30, check=True, **options):
     if "input" not in options:
         options.setdefault("stdin", subprocess.DEVNULL)
     argv = [str(word) for word in argv]
+    timeout = timeout and patient(timeout)
     try:
         done = subprocess.run(argv, timeout=timeout, check=False, **options)
     except FileNotFoundError as error:
         raise HarnessError(f"{argv[0]} is not installed; run tools/setup/packages") from error
     except subprocess.TimeoutExpired as error:
-        raise HarnessError(f"no end after {timeout} s: {text_of(argv)}") from error
+        raise HarnessError(f"no end after {timeout:g} s: {text_of(argv)}") from error
     if check and done.returncode != 0:
         said = (done.stderr or done.stdout or "").strip()
         raise HarnessError(f"exit {done.returncode}: {text_of(argv)}\n{said}")

@@ -9,6 +9,8 @@ from harness.instance import MOUNT_POINT
 from vm import seriallog
 from vm.paths import INITRD, KERNEL, ROOT
 
+from harness.wait import patient
+
 from .timeline import require
 
 VM = "vm1"
@@ -65,7 +67,7 @@ class Stage:
         argv = self.cluster.node(node).enter_words() + [str(BIN / "csvadm"), "--json", *map(str, words)]
         done = subprocess.run(argv, env=self.cluster.node(node).environment(), stdout=subprocess.PIPE,
                               stderr=subprocess.PIPE, text=True, check=False,
-                              timeout=120 * self.cluster.node(node).slowness)
+                              timeout=patient(120 * self.cluster.node(node).slowness))
         require(done.returncode in codes, f"csvadm {' '.join(map(str, words))} on {node}: exit {done.returncode}:"
                                           f" {done.stderr.strip()}")
         return json.loads(done.stdout) if done.stdout.strip() else {}
@@ -101,7 +103,7 @@ class Stage:
         argv = self.cluster.node(node).enter_words() + ["/etc/csvfs/hooks/vm-launch", self.definition, incoming]
         done = subprocess.run(argv, env=self.cluster.node(node).environment(), stdout=subprocess.PIPE,
                               stderr=subprocess.PIPE, text=True, check=False,
-                              timeout=60 * self.cluster.node(node).slowness)
+                              timeout=patient(60 * self.cluster.node(node).slowness))
         require(done.returncode == 0, f"vm-launch on {node}: {done.stderr.strip()}")
         return json.loads(done.stdout)
 

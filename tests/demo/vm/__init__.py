@@ -11,3 +11,7 @@ linux       the Linux guest: definition, kernel line
 accel       kvm or tcg, found by trying
 machine     one VM on one node: start, wait, migrate, stop, kill
 """
+import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "cluster"))  # for harness.wait, which extends all deadlines

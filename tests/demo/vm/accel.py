@@ -9,6 +9,8 @@ import tempfile
 import time
 from pathlib import Path
 
+from harness.wait import Strict
+
 from . import bootsector, disk, linux, paths
 from .launcher import LaunchFailed
 from .machine import Machine
@@ -65,7 +67,7 @@ def _seconds_to(word, prepare, deadline_s):
             try:
                 machine.start()
                 begin = time.monotonic_ns()
-                return max(0, log.wait_line(word, deadline_s)[0] - begin) / 1e9
+                return max(0, log.wait_line(word, Strict(deadline_s))[0] - begin) / 1e9
             except (GuestError, LaunchFailed):
                 return None
 

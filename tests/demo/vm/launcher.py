@@ -4,6 +4,8 @@ import json
 import subprocess
 import sys
 
+from harness.wait import patient
+
 from . import paths
 
 sys.path.append(str(paths.ROOT))
@@ -24,7 +26,7 @@ def launch(definition, incoming="-", env=None, prefix=(), timeout=60.0):
     """Runs vm-launch; prefix: what brings a command onto the node. Returns its JSON object."""
     done = subprocess.run([*prefix, "/usr/bin/python3", str(paths.VM_LAUNCH), str(definition), incoming],
                           env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, check=False,
-                          timeout=timeout)
+                          timeout=patient(timeout))
     if done.returncode != 0:
         raise LaunchFailed(done.stderr.strip(), done.returncode)
     return json.loads(done.stdout)

@@ -5,6 +5,8 @@ import select
 import signal
 import socket
 
+from harness.wait import patient
+
 from . import linux, qmp
 from .launcher import launch
 
@@ -51,7 +53,7 @@ class Machine:
 
     def wait_exit(self, deadline_s=EXIT_DEADLINE_S):
         """Waits for the process to end; False if it does not."""
-        return self._pidfd is None or bool(select.select([self._pidfd], [], [], deadline_s)[0])
+        return self._pidfd is None or bool(select.select([self._pidfd], [], [], patient(deadline_s))[0])
 
     def quit(self):
         """Ends QEMU by its monitor, as one does with the source after a migration."""

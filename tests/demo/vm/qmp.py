@@ -6,6 +6,8 @@ the host's monotonic time of its arrival in ns as "host_ns"; QEMU's own stamps a
 """
 import time
 
+from harness.wait import PATIENCE_S, patient
+
 from .launcher import LaunchError, Qmp
 
 QmpError = LaunchError
@@ -19,6 +21,9 @@ class Timeout(Exception):
 class Client(Qmp):
     """A connection to one QEMU; the only one, for QEMU serves one at a time."""
 
+    def __init__(self, peer, timeout=PATIENCE_S):
+        super().__init__(peer, timeout)
+
     def read_message(self):
         """The next message, stamped."""
         message = super().read_message()
@@ -27,7 +32,7 @@ class Client(Qmp):
 
     def wait_event(self, matches, deadline_s=STATE_DEADLINE_S):
         """First event, also of those that are already here, for which matches(event) holds."""
-        deadline = time.monotonic() + deadline_s
+        deadline = time.monotonic() + patient(deadline_s)
         seen = 0
         while True:
             for event in self.events[seen:]:

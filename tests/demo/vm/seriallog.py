@@ -9,6 +9,8 @@ import threading
 import time
 from dataclasses import dataclass
 
+from harness.wait import patient
+
 POLL_S = 0.002
 WAIT_POLL_S = 0.01
 RECORD = re.compile(r"R (\d+) (\d+)")
@@ -83,6 +85,7 @@ class SerialLog:
 
     def wait_until(self, condition, deadline_s, what):
         """Waits for condition(self); a line E ends it at once."""
+        deadline_s = patient(deadline_s)
         deadline = time.monotonic() + deadline_s
         while not condition(self):
             if self.error:
@@ -104,9 +107,10 @@ class SerialLog:
         return found[0]
 
     def wait_records(self, count, deadline_s):
-        """Waits until that many more records are acknowledged than now."""
+        """Waits until that many more records are acknowledged than now. The deadline applies to each record."""
         target = len(self.records) + count
-        self.wait_until(lambda log: len(log.records) >= target, deadline_s, f"{count} more records")
+        while (seen := len(self.records)) < target:
+            self.wait_until(lambda log: len(log.records) > seen, deadline_s, f"next record ({target - seen} to go)")
 
     def gap_around(self, begin_ns, end_ns):
         """Longest silence, in ms, between two successive records that touches begin..end (host ns)."""

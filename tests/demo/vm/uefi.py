@@ -13,7 +13,7 @@ CODE = Path("/usr/share/OVMF/OVMF_CODE_4M.fd")
 VARS = Path("/usr/share/OVMF/OVMF_VARS_4M.fd")
 VENDOR = "5c5f5c00-0000-4000-8000-000000000001"  # of our variables
 LOOK_S = 0.01
-DEADLINE_S = 90  # the firmware's start, with an emulated processor
+DEADLINE_S = 400  # the firmware's start, with an emulated processor
 ESCAPE = re.compile(r"\x1b\[[0-9;=?]*[A-Za-z]")
 DUMP = re.compile(r"^ *[0-9A-F]{8}: ((?:[0-9A-F]{2}[ -])+)", re.M)
 

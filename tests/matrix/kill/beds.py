@@ -7,9 +7,10 @@ from commands import volume
 from harness import Cluster, csvfs
 from harness.errors import WaitTimeout
 from harness.instance import BIN, MOUNT_POINT, Instance
+from harness.wait import Strict
 from recoverylog import recovery_times
 
-LATE_S = 30  # for late writes of a machine that wakes up
+LATE_S = Strict(30)  # for late writes of a machine that wakes up
 ALIVE = ("online", "redirected", "recovering", "paused", "no quorum")
 
 

@@ -12,6 +12,8 @@ from containers import BLOCK, container, make_disk
 from harness.errors import HarnessError, WaitTimeout
 from harness.instance import BIN
 
+from harness.wait import Strict
+
 from .beds import life
 from .cell import CellFailed, require
 from .places import DESTINATION, SIDES, SOURCE, outcome_of_death
@@ -157,7 +159,7 @@ class Step:
     def wait_decided(self):
         """(outcome, ms since the fault)"""
         try:
-            now = self.cluster.wait_until("the outcome", self.decided, self.bed.seconds, every=0.02)
+            now = self.cluster.wait_until("the outcome", self.decided, Strict(self.bed.seconds), every=0.02)
         except WaitTimeout:
             now = self.status()
             require(False, f"not decided after {self.bed.seconds} s: {now and (now['state'], now['outcome'], now['reason'])}")

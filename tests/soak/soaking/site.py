@@ -17,7 +17,7 @@ from vm import paths
 
 from . import require
 
-PATIENCE_S = 90
+PATIENCE_S = 100
 
 
 class Site(Cluster):
