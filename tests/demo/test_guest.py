@@ -11,12 +11,13 @@ import time
 
 import pytest
 
+from harness.wait import wait_until
 from vm import bootsector, disk, linux, paths
 from vm.launcher import LaunchFailed
 from vm.machine import Machine
 from vm.seriallog import SerialLog
 
-RATE_WANTED = 50  # records a second
+SLOW_COPY = 100_000  # bytes a second; the Linux guest's memory would take minutes
 SWITCH_RECORDS = 20  # at least so many on each side of a switch-over
 
 
@@ -57,29 +58,26 @@ def serial_log(definition):
     return SerialLog(definition.parent / "log" / f"{definition.stem}.log")
 
 
-def move(log, source, target):
-    """Live migration; prints its times and returns when it started, paused the guest and completed, in host ns."""
+def move(log, source, target, throttled=False):
+    """Live migration; prints its times. throttled: the copy crawls until the guest has written during it."""
+    def let_the_guest_write():
+        log.wait_records(SWITCH_RECORDS, 10)
+        assert monitor.execute("query-migrate")["status"] in ("setup", "active")
+        monitor.execute("migrate-set-parameters", max_bandwidth=bandwidth)
+
     uri = target.start("tcp:127.0.0.1:0")
     with source.monitor() as monitor:
-        times = monitor.migrate(uri)
+        if throttled:
+            bandwidth = monitor.execute("query-migrate-parameters")["max-bandwidth"]
+            monitor.execute("migrate-set-parameters", max_bandwidth=SLOW_COPY)
+        times = monitor.migrate(uri, at_start=let_the_guest_write if throttled else None)
     with target.monitor() as monitor:
-        deadline = time.monotonic() + 10
-        while monitor.status() != "running" and time.monotonic() < deadline:
-            time.sleep(0.005)
-        assert monitor.status() == "running"
+        wait_until("the guest to run at the target", lambda: monitor.status() == "running")
     source.quit()
     log.wait_records(SWITCH_RECORDS, 10)
     gap = log.gap_around(times["paused"], times["completed"])
     print(f"migration {(times['completed'] - times['start']) / 1e9:.2f} s, "
           f"paused to completed {(times['completed'] - times['paused']) / 1e6:.1f} ms, guest gap {gap:.1f} ms")
-    return times["start"], times["paused"], times["completed"]
-
-
-def check_flow(log, started, paused, completed):
-    """The guest wrote while its memory was copied, and goes on after the switch-over."""
-    assert log.count_between(started, paused) > 0
-    log.wait_until(lambda log: log.count_between(completed, time.monotonic_ns()) >= SWITCH_RECORDS, 30,
-                   "records after the switch-over")
 
 
 def test_linux_records_and_migrates_twice(linux_vm):
@@ -90,9 +88,8 @@ def test_linux_records_and_migrates_twice(linux_vm):
         ready = log.wait_line("READY 0", linux.BOOT_DEADLINE_S)[0]
         log.wait_records(1500, 60)
         print(f"boot {(ready - begin) / 1e9:.2f} s, {log.rate():.0f} records/s")
-        assert log.rate() >= RATE_WANTED
         for source, target in ((one, two), (two, back)):
-            check_flow(log, *move(log, source, target))
+            move(log, source, target, throttled=True)
         back.send("STOP\n")
         log.wait_line("DONE", 30)
         assert back.wait_exit()

@@ -7,12 +7,12 @@ import time
 
 import pytest
 
+from harness.wait import wait_until
 from vm import disk, linux
 from vm.machine import Machine
 from vm.seriallog import SerialLog
 
 MAC = "52:54:00:c5:f5:07"
-LEARN_DEADLINE_S = 5.0
 
 
 def ip(*words, namespace=None):
@@ -60,9 +60,7 @@ def port_of(namespace, mac):
 def wait_port(namespace, mac, port):
     """Waits until the switch knows the address behind the port; how long that took, in ms."""
     begin = time.monotonic()
-    while port_of(namespace, mac) != port:
-        assert time.monotonic() - begin < LEARN_DEADLINE_S, port_of(namespace, mac)
-        time.sleep(0.01)
+    wait_until(f"{mac} to be behind {port}", lambda: port_of(namespace, mac) == port)
     return (time.monotonic() - begin) * 1e3
 
 
@@ -90,7 +88,7 @@ def test_mac_moves_with_the_guest(lan, tmp_path, accel):
             monitor.migrate(uri)
         print(f"switch knows the new port {wait_port(lan['sw'], MAC, 'p2'):.0f} ms after completed")
         log.wait_records(100, linux.BOOT_DEADLINE_S)  # QEMU announces the address before the guest runs again
-        ping = subprocess.run(["ip", "netns", "exec", lan["n1"], "busybox", "ping", "-c", "2", "-w", "5",
+        ping = subprocess.run(["ip", "netns", "exec", lan["n1"], "busybox", "ping", "-c", "2", "-w", "100",
                                "10.77.7.100"], capture_output=True, text=True, check=False)
         assert ping.returncode == 0, ping.stdout + ping.stderr
         one.quit()

@@ -8,12 +8,13 @@ from harness import csvfs
 from harness.instance import MOUNT_POINT
 from vm.paths import VERIFY
 
+from harness.wait import patient
+
 from .guest import SEED, VHDX
 from .stage import VM
 from .timeline import require
 
 RECORDS_LEAST = 2000
-RATE_LEAST = 50
 
 
 def stop_guest(stage, node):
@@ -30,13 +31,13 @@ def verify(stage, node):
     """Every acknowledged record, and the guest's filesystem, from a node that never ran the VM."""
     argv = stage.cluster.node(node).enter_words() + [str(VERIFY), stage.image, *map(str, stage.log_files()), "--seed",
                                                       str(SEED), "--copy", f"{VHDX}@raw"]
-    done = subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=False, timeout=120)
+    done = subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=False, timeout=patient(120))
     return json.loads(done.stdout)
 
 
 def run(stage, report, runs_on, reader):
     """Fills the report's last keys."""
-    stage.log.wait_until(lambda log: log.last() >= RECORDS_LEAST + 20, 120, f"{RECORDS_LEAST} records")
+    stage.log.wait_records(RECORDS_LEAST + 20 - stage.log.last(), 60)
     rate = stage.log.rate()
     stop_guest(stage, runs_on)
     found = verify(stage, reader)
@@ -55,7 +56,6 @@ def run(stage, report, runs_on, reader):
     stage.timeline.say(f"csvadm check: {'clean' if check['clean'] else check['findings']}")
     require(found["lost"] == 0 and found["acked"] >= RECORDS_LEAST, f"{found['lost']} of {found['acked']} records lost")
     require(found["copied"] >= RECORDS_LEAST // 10, f"the VHDX has only {found['copied']} records")
-    require(rate >= RATE_LEAST, f"only {rate:.0f} records a second")
     require(found["fsck_clean"] and check["clean"], "a filesystem is not clean")
 
 

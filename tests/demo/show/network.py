@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """What the network shows: behind which port the guest is, how much crossed the migration link."""
 import json
-import time
 
 from harness.fabric import port
 from harness.shell import run
+
+from harness.wait import wait_until
 
 from .guest import MAC
 from .timeline import require
@@ -20,15 +21,11 @@ def guest_port(cluster):
     return None
 
 
-def wait_guest_port(cluster, node, seconds=5):
-    """Waits until the switch knows the guest behind that node's port; the port seen last."""
+def wait_guest_port(cluster, node):
+    """Waits until the switch knows the guest behind that node's port, and returns the port."""
     want = port(node, "guest")
-    deadline = time.monotonic() + seconds
-    seen = guest_port(cluster)
-    while seen != want and time.monotonic() < deadline:
-        time.sleep(0.01)
-        seen = guest_port(cluster)
-    return seen
+    wait_until(f"the switch to have the guest behind {want}", lambda: guest_port(cluster) == want)
+    return want
 
 
 def migration_bytes(cluster, node):

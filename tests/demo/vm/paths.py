@@ -19,4 +19,4 @@ BOOTSECTOR = BUILD / "bootsector.bin"
 def build_all():
     """Builds both guests if they are not there yet; seconds the first time, nothing after."""
     for script in (GUEST / "build", VM / "build"):
-        subprocess.run([script], check=True)
+        subprocess.run(["flock", script, script], check=True)  # Other tests may build at the same time.

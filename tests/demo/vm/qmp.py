@@ -63,14 +63,16 @@ class Client(Qmp):
             raise QmpError(f"migration failed: {self.execute('query-migrate').get('error-desc')}", 1)
         return event
 
-    def migrate(self, uri, at_pause=None, deadline_s=STATE_DEADLINE_S):
-        """Migrates the VM away; at_pause() runs while it stands still before the switch-over.
+    def migrate(self, uri, at_pause=None, deadline_s=STATE_DEADLINE_S, at_start=None):
+        """Migrates the VM away; at_start() runs when the copy has begun, at_pause() before the switch-over.
 
         Returns host times in ns: start, stopped (the guest), paused (pre-switchover), continued, completed.
         """
         self.events.clear()
         times = {"start": time.monotonic_ns()}
         self.execute("migrate", uri=uri)
+        if at_start:
+            at_start()
         times["paused"] = self.wait_migration("pre-switchover", deadline_s=deadline_s)["host_ns"]
         times["stopped"] = next(event["host_ns"] for event in self.events if event["event"] == "STOP")
         if at_pause:

@@ -22,10 +22,14 @@ class GuestError(Exception):
 
 @dataclass
 class Record:
-    """An acknowledged record: its number, the guest's clock in ms, the host's clock in ns."""
+    """An acknowledged record: its number, the guest's clock in ms, the host's clock in ns.
+
+    The guest printed it between earliest_ns and host_ns. These are far apart if the reader has stalled.
+    """
     number: int
     guest_ms: int
     host_ns: int
+    earliest_ns: int
 
 
 class SerialLog:
@@ -37,6 +41,7 @@ class SerialLog:
         self.records = []
         self.error = None  # first line E
         self._rest = b""
+        self._earliest_ns = 0  # when the last read began; what it did not get was printed later
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._follow, daemon=True)
         self._thread.start()
@@ -44,6 +49,7 @@ class SerialLog:
     def _follow(self):
         source = None
         while not self._ended.is_set():
+            began = time.monotonic_ns()
             try:
                 source = source or open(self.path, "rb")
                 data = source.read()
@@ -53,6 +59,7 @@ class SerialLog:
                 self._take(data, time.monotonic_ns())
             else:
                 self._ended.wait(POLL_S)
+            self._earliest_ns = began
         if source:
             self._take(source.read(), time.monotonic_ns())
             source.close()
@@ -64,7 +71,7 @@ class SerialLog:
             self.lines.append((now, text))
             match = RECORD.fullmatch(text)
             if match:
-                self.records.append(Record(int(match[1]), int(match[2]), now))
+                self.records.append(Record(int(match[1]), int(match[2]), now, self._earliest_ns))
             elif text.startswith("E ") and self.error is None:
                 self.error = text
 

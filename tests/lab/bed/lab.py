@@ -66,7 +66,7 @@ class Lab(Cluster):
 
     def bring_up(self):
         """The steps of up(), after what the machines start from was built."""
-        done = subprocess.run([BUILD], stdin=subprocess.DEVNULL, check=False)
+        done = subprocess.run(["flock", BUILD, BUILD], stdin=subprocess.DEVNULL, check=False)
         if done.returncode != 0:
             raise HarnessError(f"{BUILD} failed; what it said is above")
         self.fence.make()
