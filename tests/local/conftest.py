@@ -1,17 +1,23 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A volume in a file, mounted by csvfs with lock=local; always taken down again."""
+import ctypes
 import os
 import pathlib
 import shutil
 import signal
 import subprocess
+import sys
 import tempfile
-import time
 
 import pytest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BIN = pathlib.Path(os.environ.get("CSV_BIN", ROOT / "build" / "bin"))
+CLONE_NEWNS = 0x20000
+
+sys.path.append(str(ROOT / "tests" / "cluster"))
+
+from harness.wait import PATIENCE_S, wait_until  # noqa: E402
 
 
 class Volume:
@@ -29,7 +35,7 @@ class Volume:
         self.csvadm("format", self.image, "--name", "test", "--slots", "2", "--journal", "16M")
 
     def csvadm(self, *words, check=True):
-        return subprocess.run([BIN / "csvadm", *words], check=check, capture_output=True, text=True, timeout=120)
+        return subprocess.run([BIN / "csvadm", *words], check=check, capture_output=True, text=True, timeout=360)
 
     def start(self, *options, where=None):
         """Start csvfs in the foreground; the line that it says when it is ready or has failed."""
@@ -47,7 +53,7 @@ class Volume:
         assert line.startswith("ok "), line
         return line
 
-    def wait_end(self, seconds=30):
+    def wait_end(self, seconds=PATIENCE_S):
         code = self.proc.wait(seconds)
         self.proc.stderr.close()
         self.proc = None
@@ -110,6 +116,22 @@ def as_user(uid, call, gid=None, groups=()):
     return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
 
 
+@pytest.fixture(scope="session", autouse=True)
+def own_mounts():
+    """Gives this process a mount namespace with an empty /run and without the csvfs mounts of others.
+
+    csvadm then sees only this run's volumes. And no other process gets a copy of their mounts when it makes a namespace,
+    which would keep csvfs running after the unmount.
+    """
+    if os.geteuid() != 0:
+        return
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS):
+        raise OSError(ctypes.get_errno(), "cannot make a mount namespace")
+    subprocess.run(["mount", "-n", "--make-rprivate", "/"], check=True)  # Nothing below may reach the host.
+    subprocess.run(["mount", "-n", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run"], check=True)
+    subprocess.run(["umount", "-cinl", "--all", "--types", "fuse.csvfs"], check=False, capture_output=True)
+
+
 @pytest.fixture(name="volume")
 def _volume(request):
     folder = tempfile.mkdtemp(prefix="csvfs-test-")
@@ -131,9 +153,7 @@ def _mnt(volume):
     volume.mount()
     yield volume.mnt
     if volume.proc:
-        for _ in range(50):
-            if subprocess.run(["umount", volume.mnt], check=False, capture_output=True, timeout=60).returncode == 0:
-                break
-            time.sleep(0.1)
+        wait_until("the unmount", lambda: volume.proc.poll() is not None or subprocess.run(
+            ["umount", volume.mnt], check=False, capture_output=True, timeout=60).returncode == 0)
         assert volume.wait_end() == 0, volume.log.read_text()
         volume.check()

@@ -10,7 +10,8 @@ import subprocess
 import pytest
 
 from conftest import BIN
-from test_reload import STOPPING, wait_for
+from harness.wait import wait_until
+from test_reload import STOPPING
 
 SERVED = "is served again"
 
@@ -63,13 +64,13 @@ class Kept:
     def server(self):
         """For a moment, a new child looks like its parent."""
         found = []
-        wait_for("one csvfs", lambda: found.append(self.servers()) or len(found[-1]) == 1)
+        wait_until("one csvfs", lambda: found.append(self.servers()) or len(found[-1]) == 1)
         return found[-1][0]
 
     def keeper(self):
         found = []
-        wait_for("one keeper", lambda: found.append(children(self.server())) or
-                 [read(pid, "comm") for pid in found[-1]] == ["csv-keeper\n"])
+        wait_until("one keeper", lambda: found.append(children(self.server())) or
+                   [read(pid, "comm") for pid in found[-1]] == ["csv-keeper\n"])
         return found[-1][0]
 
     def log(self):
@@ -84,7 +85,7 @@ class Kept:
         """Returns when a successor serves the mount."""
         before = self.log().count(SERVED)
         self.kill(number)
-        wait_for("a successor", lambda: self.log().count(SERVED) > before or "cannot continue" in self.log())
+        wait_until("a successor", lambda: self.log().count(SERVED) > before or "cannot continue" in self.log())
         assert "cannot continue" not in self.log(), self.log()
 
     def kill_both(self):
@@ -95,7 +96,7 @@ class Kept:
             os.kill(keeper, signal.SIGKILL)
 
     def umount(self):
-        wait_for("the unmount", lambda: self.volume.csvadm("umount", self.mnt, check=False).returncode == 0)
+        wait_until("the unmount", lambda: self.volume.csvadm("umount", self.mnt, check=False).returncode == 0)
         self.volume.check()
 
     def clean_up(self):

@@ -10,11 +10,11 @@ import signal
 import struct
 import subprocess
 import threading
-import time
 
 import pytest
 
 from conftest import BIN, ROOT
+from harness.wait import wait_until
 from vhds import (BUSY, KIB, MIB, MISSING, USAGE, _place, _shared_volume, by_libvhdi, by_qemu, digests,  # noqa: F401
                   generator, opened, patch, refuses, run, same, vhd, view)
 
@@ -26,10 +26,7 @@ USER = 4711
 
 
 def wait_for(condition):
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.002)
+    wait_until("the condition", condition)
 
 
 def record(number):

@@ -5,9 +5,10 @@ import errno
 import json
 import os
 import subprocess
-import time
 
 import pytest
+
+from harness.wait import wait_until
 
 
 def fails(code, call, *args, **named):
@@ -26,10 +27,7 @@ def inodes(volume):
 
 def wait_freed(volume, left=1):
     """Only `left` inodes remain, with the root.  The kernel tells when it has forgotten a directory, after the rmdir."""
-    deadline = time.monotonic() + 30
-    while inodes(volume) > left:
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(f"at most {left} inodes", lambda: inodes(volume) <= left)
 
 
 @pytest.fixture(name="replaced", params=["rmdir", "rename"])

@@ -5,9 +5,10 @@ import fcntl
 import os
 import struct
 import subprocess
-import time
 
 import pytest
+
+from harness.wait import wait_until
 
 FITRIM = 0xC0185879
 MIB = 1 << 20
@@ -19,10 +20,7 @@ def taken(volume):
 
 
 def until_taken(volume, most):
-    end = time.monotonic() + 20
-    while taken(volume) > most:
-        assert time.monotonic() < end, (taken(volume), most)
-        time.sleep(0.05)
+    wait_until(f"the image to take at most {most} bytes", lambda: taken(volume) <= most)
 
 
 def fill(path, size=64 * MIB):

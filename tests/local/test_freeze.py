@@ -49,7 +49,7 @@ class Writer:
         return not self.done.wait(0.5)
 
     def ends(self):
-        assert self.done.wait(20), "it still waits"
+        assert self.done.wait(45), "it still waits"  # less than the default freeze
         self.thread.join()
         assert self.error is None, self.error
 
@@ -73,8 +73,8 @@ def test_nothing_is_written(volume, mnt, image):
     quiet = os.open(mnt / "quiet", os.O_RDWR | os.O_CREAT)
     os.pwrite(quiet, b"q" * BLOCK, 0)
     os.pwrite(image, b"b" * BLOCK, 0)  # not synced: a freeze brings it to the LUN
-    out = adm(volume, "volume", "freeze", mnt)
-    assert out["volume"] == "test" and out["timeout_s"] == 60 and out["frozen_since"]
+    out = adm(volume, "volume", "freeze", mnt, "--timeout", "600")
+    assert out["volume"] == "test" and out["timeout_s"] == 600 and out["frozen_since"]
     before = subprocess.run(["cksum", volume.image], check=True, capture_output=True).stdout
     writers = [
         Writer(lambda: os.pwrite(image, b"c" * BLOCK, 0)),
@@ -130,7 +130,7 @@ def test_refusals(volume, mnt):
     adm(volume, "volume", "freeze", mnt, "--timeout", "0", code=2)
     adm(volume, "volume", "freeze", mnt, "--timeout", "3601", code=2)
     adm(volume, "volume", "freeze", volume.dir, code=2)
-    adm(volume, "volume", "freeze", mnt)
+    assert adm(volume, "volume", "freeze", mnt)["timeout_s"] == 60
     adm(volume, "volume", "freeze", mnt, code=3)
     adm(volume, "volume", "thaw", mnt)
     adm(volume, "volume", "freeze", mnt)

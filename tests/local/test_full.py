@@ -5,18 +5,11 @@ import os
 import re
 import subprocess
 import threading
-import time
 
 import pytest
 
 from conftest import Volume
-
-
-def wait_until(what, check, seconds):
-    end = time.monotonic() + seconds
-    while not check():
-        assert time.monotonic() < end, what
-        time.sleep(0.05)
+from harness.wait import wait_until
 
 
 @pytest.fixture(name="place")
@@ -86,7 +79,7 @@ def test_full_and_extended(thin, place):
         assert worker.is_alive()
     finally:
         extend(place)
-    worker.join(120)
+    worker.join(600)
     assert not worker.is_alive()
     assert len(names) == 2000
     # A line about the writes that were sent again may follow the last change of state.

@@ -17,9 +17,10 @@ import pytest
 
 import test_reload
 from conftest import BIN
+from harness.wait import wait_until
 from kept import _kept, _stoppable, _unmounted, children, ending, open_files  # noqa: F401
 from test_checkpoints import Guest, Vm
-from test_reload import MIB, STOPPING, Writer, make_disks, reload, wait_for, waiter
+from test_reload import MIB, STOPPING, Writer, make_disks, reload, waiter
 from test_sync import sync_everything
 from test_watch import scrape
 from vhds import opened, refuses, run
@@ -156,7 +157,7 @@ def test_signal_during_the_pause_ends_a_wait(stoppable):
         child = waiter(stoppable.mnt / "file", "lockf")
         stoppable.stop.write_text("RESTART.restored hold")
         stoppable.kill()
-        wait_for("the pause", stoppable.held.exists)
+        wait_until("the pause", stoppable.held.exists)
         child.send_signal(signal.SIGINT)
         stoppable.held.unlink()
         assert child.wait(30) == -signal.SIGINT
@@ -170,7 +171,7 @@ def test_lease_of_an_interrupted_open_goes_with_its_handle(stoppable):
         with opened(image) as fd:
             os.write(fd, b"x")
             assert not test_reload.another_may_write(image)
-        wait_for("the lease to end", lambda: test_reload.another_may_write(image))
+        wait_until("the lease to end", lambda: test_reload.another_may_write(image))
         assert not stoppable.stop.exists()
     stoppable.umount()
 
@@ -181,14 +182,14 @@ def test_file_is_freed_if_its_close_was_interrupted(stoppable):
         os.unlink(stoppable.mnt / "file")
         free = os.statvfs(stoppable.mnt).f_bfree
         stoppable.stop.write_text("CLOSE.given die")
-    wait_for("its space", lambda: os.statvfs(stoppable.mnt).f_bfree > free + 2000)
+    wait_until("its space", lambda: os.statvfs(stoppable.mnt).f_bfree > free + 2000)
 
 
 def test_file_is_freed_if_its_open_was_interrupted(stoppable):
     """The first O_TMPFILE has made an inode that nobody gets."""
     stoppable.stop.write_text("OPEN.leased die")
     os.close(os.open(stoppable.mnt, os.O_TMPFILE | os.O_RDWR))
-    wait_for("the orphan to be freed", lambda: "1 inodes without a name freed" in stoppable.log())
+    wait_until("the orphan to be freed", lambda: "1 inodes without a name freed" in stoppable.log())
 
 
 def test_checkpoints_between_and_during_crashes(stoppable):
@@ -246,7 +247,7 @@ def test_unmount_during_the_pause(stoppable):
     (stoppable.mnt / "file").write_text("unflushed")
     stoppable.stop.write_text("RESTART.begun hold")
     stoppable.kill()
-    wait_for("the pause", stoppable.held.exists)
+    wait_until("the pause", stoppable.held.exists)
     with ending(stoppable.server(), stoppable.keeper()):
         subprocess.run(["umount", "--lazy", "--no-canonicalize", "--internal-only", stoppable.mnt], check=True)
         stoppable.held.unlink()
@@ -269,7 +270,7 @@ def test_sigterm_still_unmounts(kept):
 def test_interrupted_sync_ends(stoppable):
     stoppable.stop.write_text("SYNC.begun die")
     with ThreadPoolExecutor(1) as pool:
-        pool.submit(sync_everything, stoppable.volume).result(60)
+        pool.submit(sync_everything, stoppable.volume).result(600)  # sync(2) also waits for the disks of others
     assert not stoppable.stop.exists()
     stoppable.umount()
 
@@ -287,7 +288,7 @@ def test_read_only_mount(kept):
 def test_no_second_mount_during_the_pause(stoppable):
     stoppable.stop.write_text("RESTART.begun hold")
     stoppable.kill()
-    wait_for("the pause", stoppable.held.exists)
+    wait_until("the pause", stoppable.held.exists)
     (elsewhere := stoppable.volume.dir / "elsewhere").mkdir()
     second, line = stoppable.volume.start(where=elsewhere)
     second.terminate()

@@ -9,9 +9,10 @@ import struct
 
 import pytest
 
+from harness.wait import wait_until
 from kept import SERVED, _kept, _stoppable, _unmounted  # noqa: F401
 from test_checkpoints import Guest, Vm
-from test_reload import MIB, STOPPING, make_disks, reload, wait_for
+from test_reload import MIB, STOPPING, make_disks, reload
 from test_slots import slots
 from vhds import opened, refuses, run, vhd, view
 
@@ -150,8 +151,8 @@ def test_disk_that_becomes_a_backing_file_keeps_its_writes(stoppable, place):
         stoppable.stop.write_text(f"IDLE.{place} die")
         os.pwrite(fd, b"x" * BLOCK, 0)
         fcntl.fcntl(fd, fcntl.F_OFD_SETLK, struct.pack("hhqqi", fcntl.F_RDLCK, 0, 201, 1, 0))
-        wait_for("a successor", lambda: SERVED in stoppable.log())
-        wait_for("the lease to go", lambda: vhd("info", stoppable.mnt / "child.avhdx")["lease"]["mode"] == "none")
+        wait_until("a successor", lambda: SERVED in stoppable.log())
+        wait_until("the lease to go", lambda: vhd("info", stoppable.mnt / "child.avhdx")["lease"]["mode"] == "none")
         assert os.pread(fd, BLOCK, 0) == b"x" * BLOCK
         stoppable.crash()
         assert os.pread(fd, BLOCK, 0) == b"x" * BLOCK
@@ -212,7 +213,7 @@ def test_log_says_that_discards_were_dropped(stoppable):
     assert "fstrim" not in stoppable.log()
     stoppable.stop.write_text("DISCARD.ready die")
     os.unlink(stoppable.mnt / "file")
-    wait_for("a successor", lambda: stoppable.log().count(SERVED) == 2)
+    wait_until("a successor", lambda: stoppable.log().count(SERVED) == 2)
     stoppable.crash()
     assert stoppable.log().count("8 MiB of freed space were not discarded before the crash. Run fstrim") == 1
     stoppable.umount()
@@ -226,7 +227,7 @@ def test_open_file_without_a_name_stays(kept):
         (kept.mnt / "other").write_bytes(b"o" * (8 * MIB))
         assert os.pread(fd, 8 * MIB, 0) == b"u" * (8 * MIB)
         free = os.statvfs(kept.mnt).f_bfree
-    wait_for("its blocks to be freed", lambda: os.statvfs(kept.mnt).f_bfree > free + 2000)
+    wait_until("its blocks to be freed", lambda: os.statvfs(kept.mnt).f_bfree > free + 2000)
     kept.umount()
 
 
@@ -235,12 +236,12 @@ def test_successor_waits_while_the_lun_is_locked(stoppable):
     (stoppable.mnt / "file").write_text("unflushed")
     stoppable.stop.write_text("RESTART.begun hold")
     stoppable.kill()
-    wait_for("the pause", stoppable.held.exists)
+    wait_until("the pause", stoppable.held.exists)
     with opened(stoppable.volume.image, os.O_RDWR) as fd:
         fcntl.fcntl(fd, fcntl.F_OFD_SETLKW, struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0))
         stoppable.held.unlink()
-        wait_for("the successor to meet the lock", lambda: "is in use" in stoppable.log())
+        wait_until("the successor to meet the lock", lambda: "is in use" in stoppable.log())
         assert "cannot continue" not in stoppable.log()
-    wait_for("a successor", lambda: SERVED in stoppable.log())
+    wait_until("a successor", lambda: SERVED in stoppable.log())
     assert (stoppable.mnt / "file").read_text() == "unflushed"
     stoppable.umount()

@@ -11,9 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import test_reload
+from harness.wait import wait_until
 from kept import SERVED, _kept, _stoppable, _unmounted, ending, open_files, read  # noqa: F401
 from test_checkpoints import Guest, Vm
-from test_reload import BLOCK, STOPPING, Writer, make_disks, wait_for
+from test_reload import BLOCK, STOPPING, Writer, make_disks
 from test_watch import scrape
 from vhds import MIB, opened, refuses, run, vhd, view
 
@@ -45,7 +46,7 @@ def test_keeper_takes_over_before_its_pid_is_stored(stoppable, first):
     victim = getattr(stoppable, first)()
     stoppable.stop.write_text("KEEPER.spawned die")
     os.kill(victim, signal.SIGKILL)
-    wait_for("a successor", lambda: SERVED in stoppable.log())
+    wait_until("a successor", lambda: SERVED in stoppable.log())
     assert not stoppable.stop.exists()
     assert (stoppable.mnt / "file").read_text() == "unflushed"
     stoppable.umount()
@@ -58,10 +59,10 @@ def test_answered_write_is_not_repeated(unmounted, bug):
     with opened(unmounted.mnt / "disk.img", os.O_RDWR | os.O_CREAT) as fd:
         unmounted.stop.write_text("WRITE.answered lie")  # only removes the file
         os.pwrite(fd, b"0" * BLOCK, 0)
-        wait_for("the allocating write to pass the stop", lambda: not unmounted.stop.exists())
+        wait_until("the allocating write to pass the stop", lambda: not unmounted.stop.exists())
         unmounted.stop.write_text("WRITE.answered hold")
         os.pwrite(fd, b"1" * BLOCK, 0)
-        wait_for("the stop", unmounted.held.exists)
+        wait_until("the stop", unmounted.held.exists)
         os.pwrite(fd, b"2" * BLOCK, 0)
         unmounted.crash()
     unmounted.umount()
@@ -90,7 +91,7 @@ def test_interrupted_lock_of_a_writer_takes_the_lease(stoppable):
 
     with opened(stoppable.mnt / "base.img", os.O_RDWR | os.O_CREAT) as fd:
         lock(201)
-        wait_for("the lease to go", lambda: mode() == "none")
+        wait_until("the lease to go", lambda: mode() == "none")
         stoppable.stop.write_text("SETLK.noted die")
         lock(101)
         assert not stoppable.stop.exists()
@@ -116,7 +117,7 @@ def test_handle_fails_if_a_checkpoint_was_moving_it(stoppable):
             guest.advance()
             stoppable.stop.write_text("CHECKPOINT.transaction die")
             run(*vm.words("create", "one"), code=None)
-            wait_for("the error", lambda: guest.error)
+            wait_until("the error", lambda: guest.error)
             assert guest.error.errno == errno.EIO
             refuses(errno.EIO, os.pread, guest.fds[0], BLOCK, 0)
             refuses(errno.EIO, os.lseek, guest.fds[0], 0, os.SEEK_DATA)
@@ -146,9 +147,9 @@ def test_close_that_crashes_every_successor_gives_the_lease_up(stoppable):
     with opened(stoppable.mnt / "disk.img", os.O_RDWR | os.O_CREAT) as fd:
         os.write(fd, b"x")
         stoppable.stop.write_text("CLOSE.crashes lies")
-    wait_for("the close to fail", lambda: "has crashed csvfs 3 times" in stoppable.log())
+    wait_until("the close to fail", lambda: "has crashed csvfs 3 times" in stoppable.log())
     stoppable.stop.unlink()
-    wait_for("the lease to end", lambda: test_reload.another_may_write(stoppable.mnt / "disk.img"))
+    wait_until("the lease to end", lambda: test_reload.another_may_write(stoppable.mnt / "disk.img"))
     assert (stoppable.mnt / "disk.img").read_bytes() == b"x"
     stoppable.umount()
 
@@ -158,21 +159,21 @@ def test_deadline_ends_when_the_successor_may_wait_for_others(stoppable, place, 
     """The successor stands at the place, and gets a keeper whose clock is 20 s ahead."""
     stoppable.stop.write_text(f"RESTART.{place} hold")
     stoppable.kill()
-    wait_for("the pause", stoppable.held.exists)
+    wait_until("the pause", stoppable.held.exists)
     successor, keeper = stoppable.server(), stoppable.keeper()
-    wait_for("the keeper to sleep", lambda: sleeps(keeper))
+    wait_until("the keeper to sleep", lambda: sleeps(keeper))
     stoppable.stop.write_text("KEEPER.late lie")
     os.kill(keeper, signal.SIGKILL)
-    wait_for("the next keeper", lambda: not stoppable.stop.exists())
+    wait_until("the next keeper", lambda: not stoppable.stop.exists())
     if goes_on:
         keeper = stoppable.keeper()
-        wait_for("it to sleep", lambda: sleeps(keeper))
+        wait_until("it to sleep", lambda: sleeps(keeper))
         stoppable.held.unlink()
         os.statvfs(stoppable.mnt)
         assert stoppable.server() == successor
     else:
-        wait_for("the keeper to give up", lambda: "the last restart has taken more than 20 s" in stoppable.log())
-        wait_for("the mount to fail", lambda: not os.path.exists(stoppable.mnt))
+        wait_until("the keeper to give up", lambda: "the last restart has taken more than 20 s" in stoppable.log())
+        wait_until("the mount to fail", lambda: not os.path.exists(stoppable.mnt))
 
 
 def test_mount_that_cannot_serve_ends_its_keeper(unmounted):
@@ -180,7 +181,7 @@ def test_mount_that_cannot_serve_ends_its_keeper(unmounted):
     subprocess.run([STOPPING / "csvfs", unmounted.volume.image, unmounted.mnt, "-o",
                     f"lock=local,log={unmounted.volume.log}"], env=os.environ | {"CSV_STOP_FILE": str(unmounted.stop)},
                    check=True, timeout=60)
-    wait_for("its end", lambda: "unmounted" in unmounted.log() and not unmounted.servers())
+    wait_until("its end", lambda: "unmounted" in unmounted.log() and not unmounted.servers())
     assert not os.path.ismount(unmounted.mnt) and str(unmounted.mnt) not in read("self", "mounts")
     unmounted.volume.check()
 
@@ -223,7 +224,7 @@ def test_mount_fails_only_when_the_last_successor_has_ended(stoppable):
     stoppable.volume.image.write_bytes(bytes(MIB))
     stoppable.stop.write_text("RESTART.ending hold")
     stoppable.kill()
-    wait_for("the successor to give up", stoppable.held.exists)
+    wait_until("the successor to give up", stoppable.held.exists)
     assert "/dev/fuse" in open_files(keeper).values()
     with ending(keeper):
         stoppable.held.unlink()
@@ -234,7 +235,7 @@ def test_bug_keeper_never_gives_up(unmounted):
     unmounted.mount(programs=STOPPING, CSV_BUG="K1_NEVER_GIVES_UP")
     unmounted.stop.write_text("RESTART.crashes lies")
     unmounted.kill()
-    wait_for("a twelfth restart", lambda: "this is restart 12 " in unmounted.log())
+    wait_until("a twelfth restart", lambda: "this is restart 12 " in unmounted.log())
     unmounted.stop.unlink()
     os.statvfs(unmounted.mnt)
 
@@ -244,7 +245,7 @@ def test_bug_share_is_forgotten(unmounted):
     with opened(unmounted.mnt / "disk.img", os.O_RDWR | os.O_CREAT):
         assert not test_reload.another_may_write(unmounted.mnt / "disk.img")
         unmounted.crash()
-        wait_for("a second writer", lambda: test_reload.another_may_write(unmounted.mnt / "disk.img"))
+        wait_until("a second writer", lambda: test_reload.another_may_write(unmounted.mnt / "disk.img"))
 
 
 def test_bug_guest_writes_into_the_checkpoint(unmounted):

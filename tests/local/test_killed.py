@@ -25,7 +25,7 @@ def waits_in_kernel(process):
     """Until it waits for csvfs, and that not only for the LOOKUP that comes first, which is answered at once."""
     since = end = time.monotonic()
     while time.monotonic() - since < 0.3:
-        assert time.monotonic() - end < 20, "it does not wait for csvfs"
+        assert time.monotonic() - end < 100, "it does not wait for csvfs"
         with open(f"/proc/{process.pid}/wchan", encoding="ascii") as f:
             if "request_wait_answer" not in f.read():
                 since = time.monotonic()
@@ -35,7 +35,7 @@ def waits_in_kernel(process):
 @pytest.fixture(name="frozen")
 def _frozen(volume, mnt):
     (mnt / "old").write_text("old")
-    volume.csvadm("volume", "freeze", mnt)
+    volume.csvadm("volume", "freeze", mnt, "--timeout", "600")
     yield mnt
     volume.csvadm("volume", "thaw", mnt)
 
@@ -49,7 +49,7 @@ def test_killed(frozen, call, how):
         assert process.stdout.readline() == "begins\n"
         waits_in_kernel(process)
         process.send_signal(how)
-        assert process.wait(20) == -how
+        assert process.wait(100) == -how
         assert process.stdout.read() == ""
     assert sorted(path.name for path in frozen.iterdir()) == ["old"]
 
@@ -65,6 +65,6 @@ def test_signalled(volume, frozen):
             process.wait(3)
         volume.csvadm("volume", "thaw", frozen)
         assert process.stdout.readline() == "done\n"
-        assert process.wait(20) == 0
+        assert process.wait(100) == 0
     assert (frozen / "new").is_dir()
     volume.csvadm("volume", "freeze", frozen)

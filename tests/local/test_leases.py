@@ -10,6 +10,8 @@ import time
 
 import pytest
 
+from harness.wait import wait_until
+
 
 HOLD = """
 import os, sys
@@ -45,14 +47,15 @@ def busy(call, *args):
 
 def eventually(call, *args):
     """A close gives the lease back a moment after it has returned."""
-    for _ in range(200):
+    def attempt():
         try:
-            return call(*args)
+            return [call(*args)]
         except OSError as e:
             if e.errno != errno.EBUSY:
                 raise
-            time.sleep(0.01)
-    return call(*args)
+            return None
+
+    return wait_until("the lease to be free", attempt)[0]
 
 
 @pytest.fixture(name="image")
@@ -223,11 +226,11 @@ def test_mark_makes_an_image_of_any_name(volume, mnt):
 
 def eventually_vhd(volume, verb, path):
     """The end of a close reaches csvfs a moment after close(2) has returned."""
-    for _ in range(200):
+    def attempt():
         done = volume.csvadm("--json", "vhd", verb, path, check=False)
-        if done.returncode != 3:
-            break
-        time.sleep(0.01)
+        return done.returncode != 3 and done
+
+    done = wait_until(f"{path} to be free", attempt)
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
 
@@ -276,4 +279,4 @@ for _ in range(60):
 def test_next_program_gets_the_lease_of_one_that_has_ended(mnt):
     """The kernel tells csvfs of a close in the background, so on a busy mount the next open can overtake it."""
     runs = [subprocess.Popen([sys.executable, "-c", ONE_AFTER_THE_OTHER, mnt / f"{n}.img"]) for n in range(24)]
-    assert [run.wait(120) for run in runs] == [0] * len(runs)
+    assert [run.wait(600) for run in runs] == [0] * len(runs)

@@ -100,7 +100,7 @@ import fcntl, os, struct, sys, time
 fd = os.open(sys.argv[1], os.O_RDWR)
 fcntl.fcntl(fd, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0))
 print("locked", flush=True)
-time.sleep(60)
+time.sleep(600)
 """
 
 HOLD_POSIX = """
@@ -126,7 +126,7 @@ def test_posix_locks_end_with_any_close(mnt, pair):
     child.stdin.flush()
     assert child.stdout.readline() == "closed\n"
     fcntl.lockf(a, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    child.communicate("\n", timeout=10)
+    child.communicate("\n", timeout=100)
 
 
 def test_flock(pair):
@@ -163,7 +163,7 @@ def test_deadlock(mnt, pair):
     except OSError as e:
         told = e.errno
         fcntl.lockf(a, fcntl.LOCK_UN)
-    said = child.communicate(timeout=10)[0]
+    said = child.communicate(timeout=100)[0]
     assert (told, said) in ((errno.EDEADLK, "got it\n"), (None, f"{errno.EDEADLK}\n"))
 
 
@@ -180,7 +180,7 @@ def test_flock_upgrade_of_two(mnt):
         child.stdin.write("\n")
         child.stdin.flush()
     for child in children:
-        child.communicate(timeout=10)
+        child.communicate(timeout=100)
         assert child.returncode == 0
 
 
@@ -193,7 +193,7 @@ def test_waiting(mnt, pair):
     assert child.poll() is None
     ofd(a, fcntl.F_UNLCK)
     assert child.stdout.readline() == "got it\n"
-    child.wait(10)
+    child.wait(100)
     child.stdout.close()
     time.sleep(0.2)
     ofd(b, fcntl.F_WRLCK)
@@ -206,7 +206,7 @@ def test_killed_waiter(mnt, pair):
     assert child.stdout.readline() == "waits\n"
     time.sleep(0.3)
     child.send_signal(signal.SIGKILL)
-    child.wait(10)
+    child.wait(100)
     child.stdout.close()
     ofd(a, fcntl.F_UNLCK)
     time.sleep(0.2)

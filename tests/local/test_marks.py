@@ -4,11 +4,11 @@ import contextlib
 import json
 import os
 import subprocess
-import time
 
 import pytest
 
 from conftest import as_user
+from harness.wait import wait_until
 from test_leases import Holder, busy, eventually, vhd
 
 
@@ -141,13 +141,6 @@ def execute(vm, command, **arguments):
     return answer["return"]
 
 
-def wait_for(check):
-    deadline = time.monotonic() + 30
-    while not check():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
-
-
 def test_a_descriptor_that_is_passed_to_qemu_is_leased(volume, mnt):
     (mnt / "disk").write_bytes(bytes(1 << 20))
     with open(mnt / "disk", "r+b") as opened:
@@ -174,13 +167,13 @@ def test_a_backing_file_gives_its_lease_up_until_a_commit(volume, mnt):
         add("top", backing=None)
         assert (mode("base"), mode("top")) == ("exclusive", "exclusive")
         execute(vm, "blockdev-snapshot", node="base", overlay="top")
-        wait_for(lambda: mode("base") == "none")
+        wait_until("the lease to end", lambda: mode("base") == "none")
         execute(vm, "human-monitor-command", **{"command-line": 'qemu-io top "write -P 7 0 4096"'})
         execute(vm, "block-commit", device="top", **{"job-id": "commit"})
         assert mode("base") == "exclusive"
-        wait_for(lambda: execute(vm, "query-jobs")[0]["status"] == "ready")
+        wait_until("the job to be ready", lambda: execute(vm, "query-jobs")[0]["status"] == "ready")
         execute(vm, "job-complete", id="commit")
-        wait_for(lambda: not execute(vm, "query-jobs"))
+        wait_until("the job to end", lambda: not execute(vm, "query-jobs"))
         execute(vm, "quit")
         vm.wait(30)
     subprocess.run(["qemu-io", "-r", "-U", "-c", "read -P 7 0 4096", mnt / "base"], check=True, capture_output=True)

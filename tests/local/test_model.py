@@ -50,7 +50,10 @@ def test_a_lost_write_is_noticed_and_the_sequence_shrunk(mnt, monkeypatch):
         play(mnt, 1)
     monkeypatch.setattr(wrong.LosesWrite, "nth", 1)
     bed = Folders([mnt], Model, large=True)
-    shorter = shrink(bed, caught.value, seconds=10)
+    for seconds in (5, 30, 150):  # A busy machine may not get to a shorter sequence in the first attempt.
+        shorter = shrink(bed, caught.value, seconds)
+        if len(shorter.played) < len(caught.value.played):
+            break
     assert len(shorter.played) < len(caught.value.played)
     assert any(op[3] == "pwrite" for op in shorter.played)
 

@@ -11,6 +11,7 @@ import time
 import pytest
 
 from conftest import fsync
+from harness.wait import wait_until
 from test_csvadm import set_feature
 
 
@@ -53,10 +54,7 @@ def test_background(volume):
         (volume.mnt / "f").write_bytes(b"1")
     finally:
         subprocess.run(["umount", volume.mnt], check=True, timeout=30)
-    for _ in range(100):
-        if "unmounted" in volume.log.read_text():
-            break
-        time.sleep(0.1)
+    wait_until("csvfs to end", lambda: "unmounted" in volume.log.read_text())
     volume.check()
 
 
@@ -131,7 +129,9 @@ def test_kill_under_load(volume):
     """Names and data being changed at the moment of the kill: the volume must check clean."""
     for _ in range(3):
         volume.mount()
+        changed = volume.mnt.stat().st_mtime_ns
         load = subprocess.Popen(["/usr/bin/python3", "-c", LOAD, str(volume.mnt)], stderr=subprocess.DEVNULL)
+        wait_until("the load to begin", lambda: volume.mnt.stat().st_mtime_ns != changed)
         time.sleep(1.5)
         volume.kill()
         load.wait(30)

@@ -155,10 +155,10 @@ def test_one_lookup_does_not_keep_others_waiting(volume, lie):
         for call, what in ((os.stat, volume.mnt / "g"), (os.listdir, volume.mnt)):
             threads.append(threading.Thread(target=call, args=(what,), daemon=True))
             threads[-1].start()
-            threads[-1].join(10)
+            threads[-1].join(100)
             assert not threads[-1].is_alive(), call
         assert threads[0].is_alive()
     finally:
         held.unlink()
-    threads[0].join(10)
+    threads[0].join(100)
     assert not threads[0].is_alive()

@@ -10,12 +10,12 @@ import signal
 import struct
 import subprocess
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from conftest import BIN, ROOT
+from harness.wait import wait_until
 from test_checkpoints import Guest, Vm, _stop  # noqa: F401
 from vhds import generator, make_chain, opened, refuses, same, vhd, view
 
@@ -30,13 +30,6 @@ def reload(mnt, programs=BIN, code=0):
     if code == 0:
         assert [v["result"] for v in json.loads(done.stdout)["volumes"]] == ["reloaded"]
     return done.stderr
-
-
-def wait_for(what, check):
-    until = time.monotonic() + 30
-    while not check():
-        assert time.monotonic() < until, what
-        time.sleep(0.005)
 
 
 def program_of(pid):
@@ -82,7 +75,7 @@ class Writer(threading.Thread):
 
     def advance(self):
         goal = self.count + 20
-        wait_for("more writes", lambda: self.count >= goal or self.error)
+        wait_until("more writes", lambda: self.count >= goal or self.error)
         assert not self.error
 
     def __enter__(self):
@@ -148,8 +141,8 @@ def test_open_files_and_directories_stay(mnt):
         assert vhd("info", mnt / "disk.img")["lease"] == lease
         assert not another_may_write(mnt / "disk.img")
         os.pwrite(image, b"still leased", 0)
-    wait_for("the unlinked file to be freed", lambda: os.statvfs(mnt).f_bfree > free + 2000)
-    wait_for("the lease to end", lambda: another_may_write(mnt / "disk.img"))
+    wait_until("the unlinked file to be freed", lambda: os.statvfs(mnt).f_bfree > free + 2000)
+    wait_until("the lease to end", lambda: another_may_write(mnt / "disk.img"))
 
 
 def test_views_keep_their_nodes_and_parents(mnt):
@@ -198,7 +191,7 @@ def waiter(path, call):
     child = subprocess.Popen(["/usr/bin/python3", "-c", script], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     with child.stdout:
         child.stdout.readline()
-    wait_for("the request", lambda: pathlib.Path(f"/proc/{child.pid}/stat").read_text().split()[2] == "S")
+    wait_until("the request", lambda: pathlib.Path(f"/proc/{child.pid}/stat").read_text().split()[2] == "S")
     return child
 
 
@@ -223,7 +216,7 @@ def test_idle_handle_stays_idle(mnt):
     with opened(mnt / "base.img", os.O_RDWR | os.O_CREAT) as fd:
         held = lease()
         fcntl.fcntl(fd, fcntl.F_OFD_SETLK, struct.pack("hhqqi", fcntl.F_RDLCK, 0, 201, 1, 0))
-        wait_for("the lease to go", lambda: lease()["mode"] != held["mode"])
+        wait_until("the lease to go", lambda: lease()["mode"] != held["mode"])
         reload(mnt)
         assert lease()["mode"] != held["mode"]
         os.pwrite(fd, b"x", 0)
@@ -235,7 +228,7 @@ def test_checkpoints_between_reloads(volume, stop):
     with Guest(vm.disks) as guest, ThreadPoolExecutor(1) as pool:
         stop.write_text("CHECKPOINT.prepared hold")
         creating = pool.submit(vm.do, "create", "one")
-        wait_for("the checkpoint", (volume.dir / "stop.held").exists)
+        wait_until("the checkpoint", (volume.dir / "stop.held").exists)
         assert "a checkpoint is being created" in reload(volume.mnt, code=3)
         (volume.dir / "stop.held").unlink()
         creating.result()
@@ -283,7 +276,7 @@ def test_refused_while_frozen(volume, mnt):
 
 def test_thaw_still_reports_a_freeze_that_ended(volume, mnt):
     volume.csvadm("volume", "freeze", mnt, "--timeout", "1")
-    wait_for("the end of the freeze", lambda: "has ended by itself" in volume.log.read_text())
+    wait_until("the end of the freeze", lambda: "has ended by itself" in volume.log.read_text())
     (mnt / "file").touch()
     reload(mnt)
     assert "not to be trusted" in volume.csvadm("volume", "thaw", mnt, check=False).stderr

@@ -6,7 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from test_reload import BLOCK, MIB, STOPPING, make_disks, reload, wait_for
+from harness.wait import wait_until
+from test_reload import BLOCK, MIB, STOPPING, make_disks, reload
 from vhds import opened
 
 
@@ -29,7 +30,7 @@ def test_writes_just_before_the_pause_stay(volume, stop, bug):
         for at in places:
             stop.write_text("RELOAD.prepared hold")
             reloading = pool.submit(reload, volume.mnt, STOPPING)
-            wait_for("the first flush", held.exists)
+            wait_until("the first flush", held.exists)
             os.pwrite(one, record, at)
             os.pwrite(two, record, at)
             held.unlink()
@@ -48,7 +49,7 @@ def test_keeper_does_not_continue_from_outdated_state(volume, stop, bug):
         volume.csvadm("umount", volume.mnt)
     else:
         assert "ended without an answer" in error
-        wait_for("the mount to be dead", lambda: errno_of_statfs(volume.mnt) == errno.ENOTCONN)
+        wait_until("the mount to be dead", lambda: errno_of_statfs(volume.mnt) == errno.ENOTCONN)
 
 
 def errno_of_statfs(path):

@@ -126,6 +126,5 @@ def test_a_volume_by_name_or_by_any_path(volume):
     for command in (["umount"], ["volume", "remove"]):
         adm(*command, mnt / "dir", code=4)
         assert os.path.ismount(mnt)
-    os.unlink("/run/csvadm-setup.lock")  # volume remove has made it
     adm("umount", mnt / "dir" / "file")
     assert volume.wait_end() == 0 and not os.path.ismount(mnt)

@@ -10,7 +10,7 @@ import time
 import pytest
 
 from conftest import ROOT, as_user, fsync
-from test_reload import wait_for
+from harness.wait import wait_until
 
 MIB = 1 << 20
 
@@ -110,7 +110,7 @@ def test_it_takes_the_inode_of_a_file_that_is_just_being_freed(volume, monkeypat
     inode = os.fstat(old).st_ino
     stop.write_text("REAP.freed hold\n")
     os.close(old)
-    wait_for("the stop", held.exists)
+    wait_until("the stop", held.exists)
     with concurrent.futures.ThreadPoolExecutor() as pool:
         opening = pool.submit(os.open, volume.mnt, os.O_TMPFILE | os.O_RDWR)
         concurrent.futures.wait([opening], timeout=0.5)
@@ -130,11 +130,11 @@ def test_it_is_freed_although_an_answered_request_still_uses_it(volume, monkeypa
     before = os.statvfs(volume.mnt).f_bfree
     stop.write_text("REQUEST.answered hold\n")
     fd = unnamed(volume.mnt)
-    wait_for("the stop", held.exists)
+    wait_until("the stop", held.exists)
     os.posix_fallocate(fd, 0, 64 * MIB)
     os.close(fd)
     time.sleep(0.2)  # no event tells that the close has found the file in use
     held.unlink()
-    wait_for("the free space", lambda: fsync(volume.mnt) or os.statvfs(volume.mnt).f_bfree > before - 256)
+    wait_until("the free space", lambda: fsync(volume.mnt) or os.statvfs(volume.mnt).f_bfree > before - 256)
     volume.umount()
     volume.check()

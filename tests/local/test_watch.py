@@ -12,18 +12,15 @@ import signal
 import socket
 import struct
 import subprocess
-import sys
 import termios
 import threading
-import time
 import unicodedata
 
 import pytest
 
 from conftest import BIN, ROOT
-
-sys.path.append(str(ROOT / "tests" / "cluster"))
-from metrics import Metrics  # noqa: E402
+from harness.wait import wait_until
+from metrics import Metrics
 
 CSVADM = BIN / "csvadm"
 BLOCK = 4096
@@ -42,11 +39,7 @@ def scrape(volume, lint=False):
 
 
 def scrape_until(volume, check):
-    deadline = time.monotonic() + 60
-    while not check(metrics := scrape(volume)):
-        assert time.monotonic() < deadline, metrics.text
-        time.sleep(0.02)
-    return metrics
+    return wait_until("the metrics", lambda: check(metrics := scrape(volume)) and metrics)
 
 
 @contextlib.contextmanager

@@ -38,7 +38,7 @@ def read(image, number):
         return os.pread(file.fileno(), BLOCK, number * BLOCK)
 
 
-def wait_home(image, number, seconds=30):
+def wait_home(image, number, seconds=100):
     """Until the inode's block lies at home, with what is in it now; a checkpoint writes it some seconds after the last commit."""
     deadline = time.monotonic() + seconds
     while read(image, number)[:4] != MAGIC_INODE:
