@@ -17,9 +17,12 @@ WAIT_S = 60
 class AddressedCluster(Cluster):
     """Its nodes have their migration addresses before csvlockd first starts, which saves a restart of each."""
 
+    more_conf = ""  # for csvfs.conf
+
     def start_lockd(self, nodes):
         for node in nodes:
-            node.run(["install", "-D", "-m", "644", "/dev/stdin", redirect.CONF], input=redirect.address_lines(node))
+            node.run(["install", "-D", "-m", "644", "/dev/stdin", redirect.CONF],
+                     input=self.more_conf + redirect.address_lines(node))
         super().start_lockd(nodes)
 
 
@@ -27,6 +30,7 @@ class AddressedCluster(Cluster):
 def ha_cluster(name, keep_logs=lambda: False, start=True, **options):
     """Nodes with migration addresses and, if `start`, with Pacemaker. The options are those of Cluster."""
     cluster = AddressedCluster(name, **options)
+    cluster.more_conf = "[timeouts]\nreattach_ms = 30000\n"  # Tests run Pacemaker's tools while a csvlockd is away.
     cluster.down()
     cluster.up()
     try:

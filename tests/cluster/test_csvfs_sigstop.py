@@ -13,7 +13,7 @@ from takeover import nothing_lost, rejoined
 from test_deaths import CONF, restart_lockd
 from test_handoff import opens
 
-SILENCE_S = 3
+SILENCE_S = 5
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ STUBS = Path(__file__).with_name("stubs")
 def stubbed(instance_name, monkeypatch):
     """A two-node cluster, not up yet, whose csvfs programs are stubs."""
     monkeypatch.setattr(csvfs, "BIN", STUBS)
-    made = Cluster(f"{instance_name}-stub", nodes=2, token_ms=400, lun_size="64M")
+    made = Cluster(f"{instance_name}-stub", nodes=2, lun_size="64M")
     made.down()
     yield made
     made.down()

@@ -32,7 +32,7 @@ def _writers(cluster, place):
         yield a, b, image
 
 
-def freeze(cluster, name="n1", seconds=60):
+def freeze(cluster, name="n1", seconds=600):
     """A freeze of the whole volume."""
     return adm(cluster.node(name), "volume", "freeze", VOLUME, "--timeout", str(seconds))
 

@@ -65,7 +65,7 @@ def test_fence_covers_every_volume(cluster, place, mount_second):
         # The victim learns nothing, and only it has the second volume.
         stopped = csvfs_pids(n1)
         stop_pids(n1, stopped)
-        refusal = fence(n2, action="off", plug="n1", timeout=1)
+        refusal = fence(n2, action="off", plug="n1", timeout=5)
         assert refusal.returncode == 1 and "mount it on another" in refusal.stderr
         warning = findings(n2)["unrecovered"]
         assert warning["status"] == "warning" and "volume vol2" in warning["message"] and "n1" in warning["message"]

@@ -22,7 +22,7 @@ KEPT, USAGE, BUSY, NOENT = 10, 2, 3, 4
 
 @pytest.fixture(scope="module")
 def daemons(request, instance_name):
-    yield from run_cluster(request, Cluster(f"{instance_name}-ho", token_ms=400, use_csvfs=False))
+    yield from run_cluster(request, Cluster(f"{instance_name}-ho", use_csvfs=False))
 
 
 class World:

@@ -10,7 +10,7 @@ from harness.instance import MOUNT_POINT
 @pytest.fixture
 def small(instance_name):
     """A cluster of two nodes of the test's own."""
-    made = Cluster(f"{instance_name}-left", nodes=2, lun_size="2G", token_ms=400)
+    made = Cluster(f"{instance_name}-left", nodes=2, lun_size="2G")
     made.down()
     made.up()
     yield made

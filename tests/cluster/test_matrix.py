@@ -5,6 +5,7 @@ import sys
 import pytest
 
 from harness import leftovers
+from harness.cluster import TOKEN_MS
 from harness.instance import ROOT
 
 sys.path.append(str(ROOT / "tests" / "matrix"))
@@ -46,7 +47,7 @@ def test_cell(whole, row_name, column_name):
 
 
 def test_split():
-    bed = Duel()
+    bed = Duel(TOKEN_MS)
     bed.cluster.down()
     bed.cluster.up()
     try:

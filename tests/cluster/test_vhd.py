@@ -18,7 +18,7 @@ READS = 500
 @pytest.fixture(scope="module")
 def large(instance_name):
     """One node with a volume of 2 TiB on a sparse LUN."""
-    made = Cluster(f"{instance_name}-vhd", nodes=1, lun_size="2T", token_ms=400)
+    made = Cluster(f"{instance_name}-vhd", nodes=1, lun_size="2T")
     made.down()
     made.up()
     try:

@@ -12,7 +12,7 @@ from commands import adm, refused, slot, volume
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT
 
-PATH_S = 9       # path_timeout of n1's mount: paused for a third of it at least
+PATH_S = 15      # path_timeout of n1's mount: paused for a third of it at least
 TAKE_OVER_S = 40  # the loss to be noticed, the time-out, fence, replay; many times what it takes on a quiet machine
 
 

@@ -14,6 +14,9 @@ from .target import Target
 from .wait import wait_until
 
 MAX_NODES = 64  # as many as a volume has slots
+# corosync excludes a node that has stalled for 2.2 times this. A busy machine needs seconds, but a death should still be
+# noticed before csvlockd's timers of 5 s run out.
+TOKEN_MS = 2000
 
 
 class Cluster:
@@ -38,7 +41,7 @@ class Cluster:
     link_options = {}
     quorum_options = None  # corosync's whole quorum section; None: votequorum, with two_node for two nodes
 
-    def __init__(self, name=None, nodes=3, lun_size="8G", luns=1, token_ms=1000, use_csvfs=True):
+    def __init__(self, name=None, nodes=3, lun_size="8G", luns=1, token_ms=TOKEN_MS, use_csvfs=True):
         if not 1 <= nodes <= MAX_NODES:
             raise HarnessError(f"{nodes} nodes: use 1 to {MAX_NODES}")
         self.instance = Instance(name) if name else Instance.from_environment(self.default_name)

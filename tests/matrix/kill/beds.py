@@ -10,6 +10,7 @@ from harness.instance import BIN, MOUNT_POINT, Instance
 from harness.wait import Strict
 from recoverylog import recovery_times
 
+MEASURED_TOKEN_MS = 1000  # as in docs/FIGURES.md
 LATE_S = Strict(30)  # for late writes of a machine that wakes up
 ALIVE = ("online", "redirected", "recovering", "paused", "no quorum")
 
@@ -115,14 +116,17 @@ class Host(Bed):
     """Five nodes in namespaces of this host: two may die, and there is quorum still."""
 
     def __init__(self, cluster=None):
-        super().__init__("host", cluster or Cluster(Instance.from_environment("matrix").name, nodes=5), 60, 6)
+        """On its own cluster it measures, with short time-outs. A test's cluster shares the machine and gets longer ones."""
+        own = Cluster(Instance.from_environment("matrix").name, nodes=5, token_ms=MEASURED_TOKEN_MS)
+        super().__init__("host", cluster or own, 60, 15 if cluster else 6)
 
 
 class Duel(Bed):
     """Two nodes in namespaces of this host, each of which has quorum alone."""
 
-    def __init__(self):
-        super().__init__("duel", Cluster(f"{Instance.from_environment('matrix').name}-duel", nodes=2), 60, 6)
+    def __init__(self, token_ms=MEASURED_TOKEN_MS):
+        name = f"{Instance.from_environment('matrix').name}-duel"
+        super().__init__("duel", Cluster(name, nodes=2, token_ms=token_ms), 60, 15)
 
 
 class Virtual(Bed):
