@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Member of a CPG group, for tests of what corosync does.
 
-cpgtool.py GROUP sit                 joins, says "joined", and stops itself; continued, it dispatches all it has missed
+cpgtool.py GROUP sit COUNT           joins, says "joined", and stops itself; continued, it dispatches the COUNT it has missed
 cpgtool.py GROUP send BYTES SIZE     multicasts BYTES in messages of SIZE and dispatches until all have come back
 
 A line of JSON tells what was delivered: {"count": n, "bytes": n, "seconds": s}.
@@ -84,13 +84,13 @@ def check(code, *others):
         raise SystemExit(f"corosync says {code}")
 
 
-def sit(member):
+def sit(member, count):
     while member.dispatch(0.5):
         pass
     print("joined", flush=True)
     os.kill(os.getpid(), signal.SIGSTOP)
     begin = last = time.monotonic()
-    while member.dispatch(2):
+    while member.dispatch(MEMBERS_S if member.count < count else 0.5):
         last = time.monotonic()
     member.tell(last - begin)
 
@@ -111,6 +111,6 @@ def send(member, total, size):
 if __name__ == "__main__":
     joined = Member(sys.argv[1])
     if sys.argv[2] == "sit":
-        sit(joined)
+        sit(joined, int(sys.argv[3]))
     else:
         send(joined, int(sys.argv[3]), int(sys.argv[4]))

@@ -37,6 +37,10 @@ def locks(node):
 def test_io_on_a_leased_image_sends_nothing(cluster, place, name, make):
     one, two = cluster.node("n1"), cluster.node("n2")
     make(one, f"{place}/{name}")
+
+    def more_io():
+        assert holder.random_io("disk", SIZE, 100, seed) == "good"
+
     with Agent(one, seconds=120) as holder:
         holder.open("disk", f"{place}/{name}", "O_RDWR")
         holder.fill("disk", SIZE)
@@ -49,11 +53,12 @@ def test_io_on_a_leased_image_sends_nothing(cluster, place, name, make):
             for seed in (2, 3):  # once more if a lock was given up meanwhile: the node has those of earlier tests, too
                 held, before, listed = locks(one), messages(one), lister.lines
                 assert holder.random_io("disk", SIZE, OPERATIONS, seed) == "good"
+                cluster.wait_until("ten listings during the I/O", lambda: lister.lines > listed + 10 or more_io(), 30,
+                                   every=0, dead=lister.dead)
                 if messages(one) == before:
                     break
             assert before[1] == requests
             assert messages(one) == before, f"locks that have changed: {sorted(held ^ locks(one))}"
-            assert lister.lines > listed + 10
         # They do count: a new image takes its lease. A plain file may find its lock taken ahead.
         one.run(["touch", f"{place}/new.img"])
         assert messages(one) != before

@@ -22,7 +22,7 @@ COUNT = -(-TOTAL // SIZE)
 def sitter(bare_cluster):
     """A stopped member of the group on n1: its process, its pid as the host knows it."""
     node = bare_cluster.node("n1")
-    child = node.popen([TOOL, "flow", "sit"], stdout=subprocess.PIPE, text=True)
+    child = node.popen([TOOL, "flow", "sit", COUNT], stdout=subprocess.PIPE, text=True)
     try:
         assert child.stdout.readline() == "joined\n"
         wait_until("the member to stand still", lambda: procs.state_of(child.pid) in procs.STOPPED, 10)

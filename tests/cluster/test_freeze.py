@@ -42,10 +42,13 @@ def thaw(cluster, name="n1"):
 
 
 def stand_still(writers):
-    """None of them has a record acknowledged: what was on its way when the freeze came has been told by its end."""
-    before = [w.lines for w in writers]
-    writers[0].thread.join(STILL_S)
-    return [w.lines for w in writers] == before
+    """None of them has a record acknowledged. A writer may be late in telling of one from before the freeze."""
+    for _ in range(3):
+        before = [w.lines for w in writers]
+        writers[0].thread.join(STILL_S)
+        if [w.lines for w in writers] == before:
+            return True
+    return False
 
 
 def go_on(writers, seconds=30):

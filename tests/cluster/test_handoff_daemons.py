@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from conftest import run_cluster
-from harness import Cluster
+from harness import Cluster, procs
 from harness.csvfs import wait_lockd
 from harness.instance import BIN
 from harness.wait import wait_until
@@ -228,6 +228,7 @@ def test_definition_and_launch(world):
     hook.parent.mkdir(mode=0o755, exist_ok=True)
     hook.write_text("#!/bin/sh\necho \"$1 $2 $CSV_DEFINITION_SHA256\" > " + str(world.tmp / "launched") +
                     "\nsleep 300 >/dev/null 2>&1 &\n"
+                    f"echo $! >{world.tmp}/vm.pid\n"
                     "echo '{\"schema\": 1, \"pid\": '$!', \"incoming\": \"tcp:10.77.3.2:4444\"}'\n")
     hook.chmod(0o777)
     words = ["--definition", definition, "--launch", "--uri", "tcp:10.77.3.2"]
@@ -239,8 +240,8 @@ def test_definition_and_launch(world):
     path, uri, digest = (world.tmp / "launched").read_text().split()
     assert (path, uri) == (str(definition), "tcp:10.77.3.2:0") and len(digest) == 64
     world.csvadm("n1", "handoff", "abort", made["id"])
-    wait_until("the incoming VM to be ended",
-               lambda: subprocess.run(["pgrep", "-f", "sleep 300"], capture_output=True).returncode == 1, 10)
+    vm = int((world.tmp / "vm.pid").read_text())
+    wait_until("the incoming VM to be ended", lambda: not procs.alive(vm), 10)
 
 
 def test_wrong_definition(world):

@@ -11,7 +11,7 @@ from harness.instance import MOUNT_POINT, ROOT, address
 NAMES = ["n1", "n2", "n3"]
 
 
-def ping(node, host, seconds=1):
+def ping(node, host, seconds=60):
     """Whether a host answers one packet within a time."""
     words = ["busybox", "ping", "-q", "-c", "1", "-W", str(seconds), host]
     return node.run(words, check=False).returncode == 0
@@ -29,12 +29,11 @@ def test_cut_and_heal_storage(bare_cluster):
     host = bare_cluster.target.portal[0]
     assert ping(node, host)
     bare_cluster.lun_cut("n2")
-    assert not ping(node, host)
+    assert not ping(node, host, seconds=1)
     assert ping(bare_cluster.node("n1"), host)
     assert ping(node, address("clus", 1))
     bare_cluster.lun_heal("n2")
-    # More than a second: the failed ping left an ARP query that is repeated only then.
-    assert ping(node, host, seconds=5)
+    assert ping(node, host)
 
 
 def test_fabric_shows_where_a_guest_is(bare_cluster):

@@ -9,6 +9,7 @@ import pytest
 from agents import Follower
 from commands import adm
 from harness.instance import BIN, MOUNT_POINT, ROOT, VOLUME
+from harness.wait import wait_until
 
 sys.path.append(str(ROOT / "tests" / "local"))
 import wounds  # noqa: E402
@@ -21,6 +22,15 @@ def online(node, what):
     """Exit code and JSON."""
     done = node.run([BIN / "csvadm", "--json", "check", "--online", what], check=False, timeout=120)
     return done.returncode, json.loads(done.stdout)
+
+
+def verdict(node, what):
+    """The same of a check that has seen the whole volume. On a busy machine, the writers' pauses can be too short for it."""
+    def attempt():
+        code, said = online(node, what)
+        return not (code == 8 and "never seen whole" in said["error"]["message"]) and (code, said)
+
+    return wait_until("a check to see the whole volume", attempt)
 
 
 @pytest.fixture
@@ -62,7 +72,7 @@ def test_a_busy_volume_is_whole(cluster, busy):
     before = registered(three)
     lines = [follower.lines for follower in busy]
     for what in (VOLUME, MOUNT_POINT, cluster.lun, cluster.lun):
-        code, said = online(three, what)
+        code, said = verdict(three, what)
         assert (code, said["findings"], said["notes"]) == (0, [], [])
         assert said["inodes"] > 100
     assert all(follower.lines > line for follower, line in zip(busy, lines))
@@ -79,7 +89,7 @@ def test_a_wound_is_found_though_others_work(cluster, place, busy):
     wounds.wait_home(image, number)
     old = wounds.change(image, number, wounds.NLINK, 7)
     try:
-        code, said = online(cluster.node("n3"), VOLUME)
+        code, said = verdict(cluster.node("n3"), VOLUME)
         assert code == 4 and [(f["code"], f["inode"]) for f in said["findings"]] == [("inode-nlink", number)]
     finally:
         wounds.restore(image, number, old)

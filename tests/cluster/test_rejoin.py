@@ -105,8 +105,9 @@ def test_fence_that_cannot_be_remembered(cluster):
     two.run(["ln", "-s", "/dev/full", blocker])
     try:
         refused(two, 6, "--timeout", "3", "node", "fence", "n1", "--yes")
-        said = (two.dir / "csvlockd.log").read_text(encoding="utf-8")
-        assert "which nodes are fenced cannot be kept" in said and "no fence is confirmed" in said
+        for line in ("which nodes are fenced cannot be kept", "no fence is confirmed"):
+            cluster.wait_until(f"the log to say: {line}",
+                               lambda: line in (two.dir / "csvlockd.log").read_text(encoding="utf-8"), 10)
     finally:
         two.run(["rm", blocker])
     adm(two, "node", "fence", "n1", "--yes")

@@ -35,7 +35,7 @@ def test_mount_comes_back(cluster, place):
         image.wait_more(RECORDS)
         kill_program(node, "csvfs")
         last = image.acked()
-    cluster.wait_until("the status to tell", lambda: volume(node).get("state") != "online", 10)
+    cluster.wait_until("the status to tell", lambda: volume(node).get("state") != "online" or is_back(node, before), 10)
     wait_back(cluster, node, before)
     assert volume(node)["mount"] == MOUNT_POINT
     with Agent(node) as agent:

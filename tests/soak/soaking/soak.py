@@ -118,15 +118,17 @@ class Soak:
         self.check_clean = True
         leaks = growth.leaks(self.samples)
         require(not leaks, "these have grown in the last three quarters of the run: " + "; ".join(leaks))
-        if self.seconds >= 3600 and self.has("kill"):
-            kills, wanted = sum(event["kind"] == "kill" for event in self.events), KILLS_PER_HOUR * self.seconds // 3600
-            require(kills >= wanted, f"csvfs was killed only {kills} times, and not {wanted}; run on an idle machine")
+
+    def lacks_kills(self) -> bool:
+        """A run of an hour or more goes on until it has had its share of kills, however slow the machine is."""
+        kills = sum(event["kind"] == "kill" for event in self.events)
+        return self.seconds >= 3600 and self.has("kill") and kills < KILLS_PER_HOUR * self.seconds // 3600
 
     def run(self) -> None:
         """Every kind strikes at least once, however short the run is."""
         self.start()
         for number, step in enumerate(faults.plan(self.seed, self.kinds, GUESTS)):
-            if number >= len(self.kinds) and time.monotonic() - self.began >= self.seconds:
+            if number >= len(self.kinds) and time.monotonic() - self.began >= self.seconds and not self.lacks_kills():
                 break
             self.play(step)
         self.finish()
