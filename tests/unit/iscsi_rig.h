@@ -20,6 +20,8 @@
 #define BLOCK 4096u
 #define ALIVE 'A'
 #define FENCED 'F'
+/* A limit or path time-out that is not meant to pass. It is below CSV_GUARD_NO_OWNER_MS. */
+#define LONG_MS 25000
 
 /* Whether there is a tgtd here that tests may start; else they are skipped, which counts as failed. */
 extern bool rig_possible;

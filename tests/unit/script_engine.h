@@ -39,7 +39,7 @@ bool log_has(const char *part);
 
 #define LOG(want) \
 	do { \
-		for (int ms = 0; !log_is(want) && ms < 5000; ms++) \
+		for (int ms = 0; !log_is(want) && ms < PATIENCE_MS; ms++) \
 			usleep(1000); \
 		assert_string_equal(script.log, want); \
 	} while (0)

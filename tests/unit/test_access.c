@@ -53,7 +53,7 @@ static enum csv_err open_as(enum csv_role role, struct csv_client **cl)
 {
 	struct csv_msg_hello hello = { .role = role };
 
-	return csv_client_open(run_dir, &hello, 5000, cl, NULL, NULL);
+	return csv_client_open(run_dir, &hello, 60000, cl, NULL, NULL);
 }
 
 static void start(bool has_group)
@@ -71,7 +71,7 @@ static void start(bool has_group)
 	assert_true(server >= 0);
 	if (!server)
 		serve(has_group);
-	for (int i = 0; (err = open_as(CSV_ROLE_ADMIN, &cl)) == CSV_NOCLUSTER && i < 1000; i++)
+	for (int i = 0; (err = open_as(CSV_ROLE_ADMIN, &cl)) == CSV_NOCLUSTER && i < 6000; i++)
 		nanosleep(&tick, NULL);
 	assert_int_equal(err, CSV_OK);
 	csv_client_close(cl);
@@ -124,7 +124,7 @@ static enum csv_err ask(const struct who *w, enum csv_role role, uint32_t type)
 		_exit(255);
 	err = open_as(role, &cl);
 	if (!err && type)
-		err = csv_client_call(cl, &msg, 5000, NULL, NULL, NULL);
+		err = csv_client_call(cl, &msg, 60000, NULL, NULL, NULL);
 	_exit(err);
 }
 

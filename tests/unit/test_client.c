@@ -47,7 +47,7 @@ static void last_words_are_heard(void **state)
 
 	sem_init(&both_sent, 0, 0);
 	sem_init(&ended, 0, 0);
-	assert_int_equal(csv_client_open(sock_lockd_start(refuse, NULL), &hello, 10000, &c, &welcome, NULL), CSV_OK);
+	assert_int_equal(csv_client_open(sock_lockd_start(refuse, NULL), &hello, 60000, &c, &welcome, NULL), CSV_OK);
 	assert_int_equal(csv_client_start(c, &ev), CSV_OK);
 	assert_int_equal(csv_client_send(c, &ask), CSV_OK);
 	assert_int_equal(csv_client_send(c, &ask), CSV_OK);

@@ -130,7 +130,7 @@ static int setup(void **state)
 	sick.key_life[1] = 5;
 	m.opts.run_dir = sock_lockd_start(on_record, &view);
 	assert_int_equal(csv_link_open(&m, &l, &why), CSV_OK);
-	assert_int_equal(csv_link_wait_view(l, any_view, NULL, 5000), CSV_OK);
+	assert_int_equal(csv_link_wait_view(l, any_view, NULL, 60000), CSV_OK);
 	return 0;
 }
 

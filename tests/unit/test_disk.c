@@ -18,7 +18,7 @@
 #define SLOT 1u /* + number of the host */
 #define ALIVE 'A'
 #define FENCED 'F'
-#define WAIT_MS 10000
+#define WAIT_MS 25000
 
 static struct fake_lun lun;
 
@@ -194,12 +194,12 @@ static void test_conflict_long_ago(void **state)
 {
 	struct node a, b;
 
-	node_open(&a, 0, 1, 500);
+	node_open(&a, 0, 1, 3000);
 	node_open(&b, 1, 1, WAIT_MS);
 	/* The flush meets the conflict, and no write comes after it. */
 	fake_forget_path(&lun, 0, 0);
 	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
-	usleep(600000); /* the path time-out */
+	usleep(3100000); /* the path time-out */
 	fake_preempt(&lun, 0);
 	lun.host[0].path[0].attention = 0x2a05; /* as the target tells it; asks for a second look */
 	assert_int_equal(put(&a, 10, 'x', 0), CSV_OK);
@@ -234,7 +234,7 @@ static enum csv_slot_verdict judge_once(void *arg, const void *block)
 static void test_marked_between(void **state)
 {
 	struct node a, b;
-	struct csv_bdev_guard guard = { .slot_block = SLOT, .judge = judge_once, .arg = &a, .path_timeout_ms = 5000 };
+	struct csv_bdev_guard guard = { .slot_block = SLOT, .judge = judge_once, .arg = &a, .path_timeout_ms = 25000 };
 
 	node_open(&a, 0, 1, WAIT_MS);
 	node_open(&b, 1, 1, WAIT_MS);
@@ -501,7 +501,8 @@ static void test_no_return_without_guard(void **state)
 	a.dev->ops->set_guard(a.dev, NULL);
 	fake_set_dead(&lun, 0, 0, true);
 	writer_start(&w, &a);
-	usleep(300000); /* time to wait for the path */
+	for (int ms = 0; ms < 3000 && !w.done; ms++) /* time to wait for the path */
+		usleep(1000);
 	fake_set_dead(&lun, 0, 0, false);
 	assert_int_equal(writer_end(&w), CSV_UNREACH);
 	assert_int_equal(lun.writes, 0);

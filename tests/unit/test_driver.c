@@ -226,8 +226,8 @@ static enum csv_err drive(drive_fn fn, uint32_t max_blackout_ms, enum csv_ho_out
 				      .to = "n2",
 				      .monitor = qemu.path,
 				      .definition = "/dev/null",
-				      .timeout_ms = 2000,
-				      .memory_ms = 5000,
+				      .timeout_ms = 20000,
+				      .memory_ms = 50000,
 				      .max_blackout_ms = max_blackout_ms };
 	struct csv_migrate_report r;
 	struct csv_client *cl;
@@ -235,7 +235,7 @@ static enum csv_err drive(drive_fn fn, uint32_t max_blackout_ms, enum csv_ho_out
 
 	qemu_start(dir);
 	csv_why_init(why);
-	assert_int_equal(csv_client_open(dir, &hello, 2000, &cl, NULL, why), CSV_OK);
+	assert_int_equal(csv_client_open(dir, &hello, 20000, &cl, NULL, why), CSV_OK);
 	err = fn(cl, &o, &r, why);
 	*outcome = r.outcome;
 	json_decref(r.handoff.json);

@@ -286,7 +286,7 @@ static void test_constant_readers_do_not_starve(void **state)
 		if (!j[n].ready)
 			break;
 		csv_op_done(&j[done++].op);
-		usleep(100);
+		usleep(10 * n); /* 20 s in all */
 	}
 	assert_true(n < 2000);
 	csv_op_done(&j[done].op);

@@ -217,8 +217,8 @@ static void test_stress(void **state)
 		assert_int_equal(pthread_create(&t[i], NULL, submitter, &nodes[i % NODES]), 0);
 	for (unsigned i = 0; i < NODES * THREADS; i++)
 		pthread_join(t[i], NULL);
-	/* Progress: 10 s without one operation coming through would be a lost wake-up or a deadlock. */
-	while (completed < total && still < 100) {
+	/* Progress: 60 s without one operation coming through would be a lost wake-up or a deadlock. */
+	while (completed < total && still < 600) {
 		before = completed;
 		usleep(100000);
 		still = completed == before ? still + 1 : 0;

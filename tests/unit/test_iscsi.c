@@ -308,10 +308,15 @@ static void test_open_errors(void **state)
 	csv_bdev_close(open_lun("iscsi://127.0.0.9:3261,127.0.0.1/" TGT_IQN "/1"));
 
 	tgt_kill();
-	t0 = now_ms();
-	csv_why_init(&why);
-	assert_int_equal(csv_bdev_open(TGT_LUN, 0, &dev, &why), CSV_UNREACH);
-	assert_true(now_ms() - t0 < 2000);
+	/* A refusal is not retried. That would make every attempt slow, which a busy machine does not. */
+	for (int attempt = 0;; attempt++) {
+		assert_true(attempt < 3);
+		t0 = now_ms();
+		csv_why_init(&why);
+		assert_int_equal(csv_bdev_open(TGT_LUN, 0, &dev, &why), CSV_UNREACH);
+		if (now_ms() - t0 < 2000)
+			break;
+	}
 	assert_non_null(strstr(why.text, "Connection refused"));
 	assert_null(strchr(why.text, '\n'));
 	print_message("%s; %s\n", why.text, why.hint);

@@ -14,8 +14,8 @@ static void test_reservations(void **state)
 	char buf[BLOCK], before[BLOCK];
 
 	NEEDS_TGT();
-	node_open(&a, 0xa, 5000);
-	node_open(&b, 0xb, 5000);
+	node_open(&a, 0xa, LONG_MS);
+	node_open(&b, 0xb, LONG_MS);
 	assert_int_equal(a.dev->ops->pr_status(a.dev, &st), CSV_OK);
 	assert_int_equal(st.nkeys, 2);
 	assert_true(has_key(&st, 0xa) && has_key(&st, 0xb));
@@ -107,9 +107,9 @@ static void test_fences_leave_no_gap(void **state)
 	char buf[BLOCK];
 
 	NEEDS_TGT();
-	node_open(&b, 0xb, 5000); /* makes the reservation */
-	node_open(&a, 0xa, 5000);
-	node_open(&c, 0xc, 5000);
+	node_open(&b, 0xb, LONG_MS); /* makes the reservation */
+	node_open(&a, 0xa, LONG_MS);
+	node_open(&c, 0xc, LONG_MS);
 	outsider_start(&o, &thread);
 	assert_int_equal(a.dev->ops->pr_preempt(a.dev, 0xa, 0xb, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, &aborted), CSV_OK);
 	for (int i = 0; i < 100; i++) {
@@ -249,8 +249,8 @@ static void test_conflict_but_alive(void **state)
 	bool aborted;
 
 	NEEDS_TGT();
-	node_open(&a, 0xa, 5000);
-	node_open(&b, 0xb, 5000);
+	node_open(&a, 0xa, LONG_MS);
+	node_open(&b, 0xb, LONG_MS);
 	fill(buf, BLOCK, 2);
 	assert_int_equal(a.dev->ops->pr_preempt(a.dev, 0xa, 0xb, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, &aborted), CSV_OK);
 	assert_int_equal(csv_bdev_write(b.dev, 50 * BLOCK, buf, BLOCK, 0), CSV_OK);
@@ -285,7 +285,7 @@ static void test_unmount_during_the_check(void **state)
 	bool aborted;
 
 	NEEDS_TGT();
-	node_open(&a, 0xa, 5000);
+	node_open(&a, 0xa, LONG_MS);
 	node_register(&b, 0xb);
 	fencer = &a;
 	fill(before, BLOCK, 1);
@@ -311,14 +311,14 @@ static void test_conflict_long_ago(void **state)
 	bool aborted;
 
 	NEEDS_TGT();
-	node_open(&a, 0xa, 1000);
-	node_open(&b, 0xb, 5000);
+	node_open(&a, 0xa, 5000);
+	node_open(&b, 0xb, LONG_MS);
 	fill(buf, BLOCK, 2);
 	/* The flush meets the conflict, and no write comes after it. */
 	assert_int_equal(a.dev->ops->pr_register(a.dev, 0), CSV_OK);
 	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
-	wait_until(&a.online, 1, 1000);
-	usleep(1100000); /* the path time-out */
+	wait_until(&a.online, 1, LONG_MS);
+	usleep(5100000); /* the path time-out */
 	assert_int_equal(b.dev->ops->pr_preempt(b.dev, 0xb, 0xa, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, &aborted), CSV_OK);
 	assert_int_equal(csv_bdev_write(a.dev, 50 * BLOCK, buf, BLOCK, 0), CSV_OK);
 	assert_int_equal(a.failed + a.fenced, 0);

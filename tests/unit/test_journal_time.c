@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "core.h"
+#include "eventually.h"
 
 #define JOURNAL 2048u /* blocks: half of it takes hundreds of commits */
 #define COMMITS_MOST 200u
@@ -39,12 +40,8 @@ static void test_idle(void **state)
 	assert_ok(csv_journal_checkpoint(&c->fs));
 	csv_journal_set_interval(&c->fs, 30);
 	tid = core_block_set(c, a, 1);
-	for (int i = 0; i < 300 && !csv_journal_is_durable(&c->fs, tid); i++)
-		usleep(10000);
-	assert_true(csv_journal_is_durable(&c->fs, tid));
-	for (int i = 0; i < 500 && core_home_value(c, a) != 1; i++)
-		usleep(10000);
-	assert_int_equal(core_home_value(c, a), 1);
+	EVENTUALLY(csv_journal_is_durable(&c->fs, tid));
+	EVENTUALLY(core_home_value(c, a) == 1);
 }
 
 /* What is changed once goes home though something else changes all the time. */

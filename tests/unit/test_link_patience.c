@@ -14,21 +14,22 @@
 #include "fs/ctl/link.h"
 #include "sock_lockd.h"
 
-#define LATE_NS 100000000 /* csvlockd's answer */
-#define SHORT_MS 1u	  /* what the caller allows for */
+#define SHORT_MS 1u /* what the caller allows for */
 
 static struct csv_mount m;
 static struct csv_link *l;
 static sem_t answered;
+static unsigned late_ms; /* csvlockd's answer comes after so long, or when the caller has given up */
+static _Atomic bool returned;
 
 static bool on_record(struct csv_msg *msg)
 {
 	struct csv_msg answer = { .type = CSV_MSG_DONE, .seq = msg->seq };
-	struct timespec late = { .tv_nsec = LATE_NS };
 
 	if (msg->type != CSV_MSG_DIRTY)
 		return true;
-	nanosleep(&late, NULL);
+	for (unsigned ms = 0; ms < late_ms && !returned; ms++)
+		nanosleep(&(struct timespec){ .tv_nsec = 1000000 }, NULL);
 	sock_lockd_send(&answer);
 	sem_post(&answered);
 	return true;
@@ -43,6 +44,7 @@ static void start(unsigned detect_ms)
 	m.env = csv_env_system();
 	pthread_mutex_init(&m.lock, NULL);
 	sem_init(&answered, 0, 0);
+	returned = false;
 	sock_lockd_detect_ms = detect_ms;
 	m.opts.run_dir = sock_lockd_start(on_record, NULL);
 	assert_int_equal(csv_link_open(&m, &l, &why), CSV_OK);
@@ -61,12 +63,14 @@ static enum csv_err ask(void)
 	struct csv_msg msg = { .type = CSV_MSG_DIRTY };
 	enum csv_err err = csv_link_call(l, &msg, SHORT_MS);
 
+	returned = true;
 	sem_wait(&answered); /* the connection stays as long */
 	return err;
 }
 
 static void test_no_longer_than_allowed(void **state)
 {
+	late_ms = 4000;
 	start(0);
 	assert_int_equal(ask(), CSV_TIMEOUT);
 	stop();
@@ -74,6 +78,7 @@ static void test_no_longer_than_allowed(void **state)
 
 static void test_as_long_as_corosync_looks_for_a_dead_node(void **state)
 {
+	late_ms = 100;
 	start(60000);
 	assert_int_equal(ask(), CSV_OK);
 	stop();

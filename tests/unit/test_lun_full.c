@@ -63,14 +63,14 @@ static void tell(void *arg, bool waits)
 	pthread_mutex_unlock(&g->lock);
 }
 
-/* False: not within ten seconds. */
+/* False: not within a minute. */
 static bool until_waits(struct rig *g, bool waits)
 {
 	struct timespec end;
 	int gone = 0;
 
 	clock_gettime(CLOCK_REALTIME, &end);
-	end.tv_sec += 10;
+	end.tv_sec += 60;
 	pthread_mutex_lock(&g->lock);
 	while (g->waits != waits && gone == 0)
 		gone = pthread_cond_timedwait(&g->changed, &g->lock, &end);

@@ -21,7 +21,7 @@
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/supervise.h"
 
-#define HANG_MS 600u
+#define HANG_MS 3000u
 #define BEAT_MS 50
 #define LONG_MS 20000 /* a deadline, never waited for */
 
@@ -131,7 +131,7 @@ static void test_hung_child_is_replaced(void **state)
 {
 	assert_int_equal(supervise(serve_hang), 7);
 	assert_int_equal(sh->children, 2);
-	assert_non_null(strstr(sh->news[1], "hung for 600 ms"));
+	assert_non_null(strstr(sh->news[1], "hung for 3000 ms"));
 }
 
 static int serve_hang_at_start(int fd, const char *news, void *arg)

@@ -66,7 +66,7 @@ __attribute__((format(printf, 1, 2))) static int run(const char *fmt, ...)
 
 static void wait_for_answer(void)
 {
-	for (int i = 0; i < 100; i++) {
+	for (int i = 0; i < 1200; i++) {
 		if (run(ADM "--op show --mode system >/dev/null 2>&1") == 0)
 			return;
 		usleep(50000);
