@@ -129,6 +129,7 @@ def own_mounts():
         raise OSError(ctypes.get_errno(), "cannot make a mount namespace")
     subprocess.run(["mount", "-n", "--make-rprivate", "/"], check=True)  # Nothing below may reach the host.
     subprocess.run(["mount", "-n", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run"], check=True)
+    os.mkdir("/run/lock")
     subprocess.run(["umount", "-cinl", "--all", "--types", "fuse.csvfs"], check=False, capture_output=True)
 
 

@@ -6,9 +6,8 @@ import subprocess
 
 from harness import csvfs
 from harness.instance import MOUNT_POINT
-from vm.paths import VERIFY
-
 from harness.wait import patient
+from vm.paths import VERIFY
 
 from .guest import SEED, VHDX
 from .stage import VM

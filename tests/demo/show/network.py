@@ -4,7 +4,6 @@ import json
 
 from harness.fabric import port
 from harness.shell import run
-
 from harness.wait import wait_until
 
 from .guest import MAC

@@ -6,10 +6,9 @@ import subprocess
 import time
 
 from harness.instance import MOUNT_POINT
+from harness.wait import patient
 from vm import seriallog
 from vm.paths import INITRD, KERNEL, ROOT
-
-from harness.wait import patient
 
 from .timeline import require
 

@@ -117,8 +117,9 @@ class Host(Bed):
 
     def __init__(self, cluster=None):
         """On its own cluster it measures, with short time-outs. A test's cluster shares the machine and gets longer ones."""
-        own = Cluster(Instance.from_environment("matrix").name, nodes=5, token_ms=MEASURED_TOKEN_MS)
-        super().__init__("host", cluster or own, 60, 15 if cluster else 6)
+        path_s = 15 if cluster else 6
+        cluster = cluster or Cluster(Instance.from_environment("matrix").name, nodes=5, token_ms=MEASURED_TOKEN_MS)
+        super().__init__("host", cluster, 60, path_s)
 
 
 class Duel(Bed):

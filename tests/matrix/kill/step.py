@@ -11,7 +11,6 @@ from agents import Agent, errno_of
 from containers import BLOCK, container, make_disk
 from harness.errors import HarnessError, WaitTimeout
 from harness.instance import BIN
-
 from harness.wait import Strict
 
 from .beds import life
