@@ -118,7 +118,7 @@ static void write_to_broken_socket(struct node *n, struct write *w, uint64_t off
 	tgt_freeze();
 	assert_int_equal(shutdown(idle_socket(n->dev), SHUT_WR), 0);
 	start_write(n->dev, w, off);
-	wait_until(&n->paused, 1, LONG_MS);
+	wait_until(&n->paused, 1, 10000); /* before the silence of the target would end the session */
 	assert_int_equal(w->ended, 0);
 	tgt_thaw();
 	wait_until(&w->ended, 1, PATH_MS);
