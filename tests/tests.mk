@@ -86,8 +86,8 @@ SUITES := check check-rest check-all compat lab lab-safety
 
 PARTS_check = unit="cmocka:build/asan/tests/unit $(FULL_UNIT)" crash="cmocka:$(CRASH_TESTS)" \
 	bugs="cmocka:build/bugs/tests/sim $(BUGS_TESTS)" \
-	includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
-	safety=cmd:tests/cluster/safety.py local="pytest:tests/local $(addprefix --ignore=,$(LONG_LOCAL))" \
+	safety=cmd:tests/cluster/safety.py alone:sync=pytest:tests/local/test_sync.py \
+	local="pytest:tests/local $(addprefix --ignore=,$(LONG_LOCAL) tests/local/test_sync.py)" \
 	cluster="pytest:tests/cluster -m safety"
 build-check: build-common
 	@$(STRICT) $(CRASH_TESTS) $(FULL_UNIT)
@@ -96,6 +96,7 @@ build-check: build-common
 
 # The build with clang is there for its warnings. Nothing runs it.
 PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=clang BUILD=build/clang OPT=-O0 all" \
+	includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
 	sim=cmocka:build/tests/sim fuzz="cmocka:build/asan/tests/fuzz $(FULL_FUZZ)" more-local="pytest:$(LONG_LOCAL)" \
 	more-cluster="pytest:tests/cluster -m 'not safety'" guest=pytest:tests/demo soak=pytest:tests/soak
 build-check-rest: build-common

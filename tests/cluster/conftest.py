@@ -47,7 +47,7 @@ def pytest_configure(config):
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_call(item):
     """A failure begins with what the daemons have complained of, because their logs may be gone when it is read."""
-    cluster = item.funcargs.get("session_cluster")
+    cluster = item.funcargs.get("file_cluster")
     item.log_sizes = cluster and (cluster.instance, logs.sizes(cluster.instance))
     yield
 
@@ -81,25 +81,24 @@ def instance_name():
 
 
 @pytest.fixture(scope="module")
-def session_cluster(request, instance_name):
+def file_cluster(request, instance_name):
     yield from run_cluster(request, Cluster(instance_name, luns=2))
 
 
 @pytest.fixture(scope="module")
-def session_bare_cluster(request, instance_name):
-    # A short token: the tests wait for deaths to be noticed.
-    yield from run_cluster(request, Cluster(f"{instance_name}-bare", token_ms=400, use_csvfs=False))
+def file_bare_cluster(request, instance_name):
+    yield from run_cluster(request, Cluster(f"{instance_name}-bare", use_csvfs=False))
 
 
 @pytest.fixture
-def cluster(session_cluster):
-    yield session_cluster
-    session_cluster.heal()
-    for node in session_cluster.nodes:
-        csvfs.restore_path_timeout(node, session_cluster.lun)
+def cluster(file_cluster):
+    yield file_cluster
+    file_cluster.heal()
+    for node in file_cluster.nodes:
+        csvfs.restore_path_timeout(node, file_cluster.lun)
 
 
 @pytest.fixture
-def bare_cluster(session_bare_cluster):
-    yield session_bare_cluster
-    session_bare_cluster.heal()
+def bare_cluster(file_bare_cluster):
+    yield file_bare_cluster
+    file_bare_cluster.heal()

@@ -33,14 +33,14 @@ SOME = random.Random(SEED).sample(OTHERS, 10)
 
 
 @pytest.fixture(scope="module")
-def stage(session_cluster):
-    session_cluster.heal()
-    made = Stage(Host(session_cluster))
+def stage(file_cluster):
+    file_cluster.heal()
+    made = Stage(Host(file_cluster))
     yield made
-    for node in session_cluster.nodes:
+    for node in file_cluster.nodes:
         node.options = []
     made.close()
-    session_cluster.heal()
+    file_cluster.heal()
 
 
 def play(stage, *cell):

@@ -18,9 +18,9 @@ pytestmark = pytest.mark.qemu
 
 
 @pytest.fixture(scope="module")
-def hosts(session_cluster):
+def hosts(file_cluster):
     """libvirtd on n1 and n2, for all tests here."""
-    with running(session_cluster.nodes[:2]) as both:
+    with running(file_cluster.nodes[:2]) as both:
         yield both
 
 

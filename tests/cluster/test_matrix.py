@@ -23,14 +23,14 @@ SPLITS = 3
 
 
 @pytest.fixture(scope="module")
-def bed(session_cluster):
+def bed(file_cluster):
     """The tests' cluster, checked at the end; with its own mounts again afterwards."""
-    session_cluster.heal()
-    made = Host(session_cluster)
+    file_cluster.heal()
+    made = Host(file_cluster)
     yield made
-    for node in session_cluster.nodes:
+    for node in file_cluster.nodes:
         node.options = []
-    session_cluster.heal()
+    file_cluster.heal()
     assert made.check() == []
 
 

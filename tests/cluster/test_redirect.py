@@ -29,8 +29,8 @@ table inet csv-no-syn {
 
 
 @pytest.fixture(scope="module", autouse=True)
-def addresses(session_cluster):
-    with redirect.addresses(session_cluster):
+def addresses(file_cluster):
+    with redirect.addresses(file_cluster):
         yield
 
 

@@ -27,8 +27,8 @@ with concurrent.futures.ThreadPoolExecutor({READERS}) as pool:
 
 
 @pytest.fixture(scope="module", autouse=True)
-def addresses(session_cluster):
-    with redirect.addresses(session_cluster):
+def addresses(file_cluster):
+    with redirect.addresses(file_cluster):
         yield
 
 

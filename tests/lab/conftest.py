@@ -23,7 +23,7 @@ def pytest_configure(config):
 
 
 @pytest.fixture(scope="module")
-def session_lab(request):
+def file_lab(request):
     lab = Lab(Instance.from_environment("pytest-lab").name, use_csvfs=True, fencing=True)
     lab.down()  # what a killed run may have left
     lab.up()
@@ -38,10 +38,10 @@ def session_lab(request):
 
 
 @pytest.fixture
-def lab(session_lab):
+def lab(file_lab):
     """Three machines with the volume mounted, all well."""
-    yield session_lab
-    session_lab.heal()
+    yield file_lab
+    file_lab.heal()
 
 
 @pytest.fixture

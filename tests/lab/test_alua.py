@@ -106,12 +106,12 @@ class Array:
 
 
 @pytest.fixture(scope="module")
-def session_array(session_lab):
-    lio = Lio(session_lab.instance)
+def session_array(file_lab):
+    lio = Lio(file_lab.instance)
     lio.start([])
-    kernel = session_lab.nodes[0]
+    kernel = file_lab.nodes[0]
     try:
-        yield Array(session_lab, lio)
+        yield Array(file_lab, lio)
     finally:
         kernel.run(["dmsetup", "remove", "--force", "alua"], check=False)
         lio.logout(kernel)

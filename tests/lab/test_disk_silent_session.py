@@ -12,6 +12,6 @@ from test_silent_session import (  # noqa: F401
 
 
 @pytest.fixture(scope="module", autouse=True)
-def addresses(session_lab):
-    with redirect.addresses(session_lab):
+def addresses(file_lab):
+    with redirect.addresses(file_lab):
         yield

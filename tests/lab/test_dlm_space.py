@@ -11,10 +11,10 @@ from spaces import Space
 
 
 @pytest.fixture(scope="module")
-def joined_spaces(session_lab):
+def joined_spaces(file_lab):
     """One on each machine, all in one new lockspace; joining it takes longer than most tests."""
     name = f"csv{uuid.uuid4().hex[:8]}"
-    found = [Space(node, name) for node in session_lab.nodes]  # joining waits for all that are in
+    found = [Space(node, name) for node in file_lab.nodes]  # joining waits for all that are in
     for space in found:
         space.expect("joined")
     yield found

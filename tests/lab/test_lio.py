@@ -10,20 +10,20 @@ from harness.instance import BIN
 
 
 @pytest.fixture(scope="module")
-def session_lio(session_lab):
+def file_lio(file_lab):
     """A fourth machine, for as long as these tests."""
-    machine = Lio(session_lab.instance)
-    machine.start([session_lab.initiator(node) for node in session_lab.nodes])
+    machine = Lio(file_lab.instance)
+    machine.start([file_lab.initiator(node) for node in file_lab.nodes])
     yield machine
-    for node in session_lab.nodes:
+    for node in file_lab.nodes:
         machine.logout(node)
     machine.kill()
 
 
 @pytest.fixture
-def disks(lab, session_lio):
+def disks(lab, file_lio):
     """Its LUN on two machines, with no reservation on it."""
-    found = [Disk(node, session_lio.login(node)) for node in lab.nodes[:2]]
+    found = [Disk(node, file_lio.login(node)) for node in lab.nodes[:2]]
     found[0].clear()
     yield found
     lab.heal()

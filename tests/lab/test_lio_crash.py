@@ -6,18 +6,18 @@ from agents import Recorder
 from daemons import crash
 from harness.instance import BIN
 from records import RECORDS, SIZE, SLOTS
-from test_lio import disks, session_lio  # noqa: F401
+from test_lio import disks, file_lio  # noqa: F401
 
 POINT = "/run/lio"
 
 
 @pytest.mark.parametrize("initiator", ["libiscsi", "kernel"])
-def test_successor_keeps_one_key(lab, session_lio, disks, trio, initiator):  # noqa: F811
+def test_successor_keeps_one_key(lab, file_lio, disks, trio, initiator):  # noqa: F811
     node, image = lab.nodes[0], f"{POINT}/disk.img"
-    lun = disks[0].path if initiator == "kernel" else f"iscsi://{session_lio.address('stor')}/{session_lio.iqn}/1"
+    lun = disks[0].path if initiator == "kernel" else f"iscsi://{file_lio.address('stor')}/{file_lio.iqn}/1"
     csvadm = ["env", f"CSV_INITIATOR={lab.initiator(node)}", BIN / "csvadm"]
     if initiator == "libiscsi":
-        session_lio.logout(node)  # LIO allows an initiator only one session
+        file_lio.logout(node)  # LIO allows an initiator only one session
     others = set(node.named("csvfs"))
     node.run(["mkdir", "-p", POINT])
     node.run([*csvadm, "format", lun, "--name", "lio", "--slots", "1", "--force"])

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A volume in a file, mounted by csvfs with lock=local; always taken down again."""
-import ctypes
 import os
 import pathlib
 import shutil
@@ -13,7 +12,6 @@ import pytest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BIN = pathlib.Path(os.environ.get("CSV_BIN", ROOT / "build" / "bin"))
-CLONE_NEWNS = 0x20000
 
 sys.path.append(str(ROOT / "tests" / "cluster"))
 
@@ -114,23 +112,6 @@ def as_user(uid, call, gid=None, groups=()):
         finally:
             os._exit(code)
     return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-
-
-@pytest.fixture(scope="session", autouse=True)
-def own_mounts():
-    """Gives this process a mount namespace with an empty /run and without the csvfs mounts of others.
-
-    csvadm then sees only this run's volumes. And no other process gets a copy of their mounts when it makes a namespace,
-    which would keep csvfs running after the unmount.
-    """
-    if os.geteuid() != 0:
-        return
-    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS):
-        raise OSError(ctypes.get_errno(), "cannot make a mount namespace")
-    subprocess.run(["mount", "-n", "--make-rprivate", "/"], check=True)  # Nothing below may reach the host.
-    subprocess.run(["mount", "-n", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run"], check=True)
-    os.mkdir("/run/lock")
-    subprocess.run(["umount", "-cinl", "--all", "--types", "fuse.csvfs"], check=False, capture_output=True)
 
 
 @pytest.fixture(name="volume")

@@ -21,7 +21,6 @@ from harness.wait import wait_until
 from kept import _kept, _stoppable, _unmounted, children, ending, open_files  # noqa: F401
 from test_checkpoints import Guest, Vm
 from test_reload import MIB, STOPPING, Writer, make_disks, reload, waiter
-from test_sync import sync_everything
 from test_watch import scrape
 from vhds import opened, refuses, run
 
@@ -265,14 +264,6 @@ def test_sigterm_still_unmounts(kept):
             os.kill(pid, signal.SIGTERM)
     assert not os.path.ismount(kept.mnt) and kept.servers() == []
     kept.volume.check()
-
-
-def test_interrupted_sync_ends(stoppable):
-    stoppable.stop.write_text("SYNC.begun die")
-    with ThreadPoolExecutor(1) as pool:
-        pool.submit(sync_everything, stoppable.volume).result(600)  # sync(2) also waits for the disks of others
-    assert not stoppable.stop.exists()
-    stoppable.umount()
 
 
 def test_read_only_mount(kept):

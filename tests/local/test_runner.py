@@ -57,6 +57,14 @@ def test_jobs_run_side_by_side_unless_they_are_serial(tree):
     assert output.endswith("FAILED false\n3 passed, 1 failed\n")
 
 
+def test_no_other_file_runs_beside_one_that_is_alone(tree):
+    """Commands do run beside it: it meets one at a pipe."""
+    os.mkfifo(tree / "pipe")
+    write_test(tree, "alone", "open('pipe').read(); subprocess.run(['sleep', '1']); open('ended', 'x')")
+    write_test(tree, "other", "assert os.path.exists('ended')")
+    run(tree, "other=pytest:test_other.py", "alone:first=pytest:test_alone.py", "meet=cmd:echo >pipe")
+
+
 def test_each_file_is_a_job_and_bad_results_fail(tree):
     write_test(tree, "good", "assert os.environ['CSV_CLUSTER']")
     write_test(tree, "skips", "pytest.skip()")

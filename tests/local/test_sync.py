@@ -1,15 +1,21 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""What makes changes durable besides an fsync of each file. A crash is a SIGKILL, which loses what is not committed."""
+"""What makes changes durable besides an fsync of each file. A crash is a SIGKILL, which loses what is not committed.
+
+sync(2) reaches every volume on the machine, so no other test may have a mount while this file runs.
+"""
 import contextlib
 import json
 import os
 import platform
 import re
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from conftest import fsync
+from harness.wait import PATIENCE_S
+from kept import _stoppable, _unmounted  # noqa: F401
 
 OVERWRITE = """
 import os, sys
@@ -59,6 +65,14 @@ def test_sync_covers_open_files_on_a_busy_volume(volume, mnt, sync):
         sync(volume)
         crash_and_mount(volume, fd)
     assert ((mnt / "file").read_bytes(), (mnt / "file").stat().st_mtime_ns) == (b"Appended", written)
+
+
+def test_interrupted_sync_ends(stoppable):
+    stoppable.stop.write_text("SYNC.begun die")
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(sync_everything, stoppable.volume).result(600)  # sync(2) also waits for the disks of others
+    assert not stoppable.stop.exists()
+    stoppable.umount()
 
 
 def test_fsync_covers_attributes(volume, mnt):

@@ -37,6 +37,7 @@ class Job:
     """A shell command, which passes if it exits with 0."""
 
     private = False  # A command may need the network, for example to download packages.
+    mounts = False  # whether it may mount volumes
 
     def __init__(self, part, name):
         self.part, self.name = part, name
@@ -151,7 +152,7 @@ class CmockaJob(Job):
 
 
 class PytestJob(Job):
-    private = True
+    private = mounts = True
 
     def __init__(self, part, name, tests):
         super().__init__(part, name)

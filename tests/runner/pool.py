@@ -26,10 +26,12 @@ def idle_seconds():
 
 
 class Pool:
-    """Runs jobs in the given order. Of the parts named in `serial`, only one job runs at a time."""
+    """Runs jobs in the given order, as far as their parts' rules allow. tests/run describes the rules."""
 
-    def __init__(self, jobs, serial):
-        self.waiting, self.serial, self.running = list(jobs), serial, []
+    def __init__(self, jobs, rules):
+        # An `alone` job would never find its moment later, and the `serial` jobs form the longest chain.
+        self.waiting = sorted(jobs, key=lambda job: ("alone", "serial", None).index(rules[job.part]))
+        self.rules, self.running = rules, []
         self.sample = time.monotonic(), idle_seconds()
         self.stopped = False
 
@@ -41,12 +43,16 @@ class Pool:
         self.sample = now, idle_seconds()
         return (self.sample[1] - idle) / (now - began) >= SPARE_PROCESSORS
 
+    def exclude_each_other(self, one, other):
+        rules = self.rules[one.part], self.rules[other.part]
+        return rules == ("serial", "serial") or "alone" in rules and one.mounts and other.mounts
+
     def start_jobs(self):
         size = min(MOST, max(LEAST, len(self.running) + self.has_spare_time()))
         for job in list(self.waiting):
             if len(self.running) >= size:
                 break
-            if job.part not in self.serial or not any(other.part in self.serial for other in self.running):
+            if not any(self.exclude_each_other(job, other) for other in self.running):
                 self.waiting.remove(job)
                 job.start()
                 self.running.append(job)
