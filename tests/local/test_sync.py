@@ -14,7 +14,6 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from conftest import fsync
-from harness.wait import PATIENCE_S
 from kept import _stoppable, _unmounted  # noqa: F401
 
 OVERWRITE = """

@@ -126,7 +126,7 @@ class Job:
             except xml.ParseError:
                 results.append(Result(self.name, 0, "its results cannot be read"))
                 continue
-            for case in cases:
+            for case in filter(lambda case: case.get("name"), cases):  # An interrupted test has no name.
                 bad = [element for element in case if element.tag in ("failure", "error", "skipped")]
                 text = f"{bad[0].tag}: {bad[0].get('message') or ''}\n{bad[0].text or ''}" if bad else None
                 results.append(Result(f"{prefix}::{case.get('name')}", float(case.get("time") or 0), text))
