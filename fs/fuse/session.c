@@ -190,44 +190,35 @@ enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why)
 struct ticker {
 	struct csv_mount *m;
 	pthread_t thread;
-	pthread_mutex_t lock;
-	pthread_cond_t wake;
-	bool stop;
+	struct csv_flag stop;
 };
 
 static void *tick(void *arg)
 {
 	struct ticker *t = arg;
 
-	pthread_mutex_lock(&t->lock);
-	while (!t->stop) {
-		struct timespec until;
-
-		clock_gettime(CLOCK_REALTIME, &until);
-		until.tv_sec += TICK_MS / 1000;
-		pthread_cond_timedwait(&t->wake, &t->lock, &until);
-		if (t->stop)
-			break;
-		pthread_mutex_unlock(&t->lock);
+	while (!csv_flag_wait(&t->stop, csv_env_system()->mono_ns(NULL) + TICK_MS * 1000000ull)) {
 		times_tick(t->m);
 		view_tick(t->m);
 		freq_tick(t->m);
 		csv_data_tick(t->m->data);
 		csv_health_tick(t->m);
 		slots_trim();
-		pthread_mutex_lock(&t->lock);
 	}
-	pthread_mutex_unlock(&t->lock);
 	return NULL;
+}
+
+static bool ticker_start(struct ticker *t)
+{
+	csv_flag_init(&t->stop);
+	return csv_thread_start(&t->thread, tick, t) == 0;
 }
 
 static void ticker_stop(struct ticker *t)
 {
-	pthread_mutex_lock(&t->lock);
-	t->stop = true;
-	pthread_cond_signal(&t->wake);
-	pthread_mutex_unlock(&t->lock);
+	csv_flag_raise(&t->stop);
 	pthread_join(t->thread, NULL);
+	csv_flag_destroy(&t->stop);
 	csv_locks_path(t->m->locks, false); /* no tick will report that the path is back */
 }
 
@@ -239,8 +230,7 @@ static void ticker_switch(void *arg, bool on)
 		ticker_stop(t);
 		return;
 	}
-	t->stop = false;
-	CSV_ASSERT(csv_thread_start(&t->thread, tick, t) == 0);
+	CSV_ASSERT(ticker_start(t));
 }
 
 /* The kernel drops the RELEASE requests that were on their way when the mount went. */
@@ -281,11 +271,11 @@ static void wait_idle(struct csv_mount *m)
 
 enum csv_err csv_session_serve(struct csv_mount *m)
 {
-	struct ticker t = { .m = m, .lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER };
+	struct ticker t = { .m = m };
 	enum csv_err err;
 
 	TRY(idle_start(m));
-	if (csv_thread_start(&t.thread, tick, &t)) {
+	if (!ticker_start(&t)) {
 		idle_stop(m);
 		return CSV_NOMEM;
 	}

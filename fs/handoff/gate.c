@@ -189,18 +189,14 @@ void csv_gate_set(struct csv_gates *g, uint64_t ino, enum csv_gate_mode mode)
 	set(g, ino, mode);
 }
 
-/* POSIX has this wait by the wall clock only: a jump of it makes it longer or shorter, and the commit's own limit
- * stands. */
 bool csv_gate_set_until(struct csv_gates *g, uint64_t ino, enum csv_gate_mode mode, uint64_t until_ns)
 {
 	uint64_t now = g->fs->env->mono_ns(g->fs->env), left = until_ns > now ? until_ns - now : 0;
-	struct timespec wall;
+	struct timespec until;
 
-	clock_gettime(CLOCK_REALTIME, &wall);
 	left = left < CSV_HANDOFF_MS * 1000000ull ? left : CSV_HANDOFF_MS * 1000000ull;
-	wall.tv_sec += (time_t)((left + (uint64_t)wall.tv_nsec) / 1000000000u);
-	wall.tv_nsec = (long)((left + (uint64_t)wall.tv_nsec) % 1000000000u);
-	if (pthread_rwlock_timedwrlock(&g->io, &wall))
+	until = csv_mono_timespec(csv_env_system()->mono_ns(NULL) + left);
+	if (pthread_rwlock_clockwrlock(&g->io, CLOCK_MONOTONIC, &until))
 		return false;
 	set(g, ino, mode);
 	return true;

@@ -675,7 +675,7 @@ static void *thread(void *arg)
 				continue;
 		}
 		if (is_idle(hs)) {
-			clock_gettime(CLOCK_REALTIME, &ts);
+			clock_gettime(CLOCK_MONOTONIC, &ts);
 			ts.tv_sec++;
 			pthread_cond_timedwait(&hs->wake, &hs->mutex, &ts);
 		}
@@ -720,7 +720,7 @@ enum csv_err csv_handoffs_new(const struct csv_handoffs_cfg *cfg, struct csv_han
 	csv_list_init(&hs->firsts);
 	csv_list_init(&hs->pulls);
 	pthread_mutex_init(&hs->mutex, NULL);
-	pthread_cond_init(&hs->wake, NULL);
+	csv_cond_init_mono(&hs->wake);
 	err = csv_ho_kept_open(hs);
 	if (err == CSV_OK)
 		err = csv_gates_new(cfg->fs, on_mark, hs, &hs->gates);

@@ -22,6 +22,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/env.h"
 #include "lib/ha_marks.h"
 #include "lib/host.h"
 #include "lib/mountfile.h"
@@ -40,8 +41,8 @@ struct remount {
 	struct csv_list link;
 	struct csv_daemon *d;
 	struct csv_mountfile file;
-	int pidfd; /* of the csvfs that serves it; -1: it is dead */
-	time_t seen;
+	int pidfd;   /* of the csvfs that serves it; -1: it is dead */
+	time_t seen; /* of CLOCK_MONOTONIC, like next */
 	struct csv_helper attempt;
 	char answer[ANSWER_MAX];
 	qb_loop_timer_handle timer;
@@ -175,9 +176,14 @@ static bool still_down(struct remount *r)
 
 static void on_timer(void *arg);
 
+static time_t mono_s(void)
+{
+	return (time_t)(csv_env_system()->mono_ns(NULL) / (1000 * CSV_NS_PER_MS));
+}
+
 static void later(struct remount *r)
 {
-	r->next = time(NULL) + r->pause_s;
+	r->next = mono_s() + r->pause_s;
 	r->timing =
 	    !qb_loop_timer_add(r->d->loop, QB_LOOP_MED, r->pause_s * 1000 * CSV_NS_PER_MS, r, on_timer, &r->timer);
 	CSV_ASSERT(r->timing);
@@ -249,12 +255,10 @@ static void on_timer(void *arg)
 
 static void down(struct remount *r)
 {
-	time_t now = time(NULL);
-
-	if (r->seen && now - r->seen >= LIVED_S)
+	if (r->seen && mono_s() - r->seen >= LIVED_S)
 		r->pause_s = PAUSE_MIN_S;
 	if (!r->since)
-		r->since = now;
+		r->since = time(NULL);
 	r->why[0] = 0;
 	csv_error("csvfs (process %d) of volume %s on %s has died; it is mounted again in %u s", (int)r->file.pid,
 		  r->file.volume, r->file.dir, r->pause_s);
@@ -287,7 +291,7 @@ static void watch(struct remount *r)
 		return;
 	}
 	fcntl(r->pidfd, F_SETFD, FD_CLOEXEC);
-	r->seen = time(NULL);
+	r->seen = mono_s();
 	r->since = 0;
 	qb_loop_poll_add(r->d->loop, QB_LOOP_MED, r->pidfd, POLLIN, r, on_end);
 }
@@ -343,7 +347,7 @@ static void send_state(struct csv_peer *p, uint64_t seq, const struct remount *r
 {
 	struct csv_msg msg = { .type = CSV_MSG_STATUS_VOLUME, .seq = seq };
 	struct csv_msg_volume *v = &msg.volume;
-	long wait = (long)(r->next - time(NULL));
+	long wait = (long)(r->next - mono_s());
 
 	memcpy(v->uuid, r->file.uuid, sizeof(v->uuid));
 	snprintf(v->name, sizeof(v->name), "%s", r->file.volume);
