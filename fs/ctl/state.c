@@ -31,10 +31,10 @@ static enum csv_volume_state judge(const struct csv_health *h)
 		return h->out == CSV_FENCED ? CSV_VOL_FENCED : CSV_VOL_FAILED;
 	if (h->path_waits || h->full || h->lockd_lost)
 		return CSV_VOL_PAUSED;
+	if (h->no_quorum) /* no recovery starts without it, so waiting does not help */
+		return CSV_VOL_NOQUORUM;
 	if (h->frozen)
 		return CSV_VOL_RECOVERING;
-	if (h->no_quorum)
-		return CSV_VOL_NOQUORUM;
 	if (h->quiet || h->frozen_here[0])
 		return CSV_VOL_FROZEN;
 	return h->redirected ? CSV_VOL_REDIRECTED : CSV_VOL_ONLINE;

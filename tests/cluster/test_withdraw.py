@@ -208,6 +208,16 @@ def test_no_quorum(cluster):
     csvfs.wait_online(cluster.node("n2"))
 
 
+def test_no_quorum_after_two_deaths(cluster):
+    """The dead nodes had the volume mounted. Their recovery cannot start, so the state must not ask for patience."""
+    for fault in (cluster.net_cut, cluster.kill):
+        for name in ("n1", "n3"):
+            fault(name)
+    cluster.wait_until("n2 to miss both", lambda: all(
+        node_state(cluster.node("n2"), name)["state"] != "member" for name in ("n1", "n3")), TAKE_OVER_S)
+    state_becomes(cluster, "n2", "no quorum", "too few nodes")
+
+
 def clock(node):
     """The node's time, as csvadm tells times."""
     return node.run(["date", "-u", "+%Y-%m-%dT%H:%M:%SZ"]).stdout.strip()

@@ -68,8 +68,8 @@ static void test_worst_counts(void **state)
 	expect("online", "", 100);
 	view(false, false, "");
 	expect("no quorum", "no new locks; too few nodes are there", 101);
-	view(true, false, "node n3");
-	expect("recovering", "no new locks; waits for node n3", 102);
+	view(true, false, "node n3"); /* no recovery can start */
+	expect("no quorum", "no new locks; too few nodes are there", 101);
 	csv_health_path(&m, true, "no answer");
 	expect("paused", "no answer", 103);
 	view(false, true, "");

@@ -79,7 +79,7 @@ void csv_nodes_registered(json_t *nodes, const json_t *volumes)
 
 		/* A LUN whose path is gone would only cost its time-out. */
 		if (lun && state && !json_is_string(json_object_get(v, "redirected_through")) &&
-		    (!strcmp(state, "online") || !strcmp(state, "recovering")))
+		    (!strcmp(state, "online") || !strcmp(state, "recovering") || !strcmp(state, "no quorum")))
 			look(nodes, seen, lun);
 	}
 	json_decref(seen);
