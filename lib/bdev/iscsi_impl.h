@@ -148,6 +148,7 @@ struct iscsi_login {
 struct iscsi_dev {
 	struct csv_bdev dev;
 	struct iscsi_lun_name name;
+	int lun_field;              /* what addresses name.lun in a command; set by csv_iscsi_address_lun() */
 	char initiator[224];
 	struct iscsi_chap chap;
 	uint32_t isid;              /* the same at each direct login: the target then ends the old session (RFC 7143 6.3.5) */
@@ -299,6 +300,8 @@ enum csv_err csv_iscsi_test_ready(struct iscsi_dev *d, bool after_login, const c
 enum csv_err csv_iscsi_read_block(struct iscsi_dev *d, uint64_t block, void *buf);
 
 /* ---- iscsi_probe.c ---- */
+/* Sets lun_field, before the first command of a session. NOENT: the target lists no such LUN. */
+enum csv_err csv_iscsi_address_lun(struct iscsi_dev *d, struct csv_why *why);
 enum csv_err csv_iscsi_probe(struct iscsi_dev *d, struct csv_why *why);
 /* After a new login: IDENTITY if size or block size are not what they were. */
 enum csv_err csv_iscsi_probe_again(struct iscsi_dev *d);

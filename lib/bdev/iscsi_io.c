@@ -156,9 +156,9 @@ static struct scsi_task *send_transfer(struct iscsi_cmd *cmd)
 	/* libiscsi moves through the vector as it goes: a fresh one for each try. Both structs are POSIX's iovec. */
 	n = csv_iov_slice(io->iov, io->niov, cmd->pos, cmd->len, cmd->vec, cmd->nvec, &len);
 	if (cmd->op == CSV_IO_READ)
-		return iscsi_read16_iov_task(d->ctx, d->name.lun, lba, cmd->len, block, 0, 0, 0, 0, 0, io_cb, cmd,
+		return iscsi_read16_iov_task(d->ctx, d->lun_field, lba, cmd->len, block, 0, 0, 0, 0, 0, io_cb, cmd,
 					     (struct scsi_iovec *)(void *)cmd->vec, n);
-	return iscsi_write16_iov_task(d->ctx, d->name.lun, lba, NULL, cmd->len, block, 0, 0, fua, 0, 0, io_cb, cmd,
+	return iscsi_write16_iov_task(d->ctx, d->lun_field, lba, NULL, cmd->len, block, 0, 0, fua, 0, 0, io_cb, cmd,
 				      (struct scsi_iovec *)(void *)cmd->vec, n);
 }
 
@@ -170,7 +170,7 @@ static struct scsi_task *send_unmap(struct iscsi_cmd *cmd)
 		.num = cmd->len / d->dev.geo.block,
 	};
 
-	return iscsi_unmap_task(d->ctx, d->name.lun, 0, 0, &range, 1, io_cb, cmd);
+	return iscsi_unmap_task(d->ctx, d->lun_field, 0, 0, &range, 1, io_cb, cmd);
 }
 
 /* SBC-3 5.22: from block 0, number 0: the whole medium. */
@@ -179,8 +179,8 @@ static struct scsi_task *send_flush(struct iscsi_cmd *cmd)
 	struct iscsi_dev *d = cmd->d;
 
 	if (d->no_sync16)
-		return iscsi_synchronizecache10_task(d->ctx, d->name.lun, 0, 0, 0, 0, io_cb, cmd);
-	return iscsi_synchronizecache16_task(d->ctx, d->name.lun, 0, 0, 0, 0, io_cb, cmd);
+		return iscsi_synchronizecache10_task(d->ctx, d->lun_field, 0, 0, 0, 0, io_cb, cmd);
+	return iscsi_synchronizecache16_task(d->ctx, d->lun_field, 0, 0, 0, 0, io_cb, cmd);
 }
 
 /* False: libiscsi did not take it; the session is then given up. */

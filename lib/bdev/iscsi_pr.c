@@ -24,7 +24,7 @@ static struct scsi_task *send(struct iscsi_call *call, struct csv_scsi_cmd *cmd,
 		scsi_free_scsi_task(task);
 		return NULL;
 	}
-	if (task && iscsi_scsi_command_async(d->ctx, d->name.lun, task, csv_iscsi_call_cb,
+	if (task && iscsi_scsi_command_async(d->ctx, d->lun_field, task, csv_iscsi_call_cb,
 					     dir == SCSI_XFER_WRITE ? data : NULL, call)) {
 		scsi_free_scsi_task(task);
 		task = NULL; /* not sent */
@@ -96,7 +96,7 @@ static enum csv_err port_reset(struct csv_scsi_port *port)
 
 	if (port_hold_io(port) != CSV_OK)
 		return CSV_UNREACH;
-	res = iscsi_task_mgmt_async(d->ctx, d->name.lun, ISCSI_TM_LUN_RESET, 0xffffffff, 0, csv_iscsi_call_cb, &call);
+	res = iscsi_task_mgmt_async(d->ctx, d->lun_field, ISCSI_TM_LUN_RESET, 0xffffffff, 0, csv_iscsi_call_cb, &call);
 	if (res == 0 && port->tgtd)
 		unblock_reset(d, &call);
 	if (!csv_iscsi_call_wait_sent(&call, res == 0))

@@ -8,37 +8,47 @@
 #define MODE_WP 0x80
 #define MODE_DPOFUA 0x10
 
+/* The first two bytes of a LUN field (SAM-5 4.7). Up to 255, they are the LUN's number. */
+#define LUN_PERIPHERAL_MAX 255
+#define LUN_FLAT 0x4000
+#define LUN_SIZE 8 /* of a LUN field, and of the header of REPORT LUNS */
+
 typedef struct scsi_task *issue_fn(struct iscsi_dev *d, iscsi_command_cb cb, void *arg);
+
+static struct scsi_task *issue_luns(struct iscsi_dev *d, iscsi_command_cb cb, void *arg)
+{
+	return iscsi_reportluns_task(d->ctx, 0, (1 + LUN_FLAT) * LUN_SIZE, cb, arg);
+}
 
 static struct scsi_task *issue_capacity(struct iscsi_dev *d, iscsi_command_cb cb, void *arg)
 {
-	return iscsi_readcapacity16_task(d->ctx, d->name.lun, cb, arg);
+	return iscsi_readcapacity16_task(d->ctx, d->lun_field, cb, arg);
 }
 
 static struct scsi_task *issue_inquiry(struct iscsi_dev *d, iscsi_command_cb cb, void *arg)
 {
-	return iscsi_inquiry_task(d->ctx, d->name.lun, 0, 0, 96, cb, arg);
+	return iscsi_inquiry_task(d->ctx, d->lun_field, 0, 0, 96, cb, arg);
 }
 
 static struct scsi_task *issue_identification(struct iscsi_dev *d, iscsi_command_cb cb, void *arg)
 {
-	return iscsi_inquiry_task(d->ctx, d->name.lun, 1, SCSI_INQUIRY_PAGECODE_DEVICE_IDENTIFICATION, 255, cb, arg);
+	return iscsi_inquiry_task(d->ctx, d->lun_field, 1, SCSI_INQUIRY_PAGECODE_DEVICE_IDENTIFICATION, 255, cb, arg);
 }
 
 static struct scsi_task *issue_block_limits(struct iscsi_dev *d, iscsi_command_cb cb, void *arg)
 {
-	return iscsi_inquiry_task(d->ctx, d->name.lun, 1, SCSI_INQUIRY_PAGECODE_BLOCK_LIMITS, 255, cb, arg);
+	return iscsi_inquiry_task(d->ctx, d->lun_field, 1, SCSI_INQUIRY_PAGECODE_BLOCK_LIMITS, 255, cb, arg);
 }
 
 static struct scsi_task *issue_provisioning(struct iscsi_dev *d, iscsi_command_cb cb, void *arg)
 {
-	return iscsi_inquiry_task(d->ctx, d->name.lun, 1, SCSI_INQUIRY_PAGECODE_LOGICAL_BLOCK_PROVISIONING, 255, cb,
+	return iscsi_inquiry_task(d->ctx, d->lun_field, 1, SCSI_INQUIRY_PAGECODE_LOGICAL_BLOCK_PROVISIONING, 255, cb,
 				  arg);
 }
 
 static struct scsi_task *issue_mode(struct iscsi_dev *d, iscsi_command_cb cb, void *arg)
 {
-	return iscsi_modesense6_task(d->ctx, d->name.lun, 1, SCSI_MODESENSE_PC_CURRENT, SCSI_MODEPAGE_RETURN_ALL_PAGES,
+	return iscsi_modesense6_task(d->ctx, d->lun_field, 1, SCSI_MODESENSE_PC_CURRENT, SCSI_MODEPAGE_RETURN_ALL_PAGES,
 				     0, 255, cb, arg);
 }
 
@@ -62,6 +72,49 @@ static enum csv_err ask(struct iscsi_dev *d, issue_fn *issue, struct iscsi_call 
 		csv_iscsi_call_free(call);
 	} while (csv_scsi_again(&d->port, &cmd, &tries, &answer));
 	return answer == CSV_SCSI_LOST ? CSV_UNREACH : CSV_NOTSUP;
+}
+
+static enum csv_err no_such_lun(struct iscsi_dev *d, struct csv_why *why)
+{
+	return csv_fail(why, CSV_NOENT, "check the LUN's number, and that the LUN is mapped to this initiator",
+			"there is no LUN %d on %.100s (initiator %.100s)", d->name.lun, d->name.target, d->initiator);
+}
+
+static bool is_listed(const struct scsi_data *luns, int field)
+{
+	for (int at = LUN_SIZE; at + LUN_SIZE <= luns->size; at += LUN_SIZE) {
+		if (csv_be_get(luns->data + at, LUN_SIZE) == (uint64_t)field << 48 && field <= UINT16_MAX)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Targets address a LUN above 255 in two ways. LIO takes the number as it is, and so does Linux's name of a disk. tgt
+ * needs flat addressing, and takes the plain number for the LUN in its lower byte. So only a field that the target
+ * lists is safe to use. The field stays once it is known, so that no later session can lead to another LUN.
+ */
+enum csv_err csv_iscsi_address_lun(struct iscsi_dev *d, struct csv_why *why)
+{
+	int lun = d->name.lun;
+	struct iscsi_call call;
+	enum csv_err err;
+
+	if (lun <= LUN_PERIPHERAL_MAX)
+		d->lun_field = lun;
+	if (lun <= LUN_PERIPHERAL_MAX || d->lun_field)
+		return CSV_OK;
+	err = ask(d, issue_luns, &call);
+	if (err != CSV_OK)
+		return csv_fail(why, err, "map the LUN to a number below 256",
+				"%.100s does not answer REPORT LUNS, so LUN %d cannot be addressed", d->name.target,
+				lun);
+	if (is_listed(&call.task->datain, lun))
+		d->lun_field = lun;
+	else if (lun < LUN_FLAT && is_listed(&call.task->datain, LUN_FLAT | lun))
+		d->lun_field = LUN_FLAT | lun;
+	csv_iscsi_call_free(&call);
+	return d->lun_field ? CSV_OK : no_such_lun(d, why);
 }
 
 static enum csv_err capacity(struct iscsi_dev *d, uint64_t *size, uint32_t *block)
@@ -115,9 +168,7 @@ static enum csv_err is_disk(struct iscsi_dev *d, struct csv_why *why)
 		return csv_fail(why, err, NULL, "the target does not answer INQUIRY");
 	inq = scsi_datain_unmarshall(call.task);
 	if (!inq || inq->qualifier != SCSI_INQUIRY_PERIPHERAL_QUALIFIER_CONNECTED)
-		err = csv_fail(why, CSV_NOENT, "check the LUN's number, and that the LUN is mapped to this initiator",
-			       "there is no LUN %d on %.100s (initiator %.100s)", d->name.lun, d->name.target,
-			       d->initiator);
+		err = no_such_lun(d, why);
 	else if (inq->device_type != SCSI_INQUIRY_PERIPHERAL_DEVICE_TYPE_DIRECT_ACCESS)
 		err = csv_fail(why, CSV_INVAL, "check the LUN's number", "LUN %d on %.100s is no disk", d->name.lun,
 			       d->name.target);

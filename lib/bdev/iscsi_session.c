@@ -315,6 +315,9 @@ enum csv_err csv_iscsi_login(struct iscsi_dev *d, int index, uint64_t deadline, 
 		note_peer(d);
 		csv_iscsi_heard(d);
 		__atomic_fetch_add(&d->dev.stats.sessions, 1, __ATOMIC_RELAXED);
+		err = csv_iscsi_address_lun(d, why);
+	}
+	if (err == CSV_OK) {
 		err = csv_iscsi_test_ready(d, true, &text);
 		if (err != CSV_OK)
 			csv_fail(

@@ -35,6 +35,17 @@ for initiator in "$@"; do
 done
 echo 1 >"$group/enable"
 """
+_ADD_LUN = """
+set -e
+modprobe target_core_file
+store=/sys/kernel/config/target/core/fileio_1/lun$1
+group=/sys/kernel/config/target/iscsi/$0/tpgt_1
+mkdir -p "$store" "$group/lun/lun_$1" "$group/acls/$2/lun_$1"
+echo "fd_dev_name=/var/target/lun$1,fd_dev_size=$((64 << 20))" >"$store/control"
+echo 1 >"$store/enable"
+ln -s "$store" "$group/lun/lun_$1/store"
+ln -s "$group/lun/lun_$1" "$group/acls/$2/lun_$1/lun"
+"""
 
 
 class Lio(Machine):
@@ -65,6 +76,11 @@ class Lio(Machine):
         self.begin_power_on()
         self.finish_power_on()
         self.run(["sh", "-c", _CONFIGURE, self.iqn, self.address("stor"), *initiators])
+
+    def add_lun(self, number, initiator):
+        """Offer a small LUN in memory to this iSCSI name; returns its URL."""
+        self.run(["sh", "-c", _ADD_LUN, self.iqn, str(number), initiator])
+        return f"iscsi://{self.address('stor')}/{self.iqn}/{number}"
 
     def login(self, node):
         """Log a node in, unless it is; returns its disk's path."""
