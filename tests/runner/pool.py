@@ -1,28 +1,13 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Decides how many jobs run at once.
-
-Most tests wait more than they compute, so one job for each processor would leave the machine idle. Too many would
-trip the time-outs of corosync and csvfs. The pool therefore adds a job only while the processors have time to spare.
-On a machine that others keep busy, it stays at its smallest size.
-"""
+"""Decides which jobs run at once."""
 import os
 import time
 
-PROCESSORS = os.sched_getaffinity(0)
-JOBS = int(os.environ.get("JOBS") or len(PROCESSORS))
-LEAST = JOBS * 3 // 2
-MOST = int(os.environ.get("CLUSTERS") or JOBS * 4)
-SAMPLE_SECONDS = 1.0
-SPARE_PROCESSORS = 0.3  # So much idle time in a sample admits one more job.
+JOBS = int(os.environ.get("JOBS") or len(os.sched_getaffinity(0)))
+# Most tests wait for time-outs while their guests use whatever processor time is free. More jobs than processors
+# overlap those waits. Far more would trip the time-outs of corosync and csvfs.
+SIZE = int(os.environ.get("CLUSTERS") or min(JOBS * 3, 24))
 POLL_SECONDS = 0.05
-
-
-def idle_seconds():
-    """For how long our processors have had nothing to do, since the machine's start."""
-    with open("/proc/stat", encoding="ascii") as file:
-        rows = [line.split() for line in file]
-    names = {f"cpu{number}" for number in PROCESSORS}
-    return sum(int(row[4]) + int(row[5]) for row in rows if row[0] in names) / os.sysconf("SC_CLK_TCK")
 
 
 class Pool:
@@ -32,25 +17,15 @@ class Pool:
         # An `alone` job would never find its moment later, and the `serial` jobs form the longest chain.
         self.waiting = sorted(jobs, key=lambda job: ("alone", "serial", None).index(rules[job.part]))
         self.rules, self.running = rules, []
-        self.sample = time.monotonic(), idle_seconds()
         self.stopped = False
-
-    def has_spare_time(self):
-        """True at most once for each sample."""
-        (began, idle), now = self.sample, time.monotonic()
-        if now - began < SAMPLE_SECONDS:
-            return False
-        self.sample = now, idle_seconds()
-        return (self.sample[1] - idle) / (now - began) >= SPARE_PROCESSORS
 
     def exclude_each_other(self, one, other):
         rules = self.rules[one.part], self.rules[other.part]
         return rules == ("serial", "serial") or "alone" in rules and one.mounts and other.mounts
 
     def start_jobs(self):
-        size = min(MOST, max(LEAST, len(self.running) + self.has_spare_time()))
         for job in list(self.waiting):
-            if len(self.running) >= size:
+            if len(self.running) >= SIZE:
                 break
             if not any(self.exclude_each_other(job, other) for other in self.running):
                 self.waiting.remove(job)
