@@ -20,7 +20,8 @@ CLEANUP_SECONDS = 60
 # the kernel anew each time, its page faults would be most of what these tests take.
 MALLOC = "glibc.malloc.mmap_threshold=67108864:glibc.malloc.trim_threshold=268435456:glibc.malloc.top_pad=16777216"
 PYTEST = ["/usr/bin/python3", "-m", "pytest", "-q", "-p", "no:cacheprovider", f"--rootdir={ROOT}"]
-NO_PLUGINS = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+# Each file has its own process, so none should load plugins or compile the harness again.
+PYTEST_ENV = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONDONTWRITEBYTECODE": ""}
 SHOWN = 6000  # characters of a failure
 NUMBERS = itertools.count(1)
 
@@ -163,7 +164,7 @@ class PytestJob(Job):
 
     def environment(self):
         # CSV_LOG is for mounts that name no log. They would write to the host's.
-        return NO_PLUGINS | {"CSV_CLUSTER": self.id, "CSV_LOG": f"{self.folder}/csvfs.log"}
+        return PYTEST_ENV | {"CSV_CLUSTER": self.id, "CSV_LOG": f"{self.folder}/csvfs.log"}
 
     def read_results(self, code, output):
         return self.read_xml(self.name)
@@ -187,7 +188,7 @@ def cmocka_jobs(part, words):
 
 def pytest_jobs(part, words):
     """One job for each file in which pytest selects a test."""
-    done = subprocess.run([*PYTEST, "--collect-only", *shlex.split(words)], cwd=ROOT, env=os.environ | NO_PLUGINS,
+    done = subprocess.run([*PYTEST, "--collect-only", *shlex.split(words)], cwd=ROOT, env=os.environ | PYTEST_ENV,
                           stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     if done.returncode != 0:
         raise PartError(f"pytest cannot collect {words}:\n{done.stdout[-SHOWN:]}")

@@ -38,6 +38,7 @@ void mem_write(struct mem_image *m, const void *buf, size_t len, uint64_t off)
 	uint64_t need = howmany(off + len, PAGE);
 
 	if (need > m->npages) {
+		need += need / 4; /* ASan copies the table at each realloc() */
 		m->pages = reallocarray(m->pages, need, sizeof(*m->pages));
 		memset(m->pages + m->npages, 0, (need - m->npages) * sizeof(*m->pages));
 		m->npages = need;
