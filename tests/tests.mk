@@ -70,12 +70,11 @@ guest:
 	@tests/demo/guest/build
 	@tests/demo/vm/build
 
-# Each test program runs in one build. The unit tests and the fuzzers run under ASan. Those that have deliberate bugs
-# run in the test build too, and those that do less under ASan run in the normal build too.
+# A program that has deliberate bugs runs in the test build, and not again in the normal one. The fuzzers run under ASan,
+# except one that does less there. So do the unit tests in check-rest; check spares its users that long build.
 BUGS_TESTS  := $(addprefix build/bugs/tests/,crash/test_crash_bugs crash/test_crash_kills crash/test_crash_vhd_kills \
 	unit/test_core_crash unit/test_iscsi_routes unit/test_keep_crash unit/test_recover)
-CRASH_TESTS := $(filter-out $(subst /bugs/,/,$(BUGS_TESTS)),$(filter build/tests/crash/%,$(TESTS)))
-FULL_UNIT   := build/tests/unit/test_check_memory build/tests/unit/test_fields
+plain_tests  = $(filter-out $(subst /bugs/,/,$(BUGS_TESTS)),$(filter build/tests/$(1)/%,$(TESTS)))
 FULL_FUZZ   := build/tests/fuzz/test_fuzz_disk
 WITNESSES   := build/lib/slow-write.so build/bin/lun-witness
 LONG_LOCAL  := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair package checkpoints reload keeper vhd_commands vhd_faults vhd_judges))
@@ -84,24 +83,24 @@ LONG_LOCAL  := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model
 # no test.
 SUITES := check check-rest check-all compat lab lab-safety
 
-PARTS_check = unit="cmocka:build/asan/tests/unit $(FULL_UNIT)" crash="cmocka:$(CRASH_TESTS)" \
+PARTS_check = unit="cmocka:$(call plain_tests,unit)" crash="cmocka:$(call plain_tests,crash)" \
 	bugs="cmocka:build/bugs/tests/sim $(BUGS_TESTS)" \
 	safety=cmd:tests/cluster/safety.py alone:sync=pytest:tests/local/test_sync.py \
 	local="pytest:tests/local $(addprefix --ignore=,$(LONG_LOCAL) tests/local/test_sync.py)" \
 	cluster="pytest:tests/cluster -m safety"
 build-check: build-common
-	@$(STRICT) $(CRASH_TESTS) $(FULL_UNIT)
+	@$(STRICT) $(call plain_tests,unit) $(call plain_tests,crash)
 	@$(STRICT) VARIANT=bugs tests-sim $(BUGS_TESTS)
-	@$(STRICT) VARIANT=asan tests-unit
 
 # The build with clang is there for its warnings. Nothing runs it.
 PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=clang BUILD=build/clang OPT=-O0 all" \
 	includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
-	sim=cmocka:build/tests/sim fuzz="cmocka:build/asan/tests/fuzz $(FULL_FUZZ)" more-local="pytest:$(LONG_LOCAL)" \
+	sim=cmocka:build/tests/sim fuzz="cmocka:build/asan/tests/fuzz $(FULL_FUZZ)" asan-unit=cmocka:build/asan/tests/unit \
+	more-local="pytest:$(LONG_LOCAL)" \
 	more-cluster="pytest:tests/cluster -m 'not safety'" guest=pytest:tests/demo soak=pytest:tests/soak
 build-check-rest: build-common
 	@$(STRICT) tests-sim $(FULL_FUZZ) build/bin/lock-bench build/bin/bare-fuse
-	@$(STRICT) VARIANT=asan tests-fuzz
+	@$(STRICT) VARIANT=asan tests-unit tests-fuzz
 
 PARTS_check-all = $(PARTS_check) $(PARTS_check-rest)
 build-check-all build-tests: build-check build-check-rest
