@@ -12,6 +12,8 @@ HELPERS    := mkfs fsck mount mount.fuse umount.fuse
 UNITS      := $(notdir $(wildcard dist/systemd/*))
 SYSTEMD    := $(addprefix system/,$(UNITS)) system-generators/csvfs-generator
 QEMU_HOOK  := $(DESTDIR)/etc/libvirt/hooks/qemu.d/csvfs
+# libvirt runs every file in qemu.d, so the draft lies outside.
+HOOK_DRAFT := $(DESTDIR)/etc/libvirt/hooks/.csvfs.new
 SITE       := $(DESTDIR)/etc/csvfs
 TOP        := $(DESTDIR)$(PREFIX)
 # Only an installation on the running host concerns its systemd.
@@ -20,12 +22,14 @@ RELOAD     := $(if $(DESTDIR),,[ ! -d /run/systemd/system ] || systemctl daemon-
 install: all
 	install -d $(TOP)/sbin $(TOP)/lib/systemd/system $(DESTDIR)$(HELPERDIR) $(SITE)/hooks $(DESTDIR)/var/lib/csvfs
 	install -d -m 700 $(SITE)/chap
-	install -m 755 $(BINS) $(LAUNCHER) $(TOP)/sbin
-	install -D -m 644 -t $(TOP)/lib/csvfs/launch migrate/launch/*.py
-	install -m 755 dist/wait-lockspaces dist/wait-mounts $(TOP)/lib/csvfs
-	install -D -m 644 $(PLUGIN) $(DESTDIR)$(LIBVIRT_LOCKS)/csv.so
-	install -D -m 755 migrate/libvirt/qemu-hook $(QEMU_HOOK)
-	sed -i 's|/usr/local/sbin:|$(PREFIX)/sbin:|' $(QEMU_HOOK)
+	tools/setup/put 755 $(TOP)/sbin $(BINS) $(LAUNCHER)
+	tools/setup/put 644 $(TOP)/lib/csvfs/launch migrate/launch/*.py
+	tools/setup/put 755 $(TOP)/lib/csvfs dist/wait-lockspaces dist/wait-mounts
+	tools/setup/put 644 $(DESTDIR)$(LIBVIRT_LOCKS) $(PLUGIN)
+	install -d $(dir $(QEMU_HOOK))
+	sed 's|/usr/local/sbin:|$(PREFIX)/sbin:|' migrate/libvirt/qemu-hook >$(HOOK_DRAFT)
+	chmod 755 $(HOOK_DRAFT)
+	mv -f $(HOOK_DRAFT) $(QEMU_HOOK)
 	for name in mkfs mount fsck; do ln -sf csvadm $(TOP)/sbin/$$name.csvfs; done
 	for name in $(HELPERS); do ln -sfr $(TOP)/sbin/csvadm $(DESTDIR)$(HELPERDIR)/$$name.csvfs || exit; done
 	install -m 644 dist/systemd/* $(TOP)/lib/systemd/system

@@ -15,8 +15,8 @@ $(BUILD)/bin/csv-ha: ha/csv-ha
 	@install -m 755 $< $@
 
 install-ha: all
-	install -D -m 755 -t $(TOP)/sbin ha/csv-ha
-	install -D -m 644 -t $(TOP)/lib/csvfs/ha ha/*.py
+	tools/setup/put 755 $(TOP)/sbin ha/csv-ha
+	tools/setup/put 644 $(TOP)/lib/csvfs/ha ha/*.py
 	ln -sf csv-ha $(TOP)/sbin/csv-ha-domain
 	install -d $(sort $(dir $(HA_AGENTS)))
 	for agent in $(HA_AGENTS); do ln -sfr $(TOP)/sbin/csv-ha $$agent || exit; done

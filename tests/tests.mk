@@ -64,7 +64,7 @@ tests: $(TESTS) build/lib/slow-write.so $(BUILD)/bin/lun-witness $(BUILD)/bin/dl
 # Compilers that run at the same time. tests/run derives the size of its pool from it.
 JOBS ?= $(shell nproc)
 PYTEST := /usr/bin/python3 -m pytest -q -p no:cacheprovider
-STRICT = $(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror
+STRICT = $(MAKE) -s -j$(JOBS) --no-print-directory WERROR=-Werror
 
 guest:
 	@tests/demo/guest/build

@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -122,3 +123,17 @@ def test_install_and_uninstall_keep_what_the_site_has_edited(tmp_path):
     make("install", f"DESTDIR={tmp_path}")
     make("uninstall", f"DESTDIR={tmp_path}")
     assert files(tmp_path) == edited and {(tmp_path / name).read_text() for name in edited} == {"# site\n"}
+
+
+def test_programs_stay_usable_during_make_install(tmp_path):
+    """If a monitor of Pacemaker fails, the VM is restarted. So no installed program may ever be missing or partial."""
+    install = ["install", "install-ha", f"DESTDIR={tmp_path}", "PREFIX=/p"]
+    make(*install)
+    programs = {path: path.stat().st_size for folder in ("p/sbin", "p/lib/csvfs")
+                for path in (tmp_path / folder).rglob("*") if path.is_file()}
+    assert {"csvadm", "csv-ha", "vm_agent.py"} <= {path.name for path in programs}
+    with ThreadPoolExecutor(1) as pool:
+        again = pool.submit(make, *install)
+        while not again.done():
+            assert {path: path.stat().st_size for path in programs} == programs
+        again.result()
