@@ -2,6 +2,7 @@
 """Processes on the nodes that the tests drive step by step (agent.py)."""
 import contextlib
 import json
+import os
 import select
 import subprocess
 import threading
@@ -67,11 +68,11 @@ class Agent:
 class Follower:
     """A process on a node that prints a line again and again; `last` is the last one."""
 
-    def __init__(self, node, argv, last=None):
+    def __init__(self, node, argv, last=None, **options):
         self.node = node
         self.last = last
         self.lines = 0
-        self.child = node.popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        self.child = node.popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, **options)
         self.thread = threading.Thread(target=self._follow, daemon=True)
         self.thread.start()
 
@@ -122,7 +123,21 @@ class Recorder(Follower):
 
     def __init__(self, node, kind, path, first=0, count=None):
         super().__init__(node, ["/usr/bin/python3", RECORDER, kind, path, str(first), *([str(count)] if count else [])],
-                         first - 1)
+                         first - 1, stdin=subprocess.PIPE)
+
+    def hurry(self):
+        """Makes it write without a pause for the next second."""
+        with contextlib.suppress(BrokenPipeError):
+            os.write(self.child.stdin.fileno(), b"\n")
+
+    def wait_lines(self, count, seconds=30):
+        self.hurry()
+        super().wait_lines(count, seconds)
+        self.hurry()
+
+    def end(self, seconds=60):
+        super().end(seconds)
+        self.child.stdin.close()
 
     def wait_more(self, count, seconds=30):
         """As Follower.wait_more(), for fewer on a slow node."""

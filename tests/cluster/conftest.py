@@ -18,13 +18,15 @@ from harness.instance import ROOT
 
 sys.path.append(str(ROOT / "tests" / "demo"))  # vm: virtual machines on a node
 
+from vm import bootsector  # noqa: E402
 
+SAFETY_TESTS = safety.named_tests()
 SAFETY_CASES = 4  # `make check` runs at most this many cases of a parametrized test.
 
 
 def mark_safety_tests(items):
     """Marks the tests that docs/SAFETY.md names. Of a test with many cases, it marks an evenly spaced few."""
-    cases = {name: [] for name in safety.named_tests()}
+    cases = {name: [] for name in SAFETY_TESTS}
     for item in items:
         cases.get((f"cluster/{item.path.name}", item.originalname), []).append(item)
     for found in filter(None, cases.values()):
@@ -35,6 +37,12 @@ def mark_safety_tests(items):
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
     mark_safety_tests(items)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    """The tests of the safety rules get guests that write without a pause."""
+    bootsector.rests = (f"cluster/{item.path.name}", item.originalname) not in SAFETY_TESTS
 
 
 def pytest_configure(config):

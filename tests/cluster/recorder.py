@@ -5,13 +5,20 @@ usage: recorder.py image PATH FIRST [COUNT]    records in an image of records.SL
        recorder.py files FOLDER FIRST [COUNT]  a new file for each record
        recorder.py names FOLDER FIRST [COUNT]  the same by way of another name; records.KEPT files are left
 COUNT: after so many it does nothing more, but keeps open what it has open.
+
+It writes without a pause for a second after its start and after each byte of input. Tests strike at such moments. For the
+rest of the time it pauses between records, so that it does not take a processor from other tests.
 """
 import itertools
 import os
+import select
 import signal
 import sys
+import time
 
 import records
+
+HURRY_S, PAUSE_S = 1, 0.02
 
 
 def into_image(path, number):
@@ -53,8 +60,12 @@ def into_names(folder, number):
 
 def main(kind, path, first, count=None):
     into = {"image": into_image, "files": into_files, "names": into_names}[kind]
+    hurry_until = time.monotonic() + HURRY_S
     for done in itertools.islice(into(path, int(first)), count and int(count)):
         print(done, flush=True)
+        if select.select([0], [], [], 0 if time.monotonic() < hurry_until else PAUSE_S)[0]:
+            os.read(0, 4096)
+            hurry_until = time.monotonic() + HURRY_S
     signal.pause()
 
 

@@ -21,6 +21,7 @@
 	.set FOUND, 0x1200		/* what was read */
 	.set WORDS, 128			/* of 32 bits, per record */
 	.set SLOT_MASK, 4095
+	.set BURST, 4			/* records between two rests */
 	.set AGE, 64			/* how far back the older record lies; less than the slots */
 
 _start:
@@ -64,6 +65,12 @@ acknowledge:
 	mov si, offset text_zero
 	call puts
 	inc ebp
+	cmp byte ptr [rests], 0
+	je next_record
+	test bp, BURST - 1
+	jnz next_record
+	sti
+	hlt				/* until the next tick of the BIOS's timer, at most 55 ms */
 	jmp next_record
 
 stopped:
@@ -185,7 +192,8 @@ packet_sector:
 	.quad 0
 drive:	.byte 0
 
-	.org 0x1f3
+	.org 0x1f2
+rests:	.byte 0				/* bootsector.py patches it: whether the guest rests after each burst */
 stride:	.long 8				/* bootsector.py patches it: sectors from one slot to the next */
 disks:	.byte 1				/* bootsector.py patches it: how many are written */
 first:	.long 0				/* bootsector.py patches it: number of the first record */

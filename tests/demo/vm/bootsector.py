@@ -7,15 +7,21 @@ from . import paths
 SECTOR = 512            # bytes, also of a record
 SLOTS = 4096
 STRIDE = 4096           # bytes from one slot to the next, unless the guest is given another stride
+RESTS_OFFSET = 0x1F2    # of whether the guest rests, u8
 STRIDE_OFFSET = 0x1F3   # of the stride in the code, in sectors, u32
 DISKS_OFFSET = 0x1F7    # of the number of disks in the code, u8
 FIRST_OFFSET = 0x1F8    # of the first record's number, u32
 DISK_SIZE = 17 << 20    # bytes, enough for all slots
 
+# Without rests, a guest and the daemons that serve it use a whole processor. With them, it writes about 70 records a
+# second, so it still has a request waiting in any pause of more than 55 ms. A conftest.py sets this for each test.
+rests = False
+
 
 def code(first=0, disks=1, stride=STRIDE):
     """The guest, for sector 0 of its first disk; its first record, number `first`, is on disk `first` mod `disks`."""
     sector = bytearray(paths.BOOTSECTOR.read_bytes())
+    sector[RESTS_OFFSET] = rests
     struct.pack_into("<BI", sector, DISKS_OFFSET, disks, first)
     struct.pack_into("<I", sector, STRIDE_OFFSET, stride // SECTOR)
     return bytes(sector)

@@ -18,6 +18,9 @@ from . import qemu
 BOOT_S = 180  # 25 s for three machines on a quiet host
 COMMAND_S = 120  # default deadline of a command: a machine is twenty times slower than its host
 _READY = "lab: ready"
+# A machine that gets too little processor time spends all of it on its timers, so it is preferred to other tests. The
+# kernel shares the processors between sessions first. Without the right to raise a priority, both steps do nothing.
+FAVORED = ["sh", "-c", 'echo -8 2>/dev/null >/proc/self/autogroup; exec nice -n -8 "$@"', "sh"]
 
 
 class Machine(Node):
@@ -55,7 +58,7 @@ class Machine(Node):
             path.unlink()  # of processes that ended with the machine
         self.console.unlink(missing_ok=True)
         self.outcast.unlink(missing_ok=True)
-        self.spawn_outside("qemu", [*self.fabric_words(), *qemu.words(self)])
+        self.spawn_outside("qemu", [*FAVORED, *self.fabric_words(), *qemu.words(self)])
 
     def finish_power_on(self):
         """Wait until the machine takes commands."""
