@@ -160,7 +160,8 @@ class PytestJob(Job):
         self.tests = tests
 
     def argv(self):
-        return [*PYTEST, f"--junitxml={self.folder}/pytest.xml", f"--basetemp={self.folder}/pytest", *self.tests]
+        return [*PYTEST, "--tb=short", f"--junitxml={self.folder}/pytest.xml", f"--basetemp={self.folder}/pytest",
+                *self.tests]
 
     def environment(self):
         # CSV_LOG is for mounts that name no log. They would write to the host's.
