@@ -1,11 +1,22 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "lib/version.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "csv/version.h"
+
+static_assert(sizeof(CSV_VERSION) <= CSV_VERSION_SIZE, "the version fits a record");
+
+const char *csv_version_reported(const char field[CSV_VERSION_SIZE])
+{
+	static const char allowed[] = "0123456789.+-~abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+	size_t len = strnlen(field, CSV_VERSION_SIZE);
+
+	return len && len < CSV_VERSION_SIZE && strspn(field, allowed) == len ? field : NULL;
+}
 
 void csv_version_print(const char *program)
 {

@@ -18,6 +18,7 @@
 #include "lockd/daemon/reload.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/daemon/supervise.h"
+#include "lockd/vm/versions.h"
 
 static const char usage[] = "usage: csvlockd [--foreground] [--config FILE] [--log FILE] [--debug]\n"
 			    "  --foreground   do not go into the background\n"
@@ -89,6 +90,7 @@ static void on_beat(void *arg)
 	csv_history_beat(d);
 	csv_handoff_beat(d);
 	csv_paths_send(d);
+	csv_versions_send();
 	csv_blockers_beat(d);
 	qb_loop_timer_add(d->loop, QB_LOOP_LOW, CSV_WATCHDOG_BEAT_MS * CSV_NS_PER_MS, d, on_beat, &d->beat);
 }

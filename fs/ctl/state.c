@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "csv/proto.h"
+#include "csv/version.h"
 #include "fs/ctl/volume.h"
 #include "fs/lock/cache.h"
 #include "fs/meta/alloc.h"
@@ -266,6 +267,7 @@ void csv_mount_status_brief(struct csv_mount *m, struct csv_msg_volume *v)
 	v->slot = m->slot;
 	v->incarnation = m->incarnation;
 	v->restarts = m->restarts;
+	snprintf(v->version, sizeof(v->version), "%s", CSV_VERSION);
 }
 
 void csv_mount_status(struct csv_mount *m, struct csv_msg_volume *v)

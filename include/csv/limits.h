@@ -11,6 +11,7 @@
 #define CSV_CLUSTER_MAX 63      /* bytes of a cluster's name */
 #define CSV_NODENAME_MAX 63     /* bytes of a node's name */
 #define CSV_VMNAME_MAX 63       /* bytes of a VM's name */
+#define CSV_VERSION_SIZE 32     /* bytes of a program's version in a record, with its NUL */
 #define CSV_XATTR_NAME_MAX 255  /* bytes of an attribute's name, its namespace included */
 #define CSV_XATTR_VALUE_MAX 65536u /* bytes of its value, as Linux has it */
 #define CSV_SYMLINK_MAX 4095    /* bytes of a symbolic link's target */

@@ -317,6 +317,7 @@ struct csv_msg_node {
 	uint32_t reserved;
 	char name[64];
 	char state[32];             /* "member", "out", "recovering" */
+	char version[CSV_VERSION_SIZE]; /* of its running csvlockd; empty: not known */
 };
 struct csv_msg_volume {
 	uint8_t uuid[16];
@@ -335,6 +336,7 @@ struct csv_msg_volume {
 	char engine[8];             /* of its locks */
 	char through[64];           /* the node through which I/O is redirected; empty: none */
 	uint64_t restarts;          /* of csvfs after a crash, since the mount was made */
+	char version[CSV_VERSION_SIZE]; /* of the csvfs that answers; empty: not known */
 };
 enum csv_route { CSV_ROUTE_NONE, CSV_ROUTE_DIRECT, CSV_ROUTE_REDIRECTED, CSV_ROUTE_LOST, CSV_ROUTE_RESTARTING };
 /* A mount's path to its LUN, and its relay (lib/relay.h). */

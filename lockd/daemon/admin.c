@@ -4,11 +4,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "csv/version.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/paths.h"
 #include "lockd/vm/facts.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/vm/timing.h"
+#include "lockd/vm/versions.h"
 
 struct ask {
 	struct csv_peer *peer;
@@ -28,6 +30,7 @@ static void send_node(void *arg, const struct csv_msg_node *n)
 	struct csv_msg msg = { .type = CSV_MSG_STATUS_NODE, .seq = a->seq, .node = *n };
 
 	msg.node.since_sec = csv_nodes_since(a->peer->daemon, n->nodeid);
+	snprintf(msg.node.version, sizeof(msg.node.version), "%s", n->self ? CSV_VERSION : csv_versions_of(n->nodeid));
 	csv_peer_send(a->peer, &msg);
 }
 
@@ -45,6 +48,7 @@ static void send_lonely_self(const struct ask *a)
 	msg.node.self = 1;
 	snprintf(msg.node.state, sizeof(msg.node.state), "no cluster");
 	snprintf(msg.node.name, sizeof(msg.node.name), "%s", a->peer->daemon->conf.node);
+	snprintf(msg.node.version, sizeof(msg.node.version), "%s", CSV_VERSION);
 	csv_peer_send(a->peer, &msg);
 }
 

@@ -24,6 +24,7 @@
  * and in lockd/vm:
  *
  *   facts.c    what a VM would find on another node; facts_gather.c: on this one
+ *   versions.c the version that each node's csvlockd runs
  *   registry.c this node's open handles and VM names
  *   handoff.c  handoffs that administrators ask for; launch.c: the destination's hook; incoming.c: the VMs it started
  *   wanted.c   handoffs that the destination asks for; history.c: has them noted when they are over

@@ -191,7 +191,7 @@ void csv_paths_send(struct csv_daemon *d)
 	csv_list_for_each_safe(pos, tmp, &owns) {
 		struct own *o = csv_list_entry(pos, struct own, link);
 
-		if (o->unsent && !csv_facts_send_path(&o->wire, sizeof(o->wire)) && d->machine)
+		if (o->unsent && !csv_facts_announce(CSV_FACTS_PATH, &o->wire, sizeof(o->wire)) && d->machine)
 			return;
 		o->unsent = false;
 		if (!o->peer) {

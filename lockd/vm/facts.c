@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Message: magic u32, version u8, kind u8, two bytes of zero, node u32, its askers's number u32, token u64; then, in an
- * ANSWER, the facts.  `node` is who is asked; only the one that asked takes the answer, by its token.  A PATH has only
- * the first three fields, and then a body for paths.c.  The first release ignores it.
+ * ANSWER, the facts.  `node` is who is asked; only the one that asked takes the answer, by its token.  A PATH or a
+ * VERSION has only the first three fields, and then a body for paths.c or versions.c.
  */
 #include <corosync/cpg.h>
 #include <poll.h>
@@ -13,6 +13,7 @@
 #include "csv/types.h"
 #include "lockd/daemon/paths.h"
 #include "lockd/vm/facts.h"
+#include "lockd/vm/versions.h"
 
 #define GROUP_NAME "csvfs-facts"
 #define MAGIC 0x46565343u /* "CSVF" */
@@ -20,8 +21,6 @@
 /* A node that is there answers within ms; a question that got lost with a ring is asked again by hand. */
 #define ANSWER_MS 3000u
 #define JOIN_MS 200u /* between two tries to get into the group */
-
-enum kind { ASK = 1, ANSWER = 2, PATH = 3 };
 
 struct header {
 	csv_le32 magic;
@@ -74,9 +73,9 @@ static bool multicast(const struct header *h, const void *body, size_t len)
 	return cpg_fd >= 0 && cpg_mcast_joined(cpg, CPG_TYPE_AGREED, iov, 2) == CS_OK;
 }
 
-bool csv_facts_send_path(const void *body, size_t len)
+bool csv_facts_announce(enum csv_facts_kind kind, const void *body, size_t len)
 {
-	const struct header h = { .magic = csv_le32_of(MAGIC), .version = VERSION, .kind = PATH };
+	const struct header h = { .magic = csv_le32_of(MAGIC), .version = VERSION, .kind = kind };
 
 	return multicast(&h, body, len);
 }
@@ -89,7 +88,7 @@ static void answer(struct csv_daemon *d, const struct header *ask)
 	char *text = malloc(CSV_FACTS_MAX);
 
 	CSV_ASSERT(text);
-	h.kind = ANSWER;
+	h.kind = CSV_FACTS_ANSWER;
 	csv_facts_gather(d, text);
 	multicast(&h, text, strlen(text)); /* not taken: the asker hears nothing, and says so */
 	free(text);
@@ -130,12 +129,14 @@ static void on_deliver(cpg_handle_t handle, const struct cpg_name *name, uint32_
 	memcpy(&h, msg, sizeof(h));
 	if (csv_le32_get(h.magic) != MAGIC || h.version != VERSION)
 		return;
-	if (h.kind == ASK && csv_le32_get(h.node) == d->conf.machine.nodeid)
+	if (h.kind == CSV_FACTS_ASK && csv_le32_get(h.node) == d->conf.machine.nodeid)
 		answer(d, &h);
-	else if (h.kind == ANSWER && csv_le32_get(h.asker) == d->conf.machine.nodeid)
+	else if (h.kind == CSV_FACTS_ANSWER && csv_le32_get(h.asker) == d->conf.machine.nodeid)
 		take(&h, nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
-	else if (h.kind == PATH)
+	else if (h.kind == CSV_FACTS_PATH)
 		csv_paths_take(d, nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
+	else if (h.kind == CSV_FACTS_VERSION)
+		csv_versions_take(nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
 }
 
 static void on_members(cpg_handle_t handle, const struct cpg_name *name, const struct cpg_address *members,
@@ -145,11 +146,15 @@ static void on_members(cpg_handle_t handle, const struct cpg_name *name, const s
 	void *d = NULL;
 
 	cpg_context_get(handle, &d);
-	for (size_t i = 0; d && i < nleft; i++)
+	if (!d)
+		return;
+	for (size_t i = 0; i < nleft; i++) {
 		csv_paths_left(d, left[i].nodeid);
+		csv_versions_left(left[i].nodeid);
+	}
 	/* A node may also be back already: corosync can report its new csvlockd before the end of the old one. */
-	if (d)
-		csv_paths_repeat(d);
+	csv_paths_repeat(d);
+	csv_versions_repeat();
 }
 
 static int32_t on_readable(int32_t fd, int32_t revents, void *arg)
@@ -220,6 +225,7 @@ void csv_facts_close(struct csv_daemon *d)
 		forget(q);
 	}
 	csv_paths_forget();
+	csv_versions_forget();
 	if (trying)
 		qb_loop_timer_del(d->loop, again);
 	trying = false;
@@ -246,7 +252,7 @@ static void on_late(void *arg)
 void csv_facts_request(struct csv_peer *p, const struct csv_msg *msg)
 {
 	struct csv_daemon *d = p->daemon;
-	struct header h = { .magic = csv_le32_of(MAGIC), .version = VERSION, .kind = ASK };
+	struct header h = { .magic = csv_le32_of(MAGIC), .version = VERSION, .kind = CSV_FACTS_ASK };
 	struct question *q;
 	char *text;
 

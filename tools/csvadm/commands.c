@@ -32,6 +32,8 @@ const struct csv_command csv_commands[] = {
 		.heading = "State and monitoring",
 		.name = "status",
 		.summary = "Show the state of this node and its volumes",
+		.details = "The node's version is that of the running csvlockd, and a volume's version is that of the "
+			   "csvfs that serves it. Version 0.2.0 and older ones do not report their version.",
 		.example = "csvadm status\n"
 			   "csvadm status --json",
 		.run = csv_cmd_status,
@@ -69,7 +71,8 @@ const struct csv_command csv_commands[] = {
 		.heading = "Cluster and nodes",
 		.name = "node list",
 		.summary = "List the nodes of the cluster",
-		.details = "A node's state is member, recovering or out.",
+		.details = "A node's state is member, recovering or out. Its version is that of its running csvlockd. The "
+			   "version is unknown if the node is out, or if that node or this one runs 0.2.0 or older.",
 		.example = "csvadm node list",
 		.run = csv_cmd_node_list,
 	},
@@ -117,7 +120,7 @@ const struct csv_command csv_commands[] = {
 			   "beside csvadm. Mounts, open files, leases and locks stay, and I/O pauses briefly. If you name "
 			   "volumes, it replaces only their csvfs.\n"
 			   "It changes nothing while a VM migrates, a checkpoint changes, or a volume is not online. If a "
-			   "new program cannot start, the old one continues. A mount of the first release keeps running, "
+			   "new program cannot start, the old one continues. A mount of version 0.1.0 keeps running, "
 			   "and is listed as needing a drain.",
 		.example = "csvadm node reload",
 		.run = csv_cmd_node_reload,

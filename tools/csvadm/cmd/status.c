@@ -4,6 +4,7 @@
 #include <string.h>
 #include <uuid/uuid.h>
 
+#include "lib/version.h"
 #include "tools/csvadm/csvadm.h"
 
 struct answer {
@@ -24,6 +25,7 @@ static json_t *node_json(const struct csv_msg_node *n)
 	csv_out_time(o, "since", n->since_sec);
 	json_object_set_new(o, "slot", n->slot == UINT32_MAX ? json_null() : json_integer(n->slot));
 	json_object_set_new(o, "pr_registered", json_null()); /* csv_nodes_registered() */
+	csv_out_str(o, "version", csv_version_reported(n->version));
 	return o;
 }
 
@@ -70,6 +72,7 @@ static json_t *volume_json(const struct csv_msg_volume *v)
 	csv_out_str(o, "redirected_through", v->through);
 	csv_out_u64(o, "restarts", v->restarts);
 	json_object_set_new(o, "redirected_nodes", json_null()); /* add_redirected() */
+	csv_out_str(o, "version", csv_version_reported(v->version));
 	return o;
 }
 
@@ -91,6 +94,7 @@ static void on_answer(void *arg, const struct csv_msg *msg)
 		csv_out_str(node, "engine", a->w->engine);
 		csv_out_str(node, "cluster", a->w->cluster);
 		csv_out_str(node, "state", msg->node.state);
+		csv_out_str(node, "version", csv_version_reported(msg->node.version));
 		json_decref(a->node);
 		a->node = node;
 	}

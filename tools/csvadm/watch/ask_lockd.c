@@ -9,10 +9,12 @@ static void on_status(void *arg, const struct csv_msg *msg)
 {
 	struct csv_sample *s = arg;
 
-	if (msg->type == CSV_MSG_STATUS_VOLUME)
+	if (msg->type == CSV_MSG_STATUS_VOLUME) {
 		csv_sample_add(s, &msg->volume);
-	else if (msg->type == CSV_MSG_STATUS_NODE && msg->node.self)
+	} else if (msg->type == CSV_MSG_STATUS_NODE && msg->node.self) {
 		s->quorate = msg->node.quorate;
+		memcpy(s->version, msg->node.version, sizeof(s->version));
+	}
 }
 
 static void on_node(void *arg, const struct csv_msg *msg)

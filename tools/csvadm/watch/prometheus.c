@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "lib/log.h"
+#include "lib/version.h"
 #include "tools/csvadm/text.h"
 
 struct metric {
@@ -117,6 +118,11 @@ static struct writer *with(struct writer *w, const char *key, const char *value)
 	return w;
 }
 
+static void put_version(struct writer *w, const char field[CSV_VERSION_SIZE])
+{
+	put(with(w, "version", csv_version_reported(field) ?: "unknown"), 1);
+}
+
 /* ---- the node ---- */
 
 static void print_node(FILE *out, const struct csv_sample *s)
@@ -124,6 +130,7 @@ static void print_node(FILE *out, const struct csv_sample *s)
 	static const struct metric
 	    collected = { "collection_timestamp_seconds", "gauge", "When these metrics were collected, as Unix time." },
 	    up = { "lockd_up", "gauge", "Whether csvlockd answers." },
+	    info = { "lockd_info", "gauge", "Always 1. The label gives the version of the running csvlockd." },
 	    quorate = { "cluster_quorate", "gauge", "Whether this node has quorum." },
 	    nodes = { "cluster_nodes", "gauge", "Nodes of the cluster by state, as this node sees them." },
 	    handoff = { "migration_handoff_duration_seconds", "histogram",
@@ -136,6 +143,8 @@ static void print_node(FILE *out, const struct csv_sample *s)
 	w = begin(out, "csvfs_", &up);
 	put(&w, s->lockd_up);
 	if (s->lockd_up) {
+		w = begin(out, "csvfs_", &info);
+		put_version(&w, s->version);
 		w = begin(out, "csvfs_", &quorate);
 		put(&w, s->quorate);
 	}
@@ -182,6 +191,11 @@ static void put_detailed(struct writer *w, const struct csv_stats_volume *v)
 	put(w, w->volume->detailed);
 }
 
+static void put_info(struct writer *w, const struct csv_stats_volume *v)
+{
+	put_version(w, v->status.version);
+}
+
 static void put_lun_bytes(struct writer *w, const struct csv_stats_volume *v)
 {
 	put(w, v->status.blocks_written * CSV_BLOCK_SIZE);
@@ -224,6 +238,9 @@ static const struct volume_metric volume_metrics[] = {
 	    "Whether the volume's csvfs reports I/O, lock waits and recoveries." },
 	  NEED_NOTHING,
 	  put_detailed },
+	{ { "volume_info", "gauge", "Always 1. The label gives the version of the csvfs that serves the mount." },
+	  NEED_NOTHING,
+	  put_info },
 	{ { "volume_size_bytes", "gauge", "Size of the volume." }, NEED_FIGURES, FIELD(status.size) },
 	{ { "volume_free_bytes", "gauge", "Free space of the volume." }, NEED_FIGURES, FIELD(status.free) },
 	{ { "lun_written_bytes_total", "counter", "Bytes that this node wrote to the LUN, metadata included." },

@@ -19,6 +19,7 @@ struct csv_sample {
 	uint64_t now_ns; /* CLOCK_MONOTONIC */
 	bool lockd_up;
 	char node[64], cluster[64]; /* empty: not known */
+	char version[CSV_VERSION_SIZE]; /* as csvlockd reports it; see csv_version_reported() */
 	bool quorate;
 	bool has_nodes, has_counters;
 	unsigned members, recovering, out; /* nodes of the cluster */

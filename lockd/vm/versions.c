@@ -1,0 +1,85 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "lockd/vm/versions.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "csv/version.h"
+#include "lib/version.h"
+#include "lockd/vm/facts.h"
+
+struct announced {
+	struct csv_list link;
+	uint32_t nodeid;
+	char version[CSV_VERSION_SIZE];
+};
+
+static struct csv_list known = CSV_LIST_INIT(known);
+static bool unsent;
+
+static struct announced *find(uint32_t nodeid)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &known) {
+		struct announced *a = csv_list_entry(pos, struct announced, link);
+
+		if (a->nodeid == nodeid)
+			return a;
+	}
+	return NULL;
+}
+
+/* The body is the version, padded with NULs.  A later version may append to it. */
+void csv_versions_send(void)
+{
+	static const char body[CSV_VERSION_SIZE] = CSV_VERSION;
+
+	if (unsent)
+		unsent = !csv_facts_announce(CSV_FACTS_VERSION, body, sizeof(body));
+}
+
+void csv_versions_repeat(void)
+{
+	unsent = true;
+	csv_versions_send();
+}
+
+void csv_versions_take(uint32_t nodeid, const char *body, size_t len)
+{
+	struct announced *a;
+
+	csv_versions_left(nodeid);
+	if (len < CSV_VERSION_SIZE || !csv_version_reported(body))
+		return;
+	a = calloc(1, sizeof(*a));
+	CSV_ASSERT(a);
+	a->nodeid = nodeid;
+	memcpy(a->version, body, sizeof(a->version));
+	csv_list_push_back(&known, &a->link);
+}
+
+void csv_versions_left(uint32_t nodeid)
+{
+	struct announced *a = find(nodeid);
+
+	if (a)
+		csv_list_del(&a->link);
+	free(a);
+}
+
+void csv_versions_forget(void)
+{
+	struct csv_list *pos, *tmp;
+
+	csv_list_for_each_safe(pos, tmp, &known)
+		free(csv_list_entry(pos, struct announced, link));
+	csv_list_init(&known);
+}
+
+const char *csv_versions_of(uint32_t nodeid)
+{
+	const struct announced *a = find(nodeid);
+
+	return a ? a->version : "";
+}
