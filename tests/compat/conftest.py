@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Fixtures of the tests that compare this tree with the last release. Run them with `make compat`."""
+"""Fixtures of the tests that compare this tree with the releases. Run them with `make compat`."""
 import contextlib
 import os
 import sys
@@ -9,23 +9,24 @@ import pytest
 
 TESTS = Path(__file__).resolve().parents[1]
 sys.path += [str(TESTS / "cluster"), str(TESTS / "demo")]
-pytest.register_assert_rewrite("versions", "guest", "content", "transcript")
+pytest.register_assert_rewrite("versions", "guest", "content", "transcript", "sharing")
 
 from harness import Instance, leftovers, logs, signals  # noqa: E402
-from versions import NEW, OLD, MixedCluster  # noqa: E402
+from versions import NEW, RELEASES, MixedCluster  # noqa: E402
 
 
 def pytest_configure(config):
     signals.unify()
     config.addinivalue_line("markers", "qemu: runs virtual machines")
-    if not (OLD.bin / "csvadm").exists():
-        raise pytest.UsageError("the release is not built; run make compat, or tests/compat/build-release")
+    for release in RELEASES:
+        if not (release.bin / "csvadm").exists():
+            raise pytest.UsageError(f"release {release} is not built; run make compat, or tests/compat/build-release")
 
 
 @contextlib.contextmanager
 def running_cluster(request, versions, **options):
     """A new cluster. If a test fails, the logs are kept in build/logs/compat."""
-    name = f"{Instance.from_environment('pytest').name}-compat{os.environ.get('PYTEST_XDIST_WORKER', '')}"
+    name = f"{Instance.from_environment('pytest').name}-c{os.environ.get('PYTEST_XDIST_WORKER', '')}"
     cluster, failed = MixedCluster(name, versions, **options), request.session.testsfailed
     cluster.down()
     cluster.up()
@@ -40,6 +41,6 @@ def running_cluster(request, versions, **options):
 
 @pytest.fixture
 def start_cluster(request):
-    """start_cluster(OLD, NEW, ...) gives a cluster with these versions on n1, n2, ..."""
+    """start_cluster(V0_1, NEW, ...) gives a cluster with these versions on n1, n2, ..."""
     with contextlib.ExitStack() as stack:
         yield lambda *versions, **options: stack.enter_context(running_cluster(request, versions, **options))

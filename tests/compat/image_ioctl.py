@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""image_ioctl.py DIRECTORY NAME...: a program that has the release's CSV_IOC_IMAGE compiled in."""
+"""image_ioctl.py DIRECTORY NAME...: a program that has release 0.1.0's CSV_IOC_IMAGE compiled in."""
 import errno
 import fcntl
 import json

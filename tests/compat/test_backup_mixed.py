@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A node of the last release knows nothing of reading beside a writer (L10), and need not."""
+"""A node of release 0.1.0 knows nothing of reading beside a writer (L10), and need not."""
 from agents import Agent
 from harness.instance import MOUNT_POINT, VOLUME
-from versions import NEW, OLD
+from versions import NEW, V0_1
 
 DISK = f"{MOUNT_POINT}/disk.raw"
 BLOCK = 4096
@@ -10,7 +10,7 @@ MIB = 1 << 20
 
 
 def test_old_node_reads_and_takes_over(start_cluster):
-    cluster = start_cluster(NEW, NEW, OLD)
+    cluster = start_cluster(NEW, NEW, V0_1)
     n1, n2, n3 = cluster.nodes
     with Agent(n1) as writer, Agent(n2) as reader, Agent(n3) as old:
         writer.open("disk", DISK, "O_RDWR|O_CREAT")

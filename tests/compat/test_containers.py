@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""VMs on VHD and VHDX files beside the release, which has no views and would give a guest the container itself."""
+"""VMs on VHD and VHDX files beside release 0.1.0, which has no views and would give a guest the container itself."""
 import pytest
 
 from guest import run_launcher
 from harness.instance import MOUNT_POINT
-from versions import NEW, OLD, VM_LAUNCH
+from versions import NEW, V0_1, VM_LAUNCH
 
 pytestmark = pytest.mark.qemu
 
@@ -21,7 +21,7 @@ def refusal(source, name, to):
 
 
 def test_only_a_fixed_vhd_moves_to_the_release(start_cluster):
-    old, new = start_cluster(OLD, NEW).nodes
+    old, new = start_cluster(V0_1, NEW).nodes
     old.adm("vhd", "create", f"{MOUNT_POINT}/fixed.vhd", "--size", "4M")
     new.adm("vhd", "create", f"{MOUNT_POINT}/disk.vhdx", "--type", "dynamic", "--size", "4M")
     new.adm("vm", "start", define(new, "fixed", "fixed.vhd\nsize = 4194304"))
@@ -34,7 +34,7 @@ def test_only_a_fixed_vhd_moves_to_the_release(start_cluster):
     created = new.adm("vm", "create", "created", "--disk", f"{MOUNT_POINT}/created.vhdx", "--accel", "tcg")
     assert run_launcher(old, created["definition"]).returncode == 2
 
-    # The new programs, first with the release's hook, and then with only the release's mount left.
+    # The new programs, first with release 0.1.0's hook, and then with only the release's mount left.
     hook = old.read(VM_LAUNCH)
     old.install(NEW)
     old.restart_lockd()

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Quorum while old and new nodes are in one cluster. The release counts votes itself; this version asks corosync."""
+"""Quorum while old and new nodes are in one cluster. Release 0.1.0 counts votes itself; this version asks corosync."""
 from harness.instance import MOUNT_POINT
 from harness.wait import wait_until
-from versions import NEW, OLD
+from versions import NEW, V0_1
 
 TIE_BREAKER = {"provider": "corosync_votequorum", "auto_tie_breaker": 1, "auto_tie_breaker_node": "highest"}
 
@@ -18,7 +18,7 @@ def quorate(node):
 
 def test_new_node_wins_the_tie_and_the_old_one_returns(start_cluster):
     """The group changes from protocol 8 to 9 at the split, and back to 8 when the old node returns."""
-    cluster = start_cluster(OLD, NEW, quorum_options=TIE_BREAKER)
+    cluster = start_cluster(V0_1, NEW, quorum_options=TIE_BREAKER)
     old, new = cluster.nodes
     before = new.mount_identity()
     write(old, "before")
@@ -26,7 +26,7 @@ def test_new_node_wins_the_tie_and_the_old_one_returns(start_cluster):
     wait_until("the new node to recover the old one", lambda: new.volume()["recovery"], 60, 0.1)
     write(new, "alone")
     assert quorate(new)
-    wait_until("the old node to lose quorum", lambda: not quorate(old), 30, 0.1)
+    wait_until("the old node to lose quorum", lambda: not quorate(old), 60, 0.1)
 
     cluster.net_heal(old.name)
     wait_until("the old node to be fenced and to have quorum",

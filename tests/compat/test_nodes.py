@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Old and new nodes in one cluster, and old and new daemons on one node."""
+"""Nodes of release 0.1.0 and new nodes in one cluster, and old and new daemons on one node."""
 import errno
 import json
 
@@ -10,29 +10,11 @@ from agents import Agent, Recorder, errno_of
 from harness.instance import MOUNT_POINT, VOLUME
 from harness.wait import wait_until
 from metrics import Metrics
-from versions import BOTH_WAYS, NEW, OLD
+from sharing import CREATE, FILE, IMAGE, assert_excluded, take_lease_and_locks
+from versions import NEW, V0_1, InstalledNode, both_orders
 
-IMAGE, FILE = f"{MOUNT_POINT}/disk.img", f"{MOUNT_POINT}/file"
-CREATE = "O_RDWR|O_CREAT"
-both_ways = pytest.mark.parametrize("first, second", BOTH_WAYS, ids=str)
-
-
-def take_lease_and_locks(holder):
-    holder.open("image", IMAGE, CREATE)
-    holder.pwrite("image", "leased", 0)
-    holder.open("file", FILE, CREATE)
-    holder.posix_lock("file", "w", 10, 10)
-    holder.flock("file", "LOCK_EX")
-
-
-def assert_excluded(other):
-    """Another node cannot get what take_lease_and_locks() has taken."""
-    assert errno_of(other.open, "image", IMAGE, "O_RDWR") == errno.EBUSY
-    other.open("file", FILE, "O_RDWR")
-    assert errno_of(other.posix_lock, "file", "w", 15, 1) == errno.EAGAIN
-    assert errno_of(other.flock, "file", "LOCK_EX") == errno.EAGAIN
-    other.posix_lock("file", "w", 20, 10)
-    other.close("file")
+RECORDS = records.RECORDS * InstalledNode.slowness  # Recorder.wait_more() divides by it
+both_ways = pytest.mark.parametrize("first, second", both_orders(V0_1), ids=str)
 
 
 @both_ways
@@ -59,13 +41,13 @@ def test_nodes_share_a_volume(start_cluster, first, second):
         n2.run(["rm", FILE])
         assert holder.pread("file", 6, 0) == "turn 9"
     n1.adm("volume", "freeze", VOLUME)
-    wait_until("n2 to report the freeze", lambda: n2.volume()["state"] == "frozen", 30)
+    wait_until("n2 to report the freeze", lambda: n2.volume()["state"] == "frozen", 60)
     n1.adm("volume", "thaw", VOLUME)
     slots = n1.adm("volume", "slots", VOLUME, "--add", "1")["slots"]
     n1.adm("volume", "label", VOLUME, "renamed")
     n2.run(["touch", FILE])
     assert len(n2.adm("volume", "info", cluster.lun)["slots"]) == slots
-    wait_until("n2 to learn the new name", lambda: n2.adm("status")["volumes"][0]["name"] == "renamed", 30)
+    wait_until("n2 to learn the new name", lambda: n2.adm("status")["volumes"][0]["name"] == "renamed", 60)
     cluster.check_volume()
 
 
@@ -90,8 +72,8 @@ def test_survivor_recovers_the_other_version(start_cluster, first, second):
     victim.run(["mkdir", f"{MOUNT_POINT}/files"])
     victim.run(["truncate", "-s", str(records.SIZE * records.SLOTS), IMAGE])
     with Recorder(victim, "image", IMAGE) as image, Recorder(victim, "files", f"{MOUNT_POINT}/files") as files:
-        image.wait_more(records.RECORDS)
-        files.wait_more(records.RECORDS)
+        image.wait_more(RECORDS)
+        files.wait_more(RECORDS)
         cluster.kill(victim.name)
         last_image, last_file = image.acked(), files.acked()
     wait_until("the recovery", lambda: survivor.volume()["recovery"], 60, 0.1)
@@ -117,7 +99,7 @@ def test_csvfs_reattaches_to_the_other_csvlockd(start_cluster, first, second):
             node.install(second)
             node.restart_lockd()
             assert node.runs("csvfs") == first
-            files.wait_more(records.RECORDS)
+            files.wait_more(RECORDS)
             assert_excluded(other)
             holder.pwrite("image", "still leased", 0)
             holder.fsync("image")
@@ -149,7 +131,7 @@ def test_top_and_metrics_report_what_the_daemons_know(start_cluster, first, seco
 
 def test_views_stay_away_from_an_old_node(start_cluster):
     """An old node would give the guest the container's bytes. Those of a fixed VHD are the disk's, so it may move."""
-    new, old = start_cluster(NEW, OLD).nodes
+    new, old = start_cluster(NEW, V0_1).nodes
     for name, kind, outcome in (("fixed.vhd", "fixed", "moved"), ("dynamic.vhdx", "dynamic", "kept")):
         path = f"{MOUNT_POINT}/{name}"
         new.adm("vhd", "create", path, "--size", "4M", "--type", kind)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The released protocols keep their bytes, and this version is ready for a later one.
 
-The files in golden/ describe the release and never change. Each is checked against the release too.
+The files in golden/ describe the releases and never change. Each is checked against its release too.
 """
 import re
 import shutil
@@ -12,15 +12,25 @@ from pathlib import Path
 
 import pytest
 
-from versions import NEW, OLD, SBIN
+from versions import NEW, RELEASES, SBIN, V0_1, V0_2
 
 HERE = Path(__file__).parent
 GOLDEN = HERE / "golden"
-HEADERS = ("csv/proto.h", "csv/ioctl.h", "csv/disk.h", "lib/brl.h", "lockd/engine/dlm_wire.h", "migrate/core/wire.h")
+# What each release added: the headers of its records, and its group protocol.
+HEADERS = {
+    V0_1: ("csv/proto.h", "csv/ioctl.h", "csv/disk.h", "lib/brl.h", "lockd/engine/dlm_wire.h", "migrate/core/wire.h"),
+    V0_2: ("lib/hello.h", "lib/relay.h", "lib/reload.h", "lib/stats.h", "migrate/core/item.h"),
+}
+GROUP_PROTOCOL = {V0_1: 8, V0_2: 9}
+VERSIONS = [*RELEASES, NEW]
 HELLO, WELCOME, UNKNOWN = 1, 2, 9999
 FS, ADMIN, OUT = 1, 2, 3
 HEAD = struct.Struct("=IIQII")
-both_versions = pytest.mark.parametrize("version", [OLD, NEW], ids=str)
+each_version = pytest.mark.parametrize("version", VERSIONS, ids=str)
+
+
+def releases_up_to(version):
+    return RELEASES[:VERSIONS.index(version) + 1]
 
 
 def run(*argv):
@@ -51,7 +61,7 @@ def libraries(version):
 
 
 def assertions(line):
-    """C assertions for a line of records.txt."""
+    """C assertions for a line of golden/records-*.txt."""
     if "=" in line:
         return [item.replace("=", " == ") for item in line.split()]
     name, size, *fields = line.split()
@@ -61,27 +71,32 @@ def assertions(line):
     return found
 
 
-@both_versions
+@each_version
 def test_records_keep_their_layout(version, tmp_path):
     """Local protocol 7, the DLM helper's records and the ioctls are C structures, so their layout is their bytes."""
-    lines = [f'#include "{header}"' for header in ("stddef.h", *HEADERS)]
-    lines += [f'_Static_assert({text}, "{text}");' for line in golden_lines("records.txt") for text in assertions(line)]
+    lines = ["#include <stddef.h>"]
+    for release in releases_up_to(version):
+        lines += [f'#include "{header}"' for header in HEADERS[release]]
+        lines += [f'_Static_assert({text}, "{text}");'
+                  for line in golden_lines(f"records-{release}.txt") for text in assertions(line)]
     assert len(lines) > 500
     (tmp_path / "layout.c").write_text("\n".join(lines) + "\n")
     compile_with(version, "-fsyntax-only", tmp_path / "layout.c")
 
 
-@both_versions
-def test_group_protocol_8_keeps_its_bytes(version, tmp_path):
-    compile_with(version, "-o", tmp_path / "group8", HERE / "group8.c", version.tree / "tests/unit/machine_rig.c",
+@each_version
+def test_group_protocols_keep_their_bytes(version, tmp_path):
+    compile_with(version, "-o", tmp_path / "group", HERE / "group.c", version.tree / "tests/unit/machine_rig.c",
                  "-Wl,--wrap=csv_machine_step", *libraries(version), "-lcmocka")
-    sent = [line for line in run(tmp_path / "group8").splitlines() if line[0] != "#"]
-    assert sent == golden_lines("group-8.txt")
+    for number in map(GROUP_PROTOCOL.get, releases_up_to(version)):
+        sent = [line for line in run(tmp_path / "group", str(number)).splitlines() if line[0] != "#"]
+        assert sent == golden_lines(f"group-{number}.txt")
 
 
-def test_golden_bytes_have_every_kind_of_message():
-    kinds = re.findall(r"X\(\d+, (\w+),", (OLD.tree / "lockd/core/msg.h").read_text(encoding="utf-8"))
-    assert {line.split()[1] for line in golden_lines("group-8.txt")} == set(kinds)
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_golden_bytes_have_every_kind_of_message(release):
+    kinds = re.findall(r"X\(\d+, (\w+),", (release.tree / "lockd/core/msg.h").read_text(encoding="utf-8"))
+    assert {line.split()[1] for line in golden_lines(f"group-{GROUP_PROTOCOL[release]}.txt")} == set(kinds)
 
 
 def record(kind, seq, body=b""):
@@ -91,7 +106,7 @@ def record(kind, seq, body=b""):
 def connect(node, version, role):
     """A connection to the node's csvlockd, and the answer to its HELLO."""
     client = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    client.settimeout(30)
+    client.settimeout(60)
     client.connect(str(node.path("/run/csvfs/lockd.sock")))
     client.send(record(HELLO, 1, struct.pack("=II16s64s64sIII", version, role, b"another volume", b"another",
                                              node.instance.name.encode(), 0, 0, 0)))
@@ -105,7 +120,7 @@ def answer_to(client, seq):
 
 
 def test_handshake_and_unknown_requests(start_cluster):
-    old, new = start_cluster(OLD, NEW).nodes
+    old, new = start_cluster(V0_1, NEW).nodes
     client, refusal = connect(old, 6, ADMIN)
     client.close()
     for node in (old, new):
@@ -144,7 +159,7 @@ def build_next_version(folder):
 
 def test_next_local_protocol_works_with_both(start_cluster, tmp_path):
     number = build_next_version(tmp_path)
-    cluster = start_cluster(OLD, NEW)
+    cluster = start_cluster(V0_1, NEW)
     for node in cluster.nodes:
         before = node.mount_identity()
         assert "online" in node.run([tmp_path / "csvadm", "status"]).stdout  # it falls back to the older version

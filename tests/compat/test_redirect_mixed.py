@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A lost path beside nodes of the last release, which neither offer nor use a relay."""
+"""A lost path beside nodes of release 0.1.0, which neither offer nor use a relay."""
 from agents import Agent
 from harness.instance import MOUNT_POINT
 from harness.wait import wait_until
-from versions import NEW, OLD
+from versions import NEW, V0_1
 
 WAIT_S = 60
 
@@ -19,7 +19,7 @@ def waiting_for(node, reason):
 
 
 def test_lost_paths(start_cluster):
-    cluster = start_cluster(NEW, OLD, NEW)
+    cluster = start_cluster(NEW, V0_1, NEW)
     first, old, last = cluster.nodes
     before = [node.mount_identity() for node in cluster.nodes]
     first.run(["mkdir", f"{MOUNT_POINT}/new", f"{MOUNT_POINT}/old"])

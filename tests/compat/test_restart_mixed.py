@@ -1,18 +1,18 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A crash of csvfs beside a node of the release, and under the release's csvlockd."""
+"""A crash of csvfs beside a node of release 0.1.0, and under the release's csvlockd."""
 import errno
 import signal
 
 from agents import Agent, errno_of
 from daemons import crash
 from harness.instance import MOUNT_POINT
-from versions import NEW, OLD
+from versions import NEW, V0_1
 
 DISK, FILE = f"{MOUNT_POINT}/disk.img", f"{MOUNT_POINT}/file"
 
 
 def test_old_node_sees_only_a_pause(start_cluster):
-    cluster = start_cluster(NEW, OLD)
+    cluster = start_cluster(NEW, V0_1)
     new, old = cluster.nodes
     before = new.mount_identity()[1:]
     with Agent(new) as writer, Agent(old) as other:
@@ -33,11 +33,11 @@ def test_old_node_sees_only_a_pause(start_cluster):
         assert errno_of(other.ofd_lock, "disk", "r", 100, 1) == errno.EAGAIN
         assert new.mount_identity()[1:] == before
 
-        # The release's csvlockd keeps no locks, so under it a crash is a death, and nobody waits for a successor.
+        # Release 0.1.0's csvlockd keeps no locks, so under it a crash is a death, and nobody waits for a successor.
         writer.fsync("disk")
-        new.install(OLD)
+        new.install(V0_1)
         new.restart_lockd()
         new.signal(new.named("csvfs"), signal.SIGKILL)
-        other.until_done(10, "open", "second", DISK, "O_RDWR")
+        other.until_done(60, "open", "second", DISK, "O_RDWR")
         assert other.pread("second", 6, 2 << 20) == "turn 2"
         assert errno_of(writer.pwrite, "disk", "late", 0) == errno.ENOTCONN

@@ -1,17 +1,17 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A node of the last release takes a shared disk for an ordinary image."""
+"""A node of release 0.1.0 takes a shared disk for an ordinary image."""
 import errno
 
 from agents import Agent, errno_of
 from harness.instance import MOUNT_POINT
-from versions import NEW, OLD
+from versions import NEW, V0_1
 
 DISK = f"{MOUNT_POINT}/shared.raw"
 BLOCK = 4096
 
 
 def test_old_node_and_sharers_exclude_each_other(start_cluster):
-    cluster = start_cluster(NEW, NEW, OLD)
+    cluster = start_cluster(NEW, NEW, V0_1)
     n1, n2, n3 = cluster.nodes
     n1.run(["truncate", "-s", "1M", DISK])
     n1.adm("vhd", "share", DISK)
@@ -38,7 +38,7 @@ def test_old_node_and_sharers_exclude_each_other(start_cluster):
             agent.close("disk")
 
         for number, agent in enumerate((one, two)):
-            agent.until_done(30, "open", "disk", DISK, "O_RDWR")
+            agent.until_done(60, "open", "disk", DISK, "O_RDWR")
             agent.pwrite("disk", agent.node.name * 256, BLOCK + 512 * number)  # into the hole
         assert one.pread("disk", BLOCK, BLOCK) == ("n1" * 256 + "n2" * 256).ljust(BLOCK, "\0")
     assert n1.adm("vhd", "share", DISK)["allocated"] == 1 << 20

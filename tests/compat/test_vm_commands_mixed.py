@@ -4,7 +4,7 @@ import pytest
 
 from guest import DEFINITION, NAME, Guest, run_launcher
 from harness.instance import MOUNT_POINT
-from versions import NEW, OLD
+from versions import NEW, V0_1
 
 pytestmark = pytest.mark.qemu
 
@@ -16,7 +16,7 @@ def set_tls(nodes, value):
 
 
 def test_vm_of_an_old_node_and_tls(start_cluster, tmp_path):
-    cluster = start_cluster(OLD, NEW, NEW)
+    cluster = start_cluster(V0_1, NEW, NEW)
     old, n2, n3 = cluster.nodes
     guest = Guest(cluster, tmp_path)
     old.run(["mkdir", "-p", f"{MOUNT_POINT}/vms/{NAME}"])

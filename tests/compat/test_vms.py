@@ -7,7 +7,7 @@ import pytest
 import virthost
 from guest import DISK, NAME, Guest
 from harness.instance import MOUNT_POINT
-from versions import BOTH_WAYS, NEW, OLD, VM_LAUNCH
+from versions import NEW, V0_1, VM_LAUNCH, both_orders
 from vm import uefi
 
 pytestmark = pytest.mark.qemu
@@ -68,7 +68,7 @@ def moved_files(result):
     return sorted(file["path"] for file in result["handoff"]["files"])
 
 
-@pytest.mark.parametrize("first, second", BOTH_WAYS, ids=str)
+@pytest.mark.parametrize("first, second", both_orders(V0_1), ids=str)
 def test_csvadm_migrates_both_ways(start_cluster, tmp_path, first, second):
     """Each node uses its own vm-launch, so both must build the same machine from one definition."""
     cluster = start_cluster(first, second)
@@ -85,7 +85,7 @@ def test_csvadm_migrates_both_ways(start_cluster, tmp_path, first, second):
 
 
 def test_uefi_vm_migrates_both_ways(start_cluster):
-    n1, n2 = start_cluster(OLD, NEW).nodes
+    n1, n2 = start_cluster(V0_1, NEW).nodes
     n1.run(["sh", "-ec", MAKE_DEVICES])
     n1.write(f"{MOUNT_POINT}/web2.ini", UEFI_VM)
     n1.run(["env", "CSV_VM_EXEC=csv-vm-exec", VM_LAUNCH, f"{MOUNT_POINT}/web2.ini"], timeout=90)
@@ -110,10 +110,10 @@ def replace_version(cluster, node, version, guest, host):
 
 
 def test_rolling_upgrade_and_rollback(start_cluster, tmp_path):
-    cluster = start_cluster(OLD, OLD, OLD)
+    cluster = start_cluster(V0_1, V0_1, V0_1)
     guest, host = Guest(cluster, tmp_path), cluster.nodes[0]
     guest.launch(host)
-    for version in (NEW, OLD):
+    for version in (NEW, V0_1):
         waiting = list(cluster.nodes)
         while waiting:
             node = host if host in waiting else waiting[0]  # the VM's node first, so that the VM moves often
@@ -127,7 +127,7 @@ def test_rolling_upgrade_and_rollback(start_cluster, tmp_path):
 
 def test_site_edited_hook_keeps_working(start_cluster, tmp_path):
     """An upgrade leaves an edited copy of the old vm-launch in /etc, and the new programs work with it."""
-    cluster = start_cluster(OLD, NEW)
+    cluster = start_cluster(V0_1, NEW)
     n1, n2 = cluster.nodes
     original = n1.read(VM_LAUNCH)
     edited = original.replace('"-nodefaults",', '"-nodefaults", "-smbios", "type=1,serial=site",')
@@ -159,7 +159,7 @@ class InstalledVirtHost(virthost.VirtHost):
 
 
 def test_libvirt_migrates_both_ways(start_cluster, tmp_path):
-    cluster = start_cluster(OLD, NEW)
+    cluster = start_cluster(V0_1, NEW)
     old, new = (InstalledVirtHost(node) for node in cluster.nodes)
     for step in (old.begin, new.begin, old.wait, new.wait):
         step()

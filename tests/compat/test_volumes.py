@@ -3,16 +3,19 @@
 import contextlib
 import json
 import os
+import random
 import re
 import subprocess
+from pathlib import Path
 
 import pytest
 
 import content
 from harness.wait import wait_until
-from versions import BOTH_WAYS
+from versions import RELEASES, V0_2, both_orders
 
 IMAGES = ("fixed.vhd", "marked", "first/scattered.raw", "first/preallocated.img")
+VIEW_SIZE, PIECE = 6 << 20, 1536
 
 
 class Volume:
@@ -121,7 +124,7 @@ def change_and_hand_back(volume, writer):
     volume.umount()
 
 
-@pytest.mark.parametrize("writer, reader", BOTH_WAYS, ids=str)
+@pytest.mark.parametrize("writer, reader", both_orders(*RELEASES), ids=str)
 def test_clean_volume(volume, writer, reader):
     volume.version = writer
     create(volume)
@@ -142,7 +145,7 @@ def test_clean_volume(volume, writer, reader):
     change_and_hand_back(volume, writer)
 
 
-@pytest.mark.parametrize("writer, reader", BOTH_WAYS, ids=str)
+@pytest.mark.parametrize("writer, reader", both_orders(*RELEASES), ids=str)
 def test_dirty_journal(volume, writer, reader):
     volume.version = writer
     create(volume)
@@ -162,3 +165,100 @@ def test_dirty_journal(volume, writer, reader):
     assert volume.adm("check", volume.lun)["used"] <= crashed["used"] - (64 << 20), "the orphan was not freed"
     volume.mount()
     change_and_hand_back(volume, writer)
+
+
+class Checkpoints:
+    """A VM's VHDX and VHD with checkpoints, and the bytes that the guest must find in each of them."""
+
+    def __init__(self, volume, seed):
+        print(f"seed {seed}")
+        self.volume, self.rng = volume, random.Random(seed)
+        self.disks = [volume.mnt / "web1.vhdx", volume.mnt / "web1.vhd"]
+        self.present = {disk.name: bytearray(VIEW_SIZE) for disk in self.disks}
+        self.kept = {}
+        for disk in self.disks:
+            volume.adm("vhd", "create", disk, "--size", str(VIEW_SIZE), "--type", "dynamic", "--block-size", "1M")
+
+    def run(self, action, *words):
+        options = [word for disk in self.disks for word in ("--disk", disk)]
+        return self.volume.adm("vm", "checkpoint", action, "web1", *words, *options)
+
+    @contextlib.contextmanager
+    def written(self):
+        """Writes and flushes pieces of each disk, which stays open meanwhile."""
+        views = {disk.name: os.open(f"{disk}@raw", os.O_RDWR) for disk in self.disks}
+        try:
+            for name, view in views.items():
+                for _ in range(10):
+                    offset, data = 512 * self.rng.randrange((VIEW_SIZE - PIECE) // 512), self.rng.randbytes(PIECE)
+                    assert os.pwrite(view, data, offset) == PIECE
+                    self.present[name][offset:offset + PIECE] = data
+                os.fsync(view)
+            yield
+        finally:
+            for view in views.values():
+                with contextlib.suppress(OSError):  # csvfs may have crashed
+                    os.close(view)
+
+    def write_and_create(self, name):
+        with self.written():
+            pass
+        self.run("create", name)
+        self.kept[name] = {disk: bytes(data) for disk, data in self.present.items()}
+
+    def delete(self, name):
+        self.run("delete", name)
+        del self.kept[name]
+
+    def revert(self, name):
+        self.run("revert", name)
+        self.present = {disk: bytearray(data) for disk, data in self.kept[name].items()}
+
+    def verify(self):
+        listed = self.run("list")
+        assert [(each["name"], each["state"]) for each in listed["checkpoints"]] == [(n, "ready") for n in self.kept]
+        views = {each["view"]: self.kept[each["checkpoint"]][os.path.basename(each["disk"])]
+                 for each in listed["files"]}
+        assert len(views) == len(self.kept) * len(self.disks)
+        views |= {f"{disk}@raw": self.present[disk.name] for disk in self.disks}
+        assert [view for view, data in views.items() if Path(view).read_bytes() != data] == []
+
+
+@pytest.mark.parametrize("ending", ["umount", "crash"])
+@pytest.mark.parametrize("writer, reader", both_orders(V0_2), ids=str)
+def test_checkpoints(volume, writer, reader, ending):
+    """The reader finds every checkpoint whole and works with them, and the writer then finds the result."""
+    volume.version = writer
+    volume.resize("1G")
+    volume.adm("format", volume.lun, "--name", "compat", "--slots", "2", "--journal", "8M")
+    volume.mount()
+    vm = Checkpoints(volume, seed=3)
+    vm.write_and_create("one")
+    vm.write_and_create("two")
+    created = vm.run("list")["checkpoints"]
+    with vm.written():
+        if ending == "crash":
+            volume.crash()
+    if ending == "umount":
+        volume.umount()
+
+    volume.version = reader
+    volume.mount()
+    replayed = re.search(r"journal replayed, [1-9]\d* transactions", volume.log.read_text())
+    assert bool(replayed) == (ending == "crash"), volume.log.read_text()
+    assert [each["time"] for each in vm.run("list")["checkpoints"]] == [each["time"] for each in created]
+    vm.verify()
+    vm.revert("two")
+    vm.verify()
+    vm.write_and_create("three")
+    vm.delete("one")
+    vm.verify()
+    volume.umount()
+
+    volume.version = writer
+    assert volume.adm("check", volume.lun)["clean"]
+    volume.mount()
+    vm.verify()
+    for disk in vm.disks:
+        assert volume.adm("vhd", "check", disk)["clean"]
+    volume.umount()

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Runs commands.txt, and finds where a later result would break a program that was written for an earlier one.
+"""Runs the scripts in commands/, and finds where a later result would break a program written for an earlier one.
 
 A later version may add JSON keys, lines and trailing columns, and may reword text for people. Nothing else may differ.
 """
@@ -45,33 +45,39 @@ class Step:
     command: str
 
 
-def steps():
-    lines = (HERE / "commands.txt").read_text(encoding="utf-8").splitlines()
+def steps(*scripts):
+    lines = "".join((HERE / "commands" / f"{name}.txt").read_text(encoding="utf-8") for name in scripts).splitlines()
     parts = [line.split(" ", 2) for line in lines if line and not line.startswith("#")]
     return [Step(node, int(code), command) for node, code, command in parts]
 
 
-def record(cluster, folder, run, form):
+def prepare_vm(node, outside, inside, run):
+    """A disk and the definition of a VM on the volume."""
+    disk.create_raw(outside / "vm.raw", bootsector.DISK_SIZE)
+    bootsector.install(outside / "vm.raw")
+    node.run(["install", "-D", "-m", "644", outside / "vm.raw", f"{inside}/vm.raw"])
+    node.write(f"{inside}/vm.ini", bootsector.definition(run, "vm.raw"))
+
+
+def record(cluster, script, folder, run, form):
     """Runs every step; returns its exit code, standard output and standard error. `run` is a name not used before."""
     n1, outside, inside = cluster.nodes[0], folder / run, f"{MOUNT_POINT}/{run}"
     outside.mkdir()
-    disk.create_raw(outside / "vm.raw", bootsector.DISK_SIZE)
-    bootsector.install(outside / "vm.raw")
-    n1.run(["install", "-D", "-m", "644", outside / "vm.raw", f"{inside}/vm.raw"])
-    n1.write(f"{inside}/vm.ini", bootsector.definition(run, "vm.raw"))
+    if cluster.use_csvfs:
+        prepare_vm(n1, outside, inside, run)
     variables = {"RUN": run, "FORM": form, "T": str(outside), "D": inside, "HERE": str(HERE),
-                 "SPARE": cluster.instance.lun_url(2)}
+                 "LUN": cluster.lun, "SPARE": cluster.instance.lun_url(2)}
     results = []
-    for step in steps():
+    for step in script:
         node = cluster.node(step.node)
         done = node.run(["sh", "-c", FUNCTIONS + step.command], check=False, timeout=120,
                         env=node.environment() | variables)
         output = re.sub(r'"\d+:\d+"', '"PID:START"', done.stdout.replace(run, "RUN"))  # a VM without a name
         results.append((done.returncode, output, done.stderr))
     (folder / f"{run}.json").write_text(json.dumps(results, indent=1))  # for whoever looks into a failure
-    for node in cluster.nodes:
+    for node in cluster.nodes if cluster.use_csvfs else []:
         node.signal(node.named(QEMU), signal.SIGKILL)
-        wait_until("the VM to close its files", lambda n=node: not n.adm("handle", "list")["handles"], 30)
+        wait_until("the VM to close its files", lambda n=node: not n.adm("handle", "list")["handles"], 60)
     return results
 
 
@@ -100,7 +106,7 @@ def list_differences(old, new, path, key):
         if old and isinstance(old[0], dict) and not (new and old[0].keys() <= new[0].keys()):
             yield f"{path} had items like {old[0]}, has {new[:1]}"
         return
-    if key == "checks":  # a later version may check more
+    if key == "checks" or key == "findings" and old and "check" in old[0]:  # a later version may check more
         new = [item for item in new if item["check"] in {each["check"] for each in old}]
     if len(old) != len(new):
         yield f"{path} had {len(old)} items, has {len(new)}: {new}"
@@ -154,3 +160,26 @@ def differences(step, old, new):
         yield from text_differences(old_out, new_out)
     if old_code and old_err and new_err.partition(":")[0] != old_err.partition(":")[0]:
         yield f"standard error was {old_err!r}, is {new_err!r}"
+
+
+class Comparison:
+    """Records a script under a release, and compares later passes with that. `form` is "--json" or ""."""
+
+    def __init__(self, cluster, script, folder, form="--json"):
+        self.cluster, self.script, self.folder, self.form = cluster, script, folder, form
+        self.passes, self.problems = 0, []
+        self.released = self.run()
+        wrong = [(step.command, result) for step, result in zip(script, self.released) if result[0] != step.code]
+        assert not wrong, "the release does not do what the script says:\n" + "\n".join(map(str, wrong))
+
+    def run(self):
+        self.passes += 1
+        name = f"{'json' if self.form else 'text'}pass{self.passes}"
+        return record(self.cluster, self.script, self.folder, name, self.form)
+
+    def repeat(self, stage):
+        for step, old, new in zip(self.script, self.released, self.run()):
+            self.problems += [f"{stage}: {step.command}: {text}" for text in differences(step, old, new)]
+
+    def assert_compatible(self):
+        assert not self.problems, "\n".join(self.problems)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The two versions under test, and cluster nodes on which `make install` has installed one of them."""
+"""The versions under test, and cluster nodes on which `make install` has installed one of them."""
 import json
+import re
 import signal
 from dataclasses import dataclass
 from pathlib import Path
@@ -42,18 +43,24 @@ class Version:
         return self.name
 
 
-OLD = Version("old", ROOT / "build" / "compat" / "release")
-NEW = Version("new", ROOT)
-BOTH_WAYS = [(OLD, NEW), (NEW, OLD)]
+V0_1, V0_2 = RELEASES = [Version(name, ROOT / "build" / "compat" / name) for name in ("0.1.0", "0.2.0")]
+NEW = Version(re.search(r'CSV_VERSION "(.*)"', (ROOT / "include/csv/version.h").read_text(encoding="utf-8"))[1], ROOT)
+
+
+def both_orders(*releases):
+    """Each release before this tree, and after it."""
+    return [pair for release in releases for pair in ((release, NEW), (NEW, release))]
 
 
 class InstalledNode(Node):
     """A node that runs installed programs only, without the test bed's variables."""
 
+    slowness = 6  # so that every wait of the test bed lasts at least a minute
+
     def __init__(self, instance, number):
         super().__init__(instance, number)
         self.bin = SBIN
-        self.version = OLD
+        self.version = NEW
         self.booting = False
 
     def environment(self):
@@ -72,12 +79,13 @@ class InstalledNode(Node):
             self.install(self.version)
             self.write("/etc/csvfs/csvfs.conf", f"[migration]\naddress = {self.address('mig')}\n")
 
-    def install(self, version):
+    def install(self, version, *more_targets):
         """Runs `make install`. Running daemons stay as they are."""
-        if (self.version, version) == (NEW, OLD):
-            self.run(["rm", VM_LAUNCH])  # the release never replaces a hook
+        if (self.version, version) == (NEW, V0_1):
+            self.run(["rm", VM_LAUNCH])  # Release 0.1.0 never replaces a hook
         self.version = version
-        self.run(["env", "-u", "MAKEFLAGS", "make", "-C", version.tree, "--assume-old=all", "install"], timeout=120)
+        return self.run(["env", "-u", "MAKEFLAGS", "make", "-C", version.tree, "--assume-old=all", "install",
+                         *more_targets], timeout=120)
 
     def write(self, path, text, mode="644"):
         self.run(["install", "-D", "-m", mode, "/dev/stdin", path], input=text)
@@ -96,9 +104,10 @@ class InstalledNode(Node):
         return next((each for each in self.adm("status")["volumes"] if each["name"] == VOLUME), {})
 
     def runs(self, program):
-        """The version of a running daemon, found by comparing its executable with both builds."""
+        """The version of a running daemon, found by comparing its executable with every build."""
         image = Path(f"/proc/{self.named(program)[0]}/exe").read_bytes()
-        return next(version for version in (self.version, OLD, NEW) if (version.bin / program).read_bytes() == image)
+        return next(version for version in (self.version, *RELEASES, NEW)
+                    if (version.bin / program).read_bytes() == image)
 
     def mount_identity(self):
         """Values that change when csvfs is restarted or fenced."""
@@ -111,10 +120,10 @@ class InstalledNode(Node):
 
     def replace_lockd(self):
         """Stops csvlockd and starts the installed one."""
-        # The release's csvlockd reports its mounts as dead on SIGTERM. Its child dies with the supervisor.
-        self.signal([self.pid_of("csvlockd")], signal.SIGKILL if self.runs("csvlockd") == OLD else signal.SIGTERM)
+        # Release 0.1.0's csvlockd reports its mounts as dead on SIGTERM. Its child dies with the supervisor.
+        self.signal([self.pid_of("csvlockd")], signal.SIGKILL if self.runs("csvlockd") == V0_1 else signal.SIGTERM)
         wait_until(f"csvlockd of {self.name} to end",
-                   lambda: not self.pid_of("csvlockd") and not self.named("csvlockd"), 30)
+                   lambda: not self.pid_of("csvlockd") and not self.named("csvlockd"), 60)
         csvfs.begin_lockd(self)
         csvfs.wait_lockd(self)
         self.wait_online()
@@ -126,11 +135,26 @@ class InstalledNode(Node):
         assert self.runs("csvlockd") == self.version
         assert self.mount_identity() == before
 
+    def reload(self):
+        """csvadm node reload, which must put both daemons on the installed version and keep the mount."""
+        before = self.mount_identity()
+        done = self.adm("node", "reload")
+        assert [done["csvlockd"], *(each["result"] for each in done["volumes"])] == ["reloaded", "reloaded"]
+        self.wait_online()
+        assert (self.runs("csvlockd"), self.runs("csvfs")) == (self.version, self.version)
+        assert self.mount_identity() == before
+        return done
+
+    def wait_handoffs_done(self):
+        """A migration's handoff can outlast the command, and a reload is refused until it has ended."""
+        wait_until(f"the handoffs of {self.name} to end",
+                   lambda: all(each["state"] == "done" for each in self.adm("handoff", "status")["handoffs"]), 60)
+
     def umount(self):
-        """The release's csvadm does not wait for a csvfs whose file has been replaced (docs/UPGRADE.md, Rollback)."""
+        """Release 0.1.0's csvadm does not wait for a csvfs whose file has been replaced (docs/UPGRADE.md, Rollback)."""
         serving = self.named("csvfs")
         self.adm("umount", MOUNT_POINT)
-        if self.version == OLD:
+        if self.version == V0_1:
             wait_until(f"csvfs of {self.name} to end", lambda: not set(serving) & set(self.named("csvfs")), 60)
 
     def remount(self):
@@ -144,12 +168,18 @@ class MixedCluster(Cluster):
     """A cluster with the given version on each node, and corosync's default token timeout."""
 
     node_class = InstalledNode
+    start_s = 90
 
     def __init__(self, name, versions, quorum_options=None, **options):
         super().__init__(name, nodes=len(versions), token_ms=3000, **options)
         self.quorum_options = quorum_options
         for node, version in zip(self.nodes, versions):
             node.version = version
+
+    def wait_versions(self, observer, *expected):
+        """Waits until `csvadm node list` on a node shows these versions."""
+        wait_until(f"{observer.name} to list the versions {expected}",
+                   lambda: tuple(each["version"] for each in observer.adm("node", "list")["nodes"]) == expected, 60)
 
     def check_volume(self):
         """Unmounts the volume everywhere; each node's csvadm must then find it clean."""

@@ -16,8 +16,8 @@ from harness.instance import BIN, MOUNT_POINT, ROOT
 from harness.target import Target
 
 MIB = 1 << 20
-RELEASE, THIS, FILE, BARE, XFS, ISCSI = "644b06f", "csvfs", "plain file", "bare FUSE", "XFS", "QEMU iSCSI"
-BUILDS = {RELEASE: ROOT / "build" / "compat" / "release" / "build" / "bin", THIS: BIN}
+RELEASE, THIS, FILE, BARE, XFS, ISCSI = "0.2.0", "csvfs", "plain file", "bare FUSE", "XFS", "QEMU iSCSI"
+BUILDS = {RELEASE: ROOT / "build" / "compat" / RELEASE / "build" / "bin", THIS: BIN}
 
 
 @dataclass

@@ -35,7 +35,7 @@ def grow(stage: Stage) -> Iterator[Case]:
 
 
 def free(stage: Stage) -> Iterator[Case]:
-    """The file has an extent for each of up to 16,384 scattered blocks, like a thin image of release 644b06f."""
+    """The file has an extent for each of up to 16,384 scattered blocks, like a thin image of release 0.1.0."""
     size = min(stage.size, 256 * MIB)
 
     def punch(image: Path) -> None:

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Plays a fixed story on three machines that speak group protocol 8, and prints each message that they exchange:
- * sender, kind, bytes.  test_protocols.py links it with the release and with this tree; both must print
- * golden/group-8.txt.  It may therefore use only what both have.
+ * group VERSION: plays a fixed story on three machines that speak this version of the group protocol, and prints each
+ * message that they exchange: sender, kind, bytes.  test_protocols.py links it with each release and with this tree,
+ * and all must print golden/group-VERSION.txt.  It may therefore use only what all of them have.
  */
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "lib/log.h"
@@ -18,6 +19,7 @@
 
 static struct rig rig;
 static bool printing;
+static uint8_t version;
 
 static void print_bytes(const char *label, unsigned sender, const uint8_t *data, size_t len)
 {
@@ -62,7 +64,7 @@ static void begin(const char *story, bool beating, enum csv_lock_engine engine)
 	printing = false;
 	(beating ? rig_open_beating : rig_open)(&rig, 3);
 	for (unsigned node = 1; node <= 3; node++) {
-		rig.versions[node - 1][0] = rig.versions[node - 1][1] = 8;
+		rig.versions[node - 1][0] = rig.versions[node - 1][1] = version;
 		rig.lu[node - 1] = "naa.6001405";
 		rig_restart(&rig, node);
 	}
@@ -236,11 +238,53 @@ static void eviction(void)
 	rig_close(&rig);
 }
 
-int main(void)
+#if CSV_GROUP_VERSION >= 9
+static void bundle_and_turn(void)
 {
+	struct csv_msg turn = { .type = CSV_MSG_BRL_SET };
+
+	begin("several locks at once, and a delegation while another node waits", false, CSV_ENGINE_CPG);
+	rig_record(
+	    &rig, 1,
+	    &(struct csv_msg){ .type = CSV_MSG_LOCK_INODES, .inodes = { .mode = CSV_EX, .n = 3, .id = { 5, 6, 7 } } });
+	range(1, CSV_MSG_BRL_SET, CSV_BRL_NOWAIT, false);
+	range(2, CSV_MSG_BRL_SET, CSV_BRL_WAIT, false);
+	turn.brl = (struct csv_msg_brl){ .ino = 77,
+					 .gen = 2,
+					 .type = F_WRLCK,
+					 .end = UINT64_MAX,
+					 .space = CSV_BRL_DELEGATION,
+					 .wait = CSV_BRL_WAIT };
+	rig_record(&rig, 1, &turn);
+	restart_and_declare(3);
+	rig_close(&rig);
+}
+
+static void claims(void)
+{
+	begin("a mount returns, and a snapshot is sent before the DLM has confirmed its locks", false, CSV_ENGINE_DLM);
+	restart_and_declare(3);
+	restart_and_declare(2);
+	for (unsigned node = 2; node <= 3; node++)
+		rig_said(&rig, node, CSV_DLM_SAID_CLAIMED, (struct csv_res){ 0 }, CSV_NL, rig.client[node - 1]);
+	rig_close(&rig);
+}
+#endif
+
+int main(int argc, char **argv)
+{
+	if (argc != 2)
+		return 2;
+	version = (uint8_t)strtoul(argv[1], NULL, 10);
 	locks_and_restart();
 	recoveries();
 	merge();
 	eviction();
+#if CSV_GROUP_VERSION >= 9
+	if (version >= 9) {
+		bundle_and_turn();
+		claims();
+	}
+#endif
 	return 0;
 }

@@ -1,0 +1,146 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A node of release 0.2.0 beside a new one: locks, migration, redirected I/O and definitions, in both directions."""
+import re
+import struct
+
+import pytest
+
+import redirect
+from agents import Agent
+from guest import NAME, VhdxGuest
+from harness.instance import MOUNT_POINT
+from harness.wait import wait_until
+from sharing import assert_excluded, take_lease_and_locks
+from versions import NEW, V0_2
+from vm import uefi
+
+pytestmark = pytest.mark.qemu
+
+DEFINITION = """\
+[vm]
+name = web2
+memory = 128M
+cpus = 2
+accel = tcg
+machine = q35
+cpu = qemu64
+display = vnc
+kernel = kernel
+initrd = initrd
+append = quiet
+
+[uefi]
+code = code.fd
+nvram = web2.nvram
+
+[disk 0]
+path = top.qcow2
+format = qcow2
+cache = none
+
+[disk 1]
+path = dynamic.vhd
+format = vhd
+
+[disk 2]
+path = fixed.vhd
+format = raw
+size = 4194304
+
+[disk 3]
+path = shared.vhd
+shared = yes
+
+[cdrom 0]
+path = tools.iso
+
+[tpm]
+state = web2.tpm
+
+[nic 0]
+bridge = vmbr0
+mac = 52:54:00:12:34:56
+
+[serial]
+log = web2.log
+"""
+MAKE_FILES = f"""
+cd {MOUNT_POINT}
+qemu-img create -q -f qcow2 base.qcow2 4M
+qemu-img create -q -f qcow2 -b base.qcow2 -F qcow2 top.qcow2
+csvadm vhd create dynamic.vhd --size 4M --type dynamic
+csvadm vhd create fixed.vhd --size 4M
+csvadm vhd create shared.vhd --size 4M --shared
+truncate -s 1M tools.iso initrd
+mkdir web2.tpm
+cp "$0" kernel
+cp {uefi.CODE} code.fd
+cp {uefi.VARS} web2.nvram
+"""
+
+
+def kernel_header():
+    """As much of a Linux kernel as QEMU looks at: the signature and version of the boot protocol. It need not boot."""
+    image = bytearray(8192)
+    struct.pack_into("<4sH", image, 0x202, b"HdrS", 0x0202)
+    return image
+
+
+def share_locks(first, second):
+    with Agent(first) as holder, Agent(second) as other:
+        take_lease_and_locks(holder)
+        assert_excluded(other)
+        for name in ("image", "file"):
+            holder.close(name)
+
+
+def migrate_every_device(folder, source, destination):
+    """Each node builds the machine with its own vm-launch, so both must read the definition alike."""
+    (folder / "kernel").write_bytes(kernel_header())
+    source.run(["sh", "-ec", MAKE_FILES, folder / "kernel"])
+    source.write(f"{MOUNT_POINT}/web2.ini", DEFINITION)
+    source.adm("vm", "start", f"{MOUNT_POINT}/web2.ini")
+    for one, other in ((source, destination), (destination, source)):
+        result = one.adm("migrate", "web2", "--to", other.name)
+        assert result["outcome"] == "moved"
+        assert sorted(file["path"] for file in result["handoff"]["files"]) == [
+            "dynamic.vhd", "fixed.vhd", "top.qcow2", "web2.nvram", "web2.tpm/.lock"]
+    source.adm("vm", "stop", "web2", "--force")
+
+
+def write_through(cluster, guest, node, relay):
+    cluster.lun_cut(node.name)
+    assert redirect.wait_redirected(cluster, node) is relay
+    wait_until(f"{relay.name} to list the redirection", lambda: relay.volume()["redirected_nodes"] == [node.name], 60)
+    guest.assert_writes_on(node)
+    cluster.lun_heal(node.name)
+    node.wait_online()
+    wait_until(f"{relay.name} to know that the path is back", lambda: not relay.volume()["redirected_nodes"], 60)
+
+
+def test_definition_has_every_key_of_0_2():
+    manual = (V0_2.tree / "docs/VMS.md").read_text(encoding="utf-8").partition("| Section | Key | Value |")[2]
+    columns = "".join(re.findall(r"^\|[^|]*\|[^|]*", manual.partition("\n\n")[0], re.M))
+    names = set(re.findall(r"`\[?(\w+)", columns))
+    assert len(names) > 25 and names == set(re.findall(r"^\[?(\w+)", DEFINITION, re.M))
+
+
+def test_nodes_work_together(start_cluster, tmp_path):
+    cluster = start_cluster(V0_2, NEW)
+    old, new = cluster.nodes
+    before = [node.mount_identity() for node in cluster.nodes]
+    cluster.wait_versions(new, None, NEW.name)
+    migrate_every_device(tmp_path, old, new)
+
+    guest = VhdxGuest(cluster, tmp_path)
+    guest.launch(old)
+    for here, there, checkpoint in ((old, new, "one"), (new, old, "two")):
+        share_locks(here, there)
+        write_through(cluster, guest, here, there)
+        here.adm("vm", "checkpoint", "create", NAME, checkpoint)
+        guest.migrate(here, there)
+        there.wait_handoffs_done()
+        there.adm("vm", "checkpoint", "delete", NAME, checkpoint)
+    assert [node.mount_identity() for node in cluster.nodes] == before
+
+    guest.kill_host_and_check(old, new)

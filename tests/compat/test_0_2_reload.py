@@ -1,0 +1,129 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""csvadm node reload takes a live mount of release 0.2.0 to this version and back, under a writing guest."""
+import json
+import re
+
+import pytest
+
+import transcript
+from agents import Agent
+from daemons import crash
+from guest import DEFINITION, NAME, QEMU, VhdxGuest
+from harness.instance import MOUNT_POINT
+from harness.wait import wait_until
+from metrics import Metrics
+from sharing import assert_excluded, take_lease_and_locks
+from versions import NEW, V0_2, VM_LAUNCH
+
+pytestmark = pytest.mark.qemu
+
+HOOK_LOG = "/run/hook.log"
+# A site's addition to vm-launch. It notes what the manual promises to the hook.
+SITE_EDIT = f'''\
+    with open("{HOOK_LOG}", "a") as log:
+        print(sys.argv[1], sys.argv[2:3] and sys.argv[2].rpartition(":")[0],
+              [name in os.environ for name in ("CSV_DEFINITION_SHA256", "CSV_INCOMING_FILE")], file=log)
+    here = '''
+
+
+def scrape(node, csvadm="csvadm"):
+    return Metrics(node.run([csvadm, "metrics"]).stdout, lint=False)
+
+
+def families(metrics):
+    """The type of each metric."""
+    return dict(re.findall(r"^# TYPE (\S+) (\S+)$", metrics.text, re.M))
+
+
+def assert_metrics_kept(released, found):
+    """Every series is still there with the same labels and type, and no further series has a released name."""
+    assert families(released).items() <= families(found).items()
+    names = {name for name, _ in released.series}
+    assert {key for key in found.series if key[0] in names} == set(released.series)
+
+
+def assert_shown(node, lockd, csvfs):
+    """The versions that this tree's csvadm shows, whichever version is installed. 0.2.0 reports none."""
+    csvadm = NEW.bin / "csvadm"
+    expected = [None if version == V0_2 else version.name for version in (lockd, csvfs)]
+    status = json.loads(node.run([csvadm, "--json", "status"]).stdout)
+    assert [status["node"]["version"], status["volumes"][0]["version"]] == expected
+    metrics = scrape(node, csvadm)
+    for name, version in zip(("csvfs_lockd_info", "csvfs_volume_info"), expected):
+        assert [(labels["version"], value) for labels, value in metrics.select(name)] == [(version or "unknown", 1)]
+
+
+def survive_crash(node):
+    """The successor is the program that crashed, and it keeps the slot."""
+    version, slot, restarts = node.runs("csvfs"), node.mount_identity()[1:], node.volume()["restarts"]
+    crash(node)
+    wait_until("the successor to serve the mount", lambda: node.volume().get("restarts") == restarts + 1, 60)
+    node.wait_online()
+    assert (node.runs("csvfs"), node.mount_identity()[1:]) == (version, slot)
+
+
+def test_reload_up_and_back_with_crashes(start_cluster, tmp_path):
+    cluster = start_cluster(V0_2, V0_2)
+    n1, n2 = cluster.nodes
+    guest = VhdxGuest(cluster, tmp_path)
+    guest.launch(n1)
+    n1.adm("vm", "checkpoint", "create", NAME, "before")
+    qemu = n1.named(QEMU)
+    released = transcript.Step("n1", 0, "adm node reload"), (0, json.dumps(n1.adm("node", "reload")), "")
+    with Agent(n1) as holder, Agent(n2) as other:
+        take_lease_and_locks(holder)
+        for running, version in ((V0_2, NEW), (NEW, V0_2)):
+            n1.install(version)
+            assert_shown(n1, running, running)
+            answer = n1.reload()
+            assert_shown(n1, version, version)
+            survive_crash(n1)
+            assert not list(transcript.differences(*released, (0, json.dumps(answer), "")))
+            guest.assert_runs_on(n1)
+            assert_excluded(other)
+            holder.pwrite("image", "still leased", 0)
+    assert n1.named(QEMU) == qemu
+    assert [node.volume()["recovery"] for node in cluster.nodes] == [None, None]
+
+    n1.install(NEW)
+    n1.reload()
+    guest.kill_host_and_check(n1, n2)
+
+
+def test_rolling_upgrade_keeps_metrics_and_hooks(start_cluster, tmp_path):
+    cluster = start_cluster(V0_2, V0_2)
+    n1, n2 = cluster.nodes
+    edited = n2.read(VM_LAUNCH).replace("    here = ", SITE_EDIT)
+    n2.write(VM_LAUNCH, edited, "755")
+    guest = VhdxGuest(cluster, tmp_path)
+    guest.launch(n2)
+    released = scrape(n2)
+    documented = re.findall(r"^\| `(csvfs_\w+)` \| (\w+) \|", (V0_2.tree / "docs/MONITORING.md").read_text(), re.M)
+    assert families(released) == dict(documented)
+
+    n2.install(NEW)
+    assert_metrics_kept(released, scrape(n2))
+    n2.adm("node", "reload", MOUNT_POINT)
+    assert_shown(n2, V0_2, NEW)
+    n2.reload()
+    for csvadm in ("csvadm", V0_2.bin / "csvadm"):
+        found = scrape(n2, csvadm)
+        assert_metrics_kept(released, found)
+        found.assert_not_behind(released)
+    cluster.wait_versions(n2, None, NEW.name)
+
+    assert "has been edited" not in n1.install(NEW).stderr
+    n1.reload()
+    cluster.wait_versions(n2, NEW.name, NEW.name)
+    guest.migrate(n2, n1)
+    guest.migrate(n1, n2)
+    assert n2.read(VM_LAUNCH) == edited
+    assert n2.read(HOOK_LOG).splitlines() == [f"{DEFINITION} [] [False, False]",
+                                              f"{DEFINITION} tcp:{n2.address('mig')} [True, True]"]
+
+    n1.wait_handoffs_done()
+    n1.install(V0_2)
+    n1.reload()
+    cluster.wait_versions(n2, None, NEW.name)
+    guest.stop_and_check()
+    cluster.check_volume()
