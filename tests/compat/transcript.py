@@ -34,8 +34,9 @@ VARYING = re.compile(r"uuid|old_uuid|id|pid|since|frozen_since|started|incarnati
 # Lists whose length depends on timing or caching. Only the keys of their items are compared.
 UNORDERED = {"locks", "ranges", "notes"}
 PROSE = {"text", "why", "reason", "notes"}
-# In plain output: a key, an id, a number, or what stands for a number that is not known.
-FIGURE = re.compile(r"\b(0x[0-9a-f]+|[0-9a-f]{32}|[0-9a-f-]{36}|null)\b|(?<=[ :])-(?= |$)|\d+(\.\d+)?(e-?\d+)?")
+# In plain output: a key, an id, a MAC address, a number, or what stands for a number that is not known.
+FIGURE = re.compile(r"\b(0x[0-9a-f]+|[0-9a-f]{32}|[0-9a-f-]{36}|52:54(:[0-9a-f]{2}){4}|null)\b"
+                    r"|(?<=[ :])-(?= |$)|\d+(\.\d+)?(e-?\d+)?")
 
 
 @dataclass(frozen=True)
@@ -43,12 +44,17 @@ class Step:
     node: str
     code: int
     command: str
+    varying: tuple = ()  # more JSON paths, or ends of them, of which only the type is compared
 
 
 def steps(*scripts):
-    lines = "".join((HERE / "commands" / f"{name}.txt").read_text(encoding="utf-8") for name in scripts).splitlines()
-    parts = [line.split(" ", 2) for line in lines if line and not line.startswith("#")]
-    return [Step(node, int(code), command) for node, code, command in parts]
+    found = []
+    for name in scripts:
+        text = (HERE / "commands" / f"{name}.txt").read_text(encoding="utf-8")
+        varying = tuple(" ".join(re.findall(r"^varying (.*)", text, re.M)).split())
+        parts = [line.split(" ", 2) for line in text.splitlines() if line and not line.startswith(("#", "varying "))]
+        found += [Step(node, int(code), command, varying) for node, code, command in parts]
+    return found
 
 
 def prepare_vm(node, outside, inside, run):
@@ -85,23 +91,23 @@ def kind(value):
     return "number" if type(value) in (int, float) else type(value).__name__
 
 
-def json_differences(old, new, path=""):
+def json_differences(old, new, varying, path=""):
     key = path.rpartition(".")[2]
     if isinstance(old, dict) and isinstance(new, dict):
         for name, value in old.items():
             if name in new:
-                yield from json_differences(value, new[name], f"{path}.{name}")
+                yield from json_differences(value, new[name], varying, f"{path}.{name}")
             else:
                 yield f"{path}.{name} is missing"
     elif isinstance(old, list) and isinstance(new, list):
-        yield from list_differences(old, new, path, key)
-    elif VARYING.fullmatch(key) and (None in (old, new) or kind(old) == kind(new)):
+        yield from list_differences(old, new, varying, path, key)
+    elif (VARYING.fullmatch(key) or path.endswith(varying)) and (None in (old, new) or kind(old) == kind(new)):
         return
     elif old != new or kind(old) != kind(new):
         yield f"{path} was {old!r}, is {new!r}"
 
 
-def list_differences(old, new, path, key):
+def list_differences(old, new, varying, path, key):
     if key in UNORDERED:
         if old and isinstance(old[0], dict) and not (new and old[0].keys() <= new[0].keys()):
             yield f"{path} had items like {old[0]}, has {new[:1]}"
@@ -112,7 +118,7 @@ def list_differences(old, new, path, key):
         yield f"{path} had {len(old)} items, has {len(new)}: {new}"
         return
     for one, other in zip(old, new):
-        yield from json_differences(one, other, path)
+        yield from json_differences(one, other, varying, path)
 
 
 def rows(text):
@@ -148,7 +154,7 @@ def differences(step, old, new):
         yield f"exit code was {old_code}, is {new_code}: {new_err}"
     elif old_out.startswith("{"):
         if new_out.startswith("{"):
-            yield from json_differences(json.loads(old_out), json.loads(new_out))
+            yield from json_differences(json.loads(old_out), json.loads(new_out), step.varying)
         else:
             yield f"printed JSON, now prints {new_out!r}"
     elif not old_out and new_out:
@@ -168,17 +174,18 @@ class Comparison:
     def __init__(self, cluster, script, folder, form="--json"):
         self.cluster, self.script, self.folder, self.form = cluster, script, folder, form
         self.passes, self.problems = 0, []
-        self.released = self.run()
+        self.released = self.run(script)
         wrong = [(step.command, result) for step, result in zip(script, self.released) if result[0] != step.code]
         assert not wrong, "the release does not do what the script says:\n" + "\n".join(map(str, wrong))
 
-    def run(self):
+    def run(self, script):
         self.passes += 1
         name = f"{'json' if self.form else 'text'}pass{self.passes}"
-        return record(self.cluster, self.script, self.folder, name, self.form)
+        return record(self.cluster, script, self.folder, name, self.form)
 
-    def repeat(self, stage):
-        for step, old, new in zip(self.script, self.released, self.run()):
+    def repeat(self, stage, first=None):
+        """Runs the script again, or only so many of its first steps."""
+        for step, old, new in zip(self.script, self.released, self.run(self.script[:first])):
             self.problems += [f"{stage}: {step.command}: {text}" for text in differences(step, old, new)]
 
     def assert_compatible(self):
