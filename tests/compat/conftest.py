@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Fixtures of the tests that compare this tree with the releases. Run them with `make compat`."""
 import contextlib
-import os
 import sys
 from pathlib import Path
 
@@ -13,6 +12,13 @@ pytest.register_assert_rewrite("versions", "guest", "content", "transcript", "sh
 
 from harness import Instance, leftovers, logs, signals  # noqa: E402
 from versions import NEW, RELEASES, MixedCluster  # noqa: E402
+from vm import bootsector  # noqa: E402
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    """A live mount changes its version under a guest that writes without a pause."""
+    bootsector.rests = item.path.name != "test_0_2_reload.py"
 
 
 def pytest_configure(config):
@@ -26,7 +32,7 @@ def pytest_configure(config):
 @contextlib.contextmanager
 def running_cluster(request, versions, **options):
     """A new cluster. If a test fails, the logs are kept in build/logs/compat."""
-    name = f"{Instance.from_environment('pytest').name}-c{os.environ.get('PYTEST_XDIST_WORKER', '')}"
+    name = f"{Instance.from_environment('pytest').name}-c"
     cluster, failed = MixedCluster(name, versions, **options), request.session.testsfailed
     cluster.down()
     cluster.up()

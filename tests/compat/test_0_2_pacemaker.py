@@ -41,13 +41,8 @@ def settle(node):
 
 
 def upgrade(cluster, node):
-    """As in docs/UPGRADE.md. The reload runs while Pacemaker monitors the VM and the node."""
-    maintenance = ["crm_attribute", "--node", node.name, "--name", "maintenance"]
-    node.run([*maintenance, "--update", "true"])
-    settle(node)
+    """As in docs/UPGRADE.md. The installation and the reload run while Pacemaker monitors the VM and the node."""
     node.install(NEW, "install-ha")
-    node.run([*maintenance, "--delete"])
-    settle(node)
     node.wait_handoffs_done()
     node.reload()
     havms.wait_ready(cluster)
