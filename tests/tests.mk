@@ -120,6 +120,7 @@ build-lab build-lab-safety: build-common
 
 build-product:
 	@$(STRICT) all guest
+	@/usr/bin/python3 -m compileall -q ha migrate/launch # The tests start these thousands of times.
 # The test build's daemons can stop at named places.
 build-common: build-product
 	@$(STRICT) $(WITNESSES)
