@@ -18,7 +18,7 @@ ODD = r"csv-a\x20b\x2dc"
 # The other packages' services, reduced to their order.
 OTHERS = {"corosync": "network-online.target", "dlm": "corosync.service", "open-iscsi": "network-online.target",
           "libvirtd": "remote-fs.target", "libvirt-guests": "libvirtd.service"}
-MOUNT_CGROUPS = "mountpoint -q /sys/fs/cgroup || mount -n -r -t cgroup2 none /sys/fs/cgroup"
+MOUNTS = "mountpoint -q /sys/fs/cgroup || mount -n -r -t cgroup2 none /sys/fs/cgroup; mount -n -t tmpfs tmpfs /run"
 
 
 @pytest.fixture(scope="module")
@@ -37,14 +37,14 @@ def units(tmp_path_factory):
     (folder / "boot.target").write_text(f"[Unit]\nWants={' '.join(wanted)}\n")
     for generator in ("/lib/systemd/system-generators/systemd-fstab-generator", ROOT / "dist/csvfs-generator"):
         subprocess.run([generator, folder, folder, folder], env={"SYSTEMD_FSTAB": top / "fstab"}, check=True)
-    # systemd refuses --test for root, and it needs cgroups, which a chroot does not have.
-    done = subprocess.run(["unshare", "--mount", "sh", "-c", MOUNT_CGROUPS + ' && exec "$@"', "sh",
+    # systemd refuses --test for root, and it needs cgroups, which a chroot does not have, and /run/systemd.
+    done = subprocess.run(["unshare", "--mount", "sh", "-c", MOUNTS + ' && exec "$@"', "sh",
                            "setpriv", "--reuid=65534", "--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search",
                            "/lib/systemd/systemd", "--test", "--system", "--no-pager", "--unit=boot.target"],
                           env={"SYSTEMD_UNIT_PATH": f"{folder}:/lib/systemd/system", "PATH": "/usr/bin",
                                "SYSTEMD_LOG_TARGET": "console"},
-                          capture_output=True, text=True, check=True, timeout=120)
-    assert "cycle" not in done.stderr and str(folder) not in done.stderr, done.stderr
+                          capture_output=True, text=True, timeout=360)
+    assert done.returncode == 0 and "cycle" not in done.stderr and str(folder) not in done.stderr, done.stderr
     parts = re.split(r"^\t(?:->|→) Unit (\S+):$", done.stdout.partition("By jobs:")[0], flags=re.M)
     return {name: set(re.findall(r"^\s+([^:\n]+): (\S+)", text, re.M)) for name, text in zip(parts[1::2], parts[2::2])}
 

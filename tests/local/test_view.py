@@ -4,7 +4,6 @@ import concurrent.futures
 import ctypes
 import errno
 import fcntl
-import json
 import os
 import struct
 import subprocess
@@ -157,7 +156,7 @@ def test_it_shares_owner_attributes_and_locks_with_the_container(place):
         other = subprocess.run(["dd", f"of={view(path)}", "conv=notrunc", "count=0"], capture_output=True, text=True,
                                stdin=subprocess.DEVNULL, timeout=60, check=False)
         assert "busy" in other.stderr
-        assert json.dumps(vhd("info", path)["lease"]).count(str(os.getpid())) == 1
+        assert vhd("info", path)["lease"]["vm"].startswith(f"{os.getpid()}:")
 
 
 def test_container_and_view_are_never_both_writable(place):

@@ -112,8 +112,8 @@ def end_processes():
 
 
 def is_locks_only(path):
-    """csvfs never removes the lock files of volumes, nor the folders of its sockets for statistics and reloads."""
-    return path == "/run/csvfs" and all(
+    """csvfs never removes its lock files, nor the folders of its sockets for statistics and reloads."""
+    return path == "/run/csvadm-setup.lock" or path == "/run/csvfs" and all(
         file.name in ("stats", "reload") or file.name.startswith("local-") and file.stat().st_size == 0
         for file in Path(path).iterdir())
 
