@@ -52,13 +52,13 @@ def test_lun_check(disks):
     assert two.keys() == set() and "there is NO reservation" in two.persist("--in", "--read-reservation").stdout
 
 
-def test_lun_above_255(lab, session_lio):
+def test_lun_above_255(lab, file_lio):
     """LIO numbers these LUNs without the flat addressing that tgt has."""
     node, name = lab.node("n1"), "iqn.2026-01.org.example:high"
-    lun = session_lio.add_lun(257, name)
+    lun = file_lio.add_lun(257, name)
     adm = ["env", f"CSV_INITIATOR={name}", BIN / "csvadm", "--json"]
     node.run([*adm, "format", lun, "--name", "high", "--cluster", "high", "--slots", "2", "--journal", "2M"])
-    stored = session_lio.run([BIN / "csvadm", "--json", "volume", "info", "/var/target/lun257"]).stdout
+    stored = file_lio.run([BIN / "csvadm", "--json", "volume", "info", "/var/target/lun257"]).stdout
     assert json.loads(stored)["name"] == "high"
     assert "there is no LUN 258 " in node.run([*adm, "volume", "info", f"{lun[:-3]}258"], check=False).stdout
 
