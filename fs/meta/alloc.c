@@ -6,6 +6,7 @@
 #include "fs/disk/buf_priv.h"
 #include "fs/disk/super.h"
 #include "fs/meta/alloc_priv.h"
+#include "lib/log.h"
 
 /* Group headers read at once. */
 #define SCAN_BATCH 256u
@@ -108,7 +109,7 @@ enum csv_err csv_alloc_sync(struct csv_fs *fs, struct csv_res res)
 static void set_hint(struct csv_alloc *a, uint32_t ag, uint64_t nfree)
 {
 	pthread_mutex_lock(&a->mutex);
-	a->ag[ag].hint = nfree;
+	a->ag[ag].hint = a->ag[ag].damaged & CSV_AG_BITMAPS ? 0 : nfree;
 	a->ag[ag].known = true;
 	pthread_mutex_unlock(&a->mutex);
 }
@@ -223,6 +224,41 @@ static struct csv_ag_mem known_of(struct csv_fs *fs, uint32_t ag)
 uint64_t csv_alloc_hint(struct csv_fs *fs, uint32_t ag)
 {
 	return known_of(fs, ag).hint;
+}
+
+bool csv_alloc_is_damaged(struct csv_fs *fs, uint32_t ag, unsigned parts)
+{
+	return ag < fs->sb.ag_count && known_of(fs, ag).damaged & parts;
+}
+
+/* A failed path or a lack of memory says nothing about the group. */
+static bool is_damage(enum csv_err err)
+{
+	return err == CSV_DAMAGED || err == CSV_CHECKSUM || err == CSV_IDENTITY || err == CSV_MEDIUM;
+}
+
+/*
+ * A bitmap that disagrees with its header makes the header's other counts doubtful too, and a block that is handed out
+ * twice destroys data.  So all bitmaps of the group are given up, and not only that one.
+ */
+enum csv_err csv_alloc_skip(struct csv_fs *fs, uint32_t ag, unsigned parts, enum csv_err err)
+{
+	struct csv_alloc *a = fs->alloc;
+	bool first;
+
+	if (!is_damage(err) || ag >= fs->sb.ag_count)
+		return err;
+	pthread_mutex_lock(&a->mutex);
+	first = !a->ag[ag].damaged;
+	a->ag[ag].damaged |= parts;
+	if (parts & CSV_AG_BITMAPS)
+		a->ag[ag].hint = 0;
+	pthread_mutex_unlock(&a->mutex);
+	if (first)
+		csv_error("allocation group %u is damaged, so csvfs allocates from the other groups (error: %s). "
+			  "Unmount the volume on all nodes and run csvadm check --repair",
+			  ag, csv_err_text(err));
+	return CSV_NOSPC;
 }
 
 bool csv_alloc_has_pending(struct csv_fs *fs, uint32_t ag)

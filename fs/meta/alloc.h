@@ -6,6 +6,8 @@
  * caller holds EX.  If these are full it gets CSV_NOSPC and is undone; the caller
  * adds a group (csv_agset_add) and runs it again, until no group is left.
  *
+ * A group in which an allocation meets a damaged block counts as full from then on (csv_alloc_skip).
+ *
  * Freed data blocks can be taken again only once the transaction that freed them is
  * durable and the LUN has taken their discard (J2): until then they are in the allocator's pending list.
  *
@@ -33,7 +35,7 @@ void csv_alloc_free(struct csv_fs *fs);
 /*
  * Takes up to `want` data blocks in one run, as near behind `goal` as can be (0: anywhere): *start, *len (1..want).
  * Prefers runs of whole bitmap blocks when want is large, so that bitmaps stay untouched.
- * Errors: NOSPC, IO, CHECKSUM, ...
+ * Errors: NOSPC, IO, ...
  */
 enum csv_err csv_alloc_data(struct csv_txn *txn, const struct csv_agset *ags, uint64_t goal, uint64_t want,
 			    uint64_t *start, uint64_t *len);

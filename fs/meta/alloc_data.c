@@ -97,10 +97,11 @@ static enum csv_err set_find(struct csv_fs *fs, const struct csv_agset *ags, uin
 
 		if (k == 0 ? !csv_agset_has(ags, goal_ag) : ag == goal_ag)
 			continue;
-		err = csv_group_get(fs, ag, &g);
-		if (err != CSV_OK)
-			goto fail;
-		err = group_find(&g, ag == goal_ag ? goal - g.first : 0, want, &run);
+		err = csv_group_get_sound(fs, ag, CSV_AG_BITMAPS, &g);
+		if (err == CSV_OK) {
+			err = group_find(&g, ag == goal_ag ? goal - g.first : 0, want, &run);
+			err = csv_alloc_skip(fs, ag, CSV_AG_BITMAPS, err);
+		}
 		if (err == CSV_OK && run.len > best->len) {
 			csv_group_put(best_g);
 			*best_g = g;
@@ -108,6 +109,8 @@ static enum csv_err set_find(struct csv_fs *fs, const struct csv_agset *ags, uin
 		} else {
 			csv_group_put(&g);
 		}
+		if (err == CSV_NOSPC)
+			continue;
 		if (err != CSV_OK)
 			goto fail;
 		/* A run that goes on at the goal is worth more than a longer one elsewhere. */
@@ -128,6 +131,23 @@ static enum csv_err make_room(struct csv_group *g, struct csv_run *run)
 
 	if (err == CSV_OK && piece.len >= run->len + 2ull * GROW_ROOM_MIN)
 		run->off = piece.off + (piece.len - run->len) / 2;
+	return csv_alloc_skip(g->fs, g->ag, CSV_AG_BITMAPS, err);
+}
+
+/* Chooses the run. On success *g is got. */
+static enum csv_err place(struct csv_fs *fs, const struct csv_agset *ags, uint64_t goal, uint64_t want, bool growing,
+			  struct csv_group *g, struct csv_run *run)
+{
+	enum csv_err err;
+
+	do {
+		err = set_find(fs, ags, goal, want, g, run);
+		if (err != CSV_OK || !growing || g->first + run->off == goal || run->len >= CSV_GROW_ROOM)
+			return err;
+		err = make_room(g, run);
+		if (err != CSV_OK)
+			csv_group_put(g);
+	} while (err == CSV_NOSPC); /* that group is damaged, and set_find() now skips it */
 	return err;
 }
 
@@ -142,14 +162,12 @@ static enum csv_err alloc_data(struct csv_txn *txn, const struct csv_agset *ags,
 	*start = *len = 0;
 	if (want == 0)
 		return CSV_INVAL;
-	err = set_find(fs, ags, goal, want, &g, &run);
+	err = place(fs, ags, goal, want, growing, &g, &run);
 	if (err != CSV_OK)
 		return err;
 	csv_fs_assert_lock(fs, csv_ag_res(g.ag), CSV_EX);
-	if (growing && g.first + run.off != goal && run.len < CSV_GROW_ROOM)
-		err = make_room(&g, &run);
-	if (err == CSV_OK)
-		err = csv_group_take(txn, &g, run.off, run.len);
+	err = csv_group_take(txn, &g, run.off, run.len);
+	csv_alloc_skip(fs, g.ag, CSV_AG_BITMAPS, err); /* only for later operations: this one may have changed blocks */
 	if (err == CSV_OK) {
 		*start = g.first + run.off;
 		*len = run.len;
@@ -181,7 +199,7 @@ enum csv_err csv_alloc_has_piece(struct csv_fs *fs, uint32_t ag, uint64_t len, b
 	err = csv_group_search(&g, 0, len, &run);
 	*has = run.len >= len;
 	csv_group_put(&g);
-	return err;
+	return csv_alloc_skip(fs, ag, CSV_AG_BITMAPS, err);
 }
 
 /* True if the run touches a metadata chunk or a journal of the group. */

@@ -27,6 +27,14 @@ enum csv_err csv_group_get(struct csv_fs *fs, uint32_t ag, struct csv_group *g)
 	return CSV_OK;
 }
 
+enum csv_err csv_group_get_sound(struct csv_fs *fs, uint32_t ag, unsigned parts, struct csv_group *g)
+{
+	g->buf = NULL;
+	if (csv_alloc_is_damaged(fs, ag, parts))
+		return CSV_NOSPC;
+	return csv_alloc_skip(fs, ag, CSV_AG_HEADER, csv_group_get(fs, ag, g));
+}
+
 void csv_group_put(struct csv_group *g)
 {
 	if (!g->buf)

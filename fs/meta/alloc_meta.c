@@ -70,7 +70,9 @@ enum csv_err csv_chunk_find(struct csv_group *g, struct csv_run *run)
 
 	if (csv_le32_get(g->d->mchunks) == CSV_AG_MCHUNKS_MAX || csv_le64_get(g->d->free_total) < size)
 		return CSV_NOSPC;
-	err = csv_group_search(g, 0, size, run);
+	if (csv_alloc_is_damaged(g->fs, g->ag, CSV_AG_BITMAPS | CSV_AG_CHUNKS))
+		return CSV_NOSPC;
+	err = csv_alloc_skip(g->fs, g->ag, CSV_AG_BITMAPS, csv_group_search(g, 0, size, run));
 	return err == CSV_OK && run->len < size ? CSV_NOSPC : err;
 }
 
@@ -114,7 +116,11 @@ static enum csv_err add_chunk(struct csv_txn *txn, struct csv_group *g)
 	free(pages);
 	/* An attempt that was undone may have left buffers of the older versions. */
 	csv_cache_forget(g->fs, g->first + run.off, g->fs->sb.mchunk_blocks);
-	return err == CSV_OK ? csv_chunk_add(txn, g, &run) : err;
+	if (err != CSV_OK)
+		return csv_alloc_skip(g->fs, g->ag, CSV_AG_CHUNKS, err);
+	err = csv_chunk_add(txn, g, &run);
+	csv_alloc_skip(g->fs, g->ag, CSV_AG_CHUNKS, err); /* only for later operations: this one has changed blocks */
+	return err;
 }
 
 /* Chunk of the group with a free block, or UINT32_MAX. */
@@ -142,8 +148,12 @@ static uint32_t chunk_of(const struct csv_group *g, uint64_t off)
 	return UINT32_MAX;
 }
 
-/* Marks a free block of chunk i as used: *off. That is `wish` if it is such a block. */
-static enum csv_err chunk_take(struct csv_txn *txn, struct csv_group *g, uint32_t i, uint64_t wish, uint64_t *off)
+/*
+ * Takes a free block of chunk i: *block, dirty. That is `wish` if it is such a block.  Everything is read before
+ * anything changes, so that a damaged chunk can be skipped.
+ */
+static enum csv_err chunk_take(struct csv_txn *txn, struct csv_group *g, uint32_t i, uint64_t wish,
+			       struct csv_buf **block)
 {
 	uint64_t start = csv_le32_get(g->d->mchunk[i].start), used;
 	struct csv_disk_mchunk *d;
@@ -162,13 +172,19 @@ static enum csv_err chunk_take(struct csv_txn *txn, struct csv_group *g, uint32_
 	if (bit >= g->fs->sb.mchunk_blocks)
 		err = CSV_DAMAGED; /* the group header says that there is room */
 	if (err == CSV_OK)
+		err = get_block(g, start + bit, CSV_MAGIC_FREE, block);
+	if (err == CSV_OK)
+		err = csv_txn_dirty(txn, *block);
+	if (err == CSV_OK)
 		err = csv_txn_dirty(txn, g->buf);
 	if (err == CSV_OK)
 		err = csv_txn_dirty(txn, buf);
 	if (err == CSV_OK) {
 		d->used = csv_le64_of(used | 1ull << bit);
 		g->d->mchunk[i].free = csv_le16_of((uint16_t)(csv_le16_get(g->d->mchunk[i].free) - 1));
-		*off = start + bit;
+	} else {
+		csv_buf_put(g->fs, *block);
+		*block = NULL;
 	}
 	csv_buf_put(g->fs, buf);
 	return err;
@@ -180,7 +196,6 @@ static enum csv_err group_alloc_meta(struct csv_txn *txn, struct csv_group *g, u
 {
 	uint32_t i = wish ? chunk_of(g, wish) : UINT32_MAX;
 	enum csv_err err;
-	uint64_t off;
 
 	if (i == UINT32_MAX || !csv_le16_get(g->d->mchunk[i].free))
 		i = chunk_with_room(g);
@@ -193,18 +208,7 @@ static enum csv_err group_alloc_meta(struct csv_txn *txn, struct csv_group *g, u
 		i = chunk_with_room(g);
 	}
 	csv_fs_assert_lock(g->fs, csv_ag_res(g->ag), CSV_EX);
-	err = chunk_take(txn, g, i, wish, &off);
-	if (err != CSV_OK)
-		return err;
-	err = get_block(g, off, CSV_MAGIC_FREE, buf);
-	if (err != CSV_OK)
-		return err;
-	err = csv_txn_dirty(txn, *buf);
-	if (err != CSV_OK) {
-		csv_buf_put(g->fs, *buf);
-		*buf = NULL;
-	}
-	return err;
+	return csv_alloc_skip(g->fs, g->ag, CSV_AG_CHUNKS, chunk_take(txn, g, i, wish, buf));
 }
 
 /* The goal's group first, then the set in its order; NOSPC if no group has one. */
@@ -221,7 +225,7 @@ static enum csv_err set_alloc_meta(struct csv_txn *txn, const struct csv_agset *
 
 		if (k == 0 ? !csv_agset_has(ags, goal_ag) : ag == goal_ag)
 			continue;
-		err = csv_group_get(fs, ag, &g);
+		err = csv_group_get_sound(fs, ag, CSV_AG_CHUNKS, &g);
 		if (err == CSV_OK)
 			err = group_alloc_meta(txn, &g, exact && k == 0 ? goal - g.first : 0, grow, buf);
 		csv_group_put(&g);

@@ -33,7 +33,13 @@ struct csv_pending {
 	uint64_t id;                    /* of the operation, or the trim */
 };
 
+/* The parts of a group that can be damaged. */
+#define CSV_AG_BITMAPS 1u /* it gives no data blocks and no new chunks */
+#define CSV_AG_CHUNKS 2u  /* it gives no metadata blocks */
+#define CSV_AG_HEADER (CSV_AG_BITMAPS | CSV_AG_CHUNKS)
+
 struct csv_ag_mem {
+	unsigned damaged;               /* parts */
 	uint64_t hint;                  /* free blocks, as last seen */
 	uint64_t busy_ns;               /* when another node was last seen to have it */
 	bool known;                     /* hint has been seen */
@@ -173,5 +179,13 @@ uint32_t csv_bits_count_clear(const uint8_t *bits, uint32_t n);
 
 /* ---- alloc.c ----------------------------------------------------------------- */
 void csv_alloc_saw(struct csv_group *g); /* keeps the hint */
+/*
+ * Takes the result of a step that has read `parts` of a group and changed nothing.  Damage becomes NOSPC, so that the
+ * caller goes on to the next group, and these parts are not used again by this process.  Other results are returned.
+ */
+enum csv_err csv_alloc_skip(struct csv_fs *fs, uint32_t ag, unsigned parts, enum csv_err err);
+bool csv_alloc_is_damaged(struct csv_fs *fs, uint32_t ag, unsigned parts); /* any of them */
+/* csv_group_get() for an allocation that needs `parts`. NOSPC: they are damaged. */
+enum csv_err csv_group_get_sound(struct csv_fs *fs, uint32_t ag, unsigned parts, struct csv_group *g);
 
 #endif

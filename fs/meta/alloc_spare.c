@@ -39,7 +39,7 @@ static bool needs_chunk(struct csv_fs *fs, uint32_t ag, unsigned want)
 	bool needs;
 
 	csv_fs_lock_shared(fs);
-	needs = csv_group_get(fs, ag, &g) == CSV_OK && lacks_spares(&g, want);
+	needs = csv_group_get_sound(fs, ag, CSV_AG_CHUNKS, &g) == CSV_OK && lacks_spares(&g, want);
 	csv_group_put(&g);
 	csv_fs_unlock(fs);
 	return needs;
@@ -164,7 +164,7 @@ static unsigned list(struct csv_fs *fs, uint32_t ag, uint64_t *blocks, unsigned 
 	struct csv_group g;
 	unsigned n = 0;
 
-	if (csv_group_get(fs, ag, &g) != CSV_OK)
+	if (csv_group_get_sound(fs, ag, CSV_AG_CHUNKS, &g) != CSV_OK)
 		return 0;
 	for (uint32_t i = 0; i < csv_le32_get(g.d->mchunks) && n < max; i++) {
 		uint64_t start = g.first + csv_le32_get(g.d->mchunk[i].start), used;

@@ -122,6 +122,20 @@ def test_headers_and_bitmaps_come_back(filled):
     expect_as_before(volume, before)
 
 
+def test_new_files_avoid_a_damaged_group(filled):
+    volume, _ = filled
+    put(volume.image, number(get(volume.image, 0), 104), bytearray(BLOCK), seal=False)  # the header of group 0
+    volume.mount()
+    (volume.mnt / "new").mkdir()
+    fill(volume.mnt / "new")
+    before = tree(volume.mnt)
+    volume.umount()
+    lines = [line for line in volume.log.read_text().splitlines() if "is damaged" in line]
+    assert len(lines) == 1 and "allocation group 0" in lines[0] and "check --repair" in lines[0]
+    assert run(volume, "--repair")[0] == 1
+    expect_as_before(volume, before)
+
+
 def test_root_comes_back_from_its_leaves(filled):
     volume, before = filled
     root = number(get(volume.image, 0), 136)

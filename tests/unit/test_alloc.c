@@ -230,8 +230,63 @@ static void test_damage(void **state)
 	csv_block_seal(&d, b);
 	core_write(&c, b, &d);
 	core_open(&c);
-	assert_int_equal(take(&c, a + 10, 10, &a, &n), CSV_DAMAGED);
+	assert_int_equal(give(&c, a, 5), CSV_DAMAGED);
+	c.ags.n = 1;
+	assert_int_equal(take(&c, a + 10, 10, &a, &n), CSV_NOSPC);
 	teardown(&c);
+}
+
+static uint32_t group_of_new_data(struct core *c)
+{
+	uint64_t start, len;
+
+	assert_ok(take(c, 0, 10, &start, &len));
+	return csv_fs_ag_of(&c->fs, start);
+}
+
+/* A damaged block of group 0 sends what depends on it to the next group, and leaves nothing half done. */
+static void test_damaged_group_is_skipped(void **state)
+{
+	enum { HEADER, BITMAP, CHUNK, FREE_BLOCK, PARTS };
+
+	for (int part = 0; part < PARTS; part++) {
+		uint8_t good[CSV_BLOCK_SIZE], bad[CSV_BLOCK_SIZE];
+		uint64_t block[PARTS], hint;
+		struct csv_disk_ag before, after;
+		struct core c;
+
+		setup(&c, 65536, 1024);
+		assert_true(c.sb.ag_count > 1);
+		assert_int_equal(group_of_new_data(&c), 0);
+		block[FREE_BLOCK] = core_block_new(&c) + 1;
+		core_close(&c);
+		block[HEADER] = csv_ag_first(&c.sb, 0);
+		block[BITMAP] = block[HEADER] + 1;
+		core_read(&c, block[HEADER], &before);
+		block[CHUNK] = block[HEADER] + csv_le32_get(before.mchunk[0].start);
+		core_read(&c, block[part], good);
+		memcpy(bad, good, sizeof(bad));
+		bad[1000] ^= 1;
+		core_write(&c, block[part], bad);
+
+		core_open(&c);
+		for (int round = 0; round < 2; round++) {
+			assert_int_equal(group_of_new_data(&c), part == HEADER || part == BITMAP);
+			assert_int_equal(csv_fs_ag_of(&c.fs, core_block_new(&c)), part != BITMAP);
+		}
+		hint = csv_alloc_hint(&c.fs, 0);
+		assert_int_equal(hint == 0, part == HEADER || part == BITMAP);
+		/* With a damaged bitmap, the group's chunk is used up and the next one lies elsewhere. */
+		for (unsigned i = 0; i < c.sb.mchunk_blocks; i++)
+			core_block_new(&c);
+		assert_int_equal(csv_fs_ag_of(&c.fs, core_block_new(&c)), 1);
+		core_close(&c);
+		core_write(&c, block[part], good);
+		core_read(&c, block[HEADER], &after);
+		if (part != BITMAP)
+			assert_memory_equal(before.mchunk, after.mchunk, sizeof(before.mchunk));
+		core_free(&c);
+	}
 }
 
 /* All blocks taken in random sizes, then all given back in random order: all is as it was. */
@@ -477,12 +532,19 @@ static void test_candidate(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_goal),	    cmocka_unit_test(test_free_checks),
-		cmocka_unit_test(test_pending),	    cmocka_unit_test(test_chunk),
-		cmocka_unit_test(test_chunk_again), cmocka_unit_test(test_free_meta_checks),
-		cmocka_unit_test(test_damage),	    cmocka_unit_test(test_fill),
-		cmocka_unit_test(test_meta_fill),   cmocka_unit_test(test_model),
-		cmocka_unit_test(test_terabyte),    cmocka_unit_test(test_candidate),
+		cmocka_unit_test(test_goal),
+		cmocka_unit_test(test_free_checks),
+		cmocka_unit_test(test_pending),
+		cmocka_unit_test(test_chunk),
+		cmocka_unit_test(test_chunk_again),
+		cmocka_unit_test(test_free_meta_checks),
+		cmocka_unit_test(test_damage),
+		cmocka_unit_test(test_fill),
+		cmocka_unit_test(test_meta_fill),
+		cmocka_unit_test(test_model),
+		cmocka_unit_test(test_terabyte),
+		cmocka_unit_test(test_candidate),
+		cmocka_unit_test(test_damaged_group_is_skipped),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
