@@ -191,6 +191,7 @@ struct csv_mount {
 
 	/* Allocation group that operations of this mount try first; UINT32_MAX: not chosen yet. */
 	_Atomic uint32_t ag_hint;
+	_Atomic uint64_t unadopted; /* a bit for each slot with orphans that did not fit on our list */
 	struct csv_ahead ahead;
 
 	struct csv_volops *volops; /* what is done to the volume as a whole */
@@ -313,9 +314,17 @@ enum csv_err csv_mount_pin_slot(struct csv_mount *m);
  */
 enum csv_err csv_recover_slot(struct csv_bdev *dev, const struct csv_super *sb, uint32_t slot, uint32_t incarnation,
 			      const struct csv_replay_ops *ops, struct csv_replay_result *res, struct csv_why *why);
-/* Moves the orphans of a dead and replayed slot to our own list. BUSY: another node has the slot's lock. */
+/*
+ * Moves the orphans of a dead and replayed slot to our own list. BUSY: another node has the slot's lock.  On a full volume
+ * some may not fit.  They stay where they are, and m->unadopted notes the slot.
+ */
 enum csv_err csv_adopt_orphans(struct csv_mount *m, uint32_t slot);
-/* Frees the orphans of our own slot and waits for it: at mount, and after a recovery. Those that somebody has open stay. */
+/* Lists the orphans that are still on that slot's list; the caller frees *refs. BUSY as above. */
+enum csv_err csv_list_unadopted(struct csv_mount *m, uint32_t slot, struct csv_iref **refs, size_t *n);
+/*
+ * Frees the orphans of our own slot and of m->unadopted, and waits for it: at mount, and after a recovery. Those that
+ * somebody has open stay.
+ */
 enum csv_err csv_reap_own_orphans(struct csv_mount *m, struct csv_why *why);
 
 #endif

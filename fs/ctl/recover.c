@@ -91,5 +91,32 @@ enum csv_err csv_adopt_orphans(struct csv_mount *m, uint32_t slot)
 		err = csv_mount_run(m, adopt_body, &a);
 	while ((err == CSV_NOSPC || err == CSV_WAIT) && csv_groups_retry(&a.groups, &a.ctx, err));
 	csv_groups_reset(&a.groups);
+	if (err != CSV_NOSPC)
+		return err;
+	atomic_fetch_or(&m->unadopted, 1ull << slot);
+	return CSV_OK;
+}
+
+struct listing {
+	uint32_t slot;
+	struct csv_iref *refs;
+	size_t n;
+};
+
+static enum csv_err list_body(struct csv_mount *m, struct csv_op *op, void *arg)
+{
+	struct listing *l = arg;
+	enum csv_err err = csv_hold_if_free(op, csv_res(CSV_RES_SLOT, l->slot));
+
+	return err == CSV_OK ? csv_orphan_list(&m->fs, l->slot, &l->refs, &l->n) : err;
+}
+
+enum csv_err csv_list_unadopted(struct csv_mount *m, uint32_t slot, struct csv_iref **refs, size_t *n)
+{
+	struct listing l = { .slot = slot };
+	enum csv_err err = csv_mount_run(m, list_body, &l);
+
+	*refs = l.refs;
+	*n = l.n;
 	return err;
 }

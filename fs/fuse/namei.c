@@ -156,6 +156,8 @@ enum csv_err create_hold(struct csv_freq *r, const struct csv_new *what)
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
 	TRY(makes_image(r, what, &image));
+	/* Creates use up the last metadata blocks, so they first make sure that every open file can be deleted. */
+	csv_orphan_reserve(&r->ctx, csv_handle_count(r->m->handles));
 	if (r->ctx.ags.n)
 		csv_spares_grow(&r->m->fs, r->ctx.ags.ag[0], CREATE_BLOCKS);
 	/* Images and files without a name need a second lock, which is never cached. */
@@ -338,41 +340,70 @@ static bool may_after_all(struct csv_freq *r, enum csv_err err)
 
 /* ---- removing ---------------------------------------------------------------------- */
 
+/* The argument of the functions that reap_remove_name() calls. */
+struct removal {
+	struct csv_iref victim;
+	const struct csv_rename *mv;
+	uint32_t nlink; /* of the victim, afterwards */
+};
+
+static enum csv_err do_unlink(struct csv_freq *r, void *arg)
+{
+	struct removal *rm = arg;
+
+	return ONCE(r, csv_unlink(&r->ctx, r->ref, r->name, rm->victim, &rm->nlink, &r->tid));
+}
+
+static enum csv_err do_rmdir(struct csv_freq *r, void *arg)
+{
+	struct removal *rm = arg;
+
+	return ONCE(r, csv_rmdir(&r->ctx, r->ref, r->name, rm->victim, &r->tid));
+}
+
+static enum csv_err do_rename(struct csv_freq *r, void *arg)
+{
+	struct removal *rm = arg;
+
+	return ONCE(r, csv_rename(&r->ctx, rm->mv, &rm->nlink, &r->tid));
+}
+
+static enum csv_err remove_name(struct csv_freq *r, reap_remover remove, struct removal *rm)
+{
+	enum csv_err err;
+
+	do
+		err = reap_remove_name(r, rm->victim, remove, rm);
+	while (may_after_all(r, err));
+	return err;
+}
+
 static enum csv_err unlink_body(struct csv_freq *r)
 {
-	struct csv_iref victim;
-	enum csv_err err;
-	uint32_t nlink;
+	struct removal rm = { 0 };
 
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
-	TRY(find(r, r->ref, r->name, CSV_EX, &victim));
-	TRY(inuse_check_name(r, victim));
-	do
-		err = ONCE(r, csv_unlink(&r->ctx, r->ref, r->name, victim, &nlink, &r->tid));
-	while (may_after_all(r, err));
-	TRY(err);
-	if (nlink > 0)
+	TRY(find(r, r->ref, r->name, CSV_EX, &rm.victim));
+	TRY(inuse_check_name(r, rm.victim));
+	TRY(remove_name(r, do_unlink, &rm));
+	if (rm.nlink > 0)
 		return CSV_OK;
-	ahead_unlinked(r, victim.ino);
-	return reap_then_reply(r, victim);
+	ahead_unlinked(r, rm.victim.ino);
+	return reap_then_reply(r, rm.victim);
 }
 
 static enum csv_err rmdir_body(struct csv_freq *r)
 {
-	struct csv_iref victim;
-	enum csv_err err;
+	struct removal rm = { 0 };
 
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
-	TRY(find(r, r->ref, r->name, CSV_EX, &victim));
-	do
-		err = ONCE(r, csv_rmdir(&r->ctx, r->ref, r->name, victim, &r->tid));
-	while (may_after_all(r, err));
-	TRY(err);
-	if (csv_dir_keep(r->m->locks, victim.ino))
+	TRY(find(r, r->ref, r->name, CSV_EX, &rm.victim));
+	TRY(remove_name(r, do_rmdir, &rm));
+	if (csv_dir_keep(r->m->locks, rm.victim.ino))
 		return CSV_OK;
-	return reap_then_reply(r, victim);
+	return reap_then_reply(r, rm.victim);
 }
 
 /* The kernel has just found the name.  If the directory lacks it, it is a view, which goes only with its container. */
@@ -441,8 +472,7 @@ static enum csv_err rename_body(struct csv_freq *r)
 	struct csv_rename mv = {
 		.from_dir = r->ref, .to_dir = r->ref2, .from = r->name, .to = r->name2, .flags = r->u.rename.flags
 	};
-	uint32_t nlink = 1;
-	enum csv_err err;
+	struct removal rm = { .mv = &mv, .nlink = 1 };
 	bool image;
 
 	/*
@@ -460,13 +490,11 @@ static enum csv_err rename_body(struct csv_freq *r)
 	TRY(rename_check_use(r, &mv));
 	TRY(disk_hold_named(r, mv.moved, r->ref.ino != r->ref2.ino, &image));
 	note_named(r, mv.moved, image);
-	do
-		err = ONCE(r, csv_rename(&r->ctx, &mv, &nlink, &r->tid));
-	while (may_after_all(r, err));
-	TRY(err);
+	rm.victim = mv.replaced;
+	TRY(remove_name(r, do_rename, &rm));
 	if (image)
 		disk_mark_named(r, mv.moved);
-	if (!mv.replaced.ino || nlink > 0)
+	if (!mv.replaced.ino || rm.nlink > 0)
 		return CSV_OK;
 	if (csv_getattr(&r->ctx, mv.replaced, &r->attr) == CSV_OK && S_ISDIR(r->attr.mode) &&
 	    csv_dir_keep(r->m->locks, mv.replaced.ino))

@@ -25,6 +25,12 @@ enum csv_err create_hold(struct csv_freq *r, const struct csv_new *what);
 /* create_hold() and csv_create() of r->name; r->attr is the new inode. */
 enum csv_err create_named(struct csv_freq *r, const struct csv_new *what);
 
+/*
+ * reap.c: calls remove(), which takes a name from `victim` (ino 0: none) in one operation of the core.  If the orphan list
+ * cannot grow and nobody has the victim open, it calls remove() again with ctx.victim_unused.
+ */
+typedef enum csv_err (*reap_remover)(struct csv_freq *r, void *arg);
+enum csv_err reap_remove_name(struct csv_freq *r, struct csv_iref victim, reap_remover remove, void *arg);
 /* reap.c, the end of a body: the request has succeeded; before it is answered, frees the inode if nobody has it open. */
 enum csv_err reap_then_reply(struct csv_freq *r, struct csv_iref victim);
 

@@ -13,6 +13,19 @@
 #include "lib/log.h"
 
 #define IN_USE_PAUSES 100u /* of 50 ms */
+#define CLOSE_PAUSES 5u	   /* the kernel sends RELEASE after close(2) has returned */
+
+/* The other locks that freeing the inode in r->attr takes. BUSY: somebody has it open. */
+static enum csv_err hold_unused(struct csv_freq *r)
+{
+	enum csv_err err = csv_hold_noqueue(&r->op, csv_res(CSV_RES_OPEN, r->attr.ref.ino), CSV_EX);
+
+	if (err != CSV_OK && err != CSV_WAIT)
+		return err;
+	if (r->attr.lease)
+		TRY(freq_hold(r, CSV_RES_LEASE, r->attr.ref.ino, CSV_EX));
+	return freq_missing(r);
+}
 
 /*
  * Locks of the inode itself and, if it is an image, its lease. BUSY: somebody has it open.  *gone: it has been freed,
@@ -31,12 +44,7 @@ static enum csv_err hold_inode(struct csv_freq *r, bool *gone)
 		return *gone ? CSV_OK : err;
 	if (r->attr.nlink > 0)
 		return CSV_BUSY; /* it has got a name again: a rename may bring it back before we come */
-	err = csv_hold_noqueue(&r->op, csv_res(CSV_RES_OPEN, r->victim.ino), CSV_EX);
-	if (err != CSV_OK && err != CSV_WAIT)
-		return err;
-	if (r->attr.lease)
-		TRY(freq_hold(r, CSV_RES_LEASE, r->victim.ino, CSV_EX));
-	return freq_missing(r);
+	return hold_unused(r);
 }
 
 static enum csv_err hold_groups(struct csv_freq *r)
@@ -121,6 +129,38 @@ enum csv_err reap_then_reply(struct csv_freq *r, struct csv_iref victim)
 	return FREQ_LATER;
 }
 
+/* ---- removing a name on a full volume -------------------------------------------------- */
+
+static bool has_no_name(struct csv_freq *r, struct csv_iref ref)
+{
+	enum csv_err err = csv_getattr(&r->ctx, ref, &r->attr);
+
+	return err == CSV_STALE || (err == CSV_OK && r->attr.nlink == 0);
+}
+
+enum csv_err reap_remove_name(struct csv_freq *r, struct csv_iref victim, reap_remover remove, void *arg)
+{
+	enum csv_err err = remove(r, arg);
+
+	if (err != CSV_NOSPC || !victim.ino)
+		return err;
+	TRY(csv_getattr(&r->ctx, victim, &r->attr));
+	err = hold_unused(r);
+	if (err == CSV_OK)
+		err = csv_file_condemn(r->m->data, victim);
+	if (err == CSV_BUSY) {
+		bool groups_left = r->ctx.need.n && !r->groups.last_attempt;
+
+		return groups_left || r->pauses >= CLOSE_PAUSES ? CSV_NOSPC : freq_pause(r);
+	}
+	TRY(err);
+	r->ctx.victim_unused = true;
+	err = remove(r, arg);
+	r->ctx.victim_unused = false;
+	csv_file_bury(r->m->data, victim, err == CSV_OK && has_no_name(r, victim));
+	return err;
+}
+
 /* ---- all of our list: at mount, and after each recovery -------------------------------- */
 
 #define REAP_AT_ONCE 256u
@@ -180,21 +220,60 @@ static bool start_own(struct csv_mount *m, struct reaping *all, struct csv_iref 
 	return true;
 }
 
-enum csv_err csv_reap_own_orphans(struct csv_mount *m, struct csv_why *why)
+/* Frees those that nobody has open, and then `refs`. */
+static void reap_all(struct csv_mount *m, uint32_t slot, struct csv_iref *refs, size_t n)
 {
 	struct reaping all = { .lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER };
-	struct csv_iref *refs;
-	enum csv_err err;
-	size_t n;
 
-	err = csv_orphan_list(&m->fs, m->slot, &refs, &n);
-	if (err != CSV_OK)
-		return csv_fail(why, err, csv_err_mend(err), "orphan list of slot %u cannot be read", m->slot);
 	for (size_t i = 0; i < n && start_own(m, &all, refs[i]); i++)
 		wait_below(&all, REAP_AT_ONCE);
 	wait_below(&all, 1);
 	if (all.freed > 0)
-		csv_info("slot %u: %u inodes without a name freed", m->slot, all.freed);
+		csv_info("slot %u: %u inodes without a name freed", slot, all.freed);
 	free(refs);
+}
+
+static enum csv_err reap_own(struct csv_mount *m, struct csv_why *why)
+{
+	struct csv_iref *refs;
+	size_t n;
+	enum csv_err err = csv_orphan_list(&m->fs, m->slot, &refs, &n);
+
+	if (err != CSV_OK)
+		return csv_fail(why, err, csv_err_mend(err), "orphan list of slot %u cannot be read", m->slot);
+	reap_all(m, m->slot, refs, n);
+	return CSV_OK;
+}
+
+/*
+ * Orphans that did not fit on our list are freed where they are.  That makes room to adopt the open ones, and the
+ * entries of the freed ones, which then go as any stale entry does.
+ */
+static void reap_unadopted(struct csv_mount *m, uint32_t slot)
+{
+	struct csv_iref *refs;
+	size_t n;
+	enum csv_err err = csv_list_unadopted(m, slot, &refs, &n);
+
+	if (err == CSV_OK) {
+		reap_all(m, slot, refs, n);
+		err = csv_adopt_orphans(m, slot);
+	}
+	if (err != CSV_OK && err != CSV_BUSY) /* BUSY: a new mount has the slot, and frees them itself */
+		csv_warn("the deleted files of slot %u stay until its next mount: %s", slot, csv_err_text(err));
+}
+
+enum csv_err csv_reap_own_orphans(struct csv_mount *m, struct csv_why *why)
+{
+	uint64_t slots;
+
+	TRY(reap_own(m, why));
+	slots = atomic_exchange(&m->unadopted, 0);
+	for (uint32_t slot = 0; slot < CSV_SLOTS_MAX; slot++) {
+		if (slots >> slot & 1) {
+			reap_unadopted(m, slot);
+			TRY(reap_own(m, why));
+		}
+	}
 	return CSV_OK;
 }

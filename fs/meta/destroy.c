@@ -118,6 +118,27 @@ enum csv_err csv_inode_destroy(struct csv_ctx *ctx, struct csv_iref ref)
 	return err;
 }
 
+/*
+ * All steps are in the caller's transaction, so after a crash the inode is whole and has its name, or is listed, or is
+ * gone (U4).  They are bounded, because a block becomes free with the last extent of a leaf at the latest.
+ */
+enum csv_err csv_orphan_add_unused(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_iref ref)
+{
+	struct csv_buf *inode;
+	bool more = true;
+	enum csv_err err = csv_inode_get(ctx->fs, ref, &inode);
+
+	while (!err && more) {
+		err = csv_orphan_add(txn, ctx, ref);
+		if (err != CSV_NOSPC)
+			break;
+		err = step(txn, ctx, &inode, &more);
+	}
+	csv_buf_put(ctx->fs, inode);
+	/* One transaction needs all of its groups at once. */
+	return err == CSV_WAIT && ctx->ags.n + ctx->need.n > CSV_AGSET_MAX ? CSV_NOSPC : err;
+}
+
 enum csv_err csv_inode_groups(struct csv_fs *fs, struct csv_iref ref, struct csv_agset *set)
 {
 	struct csv_buf *inode;

@@ -23,6 +23,11 @@ struct csv_ctx {
 	bool keep_blocks;       /* punch and truncate mark blocks of other groups unwritten instead of asking for those */
 	bool exact_punch;       /* a punch frees nothing outside its range, even in an image (fs/data/thin.h) */
 	/*
+	 * The inode that unlink, rmdir or rename takes a name from is open nowhere, and the caller has the locks of
+	 * csv_inode_destroy().  The operation then needs no free block (csv_orphan_add_unused).
+	 */
+	bool victim_unused;
+	/*
 	 * Out, each time an operation ends with NOSPC or WAIT: groups that it wants locked EX as well.  NOSPC with none:
 	 * the volume is full (but see csv_alloc_pending).  WAIT: lock what is asked for and run the operation again; what it
 	 * has done so far, if anything, is whole.  What WAIT asks for is enough to get on: a caller whose set is full may
@@ -90,6 +95,13 @@ enum csv_err csv_inode_new(struct csv_txn *txn, struct csv_ctx *ctx, uint64_t go
  * 51 orphans ago there was no space either.
  */
 enum csv_err csv_orphan_add(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_iref ref);
+/*
+ * The same for an inode that is open nowhere, and without a free block.  If the list is full, this begins to destroy the
+ * inode, until that frees a metadata block for the list or the inode is gone.  Locks and WAIT as in csv_inode_destroy().
+ */
+enum csv_err csv_orphan_add_unused(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_iref ref);
+/* Lengthens our list, as far as ctx->ags have space, until `files` further orphans fit.  Not with fs->meta held. */
+void csv_orphan_reserve(struct csv_ctx *ctx, unsigned files);
 /* slot.N EX (own; another's only for repair). NOENT if not listed. */
 enum csv_err csv_orphan_del(struct csv_txn *txn, uint32_t slot, struct csv_iref ref);
 /* An orphan of a dead slot becomes one of our own slot's, in one transaction. slot.N EX of both. As _add() and _del(). */

@@ -54,6 +54,9 @@ enum csv_err namei_drop(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf
 	csv_inode_touch(ctx->fs, victim, CSV_TOUCH_C);
 	if (csv_le32_get(di->nlink))
 		return CSV_OK;
+	/* If this frees the inode, the caller's buffer becomes a free block, whose nlink also reads as 0. */
+	if (ctx->victim_unused)
+		return csv_orphan_add_unused(txn, ctx, csv_inode_ref(victim));
 	return csv_orphan_add(txn, ctx, csv_inode_ref(victim));
 }
 

@@ -6,6 +6,7 @@
 #define NEED_AT_ONCE 32u /* groups asked for after one NOSPC, at most */
 #define STEPS_PER_COMMIT 64u
 #define STEPS_PER_YIELD 8u
+#define UNUSED_CREDITS 512u /* for csv_orphan_add_unused(): a leaf of extents, each with its own group and bitmap */
 
 bool csv_ctx_take_need(struct csv_ctx *ctx)
 {
@@ -19,9 +20,11 @@ bool csv_ctx_take_need(struct csv_ctx *ctx)
 
 enum csv_err csv_op_begin(struct csv_ctx *ctx, struct csv_txn **txn)
 {
+	unsigned credits = ctx->victim_unused ? csv_journal_credits_max(ctx->fs) : 0;
+
 	ctx->need.n = 0;
 	ctx->need_ino = 0;
-	return csv_txn_begin(ctx->fs, 0, txn);
+	return csv_txn_begin(ctx->fs, credits < UNUSED_CREDITS ? credits : UNUSED_CREDITS, txn);
 }
 
 /* As many candidates as `want` blocks fill, one at least. */

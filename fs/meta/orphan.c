@@ -74,8 +74,8 @@ static enum csv_err go_on(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_b
 }
 
 /*
- * On a full volume nothing helps but deleting, which must not fail for want of a block here.  So the next one is put
- * behind the last while there still is space, and tried for at each entry from then on.
+ * Deleting an open file needs an entry, also on a full volume.  So the next block is added while there still is space.
+ * If that fails, each further entry tries again.
  */
 static enum csv_err keep_spare(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *last)
 {
@@ -117,6 +117,46 @@ enum csv_err csv_orphan_add(struct csv_txn *txn, struct csv_ctx *ctx, struct csv
 	}
 	csv_buf_put(fs, buf);
 	return err;
+}
+
+/* *last is the caller's to put, also after an error. */
+static enum csv_err count_room(struct csv_fs *fs, struct csv_buf **last, unsigned *room)
+{
+	unsigned steps = 0;
+	enum csv_err err = get_block(fs, fs->slot, CSV_ORPHAN_BLOCK(fs->slot), last);
+
+	for (*room = 0; !err; err = next_block(fs, fs->slot, last, &steps))
+		*room += CSV_ORPHANS_PER_BLOCK - csv_le32_get(orphans_of(*last)->count);
+	if (err == CSV_NOENT && steps == CHAIN_MAX)
+		return CSV_NOSPC;
+	return err == CSV_NOENT ? CSV_OK : err;
+}
+
+/* Adds one block if fewer than `files` entries are free.  False: it has not. */
+static bool lengthen(struct csv_ctx *ctx, unsigned files)
+{
+	struct csv_buf *last = NULL;
+	struct csv_txn *txn;
+	unsigned room;
+	bool added;
+
+	if (csv_txn_begin(ctx->fs, 0, &txn))
+		return false;
+	added = !count_room(ctx->fs, &last, &room) && room < files && !go_on(txn, ctx, &last);
+	csv_buf_put(ctx->fs, last);
+	if (added)
+		csv_txn_end(txn);
+	else
+		csv_txn_abort(txn);
+	return added;
+}
+
+void csv_orphan_reserve(struct csv_ctx *ctx, unsigned files)
+{
+	if (files <= CSV_ORPHANS_PER_BLOCK - SPARE_FROM)
+		return; /* keep_spare() provides for so many */
+	while (lengthen(ctx, files))
+		;
 }
 
 /* Index of ref in a block, -1 if it is not there. */

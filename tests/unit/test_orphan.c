@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "findings.h"
 #include "fs/data/map.h"
 #include "vol.h"
 
@@ -238,6 +239,57 @@ static void test_nospc(void **state)
 	vol_free(&v);
 }
 
+/* The list is full and no block is free. */
+static void fill_list_and_volume(struct vol *v)
+{
+	for (unsigned i = 0; i < 199; i++)
+		make_orphan(v, "x");
+	unlink_full(v, 52);
+	vol_hog_take(v);
+}
+
+/*
+ * A file that is open nowhere needs no free block.  Its unlink is one transaction, and leaves a sound volume for a
+ * crash to find.  With 0 or 80 extents the inode goes at once, and with more a leaf or the lease block joins the list.
+ */
+static void test_unused(void **state)
+{
+	static const struct {
+		const char *name;
+		unsigned extents;
+		bool listed;
+	} cases[] = { { "empty", 0, false }, { "root", 80, false }, { "leaves", 700, true }, { "a.vhd", 5, true } };
+
+	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+		struct csv_iref ref;
+		uint32_t nlink = 9;
+		struct vol v;
+		size_t n;
+
+		vol_make(&v, shape);
+		ref = make(&v, cases[i].name, S_IFREG | 0600);
+		for (uint64_t k = 0; k < cases[i].extents; k++)
+			VOL_OK(&v, csv_fallocate(&v.ctx, ref, 0, k * 16 * BLK, 12 * BLK, NULL));
+		fill_list_and_volume(&v);
+		assert_int_equal(VOL_RUN(&v, csv_unlink(&v.ctx, vol_root(&v), cases[i].name, ref, NULL, NULL)),
+				 CSV_NOSPC);
+		vol_drop_groups(&v);
+		v.ctx.victim_unused = true;
+		VOL_OK(&v, csv_unlink(&v.ctx, vol_root(&v), cases[i].name, ref, &nlink, NULL));
+		v.ctx.victim_unused = false;
+		assert_int_equal(nlink, 0);
+		vol_remount(&v);
+		assert_int_equal(listed(&v, ref, &n), cases[i].listed);
+		vol_check(&v, NULL);
+		VOL_OK(&v, csv_inode_destroy(&v.ctx, ref));
+		assert_false(listed(&v, ref, &n));
+		vol_hog_give_all(&v);
+		assert_int_equal(csv_fs_close(&v.fs), CSV_OK);
+		check_expect_clean(v.dev);
+		csv_bdev_close(v.dev);
+	}
+}
+
 /* An entry whose inode somebody else has freed goes without ado. */
 static void test_gone_elsewhere(void **state)
 {
@@ -288,10 +340,15 @@ static void test_damaged_map(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_many),	    cmocka_unit_test(test_list_errors),
-		cmocka_unit_test(test_steps),	    cmocka_unit_test(test_full),
-		cmocka_unit_test(test_nospc),	    cmocka_unit_test(test_gone_elsewhere),
-		cmocka_unit_test(test_damaged_map), cmocka_unit_test(test_large_frees_commit_on_the_way),
+		cmocka_unit_test(test_many),
+		cmocka_unit_test(test_list_errors),
+		cmocka_unit_test(test_steps),
+		cmocka_unit_test(test_full),
+		cmocka_unit_test(test_nospc),
+		cmocka_unit_test(test_gone_elsewhere),
+		cmocka_unit_test(test_unused),
+		cmocka_unit_test(test_damaged_map),
+		cmocka_unit_test(test_large_frees_commit_on_the_way),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
