@@ -29,6 +29,7 @@
 struct csv_cache;
 struct csv_journal;
 struct csv_alloc;
+struct csv_witnesses;
 
 struct csv_lockctx {
 	/* True if this node holds `res` at least in `mode` right now. */
@@ -82,6 +83,7 @@ struct csv_fs {
 	struct csv_cache *cache;
 	struct csv_journal *journal;    /* NULL: read-only */
 	struct csv_alloc *alloc;
+	struct csv_witnesses *witnesses; /* the mount's; NULL: nobody checks for a rollback (J9) */
 
 	/*
 	 * Set once and for good when the volume can no longer be trusted or written

@@ -10,6 +10,7 @@
 #include "csv/timeouts.h"
 #include "fs/ctl/keys.h"
 #include "fs/ctl/volume.h"
+#include "fs/disk/witness.h"
 #include "fs/handle.h"
 #include "fs/handoff/handles.h"
 #include "fs/lock/brl.h"
@@ -116,6 +117,8 @@ static void close_device(struct csv_mount *m)
 {
 	csv_bdev_close(m->dev);
 	m->dev = NULL;
+	csv_witnesses_free(m->witnesses);
+	m->witnesses = NULL;
 	if (m->host_lock >= 0)
 		close(m->host_lock);
 	m->host_lock = -1;
@@ -135,6 +138,8 @@ static enum csv_err open_device(struct csv_mount *m, struct csv_why *why)
 		err = choose_kind(m, why);
 	if (err == CSV_OK)
 		err = only_one(m, why);
+	if (err == CSV_OK && !m->opts.readonly && m->dev->ops->set_guard && csv_witnesses_new(&m->sb, &m->witnesses))
+		err = csv_fail(why, CSV_NOMEM, "", "no memory for the mount");
 	if (err != CSV_OK)
 		close_device(m);
 	return err;
@@ -187,6 +192,7 @@ static enum csv_err open_core(struct csv_mount *m, struct csv_why *why)
 	m->fs_open = true;
 	m->fs.no_discard = m->opts.no_discard;
 	m->fs.stale = !m->opts.readonly; /* until the cache has volume.0 */
+	csv_journal_use_witnesses(&m->fs, m->witnesses, m->crashed);
 	err = csv_discard_pace(&m->fs);
 	if (err == CSV_OK)
 		err = csv_workq_new(WORKERS, &m->workq);

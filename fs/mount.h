@@ -160,6 +160,7 @@ struct csv_mount {
 	char lu[CSV_LU_NAME_SIZE]; /* how the LUN identifies itself; empty: it does not */
 	int host_lock;		   /* csv_keys_host_lock(); -1: none */
 	struct csv_bdev_full full;
+	struct csv_witnesses *witnesses; /* NULL: read-only, or not on a LUN */
 	struct csv_super sb;
 	const struct csv_mount_kind *kind;
 	void *kind_data;

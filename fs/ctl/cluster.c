@@ -30,6 +30,7 @@
 #include "fs/ctl/keys.h"
 #include "fs/ctl/link.h"
 #include "fs/ctl/redirect.h"
+#include "fs/disk/witness.h"
 #include "fs/lock/cache.h"
 #include "fs/lease/lease.h"
 #include "fs/lock/volume.h"
@@ -257,6 +258,13 @@ static void note_through(void *arg, const char *node)
 	csv_health_through(arg, node);
 }
 
+static enum csv_err check_rollback(void *arg, csv_block_reader read, struct csv_bdev *dev)
+{
+	struct csv_mount *m = arg;
+
+	return csv_witnesses_check(m->witnesses, m->slot, read, dev);
+}
+
 void csv_mount_guard(struct csv_mount *m, uint64_t key)
 {
 	struct csv_bdev_guard g = {
@@ -268,6 +276,7 @@ void csv_mount_guard(struct csv_mount *m, uint64_t key)
 		.path_timeout_ms = m->opts.path_timeout_ms,
 		.relay = find_relay,
 		.through = note_through,
+		.check_rollback = check_rollback,
 	};
 
 	m->dev->ops->set_guard(m->dev, &g);

@@ -128,7 +128,9 @@ enum csv_err csv_mount_quiesce(struct csv_mount *m)
 	csv_discard_settle(&m->fs);
 	if (err == CSV_OK)
 		err = csv_data_flush(m->data);
-	return err;
+	if (err == CSV_OK) /* J9: a snapshot or a successor finds no stamp overdue */
+		csv_journal_stamp(&m->fs);
+	return err == CSV_OK ? csv_fs_state(&m->fs) : err;
 }
 
 enum csv_err csv_mount_give_volume(void *arg)

@@ -5,6 +5,7 @@
 #include "fs/disk/buf_priv.h"
 #include "fs/disk/geometry.h"
 #include "fs/disk/super.h"
+#include "fs/disk/witness.h"
 
 _Thread_local bool csv_cache_only;
 
@@ -33,6 +34,8 @@ static enum csv_err cbuf_load(struct csv_fs *fs, struct csv_cbuf *b, uint32_t ma
 		err = cbuf_expect(b, magic, owner);
 	if (err == CSV_OK && verify)
 		err = verify(&fs->sb, b->pub.data, NULL);
+	if (err == CSV_OK)
+		csv_witness_note_block(fs->witnesses, CSV_WITNESS_READ, page);
 	if (err != CSV_OK && lazy) {
 		csv_block_init(b->pub.data, fs->sb.uuid, magic, b->pub.block, owner, 0);
 		b->fresh = true;

@@ -15,6 +15,7 @@
 #include <time.h>
 
 #include "fs/disk/super.h"
+#include "fs/disk/witness.h"
 #include "fs/journal/shadow.h"
 #include "lib/bug.h"
 
@@ -171,6 +172,9 @@ static enum csv_err collect(struct csv_journal *j, const struct csv_res *res, un
 /* Step 3. */
 static void mark_home(struct csv_journal *j, struct csv_jimage **img, size_t n)
 {
+	for (size_t i = n; i-- > 0;)
+		if (csv_witness_note_block(j->fs->witnesses, CSV_WITNESS_HOME, img[i]->data))
+			break;
 	pthread_mutex_lock(&j->mutex);
 	for (size_t i = 0; i < n; i++) {
 		struct csv_cbuf *b = img[i]->buf;
@@ -243,12 +247,9 @@ enum csv_err csv_home_trim(struct csv_journal *j)
 	pthread_mutex_unlock(&j->mutex);
 	if (!moved)
 		return CSV_OK;
-	err = csv_fs_state(j->fs);
-	if (err == CSV_OK)
-		err = csv_jhead_write(j->fs->dev, &j->fs->sb, &h);
+	err = csv_stamp_write_head(j, &h, CSV_IO_PATIENT);
 	if (err != CSV_OK)
 		return err;
-	j->head_version = h.version;
 	pthread_mutex_lock(&j->mutex);
 	j->tail_pos = h.tail_pos;
 	j->tail_seq = h.tail_seq;
@@ -372,6 +373,8 @@ void *csv_home_main(void *arg)
 		pthread_mutex_unlock(&j->mutex);
 		if (due && !stop && csv_fs_state(j->fs) == CSV_OK)
 			home(j, NULL, 0);
+		if (!stop)
+			csv_stamp_tick(j);
 	} while (!stop);
 	return NULL;
 }

@@ -18,6 +18,7 @@
 #include <sys/mman.h>
 #include <time.h>
 
+#include "fs/disk/witness.h"
 #include "fs/journal/shadow.h"
 
 #define LARGE_BLOCKS 64u
@@ -144,6 +145,14 @@ static enum csv_err freeze(struct csv_journal *j)
 	return err;
 }
 
+static void note_witness(struct csv_journal *j, const struct csv_jtxn *t)
+{
+	uint32_t pos = csv_jring_add(j->ring, t->pos, t->rec_blocks - 1);
+	struct csv_witness seen = { .kind = CSV_WITNESS_COMMIT, .block = j->start + pos, .seq = t->seq };
+
+	csv_witness_note(j->fs->witnesses, &seen);
+}
+
 /*
  * Step 4: the images become what checkpoints write (J5).  The hooks discard and reuse freed blocks (J2).  So they run
  * when a successor would no longer write over the record, and before any thread can give their groups away.
@@ -154,6 +163,7 @@ void csv_commit_durable(struct csv_journal *j, struct csv_jtxn *t)
 		pthread_mutex_lock(&j->mutex);
 		csv_shadow_durable(j, t->tid, t->seq + 1, csv_jring_add(j->ring, t->pos, t->rec_blocks));
 		pthread_mutex_unlock(&j->mutex);
+		note_witness(j, t);
 	}
 	csv_journal_run_hooks(&t->hooks, CSV_OK);
 	pthread_mutex_lock(&j->mutex);

@@ -80,6 +80,11 @@ enum csv_err csv_journal_untouched(struct csv_bdev *dev, const struct csv_super 
 
 enum csv_err csv_jhead_write(struct csv_bdev *dev, const struct csv_super *sb, struct csv_jhead *h)
 {
+	return csv_jhead_write_with(dev, sb, h, CSV_IO_PATIENT);
+}
+
+enum csv_err csv_jhead_write_with(struct csv_bdev *dev, const struct csv_super *sb, struct csv_jhead *h, unsigned flags)
+{
 	uint64_t blkno = h->start;
 	struct csv_disk_jhead *d = aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE);
 	enum csv_err err;
@@ -93,7 +98,7 @@ enum csv_err csv_jhead_write(struct csv_bdev *dev, const struct csv_super *sb, s
 	d->tail_seq = csv_le64_of(h->tail_seq);
 	csv_block_seal(d, blkno);
 	/* Blocks before the tail are overwritten next: a head that is not durable would lead replay into them. */
-	err = csv_bdev_write(dev, blkno << CSV_BLOCK_SHIFT, d, CSV_BLOCK_SIZE, CSV_IO_FUA | CSV_IO_PATIENT);
+	err = csv_bdev_write(dev, blkno << CSV_BLOCK_SHIFT, d, CSV_BLOCK_SIZE, CSV_IO_FUA | flags);
 	if (err == CSV_OK)
 		h->version++;
 	free(d);

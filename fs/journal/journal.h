@@ -111,6 +111,10 @@ void csv_journal_set_interval(struct csv_fs *fs, unsigned ms);
 /* The slot's journal is clean, or a crashed predecessor has left its shadow (shadow.h).  Starts the commit thread. */
 enum csv_err csv_journal_open(struct csv_fs *fs, struct csv_why *why);
 enum csv_err csv_journal_close(struct csv_fs *fs);
+/* From now on the volume notes its witnesses in `w`, unless that is NULL (J9).  `crashed`: a stamp may be overdue. */
+void csv_journal_use_witnesses(struct csv_fs *fs, struct csv_witnesses *w, bool crashed);
+/* Stamps the journal's head now if writes have become durable since the last stamp, even if the journal is quiet. */
+void csv_journal_stamp(struct csv_fs *fs);
 struct csv_journal_stats {
 	uint64_t commits, blocks_journalled, blocks_home, checkpoints;
 };

@@ -10,6 +10,7 @@
  *   checkpoint.c  images home, tail forward, sync of one lock
  *   tags.c        the buffers of one lock
  *   head.c        first block of a journal
+ *   stamp.c       the head as a witness against a rollback
  *   scan.c        reading a journal back; replay.c what recovery does with it
  *   shadow.c      copies in shared memory; inherit.c what a successor does with them
  *   journal.c     open, close
@@ -91,6 +92,12 @@ struct csv_jdirect {
 	bool awaited;     /* the commit thread waits for its end; under the mutex */
 };
 
+/* The time and the device's counters when the head was last written. */
+struct csv_jstamp {
+	uint64_t ns, writes, flushes;
+	bool unflushed; /* some of these writes were not durable yet */
+};
+
 struct csv_journal {
 	struct csv_fs *fs;
 	uint64_t start;         /* block of the head */
@@ -98,6 +105,7 @@ struct csv_journal {
 
 	pthread_mutex_t home_lock; /* one writer of home blocks and of the head at a time */
 	uint64_t head_version;  /* home_lock */
+	struct csv_jstamp stamp; /* home_lock */
 
 	pthread_mutex_t mutex;  /* all below */
 	pthread_cond_t wake;    /* the commit thread, and operations that wait for the end of `quiet` */
@@ -200,6 +208,14 @@ enum csv_err csv_jhead_read(struct csv_bdev *dev, const struct csv_super *sb, ui
 			    struct csv_why *why);
 /* Durable when it returns; version grows by one, also in *h. */
 enum csv_err csv_jhead_write(struct csv_bdev *dev, const struct csv_super *sb, struct csv_jhead *h);
+/* The same, but it waits for a full array only with CSV_IO_PATIENT in `flags`. */
+enum csv_err csv_jhead_write_with(struct csv_bdev *dev, const struct csv_super *sb, struct csv_jhead *h, unsigned flags);
+
+/* stamp.c */
+/* Writes the head of the open journal, and notes it as a witness; home_lock held. */
+enum csv_err csv_stamp_write_head(struct csv_journal *j, struct csv_jhead *h, unsigned flags);
+/* Stamps the head if that is due; no lock held. */
+void csv_stamp_tick(struct csv_journal *j);
 
 /* scan.c: a journal read back through a window of a few MiB, however long it is. */
 struct csv_jscan_txn {

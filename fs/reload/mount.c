@@ -7,6 +7,7 @@
 #include "fs/ctl/link.h"
 #include "fs/ctl/restart.h"
 #include "fs/ctl/volops.h"
+#include "fs/disk/witness.h"
 #include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
 #include "fs/reload/parts.h"
@@ -24,6 +25,11 @@ CSV_TABLE(head, CSV_COLUMN(fd), CSV_COLUMN(lun), CSV_COLUMN(run_dir), CSV_COLUMN
 CSV_TABLE(mount, CSV_COLUMN(slot), CSV_COLUMN(incarnation), CSV_COLUMN(nodeid), CSV_COLUMN(flags), CSV_COLUMN(ag_hint),
 	  CSV_COLUMN(health.since));
 CSV_OPTIONAL_TABLE(restarts, CSV_COLUMN(restarts));
+#undef ROW
+
+#define ROW struct csv_witness
+CSV_OPTIONAL_TABLE(witness, CSV_COLUMN(kind), CSV_COLUMN(slot), CSV_COLUMN(block), CSV_COLUMN(version),
+		   CSV_COLUMN(seq));
 #undef ROW
 
 #define ROW struct csv_freeze
@@ -113,9 +119,21 @@ void reload_mount_describe(struct csv_mount *m, struct csv_state *s)
 	csv_state_put(s, &fuse_init_table, wire_init_request());
 }
 
+static void save_witness(void *s, const struct csv_witness *seen)
+{
+	csv_state_put(s, &witness_table, seen);
+}
+
+static enum csv_err restore_witness(void *witnesses, void *row)
+{
+	csv_witness_note(witnesses, row);
+	return CSV_OK;
+}
+
 void reload_mount_save(struct csv_mount *m, struct csv_state *s)
 {
 	reload_mount_describe(m, s);
+	csv_witnesses_each(m->witnesses, save_witness, s);
 	csv_state_put(s, &freeze_table, &m->volops->freeze);
 	if (m->kind == &csv_mount_cluster)
 		save_link(m->kind_data, s);
@@ -140,6 +158,13 @@ static enum csv_err check_slot(struct csv_mount *m, struct csv_why *why)
 	return CSV_OK;
 }
 
+static enum csv_err check_rollback(struct csv_mount *m, struct csv_why *why)
+{
+	enum csv_err err = csv_witnesses_check(m->witnesses, m->slot, csv_witness_read, m->dev);
+
+	return err == CSV_STALE ? csv_fail(why, err, "", "%s", CSV_ROLLED_BACK) : err;
+}
+
 /* R3: these are the steps of F2, because the session may be a new one. */
 enum csv_err csv_mount_resume_key(struct csv_mount *m, uint64_t key, struct csv_why *why)
 {
@@ -148,7 +173,9 @@ enum csv_err csv_mount_resume_key(struct csv_mount *m, uint64_t key, struct csv_
 	TRY(check_slot(m, why));
 	TRY(csv_mount_register_key(m, key, why));
 	err = check_slot(m, why);
-	if (err == CSV_FENCED)
+	if (err == CSV_OK)
+		err = check_rollback(m, why);
+	if (err == CSV_FENCED || err == CSV_STALE)
 		m->dev->ops->pr_register(m->dev, 0);
 	if (err == CSV_OK)
 		csv_mount_guard(m, key);
@@ -203,6 +230,7 @@ static enum csv_err rejoin(struct csv_mount *m, void *arg, struct csv_why *why)
 	TRY(csv_state_get(j->state, &restarts_table, m));
 	TRY(csv_state_get(j->state, &freeze_table, &m->volops->freeze));
 	TRY(csv_state_get(j->state, &local_table, &claim));
+	TRY(csv_state_each(j->state, &witness_table, restore_witness, m->witnesses));
 	TRY(m->kind == &csv_mount_cluster ? rejoin_cluster(m, j, why) : csv_local_resume(m, &claim, why));
 	return m->crashed ? csv_bdev_take_over(m->dev) : CSV_OK;
 }

@@ -80,6 +80,13 @@ enum csv_slot_verdict {
 	CSV_VERDICT_UNSURE,       /* block unreadable: try again, send nothing else */
 };
 
+/* Reads one 4096-byte block. */
+typedef enum csv_err (*csv_block_reader)(struct csv_bdev *dev, uint64_t block, void *buf);
+
+#define CSV_ROLLED_BACK                                                                                                \
+	"the LUN was rolled back to an older state and has lost writes; stop the VMs, unmount on all nodes, and run "  \
+	"csvadm check"
+
 /*
  * Way back after a session loss or reservation conflict (F2).  The device sends
  * nothing until it has read `slot_block` and judge() has said ALIVE, then
@@ -97,6 +104,11 @@ struct csv_bdev_guard {
 	unsigned (*relay)(void *arg, unsigned index, struct csv_relay *relay);
 	/* Optional.  Names the relay's node, just before the state becomes REDIRECTED. */
 	void (*through)(void *arg, const char *node);
+	/*
+	 * Optional.  Returns STALE if the LUN has been rolled back (J9), or an error of `read`.  It runs without the guard's
+	 * locks, so it may outlast the removal of the guard, but not the close of the device.
+	 */
+	enum csv_err (*check_rollback)(void *arg, csv_block_reader read, struct csv_bdev *dev);
 };
 
 /* SCSI persistent reservations (SPC-4 5.12, 6.15, 6.16). Types as in SPC-4 table "persistent reservation type". */

@@ -6,7 +6,7 @@
  *  2. It waits until each of its commands has been answered or has lost its session, and until a path answers.
  *  3. The guard reads the slot block, and the owner judges it.
  *  4. The guard ends any old session that may still execute writes, and registers the key.
- *  5. It reads the slot block again, and the owner judges it again.
+ *  5. It reads the slot block again, and the owner judges it again.  The owner then checks for a rollback (J9).
  *  6. The back end resends the requests that it holds.
  *
  * Why no write passes after a fence: a recoverer marks the slot before it preempts the key (F5).  If its PREEMPT comes
@@ -48,6 +48,9 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 		return CSV_PATH_FENCED;
 	case CSV_GUARD_OTHER_LUN:
 		*reason = "another LUN answers under this name";
+		return CSV_PATH_FAILED;
+	case CSV_GUARD_ROLLBACK:
+		*reason = CSV_ROLLED_BACK;
 		return CSV_PATH_FAILED;
 	case CSV_GUARD_ABANDONED:
 		return CSV_PATH_FAILED;
@@ -323,7 +326,7 @@ enum csv_path_state csv_guard_settle(struct csv_guard *g, enum csv_guard_outcome
 	enum csv_path_state state = csv_guard_decide(outcome, may_resend, refused_too_long, &reason);
 
 	/* Step 4 may have registered the key, and a fenced host must not leave it for others to preempt. */
-	if (state == CSV_PATH_FENCED || outcome == CSV_GUARD_ABANDONED)
+	if (state == CSV_PATH_FENCED || outcome == CSV_GUARD_ABANDONED || outcome == CSV_GUARD_ROLLBACK)
 		g->ops->unregister(g->dev);
 	if (is_final(state))
 		end_path(g, state, reason ? reason : g->ops->lost_without_owner);
@@ -386,6 +389,15 @@ static enum csv_guard_outcome register_again(struct csv_guard *g)
 	return outcome_of(err == CSV_CONFLICT ? CSV_OK : err);
 }
 
+/* J9.  The reads may hang, and `callbacks` must stay free for the thread that enforces the path timeout. */
+static enum csv_guard_outcome check_rollback(struct csv_guard *g)
+{
+	struct csv_bdev_guard owner = last_owner(g);
+	enum csv_err err = owner.check_rollback ? owner.check_rollback(owner.arg, g->ops->read_block, g->dev) : CSV_OK;
+
+	return err == CSV_STALE ? CSV_GUARD_ROLLBACK : outcome_of(err);
+}
+
 enum csv_guard_outcome csv_guard_verify(struct csv_guard *g)
 {
 	enum csv_guard_outcome outcome;
@@ -407,6 +419,8 @@ enum csv_guard_outcome csv_guard_verify(struct csv_guard *g)
 	}
 	if (outcome == CSV_GUARD_VERIFIED)
 		outcome = check_slot(g, block);
+	if (outcome == CSV_GUARD_VERIFIED)
+		outcome = check_rollback(g);
 	if (outcome == CSV_GUARD_VERIFIED)
 		g->unconfirmed = false;
 	free(block);

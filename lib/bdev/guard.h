@@ -24,6 +24,7 @@ enum csv_guard_outcome {
 	CSV_GUARD_ABANDONED, /* the owner left after the key was registered again, and before it judged the slot */
 	CSV_GUARD_UNSURE,    /* the LUN answers, but a step failed */
 	CSV_GUARD_LOST,      /* the LUN does not answer on this path */
+	CSV_GUARD_ROLLBACK,  /* the LUN has lost writes that were durable (J9) */
 };
 
 /*

@@ -2,19 +2,21 @@
 """J4 through the mount, with default settings: a target that restarts or a path that is cut costs time, not data.
 
 tgtd has no cache of its own to lose, so these tests undo unflushed writes in its backing file while it is stopped.
+The last tests also undo flushed writes, which the nodes must notice (J9).
 """
 import errno
 import os
+import subprocess
 import uuid
 
 import pytest
 
 import records
 from agents import Agent, Recorder
-from commands import volume
+from commands import adm, volume
 from daemons import crash
 from harness import csvfs
-from harness.instance import MOUNT_POINT
+from harness.instance import BIN, MOUNT_POINT, VOLUME
 
 BLOCK = 4096
 MIB = 1 << 20
@@ -184,3 +186,83 @@ def test_write_cache_off_and_on(cluster, place):
         cluster.wait_until("n1 to notice the cache",
                            lambda: agent.pwrite("file", "again", 0) and "write cache is on" in log_of(node), SECONDS)
         agent.fsync("file")
+
+
+def copy_lun(source, destination):
+    subprocess.run(["cp", "--sparse=always", source, destination], check=True)
+
+
+def content_of(path):
+    """The blocks that are not zeros, by their offset."""
+    with open(path, "rb", buffering=0) as lun:
+        return {at + i: hash(chunk[i:i + BLOCK]) for at, chunk in data_chunks(lun.fileno())
+                for i in range(0, len(chunk), BLOCK) if chunk[i:i + BLOCK].strip(b"\0")}
+
+
+def wait_for_rollback_alarm(cluster, node):
+    cluster.wait_until(f"{node.name} to fail the volume", lambda: volume(node)["state"] == "failed", SECONDS)
+    reason = volume(node)["reason"]
+    assert "rolled back" in reason and reason.endswith("run csvadm check")
+
+
+def test_rolled_back_lun_is_not_written(cluster, place, tmp_path):
+    """n1 has written since the snapshot.  n2 has only read that, and has been reloaded since."""
+    n1, n2, n3 = cluster.nodes
+    lun, snapshot = cluster.target.backing_file(1), tmp_path / "snapshot.img"
+    adm(n3, "umount", MOUNT_POINT)
+    adm(n1, "volume", "freeze", VOLUME)
+    copy_lun(lun, snapshot)
+    adm(n1, "volume", "thaw", VOLUME)
+    n1.run(["sh", "-c", 'cd "$0" && for i in $(seq 30); do echo $i >f$i; done && sync .', place])
+    n2.run(["ls", "-l", place])
+    adm(n2, "node", "reload")
+    cluster.target.stop()
+    copy_lun(snapshot, lun)
+    cluster.target.start()
+    for node in (n1, n2):
+        assert node.run(["sh", "-c", 'echo new >"$0" && sync "$0"', f"{place}/new"], check=False).returncode != 0
+        wait_for_rollback_alarm(cluster, node)
+    for node in (n1, n2):
+        node.run([BIN / "csvadm", "umount", MOUNT_POINT], check=False)
+        assert not node.mounted(MOUNT_POINT)
+    assert content_of(lun) == content_of(snapshot)
+    adm(n1, "check", cluster.lun)
+    for node in cluster.nodes:
+        csvfs.mount(node, cluster.lun)
+    n2.run(["touch", f"{place}/after"])
+    assert n1.run(["ls", place]).stdout == "after\n"
+
+
+@pytest.mark.parametrize("crashes", [False, True])
+def test_rolled_back_overwrite_with_local_locks(cluster, tmp_path, crashes):
+    node, url, point = cluster.node("n1"), cluster.instance.lun_url(2), "/run/solo"
+    lun, snapshot, log = cluster.target.backing_file(2), tmp_path / "snapshot.img", node.dir / f"solo-{crashes}.log"
+    mount = ["mount", url, point, "-o", f"lock=local,log={log}"]
+    others = set(node.named("csvfs"))
+    node.run(["mkdir", "-p", point])
+    adm(node, "format", url, "--name", "solo", "--slots", "1", "--journal", "8M", "--force")
+    adm(node, *mount)
+    pid, = set(node.named("csvfs")) - others
+    with Agent(node, seconds=SECONDS) as guest:
+        guest.open("disk", f"{point}/disk.img", "O_RDWR|O_CREAT")
+        guest.pwrite("disk", "old", 0)
+        adm(node, "volume", "freeze", point)
+        copy_lun(lun, snapshot)
+        adm(node, "volume", "thaw", point)
+        guest.pwrite("disk", "new", 0)
+        adm(node, "volume", "freeze", point)  # this returns when the overwrite is flushed and stamped
+        adm(node, "volume", "thaw", point)
+        guest.pwrite("disk", "unflushed", 0)
+        cluster.target.stop()
+        copy_lun(snapshot, lun)
+        if crashes:
+            crash(node, pid)
+        cluster.target.start()
+        alarm = f"cannot continue the mount on {point}" if crashes else "state failed"
+        cluster.wait_until("the alarm", lambda: f"{alarm}: the LUN was rolled back" in log.read_text(), SECONDS)
+    node.run(["umount", point])
+    cluster.wait_until("csvfs to end", lambda: set(node.named("csvfs")) <= others, SECONDS)
+    assert content_of(lun) == content_of(snapshot)
+    adm(node, *mount)
+    assert node.run(["cat", f"{point}/disk.img"]).stdout == "old"
+    adm(node, "umount", point)

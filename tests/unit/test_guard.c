@@ -189,6 +189,33 @@ static void test_unconfirmed_key_is_removed(void **state)
 	assert_int_equal(csv_guard_verify(&t.g), CSV_GUARD_VERIFIED);
 }
 
+static enum csv_err check_rollback(void *arg, csv_block_reader read, struct csv_bdev *dev)
+{
+	assert_ptr_equal(read, read_block);
+	trace("compare");
+	return *(enum csv_err *)arg;
+}
+
+/* J9 */
+static void test_rollback(void **state)
+{
+	enum csv_err answers[] = { CSV_OK, CSV_UNREACH, CSV_IO, CSV_STALE };
+	const enum csv_guard_outcome outcomes[] = { CSV_GUARD_VERIFIED, CSV_GUARD_LOST, CSV_GUARD_UNSURE,
+						    CSV_GUARD_ROLLBACK };
+	struct csv_bdev_guard checking = owner;
+
+	checking.check_rollback = check_rollback;
+	for (size_t i = 0; i < COUNT(answers); i++) {
+		start((struct script){ 0 }, false);
+		checking.arg = &answers[i];
+		csv_guard_set_owner(&t.g, &checking);
+		assert_int_equal(csv_guard_verify(&t.g), outcomes[i]);
+	}
+	assert_int_equal(csv_guard_settle(&t.g, CSV_GUARD_ROLLBACK, true, false), CSV_PATH_FAILED);
+	assert_string_equal(t.trace, "read register reserve read compare unregister stop failed UNREACH");
+	assert_string_equal(t.reason, CSV_ROLLED_BACK);
+}
+
 static void test_tool_sends_no_command(void **state)
 {
 	start((struct script){ 0 }, false);
@@ -397,6 +424,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_steps),
 		cmocka_unit_test(test_unconfirmed_key_is_removed),
+		cmocka_unit_test(test_rollback),
 		cmocka_unit_test(test_tool_sends_no_command),
 		cmocka_unit_test(test_every_state_with_every_outcome),
 		cmocka_unit_test(test_owner_hears_of_each_change_once),
