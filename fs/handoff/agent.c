@@ -224,7 +224,7 @@ enum csv_ho_outcome csv_ho_agent_knows(const struct csv_ho_agent *a, unsigned vo
 {
 	if (a->src) /* the deciding volume commits only when all others have answered HELD */
 		return has_given(a) || a->held ? CSV_HO_NONE : CSV_HO_KEPT;
-	if (a->handles == CSV_HO_H_PLAIN) /* not armed, or no party to it */
+	if (a->handles == CSV_HO_H_PLAIN && !a->watching) /* not armed, or no party to it */
 		return CSV_HO_KEPT;
 	return a->handles == CSV_HO_H_LEASED && (!vol || runs) ? CSV_HO_MOVED : CSV_HO_NONE;
 }
@@ -234,10 +234,11 @@ enum csv_ho_outcome csv_ho_deciding_says(enum csv_ho_outcome read, bool untouche
 	return read == CSV_HO_KEPT && untouched && here == CSV_HO_MOVED ? CSV_HO_MOVED : read;
 }
 
-bool csv_ho_agent_follow(struct csv_ho_agent *a, enum csv_ho_outcome outcome, enum csv_ho_outcome here,
+bool csv_ho_agent_follow(struct csv_ho_agent *a, enum csv_ho_outcome outcome, enum csv_ho_outcome here, bool tentative,
 			 struct csv_ho_agent_acts *out)
 {
 	bool moved = outcome == CSV_HO_MOVED;
+	bool expects = a->dst && (a->handles == CSV_HO_H_ARMED || a->watching);
 
 	CSV_ASSERT(outcome && here && !a->running);
 	a->again = CSV_HO_NOTHING;
@@ -252,17 +253,19 @@ bool csv_ho_agent_follow(struct csv_ho_agent *a, enum csv_ho_outcome outcome, en
 	}
 	if (a->src)
 		csv_ho_agent_order(a, moved ? CSV_HO_REVOKE : CSV_HO_RESUME, outcome, out);
-	else if (moved && a->handles == CSV_HO_H_ARMED)
+	else if (moved && expects)
 		job(a, CSV_HO_ACTIVATE, out);
 	csv_ho_agent_order(a, CSV_HO_DECIDED, outcome, out);
-	return true;
+	a->watching = tentative && (moved ? a->src : expects);
+	return !a->watching;
 }
 
 void csv_ho_agent_give_up(struct csv_ho_agent *a, struct csv_ho_agent_acts *out)
 {
 	a->again = CSV_HO_NOTHING;
 	a->undecided = false;
-	handles(a, CSV_HO_H_REVOKED, out);
+	if (!a->watching) /* else they are stopped already, and the open handles may be a later VM's */
+		handles(a, CSV_HO_H_REVOKED, out);
 }
 
 /* ---- rules ---- */

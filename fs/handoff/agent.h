@@ -52,6 +52,7 @@ struct csv_ho_agent {
 	bool committed;              /* our transaction gave the leases away */
 	bool held;                   /* HOLD was answered with yes: a COMMIT is promised */
 	bool early;                  /* source: parked by EXPECT; ends with the next job, RESUME, or csv_ho_agent_again() */
+	bool watching;               /* without a record: we do not have the disks, but they may still come here */
 	enum csv_ho_verb again;      /* a job that is to be run again: nobody else will do it; NOTHING: none */
 };
 
@@ -96,8 +97,11 @@ enum csv_ho_outcome csv_ho_deciding_says(enum csv_ho_outcome read, bool untouche
 /*
  * One step towards `outcome`, which is what the deciding volume's leases say (H8).  here: what those of this volume
  * say.  Neither is NONE.  True: with *out carried out all is done; else the leases are to be read again in a while.
+ *
+ * tentative: a COMMIT or RETURN of the other side may still be in flight, and reverse the outcome.  The side without the
+ * disks then stops its handles as usual, and is `watching`.  The caller may forget a watching agent at any time.
  */
-bool csv_ho_agent_follow(struct csv_ho_agent *a, enum csv_ho_outcome outcome, enum csv_ho_outcome here,
+bool csv_ho_agent_follow(struct csv_ho_agent *a, enum csv_ho_outcome outcome, enum csv_ho_outcome here, bool tentative,
 			 struct csv_ho_agent_acts *out);
 /* It cannot be found out, or the other side does not do its part: the handles here never write again. */
 void csv_ho_agent_give_up(struct csv_ho_agent *a, struct csv_ho_agent_acts *out);

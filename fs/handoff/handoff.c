@@ -418,8 +418,12 @@ static void settle(struct csv_handoffs *hs, struct ho_bundle *b)
 
 	carry_out(hs, b, &acts);
 	b->again_ns = now_ns(hs) + AGAIN_NS;
-	if (over)
+	if (b->agent.watching)
+		csv_ho_unpin_uses(hs, b);
+	if (over) {
+		csv_ho_lost_end(hs, b);
 		forget(hs, b);
+	}
 }
 
 /* Another volume asks, or the deciding one answers. */
@@ -432,6 +436,7 @@ static void on_look(struct csv_handoffs *hs, const struct csv_msg_look *look)
 	} else if (b && b->lost_ns && !b->verdict) {
 		b->verdict = (enum csv_ho_outcome)look->outcome;
 		b->untouched = look->untouched;
+		b->unmarked = look->unmarked;
 		settle(hs, b);
 	}
 }

@@ -63,6 +63,7 @@ struct ho_bundle {
 	struct csv_msg_image deciding; /* whose lease tells then; its epoch at the prepare */
 	enum csv_ho_outcome verdict;  /* and what it has told; NONE: nothing yet */
 	bool untouched;		      /* it still had that epoch */
+	bool unmarked;		      /* it had moved, and had no run mark */
 	enum csv_err told;	      /* what was logged of the job that is repeated; OK: nothing */
 };
 
@@ -158,6 +159,8 @@ enum csv_err csv_ho_quiet(struct csv_handoffs *hs, struct ho_bundle *b, uint64_t
 /* ---- handoff_lost.c ---- */
 /* What is to be done next about a handoff without a record is added to *acts.  True: then it is over; else call again. */
 bool csv_ho_lost_step(struct csv_handoffs *hs, struct ho_bundle *b, struct csv_ho_agent_acts *acts);
+/* It is over.  A destination that has the disks records that, so that the source can stop watching. */
+void csv_ho_lost_end(struct csv_handoffs *hs, const struct ho_bundle *b);
 /* Of the deciding volume: tells another one what its lease says, or nothing if that cannot be read. */
 void csv_ho_lost_answer(struct csv_handoffs *hs, const struct csv_msg_look *question);
 /* ---- pull.c ---- */

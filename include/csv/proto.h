@@ -299,6 +299,7 @@ struct csv_msg_look {
 	struct csv_msg_image deciding;
 	uint32_t outcome;           /* enum csv_ho_outcome; NONE: the question */
 	uint32_t untouched;         /* answer: the lease still has deciding.epoch */
+	uint32_t unmarked;          /* answer: it has moved, and has no run mark; 0 before release 0.3.0 */
 };
 /* What the destination's csvfs wants when QEMU there waits for a migration that has no hook. */
 struct csv_msg_pull {

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Every csvlockd dies in the middle of a handoff on two volumes, and its record with them: the leases decide (H8)."""
+import contextlib
 import subprocess
 
 import pytest
@@ -22,18 +23,25 @@ CASES = [("commit", SOURCE, "HOLD.answer", SOURCE), ("commit", SOURCE, "COMMIT.q
          ("takeback", DESTINATION, "RETURN.answer", SOURCE)]
 
 
-def lose_record_at(cluster, node, stop, *request, then=None):
-    """No csvlockd is left, and who stood there has gone on, to stand at `then`."""
+@contextlib.contextmanager
+def record_lost_at(cluster, node, stop, *request):
+    """No csvlockd is left. Who stands at the stop stays there until the block ends."""
     hold_at(node, stop)
     with cluster.node(SOURCE).popen(["csvadm", "handoff", *request], stderr=subprocess.DEVNULL):
         try:
             cluster.wait_until(f"somebody to stand at {stop}", held_file(node).exists, 10, every=0.01)
             for each in cluster.nodes:
                 kill_pids(each, lockd_pids(each))
-            if then:
-                stop_file(node).write_text(f"{then} hold", encoding="utf-8")
+            yield
         finally:
             let_go(node)
+
+
+def settled(node, ident):
+    """What each of the node's two csvfs has logged as the outcome."""
+    lines = [line for log in node.dir.glob("csvfs*.log") for line in log.read_text(encoding="utf-8").splitlines()]
+    return [line.rpartition(": ")[2] for line in lines
+            if f"handoff {ident[:8]} " in line and "no csvlockd knows" in line]
 
 
 def states(node):
@@ -46,8 +54,12 @@ def test_one_owner(cluster, disks, pair, verb, at, stop, owner):  # noqa: F811
     ident = prepare(cluster, disks, pair[1])
     if verb == "takeback":
         adm(cluster.node(SOURCE), "handoff", "commit", ident)
-    lose_record_at(cluster, cluster.node(at), stop, verb, ident)
-    cluster.start_lockd(cluster.nodes)
+    with record_lost_at(cluster, cluster.node(at), stop, verb, ident):
+        cluster.start_lockd(cluster.nodes)
+        if stop.endswith(".transaction"):  # the owner to be reads the leases before this transaction reaches them
+            early = "the disks have moved" if owner == SOURCE else "the disks are kept"
+            cluster.wait_until("it to give both disks up",
+                               lambda: settled(cluster.node(owner), ident) == [early] * 2, 20)
     cluster.wait_until("both disks to be the owner's", lambda: states(cluster.node(owner)) == ["leased"] * 2, 20)
     assert writes(has) == [0, 0]
     assert all(writes(has_not))
@@ -59,11 +71,25 @@ def test_one_owner(cluster, disks, pair, verb, at, stop, owner):  # noqa: F811
         cluster.wait_until("the disks to be free", lambda: all(opens(third, path) for path in disks), 10)
 
 
+def test_source_stops_watching(cluster, disks, pair):  # noqa: F811
+    """The destination records that the disks stay, although its VM writes nothing. The source is then free to reload."""
+    n1 = cluster.node(SOURCE)
+    ident = prepare(cluster, disks, pair[1])
+    with record_lost_at(cluster, cluster.node(DESTINATION), "ACTIVATE.answer", "commit", ident):
+        pass
+    cluster.start_lockd(cluster.nodes)
+    cluster.wait_until("the source to settle", lambda: settled(n1, ident) == ["the disks have moved"] * 2, 20)
+    cluster.wait_until("a reload", lambda: n1.run(["csvadm", "node", "reload"], check=False).returncode == 0, 20)
+    assert all(writes(pair[0]))
+    assert writes(pair[1]) == [0, 0]
+
+
 def test_source_dies_as_well(cluster, disks, pair):  # noqa: F811
     """Nobody is left to give the second volume's disk: the VM is not left waiting, and can be started anew."""
     (n1, n2, n3), destination = cluster.nodes, pair[1]
     ident = prepare(cluster, disks, destination)
-    lose_record_at(cluster, n1, "COMMIT.answer", "commit", ident, then="COMMIT.home")
+    with record_lost_at(cluster, n1, "COMMIT.answer", "commit", ident):
+        stop_file(n1).write_text("COMMIT.home hold", encoding="utf-8")
     cluster.wait_until("the first volume's leases to be home", held_file(n1).exists, 10)
     cluster.kill(SOURCE)
     cluster.start_lockd([n2, n3])

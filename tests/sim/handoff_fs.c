@@ -338,6 +338,9 @@ bool ho_follow(struct world *w, unsigned v, unsigned n)
 	enum csv_ho_outcome here = look(w, v, n), outcome = look(w, 0, n);
 	enum csv_ho_outcome known = csv_ho_agent_knows(&x->agent, v, x->run_marked);
 	struct csv_ho_agent_acts acts = { 0 };
+	const struct lease *deciding = &w->lease[0][0];
+	bool untouched = w->away[0] || !w->node[SRC].fs[0].agent.committed;
+	bool tentative = !known && (n == SRC ? deciding->ours && !deciding->run : untouched);
 
 	if (!x->lost || !here)
 		return false;
@@ -349,11 +352,11 @@ bool ho_follow(struct world *w, unsigned v, unsigned n)
 		outcome = csv_ho_deciding_says(outcome, w->away[0], here);
 	if (!outcome)
 		return false;
-	x->lost = !csv_ho_agent_follow(&x->agent, outcome, here, &acts);
+	x->lost = !csv_ho_agent_follow(&x->agent, outcome, here, tentative, &acts);
 	ho_trace(w, "n%u.%u finds %s, here %s", n + 1, v, csv_ho_outcome_name(outcome), csv_ho_outcome_name(here));
 	x->run_marked |= !x->lost; /* the gate is opened: nothing can be taken back any more */
 	carry_out(w, v, n, &acts);
-	return !x->lost || x->agent.running;
+	return !x->lost || acts.n;
 }
 
 void ho_give_up(struct world *w, unsigned v, unsigned n)

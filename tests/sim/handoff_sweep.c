@@ -203,10 +203,14 @@ static void guests_turn(struct run *r)
 
 /* ---- faults ---- */
 
-/* Its restart takes longer than whatever is under way. */
+/* Its restart takes longer than whatever is under way, or than all but the work of one side. */
 static bool lose_records(struct run *r)
 {
+	unsigned slow = ho_any(&r->w, 3);
+
 	ho_lose_records(&r->w);
+	if (slow)
+		r->frozen |= ((1u << VOLS) - 1) << (FS + (slow == 1 ? SRC : DST) * VOLS);
 	r->frozen |= 1u << (RESTART + SRC) | 1u << (RESTART + DST);
 	return r->lost = true;
 }
@@ -304,7 +308,7 @@ static void judge_loss(struct world *w, bool alone)
 		unsigned n = i % 2, v = i / 2;
 		const struct fs *x = &w->node[n].fs[v];
 
-		if (x->lost && alone)
+		if (x->lost && !x->agent.watching && alone)
 			ho_violated(w, "without a record it is not settled", n);
 		if (x->lost)
 			ho_give_up(w, v, n);
