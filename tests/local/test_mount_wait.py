@@ -2,6 +2,7 @@
 """A mount waits for a late LUN and for the end of an unmounted csvfs, and csvfs logs to the journal."""
 import os
 import select
+import shutil
 import signal
 import socket
 import subprocess
@@ -86,3 +87,16 @@ def test_where_csvfs_logs(volume, journald, options, where):
     assert list(logs) == [where] and "volume test mounted" in logs[where]
     if where == "journal":
         assert "PRIORITY=6\nSYSLOG_FACILITY=3\nSYSLOG_IDENTIFIER=csvfs\nMESSAGE=volume test mounted" in logs[where]
+
+
+def test_command_does_not_wait_for_a_csvfs_that_is_mounting(volume):
+    """Between open and mount, /dev/fuse polls like a connection that has ended. A shell plays a csvfs there."""
+    program = shutil.copy("/bin/sh", volume.dir / "csvfs")
+    with open("/dev/fuse", "r+b", buffering=0) as fuse, \
+            subprocess.Popen([program, "-c", "read x", volume.image], stdin=subprocess.PIPE,
+                             pass_fds=[fuse.fileno()]) as mounting:
+        try:
+            subprocess.run([BIN / "csvadm", "--timeout", "3600", *mount_words(volume)[1:]], check=True, timeout=60)
+        finally:
+            mounting.kill()
+    volume.csvadm("umount", volume.mnt)

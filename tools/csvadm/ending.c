@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 #include <dirent.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <poll.h>
@@ -46,15 +47,26 @@ bool csv_process_has_argument(const char *pid, const char *word)
 	return found;
 }
 
-/* The kernel ends the connection when the last mount and its last user are gone. /dev/fuse then reports POLLERR. */
-static bool connection_has_ended(int pidfd, int fuse_fd)
+enum connection { CONNECTION_NONE, CONNECTION_OPEN, CONNECTION_ENDED };
+
+/*
+ * The kernel ends the connection when the last mount and its last user are gone. /dev/fuse then reports POLLERR, but it
+ * also does so until it is mounted. Only in that case does a write fail with EPERM; otherwise the kernel rejects one
+ * byte as too short. The write comes first, because the mount may happen between the two calls.
+ */
+static enum connection connection_of(int pidfd, int fuse_fd)
 {
 	struct pollfd p = { .fd = (int)syscall(SYS_pidfd_getfd, pidfd, fuse_fd, 0) };
-	bool ended = p.fd >= 0 && poll(&p, 1, 0) > 0 && p.revents & POLLERR;
+	enum connection state = CONNECTION_OPEN;
 
-	if (p.fd >= 0)
-		close(p.fd);
-	return ended;
+	if (p.fd < 0)
+		return state;
+	if (write(p.fd, "", 1) < 0 && errno == EPERM)
+		state = CONNECTION_NONE;
+	else if (poll(&p, 1, 0) > 0 && p.revents & POLLERR)
+		state = CONNECTION_ENDED;
+	close(p.fd);
+	return state;
 }
 
 static bool is_same_lun(const struct statx *a, const struct statx *b)
@@ -66,7 +78,8 @@ static bool is_same_lun(const struct statx *a, const struct statx *b)
 
 /* What the open descriptors of a csvfs say about it. */
 struct descriptors {
-	bool has_lun, has_fuse, connection_ended;
+	bool has_lun;
+	enum connection connection;
 };
 
 /* file: the LUN's status, or NULL if it has none or is of no interest. */
@@ -85,10 +98,12 @@ static struct descriptors read_descriptors(pid_t pid, int pidfd, const struct st
 		if (statx(dirfd(fds), e->d_name, AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO, &st))
 			continue;
 		d.has_lun |= file && is_same_lun(file, &st);
-		if (!d.connection_ended && S_ISCHR(st.stx_mode) &&
+		if (d.connection != CONNECTION_ENDED && S_ISCHR(st.stx_mode) &&
 		    makedev(st.stx_rdev_major, st.stx_rdev_minor) == FUSE_DEVICE) {
-			d.has_fuse = true;
-			d.connection_ended = connection_has_ended(pidfd, atoi(e->d_name));
+			enum connection state = connection_of(pidfd, atoi(e->d_name));
+
+			if (state != CONNECTION_NONE)
+				d.connection = state;
 		}
 	}
 	if (fds)
@@ -98,16 +113,14 @@ static struct descriptors read_descriptors(pid_t pid, int pidfd, const struct st
 
 bool csv_process_has_connection(pid_t pid, int pidfd)
 {
-	struct descriptors d = read_descriptors(pid, pidfd, NULL);
-
-	return d.has_fuse && !d.connection_ended;
+	return read_descriptors(pid, pidfd, NULL).connection == CONNECTION_OPEN;
 }
 
 static bool is_ending(const char *pid, int pidfd, const char *lun, const struct statx *file)
 {
 	struct descriptors d = read_descriptors(atoi(pid), pidfd, file);
 
-	return d.connection_ended && (d.has_lun || csv_process_has_argument(pid, lun));
+	return d.connection == CONNECTION_ENDED && (d.has_lun || csv_process_has_argument(pid, lun));
 }
 
 void csv_wait_for_ending_csvfs(const char *lun, int timeout_ms)
