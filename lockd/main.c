@@ -16,6 +16,7 @@
 #include "lockd/daemon/dlm.h"
 #include "lockd/daemon/paths.h"
 #include "lockd/daemon/reload.h"
+#include "lockd/daemon/reserve.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/daemon/supervise.h"
 #include "lockd/vm/versions.h"
@@ -179,16 +180,6 @@ static int serve(int beat_fd, const char *news, void *arg)
 	return 0;
 }
 
-static int trial(void)
-{
-	static struct csv_daemon_conf conf;
-	struct csv_why why;
-
-	csv_log_set_level(CSV_LOG_ERROR); /* any output fails the trial; the real start logs the warnings */
-	csv_why_init(&why);
-	return csv_reload_verdict(csv_conf_load(&conf, NULL, &why), &why);
-}
-
 /* `reloaded`: the program before this one has set CSV_CONFIG, and has gone into the background. */
 static int run(int argc, char **argv, bool reloaded)
 {
@@ -221,6 +212,7 @@ static int run(int argc, char **argv, bool reloaded)
 	supervised.hang_ms = d.conf.watchdog_ms;
 	if (d.conf.realtime)
 		(void)csv_thread_prompt(); /* or a child that hangs in a loop could keep the only processor from us */
+	csv_reserve_open();
 	csv_lockd_reload_offer(&supervised, d.conf.run_dir, d.conf.reattach_ms);
 	return csv_supervise(&supervised);
 }
@@ -229,6 +221,6 @@ int main(int argc, char **argv)
 {
 	csv_version_option("csvlockd", argc, argv);
 	if (argc == 2 && !strcmp(argv[1], CSV_RELOAD_TRIAL))
-		return trial();
+		return csv_lockd_reload_trial();
 	return csv_lockd_reload_end(run(argc, argv, csv_lockd_reload_begin()), argv);
 }

@@ -7,6 +7,7 @@
 #include "lockd/daemon/corosync.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/dlm.h"
+#include "lockd/daemon/reserve.h"
 #include "lockd/vm/facts.h"
 #include "lockd/vm/handoff.h"
 
@@ -217,16 +218,20 @@ static void reconnect_later(struct csv_daemon *d)
 
 void csv_driver_connect(struct csv_daemon *d)
 {
+	static enum csv_err (*const steps[])(struct csv_daemon *, struct csv_why *) = {
+		csv_nodelist_open,
+		csv_verdict_open,
+		csv_group_join,
+	};
 	static bool told;
 	struct csv_why why;
-	enum csv_err err;
+	enum csv_err err = CSV_OK;
 
 	csv_why_init(&why);
-	err = csv_nodelist_open(d, &why);
-	if (!err)
-		err = csv_verdict_open(d, &why);
-	if (!err)
-		err = csv_group_join(d, &why);
+	for (size_t i = 0; !err && i < sizeof(steps) / sizeof(steps[0]); i++) {
+		csv_reserve_spend();
+		err = steps[i](d, &why);
+	}
 	if (err) {
 		csv_verdict_close(d);
 		csv_nodelist_close(d);
@@ -237,7 +242,9 @@ void csv_driver_connect(struct csv_daemon *d)
 		return;
 	}
 	told = false;
+	csv_reserve_spend();
 	csv_facts_open(d);
+	csv_reserve_fill();
 	csv_info("in cluster %s as node %u", d->conf.machine.cluster, d->conf.machine.nodeid);
 }
 

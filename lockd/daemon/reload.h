@@ -17,5 +17,7 @@ void csv_lockd_reload_offer(struct csv_supervised *s, const char *run_dir, unsig
 void csv_lockd_reload_forget(void);
 /* At the end of the program.  Returns its exit code, unless another program is to run. */
 int csv_lockd_reload_end(int code, char **argv);
+/* The trial run (trial.c).  Returns its exit code. */
+int csv_lockd_reload_trial(void);
 
 #endif
