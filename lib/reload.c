@@ -17,11 +17,13 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/env.h"
 #include "lib/host.h"
 #include "lib/log.h"
 
 #define REQUEST_MS 2000
 #define TRIAL_MS 20000
+#define PAUSE_MS 20
 
 /* ---- the socket ---- */
 
@@ -110,28 +112,52 @@ static enum csv_err exchange(int fd, const struct csv_reload_request *request, i
 			(int)sizeof(answer.text) - 1, answer.text);
 }
 
-/* Nobody listens while a daemon changes its program, and a second client would take it for one that cannot reload. */
-static int wait_for_turn(const struct sockaddr_un *address)
+uint64_t csv_reload_deadline(int timeout_ms)
 {
-	char path[sizeof(address->sun_path) + sizeof(".lock")];
-	int fd;
+	return csv_env_system()->mono_ns(csv_env_system()) + (uint64_t)timeout_ms * 1000000;
+}
 
-	snprintf(path, sizeof(path), "%s.lock", address->sun_path);
-	fd = open(path, O_RDONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (fd >= 0)
-		flock(fd, LOCK_EX);
-	return fd;
+bool csv_reload_pause(uint64_t deadline)
+{
+	poll(NULL, 0, PAUSE_MS);
+	return csv_reload_deadline(0) < deadline;
+}
+
+static int open_lock(const char *run_dir, const char *name)
+{
+	struct sockaddr_un address;
+	char path[sizeof(address.sun_path) + sizeof(".lock")];
+
+	if (!address_of(run_dir, name, &address))
+		return -1;
+	snprintf(path, sizeof(path), "%s.lock", address.sun_path);
+	return open(path, O_RDONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+}
+
+/* Nobody listens while a daemon changes its program, and a second client would take it for one that cannot reload. */
+static bool wait_for_turn(int lock, int timeout_ms)
+{
+	uint64_t deadline = csv_reload_deadline(timeout_ms);
+
+	while (flock(lock, LOCK_EX | LOCK_NB) && errno == EWOULDBLOCK) {
+		if (!csv_reload_pause(deadline))
+			return false;
+	}
+	return true;
 }
 
 enum csv_err csv_reload_ask(const char *run_dir, const char *name, const struct csv_reload_request *request,
 			    int timeout_ms, uint32_t *pause_us, struct csv_why *why)
 {
 	struct sockaddr_un address;
-	int turn = address_of(run_dir, name, &address) ? wait_for_turn(&address) : -1;
+	int turn = address_of(run_dir, name, &address) ? open_lock(run_dir, name) : -1;
 	int fd = turn < 0 ? -1 : socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	enum csv_err err;
 
-	if (fd >= 0 && !connect(fd, (const struct sockaddr *)&address, sizeof(address)))
+	if (fd >= 0 && !wait_for_turn(turn, timeout_ms))
+		err = csv_fail(why, CSV_TIMEOUT, "run the command again when that has ended",
+			       "another reload has been running for %d s", timeout_ms / 1000);
+	else if (fd >= 0 && !connect(fd, (const struct sockaddr *)&address, sizeof(address)))
 		err = exchange(fd, request, timeout_ms, pause_us, why);
 	else if (errno == ENOENT || errno == ECONNREFUSED)
 		err = CSV_NOENT;
@@ -143,6 +169,24 @@ enum csv_err csv_reload_ask(const char *run_dir, const char *name, const struct 
 	if (turn >= 0)
 		close(turn);
 	return err;
+}
+
+/* ---- reloads and migrations ---- */
+
+/* Each kind has a byte of one file.  A command locks its own before it looks at the other, so two cannot miss each
+ * other. */
+bool csv_reload_exclude(const char *run_dir, enum csv_reload_party party, int *lock)
+{
+	struct flock own = { .l_type = F_RDLCK, .l_start = party, .l_len = 1 };
+	struct flock other = { .l_type = F_WRLCK, .l_start = !party, .l_len = 1 };
+
+	*lock = open_lock(run_dir, "node");
+	if (*lock < 0 || fcntl(*lock, F_OFD_SETLK, &own) || fcntl(*lock, F_OFD_GETLK, &other) ||
+	    other.l_type == F_UNLCK)
+		return true;
+	close(*lock);
+	*lock = -1;
+	return false;
 }
 
 /* ---- the trial run ---- */

@@ -40,6 +40,17 @@ void csv_reload_answer(int client, const struct csv_why *why, uint64_t pause_ns)
 /* The client's side.  It waits for other clients of that daemon.  NOENT: nobody listens under that name. */
 enum csv_err csv_reload_ask(const char *run_dir, const char *name, const struct csv_reload_request *request,
 			    int timeout_ms, uint32_t *pause_us, struct csv_why *why);
+/* For loops that retry: the time at which one ends, and a short pause that returns false after that time. */
+uint64_t csv_reload_deadline(int timeout_ms);
+bool csv_reload_pause(uint64_t deadline);
+
+/*
+ * A reload of csvlockd would cut a migration's connection, also before there is a handoff that shows the migration.  So
+ * the two commands exclude each other, until the caller closes *lock.  False: a command of the other kind is running.
+ * *lock is -1 then, and also if the lock file cannot be opened.
+ */
+enum csv_reload_party { CSV_RELOAD_RELOADS, CSV_RELOAD_MIGRATES };
+bool csv_reload_exclude(const char *run_dir, enum csv_reload_party party, int *lock);
 
 /*
  * Opens a program and gives it a trial run, with `input` (or /dev/null for -1) as its standard input.  *program is then

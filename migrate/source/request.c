@@ -293,6 +293,9 @@ enum csv_err csv_request_prepare(struct csv_client *cl, const struct csv_prepare
 		err = send_file(cl, p->paths[i], why);
 	if (!err && p->definition)
 		err = send_definition(cl, p->definition, why);
+	if (err == CSV_NOTCONN)
+		return csv_fail(why, err, "see its log, and run the command again",
+				"csvlockd has ended or was restarted before the handoff began");
 	if (err)
 		return err;
 	msg.ho.verb = CSV_HO_REQ_PREPARE;

@@ -11,9 +11,10 @@ from pathlib import Path
 import pytest
 
 import redirect
+from commands import refused
 from daemons import stop_pids
 from harness import csvfs
-from harness.instance import BIN, ROOT
+from harness.instance import BIN, MOUNT_POINT, ROOT
 from harness.wait import wait_until
 from metrics import Metrics
 from vm import bootsector, disk, qmp
@@ -594,3 +595,34 @@ def test_monitor_is_lost_at_the_switch_over(cluster, web1):
     assert (code, done["outcome"]) == (0, "moved"), (err, done, last_words(held.n1), last_words(held.n2))
     goes_on(held.n2)
     assert not qemus(held.n1)
+
+
+def test_migration_and_reload_exclude_each_other(cluster, web1):
+    """Also before there is a handoff: a reload is refused, and a migration waits for a reload that has begun."""
+    n1, n2 = cluster.node("n1"), cluster.node("n2")
+    qemu, locks = web1[1][0]["pid"], "/run/csvfs/reload"
+
+    def migrate_to(node):
+        return [BIN / "csvadm", "migrate", "web1", "--to", node.name, "--uri", f"tcp:{node.address('mig')}"]
+
+    def wait_opened(node, name):
+        wait_until(f"{name} to be open", lambda: node.run(["fuser", f"{locks}/{name}"], check=False).stdout, 10)
+
+    stop_pids(n1, [qemu])  # the checks wait for its monitor
+    with n1.popen(migrate_to(n2)) as migration:
+        try:
+            wait_opened(n1, "node.lock")
+            refused(n1, 3, "node", "reload", parts=["a VM is being migrated"])
+        finally:
+            n1.signal([qemu], signal.SIGCONT)
+        assert migration.wait(150) == 0
+    wait_until("n2 to forget the handoff",
+               lambda: n2.run([BIN / "csvadm", "node", "reload", MOUNT_POINT], check=False).returncode == 0, 20)
+    with n2.popen(["flock", f"{locks}/csvlockd.lock", "sh", "-c", "echo; cat"], stdin=subprocess.PIPE,
+                  stdout=subprocess.PIPE) as turn:
+        turn.stdout.readline()
+        reload = n2.popen([BIN / "csvadm", "node", "reload"])
+        wait_opened(n2, "node.lock")
+        refused(n2, 3, "--timeout", "1", *migrate_to(n1)[1:], parts=["this node is being reloaded"])
+        migration = n2.popen(migrate_to(n1))
+    assert (reload.wait(60), migration.wait(150)) == (0, 0)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm node reload in a cluster: the other nodes notice nothing, and nothing that this node has is lost."""
+import contextlib
 import errno
 import json
 import os
@@ -11,7 +12,7 @@ import pytest
 import containers
 from agents import Agent, errno_of
 from commands import adm, refused, volume
-from daemons import keepers_of, kill_program, lockd_pids, pid_of
+from daemons import keepers_of, kill_pids, kill_program, lockd_pids, pid_of, stop_pids
 from harness import procs
 from harness.instance import BIN, MOUNT_POINT, ROOT, VOLUME
 from metrics import Metrics
@@ -276,6 +277,67 @@ def test_a_warning_about_the_configuration_does_not_stop_it(cluster):
     finally:
         n1.run(["rm", CONF])
     refused(n1, 4, "node", "reload", "vl1", parts=["csvadm: vl1: "])
+
+
+@contextlib.contextmanager
+def full(node, folder):
+    """A tmpfs of the node has no free space. Yields a function that takes what has been freed since."""
+    def fill():
+        assert "No space left" in node.run(["sh", "-c", 'cat /dev/zero >>"$0/hog"', folder], check=False).stderr
+
+    size, used = node.run(["df", "-k", "--output=size,used", folder]).stdout.split()[-2:]
+    node.run(["mount", "-o", f"remount,size={int(used) + 4096}k", folder])
+    try:
+        fill()
+        yield fill
+    finally:
+        node.run(["rm", "-f", f"{folder}/hog"])
+        node.run(["mount", "-o", f"remount,size={size}k", folder])
+
+
+@pytest.mark.parametrize("folder, text", [("/dev/shm", "is /dev/shm full?"), ("/run", "No space left on device")])
+def test_refused_if_the_new_csvlockd_has_no_space(cluster, folder, text):
+    n1 = cluster.node("n1")
+    before = lockd_pids(n1)
+    with full(n1, folder):
+        refused(n1, 1, "node", "reload", parts=["cannot take over", text])
+    assert lockd_pids(n1) == before and volume(n1)["state"] == "online"
+    reload(n1)
+
+
+def test_csvlockd_without_corosync_reloads(cluster):
+    n3 = cluster.node("n3")
+    adm(n3, "umount", MOUNT_POINT)
+    kill_program(n3, "corosync")
+    cluster.wait_until("csvlockd to notice", lambda: not adm(n3, "status")["node"]["quorate"], 10)
+    assert adm(n3, "node", "reload")["csvlockd"] == "reloaded"
+
+
+def test_csvlockd_crashes_while_shm_is_full(cluster, load):
+    """Another process takes the space that the crash has freed, before the supervisor can start a successor."""
+    n1 = cluster.node("n1")
+    before, (supervisor, child) = identity(n1), lockd_pids(n1)
+    assert f"-{child}-" in n1.run(["ls", "/dev/shm"]).stdout
+    with full(n1, "/dev/shm") as fill:
+        stop_pids(n1, [supervisor])
+        try:
+            kill_pids(n1, [child])
+            cluster.wait_until("corosync to free the rings",
+                               lambda: f"-{child}-" not in n1.run(["ls", "/dev/shm"]).stdout, 10)
+            fill()
+        finally:
+            n1.signal([supervisor], signal.SIGCONT)
+        cluster.wait_until("n1 to be online", lambda: "online" in n1.run(["csvadm", "status"], check=False).stdout, 20)
+        load[0].wait_more(RECORDS)
+    assert identity(n1) == before
+
+
+def test_timeout_holds_behind_another_reload(cluster, stoppable):
+    command, held = reload_into_pause(cluster, stoppable, MOUNT_POINT)
+    done = stoppable.run(["csvadm", "--timeout", "1", "node", "reload"], check=False)
+    held.unlink()
+    assert done.returncode and "another reload has been running" in done.stderr, done.stderr
+    assert command.wait(60) == 0
 
 
 def test_package_upgrade_reloads(cluster, load):

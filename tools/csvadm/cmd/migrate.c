@@ -7,6 +7,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/reload.h"
 #include "lib/size.h"
 #include "migrate/source/driver.h"
 #include "migrate/source/history.h"
@@ -330,28 +331,51 @@ static enum csv_err migrate(struct csv_call *c, struct csv_client *cl, struct wi
 	return err;
 }
 
+static enum csv_err check_and_migrate(struct csv_call *c, struct wish *w)
+{
+	struct csv_client *cl;
+	enum csv_err err = csv_lockd(c, &cl, NULL);
+
+	if (err)
+		return err;
+	csv_progress_line("%s: checking node %s", w->o.vm, w->o.to);
+	err = before(c, cl, w);
+	if (!err && w->dry && !w->check)
+		err = rehearse(c, cl, w);
+	else if (!err && !w->check)
+		err = migrate(c, cl, w);
+	csv_progress_clear();
+	csv_client_close(cl);
+	return err;
+}
+
+static enum csv_err wait_for_reload(struct csv_call *c, int *lock)
+{
+	uint64_t deadline = csv_reload_deadline(c->timeout_ms);
+
+	while (!csv_reload_exclude(c->run_dir, CSV_RELOAD_MIGRATES, lock)) {
+		if (!csv_reload_pause(deadline))
+			return csv_fail(&c->why, CSV_BUSY, "run the command again when that has ended",
+					"this node is being reloaded");
+	}
+	return CSV_OK;
+}
+
 enum csv_err csv_cmd_migrate(struct csv_call *c)
 {
 	struct wish w = { .o = { .run_dir = c->run_dir,
 				 .timeout_ms = c->timeout_ms > DECIDE_MS ? c->timeout_ms : DECIDE_MS } };
-	struct csv_client *cl;
-	enum csv_err err;
+	enum csv_err err = parse(c, &w);
+	int lock;
 
-	err = parse(c, &w);
 	if (err)
 		return err;
 	c->what = w.o.vm;
-	err = csv_lockd(c, &cl, NULL);
-	if (err)
-		return err;
-	csv_progress_line("%s: checking node %s", w.o.vm, w.o.to);
-	err = before(c, cl, &w);
-	if (!err && w.dry && !w.check)
-		err = rehearse(c, cl, &w);
-	else if (!err && !w.check)
-		err = migrate(c, cl, &w);
-	csv_progress_clear();
-	csv_client_close(cl);
+	err = wait_for_reload(c, &lock);
+	if (!err)
+		err = check_and_migrate(c, &w);
+	if (lock >= 0)
+		close(lock);
 	return err;
 }
 

@@ -4,10 +4,10 @@
  * replaces csvlockd, which serves older mounts too, and each csvfs after it (lib/reload.h).
  */
 #include <mntent.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "lib/log.h"
 #include "lib/program.h"
@@ -16,7 +16,6 @@
 #include "tools/csvadm/mounts.h"
 #include "tools/csvadm/volumes.h"
 
-#define REATTACH_LOOK_MS 50
 #define SUCCESSOR_MS 3000
 
 struct daemon {
@@ -30,6 +29,7 @@ struct node {
 	struct daemon lockd, *mounts;
 	unsigned nmounts;
 	bool lockd_runs;
+	int lock; /* keeps csvadm migrate waiting; -1: none */
 };
 
 /* ---- what runs ---- */
@@ -117,6 +117,8 @@ static enum csv_err check_migrations(struct csv_call *c, struct node *n)
 			err = fail_migrating(c, h);
 	}
 	json_decref(list);
+	if (!err && !csv_reload_exclude(c->run_dir, CSV_RELOAD_RELOADS, &n->lock))
+		err = fail_migrating(c, NULL);
 	return err;
 }
 
@@ -143,13 +145,11 @@ static enum csv_err ask(struct csv_call *c, struct daemon *d, enum csv_reload_op
 /* After a crash, the successor listens only when it serves the mount.  A mount of the first release never does. */
 static enum csv_err check_mount(struct csv_call *c, struct daemon *mount)
 {
+	uint64_t deadline = csv_reload_deadline(c->timeout_ms < SUCCESSOR_MS ? c->timeout_ms : SUCCESSOR_MS);
 	enum csv_err err;
 
-	for (int ms = 0; !(err = ask(c, mount, CSV_RELOAD_CHECK)) && !mount->reachable && ms < SUCCESSOR_MS;
-	     ms += REATTACH_LOOK_MS) {
+	while (!(err = ask(c, mount, CSV_RELOAD_CHECK)) && !mount->reachable && csv_reload_pause(deadline))
 		csv_why_init(&c->why);
-		poll(NULL, 0, REATTACH_LOOK_MS);
-	}
 	return err;
 }
 
@@ -164,13 +164,11 @@ static enum csv_err check_all(struct csv_call *c, struct node *n)
 
 static enum csv_err wait_until_attached(struct csv_call *c, struct daemon *mount)
 {
+	uint64_t deadline = csv_reload_deadline(c->timeout_ms);
 	enum csv_err err;
 
-	for (int ms = 0; (err = ask(c, mount, CSV_RELOAD_CHECK)) == CSV_BUSY && ms < c->timeout_ms;
-	     ms += REATTACH_LOOK_MS) {
+	while ((err = ask(c, mount, CSV_RELOAD_CHECK)) == CSV_BUSY && csv_reload_pause(deadline))
 		csv_why_init(&c->why);
-		poll(NULL, 0, REATTACH_LOOK_MS);
-	}
 	return err;
 }
 
@@ -221,7 +219,7 @@ static void report(struct csv_call *c, const struct node *n)
 
 enum csv_err csv_cmd_node_reload(struct csv_call *c)
 {
-	struct node n = { .lockd = { .name = CSV_RELOAD_LOCKD, .title = "csvlockd" } };
+	struct node n = { .lockd = { .name = CSV_RELOAD_LOCKD, .title = "csvlockd" }, .lock = -1 };
 	enum csv_err err = find_mounts(c, &n);
 
 	if (!err)
@@ -230,6 +228,8 @@ enum csv_err csv_cmd_node_reload(struct csv_call *c)
 		err = replace_all(c, &n);
 		report(c, &n);
 	}
+	if (n.lock >= 0)
+		close(n.lock);
 	free(n.mounts);
 	return err;
 }
