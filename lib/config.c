@@ -10,11 +10,12 @@
 #include "lib/inifile.h"
 #include "lib/nearest.h"
 #include "lib/number.h"
+#include "lib/size.h"
 
 #define DEFAULT_PATH "/etc/csvfs/csvfs.conf"
 #define FIX_TIMEOUTS "correct [timeouts] in csvfs.conf"
 
-enum type { TEXT, BOOLEAN, MILLISECONDS };
+enum type { TEXT, BOOLEAN, MILLISECONDS, BANDWIDTH };
 
 #define AT(member) offsetof(struct csv_config, member)
 #define TEXT_AT(member) TEXT, AT(member), sizeof(((struct csv_config *)0)->member) - 1
@@ -27,6 +28,7 @@ static const struct key {
 } keys[] = {
 	{ "migration", "address", TEXT_AT(migration_address) },
 	{ "migration", "tls", BOOLEAN, AT(migration_tls) },
+	{ "migration", "bandwidth", BANDWIDTH, AT(migration_bandwidth) },
 	{ "migration", "redirect", BOOLEAN, AT(redirect) },
 	{ "node", "group", TEXT_AT(group) },
 	{ "node", "name", TEXT_AT(node) },
@@ -108,6 +110,16 @@ static void warn_unknown_key(const struct reader *r, const struct csv_ini_line *
 		warn_at(r, l->number, "unknown key %.40s is ignored. See csvfs.conf(5) for the keys", l->key);
 }
 
+bool csv_bandwidth_parse(const char *text, struct csv_bandwidth *limit)
+{
+	uint64_t bytes;
+
+	if (!csv_size(text, &bytes) || (bytes && bytes < 1 << 20))
+		return false;
+	*limit = (struct csv_bandwidth){ true, bytes };
+	return true;
+}
+
 static enum csv_err set(const struct reader *r, const struct key *k, const struct csv_ini_line *l, struct csv_why *why)
 {
 	void *member = (char *)r->config + k->offset;
@@ -123,6 +135,11 @@ static enum csv_err set(const struct reader *r, const struct key *k, const struc
 	case BOOLEAN:
 		if (csv_ini_bool(l->value, member))
 			return CSV_OK;
+		break;
+	case BANDWIDTH:
+		if (csv_bandwidth_parse(l->value, member))
+			return CSV_OK;
+		snprintf(problem, sizeof(problem), CSV_BANDWIDTH_RULE);
 		break;
 	case MILLISECONDS:
 		if (csv_number(l->value, 0, k->max, &n)) {

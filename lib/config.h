@@ -8,6 +8,16 @@
 #include "csv/err.h"
 #include "csv/proto.h"
 
+/* A limit for the memory copy of a migration. */
+struct csv_bandwidth {
+	bool given;
+	uint64_t bytes; /* per second; 0: the link's speed */
+};
+
+#define CSV_BANDWIDTH_RULE "not 0 or a size of at least 1M, such as 500M"
+/* False if the text breaks that rule.  The minimum catches a number whose unit was forgotten. */
+bool csv_bandwidth_parse(const char *text, struct csv_bandwidth *limit);
+
 /* An empty string means that the key is not set. */
 struct csv_config {
 	char node[CSV_NODENAME_MAX + 1];
@@ -16,6 +26,7 @@ struct csv_config {
 	unsigned reattach_ms, watchdog_ms, evict_ms, csvfs_ms;
 	char migration_address[64];
 	bool migration_tls;
+	struct csv_bandwidth migration_bandwidth;
 	bool redirect;
 };
 

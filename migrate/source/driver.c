@@ -8,6 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/try.h"
 #include "lib/vmfile.h"
 #include "migrate/source/driver_int.h"
 #include "migrate/source/match.h"
@@ -94,6 +95,8 @@ void csv_drive_close(struct drive *d)
 	if (d->reconnected)
 		csv_client_close(d->cl);
 	csv_layout_free(&d->layout);
+	json_decref(d->old_parameters);
+	json_decref(d->turned_on);
 }
 
 /* ---- 1: prepare ---- */
@@ -161,35 +164,14 @@ enum csv_err csv_drive_prepare(struct drive *d)
 
 /* ---- 2: memory ---- */
 
-static json_t *capability(const char *name)
-{
-	json_t *o = json_object();
-
-	json_object_set_new(o, "capability", json_string(name));
-	json_object_set_new(o, "state", json_true());
-	return o;
-}
-
 static enum csv_err start_copy(struct drive *d)
 {
-	json_t *caps = json_array(), *args = json_object();
 	char uri[CSV_HO_URI_MAX];
-	enum csv_err err;
 
-	json_array_append_new(caps, capability("events"));
-	json_array_append_new(caps, capability("pause-before-switchover"));
-	json_object_set_new(args, "capabilities", caps);
-	err = csv_qmp_run(d->q, "migrate-set-capabilities", args, QMP_MS, NULL, d->why);
-	if (!err)
-		err = csv_drive_set_tls(d, uri);
-	if (!err)
-		err = csv_drive_limit(d);
-	if (err)
-		return err;
-	args = json_object();
-	json_object_set_new(args, "uri", json_string(uri));
+	TRY(csv_drive_set_capabilities(d));
+	TRY(csv_drive_set_tls(d, uri));
 	d->migrating = true;
-	return csv_qmp_run(d->q, "migrate", args, QMP_MS, NULL, d->why);
+	return csv_qmp_run(d->q, "migrate", json_pack("{ss}", "uri", uri), QMP_MS, NULL, d->why);
 }
 
 static const char *status_of(const json_t *event)
@@ -294,6 +276,9 @@ enum csv_err csv_drive_wait_status(struct drive *d, const char *status, int time
 	}
 	if (err == CSV_INTR)
 		return interrupted(d);
+	if (err == CSV_TIMEOUT && !d->attached && !d->asked)
+		return csv_fail(d->why, err, "check the migration network and the bandwidth limit",
+				"the guest's memory has not been copied after %d s", timeout_ms / 1000);
 	return csv_fail(d->why, err, "", "QEMU did not reach %s: %s", status, csv_qmp_text(err));
 }
 
@@ -375,8 +360,12 @@ enum csv_err csv_drive_ask(struct drive *d, unsigned req, struct csv_why *why)
 static enum csv_err copy(struct drive *d, bool begun)
 {
 	bool paused = false;
-	enum csv_err err = begun ? csv_drive_join(d, &paused) : start_copy(d);
+	enum csv_err err = begun ? csv_drive_join(d, &paused) : CSV_OK;
 
+	if (!err && !d->attached)
+		err = csv_drive_set_parameters(d);
+	if (!err && !begun)
+		err = start_copy(d);
 	if (!err && !paused)
 		err = csv_drive_wait_status(d, "pre-switchover", d->o->memory_ms ? d->o->memory_ms : MEMORY_MS);
 	d->switchover = csv_drive_since(d);

@@ -26,6 +26,7 @@
 
 #include <signal.h>
 
+#include "lib/config.h"
 #include "migrate/source/request.h"
 
 enum csv_step_name {
@@ -52,6 +53,7 @@ struct csv_migrate_opts {
 	 * before the disks move, ends with KEPT.  What follows the commit, a few messages, cannot be given up any more.
 	 */
 	uint32_t max_blackout_ms;
+	struct csv_bandwidth bandwidth; /* overrides csvfs.conf */
 	/*
 	 * Not 0: the caller wants it to end.  Until the commit it does, and the guest runs on here; behind it, it is too late.
 	 * NULL: nobody will.

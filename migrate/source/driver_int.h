@@ -9,6 +9,12 @@
 #define QMP_MS 10000 /* one command of QEMU's */
 #define SWITCH_MS 20000 /* from migrate-continue to completed; after it QEMU is asked where it is */
 
+/* Some passes of the copy at the highest throttle (converge.c). */
+struct round {
+	json_int_t began_ms, sent_before;
+	json_int_t peak, last_peak; /* the most bytes that remained in this round, and in the one before */
+};
+
 struct drive {
 	const struct csv_migrate_opts *o;
 	struct csv_migrate_report *r;
@@ -29,7 +35,11 @@ struct drive {
 	uint32_t seen;		  /* every CSV_HO_ITEM_ bit that an answer of csvlockd has had */
 	bool ran;	   /* the guest ran when we began */
 	uint32_t within_ms; /* what the commit may take; 0: as long as csvfs has for it */
-	json_int_t downtime; /* QEMU's own limit, which we have changed, ms; 0: not changed */
+	json_t *old_parameters; /* the earlier values of QEMU's parameters that we have changed */
+	json_t *turned_on; /* its keys are QEMU's capabilities that were off */
+	json_int_t top_throttle; /* QEMU's max-cpu-throttle, in percent */
+	bool throttled; /* QEMU has slowed the guest */
+	struct round round;
 	char definition[4096];
 };
 
@@ -101,15 +111,18 @@ enum csv_err csv_drive_set_tls(struct drive *d, char uri[CSV_HO_URI_MAX]);
 /* QEMU's migration has failed. Fills d->why if the TLS handshake was the cause. */
 void csv_drive_explain_tls_failure(struct drive *d);
 
-/* ---- blackout.c: --max-blackout ---- */
-/* Before the copy: QEMU is to stop the guest only when what is left takes less than its part of the time. */
-enum csv_err csv_drive_limit(struct drive *d);
-/* While it copies: KEPT, if it has long been clear that this will never be so. */
+/* ---- converge.c ---- */
+/* Before the copy.  Parameters can also be set during it. */
+enum csv_err csv_drive_set_capabilities(struct drive *d);
+enum csv_err csv_drive_set_parameters(struct drive *d);
+/* Undoes both for a guest that stays, after QEMU's migration has ended. */
+void csv_drive_restore_settings(struct drive *d);
+/* During the copy.  KEPT: QEMU's figures show that it cannot finish. */
 enum csv_err csv_drive_hopeless(struct drive *d);
+
+/* ---- blackout.c: --max-blackout ---- */
 /* The guest is paused, the disks are next: KEPT, if the time is over, or will be; else d->within_ms is what is left. */
 enum csv_err csv_drive_in_time(struct drive *d);
-/* A guest that stays gets QEMU's limit back. */
-void csv_drive_unlimit(struct drive *d);
 
 /*
  * err: before the commit was asked for, or of a commit that moved nothing.  The guest is to go on here.  Returns what

@@ -104,8 +104,8 @@ static bool resume(struct drive *d, struct csv_why *why)
 		csv_qmp_run(d->q, "migrate_cancel", NULL, QMP_MS, NULL, NULL);
 		while (!csv_drive_migration_is(d, over) && csv_qmp_now() < deadline)
 			pause_ms(POLL_MS);
-		csv_drive_unlimit(d);
 	}
+	csv_drive_restore_settings(d);
 	/* The destination's QEMU may hold the images' locks.  It is ended only when we say that the guest is still
 	 * here. */
 	if (d->asked && !d->moved && csv_drive_migration_is(d, completed))

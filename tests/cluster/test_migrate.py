@@ -18,6 +18,8 @@ from harness.instance import BIN, MOUNT_POINT, ROOT
 from harness.wait import wait_until
 from metrics import Metrics
 from vm import bootsector, disk, qmp
+from vmcommands import create_busy, run
+from vmcommands import nodes  # noqa: F401
 
 FAILED, UNREACHABLE, KEPT = 1, 6, 10
 MONITOR = Path(__file__).with_name("monitor.py")
@@ -375,7 +377,7 @@ def test_never_converges(cluster, web1):
     n1, n2 = cluster.node("n1"), cluster.node("n2")
     before = downtime_limit(n1)
     with qmp.Client(n1.path("/run/csvfs/vm/web1.qmp")) as monitor:
-        monitor.execute("migrate-set-parameters", max_bandwidth=SLOW)
+        monitor.execute("migrate-set-parameters", max_bandwidth=SLOW, cpu_throttle_initial=1, max_cpu_throttle=1)
     done = n1.run([BIN / "csvadm", "--json", "migrate", "web1", "--to", "n2", "--uri", f"tcp:{n2.address('mig')}",
                    "--max-blackout", "10"], check=False, timeout=150)
     assert done.returncode == KEPT and json.loads(done.stdout)["outcome"] == "kept", done.stdout + done.stderr
@@ -384,6 +386,17 @@ def test_never_converges(cluster, web1):
     assert downtime_limit(n1) == before
     assert (last_handoff(n1)["outcome"], last_handoff(n1)["owner"]) == ("kept", "n1")
     wait_until("the incoming VM to be ended", lambda: not qemus(n2), 30)
+
+
+def test_busy_guest(cluster, nodes, tmp_path):  # noqa: F811
+    """The guest changes 48 MiB again and again, which is too much for QEMU's default of 128 MiB/s."""
+    n1, n2 = nodes[:2]
+    create_busy(n1, tmp_path, "web1", 48)
+    csvadm(n1, "vm", "start", "web1")
+    wait_until("the guest's first pass", lambda: "+" in records(n1), 60)
+    words = ["migrate", "web1", "--to", "n2", "--uri", f"tcp:{n2.address('mig')}"]
+    assert "at least 1M" in run(n1, 2, *words, "--bandwidth", "100").stderr
+    assert csvadm(n1, *words)["outcome"] == "moved"
 
 
 # ---- deaths around the switch-over -------------------------------------------------------------

@@ -39,6 +39,16 @@ def echo_guest(directory):
     return image
 
 
+def create_busy(node, directory, name, mib):
+    """A VM with the guest of busy_guest.S, which keeps changing so much of its memory."""
+    image = directory / "busy.raw"
+    subprocess.run(["as", "--32", "--defsym", f"MIB={mib}", "-o", directory / "busy.o",
+                    Path(__file__).with_name("busy_guest.S")], check=True)
+    subprocess.run(["objcopy", "-O", "binary", "-j", ".text", directory / "busy.o", image], check=True)
+    image.write_bytes(image.read_bytes().ljust(1 << 20, b"\0"))
+    csvadm(node, "vm", "create", name, "--import", image, "--memory", f"{32 + mib}M", "--accel", "tcg")
+
+
 def create(node, directory, name, *options):
     return csvadm(node, "vm", "create", name, "--import", echo_guest(directory), "--memory", "32M", "--accel", "tcg",
                   *options)

@@ -93,6 +93,7 @@ static void test_warnings_and_errors(void **state)
 		{ "[timeouts] evict_ms = 20000\n", "line 1: the text after [timeouts] is ignored" },
 		{ "[timeouts]\nevict_ms = 9000\nEvict_ms = 12000\n", "line 3: evict_ms is also set in line 2" },
 		{ "[migration]\n\ntls = maybe\n", "line 3: [migration] tls = maybe: not yes or no", CSV_INVAL },
+		{ "[migration]\nbandwidth = 100\n", "bandwidth = 100: not 0 or a size of at least 1M", CSV_INVAL },
 		{ "[timeouts]\nevict_ms 20000\n", "line 2: expected KEY = VALUE", CSV_INVAL },
 		{ "[timeouts\n", "line 1: expected", CSV_INVAL },
 	};

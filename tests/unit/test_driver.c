@@ -79,6 +79,14 @@ static struct {
 	bool events;	/* tells of its migration; else it cannot be made to any more */
 	bool leftovers; /* sends an event and an answer that were meant for its previous client */
 	char log[4096]; /* commands */
+	json_t *parameters, *capabilities;
+	json_int_t bandwidth; /* when the copy began */
+	bool auto_converge;   /* the same */
+	int throttle;	      /* in percent */
+	int looks;	      /* Each query-migrate comes 1 s after the one before. */
+	json_int_t pass, pages_per_look;
+	int shrinks; /* by so many percent at each look */
+	int ends_at; /* the look at which the copy is done; 0: never */
 } qemu;
 
 static void say(json_t *o)
@@ -111,14 +119,41 @@ static json_t *capability(const char *name, bool on)
 	return json_pack("{s:s, s:b}", "capability", name, "state", on);
 }
 
+static json_t *progress(void)
+{
+	qemu.looks++;
+	qemu.pass -= qemu.pass * qemu.shrinks / 100;
+	return json_pack("{s:s, s:i, s:i, s:i, s:{s:i, s:i, s:I, s:I, s:i, s:f}}", "status", qemu.status,
+			 "expected-downtime", 500, "total-time", qemu.looks * 1000, "cpu-throttle-percentage",
+			 qemu.throttle, "ram", "dirty-sync-count", 200 + qemu.looks, "transferred", 1000, "remaining",
+			 qemu.pass, "normal", qemu.looks * qemu.pages_per_look, "page-size", 4096, "mbps", 100.0);
+}
+
+static void store_settings(const char *command, json_t *args)
+{
+	json_t *each;
+	size_t i;
+
+	if (!strcmp(command, "migrate-set-parameters"))
+		json_object_update(qemu.parameters, args);
+	json_array_foreach(json_object_get(args, "capabilities"), i, each) json_object_set(
+	    qemu.capabilities, json_string_value(json_object_get(each, "capability")), json_object_get(each, "state"));
+}
+
+static json_int_t parameter(const char *name)
+{
+	return json_integer_value(json_object_get(qemu.parameters, name));
+}
+
 static json_t *result_of(const char *command)
 {
 	if (!strcmp(command, "query-status"))
 		return json_pack("{s:b, s:s}", "running", qemu.running, "status",
 				 qemu.running ? "running" : qemu.state);
 	if (!strcmp(command, "query-migrate"))
-		return json_pack("{s:s, s:i, s:{s:i, s:i, s:i, s:f}}", "status", qemu.status, "expected-downtime", 500,
-				 "ram", "dirty-sync-count", 200, "transferred", 1000, "remaining", 0, "mbps", 100.0);
+		return progress();
+	if (!strcmp(command, "query-migrate-parameters"))
+		return json_copy(qemu.parameters);
 	if (!strcmp(command, "query-migrate-capabilities"))
 		return json_pack("[o, o]", capability("events", qemu.events),
 				 capability("pause-before-switchover", true));
@@ -137,12 +172,17 @@ static void *copy_passes(void *arg)
 static void carry_out(const char *command)
 {
 	if (!strcmp(command, "migrate")) {
+		qemu.bandwidth = parameter("max-bandwidth");
+		qemu.auto_converge = json_is_true(json_object_get(qemu.capabilities, "auto-converge"));
 		enter("active");
 		if (qemu.passes)
 			assert_int_equal(pthread_create(&qemu.copier, NULL, copy_passes, NULL), 0);
 		copied();
 	} else if (!strcmp(command, "query-migrate-capabilities") && !strcmp(qemu.status, "active")) {
 		copied(); /* while somebody joins it */
+	} else if (!strcmp(command, "query-migrate") && qemu.looks == qemu.ends_at) {
+		qemu.hopeless = false;
+		copied();
 	} else if (!strcmp(command, "migrate-continue")) {
 		enter("completed");
 	} else if (!strcmp(command, "cont")) {
@@ -170,12 +210,15 @@ static void *qemu_thread(void *arg)
 	while (fgets(line, sizeof(line), in)) {
 		json_t *o = json_loads(line, 0, NULL), *id = json_object_get(o, "id");
 		const char *command = json_string_value(json_object_get(o, "execute"));
-		bool refused = !strcmp(command, "migrate-set-capabilities") && strcmp(qemu.status, "none") != 0;
+		bool refused = !strcmp(command, "migrate-set-capabilities") && strcmp(qemu.status, "none") != 0 &&
+			       strcmp(qemu.status, "cancelled") != 0;
 
 		if (strncmp(command, "query", 5) != 0)
 			snprintf(qemu.log + strlen(qemu.log), sizeof(qemu.log) - strlen(qemu.log), "%s ", command);
 		say(refused ? json_pack("{s:{s:s}, s:O*}", "error", "desc", "not during a migration", "id", id)
 			    : json_pack("{s:o, s:O*}", "return", result_of(command), "id", id));
+		if (!refused)
+			store_settings(command, json_object_get(o, "arguments"));
 		carry_out(command);
 		json_decref(o);
 	}
@@ -205,13 +248,24 @@ static void qemu_start(const char *dir)
 
 /* ---- one migration -------------------------------------------------------------------------------- */
 
+#define QEMU_BANDWIDTH (128 << 20)
+
+static struct csv_bandwidth flag;
+
 static int begin(void **state)
 {
+	json_decref(qemu.parameters);
+	json_decref(qemu.capabilities);
+	flag = (struct csv_bandwidth){ 0 };
+	setenv("CSV_CONFIG", "/dev/null", 1);
 	memset(&record, 0, sizeof(record));
 	memset(&qemu, 0, sizeof(qemu));
 	qemu.status = "none";
 	qemu.state = "paused";
 	qemu.running = qemu.events = true;
+	qemu.parameters = json_pack("{s:i, s:i, s:i}", "max-bandwidth", QEMU_BANDWIDTH, "downtime-limit", 300,
+				    "max-cpu-throttle", 99);
+	qemu.capabilities = json_object();
 	return 0;
 }
 
@@ -228,6 +282,7 @@ static enum csv_err drive(drive_fn fn, uint32_t max_blackout_ms, enum csv_ho_out
 				      .definition = "/dev/null",
 				      .timeout_ms = 20000,
 				      .memory_ms = 50000,
+				      .bandwidth = flag,
 				      .max_blackout_ms = max_blackout_ms };
 	struct csv_migrate_report r;
 	struct csv_client *cl;
@@ -357,14 +412,53 @@ static void test_not_left_behind(void **state)
 	assert_int_equal(record.asked[CSV_HO_REQ_PREPARE], 1);
 }
 
+/* ---- bandwidth ------------------------------------------------------------------------------------ */
+
+/* The limit of a migration, given a value set through QMP, csvfs.conf and the flag.  NULL: not given. */
+static json_int_t bandwidth_with(json_int_t in_qemu, const char *setting, const char *option)
+{
+	FILE *conf = tmpfile();
+	char path[32];
+
+	begin(NULL);
+	json_object_set_new(qemu.parameters, "max-bandwidth", json_integer(in_qemu));
+	if (setting)
+		dprintf(fileno(conf), "[migration]\nbandwidth = %s\n", setting);
+	snprintf(path, sizeof(path), "/proc/self/fd/%d", fileno(conf));
+	setenv("CSV_CONFIG", path, 1);
+	assert_true(!option || csv_bandwidth_parse(option, &flag));
+	moves();
+	fclose(conf);
+	assert_true(qemu.auto_converge);
+	return qemu.bandwidth;
+}
+
+static void test_bandwidth(void **state)
+{
+	assert_int_equal(bandwidth_with(QEMU_BANDWIDTH, NULL, NULL), 1LL << 40);
+	assert_int_equal(bandwidth_with(5000, NULL, NULL), 5000);
+	assert_int_equal(bandwidth_with(5000, "2M", NULL), 2 << 20);
+	assert_int_equal(bandwidth_with(5000, "2M", "3M"), 3 << 20);
+	assert_int_equal(bandwidth_with(5000, "2M", "0"), 1LL << 40);
+}
+
 /* ---- a guest that never converges ----------------------------------------------------------------- */
+
+/* QEMU sends three passes between two looks. */
+static void make_busy(int throttle)
+{
+	qemu.hopeless = true;
+	qemu.throttle = throttle;
+	qemu.pass = 4096000;
+	qemu.pages_per_look = 3000;
+}
 
 static void stays(drive_fn fn)
 {
 	enum csv_ho_outcome outcome;
 	struct csv_why why;
 
-	qemu.hopeless = true;
+	make_busy(99);
 	assert_int_equal(drive(fn, 10, &outcome, &why), CSV_KEPT);
 	assert_int_equal(outcome, CSV_HO_KEPT);
 	assert_non_null(strstr(why.text, "changes its memory too fast"));
@@ -372,6 +466,37 @@ static void stays(drive_fn fn)
 	assert_int_equal(record.asked[CSV_HO_REQ_ABORT], 1);
 	assert_true(was_told("migrate_cancel"));
 	assert_true(qemu.running);
+	assert_int_equal(parameter("max-bandwidth"), QEMU_BANDWIDTH);
+	assert_int_equal(parameter("downtime-limit"), 300);
+	assert_false(json_is_true(json_object_get(qemu.capabilities, "auto-converge")));
+}
+
+/* A copy without progress is cancelled at the fifth look. */
+static void moves_at_last(void)
+{
+	qemu.ends_at = 6;
+	moves();
+}
+
+static void test_throttle_can_still_rise(void **state)
+{
+	make_busy(90);
+	moves_at_last();
+}
+
+static void test_passes_still_shrink(void **state)
+{
+	make_busy(99);
+	qemu.shrinks = 10;
+	moves_at_last();
+}
+
+/* QEMU 10 raises dirty-sync-count within a long pass. */
+static void test_one_long_pass(void **state)
+{
+	make_busy(99);
+	qemu.pages_per_look = 100;
+	moves_at_last();
 }
 
 static void test_never_converges(void **state)
@@ -409,6 +534,10 @@ int main(void)
 		T(test_left_when_it_had_failed),
 		T(test_left_when_it_had_failed_and_was_paused),
 		T(test_not_left_behind),
+		T(test_bandwidth),
+		T(test_throttle_can_still_rise),
+		T(test_passes_still_shrink),
+		T(test_one_long_pass),
 		T(test_never_converges),
 		T(test_never_converges_quickly),
 		T(test_never_converges_silently),

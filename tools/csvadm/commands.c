@@ -379,6 +379,8 @@ const struct csv_command csv_commands[] = {
 			  "csvadm handoff status lists the attempt as kept." },
 			{ "override", 'o', "CHECK,...", "Continue although these checks fail.", CSV_OPTION_LIST },
 			{ "max-blackout", 'b', "MS", "Cancel if the guest would pause for more than this many milliseconds." },
+			{ "bandwidth", 'w', "SIZE", "Send at most this many bytes per second, such as 500M. 0 means the link's "
+			  "speed, which is the default unless csvfs.conf sets a limit." },
 			{ "uri", 'u', "tcp:IP", "Use this address of the destination instead of its migration address." },
 			{ "definition", 'd', "FILE", "Use this definition instead of the one that started the VM." }),
 		.example = "csvadm migrate web1 --to n2\n"

@@ -68,6 +68,8 @@ static enum csv_err parse(struct csv_call *c, struct wish *w)
 			w->check = true;
 		else if (opt == 'b')
 			err = csv_number_option(c, "--max-blackout", 1, BLACKOUT_MAX_MS, &ms);
+		else if (opt == 'w' && !csv_bandwidth_parse(optarg, &o->bandwidth))
+			err = csv_usage(c, "--bandwidth %.40s: " CSV_BANDWIDTH_RULE, optarg);
 		else if (opt == 'n')
 			w->dry = true;
 		else if (opt == 'o')
