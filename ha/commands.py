@@ -167,10 +167,22 @@ def clear_failures(vm: Vm, node: str) -> pacemaker.Cib:
     return live.settle(vm.id)
 
 
+def unblock(vm: Vm) -> None:
+    """Ends the block after a migration that could not finish. Pacemaker probes the VM and manages it again."""
+    if node := live.read().blocked_on(vm.id):
+        live.tool("crm_resource", "--refresh", "--resource", vm.id, "--node", node)
+        live.wait(f"cleared the failed migration of {vm.name}", lambda cib: not cib.blocked_on(vm.id))
+
+
 def check_placement(cib: pacemaker.Cib, vm: Vm, node: str) -> None:
     if node not in cib.online():
         raise HaError("busy", f"{vm.name} is highly available, but Pacemaker does not run on {node}", "start it there")
-    if pacemaker.predict(cib, vm.id, lambda copy: place(copy, vm, node)) != [node]:
+
+    def change(copy: Pacemaker) -> None:
+        place(copy, vm, node)
+        copy.set_blocking(cib, vm.id, False)
+
+    if pacemaker.predict(cib, vm.id, change) != [node]:
         raise HaError("busy", f"Pacemaker would not run {vm.name} on {node}",
                       "look for standby, maintenance, a ban, a pending node or no quorum with crm_mon -1 -L")
 
@@ -188,6 +200,7 @@ def running(name: str, node: str) -> Json:
     if vm := find(name):
         try:
             place(live, vm, node)
+            unblock(vm)
             live.settle(vm.id)
         finally:
             live.delete(resources.preference_xpath(vm.id))
@@ -203,6 +216,7 @@ def stopped(name: str, where: str) -> Json:
     """where: "everywhere", or "here" if csvadm knows only this node, whose QEMU may have waited for a migration."""
     if (vm := find(name)) and not (where == "here" and runs_elsewhere(vm)):
         live.set_wanted(vm, False)
+        unblock(vm)
         live.settle(vm.id)
     return {}
 

@@ -73,6 +73,9 @@ def check_vms(cib: Cib, volumes: list[Json], waits: list[Json]) -> Iterator[Find
         if vm.definition.startswith(readable) and not os.path.exists(vm.definition):
             yield ("warning", "vms", f"{vm.name} is highly available, but {vm.definition} does not exist",
                    f"run csvadm vm ha disable {vm.name}")
+        elif node := cib.blocked_on(vm.id):
+            yield ("error", "vms", f"Pacemaker could not migrate {vm.name}, and no longer watches it on {node}",
+                   f"move it with csvadm migrate, or run crm_resource --cleanup --resource {vm.id} to retry")
         elif state in ("waiting", "failed"):
             yield "error", "vms", f"{vm.name} should run, but its state is \"{state}\"", "crm_mon -1 shows the reason"
         if cib.xml.find(f"configuration/constraints/*[@id='{resources.PREFERENCE}{vm.id}']") is not None:

@@ -90,6 +90,18 @@ class Cib:
         return [action for node in self.online().values()
                 for action in node.findall(f"lrm//lrm_resource[@id='{resource}']/lrm_rsc_op")]
 
+    def migration_op(self, resource: str) -> Element | None:
+        return self.xml.find(f"configuration/resources//primitive[@id='{resource}']/operations/op[@name='migrate_to']")
+
+    def blocked_on(self, resource: str) -> str | None:
+        """The node on which Pacemaker leaves the VM alone, because its migration could not finish."""
+        op = self.migration_op(resource)
+        if op is None or op.get("on-fail") != "block":
+            return None
+        path = f"lrm//lrm_resource[@id='{resource}']/lrm_rsc_op[@operation='migrate_to']"
+        return next((name for name, node in self.online().items() for action in node.findall(path)
+                     if action.get("op-status") != PENDING and action.get("rc-code") != "0"), None)
+
     def under_way(self, resource: str) -> set[str]:
         """The actions that have not ended, without recurring monitors.
 
@@ -130,6 +142,23 @@ class Pacemaker:
         if vm.wanted != wanted:
             self.tool("crm_resource", "--resource", vm.id, "--meta", "--set-parameter", "target-role",
                       "--parameter-value", "Started" if wanted else "Stopped")
+
+    def set_blocking(self, cib: Cib, resource: str, block: bool) -> None:
+        """Sets on-fail of the resource's migrate_to."""
+        op = cib.migration_op(resource)
+        if op is not None and (op.get("on-fail") == "block") != block:
+            change = Element("op", {"id": op.attrib["id"], "on-fail": "block" if block else "restart"})
+            self.tool("cibadmin", "--modify", "--xml-pipe", text=ElementTree.tostring(change, "unicode"))
+
+    def count_failed_migration(self, resource: str, node: str) -> None:
+        """Pacemaker 2.1.5 does not count it. Without a count, a failure expires 60 s after its action began, in spite
+        of on-fail, and a long migration would be repeated without a break.
+        """
+        values = {f"last-failure-{resource}#migrate_to_0": str(int(time.time())),
+                  f"fail-count-{resource}#migrate_to_0": "1"}
+        for name, text in values.items():
+            self.tool("attrd_updater", "--name", name, "--update", text)
+        self.wait("recorded the failure", lambda cib: values.items() <= cib.attributes(node).items())
 
     def resources(self) -> dict[str, Element]:
         """crm_mon's view of each resource."""

@@ -14,6 +14,8 @@ SHUTDOWN_S = 120  # the default of shutdown_timeout
 KILL_S = 30       # of a stop's timeout are kept for ending QEMU and releasing its disks
 BUSY_S = 3        # for the lease of a QEMU that has just ended to become free
 RETRY_S = 30      # for a migration to succeed after its first failure. No other recovery begins meanwhile
+CANCEL_S = 60     # of a migration's timeout are kept for cancelling it, but at most half
+TOO_BUSY = "changes its memory too fast"  # in the error of csvadm migrate
 POLL_S = 0.2
 NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,62}")
 SECONDS = re.compile(r"[0-9]{1,4}")
@@ -180,6 +182,42 @@ def why_not_retry(target: str) -> str:
     return "this node has no quorum" if lacks_quorum() else ""
 
 
+def run_migration(target: str, deadline: float) -> subprocess.CompletedProcess[str]:
+    """SIGTERM makes csvadm cancel. Pacemaker's own timeout would kill it, and QEMU would later pause the guest."""
+    child = programs.start(["csvadm", "migrate", "--to", target, "--", name()])
+    try:
+        output, errors = child.communicate(timeout=deadline - time.monotonic())
+    except subprocess.TimeoutExpired:
+        child.terminate()
+        output, errors = child.communicate()
+    return subprocess.CompletedProcess(child.args, child.returncode, output, errors)
+
+
+def block_on_failure(block: bool) -> None:
+    """Chooses whether Pacemaker leaves the guest alone if this migrate_to fails, or restarts it.
+
+    A node that shuts down cannot keep the guest. The block is part of this node's history, so a fence ends it.
+    """
+    node, resource = ocf.parameter("CRM_meta_on_node"), os.environ.get("OCF_RESOURCE_INSTANCE", "")
+    if not node:
+        return
+    from .pacemaker import Pacemaker
+    try:
+        cib = Pacemaker().read()
+        leaving = cib.attributes(node).get("shutdown", "0") not in ("", "0")
+        Pacemaker().set_blocking(cib, resource, block and not leaving)
+        if block:
+            Pacemaker().count_failed_migration(resource, node)
+    except HaError as error:
+        print(f"cannot change on-fail for the migration of {name()}: {error}", file=sys.stderr)
+
+
+def stay(reason: str) -> int:
+    """The migration cannot finish, but nothing is wrong with the guest or this node."""
+    block_on_failure(state() is State.RUNNING)
+    return ocf.fail(ocf.ERR_GENERIC, reason)
+
+
 def migrate_to() -> int:
     """If csvadm migrate has moved the VM already, nothing is left to do. migrate_from checks that it has arrived.
 
@@ -188,12 +226,21 @@ def migrate_to() -> int:
     target = ocf.parameter("CRM_meta_migrate_target")
     if not target:
         return ocf.fail(ocf.ERR_ARGS, "the destination of the migration is not given")
+    allowed = time_limit() - min(CANCEL_S, time_limit() / 2)
+    deadline, too_long = time.monotonic() + allowed, f"the migration has not finished after {allowed:.0f} s"
+    block_on_failure(False)
     while guest.is_held(name()) and guest.is_launched(name()):
+        if time.monotonic() > deadline:
+            return stay(too_long)
         time.sleep(POLL_S)
     if not guest.is_launched(name()):
         return ocf.SUCCESS
     give_up = None
-    while (done := programs.run(["csvadm", "migrate", "--to", target, "--", name()], timeout=time_limit())).returncode:
+    while (done := run_migration(target, deadline)).returncode:
+        if TOO_BUSY in done.stderr:
+            return stay(programs.complaint(done))
+        if time.monotonic() > deadline:
+            return stay(f"{too_long}: {programs.complaint(done)}")
         give_up = give_up or time.monotonic() + RETRY_S
         if time.monotonic() > give_up or state() is not State.RUNNING:
             return ocf.fail(ocf.ERR_GENERIC, programs.complaint(done))

@@ -15,8 +15,8 @@ from daemons import kill_program
 from harness import csvfs
 from harness.instance import MOUNT_POINT
 from havms import WAIT_S, actions, boots, protected, qemus, wait_restart
-from vm import bootsector
-from vmcommands import csvadm
+from vm import bootsector, qmp
+from vmcommands import create_busy, csvadm
 
 pytestmark = pytest.mark.qemu
 
@@ -94,6 +94,54 @@ def test_standby_waits_for_a_paused_destination(cluster, tmp_path):
     finally:
         cluster.set_link("n2", "mig", True)
     check_moved(cluster, "web1", n1, n2)
+
+
+def migration_settings(node, name, **parameters):
+    with qmp.Client(node.path(f"/run/csvfs/vm/{name}.qmp")) as monitor:
+        monitor.execute("migrate-set-parameters", **parameters)
+        return (monitor.execute("query-migrate-parameters")["max-bandwidth"],
+                monitor.execute("query-migrate-capabilities"))
+
+
+def wait_blocked(site, node, name, reason):
+    """Pacemaker's migration has failed, and Pacemaker plans nothing, also after the failure timeout."""
+    resource = f"csvfs-vm-{name}"
+    site.wait_until("the migration to fail", lambda: reason in (node.dir / "pacemaker.main.log").read_text(
+        errors="replace") and any(each["op_key"].startswith(resource) for each in pacemaker.failures(node)),
+        WAIT_S, every=0.5, dead=lambda: node.name not in qemus(site, name) and "the guest has left")
+    for when in ([], ["--set-datetime", "2099-01-01"]):
+        plan = node.run(["crm_simulate", "--live-check", "--run", *when]).stdout
+        assert resource not in plan.partition("Transition Summary")[2], plan
+    assert not actions(site, resource, "stop") and boots(site, name) == 1
+
+
+def test_guest_stays_when_its_migration_cannot_finish(cluster, tmp_path):
+    """First the guest is too busy for the limit of csvfs.conf. Then the agent's time runs out."""
+    n1, n2, _ = cluster.nodes
+    resource = "csvfs-vm-busy1"
+    create_busy(n1, tmp_path, "busy1", 4)
+    csvadm(n1, "vm", "start", "busy1")
+    csvadm(n1, "vm", "ha", "enable", "busy1")
+    havms.wait_boots(cluster, "busy1", 1)
+    pid = qemus(cluster, "busy1")["n1"]
+    before = migration_settings(n1, "busy1", cpu_throttle_initial=50, max_cpu_throttle=50, downtime_limit=10)
+    n1.run(["sed", "-i", r"/^\[migration]/a bandwidth = 8M", redirect.CONF])
+    try:
+        begin_standby(cluster, n1, resource)
+        wait_blocked(cluster, n1, "busy1", "changes its memory too fast")
+        assert migration_settings(n1, "busy1", cpu_throttle_increment=1, max_cpu_throttle=99) == before
+        assert "could not migrate busy1" in str(havms.findings(n1))
+        n1.run(["cibadmin", "--modify", "--xml-text", f'<op id="csvfs.migrate_to.{resource}" timeout="14s"/>'])
+        n1.run(["crm_resource", "--cleanup", "--resource", resource])
+        cluster.wait_until("the second attempt", lambda: len(actions(cluster, resource, "migrate_to")) == 2, WAIT_S)
+        wait_blocked(cluster, n1, "busy1", "has not finished after 7 s")
+        assert qemus(cluster, "busy1")["n1"] == pid
+        migration_settings(n1, "busy1", downtime_limit=300)
+        csvadm(n1, "migrate", "busy1", "--to", "n2", "--bandwidth", "0")
+    finally:
+        n1.run(["sed", "-i", "/^bandwidth/d", redirect.CONF])
+    assert pacemaker.runs_on(n2, resource) == ["n2"] and list(qemus(cluster, "busy1")) == ["n2"]
+    assert not actions(cluster, resource, "stop") and boots(cluster, "busy1") == 1
 
 
 def test_volume_stays_ready_while_csvlockd_restarts(cluster):
