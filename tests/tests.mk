@@ -36,7 +36,7 @@ fuzzers: $(addprefix $(BUILD)/bin/fuzz-,$(FUZZERS))
 $(BUILD)/bin/lun-witness: $(BUILD)/obj/tests/cluster/witness/lun-witness.o
 	$(call link,$^ -liscsi)
 
-# Delays one write of tgtd.
+# Holds one write of the target.
 build/lib/slow-write.so: tests/cluster/witness/slow-write.c
 	@mkdir -p $(@D)
 	@$(CC) -std=gnu17 -D_GNU_SOURCE $(WARN) $(WERROR) -shared -fPIC -o $@ $<
@@ -66,9 +66,15 @@ JOBS ?= $(shell nproc)
 PYTEST := /usr/bin/python3 -m pytest -q -p no:cacheprovider
 STRICT = $(MAKE) -s -j$(JOBS) --no-print-directory WERROR=-Werror
 
+# TARGET=lio chooses the test bed's iSCSI target. Other tools use that name too, so the environment's is ignored.
+ifeq ($(origin TARGET),command line)
+export CSV_TARGET := $(TARGET)
+endif
+
 guest:
 	@tests/demo/guest/build
 	@tests/demo/vm/build
+	@tests/cluster/lio/build
 
 # A program that has deliberate bugs runs in the test build, and not again in the normal one. The fuzzers run under ASan,
 # except one that does less there. So do the unit tests in check-rest; check spares its users that long build.
@@ -196,7 +202,7 @@ asan tsan:
 	@$(MAKE) -j$(JOBS) --no-print-directory VARIANT=$@ tests
 	@tests/run $@=cmocka:build/$@/tests/unit
 
-cluster: setup-cluster
+cluster: $(if $(filter lio,$(CSV_TARGET)),setup-demo,setup-cluster)
 	@$(MAKE) -j$(JOBS) --no-print-directory all
 	@tests/cluster/up --nodes $(or $(NODES),3) --lun-size $(or $(LUN_SIZE),8G)
 
@@ -319,7 +325,7 @@ help::
 	@echo "make reseed       the random tests with new seeds, ROUNDS=10 times; SEED=n repeats a round"
 	@echo "make demo         a running VM's disk moves between three nodes on this machine; KEEP=1 leaves them up"
 	@echo "make demo-stop    remove every trace of the demo"
-	@echo "make cluster      bring up a cluster on this machine (NODES=3 LUN_SIZE=8G)"
+	@echo "make cluster      bring up a cluster on this machine (NODES=3 LUN_SIZE=8G); TARGET=lio uses LIO, as it does for demo and soak"
 	@echo "make cluster-stop take it down"
 	@echo "make lab          tests on three virtual machines with Debian's kernel: DLM, open-iscsi, reservations"
 	@echo "make lab-safety   only those of them that guard a safety rule"

@@ -6,6 +6,8 @@
                 instance's name ends in -bare, so both may live at once
 
 Every test gets the cluster whole, whatever the one before did to it.
+
+A file that sets `CLUSTER_TARGET = "lio"` (or "tgt") always gets that target. Other files follow CSV_TARGET.
 """
 import sys
 
@@ -89,13 +91,19 @@ def instance_name():
 
 
 @pytest.fixture(scope="module")
-def file_cluster(request, instance_name):
-    yield from run_cluster(request, Cluster(instance_name, luns=2))
+def target_kind(request):
+    """The file's choice for Cluster(target=...), or None."""
+    return getattr(request.module, "CLUSTER_TARGET", None)
 
 
 @pytest.fixture(scope="module")
-def file_bare_cluster(request, instance_name):
-    yield from run_cluster(request, Cluster(f"{instance_name}-bare", use_csvfs=False))
+def file_cluster(request, instance_name, target_kind):
+    yield from run_cluster(request, Cluster(instance_name, luns=2, target=target_kind))
+
+
+@pytest.fixture(scope="module")
+def file_bare_cluster(request, instance_name, target_kind):
+    yield from run_cluster(request, Cluster(f"{instance_name}-bare", use_csvfs=False, target=target_kind))
 
 
 @pytest.fixture

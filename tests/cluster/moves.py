@@ -7,14 +7,14 @@ import subprocess
 from containers import DEFAULT_BLOCK, make_disk
 from harness.csvfs import program
 from harness.instance import ROOT
-from harness.target import Target
+from harness.tgt import TgtTarget
 from harness.wait import wait_until
 from plainvm import PlainVm
 
 STEPS = ["drain", "journal", "home", "messages"]  # of a commit, as `handoff status` tells them
 
 
-class MemoryTarget(Target):
+class MemoryTarget(TgtTarget):
     """The target on a tmpfs of its own: no disk of this machine has a part in the figures."""
 
     @property

@@ -5,5 +5,5 @@ from test_slow_target import end_connections, late_write_is_not_overtaken
 DELAY_S = 8  # open-iscsi needs some seconds to log in again
 
 
-def test_late_write_is_not_overtaken(lab, place, trio, tmp_path):
-    late_write_is_not_overtaken(lab, place, trio[0], tmp_path / "slow", end_connections, DELAY_S)
+def test_late_write_is_not_overtaken(lab, place, trio):
+    late_write_is_not_overtaken(lab, place, trio[0], end_connections, DELAY_S)

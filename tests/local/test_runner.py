@@ -76,6 +76,13 @@ def test_each_file_is_a_job_and_bad_results_fail(tree):
                            "1 passed, 4 failed\n")
 
 
+def test_a_file_runs_again_on_lio_with_its_own_budget(tree):
+    write_test(tree, "both", "open(os.environ.get('CSV_TARGET', 'default'), 'x')")
+    output = run(tree, "usual=pytest:test_both.py", "lio=pytest-lio:test_both.py::test_it", RECORD="1")
+    assert output.endswith("2 passed, 0 failed\n") and (tree / "default").exists() and (tree / "lio").exists()
+    assert re.findall(r"(\w+)  test_both.py", (tree / "tests" / "budgets").read_text()) == ["lio", "usual"]
+
+
 def test_a_stranger_is_neither_seen_nor_blamed(tree):
     """The stranger starts in the tree while the test runs, and has a file with one of the project's names."""
     for name in ("began", "go"):

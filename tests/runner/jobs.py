@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A job is one cmocka program, one pytest file or one command. It runs in a sandbox and leaves a list of results."""
 import contextlib
+import functools
 import itertools
 import os
 import shlex
@@ -152,12 +153,16 @@ class CmockaJob(Job):
         return results
 
 
+def pytest_environment(target):
+    return PYTEST_ENV | ({"CSV_TARGET": target} if target else {})
+
+
 class PytestJob(Job):
     private = mounts = True
 
-    def __init__(self, part, name, tests):
+    def __init__(self, part, name, tests, target=None):
         super().__init__(part, name)
-        self.tests = tests
+        self.tests, self.target = tests, target
 
     def argv(self):
         return [*PYTEST, "--tb=short", f"--junitxml={self.folder}/pytest.xml", f"--basetemp={self.folder}/pytest",
@@ -165,10 +170,10 @@ class PytestJob(Job):
 
     def environment(self):
         # CSV_LOG is for mounts that name no log. They would write to the host's.
-        return PYTEST_ENV | {"CSV_CLUSTER": self.id, "CSV_LOG": f"{self.folder}/csvfs.log"}
+        return pytest_environment(self.target) | {"CSV_CLUSTER": self.id, "CSV_LOG": f"{self.folder}/csvfs.log"}
 
     def read_results(self, code, output):
-        return self.read_xml(self.name)
+        return self.read_xml(f"{self.target}:{self.name}" if self.target else self.name)
 
 
 class PartError(Exception):
@@ -187,16 +192,18 @@ def cmocka_jobs(part, words):
     return [CmockaJob(part, os.path.relpath(program, ROOT)) for program in programs]
 
 
-def pytest_jobs(part, words):
+def pytest_jobs(part, words, target=None):
     """One job for each file in which pytest selects a test."""
-    done = subprocess.run([*PYTEST, "--collect-only", *shlex.split(words)], cwd=ROOT, env=os.environ | PYTEST_ENV,
+    done = subprocess.run([*PYTEST, "--collect-only", *shlex.split(words)], cwd=ROOT,
+                          env=os.environ | pytest_environment(target),
                           stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     if done.returncode != 0:
         raise PartError(f"pytest cannot collect {words}:\n{done.stdout[-SHOWN:]}")
     files = {}
     for test in itertools.takewhile(bool, done.stdout.splitlines()):
         files.setdefault(test.partition("::")[0], []).append(test)
-    return [PytestJob(part, file, tests) for file, tests in files.items()]
+    return [PytestJob(part, file, tests, target) for file, tests in files.items()]
 
 
-KINDS = {"cmocka": cmocka_jobs, "pytest": pytest_jobs, "cmd": lambda part, command: [Job(part, command)]}
+KINDS = {"cmocka": cmocka_jobs, "pytest": pytest_jobs, "pytest-lio": functools.partial(pytest_jobs, target="lio"),
+         "cmd": lambda part, command: [Job(part, command)]}

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from harness import Cluster, HarnessError, Instance, shell, signals
 from harness.instance import BIN, MOUNT_POINT, ROOT
-from harness.target import Target
+from harness.tgt import TgtTarget
 
 MIB = 1 << 20
 RELEASE, THIS, FILE, BARE, XFS, ISCSI = "0.2.0", "csvfs", "plain file", "bare FUSE", "XFS", "QEMU iSCSI"
@@ -165,7 +165,7 @@ def local_bed(parent: Path, size: int) -> Iterator[Bed]:
         yield bed
 
 
-class TwoLuns(Target):
+class TwoLuns(TgtTarget):
     """LUN 1 is for the volume. LUN 2 is like an image that was written in order, for QEMU's own driver."""
 
     def __init__(self, instance: Instance, image_size: int) -> None:

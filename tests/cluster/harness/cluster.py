@@ -1,22 +1,25 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A whole cluster: nodes, target and fabric, their start and their faults."""
 import json
+import os
 from concurrent.futures import ThreadPoolExecutor
 
-from . import corosync, csvfs, fabric, logs, teardown
+from . import corosync, csvfs, fabric, initiator, logs, teardown
 from .errors import HarnessError
 from .instance import MOUNT_POINT, VOLUME, Instance
+from .lio import LioTarget
 from .lock import instance_lock
 from .node import Node
 from .signals import shielded
 from .size import parse_size
-from .target import Target
+from .tgt import TgtTarget
 from .wait import wait_until
 
 MAX_NODES = 64  # as many as a volume has slots
 # corosync excludes a node that has stalled for 2.2 times this. A busy machine needs seconds, but a death should still be
 # noticed before csvlockd's timers of 5 s run out.
 TOKEN_MS = 2000
+TARGETS = {target.kind: target for target in (TgtTarget, LioTarget)}
 
 
 class Cluster:
@@ -28,6 +31,7 @@ class Cluster:
     luns      how many LUNs the target offers, numbered from 1
     token_ms  corosync's token time-out; a death shows after 2.2 times this
     use_csvfs whether csvlockd runs and the volume is formatted and mounted
+    target    "tgt" or "lio"; the default is CSV_TARGET, or else tgt
     """
 
     node_class = Node
@@ -41,7 +45,10 @@ class Cluster:
     link_options = {}
     quorum_options = None  # corosync's whole quorum section; None: votequorum, with two_node for two nodes
 
-    def __init__(self, name=None, nodes=3, lun_size="8G", luns=1, token_ms=TOKEN_MS, use_csvfs=True):
+    def __init__(self, name=None, nodes=3, lun_size="8G", luns=1, token_ms=TOKEN_MS, use_csvfs=True, target=None):
+        target = target or os.environ.get("CSV_TARGET") or "tgt"
+        if target not in TARGETS:
+            raise HarnessError(f"there is no target named '{target}'; choose from {', '.join(TARGETS)}")
         if not 1 <= nodes <= MAX_NODES:
             raise HarnessError(f"{nodes} nodes: use 1 to {MAX_NODES}")
         self.instance = Instance(name) if name else Instance.from_environment(self.default_name)
@@ -49,7 +56,7 @@ class Cluster:
         self.token_ms = token_ms
         self.use_csvfs = use_csvfs
         self.nodes = [self.node_class(self.instance, number) for number in range(1, nodes + 1)]
-        self.target = Target(self.instance, luns)
+        self.target = TARGETS[target](self.instance, luns)
 
     @classmethod
     def load(cls, name=None):
@@ -60,7 +67,7 @@ class Cluster:
         except FileNotFoundError:
             raise HarnessError(f"cluster {instance.name} is not up;"
                                f" start it: {cls.command}/up") from None
-        return cls(instance.name, **saved)
+        return cls(instance.name, **{"target": "tgt", **saved})
 
     # -- parts ------------------------------------------------------------
 
@@ -78,6 +85,10 @@ class Cluster:
     def lun(self):
         """URL of LUN 1, which holds the volume."""
         return self.instance.lun_url()
+
+    def initiator(self, node):
+        """The iSCSI name of a node."""
+        return initiator.name_of(node)
 
     def node(self, which):
         """A node by number (1) or name ('n1')."""
@@ -130,7 +141,7 @@ class Cluster:
         """Write down what load() needs, before anything is made."""
         text = json.dumps({"nodes": len(self.nodes), "lun_size": self.lun_size,
                            "luns": self.target.luns, "token_ms": self.token_ms,
-                           "use_csvfs": self.use_csvfs})
+                           "use_csvfs": self.use_csvfs, "target": self.target.kind})
         (self.state / "state.json").write_text(text + "\n", encoding="utf-8")
 
     def build(self):
@@ -141,6 +152,7 @@ class Cluster:
             self.create_links(node)
         corosync.make_key(self.key_file)
         self.target.create_luns(self.lun_size)
+        self.target.allow(*map(self.initiator, self.nodes))
         self.target.start()
 
     def create_links(self, node):
@@ -166,6 +178,7 @@ class Cluster:
 
     def start_lockd(self, nodes):
         """Start csvlockd on these nodes, if this cluster has it."""
+        self.target.allow(*map(self.initiator, nodes))  # A node may have a new name.
         if self.use_csvfs:
             for node in nodes:
                 csvfs.begin_lockd(node)

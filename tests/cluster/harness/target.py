@@ -1,40 +1,66 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The iSCSI target: tgtd in a box of its own, on sparse files.
-
-`rdwr` with `direct`, because tgt's aio backing store ignores SYNCHRONIZE CACHE
-and FUA, which would make every crash test worthless.
-"""
+"""What the iSCSI targets share: a box of their own, sparse backing files, and faults. tgt.py and lio.py add the rest."""
+import abc
+import contextlib
 import os
+from collections.abc import Iterator
+from pathlib import Path
 
 from . import fabric, procs
 from .box import Box
 from .errors import HarnessError
-from .instance import TARGET_HOST, address
-from .shell import tail
+from .instance import ROOT, TARGET_HOST, address
 from .wait import wait_until
 
-CONTROL_PORT = "7"  # private by /run of the box; not 0, so a host's tgtadm never hits it by chance
 PORT = 3260
 SECOND_PORT = 3261  # of the portal that add_portal() makes
-_NO_SECOND = f"""
-table inet csv-second {{
-    chain in {{ type filter hook input priority 0; tcp dport {SECOND_PORT} drop; }}
-    chain out {{ type filter hook output priority 0; tcp sport {SECOND_PORT} drop; }}
-}}
-"""
-_TID = "1"
+SLOW_WRITE = ROOT / "build" / "lib" / "slow-write.so"
 
 
-class Target(Box):
+class HeldWrite:
+    """One write that begins with "SLOW". witness/slow-write.c describes the files."""
+
+    def __init__(self, folder: Path) -> None:
+        self.armed, self.held = folder / "armed", folder / "held"
+
+    def wait(self) -> None:
+        """Waits until the write has reached the backing store."""
+        wait_until("the slow write to reach the backing store", self.held.exists)
+
+    def release(self) -> None:
+        """Lets the write go on, and waits until it has landed. Does nothing if no write is held."""
+        self.armed.unlink(missing_ok=True)
+        with contextlib.suppress(FileNotFoundError), open(self.held, "r+b") as file:
+            file.write(b"go")
+        wait_until("the slow write to land", lambda: not self.held.exists())
+
+
+class Target(Box, abc.ABC):
     """The one target of an instance."""
+
+    kind: str  # its name in `up --target`
+    role: str  # of the process that serves the LUNs
+    second_portal_table: str  # the nftables family and name of second_portal_rules
+    second_portal_rules: str  # drop the packets of the second portal
 
     def __init__(self, instance, luns=1):
         super().__init__(instance, fabric.TARGET)
         self.luns = luns
 
+    @property
+    def portal(self):
+        """(host, port) of the target in the storage net."""
+        return (address("stor", TARGET_HOST), PORT)
+
+    # -- LUNs -------------------------------------------------------------
+
     def backing_file(self, number):
         """The file behind LUN `number`."""
         return self.dir / f"lun{number}.img"
+
+    def serial(self, number: int) -> str:
+        """The serial number, which tells LUNs and instances apart."""
+        return f"csv-{self.instance.name}-{number}"
 
     def erase(self, number):
         """Fill LUN `number` with zeros."""
@@ -51,82 +77,84 @@ class Target(Box):
                 os.truncate(file.fileno(), size)
 
     def grow_lun(self, number, size):
-        """Make a LUN larger. tgtd knows its size from when it began: it is started anew, and sessions come back."""
+        """Make a LUN larger. The target reads the size when it starts, so it is restarted."""
         os.truncate(self.backing_file(number), size)
         self.stop()
         self.start()
 
-    def start(self):
-        """Start tgtd, unless it runs, and give it its LUNs."""
+    @abc.abstractmethod
+    def add_lun(self, number: int) -> None:
+        """Offers one more backing file."""
+
+    @abc.abstractmethod
+    def allow(self, *initiators: str) -> None:
+        """Lets these initiator names log in, also after a restart."""
+
+    # -- its life ---------------------------------------------------------
+
+    def start(self) -> None:
+        """Starts the target with its LUNs, unless it runs."""
         self.begin_power_on()
         self.finish_power_on()
-        if self.pid_of("tgtd"):
-            return
-        self.spawn("tgtd", ["tgtd", "-f", "-C", CONTROL_PORT])
-        wait_until("tgtd to answer its control port", self.answers, 10,
-                   dead=self.dead_reason("tgtd"))
-        if f":{PORT}" not in self.tgtadm(["--op", "show", "--mode", "portal"]).stdout:
-            raise HarnessError(f"tgtd listens on no port:\n{tail(self.dir / 'tgtd.log')}")
-        self.admin("new", "target", "-T", self.instance.iqn)
-        for number in range(1, self.luns + 1):
-            self.add_lun(number)
-        self.admin("bind", "target", "-I", "ALL")
+        if not self.pid_of(self.role):
+            self.launch()
 
-    def add_lun(self, number):
-        """Offer one backing file."""
-        lun = ["--lun", str(number)]
-        self.admin("new", "logicalunit", *lun, "-b", self.backing_file(number),
-                   "--bstype", "rdwr", "--bsoflags", "direct")
-        # Thin: UNMAP and WRITE SAME work. The serial tells LUNs and instances apart. Vendor and product stay
-        # tgtd's own, by which csvfs knows what its reservations need (lib/scsi/pr_holder.c).
-        serial = f"csv-{self.instance.name}-{number}"
-        self.admin("update", "logicalunit", *lun, "--params",
-                   f"thin_provisioning=1,scsi_sn={serial}")
+    @abc.abstractmethod
+    def launch(self) -> None:
+        """Calls spawn_server(), and returns when initiators can log in."""
 
-    def set_tcp_retries(self, count):
-        """How often the target's TCP resends before it closes a connection. Returns the previous count."""
-        before = int(self.run(["sysctl", "-n", "net.ipv4.tcp_retries2"]).stdout)
-        self.run(["sysctl", "-w", f"net.ipv4.tcp_retries2={count}"])
-        return before
+    def spawn_server(self, argv: list) -> None:
+        """The process gets the library for hold_write(), if that has been built."""
+        preload = ["env", f"LD_PRELOAD={SLOW_WRITE}", f"SLOW_WRITE={self.dir}"] if SLOW_WRITE.exists() else []
+        self.spawn(self.role, preload + argv)
 
-    def add_portal(self):
-        """A second portal, until tgtd ends."""
-        host, _ = self.portal
-        self.tgtadm(["--op", "new", "--mode", "portal", "--param", f"portal={host}:{SECOND_PORT}"])
+    def server(self) -> set[int]:
+        """The pid of the process that serves the LUNs, if it runs."""
+        return {self.pid_of(self.role)} - {None}
+
+    def stop(self) -> None:
+        """Kills the target. Sessions and a held write are lost, but acknowledged writes are not."""
+        procs.kill_all(self.server, self.role)
+        HeldWrite(self.dir).held.unlink(missing_ok=True)
+
+    def freeze(self) -> None:
+        """Stops the target, so that it does not answer."""
+        procs.stop_all(self.server, self.role)
+
+    def thaw(self) -> None:
+        """Lets the target go on. It then serves what has queued up."""
+        procs.continue_all(self.server, self.role)
+
+    # -- other faults -----------------------------------------------------
+
+    @contextlib.contextmanager
+    def hold_write(self) -> Iterator[HeldWrite]:
+        """The next write that begins with "SLOW" stays in the backing store until it is released. Other I/O passes."""
+        if SLOW_WRITE.name not in Path(f"/proc/{self.pid_of(self.role)}/maps").read_text():
+            raise HarnessError(f"the target was started without {SLOW_WRITE}; run make build-common")
+        write = HeldWrite(self.dir)
+        write.armed.touch()
+        try:
+            yield write
+        finally:
+            write.release()
+
+    @abc.abstractmethod
+    def end_connections(self, node: Box) -> None:
+        """Ends a node's TCP connections to the target at once, even if they have commands in progress."""
+
+    @abc.abstractmethod
+    def set_tcp_retries(self, count: int) -> int:
+        """Sets how often the target's TCP resends before it closes a connection. Returns the previous count."""
+
+    @abc.abstractmethod
+    def add_portal(self) -> None:
+        """Adds a second portal, until the target stops."""
 
     def cut_second(self):
         """Pull the second portal's cable."""
-        self.run(["nft", "-f", "-"], input=_NO_SECOND)
+        self.run(["nft", "-f", "-"], input=f"table {self.second_portal_table} {{{self.second_portal_rules}}}\n")
 
     def heal_second(self):
         """Put it in again."""
-        self.run(["nft", "delete", "table", "inet", "csv-second"], check=False)
-
-    def tgtadm(self, words, **options):
-        """Run tgtadm against this tgtd."""
-        return self.run(["tgtadm", "-C", CONTROL_PORT, "--lld", "iscsi"] + list(words), **options)
-
-    def admin(self, verb, mode, *words):
-        """One change to our target."""
-        return self.tgtadm(["--op", verb, "--mode", mode, "--tid", _TID, *words])
-
-    def answers(self):
-        """Whether tgtd obeys tgtadm."""
-        return self.tgtadm(["--op", "show", "--mode", "system"], check=False).returncode == 0
-
-    def stop(self):
-        """Kill tgtd: sessions and reservations are lost, what it acknowledged is not."""
-        procs.kill_all(lambda: {self.pid_of("tgtd")} - {None}, "tgtd")
-
-    def freeze(self):
-        """Stop tgtd; initiators see a target that does not answer."""
-        procs.stop_all(lambda: {self.pid_of("tgtd")} - {None}, "tgtd")
-
-    def thaw(self):
-        """Let tgtd go on; it then serves what has queued up."""
-        procs.continue_all(lambda: {self.pid_of("tgtd")} - {None}, "tgtd")
-
-    @property
-    def portal(self):
-        """(host, port) of the target in the storage net."""
-        return (address("stor", TARGET_HOST), PORT)
+        self.run(["nft", "delete", "table", *self.second_portal_table.split()], check=False)

@@ -29,15 +29,14 @@ static void die(const char *what, struct iscsi_context *ctx)
 
 static struct iscsi_context *login(const char *url, int *lun)
 {
-	char name[96];
 	struct iscsi_context *ctx;
 	struct iscsi_url *u;
 
-	/* A name of our own: the same as a node's would end that node's session. */
-	snprintf(name, sizeof(name), "iqn.2026-01.org.csvfs.witness:%d", (int)getpid());
-	ctx = iscsi_create_context(name);
+	/* No node has this name, and LIO has an ACL for it.  The ISID keeps two witnesses apart. */
+	ctx = iscsi_create_context("iqn.2026-01.org.csvfs.witness:outside");
 	if (!ctx)
 		die("context", NULL);
+	iscsi_set_isid_random(ctx, (uint32_t)getpid(), 0);
 	u = iscsi_parse_full_url(ctx, url);
 	if (!u)
 		die(url, ctx);

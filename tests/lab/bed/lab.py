@@ -42,8 +42,8 @@ class Lab(Cluster):
     link_options = {"knet_ping_interval": 200, "knet_ping_timeout": 2000, "knet_pong_count": 1}
 
     def __init__(self, name=None, nodes=3, lun_size="2G", luns=3, token_ms=6000, use_csvfs=False,
-                 fencing=False):
-        super().__init__(name, nodes, lun_size, luns, token_ms, use_csvfs)
+                 fencing=False, target=None):
+        super().__init__(name, nodes, lun_size, luns, token_ms, use_csvfs, target)
         self.fencing = fencing
         self.fence = FenceAgent(self.state / "fence")
         for node in self.nodes:
