@@ -168,7 +168,8 @@ reseed: setup-check-rest
 soak: setup-soak
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest $(BUILD)/bin/lun-witness
 	@$(if $(SANITIZER),$(STRICT) VARIANT='$(SANITIZER)' all)
-	@tests/soak/run $(if $(SANITIZER),--sanitizer '$(SANITIZER)') $(if $(DURATION),--seconds '$(DURATION)') $(if $(SEED),--seed '$(SEED)') $(if $(FAULTS),--faults '$(FAULTS)')
+	@tests/soak/run $(if $(SANITIZER),--sanitizer '$(SANITIZER)') $(if $(DURATION),--seconds '$(DURATION)') $(if $(SEED),--seed '$(SEED)') $(if $(FAULTS),--faults '$(FAULTS)') \
+		$(if $(filter-out 0,$(PAIRS)),--pairs)
 
 soak-short:
 	@$(MAKE) --no-print-directory soak DURATION=300 SEED=$(or $(SEED),1)
@@ -321,7 +322,7 @@ help::
 	@echo "make check-all    the whole suite; check-rest runs only what make check leaves out"
 	@echo "make compat       build the releases from git history; test volumes, mixed clusters and commands against them"
 	@echo "make release-check what a release must pass beyond .ci/run; PARTS='$(RELEASE_PARTS)'"
-	@echo "make soak         guests verify their disks under random faults: DURATION=3600 (seconds) SEED=n FAULTS=kill,cut,..."
+	@echo "make soak         guests verify their disks under random faults: DURATION=3600 (seconds) SEED=n FAULTS=kill,cut,... PAIRS=1"
 	@echo "make reseed       the random tests with new seeds, ROUNDS=10 times; SEED=n repeats a round"
 	@echo "make demo         a running VM's disk moves between three nodes on this machine; KEEP=1 leaves them up"
 	@echo "make demo-stop    remove every trace of the demo"

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import Cluster
+from harness.instance import BIN
 from harness.target import SECOND_PORT
 
 CLUSTER_TARGET = "lio"
@@ -74,11 +75,12 @@ def test_later_write_passes_a_held_one(cluster):
     cluster.target.erase(2)
 
 
-def test_registrations_survive_a_power_loss_only_with_aptpl(cluster):
+def test_registration_with_aptpl_survives_a_power_loss(cluster):
     target = cluster.target
-    kept = target.registrations() if target.aptpl_active() else []
-    for node in cluster.nodes:
-        node.freeze()  # or they would register again
+    assert not target.aptpl_active(2)
+    cluster.node("n1").run([BIN / "lun-witness", cluster.instance.lun_url(2), "persist", "0x1234"])
+    before = target.registrations(2)
+    assert [each.key for each in before] == [0x1234] and target.aptpl_active(2)
     target.stop()
     target.start()
-    assert sorted(target.registrations()) == sorted(kept)
+    assert target.registrations(2) == before

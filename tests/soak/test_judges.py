@@ -11,7 +11,7 @@ import sys
 
 import pytest
 
-from soaking import SoakFailed, faults, growth
+from soaking import SoakFailed, faults, growth, pairs
 from soaking.guestlog import GuestLog
 from vm import paths
 
@@ -191,3 +191,39 @@ def test_seed_decides_the_faults():
         return list(itertools.islice(faults.plan(seed, faults.KINDS, 2), 100))
 
     assert steps(1) == steps(1) != steps(2)
+
+
+SINGLES = ["kill", "reload", "cut", "target", "death", "migration"]
+
+
+def drawn(seed, count, names=SINGLES):
+    return list(itertools.islice(pairs.plan(seed, names), count))
+
+
+def test_seed_decides_the_pairs():
+    assert drawn(1, 100) == drawn(1, 100) != drawn(2, 100)
+
+
+def test_one_deck_has_every_pair_but_two_deaths():
+    assert list(pairs.NODES) == SINGLES
+    deck = drawn(1, len(pairs.deck(SINGLES)))
+    every = set(itertools.product(SINGLES, SINGLES)) - {("death", "death")}
+    same, apart = set(), set()
+    for one, other in (pair.faults for pair in deck):
+        (same if one.node and one.node == other.node else apart).add((one.name, other.name))
+    assert apart == every
+    assert same == {names for names in every - {("cut", "cut")} if "target" not in names and names[0] != "death"}
+
+
+def test_pairs_can_be_carried_out():
+    many = drawn(1, 2000)
+    for fault in (fault for pair in many for fault in pair.faults):
+        assert fault.node is None if fault.name == "target" else fault.node in pairs.NODES[fault.name]
+        assert fault.name != "migration" or (fault.under_guest and fault.to in set(faults.ALL) - {fault.node})
+    offsets = sorted(pair.offset_s for pair in many)
+    assert 0 <= offsets[0] < 0.01 and pairs.MAX_OFFSET_S - 1 < offsets[-1] <= pairs.MAX_OFFSET_S
+
+
+def test_pairs_have_only_the_chosen_faults():
+    assert {pair.name for pair in drawn(1, 20, ["kill", "cut"])} == {"kill&kill", "kill&cut", "cut&kill", "cut&cut"}
+    assert drawn(1, 1, ["death"]) == []

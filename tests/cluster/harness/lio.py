@@ -23,19 +23,21 @@ from .wait import wait_until
 
 GUEST = Path(os.environ.get("CSV_GUEST_BUILD", ROOT / "build" / "guest"))
 BOX_HOST = TARGET_HOST - 1  # the box's own address, for programs that tests run beside the machine
-# The names of lun-witness and of libiscsi's tools.
-TOOLS = ("iqn.2026-01.org.csvfs.witness:outside",
+# The names of lun-witness, of the kill matrix's outsider.py and of libiscsi's tools.
+TOOLS = ("iqn.2026-01.org.csvfs.witness:outside", "iqn.2026-01.local.csvfs.test:outsider",
          *(f"iqn.2007-10.com.github:sahlberg:libiscsi:iscsi-{tool}" for tool in ("inq", "ls")))
 
 _BUILD = ROOT / "tests" / "cluster" / "lio" / "build"
 _BUILD_LOCK = ROOT / "tests" / "demo" / "guest" / "build"  # That script unpacks the same kernel.
 _CONFIGFS = "/sys/kernel/config/target"
 _KERNEL_LINE = ("console=ttyS0 loglevel=4 tsc=reliable no_timer_check mitigations=off random.trust_cpu=on panic=-1"
-                " rcupdate.rcu_expedited=1 cryptomgr.notests init_on_alloc=0 ipv6.disable=1 audit=0 lsm=capability rodata=off"
-                " initcall_blacklist=tracer_init_tracefs,trace_eval_init,init_kprobe_trace,ftrace_check_for_weak_functions")
+                " rcupdate.rcu_expedited=1 cryptomgr.notests init_on_alloc=0 ipv6.disable=1"
+                " audit=0 lsm=capability rodata=off initcall_blacklist=tracer_init_tracefs,trace_eval_init,"
+                "init_kprobe_trace,ftrace_check_for_weak_functions")
 # Without room for a second processor, QEMU 7.2 leaves out the guest's memory barriers, and a virtio queue can hang.
-_MACHINE = ("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-machine", "q35,sata=off,smbus=off,i8042=off",
-            "-accel", "tcg,tb-size=64", "-smp", "1,maxcpus=2", "-m", "256")
+_MACHINE = ("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
+            "-machine", "q35,sata=off,smbus=off,i8042=off", "-accel", "tcg,tb-size=64",
+            "-smp", "1,maxcpus=2", "-m", "256")
 _INITIATOR = r"(\S+?)(?:,i,0x(\w+))?"
 
 
@@ -52,7 +54,8 @@ class LioTarget(Target):
     kind, role = "lio", "lio"
     second_portal_table = "bridge csv-second"
     second_portal_rules = f"""
-        chain pass {{ type filter hook forward priority 0; tcp dport {SECOND_PORT} drop; tcp sport {SECOND_PORT} drop; }}
+        chain pass {{ type filter hook forward priority 0;
+                      tcp dport {SECOND_PORT} drop; tcp sport {SECOND_PORT} drop; }}
     """
 
     @property
@@ -90,7 +93,8 @@ class LioTarget(Target):
             port.write(f"{job.name}\n".encode())
         status = wait_until(f"LIO's machine to run {script[:200]!r}", (job / "status").read_text, timeout, every=0.01,
                             dead=self.dead_reason(self.role))
-        done = subprocess.CompletedProcess(script, int(status), (job / "stdout").read_text(), (job / "stderr").read_text())
+        done = subprocess.CompletedProcess(script, int(status), (job / "stdout").read_text(),
+                                           (job / "stderr").read_text())
         shutil.rmtree(job)
         if check and done.returncode != 0:
             raise HarnessError(f"exit {done.returncode} in LIO's machine: {script}\n{done.stderr}")
@@ -98,7 +102,8 @@ class LioTarget(Target):
 
     def registrations(self, number: int = 1) -> list[Registration]:
         text = self.shell(f"cat {self.store(number)}/pr/res_pr_registered_i_pts").stdout
-        return [Registration(name, isid, int(key, 16)) for name, isid, key in re.findall(rf"Node: {_INITIATOR} Key: (\w+)", text)]
+        return [Registration(name, isid, int(key, 16))
+                for name, isid, key in re.findall(rf"Node: {_INITIATOR} Key: (\w+)", text)]
 
     def holder(self, number: int = 1) -> tuple[str, str] | None:
         """The initiator name and the ISID that hold the reservation."""
@@ -123,13 +128,13 @@ class LioTarget(Target):
         self.spawn_server(self.qemu_words())
         wait_until("LIO's machine to boot", booted.exists, every=0.02, dead=self.dead_reason(self.role))
         host, _ = self.portal
+        luns = [line for index, number in enumerate(self.numbers()) for line in self.lun_lines(index, number)]
         # The link comes up last, so that no initiator finds a target without its LUNs.
-        self.shell("\n".join([f"mkdir -p {self.group}",
-                              *(line for index, number in enumerate(self.numbers()) for line in self.lun_lines(index, number)),
-                              *self.acl_lines(self.allowed()),
+        self.shell("\n".join([f"mkdir -p {self.group}", *luns, *self.acl_lines(self.allowed()),
                               f"ip address add {host}/24 dev eth0", f"mkdir {self.group}/np/{host}:{PORT}",
                               f"echo 0 >{self.group}/attrib/authentication", f"echo 1 >{self.group}/enable",
-                              "echo 1 >/proc/sys/net/ipv4/conf/eth0/arp_notify", "ip link set lo up", "ip link set eth0 up"]))
+                              "echo 1 >/proc/sys/net/ipv4/conf/eth0/arp_notify",
+                              "ip link set lo up", "ip link set eth0 up"]))
 
     def create_bridge(self) -> None:
         netns = self.instance.netns(self.name)
@@ -148,8 +153,8 @@ class LioTarget(Target):
                  "-device", "virtio-net-pci,netdev=stor,mac=52:54:00:1a:00:c8,romfile="]
         for number in self.numbers():
             # The disk has a write cache, and a flush becomes fdatasync(). Merged requests would defeat hold_write().
-            words += ["-drive", f"id=lun{number},file={self.backing_file(number)},format=raw,if=none,cache=none,aio=threads,"
-                                "discard=unmap,werror=report,file.locking=off",
+            words += ["-drive", f"id=lun{number},file={self.backing_file(number)},format=raw,if=none,"
+                                "cache=none,aio=threads,discard=unmap,werror=report,file.locking=off",
                       "-device", f"virtio-blk-pci,drive=lun{number},request-merging=off"]
         return words
 
@@ -160,7 +165,8 @@ class LioTarget(Target):
                 f"echo udev_path=/dev/{disk} >{store}/control", f"echo 1 >{store}/enable",
                 f"echo {self.serial(number)} >{store}/wwn/vpd_unit_serial",
                 f"echo 1 >{store}/attrib/emulate_tpu", f"echo 1 >{store}/attrib/emulate_tpws",
-                *(f"printf %s {shlex.quote(saved)} >{store}/pr/res_aptpl_metadata" for saved in self.saved_registrations(number)),
+                *(f"printf %s {shlex.quote(saved)} >{store}/pr/res_aptpl_metadata"
+                  for saved in self.saved_registrations(number)),
                 f"ln -s {store} {self.group}/lun/lun_{number}/store"]
 
     def saved_registrations(self, number: int) -> list[str]:

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A witness outside csvfs: looks at the LUN with libiscsi alone, sharing no code
- * with the project, and (but for `sleep` and `clear`) without registering or reserving anything.
+ * with the project, and (but for `sleep`, `persist` and `clear`) without registering or reserving anything.
  *
  *	lun-witness URL keys               registered keys and the reservation, as JSON
  *	lun-witness URL read BLOCK COUNT   4096-byte blocks to standard output
  *	lun-witness URL clear              removes all keys and the reservation
+ *	lun-witness URL persist KEY        registers the key with APTPL
  *	lun-witness URL sleep KEY BLOCK    a mounter that stands still: registers, reads the block, says "ready"; at a
  *	                                   line on standard input it writes the block back and says "written" or
  *"refused"
@@ -123,10 +124,11 @@ static void read_blocks(struct iscsi_context *ctx, int lun, uint64_t block, uint
 	}
 }
 
-static void reserve_out(struct iscsi_context *ctx, int lun, int action, uint64_t key)
+static void reserve_out(struct iscsi_context *ctx, int lun, int action, uint64_t key, int aptpl)
 {
 	struct scsi_persistent_reserve_out_basic data = { .reservation_key = key,
-							  .service_action_reservation_key = key };
+							  .service_action_reservation_key = key,
+							  .aptpl = aptpl };
 	struct scsi_task *t =
 	    iscsi_persistent_reserve_out_sync(ctx, lun, action, SCSI_PERSISTENT_RESERVE_SCOPE_LU, 0, &data);
 
@@ -142,7 +144,7 @@ static void sleeper(struct iscsi_context *ctx, int lun, uint64_t key, uint64_t b
 	unsigned char data[BLOCK];
 	struct scsi_task *t;
 
-	reserve_out(ctx, lun, SCSI_PERSISTENT_RESERVE_REGISTER_AND_IGNORE_EXISTING_KEY, key);
+	reserve_out(ctx, lun, SCSI_PERSISTENT_RESERVE_REGISTER_AND_IGNORE_EXISTING_KEY, key, 0);
 	t = iscsi_read16_sync(ctx, lun, lba, BLOCK, sector, 0, 0, 0, 0, 0);
 	if (!t || t->status != SCSI_STATUS_GOOD)
 		die("READ", ctx);
@@ -169,8 +171,12 @@ int main(int argc, char **argv)
 		keys(ctx, lun);
 	} else if (argc == 3 && !strcmp(argv[2], "clear")) {
 		ctx = login(argv[1], &lun);
-		reserve_out(ctx, lun, SCSI_PERSISTENT_RESERVE_REGISTER_AND_IGNORE_EXISTING_KEY, 1);
-		reserve_out(ctx, lun, SCSI_PERSISTENT_RESERVE_CLEAR, 1);
+		reserve_out(ctx, lun, SCSI_PERSISTENT_RESERVE_REGISTER_AND_IGNORE_EXISTING_KEY, 1, 0);
+		reserve_out(ctx, lun, SCSI_PERSISTENT_RESERVE_CLEAR, 1, 0);
+	} else if (argc == 4 && !strcmp(argv[2], "persist")) {
+		ctx = login(argv[1], &lun);
+		reserve_out(ctx, lun, SCSI_PERSISTENT_RESERVE_REGISTER_AND_IGNORE_EXISTING_KEY,
+			    strtoull(argv[3], NULL, 0), 1);
 	} else if (argc == 5 && !strcmp(argv[2], "read")) {
 		ctx = login(argv[1], &lun);
 		read_blocks(ctx, lun, strtoull(argv[3], NULL, 0), strtoull(argv[4], NULL, 0));
@@ -178,7 +184,8 @@ int main(int argc, char **argv)
 		ctx = login(argv[1], &lun);
 		sleeper(ctx, lun, strtoull(argv[3], NULL, 0), strtoull(argv[4], NULL, 0));
 	} else {
-		fprintf(stderr, "usage: lun-witness URL keys | clear | read BLOCK COUNT | sleep KEY BLOCK\n");
+		fprintf(stderr,
+			"usage: lun-witness URL keys | clear | persist KEY | read BLOCK COUNT | sleep KEY BLOCK\n");
 		return 2;
 	}
 	iscsi_logout_sync(ctx);

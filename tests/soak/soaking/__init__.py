@@ -5,6 +5,7 @@ site      the cluster
 guest     one VM and its disks
 guestlog  what that VM reports
 faults    what is done to the cluster, and which nodes are spared
+pairs     two faults at once
 growth    memory and descriptors of the daemons
 soak      the course of a run
 report    the table and the JSON file

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """One VM of the soak. It runs the exerciser on a raw, a qcow2 and a VHDX disk."""
 import socket
+import subprocess
 import tempfile
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -96,14 +98,34 @@ class Guest:
         self.wait("boot", lambda: self.log.state == "booted")
         self.tell(f"FROM {self.log.flushed}", "check its disks", lambda: self.log.state == "running")
 
-    def migrate(self, to: Node, may_stay: bool = False) -> None:
+    def has_survived(self) -> bool:
+        """After a node has died in the middle of its migration, the guest either continues or boots again."""
+        since = time.monotonic_ns()
+
+        def has_booted() -> bool:
+            return any(line == "HELLO" for _, line in self.log.lines)
+
+        wait_until(f"{self.name} to continue or to boot again",
+                   lambda: has_booted() or sum(record.host_ns > since for record in self.log.records) >= ROUNDS_AFTER,
+                   PATIENCE_S)
+        return not has_booted()
+
+    def locate(self) -> None:
+        """Finds the node of a working guest. The other QEMU of a broken migration may need a moment to end."""
+        self.node, = wait_until(f"{self.name} to have one QEMU",
+                                lambda: nodes if len(nodes := self.qemus()) == 1 else None, PATIENCE_S, every=0.2)
+
+    def try_migration(self, to: Node) -> subprocess.CompletedProcess:
         done = self.node.run([BIN / "csvadm", "migrate", self.name, "--to", to.name], check=False,
                              timeout=2 * PATIENCE_S)
         if done.returncode == 0:
             self.node = to
-        else:
-            require(may_stay and done.returncode in STAYED, f"migrating {self.name} from {self.node.name} to {to.name}:"
-                                                            f" exit {done.returncode}: {done.stderr}")
+        return done
+
+    def migrate(self, to: Node, may_stay: bool = False) -> None:
+        done = self.try_migration(to)
+        require(done.returncode == 0 or may_stay and done.returncode in STAYED,
+                f"migrating {self.name} from {self.node.name} to {to.name}: exit {done.returncode}: {done.stderr}")
 
     def protect(self, on: bool) -> None:
         adm(self.node, "vm", "ha", "enable" if on else "disable", self.name, timeout=PATIENCE_S)

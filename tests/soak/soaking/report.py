@@ -19,6 +19,7 @@ def pauses(events: list[dict[str, Any]], kind: str) -> dict[str, Any]:
 def make(soak: Soak, failure: str | None) -> dict[str, Any]:
     kinds = sorted({event["kind"] for event in soak.events})
     return {"schema": 1, "seed": soak.seed, "seconds": soak.seconds, "faults": [kind.name for kind in soak.kinds],
+            "pairs": soak.in_pairs, "target": soak.site.target.kind,
             "passed": failure is None, "failure": failure, "check_clean": soak.check_clean,
             "disks": FORMATS, "rounds": {guest.name: guest.log.round for guest in soak.guests},
             "pauses": {kind: pauses(soak.events, kind) for kind in kinds},

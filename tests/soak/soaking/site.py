@@ -21,13 +21,19 @@ PATIENCE_S = 100
 
 
 class Site(Cluster):
-    """kills: how often each node's csvfs has been killed since the node booted. lockds: the pids of its csvlockd."""
+    """What the soak has done to each node since it booted.
+
+    kills           how often its csvfs has been killed
+    possible_kills  the kills during a reload since the last check, each of which may or may not have caused a restart
+    lockds          the pids of its csvlockd
+    """
 
     def __init__(self) -> None:
         super().__init__(Instance.from_environment("soak").name, nodes=4, lun_size="16G", token_ms=3000)
         for node in self.nodes:
             node.variables = {"CSV_QEMU": str(ROOT / "tests" / "soak" / "qemu")}
         self.kills: Counter[str] = Counter()
+        self.possible_kills: Counter[str] = Counter()
         self.lockds: dict[str, tuple[int, int]] = {}
 
     def sanitize(self, variant: str, reports: Path) -> None:
@@ -38,7 +44,8 @@ class Site(Cluster):
 
     def bring_up(self) -> None:
         super().bring_up()
-        self.target.set_tcp_retries(5)  # as in docs/DISKS.md
+        if self.target.kind == "tgt":
+            self.target.set_tcp_retries(5)  # as in docs/DISKS.md
 
     def build(self) -> None:
         super().build()
@@ -74,7 +81,9 @@ class Site(Cluster):
         """A daemon that crashes by itself is replaced so quickly that no guest would report it."""
         for node in self.nodes:
             restarts, kills, pids = volume(node)["restarts"], self.kills[node.name], daemons.lockd_pids(node)
-            require(restarts == kills, f"csvfs on {node.name} has had {restarts} restarts for {kills} kills")
+            require(kills <= restarts <= kills + self.possible_kills.pop(node.name, 0),
+                    f"csvfs on {node.name} has had {restarts} restarts for {kills} kills")
+            self.kills[node.name] = restarts
             require(self.lockds.setdefault(node.name, pids) == pids, f"csvlockd on {node.name} has crashed")
 
     def key_of(self, node: Node) -> str:
@@ -82,7 +91,8 @@ class Site(Cluster):
         return next(slot["pr_key"] for slot in slots if slot["node"] == node.name and slot["state"] == "live")
 
     def revive(self, node: Node) -> None:
-        del self.kills[node.name], self.lockds[node.name]
+        del self.kills[node.name]
+        self.lockds.pop(node.name, None)
         self.start(node.name)
         redirect.forget_neighbours(self)
         pacemaker.start(self, [node])

@@ -10,7 +10,7 @@ import havms
 import pacemaker
 from harness.node import Node
 
-from . import faults, growth, require
+from . import faults, growth, pairs, require
 from .guest import Guest
 from .site import Site
 
@@ -21,8 +21,8 @@ KILLS_PER_HOUR = 200
 class Soak:
     """events: the faults so far. samples: the daemons' usage after each. lives: slot and incarnation by node."""
 
-    def __init__(self, seed: int, seconds: int, kinds: list[faults.Kind], folder: Path) -> None:
-        self.seed, self.seconds, self.kinds = seed, seconds, kinds
+    def __init__(self, seed: int, seconds: int, kinds: list[faults.Kind], in_pairs: bool, folder: Path) -> None:
+        self.seed, self.seconds, self.kinds, self.in_pairs = seed, seconds, kinds, in_pairs
         self.site = Site()
         self.guests = [Guest(self.site, f"vm{n + 1}", (seed * GUESTS + n) % 2**32, self.site.nodes[n], folder)
                        for n in range(GUESTS)]
@@ -74,13 +74,14 @@ class Soak:
             guest.require_once()
         self.site.require_no_crash()
 
-    def strike(self, name: str, node: Node, action: Callable[[], None]) -> None:
-        """One event, with the longest pause of the guests on the node and of the others."""
-        struck = self.guests if name == "target" else self.guests_on(node)
-        event = {"kind": name, "node": node.name, "at_s": round(time.monotonic() - self.began, 3), "time": time.time(),
+    def strike(self, name: str, nodes: list[Node], action: Callable[[], None]) -> None:
+        """One event, with the longest pause of the guests on the nodes and of the others."""
+        struck = [guest for guest in self.guests if guest.node in nodes or "target" in name.split("&")]
+        where = ",".join(node.name for node in nodes)
+        event = {"kind": name, "node": where, "at_s": round(time.monotonic() - self.began, 3), "time": time.time(),
                  "rounds": {guest.name: guest.log.round for guest in self.guests}}
         self.events.append(event)
-        print(f"{event['at_s']:7.1f} s  {name:14} {node.name} {' '.join(guest.name for guest in struck):8}", end="",
+        print(f"{event['at_s']:7.1f} s  {name:19} {where:5} {' '.join(guest.name for guest in struck):8}", end="",
               flush=True)
         for guest in self.guests:
             guest.log.take_pause()
@@ -101,10 +102,19 @@ class Soak:
         if step.guest is not None:
             guest = self.guests[step.guest]
             if guest.node.name not in step.kind.nodes:
-                self.strike("migration", guest.node, lambda: guest.migrate(node))
+                self.strike("migration", [guest.node], lambda: guest.migrate(node))
             node = guest.node
         time.sleep(step.rest_s)
-        self.strike(step.kind.name, node, lambda: step.kind.strike(self, node, step))
+        self.strike(step.kind.name, [node], lambda: step.kind.strike(self, node, step))
+
+    def play_pair(self, pair: pairs.Pair) -> None:
+        for guest, fault in zip(self.guests, pair.faults):
+            if fault.under_guest and guest.node.name != fault.node:
+                self.strike("migration", [guest.node], lambda: guest.migrate(self.site.node(fault.node)))
+        time.sleep(pair.rest_s)
+        print(f"{'':11}next: {pair}", flush=True)
+        nodes = [self.site.node(fault.node) for fault in pair.faults if fault.node]
+        self.strike(pair.name, nodes, pairs.Strike(self, pair).run)
 
     def finish(self) -> None:
         if self.has("death"):
@@ -124,13 +134,26 @@ class Soak:
         kills = sum(event["kind"] == "kill" for event in self.events)
         return self.seconds >= 3600 and self.has("kill") and kills < KILLS_PER_HOUR * self.seconds // 3600
 
-    def run(self) -> None:
+    def play_pairs(self) -> None:
+        """At least one pair strikes, however short the run is."""
+        for pair in pairs.plan(self.seed, [kind.name for kind in self.kinds]):
+            self.play_pair(pair)
+            if time.monotonic() - self.began >= self.seconds:
+                break
+
+    def play_singles(self) -> None:
         """Every kind strikes at least once, however short the run is."""
-        self.start()
         for number, step in enumerate(faults.plan(self.seed, self.kinds, GUESTS)):
             if number >= len(self.kinds) and time.monotonic() - self.began >= self.seconds and not self.lacks_kills():
                 break
             self.play(step)
+
+    def run(self) -> None:
+        self.start()
+        if self.in_pairs:
+            self.play_pairs()
+        else:
+            self.play_singles()
         self.finish()
 
     def close(self) -> None:

@@ -1,0 +1,213 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Pairs of faults. The second begins a random time after the first, whether or not the cluster has recovered.
+
+The only pair that is left out is the death of two nodes, because two of four nodes have no quorum. The nodes that
+faults.py spares are spared here too.
+"""
+import itertools
+import json
+import random
+import signal
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import daemons
+import late
+import redirect
+from harness import HarnessError, csvfs, wait_until
+from harness.instance import BIN
+from harness.node import Node
+
+from . import require
+from .faults import ALL, KINDS
+from .guest import STAYED, Guest
+from .site import PATIENCE_S
+
+if TYPE_CHECKING:
+    from .soak import Soak
+
+NODES = {kind.name: kind.nodes for kind in KINDS if "+" not in kind.name}  # where each single fault may strike
+MAX_OFFSET_S = 6  # about the time that a redirect takes, or that corosync needs to notice a death
+FAILED, BUSY, UNREACHABLE = 1, 3, 6  # exit codes of csvadm
+
+
+@dataclass(frozen=True)
+class Fault:
+    """node: None for the target. under_guest: a guest moves to the node first. to: a migration's destination."""
+    name: str
+    node: str | None
+    under_guest: bool
+    to: str | None
+
+    def __str__(self) -> str:
+        return self.name + (f" {self.node}" if self.node else "") + (f" to {self.to}" if self.to else "")
+
+
+@dataclass(frozen=True)
+class Pair:
+    """rest_s: how long the guests work before the first fault. offset_s: the time from the first to the second."""
+    first: Fault
+    second: Fault
+    offset_s: float
+    rest_s: float
+
+    @property
+    def faults(self) -> tuple[Fault, Fault]:
+        return self.first, self.second
+
+    @property
+    def name(self) -> str:
+        return f"{self.first.name}&{self.second.name}"
+
+    def has(self, name: str, node: str | None) -> bool:
+        return any((fault.name, fault.node) == (name, node) for fault in self.faults)
+
+    def __str__(self) -> str:
+        return f"{self.first}, and {self.second} after {self.offset_s:.2f} s"
+
+
+def places(first: str, second: str, same: bool) -> list[tuple[str | None, str | None]]:
+    """The nodes that two faults can strike. Nothing can strike a dead node, and a cable cannot be pulled twice."""
+    if first == second == "death" or same and (first == "death" or first == second == "cut"):
+        return []
+    ones, others = ((None,) if name == "target" else NODES[name] for name in (first, second))
+    return [(one, other) for one in ones for other in others if (one is not None and one == other) == same]
+
+
+def deck(names: list[str]) -> list[tuple[str, str, bool]]:
+    """Each possible (first fault, second fault, whether they strike the same node)."""
+    return [card for card in itertools.product(names, names, (True, False)) if places(*card)]
+
+
+def plan(seed: int, names: list[str]) -> Iterator[Pair]:
+    """Shuffled decks, so that a long run has every pair. Short offsets are more frequent than long ones."""
+    choose, cards = random.Random(seed), deck(names)
+
+    def fault(name: str, node: str | None) -> Fault:
+        under_guest = node is not None and (name in ("death", "migration") or choose.random() < 0.8)
+        to = choose.choice([each for each in ALL if each != node]) if name == "migration" else None
+        return Fault(name, node, under_guest, to)
+
+    while cards:
+        choose.shuffle(cards)
+        for first, second, same in cards:
+            one, other = choose.choice(places(first, second, same))
+            yield Pair(fault(first, one), fault(second, other), MAX_OFFSET_S * choose.random() ** 2,
+                       choose.uniform(0, 3))
+
+
+class Strike:
+    """One pair while it strikes. Guest 0 belongs to the first fault, and guest 1 to the second.
+
+    victim   the node that dies, if any
+    unsure   the guests whose migration was cut short by that death, so that they may have survived or not
+    exits    the exit code of each command, for the report
+    """
+
+    def __init__(self, soak: "Soak", pair: Pair) -> None:
+        self.soak, self.site, self.pair = soak, soak.site, pair
+        self.victim = next((self.site.node(fault.node) for fault in pair.faults if fault.name == "death"), None)
+        self.dying = threading.Event()
+        self.one_at_a_time = threading.Lock()
+        self.unsure: list[Guest] = []
+        self.exits: dict[str, int] = {}
+
+    def has_died(self, *nodes: Node) -> bool:
+        return self.dying.is_set() and self.victim in nodes
+
+    # -- the faults -------------------------------------------------------
+
+    def kill(self, node: Node, fault: Fault, guest: Guest) -> None:
+        """Beside a reload, the signal may hit a process that does not serve the mount, and so causes no restart."""
+        with self.one_at_a_time:
+            pids = wait_until(f"a csvfs on {node.name}", lambda: self.has_died(node) or node.named("csvfs"), every=0.01)
+            if self.has_died(node):
+                return
+            (self.site.possible_kills if self.pair.has("reload", node.name) else self.site.kills)[node.name] += 1
+            node.signal(pids[:1], signal.SIGKILL)
+            daemons.wait_gone(node, pids[:1])
+            wait_until(f"a successor on {node.name}", lambda: self.has_died(node) or node.named("csvfs"), every=0.01)
+
+    def reload(self, node: Node, fault: Fault, guest: Guest) -> None:
+        """docs/UPGRADE.md lists when a reload may be refused, and what it reports if csvfs dies meanwhile."""
+        self.site.lockds.pop(node.name, None)
+        done = node.run([BIN / "csvadm", "--json", "node", "reload"], check=False, timeout=PATIENCE_S)
+        self.exits[str(fault)] = done.returncode
+        killed = self.pair.has("kill", node.name)
+        if self.has_died(node) or done.returncode == BUSY or killed and done.returncode in (0, FAILED):
+            return
+        require(done.returncode == 0, f"{fault}: exit {done.returncode}: {done.stdout}{done.stderr}")
+        said = json.loads(done.stdout)
+        results = {said["csvlockd"], *(volume["result"] for volume in said["volumes"])}
+        require(results == {"reloaded"}, f"{fault}: {said}")
+
+    def cut(self, node: Node, fault: Fault, guest: Guest) -> None:
+        self.site.lun_cut(node.name)
+
+    def target(self, node: None, fault: Fault, guest: Guest) -> None:
+        with self.one_at_a_time:
+            self.site.target.stop()
+            self.site.target.start()
+
+    def death(self, node: Node, fault: Fault, guest: Guest) -> None:
+        self.dying.set()
+        self.site.poweroff(node.name)
+
+    def migration(self, node: Node, fault: Fault, guest: Guest) -> None:
+        """A migration may be refused. Soak.settle() then requires that the guest still runs on its source."""
+        to = self.site.node(fault.to)
+        dead_before = self.has_died(to)
+        done = guest.try_migration(to)
+        self.exits[str(fault)] = done.returncode
+        if done.returncode in (0, *STAYED):
+            return
+        if self.has_died(node, to) and not dead_before:
+            self.unsure.append(guest)
+        else:
+            require(done.returncode in (BUSY, UNREACHABLE), f"{fault}: exit {done.returncode}: {done.stderr}")
+
+    def begin(self, fault: Fault, guest: Guest) -> None:
+        node = self.site.node(fault.node) if fault.node else None
+        try:
+            getattr(self, fault.name)(node, fault, guest)
+        except HarnessError:
+            if fault.name == "death" or not (node and self.has_died(node)):
+                raise
+
+    # -- the whole --------------------------------------------------------
+
+    def run(self) -> None:
+        """The cables stay out and the victim stays dead until all guests work again."""
+        site, victim, event = self.site, self.victim, self.soak.events[-1]
+        event |= {"pair": str(self.pair), "exits": self.exits}
+        key = victim and site.key_of(victim)
+        with ThreadPoolExecutor() as pool:
+            first = pool.submit(self.begin, self.pair.first, self.soak.guests[0])
+            time.sleep(self.pair.offset_s)
+            self.begin(self.pair.second, self.soak.guests[1])
+            first.result()
+        cut = [node for node in site.nodes if self.pair.has("cut", node.name) and node is not victim]
+        for node in cut:
+            redirect.wait_redirected(site, node)
+        lost = [guest for guest in self.soak.guests
+                if (not guest.has_survived() if guest in self.unsure else guest.node is victim)]
+        for guest in lost:
+            guest.wait_restart()
+        for guest in lost:
+            guest.resume()
+        self.soak.wait_rounds()
+        for guest in self.soak.guests:
+            if guest in lost or guest in self.unsure:
+                guest.locate()
+        for node in cut:
+            site.lun_heal(node.name)
+        for node in cut:
+            csvfs.wait_online(node)
+        if victim:
+            wait_until(f"the key of {victim.name} to be removed", lambda: key not in late.keys(site), PATIENCE_S)
+            site.revive(victim)
+            self.soak.lives[victim.name] = site.lives()[victim.name]
