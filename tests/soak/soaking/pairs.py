@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 import daemons
 import late
 import redirect
+from commands import volume
 from harness import HarnessError, csvfs, wait_until
 from harness.instance import BIN
 from harness.node import Node
@@ -114,7 +115,7 @@ class Strike:
         self.dying = threading.Event()
         self.one_at_a_time = threading.Lock()
         self.unsure: list[Guest] = []
-        self.exits: dict[str, int] = {}
+        self.exits: list[tuple[str, int]] = []
 
     def has_died(self, *nodes: Node) -> bool:
         return self.dying.is_set() and self.victim in nodes
@@ -136,13 +137,13 @@ class Strike:
         """docs/UPGRADE.md lists when a reload may be refused, and what it reports if csvfs dies meanwhile."""
         self.site.lockds.pop(node.name, None)
         done = node.run([BIN / "csvadm", "--json", "node", "reload"], check=False, timeout=PATIENCE_S)
-        self.exits[str(fault)] = done.returncode
+        self.exits.append((str(fault), done.returncode))
         killed = self.pair.has("kill", node.name)
         if self.has_died(node) or done.returncode == BUSY or killed and done.returncode in (0, FAILED):
             return
         require(done.returncode == 0, f"{fault}: exit {done.returncode}: {done.stdout}{done.stderr}")
         said = json.loads(done.stdout)
-        results = {said["csvlockd"], *(volume["result"] for volume in said["volumes"])}
+        results = {said["csvlockd"], *(each["result"] for each in said["volumes"])}
         require(results == {"reloaded"}, f"{fault}: {said}")
 
     def cut(self, node: Node, fault: Fault, guest: Guest) -> None:
@@ -162,7 +163,7 @@ class Strike:
         to = self.site.node(fault.to)
         dead_before = self.has_died(to)
         done = guest.try_migration(to)
-        self.exits[str(fault)] = done.returncode
+        self.exits.append((str(fault), done.returncode))
         if done.returncode in (0, *STAYED):
             return
         if self.has_died(node, to) and not dead_before:
@@ -190,6 +191,9 @@ class Strike:
             time.sleep(self.pair.offset_s)
             self.begin(self.pair.second, self.soak.guests[1])
             first.result()
+        for node in site.nodes:
+            if self.pair.has("kill", node.name) and node is not victim:
+                wait_until(f"the successor on {node.name} to serve the mount", lambda: volume(node), PATIENCE_S)
         cut = [node for node in site.nodes if self.pair.has("cut", node.name) and node is not victim]
         for node in cut:
             redirect.wait_redirected(site, node)
