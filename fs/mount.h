@@ -62,6 +62,8 @@ struct csv_mount_opts {
 	bool no_discard;	  /* what is freed is not given back to the LUN */
 	bool takeover;		  /* keys of others are removed, whoever has them (fs/ctl/keys.h) */
 	unsigned path_timeout_ms; /* 0: not given */
+	unsigned outage_ms;	  /* instead of that while no node reaches the LUN; 0: path_timeout was given */
+	unsigned fence_wait_ms;
 	const char *run_dir;	  /* of csvlockd; NULL: CSV_RUN_DIR or /run/csvfs */
 	const char *log;	  /* file; NULL: standard error */
 	char given[4096];	  /* all of -o as it was given */
@@ -305,6 +307,7 @@ enum csv_err csv_mount_register_key(struct csv_mount *m, uint64_t key, struct cs
 void csv_mount_drop_key(struct csv_mount *m, uint64_t key);
 void csv_mount_guard(struct csv_mount *m, uint64_t key);
 void csv_mount_path_state(void *arg, enum csv_path_state state, const char *reason);
+bool csv_mount_path_paused(void *arg);
 /* Takes slot.N of our own slot EX and pins it. */
 enum csv_err csv_mount_pin_slot(struct csv_mount *m);
 

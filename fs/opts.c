@@ -10,12 +10,14 @@
 #include <sys/mount.h>
 #include <unistd.h>
 
+#include "csv/timeouts.h"
 #include "lib/number.h"
 
 #define PATH_TIMEOUT_MAX_S 86400u
+#define FENCE_WAIT_MAX_S 600u
 #define OPTIONS                                                                                                        \
-	"lock=auto|cpg|dlm|local, ro, node=NAME, path_timeout=SECONDS, takeover, nodiscard, nosuid, nodev, noexec, "   \
-	"noatime, sync, log=FILE, run_dir=DIR, foreground"
+	"lock=auto|cpg|dlm|local, ro, node=NAME, path_timeout=SECONDS, fence_wait=SECONDS, takeover, nodiscard, "      \
+	"nosuid, nodev, noexec, noatime, sync, log=FILE, run_dir=DIR, foreground"
 
 /* The options that every filesystem has. The last one counts, as mount(8) puts "user,suid" in this order. */
 static const struct {
@@ -52,14 +54,15 @@ static enum csv_err lock_option(struct csv_mount_opts *o, const char *value, str
 	return CSV_OK;
 }
 
-static enum csv_err seconds_option(struct csv_mount_opts *o, const char *value, struct csv_why *why)
+static enum csv_err seconds_option(const char *name, const char *value, unsigned least, unsigned most, unsigned *ms,
+				   struct csv_why *why)
 {
 	uint64_t s;
 
-	if (!csv_number(value, 1, PATH_TIMEOUT_MAX_S, &s))
-		return csv_fail(why, CSV_USAGE, "give whole seconds", "path_timeout=%.40s is not a number from 1 to %u",
-				value, PATH_TIMEOUT_MAX_S);
-	o->path_timeout_ms = (unsigned)s * 1000;
+	if (!csv_number(value, least, most, &s))
+		return csv_fail(why, CSV_USAGE, "give whole seconds", "%s=%.40s is not a number from %u to %u", name,
+				value, least, most);
+	*ms = (unsigned)s * 1000;
 	return CSV_OK;
 }
 
@@ -127,8 +130,12 @@ static enum csv_err one_option(struct csv_mount_opts *o, char *opt, struct csv_w
 		*value++ = 0;
 	if (!strcmp(opt, "lock") && value)
 		return lock_option(o, value, why);
-	if (!strcmp(opt, "path_timeout") && value)
-		return seconds_option(o, value, why);
+	if (!strcmp(opt, "path_timeout") && value) {
+		o->outage_ms = 0;
+		return seconds_option(opt, value, 1, PATH_TIMEOUT_MAX_S, &o->path_timeout_ms, why);
+	}
+	if (!strcmp(opt, "fence_wait") && value)
+		return seconds_option(opt, value, 0, FENCE_WAIT_MAX_S, &o->fence_wait_ms, why);
 	if (!strcmp(opt, "node") && value) {
 		if (!*value || strlen(value) > CSV_NODENAME_MAX)
 			return csv_fail(why, CSV_USAGE, "at most 63 bytes", "node name is empty or too long");
@@ -181,12 +188,27 @@ static enum csv_err keep_given(struct csv_mount_opts *o, const char *list, struc
 	return CSV_OK;
 }
 
+/* Release 0.2.0 refuses a saved state with columns that it does not know, so these two are not saved. */
+void csv_opts_restore_waits(struct csv_mount_opts *o)
+{
+	char list[sizeof(o->given)], *save = NULL;
+
+	o->outage_ms = CSV_OUTAGE_MS;
+	o->fence_wait_ms = CSV_FENCE_WAIT_MS;
+	snprintf(list, sizeof(list), "%s", o->given);
+	for (char *p = strtok_r(list, ",", &save); p; p = strtok_r(NULL, ",", &save))
+		if (!strncmp(p, "path_timeout=", 13) || !strncmp(p, "fence_wait=", 11))
+			one_option(o, p, NULL);
+}
+
 enum csv_err csv_opts_parse(int argc, char **argv, struct csv_mount_opts *o, struct csv_why *why)
 {
 	enum csv_err err = CSV_OK;
 	int c;
 
-	*o = (struct csv_mount_opts){ .lock = CSV_MOUNT_AUTO };
+	*o = (struct csv_mount_opts){ .lock = CSV_MOUNT_AUTO,
+				      .outage_ms = CSV_OUTAGE_MS,
+				      .fence_wait_ms = CSV_FENCE_WAIT_MS };
 	o->run_dir = getenv("CSV_RUN_DIR");
 	gethostname(o->node, sizeof(o->node) - 1);
 	while (err == CSV_OK && (c = getopt(argc, argv, "o:f")) != -1) {
@@ -236,6 +258,8 @@ static const char *fixed_change(const struct csv_mount_opts *now, const struct c
 		return "lock";
 	if (to->path_timeout_ms != now->path_timeout_ms)
 		return "path_timeout";
+	if (to->fence_wait_ms != now->fence_wait_ms)
+		return "fence_wait";
 	if (to->no_discard != now->no_discard)
 		return "discard";
 	if (strcmp(to->node, now->node))

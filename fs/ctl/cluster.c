@@ -30,6 +30,7 @@
 #include "fs/ctl/keys.h"
 #include "fs/ctl/link.h"
 #include "fs/ctl/redirect.h"
+#include "fs/ctl/restart.h"
 #include "fs/disk/witness.h"
 #include "fs/lock/cache.h"
 #include "fs/lease/lease.h"
@@ -42,6 +43,12 @@
 static struct csv_link *link_of(struct csv_mount *m)
 {
 	return m->kind_data;
+}
+
+/* How long another node's mount or recovery may take.  A mount can wait for old writes twice. */
+static unsigned recovery_ms(const struct csv_mount *m)
+{
+	return CSV_FS_MOUNT_MS + 2 * csv_bdev_fence_wait(m->dev, m->opts.fence_wait_ms);
 }
 
 /* ---- locks before there is a cache --------------------------------------------------------- */
@@ -165,7 +172,7 @@ static enum csv_err recover_dirty(struct csv_link *l, struct csv_why *why)
 		settled = is_settled(l);
 		err = csv_link_tell_slots(l, &found, why);
 		if (!err)
-			err = csv_link_wait_view(l, nobody_out, NULL, CSV_FS_MOUNT_MS);
+			err = csv_link_wait_view(l, nobody_out, NULL, recovery_ms(l->m));
 	}
 	return !err && (found || !settled) ? CSV_TIMEOUT : err;
 }
@@ -258,6 +265,29 @@ static void note_through(void *arg, const char *node)
 	csv_health_through(arg, node);
 }
 
+bool csv_mount_path_paused(void *arg)
+{
+	const struct csv_mount *m = arg;
+	bool restarting = csv_restart_waits_for_lun();
+
+	return m->kind == &csv_mount_cluster &&
+	       (restarting || !m->redirect || csv_redirect_others_have_path(m->redirect));
+}
+
+static bool is_out(void *arg)
+{
+	struct csv_mount *m = arg;
+
+	return csv_fs_state(&m->fs) != CSV_OK;
+}
+
+static void note_answers(void *arg, bool yes)
+{
+	const struct csv_mount *m = arg;
+
+	csv_redirect_set_state(m->redirect, yes ? CSV_ROUTE_DIRECT : CSV_ROUTE_LOST);
+}
+
 static enum csv_err check_rollback(void *arg, csv_block_reader read, struct csv_bdev *dev)
 {
 	struct csv_mount *m = arg;
@@ -274,6 +304,11 @@ void csv_mount_guard(struct csv_mount *m, uint64_t key)
 		.state = csv_mount_path_state,
 		.arg = m,
 		.path_timeout_ms = m->opts.path_timeout_ms,
+		.outage_ms = m->opts.outage_ms,
+		.fence_wait_ms = m->opts.fence_wait_ms,
+		.paused = csv_mount_path_paused,
+		.is_out = is_out,
+		.answers = note_answers,
 		.relay = find_relay,
 		.through = note_through,
 		.check_rollback = check_rollback,
@@ -323,7 +358,7 @@ static enum csv_err report_and_attach(struct csv_mount *m, const struct csv_slot
 
 	if (!err)
 		err = attach(m, s, why);
-	return err ? err : csv_link_wait_view(l, nobody_out, NULL, CSV_FS_MOUNT_MS);
+	return err ? err : csv_link_wait_view(l, nobody_out, NULL, recovery_ms(l->m));
 }
 
 /* ---- the sequence ------------------------------------------------------------------------------------- */
@@ -366,7 +401,7 @@ static enum csv_err take_slot(struct csv_mount *m, struct csv_why *why)
 static enum csv_err take_volume(struct csv_mount *m, struct csv_why *why)
 {
 	struct csv_link *l = link_of(m);
-	enum csv_err err = take(l, CSV_VOLUME_RES, CSV_PR, CSV_FS_MOUNT_MS);
+	enum csv_err err = take(l, CSV_VOLUME_RES, CSV_PR, recovery_ms(m));
 
 	if (err)
 		return csv_fail(why, err, "thaw it (csvadm volume thaw); `csvadm lock list` tells who holds volume.0",
@@ -382,7 +417,7 @@ static enum csv_err join_steps(struct csv_mount *m, struct csv_why *why)
 	struct csv_link *l = link_of(m);
 	enum csv_err err;
 
-	err = take(l, csv_res(CSV_RES_MOUNT, 0), CSV_EX, CSV_FS_MOUNT_MS);
+	err = take(l, csv_res(CSV_RES_MOUNT, 0), CSV_EX, recovery_ms(m));
 	if (err)
 		return csv_fail(why, err, "csvlockd's log shows which node is mounting or being recovered",
 				"the mount lock cannot be acquired: %s", csv_err_text(err));

@@ -8,6 +8,7 @@
  *	3. verify   READ KEYS: its key is gone and ours is there; if ours is not, we have been fenced ourselves (F5)
  *	            READ RESERVATION: type 7 stands
  *	4. mark     again: between 1 and 2 its own clean unmount may have landed (F5)
+ *	   wait     for writes that the target had queued, unless it proves that they have ended (F3)
  *	5. replay   its journal; it can write nothing any more, and nobody has got its locks (L1)
  *	6. clean    slot block
  *
@@ -166,6 +167,36 @@ static enum csv_log_level level_of(struct csv_told *t, uint32_t incarnation, enu
 	return !news ? CSV_LOG_DEBUG : err ? CSV_LOG_ERROR : CSV_LOG_WARN;
 }
 
+/* Step 4's wait begins with the first fence of a life that this process knows of.  All victims share it. */
+static void begin_wait(struct csv_link *l, uint32_t slot, uint32_t incarnation)
+{
+	struct csv_mount *m = l->m;
+
+	if (l->fenced_life[slot % CSV_SLOTS_MAX] == incarnation + 1ull)
+		return;
+	l->fenced_life[slot % CSV_SLOTS_MAX] = incarnation + 1ull;
+	l->writes_end_ns = m->env->mono_ns(m->env) + csv_bdev_fence_wait(m->dev, m->opts.fence_wait_ms) * 1000000ull;
+}
+
+/* Another node may have done the fence, or a crashed predecessor. */
+static enum csv_err await_writes(struct csv_link *l, const struct csv_msg_slot *v)
+{
+	struct csv_env *env = l->m->env;
+	enum csv_err err = csv_link_may_obey(l);
+	uint64_t now = env->mono_ns(env);
+
+	begin_wait(l, v->slot, v->incarnation);
+	if (!err && l->writes_end_ns > now + ASK_PAUSE_MS * 1000000ull)
+		csv_info(
+		    "the replay of slot %u waits %.0f s for writes that the target may still have queued (fence_wait)",
+		    v->slot, (double)(l->writes_end_ns - now) / 1e9);
+	while (!err && env->mono_ns(env) < l->writes_end_ns) {
+		poll(NULL, 0, ASK_PAUSE_MS);
+		err = csv_link_may_obey(l);
+	}
+	return err;
+}
+
 static void count_step(struct csv_mount *m, struct csv_histogram *step, uint32_t err, double ms)
 {
 	if (err)
@@ -184,10 +215,12 @@ void csv_fence_order(struct csv_link *l, const struct csv_msg *order)
 	msg.err = csv_link_may_obey(l);
 	if (!msg.err)
 		msg.err = fence(l, v, &msg.fence);
+	if (!msg.err)
+		begin_wait(l, v->slot, v->incarnation);
 	csv_log(level_of(&l->fence_told[v->slot % CSV_SLOTS_MAX], v->incarnation, (enum csv_err)msg.err),
 		"fence of slot %u (node %s): %s; marked %.1f ms, preempted %.1f ms (%s), verified %.1f ms", v->slot,
 		v->node, csv_err_text((enum csv_err)msg.err), msg.fence.mark_ms, msg.fence.preempt_ms,
-		msg.fence.aborted ? "aborted" : "LUN reset", msg.fence.verify_ms);
+		msg.fence.aborted ? "aborted, LUN reset" : "LUN reset", msg.fence.verify_ms);
 	pthread_mutex_lock(&l->lock);
 	l->fence_ms = msg.fence.mark_ms + msg.fence.preempt_ms + msg.fence.verify_ms;
 	count_step(l->m, &l->m->stats.fence, msg.err, l->fence_ms);
@@ -260,7 +293,7 @@ void csv_replay_order(struct csv_link *l, const struct csv_msg *order)
 	struct csv_msg msg = { .type = CSV_MSG_REPLAY_DONE };
 	const struct csv_msg_slot *v = &order->slot;
 	struct csv_mount *m = l->m;
-	uint64_t t = m->env->mono_ns(m->env);
+	uint64_t t;
 	struct csv_replay_result res = { 0 };
 	struct csv_super sb;
 	struct csv_why why;
@@ -269,7 +302,8 @@ void csv_replay_order(struct csv_link *l, const struct csv_msg *order)
 	csv_why_init(&why);
 	msg.replay.slot = v->slot;
 	msg.replay.incarnation = v->incarnation;
-	msg.err = csv_link_may_obey(l);
+	msg.err = await_writes(l, v);
+	t = m->env->mono_ns(m->env);
 	if (!msg.err)
 		msg.err = csv_link_super(m, &sb);
 	if (!msg.err) {

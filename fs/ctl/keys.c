@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "lib/log.h"
+#include "lib/scsi/pr.h"
 
 enum csv_err csv_keys_admit(struct csv_mount *m, uint64_t own, bool (*mine)(uint64_t key), struct csv_pr_status *st,
 			    struct csv_why *why)
@@ -63,4 +64,65 @@ enum csv_err csv_keys_no_local(struct csv_mount *m, uint64_t own, struct csv_why
 		err = csv_keys_touch_slot(m, why);
 	free(st);
 	return err;
+}
+
+/* ---- this host's earlier sessions (F8) ---- */
+
+/* LIO cannot tell two hosts with one initiator name apart, so it could fence neither. */
+static enum csv_err refuse_shared_name(struct csv_mount *m, uint64_t key, struct csv_why *why)
+{
+	struct csv_slot s;
+
+	for (uint32_t n = 0; m->kind == &csv_mount_cluster && n < m->sb.slots; n++) {
+		if (csv_slot_read(m->dev, &m->sb, n, &s, NULL) || s.pr_key != key || s.state == CSV_SLOT_CLEAN)
+			continue;
+		if (s.nodeid && s.nodeid != m->nodeid && strcmp(s.node, m->opts.node) != 0)
+			return csv_fail(
+			    why, CSV_BUSY,
+			    "give each node its own, in /etc/csvfs/initiatorname or /etc/iscsi/initiatorname.iscsi",
+			    "node %s uses the same iSCSI initiator name as this node", s.node);
+	}
+	return CSV_OK;
+}
+
+/*
+ * What is registered under this host's name belongs to its dead mounts and commands.  On LIO, such a registration can
+ * keep this mount from writing, and so can its removal by another node later.  The new key keeps the reservation
+ * standing.
+ */
+static enum csv_err end_earlier_sessions(struct csv_mount *m, uint64_t key, struct csv_why *why)
+{
+	struct csv_pr_namesake list[CSV_PR_NAMESAKES];
+	bool foreign = false;
+	unsigned n;
+	enum csv_err err = csv_pr_namesakes(m->dev, key, list, &n);
+
+	for (unsigned i = 0; !err && !m->resumed && i < n; i++)
+		if (list[i].key != key)
+			err = refuse_shared_name(m, list[i].key, why);
+	for (unsigned i = 0; !err && n > 1 && i < n; i++) {
+		if (!list[i].isid || (m->resumed && list[i].key != key))
+			continue;
+		m->dev->ops->end_session(m->dev, list[i].isid);
+		foreign |= list[i].key != key && csv_key_local(list[i].key);
+	}
+	/* The key of a slot is fenced later, whether it is still registered or not.  That of a command is not. */
+	if (foreign)
+		csv_keys_await_writes(m->dev, m->opts.fence_wait_ms);
+	return err;
+}
+
+enum csv_err csv_keys_claim_session(struct csv_mount *m, uint64_t key, struct csv_why *why)
+{
+	const struct csv_bdev_ops *ops = m->dev->ops;
+	enum csv_err err = ops->claim_session ? ops->claim_session(m->dev, m->opts.node) : CSV_OK;
+
+	if (err == CSV_NOTSUP && m->kind == &csv_mount_cluster) {
+		snprintf(m->warning, sizeof(m->warning),
+			 "redirected I/O is off, because the target does not end a session at a new login");
+		csv_warn("%s", m->warning);
+	}
+	if (err == CSV_OK || err == CSV_NOTSUP)
+		err = ops->pr_register(m->dev, key);
+	return err == CSV_OK && ops->end_session ? end_earlier_sessions(m, key, why) : err;
 }

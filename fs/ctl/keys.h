@@ -28,4 +28,10 @@ enum csv_err csv_keys_no_local(struct csv_mount *m, uint64_t own, struct csv_why
  */
 enum csv_err csv_keys_touch_slot(struct csv_mount *m, struct csv_why *why);
 
+/*
+ * Gives the device the session of this node's mounts, registers `key`, and ends what earlier mounts have left at the target
+ * (F8).  BUSY: another node has the same initiator name.
+ */
+enum csv_err csv_keys_claim_session(struct csv_mount *m, uint64_t key, struct csv_why *why);
+
 #endif

@@ -85,6 +85,9 @@ struct csv_link {
 		uint32_t incarnation;
 		enum csv_err err;
 	} fence_told[CSV_SLOTS_MAX], replay_told[CSV_SLOTS_MAX];
+	/* the worker's (fence.c) */
+	uint64_t fenced_life[CSV_SLOTS_MAX]; /* the incarnation plus 1; 0: none */
+	uint64_t writes_end_ns;              /* until when a write of any of them may still land */
 };
 
 /* A link without a connection. */

@@ -58,6 +58,9 @@ static enum csv_err watch_slot0(struct csv_mount *m, struct csv_why *why)
 		.state = csv_mount_path_state,
 		.arg = m,
 		.path_timeout_ms = m->opts.path_timeout_ms,
+		.outage_ms = m->opts.outage_ms,
+		.fence_wait_ms = m->opts.fence_wait_ms,
+		.paused = csv_mount_path_paused,
 	};
 	enum csv_err err;
 
@@ -112,7 +115,7 @@ static enum csv_err mark_all(struct csv_mount *m, struct csv_pr_status *st, stru
 
 static enum csv_err preempt_all(struct csv_mount *m, const struct csv_pr_status *st, struct csv_why *why)
 {
-	enum csv_err err = csv_keys_preempt(m->dev, local_of(m)->key, st, csv_key_known);
+	enum csv_err err = csv_keys_preempt(m->dev, local_of(m)->key, st, csv_key_known, m->opts.fence_wait_ms);
 
 	return err ? csv_fail(why, err, "mount again", "the keys of former mounts cannot be removed: %s",
 			      csv_err_text(err))

@@ -180,6 +180,25 @@ bool csv_redirect_in_use(struct csv_redirect *r, struct csv_msg_path *user)
 	return used;
 }
 
+/* A mount that has not told its state, as one of release 0.1.0, is taken to have a path. */
+bool csv_redirect_others_have_path(struct csv_redirect *r)
+{
+	int others;
+
+	pthread_mutex_lock(&r->lock);
+	pthread_mutex_lock(&r->l->lock);
+	others = r->l->viewed ? __builtin_popcountll(r->l->view.live & ~(1ull << r->l->m->slot)) : CSV_SLOTS_MAX;
+	pthread_mutex_unlock(&r->l->lock);
+	for (unsigned i = 0; i < r->all.n; i++) {
+		const struct csv_msg_path *p = &r->all.path[i];
+
+		others -=
+		    p->nodeid != r->l->m->nodeid && (p->state == CSV_ROUTE_LOST || p->state == CSV_ROUTE_RESTARTING);
+	}
+	pthread_mutex_unlock(&r->lock);
+	return others > 0;
+}
+
 /* ---- this mount's path ---- */
 
 void csv_redirect_announce(struct csv_redirect *r)
@@ -195,8 +214,10 @@ void csv_redirect_set_state(struct csv_redirect *r, enum csv_route state)
 	if (!r)
 		return;
 	pthread_mutex_lock(&r->lock);
-	r->own.state = state;
-	send_own(r);
+	if (r->own.state != state) {
+		r->own.state = state;
+		send_own(r);
+	}
 	pthread_mutex_unlock(&r->lock);
 }
 

@@ -5,6 +5,7 @@
  */
 #include "fs/ctl/restart.h"
 
+#include <fcntl.h>
 #include <poll.h>
 #include <unistd.h>
 
@@ -16,6 +17,9 @@
 #include "fs/lock/survive.h"
 #include "fs/lock/volume.h"
 #include "lib/bug.h"
+#include "lib/thread.h"
+
+#define OPENING_TICK_MS 1000
 
 void csv_link_connected(struct csv_link *l)
 {
@@ -38,9 +42,90 @@ void csv_link_keep(struct csv_mount *m, void (*hold)(int fd))
 	pthread_mutex_unlock(&l->lock);
 }
 
+/* ---- until the locks are declared ---- */
+
+static struct {
+	pthread_mutex_t lock;
+	int lockd; /* 0: the mount has no csvlockd */
+	struct csv_msg msg;
+	void (*extend)(void); /* NULL: no restart is under way, or the declaration has begun */
+	_Atomic bool opening; /* see csv_restart_opens_lun() */
+	uint64_t until_ns;
+} restart = { .lock = PTHREAD_MUTEX_INITIALIZER };
+
+/* With the lock.  If csvlockd is gone, the link finds that out later. */
+static void send_restart(enum csv_err err)
+{
+	struct csv_client *client;
+	int fd = restart.lockd ? fcntl(restart.lockd, F_DUPFD_CLOEXEC, 3) : -1;
+
+	if (fd < 0 || csv_client_adopt(fd, &client) != CSV_OK)
+		return;
+	restart.msg.err = err;
+	csv_client_send(client, &restart.msg);
+	csv_client_close(client);
+}
+
+/* The kernel can hold an open, a read or a command for minutes, and the device has no guard yet that would tell. */
+static void *watch_opening(void *arg)
+{
+	bool restarting = true;
+
+	while (restarting && csv_stats_now_ns() < restart.until_ns) {
+		poll(NULL, 0, OPENING_TICK_MS);
+		pthread_mutex_lock(&restart.lock);
+		restarting = restart.extend != NULL;
+		pthread_mutex_unlock(&restart.lock);
+		if (restart.opening)
+			csv_restart_waits_for_lun();
+	}
+	return NULL;
+}
+
+void csv_restart_begin(int lockd, const struct csv_mount *m, void (*extend)(void), uint64_t until_ns)
+{
+	pthread_t thread;
+
+	pthread_mutex_lock(&restart.lock);
+	restart.lockd = lockd;
+	restart.msg =
+	    (struct csv_msg){ .type = CSV_MSG_RESTART, .slot = { .slot = m->slot, .incarnation = m->incarnation } };
+	restart.extend = extend;
+	restart.until_ns = until_ns;
+	send_restart(CSV_OK);
+	pthread_mutex_unlock(&restart.lock);
+	if (!csv_thread_start(&thread, watch_opening, NULL))
+		pthread_detach(thread);
+}
+
+void csv_restart_opens_lun(bool yes)
+{
+	restart.opening = yes;
+}
+
+bool csv_restart_waits_for_lun(void)
+{
+	bool restarting;
+
+	pthread_mutex_lock(&restart.lock);
+	restarting = restart.extend != NULL;
+	if (restarting) {
+		restart.extend();
+		send_restart(CSV_UNREACH);
+	}
+	pthread_mutex_unlock(&restart.lock);
+	return restarting;
+}
+
+static void end_waiting(void)
+{
+	pthread_mutex_lock(&restart.lock);
+	restart.extend = NULL;
+	pthread_mutex_unlock(&restart.lock);
+}
+
 enum csv_err csv_link_take_over(struct csv_mount *m, int fd, struct csv_why *why)
 {
-	struct csv_msg msg = { .type = CSV_MSG_RESTART, .slot = { .slot = m->slot, .incarnation = m->incarnation } };
 	struct csv_link *l;
 	enum csv_err err = csv_link_new(m, &l);
 
@@ -60,7 +145,6 @@ enum csv_err csv_link_take_over(struct csv_mount *m, int fd, struct csv_why *why
 	l->seq = l->taken_over_ns = m->env->mono_ns(m->env);
 	m->kind_data = l;
 	m->engine = &l->engine;
-	csv_client_send(l->client, &msg);
 	CSV_STOP("RESTART", "announced");
 	return CSV_OK;
 }
@@ -102,6 +186,7 @@ enum csv_err csv_mount_go_on(struct csv_mount *m, struct csv_why *why)
 		csv_health_quiet(m, true);
 	if (!m->fs.readonly && csv_mount_refill(m) != CSV_OK)
 		return csv_fail(why, CSV_NOMEM, "", "no memory for the mount");
+	end_waiting();
 	if (m->kind == &csv_mount_cluster) {
 		outlast_attributes(m->kind_data);
 		csv_link_up(m->kind_data);

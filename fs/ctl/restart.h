@@ -15,6 +15,16 @@
 void csv_link_keep(struct csv_mount *m, void (*hold)(int fd));
 
 /*
+ * Tells csvlockd of the crash on the inherited connection, or on none if `lockd` is 0.  extend() gives the keeper's time
+ * anew.  `m` needs only its slot and incarnation.
+ */
+void csv_restart_begin(int lockd, const struct csv_mount *m, void (*extend)(void), uint64_t until_ns);
+/* While this is on, and until `until_ns`, the restart counts as waiting for the LUN. */
+void csv_restart_opens_lun(bool yes);
+/* Asks csvlockd and the keeper for more time, because the LUN keeps the restart waiting.  False: none is under way.  Any thread. */
+bool csv_restart_waits_for_lun(void);
+
+/*
  * In a cluster: takes over that connection, which may have ended, and the descriptor.  Sets m->kind_data and m->engine.
  * WITHDRAWN: the volume was out.  NOTSUP: csvlockd cannot keep the locks.  Another attempt would fail too.
  */

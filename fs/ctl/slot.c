@@ -18,10 +18,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fs/ctl/keys.h"
 #include "fs/ctl/link.h"
 #include "fs/disk/keys.h"
 #include "lib/bug.h"
 #include "lib/log.h"
+#include "lib/scsi/pr.h"
 
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
 #define REGISTER_TRIES 20u
@@ -65,19 +67,21 @@ static enum csv_err next_life(struct csv_mount *m, struct csv_slot *s, uint32_t 
  */
 enum csv_err csv_mount_register_key(struct csv_mount *m, uint64_t key, struct csv_why *why)
 {
-	enum csv_err err = CSV_OK;
+	struct csv_pr_status st;
+	enum csv_err err = csv_keys_claim_session(m, key, why);
 
 	/*
 	 * A target that is still ending this host's former session may take the new registration for the old one's and
 	 * drop it: so again for a moment.
 	 */
-	for (unsigned tries = 0; tries < REGISTER_TRIES; tries++) {
-		err = m->dev->ops->pr_register(m->dev, key);
-		if (!err)
-			err = m->dev->ops->pr_reserve(m->dev, key, TYPE);
-		if (err != CSV_CONFLICT)
+	for (unsigned tries = 1; !err; tries++) {
+		err = m->dev->ops->pr_reserve(m->dev, key, TYPE);
+		if (err != CSV_CONFLICT || tries == REGISTER_TRIES)
 			break;
-		poll(NULL, 0, REGISTER_PAUSE_MS);
+		if (m->dev->ops->pr_status(m->dev, &st) == CSV_OK && csv_pr_needs_renewal(&st))
+			m->dev->ops->pr_register(m->dev, 0);
+		poll(NULL, 0, tries > 1 ? REGISTER_PAUSE_MS : 0);
+		err = m->dev->ops->pr_register(m->dev, key);
 	}
 	return err ? csv_fail(why, err, "the target must support reservations of type 7; test it with csvadm lun check",
 			      "reservation on %s: %s", m->opts.lun, csv_err_text(err))
@@ -149,7 +153,9 @@ static enum csv_err remove_keys(struct csv_mount *m, uint64_t own, const uint64_
 		}
 		if (err)
 			return err == CSV_CONFLICT ? CSV_FENCED : err;
-		if (!strangers)
+		if (strangers)
+			csv_keys_await_writes(m->dev, m->opts.fence_wait_ms);
+		else
 			return st.type == TYPE ? CSV_OK : m->dev->ops->pr_reserve(m->dev, own, TYPE);
 	}
 	return CSV_AGAIN;
@@ -251,6 +257,24 @@ void csv_link_unclaim(struct csv_link *l)
 
 /* ---- a volume without a clean slot ------------------------------------------------------------------ */
 
+/* A key that the target does not list can still have writes queued: this mount's registration may have replaced it. */
+static enum csv_err fence_unlisted(struct csv_mount *m, uint64_t own, uint32_t slot, struct csv_why *why)
+{
+	struct csv_pr_status st;
+	struct csv_slot old;
+	bool aborted;
+	enum csv_err err = csv_slot_read(m->dev, &m->sb, slot, &old, why);
+
+	if (!err)
+		err = m->dev->ops->pr_status(m->dev, &st);
+	if (err || st.nkeys > 1)
+		return err; /* the removal of those ends all writes */
+	err = m->dev->ops->pr_preempt(m->dev, own, csv_slot_key(&old), TYPE, &aborted);
+	if (!err)
+		csv_keys_await_writes(m->dev, m->opts.fence_wait_ms);
+	return err == CSV_CONFLICT ? CSV_FENCED : err;
+}
+
 /* Marks the slots of `set`; 0: all that are not clean, which it becomes. */
 static enum csv_err mark(struct csv_mount *m, uint32_t by, uint64_t *set, struct csv_why *why)
 {
@@ -292,6 +316,8 @@ enum csv_err csv_link_rescue(struct csv_link *l, struct csv_slot *s, struct csv_
 
 	csv_warn("nobody has volume %s mounted and no slot is clean: slot %u is recovered first", m->sb.name, s->slot);
 	err = mark(m, s->slot, &set, why);
+	if (!err)
+		err = fence_unlisted(m, s->pr_key, s->slot, why);
 	if (!err)
 		err = remove_keys(m, s->pr_key, NULL, 0);
 	if (!err)

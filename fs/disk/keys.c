@@ -13,6 +13,7 @@
 
 #include "lib/crc32c.h"
 #include "lib/host.h"
+#include "lib/thread.h"
 
 #define PREFIX 0xC5F5ull
 #define LOCAL_MARK 8ull
@@ -132,15 +133,29 @@ static enum csv_err verify(struct csv_bdev *dev, uint64_t own, bool (*which)(uin
 	return err;
 }
 
+void csv_keys_await_writes(const struct csv_bdev *dev, unsigned wait_ms)
+{
+	struct timespec until =
+	    csv_mono_timespec(csv_env_system()->mono_ns(NULL) + csv_bdev_fence_wait(dev, wait_ms) * 1000000ull);
+
+	while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL) == EINTR)
+		;
+}
+
 enum csv_err csv_keys_preempt(struct csv_bdev *dev, uint64_t own, const struct csv_pr_status *st,
-			      bool (*which)(uint64_t key))
+			      bool (*which)(uint64_t key), unsigned wait_ms)
 {
 	enum csv_err err = CSV_OK;
+	bool any = false;
 
 	for (unsigned i = 0; !err && i < st->nkeys; i++) {
-		if (st->keys[i] != own && which(st->keys[i]))
-			err = dev->ops->pr_preempt(dev, own, st->keys[i], CSV_PR_WRITE_EXCLUSIVE_ALL_REG, NULL);
+		if (st->keys[i] == own || !which(st->keys[i]))
+			continue;
+		err = dev->ops->pr_preempt(dev, own, st->keys[i], CSV_PR_WRITE_EXCLUSIVE_ALL_REG, NULL);
+		any = true;
 	}
+	if (!err && any)
+		csv_keys_await_writes(dev, wait_ms);
 	if (!err)
 		err = verify(dev, own, which);
 	return err == CSV_CONFLICT ? CSV_FENCED : err;

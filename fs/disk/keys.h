@@ -54,6 +54,8 @@ enum csv_err csv_keys_host_lock(const struct csv_super *sb, bool shared, int *fd
  * back (F2) must find in his slot that he is out before this is called.  FENCED: we are out ourselves.
  */
 enum csv_err csv_keys_preempt(struct csv_bdev *dev, uint64_t own, const struct csv_pr_status *st,
-			      bool (*which)(uint64_t key));
+			      bool (*which)(uint64_t key), unsigned wait_ms);
+/* Waits for the writes of a removed key, unless the target proves that they have ended (F3). */
+void csv_keys_await_writes(const struct csv_bdev *dev, unsigned wait_ms);
 
 #endif

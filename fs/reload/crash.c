@@ -3,7 +3,7 @@
  * The start of a successor after a crash (docs/internals/RESTART.md).  The dead process has ended, and this one has a
  * keeper of its own.  It can die at any step, because the shared memory stays true throughout.
  *
- *	1. Open the LUN and end the dead process's I/O.  Tell csvlockd, check the slot, and commit the journal's tail.
+ *	1. Tell csvlockd.  Open the LUN, check the slot, end the dead process's I/O, and commit the journal's tail.
  *	2. Restore the locks.  None goes down before step 4.
  *	3. Restore leases, views and handles, with their pins.
  *	4. Declare the locks, and continue the handoffs.
@@ -91,14 +91,39 @@ static enum csv_err restore(struct csv_mount *m, struct csv_reload *r, struct cs
 	return csv_fs_state(&m->fs);
 }
 
+void crash_extend_deadline(void)
+{
+	keeper_memory()->deadline_ns = csv_stats_now_ns() + CSV_RESTART_MS * 1000000ull;
+}
+
+/* A successor cannot know whether other nodes reach the LUN, unless there are none. */
+uint64_t crash_path_deadline(const struct reload_head *head)
+{
+	const struct csv_mount_opts *o = &head->opts;
+	uint64_t ms = !head->fd[RELOAD_FD_LOCKD] && o->outage_ms ? o->outage_ms : o->path_timeout_ms;
+
+	return keeper_memory()->paused_ns + ms * 1000000;
+}
+
+/*
+ * A target that is starting may not have its LUNs yet.  A disk without a path fails in many ways, and stays busy for as
+ * long as the kernel holds a request of the dead process.
+ */
+static bool is_path_error(enum csv_err err, const struct csv_mount *m)
+{
+	if (err == CSV_UNREACH || !m->resumed || m->dev)
+		return err == CSV_UNREACH;
+	if (!strncmp(m->opts.lun, "/dev/", strlen("/dev/")))
+		return err == CSV_NOENT || err == CSV_IO || err == CSV_BUSY;
+	return !strncmp(m->opts.lun, "iscsi://", strlen("iscsi://")) && (err == CSV_NOENT || err == CSV_TIMEOUT);
+}
+
 /* The mount would have waited for a lost path too.  A new process starts with nothing half open. */
 static void wait_for_path(const struct reload_head *head, struct keeper_memory *k)
 {
-	uint64_t now_ns = csv_stats_now_ns();
-
-	if (now_ns > k->paused_ns + head->opts.path_timeout_ms * 1000000ull)
+	if (csv_stats_now_ns() > crash_path_deadline(head))
 		return;
-	k->deadline_ns = now_ns + CSV_RESTART_MS * 1000000ull;
+	csv_restart_waits_for_lun();
 	k->waits_for_path = true;
 	poll(NULL, 0, PATH_PAUSE_MS);
 	keeping_start_again();
@@ -135,9 +160,9 @@ void csv_crash_resume(struct csv_mount *m, void (*open_log)(const struct csv_mou
 	if (err == CSV_OK)
 		return;
 	csv_fail(&why, err, "", "%s", csv_err_text(err));
-	if (err == CSV_UNREACH && !keeper_memory()->waits_for_path)
+	if (is_path_error(err, m) && !keeper_memory()->waits_for_path)
 		csv_warn("the restart waits for the LUN: %s", why.text);
-	if (err == CSV_UNREACH)
+	if (is_path_error(err, m))
 		wait_for_path(&r->head, keeper_memory());
 	give_up(&r->head, &why);
 }

@@ -10,6 +10,7 @@
 #include "fs/disk/witness.h"
 #include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
+#include "fs/opts.h"
 #include "fs/reload/parts.h"
 #include "lib/bug.h"
 
@@ -68,6 +69,7 @@ enum csv_err reload_head_restore(struct reload_head *head, struct csv_state *s)
 	head->opts.lun = head->lun;
 	head->opts.run_dir = *head->run_dir ? head->run_dir : NULL;
 	head->opts.log = *head->log ? head->log : NULL;
+	csv_opts_restore_waits(&head->opts);
 	return err;
 }
 
@@ -170,9 +172,11 @@ enum csv_err csv_mount_resume_key(struct csv_mount *m, uint64_t key, struct csv_
 {
 	enum csv_err err;
 
+	csv_restart_opens_lun(true);
 	TRY(check_slot(m, why));
 	TRY(csv_mount_register_key(m, key, why));
 	err = check_slot(m, why);
+	csv_restart_opens_lun(false);
 	if (err == CSV_OK)
 		err = check_rollback(m, why);
 	if (err == CSV_FENCED || err == CSV_STALE)
@@ -224,6 +228,7 @@ static enum csv_err rejoin(struct csv_mount *m, void *arg, struct csv_why *why)
 	const struct joining *j = arg;
 	struct csv_local_claim claim = { 0 };
 
+	csv_restart_opens_lun(false);
 	m->crashed = j->head->crashed;
 	TRY(check_volume(j->head, &m->sb, why));
 	TRY(csv_state_get(j->state, &mount_table, m));
@@ -231,6 +236,9 @@ static enum csv_err rejoin(struct csv_mount *m, void *arg, struct csv_why *why)
 	TRY(csv_state_get(j->state, &freeze_table, &m->volops->freeze));
 	TRY(csv_state_get(j->state, &local_table, &claim));
 	TRY(csv_state_each(j->state, &witness_table, restore_witness, m->witnesses));
+	/* A disk whose paths are all down looks like one without reservations. */
+	if ((m->kind == &csv_mount_cluster || claim.key) && !m->dev->ops->pr_register)
+		return csv_fail(why, CSV_UNREACH, "", "no path of %.150s answers", j->head->lun);
 	TRY(m->kind == &csv_mount_cluster ? rejoin_cluster(m, j, why) : csv_local_resume(m, &claim, why));
 	return m->crashed ? csv_bdev_take_over(m->dev) : CSV_OK;
 }
@@ -255,6 +263,11 @@ enum csv_err reload_mount_restore(struct csv_mount *m, const struct reload_head 
 						.crashed = head->crashed };
 	enum csv_err err;
 
+	if (head->crashed) {
+		TRY(csv_state_get(s, &mount_table, m));
+		csv_restart_begin(head->fd[RELOAD_FD_LOCKD], m, crash_extend_deadline, crash_path_deadline(head));
+	}
+	csv_restart_opens_lun(true);
 	csv_bdev_inherit(access);
 	err = csv_mount_resume(m, &head->opts, copy_of(head, RELOAD_FD_HOST_LOCK), rejoin, &(struct joining){ head, s },
 			       s->why);

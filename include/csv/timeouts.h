@@ -61,6 +61,8 @@
 
 /* csvfs */
 #define CSV_PATH_MS 120000u          /* default of path_timeout: paused, then failed */
+#define CSV_OUTAGE_MS 1800000u       /* instead of that default while no node reaches the LUN */
+#define CSV_FENCE_WAIT_MS 10000u     /* default of fence_wait: for writes that the target has not proved to have ended */
 #define CSV_FULL_LEAVE_MS 10000u     /* an unmount waits for space at the array; else the journal is left to be replayed */
 #define CSV_HANDOFF_MS 30000u        /* handoff_timeout: how long an armed handle's write waits, and a commit for the source */
 #define CSV_ATTR_CACHE_MS 8u         /* the kernel caches attributes. Short, because a killed csvfs cannot invalidate them */

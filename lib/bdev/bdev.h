@@ -56,6 +56,7 @@ struct csv_bdev_geometry {
 	bool fua;                 /* DPOFUA: FUA without a flush */
 	bool discard;
 	uint64_t discard_unit;    /* bytes that the LUN frees at a time, or 0 if it does not say */
+	bool reset_is_proof;      /* the target is known to answer a LUN reset only after all earlier commands (F3) */
 };
 
 /* Counters since open, for `csvadm status`; read without locking. */
@@ -100,6 +101,14 @@ struct csv_bdev_guard {
 	void (*state)(void *arg, enum csv_path_state state, const char *reason);
 	void *arg;
 	unsigned path_timeout_ms;
+	unsigned outage_ms;       /* the limit instead of that one while no node reaches the LUN; 0: the same */
+	unsigned fence_wait_ms;   /* for the writes of a lost session, unless a reset proves that they have ended (F3) */
+	/* Optional.  Called about once a second while the path is paused.  Returns whether another node reaches the LUN. */
+	bool (*paused)(void *arg);
+	/* Optional.  Whether the mount has given the volume up.  The node's next mount may then have its ISID (F8). */
+	bool (*is_out)(void *arg);
+	/* Optional.  Says whether the LUN answers a device that has no requests, and is therefore not paused. */
+	void (*answers)(void *arg, bool yes);
 	/* Optional.  Returns the number of relays, and copies the one with this index, modulo that, unless `relay` is NULL. */
 	unsigned (*relay)(void *arg, unsigned index, struct csv_relay *relay);
 	/* Optional.  Names the relay's node, just before the state becomes REDIRECTED. */
@@ -126,13 +135,21 @@ struct csv_pr_status {
 	uint64_t holder;
 };
 
+/* Whose session csv_bdev_ops.open_session opens. */
+enum csv_session_of {
+	CSV_SESSION_OTHER_HOST, /* another initiator name */
+	CSV_SESSION_OTHER_PORT, /* this name, with an ISID that has nothing in common with this device's */
+	CSV_SESSION_OTHER_PATH, /* this name, like a second path of this device */
+	CSV_SESSION_SAME,	/* this name and ISID; not for a kernel disk */
+};
+
 struct csv_bdev_ops {
 	const char *name;
 	void (*submit)(struct csv_bdev *dev, struct csv_io *io);
 	/* All below block; never call them from done(). NULL: the device has no reservations. */
 	enum csv_err (*pr_register)(struct csv_bdev *dev, uint64_t key); /* REGISTER AND IGNORE; key 0 unregisters */
 	enum csv_err (*pr_reserve)(struct csv_bdev *dev, uint64_t key, enum csv_pr_type type);
-	/* PREEMPT AND ABORT; where refused PREEMPT, then LOGICAL UNIT RESET and its answer (F3). *aborted: which way. */
+	/* PREEMPT AND ABORT, or else PREEMPT; then LOGICAL UNIT RESET and its answer (F3). *aborted: the former. */
 	enum csv_err (*pr_preempt)(struct csv_bdev *dev, uint64_t key, uint64_t victim, enum csv_pr_type type,
 				   bool *aborted);
 	enum csv_err (*pr_status)(struct csv_bdev *dev, struct csv_pr_status *st); /* READ KEYS + READ RESERVATION */
@@ -144,6 +161,15 @@ struct csv_bdev_ops {
 	unsigned (*portals)(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE]);
 	/* Later requests wait until no write of a crashed predecessor can land.  NULL: the open has waited for that. */
 	void (*take_over)(struct csv_bdev *dev);
+	/*
+	 * Optional.  For the node's only mount of the LUN, before it registers: ends the sessions of the node's earlier
+	 * mounts (F8).  NOTSUP: the target does not end a session for a new login, so I/O will not be redirected.
+	 */
+	enum csv_err (*claim_session)(struct csv_bdev *dev, const char *node);
+	/* Optional.  Ends another session of this initiator name, and its registration.  The device's own ones stay. */
+	void (*end_session)(struct csv_bdev *dev, uint64_t isid);
+	/* Optional.  Opens one more session to the LUN, for a test of the target.  NOTSUP: the LUN is not on iSCSI. */
+	enum csv_err (*open_session)(struct csv_bdev *dev, enum csv_session_of whose, struct csv_bdev **session);
 	void (*close)(struct csv_bdev *dev); /* waits for requests in flight */
 };
 
@@ -164,7 +190,7 @@ struct csv_bdev_full {
 /* What makes a device this host's way to the LUN.  A successor that opens the device with it loses no claim (R3). */
 struct csv_bdev_access {
 	int fd;        /* of a file or kernel disk, with its O_EXCL and its lock; 0: none */
-	uint32_t isid; /* libiscsi: a login with the same one replaces the session; 0: none */
+	uint32_t isid; /* libiscsi: for a successor of release 0.2.0, which logs in with it; 0: none */
 	bool crashed;  /* instead of these: the predecessor has died, and shared memory has what it has left */
 };
 /* Devices that this thread opens from now on use it, with their own copy of the descriptor.  Zero ends that. */
@@ -226,6 +252,11 @@ static inline void csv_bdev_submit(struct csv_bdev *dev, struct csv_io *io)
 		dev->ops->submit(dev, io);
 }
 uint64_t csv_bdev_generation(struct csv_bdev *dev);
+/* How long the victim's writes may still land after pr_preempt(), if the storage holds none for more than `ms` (F3). */
+static inline unsigned csv_bdev_fence_wait(const struct csv_bdev *dev, unsigned ms)
+{
+	return dev->geo.reset_is_proof ? 0 : ms;
+}
 /* Whether the device has grown: geo.size is what it is now, if that is more than it was. UNREACH, IO. Not from done(). */
 enum csv_err csv_bdev_look_size(struct csv_bdev *dev);
 static inline uint64_t csv_bdev_size(const struct csv_bdev *dev)

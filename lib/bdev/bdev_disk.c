@@ -55,7 +55,7 @@ enum csv_err csv_disk_register(struct disk_dev *d, uint64_t key)
 
 	/* One path is enough.  A path that is down or unavailable registers when it is back and meets the conflict. */
 	for (unsigned i = 0; i < d->npaths; i++) {
-		enum csv_err e = csv_pr_register_lasting(d->path[i], key);
+		enum csv_err e = csv_pr_register(d->path[i], key);
 
 		if (e == CSV_OK || err == CSV_UNREACH)
 			err = e;
@@ -77,7 +77,16 @@ static enum csv_err reserve(struct disk_dev *d, uint64_t key, enum csv_pr_type t
 
 enum csv_err csv_disk_reserve_again(struct disk_dev *d, uint64_t key)
 {
-	return d->held_type == CSV_PR_NONE ? CSV_OK : reserve(d, key, d->held_type);
+	enum csv_err err = CSV_OK;
+
+	/* Each path's initiator name may need its registration renewed.  One that works is enough. */
+	for (unsigned i = 0; d->held_type != CSV_PR_NONE && i < d->npaths; i++) {
+		enum csv_err e = csv_pr_reserve_again(d->path[i], key, d->held_type);
+
+		if (i == 0 || e == CSV_OK || err == CSV_UNREACH)
+			err = e;
+	}
+	return err;
 }
 
 static enum csv_err test_ready(struct csv_scsi_port *port)
@@ -195,7 +204,7 @@ static enum csv_err run(struct csv_bdev *dev, struct pr_call *c)
 	struct disk_dev *d = (struct disk_dev *)dev;
 	/* A fenced device may still look, and unregister. */
 	bool last_rites = c->op == PR_STATUS || (c->op == PR_REGISTER && !c->key);
-	uint64_t deadline = csv_disk_now() + csv_guard_timeout(&d->guard);
+	uint64_t began = csv_disk_now(), deadline = began + csv_guard_timeout(&d->guard);
 	enum csv_err err, dead_err;
 	bool dead;
 
@@ -211,7 +220,7 @@ static enum csv_err run(struct csv_bdev *dev, struct pr_call *c)
 		if (err != CSV_UNREACH || dead)
 			return err;
 		/* The paths come back each time, but none of them takes this command. */
-		if (tries > 1 && csv_disk_now() > deadline)
+		if (tries > 1 && csv_guard_expired(&d->guard, began, deadline, csv_disk_now()))
 			return err;
 		pthread_mutex_lock(&d->lock);
 		wait_for_path(d);
@@ -343,6 +352,9 @@ static const struct csv_bdev_ops disk_ops = {
 	.capacity = disk_capacity,
 	.portals = csv_disk_portals,
 	.take_over = disk_take_over,
+	.claim_session = csv_disk_claim_session,
+	.end_session = csv_disk_end_session,
+	.open_session = csv_disk_open_session,
 	.close = disk_close,
 };
 
@@ -382,6 +394,8 @@ enum csv_err csv_disk_new(struct csv_bdev *inner, bool rdonly, bool cached, cons
 	init_locks(d);
 	csv_guard_init(&d->guard, &d->dev, &csv_disk_guard_ops, &d->lock, &d->changed);
 	d->paths.look(d);
+	for (unsigned i = 0; i < d->npaths; i++)
+		d->dev.geo.reset_is_proof |= d->path[i]->tgtd;
 	started = !csv_thread_start(&d->thread, csv_disk_thread, d);
 	if (started && csv_thread_start(&d->watch, csv_disk_watch, d)) {
 		end_thread(d);

@@ -8,6 +8,7 @@
 #include "csv/limits.h"
 #include "lib/env.h"
 #include "lib/bdev/iscsi_impl.h"
+#include "lib/scsi/pr.h"
 #include "lib/thread.h"
 
 #define OPEN_PAUSE_MS 500ull
@@ -92,6 +93,37 @@ static void iscsi_take_over(struct csv_bdev *dev)
 	struct iscsi_ctl ctl = { .op = ISCSI_CTL_TAKE_OVER };
 
 	run_ctl(dev, &ctl); /* if the device has failed, so will each request */
+}
+
+static enum csv_err iscsi_claim_session(struct csv_bdev *dev, const char *node)
+{
+	struct iscsi_ctl ctl = { .op = ISCSI_CTL_CLAIM, .node = node };
+
+	return run_ctl(dev, &ctl);
+}
+
+static void iscsi_end_session(struct csv_bdev *dev, uint64_t isid)
+{
+	struct iscsi_login login;
+	struct iscsi_ctl ctl = { .op = ISCSI_CTL_COPY_LOGIN, .login = &login };
+
+	if (run_ctl(dev, &ctl) == CSV_OK && login.isid != isid) {
+		login.isid = isid;
+		csv_iscsi_end_session(&login, true);
+	}
+	explicit_bzero(&login, sizeof(login));
+}
+
+static enum csv_err iscsi_open_session(struct csv_bdev *dev, enum csv_session_of whose, struct csv_bdev **session)
+{
+	struct iscsi_login login;
+	struct iscsi_ctl ctl = { .op = ISCSI_CTL_COPY_LOGIN, .login = &login };
+	enum csv_err err = run_ctl(dev, &ctl);
+
+	if (err == CSV_OK)
+		err = csv_iscsi_open_session(&login, whose, session);
+	explicit_bzero(&login, sizeof(login));
+	return err;
 }
 
 /* READ CAPACITY (16), SBC-3 5.16. */
@@ -249,20 +281,31 @@ static enum csv_err first_login(struct iscsi_dev *d, struct csv_why *why)
 	}
 }
 
-/* A predecessor that was redirected has left its relay.  The direct path comes second, because it was dead. */
+static bool login_through(struct iscsi_dev *d, const struct csv_relay *relay, unsigned choice)
+{
+	struct csv_why why;
+	bool not_ready;
+
+	csv_iscsi_set_route(d, relay, choice);
+	if (try_first_login(d, csv_iscsi_now() + ISCSI_LOGIN_MS / 2, &not_ready, &why) == CSV_OK)
+		return true;
+	csv_iscsi_set_route(d, NULL, 0);
+	return false;
+}
+
+/* A successor has its predecessor's relays.  If that was redirected, the direct path was dead, and comes second. */
 static enum csv_err first_login_on_any_route(struct iscsi_dev *d, struct csv_why *why)
 {
-	if (d->succeeds && d->trail->relayed) {
-		struct csv_relay relay = d->trail->relay;
-		bool not_ready;
+	struct csv_relay relay;
+	enum csv_err err;
 
-		relay.node[sizeof(relay.node) - 1] = relay.address[sizeof(relay.address) - 1] = 0;
-		csv_iscsi_set_route(d, &relay, d->trail->choice);
-		if (try_first_login(d, csv_iscsi_now() + ISCSI_LOGIN_MS, &not_ready, why) == CSV_OK)
+	if (d->succeeds && d->trail->relayed && login_through(d, &d->trail->relay, d->trail->choice))
+		return CSV_OK;
+	err = first_login(d, why);
+	for (unsigned i = 0; err == CSV_UNREACH && csv_iscsi_relay(d, i, &relay) > i; i++)
+		if (login_through(d, &relay, 0))
 			return CSV_OK;
-		csv_iscsi_set_route(d, NULL, 0);
-	}
-	return first_login(d, why);
+	return err;
 }
 
 static void *thread_main(void *arg)
@@ -328,6 +371,9 @@ static const struct csv_bdev_ops iscsi_ops = {
 	.capacity = iscsi_capacity,
 	.portals = csv_iscsi_portals,
 	.take_over = iscsi_take_over,
+	.claim_session = iscsi_claim_session,
+	.end_session = iscsi_end_session,
+	.open_session = iscsi_open_session,
 	.close = iscsi_close,
 };
 
@@ -349,14 +395,24 @@ static struct iscsi_dev *create(unsigned flags)
 	csv_list_init(&d->retry);
 	csv_list_init(&d->inflight);
 	csv_iscsi_port_init(d);
+	d->turn_ms = csv_iscsi_now();
 	csv_initiator_name(d->initiator, sizeof(d->initiator));
-	csv_env_system()->random(NULL, &d->isid, sizeof(d->isid));
-	d->inherited = csv_bdev_inherited.isid != 0;
-	if (d->inherited)
-		d->isid = csv_bdev_inherited.isid;
-	d->route.direct_isid = d->route.last_isid = d->isid;
+	d->isid = csv_iscsi_isid_beside(csv_iscsi_isid_of_name(d->initiator));
 	d->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	return d;
+}
+
+/*
+ * Release 0.2.0 takes 24 bits and the qualifier's lower byte.  On LIO the former must stay.  Each LUN needs its own,
+ * also on tgt, where that release counts it up at each reload.
+ */
+static uint32_t isid_for_old_release(const struct iscsi_dev *d)
+{
+	uint32_t isid = (uint32_t)(d->isid >> 16) << 8 | (uint32_t)d->name.lun;
+
+	if (d->port.tgtd || d->name.lun > UINT8_MAX)
+		csv_env_system()->random(NULL, &isid, sizeof(isid));
+	return isid ? isid : 1;
 }
 
 /* Starts the thread and waits for its login.  After an error, `d` is freed. */
@@ -374,10 +430,7 @@ static enum csv_err start(struct iscsi_dev *d, struct csv_bdev **dev, struct csv
 	err = d->open_err;
 	pthread_mutex_unlock(&d->lock);
 	if (err == CSV_OK) {
-		/* tgtd gives every session its own registration anyway, so its successor takes the next ISID. */
-		d->dev.access.isid = d->route.direct_isid + d->port.tgtd;
-		if (d->trail)
-			d->trail->isid = d->dev.access.isid;
+		d->dev.access.isid = isid_for_old_release(d);
 		*dev = &d->dev;
 		return CSV_OK;
 	}
@@ -393,9 +446,13 @@ static enum csv_err open_trail(struct iscsi_dev *d, struct csv_why *why)
 	d->trail = csv_bdev_trail_open();
 	if (!d->trail)
 		return csv_fail(why, CSV_NOMEM, NULL, "out of memory");
-	d->succeeds = csv_bdev_inherited.crashed;
-	if (d->succeeds)
-		d->isid = d->route.direct_isid = d->route.last_isid = d->trail->isid;
+	d->inherited = csv_bdev_inherited.isid != 0;
+	d->succeeds = d->route.uses_trail = csv_bdev_inherited.crashed;
+	if (!d->succeeds)
+		return CSV_OK;
+	d->isid = d->trail->isid;
+	d->offers_chap = d->trail->offers_chap;
+	d->route.forbidden = d->trail->no_relays;
 	return CSV_OK;
 }
 
@@ -436,9 +493,8 @@ enum csv_err csv_iscsi_open_single(const struct iscsi_login *login, struct csv_b
 	d->chap = login->chap;
 	memcpy(d->initiator, login->initiator, sizeof(d->initiator));
 	csv_iscsi_set_route(d, login->relay, login->choice);
-	if (login->isid)
-		d->isid = *login->isid;
-	d->open_iscsi = login->open_iscsi;
+	d->isid = login->isid;
+	d->offers_chap = login->offers_chap;
 	return start(d, dev, NULL);
 }
 

@@ -46,6 +46,21 @@ static unsigned keep_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][
 	return below_of(dev)->ops->portals(below_of(dev), list);
 }
 
+static enum csv_err keep_claim_session(struct csv_bdev *dev, const char *node)
+{
+	return below_of(dev)->ops->claim_session(below_of(dev), node);
+}
+
+static void keep_end_session(struct csv_bdev *dev, uint64_t isid)
+{
+	below_of(dev)->ops->end_session(below_of(dev), isid);
+}
+
+static enum csv_err keep_open_session(struct csv_bdev *dev, enum csv_session_of whose, struct csv_bdev **session)
+{
+	return below_of(dev)->ops->open_session(below_of(dev), whose, session);
+}
+
 static enum csv_err keep_capacity(struct csv_bdev *dev, uint64_t *size)
 {
 	enum csv_err err = csv_bdev_look_size(below_of(dev));
@@ -90,6 +105,9 @@ static struct csv_bdev_ops ops_over(const struct csv_bdev_ops *below)
 		.capacity = keep_capacity,
 		.portals = below->portals ? keep_portals : NULL,
 		.take_over = keep_take_over,
+		.claim_session = below->claim_session ? keep_claim_session : NULL,
+		.end_session = below->end_session ? keep_end_session : NULL,
+		.open_session = below->open_session ? keep_open_session : NULL,
 		.close = keep_close,
 	};
 }

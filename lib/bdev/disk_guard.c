@@ -16,6 +16,7 @@
  * unless it keeps those for longer (APTPL): then it counts PRGENERATION from 0 again.  So after each flush the keys are
  * read, and only the way back registers again.  What it has found lost makes the device's generation grow.
  */
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -63,29 +64,55 @@ static bool has_old_session(struct csv_bdev *dev)
 }
 
 /*
- * The kernel logs in again and repeats its commands by itself.  tgtd refuses those with a conflict, because the new
- * session is not registered.  That is the only sign that it may still be executing the originals.
+ * The kernel logs in again and repeats its commands by itself.  Some targets refuse those with a conflict, because the
+ * new session is not registered.  That is the only sign that they may still be executing the originals.
  */
-static bool has_unknown_writes(struct disk_dev *d, const struct csv_scsi_port *port)
+static bool has_unknown_writes(struct disk_dev *d)
 {
 	bool unknown;
 
 	pthread_mutex_lock(&d->lock);
-	unknown = d->unknown_writes || (d->conflicted && port->tgtd);
+	unknown = d->unknown_writes || d->conflicted;
 	pthread_mutex_unlock(&d->lock);
 	return unknown;
+}
+
+/* For the watch: the thread may be about to wait for longer than it should. */
+static void note_looks(struct disk_dev *d, bool begins)
+{
+	pthread_mutex_lock(&d->lock);
+	d->looks_ms = begins ? csv_disk_now() : 0;
+	pthread_mutex_unlock(&d->lock);
+}
+
+/* F3.  The other paths report the reset, which starts another check.  That one must not reset again. */
+static enum csv_err end_commands(struct disk_dev *d, struct csv_scsi_port *port)
+{
+	enum csv_err err = d->awaited ? CSV_OK : csv_pr_end_commands(port);
+	unsigned ms;
+
+	if (err != CSV_OK)
+		return err;
+	if (!d->awaited)
+		csv_guard_begin_wait(&d->guard, csv_disk_now());
+	d->awaited = true;
+	if (csv_guard_wait_left(&d->guard, csv_disk_now()))
+		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, "waiting for the writes of a lost session");
+	while ((ms = csv_guard_wait_left(&d->guard, csv_disk_now())) > 0) {
+		poll(NULL, 0, ms < TICK_MS ? (int)ms : TICK_MS);
+		note_looks(d, true); /* the LUN is not silent */
+	}
+	return CSV_OK;
 }
 
 static enum csv_err await_old_writes(struct csv_bdev *dev, uint64_t key)
 {
 	struct disk_dev *d = disk_of(dev);
 	struct csv_scsi_port *port = d->path[d->current % d->npaths];
-	bool needed = key && !d->awaited && has_unknown_writes(d, port);
-	enum csv_err err = needed ? csv_pr_await_replaced_session(port, key) : CSV_OK;
 
-	/* The other paths report the reset, which starts another check.  That one must not reset again. */
-	d->awaited |= needed && err == CSV_OK;
-	return err;
+	if (!key || !has_unknown_writes(d) || csv_pr_tgtd_restarted(port, key))
+		return CSV_OK;
+	return end_commands(d, port);
 }
 
 /* After a change of route (F7).  register_key() then registers the other paths again. */
@@ -94,21 +121,17 @@ static enum csv_err end_old_session(struct csv_bdev *dev, uint64_t key)
 	struct disk_dev *d = disk_of(dev);
 	struct csv_scsi_port *port = d->path[d->current % d->npaths]; /* it has just answered */
 	enum csv_pr_type type = d->held_type ? d->held_type : CSV_PR_WRITE_EXCLUSIVE_ALL_REG;
-	enum csv_err err = csv_pr_register_lasting(port, key);
-	bool aborted;
+	enum csv_err err;
 
-	if (err == CSV_OK && port->tgtd)
-		csv_disk_close_old_sessions(d);
-	if (err == CSV_OK && has_unknown_writes(d, port))
-		err = csv_pr_end_lost_session(port, key, type);
-	else if (err == CSV_OK)
-		err = csv_pr_remove_lost_sessions(port, key, type, &aborted);
+	/* Before the registration, which on LIO admits every session of this name. */
+	csv_disk_close_old_sessions(d);
+	err = csv_pr_remove_lost_sessions(port, key, type);
+	d->awaited = false;
+	if (err == CSV_OK && has_unknown_writes(d))
+		err = end_commands(d, port);
 	d->route.moved = err != CSV_OK;
-	d->awaited = err == CSV_OK;
-	if (d->trail && err == CSV_OK) {
-		d->trail->isid = d->route.isid;
+	if (d->trail && err == CSV_OK)
 		d->trail->relayed = d->route.relay != NULL;
-	}
 	return err;
 }
 
@@ -196,9 +219,9 @@ static enum csv_guard_outcome verify_routes(struct disk_dev *d, const char *reas
 		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);
 	}
 	/* A command for a session that is being recovered would wait in the kernel. */
-	if (!csv_guard_relay(&d->guard, 0, NULL) || !csv_disk_direct_is_down(d))
+	if (d->route.forbidden || !csv_guard_relay(&d->guard, 0, NULL) || !csv_disk_direct_is_down(d))
 		v = verify_route(d);
-	for (unsigned i = 0; v == CSV_GUARD_LOST && i < CSV_GUARD_RELAYS; i++) {
+	for (unsigned i = 0; v == CSV_GUARD_LOST && !d->route.forbidden && i < CSV_GUARD_RELAYS; i++) {
 		if (csv_guard_relay(&d->guard, d->route.turn, &relay) <= i)
 			break;
 		d->route.turn++;
@@ -290,38 +313,22 @@ static bool is_settled(struct disk_dev *d)
 	return settled;
 }
 
-/* For the watch: the thread may be about to wait for longer than it should. */
-static void note_looks(struct disk_dev *d, bool begins)
-{
-	pthread_mutex_lock(&d->lock);
-	d->looks_ms = begins ? csv_disk_now() : 0;
-	pthread_mutex_unlock(&d->lock);
-}
-
 struct looks {
 	char reason[160];
 	uint64_t since, deadline;
-	bool settled_writes; /* none has an unknown fate */
 	bool in_vain; /* requests are refused for longer than the path time-out, though looks have said "alive" */
 };
 
-/*
- * Looks until the course is settled or the time is over.
- *
- * The rest of half a second: a target ends the old session's commands before it grants a new login, but tgtd lets
- * those run on that its worker threads have taken up.  They take milliseconds; a write of ours that failed with its
- * path may be one, and a new write to the same block must not overtake it.
- */
+/* Looks until the course is settled or the time is over. */
 static void look_until(struct disk_dev *d, const struct looks *l)
 {
-	unsigned backoff = CSV_GUARD_BACKOFF_MIN_MS, round = 0;
+	unsigned backoff = CSV_GUARD_BACKOFF_MIN_MS, round = 0, extended = 0;
+	uint64_t deadline = l->deadline;
 
 	do {
 		enum csv_guard_outcome v;
 		enum csv_path_state next;
 
-		if (!l->settled_writes)
-			rest(d, DISK_SETTLE_MS);
 		pthread_mutex_lock(&d->lock);
 		d->check = false; /* what comes in from here on asks for another look */
 		pthread_mutex_unlock(&d->lock);
@@ -335,7 +342,10 @@ static void look_until(struct disk_dev *d, const struct looks *l)
 		} else if (next != CSV_PATH_ONLINE || come_back(d, l->since)) {
 			return;
 		}
-	} while (csv_disk_now() < l->deadline && !is_settled(d));
+		if (next == CSV_PATH_ONLINE && csv_disk_now() >= deadline && !extended++)
+			deadline =
+			    csv_disk_now() + csv_guard_timeout(&d->guard) / 3; /* the wait has used up the time */
+	} while (!csv_guard_expired(&d->guard, l->since, deadline, csv_disk_now()) && !is_settled(d));
 	if (!is_settled(d))
 		csv_guard_fail(&d->guard, l->reason);
 }
@@ -350,7 +360,6 @@ static void prepare_looks(struct disk_dev *d, struct looks *l, bool conflicted, 
 	uint64_t now = csv_disk_now();
 
 	pthread_mutex_lock(&d->lock);
-	l->settled_writes = !d->unknown_writes;
 	if (conflicted && d->conflict_ms)
 		l->since = d->conflict_ms;
 	else if (d->lost_ms)

@@ -30,7 +30,6 @@
 
 #define DISK_PATHS 32
 #define DISK_STALL_MS 15000   /* a request that is under way for so long: paused */
-#define DISK_SETTLE_MS 500    /* see csv_disk_way_back() */
 #define DISK_IO_TRIES 3       /* of a request that fails with EIO while the path is good */
 
 struct disk_req {
@@ -63,12 +62,16 @@ struct disk_route {
 	struct csv_lent_port port;  /* of `relay`; replaces the paths */
 	struct csv_relay through;   /* what `relay` was opened with */
 	unsigned choice;
-	uint32_t isid;              /* of `relay`; 0: none */
+	bool tested;                /* whether a login ends the old session (F8); then: */
+	bool offers_chap;           /* see csv_iscsi_find_replacement() */
+	_Atomic bool forbidden;     /* it does not */
 	unsigned turn;              /* index of the relay to try next */
 	bool moved;                 /* a session of another route may still have the key */
 	/* the watch's */
 	uint64_t up_ms;             /* since when the kernel has had a session again; 0: it has none */
 	_Atomic uint64_t ping_ms;   /* when the ping was sent; 0: none is under way */
+	_Atomic bool ping_failed;   /* the last one that ended */
+	uint64_t next_ping_ms;
 	struct csv_io ping;
 	struct iovec ping_vec;
 };
@@ -98,7 +101,7 @@ struct disk_dev {
 	bool check;                 /* the way back is to be gone before anything is sent */
 	bool conflicted;            /* by a reservation conflict */
 	bool unknown_writes;        /* a write has failed with its path: its fate is unknown */
-	bool awaited;               /* this reconnect has waited for the old sessions' writes; only its thread uses it */
+	bool awaited;               /* this reconnect has reset the LUN for the old sessions' writes; only its thread uses it */
 	bool closing;
 	bool over;                  /* the device's thread has ended; `ended` tells the watch */
 	pthread_cond_t ended;
@@ -139,10 +142,14 @@ unsigned csv_disk_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV
 void csv_disk_watch_route(struct disk_dev *d);
 /* True if the disk has iSCSI sessions and none is logged in. */
 bool csv_disk_direct_is_down(struct disk_dev *d);
+/* Those of csv_bdev_ops. */
+enum csv_err csv_disk_claim_session(struct csv_bdev *dev, const char *node);
+void csv_disk_end_session(struct csv_bdev *dev, uint64_t isid);
+enum csv_err csv_disk_open_session(struct csv_bdev *dev, enum csv_session_of whose, struct csv_bdev **session);
 /* These four need pr_lock, and the first two that no request is under way. */
 bool csv_disk_open_relay(struct disk_dev *d, const struct csv_relay *relay, unsigned choice);
 void csv_disk_close_relay(struct disk_dev *d);
-/* Makes the target close the connections of this node's sessions on earlier routes (iscsi_tgt.c). */
+/* Makes the target end this node's sessions on earlier routes (F8). */
 void csv_disk_close_old_sessions(struct disk_dev *d);
 /* Sets `path`: the kernel's paths as they are now, or the relay. */
 void csv_disk_look(struct disk_dev *d);

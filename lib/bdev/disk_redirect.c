@@ -17,8 +17,10 @@
 #include "lib/bdev/disk_impl.h"
 #include "lib/bdev/disk_session.h"
 #include "lib/bdev/iscsi_impl.h"
+#include "lib/scsi/pr.h"
 
-#define SILENCE_MS 2000 /* of the kernel's device, after which the watch tests the portals */
+#define SILENCE_MS 2000	  /* of the kernel's device, after which the watch tests the portals */
+#define IDLE_PING_MS 5000 /* between pings if there is no relay */
 
 static unsigned count_sessions(const struct disk_session *list, unsigned n, enum disk_session_state state)
 {
@@ -47,6 +49,8 @@ static bool copy_login(struct disk_dev *d, const struct disk_session *s, struct 
 
 	if (!csv_disk_session_login(s, login))
 		return false;
+	login->isid = csv_iscsi_isid_of_relay(s->lun);
+	login->offers_chap = d->route.offers_chap;
 	if (d->route.relay) {
 		login->relay = &d->route.through;
 		login->choice = d->route.choice;
@@ -56,6 +60,72 @@ static bool copy_login(struct disk_dev *d, const struct disk_session *s, struct 
 		return false;
 	snprintf(login->name.portal[0], sizeof(login->name.portal[0]), "%s", portals[0]);
 	return true;
+}
+
+/* The same as the first session's initiator.  False: the disk is not on iSCSI, or no portal is known. */
+static bool first_login(struct disk_dev *d, struct iscsi_login *login)
+{
+	struct disk_session sessions[DISK_SESSIONS];
+
+	return csv_disk_sessions(d->paths.rdev, sessions) && copy_login(d, &sessions[0], login);
+}
+
+/* The test's logins also end a relayed session that an earlier mount has left.  With pr_lock. */
+static void test_replacement(struct disk_dev *d, struct iscsi_login *login)
+{
+	enum csv_err err = csv_iscsi_find_replacement(login);
+
+	d->route.tested = err == CSV_OK || err == CSV_NOTSUP;
+	d->route.forbidden = err == CSV_NOTSUP;
+	d->route.offers_chap = login->offers_chap;
+}
+
+/* ---- other sessions of this initiator; any thread ---- */
+
+enum csv_err csv_disk_claim_session(struct csv_bdev *dev, const char *node)
+{
+	struct disk_dev *d = (struct disk_dev *)dev;
+	struct iscsi_login login;
+
+	pthread_mutex_lock(&d->pr_lock);
+	if (!d->route.relay && first_login(d, &login))
+		test_replacement(d, &login);
+	pthread_mutex_unlock(&d->pr_lock);
+	explicit_bzero(&login, sizeof(login));
+	return d->route.forbidden ? CSV_NOTSUP : CSV_OK;
+}
+
+void csv_disk_end_session(struct csv_bdev *dev, uint64_t isid)
+{
+	struct disk_dev *d = (struct disk_dev *)dev;
+	struct disk_session sessions[DISK_SESSIONS];
+	unsigned n = csv_disk_sessions(d->paths.rdev, sessions);
+	struct iscsi_login login;
+
+	/* After a reboot, a session of another LUN can have the number of an old one, and must not be ended. */
+	if (!n || csv_disk_has_session(isid))
+		return;
+	pthread_mutex_lock(&d->pr_lock);
+	if (copy_login(d, &sessions[0], &login)) {
+		login.isid = isid;
+		csv_iscsi_end_session(&login, true);
+	}
+	pthread_mutex_unlock(&d->pr_lock);
+	explicit_bzero(&login, sizeof(login));
+}
+
+enum csv_err csv_disk_open_session(struct csv_bdev *dev, enum csv_session_of whose, struct csv_bdev **session)
+{
+	struct disk_dev *d = (struct disk_dev *)dev;
+	struct iscsi_login login;
+	enum csv_err err = CSV_NOTSUP;
+
+	pthread_mutex_lock(&d->pr_lock);
+	if (whose != CSV_SESSION_SAME && first_login(d, &login))
+		err = csv_iscsi_open_session(&login, whose, session);
+	pthread_mutex_unlock(&d->pr_lock);
+	explicit_bzero(&login, sizeof(login));
+	return err;
 }
 
 /* ---- the session through a relay; the device's thread, with pr_lock and no request under way ---- */
@@ -74,7 +144,6 @@ static void set_relay(struct disk_dev *d, struct csv_bdev *relay)
 	d->route.relay = relay;
 	d->route.direct_works = false;
 	pthread_mutex_unlock(&d->lock);
-	d->route.isid = relay ? ((struct iscsi_dev *)relay)->isid : 0;
 	/* Nobody sees what the target forgets between two sessions (J4). */
 	csv_bdev_generation_bump(&d->dev);
 	d->route.moved = true;
@@ -91,8 +160,13 @@ bool csv_disk_open_relay(struct disk_dev *d, const struct csv_relay *relay, unsi
 	if (csv_disk_sessions(d->paths.rdev, sessions) && csv_disk_session_login(&sessions[0], &login)) {
 		login.relay = relay;
 		login.choice = choice;
+		login.isid = csv_iscsi_isid_of_relay(sessions[0].lun);
+		login.offers_chap = d->route.offers_chap;
+		if (!d->route.tested)
+			test_replacement(d, &login);
 		login.above = &d->dev;
-		csv_iscsi_open_single(&login, &dev);
+		if (d->route.tested && !d->route.forbidden)
+			csv_iscsi_open_single(&login, &dev);
 	}
 	explicit_bzero(&login, sizeof(login));
 	if (!dev || dev->geo.block != d->dev.geo.block || dev->geo.size < csv_bdev_size(&d->dev)) {
@@ -118,12 +192,11 @@ void csv_disk_close_relay(struct disk_dev *d)
 }
 
 /*
- * These are the kernel's sessions that have lost their connection, and the last one through a relay.  A reset through
- * the kernel cannot be interrupted, so they are closed before it, whether they would block it or not.
+ * These are the kernel's sessions that have lost their connection, and the last one through a relay.  A new relayed
+ * session has ended that one by its own login.
  */
 void csv_disk_close_old_sessions(struct disk_dev *d)
 {
-	uint32_t relayed = d->trail ? d->trail->isid : 0;
 	struct disk_session sessions[DISK_SESSIONS];
 	unsigned n = csv_disk_sessions(d->paths.rdev, sessions);
 	struct iscsi_login login;
@@ -131,11 +204,11 @@ void csv_disk_close_old_sessions(struct disk_dev *d)
 	for (unsigned i = 0; i < n; i++) {
 		if (csv_disk_session_state(&sessions[i]) == DISK_SESSION_UP || !copy_login(d, &sessions[i], &login))
 			continue;
-		login.open_iscsi = true;
-		csv_iscsi_close_session(&login, sessions[i].id);
+		login.isid = csv_iscsi_isid_of_kernel(sessions[i].id);
+		csv_iscsi_end_session(&login, false);
 	}
-	if (n && relayed && relayed != d->route.isid && copy_login(d, &sessions[0], &login))
-		csv_iscsi_close_session(&login, relayed);
+	if (n && !d->route.relay && copy_login(d, &sessions[0], &login))
+		csv_iscsi_end_session(&login, false);
 	explicit_bzero(&login, sizeof(login));
 }
 
@@ -157,20 +230,25 @@ static void ping_done(struct csv_io *io, enum csv_err err)
 	struct disk_dev *d = io->arg;
 
 	free(io->iov->iov_base);
+	d->route.ping_failed = err != CSV_OK;
 	d->route.ping_ms = 0;
 }
 
 /*
  * The kernel's timeout cannot be shortened once it has begun, so csvfs must notice a lost path first, also while it is
- * idle.  The ping is no request of the device: its result decides nothing.  Returns how long it has been under way.
+ * idle.  The ping is no request of the device: its result only tells the other nodes whether this one reaches the
+ * LUN.  Returns how long it has been under way.
  */
-static uint64_t ping(struct disk_dev *d)
+static uint64_t ping(struct disk_dev *d, unsigned every_ms)
 {
 	struct disk_route *r = &d->route;
 	uint64_t since = r->ping_ms;
 
 	if (since)
 		return csv_disk_now() - since;
+	if (csv_disk_now() < r->next_ping_ms)
+		return 0;
+	r->next_ping_ms = csv_disk_now() + every_ms;
 	r->ping_vec = (struct iovec){ aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE), CSV_BLOCK_SIZE };
 	if (!r->ping_vec.iov_base)
 		return 0;
@@ -219,12 +297,14 @@ static void hurry(const struct disk_session *sessions, unsigned n)
 
 static void watch_direct(struct disk_dev *d, const struct disk_session *sessions, unsigned n)
 {
-	uint64_t silence = csv_guard_relay(&d->guard, 0, NULL) ? ping(d) : 0;
+	bool has_relays = !d->route.forbidden && csv_guard_relay(&d->guard, 0, NULL);
+	uint64_t silence = csv_guard_has_owner(&d->guard) ? ping(d, has_relays ? 0 : IDLE_PING_MS) : 0;
 
+	csv_guard_answers(&d->guard, silence < DISK_STALL_MS && !d->route.ping_failed);
 	for (unsigned i = 0; !silence && i < n; i++)
 		csv_disk_session_restore_timeout(&sessions[i]);
-	if (silence < SILENCE_MS || !count_sessions(sessions, n, DISK_SESSION_UP) || a_portal_answers(d) ||
-	    !a_relay_works(d))
+	if (!has_relays || silence < SILENCE_MS || !count_sessions(sessions, n, DISK_SESSION_UP) ||
+	    a_portal_answers(d) || !a_relay_works(d))
 		return;
 	d->route.hurrying = true;
 	csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, "the target does not answer");
@@ -241,6 +321,8 @@ static void watch_relay(struct disk_dev *d, bool direct_up, unsigned hold_ms)
 	struct disk_route *r = &d->route;
 	uint64_t now = csv_disk_now();
 
+	/* multipathd takes a path back some seconds after its session. */
+	direct_up = direct_up && ping(d, 0) < SILENCE_MS && !r->ping_failed;
 	if (!direct_up || !r->up_ms)
 		r->up_ms = direct_up ? now : 0;
 	pthread_mutex_lock(&d->lock);
@@ -264,6 +346,6 @@ void csv_disk_watch_route(struct disk_dev *d)
 	n = csv_disk_sessions(d->paths.rdev, sessions);
 	if (hold_ms)
 		watch_relay(d, count_sessions(sessions, n, DISK_SESSION_UP), hold_ms);
-	else if (n)
+	else if (d->paths.rdev)
 		watch_direct(d, sessions, n);
 }

@@ -104,6 +104,14 @@ bool csv_disk_session_portal(const struct disk_session *s, char portal[CSV_TCP_A
 	return true;
 }
 
+bool csv_disk_has_session(uint64_t isid)
+{
+	const struct disk_session s = { .id = isid & 0xffffff };
+	char name[224];
+
+	return isid == csv_iscsi_isid_of_kernel(s.id) && session_value(&s, "targetname", name, sizeof(name));
+}
+
 bool csv_disk_session_login(const struct disk_session *s, struct iscsi_login *login)
 {
 	struct iscsi_account *own = &login->chap.account[0], *target = &login->chap.target;
@@ -119,6 +127,13 @@ bool csv_disk_session_login(const struct disk_session *s, struct iscsi_login *lo
 }
 
 /* ---- open-iscsi's replacement_timeout ---- */
+
+unsigned csv_disk_session_timeout(const struct disk_session *s)
+{
+	char seconds[16];
+
+	return session_value(s, "recovery_tmo", seconds, sizeof(seconds)) ? (unsigned)strtoul(seconds, NULL, 10) : 0;
+}
 
 static bool write_value(const char *path, const char *value)
 {

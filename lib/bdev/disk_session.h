@@ -24,10 +24,14 @@ enum disk_session_state {
 
 /* Those of a disk, or of the paths of a multipath device; returns their count. */
 unsigned csv_disk_sessions(dev_t rdev, struct disk_session list[DISK_SESSIONS]);
+/* Whether the kernel has a session with this ISID, to any target. */
+bool csv_disk_has_session(uint64_t isid);
 enum disk_session_state csv_disk_session_state(const struct disk_session *s);
 bool csv_disk_session_portal(const struct disk_session *s, char portal[CSV_TCP_ADDRESS_SIZE]);
 /* The target, the LUN, the initiator name and the CHAP accounts.  The caller erases *login. */
 bool csv_disk_session_login(const struct disk_session *s, struct iscsi_login *login);
+/* open-iscsi's replacement_timeout, s; 0: not known. */
+unsigned csv_disk_session_timeout(const struct disk_session *s);
 /* Sets open-iscsi's replacement_timeout to 1 s.  That works only while the session is up. */
 void csv_disk_session_shorten_timeout(const struct disk_session *s);
 /* Undoes that, whichever csvfs of this host has done it, if the session is up. */

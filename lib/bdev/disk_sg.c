@@ -181,7 +181,7 @@ static bool session_of(dev_t rdev, char *session, size_t size)
 static void isid_of(const char *session, uint8_t isid[6])
 {
 	char path[128], hex[32];
-	uint64_t v = (uint64_t)OPEN_ISCSI_OUI << 24 | (strtoul(session + strlen("session"), NULL, 10) & 0xffffff);
+	uint64_t v = csv_iscsi_isid_of_kernel((unsigned)strtoul(session + strlen("session"), NULL, 10));
 
 	snprintf(path, sizeof(path), "/sys/class/iscsi_session/%s/isid", session);
 	if (read_line(path, hex, sizeof(hex)))

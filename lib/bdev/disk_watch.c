@@ -40,9 +40,10 @@ uint64_t csv_disk_silence(struct disk_dev *d)
 /* That the LUN answers again is for the device's thread to say, which knows whether a way back is under way. */
 static void look(struct disk_dev *d)
 {
-	uint64_t silence = csv_disk_silence(d);
+	uint64_t silence = csv_disk_silence(d), now = csv_disk_now(), since = now - silence;
 
-	if (silence > csv_guard_timeout(&d->guard))
+	csv_guard_tick(&d->guard, now);
+	if (csv_guard_expired(&d->guard, since, since + csv_guard_timeout(&d->guard) + 1, now))
 		csv_guard_fail(&d->guard, "the LUN did not answer within the path time-out");
 	else if (silence > DISK_STALL_MS)
 		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, "the LUN does not answer");

@@ -5,7 +5,7 @@
  *  1. The back end sends no more requests.
  *  2. It waits until each of its commands has been answered or has lost its session, and until a path answers.
  *  3. The guard reads the slot block, and the owner judges it.
- *  4. The guard ends any old session that may still execute writes, and registers the key.
+ *  4. The guard ends any old session that may still execute writes, waits for them (F3), and registers the key.
  *  5. It reads the slot block again, and the owner judges it again.  The owner then checks for a rollback (J9).
  *  6. The back end resends the requests that it holds.
  *
@@ -26,8 +26,11 @@
 #include <stdlib.h>
 
 #include "csv/limits.h"
+#include "csv/timeouts.h"
 #include "lib/bug.h"
 #include "lib/invariant.h"
+
+#define TICK_MS 1000
 
 /* ---- decisions ---- */
 
@@ -67,6 +70,11 @@ uint64_t csv_guard_deadline(uint64_t since, uint64_t now, unsigned timeout_ms)
 	uint64_t end = since + timeout_ms, least = now + timeout_ms / 3;
 
 	return end > least ? end : least;
+}
+
+bool csv_guard_outlasts(uint64_t since, uint64_t seen, uint64_t now, unsigned timeout_ms, unsigned outage_ms)
+{
+	return seen >= since && seen && now < seen + timeout_ms && now < since + outage_ms;
 }
 
 unsigned csv_guard_next_backoff(unsigned ms)
@@ -203,6 +211,65 @@ unsigned csv_guard_timeout(struct csv_guard *g)
 	return ms;
 }
 
+void csv_guard_tick(struct csv_guard *g, uint64_t now)
+{
+	bool due, outage;
+
+	pthread_mutex_lock(g->lock);
+	due = g->state == CSV_PATH_PAUSED && now - g->ticked_ms >= TICK_MS;
+	if (due)
+		g->ticked_ms = now;
+	pthread_mutex_unlock(g->lock);
+	if (!due)
+		return;
+	pthread_mutex_lock(&g->callbacks);
+	outage = g->has_owner && g->owner.paused && !g->owner.paused(g->owner.arg);
+	pthread_mutex_lock(g->lock);
+	if (outage)
+		g->outage_seen_ms = now;
+	pthread_mutex_unlock(g->lock);
+	pthread_mutex_unlock(&g->callbacks);
+}
+
+bool csv_guard_expired(struct csv_guard *g, uint64_t since, uint64_t deadline, uint64_t now)
+{
+	bool expired;
+
+	if (now < deadline)
+		return false;
+	pthread_mutex_lock(g->lock);
+	expired = !g->has_owner ||
+		  !csv_guard_outlasts(since, g->outage_seen_ms, now, g->owner.path_timeout_ms, g->owner.outage_ms);
+	pthread_mutex_unlock(g->lock);
+	return expired;
+}
+
+void csv_guard_answers(struct csv_guard *g, bool yes)
+{
+	pthread_mutex_lock(&g->callbacks); /* the state changes only with it */
+	if (g->has_owner && g->owner.answers && g->state == CSV_PATH_ONLINE)
+		g->owner.answers(g->owner.arg, yes);
+	pthread_mutex_unlock(&g->callbacks);
+}
+
+void csv_guard_begin_wait(struct csv_guard *g, uint64_t now)
+{
+	pthread_mutex_lock(g->lock);
+	if (!g->dev->geo.reset_is_proof)
+		g->writes_end_ms = now + (g->has_owner ? g->owner.fence_wait_ms : CSV_FENCE_WAIT_MS);
+	pthread_mutex_unlock(g->lock);
+}
+
+unsigned csv_guard_wait_left(struct csv_guard *g, uint64_t now)
+{
+	unsigned ms;
+
+	pthread_mutex_lock(g->lock);
+	ms = g->writes_end_ms > now ? (unsigned)(g->writes_end_ms - now) : 0;
+	pthread_mutex_unlock(g->lock);
+	return ms;
+}
+
 /*
  * A device that has no key and never had an owner belongs to a tool, which is alone on the volume and may resend. After
  * an unmount has removed the owner, other nodes may own the blocks.  A mounter that has a key but is no owner yet may
@@ -319,6 +386,16 @@ bool csv_guard_give_up_if_ownerless(struct csv_guard *g)
 	return true;
 }
 
+bool csv_guard_owner_is_out(struct csv_guard *g)
+{
+	bool out;
+
+	pthread_mutex_lock(&g->callbacks);
+	out = g->has_owner && g->owner.is_out && g->owner.is_out(g->owner.arg);
+	pthread_mutex_unlock(&g->callbacks);
+	return out;
+}
+
 enum csv_path_state csv_guard_settle(struct csv_guard *g, enum csv_guard_outcome outcome, bool may_resend,
 				     bool refused_too_long)
 {
@@ -342,14 +419,17 @@ static enum csv_guard_outcome outcome_of(enum csv_err err)
 	return err == CSV_UNREACH ? CSV_GUARD_LOST : CSV_GUARD_UNSURE;
 }
 
-/* Steps 3 and 5. */
-static enum csv_guard_outcome check_slot(struct csv_guard *g, void *block)
+/*
+ * Steps 3 and 5.  tgt refuses even the reads of a session without a key while its reservation is being moved, and this
+ * node's lost session may have left it so.  The proof needs only step 5.
+ */
+static enum csv_guard_outcome check_slot(struct csv_guard *g, void *block, bool registered)
 {
 	enum csv_err err = g->ops->read_block(g->dev, last_owner(g).slot_block, block);
 	enum csv_slot_verdict verdict = CSV_VERDICT_UNSURE;
 
 	if (err != CSV_OK)
-		return outcome_of(err);
+		return outcome_of(err == CSV_CONFLICT && !registered ? CSV_OK : err);
 	pthread_mutex_lock(&g->callbacks);
 	if (g->has_owner)
 		verdict = g->owner.judge(g->owner.arg, block);
@@ -412,13 +492,13 @@ enum csv_guard_outcome csv_guard_verify(struct csv_guard *g)
 	block = aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE);
 	if (!block)
 		return CSV_GUARD_UNSURE;
-	outcome = check_slot(g, block);
+	outcome = check_slot(g, block, false);
 	if (outcome == CSV_GUARD_VERIFIED) {
 		g->unconfirmed = true;
 		outcome = register_again(g);
 	}
 	if (outcome == CSV_GUARD_VERIFIED)
-		outcome = check_slot(g, block);
+		outcome = check_slot(g, block, true);
 	if (outcome == CSV_GUARD_VERIFIED)
 		outcome = check_rollback(g);
 	if (outcome == CSV_GUARD_VERIFIED)

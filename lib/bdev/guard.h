@@ -67,6 +67,9 @@ struct csv_guard {
 	bool redirected;             /* I/O was redirected last, and no return has begun */
 	uint64_t returned_ms;        /* when I/O last returned from a relay; 0: never */
 	unsigned hold_ms;            /* see csv_guard_next_hold() */
+	uint64_t ticked_ms;          /* when the owner last heard that the path is still paused */
+	uint64_t outage_seen_ms;     /* when it last said that no node reaches the LUN; 0: never */
+	uint64_t writes_end_ms;      /* until when a lost session's writes may still land */
 };
 
 /* ---- Decisions.  These take no lock and do no I/O.  Times are milliseconds of the monotonic clock. ---- */
@@ -79,6 +82,11 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 				     const char **reason);
 /* When to give up a path that was lost at `since`. */
 uint64_t csv_guard_deadline(uint64_t since, uint64_t now, unsigned timeout_ms);
+/*
+ * Whether to wait on after that deadline.  During an outage of all nodes, failing helps nobody.  When the first of them
+ * is back, this one has `timeout_ms` to follow.  `seen` is the last moment of the outage, or 0.
+ */
+bool csv_guard_outlasts(uint64_t since, uint64_t seen, uint64_t now, unsigned timeout_ms, unsigned outage_ms);
 /* The pause that follows one of `ms` between two attempts.  The first is CSV_GUARD_BACKOFF_MIN_MS. */
 unsigned csv_guard_next_backoff(unsigned ms);
 /* How long the direct path must work this time.  It doubles if the last return, at `returned_ms`, did not last. */
@@ -105,6 +113,16 @@ bool csv_guard_has_owner(struct csv_guard *g);
 uint64_t csv_guard_owner_key(struct csv_guard *g);
 void csv_guard_note_key(struct csv_guard *g, uint64_t key);
 unsigned csv_guard_timeout(struct csv_guard *g); /* the path timeout, ms */
+/* Call this at least once a second.  It tells the owner if the path is still paused. */
+void csv_guard_tick(struct csv_guard *g, uint64_t now);
+/* Whether to give up a path that was lost at `since`, and whose own time ends at `deadline`. */
+bool csv_guard_expired(struct csv_guard *g, uint64_t since, uint64_t deadline, uint64_t now);
+/* Passes csv_bdev_guard.answers on, if the state is ONLINE. */
+void csv_guard_answers(struct csv_guard *g, bool yes);
+/* The target has just been told to end the writes of lost sessions.  This starts the wait for those that it has missed. */
+void csv_guard_begin_wait(struct csv_guard *g, uint64_t now);
+/* What is left of that wait, ms. */
+unsigned csv_guard_wait_left(struct csv_guard *g, uint64_t now);
 /* Whether held requests may be sent again once the path is back. */
 bool csv_guard_may_resend(struct csv_guard *g);
 /* The owner's relay(); 0 without one. */
@@ -122,6 +140,8 @@ void csv_guard_begin_return(struct csv_guard *g, uint64_t now);
 void csv_guard_fail(struct csv_guard *g, const char *reason);
 /* Fails the device and returns true if it may not resend. */
 bool csv_guard_give_up_if_ownerless(struct csv_guard *g);
+/* The owner's is_out(); false without one. */
+bool csv_guard_owner_is_out(struct csv_guard *g);
 /* Steps 3 to 5.  The caller has done steps 1 and 2. */
 enum csv_guard_outcome csv_guard_verify(struct csv_guard *g);
 /* Returns what csv_guard_decide() says, and carries out FAILED and FENCED.  After ONLINE the caller does step 6. */

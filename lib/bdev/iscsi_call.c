@@ -26,15 +26,15 @@ void csv_iscsi_call_cb(struct iscsi_context *ctx, int status, void *data, void *
 bool csv_iscsi_call_wait_sent(struct iscsi_call *call, bool sent)
 {
 	struct iscsi_dev *d = call->d;
-	uint64_t deadline = csv_iscsi_now() + 3ull * ISCSI_SILENCE_MS;
+	uint64_t deadline = csv_iscsi_now() + (call->limit_ms ? call->limit_ms : 3 * ISCSI_SILENCE_MS);
 
 	if (!sent)
 		csv_iscsi_note_lost(d, "cannot send to the target");
 	while (!call->done && !d->lost) {
 		csv_iscsi_pump(d, 100);
 		if (csv_iscsi_now() > deadline)
-			csv_iscsi_note_lost(d, call->task || !d->port.tgtd ? "the target does not answer a command"
-									   : RESET_UNANSWERED);
+			csv_iscsi_note_lost(d, call->task || !d->port.no_abort ? "the target does not answer a command"
+									       : RESET_UNANSWERED);
 	}
 	if (call->done && !d->lost)
 		return true;
@@ -122,6 +122,14 @@ enum csv_err csv_iscsi_test_ready(struct iscsi_dev *d, bool after_login, const c
 	if (answer == CSV_SCSI_REFUSED)
 		return CSV_NOENT;
 	return rule->action == CSV_ACT_BUSY ? CSV_TIMEOUT : rule->err;
+}
+
+/* While another node moves the reservation, tgt refuses everything to a session without a key (pr_holder.c). */
+bool csv_iscsi_may_read_again(uint64_t *since)
+{
+	if (!*since)
+		*since = csv_iscsi_now();
+	return csv_iscsi_now() - *since < ISCSI_REFUSED_MS;
 }
 
 enum csv_err csv_iscsi_read_block(struct iscsi_dev *d, uint64_t block, void *buf)

@@ -7,7 +7,7 @@
  *
  * Step 2: every command of ours has been answered, or its session is gone: a new login with the same initiator name and
  * ISID makes the target end the old session before it grants the new one (RFC 7143 6.3.5).  But only within a portal
- * group: see end_elsewhere().
+ * group: see end_old_sessions().
  */
 #include <stdio.h>
 
@@ -37,37 +37,41 @@ static bool left_elsewhere(struct csv_bdev *dev)
 	return csv_iscsi_left_elsewhere(iscsi_of(dev)) || iscsi_of(dev)->route.moved;
 }
 
+/* Pumps events until the writes that a reset may have missed have had their time (F3). */
+static enum csv_err wait_for_writes(struct iscsi_dev *d)
+{
+	unsigned ms;
+
+	while ((ms = csv_guard_wait_left(&d->guard, csv_iscsi_now())) > 0 && d->up && !d->lost && !csv_iscsi_may_end(d))
+		csv_iscsi_pump(d, ms < 100 ? ms : 100);
+	return ms == 0 && d->up && !d->lost ? CSV_OK : CSV_UNREACH;
+}
+
 /*
- * Step 2, where a write of unknown fate went to another portal.  That may belong to another portal group, say to a
- * controller of the array that has hung: the old session lives on there, with a key that is good, and its write would
- * be executed late, over newer ones.  So its registration goes, and its commands with it.
- * The same holds for a session of another route (F7).  Its registration goes even if it has no such write.
+ * Step 2, as far as the login has not done it.  The old session may belong to another portal group, say to a controller
+ * of the array that has hung.  It lives on there with a key that is good, and its write would be executed late, over
+ * newer ones.  So its registration goes, and then its commands.  After a change of route (F7) the registration goes
+ * even if there is no such write.  key 0: the device has no owner, and no registration.
  */
-static enum csv_err end_elsewhere(struct csv_bdev *dev, uint64_t key)
+static enum csv_err end_old_sessions(struct csv_bdev *dev, uint64_t key)
 {
 	struct iscsi_dev *d = iscsi_of(dev);
 	enum csv_pr_type type = d->port.held ? d->port.held : CSV_PR_WRITE_EXCLUSIVE_ALL_REG;
-	enum csv_err err = csv_pr_register(&d->port, key);
-	bool aborted;
+	enum csv_err err = CSV_OK;
 
+	if (d->unknown_writes && !left_elsewhere(dev) && csv_pr_tgtd_restarted(&d->port, key))
+		d->unknown_writes = false;
+	if (key && (d->unknown_writes || d->route.moved))
+		err = csv_pr_remove_lost_sessions(&d->port, key, type);
 	if (err == CSV_OK && d->unknown_writes)
-		err = csv_pr_end_lost_session(&d->port, key, type);
-	else if (err == CSV_OK)
-		err = csv_pr_remove_lost_sessions(&d->port, key, type, &aborted);
+		err = csv_pr_end_commands(&d->port);
 	if (err != CSV_OK)
 		return err;
+	if (d->unknown_writes)
+		csv_guard_begin_wait(&d->guard, csv_iscsi_now());
 	snprintf(d->writes_at, sizeof(d->writes_at), "%s", d->peer);
 	d->route.moved = d->unknown_writes = false;
-	return CSV_OK;
-}
-
-static enum csv_err await_old_writes(struct csv_bdev *dev, uint64_t key)
-{
-	struct iscsi_dev *d = iscsi_of(dev);
-	enum csv_err err = d->unknown_writes ? csv_pr_await_replaced_session(&d->port, key) : CSV_OK;
-
-	d->unknown_writes = err != CSV_OK;
-	return err;
+	return wait_for_writes(d);
 }
 
 static enum csv_err register_key(struct csv_bdev *dev, uint64_t key)
@@ -79,7 +83,7 @@ static enum csv_err reserve_again(struct csv_bdev *dev, uint64_t key)
 {
 	struct csv_scsi_port *port = &iscsi_of(dev)->port;
 
-	return port->held == CSV_PR_NONE ? CSV_OK : csv_pr_reserve(port, key, port->held);
+	return port->held == CSV_PR_NONE ? CSV_OK : csv_pr_reserve_again(port, key, port->held);
 }
 
 static void unregister(struct csv_bdev *dev)
@@ -107,8 +111,8 @@ static void fail_all(struct csv_bdev *dev, enum csv_err err)
 const struct csv_guard_ops csv_iscsi_guard_ops = {
 	.read_block = read_block,
 	.has_old_session = left_elsewhere,
-	.end_old_session = end_elsewhere,
-	.await_old_writes = await_old_writes,
+	.end_old_session = end_old_sessions,
+	.await_old_writes = end_old_sessions,
 	.register_key = register_key,
 	.reserve_again = reserve_again,
 	.unregister = unregister,
@@ -149,12 +153,7 @@ static uint64_t share_of(uint64_t deadline, int n)
 	return deadline > now ? now + (deadline - now) / (uint64_t)n : now;
 }
 
-/*
- * One login at one portal and, if it succeeds, steps 3 to 5.
- *
- * The rest of half a second is a precaution for a target that lets the old session's commands run on, and that
- * await_old_writes() does not know to do so.
- */
+/* One login at one portal and, if it succeeds, steps 3 to 5. */
 static enum csv_guard_outcome try_portal(struct iscsi_dev *d, int portal, uint64_t deadline)
 {
 	uint64_t until = csv_iscsi_now() + ISCSI_LOGIN_MS;
@@ -163,14 +162,10 @@ static enum csv_guard_outcome try_portal(struct iscsi_dev *d, int portal, uint64
 
 	if (csv_iscsi_login(d, portal, until < deadline ? until : deadline, NULL) != CSV_OK)
 		return CSV_GUARD_LOST;
-	if (d->unknown_writes)
-		csv_iscsi_rest(d, ISCSI_SETTLE_MS);
-	if (!d->up || d->lost)
-		return CSV_GUARD_LOST;
 	err = csv_iscsi_probe_again(d);
 	if (err == CSV_IDENTITY)
 		return CSV_GUARD_OTHER_LUN;
-	v = err == CSV_OK ? csv_guard_verify(&d->guard) : CSV_GUARD_LOST;
+	v = err == CSV_OK || err == CSV_CONFLICT ? csv_guard_verify(&d->guard) : CSV_GUARD_LOST;
 	/* The guard may have gone meanwhile. */
 	if (v == CSV_GUARD_VERIFIED && !csv_guard_may_resend(&d->guard))
 		v = CSV_GUARD_UNSURE;
@@ -204,7 +199,7 @@ static bool settle(struct iscsi_dev *d, enum csv_guard_outcome v, bool in_vain)
 /* Tries each portal once, and then a few relays.  True if the course of the device is settled. */
 static bool try_portals(struct iscsi_dev *d, int first, unsigned round, uint64_t deadline)
 {
-	unsigned relays = csv_guard_relay(&d->guard, 0, NULL);
+	unsigned relays = csv_iscsi_relay(d, 0, NULL);
 	int n = d->name.nportals, all = n + (int)(relays < CSV_GUARD_RELAYS ? relays : CSV_GUARD_RELAYS);
 	uint64_t lost_ms = d->lost_ms;
 
@@ -212,7 +207,12 @@ static bool try_portals(struct iscsi_dev *d, int first, unsigned round, uint64_t
 		enum csv_guard_outcome v;
 		struct csv_relay relay;
 
-		if (i >= n && !csv_guard_relay(&d->guard, d->route.turn++, &relay))
+		/* This login would end the session of the node's next mount. */
+		if (csv_guard_owner_is_out(&d->guard)) {
+			csv_guard_fail(&d->guard, "the volume is out on this node");
+			return true;
+		}
+		if (i >= n && !csv_iscsi_relay(d, d->route.turn++, &relay))
 			break;
 		csv_iscsi_set_route(d, i >= n ? &relay : NULL, round);
 		v = try_portal(d, (first + i) % n, share_of(deadline, all - i));
@@ -225,8 +225,8 @@ static bool try_portals(struct iscsi_dev *d, int first, unsigned round, uint64_t
 
 void csv_iscsi_come_back(struct iscsi_dev *d)
 {
-	uint64_t deadline = csv_guard_deadline(d->lost_ms, csv_iscsi_now(), csv_guard_timeout(&d->guard)), now;
-	unsigned backoff = CSV_GUARD_BACKOFF_MIN_MS, round = 0;
+	unsigned timeout = csv_guard_timeout(&d->guard), backoff = CSV_GUARD_BACKOFF_MIN_MS, round = 0;
+	uint64_t since = d->lost_ms, deadline = csv_guard_deadline(since, csv_iscsi_now(), timeout), now;
 	int first = d->first_portal;
 	char reason[160];
 
@@ -237,16 +237,20 @@ void csv_iscsi_come_back(struct iscsi_dev *d)
 		return;
 	snprintf(reason, sizeof(reason), "%s", d->reason);
 	csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);
-	while (csv_iscsi_now() < deadline && !csv_iscsi_may_end(d)) {
-		if (try_portals(d, first, round++, deadline) || csv_guard_give_up_if_ownerless(&d->guard))
+	while (!csv_guard_expired(&d->guard, since, deadline, now = csv_iscsi_now()) && !csv_iscsi_may_end(d)) {
+		/* In an outage of all nodes, each round has the least time that a first one gets. */
+		uint64_t end = now < deadline ? deadline : csv_guard_deadline(since, now, timeout);
+
+		if (try_portals(d, first, round++, end) || csv_guard_give_up_if_ownerless(&d->guard))
 			return;
 		now = csv_iscsi_now();
-		csv_iscsi_rest(d, now + backoff < deadline ? backoff : now < deadline ? (unsigned)(deadline - now) : 0);
+		csv_iscsi_rest(d, now + backoff < end ? backoff : now < end ? (unsigned)(end - now) : 0);
 		backoff = csv_guard_next_backoff(backoff);
 	}
 	if (csv_iscsi_may_end(d))
 		return;
-	snprintf(reason, sizeof(reason), "no way to the target for %u s", csv_guard_timeout(&d->guard) / 1000);
+	snprintf(reason, sizeof(reason), "no way to the target for %u s",
+		 now - since > 2ull * timeout ? (unsigned)((now - since) / 1000) : timeout / 1000);
 	csv_guard_fail(&d->guard, reason);
 }
 
@@ -274,7 +278,7 @@ void csv_iscsi_return(struct iscsi_dev *d)
 
 /*
  * The portal answers, but cannot serve the LUN: it is in standby, say.  The way back then starts at the next portal.
- * The commands under way are answered first, because a write of unknown fate would cost a reset (end_elsewhere()).
+ * The commands under way are answered first, because a write of unknown fate would cost a reset (end_old_sessions()).
  *
  * The path time-out counts from the first refusal of the command that waits, so portals that accept the login and then
  * refuse the command cannot keep it for ever.  While a volume is being mounted or unmounted the session cannot be
@@ -286,7 +290,7 @@ void csv_iscsi_leave(struct iscsi_dev *d)
 	char reason[160];
 
 	snprintf(reason, sizeof(reason), "%s", d->reason);
-	if (waited >= csv_guard_timeout(&d->guard) || d->single) {
+	if (csv_guard_expired(&d->guard, since, since + csv_guard_timeout(&d->guard), since + waited) || d->single) {
 		csv_guard_fail(&d->guard, reason);
 		return;
 	}
@@ -320,7 +324,7 @@ static void note_lost_registration(struct iscsi_dev *d)
 
 /*
  * C4.  The kernel goes on sending what the dead process had put into its socket, and the target goes on executing it.
- * So these are writes of unknown fate, and try_portal() and end_elsewhere() apply.
+ * So these are writes of unknown fate, and end_old_sessions() applies.
  */
 void csv_iscsi_take_over(struct iscsi_dev *d)
 {
@@ -330,12 +334,13 @@ void csv_iscsi_take_over(struct iscsi_dev *d)
 	if (CSV_BUG(C4_SESSION_STAYS))
 		return;
 	d->gate = false;
-	d->unknown_writes = d->check = true;
+	d->check = true;
+	d->unknown_writes = d->trail->writes > 0;
+	d->route.moved = true;
 	snprintf(d->writes_at, sizeof(d->writes_at), "%.143s", d->trail->writes_at);
 	snprintf(d->reason, sizeof(d->reason), "%s", /* a redirected node shows it for as long as that lasts */
 		 d->route.relayed ? "no portal answered when csvfs restarted"
 				  : "ending the session of the crashed csvfs");
-	csv_iscsi_rest(d, ISCSI_SETTLE_MS);
 }
 
 /* The session stands, but a conflict or a unit attention says that our registration may not. */
@@ -365,8 +370,10 @@ void csv_iscsi_check(struct iscsi_dev *d)
 		d->lost_ms = csv_iscsi_now();
 		d->check = false; /* what comes in from here on asks for another check */
 		v = csv_guard_verify(&d->guard);
-		if (v == CSV_GUARD_VERIFIED && d->check)
+		if (v == CSV_GUARD_VERIFIED && d->check && csv_iscsi_now() < deadline)
 			continue;
+		if (v == CSV_GUARD_VERIFIED && d->check)
+			return; /* the wait for old writes has used up the time; the loop starts a new check */
 		if (settle(d, v, in_vain))
 			return;
 		if (v == CSV_GUARD_UNSURE)

@@ -14,7 +14,7 @@
  *   iscsi_pr.c       the SCSI port: single commands for pr.c, and what other threads ask for
  *   iscsi_guard.c    the way back after a loss or conflict (F2), as guard.c decides it
  *   iscsi_redirect.c sessions through another node's relay, and the return from them (F7)
- *   iscsi_tgt.c      silent connections on tgtd
+ *   iscsi_isid.c     the ISID of a session, and the end of this host's old sessions (F8)
  *
  * Everything but the part of struct iscsi_dev marked `shared` belongs to the thread,
  * which lends it to a submitting thread only while it sleeps (iscsi_pump.c).
@@ -44,7 +44,7 @@
 #define ISCSI_SILENCE_MIN_MS 4000     /* sooner if the path time-out is short, but never before this */
 #define ISCSI_OPEN_MS 10000           /* bound of an open */
 #define ISCSI_LOGIN_MS 5000           /* bound of one attempt to log in */
-#define ISCSI_SETTLE_MS 500           /* see csv_iscsi_come_back() */
+#define ISCSI_REFUSED_MS 8000         /* how long a session without a key retries a read that meets a conflict */
 #define OPEN_ISCSI_OUI 0x00023d       /* open-iscsi's ISIDs are this and the session's number */
 
 struct iscsi_lun_name {
@@ -75,6 +75,7 @@ struct iscsi_chap {
 enum csv_err csv_iscsi_chap_read(const char *name, struct iscsi_chap *chap, struct csv_why *why);
 
 struct iscsi_dev;
+struct iscsi_login;
 
 struct iscsi_req {
 	struct csv_list link;  /* incoming or queue; empty once it is split to its end */
@@ -98,12 +99,13 @@ struct iscsi_cmd {
 	struct csv_scsi_tries tries;
 	uint64_t not_ready_ms; /* when a portal first said that it cannot serve this command; 0: none did */
 	bool refused;          /* by a reservation conflict */
+	uint64_t refused_ms;   /* when that first happened without an owner */
 	int nvec;
 	struct iovec vec[];
 };
 
 enum iscsi_ctl_op { ISCSI_CTL_REGISTER, ISCSI_CTL_RESERVE, ISCSI_CTL_PREEMPT, ISCSI_CTL_STATUS, ISCSI_CTL_SCSI,
-		    ISCSI_CTL_RESET, ISCSI_CTL_TAKE_OVER };
+		    ISCSI_CTL_RESET, ISCSI_CTL_TAKE_OVER, ISCSI_CTL_CLAIM, ISCSI_CTL_COPY_LOGIN };
 
 /* A blocking operation of another thread, on its stack until `done`. */
 struct iscsi_ctl {
@@ -114,6 +116,8 @@ struct iscsi_ctl {
 	bool aborted;
 	struct csv_pr_status *st;
 	struct csv_scsi_cmd *cmd;
+	const char *node;
+	struct iscsi_login *login;
 	uint64_t not_ready_ms; /* as of a command */
 	enum csv_err err;
 	bool done;
@@ -125,9 +129,10 @@ struct iscsi_route {
 	struct csv_relay relay;
 	unsigned choice;            /* of the relay's portals */
 	unsigned turn;              /* index of the relay to try next */
-	uint32_t direct_isid;
-	uint32_t last_isid;         /* of the last session */
-	bool moved;                 /* a session with another ISID may still have the key */
+	bool was_relayed;           /* the last session */
+	bool moved;                 /* a session of another route may still have the key */
+	bool forbidden;             /* the target does not end a session for a new login (F8) */
+	bool uses_trail;            /* a successor knows only its predecessor's relays, until its owner has some */
 	bool has_relays;            /* the owner knew of one at asked_ms */
 	uint64_t asked_ms;
 	struct iscsi_prober *prober; /* NULL until the first redirect */
@@ -141,8 +146,8 @@ struct iscsi_login {
 	const struct csv_relay *relay; /* NULL: the portals in `name` */
 	unsigned choice;
 	struct csv_bdev *above;     /* see struct csv_bdev */
-	const uint32_t *isid;       /* of a session that this one is to replace; NULL: a new one */
-	bool open_iscsi;            /* that session is the kernel's, and `isid` is its number */
+	uint64_t isid;              /* 48 bits */
+	bool offers_chap;           /* see csv_iscsi_find_replacement() */
 };
 
 struct iscsi_dev {
@@ -151,8 +156,8 @@ struct iscsi_dev {
 	int lun_field;              /* what addresses name.lun in a command; set by csv_iscsi_address_lun() */
 	char initiator[224];
 	struct iscsi_chap chap;
-	uint32_t isid;              /* the same at each direct login: the target then ends the old session (RFC 7143 6.3.5) */
-	bool open_iscsi;            /* `isid` is the number of a session of the kernel */
+	uint64_t isid;              /* the same at each login: the target then ends the old session (RFC 7143 6.3.5) */
+	bool offers_chap;           /* see csv_iscsi_find_replacement() */
 	bool rdonly;
 	bool inherited;             /* the session before a reload may still be registered */
 	bool single;                /* see csv_iscsi_open_single() */
@@ -193,7 +198,7 @@ struct iscsi_dev {
 	bool nop_out;               /* a ping is under way */
 	bool unknown_writes;        /* the last loss left writes of unknown fate */
 	struct iscsi_route route;
-	char peer[144];             /* address, port and ISID of this session; empty: not known */
+	char peer[144];             /* address and port of this session; empty: not known */
 	char writes_at[144];        /* and of the one that carried writes last */
 	struct csv_bdev_trail *trail; /* NULL: not a mount's device */
 	bool succeeds;              /* a crashed predecessor's session has not been dealt with, and the trail names it */
@@ -219,8 +224,6 @@ bool csv_iscsi_may_end(struct iscsi_dev *d);
 enum csv_err csv_iscsi_open_single(const struct iscsi_login *login, struct csv_bdev **dev);
 /* Whether such a device has lost its session. */
 bool csv_iscsi_has_ended(struct csv_bdev *dev);
-/* Fills in a port through which other threads send commands in that session. */
-void csv_iscsi_lend_port(struct csv_bdev *dev, struct csv_lent_port *lent);
 
 /* ---- iscsi_redirect.c ---- */
 /* Whether the session goes through a relay, or could. */
@@ -231,12 +234,29 @@ unsigned csv_iscsi_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CS
 /* From now on `direct_works` is set when redirected I/O may return. */
 void csv_iscsi_start_prober(struct iscsi_dev *d);
 void csv_iscsi_stop_prober(struct iscsi_dev *d);
-/* Makes the target close the connections of this node's sessions on earlier routes. */
-void csv_iscsi_close_old_sessions(struct iscsi_dev *d);
+/* As csv_guard_relay(), but none if the target is unfit for that, and a successor falls back on its predecessor's. */
+unsigned csv_iscsi_relay(struct iscsi_dev *d, unsigned index, struct csv_relay *relay);
+/* A login as this device's, on its present route.  The caller erases it. */
+void csv_iscsi_copy_login(const struct iscsi_dev *d, struct iscsi_login *login);
 
-/* ---- iscsi_tgt.c ---- */
-/* Makes the target close the connection of this initiator's session with that ISID.  It erases *login. */
-void csv_iscsi_close_session(struct iscsi_login *login, uint32_t isid);
+/* ---- iscsi_isid.c ---- */
+uint64_t csv_iscsi_isid_of_name(const char *initiator); /* without a qualifier */
+/* A random one that begins like `isid`, and is no mount's, no relay's and no kernel's. */
+uint64_t csv_iscsi_isid_beside(uint64_t isid);
+uint64_t csv_iscsi_isid_of_mount(const char *initiator, const char *node, int lun);
+uint64_t csv_iscsi_isid_of_kernel(unsigned session);
+uint64_t csv_iscsi_isid_of_relay(int lun); /* of a kernel disk's sessions through a relay */
+void csv_iscsi_set_isid(struct iscsi_context *ctx, uint64_t isid);
+/* Makes the target end the session with login->isid, if it can be reached. */
+void csv_iscsi_end_session(const struct iscsi_login *login, bool unregister);
+bool csv_iscsi_session_lives(struct csv_bdev *session);
+/*
+ * Tests whether a login ends the session with the same ISID, and sets login->offers_chap to what that takes.  NOTSUP: it
+ * does not.  Other errors: the login fails.
+ */
+enum csv_err csv_iscsi_find_replacement(struct iscsi_login *login);
+/* csv_bdev_ops.open_session for a device with this login, which it changes. */
+enum csv_err csv_iscsi_open_session(struct iscsi_login *login, enum csv_session_of whose, struct csv_bdev **session);
 
 /* ---- iscsi_pump.c ---- */
 /* Sends the request, or hands it to the thread.  Any thread; never waits for the target. */
@@ -262,6 +282,8 @@ void csv_iscsi_drop(struct iscsi_dev *d);
 void csv_iscsi_open_gate(struct iscsi_dev *d);
 /* True if writes of unknown fate went to another portal than this session's. */
 bool csv_iscsi_left_elsewhere(const struct iscsi_dev *d);
+/* Logs in again with the ISID of the node's mounts.  See csv_bdev_ops.claim_session. */
+enum csv_err csv_iscsi_claim(struct iscsi_dev *d, const char *node);
 /* Logs out if there is a session. */
 void csv_iscsi_logout(struct iscsi_dev *d);
 /* Notes, from a call-back or elsewhere, that the session is lost. */
@@ -275,11 +297,12 @@ struct iscsi_call {
 	bool done;
 	int status;                 /* enum scsi_status */
 	uint32_t response;          /* task management */
+	unsigned limit_ms;          /* for the answer; 0: 3 * ISCSI_SILENCE_MS */
 	struct scsi_task *task;     /* the caller's to free with csv_iscsi_call_free() */
 };
 void csv_iscsi_call_cb(struct iscsi_context *ctx, int status, void *data, void *arg);
 /*
- * Waits for the answer, at most 3 * ISCSI_SILENCE_MS; `task` is what the libiscsi function returned (NULL: it failed).
+ * Waits for the answer, at most call->limit_ms; `task` is what the libiscsi function returned (NULL: it failed).
  * True: the target answered, free the call later.  False: the session is lost and dropped.
  * Only to be called while d->up.
  */
@@ -296,6 +319,8 @@ void csv_iscsi_note_events(struct iscsi_dev *d, const struct csv_scsi_rule *rule
  * With other errors *text says what the target answered.
  */
 enum csv_err csv_iscsi_test_ready(struct iscsi_dev *d, bool after_login, const char **text);
+/* Whether to repeat a read that has met a conflict.  *since is the command's own, and is set the first time. */
+bool csv_iscsi_may_read_again(uint64_t *since);
 /* Reads one 4096-byte block. UNREACH: the session is lost, or this portal cannot serve the LUN. */
 enum csv_err csv_iscsi_read_block(struct iscsi_dev *d, uint64_t block, void *buf);
 

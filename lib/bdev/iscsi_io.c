@@ -183,12 +183,20 @@ static struct scsi_task *send_flush(struct iscsi_cmd *cmd)
 	return iscsi_synchronizecache16_task(d->ctx, d->lun_field, 0, 0, 0, 0, io_cb, cmd);
 }
 
+/* A successor need not wait for writes if none was under way (C4).  One whose session is lost stays counted. */
+static void count_write(const struct iscsi_cmd *cmd, int change)
+{
+	if (cmd->d->trail && (cmd->op == CSV_IO_WRITE || cmd->op == CSV_IO_DISCARD))
+		cmd->d->trail->writes += (unsigned)change;
+}
+
 /* False: libiscsi did not take it; the session is then given up. */
 static bool send_cmd(struct iscsi_dev *d, struct iscsi_cmd *cmd)
 {
 	struct scsi_task *task = NULL;
 
 	cmd->sent_ms = csv_iscsi_now();
+	count_write(cmd, 1);
 	switch (cmd->op) {
 	case CSV_IO_READ:
 	case CSV_IO_WRITE:
@@ -262,7 +270,10 @@ static void conflict(struct iscsi_cmd *cmd)
 	struct iscsi_dev *d = cmd->d;
 
 	if (!csv_guard_has_owner(&d->guard)) {
-		cmd_end(cmd, CSV_CONFLICT);
+		if (cmd->op == CSV_IO_READ && csv_iscsi_may_read_again(&cmd->refused_ms))
+			again(cmd, CSV_SCSI_DELAY_MS);
+		else
+			cmd_end(cmd, CSV_CONFLICT);
 		return;
 	}
 	/* Not yet "fenced": only the slot decides (F2). */
@@ -388,6 +399,7 @@ static void io_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 	}
 	csv_iscsi_read_answer(cmd->task, status, &answer);
 	take_back(cmd);
+	count_write(cmd, -1);
 	answered(cmd, &answer);
 }
 

@@ -6,8 +6,6 @@
 #include "lib/bdev/iscsi_impl.h"
 #include "lib/scsi/pr.h"
 
-#define RESET_SLOW_MS 500 /* after which tgtd is taken to wait for a dead connection */
-
 static struct iscsi_dev *dev_of(struct csv_scsi_port *port)
 {
 	return port->owner;
@@ -69,26 +67,17 @@ static enum csv_err port_hold_io(struct csv_scsi_port *port)
 	return d->up && !d->lost ? CSV_OK : CSV_UNREACH;
 }
 
-/* iscsi_tgt.c says why a reset can be blocked. */
-static void unblock_reset(struct iscsi_dev *d, const struct iscsi_call *call)
-{
-	uint64_t until = csv_iscsi_now() + RESET_SLOW_MS;
-
-	while (!call->done && !d->lost && csv_iscsi_now() < until)
-		csv_iscsi_pump(d, 100);
-	if (!call->done && !d->lost)
-		csv_iscsi_close_old_sessions(d);
-}
-
 /*
  * LOGICAL UNIT RESET and its answer: no command that any host had queued before it
  * will be executed after it (SAM-5 7.7).  Our own commands are let through first, so
  * that none of them is among the aborted.
+ *
+ * A reset waits for a slow write as long as that takes.  A second one might not, so the first is given much time.
  */
 static enum csv_err port_reset(struct csv_scsi_port *port)
 {
 	struct iscsi_dev *d = dev_of(port);
-	struct iscsi_call call = { .d = d };
+	struct iscsi_call call = { .d = d, .limit_ms = port->no_abort ? 0 : csv_iscsi_busy_ms(d) };
 	bool gate = d->gate;
 	enum csv_err err = CSV_OK;
 	const char *text;
@@ -97,8 +86,6 @@ static enum csv_err port_reset(struct csv_scsi_port *port)
 	if (port_hold_io(port) != CSV_OK)
 		return CSV_UNREACH;
 	res = iscsi_task_mgmt_async(d->ctx, d->lun_field, ISCSI_TM_LUN_RESET, 0xffffffff, 0, csv_iscsi_call_cb, &call);
-	if (res == 0 && port->tgtd)
-		unblock_reset(d, &call);
 	if (!csv_iscsi_call_wait_sent(&call, res == 0))
 		return CSV_UNREACH;
 	if (call.response != ISCSI_TMR_FUNC_COMPLETE)
@@ -113,11 +100,9 @@ static enum csv_err port_reset(struct csv_scsi_port *port)
 static size_t port_transport_id(struct csv_scsi_port *port, uint8_t *id)
 {
 	const struct iscsi_dev *d = dev_of(port);
-	uint32_t isid = d->isid;
-	/* As iscsi_set_isid_random() makes it: type, 24 bits, a qualifier of 16. */
-	const uint8_t raw[6] = { 0x80, (uint8_t)(isid >> 24), (uint8_t)(isid >> 16), (uint8_t)(isid >> 8),
-				 0,    (uint8_t)isid };
+	uint8_t raw[6];
 
+	csv_be_put(raw, sizeof(raw), d->isid);
 	return csv_pr_tgtd_transport_id(d->initiator, raw, id);
 }
 
@@ -158,10 +143,10 @@ static enum csv_err register_key(struct iscsi_dev *d, uint64_t key)
 {
 	enum csv_err err = csv_pr_register(&d->port, key);
 
-	if (err != CSV_OK || !key || !d->inherited || !d->port.tgtd)
+	if (err != CSV_OK || !key || !d->inherited)
 		return err;
 	d->inherited = false;
-	err = csv_pr_tgtd_remove_lost(&d->port, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, key);
+	err = csv_pr_remove_lost_sessions(&d->port, key, CSV_PR_WRITE_EXCLUSIVE_ALL_REG);
 	return err == CSV_OK ? err : csv_pr_register(&d->port, key);
 }
 
@@ -190,6 +175,12 @@ bool csv_iscsi_pr_run(struct iscsi_dev *d, struct iscsi_ctl *ctl)
 		break;
 	case ISCSI_CTL_TAKE_OVER:
 		csv_iscsi_take_over(d);
+		break;
+	case ISCSI_CTL_CLAIM:
+		ctl->err = csv_iscsi_claim(d, ctl->node);
+		break;
+	case ISCSI_CTL_COPY_LOGIN:
+		csv_iscsi_copy_login(d, ctl->login);
 		break;
 	}
 	if (ctl->err == CSV_UNREACH && d->up)

@@ -54,24 +54,33 @@ static struct scsi_task *issue_mode(struct iscsi_dev *d, iscsi_command_cb cb, vo
 
 /*
  * Makes a call, and again as the table says.  OK: *call has the data and is the caller's to free.
- * UNREACH: the session is lost, or this portal cannot serve the LUN.  NOTSUP: any other answer.
+ * UNREACH: the session is lost, or this portal cannot serve the LUN.  CONFLICT.  NOTSUP: any other answer.
  */
 static enum csv_err ask(struct iscsi_dev *d, issue_fn *issue, struct iscsi_call *call)
 {
 	struct csv_scsi_tries tries = { 0 };
 	struct csv_scsi_cmd cmd = { 0 };
 	enum csv_scsi_answer answer;
+	uint64_t refused_ms = 0;
 
-	do {
+	for (;;) {
 		*call = (struct iscsi_call){ .d = d };
-		if (!csv_iscsi_call_wait(call, issue(d, csv_iscsi_call_cb, call)))
+		if (!d->up || !csv_iscsi_call_wait(call, issue(d, csv_iscsi_call_cb, call)))
 			return CSV_UNREACH;
 		csv_iscsi_read_answer(call->task, call->status, &cmd);
 		if (csv_scsi_rule(&cmd)->action == CSV_ACT_DONE)
 			return CSV_OK;
 		csv_iscsi_call_free(call);
-	} while (csv_scsi_again(&d->port, &cmd, &tries, &answer));
-	return answer == CSV_SCSI_LOST ? CSV_UNREACH : CSV_NOTSUP;
+		if (csv_scsi_again(&d->port, &cmd, &tries, &answer))
+			continue;
+		/* Any reservation may refuse MODE SENSE. */
+		if (answer != CSV_SCSI_CONFLICT || issue == issue_mode || d->opened ||
+		    !csv_iscsi_may_read_again(&refused_ms))
+			return answer == CSV_SCSI_LOST	     ? CSV_UNREACH
+			       : answer == CSV_SCSI_CONFLICT ? CSV_CONFLICT
+							     : CSV_NOTSUP;
+		csv_iscsi_rest(d, CSV_SCSI_DELAY_MS);
+	}
 }
 
 static enum csv_err no_such_lun(struct iscsi_dev *d, struct csv_why *why)
@@ -175,6 +184,7 @@ static enum csv_err is_disk(struct iscsi_dev *d, struct csv_why *why)
 	csv_iscsi_call_free(&call);
 	if (err == CSV_OK)
 		err = is_tgtd(d, &d->port.tgtd);
+	d->dev.geo.reset_is_proof = d->port.tgtd;
 	return err;
 }
 

@@ -214,6 +214,8 @@ static int wait_for_events(struct iscsi_dev *d, unsigned ms)
 	/* Delayed commands and the clock need a turn now and then. */
 	if (ms > 100 && (d->nop_out || !csv_list_empty(&d->inflight)))
 		ms = 100;
+	if (ms > 1000)
+		ms = 1000;
 	if (ms > CSV_SCSI_DELAY_MS && !csv_list_empty(&d->retry))
 		ms = CSV_SCSI_DELAY_MS;
 	if (!set_asleep(d, true))
@@ -242,6 +244,8 @@ void csv_iscsi_pump(struct iscsi_dev *d, unsigned ms)
 	if (revents)
 		service(d, revents);
 	check_clock(d);
+	if (!d->gate)
+		csv_guard_tick(&d->guard, d->turn_ms);
 	take_incoming(d);
 	csv_iscsi_issue(d);
 	transmit(d);

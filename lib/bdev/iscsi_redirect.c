@@ -2,9 +2,9 @@
 /*
  * Redirected I/O with libiscsi (F7): the route of a session, and the return to the direct path.
  *
- * A relay is a portal of last resort (iscsi_guard.c).  Each session through one gets an ISID of its own, so the target
- * keeps its registration apart from all others.  After every change of route the guard removes the registrations of the
- * earlier sessions.  Whatever a relay or an old connection still holds is then refused.
+ * A relay is a portal of last resort (iscsi_guard.c).  The login through it has the mount's ISID, so the target ends
+ * the earlier session (F8), and the guard removes any registration that is left of it.  Whatever a relay or an old
+ * connection still holds is then refused.
  *
  * While I/O is redirected, a second thread tests the direct path with a session that has no key and only reads.
  */
@@ -14,7 +14,6 @@
 
 #include "csv/limits.h"
 #include "lib/bdev/iscsi_impl.h"
-#include "lib/env.h"
 #include "lib/thread.h"
 
 #define ASK_MS 500    /* how long the owner's answer about relays is trusted */
@@ -27,26 +26,54 @@ struct iscsi_prober {
 	pthread_t thread;
 };
 
+unsigned csv_iscsi_relay(struct iscsi_dev *d, unsigned index, struct csv_relay *relay)
+{
+	unsigned n = d->route.forbidden ? 0 : csv_guard_relay(&d->guard, index, relay);
+
+	d->route.uses_trail &= n == 0;
+	if (!d->route.uses_trail || d->route.forbidden || !d->trail->nrelays)
+		return n;
+	n = d->trail->nrelays < CSV_GUARD_RELAYS ? d->trail->nrelays : CSV_GUARD_RELAYS;
+	if (relay)
+		*relay = d->trail->relays[index % n];
+	return n;
+}
+
+/* A successor needs the relays before csvlockd tells it of any, because the path may fail just before a crash. */
+static unsigned note_relays(struct iscsi_dev *d)
+{
+	unsigned n = csv_iscsi_relay(d, 0, NULL);
+
+	if (!d->trail || d->route.uses_trail)
+		return n;
+	for (unsigned i = 0; i < n && i < CSV_GUARD_RELAYS; i++)
+		csv_iscsi_relay(d, i, &d->trail->relays[i]);
+	d->trail->nrelays = n;
+	return n;
+}
+
 bool csv_iscsi_may_redirect(struct iscsi_dev *d)
 {
 	struct iscsi_route *r = &d->route;
 
 	if (d->turn_ms - r->asked_ms >= ASK_MS) {
 		r->asked_ms = d->turn_ms;
-		r->has_relays = csv_guard_relay(&d->guard, 0, NULL) > 0;
+		r->has_relays = note_relays(d) > 0;
 	}
 	return r->has_relays || r->relayed;
 }
 
+/* A crash can tear a relay in the trail, so its texts are ended here. */
 void csv_iscsi_set_route(struct iscsi_dev *d, const struct csv_relay *relay, unsigned choice)
 {
-	d->route.relayed = relay != NULL;
-	d->isid = d->route.direct_isid;
+	struct iscsi_route *r = &d->route;
+
+	r->relayed = relay != NULL;
 	if (!relay)
 		return;
-	d->route.relay = *relay;
-	d->route.choice = choice;
-	csv_env_system()->random(NULL, &d->isid, sizeof(d->isid));
+	r->relay = *relay;
+	r->relay.node[sizeof(r->relay.node) - 1] = r->relay.address[sizeof(r->relay.address) - 1] = 0;
+	r->choice = choice;
 }
 
 /* The portal in use comes first: it is known to work, and the target may have redirected the login to it. */
@@ -64,38 +91,21 @@ unsigned csv_iscsi_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CS
 	return n;
 }
 
-/* A login to the same LUN as the same initiator, on the direct path.  The caller wipes it. */
-static void copy_login(const struct iscsi_dev *d, struct iscsi_login *login)
+/* The portal in use comes first. */
+void csv_iscsi_copy_login(const struct iscsi_dev *d, struct iscsi_login *login)
 {
-	*login = (struct iscsi_login){ .name = d->name, .chap = d->chap };
+	*login = (struct iscsi_login){
+		.name = d->name,
+		.chap = d->chap,
+		.relay = d->route.relayed ? &d->route.relay : NULL,
+		.choice = d->route.choice,
+		.isid = d->isid,
+		.offers_chap = d->offers_chap,
+	};
 	memcpy(login->initiator, d->initiator, sizeof(login->initiator));
-}
-
-/* ---- sessions of earlier routes ---- */
-
-static void close_session(struct iscsi_dev *d, uint32_t isid)
-{
-	struct iscsi_login login;
-
-	if (isid == d->isid)
-		return;
-	copy_login(d, &login);
-	login.relay = d->route.relayed ? &d->route.relay : NULL;
-	login.choice = d->route.choice;
-	csv_iscsi_close_session(&login, isid);
-}
-
-/* These are the session that had the last writes, which may be a crashed predecessor's, and the direct one. */
-void csv_iscsi_close_old_sessions(struct iscsi_dev *d)
-{
-	const char *text = strrchr(d->writes_at, ' ');
-	uint32_t writer = text ? (uint32_t)strtoul(text, NULL, 16) : d->isid;
-
-	if (d->single)
-		return;
-	close_session(d, writer);
-	if (writer != d->route.direct_isid)
-		close_session(d, d->route.direct_isid);
+	for (int i = 0; i < d->name.nportals; i++)
+		memcpy(login->name.portal[i], d->name.portal[(d->portal + i) % d->name.nportals],
+		       sizeof(login->name.portal[i]));
 }
 
 /* ---- the test of the direct path ---- */
@@ -148,7 +158,9 @@ void csv_iscsi_start_prober(struct iscsi_dev *d)
 	if (!p)
 		return;
 	p->d = d;
-	copy_login(d, &p->login);
+	csv_iscsi_copy_login(d, &p->login);
+	p->login.relay = NULL;
+	p->login.isid = csv_iscsi_isid_beside(d->isid);
 	csv_flag_init(&p->stop);
 	if (csv_thread_start(&p->thread, probe_thread, p))
 		free_prober(p);

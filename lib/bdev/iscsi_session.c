@@ -82,13 +82,12 @@ static struct iscsi_context *new_context(struct iscsi_dev *d)
 	iscsi_set_noautoreconnect(ctx, 1);
 	iscsi_set_session_type(ctx, ISCSI_SESSION_NORMAL);
 	iscsi_set_targetname(ctx, d->name.target);
-	if (d->open_iscsi)
-		iscsi_set_isid_oui(ctx, OPEN_ISCSI_OUI, d->isid);
-	else
-		iscsi_set_isid_random(ctx, d->isid >> 8, d->isid & 0xff);
+	csv_iscsi_set_isid(ctx, d->isid);
 	if (d->chap.n)
 		iscsi_set_initiator_username_pwd(ctx, d->chap.account[d->chap.current].user,
 						 d->chap.account[d->chap.current].secret);
+	else if (d->offers_chap) /* the target chooses the method None, and never sees this account */
+		iscsi_set_initiator_username_pwd(ctx, "none", "none");
 	if (*d->chap.target.user)
 		iscsi_set_target_username_pwd(ctx, d->chap.target.user, d->chap.target.secret);
 	return ctx;
@@ -257,11 +256,9 @@ static void note_peer(struct iscsi_dev *d)
 	char address[CSV_TCP_ADDRESS_SIZE];
 
 	csv_tcp_peer(iscsi_get_fd(d->ctx), address);
-	d->peer[0] = 0;
-	if (*address)
-		snprintf(d->peer, sizeof(d->peer), "%s %08x", address, d->isid);
-	d->route.moved |= d->isid != d->route.last_isid;
-	d->route.last_isid = d->isid;
+	snprintf(d->peer, sizeof(d->peer), "%s", address);
+	d->route.moved |= d->route.relayed || d->route.was_relayed;
+	d->route.was_relayed = d->route.relayed;
 	pthread_mutex_lock(&d->lock);
 	if (!d->route.relayed)
 		memcpy(d->direct_portal, address, sizeof(address));
@@ -275,6 +272,10 @@ static void note_trail(struct iscsi_dev *d)
 	d->trail->relay = d->route.relay;
 	d->trail->choice = d->route.choice;
 	d->trail->relayed = d->route.relayed;
+	d->trail->isid = d->isid;
+	d->trail->offers_chap = d->offers_chap;
+	d->trail->no_relays = d->route.forbidden;
+	d->trail->writes = 0;
 }
 
 void csv_iscsi_open_gate(struct iscsi_dev *d)
@@ -329,6 +330,33 @@ enum csv_err csv_iscsi_login(struct iscsi_dev *d, int index, uint64_t deadline, 
 	if (err != CSV_OK)
 		csv_iscsi_drop(d);
 	return err;
+}
+
+/* The session so far has only read, so its end is no loss, and the new one is not counted. */
+enum csv_err csv_iscsi_claim(struct iscsi_dev *d, const char *node)
+{
+	uint64_t generation = csv_bdev_generation(&d->dev), sessions = d->dev.stats.sessions;
+	uint64_t isid = csv_iscsi_isid_of_mount(d->initiator, node, d->name.lun);
+	struct iscsi_login login;
+	enum csv_err err;
+
+	if (d->succeeds)
+		return d->route.forbidden ? CSV_NOTSUP : CSV_OK;
+	csv_iscsi_copy_login(d, &login);
+	login.isid = isid;
+	login.offers_chap = d->port.tgtd;
+	csv_iscsi_logout(d);
+	err = csv_iscsi_find_replacement(&login);
+	d->isid = isid;
+	d->offers_chap = login.offers_chap;
+	d->route.forbidden = err != CSV_OK;
+	explicit_bzero(&login, sizeof(login));
+	if (csv_iscsi_login(d, d->portal, csv_iscsi_now() + ISCSI_LOGIN_MS, NULL) != CSV_OK)
+		return CSV_UNREACH;
+	__atomic_store_n(&d->dev.generation, generation, __ATOMIC_SEQ_CST);
+	__atomic_store_n(&d->dev.stats.sessions, sessions, __ATOMIC_RELAXED);
+	csv_iscsi_open_gate(d);
+	return err == CSV_OK ? err : CSV_NOTSUP;
 }
 
 void csv_iscsi_logout(struct iscsi_dev *d)

@@ -6,13 +6,17 @@
 #ifndef CSV_LIB_BDEV_TRAIL_H
 #define CSV_LIB_BDEV_TRAIL_H
 
-#include "lib/bdev/bdev.h"
+#include "lib/bdev/guard.h"
 #include "lib/shm.h"
 
 struct csv_bdev_trail {
 	_Atomic bool relayed; /* a session through a relay may have writes, or a registration */
-	uint32_t isid; /* libiscsi: for the successor's direct sessions; a kernel disk: of the last relayed one, or 0 */
 	/* libiscsi only: */
+	uint64_t isid;
+	bool offers_chap, no_relays;
+	_Atomic unsigned writes; /* that may be under way, in this session or a lost one */
+	unsigned nrelays;	 /* that could take over */
+	struct csv_relay relays[CSV_GUARD_RELAYS];
 	char writes_at[144]; /* the session that has carried writes last */
 	struct csv_relay relay;
 	unsigned choice;

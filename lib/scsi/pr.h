@@ -9,6 +9,7 @@
 #include "lib/scsi/scsi.h"
 
 /* Service actions of PERSISTENT RESERVE OUT, SPC-4 table 220 */
+#define CSV_PR_REGISTER 0
 #define CSV_PR_RESERVE 1
 #define CSV_PR_RELEASE 2
 #define CSV_PR_CLEAR 3
@@ -21,36 +22,74 @@
 enum csv_scsi_answer csv_pr_out(struct csv_scsi_port *port, int sa, enum csv_pr_type type, uint64_t key,
 				uint64_t sa_key, bool aptpl);
 
-/* REGISTER AND IGNORE EXISTING KEY; 0 unregisters. */
+/* REGISTER AND IGNORE EXISTING KEY; 0 unregisters.  It asks for APTPL where the target has that. */
 enum csv_err csv_pr_register(struct csv_scsi_port *port, uint64_t key);
-/* The same, to outlive the target's power (APTPL) where the target can do that. */
-enum csv_err csv_pr_register_lasting(struct csv_scsi_port *port, uint64_t key);
+/* Changes the key of this registration.  CONFLICT: it does not have `key` any more. */
+enum csv_err csv_pr_change_key(struct csv_scsi_port *port, uint64_t key, uint64_t new_key);
 enum csv_err csv_pr_reserve(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type);
+/* Whether a host that is refused under this status must unregister before it registers again. */
+bool csv_pr_needs_renewal(const struct csv_pr_status *st);
+/* Reserves, and renews the registration if that is needed.  The caller checks its slot before it writes (F2). */
+enum csv_err csv_pr_reserve_again(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type);
+/* One PERSISTENT RESERVE IN.  After OK, `buf` has *got bytes, at least 8. */
+enum csv_err csv_pr_in(struct csv_scsi_port *port, int sa, void *buf, uint16_t len, size_t *got);
+/* One entry for each registration, so a key can come several times.  The caller frees *keys. */
+enum csv_err csv_pr_read_keys(struct csv_scsi_port *port, uint64_t **keys, unsigned *n, uint32_t *generation);
 enum csv_err csv_pr_status(struct csv_scsi_port *port, struct csv_pr_status *st);
 /* How many registrations (of paths) have the key; *generation: PRGENERATION, which a power-on sets to 0. */
 enum csv_err csv_pr_count_key(struct csv_scsi_port *port, uint64_t key, unsigned *n, uint32_t *generation);
+
+/* Fills in a port through which other threads send commands in the session of a libiscsi device (bdev_iscsi.c). */
+void csv_iscsi_lend_port(struct csv_bdev *dev, struct csv_lent_port *lent);
+
+/* ---- pr_fence.c ---- */
+
 /*
- * The reservation made sure of, the victim's key removed, its queued commands dead (F1, F3).  *aborted: by PREEMPT AND
- * ABORT, else by a reset.  CONFLICT: our own key is gone.
+ * Makes sure of the reservation, removes the victim's key, and ends its queued commands as far as the target can (F1, F3).
+ * *aborted: the target has accepted PREEMPT AND ABORT.  CONFLICT: our own key is gone.
  * `key` as victim: other registrations of it are lost sessions of ours.  They go, with what they have reserved; no command dies.
  */
 enum csv_err csv_pr_fence(struct csv_scsi_port *port, uint64_t key, uint64_t victim, enum csv_pr_type type,
 			  bool *aborted);
 /*
- * Ends what a lost session of ours, at another port of the target, still has or brings: its registration of `key` goes,
- * so what the target reads late is refused, and what it has queued is dead.  We must have registered the key here; to
- * some targets all its registrations are the same, and ours goes too.  IO: one of them stands.
+ * Registers `key`, and removes its other registrations, so that the target refuses what a lost session delivers late.
+ * No write of ours may be under way, and the caller checks its slot before the next one (F2).  IO: one of them stays.
  */
-enum csv_err csv_pr_end_lost_session(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type);
-/* Its first half, which is enough if no lost session has a write.  *aborted: their commands are dead already. */
-enum csv_err csv_pr_remove_lost_sessions(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type, bool *aborted);
-/* Waits for the commands of a session that a new login has replaced.  Call it before registering.  key 0: it had none. */
-enum csv_err csv_pr_await_replaced_session(struct csv_scsi_port *port, uint64_t key);
+enum csv_err csv_pr_remove_lost_sessions(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type);
+/* Whether tgt has restarted since `key` was registered, which has ended all commands.  Call it before registering. */
+bool csv_pr_tgtd_restarted(struct csv_scsi_port *port, uint64_t key);
+/* Ends the queued commands of lost sessions as far as the target can.  A refused reset is no error. */
+enum csv_err csv_pr_end_commands(struct csv_scsi_port *port);
 
-/* pr_holder.c: makes our registration the one that tgtd takes for the reservation's maker. REFUSED: as it was. */
+/* ---- pr_names.c ---- */
+
+#define CSV_PR_NAMESAKES 32
+
+/* A registration under this host's initiator name. */
+struct csv_pr_namesake {
+	uint64_t key;
+	uint64_t isid; /* of its session, 48 bits; 0: the target does not say */
+};
+
+/*
+ * Lists the registrations that have the same iSCSI name as one of `key`, including that one, by READ FULL STATUS.  The list
+ * is empty if the target lacks that command, or does not use iSCSI.
+ */
+enum csv_err csv_pr_namesakes(struct csv_bdev *dev, uint64_t key, struct csv_pr_namesake list[CSV_PR_NAMESAKES],
+			      unsigned *n);
+
+/* ---- pr_holder.c ---- */
+
+/* A session has a spare key while it removes other registrations of its real one. */
+uint64_t csv_pr_spare_key(uint64_t key, unsigned index);
+bool csv_pr_is_spare_of(uint64_t spare, uint64_t key);
+/* The first index whose spare key nobody has.  An attempt that loses its session leaves its spare key registered. */
+enum csv_err csv_pr_find_spare(struct csv_scsi_port *port, uint64_t key, unsigned *index);
+/* Makes our registration the one that tgtd takes for the reservation's maker. REFUSED: as it was. */
 enum csv_scsi_answer csv_pr_become_holder(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key);
 /*
- * Removes the other registrations of `key` at tgtd, and keeps the reservation whole.  They stay if tgtd refuses the move.
+ * Removes the other registrations of `key` at tgtd, and keeps the reservation whole.  NOTSUP: the target has no such
+ * move, and they stay.
  * No write of ours may be under way.  After an error, none may follow until the guard has checked the slot (F2).
  * CONFLICT: this host was preempted, or another host is in the middle of a move.
  */

@@ -12,15 +12,17 @@
  *
  * Two hosts that fence each other may both become the maker before the PREEMPT of one removes the other, and leave the
  * freed memory of the loser.  If they are the only ones that are registered, the fence is a PREEMPT of key 0 instead,
- * which removes all others and makes its sender the maker at once (pr.c).  With more of them quorum lets one fence
- * at a time; becoming the maker once more after the PREEMPT mends what a mounter's did, as long as the memory says
- * type 7.
+ * which removes all others and makes its sender the maker at once (pr_fence.c).  With more of them quorum lets one
+ * fence at a time; becoming the maker once more after the PREEMPT mends what a mounter's did, as long as the memory
+ * says type 7.
  *
  * Step 1 is refused while a registration of a lost session of ours, with the same key, stands before ours: 2 removes
  * it (and frees the maker's, if it is that one, until 1 is done), and 1 is tried again.  Who is not registered is
  * refused all the while, whatever the freed memory says.  Of a host with several paths step 2 removes the registrations
- * of the other paths: they register again when they meet the conflict (F6).  Other targets never see this: a move to
- * the own nexus is against SPC-4 5.12.8.
+ * of the other paths: they register again when they meet the conflict (F6).
+ *
+ * Every target that refuses PREEMPT AND ABORT is asked for step 1, because tgtd can be given any name.  Others refuse a
+ * move to the own nexus (SPC-4 5.12.8).  They never see step 2, which could remove the sender's own registration.
  *
  * That second try works only if tgtd has not used the freed memory again.  A host that can hold its writes therefore
  * removes its lost sessions first, with csv_pr_tgtd_remove_lost(), which never frees the maker.
@@ -31,7 +33,6 @@
 
 #define OPCODE_OUT 0x5f
 #define HEADER_LEN 24 /* SPC-4 table 228: keys, flags, port, length of the TransportID */
-#define REGISTER 0    /* the service action that checks the old key */
 #define SPARE_PREFIX 0xC500ull
 #define SPARES 0xF0u /* the prefixes of all other keys of csvfs lie above */
 
@@ -73,6 +74,23 @@ static enum csv_scsi_answer move_to_self(struct csv_scsi_port *port, uint64_t ke
 	return csv_scsi_run(port, &cmd);
 }
 
+/*
+ * Step 1, if the target would take step 2.  That is tried with a key that nobody has, which tgtd answers with a
+ * conflict. The standard's answer to the move is a conflict too.
+ */
+static enum csv_scsi_answer try_move(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key)
+{
+	const uint64_t unused = SPARE_PREFIX << 48;
+	enum csv_scsi_answer r;
+
+	if (port->tgtd)
+		return move_to_self(port, key);
+	r = csv_pr_out(port, CSV_PR_PREEMPT, type, unused, unused, false);
+	if (r == CSV_SCSI_CONFLICT)
+		r = move_to_self(port, key);
+	return r == CSV_SCSI_GOOD || r == CSV_SCSI_LOST ? r : CSV_SCSI_REFUSED;
+}
+
 enum csv_scsi_answer csv_pr_become_holder(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key)
 {
 	/* tgtd dies of a move while there is no reservation at all. */
@@ -80,8 +98,8 @@ enum csv_scsi_answer csv_pr_become_holder(struct csv_scsi_port *port, enum csv_p
 	enum csv_scsi_answer moved = typed == CSV_SCSI_GOOD ? CSV_SCSI_REFUSED : typed;
 
 	for (int i = 0; i < 2 && moved == CSV_SCSI_REFUSED && typed == CSV_SCSI_GOOD; i++) {
-		moved = move_to_self(port, key);
-		if (moved == CSV_SCSI_GOOD || moved == CSV_SCSI_REFUSED)
+		moved = try_move(port, type, key);
+		if (moved == CSV_SCSI_GOOD || (moved == CSV_SCSI_REFUSED && port->tgtd))
 			typed = csv_pr_out(port, CSV_PR_PREEMPT, type, key, key, false);
 	}
 	return moved == CSV_SCSI_GOOD ? typed : moved;
@@ -89,25 +107,24 @@ enum csv_scsi_answer csv_pr_become_holder(struct csv_scsi_port *port, enum csv_p
 
 /* ---- lost sessions ---- */
 
-static uint64_t spare_key(uint64_t key, unsigned index)
+uint64_t csv_pr_spare_key(uint64_t key, unsigned index)
 {
 	return (SPARE_PREFIX + index) << 48 | (key & ((1ull << 48) - 1));
 }
 
-static bool is_spare_of(uint64_t spare, uint64_t key)
+bool csv_pr_is_spare_of(uint64_t spare, uint64_t key)
 {
 	unsigned index = (unsigned)((spare >> 48) - SPARE_PREFIX);
 
-	return index < SPARES && spare == spare_key(key, index);
+	return index < SPARES && spare == csv_pr_spare_key(key, index);
 }
 
-/* An attempt that loses its session leaves its spare key registered. */
-static enum csv_err find_free_spare(struct csv_scsi_port *port, uint64_t key, unsigned *index)
+enum csv_err csv_pr_find_spare(struct csv_scsi_port *port, uint64_t key, unsigned *index)
 {
 	for (*index = 0; *index < SPARES; ++*index) {
 		uint32_t generation;
 		unsigned n;
-		enum csv_err err = csv_pr_count_key(port, spare_key(key, *index), &n, &generation);
+		enum csv_err err = csv_pr_count_key(port, csv_pr_spare_key(key, *index), &n, &generation);
 
 		if (err != CSV_OK || n == 0)
 			return err;
@@ -115,19 +132,19 @@ static enum csv_err find_free_spare(struct csv_scsi_port *port, uint64_t key, un
 	return CSV_IO;
 }
 
-/* Steps 1 to 3.  NOTSUP: tgtd has refused the move, and the session has `key` again. */
+/* Steps 1 to 3.  NOTSUP: the target has refused the move, and the session has `key` again. */
 static enum csv_err move_under_spare(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key, uint64_t spare)
 {
-	enum csv_err err = csv_scsi_err(csv_pr_out(port, REGISTER, CSV_PR_NONE, key, spare, false)), moved;
+	enum csv_err err = csv_pr_change_key(port, key, spare), moved;
 
 	if (err != CSV_OK)
 		return err;
-	moved = csv_scsi_err(move_to_self(port, spare));
+	moved = csv_scsi_err(try_move(port, type, spare));
 	if (moved != CSV_NOTSUP)
 		err =
 		    moved == CSV_OK ? csv_scsi_err(csv_pr_out(port, CSV_PR_PREEMPT, type, spare, spare, false)) : moved;
 	if (err == CSV_OK)
-		err = csv_scsi_err(csv_pr_out(port, REGISTER, CSV_PR_NONE, spare, key, false));
+		err = csv_pr_change_key(port, spare, key);
 	return err == CSV_OK ? moved : err;
 }
 
@@ -153,10 +170,10 @@ enum csv_err csv_pr_tgtd_remove_lost(struct csv_scsi_port *port, enum csv_pr_typ
 		err = csv_pr_count_key(port, key, &n, &generation);
 	if (err != CSV_OK || n < 2)
 		return err;
-	err = find_free_spare(port, key, &index);
+	err = csv_pr_find_spare(port, key, &index);
 	if (err != CSV_OK)
 		return err;
-	moved = move_under_spare(port, type, key, spare_key(key, index));
+	moved = move_under_spare(port, type, key, csv_pr_spare_key(key, index));
 	if (moved != CSV_OK && moved != CSV_NOTSUP)
 		return moved;
 	err = csv_pr_count_key(port, key, &n, &generation);
@@ -167,9 +184,9 @@ enum csv_err csv_pr_tgtd_remove_lost(struct csv_scsi_port *port, enum csv_pr_typ
 		return err == CSV_OK ? CSV_CONFLICT : err;
 	}
 	if (moved != CSV_OK)
-		return CSV_OK;
+		return moved;
 	while (index-- > 0)
-		csv_pr_out(port, CSV_PR_PREEMPT, type, key, spare_key(key, index), false);
+		csv_pr_out(port, CSV_PR_PREEMPT, type, key, csv_pr_spare_key(key, index), false);
 	return csv_scsi_err(csv_pr_out(port, CSV_PR_PREEMPT, type, key, key, false));
 }
 
@@ -178,7 +195,7 @@ void csv_pr_tgtd_finish_move(struct csv_scsi_port *port, enum csv_pr_type type, 
 {
 	struct csv_pr_status st;
 
-	if (csv_pr_status(port, &st) == CSV_OK && st.type == CSV_PR_NONE &&
-	    (st.holder == victim || is_spare_of(st.holder, victim)))
+	if (csv_pr_status(port, &st) == CSV_OK && st.type == CSV_PR_NONE && st.holder &&
+	    (st.holder == victim || csv_pr_is_spare_of(st.holder, victim)))
 		csv_pr_out(port, CSV_PR_PREEMPT, type, key, st.holder, false);
 }

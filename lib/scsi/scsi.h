@@ -76,8 +76,9 @@ struct csv_scsi_port {
 	size_t (*transport_id)(struct csv_scsi_port *port, uint8_t *id);
 	void *owner;                 /* the device's, for the call-backs */
 	bool retries;                /* command() sends again by itself: its answer is final */
-	bool tgtd;                   /* see pr_holder.c */
+	bool tgtd;                   /* the target says that it is tgt.  No precaution may depend on this */
 	bool no_aptpl;               /* the target has refused it */
+	bool no_abort;               /* the target has refused PREEMPT AND ABORT */
 	enum csv_pr_type held;       /* what was reserved last through this port, to be made again (F1) */
 };
 

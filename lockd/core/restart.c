@@ -7,6 +7,7 @@
  *
  *	1. RESTART.  The dead process's requests are taken back.  Its recovery orders stay its own, because their
  *	   writes may still be on their way (F4).  A timer bounds the wait, and another RESTART does not extend it.
+ *	   Only a successor that waits for the LUN starts the timer again.  Its path timeout bounds that.
  *	2. The successor ends those writes and replays its journal.
  *	3. REATTACH, the locks and byte ranges that it has, DECLARED.  These are the records of L3.
  *	4. DONE answers DECLARED.  The successor ignores what came before it.
@@ -62,6 +63,14 @@ static void forget_declaration(struct csv_machine *m, struct csv_local *c)
 	c->phase = CSV_LOCAL_JOINED;
 }
 
+static void start_timer(struct csv_machine *m, struct csv_local *c)
+{
+	if (CSV_BUG(L12_WAITS_FOREVER))
+		return;
+	c->restart_timer = ++m->next_timer;
+	csv_act_timer(m, c->restart_timer, m->cfg.restart_ms);
+}
+
 static void begin(struct csv_machine *m, struct csv_local *c, uint64_t seq)
 {
 	bool reattaching = c->again && (c->phase == CSV_LOCAL_JOINED || c->phase == CSV_LOCAL_DECLARING);
@@ -70,12 +79,11 @@ static void begin(struct csv_machine *m, struct csv_local *c, uint64_t seq)
 		csv_protocol_error(m, c, seq, "RESTART without a slot");
 		return;
 	}
-	csv_act_log(m, CSV_LOG_WARN, "volume %s: its csvfs has crashed; the mount keeps its locks for the successor",
-		    c->name);
-	if (!c->restart && !CSV_BUG(L12_WAITS_FOREVER)) {
-		c->restart_timer = ++m->next_timer;
-		csv_act_timer(m, c->restart_timer, m->cfg.restart_ms);
-	}
+	if (c->restart != CSV_RESTART_WAITING)
+		csv_act_log(m, CSV_LOG_WARN,
+			    "volume %s: its csvfs has crashed; the mount keeps its locks for the successor", c->name);
+	if (!c->restart)
+		start_timer(m, c);
 	c->restart = CSV_RESTART_WAITING;
 	csv_brl_free(c->declared_brl);
 	c->declared_brl = csv_brl_new();
@@ -219,6 +227,10 @@ static bool is_of_handoff(const struct csv_msg *msg)
 
 bool csv_restart_record(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
 {
+	if (msg->type == CSV_MSG_RESTART && msg->err == CSV_UNREACH && c->restart == CSV_RESTART_WAITING) {
+		start_timer(m, c);
+		return true;
+	}
 	if (msg->type == CSV_MSG_RESTART) {
 		begin(m, c, msg->seq);
 		return true;

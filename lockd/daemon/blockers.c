@@ -43,7 +43,8 @@ static void describe_restart(struct csv_msg_wait *w, const struct csv_peer *fs, 
 	describe(w, fs, node);
 	snprintf(w->reason, sizeof(w->reason),
 		 "its csvfs has crashed, and it keeps its locks while a new one takes over");
-	snprintf(w->advice, sizeof(w->advice), "wait. After %u s at most, it continues or is recovered",
+	snprintf(w->advice, sizeof(w->advice),
+		 "wait. After %u s at most, it continues or is recovered, unless it waits for its path to the LUN",
 		 CSV_RESTART_MS / 1000);
 }
 

@@ -112,7 +112,7 @@ static void reserve_out(struct fake_path *p, struct csv_scsi_cmd *cmd)
 	uint64_t key = csv_be_get(param, 8), sa_key = csv_be_get(param + 8, 8);
 	int sa = cmd->cdb[1] & 0x1f;
 
-	if (sa == CSV_PR_REGISTER_AND_IGNORE) {
+	if (sa == CSV_PR_REGISTER_AND_IGNORE || (sa == CSV_PR_REGISTER && p->key == key)) {
 		do_register(p, cmd, sa_key, param[20] & 1);
 		return;
 	}
@@ -120,7 +120,7 @@ static void reserve_out(struct fake_path *p, struct csv_scsi_cmd *cmd)
 		check(cmd, CSV_SENSE_ILLEGAL_REQUEST, 0x2400);
 		return;
 	}
-	if (!p->key || p->key != key) {
+	if (!p->key || p->key != key || sa == CSV_PR_REGISTER_AND_MOVE) {
 		cmd->status = CSV_SAM_CONFLICT;
 		return;
 	}
@@ -132,6 +132,10 @@ static void reserve_out(struct fake_path *p, struct csv_scsi_cmd *cmd)
 		lun->type = CSV_PR_NONE;
 		if (lun->intruder)
 			lun->host[2].path[0].key = FAKE_INTRUDER;
+		return;
+	}
+	if (lun->refuse_own_key && sa_key == key) {
+		check(cmd, CSV_SENSE_ILLEGAL_REQUEST, 0x2600);
 		return;
 	}
 	lun->generation++;
@@ -176,8 +180,10 @@ static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd
 		check(cmd, CSV_SENSE_UNIT_ATTENTION, p->attention);
 	else if (cmd->cdb[0] == 0x5e && cmd->cdb[1] == 0)
 		read_keys(lun, cmd);
-	else if (cmd->cdb[0] == 0x5e)
+	else if (cmd->cdb[0] == 0x5e && cmd->cdb[1] == 1)
 		read_reservation(lun, cmd);
+	else if (cmd->cdb[0] == 0x5e)
+		check(cmd, CSV_SENSE_ILLEGAL_REQUEST, 0x2400);
 	else if (cmd->cdb[0] == 0x5f)
 		reserve_out(p, cmd);
 	else if (cmd->cdb[0] == 0x88)

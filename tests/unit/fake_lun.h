@@ -52,6 +52,7 @@ struct fake_lun {
 	uint32_t generation;
 	bool aptpl;                  /* as the last REGISTER wished */
 	bool refuse_abort, refuse_aptpl;
+	bool refuse_own_key;         /* as the victim of a PREEMPT, like FreeBSD's CTL */
 	int bad_block;               /* every access fails with CSV_IO; -1: none */
 	bool cut_in_fua;             /* the power goes between the next FUA write and its flush */
 	bool intruder;               /* host 2 registers when a reservation is released */

@@ -645,14 +645,14 @@ static void test_fence(void **state)
 	node_open(&b, 1, 1, WAIT_MS);
 	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, b.key, TYPE, &aborted), CSV_OK);
 	assert_true(aborted);
-	assert_int_equal(lun.host[0].resets, 0);
+	assert_int_equal(lun.host[0].resets, 1); /* that answer proves nothing */
 	assert_int_equal(a.dev->ops->pr_status(a.dev, &st), CSV_OK);
 	assert_int_equal(st.nkeys, 1);
 	assert_int_equal(st.keys[0], a.key);
 	assert_int_equal(st.type, TYPE);
 	/* Its key is gone already: its commands may live. */
 	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, b.key, TYPE, &aborted), CSV_OK);
-	assert_int_equal(lun.host[0].resets, 1);
+	assert_int_equal(lun.host[0].resets, 2);
 	/* We have lost the duel. */
 	fake_preempt(&lun, 0);
 	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, b.key, TYPE, &aborted), CSV_CONFLICT);
@@ -669,22 +669,18 @@ static void test_end_lost_session(void **state)
 	node_open(&a, 0, 1, WAIT_MS);
 	fake_new_session(&lun, 0, 0);
 	assert_int_equal(fake_key(&lun, 2, FAKE_PATHS - 1), a.key);
-	assert_int_equal(csv_pr_register(port, a.key), CSV_OK);
-	assert_int_equal(csv_pr_end_lost_session(port, a.key, TYPE), CSV_OK);
+	lun.refuse_own_key = true;
+	assert_int_equal(csv_pr_remove_lost_sessions(port, a.key, TYPE), CSV_OK);
 	assert_int_equal(fake_key(&lun, 2, FAKE_PATHS - 1), 0);
 	assert_int_equal(fake_key(&lun, 0, 0), a.key);
-	assert_true(lun.host[0].aborts == 1 && lun.host[0].resets == 0);
-	/* Where PREEMPT AND ABORT is refused the reset does the second half. */
+	assert_int_equal(lun.host[0].aborts, 1);
+	/* Where PREEMPT AND ABORT is refused, PREEMPT removes it. */
 	lun.refuse_abort = true;
 	fake_new_session(&lun, 0, 0);
-	assert_int_equal(csv_pr_register(port, a.key), CSV_OK);
-	assert_int_equal(csv_pr_end_lost_session(port, a.key, TYPE), CSV_OK);
+	assert_int_equal(csv_pr_remove_lost_sessions(port, a.key, TYPE), CSV_OK);
 	assert_int_equal(fake_key(&lun, 2, FAKE_PATHS - 1), 0);
-	assert_true(lun.host[0].aborts == 1 && lun.host[0].resets == 1);
-	/* No other session has the key any more, but may have had it when its commands came. */
-	lun.refuse_abort = false;
-	assert_int_equal(csv_pr_end_lost_session(port, a.key, TYPE), CSV_OK);
-	assert_int_equal(lun.host[0].resets, 2);
+	assert_int_equal(fake_key(&lun, 0, 0), a.key);
+	assert_true(lun.host[0].aborts == 1 && lun.type == TYPE);
 	node_close(&a);
 }
 

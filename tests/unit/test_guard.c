@@ -371,6 +371,14 @@ static void test_times(void **state)
 
 	assert_int_equal(csv_guard_deadline(1000, 2000, 9000), 10000);
 	assert_int_equal(csv_guard_deadline(1000, 8000, 9000), 11000);
+	/* An outage of all nodes since 1000: while it lasts, for one timeout after it, and never beyond its own limit.
+	 */
+	assert_true(csv_guard_outlasts(1000, 49000, 50000, 9000, 100000));
+	assert_true(csv_guard_outlasts(1000, 49000, 57999, 9000, 100000));
+	assert_false(csv_guard_outlasts(1000, 49000, 58000, 9000, 100000));
+	assert_false(csv_guard_outlasts(1000, 100500, 101000, 9000, 100000));
+	assert_false(csv_guard_outlasts(1000, 49000, 50000, 9000, 0));
+	assert_false(csv_guard_outlasts(45000, 44000, 50000, 9000, 100000)); /* that was an earlier one */
 	assert_int_equal(csv_guard_next_backoff(CSV_GUARD_BACKOFF_MIN_MS), 200);
 	assert_int_equal(csv_guard_next_backoff(1600), CSV_GUARD_BACKOFF_MAX_MS);
 	for (unsigned checks = 0; checks < COUNT(pauses); checks++)

@@ -469,13 +469,15 @@ static bool can_flush(void)
 	struct csv_bdev *dev = open_lun(PROXY_A_LUN);
 	struct csv_lun_report report;
 	struct csv_why why;
+	uint64_t generation;
 	bool can;
 
 	csv_why_init(&why);
-	assert_int_equal(csv_lun_probe(dev, NULL, false, &report, &why), CSV_OK);
+	assert_int_equal(csv_lun_probe(dev, false, &report, &why), CSV_OK);
+	generation = csv_bdev_generation(dev); /* the probe's second host has reset the LUN */
 	can = csv_bdev_flush(dev) == CSV_OK;
 	assert_int_equal(report.flush_fails, !can);
-	assert_true(!can || csv_bdev_generation(dev) == 0);
+	assert_true(!can || csv_bdev_generation(dev) == generation);
 	csv_bdev_close(dev);
 	return can;
 }

@@ -39,16 +39,14 @@ static struct csv_pr_status status(struct csv_bdev *dev)
 	return st;
 }
 
-/* With both ways, as the command has them. */
 static enum csv_err probe(struct csv_lun_report *r)
 {
-	struct csv_bdev *dev = open_lun(), *other = open_lun();
+	struct csv_bdev *dev = open_lun();
 	struct csv_why why;
 	enum csv_err err;
 
 	csv_why_init(&why);
-	err = csv_lun_probe(dev, other, false, r, &why);
-	csv_bdev_close(other);
+	err = csv_lun_probe(dev, false, r, &why);
 	csv_bdev_close(dev);
 	return err;
 }
@@ -63,7 +61,8 @@ static void test_finds(void **state)
 	assert_int_equal(csv_bdev_write(dev, SIZE - BLOCK, before, BLOCK, 0), CSV_OK);
 	assert_int_equal(probe(&r), CSV_OK);
 	assert_true(r.type[5] && r.type[TYPE]);
-	assert_true(r.enforced_known && r.enforced);
+	assert_true(r.enforced == CSV_PROVED && r.second_host == CSV_PROVED && r.second_name);
+	assert_true(r.reconnect == CSV_PROVED && r.redirect == CSV_PROVED && r.fence == CSV_PROVED);
 	/* What it advertises, but refuses. */
 	assert_false(r.preempt_abort);
 	assert_false(r.compare_write);
@@ -92,9 +91,9 @@ static void test_standing_reservation(void **state)
 	lun.type = TYPE;
 	dev = fake_open(&lun, 0, 1, true);
 	assert_non_null(dev);
-	assert_int_equal(csv_lun_probe(dev, NULL, false, &r, &why), CSV_OK);
+	assert_int_equal(csv_lun_probe(dev, false, &r, &why), CSV_OK);
 	assert_int_equal(r.standing, TYPE);
-	assert_true(r.type[TYPE] && !r.type[5] && !r.enforced_known);
+	assert_true(r.type[TYPE] && !r.type[5] && r.enforced == CSV_UNTRIED);
 	assert_int_equal(lun.type, TYPE);
 	assert_int_equal(lun.generation, 0); /* nobody has registered */
 	csv_bdev_close(dev);
@@ -112,13 +111,13 @@ static void test_able_target(void **state)
 	fake_init(&lun);
 	dev = fake_open(&lun, 0, 1, true);
 	assert_non_null(dev);
-	assert_int_equal(csv_lun_probe(dev, NULL, false, &r, &why), CSV_OK);
+	assert_int_equal(csv_lun_probe(dev, false, &r, &why), CSV_OK);
 	assert_true(r.type[TYPE] && r.preempt_abort && r.aptpl && r.compare_write && r.unmap);
 	assert_false(lun.aptpl); /* what lasts is what was registered last */
 	assert_int_equal(lun.type, CSV_PR_NONE);
 	assert_int_equal(fake_key(&lun, 0, 0), 0);
 	lun.intruder = true;
-	assert_int_equal(csv_lun_probe(dev, NULL, false, &r, &why), CSV_CONFLICT);
+	assert_int_equal(csv_lun_probe(dev, false, &r, &why), CSV_CONFLICT);
 	assert_int_equal(lun.type, TYPE); /* his */
 	assert_int_equal(fake_key(&lun, 0, 0), 0);
 	assert_int_equal(fake_key(&lun, 2, 0), FAKE_INTRUDER);
@@ -146,7 +145,7 @@ static void test_no_scsi(void **state)
 
 	csv_why_init(&why);
 	assert_int_equal(csv_bdev_mem(SIZE, 512, &dev), CSV_OK);
-	assert_int_equal(csv_lun_probe(dev, NULL, false, &r, &why), CSV_NOTSUP);
+	assert_int_equal(csv_lun_probe(dev, false, &r, &why), CSV_NOTSUP);
 	csv_bdev_close(dev);
 }
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "csv/timeouts.h"
 #include "fs/disk/keys.h"
 #include "lib/bdev/bdev_keep.h"
 
@@ -26,8 +27,8 @@ enum csv_err csv_claim(struct csv_call *c, struct csv_bdev *dev, const struct cs
 	if (!err)
 		err = dev->ops->pr_reserve(dev, *key, CSV_PR_WRITE_EXCLUSIVE_ALL_REG);
 	if (!err)
-		err =
-		    takeover ? csv_keys_preempt(dev, *key, st, csv_key_known) : csv_keys_refuse(dev, sb, *key, &c->why);
+		err = takeover ? csv_keys_preempt(dev, *key, st, csv_key_known, CSV_FENCE_WAIT_MS)
+			       : csv_keys_refuse(dev, sb, *key, &c->why);
 	free(st);
 	if (err == CSV_NOTSUP)
 		return CSV_OK;
@@ -64,7 +65,7 @@ static enum csv_err take_keys(struct csv_call *c, struct csv_bdev *dev, const st
 	if (!err)
 		err = dev->ops->pr_reserve(dev, *key, CSV_PR_WRITE_EXCLUSIVE_ALL_REG);
 	if (!err)
-		err = csv_keys_preempt(dev, *key, st, csv_key_of_host);
+		err = csv_keys_preempt(dev, *key, st, csv_key_of_host, CSV_FENCE_WAIT_MS);
 	return err ? err : csv_keys_refuse(dev, sb, *key, &c->why);
 }
 

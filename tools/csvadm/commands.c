@@ -223,7 +223,9 @@ const struct csv_command csv_commands[] = {
 			{ "journal", 'j', "SIZE", "The size of each node's journal (default 64M)." },
 			{ "force", 'f', NULL, "Overwrite what is on the LUN. A LUN with csvfs's reservation keys is still "
 			  "refused, because a node may have it mounted." },
-			{ "takeover", 't', NULL, "Remove those keys. Make sure first that no node has the LUN mounted." }),
+			{ "takeover", 't', NULL, "Remove those keys. Make sure first that no node has the LUN mounted." },
+			{ "no-check", 'C', NULL, "Do not run lun check first. With --cluster, a LUN that fails it is otherwise "
+			  "refused." }),
 		.example = "csvadm format " LUN " --name vol1 --cluster hv",
 		.run = csv_cmd_format,
 	},

@@ -6,13 +6,14 @@
 
 #include "lib/bdev/bdev_keep.h"
 #include "tools/csvadm/claim.h"
+#include "tools/csvadm/cmd/lun.h"
 #include "tools/csvadm/ending.h"
 #include "tools/csvadm/foreign.h"
 
 struct wish {
 	const char *lun;
 	struct csv_format f;
-	bool force, takeover;
+	bool force, takeover, no_check;
 };
 
 static enum csv_err parse_journal(struct csv_call *c, const char *text, uint32_t *blocks)
@@ -53,6 +54,7 @@ static enum csv_err parse_option(struct csv_call *c, int opt, struct wish *w)
 		return CSV_OK;
 	default:
 		w->takeover |= opt == 't';
+		w->no_check |= opt == 'C';
 		return CSV_OK;
 	}
 }
@@ -123,9 +125,12 @@ enum csv_err csv_cmd_format(struct csv_call *c)
 	};
 	struct csv_bdev *dev;
 	struct csv_super sb;
+	bool checked = true;
 	enum csv_err err;
 
 	err = parse(c, &w);
+	if (!err && *w.f.cluster && !w.no_check)
+		err = csv_lun_check_for_format(c, w.lun, w.force, &checked);
 	if (err)
 		return err;
 	csv_wait_for_ending_csvfs(w.lun, c->timeout_ms);
@@ -136,6 +141,8 @@ enum csv_err csv_cmd_format(struct csv_call *c)
 	csv_bdev_close(dev);
 	if (err)
 		return err;
+	if (!checked)
+		csv_warning(c, "the LUN had reservation keys, so it was not tested; run csvadm lun check now");
 	c->result = json_object();
 	csv_out_str(c->result, "volume", sb.name);
 	csv_out_uuid(c->result, "uuid", sb.volume_uuid);

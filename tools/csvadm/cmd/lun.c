@@ -6,13 +6,40 @@
 
 #include "fs/disk/keys.h"
 #include "fs/disk/super.h"
-#include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/cmd/lun.h"
 #include "tools/csvadm/ending.h"
 #include "tools/csvadm/foreign.h"
 #include "tools/csvadm/lun/probe.h"
 
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
 #define SIZE_MIN (64ull << 20)
+
+static void say(json_t *list, const char *text)
+{
+	json_array_append_new(list, json_string(text));
+}
+
+static json_t *proof(enum csv_proof p)
+{
+	return p == CSV_UNTRIED ? json_null() : json_boolean(p == CSV_PROVED);
+}
+
+static json_t *unproved(const struct csv_bdev_geometry *geo, const struct csv_lun_report *r)
+{
+	json_t *list = json_array();
+
+	if (r->type[TYPE] && !r->standing && (!r->enforced || !r->second_host))
+		say(list, "that a second host can write and be fenced: no second session could be opened");
+	else if (r->second_host && !r->second_name)
+		say(list,
+		    "that a host with another initiator name can write and be fenced: the target admits only known "
+		    "names, so the test used this node's");
+	if (!geo->reset_is_proof)
+		say(list, "that a fence ends the writes which the target has queued already: csvfs waits for them "
+			  "(mount option fence_wait)");
+	say(list, "that flushed data survives a power loss of the target");
+	return list;
+}
 
 /* What speaks against a volume on it, and what makes it slower or weaker. */
 static void judge(const struct csv_bdev_geometry *geo, const struct csv_lun_report *r, json_t *against, json_t *notes)
@@ -22,9 +49,20 @@ static void judge(const struct csv_bdev_geometry *geo, const struct csv_lun_repo
 		    against,
 		    json_string("the LUN does not support reservations of type 7 (write exclusive, all registrants): "
 				"a dead node could not be fenced"));
-	if (r->enforced_known && !r->enforced)
+	if (r->enforced == CSV_DISPROVED)
 		json_array_append_new(against,
 				      json_string("the LUN accepts writes from a host that is not registered"));
+	if (r->second_host == CSV_DISPROVED)
+		say(against,
+		    "a second host cannot share the reservation and write: only one node could mount the volume");
+	if (r->reconnect == CSV_DISPROVED)
+		say(against,
+		    "a host cannot write after it has logged in again: a lost connection would fail the volume");
+	if (r->fence == CSV_DISPROVED)
+		say(against,
+		    "a fence fails, or does not keep a host from writing: a dead node could not be recovered safely");
+	if (r->redirect == CSV_DISPROVED && r->reconnect == CSV_PROVED)
+		say(notes, "a new login does not end the old session: mounts turn redirected I/O off");
 	if (r->flush_fails)
 		json_array_append_new(
 		    against,
@@ -33,8 +71,7 @@ static void judge(const struct csv_bdev_geometry *geo, const struct csv_lun_repo
 	if (geo->size < SIZE_MIN)
 		json_array_append_new(against, json_string("the LUN is too small"));
 	if (!r->preempt_abort && !r->standing)
-		json_array_append_new(notes, json_string("PREEMPT AND ABORT is refused: each fence resets the LUN, and "
-							 "healthy nodes resend the aborted commands"));
+		say(notes, "PREEMPT AND ABORT is refused: a fence relies on the LUN reset alone");
 	if (!r->aptpl && !r->standing)
 		json_array_append_new(notes,
 				      json_string("reservations do not survive a power loss of the target (APTPL)"));
@@ -56,15 +93,20 @@ static json_t *report(const struct csv_bdev_geometry *geo, const struct csv_lun_
 			json_array_append_new(types, json_integer(t));
 	}
 	json_object_set_new(o, "pr_types", types);
-	json_object_set_new(o, "enforced", r->enforced_known ? json_boolean(r->enforced) : json_null());
+	json_object_set_new(o, "enforced", proof(r->enforced));
 	json_object_set_new(o, "preempt_abort", r->standing ? json_null() : json_boolean(r->preempt_abort));
 	json_object_set_new(o, "compare_write", json_boolean(r->compare_write));
 	json_object_set_new(o, "unmap", json_boolean(r->unmap));
 	json_object_set_new(o, "aptpl", r->standing ? json_null() : json_boolean(r->aptpl));
+	json_object_set_new(o, "second_host", proof(r->second_host));
+	json_object_set_new(o, "reconnect", proof(r->reconnect));
+	json_object_set_new(o, "redirect", proof(r->redirect));
+	json_object_set_new(o, "fence", proof(r->fence));
 	judge(geo, r, against, notes);
 	json_object_set_new(o, "fit", json_boolean(json_array_size(against) == 0));
 	json_object_set_new(o, "against", against);
 	json_object_set_new(o, "notes", notes);
+	json_object_set_new(o, "unproved", unproved(geo, r));
 	return o;
 }
 
@@ -84,10 +126,10 @@ static enum csv_err refuse_if_used(struct csv_call *c, struct csv_bdev *dev, con
 }
 
 /* Nothing may be left behind: the signals that end a program wait for the end of the probe. */
-static enum csv_err probe(struct csv_call *c, const char *lun, bool destructive)
+static enum csv_err probe(struct csv_call *c, const char *lun, bool foreign_too, bool destructive, json_t **result)
 {
 	static const int ends[] = { SIGINT, SIGTERM, SIGHUP, SIGQUIT };
-	struct csv_bdev *dev, *other = NULL;
+	struct csv_bdev *dev;
 	struct csv_lun_report r;
 	sigset_t set, old;
 	enum csv_err err;
@@ -99,20 +141,36 @@ static enum csv_err probe(struct csv_call *c, const char *lun, bool destructive)
 	err = csv_bdev_open(lun, CSV_BDEV_EXCLUSIVE, &dev, &c->why);
 	if (err != CSV_OK)
 		return err;
-	/* Each session of libiscsi is an initiator port of its own; the kernel's disk is one and the same. */
-	if (!strncmp(lun, "iscsi://", 8))
-		err = csv_bdev_open(lun, 0, &other, &c->why);
-	if (err == CSV_OK)
-		err = refuse_if_used(c, dev, lun, destructive);
+	err = refuse_if_used(c, dev, lun, foreign_too);
 	if (err == CSV_OK) {
 		sigprocmask(SIG_BLOCK, &set, &old);
-		err = csv_lun_probe(dev, other, destructive, &r, &c->why);
+		err = csv_lun_probe(dev, destructive, &r, &c->why);
 		sigprocmask(SIG_SETMASK, &old, NULL);
 	}
 	if (err == CSV_OK)
-		c->result = report(&dev->geo, &r);
-	csv_bdev_close(other);
+		*result = report(&dev->geo, &r);
 	csv_bdev_close(dev);
+	return err;
+}
+
+/* If the LUN cannot be opened or is not free, the format says so itself. */
+enum csv_err csv_lun_check_for_format(struct csv_call *c, const char *lun, bool force, bool *checked)
+{
+	json_t *result = NULL;
+	enum csv_err err = probe(c, lun, force, false, &result);
+	const char *against = json_string_value(json_array_get(json_object_get(result, "against"), 0));
+
+	*checked = err != CSV_BUSY;
+	if (err == CSV_BUSY || err == CSV_FOREIGN || err == CSV_NOTSUP) {
+		csv_why_init(&c->why);
+		err = CSV_OK;
+	}
+	if (against)
+		err = csv_fail(&c->why, CSV_NOTSUP, "see csvadm lun check, and use another LUN or target",
+			       "the LUN is not fit for a cluster: %s", against);
+	else if (json_is_false(json_object_get(result, "redirect")))
+		csv_warning(c, "the target does not end a session at a new login, so redirected I/O will be off");
+	json_decref(result);
 	return err;
 }
 
@@ -124,7 +182,7 @@ enum csv_err csv_cmd_lun_check(struct csv_call *c)
 	while (csv_next_option(c) >= 0)
 		destructive = true;
 	c->what = c->argv[optind];
-	err = probe(c, c->what, destructive);
+	err = probe(c, c->what, destructive, destructive, &c->result);
 	if (err == CSV_OK && !json_is_true(json_object_get(c->result, "fit")))
 		c->exit_code = 1;
 	return err;

@@ -34,6 +34,8 @@ void csv_doctor_facts(struct csv_doctor *d);
 void csv_doctor_volumes(struct csv_doctor *d);
 /* One LUN. It may be blank, unless `volume` is set. */
 void csv_doctor_lun(struct csv_doctor *d, const char *lun, bool volume);
+/* The kernel's settings for a LUN, if it is a disk. */
+void csv_doctor_paths(struct csv_doctor *d, const char *lun);
 void csv_doctor_libvirt(struct csv_doctor *d);
 
 #endif

@@ -65,6 +65,7 @@ void csv_doctor_lun(struct csv_doctor *d, const char *lun, bool volume)
 	} else {
 		check_content(d, dev, lun, volume);
 		csv_bdev_close(dev);
+		csv_doctor_paths(d, lun);
 	}
 	d->area = area;
 }

@@ -4,12 +4,11 @@
  *
  *	1. no key may be registered, of whomever.  If a reservation stands without keys (tgtd keeps it when its last
  *	   session dies) it keeps out the late writes of those who had them, and would go with our key: 2 to 5 are left
- *	   out, but for the other way's write
+ *	   out, but for the write without a key
  *	2. our key, with APTPL and without: what is registered last counts (SPC-4 5.12.5), so nothing lasts
  *	3. each type of reservation: taken, read back, released
- *	4. the type that csvfs uses is taken: the other way's write must be refused, its key must fall to PREEMPT AND
- *	   ABORT.  Without another way a key that nobody has is preempted: who knows the service action answers with a
- *	   conflict
+ *	4. the type that csvfs uses is taken, and a key that nobody has is preempted: who knows the service action
+ *	   answers with a conflict.  Then a second session does what another node does (hosts.c)
  *	5. the reservation is released, unless somebody has come meanwhile; our key goes
  *	6. the last block is compared and written with itself; a false comparison must be told
  *	7. UNMAP, of nothing, or of the last MiB if that may be destroyed
@@ -17,52 +16,13 @@
  *
  * Whatever fails on the way, step 5 is done.
  */
-#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/env.h"
-#include "lib/scsi/pr.h"
-#include "tools/csvadm/lun/probe.h"
-
-#define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
-#define KEY_PREFIX 0xC5F0ull /* neither a slot's (csv_slot_pr_key) nor likely another's */
+#include "tools/csvadm/lun/probing.h"
 
 #define OP_COMPARE_AND_WRITE 0x89
 #define OP_UNMAP 0x42
-
-struct way {
-	struct csv_scsi_port port;
-	struct csv_bdev *dev;
-	uint64_t key;
-};
-
-struct probe {
-	struct way own, other;
-	bool has_other, destructive;
-	struct csv_lun_report *r;
-	uint8_t *block; /* the last one's content */
-};
-
-static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd)
-{
-	struct way *w = port->owner;
-
-	return w->dev->ops->scsi(w->dev, cmd);
-}
-
-static void port_rest(struct csv_scsi_port *port, unsigned ms)
-{
-	poll(NULL, 0, (int)ms);
-}
-
-static void way_init(struct way *w, struct csv_bdev *dev)
-{
-	*w = (struct way){ .dev = dev,
-			   .port = { .command = port_command, .rest = port_rest, .owner = w, .retries = true } };
-	csv_env_system()->random(NULL, &w->key, sizeof(w->key));
-	w->key = KEY_PREFIX << 48 | w->key >> 16;
-}
 
 /* ---- reservations ----------------------------------------------------------------------------------- */
 
@@ -110,7 +70,7 @@ static enum csv_err try_types(struct probe *p)
 	return err;
 }
 
-static struct csv_scsi_cmd last_block(struct probe *p, uint8_t opcode, void *data, size_t len, bool to_target)
+struct csv_scsi_cmd csv_probe_last_block(struct probe *p, uint8_t opcode, void *data, size_t len, bool to_target)
 {
 	const struct csv_bdev_geometry *geo = &p->own.dev->geo;
 	struct csv_scsi_cmd cmd = { .cdb = { opcode }, .cdb_len = 16, .data = data, .len = len, .out = to_target };
@@ -125,51 +85,31 @@ static struct csv_scsi_cmd last_block(struct probe *p, uint8_t opcode, void *dat
 
 static enum csv_err read_last(struct probe *p)
 {
-	struct csv_scsi_cmd cmd = last_block(p, CSV_OP_READ16, p->block, p->own.dev->geo.block, false);
+	struct csv_scsi_cmd cmd = csv_probe_last_block(p, CSV_OP_READ16, p->block, p->own.dev->geo.block, false);
 	enum csv_err err = csv_scsi_err(csv_scsi_run(&p->own.port, &cmd));
 
 	return err == CSV_OK && cmd.moved != cmd.len ? CSV_IO : err;
 }
 
-/* The other way, without a key, writes what is there already. */
-static enum csv_err try_enforcement(struct probe *p)
+static enum csv_err try_preempt_of_nobody(struct probe *p)
 {
-	struct csv_scsi_cmd cmd = last_block(p, CSV_OP_WRITE16, p->block, p->own.dev->geo.block, true);
-	enum csv_scsi_answer a = csv_scsi_run(&p->other.port, &cmd);
+	enum csv_scsi_answer a =
+	    csv_pr_out(&p->own.port, CSV_PR_PREEMPT_AND_ABORT, TYPE, p->own.key, p->own.key ^ 1, false);
 
-	p->r->enforced = a == CSV_SCSI_CONFLICT;
-	p->r->enforced_known = true;
+	p->r->preempt_abort = a == CSV_SCSI_CONFLICT;
 	return a == CSV_SCSI_LOST ? CSV_UNREACH : CSV_OK;
-}
-
-static enum csv_err try_preempt(struct probe *p)
-{
-	uint64_t victim = p->has_other ? p->other.key : p->own.key ^ 1;
-	enum csv_scsi_answer a = csv_pr_out(&p->own.port, CSV_PR_PREEMPT_AND_ABORT, TYPE, p->own.key, victim, false);
-	uint32_t generation;
-	unsigned n = 1;
-	enum csv_err err = CSV_OK;
-
-	if (a == CSV_SCSI_LOST)
-		return CSV_UNREACH;
-	if (p->has_other)
-		err = csv_pr_count_key(&p->own.port, victim, &n, &generation);
-	p->r->preempt_abort = p->has_other ? a == CSV_SCSI_GOOD && n == 0 : a == CSV_SCSI_CONFLICT;
-	return err;
 }
 
 static enum csv_err try_fence(struct probe *p)
 {
-	enum csv_err err = CSV_OK;
+	enum csv_err err;
 
 	if (!p->r->type[TYPE])
 		return CSV_OK;
 	err = out(&p->own, CSV_PR_RESERVE, TYPE, 0);
-	if (err == CSV_OK && p->has_other)
-		err = try_enforcement(p);
-	if (err == CSV_OK && p->has_other)
-		err = csv_pr_register(&p->other.port, p->other.key);
-	return err == CSV_OK ? try_preempt(p) : err;
+	if (err == CSV_OK)
+		err = try_preempt_of_nobody(p);
+	return err == CSV_OK ? csv_probe_hosts(p) : err;
 }
 
 static bool alone(struct probe *p)
@@ -189,8 +129,6 @@ static enum csv_err leave(struct probe *p)
 	enum csv_err err = CSV_OK;
 	bool nobody;
 
-	if (p->has_other)
-		csv_pr_register(&p->other.port, 0);
 	nobody = alone(p);
 	if (nobody && p->r->type[TYPE]) {
 		out(&p->own, CSV_PR_RELEASE, TYPE, 0);
@@ -216,7 +154,7 @@ static enum csv_err try_compare_write(struct probe *p)
 		return CSV_NOMEM;
 	memcpy(both, p->block, block);
 	memcpy(both + block, p->block, block);
-	cmd = last_block(p, OP_COMPARE_AND_WRITE, both, 2 * block, true);
+	cmd = csv_probe_last_block(p, OP_COMPARE_AND_WRITE, both, 2 * block, true);
 	a = csv_scsi_run(&p->own.port, &cmd);
 	p->r->compare_write = a == CSV_SCSI_GOOD;
 	/* It would write what is there. */
@@ -288,9 +226,13 @@ static enum csv_err reservations(struct probe *p, struct csv_why *why)
 		return err;
 	if (p->r->standing) {
 		p->r->type[p->r->standing] = true;
-		return p->has_other ? try_enforcement(p) : CSV_OK;
+		return csv_probe_hosts(p);
 	}
 	err = enroll(p);
+	/* LIO saves every registration in a file, and says "not ready" if it cannot. */
+	if (err == CSV_UNREACH)
+		csv_fail(why, err, "if the target is LIO, create the folders /var/target/pr and /etc/target/pr there",
+			 "the LUN can be read, but the registration of a key fails");
 	if (err == CSV_OK)
 		err = try_types(p);
 	if (err == CSV_OK)
@@ -305,18 +247,16 @@ static enum csv_err reservations(struct probe *p, struct csv_why *why)
 					csv_err_text(err));
 }
 
-enum csv_err csv_lun_probe(struct csv_bdev *dev, struct csv_bdev *other, bool destructive, struct csv_lun_report *r,
-			   struct csv_why *why)
+enum csv_err csv_lun_probe(struct csv_bdev *dev, bool destructive, struct csv_lun_report *r, struct csv_why *why)
 {
-	struct probe p = { .has_other = other != NULL, .destructive = destructive, .r = r };
+	struct probe p = { .destructive = destructive, .r = r };
 	enum csv_err err;
 
 	memset(r, 0, sizeof(*r));
 	if (!dev->ops->scsi)
 		return csv_fail(why, CSV_NOTSUP, "give a LUN: iscsi://host/IQN/LUN, or its disk under /dev",
 				"this is not a SCSI disk, so it has no reservations");
-	way_init(&p.own, dev);
-	way_init(&p.other, other);
+	csv_probe_way(&p.own, dev);
 	p.block = malloc(dev->geo.block);
 	if (!p.block)
 		return csv_fail(why, CSV_NOMEM, "", "out of memory");

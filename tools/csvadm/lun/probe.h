@@ -10,10 +10,17 @@
 
 #define CSV_LUN_TYPES 9              /* SPC-4 table 54 has 1 to 8 */
 
+enum csv_proof { CSV_UNTRIED, CSV_PROVED, CSV_DISPROVED };
+
 struct csv_lun_report {
 	bool type[CSV_LUN_TYPES];    /* a reservation of that type was taken, seen and given back */
 	enum csv_pr_type standing;   /* one that had been left there without keys: reservations could not be tried */
-	bool enforced, enforced_known; /* a write of somebody who is not registered is refused */
+	enum csv_proof enforced;     /* a write of somebody who is not registered is refused */
+	enum csv_proof second_host;  /* it registers, reserves and writes beside this one */
+	enum csv_proof reconnect;    /* it logs in again, ends its old session, and writes */
+	enum csv_proof redirect;     /* that login alone has ended the old session */
+	enum csv_proof fence;        /* its writes are refused after a fence, also after a new login */
+	bool second_name;            /* the second host had an initiator name of its own */
 	bool preempt_abort;
 	bool compare_write;
 	bool unmap;
@@ -22,11 +29,10 @@ struct csv_lun_report {
 };
 
 /*
- * `other`: a second way to the same LUN, with an identity of its own, or NULL (then `enforced` stays unknown).
  * `destructive`: the last MiB may be unmapped.
  * Errors: NOTSUP (no SCSI), BUSY (somebody is registered), CONFLICT (somebody came meanwhile), UNREACH, IO.
  */
-enum csv_err csv_lun_probe(struct csv_bdev *dev, struct csv_bdev *other, bool destructive, struct csv_lun_report *r,
+enum csv_err csv_lun_probe(struct csv_bdev *dev, bool destructive, struct csv_lun_report *r,
 			   struct csv_why *why);
 
 #endif

@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* What the two parts of the probe share. */
+#ifndef CSV_TOOLS_LUN_PROBING_H
+#define CSV_TOOLS_LUN_PROBING_H
+
+#include "lib/scsi/pr.h"
+#include "tools/csvadm/lun/probe.h"
+
+#define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
+
+/* A session, and the key that it uses. */
+struct way {
+	struct csv_scsi_port port;
+	struct csv_bdev *dev;
+	uint64_t key;
+};
+
+struct probe {
+	struct way own;
+	bool destructive;
+	struct csv_lun_report *r;
+	uint8_t *block; /* the last one's content */
+};
+
+void csv_probe_way(struct way *w, struct csv_bdev *dev);
+struct csv_scsi_cmd csv_probe_last_block(struct probe *p, uint8_t opcode, void *data, size_t len, bool to_target);
+/* Needs a reservation that is this host's, or a standing one.  It leaves no key of another session. */
+enum csv_err csv_probe_hosts(struct probe *p);
+
+#endif
