@@ -2,9 +2,12 @@
 """An iSCSI proxy that gives the answers of real arrays, which tgtd never gives.
 
 usage: fault_proxy.py TARGET_ADDRESS PORT...
+       fault_proxy.py --profile NAME LISTEN_ADDRESS
 
-Each PORT on 127.0.0.1 is a portal in a portal group of its own. The proxy reads one command a line from its standard
-input, answers each with one line, and ends with its input. Numbers are written as in Python.
+The second form is one portal with a profile, in front of a tgtd at 127.0.0.1. It runs until it is killed.
+
+In the first, each PORT on 127.0.0.1 is a portal in a portal group of its own. The proxy reads one command a line
+from its standard input, answers each with one line, and ends with its input. Numbers are written as in Python.
 
     answer PORT MATCH status=N [sense=HEX]     answer the command without executing it
     append PORT MATCH status=N [sense=HEX]     execute it, then replace its status
@@ -12,6 +15,7 @@ input, answers each with one line, and ends with its input. Numbers are written 
     hold PORT MATCH                            neither execute nor answer it
     redirect PORT to=ADDRESS detail=N          answer each login with "moved" (1: temporarily, 2: permanently)
     event PORT code=N                          send an asynchronous message (1: logout request, 2: connection drop)
+    profile PORT name=NAME                     take on the habits of another target (target_profiles.py)
     clear PORT                                 remove the port's faults
     hits PORT                                  how many commands and logins met a fault since the last `clear`
     writes PORT                                how many WRITE commands were executed through it
@@ -20,6 +24,8 @@ MATCH is [ops=N,N...] [but=N,N...] [fua=1] [count=N]: operation codes, and how m
 """
 import asyncio
 import sys
+
+from target_profiles import PROFILES
 
 # RFC 7143 11.2.1.2
 NOP_OUT, COMMAND, LOGIN, DATA_OUT = 0x00, 0x01, 0x03, 0x05
@@ -98,12 +104,14 @@ class Connection:
         self.portal = portal
         self.initiator = initiator
         self.target = target
+        self.habits = portal.profile(portal.shared)
         self.pending = {}  # task tag: (fault, residual)
         self.numbers = bytes(12)  # StatSN, ExpCmdSN, MaxCmdSN of the target's last response
 
     def from_initiator(self, pdu):
         if pdu.opcode == LOGIN:
             pdu.header[13] ^= self.portal.number  # another ISID: a login elsewhere does not end this session
+            self.habits.login(pdu)
         elif pdu.opcode == COMMAND:
             pdu = self.command(pdu)
         elif pdu.opcode == DATA_OUT and pdu.tag in self.pending and self.pending[pdu.tag][0].kind in ("answer", "hold"):
@@ -111,7 +119,8 @@ class Connection:
         pdu.write(self.target)
 
     def command(self, pdu):
-        fault = self.portal.fault_for(pdu)
+        refusal = self.habits.command(pdu)
+        fault = Fault("answer", refusal) if refusal else self.portal.fault_for(pdu)
         kind = fault.kind if fault else None
         if fault:
             self.pending[pdu.tag] = fault, fault.number("residual", pdu.get(20) - fault.number("bytes"))
@@ -129,6 +138,8 @@ class Connection:
         return pdu
 
     def from_target(self, pdu):
+        if pdu.opcode == DATA_IN:
+            self.habits.data(pdu)
         last = pdu.opcode in (RESPONSE, NOP_IN) or (pdu.opcode == DATA_IN and pdu.header[1] & HAS_STATUS)
         if last:
             self.numbers = bytes(pdu.header[24:36])
@@ -179,6 +190,7 @@ class Portal:
         self.connections = set()
         self.faults = []
         self.moved = None
+        self.profile, self.shared = PROFILES["tgt"], {}
         self.hits = self.writes = 0
 
     def fault_for(self, command):
@@ -218,11 +230,13 @@ class Portal:
             self.faults.append(Fault(verb, options))
         elif verb == "redirect":
             self.moved = options
+        elif verb == "profile":
+            self.profile, self.shared = PROFILES[options["name"]], {}
         elif verb == "event":
             for connection in self.connections:
                 connection.event(int(options["code"]))
         elif verb == "clear":
-            self.faults, self.moved, self.hits = [], None, 0
+            self.faults, self.moved, self.hits, self.profile = [], None, 0, PROFILES["tgt"]
         else:
             raise ValueError(f"unknown command {verb}")
         return 0
@@ -237,5 +251,11 @@ async def main(target_address, *ports):
         print(portals[port].control(verb, dict(word.split("=") for word in words)), flush=True)
 
 
+async def serve_profile(name, address):
+    portal = Portal(0, "127.0.0.1")
+    portal.control("profile", {"name": name})
+    await (await asyncio.start_server(portal.serve, address, 3260)).serve_forever()
+
+
 if __name__ == "__main__":
-    asyncio.run(main(*sys.argv[1:]))
+    asyncio.run(serve_profile(*sys.argv[2:]) if sys.argv[1] == "--profile" else main(*sys.argv[1:]))

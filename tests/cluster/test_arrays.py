@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A volume on an array that is unlike tgtd: CHAP, ALUA, no SYNCHRONIZE CACHE (16). All through csvadm and the mount."""
+import json
 import subprocess
 from pathlib import Path
 
@@ -115,3 +116,25 @@ def test_failover_gives_no_error(cluster, node, proxy):
     mount(node, lun)
     data = node.run(["cat", f"{POINT}/disk.raw"]).stdout
     assert [data[number * 4096:][:8] for number in range(len(events))] == [f"record {n}" for n in range(len(events))]
+
+
+def test_target_that_only_one_host_can_use_is_refused(cluster, node, proxy):
+    lun = through_proxy(cluster)
+    proxy(f"profile {FIRST} name=istgt")
+    done = node.run([BIN / "csvadm", "--json", "lun", "check", lun], check=False)
+    said = json.loads(done.stdout)
+    assert (done.returncode, said["fit"], said["second_host"], said["enforced"]) == (1, False, False, True)
+    refused(node, 1, *format_words(cluster, lun), parts=("only one node could mount",))
+    assert cluster.target.backing_file(2).open("rb").read(1 << 20) == bytes(1 << 20)
+    adm(node, *format_words(cluster, lun), "--no-check")
+
+
+def test_redirection_stays_off_if_the_target_keeps_old_sessions(cluster, node, proxy):
+    lun = through_proxy(cluster)
+    proxy(f"profile {FIRST} name=keeps-sessions")
+    said = adm(node, "lun", "check", lun)
+    assert (said["fit"], said["reconnect"], said["redirect"]) == (True, True, False)
+    assert "redirected I/O will be off" in node.run([BIN / "csvadm", *format_words(cluster, lun)]).stderr
+    mount(node, lun)
+    assert "redirected I/O is off" in (node.dir / "csvfs-array.log").read_text()
+    node.run(["sh", "-c", 'echo text >"$0" && sync "$0"', f"{POINT}/file"])

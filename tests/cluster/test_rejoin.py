@@ -97,6 +97,25 @@ def test_fence(cluster, place):
     assert is_new(volume(one), before)
 
 
+def test_detached_mount_leaves_the_session_to_the_new_one(cluster, place):
+    """A process keeps the fenced mount alive. Both mounts have the same ISID, so a login of one would end the other's."""
+    one = cluster.node("n1")
+
+    def connections():
+        return one.run(["ss", "-Htn", "state", "established", "dst", cluster.target.portal[0]]).stdout.splitlines()
+
+    with Agent(one) as holder:
+        holder.open("f", f"{place}/f", "O_RDWR|O_CREAT")
+        adm(cluster.node("n2"), "node", "fence", "n1", "--yes")
+        state_becomes(cluster, "n1", "fenced", "")
+        one.run(["umount", "--lazy", MOUNT_POINT])
+        log = one.dir / "csvfs-new.log"
+        adm(one, "mount", cluster.lun, MOUNT_POINT, "-o", f"log={log}")
+        session, = (line.split()[2] for line in connections())
+        one.run(["dd", "if=/dev/zero", f"of={place}/new", "count=1", "conv=fsync"])
+        assert [line.split()[2] for line in connections()] == [session] and "paused" not in log.read_text()
+
+
 def test_fence_that_cannot_be_remembered(cluster):
     """The next csvlockd of this host would not know that the node is out: so nobody is told that it is."""
     one, two = cluster.node("n1"), cluster.node("n2")

@@ -12,7 +12,7 @@ import pytest
 import containers
 from agents import Agent, errno_of
 from commands import adm, refused, volume
-from daemons import keepers_of, kill_pids, kill_program, lockd_pids, pid_of, stop_pids
+from daemons import crash, keepers_of, kill_pids, kill_program, lockd_pids, pid_of, stop_pids
 from harness import procs
 from harness.instance import BIN, MOUNT_POINT, ROOT, VOLUME
 from metrics import Metrics
@@ -84,6 +84,27 @@ def test_writers_ride_through(cluster, place, load, trio):
     containers.check(n1, disk)
     trio[1].open("view", disk, "O_RDONLY")
     assert trio[1].read_apart("view", 0, 14, containers.BLOCK) == "r" * 12 + "00"
+
+
+def test_crash_while_another_node_moves_the_reservation(cluster, load):
+    """In that moment of a reload, tgt refuses even the reads of a session without a key, such as the successor's."""
+    one, two, _ = cluster.nodes
+    before = identity(one)[:2]
+    # 0x5f04 is PREEMPT. The command follows 32 bytes of TCP and 32 of iSCSI.
+    two.run(["nft", "-f", "-"], input="table ip late { chain out { type filter hook output priority 0;"
+                                      " tcp dport 3260 @th,512,16 0x5f04 counter drop; }; }")
+    with two.popen([BIN / "csvadm", "node", "reload", VOLUME], stdout=subprocess.DEVNULL) as reloading:
+        try:
+            cluster.wait_until("the PREEMPT to be dropped",
+                               lambda: "packets 0" not in two.run(["nft", "list", "table", "ip", "late"]).stdout, 30)
+            crash(one)
+            cluster.wait_until("the successor to log in", lambda: sessions(one), 30)
+            with pytest.raises(subprocess.TimeoutExpired):
+                reloading.wait(0.5)
+        finally:
+            two.run(["nft", "delete", "table", "ip", "late"])
+    load[0].wait_more(RECORDS)
+    assert identity(one)[:2] == before
 
 
 def test_sessions_and_registrations_do_not_pile_up(cluster, load):

@@ -9,6 +9,7 @@ import transcript
 from agents import Agent
 from daemons import crash
 from guest import DEFINITION, NAME, QEMU, VhdxGuest
+from harness import csvfs
 from harness.instance import MOUNT_POINT
 from harness.wait import wait_until
 from metrics import Metrics
@@ -127,3 +128,37 @@ def test_rolling_upgrade_keeps_metrics_and_hooks(start_cluster, tmp_path):
     cluster.wait_versions(n2, None, NEW.name)
     guest.stop_and_check()
     cluster.check_volume()
+
+
+def test_reload_up_and_back_on_lio(start_cluster):
+    """LIO ties the reservation to its maker's ISID, and the two versions choose different ones. n2 is the maker."""
+    cluster = start_cluster(V0_2, V0_2, target="lio")
+    n1, n2 = cluster.nodes
+    with Agent(n1) as first, Agent(n2) as second:
+        for agent in (first, second):
+            agent.open("disk", f"{MOUNT_POINT}/{agent.node.name}.img", "O_RDWR|O_CREAT")
+        for node, version in ((n2, NEW), (n1, NEW), (n2, V0_2), (n1, V0_2)):
+            node.install(version)
+            node.reload()
+            assert node.runs("csvfs") == version
+            for agent in (first, second):
+                agent.pwrite("disk", f"{node.name} {version}", 0)
+                agent.fsync("disk")
+    cluster.check_volume()
+
+
+def test_reload_of_a_misnumbered_lun_is_refused(start_cluster):
+    """On tgt, release 0.2.0 takes LUN 257 for LUN 1. The old program must go on, also after a crash."""
+    cluster = start_cluster(V0_2)
+    node = cluster.nodes[0]
+    node.umount()
+    csvfs.mount(node, cluster.instance.lun_url(257))
+    with Agent(node) as agent:
+        agent.open("disk", f"{MOUNT_POINT}/disk.img", "O_RDWR|O_CREAT")
+        node.install(NEW)
+        done = node.run(["csvadm", "node", "reload"], check=False)
+        assert done.returncode == 1 and "there is no LUN 257" in done.stdout + done.stderr
+        survive_crash(node)
+        assert node.runs("csvfs") == V0_2
+        agent.pwrite("disk", "text", 0)
+        agent.fsync("disk")

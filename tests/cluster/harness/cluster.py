@@ -12,14 +12,14 @@ from .lock import instance_lock
 from .node import Node
 from .signals import shielded
 from .size import parse_size
-from .tgt import TgtTarget
+from .tgt import CtlTarget, RenamedTgtTarget, TgtTarget
 from .wait import wait_until
 
 MAX_NODES = 64  # as many as a volume has slots
 # corosync excludes a node that has stalled for 2.2 times this. A busy machine needs seconds, but a death should still be
 # noticed before csvlockd's timers of 5 s run out.
 TOKEN_MS = 2000
-TARGETS = {target.kind: target for target in (TgtTarget, LioTarget)}
+TARGETS = {target.kind: target for target in (TgtTarget, LioTarget, RenamedTgtTarget, CtlTarget)}
 
 
 class Cluster:
@@ -31,7 +31,7 @@ class Cluster:
     luns      how many LUNs the target offers, numbered from 1
     token_ms  corosync's token time-out; a death shows after 2.2 times this
     use_csvfs whether csvlockd runs and the volume is formatted and mounted
-    target    "tgt" or "lio"; the default is CSV_TARGET, or else tgt
+    target    a name from TARGETS; the default is CSV_TARGET, or else tgt
     """
 
     node_class = Node

@@ -12,7 +12,9 @@ import subprocess
 from collections.abc import Iterable
 from typing import Any
 
+from . import procs
 from .errors import HarnessError
+from .instance import ROOT
 from .node import Node
 from .shell import tail
 from .target import PORT, SECOND_PORT, Target
@@ -26,6 +28,7 @@ class TgtTarget(Target):
     """It accepts every initiator, and forgets its reservations when it stops."""
 
     kind, role = "tgt", "tgtd"
+    options: tuple[str, ...] = ()  # of tgtd
     second_portal_table = "inet csv-second"
     second_portal_rules = f"""
         chain in {{ type filter hook input priority 0; tcp dport {SECOND_PORT} drop; }}
@@ -33,7 +36,7 @@ class TgtTarget(Target):
     """
 
     def launch(self) -> None:
-        self.spawn_server(["tgtd", "-f", "-C", CONTROL_PORT])
+        self.spawn_server(["tgtd", "-f", "-C", CONTROL_PORT, *self.options])
         wait_until("tgtd to answer its control port", self.answers, 10,
                    dead=self.dead_reason("tgtd"))
         if f":{PORT}" not in self.tgtadm(["--op", "show", "--mode", "portal"]).stdout:
@@ -47,8 +50,7 @@ class TgtTarget(Target):
         lun = ["--lun", str(number)]
         self.admin("new", "logicalunit", *lun, "-b", self.backing_file(number),
                    "--bstype", "rdwr", "--bsoflags", "direct")
-        # Thin: UNMAP and WRITE SAME work. Vendor and product stay tgtd's own, by which csvfs knows what its
-        # reservations need (lib/scsi/pr_holder.c).
+        # Thin: UNMAP and WRITE SAME work.
         self.admin("update", "logicalunit", *lun, "--params",
                    f"thin_provisioning=1,scsi_sn={self.serial(number)}")
 
@@ -87,3 +89,36 @@ class TgtTarget(Target):
     def answers(self) -> bool:
         """Whether tgtd obeys tgtadm."""
         return self.tgtadm(["--op", "show", "--mode", "system"], check=False).returncode == 0
+
+
+class RenamedTgtTarget(TgtTarget):
+    """tgt with a scsi_id, as is usual for multipath. csvfs cannot tell then that it is tgt."""
+
+    kind = "tgt-renamed"
+
+    def add_lun(self, number: int) -> None:
+        super().add_lun(number)
+        self.admin("update", "logicalunit", "--lun", str(number), "--params", f"scsi_id=lun{number},vendor_id=ANY")
+
+
+class CtlTarget(TgtTarget):
+    """tgt behind the fault proxy, with the habits of FreeBSD's CTL.
+
+    The proxy refuses the moves by which csvfs keeps tgt's reservation whole. So tests must spare the last node, which
+    has made the reservation.
+    """
+
+    kind = "ctl"
+    options = ("--iscsi", f"portal=127.0.0.1:{PORT}")
+
+    def launch(self) -> None:
+        super().launch()
+        host, _ = self.portal
+        proxy = ROOT / "tests" / "cluster" / "fault_proxy.py"
+        self.spawn("proxy", ["/usr/bin/python3", proxy, "--profile", self.kind, host])
+        wait_until("the proxy to listen", lambda: self.run(["ss", "-Hltn", "src", host]).stdout,
+                   dead=self.dead_reason("proxy"))
+
+    def stop(self) -> None:
+        procs.kill_all(lambda: {self.pid_of("proxy")} - {None}, "proxy")
+        super().stop()

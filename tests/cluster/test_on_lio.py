@@ -1,0 +1,51 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""LIO, the target of the Linux kernel."""
+from commands import refused
+from every_target import *  # noqa: F401, F403
+from every_target import cold_start, go_on, stop_and_verify
+from harness import csvfs
+from harness.instance import MOUNT_POINT
+from test_redirect import life
+
+CLUSTER_TARGET = "lio"
+
+
+def test_reservation_survives_a_power_loss_of_the_target(cluster, place, load):
+    """The last REGISTER decides that for all hosts, even if it only unregisters."""
+    before = life(cluster.node("n1"))
+    csvfs.csvadm(cluster.node("n2"), ["umount", MOUNT_POINT])
+    assert cluster.target.aptpl_active()
+    csvfs.mount(cluster.node("n2"), cluster.lun)
+    cluster.target.stop()
+    cluster.target.start()
+    go_on(load)
+    assert life(cluster.node("n1")) == before
+    stop_and_verify(cluster, place, load)
+
+
+def test_lun_check_names_the_missing_folder(cluster):
+    folder = cluster.target.shared / "pr"
+    away = folder.rename(folder.with_name("away"))
+    try:
+        refused(cluster.node("n1"), 6, "lun", "check", cluster.instance.lun_url(2), parts=("/etc/target/pr",))
+    finally:
+        away.rename(folder)
+
+
+def test_shared_initiator_name_is_refused(cluster):
+    one, two, _ = cluster.nodes
+    before = life(two)
+    csvfs.csvadm(one, ["umount", MOUNT_POINT])
+    name = one.dir / "etc" / "initiatorname"
+    name.write_text(cluster.initiator(two))
+    try:
+        refused(one, 3, "mount", cluster.lun, MOUNT_POINT, "-o", csvfs.mount_options(one),
+                parts=("node n2 uses the same iSCSI initiator name",))
+    finally:
+        name.unlink()
+    two.run(["dd", "if=/dev/zero", f"of={MOUNT_POINT}/written", "count=1", "conv=fsync"])
+    assert life(two) == before
+
+
+def test_cold_start(cluster, place, load):
+    cold_start(cluster, place, load)
