@@ -103,7 +103,8 @@ PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=clang BUILD=build/clang 
 	includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
 	sim=cmocka:build/tests/sim fuzz="cmocka:build/asan/tests/fuzz $(FULL_FUZZ)" asan-unit=cmocka:build/asan/tests/unit \
 	more-local="pytest:$(LONG_LOCAL)" \
-	more-cluster="pytest:tests/cluster -m 'not safety'" guest=pytest:tests/demo soak=pytest:tests/soak
+	more-cluster="pytest:tests/cluster -m 'not safety'" guest=pytest:tests/demo soak=pytest:tests/soak \
+	lio-demo="cmd:env CSV_TARGET=lio tests/demo/run"
 build-check-rest: build-common
 	@$(STRICT) tests-sim $(FULL_FUZZ) build/bin/lock-bench build/bin/bare-fuse
 	@$(STRICT) VARIANT=asan tests-unit tests-fuzz
@@ -144,7 +145,7 @@ run-suites:
 	@tests/run $(foreach suite,$(WANTED),$(PARTS_$(suite)))
 
 # What a release must pass beyond .ci/run. PARTS=... selects some of it.
-RELEASE_PARTS := lab matrix lab-matrix lab-install soak-short
+RELEASE_PARTS := lab matrix lab-matrix lab-install soak-short lab-soak-short
 release-check:
 	@$(if $(filter-out $(RELEASE_PARTS),$(PARTS)),$(error release-check has no part named \
 		$(filter-out $(RELEASE_PARTS),$(PARTS)); choose from: $(RELEASE_PARTS)))
@@ -173,6 +174,14 @@ soak: setup-soak
 
 soak-short:
 	@$(MAKE) --no-print-directory soak DURATION=300 SEED=$(or $(SEED),1)
+
+# Writers on the lab's machines, with open-iscsi and dm-multipath, under pairs of faults.
+lab-soak: setup-lab
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/lab/soak --target '$(or $(CSV_TARGET),lio)' $(if $(DURATION),--seconds '$(DURATION)') $(if $(SEED),--seed '$(SEED)')
+
+lab-soak-short:
+	@$(MAKE) --no-print-directory lab-soak DURATION=300 SEED=$(or $(SEED),1)
 
 SEEDS ?= 5000
 sim:
@@ -331,6 +340,7 @@ help::
 	@echo "make lab          tests on three virtual machines with Debian's kernel: DLM, open-iscsi, reservations"
 	@echo "make lab-safety   only those of them that guard a safety rule"
 	@echo "make lab-demo     a VM inside those machines moves between them, and one of them dies"
+	@echo "make lab-soak     pairs of faults on those machines, with dm-multipath: DURATION=3600 (seconds) SEED=n TARGET=lio|tgt"
 	@echo "make lab-install  machines with systemd follow the install guide: RELEASE=bookworm|trixie LOCK=cpg|dlm"
 	@echo "make lab-bench    csvfs, the last release, GFS2 and OCFS2 side by side on those machines"
 	@echo "make matrix       who dies, in the middle of what: all of it, and what each costs; lab-matrix: on virtual machines"
@@ -352,7 +362,7 @@ help::
 	@echo "make fuzz         libFuzzer (clang) on all that is read from disk, wire and files, FUZZ_S=30 seconds each"
 	@echo "make asan, tsan   unit tests under the sanitizers"
 
-.PHONY: $(SUITES) $(addprefix build-,$(SUITES) product common tests) run-suites release-check soak-short
+.PHONY: $(SUITES) $(addprefix build-,$(SUITES) product common tests) run-suites release-check soak-short lab-soak lab-soak-short
 .PHONY: tests guest sim sim-table crash asan tsan cluster cluster-stop lab-demo lab-bench demo \
         demo-stop matrix lab-matrix model split bench bench-growth bench-locks bench-volumes bench-views bench-redirect bench-failover bench-handoff bench-leases lab-leases fuzz \
         fuzzers reseed soak vm-walk lab-install

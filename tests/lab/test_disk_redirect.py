@@ -3,6 +3,7 @@
 import time
 
 import redirect
+from commands import findings
 from commands import volume as status
 from disks import Disk
 from harness import csvfs
@@ -20,6 +21,7 @@ def registrations(lab, of):
 def test_redirect_and_return(volume):  # noqa: F811
     one, two, _ = volume.nodes
     own_key, life = key(one), status(one)["incarnation"]
+    assert "for 120 s" in findings(one)["replacement-timeout"]["message"]
     with redirect.addresses(volume):
         writer = FileWriter(one, "redirected")
         writer.read_on(10)

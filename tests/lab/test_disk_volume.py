@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from commands import findings
 from commands import slot
 from commands import volume as status
 from disks import EVENT_S, HERE, PYTHON, Disk
@@ -221,6 +222,7 @@ def test_every_path_of_a_multipath_device(volume):
     paths = one.run(["sh", "-c", _MULTIPATH, volume.instance.iqn, second]).stdout.split()
     assert len(paths) == 2
     csvfs.mount(one, "/dev/mapper/both")
+    assert "has queue_if_no_path" in findings(one)["multipath"]["message"]
     disk = Disk(two, volume.disk())
     assert all(is_registered(one, path) for path in paths)
     writer = FileWriter(one, "paths")

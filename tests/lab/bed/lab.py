@@ -98,8 +98,12 @@ class Lab(Cluster):
         node.run(["sh", "-c", 'mkdir -p /etc/csvfs && printf %s "$0" >/etc/csvfs/csvfs.conf', CONF])
         dlm.begin_start(node, self.fence.path if self.fencing else None)
         iscsi.start(node)
-        iscsi.login(node, self.instance.iqn, self.target.portal[0], self.target.luns)
+        self.attach_disks(node)
         dlm.wait_start(node)
+
+    def attach_disks(self, node):
+        """Log in to the target, and wait for the disks that disk() names."""
+        iscsi.login(node, self.instance.iqn, self.target.portal[0], self.target.luns)
 
     # -- faults -----------------------------------------------------------
 

@@ -31,7 +31,8 @@ from .site import PATIENCE_S
 if TYPE_CHECKING:
     from .soak import Soak
 
-NODES = {kind.name: kind.nodes for kind in KINDS if "+" not in kind.name}  # where each single fault may strike
+Places = dict[str, tuple[str | None, ...]]  # where each single fault may strike; None is the target
+NODES: Places = {kind.name: kind.nodes for kind in KINDS if "+" not in kind.name} | {"target": (None,)}
 MAX_OFFSET_S = 6  # about the time that a redirect takes, or that corosync needs to notice a death
 FAILED, BUSY, UNREACHABLE = 1, 3, 6  # exit codes of csvadm
 
@@ -71,22 +72,22 @@ class Pair:
         return f"{self.first}, and {self.second} after {self.offset_s:.2f} s"
 
 
-def places(first: str, second: str, same: bool) -> list[tuple[str | None, str | None]]:
+def places(first: str, second: str, same: bool, nodes: Places = NODES) -> list[tuple[str | None, str | None]]:
     """The nodes that two faults can strike. Nothing can strike a dead node, and a cable cannot be pulled twice."""
     if first == second == "death" or same and (first == "death" or first == second == "cut"):
         return []
-    ones, others = ((None,) if name == "target" else NODES[name] for name in (first, second))
-    return [(one, other) for one in ones for other in others if (one is not None and one == other) == same]
+    return [(one, other) for one in nodes[first] for other in nodes[second]
+            if (one is not None and one == other) == same]
 
 
-def deck(names: list[str]) -> list[tuple[str, str, bool]]:
+def deck(names: list[str], nodes: Places = NODES) -> list[tuple[str, str, bool]]:
     """Each possible (first fault, second fault, whether they strike the same node)."""
-    return [card for card in itertools.product(names, names, (True, False)) if places(*card)]
+    return [card for card in itertools.product(names, names, (True, False)) if places(*card, nodes)]
 
 
-def plan(seed: int, names: list[str]) -> Iterator[Pair]:
+def plan(seed: int, names: list[str], nodes: Places = NODES) -> Iterator[Pair]:
     """Shuffled decks, so that a long run has every pair. Short offsets are more frequent than long ones."""
-    choose, cards = random.Random(seed), deck(names)
+    choose, cards = random.Random(seed), deck(names, nodes)
 
     def fault(name: str, node: str | None) -> Fault:
         under_guest = node is not None and (name in ("death", "migration") or choose.random() < 0.8)
@@ -96,7 +97,7 @@ def plan(seed: int, names: list[str]) -> Iterator[Pair]:
     while cards:
         choose.shuffle(cards)
         for first, second, same in cards:
-            one, other = choose.choice(places(first, second, same))
+            one, other = choose.choice(places(first, second, same, nodes))
             yield Pair(fault(first, one), fault(second, other), MAX_OFFSET_S * choose.random() ** 2,
                        choose.uniform(0, 3))
 
@@ -141,6 +142,8 @@ class Strike:
         killed = self.pair.has("kill", node.name)
         if self.has_died(node) or done.returncode == BUSY or killed and done.returncode in (0, FAILED):
             return
+        if done.returncode == FAILED and (self.pair.has("cut", node.name) or self.pair.has("target", None)):
+            return  # The new program cannot reach the LUN, so the old one continues.
         require(done.returncode == 0, f"{fault}: exit {done.returncode}: {done.stdout}{done.stderr}")
         said = json.loads(done.stdout)
         results = {said["csvlockd"], *(each["result"] for each in said["volumes"])}
@@ -181,15 +184,13 @@ class Strike:
 
     # -- the whole --------------------------------------------------------
 
-    def run(self) -> None:
-        """The cables stay out and the victim stays dead until all guests work again."""
-        site, victim, event = self.site, self.victim, self.soak.events[-1]
-        event |= {"pair": str(self.pair), "exits": self.exits}
-        key = victim and site.key_of(victim)
+    def strike(self, first_guest: Guest | None = None, second_guest: Guest | None = None) -> list[Node]:
+        """Both faults. Returns the living nodes whose cables are out, once they are redirected."""
+        site, victim = self.site, self.victim
         with ThreadPoolExecutor() as pool:
-            first = pool.submit(self.begin, self.pair.first, self.soak.guests[0])
+            first = pool.submit(self.begin, self.pair.first, first_guest)
             time.sleep(self.pair.offset_s)
-            self.begin(self.pair.second, self.soak.guests[1])
+            self.begin(self.pair.second, second_guest)
             first.result()
         for node in site.nodes:
             if self.pair.has("kill", node.name) and node is not victim:
@@ -197,6 +198,14 @@ class Strike:
         cut = [node for node in site.nodes if self.pair.has("cut", node.name) and node is not victim]
         for node in cut:
             redirect.wait_redirected(site, node)
+        return cut
+
+    def run(self) -> None:
+        """The cables stay out and the victim stays dead until all guests work again."""
+        site, victim, event = self.site, self.victim, self.soak.events[-1]
+        event |= {"pair": str(self.pair), "exits": self.exits}
+        key = victim and site.key_of(victim)
+        cut = self.strike(*self.soak.guests)
         lost = [guest for guest in self.soak.guests
                 if (not guest.has_survived() if guest in self.unsure else guest.node is victim)]
         for guest in lost:

@@ -4,6 +4,7 @@ import os
 import shutil
 from collections import Counter
 from pathlib import Path
+from typing import Any
 
 import daemons
 import havms
@@ -20,46 +21,24 @@ from . import require
 PATIENCE_S = 100
 
 
-class Site(Cluster):
-    """What the soak has done to each node since it booted.
+class Watched(Cluster):
+    """A cluster, and what a soak has done to each node since it booted.
 
     kills           how often its csvfs has been killed
     possible_kills  the kills during a reload since the last check, each of which may or may not have caused a restart
     lockds          the pids of its csvlockd
     """
 
-    def __init__(self) -> None:
-        super().__init__(Instance.from_environment("soak").name, nodes=4, lun_size="16G", token_ms=3000)
-        for node in self.nodes:
-            node.variables = {"CSV_QEMU": str(ROOT / "tests" / "soak" / "qemu")}
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
         self.kills: Counter[str] = Counter()
         self.possible_kills: Counter[str] = Counter()
         self.lockds: dict[str, tuple[int, int]] = {}
-
-    def sanitize(self, variant: str, reports: Path) -> None:
-        """The daemons will be those of build/VARIANT. A process with a finding writes it to REPORTS.PID."""
-        for node in self.nodes:
-            node.bin = ROOT / "build" / variant / "bin"
-            node.variables |= {f"{name}_OPTIONS": f"log_path={reports}" for name in ("ASAN", "UBSAN", "TSAN")}
 
     def bring_up(self) -> None:
         super().bring_up()
         if self.target.kind == "tgt":
             self.target.set_tcp_retries(5)  # as in docs/DISKS.md
-
-    def build(self) -> None:
-        super().build()
-        key = f"csvfs:{os.urandom(32).hex()}\n"
-        for node in self.nodes:
-            etc, boot = node.dir / "etc", node.dir / "lib" / "boot"
-            for folder in (etc / "hooks", etc / "tls", boot):
-                folder.mkdir(parents=True)
-            (etc / "csvfs.conf").write_text(redirect.address_lines(node) + "tls = yes\n")
-            (etc / "tls" / "keys.psk").touch(0o600)
-            (etc / "tls" / "keys.psk").write_text(key)
-            shutil.copy(paths.VM_LAUNCH, etc / "hooks")
-            for file in (paths.KERNEL, paths.INITRD):
-                shutil.copy(file, boot)
 
     def lives(self) -> dict[str, tuple[int, int]]:
         """Waits until the volume is online everywhere. Returns each node's slot and incarnation."""
@@ -86,6 +65,39 @@ class Site(Cluster):
             self.kills[node.name] = restarts
             require(self.lockds.setdefault(node.name, pids) == pids, f"csvlockd on {node.name} has crashed")
 
+    def check(self) -> None:
+        """Unmounts the volume everywhere, and runs csvadm check."""
+        self.at_once(self.nodes, lambda node: adm(node, "umount", MOUNT_POINT))
+        done = self.nodes[-1].run([BIN / "csvadm", "check", self.lun], check=False, timeout=600)
+        require(done.returncode == 0, f"csvadm check exits with {done.returncode}:\n{done.stdout}{done.stderr}")
+
+
+class Site(Watched):
+    def __init__(self) -> None:
+        super().__init__(Instance.from_environment("soak").name, nodes=4, lun_size="16G", token_ms=3000)
+        for node in self.nodes:
+            node.variables = {"CSV_QEMU": str(ROOT / "tests" / "soak" / "qemu")}
+
+    def sanitize(self, variant: str, reports: Path) -> None:
+        """The daemons will be those of build/VARIANT. A process with a finding writes it to REPORTS.PID."""
+        for node in self.nodes:
+            node.bin = ROOT / "build" / variant / "bin"
+            node.variables |= {f"{name}_OPTIONS": f"log_path={reports}" for name in ("ASAN", "UBSAN", "TSAN")}
+
+    def build(self) -> None:
+        super().build()
+        key = f"csvfs:{os.urandom(32).hex()}\n"
+        for node in self.nodes:
+            etc, boot = node.dir / "etc", node.dir / "lib" / "boot"
+            for folder in (etc / "hooks", etc / "tls", boot):
+                folder.mkdir(parents=True)
+            (etc / "csvfs.conf").write_text(redirect.address_lines(node) + "tls = yes\n")
+            (etc / "tls" / "keys.psk").touch(0o600)
+            (etc / "tls" / "keys.psk").write_text(key)
+            shutil.copy(paths.VM_LAUNCH, etc / "hooks")
+            for file in (paths.KERNEL, paths.INITRD):
+                shutil.copy(file, boot)
+
     def key_of(self, node: Node) -> str:
         slots = adm(node, "volume", "info", self.lun)["slots"]
         return next(slot["pr_key"] for slot in slots if slot["node"] == node.name and slot["state"] == "live")
@@ -97,9 +109,3 @@ class Site(Cluster):
         redirect.forget_neighbours(self)
         pacemaker.start(self, [node])
         havms.wait_ready(self)
-
-    def check(self) -> None:
-        """Unmounts the volume everywhere, and runs csvadm check."""
-        self.at_once(self.nodes, lambda node: adm(node, "umount", MOUNT_POINT))
-        done = self.nodes[-1].run([BIN / "csvadm", "check", self.lun], check=False, timeout=600)
-        require(done.returncode == 0, f"csvadm check exits with {done.returncode}:\n{done.stdout}{done.stderr}")
