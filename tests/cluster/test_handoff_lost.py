@@ -79,7 +79,8 @@ def test_source_stops_watching(cluster, disks, pair):  # noqa: F811
         pass
     cluster.start_lockd(cluster.nodes)
     cluster.wait_until("the source to settle", lambda: settled(n1, ident) == ["the disks have moved"] * 2, 20)
-    cluster.wait_until("a reload", lambda: n1.run(["csvadm", "node", "reload"], check=False).returncode == 0, 20)
+    reload = [n1.bin / "csvadm", "node", "reload"]  # the node keeps the build that stops
+    cluster.wait_until("a reload", lambda: n1.run(reload, check=False).returncode == 0, 20)
     assert all(writes(pair[0]))
     assert writes(pair[1]) == [0, 0]
 
