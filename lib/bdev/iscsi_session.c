@@ -15,6 +15,8 @@
 #include "lib/env.h"
 #include "lib/bdev/iscsi_impl.h"
 
+#define CLAIM_TRIES 3u
+
 uint64_t csv_iscsi_now(void)
 {
 	return csv_env_system()->mono_ns(NULL) / 1000000;
@@ -338,7 +340,7 @@ enum csv_err csv_iscsi_claim(struct iscsi_dev *d, const char *node)
 	uint64_t generation = csv_bdev_generation(&d->dev), sessions = d->dev.stats.sessions;
 	uint64_t isid = csv_iscsi_isid_of_mount(d->initiator, node, d->name.lun);
 	struct iscsi_login login;
-	enum csv_err err;
+	enum csv_err err = CSV_UNREACH;
 
 	if (d->succeeds)
 		return d->route.forbidden ? CSV_NOTSUP : CSV_OK;
@@ -346,7 +348,9 @@ enum csv_err csv_iscsi_claim(struct iscsi_dev *d, const char *node)
 	login.isid = isid;
 	login.offers_chap = d->port.tgtd;
 	csv_iscsi_logout(d);
-	err = csv_iscsi_find_replacement(&login);
+	/* A login that fails once must not turn redirected I/O off for the life of the mount. */
+	for (unsigned tries = 0; err != CSV_OK && err != CSV_NOTSUP && tries < CLAIM_TRIES; tries++)
+		err = csv_iscsi_find_replacement(&login);
 	d->isid = isid;
 	d->offers_chap = login.offers_chap;
 	d->route.forbidden = err != CSV_OK;

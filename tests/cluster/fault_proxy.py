@@ -14,6 +14,7 @@ from its standard input, answers each with one line, and ends with its input. Nu
     short PORT MATCH bytes=N [residual=N]      transfer only the first N bytes, and report the residual
     hold PORT MATCH                            neither execute nor answer it
     redirect PORT to=ADDRESS detail=N          answer each login with "moved" (1: temporarily, 2: permanently)
+    hangup PORT after=N                        let N connections through, and close the next one at once
     event PORT code=N                          send an asynchronous message (1: logout request, 2: connection drop)
     profile PORT name=NAME                     take on the habits of another target (target_profiles.py)
     clear PORT                                 remove the port's faults
@@ -25,7 +26,7 @@ MATCH is [ops=N,N...] [but=N,N...] [fua=1] [count=N]: operation codes, and how m
 import asyncio
 import sys
 
-from target_profiles import PROFILES
+from target_profiles import PROFILES, REGISTER_AND_MOVE, RESERVE_OUT
 
 # RFC 7143 11.2.1.2
 NOP_OUT, COMMAND, LOGIN, DATA_OUT = 0x00, 0x01, 0x03, 0x05
@@ -33,6 +34,7 @@ NOP_IN, RESPONSE, LOGIN_RESPONSE, DATA_IN, ASYNC = 0x20, 0x21, 0x23, 0x25, 0x32
 FINAL, UNDERFLOW, HAS_STATUS = 0x80, 0x02, 0x01
 NO_TAG = 0xffffffff
 WRITE16, SECTOR = 0x8a, 512
+ISID_FOLLOWS = b",i,0x"  # in a TransportID
 
 
 class Pdu:
@@ -119,6 +121,9 @@ class Connection:
         pdu.write(self.target)
 
     def command(self, pdu):
+        if (pdu.header[32], pdu.header[33] & 0x1f) == (RESERVE_OUT, REGISTER_AND_MOVE) and ISID_FOLLOWS in pdu.data:
+            pdu.data = bytearray(pdu.data)  # it names the session by its ISID
+            pdu.data[pdu.data.index(ISID_FOLLOWS) + len(ISID_FOLLOWS) + 5] ^= self.portal.number
         refusal = self.habits.command(pdu)
         fault = Fault("answer", refusal) if refusal else self.portal.fault_for(pdu)
         kind = fault.kind if fault else None
@@ -190,6 +195,7 @@ class Portal:
         self.connections = set()
         self.faults = []
         self.moved = None
+        self.before_hangup = -1
         self.profile, self.shared = PROFILES["tgt"], {}
         self.hits = self.writes = 0
 
@@ -208,6 +214,11 @@ class Portal:
         self.hits += 1
 
     async def serve(self, from_initiator, initiator):
+        self.before_hangup -= 1
+        if self.before_hangup == -1:
+            self.hits += 1
+            initiator.close()
+            return
         if self.moved:
             await relay(from_initiator, lambda login: self.redirect(login, initiator))
             initiator.close()
@@ -230,6 +241,8 @@ class Portal:
             self.faults.append(Fault(verb, options))
         elif verb == "redirect":
             self.moved = options
+        elif verb == "hangup":
+            self.before_hangup = int(options["after"])
         elif verb == "profile":
             self.profile, self.shared = PROFILES[options["name"]], {}
         elif verb == "event":

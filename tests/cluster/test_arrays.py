@@ -118,6 +118,18 @@ def test_failover_gives_no_error(cluster, node, proxy):
     assert [data[number * 4096:][:8] for number in range(len(events))] == [f"record {n}" for n in range(len(events))]
 
 
+def test_one_failed_login_does_not_turn_redirected_io_off(cluster, node, proxy):
+    """The mount's second login tests whether the target ends an earlier session."""
+    lun = f"iscsi://127.0.0.1:{FIRST}/{cluster.instance.iqn}/2"
+    adm(node, *format_words(cluster, lun))
+    log = node.dir / "csvfs-array.log"
+    log.unlink(missing_ok=True)
+    proxy(f"hangup {FIRST} after=1")
+    mount(node, lun)
+    assert proxy(f"hits {FIRST}") == 1
+    assert "redirected I/O is off" not in log.read_text(encoding="utf-8")
+
+
 def test_target_that_only_one_host_can_use_is_refused(cluster, node, proxy):
     lun = through_proxy(cluster)
     proxy(f"profile {FIRST} name=istgt")
