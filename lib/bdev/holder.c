@@ -117,12 +117,17 @@ static void stacked_on(dev_t rdev, char *buf, size_t size)
 	closedir(dir);
 }
 
-/* proc(5): the mode of the link in /proc/PID/fd tells how it was opened. */
+/*
+ * proc(5): the mode of the link in /proc/PID/fd tells how it was opened.  The file's filesystem must not be asked, because
+ * it may be the mount that the caller is about to serve again.
+ */
 static bool is_open(int dir, const char *fd, dev_t rdev, bool writing)
 {
+	struct statx file;
 	struct stat st;
 
-	if (fstatat(dir, fd, &st, 0) || !S_ISBLK(st.st_mode) || st.st_rdev != rdev)
+	if (statx(dir, fd, AT_STATX_DONT_SYNC, STATX_TYPE, &file) || !S_ISBLK(file.stx_mode) ||
+	    makedev(file.stx_rdev_major, file.stx_rdev_minor) != rdev)
 		return false;
 	return !writing || (!fstatat(dir, fd, &st, AT_SYMLINK_NOFOLLOW) && st.st_mode & S_IWUSR);
 }
