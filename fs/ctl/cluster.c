@@ -268,10 +268,10 @@ static void note_through(void *arg, const char *node)
 bool csv_mount_path_paused(void *arg)
 {
 	const struct csv_mount *m = arg;
-	bool restarting = csv_restart_waits_for_lun();
 
-	return m->kind == &csv_mount_cluster &&
-	       (restarting || !m->redirect || csv_redirect_others_have_path(m->redirect));
+	if (csv_restart_waits_for_lun())
+		return !csv_restart_in_outage();
+	return m->kind == &csv_mount_cluster && (!m->redirect || csv_redirect_others_have_path(m->redirect));
 }
 
 static bool is_out(void *arg)

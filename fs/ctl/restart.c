@@ -7,6 +7,7 @@
 
 #include <fcntl.h>
 #include <poll.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "csv/timeouts.h"
@@ -46,23 +47,23 @@ void csv_link_keep(struct csv_mount *m, void (*hold)(int fd))
 
 static struct {
 	pthread_mutex_t lock;
-	int lockd; /* 0: the mount has no csvlockd */
-	struct csv_msg msg;
-	void (*extend)(void); /* NULL: no restart is under way, or the declaration has begun */
-	_Atomic bool opening; /* see csv_restart_opens_lun() */
-	uint64_t until_ns;
+	struct csv_restart of; /* does not change once the restart has begun */
+	bool under_way;	       /* until the declaration begins */
+	_Atomic bool opening;  /* see csv_restart_opens_lun() */
 } restart = { .lock = PTHREAD_MUTEX_INITIALIZER };
 
 /* With the lock.  If csvlockd is gone, the link finds that out later. */
 static void send_restart(enum csv_err err)
 {
 	struct csv_client *client;
-	int fd = restart.lockd ? fcntl(restart.lockd, F_DUPFD_CLOEXEC, 3) : -1;
+	struct csv_msg msg = { .type = CSV_MSG_RESTART,
+			       .err = err,
+			       .slot = { .slot = restart.of.slot, .incarnation = restart.of.incarnation } };
+	int fd = restart.of.lockd ? fcntl(restart.of.lockd, F_DUPFD_CLOEXEC, 3) : -1;
 
 	if (fd < 0 || csv_client_adopt(fd, &client) != CSV_OK)
 		return;
-	restart.msg.err = err;
-	csv_client_send(client, &restart.msg);
+	csv_client_send(client, &msg);
 	csv_client_close(client);
 }
 
@@ -71,27 +72,24 @@ static void *watch_opening(void *arg)
 {
 	bool restarting = true;
 
-	while (restarting && csv_stats_now_ns() < restart.until_ns) {
+	while (restarting) {
 		poll(NULL, 0, OPENING_TICK_MS);
 		pthread_mutex_lock(&restart.lock);
-		restarting = restart.extend != NULL;
+		restarting = restart.under_way;
 		pthread_mutex_unlock(&restart.lock);
-		if (restart.opening)
+		if (restarting && restart.opening && restart.of.may_wait())
 			csv_restart_waits_for_lun();
 	}
 	return NULL;
 }
 
-void csv_restart_begin(int lockd, const struct csv_mount *m, void (*extend)(void), uint64_t until_ns)
+void csv_restart_begin(const struct csv_restart *r)
 {
 	pthread_t thread;
 
 	pthread_mutex_lock(&restart.lock);
-	restart.lockd = lockd;
-	restart.msg =
-	    (struct csv_msg){ .type = CSV_MSG_RESTART, .slot = { .slot = m->slot, .incarnation = m->incarnation } };
-	restart.extend = extend;
-	restart.until_ns = until_ns;
+	restart.of = *r;
+	restart.under_way = true;
 	send_restart(CSV_OK);
 	pthread_mutex_unlock(&restart.lock);
 	if (!csv_thread_start(&thread, watch_opening, NULL))
@@ -103,14 +101,32 @@ void csv_restart_opens_lun(bool yes)
 	restart.opening = yes;
 }
 
+bool csv_restart_in_outage(void)
+{
+	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
+	struct csv_msg request = { .type = CSV_MSG_OUTAGE, .volume.slot = restart.of.slot };
+	struct csv_msg_welcome welcome;
+	struct csv_client *client;
+	enum csv_err err;
+
+	if (!restart.of.lockd)
+		return true;
+	if (csv_client_open(restart.of.run_dir, &hello, OPENING_TICK_MS, &client, &welcome, NULL) != CSV_OK)
+		return false;
+	memcpy(request.volume.uuid, restart.of.uuid, sizeof(restart.of.uuid));
+	err = csv_client_call(client, &request, OPENING_TICK_MS, NULL, NULL, NULL);
+	csv_client_close(client);
+	return err == CSV_OK;
+}
+
 bool csv_restart_waits_for_lun(void)
 {
 	bool restarting;
 
 	pthread_mutex_lock(&restart.lock);
-	restarting = restart.extend != NULL;
+	restarting = restart.under_way;
 	if (restarting) {
-		restart.extend();
+		restart.of.extend();
 		send_restart(CSV_UNREACH);
 	}
 	pthread_mutex_unlock(&restart.lock);
@@ -120,7 +136,7 @@ bool csv_restart_waits_for_lun(void)
 static void end_waiting(void)
 {
 	pthread_mutex_lock(&restart.lock);
-	restart.extend = NULL;
+	restart.under_way = false;
 	pthread_mutex_unlock(&restart.lock);
 }
 

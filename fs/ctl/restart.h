@@ -14,13 +14,22 @@
  */
 void csv_link_keep(struct csv_mount *m, void (*hold)(int fd));
 
-/*
- * Tells csvlockd of the crash on the inherited connection, or on none if `lockd` is 0.  extend() gives the keeper's time
- * anew.  `m` needs only its slot and incarnation.
- */
-void csv_restart_begin(int lockd, const struct csv_mount *m, void (*extend)(void), uint64_t until_ns);
-/* While this is on, and until `until_ns`, the restart counts as waiting for the LUN. */
+struct csv_restart {
+	int lockd; /* the inherited connection; 0: the mount has no csvlockd */
+	const char *run_dir;
+	uint8_t uuid[16];
+	uint32_t slot;
+	uint64_t incarnation;
+	void (*extend)(void);	/* gives the keeper's time anew */
+	bool (*may_wait)(void); /* for the LUN */
+};
+
+/* Tells csvlockd of the crash. */
+void csv_restart_begin(const struct csv_restart *r);
+/* While this is on, and may_wait() agrees, the restart counts as waiting for the LUN. */
 void csv_restart_opens_lun(bool yes);
+/* True if no other node reaches the LUN.  A successor's link does not know that yet, so this asks csvlockd. */
+bool csv_restart_in_outage(void);
 /* Asks csvlockd and the keeper for more time, because the LUN keeps the restart waiting.  False: none is under way.  Any thread. */
 bool csv_restart_waits_for_lun(void);
 

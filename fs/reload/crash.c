@@ -23,6 +23,7 @@
 #include "fs/fuse/sync.h"
 #include "fs/lock/kernel.h"
 #include "fs/reload/keeper.h"
+#include "lib/bdev/guard.h"
 #include "lib/bug.h"
 #include "lib/reload.h"
 
@@ -30,6 +31,7 @@
 
 static struct keeper_orders orders;
 static struct repeats *repeats;
+static unsigned path_timeout_ms, outage_ms;
 
 bool csv_crash_is_successor(void)
 {
@@ -91,18 +93,36 @@ static enum csv_err restore(struct csv_mount *m, struct csv_reload *r, struct cs
 	return csv_fs_state(&m->fs);
 }
 
-void crash_extend_deadline(void)
+static void extend_deadline(void)
 {
 	keeper_memory()->deadline_ns = csv_stats_now_ns() + CSV_RESTART_MS * 1000000ull;
 }
 
-/* A successor cannot know whether other nodes reach the LUN, unless there are none. */
-uint64_t crash_path_deadline(const struct reload_head *head)
+/* The same limits as for a mount that loses its path, counted from the crash. */
+static bool may_wait_for_lun(void)
 {
-	const struct csv_mount_opts *o = &head->opts;
-	uint64_t ms = !head->fd[RELOAD_FD_LOCKD] && o->outage_ms ? o->outage_ms : o->path_timeout_ms;
+	struct keeper_memory *k = keeper_memory();
+	uint64_t since = k->paused_ns / 1000000, now = csv_stats_now_ns() / 1000000;
 
-	return keeper_memory()->paused_ns + ms * 1000000;
+	if (outage_ms && csv_restart_in_outage())
+		k->outage_seen_ms = now;
+	return now < since + path_timeout_ms ||
+	       csv_guard_outlasts(since, k->outage_seen_ms, now, path_timeout_ms, outage_ms);
+}
+
+void crash_announce(const struct reload_head *head, const struct csv_mount *m)
+{
+	struct csv_restart r = { .lockd = head->fd[RELOAD_FD_LOCKD],
+				 .run_dir = head->opts.run_dir,
+				 .slot = m->slot,
+				 .incarnation = m->incarnation,
+				 .extend = extend_deadline,
+				 .may_wait = may_wait_for_lun };
+
+	memcpy(r.uuid, head->uuid, sizeof(r.uuid));
+	path_timeout_ms = head->opts.path_timeout_ms;
+	outage_ms = head->opts.outage_ms;
+	csv_restart_begin(&r);
 }
 
 /*
@@ -119,9 +139,9 @@ static bool is_path_error(enum csv_err err, const struct csv_mount *m)
 }
 
 /* The mount would have waited for a lost path too.  A new process starts with nothing half open. */
-static void wait_for_path(const struct reload_head *head, struct keeper_memory *k)
+static void wait_for_path(struct keeper_memory *k)
 {
-	if (csv_stats_now_ns() > crash_path_deadline(head))
+	if (!may_wait_for_lun())
 		return;
 	csv_restart_waits_for_lun();
 	k->waits_for_path = true;
@@ -163,7 +183,7 @@ void csv_crash_resume(struct csv_mount *m, void (*open_log)(const struct csv_mou
 	if (is_path_error(err, m) && !keeper_memory()->waits_for_path)
 		csv_warn("the restart waits for the LUN: %s", why.text);
 	if (is_path_error(err, m))
-		wait_for_path(&r->head, keeper_memory());
+		wait_for_path(keeper_memory());
 	give_up(&r->head, &why);
 }
 

@@ -23,6 +23,8 @@
 #include "lib/shm.h"
 
 #define IN_A_ROW_MAX 10u
+#define DYING_TICK_MS 500
+#define DYING_TICKS 2u
 #define HEALTHY_NS 10000000000ull /* a process that crashes by itself sooner than this has not been a success */
 #define ORDERS_SIZE (sizeof(KEEPER_VARIABLE) + (size_t)12 * (2 + RELOAD_FDS))
 
@@ -152,24 +154,52 @@ static void close_others(const struct keeper_orders *o)
 	}
 }
 
-/* Returns whether it had to kill the process.  A deadline is set before a keeper starts, and never comes sooner. */
-static bool wait_for_end(int process, const struct keeper_memory *k)
+/* True if no thread of the process will run its program again.  An exec can look the same. */
+static bool is_dying(pid_t pid)
 {
-	struct pollfd end = { .fd = process, .events = POLLIN };
+	char line[128];
+	bool dying = false;
+	FILE *status;
+
+	snprintf(line, sizeof(line), "/proc/%d/status", (int)pid);
+	status = fopen(line, "re");
+	while (status && !dying && fgets(line, sizeof(line), status))
+		dying = !strncmp(line, "State:\tZ", 8) || !strcmp(line, "CoreDumping:\t1\n");
+	if (status)
+		fclose(status);
+	return dying;
+}
+
+/*
+ * Returns whether it had to kill the process.  A deadline is set before a keeper starts, and never comes sooner.
+ *
+ * A thread that waits for a kernel disk without a path keeps a killed process from ending, for minutes by default.  The
+ * successor starts anyway, to keep the locks and to make the kernel fail that request.  O_EXCL holds it back until
+ * then.
+ */
+static bool wait_for_end(const struct keeper_orders *o, const struct keeper_memory *k)
+{
+	struct pollfd end = { .fd = o->fd[RELOAD_FD_PROCESS], .events = POLLIN };
 	bool killed = false;
 
-	for (;;) {
+	for (unsigned dying = 0; dying < DYING_TICKS;) {
 		uint64_t deadline_ns = killed ? 0 : k->deadline_ns, now_ns = csv_stats_now_ns();
+		int ms = k->lun_in_kernel ? DYING_TICK_MS : -1;
 
 		if (CSV_LIE("KEEPER", "late"))
 			now_ns += CSV_RESTART_MS * 1000000ull;
 		if (deadline_ns && now_ns >= deadline_ns) {
-			syscall(SYS_pidfd_send_signal, process, SIGKILL, NULL, 0);
+			syscall(SYS_pidfd_send_signal, end.fd, SIGKILL, NULL, 0);
 			killed = true;
-		} else if (poll(&end, 1, deadline_ns ? (int)((deadline_ns - now_ns) / 1000000 + 1) : -1) > 0) {
-			return killed;
+			continue;
 		}
+		if (deadline_ns && ms < 0)
+			ms = (int)((deadline_ns - now_ns) / 1000000 + 1);
+		if (poll(&end, 1, ms) > 0)
+			break;
+		dying = k->lun_in_kernel && is_dying(o->parent) && (killed || !k->deadline_ns) ? dying + 1 : 0;
 	}
+	return killed;
 }
 
 /* In a reload, each of the two programs has a keeper.  The token says whose state is true. */
@@ -212,7 +242,7 @@ void keeper_main(struct keeper_orders *o)
 	close_others(o);
 	if (chdir("/") || csv_shm_inherit(o->fd[RELOAD_FD_MEMORY]) || !(k = keeper_memory()))
 		_exit(csv_err_exit(CSV_INTERNAL));
-	killed = wait_for_end(o->fd[RELOAD_FD_PROCESS], k);
+	killed = wait_for_end(o, k);
 	if (!is_in_charge(o, k))
 		_exit(0);
 	was_starting = !k->serving_ns;

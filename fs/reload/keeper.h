@@ -40,7 +40,9 @@ struct keeper_memory {
 	int dead_fault;		      /* `fault` of that one */
 	bool after_fault;	      /* there has been one since the old requests were last served */
 	uint64_t paused_ns;	      /* when the last one that served has died */
+	_Atomic uint64_t outage_seen_ms; /* when a successor last heard that no node reaches the LUN */
 	bool waits_for_path;
+	bool lun_in_kernel; /* so a successor cannot open it while a thread of its predecessor is left */
 	bool background;
 	enum keeper_verdict verdict;
 	char arguments[16384]; /* of csvfs, each with its NUL, and then an empty one */

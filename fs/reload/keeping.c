@@ -267,6 +267,7 @@ void keeping_start(struct csv_mount *m, int token)
 		csv_mount_refresh(m);
 	} else {
 		keeper_memory()->restarts = m->restarts;
+		keeper_memory()->lun_in_kernel = !strncmp(m->opts.lun, "/dev/", strlen("/dev/"));
 		keeper_memory()->serving_ns = csv_stats_now_ns();
 		self.wanted = keeper_memory()->background = !m->opts.foreground;
 		self.orders.role = token ? KEEPER_WAITS_NEW : KEEPER_WAITS;

@@ -265,7 +265,7 @@ enum csv_err reload_mount_restore(struct csv_mount *m, const struct reload_head 
 
 	if (head->crashed) {
 		TRY(csv_state_get(s, &mount_table, m));
-		csv_restart_begin(head->fd[RELOAD_FD_LOCKD], m, crash_extend_deadline, crash_path_deadline(head));
+		crash_announce(head, m);
 	}
 	csv_restart_opens_lun(true);
 	csv_bdev_inherit(access);

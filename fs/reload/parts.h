@@ -119,10 +119,8 @@ enum csv_err reload_probe(const struct reload_head *head, struct csv_why *why);
 void reload_mount_describe(struct csv_mount *m, struct csv_state *s);
 void reload_mount_save(struct csv_mount *m, struct csv_state *s);
 enum csv_err reload_mount_restore(struct csv_mount *m, const struct reload_head *head, struct csv_state *s);
-/* Gives a successor the whole time for a restart again (crash.c). */
-void crash_extend_deadline(void);
-/* Until when a successor waits for the LUN, by the monotonic clock. */
-uint64_t crash_path_deadline(const struct reload_head *head);
+/* Tells csvlockd of the crash (crash.c).  `m` needs only its slot and incarnation. */
+void crash_announce(const struct reload_head *head, const struct csv_mount *m);
 
 /* locks.c */
 /* If no lock is in use or on its way, none changes its mode from now on, and the result is true. */

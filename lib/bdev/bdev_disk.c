@@ -3,6 +3,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "lib/bdev/disk_impl.h"
 #include "lib/scsi/pr.h"
@@ -279,6 +280,8 @@ static enum csv_err disk_capacity(struct csv_bdev *dev, uint64_t *size)
 	enum csv_err err = csv_bdev_look_size(d->inner);
 
 	*size = csv_bdev_size(d->inner);
+	if (d->trail)
+		d->trail->geo.size = *size;
 	return err;
 }
 
@@ -303,6 +306,8 @@ static void disk_take_over(struct csv_bdev *dev)
 	d->unknown_writes = true;
 	csv_disk_want_check(d, "ending the session of the crashed csvfs");
 	pthread_mutex_unlock(&d->lock);
+	if (d->route.relay) /* a redirected node shows the reason for as long as that lasts */
+		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, "no portal answered when csvfs restarted");
 	pthread_mutex_unlock(&d->pr_lock);
 }
 
@@ -393,7 +398,8 @@ enum csv_err csv_disk_new(struct csv_bdev *inner, bool rdonly, bool cached, cons
 	csv_list_init(&d->flushed);
 	init_locks(d);
 	csv_guard_init(&d->guard, &d->dev, &csv_disk_guard_ops, &d->lock, &d->changed);
-	d->paths.look(d);
+	if (!paths->down)
+		d->paths.look(d);
 	for (unsigned i = 0; i < d->npaths; i++)
 		d->dev.geo.reset_is_proof |= d->path[i]->tgtd;
 	started = !csv_thread_start(&d->thread, csv_disk_thread, d);
@@ -422,34 +428,91 @@ static bool has_reservations(struct csv_bdev *dev)
 	return err != CSV_NOTSUP;
 }
 
-enum csv_err csv_bdev_disk_open(const char *path, unsigned flags, struct csv_bdev **dev, struct csv_why *why)
+/* With a relay, `inner` is known to be a SCSI disk whose paths are all down. */
+static enum csv_err wrap(struct csv_bdev *inner, const char *path, unsigned flags, const struct csv_relay *relay,
+			 struct csv_bdev **dev, struct csv_why *why)
 {
-	bool rdonly = flags & CSV_BDEV_RDONLY, cached;
-	struct csv_bdev *inner, *disk;
+	bool rdonly = flags & CSV_BDEV_RDONLY, cached, opened;
 	struct disk_paths paths;
-	enum csv_err err = csv_bdev_file_open(path, flags, &inner, why);
+	struct disk_dev *d;
+	enum csv_err err = csv_disk_sg_paths(path, rdonly, relay != NULL, &paths, &cached);
 
-	if (err != CSV_OK)
-		return err;
-	err = csv_disk_sg_paths(path, rdonly, &paths, &cached);
 	if (err == CSV_NOTSUP) {
 		*dev = inner; /* a file, or a device without reservations */
 		return CSV_OK;
 	}
 	if (err == CSV_OK)
-		err = csv_disk_new(inner, rdonly, cached, &paths, &disk);
+		err = csv_disk_new(inner, rdonly, cached, &paths, dev);
 	if (err != CSV_OK) {
 		csv_bdev_close(inner);
 		return csv_fail(why, err, NULL, "cannot prepare %.150s: %s", path, csv_err_text(err));
 	}
-	*dev = disk;
-	if (!has_reservations(disk)) {
-		csv_bdev_close(disk);
-		return csv_bdev_file_open(path, flags, dev, why);
-	}
-	if (!(flags & CSV_BDEV_EXCLUSIVE) || (((struct disk_dev *)disk)->trail = csv_bdev_trail_open()))
+	if (!relay)
 		return CSV_OK;
-	csv_bdev_close(disk);
-	*dev = NULL;
-	return csv_fail(why, CSV_NOMEM, NULL, "not enough memory to open %.150s", path);
+	d = (struct disk_dev *)*dev;
+	pthread_mutex_lock(&d->pr_lock);
+	opened = csv_disk_open_relay(d, relay, 0);
+	if (opened)
+		csv_disk_look(d);
+	pthread_mutex_unlock(&d->pr_lock);
+	if (opened)
+		return CSV_OK;
+	csv_bdev_close(*dev);
+	return csv_fail(why, CSV_UNREACH, NULL, "%.150s answers neither directly nor through a relay", path);
+}
+
+/*
+ * C4 holds through a relay too.  The kernel checks O_EXCL before it asks the driver, so a disk that is refused for
+ * being offline has no request of the dead process left.
+ */
+static enum csv_err open_for_mount(const char *path, unsigned flags, struct csv_bdev_trail *trail,
+				   struct csv_bdev **dev, struct csv_why *why)
+{
+	struct csv_bdev *inner;
+	struct csv_relay relay;
+	struct stat st;
+	bool relayed =
+	    csv_bdev_inherited.crashed && !stat(path, &st) && csv_disk_successor_needs_relay(st.st_rdev, trail, &relay);
+	enum csv_err err = csv_bdev_file_open(path, flags, &inner, why);
+
+	if (err == CSV_NOENT && relayed) {
+		csv_why_init(why);
+		err = csv_disk_offline_open(path, flags, &inner);
+	}
+	if (err != CSV_OK)
+		return err;
+	if (relayed) {
+		inner->geo = trail->geo;
+		trail->relayed = true;
+	}
+	return wrap(inner, path, flags, relayed ? &relay : NULL, dev, why);
+}
+
+enum csv_err csv_bdev_disk_open(const char *path, unsigned flags, struct csv_bdev **dev, struct csv_why *why)
+{
+	struct csv_bdev_trail *trail = NULL;
+	struct csv_bdev *disk;
+	enum csv_err err;
+
+	if ((flags & CSV_BDEV_EXCLUSIVE) && !(trail = csv_bdev_trail_open()))
+		return csv_fail(why, CSV_NOMEM, NULL, "not enough memory to open %.150s", path);
+	err = trail ? open_for_mount(path, flags, trail, &disk, why) : csv_bdev_file_open(path, flags, &disk, why);
+	if (err == CSV_OK && !trail)
+		err = wrap(disk, path, flags, NULL, &disk, why);
+	if (err == CSV_OK && disk->ops == &disk_ops && !has_reservations(disk)) {
+		csv_bdev_close(disk);
+		err = csv_bdev_file_open(path, flags, &disk, why);
+	}
+	if (err == CSV_OK && disk->ops == &disk_ops && trail) {
+		struct disk_dev *d = (struct disk_dev *)disk;
+
+		trail->geo = disk->geo;
+		d->trail = trail;
+		csv_guard_set_trail(&d->guard, trail, csv_bdev_inherited.crashed);
+	} else {
+		csv_bdev_trail_close(trail);
+	}
+	if (err == CSV_OK)
+		*dev = disk;
+	return err;
 }

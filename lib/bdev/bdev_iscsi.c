@@ -447,7 +447,8 @@ static enum csv_err open_trail(struct iscsi_dev *d, struct csv_why *why)
 	if (!d->trail)
 		return csv_fail(why, CSV_NOMEM, NULL, "out of memory");
 	d->inherited = csv_bdev_inherited.isid != 0;
-	d->succeeds = d->route.uses_trail = csv_bdev_inherited.crashed;
+	d->succeeds = csv_bdev_inherited.crashed;
+	csv_guard_set_trail(&d->guard, d->trail, d->succeeds);
 	if (!d->succeeds)
 		return CSV_OK;
 	d->isid = d->trail->isid;

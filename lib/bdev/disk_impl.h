@@ -51,6 +51,7 @@ struct disk_paths {
 	void (*close)(void *data);
 	void *data;
 	dev_t rdev;                 /* of the disk or the multipath device; 0: none */
+	bool down;                  /* no path answered at the open, so look() might hang */
 };
 
 /* Redirected I/O. */
@@ -142,6 +143,8 @@ unsigned csv_disk_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV
 void csv_disk_watch_route(struct disk_dev *d);
 /* True if the disk has iSCSI sessions and none is logged in. */
 bool csv_disk_direct_is_down(struct disk_dev *d);
+/* True if no portal of the disk answers, and *relay from the trail works.  The kernel is then hurried off the path. */
+bool csv_disk_successor_needs_relay(dev_t rdev, const struct csv_bdev_trail *trail, struct csv_relay *relay);
 /* Those of csv_bdev_ops. */
 enum csv_err csv_disk_claim_session(struct csv_bdev *dev, const char *node);
 void csv_disk_end_session(struct csv_bdev *dev, uint64_t isid);
@@ -184,8 +187,15 @@ enum csv_err csv_disk_test_ready(struct disk_dev *d);
 /* What a new port is to know: attentions go to the device, what was reserved. */
 void csv_disk_port_init(struct disk_dev *d, struct csv_scsi_port *port);
 
+/* ---- disk_offline.c ---- */
+/* Stands in for a disk that the kernel has taken offline, and opens it at the first request after its return. */
+enum csv_err csv_disk_offline_open(const char *path, unsigned flags, struct csv_bdev **dev);
+
 /* ---- disk_sg.c ---- */
-/* The paths of an opened block device; NOTSUP: it is no SCSI disk and no multipath device. */
-enum csv_err csv_disk_sg_paths(const char *path, bool rdonly, struct disk_paths *paths, bool *cached);
+/*
+ * The paths of an opened block device; NOTSUP: it is no SCSI disk and no multipath device.  `down`: the caller knows that
+ * it is one, and that a command would hang.
+ */
+enum csv_err csv_disk_sg_paths(const char *path, bool rdonly, bool down, struct disk_paths *paths, bool *cached);
 
 #endif

@@ -31,15 +31,20 @@ static unsigned count_sessions(const struct disk_session *list, unsigned n, enum
 	return count;
 }
 
-unsigned csv_disk_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE])
+static unsigned list_portals(dev_t rdev, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE])
 {
 	struct disk_session sessions[DISK_SESSIONS];
-	unsigned all = csv_disk_sessions(((struct disk_dev *)dev)->paths.rdev, sessions), n = 0;
+	unsigned all = csv_disk_sessions(rdev, sessions), n = 0;
 
 	for (unsigned i = 0; i < all; i++)
 		if (csv_disk_session_state(&sessions[i]) == DISK_SESSION_UP)
 			n += csv_disk_session_portal(&sessions[i], list[n]);
 	return n;
+}
+
+unsigned csv_disk_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE])
+{
+	return list_portals(((struct disk_dev *)dev)->paths.rdev, list);
 }
 
 /* A login as the initiator of session `s`, on the route in use.  The caller erases it. */
@@ -106,7 +111,7 @@ void csv_disk_end_session(struct csv_bdev *dev, uint64_t isid)
 	if (!n || csv_disk_has_session(isid))
 		return;
 	pthread_mutex_lock(&d->pr_lock);
-	if (copy_login(d, &sessions[0], &login)) {
+	if (copy_login(d, &sessions[0], &login) && !(d->route.relay && login.isid == isid)) {
 		login.isid = isid;
 		csv_iscsi_end_session(&login, true);
 	}
@@ -261,10 +266,10 @@ static uint64_t ping(struct disk_dev *d, unsigned every_ms)
 }
 
 /* A slow target still accepts connections. */
-static bool a_portal_answers(struct disk_dev *d)
+static bool a_portal_answers(dev_t rdev)
 {
 	char portals[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE];
-	unsigned n = csv_disk_portals(&d->dev, portals);
+	unsigned n = list_portals(rdev, portals);
 
 	for (unsigned i = 0; i < n; i++)
 		if (csv_tcp_answers(portals[i], CSV_RELAY_STEP_MS))
@@ -295,16 +300,32 @@ static void hurry(const struct disk_session *sessions, unsigned n)
 	}
 }
 
-static void watch_direct(struct disk_dev *d, const struct disk_session *sessions, unsigned n)
+bool csv_disk_successor_needs_relay(dev_t rdev, const struct csv_bdev_trail *trail, struct csv_relay *relay)
 {
-	bool has_relays = !d->route.forbidden && csv_guard_relay(&d->guard, 0, NULL);
-	uint64_t silence = csv_guard_has_owner(&d->guard) ? ping(d, has_relays ? 0 : IDLE_PING_MS) : 0;
+	struct disk_session sessions[DISK_SESSIONS];
+	unsigned n = trail->nrelays ? csv_disk_sessions(rdev, sessions) : 0;
+
+	if (!n || a_portal_answers(rdev))
+		return false;
+	for (unsigned i = 0; csv_bdev_trail_relay(trail, i, relay) > i; i++) {
+		if (csv_relay_works(relay)) {
+			hurry(sessions, n);
+			return true;
+		}
+	}
+	return false;
+}
+
+/* A successor has relays before it has an owner. */
+static void watch_direct(struct disk_dev *d, const struct disk_session *sessions, unsigned n, bool has_relays)
+{
+	uint64_t silence = has_relays ? ping(d, 0) : csv_guard_has_owner(&d->guard) ? ping(d, IDLE_PING_MS) : 0;
 
 	csv_guard_answers(&d->guard, silence < DISK_STALL_MS && !d->route.ping_failed);
 	for (unsigned i = 0; !silence && i < n; i++)
 		csv_disk_session_restore_timeout(&sessions[i]);
 	if (!has_relays || silence < SILENCE_MS || !count_sessions(sessions, n, DISK_SESSION_UP) ||
-	    a_portal_answers(d) || !a_relay_works(d))
+	    a_portal_answers(d->paths.rdev) || !a_relay_works(d))
 		return;
 	d->route.hurrying = true;
 	csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, "the target does not answer");
@@ -340,6 +361,7 @@ void csv_disk_watch_route(struct disk_dev *d)
 {
 	struct disk_session sessions[DISK_SESSIONS];
 	unsigned hold_ms = csv_guard_return_hold(&d->guard), n;
+	bool has_relays = !d->route.forbidden && csv_guard_note_relays(&d->guard);
 
 	if (!hold_ms)
 		d->route.up_ms = 0;
@@ -347,5 +369,5 @@ void csv_disk_watch_route(struct disk_dev *d)
 	if (hold_ms)
 		watch_relay(d, count_sessions(sessions, n, DISK_SESSION_UP), hold_ms);
 	else if (d->paths.rdev)
-		watch_direct(d, sessions, n);
+		watch_direct(d, sessions, n, has_relays);
 }

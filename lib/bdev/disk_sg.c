@@ -364,7 +364,7 @@ static bool sysfs(dev_t rdev, const char *name, char *buf, size_t size)
 	return read_line(path, buf, size);
 }
 
-enum csv_err csv_disk_sg_paths(const char *path, bool rdonly, struct disk_paths *paths, bool *cached)
+enum csv_err csv_disk_sg_paths(const char *path, bool rdonly, bool down, struct disk_paths *paths, bool *cached)
 {
 	struct sg_lun *l;
 	enum csv_err err;
@@ -384,12 +384,14 @@ enum csv_err csv_disk_sg_paths(const char *path, bool rdonly, struct disk_paths 
 	l->rdev = st.st_rdev;
 	l->rdonly = rdonly;
 	l->multipath = sysfs(st.st_rdev, "dm/uuid", text, sizeof(text)) && !strncmp(text, "mpath-", 6);
-	err = !l->multipath && sysfs(st.st_rdev, "dm/uuid", text, sizeof(text)) ? CSV_NOTSUP : add_paths(l);
+	err = !l->multipath && sysfs(st.st_rdev, "dm/uuid", text, sizeof(text)) ? CSV_NOTSUP
+	      : down								? CSV_OK
+										: add_paths(l);
 	if (err != CSV_OK) {
 		drop_paths(l);
 		free(l);
 		return err;
 	}
-	*paths = (struct disk_paths){ .look = look, .close = close_paths, .data = l, .rdev = st.st_rdev };
+	*paths = (struct disk_paths){ .look = look, .close = close_paths, .data = l, .rdev = st.st_rdev, .down = down };
 	return CSV_OK;
 }

@@ -27,6 +27,7 @@
 
 #include "csv/limits.h"
 #include "csv/timeouts.h"
+#include "lib/bdev/trail.h"
 #include "lib/bug.h"
 #include "lib/invariant.h"
 
@@ -292,6 +293,32 @@ unsigned csv_guard_relay(struct csv_guard *g, unsigned index, struct csv_relay *
 	pthread_mutex_lock(&g->callbacks);
 	if (g->has_owner && g->owner.relay)
 		n = g->owner.relay(g->owner.arg, index, relay);
+	g->uses_trail &= n == 0;
+	if (g->uses_trail)
+		n = csv_bdev_trail_relay(g->trail, index, relay);
+	pthread_mutex_unlock(&g->callbacks);
+	return n;
+}
+
+void csv_guard_set_trail(struct csv_guard *g, struct csv_bdev_trail *trail, bool succeeds)
+{
+	pthread_mutex_lock(&g->callbacks);
+	g->trail = trail;
+	g->uses_trail = succeeds;
+	pthread_mutex_unlock(&g->callbacks);
+}
+
+unsigned csv_guard_note_relays(struct csv_guard *g)
+{
+	unsigned n;
+
+	pthread_mutex_lock(&g->callbacks);
+	n = csv_guard_relay(g, 0, NULL);
+	if (g->trail && !g->uses_trail) {
+		for (unsigned i = 0; i < n && i < CSV_GUARD_RELAYS; i++)
+			csv_guard_relay(g, i, &g->trail->relays[i]);
+		g->trail->nrelays = n;
+	}
 	pthread_mutex_unlock(&g->callbacks);
 	return n;
 }

@@ -70,6 +70,9 @@ struct csv_guard {
 	uint64_t ticked_ms;          /* when the owner last heard that the path is still paused */
 	uint64_t outage_seen_ms;     /* when it last said that no node reaches the LUN; 0: never */
 	uint64_t writes_end_ms;      /* until when a lost session's writes may still land */
+	/* `callbacks` covers these two: */
+	struct csv_bdev_trail *trail; /* NULL: not a mount's device */
+	bool uses_trail;             /* a successor knows only its predecessor's relays, until its owner has some */
 };
 
 /* ---- Decisions.  These take no lock and do no I/O.  Times are milliseconds of the monotonic clock. ---- */
@@ -125,8 +128,12 @@ void csv_guard_begin_wait(struct csv_guard *g, uint64_t now);
 unsigned csv_guard_wait_left(struct csv_guard *g, uint64_t now);
 /* Whether held requests may be sent again once the path is back. */
 bool csv_guard_may_resend(struct csv_guard *g);
-/* The owner's relay(); 0 without one. */
+/* The owner's relay(), or the predecessor's relays; 0 without any. */
 unsigned csv_guard_relay(struct csv_guard *g, unsigned index, struct csv_relay *relay);
+/* `succeeds`: the trail is that of a crashed predecessor. */
+void csv_guard_set_trail(struct csv_guard *g, struct csv_bdev_trail *trail, bool succeeds);
+/* Copies the owner's relays to the trail, because the path may fail just before a crash.  Returns their number. */
+unsigned csv_guard_note_relays(struct csv_guard *g);
 /* How long the direct path must work before I/O returns to it, ms; 0: the state is not REDIRECTED. */
 unsigned csv_guard_return_hold(struct csv_guard *g);
 

@@ -132,7 +132,6 @@ struct iscsi_route {
 	bool was_relayed;           /* the last session */
 	bool moved;                 /* a session of another route may still have the key */
 	bool forbidden;             /* the target does not end a session for a new login (F8) */
-	bool uses_trail;            /* a successor knows only its predecessor's relays, until its owner has some */
 	bool has_relays;            /* the owner knew of one at asked_ms */
 	uint64_t asked_ms;
 	struct iscsi_prober *prober; /* NULL until the first redirect */
@@ -234,7 +233,7 @@ unsigned csv_iscsi_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CS
 /* From now on `direct_works` is set when redirected I/O may return. */
 void csv_iscsi_start_prober(struct iscsi_dev *d);
 void csv_iscsi_stop_prober(struct iscsi_dev *d);
-/* As csv_guard_relay(), but none if the target is unfit for that, and a successor falls back on its predecessor's. */
+/* As csv_guard_relay(), but none if the target is unfit for that. */
 unsigned csv_iscsi_relay(struct iscsi_dev *d, unsigned index, struct csv_relay *relay);
 /* A login as this device's, on its present route.  The caller erases it. */
 void csv_iscsi_copy_login(const struct iscsi_dev *d, struct iscsi_login *login);

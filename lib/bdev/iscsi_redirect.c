@@ -28,28 +28,7 @@ struct iscsi_prober {
 
 unsigned csv_iscsi_relay(struct iscsi_dev *d, unsigned index, struct csv_relay *relay)
 {
-	unsigned n = d->route.forbidden ? 0 : csv_guard_relay(&d->guard, index, relay);
-
-	d->route.uses_trail &= n == 0;
-	if (!d->route.uses_trail || d->route.forbidden || !d->trail->nrelays)
-		return n;
-	n = d->trail->nrelays < CSV_GUARD_RELAYS ? d->trail->nrelays : CSV_GUARD_RELAYS;
-	if (relay)
-		*relay = d->trail->relays[index % n];
-	return n;
-}
-
-/* A successor needs the relays before csvlockd tells it of any, because the path may fail just before a crash. */
-static unsigned note_relays(struct iscsi_dev *d)
-{
-	unsigned n = csv_iscsi_relay(d, 0, NULL);
-
-	if (!d->trail || d->route.uses_trail)
-		return n;
-	for (unsigned i = 0; i < n && i < CSV_GUARD_RELAYS; i++)
-		csv_iscsi_relay(d, i, &d->trail->relays[i]);
-	d->trail->nrelays = n;
-	return n;
+	return d->route.forbidden ? 0 : csv_guard_relay(&d->guard, index, relay);
 }
 
 bool csv_iscsi_may_redirect(struct iscsi_dev *d)
@@ -58,7 +37,7 @@ bool csv_iscsi_may_redirect(struct iscsi_dev *d)
 
 	if (d->turn_ms - r->asked_ms >= ASK_MS) {
 		r->asked_ms = d->turn_ms;
-		r->has_relays = note_relays(d) > 0;
+		r->has_relays = !r->forbidden && csv_guard_note_relays(&d->guard) > 0;
 	}
 	return r->has_relays || r->relayed;
 }

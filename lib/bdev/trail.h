@@ -11,12 +11,14 @@
 
 struct csv_bdev_trail {
 	_Atomic bool relayed; /* a session through a relay may have writes, or a registration */
+	unsigned nrelays;     /* that could take over */
+	struct csv_relay relays[CSV_GUARD_RELAYS];
+	/* a kernel disk only: */
+	struct csv_bdev_geometry geo;
 	/* libiscsi only: */
 	uint64_t isid;
 	bool offers_chap, no_relays;
 	_Atomic unsigned writes; /* that may be under way, in this session or a lost one */
-	unsigned nrelays;	 /* that could take over */
-	struct csv_relay relays[CSV_GUARD_RELAYS];
 	char writes_at[144]; /* the session that has carried writes last */
 	struct csv_relay relay;
 	unsigned choice;
@@ -31,6 +33,18 @@ static inline struct csv_bdev_trail *csv_bdev_trail_open(void)
 static inline void csv_bdev_trail_close(struct csv_bdev_trail *trail)
 {
 	csv_shm_unmap(trail, sizeof(*trail));
+}
+
+/* As csv_bdev_guard.relay. */
+static inline unsigned csv_bdev_trail_relay(const struct csv_bdev_trail *trail, unsigned index, struct csv_relay *relay)
+{
+	unsigned n = trail->nrelays < CSV_GUARD_RELAYS ? trail->nrelays : CSV_GUARD_RELAYS;
+
+	if (n && relay) {
+		*relay = trail->relays[index % n];
+		relay->node[sizeof(relay->node) - 1] = relay->address[sizeof(relay->address) - 1] = 0;
+	}
+	return n;
 }
 
 #endif

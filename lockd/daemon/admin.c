@@ -290,6 +290,12 @@ void csv_admin_request(struct csv_peer *p, const struct csv_msg *msg)
 		csv_paths_list_redirected(p, msg->seq);
 		csv_blockers_request(p, msg->seq);
 		break;
+	case CSV_MSG_OUTAGE:
+		if (csv_paths_outage(p->daemon, msg->volume.uuid, msg->volume.slot))
+			finish(p, msg->seq, CSV_OK);
+		else
+			csv_peer_error(p, msg->seq, CSV_AGAIN, "another node may reach the LUN");
+		break;
 	case CSV_MSG_COUNTERS:
 		csv_timing_answer(p, msg->seq);
 		break;

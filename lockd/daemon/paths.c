@@ -65,6 +65,23 @@ const char *csv_paths_dependent(const struct csv_peer *fs)
 	return redirected;
 }
 
+bool csv_paths_outage(struct csv_daemon *d, const uint8_t *uuid, uint32_t slot)
+{
+	const struct csv_known_path *k = NULL;
+	struct csv_msg_view view = { 0 };
+	int others;
+
+	if (d->machine)
+		csv_machine_view(d->machine, uuid, &view);
+	if (slot >= CSV_SLOTS_MAX || !(view.live >> slot & 1))
+		return false;
+	others = __builtin_popcountll(view.live) - 1;
+	while ((k = csv_paths_next(uuid, k)))
+		others -= k->nodeid != d->conf.machine.nodeid &&
+			  (k->path.state == CSV_ROUTE_LOST || k->path.state == CSV_ROUTE_RESTARTING);
+	return others <= 0;
+}
+
 /* Users without root may ask, so the answer must not contain the relay's secret. */
 void csv_paths_list_redirected(struct csv_peer *admin, uint64_t seq)
 {

@@ -36,6 +36,8 @@ const struct csv_known_path *csv_paths_next(const uint8_t *uuid, const struct cs
 enum csv_route csv_paths_route(const struct csv_peer *fs);
 /* The name of a redirected node that has no other relay than this mount, or NULL. */
 const char *csv_paths_dependent(const struct csv_peer *fs);
+/* True if the slot is live, and every other live mount of the volume has reported that it has no path. */
+bool csv_paths_outage(struct csv_daemon *d, const uint8_t *uuid, uint32_t slot);
 /* Sends a REDIRECT_ITEM for each redirected mount of the other nodes. */
 void csv_paths_list_redirected(struct csv_peer *admin, uint64_t seq);
 

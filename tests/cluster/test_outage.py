@@ -9,11 +9,11 @@ from harness import csvfs
 from harness.instance import MOUNT_POINT
 from test_redirect import life
 
-PATH_TIMEOUT_S, RESTART_S = 120, 20
+PATH_TIMEOUT_S = 120
 
 
 def test_io_waits_while_no_node_reaches_the_lun(cluster, place):
-    """n3 has set its path_timeout, and fails. n1 crashes meanwhile, and its restart outlasts its usual limit."""
+    """n3 has set its path_timeout, and fails. n1 crashes at the start, and its successor waits as n2 does."""
     one, two, three = cluster.nodes
     csvfs.csvadm(three, ["umount", MOUNT_POINT])
     options = f"{csvfs.mount_options(three)},path_timeout={PATH_TIMEOUT_S}"
@@ -27,11 +27,10 @@ def test_io_waits_while_no_node_reaches_the_lun(cluster, place):
         cluster.target.stop()
         for agent in (first, second):
             agent.write_behind("disk", ["new".ljust(4096)])
-        time.sleep(PATH_TIMEOUT_S - RESTART_S)
         crash(one)
         crashed = time.monotonic()
-        cluster.wait_until("n3 to fail", lambda: volume(three)["state"] == "failed", PATH_TIMEOUT_S, every=2)
-        time.sleep(max(5, crashed + RESTART_S + 5 - time.monotonic()))
+        cluster.wait_until("n3 to fail", lambda: volume(three)["state"] == "failed", 2 * PATH_TIMEOUT_S, every=2)
+        time.sleep(max(5, crashed + PATH_TIMEOUT_S + 5 - time.monotonic()))
         assert volume(two)["state"] == "paused"
         cluster.target.start()
         for agent in (first, second):

@@ -3,10 +3,14 @@
 import time
 
 import redirect
-from commands import findings
+from agents import Agent, Recorder
+from commands import adm, findings
 from commands import volume as status
+from daemons import crash
 from disks import Disk
 from harness import csvfs
+from harness.instance import MOUNT_POINT
+from records import RECORDS, SIZE, SLOTS
 from test_disk_volume import FileWriter, key, number_in, volume  # noqa: F401
 
 TIMEOUT = "cat /sys/class/iscsi_session/session*/recovery_tmo"
@@ -53,3 +57,29 @@ def test_redirect_and_return(volume):  # noqa: F811
         one.run(["sh", "-c", 'echo idle >"$0" && sync "$0"', writer.path])
         assert two.run(["cat", writer.path]).stdout == "idle\n"
     assert status(one)["incarnation"] == life
+
+
+def test_crash_without_the_direct_path(volume):  # noqa: F811
+    """At the first crash the kernel still holds the writer's requests. At the second it has taken the disk offline."""
+    one, two, _ = volume.nodes
+    life, image = status(one)["incarnation"], f"{MOUNT_POINT}/crashed.img"
+    with redirect.addresses(volume):
+        one.run(["fallocate", "-l", SIZE * SLOTS, image])
+        with Recorder(one, "image", image) as recorder:
+            recorder.wait_more(RECORDS)
+            time.sleep(2)  # csvfs notes the relays for its successor once a second
+            volume.lun_cut("n1")
+            for _ in range(2):
+                crash(one)
+                redirect.wait_redirected(volume, one)
+                recorder.wait_more(RECORDS)
+            volume.lun_heal("n1")
+            csvfs.wait_online(one)
+            recorder.wait_more(RECORDS)
+            adm(one, "node", "reload")
+            recorder.wait_more(RECORDS)
+            last = recorder.acked()
+    with Agent(two) as reader:
+        assert reader.lost("image", image, last) == []
+    assert status(one)["incarnation"] == life
+    assert registrations(volume, key(one)) == 1
