@@ -3,6 +3,7 @@
 import abc
 import contextlib
 import os
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -21,7 +22,7 @@ class HeldWrite:
     """One write that begins with "SLOW". witness/slow-write.c describes the files."""
 
     def __init__(self, folder: Path) -> None:
-        self.armed, self.held = folder / "armed", folder / "held"
+        self.held, self.used = folder / "held", folder / "held.used"
 
     def wait(self) -> None:
         """Waits until the write has reached the backing store."""
@@ -29,7 +30,7 @@ class HeldWrite:
 
     def release(self) -> None:
         """Lets the write go on, and waits until it has landed. Does nothing if no write is held."""
-        self.armed.unlink(missing_ok=True)
+        self.used.touch()
         with contextlib.suppress(FileNotFoundError), open(self.held, "r+b") as file:
             file.write(b"go")
         wait_until("the slow write to land", lambda: not self.held.exists())
@@ -104,8 +105,11 @@ class Target(Box, abc.ABC):
         """Calls spawn_server(), and returns when initiators can log in."""
 
     def spawn_server(self, argv: list) -> None:
-        """The process gets the library for hold_write(), if that has been built."""
-        preload = ["env", f"LD_PRELOAD={SLOW_WRITE}", f"SLOW_WRITE={self.dir}"] if SLOW_WRITE.exists() else []
+        """The process gets the library for hold_write(), if that has been built and the caller has not set it up."""
+        write = HeldWrite(self.dir)
+        write.used.touch()
+        wanted = SLOW_WRITE.exists() and "SLOW_WRITE" not in os.environ
+        preload = ["env", f"LD_PRELOAD={SLOW_WRITE}", f"SLOW_WRITE={write.held}"] if wanted else []
         self.spawn(self.role, preload + argv)
 
     def server(self) -> set[int]:
@@ -133,7 +137,7 @@ class Target(Box, abc.ABC):
         if SLOW_WRITE.name not in Path(f"/proc/{self.pid_of(self.role)}/maps").read_text():
             raise HarnessError(f"the target was started without {SLOW_WRITE}; run make build-common")
         write = HeldWrite(self.dir)
-        write.armed.touch()
+        write.used.unlink()
         try:
             yield write
         finally:
