@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A volume on an array that is unlike tgtd: CHAP, ALUA, no SYNCHRONIZE CACHE (16). All through csvadm and the mount."""
 import json
+import signal
 import subprocess
 from pathlib import Path
 
@@ -128,6 +129,20 @@ def test_one_failed_login_does_not_turn_redirected_io_off(cluster, node, proxy):
     mount(node, lun)
     assert proxy(f"hits {FIRST}") == 1
     assert "redirected I/O is off" not in log.read_text(encoding="utf-8")
+
+
+def test_keys_of_a_killed_check_can_be_removed(cluster, node, proxy):
+    lun = through_proxy(cluster)
+    for again in (["lun", "check", lun, "--takeover"], format_words(cluster, lun)):
+        proxy(f"hold {FIRST} ops=0x8a")
+        with node.popen([BIN / "csvadm", "lun", "check", lun]) as check:
+            cluster.wait_until("the check's first write", lambda: proxy(f"hits {FIRST}"), 30)
+            node.signal(node.named("csvadm"), signal.SIGKILL)
+            check.wait()
+        proxy(f"clear {FIRST}")
+        refused(node, 3, "lun", "check", lun, parts=("another csvadm lun check", "--takeover"))
+        assert "not tested" not in node.run([BIN / "csvadm", *again]).stderr
+        assert adm(node, "lun", "check", lun)["fit"] is True
 
 
 def test_target_that_only_one_host_can_use_is_refused(cluster, node, proxy):

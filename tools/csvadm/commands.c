@@ -207,7 +207,8 @@ const struct csv_command csv_commands[] = {
 		.summary = "Test whether a LUN is fit for a volume",
 		.options = CSV_OPTIONS(
 			{ "destructive", 'd', NULL, "Accept a LUN with foreign content, and test discard on its "
-			  "last MiB. The data there is lost." }),
+			  "last MiB. The data there is lost." },
+			{ "takeover", 't', NULL, "Remove the reservation keys of a check that was killed." }),
 		.example = "csvadm lun check " LUN,
 		.run = csv_cmd_lun_check,
 	},

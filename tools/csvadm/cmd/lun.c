@@ -126,7 +126,8 @@ static enum csv_err refuse_if_used(struct csv_call *c, struct csv_bdev *dev, con
 }
 
 /* Nothing may be left behind: the signals that end a program wait for the end of the probe. */
-static enum csv_err probe(struct csv_call *c, const char *lun, bool foreign_too, bool destructive, json_t **result)
+static enum csv_err probe(struct csv_call *c, const char *lun, bool foreign_too, bool destructive, bool takeover,
+			  json_t **result)
 {
 	static const int ends[] = { SIGINT, SIGTERM, SIGHUP, SIGQUIT };
 	struct csv_bdev *dev;
@@ -141,6 +142,8 @@ static enum csv_err probe(struct csv_call *c, const char *lun, bool foreign_too,
 	err = csv_bdev_open(lun, CSV_BDEV_EXCLUSIVE, &dev, &c->why);
 	if (err != CSV_OK)
 		return err;
+	if (takeover)
+		csv_lun_clear_probes(dev);
 	err = refuse_if_used(c, dev, lun, foreign_too);
 	if (err == CSV_OK) {
 		sigprocmask(SIG_BLOCK, &set, &old);
@@ -157,7 +160,7 @@ static enum csv_err probe(struct csv_call *c, const char *lun, bool foreign_too,
 enum csv_err csv_lun_check_for_format(struct csv_call *c, const char *lun, bool force, bool *checked)
 {
 	json_t *result = NULL;
-	enum csv_err err = probe(c, lun, force, false, &result);
+	enum csv_err err = probe(c, lun, force, false, true, &result);
 	const char *against = json_string_value(json_array_get(json_object_get(result, "against"), 0));
 
 	*checked = err != CSV_BUSY;
@@ -176,13 +179,16 @@ enum csv_err csv_lun_check_for_format(struct csv_call *c, const char *lun, bool 
 
 enum csv_err csv_cmd_lun_check(struct csv_call *c)
 {
-	bool destructive = false;
+	bool destructive = false, takeover = false;
 	enum csv_err err;
+	int opt;
 
-	while (csv_next_option(c) >= 0)
-		destructive = true;
+	while ((opt = csv_next_option(c)) >= 0) {
+		destructive |= opt == 'd';
+		takeover |= opt == 't';
+	}
 	c->what = c->argv[optind];
-	err = probe(c, c->what, destructive, destructive, &c->result);
+	err = probe(c, c->what, destructive, destructive, takeover, &c->result);
 	if (err == CSV_OK && !json_is_true(json_object_get(c->result, "fit")))
 		c->exit_code = 1;
 	return err;

@@ -16,8 +16,6 @@
 #include "lib/env.h"
 #include "tools/csvadm/lun/probing.h"
 
-#define KEY_PREFIX 0xC5F0ull /* neither a slot's (csv_slot_pr_key) nor likely another's */
-
 static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd)
 {
 	struct way *w = port->owner;

@@ -201,6 +201,27 @@ static enum csv_err try_flush(struct probe *p)
 
 /* ---- all of it ------------------------------------------------------------------------------------------ */
 
+/* A mount has a spare key only while its own is registered too. */
+static bool only_probes(const struct csv_pr_status *st)
+{
+	for (unsigned i = 0; i < st->nkeys; i++)
+		if (st->keys[i] >> 48 != KEY_PREFIX && !csv_pr_is_spare_of(st->keys[i], st->keys[i]))
+			return false;
+	return st->nkeys > 0;
+}
+
+void csv_lun_clear_probes(struct csv_bdev *dev)
+{
+	struct csv_pr_status *st = dev->ops->scsi ? calloc(1, sizeof(*st)) : NULL;
+	struct way w;
+
+	csv_probe_way(&w, dev);
+	if (st && csv_pr_status(&w.port, st) == CSV_OK && only_probes(st) &&
+	    csv_pr_register(&w.port, w.key) == CSV_OK && out(&w, CSV_PR_CLEAR, CSV_PR_NONE, 0) != CSV_OK)
+		csv_pr_register(&w.port, 0);
+	free(st);
+}
+
 static enum csv_err nobody_there(struct probe *p, struct csv_why *why)
 {
 	struct csv_pr_status *st = calloc(1, sizeof(*st));
@@ -208,6 +229,10 @@ static enum csv_err nobody_there(struct probe *p, struct csv_why *why)
 
 	if (err != CSV_OK)
 		csv_fail(why, err, "", "the LUN's reservations cannot be read: %s", csv_err_text(err));
+	else if (only_probes(st))
+		err = csv_fail(why, CSV_BUSY, "wait for it, or add --takeover if it was killed",
+			       "another csvadm lun check has registered reservation key 0x%016llx",
+			       (unsigned long long)st->keys[0]);
 	else if (st->nkeys > 0)
 		err = csv_fail(why, CSV_BUSY, "unmount it, or end the program that uses it, first",
 			       "the LUN is in use: reservation key 0x%016llx is registered",

@@ -34,5 +34,7 @@ struct csv_lun_report {
  */
 enum csv_err csv_lun_probe(struct csv_bdev *dev, bool destructive, struct csv_lun_report *r,
 			   struct csv_why *why);
+/* If all registered keys are those of a probe, removes them and their reservation.  A killed probe leaves such keys. */
+void csv_lun_clear_probes(struct csv_bdev *dev);
 
 #endif

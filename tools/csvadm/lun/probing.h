@@ -9,6 +9,8 @@
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
 
 /* A session, and the key that it uses. */
+#define KEY_PREFIX 0xC5F0ull /* neither a slot's (csv_slot_pr_key) nor likely another's */
+
 struct way {
 	struct csv_scsi_port port;
 	struct csv_bdev *dev;
