@@ -184,6 +184,10 @@ static enum csv_err refused(struct iscsi_dev *d, const char *portal, struct csv_
 	case 0x0203:
 		return csv_fail(why, CSV_NOENT, "check the IQN, and that the target admits this initiator",
 				"there is no iSCSI target %.100s at %.60s", d->name.target, portal);
+	case 0x0301: /* LIO also says this of a name that it does not know */
+		return csv_fail(why, CSV_UNREACH, "check the IQN, and that the target is enabled",
+				"cannot reach the iSCSI target %.64s at %.60s: %.60s", d->name.target, portal,
+				reason_of(d));
 	default:
 		return unreachable(d, portal, reason_of(d), why);
 	}

@@ -58,7 +58,8 @@ static unsigned each_blocker(const struct csv_peer *fs, blocker_fn *fn, struct c
 	uint32_t holder;
 
 	/* Without a path of its own, this node has nothing to gain from the others' locks. */
-	if (fs->role != CSV_ROLE_FS || !d->machine || csv_paths_route(fs) == CSV_ROUTE_LOST)
+	if (fs->role != CSV_ROLE_FS || !d->machine || csv_paths_route(fs) == CSV_ROUTE_LOST ||
+	    csv_paths_route(fs) == CSV_ROUTE_RESTARTING)
 		return 0;
 	holder = csv_machine_blocker(d->machine, fs->hello.uuid);
 	while ((k = csv_paths_next(fs->hello.uuid, k))) {

@@ -235,10 +235,10 @@ static enum answer tls(const struct csv_preflight *p, struct text *t)
 	const char *here = csv_fact(p->here, "migration_tls"), *there = csv_fact(p->there, "migration_tls");
 
 	if (!strcmp(here, "unusable") || !strcmp(there, "unusable"))
-		return say(t, BAD,
-			   "%s cannot use its csvfs.conf or its TLS key: " CSV_TLS_KEY_FILE
-			   " must be the same on all nodes, belong to root and have mode 0600",
-			   strcmp(here, "unusable") != 0 ? p->to : "this node");
+		return say(
+		    t, BAD,
+		    "%s cannot use its csvfs.conf or its TLS key; run csvadm doctor there, which names the fault",
+		    strcmp(here, "unusable") != 0 ? p->to : "this node");
 	if (!p->here || !strcmp(here, there))
 		return GOOD;
 	if (*here && *there)
