@@ -34,6 +34,8 @@ static void on_withdraw(void *arg, enum csv_err err, const char *reason)
 
 	csv_error("volume %s is out on this node: %s (%s)", m->sb.name, csv_err_text(err), reason);
 	csv_bdev_stop(m->dev);
+	if (strstr(reason, CSV_ROLLED_BACK))
+		csv_mount_note_rollback(&m->opts);
 	csv_keeper_dismiss();
 	csv_health_out(m, err, reason);
 	if (m->locks)

@@ -255,6 +255,8 @@ void csv_mount_remember(struct csv_mount *m);
 void csv_mount_refresh(struct csv_mount *m);
 /* The same for a successor that has no mount yet, if the file names it as the keeper. */
 void csv_mount_succeed(const struct csv_mount_opts *opts);
+/* J9: keeps csvlockd from mounting the volume again when this process has ended. */
+void csv_mount_note_rollback(const struct csv_mount_opts *opts);
 void csv_mount_forget(struct csv_mount *m);
 /* False: csvlockd has begun this mount, and somebody has given it up since. */
 bool csv_mount_still_wanted(const struct csv_mount *m);

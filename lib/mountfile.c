@@ -124,6 +124,8 @@ static void print(FILE *out, const void *arg)
 	fprintf(out, "\nslot=%u\nincarnation=%u\npid=%d\nstart=%" PRIu64 "\n", f->slot, f->incarnation, (int)f->pid,
 		f->start);
 	fprintf(out, "keeper=%d\nkeeper_start=%" PRIu64 "\n", (int)f->keeper, f->keeper_start);
+	if (f->rolled_back)
+		fprintf(out, "rolled_back=1\n");
 }
 
 enum csv_err csv_mountfile_write(const char *run_dir, const struct csv_mountfile *f)
@@ -196,6 +198,7 @@ static bool take_line(struct csv_mountfile *f, char *line)
 		return sscanf(value, "%d", &f->keeper) == 1;
 	if (!strcmp(line, "keeper_start"))
 		return sscanf(value, "%" SCNu64, &f->keeper_start) == 1;
+	f->rolled_back |= !strcmp(line, "rolled_back");
 	if (!strcmp(line, "pid")) {
 		if (sscanf(value, "%d", &pid) != 1)
 			return false;

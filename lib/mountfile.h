@@ -24,6 +24,7 @@ struct csv_mountfile {
 	uint64_t start;           /* when that process began: field 22 of /proc/PID/stat */
 	pid_t keeper;             /* becomes csvfs if that dies, and a read then returns it as `pid`; 0: none */
 	uint64_t keeper_start;
+	bool rolled_back;         /* the LUN has lost writes (J9), so only an administrator may mount it again */
 };
 
 /* run_dir NULL: CSV_RUN_DIR or /run/csvfs. */

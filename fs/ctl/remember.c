@@ -83,7 +83,7 @@ static bool has_file(const struct csv_mount *m)
 }
 
 /* The rest of the file stays, because a relative path of the LUN cannot be resolved after the mount. */
-static void update_processes(const struct csv_mount_opts *opts, bool known_to_be_ours)
+static void update_processes(const struct csv_mount_opts *opts, bool known_to_be_ours, bool rolled_back)
 {
 	struct csv_mountfile *f = malloc(sizeof(*f));
 	enum csv_err err = CSV_OK;
@@ -91,6 +91,7 @@ static void update_processes(const struct csv_mount_opts *opts, bool known_to_be
 	if (f && csv_mountfile_read(opts->run_dir, opts->dir, f) == CSV_OK &&
 	    (known_to_be_ours || f->pid == getpid())) {
 		name_processes(f);
+		f->rolled_back |= rolled_back;
 		err = csv_mountfile_write(opts->run_dir, f);
 	}
 	if (err)
@@ -102,14 +103,21 @@ void csv_mount_refresh(struct csv_mount *m)
 {
 	pthread_mutex_lock(&lock);
 	if (has_file(m))
-		update_processes(&m->opts, true);
+		update_processes(&m->opts, true, false);
 	pthread_mutex_unlock(&lock);
 }
 
 void csv_mount_succeed(const struct csv_mount_opts *opts)
 {
 	pthread_mutex_lock(&lock);
-	update_processes(opts, false);
+	update_processes(opts, false, false);
+	pthread_mutex_unlock(&lock);
+}
+
+void csv_mount_note_rollback(const struct csv_mount_opts *opts)
+{
+	pthread_mutex_lock(&lock);
+	update_processes(opts, false, true);
 	pthread_mutex_unlock(&lock);
 }
 

@@ -23,7 +23,6 @@
 #include "fs/fuse/sync.h"
 #include "fs/lock/kernel.h"
 #include "fs/reload/keeper.h"
-#include "lib/bdev/guard.h"
 #include "lib/bug.h"
 #include "lib/reload.h"
 

@@ -164,7 +164,10 @@ static enum csv_err check_rollback(struct csv_mount *m, struct csv_why *why)
 {
 	enum csv_err err = csv_witnesses_check(m->witnesses, m->slot, csv_witness_read, m->dev);
 
-	return err == CSV_STALE ? csv_fail(why, err, "", "%s", CSV_ROLLED_BACK) : err;
+	if (err != CSV_STALE)
+		return err;
+	csv_mount_note_rollback(&m->opts);
+	return csv_fail(why, err, "", "%s", CSV_ROLLED_BACK);
 }
 
 /* R3: these are the steps of F2, because the session may be a new one. */

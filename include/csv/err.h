@@ -112,4 +112,9 @@ enum csv_err csv_fail_block(struct csv_why *why, enum csv_err err, uint64_t bloc
 	__attribute__((format(printf, 4, 5)));
 void csv_why_init(struct csv_why *why);
 
+/* The reason with which a volume fails after a rollback (J9).  csvlockd and csvadm recognise it. */
+#define CSV_ROLLED_BACK                                                                                                \
+	"the LUN was rolled back to an older state and has lost writes; stop the VMs, unmount on all nodes, and run "  \
+	"csvadm check"
+
 #endif

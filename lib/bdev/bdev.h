@@ -84,9 +84,11 @@ enum csv_slot_verdict {
 /* Reads one 4096-byte block. */
 typedef enum csv_err (*csv_block_reader)(struct csv_bdev *dev, uint64_t block, void *buf);
 
-#define CSV_ROLLED_BACK                                                                                                \
-	"the LUN was rolled back to an older state and has lost writes; stop the VMs, unmount on all nodes, and run "  \
-	"csvadm check"
+/*
+ * Whether to wait for a path beyond `timeout_ms`.  During an outage of all nodes, failing helps nobody.  When the first of
+ * them is back, this one has `timeout_ms` to follow.  `seen` is the last moment of the outage, or 0.
+ */
+bool csv_guard_outlasts(uint64_t since, uint64_t seen, uint64_t now, unsigned timeout_ms, unsigned outage_ms);
 
 /*
  * Way back after a session loss or reservation conflict (F2).  The device sends

@@ -85,11 +85,6 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 				     const char **reason);
 /* When to give up a path that was lost at `since`. */
 uint64_t csv_guard_deadline(uint64_t since, uint64_t now, unsigned timeout_ms);
-/*
- * Whether to wait on after that deadline.  During an outage of all nodes, failing helps nobody.  When the first of them
- * is back, this one has `timeout_ms` to follow.  `seen` is the last moment of the outage, or 0.
- */
-bool csv_guard_outlasts(uint64_t since, uint64_t seen, uint64_t now, unsigned timeout_ms, unsigned outage_ms);
 /* The pause that follows one of `ms` between two attempts.  The first is CSV_GUARD_BACKOFF_MIN_MS. */
 unsigned csv_guard_next_backoff(unsigned ms);
 /* How long the direct path must work this time.  It doubles if the last return, at `returned_ms`, did not last. */

@@ -242,6 +242,10 @@ static void on_timer(void *arg)
 	if (!still_down(r))
 		return;
 	end_vms(r);
+	if (r->file.rolled_back) {
+		later(r); /* only to see the file go */
+		return;
+	}
 	if (d->machine && csv_machine_quorate(d->machine)) {
 		start(r);
 		return;
@@ -260,8 +264,11 @@ static void down(struct remount *r)
 	if (!r->since)
 		r->since = time(NULL);
 	r->why[0] = 0;
-	csv_error("csvfs (process %d) of volume %s on %s has died; it is mounted again in %u s", (int)r->file.pid,
-		  r->file.volume, r->file.dir, r->pause_s);
+	if (r->file.rolled_back)
+		csv_error("volume %s is not mounted on %s again: %s", r->file.volume, r->file.dir, CSV_ROLLED_BACK);
+	else
+		csv_error("csvfs (process %d) of volume %s on %s has died; it is mounted again in %u s",
+			  (int)r->file.pid, r->file.volume, r->file.dir, r->pause_s);
 	end_vms(r);
 	later(r);
 }
@@ -353,8 +360,10 @@ static void send_state(struct csv_peer *p, uint64_t seq, const struct remount *r
 	snprintf(v->name, sizeof(v->name), "%s", r->file.volume);
 	snprintf(v->mount, sizeof(v->mount), "%.*s", (int)sizeof(v->mount) - 1, r->file.dir);
 	snprintf(v->lun, sizeof(v->lun), "%.*s", (int)sizeof(v->lun) - 1, r->file.lun);
-	snprintf(v->state, sizeof(v->state), "down");
-	if (r->attempt.pid)
+	snprintf(v->state, sizeof(v->state), "%s", r->file.rolled_back ? "failed" : "down");
+	if (r->file.rolled_back)
+		snprintf(v->reason, sizeof(v->reason), "%s", CSV_ROLLED_BACK);
+	else if (r->attempt.pid)
 		snprintf(v->reason, sizeof(v->reason), "csvfs has died and is being started again");
 	else
 		snprintf(v->reason, sizeof(v->reason), "csvfs has died; started again in %ld s%s%.70s",

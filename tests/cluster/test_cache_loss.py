@@ -7,14 +7,15 @@ The last tests also undo flushed writes, which the nodes must notice (J9).
 import errno
 import os
 import subprocess
+import time
 import uuid
 
 import pytest
 
 import records
 from agents import Agent, Recorder
-from commands import adm, volume
-from daemons import crash
+from commands import adm, refused, volume
+from daemons import crash, kill_program
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT, VOLUME
 
@@ -205,7 +206,8 @@ def wait_for_rollback_alarm(cluster, node):
     assert "rolled back" in reason and reason.endswith("run csvadm check")
 
 
-def test_rolled_back_lun_is_not_written(cluster, place, tmp_path):
+@pytest.mark.parametrize("crashes", [False, True])
+def test_rolled_back_lun_is_not_written(cluster, place, tmp_path, crashes):
     """n1 has written since the snapshot.  n2 has only read that, and has been reloaded since."""
     n1, n2, n3 = cluster.nodes
     lun, snapshot = cluster.target.backing_file(1), tmp_path / "snapshot.img"
@@ -218,11 +220,19 @@ def test_rolled_back_lun_is_not_written(cluster, place, tmp_path):
     adm(n2, "node", "reload")
     cluster.target.stop()
     copy_lun(snapshot, lun)
+    if crashes:
+        crash(n1)
     cluster.target.start()
     for node in (n1, n2):
         assert node.run(["sh", "-c", 'echo new >"$0" && sync "$0"', f"{place}/new"], check=False).returncode != 0
         wait_for_rollback_alarm(cluster, node)
+        refused(node, 1, "node", "rejoin", parts=("rolled back",))
+    kill_program(n2, "csvfs")
+    log = n2.dir / "csvlockd.log"
+    cluster.wait_until("csvlockd to leave the volume alone", lambda: "is not mounted on" in log.read_text(), SECONDS)
+    time.sleep(3)  # it would mount the volume again after one second
     for node in (n1, n2):
+        wait_for_rollback_alarm(cluster, node)
         node.run([BIN / "csvadm", "umount", MOUNT_POINT], check=False)
         assert not node.mounted(MOUNT_POINT)
     assert content_of(lun) == content_of(snapshot)

@@ -27,7 +27,8 @@ struct volume {
 struct rejoin {
 	struct volume v[64];
 	unsigned n;
-	bool first; /* this status tells which are out */
+	bool first;	       /* this status tells which are out */
+	char rolled_back[256]; /* the mount point of a volume that must stay out; empty: none */
 };
 
 static bool in_state(const struct csv_msg_volume *v, const char *state)
@@ -47,7 +48,9 @@ static void on_volume(void *arg, const struct csv_msg *msg)
 
 	if (msg->type != CSV_MSG_STATUS_VOLUME || !memchr(now->mount, 0, sizeof(now->mount)))
 		return;
-	if (r->first && is_out(now) && r->n < sizeof(r->v) / sizeof(r->v[0])) {
+	if (r->first && !strncmp(now->reason, CSV_ROLLED_BACK, sizeof(now->reason))) {
+		memcpy(r->rolled_back, now->mount, sizeof(r->rolled_back));
+	} else if (r->first && is_out(now) && r->n < sizeof(r->v) / sizeof(r->v[0])) {
 		struct volume *v = &r->v[r->n++];
 
 		*v = (struct volume){ .slot = now->slot, .incarnation = now->incarnation };
@@ -162,6 +165,10 @@ enum csv_err csv_cmd_node_rejoin(struct csv_call *c)
 	}
 	if (!err)
 		err = wait_back(c, &r);
+	if (!err && *r.rolled_back) {
+		c->what = r.rolled_back;
+		err = csv_fail(&c->why, CSV_IO, NULL, "%s", CSV_ROLLED_BACK);
+	}
 	if (err)
 		return err;
 	c->result = json_object();

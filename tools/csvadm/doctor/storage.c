@@ -156,6 +156,9 @@ static void check_mounted(struct csv_doctor *d, const json_t *volume)
 	else if (!strcmp(state, "redirected"))
 		csv_finding(d, CSV_ERROR, "state", "restore this node's path to the LUN, or drain the node",
 			    "volume %s is redirected %s", name, reason);
+	else if (strstr(reason, CSV_ROLLED_BACK))
+		csv_finding(d, CSV_ERROR, "state", "find out what the array did before you mount the volume again",
+			    "volume %s is %s: %s", name, state, reason);
 	else if (!strcmp(state, "fenced") || !strcmp(state, "failed") || !strcmp(state, "withdrawn"))
 		csv_finding(d, CSV_ERROR, "state", "remove the cause, stop this node's VMs, and run csvadm node rejoin",
 			    "volume %s is %s%s%s", name, state, *reason ? ": " : "", reason);
