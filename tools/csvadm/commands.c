@@ -510,8 +510,8 @@ const struct csv_command csv_commands[] = {
 		.name = "vhd create",
 		.operands = "PATH",
 		.summary = "Create a VHD or VHDX on a volume",
-		.details = "A name that ends in .vhdx or .avhdx gives a VHDX, and any other a VHD. Of these disks, VMs can "
-			   "run only a fixed VHD.",
+		.details = "A name that ends in .vhdx or .avhdx gives a VHDX, and any other a VHD. A VM "
+			   "runs the disk only on a volume, unless it is a fixed VHD.",
 		.options = CSV_OPTIONS(
 			{ "size", 's', "SIZE", "The size of the disk as the guest sees it. Required without --parent." },
 			{ "type", 't', "fixed|dynamic|differencing", "The default is fixed, which reserves all space." },
