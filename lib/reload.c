@@ -146,6 +146,18 @@ static bool wait_for_turn(int lock, int timeout_ms)
 	return true;
 }
 
+static enum csv_err fail_turn(int timeout_ms, struct csv_why *why)
+{
+	return csv_fail(why, CSV_TIMEOUT, "run the command again when that has ended",
+			"another reload has been running for %d s", timeout_ms / 1000);
+}
+
+enum csv_err csv_reload_take_turn(const char *run_dir, int timeout_ms, int *lock, struct csv_why *why)
+{
+	*lock = open_lock(run_dir, "command");
+	return *lock < 0 || wait_for_turn(*lock, timeout_ms) ? CSV_OK : fail_turn(timeout_ms, why);
+}
+
 enum csv_err csv_reload_ask(const char *run_dir, const char *name, const struct csv_reload_request *request,
 			    int timeout_ms, uint32_t *pause_us, struct csv_why *why)
 {
@@ -155,8 +167,7 @@ enum csv_err csv_reload_ask(const char *run_dir, const char *name, const struct 
 	enum csv_err err;
 
 	if (fd >= 0 && !wait_for_turn(turn, timeout_ms))
-		err = csv_fail(why, CSV_TIMEOUT, "run the command again when that has ended",
-			       "another reload has been running for %d s", timeout_ms / 1000);
+		err = fail_turn(timeout_ms, why);
 	else if (fd >= 0 && !connect(fd, (const struct sockaddr *)&address, sizeof(address)))
 		err = exchange(fd, request, timeout_ms, pause_us, why);
 	else if (errno == ENOENT || errno == ECONNREFUSED)

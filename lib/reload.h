@@ -37,6 +37,11 @@ int csv_reload_listen(const char *run_dir, const char *name);
 int csv_reload_accept(int listener, struct csv_reload_request *request);
 /* Sends the answer and closes the connection.  why->err is the result. */
 void csv_reload_answer(int client, const struct csv_why *why, uint64_t pause_ns);
+/*
+ * Waits for other reloads of this node, during which csvlockd can seem not to run.  The caller closes *lock, unless that
+ * is -1.
+ */
+enum csv_err csv_reload_take_turn(const char *run_dir, int timeout_ms, int *lock, struct csv_why *why);
 /* The client's side.  It waits for other clients of that daemon.  NOENT: nobody listens under that name. */
 enum csv_err csv_reload_ask(const char *run_dir, const char *name, const struct csv_reload_request *request,
 			    int timeout_ms, uint32_t *pause_us, struct csv_why *why);

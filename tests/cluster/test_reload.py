@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -351,6 +352,16 @@ def test_csvlockd_crashes_while_shm_is_full(cluster, load):
         cluster.wait_until("n1 to be online", lambda: "online" in n1.run(["csvadm", "status"], check=False).stdout, 20)
         load[0].wait_more(RECORDS)
     assert identity(n1) == before
+
+
+def test_two_commands_both_reload_csvlockd(cluster):
+    """The second begins while the node has no csvlockd."""
+    n1 = cluster.node("n1")
+    before = set(lockd_pids(n1))
+    with ThreadPoolExecutor() as pool:
+        first = pool.submit(adm, n1, "node", "reload")
+        cluster.wait_until("csvlockd to end", lambda: before - set(lockd_pids(n1)), 20, every=0.002)
+        assert [adm(n1, "node", "reload")["csvlockd"], first.result()["csvlockd"]] == ["reloaded"] * 2
 
 
 def test_timeout_holds_behind_another_reload(cluster, stoppable):

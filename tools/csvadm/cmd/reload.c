@@ -221,7 +221,10 @@ enum csv_err csv_cmd_node_reload(struct csv_call *c)
 {
 	struct node n = { .lockd = { .name = CSV_RELOAD_LOCKD, .title = "csvlockd" }, .lock = -1 };
 	enum csv_err err = find_mounts(c, &n);
+	int turn = -1;
 
+	if (!err && c->argc == 1)
+		err = csv_reload_take_turn(c->run_dir, c->timeout_ms, &turn, &c->why);
 	if (!err)
 		err = check_all(c, &n);
 	if (!err) {
@@ -230,6 +233,8 @@ enum csv_err csv_cmd_node_reload(struct csv_call *c)
 	}
 	if (n.lock >= 0)
 		close(n.lock);
+	if (turn >= 0)
+		close(turn);
 	free(n.mounts);
 	return err;
 }
