@@ -185,7 +185,7 @@ static enum csv_err change(struct csv_freq *r)
 	TRY(freq_hold(r, CSV_RES_INODE, r->victim.ino, CSV_EX));
 	/* Wait for this answer first. A request for the lease would stay queued behind its holder after a refusal. */
 	TRY(csv_hold_noqueue(&r->op, csv_res(CSV_RES_OPEN, r->victim.ino), CSV_EX));
-	TRY(freq_hold(r, CSV_RES_LEASE, r->victim.ino, CSV_EX));
+	TRY(reap_hold_lease(r, r->victim.ino));
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
 	TRY(csv_getattr(&r->ctx, r->victim, &r->attr));

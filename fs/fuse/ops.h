@@ -33,6 +33,11 @@ typedef enum csv_err (*reap_remover)(struct csv_freq *r, void *arg);
 enum csv_err reap_remove_name(struct csv_freq *r, struct csv_iref victim, reap_remover remove, void *arg);
 /* reap.c, the end of a body: the request has succeeded; before it is answered, frees the inode if nobody has it open. */
 enum csv_err reap_then_reply(struct csv_freq *r, struct csv_iref victim);
+/*
+ * lease.I in EX, for a request that holds inode.I.  After a handoff a node can have the lease without open.I, and it needs
+ * inode.I to give the lease back.  So the request lets go of its locks once a second.
+ */
+enum csv_err reap_hold_lease(struct csv_freq *r, uint64_t ino);
 
 /* attr.c */
 void op_getattr(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi);

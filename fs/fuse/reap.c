@@ -13,7 +13,15 @@
 #include "lib/log.h"
 
 #define IN_USE_PAUSES 100u /* of 50 ms */
-#define CLOSE_PAUSES 5u	   /* the kernel sends RELEASE after close(2) has returned */
+#define LEASE_TURN_MS 1000u
+#define CLOSE_PAUSES 5u /* the kernel sends RELEASE after close(2) has returned */
+
+enum csv_err reap_hold_lease(struct csv_freq *r, uint64_t ino)
+{
+	enum csv_err err = csv_hold_within(&r->op, csv_res(CSV_RES_LEASE, ino), LEASE_TURN_MS);
+
+	return err == CSV_BUSY ? freq_pause(r) : err == CSV_WAIT ? CSV_OK : err;
+}
 
 /* The other locks that freeing the inode in r->attr takes. BUSY: somebody has it open. */
 static enum csv_err hold_unused(struct csv_freq *r)
@@ -23,7 +31,7 @@ static enum csv_err hold_unused(struct csv_freq *r)
 	if (err != CSV_OK && err != CSV_WAIT)
 		return err;
 	if (r->attr.lease)
-		TRY(freq_hold(r, CSV_RES_LEASE, r->attr.ref.ino, CSV_EX));
+		TRY(reap_hold_lease(r, r->attr.ref.ino));
 	return freq_missing(r);
 }
 

@@ -62,6 +62,27 @@ def opens(agent, path):
     return True
 
 
+@pytest.mark.parametrize("command", [["rm"], [BIN / "csvadm", "vhd", "unmark"]], ids=["rm", "unmark"])
+def test_lease_without_a_handle_is_given_back_beside_a_command(cluster, trio, disks, command):
+    """The command holds the inode and waits for the lease. The destination holds the lease and needs the inode."""
+    n1, n2, _ = cluster.nodes
+    open_all(trio[0], disks[:1])
+    trio[0].pwrite("d0", "data", 0)
+    ident = prepare(cluster, disks[:1])
+    csvadm(n1, "handoff", "commit", ident)
+    trio[0].close("d0")
+
+    def waiting():
+        return [row["resource"] for row in csvadm(n1, "lock", "dump", VOLUME)["locks"] if row["state"] == "waits"]
+
+    cluster.wait_until("the handle to go", lambda: not csvadm(n1, "handle", "list")["handles"], 10)
+    with n1.popen([*command, disks[0]], stdout=subprocess.DEVNULL) as child:
+        cluster.wait_until("it to wait for the lease", lambda: any(name.startswith("lease") for name in waiting()), 10)
+        csvadm(n2, "handoff", "finish", ident)
+        assert child.wait(60) == 0
+    cluster.wait_until("nobody to wait", lambda: not waiting(), 20)
+
+
 def test_moves_both_disks(cluster, trio, disks):
     source, destination, third = trio
     open_all(source, disks)
