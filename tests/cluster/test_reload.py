@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -354,14 +355,16 @@ def test_csvlockd_crashes_while_shm_is_full(cluster, load):
     assert identity(n1) == before
 
 
-def test_two_commands_both_reload_csvlockd(cluster):
-    """The second begins while the node has no csvlockd."""
+def test_overlapping_commands_all_reload_csvlockd(cluster):
+    """Some begin while another has ended csvlockd."""
     n1 = cluster.node("n1")
-    before = set(lockd_pids(n1))
-    with ThreadPoolExecutor() as pool:
-        first = pool.submit(adm, n1, "node", "reload")
-        cluster.wait_until("csvlockd to end", lambda: before - set(lockd_pids(n1)), 20, every=0.002)
-        assert [adm(n1, "node", "reload")["csvlockd"], first.result()["csvlockd"]] == ["reloaded"] * 2
+
+    def reload_after(seconds):
+        time.sleep(seconds)
+        return adm(n1, "node", "reload")["csvlockd"]
+
+    with ThreadPoolExecutor(12) as pool:
+        assert list(pool.map(reload_after, [0.02 * n for n in range(12)])) == ["reloaded"] * 12
 
 
 def test_timeout_holds_behind_another_reload(cluster, stoppable):
