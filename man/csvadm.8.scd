@@ -42,6 +42,10 @@ Every command takes these options.
 
 @include docs/COMMANDS.md Exit codes
 
+An error in JSON has one of these codes, which are listed by their usual exit code:
+
+@errors
+
 # PERMISSIONS
 
 @include docs/COMMANDS.md Permissions

@@ -13,7 +13,7 @@ COMPLETION  = $(DESTDIR)$(PREFIX)/share/bash-completion/completions/csvadm
 man: $(MAN_PAGES)
 all: $(if $(VARIANT),,$(if $(HAVE_SCDOC),man))
 
-$(MAN_PAGES) &: man/generate $(MAN_SRC) $(wildcard docs/*.md) $(BUILD)/bin/csvadm
+$(MAN_PAGES) &: man/generate man/json-keys include/csv/err.h $(MAN_SRC) $(wildcard docs/*.md) $(BUILD)/bin/csvadm
 	@mkdir -p $(BUILD)/man
 	@echo "  MAN   $(BUILD)/man"
 	@man/generate $(BUILD)/bin/csvadm $(BUILD)/man $(MAN_SRC)

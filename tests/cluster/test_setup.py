@@ -80,6 +80,7 @@ def start_sshd(cluster, node):
         "KexAlgorithms curve25519-sha256\nLogLevel QUIET\n")
     node.path("/etc/ssh/sshd_config").write_text(
         f"HostKey {key}\nAuthorizedKeysFile {key}.pub\nStrictModes no\nPasswordAuthentication no\n"
+        "Subsystem sftp internal-sftp\n"
         f"SetEnv PATH={BIN}:/usr/sbin:/usr/bin:/sbin:/bin\n"
         f"Match Address {NET6}/64\nPubkeyAuthentication no\nPasswordAuthentication yes\nPermitRootLogin yes\n")
     node.spawn("sshd", ["/usr/sbin/sshd", "-D", "-e"])

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The man pages and bash completion, as `make install` leaves them."""
+"""The man pages and bash completion, as `make install` leaves them, and the links of the manual."""
 import json
 import os
+import re
 import subprocess
 
 import pytest
@@ -47,6 +48,23 @@ def test_csvadm_page_has_every_command_and_option(share):
     for command in json.loads(output(BIN / "csvadm", "help", "--json"))["commands"]:
         assert f"csvadm {command['usage']}" in text
         assert all(option["usage"] in text for option in command["options"])
+    assert "JSON keys of volume grow: volume, uuid, old_size, size" in text
+    assert "5 noquorum, nocluster, notconn" in text
+
+
+def anchors(path):
+    text = re.sub(r"^ *```.*?```$", "", path.read_text(encoding="utf-8"), flags=re.M | re.S)
+    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in re.findall(r"^#+ (.*)", text, re.M)}
+
+
+def test_every_link_of_the_manual_has_a_target():
+    broken = []
+    for source in [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]:
+        for file, anchor in re.findall(r"\]\((?!https:)([^)#]*)#?([^)]*)\)", source.read_text(encoding="utf-8")):
+            target = source.parent / file if file else source
+            if not target.exists() or anchor and anchor not in anchors(target):
+                broken.append(f"{source.relative_to(ROOT)}: {file}#{anchor}")
+    assert broken == []
 
 
 @pytest.mark.parametrize("line, offered", [

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The steps of a run with libvirt. QEMU runs as Debian's ordinary user for it, and AppArmor is enforced."""
+import guide
 from harness.instance import ROOT
 
-from . import guest, guide, steps
+from . import guest, steps
 from .site import MOUNT, Site
 
 LIBVIRT = ROOT / "docs" / "LIBVIRT.md"
@@ -24,7 +25,7 @@ def set_up_libvirt(site: Site, lock: str) -> None:
     """Follow docs/LIBVIRT.md"""
     n1, n2 = site.nodes[:2]
     n2.type(f"csvadm vm stop web1 --force && rm -r {MOUNT}/vms/web1")
-    disk = LIBVIRT.read_text(encoding="utf-8").split("```xml\n")[1].split("```")[0]
+    disk = guide.listing(LIBVIRT, "web1.qcow2'/>")
     (site.state / "web1.xml").write_text(DOMAIN.format(disk=disk), encoding="utf-8")
     n1.upload(site.state / "web1.xml")
     steps.follow(site, guide.blocks(LIBVIRT, [node.name for node in site.nodes], {n1.image.parent.name}))

@@ -3,9 +3,10 @@
 import time
 from collections import Counter
 
+import guide
 from harness.instance import ROOT
 
-from . import checks, guest, guide
+from . import checks, guest
 from .site import LUN, MOUNT, Host, Site
 
 INSTALL = ROOT / "docs" / "INSTALL.md"
