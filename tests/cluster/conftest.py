@@ -27,7 +27,7 @@ SAFETY_CASES = 4  # `make check` runs at most this many cases of a parametrized 
 
 
 def mark_safety_tests(items):
-    """Marks the tests that docs/SAFETY.md names. Of a test with many cases, it marks an evenly spaced few."""
+    """Marks the tests that name a safety rule. Of a test with many cases, it marks an evenly spaced few."""
     cases = {name: [] for name in SAFETY_TESTS}
     for item in items:
         cases.get((f"cluster/{item.path.name}", item.originalname), []).append(item)
@@ -51,7 +51,7 @@ def pytest_configure(config):
     # A terminated run shall tear down like an interrupted one.
     signals.unify()
     config.addinivalue_line("markers", "qemu: runs virtual machines, or another heavy load")
-    config.addinivalue_line("markers", "safety: docs/SAFETY.md names the test, so `make check` runs it")
+    config.addinivalue_line("markers", "safety: the test names a safety rule, so `make check` runs it")
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -1,9 +1,14 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Reads from docs/SAFETY.md which tests guard each safety rule. conftest.py marks those tests for `make check`.
+"""Finds the tests that guard each rule of docs/SAFETY.md. conftest.py marks those tests for `make check`.
 
-Run as a program, it fails if a rule names a test or a bug that does not exist, if `make check` runs no test of a rule,
-or if no test switches a deliberate bug on.
+usage: tests/cluster/safety.py [RULE...]
+
+A test names its rules in a comment line above its function and decorators, such as `Safety rules: J1, F2`. A comment
+that begins with `Safety rules of the whole file:` covers all tests of its file.
+
+With rules, the program lists their tests. Otherwise it fails if a test names an unknown rule, if a rule names an unknown
+bug, if `make check` runs no test of a rule, or if no test switches a deliberate bug on.
 """
 import re
 import sys
@@ -11,52 +16,48 @@ from pathlib import Path
 
 TESTS = Path(__file__).resolve().parents[1]
 ROOT = TESTS.parent
-# `make check` runs whatever a rule names in these folders.
+# `make check` runs the marked tests in these folders.
 CHECKED = ("unit", "sim", "crash", "local", "cluster")
-
-
-def listed(section, label):
-    """Returns the words in backquotes from the list item that starts with the label."""
-    item = re.search(rf"^- {label}: (.*(?:\n  .*)*)", section, re.M)
-    return re.findall(r"`([^`]+)`", item[1]) if item else []
+MARKER = re.compile(r"^(?:#|/\*) Safety rules( of the whole file)?: (\w+(?:, \w+)*)(?: \*/)?\n"
+                    r"(?:(?:[@ ].*\n)*(?:def|static void) (test_\w+)\()?", re.M)
 
 
 def rules():
-    """Returns {rule: (tests, bugs)}. Its tests are {file: [function, ...]}; an empty list means the whole file."""
+    """Returns {rule: its deliberate bugs}."""
     found = {}
     for section in (ROOT / "docs" / "SAFETY.md").read_text().split("\n### ")[1:]:
-        tests, file = {}, None
-        for word in listed(section, "Tests"):
-            if "/" in word:
-                file = word
-                tests.setdefault(file, [])
-            elif file is None:
-                sys.exit(f"Rule {section.partition(':')[0]} names {word} before its file.")
-            else:
-                tests[file].append(word)
-        found[section.partition(":")[0]] = tests, listed(section, "Deliberate bugs")
+        item = re.search(r"^- Deliberate bugs: (.*(?:\n  .*)*)", section, re.M)
+        found[section.partition(":")[0]] = re.findall(r"`([^`]+)`", item[1]) if item else []
     return found
 
 
+def marked():
+    """Yields (rule, file, function), with the file relative to tests/. The function is "" for a whole file."""
+    for path in sorted([*TESTS.glob("*/test_*.c"), *TESTS.glob("*/test_*.py")]):
+        text = path.read_text()
+        found = MARKER.findall(text)
+        if sum(bool(whole or name) for whole, _, name in found) != len(re.findall(r"Safety rules?( of [\w ]+)?:", text)):
+            sys.exit(f"{path}: a comment with safety rules is malformed, or stands above no test.")
+        for whole, names, function in found:
+            yield from ((rule, str(path.relative_to(TESTS)), "" if whole else function) for rule in names.split(", "))
+
+
 def named_tests():
-    """Returns the set of (file, function) that any rule names, with the file relative to tests/."""
-    return {(file, name) for tests, _ in rules().values() for file, names in tests.items() for name in names}
+    """Returns the set of (file, function) that guard any rule."""
+    return {(file, function) for _, file, function in marked() if function}
 
 
 def problems():
     bugs = set(re.findall(r"^\tX\((\w+)\)", (ROOT / "lib" / "bug.h").read_text(), re.M))
-    for rule, (tests, rule_bugs) in rules().items():
-        if not any(file.partition("/")[0] in CHECKED for file in tests):
+    known, tests = rules(), list(marked())
+    for rule, file, function in tests:
+        if rule not in known:
+            yield f"tests/{file} names the rule {rule}, which docs/SAFETY.md does not have."
+        if file.startswith("cluster/") and not function:
+            yield f"tests/{file} names {rule} for the whole file, but `make check` runs only marked functions there."
+    for rule, rule_bugs in known.items():
+        if not any(its == rule and file.partition("/")[0] in CHECKED for its, file, _ in tests):
             yield f"Rule {rule} has no test that `make check` runs."
-        for file, names in tests.items():
-            if not (TESTS / file).is_file():
-                yield f"Rule {rule} names tests/{file}, which does not exist."
-                continue
-            if file.startswith("cluster/") and not names:
-                yield f"Rule {rule} names tests/{file} without a test function, so `make check` runs none of it."
-            defined = re.findall(r"^(?:def|static void) (\w+)\(", (TESTS / file).read_text(), re.M)
-            yield from (f"Rule {rule} names {name}, which tests/{file} does not define."
-                        for name in names if name not in defined)
         yield from (f"Rule {rule} names the bug {bug}, which lib/bug.h does not define."
                     for bug in rule_bugs if bug not in bugs)
     # These are the sources of the programs that `make check` runs from the build with deliberate bugs.
@@ -70,4 +71,7 @@ def problems():
 
 
 if __name__ == "__main__":
-    sys.exit("\n".join(problems()) or 0)
+    if sys.argv[1:]:
+        print("\n".join(f"{rule} tests/{file} {name}" for rule, file, name in sorted(marked()) if rule in sys.argv[1:]))
+    else:
+        sys.exit("\n".join(problems()) or 0)

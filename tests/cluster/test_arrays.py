@@ -129,6 +129,7 @@ def test_target_that_only_one_host_can_use_is_refused(cluster, node, proxy):
     adm(node, *format_words(cluster, lun), "--no-check")
 
 
+# Safety rules: F8
 def test_redirection_stays_off_if_the_target_keeps_old_sessions(cluster, node, proxy):
     lun = through_proxy(cluster)
     proxy(f"profile {FIRST} name=keeps-sessions")

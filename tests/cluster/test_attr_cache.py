@@ -31,6 +31,7 @@ def paths(cluster, place):
     return one, two
 
 
+# Safety rules: U1
 def test_fstat_sees_changes_of_another_node(paths):
     with open(paths[0], "rb") as one, open(paths[1], "r+b") as two:
         for n in range(1, ROUNDS + 1):

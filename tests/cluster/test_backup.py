@@ -61,6 +61,7 @@ def test_neither_side_asks_for_a_lock(cluster, place):
     assert after == before
 
 
+# Safety rules: L10
 def test_the_reader_sees_new_blocks_and_the_new_end(cluster, place):
     with side_by_side(cluster, f"{place}/disk.raw") as (writer, reader):
         for offset in (MIB + 99 * BLOCK, 5 * MIB, SIZE + 5, SIZE + 8):
@@ -127,6 +128,7 @@ def test_handoff_to_the_node_of_the_reader(cluster, place):
         assert reader.pread("disk", 2 * BLOCK, 0) == "moved".ljust(2 * BLOCK, "\0")
 
 
+# Safety rules: L10
 def test_random_changes(cluster, place):
     print(f"seed {SEED}")
     rng, blocks = random.Random(SEED), ["Z"] * (MIB // BLOCK) + ["w"] * 3 + ["\0"] * 61

@@ -120,6 +120,7 @@ def lose_and_check(cluster, place, guest, meanwhile):
     cluster.wait_until("the log to report it", lambda: "were sent again" in log_of(guest.node), SECONDS)
 
 
+# Safety rules: J4
 def test_target_loses_its_cache(cluster, place, guest):
     lose_and_check(cluster, place, guest, lambda node: None)
 
@@ -205,6 +206,7 @@ def wait_for_rollback_alarm(cluster, node):
     assert "rolled back" in reason and reason.endswith("run csvadm check")
 
 
+# Safety rules: J9
 def test_rolled_back_lun_is_not_written(cluster, place, tmp_path):
     """n1 has written since the snapshot.  n2 has only read that, and has been reloaded since."""
     n1, n2, n3 = cluster.nodes
@@ -233,6 +235,7 @@ def test_rolled_back_lun_is_not_written(cluster, place, tmp_path):
     assert n1.run(["ls", place]).stdout == "after\n"
 
 
+# Safety rules: J9
 @pytest.mark.parametrize("crashes", [False, True])
 def test_rolled_back_overwrite_with_local_locks(cluster, tmp_path, crashes):
     node, url, point = cluster.node("n1"), cluster.instance.lun_url(2), "/run/solo"

@@ -43,6 +43,7 @@ def agents(stage, disks):  # noqa: F811
     stage.new_agents()
 
 
+# Safety rules: V8
 def test_a_handoff_stops_a_create_and_a_merge(cluster, agents, disks):  # noqa: F811
     source, destination, third = agents
     with held_at(source.node, "prepared", words("create", disks)) as create:
@@ -67,6 +68,7 @@ def test_a_handoff_stops_a_create_and_a_merge(cluster, agents, disks):  # noqa: 
     sound_with(third, disks, 16)
 
 
+# Safety rules: V8
 def test_a_handoff_of_the_frozen_files_does_not_commit(cluster, agents, disks):  # noqa: F811
     """It is prepared after the checkpoint's last check, and so names the files that are about to be frozen."""
     source, _, third = agents

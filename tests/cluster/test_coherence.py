@@ -12,6 +12,7 @@ from harness import csvfs
 RECORDS = 200  # fewer on slow nodes
 
 
+# Safety rules: U1
 def test_create_write_rename_unlink(trio, place):
     one, two, three = trio
     one.open("f", f"{place}/a", "O_RDWR|O_CREAT")
@@ -27,6 +28,7 @@ def test_create_write_rename_unlink(trio, place):
     assert one.call("listdir", place) == []
 
 
+# Safety rules: L6
 def test_attributes(trio, place):
     one, two, _ = trio
     one.call("mkdir", f"{place}/d")
@@ -89,6 +91,7 @@ def test_set_user_id_of_another_node_goes(trio, place):
         assert one.call("stat", f"{place}/f")["st_mode"] & 0o7777 == 0o755, change
 
 
+# Safety rules: U3
 def test_append_from_two_nodes_loses_nothing(trio, place):
     one, two, three = trio
     records = RECORDS // one.node.slowness

@@ -33,6 +33,7 @@ def locks(node):
     return {(lock["resource"], holder) for lock in adm(node, "lock", "list", VOLUME)["locks"] for holder in lock["holders"]}
 
 
+# Safety rules: H1
 @pytest.mark.parametrize("name, make", [("disk.img", raw_image), ("disk.vhd", fixed_vhd)])
 def test_io_on_a_leased_image_sends_nothing(cluster, place, name, make):
     one, two = cluster.node("n1"), cluster.node("n2")

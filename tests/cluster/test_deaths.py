@@ -39,6 +39,7 @@ def test_node_without_power_under_load(cluster, place, load):
     rejoined(cluster, "n1", before)
 
 
+# Safety rules: F3
 def test_csvfs_killed(cluster, place, load):
     """Its mount is dead, its node is not: another node recovers the slot; the mount comes back (test_remount.py)."""
     node = cluster.node("n1")
@@ -49,6 +50,7 @@ def test_csvfs_killed(cluster, place, load):
     rejoined(cluster, "n1", before)
 
 
+# Safety rules: L3
 def test_csvlockd_killed_and_back_in_time(cluster, place, load):
     """The slot re-attaches, under the same incarnation, and its writers never notice."""
     node = cluster.node("n1")
@@ -206,6 +208,7 @@ def test_two_nodes_die_at_once(cluster, place, load):
     rejoined(cluster, "n1", before)
 
 
+# Safety rules: L9
 def test_power_cut_of_everything(cluster, place, load):
     """All nodes and the target, which forgets the reservation. The first mounter replays every slot."""
     before = volume(cluster.node("n1"))

@@ -62,6 +62,7 @@ def log_end(node):
     return (node.dir / "csvfs.log").stat().st_size
 
 
+# Safety rules: H2
 @pytest.mark.parametrize("kind", ["vhd", "raw", "qcow2"])
 def test_second_vm_is_refused(cluster, place, boot_sector, kind):
     one, two = cluster.node("n1"), cluster.node("n2")

@@ -53,6 +53,7 @@ def act(node, action, name="web1", **more):
     return node.run([f"{AGENTS}/vm", action], env=env, check=False, timeout=WAIT_S).returncode
 
 
+# Safety rules: A1
 def test_fence_covers_every_volume(cluster, place, mount_second):
     n1, n2, n3 = cluster.nodes
     mount_second(n1)
@@ -78,6 +79,7 @@ def test_fence_covers_every_volume(cluster, place, mount_second):
     assert n3.run(["cat", f"{place}/disk.img", f"{SECOND}/disk.img"]).stdout == "oldold"
 
 
+# Safety rules: A1
 def test_fence_needs_a_volume_and_quorum(cluster):
     n1, n2, n3 = cluster.nodes
     assert fence(n1, action="list").stdout.split() == ["n1", "n2", "n3"]
@@ -151,6 +153,7 @@ def test_stop_does_not_fail_for_its_parameters(cluster, nodes, tmp_path):  # noq
     assert not qemus(cluster, "web1")
 
 
+# Safety rules: A2, A3, A4
 @pytest.mark.qemu
 def test_one_vm_through_a_pause_and_a_fence(cluster, nodes, tmp_path):  # noqa: F811
     heir, victim, _ = nodes
@@ -192,6 +195,7 @@ def test_idle_node_without_corosync_notices_its_fence(cluster, nodes, tmp_path):
     cluster.wait_until("csvfs to end the VM", lambda: not qemus(cluster, "web1"), BEFORE_GIVE_UP_S)
 
 
+# Safety rules: A4
 @pytest.mark.qemu
 def test_vm_ends_when_the_successor_gives_up(cluster, nodes, tmp_path):  # noqa: F811
     """The node is fenced while no csvfs runs, so none withdraws the volume. Its Pacemaker would have exited."""

@@ -62,6 +62,7 @@ def opens(agent, path):
     return True
 
 
+# Safety rules: H5
 def test_moves_both_disks(cluster, trio, disks):
     source, destination, third = trio
     open_all(source, disks)
@@ -174,6 +175,7 @@ def test_byte_ranges_come_back(cluster, trio, disks):
     cluster.wait_until("the source's locks to go", lambda: errno_of(third.ofd_lock, "r", "r", 100, 2) == 0, 10)
 
 
+# Safety rules: H3
 def test_abort_and_third_start(cluster, trio, disks):
     """H3: while it is prepared nobody else may have it."""
     source, destination, third = trio
@@ -289,6 +291,7 @@ def test_to_two_nodes_at_once(cluster, trio, disks):
     assert csvadm(cluster.node("n1"), "handoff", "abort", winner["id"])["outcome"] == "kept"
 
 
+# Safety rules: H6
 def test_takeback(cluster, trio, disks):
     """H6: before the first write, not after."""
     source, destination, _ = trio
@@ -381,6 +384,7 @@ def test_commit_has_no_time_left(cluster, trio, disks):
     assert csvadm(cluster.node("n1"), "handoff", "status", ident)["owner"] == "n1"
 
 
+# Safety rules: H5
 def test_kept_revives_nobody_else(cluster, trio, disks):
     """H5: the disks went and came back to another process; when they then stay, the first one's handles do not come to life."""
     source, destination, _ = trio
@@ -402,6 +406,7 @@ def test_kept_revives_nobody_else(cluster, trio, disks):
         fails_with(errno.ESTALE, source.pwrite, name, "late", 0)
 
 
+# Safety rules: H7
 def test_destination_dies_before_commit(cluster, trio, disks):
     source, _, third = trio
     open_all(source, disks)

@@ -35,6 +35,7 @@ def test_too_large(cluster, trio, place):
         refused(n1, FAILED, "handoff", "prepare", *which, "--to", "n2", parts=["more than 64 disks"])
 
 
+# Safety rules: H1
 def test_noisy_reader(cluster, trio, disks):  # noqa: F811
     """H1: the reader is never refused, holds no handoff up, and finds what the last owner has written."""
     open_all(trio[0], disks)

@@ -10,6 +10,7 @@ from test_handoff import fails_with
 from test_handoff_volumes import DESTINATION, SOURCE, disks, pair, prepare, status  # noqa: F401
 
 
+# Safety rules: H6
 @pytest.mark.parametrize("where", [SOURCE, "n3"])
 @pytest.mark.parametrize("taken", [0, 1], ids=["deciding", "other"])
 def test_stays_with_the_new_vm(cluster, disks, pair, where, taken):  # noqa: F811

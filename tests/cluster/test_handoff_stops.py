@@ -48,6 +48,7 @@ def play(stage, *cell):
     assert "failed" not in entry, entry["failed"]
 
 
+# Safety rules: H4, H7
 @pytest.mark.parametrize("victim", SIDES)
 @pytest.mark.parametrize("place", PLACES, ids=[p.name for p in PLACES])
 def test_dies_at(stage, place, victim):

@@ -30,6 +30,7 @@ def test_who_came_first(cluster, trio, stray, disks):
     assert errno_of(stray.open, "d0", disks[0], "O_RDWR") == errno.EBUSY
 
 
+# Safety rules: H2
 def test_the_vm_of_that_name(cluster, stray, disks):
     """It gets them though another process was there before, whose writes then fail."""
     with Agent(cluster.node("n1"), vm="web1") as source, Agent(cluster.node("n2"), vm="web1") as destination:

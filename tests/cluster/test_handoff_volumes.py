@@ -64,6 +64,7 @@ def writes(agent):
     return [errno_of(agent.pwrite, f"d{n}", "x", 4096) for n in range(2)]
 
 
+# Safety rules: H8
 def test_moves_together(cluster, disks, pair):
     source, destination = pair
     ident = prepare(cluster, disks, destination)
@@ -105,6 +106,7 @@ def test_destination_loses_one(cluster, disks, pair):
                        lambda: not node.run(["test", "-f", disks[1]], check=False).returncode, 30)
 
 
+# Safety rules: H8
 def test_source_dies_in_the_commit(cluster, disks, pair):
     """Wherever the commit is by then: one node can have both disks, and what was acknowledged is on them."""
     _, destination = pair

@@ -125,6 +125,7 @@ def test_mounter_that_stood_still(cluster):
     assert f"0x{key:016x}" not in reservation(cluster, "n3")["keys"]
 
 
+# Safety rules: F1
 def test_reservation_outlives_its_maker(cluster):
     """F1: who made it has unmounted; the target restarts; those who come back make it again, without any fence."""
     maker = cluster.nodes[-1].name  # harness: the first to mount

@@ -65,6 +65,7 @@ def test_kills_at_random_moments(cluster, place, load, trio):
     assert trio[1].read_apart("view", 0, 8, containers.BLOCK) == "r" * 6 + "00"
 
 
+# Safety rules: K3
 def test_leases_names_and_open_files_stay(cluster, place, trio):
     n1, other = cluster.node("n1"), trio[1]
     image, base, file = f"{place}/disk.img", f"{place}/base.img", f"{place}/file"
@@ -99,6 +100,7 @@ def test_shared_image_stays_shared(cluster, place, trio, monkeypatch):
     test_reload.test_shared_image_stays_shared(cluster, place, trio)
 
 
+# Safety rules: K1
 def test_fenced_mount_has_no_keeper(cluster, place, trio):
     """K1. A successor would also find the slot fenced, but not a volume that has failed by itself."""
     n1, n2, _ = cluster.nodes

@@ -100,6 +100,7 @@ def web1(hosts, cluster, tmp_path):
         host.virsh("destroy", "web1", check=False)
 
 
+# Safety rules: H5
 def test_there_and_back(hosts, web1):
     """Nothing but `virsh migrate` is called, and both disks go along."""
     n1, n2 = hosts

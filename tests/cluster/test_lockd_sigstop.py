@@ -84,6 +84,7 @@ def mounted_again(cluster, before):
     node.run(["ls", MOUNT_POINT])
 
 
+# Safety rules: L5
 def test_both_stopped(cluster, place, load, survivors, stopped):
     """The others evict it and go on with what it had; nothing that it acknowledged is lost."""
     node = cluster.node("n1")

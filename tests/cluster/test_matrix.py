@@ -46,6 +46,7 @@ def test_cell(whole, row_name, column_name):
     assert entry["records"] > 0
 
 
+# Safety rules: F5
 def test_split():
     bed = Duel(TOKEN_MS)
     bed.cluster.down()

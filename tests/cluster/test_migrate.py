@@ -82,6 +82,7 @@ def traced_ms(source, destination):
     return (newest(destination, "first I/O after") - newest(source, "last I/O before")) / 1e6
 
 
+# Safety rules: H5
 def test_migrates(cluster, web1):
     place, _ = web1
     n1, n2 = cluster.node("n1"), cluster.node("n2")

@@ -32,6 +32,7 @@ def test_lun_check_names_the_missing_folder(cluster):
         away.rename(folder)
 
 
+# Safety rules: F8
 def test_shared_initiator_name_is_refused(cluster):
     one, two, _ = cluster.nodes
     before = life(two)
@@ -47,5 +48,6 @@ def test_shared_initiator_name_is_refused(cluster):
     assert life(two) == before
 
 
+# Safety rules: F8
 def test_cold_start(cluster, place, load):
     cold_start(cluster, place, load)

@@ -40,6 +40,7 @@ def unlink(node, path):
         agent.fsync("d")
 
 
+# Safety rules: U4
 def test_opener_dies(cluster, big):
     """n2, which unlinked it, frees it when n1 has been recovered, by whomever."""
     path, before = big
@@ -52,6 +53,7 @@ def test_opener_dies(cluster, big):
     wait_space(cluster, "n2", before)
 
 
+# Safety rules: U4
 def test_unlinker_dies(cluster, big):
     """n2, which has it open, frees it when it closes it; n1's list is another's by then."""
     path, before = big

@@ -134,6 +134,7 @@ def names(node):
     return [each["name"] for each in adm(node, "node", "list")["nodes"]]
 
 
+# Safety rules: L1
 def test_two_node_reboot_with_the_link_down(start):
     """two_node includes wait_for_all: the node that boots alone must not fence the one that runs."""
     cluster = start(2)

@@ -228,6 +228,7 @@ def test_last_relay_is_not_drained(cluster):
         adm(two, "node", "undrain")
 
 
+# Safety rules: F7
 def test_frozen_relay_writes_nothing_after_the_fence(cluster, place, owner):
     one, three = cluster.node("n1"), cluster.node("n3")
     key = key_of(cluster, one)

@@ -115,6 +115,7 @@ def test_sessions_and_registrations_do_not_pile_up(cluster, load):
     load[0].wait_more(RECORDS)
 
 
+# Safety rules: R1
 def test_leases_locks_and_names_stay(cluster, place, trio):
     n1, other = cluster.node("n1"), trio[1]
     image, base, file = f"{place}/disk.img", f"{place}/base.img", f"{place}/file"
@@ -269,6 +270,7 @@ def test_local_mount_on_a_lun(cluster, lun, options):  # noqa: F811
     assert lun.keys() == []
 
 
+# Safety rules: R3
 @pytest.mark.parametrize("bug", ["", "R3_SLOT_NOT_CHECKED"])
 def test_mount_that_is_taken_over_in_the_pause_writes_nothing(cluster, lun, trio, bug):  # noqa: F811
     """With lock=local nothing but the slot tells the successor that it is out."""

@@ -70,6 +70,7 @@ def ranges(node):
     return adm(node, "lock", "dump", VOLUME)["ranges"]
 
 
+# Safety rules: L12
 def test_locks_stay_and_others_go_on(cluster, n1, place, trio):
     one, two, three = trio
     n2, before = cluster.node("n2"), life(n1)
@@ -216,6 +217,7 @@ def test_frozen_by_another_node(cluster, n1, place, trio):
     assert one.finish() == 6
 
 
+# Safety rules: K5
 @pytest.mark.parametrize("how, crashes", [("lies", 3), ("aside", 4)], ids=["assertion", "other-thread"])
 def test_request_that_crashes_fails_alone_behind_waiting_ones(cluster, n1, place, how, crashes):
     """K5. Older requests wait for a thaw, and are more than one restart can serve alone."""

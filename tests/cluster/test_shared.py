@@ -48,6 +48,7 @@ def test_three_writers(cluster, trio, disk):
         assert volume(agent.node)["counters"]["lock_requests"] - old["lock_requests"] < 5
 
 
+# Safety rules: H11
 def test_parts_of_one_sector(cluster, trio, disk):
     """Three nodes write neighbouring bytes at the same time, and none undoes another's."""
     open_on(trio, disk)
@@ -59,6 +60,7 @@ def test_parts_of_one_sector(cluster, trio, disk):
     assert trio[0].pread("shared", 121, 0) == "abc" * 40 + "\0"
 
 
+# Safety rules: H11
 def test_old_write_is_never_sent_again(cluster, place, disk):
     """Nobody flushes, and n1 stays busy so that csvfs does not either. A kept copy would return after the restart."""
     with Agent(cluster.node("n1"), SECONDS) as first, Agent(cluster.node("n2"), SECONDS) as second, \
@@ -154,6 +156,7 @@ class Moving:
         return self.reader.pread("shared", BLOCK, 0)
 
 
+# Safety rules: H11
 def test_writes_follow_the_private_disks(cluster, trio, place, disk):
     """Only one copy of a guest writes the shared disk, and its first write there rules a take-back out (H6)."""
     vm = Moving(trio, place, disk)

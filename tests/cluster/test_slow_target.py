@@ -45,6 +45,7 @@ def late_write_is_not_overtaken(cluster, place, agent, fault, delay_s=DELAY_S):
         csvfs.wait_online(node)
 
 
+# Safety rules: F2
 @pytest.mark.parametrize("fault", [end_connections, clear_keys_and_end_connections, lambda _, node: crash(node)],
                          ids=["reconnect", "cleared", "crash"])
 def test_late_write_is_not_overtaken(cluster, place, trio, fault):

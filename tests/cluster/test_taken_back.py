@@ -8,6 +8,7 @@ from test_coherence import begin_and_wait
 from test_handoff_ahead import without_csvlockd
 
 
+# Safety rules: L11
 def test_late_grant_of_a_killed_writer(cluster, place):
     """n2 asks for EX, takes that back, and asks for PR. With the first grant it would write beside n1's PR."""
     n1, n2, n3 = cluster.nodes

@@ -64,6 +64,7 @@ def commit(node, ident):
     assert csvadm(node, "handoff", "commit", ident)["outcome"] == "moved"
 
 
+# Safety rules: V6
 def test_unflushed_allocations_arrive(cluster, trio, disks):
     """The destination has read the tables before the source changes them. Afterwards the source writes nothing."""
     source, destination, third = trio
@@ -159,6 +160,7 @@ def test_abort(cluster, trio, disks):
     sound_with(third, disks, 5)
 
 
+# Safety rules: V6
 def test_return_beside_the_old_process(cluster, trio, disks):
     """The old process still has its handles, and with them an old size. Their close must not disturb the new one."""
     old, away, third = trio

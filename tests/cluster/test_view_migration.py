@@ -98,6 +98,7 @@ def test_csvadm_migrate(cluster, place, tmp_path, hooks):  # noqa: F811
     has_all(cluster.node("n3"), disks, [int(n) for n in re.findall(r"^R (\d+) 0\n", console, re.M)], tmp_path)
 
 
+# Safety rules: V6
 def test_attach(cluster, place, disks, log, tmp_path):
     """The first attempt lacks @raw at the destination."""
     n1, n2, n3 = cluster.nodes

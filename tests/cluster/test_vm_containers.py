@@ -111,6 +111,7 @@ def test_a_vm_from_a_template_boots_and_grows(nodes, place, tmp_path):  # noqa: 
     assert n1.run(["cat", f"{large}@raw"]).stdout == "b" * MIB + "\0" * (38 * MIB) + "c" * MIB
 
 
+# Safety rules: V4
 def test_definitions_of_the_first_release(nodes, place):  # noqa: F811
     """The guest also turns its raw disk into a perfect VHDX, which must change nothing."""
     n1, n2, _ = nodes

@@ -58,6 +58,7 @@ def owner(cluster, place):
         yield agent
 
 
+# Safety rules: H10
 def test_path_cut(cluster, place, owner):
     """Nobody waits for a node that has given up; what it had acknowledged is there; it tells what is wrong with it."""
     node = cluster.node("n1")
@@ -106,6 +107,7 @@ def test_byte_ranges(cluster, place, owner):
     mount_again(cluster, owner.before)
 
 
+# Safety rules: H4
 def test_handoff_of_unknown_fate(cluster, place, owner):
     """The path goes while the source commits: recovery of its slot tells on which side the images are."""
     node = cluster.node("n1")

@@ -1,4 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
+# Safety rules of the whole file: L12
 """A crash of csvfs beside a node of release 0.1.0, and under the release's csvlockd."""
 import errno
 import signal

@@ -323,6 +323,7 @@ SCENARIO(full_vhd_chain, work_on_full_volume, VHD_CHAIN);
 SCENARIO(full_vhdx, work_on_full_volume, DYNAMIC_VHDX);
 SCENARIO(full_vhdx_chain, work_on_full_volume, LARGE_SECTOR_CHAIN);
 
+/* Safety rules: V1 */
 static void test_vhd_on_a_volume(void **state)
 {
 	crash_test(&fixed_vhd);
@@ -330,12 +331,14 @@ static void test_vhd_on_a_volume(void **state)
 	crash_test(&differencing_vhd);
 }
 
+/* Safety rules: V1 */
 static void test_vhdx_on_a_volume(void **state)
 {
 	crash_test(&dynamic_vhdx);
 	crash_test(&differencing_vhdx);
 }
 
+/* Safety rules: V3 */
 static void test_containers_on_a_full_volume(void **state)
 {
 	crash_test(&full_vhd);
@@ -345,6 +348,7 @@ static void test_containers_on_a_full_volume(void **state)
 }
 
 /* Without the sync between data and tables, the same scenarios must fail. */
+/* Safety rules: V1 */
 static void test_missing_barrier_is_found_on_a_volume(void **state)
 {
 	static struct crash c;

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Safety rules of the whole file: J3 */
 /* Crashes in the middle of changes of file data and extent maps. */
 #include <setjmp.h>
 #include <stdarg.h>

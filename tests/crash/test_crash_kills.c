@@ -47,6 +47,7 @@ static void crash_run_unsynced(struct crash *run)
 #define SCENARIO(name, ...) ((struct crash_scenario){ #name, crash_run_##name, { __VA_ARGS__ } })
 #define SURVIVES(...) assert_true(survives(SCENARIO(__VA_ARGS__), test_seed(NULL), KILLS))
 
+/* Safety rules: C1, C2 */
 static void test_names(void **state)
 {
 	SURVIVES(create, 0);
@@ -55,6 +56,7 @@ static void test_names(void **state)
 	SURVIVES(mix, .no_fua = true);
 }
 
+/* Safety rules: C1, C2 */
 static void test_data(void **state)
 {
 	SURVIVES(unsynced, 0);
@@ -64,12 +66,14 @@ static void test_data(void **state)
 	SURVIVES(falloc, .sector = 4096);
 }
 
+/* Safety rules: C1 */
 static void test_freed_blocks(void **state)
 {
 	SURVIVES(free_reuse, .blocks = 2048);
 	SURVIVES(fragments, 0);
 }
 
+/* Safety rules: C1 */
 static void test_commits_and_checkpoints(void **state)
 {
 	SURVIVES(home_image, .slow = true, .journal_blocks = 220);

@@ -192,22 +192,26 @@ static void on_every_kind(const char *name, void (*workload)(struct rig *r))
 	printf("# %s: %u crash points\n", name, run.points);
 }
 
+/* Safety rules: V1, V2 */
 static void test_guest_writes(void **state)
 {
 	on_every_kind(__func__, guest_writes);
 }
 
+/* Safety rules: V1 */
 static void test_handoffs(void **state)
 {
 	on_every_kind(__func__, handoffs);
 }
 
+/* Safety rules: V5 */
 static void test_grow_set_parent_merge(void **state)
 {
 	on_every_kind(__func__, administration);
 }
 
 /* Without the sync between data and tables, the same test must fail for both formats. */
+/* Safety rules: V1 */
 static void test_missing_barrier_is_found(void **state)
 {
 	uint64_t seed = test_seed(__func__);

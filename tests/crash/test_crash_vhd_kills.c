@@ -180,6 +180,7 @@ static void on_every_kind(uint64_t seed)
 	printf("# %u crash points, %u with shadows\n", run.points, run.with_shadows);
 }
 
+/* Safety rules: C5 */
 static void test_unflushed_writes_survive(void **state)
 {
 	on_every_kind(test_seed(__func__));
@@ -187,6 +188,7 @@ static void test_unflushed_writes_survive(void **state)
 	assert_true(run.with_shadows > 50);
 }
 
+/* Safety rules: C5 */
 static void test_misplaced_shadow_is_refused(void **state)
 {
 	struct rig *r = vrig_new(&vrig_kinds[RIG_KINDS - 1], 1);

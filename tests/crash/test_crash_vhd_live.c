@@ -171,6 +171,7 @@ static void start(struct guest *g, unsigned kind, uint64_t seed)
 	flushed(g->r);
 }
 
+/* Safety rules: V8 */
 static void test_power_cuts(void **state)
 {
 	const char *wanted = getenv("CRASH_N");
@@ -255,6 +256,7 @@ static void *overwrite(void *arg)
 }
 
 /* Overlapping writes must reach the parent in the same order as the child. */
+/* Safety rules: V8 */
 static void test_threads_write_during_a_merge(void **state)
 {
 	uint64_t seed = test_seed(__func__);

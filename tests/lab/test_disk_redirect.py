@@ -18,6 +18,7 @@ def registrations(lab, of):
     return listing.split().count(hex(of))
 
 
+# Safety rules: F7
 def test_redirect_and_return(volume):  # noqa: F811
     one, two, _ = volume.nodes
     own_key, life = key(one), status(one)["incarnation"]

@@ -5,5 +5,6 @@ from test_slow_target import end_connections, late_write_is_not_overtaken
 DELAY_S = 8  # open-iscsi needs some seconds to log in again
 
 
+# Safety rules: F2
 def test_late_write_is_not_overtaken(lab, place, trio):
     late_write_is_not_overtaken(lab, place, trio[0], end_connections, DELAY_S)

@@ -213,6 +213,7 @@ def resets(lab):
     return len(re.findall(r"abort_task_set\(\d+\) found 0 0", (lab.target.dir / "tgtd.log").read_text()))
 
 
+# Safety rules: F6
 def test_every_path_of_a_multipath_device(volume):
     one, two, _ = volume.nodes
     one.cast_out()  # started anew afterwards, without the multipath device

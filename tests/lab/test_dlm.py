@@ -63,6 +63,7 @@ def test_value_travels(probes):
     one.expect("ast v 0 version-2")
 
 
+# Safety rules: L6
 def test_unlocking_ruins_the_value(probes):
     """Why a lock goes to NL before it is unlocked, when it was PW or EX and has a value block.
 

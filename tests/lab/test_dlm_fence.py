@@ -28,6 +28,7 @@ def spaces(lab, agent):
     found[2].leave()
 
 
+# Safety rules: L2
 def test_grants_wait_for_the_agent(lab, agent, spaces):
     """And so does whatever is asked of the lockspace meanwhile, also by who takes a dead process's place."""
     one, two, three = spaces

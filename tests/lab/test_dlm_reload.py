@@ -1,4 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
+# Safety rules of the whole file: R1
 """csvadm node reload with lock=dlm, on the kernel's SCSI disk, while a VM has a pass-through disk."""
 import errno
 

@@ -31,6 +31,7 @@ def folder(lab):
     return FOLDER
 
 
+# Safety rules: L4
 def test_csvlockd_is_killed(lab, folder, trio):
     """Its locks stay in the kernel, as orphans; the next one adopts what the csvfs has (L3, L4)."""
     one, two, _ = trio
@@ -67,6 +68,7 @@ def test_csvfs_crashes(lab, place, trio):
     assert two.pread("d", 64, 0) == "before, after"
 
 
+# Safety rules: L4
 def test_orphans_wait_for_a_slow_csvfs(lab, place, trio):
     """All csvlockds restart, and n1's has a view before its csvfs connects. It must stay in the lockspace (L4)."""
     (one, two, _), node, image = trio, lab.nodes[0], f"{place}/disk.raw"
@@ -101,6 +103,7 @@ def test_engine(lab):
     assert len({tuple(spaces(node)) for node in lab.nodes}) == 1
 
 
+# Safety rules: L2
 def test_refused_without_our_agent(lab):
     """Any other agent would let the DLM grant before the replay."""
     node = lab.nodes[2]

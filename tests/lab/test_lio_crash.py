@@ -11,6 +11,7 @@ from test_lio import disks, file_lio  # noqa: F401
 POINT = "/run/lio"
 
 
+# Safety rules: C4
 @pytest.mark.parametrize("initiator", ["libiscsi", "kernel"])
 def test_successor_keeps_one_key(lab, file_lio, disks, trio, initiator):  # noqa: F811
     node, image = lab.nodes[0], f"{POINT}/disk.img"

@@ -37,6 +37,7 @@ def writers(disks):
     return [disk.node.name for disk in disks if disk.write(bytes(BLOCK), check=False)]
 
 
+# Safety rules: H9
 def test_moves_with_the_vm(lab, trio, place, disks):
     one, two, _ = trio
     paths = [f"{place}/vm.raw", CLAIM]

@@ -87,6 +87,7 @@ def test_changes_to_a_file_show_at_once(mnt):
                 assert seen == uncached(file.fileno()) != before, name
 
 
+# Safety rules: U1
 def test_change_that_the_kernel_does_not_expect(mnt):
     """After setxattr the kernel asks only for ctime again, but large attributes also take blocks."""
     with open(mnt / "file", "wb") as file:

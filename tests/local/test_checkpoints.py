@@ -139,6 +139,7 @@ def is_one_instant(counts):
     return counts == sorted(counts, reverse=True) and counts[0] - counts[-1] <= 1
 
 
+# Safety rules: V8
 def test_checkpoints_of_a_running_guest(place):
     vm = Vm(place, *KINDS)
     frozen = {}
@@ -361,6 +362,7 @@ def crash(volume, stop, where, vm, *words):
     vm.wait_until_stopped()
 
 
+# Safety rules: V8
 @pytest.mark.parametrize("where, exists", [("prepared", False), ("flushed", False), ("transaction", None),
                                            ("durable", True), ("resumed", True)])
 def test_csvfs_dies_in_a_create(volume, stop, where, exists):
@@ -375,6 +377,7 @@ def test_csvfs_dies_in_a_create(volume, stop, where, exists):
     vm.has_only()
 
 
+# Safety rules: V8
 @pytest.mark.parametrize("name", ["one", "three"])
 @pytest.mark.parametrize("where", ["marked", "merging", "flushed", "durable"])
 def test_csvfs_dies_in_a_delete(volume, stop, where, name):

@@ -138,6 +138,7 @@ def test_replaced_but_open(mnt):
     os.close(fd)
 
 
+# Safety rules: U3
 def test_parallel_appends(mnt):
     def work(n):
         fd = os.open(mnt / "log", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
@@ -157,6 +158,7 @@ def test_parallel_appends(mnt):
     assert sorted(r[0] for r in records) == sorted(list(range(1, 9)) * 200)
 
 
+# Safety rules: J7
 def test_parallel_neighbours(mnt):
     """Sectors of the same fresh blocks, written by many at once (J7)."""
     fd = os.open(mnt / "f", os.O_CREAT | os.O_RDWR)
@@ -177,6 +179,7 @@ def test_parallel_neighbours(mnt):
     os.close(fd)
 
 
+# Safety rules: U2
 def test_many_files_at_once(mnt):
     def work(n):
         for i in range(30):

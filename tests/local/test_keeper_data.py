@@ -24,6 +24,7 @@ def exchange(one, other):
     assert ctypes.CDLL(None).renameat2(AT_FDCWD, bytes(one), AT_FDCWD, bytes(other), RENAME_EXCHANGE) == 0
 
 
+# Safety rules: C2
 def test_no_change_is_made_twice(stoppable):
     """csvfs dies between each change and its answer."""
     mnt = stoppable.mnt
@@ -57,6 +58,7 @@ def test_no_change_is_made_twice(stoppable):
     stoppable.umount()
 
 
+# Safety rules: C2
 def test_slot_is_not_added_twice(stoppable):
     before = slots(stoppable.volume)
     stoppable.stop.write_text("SLOT.added die")
@@ -88,6 +90,7 @@ def test_repeated_grow_and_thaw_say_what_happened(stoppable):
     stoppable.umount()
 
 
+# Safety rules: C5
 def test_unflushed_writes_stay(kept):
     """The crash follows the writes at once, so the journal and the containers' tables lack them."""
     paths = [*make_disks(kept.mnt)]
@@ -160,6 +163,7 @@ def test_disk_that_becomes_a_backing_file_keeps_its_writes(stoppable, place):
     stoppable.umount()
 
 
+# Safety rules: C5
 def test_view_that_lacks_its_changes_fails_until_it_is_closed(stoppable):
     """It must not show the parent's data instead, not even after another crash or a reload."""
     disk = make_disks(stoppable.mnt)[1]
@@ -231,6 +235,7 @@ def test_open_file_without_a_name_stays(kept):
     kept.umount()
 
 
+# Safety rules: C4
 def test_successor_waits_while_the_lun_is_locked(stoppable):
     """The lock stands for that of the dead process, which lasts until its last request in the kernel has ended (C4)."""
     (stoppable.mnt / "file").write_text("unflushed")

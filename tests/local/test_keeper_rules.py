@@ -23,6 +23,7 @@ def sleeps(keeper):
     return "(csv-keeper) S" in read(keeper, "stat")
 
 
+# Safety rules: K1
 def test_keeper_is_replaced_and_ends_with_the_mount(kept):
     for number in (signal.SIGKILL, signal.SIGTERM):
         with ending(keeper := kept.keeper()):
@@ -39,6 +40,7 @@ def test_keeper_is_replaced_and_ends_with_the_mount(kept):
         kept.umount()
 
 
+# Safety rules: K1
 @pytest.mark.parametrize("first", ["keeper", "server"])
 def test_keeper_takes_over_before_its_pid_is_stored(stoppable, first):
     """One of the two is killed. The other dies as soon as it has started the next keeper."""
@@ -52,6 +54,7 @@ def test_keeper_takes_over_before_its_pid_is_stored(stoppable, first):
     stoppable.umount()
 
 
+# Safety rules: K2
 @pytest.mark.parametrize("bug", ["", "K2_ANSWERED_REPEATED"])
 def test_answered_write_is_not_repeated(unmounted, bug):
     """csvfs stands still between the answer to the first overwrite and freeing its slot."""
@@ -99,6 +102,7 @@ def test_interrupted_lock_of_a_writer_takes_the_lease(stoppable):
     stoppable.umount()
 
 
+# Safety rules: K3
 @pytest.mark.parametrize("scenario", [test_reload.test_open_files_and_directories_stay,
                                       test_reload.test_views_keep_their_nodes_and_parents,
                                       test_reload.test_cached_acl_is_still_invalidated,
@@ -109,6 +113,7 @@ def test_what_survives_a_reload_survives_a_crash(kept, monkeypatch, scenario):
     kept.umount()
 
 
+# Safety rules: K4
 def test_handle_fails_if_a_checkpoint_was_moving_it(stoppable):
     """The names are exchanged, and the handle is still on the file that has become the checkpoint."""
     vm = Vm(stoppable.mnt, "a.vhdx")
@@ -127,6 +132,7 @@ def test_handle_fails_if_a_checkpoint_was_moving_it(stoppable):
     stoppable.umount()
 
 
+# Safety rules: K5
 @pytest.mark.parametrize("how", ["lies", "aside", "deep"], ids=["assertion", "other-thread", "stack-overflow"])
 def test_request_that_crashes_every_successor_fails_alone(stoppable, how):
     raw, vhdx = make_disks(stoppable.mnt)
@@ -143,6 +149,7 @@ def test_request_that_crashes_every_successor_fails_alone(stoppable, how):
     stoppable.umount()
 
 
+# Safety rules: K5
 def test_close_that_crashes_every_successor_gives_the_lease_up(stoppable):
     with opened(stoppable.mnt / "disk.img", os.O_RDWR | os.O_CREAT) as fd:
         os.write(fd, b"x")
@@ -201,6 +208,7 @@ def test_limit_that_is_too_low_for_the_shared_memory(unmounted, option, name):
     unmounted.umount()
 
 
+# Safety rules: K1
 def test_keeper_gives_up_if_no_successor_starts(stoppable):
     """The caller gets an error instead of waiting for ever, and the volume can be mounted again."""
     with opened(stoppable.mnt / "file", os.O_RDWR | os.O_CREAT | os.O_SYNC) as fd, ThreadPoolExecutor(1) as pool:

@@ -248,6 +248,7 @@ def test_private_mapping(mnt):
     os.close(fd)
 
 
+# Safety rules: U1
 @pytest.mark.parametrize("prot", [mmap.PROT_READ, mmap.PROT_READ | mmap.PROT_WRITE])
 def test_shared_mapping_is_refused(mnt, prot):
     """By the call that asks for it, so that programs do without (docs/internals/LOCKING.md)."""

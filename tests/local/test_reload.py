@@ -100,6 +100,7 @@ def make_disks(mnt):
     return mnt / "thin.raw", view(mnt / "child.avhdx")
 
 
+# Safety rules: R1
 def test_no_write_is_lost(volume, mnt):
     raw, vhdx = make_disks(mnt)
     descriptors = []
@@ -122,6 +123,7 @@ def another_may_write(path):
     return done.returncode == 0
 
 
+# Safety rules: R1
 def test_open_files_and_directories_stay(mnt):
     (mnt / "gone").mkdir()
     (mnt / "unlinked").write_bytes(b"u" * (8 * MIB))
@@ -257,6 +259,7 @@ def test_read_only_mount(volume):
     volume.umount()
 
 
+# Safety rules: R3
 def test_volume_stays_exclusive(volume, mnt):
     reload(mnt)
     assert volume.csvadm("check", "--repair", volume.image, check=False).returncode != 0
@@ -265,6 +268,7 @@ def test_volume_stays_exclusive(volume, mnt):
     assert line.startswith("error busy")
 
 
+# Safety rules: R1
 def test_refused_while_frozen(volume, mnt):
     volume.csvadm("volume", "freeze", mnt)
     assert "the volume is frozen" in reload(mnt, STOPPING, code=3)
@@ -309,6 +313,7 @@ def test_program_that_cannot_start(volume, mnt, tmp_path, program, text):
     assert program_of(volume.proc.pid) == (BIN / "csvfs").resolve()
 
 
+# Safety rules: R2
 @pytest.mark.parametrize("place, how, text", [
     ("trial", "die", "cannot take over: Killed"), ("restore", "lie", "could not take over"),
     ("executed", "die", "crashed or hung"), ("opened", "die", "crashed or hung"),

@@ -21,6 +21,7 @@ def _stop(volume, monkeypatch, bug):
     return volume.dir / "stop"
 
 
+# Safety rules: R1
 @pytest.mark.parametrize("bug", ["", "R1_VIEWS_NOT_FLUSHED"])
 def test_writes_just_before_the_pause_stay(volume, stop, bug):
     """Each round allocates after the reload's first flush. There are several, because a timer flushes too."""
@@ -39,6 +40,7 @@ def test_writes_just_before_the_pause_stay(volume, stop, bug):
     assert bool(lost) == bool(bug), lost
 
 
+# Safety rules: R2
 @pytest.mark.parametrize("bug", ["", "R2_TOKEN_STAYS"])
 def test_keeper_does_not_continue_from_outdated_state(volume, stop, bug):
     """The successor dies after it has begun to serve the mount."""

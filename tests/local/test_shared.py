@@ -95,6 +95,7 @@ def test_share_and_unshare(volume, mnt, name):
     other.close()
 
 
+# Safety rules: H11
 def test_size_and_blocks_never_change(volume, disk):
     content = disk.read_bytes()
     size = len(content)

@@ -159,6 +159,7 @@ def test_it_shares_owner_attributes_and_locks_with_the_container(place):
         assert vhd("info", path)["lease"]["vm"].startswith(f"{os.getpid()}:")
 
 
+# Safety rules: V6
 def test_container_and_view_are_never_both_writable(place):
     path = store(place / "d.vhdx", bytes(SIZE), "--type", "dynamic")
     with opened(view(path)):
@@ -170,6 +171,7 @@ def test_container_and_view_are_never_both_writable(place):
         assert os.pwrite(fd, b"a", 0) == 1
 
 
+# Safety rules: V6
 def test_an_open_reader_sees_what_later_writers_do(place):
     path = store(place / "d.vhdx", bytes(SIZE), "--type", "dynamic", "--block-size", "1M")
     with opened(view(path), os.O_RDONLY) as reader:
@@ -222,6 +224,7 @@ def test_a_damaged_container_is_refused_and_left_alone(shared_volume, place, at,
     assert os.listdir(place) == ["d.vhdx"]
 
 
+# Safety rules: V6
 @pytest.mark.parametrize("name", ["d.vhd", "d.vhdx"])
 def test_flushed_writes_survive_a_crash(volume, name):
     volume.mount()

@@ -24,6 +24,7 @@ def family(parent, child):
     return view(child)
 
 
+# Safety rules: V7
 def test_parents_cannot_be_changed_while_a_child_is_open(shared_volume, place):
     paths, contents = make_chain(place, "vhdx", generator(1))
     with opened(view(paths[2]), os.O_RDONLY):
@@ -76,6 +77,7 @@ def acl_for_user(uid):
     return struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
 
 
+# Safety rules: V7
 def test_the_opener_must_be_allowed_to_read_the_parent(volume, mnt):
     base = mnt / "templates" / "base.vhdx"
     child = family(base, mnt / "child.avhdx")

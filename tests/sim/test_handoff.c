@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Safety rules of the whole file: H3 */
 /*
  * The handoff under faults (handoff.h).  SEEDS=n runs seeds 1..n; SEED=n runs that one and prints its trace.
  * FAULTS=n: how many faults the sweep has in one run; PLOT=n: it begins with that plot.
@@ -88,6 +89,7 @@ static bool sweep(unsigned faults, uint64_t *tally, char text[200], FILE *trace)
 	return true;
 }
 
+/* Safety rules: H12 */
 static void test_every_step(void **state)
 {
 	unsigned faults = (unsigned)sim_env("FAULTS", 1);

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Safety rules of the whole file: F4 */
 /*
  * Shows that the simulator finds what it is there for: with each deliberate bug of the engine some seed fails.
  * Without -DCSV_BUGS the bugs do not exist, and that is asserted.

@@ -178,6 +178,7 @@ static void test_seeds(void **state)
 	sim_batch_test(&batch, NULL, replay);
 }
 
+/* Safety rules: L12 */
 static void test_crashes(void **state)
 {
 	struct sim_batch batch = { "ranges with a crash", run_seed, sim_env("SEEDS", SEEDS), 0 };

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Safety rules of the whole file: L12 */
 /*
  * The faults of test_machine.c, and many crashes of a csvfs whose successor takes the mount over (L12).
  * RESTART_SEEDS=n runs seeds 1..n; SEED=n runs that one and prints its trace.

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Safety rules of the whole file: J6, F4 */
 /*
  * Splits in which every side has quorum: two_node, or expected votes lowered while the other nodes run.  Only the LUN
  * keeps the sides apart.  SPLIT_SEEDS=n runs seeds 1..n; SEED=n runs that one and prints its trace.

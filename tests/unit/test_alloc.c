@@ -105,6 +105,7 @@ static void test_free_checks(void **state)
 }
 
 /* J2: what was freed is taken again only when that is durable. */
+/* Safety rules: J2 */
 static void test_pending(void **state)
 {
 	uint64_t a, b, n, len, all;

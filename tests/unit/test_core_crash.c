@@ -300,6 +300,7 @@ static enum csv_err idle_node_replay(uint64_t *value)
 	return CSV_OK;
 }
 
+/* Safety rules: J1 */
 static void test_crash_idle_node_replay(void **state)
 {
 	uint64_t value;
@@ -315,6 +316,7 @@ static void test_crash_idle_node_replay(void **state)
 }
 
 /* A guest has written blocks that look like ours, with high versions; then they become a metadata chunk. */
+/* Safety rules: J1 */
 static void test_crash_forged_header(void **state)
 {
 	static const uint64_t versions[] = { 7, 1ull << 40, UINT64_MAX / 4, UINT64_MAX };

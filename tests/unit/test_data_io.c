@@ -226,6 +226,7 @@ static void run_neighbours(uint32_t block)
 	free(m);
 }
 
+/* Safety rules: J7 */
 static void test_neighbours_512(void **state)
 {
 	run_neighbours(512);
@@ -429,6 +430,7 @@ static void test_commands_of_a_synced_write(void **state)
 }
 
 /* A commit that has begun, or that has nothing to write, cannot stand in for the flush of an fsync. */
+/* Safety rules: J3 */
 static void test_flush_of_a_commit(void **state)
 {
 	unsigned char buf[4096] = { 1 };
@@ -451,6 +453,7 @@ static void test_flush_of_a_commit(void **state)
 }
 
 /* J4: a commit that nobody has asked for by fsync does not show a block's previous content either. */
+/* Safety rules: J4 */
 static void test_commit_after_loss(void **state)
 {
 	unsigned char buf[4096];

@@ -166,6 +166,7 @@ static void test_as_in_the_view(void **state)
 }
 
 /* J8: of a slot whose later life is on disk the view has a former one, which others have recovered. */
+/* Safety rules: J8 */
 static void test_later_life_on_disk(void **state)
 {
 	write_slot(1, CSV_SLOT_LIVE, 6);

@@ -128,6 +128,7 @@ static void take_all_but(struct core *c, uint64_t from, uint64_t len)
 
 /* ---- tests ---- */
 
+/* Safety rules: J2 */
 static void test_after_the_commit(void **state)
 {
 	struct core c;
@@ -302,6 +303,7 @@ static void *run_sync(void *arg)
 }
 
 /* The group's lock is not given away before: another node would take them. */
+/* Safety rules: J2 */
 static void test_lock_waits(void **state)
 {
 	struct core c;
@@ -403,6 +405,7 @@ static void ask_for_the_group(struct csv_txn_hook *hook, enum csv_err err)
 	h->over_too_early = h->sync.over;
 }
 
+/* Safety rules: J2 */
 static void test_lock_waits_for_a_discard_that_has_not_begun(void **state)
 {
 	struct core c;
@@ -439,6 +442,7 @@ static void read_shadow(struct csv_txn_hook *hook, enum csv_err err)
 }
 
 /* Else a successor would write over the record, and a power cut could undo the free after its discard. */
+/* Safety rules: J2 */
 static void test_successor_knows_the_commit_before_its_discard(void **state)
 {
 	struct probe p = { .hook.fn = read_shadow };

@@ -169,6 +169,7 @@ static void test_conflict_alive(void **state)
 	node_close(&b);
 }
 
+/* Safety rules: F2 */
 static void test_conflict_fenced(void **state)
 {
 	struct csv_pr_status st;
@@ -231,6 +232,7 @@ static enum csv_slot_verdict judge_once(void *arg, const void *block)
 	return n->judged++ ? CSV_VERDICT_FENCED : CSV_VERDICT_ALIVE;
 }
 
+/* Safety rules: F2 */
 static void test_marked_between(void **state)
 {
 	struct node a, b;
@@ -537,6 +539,7 @@ static void test_guard_goes_on_the_way(void **state)
 	node_close(&b);
 }
 
+/* Safety rules: F6 */
 static void test_every_path(void **state)
 {
 	struct node a, b;
@@ -609,6 +612,7 @@ static void test_fence_on_registered_path(void **state)
 }
 
 /* A registration that is left tells that the target has forgotten nothing: no fsync need fail (J4). */
+/* Safety rules: F6 */
 static void test_one_path_forgotten(void **state)
 {
 	struct node a, b;
@@ -635,6 +639,7 @@ static void test_one_path_forgotten(void **state)
 	node_close(&b);
 }
 
+/* Safety rules: F3 */
 static void test_fence(void **state)
 {
 	struct csv_pr_status st;
@@ -693,6 +698,7 @@ static void *fence_b(void *arg)
 }
 
 /* The reset would abort our own commands too: it waits for them, and new ones for it. */
+/* Safety rules: F3 */
 static void test_fence_by_reset(void **state)
 {
 	struct writer w;

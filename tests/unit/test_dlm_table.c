@@ -222,6 +222,7 @@ static void test_bast(void **state)
 }
 
 /* L4, after a restart of csvlockd: found in the claimed mode, in a stronger one, not at all. */
+/* Safety rules: L4 */
 static void test_claims(void **state)
 {
 	struct csv_dlm_req q;

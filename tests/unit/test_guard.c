@@ -136,6 +136,7 @@ static void start(struct script script, bool owned)
 }
 
 /* Each step with each kind of answer: which commands are sent, in which order, and with what outcome. */
+/* Safety rules: F2 */
 static void test_steps(void **state)
 {
 	static const struct {
@@ -197,6 +198,7 @@ static enum csv_err check_rollback(void *arg, csv_block_reader read, struct csv_
 }
 
 /* J9 */
+/* Safety rules: J9 */
 static void test_rollback(void **state)
 {
 	enum csv_err answers[] = { CSV_OK, CSV_UNREACH, CSV_IO, CSV_STALE };
@@ -309,6 +311,7 @@ static void test_owner_hears_of_each_change_once(void **state)
 	assert_string_equal(t.trace, "");
 }
 
+/* Safety rules: F7 */
 static void test_redirect_and_return(void **state)
 {
 	start((struct script){ 0 }, true);
@@ -389,6 +392,7 @@ static void test_times(void **state)
 	assert_false(csv_guard_refused_too_long(1, 0, 10000, 9000));
 }
 
+/* Safety rules: F7 */
 static void test_invariants(void **state)
 {
 	static const struct {

@@ -123,6 +123,7 @@ static void job_start_noqueue(struct job *j, struct csv_res res)
 	job_run(&j->op);
 }
 
+/* Safety rules: U2 */
 static void test_parks_and_caches(void **state)
 {
 	struct csv_lockctx *ctx = csv_locks_ctx(rig.locks);
@@ -146,6 +147,7 @@ static void test_parks_and_caches(void **state)
 }
 
 /* L10: a reader keeps CR beside a PW, without its cached blocks, and gives that up for an EX. */
+/* Safety rules: L10 */
 static void test_reader_keeps_cr(void **state)
 {
 	struct job j;
@@ -166,6 +168,7 @@ static void test_reader_keeps_cr(void **state)
 }
 
 /* L10: a writer asks for PW only after another node has read.  PW is flushed like EX, but does not stand in for it. */
+/* Safety rules: L10 */
 static void test_writer_takes_pw(void **state)
 {
 	struct job j;
@@ -191,6 +194,7 @@ static void test_writer_takes_pw(void **state)
 }
 
 /* PR becomes EX by way of NL, after the holds have run out (L7). */
+/* Safety rules: L7 */
 static void test_no_upgrade_in_place(void **state)
 {
 	struct job j, k, m;
@@ -256,6 +260,7 @@ static void test_bast_waits_for_holds_and_flushes(void **state)
 }
 
 /* L8: the grant serves those who waited for it, then the BAST that came first is obeyed. */
+/* Safety rules: L8 */
 static void test_bast_before_grant(void **state)
 {
 	struct job j, k;
@@ -272,6 +277,7 @@ static void test_bast_before_grant(void **state)
 }
 
 /* L8: I/O that comes again and again under PR does not keep others out. */
+/* Safety rules: L8 */
 static void test_constant_readers_do_not_starve(void **state)
 {
 	static struct job j[2000];
@@ -370,6 +376,7 @@ static void test_noqueue_excludes_own_node(void **state)
 }
 
 /* What lies behind the first missing lock is given up while parked, whatever the order of naming. */
+/* Safety rules: L7 */
 static void test_keeps_only_the_prefix(void **state)
 {
 	struct job a, b;

@@ -97,6 +97,7 @@ static void outsider_stop(struct outsider *o, pthread_t thread)
  * However often one fences, whoever made the reservation: at no moment may a host that is not registered write, and
  * those that are may always (F1).
  */
+/* Safety rules: F1 */
 static void test_fences_leave_no_gap(void **state)
 {
 	struct outsider o = { 0 };
@@ -274,6 +275,7 @@ static enum csv_slot_verdict judge_then_fence_and_unmount(void *arg, const void 
 }
 
 /* F2: without the second look at the slot, the new registration must neither let a write pass nor stay behind. */
+/* Safety rules: F2 */
 static void test_unmount_during_the_check(void **state)
 {
 	struct node a, b;

@@ -124,6 +124,7 @@ static void write_to_broken_socket(struct node *n, struct write *w, uint64_t off
 	wait_until(&w->ended, 1, PATH_MS);
 }
 
+/* Safety rules: F2 */
 static void test_caller_loses_session(void **state)
 {
 	struct write w;
@@ -142,6 +143,7 @@ static void test_caller_loses_session(void **state)
 }
 
 /* F2: the slot is fenced, so neither the write that was held nor a later one may reach the LUN. */
+/* Safety rules: F2 */
 static void test_fenced_caller_sends_nothing(void **state)
 {
 	struct write w;

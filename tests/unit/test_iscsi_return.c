@@ -75,6 +75,7 @@ static void load_verify(struct load *l)
 	close(fd);
 }
 
+/* Safety rules: F2 */
 static void test_target_restart(void **state)
 {
 	struct csv_pr_status st;
@@ -136,6 +137,7 @@ static void test_frozen_target(void **state)
 }
 
 /* Frozen as above, and fenced meanwhile by another node: it comes back to find out, and writes nothing. */
+/* Safety rules: F2 */
 static void test_frozen_and_fenced(void **state)
 {
 	struct node a, b;
@@ -169,6 +171,7 @@ static void test_frozen_and_fenced(void **state)
 	node_close(&a);
 }
 
+/* Safety rules: H10 */
 static void test_path_timeout(void **state)
 {
 	uint64_t t0;
@@ -406,6 +409,7 @@ static void *write_old(void *arg)
  * One port hangs with writes that it has read; they are sent again at the other one, and overwritten.  When the first
  * port goes on, its session and what it has read are as they were: nothing of that may reach the LUN.
  */
+/* Safety rules: F3 */
 static void test_other_port_wakes(void **state)
 {
 	struct old_write w[OLD_WRITES];

@@ -149,6 +149,7 @@ static void fence_after(void (*lose_session)(struct node *), bool recoverer)
 	fence_and_close(recoverer ? &a : &b, recoverer ? &b : &a, &c);
 }
 
+/* Safety rules: F1 */
 static void test_recoverer_has_reconnected(void **state)
 {
 	fence_after(reconnect, true);
@@ -159,11 +160,13 @@ static void test_victim_has_reconnected(void **state)
 	fence_after(reconnect, false);
 }
 
+/* Safety rules: F1 */
 static void test_recoverer_is_redirected(void **state)
 {
 	fence_after(redirect, true);
 }
 
+/* Safety rules: F7 */
 static void test_victim_is_redirected(void **state)
 {
 	fence_after(redirect, false);
@@ -228,6 +231,7 @@ static bool fence_after_commands(int commands, bool dies, struct node *b, struct
 	return stalled;
 }
 
+/* Safety rules: F1 */
 static void test_fenced_at_every_step(void **state)
 {
 	struct node b, c;
@@ -262,6 +266,7 @@ static char letter_after_late_write(void)
 	return letter_on_lun();
 }
 
+/* Safety rules: F7 */
 static void test_late_write_is_refused(void **state)
 {
 	assert_int_equal(letter_after_late_write(), 'n');
@@ -363,6 +368,7 @@ static char letter_after_crash(void)
 	return letter_on_lun();
 }
 
+/* Safety rules: C4 */
 static void test_write_of_a_crashed_process_is_refused(void **state)
 {
 	assert_int_equal(letter_after_crash(), 'n');
@@ -398,6 +404,7 @@ static void succeed(void)
 }
 
 /* The direct path stays down.  No registration is left over, and tgtd's reservation stays whole. */
+/* Safety rules: C4 */
 static void test_redirected_node_crashes(void **state)
 {
 	struct node a, b;

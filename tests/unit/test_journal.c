@@ -224,6 +224,7 @@ static void test_wrap(void **state)
 }
 
 /* J5: what goes home is what was committed, not what the running transaction has made of it. */
+/* Safety rules: J5 */
 static void test_home_image(void **state)
 {
 	struct core c;
@@ -494,6 +495,7 @@ static void set_ordered(struct core *c, uint64_t block, uint64_t value)
 	csv_txn_end(txn);
 }
 
+/* Safety rules: J3 */
 static void test_order(void **state)
 {
 	struct core c;
@@ -555,6 +557,7 @@ static enum csv_err commit_direct(struct core *c, bool *in_caller)
 }
 
 /* J3: a direct commit has the same order.  The commit thread waits for a full array, and reports other errors. */
+/* Safety rules: J3 */
 static void test_direct_commit(void **state)
 {
 	for (int at = 0; at < 2; at++) {

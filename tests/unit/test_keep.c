@@ -235,6 +235,7 @@ static struct csv_keep_status status(void)
 
 /* ---- a LUN with a cache ---------------------------------------------------------------------- */
 
+/* Safety rules: J4 */
 static void test_sent_again_unasked(void **state)
 {
 	assert_ok(put(PAGE, 3 * PAGE, 'a', 0));
@@ -354,6 +355,7 @@ static void test_stopped(void **state)
 	assert_true(has(t.seen, 0, PAGE, 'o'));
 }
 
+/* Safety rules: J4 */
 static void test_cannot_be_sent_again(void **state)
 {
 	assert_ok(put(0, PAGE, 'a', 0));
@@ -557,6 +559,7 @@ static int shared_without_cache(void **state)
 }
 
 /* Nothing is sent before the successor has checked its slot, not even after a reported loss. */
+/* Safety rules: C3 */
 static void test_successor_sends_the_copies(void **state)
 {
 	assert_ok(put(0, 2 * PAGE, 'a', 0));
@@ -592,6 +595,7 @@ static void test_successor_on_a_write_through_lun(void **state)
 }
 
 /* The LUN is asked once a second, so the write comes after its last answer. */
+/* Safety rules: C3 */
 static void test_successor_finds_a_cache(void **state)
 {
 	t.unregistered = true;

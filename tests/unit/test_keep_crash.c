@@ -86,6 +86,7 @@ static void die_in_a_sector(struct keep_store *s)
 	put(s, 0, iov, 2, 2);
 }
 
+/* Safety rules: C3 */
 static void test_no_sector_is_torn(void **state)
 {
 	assert_true(dies_in(die_in_a_sector));
@@ -116,6 +117,7 @@ static void die_at_a_point(struct keep_store *s)
 }
 
 /* The second successor finds what the first has found. */
+/* Safety rules: C3 */
 static void test_every_point(void **state)
 {
 	static const char *const allowed = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa aaaaaabbaaaaaaaaaaaaaaaaaaaaaaaa "

@@ -61,6 +61,7 @@ static void test_durable_before_answer(void **state)
 }
 
 /* H2: a slot is not a VM. */
+/* Safety rules: H2 */
 static void test_second_vm_same_node(void **state)
 {
 	struct csv_lease_ref *a, *b;

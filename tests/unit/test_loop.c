@@ -141,6 +141,7 @@ static void test_receives_while_io_is_in_flight(void **state)
 	assert_false(submit()); /* this thread leads no loop */
 }
 
+/* Safety rules: U2 */
 static void test_blocked_leader_is_replaced(void **state)
 {
 	start_io(1);
@@ -153,6 +154,7 @@ static void test_blocked_leader_is_replaced(void **state)
 	unblock(2);
 }
 
+/* Safety rules: U2 */
 static void test_io_completes_while_every_request_blocks(void **state)
 {
 	start_io(3);

@@ -102,6 +102,7 @@ static void test_same_node_again(void **state)
 }
 
 /* A node that stood still goes on with what it was about to do. */
+/* Safety rules: H9 */
 static void test_late_taker(void **state)
 {
 	struct csv_why why;
@@ -115,6 +116,7 @@ static void test_late_taker(void **state)
 	assert_int_equal(write_as(1), CSV_OK);
 }
 
+/* Safety rules: H9 */
 static void test_strangers(void **state)
 {
 	static const uint64_t theirs[] = { 0x1234, 0xC5F5000000000007, 0 };

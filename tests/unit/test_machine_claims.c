@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Safety rules of the whole file: L4 */
 /* A mount that returns to a restarted csvlockd: its orphans in the DLM stay, and grants wait until they are adopted
  * (L4). */
 #include <setjmp.h>

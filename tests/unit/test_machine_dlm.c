@@ -116,6 +116,7 @@ static void test_answers_to_what_was_taken_back(void **state)
 }
 
 /* L1: granted while somebody is out: told after his replay, with the wants that came meanwhile. */
+/* Safety rules: L2 */
 static void test_grant_waits_for_the_replay(void **state)
 {
 	uint64_t seq;
@@ -303,6 +304,7 @@ static void test_in_use_is_asked_again(void **state)
 	rig_close(&rig);
 }
 
+/* Safety rules: L2 */
 static void test_expelled(void **state)
 {
 	open_dlm(3);

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Safety rules of the whole file: J6, L9 */
 /* An outdated state continues after a merge: it misses a mount that writes, or lists byte ranges of a fenced one. */
 #include <fcntl.h>
 #include <setjmp.h>

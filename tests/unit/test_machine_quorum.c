@@ -98,6 +98,7 @@ static void test_minority_with_quorum(void **state)
 	assert_non_null(rig_take(&rig, 1, CSV_MSG_GRANT));
 }
 
+/* Safety rules: L1 */
 static void test_late_and_stale_verdicts(void **state)
 {
 	uint64_t before = rig.ring[0];

@@ -30,6 +30,7 @@ static int close_rig(void **state)
 }
 
 /* L1: nothing is granted from the CONF on, until all that are out are fenced and replayed; then the waiter gets it. */
+/* Safety rules: L1 */
 static void test_freeze_and_recover(void **state)
 {
 	rig_lock(&rig, 3, INODE(5), CSV_EX, 0);
@@ -105,6 +106,7 @@ static void test_no_quorum_no_grant(void **state)
 }
 
 /* F4: the recoverer goes during replay; the next one fences both, and replays neither before. */
+/* Safety rules: F4 */
 static void test_recoverer_dies(void **state)
 {
 	rig_close(&rig);
@@ -297,6 +299,7 @@ static void test_no_clean_slot(void **state)
 }
 
 /* L3: csvlockd restarts while its node lives; its csvfs declares, what it does not declare is dropped. */
+/* Safety rules: L3 */
 static void test_reattach(void **state)
 {
 	rig_lock(&rig, 3, INODE(5), CSV_EX, 0);
@@ -354,6 +357,7 @@ static void test_node_goes_and_comes(void **state)
 	assert_null(rig_take(&rig, 1, CSV_MSG_FENCE)); /* that its csvlockd ended is no reason */
 }
 
+/* Safety rules: L3 */
 static void test_reattach_too_late(void **state)
 {
 	rig_restart(&rig, 3);
@@ -387,6 +391,7 @@ static void test_joiner_gets_state(void **state)
 }
 
 /* L9: a node that was frozen wakes, sees the others leave and merges back: its state is worth nothing. */
+/* Safety rules: L9 */
 static void test_merge(void **state)
 {
 	rig_lock(&rig, 3, INODE(5), CSV_EX, 0);
@@ -409,6 +414,7 @@ static void test_merge(void **state)
 }
 
 /* Nobody was quorate: nothing was granted, nobody fenced; all declare and go on, and somebody looks at the disk. */
+/* Safety rules: L9 */
 static void test_merge_without_quorum(void **state)
 {
 	rig_lock(&rig, 3, INODE(5), CSV_EX, 0);

@@ -258,6 +258,7 @@ static void hold_inode(struct job *j, enum csv_mode mode)
 }
 
 /* Unlike a directory, an open file is never left unguarded. */
+/* Safety rules: U4 */
 static void test_own_upgrade_of_a_file(void **state)
 {
 	struct job open = { .opens = true, .plain = true }, write = { 0 };
@@ -298,6 +299,7 @@ static void test_created_here(void **state)
 }
 
 /* The answer is good only for as long as inode.I stays in EX. */
+/* Safety rules: U4 */
 static void test_probe(void **state)
 {
 	struct job j = { 0 };

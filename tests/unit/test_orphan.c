@@ -252,6 +252,7 @@ static void fill_list_and_volume(struct vol *v)
  * A file that is open nowhere needs no free block.  Its unlink is one transaction, and leaves a sound volume for a
  * crash to find.  With 0 or 80 extents the inode goes at once, and with more a leaf or the lease block joins the list.
  */
+/* Safety rules: U4 */
 static void test_unused(void **state)
 {
 	static const struct {

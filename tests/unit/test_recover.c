@@ -273,6 +273,7 @@ static void unmount_lands_late(void)
 }
 
 /* F5: the victim's own clean unmount falls between mark and preempt; its journal is not taken for empty. */
+/* Safety rules: F5 */
 static void test_marks_twice(void **state)
 {
 	fake->before_preempt = unmount_lands_late;
@@ -298,6 +299,7 @@ static void loser_marks_us(void)
 }
 
 /* F5: both halves of a two-node cluster fence each other; we win, but had been marked. */
+/* Safety rules: F5 */
 static void test_duel_won(void **state)
 {
 	fake->before_preempt = loser_marks_us;
@@ -313,6 +315,7 @@ static void other_half_wins(void)
 }
 
 /* Its PREEMPT came first: ours is refused, and we are out. The winner's slot is not ours to restore or replay. */
+/* Safety rules: F5 */
 static void test_duel_lost(void **state)
 {
 	fake->before_preempt = other_half_wins;
@@ -393,6 +396,7 @@ static void test_write_fails(void **state)
 }
 
 /* The slot has a later life on disk: that one is not ours to touch. */
+/* Safety rules: J8 */
 static void test_later_life(void **state)
 {
 	write_slot(DEAD_SLOT, CSV_SLOT_LIVE, DEAD_LIFE + 1);
@@ -448,6 +452,7 @@ static void test_slot_block_damaged(void **state)
 }
 
 /* J8: the order is late. The life that it names was recovered by others, and the slot's present one is alive. */
+/* Safety rules: J8 */
 static void test_replay_of_a_former_life(void **state)
 {
 	write_slot(DEAD_SLOT, CSV_SLOT_LIVE, DEAD_LIFE + 1);
@@ -551,6 +556,7 @@ static void test_torn_and_nobodys(void **state)
 	assert_true(is_home());
 }
 
+/* Safety rules: J6 */
 static void test_torn_and_in_use(void **state)
 {
 	die_with_a_torn_block();

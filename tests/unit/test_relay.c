@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Safety rules of the whole file: F7 */
 /* The relay of redirected I/O (F7) on the loopback interface: whom it serves, where it connects, and what it copies. */
 #include <setjmp.h>
 #include <stdarg.h>

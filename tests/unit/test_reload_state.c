@@ -71,6 +71,7 @@ static void test_versions_read_each_other(void **state)
 	assert_string_equal(row.name, "abc");
 }
 
+/* Safety rules: R2 */
 static void test_unknown_state_is_refused(void **state)
 {
 	assert_int_equal(pass(&later, &earlier, &(struct row){ .added = 1 }, 0), CSV_FEATURE);

@@ -125,6 +125,7 @@ static void tear(struct core *c)
 }
 
 /* J6: a home block that fails its check is written, unless a living node holds its lock in use. */
+/* Safety rules: J6 */
 static void test_torn(void **state)
 {
 	struct csv_replay_result res;
@@ -149,6 +150,7 @@ static void test_torn(void **state)
 }
 
 /* No answer: nothing is written, and the journal is as it was. */
+/* Safety rules: J6 */
 static void test_no_answer(void **state)
 {
 	struct living l = { .err = CSV_NOTCONN };
@@ -307,6 +309,7 @@ static void spoil(struct core *c, unsigned k, unsigned i)
 }
 
 /* J5: descriptor, image or commit of the middle transaction damaged: nothing is written, the journal stays. */
+/* Safety rules: J5 */
 static void test_gap(void **state)
 {
 	static const unsigned at[] = { 0, 1, UINT32_MAX };
@@ -593,6 +596,7 @@ static enum csv_err note_order(void *arg, const struct csv_io *io)
 }
 
 /* J5: the dead node's last record may be only in the target's cache. */
+/* Safety rules: J5 */
 static void test_flush_before_home(void **state)
 {
 	struct csv_replay_result res;

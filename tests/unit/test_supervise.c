@@ -127,6 +127,7 @@ static int serve_hang(int fd, const char *news, void *arg)
 	return 1;
 }
 
+/* Safety rules: L5 */
 static void test_hung_child_is_replaced(void **state)
 {
 	assert_int_equal(supervise(serve_hang), 7);

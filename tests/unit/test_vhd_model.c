@@ -118,6 +118,7 @@ static bool fail_nth_call(struct rig *r, uint64_t n, enum csv_err fault)
 	return r->failed;
 }
 
+/* Safety rules: V3 */
 static void test_full_volume_and_io_errors(void **state)
 {
 	uint64_t seed = test_seed(__func__);

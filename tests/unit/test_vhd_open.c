@@ -53,6 +53,7 @@ static void assert_refused(struct rig *r, enum csv_err err, const char *cause)
 	assert_int_equal(r->changes, changes);
 }
 
+/* Safety rules: V4 */
 static void test_forged_signatures(void **state)
 {
 	struct rig *fixed = written(FIXED_VHD), *dynamic = written(DYNAMIC_VHD), *vhdx = written(FIXED_VHDX);
@@ -84,6 +85,7 @@ static void test_forged_signatures(void **state)
 	vrig_free(vhdx);
 }
 
+/* Safety rules: V2 */
 static void test_damage(void **state)
 {
 	static const struct {

@@ -176,6 +176,7 @@ static void forge_footer(uint64_t off)
 	race.interrupt = NULL;
 }
 
+/* Safety rules: V4 */
 static void test_footer_moves(void **state)
 {
 	struct csv_vhd_info info;

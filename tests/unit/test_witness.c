@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Safety rules of the whole file: J9 */
 /* J9: what proves that a LUN was rolled back, and what does not. */
 #include <poll.h>
 
