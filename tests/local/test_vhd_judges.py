@@ -1,5 +1,10 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""qemu-img and libvhdi read what csvadm writes, and csvadm reads what QEMU and Windows have written."""
+"""qemu-img and libvhdi read what csvadm writes, and csvadm reads what QEMU and Windows have written.
+
+VHD_SAMPLES names a folder with files `NAME.gz`. The folder's `README.md` has one table row for each: `| NAME | maker
+| type, size | result |`. The result is the disk's SHA-256, or a text with the word "checksum", or for a differencing
+disk a text that ends in a comma and the name of its missing parent.
+"""
 import gzip
 import hashlib
 import json
@@ -157,7 +162,7 @@ def test_we_replay_qemus_log(folder):
     assert dirty
 
 
-# ---- public files, which are not part of this project; see docs/internals/TESTING.md ----
+# ---- public files, which are not part of this project ----
 
 SAMPLES = os.environ.get("VHD_SAMPLES")
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The soak: Linux guests verify their disks under random faults. docs/internals/TESTING.md describes it.
+"""The soak: Linux guests verify their disks under random faults.
 
 site      the cluster
 guest     one VM and its disks
@@ -9,6 +9,46 @@ pairs     two faults at once
 growth    memory and descriptors of the daemons
 soak      the course of a run
 report    the table and the JSON file
+
+Two Linux guests run on four nodes of the test bed, with default settings and a corosync token of 3 s. tgt is set up
+as the manual says, and LIO keeps its defaults. Each guest has a thin raw disk, a qcow2 disk and a dynamic VHDX. An
+hour needs 12 GiB in `build`.
+
+A guest works in rounds of about 20 ms (`tests/demo/guest/exerciser.c`). Each round writes to all three disks at once.
+The guest keeps moving into new space and zeroes the old, and often leaves its writes unflushed for seconds. It checks
+every sector before it destroys it. After a node's death, the new guest checks everything that the old one had
+flushed. The guest flushes its qcow2 disk after zeroing, because QEMU reuses a freed cluster before it writes the
+table that freed it.
+
+- `kill`: csvfs gets SIGKILL. A run of an hour continues until it has had 200 of these. Nodes n1 to n3.
+- `reload`: `csvadm node reload`. Nodes n1, n2.
+- `cut`: The storage cable is pulled, and plugged in again once I/O is redirected.
+- `target`: The target is killed and started again.
+- `death`: The node loses power. Pacemaker restarts its VMs, and the node boots again. Node n1.
+- `migration`: `csvadm migrate`.
+- `cut+migration`: A VM leaves a redirected node.
+- `kill+kill`: The successor is killed too, within 0.2 s. Nodes n1 to n3.
+- `cut+kill`: The csvfs of a redirected node is killed. Nodes n1 to n3.
+- `migration+kill`: The csvfs of either side is killed during the guest's pause. The VM may stay on its source. Nodes
+  n1 to n3.
+
+Some nodes are spared, because a leak shows only in a process that lives long. Most faults strike the node of a guest,
+which is first migrated if that node is spared. The soak fails if:
+
+- a guest finds a lost or wrong record, or gets an I/O error;
+- a VM runs twice or boots again on a living node, or a living node has to mount the volume again;
+- csvfs restarts more often than it is killed, or csvlockd restarts by itself;
+- a dead node's key is still registered when its VMs run elsewhere;
+- at the end, another node finds a wrong sector through `qemu-img`, or `qemu-img check`, `csvadm vhd check` or `csvadm
+  check` finds damage;
+- the descriptors, private memory or shared memory of a daemon grow. The soak takes the lowest value in each quarter
+  of the run. That must not rise in both the third and the fourth quarter, by one descriptor or by a tenth plus 256
+  KiB. Runs with fewer than 200 faults are not judged.
+
+A pause is the longest time between two rounds during a fault, as the host sees it. For a death it includes the
+guest's boot. The soak prints the median and the maximum for each kind of fault. `build/soak/report.json` also has
+each fault and each sample of memory. `build/soak` has the logs. After a failure, the last line is the command that
+repeats the run. The seed decides the faults and the writes, but not their timing.
 """
 import sys
 from pathlib import Path

@@ -3,6 +3,20 @@
 
 The only pair that is left out is the death of two nodes, because two of four nodes have no quorum. The nodes that
 faults.py spares are spared here too.
+
+With `PAIRS=1`, the soak draws ordered pairs from `kill`, `reload`, `cut`, `target`, `death` and `migration`, or from
+those in `FAULTS`. The second fault begins 0 to 6 s after the first, on the same node, on another node or on the
+target. Half of the offsets are below 1.5 s. A pulled cable stays out, and a dead node stays off, until all guests
+work again.
+
+There are 54 combinations, and each strikes once before any repeats. After a death, the second fault strikes another
+node, and two cuts strike two nodes.
+
+The checks are those of single faults. In addition, a command may be refused because of the other fault:
+
+- A reload may exit with 3. If csvfs is killed on the same node, or that node loses the LUN, it may also exit with 1.
+- A migration may exit with 2, 3, 6 or 10, and the guest must then still run on its source. If the source or the
+  destination dies during the migration and the command reports no outcome, the guest may continue or boot again.
 """
 import itertools
 import json
