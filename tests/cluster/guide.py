@@ -49,4 +49,5 @@ def blocks(page: Path, nodes: list[str], conditions: set[str]) -> list[Block]:
 
 def listing(page: Path, part: str) -> str:
     """The first block that contains this text."""
-    return next(textwrap.dedent(code) for _, _, code in _BLOCK.findall(page.read_text(encoding="utf-8")) if part in code)
+    found = _BLOCK.findall(page.read_text(encoding="utf-8"))
+    return next(textwrap.dedent(code) for _, _, code in found if part in code)

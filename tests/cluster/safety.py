@@ -7,8 +7,8 @@ usage: tests/cluster/safety.py [RULE...]
 A test names its rules in a comment line above its function and decorators, such as `Safety rules: J1, F2`. A comment
 that begins with `Safety rules of the whole file:` covers all tests of its file.
 
-With rules, the program lists their tests. Otherwise it fails if a test names an unknown rule, if a rule names an unknown
-bug, if `make check` runs no test of a rule, or if no test switches a deliberate bug on.
+With rules, the program lists their tests. Otherwise it fails if a test names an unknown rule, if a rule names an
+unknown bug, if `make check` runs no test of a rule, or if no test switches a deliberate bug on.
 """
 import re
 import sys
@@ -36,7 +36,8 @@ def marked():
     for path in sorted([*TESTS.glob("*/test_*.c"), *TESTS.glob("*/test_*.py")]):
         text = path.read_text()
         found = MARKER.findall(text)
-        if sum(bool(whole or name) for whole, _, name in found) != len(re.findall(r"Safety rules?( of [\w ]+)?:", text)):
+        comments = re.findall(r"Safety rules?( of [\w ]+)?:", text)
+        if sum(bool(whole or name) for whole, _, name in found) != len(comments):
             sys.exit(f"{path}: a comment with safety rules is malformed, or stands above no test.")
         for whole, names, function in found:
             yield from ((rule, str(path.relative_to(TESTS)), "" if whole else function) for rule in names.split(", "))

@@ -66,6 +66,8 @@ def installed(request, instance_name, folder):
         with Reader(cluster, "INSTALL.md", folder):
             pass
         assert running(cluster) == {"web1": "n2"}
+        for node in cluster.nodes:  # This saves processor time, as in Cluster.totem_options.
+            node.run(["corosync-cmapctl", "-s", "totem.seqno_unchanged_const", "u32", "3"])
         clear(cluster)
         yield cluster
 
@@ -180,14 +182,16 @@ def test_vms(site, folder):
 
     adm(n2, "vm", "stop", "web1", "--force")
     n1.run(["cp", folder / "debian.qcow2", f"{MOUNT_POINT}/web1/web1.qcow2"])
-    n1.run(["tee", f"{MOUNT_POINT}/web1/web1.ini"], input=page.listing("[disk 0]").replace("accel = kvm", "accel = tcg"))
+    n1.run(["tee", f"{MOUNT_POINT}/web1/web1.ini"],
+           input=page.listing("[disk 0]").replace("accel = kvm", "accel = tcg"))
     assert adm(n1, "vm", "start", f"{MOUNT_POINT}/web1/web1.ini")["state"] == "running"
 
 
 def test_vhd(site, folder):
     n1 = site.nodes[0]
     with Reader(site, "VHD.md", folder) as page:
-        page.type(n1, f"mkdir {MOUNT_POINT}/web1; csvadm vhd convert echo.raw {MOUNT_POINT}/web1/web1.vhdx --type dynamic\n"
+        page.type(n1, f"mkdir {MOUNT_POINT}/web1; "
+                      f"csvadm vhd convert echo.raw {MOUNT_POINT}/web1/web1.vhdx --type dynamic\n"
                       f"csvadm vhd create {MOUNT_POINT}/web1/web1_5A1C.avhdx --parent {MOUNT_POINT}/web1/web1.vhdx\n"
                       f"csvadm vhd create {MOUNT_POINT}/data.vhdx --size 1M --type dynamic")
         page.through("vm start")
@@ -214,7 +218,8 @@ def start_domain(page, host):
     """The domain web1 of LIBVIRT.md, defined in web1.xml."""
     disk = page.translate(guide.listing(ROOT / "docs" / "LIBVIRT.md", "web1.qcow2'/>"))
     (page.folder / "web1.xml").write_text(DOMAIN.format(disk))
-    page.type(host.node, f"mkdir {MOUNT_POINT}/web1; cp debian.qcow2 {MOUNT_POINT}/web1/web1.qcow2; virsh create web1.xml")
+    page.type(host.node,
+              f"mkdir {MOUNT_POINT}/web1; cp debian.qcow2 {MOUNT_POINT}/web1/web1.qcow2; virsh create web1.xml")
 
 
 def test_libvirt(site, folder):
@@ -339,11 +344,12 @@ def test_json_keys(site, folder):
         for line in script.strip().splitlines():
             answer(node, *line.strip().split(":", 1))
 
+    answer(n1, "handoff finish", adm(n1, "migrate", "history")["migrations"][-1]["id"])
     site.target.grow_lun(2, 10 << 30)
     answer(n1, "volume grow", spare)
 
     with open(n1.path(f"{top}/c.iso"), "r+b"):
-        for steps in (["abort"], ["commit", "takeback"], ["commit", "finish"]):
+        for steps in (["abort"], ["commit", "takeback"]):
             ident = answer(n1, "handoff prepare", f"{top}/c.iso --to n2")["id"]
             for step in steps:
                 done = n1.run(["csvadm", "--json", "handoff", step, ident], check=False)
@@ -377,7 +383,8 @@ def test_nodes(site, folder):
 
         n3.run(["mkdir", "-p", "/run/corosync-qnetd"])
         n3.spawn("qnetd", ["corosync-qnetd", "-f", "-4", "-s", "off", "-l", n3.address("clus")])
-        conf, count = re.subn(r"^quorum \{.*?^\}\n", page.listing("device {"), n1.path(CONF).read_text(), flags=re.M | re.S)
+        conf, count = re.subn(r"^quorum \{.*?^\}\n", page.listing("device {"), n1.path(CONF).read_text(),
+                              flags=re.M | re.S)
         assert count == 1
         n1.path(CONF).write_text(re.sub(r"(?<=config_version: )\d+", lambda old: str(int(old[0]) + 1), conf))
         page.only("corosync-cfgtool")
