@@ -83,6 +83,7 @@ def test_lease_without_a_handle_is_given_back_beside_a_command(cluster, trio, di
     cluster.wait_until("nobody to wait", lambda: not waiting(), 20)
 
 
+# Safety rules: H5
 def test_moves_both_disks(cluster, trio, disks):
     source, destination, third = trio
     open_all(source, disks)
@@ -195,6 +196,7 @@ def test_byte_ranges_come_back(cluster, trio, disks):
     cluster.wait_until("the source's locks to go", lambda: errno_of(third.ofd_lock, "r", "r", 100, 2) == 0, 10)
 
 
+# Safety rules: H3
 def test_abort_and_third_start(cluster, trio, disks):
     """H3: while it is prepared nobody else may have it."""
     source, destination, third = trio
@@ -310,6 +312,7 @@ def test_to_two_nodes_at_once(cluster, trio, disks):
     assert csvadm(cluster.node("n1"), "handoff", "abort", winner["id"])["outcome"] == "kept"
 
 
+# Safety rules: H6
 def test_takeback(cluster, trio, disks):
     """H6: before the first write, not after."""
     source, destination, _ = trio
@@ -402,6 +405,7 @@ def test_commit_has_no_time_left(cluster, trio, disks):
     assert csvadm(cluster.node("n1"), "handoff", "status", ident)["owner"] == "n1"
 
 
+# Safety rules: H5
 def test_kept_revives_nobody_else(cluster, trio, disks):
     """H5: the disks went and came back to another process; when they then stay, the first one's handles do not come to life."""
     source, destination, _ = trio
@@ -423,6 +427,7 @@ def test_kept_revives_nobody_else(cluster, trio, disks):
         fails_with(errno.ESTALE, source.pwrite, name, "late", 0)
 
 
+# Safety rules: H7
 def test_destination_dies_before_commit(cluster, trio, disks):
     source, _, third = trio
     open_all(source, disks)
