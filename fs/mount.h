@@ -293,12 +293,6 @@ void csv_mount_status(struct csv_mount *m, struct csv_msg_volume *v);
 const char *csv_volume_state_name(enum csv_volume_state state);
 
 /*
- * Runs an operation in this thread and waits for it; not in a worker, nor with fs->meta held.  body() names its locks with
- * csv_hold() on each run and returns CSV_WAIT if csv_op_waits(); whatever else it returns is the result.
- */
-enum csv_err csv_mount_run(struct csv_mount *m, enum csv_err (*body)(struct csv_mount *m, struct csv_op *op, void *arg),
-			   void *arg);
-/*
  * The LUN's reservation: `key` registered and the type 7 made sure of (F1; fs/ctl/slot.c); the device's way back guarded by
  * our own slot block (F2), and what its owner does when the path's state changes (fs/ctl/cluster.c).
  */

@@ -112,24 +112,26 @@ enum csv_err csv_change_name(struct csv_volops *v, struct csv_ioctl_volume *io, 
 /* ---- one slot more --------------------------------------------------------------------------- */
 
 struct taking {
+	struct csv_fs *fs;
 	uint32_t ag, slot;
 	uint64_t *start;
 };
 
 /* volume.0 is held already, by the one who waits for this: it comes before ag.N. */
-static enum csv_err take_body(struct csv_mount *m, struct csv_op *op, void *arg)
+static enum csv_err take_body(struct csv_op *op, void *arg)
 {
 	const struct taking *t = arg;
 	enum csv_err err = csv_hold(op, csv_res(CSV_RES_AG, t->ag), CSV_EX);
 
-	return err == CSV_OK ? csv_journal_take(&m->fs, t->ag, t->slot, t->start) : err;
+	return err == CSV_OK ? csv_journal_take(t->fs, t->ag, t->slot, t->start) : err;
 }
 
 static enum csv_err take_journal(void *arg, struct csv_fs *fs, uint32_t ag, uint32_t slot, uint64_t *start)
 {
-	struct taking t = { ag, slot, start };
+	struct csv_mount *m = arg;
+	struct taking t = { &m->fs, ag, slot, start };
 
-	return csv_mount_run(arg, take_body, &t);
+	return csv_run(m->locks, take_body, &t, UINT64_MAX);
 }
 
 enum csv_err csv_change_slots(struct csv_volops *v, struct csv_ioctl_volume *io, struct csv_why *why)

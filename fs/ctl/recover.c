@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "fs/lock/groups.h"
+#include "fs/lock/run.h"
 #include "fs/lock/volume.h"
 #include "fs/mount.h"
 #include "lib/bug.h"
@@ -48,14 +49,16 @@ enum csv_err csv_recover_slot(struct csv_bdev *dev, const struct csv_super *sb, 
 /* ---- orphans ---------------------------------------------------------------------- */
 
 struct adopt {
+	struct csv_mount *m;
 	uint32_t slot;
 	struct csv_ctx ctx;
 	struct csv_groups groups;
 };
 
-static enum csv_err adopt_body(struct csv_mount *m, struct csv_op *op, void *arg)
+static enum csv_err adopt_body(struct csv_op *op, void *arg)
 {
 	struct adopt *a = arg;
+	struct csv_mount *m = a->m;
 	struct csv_iref *refs;
 	enum csv_err err;
 	size_t n;
@@ -84,11 +87,11 @@ static enum csv_err adopt_body(struct csv_mount *m, struct csv_op *op, void *arg
 
 enum csv_err csv_adopt_orphans(struct csv_mount *m, uint32_t slot)
 {
-	struct adopt a = { .slot = slot, .ctx = { .fs = &m->fs } };
+	struct adopt a = { .m = m, .slot = slot, .ctx = { .fs = &m->fs } };
 	enum csv_err err;
 
 	do
-		err = csv_mount_run(m, adopt_body, &a);
+		err = csv_run(m->locks, adopt_body, &a, UINT64_MAX);
 	while ((err == CSV_NOSPC || err == CSV_WAIT) && csv_groups_retry(&a.groups, &a.ctx, err));
 	csv_groups_reset(&a.groups);
 	if (err != CSV_NOSPC)
@@ -98,23 +101,24 @@ enum csv_err csv_adopt_orphans(struct csv_mount *m, uint32_t slot)
 }
 
 struct listing {
+	struct csv_fs *fs;
 	uint32_t slot;
 	struct csv_iref *refs;
 	size_t n;
 };
 
-static enum csv_err list_body(struct csv_mount *m, struct csv_op *op, void *arg)
+static enum csv_err list_body(struct csv_op *op, void *arg)
 {
 	struct listing *l = arg;
 	enum csv_err err = csv_hold_if_free(op, csv_res(CSV_RES_SLOT, l->slot));
 
-	return err == CSV_OK ? csv_orphan_list(&m->fs, l->slot, &l->refs, &l->n) : err;
+	return err == CSV_OK ? csv_orphan_list(l->fs, l->slot, &l->refs, &l->n) : err;
 }
 
 enum csv_err csv_list_unadopted(struct csv_mount *m, uint32_t slot, struct csv_iref **refs, size_t *n)
 {
-	struct listing l = { .slot = slot };
-	enum csv_err err = csv_mount_run(m, list_body, &l);
+	struct listing l = { .fs = &m->fs, .slot = slot };
+	enum csv_err err = csv_run(m->locks, list_body, &l, UINT64_MAX);
 
 	*refs = l.refs;
 	*n = l.n;

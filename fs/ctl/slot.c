@@ -21,6 +21,7 @@
 #include "fs/ctl/keys.h"
 #include "fs/ctl/link.h"
 #include "fs/disk/keys.h"
+#include "fs/lock/run.h"
 #include "lib/bug.h"
 #include "lib/log.h"
 #include "lib/scsi/pr.h"
@@ -335,4 +336,20 @@ enum csv_err csv_link_rescue(struct csv_link *l, struct csv_slot *s, struct csv_
 		 (unsigned long long)res.transactions, (unsigned long long)res.written);
 	s->version = now.version;
 	return CSV_OK;
+}
+
+static enum csv_err pin_slot(struct csv_op *op, void *arg)
+{
+	const struct csv_mount *m = arg;
+	struct csv_res res = csv_res(CSV_RES_SLOT, m->slot);
+	enum csv_err err = csv_hold(op, res, CSV_EX);
+
+	if (err == CSV_OK)
+		csv_hold_pin(op, res);
+	return err;
+}
+
+enum csv_err csv_mount_pin_slot(struct csv_mount *m)
+{
+	return csv_run(m->locks, pin_slot, m, UINT64_MAX);
 }

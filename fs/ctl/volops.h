@@ -4,12 +4,11 @@
 #define CSV_CTL_VOLOPS_H
 
 #include "fs/ctl/volume.h"
+#include "fs/lock/run.h"
 
 /* EX on volume.0, this node's operations excluded: as long as it is held nobody writes to the LUN but us. */
 struct csv_sole {
-	struct csv_op op;
-	struct csv_flag over;
-	enum csv_err err;
+	struct csv_run run;
 };
 
 /* A freeze. Of the thread alone, but for `broken`. */

@@ -19,22 +19,12 @@
 
 /* ---- the volume for ourselves ------------------------------------------------------------ */
 
-static void sole_over(struct csv_op *op, enum csv_err err)
+static enum csv_err sole_body(struct csv_op *op, void *arg)
 {
-	struct csv_sole *s = csv_list_entry(op, struct csv_sole, op);
+	struct csv_sole *s = arg;
 
-	s->err = err;
-	csv_flag_raise(&s->over);
-}
-
-static void sole_run(struct csv_op *op)
-{
-	enum csv_err err = csv_hold_sole(op, CSV_VOLUME_RES);
-
-	if (csv_op_waits(op))
-		csv_op_park(op);
-	else
-		sole_over(op, err);
+	s->run.keep = true;
+	return csv_hold_sole(op, CSV_VOLUME_RES);
 }
 
 enum csv_err csv_sole_look(struct csv_mount *m)
@@ -52,14 +42,9 @@ enum csv_err csv_sole_take(struct csv_mount *m, struct csv_sole *s, struct csv_w
 	enum csv_err err;
 
 	csv_health_wanted(m, m->opts.node);
-	csv_flag_init(&s->over);
-	csv_op_init(&s->op, m->locks, sole_run, sole_over);
-	sole_run(&s->op);
-	csv_op_wait(&s->op, &s->over, m->env->mono_ns(m->env) + CSV_QUIESCE_MS * 1000000ull);
-	csv_flag_destroy(&s->over);
-	err = s->err;
+	csv_run_start(&s->run, m->locks, sole_body, s);
+	err = csv_run_wait(&s->run, m->env->mono_ns(m->env) + CSV_QUIESCE_MS * 1000000ull);
 	if (err != CSV_OK) {
-		csv_op_done(&s->op);
 		if (err == CSV_TIMEOUT)
 			return csv_fail(
 			    why, err, "see `csvadm lock list` for who holds volume.0, and that node's state",
@@ -80,7 +65,7 @@ enum csv_err csv_sole_take(struct csv_mount *m, struct csv_sole *s, struct csv_w
 void csv_sole_give(struct csv_mount *m, struct csv_sole *s)
 {
 	csv_journal_resume(&m->fs);
-	csv_op_done(&s->op);
+	csv_op_done(&s->run.op);
 }
 
 /* ---- the thread --------------------------------------------------------------------------- */

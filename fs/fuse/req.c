@@ -13,10 +13,11 @@
 #include "fs/fuse/inuse.h"
 #include "fs/fuse/rx.h"
 #include "fs/fuse/sync.h"
-#include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
+#include "fs/lock/cache.h"
+#include "fs/lock/run.h"
 #include "fs/lock/volume.h"
 #include "fs/view/view.h"
 #include "lib/bug.h"
@@ -24,11 +25,6 @@
 #include "lib/program.h"
 
 #define ROUNDS_MAX 96u /* runs again for ctx.need_ino: each adds an inode, all are among the op's holds */
-
-struct freq_waiter {
-	struct csv_flag over;
-	enum csv_err err;
-};
 
 static void op_run(struct csv_op *op);
 static void op_fail(struct csv_op *op, enum csv_err err);
@@ -152,7 +148,7 @@ static void explain_eio(const struct csv_freq *r, enum csv_err err)
 
 static void answer(struct csv_freq *r, enum csv_err err)
 {
-	struct freq_waiter *waiter = r->waiter;
+	struct csv_waiter *waiter = r->waiter;
 
 	csv_io_end(&r->timer, err != CSV_OK);
 	if (err != CSV_OK && r->req && csv_err_errno(err) == EIO)
@@ -162,10 +158,8 @@ static void answer(struct csv_freq *r, enum csv_err err)
 	else if (r->req)
 		fuse_reply_err(r->req, err == CSV_NOENT && r->noent ? r->noent : csv_err_errno(err));
 	freq_free(r);
-	if (waiter) {
-		waiter->err = err;
-		csv_flag_raise(&waiter->over);
-	}
+	if (waiter)
+		csv_waiter_wake(waiter, err);
 }
 
 static void answer_when_durable(struct csv_data_req *req, enum csv_err err)
@@ -342,14 +336,12 @@ void freq_start(struct csv_freq *r)
 
 enum csv_err freq_run(struct csv_freq *r)
 {
-	struct freq_waiter waiter;
+	struct csv_waiter waiter;
 
-	csv_flag_init(&waiter.over);
+	csv_waiter_init(&waiter);
 	r->waiter = &waiter;
 	freq_start(r);
-	csv_flag_wait(&waiter.over, UINT64_MAX);
-	csv_flag_destroy(&waiter.over);
-	return waiter.err;
+	return csv_waiter_wait(&waiter, NULL, UINT64_MAX);
 }
 
 void freq_end(struct csv_freq *r, enum csv_err err)

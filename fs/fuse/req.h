@@ -71,7 +71,7 @@ struct csv_freq {
 	struct csv_data_req data;
 	struct csv_data_gate gate;
 	struct csv_io_timer timer;
-	struct freq_waiter *waiter; /* freq_run() */
+	struct csv_waiter *waiter; /* freq_run() */
 	struct {
 		fuse_ino_t node;	  /* the request names a view by this node id; 0: it does not */
 		struct csv_view *held;	  /* put with the request */

@@ -26,7 +26,7 @@ static enum csv_err pin_use(struct ho_op *j)
 {
 	struct ho_file *f = &j->b->file[j->first];
 
-	csv_hold_pin(&j->op, csv_res_use(f->ref.ino));
+	csv_hold_pin(&j->run.op, csv_res_use(f->ref.ino));
 	f->uses = true;
 	return CSV_OK;
 }

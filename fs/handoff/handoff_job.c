@@ -462,7 +462,7 @@ static enum csv_err take_back(struct ho_op *j)
 		return err; /* the next try finds them given back */
 	for (unsigned i = 0; i < b->nfiles && err == CSV_OK; i++) {
 		b->file[i].epoch = j->lease[i].epoch; /* the one who gave them back may not have lived to tell */
-		err = csv_lease_again(hs->cfg.leases, &j->op, &j->lease[i], b->id);
+		err = csv_lease_again(hs->cfg.leases, &j->run.op, &j->lease[i], b->id);
 	}
 	if (err != CSV_OK) /* some of them are held and some are not: no try can mend that */
 		csv_fs_withdraw(hs->cfg.fs, err, "a lease that was taken back cannot be held");
@@ -497,7 +497,7 @@ static enum csv_err come_back(struct ho_op *j)
 		if (!csv_ho_is_sources(j->b, &j->b->file[i], &j->lease[i]))
 			return CSV_STALE;
 		j->b->file[i].epoch = j->lease[i].epoch;
-		err = csv_lease_again(j->hs->cfg.leases, &j->op, &j->lease[i], j->b->id);
+		err = csv_lease_again(j->hs->cfg.leases, &j->run.op, &j->lease[i], j->b->id);
 	}
 	return err;
 }

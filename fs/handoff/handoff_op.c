@@ -5,35 +5,21 @@
 
 #include "lib/lock_use.h"
 
-static void op_end(struct ho_op *j, enum csv_err err)
-{
-	j->err = err;
-	csv_op_done(&j->op);
-	csv_flag_raise(&j->over);
-}
-
-static void op_fail(struct csv_op *op, enum csv_err err)
-{
-	op_end(csv_list_entry(op, struct ho_op, op), err);
-}
-
 static struct csv_res lock_of(const struct ho_op *j, uint64_t ino)
 {
 	return j->type == HO_RES_USE ? csv_res_use(ino) : csv_res(j->type, ino);
 }
 
-static void op_run(struct csv_op *op)
+static enum csv_err body(struct csv_op *op, void *arg)
 {
-	struct ho_op *j = csv_list_entry(op, struct ho_op, op);
+	struct ho_op *j = arg;
 	enum csv_err err = CSV_OK;
 
 	for (unsigned i = j->first; i < j->end && (err == CSV_OK || err == CSV_WAIT); i++)
 		err = csv_hold(op, lock_of(j, j->b->file[i].ref.ino), j->mode);
-	if (csv_op_waits(op)) {
-		csv_op_park(op);
-		return;
-	}
-	op_end(j, err == CSV_OK ? j->fn(j) : err);
+	if (csv_op_waits(op))
+		return CSV_WAIT;
+	return err == CSV_OK ? j->fn(j) : err;
 }
 
 struct ho_op *csv_ho_op_new(struct csv_handoffs *hs, struct ho_bundle *b, unsigned first, unsigned end,
@@ -44,21 +30,14 @@ struct ho_op *csv_ho_op_new(struct csv_handoffs *hs, struct ho_bundle *b, unsign
 	if (!j)
 		return NULL;
 	*j = (struct ho_op){ .hs = hs, .b = b, .first = first, .end = end, .type = type, .mode = mode, .fn = fn };
-	csv_flag_init(&j->over);
-	csv_op_init(&j->op, hs->cfg.locks, op_run, op_fail);
-	op_run(&j->op);
+	csv_run_start(&j->run, hs->cfg.locks, body, j);
 	return j;
 }
 
 enum csv_err csv_ho_op_await(struct ho_op *j, uint64_t until_ns)
 {
-	enum csv_err err = CSV_NOMEM;
+	enum csv_err err = j ? csv_run_wait(&j->run, until_ns) : CSV_NOMEM;
 
-	if (!j)
-		return err;
-	csv_op_wait(&j->op, &j->over, until_ns);
-	err = j->err;
-	csv_flag_destroy(&j->over);
 	free(j);
 	return err;
 }

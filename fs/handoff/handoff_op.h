@@ -4,11 +4,12 @@
 #define CSV_LOCK_HANDOFF_OP_H
 
 #include "fs/handoff/handoff_int.h"
+#include "fs/lock/run.h"
 
 #define HO_RES_USE CSV_RES_TYPES /* as the type of an operation's locks: use.I */
 
 struct ho_op {
-	struct csv_op op;
+	struct csv_run run;
 	struct csv_handoffs *hs;
 	struct ho_bundle *b;
 	unsigned first, end;	/* files that it is about */
@@ -16,8 +17,6 @@ struct ho_op {
 	enum csv_mode mode;
 	enum csv_err (*fn)(struct ho_op *j); /* with all locks held */
 	struct csv_lease lease[CSV_HO_FILES_MAX];
-	enum csv_err err;
-	struct csv_flag over;
 };
 
 /* About the files from `first` on, before `end`: asks for its locks, and runs when they are there. NULL: no memory. */

@@ -1,54 +1,37 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Files of a handoff that nobody may have open: its own shares keep their leases here, and who opens them is told. */
-#include <stdlib.h>
 #include <string.h>
 
 #include "fs/handoff/handoff_int.h"
 #include "fs/lease/lease_move.h"
-#include "lib/thread.h"
+#include "fs/lock/run.h"
 
 #define BACK_NS 5000000000ull /* more than QEMU needs from the return of its disks to opening them */
 
-struct close_op {
-	struct csv_op op;
-	struct csv_handoffs *hs;
-	struct csv_lease_ref *share;
-	struct csv_flag over;
+struct closing {
+	struct csv_leases *leases;
+	struct csv_lease_ref *share; /* NULL: it is gone */
 };
 
-static void close_fail(struct csv_op *op, enum csv_err err)
+static enum csv_err close_body(struct csv_op *op, void *arg)
 {
-	struct close_op *c = csv_list_entry(op, struct close_op, op);
+	struct closing *c = arg;
+	enum csv_err err = csv_lease_close(c->leases, op, c->share);
 
-	csv_lease_forget(c->hs->cfg.leases, op, c->share);
-	csv_flag_raise(&c->over);
-}
-
-static void close_run(struct csv_op *op)
-{
-	struct close_op *c = csv_list_entry(op, struct close_op, op);
-
-	if (csv_lease_close(c->hs->cfg.leases, op, c->share) == CSV_WAIT) {
-		csv_op_park(op);
-		return;
-	}
-	csv_op_done(op);
-	csv_flag_raise(&c->over);
+	if (err != CSV_WAIT)
+		c->share = NULL;
+	return err;
 }
 
 static void close_share(struct csv_handoffs *hs, struct csv_lease_ref *share)
 {
-	struct close_op *c = calloc(1, sizeof(*c));
+	struct closing c = { hs->cfg.leases, share };
+	struct csv_run run;
 
-	CSV_ASSERT(c);
-	c->hs = hs;
-	c->share = share;
-	csv_flag_init(&c->over);
-	csv_op_init(&c->op, hs->cfg.locks, close_run, close_fail);
-	close_run(&c->op);
-	csv_op_wait(&c->op, &c->over, UINT64_MAX);
-	csv_flag_destroy(&c->over);
-	free(c);
+	csv_run_start(&run, hs->cfg.locks, close_body, &c);
+	(void)csv_run_wait(&run, UINT64_MAX);
+	if (c.share) /* the volume went out while the close waited */
+		csv_lease_forget(c.leases, &run.op, c.share);
 }
 
 void csv_ho_take_shares(struct csv_handoffs *hs, struct ho_bundle *b)

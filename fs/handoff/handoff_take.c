@@ -30,7 +30,7 @@ static enum csv_err take_up(struct ho_op *j)
 		b->file[i].epoch = j->lease[i].epoch;
 		csv_ho_name_taker(j->hs, b, &j->lease[i]);
 		if (!b->file[i].share)
-			err = csv_lease_adopt(j->hs->cfg.leases, &j->op, &j->lease[i], &b->file[i].share);
+			err = csv_lease_adopt(j->hs->cfg.leases, &j->run.op, &j->lease[i], &b->file[i].share);
 	}
 	return err;
 }
@@ -126,7 +126,7 @@ static enum csv_err secure(struct ho_op *j)
 	f->epoch = l->epoch;
 	pthread_mutex_unlock(&j->hs->mutex);
 	if (csv_lease_is_late(j->hs->cfg.leases, f->ref))
-		csv_lease_secure(j->hs->cfg.leases, &j->op, l);
+		csv_lease_secure(j->hs->cfg.leases, &j->run.op, l);
 	return CSV_OK;
 }
 

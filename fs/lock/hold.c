@@ -6,8 +6,6 @@
 
 #include "fs/lock/ahead.h"
 
-#define CANCEL_NS 10000000u /* between two tries to cancel an operation that is just being run */
-
 /* ---- giving and taking one hold --------------------------------------------- */
 
 static bool others_hold(const struct csv_lock *l)
@@ -504,13 +502,6 @@ void csv_op_cancel(struct csv_op *op, enum csv_err err)
 	if (waits_for_lock(op))
 		cancel(op, err);
 	csv_locks_unlock(c);
-}
-
-void csv_op_wait(struct csv_op *op, struct csv_flag *over, uint64_t until_ns)
-{
-	/* One that is just being run cannot be cancelled, but may park again. */
-	for (; !csv_flag_wait(over, until_ns); until_ns += CANCEL_NS)
-		csv_op_cancel(op, CSV_TIMEOUT);
 }
 
 /* The next one behind `pos` that is to be cancelled; NULL: none. */

@@ -112,11 +112,6 @@ void csv_op_park(struct csv_op *op);
  * comes with `err`.  No-op if it waits for nothing (its run() is on its way or over) or has an open await.
  */
 void csv_op_cancel(struct csv_op *op, enum csv_err err);
-/*
- * For a thread that may wait: until run() or fail() has raised `over`.  From until_ns of CLOCK_MONOTONIC on the operation
- * is cancelled with TIMEOUT, as soon as it can be.
- */
-void csv_op_wait(struct csv_op *op, struct csv_flag *over, uint64_t until_ns);
 /* The same for all that wait for a lock and whom given_up() names; it is called with the cache locked: it must not call in. */
 void csv_ops_cancel(struct csv_locks *locks, bool (*given_up)(struct csv_op *op), enum csv_err err);
 /* Gives up all holds. op may be freed afterwards. */
