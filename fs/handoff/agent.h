@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * One handoff as one csvfs sees it: orders in, jobs and handle states out.  Pure, like
- * the record; fs/handoff/handoff.c carries out, the simulator plays it.
+ * the record; handoff_order.c carries out, the simulator plays it.
  *
  * An order that comes twice (csvlockd was restarted) is not carried out twice: its
  * answer is repeated.

@@ -4,7 +4,8 @@
  * in, fs/handoff/agent.h says what they mean, this carries it out.  One thread of
  * its own does all jobs, one after the other: they wait for drains, commits and locks.
  *
- *	handoff.c      records, the thread, states of handles
+ *	handoff.c      records and the thread
+ *	handoff_order.c orders, answers, states of handles
  *	handoff_job.c  what the jobs do on disk
  *	handoff_arm.c  who may have the disks open at the destination before they come
  *	handoff_take.c ... of the destination, when it takes up

@@ -3,7 +3,8 @@
  * Handoffs across a crash of csvfs (H12).
  *
  * A bundle is copied to shared memory before each step that changes a lease, a handle or a gate.  The copy says what
- * the step is, so the successor closes the gates before it serves a request, and then does that step again (handoff.c).
+ * the step is, so the successor closes the gates before it serves a request, and then does that step again
+ * (handoff_order.c).
  * Orders that were only queued are not kept, because csvlockd repeats them.
  */
 #include <stdatomic.h>

@@ -67,6 +67,15 @@ struct ho_bundle {
 	enum csv_err told;	      /* what was logged of the job that is repeated; OK: nothing */
 };
 
+struct ho_order {
+	struct csv_list link;
+	struct csv_msg msg; /* HO_ORDER, or HO_LOOK, which waits behind the orders before it */
+	uint64_t at_ns;	    /* when it came */
+	unsigned line;	    /* csv_handoffs.line then */
+	unsigned nfiles;
+	struct csv_msg_ho_file file[CSV_HO_FILES_MAX];
+};
+
 struct csv_handoffs {
 	struct csv_handoffs_cfg cfg;
 	struct csv_gates *gates;
@@ -92,6 +101,20 @@ struct csv_handoffs {
 	uint64_t vain_ns;
 };
 
+static inline double csv_ho_ms_since(const struct csv_handoffs *hs, uint64_t from_ns)
+{
+	return (double)(hs->cfg.fs->env->mono_ns(hs->cfg.fs->env) - from_ns) / 1e6;
+}
+
+/* ---- handoff_order.c: for the thread, without the mutex ---- */
+void csv_ho_obey(struct csv_handoffs *hs, struct ho_order *o);
+void csv_ho_on_look(struct csv_handoffs *hs, const struct csv_msg_look *look);
+void csv_ho_run_again(struct csv_handoffs *hs);
+bool csv_ho_tell_registry(struct csv_handoffs *hs);
+void csv_ho_forget(struct csv_handoffs *hs, struct ho_bundle *b);
+/* After a crash: first the gates of all bundles, then each one's interrupted step. */
+void csv_ho_set_gates_again(struct csv_handoffs *hs, struct ho_bundle *b);
+void csv_ho_repeat_step(struct csv_handoffs *hs, struct ho_bundle *b);
 /* handoff_job.c: runs a job to its end; files' epochs and sizes, times, err and why are filled in. */
 enum csv_ho_job_end csv_ho_job(struct csv_handoffs *hs, struct ho_bundle *b, enum csv_ho_verb verb);
 /* COMMIT was answered: the leases go home, and lease.I to whoever asks. */
@@ -173,7 +196,7 @@ enum csv_err csv_ho_look_lun(struct csv_handoffs *hs, struct ho_file *f); /* ino
 enum csv_err csv_ho_may_take_luns(struct csv_handoffs *hs, struct ho_bundle *b);
 enum csv_ho_job_end csv_ho_take_luns(struct csv_handoffs *hs, struct ho_bundle *b);
 void csv_ho_luns_again(struct csv_handoffs *hs, struct ho_bundle *b);
-/* handoff.c: what csvlockd did not ask for: an event of a handoff, without files. first_ms: of FIRST_IO. */
+/* handoff_order.c: what csvlockd did not ask for: an event of a handoff, without files. first_ms: of FIRST_IO. */
 void csv_ho_tell_event(struct csv_handoffs *hs, const uint8_t *id, enum csv_ho_event_type event, double first_ms);
 /* ---- handoff_mark.c ---- */
 /* Of several volumes, the deciding one: the mark that another one's first write waits for, then MARKED. */

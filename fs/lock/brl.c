@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include <fcntl.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "fs/lock/brl_int.h"
-#include "lib/bug.h"
 #include "lib/log.h"
 
 static struct moved *moved_of(struct csv_ranges *r, uint64_t handle)
@@ -76,7 +74,7 @@ struct csv_brl_table *csv_range_table_of(struct csv_ranges *r, uint64_t handle)
 }
 
 /* csv_brl_set(), for a successor too. */
-static bool set(struct csv_ranges *r, struct csv_brl_table *t, const struct csv_brl *b, struct csv_brl *conflict)
+bool csv_range_put(struct csv_ranges *r, struct csv_brl_table *t, const struct csv_brl *b, struct csv_brl *conflict)
 {
 	bool news = b->type != F_UNLCK || csv_brl_has(t, b, NULL), done = csv_brl_set(t, b, conflict);
 
@@ -91,7 +89,7 @@ static void leave_line(struct csv_ranges *r, struct csv_range_req *req)
 		csv_brl_waits_del(&decided_of(r, req->want.handle)->waits, &req->waiter);
 }
 
-static void finish(struct csv_ranges *r, struct csv_range_req *req, enum csv_err err)
+void csv_range_finish(struct csv_ranges *r, struct csv_range_req *req, enum csv_err err)
 {
 	if (err && csv_range_is_open(req) && req->want.type == F_RDLCK && csv_brl_has(r->all.table, &req->want, NULL))
 		r->log_limit = 0; /* it may be logged as a release, and has not happened */
@@ -114,7 +112,7 @@ static void done_work(struct csv_work *work)
 }
 
 /* Calls done() of what has finished, with the mutex released. */
-static void ranges_unlock(struct csv_ranges *r)
+void csv_ranges_unlock(struct csv_ranges *r)
 {
 	csv_range_log_tidy(r);
 	while (!csv_list_empty(&r->finished)) {
@@ -133,147 +131,23 @@ static void ranges_unlock(struct csv_ranges *r)
 	pthread_mutex_unlock(&r->mutex);
 }
 
-void csv_range_to_msg(const struct csv_brl *b, uint32_t type, uint64_t seq, struct csv_msg *msg)
-{
-	memset(msg, 0, sizeof(*msg));
-	msg->type = type;
-	msg->seq = seq;
-	msg->brl = (struct csv_msg_brl){ .ino = b->ino,
-					 .gen = b->gen,
-					 .type = b->type,
-					 .handle = b->handle,
-					 .owner = b->owner,
-					 .start = b->start,
-					 .end = b->end,
-					 .pid = b->pid,
-					 .nodeid = b->node,
-					 .space = b->space };
-}
-
-static void send_unsent(struct csv_ranges *r)
-{
-	struct csv_msg msg;
-
-	if (!r->unsent)
-		return;
-	csv_range_to_msg(&r->unsent->want, CSV_MSG_BRL_SET, r->unsent->seq, &msg);
-	r->unsent = NULL;
-	r->cfg.send(r->cfg.arg, &msg);
-}
-
-void csv_ranges_send(struct csv_ranges *r, const struct csv_msg *msg)
-{
-	send_unsent(r);
-	r->cfg.send(r->cfg.arg, msg);
-}
-
-/* NOTCONN is no error here: the request stays ASKED and csv_ranges_thaw() sends it again. */
-static void ask(struct csv_ranges *r, struct csv_range_req *req)
-{
-	struct csv_msg msg;
-
-	req->state = REQ_ASKED;
-	req->seq = ++r->seq; /* an answer to an earlier asking finds nobody */
-	if (csv_range_gives_up(r, req))
-		csv_range_note(r, RANGE_RELEASE, &req->want);
-	if (r->frozen)
-		return;
-	csv_range_to_msg(&req->want, req->test ? CSV_MSG_BRL_TEST : CSV_MSG_BRL_SET, req->seq, &msg);
-	if (!req->test && req->wait)
-		msg.brl.wait = req->process ? CSV_BRL_WAIT_PROCESS : CSV_BRL_WAIT;
-	csv_ranges_send(r, &msg);
-}
-
-/* Whether csvlockd may have a lock of this owner, or of this handle, that is not in the table yet. */
-static bool asked_for(const struct csv_ranges *r, const struct csv_brl *b, bool by_handle)
-{
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &r->reqs) {
-		const struct csv_range_req *o = csv_list_entry(pos, const struct csv_range_req, link);
-
-		if (csv_range_is_open(o) &&
-		    (by_handle ? o->want.handle == b->handle
-			       : o->want.owner == b->owner && o->want.ino == b->ino && o->want.gen == b->gen))
-			return true;
-	}
-	return false;
-}
-
-static void nobodys(struct csv_range_req *req, enum csv_err err)
-{
-	free(req);
-}
-
-static struct csv_range_req *new_report(struct csv_ranges *r, const struct csv_brl *want, struct csv_list *before)
-{
-	struct csv_range_req *req = calloc(1, sizeof(*req));
-
-	CSV_ASSERT(req);
-	req->want = req->brl = *want;
-	req->done = nobodys;
-	req->told = !asked_for(r, want, false);
-	r->told += req->told;
-	csv_list_push_back(before, &req->link);
-	return req;
-}
-
-/*
- * Tells csvlockd what has been done to the table already.  It goes the way of all requests: among the declarations to a
- * new csvlockd it would be a breach of the protocol, and what that has been told before must be corrected afterwards.
- * before: the request that it has to come before, however often they are asked again; or the list: after all.
- *
- * If csvlockd still has something of this owner to decide, that may come into the table meanwhile: then the answer
- * counts as any other does.
- */
-static void tell(struct csv_ranges *r, const struct csv_brl *want, struct csv_list *before)
-{
-	if (r->cfg.send && !r->out)
-		ask(r, new_report(r, want, before));
-}
-
-static bool replaces(const struct csv_brl *b, const struct csv_brl *earlier)
-{
-	return b->ino == earlier->ino && b->gen == earlier->gen && b->space == earlier->space &&
-	       b->owner == earlier->owner && b->handle == earlier->handle && b->start <= earlier->start &&
-	       b->end >= earlier->end;
-}
-
-/*
- * While an earlier report is unanswered, the latest one of a turn waits for the next answer or record.  If the report
- * after it replaces it, as an unlock does its lock, it is never sent.
- */
-static void tell_lazily(struct csv_ranges *r, const struct csv_brl *want)
-{
-	if (r->unsent && replaces(want, &r->unsent->want))
-		finish(r, r->unsent, CSV_OK);
-	send_unsent(r);
-	if (!r->told) {
-		tell(r, want, &r->reqs);
-		return;
-	}
-	r->unsent = new_report(r, want, &r->reqs);
-	r->unsent->state = REQ_ASKED;
-	r->unsent->seq = ++r->seq;
-	CSV_ASSERT(r->unsent->told);
-}
-
 /* ---- decided here ----------------------------------------------------------------- */
 
 /* False: it waits.  No lock of somebody else stands in the way of an unlock. */
 static bool decide(struct csv_ranges *r, struct decided *d, struct csv_range_req *req)
 {
 	req->brl = req->want;
-	if (req->test ? !csv_brl_test(d->table, &req->want, &req->brl) : set(r, d->table, &req->want, &req->brl)) {
-		finish(r, req, CSV_OK);
+	if (req->test ? !csv_brl_test(d->table, &req->want, &req->brl)
+		      : csv_range_put(r, d->table, &req->want, &req->brl)) {
+		csv_range_finish(r, req, CSV_OK);
 		return true;
 	}
 	if (req->test || !req->wait) {
-		finish(r, req, CSV_LOCKED);
+		csv_range_finish(r, req, CSV_LOCKED);
 		return true;
 	}
 	if (req->process && csv_brl_deadlock(d->table, &d->waits, &req->want)) {
-		finish(r, req, CSV_DEADLK);
+		csv_range_finish(r, req, CSV_DEADLK);
 		return true;
 	}
 	return false;
@@ -349,9 +223,9 @@ static void give_up_shared(struct csv_ranges *r, struct decided *d, struct csv_r
 	    !csv_brl_has(d->table, &req->want, &has) || has.type != F_RDLCK)
 		return;
 	none.type = F_UNLCK;
-	set(r, d->table, &none, NULL);
+	csv_range_put(r, d->table, &none, NULL);
 	if (d == &r->all)
-		tell(r, &none, &req->link);
+		csv_range_tell(r, &none, &req->link);
 	wake(r, d, &none);
 }
 
@@ -363,12 +237,12 @@ static void ask_if_needed(struct csv_ranges *r, struct csv_range_req *req)
 {
 	req->brl = req->want;
 	if ((req->test || !req->wait) && csv_brl_test(r->all.table, &req->want, &req->brl))
-		finish(r, req, CSV_LOCKED);
+		csv_range_finish(r, req, CSV_LOCKED);
 	else if (!req->test && req->want.type == F_UNLCK && !csv_brl_has(r->all.table, &req->want, NULL) &&
-		 !asked_for(r, &req->want, false))
-		finish(r, req, CSV_OK);
+		 !csv_range_asked_for(r, &req->want, false))
+		csv_range_finish(r, req, CSV_OK);
 	else
-		ask(r, req);
+		csv_range_ask(r, req);
 }
 
 /* False: csvlockd has to. It has the lines of those who wait. */
@@ -384,9 +258,9 @@ static bool decide_alone(struct csv_ranges *r, struct csv_range_req *req)
 	if (!news || req->err != CSV_OK)
 		return true;
 	if (csv_turn_use(r, &req->want))
-		tell_lazily(r, &req->want);
+		csv_range_tell_lazily(r, &req->want);
 	else
-		tell(r, &req->want, &r->reqs);
+		csv_range_tell(r, &req->want, &r->reqs);
 	return true;
 }
 
@@ -412,8 +286,8 @@ static void refuse(struct csv_ranges *r, struct csv_range_req *req)
 	bool unlock = !req->test && req->want.type == F_UNLCK;
 
 	if (unlock && !req->told)
-		set(r, decided_of(r, req->want.handle)->table, &req->want, NULL);
-	finish(r, req, unlock ? CSV_OK : CSV_WITHDRAWN);
+		csv_range_put(r, decided_of(r, req->want.handle)->table, &req->want, NULL);
+	csv_range_finish(r, req, unlock ? CSV_OK : CSV_WITHDRAWN);
 }
 
 /* An unlock adds a range only if it splits one. */
@@ -444,14 +318,14 @@ static void start(struct csv_ranges *r, struct csv_range_req *req, bool test)
 	req->state = REQ_IDLE;
 	csv_list_push_back(&r->reqs, &req->link);
 	if (!csv_brl_sound(&req->want))
-		finish(r, req, CSV_INVAL);
+		csv_range_finish(r, req, CSV_INVAL);
 	else if (r->out)
 		refuse(r, req);
 	else if (!test && has_no_room(r, &req->want))
-		finish(r, req, CSV_NOLCK);
+		csv_range_finish(r, req, CSV_NOLCK);
 	else
 		attempt(r, req);
-	ranges_unlock(r);
+	csv_ranges_unlock(r);
 }
 
 void csv_range_set(struct csv_ranges *r, struct csv_range_req *req)
@@ -481,43 +355,17 @@ void csv_range_test(struct csv_ranges *r, struct csv_range_req *req)
 	start(r, req, true);
 }
 
-/* While frozen nobody will answer, for as long as it takes; and the csvlockd to come does not know of the request. */
-static void end_if_unheard(struct csv_ranges *r, struct csv_range_req *req)
-{
-	if (r->frozen && req->state == REQ_ASKED && req->cancelled && req->want.type != F_UNLCK)
-		finish(r, req, CSV_INTR);
-}
-
 void csv_range_cancel(struct csv_ranges *r, struct csv_range_req *req)
 {
 	pthread_mutex_lock(&r->mutex);
 	if (req->state == REQ_WAITING)
-		finish(r, req, CSV_INTR);
+		csv_range_finish(r, req, CSV_INTR);
 	req->cancelled = true;
-	end_if_unheard(r, req);
+	csv_range_end_if_unheard(r, req);
 	/* Its answer decides: OK, or INTR. */
 	if (req->state == REQ_ASKED && req->want.type != F_UNLCK)
 		csv_ranges_send(r, &(struct csv_msg){ .type = CSV_MSG_BRL_CANCEL, .seq = req->seq });
-	ranges_unlock(r);
-}
-
-static void tell_drop(struct csv_ranges *r, uint64_t handle)
-{
-	struct csv_brl b = { .node = r->cfg.nodeid, .handle = handle };
-	struct csv_msg msg;
-
-	if (!r->cfg.send || r->out)
-		return;
-	csv_range_to_msg(&b, CSV_MSG_BRL_DROP, ++r->seq, &msg);
-	csv_ranges_send(r, &msg);
-}
-
-/* Whether csvlockd may have something of the handle, or has it waiting. */
-static bool is_at_lockd(const struct csv_ranges *r, uint64_t handle)
-{
-	struct csv_brl of = { .handle = handle };
-
-	return csv_brl_has_handle(r->all.table, r->cfg.nodeid, handle) || asked_for(r, &of, true);
+	csv_ranges_unlock(r);
 }
 
 void csv_range_drop(struct csv_ranges *r, uint64_t handle)
@@ -531,17 +379,17 @@ void csv_range_drop(struct csv_ranges *r, uint64_t handle)
 		csv_range_note(r, RANGE_DROP, &(struct csv_brl){ .handle = handle });
 	moved_free(moved_of(r, handle));
 	csv_delegation_bequeath(r, handle);
-	if (!a && is_at_lockd(r, handle))
-		tell_drop(r, handle);
+	if (!a && csv_range_is_at_lockd(r, handle))
+		csv_range_tell_drop(r, handle);
 	csv_list_for_each_safe(pos, tmp, &r->reqs) {
 		struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
 
 		if (req->want.handle != handle || req->test || (req->told && !r->frozen))
 			continue;
 		if (req->told)
-			finish(r, req, CSV_OK); /* the thaw would send it behind the drop */
+			csv_range_finish(r, req, CSV_OK); /* the thaw would send it behind the drop */
 		else if (req->wait)
-			finish(r, req, CSV_INTR);
+			csv_range_finish(r, req, CSV_INTR);
 		else
 			req->want.type = F_UNLCK; /* whatever the answer will be, it has nothing */
 	}
@@ -549,7 +397,7 @@ void csv_range_drop(struct csv_ranges *r, uint64_t handle)
 		apart_free(a);
 	else if (csv_brl_drop_handle(r->all.table, r->cfg.nodeid, handle))
 		wake_all(r, &r->all);
-	ranges_unlock(r);
+	csv_ranges_unlock(r);
 }
 
 /* ---- handles set apart ------------------------------------------------------------ */
@@ -570,7 +418,7 @@ static void move_one(void *arg, const struct csv_brl *b)
 		return;
 	follow_move(mv->r, &lock);
 	if (csv_brl_set(mv->to, &lock, NULL) && mv->tell)
-		tell(mv->r, &lock, &mv->r->reqs);
+		csv_range_tell(mv->r, &lock, &mv->r->reqs);
 }
 
 /* Takes out all requests of a handle: somebody else is about to decide them.  Late answers find nobody. */
@@ -580,7 +428,7 @@ static void take_out(struct csv_ranges *r, uint64_t handle, struct csv_list *out
 
 	if (!csv_list_empty(&r->reqs))
 		r->log_limit = 0; /* a release that is logged ahead may concern locks that change tables now */
-	send_unsent(r);
+	csv_ranges_send_unsent(r);
 	csv_list_init(out);
 	csv_list_for_each_safe(pos, tmp, &r->reqs) {
 		struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
@@ -588,7 +436,7 @@ static void take_out(struct csv_ranges *r, uint64_t handle, struct csv_list *out
 		if (req->want.handle != handle)
 			continue;
 		if (req->told) {
-			finish(r, req, CSV_OK);
+			csv_range_finish(r, req, CSV_OK);
 			continue;
 		}
 		leave_line(r, req);
@@ -619,7 +467,7 @@ static void set_apart(struct csv_ranges *r, uint64_t handle)
 	if (apart_of(r, handle))
 		return;
 	csv_delegation_return(r, handle);
-	told = is_at_lockd(r, handle);
+	told = csv_range_is_at_lockd(r, handle);
 	take_out(r, handle, &taken);
 	a = calloc(1, sizeof(*a));
 	CSV_ASSERT(a);
@@ -630,7 +478,7 @@ static void set_apart(struct csv_ranges *r, uint64_t handle)
 	csv_brl_walk(r->all.table, move_one, &mv);
 	csv_brl_drop_handle(r->all.table, r->cfg.nodeid, handle);
 	if (told)
-		tell_drop(r, handle);
+		csv_range_tell_drop(r, handle);
 	attempt_again(r, &taken);
 	wake_all(r, &r->all);
 }
@@ -640,7 +488,7 @@ void csv_range_set_apart(struct csv_ranges *r, uint64_t handle)
 	pthread_mutex_lock(&r->mutex);
 	csv_range_note(r, RANGE_APART, &(struct csv_brl){ .handle = handle });
 	set_apart(r, handle);
-	ranges_unlock(r);
+	csv_ranges_unlock(r);
 }
 
 static void rejoin(struct csv_ranges *r, uint64_t handle)
@@ -662,7 +510,7 @@ void csv_range_rejoin(struct csv_ranges *r, uint64_t handle)
 	pthread_mutex_lock(&r->mutex);
 	csv_range_note(r, RANGE_REJOIN, &(struct csv_brl){ .handle = handle });
 	rejoin(r, handle);
-	ranges_unlock(r);
+	csv_ranges_unlock(r);
 }
 
 void csv_range_move(struct csv_ranges *r, uint64_t handle, uint64_t ino, uint32_t gen, bool leased)
@@ -682,156 +530,7 @@ void csv_range_move(struct csv_ranges *r, uint64_t handle, uint64_t ino, uint32_
 		csv_delegation_want(r, &first);
 	rejoin(r, handle);
 	csv_range_log_rewrite(r); /* the handle's requests were logged under both files */
-	ranges_unlock(r);
-}
-
-/* ---- csvlockd's side ------------------------------------------------------------ */
-
-static struct csv_range_req *asked_by_seq(struct csv_ranges *r, uint64_t seq)
-{
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &r->reqs) {
-		struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
-
-		if (req->state == REQ_ASKED && req->seq == seq)
-			return req;
-	}
-	return NULL;
-}
-
-static void from_msg(const struct csv_msg_brl *m, struct csv_brl *b)
-{
-	*b = (struct csv_brl){ m->ino,	 m->gen, m->nodeid, m->handle, m->owner,
-			       m->start, m->end, m->type,   m->pid,    m->space };
-}
-
-/*
- * csvlockd has granted it.  What seems to be in its way here is being unlocked: a csvlockd that had lost its group
- * declares without that, and may answer who waited for it before who unlocks.
- */
-static void take(struct csv_ranges *r, const struct csv_brl *granted)
-{
-	struct csv_list *pos;
-
-	if (set(r, r->all.table, granted, NULL))
-		return;
-	csv_list_for_each(pos, &r->reqs) {
-		const struct csv_range_req *o = csv_list_entry(pos, const struct csv_range_req, link);
-
-		if (csv_range_is_open(o) && o->want.type == F_UNLCK)
-			set(r, r->all.table, &o->want, NULL);
-	}
-	set(r, r->all.table, granted, NULL);
-}
-
-/* The log must not end with a lock that its owner is already giving up. */
-static void note_releases_again(struct csv_ranges *r, const struct csv_range_req *answered)
-{
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &r->reqs) {
-		const struct csv_range_req *o = csv_list_entry(pos, const struct csv_range_req, link);
-
-		if (o != answered && o->want.owner == answered->want.owner && csv_range_gives_up(r, o))
-			csv_range_note(r, RANGE_RELEASE, &o->want);
-	}
-}
-
-void csv_ranges_result(struct csv_ranges *r, const struct csv_msg *msg)
-{
-	struct csv_range_req *req;
-
-	pthread_mutex_lock(&r->mutex);
-	send_unsent(r);
-	req = csv_delegation_result(r, msg) ? NULL : asked_by_seq(r, msg->seq);
-	if (req && !msg->err && !req->test && !req->told)
-		take(r, &req->want);
-	if (req && !msg->err && r->log)
-		note_releases_again(r, req);
-	if (req && msg->err == CSV_LOCKED)
-		from_msg(&msg->brl, &req->brl);
-	if (req)
-		finish(r, req, msg->err < CSV_ERR_COUNT ? (enum csv_err)msg->err : CSV_PROTO);
-	ranges_unlock(r);
-}
-
-/* Declares a lock that stands here. */
-static void tell_one(void *arg, const struct csv_brl *b)
-{
-	struct csv_ranges *r = arg;
-	struct csv_msg msg;
-
-	csv_range_to_msg(b, CSV_MSG_BRL_SET, 0, &msg);
-	msg.brl.declare = 1;
-	csv_ranges_send(r, &msg);
-}
-
-/* Whether the owner has all of the range locked. */
-static bool has_all(const struct csv_ranges *r, const struct csv_brl *range)
-{
-	struct csv_brl rest = *range, has;
-
-	while (csv_brl_has(r->all.table, &rest, &has) && has.start <= rest.start) {
-		if (has.end >= range->end)
-			return true;
-		rest.start = has.end + 1;
-	}
-	return false;
-}
-
-bool csv_range_is_release(const struct csv_ranges *r, const struct csv_brl *b)
-{
-	return b->type == F_UNLCK || (b->type == F_RDLCK && has_all(r, b));
-}
-
-/*
- * What gives something up is never refused.  csvlockd may have done it before it was lost, and somebody else may have a
- * lock there by now: so it is done before what stands is declared.  False: the request is none of these.
- */
-static bool give_up(struct csv_ranges *r, const struct csv_range_req *req)
-{
-	return csv_range_gives_up(r, req) && !CSV_BUG(GIVEN_UP_DECLARED) && set(r, r->all.table, &req->want, NULL);
-}
-
-void csv_ranges_freeze(struct csv_ranges *r)
-{
-	struct csv_list *pos, *tmp;
-
-	pthread_mutex_lock(&r->mutex);
-	r->frozen = true;
-	csv_delegation_forget(r); /* the next csvlockd knows nothing of them */
-	csv_list_for_each_safe(pos, tmp, &r->reqs) {
-		struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
-
-		if (req->told || give_up(r, req))
-			finish(r, req, CSV_OK); /* what came of it is declared with all that stands */
-		else
-			end_if_unheard(r, req);
-	}
-	ranges_unlock(r);
-}
-
-void csv_ranges_declare(struct csv_ranges *r)
-{
-	pthread_mutex_lock(&r->mutex);
-	csv_brl_walk(r->all.table, tell_one, r);
-	ranges_unlock(r);
-}
-
-void csv_ranges_thaw(struct csv_ranges *r)
-{
-	struct csv_list *pos, *tmp;
-
-	pthread_mutex_lock(&r->mutex);
-	r->frozen = false;
-	csv_list_for_each_safe(pos, tmp, &r->reqs) {
-		struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
-
-		if (req->state == REQ_ASKED)
-			ask(r, req);
-	}
-	ranges_unlock(r);
+	csv_ranges_unlock(r);
 }
 
 void csv_ranges_out(struct csv_ranges *r)
@@ -840,7 +539,7 @@ void csv_ranges_out(struct csv_ranges *r)
 	r->out = true;
 	while (!csv_list_empty(&r->reqs))
 		refuse(r, csv_list_entry(r->reqs.next, struct csv_range_req, link));
-	ranges_unlock(r);
+	csv_ranges_unlock(r);
 }
 
 enum csv_err csv_ranges_new(const struct csv_ranges_cfg *cfg, struct csv_ranges **out)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Inside of fs/lock/brl.h: brl.c (requests, who decides them, handles set apart, csvlockd's answers), delegation.c (files
- * whose locks this node decides alone).  One mutex covers everything here.
+ * Inside of fs/lock/brl.h: brl.c (requests, who decides them, handles set apart), brl_lockd.c (records to and from
+ * csvlockd), delegation.c (files whose locks this node decides alone).  One mutex covers everything here.
  */
 #ifndef CSV_LOCK_BRL_INT_H
 #define CSV_LOCK_BRL_INT_H
@@ -91,12 +91,26 @@ static inline bool csv_range_is_open(const struct csv_range_req *req)
 	return req->state == REQ_ASKED && !req->test && !req->told;
 }
 
+/* The table that has this handle's locks. */
+struct csv_brl_table *csv_range_table_of(struct csv_ranges *r, uint64_t handle);bool csv_range_put(struct csv_ranges *r, struct csv_brl_table *t, const struct csv_brl *b, struct csv_brl *conflict);
+/* The request's done() is called by csv_ranges_unlock(), which releases the mutex. */
+void csv_range_finish(struct csv_ranges *r, struct csv_range_req *req, enum csv_err err);
+void csv_ranges_unlock(struct csv_ranges *r);
+
+/* ---- brl_lockd.c ---- */
+
 void csv_range_to_msg(const struct csv_brl *b, uint32_t type, uint64_t seq, struct csv_msg *msg);
 /* Every record goes this way, so that none overtakes r->unsent. */
 void csv_ranges_send(struct csv_ranges *r, const struct csv_msg *msg);
-
-/* The table that has this handle's locks. */
-struct csv_brl_table *csv_range_table_of(struct csv_ranges *r, uint64_t handle);
+void csv_ranges_send_unsent(struct csv_ranges *r);
+void csv_range_ask(struct csv_ranges *r, struct csv_range_req *req);
+void csv_range_end_if_unheard(struct csv_ranges *r, struct csv_range_req *req);
+/* These report what has been done to the table already. */
+void csv_range_tell(struct csv_ranges *r, const struct csv_brl *want, struct csv_list *before);
+void csv_range_tell_lazily(struct csv_ranges *r, const struct csv_brl *want);
+void csv_range_tell_drop(struct csv_ranges *r, uint64_t handle);
+bool csv_range_asked_for(const struct csv_ranges *r, const struct csv_brl *b, bool by_handle);
+bool csv_range_is_at_lockd(const struct csv_ranges *r, uint64_t handle);
 /* It cannot be refused, because it unlocks, or makes shared what its owner has. */
 bool csv_range_is_release(const struct csv_ranges *r, const struct csv_brl *b);
 static inline bool csv_range_gives_up(const struct csv_ranges *r, const struct csv_range_req *req)
