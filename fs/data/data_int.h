@@ -7,6 +7,7 @@
 
 #include "fs/data/io.h"
 #include "fs/data/thin.h"
+#include "lib/bdev/iov.h"
 #include "lib/omap.h"
 
 struct csv_file {
@@ -112,8 +113,11 @@ struct csv_xfer {
 	bool caps;	       /* map_only: it had capabilities */
 	uint64_t need_first, need_last; /* blocks that a write has to be alone on, its own as a rule */
 	uint64_t start, end;   /* bytes moved to or from the LUN: [off, off+len) rounded out to whole units */
-	unsigned char *mem;    /* memory for [start, end): the caller's or own */
+	const struct iovec *iov; /* memory from `start` on: the caller's, or `own` */
+	int niov;
 	unsigned char *bounce; /* own memory, or NULL */
+	struct iovec own;      /* describes `bounce` */
+	struct iovec *slices;  /* the vectors of pieces that take several elements of `iov`, but not all; or NULL */
 	_Atomic unsigned left; /* pieces in flight, plus one while submitting */
 	_Atomic int err;
 	void (*landed)(struct csv_xfer *x, enum csv_err err); /* all pieces are done; in the device's thread */
@@ -128,12 +132,14 @@ void xfer_free(struct csv_xfer *x);
 /* Looks the blocks of [from, to) up, and the capabilities; fs->meta shared. Replaces the pieces.
  * Without an inode it uses the remembered extents. */
 enum csv_err xfer_map(struct csv_xfer *x, struct csv_buf *inode, uint64_t from, uint64_t to);
-/* Submits pieces of `x->mem` for [start, end) which `want` allows by kind; landed() runs once. */
+/* Submits pieces of `x->iov` for [start, end) which `want` allows by kind; landed() runs once. */
 void xfer_submit(struct csv_xfer *x, enum csv_io_op op, unsigned kinds);
 #define KIND_BIT(kind) (1u << (kind))
 #define KINDS_MAPPED (KIND_BIT(CSV_MAP_WRITTEN) | KIND_BIT(CSV_MAP_UNWRITTEN))
 /* True if each piece is of one of these kinds. */
 bool xfer_all(const struct csv_xfer *x, unsigned kinds);
+/* The memory for [start, end) is the caller's, whose first byte belongs at `start`; or new memory of our own. */
+void xfer_direct(struct csv_xfer *x, uint64_t start, uint64_t end);
 enum csv_err xfer_bounce(struct csv_xfer *x, uint64_t start, uint64_t end);
 
 /* ---- written.c ---- */

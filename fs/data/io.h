@@ -17,6 +17,8 @@
 #ifndef CSV_DATA_IO_H
 #define CSV_DATA_IO_H
 
+#include <sys/uio.h>
+
 #include "fs/data/map.h"
 #include "fs/data/span.h"
 #include "lib/workq.h"
@@ -87,7 +89,13 @@ struct csv_data_req {
 	struct csv_file *file;
 	uint64_t off; /* bytes; after an appending write: where it went */
 	size_t len;
-	void *buf;     /* contiguous, len bytes; aligned to 4096 avoids a copy. A read may scribble beyond its result */
+	/*
+	 * The caller's memory, at least len bytes; the vector stays valid until done().  Elements that are aligned to 4096
+	 * avoid a copy.  A read may scribble beyond its result, up to len.
+	 */
+	const struct iovec *iov;
+	int niov;
+	struct iovec one; /* csv_data_set_buffer() */
 	bool append;   /* off is the end of file at the time */
 	bool sync;     /* O_SYNC, O_DSYNC: the write is answered once it is durable */
 	bool map_only; /* the caller holds inode PR only (leased image): if the map or size would have to change, or the
@@ -116,6 +124,16 @@ struct csv_data_req {
 	_Atomic unsigned parts;
 	bool datasync;
 };
+
+/* Sets len and a vector of one element.  The request must not be copied afterwards. */
+static inline void csv_data_set_buffer(struct csv_data_req *req, void *buf, size_t len)
+{
+	req->one = (struct iovec){ buf, len };
+	req->iov = &req->one;
+	req->niov = 1;
+	req->len = len;
+}
+
 /*
  * Reading beside a writer on another node (written.c).  The answer of csv_data_is_remembered() stays true for as long as
  * the caller holds the inode.

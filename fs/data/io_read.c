@@ -4,7 +4,6 @@
  * written pieces from the LUN, the others zeros.
  */
 #include <stdlib.h>
-#include <string.h>
 
 #include "fs/data/data_int.h"
 
@@ -29,7 +28,7 @@ static void read_landed(struct csv_xfer *x, enum csv_err err)
 	struct csv_data_req *req = x->req;
 
 	if (err == CSV_OK && x->bounce)
-		memcpy(req->buf, x->bounce + (req->off - x->start), req->result);
+		csv_iov_scatter(req->iov, req->niov, 0, x->bounce + (req->off - x->start), req->result);
 	read_end(req, err);
 }
 
@@ -42,9 +41,7 @@ static enum csv_err read_place(struct csv_xfer *x)
 
 	if (start != req->off || end - start > req->len)
 		return xfer_bounce(x, start, end);
-	x->mem = req->buf;
-	x->start = start;
-	x->end = end;
+	xfer_direct(x, start, end);
 	return CSV_OK;
 }
 

@@ -155,7 +155,7 @@ static enum csv_err cut_short(struct csv_xfer *x)
 static enum csv_err read_back(struct csv_xfer *x, const struct csv_piece *p, uint64_t from, uint64_t to)
 {
 	uint64_t at = p->phys * CSV_BLOCK_SIZE + (from - p->lblk * CSV_BLOCK_SIZE);
-	unsigned char *mem = x->mem + (from - x->start);
+	unsigned char *mem = x->bounce + (from - x->start);
 	enum csv_err err = csv_bdev_read(x->req->d->fs->dev, at, mem, to - from);
 
 	if (err == CSV_OK && to > x->size)
@@ -191,21 +191,21 @@ static enum csv_err fill_edges(struct csv_xfer *x)
 
 	span_of(x);
 	if (x->start == off && x->end == end) {
-		x->mem = req->buf;
+		xfer_direct(x, off, end);
 		return CSV_OK;
 	}
 	err = xfer_bounce(x, x->start, x->end);
 	if (err != CSV_OK)
 		return err;
-	memset(x->mem, 0, off - x->start);
-	memset(x->mem + (end - x->start), 0, x->end - end);
+	memset(x->bounce, 0, off - x->start);
+	memset(x->bounce + (end - x->start), 0, x->end - end);
 	if (x->start < off && head->kind == CSV_MAP_WRITTEN)
 		err = read_back(x, head, x->start, round_up(off, unit));
 	/* Once is enough if head and tail are the same device block. */
 	if (err == CSV_OK && x->end > end && tail->kind == CSV_MAP_WRITTEN &&
 	    !(x->start < off && head->kind == CSV_MAP_WRITTEN && round_down(end, unit) < round_up(off, unit)))
 		err = read_back(x, tail, round_down(end, unit), x->end);
-	memcpy(x->mem + (off - x->start), req->buf, req->len);
+	csv_iov_gather(req->iov, req->niov, 0, x->bounce + (off - x->start), req->len);
 	return err;
 }
 

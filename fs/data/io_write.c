@@ -137,9 +137,7 @@ static void write_start(struct csv_data_req *req)
 		go_alone(req);
 		return;
 	}
-	x->mem = req->buf;
-	x->start = req->off;
-	x->end = req->off + req->len;
+	xfer_direct(x, req->off, req->off + req->len);
 	x->landed = write_landed;
 	req->began = true;
 	xfer_submit(x, CSV_IO_WRITE, KIND_BIT(CSV_MAP_WRITTEN));

@@ -24,7 +24,17 @@ void xfer_free(struct csv_xfer *x)
 	if (x->piece != &x->first)
 		free(x->piece);
 	free(x->bounce);
+	free(x->slices);
 	free(x);
+}
+
+void xfer_direct(struct csv_xfer *x, uint64_t start, uint64_t end)
+{
+	CSV_ASSERT(start == x->req->off && end - start <= x->req->len);
+	x->iov = x->req->iov;
+	x->niov = x->req->niov;
+	x->start = start;
+	x->end = end;
 }
 
 enum csv_err xfer_bounce(struct csv_xfer *x, uint64_t start, uint64_t end)
@@ -36,7 +46,9 @@ enum csv_err xfer_bounce(struct csv_xfer *x, uint64_t start, uint64_t end)
 	if (posix_memalign(&mem, CSV_BLOCK_SIZE, end - start))
 		return CSV_NOMEM;
 	x->bounce = mem;
-	x->mem = mem;
+	x->own = (struct iovec){ mem, end - start };
+	x->iov = &x->own;
+	x->niov = 1;
 	x->start = start;
 	x->end = end;
 	return CSV_OK;
@@ -122,27 +134,62 @@ static bool piece_span(const struct csv_xfer *x, const struct csv_piece *p, uint
 	return *from < *to;
 }
 
-static void piece_submit(struct csv_xfer *x, struct csv_piece *p, enum csv_io_op op, uint64_t from, uint64_t to)
+/*
+ * Describes the memory of [from, to) in p->io.  A piece that takes the whole vector, or lies in one element, needs no
+ * allocation.  The others follow each other in x->slices, of which *used are taken: each border splits at most one
+ * element.
+ */
+static enum csv_err piece_place(struct csv_xfer *x, struct csv_piece *p, uint64_t from, uint64_t to, int *used)
 {
-	p->iov = (struct iovec){ x->mem + (from - x->start), to - from };
+	int room = x->niov + (int)x->n;
+	size_t len;
+
+	p->io.iov = &p->iov;
+	p->io.niov = csv_iov_slice(x->iov, x->niov, from - x->start, to - from, &p->iov, 1, &len);
+	if (len == to - from)
+		return CSV_OK;
+	if (csv_iov_len(x->iov, x->niov) == to - from) {
+		p->io.iov = x->iov;
+		p->io.niov = x->niov;
+		return CSV_OK;
+	}
+	if (!x->slices && !(x->slices = calloc((size_t)room, sizeof(*x->slices))))
+		return CSV_NOMEM;
+	p->io.iov = x->slices + *used;
+	p->io.niov = csv_iov_slice(x->iov, x->niov, from - x->start, to - from, x->slices + *used, room - *used, &len);
+	*used += p->io.niov;
+	CSV_ASSERT(len == to - from);
+	return CSV_OK;
+}
+
+static void piece_submit(struct csv_xfer *x, struct csv_piece *p, enum csv_io_op op, uint64_t from, uint64_t to,
+			 int *used)
+{
+	enum csv_err err;
+
 	p->io = (struct csv_io){
 		.op = op,
 		.flags = op == CSV_IO_WRITE && x->req->shared ? CSV_IO_FUA : 0,
 		.off = p->phys * CSV_BLOCK_SIZE + (from - p->lblk * CSV_BLOCK_SIZE),
 		.len = to - from,
-		.iov = &p->iov,
-		.niov = 1,
 		.done = piece_done,
 		.arg = x,
 	};
+	err = piece_place(x, p, from, to, used);
 	atomic_fetch_add(&x->left, 1);
-	csv_bdev_submit(x->req->d->fs->dev, &p->io);
+	if (err == CSV_OK)
+		csv_bdev_submit(x->req->d->fs->dev, &p->io);
+	else
+		piece_done(&p->io, err);
 }
 
 void xfer_submit(struct csv_xfer *x, enum csv_io_op op, unsigned kinds)
 {
 	uint64_t from, to;
+	int used = 0;
 
+	free(x->slices); /* a write that runs again may have more pieces */
+	x->slices = NULL;
 	/* One part is ours until all are on their way, lest landed() run, and free x, too early. */
 	atomic_store(&x->left, 1);
 	atomic_store(&x->err, CSV_OK);
@@ -152,9 +199,9 @@ void xfer_submit(struct csv_xfer *x, enum csv_io_op op, unsigned kinds)
 		if (!piece_span(x, p, &from, &to))
 			continue;
 		if (KIND_BIT(p->kind) & kinds)
-			piece_submit(x, p, op, from, to);
+			piece_submit(x, p, op, from, to, &used);
 		else if (op == CSV_IO_READ)
-			memset(x->mem + (from - x->start), 0, to - from);
+			csv_iov_zero(x->iov, x->niov, from - x->start, to - from);
 	}
 	part_done(x, CSV_OK);
 }

@@ -31,10 +31,9 @@ static void copy_read(struct csv_data_req *req, enum csv_err err)
 	r->data = (struct csv_data_req){
 		.file = to->file,
 		.off = r->u.io.copy_off,
-		.len = len,
-		.buf = r->mem,
 		.sync = to->flags & O_DSYNC,
 	};
+	csv_data_set_buffer(&r->data, r->mem, len);
 	freq_next(r, write_body);
 }
 
@@ -65,8 +64,7 @@ void op_copy_file_range(fuse_req_t req, fuse_ino_t node_in, off_t off_in, struct
 		freq_end(r, CSV_NOMEM);
 		return;
 	}
-	r->data = (struct csv_data_req){
-		.file = from->file, .off = (uint64_t)off_in, .len = len, .buf = r->mem, .done = copy_read
-	};
+	r->data = (struct csv_data_req){ .file = from->file, .off = (uint64_t)off_in, .done = copy_read };
+	csv_data_set_buffer(&r->data, r->mem, len);
 	freq_start(r);
 }

@@ -129,7 +129,7 @@ void op_read(fuse_req_t req, fuse_ino_t node, size_t size, off_t off, struct fus
 	r->reply = reply_read;
 	CSV_ASSERT(size <= SLOT_DATA_MAX);
 	r->data.off = (uint64_t)off;
-	r->data.len = only_at_end ? 1 : size;
+	csv_data_set_buffer(&r->data, slot_data(r->slot), only_at_end ? 1 : size);
 	r->data.done = only_at_end ? misaligned_read_done : read_done;
 	freq_start(r);
 }
@@ -242,9 +242,9 @@ void op_write(fuse_req_t req, fuse_ino_t node, const char *buf, size_t size, off
 		return;
 	freq_count(r, CSV_STATS_WRITE);
 	r->reply = reply_write;
-	CSV_ASSERT(r->data.buf == buf);
+	CSV_ASSERT(slot_data(r->slot) == buf);
 	r->data.off = (uint64_t)off;
-	r->data.len = size;
+	csv_data_set_buffer(&r->data, slot_data(r->slot), size);
 	/* The flags of the moment: fcntl(2) changes O_APPEND. The kernel does not sync after direct writes. */
 	r->data.append = fi->flags & O_APPEND;
 	r->u.io.full = r->data.append;

@@ -96,7 +96,6 @@ struct csv_freq *freq_new_in_slot(fuse_req_t req, freq_body body)
 	struct csv_freq *r = init(slot_state(slot), freq_mount(req), body);
 
 	static_assert(sizeof(*r) <= SLOT_STATE_MAX, "a request fits into its slot");
-	r->data.buf = slot_data(slot);
 	return set_caller(r, req, slot);
 }
 

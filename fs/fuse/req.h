@@ -165,7 +165,7 @@ struct csv_freq {
 
 /* NULL: out of memory, answered. */
 struct csv_freq *freq_new(fuse_req_t req, freq_body body);
-/* The same for I/O, without an allocation: it lives in the slot that it has arrived in, and data.buf points there. */
+/* The same for I/O, without an allocation: it lives in the slot that it has arrived in. */
 struct csv_freq *freq_new_in_slot(fuse_req_t req, freq_body body);
 /* Work of our own: nobody waits for an answer (reply is called all the same, on success). NULL: out of memory. */
 struct csv_freq *freq_new_own(struct csv_mount *m, freq_body body);

@@ -63,8 +63,7 @@ static enum csv_err transfer(struct csv_vhd_file *f, bool write, void *buf, size
 	struct csv_freq *r;
 
 	TRY(file_request(f, write, write ? write_body : read_body, done, &r));
-	r->data.buf = buf;
-	r->data.len = MIN(len, PIECE);
+	csv_data_set_buffer(&r->data, buf, MIN(len, PIECE));
 	r->data.off = off;
 	r->data.done = end_request;
 	r->u.io.kill_suid = true;

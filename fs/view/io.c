@@ -4,6 +4,7 @@
  * as I/O on the container, with no further thread.  All else is the engine's work in a thread that may block.
  */
 #include <fcntl.h>
+#include <stdlib.h>
 #include <sys/mount.h>
 #include <sys/param.h>
 #include <unistd.h>
@@ -11,6 +12,7 @@
 #include "fs/fuse/disk.h"
 #include "fs/handoff/handoff.h"
 #include "fs/view/view_int.h"
+#include "lib/bdev/iov.h"
 
 /*
  * A request passes the handoff's gate once, and counts as one I/O from then on.  A handoff therefore never finds a view
@@ -59,6 +61,15 @@ static size_t inside(const struct csv_view *v, uint64_t off, uint64_t len)
 	return off < size ? MIN(len, size - off) : 0;
 }
 
+/* The engine takes one buffer, so a longer vector goes through r->mem.  NULL: no memory. */
+static void *flat_buffer(struct csv_freq *r)
+{
+	if (r->data.niov == 1)
+		return r->data.iov->iov_base;
+	CSV_ASSERT(!r->mem);
+	return r->mem = aligned_alloc(CSV_BLOCK_SIZE, roundup(r->data.len + 1, CSV_BLOCK_SIZE));
+}
+
 /* ---- read ---- */
 
 static enum csv_err read_job(struct csv_freq *r)
@@ -67,13 +78,18 @@ static enum csv_err read_job(struct csv_freq *r)
 	struct csv_why why;
 	enum csv_err err;
 	unsigned tries = 0;
+	void *buf = flat_buffer(r);
 
+	if (!buf)
+		return CSV_NOMEM;
 	do {
 		err = prepare(r, false, &why);
 		r->data.result = inside(v, r->data.off, r->data.len);
 		if (err == CSV_OK && r->data.result)
-			err = csv_vhd_read(v->disk, r->data.buf, r->data.result, r->data.off, &why);
+			err = csv_vhd_read(v->disk, buf, r->data.result, r->data.off, &why);
 	} while (view_may_be_torn(err) && !v->owned && ++tries < VIEW_READ_TRIES);
+	if (err == CSV_OK && r->data.niov != 1)
+		csv_iov_scatter(r->data.iov, r->data.niov, 0, buf, r->data.result);
 	r->data.done(&r->data, view_report(v->ref, "read", err, &why));
 	return FREQ_LATER;
 }
@@ -84,7 +100,7 @@ static void mapped_read_done(struct csv_data_req *req, enum csv_err err)
 	struct csv_freq *r = csv_list_entry(req, struct csv_freq, data);
 
 	if (err == CSV_OK) {
-		memset((char *)req->buf + req->result, 0, req->len - req->result);
+		csv_iov_zero(req->iov, req->niov, req->result, req->len - req->result);
 		req->result = req->len;
 	}
 	r->view.done(req, err);
@@ -125,9 +141,14 @@ static enum csv_err write_job(struct csv_freq *r)
 	struct csv_why why;
 	enum csv_err err = prepare(r, true, &why);
 	size_t len = inside(v, r->data.off, r->data.len);
+	void *buf = flat_buffer(r);
 
+	if (!buf)
+		return CSV_NOMEM;
+	if (r->data.niov != 1)
+		csv_iov_gather(r->data.iov, r->data.niov, 0, buf, len);
 	if (err == CSV_OK)
-		err = len ? csv_vhd_write(v->disk, r->data.buf, len, r->data.off, &why) : CSV_NOSPC;
+		err = len ? csv_vhd_write(v->disk, buf, len, r->data.off, &why) : CSV_NOSPC;
 	if (err == CSV_OK && is_synchronous(r))
 		err = csv_vhd_flush(v->disk, &why);
 	TRY(view_report(v->ref, "write", err, &why));

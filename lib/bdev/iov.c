@@ -59,6 +59,15 @@ void csv_iov_scatter(const struct iovec *iov, int niov, uint64_t off, const void
 	}
 }
 
+void csv_iov_zero(const struct iovec *iov, int niov, uint64_t off, size_t len)
+{
+	struct iovec part;
+	size_t n;
+
+	for (size_t pos = 0; pos < len && csv_iov_slice(iov, niov, off + pos, len - pos, &part, 1, &n); pos += n)
+		memset(part.iov_base, 0, n);
+}
+
 bool csv_iov_aligned(const struct iovec *iov, int niov, size_t mem, size_t unit)
 {
 	for (int i = 0; i < niov; i++)

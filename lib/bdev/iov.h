@@ -19,6 +19,8 @@ int csv_iov_slice(const struct iovec *iov, int niov, uint64_t off, size_t max, s
 /* Copies len bytes at `off` of the vector to buf, or from buf. The vector must reach that far. */
 void csv_iov_gather(const struct iovec *iov, int niov, uint64_t off, void *buf, size_t len);
 void csv_iov_scatter(const struct iovec *iov, int niov, uint64_t off, const void *buf, size_t len);
+/* Sets len bytes at `off` of the vector to zero. */
+void csv_iov_zero(const struct iovec *iov, int niov, uint64_t off, size_t len);
 /* True if every base is a multiple of `mem` and every length one of `unit`; both powers of two. */
 bool csv_iov_aligned(const struct iovec *iov, int niov, size_t mem, size_t unit);
 

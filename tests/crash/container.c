@@ -28,10 +28,9 @@ static void on_done(struct csv_data_req *req, enum csv_err err)
 
 static enum csv_err call(struct crash_container *f, enum verb verb, void *buf, size_t len, uint64_t off, size_t *result)
 {
-	struct request r = {
-		.req = { .ctx = f->node->ctx, .file = f->held, .off = off, .len = len, .buf = buf, .done = on_done }
-	};
+	struct request r = { .req = { .ctx = f->node->ctx, .file = f->held, .off = off, .done = on_done } };
 
+	csv_data_set_buffer(&r.req, buf, len);
 	sem_init(&r.done, 0, 0);
 	if (verb == SYNC)
 		csv_data_sync(f->node->data, &r.req, true);

@@ -86,8 +86,7 @@ static enum csv_err write_once(struct crash *c, struct csv_file *f, uint64_t off
 		waiter_init(c, &w[i], f);
 		w[i].req.off = off + done * CRASH_SECTOR;
 		w[i].req.append = append;
-		w[i].req.len = (upto - done) * CRASH_SECTOR;
-		w[i].req.buf = (uint8_t *)buf + done * CRASH_SECTOR;
+		csv_data_set_buffer(&w[i].req, (uint8_t *)buf + done * CRASH_SECTOR, (upto - done) * CRASH_SECTOR);
 		done = upto;
 	}
 	for (unsigned i = 0; i < parts; i++)

@@ -340,6 +340,8 @@ static void job_done(struct csv_data_req *req, enum csv_err err)
 
 static void job_begin(struct iorig *r, struct ioset *s, struct iojob *job)
 {
+	if (job->buf)
+		csv_data_set_buffer(&job->req, job->buf, job->req.len);
 	job->set = s;
 	job->req.ctx = ctx_of(r);
 	job->req.file = r->file;
@@ -369,7 +371,7 @@ void iojob_sync(struct iorig *r, struct ioset *s, struct iojob *job)
 
 enum csv_err iorig_write(struct iorig *r, uint64_t off, const void *buf, size_t len)
 {
-	struct iojob job = { .req = { .off = off, .len = len, .buf = (void *)(uintptr_t)buf } };
+	struct iojob job = { .req = { .off = off, .len = len }, .buf = (void *)(uintptr_t)buf };
 	struct ioset s;
 
 	ioset_init(&s);
@@ -381,7 +383,7 @@ enum csv_err iorig_write(struct iorig *r, uint64_t off, const void *buf, size_t 
 
 enum csv_err iorig_read(struct iorig *r, uint64_t off, void *buf, size_t len, size_t *got)
 {
-	struct iojob job = { .req = { .off = off, .len = len, .buf = buf } };
+	struct iojob job = { .req = { .off = off, .len = len }, .buf = buf };
 	struct ioset s;
 
 	ioset_init(&s);

@@ -71,6 +71,7 @@ void iorig_fill(struct iorig *r, uint64_t size);
 /* Requests in flight. */
 struct iojob {
 	struct csv_data_req req;
+	void *buf; /* req.len bytes; NULL: req has a vector */
 	struct ioset *set;
 	enum csv_err err;
 };
@@ -81,7 +82,7 @@ struct ioset {
 };
 void ioset_init(struct ioset *s);
 void ioset_wait(struct ioset *s);
-/* Starts; job->req off, len, buf (append, map_only) are set. */
+/* Starts; job->buf and job->req off, len (append, map_only) are set. */
 void iojob_write(struct iorig *r, struct ioset *s, struct iojob *job);
 void iojob_read(struct iorig *r, struct ioset *s, struct iojob *job);
 void iojob_sync(struct iorig *r, struct ioset *s, struct iojob *job);

@@ -176,6 +176,77 @@ static void test_model_4096(void **state)
 	run_model(4096);
 }
 
+/* ---- vectors ---- */
+
+#define ELEMENTS 64
+
+/* Cuts len bytes into elements that lie in `mem` in reverse order.  Some are empty, and the last may be too long. */
+static int cut_vector(uint64_t *rng, unsigned char *mem, size_t len, struct iovec *iov)
+{
+	size_t unit = rnd(rng, 2) ? 4096 : 1, left = len + (rnd(rng, 4) ? 0 : 100);
+	int n = 0;
+
+	while (left) {
+		size_t part = rnd(rng, 4 + (unsigned)(len / unit / 8)) * unit;
+
+		part = part > left || n == ELEMENTS - 1 ? left : part;
+		left -= part;
+		iov[n++] = (struct iovec){ mem + left, part };
+	}
+	return n;
+}
+
+static void vector_step(struct iorig *r, struct model *m, uint64_t *rng, unsigned char *buf, unsigned char *mem)
+{
+	struct iovec iov[ELEMENTS];
+	struct iojob job = { .req.iov = iov };
+	bool write = rnd(rng, 2);
+	struct ioset s;
+	size_t off, len;
+
+	pick_range(rng, &off, &len);
+	if (rnd(rng, 2)) { /* whole blocks, which the device takes without a copy */
+		off -= off % 4096;
+		len = (len + 4095) / 4096 * 4096;
+	}
+	job.req.off = off;
+	job.req.len = len;
+	job.req.niov = cut_vector(rng, mem, len, iov);
+	fill(rng, buf, len);
+	csv_iov_scatter(iov, job.req.niov, 0, buf, len);
+	ioset_init(&s);
+	(write ? iojob_write : iojob_read)(r, &s, &job);
+	ioset_wait(&s);
+	assert_ok(job.err);
+	if (write)
+		model_write(m, off, buf, len);
+	assert_int_equal(job.req.result, off >= m->size ? 0 : m->size - off < len ? m->size - off : len);
+	csv_iov_gather(iov, job.req.niov, 0, buf, job.req.result);
+	assert_memory_equal(buf, m->byte + off, job.req.result);
+}
+
+static void test_vectors(void **state)
+{
+	uint64_t rng = test_seed(__func__);
+	unsigned char *buf = malloc(SPACE), *mem = malloc(SPACE);
+
+	for (uint32_t block = 512; block <= 4096; block *= 8) {
+		struct model *m = calloc(1, sizeof(*m));
+		struct iorig r;
+
+		iorig_make(&r, block, false);
+		for (unsigned i = 0; i < 300; i++) {
+			step(&r, m, &rng, buf);
+			vector_step(&r, m, &rng, buf, mem);
+		}
+		check_all(&r, m);
+		iorig_free(&r);
+		free(m);
+	}
+	free(mem);
+	free(buf);
+}
+
 /* ---- many at once --------------------------------------------------------------------- */
 
 #define JOBS 96
@@ -196,7 +267,7 @@ static void write_pieces(struct iorig *r, uint64_t *rng, struct model *m, size_t
 			m->size = off + piece;
 		job[i].req.off = off;
 		job[i].req.len = piece;
-		job[i].req.buf = m->byte + off;
+		job[i].buf = m->byte + off;
 		iojob_write(r, &s, &job[i]);
 	}
 	ioset_wait(&s);
@@ -251,7 +322,7 @@ static void test_append(void **state)
 		memset(buf[i], (int)i + 1, 100);
 		job[i].req.append = true;
 		job[i].req.len = 100;
-		job[i].req.buf = buf[i];
+		job[i].buf = buf[i];
 		iojob_write(&r, &s, &job[i]);
 	}
 	ioset_wait(&s);
@@ -286,7 +357,7 @@ static void test_read_while_write(void **state)
 		for (unsigned i = 0; i < JOBS; i++) {
 			job[i].req.off = (uint64_t)rnd(&rng, 16) * 4096;
 			job[i].req.len = 4096;
-			job[i].req.buf = mem + i * 4096;
+			job[i].buf = mem + i * 4096;
 			if (i % 2) {
 				iojob_read(&r, &s, &job[i]);
 				continue;
@@ -310,7 +381,7 @@ static void test_read_while_write(void **state)
 
 static enum csv_err write_map_only(struct iorig *r, uint64_t off, const void *buf, size_t len)
 {
-	struct iojob job = { .req = { .off = off, .len = len, .buf = (void *)(uintptr_t)buf, .map_only = true } };
+	struct iojob job = { .req = { .off = off, .len = len, .map_only = true }, .buf = (void *)(uintptr_t)buf };
 	struct ioset s;
 
 	ioset_init(&s);
@@ -354,7 +425,7 @@ static void mount_medium(struct iorig *r, struct iorig *other)
 /* A write with `sync`, and the target restarts before its flush, which then says that all is well. */
 static enum csv_err write_sync(struct iorig *r, uint64_t off, const void *buf, size_t len)
 {
-	struct iojob job = { .req = { .off = off, .len = len, .buf = (void *)(uintptr_t)buf, .sync = true } };
+	struct iojob job = { .req = { .off = off, .len = len, .sync = true }, .buf = (void *)(uintptr_t)buf };
 	struct ioset s;
 
 	ioset_init(&s);
@@ -512,7 +583,7 @@ static void test_sync_writes_at_once(void **state)
 		for (unsigned i = 0; i < 16; i++) {
 			job[i].req.off = i * 4096;
 			job[i].req.len = 4096;
-			job[i].req.buf = mem + i * 4096;
+			job[i].buf = mem + i * 4096;
 			job[i].req.sync = true;
 			iojob_write(&r, &s, &job[i]);
 		}
@@ -738,6 +809,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_model_512),
 		cmocka_unit_test(test_model_4096),
+		cmocka_unit_test(test_vectors),
 		cmocka_unit_test(test_neighbours_512),
 		cmocka_unit_test(test_neighbours_4096),
 		cmocka_unit_test(test_append),

@@ -112,7 +112,8 @@ static void job_start(struct full *f, struct job *j, uint64_t off, uint64_t len)
 {
 	for (uint64_t i = off; i < off + len; i++)
 		f->bytes[i] = (uint8_t)(1 + rnd(f, 200)); /* neither zero nor poison */
-	*j = (struct job){ .f = f, .req = { .file = f->file, .off = off, .len = len, .buf = f->bytes + off } };
+	*j = (struct job){ .f = f, .req = { .file = f->file, .off = off } };
+	csv_data_set_buffer(&j->req, f->bytes + off, len);
 	j->req.ctx.fs = &f->v.fs;
 	csv_agset_add(&j->req.ctx.ags, (uint32_t)rnd(f, f->v.fs.sb.ag_count));
 	j->req.done = job_done;
@@ -177,8 +178,9 @@ static void compare(struct full *f)
 
 	for (uint64_t b = 0; b < f->blocks; b += 256) {
 		uint64_t n = f->blocks - b < 256 ? f->blocks - b : 256;
-		struct read_wait w = { .req = { .file = f->file, .off = b * BLK, .len = n * BLK, .buf = buf } };
+		struct read_wait w = { .req = { .file = f->file, .off = b * BLK } };
 
+		csv_data_set_buffer(&w.req, buf, n * BLK);
 		w.req.ctx.fs = &f->v.fs;
 		w.req.done = read_done;
 		left = 1;

@@ -319,9 +319,9 @@ static void io_done(struct csv_data_req *req, enum csv_err err)
 /* One block of the image is written; buf NULL: fsync. */
 static enum csv_err image_io(struct csv_file *file, void *buf)
 {
-	struct io_wait w = { .req = {
-				 .ctx = lr.v.ctx, .file = file, .buf = buf, .len = CSV_BLOCK_SIZE, .done = io_done } };
+	struct io_wait w = { .req = { .ctx = lr.v.ctx, .file = file, .done = io_done } };
 
+	csv_data_set_buffer(&w.req, buf, CSV_BLOCK_SIZE);
 	sem_init(&w.done, 0, 0);
 	lr.v.fs.locks = NULL; /* all are held */
 	if (buf)

@@ -91,7 +91,7 @@ static void test_drop(void **state)
 
 static enum csv_err write_map_only(uint64_t off, const void *buf, size_t len)
 {
-	struct iojob job = { .req = { .off = off, .len = len, .buf = (void *)(uintptr_t)buf, .map_only = true } };
+	struct iojob job = { .req = { .off = off, .len = len, .map_only = true }, .buf = (void *)(uintptr_t)buf };
 	struct ioset s;
 
 	ioset_init(&s);
