@@ -15,7 +15,7 @@
 struct csv_lease_ref; /* fs/lease */
 struct csv_view;      /* fs/view */
 
-/* Whether an incoming QEMU found an image to be another QEMU's backing file, and was refused (fs/fuse/stale.c). */
+/* Whether an incoming QEMU found an image to be another QEMU's backing file, and was refused (fs/image/stale.c). */
 enum csv_base { CSV_BASE_NO, CSV_BASE_OF_OTHERS, CSV_BASE_REFUSED };
 
 /* A new member needs a column in fs/reload/handles.c and a place in remember() of fs/handle.c, or a successor loses it. */
@@ -28,7 +28,7 @@ struct csv_handle {
 	bool writable;
 	uint64_t view_node;             /* the node id, if it was opened by the name of the container's raw view; or 0 */
 	struct csv_view *view;          /* held; set under the table's lock before the open is answered */
-	_Atomic bool image;             /* may become true later (fs/fuse/disk.h) */
+	_Atomic bool image;             /* may become true later (fs/image/disk.h) */
 	uint32_t pid;                   /* thread group that opened it; 0 if it only reads a plain file */
 	char vm[CSV_VMNAME_MAX + 1];    /* image: its VM then (fs/lease/vm.h) */
 	_Atomic bool revoked;           /* H5: its image has gone to another node; reads and writes fail, all else succeeds */
@@ -39,11 +39,11 @@ struct csv_handle {
 	uint8_t handoff[16];            /* whose, */
 	uint64_t handoff_ns;            /* and when it ordered us to take up; both set before trace_first */
 	struct csv_lease_ref *lease;    /* write handle of an image: its share in the lease; a handoff may bring it */
-	bool shared;                    /* write handle of a shared image: it has no `lease` and no `view` (fs/fuse/shared.c) */
+	bool shared;                    /* write handle of a shared image: it has no `lease` and no `view` (fs/image/shared.c) */
 	uint64_t shared_size;           /* then the bytes that it may read and write; set before the open is answered */
 	bool counted;                   /* it is counted instead of pinning open.I (fs/lock/opendir.h) */
-	bool uses;                      /* it has pinned use.I (fs/fuse/inuse.h) */
-	_Atomic bool idle;              /* writable, but it has given its share up (fs/fuse/backing.c) */
+	bool uses;                      /* it has pinned use.I (fs/image/inuse.h) */
+	_Atomic bool idle;              /* writable, but it has given its share up (fs/image/backing.c) */
 	bool writes, bars_writers;      /* what QEMU's locks say; under the table's lock */
 	uint64_t bars_ns;               /* CLOCK_MONOTONIC since which it bars writers; under the table's lock */
 	enum csv_base base;             /* under the table's lock */

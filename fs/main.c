@@ -7,7 +7,6 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <fuse_lowlevel.h>
 #include <malloc.h>
 #include <pthread.h>
 #include <signal.h>
@@ -180,7 +179,7 @@ static void announce(struct csv_mount *m)
 static enum csv_err serve(struct csv_mount *m, struct signals *s, bool *out)
 {
 	/* Stays open until we exit. It shows a new mount of the LUN that we are ending (tools/csvadm/ending.c). */
-	int witness = fcntl(fuse_session_fd(m->se), F_DUPFD_CLOEXEC, 3);
+	int witness = fcntl(csv_session_fd(m), F_DUPFD_CLOEXEC, 3);
 	enum csv_err err = CSV_NOMEM;
 
 	if (!m->resumed)

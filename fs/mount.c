@@ -338,6 +338,7 @@ static enum csv_err init(struct csv_mount *m, const struct csv_mount_opts *opts)
 	m->opts = *opts;
 	m->flags = opts->flags;
 	m->env = csv_env_system();
+	m->view_ops = &csv_view_ops;
 	m->slot = CSV_SLOT_NONE;
 	m->host_lock = -1;
 	atomic_store(&m->ag_hint, UINT32_MAX);

@@ -41,6 +41,7 @@ struct csv_redirect;
 struct csv_reload;
 struct csv_sync_listener;
 struct csv_view;
+struct csv_view_ops;
 struct csv_views;
 struct csv_vms;
 struct csv_volops;
@@ -95,6 +96,9 @@ struct csv_mount_kind {
 	void (*ranges)(struct csv_mount *m, struct csv_ranges_cfg *cfg);
 	/* Which other lives of slots are alive, what follows a lease's coming and going; NULL: nobody is but us. */
 	void (*leases)(struct csv_mount *m, struct csv_leases_cfg *cfg);
+	/* Sends a record to csvlockd, and says where its orders for handoffs go (NULL: nowhere).  Any thread. */
+	enum csv_err (*send)(struct csv_mount *m, const struct csv_msg *msg);
+	void (*handoffs)(struct csv_mount *m, struct csv_handoffs *hs);
 	/* The volume is out on this node: so are we, for the others. Any thread; does not block. */
 	void (*out)(struct csv_mount *m);
 	/* The volume has another name (m->sb.name). Any thread; does not block. */
@@ -138,7 +142,7 @@ struct csv_health {
 	unsigned tell_s;   /* when it has lasted so long, it is logged */
 };
 
-/* Runs of creates and unlinks (fs/fuse/ahead.h). These are hints, so a lost update does no harm. */
+/* Runs of creates and unlinks (fs/ops/ahead.h). These are hints, so a lost update does no harm. */
 struct csv_ahead {
 	_Atomic unsigned creates;   /* recent ones; halved every second */
 	_Atomic int until_refill;   /* creates until more blocks are prepared */
@@ -181,6 +185,7 @@ struct csv_mount {
 	struct csv_handoffs *handoffs;     /* NULL: no cluster */
 	struct csv_leases *leases;
 	struct csv_views *views;
+	const struct csv_view_ops *view_ops;
 	struct csv_vms *vms;
 	struct fuse_session *se;
 	_Atomic unsigned long flags;		 /* opts.flags, or those of the last remount */
@@ -206,7 +211,7 @@ struct csv_mount {
 	unsigned refills; /* fs/ctl/quiesce.c */
 	pthread_cond_t refilled;
 	_Atomic bool stopping; /* unmount has begun */
-	_Atomic uint64_t ops;  /* FUSE requests that are not answered yet */
+	_Atomic uint64_t ops;  /* requests that are not answered yet */
 };
 
 /* Steps 1 to 5. On failure all is undone and *why says what to tell. */
@@ -235,11 +240,13 @@ enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why);
 /* The same for a mount that exists; takes its open /dev/fuse. */
 enum csv_err csv_session_adopt(struct csv_mount *m, int fd, struct csv_why *why);
 enum csv_err csv_session_serve(struct csv_mount *m);
+int csv_session_fd(const struct csv_mount *m); /* its /dev/fuse */
 void csv_session_close(struct csv_mount *m);
 /* Any thread: take the mount out of the tree; the session ends when the last user has gone. */
 void csv_session_stop(struct csv_mount *m);
 
 /* The raw views of containers (fs/view). */
+extern const struct csv_view_ops csv_view_ops;
 enum csv_err csv_views_new(struct csv_views **views);
 void csv_views_free(struct csv_views *views);
 /* The inode has got a writer on this node, or its lock goes to another node. */

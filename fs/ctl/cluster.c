@@ -606,6 +606,16 @@ static void leases(struct csv_mount *m, struct csv_leases_cfg *cfg)
 	cfg->arg = m;
 }
 
+static enum csv_err send_record(struct csv_mount *m, const struct csv_msg *msg)
+{
+	return csv_link_send(link_of(m), msg);
+}
+
+static void handoffs(struct csv_mount *m, struct csv_handoffs *hs)
+{
+	csv_link_handoffs(link_of(m), hs);
+}
+
 static void out(struct csv_mount *m)
 {
 	csv_ha_end_vms(m->opts.run_dir, m->sb.volume_uuid, m->sb.name);
@@ -640,6 +650,8 @@ const struct csv_mount_kind csv_mount_cluster = {
 	.left = left,
 	.ranges = ranges,
 	.leases = leases,
+	.send = send_record,
+	.handoffs = handoffs,
 	.out = out,
 	.named = named,
 	.alone = false,

@@ -3,7 +3,7 @@
 #ifndef CSV_FUSE_ATTR_CACHE_H
 #define CSV_FUSE_ATTR_CACHE_H
 
-#include "fs/fuse/req.h"
+#include "fs/request/request.h"
 #include "fs/lock/attrs.h"
 
 /* Around the time in which requests are received. */

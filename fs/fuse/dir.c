@@ -4,9 +4,8 @@
 #include <string.h>
 
 #include "fs/fuse/ops.h"
-#include "fs/fuse/readahead.h"
-#include "fs/fuse/sync.h"
 #include "fs/lock/opendir.h"
+#include "fs/ops/readahead.h"
 
 /* ---- open and close ---------------------------------------------------------------- */
 
@@ -44,7 +43,7 @@ static void reply_opendir(struct csv_freq *r)
 {
 	struct fuse_file_info fi = { 0 };
 
-	if (fuse_reply_open(r->req, &fi) != 0)
+	if (fuse_reply_open(freq_req(r), &fi) != 0)
 		dir_close(r->m, r->ref, freq_new_own(r->m, closed_body));
 }
 
@@ -86,7 +85,7 @@ static bool add(void *arg, const char *name, struct csv_iref ref, uint8_t type, 
 	struct csv_freq *r = arg;
 	struct stat st = { .st_ino = ref.ino, .st_mode = DTTOIF(type) };
 	size_t room = r->u.dir.size - r->mem_len;
-	size_t need = fuse_add_direntry(r->req, (char *)r->mem + r->mem_len, room, name, &st, (off_t)cookie);
+	size_t need = fuse_add_direntry(freq_req(r), (char *)r->mem + r->mem_len, room, name, &st, (off_t)cookie);
 
 	if (need > room)
 		return false;
@@ -104,7 +103,7 @@ static enum csv_err readdir_body(struct csv_freq *r)
 
 static void reply_buf(struct csv_freq *r)
 {
-	fuse_reply_buf(r->req, r->mem, r->mem_len);
+	fuse_reply_buf(freq_req(r), r->mem, r->mem_len);
 }
 
 void op_readdir(fuse_req_t req, fuse_ino_t node, size_t size, off_t off, struct fuse_file_info *fi)

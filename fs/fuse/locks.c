@@ -13,8 +13,8 @@
 #include <stdlib.h>
 #include <sys/file.h>
 
-#include "fs/fuse/backing.h"
-#include "fs/fuse/caller.h"
+#include "fs/image/backing.h"
+#include "fs/request/caller.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/rx.h"
 #include "fs/fuse/wire.h"
@@ -395,9 +395,4 @@ void locks_drop_owner(struct csv_mount *m, uint64_t handle, uint64_t owner)
 		.ino = file.ino, .gen = file.gen, .handle = h->id, .owner = owner, .end = UINT64_MAX, .type = F_UNLCK
 	};
 	csv_range_set(m->ranges, &q->range);
-}
-
-void locks_drop_handle(struct csv_mount *m, struct csv_handle *h)
-{
-	csv_range_drop(m->ranges, h->id);
 }

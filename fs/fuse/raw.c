@@ -6,7 +6,8 @@
  */
 #include <linux/fuse.h>
 
-#include "fs/fuse/req.h"
+#include "fs/fuse/front.h"
+#include "fs/image/image.h"
 
 /* Page cache nowhere (U1), writes side by side. */
 #define OPEN_FLAGS (FOPEN_DIRECT_IO | FOPEN_PARALLEL_DIRECT_WRITES)
@@ -48,7 +49,7 @@ void freq_reply_open(struct csv_freq *r)
 {
 	struct fuse_open_out out = open_out(r);
 
-	check_taken(r, fuse_reply_buf(r->req, (const char *)&out, sizeof(out)));
+	check_taken(r, fuse_reply_buf(freq_req(r), (const char *)&out, sizeof(out)));
 }
 
 void freq_reply_create(struct csv_freq *r)
@@ -63,5 +64,5 @@ void freq_reply_create(struct csv_freq *r)
 	out.entry.nodeid = e.ino;
 	out.entry.generation = e.generation;
 	out.entry.attr = attr_out(&e.attr);
-	check_taken(r, fuse_reply_buf(r->req, (const char *)&out, sizeof(out)));
+	check_taken(r, fuse_reply_buf(freq_req(r), (const char *)&out, sizeof(out)));
 }

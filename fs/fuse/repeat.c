@@ -10,6 +10,7 @@
 #include "fs/fuse/repeat.h"
 
 #include <errno.h>
+#include <fuse_lowlevel.h>
 #include <stdlib.h>
 #include <sys/param.h>
 #include <unistd.h>

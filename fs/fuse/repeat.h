@@ -3,15 +3,15 @@
 #ifndef CSV_FUSE_REPEAT_H
 #define CSV_FUSE_REPEAT_H
 
-#include <fuse_lowlevel.h>
 #include <stdbool.h>
 #include <stdint.h>
 
+struct fuse_session;
 struct repeats;
 
 /*
  * Call it before any new request is received.  `after_fault`: the earlier process has crashed by itself, so one of the
- * requests may be the cause.  `culprit` is slot_running of the thread that has crashed.
+ * requests may be the cause.  `culprit` is freq_running of the thread that has crashed.
  */
 struct repeats *repeats_find(struct fuse_session *se, bool after_fault, uint64_t culprit);
 /* Calls fn for each handle whose RELEASE will fail. */

@@ -3,12 +3,14 @@
 #include "fs/fuse/rx.h"
 
 #include <errno.h>
+#include <fuse_lowlevel.h>
 #include <fcntl.h>
 #include <stdatomic.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "fs/fuse/wire.h"
+#include "fs/request/request.h"
 #include "lib/log.h"
 #include "lib/loop.h"
 
@@ -33,11 +35,11 @@ struct fuse_slot *rx_keep_slot(void)
 
 void rx_serve(struct fuse_session *se, struct fuse_slot *slot)
 {
-	uint64_t outer = slot_run(slot);
+	uint64_t outer = freq_note_running(slot_message(slot)->unique);
 
 	current = slot;
 	wire_decode(se, slot_message(slot));
-	slot_running = outer;
+	freq_running = outer;
 	slot_put(current);
 	current = NULL;
 }

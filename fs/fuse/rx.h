@@ -2,11 +2,12 @@
 #ifndef CSV_FUSE_RX_H
 #define CSV_FUSE_RX_H
 
-#include <fuse_lowlevel.h>
 #include <stdbool.h>
 
 #include "csv/err.h"
 #include "fs/fuse/slot.h"
+
+struct fuse_session;
 
 /*
  * Receives and dispatches requests in threads of its own until the mount is gone, or until another thread sets *stop and

@@ -21,14 +21,16 @@
 #include "fs/ctl/volume.h"
 #include "fs/fuse/attr_cache.h"
 #include "fs/fuse/ops.h"
-#include "fs/fuse/readahead.h"
 #include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
 #include "fs/lock/brl.h"
 #include "fs/lock/cache.h"
 #include "fs/lock/opendir.h"
+#include "fs/ops/ahead.h"
+#include "fs/ops/readahead.h"
 #include "fs/reload/reload.h"
+#include "fs/request/idle.h"
 #include "fs/view/view.h"
 #include "lib/log.h"
 #include "lib/thread.h"
@@ -201,6 +203,7 @@ static void *tick(void *arg)
 		times_tick(t->m);
 		view_tick(t->m);
 		freq_tick(t->m);
+		ahead_tick(t->m);
 		csv_data_tick(t->m->data);
 		csv_health_tick(t->m);
 		slots_trim();
@@ -298,6 +301,11 @@ enum csv_err csv_session_serve(struct csv_mount *m)
 	idle_stop(m);
 	close_directories(m);
 	return err;
+}
+
+int csv_session_fd(const struct csv_mount *m)
+{
+	return fuse_session_fd(m->se);
 }
 
 void csv_session_close(struct csv_mount *m)

@@ -56,17 +56,6 @@ static _Atomic unsigned whole_in_use;
 static char *region;
 static uint32_t *ever_used; /* shared: the number of slots that have had a request */
 
-__thread uint64_t slot_running;
-
-uint64_t slot_run(const struct fuse_slot *slot)
-{
-	uint64_t before = slot_running;
-
-	if (slot)
-		slot_running = slot->message.unique;
-	return before;
-}
-
 static struct fuse_slot *slot_at(unsigned number)
 {
 	return (struct fuse_slot *)(void *)(region + (size_t)number * STRIDE);

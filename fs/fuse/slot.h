@@ -28,11 +28,6 @@ struct slot_history {
 	_Atomic bool alone; /* it is being served with no other one, to find out which one crashes csvfs */
 };
 
-/* The kernel's number of the request that this thread works on, or 0.  A crash of the thread counts against it (K5). */
-extern __thread uint64_t slot_running;
-/* Sets that, unless the slot is NULL.  Returns the earlier value, which the caller puts back. */
-uint64_t slot_run(const struct fuse_slot *slot);
-
 /* Once in a process.  The slots that a dead process has used stay in use. */
 enum csv_err slots_open(void);
 /* Calls fn for each slot that holds a message.  No request may be under way. */

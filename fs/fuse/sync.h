@@ -1,24 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Making the whole volume durable: on request (sync.c), when it goes idle (idle.c), and for sync(2) (sync_listener.c). */
+/* Making the whole volume durable for sync(2) (sync_listener.c). */
 #ifndef CSV_FUSE_SYNC_H
 #define CSV_FUSE_SYNC_H
 
-#include "fs/fuse/req.h"
-
-/* Bodies: they make every change durable that this node has acknowledged. Only the second includes times and views. */
-enum csv_err sync_commit_body(struct csv_freq *r);
-enum csv_err sync_volume_body(struct csv_freq *r);
-
-/* NOMEM. Sets m->idle. */
-enum csv_err idle_start(struct csv_mount *m);
-/* When no request is left. */
-void idle_stop(struct csv_mount *m);
-/*
- * A request that may change the volume begins or has ended.  `io`: it is I/O on an open file, as a guest sends it all
- * the time.  Any thread; they never wait for I/O.
- */
-void idle_change_begins(struct csv_mount *m, bool io);
-void idle_change_ended(struct csv_mount *m, bool io);
+#include "fs/ops/bodies.h"
 
 /* Sets m->sync_listener. If the host does not allow it, that stays NULL and the log says why. */
 void sync_listener_start(struct csv_mount *m);

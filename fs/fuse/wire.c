@@ -20,6 +20,7 @@
 #include "fs/fuse/wire.h"
 
 #include <errno.h>
+#include <fuse_lowlevel.h>
 #include <linux/fuse.h>
 #include <stddef.h>
 #include <string.h>

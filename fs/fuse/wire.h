@@ -2,9 +2,10 @@
 #ifndef CSV_FUSE_WIRE_H
 #define CSV_FUSE_WIRE_H
 
-#include <fuse_lowlevel.h>
 #include <linux/fuse.h>
 #include <stdbool.h>
+
+struct fuse_session;
 
 /* After the mount, before anything is received: completes what libfuse answers to INIT. 0, or an errno, negative. */
 int wire_watch(struct fuse_session *se);

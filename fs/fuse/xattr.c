@@ -9,7 +9,7 @@
 #include <sys/xattr.h>
 
 #include "fs/fuse/attr_cache.h"
-#include "fs/fuse/once.h"
+#include "fs/request/once.h"
 #include "fs/fuse/ops.h"
 #include "fs/lease/lun.h"
 #include "fs/meta/acl.h"
@@ -54,9 +54,9 @@ static struct csv_freq *new_request(fuse_req_t req, fuse_ino_t node, const char 
 static void reply_bytes(struct csv_freq *r)
 {
 	if (r->u.xattr.size == 0)
-		fuse_reply_xattr(r->req, r->mem_len);
+		fuse_reply_xattr(freq_req(r), r->mem_len);
 	else
-		fuse_reply_buf(r->req, r->mem, r->mem_len);
+		fuse_reply_buf(freq_req(r), r->mem, r->mem_len);
 }
 
 static enum csv_err get_body(struct csv_freq *r)
@@ -185,28 +185,8 @@ static enum csv_err remove_body(struct csv_freq *r)
 /* The group of the file is known only in the body: the caller's groups are asked for here, while he waits. */
 static enum csv_err note_groups(struct csv_freq *r)
 {
-	gid_t *list;
-	int n;
-
 	r->u.xattr.keep_sgid = (struct csv_acl_caller){ .any = r->ctx.uid == 0, .gid = r->ctx.gid };
-	if (r->ctx.uid == 0 || csv_acl_kind_of(r->name) != CSV_ACL_ACCESS)
-		return CSV_OK;
-	n = fuse_req_getgroups(r->req, 0, NULL);
-	if (n <= 0)
-		return CSV_OK;
-	list = calloc((size_t)n, sizeof(*list));
-	if (!list)
-		return CSV_NOMEM;
-	r->u.xattr.groups = list;
-	r->u.xattr.keep_sgid.groups = list;
-	n = fuse_req_getgroups(r->req, n, list);
-	r->u.xattr.keep_sgid.n = n > 0 ? (unsigned)n : 0;
-	return CSV_OK;
-}
-
-static void free_groups(struct csv_freq *r)
-{
-	free(r->u.xattr.groups);
+	return csv_acl_kind_of(r->name) == CSV_ACL_ACCESS ? freq_caller(r, &r->u.xattr.keep_sgid) : CSV_OK;
 }
 
 void op_setxattr(fuse_req_t req, fuse_ino_t node, const char *name, const char *value, size_t size, int flags)
@@ -216,7 +196,6 @@ void op_setxattr(fuse_req_t req, fuse_ino_t node, const char *name, const char *
 
 	if (!r)
 		return;
-	r->cleanup = free_groups;
 	r->slow = true;
 	r->u.xattr.flags = flags;
 	r->mem_len = size;

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "fs/ctl/link.h"
 #include "fs/handle.h"
 #include "fs/lock/brl.h"
 #include "fs/handoff/handoff.h"
@@ -38,7 +37,7 @@ static void tell(struct csv_mount *m, const struct csv_handle *h, enum csv_handl
 	msg.handle.epoch = epoch;
 	/* Not from /proc: the opener may be gone, or in an exec whose closes wait for the table's lock. */
 	memcpy(msg.handle.vm, h->vm, sizeof(h->vm));
-	csv_link_send(m->kind_data, &msg); /* lost: all are told again after the re-attachment */
+	m->kind->send(m, &msg); /* lost: all are told again after the re-attachment */
 }
 
 static enum csv_handle_state state_of(struct csv_mount *m, const struct csv_handle *h, uint64_t *epoch)
@@ -76,7 +75,7 @@ void csv_mount_handle_gone(struct csv_mount *m, const struct csv_handle *h)
 	if (!in_cluster(m) || !h->image)
 		return;
 	msg.handle.id = h->id;
-	csv_link_send(m->kind_data, &msg);
+	m->kind->send(m, &msg);
 }
 
 static void tell_one(void *arg, struct csv_handle *h)
@@ -325,7 +324,7 @@ static enum csv_err send(void *arg, const struct csv_msg *msg)
 {
 	struct csv_mount *m = arg;
 
-	return csv_link_send(m->kind_data, msg);
+	return m->kind->send(m, msg);
 }
 
 enum csv_err csv_mount_handoffs_open(struct csv_mount *m)
@@ -348,12 +347,12 @@ enum csv_err csv_mount_handoffs_open(struct csv_mount *m)
 					.arg = m };
 	enum csv_err err;
 
-	if (m->kind == &csv_mount_local || m->opts.readonly)
+	if (!m->kind->handoffs || m->opts.readonly)
 		return CSV_OK;
 	snprintf(cfg.node, sizeof(cfg.node), "%s", m->opts.node);
 	err = csv_handoffs_new(&cfg, &m->handoffs);
 	if (err == CSV_OK)
-		csv_link_handoffs(m->kind_data, m->handoffs);
+		m->kind->handoffs(m, m->handoffs);
 	return err;
 }
 
@@ -361,7 +360,7 @@ void csv_mount_handoffs_close(struct csv_mount *m)
 {
 	if (!m->handoffs)
 		return;
-	csv_link_handoffs(m->kind_data, NULL);
+	m->kind->handoffs(m, NULL);
 	csv_handoffs_free(m->handoffs);
 	m->handoffs = NULL;
 }

@@ -10,19 +10,18 @@
  *	free       free       it does not use the file now, as during a migration, or it uses no locks
  *
  * The handle of a backing file gives its share in the lease up and is `idle`.  It takes the lease again when QEMU
- * locks byte 101, for a block commit, or at its next write (fs/fuse/disk.h).  So a wrong guess only costs time.
+ * locks byte 101, for a block commit, or at its next write (fs/image/disk.h).  So a wrong guess only costs time.
  */
-#include "fs/fuse/backing.h"
+#include "fs/image/backing.h"
 
 #include <fcntl.h>
 
-#include "fs/fuse/disk.h"
-#include "fs/fuse/ops.h"
 #include "fs/handoff/handles.h"
 #include "fs/handoff/handoff.h"
+#include "fs/image/disk.h"
+#include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
-#include "fs/view/view.h"
 #include "lib/bug.h"
 #include "lib/lock_use.h"
 #include "lib/program.h"
@@ -60,7 +59,7 @@ static void step_handle(void *arg, struct csv_handle *h)
 		h->uses = true;
 	}
 	if (h->view && h->writable) {
-		view_hold(h->view);
+		r->m->view_ops->hold(h->view);
 		r->view.held = h->view;
 	}
 	r->lease = h->lease;
@@ -74,7 +73,7 @@ static enum csv_err close_body(struct csv_freq *r)
 	enum csv_err err;
 
 	if (r->view.held)
-		return view_stop_writing(r, r->view.held);
+		return r->m->view_ops->stop_writing(r, r->view.held);
 	err = csv_lease_close(r->m->leases, &r->op, r->lease);
 	if (err != CSV_WAIT)
 		r->lease = NULL;

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* A disk that becomes a backing file gives its lease up, also if QEMU keeps its descriptor (backing.c). */
-#ifndef CSV_FUSE_BACKING_H
-#define CSV_FUSE_BACKING_H
+#ifndef CSV_IMAGE_BACKING_H
+#define CSV_IMAGE_BACKING_H
 
-#include "fs/fuse/req.h"
+#include "fs/request/request.h"
 #include "lib/brl.h"
 
 /* QEMU locks this byte of an image that it writes.  One that waits for a guest already locks others of a qcow2 image. */

@@ -3,12 +3,10 @@
  * copy_file_range: a read and a write in one request, each under its own locks, as if a program did both; only that the
  * data do not go through the kernel and back.  One piece is copied at a time: who wants more asks again.
  */
-#include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 
-#include "fs/fuse/ops.h"
-#include "fs/view/view.h"
+#include "fs/image/steps.h"
 
 #define PIECE (1u << 20)
 
@@ -22,7 +20,7 @@ static void copy_read(struct csv_data_req *req, enum csv_err err)
 		freq_end(r, err);
 		return;
 	}
-	view_leave(r);
+	r->m->view_ops->leave(r);
 	r->timer.bytes = len;
 	csv_io_end(&r->timer, false);
 	r->handle = to;
@@ -37,34 +35,23 @@ static void copy_read(struct csv_data_req *req, enum csv_err err)
 	freq_next(r, write_body);
 }
 
-void op_copy_file_range(fuse_req_t req, fuse_ino_t node_in, off_t off_in, struct fuse_file_info *fi_in,
-			fuse_ino_t node_out, off_t off_out, struct fuse_file_info *fi_out, size_t len, int flags)
+void image_copy(struct csv_freq *r, struct csv_handle *from, uint64_t from_off, struct csv_handle *to, uint64_t to_off,
+		size_t len)
 {
-	struct csv_mount *m = freq_mount(req);
-	struct csv_handle *from = csv_handle_find(m->handles, fi_in->fh), *to = csv_handle_find(m->handles, fi_out->fh);
-	struct csv_freq *r;
-
-	if (!from || !to || flags) {
-		fuse_reply_err(req, flags ? EINVAL : EBADF);
-		return;
-	}
-	r = freq_new(req, read_body);
-	if (!r)
-		return;
+	r->body = read_body;
 	len = len < PIECE ? len : PIECE;
 	r->handle = from;
 	freq_count(r, CSV_STATS_READ);
 	r->ref = from->ref;
-	r->reply = reply_write;
 	r->u.io.copy_to = to;
-	r->u.io.copy_off = (uint64_t)off_out;
+	r->u.io.copy_off = to_off;
 	r->u.io.kill_suid = r->ctx.uid != 0;
 	if (posix_memalign(&r->mem, CSV_BLOCK_SIZE, len ? len : 1)) {
 		r->mem = NULL;
 		freq_end(r, CSV_NOMEM);
 		return;
 	}
-	r->data = (struct csv_data_req){ .file = from->file, .off = (uint64_t)off_in, .done = copy_read };
+	r->data = (struct csv_data_req){ .file = from->file, .off = from_off, .done = copy_read };
 	csv_data_set_buffer(&r->data, r->mem, len);
 	freq_start(r);
 }

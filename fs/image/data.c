@@ -1,51 +1,34 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Read, write, fsync. */
-#include <errno.h>
-#include <fcntl.h>
-
-#include "fs/fuse/disk.h"
-#include "fs/fuse/once.h"
-#include "fs/fuse/ops.h"
-#include "fs/fuse/shared.h"
-#include "fs/fuse/slot.h"
-#include "fs/fuse/wire.h"
 #include "fs/handoff/handles.h"
+#include "fs/image/disk.h"
+#include "fs/image/shared.h"
+#include "fs/image/steps.h"
 #include "fs/lock/cache.h"
-#include "fs/view/view.h"
+#include "fs/request/once.h"
+#include "lib/bdev/iov.h"
 #include "lib/bug.h"
-#include "lib/log.h"
-
-/* A request on a handle; NULL: answered. */
-static struct csv_freq *new_on_handle(fuse_req_t req, freq_body body, uint64_t fh)
-{
-	struct csv_handle *h = csv_handle_find(freq_mount(req)->handles, fh);
-	struct csv_freq *r;
-
-	if (!h) {
-		fuse_reply_err(req, EIO); /* a crash has taken it (K4) */
-		return NULL;
-	}
-	r = freq_new_in_slot(req, body);
-	r->io = true;
-	freq_set_handle(r, h);
-	return r;
-}
-
-/*
- * O_DIRECT wants multiples of a sector, as on other filesystems.  Programs find the alignment out by trying: one that
- * is told that single bytes will do takes that for a lie and goes by the page, and QEMU then refuses a fixed VHD, whose
- * footer makes its size a multiple of 512 only.
- */
-#define DIRECT_ALIGN 512u
-
-static bool misaligned(const struct fuse_file_info *fi, off_t off, size_t size)
-{
-	return fi->flags & O_DIRECT && ((uint64_t)off | size) % DIRECT_ALIGN;
-}
 
 static struct csv_freq *of_data(struct csv_data_req *req)
 {
 	return csv_list_entry(req, struct csv_freq, data);
+}
+
+static void set_io(struct csv_freq *r, freq_body body, struct csv_handle *h, enum csv_stats_op op)
+{
+	r->body = body;
+	r->io = true;
+	freq_set_handle(r, h);
+	freq_count(r, op);
+}
+
+static void set_vector(struct csv_freq *r, const struct iovec *iov, int niov, uint64_t off)
+{
+	CSV_ASSERT(niov >= 0);
+	r->data.iov = iov;
+	r->data.niov = niov;
+	r->data.off = off;
+	r->data.len = csv_iov_len(iov, niov);
 }
 
 void freq_note_io(struct csv_freq *r)
@@ -58,12 +41,8 @@ void freq_note_io(struct csv_freq *r)
 
 static void read_done(struct csv_data_req *req, enum csv_err err)
 {
+	of_data(req)->u.io.result = req->result;
 	freq_end(of_data(req), err);
-}
-
-static void reply_read(struct csv_freq *r)
-{
-	fuse_reply_buf(r->req, slot_data(r->slot), r->data.result);
 }
 
 /*
@@ -93,7 +72,7 @@ enum csv_err read_body(struct csv_freq *r)
 	struct csv_gates *g;
 
 	if (view_comes_first(r))
-		return view_read(r);
+		return r->m->view_ops->read(r);
 	if (shared_request(r))
 		shared_prepare_read(r);
 	TRY(hold_for_read(r));
@@ -103,44 +82,23 @@ enum csv_err read_body(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
-/* A misaligned read has fetched one byte, to learn whether it starts inside the file. */
-static void misaligned_read_done(struct csv_data_req *req, enum csv_err err)
+/* The read has fetched one byte, to learn whether it starts inside the file. */
+static void at_end_read_done(struct csv_data_req *req, enum csv_err err)
 {
 	freq_end(of_data(req), err == CSV_OK && req->result ? CSV_INVAL : err);
 }
 
-/*
- * A misaligned read at or beyond the end of the file returns 0 bytes, as on ext4: that is where a loop of aligned reads
- * ends up.  At offset 0 it fails even in an empty file, because QEMU probes the alignment there.
- */
-void op_read(fuse_req_t req, fuse_ino_t node, size_t size, off_t off, struct fuse_file_info *fi)
+void image_read(struct csv_freq *r, struct csv_handle *h, const struct iovec *iov, int niov, uint64_t off,
+		unsigned flags)
 {
-	bool only_at_end = misaligned(fi, off, size);
-	struct csv_freq *r;
-
-	if (only_at_end && off == 0) {
-		fuse_reply_err(req, EINVAL);
-		return;
-	}
-	r = new_on_handle(req, read_body, fi->fh);
-	if (!r)
-		return;
-	freq_count(r, CSV_STATS_READ);
-	r->reply = reply_read;
-	CSV_ASSERT(size <= SLOT_DATA_MAX);
-	r->data.off = (uint64_t)off;
-	csv_data_set_buffer(&r->data, slot_data(r->slot), only_at_end ? 1 : size);
-	r->data.done = only_at_end ? misaligned_read_done : read_done;
+	set_io(r, read_body, h, CSV_STATS_READ);
+	set_vector(r, iov, niov, off);
+	CSV_ASSERT(!(flags & IMAGE_IO_AT_END) || r->data.len == 1);
+	r->data.done = flags & IMAGE_IO_AT_END ? at_end_read_done : read_done;
 	freq_start(r);
 }
 
 /* ---- write ------------------------------------------------------------------------------- */
-
-void reply_write(struct csv_freq *r)
-{
-	fuse_reply_write(r->req, r->u.io.result);
-	CSV_STOP("WRITE", "answered");
-}
 
 static void write_done(struct csv_data_req *req, enum csv_err err)
 {
@@ -198,7 +156,7 @@ enum csv_err write_body(struct csv_freq *r)
 	struct csv_gates *g;
 
 	if (view_comes_first(r))
-		return view_write(r);
+		return r->m->view_ops->write(r);
 	if (shared_request(r))
 		TRY(shared_prepare_write(r));
 	TRY(freq_wait(r, true));
@@ -229,28 +187,16 @@ static enum csv_err append_rest(struct csv_freq *r)
 	return CSV_OK;
 }
 
-void op_write(fuse_req_t req, fuse_ino_t node, const char *buf, size_t size, off_t off, struct fuse_file_info *fi)
+void image_write(struct csv_freq *r, struct csv_handle *h, const struct iovec *iov, int niov, uint64_t off,
+		 unsigned flags)
 {
-	struct csv_freq *r;
-
-	if (misaligned(fi, off, size)) {
-		fuse_reply_err(req, EINVAL);
-		return;
-	}
-	r = new_on_handle(req, write_body, fi->fh);
-	if (!r)
-		return;
-	freq_count(r, CSV_STATS_WRITE);
-	r->reply = reply_write;
-	CSV_ASSERT(slot_data(r->slot) == buf);
-	r->data.off = (uint64_t)off;
-	csv_data_set_buffer(&r->data, slot_data(r->slot), size);
-	/* The flags of the moment: fcntl(2) changes O_APPEND. The kernel does not sync after direct writes. */
-	r->data.append = fi->flags & O_APPEND;
-	r->u.io.full = r->data.append;
-	r->u.io.kill_suid = wire_write_kills_suid();
-	r->data.sync = fi->flags & O_DSYNC; /* O_SYNC has that bit too */
+	set_io(r, write_body, h, CSV_STATS_WRITE);
+	set_vector(r, iov, niov, off);
+	r->data.append = flags & IMAGE_IO_APPEND;
+	r->data.sync = flags & IMAGE_IO_SYNC;
 	r->data.receipt = r->receipt;
+	r->u.io.full = r->data.append;
+	r->u.io.kill_suid = flags & IMAGE_IO_KILL_SUID;
 	once_start(r, append_rest);
 }
 
@@ -268,7 +214,7 @@ static enum csv_err fsync_body(struct csv_freq *r)
 	if (r->handle->revoked)
 		return CSV_OK; /* H5: what was written was flushed before the image went */
 	if (view_comes_first(r))
-		TRY(view_flush(r));
+		TRY(r->m->view_ops->flush(r));
 	if (!r->u.io.datasync) {
 		if (!r->handle->shared)
 			TRY(times_flush(r, r->data.file));
@@ -280,13 +226,9 @@ static enum csv_err fsync_body(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
-void op_fsync(fuse_req_t req, fuse_ino_t node, int datasync, struct fuse_file_info *fi)
+void image_flush(struct csv_freq *r, struct csv_handle *h, bool datasync)
 {
-	struct csv_freq *r = new_on_handle(req, fsync_body, fi->fh);
-
-	if (!r)
-		return;
-	freq_count(r, CSV_STATS_FLUSH);
+	set_io(r, fsync_body, h, CSV_STATS_FLUSH);
 	r->u.io.datasync = datasync;
 	r->slow = !datasync; /* may journal times */
 	freq_start(r);

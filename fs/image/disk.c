@@ -6,13 +6,13 @@
  * Such a file may be open already, here or on another node.  Readers need no lease.  A handle that was opened for
  * writing before the mark takes the lease at its next write, and that write fails if somebody else has it.
  */
-#include "fs/fuse/disk.h"
+#include "fs/image/disk.h"
 
 #include <fcntl.h>
 #include <string.h>
 
-#include "fs/fuse/ops.h"
 #include "fs/handoff/handles.h"
+#include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "fs/lock/opendir.h"

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Files become images when a VM uses them as disks, or when they get an image's name. Errors as from a body (req.h). */
-#ifndef CSV_FUSE_DISK_H
-#define CSV_FUSE_DISK_H
+/* Files become images when a VM uses them as disks, or when they get an image's name. Errors as from a body (request.h). */
+#ifndef CSV_IMAGE_DISK_H
+#define CSV_IMAGE_DISK_H
 
-#include "fs/fuse/req.h"
+#include "fs/request/request.h"
 
 /* Whether this open, of the plain file in r->attr, is that of a VM which opens a disk. */
 bool disk_is_opened(const struct csv_freq *r);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* I/O on handles while a handoff moves their image. */
-#include "fs/fuse/ops.h"
-#include "fs/fuse/shared.h"
 #include "fs/handoff/handoff.h"
+#include "fs/image/shared.h"
+#include "fs/image/steps.h"
 
 /* Nothing is submitted while a gate changes: see fs/handoff/gate.h. */
 enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g)

@@ -10,11 +10,11 @@
  * The kernel sends RELEASE after close(2) has returned, and after a process has ended.  So a file that seems to be in
  * use is checked again for a short time before the request is refused.
  */
-#include "fs/fuse/inuse.h"
+#include "fs/image/inuse.h"
 
 #include <string.h>
 
-#include "fs/fuse/ops.h"
+#include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "lib/program.h"

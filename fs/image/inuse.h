@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Images that a named VM uses cannot be removed, renamed, replaced or changed from outside that VM (LOCKING.md,
- * "Files that a VM uses").  Errors are as from a body (req.h).
+ * "Files that a VM uses").  Errors are as from a body (request.h).
  */
-#ifndef CSV_FUSE_INUSE_H
-#define CSV_FUSE_INUSE_H
+#ifndef CSV_IMAGE_INUSE_H
+#define CSV_IMAGE_INUSE_H
 
-#include "fs/fuse/req.h"
+#include "fs/request/request.h"
 #include "lib/lock_use.h"
 
 /*

@@ -4,12 +4,12 @@
  * domain ends.  It does not know that csvfs is shared, so it also does both in a migration, while the VM uses the
  * image on the other node.  Two rules make that harmless.  They apply to libvirt's daemons and to no other program.
  */
-#include "fs/fuse/labels.h"
+#include "fs/image/labels.h"
 
 #include <fcntl.h>
 
-#include "fs/fuse/ops.h"
 #include "fs/handoff/handoff.h"
+#include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "lib/program.h"

@@ -11,14 +11,14 @@
  * or two copies of the guest could both write.  So each write passes the gate of a private disk of its process, called
  * its escort, and counts as that disk's I/O when the source drains.
  */
-#include "fs/fuse/shared.h"
+#include "fs/image/shared.h"
 
 #include <linux/falloc.h>
 #include <unistd.h>
 
-#include "fs/fuse/inuse.h"
-#include "fs/fuse/ops.h"
 #include "fs/handoff/handoff.h"
+#include "fs/image/inuse.h"
+#include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "lib/program.h"

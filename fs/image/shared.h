@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Images that several VMs write at once (H11; LOCKING.md, "Shared images").  Errors are as from a body (req.h). */
-#ifndef CSV_FUSE_SHARED_H
-#define CSV_FUSE_SHARED_H
+/* Images that several VMs write at once (H11; LOCKING.md, "Shared images").  Errors are as from a body (request.h). */
+#ifndef CSV_IMAGE_SHARED_H
+#define CSV_IMAGE_SHARED_H
 
-#include "fs/fuse/req.h"
+#include "fs/request/request.h"
 
 /* Whether an open for writing of the image in r->attr takes the shared lease, and not the exclusive one. */
 bool shared_is_wanted(struct csv_freq *r);
@@ -21,6 +21,7 @@ static inline bool shared_request(const struct csv_freq *r)
 }
 
 /* freq_enter() for a write. */
+struct csv_gates;
 enum csv_err shared_enter(struct csv_freq *r, struct csv_gates **g);
 /* These two prepare r->data, before any lock is named.  FBIG: the write would extend the disk. */
 void shared_prepare_read(struct csv_freq *r);

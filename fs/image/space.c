@@ -1,16 +1,15 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Where a file has blocks: fallocate, SEEK_DATA, SEEK_HOLE. */
-#include <errno.h>
+/* Where a file has blocks: fallocate, truncation, SEEK_DATA, SEEK_HOLE. */
 #include <fcntl.h>
 #include <linux/falloc.h>
 #include <unistd.h>
 
-#include "fs/fuse/disk.h"
-#include "fs/fuse/inuse.h"
-#include "fs/fuse/once.h"
-#include "fs/fuse/ops.h"
-#include "fs/fuse/shared.h"
-#include "fs/view/view.h"
+#include "fs/image/disk.h"
+#include "fs/image/inuse.h"
+#include "fs/image/shared.h"
+#include "fs/image/steps.h"
+#include "fs/lease/lease.h"
+#include "fs/request/once.h"
 
 /* In a worker; no other I/O touches the file. */
 static void falloc_go(struct csv_data_gate *g)
@@ -32,7 +31,7 @@ enum csv_err falloc_body(struct csv_freq *r)
 	struct csv_gates *g;
 
 	if (view_comes_first(r))
-		return view_fallocate(r);
+		return r->m->view_ops->fallocate(r);
 	if (shared_request(r))
 		return shared_fallocate(r);
 	TRY(freq_wait(r, true));
@@ -53,31 +52,66 @@ enum csv_err falloc_body(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
-void op_fallocate(fuse_req_t req, fuse_ino_t node, int mode, off_t off, off_t len, struct fuse_file_info *fi)
+void image_fallocate(struct csv_freq *r, struct csv_handle *h, int mode, uint64_t off, uint64_t len)
 {
-	struct csv_handle *h = csv_handle_find(freq_mount(req)->handles, fi->fh);
-	struct csv_freq *r;
-
-	if (!h || off < 0 || len <= 0) {
-		fuse_reply_err(req, h ? EINVAL : EBADF);
-		return;
-	}
-	r = freq_new(req, falloc_body);
-	if (!r)
-		return;
+	CSV_ASSERT(len > 0);
+	r->body = falloc_body;
 	freq_set_handle(r, h);
 	r->slow = true;
 	r->io = true;
 	r->u.falloc.mode = mode;
-	r->u.falloc.off = (uint64_t)off;
-	r->u.falloc.len = (uint64_t)len;
+	r->u.falloc.off = off;
+	r->u.falloc.len = len;
 	once_start(r, NULL);
+}
+
+/* A truncation without a write handle had a share in the lease of its own. */
+static enum csv_err unlease_body(struct csv_freq *r)
+{
+	enum csv_err err = csv_lease_close(r->m->leases, &r->op, r->lease);
+
+	if (err == CSV_WAIT)
+		return err;
+	r->lease = NULL;
+	return r->u.set.err;
+}
+
+/* In a worker; no other I/O touches the file. */
+static void truncate_go(struct csv_data_gate *g)
+{
+	struct csv_freq *r = csv_list_entry(g, struct csv_freq, gate);
+	enum csv_err err = ONCE(r, csv_truncate(&r->ctx, r->ref, r->u.set.size, &r->attr, &r->tid));
+
+	if (err == CSV_OK) {
+		csv_file_times_forget(r->file);
+		csv_file_note_tid(r->file, r->tid);
+	}
+	csv_data_gate_close(g);
+	if (r->lease && err != CSV_WAIT && err != CSV_NOSPC) {
+		r->u.set.err = err;
+		freq_next(r, unlease_body);
+		return;
+	}
+	freq_end(r, err);
+}
+
+enum csv_err truncate_start(struct csv_freq *r)
+{
+	struct csv_gates *g;
+
+	TRY(freq_file(r, r->ref));
+	TRY(freq_enter(r, true, &g));
+	r->gate.file = r->file;
+	r->gate.go = truncate_go;
+	csv_data_gate_open(r->m->data, &r->gate, 0, UINT64_MAX);
+	freq_leave(g);
+	return FREQ_LATER;
 }
 
 static enum csv_err seek_body(struct csv_freq *r)
 {
 	if (view_comes_first(r))
-		return view_seek(r);
+		return r->m->view_ops->seek(r);
 	if (shared_request(r))
 		return shared_seek(r);
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
@@ -85,32 +119,12 @@ static enum csv_err seek_body(struct csv_freq *r)
 	return csv_map_seek(&r->m->fs, r->ref, r->u.seek.off, r->u.seek.whence == SEEK_DATA, &r->u.seek.found);
 }
 
-static void reply_seek(struct csv_freq *r)
+void image_seek(struct csv_freq *r, struct csv_handle *h, uint64_t off, int whence)
 {
-	fuse_reply_lseek(r->req, (off_t)r->u.seek.found);
-}
-
-void op_lseek(fuse_req_t req, fuse_ino_t node, off_t off, int whence, struct fuse_file_info *fi)
-{
-	struct csv_handle *h = csv_handle_find(freq_mount(req)->handles, fi->fh);
-	struct csv_freq *r;
-
-	if (!h) {
-		fuse_reply_err(req, EIO); /* a crash has taken it (K4) */
-		return;
-	}
-	if ((whence != SEEK_DATA && whence != SEEK_HOLE) || off < 0) {
-		fuse_reply_err(req, off < 0 ? ENXIO : EINVAL);
-		return;
-	}
-	r = freq_new(req, seek_body);
-	if (!r)
-		return;
-	r->ref = freq_ref(r->m, node);
-	r->handle = h;
-	r->reply = reply_seek;
-	r->noent = ENXIO;
-	r->u.seek.off = (uint64_t)off;
+	CSV_ASSERT(whence == SEEK_DATA || whence == SEEK_HOLE);
+	r->body = seek_body;
+	freq_set_handle(r, h);
+	r->u.seek.off = off;
 	r->u.seek.whence = whence;
 	freq_start(r);
 }

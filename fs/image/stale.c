@@ -9,13 +9,13 @@
  * process holds it, the incoming QEMU may open that image for writing only as the target of a block commit.  That needs
  * an overlay: the process writes another image of this volume, or has itself barred writers for some time.
  */
-#include "fs/fuse/stale.h"
+#include "fs/image/stale.h"
 
 #include <fcntl.h>
 #include <stdlib.h>
 
-#include "fs/fuse/backing.h"
-#include "fs/fuse/ops.h"
+#include "fs/image/backing.h"
+#include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lease/vm.h"

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Work ahead of a run of creates or unlinks (docs/internals/LOCKING.md, "Runs of creates and unlinks"). */
-#ifndef CSV_FUSE_AHEAD_H
-#define CSV_FUSE_AHEAD_H
+#ifndef CSV_OPS_AHEAD_H
+#define CSV_OPS_AHEAD_H
 
-#include "fs/fuse/req.h"
+#include "fs/request/request.h"
 
 /* The request has created r->attr, and still holds its locks. */
 void ahead_created(struct csv_freq *r);

@@ -3,10 +3,9 @@
  * A run of creates.  A new inode needs the lock of its block, and that block in the cache.  After a few creates, a
  * request of our own gets both for the blocks that come next.  It works twice as far ahead as the run is long.
  */
-#include "fs/fuse/ahead.h"
-#include "fs/fuse/ops.h"
 #include "fs/lock/ahead.h"
 #include "fs/lock/volume.h"
+#include "fs/ops/ahead.h"
 
 #define RUN_MIN 4u    /* fewer creates take no lock that they do not use */
 #define AHEAD_MAX 64u /* blocks; the end of a run leaves up to this many locks unused */

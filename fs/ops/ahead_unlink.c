@@ -10,10 +10,9 @@
  */
 #include <dirent.h>
 
-#include "fs/fuse/ahead.h"
-#include "fs/fuse/ops.h"
 #include "fs/lock/ahead.h"
 #include "fs/lock/opendir.h"
+#include "fs/ops/ahead.h"
 
 #define RUN_MIN 4u	 /* unlinks of unprepared files before any is prepared */
 #define PER_MISS 64u	 /* files that each further one adds, */

@@ -4,12 +4,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <linux/fs.h>
-
 #include "csv/ioctl.h"
 #include "fs/data/map.h"
-#include "fs/fuse/ops.h"
+#include "fs/image/steps.h"
 #include "fs/lease/lease.h"
+#include "fs/ops/bodies.h"
 #include "fs/view/view.h"
 
 #define EXTENTS_AT_ONCE 1000u /* looked up without letting others change metadata */
@@ -64,28 +63,6 @@ static enum csv_err count_extents(struct csv_freq *r, uint64_t *count)
 		err = count_some(r, &lblk, end, count);
 		csv_fs_unlock(&r->m->fs);
 	}
-	return err;
-}
-
-/*
- * What the lease block says.  Ours is in memory.  Nobody's lock: the block, wherever it is at the moment.  Another's
- * lock: it was written home before the open that took it was answered.
- */
-enum csv_err image_lease_now(struct csv_freq *r, struct csv_lease *l)
-{
-	struct csv_fs *fs = &r->m->fs;
-	enum csv_err err;
-
-	if (csv_lease_held(r->m->leases, r->attr.ref, l))
-		return CSV_OK;
-	err = csv_hold_noqueue(&r->op, csv_res(CSV_RES_LEASE, r->attr.ref.ino), CSV_PR);
-	if (err == CSV_BUSY)
-		return csv_lease_peek(fs, r->attr.ref, r->attr.lease, l);
-	if (err != CSV_OK)
-		return err;
-	csv_fs_lock_shared(fs);
-	err = csv_lease_read(fs, r->attr.ref, r->attr.lease, l);
-	csv_fs_unlock(fs);
 	return err;
 }
 
@@ -227,62 +204,11 @@ static enum csv_err directory(struct csv_freq *r)
 	return csv_setattr(&r->ctx, r->ref, CSV_SET_FLAGS, &r->attr, &r->tid);
 }
 
-static void reply(struct csv_freq *r)
+void image_ioctl_start(struct csv_freq *r, const struct csv_ioctl_image *ask)
 {
-	fuse_reply_ioctl(r->req, 0, r->mem, sizeof(struct csv_ioctl_image));
-}
-
-/* A directory is asked about one of its names, a file about itself. */
-static bool is_sound(const struct csv_ioctl_image *ask, bool dir)
-{
-	if (!memchr(ask->name, 0, sizeof(ask->name)) || ask->op > CSV_IMAGE_UNSHARE)
-		return false;
-	if (ask->op >= CSV_IMAGE_SHARE && !strcmp(ask->name, "."))
-		return false;
-	return dir ? *ask->name != 0 : !*ask->name && ask->op == CSV_IMAGE_INFO;
-}
-
-void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct fuse_file_info *fi, unsigned flags,
-	      const void *in, size_t in_size, size_t out_size)
-{
-	const struct csv_ioctl_image *ask = in;
-	struct csv_freq *r;
-
-	if (cmd == FITRIM) {
-		trim_start(req, in, in_size, out_size);
-		return;
-	}
-	if (cmd == CSV_IOC_VOLUME && flags & FUSE_IOCTL_DIR) {
-		op_ioctl_volume(req, in, in_size, out_size);
-		return;
-	}
-	if (cmd == CSV_IOC_REMOUNT && flags & FUSE_IOCTL_DIR) {
-		op_ioctl_remount(req, in, in_size, out_size);
-		return;
-	}
-	if (cmd == CSV_IOC_CHECKPOINT && flags & FUSE_IOCTL_DIR) {
-		view_ioctl_checkpoint(req, in, in_size, out_size);
-		return;
-	}
-	if (cmd != CSV_IOC_IMAGE) {
-		fuse_reply_err(req, ENOTTY);
-		return;
-	}
-	if (in_size != sizeof(*ask) || out_size != sizeof(*ask) || !is_sound(ask, flags & FUSE_IOCTL_DIR)) {
-		fuse_reply_err(req, EINVAL);
-		return;
-	}
-	if (ask->op != CSV_IMAGE_INFO && freq_is_readonly(freq_mount(req))) {
-		fuse_reply_err(req, EROFS);
-		return;
-	}
-	r = freq_new(req, !strcmp(ask->name, ".") ? directory : ask->op == CSV_IMAGE_INFO ? info : change);
-	if (!r)
-		return;
-	r->ref = freq_ref(r->m, node);
+	r->body = !strcmp(ask->name, ".") ? directory : ask->op == CSV_IMAGE_INFO ? info : change;
 	r->mem = calloc(1, sizeof(*ask));
 	r->slow = true;
-	r->reply = reply;
 	if (!r->mem) {
 		freq_end(r, CSV_NOMEM);
 		return;

@@ -1,102 +1,28 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Names: lookup, make, link, remove, rename. */
+/* Names: make, link, remove, rename. */
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/sysmacros.h>
 
-#include "fs/fuse/ahead.h"
-#include "fs/fuse/attr_cache.h"
-#include "fs/fuse/caller.h"
-#include "fs/fuse/disk.h"
-#include "fs/fuse/inuse.h"
-#include "fs/fuse/once.h"
-#include "fs/fuse/ops.h"
-#include "fs/fuse/readahead.h"
+#include "fs/image/disk.h"
+#include "fs/image/inuse.h"
 #include "fs/lock/ahead.h"
 #include "fs/lock/opendir.h"
-#include "fs/view/view.h"
-#include "lib/bug.h"
+#include "fs/ops/ahead.h"
+#include "fs/ops/bodies.h"
+#include "fs/request/caller.h"
+#include "fs/request/once.h"
+#include "lib/view_name.h"
 
 #define CANDIDATES_MAX 8u /* blocks whose locks a create holds, because one of them may become its inode */
 #define CREATE_BLOCKS 4u  /* metadata blocks that are enough for nearly every create */
 
-/* ---- lookup ---------------------------------------------------------------------- */
-
-/* Finds name in dir (held) and takes the inode in `mode`: *ref. WAIT: run again. */
-static enum csv_err find(struct csv_freq *r, struct csv_iref dir, const char *name, enum csv_mode mode,
-			 struct csv_iref *ref)
+enum csv_err name_find(struct csv_freq *r, struct csv_iref dir, const char *name, enum csv_mode mode,
+		       struct csv_iref *ref)
 {
 	TRY(freq_missing(r));
 	TRY(csv_lookup(&r->ctx, dir, name, ref));
 	TRY(freq_hold(r, CSV_RES_INODE, ref->ino, mode));
 	return freq_missing(r);
-}
-
-static enum csv_err lookup(struct csv_freq *r)
-{
-	struct csv_iref ref;
-	enum csv_err err;
-
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	err = find(r, r->ref, r->name, CSV_PR, &ref);
-	if (err == CSV_NOENT) {
-		TRY(view_lookup(r, r->ref, r->name, &ref));
-		r->reply = view_reply_entry;
-		return view_stat(r);
-	}
-	TRY(err);
-	if (CSV_LIE("LOOKUP", r->name))
-		return CSV_NOENT;
-	readahead_lookup(r, ref.ino);
-	return attr_cache_get(r, ref, CSV_ATTRS_LOOKUP);
-}
-
-/* The kernel looks up "." to open a file handle whose inode it no longer caches. The inode may be of any type. */
-static enum csv_err lookup_self(struct csv_freq *r)
-{
-	if (r->view.node)
-		return CSV_STALE;
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
-	TRY(freq_getattr(r, r->ref));
-	return r->attr.nlink ? CSV_OK : CSV_STALE;
-}
-
-void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
-{
-	struct csv_freq *r = freq_new(req, strcmp(name, ".") ? lookup : lookup_self);
-
-	if (!r || !freq_names(r, name, NULL))
-		return;
-	freq_set_node(r, parent);
-	r->reply = freq_reply_entry;
-	freq_start(r);
-}
-
-/* Node ids are inode numbers, so there is no table of them, except for views. */
-static void forget(struct csv_mount *m, fuse_ino_t node, uint64_t nlookup)
-{
-	if (view_is_node(node)) {
-		view_forget(m, node, nlookup);
-		return;
-	}
-	csv_attrs_evicted(m->locks, freq_ref(m, node).ino);
-	dir_forgotten(m, node);
-}
-
-void op_forget(fuse_req_t req, fuse_ino_t node, uint64_t nlookup)
-{
-	forget(freq_mount(req), node, nlookup);
-	fuse_reply_none(req);
-}
-
-void op_forget_multi(fuse_req_t req, size_t count, struct fuse_forget_data *forgets)
-{
-	for (size_t i = 0; i < count; i++)
-		forget(freq_mount(req), forgets[i].ino, forgets[i].nlookup);
-	fuse_reply_none(req);
 }
 
 /* ---- making ----------------------------------------------------------------------- */
@@ -200,76 +126,11 @@ static enum csv_err entry_of_receipt(struct csv_freq *r)
 	return freq_getattr(r, ref);
 }
 
-static void start_make(struct csv_freq *r, fuse_ino_t parent, mode_t mode)
+void make_start(struct csv_freq *r)
 {
-	r->ref = freq_ref(r->m, parent);
-	r->ctx.umask = fuse_req_ctx(r->req)->umask;
-	r->u.mk.what.mode = mode;
-	r->reply = freq_reply_entry;
+	r->body = make;
 	r->slow = true;
 	once_start(r, entry_of_receipt);
-}
-
-void op_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t rdev)
-{
-	struct csv_freq *r = freq_new(req, make);
-
-	if (!r || !freq_names(r, name, NULL))
-		return;
-	r->u.mk.what.rdev_major = major(rdev);
-	r->u.mk.what.rdev_minor = minor(rdev);
-	start_make(r, parent, mode & S_IFMT ? mode : mode | S_IFREG);
-}
-
-void op_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
-{
-	struct csv_freq *r = freq_new(req, make);
-
-	if (!r || !freq_names(r, name, NULL))
-		return;
-	start_make(r, parent, (mode & ~(mode_t)S_IFMT) | S_IFDIR);
-}
-
-void op_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const char *name)
-{
-	struct csv_freq *r = freq_new(req, make);
-
-	if (!r || !freq_names(r, name, NULL))
-		return;
-	r->mem = strdup(target);
-	if (!r->mem) {
-		freq_end(r, CSV_NOMEM);
-		return;
-	}
-	r->u.mk.what.target = r->mem;
-	start_make(r, parent, S_IFLNK | 0777);
-}
-
-static enum csv_err readlink_body(struct csv_freq *r)
-{
-	char *target;
-
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
-	TRY(csv_readlink(&r->ctx, r->ref, &target));
-	r->mem = target;
-	return CSV_OK;
-}
-
-static void reply_readlink(struct csv_freq *r)
-{
-	fuse_reply_readlink(r->req, r->mem);
-}
-
-void op_readlink(fuse_req_t req, fuse_ino_t node)
-{
-	struct csv_freq *r = freq_new(req, readlink_body);
-
-	if (!r)
-		return;
-	r->ref = freq_ref(r->m, node);
-	r->reply = reply_readlink;
-	freq_start(r);
 }
 
 static void note_named(struct csv_freq *r, struct csv_iref file, bool image)
@@ -313,15 +174,9 @@ static enum csv_err link_body(struct csv_freq *r)
 	return freq_getattr(r, r->attr.ref);
 }
 
-void op_link(fuse_req_t req, fuse_ino_t node, fuse_ino_t parent, const char *name)
+void link_start(struct csv_freq *r)
 {
-	struct csv_freq *r = freq_new(req, link_body);
-
-	if (!r || !freq_names(r, name, NULL))
-		return;
-	freq_set_node(r, node);
-	r->ref2 = freq_ref(r->m, parent);
-	r->reply = freq_reply_entry;
+	r->body = link_body;
 	r->slow = true;
 	once_start(r, link_rest);
 }
@@ -384,7 +239,7 @@ static enum csv_err unlink_body(struct csv_freq *r)
 
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
-	TRY(find(r, r->ref, r->name, CSV_EX, &rm.victim));
+	TRY(name_find(r, r->ref, r->name, CSV_EX, &rm.victim));
 	TRY(inuse_check_name(r, rm.victim));
 	TRY(remove_name(r, do_unlink, &rm));
 	if (rm.nlink > 0)
@@ -399,7 +254,7 @@ static enum csv_err rmdir_body(struct csv_freq *r)
 
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
-	TRY(find(r, r->ref, r->name, CSV_EX, &rm.victim));
+	TRY(name_find(r, r->ref, r->name, CSV_EX, &rm.victim));
 	TRY(remove_name(r, do_rmdir, &rm));
 	if (csv_dir_keep(r->m->locks, rm.victim.ino))
 		return CSV_OK;
@@ -412,26 +267,12 @@ static int errno_if_missing(const char *name)
 	return csv_view_stem(name) ? EPERM : 0;
 }
 
-static void start_remove(fuse_req_t req, fuse_ino_t parent, const char *name, freq_body body)
+void remove_start(struct csv_freq *r, bool directory)
 {
-	struct csv_freq *r = freq_new(req, body);
-
-	if (!r || !freq_names(r, name, NULL))
-		return;
-	r->ref = freq_ref(r->m, parent);
-	r->noent = errno_if_missing(name);
+	r->body = directory ? rmdir_body : unlink_body;
+	r->noent = errno_if_missing(r->name);
 	r->slow = true;
 	once_start(r, NULL); /* a successor frees all orphans */
-}
-
-void op_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
-{
-	start_remove(req, parent, name, unlink_body);
-}
-
-void op_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
-{
-	start_remove(req, parent, name, rmdir_body);
 }
 
 /* ---- rename -------------------------------------------------------------------------- */
@@ -502,17 +343,10 @@ static enum csv_err rename_body(struct csv_freq *r)
 	return reap_then_reply(r, mv.replaced);
 }
 
-void op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t newparent, const char *newname,
-	       unsigned flags)
+void rename_start(struct csv_freq *r)
 {
-	struct csv_freq *r = freq_new(req, rename_body);
-
-	if (!r || !freq_names(r, name, newname))
-		return;
-	r->ref = freq_ref(r->m, parent);
-	r->ref2 = freq_ref(r->m, newparent);
-	r->u.rename.flags = flags;
-	r->noent = errno_if_missing(name);
+	r->body = rename_body;
+	r->noent = errno_if_missing(r->name);
 	r->slow = true;
 	once_start(r, mark_of_receipt);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "fs/fuse/readahead.h"
+#include "fs/ops/readahead.h"
 
 #include <dirent.h>
 #include <poll.h>

@@ -3,10 +3,10 @@
  * Read-ahead for `ls -l`.  When a thread lists a directory and then looks its entries up in that order, the locks and
  * blocks of the next inodes are fetched in parallel.  A listing alone fetches nothing.
  */
-#ifndef CSV_FUSE_READAHEAD_H
-#define CSV_FUSE_READAHEAD_H
+#ifndef CSV_OPS_READAHEAD_H
+#define CSV_OPS_READAHEAD_H
 
-#include "fs/fuse/req.h"
+#include "fs/request/request.h"
 
 /* Around the time in which requests are received.  The second one cancels what still waits for a lock. */
 void readahead_start(struct csv_mount *m);

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* A sync of the whole volume: first the times of open files and the tables of views, then a commit and a flush. */
-#include "fs/fuse/sync.h"
-
-#include "fs/fuse/ops.h"
+#include "fs/ops/bodies.h"
 #include "fs/view/view.h"
 #include "lib/bug.h"
 

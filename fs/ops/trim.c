@@ -1,11 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* ioctl FITRIM, by which fstrim(8) gives back to the LUN what is free: one group after the other, each held EX
  * meanwhile. */
-#include <errno.h>
-#include <linux/fs.h>
-
 #include "fs/disk/geometry.h"
-#include "fs/fuse/ops.h"
+#include "fs/ops/bodies.h"
 
 /* The group is answered, or a part of it. Any thread. */
 static void trimmed(struct csv_trim *t, uint64_t blocks)
@@ -15,7 +12,7 @@ static void trimmed(struct csv_trim *t, uint64_t blocks)
 	r->u.trim.done += blocks;
 	if (!r->u.trim.next)
 		r->u.trim.ag++;
-	if (fuse_req_interrupted(r->req))
+	if (freq_is_interrupted(r))
 		freq_end(r, CSV_INTR);
 	else
 		freq_again(r);
@@ -54,17 +51,6 @@ static enum csv_err trim_body(struct csv_freq *r)
 	return err == CSV_OK ? FREQ_LATER : err;
 }
 
-static void reply_trim(struct csv_freq *r)
-{
-	struct fstrim_range out = {
-		.start = r->u.trim.from << CSV_BLOCK_SHIFT,
-		.len = r->u.trim.done << CSV_BLOCK_SHIFT,
-		.minlen = r->u.trim.min << CSV_BLOCK_SHIFT,
-	};
-
-	fuse_reply_ioctl(r->req, 0, &out, sizeof(out));
-}
-
 /* Bytes as blocks that lie in them as a whole. */
 static uint64_t up(uint64_t bytes)
 {
@@ -95,30 +81,15 @@ static enum csv_err check_body(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
-void trim_start(fuse_req_t req, const void *in, size_t in_size, size_t out_size)
+void trim_start(struct csv_freq *r, uint64_t start, uint64_t len, uint64_t minlen)
 {
-	const struct fstrim_range *range = in;
-	struct csv_freq *r;
-
-	if (in_size != sizeof(*range) || out_size != sizeof(*range) || fuse_req_ctx(req)->uid) {
-		fuse_reply_err(req, fuse_req_ctx(req)->uid ? EPERM : EINVAL);
-		return;
-	}
-	if (freq_is_readonly(freq_mount(req))) {
-		fuse_reply_err(req, EROFS);
-		return;
-	}
-	r = freq_new(req, check_body);
-	if (!r)
-		return;
+	r->body = check_body;
 	r->slow = true;
-	r->reply = reply_trim;
 	r->u.trim.trim.done = trimmed;
-	r->u.trim.start = range->start;
-	r->u.trim.len = range->len;
-	r->u.trim.from = up(range->start);
-	r->u.trim.to =
-	    range->len > UINT64_MAX - range->start ? UINT64_MAX : (range->start + range->len) >> CSV_BLOCK_SHIFT;
-	r->u.trim.min = range->minlen ? up(range->minlen) : 1;
+	r->u.trim.start = start;
+	r->u.trim.len = len;
+	r->u.trim.from = up(start);
+	r->u.trim.to = len > UINT64_MAX - start ? UINT64_MAX : (start + len) >> CSV_BLOCK_SHIFT;
+	r->u.trim.min = minlen ? up(minlen) : 1;
 	freq_start(r);
 }

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "fs/data/data_int.h"
-#include "fs/fuse/backing.h"
+#include "fs/image/backing.h"
 #include "fs/fuse/wire.h"
 #include "fs/lease/lease_rows.h"
 #include "fs/lock/survive.h"
@@ -93,7 +93,7 @@ static enum csv_err restore_handle(void *arg, const void *saved, uint32_t number
 	struct csv_handle *h;
 	enum csv_err err;
 
-	if (wire_is_awaited(fuse_session_fd(m->se), row->h.opened_by)) { /* the open runs again */
+	if (wire_is_awaited(csv_session_fd(m), row->h.opened_by)) { /* the open runs again */
 		csv_rows_del(csv_handle_rows(m->handles), &number);
 		return CSV_OK;
 	}

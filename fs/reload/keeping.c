@@ -134,7 +134,7 @@ static void *watch(void *arg)
 static void note_fault(int signal)
 {
 	if (!atomic_exchange(&keeper_memory()->fault, signal))
-		keeper_memory()->culprit = slot_running;
+		keeper_memory()->culprit = freq_running;
 	raise(signal);
 }
 
@@ -271,7 +271,7 @@ void keeping_start(struct csv_mount *m, int token)
 		self.wanted = keeper_memory()->background = !m->opts.foreground;
 		self.orders.role = token ? KEEPER_WAITS_NEW : KEEPER_WAITS;
 		hold(RELOAD_FD_TOKEN, token);
-		hold(RELOAD_FD_FUSE, fuse_session_fd(m->se));
+		hold(RELOAD_FD_FUSE, csv_session_fd(m));
 		hold(RELOAD_FD_HOST_LOCK, m->host_lock);
 		hold_sync_listener(m);
 		describe(m);

@@ -6,7 +6,8 @@
 #include <limits.h>
 #include <sys/types.h>
 
-#include "fs/fuse/ops.h"
+#include "fs/fuse/locks.h"
+#include "fs/image/image.h"
 #include "fs/reload/reload.h"
 #include "fs/reload/state.h"
 #include "lib/log.h"

@@ -115,7 +115,7 @@ static bool pass_descriptors(struct csv_reload *r, struct reload_head *head)
 
 	sync_listener_descriptors(m, sync);
 	/* libiscsi opens its socket without O_CLOEXEC. */
-	return !close_range(3, ~0U, CLOSE_RANGE_CLOEXEC) && pass(head, RELOAD_FD_FUSE, fuse_session_fd(m->se)) &&
+	return !close_range(3, ~0U, CLOSE_RANGE_CLOEXEC) && pass(head, RELOAD_FD_FUSE, csv_session_fd(m)) &&
 	       pass(head, RELOAD_FD_LUN, m->dev->access.fd ? m->dev->access.fd : -1) &&
 	       pass(head, RELOAD_FD_HOST_LOCK, m->host_lock) &&
 	       pass(head, RELOAD_FD_LOCKD, link_of(m) ? csv_client_fd(link_of(m)->client) : -1) &&

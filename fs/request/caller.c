@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "fs/fuse/caller.h"
+#include "fs/request/caller.h"
 
 #include <fcntl.h>
 #include <linux/capability.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* What FUSE does not tell about who asks. */
-#ifndef CSV_FUSE_CALLER_H
-#define CSV_FUSE_CALLER_H
+#ifndef CSV_REQUEST_CALLER_H
+#define CSV_REQUEST_CALLER_H
 
 #include <stdbool.h>
 #include <sys/types.h>

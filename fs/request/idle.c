@@ -11,7 +11,8 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "fs/fuse/sync.h"
+#include "fs/request/idle.h"
+#include "lib/log.h"
 #include "lib/thread.h"
 
 #define MS 1000000ull

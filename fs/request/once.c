@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "fs/fuse/once.h"
+#include "fs/request/once.h"
 
 #include "lib/bug.h"
 

@@ -3,10 +3,10 @@
  * Requests that must not run twice, although a successor serves them again after a crash (C2).  The transaction that makes
  * the change also signs the request's receipt.  A request that finds its receipt signed only has to answer.
  */
-#ifndef CSV_FUSE_ONCE_H
-#define CSV_FUSE_ONCE_H
+#ifndef CSV_REQUEST_ONCE_H
+#define CSV_REQUEST_ONCE_H
 
-#include "fs/fuse/req.h"
+#include "fs/request/request.h"
 
 /* Calls the core, whose last transaction then signs the receipt. */
 #define ONCE(r, call) \

@@ -8,7 +8,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "fs/fuse/ops.h"
+#include "fs/request/steps.h"
 #include "lib/bug.h"
 #include "lib/log.h"
 
@@ -96,7 +96,7 @@ static enum csv_err reap(struct csv_freq *r)
 	err = csv_file_condemn(r->m->data, r->victim);
 	/* No handle is left to free it later. Its last user is an answered request or a flush, which ends soon. */
 	if (err == CSV_BUSY && r->pauses < IN_USE_PAUSES)
-		return r->req ? reap_later(r) : freq_pause(r);
+		return r->front ? reap_later(r) : freq_pause(r);
 	TRY(err);
 	err = csv_inode_destroy(&r->ctx, r->victim);
 	csv_file_bury(r->m->data, r->victim, err == CSV_OK);
@@ -120,13 +120,23 @@ enum csv_err reap_then_reply(struct csv_freq *r, struct csv_iref victim)
 	r->succeeded = true;
 	csv_groups_succeeded(&r->groups, &r->m->ag_hint);
 	csv_groups_reset(&r->groups);
-	r->groups.impatient = r->req != NULL;
+	r->groups.impatient = r->front != NULL;
 	r->ctx.ags.n = 0;
 	r->rounds = 0;
 	if (r->slow)
 		return freq_continue(r, reap_body);
 	freq_next(r, reap_body);
 	return FREQ_LATER;
+}
+
+enum csv_err closed_body(struct csv_freq *r)
+{
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
+	TRY(freq_missing(r));
+	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	if (r->attr.nlink > 0)
+		return CSV_OK;
+	return reap_then_reply(r, r->ref);
 }
 
 /* ---- removing a name on a full volume -------------------------------------------------- */

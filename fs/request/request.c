@@ -1,30 +1,23 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The course of a request: run, park, run again, answer. */
-#include "fs/fuse/req.h"
+#include "fs/request/request.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
-#include <sys/sysmacros.h>
 
-#include "fs/fuse/ahead.h"
-#include "fs/fuse/caller.h"
-#include "fs/fuse/inuse.h"
-#include "fs/fuse/rx.h"
-#include "fs/fuse/sync.h"
-#include "fs/handoff/handoff.h"
 #include "fs/lease/lease.h"
-#include "fs/lease/vm.h"
 #include "fs/lock/cache.h"
 #include "fs/lock/run.h"
-#include "fs/lock/volume.h"
-#include "fs/view/view.h"
+#include "fs/request/caller.h"
+#include "fs/request/idle.h"
+#include "fs/request/view_ops.h"
 #include "lib/bug.h"
-#include "lib/log.h"
-#include "lib/program.h"
 
 #define ROUNDS_MAX 96u /* runs again for ctx.need_ino: each adds an inode, all are among the op's holds */
+
+__thread uint64_t freq_running;
 
 static void op_run(struct csv_op *op);
 static void op_fail(struct csv_op *op, enum csv_err err);
@@ -43,7 +36,7 @@ bool freq_has_needed(const struct csv_freq *r, uint64_t ino)
 }
 
 /* The room for holds is half of a request, and needs no clearing. */
-static struct csv_freq *init(struct csv_freq *r, struct csv_mount *m, freq_body body)
+void freq_init(struct csv_freq *r, struct csv_mount *m, const struct freq_front *front)
 {
 	static_assert(offsetof(struct csv_freq, op) == 0, "the operation comes first");
 	static_assert(offsetof(struct csv_op, hold) + sizeof(r->op.hold) == sizeof(r->op), "its holds come last");
@@ -51,58 +44,26 @@ static struct csv_freq *init(struct csv_freq *r, struct csv_mount *m, freq_body 
 	memset(r, 0, offsetof(struct csv_op, hold));
 	memset((char *)r + sizeof(r->op), 0, sizeof(*r) - sizeof(r->op));
 	r->m = m;
-	r->body = body;
+	r->front = front;
 	r->ctx.fs = &m->fs;
 	csv_op_init(&r->op, m->locks, op_run, op_fail);
 	atomic_fetch_add(&m->ops, 1);
-	return r;
-}
-
-static struct csv_freq *set_caller(struct csv_freq *r, fuse_req_t req, struct fuse_slot *slot)
-{
-	const struct fuse_ctx *c = fuse_req_ctx(req);
-
-	r->req = req;
-	r->slot = slot;
-	static_assert(sizeof(*r->receipt) <= sizeof(slot_history(slot)->receipt), "a slot has room for it");
-	r->receipt = (void *)slot_history(slot)->receipt;
-	r->repeated = slot_history(slot)->repeated;
-	r->ctx.uid = c->uid;
-	r->ctx.gid = c->gid;
-	r->pid = (uint32_t)c->pid;
-	return r;
 }
 
 struct csv_freq *freq_new_own(struct csv_mount *m, freq_body body)
 {
 	struct csv_freq *r = malloc(sizeof(*r));
 
-	return r ? init(r, m, body) : NULL;
-}
-
-struct csv_freq *freq_new(fuse_req_t req, freq_body body)
-{
-	struct csv_freq *r = freq_new_own(freq_mount(req), body);
-
-	if (r)
-		return set_caller(r, req, rx_keep_slot());
-	fuse_reply_err(req, ENOMEM);
-	return NULL;
-}
-
-struct csv_freq *freq_new_in_slot(fuse_req_t req, freq_body body)
-{
-	struct fuse_slot *slot = rx_keep_slot();
-	struct csv_freq *r = init(slot_state(slot), freq_mount(req), body);
-
-	static_assert(sizeof(*r) <= SLOT_STATE_MAX, "a request fits into its slot");
-	return set_caller(r, req, slot);
+	if (r) {
+		freq_init(r, m, NULL);
+		r->body = body;
+	}
+	return r;
 }
 
 static void freq_free(struct csv_freq *r)
 {
 	struct csv_mount *m = r->m;
-	struct fuse_slot *slot = r->slot;
 
 	if (r->cleanup)
 		r->cleanup(r);
@@ -110,15 +71,18 @@ static void freq_free(struct csv_freq *r)
 		CSV_STOP("REQUEST", "answered");
 		csv_file_put(m->data, r->file);
 	}
-	view_put(r->view.held);
+	if (r->view.held)
+		m->view_ops->put(r->view.held);
 	free(r->name);
 	free(r->name2);
 	free(r->mem);
 	free(r->up);
+	free(r->caller_groups);
 	csv_groups_reset(&r->groups);
-	if (!slot || r != slot_state(slot))
+	if (r->front)
+		r->front->release(r);
+	else
 		free(r);
-	slot_put(slot);
 	atomic_fetch_sub(&m->ops, 1);
 }
 
@@ -149,13 +113,14 @@ static void answer(struct csv_freq *r, enum csv_err err)
 {
 	struct csv_waiter *waiter = r->waiter;
 
+	CSV_ASSERT(err != FREQ_LATER && !r->lease && !r->view.entered);
 	csv_io_end(&r->timer, err != CSV_OK);
-	if (err != CSV_OK && r->req && csv_err_errno(err) == EIO)
+	if (err != CSV_OK && r->front && csv_err_errno(err) == EIO)
 		explain_eio(r, err);
-	if (err == CSV_OK && r->reply)
+	if (r->front)
+		r->front->complete(r, err);
+	else if (err == CSV_OK && r->reply)
 		r->reply(r);
-	else if (r->req)
-		fuse_reply_err(r->req, err == CSV_NOENT && r->noent ? r->noent : csv_err_errno(err));
 	freq_free(r);
 	if (waiter)
 		csv_waiter_wake(waiter, err);
@@ -165,8 +130,8 @@ static void answer_when_durable(struct csv_data_req *req, enum csv_err err)
 {
 	struct csv_freq *r = csv_list_entry(req, struct csv_freq, data);
 
-	if (err != CSV_OK && (r->reply == freq_reply_open || r->reply == freq_reply_create))
-		handle_abandon(r->m, r->handle);
+	if (err != CSV_OK && r->undo)
+		r->undo(r);
 	answer(r, err);
 }
 
@@ -182,7 +147,8 @@ void freq_finish(struct csv_freq *r, enum csv_err err)
 {
 	lease_drop(r);
 	csv_op_done(&r->op);
-	view_leave(r);
+	if (r->view.entered)
+		r->m->view_ops->leave(r);
 	if (r->changes)
 		idle_change_ended(r->m, r->io);
 	if (r->succeeded)
@@ -310,14 +276,14 @@ static void op_run(struct csv_op *op)
 {
 	struct csv_freq *r = of_op(op);
 	enum csv_err err = csv_fs_state(&r->m->fs);
-	uint64_t outer = slot_run(r->slot);
+	uint64_t outer = freq_note_running(r->number);
 
 	CSV_ASSERT(!r->name || !CSV_LIE("CRASHES", r->name));
 	if (err == CSV_OK || r->always)
 		err = r->body(r);
 	if (err != FREQ_LATER)
 		settle(r, err);
-	slot_running = outer;
+	freq_running = outer;
 }
 
 static void op_fail(struct csv_op *op, enum csv_err err)
@@ -337,6 +303,7 @@ enum csv_err freq_run(struct csv_freq *r)
 {
 	struct csv_waiter waiter;
 
+	CSV_ASSERT(!r->front);
 	csv_waiter_init(&waiter);
 	r->waiter = &waiter;
 	freq_start(r);
@@ -384,7 +351,7 @@ static bool is_given_up(struct csv_op *op)
 {
 	struct csv_freq *r = of_op(op);
 
-	return op->run == op_run && r->req && !must_go_on(r) && fuse_req_interrupted(r->req) &&
+	return op->run == op_run && r->front && !must_go_on(r) && freq_is_interrupted(r) &&
 	       csv_caller_is_killed((pid_t)r->pid);
 }
 
@@ -407,193 +374,37 @@ void freq_tick(struct csv_mount *m)
 	pthread_mutex_unlock(&m->lock);
 	csv_locks_path(m->locks, path_lost);
 	csv_ops_cancel(m->locks, is_given_up, CSV_INTR);
-	ahead_tick(m);
 	csv_groups_tick(m->locks, &m->fs, atomic_load(&m->ag_hint));
 }
 
-/* ---- locks ---------------------------------------------------------------------- */
+/* ---- the caller ---- */
 
-void freq_note_change(struct csv_freq *r)
+bool freq_is_interrupted(const struct csv_freq *r)
 {
-	if (r->changes || !r->req)
-		return;
-	r->changes = true;
-	idle_change_begins(r->m, r->io);
+	return r->front && r->front->interrupted && r->front->interrupted(r);
 }
 
-enum csv_err freq_hold_volume(struct csv_freq *r)
+static enum csv_err read_groups(struct csv_freq *r)
 {
-	enum csv_err err = csv_volume_hold(&r->op);
+	int room = r->front->groups(r, 0, NULL), n;
 
-	freq_note_change(r);
-	return err == CSV_WAIT ? CSV_OK : err;
-}
-
-enum csv_err freq_hold(struct csv_freq *r, enum csv_res_type type, uint64_t id, enum csv_mode mode)
-{
-	enum csv_err err = mode == CSV_EX ? freq_hold_volume(r) : CSV_OK;
-
-	if (err == CSV_OK)
-		err = csv_hold(&r->op, csv_res(type, id), mode);
-	return err == CSV_WAIT ? CSV_OK : err;
-}
-
-enum csv_err freq_hold_ags(struct csv_freq *r)
-{
-	enum csv_err err = freq_hold_volume(r);
-
-	return err ? err : csv_groups_hold(&r->groups, &r->op, &r->ctx, atomic_load(&r->m->ag_hint));
-}
-
-/* ---- node ids and attributes ------------------------------------------------------ */
-
-struct csv_iref freq_ref(struct csv_mount *m, fuse_ino_t node)
-{
-	if (node == FUSE_ROOT_ID)
-		return (struct csv_iref){ m->fs.sb.root_inode, 0 };
-	if (view_is_node(node))
-		return view_node_ref(m, node);
-	return (struct csv_iref){ node & ((1ull << FREQ_NODE_BITS) - 1), (uint32_t)(node >> FREQ_NODE_BITS) };
-}
-
-void freq_set_node(struct csv_freq *r, fuse_ino_t node)
-{
-	r->ref = freq_ref(r->m, node);
-	r->view.node = view_is_node(node) ? node : 0;
-}
-
-void freq_set_handle(struct csv_freq *r, struct csv_handle *h)
-{
-	r->handle = h;
-	r->ref = csv_handle_ref(r->m->handles, h);
-	r->data.file = h->view ? NULL : h->file;
-}
-
-fuse_ino_t freq_node(const struct csv_mount *m, struct csv_iref ref)
-{
-	if (ref.ino == m->fs.sb.root_inode)
-		return FUSE_ROOT_ID;
-	return ref.ino | (fuse_ino_t)ref.gen << FREQ_NODE_BITS;
-}
-
-void freq_stat(const struct csv_mount *m, const struct csv_attr *attr, struct stat *st)
-{
-	*st = (struct stat){
-		.st_ino = attr->ref.ino,
-		.st_mode = attr->mode,
-		.st_nlink = attr->nlink,
-		.st_uid = attr->uid,
-		.st_gid = attr->gid,
-		.st_rdev = makedev(attr->rdev_major, attr->rdev_minor),
-		.st_size = S_ISDIR(attr->mode) ? CSV_BLOCK_SIZE : (off_t)attr->size,
-		.st_blksize = CSV_BLOCK_SIZE,
-		.st_blocks = (blkcnt_t)(attr->blocks * (CSV_BLOCK_SIZE / 512)),
-		.st_atim = attr->atime,
-		.st_mtim = attr->mtime,
-		.st_ctim = attr->ctime,
-	};
-}
-
-void freq_entry(const struct csv_mount *m, const struct csv_attr *attr, struct fuse_entry_param *e)
-{
-	/* Time-outs 0: other nodes change things (U1). */
-	*e = (struct fuse_entry_param){ .ino = freq_node(m, attr->ref) };
-	/* The kernel's root has generation 0, and a lookup of ".." must not contradict that. */
-	e->generation = e->ino == FUSE_ROOT_ID ? 0 : attr->ref.gen;
-	freq_stat(m, attr, &e->attr);
-}
-
-void freq_reply_entry(struct csv_freq *r)
-{
-	struct fuse_entry_param e;
-
-	freq_entry(r->m, &r->attr, &e);
-	e.attr_timeout = r->attr_timeout;
-	fuse_reply_entry(r->req, &e);
-}
-
-void freq_reply_attr(struct csv_freq *r)
-{
-	struct stat st;
-
-	freq_stat(r->m, &r->attr, &st);
-	fuse_reply_attr(r->req, &st, r->attr_timeout);
-}
-
-static void at_least(struct timespec *t, struct timespec least)
-{
-	if (least.tv_sec > t->tv_sec || (least.tv_sec == t->tv_sec && least.tv_nsec > t->tv_nsec))
-		*t = least;
-}
-
-/* While an image is leased its times are its holder's. */
-static void lease_times(struct csv_freq *r)
-{
-	struct timespec mtime, ctime;
-
-	if (!csv_lease_times(r->m->leases, r->attr.ref, &mtime, &ctime))
-		return;
-	at_least(&r->attr.mtime, mtime);
-	at_least(&r->attr.ctime, ctime);
-}
-
-enum csv_err freq_lease(struct csv_freq *r)
-{
-	char vm[CSV_VMNAME_MAX + 1];
-	struct csv_lease here;
-	struct csv_why why;
-	enum csv_err err;
-	bool held;
-
-	if (r->lease)
+	if (room <= 0)
 		return CSV_OK;
-	csv_why_init(&why);
-	csv_vm_of(r->m->vms, r->pid, vm);
-	held = csv_lease_held(r->m->leases, r->attr.ref, &here);
-	if (held && strcmp(here.vm, vm) != 0 && r->pauses < FREQ_PAUSES_HOLDER)
-		return freq_pause(r);
-	if (!r->leasing && !held) {
-		if (r->m->handoffs && !csv_handoffs_may_take(r->m->handoffs, r->attr.ref.ino))
-			return CSV_LEASED; /* H3: a handoff decides whose it is */
-		/* A QEMU that waits for a migration opens what the same VM still uses at the source. */
-		err = csv_program_is_incoming((pid_t)r->pid) ? CSV_OK : inuse_check_data(r);
-		if (err != CSV_OK)
-			return err;
-	}
-	err = csv_lease_open(r->m->leases, &r->op, r->attr.ref, r->attr.lease, vm, &r->lease, &why);
-	if (err == CSV_OK && r->leasing) /* home, where others find whose it is (csv_lease_peek) */
-		err = csv_journal_sync_res(&r->m->fs, csv_res(CSV_RES_LEASE, r->attr.ref.ino));
-	r->leasing = err == CSV_WAIT;
-	if (r->lease)
-		csv_views_doubt(r->m->views, r->attr.ref.ino);
-	if (err == CSV_LEASED)
-		csv_warn("inode %llu, process %u of VM %s: open for writing refused: %s",
-			 (unsigned long long)r->attr.ref.ino, r->pid, vm, why.text);
-	return err;
-}
-
-bool freq_leased_elsewhere(struct csv_freq *r)
-{
-	struct csv_lease l;
-
-	return !csv_lease_held(r->m->leases, r->attr.ref, NULL) &&
-	       csv_lease_peek(&r->m->fs, r->attr.ref, r->attr.lease, &l) == CSV_OK && l.mode != CSV_LEASE_NONE &&
-	       csv_lease_alive(r->m->leases, &l);
-}
-
-enum csv_err freq_getattr(struct csv_freq *r, struct csv_iref ref)
-{
-	enum csv_err err = csv_getattr(&r->ctx, ref, &r->attr);
-
-	if (err != CSV_OK || !S_ISREG(r->attr.mode))
-		return err;
-	if (r->attr.lease)
-		lease_times(r);
-	csv_data_overlay(r->m->data, &r->attr);
+	r->caller_groups = calloc((size_t)room, sizeof(*r->caller_groups));
+	if (!r->caller_groups)
+		return CSV_NOMEM;
+	n = r->front->groups(r, room, r->caller_groups);
+	r->ncaller_groups = n < 0 ? 0 : (unsigned)(n < room ? n : room);
 	return CSV_OK;
 }
 
-enum csv_err freq_file(struct csv_freq *r, struct csv_iref ref)
+enum csv_err freq_caller(struct csv_freq *r, struct csv_acl_caller *who)
 {
-	return r->file ? CSV_OK : csv_file_get(r->m->data, ref, &r->file);
+	bool ask = r->ctx.uid != 0 && !r->caller_groups && r->front && r->front->groups;
+	enum csv_err err = ask ? read_groups(r) : CSV_OK;
+
+	*who = (struct csv_acl_caller){
+		.any = r->ctx.uid == 0, .gid = r->ctx.gid, .groups = r->caller_groups, .n = r->ncaller_groups
+	};
+	return err;
 }

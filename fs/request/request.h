@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * One FUSE request on its way: decoded by an op in the thread that received it, then run
- * by its body, again from the start each time something was missing:
+ * One request to the filesystem.  A front end such as fs/fuse makes it for a caller, or csvfs makes it for itself.  Its
+ * body runs again from the start each time something was missing:
  *
- *	decode (copy names) -> freq_start -> body: hold, hold, ..., call the core -> reply
+ *	freq_init -> freq_start -> body: hold, hold, ..., call the core -> complete -> release
  *
  * A body returns
  *	CSV_OK        done: reply() is called, or an empty answer given
@@ -13,10 +13,11 @@
  *	another error is the answer
  * Locks are given up before the answer goes out.
  */
-#ifndef CSV_FUSE_REQ_H
-#define CSV_FUSE_REQ_H
+#ifndef CSV_REQUEST_H
+#define CSV_REQUEST_H
 
-#include <fuse_lowlevel.h>
+#include <sys/stat.h>
+#include <sys/types.h>
 
 #include "fs/handle.h"
 #include "fs/lock/groups.h"
@@ -24,18 +25,34 @@
 #include "fs/meta/discard.h"
 #include "fs/meta/namei.h"
 #include "fs/mount.h"
+#include "lib/log.h"
+#include "lib/try.h"
 
 struct csv_freq;
 typedef enum csv_err (*freq_body)(struct csv_freq *r);
 #define FREQ_LATER ((enum csv_err)CSV_ERR_COUNT)
 
+/* All that the engine asks of a front end.  The calls come in any thread, and must not wait for the LUN or a lock. */
+struct freq_front {
+	/* Called exactly once, perhaps before the call that started the request has returned.  No lock is held. */
+	void (*complete)(struct csv_freq *r, enum csv_err err);
+	/* Called after that, when the engine no longer uses the request's memory. */
+	void (*release)(struct csv_freq *r);
+	/* Whether the caller has asked to stop.  It may be called with the lock cache locked.  NULL: it never does. */
+	bool (*interrupted)(const struct csv_freq *r);
+	/* Stores up to `room` of the caller's groups, and returns how many it has.  Negative, or NULL: not known. */
+	int (*groups)(const struct csv_freq *r, int room, gid_t *groups);
+};
+
 struct csv_freq {
 	struct csv_op op;
 	struct csv_work work;
 	struct csv_mount *m;
-	fuse_req_t req;
+	const struct freq_front *front; /* NULL: a request of our own */
+	uint64_t number;		/* by which a successor knows it (K2, K5); 0: none */
 	freq_body body;
-	void (*reply)(struct csv_freq *r);   /* success; NULL: an empty answer */
+	void (*reply)(struct csv_freq *r);   /* success; NULL: an empty answer.  With a front end, that calls it */
+	void (*undo)(struct csv_freq *r);    /* the body has succeeded, but the answer is an error; NULL: nothing */
 	void (*cleanup)(struct csv_freq *r); /* before it is freed, after the answer; NULL: nothing */
 	bool slow;			     /* changes metadata: runs in a worker, not in the receiving thread */
 	bool always;			     /* body runs even if the volume is out */
@@ -51,7 +68,7 @@ struct csv_freq {
 	struct csv_commit_wait commit;
 	struct csv_discard_wait discards;
 	struct csv_ctx ctx;
-	struct csv_receipt *receipt; /* once.h; NULL for a request of our own */
+	struct csv_receipt *receipt; /* once.h; NULL: no successor will repeat the request */
 	struct csv_groups groups;
 	uint64_t *up; /* directories to hold PR too (ctx.need_ino), as they were asked for */
 	unsigned nup;
@@ -67,13 +84,15 @@ struct csv_freq {
 	struct csv_lease_ref *lease; /* share that this request has taken and nobody else owns yet */
 	bool leasing;		     /* csv_lease_open() has said WAIT */
 	uint32_t pid;		     /* who asks */
+	gid_t *caller_groups;	     /* freq_caller() */
+	unsigned ncaller_groups;
 	struct csv_file *file;	     /* held (csv_file_get) until the request is freed */
 	struct csv_data_req data;
 	struct csv_data_gate gate;
 	struct csv_io_timer timer;
 	struct csv_waiter *waiter; /* freq_run() */
 	struct {
-		fuse_ino_t node;	  /* the request names a view by this node id; 0: it does not */
+		uint64_t node;		  /* the request names a view by this node id; 0: it does not */
 		struct csv_view *held;	  /* put with the request */
 		struct csv_view *entered; /* left before the answer */
 		bool admitted;		  /* it has passed the handoff's gate for good, or serves one that has */
@@ -84,7 +103,6 @@ struct csv_freq {
 		void (*done)(struct csv_data_req *req, enum csv_err err);
 		void *arg;
 	} view;			/* fs/view */
-	struct fuse_slot *slot; /* has the kernel's message; NULL: a request of our own */
 	void *mem;		/* free()d with the request */
 	size_t mem_len;
 	union {
@@ -119,7 +137,7 @@ struct csv_freq {
 			bool kill_suid; /* the writer may not leave set-id bits */
 			bool strip;	/* there are some, or capabilities: EX and groups, in a worker */
 			bool datasync;
-			size_t result;
+			size_t result; /* bytes read or written, once the request has succeeded */
 			struct csv_handle *copy_to; /* copy.c */
 			uint64_t copy_off;
 		} io;
@@ -143,7 +161,6 @@ struct csv_freq {
 			size_t size; /* of the caller's buffer */
 			int flags;
 			struct csv_acl_caller keep_sgid;
-			uint32_t *groups; /* the caller's; free()d with the request */
 		} xattr;
 		struct {
 			uint64_t handle; /* its number */
@@ -163,10 +180,12 @@ struct csv_freq {
 	} u;
 };
 
-/* NULL: out of memory, answered. */
-struct csv_freq *freq_new(fuse_req_t req, freq_body body);
-/* The same for I/O, without an allocation: it lives in the slot that it has arrived in. */
-struct csv_freq *freq_new_in_slot(fuse_req_t req, freq_body body);
+/*
+ * Prepares a caller's request in the front end's memory.  The front end then says who asks (ctx.uid, ctx.gid and pid),
+ * and starts it, for example with a call of fs/image/image.h.  If a successor can repeat the request, it also sets
+ * number, receipt and repeated.
+ */
+void freq_init(struct csv_freq *r, struct csv_mount *m, const struct freq_front *front);
 /* Work of our own: nobody waits for an answer (reply is called all the same, on success). NULL: out of memory. */
 struct csv_freq *freq_new_own(struct csv_mount *m, freq_body body);
 /* Copies of the names; answers and frees r, and returns false, if there is no memory or a name is too long. */
@@ -221,60 +240,37 @@ static inline enum csv_err freq_missing(struct csv_freq *r)
 	return csv_op_waits(&r->op) ? CSV_WAIT : csv_fs_refresh(&r->m->fs);
 }
 
-/* Node ids (U3): block number in the low 40 bits, generation above; the root is FUSE_ROOT_ID. */
+/* Node ids (U3): block number in the low 40 bits, generation above. */
 #define FREQ_NODE_BITS 40
-/* The node of a view gives its container. */
-struct csv_iref freq_ref(struct csv_mount *m, fuse_ino_t node);
-/* Sets r->ref and r->view.node. */
-void freq_set_node(struct csv_freq *r, fuse_ino_t node);
 /* Sets r->handle, r->ref and r->data.file.  A request gets the file of a view when it enters that. */
 void freq_set_handle(struct csv_freq *r, struct csv_handle *h);
-fuse_ino_t freq_node(const struct csv_mount *m, struct csv_iref ref);
-void freq_stat(const struct csv_mount *m, const struct csv_attr *attr, struct stat *st);
-void freq_entry(const struct csv_mount *m, const struct csv_attr *attr, struct fuse_entry_param *e);
-
-/* Answers with r->attr as entry or as attributes. */
-void freq_reply_entry(struct csv_freq *r);
-void freq_reply_attr(struct csv_freq *r);
-/* Answers to open and create that libfuse 3.14 has no words for (raw.c): direct I/O and parallel direct writes. */
-void freq_reply_open(struct csv_freq *r);
-void freq_reply_create(struct csv_freq *r);
-
-/* open.c: closes a handle in a worker.  abandon is for one that the kernel never got, and takes the table's lock. */
-void handle_release(struct csv_mount *m, struct csv_handle *h);
-void handle_abandon(struct csv_mount *m, struct csv_handle *h);
-
-/*
- * I/O on an image, past handoffs (fs/handoff/gate.h). enter: OK: submit at once, then leave *g. WAIT: return it. STALE:
- * the handle is revoked; BUSY: it is armed and nothing came of it.
- */
-struct csv_gates;
-enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g);
-void freq_leave(struct csv_gates *g);
-/* The same for those who have to name locks first: waits here, without any. */
-enum csv_err freq_wait(struct csv_freq *r, bool write);
-
-/* A write or flush through r->handle is about to be acknowledged. */
-void freq_note_io(struct csv_freq *r);
 
 /* The file of the request's inode; kept until it is freed. */
 enum csv_err freq_file(struct csv_freq *r, struct csv_iref ref);
-/*
- * Takes a share in the lease of r->attr's image for the VM of the request's process. CSV_WAIT: park and run again with
- * all locks named; LEASED: another VM has it or reads it, the log says which.
- */
-enum csv_err freq_lease(struct csv_freq *r);
-/* Whether another living node holds the lease of the image in r->attr. */
-bool freq_leased_elsewhere(struct csv_freq *r);
 /* Attributes as this node sees them; inode held PR. */
 enum csv_err freq_getattr(struct csv_freq *r, struct csv_iref ref);
 
 /* The kernel refuses changes to a read-only mount, except for those that come as an ioctl. */
 bool freq_is_readonly(struct csv_mount *m);
 
-static inline struct csv_mount *freq_mount(fuse_req_t req)
+/* Whether the caller has asked to stop, for example with a signal. */
+bool freq_is_interrupted(const struct csv_freq *r);
+/*
+ * The caller's groups, which stay valid until the request is freed.  A caller who cannot be asked any more is in no other
+ * group.  NOMEM; *who is then filled in for such a caller.
+ */
+enum csv_err freq_caller(struct csv_freq *r, struct csv_acl_caller *who);
+
+/* The number of the request that this thread works on, or 0.  A crash of the thread counts against it (K5). */
+extern __thread uint64_t freq_running;
+/* Sets that, unless the number is 0.  Returns the earlier value, which the caller puts back. */
+static inline uint64_t freq_note_running(uint64_t number)
 {
-	return fuse_req_userdata(req);
+	uint64_t before = freq_running;
+
+	if (number)
+		freq_running = number;
+	return before;
 }
 
 #endif

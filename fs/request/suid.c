@@ -4,24 +4,18 @@
  * rules are the kernel's (setattr_should_drop_suidgid), which leaves them to us in a direct write and, where the group
  * may not execute, forgets about set-group-id for a filesystem in user space.
  */
-#include <stdlib.h>
-
-#include "fs/fuse/ops.h"
 #include "fs/meta/privs.h"
+#include "fs/request/steps.h"
 
-/* Asked while the caller waits for the answer. Who cannot be asked any more is in no other group. */
 static bool in_group(struct csv_freq *r, uint32_t gid)
 {
 	bool found = r->ctx.uid == 0 || r->ctx.gid == gid;
-	int n = found ? 0 : fuse_req_getgroups(r->req, 0, NULL);
-	gid_t *list = n > 0 ? calloc((size_t)n, sizeof(*list)) : NULL;
+	struct csv_acl_caller who = { 0 };
 
-	if (!list)
-		return found;
-	n = fuse_req_getgroups(r->req, n, list);
-	for (int i = 0; i < n && !found; i++)
-		found = list[i] == gid;
-	free(list);
+	if (!found)
+		(void)freq_caller(r, &who);
+	for (unsigned i = 0; i < who.n && !found; i++)
+		found = who.groups[i] == gid;
 	return found;
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Times of overwrites, which live in memory (fs/data/io.h): journalled once a second, at fsync and at close. */
-#include "fs/fuse/ops.h"
 #include "fs/lease/lease.h"
+#include "fs/request/steps.h"
 
 static enum csv_err into_inode(struct csv_freq *r, struct csv_file *f, uint64_t *tid)
 {

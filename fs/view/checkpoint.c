@@ -3,13 +3,12 @@
  */
 #include "fs/view/checkpoint.h"
 
-#include <errno.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "fs/fuse/once.h"
+#include "fs/request/once.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lease/vm.h"
 
@@ -401,35 +400,11 @@ static enum csv_err repeated_body(struct csv_freq *r)
 	return CSV_OK;
 }
 
-static void reply(struct csv_freq *r)
+void view_checkpoint_start(struct csv_freq *r, const struct csv_ioctl_checkpoint *ask)
 {
-	fuse_reply_ioctl(r->req, 0, r->mem, offsetof(struct csv_ioctl_checkpoint, disk));
-}
+	struct csv_ioctl_checkpoint *io = calloc(1, sizeof(*io));
 
-static bool is_sound(const struct csv_ioctl_checkpoint *io)
-{
-	bool sound = io->op <= CSV_CHECKPOINT_PROGRESS && io->ndisks && io->ndisks <= CSV_CHECKPOINT_DISKS_MAX;
-
-	for (unsigned i = 0; sound && i < io->ndisks; i++)
-		sound = memchr(io->disk[i].name, 0, sizeof(io->disk[i].name)) &&
-			memchr(io->disk[i].other, 0, sizeof(io->disk[i].other));
-	return sound;
-}
-
-void view_ioctl_checkpoint(fuse_req_t req, const void *in, size_t in_size, size_t out_size)
-{
-	const struct csv_ioctl_checkpoint *ask = in;
-	struct csv_ioctl_checkpoint *io;
-	struct csv_freq *r;
-
-	if (in_size != sizeof(*ask) || out_size != sizeof(*ask) || !is_sound(ask)) {
-		fuse_reply_err(req, EINVAL);
-		return;
-	}
-	r = freq_new(req, checkpoint_body);
-	if (!r)
-		return;
-	r->mem = io = calloc(1, sizeof(*io));
+	r->mem = io;
 	if (!io) {
 		freq_end(r, CSV_NOMEM);
 		return;
@@ -437,8 +412,6 @@ void view_ioctl_checkpoint(fuse_req_t req, const void *in, size_t in_size, size_
 	io->op = ask->op;
 	io->ndisks = ask->ndisks;
 	memcpy(io->disk, ask->disk, sizeof(io->disk));
-	r->reply = reply;
-	if (r->repeated && io->op != CSV_CHECKPOINT_PROGRESS)
-		r->body = repeated_body;
+	r->body = r->repeated && io->op != CSV_CHECKPOINT_PROGRESS ? repeated_body : checkpoint_body;
 	freq_start(r);
 }

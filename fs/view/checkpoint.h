@@ -2,7 +2,7 @@
 /*
  * One CSV_IOC_CHECKPOINT (rule V8).  It runs in a thread of the pool, and all these calls block.
  *
- *	checkpoint.c         decodes and checks the request; create and revert
+ *	checkpoint.c         checks the request; create and revert
  *	checkpoint_delete.c  the online merge
  *	checkpoint_switch.c  gives open views another container
  */

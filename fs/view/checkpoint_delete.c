@@ -151,7 +151,7 @@ static bool keep_merging(void *arg, uint64_t done, uint64_t total)
 		each->view->permille = permille;
 	if (done)
 		CSV_STOP("CHECKPOINT", "merging");
-	return ckpt_check_resting(d) == CSV_OK && !fuse_req_interrupted(job->r->req);
+	return ckpt_check_resting(d) == CSV_OK && !freq_is_interrupted(job->r);
 }
 
 static enum csv_err flush_parent(struct ckpt_disk *d)

@@ -14,7 +14,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#include "fs/fuse/once.h"
+#include "fs/request/once.h"
 #include "fs/handoff/handles.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lock/brl.h"

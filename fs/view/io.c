@@ -9,7 +9,7 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-#include "fs/fuse/disk.h"
+#include "fs/image/disk.h"
 #include "fs/handoff/handoff.h"
 #include "fs/view/view_int.h"
 #include "lib/bdev/iov.h"

@@ -12,7 +12,7 @@
 #define VIEW_BLOCK 2u
 #define ROWS_MAX (1u << 24)
 
-bool view_is_node(fuse_ino_t node)
+bool view_is_node(uint64_t node)
 {
 	return (node & ((1ull << FREQ_NODE_BITS) - 1)) == VIEW_BLOCK;
 }
@@ -24,7 +24,7 @@ static int compare(uint64_t a, uint64_t b)
 
 static int compare_id(const void *key, const struct csv_omap_node *at)
 {
-	return compare(*(const fuse_ino_t *)key, csv_omap_entry(at, const struct view_node, by_id)->id);
+	return compare(*(const uint64_t *)key, csv_omap_entry(at, const struct view_node, by_id)->id);
 }
 
 /* By the container's inode number, and then the newest node first.  The key is a node. */
@@ -53,7 +53,7 @@ static void remember(struct csv_views *views, struct view_node *n)
 	csv_rows_put(views->node_rows, &n->row, n, sizeof(*n));
 }
 
-static struct view_node *by_id(struct csv_views *views, fuse_ino_t id)
+static struct view_node *by_id(struct csv_views *views, uint64_t id)
 {
 	struct csv_omap_node *at = csv_omap_find(&views->nodes_by_id, &id);
 
@@ -92,7 +92,7 @@ static struct view_node *add(struct csv_views *views, const struct view_node *li
 	*n = *like;
 	do {
 		n->generation = ++views->last_node;
-		n->id = (fuse_ino_t)n->generation << FREQ_NODE_BITS | VIEW_BLOCK;
+		n->id = (uint64_t)n->generation << FREQ_NODE_BITS | VIEW_BLOCK;
 	} while (by_id(views, n->id));
 	csv_omap_insert(&views->nodes_by_id, &n->id, &n->by_id);
 	csv_omap_insert(&views->nodes_by_container, n, &n->by_container);
@@ -107,7 +107,7 @@ static void drop(struct csv_views *views, struct view_node *n)
 	free(n);
 }
 
-struct csv_iref view_node_ref(struct csv_mount *m, fuse_ino_t node)
+struct csv_iref view_node_ref(struct csv_mount *m, uint64_t node)
 {
 	struct csv_iref ref = { m->fs.sb.root_inode, UINT32_MAX }; /* no inode has this generation, so it is stale */
 	struct view_node *n;
@@ -120,7 +120,7 @@ struct csv_iref view_node_ref(struct csv_mount *m, fuse_ino_t node)
 	return ref;
 }
 
-enum csv_err view_node_place(struct csv_mount *m, fuse_ino_t node, struct csv_iref *folder, char name[CSV_NAME_MAX + 1])
+enum csv_err view_node_place(struct csv_mount *m, uint64_t node, struct csv_iref *folder, char name[CSV_NAME_MAX + 1])
 {
 	struct view_node *n;
 
@@ -180,14 +180,14 @@ enum csv_err view_lookup(struct csv_freq *r, struct csv_iref dir, const char *na
 	return S_ISREG(r->attr.mode) ? CSV_OK : CSV_NOENT;
 }
 
-void view_reply_entry(struct csv_freq *r)
+uint64_t view_node_get(struct csv_mount *m, struct csv_iref container, struct csv_iref folder, const char *name,
+		       uint32_t *generation)
 {
-	struct csv_views *views = r->m->views;
-	struct view_node like = { .container = r->attr.ref, .folder = r->ref }, *n;
-	struct fuse_entry_param e;
+	struct csv_views *views = m->views;
+	struct view_node like = { .container = container, .folder = folder }, *n;
+	uint64_t id = 0;
 
-	container_name(r->name, like.name);
-	freq_entry(r->m, &r->attr, &e);
+	container_name(name, like.name);
 	pthread_mutex_lock(&views->lock);
 	n = by_place(views, &like);
 	if (!n)
@@ -195,17 +195,14 @@ void view_reply_entry(struct csv_freq *r)
 	if (n) {
 		n->lookups++;
 		remember(views, n);
-		e.ino = n->id;
-		e.generation = n->generation;
+		id = n->id;
+		*generation = n->generation;
 	}
 	pthread_mutex_unlock(&views->lock);
-	if (!n)
-		fuse_reply_err(r->req, csv_err_errno(CSV_NOMEM));
-	else if (fuse_reply_entry(r->req, &e) < 0)
-		view_forget(r->m, e.ino, 1);
+	return id;
 }
 
-void view_forget(struct csv_mount *m, fuse_ino_t node, uint64_t lookups)
+void view_forget(struct csv_mount *m, uint64_t node, uint64_t lookups)
 {
 	struct view_node *n;
 

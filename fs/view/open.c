@@ -145,7 +145,7 @@ static enum csv_err attach(struct csv_freq *r, struct csv_view *v, struct csv_wh
 
 struct attaching {
 	struct csv_view *view;
-	fuse_ino_t node;
+	uint64_t node;
 };
 
 /* V8: a checkpoint moves the nodes and then the handles, so an open that it has missed finds its node changed. */

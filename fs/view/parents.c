@@ -71,26 +71,10 @@ static enum csv_err refuse(const struct search *s, const char *path, enum csv_er
 	return err;
 }
 
-/* The caller frees s->caller.groups.  If the groups cannot be read, the caller counts as being in none. */
 static enum csv_err search_start(struct search *s, struct csv_freq *r, struct csv_iref container)
 {
-	int room = r->ctx.uid ? fuse_req_getgroups(r->req, 0, NULL) : 0, n;
-	gid_t *groups;
-
 	*s = (struct search){ .m = r->m, .container = container, .uid = r->ctx.uid, .caller.gid = r->ctx.gid };
-	if (room <= 0)
-		return CSV_OK;
-	s->caller.groups = groups = calloc((size_t)room, sizeof(*groups));
-	if (!groups)
-		return CSV_NOMEM;
-	n = fuse_req_getgroups(r->req, room, groups);
-	s->caller.n = n < 0 ? 0 : (unsigned)(n < room ? n : room);
-	return CSV_OK;
-}
-
-static void search_end(struct search *s)
-{
-	free((void *)(uintptr_t)s->caller.groups);
+	return r->ctx.uid ? freq_caller(r, &s->caller) : CSV_OK;
 }
 
 enum csv_err view_caller_may(struct csv_freq *r, struct csv_iref ref, unsigned want)
@@ -100,7 +84,6 @@ enum csv_err view_caller_may(struct csv_freq *r, struct csv_iref ref, unsigned w
 
 	if (err == CSV_OK)
 		err = may(&s, ref, want);
-	search_end(&s);
 	return err;
 }
 
@@ -264,7 +247,6 @@ enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_
 		err = csv_vhd_open(&v->top->base, &o, &v->disk, why);
 	if (err == CSV_OK)
 		v->top->frees_runs = may_free_runs(v->disk);
-	search_end(&s);
 	return err;
 }
 
@@ -290,6 +272,5 @@ enum csv_err view_check_parents(struct csv_freq *r, struct csv_view *v, struct c
 		if (err == CSV_OK)
 			err = refuse(&s, info.path, check_layer(&s, view_file_of(info.file)), why);
 	}
-	search_end(&s);
 	return err;
 }

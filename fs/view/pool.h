@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Threads for work that waits for I/O and cluster locks, which the mount's workers must not do (U2).  A piece of work
- * never waits for another: the pool grows instead.  The kernel's limit on FUSE requests bounds it.
+ * never waits for another: the pool grows instead.  The front ends' limits on requests bound it.
  */
 #ifndef CSV_VIEW_POOL_H
 #define CSV_VIEW_POOL_H

@@ -2,8 +2,20 @@
 /* The open views of a mount, and how requests enter one and wait for it. */
 #include <stdlib.h>
 
-#include "fs/fuse/slot.h"
 #include "fs/view/view_int.h"
+
+const struct csv_view_ops csv_view_ops = {
+	.hold = view_hold,
+	.put = view_put,
+	.leave = view_leave,
+	.attach = view_attach,
+	.stop_writing = view_stop_writing,
+	.read = view_read,
+	.write = view_write,
+	.flush = view_flush,
+	.fallocate = view_fallocate,
+	.seek = view_seek,
+};
 
 enum csv_err csv_views_new(struct csv_views **out)
 {
@@ -190,12 +202,12 @@ void view_resume(struct csv_view *v)
 static void run_job(struct csv_work *work)
 {
 	struct csv_freq *r = csv_list_entry(work, struct csv_freq, view.work);
-	uint64_t outer = slot_run(r->slot);
+	uint64_t outer = freq_note_running(r->number);
 	enum csv_err err = r->view.job(r);
 
 	if (err != FREQ_LATER)
 		freq_finish(r, err);
-	slot_running = outer;
+	freq_running = outer;
 }
 
 enum csv_err view_offload(struct csv_freq *r, freq_body job)

@@ -4,23 +4,27 @@
  *
  * A handle of a view is a handle of its container with h->view set, so leases, locks and handoffs need not know about
  * views.  These calls are the steps that a request takes in addition.  Those that return an error are used like bodies
- * (fs/fuse/req.h).
+ * (fs/request/request.h).  The steps of an open, of I/O and of a close are reached through fs/request/view_ops.h.
  */
 #ifndef CSV_VIEW_H
 #define CSV_VIEW_H
 
-#include "fs/fuse/req.h"
+#include "fs/request/request.h"
 #include "lib/view_name.h"
 
 /* ---- names (node.c) ---- */
 
-bool view_is_node(fuse_ino_t node);
-struct csv_iref view_node_ref(struct csv_mount *m, fuse_ino_t node);
+bool view_is_node(uint64_t node);
+struct csv_iref view_node_ref(struct csv_mount *m, uint64_t node);
 /* For a name that the held directory does not have: finds the container of a view of that name, or says NOENT. */
 enum csv_err view_lookup(struct csv_freq *r, struct csv_iref dir, const char *name, struct csv_iref *container);
-/* Answers the lookup of r->name in r->ref, whose container is in r->attr. */
-void view_reply_entry(struct csv_freq *r);
-void view_forget(struct csv_mount *m, fuse_ino_t node, uint64_t lookups);
+/*
+ * The node id of the view `name` in that folder, for image_open().  It counts as one lookup until view_forget().
+ * 0: no memory.
+ */
+uint64_t view_node_get(struct csv_mount *m, struct csv_iref container, struct csv_iref folder, const char *name,
+		       uint32_t *generation);
+void view_forget(struct csv_mount *m, uint64_t node, uint64_t lookups);
 
 /* ---- after a crash (shadow.c) ---- */
 
@@ -30,37 +34,20 @@ void view_forget(struct csv_mount *m, fuse_ino_t node, uint64_t lookups);
  */
 void csv_views_take_over(struct csv_mount *m);
 
-/* ---- opening and closing (open.c) ---- */
+/* ---- open.c ---- */
 
 /* The last step of a request that has a container in r->attr: puts the size of its disk there. */
 enum csv_err view_stat(struct csv_freq *r);
-/* The last step of an open: opens the disk for r->handle, or abandons the handle. */
-enum csv_err view_attach(struct csv_freq *r);
-/*
- * Before a write handle of the view gives up its share in the lease, and at each close(2): brings all changes into the
- * container.  It then runs r->body again, with r->view.stopped set and the result in r->view.err.
- */
-enum csv_err view_stop_writing(struct csv_freq *r, struct csv_view *v);
+/* ---- io.c ---- */
 
-/* ---- I/O through r->handle (io.c) ---- */
-
-static inline bool view_comes_first(const struct csv_freq *r)
-{
-	return r->handle && r->handle->view && !r->view.entered;
-}
-
-enum csv_err view_read(struct csv_freq *r);
-enum csv_err view_write(struct csv_freq *r);
-/* CSV_OK: a sync of the container is all that is left to do. */
-enum csv_err view_flush(struct csv_freq *r);
-enum csv_err view_fallocate(struct csv_freq *r);
-enum csv_err view_seek(struct csv_freq *r);
 /* Grows the disk to r->u.set.size, and runs r->body again without the truncation. */
 enum csv_err view_resize(struct csv_freq *r);
 
 /* ---- checkpoint.c ---- */
 
-void view_ioctl_checkpoint(fuse_req_t req, const void *in, size_t in_size, size_t out_size);
+/* Starts CSV_IOC_CHECKPOINT.  The answer is r->mem, a copy of *ask with the results. */
+struct csv_ioctl_checkpoint;
+void view_checkpoint_start(struct csv_freq *r, const struct csv_ioctl_checkpoint *ask);
 
 /* ---- view.c ---- */
 

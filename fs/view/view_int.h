@@ -3,7 +3,7 @@
 #ifndef CSV_VIEW_INT_H
 #define CSV_VIEW_INT_H
 
-#include "fs/fuse/ops.h"
+#include "fs/image/steps.h"
 #include "fs/view/pool.h"
 #include "fs/view/view.h"
 #include "lib/omap.h"
@@ -118,7 +118,7 @@ static inline bool view_may_be_torn(enum csv_err err)
 
 struct view_node {
 	struct csv_omap_node by_id, by_container;
-	fuse_ino_t id;
+	uint64_t id;
 	uint32_t generation, row;
 	uint64_t lookups;
 	struct csv_iref container, folder;
@@ -129,7 +129,7 @@ struct view_node {
 void view_nodes_each(struct csv_views *views, void (*fn)(void *arg, const struct view_node *n), void *arg);
 enum csv_err view_node_adopt(struct csv_views *views, const struct view_node *saved);
 /* Where the container of a node was looked up. */
-enum csv_err view_node_place(struct csv_mount *m, fuse_ino_t node, struct csv_iref *folder,
+enum csv_err view_node_place(struct csv_mount *m, uint64_t node, struct csv_iref *folder,
 			     char name[CSV_NAME_MAX + 1]);
 /* The container with this inode number, and its folder.  STALE: the kernel knows no view of it. */
 enum csv_err view_node_find(struct csv_mount *m, uint64_t ino, struct csv_iref *container, struct csv_iref *folder);
@@ -168,6 +168,25 @@ enum csv_err view_chains_inherit(struct csv_mount *m, struct csv_view ***views, 
 void view_settle_chain(struct csv_view *v);
 /* Gets the other pins, which a merge had given up.  It blocks.  If that fails, so does the view (V7). */
 void view_protect_parents(struct csv_view *v);
+
+/* ---- open.c ---- */
+
+/* The last step of an open: opens the disk for r->handle, or abandons the handle. */
+enum csv_err view_attach(struct csv_freq *r);
+/*
+ * Before a write handle of the view gives up its share in the lease, and at each close(2): brings all changes into the
+ * container.  It then runs r->body again, with r->view.stopped set and the result in r->view.err.
+ */
+enum csv_err view_stop_writing(struct csv_freq *r, struct csv_view *v);
+
+/* ---- io.c: I/O through r->handle, if view_comes_first() ---- */
+
+enum csv_err view_read(struct csv_freq *r);
+enum csv_err view_write(struct csv_freq *r);
+/* CSV_OK: a sync of the container is all that is left to do. */
+enum csv_err view_flush(struct csv_freq *r);
+enum csv_err view_fallocate(struct csv_freq *r);
+enum csv_err view_seek(struct csv_freq *r);
 
 /* ---- view.c ---- */
 

@@ -13,7 +13,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "fs/fuse/caller.h"
+#include "fs/request/caller.h"
 #include "lib/program.h"
 
 struct waiter {

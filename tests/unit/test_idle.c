@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* When csvfs commits and flushes without being asked. The journal's own timer is off, and the test moves the clock. */
 #include "eventually.h"
-#include "fs/fuse/sync.h"
+#include "fs/request/idle.h"
 #include "iorig.h"
 
 #define SETTLE_US 20000 /* lets the thread see the time; if it does not, a test is weaker but still passes */

@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The ioctls of include/csv/ioctl.h, and FITRIM. */
+#include <errno.h>
+#include <linux/fs.h>
+#include <string.h>
+
+#include "csv/ioctl.h"
+#include "fs/fuse/ops.h"
+#include "fs/view/view.h"
+
+/* NULL: answered, with `error` unless that is 0. */
+static struct csv_freq *new_ioctl(fuse_req_t req, int error, void (*reply)(struct csv_freq *r))
+{
+	struct csv_freq *r = error ? NULL : freq_new(req, NULL);
+
+	if (error)
+		fuse_reply_err(req, error);
+	if (r)
+		r->reply = reply;
+	return r;
+}
+
+/* ---- FITRIM ---- */
+
+static void reply_trim(struct csv_freq *r)
+{
+	struct fstrim_range out = {
+		.start = r->u.trim.from << CSV_BLOCK_SHIFT,
+		.len = r->u.trim.done << CSV_BLOCK_SHIFT,
+		.minlen = r->u.trim.min << CSV_BLOCK_SHIFT,
+	};
+
+	fuse_reply_ioctl(freq_req(r), 0, &out, sizeof(out));
+}
+
+static int trim_error(fuse_req_t req, size_t in_size, size_t out_size)
+{
+	if (fuse_req_ctx(req)->uid)
+		return EPERM;
+	if (in_size != sizeof(struct fstrim_range) || out_size != in_size)
+		return EINVAL;
+	return freq_is_readonly(freq_mount(req)) ? EROFS : 0;
+}
+
+static void ioctl_trim(fuse_req_t req, const struct fstrim_range *range, size_t in_size, size_t out_size)
+{
+	struct csv_freq *r = new_ioctl(req, trim_error(req, in_size, out_size), reply_trim);
+
+	if (r)
+		trim_start(r, range->start, range->len, range->minlen);
+}
+
+/* ---- CSV_IOC_CHECKPOINT ---- */
+
+static void reply_checkpoint(struct csv_freq *r)
+{
+	fuse_reply_ioctl(freq_req(r), 0, r->mem, offsetof(struct csv_ioctl_checkpoint, disk));
+}
+
+static bool checkpoint_is_sound(const struct csv_ioctl_checkpoint *io)
+{
+	bool sound = io->op <= CSV_CHECKPOINT_PROGRESS && io->ndisks && io->ndisks <= CSV_CHECKPOINT_DISKS_MAX;
+
+	for (unsigned i = 0; sound && i < io->ndisks; i++)
+		sound = memchr(io->disk[i].name, 0, sizeof(io->disk[i].name)) &&
+			memchr(io->disk[i].other, 0, sizeof(io->disk[i].other));
+	return sound;
+}
+
+static void ioctl_checkpoint(fuse_req_t req, const struct csv_ioctl_checkpoint *ask, size_t in_size, size_t out_size)
+{
+	bool sound = in_size == sizeof(*ask) && out_size == sizeof(*ask) && checkpoint_is_sound(ask);
+	struct csv_freq *r = new_ioctl(req, sound ? 0 : EINVAL, reply_checkpoint);
+
+	if (r)
+		view_checkpoint_start(r, ask);
+}
+
+/* ---- CSV_IOC_IMAGE ---- */
+
+static void reply_image(struct csv_freq *r)
+{
+	fuse_reply_ioctl(freq_req(r), 0, r->mem, sizeof(struct csv_ioctl_image));
+}
+
+/* A directory is asked about one of its names, a file about itself. */
+static bool image_is_sound(const struct csv_ioctl_image *ask, bool dir)
+{
+	if (!memchr(ask->name, 0, sizeof(ask->name)) || ask->op > CSV_IMAGE_UNSHARE)
+		return false;
+	if (ask->op >= CSV_IMAGE_SHARE && !strcmp(ask->name, "."))
+		return false;
+	return dir ? *ask->name != 0 : !*ask->name && ask->op == CSV_IMAGE_INFO;
+}
+
+static void ioctl_image(fuse_req_t req, fuse_ino_t node, bool dir, const struct csv_ioctl_image *ask, size_t in_size,
+			size_t out_size)
+{
+	bool sound = in_size == sizeof(*ask) && out_size == sizeof(*ask) && image_is_sound(ask, dir);
+	bool refused = sound && ask->op != CSV_IMAGE_INFO && freq_is_readonly(freq_mount(req));
+	struct csv_freq *r = new_ioctl(req, !sound ? EINVAL : refused ? EROFS : 0, reply_image);
+
+	if (!r)
+		return;
+	r->ref = freq_ref(r->m, node);
+	image_ioctl_start(r, ask);
+}
+
+void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct fuse_file_info *fi, unsigned flags,
+	      const void *in, size_t in_size, size_t out_size)
+{
+	bool dir = flags & FUSE_IOCTL_DIR;
+
+	if (cmd == FITRIM)
+		ioctl_trim(req, in, in_size, out_size);
+	else if (cmd == CSV_IOC_IMAGE)
+		ioctl_image(req, node, dir, in, in_size, out_size);
+	else if (cmd == CSV_IOC_VOLUME && dir)
+		op_ioctl_volume(req, in, in_size, out_size);
+	else if (cmd == CSV_IOC_REMOUNT && dir)
+		op_ioctl_remount(req, in, in_size, out_size);
+	else if (cmd == CSV_IOC_CHECKPOINT && dir)
+		ioctl_checkpoint(req, in, in_size, out_size);
+	else
+		fuse_reply_err(req, ENOTTY);
+}

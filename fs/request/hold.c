@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The first steps of most bodies: naming locks, and getting the inode's attributes and file. */
+#include "fs/lease/lease.h"
+#include "fs/lock/volume.h"
+#include "fs/request/idle.h"
+#include "fs/request/request.h"
+
+/* ---- locks ---- */
+
+void freq_note_change(struct csv_freq *r)
+{
+	if (r->changes || !r->front)
+		return;
+	r->changes = true;
+	idle_change_begins(r->m, r->io);
+}
+
+enum csv_err freq_hold_volume(struct csv_freq *r)
+{
+	enum csv_err err = csv_volume_hold(&r->op);
+
+	freq_note_change(r);
+	return err == CSV_WAIT ? CSV_OK : err;
+}
+
+enum csv_err freq_hold(struct csv_freq *r, enum csv_res_type type, uint64_t id, enum csv_mode mode)
+{
+	enum csv_err err = mode == CSV_EX ? freq_hold_volume(r) : CSV_OK;
+
+	if (err == CSV_OK)
+		err = csv_hold(&r->op, csv_res(type, id), mode);
+	return err == CSV_WAIT ? CSV_OK : err;
+}
+
+enum csv_err freq_hold_ags(struct csv_freq *r)
+{
+	enum csv_err err = freq_hold_volume(r);
+
+	return err ? err : csv_groups_hold(&r->groups, &r->op, &r->ctx, atomic_load(&r->m->ag_hint));
+}
+
+/* ---- the inode ---- */
+
+void freq_set_handle(struct csv_freq *r, struct csv_handle *h)
+{
+	r->handle = h;
+	r->ref = csv_handle_ref(r->m->handles, h);
+	r->data.file = h->view ? NULL : h->file;
+}
+
+static void at_least(struct timespec *t, struct timespec least)
+{
+	if (least.tv_sec > t->tv_sec || (least.tv_sec == t->tv_sec && least.tv_nsec > t->tv_nsec))
+		*t = least;
+}
+
+/* While an image is leased its times are its holder's. */
+static void lease_times(struct csv_freq *r)
+{
+	struct timespec mtime, ctime;
+
+	if (!csv_lease_times(r->m->leases, r->attr.ref, &mtime, &ctime))
+		return;
+	at_least(&r->attr.mtime, mtime);
+	at_least(&r->attr.ctime, ctime);
+}
+
+enum csv_err freq_getattr(struct csv_freq *r, struct csv_iref ref)
+{
+	enum csv_err err = csv_getattr(&r->ctx, ref, &r->attr);
+
+	if (err != CSV_OK || !S_ISREG(r->attr.mode))
+		return err;
+	if (r->attr.lease)
+		lease_times(r);
+	csv_data_overlay(r->m->data, &r->attr);
+	return CSV_OK;
+}
+
+enum csv_err freq_file(struct csv_freq *r, struct csv_iref ref)
+{
+	return r->file ? CSV_OK : csv_file_get(r->m->data, ref, &r->file);
+}

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The steps that a request takes in addition if its handle is that of a raw view.  fs/view is built on requests and
+ * images, so these reach it only through m->view_ops.  fs/view/view.h and view_int.h describe each call.
+ */
+#ifndef CSV_REQUEST_VIEW_OPS_H
+#define CSV_REQUEST_VIEW_OPS_H
+
+#include "fs/request/request.h"
+
+struct csv_view_ops {
+	void (*hold)(struct csv_view *v);
+	void (*put)(struct csv_view *v);
+	void (*leave)(struct csv_freq *r);
+	freq_body attach;
+	enum csv_err (*stop_writing)(struct csv_freq *r, struct csv_view *v);
+	freq_body read, write, flush, fallocate, seek;
+};
+
+static inline bool view_comes_first(const struct csv_freq *r)
+{
+	return r->handle && r->handle->view && !r->view.entered;
+}
+
+#endif
