@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* FUSE as a front end of fs/request: an op makes a request, fills it in and starts it, and r->reply answers the kernel. */
+/* FUSE as a front end of fs/request: an op makes a request, fills it in and starts it, and r->reply answers. */
 #ifndef CSV_FUSE_FRONT_H
 #define CSV_FUSE_FRONT_H
 

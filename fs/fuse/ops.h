@@ -70,4 +70,5 @@ void op_ioctl_remount(fuse_req_t req, const void *in, size_t in_size, size_t out
 void op_getlk(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi, struct flock *lock);
 void op_setlk(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi, struct flock *lock, int sleep);
 void op_flock(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi, int op);
+
 #endif

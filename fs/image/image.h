@@ -49,7 +49,7 @@ void image_settle(struct csv_freq *r, struct csv_handle *h);
 /* It always succeeds, and the handle is gone. */
 void image_close(struct csv_freq *r, struct csv_handle *h);
 
-/* These close a handle in a worker, unasked.  abandon is for one that the caller never got, and takes the table's lock. */
+/* These close a handle in a worker.  abandon is for one that the caller never got, and takes the table's lock. */
 void handle_release(struct csv_mount *m, struct csv_handle *h);
 void handle_abandon(struct csv_mount *m, struct csv_handle *h);
 

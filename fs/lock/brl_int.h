@@ -92,7 +92,8 @@ static inline bool csv_range_is_open(const struct csv_range_req *req)
 }
 
 /* The table that has this handle's locks. */
-struct csv_brl_table *csv_range_table_of(struct csv_ranges *r, uint64_t handle);bool csv_range_put(struct csv_ranges *r, struct csv_brl_table *t, const struct csv_brl *b, struct csv_brl *conflict);
+struct csv_brl_table *csv_range_table_of(struct csv_ranges *r, uint64_t handle);
+bool csv_range_put(struct csv_ranges *r, struct csv_brl_table *t, const struct csv_brl *b, struct csv_brl *conflict);
 /* The request's done() is called by csv_ranges_unlock(), which releases the mutex. */
 void csv_range_finish(struct csv_ranges *r, struct csv_range_req *req, enum csv_err err);
 void csv_ranges_unlock(struct csv_ranges *r);

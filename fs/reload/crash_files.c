@@ -6,8 +6,8 @@
 #include <stdlib.h>
 
 #include "fs/data/data_int.h"
-#include "fs/image/backing.h"
 #include "fs/fuse/wire.h"
+#include "fs/image/backing.h"
 #include "fs/lease/lease_rows.h"
 #include "fs/lock/survive.h"
 #include "fs/reload/parts.h"

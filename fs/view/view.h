@@ -38,6 +38,7 @@ void csv_views_take_over(struct csv_mount *m);
 
 /* The last step of a request that has a container in r->attr: puts the size of its disk there. */
 enum csv_err view_stat(struct csv_freq *r);
+
 /* ---- io.c ---- */
 
 /* Grows the disk to r->u.set.size, and runs r->body again without the truncation. */
