@@ -8,6 +8,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "fs/lease/lease_rows.h"
 #include "lib/invariant.h"
 #include "lib/log.h"
 #include "lib/shm_rows.h"
@@ -64,28 +65,10 @@ static void remember(struct csv_handles *t, struct csv_handle *h)
 
 	if (h->closing)
 		return;
-	row.h = (struct csv_handle){ .id = h->id,
-				     .ref = h->ref,
-				     .flags = h->flags,
-				     .writable = h->writable,
-				     .view_node = h->view_node,
-				     .image = h->image,
-				     .pid = h->pid,
-				     .revoked = h->revoked,
-				     .shared = h->shared,
-				     .shared_size = h->shared_size,
-				     .counted = h->counted,
-				     .uses = h->uses,
-				     .idle = h->idle,
-				     .writes = h->writes,
-				     .bars_writers = h->bars_writers,
-				     .bars_ns = h->bars_ns,
-				     .base = h->base,
-				     .abandoned = h->abandoned,
-				     .opened_by = h->opened_by };
-	memcpy(row.h.vm, h->vm, sizeof(h->vm));
-	memcpy(row.h.revoked_by, h->revoked_by, sizeof(h->revoked_by));
-	row.leased = h->lease != NULL;
+#define COPY_VALUE(member) row.h.member = h->member;
+#define COPY_ARRAY(member) memcpy(row.h.member, h->member, sizeof(h->member));
+	CSV_HANDLE_SURVIVORS(COPY_VALUE, COPY_ARRAY)
+	row.lease = h->lease ? CSV_LEASE_UNNUMBERED : 0;
 	csv_rows_put(t->rows, &h->row, &row, sizeof(row));
 }
 
@@ -149,16 +132,6 @@ void csv_handle_add(struct csv_handles *t, struct csv_handle *h)
 struct csv_rows *csv_handle_rows(struct csv_handles *t)
 {
 	return t->rows;
-}
-
-uint64_t csv_handles_last(struct csv_handles *t)
-{
-	return *csv_rows_counter(t->rows);
-}
-
-void csv_handles_continue(struct csv_handles *t, uint64_t last)
-{
-	*csv_rows_counter(t->rows) = last;
 }
 
 struct rival {

@@ -18,7 +18,7 @@ struct csv_view;      /* fs/view */
 /* Whether an incoming QEMU found an image to be another QEMU's backing file, and was refused (fs/fuse/stale.c). */
 enum csv_base { CSV_BASE_NO, CSV_BASE_OF_OTHERS, CSV_BASE_REFUSED };
 
-/* A new member needs a column in fs/reload/handles.c and a place in remember() of fs/handle.c, or a successor loses it. */
+/* A successor loses a member that is not in CSV_HANDLE_SURVIVORS. */
 struct csv_handle {
 	struct csv_list link, by_inode, by_process; /* in the table's hash chains */
 	uint64_t id;
@@ -56,10 +56,23 @@ struct csv_handle {
 	struct csv_stats_user stats;
 };
 
-/* What survives a crash (K3).  The table writes it when a handle is added, and after each callback. */
+/* The members that survive a crash (K3) and a reload.  Their names are those of columns in a saved state. */
+#define CSV_HANDLE_SURVIVORS(VALUE, ARRAY) \
+	VALUE(id) VALUE(ref.ino) VALUE(ref.gen) VALUE(flags) VALUE(writable) VALUE(view_node) VALUE(image) VALUE(pid) \
+	ARRAY(vm) VALUE(revoked) ARRAY(revoked_by) VALUE(shared) VALUE(shared_size) VALUE(counted) VALUE(uses) \
+	VALUE(idle) VALUE(writes) VALUE(bars_writers) VALUE(bars_ns) VALUE(base) VALUE(abandoned) VALUE(opened_by)
+
+/* The table writes a handle's row when it is added, and after each callback. */
 struct csv_handle_row {
-	struct csv_handle h; /* without pointers */
-	bool leased;
+	struct csv_handle h;
+	uint64_t lease; /* its number or CSV_LEASE_UNNUMBERED (fs/lease/lease_rows.h); 0: the handle has no share */
+	/* The rest is zero unless the row comes from a saved state. */
+	bool has_view; /* only release 0.2.0 reads it */
+	bool has_disk; /* in the statistics, under these two */
+	char disk_vm[64];
+	uint64_t disk_ino;
+	bool file_shared, mtime_pending; /* storing the times of a shared image needs a lock, so they may be left */
+	struct timespec mtime;
 };
 
 /* The invariant checker (lib/invariant.h). The caller holds the table's lock. */
@@ -71,11 +84,8 @@ enum csv_err csv_handles_new(struct csv_handles **t);
 void csv_handles_free(struct csv_handles *t);
 /* Gives it a number, from 1 on, never used again in this mount.  A restored handle keeps its own. */
 void csv_handle_add(struct csv_handles *t, struct csv_handle *h);
-/* The rows of a dead process.  A handle that is added with its `row` set keeps that row. */
+/* For a successor.  The counter is the last number that was given.  A handle that is added with its `row` set keeps it. */
 struct csv_rows *csv_handle_rows(struct csv_handles *t);
-/* For a reload, while no request runs: the last number that was given. */
-uint64_t csv_handles_last(struct csv_handles *t);
-void csv_handles_continue(struct csv_handles *t, uint64_t last);
 /*
  * V6: a container and its view are never both open for writing.  reserve returns false if the other one is.  Otherwise
  * no other reservation succeeds until csv_handle_unreserve(), before which the caller adds its handle.

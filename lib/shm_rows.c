@@ -136,3 +136,42 @@ uint64_t *csv_rows_counter(struct csv_rows *t)
 {
 	return &t->header->counter;
 }
+
+/* ---- a reload ---- */
+
+struct transfer {
+	struct csv_rows *rows;
+	const struct csv_table *columns;
+	struct csv_state *saved;
+};
+
+static enum csv_err save_row(void *arg, const void *row, uint32_t number)
+{
+	const struct transfer *x = arg;
+
+	csv_state_put(x->saved, x->columns, row);
+	return CSV_OK;
+}
+
+void csv_rows_save(struct csv_rows *t, const struct csv_table *columns, struct csv_state *saved)
+{
+	CSV_ASSERT(columns->size <= t->row_size);
+	(void)csv_rows_each(t, save_row, &(struct transfer){ t, columns, saved });
+}
+
+static enum csv_err load_row(void *arg, void *row)
+{
+	const struct transfer *x = arg;
+	uint32_t number = 0;
+
+	csv_rows_put(x->rows, &number, row, x->columns->size);
+	return CSV_OK;
+}
+
+enum csv_err csv_rows_load(struct csv_rows *t, const struct csv_table *columns, struct csv_state *saved)
+{
+	if (!saved)
+		return CSV_OK;
+	CSV_ASSERT(!t->header->used);
+	return csv_state_each(saved, columns, load_row, &(struct transfer){ t, columns, saved });
+}

@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "csv/err.h"
+#include "lib/state.h"
 
 struct csv_rows;
 
@@ -27,5 +28,13 @@ enum csv_err csv_rows_each(struct csv_rows *t, enum csv_err (*fn)(void *arg, con
 			   void *arg);
 /* A number that is kept with the table, for example the last id that was given out. */
 uint64_t *csv_rows_counter(struct csv_rows *t);
+
+/* For a reload: adds each row to a saved state.  `columns` describes the struct of a row. */
+void csv_rows_save(struct csv_rows *t, const struct csv_table *columns, struct csv_state *saved);
+/*
+ * The reverse, for a table that has never had a row: it numbers the saved rows from 1, in their order.  `saved` is NULL
+ * after a crash, and then the table keeps the rows that it has.
+ */
+enum csv_err csv_rows_load(struct csv_rows *t, const struct csv_table *columns, struct csv_state *saved);
 
 #endif

@@ -149,12 +149,13 @@ enum csv_err csv_link_take_over(struct csv_mount *m, int fd, struct csv_why *why
 	return CSV_OK;
 }
 
-enum csv_err csv_mount_restore_locks(struct csv_mount *m, struct csv_why *why)
+enum csv_err csv_mount_restore_locks(struct csv_mount *m, struct csv_state *saved, struct csv_why *why)
 {
-	enum csv_err err = csv_locks_inherit(m->locks);
+	enum csv_err err = csv_locks_inherit(m->locks, saved);
 
 	if (err == CSV_OK)
-		err = csv_ranges_inherit(m->ranges, m->env->mono_ns(m->env));
+		err =
+		    saved ? csv_ranges_load(m->ranges, saved) : csv_ranges_inherit(m->ranges, m->env->mono_ns(m->env));
 	if (err == CSV_OK && !m->fs.readonly && !csv_locks_repin(m->locks, csv_res(CSV_RES_SLOT, m->slot), CSV_EX))
 		err = CSV_DAMAGED;
 	return err ? csv_fail(why, err, "", "cannot restore the locks: %s", csv_err_text(err)) : CSV_OK;

@@ -7,6 +7,7 @@
 #define CSV_CTL_RESTART_H
 
 #include "fs/mount.h"
+#include "lib/state.h"
 
 /*
  * The keeper holds a copy of the connection to csvlockd, so that it outlives this process.  `hold` is called now and after
@@ -31,9 +32,10 @@ bool csv_restart_waits_for_lun(void);
 enum csv_err csv_link_take_over(struct csv_mount *m, int fd, struct csv_why *why);
 /*
  * The mount's core is open: restores its locks and byte ranges.  In a cluster no hold is given until csv_mount_go_on(),
- * and the caller restores the pins meanwhile (fs/lock/survive.h).
+ * and the caller restores the pins meanwhile (fs/lock/survive.h).  `saved` is NULL.  A reload makes only this call, with
+ * its saved state.
  */
-enum csv_err csv_mount_restore_locks(struct csv_mount *m, struct csv_why *why);
+enum csv_err csv_mount_restore_locks(struct csv_mount *m, struct csv_state *saved, struct csv_why *why);
 /* Handles and leases are restored: continues the handoffs, and declares the locks in the background. */
 enum csv_err csv_mount_go_on(struct csv_mount *m, struct csv_why *why);
 

@@ -21,14 +21,25 @@ struct row {
 	uint8_t taken_by[16];
 	struct csv_lease l;
 	struct csv_claim claim; /* if its LUN is watched */
+	/* Only in a saved state.  Release 0.2.0 needs them. */
+	uint64_t number; /* csv_lease_number() */
+	unsigned shares;
 };
+
+#define ROW struct row
+#define IM(member) CSV_COLUMN_AS("im." #member, member)
+CSV_TABLE(lease, IM(image.ino), IM(image.gen), IM(state), IM(late), IM(times), IM(taken_by), IM(l.block),
+	  IM(l.image.ino), IM(l.image.gen), IM(l.mode), IM(l.epoch), IM(l.slot), IM(l.incarnation), IM(l.nodeid),
+	  IM(l.run), IM(l.vm), IM(l.node), IM(l.since_sec), IM(l.mtime), IM(l.ctime), IM(l.handoff), IM(l.size),
+	  CSV_COLUMN(claim.lun), CSV_COLUMN(claim.one_path), CSV_COLUMN(number), IM(shares));
+#undef ROW
 
 enum csv_err csv_lease_rows_open(struct csv_leases *ls)
 {
 	return csv_rows_open("leases", sizeof(struct row), ROWS_MAX, &ls->rows);
 }
 
-void csv_lease_changed(struct lease_image *im)
+static struct row describe(const struct lease_image *im)
 {
 	struct row row = { .image = im->image, .state = im->state, .late = im->late, .times = im->times, .l = im->l };
 
@@ -36,7 +47,43 @@ void csv_lease_changed(struct lease_image *im)
 	memcpy(row.taken_by, im->taken_by, sizeof(row.taken_by));
 	if (im->watch)
 		row.claim = im->watch->claim;
+	return row;
+}
+
+void csv_lease_changed(struct lease_image *im)
+{
+	const struct row row = describe(im);
+
 	csv_rows_put(im->ls->rows, &im->row, &row, sizeof(row));
+}
+
+/* ---- a reload ---- */
+
+void csv_leases_save(struct csv_leases *ls, struct csv_state *saved)
+{
+	struct csv_list *pos;
+	uint64_t number = 0;
+
+	pthread_mutex_lock(&ls->mutex);
+	csv_list_for_each(pos, &ls->images) {
+		const struct lease_image *im = csv_list_entry(pos, struct lease_image, link);
+		struct row row = describe(im);
+
+		CSV_ASSERT(im->state == LEASE_HELD || im->state == LEASE_GONE);
+		row.number = ++number;
+		row.shares = im->shares;
+		csv_state_put(saved, &lease_table, &row);
+	}
+	pthread_mutex_unlock(&ls->mutex);
+}
+
+uint64_t csv_lease_number(const struct csv_lease_ref *ref)
+{
+	uint64_t number = 1;
+
+	for (const struct csv_list *pos = ref->im->ls->images.next; pos != &ref->im->link; pos = pos->next)
+		number++;
+	return number;
 }
 
 /* ---- the successor ---- */
@@ -72,6 +119,8 @@ static enum csv_err inherit(void *arg, const void *saved, uint32_t number)
 	struct lease_image *im;
 	enum csv_err err;
 
+	if (row.number && row.number != number)
+		return CSV_DAMAGED;
 	if (!is_still_here(ls, &row)) {
 		csv_rows_del(ls->rows, &number);
 		return CSV_OK;
@@ -88,17 +137,22 @@ static enum csv_err inherit(void *arg, const void *saved, uint32_t number)
 		memcpy(im->taken_by, row.taken_by, sizeof(im->taken_by));
 	}
 	err = im ? new_share(im, &in->shares[in->count++]) : CSV_NOMEM;
+	if (err == CSV_OK && csv_lease_violation(im))
+		err = CSV_DAMAGED;
 	pthread_mutex_unlock(&ls->mutex);
 	if (err == CSV_OK && *row.claim.lun)
 		csv_lun_watch(ls, row.image, &row.claim);
 	return err;
 }
 
-enum csv_err csv_leases_inherit(struct csv_leases *ls, struct csv_lease_ref ***shares, unsigned *count)
+enum csv_err csv_leases_inherit(struct csv_leases *ls, struct csv_state *saved, struct csv_lease_ref ***shares,
+				unsigned *count)
 {
 	struct inheriting in = { .ls = ls };
-	enum csv_err err = csv_rows_each(ls->rows, inherit, &in);
+	enum csv_err err = csv_rows_load(ls->rows, &lease_table, saved);
 
+	if (err == CSV_OK)
+		err = csv_rows_each(ls->rows, inherit, &in);
 	*shares = in.shares;
 	*count = in.count;
 	return err;
@@ -129,14 +183,24 @@ static struct lease_image *lease_of(struct csv_leases *ls, struct csv_iref image
 	return found;
 }
 
-enum csv_err csv_lease_share_of_handle(struct csv_leases *ls, struct csv_iref image, const uint8_t *revoked_by,
-				       const char *reader, struct csv_lease_ref **ref)
+static struct lease_image *lease_in_row(struct csv_leases *ls, uint64_t number)
+{
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &ls->images)
+		if (csv_list_entry(pos, struct lease_image, link)->row == number)
+			return csv_list_entry(pos, struct lease_image, link);
+	return NULL;
+}
+
+enum csv_err csv_lease_share_of_handle(struct csv_leases *ls, uint64_t number, struct csv_iref image,
+				       const uint8_t *revoked_by, const char *reader, struct csv_lease_ref **ref)
 {
 	struct lease_image *im;
 	enum csv_err err;
 
 	pthread_mutex_lock(&ls->mutex);
-	im = lease_of(ls, image, revoked_by, reader);
+	im = number == CSV_LEASE_UNNUMBERED ? lease_of(ls, image, revoked_by, reader) : lease_in_row(ls, number);
 	err = im ? new_share(im, ref) : CSV_STALE;
 	pthread_mutex_unlock(&ls->mutex);
 	return err;

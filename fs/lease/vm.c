@@ -22,6 +22,10 @@ struct vm {
 	uint32_t row; /* in shared memory, where it is a copy of this struct */
 };
 
+#define ROW struct vm
+CSV_TABLE(vm, CSV_COLUMN(pid), CSV_COLUMN(start), CSV_COLUMN(name));
+#undef ROW
+
 struct csv_vms {
 	pthread_mutex_t mutex;
 	struct csv_list list;
@@ -93,7 +97,21 @@ enum csv_err csv_vms_new(struct csv_vms **out)
 	pthread_mutex_init(&v->mutex, NULL);
 	csv_list_init(&v->list);
 	*out = v;
-	return csv_rows_each(v->rows, inherit, v);
+	return CSV_OK;
+}
+
+void csv_vms_save(struct csv_vms *v, struct csv_state *saved)
+{
+	pthread_mutex_lock(&v->mutex);
+	csv_rows_save(v->rows, &vm_table, saved);
+	pthread_mutex_unlock(&v->mutex);
+}
+
+enum csv_err csv_vms_inherit(struct csv_vms *v, struct csv_state *saved)
+{
+	enum csv_err err = csv_rows_load(v->rows, &vm_table, saved);
+
+	return err ? err : csv_rows_each(v->rows, inherit, v);
 }
 
 static void remove_vm(struct csv_vms *v, struct vm *vm)
@@ -125,36 +143,6 @@ static struct vm *find(struct csv_vms *v, uint32_t pid, uint64_t start)
 			return vm;
 	}
 	return NULL;
-}
-
-void csv_vms_each(struct csv_vms *v, void (*fn)(void *arg, const struct csv_vm_record *vm), void *arg)
-{
-	struct csv_list *pos;
-
-	pthread_mutex_lock(&v->mutex);
-	csv_list_for_each(pos, &v->list) {
-		const struct vm *vm = csv_list_entry(pos, struct vm, link);
-		struct csv_vm_record record = { .pid = vm->pid, .start = vm->start };
-
-		memcpy(record.name, vm->name, sizeof(record.name));
-		fn(arg, &record);
-	}
-	pthread_mutex_unlock(&v->mutex);
-}
-
-enum csv_err csv_vms_add(struct csv_vms *v, const struct csv_vm_record *record)
-{
-	struct vm *vm = malloc(sizeof(*vm));
-
-	if (!vm)
-		return CSV_NOMEM;
-	*vm = (struct vm){ .pid = record->pid, .start = record->start };
-	memcpy(vm->name, record->name, sizeof(vm->name));
-	pthread_mutex_lock(&v->mutex);
-	csv_list_push_back(&v->list, &vm->link);
-	csv_rows_put(v->rows, &vm->row, vm, sizeof(*vm));
-	pthread_mutex_unlock(&v->mutex);
-	return CSV_OK;
 }
 
 /* Registrations of processes that are gone. */

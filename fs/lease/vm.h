@@ -26,13 +26,9 @@ bool csv_vm_registered(struct csv_vms *v, uint32_t pid, char vm[CSV_VMNAME_MAX +
 /* Whether `vm`, as csv_vm_of() gives it on any node, is a registered name and not "pid:starttime". */
 bool csv_vm_is_name(const char *vm);
 
-/* For a reload: the registrations as they are. */
-struct csv_vm_record {
-	uint32_t pid;
-	uint64_t start;
-	char name[CSV_VMNAME_MAX + 1];
-};
-void csv_vms_each(struct csv_vms *v, void (*fn)(void *arg, const struct csv_vm_record *vm), void *arg);
-enum csv_err csv_vms_add(struct csv_vms *v, const struct csv_vm_record *record);
+/* For a successor.  `saved` is the state of a reload, or NULL after a crash. */
+struct csv_state;
+void csv_vms_save(struct csv_vms *v, struct csv_state *saved);
+enum csv_err csv_vms_inherit(struct csv_vms *v, struct csv_state *saved);
 
 #endif

@@ -99,6 +99,14 @@ void csv_ranges_thaw(struct csv_ranges *r);
  */
 enum csv_err csv_ranges_inherit(struct csv_ranges *r, uint64_t seq);
 void csv_ranges_drop_closed(struct csv_ranges *r, bool (*is_open)(void *arg, uint64_t handle), void *arg);
+/*
+ * For a reload.  settle ends the turns, and says whether csvlockd has answered everything; save needs that.  load takes the
+ * place of inherit, and does not freeze.
+ */
+struct csv_state;
+bool csv_ranges_settle(struct csv_ranges *r);
+void csv_ranges_save(struct csv_ranges *r, struct csv_state *saved);
+enum csv_err csv_ranges_load(struct csv_ranges *r, struct csv_state *saved);
 /* The volume is out: all requests end with WITHDRAWN, now and later; unlocking works, and tells nobody. */
 void csv_ranges_out(struct csv_ranges *r);
 

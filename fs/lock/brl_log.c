@@ -4,13 +4,16 @@
  *
  * A lock is logged before its request is answered, and a release before csvlockd is told.  When the log has grown to
  * twice the size of what stands, that is written to the other half of the region, and one store switches halves.
+ * A reload saves the entries of a log that has just been rewritten, and its successor repeats them as after a crash.
  */
 #include <fcntl.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 
 #include "fs/lock/brl_int.h"
 #include "lib/log.h"
 #include "lib/shm.h"
+#include "lib/state.h"
 
 #define ENTRIES_MAX (8 * RANGES_MAX) /* twice what stands, and what one move of a handle can add */
 #define SLACK 1024u
@@ -180,4 +183,88 @@ void csv_ranges_drop_closed(struct csv_ranges *r, bool (*is_open)(void *arg, uin
 	pthread_mutex_lock(&r->mutex);
 	csv_range_log_rewrite(r);
 	pthread_mutex_unlock(&r->mutex);
+}
+
+/* ---- a reload ---- */
+
+#define ROW struct csv_brl
+CSV_TABLE(range_moved, CSV_COLUMN(handle), CSV_COLUMN(ino), CSV_COLUMN(gen));
+CSV_TABLE(range_apart, CSV_COLUMN(handle));
+CSV_TABLE(range, CSV_COLUMN(ino), CSV_COLUMN(gen), CSV_COLUMN(node), CSV_COLUMN(handle), CSV_COLUMN(owner),
+	  CSV_COLUMN(start), CSV_COLUMN(end), CSV_COLUMN(type), CSV_COLUMN(pid), CSV_COLUMN(space));
+#undef ROW
+
+/* A successor repeats the tables in this order. */
+static const struct {
+	enum range_change change;
+	const struct csv_table *table;
+} kinds[] = { { RANGE_MOVE, &range_moved_table }, { RANGE_APART, &range_apart_table }, { RANGE_SET, &range_table } };
+#define KINDS (sizeof(kinds) / sizeof(kinds[0]))
+
+/* csvlockd does not notice a reload, so these two must go on.  After a crash it forgets them. */
+#define ROW struct csv_ranges
+CSV_TABLE(ranges, CSV_COLUMN(seq));
+#undef ROW
+
+#define ROW struct delegation
+CSV_TABLE(delegation, CSV_COLUMN(ino), CSV_COLUMN(gen), CSV_COLUMN(handle));
+#undef ROW
+
+void csv_ranges_save(struct csv_ranges *r, struct csv_state *saved)
+{
+	const struct entry *log;
+	struct csv_list *pos;
+
+	pthread_mutex_lock(&r->mutex);
+	CSV_ASSERT(r->log && csv_list_empty(&r->reqs));
+	csv_range_log_rewrite(r);
+	log = r->log->half[r->log->end & 1];
+	for (size_t k = 0; k < KINDS; k++)
+		for (uint64_t i = 0; i < r->log->end >> 1; i++)
+			if (log[i].change == kinds[k].change)
+				csv_state_put(saved, kinds[k].table, &log[i].brl);
+	csv_state_put(saved, &ranges_table, r);
+	csv_list_for_each(pos, &r->delegations)
+		csv_state_put(saved, &delegation_table, csv_list_entry(pos, struct delegation, link));
+	pthread_mutex_unlock(&r->mutex);
+}
+
+struct loading {
+	struct csv_ranges *r;
+	enum range_change change;
+};
+
+static enum csv_err load_entry(void *arg, void *row)
+{
+	const struct loading *l = arg;
+
+	csv_range_note(l->r, l->change, row);
+	return CSV_OK;
+}
+
+static enum csv_err load_delegation(void *arg, void *row)
+{
+	struct csv_ranges *r = arg;
+	struct delegation *g = malloc(sizeof(*g));
+
+	if (!g)
+		return CSV_NOMEM;
+	*g = *(const struct delegation *)row;
+	csv_list_push_back(&r->delegations, &g->link);
+	return CSV_OK;
+}
+
+enum csv_err csv_ranges_load(struct csv_ranges *r, struct csv_state *saved)
+{
+	enum csv_err err = CSV_OK;
+
+	CSV_ASSERT(r->log && r->log->end >> 1 == 0);
+	for (size_t k = 0; k < KINDS && !err; k++)
+		err = csv_state_each(saved, kinds[k].table, load_entry, &(struct loading){ r, kinds[k].change });
+	if (!err)
+		err = csv_ranges_inherit(r, 0);
+	r->frozen = false;
+	if (!err)
+		err = csv_state_get(saved, &ranges_table, r);
+	return err ? err : csv_state_each(saved, &delegation_table, load_delegation, r);
 }

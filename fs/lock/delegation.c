@@ -209,3 +209,21 @@ void csv_ranges_offer(struct csv_ranges *r, uint64_t ino, uint32_t gen)
 		csv_delegation_give_back(r, g);
 	pthread_mutex_unlock(&r->mutex);
 }
+
+bool csv_ranges_settle(struct csv_ranges *r)
+{
+	struct csv_list *pos, *next;
+	bool settled;
+
+	pthread_mutex_lock(&r->mutex);
+	settled = !r->frozen && !r->out && csv_list_empty(&r->reqs);
+	csv_list_for_each_safe(pos, next, &r->delegations) {
+		struct delegation *g = csv_list_entry(pos, struct delegation, link);
+
+		settled &= !g->seq;
+		if (g->turn)
+			csv_delegation_give_back(r, g);
+	}
+	pthread_mutex_unlock(&r->mutex);
+	return settled;
+}

@@ -15,6 +15,16 @@ struct csv_lock_modes {
 };
 static_assert(CSV_NL == 0 && CSV_EX < 16 && CSV_RES_TYPES <= 16, "a row holds them");
 
+/*
+ * A reload saves the whole lock.  Its successor must remember that another node wants the lock, and that the kernel has
+ * cached something under it (U1).  Only release 0.2.0 reads `pins`, `files` and `guard`.
+ */
+#define ROW struct csv_lock
+CSV_TABLE(lock, CSV_COLUMN(res.type), CSV_COLUMN(res.id), CSV_COLUMN(mode), CSV_COLUMN(bast), CSV_COLUMN(pins),
+	  CSV_COLUMN(dirs), CSV_COLUMN(known), CSV_COLUMN(files), CSV_COLUMN(guard), CSV_COLUMN(read_elsewhere),
+	  CSV_COLUMN(attrs.node), CSV_COLUMN(attrs.grants), CSV_COLUMN(attrs.revoked), CSV_COLUMN(attrs.lookup_ns));
+#undef ROW
+
 enum csv_err csv_lock_modes_open(struct csv_locks *c)
 {
 	if (c->engine->ops->alone || csv_shm_fd() < 0)
@@ -64,44 +74,133 @@ void csv_lock_free_row(struct csv_lock *l)
 		free_row(l->c, l->row);
 }
 
+/* ---- the pause of a reload ---- */
+
+static void for_each_lock(struct csv_locks *c, void (*fn)(void *arg, struct csv_lock *l), void *arg)
+{
+	struct csv_list *pos;
+
+	for (unsigned i = 0; i < LOCK_BUCKETS; i++)
+		csv_list_for_each(pos, &c->bucket[i])
+			fn(arg, csv_list_entry(pos, struct csv_lock, hash));
+}
+
+static void note_if_busy(void *arg, struct csv_lock *l)
+{
+	*(bool *)arg |= l->state != LOCK_STABLE || l->refs;
+}
+
+bool csv_locks_pause(struct csv_locks *c)
+{
+	bool busy;
+
+	csv_locks_lock(c);
+	busy = c->frozen || c->out || c->demoting || c->upcalls || c->invalidating || !csv_list_empty(&c->parked);
+	if (!busy)
+		for_each_lock(c, note_if_busy, &busy);
+	c->still = !busy;
+	csv_locks_unlock(c);
+	return !busy;
+}
+
+static void save_lock(void *saved, struct csv_lock *l)
+{
+	csv_state_put(saved, &lock_table, l);
+}
+
+void csv_locks_save(struct csv_locks *c, struct csv_state *saved)
+{
+	csv_locks_lock(c);
+	CSV_ASSERT(c->still);
+	for_each_lock(c, save_lock, saved);
+	csv_locks_unlock(c);
+}
+
+static void mark(void *arg, struct csv_lock *l)
+{
+	csv_lock_mark(l);
+}
+
+void csv_locks_resume(struct csv_locks *c)
+{
+	csv_locks_lock(c);
+	c->still = false;
+	for_each_lock(c, mark, NULL);
+	csv_locks_unlock(c);
+}
+
 /* ---- the successor ---- */
+
+/* If open.I is here, inode.I may be gone, so that only the pin tells other nodes of the open file (U4). */
+static void guard_again(struct csv_lock *l)
+{
+	if (lock_counted(l) && l->guard == GUARD_NONE && !l->c->engine->ops->alone &&
+	    csv_mode_covers(l->mode, CSV_PR)) {
+		l->pins[LOCK_PR]++;
+		l->guard = GUARD_PINNED;
+	}
+}
+
+/* Enters a lock of the predecessor into the cache.  Its pins and its count of plain files come later. */
+static enum csv_err inherit_lock(struct csv_locks *c, const struct csv_lock *from)
+{
+	struct csv_lock *l;
+
+	if (from->mode > CSV_EX || from->res.type == CSV_RES_NONE || from->res.type >= CSV_RES_TYPES ||
+	    csv_lock_find(c, from->res))
+		return CSV_DAMAGED;
+	l = csv_lock_get(c, from->res);
+	if (!l)
+		return CSV_NOMEM;
+	l->row = from->row;
+	l->mode = from->mode;
+	l->bast = from->bast;
+	l->read_elsewhere = from->read_elsewhere;
+	l->dirs = from->dirs;
+	l->known = from->known;
+	l->attrs = from->attrs;
+	l->attrs.acl = l->attrs.grants != l->attrs.revoked;
+	guard_again(l);
+	csv_lock_note(l, l->mode);
+	csv_kernel_row_update(l);
+	csv_lock_put(l);
+	return CSV_OK;
+}
+
+static enum csv_err inherit_saved(void *c, void *saved)
+{
+	return inherit_lock(c, saved);
+}
 
 static enum csv_err inherit_row(struct csv_locks *c, uint32_t row)
 {
 	uint64_t word = c->modes->row[row];
 	struct csv_res res = csv_res((enum csv_res_type)(word >> 4 & 15), word >> 8);
 	enum csv_mode mode = (enum csv_mode)(word & 15);
-	struct csv_lock *l;
 
 	if (mode == CSV_NL) {
 		free_row(c, row);
 		return CSV_OK;
 	}
-	if (mode > CSV_EX || res.type == CSV_RES_NONE || res.type >= CSV_RES_TYPES || csv_lock_find(c, res))
-		return CSV_DAMAGED;
-	l = csv_lock_get(c, res);
-	if (!l)
-		return CSV_NOMEM;
-	l->mode = mode;
-	l->row = row;
-	l->read_elsewhere = mode == CSV_PW;
-	csv_lock_put(l);
-	return CSV_OK;
+	return inherit_lock(
+	    c, &(struct csv_lock){ .res = res, .mode = mode, .row = row, .read_elsewhere = mode == CSV_PW });
 }
 
-enum csv_err csv_locks_inherit(struct csv_locks *c)
+enum csv_err csv_locks_inherit(struct csv_locks *c, struct csv_state *saved)
 {
-	enum csv_err err;
+	enum csv_err err = CSV_OK;
 
-	if (c->engine->ops->alone)
-		return CSV_OK;
-	if (!c->modes || c->modes->last >= ROWS_MAX)
-		return CSV_DAMAGED;
 	csv_locks_lock(c);
-	c->frozen = true;
-	err = CSV_OK;
-	for (uint32_t row = c->modes->last; row && !err; row--)
-		err = inherit_row(c, row);
+	if (saved) {
+		c->still = true;
+		err = csv_state_each(saved, &lock_table, inherit_saved, c);
+	} else if (c->modes && c->modes->last < ROWS_MAX) {
+		c->frozen = true;
+		for (uint32_t row = c->modes->last; row && !err; row--)
+			err = inherit_row(c, row);
+	} else if (!c->engine->ops->alone) {
+		err = CSV_DAMAGED;
+	}
 	csv_locks_unlock(c);
 	return err;
 }
@@ -124,7 +223,6 @@ bool csv_locks_repin(struct csv_locks *c, struct csv_res res, enum csv_mode mode
 	return have;
 }
 
-/* If open.I is here, inode.I may be gone, so that only the pin tells other nodes of the open file (U4). */
 enum csv_err csv_locks_reopen(struct csv_locks *c, uint64_t ino, bool dir)
 {
 	struct csv_lock *l;
@@ -133,10 +231,7 @@ enum csv_err csv_locks_reopen(struct csv_locks *c, uint64_t ino, bool dir)
 	l = csv_lock_get(c, csv_res(CSV_RES_OPEN, ino));
 	if (l) {
 		++*(dir ? &l->dirs : &l->files);
-		if (l->guard == GUARD_NONE && !c->engine->ops->alone && csv_mode_covers(l->mode, CSV_PR)) {
-			l->pins[LOCK_PR]++;
-			l->guard = GUARD_PINNED;
-		}
+		guard_again(l);
 		csv_lock_put(l);
 	}
 	csv_locks_unlock(c);

@@ -68,7 +68,7 @@ static void find_requests(struct csv_mount *m, struct keeper_memory *k)
 
 static enum csv_err restore(struct csv_mount *m, struct csv_reload *r, struct csv_why *why)
 {
-	struct crash_files files = { .m = m };
+	struct restored_files files = { .m = m };
 
 	CSV_STOP("RESTART", "begun");
 	CSV_ASSERT(!CSV_LIE("RESTART", "crashes"));
@@ -77,17 +77,17 @@ static enum csv_err restore(struct csv_mount *m, struct csv_reload *r, struct cs
 	m->restarts = keeper_memory()->restarts;
 	keeping_start(m, 0);
 	CSV_STOP("RESTART", "opened");
-	TRY(csv_mount_restore_locks(m, why));
+	TRY(csv_mount_restore_locks(m, NULL, why));
 	attr_cache_start(m);
 	TRY(csv_locks_inherit_kernel(m->locks));
 	find_requests(m, keeper_memory());
 	repeats_each_failing_close(repeats, crash_files_leave_out, m);
-	TRY(crash_files_restore(&files));
+	TRY(files_restore(&files, NULL));
 	CSV_STOP("RESTART", "restored");
 	TRY(csv_mount_go_on(m, why));
 	keeper_memory()->deadline_ns = 0; /* the rest may wait for other nodes or for the LUN, as any request may */
 	CSV_STOP("RESTART", "declared");
-	crash_files_settle(&files);
+	files_settle(&files);
 	return csv_fs_state(&m->fs);
 }
 

@@ -1,14 +1,19 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Restores leases, views and handles after a crash (K3).  A handle that lacks one of its parts is left out, so that
- * every request on it fails (K4).  The others are not affected.
+ * The open files of a mount, for a successor: VM names, leases, views and handles (K3).  After a crash their rows are
+ * in shared memory.  A reload saves the same rows, and its successor puts them there first.  One restore serves both.
+ *
+ * After a crash, a handle that lacks one of its parts is left out, so that every request on it fails (K4).  The others
+ * are not affected.  A saved state is complete, so there a missing part fails the reload (R2).
  */
 #include <stdlib.h>
+#include <string.h>
 
 #include "fs/data/data_int.h"
 #include "fs/fuse/backing.h"
 #include "fs/fuse/wire.h"
 #include "fs/lease/lease_rows.h"
+#include "fs/lease/vm.h"
 #include "fs/lock/survive.h"
 #include "fs/reload/parts.h"
 #include "fs/view/view_int.h"
@@ -18,7 +23,49 @@
 
 #define PINS_MAX 4u
 
-/* ---- one handle ---- */
+/* Each I/O changes the times and the trace without the row, so they survive only a reload. */
+#define ROW struct csv_handle_row
+#define SURVIVOR(member) CSV_COLUMN(h.member),
+CSV_TABLE(handle, CSV_HANDLE_SURVIVORS(SURVIVOR, SURVIVOR) CSV_COLUMN(lease), CSV_COLUMN(h.last_io_ns),
+	  CSV_COLUMN(h.flushed_ns), CSV_COLUMN(h.trace_first), CSV_COLUMN(h.handoff), CSV_COLUMN(h.handoff_ns),
+	  CSV_COLUMN(has_view), CSV_COLUMN(has_disk), CSV_COLUMN(disk_vm), CSV_COLUMN(disk_ino),
+	  CSV_COLUMN(file_shared), CSV_COLUMN(mtime_pending), CSV_COLUMN(mtime));
+#undef ROW
+
+/* Its one row is the counter of the handles' rows. */
+static const struct csv_column last_column = { "last", 0, sizeof(uint64_t) };
+static const struct csv_table handles_table = { "handles", sizeof(uint64_t), &last_column, 1, false };
+
+/* ---- saving ---- */
+
+static void save_handle(void *saved, struct csv_handle *h)
+{
+	struct csv_handle_row row = { .h = *h, .has_view = h->view, .file_shared = csv_file_is_shared(h->file) };
+	const struct csv_stats_disk *disk = csv_stats_disk_of(&h->stats);
+
+	CSV_ASSERT(!h->closing && !h->settling);
+	row.h.opened_by = 0; /* the open has been answered, and release 0.2.0 does not know this column */
+	row.lease = h->lease ? csv_lease_number(h->lease) : 0;
+	row.mtime_pending = csv_file_times_pending(h->file, &row.mtime);
+	if (disk) {
+		row.has_disk = true;
+		row.disk_ino = disk->ino;
+		memcpy(row.disk_vm, disk->vm, sizeof(row.disk_vm));
+	}
+	csv_state_put(saved, &handle_table, &row);
+}
+
+void files_save(struct csv_mount *m, struct csv_state *saved)
+{
+	csv_vms_save(m->vms, saved);
+	csv_leases_save(m->leases, saved);
+	view_nodes_save(m->views, saved);
+	view_chains_save(m->views, saved);
+	csv_state_put(saved, &handles_table, csv_rows_counter(csv_handle_rows(m->handles)));
+	csv_handle_each(m->handles, save_handle, saved);
+}
+
+/* ---- restoring one handle ---- */
 
 /* The locks that handle_drop() unpins. */
 static unsigned pins_of(const struct csv_handle *h, struct csv_res res[PINS_MAX])
@@ -62,27 +109,34 @@ static enum csv_err find_view_and_pin(struct csv_mount *m, struct csv_handle *h)
 	return CSV_STALE;
 }
 
-/* A writer whose lease has gone is being closed.  It must not write in any case. */
-static enum csv_err share_lease(struct csv_mount *m, struct csv_handle *h)
+/* After a crash, a writer whose lease has gone is being closed.  It must not write in any case. */
+static enum csv_err share_lease(struct csv_mount *m, struct csv_handle *h, uint64_t lease)
 {
-	enum csv_err err = csv_lease_share_of_handle(m->leases, h->ref, h->revoked ? h->revoked_by : NULL,
+	enum csv_err err = csv_lease_share_of_handle(m->leases, lease, h->ref, h->revoked ? h->revoked_by : NULL,
 						     h->writable ? NULL : h->vm, &h->lease);
 
-	if (err != CSV_STALE)
+	if (err != CSV_STALE || !m->crashed)
 		return err;
 	h->revoked = h->writable && h->image;
 	return CSV_OK;
 }
 
-static enum csv_err connect_handle(struct csv_mount *m, struct csv_handle *h, bool leased)
+static enum csv_err connect_handle(struct csv_mount *m, struct csv_handle *h, const struct csv_handle_row *row)
 {
 	TRY(find_view_and_pin(m, h));
 	TRY(csv_file_get(m->data, h->ref, &h->file));
-	if (leased && !CSV_BUG(K3_SHARE_FORGOTTEN))
-		TRY(share_lease(m, h));
-	if (h->image)
+	if (row->file_shared)
+		h->file->shared = true;
+	if (row->mtime_pending)
+		file_wrote_through(m->data, h->file, &row->mtime);
+	if (row->lease && !CSV_BUG(K3_SHARE_FORGOTTEN))
+		TRY(share_lease(m, h, row->lease));
+	if (row->has_disk)
+		csv_stats_join(&m->stats, &h->stats, row->disk_vm, h->pid, row->disk_ino);
+	else if (h->image)
 		csv_stats_open(&m->stats, &h->stats, h->vm, h->pid, h->ref.ino);
-	csv_handle_note_flush(h); /* its RELEASE may be on its way (fs/fuse/locks.c) */
+	if (m->crashed)
+		csv_handle_note_flush(h); /* its RELEASE may be on its way (fs/fuse/locks.c) */
 	return csv_handle_violation(h) ? CSV_DAMAGED : CSV_OK;
 }
 
@@ -93,7 +147,7 @@ static enum csv_err restore_handle(void *arg, const void *saved, uint32_t number
 	struct csv_handle *h;
 	enum csv_err err;
 
-	if (wire_is_awaited(fuse_session_fd(m->se), row->h.opened_by)) { /* the open runs again */
+	if (row->h.opened_by && wire_is_awaited(fuse_session_fd(m->se), row->h.opened_by)) { /* the open runs again */
 		csv_rows_del(csv_handle_rows(m->handles), &number);
 		return CSV_OK;
 	}
@@ -102,11 +156,13 @@ static enum csv_err restore_handle(void *arg, const void *saved, uint32_t number
 		return CSV_NOMEM;
 	*h = row->h;
 	h->row = number;
-	err = connect_handle(m, h, row->leased);
+	err = connect_handle(m, h, row);
 	if (err == CSV_OK) {
 		csv_handle_add(m->handles, h);
 		return CSV_OK;
 	}
+	if (err == CSV_STALE && !m->crashed)
+		err = CSV_DAMAGED;
 	if (err == CSV_STALE) {
 		csv_error("inode %llu: the open file of process %u cannot be restored after the crash; its I/O fails "
 			  "until it is opened again",
@@ -140,14 +196,20 @@ void crash_files_leave_out(void *m, uint64_t handle)
 	(void)csv_rows_each(rows, leave_out, &(struct leaving_out){ rows, handle });
 }
 
-enum csv_err crash_files_restore(struct crash_files *f)
+enum csv_err files_restore(struct restored_files *f, struct csv_state *saved)
 {
 	struct csv_mount *m = f->m;
+	struct csv_rows *handles = csv_handle_rows(m->handles);
 
-	TRY(csv_leases_inherit(m->leases, &f->shares, &f->nshares));
-	TRY(view_nodes_inherit(m->views));
-	TRY(view_chains_inherit(m, &f->views, &f->nviews));
-	return csv_rows_each(csv_handle_rows(m->handles), restore_handle, m);
+	CSV_ASSERT(m->crashed == !saved);
+	TRY(csv_vms_inherit(m->vms, saved));
+	TRY(csv_leases_inherit(m->leases, saved, &f->shares, &f->nshares));
+	TRY(view_nodes_inherit(m->views, saved));
+	TRY(view_chains_inherit(m, saved, &f->views, &f->nviews));
+	if (saved)
+		TRY(csv_state_get(saved, &handles_table, csv_rows_counter(handles)));
+	TRY(csv_rows_load(handles, &handle_table, saved));
+	return csv_rows_each(handles, restore_handle, m);
 }
 
 /* ---- when locks can be had again ---- */
@@ -177,7 +239,8 @@ static void release_if_abandoned(void *m, struct csv_handle *h)
 		handle_release(m, h);
 }
 
-void crash_files_settle(struct crash_files *f)
+/* A reload has left nothing half done, so there this only drops what files_restore() has held. */
+void files_settle(struct restored_files *f)
 {
 	struct csv_mount *m = f->m;
 
@@ -189,7 +252,8 @@ void crash_files_settle(struct crash_files *f)
 	for (unsigned i = 0; i < f->nshares; i++)
 		close_share(m, f->shares[i]);
 	for (unsigned i = 0; i < f->nviews; i++) {
-		view_protect_parents(f->views[i]);
+		if (m->crashed)
+			view_protect_parents(f->views[i]);
 		view_put(f->views[i]);
 	}
 	csv_handle_each(m->handles, release_if_abandoned, m);

@@ -8,6 +8,7 @@
 #include "fs/ctl/restart.h"
 #include "fs/ctl/volops.h"
 #include "fs/disk/witness.h"
+#include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
 #include "fs/opts.h"
@@ -53,6 +54,7 @@ CSV_TABLE(taken_back, CSV_COLUMN(res.type), CSV_COLUMN(res.id), CSV_COLUMN(seq))
 
 #define ROW struct wire_request
 CSV_TABLE(fuse_init, CSV_COLUMN(size), CSV_COLUMN(bytes));
+CSV_TABLE(range_waiter, CSV_COLUMN(size), CSV_COLUMN(bytes));
 #undef ROW
 
 /* ---- the head ---- */
@@ -273,4 +275,30 @@ enum csv_err reload_mount_restore(struct csv_mount *m, const struct reload_head 
 			       s->why);
 	csv_bdev_inherit((struct csv_bdev_access){ 0 });
 	return err ? err : restore_session(m, head, s);
+}
+
+/* ---- requests that wait for a byte-range lock ---- */
+
+static void save_waiter(void *arg, const struct fuse_in_header *request)
+{
+	struct wire_request row = { 0 };
+
+	wire_copy(&row, request);
+	csv_state_put(arg, &range_waiter_table, &row);
+}
+
+void reload_waiters_save(struct csv_state *s)
+{
+	locks_each_suspended(save_waiter, s);
+}
+
+/* repeats_find() finds it in its slot. */
+static enum csv_err restore_waiter(void *arg, void *row)
+{
+	return slot_with(wire_message(row)) ? CSV_OK : CSV_NOMEM;
+}
+
+enum csv_err reload_waiters_restore(struct csv_state *s)
+{
+	return csv_state_each(s, &range_waiter_table, restore_waiter, NULL);
 }

@@ -8,8 +8,8 @@
 
 #include "fs/fuse/ops.h"
 #include "fs/reload/reload.h"
-#include "fs/reload/state.h"
 #include "lib/log.h"
+#include "lib/state.h"
 
 #define RELOAD_VARIABLE "CSV_RELOAD"	 /* "ROLE FD PID": who this process is, its state, and the old program's keeper */
 #define RELOAD_WHY_VARIABLE "CSV_RELOAD_WHY" /* for RELOAD_FALLBACK: why the new program gave up */
@@ -89,19 +89,21 @@ void reload_finish(struct csv_reload *r);
 void crash_finish(struct csv_reload *r);
 
 /* ---- crash_files.c ---- */
-/* What is held from the first step to the second. */
-struct crash_files {
+/* What is held from files_restore() to files_settle(). */
+struct restored_files {
 	struct csv_mount *m;
 	struct csv_lease_ref **shares;
 	struct csv_view **views;
 	unsigned nshares, nviews;
 };
-/* Before crash_files_restore(), which then does not restore this handle of the mount m. */
+/* For a reload, with the mount at rest. */
+void files_save(struct csv_mount *m, struct csv_state *saved);
+/* Before files_restore(), which then does not restore this handle of the mount m. */
 void crash_files_leave_out(void *m, uint64_t handle);
-/* No lock can be had or go down yet. */
-enum csv_err crash_files_restore(struct crash_files *f);
+/* No lock can be had or go down yet.  It sends nothing.  `saved` is NULL after a crash. */
+enum csv_err files_restore(struct restored_files *f, struct csv_state *saved);
 /* Locks can be had, but no request is served yet. */
-void crash_files_settle(struct crash_files *f);
+void files_settle(struct restored_files *f);
 /* Frees the orphans that the dead process had not come to, in the background. */
 void crash_files_reap(struct csv_mount *m);
 
@@ -124,32 +126,14 @@ void crash_extend_deadline(void);
 /* Until when a successor waits for the LUN, by the monotonic clock. */
 uint64_t crash_path_deadline(const struct reload_head *head);
 
-/* locks.c */
-/* If no lock is in use or on its way, none changes its mode from now on, and the result is true. */
-bool reload_locks_hold(struct csv_mount *m);
-void reload_locks_save(struct csv_mount *m, struct csv_state *s);
-/* Leaves the cache as reload_locks_hold() does. */
-enum csv_err reload_locks_restore(struct csv_mount *m, struct csv_state *s);
-/* Locks move again. */
-void reload_locks_release(struct csv_mount *m);
-
-/* ranges.c */
-/* Ends the turns, and says whether csvlockd has answered everything. */
-bool reload_ranges_settle(struct csv_mount *m);
-void reload_ranges_save(struct csv_mount *m, struct csv_state *s);
-enum csv_err reload_ranges_restore(struct csv_mount *m, struct csv_state *s);
-
-/* handles.c: with leases and VMs; after the views and the statistics */
-void reload_handles_save(struct csv_mount *m, struct csv_state *s);
-enum csv_err reload_handles_restore(struct csv_mount *m, struct csv_state *s);
+/* A request that waits for a byte-range lock is saved as the kernel sent it, and is served again. */
+void reload_waiters_save(struct csv_state *s);
+enum csv_err reload_waiters_restore(struct csv_state *s);
 
 /* views.c */
 bool reload_views_are_changing(struct csv_mount *m);
 /* Flushes all tables. */
 enum csv_err reload_views_quiet(struct csv_mount *m, uint64_t until_ns);
-void reload_views_save(struct csv_mount *m, struct csv_state *s);
-/* Leaves the views without references. */
-enum csv_err reload_views_restore(struct csv_mount *m, struct csv_state *s);
 
 /* counters.c */
 void reload_counters_save(struct csv_mount *m, struct csv_state *s);

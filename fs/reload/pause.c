@@ -24,6 +24,8 @@
 #include "fs/ctl/volume.h"
 #include "fs/fuse/sync.h"
 #include "fs/handoff/handoff.h"
+#include "fs/lock/brl.h"
+#include "fs/lock/survive.h"
 #include "fs/lock/volume.h"
 #include "fs/reload/keeper.h"
 #include "lib/bug.h"
@@ -132,11 +134,11 @@ static enum csv_err save(struct csv_mount *m, const struct reload_head *head, in
 
 	reload_head_save(head, &s);
 	reload_mount_save(m, &s);
-	reload_locks_save(m, &s);
-	reload_ranges_save(m, &s);
+	csv_locks_save(m->locks, &s);
+	csv_ranges_save(m->ranges, &s);
+	reload_waiters_save(&s);
 	reload_counters_save(m, &s);
-	reload_views_save(m, &s);
-	reload_handles_save(m, &s);
+	files_save(m, &s);
 	err = csv_state_to_file(&s, state);
 	csv_state_free(&s);
 	return err;
@@ -220,7 +222,7 @@ static bool try_to_rest(struct csv_mount *m)
 {
 	read_records(m, false);
 	if ((!link_of(m) || link_is_idle(link_of(m))) && (!m->handoffs || csv_handoffs_are_idle(m->handoffs)) &&
-	    m->ops == 0 && reload_ranges_settle(m) && reload_locks_hold(m))
+	    m->ops == 0 && csv_ranges_settle(m->ranges) && csv_locks_pause(m->locks))
 		return true;
 	read_records(m, true);
 	return false;
@@ -259,7 +261,7 @@ static enum csv_err come_to_rest(struct csv_reload *r, uint64_t until_ns, struct
 				"cannot flush the views of VHD and VHDX files: %s", csv_err_text(err));
 	TRY(wait_for(m, try_to_rest, until_ns, why));
 	flush_and_go_on(r, why);
-	reload_locks_release(m);
+	csv_locks_resume(m->locks);
 	read_records(m, true);
 	return why->err;
 }

@@ -6,8 +6,8 @@
  *	pause.c    brings the mount to rest, saves it, and executes the new program
  *	resume.c   restores it there, or falls back to the old program
  *	keeper.c   the process that outlives csvfs; keeping.c starts it
- *	crash.c    restores the mount after a crash, with crash_files.c
- *	state.c    the saved state; the other files each save and restore one part of it
+ *	crash.c    restores the mount after a crash
+ *	crash_files.c  saves and restores the open files, for both
  */
 #ifndef CSV_RELOAD_H
 #define CSV_RELOAD_H

@@ -19,9 +19,11 @@
 
 #include "fs/ctl/link.h"
 #include "fs/ctl/redirect.h"
+#include "fs/ctl/restart.h"
 #include "fs/fuse/attr_cache.h"
 #include "fs/fuse/repeat.h"
 #include "fs/fuse/sync.h"
+#include "fs/lock/survive.h"
 #include "fs/lock/volume.h"
 #include "fs/reload/keeper.h"
 #include "lib/bug.h"
@@ -75,7 +77,17 @@ bool csv_reload_is_successor(void)
 
 /* ---- restoring ---- */
 
-static enum csv_err restore(struct csv_mount *m, struct csv_reload *r)
+/* Continues the pause's pin on volume.0.  Without it, a node that waits to freeze the volume would go first. */
+static enum csv_err pin_volume(struct csv_mount *m)
+{
+	if (!csv_locks_repin(m->locks, CSV_VOLUME_RES, CSV_PR))
+		return CSV_DAMAGED;
+	TRY(csv_volume_pin(m->locks, UINT64_MAX)); /* this reads the superblock, and opens the journal */
+	csv_volume_unpin(m->locks);
+	return CSV_OK;
+}
+
+static enum csv_err restore(struct csv_mount *m, struct csv_reload *r, struct restored_files *files)
 {
 	struct csv_state *s = &r->state;
 
@@ -83,15 +95,12 @@ static enum csv_err restore(struct csv_mount *m, struct csv_reload *r)
 	TRY(csv_keeper_prepare());
 	TRY(reload_mount_restore(m, &r->head, s));
 	CSV_STOP("RELOAD", "opened");
-	TRY(reload_locks_restore(m, s));
-	if (!m->fs.readonly) {
-		TRY(csv_volume_pin(m->locks, UINT64_MAX)); /* this reads the superblock, and opens the journal */
-		csv_volume_unpin(m->locks);
-	}
-	TRY(reload_ranges_restore(m, s));
+	TRY(csv_mount_restore_locks(m, s, s->why));
+	if (!m->fs.readonly)
+		TRY(pin_volume(m));
+	TRY(reload_waiters_restore(s));
 	TRY(reload_counters_restore(m, s));
-	TRY(reload_views_restore(m, s));
-	TRY(reload_handles_restore(m, s));
+	TRY(files_restore(files, s));
 	CSV_STOP("RELOAD", "restored");
 	if (CSV_LIE("RELOAD", "restore"))
 		return CSV_INTERNAL;
@@ -129,7 +138,7 @@ static void take_over(struct csv_mount *m, struct csv_reload *r)
 	attr_cache_start(m);
 	if (!m->fs.readonly)
 		csv_volume_unpin(m->locks);
-	reload_locks_release(m);
+	csv_locks_resume(m->locks);
 	if (m->kind == &csv_mount_cluster) {
 		csv_link_up(m->kind_data);
 		CSV_ASSERT(csv_link_start(m->kind_data) == CSV_OK);
@@ -141,6 +150,7 @@ static void take_over(struct csv_mount *m, struct csv_reload *r)
 
 void csv_reload_resume(struct csv_mount *m, void (*open_log)(const struct csv_mount_opts *opts))
 {
+	struct restored_files files = { .m = m };
 	static struct csv_why why;
 	struct csv_reload *r;
 	enum csv_err err;
@@ -149,7 +159,7 @@ void csv_reload_resume(struct csv_mount *m, void (*open_log)(const struct csv_mo
 	note_outcome(&r->outcome);
 	read_head(&r->head, &r->state, &why);
 	open_log(&r->head.opts);
-	err = why.err ? why.err : restore(m, r);
+	err = why.err ? why.err : restore(m, r, &files);
 	if (err) {
 		csv_fail(&why, err, "", "%s", csv_err_text(err));
 		give_up(&r->head, &why);
@@ -160,6 +170,7 @@ void csv_reload_resume(struct csv_mount *m, void (*open_log)(const struct csv_mo
 		_exit(csv_err_exit(CSV_TIMEOUT));
 	r->resumed = true;
 	take_over(m, r);
+	files_settle(&files);
 }
 
 void reload_finish(struct csv_reload *r)

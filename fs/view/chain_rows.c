@@ -1,21 +1,43 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * The chain of a view, for a successor.  It finds the files by their inodes, because names may have changed, and reads
- * the headers at the first request (V6).  A reload puts the layers into its saved state.  For a crash, each view has a
- * row with all its layers in shared memory.
+ * the headers at the first request (V6).  Each view has a row with all its layers in shared memory, so that one store
+ * replaces a chain.  A saved state has a row for each layer.
  */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "fs/lock/survive.h"
 #include "fs/view/view_int.h"
+#include "lib/bug.h"
+
+/* One file of a chain. */
+struct view_layer {
+	uint32_t layer;
+	struct view_file f; /* without pointers */
+	uint64_t folder_ino[VIEW_FOLDERS_MAX];
+	uint32_t folder_gen[VIEW_FOLDERS_MAX];
+	char path[CSV_VHD_PATH_MAX];
+	enum csv_vhd_format named, format;
+	/* Of the whole view: */
+	uint64_t size;
+	bool translates, lost, unreadable;
+};
+
+/* The layers of a view follow each other, and the container comes last. */
+#define ROW struct view_layer
+CSV_TABLE(view_layer, CSV_COLUMN(layer), CSV_COLUMN(f.ref.ino), CSV_COLUMN(f.ref.gen), CSV_COLUMN(f.pins),
+	  CSV_COLUMN(f.frees_runs), CSV_COLUMN(f.nfolders), CSV_COLUMN(folder_ino), CSV_COLUMN(folder_gen),
+	  CSV_COLUMN(path), CSV_COLUMN(named), CSV_COLUMN(format), CSV_COLUMN(size), CSV_COLUMN(translates),
+	  CSV_COLUMN(lost), CSV_COLUMN(unreadable));
+#undef ROW
 
 struct row {
 	uint32_t depth, leaving;
 	struct view_layer layer[CSV_VHD_DEPTH_MAX];
 };
 
-void view_layer_save(const struct csv_view *v, unsigned layer, struct view_layer *to)
+static void view_layer_save(const struct csv_view *v, unsigned layer, struct view_layer *to)
 {
 	struct csv_vhd_layer l = csv_vhd_layer(v->disk, layer);
 	const struct view_file *f = view_file_of(l.file);
@@ -56,7 +78,9 @@ static enum csv_err adopt_file(struct csv_mount *m, const struct view_layer *sav
 	return CSV_OK;
 }
 
-enum csv_err view_adopt(struct csv_mount *m, const struct view_layer *layers, unsigned depth, struct csv_view **out)
+/* Makes a held view from its layers, the container first.  It neither reads nor pins. */
+static enum csv_err view_adopt(struct csv_mount *m, const struct view_layer *layers, unsigned depth,
+			       struct csv_view **out)
 {
 	struct csv_vhd_layer files[CSV_VHD_DEPTH_MAX];
 	struct csv_view *v;
@@ -81,11 +105,15 @@ enum csv_err view_chains_open(struct csv_views *views)
 	return csv_rows_open("view chains", sizeof(struct row), VIEWS_MAX, &views->chain_rows);
 }
 
+static size_t row_size(unsigned depth)
+{
+	return offsetof(struct row, layer) + depth * sizeof(struct view_layer);
+}
+
 void view_remember(struct csv_view *v)
 {
 	struct csv_views *views = v->m->views;
 	unsigned depth = csv_vhd_depth(v->disk);
-	size_t size = offsetof(struct row, layer) + depth * sizeof(struct view_layer);
 	struct row *row = malloc(sizeof(*row));
 
 	CSV_ASSERT(row);
@@ -94,7 +122,7 @@ void view_remember(struct csv_view *v)
 	for (unsigned i = 0; i < depth; i++)
 		view_layer_save(v, i, &row->layer[i]);
 	pthread_mutex_lock(&views->lock);
-	csv_rows_put(views->chain_rows, &v->row, row, size);
+	csv_rows_put(views->chain_rows, &v->row, row, row_size(depth));
 	pthread_mutex_unlock(&views->lock);
 	free(row);
 }
@@ -105,6 +133,44 @@ void view_forget_chain(struct csv_view *v)
 	csv_rows_del(v->m->views->chain_rows, &v->row);
 	pthread_mutex_unlock(&v->m->views->lock);
 }
+
+/* ---- a reload ---- */
+
+void view_chains_save(struct csv_views *views, struct csv_state *saved)
+{
+	struct view_layer row;
+	struct csv_list *pos;
+
+	csv_list_for_each(pos, &views->views) {
+		const struct csv_view *v = csv_list_entry(pos, struct csv_view, link);
+
+		CSV_ASSERT(!v->owned || CSV_BUG(R1_VIEWS_NOT_FLUSHED));
+		for (unsigned i = csv_vhd_depth(v->disk); i-- > 0;) {
+			view_layer_save(v, i, &row);
+			csv_state_put(saved, &view_layer_table, &row);
+		}
+	}
+}
+
+static enum csv_err load_layer(void *chain_rows, void *saved)
+{
+	const struct view_layer *l = saved;
+	static struct row row; /* the chain so far */
+	uint32_t number = 0;
+
+	if (l->layer >= CSV_VHD_DEPTH_MAX)
+		return CSV_DAMAGED;
+	row.layer[l->layer] = *l;
+	if (!row.depth)
+		row.depth = l->layer + 1;
+	if (l->layer == 0) {
+		csv_rows_put(chain_rows, &number, &row, row_size(row.depth));
+		row.depth = 0;
+	}
+	return CSV_OK;
+}
+
+/* ---- the successor ---- */
 
 struct inheriting {
 	struct csv_mount *m;
@@ -122,7 +188,6 @@ static struct view_file *file_at(const struct csv_view *v, unsigned layer)
 	return view_file_of(csv_vhd_layer(v->disk, layer).file);
 }
 
-/* A checkpoint changes pins without the row, so they follow from a file's place in the chain. */
 static void pin_again(struct view_file *f, unsigned wanted)
 {
 	f->pins = 0;
@@ -144,16 +209,22 @@ static enum csv_err inherit(void *arg, const void *saved, uint32_t number)
 	in->views[in->count++] = v;
 	v->row = number;
 	v->leaving = row->leaving;
+	/* A checkpoint changes pins without the row, so after a crash they follow from a file's place in the chain. */
 	for (unsigned i = 0; i < row->depth; i++)
-		pin_again(file_at(v, i), pins_wanted(i));
+		pin_again(file_at(v, i), in->m->crashed ? pins_wanted(i) : row->layer[i].f.pins);
+	if (row->layer->lost)
+		view_lose(v, row->layer->unreadable);
 	return CSV_OK;
 }
 
-enum csv_err view_chains_inherit(struct csv_mount *m, struct csv_view ***views, unsigned *count)
+enum csv_err view_chains_inherit(struct csv_mount *m, struct csv_state *saved, struct csv_view ***views,
+				 unsigned *count)
 {
 	struct inheriting in = { .m = m };
-	enum csv_err err = csv_rows_each(m->views->chain_rows, inherit, &in);
+	enum csv_err err = saved ? csv_state_each(saved, &view_layer_table, load_layer, m->views->chain_rows) : CSV_OK;
 
+	if (err == CSV_OK)
+		err = csv_rows_each(m->views->chain_rows, inherit, &in);
 	*views = in.views;
 	*count = in.count;
 	return err;

@@ -229,32 +229,44 @@ void view_nodes_free(struct csv_views *views)
 	csv_rows_close(views->node_rows);
 }
 
-void view_nodes_each(struct csv_views *views, void (*fn)(void *arg, const struct view_node *n), void *arg)
+/* ---- for a successor ---- */
+
+#define ROW struct view_node
+CSV_TABLE(view_node, CSV_COLUMN(id), CSV_COLUMN(generation), CSV_COLUMN(lookups), CSV_COLUMN(container.ino),
+	  CSV_COLUMN(container.gen), CSV_COLUMN(folder.ino), CSV_COLUMN(folder.gen), CSV_COLUMN(name));
+#undef ROW
+
+#define ROW struct csv_views
+CSV_TABLE(views, CSV_COLUMN(last_node));
+#undef ROW
+
+void view_nodes_save(struct csv_views *views, struct csv_state *saved)
 {
-	for (struct csv_omap_node *at = csv_omap_first(&views->nodes_by_id); at; at = csv_omap_next(at))
-		fn(arg, csv_omap_entry(at, struct view_node, by_id));
+	csv_state_put(saved, &views_table, views);
+	csv_rows_save(views->node_rows, &view_node_table, saved);
 }
 
-enum csv_err view_node_adopt(struct csv_views *views, const struct view_node *saved)
+static enum csv_err inherit(void *arg, const void *row, uint32_t number)
 {
 	struct view_node *n = malloc(sizeof(*n));
+	struct csv_views *views = arg;
 
 	if (!n)
 		return CSV_NOMEM;
-	*n = *saved;
-	remember(views, n);
+	*n = *(const struct view_node *)row;
+	n->row = number;
 	csv_omap_insert(&views->nodes_by_id, &n->id, &n->by_id);
 	csv_omap_insert(&views->nodes_by_container, n, &n->by_container);
 	return CSV_OK;
 }
 
-static enum csv_err inherit(void *views, const void *row, uint32_t number)
+enum csv_err view_nodes_inherit(struct csv_views *views, struct csv_state *saved)
 {
-	return view_node_adopt(views, row);
-}
-
-enum csv_err view_nodes_inherit(struct csv_views *views)
-{
+	if (saved) {
+		TRY(csv_state_get(saved, &views_table, views));
+		*csv_rows_counter(views->node_rows) = views->last_node;
+	}
 	views->last_node = (uint32_t)*csv_rows_counter(views->node_rows);
+	TRY(csv_rows_load(views->node_rows, &view_node_table, saved));
 	return csv_rows_each(views->node_rows, inherit, views);
 }

@@ -125,9 +125,6 @@ struct view_node {
 	char name[CSV_NAME_MAX + 1]; /* of the container */
 };
 
-/* For a reload, while no request runs. */
-void view_nodes_each(struct csv_views *views, void (*fn)(void *arg, const struct view_node *n), void *arg);
-enum csv_err view_node_adopt(struct csv_views *views, const struct view_node *saved);
 /* Where the container of a node was looked up. */
 enum csv_err view_node_place(struct csv_mount *m, fuse_ino_t node, struct csv_iref *folder,
 			     char name[CSV_NAME_MAX + 1]);
@@ -136,34 +133,25 @@ enum csv_err view_node_find(struct csv_mount *m, uint64_t ino, struct csv_iref *
 /* Under the lock of the views: `to` replaces the container `from`, which has just got the name `old_name`. */
 void view_nodes_move(struct csv_views *views, struct csv_iref from, struct csv_iref to, const char *old_name);
 enum csv_err view_nodes_init(struct csv_views *views);
-/* After a crash. */
-enum csv_err view_nodes_inherit(struct csv_views *views);
+/* For a successor.  save needs a mount at rest.  `saved` is NULL after a crash. */
+void view_nodes_save(struct csv_views *views, struct csv_state *saved);
+enum csv_err view_nodes_inherit(struct csv_views *views, struct csv_state *saved);
 void view_nodes_free(struct csv_views *views);
 
 /* ---- chain_rows.c ---- */
 
-/* One file of a chain. */
-struct view_layer {
-	uint32_t layer;
-	struct view_file f; /* without pointers */
-	uint64_t folder_ino[VIEW_FOLDERS_MAX];
-	uint32_t folder_gen[VIEW_FOLDERS_MAX];
-	char path[CSV_VHD_PATH_MAX];
-	enum csv_vhd_format named, format;
-	/* Of the whole view: */
-	uint64_t size;
-	bool translates, lost, unreadable;
-};
-
-void view_layer_save(const struct csv_view *v, unsigned layer, struct view_layer *to);
-/* Makes a held view from its layers, the container first.  It neither reads nor pins. */
-enum csv_err view_adopt(struct csv_mount *m, const struct view_layer *layers, unsigned depth, struct csv_view **v);
 enum csv_err view_chains_open(struct csv_views *views);
 /* Writes the view's row, when its chain has changed.  Without a row, its handles do not survive a crash (K4). */
 void view_remember(struct csv_view *v);
 void view_forget_chain(struct csv_view *v);
-/* After a crash: returns an array of all views, each held.  Their files are pinned if this node has the locks. */
-enum csv_err view_chains_inherit(struct csv_mount *m, struct csv_view ***views, unsigned *count);
+/* For a reload, when no view is owned.  As in a handoff, no state of the format moves. */
+void view_chains_save(struct csv_views *views, struct csv_state *saved);
+/*
+ * Returns an array of the predecessor's views, each held.  Their files are pinned if this node has the locks.  `saved` is
+ * NULL after a crash.
+ */
+enum csv_err view_chains_inherit(struct csv_mount *m, struct csv_state *saved, struct csv_view ***views,
+				 unsigned *count);
 /* Finds out whether the layer `leaving` has left.  It blocks. */
 void view_settle_chain(struct csv_view *v);
 /* Gets the other pins, which a merge had given up.  It blocks.  If that fails, so does the view (V7). */
@@ -209,7 +197,7 @@ enum csv_err view_hold_unwritten(struct csv_freq *r);
 /* V7: a parent is protected from writers until it is closed.  LEASED: it has one.  INVAL: it is no image.
  * PERM: it is shared. */
 enum csv_err view_file_open(struct csv_mount *m, struct csv_iref ref, bool parent, struct view_file **f);
-/* For a reload: the lock cache has these pins already. */
+/* For a successor, which pins the locks itself. */
 enum csv_err view_file_adopt(struct csv_mount *m, struct csv_iref ref, unsigned pins, struct view_file **f);
 /* Pinning can fail as the open of a parent does.  A lock that is pinned or unpinned already stays so. */
 enum csv_err view_file_pin(struct view_file *f, unsigned pins);

@@ -1,19 +1,20 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm node reload takes a live mount of release 0.2.0 to this version and back, under a writing guest."""
+import errno
 import json
 import re
 
 import pytest
 
 import transcript
-from agents import Agent
+from agents import Agent, errno_of
 from daemons import crash
 from guest import DEFINITION, NAME, QEMU, VhdxGuest
 from harness import csvfs
-from harness.instance import MOUNT_POINT
+from harness.instance import MOUNT_POINT, VOLUME
 from harness.wait import wait_until
 from metrics import Metrics
-from sharing import assert_excluded, take_lease_and_locks
+from sharing import CREATE, FILE, assert_excluded, take_lease_and_locks
 from versions import NEW, V0_2, VM_LAUNCH
 
 pytestmark = pytest.mark.qemu
@@ -89,6 +90,58 @@ def test_reload_up_and_back_with_crashes(start_cluster, tmp_path):
     n1.install(NEW)
     n1.reload()
     guest.kill_host_and_check(n1, n2)
+
+
+def hand_over(path, source, destination):
+    """Moves an image to the node of an agent, which opens it as "moved"."""
+    handoff = source.adm("handoff", "prepare", path, "--to", destination.node.name)["id"]
+    destination.open("moved", path, "O_RDWR")
+    source.adm("handoff", "commit", handoff)
+    destination.node.adm("handoff", "finish", handoff)
+    for node in (source, destination.node):
+        node.wait_handoffs_done()
+
+
+def test_each_version_can_close_what_the_other_has_saved(start_cluster):
+    """Release 0.2.0 takes pins and shares from the saved state, and this version counts them again. A wrong count
+    crashes a close, or leaves a file in use."""
+    cluster = start_cluster(V0_2, V0_2)
+    n1, n2 = cluster.nodes
+    for version in (NEW, V0_2):
+        disk, shared, folder = (f"{MOUNT_POINT}/{version}-{name}" for name in ("disk.img", "shared.img", "folder"))
+        n1.run(["dd", "if=/dev/zero", f"of={shared}", "bs=1M", "count=1", "status=none"])
+        n1.adm("vhd", "share", shared)
+        n1.run(["mkdir", folder])
+        with Agent(n1) as left, Agent(n1) as back, Agent(n2) as other:
+            left.open("disk", disk, CREATE)
+            left.ofd_lock("disk", "w", 0, 1)
+            hand_over(disk, n1, other)
+            hand_over(disk, n2, back)  # n1 now has two leases of the image, and one is handed off
+            other.close("moved")
+            back.open("shared", shared, "O_RDWR")
+            back.pwrite("shared", "s" * 4096, 0)
+            back.open("folder", folder, "O_RDONLY")
+            back.open("file", FILE, CREATE)
+            other.call("rmdir", folder)
+            other.open("file", FILE, "O_RDWR")
+            other.posix_lock("file", "w", 0, 1)
+            back.begin("posix_wait", "file", "w", 0, 1)
+            wait_until("the wait", lambda: len(n1.adm("lock", "dump", VOLUME)["ranges"]) >= 2, 60)
+            n1.install(version)
+            n1.reload()
+            other.posix_lock("file", "u", 0, 1)
+            back.finish()
+            assert errno_of(left.pwrite, "disk", "late", 0) == errno.ESTALE
+            back.ofd_lock("moved", "w", 0, 1)  # the revoked handle's lock is still set apart
+            left.close("disk")
+            assert errno_of(other.open, "disk", disk, "O_RDWR") == errno.EBUSY
+            assert (back.nlink("folder"), back.pread("shared", 1, 0)) == (0, "s")
+            for name in ("moved", "shared", "folder"):
+                back.close(name)
+            other.until_done(60, "open", "disk", disk, "O_RDWR")
+            other.until_done(60, "call", "unlink", shared)
+        assert n1.volume()["restarts"] == 0
+    cluster.check_volume()
 
 
 def test_rolling_upgrade_keeps_metrics_and_hooks(start_cluster, tmp_path):

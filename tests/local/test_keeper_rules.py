@@ -99,12 +99,24 @@ def test_interrupted_lock_of_a_writer_takes_the_lease(stoppable):
     stoppable.umount()
 
 
-@pytest.mark.parametrize("scenario", [test_reload.test_open_files_and_directories_stay,
-                                      test_reload.test_views_keep_their_nodes_and_parents,
-                                      test_reload.test_cached_acl_is_still_invalidated,
-                                      test_reload.test_idle_handle_stays_idle], ids=lambda test: test.__name__[5:])
+each_scenario = pytest.mark.parametrize(
+    "scenario", [test_reload.test_open_files_and_directories_stay, test_reload.test_views_keep_their_nodes_and_parents,
+                 test_reload.test_cached_acl_is_still_invalidated, test_reload.test_idle_handle_stays_idle],
+    ids=lambda test: test.__name__[5:])
+
+
+@each_scenario
 def test_what_survives_a_reload_survives_a_crash(kept, monkeypatch, scenario):
     monkeypatch.setattr(test_reload, "reload", lambda mnt: (kept.crash(), kept.crash()))
+    scenario(kept.mnt)
+    kept.umount()
+
+
+@each_scenario
+def test_reload_and_crash_continue_each_other(kept, monkeypatch, scenario):
+    """The crash finds the rows that the first reload has loaded, and the second reload saves what it has restored."""
+    reload = test_reload.reload
+    monkeypatch.setattr(test_reload, "reload", lambda mnt: (reload(mnt), kept.crash(), reload(mnt)))
     scenario(kept.mnt)
     kept.umount()
 

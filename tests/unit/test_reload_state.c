@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "fs/reload/state.h"
+#include "lib/state.h"
 
 struct row {
 	uint64_t id;

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The saved state of a mount: tables of fixed-size rows in a memory file.
+ * The saved state that a reload passes to another program: tables of fixed-size rows in a memory file.
  *
  * Each table begins with its name and the names and sizes of its columns, so another version can read it.  A column that
  * the file lacks reads as zero.  A table, a column or the end of a column that the reader does not know is an error,
  * unless it holds only zeros.  A new field must therefore mean the old behavior when it is zero, and a column may only
  * grow at its end.  A column is named after its member: if you rename the member, keep the name with CSV_COLUMN_AS().
  */
-#ifndef CSV_RELOAD_STATE_H
-#define CSV_RELOAD_STATE_H
+#ifndef CSV_LIB_STATE_H
+#define CSV_LIB_STATE_H
 
 #include <stdbool.h>
 #include <stddef.h>

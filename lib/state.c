@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The file is MAGIC and then sections.  A section is a header, its columns and its rows, each padded to 8 bytes. */
-#include "fs/reload/state.h"
+#include "lib/state.h"
 
 #include <errno.h>
 #include <stdbool.h>
