@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * How csvadm asks a daemon to replace its program (docs/internals/RELOAD.md).
+ * How csvadm asks a daemon to replace its program (docs/internals/SURVIVE.md).
  *
  * Each daemon listens on RUN_DIR/reload/NAME, where NAME is "csvlockd" or the device number of a mount.  A connection
  * carries one request and one answer.  The new program sends that answer, so both records must keep their layout.

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Memory that survives a crash of csvfs: named regions of one memory file, which the keeper holds open
- * (docs/internals/RESTART.md).  The successor runs the same program, so a region needs no version.  It is mapped at another
+ * (docs/internals/SURVIVE.md).  The successor runs the same program, so a region needs no version.  It is mapped at another
  * address there, so it must hold no pointers.
  *
  * A process can die between any two instructions.  Write new content first, and then publish it with one atomic store

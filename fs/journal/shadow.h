@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * The journal's shadow: a copy in shared memory of every block that an operation has changed and that is not home yet.
- * It lets a successor continue after a crash of the process (C1, docs/internals/SHADOWS.md).  shadow.c keeps it, and
+ * It lets a successor continue after a crash of the process (C1, docs/internals/SURVIVE.md).  shadow.c keeps it, and
  * inherit.c writes a predecessor's shadow to the LUN.  Without shared memory there is none, and these calls do nothing.
  */
 #ifndef CSV_JOURNAL_SHADOW_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The start of a successor after a crash (docs/internals/RESTART.md).  The dead process has ended, and this one has a
+ * The start of a successor after a crash (docs/internals/SURVIVE.md).  The dead process has ended, and this one has a
  * keeper of its own.  It can die at any step, because the shared memory stays true throughout.
  *
  *	1. Tell csvlockd.  Open the LUN, check the slot, end the dead process's I/O, and commit the journal's tail.

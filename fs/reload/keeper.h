@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * The keeper: a child of csvfs that holds the mount's descriptors, and becomes the successor if csvfs dies
- * (docs/internals/RESTART.md).  keeper.c is its program, and keeping.c is the side of csvfs.
+ * (docs/internals/SURVIVE.md).  keeper.c is its program, and keeping.c is the side of csvfs.
  */
 #ifndef CSV_RELOAD_KEEPER_H
 #define CSV_RELOAD_KEEPER_H

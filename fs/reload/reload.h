@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Continues a mount in another program (docs/internals/RELOAD.md) or after a crash (docs/internals/RESTART.md).
+ * Continues a mount in another program or after a crash (docs/internals/SURVIVE.md).
  *
  *	control.c  takes csvadm's request, and gives the new program a trial run
  *	pause.c    brings the mount to rest, saves it, and executes the new program
