@@ -55,7 +55,7 @@ DLM_SRC     := $(filter-out lockd/dlm/csv-%.c,$(call src,lockd/dlm))
 MIGRATE_SRC := $(call src,migrate/source migrate/target migrate/qemu)
 LIBVIRT_SRC := $(call src,migrate/libvirt)
 CORE_SRC    := $(call src,fs/disk fs/journal fs/meta fs/data)
-FSD_SRC     := $(filter-out fs/main.c,$(call src,fs fs/lock fs/lease fs/handoff fs/fuse fs/view fs/ctl fs/reload))
+FSD_SRC     := $(filter-out fs/main.c,$(call src,fs fs/lock fs/lease fs/handoff fs/fuse fs/view fs/ctl fs/survive))
 CSVADM_SRC  := $(filter-out tools/csvadm/main.c,$(call src,tools/csvadm tools/csvadm/cmd tools/csvadm/lun tools/csvadm/vm tools/csvadm/vhd tools/csvadm/setup tools/csvadm/doctor tools/csvadm/watch tools/check tools/repair))
 
 LIB_A     := $(BUILD)/libcsv.a

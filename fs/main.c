@@ -19,7 +19,7 @@
 #include <unistd.h>
 
 #include "fs/opts.h"
-#include "fs/reload/reload.h"
+#include "fs/survive/reload.h"
 #include "fs/stats_server.h"
 #include "lib/bug.h"
 #include "lib/farewell.h"

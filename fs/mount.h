@@ -218,7 +218,7 @@ enum csv_err csv_mount_open(struct csv_mount *m, const struct csv_mount_opts *op
 enum csv_err csv_mount_resume(struct csv_mount *m, const struct csv_mount_opts *opts, int host_lock,
 			      enum csv_err (*rejoin)(struct csv_mount *m, void *arg, struct csv_why *why), void *arg,
 			      struct csv_why *why);
-/* For rejoin(): registers the key again, unless the slot is fenced, and guards the device (fs/reload/mount.c). */
+/* For rejoin(): registers the key again, unless the slot is fenced, and guards the device (fs/survive/mount.c). */
 enum csv_err csv_mount_resume_key(struct csv_mount *m, uint64_t key, struct csv_why *why);
 /* What a mount with lock=local has on a LUN (fs/ctl/local.c).  A key of 0: it is on a file. */
 struct csv_local_claim {
@@ -259,7 +259,7 @@ void csv_mount_forget(struct csv_mount *m);
 /* False: csvlockd has begun this mount, and somebody has given it up since. */
 bool csv_mount_still_wanted(const struct csv_mount *m);
 
-/* The keeper (fs/reload/keeper.h).  Any thread; without a keeper these do nothing. */
+/* The keeper (fs/survive/keeper.h).  Any thread; without a keeper these do nothing. */
 void csv_keeper_update(struct csv_mount *m);	  /* the flags have changed, or INIT has come */
 void csv_keeper_update_sync(struct csv_mount *m); /* m->sync_listener has changed */
 void csv_keeper_dismiss(void);			  /* from now on a crash ends the mount */

@@ -28,7 +28,7 @@
 #include "fs/lock/brl.h"
 #include "fs/lock/cache.h"
 #include "fs/lock/opendir.h"
-#include "fs/reload/reload.h"
+#include "fs/survive/reload.h"
 #include "fs/view/view.h"
 #include "lib/log.h"
 #include "lib/thread.h"

@@ -12,7 +12,7 @@
 
 #include "fs/fuse/rx.h"
 #include "fs/fuse/sync.h"
-#include "fs/reload/parts.h"
+#include "fs/survive/parts.h"
 #include "lib/bug.h"
 #include "lib/reload.h"
 

@@ -27,7 +27,7 @@
 #include "fs/lock/brl.h"
 #include "fs/lock/survive.h"
 #include "fs/lock/volume.h"
-#include "fs/reload/keeper.h"
+#include "fs/survive/keeper.h"
 #include "lib/bug.h"
 
 #define REST_NS 2000000000u /* for steps 1 to 4 */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* What the files of fs/reload share. */
+/* What the files of fs/survive share. */
 #ifndef CSV_RELOAD_PARTS_H
 #define CSV_RELOAD_PARTS_H
 
@@ -7,7 +7,7 @@
 #include <sys/types.h>
 
 #include "fs/fuse/ops.h"
-#include "fs/reload/reload.h"
+#include "fs/survive/reload.h"
 #include "lib/log.h"
 #include "lib/state.h"
 
@@ -88,7 +88,7 @@ void reload_finish(struct csv_reload *r);
 /* The same after a crash. */
 void crash_finish(struct csv_reload *r);
 
-/* ---- crash_files.c ---- */
+/* ---- files.c ---- */
 /* What is held from files_restore() to files_settle(). */
 struct restored_files {
 	struct csv_mount *m;

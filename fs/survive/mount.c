@@ -12,7 +12,7 @@
 #include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
 #include "fs/opts.h"
-#include "fs/reload/parts.h"
+#include "fs/survive/parts.h"
 #include "lib/bug.h"
 
 #define ROW struct reload_head

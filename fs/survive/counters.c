@@ -2,7 +2,7 @@
 /* Saves and restores what csvadm status, top and metrics count, so that no counter starts again. */
 #include "fs/data/data_int.h"
 #include "fs/lock/cache_int.h"
-#include "fs/reload/parts.h"
+#include "fs/survive/parts.h"
 
 #define ROW struct csv_stats
 CSV_TABLE(stats, CSV_COLUMN(started_ns), CSV_COLUMN(other), CSV_COLUMN(fence), CSV_COLUMN(replay),

@@ -2,7 +2,7 @@
 /* Brings the views to rest for a reload.  As in a handoff, the old program flushes their tables. */
 #include <stdlib.h>
 
-#include "fs/reload/parts.h"
+#include "fs/survive/parts.h"
 #include "fs/view/view_int.h"
 #include "lib/bug.h"
 

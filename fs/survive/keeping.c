@@ -16,7 +16,7 @@
 #include "fs/ctl/restart.h"
 #include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
-#include "fs/reload/keeper.h"
+#include "fs/survive/keeper.h"
 #include "lib/bug.h"
 #include "lib/shm.h"
 #include "lib/shm_rows.h"

@@ -25,7 +25,7 @@
 #include "fs/fuse/sync.h"
 #include "fs/lock/survive.h"
 #include "fs/lock/volume.h"
-#include "fs/reload/keeper.h"
+#include "fs/survive/keeper.h"
 #include "lib/bug.h"
 #include "lib/reload.h"
 

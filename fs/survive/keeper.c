@@ -4,7 +4,7 @@
  * It has one thread, and sleeps until csvfs has ended.  Then it starts the next keeper, and only after that takes the
  * name csvfs.  So the descriptors always have a holder that `pkill csvfs` does not find.
  */
-#include "fs/reload/keeper.h"
+#include "fs/survive/keeper.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -6,7 +6,7 @@
 #ifndef CSV_RELOAD_KEEPER_H
 #define CSV_RELOAD_KEEPER_H
 
-#include "fs/reload/parts.h"
+#include "fs/survive/parts.h"
 
 #define KEEPER_NAME "csv-keeper"
 #define KEEPER_VARIABLE "CSV_KEEPER" /* a struct keeper_orders, as numbers */

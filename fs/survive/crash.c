@@ -22,7 +22,7 @@
 #include "fs/fuse/repeat.h"
 #include "fs/fuse/sync.h"
 #include "fs/lock/kernel.h"
-#include "fs/reload/keeper.h"
+#include "fs/survive/keeper.h"
 #include "lib/bug.h"
 #include "lib/reload.h"
 

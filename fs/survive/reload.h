@@ -7,7 +7,7 @@
  *	resume.c   restores it there, or falls back to the old program
  *	keeper.c   the process that outlives csvfs; keeping.c starts it
  *	crash.c    restores the mount after a crash
- *	crash_files.c  saves and restores the open files, for both
+ *	files.c    saves and restores the open files, for both
  */
 #ifndef CSV_RELOAD_H
 #define CSV_RELOAD_H

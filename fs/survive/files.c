@@ -15,7 +15,7 @@
 #include "fs/lease/lease_rows.h"
 #include "fs/lease/vm.h"
 #include "fs/lock/survive.h"
-#include "fs/reload/parts.h"
+#include "fs/survive/parts.h"
 #include "fs/view/view_int.h"
 #include "lib/bug.h"
 #include "lib/lock_use.h"
