@@ -29,7 +29,7 @@
 #include "fs/lock/opendir.h"
 #include "fs/ops/ahead.h"
 #include "fs/ops/readahead.h"
-#include "fs/reload/reload.h"
+#include "fs/survive/reload.h"
 #include "fs/request/idle.h"
 #include "fs/view/view.h"
 #include "lib/log.h"

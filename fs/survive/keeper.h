@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * The keeper: a child of csvfs that holds the mount's descriptors, and becomes the successor if csvfs dies
- * (docs/internals/RESTART.md).  keeper.c is its program, and keeping.c is the side of csvfs.
+ * (docs/internals/SURVIVE.md).  keeper.c is its program, and keeping.c is the side of csvfs.
  */
 #ifndef CSV_RELOAD_KEEPER_H
 #define CSV_RELOAD_KEEPER_H
 
-#include "fs/reload/parts.h"
+#include "fs/survive/parts.h"
 
 #define KEEPER_NAME "csv-keeper"
 #define KEEPER_VARIABLE "CSV_KEEPER" /* a struct keeper_orders, as numbers */
