@@ -8,6 +8,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "lib/clock.h"
 #include "lib/invariant.h"
 #include "lib/log.h"
 #include "lib/shm_rows.h"
@@ -294,17 +295,9 @@ void csv_handle_with(struct csv_handles *t, struct csv_handle *h, void (*fn)(voi
 	pthread_mutex_unlock(&t->lock);
 }
 
-static uint64_t clock_ns(clockid_t clock)
-{
-	struct timespec ts;
-
-	clock_gettime(clock, &ts);
-	return (uint64_t)ts.tv_sec * 1000000000u + (uint64_t)ts.tv_nsec;
-}
-
 uint64_t csv_handle_wall_ns(uint64_t mono_ns)
 {
-	return clock_ns(CLOCK_REALTIME) - (clock_ns(CLOCK_MONOTONIC) - mono_ns);
+	return csv_clock_ns(CLOCK_REALTIME) - (csv_mono_ns() - mono_ns);
 }
 
 void csv_handle_note_flush(struct csv_handle *h)

@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "fs/lease/vm.h"
+#include "lib/clock.h"
 #include "lib/openpath.h"
 #include "lib/program.h"
 
@@ -19,14 +19,6 @@ struct csv_disk_stats {
 	struct csv_stats_disk record;
 };
 
-uint64_t csv_stats_now_ns(void)
-{
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * 1000000000u + (uint64_t)ts.tv_nsec;
-}
-
 static struct csv_disk_stats *disk_at(struct csv_list *pos)
 {
 	return csv_list_entry(pos, struct csv_disk_stats, link);
@@ -34,7 +26,7 @@ static struct csv_disk_stats *disk_at(struct csv_list *pos)
 
 void csv_stats_init(struct csv_stats *s)
 {
-	*s = (struct csv_stats){ .started_ns = csv_stats_now_ns() };
+	*s = (struct csv_stats){ .started_ns = csv_mono_ns() };
 	pthread_mutex_init(&s->lock, NULL);
 	csv_list_init(&s->open);
 	csv_list_init(&s->closed);
@@ -62,7 +54,7 @@ void csv_io_begin(struct csv_io_timer *t, struct csv_stats *s, struct csv_stats_
 	struct csv_io_counters *disk = atomic_load_explicit(&u->io, memory_order_acquire);
 
 	t->io = &(disk ? disk : s->other)[op];
-	t->started_ns = csv_stats_now_ns();
+	t->started_ns = csv_mono_ns();
 	csv_counter_add(&t->io->started, 1);
 }
 
@@ -71,7 +63,7 @@ void csv_io_end(struct csv_io_timer *t, bool failed)
 	if (!t->io)
 		return;
 	csv_counter_add(failed ? &t->io->errors : &t->io->bytes, failed ? 1 : t->bytes);
-	csv_histogram_add(&t->io->latency, csv_stats_now_ns() - t->started_ns);
+	csv_histogram_add(&t->io->latency, csv_mono_ns() - t->started_ns);
 	t->io = NULL;
 }
 
@@ -104,7 +96,7 @@ static struct csv_disk_stats *open_disk(struct csv_stats *s, const char *vm, uin
 			return NULL;
 		csv_list_init(&d->users);
 		d->record.ino = ino;
-		d->record.started_ns = csv_stats_now_ns();
+		d->record.started_ns = csv_mono_ns();
 		snprintf(d->record.vm, sizeof(d->record.vm), "%s", vm);
 	}
 	csv_list_push_back(&s->open, &d->link);
@@ -162,7 +154,7 @@ void csv_stats_close(struct csv_stats *s, struct csv_stats_user *u)
 	pthread_mutex_lock(&s->lock);
 	csv_list_del(&u->link);
 	if (!--d->record.open) {
-		d->closed_ns = csv_stats_now_ns();
+		d->closed_ns = csv_mono_ns();
 		csv_list_del(&d->link);
 		csv_list_push_back(&s->closed, &d->link);
 		if (++s->nclosed > CSV_STATS_CLOSED_MAX)
@@ -278,7 +270,7 @@ struct csv_stats_disk *csv_stats_read(struct csv_stats *s, const char *mount, st
 		free(r.pids);
 		return NULL;
 	}
-	volume->now_ns = csv_stats_now_ns();
+	volume->now_ns = csv_mono_ns();
 	read_list(&r, &s->open);
 	read_list(&r, &s->closed);
 	csv_io_merge(volume->io, s->forgotten);

@@ -10,6 +10,7 @@
 
 #include <pthread.h>
 
+#include "lib/clock.h"
 #include "lib/list.h"
 #include "lib/stats.h"
 
@@ -46,7 +47,6 @@ struct csv_io_timer {
 	uint64_t bytes; /* what it has transferred; its owner sets this before csv_io_end() */
 };
 
-uint64_t csv_stats_now_ns(void); /* CLOCK_MONOTONIC */
 void csv_stats_init(struct csv_stats *s);
 void csv_stats_destroy(struct csv_stats *s);
 

@@ -54,7 +54,7 @@ static void run_count(struct csv_work *work)
 /* Counting reads the LUN, so a worker does it. If that takes too long, the answer has the previous figure. */
 static void count_free(struct csv_stats_server *s)
 {
-	struct timespec until = csv_mono_timespec(csv_stats_now_ns() + COUNT_NS);
+	struct timespec until = csv_mono_timespec(csv_mono_ns() + COUNT_NS);
 
 	pthread_mutex_lock(&s->lock);
 	if (!s->counting && csv_fs_state(&s->m->fs) == CSV_OK) {

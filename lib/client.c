@@ -12,10 +12,10 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "csv/timeouts.h"
+#include "lib/clock.h"
 #include "lib/proto.h"
 
 struct csv_client {
@@ -26,14 +26,6 @@ struct csv_client {
 	struct csv_client_events ev;
 	_Atomic uint64_t sent;
 };
-
-static int64_t now_ms(void)
-{
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return ts.tv_sec * 1000ll + ts.tv_nsec / 1000000;
-}
 
 /* The socket's path: argument, else CSV_RUN_DIR, else /run/csvfs. */
 static enum csv_err socket_address(const char *run_dir, struct sockaddr_un *sa, struct csv_why *why)
@@ -80,7 +72,7 @@ static enum csv_err receive(struct csv_client *c, struct csv_msg *msg, int64_t d
 {
 	for (;;) {
 		struct pollfd p = { .fd = c->fd, .events = POLLIN };
-		int64_t left = deadline < 0 ? -1 : deadline - now_ms();
+		int64_t left = deadline < 0 ? -1 : deadline - (int64_t)csv_mono_ms();
 		ssize_t n;
 
 		if (deadline >= 0 && left < 0)
@@ -112,7 +104,7 @@ static enum csv_err greet(struct csv_client *c, const struct csv_msg_hello *hell
 	msg.hello.version = version;
 	err = csv_client_send(c, &msg);
 	if (!err)
-		err = receive(c, &msg, now_ms() + timeout_ms);
+		err = receive(c, &msg, (int64_t)csv_mono_ms() + timeout_ms);
 	if (err)
 		return csv_fail(why, err, "see csvlockd's log", "csvlockd did not answer: %s", csv_err_text(err));
 	if (msg.type == CSV_MSG_ERROR && msg.err && msg.err < CSV_ERR_COUNT) {
@@ -247,7 +239,7 @@ enum csv_err csv_client_send(struct csv_client *c, const struct csv_msg *msg)
 enum csv_err csv_client_call(struct csv_client *c, struct csv_msg *req, int timeout_ms,
 			     void (*fn)(void *arg, const struct csv_msg *msg), void *arg, struct csv_why *why)
 {
-	int64_t deadline = now_ms() + timeout_ms;
+	int64_t deadline = (int64_t)csv_mono_ms() + timeout_ms;
 	struct csv_msg msg;
 	enum csv_err err;
 

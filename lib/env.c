@@ -4,14 +4,12 @@
 #include <sys/random.h>
 #include <time.h>
 
+#include "lib/clock.h"
 #include "lib/env.h"
 
 static uint64_t system_mono_ns(struct csv_env *env)
 {
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * 1000000000ull + (uint64_t)ts.tv_nsec;
+	return csv_mono_ns();
 }
 
 static void system_wall(struct csv_env *env, int64_t *sec, uint32_t *nsec)

@@ -16,7 +16,7 @@
 #include <sys/epoll.h>
 #include <unistd.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/log.h"
 #include "lib/thread.h"
 
@@ -223,7 +223,7 @@ static void watch(struct loop *l)
 	l->watch_wanted = false;
 	l->watched = true;
 	while (l->leader && !l->over && idle < WATCH_IDLE) {
-		struct timespec until = csv_mono_timespec(csv_env_system()->mono_ns(NULL) + WATCH_NS);
+		struct timespec until = csv_mono_after(WATCH_NS);
 		uint64_t steps = l->steps;
 
 		if (pthread_cond_timedwait(&l->needed, &l->lock, &until) != ETIMEDOUT || l->steps != steps)

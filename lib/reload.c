@@ -17,7 +17,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/host.h"
 #include "lib/log.h"
 
@@ -114,7 +114,7 @@ static enum csv_err exchange(int fd, const struct csv_reload_request *request, i
 
 uint64_t csv_reload_deadline(int timeout_ms)
 {
-	return csv_env_system()->mono_ns(csv_env_system()) + (uint64_t)timeout_ms * 1000000;
+	return csv_mono_ns() + (uint64_t)timeout_ms * 1000000;
 }
 
 bool csv_reload_pause(uint64_t deadline)

@@ -15,7 +15,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 
 #define ISCSI_PORT "3260"
 #define BACKLOG 64
@@ -203,18 +203,13 @@ bool csv_tcp_send(int fd, const void *data, size_t size)
 	return send(fd, data, size, MSG_NOSIGNAL | MSG_DONTWAIT) == (ssize_t)size;
 }
 
-static uint64_t now_ms(void)
-{
-	return csv_env_system()->mono_ns(NULL) / 1000000;
-}
-
 bool csv_tcp_receive(int fd, void *data, size_t size, unsigned ms)
 {
-	uint64_t until = now_ms() + ms;
+	uint64_t until = csv_mono_ms() + ms;
 
 	for (size_t got = 0; got < size;) {
 		struct pollfd p = { .fd = fd, .events = POLLIN };
-		uint64_t now = now_ms();
+		uint64_t now = csv_mono_ms();
 		ssize_t n;
 
 		if (poll(&p, 1, now < until ? (int)(until - now) : 0) == 0) {

@@ -71,11 +71,6 @@ void csv_cond_init_mono(pthread_cond_t *cond)
 	pthread_condattr_destroy(&attr);
 }
 
-struct timespec csv_mono_timespec(uint64_t ns)
-{
-	return (struct timespec){ .tv_sec = (time_t)(ns / 1000000000u), .tv_nsec = (long)(ns % 1000000000u) };
-}
-
 void csv_flag_init(struct csv_flag *f)
 {
 	pthread_mutex_init(&f->mutex, NULL);

@@ -6,6 +6,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "lib/clock.h"
+
 /*
  * Starts a thread with all signals blocked: signals are the program's, and a write to
  * a socket whose other end is gone (SIGPIPE) must not kill it.  Returns 0 or an errno.
@@ -30,8 +32,7 @@ void csv_flag_raise(struct csv_flag *f);
 /* until_ns: of CLOCK_MONOTONIC; UINT64_MAX: as long as it takes. False: it is not up by then. */
 bool csv_flag_wait(struct csv_flag *f, uint64_t until_ns);
 
-/* A condition whose pthread_cond_timedwait() goes by CLOCK_MONOTONIC, and such a point of time. */
+/* A condition whose pthread_cond_timedwait() goes by CLOCK_MONOTONIC. */
 void csv_cond_init_mono(pthread_cond_t *cond);
-struct timespec csv_mono_timespec(uint64_t ns);
 
 #endif

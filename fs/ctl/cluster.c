@@ -35,6 +35,7 @@
 #include "fs/lock/cache.h"
 #include "fs/lease/lease.h"
 #include "fs/lock/volume.h"
+#include "lib/clock.h"
 #include "lib/ha_marks.h"
 #include "lib/log.h"
 
@@ -441,7 +442,7 @@ static enum csv_err join_refused(struct csv_link *l, enum csv_err err, struct cs
 	struct timespec ts;
 
 	/* That nothing can be sent any more is known at once; what csvlockd has said is heard before its end. */
-	csv_link_deadline(&ts, REFUSAL_MS);
+	ts = csv_mono_after(REFUSAL_MS * CSV_NS_PER_MS);
 	pthread_mutex_lock(&l->lock);
 	while (err == CSV_NOTCONN && !l->lost && !pthread_cond_timedwait(&l->wake, &l->lock, &ts))
 		;

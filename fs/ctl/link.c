@@ -12,21 +12,11 @@
 #include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/vm.h"
+#include "lib/clock.h"
 #include "lib/log.h"
 #include "lib/proto.h"
 #include "lib/hello.h"
 #include "lib/shm.h"
-
-void csv_link_deadline(struct timespec *ts, unsigned ms)
-{
-	clock_gettime(CLOCK_MONOTONIC, ts);
-	ts->tv_sec += ms / 1000;
-	ts->tv_nsec += (long)(ms % 1000) * 1000000;
-	if (ts->tv_nsec >= 1000000000) {
-		ts->tv_nsec -= 1000000000;
-		ts->tv_sec++;
-	}
-}
 
 /* ---- records from csvlockd -------------------------------------------------------------- */
 
@@ -278,7 +268,7 @@ enum csv_err csv_link_call(struct csv_link *l, struct csv_msg *msg, unsigned tim
 	struct timespec ts;
 	enum csv_err err;
 
-	csv_link_deadline(&ts, timeout_ms + l->welcome.detect_ms);
+	ts = csv_mono_after((timeout_ms + l->welcome.detect_ms) * CSV_NS_PER_MS);
 	pthread_mutex_lock(&l->lock);
 	msg->seq = c.seq = ++l->seq;
 	csv_list_push_back(&l->calls, &c.link);
@@ -313,7 +303,7 @@ enum csv_err csv_link_wait_view(struct csv_link *l, bool (*fn)(const struct csv_
 	enum csv_err err = CSV_OK;
 	struct timespec ts;
 
-	csv_link_deadline(&ts, timeout_ms + l->welcome.detect_ms);
+	ts = csv_mono_after((timeout_ms + l->welcome.detect_ms) * CSV_NS_PER_MS);
 	pthread_mutex_lock(&l->lock);
 	while (!err && !(l->viewed && fn(&l->view, arg))) {
 		err = unheard(l);

@@ -127,8 +127,6 @@ void csv_link_hello(const struct csv_mount *m, struct csv_msg_hello *h);
 enum csv_err csv_link_start(struct csv_link *l); /* from now on records are read */
 
 void csv_link_adopt(struct csv_link *l); /* in the adopter */
-/* ms from now, for a wait on csv_link.wake. */
-void csv_link_deadline(struct timespec *ts, unsigned ms);
 
 /* The mount takes part in handoffs from now on / no more (NULL). */
 void csv_link_handoffs(struct csv_link *l, struct csv_handoffs *hs);

@@ -6,6 +6,7 @@
 
 #include "fs/ctl/link.h"
 #include "fs/meta/alloc.h"
+#include "lib/clock.h"
 #include "lib/log.h"
 
 /* How long the first answer to STATUS waits for the free blocks to be counted. */
@@ -51,7 +52,7 @@ static void count_free(struct csv_link *l)
 		l->counting = true;
 		csv_workq_add(l->adopter, &job_new(l, run_count)->work);
 	}
-	csv_link_deadline(&ts, COUNT_MS);
+	ts = csv_mono_after(COUNT_MS * CSV_NS_PER_MS);
 	while (l->counting && !pthread_cond_timedwait(&l->wake, &l->lock, &ts))
 		;
 }

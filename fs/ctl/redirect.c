@@ -49,7 +49,7 @@ static unsigned portals(void *arg, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_
 static void report(void *arg, const char *client, const char *portal)
 {
 	struct csv_redirect *r = arg;
-	uint64_t now_s = csv_stats_now_ns() / 1000000000;
+	uint64_t now_s = csv_mono_ns() / 1000000000;
 
 	if (portal) {
 		csv_info("relaying I/O from %s to the portal %s", client, portal);

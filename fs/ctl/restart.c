@@ -71,7 +71,7 @@ static void *watch_opening(void *arg)
 {
 	bool restarting = true;
 
-	while (restarting && csv_stats_now_ns() < restart.until_ns) {
+	while (restarting && csv_mono_ns() < restart.until_ns) {
 		poll(NULL, 0, OPENING_TICK_MS);
 		pthread_mutex_lock(&restart.lock);
 		restarting = restart.extend != NULL;

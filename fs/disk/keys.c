@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/clock.h"
 #include "lib/crc32c.h"
 #include "lib/host.h"
 #include "lib/thread.h"
@@ -135,8 +136,7 @@ static enum csv_err verify(struct csv_bdev *dev, uint64_t own, bool (*which)(uin
 
 void csv_keys_await_writes(const struct csv_bdev *dev, unsigned wait_ms)
 {
-	struct timespec until =
-	    csv_mono_timespec(csv_env_system()->mono_ns(NULL) + csv_bdev_fence_wait(dev, wait_ms) * 1000000ull);
+	struct timespec until = csv_mono_after(csv_bdev_fence_wait(dev, wait_ms) * 1000000ull);
 
 	while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL) == EINTR)
 		;

@@ -140,19 +140,18 @@ static void serve_alone(struct fuse_session *se, struct fuse_slot *slot, uint64_
 	slot_history(slot)->alone = true;
 	slot_history(slot)->had_turn = true;
 	rx_serve(se, slot);
-	while (in.opcode != FUSE_SETLKW && wire_is_awaited(fuse_session_fd(se), in.unique) &&
-	       csv_stats_now_ns() < until_ns)
+	while (in.opcode != FUSE_SETLKW && wire_is_awaited(fuse_session_fd(se), in.unique) && csv_mono_ns() < until_ns)
 		usleep(LOOK_US);
 	slot_history(slot)->alone = false;
 }
 
 unsigned repeats_serve(struct repeats *f)
 {
-	uint64_t until_ns = f->after_fault ? csv_stats_now_ns() + ALL_ALONE_NS : 0;
+	uint64_t until_ns = f->after_fault ? csv_mono_ns() + ALL_ALONE_NS : 0;
 	unsigned failed = 0;
 
 	for (size_t i = 0; i < f->count; i++) {
-		uint64_t now_ns = csv_stats_now_ns();
+		uint64_t now_ns = csv_mono_ns();
 
 		wire_repeat_interrupt(f->fuse, slot_message(f->slot[i])->unique);
 		if (must_fail(f->slot[i])) {

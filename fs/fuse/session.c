@@ -197,7 +197,7 @@ static void *tick(void *arg)
 {
 	struct ticker *t = arg;
 
-	while (!csv_flag_wait(&t->stop, csv_env_system()->mono_ns(NULL) + TICK_MS * 1000000ull)) {
+	while (!csv_flag_wait(&t->stop, csv_mono_ns() + TICK_MS * 1000000ull)) {
 		times_tick(t->m);
 		view_tick(t->m);
 		freq_tick(t->m);

@@ -195,7 +195,7 @@ bool csv_gate_set_until(struct csv_gates *g, uint64_t ino, enum csv_gate_mode mo
 	struct timespec until;
 
 	left = left < CSV_HANDOFF_MS * 1000000ull ? left : CSV_HANDOFF_MS * 1000000ull;
-	until = csv_mono_timespec(csv_env_system()->mono_ns(NULL) + left);
+	until = csv_mono_after(left);
 	if (pthread_rwlock_clockwrlock(&g->io, CLOCK_MONOTONIC, &until))
 		return false;
 	set(g, ino, mode);

@@ -680,8 +680,7 @@ static void *thread(void *arg)
 				continue;
 		}
 		if (is_idle(hs)) {
-			clock_gettime(CLOCK_MONOTONIC, &ts);
-			ts.tv_sec++;
+			ts = csv_mono_after(CSV_NS_PER_S);
 			pthread_cond_timedwait(&hs->wake, &hs->mutex, &ts);
 		}
 		hs->working = true;

@@ -18,6 +18,7 @@
 #include "fs/disk/witness.h"
 #include "fs/journal/shadow.h"
 #include "lib/bug.h"
+#include "lib/clock.h"
 
 /* Blocks of one batch of home writes. */
 #define HOME_BATCH 512u
@@ -361,8 +362,7 @@ void *csv_home_main(void *arg)
 		pthread_mutex_lock(&j->mutex);
 		due = home_due(j);
 		if (!due && !j->stop) {
-			clock_gettime(CLOCK_MONOTONIC, &ts);
-			ts.tv_sec += 1;
+			ts = csv_mono_after(CSV_NS_PER_S);
 			pthread_cond_timedwait(&j->home_wake, &j->mutex, &ts);
 			due = home_due(j);
 		}

@@ -20,6 +20,7 @@
 
 #include "fs/disk/witness.h"
 #include "fs/journal/shadow.h"
+#include "lib/clock.h"
 
 #define LARGE_BLOCKS 64u
 
@@ -276,10 +277,7 @@ static bool wait_for_work(struct csv_journal *j)
 	} else {
 		due = now + (j->interval_ms ? j->interval_ms : CSV_JOURNAL_INTERVAL_MS) * 1000000ull;
 	}
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	due = (uint64_t)ts.tv_sec * 1000000000u + (uint64_t)ts.tv_nsec + (due - now);
-	ts.tv_sec = (time_t)(due / 1000000000u);
-	ts.tv_nsec = (long)(due % 1000000000u);
+	ts = csv_mono_after(due - now);
 	pthread_cond_timedwait(&j->wake, &j->mutex, &ts);
 	return false;
 }

@@ -9,6 +9,7 @@
 
 #include "fs/journal/shadow.h"
 #include "lib/bug.h"
+#include "lib/clock.h"
 
 /* A buffer as it was before this operation first changed it. */
 struct csv_pre {
@@ -59,8 +60,7 @@ static void wait_resumed(struct csv_journal *j)
 
 	pthread_mutex_lock(&j->mutex);
 	if (j->quiet) {
-		clock_gettime(CLOCK_MONOTONIC, &ts);
-		ts.tv_sec += 1; /* a withdrawal is not told here */
+		ts = csv_mono_after(CSV_NS_PER_S); /* a withdrawal is not told here */
 		pthread_cond_timedwait(&j->wake, &j->mutex, &ts);
 	}
 	pthread_mutex_unlock(&j->mutex);

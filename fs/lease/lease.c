@@ -21,6 +21,7 @@
 
 #include "fs/lease/lease_int.h"
 #include "fs/lock/volume.h"
+#include "lib/clock.h"
 #include "lib/thread.h"
 
 #define RETRY_MS 50
@@ -147,10 +148,7 @@ static void *retry_thread(void *arg)
 			pthread_cond_wait(&ls->wake, &ls->mutex);
 			continue;
 		}
-		clock_gettime(CLOCK_MONOTONIC, &ts);
-		ts.tv_nsec += RETRY_MS * 1000000l;
-		ts.tv_sec += ts.tv_nsec / 1000000000l;
-		ts.tv_nsec %= 1000000000l;
+		ts = csv_mono_after(RETRY_MS * CSV_NS_PER_MS);
 		pthread_cond_timedwait(&ls->wake, &ls->mutex, &ts);
 		wake_all(&ls->retries);
 	}

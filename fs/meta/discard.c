@@ -16,6 +16,7 @@
 
 #include "fs/meta/alloc_priv.h"
 #include "lib/bug.h"
+#include "lib/clock.h"
 #include "lib/shm.h"
 #include "lib/thread.h"
 
@@ -336,7 +337,7 @@ void csv_discard_wait_ag(struct csv_fs *fs, uint32_t ag)
 void csv_discard_settle(struct csv_fs *fs)
 {
 	struct csv_alloc *a = fs->alloc;
-	struct timespec ts = csv_mono_timespec(csv_env_system()->mono_ns(csv_env_system()) + SETTLE_NS);
+	struct timespec ts = csv_mono_after(SETTLE_NS);
 	uint64_t upto;
 
 	pthread_mutex_lock(&a->mutex);
@@ -353,10 +354,8 @@ void csv_discard_settle(struct csv_fs *fs)
 void csv_discard_end(struct csv_fs *fs)
 {
 	struct csv_alloc *a = fs->alloc;
-	struct timespec ts;
+	struct timespec ts = csv_mono_after(CSV_DISCARD_END_MS * CSV_NS_PER_MS);
 
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	ts.tv_sec += CSV_DISCARD_END_MS / 1000;
 	pthread_mutex_lock(&a->mutex);
 	hurry(a, ANY_AG);
 	while (!csv_list_empty(&a->discards) && !is_off(a)) {

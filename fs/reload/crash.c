@@ -93,7 +93,7 @@ static enum csv_err restore(struct csv_mount *m, struct csv_reload *r, struct cs
 
 void crash_extend_deadline(void)
 {
-	keeper_memory()->deadline_ns = csv_stats_now_ns() + CSV_RESTART_MS * 1000000ull;
+	keeper_memory()->deadline_ns = csv_mono_ns() + CSV_RESTART_MS * 1000000ull;
 }
 
 /* A successor cannot know whether other nodes reach the LUN, unless there are none. */
@@ -121,7 +121,7 @@ static bool is_path_error(enum csv_err err, const struct csv_mount *m)
 /* The mount would have waited for a lost path too.  A new process starts with nothing half open. */
 static void wait_for_path(const struct reload_head *head, struct keeper_memory *k)
 {
-	if (csv_stats_now_ns() > crash_path_deadline(head))
+	if (csv_mono_ns() > crash_path_deadline(head))
 		return;
 	csv_restart_waits_for_lun();
 	k->waits_for_path = true;
@@ -194,5 +194,5 @@ void crash_finish(struct csv_reload *r)
 	csv_state_free(&r->state);
 	keeping_serves();
 	csv_info("volume %s is served again after a pause of %.1f ms", m->sb.name,
-		 (double)(csv_stats_now_ns() - k->paused_ns) / 1e6);
+		 (double)(csv_mono_ns() - k->paused_ns) / 1e6);
 }

@@ -159,7 +159,7 @@ static bool wait_for_end(int process, const struct keeper_memory *k)
 	bool killed = false;
 
 	for (;;) {
-		uint64_t deadline_ns = killed ? 0 : k->deadline_ns, now_ns = csv_stats_now_ns();
+		uint64_t deadline_ns = killed ? 0 : k->deadline_ns, now_ns = csv_mono_ns();
 
 		if (CSV_LIE("KEEPER", "late"))
 			now_ns += CSV_RESTART_MS * 1000000ull;
@@ -185,7 +185,7 @@ static bool is_in_charge(const struct keeper_orders *o, const struct keeper_memo
 
 static void count_crash(struct keeper_memory *k)
 {
-	uint64_t now_ns = csv_stats_now_ns();
+	uint64_t now_ns = csv_mono_ns();
 
 	if (k->serving_ns)
 		k->paused_ns = now_ns;

@@ -104,7 +104,7 @@ static void *watch(void *arg)
 
 	pthread_mutex_lock(&self.lock);
 	for (;;) {
-		uint64_t since_ns = csv_stats_now_ns();
+		uint64_t since_ns = csv_mono_ns();
 		pid_t pid;
 
 		while (!self.wanted || self.dismissed)
@@ -114,7 +114,7 @@ static void *watch(void *arg)
 		if (pid)
 			waitid(P_PID, (id_t)pid, &info, WEXITED | WNOWAIT);
 		if (pid == keeper_memory()->keeper)
-			short_lives = csv_stats_now_ns() - since_ns < SHORT_LIFE_NS ? short_lives + 1 : 0;
+			short_lives = csv_mono_ns() - since_ns < SHORT_LIFE_NS ? short_lives + 1 : 0;
 		if (short_lives > 3 && pid == keeper_memory()->keeper)
 			poll(NULL, 0, RETRY_MS);
 		pthread_mutex_lock(&self.lock);
@@ -267,7 +267,7 @@ void keeping_start(struct csv_mount *m, int token)
 		csv_mount_refresh(m);
 	} else {
 		keeper_memory()->restarts = m->restarts;
-		keeper_memory()->serving_ns = csv_stats_now_ns();
+		keeper_memory()->serving_ns = csv_mono_ns();
 		self.wanted = keeper_memory()->background = !m->opts.foreground;
 		self.orders.role = token ? KEEPER_WAITS_NEW : KEEPER_WAITS;
 		hold(RELOAD_FD_TOKEN, token);
@@ -296,7 +296,7 @@ int keeping_reload(int client, int token, pid_t *keeper)
 	hold(RELOAD_FD_CLIENT, client);
 	hold(RELOAD_FD_TOKEN, token);
 	self.wanted = true;
-	keeper_memory()->deadline_ns = csv_stats_now_ns() + RELOAD_MS * 1000000ull;
+	keeper_memory()->deadline_ns = csv_mono_ns() + RELOAD_MS * 1000000ull;
 	error = replace();
 	*keeper = keeper_memory()->keeper;
 	return error || *keeper ? error : ECANCELED;
@@ -325,7 +325,7 @@ void keeping_reload_failed(void)
 void keeping_serves(void)
 {
 	pthread_mutex_lock(&self.lock);
-	keeper_memory()->serving_ns = csv_stats_now_ns();
+	keeper_memory()->serving_ns = csv_mono_ns();
 	leave_reload();
 	pthread_mutex_unlock(&self.lock);
 }

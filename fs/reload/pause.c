@@ -238,7 +238,7 @@ static enum csv_err wait_for(struct csv_mount *m, bool (*is_done)(struct csv_mou
 {
 	for (; !is_done(m); usleep(LOOK_US)) {
 		TRY(reload_check(m, why));
-		if (csv_stats_now_ns() > until_ns)
+		if (csv_mono_ns() > until_ns)
 			return csv_fail(why, CSV_BUSY, "see csvadm lock list, and run the command again",
 					"a request has not ended within %u s", REST_NS / 1000000000u);
 	}
@@ -267,7 +267,7 @@ static enum csv_err come_to_rest(struct csv_reload *r, uint64_t until_ns, struct
 void reload_replace(struct csv_reload *r, struct csv_why *why)
 {
 	struct csv_mount *m = r->m;
-	uint64_t until_ns = (r->head.paused_ns = csv_stats_now_ns()) + REST_NS;
+	uint64_t until_ns = (r->head.paused_ns = csv_mono_ns()) + REST_NS;
 
 	if (!m->fs.readonly && csv_volume_pin(m->locks, until_ns) != CSV_OK) {
 		csv_fail(why, CSV_BUSY, LATER, "the volume is being frozen or changed");

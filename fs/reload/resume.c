@@ -173,7 +173,7 @@ void reload_finish(struct csv_reload *r)
 	CSV_STOP("RELOAD", "continued");
 	end_old_keeper();
 	keeping_serves();
-	pause_ns = csv_stats_now_ns() - head->paused_ns;
+	pause_ns = csv_mono_ns() - head->paused_ns;
 	if (r->outcome.err)
 		csv_warn("not reloaded: %s", r->outcome.text);
 	else

@@ -191,7 +191,7 @@ static enum csv_err finish_lower(struct ckpt_disk *d)
 static enum csv_err run_paused(struct ckpt_disk *d, enum csv_err (*step)(struct ckpt_disk *d))
 {
 	struct csv_view *v = d->view;
-	uint64_t since_ns = csv_stats_now_ns();
+	uint64_t since_ns = csv_mono_ns();
 	enum csv_err err;
 
 	view_pause(v);

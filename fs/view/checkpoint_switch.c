@@ -240,7 +240,7 @@ static void move_view(struct ckpt_disk *d, struct csv_vhd *(*apply)(struct ckpt_
 
 void ckpt_note_held(struct ckpt_job *job, uint64_t since_ns)
 {
-	job->io->held_us = MAX(job->io->held_us, (csv_stats_now_ns() - since_ns) / 1000);
+	job->io->held_us = MAX(job->io->held_us, (csv_mono_ns() - since_ns) / 1000);
 }
 
 static enum csv_err switch_paused(struct ckpt_disk *disks, unsigned n, enum csv_err (*flush)(struct ckpt_disk *d),
@@ -281,7 +281,7 @@ static enum csv_err switch_barred(struct ckpt_disk *disks, unsigned n, enum csv_
 		TRY(ckpt_report(d, ckpt_check_resting(d)));
 	list_names(&x, disks, n);
 	TRY(view_run(job->m, disks->top, pin_body, &x));
-	since_ns = csv_stats_now_ns();
+	since_ns = csv_mono_ns();
 	for (struct ckpt_disk *d = disks; d < disks + n; d++)
 		view_pause(d->view);
 	err = switch_paused(disks, n, flush, apply);

@@ -37,8 +37,7 @@ static struct csv_work *next_work(struct view_pool *p)
 	struct csv_work *work;
 	bool late = false;
 
-	clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += IDLE_SECONDS;
+	until = csv_mono_after(IDLE_SECONDS * CSV_NS_PER_S);
 	while (csv_list_empty(&p->queue) && !p->stop && !late)
 		late = pthread_cond_timedwait(&p->wake, &p->lock, &until);
 	if (csv_list_empty(&p->queue))

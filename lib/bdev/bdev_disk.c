@@ -204,7 +204,7 @@ static enum csv_err run(struct csv_bdev *dev, struct pr_call *c)
 	struct disk_dev *d = (struct disk_dev *)dev;
 	/* A fenced device may still look, and unregister. */
 	bool last_rites = c->op == PR_STATUS || (c->op == PR_REGISTER && !c->key);
-	uint64_t began = csv_disk_now(), deadline = began + csv_guard_timeout(&d->guard);
+	uint64_t began = csv_mono_ms(), deadline = began + csv_guard_timeout(&d->guard);
 	enum csv_err err, dead_err;
 	bool dead;
 
@@ -220,7 +220,7 @@ static enum csv_err run(struct csv_bdev *dev, struct pr_call *c)
 		if (err != CSV_UNREACH || dead)
 			return err;
 		/* The paths come back each time, but none of them takes this command. */
-		if (tries > 1 && csv_guard_expired(&d->guard, began, deadline, csv_disk_now()))
+		if (tries > 1 && csv_guard_expired(&d->guard, began, deadline, csv_mono_ms()))
 			return err;
 		pthread_mutex_lock(&d->lock);
 		wait_for_path(d);

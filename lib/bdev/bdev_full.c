@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "lib/bdev/bdev_impl.h"
+#include "lib/clock.h"
 
 #define BACKOFF_MIN_MS 50u
 #define BACKOFF_MAX_MS 2000u
@@ -25,25 +26,17 @@ static void count(struct csv_bdev_full *full, int n)
 	pthread_mutex_unlock(&full->lock);
 }
 
-static uint64_t now_ms(void)
-{
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
-
 void csv_bdev_full_at_most(struct csv_bdev *dev, unsigned ms)
 {
 	if (dev->full)
-		__atomic_store_n(&dev->full->until_ms, now_ms() + ms, __ATOMIC_SEQ_CST);
+		__atomic_store_n(&dev->full->until_ms, csv_mono_ms() + ms, __ATOMIC_SEQ_CST);
 }
 
 static bool over(const struct csv_bdev *dev)
 {
 	uint64_t until = __atomic_load_n(&dev->full->until_ms, __ATOMIC_SEQ_CST);
 
-	return csv_bdev_stopped(dev) || (until && now_ms() >= until);
+	return csv_bdev_stopped(dev) || (until && csv_mono_ms() >= until);
 }
 
 /* False: the wait is over. */

@@ -242,7 +242,7 @@ static enum csv_err try_first_login(struct iscsi_dev *d, uint64_t deadline, bool
 	*not_ready = false;
 	csv_why_init(why);
 	for (int i = 0; i < d->name.nportals; i++) {
-		uint64_t now = csv_iscsi_now(), left = deadline > now ? deadline - now : 0;
+		uint64_t now = csv_mono_ms(), left = deadline > now ? deadline - now : 0;
 		struct csv_why here;
 		enum csv_err err;
 
@@ -267,13 +267,13 @@ static enum csv_err try_first_login(struct iscsi_dev *d, uint64_t deadline, bool
 /* During a failover no portal may be ready, so they are tried again while there is time for a whole round. */
 static enum csv_err first_login(struct iscsi_dev *d, struct csv_why *why)
 {
-	uint64_t deadline = csv_iscsi_now() + ISCSI_OPEN_MS;
+	uint64_t deadline = csv_mono_ms() + ISCSI_OPEN_MS;
 
 	for (;;) {
-		uint64_t began = csv_iscsi_now();
+		uint64_t began = csv_mono_ms();
 		bool not_ready;
 		enum csv_err err = try_first_login(d, deadline, &not_ready, why);
-		uint64_t now = csv_iscsi_now();
+		uint64_t now = csv_mono_ms();
 
 		if (err == CSV_OK || !not_ready || d->single || now + (now - began) + 2 * OPEN_PAUSE_MS > deadline)
 			return err;
@@ -287,7 +287,7 @@ static bool login_through(struct iscsi_dev *d, const struct csv_relay *relay, un
 	bool not_ready;
 
 	csv_iscsi_set_route(d, relay, choice);
-	if (try_first_login(d, csv_iscsi_now() + ISCSI_LOGIN_MS / 2, &not_ready, &why) == CSV_OK)
+	if (try_first_login(d, csv_mono_ms() + ISCSI_LOGIN_MS / 2, &not_ready, &why) == CSV_OK)
 		return true;
 	csv_iscsi_set_route(d, NULL, 0);
 	return false;
@@ -395,7 +395,7 @@ static struct iscsi_dev *create(unsigned flags)
 	csv_list_init(&d->retry);
 	csv_list_init(&d->inflight);
 	csv_iscsi_port_init(d);
-	d->turn_ms = csv_iscsi_now();
+	d->turn_ms = csv_mono_ms();
 	csv_initiator_name(d->initiator, sizeof(d->initiator));
 	d->isid = csv_iscsi_isid_beside(csv_iscsi_isid_of_name(d->initiator));
 	d->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);

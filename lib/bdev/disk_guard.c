@@ -35,10 +35,10 @@ static bool may_end(const struct disk_dev *d)
 
 static void rest(struct disk_dev *d, unsigned ms)
 {
-	uint64_t until = csv_disk_now() + ms, now;
+	uint64_t until = csv_mono_ms() + ms, now;
 
 	pthread_mutex_lock(&d->lock);
-	while ((now = csv_disk_now()) < until && !may_end(d))
+	while ((now = csv_mono_ms()) < until && !may_end(d))
 		csv_disk_wait(d, &d->changed, (unsigned)(until - now));
 	pthread_mutex_unlock(&d->lock);
 }
@@ -81,7 +81,7 @@ static bool has_unknown_writes(struct disk_dev *d)
 static void note_looks(struct disk_dev *d, bool begins)
 {
 	pthread_mutex_lock(&d->lock);
-	d->looks_ms = begins ? csv_disk_now() : 0;
+	d->looks_ms = begins ? csv_mono_ms() : 0;
 	pthread_mutex_unlock(&d->lock);
 }
 
@@ -94,11 +94,11 @@ static enum csv_err end_commands(struct disk_dev *d, struct csv_scsi_port *port)
 	if (err != CSV_OK)
 		return err;
 	if (!d->awaited)
-		csv_guard_begin_wait(&d->guard, csv_disk_now());
+		csv_guard_begin_wait(&d->guard, csv_mono_ms());
 	d->awaited = true;
-	if (csv_guard_wait_left(&d->guard, csv_disk_now()))
+	if (csv_guard_wait_left(&d->guard, csv_mono_ms()))
 		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, "waiting for the writes of a lost session");
-	while ((ms = csv_guard_wait_left(&d->guard, csv_disk_now())) > 0) {
+	while ((ms = csv_guard_wait_left(&d->guard, csv_mono_ms())) > 0) {
 		poll(NULL, 0, ms < TICK_MS ? (int)ms : TICK_MS);
 		note_looks(d, true); /* the LUN is not silent */
 	}
@@ -210,7 +210,7 @@ static enum csv_guard_outcome verify_routes(struct disk_dev *d, const char *reas
 	returning = d->route.direct_works && d->guard.has_owner;
 	pthread_mutex_unlock(&d->lock);
 	if (returning) {
-		csv_guard_begin_return(&d->guard, csv_disk_now());
+		csv_guard_begin_return(&d->guard, csv_mono_ms());
 		csv_disk_close_relay(d);
 	} else if (d->route.relay) {
 		v = verify_route(d);
@@ -245,7 +245,7 @@ static enum csv_guard_outcome verify(struct disk_dev *d, const char *reason, uns
 /* Only this thread changes the route. */
 static void resume(struct disk_dev *d, const char *text)
 {
-	csv_guard_resume(&d->guard, d->route.relay ? d->route.through.node : NULL, text, csv_disk_now());
+	csv_guard_resume(&d->guard, d->route.relay ? d->route.through.node : NULL, text, csv_mono_ms());
 }
 
 /* Step 1; the gate is shut until come_back(). False: given up, while the kernel still has something. */
@@ -285,7 +285,7 @@ static bool come_back(struct disk_dev *d, uint64_t since)
 	d->shut--;
 	d->way_backs++;
 	pthread_mutex_unlock(&d->lock);
-	snprintf(text, sizeof(text), "the LUN is back after %.1f s", (double)(csv_disk_now() - since) / 1000);
+	snprintf(text, sizeof(text), "the LUN is back after %.1f s", (double)(csv_mono_ms() - since) / 1000);
 	resume(d, text);
 	csv_disk_send_held(d);
 	return true;
@@ -342,10 +342,9 @@ static void look_until(struct disk_dev *d, const struct looks *l)
 		} else if (next != CSV_PATH_ONLINE || come_back(d, l->since)) {
 			return;
 		}
-		if (next == CSV_PATH_ONLINE && csv_disk_now() >= deadline && !extended++)
-			deadline =
-			    csv_disk_now() + csv_guard_timeout(&d->guard) / 3; /* the wait has used up the time */
-	} while (!csv_guard_expired(&d->guard, l->since, deadline, csv_disk_now()) && !is_settled(d));
+		if (next == CSV_PATH_ONLINE && csv_mono_ms() >= deadline && !extended++)
+			deadline = csv_mono_ms() + csv_guard_timeout(&d->guard) / 3; /* the wait has used up the time */
+	} while (!csv_guard_expired(&d->guard, l->since, deadline, csv_mono_ms()) && !is_settled(d));
 	if (!is_settled(d))
 		csv_guard_fail(&d->guard, l->reason);
 }
@@ -357,7 +356,7 @@ static void look_until(struct disk_dev *d, const struct looks *l)
 static void prepare_looks(struct disk_dev *d, struct looks *l, bool conflicted, unsigned checks)
 {
 	unsigned ms = csv_guard_timeout(&d->guard);
-	uint64_t now = csv_disk_now();
+	uint64_t now = csv_mono_ms();
 
 	pthread_mutex_lock(&d->lock);
 	if (conflicted && d->conflict_ms)

@@ -25,6 +25,7 @@
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/guard.h"
 #include "lib/bdev/trail.h"
+#include "lib/clock.h"
 #include "lib/list.h"
 #include "lib/scsi/scsi.h"
 
@@ -115,8 +116,6 @@ struct disk_dev {
 	struct disk_route route;
 	struct csv_bdev_trail *trail; /* NULL: not a mount's device */
 };
-
-uint64_t csv_disk_now(void); /* ms, monotonic */
 
 /* ---- disk_io.c ---- */
 void csv_disk_submit(struct csv_bdev *dev, struct csv_io *io);

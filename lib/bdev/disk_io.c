@@ -15,17 +15,9 @@
  */
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "lib/bdev/disk_impl.h"
-
-uint64_t csv_disk_now(void)
-{
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
+#include "lib/clock.h"
 
 static bool gate_open(const struct disk_dev *d)
 {
@@ -64,7 +56,7 @@ static bool hold_for_check(struct disk_dev *d, struct disk_req *req, enum csv_er
 {
 	if (err == CSV_CONFLICT && d->guard.has_owner) {
 		if (!d->conflict_ms)
-			d->conflict_ms = csv_disk_now();
+			d->conflict_ms = csv_mono_ms();
 		d->conflicted = req->refused = true;
 		csv_disk_want_check(d, "reservation conflict");
 	} else if (is_path_error(err)) {
@@ -128,7 +120,7 @@ static void send(struct disk_dev *d, struct disk_req *req)
 
 	csv_list_push_back(&d->inflight, &req->link);
 	d->ninflight++;
-	req->sent_ms = csv_disk_now();
+	req->sent_ms = csv_mono_ms();
 	req->generation = csv_bdev_generation(&d->dev);
 	pthread_mutex_unlock(&d->lock);
 	csv_bdev_submit(carrier, &req->io);

@@ -245,17 +245,17 @@ static uint64_t ping(struct disk_dev *d, unsigned every_ms)
 	uint64_t since = r->ping_ms;
 
 	if (since)
-		return csv_disk_now() - since;
-	if (csv_disk_now() < r->next_ping_ms)
+		return csv_mono_ms() - since;
+	if (csv_mono_ms() < r->next_ping_ms)
 		return 0;
-	r->next_ping_ms = csv_disk_now() + every_ms;
+	r->next_ping_ms = csv_mono_ms() + every_ms;
 	r->ping_vec = (struct iovec){ aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE), CSV_BLOCK_SIZE };
 	if (!r->ping_vec.iov_base)
 		return 0;
 	r->ping = (struct csv_io){
 		.op = CSV_IO_READ, .len = CSV_BLOCK_SIZE, .iov = &r->ping_vec, .niov = 1, .done = ping_done, .arg = d
 	};
-	r->ping_ms = csv_disk_now();
+	r->ping_ms = csv_mono_ms();
 	csv_bdev_submit(d->inner, &r->ping);
 	return 0;
 }
@@ -319,7 +319,7 @@ static void watch_direct(struct disk_dev *d, const struct disk_session *sessions
 static void watch_relay(struct disk_dev *d, bool direct_up, unsigned hold_ms)
 {
 	struct disk_route *r = &d->route;
-	uint64_t now = csv_disk_now();
+	uint64_t now = csv_mono_ms();
 
 	/* multipathd takes a path back some seconds after its session. */
 	direct_up = direct_up && ping(d, 0) < SILENCE_MS && !r->ping_failed;

@@ -14,7 +14,7 @@
 
 void csv_disk_wait(struct disk_dev *d, pthread_cond_t *what, unsigned ms)
 {
-	uint64_t until = csv_disk_now() + ms;
+	uint64_t until = csv_mono_ms() + ms;
 	struct timespec ts = { .tv_sec = (time_t)(until / 1000), .tv_nsec = (long)(until % 1000) * 1000000 };
 
 	pthread_cond_timedwait(what, &d->lock, &ts);
@@ -25,7 +25,7 @@ uint64_t csv_disk_silence(struct disk_dev *d)
 	uint64_t now, since;
 
 	pthread_mutex_lock(&d->lock);
-	now = since = csv_disk_now();
+	now = since = csv_mono_ms();
 	if (d->looks_ms)
 		since = d->looks_ms;
 	if (!csv_list_empty(&d->inflight)) {
@@ -40,7 +40,7 @@ uint64_t csv_disk_silence(struct disk_dev *d)
 /* That the LUN answers again is for the device's thread to say, which knows whether a way back is under way. */
 static void look(struct disk_dev *d)
 {
-	uint64_t silence = csv_disk_silence(d), now = csv_disk_now(), since = now - silence;
+	uint64_t silence = csv_disk_silence(d), now = csv_mono_ms(), since = now - silence;
 
 	csv_guard_tick(&d->guard, now);
 	if (csv_guard_expired(&d->guard, since, since + csv_guard_timeout(&d->guard) + 1, now))

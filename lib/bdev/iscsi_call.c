@@ -26,13 +26,13 @@ void csv_iscsi_call_cb(struct iscsi_context *ctx, int status, void *data, void *
 bool csv_iscsi_call_wait_sent(struct iscsi_call *call, bool sent)
 {
 	struct iscsi_dev *d = call->d;
-	uint64_t deadline = csv_iscsi_now() + (call->limit_ms ? call->limit_ms : 3 * ISCSI_SILENCE_MS);
+	uint64_t deadline = csv_mono_ms() + (call->limit_ms ? call->limit_ms : 3 * ISCSI_SILENCE_MS);
 
 	if (!sent)
 		csv_iscsi_note_lost(d, "cannot send to the target");
 	while (!call->done && !d->lost) {
 		csv_iscsi_pump(d, 100);
-		if (csv_iscsi_now() > deadline)
+		if (csv_mono_ms() > deadline)
 			csv_iscsi_note_lost(d, call->task || !d->port.no_abort ? "the target does not answer a command"
 									       : RESET_UNANSWERED);
 	}
@@ -87,7 +87,7 @@ void csv_iscsi_note_events(struct iscsi_dev *d, const struct csv_scsi_rule *rule
 	if (rule->events & CSV_LUN_CACHE_LOST)
 		csv_bdev_generation_bump(&d->dev);
 	if (rule->events & CSV_LUN_CLEARED)
-		d->cleared_ms = csv_iscsi_now();
+		d->cleared_ms = csv_mono_ms();
 	if ((rule->events & CSV_LUN_CHECK_KEY) && !d->check && csv_guard_has_owner(&d->guard)) {
 		d->check = true;
 		snprintf(d->reason, sizeof(d->reason), "%s", rule->text);
@@ -128,8 +128,8 @@ enum csv_err csv_iscsi_test_ready(struct iscsi_dev *d, bool after_login, const c
 bool csv_iscsi_may_read_again(uint64_t *since)
 {
 	if (!*since)
-		*since = csv_iscsi_now();
-	return csv_iscsi_now() - *since < ISCSI_REFUSED_MS;
+		*since = csv_mono_ms();
+	return csv_mono_ms() - *since < ISCSI_REFUSED_MS;
 }
 
 enum csv_err csv_iscsi_read_block(struct iscsi_dev *d, uint64_t block, void *buf)

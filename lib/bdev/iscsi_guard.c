@@ -42,7 +42,7 @@ static enum csv_err wait_for_writes(struct iscsi_dev *d)
 {
 	unsigned ms;
 
-	while ((ms = csv_guard_wait_left(&d->guard, csv_iscsi_now())) > 0 && d->up && !d->lost && !csv_iscsi_may_end(d))
+	while ((ms = csv_guard_wait_left(&d->guard, csv_mono_ms())) > 0 && d->up && !d->lost && !csv_iscsi_may_end(d))
 		csv_iscsi_pump(d, ms < 100 ? ms : 100);
 	return ms == 0 && d->up && !d->lost ? CSV_OK : CSV_UNREACH;
 }
@@ -68,7 +68,7 @@ static enum csv_err end_old_sessions(struct csv_bdev *dev, uint64_t key)
 	if (err != CSV_OK)
 		return err;
 	if (d->unknown_writes)
-		csv_guard_begin_wait(&d->guard, csv_iscsi_now());
+		csv_guard_begin_wait(&d->guard, csv_mono_ms());
 	snprintf(d->writes_at, sizeof(d->writes_at), "%s", d->peer);
 	d->route.moved = d->unknown_writes = false;
 	return wait_for_writes(d);
@@ -148,7 +148,7 @@ unsigned csv_iscsi_busy_ms(struct iscsi_dev *d)
 /* Of the time until `deadline`, the share of the first of `n` portals: a dead one leaves some for the others. */
 static uint64_t share_of(uint64_t deadline, int n)
 {
-	uint64_t now = csv_iscsi_now();
+	uint64_t now = csv_mono_ms();
 
 	return deadline > now ? now + (deadline - now) / (uint64_t)n : now;
 }
@@ -156,7 +156,7 @@ static uint64_t share_of(uint64_t deadline, int n)
 /* One login at one portal and, if it succeeds, steps 3 to 5. */
 static enum csv_guard_outcome try_portal(struct iscsi_dev *d, int portal, uint64_t deadline)
 {
-	uint64_t until = csv_iscsi_now() + ISCSI_LOGIN_MS;
+	uint64_t until = csv_mono_ms() + ISCSI_LOGIN_MS;
 	enum csv_guard_outcome v;
 	enum csv_err err;
 
@@ -186,11 +186,11 @@ static bool settle(struct iscsi_dev *d, enum csv_guard_outcome v, bool in_vain)
 
 	if (state != CSV_PATH_ONLINE)
 		return state != CSV_PATH_PAUSED;
-	snprintf(text, sizeof(text), "session is back after %.1f s", (double)(csv_iscsi_now() - d->lost_ms) / 1000);
+	snprintf(text, sizeof(text), "session is back after %.1f s", (double)(csv_mono_ms() - d->lost_ms) / 1000);
 	d->check = false;
 	csv_iscsi_open_gate(d);
 	d->direct_works = false;
-	csv_guard_resume(&d->guard, d->route.relayed ? d->route.relay.node : NULL, text, csv_iscsi_now());
+	csv_guard_resume(&d->guard, d->route.relayed ? d->route.relay.node : NULL, text, csv_mono_ms());
 	if (d->route.relayed)
 		csv_iscsi_start_prober(d);
 	return true;
@@ -226,7 +226,7 @@ static bool try_portals(struct iscsi_dev *d, int first, unsigned round, uint64_t
 void csv_iscsi_come_back(struct iscsi_dev *d)
 {
 	unsigned timeout = csv_guard_timeout(&d->guard), backoff = CSV_GUARD_BACKOFF_MIN_MS, round = 0;
-	uint64_t since = d->lost_ms, deadline = csv_guard_deadline(since, csv_iscsi_now(), timeout), now;
+	uint64_t since = d->lost_ms, deadline = csv_guard_deadline(since, csv_mono_ms(), timeout), now;
 	int first = d->first_portal;
 	char reason[160];
 
@@ -237,13 +237,13 @@ void csv_iscsi_come_back(struct iscsi_dev *d)
 		return;
 	snprintf(reason, sizeof(reason), "%s", d->reason);
 	csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);
-	while (!csv_guard_expired(&d->guard, since, deadline, now = csv_iscsi_now()) && !csv_iscsi_may_end(d)) {
+	while (!csv_guard_expired(&d->guard, since, deadline, now = csv_mono_ms()) && !csv_iscsi_may_end(d)) {
 		/* In an outage of all nodes, each round has the least time that a first one gets. */
 		uint64_t end = now < deadline ? deadline : csv_guard_deadline(since, now, timeout);
 
 		if (try_portals(d, first, round++, end) || csv_guard_give_up_if_ownerless(&d->guard))
 			return;
-		now = csv_iscsi_now();
+		now = csv_mono_ms();
 		csv_iscsi_rest(d, now + backoff < end ? backoff : now < end ? (unsigned)(end - now) : 0);
 		backoff = csv_guard_next_backoff(backoff);
 	}
@@ -256,9 +256,9 @@ void csv_iscsi_come_back(struct iscsi_dev *d)
 
 static void drain(struct iscsi_dev *d)
 {
-	uint64_t until = csv_iscsi_now() + DRAIN_MS;
+	uint64_t until = csv_mono_ms() + DRAIN_MS;
 
-	while (d->ninflight > 0 && !d->lost && csv_iscsi_now() < until)
+	while (d->ninflight > 0 && !d->lost && csv_mono_ms() < until)
 		csv_iscsi_pump(d, 100);
 }
 
@@ -268,7 +268,7 @@ void csv_iscsi_return(struct iscsi_dev *d)
 	d->direct_works = false;
 	if (!d->route.relayed || !csv_guard_has_owner(&d->guard))
 		return;
-	csv_guard_begin_return(&d->guard, csv_iscsi_now());
+	csv_guard_begin_return(&d->guard, csv_mono_ms());
 	d->gate = false;
 	drain(d);
 	if (d->ninflight == 0)
@@ -286,7 +286,7 @@ void csv_iscsi_return(struct iscsi_dev *d)
  */
 void csv_iscsi_leave(struct iscsi_dev *d)
 {
-	uint64_t since = d->leave_ms, waited = csv_iscsi_now() - since;
+	uint64_t since = d->leave_ms, waited = csv_mono_ms() - since;
 	char reason[160];
 
 	snprintf(reason, sizeof(reason), "%s", d->reason);
@@ -358,19 +358,19 @@ void csv_iscsi_check(struct iscsi_dev *d)
 	while (d->ninflight > 0 && d->up && !d->lost)
 		csv_iscsi_pump(d, 100);
 	checks = d->conflicted ? d->checks++ : 0;
-	in_vain = csv_guard_refused_too_long(checks, d->conflict_ms, csv_iscsi_now(), csv_guard_timeout(&d->guard));
+	in_vain = csv_guard_refused_too_long(checks, d->conflict_ms, csv_mono_ms(), csv_guard_timeout(&d->guard));
 	if (checks > 0) /* the last check did not help */
 		csv_iscsi_rest(d, csv_guard_conflict_pause(checks));
 	/* A conflict has been counted. */
 	if (d->up && !d->lost && !d->conflicted)
 		note_lost_registration(d);
 	d->conflicted = false;
-	deadline = csv_iscsi_now() + csv_guard_timeout(&d->guard);
-	while (d->up && !d->lost && csv_iscsi_now() < deadline) {
-		d->lost_ms = csv_iscsi_now();
+	deadline = csv_mono_ms() + csv_guard_timeout(&d->guard);
+	while (d->up && !d->lost && csv_mono_ms() < deadline) {
+		d->lost_ms = csv_mono_ms();
 		d->check = false; /* what comes in from here on asks for another check */
 		v = csv_guard_verify(&d->guard);
-		if (v == CSV_GUARD_VERIFIED && d->check && csv_iscsi_now() < deadline)
+		if (v == CSV_GUARD_VERIFIED && d->check && csv_mono_ms() < deadline)
 			continue;
 		if (v == CSV_GUARD_VERIFIED && d->check)
 			return; /* the wait for old writes has used up the time; the loop starts a new check */

@@ -33,6 +33,7 @@
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/guard.h"
 #include "lib/bdev/trail.h"
+#include "lib/clock.h"
 #include "lib/list.h"
 #include "lib/scsi/scsi.h"
 
@@ -214,8 +215,6 @@ struct iscsi_dev {
 	bool no_sync16;             /* the target has refused SYNCHRONIZE CACHE (16): flushes use (10) */
 	bool no_fua;                /* it has refused a write with FUA, in spite of DPOFUA */
 };
-
-uint64_t csv_iscsi_now(void); /* ms, monotonic */
 
 /* ---- bdev_iscsi.c ---- */
 /* True if the device is being closed and nothing is left to do. */

@@ -195,7 +195,7 @@ static bool send_cmd(struct iscsi_dev *d, struct iscsi_cmd *cmd)
 {
 	struct scsi_task *task = NULL;
 
-	cmd->sent_ms = csv_iscsi_now();
+	cmd->sent_ms = csv_mono_ms();
 	count_write(cmd, 1);
 	switch (cmd->op) {
 	case CSV_IO_READ:
@@ -243,7 +243,7 @@ bool csv_iscsi_may_issue(const struct iscsi_dev *d)
 
 void csv_iscsi_issue(struct iscsi_dev *d)
 {
-	uint64_t now = csv_iscsi_now();
+	uint64_t now = csv_mono_ms();
 
 	while (csv_iscsi_may_issue(d)) {
 		struct iscsi_cmd *cmd = due_retry(d, now);
@@ -261,7 +261,7 @@ void csv_iscsi_issue(struct iscsi_dev *d)
 
 static void again(struct iscsi_cmd *cmd, unsigned delay_ms)
 {
-	cmd->not_before_ms = delay_ms ? csv_iscsi_now() + delay_ms : 0;
+	cmd->not_before_ms = delay_ms ? csv_mono_ms() + delay_ms : 0;
 	csv_list_push_back(&cmd->d->retry, &cmd->link);
 }
 
@@ -282,7 +282,7 @@ static void conflict(struct iscsi_cmd *cmd)
 		snprintf(d->reason, sizeof(d->reason), "reservation conflict");
 	}
 	if (!d->conflict_ms) {
-		d->conflict_ms = csv_iscsi_now();
+		d->conflict_ms = csv_mono_ms();
 		csv_bdev_generation_bump(&d->dev); /* the registration is lost */
 	}
 	cmd->refused = d->conflicted = true;

@@ -29,7 +29,7 @@ static void nop_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 /* Any byte is a sign of life: a long answer on a slow network ends late, and a ping's waits behind it. */
 void csv_iscsi_heard(struct iscsi_dev *d)
 {
-	d->turn_ms = csv_iscsi_now();
+	d->turn_ms = csv_mono_ms();
 	d->silent_ms = 0;
 }
 
@@ -52,7 +52,7 @@ static void check_silence(struct iscsi_dev *d, uint64_t turn)
 /* The clock of a session.  One is lost too if the target answers, but keeps a command for 3 * ISCSI_SILENCE_MS. */
 static void check_clock(struct iscsi_dev *d)
 {
-	uint64_t now = csv_iscsi_now(), turn = now - d->turn_ms;
+	uint64_t now = csv_mono_ms(), turn = now - d->turn_ms;
 	struct iscsi_cmd *oldest = NULL;
 	uint64_t age;
 
@@ -253,8 +253,8 @@ void csv_iscsi_pump(struct iscsi_dev *d, unsigned ms)
 
 void csv_iscsi_rest(struct iscsi_dev *d, unsigned ms)
 {
-	uint64_t until = csv_iscsi_now() + ms, now;
+	uint64_t until = csv_mono_ms() + ms, now;
 
-	while ((now = csv_iscsi_now()) < until)
+	while ((now = csv_mono_ms()) < until)
 		csv_iscsi_pump(d, (unsigned)(until - now));
 }

@@ -113,7 +113,7 @@ void csv_iscsi_copy_login(const struct iscsi_dev *d, struct iscsi_login *login)
 /* False: the device is closing. */
 static bool pause_for(struct iscsi_prober *p, unsigned ms)
 {
-	return !csv_flag_wait(&p->stop, (csv_iscsi_now() + ms) * 1000000);
+	return !csv_flag_wait(&p->stop, (csv_mono_ms() + ms) * 1000000);
 }
 
 /* A session must last for `ms`, and read at its start and its end. */

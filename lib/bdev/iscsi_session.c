@@ -12,13 +12,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/bdev/iscsi_impl.h"
-
-uint64_t csv_iscsi_now(void)
-{
-	return csv_env_system()->mono_ns(NULL) / 1000000;
-}
 
 void csv_iscsi_note_lost(struct iscsi_dev *d, const char *reason)
 {
@@ -31,7 +26,7 @@ void csv_iscsi_note_lost(struct iscsi_dev *d, const char *reason)
 void csv_iscsi_note_not_ready(struct iscsi_dev *d, uint64_t *since, const char *reason)
 {
 	if (!*since)
-		*since = csv_iscsi_now();
+		*since = csv_mono_ms();
 	if (!d->leave_ms || *since < d->leave_ms)
 		d->leave_ms = *since;
 	if (!d->lost)
@@ -50,7 +45,7 @@ void csv_iscsi_drop(struct iscsi_dev *d)
 			if (csv_list_entry(l, struct iscsi_cmd, link)->op != CSV_IO_READ)
 				d->unknown_writes = true;
 		csv_bdev_generation_bump(&d->dev);
-		d->lost_ms = csv_iscsi_now() - d->silent_ms;
+		d->lost_ms = csv_mono_ms() - d->silent_ms;
 	}
 	d->gate = false;
 	d->lost = true; /* call-backs of cancelled commands must not start anything */
@@ -98,7 +93,7 @@ static bool wait_login(struct iscsi_dev *d, uint64_t deadline)
 {
 	d->login_done = false;
 	while (!d->login_done) {
-		uint64_t now = csv_iscsi_now();
+		uint64_t now = csv_mono_ms();
 
 		if (d->lost || now >= deadline)
 			return false;
@@ -206,7 +201,7 @@ static enum csv_err name_initiator(const struct iscsi_dev *d, enum csv_err err, 
 static enum csv_err attempt(struct iscsi_dev *d, const char *portal, uint64_t deadline, char *to, size_t size,
 			    struct csv_why *why)
 {
-	uint64_t connect_by = csv_iscsi_now() + CSV_RELAY_STEP_MS;
+	uint64_t connect_by = csv_mono_ms() + CSV_RELAY_STEP_MS;
 
 	/* A dead portal must not keep a relay waiting. */
 	if (connect_by > deadline || !(d->single || csv_iscsi_may_redirect(d)))
@@ -351,7 +346,7 @@ enum csv_err csv_iscsi_claim(struct iscsi_dev *d, const char *node)
 	d->offers_chap = login.offers_chap;
 	d->route.forbidden = err != CSV_OK;
 	explicit_bzero(&login, sizeof(login));
-	if (csv_iscsi_login(d, d->portal, csv_iscsi_now() + ISCSI_LOGIN_MS, NULL) != CSV_OK)
+	if (csv_iscsi_login(d, d->portal, csv_mono_ms() + ISCSI_LOGIN_MS, NULL) != CSV_OK)
 		return CSV_UNREACH;
 	__atomic_store_n(&d->dev.generation, generation, __ATOMIC_SEQ_CST);
 	__atomic_store_n(&d->dev.stats.sessions, sessions, __ATOMIC_RELAXED);
@@ -361,7 +356,7 @@ enum csv_err csv_iscsi_claim(struct iscsi_dev *d, const char *node)
 
 void csv_iscsi_logout(struct iscsi_dev *d)
 {
-	uint64_t deadline = csv_iscsi_now() + 1000;
+	uint64_t deadline = csv_mono_ms() + 1000;
 
 	if (d->up && !d->lost && iscsi_logout_async(d->ctx, login_cb, d) == 0)
 		wait_login(d, deadline);

@@ -24,7 +24,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/bdev/keep_impl.h"
 #include "lib/thread.h"
 
@@ -395,18 +395,18 @@ void keep_take_over(struct csv_bdev *dev)
 void *keep_thread(void *arg)
 {
 	struct keep_dev *k = arg;
-	uint64_t next_tick = csv_env_system()->mono_ns(NULL) + TICK_NS, seq_at_tick = 0;
+	uint64_t next_tick = csv_mono_ns() + TICK_NS, seq_at_tick = 0;
 	unsigned idle = 0;
 
 	pthread_mutex_lock(&k->lock);
 	while (!k->closing || k->inflight || !csv_list_empty(&k->waiting)) {
 		struct timespec until = csv_mono_timespec(next_tick);
 
-		if (csv_env_system()->mono_ns(NULL) >= next_tick) {
+		if (csv_mono_ns() >= next_tick) {
 			idle = k->seq == seq_at_tick ? idle + 1 : 0;
 			seq_at_tick = k->seq;
 			tick(k, idle);
-			next_tick = csv_env_system()->mono_ns(NULL) + TICK_NS;
+			next_tick = csv_mono_ns() + TICK_NS;
 		} else if (!step(k)) {
 			pthread_cond_timedwait(&k->wake, &k->lock, &until);
 		}

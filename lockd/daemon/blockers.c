@@ -8,16 +8,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/clock.h"
 #include "lib/crc32c.h"
-#include "lib/env.h"
 #include "lockd/daemon/paths.h"
 
 typedef void blocker_fn(struct csv_peer *to, uint64_t seq, const struct csv_msg_wait *w);
-
-static uint64_t now_ms(void)
-{
-	return csv_env_system()->mono_ns(NULL) / CSV_NS_PER_MS;
-}
 
 static const char *why_no_redirect(const struct csv_known_path *lost)
 {
@@ -69,7 +64,7 @@ static unsigned each_blocker(const struct csv_peer *fs, blocker_fn *fn, struct c
 			n++;
 		}
 		if (k->path.state != CSV_ROUTE_LOST ||
-		    (k->nodeid != holder && now_ms() - k->since_ms < CSV_WAIT_TELL_MS))
+		    (k->nodeid != holder && csv_mono_ms() - k->since_ms < CSV_WAIT_TELL_MS))
 			continue;
 		holder = k->nodeid == holder ? 0 : holder;
 		describe(&w, fs, k->path.node);
@@ -132,9 +127,9 @@ void csv_blockers_beat(struct csv_daemon *d)
 
 		fs->blockers = 0;
 		if (!each_blocker(fs, sum_up, fs, 0) ||
-		    (fs->blockers == before && now_ms() - fs->blockers_ms < CSV_WAIT_TELL_MAX_MS))
+		    (fs->blockers == before && csv_mono_ms() - fs->blockers_ms < CSV_WAIT_TELL_MAX_MS))
 			continue;
-		fs->blockers_ms = now_ms();
+		fs->blockers_ms = csv_mono_ms();
 		each_blocker(fs, log_blocker, fs, 0);
 	}
 }

@@ -41,6 +41,7 @@
 
 #include "csv/proto.h"
 #include "csv/timeouts.h"
+#include "lib/clock.h"
 #include "lib/list.h"
 #include "lib/log.h"
 #include "lockd/core/machine.h"
@@ -63,7 +64,6 @@ struct csv_daemon_conf {
 	struct csv_machine_cfg machine;   /* filled from cmap */
 };
 
-#define CSV_NS_PER_MS 1000000ull
 
 struct csv_peer; /* a client's connection (server.c) */
 struct csv_group;

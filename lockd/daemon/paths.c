@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "csv/types.h"
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lockd/vm/facts.h"
 
 /* The body of a message.  A later version may append to it. */
@@ -151,7 +151,7 @@ void csv_paths_take(struct csv_daemon *d, uint32_t nodeid, const void *body, siz
 		return;
 	}
 	if (state != k->path.state)
-		k->since_ms = csv_env_system()->mono_ns(NULL) / CSV_NS_PER_MS;
+		k->since_ms = csv_mono_ms();
 	k->path.state = state;
 	k->path.port = csv_le32_get(w.port);
 	memcpy(k->path.secret, w.secret, sizeof(w.secret));

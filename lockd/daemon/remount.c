@@ -22,7 +22,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/ha_marks.h"
 #include "lib/host.h"
 #include "lib/mountfile.h"
@@ -178,7 +178,7 @@ static void on_timer(void *arg);
 
 static time_t mono_s(void)
 {
-	return (time_t)(csv_env_system()->mono_ns(NULL) / (1000 * CSV_NS_PER_MS));
+	return (time_t)(csv_mono_ns() / CSV_NS_PER_S);
 }
 
 static void later(struct remount *r)

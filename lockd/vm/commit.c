@@ -17,7 +17,7 @@
 #include <unistd.h>
 
 #include "csv/ioctl.h"
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/hello.h"
 #include "lib/vmfile.h"
 #include "lockd/daemon/daemon.h"
@@ -50,13 +50,6 @@ struct tracked {
 };
 
 static struct csv_list all = CSV_LIST_INIT(all);
-
-static uint64_t now_ns(void)
-{
-	struct csv_env *env = csv_env_system();
-
-	return env->mono_ns(env);
-}
 
 static const struct csv_handoff *record(const struct csv_daemon *d, const uint8_t *id)
 {
@@ -100,8 +93,8 @@ static void forget(struct tracked *t)
 static bool is_ready(const struct csv_daemon *d, const struct csv_handoff *h, struct tracked *t)
 {
 	if (!csv_machine_is_attached(d->machine, &h->plan))
-		t->ready_ns = now_ns() + SETTLE_NS;
-	return csv_machine_quorate(d->machine) && now_ns() >= t->ready_ns;
+		t->ready_ns = csv_mono_ns() + SETTLE_NS;
+	return csv_machine_quorate(d->machine) && csv_mono_ns() >= t->ready_ns;
 }
 
 /* ---- messages ---- */
@@ -188,7 +181,7 @@ static void request_commit(struct csv_daemon *d, const struct csv_handoff *h, st
 	if (!m->until_ns)
 		m->until_ns = t->until_ns;
 	if (!m->until_ns && csv_ho_is_fetched(&h->plan))
-		m->until_ns = now_ns() + FETCHED_LIMIT_NS;
+		m->until_ns = csv_mono_ns() + FETCHED_LIMIT_NS;
 	t->sent = m->req;
 	csv_driver_handoff(d, m);
 }
@@ -278,7 +271,7 @@ static void on_report(struct csv_daemon *d, const struct csv_handoff *h, const s
 
 	if (!csv_machine_is_attached(d->machine, &h->plan) || t->sent)
 		return;
-	if (now_ns() + CSV_WATCHDOG_BEAT_MS * 2 * CSV_NS_PER_MS < t->ready_ns)
+	if (csv_mono_ns() + CSV_WATCHDOG_BEAT_MS * 2 * CSV_NS_PER_MS < t->ready_ns)
 		return; /* our own list of handles may be incomplete */
 	t->repeats = store_report(t, report) ? 0 : t->repeats + 1;
 	t->compare |= !t->repeats;

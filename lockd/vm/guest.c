@@ -17,7 +17,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/program.h"
 #include "lib/vmfile.h"
 #include "lockd/daemon/daemon.h"
@@ -137,8 +137,7 @@ static void start_helper(struct guest *g, const struct csv_handoff *h, enum csv_
 enum csv_err csv_guest_ask(struct csv_daemon *d, const struct csv_handoff *h, enum csv_ho_ask question,
 			   const char **text)
 {
-	struct csv_env *env = csv_env_system();
-	uint64_t now = env->mono_ns(env);
+	uint64_t now = csv_mono_ns();
 	struct guest *g;
 
 	*text = "the node has failed";

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
-#include <time.h>
 
+#include "lib/clock.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/vm/timing.h"
@@ -35,14 +35,6 @@ uint64_t csv_handoff_token(void)
 	static uint64_t last;
 
 	return ++last;
-}
-
-static double now_ms(void)
-{
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (double)ts.tv_sec * 1000 + (double)ts.tv_nsec / 1e6;
 }
 
 /* ---- telling ---- */
@@ -126,9 +118,9 @@ static void forget(struct pending *q)
 /* Its csvlockd may have died with what it was asked; what it has heard twice it does once. */
 static void ask_again(struct csv_daemon *d, struct pending *q)
 {
-	if (!q->want || now_ms() < q->asked + ASK_AGAIN_MS)
+	if (!q->want || csv_mono_ms_exact() < q->asked + ASK_AGAIN_MS)
 		return;
-	q->asked = now_ms();
+	q->asked = csv_mono_ms_exact();
 	csv_driver_handoff(d, q->want);
 }
 
@@ -236,7 +228,7 @@ static void submit(struct csv_peer *p, const struct csv_msg *msg, struct csv_ho_
 		q->want = malloc(sizeof(*m));
 		CSV_ASSERT(q->want);
 		*q->want = *m;
-		q->asked = now_ms();
+		q->asked = csv_mono_ms_exact();
 	}
 	q->req = (enum csv_ho_request)msg->ho.verb;
 	memcpy(q->id, m->kind == CSV_HO_MSG_PREPARE ? m->plan.id : m->id, CSV_HO_ID);

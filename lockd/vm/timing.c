@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/stats.h"
 #include "lockd/daemon/daemon.h"
 
@@ -19,13 +19,6 @@ struct commit {
 static struct commit commits[COMMITS];
 static unsigned next_commit;
 static struct csv_stats_node totals;
-
-static double now_ms(void)
-{
-	struct csv_env *env = csv_env_system();
-
-	return (double)env->mono_ns(env) / 1e6;
-}
 
 static struct commit *find(const uint8_t id[CSV_HO_ID])
 {
@@ -44,7 +37,7 @@ void csv_timing_begin(const uint8_t id[CSV_HO_ID])
 		memcpy(c->id, id, CSV_HO_ID);
 		c->handoff_due = c->blackout_due = true;
 	}
-	c->from = now_ms();
+	c->from = csv_mono_ms_exact();
 	c->committed = c->took = 0;
 	c->running = true;
 }
@@ -55,9 +48,9 @@ void csv_timing_poll(struct csv_daemon *d)
 		const struct csv_handoff *h = c->running ? csv_ho_find(csv_machine_handoffs(d->machine), c->id) : NULL;
 
 		if (h && h->state == CSV_HO_ACTIVATING && c->committed <= 0)
-			c->committed = now_ms();
+			c->committed = csv_mono_ms_exact();
 		if (h && h->outcome)
-			c->took = now_ms() - c->from;
+			c->took = csv_mono_ms_exact() - c->from;
 		c->running = h && !h->outcome;
 	}
 }

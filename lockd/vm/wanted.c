@@ -22,7 +22,7 @@
 #include <unistd.h>
 
 #include "csv/timeouts.h"
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/vmfile.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
@@ -117,17 +117,10 @@ static enum csv_err plan_by_name(struct csv_daemon *d, const struct csv_ho_msg *
 	return CSV_OK;
 }
 
-static uint64_t now_ns(void)
-{
-	struct csv_env *env = csv_env_system();
-
-	return env->mono_ns(env);
-}
-
 /* What is open here is told by csvfs, which has yet to come back to a csvlockd that was started anew. */
 static bool may_be_unknown(void)
 {
-	return now_ns() < since_ns + CSV_REATTACH_MS * CSV_NS_PER_MS;
+	return csv_mono_ns() < since_ns + CSV_REATTACH_MS * CSV_NS_PER_MS;
 }
 
 /* ---- source: prepare ---- */
@@ -227,7 +220,7 @@ void csv_wanted_poll(struct csv_daemon *d)
 	struct csv_ho_msg *m;
 
 	if (!since_ns)
-		since_ns = now_ns();
+		since_ns = csv_mono_ns();
 	while ((m = csv_machine_handoff_wanted(d->machine))) {
 		if (m->req == CSV_HO_REQ_PREPARE)
 			prepare(d, m);

@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "lib/clock.h"
 #include "lib/mountfile.h"
 #include "lib/statedir.h"
 #include "lib/vmfile.h"
@@ -275,14 +275,6 @@ static enum csv_err as_source(struct link *l, const struct csv_msg_ho *ho, int t
 	return err;
 }
 
-static int64_t now_ms(void)
-{
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return ts.tv_sec * 1000ll + ts.tv_nsec / 1000000;
-}
-
 /* Whether the domain's process is the one that csvlockd has noted as waiting for this handoff (incoming.c). */
 static bool has_waited_for(const struct csv_domain *dom, const struct csv_msg_ho *ho)
 {
@@ -315,8 +307,8 @@ static enum csv_err as_destination(const struct csv_domain *dom, struct link *l,
 	if (ho->outcome == CSV_HO_KEPT && has_waited_for(dom, ho))
 		return csv_fail(why, CSV_BUSY, "resume the VM there, or start it again",
 				"the disks of VM %s have stayed on node %s: %.120s", dom->vm, ho->src_node, ho->why);
-	if (ho->state == CSV_HO_PREPARED && (ho->launch & CSV_HO_ITEM_EXPECTS) && now_ms() >= l->ask_ms) {
-		l->ask_ms = now_ms() + ASK_AGAIN_MS;
+	if (ho->state == CSV_HO_PREPARED && (ho->launch & CSV_HO_ITEM_EXPECTS) && (int64_t)csv_mono_ms() >= l->ask_ms) {
+		l->ask_ms = (int64_t)csv_mono_ms() + ASK_AGAIN_MS;
 		csv_request_expect(l->cl, ho->id, 0, ASK_MS, &asked, NULL);
 		json_decref(asked.json);
 	}
@@ -337,7 +329,7 @@ static enum csv_err settle(const struct csv_domain *dom, struct link *l, struct 
 
 static enum csv_err bring(const struct csv_domain *dom, struct link *l, struct csv_why *why)
 {
-	int64_t deadline = now_ms() + dom->conf->decide_ms;
+	int64_t deadline = (int64_t)csv_mono_ms() + dom->conf->decide_ms;
 	struct handles hs = { 0 };
 	enum csv_err err;
 
@@ -350,7 +342,7 @@ static enum csv_err bring(const struct csv_domain *dom, struct link *l, struct c
 		if (!err && hs.gone)
 			return csv_fail(why, CSV_BUSY, "csvadm handoff status tells where",
 					"the disks of VM %s are on another node", dom->vm);
-		if (now_ms() > deadline)
+		if ((int64_t)csv_mono_ms() > deadline)
 			return csv_fail(why, CSV_TIMEOUT, "csvadm handoff status tells; then resume it",
 					"it is not decided yet which node has the disks");
 		poll(NULL, 0, LOOK_MS);

@@ -26,12 +26,12 @@ static enum csv_err read_status(struct csv_qmp *q, char status[STATUS_MAX], stru
 
 static enum csv_err check(struct csv_qmp *q, bool resume, struct csv_why *why)
 {
-	double deadline = csv_qmp_now() + LOAD_MS;
+	double deadline = csv_mono_ms_exact() + LOAD_MS;
 	char status[STATUS_MAX];
 	enum csv_err err;
 
 	while (!(err = read_status(q, status, why)) && !strcmp(status, "inmigrate")) {
-		if (csv_qmp_now() > deadline)
+		if (csv_mono_ms_exact() > deadline)
 			return csv_fail(why, CSV_IO, "", "its QEMU is still loading it");
 		poll(NULL, 0, POLL_MS);
 	}

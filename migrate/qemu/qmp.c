@@ -6,9 +6,9 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "lib/clock.h"
 #include "lib/try.h"
 #include "migrate/qemu/qmp.h"
 
@@ -21,14 +21,6 @@ struct csv_qmp {
 	json_t *events; /* array, oldest first */
 	json_int_t id;	/* of the last command; it starts at the time in ns, so no other client has used it */
 };
-
-double csv_qmp_now(void)
-{
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (double)ts.tv_sec * 1000 + (double)ts.tv_nsec / 1e6;
-}
 
 const char *csv_qmp_text(enum csv_err err)
 {
@@ -56,7 +48,7 @@ static json_t *take_line(struct csv_qmp *q, bool *bad)
 static enum csv_err fill(struct csv_qmp *q, double deadline)
 {
 	struct pollfd p = { .fd = q->fd, .events = POLLIN };
-	double left = deadline - csv_qmp_now();
+	double left = deadline - csv_mono_ms_exact();
 	ssize_t n;
 	char *more;
 
@@ -143,7 +135,7 @@ static enum csv_err refused(const char *command, const json_t *error, struct csv
 enum csv_err csv_qmp_run(struct csv_qmp *q, const char *command, json_t *args, int timeout_ms, json_t **result,
 			 struct csv_why *why)
 {
-	double deadline = csv_qmp_now() + timeout_ms;
+	double deadline = csv_mono_ms_exact() + timeout_ms;
 	enum csv_err err = send_command(q, command, args);
 	json_t *msg, *part;
 
@@ -194,7 +186,7 @@ enum csv_err csv_qmp_add_fd(struct csv_qmp *q, int fd, int timeout_ms, json_t **
 
 enum csv_err csv_qmp_event(struct csv_qmp *q, const char *name, int timeout_ms, json_t **event)
 {
-	double deadline = csv_qmp_now() + timeout_ms;
+	double deadline = csv_mono_ms_exact() + timeout_ms;
 	enum csv_err err = CSV_OK;
 	const char *got;
 	json_t *msg;
@@ -249,7 +241,7 @@ enum csv_err csv_qmp_open(const char *path, int timeout_ms, struct csv_qmp **out
 	if (!q)
 		return CSV_NOMEM;
 	q->events = json_array();
-	q->id = (json_int_t)(csv_qmp_now() * 1e6);
+	q->id = (json_int_t)(csv_mono_ms_exact() * 1e6);
 	q->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	errno = 0;
 	if (q->fd < 0 || snprintf(sa.sun_path, sizeof(sa.sun_path), "%s", path) >= (int)sizeof(sa.sun_path) ||
@@ -262,7 +254,7 @@ enum csv_err csv_qmp_open(const char *path, int timeout_ms, struct csv_qmp **out
 				       path);
 		goto fail;
 	}
-	err = await_greeting(q, csv_qmp_now() + timeout_ms);
+	err = await_greeting(q, csv_mono_ms_exact() + timeout_ms);
 	if (err) {
 		csv_fail(why, err, "its monitor serves one client at a time", "QEMU does not greet at %s", path);
 		goto fail;

@@ -7,6 +7,7 @@
 #include <stdbool.h>
 
 #include "csv/err.h"
+#include "lib/clock.h"
 
 struct csv_qmp;
 
@@ -29,8 +30,5 @@ enum csv_err csv_qmp_event(struct csv_qmp *q, const char *name, int timeout_ms, 
 
 /* An error of these, for people. */
 const char *csv_qmp_text(enum csv_err err);
-
-/* CLOCK_MONOTONIC, ms. */
-double csv_qmp_now(void);
 
 #endif

@@ -93,7 +93,7 @@ enum csv_err csv_drive_poll(struct drive *d, const char *status, double deadline
 	static const char *const bad[] = { "failed", "cancelled", NULL };
 	const char *const wanted[] = { status, NULL };
 
-	while (csv_qmp_now() < deadline) {
+	while (csv_mono_ms_exact() < deadline) {
 		if (csv_drive_migration_is(d, wanted))
 			return CSV_OK;
 		if (csv_drive_migration_is(d, bad))

@@ -37,7 +37,7 @@ enum csv_err csv_drive_in_time(struct drive *d)
 	if (!d->o->max_blackout_ms || !d->ran)
 		return CSV_OK;
 	rest = rest_ms(d);
-	spent = csv_qmp_now() - d->from - d->stopped;
+	spent = csv_mono_ms_exact() - d->from - d->stopped;
 	if (spent + rest >= most)
 		return csv_fail(d->why, CSV_KEPT, "raise --max-blackout, or try again when the node is less busy",
 				"the guest paused for %.0f ms before its disks could move, its remaining memory takes "

@@ -8,6 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/clock.h"
 #include "lib/try.h"
 #include "lib/vmfile.h"
 #include "migrate/source/driver_int.h"
@@ -23,7 +24,7 @@
 
 double csv_drive_since(const struct drive *d)
 {
-	return csv_qmp_now() - d->from;
+	return csv_mono_ms_exact() - d->from;
 }
 
 static void begin(struct drive *d, enum csv_step_name s)
@@ -202,7 +203,7 @@ static enum csv_err look(struct drive *d)
 
 	if (!err)
 		tell_progress(d);
-	d->looked = csv_qmp_now();
+	d->looked = csv_mono_ms_exact();
 	return err;
 }
 
@@ -210,11 +211,11 @@ static enum csv_err look(struct drive *d)
 static enum csv_err next_event(struct drive *d, double deadline, json_t **ev)
 {
 	for (;;) {
-		double left = deadline - csv_qmp_now();
+		double left = deadline - csv_mono_ms_exact();
 		bool whole = d->asked || left <= LOOK_MS;
 		enum csv_err err = csv_qmp_event(d->q, NULL, left <= 0 ? 0 : whole ? (int)left : LOOK_MS, ev), seen;
 
-		if (whole || (err && err != CSV_TIMEOUT) || (!err && csv_qmp_now() - d->looked < LOOK_MS))
+		if (whole || (err && err != CSV_TIMEOUT) || (!err && csv_mono_ms_exact() - d->looked < LOOK_MS))
 			return err;
 		seen = look(d);
 		if (seen && !err)
@@ -231,16 +232,14 @@ static double time_of(const struct drive *d, const json_t *event)
 	double at = (double)json_integer_value(json_object_get(t, "seconds")) * 1000 +
 		    (double)json_integer_value(json_object_get(t, "microseconds")) / 1000;
 	double now = csv_drive_since(d), ago;
-	struct timespec ts;
 
-	clock_gettime(CLOCK_REALTIME, &ts);
-	ago = (double)ts.tv_sec * 1000 + (double)ts.tv_nsec / 1e6 - at;
+	ago = (double)csv_clock_ns(CLOCK_REALTIME) / 1e6 - at;
 	return ago > 0 && ago < now ? now - ago : now;
 }
 
 enum csv_err csv_drive_wait_status(struct drive *d, const char *status, int timeout_ms)
 {
-	double deadline = csv_qmp_now() + timeout_ms;
+	double deadline = csv_mono_ms_exact() + timeout_ms;
 	enum csv_err err = CSV_OK;
 
 	if (d->silent) {
@@ -323,13 +322,13 @@ enum csv_err csv_drive_ask(struct drive *d, unsigned req, struct csv_why *why)
 {
 	struct csv_request_answer *a = &d->r->handoff;
 	struct csv_request_answer now = { 0 };
-	double from = csv_qmp_now(), lost;
+	double from = csv_mono_ms_exact(), lost;
 	struct csv_why said;
 	enum csv_err err;
 
 	csv_why_init(&said);
 	err = ask_once(d, req, &now, &said);
-	lost = csv_qmp_now();
+	lost = csv_mono_ms_exact();
 	d->unreachable |= lost - from >= d->o->timeout_ms;
 	while (!now.have && may_be_restarting(err) && !d->unreachable) {
 		poll(NULL, 0, RETRY_MS);
@@ -337,7 +336,7 @@ enum csv_err csv_drive_ask(struct drive *d, unsigned req, struct csv_why *why)
 			reconnect(d);
 		csv_why_init(&said);
 		err = ask_once(d, req, &now, &said);
-		d->unreachable = !now.have && csv_qmp_now() > lost + RESTART_MS;
+		d->unreachable = !now.have && csv_mono_ms_exact() > lost + RESTART_MS;
 	}
 	if (!now.have && may_be_restarting(err))
 		err = CSV_UNREACH;
@@ -389,7 +388,7 @@ static void count_bytes(struct drive *d)
 /* The guest has left this QEMU.  vm-launch refuses the VM on this node until QEMU's exit has released the lock file. */
 static void end_qemu(struct drive *d)
 {
-	double deadline = csv_qmp_now() + QMP_MS;
+	double deadline = csv_mono_ms_exact() + QMP_MS;
 	char path[CSV_VM_PATH_MAX];
 	int lock = csv_vm_path(d->o->run_dir, d->o->vm, "lock", path) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
 
@@ -397,7 +396,7 @@ static void end_qemu(struct drive *d)
 		csv_qmp_run(d->q, "quit", NULL, QMP_MS, NULL, NULL);
 	if (lock < 0)
 		return;
-	while (flock(lock, LOCK_SH | LOCK_NB) && csv_qmp_now() < deadline)
+	while (flock(lock, LOCK_SH | LOCK_NB) && csv_mono_ms_exact() < deadline)
 		poll(NULL, 0, EXIT_POLL_MS);
 	close(lock);
 }
@@ -449,7 +448,7 @@ static enum csv_err run(struct drive *d)
 static enum csv_err drive(struct csv_client *cl, const struct csv_migrate_opts *o, bool attached,
 			  struct csv_migrate_report *r, struct csv_why *why)
 {
-	struct drive d = { .o = o, .r = r, .cl = cl, .why = why, .from = csv_qmp_now(), .attached = attached };
+	struct drive d = { .o = o, .r = r, .cl = cl, .why = why, .from = csv_mono_ms_exact(), .attached = attached };
 	enum csv_err err;
 	char path[4096];
 

@@ -26,7 +26,7 @@ enum monitor { MONITOR_THERE, MONITOR_SILENT, MONITOR_GONE };
  */
 static enum monitor look_for_monitor(struct drive *d)
 {
-	double deadline = csv_qmp_now() + QMP_MS;
+	double deadline = csv_mono_ms_exact() + QMP_MS;
 	char path[4096];
 	enum csv_err err;
 
@@ -41,7 +41,7 @@ static enum monitor look_for_monitor(struct drive *d)
 			return MONITOR_THERE;
 		if (err == CSV_NOENT)
 			return MONITOR_GONE;
-		if (csv_qmp_now() >= deadline)
+		if (csv_mono_ms_exact() >= deadline)
 			return MONITOR_SILENT;
 		pause_ms(POLL_MS);
 	}
@@ -92,7 +92,7 @@ static bool began_again(struct drive *d)
 /* The disks are the guest's here: it is to go on. False: it does not, and `why` says what is in the way. */
 static bool resume(struct drive *d, struct csv_why *why)
 {
-	double deadline = csv_qmp_now() + RESUME_MS;
+	double deadline = csv_mono_ms_exact() + RESUME_MS;
 	enum monitor there = look_for_monitor(d);
 	bool ran;
 
@@ -102,7 +102,7 @@ static bool resume(struct drive *d, struct csv_why *why)
 	}
 	if (d->migrating) {
 		csv_qmp_run(d->q, "migrate_cancel", NULL, QMP_MS, NULL, NULL);
-		while (!csv_drive_migration_is(d, over) && csv_qmp_now() < deadline)
+		while (!csv_drive_migration_is(d, over) && csv_mono_ms_exact() < deadline)
 			pause_ms(POLL_MS);
 	}
 	csv_drive_restore_settings(d);
@@ -115,7 +115,7 @@ static bool resume(struct drive *d, struct csv_why *why)
 	while (ran && !keeps_running(d)) {
 		csv_why_init(why);
 		csv_qmp_run(d->q, "cont", NULL, QMP_MS, NULL, why);
-		if (csv_qmp_now() > deadline) {
+		if (csv_mono_ms_exact() > deadline) {
 			csv_fail(why, CSV_IO, "", "QEMU stops it again and again");
 			return false;
 		}
@@ -201,10 +201,10 @@ static enum csv_err gone(struct drive *d, const char *what)
 /* Waits for the end of a switch-over that QEMU is in. True: the guest has left. */
 static bool wait_over(struct drive *d)
 {
-	double from = csv_qmp_now();
+	double from = csv_mono_ms_exact();
 
-	while (csv_drive_migration_is(d, switching) && csv_qmp_now() < from + SWITCH_MS) {
-		if (csv_drive_migration_is(d, paused) && csv_qmp_now() > from + GRACE_MS)
+	while (csv_drive_migration_is(d, switching) && csv_mono_ms_exact() < from + SWITCH_MS) {
+		if (csv_drive_migration_is(d, paused) && csv_mono_ms_exact() > from + GRACE_MS)
 			break;
 		pause_ms(POLL_MS);
 	}

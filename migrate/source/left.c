@@ -31,7 +31,7 @@ static bool has_moved(const struct drive *d)
 /* Where the incoming VM listens is only told when it is prepared. False: there is none, or it was just given up. */
 bool csv_drive_find_left(struct drive *d)
 {
-	double deadline = csv_qmp_now() + d->o->timeout_ms;
+	double deadline = csv_mono_ms_exact() + d->o->timeout_ms;
 
 	while (csv_drive_find_open(d)) {
 		const struct csv_msg_ho *ho = &d->r->handoff.ho;
@@ -42,7 +42,7 @@ bool csv_drive_find_left(struct drive *d)
 			return true;
 		json_decref(d->r->handoff.json);
 		memset(&d->r->handoff, 0, sizeof(d->r->handoff));
-		if (!early || csv_qmp_now() > deadline)
+		if (!early || csv_mono_ms_exact() > deadline)
 			return false;
 		poll(NULL, 0, POLL_MS);
 	}

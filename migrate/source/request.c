@@ -6,7 +6,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/sha256.h"
 #include "migrate/core/item.h"
 #include "migrate/source/request.h"
@@ -171,9 +171,7 @@ enum csv_err csv_request(struct csv_client *cl, enum csv_ho_request req, const u
 
 static uint64_t deadline_ns(uint32_t within_ms)
 {
-	struct csv_env *env = csv_env_system();
-
-	return within_ms ? env->mono_ns(env) + within_ms * 1000000ull : 0;
+	return within_ms ? csv_mono_ns() + within_ms * 1000000ull : 0;
 }
 
 enum csv_err csv_request_commit(struct csv_client *cl, const uint8_t id[CSV_HO_ID], uint32_t within_ms, int timeout_ms,

@@ -73,14 +73,14 @@ static enum csv_err commit_first(struct drive *d, bool continued)
 /* Until csvlockd has committed or aborted. */
 static enum csv_err wait_for_arrival(struct drive *d)
 {
-	double deadline = csv_qmp_now() + SWITCH_MS;
+	double deadline = csv_mono_ms_exact() + SWITCH_MS;
 
 	for (;;) {
 		enum csv_err err = csv_drive_ask(d, ASK_STATUS, d->why);
 
 		if (err || d->r->handoff.ho.state != CSV_HO_PREPARED)
 			return err;
-		if (csv_qmp_now() > deadline)
+		if (csv_mono_ms_exact() > deadline)
 			return csv_fail(d->why, CSV_TIMEOUT, "see QEMU's log on both nodes",
 					"QEMU on node %s has not taken over the guest", d->o->to);
 		poll(NULL, 0, POLL_MS);

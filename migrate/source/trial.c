@@ -147,7 +147,7 @@ enum csv_err csv_migrate_try(struct csv_client *cl, const struct csv_migrate_opt
 			     struct csv_why *why)
 {
 	struct csv_migrate_report r = { 0 };
-	struct drive d = { .o = o, .r = &r, .cl = cl, .why = why, .from = csv_qmp_now() };
+	struct drive d = { .o = o, .r = &r, .cl = cl, .why = why, .from = csv_mono_ms_exact() };
 	enum csv_err err, ended;
 	char path[4096], uri[CSV_HO_URI_MAX];
 

@@ -42,14 +42,14 @@ enum csv_err csv_child_start(const char *const argv[], const int fds[3], pid_t *
 
 static enum csv_err wait_for(pid_t pid, struct csv_child *child)
 {
-	double deadline = csv_qmp_now() + child->timeout_ms;
+	double deadline = csv_mono_ms_exact() + child->timeout_ms;
 	enum csv_err err = CSV_OK;
 	int status = W_EXITCODE(1, 0);
 
 	while (!waitpid(pid, &status, WNOHANG)) {
 		if (child->stop && *child->stop)
 			err = CSV_INTR;
-		else if (child->timeout_ms && csv_qmp_now() > deadline)
+		else if (child->timeout_ms && csv_mono_ms_exact() > deadline)
 			err = CSV_TIMEOUT;
 		if (err)
 			kill(pid, SIGKILL);

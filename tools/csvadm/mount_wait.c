@@ -7,19 +7,12 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/clock.h"
 #include "lib/number.h"
 
 #define NETDEV_WAIT_S 120u /* as long as a foreground NFS mount, see retry= in nfs(5) */
 #define WAIT_MAX_S 86400u
 #define PAUSE_MAX_S 5u
-
-static uint64_t now_s(void)
-{
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec;
-}
 
 static enum csv_err parse_value(struct csv_mount_wait *w, const char *name, const char *value, struct csv_why *why)
 {
@@ -37,7 +30,7 @@ enum csv_err csv_mount_wait_init(struct csv_mount_wait *w, char *options, struct
 	char *rest = options, *out = options, *option;
 	bool given = false, netdev = false;
 
-	*w = (struct csv_mount_wait){ .began_s = now_s() };
+	*w = (struct csv_mount_wait){ .began_s = csv_mono_ms() / 1000 };
 	while ((option = strsep(&rest, ","))) {
 		size_t len = strlen(option);
 
@@ -80,7 +73,7 @@ static bool may_pass(enum csv_err err)
 
 bool csv_mount_wait_retry(struct csv_mount_wait *w, struct csv_call *c, enum csv_err err)
 {
-	if (!may_pass(err) || now_s() - w->began_s >= w->seconds)
+	if (!may_pass(err) || csv_mono_ms() / 1000 - w->began_s >= w->seconds)
 		return false;
 	if (strcmp(w->told, c->why.text) != 0) {
 		snprintf(w->told, sizeof(w->told), "%s", c->why.text);

@@ -9,9 +9,9 @@
 #include <signal.h>
 #include <string.h>
 #include <sys/syscall.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "lib/clock.h"
 #include "lib/mountfile.h"
 #include "tools/csvadm/csvadm.h"
 
@@ -109,7 +109,6 @@ static bool is_back(const struct volume *v)
 
 static enum csv_err wait_back(struct csv_call *c, struct rejoin *r)
 {
-	struct timespec t;
 	int64_t now, end = 0;
 
 	for (;;) {
@@ -124,8 +123,7 @@ static enum csv_err wait_back(struct csv_call *c, struct rejoin *r)
 		}
 		if (!away)
 			return CSV_OK;
-		clock_gettime(CLOCK_MONOTONIC, &t);
-		now = (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+		now = (int64_t)csv_mono_ms();
 		end = end ? end : now + c->timeout_ms;
 		if (now >= end)
 			return csv_fail(&c->why, CSV_TIMEOUT, "csvlockd tries again by itself; see its log",

@@ -8,7 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/image.h"
 #include "tools/csvadm/vhd/children.h"
@@ -111,8 +111,7 @@ static enum csv_err create(struct csv_call *c, const char *path, const struct cs
 enum csv_err csv_cmd_vhd_create(struct csv_call *c)
 {
 	struct csv_recipe recipe = { 0 };
-	struct csv_env *env = csv_env_system();
-	uint64_t start = env->mono_ns(env);
+	uint64_t start = csv_mono_ns();
 	bool shared = false;
 	enum csv_err err = parse_create(c, &recipe, &shared);
 	double elapsed;
@@ -124,7 +123,7 @@ enum csv_err csv_cmd_vhd_create(struct csv_call *c)
 	csv_chain_close(&recipe.parent, err, NULL);
 	if (err)
 		return err;
-	elapsed = (double)(env->mono_ns(env) - start) / 1e6;
+	elapsed = (double)(csv_mono_ns() - start) / 1e6;
 	csv_recipe_warn(c, &recipe.spec, c->what);
 	err = csv_describe_disk(c, c->what, recipe.spec.format);
 	if (!err)

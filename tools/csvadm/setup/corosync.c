@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/thread.h"
 
 #define RETRIES 100
@@ -122,7 +122,6 @@ static void *connect_in_thread(void *arg)
 static cs_error_t connect_cmap(cmap_handle_t *map)
 {
 	struct connection *c = calloc(1, sizeof(*c));
-	struct csv_env *env = csv_env_system();
 	cs_error_t result = CS_ERR_NO_MEMORY;
 	pthread_t thread;
 
@@ -130,7 +129,7 @@ static cs_error_t connect_cmap(cmap_handle_t *map)
 		return result;
 	csv_flag_init(&c->done);
 	if (!csv_thread_start(&thread, connect_in_thread, c)) {
-		if (!csv_flag_wait(&c->done, env->mono_ns(env) + CSV_COROSYNC_ANSWER_S * 1000000000ull)) {
+		if (!csv_flag_wait(&c->done, csv_mono_ns() + CSV_COROSYNC_ANSWER_S * 1000000000ull)) {
 			pthread_detach(thread);
 			return CS_ERR_TIMEOUT;
 		}

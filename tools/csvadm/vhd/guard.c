@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "csv/disk.h"
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/image.h"
 
 enum { USES_READ = 100, USES_WRITE = 101, USES_RESIZE = 103, DENIES_WRITE = 201, DENIES_RESIZE = 203 };
@@ -148,13 +148,12 @@ static bool still_named(const char *path, int fd)
 /* csvfs itself can take a second to refuse an open, so the wait is limited by the clock. */
 static int open_when_free(int held, bool write)
 {
-	struct csv_env *env = csv_env_system();
-	uint64_t deadline = env->mono_ns(env) + CLOSE_WAIT_NS;
+	uint64_t deadline = csv_mono_ns() + CLOSE_WAIT_NS;
 
 	for (;;) {
 		int fd = open_locked(held, write);
 
-		if (fd >= 0 || errno != EBUSY || env->mono_ns(env) > deadline)
+		if (fd >= 0 || errno != EBUSY || csv_mono_ns() > deadline)
 			return fd;
 		poll(NULL, 0, RETRY_MS);
 	}

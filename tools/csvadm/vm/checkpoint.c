@@ -11,7 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/thread.h"
 #include "lib/view_name.h"
 #include "tools/csvadm/progress.h"
@@ -114,10 +114,9 @@ static void *show_progress(void *arg)
 {
 	static struct csv_ioctl_checkpoint io = { .op = CSV_CHECKPOINT_PROGRESS, .ndisks = 1 };
 	struct command *cmd = arg;
-	struct csv_env *env = csv_env_system();
 	struct stat st;
 
-	while (!csv_flag_wait(&cmd->finished, env->mono_ns(env) + PROGRESS_NS)) {
+	while (!csv_flag_wait(&cmd->finished, csv_mono_ns() + PROGRESS_NS)) {
 		for (unsigned i = 0; i < cmd->vm->ndisks; i++) {
 			io.disk[0].inode = fstat(cmd->vm->disks[i].view, &st) ? 0 : st.st_ino;
 			if (!ioctl(cmd->folder, CSV_IOC_CHECKPOINT, &io) && io.permille)

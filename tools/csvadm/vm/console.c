@@ -49,7 +49,7 @@ static enum ending take_input(struct session *s)
 	const char *escape;
 
 	if (length <= 0) {
-		s->leave_at = csv_qmp_now() + LINGER_MS;
+		s->leave_at = csv_mono_ms_exact() + LINGER_MS;
 		return GOES_ON;
 	}
 	escape = memchr(data, ESCAPE_KEY, (size_t)length);
@@ -86,7 +86,7 @@ static enum ending relay(struct session *s, int signals)
 		if (ending == GOES_ON && fds[1].revents)
 			ending = take_input(s);
 		send_input(s);
-		if (fds[2].revents || (input_ended && csv_qmp_now() >= s->leave_at))
+		if (fds[2].revents || (input_ended && csv_mono_ms_exact() >= s->leave_at))
 			ending = USER_LEFT;
 	}
 	return ending;

@@ -60,7 +60,7 @@ static void on_handle(void *open, const struct csv_msg *msg)
 /* The kernel tells csvfs of a close only after the process has ended, and swtpm ends after QEMU. */
 static bool closes_its_files(struct csv_client *cl, const char *vm)
 {
-	for (double deadline = csv_qmp_now() + CLOSE_MS; csv_qmp_now() < deadline; poll(NULL, 0, POLL_MS)) {
+	for (double deadline = csv_mono_ms_exact() + CLOSE_MS; csv_mono_ms_exact() < deadline; poll(NULL, 0, POLL_MS)) {
 		struct csv_msg request = { .type = CSV_MSG_HANDLE_LIST };
 		bool open = false;
 
@@ -75,8 +75,9 @@ static bool closes_its_files(struct csv_client *cl, const char *vm)
 
 static bool leaves_handoff(struct csv_client *cl, const char *vm, const char *self, struct csv_msg_ho *handoff)
 {
-	for (double deadline = csv_qmp_now() + ARRIVAL_MS; find_handoff(cl, vm, self, handoff); poll(NULL, 0, POLL_MS))
-		if (csv_qmp_now() > deadline)
+	for (double deadline = csv_mono_ms_exact() + ARRIVAL_MS; find_handoff(cl, vm, self, handoff);
+	     poll(NULL, 0, POLL_MS))
+		if (csv_mono_ms_exact() > deadline)
 			return true;
 	return false;
 }

@@ -54,9 +54,9 @@ struct job {
 static int open_qemu(const struct job *job)
 {
 	const char *run_dir = job->options->run_dir;
-	double deadline = csv_qmp_now() + LAUNCH_MS;
+	double deadline = csv_mono_ms_exact() + LAUNCH_MS;
 
-	while (csv_vm_is_launched(run_dir, job->name) && csv_qmp_now() < deadline) {
+	while (csv_vm_is_launched(run_dir, job->name) && csv_mono_ms_exact() < deadline) {
 		pid_t pid = csv_vm_qemu_pid(run_dir, job->name);
 		int qemu = pid ? pidfd_open(pid, 0) : -1;
 
@@ -92,7 +92,7 @@ static enum csv_err shut_down(const struct job *job, int qemu, struct csv_why *w
 {
 	static const char hint[] = "run the command again to wait longer, or add --force to end the VM";
 	unsigned seconds = (unsigned)job->options->timeout_s;
-	double deadline = csv_qmp_now() + seconds * 1000.0, left;
+	double deadline = csv_mono_ms_exact() + seconds * 1000.0, left;
 	char status[CSV_VM_STATUS_SIZE];
 
 	do {
@@ -101,7 +101,7 @@ static enum csv_err shut_down(const struct job *job, int qemu, struct csv_why *w
 			return csv_fail(why, CSV_BUSY, "add --force to end the VM",
 					"the guest of %s cannot shut down, because its state is \"%s\"", job->name,
 					status);
-		left = deadline - csv_qmp_now();
+		left = deadline - csv_mono_ms_exact();
 		if (ends_within(qemu, left < PRESS_MS ? left : PRESS_MS))
 			return CSV_OK;
 	} while (left > PRESS_MS);
@@ -215,10 +215,10 @@ static enum csv_err stop_all(struct csv_call *c, const struct options *options)
 /* A QEMU also ends when its guest has migrated. Then the VM has not stopped. */
 static enum csv_err check_not_elsewhere(struct csv_call *c, struct csv_vm_target *vm, int wait_ms)
 {
-	double deadline = csv_qmp_now() + wait_ms;
+	double deadline = csv_mono_ms_exact() + wait_ms;
 
 	while (!csv_vm_locate(c, vm) && *vm->node && !strcmp(vm->manager, CSV_MANAGER_LAUNCH)) {
-		if (csv_qmp_now() >= deadline)
+		if (csv_mono_ms_exact() >= deadline)
 			return vm->here ? CSV_OK : csv_vm_fail_elsewhere(c, vm, "shutdown");
 		poll(NULL, 0, POLL_MS);
 	}

@@ -67,7 +67,7 @@ static bool read_more(int fd, struct answer *answer)
 
 static void read_all(struct asking *a, uint64_t until_ns)
 {
-	for (uint64_t now; a->open && (now = csv_sample_now_ns()) < until_ns;) {
+	for (uint64_t now; a->open && (now = csv_mono_ns()) < until_ns;) {
 		if (poll(a->fds, a->n, (int)((until_ns - now) / 1000000) + 1) <= 0)
 			continue;
 		for (size_t i = 0; i < a->n; i++) {
@@ -117,7 +117,7 @@ enum csv_err csv_sample_ask_csvfs(struct csv_sample *s, const char *run_dir, int
 	struct asking a = { 0 };
 	enum csv_err err = connect_all(&a, run_dir);
 
-	read_all(&a, csv_sample_now_ns() + (uint64_t)timeout_ms * 1000000);
+	read_all(&a, csv_mono_ns() + (uint64_t)timeout_ms * 1000000);
 	for (size_t i = 0; i < a.n; i++) {
 		if (take_answer(s, &a.answers[i]))
 			err = CSV_PERM;

@@ -74,7 +74,7 @@ struct asking {
 
 static bool ask(struct asking *a, enum csv_msg_type type, void (*fn)(void *arg, const struct csv_msg *msg), void *arg)
 {
-	uint64_t now = csv_sample_now_ns();
+	uint64_t now = csv_mono_ns();
 	struct csv_why why;
 
 	csv_why_init(&why);
@@ -86,7 +86,7 @@ static bool ask(struct asking *a, enum csv_msg_type type, void (*fn)(void *arg, 
 enum csv_err csv_sample_ask_lockd(struct csv_sample *s, const char *run_dir, int timeout_ms)
 {
 	const struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
-	struct asking a = { .until_ns = csv_sample_now_ns() + (uint64_t)timeout_ms * 1000000 };
+	struct asking a = { .until_ns = csv_mono_ns() + (uint64_t)timeout_ms * 1000000 };
 	struct csv_msg_welcome welcome;
 	struct csv_why why;
 	enum csv_err err;

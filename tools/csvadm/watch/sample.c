@@ -7,7 +7,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/log.h"
 #include "lib/mountfile.h"
 
@@ -15,13 +15,6 @@
 #define ANSWER_MS 3000
 
 #define TERMINATE(field) ((field)[sizeof(field) - 1] = 0)
-
-uint64_t csv_sample_now_ns(void)
-{
-	struct csv_env *env = csv_env_system();
-
-	return env->mono_ns(env);
-}
 
 static bool is_out(const struct csv_msg_volume *v)
 {
@@ -66,7 +59,7 @@ struct csv_sample_volume *csv_sample_add(struct csv_sample *s, const struct csv_
 		CSV_ASSERT(s->volumes);
 		v = &s->volumes[s->nvolumes++];
 	}
-	*v = (struct csv_sample_volume){ .stats = { .now_ns = csv_sample_now_ns(), .status = sound } };
+	*v = (struct csv_sample_volume){ .stats = { .now_ns = csv_mono_ns(), .status = sound } };
 	return v;
 }
 
@@ -140,7 +133,7 @@ enum csv_err csv_sample_take(struct csv_call *c, struct csv_sample *s)
 	int timeout_ms = c->timeout_ms < ANSWER_MS ? c->timeout_ms : ANSWER_MS;
 	enum csv_err csvfs, lockd;
 
-	*s = (struct csv_sample){ .time = time(NULL), .now_ns = csv_sample_now_ns() };
+	*s = (struct csv_sample){ .time = time(NULL), .now_ns = csv_mono_ns() };
 	csvfs = csv_sample_ask_csvfs(s, c->run_dir, timeout_ms);
 	lockd = csv_sample_ask_lockd(s, c->run_dir, timeout_ms);
 	/* An older csvlockd admits the group, but does not open the mounts' sockets to it. */

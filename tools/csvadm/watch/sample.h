@@ -3,6 +3,7 @@
 #ifndef CSV_TOOLS_WATCH_SAMPLE_H
 #define CSV_TOOLS_WATCH_SAMPLE_H
 
+#include "lib/clock.h"
 #include "lib/stats.h"
 #include "tools/csvadm/csvadm.h"
 
@@ -46,7 +47,6 @@ struct csv_sample_volume *csv_sample_find(const struct csv_sample *s, const stru
  */
 struct csv_sample_volume *csv_sample_add(struct csv_sample *s, const struct csv_msg_volume *status);
 void csv_sample_add_disk(struct csv_sample_volume *v, const struct csv_stats_disk *disk);
-uint64_t csv_sample_now_ns(void); /* CLOCK_MONOTONIC */
 
 /* ask_csvfs.c. Errors: ACCESS, PERM. */
 enum csv_err csv_sample_ask_csvfs(struct csv_sample *s, const char *run_dir, int timeout_ms);

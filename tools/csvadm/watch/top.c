@@ -79,13 +79,13 @@ static bool wait_until(struct top *t, uint64_t until_ns)
 {
 	do {
 		struct pollfd keys = { .fd = read_single_keys(t) ? STDIN_FILENO : -1, .events = POLLIN };
-		uint64_t now = csv_sample_now_ns(), ms = now < until_ns ? (until_ns - now) / 1000000 + 1 : 0;
+		uint64_t now = csv_mono_ns(), ms = now < until_ns ? (until_ns - now) / 1000000 + 1 : 0;
 		char key;
 
 		if (poll(&keys, 1, ms < WAKE_MS ? (int)ms : WAKE_MS) > 0 &&
 		    (read(STDIN_FILENO, &key, 1) != 1 || key == 'q' || key == 'Q'))
 			return false;
-	} while (!*t->stop && csv_sample_now_ns() < until_ns);
+	} while (!*t->stop && csv_mono_ns() < until_ns);
 	return !*t->stop;
 }
 
