@@ -12,6 +12,7 @@
 
 #include "csv/timeouts.h"
 #include "lib/number.h"
+#include "lib/rundir.h"
 
 #define PATH_TIMEOUT_MAX_S 86400u
 #define FENCE_WAIT_MAX_S 600u
@@ -209,7 +210,7 @@ enum csv_err csv_opts_parse(int argc, char **argv, struct csv_mount_opts *o, str
 	*o = (struct csv_mount_opts){ .lock = CSV_MOUNT_AUTO,
 				      .outage_ms = CSV_OUTAGE_MS,
 				      .fence_wait_ms = CSV_FENCE_WAIT_MS };
-	o->run_dir = getenv("CSV_RUN_DIR");
+	o->run_dir = csv_run_dir_setting();
 	gethostname(o->node, sizeof(o->node) - 1);
 	while (err == CSV_OK && (c = getopt(argc, argv, "o:f")) != -1) {
 		if (c == 'o') {

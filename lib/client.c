@@ -17,6 +17,7 @@
 #include "csv/timeouts.h"
 #include "lib/clock.h"
 #include "lib/proto.h"
+#include "lib/rundir.h"
 
 struct csv_client {
 	int fd;
@@ -27,13 +28,9 @@ struct csv_client {
 	_Atomic uint64_t sent;
 };
 
-/* The socket's path: argument, else CSV_RUN_DIR, else /run/csvfs. */
 static enum csv_err socket_address(const char *run_dir, struct sockaddr_un *sa, struct csv_why *why)
 {
-	if (!run_dir)
-		run_dir = getenv("CSV_RUN_DIR");
-	if (!run_dir || !*run_dir)
-		run_dir = "/run/csvfs";
+	run_dir = csv_run_dir(run_dir);
 	memset(sa, 0, sizeof(*sa));
 	sa->sun_family = AF_UNIX;
 	if (snprintf(sa->sun_path, sizeof(sa->sun_path), "%s/lockd.sock", run_dir) >= (int)sizeof(sa->sun_path))

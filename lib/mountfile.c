@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "lib/replace.h"
+#include "lib/rundir.h"
 #include "lib/sha256.h"
 
 #define MAGIC_LINE "csvfs mount 1"
@@ -23,9 +24,7 @@
 
 static bool folder(const char *run_dir, char *path, size_t size)
 {
-	const char *run = run_dir ? run_dir : getenv("CSV_RUN_DIR");
-
-	return snprintf(path, size, "%s/mounts", run && *run ? run : "/run/csvfs") < (int)size;
+	return snprintf(path, size, "%s/mounts", csv_run_dir(run_dir)) < (int)size;
 }
 
 static bool path_of(const char *run_dir, const char *dir, char *path, size_t size)

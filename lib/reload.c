@@ -18,8 +18,8 @@
 #include <unistd.h>
 
 #include "lib/clock.h"
-#include "lib/host.h"
 #include "lib/log.h"
+#include "lib/rundir.h"
 
 #define REQUEST_MS 2000
 #define TRIAL_MS 20000
@@ -29,12 +29,10 @@
 
 static bool address_of(const char *run_dir, const char *name, struct sockaddr_un *address)
 {
-	const char *run = run_dir ? run_dir : getenv("CSV_RUN_DIR");
-
 	*address = (struct sockaddr_un){ .sun_family = AF_UNIX };
 	errno = ENAMETOOLONG;
-	return snprintf(address->sun_path, sizeof(address->sun_path), "%s/reload/%s", run && *run ? run : CSV_HOST_DIR,
-			name) < (int)sizeof(address->sun_path);
+	return snprintf(address->sun_path, sizeof(address->sun_path), "%s/reload/%s", csv_run_dir(run_dir), name) <
+	       (int)sizeof(address->sun_path);
 }
 
 static bool make_folders(struct sockaddr_un address)

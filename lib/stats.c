@@ -9,7 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/host.h"
+#include "lib/rundir.h"
 
 const char *const csv_stats_op_names[CSV_STATS_OPS] = { "read", "write", "flush" };
 
@@ -32,11 +32,9 @@ uint64_t csv_io_pending(const struct csv_io_counters *io)
 
 bool csv_stats_address(const char *run_dir, const char *name, struct sockaddr_un *address)
 {
-	const char *run = run_dir ? run_dir : getenv("CSV_RUN_DIR");
-
 	*address = (struct sockaddr_un){ .sun_family = AF_UNIX };
-	return snprintf(address->sun_path, sizeof(address->sun_path), "%s/stats/%s", run && *run ? run : CSV_HOST_DIR,
-			name) < (int)sizeof(address->sun_path);
+	return snprintf(address->sun_path, sizeof(address->sun_path), "%s/stats/%s", csv_run_dir(run_dir), name) <
+	       (int)sizeof(address->sun_path);
 }
 
 enum csv_err csv_stats_make_folder(const char *run_dir, struct sockaddr_un *folder)

@@ -11,6 +11,7 @@
 #include "lib/bdev/disk_session.h"
 #include "lib/bdev/iscsi_impl.h"
 #include "lib/number.h"
+#include "lib/rundir.h"
 
 #define SESSION "/sys/class/iscsi_session/session%u/%s"
 #define CONNECTION "/sys/class/iscsi_connection/connection%u:0/%s"
@@ -157,9 +158,7 @@ static bool set_timeout(const struct disk_session *s, const char *seconds)
  * one. */
 static void note_path(const struct disk_session *s, char path[PATH_MAX])
 {
-	const char *run = getenv("CSV_RUN_DIR");
-
-	snprintf(path, PATH_MAX, "%s/iscsi-session%u.timeout", run && *run ? run : "/run/csvfs", s->id);
+	snprintf(path, PATH_MAX, "%s/iscsi-session%u.timeout", csv_run_dir(NULL), s->id);
 }
 
 void csv_disk_session_shorten_timeout(const struct disk_session *s)

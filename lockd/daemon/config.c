@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/config.h"
+#include "lib/rundir.h"
 #include "lockd/daemon/daemon.h"
 
 #define STATUS_DEFAULT_MS 2000
@@ -16,7 +17,6 @@ static void warn(void *arg, const char *text)
 
 enum csv_err csv_conf_load(struct csv_daemon_conf *conf, const char *path, struct csv_why *why)
 {
-	const char *run = getenv("CSV_RUN_DIR");
 	struct csv_config file;
 	enum csv_err err = csv_config_read(path, &file, warn, NULL, why);
 
@@ -31,8 +31,7 @@ enum csv_err csv_conf_load(struct csv_daemon_conf *conf, const char *path, struc
 					  .status_ms = STATUS_DEFAULT_MS };
 	snprintf(conf->node, sizeof(conf->node), "%s", file.node);
 	snprintf(conf->migration_address, sizeof(conf->migration_address), "%s", file.migration_address);
-	if (snprintf(conf->run_dir, sizeof(conf->run_dir), "%s", run && *run ? run : "/run/csvfs") >=
-	    (int)sizeof(conf->run_dir))
+	if (snprintf(conf->run_dir, sizeof(conf->run_dir), "%s", csv_run_dir(NULL)) >= (int)sizeof(conf->run_dir))
 		return csv_fail(why, CSV_INVAL, "use a shorter path", "run directory: name too long");
 	return csv_access_group(conf, file.group, why);
 }

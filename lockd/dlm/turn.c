@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "lib/mountfile.h"
+#include "lib/rundir.h"
 
 #define RETRY_MS 50
 
@@ -28,12 +29,9 @@ struct holder {
 
 static int open_note(const char *lockspace, int *fd)
 {
-	const char *run_dir = getenv("CSV_RUN_DIR");
 	char path[4096];
 
-	if (!run_dir || !*run_dir)
-		run_dir = "/run/csvfs";
-	if (snprintf(path, sizeof(path), "%s/dlm-%s.pid", run_dir, lockspace) >= (int)sizeof(path))
+	if (snprintf(path, sizeof(path), "%s/dlm-%s.pid", csv_run_dir(NULL), lockspace) >= (int)sizeof(path))
 		return ENAMETOOLONG;
 	*fd = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
 	return *fd < 0 ? errno : 0;

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "lib/clock.h"
+#include "lib/rundir.h"
 #include "lib/try.h"
 #include "lib/vmfile.h"
 #include "migrate/source/driver_int.h"
@@ -47,19 +48,12 @@ static enum csv_err interrupted(struct drive *d)
 	return csv_fail(d->why, CSV_INTR, "", "the migration was interrupted");
 }
 
-static const char *run_dir(const struct csv_migrate_opts *o)
-{
-	const char *env = getenv("CSV_RUN_DIR");
-
-	return o->run_dir ? o->run_dir : env && *env ? env : "/run/csvfs";
-}
-
 const char *csv_drive_monitor(const struct drive *d, char path[4096])
 {
 	if (d->o->monitor)
 		snprintf(path, 4096, "%s", d->o->monitor);
 	else
-		snprintf(path, 4096, "%s/vm/%s." CSV_VM_MONITOR, run_dir(d->o), d->o->vm);
+		snprintf(path, 4096, "%s/vm/%s." CSV_VM_MONITOR, csv_run_dir(d->o->run_dir), d->o->vm);
 	return path;
 }
 
@@ -136,7 +130,7 @@ enum csv_err csv_migrate_definition(const struct csv_migrate_opts *o, char defin
 		snprintf(definition, 4096, "%s", o->definition);
 		return CSV_OK;
 	}
-	snprintf(path, sizeof(path), "%s/vm/%s.definition", run_dir(o), o->vm);
+	snprintf(path, sizeof(path), "%s/vm/%s.definition", csv_run_dir(o->run_dir), o->vm);
 	f = fopen(path, "re");
 	if (!f)
 		return csv_fail(why, CSV_NOENT, "give --definition PATH", "the definition of VM %s is not known",

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "lib/program.h"
+#include "lib/rundir.h"
 #include "tools/csvadm/child.h"
 #include "tools/csvadm/setup/corosync.h"
 #include "tools/csvadm/setup/etc.h"
@@ -37,7 +38,6 @@ static enum csv_err systemctl(struct csv_call *c, const char *verb, enum csv_ser
 /* The process that listens on csvlockd's socket, or 0. */
 static pid_t lockd_pid(const struct csv_call *c)
 {
-	const char *dir = c->run_dir ? c->run_dir : getenv("CSV_RUN_DIR");
 	int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
 	struct sockaddr_un address = { .sun_family = AF_UNIX };
 	struct ucred peer = { 0 };
@@ -45,7 +45,7 @@ static pid_t lockd_pid(const struct csv_call *c)
 
 	if (fd < 0)
 		return 0;
-	snprintf(address.sun_path, sizeof(address.sun_path), "%s/lockd.sock", dir && *dir ? dir : "/run/csvfs");
+	snprintf(address.sun_path, sizeof(address.sun_path), "%s/lockd.sock", csv_run_dir(c->run_dir));
 	if (connect(fd, (struct sockaddr *)&address, sizeof(address)) ||
 	    getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &size))
 		peer.pid = 0;
