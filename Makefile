@@ -81,7 +81,7 @@ BINS := $(addprefix $(BUILD)/bin/,$(if $(wildcard fs/main.c),csvfs) $(if $(wildc
 # libvirt's lock manager plugin, and what it needs of the rest, as position-independent objects of its own.
 PLUGIN     := $(BUILD)/lib/csv.so
 PLUGIN_SRC := $(LIBVIRT_SRC) migrate/source/request.c migrate/target/disks.c \
-              $(addprefix lib/,client.c env.c err.c image.c inifile.c textfile.c mountfile.c number.c proto.c replace.c rundir.c sha256.c statedir.c vmfile.c)
+              $(addprefix lib/,client.c env.c err.c image.c inifile.c textfile.c mountfile.c number.c process.c proto.c replace.c rundir.c sha256.c statedir.c vmfile.c)
 
 # The program behind the hook vm-launch finds its package in ../lib/csvfs, here as when it is installed.
 LAUNCHER := $(BUILD)/bin/csv-vm-launch

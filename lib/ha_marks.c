@@ -15,8 +15,8 @@
 #include <uuid/uuid.h>
 
 #include "lib/log.h"
-#include "lib/mountfile.h"
 #include "lib/number.h"
+#include "lib/process.h"
 #include "lib/vmfile.h"
 
 #define SUFFIX ".vm"

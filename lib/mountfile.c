@@ -6,7 +6,6 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -47,63 +46,9 @@ static bool path_of(const char *run_dir, const char *dir, char *path, size_t siz
 	return true;
 }
 
-/* ---- processes ---- */
-
-/* *ended: it is a zombie without other threads, so its files are closed and its pidfd is readable. */
-static uint64_t read_process(pid_t pid, bool *ended)
-{
-	char path[64], text[1024], *p;
-	uint64_t start = 0;
-	bool zombie;
-	ssize_t n;
-	int fd;
-
-	*ended = false;
-	snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
-	fd = pid > 0 ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-	if (fd < 0)
-		return 0;
-	n = read(fd, text, sizeof(text) - 1);
-	close(fd);
-	text[n > 0 ? n : 0] = 0;
-	/* The name is in brackets and may have anything in it; behind it is field 3, the state. */
-	p = strrchr(text, ')');
-	zombie = p && !strncmp(p, ") Z", 3);
-	for (int field = 3; p && field <= 22; field++) {
-		p = strchr(p + 1, ' ');
-		if (p && field == 20) /* the number of threads */
-			*ended = zombie && !strncmp(p, " 1 ", 3);
-	}
-	if (p)
-		sscanf(p, " %" SCNu64, &start);
-	return start;
-}
-
-uint64_t csv_process_start(pid_t pid)
-{
-	bool ended;
-
-	return read_process(pid, &ended);
-}
-
-bool csv_process_has_ended(pid_t pid)
-{
-	bool ended;
-
-	return read_process(pid, &ended) ? ended : kill(pid, 0) && errno == ESRCH;
-}
-
-static bool lives(pid_t pid, uint64_t since)
-{
-	bool ended;
-	uint64_t start = read_process(pid, &ended);
-
-	return start && start == since && !ended;
-}
-
 bool csv_mountfile_served(const struct csv_mountfile *f)
 {
-	return lives(f->pid, f->start);
+	return csv_process_lives(f->pid, f->start);
 }
 
 /* ---- write ---- */
@@ -241,7 +186,7 @@ static enum csv_err read_path(const char *path, struct csv_mountfile *f)
 	}
 	err = parse(in, f);
 	fclose(in);
-	if (err == CSV_OK && !csv_mountfile_served(f) && lives(f->keeper, f->keeper_start)) {
+	if (err == CSV_OK && !csv_mountfile_served(f) && csv_process_lives(f->keeper, f->keeper_start)) {
 		f->pid = f->keeper;
 		f->start = f->keeper_start;
 	}

@@ -12,6 +12,7 @@
 #include <sys/types.h>
 
 #include "csv/err.h"
+#include "lib/process.h"
 
 struct csv_mountfile {
 	char lun[1024];           /* as csvfs takes it; a path is absolute */
@@ -21,7 +22,7 @@ struct csv_mountfile {
 	uint8_t uuid[16];
 	uint32_t slot, incarnation;
 	pid_t pid;                /* of the csvfs that serves it */
-	uint64_t start;           /* when that process began: field 22 of /proc/PID/stat */
+	uint64_t start;           /* of that process: see struct csv_process */
 	pid_t keeper;             /* becomes csvfs if that dies, and a read then returns it as `pid`; 0: none */
 	uint64_t keeper_start;
 };
@@ -35,10 +36,6 @@ enum csv_err csv_mountfile_read(const char *run_dir, const char *dir, struct csv
 void csv_mountfile_remove(const char *run_dir, const char *dir);
 /* All that can be read. */
 void csv_mountfile_each(const char *run_dir, void (*fn)(void *arg, const struct csv_mountfile *f), void *arg);
-
-/* When a process began; 0: there is none. */
-uint64_t csv_process_start(pid_t pid);
-bool csv_process_has_ended(pid_t pid); /* it is gone, or a zombie */
 bool csv_mountfile_served(const struct csv_mountfile *f); /* its process lives */
 
 #endif

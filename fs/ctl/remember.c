@@ -13,6 +13,7 @@
 #include "fs/opts.h"
 #include "lib/log.h"
 #include "lib/mountfile.h"
+#include "lib/process.h"
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* or a refresh could undo a forget */
 

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "lib/list.h"
+#include "lib/process.h"
 #include "lib/shm_rows.h"
 
 #define ROWS_MAX (1u << 22) /* the most processes that Linux can have */
@@ -27,28 +28,6 @@ struct csv_vms {
 	struct csv_list list;
 	struct csv_rows *rows;
 };
-
-/* Reads parent and start time from /proc/PID/stat (proc(5): fields 4 and 22). False: no such process. */
-static bool process_stat(uint32_t pid, uint32_t *ppid, uint64_t *start)
-{
-	char path[64], buf[1024], *p;
-	unsigned long long ticks;
-	bool ok = false;
-	FILE *f;
-
-	snprintf(path, sizeof(path), "/proc/%u/stat", pid);
-	f = fopen(path, "re");
-	if (!f)
-		return false;
-	p = fgets(buf, sizeof(buf), f) ? strrchr(buf, ')') : NULL; /* the name may hold anything */
-	if (p && sscanf(p + 1, " %*c %u %*d %*d %*d %*d %*u %*u %*u %*u %*u %*u %*u %*d %*d %*d %*d %*d %*d %llu", ppid,
-			&ticks) == 2) {
-		*start = ticks;
-		ok = true;
-	}
-	fclose(f);
-	return ok;
-}
 
 uint32_t csv_process_of(uint32_t tid)
 {
@@ -161,13 +140,12 @@ enum csv_err csv_vms_add(struct csv_vms *v, const struct csv_vm_record *record)
 static void sweep(struct csv_vms *v)
 {
 	struct csv_list *pos, *tmp;
-	uint64_t start;
-	uint32_t ppid;
+	struct csv_process p;
 
 	csv_list_for_each_safe(pos, tmp, &v->list) {
 		struct vm *vm = csv_list_entry(pos, struct vm, link);
 
-		if (!process_stat(vm->pid, &ppid, &start) || start != vm->start)
+		if (!csv_process_read((pid_t)vm->pid, &p) || p.start != vm->start)
 			remove_vm(v, vm);
 	}
 }
@@ -175,15 +153,14 @@ static void sweep(struct csv_vms *v)
 enum csv_err csv_vm_set(struct csv_vms *v, uint32_t pid, const char *name)
 {
 	enum csv_err err = CSV_OK;
-	uint64_t start;
-	uint32_t ppid;
+	struct csv_process p;
 	struct vm *vm;
 
-	if (!process_stat(pid, &ppid, &start))
+	if (!csv_process_read((pid_t)pid, &p))
 		return CSV_NOENT;
 	pthread_mutex_lock(&v->mutex);
 	sweep(v);
-	vm = find(v, pid, start);
+	vm = find(v, pid, p.start);
 	if (vm && !*name) {
 		remove_vm(v, vm);
 	} else if (*name) {
@@ -194,7 +171,7 @@ enum csv_err csv_vm_set(struct csv_vms *v, uint32_t pid, const char *name)
 		}
 		if (vm) {
 			vm->pid = pid;
-			vm->start = start;
+			vm->start = p.start;
 			snprintf(vm->name, sizeof(vm->name), "%.*s", CSV_VMNAME_MAX, name);
 			csv_rows_put(v->rows, &vm->row, vm, sizeof(*vm));
 		} else {
@@ -219,20 +196,21 @@ static bool any_started_by(struct csv_vms *v, uint64_t start)
 
 static bool find_name(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX + 1])
 {
-	uint64_t start = 0, first = 0;
-	uint32_t ppid = 0, p;
+	struct csv_process process;
 	struct vm *vm = NULL;
+	uint64_t first = 0;
+	uint32_t p;
 
 	pid = p = csv_process_of(pid);
 	pthread_mutex_lock(&v->mutex);
-	for (int i = 0; !vm && p > 0 && i < ANCESTORS_MAX; i++, p = ppid) {
-		if (!process_stat(p, &ppid, &start))
+	for (int i = 0; !vm && p > 0 && i < ANCESTORS_MAX; i++, p = (uint32_t)process.parent) {
+		if (!csv_process_read((pid_t)p, &process))
 			break;
 		if (p == pid)
-			first = start;
-		if (!any_started_by(v, start))
+			first = process.start;
+		if (!any_started_by(v, process.start))
 			break;
-		vm = find(v, p, start);
+		vm = find(v, p, process.start);
 	}
 	if (vm)
 		memcpy(name, vm->name, CSV_VMNAME_MAX + 1);

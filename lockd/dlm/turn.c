@@ -14,7 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/mountfile.h"
+#include "lib/process.h"
 #include "lib/rundir.h"
 
 #define RETRY_MS 50

@@ -19,9 +19,10 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "lib/clock.h"
+#include "lib/process.h"
 #include "lockd/daemon/daemon.h"
 #include "lib/program.h"
 #include "lockd/vm/handoff.h"
@@ -52,25 +53,6 @@ void csv_incoming_path(const struct csv_daemon *d, const uint8_t id[CSV_HO_ID], 
 
 	csv_ho_id_text(id, hex);
 	snprintf(path, size, "%s/incoming/%s", d->conf.run_dir, hex);
-}
-
-static bool start_of(pid_t pid, unsigned long long *start)
-{
-	char path[64], line[1024];
-	const char *at;
-	FILE *f;
-	bool ok;
-
-	snprintf(path, sizeof(path), "/proc/%d/stat", pid);
-	f = fopen(path, "re");
-	if (!f)
-		return false;
-	/* The name in parentheses may have any character: what counts begins behind the last one. */
-	ok = fgets(line, sizeof(line), f) && (at = strrchr(line, ')')) &&
-	     sscanf(at + 1, " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %*u %*u %*d %*d %*d %*d %*d %*d %llu",
-		    start) == 1;
-	fclose(f);
-	return ok;
 }
 
 static bool read_file(const char *path, pid_t *pid, unsigned long long *start)
@@ -168,14 +150,14 @@ static void end(struct incoming *in)
 static bool watch(struct csv_daemon *d, const uint8_t *id, pid_t pid, const unsigned long long *want)
 {
 	int fd = (int)syscall(SYS_pidfd_open, pid, 0);
-	unsigned long long start;
+	struct csv_process p;
 	struct incoming *in;
 	char path[256];
 
 	if (fd < 0)
 		return false;
 	/* In this order: that the start is right shows that the descriptor is. */
-	if (!start_of(pid, &start) || (want && start != *want)) {
+	if (!csv_process_read(pid, &p) || (want && p.start != *want)) {
 		close(fd);
 		return false;
 	}
@@ -188,7 +170,7 @@ static bool watch(struct csv_daemon *d, const uint8_t *id, pid_t pid, const unsi
 	csv_list_push_back(&incomings, &in->link);
 	qb_loop_poll_add(d->loop, QB_LOOP_MED, fd, POLLIN, in, on_end);
 	csv_incoming_path(d, id, path, sizeof(path));
-	write_file(path, pid, start);
+	write_file(path, pid, p.start);
 	return true;
 }
 
@@ -288,11 +270,10 @@ static void end_if_spare(struct incoming *in, const struct csv_handoff *h)
 
 static bool is_young(pid_t pid)
 {
-	unsigned long long start;
-	struct timespec now;
+	struct csv_process p;
 
-	return start_of(pid, &start) && !clock_gettime(CLOCK_BOOTTIME, &now) &&
-	       (unsigned long long)now.tv_sec < start / (unsigned long long)sysconf(_SC_CLK_TCK) + YOUNG_S;
+	return csv_process_read(pid, &p) &&
+	       csv_clock_ns(CLOCK_BOOTTIME) / CSV_NS_PER_S < p.start / (uint64_t)sysconf(_SC_CLK_TCK) + YOUNG_S;
 }
 
 void csv_incoming_end(struct csv_daemon *d, const struct csv_handoff *h)

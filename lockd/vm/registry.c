@@ -13,8 +13,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/mountfile.h"
 #include "lib/openpath.h"
+#include "lib/process.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
 

@@ -83,13 +83,9 @@ bool csv_service_runs(struct csv_call *c, enum csv_service service)
 /* csvlockd's watchdog ends after the process that it watches, and a new csvlockd cannot start before. */
 static pid_t watchdog_of(pid_t pid)
 {
-	char path[64], *text, *field;
-	pid_t parent = 0;
+	pid_t parent = csv_program_parent(pid);
+	char path[64], *text;
 
-	snprintf(path, sizeof(path), "/proc/%d/status", (int)pid);
-	if (!csv_etc_read(path, &text, NULL, NULL) && text && (field = strstr(text, "\nPPid:")))
-		parent = (pid_t)strtol(field + strlen("\nPPid:"), NULL, 10);
-	free(text);
 	snprintf(path, sizeof(path), "/proc/%d/comm", (int)parent);
 	if (!csv_etc_read(path, &text, NULL, NULL) && text && !strcmp(text, "csvlockd-watch\n"))
 		pid = parent;
