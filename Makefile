@@ -68,7 +68,7 @@ CORE_A    := $(BUILD)/libfscore.a
 FSD_A     := $(BUILD)/libfsd.a
 TOOLS_A   := $(BUILD)/libtools.a
 
-LIBS_LIB   := -luring -liscsi -lisal
+LIBS_LIB   := -luring -liscsi -lisal -lnettle
 LIBS_FSD   := -lfuse3 -lsystemd
 LIBS_TOOLS := -lsmartcols -ljansson -lblkid -luuid -lcmap -lquorum -lcfg
 LIBS_DLM   := -ldlm -ldlmcontrol
@@ -161,7 +161,7 @@ $(BUILD)/bin/csv-vm-parse: $(call obj,migrate/hook/csv-vm-parse.c) $(LIB_A)
 
 $(call made_of,$(PLUGIN),$(patsubst %.c,$(BUILD)/obj/pic/%.o,$(PLUGIN_SRC)))
 $(PLUGIN):
-	$(call link,-shared -Wl$(comma)-z$(comma)defs $(filter %.o,$^) -ljansson)
+	$(call link,-shared -Wl$(comma)-z$(comma)defs $(filter %.o,$^) -ljansson -lnettle)
 
 # Beside csvlockd, which has not these libraries: a host without a DLM needs none of them.
 $(BUILD)/bin/csv-dlm-space: $(call obj,lockd/dlm/csv-dlm-space.c) $(DLM_A) $(LIB_A)

@@ -28,15 +28,12 @@ static bool folder(const char *run_dir, char *path, size_t size)
 
 static bool path_of(const char *run_dir, const char *dir, char *path, size_t size)
 {
-	struct csv_sha256 s;
 	uint8_t sum[32];
 	size_t len;
 
 	if (!folder(run_dir, path, size))
 		return false;
-	csv_sha256_init(&s);
-	csv_sha256_add(&s, dir, strlen(dir));
-	csv_sha256_end(&s, sum);
+	csv_sha256(dir, strlen(dir), sum);
 	len = strlen(path);
 	if (len + 2 + 2 * NAME_BYTES > size)
 		return false;

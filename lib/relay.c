@@ -3,6 +3,7 @@
 #include "lib/relay.h"
 
 #include <errno.h>
+#include <nettle/memops.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -19,12 +20,9 @@ void csv_relay_prove(const uint8_t *secret, struct csv_relay_transcript *t, char
 bool csv_relay_check(const uint8_t *secret, struct csv_relay_transcript *t, char side, const uint8_t *proof)
 {
 	uint8_t right[CSV_RELAY_PROOF];
-	volatile uint8_t difference = 0;
 
 	csv_relay_prove(secret, t, side, right);
-	for (size_t i = 0; i < sizeof(right); i++)
-		difference |= right[i] ^ proof[i];
-	return !difference;
+	return memeql_sec(right, proof, sizeof(right));
 }
 
 enum csv_err csv_relay_greet(int fd, const struct csv_relay *relay, unsigned choice)

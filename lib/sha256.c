@@ -1,132 +1,48 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include <errno.h>
 #include <fcntl.h>
-#include <string.h>
+#include <nettle/hmac.h>
+#include <nettle/sha2.h>
 #include <unistd.h>
 
 #include "lib/sha256.h"
 
-static const uint32_t k[64] = {
-	0x428a2f98, 0x71374491, 0xb5c0fbcf, 0xe9b5dba5, 0x3956c25b, 0x59f111f1, 0x923f82a4, 0xab1c5ed5,
-	0xd807aa98, 0x12835b01, 0x243185be, 0x550c7dc3, 0x72be5d74, 0x80deb1fe, 0x9bdc06a7, 0xc19bf174,
-	0xe49b69c1, 0xefbe4786, 0x0fc19dc6, 0x240ca1cc, 0x2de92c6f, 0x4a7484aa, 0x5cb0a9dc, 0x76f988da,
-	0x983e5152, 0xa831c66d, 0xb00327c8, 0xbf597fc7, 0xc6e00bf3, 0xd5a79147, 0x06ca6351, 0x14292967,
-	0x27b70a85, 0x2e1b2138, 0x4d2c6dfc, 0x53380d13, 0x650a7354, 0x766a0abb, 0x81c2c92e, 0x92722c85,
-	0xa2bfe8a1, 0xa81a664b, 0xc24b8b70, 0xc76c51a3, 0xd192e819, 0xd6990624, 0xf40e3585, 0x106aa070,
-	0x19a4c116, 0x1e376c08, 0x2748774c, 0x34b0bcb5, 0x391c0cb3, 0x4ed8aa4a, 0x5b9cca4f, 0x682e6ff3,
-	0x748f82ee, 0x78a5636f, 0x84c87814, 0x8cc70208, 0x90befffa, 0xa4506ceb, 0xbef9a3f7, 0xc67178f2,
-};
-
-static uint32_t ror(uint32_t v, unsigned n)
+void csv_sha256(const void *data, size_t size, uint8_t sum[32])
 {
-	return v >> n | v << (32 - n);
+	struct sha256_ctx ctx;
+
+	sha256_init(&ctx);
+	sha256_update(&ctx, size, data);
+	sha256_digest(&ctx, SHA256_DIGEST_SIZE, sum);
 }
 
-static void block(uint32_t h[8], const uint8_t *p)
+void csv_sha256_hmac(const uint8_t *key, size_t key_size, const void *data, size_t size, uint8_t sum[32])
 {
-	uint32_t w[64], v[8];
+	struct hmac_sha256_ctx ctx;
 
-	for (unsigned i = 0; i < 16; i++)
-		w[i] = (uint32_t)p[4 * i] << 24 | (uint32_t)p[4 * i + 1] << 16 | (uint32_t)p[4 * i + 2] << 8 |
-		       p[4 * i + 3];
-	for (unsigned i = 16; i < 64; i++)
-		w[i] = w[i - 16] + w[i - 7] + (ror(w[i - 15], 7) ^ ror(w[i - 15], 18) ^ w[i - 15] >> 3) +
-		       (ror(w[i - 2], 17) ^ ror(w[i - 2], 19) ^ w[i - 2] >> 10);
-	memcpy(v, h, sizeof(v));
-	for (unsigned i = 0; i < 64; i++) {
-		uint32_t t1 = v[7] + (ror(v[4], 6) ^ ror(v[4], 11) ^ ror(v[4], 25)) + ((v[4] & v[5]) ^ (~v[4] & v[6])) +
-			      k[i] + w[i];
-		uint32_t t2 =
-		    (ror(v[0], 2) ^ ror(v[0], 13) ^ ror(v[0], 22)) + ((v[0] & v[1]) ^ (v[0] & v[2]) ^ (v[1] & v[2]));
-
-		memmove(&v[1], &v[0], 7 * sizeof(v[0]));
-		v[4] += t1;
-		v[0] = t1 + t2;
-	}
-	for (unsigned i = 0; i < 8; i++)
-		h[i] += v[i];
-}
-
-void csv_sha256_init(struct csv_sha256 *s)
-{
-	static const uint32_t start[8] = { 0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a,
-					   0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19 };
-
-	memcpy(s->h, start, sizeof(start));
-	s->len = 0;
-}
-
-void csv_sha256_add(struct csv_sha256 *s, const void *data, size_t len)
-{
-	const uint8_t *p = data;
-
-	while (len) {
-		size_t at = s->len % 64, n = 64 - at < len ? 64 - at : len;
-
-		memcpy(s->block + at, p, n);
-		s->len += n;
-		p += n;
-		len -= n;
-		if (at + n == 64)
-			block(s->h, s->block);
-	}
-}
-
-void csv_sha256_end(struct csv_sha256 *s, uint8_t sum[32])
-{
-	static const uint8_t pad[64] = { 0x80 };
-	uint64_t bits = s->len * 8;
-	uint8_t tail[8];
-
-	csv_sha256_add(s, pad, 1 + (119 - s->len % 64) % 64);
-	for (unsigned i = 0; i < 8; i++)
-		tail[i] = (uint8_t)(bits >> (56 - 8 * i));
-	csv_sha256_add(s, tail, 8);
-	for (unsigned i = 0; i < 32; i++)
-		sum[i] = (uint8_t)(s->h[i / 4] >> (24 - 8 * (i % 4)));
+	hmac_sha256_set_key(&ctx, key_size, key);
+	hmac_sha256_update(&ctx, size, data);
+	hmac_sha256_digest(&ctx, SHA256_DIGEST_SIZE, sum);
 }
 
 enum csv_err csv_sha256_file(const char *path, uint64_t max, uint64_t *size, uint8_t sum[32])
 {
 	int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
-	struct csv_sha256 s;
+	struct sha256_ctx ctx;
 	uint8_t buf[16384];
 	enum csv_err err = CSV_OK;
 	ssize_t n;
 
 	if (fd < 0)
 		return csv_err_from_errno(errno);
-	csv_sha256_init(&s);
-	while ((n = read(fd, buf, sizeof(buf))) > 0 && s.len <= max)
-		csv_sha256_add(&s, buf, (size_t)n);
+	sha256_init(&ctx);
+	for (*size = 0; (n = read(fd, buf, sizeof(buf))) > 0 && *size <= max; *size += (uint64_t)n)
+		sha256_update(&ctx, (size_t)n, buf);
 	if (n < 0)
 		err = csv_err_from_errno(errno);
-	else if (s.len > max)
+	else if (*size > max)
 		err = CSV_FBIG;
 	close(fd);
-	*size = s.len;
-	csv_sha256_end(&s, sum);
+	sha256_digest(&ctx, SHA256_DIGEST_SIZE, sum);
 	return err;
-}
-
-static void hash_with_key(const uint8_t *key, size_t key_size, uint8_t pad, const void *data, size_t size,
-			  uint8_t sum[32])
-{
-	struct csv_sha256 hash;
-	uint8_t block[sizeof(hash.block)];
-
-	for (size_t i = 0; i < sizeof(block); i++)
-		block[i] = (i < key_size ? key[i] : 0) ^ pad;
-	csv_sha256_init(&hash);
-	csv_sha256_add(&hash, block, sizeof(block));
-	csv_sha256_add(&hash, data, size);
-	csv_sha256_end(&hash, sum);
-}
-
-void csv_sha256_hmac(const uint8_t *key, size_t key_size, const void *data, size_t size, uint8_t sum[32])
-{
-	uint8_t inner[32];
-
-	hash_with_key(key, key_size, 0x36, data, size, inner);
-	hash_with_key(key, key_size, 0x5c, inner, sizeof(inner), sum);
 }
