@@ -68,7 +68,7 @@ CORE_A    := $(BUILD)/libfscore.a
 FSD_A     := $(BUILD)/libfsd.a
 TOOLS_A   := $(BUILD)/libtools.a
 
-LIBS_LIB   := -luring -liscsi -lisal -lnettle
+LIBS_LIB   := -luring -liscsi -lisal -lmount -lnettle
 LIBS_FSD   := -lfuse3 -lsystemd
 LIBS_TOOLS := -lsmartcols -ljansson -lblkid -luuid -lcmap -lquorum -lcfg
 LIBS_DLM   := -ldlm -ldlmcontrol

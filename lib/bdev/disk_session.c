@@ -10,6 +10,7 @@
 
 #include "lib/bdev/disk_session.h"
 #include "lib/bdev/iscsi_impl.h"
+#include "lib/mount_table.h"
 #include "lib/number.h"
 #include "lib/rundir.h"
 
@@ -211,14 +212,13 @@ static bool names_disk(const char *text, const char *disk)
 
 static bool is_mounted(const char *disk)
 {
-	FILE *f = fopen("/proc/self/mounts", "re");
+	struct csv_mount_table *table = csv_mount_table_read(0);
+	const struct csv_mount_entry *m;
 	bool mounted = false;
-	char line[4096];
 
-	while (f && !mounted && fgets(line, sizeof(line), f))
-		mounted = names_disk(line, disk) && !strstr(line, " fuse.csvfs ");
-	if (f)
-		fclose(f);
+	while (!mounted && (m = csv_mount_table_next(table)))
+		mounted = names_disk(m->source, disk) && !m->csvfs;
+	csv_mount_table_free(table);
 	return mounted;
 }
 

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "lib/bdev/bdev_impl.h"
+#include "lib/mount_table.h"
 
 static void process_name(const char *pid, char *buf, size_t size)
 {
@@ -88,16 +89,13 @@ void csv_holder_of_file(int fd, char *buf, size_t size)
 
 static void mount_of(dev_t rdev, char *buf, size_t size)
 {
-	FILE *f = fopen("/proc/self/mountinfo", "re");
-	char line[1024], where[64];
-	unsigned maj, min;
+	struct csv_mount_table *table = csv_mount_table_read(0);
+	const struct csv_mount_entry *m;
 
-	if (!f)
-		return;
-	while (!buf[0] && fgets(line, sizeof(line), f))
-		if (sscanf(line, "%*s %*s %u:%u %*s %63s", &maj, &min, where) == 3 && makedev(maj, min) == rdev)
-			snprintf(buf, size, "the mount on %s", where);
-	fclose(f);
+	while (!buf[0] && (m = csv_mount_table_next(table)))
+		if (m->device == rdev)
+			snprintf(buf, size, "the mount on %.63s", m->dir);
+	csv_mount_table_free(table);
 }
 
 /* Device mapper, md and the like show up as holders (sysfs). */

@@ -2,12 +2,13 @@
 #include "tools/csvadm/mounts.h"
 
 #include <fcntl.h>
-#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 
+#include "lib/mount_table.h"
 #include "lib/mountfile.h"
 
 struct wanted {
@@ -17,31 +18,26 @@ struct wanted {
 	bool yes;
 };
 
-static bool take(struct wanted *w, const char *lun)
-{
-	w->yes = (size_t)snprintf(w->lun, w->size, "%s", lun) < w->size;
-	return w->yes;
-}
-
 static void on_mount(void *arg, const struct csv_mountfile *f)
 {
 	struct wanted *w = arg;
 
 	if (!w->yes && !strcmp(f->volume, w->name))
-		take(w, f->lun);
+		w->yes = (size_t)snprintf(w->lun, w->size, "%s", f->lun) < w->size;
 }
 
 /* The kernel knows each mount of csvfs, also those that nobody remembers; the last one at a place is on top. */
-static void by_place(struct wanted *w, const char *path)
+bool csv_mount_at(const char *dir, char *lun, size_t size)
 {
-	FILE *mounts = setmntent("/proc/self/mounts", "r");
-	struct mntent *m;
+	struct csv_mount_table *table = csv_mount_table_read(0);
+	const struct csv_mount_entry *m;
+	bool found = false;
 
-	while (mounts && (m = getmntent(mounts)))
-		if (!strcmp(m->mnt_type, "fuse.csvfs") && !strcmp(m->mnt_dir, path))
-			take(w, m->mnt_fsname);
-	if (mounts)
-		endmntent(mounts);
+	while ((m = csv_mount_table_next(table)))
+		if (m->csvfs && !strcmp(m->dir, dir))
+			found = (size_t)snprintf(lun, size, "%s", m->source) < size;
+	csv_mount_table_free(table);
+	return found;
 }
 
 bool csv_mount_lun(const char *run_dir, const char *name, char *lun, size_t size)
@@ -49,8 +45,7 @@ bool csv_mount_lun(const char *run_dir, const char *name, char *lun, size_t size
 	struct wanted w = { .name = name, .lun = lun, .size = size };
 	char *path = realpath(name, NULL);
 
-	if (path)
-		by_place(&w, path);
+	w.yes = path && csv_mount_at(path, lun, size);
 	free(path);
 	if (!w.yes)
 		csv_mountfile_each(run_dir, on_mount, &w);
@@ -66,21 +61,17 @@ void csv_mount_device(const char *dir, char device[CSV_MOUNT_DEVICE_SIZE])
 		snprintf(device, CSV_MOUNT_DEVICE_SIZE, "%u:%u", st.stx_dev_major, st.stx_dev_minor);
 }
 
-bool csv_mount_seen_by(const char *pid, const char *device)
+bool csv_mount_seen_by(pid_t pid, const char *device)
 {
-	char path[300], number[CSV_MOUNT_DEVICE_SIZE], *line = NULL;
+	struct csv_mount_table *table = csv_mount_table_read(pid);
+	const struct csv_mount_entry *m;
+	char number[CSV_MOUNT_DEVICE_SIZE];
 	bool seen = false;
-	size_t size = 0;
-	FILE *table;
 
-	snprintf(path, sizeof(path), "/proc/%s/mountinfo", pid);
-	table = fopen(path, "re");
-	if (!table)
-		return false;
-	while (!seen && getline(&line, &size, table) > 0)
-		seen = sscanf(line, "%*s %*s %31s", number) == 1 && !strcmp(number, device) &&
-		       strstr(line, " - fuse.csvfs ");
-	free(line);
-	fclose(table);
+	while (!seen && (m = csv_mount_table_next(table))) {
+		snprintf(number, sizeof(number), "%u:%u", major(m->device), minor(m->device));
+		seen = m->csvfs && !strcmp(number, device);
+	}
+	csv_mount_table_free(table);
 	return seen;
 }

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "csv/limits.h"
+#include "lib/mount_table.h"
 #include "lib/mountfile.h"
 #include "lib/number.h"
 #include "lib/program.h"
@@ -36,14 +37,13 @@ static FILE *open_proc(pid_t pid, const char *name)
 
 static bool mount_has_device(pid_t pid, unsigned mount, dev_t device)
 {
-	FILE *f = open_proc(pid, "mountinfo");
-	unsigned id, major, minor;
+	struct csv_mount_table *table = csv_mount_table_read(pid);
+	const struct csv_mount_entry *m;
 	bool found = false;
 
-	while (f && !found && fscanf(f, "%u %*u %u:%u %*[^\n]", &id, &major, &minor) == 3)
-		found = id == mount && makedev(major, minor) == device;
-	if (f)
-		fclose(f);
+	while (!found && (m = csv_mount_table_next(table)))
+		found = m->id == mount && m->device == device;
+	csv_mount_table_free(table);
 	return found;
 }
 

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <limits.h>
-#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,15 +10,15 @@
 #include <unistd.h>
 
 #include "fs/disk/super.h"
+#include "lib/mount_table.h"
 #include "tools/csvadm/suggest.h"
 
-#define MOUNT_TYPE "fuse.csvfs"
 #define LUN_BYTES_MIN (1 << 20) /* no smaller file holds a volume */
 
-static void take_mount(struct csv_mounted *m, const struct mntent *entry)
+static void take_mount(struct csv_mounted *m, const struct csv_mount_entry *entry)
 {
-	snprintf(m->dir, sizeof(m->dir), "%s", entry->mnt_dir);
-	snprintf(m->lun, sizeof(m->lun), "%s", entry->mnt_fsname);
+	snprintf(m->dir, sizeof(m->dir), "%s", entry->dir);
+	snprintf(m->lun, sizeof(m->lun), "%s", entry->source);
 }
 
 static enum csv_err read_super(const char *lun, struct csv_super *sb)
@@ -48,10 +47,10 @@ static bool is_below(const char *path, const char *dir)
 static int mount_above(const char *path, struct csv_mounted *m)
 {
 	char real[PATH_MAX];
-	struct mntent *entry;
+	const struct csv_mount_entry *entry;
 	size_t longest = 0;
 	bool ours = false;
-	FILE *table;
+	struct csv_mount_table *table;
 
 	/* A fenced or dead mount answers no lookup, but an absolute path still says where it is. */
 	if (!realpath(path, real)) {
@@ -59,16 +58,15 @@ static int mount_above(const char *path, struct csv_mounted *m)
 			return errno;
 		snprintf(real, sizeof(real), "%s", path);
 	}
-	table = setmntent("/proc/self/mounts", "re");
-	while (table && (entry = getmntent(table))) {
-		if (!is_below(real, entry->mnt_dir) || strlen(entry->mnt_dir) < longest)
+	table = csv_mount_table_read(0);
+	while ((entry = csv_mount_table_next(table))) {
+		if (!is_below(real, entry->dir) || strlen(entry->dir) < longest)
 			continue;
-		longest = strlen(entry->mnt_dir);
-		ours = !strcmp(entry->mnt_type, MOUNT_TYPE);
+		longest = strlen(entry->dir);
+		ours = entry->csvfs;
 		take_mount(m, entry);
 	}
-	if (table)
-		endmntent(table);
+	csv_mount_table_free(table);
 	return !ours ? EINVAL : longest >= sizeof(m->dir) ? ENAMETOOLONG : 0;
 }
 
@@ -143,22 +141,21 @@ static enum csv_err ask_lockd(struct csv_call *c, struct search *s)
 /* csvlockd does not know the volumes that are mounted with lock=local. Returns how many have the name. */
 static unsigned search_mount_table(struct search *s)
 {
-	FILE *table = setmntent("/proc/self/mounts", "re");
-	struct mntent *entry;
+	struct csv_mount_table *table = csv_mount_table_read(0);
+	const struct csv_mount_entry *entry;
 	struct csv_super sb;
 	unsigned found = 0;
 
-	while (table && (entry = getmntent(table))) {
+	while ((entry = csv_mount_table_next(table))) {
 		/* An iSCSI LUN is left alone: a login can take long, and its volume has csvlockd as a rule. */
-		if (strcmp(entry->mnt_type, MOUNT_TYPE) != 0 || *entry->mnt_fsname != '/' ||
-		    !strcmp(entry->mnt_fsname, s->m->lun) || read_super(entry->mnt_fsname, &sb))
+		if (!entry->csvfs || *entry->source != '/' || !strcmp(entry->source, s->m->lun) ||
+		    read_super(entry->source, &sb))
 			continue;
 		json_object_set_new(s->names, sb.name, json_true());
 		if (!strcmp(sb.name, s->name) && !found++)
 			take_mount(s->m, entry);
 	}
-	if (table)
-		endmntent(table);
+	csv_mount_table_free(table);
 	return found;
 }
 

@@ -3,13 +3,13 @@
  * csvadm node reload.  It first asks every daemon whether it could reload, so that a refusal changes nothing.  It then
  * replaces csvlockd, which serves older mounts too, and each csvfs after it (lib/reload.h).
  */
-#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "lib/log.h"
+#include "lib/mount_table.h"
 #include "lib/program.h"
 #include "lib/reload.h"
 #include "migrate/source/request.h"
@@ -52,15 +52,14 @@ static void add_mount(struct node *n, const char *dir)
 
 static enum csv_err find_mounts(struct csv_call *c, struct node *n)
 {
-	FILE *table = c->argc > 1 ? NULL : setmntent("/proc/self/mounts", "r");
-	const struct mntent *e;
+	struct csv_mount_table *table = c->argc > 1 ? NULL : csv_mount_table_read(0);
+	const struct csv_mount_entry *e;
 	struct csv_mounted m;
 
-	while (table && (e = getmntent(table)))
-		if (!strcmp(e->mnt_type, "fuse.csvfs"))
-			add_mount(n, e->mnt_dir);
-	if (table)
-		endmntent(table);
+	while ((e = csv_mount_table_next(table)))
+		if (e->csvfs)
+			add_mount(n, e->dir);
+	csv_mount_table_free(table);
 	for (int i = 1; i < c->argc; i++) {
 		enum csv_err err = csv_volume_find(c, c->argv[i], &m);
 

@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <mntent.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -39,24 +38,6 @@ static void on_volume(void *arg, const struct csv_msg *msg)
 		return;
 	snprintf(p->dir, sizeof(p->dir), "%.255s", msg->volume.mount);
 	p->found = true;
-}
-
-/* The mount's source is "LUN", its type "fuse.csvfs". The last match is the one on top. */
-static bool find_mount(const char *dir, char *found, size_t size)
-{
-	FILE *f = setmntent("/proc/self/mounts", "r");
-	struct mntent *m;
-	bool yes = false;
-
-	while (f && (m = getmntent(f))) {
-		if (strcmp(m->mnt_type, "fuse.csvfs") || strcmp(m->mnt_dir, dir))
-			continue;
-		snprintf(found, size, "%s", m->mnt_dir);
-		yes = true;
-	}
-	if (f)
-		endmntent(f);
-	return yes;
 }
 
 /* A process that has ended keeps its entry in /proc until its parent reaps it, but loses its program. */
@@ -96,12 +77,10 @@ static enum csv_err locate(struct csv_call *c, struct place *p)
 {
 	struct csv_msg req = { .type = CSV_MSG_STATUS };
 	struct csv_client *cl;
-	char *real = realpath(p->asked, NULL);
+	char *real = realpath(p->asked, NULL), lun[PATH_MAX];
 
-	if (find_mount(real ? real : p->asked, p->dir, sizeof(p->dir)))
-		p->found = true;
-	else
-		snprintf(p->dir, sizeof(p->dir), "%s", real ? real : p->asked);
+	p->found = csv_mount_at(real ? real : p->asked, lun, sizeof(lun));
+	snprintf(p->dir, sizeof(p->dir), "%s", real ? real : p->asked);
 	see_whether_dead(c, p);
 	free(real);
 	if (p->found || strchr(p->asked, '/'))
@@ -197,7 +176,7 @@ static bool mounted_elsewhere(const char *device)
 	struct dirent *e;
 
 	while (proc && !found && (e = readdir(proc)))
-		found = isdigit((unsigned char)*e->d_name) && csv_mount_seen_by(e->d_name, device);
+		found = isdigit((unsigned char)*e->d_name) && csv_mount_seen_by(atoi(e->d_name), device);
 	if (proc)
 		closedir(proc);
 	return found;

@@ -148,7 +148,7 @@ static void check_mounted(struct csv_doctor *d, const json_t *volume)
 			    "volume %s is not in " CSV_FSTAB ", so it is not mounted at boot", name);
 	}
 	csv_mount_device(dir, device);
-	if (!strcmp(state, "online") && !csv_mount_seen_by("self", device))
+	if (!strcmp(state, "online") && !csv_mount_seen_by(0, device))
 		csv_finding(d, CSV_ERROR, "state", "stop the VMs and programs that use it, and mount it again",
 			    "volume %s is still in use, but has been detached from %s", name, dir);
 	else if (!strcmp(state, "online"))

@@ -1,52 +1,81 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/setup/fstab.h"
 
+#include <libmount/libmount.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/log.h"
+#include "lib/mount_table.h"
+
 #define BLANKS " \t\r"
 
-/* Copies the field at p with its octal escapes decoded, and returns its end. */
-static const char *read_field(const char *p, char *field, size_t size)
+/*
+ * The length of the line's first four fields. libmount rejects a line with anything but numbers behind them, such as a
+ * comment. systemd mounts such a line, so it must be seen here too.
+ */
+static size_t four_fields(const char *line)
 {
 	size_t n = 0;
 
-	for (p += strspn(p, BLANKS); *p && !strchr(BLANKS "\n", *p); p++) {
-		char ch = *p;
-
-		if (ch == '\\' && strspn(p + 1, "01234567") >= 3) {
-			ch = (char)((p[1] - '0') << 6 | (p[2] - '0') << 3 | (p[3] - '0'));
-			p += 3;
-		}
-		if (n + 1 < size)
-			field[n++] = ch;
+	for (int field = 0; field < 4; field++) {
+		n += strspn(line + n, BLANKS);
+		n += strcspn(line + n, BLANKS "\n");
 	}
-	field[n] = 0;
-	return p;
+	return n;
+}
+
+static void copy_field(char *to, size_t size, const char *field)
+{
+	snprintf(to, size, "%s", field ? field : "");
+}
+
+/*
+ * Fills the fields from entry->line. False: the line is blank, a comment or malformed. libmount gets one line at a
+ * time, because it does not report where an entry was, and its own writer would reformat the administrator's other
+ * lines.
+ */
+static bool parse_line(struct csv_fstab_entry *entry)
+{
+	size_t length = four_fields(entry->line);
+	struct libmnt_table *table;
+	const char *type = NULL;
+	struct libmnt_fs *fs;
+	bool found;
+	FILE *line;
+
+	if (!length)
+		return false;
+	table = mnt_new_table();
+	line = fmemopen((char *)entry->line, length, "r");
+	CSV_ASSERT(table && line);
+	if (!mnt_table_parse_stream(table, line, CSV_FSTAB) && !mnt_table_first_fs(table, &fs))
+		type = mnt_fs_get_fstype(fs);
+	found = type != NULL;
+	if (found) {
+		copy_field(entry->source, sizeof(entry->source), mnt_fs_get_source(fs));
+		copy_field(entry->dir, sizeof(entry->dir), mnt_fs_get_target(fs));
+		copy_field(entry->options, sizeof(entry->options), mnt_fs_get_options(fs));
+		entry->csvfs = !strcmp(type, "csvfs") || !strcmp(type, CSV_MOUNT_TYPE);
+	}
+	fclose(line);
+	mnt_unref_table(table);
+	return found;
 }
 
 bool csv_fstab_next(const char **rest, struct csv_fstab_entry *entry)
 {
 	while (*rest && **rest) {
-		const char *p = *rest;
-		char type[32];
-
-		entry->line = p;
-		entry->length = strcspn(p, "\n");
-		entry->length += p[entry->length] == '\n';
+		entry->line = *rest;
+		entry->length = strcspn(*rest, "\n");
+		entry->length += entry->line[entry->length] == '\n';
 		*rest += entry->length;
-		if (p[strspn(p, BLANKS)] == '#')
+		if (!parse_line(entry))
 			continue;
-		p = read_field(p, entry->source, sizeof(entry->source));
-		p = read_field(p, entry->dir, sizeof(entry->dir));
-		p = read_field(p, type, sizeof(type));
-		read_field(p, entry->options, sizeof(entry->options));
 		for (size_t n = strlen(entry->dir); n > 1 && entry->dir[n - 1] == '/'; n--)
 			entry->dir[n - 1] = 0;
-		entry->csvfs = !strcmp(type, "csvfs") || !strcmp(type, "fuse.csvfs");
-		if (*type)
-			return true;
+		return true;
 	}
 	return false;
 }

@@ -7,12 +7,12 @@
 
 #include <dirent.h>
 #include <limits.h>
-#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/mount_table.h"
 #include "lib/number.h"
 #include "lib/running.h"
 #include "migrate/source/driver.h"
@@ -94,27 +94,26 @@ static void on_wait(void *arg, const struct csv_msg *msg)
 /* The kernel also knows the volumes with lock=local. Of several mounts of one volume, the first counts. */
 static void add_volumes(struct reader *r)
 {
-	FILE *table = setmntent("/proc/self/mounts", "r");
+	struct csv_mount_table *table = csv_mount_table_read(0);
 	json_t *seen = json_object();
-	const struct mntent *m;
+	const struct csv_mount_entry *m;
 
-	while (table && (m = getmntent(table))) {
-		const json_t *known = json_object_get(r->mounts, m->mnt_dir);
-		const char *name = known ? csv_vm_text(known, "name") : m->mnt_dir;
+	while ((m = csv_mount_table_next(table))) {
+		const json_t *known = json_object_get(r->mounts, m->dir);
+		const char *name = known ? csv_vm_text(known, "name") : m->dir;
 		const char *state = known ? csv_vm_text(known, "state") : "online";
 		char device[CSV_MOUNT_DEVICE_SIZE];
 
-		if (strcmp(m->mnt_type, "fuse.csvfs") != 0)
+		if (!m->csvfs)
 			continue;
-		csv_mount_device(m->mnt_dir, device);
+		csv_mount_device(m->dir, device);
 		if (*device && json_object_get(seen, device))
 			continue;
 		json_object_set_new(seen, device, json_true());
 		json_array_append_new(is_readable(state) ? r->inv->volumes : r->inv->offline,
-				      json_pack("{ssssss}", "name", name, "dir", m->mnt_dir, "state", state));
+				      json_pack("{ssssss}", "name", name, "dir", m->dir, "state", state));
 	}
-	if (table)
-		endmntent(table);
+	csv_mount_table_free(table);
 	json_decref(seen);
 }
 

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/watch/sample.h"
 
-#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,6 +8,7 @@
 
 #include "lib/clock.h"
 #include "lib/log.h"
+#include "lib/mount_table.h"
 #include "lib/mountfile.h"
 
 /* Longer than csvlockd waits for a silent csvfs. Twice this is still less than Prometheus's default timeout. */
@@ -99,15 +99,14 @@ static void on_mountfile(void *arg, const struct csv_mountfile *f)
 
 static void add_silent_mounts(struct csv_sample *s, const char *run_dir)
 {
-	FILE *mounts = setmntent("/proc/self/mounts", "re");
-	const struct mntent *m;
+	struct csv_mount_table *mounts = csv_mount_table_read(0);
+	const struct csv_mount_entry *m;
 
 	csv_mountfile_each(run_dir, on_mountfile, s); /* these have the volume's name, but only root can read them */
-	while (mounts && (m = getmntent(mounts)))
-		if (!strcmp(m->mnt_type, "fuse.csvfs"))
-			add_silent(s, "", m->mnt_dir, m->mnt_fsname, false);
-	if (mounts)
-		endmntent(mounts);
+	while ((m = csv_mount_table_next(mounts)))
+		if (m->csvfs)
+			add_silent(s, "", m->dir, m->source, false);
+	csv_mount_table_free(mounts);
 }
 
 /* ---- the sample ---- */
