@@ -131,14 +131,6 @@ enum csv_ho_progress csv_ho_parts_drive(struct csv_handoff *h, enum csv_ho_goal 
 	return all;
 }
 
-bool csv_ho_parts_untouched(const struct csv_handoff *h)
-{
-	for (unsigned i = 0; i < h->plan.nparts; i++)
-		if (h->part[i].place != CSV_HO_AT_SRC)
-			return false;
-	return true;
-}
-
 static void take_results(struct csv_handoff *h, const struct csv_ho_event *ev)
 {
 	unsigned n = 0;

@@ -22,8 +22,6 @@ enum csv_ho_progress { CSV_HO_READY, CSV_HO_BUSY, CSV_HO_NEVER };
 
 /* All other volumes towards the goal; what has to be ordered is appended to *out. READY without any. */
 enum csv_ho_progress csv_ho_parts_drive(struct csv_handoff *h, enum csv_ho_goal goal, struct csv_ho_actions *out);
-/* None of their leases may name the destination. */
-bool csv_ho_parts_untouched(const struct csv_handoff *h);
 
 /* The answer to the outstanding order of volume ev->vol > 0. */
 void csv_ho_part_answer(struct csv_handoff *h, const struct csv_ho_event *ev);

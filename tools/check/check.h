@@ -84,7 +84,6 @@ enum csv_check_code {
 	    CSV_CHECK_CODE_COUNT
 };
 const char *csv_check_code_name(enum csv_check_code code);
-const char *csv_check_code_text(enum csv_check_code code);
 
 struct csv_finding {
 	enum csv_check_code id;

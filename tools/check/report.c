@@ -5,22 +5,15 @@
 
 #include "tools/check/check_int.h"
 
-static const struct {
-	const char *name, *text;
-} codes[] = {
-#define CSV_CHECK_ROW(name, code, text) [CSV_CHECK_##name] = { code, text },
+static const char *const codes[] = {
+#define CSV_CHECK_ROW(name, code, text) [CSV_CHECK_##name] = code,
 	CSV_CHECK_CODES(CSV_CHECK_ROW)
 #undef CSV_CHECK_ROW
 };
 
 const char *csv_check_code_name(enum csv_check_code code)
 {
-	return (unsigned)code < CSV_CHECK_CODE_COUNT ? codes[code].name : "unknown";
-}
-
-const char *csv_check_code_text(enum csv_check_code code)
-{
-	return (unsigned)code < CSV_CHECK_CODE_COUNT ? codes[code].text : "unknown";
+	return (unsigned)code < CSV_CHECK_CODE_COUNT ? codes[code] : "unknown";
 }
 
 __attribute__((format(printf, 3, 0))) static void tell(struct chk *c, struct csv_finding *f, const char *fmt,
