@@ -124,6 +124,25 @@ static void test_fstab_round_trip(void **state)
 	free(text);
 }
 
+static void test_fstab_lines_as_people_type_them(void **state)
+{
+	static const char *const options[] = { "lock=local", "b,a,ro", "", "x" };
+	const char *rest = "two fields\n \t\r\n"
+			   "LABEL=a /m csvfs lock=local # no numbers\n"
+			   "\tLABEL=a\t/m//\tfuse.csvfs\tb,a,ro\r\n"
+			   "LABEL=a /m csvfs\r\n"
+			   "LABEL=a /m csvfs x 0 0 # no line break";
+	struct csv_fstab_entry entry;
+
+	for (size_t i = 0; i < sizeof(options) / sizeof(*options); i++) {
+		assert_true(csv_fstab_next(&rest, &entry) && entry.csvfs);
+		assert_string_equal(entry.source, "LABEL=a");
+		assert_string_equal(entry.dir, "/m");
+		assert_string_equal(entry.options, options[i]);
+	}
+	assert_false(csv_fstab_next(&rest, &entry));
+}
+
 static void test_a_value_below_its_key_is_replaced_too(void **state)
 {
 	static const char before[] = "[migration]\naddress =\n    10.0.0.1\n# mine\n[node]\ngroup =\n    kvm\n";
@@ -176,6 +195,7 @@ int main(void)
 		cmocka_unit_test(test_administrators_settings_survive),
 		cmocka_unit_test(test_only_the_loopback_example_is_the_sample),
 		cmocka_unit_test(test_fstab_round_trip),
+		cmocka_unit_test(test_fstab_lines_as_people_type_them),
 		cmocka_unit_test(test_a_value_below_its_key_is_replaced_too),
 		cmocka_unit_test(test_disks_get_stable_names),
 	};
