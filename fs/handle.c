@@ -302,7 +302,7 @@ uint64_t csv_handle_wall_ns(uint64_t mono_ns)
 
 void csv_handle_note_flush(struct csv_handle *h)
 {
-	h->flushed_ns = clock_ns(CLOCK_MONOTONIC);
+	h->flushed_ns = csv_mono_ns();
 }
 
 bool csv_handle_may_be_closed(struct csv_handles *t, uint64_t id, unsigned ms)
@@ -312,7 +312,7 @@ bool csv_handle_may_be_closed(struct csv_handles *t, uint64_t id, unsigned ms)
 
 	pthread_mutex_lock(&t->lock);
 	h = find_locked(t, id);
-	yes = !h || (h->flushed_ns && clock_ns(CLOCK_MONOTONIC) < h->flushed_ns + ms * 1000000ull);
+	yes = !h || (h->flushed_ns && csv_mono_ns() < h->flushed_ns + ms * 1000000ull);
 	pthread_mutex_unlock(&t->lock);
 	return yes;
 }
@@ -323,7 +323,7 @@ bool csv_handle_note_io(struct csv_handle *h)
 
 	if (!h->image || !h->writable)
 		return false;
-	ns = clock_ns(CLOCK_MONOTONIC);
+	ns = csv_mono_ns();
 	atomic_store_explicit(&h->last_io_ns, ns, memory_order_relaxed);
 	if (!atomic_load_explicit(&h->trace_first, memory_order_relaxed) || !atomic_exchange(&h->trace_first, false))
 		return false;
