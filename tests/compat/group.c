@@ -9,7 +9,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/log.h"
 #include "lockd/core/core.h"
 #include "migrate/core/wire.h"
 #include "tests/unit/machine_rig.h"

@@ -48,6 +48,14 @@ def compile_with(version, *words):
     run("gcc", "-std=gnu17", "-D_GNU_SOURCE", "-pthread", *words, f"-I{version.tree}", f"-I{version.tree}/include")
 
 
+def locate(version, name):
+    """A file of a tree, by the name that a release gave it. Later trees have the files of lib/ in folders."""
+    if not name.startswith("lib/") or (version.tree / name).exists():
+        return name
+    moved, = version.tree.glob(name.replace("lib/", "lib/*/", 1))
+    return moved.relative_to(version.tree)
+
+
 def libraries(version):
     """Linker arguments for everything that a tree has built."""
     def expand(text):
@@ -76,7 +84,7 @@ def test_records_keep_their_layout(version, tmp_path):
     """Local protocol 7, the DLM helper's records and the ioctls are C structures, so their layout is their bytes."""
     lines = ["#include <stddef.h>"]
     for release in releases_up_to(version):
-        lines += [f'#include "{header}"' for header in HEADERS[release]]
+        lines += [f'#include "{locate(version, header)}"' for header in HEADERS[release]]
         lines += [f'_Static_assert({text}, "{text}");'
                   for line in golden_lines(f"records-{release}.txt") for text in assertions(line)]
     assert len(lines) > 500
@@ -151,7 +159,7 @@ def build_next_version(folder):
     (folder / "csv" / "proto.h").write_text(raised)
     for program, main, source in (("csvlockd", "lockd", "lockd/daemon/server.c"),
                                   ("csvadm", "tools/csvadm", "lib/client.c")):
-        compile_with(NEW, f"-I{folder}", "-o", folder / program, NEW.tree / source,
+        compile_with(NEW, f"-I{folder}", "-o", folder / program, NEW.tree / locate(NEW, source),
                      NEW.tree / "build" / "obj" / main / "main.o", *libraries(NEW))
     shutil.rmtree(folder / "csv")
     return int(re.search(r"#define CSV_PROTO_VERSION (\d+)", raised)[1])
