@@ -68,7 +68,7 @@ CORE_A    := $(BUILD)/libfscore.a
 FSD_A     := $(BUILD)/libfsd.a
 TOOLS_A   := $(BUILD)/libtools.a
 
-LIBS_LIB   := -luring -liscsi -lisal
+LIBS_LIB   := -luring -liscsi -lisal -lmount -lnettle
 LIBS_FSD   := -lfuse3 -lsystemd
 LIBS_TOOLS := -lsmartcols -ljansson -lblkid -luuid -lcmap -lquorum -lcfg
 LIBS_DLM   := -ldlm -ldlmcontrol
@@ -81,7 +81,7 @@ BINS := $(addprefix $(BUILD)/bin/,$(if $(wildcard fs/main.c),csvfs) $(if $(wildc
 # libvirt's lock manager plugin, and what it needs of the rest, as position-independent objects of its own.
 PLUGIN     := $(BUILD)/lib/csv.so
 PLUGIN_SRC := $(LIBVIRT_SRC) migrate/source/request.c migrate/target/disks.c \
-              $(addprefix lib/,client.c env.c err.c image.c inifile.c textfile.c mountfile.c number.c proto.c replace.c sha256.c statedir.c vmfile.c)
+              $(addprefix lib/,client.c env.c err.c image.c inifile.c textfile.c mountfile.c number.c process.c proto.c replace.c rundir.c sha256.c statedir.c vmfile.c)
 
 # The program behind the hook vm-launch finds its package in ../lib/csvfs, here as when it is installed.
 LAUNCHER := $(BUILD)/bin/csv-vm-launch
@@ -161,7 +161,7 @@ $(BUILD)/bin/csv-vm-parse: $(call obj,migrate/hook/csv-vm-parse.c) $(LIB_A)
 
 $(call made_of,$(PLUGIN),$(patsubst %.c,$(BUILD)/obj/pic/%.o,$(PLUGIN_SRC)))
 $(PLUGIN):
-	$(call link,-shared -Wl$(comma)-z$(comma)defs $(filter %.o,$^) -ljansson)
+	$(call link,-shared -Wl$(comma)-z$(comma)defs $(filter %.o,$^) -ljansson -lnettle)
 
 # Beside csvlockd, which has not these libraries: a host without a DLM needs none of them.
 $(BUILD)/bin/csv-dlm-space: $(call obj,lockd/dlm/csv-dlm-space.c) $(DLM_A) $(LIB_A)

@@ -9,6 +9,7 @@
 #include <time.h>
 
 #include "fs/lease/lease_rows.h"
+#include "lib/clock.h"
 #include "lib/invariant.h"
 #include "lib/log.h"
 #include "lib/shm_rows.h"
@@ -267,22 +268,14 @@ void csv_handle_with(struct csv_handles *t, struct csv_handle *h, void (*fn)(voi
 	pthread_mutex_unlock(&t->lock);
 }
 
-static uint64_t clock_ns(clockid_t clock)
-{
-	struct timespec ts;
-
-	clock_gettime(clock, &ts);
-	return (uint64_t)ts.tv_sec * 1000000000u + (uint64_t)ts.tv_nsec;
-}
-
 uint64_t csv_handle_wall_ns(uint64_t mono_ns)
 {
-	return clock_ns(CLOCK_REALTIME) - (clock_ns(CLOCK_MONOTONIC) - mono_ns);
+	return csv_clock_ns(CLOCK_REALTIME) - (csv_mono_ns() - mono_ns);
 }
 
 void csv_handle_note_flush(struct csv_handle *h)
 {
-	h->flushed_ns = clock_ns(CLOCK_MONOTONIC);
+	h->flushed_ns = csv_mono_ns();
 }
 
 bool csv_handle_may_be_closed(struct csv_handles *t, uint64_t id, unsigned ms)
@@ -292,7 +285,7 @@ bool csv_handle_may_be_closed(struct csv_handles *t, uint64_t id, unsigned ms)
 
 	pthread_mutex_lock(&t->lock);
 	h = find_locked(t, id);
-	yes = !h || (h->flushed_ns && clock_ns(CLOCK_MONOTONIC) < h->flushed_ns + ms * 1000000ull);
+	yes = !h || (h->flushed_ns && csv_mono_ns() < h->flushed_ns + ms * 1000000ull);
 	pthread_mutex_unlock(&t->lock);
 	return yes;
 }
@@ -303,7 +296,7 @@ bool csv_handle_note_io(struct csv_handle *h)
 
 	if (!h->image || !h->writable)
 		return false;
-	ns = clock_ns(CLOCK_MONOTONIC);
+	ns = csv_mono_ns();
 	atomic_store_explicit(&h->last_io_ns, ns, memory_order_relaxed);
 	if (!atomic_load_explicit(&h->trace_first, memory_order_relaxed) || !atomic_exchange(&h->trace_first, false))
 		return false;

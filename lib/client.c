@@ -12,11 +12,12 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "csv/timeouts.h"
+#include "lib/clock.h"
 #include "lib/proto.h"
+#include "lib/rundir.h"
 
 struct csv_client {
 	int fd;
@@ -27,21 +28,9 @@ struct csv_client {
 	_Atomic uint64_t sent;
 };
 
-static int64_t now_ms(void)
-{
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return ts.tv_sec * 1000ll + ts.tv_nsec / 1000000;
-}
-
-/* The socket's path: argument, else CSV_RUN_DIR, else /run/csvfs. */
 static enum csv_err socket_address(const char *run_dir, struct sockaddr_un *sa, struct csv_why *why)
 {
-	if (!run_dir)
-		run_dir = getenv("CSV_RUN_DIR");
-	if (!run_dir || !*run_dir)
-		run_dir = "/run/csvfs";
+	run_dir = csv_run_dir(run_dir);
 	memset(sa, 0, sizeof(*sa));
 	sa->sun_family = AF_UNIX;
 	if (snprintf(sa->sun_path, sizeof(sa->sun_path), "%s/lockd.sock", run_dir) >= (int)sizeof(sa->sun_path))
@@ -80,7 +69,7 @@ static enum csv_err receive(struct csv_client *c, struct csv_msg *msg, int64_t d
 {
 	for (;;) {
 		struct pollfd p = { .fd = c->fd, .events = POLLIN };
-		int64_t left = deadline < 0 ? -1 : deadline - now_ms();
+		int64_t left = deadline < 0 ? -1 : deadline - (int64_t)csv_mono_ms();
 		ssize_t n;
 
 		if (deadline >= 0 && left < 0)
@@ -112,7 +101,7 @@ static enum csv_err greet(struct csv_client *c, const struct csv_msg_hello *hell
 	msg.hello.version = version;
 	err = csv_client_send(c, &msg);
 	if (!err)
-		err = receive(c, &msg, now_ms() + timeout_ms);
+		err = receive(c, &msg, (int64_t)csv_mono_ms() + timeout_ms);
 	if (err)
 		return csv_fail(why, err, "see csvlockd's log", "csvlockd did not answer: %s", csv_err_text(err));
 	if (msg.type == CSV_MSG_ERROR && msg.err && msg.err < CSV_ERR_COUNT) {
@@ -247,7 +236,7 @@ enum csv_err csv_client_send(struct csv_client *c, const struct csv_msg *msg)
 enum csv_err csv_client_call(struct csv_client *c, struct csv_msg *req, int timeout_ms,
 			     void (*fn)(void *arg, const struct csv_msg *msg), void *arg, struct csv_why *why)
 {
-	int64_t deadline = now_ms() + timeout_ms;
+	int64_t deadline = (int64_t)csv_mono_ms() + timeout_ms;
 	struct csv_msg msg;
 	enum csv_err err;
 

@@ -94,14 +94,14 @@ static enum csv_err restore(struct csv_mount *m, struct csv_reload *r, struct cs
 
 static void extend_deadline(void)
 {
-	keeper_memory()->deadline_ns = csv_stats_now_ns() + CSV_RESTART_MS * 1000000ull;
+	keeper_memory()->deadline_ns = csv_mono_ns() + CSV_RESTART_MS * 1000000ull;
 }
 
 /* The same limits as for a mount that loses its path, counted from the crash. */
 static bool may_wait_for_lun(void)
 {
 	struct keeper_memory *k = keeper_memory();
-	uint64_t since = k->paused_ns / 1000000, now = csv_stats_now_ns() / 1000000;
+	uint64_t since = k->paused_ns / 1000000, now = csv_mono_ns() / 1000000;
 
 	if (outage_ms && csv_restart_in_outage())
 		k->outage_seen_ms = now;
@@ -213,5 +213,5 @@ void crash_finish(struct csv_reload *r)
 	csv_state_free(&r->state);
 	keeping_serves();
 	csv_info("volume %s is served again after a pause of %.1f ms", m->sb.name,
-		 (double)(csv_stats_now_ns() - k->paused_ns) / 1e6);
+		 (double)(csv_mono_ns() - k->paused_ns) / 1e6);
 }

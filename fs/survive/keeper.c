@@ -183,7 +183,7 @@ static bool wait_for_end(const struct keeper_orders *o, const struct keeper_memo
 	bool killed = false;
 
 	for (unsigned dying = 0; dying < DYING_TICKS;) {
-		uint64_t deadline_ns = killed ? 0 : k->deadline_ns, now_ns = csv_stats_now_ns();
+		uint64_t deadline_ns = killed ? 0 : k->deadline_ns, now_ns = csv_mono_ns();
 		int ms = k->lun_in_kernel ? DYING_TICK_MS : -1;
 
 		if (CSV_LIE("KEEPER", "late"))
@@ -215,7 +215,7 @@ static bool is_in_charge(const struct keeper_orders *o, const struct keeper_memo
 
 static void count_crash(struct keeper_memory *k)
 {
-	uint64_t now_ns = csv_stats_now_ns();
+	uint64_t now_ns = csv_mono_ns();
 
 	if (k->serving_ns)
 		k->paused_ns = now_ns;

@@ -10,7 +10,9 @@
 
 #include "lib/bdev/disk_session.h"
 #include "lib/bdev/iscsi_impl.h"
+#include "lib/mount_table.h"
 #include "lib/number.h"
+#include "lib/rundir.h"
 
 #define SESSION "/sys/class/iscsi_session/session%u/%s"
 #define CONNECTION "/sys/class/iscsi_connection/connection%u:0/%s"
@@ -157,9 +159,7 @@ static bool set_timeout(const struct disk_session *s, const char *seconds)
  * one. */
 static void note_path(const struct disk_session *s, char path[PATH_MAX])
 {
-	const char *run = getenv("CSV_RUN_DIR");
-
-	snprintf(path, PATH_MAX, "%s/iscsi-session%u.timeout", run && *run ? run : "/run/csvfs", s->id);
+	snprintf(path, PATH_MAX, "%s/iscsi-session%u.timeout", csv_run_dir(NULL), s->id);
 }
 
 void csv_disk_session_shorten_timeout(const struct disk_session *s)
@@ -212,14 +212,13 @@ static bool names_disk(const char *text, const char *disk)
 
 static bool is_mounted(const char *disk)
 {
-	FILE *f = fopen("/proc/self/mounts", "re");
+	struct csv_mount_table *table = csv_mount_table_read(0);
+	const struct csv_mount_entry *m;
 	bool mounted = false;
-	char line[4096];
 
-	while (f && !mounted && fgets(line, sizeof(line), f))
-		mounted = names_disk(line, disk) && !strstr(line, " fuse.csvfs ");
-	if (f)
-		fclose(f);
+	while (!mounted && (m = csv_mount_table_next(table)))
+		mounted = names_disk(m->source, disk) && !m->csvfs;
+	csv_mount_table_free(table);
 	return mounted;
 }
 

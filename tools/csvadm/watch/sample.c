@@ -1,27 +1,20 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/watch/sample.h"
 
-#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
-#include "lib/env.h"
+#include "lib/clock.h"
 #include "lib/log.h"
+#include "lib/mount_table.h"
 #include "lib/mountfile.h"
 
 /* Longer than csvlockd waits for a silent csvfs. Twice this is still less than Prometheus's default timeout. */
 #define ANSWER_MS 3000
 
 #define TERMINATE(field) ((field)[sizeof(field) - 1] = 0)
-
-uint64_t csv_sample_now_ns(void)
-{
-	struct csv_env *env = csv_env_system();
-
-	return env->mono_ns(env);
-}
 
 static bool is_out(const struct csv_msg_volume *v)
 {
@@ -66,7 +59,7 @@ struct csv_sample_volume *csv_sample_add(struct csv_sample *s, const struct csv_
 		CSV_ASSERT(s->volumes);
 		v = &s->volumes[s->nvolumes++];
 	}
-	*v = (struct csv_sample_volume){ .stats = { .now_ns = csv_sample_now_ns(), .status = sound } };
+	*v = (struct csv_sample_volume){ .stats = { .now_ns = csv_mono_ns(), .status = sound } };
 	return v;
 }
 
@@ -106,15 +99,14 @@ static void on_mountfile(void *arg, const struct csv_mountfile *f)
 
 static void add_silent_mounts(struct csv_sample *s, const char *run_dir)
 {
-	FILE *mounts = setmntent("/proc/self/mounts", "re");
-	const struct mntent *m;
+	struct csv_mount_table *mounts = csv_mount_table_read(0);
+	const struct csv_mount_entry *m;
 
 	csv_mountfile_each(run_dir, on_mountfile, s); /* these have the volume's name, but only root can read them */
-	while (mounts && (m = getmntent(mounts)))
-		if (!strcmp(m->mnt_type, "fuse.csvfs"))
-			add_silent(s, "", m->mnt_dir, m->mnt_fsname, false);
-	if (mounts)
-		endmntent(mounts);
+	while ((m = csv_mount_table_next(mounts)))
+		if (m->csvfs)
+			add_silent(s, "", m->dir, m->source, false);
+	csv_mount_table_free(mounts);
 }
 
 /* ---- the sample ---- */
@@ -140,7 +132,7 @@ enum csv_err csv_sample_take(struct csv_call *c, struct csv_sample *s)
 	int timeout_ms = c->timeout_ms < ANSWER_MS ? c->timeout_ms : ANSWER_MS;
 	enum csv_err csvfs, lockd;
 
-	*s = (struct csv_sample){ .time = time(NULL), .now_ns = csv_sample_now_ns() };
+	*s = (struct csv_sample){ .time = time(NULL), .now_ns = csv_mono_ns() };
 	csvfs = csv_sample_ask_csvfs(s, c->run_dir, timeout_ms);
 	lockd = csv_sample_ask_lockd(s, c->run_dir, timeout_ms);
 	/* An older csvlockd admits the group, but does not open the mounts' sockets to it. */
