@@ -45,7 +45,7 @@ obj = $(patsubst %.c,$(BUILD)/obj/%.o,$(filter-out $(SAME),$(1))) $(patsubst %.c
 # The test build compiles only what is another program there, and has the rest from build/. No header but lib/bug.h knows
 # of it (tools/dev/check-includes), so a file that does not either is the same in both.
 ifeq ($(BUILD),build/bugs)
-SAME := $(shell grep -rLE --include='*.c' 'lib/bug\.h|CSV_BUGS' lib fs lockd migrate tools tests)
+SAME := $(shell grep -rLE --include='*.c' 'lib/bug\.h|CSV_BUGS' lib fs lockd migrate vm tools tests)
 endif
 
 LIB_SRC     := $(call src,lib lib/bdev lib/scsi lib/vhd)
@@ -53,6 +53,7 @@ MIGCORE_SRC := $(call src,migrate/core)
 LOCKD_SRC   := $(filter-out lockd/main.c,$(call src,lockd lockd/core lockd/engine lockd/daemon lockd/vm))
 DLM_SRC     := $(filter-out lockd/dlm/csv-%.c,$(call src,lockd/dlm))
 MIGRATE_SRC := $(call src,migrate/source migrate/target migrate/qemu)
+VM_SRC      := $(filter-out vm/csv-%.c,$(call src,vm))
 LIBVIRT_SRC := $(call src,migrate/libvirt)
 CORE_SRC    := $(call src,fs/disk fs/journal fs/meta fs/data)
 FSD_SRC     := $(filter-out fs/main.c,$(call src,fs fs/lock fs/lease fs/handoff fs/fuse fs/view fs/ctl fs/reload))
@@ -63,6 +64,7 @@ MIGCORE_A := $(BUILD)/libmigcore.a
 LOCKD_A   := $(BUILD)/liblockd.a
 DLM_A     := $(BUILD)/liblockdlm.a
 MIGRATE_A := $(BUILD)/libmigrate.a
+VM_A      := $(BUILD)/libvm.a
 LIBVIRT_A := $(BUILD)/liblibvirt.a
 CORE_A    := $(BUILD)/libfscore.a
 FSD_A     := $(BUILD)/libfsd.a
@@ -88,9 +90,9 @@ LAUNCHER := $(BUILD)/bin/csv-vm-launch
 
 all: $(BINS) $(PLUGIN) $(LAUNCHER)
 
-$(LAUNCHER): migrate/hook/csv-vm-launch
+$(LAUNCHER): vm/csv-vm-launch
 	@mkdir -p $(@D) $(BUILD)/lib/csvfs
-	@ln -sfnr migrate/launch $(BUILD)/lib/csvfs/launch
+	@ln -sfnr vm/launch $(BUILD)/lib/csvfs/launch
 	@install -m 755 $< $@
 
 # $(call made_of,TARGET,OBJECTS): TARGET is also made again when the list of its objects changes, as when a source
@@ -111,6 +113,7 @@ $(call made_of,$(MIGCORE_A),$(call obj,$(MIGCORE_SRC)))
 $(call made_of,$(LOCKD_A),$(call obj,$(LOCKD_SRC)))
 $(call made_of,$(DLM_A),$(call obj,$(DLM_SRC)))
 $(call made_of,$(MIGRATE_A),$(call obj,$(MIGRATE_SRC)))
+$(call made_of,$(VM_A),$(call obj,$(VM_SRC)))
 $(call made_of,$(LIBVIRT_A),$(call obj,$(LIBVIRT_SRC)))
 $(call made_of,$(CORE_A),$(call obj,$(CORE_SRC)))
 $(call made_of,$(FSD_A),$(call obj,$(FSD_SRC)))
@@ -144,20 +147,20 @@ endef
 $(BUILD)/bin/csvfs: $(call obj,fs/main.c) $(FSD_A) $(MIGRATE_A) $(CORE_A) $(LIB_A)
 	$(call link,$^ $(LIBS_LIB) $(LIBS_FSD) -luuid)
 
-$(BUILD)/bin/csvlockd: $(call obj,lockd/main.c) $(LOCKD_A) $(MIGCORE_A) $(LIB_A)
+$(BUILD)/bin/csvlockd: $(call obj,lockd/main.c) $(LOCKD_A) $(MIGCORE_A) $(VM_A) $(LIB_A)
 	$(call link,$^ $(LIBS_LIB) $(LIBS_LOCKD) -luuid)
 
-$(BUILD)/bin/csvadm: $(call obj,tools/csvadm/main.c) $(TOOLS_A) $(MIGRATE_A) $(CORE_A) $(LIB_A)
+$(BUILD)/bin/csvadm: $(call obj,tools/csvadm/main.c) $(TOOLS_A) $(MIGRATE_A) $(VM_A) $(CORE_A) $(LIB_A)
 	$(call link,$^ $(LIBS_LIB) $(LIBS_TOOLS))
 
-$(BUILD)/bin/csv-handoff: $(call obj,migrate/hook/csv-handoff.c) $(MIGRATE_A) $(LIB_A)
+$(BUILD)/bin/csv-handoff: $(call obj,migrate/hook/csv-handoff.c) $(MIGRATE_A) $(VM_A) $(LIB_A)
 	$(call link,$^ $(LIBS_LIB) -ljansson -luuid)
 
 $(BUILD)/bin/csv-vm-exec: $(call obj,migrate/hook/csv-vm-exec.c) $(LIB_A)
 	$(call link,$^ $(LIBS_LIB) -lsystemd)
 
-$(BUILD)/bin/csv-vm-parse: $(call obj,migrate/hook/csv-vm-parse.c) $(LIB_A)
-	$(call link,$^)
+$(BUILD)/bin/csv-vm-parse: $(call obj,vm/csv-vm-parse.c) $(VM_A) $(LIB_A)
+	$(call link,$^ $(LIBS_LIB) -ljansson)
 
 $(call made_of,$(PLUGIN),$(patsubst %.c,$(BUILD)/obj/pic/%.o,$(PLUGIN_SRC)))
 $(PLUGIN):

@@ -7,8 +7,7 @@ import sys
 from xml.etree import ElementTree
 
 from . import guest, ocf
-
-LIBVIRT_RUN_DIR = "/run/libvirt/qemu"
+from .programs import HaError
 
 
 def main(words: list[str]) -> int:
@@ -18,9 +17,8 @@ def main(words: list[str]) -> int:
         return ocf.ERR_ARGS
     try:
         name = ElementTree.parse(config).findtext("name", "")
-        pid = guest.read(f"{LIBVIRT_RUN_DIR}/{name}.pid").strip()
-        state = guest.watch(guest.Qemu.of(name, int(pid)) if pid.isdecimal() else None)
-    except (OSError, ElementTree.ParseError) as error:
+        state = guest.watch(guest.find("libvirt", name))
+    except (HaError, OSError, ElementTree.ParseError) as error:
         print(f"{config}: {error}", file=sys.stderr)
         return ocf.ERR_GENERIC
     if state is guest.State.LOST:

@@ -8,12 +8,10 @@ volume (lib/ha_marks.c).
 """
 import contextlib
 import enum
-import errno
 import fcntl
 import os
 import select
 import signal
-import socket
 from collections.abc import Container
 from dataclasses import dataclass
 from pathlib import Path
@@ -107,33 +105,20 @@ def unmark(name: str) -> None:
 
 
 def is_launched(name: str) -> bool:
-    """The test of lib/running.c: a living stream socket refuses a datagram socket with EPROTOTYPE."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
-        return probe.connect_ex(str(RUN_DIR / "vm" / f"{name}.qmp")) == errno.EPROTOTYPE
+    return bool(programs.running("vm-launch", name)["running"])
 
 
-def has_open(pid: str, path: str) -> bool:
-    """The name is compared first, because stat(2) on a disk of a paused volume would block."""
-    with contextlib.suppress(OSError):
-        for link in Path(f"/proc/{pid}/fd").iterdir():
-            with contextlib.suppress(OSError):
-                if os.readlink(link) == path and os.path.samefile(link, path):
-                    return True
-    return False
+def find(manager: str, name: str) -> Qemu | None:
+    pid = programs.running(manager, name)["pid"]
+    return Qemu.of(name, pid) if pid else None
 
 
 def find_launched(name: str) -> Qemu | None:
-    """The QEMU that vm-launch has started. It keeps the VM's lock file open."""
+    """The QEMU that vm-launch has started."""
     marked = read(mark_path(name)).split()
     if marked and (qemu := Qemu(name, int(marked[0]), marked[1])).lives():
         return qemu
-    if not is_launched(name):
-        return None
-    lock = os.path.realpath(RUN_DIR / "vm" / f"{name}.lock")
-    for pid in filter(str.isdigit, os.listdir("/proc")):
-        if read(f"/proc/{pid}/comm").startswith(("qemu", "kvm")) and has_open(pid, lock):
-            return Qemu.of(name, int(pid))
-    return None
+    return find("vm-launch", name)
 
 
 def volumes_at(directories: Container[str]) -> list[programs.Json]:

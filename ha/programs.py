@@ -52,6 +52,14 @@ def ask(*words: str, timeout: float = 10) -> Json:
     return answer
 
 
+def running(manager: str, name: str) -> Json:
+    """Whether the VM runs on this node, and its QEMU's pid (vm/running.h). A failure must not pass for a stopped VM."""
+    done = run(["csv-vm-parse", "running", manager, name])
+    if done.returncode:
+        raise HaError("io", complaint(done))
+    return dict(json.loads(done.stdout))
+
+
 def volumes() -> list[Json]:
     """This node's cluster volumes. The list lacks those whose csvfs does not answer, and is empty without csvlockd."""
     return list(ask("status").get("volumes", []))

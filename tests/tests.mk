@@ -11,7 +11,7 @@ TEST_A    := $(BUILD)/libtest.a
 $(call made_of,$(TEST_A),$(call obj,$(TEST_HELP)))
 
 # The archives refer to each other in tests: one group.
-$(BUILD)/tests/%: $(BUILD)/obj/tests/%.o $(TEST_A) $(TOOLS_A) $(FSD_A) $(LIBVIRT_A) $(MIGRATE_A) $(CORE_A) $(LOCKD_A) $(DLM_A) $(MIGCORE_A) $(LIB_A)
+$(BUILD)/tests/%: $(BUILD)/obj/tests/%.o $(TEST_A) $(TOOLS_A) $(FSD_A) $(LIBVIRT_A) $(MIGRATE_A) $(VM_A) $(CORE_A) $(LOCKD_A) $(DLM_A) $(MIGCORE_A) $(LIB_A)
 	$(call link,$< -Wl$(comma)--start-group $(filter %.a,$^) -Wl$(comma)--end-group -lcmocka $(LIBS_LIB) $(LIBS_FSD) $(LIBS_TOOLS) $(LIBS_LOCKD) $(LIBS_DLM))
 # Whose allocations fail (tests/unit/nomem.h).
 $(BUILD)/tests/unit/test_nomem $(BUILD)/tests/unit/test_repair_fail: LDFLAGS_ALL += $(addprefix -Wl$(comma)--wrap=,malloc calloc realloc aligned_alloc strdup)
@@ -21,7 +21,7 @@ FUZZERS := machine state frames handoff dlm texts super slot group chunk inode t
 $(BUILD)/obj/tests/fuzz/entry-%.o: tests/fuzz/entry.c
 	@mkdir -p $(@D)
 	@$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) -DFUZZ_TARGET=fuzz_$* -c -o $@ $<
-$(BUILD)/bin/fuzz-%: $(BUILD)/obj/tests/fuzz/entry-%.o $(TEST_A) $(TOOLS_A) $(FSD_A) $(LIBVIRT_A) $(MIGRATE_A) $(CORE_A) $(LOCKD_A) $(DLM_A) $(MIGCORE_A) $(LIB_A)
+$(BUILD)/bin/fuzz-%: $(BUILD)/obj/tests/fuzz/entry-%.o $(TEST_A) $(TOOLS_A) $(FSD_A) $(LIBVIRT_A) $(MIGRATE_A) $(VM_A) $(CORE_A) $(LOCKD_A) $(DLM_A) $(MIGCORE_A) $(LIB_A)
 	$(call link,-fsanitize=fuzzer $< -Wl$(comma)--start-group $(filter %.a,$^) -Wl$(comma)--end-group -lcmocka $(LIBS_LIB) $(LIBS_FSD) $(LIBS_TOOLS) $(LIBS_LOCKD) $(LIBS_DLM))
 # These two need only lib/, which makes their build short.
 $(BUILD)/bin/fuzz-vhd $(BUILD)/bin/fuzz-vhdx: $(BUILD)/bin/fuzz-%: $(BUILD)/obj/tests/fuzz/entry-%.o \
@@ -127,7 +127,7 @@ build-lab build-lab-safety: build-common
 
 build-product:
 	@$(STRICT) all guest
-	@/usr/bin/python3 -m compileall -q ha migrate/launch # The tests start these thousands of times.
+	@/usr/bin/python3 -m compileall -q ha vm/launch # The tests start these thousands of times.
 # The test build's daemons can stop at named places.
 build-common: build-product
 	@$(STRICT) $(WITNESSES)

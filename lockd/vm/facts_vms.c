@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "lib/program.h"
-#include "lib/running.h"
+#include "vm/running.h"
 #include "lockd/vm/facts.h"
 #include "lockd/vm/handoff.h"
 

@@ -1,58 +1,14 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "migrate/source/match.h"
 
-#include <endian.h>
-#include <fcntl.h>
-#include <jansson.h>
-#include <limits.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/xattr.h>
-#include <unistd.h>
 
-#include "csv/disk.h"
-#include "lib/number.h"
-#include "lib/vhd/vhd.h"
-#include "lib/view_name.h"
-#include "lib/vmdef.h"
+#include "vm/resolve.h"
 
 #define SECTOR 512u
 #define FIX "correct the definition"
 
-/* A device as the definition has it. */
-struct entry {
-	const char *path; /* NULL: the section describes no device of this role */
-	const char *format;
-	uint64_t size; /* 0: all of the file */
-};
-
-struct definition {
-	char dir[PATH_MAX];
-	struct csv_vmdef parsed;
-};
-
 static const char *const role_names[CSV_DISK_ROLES] = { "disk", "cdrom", "firmware", "NVRAM" };
-
-/* ---- the definition ---- */
-
-static struct entry entry_of(const struct csv_vmdef_section *s, enum csv_role_of_disk role)
-{
-	static const char *const named_by[CSV_DISK_ROLES][2] = {
-		[CSV_DISK_PLAIN] = { "disk", "path" },
-		[CSV_DISK_CDROM] = { "cdrom", "path" },
-		[CSV_DISK_FIRMWARE] = { "uefi", "code" },
-		[CSV_DISK_NVRAM] = { "uefi", "nvram" },
-	};
-	const char *format = csv_vmdef_value(s, "format"), *size = csv_vmdef_value(s, "size");
-	struct entry e = { .format = format ? format : "raw" };
-
-	if (!strcmp(s->kind, named_by[role][0]))
-		e.path = csv_vmdef_value(s, named_by[role][1]);
-	if (size)
-		csv_number(size, 0, UINT64_MAX, &e.size); /* vm-launch refuses what is no size */
-	return e;
-}
 
 /* ---- files ---- */
 
@@ -66,63 +22,9 @@ static const char *tail(const char *path)
 	return at;
 }
 
-/* False: there is no such file. */
-static bool resolve(const char *dir, const char *name, char path[PATH_MAX])
-{
-	char joined[2 * PATH_MAX];
-
-	snprintf(joined, sizeof(joined), "%s/%s", *name == '/' ? "" : dir, name);
-	return realpath(joined, path) != NULL;
-}
-
-static bool has_offset(const json_t *node)
-{
-	const json_t *offset = json_object_get(node, "offset");
-
-	return json_is_string(offset) ? strcmp(json_string_value(offset), "0") != 0 : json_integer_value(offset) != 0;
-}
-
-/*
- * QEMU writes "json:{...}" for a node with options that a file name cannot express.  As in vm-launch (images.py), the
- * name becomes that of the local file at the bottom, and anything else stays as it is.
- */
-static void unwrap_json_name(char name[1024])
-{
-	json_t *root = strncmp(name, "json:", 5) ? NULL : json_loads(name + 5, 0, NULL);
-	const json_t *node = root;
-	const char *driver, *file;
-
-	while ((driver = json_string_value(json_object_get(node, "driver"))) && strcmp(driver, "file") != 0 &&
-	       !has_offset(node))
-		node = json_object_get(node, json_object_get(node, "file") ? "file" : "backing");
-	file = json_string_value(json_object_get(node, "filename"));
-	if (driver && file)
-		snprintf(name, 1024, "%s", file);
-	json_decref(root);
-}
-
-/* The backing file's name in a qcow2 header (QEMU's docs/interop/qcow2: bytes 8 to 19).  Empty: there is none. */
-static void read_backing_name(const char *path, char name[1024])
-{
-	int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-	uint64_t offset = 0;
-	uint32_t length = 0;
-	ssize_t n = 0;
-
-	if (fd >= 0 && pread(fd, &offset, 8, 8) == 8 && pread(fd, &length, 4, 16) == 4 && offset &&
-	    be32toh(length) < 1024)
-		n = pread(fd, name, be32toh(length), (off_t)be64toh(offset));
-	name[n > 0 ? n : 0] = 0;
-	unwrap_json_name(name);
-	if (fd >= 0)
-		close(fd);
-}
-
 /* If QEMU's name for the file is out of date, it has to be one of the open files that have no name. */
-static bool is_file_of(const struct csv_layout *l, const struct csv_layer *layer, const char *path, struct stat *st)
+static bool is_file_of(const struct csv_layout *l, const struct csv_layer *layer, const struct stat *st)
 {
-	if (stat(path, st))
-		return false;
 	if (layer->id.dev)
 		return csv_file_id_equal(layer->id, csv_file_id_of(st));
 	for (size_t i = 0; i < l->nrenamed; i++) {
@@ -139,126 +41,101 @@ static const char *remark(const struct csv_layer *layer)
 
 /* ---- one device ---- */
 
-/* path: the image; it is overwritten.  The destination finds each backing file in the header of the file above. */
-static enum csv_err match_backing(const struct csv_layout *l, const struct csv_layer *above, char path[PATH_MAX],
-				  struct csv_why *why)
+/* The destination finds each backing file in the header of the file above. */
+static enum csv_err match_backing(const struct csv_layout *l, const struct csv_layer *above,
+				  const struct csv_vm_layer *defined, struct csv_why *why)
 {
 	static const char hint[] = "correct the header with QEMU's change-backing-file, or restore the name";
 
 	while (!strcmp(above->format, "qcow2")) {
 		const struct csv_layer *below = csv_layout_find(l, above->role, above->index, above->depth + 1);
-		char name[1024], dir[PATH_MAX];
-		struct stat st;
 
-		read_backing_name(path, name);
-		if (!below && !*name)
+		defined = defined->backing;
+		if (!below && !defined)
 			break;
-		snprintf(dir, sizeof(dir), "%.*s", (int)(strrchr(path, '/') - path), path);
-		if (!below || !*name || !resolve(dir, name, path) || !is_file_of(l, below, path, &st))
+		if (!below || !defined || !defined->stored || !is_file_of(l, below, &defined->stored->is.st))
 			return csv_fail(why, CSV_INVAL, hint,
 					"disk %u uses the backing file %.60s%s, but %.60s names %.60s", above->index,
 					below ? tail(below->name) : "(none)", below ? remark(below) : "",
-					tail(above->name), *name ? tail(name) : "none");
+					tail(above->name), defined ? tail(defined->file->name) : "none");
 		above = below;
 	}
 	return CSV_OK;
 }
 
-/* The file behind an entry.  For a pass-through disk that is this node's device. */
-static bool path_of(const struct definition *def, const struct entry *e, char path[PATH_MAX])
+/* The file that QEMU would get.  For a pass-through disk that is this node's device.  False: there is none. */
+static bool stat_disk(const struct csv_vm_disk *disk, struct stat *st)
 {
-	char device[PATH_MAX];
-	ssize_t n;
-
-	if (!resolve(def->dir, e->path, path))
-		return false;
-	if (strcmp(e->format, "lun"))
-		return true;
-	n = getxattr(path, CSV_XATTR_DEVICE, device, sizeof(device) - 1);
-	device[n > 0 ? n : 0] = 0;
-	return n > 0 && resolve("", device, path);
+	if (disk->top.file->role == CSV_VM_CLAIM)
+		return disk->device && !stat(disk->device, st);
+	if (disk->top.stored)
+		*st = disk->top.stored->is.st;
+	return disk->top.stored;
 }
 
-/* The size of the disk inside a fixed VHD; 0 for any other file. */
-static uint64_t fixed_vhd_size(const char *path)
+static enum csv_err match_device(const struct csv_layout *l, const struct csv_layer *top,
+				 const struct csv_vm_disk *disk, struct csv_why *why)
 {
-	struct csv_vhd_options options = { .named = csv_vhd_format_of_name(path), .path = path };
-	struct csv_vhd_file *file;
-	struct csv_vhd_info info;
-	struct csv_vhd *disk;
-	bool fixed;
-
-	if (csv_vhd_file_from_fd(open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC), &file, NULL) ||
-	    csv_vhd_open(file, &options, &disk, NULL))
-		return 0;
-	fixed = !csv_vhd_info(disk, 0, &info, NULL) && info.format == CSV_VHD_VHD && info.type == CSV_VHD_FIXED;
-	csv_vhd_close(disk, NULL);
-	return fixed ? info.size : 0;
-}
-
-/* What the destination's guest would see of a raw disk, VHD or VHDX whose section gives no size. */
-static uint64_t whole_size(const struct csv_layer *top, const char *path, const struct stat *file)
-{
-	char name[PATH_MAX + sizeof(CSV_VIEW_SUFFIX)];
-	struct stat view;
-
-	snprintf(name, sizeof(name), "%s" CSV_VIEW_SUFFIX, path);
-	if (top->view && !stat(name, &view) && view.st_ino == file->st_ino)
-		return (uint64_t)view.st_size;
-	/* On a mount without views, vm-launch hides the footer by itself. */
-	if (top->size < (uint64_t)file->st_size && top->size == fixed_vhd_size(path))
-		return top->size;
-	return ((uint64_t)file->st_size + SECTOR - 1) / SECTOR * SECTOR;
-}
-
-static enum csv_err match_device(const struct csv_layout *l, const struct csv_layer *top, const struct definition *def,
-				 const struct entry *e, struct csv_why *why)
-{
-	const char *role = role_names[top->role], *format = strcmp(e->format, "qcow2") ? "raw" : "qcow2";
-	char path[PATH_MAX];
-	bool exists = path_of(def, e, path);
+	const char *role = role_names[top->role], *format = disk->top.is_qcow2 ? "qcow2" : "raw";
+	const char *name = tail(disk->top.file->name);
 	struct stat st;
+	bool exists = stat_disk(disk, &st);
 	uint64_t size;
 
-	if (top->role == CSV_DISK_FIRMWARE && (!exists || *e->path == '/'))
+	if (top->role == CSV_DISK_FIRMWARE && (!exists || *disk->top.file->name == '/'))
 		return CSV_OK; /* each node has its own copy */
 	if (!*top->format)
 		return csv_fail(why, CSV_INVAL, "insert it again", "%s %u is empty, but the definition has %.60s in it",
-				role, top->index, tail(e->path));
-	if (!exists || !is_file_of(l, top, path, &st))
+				role, top->index, name);
+	if (!exists || !is_file_of(l, top, &st))
 		return csv_fail(why, CSV_INVAL, FIX, "%s %u uses %.60s%s, but the definition's %.60s is %s", role,
-				top->index, tail(top->name), remark(top), tail(e->path),
-				exists ? "another file" : "missing");
+				top->index, tail(top->name), remark(top), name, exists ? "another file" : "missing");
 	if (strcmp(top->format, format))
 		return csv_fail(why, CSV_INVAL, FIX, "%s %u, %.60s, is used as %s, but the definition says %s", role,
-				top->index, tail(e->path), top->format, format);
-	size = e->size ? e->size : whole_size(top, path, &st);
-	if (!strcmp(format, "raw") && S_ISREG(st.st_mode) && size != top->size)
+				top->index, name, top->format, format);
+	size = ((disk->top.size ? disk->top.size : (uint64_t)st.st_size) + SECTOR - 1) / SECTOR * SECTOR;
+	if (!disk->top.is_qcow2 && S_ISREG(st.st_mode) && size != top->size)
 		return csv_fail(why, CSV_INVAL, "set size in the definition",
 				"%s %u, %.60s, has %llu bytes for the guest, but would have %llu at the destination",
-				role, top->index, tail(e->path), (unsigned long long)top->size,
-				(unsigned long long)size);
-	return match_backing(l, top, path, why);
+				role, top->index, name, (unsigned long long)top->size, (unsigned long long)size);
+	return match_backing(l, top, &disk->top, why);
 }
 
-static enum csv_err match_role(const struct csv_layout *l, const struct definition *def, enum csv_role_of_disk role,
+/* Describes any of the definition's devices as a disk.  False: it has no such device. */
+static bool find_device(const struct csv_vm *vm, enum csv_role_of_disk role, unsigned index, struct csv_vm_disk *disk)
+{
+	struct csv_vm_file *file = NULL;
+
+	if (role == CSV_DISK_PLAIN && index < vm->ndisks) {
+		*disk = vm->disks[index];
+		return true;
+	}
+	if (role == CSV_DISK_CDROM && index < vm->ncdroms)
+		file = vm->cdroms[index];
+	else if ((role == CSV_DISK_FIRMWARE || role == CSV_DISK_NVRAM) && !index)
+		file = role == CSV_DISK_NVRAM ? vm->nvram : vm->firmware;
+	if (!file || !*file->name)
+		return false;
+	*disk = (struct csv_vm_disk){ .top = { .file = file, .stored = file->entry } };
+	return true;
+}
+
+static enum csv_err match_role(const struct csv_layout *l, const struct csv_vm *vm, enum csv_role_of_disk role,
 			       bool allow_extra, struct csv_why *why)
 {
 	const struct csv_layer *top;
+	struct csv_vm_disk disk;
 	unsigned index = 0;
 
-	for (unsigned n = 0; n < def->parsed.n; n++) {
-		const struct entry entry = entry_of(&def->parsed.section[n], role), *e = &entry;
+	while (find_device(vm, role, index, &disk)) {
 		enum csv_err err;
 
-		if (!e->path)
-			continue;
 		top = csv_layout_find(l, role, index++, 0);
 		if (!top)
 			return csv_fail(why, CSV_INVAL, "remove it from the definition",
 					"the definition has the %s %.60s, but the VM does not", role_names[role],
-					tail(e->path));
-		err = match_device(l, top, def, e, why);
+					tail(disk.top.file->name));
+		err = match_device(l, top, &disk, why);
 		if (err)
 			return err;
 	}
@@ -270,26 +147,20 @@ static enum csv_err match_role(const struct csv_layout *l, const struct definiti
 	return CSV_OK;
 }
 
+/* The resolver's problems are left to the destination, whose hook may accept more than vm-launch does. */
 enum csv_err csv_match_definition(const struct csv_layout *l, const char *vm, const char *definition, bool allow_extra,
 				  struct csv_why *why)
 {
-	struct definition def;
-	const char *name;
-	enum csv_err err;
+	struct csv_vm defined;
+	enum csv_err err = csv_vm_resolve(definition, CSV_VM_ANYWHERE, &defined, why);
+	const char *name = csv_vmdef_get(&defined.def, "vm", "name");
 
-	if (!realpath(definition, def.dir))
-		return csv_fail(why, CSV_NOENT, "give --definition PATH", "%.200s: cannot be read", definition);
-	err = csv_vmdef_read(def.dir, &def.parsed, why);
-	if (err)
-		return err;
-	*strrchr(def.dir, '/') = 0;
-	name = csv_vmdef_get(&def.parsed, "vm", "name");
 	if (name && *name && strcmp(name, vm))
 		err = csv_fail(why, CSV_INVAL, "restore the name; a VM can be renamed only while it is stopped",
 			       "the definition gives the VM another name than %s", vm);
 	for (unsigned role = 0; !err && role < CSV_DISK_ROLES; role++)
-		err = match_role(l, &def, (enum csv_role_of_disk)role, allow_extra, why);
-	csv_vmdef_free(&def.parsed);
+		err = match_role(l, &defined, (enum csv_role_of_disk)role, allow_extra, why);
+	csv_vm_free(&defined);
 	return err;
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * TLS on the source of a migration. QEMU gets its key anew each time, so the setting and the key may change while a VM
- * runs. The destination's half is migrate/launch/tls.py.
+ * runs. The destination's half is vm/launch/tls.py.
  */
 #include <errno.h>
 #include <fcntl.h>

@@ -192,6 +192,41 @@ def test_a_user_reaches_only_parents_that_they_may_read(nodes, place):  # noqa: 
     assert content(n1, f"{VMS}/web1/web1-disk0.vhdx@raw") == "aaaa"
 
 
+def test_a_definition_gives_no_right_to_checkpoints(nodes, place):  # noqa: F811
+    """A user's definition reaches for root's disk by its path, by a link, and by the name of root's running VM."""
+    n1, disk, guest = nodes[0], f"{place}/private/root.vhdx", f"{VMS}/guest/guest.ini"
+    n1.run(["sh", "-ec", f"chmod 755 {place}; mkdir -m 700 {place}/private"])
+    dynamic(n1, disk)
+    made = csvadm(n1, "vm", "create", "web1", "--disk", disk, *SMALL)
+    csvadm(n1, "vm", "checkpoint", "create", "web1", "nightly")
+    n1.run(["dd", f"of={disk}@raw", "conv=notrunc,fsync"], input="kept")
+    n1.run(["install", "-d", "-o", NOBODY, f"{VMS}/guest"])
+
+    def write(name, sections=""):
+        n1.run(["rm", "-f", guest])
+        n1.run(["tee", guest], input=f"[vm]\nname = {name}\nmemory = 32\n{sections}")
+
+    def is_refused(vm, text):
+        for verb, name in (("list", "nightly"), ("create", "new"), ("revert", "nightly"), ("delete", "nightly")):
+            assert text in refused(n1, INVALID, "vm", "checkpoint", verb, vm, name)
+
+    denied = "permission denied: user nobody can make the VM use this file"
+    write("guest", f"[disk 0]\npath = {disk}\nformat = vhdx\n")
+    is_refused("guest", denied)
+    n1.run(["ln", "-sf", made["definition"], guest])
+    is_refused("guest", "defines web1, not guest")
+    is_refused(guest, denied)
+    write("web1")
+    csvadm(n1, "vm", "start", "web1")
+    is_refused(guest, denied)
+    stop(n1)
+    assert content(n1, f"{disk}@raw") == "kept"
+    n1.run(["chown", "-R", NOBODY, f"{place}/private"])
+    write("guest", f"[disk 0]\npath = {disk}\n")
+    csvadm(n1, "vm", "checkpoint", "revert", "guest", "nightly")
+    assert content(n1, f"{disk}@raw") == "\0" * 4
+
+
 def test_no_vm_writes_a_template(nodes, place):  # noqa: F811
     n1, n2, _ = nodes
     dynamic(n1, f"{place}/base.vhdx")

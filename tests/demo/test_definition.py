@@ -9,10 +9,11 @@ import subprocess
 import pytest
 
 from vm import launcher, paths
-from migrate.launch import cli, files, identity, images, qemu
-from migrate.launch.definition import Nic, load
-from migrate.launch.errors import LaunchError
-from migrate.launch.node import Node
+from launch import cli, files, qemu
+from launch.definition import Nic, load
+from launch.errors import LaunchError
+from launch.identity import Identity
+from launch.node import Node
 
 GOOD = """[vm]
 name = web1
@@ -54,7 +55,7 @@ def parse(volume, node, text):
 def command_of(definition, incoming=False):
     """QEMU's arguments, with made-up descriptors."""
     channels = qemu.Channels(qmp=103, serial=104, watch=105, log=106, taps=[107], luns={0: 108})
-    return qemu.Command(definition, identity.for_qemu(definition), channels, incoming).words
+    return qemu.Command(definition, channels, incoming).words
 
 
 def layers(chain):
@@ -181,7 +182,7 @@ def test_symlink_in_the_state_of_a_tpm(volume, node):
     (volume / "tpm").mkdir()
     (volume / "tpm" / "tpm2-00.permall").symlink_to(volume.parent / "secret")
     with pytest.raises(LaunchError, match="not a regular file"):
-        identity.for_swtpm(parse(volume, node, GOOD + "[tpm]\nstate = tpm\n").tpm, "[tpm]")
+        Identity.of(parse(volume, node, GOOD + "[tpm]\nstate = tpm\n").tpm_user)
 
 
 def test_symlink_out_of_the_volume(volume, node):
@@ -253,7 +254,7 @@ def test_backing_chain(volume, node):
 def test_lun(volume, node):
     """QEMU opens the claim for writing, then the device that csvfs names."""
     (volume / "data.lun").touch()
-    os.setxattr(volume / "data.lun", images.LUN_DEVICE, b"/dev/dm-3")  # csvfs computes it
+    os.setxattr(volume / "data.lun", "trusted.csvfs.device", b"/dev/dm-3")  # csvfs computes it
     definition = parse(volume, node, GOOD.replace("path = web1.vhd\nsize = 1M", "path = data.lun\nformat = lun"))
     assert definition.disks[0].device == "/dev/dm-3"
     command = command_of(definition)
@@ -324,3 +325,18 @@ def test_as_a_program(volume, tmp_path):
         launcher.launch(volume / "none.ini", env=env)
     assert caught.value.status == 4
     assert not (tmp_path / "run").exists()
+
+
+def test_answer_for_a_plugin(volume, node):
+    """A name that is not UTF-8, or has characters that JSON escapes, reaches the launcher unchanged."""
+    base = os.fsdecode(b'b\xff"\\.raw')
+    (volume / base).write_bytes(bytes(4096))
+    (volume / "top.qcow2").write_bytes(qcow2_header(os.fsencode(base), b"raw"))
+    make_container(volume / "d.vhd")
+    text = GOOD.replace("web1.vhd\nsize = 1M", "top.qcow2\nformat = qcow2\n[disk 1]\npath = d.vhd")
+    assert parse(volume, node, text).disks[0].backing[0].file.path == volume / base
+    done = subprocess.run([node.parser, "resolve", volume / "web1.ini"], capture_output=True, check=True, timeout=60)
+    assert [[(layer["file"], layer["format"], layer["view"], layer["size"]) for layer in disk["chain"]]
+            for disk in json.loads(os.fsdecode(done.stdout))["disks"]] == [
+        [(str(volume / "top.qcow2"), "qcow2", None, 0), (str(volume / base), "raw", None, 4096)],
+        [(str(volume / "d.vhd"), "vhd", None, 1 << 20)]]

@@ -5,8 +5,8 @@ import re
 import pytest
 
 from test_definition import node, volume  # noqa: F401
-from migrate.launch.definition import load
-from migrate.launch.errors import LaunchError
+from launch.definition import load
+from launch.errors import LaunchError
 
 PLAIN = """[vm]
 name = Web1

@@ -5,12 +5,13 @@ import subprocess
 import pytest
 
 from test_definition import command_of, node, qcow2_header  # noqa: F401
-from migrate.launch import channels, identity, rights
-from migrate.launch.definition import load
-from migrate.launch.errors import LaunchError
+from launch import channels
+from launch.definition import load
+from launch.errors import LaunchError
+from launch.identity import Identity
 
 ALICE, BOB, TEAM = 61001, 61002, 61003  # no accounts
-MEMBER = rights.MEMBER_UID + TEAM
+MEMBER, EVERYONE = (1 << 31) + TEAM, (1 << 31) + 65534
 VM = "[vm]\nname = vm\nmemory = 32\n"
 DISK = "[disk 0]\npath = disks/disk\n"
 
@@ -87,33 +88,37 @@ def test_overlay_chooses_its_backing_file(prepare):
     (f"chown {ALICE} vm.ini; setfacl -m u:{ALICE}:rw disks/disk", ALICE, False),
     (f"chown {ALICE} disks disks/disk", ALICE, False),
     (f"chgrp -R {TEAM} .; chmod -R g+rw .", MEMBER, False),
-    ("chmod 666 vm.ini disks/disk", rights.EVERYONE.uid, False),
+    ("chmod 666 vm.ini disks/disk", EVERYONE, False),
 ])
 def test_allowed(prepare, command, uid, override):
-    who = identity.for_qemu(prepare(command))
-    assert (who.user.uid, who.override) == (uid, override)
+    who = prepare(command).qemu_user
+    assert (who.uid, who.override) == (uid, override)
 
 
 def test_name_that_a_weaker_user_can_redirect_is_not_used(prepare):
     """QEMU needs root for the CD, and Alice could replace the disk with a link at any time."""
     definition = prepare(f"chown {ALICE} disks disks/disk; : >cd; chmod 600 cd", DISK + "[cdrom 0]\npath = cd\n")
-    assert identity.for_qemu(definition).user == rights.ROOT
+    assert definition.qemu_user.uid == 0
     words = " ".join(command_of(definition))
     assert definition.disks[0].top.file.entry.handle in words and "disks/disk" not in words
 
 
-def test_tpm(prepare):
+def test_tpm(prepare, node):  # noqa: F811
     """swtpm runs as the owner of its directory, also for root's definition."""
-    state = prepare(f"mkdir tpm; : >tpm/state; chmod 600 tpm/state; chown {BOB} tpm", "[tpm]\nstate = tpm\n").tpm
+    vm = prepare(f"mkdir tpm; : >tpm/state; chmod 600 tpm/state; chown {BOB} tpm", "[tpm]\nstate = tpm\n")
     with pytest.raises(LaunchError, match=f"chown -R {BOB}"):
-        identity.for_swtpm(state, "[tpm]")
-    subprocess.run(["chown", "-R", str(BOB), state.path], check=True)
-    assert identity.for_swtpm(state, "[tpm]").user.uid == BOB
+        Identity.of(vm.tpm_user)
+    subprocess.run(["chown", "-R", str(BOB), vm.tpm.path], check=True)
+    assert Identity.of(load(vm.source.path, node).tpm_user).uid == BOB
+
+
+def user(uid):
+    return Identity(uid, 65534, [65534], f"user {uid}", is_member=False, override=False)
 
 
 def test_log_of_another_vm(prepare, node):  # noqa: F811
     definition = prepare(f"chown {ALICE} vm.ini disks/disk")
     for name, uid in (("other.log", BOB), ("other.log", BOB), ("vm.log", 0), ("vm.log", ALICE)):
-        open(channels.open_log(name, definition, node, rights.user(uid)), "ab").close()
+        open(channels.open_log(name, definition, node, user(uid)), "ab").close()
     with pytest.raises(LaunchError, match="permission denied"):
-        channels.open_log("other.log", definition, node, rights.user(ALICE))
+        channels.open_log("other.log", definition, node, user(ALICE))

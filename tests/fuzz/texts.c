@@ -15,7 +15,7 @@
 #include "lib/log.h"
 #include "lib/mountfile.h"
 #include "lib/number.h"
-#include "lib/vmdef.h"
+#include "vm/vmdef.h"
 #include "tests/fuzz/fuzz.h"
 #include "tools/csvadm/csvadm.h"
 

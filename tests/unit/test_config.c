@@ -14,7 +14,7 @@
 
 #include "csv/timeouts.h"
 #include "lib/config.h"
-#include "lib/vmdef.h"
+#include "vm/vmdef.h"
 
 static char warnings[4096];
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "lib/number.h"
-#include "lib/vmdef.h"
+#include "vm/vmdef.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/preflight.h"
 

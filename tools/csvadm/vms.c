@@ -13,7 +13,7 @@
 
 #include "lib/mountfile.h"
 #include "migrate/core/handoff.h"
-#include "tools/csvadm/qemus.h"
+#include "vm/running.h"
 
 #define RETRY_MS 100
 

@@ -8,10 +8,10 @@ from harness.wait import patient
 
 from . import paths
 
-sys.path.append(str(paths.ROOT))
+sys.path.append(str(paths.ROOT / "vm"))
 
-from migrate.launch.errors import LaunchError  # noqa: E402, F401
-from migrate.launch.qmp import Qmp  # noqa: E402, F401
+from launch.errors import LaunchError  # noqa: E402, F401
+from launch.qmp import Qmp  # noqa: E402, F401
 
 
 class LaunchFailed(Exception):

@@ -12,7 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/running.h"
+#include "vm/running.h"
 #include "lib/statedir.h"
 #include "migrate/source/foreign.h"
 #include "tools/csvadm/csvadm.h"

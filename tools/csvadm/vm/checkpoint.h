@@ -12,6 +12,7 @@
 #include "csv/ioctl.h"
 #include "tools/csvadm/vhd/chain.h"
 #include "tools/csvadm/vm/target.h"
+#include "vm/resolve.h"
 
 #define CSV_CKPT_NAME_MAX 63
 #define CSV_CKPT_FILE_SIZE (CSV_CHECKPOINT_FILE_MAX + 1)
@@ -37,6 +38,7 @@ struct csv_ckpt_disk {
 struct csv_ckpt_vm {
 	struct csv_call *c;
 	struct csv_vm_target target;
+	struct csv_vm defined;  /* empty if the VM has no definition, or the user has named the disks */
 	json_t *others, *state; /* paths of what no checkpoint covers: disks, and the state of UEFI and TPM */
 	unsigned ndisks;
 	struct csv_ckpt_disk disks[CSV_CHECKPOINT_DISKS_MAX];

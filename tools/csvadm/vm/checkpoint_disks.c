@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "csv/disk.h"
@@ -20,7 +21,6 @@
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/guard.h"
 #include "tools/csvadm/vm/checkpoint.h"
-#include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/inventory.h"
 
 /* csvfs learns of a close only after close(2) has returned, so a lease outlasts its program by a moment. */
@@ -59,10 +59,16 @@ static enum csv_err add_handle(struct csv_ckpt_vm *vm, const json_t *handle, con
 			snprintf(path, sizeof(path), "%s/%s", csv_vm_text(json_array_get(volumes, i), "dir"),
 				 csv_vm_text(handle, "path"));
 	file = csv_format_operand(path);
-	if (!covers(containers, file) && !covers(vm->others, file) && !covers(vm->state, file))
-		json_array_append_new(csv_vhd_format_of_name(file) == CSV_VHD_RAW ? vm->others : containers,
-				      json_string_nocheck(file));
-	return CSV_OK;
+	if (covers(containers, file) || covers(vm->others, file) || covers(vm->state, file))
+		return CSV_OK;
+	if (csv_vhd_format_of_name(file) == CSV_VHD_RAW)
+		return json_array_append_new(vm->others, json_string_nocheck(file)) ? CSV_NOMEM : CSV_OK;
+	/* A user's definition can bear the name of any running VM, so these disks need the rights too. */
+	if (vm->defined.definition)
+		csv_vm_follow(&vm->defined.r, vm->defined.origin,
+			      (struct csv_vm_reference){ csv_arena_printf(&vm->defined.r.arena, "%s", file),
+							 CSV_VM_IMAGE, R_OK | W_OK, "" });
+	return json_array_append_new(containers, json_string_nocheck(file)) ? CSV_NOMEM : CSV_OK;
 }
 
 /* A libvirt domain has no definition, and any VM may have got a disk since it was started. */
@@ -83,17 +89,64 @@ static enum csv_err add_open_disks(struct csv_ckpt_vm *vm, json_t *containers)
 	return err;
 }
 
+/* A container whose signature is destroyed looks like a raw disk, but a revert can still repair it. */
+static bool takes_checkpoints(const struct csv_vm_layer *top)
+{
+	return top->is_container || (top->misnamed && !csv_vm_is_marked_raw(top->stored) &&
+				     getxattr(top->stored->handle, CSV_XATTR_CHECKPOINT, NULL, 0) >= 0);
+}
+
+/* `path` leads to the definition.  It keeps the symbolic links that the user has typed, because their owners count. */
+static enum csv_err add_defined_disks(struct csv_ckpt_vm *vm, const char *path, json_t *containers)
+{
+	const struct csv_vm *defined = &vm->defined;
+	struct csv_why *why = &vm->c->why;
+	enum csv_err err = csv_vm_resolve(path, CSV_VM_ANYWHERE, &vm->defined, why);
+	const char *name = csv_vmdef_get(&defined->def, "vm", "name");
+
+	/* Otherwise a user could make vms/NAME/NAME.ini a link to the definition of another VM. */
+	if (!err && !vm->target.here && name && strcmp(name, vm->target.name) != 0)
+		return csv_fail(why, CSV_INVAL, "correct the name in its [vm] section", "%s defines %s, not %s", path,
+				name, vm->target.name);
+	for (unsigned i = 0; i < defined->ndisks; i++) {
+		const struct csv_vm_layer *top = &defined->disks[i].top;
+		/* add_disk() reports a container that is missing. */
+		bool wanted =
+		    top->stored ? takes_checkpoints(top) : csv_vhd_format_of_name(top->file->path) != CSV_VHD_RAW;
+
+		json_array_append_new(wanted ? containers : vm->others,
+				      json_string_nocheck(top->stored ? top->stored->path : top->file->path));
+	}
+	if (defined->nvram && *defined->nvram->path)
+		json_array_append_new(vm->state, json_string_nocheck(defined->nvram->path));
+	if (defined->tpm && *defined->tpm->path)
+		json_array_append_new(vm->state, json_string_nocheck(defined->tpm->path));
+	return err;
+}
+
 static enum csv_err list_disks(struct csv_ckpt_vm *vm, json_t *containers)
 {
 	struct csv_vm_target *target = &vm->target;
 	enum csv_err err = csv_vm_locate(vm->c, target);
 
 	if (!err && *target->definition)
-		err = csv_vm_written_files(target->definition, containers, vm->others, vm->state, &vm->c->why);
+		err = add_defined_disks(vm, target->by_path ? target->argument : target->definition, containers);
 	else if (!err && !target->here)
 		err = csv_fail(&vm->c->why, CSV_BUSY, "run this command on that node, or name the disks with --disk",
 			       "%s runs on %s, and only that node knows its disks", target->name, target->node);
-	return !err && target->here ? add_open_disks(vm, containers) : err;
+	if (!err && target->here)
+		err = add_open_disks(vm, containers);
+	return err ? err : csv_vm_check_rights(&vm->defined, &vm->c->why);
+}
+
+/* A user may have replaced a disk, or a folder above it, since the rights were checked. */
+static bool was_checked(const struct csv_ckpt_vm *vm, const struct stat *st)
+{
+	for (const struct csv_vm_file *file = vm->defined.r.files; file; file = file->next)
+		if (file->entry && file->role == CSV_VM_IMAGE && file->access & W_OK &&
+		    file->entry->is.st.st_dev == st->st_dev && file->entry->is.st.st_ino == st->st_ino)
+			return true;
+	return !vm->defined.definition;
 }
 
 static enum csv_err add_disk(struct csv_ckpt_vm *vm, const char *given)
@@ -228,6 +281,8 @@ static enum csv_err hold_disk(struct csv_ckpt_vm *vm, struct csv_ckpt_disk *d, b
 		return csv_fail(&vm->c->why, CSV_BUSY, "wait for it", "another command is changing %.200s", path);
 	if (stat(path, &file) || fstat(d->view, &opened) || opened.st_ino != file.st_ino)
 		return csv_fail(&vm->c->why, CSV_BUSY, "rename that file", "another file has the name %.200s", view);
+	if (!was_checked(vm, &opened))
+		return csv_fail(&vm->c->why, CSV_BUSY, "try again", "another program has just replaced %.200s", path);
 	return CSV_OK;
 }
 
@@ -250,6 +305,7 @@ enum csv_err csv_ckpt_hold_disks(struct csv_ckpt_vm *vm, bool stopped)
 	}
 	for (unsigned i = 0; !err && i < vm->ndisks; i++)
 		err = hold_disk(vm, &vm->disks[i], stopped);
+	csv_vm_free(&vm->defined); /* Its descriptors would keep the space of the files that the command removes. */
 	return err;
 }
 
@@ -261,6 +317,7 @@ void csv_ckpt_free(struct csv_ckpt_vm *vm)
 		if (d->guard)
 			d->guard->ops->close(d->guard);
 	}
+	csv_vm_free(&vm->defined);
 	json_decref(vm->others);
 	json_decref(vm->state);
 	free(vm);

@@ -12,7 +12,7 @@
 #include <termios.h>
 #include <unistd.h>
 
-#include "lib/running.h"
+#include "vm/running.h"
 #include "lib/vmfile.h"
 #include "migrate/qemu/qmp.h"
 #include "tools/csvadm/vm/target.h"

@@ -13,7 +13,7 @@
 #include <unistd.h>
 #include <uuid/uuid.h>
 
-#include "lib/running.h"
+#include "vm/running.h"
 #include "tools/csvadm/onvolume.h"
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vm/definition.h"
@@ -123,7 +123,7 @@ static enum csv_err check_device(struct creation *n, struct csv_vm_device *devic
 	err = csv_vm_disk_examine(device->path, &device->type, &n->c->why);
 	if (err)
 		return err;
-	if (csv_vm_disk_is_container(device->path, device->type.format))
+	if (!strncmp(device->type.format, "vhd", 3))
 		return device->kind == CSV_VM_CHILD_DISK ? CSV_OK : csv_children_refuse_vm(n->c, device->path, false);
 	if (device->kind == CSV_VM_CHILD_DISK)
 		return csv_fail(&n->c->why, CSV_INVAL, "make one of it with csvadm vhd convert, or use --import",

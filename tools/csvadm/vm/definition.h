@@ -21,9 +21,6 @@ enum csv_err csv_vm_check_defined_name(const char *definition, const char *name,
 bool csv_vm_find_holder(const char *definition, struct csv_vm_holder *holder);
 /* BUSY if a disk of the definition is a template, or the parent of a VHD or VHDX in the same folder. */
 enum csv_err csv_vm_check_no_parent(struct csv_call *c, const char *definition);
-/* Appends the paths of the VHD and VHDX disks, of the other disks, and of the UEFI and TPM state to these arrays. */
-enum csv_err csv_vm_written_files(const char *definition, json_t *containers, json_t *others, json_t *state,
-				  struct csv_why *why);
 /* Adds memory, cpus, accel, display, disks, cdroms and nics to `out`. Errors: NOENT, INVAL. */
 enum csv_err csv_vm_describe(const char *definition, json_t *out, struct csv_why *why);
 

@@ -6,7 +6,6 @@
  */
 #include "tools/csvadm/vm/disk.h"
 
-#include <endian.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdbool.h>
@@ -24,7 +23,6 @@
 #include "tools/csvadm/vhd/recipe.h"
 #include "tools/csvadm/vm/sources.h"
 
-#define QCOW2_SIZE_AT 24 /* offset of the virtual size, big-endian (QEMU's docs/interop/qcow2) */
 #define SECTOR 512u
 
 static enum csv_err guess_format(const char *path, struct csv_format_guess *guess, struct csv_why *why)
@@ -109,31 +107,6 @@ enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type
 		return csv_fail(why, CSV_INVAL, "use --import to convert it", "%s is a %s image, which VMs cannot use",
 				path, guess.other);
 	return CSV_OK;
-}
-
-bool csv_vm_disk_is_container(const char *path, const char *format)
-{
-	return csv_vhd_format_of_name(path) != CSV_VHD_RAW &&
-	       (!strncmp(format, "vhd", 3) || (!strcmp(format, "raw") && getxattr(path, CSV_XATTR_RAW, NULL, 0) < 0));
-}
-
-uint64_t csv_vm_disk_size(const char *path, const char *format)
-{
-	struct csv_format_guess guess;
-	struct csv_chain chain;
-	uint64_t size;
-
-	if (!strcmp(format, "lun") || csv_format_guess(path, &guess, NULL))
-		return 0;
-	if (csv_vm_disk_is_container(path, format) &&
-	    !csv_chain_open_container(&chain, path, CSV_CHAIN_PEEK | CSV_CHAIN_ALONE, NULL)) {
-		csv_chain_close(&chain, CSV_OK, NULL);
-		return chain.top.size;
-	}
-	if (!strcmp(format, "raw"))
-		return guess.file_size;
-	memcpy(&size, guess.head + QCOW2_SIZE_AT, sizeof(size));
-	return is_qcow2(&guess) ? be64toh(size) & INT64_MAX : 0;
 }
 
 /* ---- templates ---- */

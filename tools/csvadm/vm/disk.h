@@ -17,10 +17,6 @@ struct csv_vm_disk_type {
 
 /* For a disk that is to be used where it lies. INVAL: a VM cannot use this format. */
 enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type, struct csv_why *why);
-/* Whether vm-launch looks for a VHD or VHDX in a disk with this `format`. */
-bool csv_vm_disk_is_container(const char *path, const char *format);
-/* The bytes that the guest sees of a disk with this `format`; 0: not known. */
-uint64_t csv_vm_disk_size(const char *path, const char *format);
 /*
  * Copies a VHD or VHDX with its parents, or an image of any format that qemu-img reads, into the file `to`, as qcow2.
  * `to` may be a path in /proc, and `name` is that file's path on the volume. All paths are absolute.

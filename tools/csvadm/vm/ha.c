@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "lib/program.h"
-#include "lib/running.h"
+#include "vm/running.h"
 #include "lib/vmfile.h"
 #include "tools/csvadm/child.h"
 #include "tools/csvadm/vm/definition.h"

@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "lib/number.h"
-#include "lib/running.h"
+#include "vm/running.h"
 #include "migrate/source/driver.h"
 #include "tools/csvadm/facts.h"
 #include "tools/csvadm/mounts.h"

@@ -1,17 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The QEMU process of a VM that vm-launch has started on this node. run_dir NULL: CSV_RUN_DIR or /run/csvfs. */
+/* The monitor of a VM that vm-launch has started on this node. run_dir NULL: CSV_RUN_DIR or /run/csvfs. */
 #ifndef CSV_TOOLS_VM_QEMU_H
 #define CSV_TOOLS_VM_QEMU_H
-
-#include <sys/types.h>
 
 #include "migrate/qemu/qmp.h"
 
 #define CSV_VM_MONITOR_MS 2000
 #define CSV_VM_STATUS_SIZE 32
 
-/* 0: there is none. */
-pid_t csv_vm_qemu_pid(const char *run_dir, const char *vm);
 /*
  * Connects to the monitor and reads the guest's run state, such as "running", "paused" or "io-error". The caller closes
  * the result. NULL: the monitor is gone or has another client.

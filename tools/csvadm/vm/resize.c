@@ -7,7 +7,7 @@
 
 #include "csv/disk.h"
 #include "lib/image.h"
-#include "lib/running.h"
+#include "vm/running.h"
 #include "migrate/qemu/layout.h"
 #include "tools/csvadm/vm/qemu.h"
 

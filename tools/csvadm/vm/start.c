@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "lib/program.h"
-#include "lib/running.h"
+#include "vm/running.h"
 #include "tools/csvadm/child.h"
 #include "tools/csvadm/text.h"
 #include "tools/csvadm/vm/definition.h"

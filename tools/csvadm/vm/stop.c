@@ -17,7 +17,7 @@
 #include <unistd.h>
 
 #include "lib/log.h"
-#include "lib/running.h"
+#include "vm/running.h"
 #include "lib/thread.h"
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/qemu.h"

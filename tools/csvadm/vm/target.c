@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/running.h"
+#include "vm/running.h"
 #include "tools/csvadm/suggest.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/inventory.h"
@@ -22,6 +22,7 @@ enum csv_err csv_vm_target(struct csv_call *c, const char *argument, struct csv_
 	const char *suffix = strrchr(argument, '.');
 
 	memset(vm, 0, sizeof(*vm));
+	vm->argument = argument;
 	vm->by_path = strchr(argument, '/') || (suffix && !strcmp(suffix, ".ini"));
 	if (!vm->by_path) {
 		if (!*argument || snprintf(vm->name, sizeof(vm->name), "%s", argument) >= (int)sizeof(vm->name))

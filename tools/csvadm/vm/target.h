@@ -11,6 +11,7 @@ struct csv_vm_target {
 	char name[NAME_MAX + 1];
 	char definition[PATH_MAX]; /* absolute; empty if it is not known */
 	bool by_path;		   /* the user gave the definition */
+	const char *argument;	   /* what the user gave */
 	/* Set by csv_vm_locate(). */
 	char state[16];			 /* running, migrating or stopped */
 	char node[CSV_NODENAME_MAX + 1]; /* empty while it is stopped */

@@ -1,0 +1,25 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Starts a VM with plain QEMU from a definition on the volume. docs/VMS.md is the manual.
+
+cli         arguments, output and exit status
+resolver    asks csv-vm-parse, which finds a VM's files and checks the rights
+definition  the resolver's answer, with every other value checked
+files       holds a file by a descriptor
+images      what csvfs knows about a disk
+containers  what csvadm says about a VHD or VHDX
+identity    makes QEMU and swtpm run as their users
+qemu        QEMU's command line
+channels    sockets, taps and the log, which root opens for QEMU
+tls         the key for an incoming migration
+process     starts swtpm and QEMU
+shared      disks that several VMs write
+stale       refuses a disk that a snapshot or a mirror has replaced
+watch       records such replacements while the VM runs
+
+The package also has the logic of libvirt's hook, which refuses replaced disks in the same way.
+
+domain        reads a domain's XML
+domain_disks  checks its VHD and VHDX disks
+domain_hook   what the hook does at each of libvirt's events
+domain_watch  records replacements while a domain runs
+"""

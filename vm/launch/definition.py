@@ -1,0 +1,217 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A VM's definition: the ini file with every value checked and every file opened."""
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from . import resolver
+from .containers import Container
+from .errors import LaunchError
+from .files import File
+from .identity import Identity
+from .node import Node
+from .resolver import Json
+
+SECTOR = 512            # bytes
+CDROMS_MAX = 2          # IDE buses that every machine has
+DEFAULT_MACHINE = "pc-q35-7.2"  # versioned: both ends of a migration need the same, whatever QEMU they run
+# rdrand saves the guest seconds of waiting for entropy; the rest is what x86-64-v2 programs expect.
+DEFAULT_CPU = "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+rdrand"
+
+NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+DISPLAY = re.compile(r"none|vnc")
+ACCEL = re.compile(r"tcg|kvm")
+MACHINE = re.compile(r"(pc|q35|pc-q35-\d+\.\d+|pc-i440fx-\d+\.\d+)")
+CPU = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+=,-]*")
+BRIDGE = re.compile(r"[A-Za-z0-9._-]{1,15}")
+MAC = re.compile(r"[0-9a-f][02468ace](:[0-9a-f]{2}){5}")  # an even first octet keeps multicast addresses out
+
+Section = Mapping[str, str]
+Sections = Mapping[str, Section]
+
+
+@dataclass
+class Layer:
+    """One file that QEMU opens for a disk.
+
+    format              raw or qcow2
+    size                bytes of a raw file that the guest sees, None for all
+    container           set if `file` is the view of a VHD or VHDX, whose parents csvfs reads with the rights of QEMU
+    discards            the guest's discards reach the file
+    misnamed            it is a raw file with the name of a container
+    by_name             QEMU can open it by name, and nobody with fewer rights can redirect that name
+    parents_may_change  somebody with fewer rights than QEMU can give the container another parent
+    """
+    file: File
+    format: str
+    size: int | None
+    container: Container | None
+    discards: bool
+    misnamed: bool
+    by_name: bool
+    parents_may_change: bool
+
+
+@dataclass
+class Disk:
+    """section: its name in the definition; device: this node's device of a whole LUN, whose claim is `top`."""
+    section: str
+    top: Layer
+    backing: list[Layer] = field(default_factory=list)
+    device: str | None = None
+    shared: bool = False
+
+    @property
+    def layers(self) -> list[Layer]:
+        """The top one first."""
+        return [self.top, *self.backing]
+
+
+@dataclass
+class Nic:
+    """A network card; mac in lower case with colons."""
+    bridge: str
+    mac: str
+
+
+@dataclass
+class Definition:
+    """A VM. source: the definition's own file; memory in MiB; uefi: code and NVRAM; tpm: directory of its state.
+
+    authors: the uids of all but root who can write or replace the definition; tpm_user: for Identity.of().
+    """
+    source: File
+    authors: list[int]
+    qemu_user: Identity
+    tpm_user: Json
+    name: str
+    memory: int
+    cpus: int
+    accel: str
+    machine: str
+    cpu: str
+    kernel: File | None = None
+    initrd: File | None = None
+    append: str = ""
+    disks: list[Disk] = field(default_factory=list)
+    cdroms: list[File] = field(default_factory=list)
+    uefi: tuple[File, File] | None = None
+    tpm: File | None = None
+    nics: list[Nic] = field(default_factory=list)
+    serial_log: str | None = None
+    display: str = "none"
+    warnings: list[str] = field(default_factory=list)
+
+    def images(self) -> list[File]:
+        """The disk images with their backing files."""
+        return [layer.file for disk in self.disks if not disk.device for layer in disk.layers]
+
+    def files(self) -> list[File]:
+        """All files that QEMU opens."""
+        claims = [disk.top.file for disk in self.disks if disk.device]
+        return [*self.images(), *claims, *self.cdroms, *(self.uefi or ()), *filter(None, (self.kernel, self.initrd))]
+
+
+def numbered(parser: Sections, kind: str) -> list[str]:
+    """Names of the sections "KIND N" in the order of their numbers."""
+    return [name for name in parser if name.startswith(kind + " ")]
+
+
+def need(section: Section, key: str, where: str) -> str:
+    """Value of a key that must be there."""
+    value = section.get(key, "")
+    if not value:
+        raise LaunchError(f"{where}: {key} is missing")
+    return value
+
+
+def matching(value: str, pattern: re.Pattern[str], where: str) -> str:
+    """The value, if all of it matches."""
+    if not pattern.fullmatch(value):
+        raise LaunchError(f"{where}: {value!a:.60} is not allowed here")
+    return value
+
+
+def number_in(value: str, low: int, high: int, where: str) -> int:
+    """A whole number, low..high."""
+    number = int(value) if re.fullmatch(r"[0-9]{1,19}", value) else -1
+    if not low <= number <= high:
+        raise LaunchError(f"{where}: {value!a:.60} is not a number from {low} to {high}")
+    return number
+
+
+def take_file(pid: int, held: Json) -> File:
+    return File(resolver.take(pid, held), Path(held["root"]), held["writes"])
+
+
+def take_layer(pid: int, layer: Json) -> Layer:
+    how = layer["qemu"]
+    return Layer(take_file(pid, how["open"]), how["driver"], how["limit"],
+                 Container.of(layer["container"]) if layer["view"] else None, how["discards"], how["misnamed"],
+                 how["by_name"], how["parents_may_change"])
+
+
+def take_disk(pid: int, disk: Json) -> Disk:
+    top, *backing = (take_layer(pid, layer) for layer in disk["chain"])
+    return Disk(disk["section"], top, backing, disk["device"], disk["shared"])
+
+
+def parse_nic(section: Section, where: str) -> Nic:
+    """A [nic N] section."""
+    return Nic(matching(need(section, "bridge", where), BRIDGE, f"{where} bridge"),
+               matching(need(section, "mac", where), MAC, f"{where} mac"))
+
+
+def take_files(definition: Definition, answer: Json, pid: int) -> None:
+    """The disks, the kernel, the initrd and the files of [cdrom N], [uefi] and [tpm]."""
+    definition.kernel, definition.initrd, definition.tpm, code, nvram = (
+        take_file(pid, answer[key]) if answer[key] else None
+        for key in ("kernel", "initrd", "tpm", "firmware", "nvram"))
+    definition.uefi = (code, nvram) if code and nvram else None
+    definition.cdroms = [take_file(pid, cdrom) for cdrom in answer["cdroms"]]
+    definition.disks = [take_disk(pid, disk) for disk in answer["disks"]]
+    definition.warnings += [disk["warning"] for disk in answer["disks"] if disk["warning"]]
+
+
+def load(path: Path, node: Node, expected_hash: str | None = None) -> Definition:
+    """Reads and checks a definition, and opens its files."""
+    with node.resolver.holding("resolve", path, node.boot_dir, *filter(None, [expected_hash])) as (answer, pid):
+        if "sections" not in answer:
+            resolver.check(answer)
+        return interpret(answer, pid)
+
+
+def interpret(answer: Json, pid: int) -> Definition:
+    """A mistake in [vm] is reported before a problem with a file."""
+    source, parser = take_file(pid, answer["definition"]), answer["sections"]
+    path = source.path
+    if "vm" not in parser:
+        raise LaunchError(f"{path}: no [vm] section")
+    vm, where = parser["vm"], f"{path}: [vm]"
+    definition = Definition(
+        source=source,
+        name=matching(need(vm, "name", where), NAME, f"{where} name"),
+        memory=number_in(need(vm, "memory", where), 16, 1 << 22, f"{where} memory in MiB"),
+        cpus=number_in(vm.get("cpus", "1"), 1, 255, f"{where} cpus"),
+        accel=matching(vm.get("accel", "tcg"), ACCEL, f"{where} accel"),
+        machine=matching(vm.get("machine", DEFAULT_MACHINE), MACHINE, f"{where} machine"),
+        cpu=matching(vm.get("cpu", DEFAULT_CPU), CPU, f"{where} cpu"),
+        append=vm.get("append", ""),
+        display=matching(vm.get("display", "none"), DISPLAY, f"{where} display"),
+        qemu_user=Identity.of(resolver.check(answer)["qemu_user"]),
+        tpm_user=answer["swtpm_user"],
+        authors=answer["authors"],
+        warnings=answer["warnings"])
+    if definition.accel == "kvm":
+        definition.qemu_user.add_kvm_group()
+    take_files(definition, answer, pid)
+    if (definition.initrd or definition.append) and not definition.kernel:
+        raise LaunchError(f"{where}: initrd and append need kernel")
+    if len(definition.cdroms) > CDROMS_MAX:
+        raise LaunchError(f"{path}: more than {CDROMS_MAX} [cdrom] sections")
+    definition.nics = [parse_nic(parser[name], f"{path}: [{name}]") for name in numbered(parser, "nic")]
+    if "serial" in parser:
+        where = f"{path}: [serial]"
+        definition.serial_log = matching(need(parser["serial"], "log", where), NAME, f"{where} log")
+    return definition

@@ -1,0 +1,50 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The logic of libvirt's hook. The lock manager csv.so moves the disks; the hook does what libvirt tells it nothing of.
+
+  migrate begin     A domain is about to migrate to this node. The node that has its disks prepares their handoff.
+  prepare begin     A domain is about to start. It is refused if a snapshot or block job has replaced a disk,
+                    or if it would write a VHD or VHDX as a raw disk. Its <shareable/> disks become shared.
+  start begin       QEMU's user is known now. The domain is refused if that user cannot open a view.
+  started begin     A domain runs, and gets a watcher (domain_watch.py).
+  reconnect begin   The same, after a restart of libvirtd.
+  release end       A domain has ended here, or will not come. Nobody waits for its disks any more.
+
+A refusal goes to standard error, which libvirt shows to the user.
+"""
+import subprocess
+import sys
+from pathlib import Path
+from xml.etree import ElementTree
+
+from . import domain, domain_disks, domain_watch, shared, stale
+from .node import Node
+
+NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager knows whether that is wrong
+
+
+def run(name: str, operation: str, node: Node) -> int:
+    """Reads the domain's XML from standard input, and returns the hook's exit status."""
+    xml = ElementTree.parse(sys.stdin.buffer).getroot()
+
+    def handoff(verb: str, *paths: str, stderr: int | None = None) -> int:
+        return subprocess.run(["csv-handoff", verb, "--vm", domain.vm_name(name, xml), "--", *paths],
+                              stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=stderr).returncode
+
+    if operation == "migrate":
+        paths = domain.disks(xml).values()
+        code = handoff("fetch", *paths) if paths else 0
+        return 0 if code == NO_CLUSTER else code
+    if operation == "prepare":
+        for path in domain.lasting_disks(xml).values():
+            stale.check_written(Path(path), node)
+        domain_disks.check_formats(xml, node)
+        shared.share_for_domain(xml, node)
+    elif operation == "start":
+        domain_disks.check_views(xml, node)
+    elif operation == "release":
+        for verb in ("abort", "finish"):
+            handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
+        domain_watch.wait_for_end(name)
+    else:
+        domain_watch.start(name, xml)
+    return 0

@@ -1,0 +1,99 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A process beside each libvirt domain that marks a file when one of the domain's disks leaves it (stale.py).
+
+libvirt calls no hook for a snapshot or a pivot, but it rewrites the domain's status file. The watcher follows that file
+and ends with QEMU. It keeps nothing open on the volume.
+"""
+import contextlib
+import ctypes
+import fcntl
+import os
+import select
+import syslog
+import time
+from pathlib import Path
+from typing import TextIO
+from xml.etree import ElementTree
+
+from . import domain, stale
+from .files import on_volume
+
+ACTIVE_DOMAINS = Path("/run/libvirt/qemu")
+IN_MOVED_TO = 0x80  # inotify(7): libvirt writes a new status file and renames it
+RETRY_S = 1.0
+END_S = 10.0  # how long the end of a domain waits for a watcher whose volume does not answer
+
+
+def record_changes(name: str, written: dict[str, list[str]]) -> None:
+    """written: every file that each device has used, the current one last."""
+    try:
+        xml = ElementTree.parse(ACTIVE_DOMAINS / f"{name}.xml").find("domain")
+    except FileNotFoundError:
+        return  # The domain is starting or ending.
+    assert xml is not None
+    current = domain.lasting_disks(xml)
+    for device in written.keys() - current.keys():
+        del written[device]  # Another disk may be plugged in under this name.
+    for device, path in current.items():
+        before = written.get(device, [])
+        if before[-1:] != [path]:
+            earlier = [other for other in before if other != path]
+            new, *old = (on_volume(Path(each)) for each in (path, *earlier))
+            stale.record_switch([file.entry for file in old if file], new.entry if new else None, path)
+            written[device] = [*earlier, path]
+
+
+def watch(name: str, written: dict[str, list[str]], qemu: int) -> None:
+    """Returns when the process descriptor qemu says that QEMU has ended."""
+    libc = ctypes.CDLL(None)
+    changes = libc.inotify_init1(os.O_CLOEXEC)
+    polls = libc.inotify_add_watch(changes, bytes(ACTIVE_DOMAINS), IN_MOVED_TO) < 0
+    failed = False
+    while True:
+        try:
+            record_changes(name, written)
+            failed = False
+        except (OSError, ElementTree.ParseError) as error:
+            if not failed:
+                syslog.syslog(syslog.LOG_WARNING, f"csvfs: cannot record the disks of {name!a}, will retry: {error}")
+            failed = True
+        ready = select.select([qemu] if polls else [qemu, changes], [], [], RETRY_S if polls or failed else None)[0]
+        if qemu in ready:
+            return
+        if ready:
+            os.read(changes, 65536)
+
+
+def lock_path(name: str) -> Path:
+    """The watcher holds this file's lock while it lives."""
+    return ACTIVE_DOMAINS / f"{name}.csvfs"
+
+
+def try_lock(file: TextIO) -> bool:
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
+
+
+def start(name: str, xml: ElementTree.Element) -> None:
+    """Starts the watcher as a daemon, unless the domain has one from before a restart of libvirtd."""
+    written = {device: [path] for device, path in domain.lasting_disks(xml).items()}
+    qemu = os.pidfd_open(int((ACTIVE_DOMAINS / f"{name}.pid").read_text()))
+    with lock_path(name).open("a") as lock:
+        if not try_lock(lock) or os.fork():
+            return
+        os.setsid()
+        for descriptor in range(3):  # libvirt waits until the hook's output is closed.
+            os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
+        watch(name, written, qemu)
+
+
+def wait_for_end(name: str) -> None:
+    """A domain that has ended may be started again at once, so its marks must be on the volume by then."""
+    deadline = time.monotonic() + END_S
+    with contextlib.suppress(FileNotFoundError), lock_path(name).open() as lock:
+        while not try_lock(lock) and time.monotonic() < deadline:
+            time.sleep(0.01)
+        lock_path(name).unlink()

@@ -1,0 +1,49 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""What csvfs knows about a disk image."""
+import errno
+import fcntl
+import os
+import struct
+from dataclasses import dataclass
+
+from .errors import FAILED, LaunchError
+from .files import Entry, File
+
+CSV_IOC_IMAGE = 0xC1B04351          # include/csv/ioctl.h: _IOWR('C', 0x51, 432 bytes)
+IMAGE_ASK, IMAGE_ANSWER = struct.Struct("<256sI172x"), struct.Struct("<260xI8xI8xI")
+IMAGE_INFO, IMAGE_MARK = 0, 1
+
+
+@dataclass
+class ImageState:
+    """The fields of struct csv_ioctl_image that the launcher needs."""
+    image: int
+    lease_mode: int
+    alive: int
+
+
+def ask_image(directory: Entry, name: str, where: str, operation: int = IMAGE_INFO) -> ImageState | None:
+    """What csvfs says about the file after the operation. None: it lies on another filesystem."""
+    asked = bytearray(IMAGE_ASK.pack(os.fsencode(name), operation))
+    descriptor = os.open(directory.handle, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.ioctl(descriptor, CSV_IOC_IMAGE, asked)
+    except OSError as error:
+        if error.errno in (errno.ENOTTY, errno.ENOSYS, errno.EINVAL):
+            return None
+        raise LaunchError(f"{where}: {name}: {error.strerror}", FAILED) from error
+    finally:
+        os.close(descriptor)
+    return ImageState(*IMAGE_ANSWER.unpack_from(asked))
+
+
+def lacks_lease(directory: Entry, name: str, where: str, operation: int = IMAGE_INFO) -> bool:
+    """Whether the file lies on csvfs and is not marked as an image after the operation."""
+    state = ask_image(directory, name, where, operation)
+    return state is not None and not state.image
+
+
+def check_leased(file: File) -> None:
+    """For a file that QEMU has open for writing. csvfs gives it a lease then, but the first release did not."""
+    if file.entry.parent and lacks_lease(file.entry.parent, file.path.name, str(file.path.parent)):
+        raise LaunchError(f"{file.path}: is no image, two VMs could write it; run csvadm vhd mark {file.path}")

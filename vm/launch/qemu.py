@@ -1,0 +1,199 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""QEMU's command line. The guest's hardware must never change: VMs migrate between releases of the launcher.
+
+No file name of a user reaches QEMU's key=value parser. A file is passed as a descriptor, or by name inside JSON.
+"""
+import json
+from dataclasses import dataclass, field
+
+from . import tls
+from .channels import DISPLAY_SOCKET
+from .definition import SECTOR, Definition, Disk, Layer, Nic
+from .files import Entry, File
+
+TRANSLATION_BUFFER_MIB = 128  # per tcg VM; QEMU's own default would be a GiB
+DIRECT = {"direct": True, "no-flush": False}
+
+
+@dataclass
+class Channels:
+    """The descriptors that root opens for QEMU. luns: by the disk's index; watch: the watcher's monitor;
+    display: a directory in which QEMU creates its VNC socket; tls: the directory with the key."""
+    qmp: int
+    serial: int
+    watch: int
+    log: int | None = None
+    tpm: int | None = None
+    display: int | None = None
+    tls: int | None = None
+    taps: list[int] = field(default_factory=list)
+    luns: dict[int, int] = field(default_factory=dict)
+
+
+def sector_sizes(disk: Disk) -> dict[str, int]:
+    """Partition tables count in sectors, so a VHDX with large ones needs a device with the same."""
+    container = disk.layers[-1].container
+    if not container or container.sector_size == SECTOR:
+        return {}
+    return {"logical_block_size": container.sector_size, "physical_block_size": container.sector_size}
+
+
+class Command:
+    """words: the arguments; passed: descriptors of files to inherit; named: the files that QEMU opens by name;
+    nodes: names of all block nodes."""
+
+    def __init__(self, definition: Definition, channels: Channels, incoming: bool) -> None:
+        self.channels = channels
+        self.passed: list[int] = []
+        self.named: list[File] = []
+        self.nodes: set[str] = set()
+        self.words = ["-name", f"guest={definition.name}", "-nodefaults", "-no-user-config", "-display", "none",
+                      "-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny"]
+        self.add_processor(definition)
+        self.add_consoles()
+        self.add_kernel(definition)
+        for index, disk in enumerate(definition.disks):
+            self.add_disk(index, disk)
+        for index, nic in enumerate(definition.nics):
+            self.add_nic(index, nic)
+        self.add_platform(definition)
+        if channels.display is not None:
+            self.add_display(channels.display)
+        if channels.tls is not None:
+            self.words += tls.arguments(channels.tls)
+        # The guest waits until the launcher has checked what QEMU opened.
+        self.words += ["-incoming", "defer"] if incoming else ["-S"]
+
+    def by_descriptor(self, file: File) -> str:
+        """A name for the inode that was checked.
+
+        QEMU opens it itself, so csvfs sees the VM's process, and a reopen for reading leaves no writer behind.
+        """
+        self.passed.append(file.entry.descriptor)
+        return file.entry.handle
+
+    def image_name(self, layer: Layer) -> str:
+        """QEMU writes an image's name into the header of a snapshot, so it gets the real one where that is safe."""
+        if not layer.by_name:
+            return self.by_descriptor(layer.file)
+        self.named.append(layer.file)
+        return str(layer.file.path)
+
+    def fdset(self, descriptor: int) -> str:
+        """A name for a file that QEMU's user may not open."""
+        self.words += ["-add-fd", f"fd={descriptor},set={descriptor}"]
+        return f"/dev/fdset/{descriptor}"
+
+    def add_node(self, name: str, driver: str, options: dict[str, object]) -> None:
+        self.nodes.add(name)
+        self.words += ["-blockdev", json.dumps({"driver": driver, "node-name": name, **options})]
+
+    def add_device(self, driver: str, name: str, options: dict[str, object]) -> None:
+        self.words += ["-device", json.dumps({"driver": driver, "id": name, **options})]
+
+    def add_processor(self, definition: Definition) -> None:
+        """Accelerator and processor: the same on every node, or the guest could not move."""
+        accel, cpus = definition.accel, str(definition.cpus)
+        if accel == "tcg":
+            accel = f"tcg,thread=multi,tb-size={TRANSLATION_BUFFER_MIB}"
+            # With one processor QEMU before 8.1 leaves out the guest's memory barriers, though its own threads serve
+            # the devices, and a virtio queue can hang. Room for a second processor brings the barriers back.
+            cpus += f",maxcpus={max(definition.cpus, 2)}"
+        self.words += ["-machine", definition.machine, "-accel", accel, "-cpu", definition.cpu,
+                       "-smp", cpus, "-m", str(definition.memory)]
+
+    def add_consoles(self) -> None:
+        """Both monitors and the first serial port, with a log that every start appends to."""
+        channels = self.channels
+        log = "" if channels.log is None else f",logfile={self.fdset(channels.log)},logappend=on"
+        self.words += ["-chardev", f"socket,id=qmp,fd={channels.qmp},server=on,wait=off",
+                       "-mon", "chardev=qmp,mode=control",
+                       "-chardev", f"socket,id=watch,fd={channels.watch}", "-mon", "chardev=watch,mode=control",
+                       "-chardev", f"socket,id=serial0,fd={channels.serial},server=on,wait=off{log}",
+                       "-serial", "chardev:serial0"]
+
+    def add_kernel(self, definition: Definition) -> None:
+        """Without a kernel the first disk boots."""
+        for option, file in (("-kernel", definition.kernel), ("-initrd", definition.initrd)):
+            if file:
+                self.words += [option, self.by_descriptor(file)]
+        if definition.append:
+            self.words += ["-append", definition.append]  # QEMU takes this argument as it is
+
+    def add_layer(self, suffix: str, layer: Layer, below: str | None, read_only: bool, device: str = "") -> str:
+        """The node disk<suffix> on file<suffix>. Its backing node is always given, so QEMU looks for none itself.
+
+        The file node is defined inside the format node and so follows it: a snapshot reopens it for reading, which
+        frees its lease, and a commit reopens it for writing.
+        """
+        source = ({"driver": "host_device", "filename": device, "locking": "off"} if device else
+                  {"driver": "file", "filename": self.image_name(layer), "locking": "on"})
+        self.nodes.add(f"file{suffix}")
+        common: dict[str, object] = {"cache": DIRECT}
+        if layer.discards:
+            common["discard"] = "unmap"
+        file: dict[str, object] = {**source, "node-name": f"file{suffix}"}
+        options: dict[str, object] = {"file": file | common, **common, "read-only": read_only}
+        if layer.size is not None:
+            options["size"] = layer.size
+        if layer.format == "qcow2":
+            options["backing"] = below
+        self.add_node(f"disk{suffix}", layer.format, options)
+        return f"disk{suffix}"
+
+    def add_disk(self, index: int, disk: Disk) -> None:
+        """A virtio disk and the files below it, the lowest one first."""
+        below, device = None, ""
+        for depth, layer in reversed(list(enumerate(disk.backing))):
+            below = self.add_layer(f"{index}-{depth}", layer, below, read_only=True)
+        if disk.device:
+            # QEMU keeps the claim open for writing: csvfs takes the LUN for it before that open returns.
+            self.add_node(f"claim{index}", "file", {"filename": self.by_descriptor(disk.top.file), "read-only": False,
+                                                    "auto-read-only": False, "locking": "off"})
+            device = self.fdset(self.channels.luns[index])
+        top = self.add_layer(str(index), disk.top, below, read_only=False, device=device)
+        sharing: dict[str, object] = {"share-rw": True} if disk.shared else {}
+        # An error stops the guest instead of reaching it: while a failed migration's disks come back nobody holds
+        # them for a moment, and what was refused then is retried when the guest continues.
+        self.add_device("virtio-blk-pci", f"virtio-disk{index}",
+                        {"drive": top, "bootindex": index + 1, "write-cache": "on", "rerror": "stop", "werror": "stop",
+                         **sector_sizes(disk), **sharing})
+
+    def add_anchor(self, anchor: Entry) -> None:
+        """QEMU only keeps it open for writing (shared.make_anchor)."""
+        self.passed.append(anchor.descriptor)
+        self.add_node("anchor", "file", {"filename": anchor.handle, "read-only": False, "auto-read-only": False,
+                                         "locking": "off"})
+
+    def add_nic(self, index: int, nic: Nic) -> None:
+        """A virtio card on a tap; no boot ROM, so that none has to match."""
+        self.words += ["-netdev", json.dumps({"type": "tap", "id": f"net{index}",
+                                              "fd": str(self.channels.taps[index])})]
+        self.add_device("virtio-net-pci", f"virtio-net{index}",
+                        {"netdev": f"net{index}", "mac": nic.mac, "romfile": ""})
+
+    def add_file(self, name: str, file: File, writes: bool) -> None:
+        """A raw file that is not a disk. It stays open in one mode, so that a handoff finds it."""
+        self.add_node(name, "file", {"filename": self.by_descriptor(file), "locking": "on", "read-only": not writes,
+                                     "auto-read-only": False})
+
+    def add_platform(self, definition: Definition) -> None:
+        """CDs, which boot after the disks; firmware and its variables; the TPM."""
+        for index, file in enumerate(definition.cdroms):
+            self.add_file(f"cdrom{index}", file, writes=False)
+            self.add_device("ide-cd", f"ide-cd{index}", {"bus": f"ide.{index}", "drive": f"cdrom{index}",
+                                                         "bootindex": len(definition.disks) + index + 1})
+        if definition.uefi:
+            self.add_file("firmware", definition.uefi[0], writes=False)
+            self.add_file("nvram", definition.uefi[1], writes=True)
+            self.words += ["-machine", "pflash0=firmware,pflash1=nvram"]
+        if definition.tpm:
+            self.words += ["-chardev", f"socket,id=swtpm,fd={self.channels.tpm}",
+                           "-tpmdev", "emulator,id=tpm,chardev=swtpm", "-device", "tpm-crb,tpmdev=tpm"]
+
+    def add_display(self, directory: int) -> None:
+        """A graphics card and a tablet for the pointer. They come last, so the other devices keep their addresses."""
+        self.words += ["-vnc", f"unix:/proc/self/fd/{directory}/{DISPLAY_SOCKET}"]
+        self.add_device("VGA", "vga", {})
+        self.add_device("qemu-xhci", "usb", {})
+        self.add_device("usb-tablet", "tablet", {})

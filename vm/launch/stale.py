@@ -1,0 +1,225 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Refuses to start a VM from a disk that a live snapshot, mirror or commit has replaced.
+
+A watcher (watch.py, domain_watch.py) marks such a file with an extended attribute, which all nodes see and only root
+can change. The newer file gets a second attribute, which identifies it after a rename and lists the files that it has
+replaced. An overlay that no watcher has recorded is found by searching the disk's directory.
+"""
+import contextlib
+import errno
+import itertools
+import json
+import os
+import shlex
+import stat
+import subprocess
+import uuid
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+from .definition import Definition, Disk
+from .errors import LaunchError
+from .files import Entry, File, csvfs_mount, on_volume
+from .node import Node
+from .resolver import Resolver
+
+MARK = "trusted.csvfs.replaced"
+ORIGIN = "trusted.csvfs.replaces"
+RAW_MARK = "trusted.csvfs.raw"  # include/csv/disk.h
+FILES_PER_QUESTION = 256  # so that their paths fit on a command line
+ORIGIN_BYTES = 60000  # for the list of files: an attribute holds 64 KiB
+UNKNOWN = ""  # in place of a successor: a block job was ready to switch, and may have done so
+NO_MARK = (errno.ENODATA, errno.ENOTSUP, errno.EPERM)  # none there; none possible on this filesystem or for this user
+
+
+def read_attribute(entry: Entry, name: str) -> dict[str, Any]:
+    """Empty if the file has none of its own: cp -a copies attributes to a backup."""
+    try:
+        value: dict[str, Any] = json.loads(os.getxattr(entry.handle, name))
+    except OSError as error:
+        if error.errno not in NO_MARK:
+            raise
+        return {}
+    return value if value["inode"] == entry.status.st_ino else {}
+
+
+def write_attribute(entry: Entry, name: str, value: dict[str, Any] | None) -> None:
+    """Sets or removes an attribute, durably."""
+    assert entry.parent
+    try:
+        if value is None:
+            os.removexattr(entry.handle, name)
+        else:
+            os.setxattr(entry.handle, name, json.dumps({**value, "inode": entry.status.st_ino}).encode())
+    except OSError as error:
+        if error.errno not in NO_MARK:
+            raise
+        return
+    directory = os.open(entry.parent.handle, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(directory)  # csvfs commits its journal
+    finally:
+        os.close(directory)
+
+
+def mark_raw(file: File, raw: bool) -> None:
+    """Before a guest writes a file with the name of a container. If it is raw, no header in it will ever count."""
+    try:
+        marked = bool(os.getxattr(file.entry.handle, RAW_MARK))
+    except OSError:
+        marked = False
+    if marked != raw:
+        write_attribute(file.entry, RAW_MARK, {} if raw else None)
+
+
+def successor(entry: Entry) -> str | None:
+    """The present name of the file that has replaced this one, UNKNOWN, or None."""
+    mark = read_attribute(entry, MARK)
+    return locate(mark) if mark else None
+
+
+def newer_files(base: File) -> Iterator[str]:
+    """The names of the other regular files in its directory that were written after its last change."""
+    assert base.entry.parent
+    for name in os.listdir(base.entry.parent.handle):
+        with contextlib.suppress(OSError):  # It may be gone.
+            status = Entry(base.entry.parent, name).status
+            if (stat.S_ISREG(status.st_mode) and (status.st_dev, status.st_ino) != base.entry.inode
+                    and status.st_mtime_ns >= base.entry.status.st_mtime_ns):
+                yield name
+
+
+def newer_overlays(base: File, resolver: Resolver) -> Iterator[Entry]:
+    """The overlays of base in the same directory that hold data written after base's last change."""
+    pending = newer_files(base)
+    while names := list(itertools.islice(pending, FILES_PER_QUESTION)):
+        overlays = resolver.ask("overlays", *(base.path.with_name(name) for name in names))["overlays"]
+        for name, overlay in zip(names, overlays):
+            with contextlib.suppress(OSError):
+                if overlay and overlay["holds_data"] and os.path.samestat(os.stat(overlay["backing"]),
+                                                                          base.entry.status):
+                    entry = Entry(base.entry.parent, name)
+                    if not read_attribute(entry, MARK):
+                        yield entry
+
+
+def refusal(definition: Definition, disk: Disk, newer: str) -> LaunchError:
+    """What has happened, and both ways out."""
+    if newer == UNKNOWN:
+        what = "may be out of date: the VM ended while a mirror or commit was ready to switch to its target. If it did"
+        what += " switch, set path and format to that target"
+    else:
+        what = f"is out of date: later writes went to {newer!a}. Set path and format to that file"
+    return LaunchError(f"{definition.source.path}: [{disk.section}]: {disk.top.file.path.name!a} {what}. To start from"
+                       f" the defined file anyway, run vm-launch --accept {shlex.quote(str(definition.source.path))}")
+
+
+def check(definition: Definition, resolver: Resolver, search: bool) -> None:
+    """Refuses a definition that names a replaced disk. Backing files may be replaced ones: that is their purpose."""
+    for disk in definition.disks:
+        newer = successor(disk.top.file.entry)
+        if newer is None and search and not disk.device:
+            newer = next((str(overlay.path) for overlay in newer_overlays(disk.top.file, resolver)), None)
+        if newer is not None:
+            raise refusal(definition, disk, newer)
+
+
+def predecessors(entry: Entry) -> Iterator[Entry]:
+    """The files whose marks name this one, from earlier runs of the VM too."""
+    origin = read_attribute(entry, ORIGIN)
+    for name in origin.get("files", []):
+        older = on_volume(Path(name))
+        if older and read_attribute(older.entry, MARK).get("by_id") == origin["id"]:
+            yield older.entry
+
+
+def record_switch(earlier: Iterable[Entry], current: Entry | None, name: str, may_switch: bool = False) -> None:
+    """Records that a disk has left the earlier files for the file `name`, which is `current` unless it is elsewhere.
+
+    may_switch: a block job is ready to leave that file too.
+    The earlier files are marked before the current one is unmarked: a crash then leaves too many marks, not too few.
+    """
+    replaced = {older.inode: older for entry in earlier for older in (*predecessors(entry), entry)}
+    mark: dict[str, Any] = {"by": name}
+    if current:
+        replaced.pop(current.inode, None)
+    if current and replaced:
+        origin = read_attribute(current, ORIGIN)
+        names = list(dict.fromkeys(str(older.path) for older in (*predecessors(current), *replaced.values())))
+        while len(json.dumps(names)) > ORIGIN_BYTES:
+            names.pop()
+        mark |= {"by_id": origin.get("id") or uuid.uuid4().hex, "by_inode": current.status.st_ino}
+        write_attribute(current, ORIGIN, {"id": mark["by_id"], "files": names})
+    for older in replaced.values():
+        write_attribute(older, MARK, mark)
+    if current:
+        write_attribute(current, MARK, {"by": UNKNOWN} if may_switch else None)
+
+
+def names_of_inode(directory: Path, inode: int) -> Iterator[Path]:
+    """Searches a tree. This reads only directories."""
+    pending = [directory]
+    while pending:
+        with contextlib.suppress(FileNotFoundError), os.scandir(pending.pop()) as children:
+            for child in children:
+                if child.is_dir(follow_symlinks=False):
+                    pending.append(Path(child.path))
+                elif child.inode() == inode:
+                    yield Path(child.path)
+
+
+def locate(mark: dict[str, Any]) -> str:
+    """The successor's present name, or the recorded one if it is no longer on its volume."""
+    recorded = Path(mark["by"])
+    volume = csvfs_mount(recorded.resolve())
+    if volume and "by_id" in mark:
+        for path in itertools.chain([recorded], names_of_inode(volume, mark["by_inode"])):
+            file = on_volume(path)
+            if file and read_attribute(file.entry, ORIGIN).get("id") == mark["by_id"]:
+                return str(path)
+    return str(mark["by"])
+
+
+def is_given_up(name: str, resolver: Resolver) -> bool:
+    """Whether a successor has been removed, or emptied by qemu-img commit. Both make the older file current again."""
+    if name == UNKNOWN:
+        return False
+    file = on_volume(Path(name))
+    if not os.path.exists(name):
+        return csvfs_mount(Path(name).resolve()) is not None  # Elsewhere, another node may still have it.
+    overlay = resolver.ask("overlays", file.path)["overlays"][0] if file else None
+    return bool(overlay and not overlay["holds_data"])
+
+
+def check_written(path: Path, node: Node) -> None:
+    """For libvirt: refuses a disk that a domain is about to write if later writes went to another file."""
+    try:
+        file = on_volume(path)
+    except OSError:
+        return  # libvirt reports it
+    if not file:
+        return
+    newer = successor(file.entry)
+    if newer is not None and is_given_up(newer, node.resolver):
+        write_attribute(file.entry, MARK, None)
+        newer = None
+    if newer is None:
+        newer = next((str(overlay.path) for overlay in newer_overlays(file, node.resolver)), None)
+    if newer is not None and not is_leased(file.path, node.csvadm):
+        raise LaunchError(f"{str(path)!a} is out of date: later writes went to "
+                          f"{ascii(newer) if newer else 'the target of a block job'}. Set the domain's disk to that"
+                          f" file. To start from the older one anyway, run"
+                          f" csv-vm-launch --accept-disk {shlex.quote(str(path))}")
+
+
+def is_leased(path: Path, csvadm: Path) -> bool:
+    """Whether a VM writes the file now. Then it is current, and the domain arrives by a migration."""
+    info = subprocess.run([csvadm, "--json", "vhd", "info", path], capture_output=True, check=False)
+    lease = json.loads(info.stdout).get("lease") if info.returncode == 0 else None
+    return bool(lease and lease["alive"])
+
+
+def accept(file: File, resolver: Resolver) -> None:
+    """Declares a disk current. Its overlays become the outdated ones, since their base will change."""
+    record_switch(newer_overlays(file, resolver), file.entry, str(file.path))

@@ -1,0 +1,218 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The watcher: a process beside each QEMU that marks a disk's file when the guest stops writing to it (stale.py).
+
+It has a monitor of its own and ends with QEMU. Block jobs send events. A snapshot sends none, but QEMU reopens the old
+file for reading, which inotify reports. Only then does the watcher ask for file names, because query-block makes QEMU's
+main loop wait for the volume. It has no file open on the volume, so it holds no lease.
+
+It also closes the files that a block job has taken out of a disk. QEMU would keep them open, and csvfs would go on
+protecting them, because the nodes of its command line exist until they are deleted.
+"""
+import contextlib
+import ctypes
+import errno
+import os
+import select
+import socket
+import sys
+import traceback
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from . import stale
+from .definition import Definition
+from .errors import LaunchError
+from .files import Entry
+from .qmp import Qmp
+from .resolver import Resolver, check, take
+
+DEVICES = "/machine/peripheral"
+POLL_S = 1.0  # for a change that causes no event, and between attempts to write a mark
+IN_CLOSE_WRITE = 0x08  # inotify(7)
+
+
+@dataclass
+class Tracked:
+    """A disk. written: every file that the guest has written through it; recorded: what the marks say now."""
+    written: dict[tuple[int, int], Entry] = field(default_factory=dict)
+    recorded: tuple[tuple[int, int] | str, bool] | None = None  # the current file, and whether a job may switch
+
+
+class Watcher:
+    """Follows the disks of one VM, also hot-plugged ones. disks and roots are indexed by the device's id."""
+
+    def __init__(self, definition: Definition, resolver: Resolver, monitor: Qmp) -> None:
+        self.definition = definition
+        self.resolver = resolver
+        self.monitor = monitor
+        self.libc = ctypes.CDLL(None)
+        self.inotify: int = self.libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)  # -1: only polling remains
+        self.roots = self.read_roots()
+        self.disks: dict[str, Tracked] = {}
+        self.job_changed = False
+        self.nodes: dict[str, list[str]] = {}  # of the command line, each disk's top node first
+        for index, disk in enumerate(definition.disks):
+            entry = disk.top.file.entry
+            self.disks[f"virtio-disk{index}"] = Tracked({entry.inode: entry}, (entry.inode, False))
+            self.nodes[f"virtio-disk{index}"] = [
+                f"disk{index}", *(f"disk{index}-{depth}" for depth in range(len(disk.backing)))]
+            self.notify_on_close(entry)
+
+    def notify_on_close(self, entry: Entry) -> None:
+        self.libc.inotify_add_watch(self.inotify, entry.handle.encode(), IN_CLOSE_WRITE)
+
+    def read_roots(self) -> dict[str, str]:
+        """The top block node of each device that has one. This causes no I/O."""
+        roots = {}
+        for child in self.monitor.execute("qom-list", path=DEVICES):
+            with contextlib.suppress(LaunchError):
+                roots[child["name"]] = self.monitor.execute("qom-get", path=f"{DEVICES}/{child['name']}",
+                                                            property="drive")
+        return roots
+
+    def find_defined(self, name: str, block: str) -> Entry | None:
+        """The file of the definition that QEMU has opened under this name."""
+        for index, disk in enumerate(self.definition.disks):
+            file = disk.top.file
+            if block == f"disk{index}" and (disk.device or name == str(file.path) and is_linked(file.entry)):
+                return file.entry  # even if it has been renamed since
+        for file in self.definition.images():
+            if name == file.entry.handle:
+                return file.entry
+        return None
+
+    def find(self, name: str, block: str) -> tuple[Entry | None, str]:
+        """The file behind one of QEMU's names, or None if the definition could not name it; and its plain name."""
+        if defined := self.find_defined(name, block):
+            return defined, name
+        source, authors = self.definition.source, map(str, self.definition.authors)
+        with self.resolver.holding("follow", name, source.path.parent, source.root, *authors) as (answer, pid):
+            name, held = check(answer)["name"], answer["file"]
+            return self.find_defined(name, block) or (take(pid, held) if held else None), name
+
+    def record(self, disk: Tracked, current: Entry | None, name: str, may_switch: bool) -> None:
+        """Updates the marks if the disk's state has changed."""
+        # A checkpoint gives a view the inode of the new child. The guest has not left the disk by that.
+        for entry in disk.written.values():
+            with contextlib.suppress(OSError):
+                entry.status = os.fstat(entry.descriptor)
+        disk.written = {entry.inode: entry for entry in disk.written.values()}
+        if current and current.inode not in disk.written:
+            disk.written[current.inode] = current
+            self.notify_on_close(current)
+        file: tuple[int, int] | str = current.inode if current else name
+        state = file, may_switch
+        if state == disk.recorded:
+            return
+        disk.recorded = None  # in case only some of the marks get written
+        earlier = [entry for inode, entry in disk.written.items() if inode != file and is_linked(entry)]
+        stale.record_switch(earlier, current if current and is_linked(current) else None,
+                            str(current.path) if current else name, may_switch)
+        disk.recorded = state
+
+    def refresh(self) -> None:
+        """Asks QEMU which file each disk writes to."""
+        ready = any(job["ready"] for job in self.monitor.execute("query-block-jobs"))
+        roots = self.read_roots()
+        for device in self.monitor.execute("query-block"):
+            name = device.get("qdev", "").removeprefix(f"{DEVICES}/").removesuffix("/virtio-backend")
+            block = device.get("inserted")
+            if name in roots and block and not block["ro"] and not device["removable"]:
+                has_job = roots[name] != block["node-name"] or block["drv"] == "mirror_top"  # a job's filter is on top
+                self.record(self.disks.setdefault(name, Tracked()), *self.find(block["file"], block["node-name"]),
+                            ready and has_job)
+        self.roots = roots
+
+    def close_unused(self) -> None:
+        """QEMU refuses to delete a node that is in use. The nodes of an unplugged disk are left to the user."""
+        for device in self.nodes.keys() & self.roots.keys():
+            for node in self.nodes[device]:
+                with contextlib.suppress(LaunchError):
+                    self.monitor.execute("blockdev-del", node_name=node)
+        # A name that has become free may be given to a node of the user's.
+        left = {node["node-name"] for node in self.monitor.execute("query-named-block-nodes", flat=True)}
+        self.nodes = {device: [node for node in nodes if node in left] for device, nodes in self.nodes.items()}
+
+    def wait(self) -> bool:
+        """Waits up to POLL_S; whether a disk may have changed its file."""
+        if not self.monitor.events and not self.monitor.buffer:
+            poller = select.poll()
+            for descriptor in (self.monitor.sock.fileno(), self.inotify):
+                if descriptor >= 0:
+                    poller.register(descriptor, select.POLLIN)
+            poller.poll(POLL_S * 1000)
+        closed = False
+        with contextlib.suppress(OSError):
+            closed = bool(os.read(self.inotify, 4096))
+        moved = self.read_roots() != self.roots
+        events, self.monitor.events = self.monitor.events, []
+        for event in events:
+            if event["event"] == "DEVICE_DELETED":  # its id may be given to another disk
+                self.disks.pop(event["data"].get("device"), None)
+                self.nodes.pop(event["data"].get("device"), None)
+        self.job_changed |= any("JOB" in event["event"] for event in events)
+        return closed or moved or self.job_changed
+
+    def run(self) -> None:
+        """Returns only by the ConnectionError at QEMU's end."""
+        failed = False
+        while True:
+            if self.wait() or failed:
+                try:
+                    self.refresh()
+                    if self.job_changed:
+                        self.close_unused()
+                        self.job_changed = False
+                    failed = False
+                except ConnectionError:
+                    raise
+                except (OSError, LaunchError) as error:
+                    if not failed:
+                        print(f"vm-launch: cannot record which files the VM writes, will retry: {error}",
+                              file=sys.stderr, flush=True)
+                    failed = True
+
+
+def is_linked(entry: Entry) -> bool:
+    """Whether the file still has a name. An overlay is usually deleted after its commit."""
+    try:
+        return os.fstat(entry.descriptor).st_nlink > 0
+    except OSError as error:
+        if error.errno not in (errno.ESTALE, errno.ENOENT):
+            raise
+        return False
+
+
+def start(definition: Definition, resolver: Resolver, connection: socket.socket, launchers: Qmp,
+          error_path: Path) -> None:
+    """Starts the watcher as a daemon. connection: its monitor; launchers: the other one, which it must not keep."""
+    watcher = Watcher(definition, resolver, Qmp(connection))
+    if child := os.fork():
+        os.waitpid(child, 0)
+        return
+    try:
+        os.setsid()
+        if not os.fork():
+            launchers.close()
+            os.chdir("/")
+            os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+            os.dup2(os.open(error_path, os.O_WRONLY | os.O_APPEND), 1)
+            os.dup2(1, 2)
+            close_inherited()
+            resolver.pin()
+            connection.settimeout(None)
+            watcher.run()
+    except ConnectionError:
+        pass
+    except Exception:
+        traceback.print_exc()
+    finally:
+        os._exit(0)
+
+
+def close_inherited() -> None:
+    """Closes what the launcher's caller has left open, such as a lock or a pipe. Python's own are close-on-exec."""
+    for descriptor in map(int, os.listdir("/proc/self/fd")):
+        with contextlib.suppress(OSError):
+            if descriptor > 2 and os.get_inheritable(descriptor):
+                os.close(descriptor)
