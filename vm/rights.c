@@ -91,21 +91,21 @@ static const struct csv_user *look_up_group(gid_t gid)
 {
 	const struct group *group = getgrgid(gid);
 	const struct passwd *account = group ? getpwnam(group->gr_name) : NULL;
-	bool private = account && account->pw_gid == gid;
+	bool is_private = account && account->pw_gid == gid;
 	const char *login;
 	uid_t owner;
 
-	if (!private)
+	if (!is_private)
 		return any_member(gid);
 	owner = account->pw_uid;
 	login = csv_arena_printf(&user_memory, "%s", account->pw_name);
 	for (char **member = group->gr_mem; *member; member++)
-	private &= !strcmp(*member, login);
+		is_private &= !strcmp(*member, login);
 	setpwent();
-	while (private && (account = getpwent()))
-	private = account->pw_gid != gid || !strcmp(account->pw_name, login);
+	while (is_private && (account = getpwent()))
+		is_private = account->pw_gid != gid || !strcmp(account->pw_name, login);
 	endpwent();
-	return private ? csv_user(owner) : any_member(gid);
+	return is_private ? csv_user(owner) : any_member(gid);
 }
 
 /* Who acts through a group.  Listing all accounts can be slow, so the answer is kept. */

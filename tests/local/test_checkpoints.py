@@ -197,7 +197,9 @@ def test_an_open_view_keeps_its_locks_and_attributes(place):
         os.pwrite(fd, b"grown", SIZE)
         os.chown(disk, USER + 2, USER)
         os.setxattr(disk, "user.note", b"new")
-        vm.do("delete", "one")
+        # A merge would give the new owner a parent that they may not read, so root has to name the disk.
+        assert "may not read it" in run(*vm.words("delete", "one"), code=2).stderr
+        vm.do("delete", "one", "--disk", disk)
         assert is_locked(disk) and os.pread(reader, 5, SIZE) == b"grown"
         assert rights() == (USER + 2, USER, 0o640, b"new")
         fcntl.fcntl(fd, fcntl.F_OFD_SETLK, struct.pack("hhqqi", fcntl.F_UNLCK, os.SEEK_SET, 7, 1, 0))
