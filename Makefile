@@ -42,13 +42,13 @@ endif
 # ---- the parts: who may include whom is checked by tools/dev/check-includes ----
 src = $(sort $(wildcard $(addsuffix /*.c,$(1))))
 obj = $(patsubst %.c,$(BUILD)/obj/%.o,$(filter-out $(SAME),$(1))) $(patsubst %.c,build/obj/%.o,$(filter $(SAME),$(1)))
-# The test build compiles only what is another program there, and has the rest from build/. No header but lib/bug.h knows
+# The test build compiles only what is another program there, and has the rest from build/. No header but lib/base/bug.h knows
 # of it (tools/dev/check-includes), so a file that does not either is the same in both.
 ifeq ($(BUILD),build/bugs)
-SAME := $(shell grep -rLE --include='*.c' 'lib/bug\.h|CSV_BUGS' lib fs lockd migrate vm tools tests)
+SAME := $(shell grep -rLE --include='*.c' 'lib/base/bug\.h|CSV_BUGS' lib fs lockd migrate vm tools tests)
 endif
 
-LIB_SRC     := $(call src,lib lib/bdev lib/scsi lib/vhd)
+LIB_SRC     := $(call src,lib/*)
 MIGCORE_SRC := $(call src,migrate/core)
 LOCKD_SRC   := $(filter-out lockd/main.c,$(call src,lockd lockd/core lockd/engine lockd/daemon lockd/vm))
 DLM_SRC     := $(filter-out lockd/dlm/csv-%.c,$(call src,lockd/dlm))
@@ -57,7 +57,7 @@ VM_SRC      := $(filter-out vm/csv-%.c,$(call src,vm))
 LIBVIRT_SRC := $(call src,migrate/libvirt)
 CORE_SRC    := $(call src,fs/disk fs/journal fs/meta fs/data)
 FSD_SRC     := $(filter-out fs/main.c,$(call src,fs fs/lock fs/lease fs/handoff fs/request fs/image fs/view fs/ops fs/fuse fs/ctl fs/survive))
-CSVADM_SRC  := $(filter-out tools/csvadm/main.c,$(call src,tools/csvadm tools/csvadm/cmd tools/csvadm/lun tools/csvadm/vm tools/csvadm/vhd tools/csvadm/setup tools/csvadm/doctor tools/csvadm/watch tools/check tools/repair))
+CSVADM_SRC  := $(filter-out tools/csvadm/main.c,$(call src,tools/csvadm tools/csvadm/* tools/check tools/repair))
 
 LIB_A     := $(BUILD)/libcsv.a
 MIGCORE_A := $(BUILD)/libmigcore.a
@@ -83,7 +83,9 @@ BINS := $(addprefix $(BUILD)/bin/,$(if $(wildcard fs/main.c),csvfs) $(if $(wildc
 # libvirt's lock manager plugin, and what it needs of the rest, as position-independent objects of its own.
 PLUGIN     := $(BUILD)/lib/csv.so
 PLUGIN_SRC := $(LIBVIRT_SRC) migrate/source/request.c migrate/target/disks.c \
-              $(addprefix lib/,client.c env.c err.c image.c inifile.c textfile.c mountfile.c number.c process.c proto.c replace.c rundir.c sha256.c statedir.c vmfile.c)
+              $(addprefix lib/,base/env.c base/err.c base/sha256.c client/client.c client/proto.c host/mountfile.c \
+                host/process.c host/replace.c host/rundir.c host/statedir.c text/inifile.c text/number.c \
+                text/textfile.c vm/image.c vm/vmfile.c)
 
 # The program behind the hook vm-launch finds its package in ../lib/csvfs, here as when it is installed.
 LAUNCHER := $(BUILD)/bin/csv-vm-launch

@@ -22,9 +22,9 @@
 #include "csv/err.h"
 #include "csv/lock.h"
 #include "lib/bdev/bdev.h"
-#include "lib/loop.h"
-#include "lib/env.h"
-#include "lib/log.h"
+#include "lib/base/loop.h"
+#include "lib/base/env.h"
+#include "lib/base/log.h"
 
 struct csv_cache;
 struct csv_journal;

@@ -9,10 +9,10 @@
 #include <time.h>
 
 #include "fs/lease/lease_rows.h"
-#include "lib/clock.h"
-#include "lib/invariant.h"
-#include "lib/log.h"
-#include "lib/shm_rows.h"
+#include "lib/base/clock.h"
+#include "lib/base/invariant.h"
+#include "lib/base/log.h"
+#include "lib/shm/shm_rows.h"
 
 #define BUCKETS 1024u
 #define ROWS_MAX (1u << 24)

@@ -10,7 +10,7 @@
 #include "csv/limits.h"
 #include "fs/data/io.h"
 #include "fs/stats.h"
-#include "lib/list.h"
+#include "lib/base/list.h"
 
 struct csv_lease_ref; /* fs/lease */
 struct csv_view;      /* fs/view */
@@ -75,7 +75,7 @@ struct csv_handle_row {
 	struct timespec mtime;
 };
 
-/* The invariant checker (lib/invariant.h). The caller holds the table's lock. */
+/* The invariant checker (lib/base/invariant.h). The caller holds the table's lock. */
 const char *csv_handle_violation(const struct csv_handle *h);
 
 struct csv_handles;

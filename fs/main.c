@@ -20,14 +20,14 @@
 #include "fs/opts.h"
 #include "fs/survive/reload.h"
 #include "fs/stats_server.h"
-#include "lib/bug.h"
-#include "lib/farewell.h"
-#include "lib/log.h"
-#include "lib/log_journal.h"
-#include "lib/version.h"
-#include "lib/protect.h"
-#include "lib/reload.h"
-#include "lib/scope.h"
+#include "lib/base/bug.h"
+#include "lib/client/farewell.h"
+#include "lib/base/log.h"
+#include "lib/base/log_journal.h"
+#include "lib/base/version.h"
+#include "lib/host/protect.h"
+#include "lib/client/reload.h"
+#include "lib/host/scope.h"
 
 #define DEFAULT_LOG "/var/log/csvfs.log"
 #define SHARED_ROOM (256ull << 30)
@@ -178,7 +178,9 @@ static void announce(struct csv_mount *m)
 /* *out: the volume was out before the unmount wrote anything. */
 static enum csv_err serve(struct csv_mount *m, struct signals *s, bool *out)
 {
-	/* Stays open until we exit. It shows a new mount of the LUN that we are ending (tools/csvadm/ending.c). */
+	/*
+	 * Stays open until we exit. It shows a new mount of the LUN that we are ending (tools/csvadm/volume/ending.c).
+	 */
 	int witness = fcntl(csv_session_fd(m), F_DUPFD_CLOEXEC, 3);
 	enum csv_err err = CSV_NOMEM;
 

@@ -20,7 +20,7 @@
 #include "fs/lock/volume.h"
 #include "fs/meta/discard.h"
 #include "lib/bdev/bdev_keep.h"
-#include "lib/log.h"
+#include "lib/base/log.h"
 #include "lib/scsi/lu.h"
 
 #define WORKERS 16u

@@ -26,7 +26,7 @@
 #include "fs/lock/engine.h"
 #include "fs/lock/hold.h"
 #include "fs/stats.h"
-#include "lib/workq.h"
+#include "lib/base/workq.h"
 
 struct csv_mount;
 struct csv_ranges_cfg;

@@ -11,8 +11,8 @@
 #include <unistd.h>
 
 #include "csv/timeouts.h"
-#include "lib/number.h"
-#include "lib/rundir.h"
+#include "lib/host/rundir.h"
+#include "lib/text/number.h"
 
 #define PATH_TIMEOUT_MAX_S 86400u
 #define FENCE_WAIT_MAX_S 600u

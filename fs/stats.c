@@ -7,9 +7,9 @@
 #include <string.h>
 
 #include "fs/lease/vm.h"
-#include "lib/clock.h"
-#include "lib/openpath.h"
-#include "lib/program.h"
+#include "lib/base/clock.h"
+#include "lib/host/program.h"
+#include "lib/vm/openpath.h"
 
 /* One VM's use of one inode. It outlives the handles, because QEMU reopens its disks. */
 struct csv_disk_stats {

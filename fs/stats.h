@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * What a mount counts for csvadm top and csvadm metrics (lib/stats.h).
+ * What a mount counts for csvadm top and csvadm metrics (lib/client/stats.h).
  *
  * A request is counted once: for the disk of its handle, or among the other files.  The volume's figures are the sum,
  * and are computed when somebody asks.  Counting takes two readings of the clock and four relaxed additions.
@@ -10,9 +10,9 @@
 
 #include <pthread.h>
 
-#include "lib/clock.h"
-#include "lib/list.h"
-#include "lib/stats.h"
+#include "lib/base/clock.h"
+#include "lib/base/list.h"
+#include "lib/client/stats.h"
 
 /* A closed disk keeps its counters for the next open, until this many others have been closed after it. */
 #define CSV_STATS_CLOSED_MAX 1024u

@@ -15,10 +15,10 @@
 #include "fs/lock/cache.h"
 #include "fs/meta/alloc.h"
 #include "fs/mount.h"
-#include "lib/log.h"
-#include "lib/number.h"
-#include "lib/peer.h"
-#include "lib/thread.h"
+#include "lib/base/log.h"
+#include "lib/base/thread.h"
+#include "lib/host/peer.h"
+#include "lib/text/number.h"
 
 #define COUNT_NS 300000000u /* how long an answer waits for the free blocks to be counted */
 #define SEND_S 1	    /* how long a client may leave its answer unread */

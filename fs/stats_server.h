@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The socket on which a mount reports its statistics (lib/stats.h). */
+/* The socket on which a mount reports its statistics (lib/client/stats.h). */
 #ifndef CSV_FS_STATS_SERVER_H
 #define CSV_FS_STATS_SERVER_H
 

@@ -4,7 +4,7 @@ while I/O pauses, and a pause cannot look like a failure (A3).
 
 A watched QEMU has a mark, RUN_DIR/ha/NAME.vm. Its first line has the pid and the start time, and each further line the
 volume's UUID and the id of a mount that QEMU uses. csvfs or csvlockd ends the marked processes when the node loses that
-volume (lib/ha_marks.c).
+volume (lib/vm/ha_marks.c).
 """
 import contextlib
 import enum

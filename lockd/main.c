@@ -8,10 +8,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/protect.h"
-#include "lib/reload.h"
-#include "lib/thread.h"
-#include "lib/version.h"
+#include "lib/host/protect.h"
+#include "lib/client/reload.h"
+#include "lib/base/thread.h"
+#include "lib/base/version.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/dlm.h"
 #include "lockd/daemon/paths.h"

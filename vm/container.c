@@ -8,8 +8,8 @@
 #include <sys/xattr.h>
 
 #include "csv/disk.h"
-#include "lib/image.h"
-#include "lib/view_name.h"
+#include "lib/vm/image.h"
+#include "lib/vm/view_name.h"
 
 #define READ_ATTEMPTS 3 /* A container that a VM is writing can look damaged for a moment. */
 

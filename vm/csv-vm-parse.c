@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/number.h"
-#include "lib/version.h"
+#include "lib/base/version.h"
+#include "lib/text/number.h"
 #include "vm/json.h"
 #include "vm/qcow2.h"
 #include "vm/running.h"

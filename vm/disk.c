@@ -16,9 +16,9 @@
 #include <sys/xattr.h>
 
 #include "csv/disk.h"
-#include "lib/log.h"
-#include "lib/number.h"
-#include "lib/view_name.h"
+#include "lib/base/log.h"
+#include "lib/text/number.h"
+#include "lib/vm/view_name.h"
 #include "vm/qcow2.h"
 
 #define SECTOR 512u

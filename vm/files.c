@@ -13,8 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/log.h"
-#include "lib/mount_table.h"
+#include "lib/base/log.h"
+#include "lib/host/mount_table.h"
 
 #define LINKS_MAX 40 /* as in the kernel */
 

@@ -5,7 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 
 static bool is_opened_by_qemu(const struct csv_vm_file *file)
 {

@@ -6,8 +6,8 @@
 #include <jansson.h>
 #include <string.h>
 
-#include "lib/log.h"
-#include "lib/number.h"
+#include "lib/base/log.h"
+#include "lib/text/number.h"
 
 #define MAGIC "QFI\xfb"
 #define EXTERNAL_DATA (1u << 2)	   /* an incompatible feature */

@@ -8,8 +8,8 @@
 #include <strings.h>
 #include <sys/mman.h>
 
-#include "lib/log.h"
-#include "lib/sha256.h"
+#include "lib/base/log.h"
+#include "lib/base/sha256.h"
 
 #define DEFINITION_MAX 65536u /* bytes, for a start */
 

@@ -12,10 +12,10 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "lib/mountfile.h"
-#include "lib/number.h"
-#include "lib/program.h"
-#include "lib/vmfile.h"
+#include "lib/host/mountfile.h"
+#include "lib/host/program.h"
+#include "lib/text/number.h"
+#include "lib/vm/vmfile.h"
 
 #define LIBVIRT_RUN_DIR "/run/libvirt/qemu"
 #define LINE_SIZE 32

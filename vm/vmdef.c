@@ -10,9 +10,9 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "lib/nearest.h"
-#include "lib/number.h"
-#include "lib/size.h"
+#include "lib/text/nearest.h"
+#include "lib/text/number.h"
+#include "lib/text/size.h"
 
 #define FIX "correct the definition"
 #define DIGITS "0123456789"

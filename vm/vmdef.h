@@ -6,8 +6,8 @@
 #ifndef CSV_VM_VMDEF_H
 #define CSV_VM_VMDEF_H
 
-#include "lib/config.h"
-#include "lib/inifile.h"
+#include "lib/host/config.h"
+#include "lib/text/inifile.h"
 
 #define CSV_VMDEF_KEYS 12 /* the most that a section has */
 

@@ -10,8 +10,8 @@
 #include "fs/disk/super.h"
 #include "fs/journal/journal.h"
 #include "fs/meta/slots.h"
-#include "lib/bug.h"
-#include "lib/log.h"
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
 
 typedef enum csv_err (*change_fn)(struct csv_mount *m, struct csv_super *sb, const struct csv_ioctl_volume *io,
 				  struct csv_why *why);

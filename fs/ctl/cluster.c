@@ -35,9 +35,9 @@
 #include "fs/lock/cache.h"
 #include "fs/lease/lease.h"
 #include "fs/lock/volume.h"
-#include "lib/clock.h"
-#include "lib/ha_marks.h"
-#include "lib/log.h"
+#include "lib/base/clock.h"
+#include "lib/vm/ha_marks.h"
+#include "lib/base/log.h"
 
 #define REFUSAL_MS 1000 /* until the thread that reads has read what is there */
 

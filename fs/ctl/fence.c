@@ -22,9 +22,9 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/link.h"
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
 #include "lib/bdev/bdev_keep.h"
-#include "lib/bug.h"
-#include "lib/log.h"
 
 #define ASK_MS 5000
 #define ASK_PAUSE_MS 100

@@ -17,7 +17,7 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/link.h"
-#include "lib/log.h"
+#include "lib/base/log.h"
 
 struct search {
 	const char *node;

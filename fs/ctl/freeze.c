@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 #include "fs/ctl/volops.h"
-#include "lib/log.h"
+#include "lib/base/log.h"
 
 #define AGAIN "the snapshot is not to be trusted: freeze again and take another one"
 

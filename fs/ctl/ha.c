@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* A4: a mount must notice its fence before it can end the highly available VMs (lib/ha_marks.h). */
+/* A4: a mount must notice its fence before it can end the highly available VMs (lib/vm/ha_marks.h). */
 #include "fs/ctl/ha.h"
 
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "fs/disk/super.h"
-#include "lib/log.h"
-#include "lib/vmfile.h"
+#include "lib/base/log.h"
+#include "lib/vm/vmfile.h"
 
 struct slot_check {
 	struct csv_work work;

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 #include "lib/scsi/pr.h"
 
 enum csv_err csv_keys_admit(struct csv_mount *m, uint64_t own, bool (*mine)(uint64_t key), struct csv_pr_status *st,

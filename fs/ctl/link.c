@@ -12,11 +12,11 @@
 #include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/vm.h"
-#include "lib/clock.h"
-#include "lib/log.h"
-#include "lib/proto.h"
-#include "lib/hello.h"
-#include "lib/shm.h"
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/client/proto.h"
+#include "lib/client/hello.h"
+#include "lib/shm/shm.h"
 
 /* ---- records from csvlockd -------------------------------------------------------------- */
 

@@ -18,7 +18,7 @@
 
 #include "fs/lock/brl.h"
 #include "fs/mount.h"
-#include "lib/client.h"
+#include "lib/client/client.h"
 
 /* L11: a request that was taken back.  Its answer may still be on its way, with a number below `seq`. */
 struct taken_back {

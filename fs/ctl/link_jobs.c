@@ -6,8 +6,8 @@
 
 #include "fs/ctl/link.h"
 #include "fs/meta/alloc.h"
-#include "lib/clock.h"
-#include "lib/log.h"
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
 
 /* How long the first answer to STATUS waits for the free blocks to be counted. */
 #define COUNT_MS 300

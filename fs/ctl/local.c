@@ -21,7 +21,7 @@
 
 #include "fs/ctl/keys.h"
 #include "fs/mount.h"
-#include "lib/log.h"
+#include "lib/base/log.h"
 
 /* m->kind_data of a mount on a LUN. */
 struct local {

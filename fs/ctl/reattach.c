@@ -19,8 +19,8 @@
 #include "fs/handoff/handles.h"
 #include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
-#include "lib/bug.h"
-#include "lib/log.h"
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
 
 /* A csvlockd that is being reloaded is back within milliseconds, and all I/O waits for it. */
 #define SOON_MS (5 * CSV_FS_TRY_MS)

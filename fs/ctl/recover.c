@@ -9,7 +9,7 @@
 #include "fs/lock/run.h"
 #include "fs/lock/volume.h"
 #include "fs/mount.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 /* A later life is none of the order's: its mount may be alive, and its journal is its own (J8). */
 static enum csv_err check_life(const struct csv_slot *s, uint32_t incarnation, bool *later, struct csv_why *why)

@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/log.h"
-#include "lib/relay.h"
+#include "lib/base/log.h"
+#include "lib/net/relay.h"
 
 #define REFUSAL_LOG_S 60u /* at most one line in so long */
 

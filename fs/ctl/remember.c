@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The file by which csvlockd finds that a mount lost its csvfs, and how to mount it again (lib/mountfile.h).  Only for
- * mounts of a cluster, where there is a csvlockd, that were sent to the background: what runs in the foreground is
+ * The file by which csvlockd finds that a mount lost its csvfs, and how to mount it again (lib/host/mountfile.h).  Only
+ * for mounts of a cluster, where there is a csvlockd, that were sent to the background: what runs in the foreground is
  * somebody else's to start.
  */
 #include <limits.h>
@@ -11,9 +11,9 @@
 #include <unistd.h>
 
 #include "fs/opts.h"
-#include "lib/log.h"
-#include "lib/mountfile.h"
-#include "lib/process.h"
+#include "lib/base/log.h"
+#include "lib/host/mountfile.h"
+#include "lib/host/process.h"
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* or a refresh could undo a forget */
 

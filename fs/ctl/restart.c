@@ -17,8 +17,8 @@
 #include "fs/handoff/handoff.h"
 #include "fs/lock/survive.h"
 #include "fs/lock/volume.h"
-#include "lib/bug.h"
-#include "lib/thread.h"
+#include "lib/base/bug.h"
+#include "lib/base/thread.h"
 
 #define OPENING_TICK_MS 1000
 

@@ -7,7 +7,7 @@
 #define CSV_CTL_RESTART_H
 
 #include "fs/mount.h"
-#include "lib/state.h"
+#include "lib/shm/state.h"
 
 /*
  * The keeper holds a copy of the connection to csvlockd, so that it outlives this process.  `hold` is called now and after

@@ -22,8 +22,8 @@
 #include "fs/ctl/link.h"
 #include "fs/disk/keys.h"
 #include "fs/lock/run.h"
-#include "lib/bug.h"
-#include "lib/log.h"
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
 #include "lib/scsi/pr.h"
 
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG

@@ -13,7 +13,7 @@
 #include "fs/lock/cache.h"
 #include "fs/meta/alloc.h"
 #include "fs/mount.h"
-#include "lib/log.h"
+#include "lib/base/log.h"
 
 const char *csv_volume_state_name(enum csv_volume_state state)
 {

@@ -12,10 +12,10 @@
 #include "fs/ctl/volops.h"
 #include "fs/journal/journal.h"
 #include "fs/lock/volume.h"
-#include "lib/bug.h"
-#include "lib/log.h"
-#include "lib/shm.h"
-#include "lib/thread.h"
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
+#include "lib/base/thread.h"
+#include "lib/shm/shm.h"
 
 /* ---- the volume for ourselves ------------------------------------------------------------ */
 

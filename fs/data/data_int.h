@@ -7,8 +7,8 @@
 
 #include "fs/data/io.h"
 #include "fs/data/thin.h"
+#include "lib/base/omap.h"
 #include "lib/bdev/iov.h"
-#include "lib/omap.h"
 
 struct csv_file {
 	struct csv_omap_node node;  /* in d->files; d->lock */

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "fs/data/data_int.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
 
 static int compare(const void *key, const struct csv_omap_node *n)
 {

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "fs/data/data_int.h"
-#include "lib/shm_pool.h"
+#include "lib/shm/shm_pool.h"
 
 #define FILES_MAX (1u << 16) /* a crash loses the pending times of further files */
 #define NS 1000000000u

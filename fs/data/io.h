@@ -21,7 +21,7 @@
 
 #include "fs/data/map.h"
 #include "fs/data/span.h"
-#include "lib/workq.h"
+#include "lib/base/workq.h"
 
 /* In-memory state of one inode in use on this mount; shared by its handles. */
 struct csv_file;

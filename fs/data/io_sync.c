@@ -5,8 +5,8 @@
  * overwrite.
  */
 #include "fs/data/data_int.h"
+#include "lib/base/log.h"
 #include "lib/bdev/bdev_keep.h"
-#include "lib/log.h"
 
 static void sync_part_done(struct csv_data_req *req, enum csv_err err)
 {

@@ -11,7 +11,7 @@
  */
 #include "fs/data/map_int.h"
 #include "fs/meta/op.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 struct trunc {
 	struct csv_ctx *ctx;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "fs/data/span.h"
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 
 void csv_spans_init(struct csv_spans *rs)
 {

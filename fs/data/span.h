@@ -12,7 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "lib/list.h"
+#include "lib/base/list.h"
 
 struct csv_spans {
 	pthread_mutex_t lock; /* covers both lists */

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "fs/disk/super.h"
-#include "lib/crc32c.h"
+#include "lib/base/crc32c.h"
 
 static const struct {
 	uint32_t magic;

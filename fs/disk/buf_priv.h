@@ -10,7 +10,7 @@
 #define CSV_DISK_BUF_PRIV_H
 
 #include "fs/disk/buf.h"
-#include "lib/list.h"
+#include "lib/base/list.h"
 
 struct csv_jimage;
 struct csv_shm_page;

@@ -11,10 +11,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/clock.h"
-#include "lib/crc32c.h"
-#include "lib/host.h"
-#include "lib/thread.h"
+#include "lib/base/clock.h"
+#include "lib/base/crc32c.h"
+#include "lib/base/thread.h"
+#include "lib/host/host.h"
 
 #define PREFIX 0xC5F5ull
 #define LOCAL_MARK 8ull

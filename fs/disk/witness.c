@@ -18,8 +18,8 @@
 #include <string.h>
 
 #include "fs/disk/super.h"
-#include "lib/shm.h"
-#include "lib/try.h"
+#include "lib/base/try.h"
+#include "lib/shm/shm.h"
 
 #define ENOUGH 4u /* valid blocks of one slot, after which its older witnesses are not read */
 

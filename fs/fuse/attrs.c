@@ -4,7 +4,7 @@
 
 #include "fs/fuse/attr_cache.h"
 #include "fs/fuse/ops.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 static enum csv_err getattr(struct csv_freq *r)
 {

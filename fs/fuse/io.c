@@ -7,7 +7,7 @@
 #include "fs/fuse/ops.h"
 #include "fs/fuse/slot.h"
 #include "fs/fuse/wire.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 /* NULL: a crash has taken the handle (K4), and the request is answered with that error. */
 static struct csv_handle *find_handle(fuse_req_t req, const struct fuse_file_info *fi, int error)

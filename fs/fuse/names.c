@@ -8,7 +8,7 @@
 #include "fs/fuse/ops.h"
 #include "fs/ops/readahead.h"
 #include "fs/view/view.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 static enum csv_err lookup(struct csv_freq *r)
 {

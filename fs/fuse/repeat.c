@@ -18,8 +18,8 @@
 #include "fs/fuse/rx.h"
 #include "fs/fuse/wire.h"
 #include "fs/stats.h"
-#include "lib/bug.h"
-#include "lib/log.h"
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
 
 #define CRASHES_MAX 2u
 #define ALONE_NS 500000000u /* a request that takes longer waits for something, perhaps for a later request */

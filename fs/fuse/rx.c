@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Receives the FUSE requests in a run-to-completion loop (lib/loop.h), each into a slot. */
+/* Receives the FUSE requests in a run-to-completion loop (lib/base/loop.h), each into a slot. */
 #include "fs/fuse/rx.h"
 
 #include <errno.h>
@@ -11,8 +11,8 @@
 
 #include "fs/fuse/wire.h"
 #include "fs/request/request.h"
-#include "lib/log.h"
-#include "lib/loop.h"
+#include "lib/base/log.h"
+#include "lib/base/loop.h"
 
 #define NO_MEMORY_PAUSE_US 10000
 

@@ -32,8 +32,8 @@
 #include "fs/survive/reload.h"
 #include "fs/request/idle.h"
 #include "fs/view/view.h"
-#include "lib/log.h"
-#include "lib/thread.h"
+#include "lib/base/log.h"
+#include "lib/base/thread.h"
 
 #define MAX_IO SLOT_DATA_MAX
 #define MAX_BACKGROUND 1024u /* above the sum of the guests' queue depths (U2) */

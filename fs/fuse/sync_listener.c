@@ -24,8 +24,8 @@
 
 #include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
-#include "lib/shm.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
+#include "lib/shm/shm.h"
 
 #define LOOP_NAME "csvfs-sync"
 #define LOOP_ATTEMPTS 32

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include <string.h>
 
-#include "lib/bug.h"
-#include "lib/log.h"
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
 #include "fs/handoff/agent.h"
 
 void csv_ho_agent_init(struct csv_ho_agent *a)

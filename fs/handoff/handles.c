@@ -11,7 +11,7 @@
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease_move.h"
 #include "fs/handoff/handles.h"
-#include "lib/log.h"
+#include "lib/base/log.h"
 
 /* ---- the registry of open handles ---- */
 

@@ -5,8 +5,8 @@
 #include <time.h>
 
 #include "fs/handoff/handoff_int.h"
-#include "lib/log.h"
-#include "lib/thread.h"
+#include "lib/base/log.h"
+#include "lib/base/thread.h"
 
 struct ho_mark {
 	struct csv_list link;

@@ -11,7 +11,7 @@
 #include "fs/lock/cache.h"
 #include "fs/lock/volume.h"
 #include "fs/meta/inode.h"
-#include "lib/lock_use.h"
+#include "lib/lock/lock_use.h"
 
 #define USES_NS 100000000ull /* longest wait for use.I; the next order waits meanwhile */
 

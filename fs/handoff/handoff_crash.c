@@ -14,7 +14,7 @@
 
 #include "fs/handoff/handoff_int.h"
 #include "fs/lease/lease_move.h"
-#include "lib/shm.h"
+#include "lib/shm/shm.h"
 
 #define KEPT_MAX 1024u
 

@@ -17,7 +17,7 @@
 #include "fs/lease/lease_move.h"
 #include "fs/lock/volume.h"
 #include "fs/meta/namei.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 #define RECLAIM_NS 5000000000ull /* for lease.I; then the leases are looked at again: somebody may have taken one */
 

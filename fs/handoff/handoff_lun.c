@@ -16,7 +16,7 @@
 #include <string.h>
 
 #include "fs/handoff/handoff_int.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 #define AGAIN_TRIES 3
 

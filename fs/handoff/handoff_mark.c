@@ -5,7 +5,7 @@
 #include "fs/journal/journal.h"
 #include "fs/handoff/handoff_int.h"
 #include "fs/lock/volume.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 /* vm: who writes here; the source may have known it by another name. */
 static enum csv_err mark(struct csv_txn *txn, const struct ho_file *f, const char *vm)

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "lib/lock_use.h"
+#include "lib/lock/lock_use.h"
 
 static struct csv_res lock_of(const struct ho_op *j, uint64_t ino)
 {

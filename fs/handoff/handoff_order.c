@@ -6,7 +6,7 @@
 #include "csv/timeouts.h"
 #include "fs/handoff/handoff_int.h"
 #include "fs/lock/volume.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 /* Pause before a job whose end is not known is run again. */
 #define AGAIN_NS 1000000000ull

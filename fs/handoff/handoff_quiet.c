@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "fs/handoff/handoff_int.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
 
 /* A flush. It ends by itself, whether somebody waits for it or not; csv_handoffs_free() waits for all. */
 struct sync_wait {

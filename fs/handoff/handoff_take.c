@@ -13,7 +13,7 @@
 #include "fs/handoff/handoff_op.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lock/volume.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 #define LOOK_NS 100000000ull /* so long a look counts: a lost path is noticed much later */
 

@@ -22,9 +22,9 @@
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
-#include "lib/bug.h"
-#include "lib/lock_use.h"
-#include "lib/program.h"
+#include "lib/base/bug.h"
+#include "lib/host/program.h"
+#include "lib/lock/lock_use.h"
 
 #define SETTLE_PAUSES 3u /* of 50 ms: a QEMU whose guest leaves unlocks the two bytes one after the other */
 

@@ -4,7 +4,7 @@
 #define CSV_IMAGE_BACKING_H
 
 #include "fs/request/request.h"
-#include "lib/brl.h"
+#include "lib/lock/brl.h"
 
 /* QEMU locks this byte of an image that it writes.  One that waits for a guest already locks others of a qcow2 image. */
 #define QEMU_WRITES 101u

@@ -8,8 +8,8 @@
 #include "fs/lease/lease.h"
 #include "fs/lock/brl.h"
 #include "fs/lock/opendir.h"
-#include "lib/bug.h"
-#include "lib/lock_use.h"
+#include "lib/base/bug.h"
+#include "lib/lock/lock_use.h"
 
 /* Gives up what a handle has. */
 static void handle_drop(struct csv_mount *m, struct csv_handle *h)

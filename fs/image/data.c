@@ -6,8 +6,8 @@
 #include "fs/image/steps.h"
 #include "fs/lock/cache.h"
 #include "fs/request/once.h"
+#include "lib/base/bug.h"
 #include "lib/bdev/iov.h"
-#include "lib/bug.h"
 
 static struct csv_freq *of_data(struct csv_data_req *req)
 {

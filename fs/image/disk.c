@@ -16,7 +16,7 @@
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "fs/lock/opendir.h"
-#include "lib/program.h"
+#include "lib/host/program.h"
 
 #define SECTOR 512u
 #define SMALL_FILE (64u << 10) /* an empty qcow2 image is larger, and need not end on a sector boundary */

@@ -17,7 +17,7 @@
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
-#include "lib/program.h"
+#include "lib/host/program.h"
 
 /* Pauses of 50 ms.  On the VM's own node the kernel locks the file meanwhile, and the guest's writes wait. */
 #define PAUSES_OPEN_HERE 5u

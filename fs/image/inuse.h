@@ -7,7 +7,7 @@
 #define CSV_IMAGE_INUSE_H
 
 #include "fs/request/request.h"
-#include "lib/lock_use.h"
+#include "lib/lock/lock_use.h"
 
 /*
  * Before `file` loses a name; its inode is held EX.  BUSY: a named VM other than the caller's reads or writes it.

@@ -12,7 +12,7 @@
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
-#include "lib/program.h"
+#include "lib/host/program.h"
 
 #define RELEASE_PAUSES 20u /* of 50 ms: the kernel reports QEMU's close some time after QEMU has ended */
 

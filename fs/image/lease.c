@@ -7,7 +7,7 @@
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
-#include "lib/program.h"
+#include "lib/host/program.h"
 
 enum csv_err freq_lease(struct csv_freq *r)
 {

@@ -15,8 +15,8 @@
 #include "fs/lease/lease_move.h"
 #include "fs/lease/vm.h"
 #include "fs/lock/opendir.h"
-#include "lib/bug.h"
-#include "lib/program.h"
+#include "lib/base/bug.h"
+#include "lib/host/program.h"
 
 #define RELEASE_PAUSES 20u /* of 50 ms: the kernel reports a close some time after close(2) has returned */
 

@@ -21,7 +21,7 @@
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
-#include "lib/program.h"
+#include "lib/host/program.h"
 
 /* Pauses of 50 ms. */
 #define PAUSES_RIVAL 20u   /* for a writer that uses the other name, whose RELEASE may be on its way */

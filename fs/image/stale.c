@@ -20,7 +20,7 @@
 #include "fs/lease/lease_move.h"
 #include "fs/lease/vm.h"
 #include "fs/lock/brl.h"
-#include "lib/program.h"
+#include "lib/host/program.h"
 
 /* A QEMU that activates a disk also bars writers, just before it opens the disk for writing. */
 #define BACKING_NS 10000000000ull

@@ -17,8 +17,8 @@
 #include "fs/disk/super.h"
 #include "fs/disk/witness.h"
 #include "fs/journal/shadow.h"
-#include "lib/bug.h"
-#include "lib/clock.h"
+#include "lib/base/bug.h"
+#include "lib/base/clock.h"
 
 /* Blocks of one batch of home writes. */
 #define HOME_BATCH 512u

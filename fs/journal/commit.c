@@ -20,7 +20,7 @@
 
 #include "fs/disk/witness.h"
 #include "fs/journal/shadow.h"
-#include "lib/clock.h"
+#include "lib/base/clock.h"
 
 #define LARGE_BLOCKS 64u
 

@@ -18,7 +18,7 @@
 #include "fs/disk/geometry.h"
 #include "fs/disk/super.h"
 #include "fs/journal/shadow.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 #define HOME_BATCH 256u
 

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "fs/journal/shadow.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
 
 /* The journal must hold nothing: what a dead life left is for recovery to replay first. */
 static enum csv_err open_head(struct csv_journal *j, struct csv_jhead *h, struct csv_why *why)

@@ -17,7 +17,7 @@
 
 #include "fs/disk/buf.h"
 #include "fs/fs.h"
-#include "lib/list.h"
+#include "lib/base/list.h"
 
 struct csv_txn;
 

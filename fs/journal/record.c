@@ -2,8 +2,8 @@
 /* The record of one transaction, as it lies in the journal: built from frozen images, written in the right order. */
 #include "fs/disk/super.h"
 #include "fs/journal/journal_priv.h"
-#include "lib/bug.h"
-#include "lib/crc32c.h"
+#include "lib/base/bug.h"
+#include "lib/base/crc32c.h"
 
 /* Blocks of one write request. */
 #define WRITE_PIECE (CSV_PACE_PIECE / CSV_BLOCK_SIZE)

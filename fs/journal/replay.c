@@ -25,8 +25,8 @@
 #include "fs/disk/geometry.h"
 #include "fs/disk/super.h"
 #include "fs/journal/journal_priv.h"
-#include "lib/bug.h"
-#include "lib/crc32c.h"
+#include "lib/base/bug.h"
+#include "lib/base/crc32c.h"
 
 /* Home blocks handled at once. */
 #define APPLY_BATCH 256u

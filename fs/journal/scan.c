@@ -9,7 +9,7 @@
 
 #include "fs/disk/super.h"
 #include "fs/journal/journal_priv.h"
-#include "lib/crc32c.h"
+#include "lib/base/crc32c.h"
 
 /* Blocks of one request, and of the window: what the search for gaps has in flight at once. A smaller journal: less. */
 #define SCAN_PIECE 256u

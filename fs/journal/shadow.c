@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 static uint64_t owner_of(const struct csv_fs *fs)
 {

@@ -8,8 +8,8 @@
 #define CSV_JOURNAL_SHADOW_H
 
 #include "fs/journal/journal_priv.h"
-#include "lib/shm_pool.h"
-#include "lib/try.h"
+#include "lib/base/try.h"
+#include "lib/shm/shm_pool.h"
 
 /* The key of a page.  Its stamp is the number of the operation.  Its data has the version from before the commit. */
 enum { SHADOW_HOME, SHADOW_TID };

@@ -15,8 +15,8 @@
 #include "fs/disk/geometry.h"
 #include "fs/disk/super.h"
 #include "fs/journal/journal_priv.h"
-#include "lib/bug.h"
-#include "lib/crc32c.h"
+#include "lib/base/bug.h"
+#include "lib/base/crc32c.h"
 
 #define READ_TRIES 8u
 #define READ_PAUSE_MS 20

@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "fs/journal/shadow.h"
-#include "lib/bug.h"
-#include "lib/clock.h"
+#include "lib/base/bug.h"
+#include "lib/base/clock.h"
 
 /* A buffer as it was before this operation first changed it. */
 struct csv_pre {

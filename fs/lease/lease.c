@@ -21,8 +21,8 @@
 
 #include "fs/lease/lease_int.h"
 #include "fs/lock/volume.h"
-#include "lib/clock.h"
-#include "lib/thread.h"
+#include "lib/base/clock.h"
+#include "lib/base/thread.h"
 
 #define RETRY_MS 50
 #define RETRY_LIVING 5	 /* tries for a lease whose holder lives: 250 ms for what is just being given back */

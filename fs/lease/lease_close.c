@@ -13,7 +13,7 @@
 #include "fs/lock/cache.h"
 #include "fs/lock/volume.h"
 #include "fs/meta/op.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 /* ---- times ------------------------------------------------------------------------ */
 

@@ -4,8 +4,8 @@
 #define CSV_LOCK_LEASE_INT_H
 
 #include "fs/lease/lease.h"
-#include "lib/invariant.h"
-#include "lib/shm_rows.h"
+#include "lib/base/invariant.h"
+#include "lib/shm/shm_rows.h"
 
 enum lease_state {
 	LEASE_TAKING, /* owner takes it */

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "fs/lease/lease_int.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
 
 struct lease_lun {
 	struct lease_image *im;

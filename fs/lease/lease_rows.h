@@ -4,7 +4,7 @@
 #define CSV_LEASE_ROWS_H
 
 #include "fs/lease/lease.h"
-#include "lib/state.h"
+#include "lib/shm/state.h"
 
 /* In shared memory a handle's row cannot name its lease, because a crash can come between the changes of the two. */
 #define CSV_LEASE_UNNUMBERED UINT64_MAX

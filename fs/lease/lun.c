@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "fs/meta/xattr.h"
-#include "lib/crc32c.h"
+#include "lib/base/crc32c.h"
 
 enum csv_err csv_claim_read(struct csv_fs *fs, struct csv_iref image, struct csv_claim *claim)
 {

@@ -15,7 +15,7 @@
 #include <stdlib.h>
 
 #include "fs/lease/lease_int.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
 
 #define LOOK_MS 5000u
 

@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/list.h"
-#include "lib/process.h"
-#include "lib/shm_rows.h"
+#include "lib/base/list.h"
+#include "lib/host/process.h"
+#include "lib/shm/shm_rows.h"
 
 #define ROWS_MAX (1u << 22) /* the most processes that Linux can have */
 #define ANCESTORS_MAX 64    /* how far up a registration is looked for */

@@ -4,7 +4,7 @@
 #include <poll.h>
 
 #include "fs/lock/cache_int.h"
-#include "lib/loop.h"
+#include "lib/base/loop.h"
 
 /* How long a thread may take to apply the reply to its LOOKUP. */
 #define REPLY_NS 100000000u

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "fs/lock/brl_int.h"
-#include "lib/log.h"
+#include "lib/base/log.h"
 
 static struct moved *moved_of(struct csv_ranges *r, uint64_t handle)
 {

@@ -2,8 +2,8 @@
 /*
  * Byte-range locks (POSIX, OFD, flock) for fs/fuse, without blocking a thread.
  *
- * Every lock of this node's handles stands in a table here (lib/brl.h).  With lock=local
- * that table decides alone, and who waits does so in a line here (lib/brl_wait.h); else
+ * Every lock of this node's handles stands in a table here (lib/lock/brl.h).  With lock=local
+ * that table decides alone, and who waits does so in a line here (lib/lock/brl_wait.h); else
  * csvlockd decides, also between two processes of this node, the line is there, and the table
  * is an image of what it has granted.
  *
@@ -14,11 +14,11 @@
 #define CSV_LOCK_BRL_H
 
 #include "csv/proto.h"
-#include "lib/brl.h"
-#include "lib/brl_wait.h"
-#include "lib/env.h"
-#include "lib/list.h"
-#include "lib/workq.h"
+#include "lib/base/env.h"
+#include "lib/base/list.h"
+#include "lib/base/workq.h"
+#include "lib/lock/brl.h"
+#include "lib/lock/brl_wait.h"
 
 struct csv_ranges;
 

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "fs/lock/brl_int.h"
-#include "lib/bug.h"
-#include "lib/log.h"
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
 
 /* ---- requests and reports ---- */
 

@@ -11,9 +11,9 @@
 #include <stdlib.h>
 
 #include "fs/lock/brl_int.h"
-#include "lib/log.h"
-#include "lib/shm.h"
-#include "lib/state.h"
+#include "lib/base/log.h"
+#include "lib/shm/shm.h"
+#include "lib/shm/state.h"
 
 #define ENTRIES_MAX (8 * RANGES_MAX) /* twice what stands, and what one move of a handle can add */
 #define SLACK 1024u

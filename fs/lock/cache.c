@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/thread.h"
+#include "lib/base/thread.h"
 
 static struct csv_list *bucket_of(struct csv_locks *c, struct csv_res res)
 {

@@ -6,8 +6,8 @@
 #include "fs/fs.h"
 #include "fs/lock/engine.h"
 #include "fs/lock/hold.h"
-#include "lib/histogram.h"
-#include "lib/workq.h"
+#include "lib/base/histogram.h"
+#include "lib/base/workq.h"
 
 /* How long a just granted lock stays here although others want it, ms. */
 #define CSV_LOCK_MIN_HOLD_MS 10u

@@ -12,8 +12,8 @@
 
 #include "fs/lock/attrs.h"
 #include "fs/lock/cache.h"
-#include "lib/invariant.h"
-#include "lib/shm_rows.h"
+#include "lib/base/invariant.h"
+#include "lib/shm/shm_rows.h"
 
 #define LOCK_BUCKETS 8192u
 /* Idle locks.  Every csvlockd stores those of all nodes, and sends them to a node that joins (docs/LIMITS.md). */

@@ -7,7 +7,7 @@
  */
 #include "fs/lock/cache_int.h"
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 bool csv_lock_can_demote(const struct csv_lock *l, enum csv_mode target)
 {

@@ -7,7 +7,7 @@
 
 #include "fs/lock/cache.h"
 #include "fs/meta/alloc.h"
-#include "lib/log.h"
+#include "lib/base/log.h"
 
 #define TURN_MS 250u		     /* an allocation waits this long for one node before it also asks the next */
 #define BUSY_MEMORY_NS 1000000000ull /* a busy group is not probed again for this time */

@@ -33,9 +33,9 @@
 
 #include "csv/lock.h"
 #include "fs/fs.h"
-#include "lib/list.h"
-#include "lib/thread.h"
-#include "lib/workq.h"
+#include "lib/base/list.h"
+#include "lib/base/thread.h"
+#include "lib/base/workq.h"
 
 #define CSV_OP_HOLDS_MAX 160u
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "fs/lock/run.h"
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 
 #define CANCEL_NS 10000000u /* between two tries to cancel an operation that is just being run */
 

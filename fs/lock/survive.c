@@ -4,7 +4,7 @@
 #include <stdatomic.h>
 
 #include "fs/lock/cache_int.h"
-#include "lib/shm.h"
+#include "lib/shm/shm.h"
 
 #define ROWS_MAX (1u << 24)
 

@@ -10,7 +10,7 @@
 #define CSV_LOCK_SURVIVE_H
 
 #include "fs/lock/cache.h"
-#include "lib/state.h"
+#include "lib/shm/state.h"
 
 /* For a reload.  If no lock is in use or on its way, none changes its mode until resume, and pause returns true. */
 bool csv_locks_pause(struct csv_locks *c);

@@ -6,7 +6,7 @@
 #include "fs/disk/buf_priv.h"
 #include "fs/disk/super.h"
 #include "fs/meta/alloc_priv.h"
-#include "lib/log.h"
+#include "lib/base/log.h"
 
 /* Group headers read at once. */
 #define SCAN_BATCH 256u

@@ -13,7 +13,7 @@
 #include "fs/disk/buf_priv.h"
 #include "fs/disk/super.h"
 #include "fs/meta/alloc_priv.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 /*
  * A version above what is there: a chunk that was given back while the volume was not mounted may be one again.  What

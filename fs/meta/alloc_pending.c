@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "fs/meta/alloc_priv.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 /* What one operation has freed; goes when its fate is known. */
 struct freed {

@@ -23,7 +23,7 @@
 #include "fs/disk/geometry.h"
 #include "fs/meta/alloc.h"
 #include "fs/meta/discard.h"
-#include "lib/workq.h"
+#include "lib/base/workq.h"
 
 #define CSV_BITMAP_BYTES (CSV_BITS_PER_BLOCK / 8)
 

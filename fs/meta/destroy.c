@@ -11,7 +11,7 @@
 #include "fs/data/map.h"
 #include "fs/meta/lease.h"
 #include "fs/meta/op.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 #define NODES_PER_STEP 8u /* 3 blocks each to free, within the default credits */
 

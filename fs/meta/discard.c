@@ -15,10 +15,10 @@
 #include <time.h>
 
 #include "fs/meta/alloc_priv.h"
-#include "lib/bug.h"
-#include "lib/clock.h"
-#include "lib/shm.h"
-#include "lib/thread.h"
+#include "lib/base/bug.h"
+#include "lib/base/clock.h"
+#include "lib/base/thread.h"
+#include "lib/shm/shm.h"
 
 #define AT_ONCE 4u
 #define PACED_MAX 1024u	      /* batches; a longer backlog is worked off without rests */

@@ -10,7 +10,7 @@
 #define CSV_META_DISCARD_H
 
 #include "fs/fs.h"
-#include "lib/list.h"
+#include "lib/base/list.h"
 
 /* Shorter runs are left for csv_trim_start(), which meets them when their neighbours are free, too: 64 KiB. */
 #define CSV_DISCARD_MIN 16u

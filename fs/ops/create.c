@@ -6,7 +6,7 @@
 #include "fs/image/steps.h"
 #include "fs/ops/bodies.h"
 #include "fs/request/once.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 /* Whether the caller's open of this file takes no look of the kernel: a plain file, his own, whose mode lets him. */
 static bool opens_at_once(const struct csv_freq *r)

@@ -11,7 +11,7 @@
 #include "fs/ops/bodies.h"
 #include "fs/request/caller.h"
 #include "fs/request/once.h"
-#include "lib/view_name.h"
+#include "lib/vm/view_name.h"
 
 #define CANDIDATES_MAX 8u /* blocks whose locks a create holds, because one of them may become its inode */
 #define CREATE_BLOCKS 4u  /* metadata blocks that are enough for nearly every create */

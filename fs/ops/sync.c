@@ -2,7 +2,7 @@
 /* A sync of the whole volume: first the times of open files and the tables of views, then a commit and a flush. */
 #include "fs/ops/bodies.h"
 #include "fs/view/view.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 static void synced(struct csv_data_req *req, enum csv_err err)
 {

@@ -10,7 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "lib/loop.h"
+#include "lib/base/loop.h"
 
 #define TRIES 100
 #define PAUSE_NS 1000000l

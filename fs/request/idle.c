@@ -12,8 +12,8 @@
 #include <time.h>
 
 #include "fs/request/idle.h"
-#include "lib/log.h"
-#include "lib/thread.h"
+#include "lib/base/log.h"
+#include "lib/base/thread.h"
 
 #define MS 1000000ull
 #define QUIET_MS 50u /* leaves the LUN 150 ms, if the volume is to be durable after 200 */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "fs/request/once.h"
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 enum csv_err once_end(struct csv_freq *r, enum csv_err err)
 {

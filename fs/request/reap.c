@@ -9,8 +9,8 @@
 #include <stdlib.h>
 
 #include "fs/request/steps.h"
-#include "lib/bug.h"
-#include "lib/log.h"
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
 
 #define IN_USE_PAUSES 100u /* of 50 ms */
 #define LEASE_TURN_MS 1000u

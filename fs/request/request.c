@@ -13,7 +13,7 @@
 #include "fs/request/caller.h"
 #include "fs/request/idle.h"
 #include "fs/request/view_ops.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 #define ROUNDS_MAX 96u /* runs again for ctx.need_ino: each adds an inode, all are among the op's holds */
 

@@ -25,8 +25,8 @@
 #include "fs/meta/discard.h"
 #include "fs/meta/namei.h"
 #include "fs/mount.h"
-#include "lib/log.h"
-#include "lib/try.h"
+#include "lib/base/log.h"
+#include "lib/base/try.h"
 
 struct csv_freq;
 typedef enum csv_err (*freq_body)(struct csv_freq *r);

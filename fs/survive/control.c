@@ -13,8 +13,8 @@
 #include "fs/fuse/rx.h"
 #include "fs/fuse/sync.h"
 #include "fs/survive/parts.h"
-#include "lib/bug.h"
-#include "lib/reload.h"
+#include "lib/base/bug.h"
+#include "lib/client/reload.h"
 
 #define RETRY_US 10000
 #define CHECKS 100u /* one every RETRY_US */

@@ -23,8 +23,8 @@
 #include "fs/fuse/sync.h"
 #include "fs/lock/kernel.h"
 #include "fs/survive/keeper.h"
-#include "lib/bug.h"
-#include "lib/reload.h"
+#include "lib/base/bug.h"
+#include "lib/client/reload.h"
 
 #define PATH_PAUSE_MS 500
 

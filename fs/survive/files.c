@@ -17,9 +17,9 @@
 #include "fs/lock/survive.h"
 #include "fs/survive/parts.h"
 #include "fs/view/view_int.h"
-#include "lib/bug.h"
-#include "lib/lock_use.h"
-#include "lib/shm_rows.h"
+#include "lib/base/bug.h"
+#include "lib/lock/lock_use.h"
+#include "lib/shm/shm_rows.h"
 
 #define PINS_MAX 4u
 

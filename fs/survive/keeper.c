@@ -19,8 +19,8 @@
 #include <unistd.h>
 
 #include "csv/timeouts.h"
-#include "lib/bug.h"
-#include "lib/shm.h"
+#include "lib/base/bug.h"
+#include "lib/shm/shm.h"
 
 #define IN_A_ROW_MAX 10u
 #define DYING_TICK_MS 500

@@ -17,9 +17,9 @@
 #include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/survive/keeper.h"
-#include "lib/bug.h"
-#include "lib/shm.h"
-#include "lib/shm_rows.h"
+#include "lib/base/bug.h"
+#include "lib/shm/shm.h"
+#include "lib/shm/shm_rows.h"
 
 #define RELOAD_MS 8000u
 #define RETRY_MS 1000

@@ -13,7 +13,7 @@
 #include "fs/fuse/wire.h"
 #include "fs/opts.h"
 #include "fs/survive/parts.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 #define ROW struct reload_head
 CSV_TABLE(head, CSV_COLUMN(fd), CSV_COLUMN(lun), CSV_COLUMN(run_dir), CSV_COLUMN(log), CSV_COLUMN(device),

@@ -9,8 +9,8 @@
 #include "fs/fuse/locks.h"
 #include "fs/image/image.h"
 #include "fs/survive/reload.h"
-#include "lib/log.h"
-#include "lib/state.h"
+#include "lib/base/log.h"
+#include "lib/shm/state.h"
 
 #define RELOAD_VARIABLE "CSV_RELOAD"	 /* "ROLE FD PID": who this process is, its state, and the old program's keeper */
 #define RELOAD_WHY_VARIABLE "CSV_RELOAD_WHY" /* for RELOAD_FALLBACK: why the new program gave up */
@@ -34,7 +34,7 @@ enum reload_fd {
 	RELOAD_FD_OLD_PROGRAM,
 	RELOAD_FD_PROCESS, /* for a keeper: a pidfd of its csvfs */
 	RELOAD_FD_TOKEN,   /* an eventfd that can be read once; until then the old program's state is true (R2) */
-	RELOAD_FD_MEMORY,  /* for a keeper: lib/shm.h */
+	RELOAD_FD_MEMORY,  /* for a keeper: lib/shm/shm.h */
 	RELOAD_FDS
 };
 

@@ -28,7 +28,7 @@
 #include "fs/lock/survive.h"
 #include "fs/lock/volume.h"
 #include "fs/survive/keeper.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 #define REST_NS 2000000000u /* for steps 1 to 4 */
 #define LOOK_US 200

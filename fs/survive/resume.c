@@ -26,8 +26,8 @@
 #include "fs/lock/survive.h"
 #include "fs/lock/volume.h"
 #include "fs/survive/keeper.h"
-#include "lib/bug.h"
-#include "lib/reload.h"
+#include "lib/base/bug.h"
+#include "lib/client/reload.h"
 
 static enum reload_role role;
 static int state_fd;

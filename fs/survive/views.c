@@ -4,7 +4,7 @@
 
 #include "fs/survive/parts.h"
 #include "fs/view/view_int.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 static struct csv_view *view_at(struct csv_list *pos)
 {

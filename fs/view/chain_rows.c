@@ -9,7 +9,7 @@
 
 #include "fs/lock/survive.h"
 #include "fs/view/view_int.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 /* One file of a chain. */
 struct view_layer {

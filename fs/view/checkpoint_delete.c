@@ -10,7 +10,7 @@
  */
 #include "fs/meta/xattr.h"
 #include "fs/view/checkpoint.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 
 #define RELEASE_PAUSES 20u /* of 50 ms: the kernel reports a close some time after close(2) has returned */
 

@@ -20,8 +20,8 @@
 #include "fs/lock/brl.h"
 #include "fs/lock/volume.h"
 #include "fs/view/checkpoint.h"
-#include "lib/bug.h"
-#include "lib/lock_use.h"
+#include "lib/base/bug.h"
+#include "lib/lock/lock_use.h"
 
 static void run_step(struct csv_work *work)
 {

@@ -10,7 +10,7 @@
 #include "fs/lease/lease.h"
 #include "fs/lock/cache.h"
 #include "fs/view/view_int.h"
-#include "lib/lock_use.h"
+#include "lib/lock/lock_use.h"
 
 #define PIECE (1u << 20)
 #define RELEASE_PAUSES 20u /* of 50 ms: the kernel reports a writer's close some time after close(2) has returned */

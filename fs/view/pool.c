@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "lib/thread.h"
+#include "lib/base/thread.h"
 
 #define IDLE_SECONDS 10
 

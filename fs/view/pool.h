@@ -6,7 +6,7 @@
 #ifndef CSV_VIEW_POOL_H
 #define CSV_VIEW_POOL_H
 
-#include "lib/workq.h"
+#include "lib/base/workq.h"
 
 struct view_pool;
 struct view_pool *view_pool_new(void);

@@ -7,8 +7,8 @@
 
 #include "fs/lease/lease.h"
 #include "fs/view/view_int.h"
-#include "lib/bug.h"
-#include "lib/shm_pool.h"
+#include "lib/base/bug.h"
+#include "lib/shm/shm_pool.h"
 
 #define PAGES_MAX (1u << 18) /* a view has about 1024 at most */
 

@@ -10,7 +10,7 @@
 #define CSV_VIEW_H
 
 #include "fs/request/request.h"
-#include "lib/view_name.h"
+#include "lib/vm/view_name.h"
 
 /* ---- names (node.c) ---- */
 

@@ -6,9 +6,9 @@
 #include "fs/image/steps.h"
 #include "fs/view/pool.h"
 #include "fs/view/view.h"
-#include "lib/omap.h"
-#include "lib/shm_rows.h"
-#include "lib/thread.h"
+#include "lib/base/omap.h"
+#include "lib/base/thread.h"
+#include "lib/shm/shm_rows.h"
 #include "lib/vhd/vhd.h"
 
 /* A reader that races with a writer of another node can find half of a change.  It then reads the headers again. */

@@ -85,7 +85,7 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(68, NODE_FENCE, "A -> L: node.nodeid: its slots go out; DONE when none is left unfenced or unreplayed") \
 	X(69, NODE_FACTS, "A -> L: node.nodeid: what would a VM find there?") \
 	X(70, FACT, "L -> A: text: a line \"key value\" of it") \
-	X(79, COUNTERS, "A -> L / L -> A, with `last`: raw is a struct csv_stats_node (lib/stats.h)") \
+	X(79, COUNTERS, "A -> L / L -> A, with `last`: raw is a struct csv_stats_node (lib/client/stats.h)") \
 	/* handoff: a bundle is told by one HO_FILE a file, then the record that counts them */ \
 	X(80, HO_REQUEST, "A -> L: ho.verb (prepare, commit, ...); answered by HO_ITEM when it is decided") \
 	X(81, HO_FILE, "A -> L, L -> F, F -> L, L -> A: ho_file.* of the record that follows (L -> A: that went before)") \
@@ -203,7 +203,7 @@ struct csv_msg_brl {
 	uint64_t start, end;        /* bytes, end included; UINT64_MAX: to the end */
 	uint32_t pid;
 	uint32_t nodeid;            /* BRL_RESULT: whose */
-	uint32_t space;             /* enum csv_brl_space (lib/brl.h) */
+	uint32_t space;             /* enum csv_brl_space (lib/lock/brl.h) */
 	uint32_t declare;           /* BRL_SET after REATTACH: 1: I have this; it is not answered */
 	uint32_t wait;              /* BRL_SET: enum csv_brl_waiting */
 	uint32_t reserved;
@@ -341,7 +341,7 @@ struct csv_msg_volume {
 	char version[CSV_VERSION_SIZE]; /* of the csvfs that answers; empty: not known */
 };
 enum csv_route { CSV_ROUTE_NONE, CSV_ROUTE_DIRECT, CSV_ROUTE_REDIRECTED, CSV_ROUTE_LOST, CSV_ROUTE_RESTARTING };
-/* A mount's path to its LUN, and its relay (lib/relay.h). */
+/* A mount's path to its LUN, and its relay (lib/net/relay.h). */
 struct csv_msg_path {
 	uint8_t uuid[16];           /* L -> F */
 	uint32_t nodeid;            /* L -> F */

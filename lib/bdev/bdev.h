@@ -22,7 +22,7 @@
 #include <sys/uio.h>
 
 #include "csv/err.h"
-#include "lib/relay.h"
+#include "lib/net/relay.h"
 
 struct csv_bdev;
 struct csv_io;

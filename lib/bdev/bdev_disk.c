@@ -5,9 +5,9 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "lib/base/thread.h"
 #include "lib/bdev/disk_impl.h"
 #include "lib/scsi/pr.h"
-#include "lib/thread.h"
 
 /* ---- on the paths; pr_lock held ---------------------------------------------------------------- */
 

@@ -10,10 +10,10 @@
 #ifndef CSV_LIB_BDEV_FILE_H
 #define CSV_LIB_BDEV_FILE_H
 
+#include "lib/base/list.h"
+#include "lib/base/loop.h"
+#include "lib/base/workq.h"
 #include "lib/bdev/bdev_impl.h"
-#include "lib/list.h"
-#include "lib/loop.h"
-#include "lib/workq.h"
 
 #define FILE_PIECE_VECS 16
 

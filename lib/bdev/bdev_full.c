@@ -2,8 +2,8 @@
 /* Waiting for space at the array: patient requests are sent again, less and less often. */
 #include <time.h>
 
+#include "lib/base/clock.h"
 #include "lib/bdev/bdev_impl.h"
-#include "lib/clock.h"
 
 #define BACKOFF_MIN_MS 50u
 #define BACKOFF_MAX_MS 2000u

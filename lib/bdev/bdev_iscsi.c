@@ -6,10 +6,10 @@
 #include <unistd.h>
 
 #include "csv/limits.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "lib/bdev/iscsi_impl.h"
 #include "lib/scsi/pr.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
 
 #define OPEN_PAUSE_MS 500ull
 

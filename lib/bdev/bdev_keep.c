@@ -2,8 +2,8 @@
 /* The device that keeps unflushed writes: open, close, and the operations that are only passed on. */
 #include <stdlib.h>
 
+#include "lib/base/thread.h"
 #include "lib/bdev/keep_impl.h"
-#include "lib/thread.h"
 
 static struct csv_bdev *below_of(struct csv_bdev *dev)
 {

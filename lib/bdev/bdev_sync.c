@@ -3,10 +3,10 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "lib/base/list.h"
+#include "lib/base/loop.h"
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/iov.h"
-#include "lib/list.h"
-#include "lib/loop.h"
 
 struct csv_bdev_batch {
 	struct csv_bdev *dev;

@@ -22,11 +22,11 @@
 #include <pthread.h>
 #include <sys/types.h>
 
+#include "lib/base/clock.h"
+#include "lib/base/list.h"
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/guard.h"
 #include "lib/bdev/trail.h"
-#include "lib/clock.h"
-#include "lib/list.h"
 #include "lib/scsi/scsi.h"
 
 #define DISK_PATHS 32

@@ -16,8 +16,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "lib/base/clock.h"
 #include "lib/bdev/disk_impl.h"
-#include "lib/clock.h"
 
 static bool gate_open(const struct disk_dev *d)
 {

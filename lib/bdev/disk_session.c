@@ -10,9 +10,9 @@
 
 #include "lib/bdev/disk_session.h"
 #include "lib/bdev/iscsi_impl.h"
-#include "lib/mount_table.h"
-#include "lib/number.h"
-#include "lib/rundir.h"
+#include "lib/host/mount_table.h"
+#include "lib/host/rundir.h"
+#include "lib/text/number.h"
 
 #define SESSION "/sys/class/iscsi_session/session%u/%s"
 #define CONNECTION "/sys/class/iscsi_connection/connection%u:0/%s"

@@ -5,7 +5,7 @@
 
 #include <sys/types.h>
 
-#include "lib/relay.h"
+#include "lib/net/relay.h"
 
 #define DISK_SESSIONS CSV_RELAY_PORTALS
 

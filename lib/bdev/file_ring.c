@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * File engine on io_uring: any thread submits under a lock, one thread reaps.  The leader of a run-to-completion loop
- * (lib/loop.h) uses that loop's ring instead, and completes its requests itself.
+ * (lib/base/loop.h) uses that loop's ring instead, and completes its requests itself.
  *
  * At most RING_DEPTH pieces are in the ring, so that neither queue of it can
  * overflow; more requests wait in a list.  No registered buffers: they count
@@ -13,8 +13,8 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "lib/base/thread.h"
 #include "lib/bdev/bdev_file.h"
-#include "lib/thread.h"
 
 #define RING_DEPTH 128
 

@@ -27,9 +27,9 @@
 
 #include "csv/limits.h"
 #include "csv/timeouts.h"
+#include "lib/base/bug.h"
+#include "lib/base/invariant.h"
 #include "lib/bdev/trail.h"
-#include "lib/bug.h"
-#include "lib/invariant.h"
 
 #define TICK_MS 1000
 

@@ -97,7 +97,9 @@ unsigned csv_guard_conflict_pause(unsigned checks);
 bool csv_guard_refused_too_long(unsigned checks, uint64_t conflict_ms, uint64_t now, unsigned timeout_ms);
 /* True if the state is final; requests then get *err.  The caller holds `lock`, or is the only thread that sets the state. */
 bool csv_guard_dead(const struct csv_guard *g, enum csv_err *err);
-/* The invariant checker (lib/invariant.h) for a guard whose previous state was `before`.  The caller holds `lock`. */
+/*
+ * The invariant checker (lib/base/invariant.h) for a guard whose previous state was `before`.  The caller holds `lock`.
+ */
 const char *csv_guard_violation(const struct csv_guard *g, enum csv_path_state before);
 
 /* ---- The caller of these does not hold `lock`. ---- */

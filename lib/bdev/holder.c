@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "lib/bdev/bdev_impl.h"
-#include "lib/mount_table.h"
+#include "lib/host/mount_table.h"
 
 static void process_name(const char *pid, char *buf, size_t size)
 {

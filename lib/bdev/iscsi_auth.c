@@ -6,8 +6,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/crc32c.h"
-#include "lib/textfile.h"
+#include "lib/base/crc32c.h"
+#include "lib/text/textfile.h"
 #include "lib/bdev/iscsi_impl.h"
 
 /* The first word of a file, bare or after "InitiatorName=" as open-iscsi writes it.  Comments and other keys are

@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "lib/bdev/iscsi_impl.h"
-#include "lib/textfile.h"
+#include "lib/text/textfile.h"
 
 #define DIRECTORY "/etc/csvfs/chap"
 #define FORM "write two lines into it, user = USER and secret = SECRET, and set mode 0600"

@@ -12,8 +12,8 @@
 #include <stdio.h>
 
 #include "csv/timeouts.h"
+#include "lib/base/bug.h"
 #include "lib/bdev/iscsi_impl.h"
-#include "lib/bug.h"
 #include "lib/scsi/pr.h"
 
 #define DRAIN_MS 2000 /* for the answers of a portal that is being left */

@@ -30,11 +30,11 @@
 #include <iscsi/scsi-lowlevel.h>
 #include <pthread.h>
 
+#include "lib/base/clock.h"
+#include "lib/base/list.h"
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/guard.h"
 #include "lib/bdev/trail.h"
-#include "lib/clock.h"
-#include "lib/list.h"
 #include "lib/scsi/scsi.h"
 
 #define ISCSI_PORTALS 4

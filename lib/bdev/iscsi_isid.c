@@ -11,9 +11,9 @@
  */
 #include <string.h>
 
+#include "lib/base/crc32c.h"
+#include "lib/base/env.h"
 #include "lib/bdev/iscsi_impl.h"
-#include "lib/crc32c.h"
-#include "lib/env.h"
 
 /* RFC 7143 11.12.5: a byte for the type, 24 bits, and a qualifier of 16. */
 #define TYPE_RANDOM (0x80ull << 40)

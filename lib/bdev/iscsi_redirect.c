@@ -13,8 +13,8 @@
 #include <string.h>
 
 #include "csv/limits.h"
+#include "lib/base/thread.h"
 #include "lib/bdev/iscsi_impl.h"
-#include "lib/thread.h"
 
 #define ASK_MS 500    /* how long the owner's answer about relays is trusted */
 #define PROBE_MS 1000 /* between two tests of the direct path */

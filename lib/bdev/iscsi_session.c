@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/clock.h"
+#include "lib/base/clock.h"
 #include "lib/bdev/iscsi_impl.h"
 
 #define CLAIM_TRIES 3u

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "lib/bdev/iscsi_impl.h"
-#include "lib/number.h"
+#include "lib/text/number.h"
 
 #define FORM "give iscsi://host[:port][,host2]/IQN/LUN[?chap=NAME]"
 

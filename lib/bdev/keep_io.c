@@ -24,9 +24,9 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#include "lib/clock.h"
+#include "lib/base/clock.h"
 #include "lib/bdev/keep_impl.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
 
 #define TICK_NS 1000000000ull
 #define SHRINK_TICKS 30u /* guests write in bursts, and each fresh page costs a page fault */

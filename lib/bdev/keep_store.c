@@ -6,10 +6,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
 #include "lib/bdev/iov.h"
-#include "lib/bug.h"
-#include "lib/log.h"
-#include "lib/shm.h"
+#include "lib/shm/shm.h"
 
 #define SECTOR 512u
 #define ALIGNMENT 65536u /* the largest page size */

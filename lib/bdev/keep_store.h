@@ -9,8 +9,8 @@
 #ifndef CSV_LIB_KEEP_STORE_H
 #define CSV_LIB_KEEP_STORE_H
 
+#include "lib/base/list.h"
 #include "lib/bdev/bdev.h"
-#include "lib/list.h"
 
 #define KEEP_PAGE 4096u
 

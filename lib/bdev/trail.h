@@ -7,7 +7,7 @@
 #define CSV_LIB_BDEV_TRAIL_H
 
 #include "lib/bdev/guard.h"
-#include "lib/shm.h"
+#include "lib/shm/shm.h"
 
 struct csv_bdev_trail {
 	_Atomic bool relayed; /* a session through a relay may have writes, or a registration */

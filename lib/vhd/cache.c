@@ -5,8 +5,8 @@
  */
 #include <stdlib.h>
 
-#include "lib/bug.h"
-#include "lib/log.h"
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
 #include "lib/vhd/impl.h"
 
 #define BUCKET_BITS 13

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lib/vhd/impl.h"
 
 #define PIECE (256 * KIB)

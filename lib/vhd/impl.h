@@ -17,8 +17,8 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "lib/list.h"
-#include "lib/try.h"
+#include "lib/base/list.h"
+#include "lib/base/try.h"
 #include "lib/vhd/bytes.h"
 
 #define VHD_SECTOR 512u

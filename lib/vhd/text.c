@@ -7,7 +7,7 @@
 #include <strings.h>
 #include <wctype.h>
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "lib/vhd/bytes.h"
 
 #define NOT_UTF8 UINT32_MAX

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Writes the structures of a VHD.  It has no log, so each change takes effect with the write of one sector. */
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "lib/vhd/vhd1.h"
 
 #define VHD1_EPOCH 946684800 /* 2000-01-01 00:00:00 UTC in Unix time */

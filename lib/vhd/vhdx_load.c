@@ -2,7 +2,7 @@
 /* Reads the headers and the region table of a VHDX (MS-VHDX 2.2). */
 #include <stdlib.h>
 
-#include "lib/crc32c.h"
+#include "lib/base/crc32c.h"
 #include "lib/vhd/vhdx.h"
 
 const struct csv_vhd_id vhdx_table_region = { { 0x2d, 0xc2, 0x77, 0x66, 0xf6, 0x23, 0x42, 0x00, 0x9d, 0x64, 0x11, 0x5e,

@@ -8,7 +8,7 @@
  */
 #include <stdlib.h>
 
-#include "lib/crc32c.h"
+#include "lib/base/crc32c.h"
 #include "lib/vhd/vhdx.h"
 
 enum {

@@ -3,7 +3,7 @@
 #ifndef CSV_LOCKD_CORE_H
 #define CSV_LOCKD_CORE_H
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 #include "lockd/core/handoff.h"
 #include "lockd/core/machine.h"
 #include "lockd/core/msg.h"

@@ -21,7 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
 /* Entries in one DECLARE or DECLARE_BRL, so that a message stays well below CSV_MACHINE_SEND_MAX. */

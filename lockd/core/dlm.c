@@ -16,7 +16,7 @@
  */
 #include <string.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
 /* ---- which engine ---- */

@@ -27,7 +27,7 @@
  */
 #include <string.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
 unsigned csv_evict_limit(const struct csv_machine *m)

@@ -2,7 +2,7 @@
 /* Looking into the machine: for status, lists and tests. Changes nothing. */
 #include <string.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
 bool csv_machine_formed(const struct csv_machine *m)

@@ -19,7 +19,7 @@
 #include <stdint.h>
 
 #include "csv/proto.h"
-#include "lib/brl.h"
+#include "lib/lock/brl.h"
 
 struct csv_machine;
 

@@ -18,7 +18,7 @@
  */
 #include <string.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
 static void slot_reset(struct csv_slot *s)

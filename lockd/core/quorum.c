@@ -18,7 +18,7 @@
  */
 #include <string.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
 /* False only in tests, for a machine that stands in for a csvlockd of version 8. */

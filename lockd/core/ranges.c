@@ -21,7 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
 /* The `seq` of a declared range that waits for the thaw.  No request has it, and it gets no answer. */

@@ -29,7 +29,7 @@
  */
 #include <string.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
 static bool any_step(const struct csv_space *sp, enum csv_step step)

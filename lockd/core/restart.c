@@ -18,7 +18,7 @@
  */
 #include <stdlib.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
 static bool knows_locks(const struct csv_local *c)

@@ -14,7 +14,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
 /* No request of a csvfs has such a number, so the successor ignores the answers. */

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/bug.h"
-#include "lib/log.h"
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
 #include "lockd/core/state.h"
 
 #define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))

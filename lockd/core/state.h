@@ -10,10 +10,10 @@
 #include <stdint.h>
 
 #include "csv/proto.h"
-#include "lib/brl.h"
-#include "lib/brl_wait.h"
-#include "lib/list.h"
-#include "lib/omap.h"
+#include "lib/base/list.h"
+#include "lib/base/omap.h"
+#include "lib/lock/brl.h"
+#include "lib/lock/brl_wait.h"
 #include "lockd/core/machine.h"
 #include "lockd/core/wire.h"
 #include "migrate/core/table.h"

@@ -26,7 +26,7 @@
  */
 #include <string.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
 int csv_view_index(const struct csv_machine *m, uint32_t nodeid)

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 #include "lockd/core/wire.h"
 
 void csv_wbuf_free(struct csv_wbuf *w)

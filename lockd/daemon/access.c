@@ -15,8 +15,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/peer.h"
-#include "lib/stats.h"
+#include "lib/client/stats.h"
+#include "lib/host/peer.h"
 #include "lockd/daemon/daemon.h"
 
 enum csv_err csv_access_group(struct csv_daemon_conf *conf, const char *name, struct csv_why *why)

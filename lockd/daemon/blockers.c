@@ -8,8 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/clock.h"
-#include "lib/crc32c.h"
+#include "lib/base/clock.h"
+#include "lib/base/crc32c.h"
 #include "lockd/daemon/paths.h"
 
 typedef void blocker_fn(struct csv_peer *to, uint64_t seq, const struct csv_msg_wait *w);

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/config.h"
-#include "lib/rundir.h"
+#include "lib/host/config.h"
+#include "lib/host/rundir.h"
 #include "lockd/daemon/daemon.h"
 
 #define STATUS_DEFAULT_MS 2000

@@ -41,9 +41,9 @@
 
 #include "csv/proto.h"
 #include "csv/timeouts.h"
-#include "lib/clock.h"
-#include "lib/list.h"
-#include "lib/log.h"
+#include "lib/base/clock.h"
+#include "lib/base/list.h"
+#include "lib/base/log.h"
 #include "lockd/core/machine.h"
 #include "migrate/core/wire.h"
 
@@ -136,7 +136,7 @@ enum csv_access {
 enum csv_err csv_access_group(struct csv_daemon_conf *conf, const char *name, struct csv_why *why);
 /* Owner and mode of the socket. */
 enum csv_err csv_access_socket(const struct csv_daemon_conf *conf, const char *path);
-/* Gives the group the same access to the statistics of the mounts (lib/stats.h). A failure is logged. */
+/* Gives the group the same access to the statistics of the mounts (lib/client/stats.h). A failure is logged. */
 void csv_access_stats(const struct csv_daemon_conf *conf);
 /* What the process at the other end of a connection may do; its credentials in *cred. */
 enum csv_access csv_access_of(const struct csv_daemon_conf *conf, int s, struct ucred *cred);

@@ -18,8 +18,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "lib/host.h"
-#include "lib/program.h"
+#include "lib/host/host.h"
+#include "lib/host/program.h"
 #include "lockd/daemon/dlm.h"
 #include "lockd/engine/dlm_table.h"
 

@@ -12,7 +12,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "lib/program.h"
+#include "lib/host/program.h"
 #include "lockd/daemon/dlm.h"
 #include "lockd/daemon/helper.h"
 #include "lockd/engine/dlm_wire.h"

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/host.h"
+#include "lib/host/host.h"
 #include "lockd/daemon/corosync.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/dlm.h"

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/replace.h"
+#include "lib/host/replace.h"
 
 #define MAGIC_LINE "csvfs expelled 1 "
 #define LINE_MAX_BYTES (CSV_CLUSTER_MAX + 64)

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "lockd/daemon/corosync.h"
 
 #define NODE_PREFIX "nodelist.node."

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "csv/types.h"
-#include "lib/clock.h"
+#include "lib/base/clock.h"
 #include "lockd/vm/facts.h"
 
 /* The body of a message.  A later version may append to it. */

@@ -7,8 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/bug.h"
-#include "lib/reload.h"
+#include "lib/base/bug.h"
+#include "lib/client/reload.h"
 
 #define VARIABLE                                                                                                       \
 	"CSV_RELOAD" /* "CLIENT OLD_PROGRAM": two descriptors; the second is -1 if the new program has failed */

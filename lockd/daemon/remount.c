@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * A csvfs that dies leaves a dead mount (ENOTCONN for everybody) and its file (lib/mountfile.h).  Its end is seen by a
- * pidfd; then, after 1, 2, 4 ... 60 s, a child takes the dead mount away and becomes csvfs with the same arguments,
- * until one of them works or the file is gone: csvadm umount gives the mount up.  A csvlockd that starts looks at all
- * files.
+ * A csvfs that dies leaves a dead mount (ENOTCONN for everybody) and its file (lib/host/mountfile.h).  Its end is seen
+ * by a pidfd; then, after 1, 2, 4 ... 60 s, a child takes the dead mount away and becomes csvfs with the same
+ * arguments, until one of them works or the file is gone: csvadm umount gives the mount up.  A csvlockd that starts
+ * looks at all files.
  *
  * The child, because nothing here may touch the mount or the LUN (L5).  The old slot is recovered as any other: the
  * connection's end has said that it is out.
@@ -22,11 +22,11 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "lib/clock.h"
-#include "lib/ha_marks.h"
-#include "lib/host.h"
-#include "lib/mountfile.h"
-#include "lib/program.h"
+#include "lib/base/clock.h"
+#include "lib/host/host.h"
+#include "lib/host/mountfile.h"
+#include "lib/host/program.h"
+#include "lib/vm/ha_marks.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/helper.h"
 

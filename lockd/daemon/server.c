@@ -11,7 +11,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "lib/proto.h"
+#include "lib/client/proto.h"
 #include "lockd/daemon/corosync.h"
 #include "lockd/daemon/dlm.h"
 #include "lockd/daemon/paths.h"

@@ -13,8 +13,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/client.h"
-#include "lib/reload.h"
+#include "lib/client/client.h"
+#include "lib/client/reload.h"
 #include "lockd/daemon/corosync.h"
 #include "lockd/daemon/reload.h"
 

@@ -12,7 +12,7 @@
 #include <signal.h>
 #include <string.h>
 
-#include "lib/process.h"
+#include "lib/host/process.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
 

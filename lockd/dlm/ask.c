@@ -3,7 +3,7 @@
 
 #include <stddef.h>
 
-#include "lib/client.h"
+#include "lib/client/client.h"
 
 static enum csv_err connect_lockd(int open_ms, struct csv_client **cl, struct csv_why *why)
 {

@@ -12,7 +12,7 @@
 #include <syslog.h>
 #include <unistd.h>
 
-#include "lib/version.h"
+#include "lib/base/version.h"
 #include "lockd/dlm/ask.h"
 #include "lockd/dlm/params.h"
 

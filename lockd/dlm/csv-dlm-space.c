@@ -19,8 +19,8 @@
 #include <unistd.h>
 
 #include "csv/timeouts.h"
-#include "lib/number.h"
-#include "lib/version.h"
+#include "lib/base/version.h"
+#include "lib/text/number.h"
 #include "lockd/dlm/check.h"
 #include "lockd/dlm/release.h"
 #include "lockd/dlm/space.h"

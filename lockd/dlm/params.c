@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/number.h"
+#include "lib/text/number.h"
 
 static enum csv_fence_action action_of(const char *name)
 {

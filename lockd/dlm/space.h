@@ -8,8 +8,8 @@
 
 #include <stdbool.h>
 
-#include "lib/list.h"
-#include "lib/omap.h"
+#include "lib/base/list.h"
+#include "lib/base/omap.h"
 #include "lockd/dlm/device.h"
 #include "lockd/dlm/flight.h"
 #include "lockd/engine/dlm_wire.h"

@@ -14,8 +14,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/process.h"
-#include "lib/rundir.h"
+#include "lib/host/process.h"
+#include "lib/host/rundir.h"
 
 #define RETRY_MS 50
 

@@ -14,7 +14,7 @@
  */
 #include <string.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
 static struct csv_lkb *lkb_at(struct csv_list *pos)

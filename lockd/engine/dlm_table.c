@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/log.h"
-#include "lib/omap.h"
+#include "lib/base/log.h"
+#include "lib/base/omap.h"
 
 enum lock_state {
 	LS_NONE,     /* the DLM knows nothing of it */

@@ -17,9 +17,9 @@
 #include <unistd.h>
 
 #include "csv/ioctl.h"
-#include "lib/clock.h"
-#include "lib/hello.h"
-#include "lib/vmfile.h"
+#include "lib/base/clock.h"
+#include "lib/client/hello.h"
+#include "lib/vm/vmfile.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/vm/timing.h"

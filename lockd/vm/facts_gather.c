@@ -8,9 +8,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/host/statedir.h"
 #include "lib/scsi/lun.h"
-#include "lib/statedir.h"
-#include "lib/tls.h"
+#include "lib/vm/tls.h"
 #include "lockd/daemon/paths.h"
 #include "lockd/vm/facts.h"
 

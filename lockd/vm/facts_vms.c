@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/program.h"
+#include "lib/host/program.h"
 #include "vm/running.h"
 #include "lockd/vm/facts.h"
 #include "lockd/vm/handoff.h"

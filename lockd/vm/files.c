@@ -11,10 +11,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/openpath.h"
+#include "lib/vm/openpath.h"
 #include "lockd/daemon/daemon.h"
-#include "lib/hello.h"
-#include "lib/program.h"
+#include "lib/client/hello.h"
+#include "lib/host/program.h"
 #include "lockd/vm/handoff.h"
 
 #define NO_VOLUME UINT32_MAX

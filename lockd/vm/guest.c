@@ -17,9 +17,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "lib/clock.h"
-#include "lib/program.h"
-#include "lib/vmfile.h"
+#include "lib/base/clock.h"
+#include "lib/host/program.h"
+#include "lib/vm/vmfile.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/helper.h"
 #include "lockd/vm/handoff.h"

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <sys/random.h>
 
-#include "lib/clock.h"
+#include "lib/base/clock.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/vm/timing.h"

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/program.h"
+#include "lib/host/program.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/daemon/helper.h"

@@ -21,10 +21,10 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "lib/clock.h"
-#include "lib/process.h"
+#include "lib/base/clock.h"
+#include "lib/host/process.h"
 #include "lockd/daemon/daemon.h"
-#include "lib/program.h"
+#include "lib/host/program.h"
 #include "lockd/vm/handoff.h"
 
 #define TERM_MS 5000u /* from SIGTERM to SIGKILL */

@@ -17,10 +17,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "lib/program.h"
-#include "lib/protect.h"
-#include "lib/sha256.h"
-#include "lib/tls.h"
+#include "lib/host/program.h"
+#include "lib/host/protect.h"
+#include "lib/base/sha256.h"
+#include "lib/vm/tls.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/daemon/helper.h"

@@ -13,8 +13,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/openpath.h"
-#include "lib/process.h"
+#include "lib/host/process.h"
+#include "lib/vm/openpath.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
 

@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-#include "lib/clock.h"
-#include "lib/stats.h"
+#include "lib/base/clock.h"
+#include "lib/client/stats.h"
 #include "lockd/daemon/daemon.h"
 
 #define COMMITS 32u /* several VMs may migrate at once, and an idle guest's first write comes late */

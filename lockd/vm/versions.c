@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "csv/version.h"
-#include "lib/version.h"
+#include "lib/base/version.h"
 #include "lockd/vm/facts.h"
 
 struct announced {

@@ -22,8 +22,8 @@
 #include <unistd.h>
 
 #include "csv/timeouts.h"
-#include "lib/clock.h"
-#include "lib/vmfile.h"
+#include "lib/base/clock.h"
+#include "lib/vm/vmfile.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include <stdio.h>
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 #include "migrate/core/part.h"
 
 static enum csv_ho_progress order(struct csv_handoff *h, unsigned i, enum csv_ho_verb verb, bool to_src,

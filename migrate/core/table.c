@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 #include "migrate/core/table.h"
 
 void csv_ho_table_init(struct csv_ho_table *t, const struct csv_ho_host *host)

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/crc32c.h"
-#include "lib/log.h"
+#include "lib/base/crc32c.h"
+#include "lib/base/log.h"
 #include "migrate/core/table.h"
 
 #define HEADER 16u /* number of records, next number */

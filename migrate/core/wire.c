@@ -6,7 +6,7 @@
 #include <endian.h>
 #include <string.h>
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 #include "migrate/core/wire.h"
 
 struct coder {

@@ -28,8 +28,8 @@
 #include <string.h>
 #include <time.h>
 
-#include "lib/number.h"
-#include "lib/version.h"
+#include "lib/base/version.h"
+#include "lib/text/number.h"
 #include "migrate/qemu/guest.h"
 #include "migrate/source/driver.h"
 #include "migrate/source/history.h"

@@ -12,10 +12,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/client.h"
-#include "lib/scope.h"
-#include "lib/tls.h"
-#include "lib/version.h"
+#include "lib/base/version.h"
+#include "lib/client/client.h"
+#include "lib/host/scope.h"
+#include "lib/vm/tls.h"
 
 #define TELL_MS 10000
 

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/inifile.h"
-#include "lib/number.h"
+#include "lib/text/inifile.h"
+#include "lib/text/number.h"
 
 static enum csv_err read_line(const char *path, const struct csv_ini_line *l, struct csv_domain_conf *conf,
 			      struct csv_why *why)

@@ -10,10 +10,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/clock.h"
-#include "lib/mountfile.h"
-#include "lib/statedir.h"
-#include "lib/vmfile.h"
+#include "lib/base/clock.h"
+#include "lib/host/mountfile.h"
+#include "lib/host/statedir.h"
+#include "lib/vm/vmfile.h"
 #include "migrate/core/item.h"
 #include "migrate/source/request.h"
 #include "migrate/target/disks.h"

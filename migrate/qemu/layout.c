@@ -13,7 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/view_name.h"
+#include "lib/vm/view_name.h"
 
 #define QMP_MS 10000
 #define FDSET "/dev/fdset/"

@@ -8,8 +8,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "lib/clock.h"
-#include "lib/try.h"
+#include "lib/base/clock.h"
+#include "lib/base/try.h"
 #include "migrate/qemu/qmp.h"
 
 #define LINE_MAX_BYTES (4u << 20) /* a message larger than this is not QEMU's */

@@ -7,7 +7,7 @@
 #include <stdbool.h>
 
 #include "csv/err.h"
-#include "lib/clock.h"
+#include "lib/base/clock.h"
 
 struct csv_qmp;
 

@@ -9,9 +9,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/config.h"
-#include "lib/size.h"
-#include "lib/try.h"
+#include "lib/base/try.h"
+#include "lib/host/config.h"
+#include "lib/text/size.h"
 #include "migrate/source/driver_int.h"
 
 #define QEMU_BANDWIDTH (128 << 20) /* QEMU's default, in bytes per second */

@@ -8,10 +8,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "lib/clock.h"
-#include "lib/rundir.h"
-#include "lib/try.h"
-#include "lib/vmfile.h"
+#include "lib/base/clock.h"
+#include "lib/base/try.h"
+#include "lib/host/rundir.h"
+#include "lib/vm/vmfile.h"
 #include "migrate/source/driver_int.h"
 #include "migrate/source/match.h"
 

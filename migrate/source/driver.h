@@ -26,7 +26,7 @@
 
 #include <signal.h>
 
-#include "lib/config.h"
+#include "lib/host/config.h"
 #include "migrate/source/request.h"
 
 enum csv_step_name {

@@ -9,7 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "lib/program.h"
+#include "lib/host/program.h"
 
 #define ASK_MS 10000 /* what csvlockd can answer at once */
 #define LOOK_MS 20

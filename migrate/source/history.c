@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/statedir.h"
+#include "lib/host/statedir.h"
 
 #define NAME "migrations.jsonl"
 /* Some thousand migrations. */

@@ -6,8 +6,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "lib/clock.h"
-#include "lib/sha256.h"
+#include "lib/base/clock.h"
+#include "lib/base/sha256.h"
 #include "migrate/core/item.h"
 #include "migrate/source/request.h"
 

@@ -5,7 +5,7 @@
 
 #include <jansson.h>
 
-#include "lib/client.h"
+#include "lib/client/client.h"
 #include "migrate/core/handoff.h"
 
 /* What prepare takes; NULL and 0: not given. One of vm, pid and paths says whose disks. */

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/tls.h"
+#include "lib/vm/tls.h"
 #include "migrate/source/driver_int.h"
 
 #define CREDENTIALS "csvfs-tls" /* the id of QEMU's object, on both ends */

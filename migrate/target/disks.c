@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "csv/disk.h"
-#include "lib/image.h"
+#include "lib/vm/image.h"
 
 /* INVAL, NOENT: it is not on csvfs, or not there. */
 static enum csv_err ask(const char *path, struct csv_ioctl_image *image, struct csv_why *why)

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "lib/client.h"
+#include "lib/client/client.h"
 #include "tests/bench/bench.h"
 
 #define WAIT_MS 120000 /* of everything: in the lab an attach takes its time */

@@ -49,7 +49,7 @@ def named_tests():
 
 
 def problems():
-    bugs = set(re.findall(r"^\tX\((\w+)\)", (ROOT / "lib" / "bug.h").read_text(), re.M))
+    bugs = set(re.findall(r"^\tX\((\w+)\)", (ROOT / "lib" / "base" / "bug.h").read_text(), re.M))
     known, tests = rules(), list(marked())
     for rule, file, function in tests:
         if rule not in known:
@@ -59,7 +59,7 @@ def problems():
     for rule, rule_bugs in known.items():
         if not any(its == rule and file.partition("/")[0] in CHECKED for its, file, _ in tests):
             yield f"Rule {rule} has no test that `make check` runs."
-        yield from (f"Rule {rule} names the bug {bug}, which lib/bug.h does not define."
+        yield from (f"Rule {rule} names the bug {bug}, which lib/base/bug.h does not define."
                     for bug in rule_bugs if bug not in bugs)
     # These are the sources of the programs that `make check` runs from the build with deliberate bugs.
     sources = [*TESTS.glob("sim/test_*.c"), TESTS / "crash" / "test_crash_bugs.c", TESTS / "unit" / "test_recover.c",

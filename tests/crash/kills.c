@@ -16,8 +16,8 @@
 #include <unistd.h>
 
 #include "fs/journal/journal_priv.h"
-#include "lib/bug.h"
-#include "lib/shm.h"
+#include "lib/base/bug.h"
+#include "lib/shm/shm.h"
 #include "tests/support/bdev_mem.h"
 #include "tests/unit/core.h"
 #include "crash.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The crash tests find what they are there for: with one of the deliberate bugs (lib/bug.h, VARIANT=bugs) switched on,
- * the same scenarios fail.  In the normal build the bugs are not there.
+ * The crash tests find what they are there for: with one of the deliberate bugs (lib/base/bug.h, VARIANT=bugs) switched
+ * on, the same scenarios fail.  In the normal build the bugs are not there.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <cmocka.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "scenarios.h"
 
 #ifdef CSV_BUGS

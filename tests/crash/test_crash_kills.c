@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <cmocka.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "scenarios.h"
 
 #ifdef CSV_BUGS

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "tests/support/seed.h"
 #include "tests/support/vhd_rig.h"
 

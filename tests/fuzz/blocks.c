@@ -17,7 +17,7 @@
 #include "fs/meta/lease.h"
 #include "fs/meta/op.h"
 #include "fs/meta/xattr.h"
-#include "lib/crc32c.h"
+#include "lib/base/crc32c.h"
 #include "tests/fuzz/template.h"
 #include "tests/unit/vol.h"
 

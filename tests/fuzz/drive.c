@@ -12,7 +12,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/support/seed.h"
 

@@ -13,7 +13,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 
 #define FUZZ_MAX 4096u /* bytes of an input */
 #define FUZZ_INPUTS 3000u

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "tests/sim/handoff.h"
 
 /* ---- csvfs ---- */

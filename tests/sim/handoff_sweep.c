@@ -8,7 +8,7 @@
  */
 #include <string.h>
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 #include "tests/sim/handoff.h"
 
 #define CHOICES 1024u /* of a run */

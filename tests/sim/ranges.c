@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "fs/lock/brl_int.h"
-#include "lib/log.h"
-#include "lib/shm.h"
+#include "lib/base/log.h"
+#include "lib/shm/shm.h"
 #include "lockd/core/core.h"
 
 #define PROCESS 1u /* the owner of POSIX locks, through whatever handle; of others the handle is */

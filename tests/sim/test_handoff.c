@@ -13,7 +13,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "tests/sim/cover.h"
 #include "tests/sim/handoff.h"
 

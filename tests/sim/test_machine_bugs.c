@@ -12,11 +12,11 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "tests/sim/seeds.h"
 #include "tests/sim/sim.h"
 
-/* X(name of lib/bug.h, a seed that finds it) */
+/* X(name of lib/base/bug.h, a seed that finds it) */
 #define BUGS(X)                                                                                                        \
 	X(L1_GRANT_BEFORE_REPLAY, 28)                                                                                  \
 	X(F4_NO_RECOVERER_FENCE, 85)                                                                                   \

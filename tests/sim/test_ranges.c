@@ -15,8 +15,8 @@
 #include <cmocka.h>
 
 #include "fs/lock/brl_int.h"
-#include "lib/bug.h"
-#include "lib/log.h"
+#include "lib/base/bug.h"
+#include "lib/base/log.h"
 #include "lockd/core/core.h"
 #include "tests/sim/ranges.h"
 #include "tests/sim/seeds.h"

@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "tests/sim/cover_machine.h"
 #include "tests/sim/seeds.h"
 

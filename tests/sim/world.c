@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "tests/sim/cover_machine.h"
 #include "tests/sim/seeds.h"
 

@@ -16,7 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "tests/support/bdev_mem.h"
 #include "tests/support/record_impl.h"
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 
 #define DEFAULT_SEED 1
 

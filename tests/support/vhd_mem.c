@@ -3,7 +3,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 #include "tests/support/vhd_rig.h"
 
 #define PAGE 4096u

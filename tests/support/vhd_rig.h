@@ -3,7 +3,7 @@
 #ifndef CSV_TESTS_VHD_RIG_H
 #define CSV_TESTS_VHD_RIG_H
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "lib/vhd/bytes.h"
 
 #define RIG_FILES 4

@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "lib/list.h"
-#include "lib/log.h"
+#include "lib/base/list.h"
+#include "lib/base/log.h"
 
 enum what { GRANTED, DENIED, BAST };
 

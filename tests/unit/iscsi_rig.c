@@ -5,7 +5,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 
 bool rig_possible;
 

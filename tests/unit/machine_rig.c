@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 #include "lockd/core/msg.h"
 #include "tests/unit/machine_rig.h"
 

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "tools/check/overlay.h"
 
 char repair_told[16384];

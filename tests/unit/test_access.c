@@ -15,7 +15,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "lib/client.h"
+#include "lib/client/client.h"
 #include "lockd/daemon/daemon.h"
 
 #define GROUP 54321

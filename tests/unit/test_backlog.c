@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "lockd/core/machine.h"
 #include "lockd/daemon/backlog.h"
 

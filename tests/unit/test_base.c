@@ -14,12 +14,12 @@
 #include <cmocka.h>
 
 #include "csv/err.h"
-#include "lib/crc32c.h"
-#include "lib/env.h"
-#include "lib/farewell.h"
-#include "lib/log.h"
-#include "lib/number.h"
-#include "lib/thread.h"
+#include "lib/base/crc32c.h"
+#include "lib/base/env.h"
+#include "lib/base/log.h"
+#include "lib/base/thread.h"
+#include "lib/client/farewell.h"
+#include "lib/text/number.h"
 
 static void test_err_list(void **state)
 {

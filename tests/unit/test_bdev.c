@@ -13,7 +13,7 @@
 #include <cmocka.h>
 
 #include "lib/bdev/bdev.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "lib/bdev/iov.h"
 #include "tests/support/bdev_mem.h"
 

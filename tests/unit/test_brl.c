@@ -10,8 +10,8 @@
 #include <time.h>
 #include <cmocka.h>
 
-#include "lib/brl.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
+#include "lib/lock/brl.h"
 
 static struct csv_brl range(uint32_t node, uint64_t owner, uint32_t type, uint64_t start, uint64_t end)
 {

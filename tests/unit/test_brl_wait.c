@@ -9,8 +9,8 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "lib/brl_wait.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
+#include "lib/lock/brl_wait.h"
 
 #define WAITERS 64u
 

@@ -14,7 +14,7 @@
 #include <cmocka.h>
 
 #include "fs/request/caller.h"
-#include "lib/program.h"
+#include "lib/host/program.h"
 
 struct waiter {
 	const char *path;

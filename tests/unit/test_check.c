@@ -11,7 +11,7 @@
 #include "findings.h"
 #include "fs/data/map.h"
 #include "fs/disk/super.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "tests/support/bdev_mem.h"
 #include "tools/check/overlay.h"
 #include "vol.h"

@@ -22,7 +22,7 @@
 
 #include "fs/disk/geometry.h"
 #include "fs/disk/super.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "lib/bdev/iov.h"
 #include "tools/repair/repair.h"
 

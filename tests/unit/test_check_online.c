@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "fs/disk/super.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "tests/unit/vol.h"
 #include "tools/check/online.h"
 

@@ -9,7 +9,7 @@
 
 #include "findings.h"
 #include "fs/disk/super.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "tools/check/overlay.h"
 #include "wounds.h"
 

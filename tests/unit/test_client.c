@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "lib/client.h"
+#include "lib/client/client.h"
 #include "tests/unit/sock_lockd.h"
 
 static sem_t both_sent, ended;

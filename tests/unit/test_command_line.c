@@ -9,9 +9,9 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "lib/size.h"
-#include "tools/csvadm/parse.h"
-#include "tools/csvadm/text.h"
+#include "lib/text/size.h"
+#include "tools/csvadm/cli/parse.h"
+#include "tools/csvadm/output/text.h"
 
 #define WORDS_MAX 64
 

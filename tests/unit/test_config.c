@@ -13,7 +13,7 @@
 #include <cmocka.h>
 
 #include "csv/timeouts.h"
-#include "lib/config.h"
+#include "lib/host/config.h"
 #include "vm/vmdef.h"
 
 static char warnings[4096];

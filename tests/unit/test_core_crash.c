@@ -7,7 +7,7 @@
  */
 #include "core.h"
 #include "fs/disk/geometry.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "tests/support/record.h"
 
 #define FILES 6u

@@ -7,8 +7,8 @@
 #include "fs/journal/shadow.h"
 #include "fs/meta/alloc_priv.h"
 #include "fs/meta/discard.h"
-#include "lib/shm.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
+#include "lib/shm/shm.h"
 
 #define RUN CSV_DISCARD_MIN
 

@@ -15,7 +15,7 @@
 #include "findings.h"
 #include "fs/disk/geometry.h"
 #include "fs/disk/super.h"
-#include "lib/crc32c.h"
+#include "lib/base/crc32c.h"
 #include "repairs.h"
 #include "tools/check/overlay.h"
 #include "world.h"

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "fs/handoff/agent.h"
 #include "migrate/core/table.h"
 

@@ -5,7 +5,7 @@
 #include "fs/journal/journal.h"
 #include "fs/lease/lease_move.h"
 #include "handoff_rig.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
 
 #define LEASE csv_res(CSV_RES_LEASE, lr.image.ref.ino)
 

@@ -11,7 +11,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "lib/host.h"
+#include "lib/host/host.h"
 
 static const uint8_t volume[16] = { 1, 2, 3 };
 static char dir[] = "/tmp/csv-host.XXXXXX", path[CSV_HOST_PATH_SIZE];

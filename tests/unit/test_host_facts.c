@@ -16,10 +16,10 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "lib/clock.h"
-#include "lib/mount_table.h"
-#include "lib/process.h"
-#include "lib/rundir.h"
+#include "lib/base/clock.h"
+#include "lib/host/mount_table.h"
+#include "lib/host/process.h"
+#include "lib/host/rundir.h"
 
 #define DIR_NAME "/tmp/a b\t\\040\n"
 #define LUN "/dev/disk/by-id/a b=c"

@@ -8,10 +8,10 @@
 #include <sys/socket.h>
 #include <sys/wait.h>
 
+#include "lib/base/bug.h"
 #include "lib/bdev/iscsi_impl.h"
-#include "lib/bug.h"
 #include "lib/scsi/pr.h"
-#include "lib/shm.h"
+#include "lib/shm/shm.h"
 #include "tests/unit/iscsi_rig.h"
 #include "tests/unit/other_port.h"
 

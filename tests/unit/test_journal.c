@@ -4,7 +4,7 @@
 #include <stdatomic.h>
 
 #include "core.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
 #include "fs/journal/journal_priv.h"
 #include "lib/bdev/bdev_keep.h"
 

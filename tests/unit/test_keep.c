@@ -12,10 +12,10 @@
 
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/bdev_keep.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "lib/bdev/iov.h"
 #include "lib/scsi/scsi.h"
-#include "lib/shm.h"
+#include "lib/shm/shm.h"
 
 #define PAGE 4096u
 #define SIZE (512 * PAGE)

@@ -11,9 +11,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/base/bug.h"
 #include "lib/bdev/keep_store.h"
-#include "lib/bug.h"
-#include "lib/shm.h"
+#include "lib/shm/shm.h"
 
 #define SECTOR 512u
 #define PAGES 4u

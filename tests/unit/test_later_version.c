@@ -10,7 +10,7 @@
 
 #include "fs/ctl/link.h"
 #include "fs/disk/super.h"
-#include "lib/client.h"
+#include "lib/client/client.h"
 #include "tests/unit/core.h"
 #include "tests/unit/sock_lockd.h"
 

@@ -14,8 +14,8 @@
 
 #include <cmocka.h>
 
-#include "lib/list.h"
-#include "lib/loop.h"
+#include "lib/base/list.h"
+#include "lib/base/loop.h"
 #include "tests/unit/eventually.h"
 
 enum request { IO = 'i', BLOCK = 'b', LEAVE_AND_BLOCK = 'l' };

@@ -12,7 +12,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "lib/mountfile.h"
+#include "lib/host/mountfile.h"
 
 static char run[] = "/tmp/csv-mountfile-XXXXXX";
 

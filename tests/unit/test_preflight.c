@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "lockd/vm/facts.h"
-#include "tools/csvadm/preflight.h"
+#include "tools/csvadm/node/preflight.h"
 
 /* A VM of n1 that may go to n2, and all that is known about it. */
 struct stage {

@@ -10,8 +10,8 @@
 #include <time.h>
 #include <cmocka.h>
 
+#include "lib/base/env.h"
 #include "lib/bdev/bdev.h"
-#include "lib/env.h"
 #include "tests/support/bdev_mem.h"
 #include "tests/support/record.h"
 

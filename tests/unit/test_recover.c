@@ -16,7 +16,7 @@
 
 #include "core.h"
 #include "fs/ctl/link.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "sock_lockd.h"
 #include "tests/support/bdev_mem.h"
 

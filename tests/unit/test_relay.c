@@ -13,7 +13,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "lib/relay.h"
+#include "lib/net/relay.h"
 
 #define HOST "127.0.0.1"
 #define WAIT_MS 30000

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "lib/state.h"
+#include "lib/shm/state.h"
 
 struct row {
 	uint64_t id;

@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 #include "fs/disk/super.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "tests/support/record.h"
 #include "repairs.h"
 #include "world.h"

@@ -13,7 +13,7 @@
 #include <cmocka.h>
 
 #include "core.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "tests/support/record.h"
 #include "nomem.h"
 #include "repairs.h"

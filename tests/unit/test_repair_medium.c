@@ -12,7 +12,7 @@
 
 #include "core.h"
 #include "fs/disk/geometry.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "repairs.h"
 #include "tests/support/bdev_mem.h"
 #include "tools/check/overlay.h"

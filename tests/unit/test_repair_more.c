@@ -14,7 +14,7 @@
 #include "fs/disk/super.h"
 #include "fs/meta/lease.h"
 #include "fs/meta/renew.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "tests/support/record.h"
 #include "repairs.h"
 #include "world.h"

@@ -10,7 +10,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "lib/sha256.h"
+#include "lib/base/sha256.h"
 
 #define MILLION 1000000
 

@@ -7,8 +7,8 @@
 #include <cmocka.h>
 
 #include "fs/view/view_int.h"
-#include "lib/shm.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
+#include "lib/shm/shm.h"
 
 static struct csv_mount m;
 

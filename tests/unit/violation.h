@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* For tests of invariant checkers (lib/invariant.h). */
+/* For tests of invariant checkers (lib/base/invariant.h). */
 #ifndef CSV_TEST_VIOLATION_H
 #define CSV_TEST_VIOLATION_H
 

@@ -11,7 +11,7 @@
 #include "fs/disk/super.h"
 #include "fs/meta/dir.h"
 #include "fs/meta/lease.h"
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "wounds.h"
 
 #define BLOCK CSV_BLOCK_SIZE

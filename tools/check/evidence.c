@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "fs/disk/geometry.h"
-#include "lib/crc32c.h"
+#include "lib/base/crc32c.h"
 #include "tools/check/check_int.h"
 
 /* A block that cannot be read counts as nothing; that it cannot is told where it is looked at. */

@@ -10,9 +10,9 @@
 
 #include "csv/err.h"
 #include "csv/proto.h"
-#include "lib/client.h"
+#include "lib/client/client.h"
 #include "tools/csvadm/commands.h"
-#include "tools/csvadm/out.h"
+#include "tools/csvadm/output/out.h"
 
 /* One call of csvadm. */
 struct csv_call {
@@ -101,7 +101,7 @@ int csv_csvadm_main(int argc, char **argv);
  */
 void csv_nodes_registered(json_t *nodes, const json_t *volumes);
 
-/* ---- helpers (tools/csvadm/args.c) ---- */
+/* ---- helpers (tools/csvadm/cli/args.c) ---- */
 /*
  * getopt_long() for the options that the table gives the command: returns the next one's key and sets optarg, or
  * returns -1. The operands then begin at c->argv[optind]. The parser has already refused unknown options, missing
@@ -124,7 +124,7 @@ enum csv_err csv_run(const struct csv_call *c, struct csv_call *sub, const char 
 enum csv_err csv_usage(struct csv_call *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* One line on standard error for something that does not stop the command. */
 void csv_warning(struct csv_call *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-/* csv_size() of lib/size.h. */
+/* csv_size() of lib/text/size.h. */
 bool csv_parse_size(const char *text, uint64_t *bytes);
 /* Names of volumes, clusters, nodes, VMs: 1..max bytes of [A-Za-z0-9._-], not beginning with - or '.'. */
 bool csv_name_ok(const char *name, size_t max);

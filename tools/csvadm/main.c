@@ -5,11 +5,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/version.h"
-#include "tools/csvadm/complete.h"
-#include "tools/csvadm/help.h"
-#include "tools/csvadm/names.h"
-#include "tools/csvadm/parse.h"
+#include "lib/base/version.h"
+#include "tools/csvadm/cli/complete.h"
+#include "tools/csvadm/cli/help.h"
+#include "tools/csvadm/cli/parse.h"
+#include "tools/csvadm/mount/names.h"
 
 /* Prints the result and the error of a call. Returns the exit code. */
 static int finish(struct csv_call *c, enum csv_err err)

@@ -16,8 +16,8 @@
 #include <string.h>
 
 #include "fs/disk/geometry.h"
-#include "lib/bug.h"
-#include "lib/crc32c.h"
+#include "lib/base/bug.h"
+#include "lib/base/crc32c.h"
 #include "tools/check/overlay.h"
 #include "tools/repair/repair_int.h"
 

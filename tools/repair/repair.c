@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "fs/disk/super.h"
-#include "lib/bug.h"
+#include "lib/base/bug.h"
 #include "tools/check/overlay.h"
 #include "tools/repair/gate.h"
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""TLS on the destination of a migration. lib/tls.h explains the keys, and migrate/source/tls.c is the source's half."""
+"""TLS on the destination of a migration.
+lib/vm/tls.h explains the keys, and migrate/source/tls.c is the source's half."""
 import json
 import os
 import subprocess

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The steps of a handoff at which the test build of csvfs can be stopped (CSV_STOP in lib/bug.h)."""
+"""The steps of a handoff at which the test build of csvfs can be stopped (CSV_STOP in lib/base/bug.h)."""
 from dataclasses import dataclass
 
 SOURCE, DESTINATION = SIDES = ("n1", "n2")

@@ -12,9 +12,9 @@
 
 #include <linux/fs.h>
 
-#include "tools/csvadm/claims.h"
-#include "tools/csvadm/image.h"
-#include "tools/csvadm/onvolume.h"
+#include "tools/csvadm/volume/claims.h"
+#include "tools/csvadm/volume/image.h"
+#include "tools/csvadm/volume/onvolume.h"
 
 #define CLOSE_MS 60000 /* at most, for the last close of a claim to reach the LUN */
 

@@ -13,14 +13,14 @@
 #include <unistd.h>
 
 #include "vm/running.h"
-#include "lib/statedir.h"
+#include "lib/host/statedir.h"
 #include "migrate/source/foreign.h"
 #include "tools/csvadm/csvadm.h"
-#include "tools/csvadm/facts.h"
-#include "tools/csvadm/progress.h"
-#include "tools/csvadm/suggest.h"
+#include "tools/csvadm/node/facts.h"
+#include "tools/csvadm/output/progress.h"
+#include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/vm/ha.h"
-#include "tools/csvadm/vms.h"
+#include "tools/csvadm/node/vms.h"
 
 #define EXIT_MS 5000 /* for the QEMU of a VM that has moved to end */
 #define RETRY_MS 100

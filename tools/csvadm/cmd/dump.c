@@ -5,11 +5,11 @@
 #include <string.h>
 
 #include "csv/disk.h"
-#include "lib/brl.h"
-#include "lib/lock_use.h"
+#include "lib/lock/brl.h"
+#include "lib/lock/lock_use.h"
+#include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/csvadm.h"
-#include "tools/csvadm/suggest.h"
-#include "tools/csvadm/volumes.h"
+#include "tools/csvadm/volume/volumes.h"
 
 static void on_lock(void *arg, const struct csv_msg *msg)
 {

@@ -8,8 +8,8 @@
 #include <unistd.h>
 
 #include "csv/disk.h"
+#include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/csvadm.h"
-#include "tools/csvadm/suggest.h"
 
 struct target {
 	const char *name;

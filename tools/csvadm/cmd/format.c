@@ -5,10 +5,10 @@
 #include <string.h>
 
 #include "lib/bdev/bdev_keep.h"
-#include "tools/csvadm/claim.h"
 #include "tools/csvadm/cmd/lun.h"
-#include "tools/csvadm/ending.h"
-#include "tools/csvadm/foreign.h"
+#include "tools/csvadm/volume/claim.h"
+#include "tools/csvadm/volume/ending.h"
+#include "tools/csvadm/volume/foreign.h"
 
 struct wish {
 	const char *lun;

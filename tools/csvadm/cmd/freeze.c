@@ -2,7 +2,7 @@
 /* csvadm volume freeze, thaw: nobody writes to the LUN, while the array makes a snapshot of it. */
 #include <string.h>
 
-#include "tools/csvadm/onvolume.h"
+#include "tools/csvadm/volume/onvolume.h"
 
 #define FREEZE_S 60u
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm volume grow: a volume becomes as large as its LUN has become, mounted on any number of nodes or on none. */
-#include "tools/csvadm/claim.h"
-#include "tools/csvadm/onvolume.h"
-#include "tools/csvadm/volumes.h"
+#include "tools/csvadm/volume/claim.h"
+#include "tools/csvadm/volume/onvolume.h"
+#include "tools/csvadm/volume/volumes.h"
 
 static void result(struct csv_call *c, const char *name, const uint8_t uuid[16], uint64_t old_size, uint64_t size)
 {

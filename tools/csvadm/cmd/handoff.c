@@ -6,8 +6,8 @@
 
 #include "csv/timeouts.h"
 #include "migrate/source/request.h"
+#include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/csvadm.h"
-#include "tools/csvadm/suggest.h"
 
 /* A commit may have to wait for a recovery before the truth is known. */
 #define DECIDE_MS 120000

@@ -4,9 +4,9 @@
 #include <string.h>
 
 #include "fs/meta/renew.h"
-#include "tools/csvadm/claim.h"
-#include "tools/csvadm/onvolume.h"
-#include "tools/csvadm/volumes.h"
+#include "tools/csvadm/volume/claim.h"
+#include "tools/csvadm/volume/onvolume.h"
+#include "tools/csvadm/volume/volumes.h"
 
 static enum csv_err renew(struct csv_call *c, struct csv_bdev *dev, struct csv_super *sb)
 {

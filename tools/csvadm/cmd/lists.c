@@ -4,10 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/lock_use.h"
+#include "lib/lock/lock_use.h"
+#include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/csvadm.h"
-#include "tools/csvadm/suggest.h"
-#include "tools/csvadm/volumes.h"
+#include "tools/csvadm/volume/volumes.h"
 
 struct locks {
 	json_t *list;

@@ -7,9 +7,9 @@
 #include "fs/disk/keys.h"
 #include "fs/disk/super.h"
 #include "tools/csvadm/cmd/lun.h"
-#include "tools/csvadm/ending.h"
-#include "tools/csvadm/foreign.h"
 #include "tools/csvadm/lun/probe.h"
+#include "tools/csvadm/volume/ending.h"
+#include "tools/csvadm/volume/foreign.h"
 
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
 #define SIZE_MIN (64ull << 20)

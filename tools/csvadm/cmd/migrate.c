@@ -7,19 +7,19 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "lib/reload.h"
-#include "lib/size.h"
+#include "lib/client/reload.h"
+#include "lib/text/size.h"
 #include "migrate/source/driver.h"
 #include "migrate/source/history.h"
-#include "tools/csvadm/claims.h"
+#include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/csvadm.h"
-#include "tools/csvadm/facts.h"
-#include "tools/csvadm/ping.h"
-#include "tools/csvadm/preflight.h"
-#include "tools/csvadm/progress.h"
-#include "tools/csvadm/suggest.h"
+#include "tools/csvadm/node/facts.h"
+#include "tools/csvadm/node/ping.h"
+#include "tools/csvadm/node/preflight.h"
+#include "tools/csvadm/output/progress.h"
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/target.h"
+#include "tools/csvadm/volume/claims.h"
 
 #define DECIDE_MS 120000
 #define BLACKOUT_MAX_MS 2000000 /* QEMU takes no higher downtime-limit */

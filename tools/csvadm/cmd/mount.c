@@ -11,11 +11,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "lib/program.h"
+#include "lib/host/program.h"
 #include "tools/csvadm/csvadm.h"
-#include "tools/csvadm/ending.h"
-#include "tools/csvadm/mount_wait.h"
-#include "tools/csvadm/mounts.h"
+#include "tools/csvadm/mount/mount_wait.h"
+#include "tools/csvadm/volume/ending.h"
+#include "tools/csvadm/volume/mounts.h"
 
 #define NOTICE_MS 1000 /* a person is told why a mount takes longer than this */
 

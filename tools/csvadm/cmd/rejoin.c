@@ -11,8 +11,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "lib/clock.h"
-#include "lib/mountfile.h"
+#include "lib/base/clock.h"
+#include "lib/host/mountfile.h"
 #include "tools/csvadm/csvadm.h"
 
 #define LOOK_MS 200

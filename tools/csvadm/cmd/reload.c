@@ -1,20 +1,20 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * csvadm node reload.  It first asks every daemon whether it could reload, so that a refusal changes nothing.  It then
- * replaces csvlockd, which serves older mounts too, and each csvfs after it (lib/reload.h).
+ * replaces csvlockd, which serves older mounts too, and each csvfs after it (lib/client/reload.h).
  */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/log.h"
-#include "lib/mount_table.h"
-#include "lib/program.h"
-#include "lib/reload.h"
+#include "lib/base/log.h"
+#include "lib/client/reload.h"
+#include "lib/host/mount_table.h"
+#include "lib/host/program.h"
 #include "migrate/source/request.h"
-#include "tools/csvadm/mounts.h"
-#include "tools/csvadm/volumes.h"
+#include "tools/csvadm/volume/mounts.h"
+#include "tools/csvadm/volume/volumes.h"
 
 #define SUCCESSOR_MS 3000
 

@@ -4,9 +4,9 @@
  * One slot after the other, each a whole change of its own: between two of them all nodes go on.
  */
 #include "fs/meta/slots.h"
-#include "tools/csvadm/claim.h"
-#include "tools/csvadm/onvolume.h"
-#include "tools/csvadm/volumes.h"
+#include "tools/csvadm/volume/claim.h"
+#include "tools/csvadm/volume/onvolume.h"
+#include "tools/csvadm/volume/volumes.h"
 
 static uint32_t wanted;
 

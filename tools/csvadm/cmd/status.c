@@ -4,7 +4,7 @@
 #include <string.h>
 #include <uuid/uuid.h>
 
-#include "lib/version.h"
+#include "lib/base/version.h"
 #include "tools/csvadm/csvadm.h"
 
 struct answer {

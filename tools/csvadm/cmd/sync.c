@@ -5,7 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "tools/csvadm/volumes.h"
+#include "tools/csvadm/volume/volumes.h"
 
 /* Returns 0 or an errno. */
 static int sync_directory(const char *dir)

@@ -14,12 +14,12 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "lib/farewell.h"
-#include "lib/mountfile.h"
+#include "lib/client/farewell.h"
+#include "lib/host/mountfile.h"
 #include "tools/csvadm/csvadm.h"
-#include "tools/csvadm/ending.h"
-#include "tools/csvadm/mounts.h"
-#include "tools/csvadm/volumes.h"
+#include "tools/csvadm/volume/ending.h"
+#include "tools/csvadm/volume/mounts.h"
+#include "tools/csvadm/volume/volumes.h"
 
 struct place {
 	const char *asked;

@@ -8,14 +8,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/clock.h"
+#include "lib/base/clock.h"
 #include "tools/csvadm/csvadm.h"
-#include "tools/csvadm/image.h"
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vhd/describe.h"
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/recipe.h"
 #include "tools/csvadm/vhd/share.h"
+#include "tools/csvadm/volume/image.h"
 
 static enum csv_err parse_create(struct csv_call *c, struct csv_recipe *recipe, bool *shared)
 {

@@ -5,7 +5,7 @@
 
 #include "fs/disk/super.h"
 #include "fs/meta/alloc.h"
-#include "tools/csvadm/volumes.h"
+#include "tools/csvadm/volume/volumes.h"
 
 /* For a mounted volume, m->status says how it is doing, if csvlockd serves it. */
 static enum csv_err find_lun(struct csv_call *c, const char *word, struct csv_mounted *m)

@@ -9,8 +9,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "tools/csvadm/output/text.h"
 #include "tools/csvadm/setup/setup.h"
-#include "tools/csvadm/text.h"
 #include "tools/csvadm/vm/ha.h"
 
 void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *check, const char *fix, const char *fmt,

@@ -3,9 +3,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/config.h"
+#include "lib/host/config.h"
 #include "tools/csvadm/doctor/doctor.h"
-#include "tools/csvadm/facts.h"
+#include "tools/csvadm/node/facts.h"
 
 #define ADDRESS_FIX "set [migration] address in csvfs.conf on every node, and restart csvlockd there"
 

@@ -6,11 +6,11 @@
 #include <unistd.h>
 
 #include "lib/bdev/bdev.h"
-#include "lib/config.h"
-#include "lib/program.h"
-#include "lib/statedir.h"
-#include "tools/csvadm/child.h"
+#include "lib/host/config.h"
+#include "lib/host/program.h"
+#include "lib/host/statedir.h"
 #include "tools/csvadm/doctor/doctor.h"
+#include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/address.h"
 #include "tools/csvadm/setup/services.h"
 

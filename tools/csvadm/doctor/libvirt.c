@@ -6,7 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/program.h"
+#include "lib/host/program.h"
 #include "tools/csvadm/doctor/doctor.h"
 #include "tools/csvadm/setup/etc.h"
 

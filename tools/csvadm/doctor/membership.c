@@ -4,9 +4,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/program.h"
-#include "tools/csvadm/child.h"
+#include "lib/host/program.h"
 #include "tools/csvadm/doctor/doctor.h"
+#include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/services.h"
 
 static bool same_nodes(const struct csv_coroconf *a, const struct csv_coroconf *b)

@@ -9,8 +9,8 @@
 
 #include "csv/timeouts.h"
 #include "lib/bdev/disk_session.h"
-#include "tools/csvadm/child.h"
 #include "tools/csvadm/doctor/doctor.h"
+#include "tools/csvadm/node/child.h"
 
 #define DMSETUP_MS 5000
 

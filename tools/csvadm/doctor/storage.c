@@ -6,10 +6,10 @@
 #include <unistd.h>
 
 #include "tools/csvadm/doctor/doctor.h"
-#include "tools/csvadm/mounts.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/fstab.h"
 #include "tools/csvadm/setup/lun.h"
+#include "tools/csvadm/volume/mounts.h"
 
 #define LOW_SPACE_PERCENT 5
 

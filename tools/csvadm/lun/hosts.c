@@ -13,7 +13,7 @@
  */
 #include <poll.h>
 
-#include "lib/env.h"
+#include "lib/base/env.h"
 #include "tools/csvadm/lun/probing.h"
 
 static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd)

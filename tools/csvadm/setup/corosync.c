@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/clock.h"
-#include "lib/thread.h"
+#include "lib/base/clock.h"
+#include "lib/base/thread.h"
 
 #define RETRIES 100
 #define RETRY_MS 100

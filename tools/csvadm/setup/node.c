@@ -7,8 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/env.h"
-#include "lib/mountfile.h"
+#include "lib/base/env.h"
+#include "lib/host/mountfile.h"
 #include "tools/csvadm/setup/address.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/services.h"

@@ -3,7 +3,7 @@
 #ifndef CSV_TOOLS_SETUP_NODE_H
 #define CSV_TOOLS_SETUP_NODE_H
 
-#include "lib/tls.h"
+#include "lib/vm/tls.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/setup/corosync.h"
 #include "tools/csvadm/setup/settings.h"

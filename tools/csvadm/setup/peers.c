@@ -8,7 +8,7 @@
 #include <poll.h>
 #include <unistd.h>
 
-#include "tools/csvadm/child.h"
+#include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/address.h"
 #include "tools/csvadm/setup/etc.h"
 

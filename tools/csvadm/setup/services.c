@@ -12,9 +12,9 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "lib/program.h"
-#include "lib/rundir.h"
-#include "tools/csvadm/child.h"
+#include "lib/host/program.h"
+#include "lib/host/rundir.h"
+#include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/corosync.h"
 #include "tools/csvadm/setup/etc.h"
 

@@ -6,8 +6,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/config.h"
-#include "lib/inifile.h"
+#include "lib/host/config.h"
+#include "lib/text/inifile.h"
 #include "tools/csvadm/setup/etc.h"
 
 static bool in_migration(const struct csv_ini_line *line)

@@ -9,16 +9,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/mountfile.h"
-#include "tools/csvadm/child.h"
-#include "tools/csvadm/mounts.h"
+#include "lib/host/mountfile.h"
+#include "tools/csvadm/cli/suggest.h"
+#include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/fstab.h"
 #include "tools/csvadm/setup/lun.h"
 #include "tools/csvadm/setup/services.h"
 #include "tools/csvadm/setup/setup.h"
-#include "tools/csvadm/suggest.h"
-#include "tools/csvadm/volumes.h"
+#include "tools/csvadm/volume/mounts.h"
+#include "tools/csvadm/volume/volumes.h"
 
 /* Only csvfs's mount points are resolved: another entry may belong to a network filesystem that hangs. */
 static bool is_entry_for(const struct csv_fstab_entry *entry, const char *dir)

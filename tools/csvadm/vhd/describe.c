@@ -4,9 +4,9 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "tools/csvadm/image.h"
 #include "tools/csvadm/vhd/chain.h"
 #include "tools/csvadm/vhd/format.h"
+#include "tools/csvadm/volume/image.h"
 
 static void out_size(json_t *out, const char *key, uint64_t size)
 {

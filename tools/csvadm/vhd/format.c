@@ -9,7 +9,7 @@
 #include <sys/xattr.h>
 
 #include "csv/disk.h"
-#include "lib/image.h"
+#include "lib/vm/image.h"
 #include "tools/csvadm/vhd/guard.h"
 
 bool csv_format_has_suffix(const char *path, const char *suffix)

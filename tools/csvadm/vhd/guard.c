@@ -16,8 +16,8 @@
 #include <unistd.h>
 
 #include "csv/disk.h"
-#include "lib/clock.h"
-#include "lib/image.h"
+#include "lib/base/clock.h"
+#include "lib/vm/image.h"
 
 enum { USES_READ = 100, USES_WRITE = 101, USES_RESIZE = 103, DENIES_WRITE = 201, DENIES_RESIZE = 203 };
 

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/vhd/meter.h"
 
-#include "lib/size.h"
+#include "lib/text/size.h"
 #include "tools/csvadm/csvadm.h"
-#include "tools/csvadm/progress.h"
+#include "tools/csvadm/output/progress.h"
 
 static bool step(void *arg, uint64_t done, uint64_t total)
 {

@@ -15,7 +15,7 @@
 #include <unistd.h>
 
 #include "csv/disk.h"
-#include "lib/image.h"
+#include "lib/vm/image.h"
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vhd/describe.h"
 #include "tools/csvadm/vhd/draft.h"

@@ -11,10 +11,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "lib/clock.h"
-#include "lib/thread.h"
-#include "lib/view_name.h"
-#include "tools/csvadm/progress.h"
+#include "lib/base/clock.h"
+#include "lib/base/thread.h"
+#include "lib/vm/view_name.h"
+#include "tools/csvadm/output/progress.h"
 
 #define NS 1000000000ll
 #define PROGRESS_NS 200000000ull

@@ -16,8 +16,8 @@
 #include <unistd.h>
 
 #include "csv/disk.h"
-#include "lib/image.h"
-#include "lib/view_name.h"
+#include "lib/vm/image.h"
+#include "lib/vm/view_name.h"
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/guard.h"
 #include "tools/csvadm/vm/checkpoint.h"

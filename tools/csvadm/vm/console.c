@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "vm/running.h"
-#include "lib/vmfile.h"
+#include "lib/vm/vmfile.h"
 #include "migrate/qemu/qmp.h"
 #include "tools/csvadm/vm/target.h"
 

@@ -14,7 +14,7 @@
 #include <uuid/uuid.h>
 
 #include "vm/running.h"
-#include "tools/csvadm/onvolume.h"
+#include "tools/csvadm/volume/onvolume.h"
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/disk.h"

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "csv/disk.h"
-#include "lib/image.h"
+#include "lib/vm/image.h"
 #include "tools/csvadm/vhd/children.h"
 #include "vm/resolve.h"
 

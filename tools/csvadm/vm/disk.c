@@ -15,8 +15,8 @@
 #include <unistd.h>
 
 #include "csv/disk.h"
-#include "lib/image.h"
-#include "tools/csvadm/child.h"
+#include "lib/vm/image.h"
+#include "tools/csvadm/node/child.h"
 #include "tools/csvadm/vhd/convert.h"
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/guard.h"

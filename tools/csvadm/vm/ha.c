@@ -12,10 +12,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "lib/program.h"
+#include "lib/host/program.h"
 #include "vm/running.h"
-#include "lib/vmfile.h"
-#include "tools/csvadm/child.h"
+#include "lib/vm/vmfile.h"
+#include "tools/csvadm/node/child.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/inventory.h"
 #include "tools/csvadm/vm/target.h"

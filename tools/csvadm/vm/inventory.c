@@ -12,12 +12,12 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/mount_table.h"
-#include "lib/number.h"
+#include "lib/host/mount_table.h"
+#include "lib/text/number.h"
 #include "vm/running.h"
 #include "migrate/source/driver.h"
-#include "tools/csvadm/facts.h"
-#include "tools/csvadm/mounts.h"
+#include "tools/csvadm/node/facts.h"
+#include "tools/csvadm/volume/mounts.h"
 #include "tools/csvadm/vm/definition.h"
 
 struct reader {

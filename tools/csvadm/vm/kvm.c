@@ -4,7 +4,7 @@
  * support from the processor, runs only special kernels. So the processor must offer VT-x or AMD-V, and a boot sector
  * must run.
  */
-#include "tools/csvadm/child.h"
+#include "tools/csvadm/node/child.h"
 #include "tools/csvadm/vm/kvm.h"
 
 #include <stdint.h>

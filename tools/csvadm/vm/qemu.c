@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "lib/vmfile.h"
+#include "lib/vm/vmfile.h"
 
 struct csv_qmp *csv_vm_monitor(const char *run_dir, const char *vm, char status[CSV_VM_STATUS_SIZE])
 {

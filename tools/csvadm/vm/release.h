@@ -5,7 +5,7 @@
 
 #include <stdbool.h>
 
-#include "lib/client.h"
+#include "lib/client/client.h"
 
 /* Whether the VM has a handoff that is not committed yet. If so, *handoff is its record. */
 bool csv_vm_find_handoff(const char *run_dir, const char *vm, struct csv_msg_ho *handoff);

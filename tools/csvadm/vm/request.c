@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/number.h"
+#include "lib/text/number.h"
 #include "tools/csvadm/vhd/format.h"
 
 /* The limits of a definition. */

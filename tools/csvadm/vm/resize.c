@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "csv/disk.h"
-#include "lib/image.h"
+#include "lib/vm/image.h"
 #include "vm/running.h"
 #include "migrate/qemu/layout.h"
 #include "tools/csvadm/vm/qemu.h"

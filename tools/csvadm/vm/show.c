@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "vm/running.h"
-#include "lib/vmfile.h"
+#include "lib/vm/vmfile.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/inventory.h"
 #include "tools/csvadm/vm/qemu.h"

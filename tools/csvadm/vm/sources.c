@@ -12,7 +12,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "tools/csvadm/child.h"
+#include "tools/csvadm/node/child.h"
 
 #define BACKING_MAX 64u
 #define HINT "if you trust the image, make a single file of it with qemu-img convert"

@@ -5,10 +5,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/program.h"
+#include "lib/host/program.h"
 #include "vm/running.h"
-#include "tools/csvadm/child.h"
-#include "tools/csvadm/text.h"
+#include "tools/csvadm/node/child.h"
+#include "tools/csvadm/output/text.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/release.h"

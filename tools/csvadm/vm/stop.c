@@ -16,9 +16,9 @@
 #include <sys/pidfd.h>
 #include <unistd.h>
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 #include "vm/running.h"
-#include "lib/thread.h"
+#include "lib/base/thread.h"
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/qemu.h"
 #include "tools/csvadm/vm/release.h"

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "vm/running.h"
-#include "tools/csvadm/suggest.h"
+#include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/inventory.h"
 

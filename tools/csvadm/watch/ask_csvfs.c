@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Reads the statistics socket of every csvfs (lib/stats.h), all at once, so that a silent one delays no other. */
+/*
+ * Reads the statistics socket of every csvfs (lib/client/stats.h), all at once, so that a silent one delays no other.
+ */
 #include <dirent.h>
 #include <errno.h>
 #include <poll.h>
@@ -7,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/log.h"
+#include "lib/base/log.h"
 #include "tools/csvadm/watch/sample.h"
 
 #define PIECE 65536u

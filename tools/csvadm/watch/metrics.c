@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lib/replace.h"
+#include "lib/host/replace.h"
 #include "tools/csvadm/watch/prometheus.h"
 
 /* node_exporter runs as another user. */

@@ -7,9 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/log.h"
-#include "lib/version.h"
-#include "tools/csvadm/text.h"
+#include "lib/base/log.h"
+#include "lib/base/version.h"
+#include "tools/csvadm/output/text.h"
 
 struct metric {
 	const char *name, *type, *help;

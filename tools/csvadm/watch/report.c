@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/log.h"
-#include "tools/csvadm/text.h"
+#include "lib/base/log.h"
+#include "tools/csvadm/output/text.h"
 
 /* What happened per second. Rates can be added, although each volume has an interval of its own. */
 struct rates {

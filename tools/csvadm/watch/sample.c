@@ -6,10 +6,10 @@
 #include <string.h>
 #include <time.h>
 
-#include "lib/clock.h"
-#include "lib/log.h"
-#include "lib/mount_table.h"
-#include "lib/mountfile.h"
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/host/mount_table.h"
+#include "lib/host/mountfile.h"
 
 /* Longer than csvlockd waits for a silent csvfs. Twice this is still less than Prometheus's default timeout. */
 #define ANSWER_MS 3000

@@ -3,8 +3,8 @@
 #ifndef CSV_TOOLS_WATCH_SAMPLE_H
 #define CSV_TOOLS_WATCH_SAMPLE_H
 
-#include "lib/clock.h"
-#include "lib/stats.h"
+#include "lib/base/clock.h"
+#include "lib/client/stats.h"
 #include "tools/csvadm/csvadm.h"
 
 struct csv_sample_volume {

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/log.h"
-#include "tools/csvadm/text.h"
+#include "lib/base/log.h"
+#include "tools/csvadm/output/text.h"
 #include "tools/csvadm/watch/report.h"
 
 #define CELL 6u /* columns of a figure */

@@ -1,0 +1,302 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Only the leader touches the ring.  It can lose the lead only while it is busy, that is, inside serve() or a
+ * completion, and there it reaches the ring through csv_loop_submit(), which checks under the lock.
+ *
+ * The ring polls an epoll descriptor that contains the source, because a poll of the source itself would keep the
+ * source open for a moment after the process is killed.
+ */
+#include "lib/base/loop.h"
+
+#include <errno.h>
+#include <liburing.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <sys/epoll.h>
+#include <unistd.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/thread.h"
+
+#define DEPTH 256u	  /* I/Os in the ring */
+#define BATCH 8u	  /* the device gets work after this many requests, even if more are waiting */
+#define WATCH_NS 5000000u /* a leader that is busy with one step for this long is replaced */
+#define WATCH_IDLE 20u	  /* the watch ends after this many periods without a request */
+#define RELIEF_NS 1000000 /* how often the last free thread looks for another while it waits for I/O */
+
+struct loop {
+	enum csv_loop_result (*serve)(void *arg);
+	void *arg;
+	int fd, wake_fd, epoll_fd;
+	bool has_ring;
+	struct io_uring ring;
+
+	pthread_mutex_t lock; /* covers all below */
+	pthread_cond_t needed, relieved;
+	const void *leader; /* the address of the leading thread's `member`; NULL: none */
+	uint64_t term;	    /* counts the leaders */
+	uint64_t steps;	    /* counts the times that a leader became busy */
+	unsigned inflight;
+	unsigned spares;
+	bool busy;
+	bool watch_wanted, watched;
+	bool ended, over;
+};
+
+static __thread struct loop *member;
+
+static bool leads(const struct loop *l)
+{
+	return l->leader == &member;
+}
+
+static void depose(struct loop *l)
+{
+	l->leader = NULL;
+	l->busy = false;
+}
+
+void csv_loop_leave(void)
+{
+	struct loop *l = member;
+
+	if (!l)
+		return;
+	pthread_mutex_lock(&l->lock);
+	if (leads(l) && l->spares) {
+		depose(l);
+		pthread_cond_signal(&l->needed);
+	}
+	pthread_mutex_unlock(&l->lock);
+}
+
+bool csv_loop_submit(struct csv_loop_io *io)
+{
+	struct loop *l = member;
+	struct io_uring_sqe *sqe = NULL;
+
+	if (!l || !l->has_ring)
+		return false;
+	pthread_mutex_lock(&l->lock);
+	if (leads(l) && l->inflight < DEPTH && (sqe = io_uring_get_sqe(&l->ring)) != NULL) {
+		io->prepare(io, sqe);
+		io_uring_sqe_set_data(sqe, io);
+		l->inflight++;
+	}
+	pthread_mutex_unlock(&l->lock);
+	return sqe != NULL;
+}
+
+/* ---- the leader; each function is called with the lock, and releases it while it works or waits ---- */
+
+/* What a leader knows about the source. */
+struct source {
+	uint64_t tag; /* of this leader's poll; odd, unlike the address of an I/O */
+	bool readable, polled;
+};
+
+static void begin_step(struct loop *l)
+{
+	l->busy = true;
+	l->steps++;
+	if (!l->watched && !l->watch_wanted) {
+		l->watch_wanted = true;
+		pthread_cond_signal(&l->needed);
+	}
+	pthread_mutex_unlock(&l->lock);
+}
+
+/* False: another thread has taken the lead. */
+static bool end_step(struct loop *l)
+{
+	pthread_mutex_lock(&l->lock);
+	if (leads(l))
+		l->busy = false;
+	return leads(l);
+}
+
+static bool may_receive(const struct loop *l)
+{
+	return l->spares > 0 && !l->ended;
+}
+
+static void receive(struct loop *l, struct source *s)
+{
+	for (unsigned n = 0; n < BATCH && s->readable && may_receive(l); n++) {
+		enum csv_loop_result result;
+
+		begin_step(l);
+		result = l->serve(l->arg);
+		if (!end_step(l))
+			return; /* if the source has ended, the new leader finds that out too */
+		s->readable = result == CSV_LOOP_SERVED;
+		l->ended = result == CSV_LOOP_ENDED;
+	}
+}
+
+/* Submits the queued I/O, and sleeps until there is something to do. */
+static void await(struct loop *l, struct source *s)
+{
+	bool receiving = may_receive(l), idle = l->inflight == 0;
+	struct __kernel_timespec relief = { .tv_nsec = RELIEF_NS };
+	struct io_uring_sqe *sqe;
+	struct io_uring_cqe *cqe;
+
+	if (idle && !receiving) {
+		if (!l->ended)
+			pthread_cond_wait(&l->relieved, &l->lock);
+		return;
+	}
+	if (idle && s->readable)
+		return;
+	pthread_mutex_unlock(&l->lock);
+	if (!receiving) {
+		io_uring_submit_and_wait_timeout(&l->ring, &cqe, 1, &relief, NULL);
+	} else if (s->readable) {
+		io_uring_submit(&l->ring);
+	} else if (idle && !s->polled) {
+		struct pollfd fds[] = { { .fd = l->fd, .events = POLLIN }, { .fd = l->wake_fd, .events = POLLIN } };
+
+		s->readable = poll(fds, 2, -1) > 0;
+	} else {
+		if (!s->polled && (sqe = io_uring_get_sqe(&l->ring)) != NULL) {
+			io_uring_prep_poll_add(sqe, l->epoll_fd, POLLIN);
+			io_uring_sqe_set_data64(sqe, s->tag);
+			s->polled = true;
+		}
+		io_uring_submit_and_wait(&l->ring, 1); /* after an error, the entries stay queued for the next round */
+	}
+	pthread_mutex_lock(&l->lock);
+}
+
+static void complete(struct loop *l, struct source *s)
+{
+	struct io_uring_cqe *cqe;
+
+	while (l->has_ring && io_uring_peek_cqe(&l->ring, &cqe) == 0) {
+		uint64_t data = io_uring_cqe_get_data64(cqe);
+		struct csv_loop_io *io = io_uring_cqe_get_data(cqe);
+		int result = cqe->res;
+
+		io_uring_cqe_seen(&l->ring, cqe);
+		if (data == s->tag)
+			*s = (struct source){ .tag = s->tag, .readable = true };
+		if (data & 1)
+			continue;
+		CSV_ASSERT(l->inflight > 0);
+		l->inflight--;
+		begin_step(l);
+		io->done(io, result);
+		if (!end_step(l))
+			return;
+	}
+}
+
+/* A new leader makes its own poll, because the kernel completes a poll in the thread that has submitted it. */
+static void lead(struct loop *l)
+{
+	struct source s = { .tag = ++l->term * 2 + 1, .readable = true };
+
+	l->leader = &member;
+	while (leads(l) && !(l->ended && l->inflight == 0)) {
+		receive(l, &s);
+		if (!leads(l))
+			return;
+		await(l, &s);
+		complete(l, &s);
+	}
+	if (leads(l)) {
+		l->over = true;
+		pthread_cond_broadcast(&l->needed);
+	}
+}
+
+/* ---- the spare threads; lock held ------------------------------------------------------------------ */
+
+/* Returns when the loop has no leader, or has been idle for a while. */
+static void watch(struct loop *l)
+{
+	unsigned idle = 0;
+
+	l->watch_wanted = false;
+	l->watched = true;
+	while (l->leader && !l->over && idle < WATCH_IDLE) {
+		struct timespec until = csv_mono_after(WATCH_NS);
+		uint64_t steps = l->steps;
+
+		if (pthread_cond_timedwait(&l->needed, &l->lock, &until) != ETIMEDOUT || l->steps != steps)
+			idle = 0;
+		else if (l->busy)
+			depose(l);
+		else
+			idle++;
+	}
+	l->watched = false;
+}
+
+static void *work(void *arg)
+{
+	struct loop *l = member = arg;
+
+	pthread_mutex_lock(&l->lock);
+	while (!l->over) {
+		if (!l->leader) {
+			lead(l);
+			continue;
+		}
+		if (l->spares++ == 0)
+			pthread_cond_signal(&l->relieved);
+		if (l->watch_wanted)
+			watch(l);
+		else
+			pthread_cond_wait(&l->needed, &l->lock);
+		l->spares--;
+	}
+	pthread_mutex_unlock(&l->lock);
+	return NULL;
+}
+
+/* Linux 5.19 brought the flag, which spares the leader an interrupt for each completion. */
+static bool start_ring(struct loop *l)
+{
+	struct epoll_event readable = { .events = EPOLLIN };
+
+	if (l->epoll_fd < 0 || epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, l->fd, &readable))
+		return false;
+	if (l->wake_fd >= 0 && epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, l->wake_fd, &readable))
+		return false;
+	return io_uring_queue_init(2 * DEPTH, &l->ring, IORING_SETUP_COOP_TASKRUN | IORING_SETUP_TASKRUN_FLAG) == 0;
+}
+
+enum csv_err csv_loop_run(int fd, int wake_fd, enum csv_loop_result (*serve)(void *arg), void *arg)
+{
+	struct loop l = {
+		.serve = serve, .arg = arg, .fd = fd, .wake_fd = wake_fd, .epoll_fd = epoll_create1(EPOLL_CLOEXEC)
+	};
+	pthread_t thread[CSV_LOOP_THREADS];
+	unsigned started = 0;
+	bool enough;
+
+	l.has_ring = start_ring(&l);
+	pthread_mutex_init(&l.lock, NULL);
+	csv_cond_init_mono(&l.needed);
+	pthread_cond_init(&l.relieved, NULL);
+	pthread_mutex_lock(&l.lock);
+	while (started < CSV_LOOP_THREADS && csv_thread_start(&thread[started], work, &l) == 0)
+		started++;
+	enough = started >= 2;
+	l.over = !enough;
+	pthread_mutex_unlock(&l.lock);
+	while (started > 0)
+		pthread_join(thread[--started], NULL);
+	pthread_cond_destroy(&l.relieved);
+	pthread_cond_destroy(&l.needed);
+	pthread_mutex_destroy(&l.lock);
+	if (l.has_ring)
+		io_uring_queue_exit(&l.ring);
+	if (l.epoll_fd >= 0)
+		close(l.epoll_fd);
+	return enough ? CSV_OK : CSV_NOMEM;
+}

@@ -1,0 +1,252 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "tools/csvadm/volume/volumes.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "fs/disk/super.h"
+#include "lib/host/mount_table.h"
+#include "tools/csvadm/cli/suggest.h"
+
+#define LUN_BYTES_MIN (1 << 20) /* no smaller file holds a volume */
+
+static void take_mount(struct csv_mounted *m, const struct csv_mount_entry *entry)
+{
+	snprintf(m->dir, sizeof(m->dir), "%s", entry->dir);
+	snprintf(m->lun, sizeof(m->lun), "%s", entry->source);
+}
+
+static enum csv_err read_super(const char *lun, struct csv_super *sb)
+{
+	struct csv_bdev *dev;
+	enum csv_err err = csv_bdev_open(lun, CSV_BDEV_RDONLY, &dev, NULL);
+
+	if (err)
+		return err;
+	err = csv_super_read(dev, sb, NULL);
+	csv_bdev_close(dev);
+	return err;
+}
+
+/* ---- by path ---- */
+
+static bool is_below(const char *path, const char *dir)
+{
+	size_t len = strcmp(dir, "/") ? strlen(dir) : 0;
+
+	return !strncmp(path, dir, len) && (!path[len] || path[len] == '/');
+}
+
+/* Finds the innermost mount above a path. Returns 0, EINVAL if that is not csvfs, or why the path cannot be followed.
+ */
+static int mount_above(const char *path, struct csv_mounted *m)
+{
+	char real[PATH_MAX];
+	const struct csv_mount_entry *entry;
+	size_t longest = 0;
+	bool ours = false;
+	struct csv_mount_table *table;
+
+	/* A fenced or dead mount answers no lookup, but an absolute path still says where it is. */
+	if (!realpath(path, real)) {
+		if ((errno != EIO && errno != ENOTCONN) || *path != '/' || strstr(path, "/.."))
+			return errno;
+		snprintf(real, sizeof(real), "%s", path);
+	}
+	table = csv_mount_table_read(0);
+	while ((entry = csv_mount_table_next(table))) {
+		if (!is_below(real, entry->dir) || strlen(entry->dir) < longest)
+			continue;
+		longest = strlen(entry->dir);
+		ours = entry->csvfs;
+		take_mount(m, entry);
+	}
+	csv_mount_table_free(table);
+	return !ours ? EINVAL : longest >= sizeof(m->dir) ? ENAMETOOLONG : 0;
+}
+
+static enum csv_err by_path(struct csv_call *c, const char *path, struct csv_mounted *m)
+{
+	int error = mount_above(path, m);
+
+	if (error == EINVAL)
+		return csv_fail(&c->why, CSV_INVAL, "give the name of a mounted volume, or a path inside it",
+				"this path is not on a csvfs volume");
+	return error ? csv_fail(&c->why, csv_err_from_errno(error), "", "%s", strerror(error)) : CSV_OK;
+}
+
+bool csv_is_lun(const char *word)
+{
+	struct csv_mounted m;
+	struct csv_super sb;
+	struct stat st;
+
+	if (!strchr(word, '/'))
+		return false;
+	if (stat(word, &st))
+		return mount_above(word, &m) != 0;
+	if (S_ISDIR(st.st_mode))
+		return false;
+	if (S_ISBLK(st.st_mode) || mount_above(word, &m))
+		return true;
+	return S_ISREG(st.st_mode) && st.st_size >= LUN_BYTES_MIN && read_super(word, &sb) != CSV_NOTCSV;
+}
+
+/* ---- by name ---- */
+
+struct search {
+	const char *name; /* NULL: look for m's mount point or LUN */
+	struct csv_mounted *m;
+	json_t *names; /* of the volumes that were seen */
+};
+
+static void on_volume(void *arg, const struct csv_msg *msg)
+{
+	struct csv_msg_volume v = msg->volume;
+	struct search *s = arg;
+
+	if (msg->type != CSV_MSG_STATUS_VOLUME)
+		return;
+	v.name[sizeof(v.name) - 1] = v.mount[sizeof(v.mount) - 1] = v.lun[sizeof(v.lun) - 1] = 0;
+	v.state[sizeof(v.state) - 1] = v.reason[sizeof(v.reason) - 1] = 0;
+	json_object_set_new(s->names, v.name, json_true());
+	if (s->name ? strcmp(v.name, s->name) != 0 : strcmp(v.mount, s->m->dir) != 0 && strcmp(v.lun, s->m->lun) != 0)
+		return;
+	s->m->served = true;
+	s->m->status = v;
+	if (s->name) {
+		snprintf(s->m->dir, sizeof(s->m->dir), "%s", v.mount);
+		snprintf(s->m->lun, sizeof(s->m->lun), "%s", v.lun);
+	}
+}
+
+static enum csv_err ask_lockd(struct csv_call *c, struct search *s)
+{
+	struct csv_msg req = { .type = CSV_MSG_STATUS };
+	struct csv_client *cl;
+	enum csv_err err = csv_lockd(c, &cl, NULL);
+
+	if (err)
+		return err;
+	err = csv_client_call(cl, &req, c->timeout_ms, on_volume, s, &c->why);
+	csv_client_close(cl);
+	return err;
+}
+
+/* csvlockd does not know the volumes that are mounted with lock=local. Returns how many have the name. */
+static unsigned search_mount_table(struct search *s)
+{
+	struct csv_mount_table *table = csv_mount_table_read(0);
+	const struct csv_mount_entry *entry;
+	struct csv_super sb;
+	unsigned found = 0;
+
+	while ((entry = csv_mount_table_next(table))) {
+		/* An iSCSI LUN is left alone: a login can take long, and its volume has csvlockd as a rule. */
+		if (!entry->csvfs || *entry->source != '/' || !strcmp(entry->source, s->m->lun) ||
+		    read_super(entry->source, &sb))
+			continue;
+		json_object_set_new(s->names, sb.name, json_true());
+		if (!strcmp(sb.name, s->name) && !found++)
+			take_mount(s->m, entry);
+	}
+	csv_mount_table_free(table);
+	return found;
+}
+
+static enum csv_err by_name(struct csv_call *c, struct search *s)
+{
+	enum csv_err err = ask_lockd(c, s);
+	unsigned found;
+
+	if (err ? err != CSV_NOCLUSTER : *s->m->dir)
+		return err;
+	found = search_mount_table(s);
+	if (found > 1) {
+		csv_why_init(&c->why);
+		return csv_fail(&c->why, CSV_INVAL, "give its mount point", "several mounted volumes have this name");
+	}
+	if (found || (!s->m->served && !mount_above(s->name, s->m))) {
+		csv_why_init(&c->why);
+		return CSV_OK;
+	}
+	err = err ? err : CSV_NOENT;
+	csv_fail(&c->why, err, "see csvadm volume list", "no volume with this name is mounted on this node");
+	if (!access(s->name, F_OK))
+		snprintf(c->why.hint, sizeof(c->why.hint), "if you mean the file, write ./%.100s", s->name);
+	csv_suggest_among(c, s->names, s->name);
+	return err;
+}
+
+enum csv_err csv_volume_find(struct csv_call *c, const char *word, struct csv_mounted *m)
+{
+	struct search s = { .name = word, .m = m };
+	enum csv_err err;
+
+	*m = (struct csv_mounted){ 0 };
+	if (strchr(word, '/') || !strcmp(word, ".") || !strcmp(word, ".."))
+		return by_path(c, word, m);
+	s.names = json_object();
+	err = by_name(c, &s);
+	json_decref(s.names);
+	return err;
+}
+
+/* A path that cannot be examined, as on a fenced volume, may be a directory too. */
+static bool may_be_inner_directory(const char *word, const struct csv_mounted *m)
+{
+	struct csv_mounted above;
+	char real[PATH_MAX];
+	const char *rest;
+	struct stat st;
+
+	if (mount_above(word, &above) || strcmp(above.dir, m->dir) != 0)
+		return false;
+	rest = realpath(word, real) ? real : word;
+	rest += strnlen(rest, strlen(m->dir));
+	return rest[strspn(rest, "/")] && (stat(word, &st) || S_ISDIR(st.st_mode));
+}
+
+enum csv_err csv_volume_find_to_unmount(struct csv_call *c, const char *word, struct csv_mounted *m)
+{
+	enum csv_err err = csv_volume_find(c, word, m);
+
+	if (err || !may_be_inner_directory(word, m))
+		return err;
+	csv_fail(&c->why, CSV_NOENT, "", "no csvfs volume is mounted there");
+	snprintf(c->why.hint, sizeof(c->why.hint), "for the volume that contains it, give %.100s", m->dir);
+	return CSV_NOENT;
+}
+
+enum csv_err csv_volume_status(struct csv_call *c, struct csv_mounted *m)
+{
+	struct search s = { .m = m };
+	enum csv_err err = m->served ? CSV_OK : ask_lockd(c, &s);
+
+	if (!err && !m->served)
+		return csv_fail(&c->why, CSV_NOENT, "", "csvlockd does not serve this volume, which has lock=local");
+	return err;
+}
+
+enum csv_err csv_volume_name(struct csv_call *c, const char *word, char name[CSV_VOLNAME_MAX + 1])
+{
+	struct csv_mounted m;
+	enum csv_err err;
+
+	/* A plain name needs no answer from csvfs, which may be stuck on the very locks that are asked about. */
+	if (!strchr(word, '/') && strlen(word) <= CSV_VOLNAME_MAX && access(word, F_OK)) {
+		snprintf(name, CSV_VOLNAME_MAX + 1, "%s", word);
+		return CSV_OK;
+	}
+	err = csv_volume_find(c, word, &m);
+	if (!err)
+		err = csv_volume_status(c, &m);
+	if (!err)
+		snprintf(name, CSV_VOLNAME_MAX + 1, "%s", m.status.name);
+	return err;
+}
