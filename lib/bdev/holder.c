@@ -118,8 +118,8 @@ static void stacked_on(dev_t rdev, char *buf, size_t size)
 }
 
 /*
- * proc(5): the mode of the link in /proc/PID/fd tells how it was opened.  The file's filesystem must not be asked, because
- * it may be the mount that the caller is about to serve again.
+ * proc(5): the mode of the link in /proc/PID/fd tells how it was opened.  The file's filesystem must not be asked,
+ * because it may be the mount that the caller is about to serve again.
  */
 static bool is_open(int dir, const char *fd, dev_t rdev, bool writing)
 {
