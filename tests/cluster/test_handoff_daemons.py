@@ -182,6 +182,8 @@ def test_a_mount_dies(world, verb, point):
         ident = json.loads(call.communicate(timeout=30)[0])["id"]
         call = world.begin("n1", "handoff", "commit", ident)
     wait_until(f"{verb} to reach {victim}", lambda: verb.encode() in world.log(victim), 20)
+    if point == "die":  # The ghost logs an order before it does the work, so a kill could come too early.
+        wait_until(f"the mount of {victim} to end", lambda: world.ghosts[victim].poll() is not None)
     world.ghosts[victim].kill()
     out, err = call.communicate(timeout=60)
     listed = world.csvadm("n3", "handoff", "status")["handoffs"]
