@@ -17,7 +17,7 @@ from . import fabric
 from .errors import HarnessError
 from .instance import ROOT, TARGET_HOST, address
 from .node import Node
-from .shell import run
+from .shell import FAVORED, run
 from .target import PORT, SECOND_PORT, Target
 from .wait import wait_until
 
@@ -125,7 +125,7 @@ class LioTarget(Target):
         booted.unlink(missing_ok=True)
         if not (self.dir / "commands").exists():
             os.mkfifo(self.dir / "commands")
-        self.spawn_server(self.qemu_words())
+        self.spawn_server([*FAVORED, *self.qemu_words()])
         wait_until("LIO's machine to boot", booted.exists, every=0.02, dead=self.dead_reason(self.role))
         host, _ = self.portal
         luns = [line for index, number in enumerate(self.numbers()) for line in self.lun_lines(index, number)]

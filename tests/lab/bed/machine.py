@@ -10,7 +10,7 @@ import os
 from harness import fabric, procs
 from harness.errors import HarnessError
 from harness.node import Node
-from harness.shell import detaching_words, tail
+from harness.shell import FAVORED, detaching_words, tail
 from harness.wait import wait_until
 
 from . import qemu
@@ -18,9 +18,6 @@ from . import qemu
 BOOT_S = 180  # 25 s for three machines on a quiet host
 COMMAND_S = 120  # default deadline of a command: a machine is twenty times slower than its host
 _READY = "lab: ready"
-# A machine that gets too little processor time spends all of it on its timers, so it is preferred to other tests. The
-# kernel shares the processors between sessions first. Without the right to raise a priority, both steps do nothing.
-FAVORED = ["sh", "-c", 'echo -8 2>/dev/null >/proc/self/autogroup; exec nice -n -8 "$@"', "sh"]
 
 
 class Machine(Node):
