@@ -97,13 +97,18 @@ static bool pin_all(struct csv_locks *locks, const struct csv_handle *h)
 	return false;
 }
 
-/* STALE: a part is missing, and the handle has none. */
+/*
+ * STALE: a part is missing, and the handle has none.
+ *
+ * A checkpoint gives a view another container, but leaves its revoked handles with the old one (V8).  Such a handle can
+ * do without its view: its I/O fails (H5), and no checkpoint runs while a handoff could still give the image back.
+ */
 static enum csv_err find_view_and_pin(struct csv_mount *m, struct csv_handle *h)
 {
 	bool needs_view = h->view_node && !h->shared && !h->abandoned;
 
 	h->view = needs_view ? view_get(m, h->ref, false) : NULL;
-	if ((!needs_view || h->view) && pin_all(m->locks, h))
+	if ((!needs_view || h->view || h->revoked) && pin_all(m->locks, h))
 		return h->counted ? csv_locks_reopen(m->locks, h->ref.ino, false) : CSV_OK;
 	view_put(h->view);
 	return CSV_STALE;

@@ -224,6 +224,30 @@ def test_handoffs_before_and_after(cluster, place, trio):
     assert trio[2].pread("d0", 2, 0) == "n2"
 
 
+def test_revoked_handle_of_a_view_that_has_a_new_container(cluster, place, trio):
+    """The VM has come back in another process, and a checkpoint moves only that one's handle."""
+    (old, away, _), n1 = trio, cluster.node("n1")
+    views = [containers.make_disk(n1, f"{place}/vm", "vhdx", 1 << 30)]
+    open_all(old, views, "O_RDWR")
+    csvadm(away.node, "handoff", "finish", hand_over(cluster, views, away))
+    with Agent(n1) as new:
+        csvadm(n1, "handoff", "finish", hand_over(cluster, views, new, "n2", "n1"))
+        away.close("d0")
+        assert new.write_apart("d0", 0, 2, containers.BLOCK) == [2, 0]
+        adm(n1, "vm", "checkpoint", "create", "web1", "one", f"--disk={containers.container(views[0])}")
+        for turn, go_on in enumerate((lambda: reload(n1, MOUNT_POINT), lambda: crash(n1)), 1):
+            go_on()
+            assert errno_of(old.pwrite, "d0", "late", 0) == errno.ESTALE
+            assert errno_of(old.pread, "d0", 4, 0) == errno.ESTALE
+            old.fsync("d0")
+            assert new.write_apart("d0", 2 * turn, 2, containers.BLOCK) == [2 * turn + 2, 0]
+        old.close("d0")
+        new.close("d0")
+    containers.check(n1, views[0])
+    away.open("d0", views[0], "O_RDONLY")
+    assert away.read_apart("d0", 0, 8, containers.BLOCK) == "r" * 6 + "00"
+
+
 def test_refused_while_another_node_has_frozen_the_volume(cluster):
     n1, n2, _ = cluster.nodes
     child = lockd_pids(n1)[1]
