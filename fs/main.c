@@ -188,7 +188,7 @@ static enum csv_err serve(struct csv_mount *m, struct signals *s, bool *out)
 		announce(m);
 	s->m = m;
 	if (!CSV_LIE("MOUNT", "threads") && pthread_create(&s->thread, NULL, signal_thread, s) == 0) {
-		err = csv_session_serve(m);
+		err = csv_mount_serve(m);
 		pthread_kill(s->thread, SIGUSR2);
 		pthread_join(s->thread, NULL);
 	}

@@ -235,11 +235,13 @@ enum csv_err csv_local_resume(struct csv_mount *m, const struct csv_local_claim 
 /* After the session: backwards through the steps. Returns the error of the clean close, if any. */
 enum csv_err csv_mount_close(struct csv_mount *m);
 
-/* Step 6 (fs/fuse/session.c). mounted() is called once when the kernel has the mount. Returns when it is gone. */
+/* Serves requests, and returns when the mount has gone and no request or handle is left (fs/serve.c). */
+enum csv_err csv_mount_serve(struct csv_mount *m);
+
+/* Step 6 (fs/fuse/session.c). */
 enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why);
 /* The same for a mount that exists; takes its open /dev/fuse. */
 enum csv_err csv_session_adopt(struct csv_mount *m, int fd, struct csv_why *why);
-enum csv_err csv_session_serve(struct csv_mount *m);
 int csv_session_fd(const struct csv_mount *m); /* its /dev/fuse */
 void csv_session_close(struct csv_mount *m);
 /* Any thread: take the mount out of the tree; the session ends when the last user has gone. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The FUSE session: mount, receive, end.
+ * The FUSE session: its table of operations, its mount and its unmount.
  *
  * csvfs receives the requests itself (rx.c), because libfuse's loop would leave the payload of
  * a WRITE on an odd address, and O_DIRECT would need a copy.  The end of the mount shows as
@@ -17,27 +17,15 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "csv/timeouts.h"
 #include "fs/ctl/volume.h"
-#include "fs/fuse/attr_cache.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
-#include "fs/lock/brl.h"
-#include "fs/lock/cache.h"
-#include "fs/lock/opendir.h"
-#include "fs/ops/ahead.h"
-#include "fs/ops/readahead.h"
-#include "fs/survive/reload.h"
-#include "fs/request/idle.h"
-#include "fs/view/view.h"
 #include "lib/base/log.h"
-#include "lib/base/thread.h"
 
 #define MAX_IO SLOT_DATA_MAX
 #define MAX_BACKGROUND 1024u /* above the sum of the guests' queue depths (U2) */
-#define TICK_MS 1000
 #define FUSEBLK_SYNCFS_MINOR 45u /* the protocol of Linux 6.18 */
 
 static void op_init(void *userdata, struct fuse_conn_info *conn)
@@ -184,123 +172,6 @@ enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why)
 		return CSV_OK;
 	csv_session_close(m);
 	return csv_fail(why, CSV_INTERNAL, "", "libfuse does not let us see its messages");
-}
-
-/* ---- serve -------------------------------------------------------------------------- */
-
-/* What must be done every second; stops when the eventfd is readable. */
-struct ticker {
-	struct csv_mount *m;
-	pthread_t thread;
-	struct csv_flag stop;
-};
-
-static void *tick(void *arg)
-{
-	struct ticker *t = arg;
-
-	while (!csv_flag_wait(&t->stop, csv_mono_ns() + TICK_MS * 1000000ull)) {
-		times_tick(t->m);
-		view_tick(t->m);
-		freq_tick(t->m);
-		ahead_tick(t->m);
-		csv_data_tick(t->m->data);
-		csv_health_tick(t->m);
-		slots_trim();
-	}
-	return NULL;
-}
-
-static bool ticker_start(struct ticker *t)
-{
-	csv_flag_init(&t->stop);
-	return csv_thread_start(&t->thread, tick, t) == 0;
-}
-
-static void ticker_stop(struct ticker *t)
-{
-	csv_flag_raise(&t->stop);
-	pthread_join(t->thread, NULL);
-	csv_flag_destroy(&t->stop);
-	csv_locks_path(t->m->locks, false); /* no tick will report that the path is back */
-}
-
-static void ticker_switch(void *arg, bool on)
-{
-	struct ticker *t = arg;
-
-	if (!on) {
-		ticker_stop(t);
-		return;
-	}
-	CSV_ASSERT(ticker_start(t));
-}
-
-/* The kernel drops the RELEASE requests that were on their way when the mount went. */
-static void abandon(void *arg, struct csv_handle *h)
-{
-	handle_release(arg, h);
-}
-
-/*
- * Those that were removed while they were open are freed now.  Where that would mean to wait for csvlockd, or the
- * volume is out, the next mount of the slot does it.
- */
-static void close_directories(struct csv_mount *m)
-{
-	struct csv_why why;
-	bool alone;
-
-	pthread_mutex_lock(&m->lock);
-	alone = m->health.lockd_lost;
-	pthread_mutex_unlock(&m->lock);
-	csv_why_init(&why);
-	if (csv_dirs_close(m->locks) == 0 || alone || m->opts.readonly || csv_fs_state(&m->fs) != CSV_OK)
-		return;
-	if (csv_reap_own_orphans(m, &why) != CSV_OK)
-		csv_warn("%s", why.text);
-}
-
-static void wait_idle(struct csv_mount *m)
-{
-	unsigned ms = 0;
-
-	for (; atomic_load(&m->ops) > 0; usleep(1000)) {
-		freq_cancel_optional(m);
-		if (++ms % 10000 == 0)
-			csv_warn("unmount waits for %llu requests", (unsigned long long)atomic_load(&m->ops));
-	}
-}
-
-enum csv_err csv_session_serve(struct csv_mount *m)
-{
-	struct ticker t = { .m = m };
-	enum csv_err err;
-
-	TRY(idle_start(m));
-	if (!ticker_start(&t)) {
-		idle_stop(m);
-		return CSV_NOMEM;
-	}
-	attr_cache_start(m);
-	readahead_start(m);
-	err = csv_reload_serve(m, ticker_switch, &t);
-	attr_cache_stop(m);
-	atomic_store(&m->stopping, true);
-	csv_mount_forget(m); /* whatever becomes of us from here on, nobody wants it back */
-	ticker_stop(&t);
-	csv_volops_stop(m->volops);			  /* what waits for the end of a freeze of ours goes on */
-	csv_ranges_out(m->ranges);			  /* those who still wait for a lock are told */
-	csv_bdev_full_at_most(m->dev, CSV_FULL_LEAVE_MS); /* a sync(2) may be waiting for space */
-	sync_listener_stop(m);
-	csv_reload_close(m);
-	wait_idle(m);
-	readahead_stop(m);
-	csv_handle_each(m->handles, abandon, m);
-	wait_idle(m);
-	idle_stop(m);
-	close_directories(m);
-	return err;
 }
 
 int csv_session_fd(const struct csv_mount *m)
