@@ -8,8 +8,7 @@
 
 static enum csv_err getattr(struct csv_freq *r)
 {
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	return r->view.node ? stat_node(r) : attr_cache_get(r, r->ref, CSV_ATTRS_GETATTR);
 }
 

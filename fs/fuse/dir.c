@@ -13,8 +13,7 @@ static enum csv_err opendir_body(struct csv_freq *r)
 {
 	enum csv_err err;
 
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	TRY(csv_dir_open(&r->op, r->ref.ino));
 	err = csv_getattr(&r->ctx, r->ref, &r->attr);
 	if (err != CSV_OK)
@@ -95,8 +94,7 @@ static bool add(void *arg, const char *name, struct csv_iref ref, uint8_t type, 
 
 static enum csv_err readdir_body(struct csv_freq *r)
 {
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	r->mem_len = 0;
 	return csv_readdir(&r->ctx, r->ref, r->u.dir.cookie, add, r);
 }

@@ -34,8 +34,7 @@ static enum csv_err lookup_self(struct csv_freq *r)
 {
 	if (r->view.node)
 		return CSV_STALE;
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	TRY(freq_getattr(r, r->ref));
 	return r->attr.nlink ? CSV_OK : CSV_STALE;
 }
@@ -123,8 +122,7 @@ static enum csv_err readlink_body(struct csv_freq *r)
 {
 	char *target;
 
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	TRY(csv_readlink(&r->ctx, r->ref, &target));
 	r->mem = target;
 	return CSV_OK;

@@ -25,7 +25,7 @@
 #include "lib/base/log.h"
 
 #define MAX_IO SLOT_DATA_MAX
-#define MAX_BACKGROUND 1024u /* above the sum of the guests' queue depths (U2) */
+#define MAX_BACKGROUND 1024u	 /* above the sum of the guests' queue depths (U2) */
 #define FUSEBLK_SYNCFS_MINOR 45u /* the protocol of Linux 6.18 */
 
 static void op_init(void *userdata, struct fuse_conn_info *conn)

@@ -61,8 +61,7 @@ static void reply_bytes(struct csv_freq *r)
 
 static enum csv_err get_body(struct csv_freq *r)
 {
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	if (!r->view.node && csv_acl_kind_of(r->name) != CSV_ACL_NONE)
 		TRY(attr_cache_acl(r));
 	return csv_xattr_get(&r->ctx, r->ref, r->name, r->mem, r->u.xattr.size, &r->mem_len);
@@ -78,8 +77,7 @@ static enum csv_err device_body(struct csv_freq *r)
 	struct csv_claim claim;
 	struct csv_why why;
 
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	TRY(csv_claim_read(&r->m->fs, r->ref, &claim));
 	csv_why_init(&why);
 	if (csv_lun_find("/sys", claim.lun, path, &why) != CSV_OK) {
@@ -133,8 +131,7 @@ static bool list_name(void *arg, const char *name, size_t len)
 
 static enum csv_err list_body(struct csv_freq *r)
 {
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	r->mem_len = 0;
 	TRY(csv_xattr_list(&r->ctx, r->ref, list_name, r));
 	if (r->u.xattr.size == 0)

@@ -41,7 +41,7 @@ bool csv_handoffs_record(struct csv_handoffs *hs, const struct csv_msg *msg)
 		o = parts(hs);
 		hs->parts = NULL;
 		o->msg = *msg;
-		o->at_ns = hs->cfg.fs->env->mono_ns(hs->cfg.fs->env);
+		o->at_ns = csv_ho_now_ns(hs);
 		pthread_mutex_lock(&hs->mutex);
 		o->line = hs->line;
 		csv_list_push_back(&hs->orders, &o->link);

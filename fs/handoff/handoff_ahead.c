@@ -15,11 +15,6 @@
 
 #define USES_NS 100000000ull /* longest wait for use.I; the next order waits meanwhile */
 
-static uint64_t now_ns(const struct csv_handoffs *hs)
-{
-	return hs->cfg.fs->env->mono_ns(hs->cfg.fs->env);
-}
-
 /* ---- source ---- */
 
 static enum csv_err pin_use(struct ho_op *j)
@@ -39,7 +34,7 @@ void csv_ho_pin_uses(struct csv_handoffs *hs, struct ho_bundle *b)
 		return;
 	csv_ho_unpin_uses(hs, b);
 	csv_ho_begin_each(hs, b, HO_RES_USE, CSV_PR, pin_use, j);
-	(void)csv_ho_await_each(b, j, now_ns(hs) + USES_NS);
+	(void)csv_ho_await_each(b, j, csv_ho_now_ns(hs) + USES_NS);
 }
 
 void csv_ho_unpin_uses(struct csv_handoffs *hs, struct ho_bundle *b)
@@ -100,7 +95,7 @@ static void claim_ranges(struct csv_handoffs *hs, struct ho_bundle *b)
 
 void csv_ho_fetch_released(struct csv_handoffs *hs, struct ho_bundle *b, uint64_t ino)
 {
-	if (!b->armed || csv_volume_pin(hs->cfg.locks, now_ns(hs)) != CSV_OK)
+	if (!b->armed || csv_volume_pin(hs->cfg.locks, csv_ho_now_ns(hs)) != CSV_OK)
 		return;
 	b->released = ino == CSV_HO_RELEASED_ALL;
 	claim_ranges(hs, b);

@@ -20,7 +20,7 @@ static struct ho_bundle *armed_bundle(struct csv_handoffs *hs, uint64_t ino)
 
 		if (!b->armed || !csv_ho_has(b, ino))
 			continue;
-		b->needed_ns = hs->cfg.fs->env->mono_ns(hs->cfg.fs->env);
+		b->needed_ns = csv_ho_now_ns(hs);
 		return b;
 	}
 	return NULL;

@@ -101,9 +101,14 @@ struct csv_handoffs {
 	uint64_t vain_ns;
 };
 
+static inline uint64_t csv_ho_now_ns(const struct csv_handoffs *hs)
+{
+	return hs->cfg.fs->env->mono_ns(hs->cfg.fs->env);
+}
+
 static inline double csv_ho_ms_since(const struct csv_handoffs *hs, uint64_t from_ns)
 {
-	return (double)(hs->cfg.fs->env->mono_ns(hs->cfg.fs->env) - from_ns) / 1e6;
+	return (double)(csv_ho_now_ns(hs) - from_ns) / 1e6;
 }
 
 /* ---- handoff_order.c: for the thread, without the mutex ---- */

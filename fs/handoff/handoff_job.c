@@ -34,7 +34,7 @@ enum csv_ho_job_end csv_ho_no(struct ho_bundle *b, enum csv_err err, const char 
 
 static double now_ms(const struct csv_handoffs *hs)
 {
-	return (double)hs->cfg.fs->env->mono_ns(hs->cfg.fs->env) / 1e6;
+	return (double)csv_ho_now_ns(hs) / 1e6;
 }
 
 /* ---- looking ---- */
@@ -181,7 +181,7 @@ static enum csv_err give_one(struct csv_txn *txn, struct ho_bundle *b, unsigned 
 /* Only a commit that nobody has been promised may be given up; then until the last moment at which it can. */
 static bool too_late(const struct csv_handoffs *hs, const struct ho_bundle *b)
 {
-	return hs->cfg.fs->env->mono_ns(hs->cfg.fs->env) > b->until_ns;
+	return csv_ho_now_ns(hs) > b->until_ns;
 }
 
 /*

@@ -11,11 +11,6 @@
 /* Pause before a job whose end is not known is run again. */
 #define AGAIN_NS 1000000000ull
 
-static uint64_t now_ns(const struct csv_handoffs *hs)
-{
-	return hs->cfg.fs->env->mono_ns(hs->cfg.fs->env);
-}
-
 static const char *verb_text(enum csv_ho_verb verb)
 {
 #define NAME(name) #name,
@@ -130,7 +125,7 @@ static bool set_handles(struct csv_handoffs *hs, struct ho_bundle *b, enum csv_h
 	if (h == CSV_HO_H_REVOKED && b->agent.src)
 		CSV_STOP("REVOKE", "begin");
 	if (back)
-		b->back_ns = now_ns(hs);
+		b->back_ns = csv_ho_now_ns(hs);
 	pthread_mutex_lock(&hs->mutex);
 	b->armed = h == CSV_HO_H_ARMED;
 	b->here = b->agent.dst && h == CSV_HO_H_LEASED;
@@ -230,7 +225,7 @@ static void run_job(struct csv_handoffs *hs, struct ho_bundle *b, enum csv_ho_ve
 	CSV_STOP(verb_text(verb), "begin");
 	end = csv_ho_job(hs, b, verb);
 	tell_end(b, verb, end);
-	b->again_ns = now_ns(hs) + AGAIN_NS;
+	b->again_ns = csv_ho_now_ns(hs) + AGAIN_NS;
 	csv_ho_agent_job(&b->agent, end, b->found, &acts);
 	carry_out(hs, b, &acts);
 }
@@ -293,7 +288,7 @@ static void settle(struct csv_handoffs *hs, struct ho_bundle *b)
 	bool over = csv_ho_lost_step(hs, b, &acts);
 
 	carry_out(hs, b, &acts);
-	b->again_ns = now_ns(hs) + AGAIN_NS;
+	b->again_ns = csv_ho_now_ns(hs) + AGAIN_NS;
 	if (b->agent.watching)
 		csv_ho_unpin_uses(hs, b);
 	if (over) {
@@ -326,7 +321,7 @@ static void settle_unnamed(struct csv_handoffs *hs)
 
 		if (b->named)
 			continue;
-		b->lost_ns = now_ns(hs);
+		b->lost_ns = csv_ho_now_ns(hs);
 		settle(hs, b);
 	}
 }
@@ -416,7 +411,7 @@ void csv_ho_run_again(struct csv_handoffs *hs)
 			csv_ho_forget(hs, b);
 			continue;
 		}
-		if (csv_fs_state(hs->cfg.fs) != CSV_OK || now_ns(hs) < b->again_ns)
+		if (csv_fs_state(hs->cfg.fs) != CSV_OK || csv_ho_now_ns(hs) < b->again_ns)
 			continue;
 		if (b->lost_ns) {
 			settle(hs, b);
@@ -439,7 +434,7 @@ void csv_ho_set_gates_again(struct csv_handoffs *hs, struct ho_bundle *b)
 {
 	enum csv_gate_mode gate = b->applied != b->agent.handles ? CSV_GATE_PARKED : gate_of(b, b->applied);
 
-	b->again_ns = now_ns(hs) + AGAIN_NS;
+	b->again_ns = csv_ho_now_ns(hs) + AGAIN_NS;
 	for (unsigned i = 0; i < b->nfiles && gate != CSV_GATE_OPEN; i++)
 		csv_gate_set(hs->gates, b->file[i].ref.ino, gate);
 }

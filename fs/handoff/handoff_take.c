@@ -68,17 +68,12 @@ static enum csv_err look_at_lun(const struct csv_handoffs *hs, const struct ho_b
 	return csv_ho_is_ours(b, &l) || csv_ho_is_life(&l, &b->src) ? CSV_OK : CSV_STALE; /* the source: not home yet */
 }
 
-static uint64_t now_ns(const struct csv_handoffs *hs)
-{
-	return hs->cfg.fs->env->mono_ns(hs->cfg.fs->env);
-}
-
 void csv_ho_look_ahead(struct csv_handoffs *hs, struct ho_bundle *b)
 {
-	if (!b->armed || csv_volume_pin(hs->cfg.locks, now_ns(hs)) != CSV_OK) /* frozen: ACTIVATE waits for that */
-		return;
+	if (!b->armed || csv_volume_pin(hs->cfg.locks, csv_ho_now_ns(hs)) != CSV_OK)
+		return; /* frozen: ACTIVATE waits for that */
 	if (look_at_lun(hs, b) == CSV_OK)
-		b->looked_ns = now_ns(hs);
+		b->looked_ns = csv_ho_now_ns(hs);
 	csv_volume_unpin(hs->cfg.locks);
 }
 
@@ -161,7 +156,7 @@ static enum csv_err take_up_ahead(struct csv_handoffs *hs, struct ho_bundle *b)
 
 	if (err == CSV_OK)
 		err = begin_fetch(hs, b);
-	if (err == CSV_OK && (!b->looked_ns || now_ns(hs) - b->looked_ns > LOOK_NS))
+	if (err == CSV_OK && (!b->looked_ns || csv_ho_now_ns(hs) - b->looked_ns > LOOK_NS))
 		err = look_at_lun(hs, b);
 	if (err != CSV_OK && b->ahead)
 		(void)end_fetch(hs, b, 0);

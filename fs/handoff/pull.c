@@ -30,11 +30,6 @@ struct pull {
 	bool wants;
 };
 
-static uint64_t now_ns(const struct csv_handoffs *hs)
-{
-	return hs->cfg.fs->env->mono_ns(hs->cfg.fs->env);
-}
-
 static void ask(struct csv_handoffs *hs, enum csv_ho_request req, const uint8_t *id, struct csv_iref image)
 {
 	struct csv_msg msg = { .type = CSV_MSG_HO_PULL };
@@ -52,7 +47,7 @@ static void ask(struct csv_handoffs *hs, enum csv_ho_request req, const uint8_t 
 /* With all its disks a VM waits no longer than with one. */
 static bool waits_in_vain(struct csv_handoffs *hs, uint32_t thread, uint64_t from_ns, uint64_t for_ns)
 {
-	uint64_t now = now_ns(hs);
+	uint64_t now = csv_ho_now_ns(hs);
 	bool over = from_ns && now > from_ns + for_ns;
 
 	pthread_mutex_lock(&hs->mutex);
@@ -74,7 +69,7 @@ enum csv_err csv_handoffs_pull(struct csv_handoffs *hs, struct csv_op *op, struc
 	if (waits_in_vain(hs, thread, *from_ns, wants ? WANTS_NS : RETURN_NS))
 		return CSV_LEASED;
 	if (!*from_ns)
-		*from_ns = now_ns(hs);
+		*from_ns = csv_ho_now_ns(hs);
 	p = calloc(1, sizeof(*p));
 	if (!p)
 		return CSV_NOMEM;
@@ -145,7 +140,7 @@ void csv_handoffs_want(struct csv_handoffs *hs, uint64_t ino, const char *vm)
 /* From the moment at which it is given up nothing is opened by it any more. */
 static bool give_up(struct csv_handoffs *hs, struct ho_bundle *b, bool used)
 {
-	uint64_t now = now_ns(hs);
+	uint64_t now = csv_ho_now_ns(hs);
 	bool unused;
 
 	pthread_mutex_lock(&hs->mutex);
@@ -173,7 +168,7 @@ static void look_at_bundle(struct csv_handoffs *hs, struct ho_bundle *b)
 
 void csv_pulls_look(struct csv_handoffs *hs, bool changed)
 {
-	bool due = now_ns(hs) >= hs->pull_ns + LOOK_NS;
+	bool due = csv_ho_now_ns(hs) >= hs->pull_ns + LOOK_NS;
 	struct csv_list *pos;
 
 	if (!due && !changed)
@@ -181,7 +176,7 @@ void csv_pulls_look(struct csv_handoffs *hs, bool changed)
 	look_at_opens(hs, due);
 	if (!due)
 		return;
-	hs->pull_ns = now_ns(hs);
+	hs->pull_ns = csv_ho_now_ns(hs);
 	csv_list_for_each(pos, &hs->bundles)
 		look_at_bundle(hs, csv_list_entry(pos, struct ho_bundle, link));
 }

@@ -70,14 +70,7 @@ static void step_handle(void *arg, struct csv_handle *h)
 
 static enum csv_err close_body(struct csv_freq *r)
 {
-	enum csv_err err;
-
-	if (r->view.held)
-		return r->m->view_ops->stop_writing(r, r->view.held);
-	err = csv_lease_close(r->m->leases, &r->op, r->lease);
-	if (err != CSV_WAIT)
-		r->lease = NULL;
-	return err;
+	return r->view.held ? r->m->view_ops->stop_writing(r, r->view.held) : freq_unlease(r);
 }
 
 static enum csv_err give_up_body(struct csv_freq *r)
@@ -125,10 +118,8 @@ void backing_resume(struct csv_mount *m)
 
 static enum csv_err take_body(struct csv_freq *r)
 {
-	enum csv_err err = freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR);
+	enum csv_err err = freq_hold_inode(r, CSV_PR);
 
-	if (err == CSV_OK)
-		err = freq_missing(r);
 	if (err == CSV_OK)
 		err = disk_lease_late(r);
 	r->u.backing.err = err == CSV_OK ? CSV_OK : CSV_LOCKED;

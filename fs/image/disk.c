@@ -102,9 +102,7 @@ static enum csv_err check_no_writer(struct csv_freq *r)
 
 enum csv_err disk_mark(struct csv_freq *r, bool writes)
 {
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
-	TRY(freq_missing(r));
-	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	TRY(freq_hold_attr(r, CSV_EX));
 	if (r->attr.lease)
 		return CSV_OK;
 	if (writes)

@@ -14,8 +14,6 @@
 #include "fs/lease/vm.h"
 #include "lib/host/program.h"
 
-#define RELEASE_PAUSES 20u /* of 50 ms: the kernel reports QEMU's close some time after QEMU has ended */
-
 /*
  * A forked child of the daemon opens each image with O_RDWR, only because a write lock needs that.  With a lease it
  * would be refused during a migration, and its late RELEASE could keep the lease from the QEMU that comes next.
@@ -45,7 +43,7 @@ enum csv_err labels_check_chown(struct csv_freq *r)
 	TRY(image_lease_now(r, &l));
 	if (!csv_lease_alive(r->m->leases, &l) || !csv_vm_is_name(l.vm))
 		return CSV_OK;
-	if (l.nodeid == r->m->nodeid && r->pauses < RELEASE_PAUSES)
+	if (l.nodeid == r->m->nodeid && r->pauses < FREQ_PAUSES_RELEASE)
 		return freq_pause(r);
 	return CSV_PERM;
 }

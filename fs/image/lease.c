@@ -44,6 +44,15 @@ enum csv_err freq_lease(struct csv_freq *r)
 	return err;
 }
 
+enum csv_err freq_unlease(struct csv_freq *r)
+{
+	enum csv_err err = csv_lease_close(r->m->leases, &r->op, r->lease);
+
+	if (err != CSV_WAIT)
+		r->lease = NULL;
+	return err;
+}
+
 bool freq_leased_elsewhere(struct csv_freq *r)
 {
 	struct csv_lease l;

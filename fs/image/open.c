@@ -18,8 +18,6 @@
 #include "lib/base/bug.h"
 #include "lib/host/program.h"
 
-#define RELEASE_PAUSES 20u /* of 50 ms: the kernel reports a close some time after close(2) has returned */
-
 static void abandon_opened(struct csv_freq *r)
 {
 	handle_abandon(r->m, r->handle);
@@ -137,7 +135,7 @@ static enum csv_err finish_open(struct csv_freq *r, bool writes_image, bool uses
 	enum csv_err err;
 
 	if (writes_image && !csv_handle_reserve(r->m->handles, r->attr.ref, r->view.node != 0)) {
-		if (r->pauses < RELEASE_PAUSES)
+		if (r->pauses < FREQ_PAUSES_RELEASE)
 			return freq_pause(r);
 		csv_warn("inode %llu: process %u may not write both the container and its raw view",
 			 (unsigned long long)r->attr.ref.ino, r->pid);
@@ -187,8 +185,7 @@ enum csv_err open_body(struct csv_freq *r)
 	bool writes, uses;
 
 	r->u.open.shared = false;
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	TRY(freq_getattr(r, r->ref));
 	if (r->attr.lease || r->view.node) {
 		TRY(freq_hold(r, CSV_RES_OPEN, r->ref.ino, CSV_PR));

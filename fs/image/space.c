@@ -68,12 +68,7 @@ void image_fallocate(struct csv_freq *r, struct csv_handle *h, int mode, uint64_
 /* A truncation without a write handle had a share in the lease of its own. */
 static enum csv_err unlease_body(struct csv_freq *r)
 {
-	enum csv_err err = csv_lease_close(r->m->leases, &r->op, r->lease);
-
-	if (err == CSV_WAIT)
-		return err;
-	r->lease = NULL;
-	return r->u.set.err;
+	return freq_unlease(r) == CSV_WAIT ? CSV_WAIT : r->u.set.err;
 }
 
 /* In a worker; no other I/O touches the file. */
@@ -114,8 +109,7 @@ static enum csv_err seek_body(struct csv_freq *r)
 		return r->m->view_ops->seek(r);
 	if (shared_request(r))
 		return shared_seek(r);
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	return csv_map_seek(&r->m->fs, r->ref, r->u.seek.off, r->u.seek.whence == SEEK_DATA, &r->u.seek.found);
 }
 

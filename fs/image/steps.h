@@ -46,6 +46,8 @@ enum csv_err freq_wait(struct csv_freq *r, bool write);
  * all locks named; LEASED: another VM has it or reads it, the log says which.
  */
 enum csv_err freq_lease(struct csv_freq *r);
+/* Gives r->lease up.  The share is gone unless the result is WAIT. */
+enum csv_err freq_unlease(struct csv_freq *r);
 /* Whether another living node holds the lease of the image in r->attr. */
 bool freq_leased_elsewhere(struct csv_freq *r);
 struct csv_lease;

@@ -110,8 +110,7 @@ static enum csv_err setattr(struct csv_freq *r)
 
 static enum csv_err setattr_rest(struct csv_freq *r)
 {
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	return stat_node(r);
 }
 

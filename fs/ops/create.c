@@ -46,9 +46,7 @@ static enum csv_err create_body(struct csv_freq *r)
 {
 	enum csv_err err;
 
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
-	TRY(freq_missing(r));
-	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	TRY(freq_hold_attr(r, CSV_EX));
 	/* The answer takes a read of procfs, and matters only in a marked directory. */
 	r->u.open.what.log = r->attr.flags & CSV_INODE_IMAGE_INHERIT && disk_creates_log(r);
 	err = create_named(r, &r->u.open.what);

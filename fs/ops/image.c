@@ -23,8 +23,7 @@ static enum csv_err find(struct csv_freq *r)
 	const char *name = image_of(r)->name;
 	enum csv_err err;
 
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	r->victim = r->ref;
 	err = *name ? csv_lookup(&r->ctx, r->ref, name, &r->victim) : CSV_OK;
 	return err == CSV_NOENT && image_of(r)->op == CSV_IMAGE_INFO ? view_lookup(r, r->ref, name, &r->victim) : err;

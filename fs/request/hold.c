@@ -41,6 +41,18 @@ enum csv_err freq_hold_ags(struct csv_freq *r)
 
 /* ---- the inode ---- */
 
+enum csv_err freq_hold_inode(struct csv_freq *r, enum csv_mode mode)
+{
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, mode));
+	return freq_missing(r);
+}
+
+enum csv_err freq_hold_attr(struct csv_freq *r, enum csv_mode mode)
+{
+	TRY(freq_hold_inode(r, mode));
+	return csv_getattr(&r->ctx, r->ref, &r->attr);
+}
+
 void freq_set_handle(struct csv_freq *r, struct csv_handle *h)
 {
 	r->handle = h;

@@ -139,9 +139,7 @@ enum csv_err reap_then_reply(struct csv_freq *r, struct csv_iref victim)
 
 enum csv_err closed_body(struct csv_freq *r)
 {
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
-	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	TRY(freq_hold_attr(r, CSV_PR));
 	if (r->attr.nlink > 0)
 		return CSV_OK;
 	return reap_then_reply(r, r->ref);

@@ -218,6 +218,8 @@ void freq_cancel_optional(struct csv_mount *m);
 enum csv_err freq_pause(struct csv_freq *r);
 /* Pauses before another VM's lease refuses an open: the kernel may not have delivered its holder's RELEASE yet. */
 #define FREQ_PAUSES_HOLDER 5u
+/* Pauses for a file that seems to be open: the kernel reports a close some time after close(2) has returned. */
+#define FREQ_PAUSES_RELEASE 20u
 /* Runs another body from here on, with no lock held: second half of a request. */
 void freq_next(struct csv_freq *r, freq_body body);
 /* The same in the calling thread. The caller returns the result. */
@@ -239,6 +241,9 @@ static inline enum csv_err freq_missing(struct csv_freq *r)
 {
 	return csv_op_waits(&r->op) ? CSV_WAIT : csv_fs_refresh(&r->m->fs);
 }
+/* freq_hold() of r->ref's inode, and then freq_missing().  The second one also reads r->attr as the inode has it. */
+enum csv_err freq_hold_inode(struct csv_freq *r, enum csv_mode mode);
+enum csv_err freq_hold_attr(struct csv_freq *r, enum csv_mode mode);
 
 /* Node ids (U3): block number in the low 40 bits, generation above. */
 #define FREQ_NODE_BITS 40

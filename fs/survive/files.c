@@ -219,19 +219,10 @@ enum csv_err files_restore(struct restored_files *f, struct csv_state *saved)
 
 /* ---- when locks can be had again ---- */
 
-static enum csv_err close_share_body(struct csv_freq *r)
-{
-	enum csv_err err = csv_lease_close(r->m->leases, &r->op, r->lease);
-
-	if (err != CSV_WAIT)
-		r->lease = NULL;
-	return err;
-}
-
 /* It starts in this thread, so an open that is repeated finds an unused lease on its way back already. */
 static void close_share(struct csv_mount *m, struct csv_lease_ref *share)
 {
-	struct csv_freq *r = freq_new_own(m, close_share_body);
+	struct csv_freq *r = freq_new_own(m, freq_unlease);
 
 	CSV_ASSERT(r);
 	r->lease = share;

@@ -66,7 +66,7 @@ static enum csv_err adopt_file(struct csv_mount *m, const struct view_layer *sav
 
 	if (saved->f.nfolders > VIEW_FOLDERS_MAX)
 		return CSV_DAMAGED;
-	TRY(view_file_adopt(m, saved->f.ref, saved->f.pins, &f));
+	TRY(view_file_adopt(m, saved->f.ref, &f));
 	*to = (struct csv_vhd_layer){ &f->base, saved->path, saved->named, saved->format };
 	f->frees_runs = saved->f.frees_runs;
 	f->folders = calloc(saved->f.nfolders + 1, sizeof(*f->folders));
@@ -190,7 +190,6 @@ static struct view_file *file_at(const struct csv_view *v, unsigned layer)
 
 static void pin_again(struct view_file *f, unsigned wanted)
 {
-	f->pins = 0;
 	for (unsigned pin = VIEW_PIN_LEASE; pin; pin >>= 1)
 		if (pin & wanted && csv_locks_repin(f->m->locks, view_pinned_lock(f, pin), CSV_PR))
 			f->pins |= pin;

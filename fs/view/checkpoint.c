@@ -12,7 +12,6 @@
 #include "fs/lease/lease_move.h"
 #include "fs/lease/vm.h"
 
-#define RELEASE_PAUSES 20u /* of 50 ms: the kernel reports csvadm's close some time after close(2) has returned */
 #define TRIES 5u
 #define RETRY_MS 50
 
@@ -64,8 +63,7 @@ static enum csv_err look_up_body(struct csv_freq *r)
 {
 	struct ckpt_disk *d = r->view.arg;
 
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	TRY(look_up(r, d, d->names.from, &d->names.moved));
 	TRY(look_up(r, d, d->names.to, &d->names.replaced));
 	if (d->job->io->op == CSV_CHECKPOINT_CREATE && r->attr.size)
@@ -154,13 +152,11 @@ static enum csv_err take_lease_body(struct csv_freq *r)
 	const struct leasing *l = r->view.arg;
 	enum csv_err err;
 
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
-	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	TRY(freq_hold_attr(r, CSV_PR));
 	csv_why_init(&l->disk->why);
 	err = csv_lease_open(r->m->leases, &r->op, r->ref, r->attr.lease, l->disk->vm, &l->claim->share, &l->disk->why);
 	r->leasing = err == CSV_WAIT;
-	return err == CSV_LEASED && r->pauses < RELEASE_PAUSES ? freq_pause(r) : err;
+	return err == CSV_LEASED && r->pauses < FREQ_PAUSES_RELEASE ? freq_pause(r) : err;
 }
 
 enum csv_err ckpt_take_lease(struct ckpt_disk *d, struct ckpt_claim *claim)
@@ -171,22 +167,13 @@ enum csv_err ckpt_take_lease(struct ckpt_disk *d, struct ckpt_claim *claim)
 	return CSV_OK;
 }
 
-static enum csv_err close_share_body(struct csv_freq *r)
-{
-	enum csv_err err = csv_lease_close(r->m->leases, &r->op, r->lease);
-
-	if (err != CSV_WAIT)
-		r->lease = NULL;
-	return err;
-}
-
 static void close_share(struct csv_mount *m, struct csv_lease_ref *share)
 {
 	struct csv_freq *r;
 
 	if (!share)
 		return;
-	r = view_request(m, csv_lease_image(share), close_share_body, NULL);
+	r = view_request(m, csv_lease_image(share), freq_unlease, NULL);
 	CSV_ASSERT(r);
 	r->lease = share;
 	r->always = true;

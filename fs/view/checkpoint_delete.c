@@ -12,8 +12,6 @@
 #include "fs/view/checkpoint.h"
 #include "lib/base/bug.h"
 
-#define RELEASE_PAUSES 20u /* of 50 ms: the kernel reports a close some time after close(2) has returned */
-
 /* ---- claiming ---- */
 
 static struct view_file *file_of_layer(struct ckpt_disk *d, unsigned layer, enum csv_vhd_format *format)
@@ -30,8 +28,7 @@ static enum csv_err is_marked_body(struct csv_freq *r)
 {
 	size_t len;
 
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	return csv_xattr_get(&r->ctx, r->ref, CSV_XATTR_DELETING, NULL, 0, &len);
 }
 
@@ -40,9 +37,7 @@ static enum csv_err check_owner_body(struct csv_freq *r)
 {
 	const struct ckpt_disk *d = r->view.arg;
 
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
-	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	TRY(freq_hold_attr(r, CSV_PR));
 	return !d->job->r->ctx.uid || d->job->r->ctx.uid == r->attr.uid ? CSV_OK : CSV_PERM;
 }
 
@@ -86,7 +81,7 @@ static enum csv_err hold_unused(struct csv_freq *r, struct ckpt_disk *d)
 		enum csv_err err = f ? csv_hold_noqueue(&r->op, csv_res(CSV_RES_OPEN, f->ref.ino), CSV_EX) : CSV_OK;
 		const char *node = csv_hold_busy_node(&r->op);
 
-		if (err == CSV_BUSY && r->pauses < RELEASE_PAUSES)
+		if (err == CSV_BUSY && r->pauses < FREQ_PAUSES_RELEASE)
 			return freq_pause(r);
 		if (err == CSV_BUSY)
 			return csv_fail(&d->why, err, "wait for the backup, or stop the VM that depends on it",

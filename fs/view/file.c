@@ -13,7 +13,6 @@
 #include "lib/lock/lock_use.h"
 
 #define PIECE (1u << 20)
-#define RELEASE_PAUSES 20u /* of 50 ms: the kernel reports a writer's close some time after close(2) has returned */
 
 struct csv_freq *view_request(struct csv_mount *m, struct csv_iref ref, freq_body body, void *arg)
 {
@@ -107,16 +106,9 @@ static enum csv_err file_sync(struct csv_vhd_file *f)
 
 /* ---- size and space ---- */
 
-static enum csv_err hold_inode(struct csv_freq *r)
-{
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
-	return csv_getattr(&r->ctx, r->ref, &r->attr);
-}
-
 static enum csv_err size_body(struct csv_freq *r)
 {
-	TRY(hold_inode(r));
+	TRY(freq_hold_attr(r, CSV_PR));
 	*(uint64_t *)r->view.arg = r->attr.size;
 	return CSV_OK;
 }
@@ -179,7 +171,7 @@ static enum csv_err seek_body(struct csv_freq *r)
 	struct csv_map map;
 	enum csv_err err;
 
-	TRY(hold_inode(r));
+	TRY(freq_hold_attr(r, CSV_PR));
 	TRY(csv_map_seek(fs, r->ref, range->from, true, &range->start));
 	csv_fs_lock_shared(fs);
 	err = csv_inode_get(fs, r->ref, &inode);
@@ -276,7 +268,7 @@ static enum csv_err hold_parent(struct csv_freq *r)
 		return CSV_PERM; /* its writers hold lease.I in PR too */
 	TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));
 	err = view_hold_unwritten(r);
-	return err == CSV_LEASED && r->pauses < RELEASE_PAUSES ? freq_pause(r) : err;
+	return err == CSV_LEASED && r->pauses < FREQ_PAUSES_RELEASE ? freq_pause(r) : err;
 }
 
 struct pinning {
@@ -290,7 +282,7 @@ static enum csv_err pin_body(struct csv_freq *r)
 	struct view_file *f = p->f;
 
 	TRY(freq_hold(r, CSV_RES_OPEN, r->ref.ino, CSV_PR));
-	TRY(hold_inode(r));
+	TRY(freq_hold_attr(r, CSV_PR));
 	if (p->pins & VIEW_PIN_LEASE)
 		TRY(hold_parent(r));
 	else if (p->pins & VIEW_PIN_USE)
@@ -320,12 +312,11 @@ static struct view_file *file_new(struct csv_mount *m, struct csv_iref ref)
 	return f;
 }
 
-enum csv_err view_file_adopt(struct csv_mount *m, struct csv_iref ref, unsigned pins, struct view_file **f)
+enum csv_err view_file_adopt(struct csv_mount *m, struct csv_iref ref, struct view_file **f)
 {
 	*f = file_new(m, ref);
 	if (!*f)
 		return CSV_NOMEM;
-	(*f)->pins = pins;
 	return csv_file_get(m->data, ref, &(*f)->file);
 }
 

@@ -26,8 +26,7 @@ static enum csv_err admit(struct csv_freq *r, bool write)
 	if (v->unreadable)
 		return CSV_IO;
 	if (write && (r->handle->idle || r->leasing)) {
-		TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-		TRY(freq_missing(r));
+		TRY(freq_hold_inode(r, CSV_PR));
 		TRY(disk_lease_late(r));
 	}
 	TRY(view_enter(r, v));

@@ -12,8 +12,7 @@
 
 static enum csv_err pin_body(struct csv_freq *r)
 {
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	csv_hold_pin(&r->op, csv_res(CSV_RES_INODE, r->ref.ino));
 	return CSV_OK;
 }
@@ -113,8 +112,7 @@ static enum csv_err not_deleting_body(struct csv_freq *r)
 	char name[CSV_NAME_MAX + 1] = "";
 	size_t len;
 
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	if (csv_xattr_get(&r->ctx, r->ref, CSV_XATTR_DELETING, name, CSV_NAME_MAX, &len) != CSV_OK)
 		return CSV_OK;
 	return strcmp(name, r->view.arg) != 0 ? CSV_OK : CSV_BUSY;

@@ -110,9 +110,7 @@ enum csv_err view_disown(struct csv_view *v, bool settle, bool force, struct csv
 /* LEASED: the container may have a writer. */
 static enum csv_err look_body(struct csv_freq *r)
 {
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
-	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+	TRY(freq_hold_attr(r, CSV_PR));
 	if (r->m->fs.readonly)
 		return CSV_OK;
 	/* A read of the lease saves the lock's messages for as long as another node writes. */

@@ -40,8 +40,7 @@ struct access {
 
 static enum csv_err check_access(struct csv_freq *r, const struct search *s, unsigned want)
 {
-	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_PR));
-	TRY(freq_missing(r));
+	TRY(freq_hold_inode(r, CSV_PR));
 	return csv_acl_check(&r->ctx, r->ref, s->uid, &s->caller, want);
 }
 

@@ -217,7 +217,7 @@ enum csv_err view_hold_unwritten(struct csv_freq *r);
  * PERM: it is shared. */
 enum csv_err view_file_open(struct csv_mount *m, struct csv_iref ref, bool parent, struct view_file **f);
 /* For a successor, which pins the locks itself. */
-enum csv_err view_file_adopt(struct csv_mount *m, struct csv_iref ref, unsigned pins, struct view_file **f);
+enum csv_err view_file_adopt(struct csv_mount *m, struct csv_iref ref, struct view_file **f);
 /* Pinning can fail as the open of a parent does.  A lock that is pinned or unpinned already stays so. */
 enum csv_err view_file_pin(struct view_file *f, unsigned pins);
 void view_file_unpin(struct view_file *f, unsigned pins);
