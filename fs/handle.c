@@ -164,11 +164,9 @@ void csv_handle_unreserve(struct csv_handles *t)
 
 static struct csv_handle *find_locked(struct csv_handles *t, uint64_t id)
 {
-	struct csv_list *pos, *head = &t->bucket[id % BUCKETS];
+	struct csv_list *head = &t->bucket[id % BUCKETS];
 
-	csv_list_for_each(pos, head) {
-		struct csv_handle *h = csv_list_entry(pos, struct csv_handle, link);
-
+	csv_list_each(struct csv_handle, h, head, link) {
 		if (h->id == id)
 			return h;
 	}
@@ -221,24 +219,20 @@ unsigned csv_handle_count(struct csv_handles *t)
 
 void csv_handle_each(struct csv_handles *t, void (*fn)(void *arg, struct csv_handle *h), void *arg)
 {
-	struct csv_list *pos, *tmp;
-
 	pthread_mutex_lock(&t->lock);
 	for (unsigned i = 0; i < BUCKETS; i++)
-		csv_list_for_each_safe(pos, tmp, &t->bucket[i])
-			visit(t, csv_list_entry(pos, struct csv_handle, link), fn, arg);
+		csv_list_each_safe(struct csv_handle, handle, &t->bucket[i], link)
+			visit(t, handle, fn, arg);
 	pthread_mutex_unlock(&t->lock);
 }
 
 void csv_handle_each_of_inode(struct csv_handles *t, uint64_t ino, void (*fn)(void *arg, struct csv_handle *h),
 			      void *arg)
 {
-	struct csv_list *pos, *tmp, *chain = inode_chain(t, ino);
+	struct csv_list *chain = inode_chain(t, ino);
 
 	pthread_mutex_lock(&t->lock);
-	csv_list_for_each_safe(pos, tmp, chain) {
-		struct csv_handle *h = csv_list_entry(pos, struct csv_handle, by_inode);
-
+	csv_list_each_safe(struct csv_handle, h, chain, by_inode) {
 		if (h->ref.ino == ino)
 			visit(t, h, fn, arg);
 	}
@@ -248,12 +242,10 @@ void csv_handle_each_of_inode(struct csv_handles *t, uint64_t ino, void (*fn)(vo
 void csv_handle_each_of_process(struct csv_handles *t, uint32_t pid, void (*fn)(void *arg, struct csv_handle *h),
 				void *arg)
 {
-	struct csv_list *pos, *chain = &t->by_process[pid % BUCKETS];
+	struct csv_list *chain = &t->by_process[pid % BUCKETS];
 
 	pthread_mutex_lock(&t->lock);
-	csv_list_for_each(pos, chain) {
-		struct csv_handle *h = csv_list_entry(pos, struct csv_handle, by_process);
-
+	csv_list_each(struct csv_handle, h, chain, by_process) {
 		if (h->pid == pid)
 			visit(t, h, fn, arg);
 	}

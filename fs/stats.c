@@ -34,10 +34,8 @@ void csv_stats_init(struct csv_stats *s)
 
 static void free_disks(struct csv_list *disks)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, disks)
-		free(disk_at(pos));
+	csv_list_each_safe(struct csv_disk_stats, d, disks, link)
+		free(d);
 }
 
 void csv_stats_destroy(struct csv_stats *s)
@@ -71,11 +69,9 @@ void csv_io_end(struct csv_io_timer *t, bool failed)
 
 static struct csv_disk_stats *find_in(struct csv_list *disks, const char *vm, uint64_t ino)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, disks)
-		if (disk_at(pos)->record.ino == ino && !strcmp(disk_at(pos)->record.vm, vm))
-			return disk_at(pos);
+	csv_list_each(struct csv_disk_stats, d, disks, link)
+		if (d->record.ino == ino && !strcmp(d->record.vm, vm))
+			return d;
 	return NULL;
 }
 
@@ -173,13 +169,11 @@ const struct csv_stats_disk *csv_stats_disk_of(const struct csv_stats_user *u)
 void csv_stats_each_disk(struct csv_stats *s,
 			 void (*fn)(void *arg, const struct csv_stats_disk *record, uint64_t closed_ns), void *arg)
 {
-	struct csv_list *pos;
-
 	pthread_mutex_lock(&s->lock);
-	csv_list_for_each(pos, &s->open)
-		fn(arg, &disk_at(pos)->record, 0);
-	csv_list_for_each(pos, &s->closed)
-		fn(arg, &disk_at(pos)->record, disk_at(pos)->closed_ns);
+	csv_list_each(struct csv_disk_stats, d, &s->open, link)
+		fn(arg, &d->record, 0);
+	csv_list_each(struct csv_disk_stats, d, &s->closed, link)
+		fn(arg, &d->record, d->closed_ns);
 	pthread_mutex_unlock(&s->lock);
 }
 
@@ -214,10 +208,7 @@ static bool is_reported(const struct csv_disk_stats *d, uint64_t now_ns)
 
 static void read_list(struct reading *r, struct csv_list *disks)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, disks) {
-		const struct csv_disk_stats *d = disk_at(pos);
+	csv_list_each(const struct csv_disk_stats, d, disks, link) {
 		struct csv_stats_disk copy = { .ino = d->record.ino,
 					       .started_ns = d->record.started_ns,
 					       .open = d->record.open };

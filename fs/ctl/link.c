@@ -30,12 +30,8 @@ struct call {
 /* An answer that nobody waits for came too late. */
 static void answer(struct csv_link *l, const struct csv_msg *msg)
 {
-	struct csv_list *pos;
-
 	pthread_mutex_lock(&l->lock);
-	csv_list_for_each(pos, &l->calls) {
-		struct call *c = csv_list_entry(pos, struct call, link);
-
+	csv_list_each(struct call, c, &l->calls, link) {
 		if (c->seq != msg->seq)
 			continue;
 		*c->msg = *msg;
@@ -105,9 +101,7 @@ void csv_link_handoffs(struct csv_link *l, struct csv_handoffs *hs)
 {
 	pthread_mutex_lock(&l->lock);
 	l->handoffs = hs;
-	while (!csv_list_empty(&l->early)) {
-		struct early *e = csv_list_entry(l->early.next, struct early, link);
-
+	csv_list_drain(struct early, e, &l->early, link) {
 		if (hs)
 			csv_handoffs_record(hs, &e->msg);
 		csv_list_del(&e->link);

@@ -82,12 +82,9 @@ static void cluster_take_back(struct csv_engine *e, struct csv_res res)
 /* The answer to any later request shows that csvlockd has had the UNLOCK, so the entry is no longer needed. */
 static bool is_taken_back(struct csv_link *l, struct csv_res res, uint64_t seq)
 {
-	struct csv_list *pos, *tmp;
 	bool found = false;
 
-	csv_list_for_each_safe(pos, tmp, &l->taken_back) {
-		struct taken_back *t = csv_list_entry(pos, struct taken_back, link);
-
+	csv_list_each_safe(struct taken_back, t, &l->taken_back, link) {
 		if (seq < t->seq) {
 			found |= csv_res_eq(t->res, res);
 			continue;

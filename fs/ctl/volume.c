@@ -229,9 +229,7 @@ void csv_volops_stop(struct csv_volops *v)
 	v->joined = true;
 	csv_why_init(&why);
 	csv_fail(&why, CSV_BUSY, "", "the volume is being unmounted");
-	while (!csv_list_empty(&v->asks)) {
-		struct csv_volume_ask *ask = csv_list_entry(v->asks.next, struct csv_volume_ask, link);
-
+	csv_list_drain(struct csv_volume_ask, ask, &v->asks, link) {
 		csv_list_del(&ask->link);
 		answer(v->m, ask, CSV_BUSY, &why);
 	}

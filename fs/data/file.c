@@ -273,16 +273,14 @@ void file_wrote_through(struct csv_data *d, struct csv_file *f, const struct tim
 
 void file_flushed(struct csv_data *d, uint64_t seq)
 {
-	struct csv_list taken, *pos, *tmp;
+	struct csv_list taken;
 
 	pthread_mutex_lock(&d->lock);
 	pthread_mutex_lock(&d->dirty_lock);
 	csv_list_insert(&d->dirty, &taken); /* becomes the head of the whole list */
 	csv_list_del(&d->dirty);
 	pthread_mutex_unlock(&d->dirty_lock);
-	csv_list_for_each_safe(pos, tmp, &taken) {
-		struct csv_file *f = csv_list_entry(pos, struct csv_file, dirty_link);
-
+	csv_list_each_safe(struct csv_file, f, &taken, dirty_link) {
 		pthread_mutex_lock(&f->lock);
 		csv_list_del(&f->dirty_link);
 		f->dirty = f->dirty_seq > seq;

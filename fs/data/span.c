@@ -57,9 +57,7 @@ void csv_span_unlock(struct csv_spans *rs, struct csv_span *r)
 		csv_list_push_back(&wake, &w->wake);
 	}
 	pthread_mutex_unlock(&rs->lock);
-	while (!csv_list_empty(&wake)) {
-		struct csv_span *w = csv_list_entry(wake.next, struct csv_span, wake);
-
+	csv_list_drain(struct csv_span, w, &wake, wake) {
 		csv_list_del(&w->wake);
 		w->granted(w);
 	}

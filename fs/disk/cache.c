@@ -68,14 +68,10 @@ static void cache_unhash(struct csv_cache *c, struct csv_cbuf *b)
 
 void csv_cache_free(struct csv_cache *cache)
 {
-	struct csv_list *pos, *tmp;
-
 	if (!cache)
 		return;
 	for (unsigned i = 0; i < CACHE_BUCKETS; i++)
-		csv_list_for_each_safe(pos, tmp, &cache->bucket[i]) {
-			struct csv_cbuf *b = csv_list_entry(pos, struct csv_cbuf, hash);
-
+		csv_list_each_safe(struct csv_cbuf, b, &cache->bucket[i], hash) {
 			CSV_ASSERT(b->refs == 0);
 			cache_unhash(cache, b);
 			free(b);
@@ -108,11 +104,9 @@ void csv_cache_set_limit(struct csv_fs *fs, unsigned blocks)
 
 static struct csv_cbuf *cache_find(struct csv_cache *c, uint64_t block)
 {
-	struct csv_list *head = bucket_of(c, block), *pos;
+	struct csv_list *head = bucket_of(c, block);
 
-	csv_list_for_each(pos, head) {
-		struct csv_cbuf *b = csv_list_entry(pos, struct csv_cbuf, hash);
-
+	csv_list_each(struct csv_cbuf, b, head, hash) {
 		if (b->pub.block == block)
 			return b;
 	}
@@ -262,12 +256,10 @@ void csv_buf_retag(struct csv_fs *fs, struct csv_cbuf *b, struct csv_res res)
 void csv_cache_drop(struct csv_fs *fs, struct csv_res res)
 {
 	struct csv_cache *c = fs->cache;
-	struct csv_list *head = res_bucket_of(c, res), *pos, *tmp;
+	struct csv_list *head = res_bucket_of(c, res);
 
 	pthread_mutex_lock(&c->mutex);
-	csv_list_for_each_safe(pos, tmp, head) {
-		struct csv_cbuf *b = csv_list_entry(pos, struct csv_cbuf, by_res);
-
+	csv_list_each_safe(struct csv_cbuf, b, head, by_res) {
 		if (!csv_res_eq(b->pub.res, res))
 			continue;
 		CSV_ASSERT(b->refs == 0);

@@ -119,29 +119,20 @@ static void lock_home(struct csv_journal *j, const struct csv_res *res, unsigned
 /* Locks that are given up at the same time share one flush: the first writer takes the others' blocks along. */
 static void find_awaited(struct csv_journal *j, struct found *f)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &j->home_waiters) {
-		const struct home_waiter *w = csv_list_entry(pos, struct home_waiter, link);
-
+	csv_list_each(const struct home_waiter, w, &j->home_waiters, link)
 		csv_jtags_each(&j->tags, w->res, w->nres, take_committed, f);
-	}
 }
 
 /* nres 0: everything is meant. Mutex held. */
 static void find_committed(struct csv_journal *j, const struct csv_res *res, unsigned nres, struct found *f)
 {
-	struct csv_list *pos;
-
 	f->n = 0;
 	if (nres) {
 		csv_jtags_each(&j->tags, res, nres, take_committed, f);
 		find_awaited(j, f);
 		return;
 	}
-	csv_list_for_each(pos, &j->log) {
-		struct csv_jtxn *t = csv_list_entry(pos, struct csv_jtxn, link);
-
+	csv_list_each(struct csv_jtxn, t, &j->log, link) {
 		for (uint32_t i = 0; t->left && i < t->n; i++)
 			if (t->images[i].buf)
 				take_committed(f, t->images[i].buf);
@@ -212,9 +203,7 @@ enum csv_err csv_home_write(struct csv_journal *j, const struct csv_res *res, un
 /* Frees the transactions at the log's beginning that the head on disk has passed; mutex held. */
 static void drop_passed(struct csv_journal *j, uint64_t tail_seq)
 {
-	while (!csv_list_empty(&j->log)) {
-		struct csv_jtxn *t = csv_list_entry(j->log.next, struct csv_jtxn, link);
-
+	csv_list_drain(struct csv_jtxn, t, &j->log, link) {
 		if (t->seq >= tail_seq)
 			break;
 		csv_list_del(&t->link);
@@ -228,16 +217,13 @@ enum csv_err csv_home_trim(struct csv_journal *j)
 	struct csv_jhead h = {
 		.slot = j->fs->slot, .incarnation = j->fs->incarnation, .version = j->head_version, .start = j->start
 	};
-	struct csv_list *pos;
 	enum csv_err err;
 	bool moved;
 
 	pthread_mutex_lock(&j->mutex);
 	h.tail_pos = j->commit_pos;
 	h.tail_seq = j->commit_seq;
-	csv_list_for_each(pos, &j->log) {
-		struct csv_jtxn *t = csv_list_entry(pos, struct csv_jtxn, link);
-
+	csv_list_each(struct csv_jtxn, t, &j->log, link) {
 		if (t->left) {
 			h.tail_pos = t->pos;
 			h.tail_seq = t->seq;

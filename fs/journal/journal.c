@@ -160,12 +160,8 @@ enum csv_err csv_journal_open(struct csv_fs *fs, struct csv_why *why)
 /* Gives back what a withdrawn volume leaves behind: buffers are dropped with their changes. */
 static void drop_rest(struct csv_journal *j)
 {
-	struct csv_list *pos, *tmp;
-
 	pthread_mutex_lock(&j->mutex);
-	csv_list_for_each_safe(pos, tmp, &j->running->blocks) {
-		struct csv_cbuf *b = csv_list_entry(pos, struct csv_cbuf, run);
-
+	csv_list_each_safe(struct csv_cbuf, b, &j->running->blocks, run) {
 		csv_list_del(&b->run);
 		csv_jbuf_release(j, b);
 	}
@@ -175,9 +171,7 @@ static void drop_rest(struct csv_journal *j)
 		b->frozen = NULL;
 		csv_jbuf_release(j, b);
 	}
-	csv_list_for_each_safe(pos, tmp, &j->log) {
-		struct csv_jtxn *t = csv_list_entry(pos, struct csv_jtxn, link);
-
+	csv_list_each_safe(struct csv_jtxn, t, &j->log, link) {
 		for (uint32_t i = 0; i < t->n; i++) {
 			struct csv_cbuf *b = t->images[i].buf;
 

@@ -44,16 +44,12 @@ void csv_jtags_add(struct csv_jtags *t, struct csv_cbuf *b, struct csv_res res)
 void csv_jtags_each(struct csv_jtags *t, const struct csv_res *res, unsigned n,
 		    void (*fn)(void *arg, struct csv_cbuf *b), void *arg)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &t->of_all)
-		fn(arg, csv_list_entry(pos, struct csv_buf_tag, link)->buf);
+	csv_list_each(struct csv_buf_tag, each, &t->of_all, link)
+		fn(arg, each->buf);
 	for (unsigned i = 0; i < n; i++) {
 		struct csv_list *chain = chain_of(t, res[i]);
 
-		csv_list_for_each(pos, chain) {
-			struct csv_buf_tag *tag = csv_list_entry(pos, struct csv_buf_tag, link);
-
+		csv_list_each(struct csv_buf_tag, tag, chain, link) {
 			if (csv_res_eq(tag->res, res[i]))
 				fn(arg, tag->buf);
 		}

@@ -235,10 +235,8 @@ void csv_txn_on_abort(struct csv_txn *txn, struct csv_txn_hook *hook)
 
 static void free_pres(struct csv_txn *txn)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &txn->pres)
-		free(csv_list_entry(pos, struct csv_pre, link));
+	csv_list_each_safe(struct csv_pre, pre, &txn->pres, link)
+		free(pre);
 }
 
 /* The handle's part of the running transaction, besides the buffers; mutex held. */
@@ -257,17 +255,13 @@ static void merge(struct csv_jtxn *r, struct csv_txn *txn)
 /* C1: the older copies stay until one store has made all the new ones count.  Mutex held. */
 static void update_shadow(struct csv_journal *j, struct csv_txn *txn)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &txn->pres) {
-		struct csv_pre *pre = csv_list_entry(pos, struct csv_pre, link);
-
+	csv_list_each(struct csv_pre, pre, &txn->pres, link) {
 		pre->shadow = pre->buf->shadow;
 		pre->buf->shadow = csv_shadow_copy(j, pre->buf);
 	}
 	csv_shadow_end_op(j, txn->receipt);
-	csv_list_for_each(pos, &txn->pres)
-		csv_shadow_drop(j, &csv_list_entry(pos, struct csv_pre, link)->shadow);
+	csv_list_each(struct csv_pre, p, &txn->pres, link)
+		csv_shadow_drop(j, &p->shadow);
 }
 
 uint64_t csv_txn_end(struct csv_txn *txn)
@@ -307,10 +301,8 @@ static void leave_running(struct csv_journal *j, struct csv_cbuf *b)
 void csv_txn_abort(struct csv_txn *txn)
 {
 	struct csv_fs *fs = txn->fs;
-	struct csv_list *pos, *tmp;
 
-	csv_list_for_each(pos, &txn->pres) {
-		struct csv_pre *pre = csv_list_entry(pos, struct csv_pre, link);
+	csv_list_each(struct csv_pre, pre, &txn->pres, link) {
 		struct csv_cbuf *b = pre->buf;
 
 		memcpy(b->pub.data, pre->page, CSV_BLOCK_SIZE);
@@ -321,10 +313,8 @@ void csv_txn_abort(struct csv_txn *txn)
 		if (!pre->was_running)
 			leave_running(fs->journal, b);
 	}
-	csv_list_for_each_safe(pos, tmp, &txn->aborted) {
-		struct csv_txn_hook *hook = csv_list_entry(pos, struct csv_txn_hook, link);
-
-		csv_list_del(pos);
+	csv_list_each_safe(struct csv_txn_hook, hook, &txn->aborted, link) {
+		csv_list_del(&hook->link);
 		hook->fn(hook, CSV_INTR);
 	}
 	csv_cache_only = false;

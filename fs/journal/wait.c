@@ -125,35 +125,27 @@ bool csv_journal_will_flush(struct csv_fs *fs, uint64_t tid)
 
 void csv_journal_tell(struct csv_journal *j, enum csv_err err)
 {
-	struct csv_list *pos, *tmp, told;
+	struct csv_list told;
 
 	csv_list_init(&told);
 	pthread_mutex_lock(&j->mutex);
-	csv_list_for_each_safe(pos, tmp, &j->waiters) {
-		struct csv_commit_wait *w = csv_list_entry(pos, struct csv_commit_wait, link);
-
+	csv_list_each_safe(struct csv_commit_wait, w, &j->waiters, link) {
 		if (err == CSV_OK && w->tid > j->durable_tid)
 			continue;
-		csv_list_del(pos);
-		csv_list_push_back(&told, pos);
+		csv_list_del(&w->link);
+		csv_list_push_back(&told, &w->link);
 	}
 	pthread_mutex_unlock(&j->mutex);
-	csv_list_for_each_safe(pos, tmp, &told) {
-		struct csv_commit_wait *w = csv_list_entry(pos, struct csv_commit_wait, link);
-
-		csv_list_del(pos);
+	csv_list_each_safe(struct csv_commit_wait, w, &told, link) {
+		csv_list_del(&w->link);
 		w->fn(w, err);
 	}
 }
 
 void csv_journal_run_hooks(struct csv_list *hooks, enum csv_err err)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, hooks) {
-		struct csv_txn_hook *hook = csv_list_entry(pos, struct csv_txn_hook, link);
-
-		csv_list_del(pos);
+	csv_list_each_safe(struct csv_txn_hook, hook, hooks, link) {
+		csv_list_del(&hook->link);
 		hook->fn(hook, err);
 	}
 }

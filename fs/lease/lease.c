@@ -30,11 +30,7 @@
 
 struct lease_image *csv_lease_find(struct csv_leases *ls, uint64_t ino)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &ls->images) {
-		struct lease_image *im = csv_list_entry(pos, struct lease_image, link);
-
+	csv_list_each(struct lease_image, im, &ls->images, link) {
 		if (im->image.ino == ino && im->state != LEASE_GONE)
 			return im;
 	}
@@ -56,9 +52,7 @@ struct lease_image *csv_lease_image_new(struct csv_leases *ls, struct csv_iref i
 
 static void wake_all(struct csv_list *waiters)
 {
-	while (!csv_list_empty(waiters)) {
-		struct lease_waiter *w = csv_list_entry(waiters->next, struct lease_waiter, link);
-
+	csv_list_drain(struct lease_waiter, w, waiters, link) {
 		csv_list_del(&w->link);
 		csv_op_wake(w->op);
 		free(w);
@@ -372,13 +366,10 @@ enum csv_err csv_lease_open(struct csv_leases *ls, struct csv_op *op, struct csv
 /* The operation has no await open: it either runs or fails, which it does after the last wake. */
 void csv_lease_cancel(struct csv_leases *ls, struct csv_op *op)
 {
-	struct csv_list *pos;
 	struct lease_image *im = NULL;
 
 	pthread_mutex_lock(&ls->mutex);
-	csv_list_for_each(pos, &ls->images) {
-		struct lease_image *i = csv_list_entry(pos, struct lease_image, link);
-
+	csv_list_each(struct lease_image, i, &ls->images, link) {
 		if (i->owner == op && i->state == LEASE_TAKING)
 			im = i;
 	}

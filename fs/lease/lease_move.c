@@ -63,11 +63,7 @@ enum csv_err csv_lease_let_go(struct csv_leases *ls, const struct csv_lease *l)
 /* Processes of several VMs may still have the image open that has left them, each by another handoff. */
 static struct lease_image *find_gone(struct csv_leases *ls, uint64_t ino, const uint8_t id[16])
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &ls->images) {
-		struct lease_image *im = csv_list_entry(pos, struct lease_image, link);
-
+	csv_list_each(struct lease_image, im, &ls->images, link) {
 		if (im->image.ino == ino && im->state == LEASE_GONE && !memcmp(im->taken_by, id, sizeof(im->taken_by)))
 			return im;
 	}

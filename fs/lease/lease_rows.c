@@ -61,12 +61,10 @@ void csv_lease_changed(struct lease_image *im)
 
 void csv_leases_save(struct csv_leases *ls, struct csv_state *saved)
 {
-	struct csv_list *pos;
 	uint64_t number = 0;
 
 	pthread_mutex_lock(&ls->mutex);
-	csv_list_for_each(pos, &ls->images) {
-		const struct lease_image *im = csv_list_entry(pos, struct lease_image, link);
+	csv_list_each(const struct lease_image, im, &ls->images, link) {
 		struct row row = describe(im);
 
 		CSV_ASSERT(im->state == LEASE_HELD || im->state == LEASE_GONE);
@@ -166,11 +164,8 @@ static struct lease_image *lease_of(struct csv_leases *ls, struct csv_iref image
 				    const char *reader)
 {
 	struct lease_image *found = NULL;
-	struct csv_list *pos;
 
-	csv_list_for_each(pos, &ls->images) {
-		struct lease_image *im = csv_list_entry(pos, struct lease_image, link);
-
+	csv_list_each(struct lease_image, im, &ls->images, link) {
 		if (im->image.ino != image.ino || im->image.gen != image.gen)
 			continue;
 		if (reader && im->state == LEASE_HELD && strcmp(reader, im->l.vm) != 0)
@@ -185,11 +180,9 @@ static struct lease_image *lease_of(struct csv_leases *ls, struct csv_iref image
 
 static struct lease_image *lease_in_row(struct csv_leases *ls, uint64_t number)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &ls->images)
-		if (csv_list_entry(pos, struct lease_image, link)->row == number)
-			return csv_list_entry(pos, struct lease_image, link);
+	csv_list_each(struct lease_image, image, &ls->images, link)
+		if (image->row == number)
+			return image;
 	return NULL;
 }
 

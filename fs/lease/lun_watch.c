@@ -72,11 +72,7 @@ static void look_at(struct csv_leases *ls, const struct look *l)
 /* With the mutex: the next one that has not been looked at in this round. */
 static bool next(struct csv_leases *ls, struct look *l)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &ls->images) {
-		struct lease_image *im = csv_list_entry(pos, struct lease_image, link);
-
+	csv_list_each(struct lease_image, im, &ls->images, link) {
 		if (im->state != LEASE_HELD || !im->watch || im->watch->round == ls->watch_round)
 			continue;
 		im->watch->round = ls->watch_round;

@@ -113,11 +113,7 @@ void csv_vms_free(struct csv_vms *v)
 
 static struct vm *find(struct csv_vms *v, uint32_t pid, uint64_t start)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &v->list) {
-		struct vm *vm = csv_list_entry(pos, struct vm, link);
-
+	csv_list_each(struct vm, vm, &v->list, link) {
 		if (vm->pid == pid && vm->start == start)
 			return vm;
 	}
@@ -127,12 +123,9 @@ static struct vm *find(struct csv_vms *v, uint32_t pid, uint64_t start)
 /* Registrations of processes that are gone. */
 static void sweep(struct csv_vms *v)
 {
-	struct csv_list *pos, *tmp;
 	struct csv_process p;
 
-	csv_list_for_each_safe(pos, tmp, &v->list) {
-		struct vm *vm = csv_list_entry(pos, struct vm, link);
-
+	csv_list_each_safe(struct vm, vm, &v->list, link) {
 		if (!csv_process_read((pid_t)vm->pid, &p) || p.start != vm->start)
 			remove_vm(v, vm);
 	}
@@ -173,10 +166,8 @@ enum csv_err csv_vm_set(struct csv_vms *v, uint32_t pid, const char *name)
 /* A process starts no earlier than its ancestors, so only such a registration can be that of an ancestor. */
 static bool any_started_by(struct csv_vms *v, uint64_t start)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &v->list) {
-		if (csv_list_entry(pos, struct vm, link)->start <= start)
+	csv_list_each(struct vm, vm, &v->list, link) {
+		if (vm->start <= start)
 			return true;
 	}
 	return false;

@@ -7,11 +7,7 @@
 
 static struct moved *moved_of(struct csv_ranges *r, uint64_t handle)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &r->moved) {
-		struct moved *m = csv_list_entry(pos, struct moved, link);
-
+	csv_list_each(struct moved, m, &r->moved, link) {
 		if (m->handle == handle)
 			return m;
 	}
@@ -43,11 +39,7 @@ static void decided_init(struct decided *d)
 
 static struct apart *apart_of(struct csv_ranges *r, uint64_t handle)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &r->apart) {
-		struct apart *a = csv_list_entry(pos, struct apart, link);
-
+	csv_list_each(struct apart, a, &r->apart, link) {
 		if (a->handle == handle)
 			return a;
 	}
@@ -115,9 +107,7 @@ static void done_work(struct csv_work *work)
 void csv_ranges_unlock(struct csv_ranges *r)
 {
 	csv_range_log_tidy(r);
-	while (!csv_list_empty(&r->finished)) {
-		struct csv_range_req *req = csv_list_entry(r->finished.next, struct csv_range_req, link);
-
+	csv_list_drain(struct csv_range_req, req, &r->finished, link) {
 		csv_list_del(&req->link);
 		if (req->waited && r->cfg.workq) {
 			req->work.fn = done_work;
@@ -197,12 +187,8 @@ static void wake_all(struct csv_ranges *r, struct decided *d)
 	bool again = true;
 
 	while (again) {
-		struct csv_list *pos, *tmp;
-
 		again = false;
-		csv_list_for_each_safe(pos, tmp, &r->reqs) {
-			struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
-
+		csv_list_each_safe(struct csv_range_req, req, &r->reqs, link) {
 			if (req->state == REQ_WAITING && decided_of(r, req->want.handle) == d)
 				again |= decide(r, d, req) && gave_way(req);
 		}
@@ -295,10 +281,9 @@ static bool has_no_room(struct csv_ranges *r, const struct csv_brl *want)
 {
 	uint64_t count = csv_brl_count(r->all.table);
 	struct csv_brl has, here = *want;
-	struct csv_list *pos;
 
-	csv_list_for_each(pos, &r->apart)
-		count += csv_brl_count(csv_list_entry(pos, struct apart, link)->own.table);
+	csv_list_each(struct apart, apart, &r->apart, link)
+		count += csv_brl_count(apart->own.table);
 	if (count < RANGES_MAX)
 		return false;
 	follow_move(r, &here);
@@ -370,7 +355,6 @@ void csv_range_cancel(struct csv_ranges *r, struct csv_range_req *req)
 
 void csv_range_drop(struct csv_ranges *r, uint64_t handle)
 {
-	struct csv_list *pos, *tmp;
 	struct apart *a;
 
 	pthread_mutex_lock(&r->mutex);
@@ -381,9 +365,7 @@ void csv_range_drop(struct csv_ranges *r, uint64_t handle)
 	csv_delegation_bequeath(r, handle);
 	if (!a && csv_range_is_at_lockd(r, handle))
 		csv_range_tell_drop(r, handle);
-	csv_list_for_each_safe(pos, tmp, &r->reqs) {
-		struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
-
+	csv_list_each_safe(struct csv_range_req, req, &r->reqs, link) {
 		if (req->want.handle != handle || req->test || (req->told && !r->frozen))
 			continue;
 		if (req->told)
@@ -424,15 +406,11 @@ static void move_one(void *arg, const struct csv_brl *b)
 /* Takes out all requests of a handle: somebody else is about to decide them.  Late answers find nobody. */
 static void take_out(struct csv_ranges *r, uint64_t handle, struct csv_list *out)
 {
-	struct csv_list *pos, *tmp;
-
 	if (!csv_list_empty(&r->reqs))
 		r->log_limit = 0; /* a release that is logged ahead may concern locks that change tables now */
 	csv_ranges_send_unsent(r);
 	csv_list_init(out);
-	csv_list_for_each_safe(pos, tmp, &r->reqs) {
-		struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
-
+	csv_list_each_safe(struct csv_range_req, req, &r->reqs, link) {
 		if (req->want.handle != handle)
 			continue;
 		if (req->told) {
@@ -448,9 +426,7 @@ static void take_out(struct csv_ranges *r, uint64_t handle, struct csv_list *out
 
 static void attempt_again(struct csv_ranges *r, struct csv_list *taken)
 {
-	while (!csv_list_empty(taken)) {
-		struct csv_range_req *req = csv_list_entry(taken->next, struct csv_range_req, link);
-
+	csv_list_drain(struct csv_range_req, req, taken, link) {
 		csv_list_del(&req->link);
 		csv_list_push_back(&r->reqs, &req->link);
 		attempt(r, req);

@@ -64,11 +64,7 @@ void csv_range_ask(struct csv_ranges *r, struct csv_range_req *req)
 /* Whether csvlockd may have a lock of this owner, or of this handle, that is not in the table yet. */
 bool csv_range_asked_for(const struct csv_ranges *r, const struct csv_brl *b, bool by_handle)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &r->reqs) {
-		const struct csv_range_req *o = csv_list_entry(pos, const struct csv_range_req, link);
-
+	csv_list_each(const struct csv_range_req, o, &r->reqs, link) {
 		if (csv_range_is_open(o) &&
 		    (by_handle ? o->want.handle == b->handle
 			       : o->want.owner == b->owner && o->want.ino == b->ino && o->want.gen == b->gen))
@@ -165,11 +161,7 @@ bool csv_range_is_at_lockd(const struct csv_ranges *r, uint64_t handle)
 
 static struct csv_range_req *asked_by_seq(struct csv_ranges *r, uint64_t seq)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &r->reqs) {
-		struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
-
+	csv_list_each(struct csv_range_req, req, &r->reqs, link) {
 		if (req->state == REQ_ASKED && req->seq == seq)
 			return req;
 	}
@@ -188,13 +180,9 @@ static void from_msg(const struct csv_msg_brl *m, struct csv_brl *b)
  */
 static void take(struct csv_ranges *r, const struct csv_brl *granted)
 {
-	struct csv_list *pos;
-
 	if (csv_range_put(r, r->all.table, granted, NULL))
 		return;
-	csv_list_for_each(pos, &r->reqs) {
-		const struct csv_range_req *o = csv_list_entry(pos, const struct csv_range_req, link);
-
+	csv_list_each(const struct csv_range_req, o, &r->reqs, link) {
 		if (csv_range_is_open(o) && o->want.type == F_UNLCK)
 			csv_range_put(r, r->all.table, &o->want, NULL);
 	}
@@ -204,11 +192,7 @@ static void take(struct csv_ranges *r, const struct csv_brl *granted)
 /* The log must not end with a lock that its owner is already giving up. */
 static void note_releases_again(struct csv_ranges *r, const struct csv_range_req *answered)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &r->reqs) {
-		const struct csv_range_req *o = csv_list_entry(pos, const struct csv_range_req, link);
-
+	csv_list_each(const struct csv_range_req, o, &r->reqs, link) {
 		if (o != answered && o->want.owner == answered->want.owner && csv_range_gives_up(r, o))
 			csv_range_note(r, RANGE_RELEASE, &o->want);
 	}
@@ -273,14 +257,10 @@ static bool give_up(struct csv_ranges *r, const struct csv_range_req *req)
 
 void csv_ranges_freeze(struct csv_ranges *r)
 {
-	struct csv_list *pos, *tmp;
-
 	pthread_mutex_lock(&r->mutex);
 	r->frozen = true;
 	csv_delegation_forget(r); /* the next csvlockd knows nothing of them */
-	csv_list_for_each_safe(pos, tmp, &r->reqs) {
-		struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
-
+	csv_list_each_safe(struct csv_range_req, req, &r->reqs, link) {
 		if (req->told || give_up(r, req))
 			csv_range_finish(r, req, CSV_OK); /* what came of it is declared with all that stands */
 		else
@@ -298,13 +278,9 @@ void csv_ranges_declare(struct csv_ranges *r)
 
 void csv_ranges_thaw(struct csv_ranges *r)
 {
-	struct csv_list *pos, *tmp;
-
 	pthread_mutex_lock(&r->mutex);
 	r->frozen = false;
-	csv_list_for_each_safe(pos, tmp, &r->reqs) {
-		struct csv_range_req *req = csv_list_entry(pos, struct csv_range_req, link);
-
+	csv_list_each_safe(struct csv_range_req, req, &r->reqs, link) {
 		if (req->state == REQ_ASKED)
 			csv_range_ask(r, req);
 	}

@@ -75,23 +75,14 @@ static void put_lock(void *to, const struct csv_brl *b)
 
 static void put_all(struct csv_ranges *r, struct copy *to)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &r->moved) {
-		const struct moved *m = csv_list_entry(pos, const struct moved, link);
-
+	csv_list_each(const struct moved, m, &r->moved, link)
 		put(to, RANGE_MOVE, &(struct csv_brl){ .handle = m->handle, .ino = m->ino, .gen = m->gen });
-	}
-	csv_list_for_each(pos, &r->apart) {
-		const struct apart *a = csv_list_entry(pos, const struct apart, link);
-
+	csv_list_each(const struct apart, a, &r->apart, link) {
 		put(to, RANGE_APART, &(struct csv_brl){ .handle = a->handle });
 		csv_brl_walk(a->own.table, put_lock, to);
 	}
 	csv_brl_walk(r->all.table, put_lock, to);
-	csv_list_for_each(pos, &r->reqs) {
-		const struct csv_range_req *req = csv_list_entry(pos, const struct csv_range_req, link);
-
+	csv_list_each(const struct csv_range_req, req, &r->reqs, link) {
 		if (csv_range_gives_up(r, req))
 			put(to, RANGE_RELEASE, &req->want);
 	}
@@ -213,7 +204,6 @@ CSV_TABLE(delegation, CSV_COLUMN(ino), CSV_COLUMN(gen), CSV_COLUMN(handle));
 void csv_ranges_save(struct csv_ranges *r, struct csv_state *saved)
 {
 	const struct entry *log;
-	struct csv_list *pos;
 
 	pthread_mutex_lock(&r->mutex);
 	CSV_ASSERT(r->log && csv_list_empty(&r->reqs));
@@ -224,8 +214,8 @@ void csv_ranges_save(struct csv_ranges *r, struct csv_state *saved)
 			if (log[i].change == kinds[k].change)
 				csv_state_put(saved, kinds[k].table, &log[i].brl);
 	csv_state_put(saved, &ranges_table, r);
-	csv_list_for_each(pos, &r->delegations)
-		csv_state_put(saved, &delegation_table, csv_list_entry(pos, struct delegation, link));
+	csv_list_each(struct delegation, delegation, &r->delegations, link)
+		csv_state_put(saved, &delegation_table, delegation);
 	pthread_mutex_unlock(&r->mutex);
 }
 

@@ -17,11 +17,9 @@ static_assert(LOCK_BUCKETS == 1u << (64 - 51), "the hash has 13 bits");
 
 struct csv_lock *csv_lock_find(struct csv_locks *c, struct csv_res res)
 {
-	struct csv_list *head = bucket_of(c, res), *pos;
+	struct csv_list *head = bucket_of(c, res);
 
-	csv_list_for_each(pos, head) {
-		struct csv_lock *l = csv_list_entry(pos, struct csv_lock, hash);
-
+	csv_list_each(struct csv_lock, l, head, hash) {
 		if (csv_res_eq(l->res, res))
 			return l;
 	}
@@ -149,11 +147,9 @@ bool csv_lock_bast_due(struct csv_lock *l)
 enum csv_mode csv_lock_wanted(const struct csv_lock *l, bool *noqueue)
 {
 	enum csv_mode want = CSV_NL;
-	struct csv_list *pos;
 
 	*noqueue = true;
-	csv_list_for_each(pos, &l->waiters) {
-		const struct csv_op *op = csv_list_entry(pos, struct csv_op, wait);
+	csv_list_each(const struct csv_op, op, &l->waiters, wait) {
 		const struct csv_op_hold *e = &op->hold[op->cursor];
 
 		if (e->mode > want)

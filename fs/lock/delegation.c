@@ -13,11 +13,7 @@
 
 struct delegation *csv_delegation_find(struct csv_ranges *r, uint64_t ino, uint32_t gen)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &r->delegations) {
-		struct delegation *g = csv_list_entry(pos, struct delegation, link);
-
+	csv_list_each(struct delegation, g, &r->delegations, link) {
 		if (g->ino == ino && g->gen == gen)
 			return g;
 	}
@@ -108,10 +104,7 @@ static bool is_of_handle(void *arg, const struct csv_brl *l)
 /* A handle is closed. QEMU opens a disk anew for writing, locks it, and closes the old one: another one may inherit. */
 void csv_delegation_bequeath(struct csv_ranges *r, uint64_t handle)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &r->delegations) {
-		struct delegation *g = csv_list_entry(pos, struct delegation, link);
+	csv_list_each_safe(struct delegation, g, &r->delegations, link) {
 		struct csv_brl file = { .ino = g->ino, .gen = g->gen };
 		struct heir h = { .of = handle };
 
@@ -127,10 +120,7 @@ void csv_delegation_bequeath(struct csv_ranges *r, uint64_t handle)
 /* The image of a handle goes to another node: that may lock it at once. */
 void csv_delegation_return(struct csv_ranges *r, uint64_t handle)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &r->delegations) {
-		struct delegation *g = csv_list_entry(pos, struct delegation, link);
+	csv_list_each_safe(struct delegation, g, &r->delegations, link) {
 		struct csv_brl file = { .ino = g->ino, .gen = g->gen };
 
 		if (g->handle == handle || csv_brl_each_in_file(r->all.table, &file, is_of_handle, &handle))
@@ -140,11 +130,7 @@ void csv_delegation_return(struct csv_ranges *r, uint64_t handle)
 
 bool csv_delegation_result(struct csv_ranges *r, const struct csv_msg *msg)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &r->delegations) {
-		struct delegation *g = csv_list_entry(pos, struct delegation, link);
-
+	csv_list_each(struct delegation, g, &r->delegations, link) {
 		if (!g->seq || g->seq != msg->seq)
 			continue;
 		g->seq = 0;
@@ -166,13 +152,10 @@ bool csv_delegation_result(struct csv_ranges *r, const struct csv_msg *msg)
 bool csv_delegation_here(struct csv_ranges *r, const struct csv_brl *b)
 {
 	const struct delegation *g = csv_delegation_find(r, b->ino, b->gen);
-	struct csv_list *pos;
 
 	if (!g || g->seq || r->told >= TOLD_MAX || !r->cfg.quorate(r->cfg.arg))
 		return false;
-	csv_list_for_each(pos, &r->reqs) {
-		const struct csv_range_req *o = csv_list_entry(pos, const struct csv_range_req, link);
-
+	csv_list_each(const struct csv_range_req, o, &r->reqs, link) {
 		if (csv_range_is_open(o) && o->want.ino == b->ino && o->want.gen == b->gen)
 			return false;
 	}
@@ -212,14 +195,11 @@ void csv_ranges_offer(struct csv_ranges *r, uint64_t ino, uint32_t gen)
 
 bool csv_ranges_settle(struct csv_ranges *r)
 {
-	struct csv_list *pos, *next;
 	bool settled;
 
 	pthread_mutex_lock(&r->mutex);
 	settled = !r->frozen && !r->out && csv_list_empty(&r->reqs);
-	csv_list_for_each_safe(pos, next, &r->delegations) {
-		struct delegation *g = csv_list_entry(pos, struct delegation, link);
-
+	csv_list_each_safe(struct delegation, g, &r->delegations, link) {
 		settled &= !g->seq;
 		if (g->turn)
 			csv_delegation_give_back(r, g);

@@ -154,11 +154,9 @@ void csv_lock_wake_at(struct csv_lock *l, uint64_t ns)
 /* Marks the locks whose time is over; the earliest end of the others, 0 if there are none. */
 static uint64_t expire(struct csv_locks *c, uint64_t now)
 {
-	struct csv_list *pos, *tmp;
 	uint64_t next = 0;
 
-	csv_list_for_each_safe(pos, tmp, &c->window) {
-		struct csv_lock *l = csv_list_entry(pos, struct csv_lock, window);
+	csv_list_each_safe(struct csv_lock, l, &c->window, window) {
 		uint64_t end = l->wake_ns;
 
 		if (end <= now) {

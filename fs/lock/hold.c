@@ -136,10 +136,7 @@ static void advance(struct csv_op *op)
 
 void csv_lock_serve(struct csv_lock *l, bool fresh)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &l->waiters) {
-		struct csv_op *op = csv_list_entry(pos, struct csv_op, wait);
+	csv_list_each_safe(struct csv_op, op, &l->waiters, wait) {
 		struct csv_op_hold *e = &op->hold[op->cursor];
 		enum csv_err err = try_give(l, op, e, true, fresh);
 
@@ -161,10 +158,7 @@ void csv_lock_serve(struct csv_lock *l, bool fresh)
 
 void csv_lock_refuse(struct csv_lock *l, enum csv_err err, bool all)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &l->waiters) {
-		struct csv_op *op = csv_list_entry(pos, struct csv_op, wait);
+	csv_list_each_safe(struct csv_op, op, &l->waiters, wait) {
 		struct csv_op_hold *e = &op->hold[op->cursor];
 
 		if (!all && !e->noqueue)
@@ -186,10 +180,7 @@ static bool contended(const struct csv_lock *l)
 
 void csv_lock_time_out(struct csv_lock *l)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &l->waiters) {
-		struct csv_op *op = csv_list_entry(pos, struct csv_op, wait);
+	csv_list_each_safe(struct csv_op, op, &l->waiters, wait) {
 		struct csv_op_hold *e = &op->hold[op->cursor];
 		uint64_t end_ns = op->wait_ns + e->limit_ms * 1000000ull;
 
@@ -215,10 +206,8 @@ static void op_fail(struct csv_op *op)
 /* Operations with an open await are failed by the last wake. */
 void csv_op_fail_parked(struct csv_locks *c)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &c->parked)
-		op_fail(csv_list_entry(pos, struct csv_op, all));
+	csv_list_each_safe(struct csv_op, op, &c->parked, all)
+		op_fail(op);
 }
 
 /* In lock order (L7). */

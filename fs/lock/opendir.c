@@ -146,11 +146,7 @@ unsigned csv_dirs_close(struct csv_locks *c)
 
 	csv_locks_lock(c);
 	for (unsigned i = 0; i < LOCK_BUCKETS; i++) {
-		struct csv_list *pos;
-
-		csv_list_for_each(pos, &c->bucket[i]) {
-			struct csv_lock *l = csv_list_entry(pos, struct csv_lock, hash);
-
+		csv_list_each(struct csv_lock, l, &c->bucket[i], hash) {
 			if (!l->dirs)
 				continue;
 			l->dirs = 1;

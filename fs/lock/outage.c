@@ -5,10 +5,8 @@
 static void for_each_lock(struct csv_locks *c, void (*fn)(void *arg, struct csv_lock *l), void *arg)
 {
 	for (unsigned i = 0; i < LOCK_BUCKETS; i++) {
-		struct csv_list *pos, *tmp;
-
-		csv_list_for_each_safe(pos, tmp, &c->bucket[i])
-			fn(arg, csv_list_entry(pos, struct csv_lock, hash));
+		csv_list_each_safe(struct csv_lock, lock, &c->bucket[i], hash)
+			fn(arg, lock);
 	}
 }
 
@@ -132,12 +130,10 @@ bool csv_locks_release_unused(struct csv_locks *c, struct csv_res res)
 
 static void count_parked(struct csv_locks *c, struct csv_locks_stats *st)
 {
-	struct csv_list *pos;
-
 	st->parked = st->waiters = 0;
-	csv_list_for_each(pos, &c->parked) {
+	csv_list_each(struct csv_op, op, &c->parked, all) {
 		st->parked++;
-		st->waiters += !csv_list_entry(pos, struct csv_op, all)->awaits;
+		st->waiters += !op->awaits;
 	}
 }
 

@@ -78,11 +78,9 @@ void csv_lock_free_row(struct csv_lock *l)
 
 static void for_each_lock(struct csv_locks *c, void (*fn)(void *arg, struct csv_lock *l), void *arg)
 {
-	struct csv_list *pos;
-
 	for (unsigned i = 0; i < LOCK_BUCKETS; i++)
-		csv_list_for_each(pos, &c->bucket[i])
-			fn(arg, csv_list_entry(pos, struct csv_lock, hash));
+		csv_list_each(struct csv_lock, lock, &c->bucket[i], hash)
+			fn(arg, lock);
 }
 
 static void note_if_busy(void *arg, struct csv_lock *l)

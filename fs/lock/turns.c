@@ -77,12 +77,9 @@ bool csv_turn_use(struct csv_ranges *r, const struct csv_brl *b)
 /* True: a recalled turn is left that has not ended yet. */
 static bool end_turns(struct csv_ranges *r)
 {
-	struct csv_list *pos, *tmp;
 	bool left = false;
 
-	csv_list_for_each_safe(pos, tmp, &r->delegations) {
-		struct delegation *g = csv_list_entry(pos, struct delegation, link);
-
+	csv_list_each_safe(struct delegation, g, &r->delegations, link) {
 		if (!g->recalled || g->seq)
 			continue;
 		if (r->out || now_ns(r) >= g->until_ns)

@@ -51,22 +51,19 @@ static uint64_t oldest(const struct csv_alloc *a)
 static void wake(struct csv_alloc *a, struct csv_list *ready)
 {
 	uint64_t left = oldest(a);
-	struct csv_list *pos, *tmp;
 
-	csv_list_for_each_safe(pos, tmp, &a->waits) {
-		if (csv_list_entry(pos, struct csv_discard_wait, link)->upto >= left)
+	csv_list_each_safe(struct csv_discard_wait, w, &a->waits, link) {
+		if (w->upto >= left)
 			continue;
-		csv_list_del(pos);
-		csv_list_push_back(ready, pos);
+		csv_list_del(&w->link);
+		csv_list_push_back(ready, &w->link);
 	}
 	pthread_cond_broadcast(&a->settled);
 }
 
 static void call_all(struct csv_list *ready)
 {
-	while (!csv_list_empty(ready)) {
-		struct csv_discard_wait *w = csv_list_entry(ready->next, struct csv_discard_wait, link);
-
+	csv_list_drain(struct csv_discard_wait, w, ready, link) {
 		csv_list_del(&w->link);
 		w->fn(w);
 	}
@@ -240,21 +237,17 @@ static bool has_group(const struct csv_discard *d, uint32_t ag)
  */
 static void hurry(struct csv_alloc *a, uint32_t ag)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each(pos, &a->discards) {
-		struct csv_discard *d = csv_list_entry(pos, struct csv_discard, link);
-
+	csv_list_each(struct csv_discard, d, &a->discards, link) {
 		if (d->paced && has_group(d, ag)) {
 			d->paced = false;
 			a->npaced--;
 		}
 	}
-	csv_list_for_each_safe(pos, tmp, &a->paced) {
-		if (csv_list_entry(pos, struct csv_discard, turn)->paced)
+	csv_list_each_safe(struct csv_discard, each, &a->paced, turn) {
+		if (each->paced)
 			continue;
-		csv_list_del(pos);
-		csv_list_push_back(&a->ready, pos);
+		csv_list_del(&each->turn);
+		csv_list_push_back(&a->ready, &each->turn);
 	}
 }
 
@@ -268,12 +261,9 @@ static void report_dropped(uint64_t blocks, const char *prefix, const char *when
 /* Mutex held.  The batches of freed space send nothing more.  A trim goes on, because its caller wants the result. */
 static void drop(struct csv_alloc *a)
 {
-	struct csv_list *pos;
 	uint64_t blocks = 0;
 
-	csv_list_for_each(pos, &a->discards) {
-		struct csv_discard *d = csv_list_entry(pos, struct csv_discard, link);
-
+	csv_list_each(struct csv_discard, d, &a->discards, link) {
 		if (!d->optional || d->dropped)
 			continue;
 		d->dropped = true;

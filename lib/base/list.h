@@ -16,6 +16,24 @@ struct csv_list {
 #define csv_list_for_each_safe(pos, tmp, head) \
 	for ((pos) = (head)->next, (tmp) = (pos)->next; (pos) != (head); (pos) = (tmp), (tmp) = (pos)->next)
 
+/* The element whose link is `at`, or NULL if that is the head. */
+static inline void *csv_list_item(struct csv_list *at, const struct csv_list *head, size_t offset)
+{
+	return at == head ? NULL : (char *)at - offset;
+}
+
+/* These loops declare `type *e`.  `member` is the link in that type. */
+#define csv_list_each(type, e, head, member) \
+	for (type *e = csv_list_item((head)->next, head, offsetof(type, member)); e; \
+	     e = csv_list_item(e->member.next, head, offsetof(type, member)))
+/* The body may remove e, but no other element. */
+#define csv_list_each_safe(type, e, head, member) \
+	for (type *e = csv_list_item((head)->next, head, offsetof(type, member)), *e##_next; \
+	     e && (e##_next = csv_list_item(e->member.next, head, offsetof(type, member)), true); e = e##_next)
+/* e is the first element, until the list is empty.  The body must remove e, and may add or remove others. */
+#define csv_list_drain(type, e, head, member) \
+	for (type *e; (e = csv_list_item((head)->next, head, offsetof(type, member)));)
+
 static inline void csv_list_init(struct csv_list *l)
 {
 	l->next = l->prev = l;

@@ -30,6 +30,19 @@ struct csv_omap {
 };
 
 #define csv_omap_entry(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
+/* Declares `type *e`, and walks the elements in order. */
+#define csv_omap_each(type, e, map, member) \
+	for (type *e = csv_omap_item(csv_omap_first(map), offsetof(type, member)); e; \
+	     e = csv_omap_item(csv_omap_next(&e->member), offsetof(type, member)))
+/* The body may remove e, but no other element. */
+#define csv_omap_each_safe(type, e, map, member) \
+	for (type *e = csv_omap_item(csv_omap_first(map), offsetof(type, member)), *e##_next; \
+	     e && (e##_next = csv_omap_item(csv_omap_next(&e->member), offsetof(type, member)), 1); e = e##_next)
+
+static inline void *csv_omap_item(struct csv_omap_node *n, size_t offset)
+{
+	return n ? (char *)n - offset : NULL;
+}
 
 void csv_omap_init(struct csv_omap *map, csv_omap_cmp cmp);
 /* NULL if there is none. */

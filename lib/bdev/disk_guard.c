@@ -464,9 +464,7 @@ static void verify_flushes(struct disk_dev *d)
 	pthread_mutex_unlock(&d->pr_lock);
 	if (lost)
 		csv_bdev_generation_bump(&d->dev);
-	while (!csv_list_empty(&mine)) {
-		struct disk_req *req = csv_list_entry(mine.next, struct disk_req, link);
-
+	csv_list_drain(struct disk_req, req, &mine, link) {
 		csv_list_del(&req->link);
 		if (err != CSV_OK || lost)
 			not_counted(d, req, lost);

@@ -223,11 +223,7 @@ static bool send_cmd(struct iscsi_dev *d, struct iscsi_cmd *cmd)
 /* The first command of `retry` whose time has come. */
 static struct iscsi_cmd *due_retry(struct iscsi_dev *d, uint64_t now)
 {
-	struct csv_list *l;
-
-	csv_list_for_each(l, &d->retry) {
-		struct iscsi_cmd *cmd = csv_list_entry(l, struct iscsi_cmd, link);
-
+	csv_list_each(struct iscsi_cmd, cmd, &d->retry, link) {
 		if (cmd->not_before_ms <= now) {
 			csv_list_del(&cmd->link);
 			return cmd;
@@ -412,15 +408,11 @@ void csv_iscsi_reclaim(struct iscsi_dev *d)
 
 void csv_iscsi_fail_all(struct iscsi_dev *d, enum csv_err err)
 {
-	while (!csv_list_empty(&d->queue)) {
-		struct iscsi_req *req = csv_list_entry(d->queue.next, struct iscsi_req, link);
-
+	csv_list_drain(struct iscsi_req, req, &d->queue, link) {
 		req->err = err;
 		req_step(d, req);
 	}
-	while (!csv_list_empty(&d->retry)) {
-		struct iscsi_cmd *cmd = csv_list_entry(d->retry.next, struct iscsi_cmd, link);
-
+	csv_list_drain(struct iscsi_cmd, cmd, &d->retry, link) {
 		csv_list_del(&cmd->link);
 		cmd_end(cmd, err);
 	}

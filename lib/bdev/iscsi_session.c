@@ -38,13 +38,11 @@ void csv_iscsi_note_not_ready(struct iscsi_dev *d, uint64_t *since, const char *
 
 void csv_iscsi_drop(struct iscsi_dev *d)
 {
-	struct csv_list *l;
-
 	if (!d->ctx)
 		return;
 	if (d->up) {
-		csv_list_for_each(l, &d->inflight)
-			if (csv_list_entry(l, struct iscsi_cmd, link)->op != CSV_IO_READ)
+		csv_list_each(struct iscsi_cmd, cmd, &d->inflight, link)
+			if (cmd->op != CSV_IO_READ)
 				d->unknown_writes = true;
 		csv_bdev_generation_bump(&d->dev);
 		d->lost_ms = csv_mono_ms() - d->silent_ms;

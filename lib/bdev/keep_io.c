@@ -54,10 +54,8 @@ static bool has_room(const struct keep_dev *k, const struct keep_req *req)
 /* Two writes to one sector go one after the other.  Otherwise the copy could be of one, and the LUN have the other. */
 static bool overlaps_inflight(struct keep_dev *k, const struct keep_req *req)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &k->writing) {
-		const struct csv_io *other = &csv_list_entry(pos, struct keep_req, link)->io;
+	csv_list_each(struct keep_req, r, &k->writing, link) {
+		const struct csv_io *other = &r->io;
 
 		if (other->off < req->io.off + req->io.len && req->io.off < other->off + other->len)
 			return true;
@@ -85,11 +83,7 @@ static enum csv_err refusal(struct keep_dev *k, const struct keep_req *req)
 /* The copies cannot be made durable now.  That is the answer for waiting flushes, and for writes that need room. */
 static void fail_dependents(struct keep_dev *k, enum csv_err err)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &k->waiting) {
-		struct keep_req *req = csv_list_entry(pos, struct keep_req, link);
-
+	csv_list_each(struct keep_req, req, &k->waiting, link) {
 		if (req->io.op == CSV_IO_FLUSH || !has_room(k, req))
 			req->err = err;
 	}
@@ -316,10 +310,8 @@ static void queue_own_flush(struct keep_dev *k)
 static bool serve_waiting(struct keep_dev *k)
 {
 	bool write_waits = false;
-	struct csv_list *pos;
 
-	csv_list_for_each(pos, &k->waiting) {
-		struct keep_req *req = csv_list_entry(pos, struct keep_req, link);
+	csv_list_each(struct keep_req, req, &k->waiting, link) {
 		enum csv_err err = refusal(k, req);
 
 		if (err != CSV_OK || (!(write_waits && modifies(req)) && may_send(k, req))) {

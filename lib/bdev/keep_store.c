@@ -121,8 +121,6 @@ static size_t data_size(const struct keep_store *s)
 /* A crash in put_page() can leave two pages for one place. */
 static void inherit_pages(struct keep_store *s)
 {
-	struct csv_list *pos;
-
 	for (s->touched = s->room + 1; s->touched && !s->pages[s->touched - 1].valid;)
 		s->touched--;
 	for (struct keep_page *p = s->pages; p < s->pages + s->touched; p++) {
@@ -137,8 +135,8 @@ static void inherit_pages(struct keep_store *s)
 		else
 			csv_list_push_back(&s->unused, &p->link);
 	}
-	csv_list_for_each(pos, &s->by_age)
-		csv_list_entry(pos, struct keep_page, link)->seq = 1;
+	csv_list_each(struct keep_page, page, &s->by_age, link)
+		page->seq = 1;
 }
 
 enum csv_err keep_store_init(struct keep_store *s, size_t bytes, bool inherit)
@@ -245,12 +243,10 @@ static void drop_sectors(struct keep_store *s, struct keep_page *p, uint64_t off
 
 void keep_store_drop_range(struct keep_store *s, uint64_t off, uint64_t len)
 {
-	struct csv_list *pos, *tmp;
-
 	/* A discard can span terabytes, so walk whichever is shorter. */
 	if (pages_in(off, len) > s->used) {
-		csv_list_for_each_safe(pos, tmp, &s->by_age)
-			drop_sectors(s, csv_list_entry(pos, struct keep_page, link), off, len);
+		csv_list_each_safe(struct keep_page, page, &s->by_age, link)
+			drop_sectors(s, page, off, len);
 		return;
 	}
 	for (size_t i = 0; i < pages_in(off, len); i++) {
@@ -263,9 +259,7 @@ void keep_store_drop_range(struct keep_store *s, uint64_t off, uint64_t len)
 
 void keep_store_drop_until(struct keep_store *s, uint64_t seq)
 {
-	while (!csv_list_empty(&s->by_age)) {
-		struct keep_page *p = csv_list_entry(s->by_age.next, struct keep_page, link);
-
+	csv_list_drain(struct keep_page, p, &s->by_age, link) {
 		if (p->seq > seq)
 			break;
 		drop_page(s, p);

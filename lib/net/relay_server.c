@@ -185,11 +185,8 @@ static bool make_room(struct csv_relay_server *s)
 {
 	struct client *oldest = NULL;
 	unsigned all = 0, strangers = 0;
-	struct csv_list *pos;
 
-	csv_list_for_each(pos, &s->clients) {
-		struct client *c = csv_list_entry(pos, struct client, link);
-
+	csv_list_each(struct client, c, &s->clients, link) {
 		all++;
 		if (c->stranger && !strangers++)
 			oldest = c;
@@ -279,16 +276,12 @@ int csv_relay_start(const char *host, unsigned *port, const struct csv_relay_own
 
 void csv_relay_stop(struct csv_relay_server *s)
 {
-	struct csv_list *pos;
-
 	if (!s)
 		return;
 	pthread_mutex_lock(&s->lock);
 	s->stopping = true;
 	shutdown(s->fd, SHUT_RDWR);
-	csv_list_for_each(pos, &s->clients) {
-		const struct client *c = csv_list_entry(pos, struct client, link);
-
+	csv_list_each(const struct client, c, &s->clients, link) {
 		shutdown(c->fd, SHUT_RDWR);
 		if (c->target >= 0)
 			shutdown(c->target, SHUT_RDWR);

@@ -36,10 +36,8 @@ struct vhd_cache *vhd_cache_new(size_t bytes)
 /* Every layer has forgotten its pages, so they are all in the LRU list. */
 void vhd_cache_free(struct vhd_cache *c)
 {
-	struct csv_list *pos, *next;
-
-	csv_list_for_each_safe(pos, next, &c->lru)
-		free(csv_list_entry(pos, struct vhd_page, list));
+	csv_list_each_safe(struct vhd_page, page, &c->lru, list)
+		free(page);
 	pthread_cond_destroy(&c->loaded);
 	pthread_mutex_destroy(&c->mutex);
 	free(c);
@@ -83,12 +81,10 @@ static void drop(struct vhd_cache *c, struct vhd_page *p)
 
 static void evict(struct vhd_cache *c)
 {
-	struct csv_list *pos, *next;
-
-	csv_list_for_each_safe(pos, next, &c->lru) {
+	csv_list_each_safe(struct vhd_page, page, &c->lru, list) {
 		if (c->bytes <= c->limit)
 			break;
-		drop(c, csv_list_entry(pos, struct vhd_page, list));
+		drop(c, page);
 	}
 }
 
@@ -247,10 +243,7 @@ enum csv_err csv_vhd_inherit(struct csv_vhd *d, const struct csv_vhd_shadow *sha
 
 void vhd_cache_overlay(struct csv_vhd *d, uint8_t *buf, size_t len, uint64_t off)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &d->dirty) {
-		const struct vhd_page *p = csv_list_entry(pos, struct vhd_page, list);
+	csv_list_each(const struct vhd_page, p, &d->dirty, list) {
 		uint64_t from = MAX(off, p->off), to = MIN(off + len, p->off + p->len);
 
 		if (from < to)

@@ -33,11 +33,7 @@ bool vhd_is_mirrored(const struct csv_vhd *d)
 
 static bool overlaps_locked(struct vhd_merge *m, const struct vhd_range *range)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &m->ranges) {
-		const struct vhd_range *other = csv_list_entry(pos, struct vhd_range, link);
-
+	csv_list_each(const struct vhd_range, other, &m->ranges, link) {
 		if (other == range)
 			break;
 		if (other->start < range->end && range->start < other->end)

@@ -355,11 +355,7 @@ void csv_local_cancel_range(struct csv_machine *m, const struct csv_local *c, st
 
 static void on_brl_cancel(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &c->brl_asks) {
-		struct csv_brl_ask *a = csv_list_entry(pos, struct csv_brl_ask, link);
-
+	csv_list_each(struct csv_brl_ask, a, &c->brl_asks, link) {
 		if (a->msg.seq == msg->seq)
 			csv_local_cancel_range(m, c, a);
 	}
@@ -367,12 +363,9 @@ static void on_brl_cancel(struct csv_machine *m, struct csv_local *c, const stru
 
 static void on_brl_drop(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
 {
-	struct csv_list *pos;
 	struct csv_wbuf w;
 
-	csv_list_for_each(pos, &c->brl_asks) {
-		struct csv_brl_ask *a = csv_list_entry(pos, struct csv_brl_ask, link);
-
+	csv_list_each(struct csv_brl_ask, a, &c->brl_asks, link) {
 		if (a->msg.brl.handle == msg->brl.handle)
 			a->msg.brl.type = F_UNLCK; /* whatever the answer will be, it has nothing */
 	}
@@ -401,22 +394,15 @@ static void on_done(struct csv_machine *m, struct csv_local *c, const struct csv
 
 void csv_local_resubmit(struct csv_machine *m, struct csv_local *c)
 {
-	struct csv_omap_node *n;
-	struct csv_list *pos;
-
 	for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++) {
 		if (c->dirty >> i & 1)
 			submit_found(m, c, i, 0);
 	}
-	for (n = csv_omap_first(&c->holds); n; n = csv_omap_next(n)) {
-		const struct csv_hold *h = csv_omap_entry(n, const struct csv_hold, node);
-
+	csv_omap_each(const struct csv_hold, h, &c->holds, node) {
 		if (h->want != CSV_NL && !csv_dlm_routed(c, h->res))
 			submit_lock(m, c, h);
 	}
-	csv_list_for_each(pos, &c->brl_asks) {
-		const struct csv_brl_ask *a = csv_list_entry(pos, const struct csv_brl_ask, link);
-
+	csv_list_each(const struct csv_brl_ask, a, &c->brl_asks, link) {
 		submit_brl(m, c, &a->msg);
 		if (a->cancelled)
 			submit_cancel(m, c, a->msg.seq);

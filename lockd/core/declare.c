@@ -258,12 +258,8 @@ static void declare_brl(void *arg, const struct csv_brl *l)
 
 static void declare_holds(struct batch *b)
 {
-	struct csv_omap_node *n;
-
 	b->kind = CSV_G_DECLARE;
-	for (n = csv_omap_first(&b->c->holds); n; n = csv_omap_next(n)) {
-		const struct csv_hold *h = csv_omap_entry(n, const struct csv_hold, node);
-
+	csv_omap_each(const struct csv_hold, h, &b->c->holds, node) {
 		if (h->held == CSV_NL || csv_dlm_routed(b->c, h->res))
 			continue;
 		csv_put8(&b->body, (uint8_t)h->res.type);
@@ -319,11 +315,7 @@ void csv_declare_local(struct csv_machine *m, struct csv_local *c)
 
 void csv_declare_waiting(struct csv_machine *m)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &m->locals) {
-		struct csv_local *c = csv_list_entry(pos, struct csv_local, link);
-
+	csv_list_each_safe(struct csv_local, c, &m->locals, link) {
 		if (c->redeclare && !c->orders)
 			csv_declare_local(m, c);
 	}
@@ -331,10 +323,8 @@ void csv_declare_waiting(struct csv_machine *m)
 
 static bool holds_any(const struct csv_local *c)
 {
-	struct csv_omap_node *n;
-
-	for (n = csv_omap_first(&c->holds); n; n = csv_omap_next(n)) {
-		if (csv_omap_entry(n, const struct csv_hold, node)->held != CSV_NL)
+	csv_omap_each(const struct csv_hold, h, &c->holds, node) {
+		if (h->held != CSV_NL)
 			return true;
 	}
 	return false;
@@ -373,10 +363,8 @@ static void declare_one(struct csv_machine *m, struct csv_local *c)
 
 void csv_declare_all(struct csv_machine *m)
 {
-	struct csv_list *pos, *tmp;
-
 	csv_pending_clear(m);
 	csv_fifo_clear(m); /* what was in there is said again from what we know of the csvfs */
-	csv_list_for_each_safe(pos, tmp, &m->locals)
-		declare_one(m, csv_list_entry(pos, struct csv_local, link));
+	csv_list_each_safe(struct csv_local, local, &m->locals, link)
+		declare_one(m, local);
 }

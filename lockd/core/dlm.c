@@ -125,11 +125,7 @@ void csv_dlm_give(struct csv_machine *m, struct csv_local *c, const struct csv_h
 /* What csvfs declares is the truth (L3); the engine finds it, or says LOST. */
 void csv_dlm_claim(struct csv_machine *m, struct csv_local *c)
 {
-	struct csv_omap_node *n;
-
-	for (n = csv_omap_first(&c->holds); n; n = csv_omap_next(n)) {
-		const struct csv_hold *h = csv_omap_entry(n, const struct csv_hold, node);
-
+	csv_omap_each(const struct csv_hold, h, &c->holds, node) {
 		if (csv_dlm_routed(c, h->res) && h->held != CSV_NL)
 			order(m, c->uuid,
 			      (struct csv_dlm_order){
@@ -312,10 +308,8 @@ static void run_local(struct csv_machine *m, struct csv_local *c)
 {
 	struct csv_space *sp = space_of(m, c);
 	bool asks = may_ask(m, c, sp), tells = may_tell(m, c, sp);
-	struct csv_list *pos, *tmp;
 
-	csv_list_for_each_safe(pos, tmp, &c->late) {
-		struct csv_hold *h = csv_list_entry(pos, struct csv_hold, late);
+	csv_list_each_safe(struct csv_hold, h, &c->late, late) {
 		bool tell = h->got != CSV_NL;
 
 		if (tell ? !tells : !asks)
@@ -332,10 +326,8 @@ static void run_local(struct csv_machine *m, struct csv_local *c)
 
 void csv_dlm_run(struct csv_machine *m)
 {
-	struct csv_list *pos;
-
 	if (!m->nlate || m->phase != CSV_PHASE_FORMED)
 		return;
-	csv_list_for_each(pos, &m->locals)
-		run_local(m, csv_list_entry(pos, struct csv_local, link));
+	csv_list_each(struct csv_local, local, &m->locals, link)
+		run_local(m, local);
 }

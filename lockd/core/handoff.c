@@ -102,11 +102,8 @@ static void host_order(void *arg, const struct csv_handoff *h, unsigned vol, enu
 		       uint32_t incarnation)
 {
 	struct csv_machine *m = arg;
-	struct csv_list *pos;
 
-	csv_list_for_each(pos, &m->locals) {
-		struct csv_local *c = csv_list_entry(pos, struct csv_local, link);
-
+	csv_list_each(struct csv_local, c, &m->locals, link) {
 		if (hears(c) && c->slot.slot == slot && c->slot.incarnation == incarnation &&
 		    (!h || !memcmp(c->uuid, csv_ho_uuid(&h->plan, vol), 16)))
 			send_order(m, c, h, vol, verb);

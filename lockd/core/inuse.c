@@ -115,11 +115,7 @@ bool csv_apply_tell(struct csv_machine *m, uint32_t sender, struct csv_space *sp
 
 void csv_inuse_again(struct csv_machine *m)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &m->locals) {
-		struct csv_local *c = csv_list_entry(pos, struct csv_local, link);
-
+	csv_list_each(struct csv_local, c, &m->locals, link) {
 		if (!c->question.open)
 			continue;
 		c->question.open = false;

@@ -60,9 +60,7 @@ void csv_holds_free(struct csv_machine *m, struct csv_local *c)
 void csv_local_free(struct csv_machine *m, struct csv_local *c)
 {
 	csv_holds_free(m, c);
-	while (!csv_list_empty(&c->brl_asks)) {
-		struct csv_brl_ask *a = csv_list_entry(c->brl_asks.next, struct csv_brl_ask, link);
-
+	csv_list_drain(struct csv_brl_ask, a, &c->brl_asks, link) {
 		csv_list_del(&a->link);
 		free(a);
 	}
@@ -75,11 +73,7 @@ void csv_local_free(struct csv_machine *m, struct csv_local *c)
 
 struct csv_local *csv_local_by_id(struct csv_machine *m, uint64_t id)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &m->locals) {
-		struct csv_local *c = csv_list_entry(pos, struct csv_local, link);
-
+	csv_list_each(struct csv_local, c, &m->locals, link) {
 		if (c->id == id)
 			return c;
 	}
@@ -88,11 +82,7 @@ struct csv_local *csv_local_by_id(struct csv_machine *m, uint64_t id)
 
 struct csv_local *csv_local_of(struct csv_machine *m, const uint8_t *uuid)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &m->locals) {
-		struct csv_local *c = csv_list_entry(pos, struct csv_local, link);
-
+	csv_list_each(struct csv_local, c, &m->locals, link) {
 		if (c->phase != CSV_LOCAL_FENCED && !memcmp(c->uuid, uuid, 16))
 			return c;
 	}
@@ -202,14 +192,11 @@ static void forget_dirty(struct csv_local *c, const struct csv_space *sp)
 
 void csv_views_flush(struct csv_machine *m)
 {
-	struct csv_list *pos;
-
 	if (!m->view_dirty || m->phase == CSV_PHASE_LOADING)
 		return;
 	m->view_dirty = false;
 	m->news++;
-	csv_list_for_each(pos, &m->locals) {
-		struct csv_local *c = csv_list_entry(pos, struct csv_local, link);
+	csv_list_each(struct csv_local, c, &m->locals, link) {
 		struct csv_space *sp = m->has_state ? csv_space_find(&m->state, c->uuid) : NULL;
 		struct csv_msg msg = { .type = CSV_MSG_VIEW };
 

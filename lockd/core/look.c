@@ -130,10 +130,7 @@ static void list_item(struct lister *li, const struct csv_msg_lock *l)
 
 static void list_some(struct lister *li, const struct csv_list *head)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, head) {
-		const struct csv_lkb *l = csv_list_entry(pos, const struct csv_lkb, link);
+	csv_list_each(const struct csv_lkb, l, head, link) {
 		struct csv_msg_lock out = { .res_type = l->rsb->res.type, .res_id = l->rsb->res.id, .mode = l->mode };
 
 		out.holder_nodeid = l->place->nodeid;

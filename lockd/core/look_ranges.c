@@ -82,11 +82,7 @@ static void list_locks(struct lister *li)
 
 static void list_waiters(struct lister *li)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &li->sp->brl_waits) {
-		const struct csv_brl_wait *w = csv_list_entry(pos, const struct csv_brl_wait, link);
-
+	csv_list_each(const struct csv_brl_wait, w, &li->sp->brl_waits, link) {
 		if (w->w.order < li->at->order)
 			continue;
 		if (!li->left)

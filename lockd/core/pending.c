@@ -122,14 +122,11 @@ static bool is_behind(const struct csv_machine *m, const struct pending *p)
 
 void csv_pending_run(struct csv_machine *m, bool may_sync)
 {
-	struct csv_list *pos, *tmp;
 	bool sync = false, kept = false;
 
 	if (m->phase != CSV_PHASE_FORMED)
 		return;
-	csv_list_for_each_safe(pos, tmp, &m->pending) {
-		struct pending *p = csv_list_entry(pos, struct pending, link);
-
+	csv_list_each_safe(struct pending, p, &m->pending, link) {
 		if (p->vid != m->state.vid)
 			renew(m, p);
 		if (p->vid != m->state.vid || (p->msg.type == CSV_MSG_GRANT && !csv_quorum_confirmed(m)) ||

@@ -75,10 +75,7 @@ bool csv_brl_get(struct csv_rbuf *r, struct csv_brl *l)
 /* The csvfs hears of a result: what it has asked for is now what it has. */
 void csv_ranges_told(struct csv_local *c, const struct csv_msg *result)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &c->brl_asks) {
-		struct csv_brl_ask *a = csv_list_entry(pos, struct csv_brl_ask, link);
+	csv_list_each_safe(struct csv_brl_ask, a, &c->brl_asks, link) {
 		struct csv_brl own = csv_brl_of(&a->msg.brl);
 
 		if (a->msg.seq != result->seq)
@@ -312,13 +309,10 @@ bool csv_apply_brl_cancel(struct csv_machine *m, uint32_t sender, struct csv_spa
 {
 	struct csv_place *p = csv_place_bound(sp, sender);
 	uint64_t seq = csv_get64(r);
-	struct csv_list *pos, *tmp;
 
 	if (!csv_get_end(r))
 		return false;
-	csv_list_for_each_safe(pos, tmp, &sp->brl_waits) {
-		struct csv_brl_wait *w = csv_list_entry(pos, struct csv_brl_wait, link);
-
+	csv_list_each_safe(struct csv_brl_wait, w, &sp->brl_waits, link) {
 		if (!p || w->place != p->id || w->seq != seq || w->w.brl.type == F_UNLCK)
 			continue;
 		answer(m, sp, p, seq, CSV_INTR, &w->w.brl);
@@ -345,15 +339,12 @@ bool csv_apply_brl_drop(struct csv_machine *m, uint32_t sender, struct csv_space
 {
 	struct csv_place *p = csv_place_bound(sp, sender);
 	uint64_t handle = csv_get64(r);
-	struct csv_list *pos, *tmp;
 
 	if (!csv_get_end(r))
 		return false;
 	if (!p)
 		return true;
-	csv_list_for_each_safe(pos, tmp, &sp->brl_waits) {
-		struct csv_brl_wait *w = csv_list_entry(pos, struct csv_brl_wait, link);
-
+	csv_list_each_safe(struct csv_brl_wait, w, &sp->brl_waits, link) {
 		if (w->place == p->id && w->w.brl.handle == handle)
 			close_request(m, sp, p, w);
 	}
@@ -423,11 +414,7 @@ static void downgrade_writers(struct csv_brl_table *t, const struct csv_brl *sha
 
 static void enter_declared(struct csv_machine *m, struct csv_space *sp)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &sp->brl_waits) {
-		struct csv_brl_wait *w = csv_list_entry(pos, struct csv_brl_wait, link);
-
+	csv_list_each_safe(struct csv_brl_wait, w, &sp->brl_waits, link) {
 		if (w->seq != DECLARED_SEQ)
 			continue;
 		if (w->w.brl.type == F_RDLCK && w->w.brl.space != CSV_BRL_DELEGATION)
@@ -445,10 +432,8 @@ void csv_ranges_kick(struct csv_machine *m, struct csv_space *sp)
 	if (again && m->version >= CSV_GROUP_VERSION_QUORUM)
 		enter_declared(m, sp);
 	while (again) {
-		struct csv_list *pos, *tmp;
-
 		again = false;
-		csv_list_for_each_safe(pos, tmp, &sp->brl_waits)
-			again |= try_waiting(m, sp, csv_list_entry(pos, struct csv_brl_wait, link));
+		csv_list_each_safe(struct csv_brl_wait, w, &sp->brl_waits, link)
+			again |= try_waiting(m, sp, w);
 	}
 }

@@ -177,13 +177,10 @@ static bool order_stands(struct csv_machine *m, const struct csv_local *c, const
 
 void csv_recover_release(struct csv_machine *m)
 {
-	struct csv_list *pos;
-
 	if (!m->orders_held)
 		return;
 	m->orders_held = false;
-	csv_list_for_each(pos, &m->locals) {
-		struct csv_local *c = csv_list_entry(pos, struct csv_local, link);
+	csv_list_each(struct csv_local, c, &m->locals, link) {
 		const struct csv_space *sp = csv_space_find(&m->state, c->uuid);
 
 		for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++) {

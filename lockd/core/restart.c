@@ -26,21 +26,11 @@ static bool knows_locks(const struct csv_local *c)
 	return c->phase == CSV_LOCAL_ATTACHED || c->phase == CSV_LOCAL_REATTACHING;
 }
 
-static struct csv_hold *hold_of(struct csv_omap_node *n)
-{
-	return csv_omap_entry(n, struct csv_hold, node);
-}
-
 /* ---- step 1 ---- */
 
 static void take_requests_back(struct csv_machine *m, struct csv_local *c)
 {
-	struct csv_omap_node *n, *next;
-
-	for (n = csv_omap_first(&c->holds); n; n = next) {
-		struct csv_hold *h = hold_of(n);
-
-		next = csv_omap_next(n);
+	csv_omap_each_safe(struct csv_hold, h, &c->holds, node) {
 		h->declared = CSV_NL;
 		if (h->want != CSV_NL || CSV_BUG(L12_RELEASED_BEFORE_REPLAY))
 			csv_local_unlock(m, c, h, CSV_NL);
@@ -99,11 +89,7 @@ static void begin(struct csv_machine *m, struct csv_local *c, uint64_t seq)
 
 bool csv_restart_timer(struct csv_machine *m, uint64_t timer)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &m->locals) {
-		struct csv_local *c = csv_list_entry(pos, struct csv_local, link);
-
+	csv_list_each(struct csv_local, c, &m->locals, link) {
 		if (!c->restart || c->restart_timer != timer || c->phase == CSV_LOCAL_FENCED)
 			continue;
 		csv_local_submit_gone(m, c);
@@ -158,13 +144,9 @@ static void end(struct csv_machine *m, struct csv_local *c, uint64_t seq)
 
 static void settle_locks(struct csv_machine *m, struct csv_local *c)
 {
-	struct csv_omap_node *n, *next;
-
-	for (n = csv_omap_first(&c->holds); n; n = next) {
-		struct csv_hold *h = hold_of(n);
+	csv_omap_each_safe(struct csv_hold, h, &c->holds, node) {
 		struct csv_msg bast = { .type = CSV_MSG_BAST };
 
-		next = csv_omap_next(n);
 		csv_msg_lock_fill(&bast.lock, h->res, h->wanted);
 		if (!csv_mode_compatible(h->declared, h->wanted) && !CSV_BUG(L12_BAST_FORGOTTEN))
 			csv_act_client(m, c->id, &bast);

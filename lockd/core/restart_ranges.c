@@ -83,8 +83,7 @@ static void lower_all(struct settling *s)
 	}
 	csv_brl_walk(s->c->brl, copy_one, s->certain);
 	csv_brl_walk(s->certain, lower, s);
-	csv_list_for_each_safe(pos, tmp, &dead) {
-		struct csv_brl_ask *a = csv_list_entry(pos, struct csv_brl_ask, link);
+	csv_list_each_safe(struct csv_brl_ask, a, &dead, link) {
 		struct csv_brl l = csv_brl_of(&a->msg.brl);
 
 		if (a->msg.type == CSV_MSG_BRL_SET && l.type != F_UNLCK && !CSV_BUG(L12_LATE_RANGE_STAYS))
@@ -125,11 +124,7 @@ void csv_restart_settle_ranges(struct csv_machine *m, struct csv_local *c)
 /* A request that does not wait may report what a program already has under a delegation, so it runs its course. */
 void csv_restart_cancel_ranges(struct csv_machine *m, struct csv_local *c)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &c->brl_asks) {
-		struct csv_brl_ask *a = csv_list_entry(pos, struct csv_brl_ask, link);
-
+	csv_list_each(struct csv_brl_ask, a, &c->brl_asks, link) {
 		if (a->msg.brl.wait != CSV_BRL_NOWAIT || a->msg.type == CSV_MSG_BRL_TEST)
 			csv_local_cancel_range(m, c, a);
 	}

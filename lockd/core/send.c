@@ -61,9 +61,7 @@ void csv_kept_add(struct csv_list *list, uint32_t sender, const void *data, size
 
 void csv_kept_clear(struct csv_list *list)
 {
-	while (!csv_list_empty(list)) {
-		struct csv_kept *k = csv_list_entry(list->next, struct csv_kept, link);
-
+	csv_list_drain(struct csv_kept, k, list, link) {
 		csv_list_del(&k->link);
 		free(k);
 	}
@@ -111,10 +109,8 @@ void csv_send_submit(struct csv_machine *m, struct csv_wbuf *w)
 
 void csv_fifo_resend(struct csv_machine *m)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &m->fifo)
-		send_kept(m, csv_list_entry(pos, struct csv_kept, link));
+	csv_list_each(struct csv_kept, kept, &m->fifo, link)
+		send_kept(m, kept);
 }
 
 void csv_fifo_delivered(struct csv_machine *m, uint64_t seq)

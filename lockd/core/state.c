@@ -84,10 +84,8 @@ bool csv_space_has_node(const struct csv_space *sp, uint32_t nodeid)
 
 bool csv_space_mounted(const struct csv_space *sp)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &sp->places) {
-		if (csv_list_entry(pos, const struct csv_place, link)->bound)
+	csv_list_each(const struct csv_place, place, &sp->places, link) {
+		if (place->bound)
 			return true;
 	}
 	return csv_space_any(sp, CSV_LIFE_BIT(LOST) | CSV_LIFE_BIT(DECLARING) | CSV_LIFE_BIT(ATTACHING) |
@@ -135,11 +133,7 @@ struct csv_place *csv_place_new(struct csv_space *sp, uint32_t nodeid, uint64_t 
 
 struct csv_place *csv_place_bound(const struct csv_space *sp, uint32_t nodeid)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &sp->places) {
-		struct csv_place *p = csv_list_entry(pos, struct csv_place, link);
-
+	csv_list_each(struct csv_place, p, &sp->places, link) {
 		if (p->bound && p->nodeid == nodeid)
 			return p;
 	}
@@ -148,11 +142,7 @@ struct csv_place *csv_place_bound(const struct csv_space *sp, uint32_t nodeid)
 
 struct csv_place *csv_place_by_id(const struct csv_space *sp, uint32_t id)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &sp->places) {
-		struct csv_place *p = csv_list_entry(pos, struct csv_place, link);
-
+	csv_list_each(struct csv_place, p, &sp->places, link) {
 		if (p->id == id)
 			return p;
 	}
@@ -161,11 +151,8 @@ struct csv_place *csv_place_by_id(const struct csv_space *sp, uint32_t id)
 
 void csv_place_unbind(struct csv_space *sp, struct csv_place *p)
 {
-	struct csv_list *pos, *tmp;
-
 	p->bound = false;
-	csv_list_for_each_safe(pos, tmp, &p->locks) {
-		struct csv_lkb *l = csv_list_entry(pos, struct csv_lkb, place_link);
+	csv_list_each_safe(struct csv_lkb, l, &p->locks, place_link) {
 		struct csv_rsb *r = l->rsb;
 
 		if (!l->waiting)
@@ -177,18 +164,13 @@ void csv_place_unbind(struct csv_space *sp, struct csv_place *p)
 
 void csv_place_free(struct csv_space *sp, struct csv_place *p)
 {
-	struct csv_list *pos, *tmp;
-
-	while (!csv_list_empty(&p->locks)) {
-		struct csv_lkb *l = csv_list_entry(p->locks.next, struct csv_lkb, place_link);
+	csv_list_drain(struct csv_lkb, l, &p->locks, place_link) {
 		struct csv_rsb *r = l->rsb;
 
 		csv_lkb_free(l);
 		csv_rsb_put(sp, r);
 	}
-	csv_list_for_each_safe(pos, tmp, &sp->brl_waits) {
-		struct csv_brl_wait *w = csv_list_entry(pos, struct csv_brl_wait, link);
-
+	csv_list_each_safe(struct csv_brl_wait, w, &sp->brl_waits, link) {
 		if (w->place == p->id)
 			csv_brl_wait_free(sp, w);
 	}
@@ -271,11 +253,8 @@ void csv_lkb_free(struct csv_lkb *l)
 struct csv_lkb *csv_lkb_find(const struct csv_rsb *r, const struct csv_place *p, bool waiting)
 {
 	const struct csv_list *head = waiting ? &r->waiters : &r->holders;
-	struct csv_list *pos;
 
-	csv_list_for_each(pos, head) {
-		struct csv_lkb *l = csv_list_entry(pos, struct csv_lkb, link);
-
+	csv_list_each(struct csv_lkb, l, head, link) {
 		if (l->place == p)
 			return l;
 	}
@@ -312,15 +291,13 @@ bool csv_space_frozen(const struct csv_space *sp)
 
 void csv_space_doubt(struct csv_space *sp)
 {
-	struct csv_list *pos;
-
 	if (CSV_BUG(L9_NO_DOUBT))
 		return;
 	sp->verified = false;
 	sp->verifier = CSV_NO_SLOT;
 	sp->verify_err = CSV_OK;
-	csv_list_for_each(pos, &sp->places)
-		csv_list_entry(pos, struct csv_place, link)->unlooked = true;
+	csv_list_each(struct csv_place, place, &sp->places, link)
+		place->unlooked = true;
 }
 
 static const char *what_is_due(enum csv_life life)

@@ -40,12 +40,11 @@ void csv_node_set_absence(struct csv_machine *m, uint32_t nodeid, enum csv_absen
 static void arm(struct csv_machine *m, const struct csv_space *sp, enum csv_timer_kind kind, uint32_t slot,
 		uint32_t episode, unsigned ms)
 {
-	struct csv_list *pos;
 	struct csv_timer *t;
 
-	csv_list_for_each(pos, &m->timers) {
-		t = csv_list_entry(pos, struct csv_timer, link);
-		if (t->kind == kind && t->slot == slot && t->episode == episode && !memcmp(t->uuid, sp->uuid, 16))
+	csv_list_each(const struct csv_timer, old, &m->timers, link) {
+		if (old->kind == kind && old->slot == slot && old->episode == episode &&
+		    !memcmp(old->uuid, sp->uuid, 16))
 			return;
 	}
 	t = calloc(1, sizeof(*t));
@@ -143,13 +142,9 @@ static void fire(struct csv_machine *m, const struct csv_timer *t)
 
 void csv_timer_fired(struct csv_machine *m, uint64_t id)
 {
-	struct csv_list *pos;
-
 	if (csv_evict_timer(m, id) || csv_restart_timer(m, id))
 		return;
-	csv_list_for_each(pos, &m->timers) {
-		struct csv_timer *t = csv_list_entry(pos, struct csv_timer, link);
-
+	csv_list_each(struct csv_timer, t, &m->timers, link) {
 		if (t->id != id)
 			continue;
 		csv_list_del(&t->link);
@@ -161,9 +156,7 @@ void csv_timer_fired(struct csv_machine *m, uint64_t id)
 
 void csv_timers_clear(struct csv_machine *m)
 {
-	while (!csv_list_empty(&m->timers)) {
-		struct csv_timer *t = csv_list_entry(m->timers.next, struct csv_timer, link);
-
+	csv_list_drain(struct csv_timer, t, &m->timers, link) {
 		csv_list_del(&t->link);
 		free(t);
 	}

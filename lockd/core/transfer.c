@@ -42,11 +42,7 @@ static void write_slot(struct csv_wbuf *w, uint32_t n, const struct csv_slot *s)
 
 static void write_places(struct csv_wbuf *w, const struct csv_space *sp)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &sp->places) {
-		const struct csv_place *p = csv_list_entry(pos, const struct csv_place, link);
-
+	csv_list_each(const struct csv_place, p, &sp->places, link) {
 		csv_put8(w, 1);
 		csv_put32(w, p->id);
 		csv_put32(w, p->nodeid);
@@ -60,11 +56,7 @@ static void write_places(struct csv_wbuf *w, const struct csv_space *sp)
 
 static void write_lkbs(struct csv_wbuf *w, const struct csv_list *head)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, head) {
-		const struct csv_lkb *l = csv_list_entry(pos, const struct csv_lkb, link);
-
+	csv_list_each(const struct csv_lkb, l, head, link) {
 		csv_put8(w, 1);
 		csv_put32(w, l->place->id);
 		csv_put8(w, (uint8_t)l->mode);
@@ -83,13 +75,9 @@ static void write_brl(void *arg, const struct csv_brl *l)
 
 static void write_ranges(struct csv_wbuf *w, const struct csv_space *sp)
 {
-	struct csv_list *pos;
-
 	csv_brl_walk(sp->brl, write_brl, w);
 	csv_put8(w, 0);
-	csv_list_for_each(pos, &sp->brl_waits) {
-		const struct csv_brl_wait *b = csv_list_entry(pos, const struct csv_brl_wait, link);
-
+	csv_list_each(const struct csv_brl_wait, b, &sp->brl_waits, link) {
 		csv_put8(w, 1);
 		csv_put32(w, b->place);
 		csv_put64(w, b->seq);
@@ -102,8 +90,6 @@ static void write_ranges(struct csv_wbuf *w, const struct csv_space *sp)
 
 static void write_space(struct csv_wbuf *w, const struct csv_space *sp)
 {
-	struct csv_omap_node *n;
-
 	csv_put(w, sp->uuid, sizeof(sp->uuid));
 	csv_put_str(w, sp->name);
 	csv_put_str(w, sp->lu);
@@ -122,9 +108,7 @@ static void write_space(struct csv_wbuf *w, const struct csv_space *sp)
 	for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++)
 		write_slot(w, i, &sp->slot[i]);
 	csv_put8(w, UINT8_MAX);
-	for (n = csv_omap_first(&sp->rsbs); n; n = csv_omap_next(n)) {
-		const struct csv_rsb *r = csv_rsb_of(n);
-
+	csv_omap_each(const struct csv_rsb, r, &sp->rsbs, node) {
 		csv_put8(w, (uint8_t)r->res.type);
 		csv_put64(w, r->res.id);
 		write_lkbs(w, &r->holders);
@@ -425,8 +409,6 @@ void csv_transfer_send(struct csv_machine *m)
 /* All of it is here: it becomes our state, and what came in the meantime is applied to it. */
 static void load(struct csv_machine *m, uint32_t sender)
 {
-	struct csv_list *pos;
-
 	csv_state_clear(&m->state);
 	csv_state_init(&m->state);
 	if (!csv_state_read(&m->state, m->load.data, m->load.len) || m->state.vid != m->start ||
@@ -446,9 +428,7 @@ static void load(struct csv_machine *m, uint32_t sender)
 	csv_act_log(m, CSV_LOG_INFO, "state of %zu bytes received from node %u", m->load.len, sender);
 	csv_wbuf_free(&m->load);
 	m->has_state = true;
-	csv_list_for_each(pos, &m->late) {
-		struct csv_kept *k = csv_list_entry(pos, struct csv_kept, link);
-
+	csv_list_each(struct csv_kept, k, &m->late, link) {
 		if (CSV_BUG(LATE_OPS_LOST))
 			continue;
 		csv_apply(m, k->sender, k->data, k->len);

@@ -53,12 +53,9 @@ __attribute__((format(printf, 2, 3))) static void add(struct text *t, const char
 static void add_mode(const struct csv_machine *m, struct text *t, const struct csv_list *head, enum csv_mode mode,
 		     const struct csv_lkb *self)
 {
-	struct csv_list *pos;
 	bool any = false;
 
-	csv_list_for_each(pos, head) {
-		const struct csv_lkb *l = csv_list_entry(pos, const struct csv_lkb, link);
-
+	csv_list_each(const struct csv_lkb, l, head, link) {
 		if (l == self)
 			break;
 		if (l->mode != mode || l->flags & CSV_LOCKF_NOQUEUE)
@@ -144,11 +141,8 @@ static void beat_local(struct csv_machine *m, struct csv_local *c)
 	const struct csv_space *sp = m->has_state ? csv_space_find(&m->state, c->uuid) : NULL;
 	bool told = m->phase == CSV_PHASE_FORMED && m->quorate && sp && !csv_space_frozen(sp);
 	unsigned lines = 0, more = 0;
-	struct csv_list *pos, *tmp;
 
-	csv_list_for_each_safe(pos, tmp, &c->waiting) {
-		struct csv_hold *h = csv_list_entry(pos, struct csv_hold, wait);
-
+	csv_list_each_safe(struct csv_hold, h, &c->waiting, wait) {
 		if (h->want == CSV_NL) {
 			csv_wait_end(h);
 			continue;
@@ -168,10 +162,8 @@ static void beat_local(struct csv_machine *m, struct csv_local *c)
 
 void csv_waits_beat(struct csv_machine *m)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &m->locals)
-		beat_local(m, csv_list_entry(pos, struct csv_local, link));
+	csv_list_each(struct csv_local, local, &m->locals, link)
+		beat_local(m, local);
 }
 
 const char *csv_machine_node_name(const struct csv_machine *m, uint32_t nodeid)
@@ -182,13 +174,10 @@ const char *csv_machine_node_name(const struct csv_machine *m, uint32_t nodeid)
 static uint32_t holder_in_the_way(const struct csv_machine *m, const struct csv_space *sp, const struct csv_hold *h)
 {
 	const struct csv_rsb *r = csv_rsb_find(sp, h->res);
-	struct csv_list *pos;
 
 	if (!r)
 		return 0;
-	csv_list_for_each(pos, &r->holders) {
-		const struct csv_lkb *l = csv_list_entry(pos, const struct csv_lkb, link);
-
+	csv_list_each(const struct csv_lkb, l, &r->holders, link) {
 		if (l->place->nodeid != m->cfg.nodeid && !csv_mode_compatible(l->mode, h->want))
 			return l->place->nodeid;
 	}
@@ -199,19 +188,14 @@ static uint32_t holder_in_the_way(const struct csv_machine *m, const struct csv_
 uint32_t csv_machine_blocker(const struct csv_machine *m, const uint8_t *uuid)
 {
 	const struct csv_space *sp = m->has_state ? csv_space_find(&m->state, uuid) : NULL;
-	struct csv_list *local, *pos;
 	uint32_t nodeid = 0;
 
 	if (!sp || !m->quorate || csv_space_frozen(sp))
 		return 0;
-	csv_list_for_each(local, &m->locals) {
-		const struct csv_local *c = csv_list_entry(local, const struct csv_local, link);
-
+	csv_list_each(const struct csv_local, c, &m->locals, link) {
 		if (memcmp(c->uuid, uuid, sizeof(c->uuid)) != 0)
 			continue;
-		csv_list_for_each(pos, &c->waiting) {
-			const struct csv_hold *h = csv_list_entry(pos, const struct csv_hold, wait);
-
+		csv_list_each(const struct csv_hold, h, &c->waiting, wait) {
 			if (!nodeid && h->waited_ms >= CSV_WAIT_TELL_MS && h->res.type != CSV_RES_VOLUME)
 				nodeid = holder_in_the_way(m, sp, h);
 		}

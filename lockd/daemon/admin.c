@@ -56,11 +56,8 @@ static void send_lonely_self(const struct ask *a)
 static struct csv_peer *volume_named(struct csv_daemon *d, const char *name)
 {
 	struct csv_peer *found = NULL;
-	struct csv_list *pos;
 
-	csv_list_for_each(pos, &d->peers) {
-		struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each(struct csv_peer, p, &d->peers, link) {
 		if (!csv_peer_mounts(p) || (strcmp(p->hello.volume, name) && strcmp(p->hello.mount, name)))
 			continue;
 		if (p->role == CSV_ROLE_FS)
@@ -83,9 +80,7 @@ struct asked {
 
 static void forget_asked(struct csv_peer *p)
 {
-	while (!csv_list_empty(&p->asked)) {
-		struct asked *a = csv_list_entry(p->asked.next, struct asked, link);
-
+	csv_list_drain(struct asked, a, &p->asked, link) {
 		csv_list_del(&a->link);
 		free(a);
 	}
@@ -113,15 +108,12 @@ static void ask_one(struct csv_peer *p, struct csv_peer *fs)
 static void ask_volumes(struct csv_peer *p, uint64_t seq)
 {
 	struct csv_daemon *d = p->daemon;
-	struct csv_list *pos;
 
 	if (!csv_list_empty(&p->asked)) {
 		csv_peer_error(p, seq, CSV_BUSY, "one STATUS at a time");
 		return;
 	}
-	csv_list_for_each(pos, &d->peers) {
-		struct csv_peer *fs = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each(struct csv_peer, fs, &d->peers, link) {
 		if (!csv_peer_mounts(fs) || fs->closing)
 			continue;
 		if (fs->restart_sec)
@@ -140,11 +132,7 @@ static void ask_volumes(struct csv_peer *p, uint64_t seq)
 /* False: it was not asked, or its answer comes too late. */
 static bool take_asked(struct csv_peer *p, uint64_t peer)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &p->asked) {
-		struct asked *a = csv_list_entry(pos, struct asked, link);
-
+	csv_list_each(struct asked, a, &p->asked, link) {
 		if (a->peer != peer)
 			continue;
 		csv_list_del(&a->link);
@@ -190,11 +178,7 @@ bool csv_admin_answer(struct csv_peer *fs, const struct csv_msg *msg)
 
 void csv_admin_restarting(struct csv_peer *fs)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &fs->daemon->peers) {
-		struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each(struct csv_peer, p, &fs->daemon->peers, link) {
 		if (!take_asked(p, fs->id))
 			continue;
 		csv_restart_status(fs, p, p->await_seq);
@@ -204,14 +188,10 @@ void csv_admin_restarting(struct csv_peer *fs)
 
 void csv_admin_gone(struct csv_peer *gone)
 {
-	struct csv_list *pos;
-
 	if (!csv_list_empty(&gone->asked))
 		qb_loop_timer_del(gone->daemon->loop, gone->await_timer);
 	forget_asked(gone);
-	csv_list_for_each(pos, &gone->daemon->peers) {
-		struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each(struct csv_peer, p, &gone->daemon->peers, link) {
 		if (take_asked(p, gone->id))
 			finish_if_all(p);
 	}

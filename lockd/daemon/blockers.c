@@ -100,10 +100,8 @@ static void send_blocker(struct csv_peer *admin, uint64_t seq, const struct csv_
 
 void csv_blockers_request(struct csv_peer *admin, uint64_t seq)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &admin->daemon->peers)
-		each_blocker(csv_list_entry(pos, struct csv_peer, link), send_blocker, admin, seq);
+	csv_list_each(struct csv_peer, peer, &admin->daemon->peers, link)
+		each_blocker(peer, send_blocker, admin, seq);
 	csv_peer_send(admin, &(struct csv_msg){ .type = CSV_MSG_DONE, .seq = seq, .last = 1 });
 }
 
@@ -120,10 +118,7 @@ static void log_blocker(struct csv_peer *fs, uint64_t seq, const struct csv_msg_
 /* They are logged whenever they change, and else every CSV_WAIT_TELL_MAX_MS. */
 void csv_blockers_beat(struct csv_daemon *d)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &d->peers) {
-		struct csv_peer *fs = csv_list_entry(pos, struct csv_peer, link);
+	csv_list_each(struct csv_peer, fs, &d->peers, link) {
 		uint32_t before = fs->blockers;
 
 		fs->blockers = 0;

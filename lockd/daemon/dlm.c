@@ -72,8 +72,7 @@ static void tell_machine(void *arg)
 {
 	struct csv_daemon *d = arg;
 
-	while (!csv_list_empty(&sayings)) {
-		struct saying *s = csv_list_entry(sayings.next, struct saying, link);
+	csv_list_drain(struct saying, s, &sayings, link) {
 		struct csv_event ev = { .type = CSV_EV_DLM, .dlm = &s->s };
 
 		csv_list_del(&s->link);
@@ -139,9 +138,7 @@ static void on_broken(void *arg, const char *what, unsigned status)
 
 static void drop_out(struct space *s)
 {
-	while (!csv_list_empty(&s->out)) {
-		struct request *r = csv_list_entry(s->out.next, struct request, link);
-
+	csv_list_drain(struct request, r, &s->out, link) {
 		csv_list_del(&r->link);
 		free(r);
 	}
@@ -201,11 +198,7 @@ static bool spawn(struct space *s)
 
 static struct space *find(const uint8_t *uuid)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &spaces) {
-		struct space *s = csv_list_entry(pos, struct space, link);
-
+	csv_list_each(struct space, s, &spaces, link) {
 		if (!memcmp(s->uuid, uuid, sizeof(s->uuid)))
 			return s;
 	}
@@ -410,11 +403,7 @@ static bool may_claim(void *arg, const uint8_t *uuid)
 
 void csv_dlm_look(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &spaces) {
-		struct space *s = csv_list_entry(pos, struct space, link);
-
+	csv_list_each_safe(struct space, s, &spaces, link) {
 		if (!s->leaving && csv_machine_dlm_unused(d->machine, s->uuid, may_claim, s))
 			leave(s);
 	}
@@ -422,10 +411,8 @@ void csv_dlm_look(struct csv_daemon *d)
 
 bool csv_dlm_in_use(const struct csv_daemon *d)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &spaces) {
-		if (!csv_list_entry(pos, struct space, link)->leaving)
+	csv_list_each(struct space, space, &spaces, link) {
+		if (!space->leaving)
 			return true;
 	}
 	return false;
@@ -462,9 +449,7 @@ void csv_dlm_free(struct csv_daemon *d)
 {
 	while (!csv_list_empty(&spaces))
 		destroy(csv_list_entry(spaces.next, struct space, link));
-	while (!csv_list_empty(&sayings)) {
-		struct saying *s = csv_list_entry(sayings.next, struct saying, link);
-
+	csv_list_drain(struct saying, s, &sayings, link) {
 		csv_list_del(&s->link);
 		free(s);
 	}

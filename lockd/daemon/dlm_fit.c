@@ -100,9 +100,7 @@ void csv_dlm_fit(struct csv_peer *p, const struct csv_msg *hello)
 
 void csv_dlm_fit_free(struct csv_daemon *d)
 {
-	while (!csv_list_empty(&fits)) {
-		struct fit *f = csv_list_entry(fits.next, struct fit, link);
-
+	csv_list_drain(struct fit, f, &fits, link) {
 		csv_helper_kill(&f->helper);
 		forget(f);
 	}

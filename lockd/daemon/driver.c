@@ -49,13 +49,11 @@ static void cancel(struct csv_daemon *d, struct timer *t)
 /* ms 0 only cancels. One timer per id. */
 static void set_timer(struct csv_daemon *d, uint64_t id, unsigned ms)
 {
-	struct csv_list *pos, *tmp;
 	struct timer *t;
 
-	csv_list_for_each_safe(pos, tmp, &d->timers) {
-		t = csv_list_entry(pos, struct timer, link);
-		if (t->id == id)
-			cancel(d, t);
+	csv_list_each_safe(struct timer, old, &d->timers, link) {
+		if (old->id == id)
+			cancel(d, old);
 	}
 	if (!ms)
 		return;
@@ -255,12 +253,8 @@ void csv_driver_connect(struct csv_daemon *d)
  */
 void csv_driver_cluster_lost(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
-
 	drop_cluster(d);
-	csv_list_for_each_safe(pos, tmp, &d->peers) {
-		struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each_safe(struct csv_peer, p, &d->peers, link) {
 		if (p->role == CSV_ROLE_FS)
 			csv_peer_close(p);
 	}

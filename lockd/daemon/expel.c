@@ -89,12 +89,9 @@ static bool save(struct csv_daemon *d)
 
 void csv_expel_look(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
-
 	if (!save(d))
 		return;
-	csv_list_for_each_safe(pos, tmp, &waiting) {
-		struct expel *e = csv_list_entry(pos, struct expel, link);
+	csv_list_each_safe(struct expel, e, &waiting, link) {
 		struct csv_msg done = { .type = CSV_MSG_DONE, .seq = e->seq, .last = 1 };
 		struct csv_peer *p = csv_peer_find(d, e->peer);
 		bool fenced = csv_machine_expelled(d->machine, e->nodeid);
@@ -113,11 +110,7 @@ void csv_expel_look(struct csv_daemon *d)
 
 void csv_expel_gone(struct csv_peer *p)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &waiting) {
-		struct expel *e = csv_list_entry(pos, struct expel, link);
-
+	csv_list_each_safe(struct expel, e, &waiting, link) {
 		if (e->peer == p->id)
 			forget(e);
 	}
@@ -125,8 +118,7 @@ void csv_expel_gone(struct csv_peer *p)
 
 void csv_expel_lost(struct csv_daemon *d)
 {
-	while (!csv_list_empty(&waiting)) {
-		struct expel *e = csv_list_entry(waiting.next, struct expel, link);
+	csv_list_drain(struct expel, e, &waiting, link) {
 		struct csv_peer *p = csv_peer_find(d, e->peer);
 
 		if (p)

@@ -127,8 +127,7 @@ static void on_retry(void *arg)
 
 static void flush_out(struct csv_group *g)
 {
-	while (!csv_list_empty(&g->out)) {
-		struct outgoing *o = csv_list_entry(g->out.next, struct outgoing, link);
+	csv_list_drain(struct outgoing, o, &g->out, link) {
 		struct iovec iov = { .iov_base = o->data, .iov_len = o->len };
 		cs_error_t rc = cpg_mcast_joined(g->cpg, CPG_TYPE_AGREED, &iov, 1);
 
@@ -278,9 +277,7 @@ void csv_group_leave(struct csv_daemon *d)
 	qb_loop_poll_del(d->loop, g->fd);
 	if (g->retrying)
 		qb_loop_timer_del(d->loop, g->retry);
-	while (!csv_list_empty(&g->out)) {
-		struct outgoing *o = csv_list_entry(g->out.next, struct outgoing, link);
-
+	csv_list_drain(struct outgoing, o, &g->out, link) {
 		csv_list_del(&o->link);
 		free(o);
 	}

@@ -15,11 +15,7 @@ struct csv_node_seen {
 
 static struct csv_node_seen *find(struct csv_daemon *d, uint32_t nodeid)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &d->nodes) {
-		struct csv_node_seen *s = csv_list_entry(pos, struct csv_node_seen, link);
-
+	csv_list_each(struct csv_node_seen, s, &d->nodes, link) {
 		if (s->nodeid == nodeid)
 			return s;
 	}
@@ -63,9 +59,7 @@ int64_t csv_nodes_since(struct csv_daemon *d, uint32_t nodeid)
 void csv_nodes_forget(struct csv_daemon *d)
 {
 	d->nodes_news = 0;
-	while (!csv_list_empty(&d->nodes)) {
-		struct csv_node_seen *s = csv_list_entry(d->nodes.next, struct csv_node_seen, link);
-
+	csv_list_drain(struct csv_node_seen, s, &d->nodes, link) {
 		csv_list_del(&s->link);
 		free(s);
 	}

@@ -85,10 +85,7 @@ bool csv_paths_outage(struct csv_daemon *d, const uint8_t *uuid, uint32_t slot)
 /* Users without root may ask, so the answer must not contain the relay's secret. */
 void csv_paths_list_redirected(struct csv_peer *admin, uint64_t seq)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &known) {
-		const struct csv_known_path *k = csv_list_entry(pos, struct csv_known_path, link);
+	csv_list_each(const struct csv_known_path, k, &known, link) {
 		struct csv_msg msg = { .type = CSV_MSG_REDIRECT_ITEM, .seq = seq };
 
 		if (k->path.state != CSV_ROUTE_REDIRECTED || k->nodeid == admin->daemon->conf.machine.nodeid)
@@ -113,10 +110,7 @@ static void send_list(struct csv_peer *fs)
 /* Only a csvfs that has reported its own path knows the record. */
 static void send_lists(struct csv_daemon *d, const uint8_t *uuid)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &owns) {
-		const struct own *o = csv_list_entry(pos, struct own, link);
+	csv_list_each(const struct own, o, &owns, link) {
 		struct csv_peer *fs =
 		    memcmp(o->wire.uuid, uuid, sizeof(o->wire.uuid)) ? NULL : csv_peer_find(d, o->peer);
 
@@ -137,12 +131,10 @@ static void remove_known(struct csv_daemon *d, struct csv_known_path *k)
 static struct csv_known_path *find_or_add(const uint8_t *uuid, uint32_t nodeid)
 {
 	struct csv_known_path *k;
-	struct csv_list *pos;
 
-	csv_list_for_each(pos, &known) {
-		k = csv_list_entry(pos, struct csv_known_path, link);
-		if (k->nodeid == nodeid && !memcmp(k->path.uuid, uuid, sizeof(k->path.uuid)))
-			return k;
+	csv_list_each(struct csv_known_path, old, &known, link) {
+		if (old->nodeid == nodeid && !memcmp(old->path.uuid, uuid, sizeof(old->path.uuid)))
+			return old;
 	}
 	k = calloc(1, sizeof(*k));
 	CSV_ASSERT(k);
@@ -179,11 +171,7 @@ void csv_paths_take(struct csv_daemon *d, uint32_t nodeid, const void *body, siz
 
 void csv_paths_left(struct csv_daemon *d, uint32_t nodeid)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &known) {
-		struct csv_known_path *k = csv_list_entry(pos, struct csv_known_path, link);
-
+	csv_list_each_safe(struct csv_known_path, k, &known, link) {
 		if (k->nodeid == nodeid)
 			remove_known(d, k);
 	}
@@ -191,10 +179,8 @@ void csv_paths_left(struct csv_daemon *d, uint32_t nodeid)
 
 void csv_paths_forget(void)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &known)
-		free(csv_list_entry(pos, struct csv_known_path, link));
+	csv_list_each_safe(struct csv_known_path, path, &known, link)
+		free(path);
 	csv_list_init(&known);
 }
 
@@ -203,11 +189,7 @@ void csv_paths_forget(void)
 /* In order, because a mount that has gone may have a successor. */
 void csv_paths_send(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &owns) {
-		struct own *o = csv_list_entry(pos, struct own, link);
-
+	csv_list_each_safe(struct own, o, &owns, link) {
 		if (o->unsent && !csv_facts_announce(CSV_FACTS_PATH, &o->wire, sizeof(o->wire)) && d->machine)
 			return;
 		o->unsent = false;
@@ -220,20 +202,14 @@ void csv_paths_send(struct csv_daemon *d)
 
 void csv_paths_repeat(struct csv_daemon *d)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &owns)
-		csv_list_entry(pos, struct own, link)->unsent = true;
+	csv_list_each(struct own, own, &owns, link)
+		own->unsent = true;
 	csv_paths_send(d);
 }
 
 static struct own *own_of(const struct csv_peer *fs)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &owns) {
-		struct own *o = csv_list_entry(pos, struct own, link);
-
+	csv_list_each(struct own, o, &owns, link) {
 		if (o->peer == fs->id)
 			return o;
 	}

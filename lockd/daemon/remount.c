@@ -115,11 +115,8 @@ __attribute__((noreturn)) static void child(struct remount *r, int ready)
 static bool is_lost(struct csv_daemon *d, const uint8_t uuid[16])
 {
 	bool works = false, out = false;
-	struct csv_list *pos;
 
-	csv_list_for_each(pos, &d->peers) {
-		const struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each(const struct csv_peer, p, &d->peers, link) {
 		if (!memcmp(p->hello.uuid, uuid, sizeof(p->hello.uuid))) {
 			works |= p->role == CSV_ROLE_FS;
 			out |= p->role == CSV_ROLE_OUT;
@@ -306,13 +303,11 @@ static void watch(struct remount *r)
 static void look_at(void *arg, const struct csv_mountfile *f)
 {
 	struct csv_daemon *d = arg;
-	struct csv_list *pos;
 	struct remount *r;
 
-	csv_list_for_each(pos, &remounts) {
-		r = csv_list_entry(pos, struct remount, link);
-		if (!strcmp(r->file.dir, f->dir)) {
-			end_vms(r);
+	csv_list_each(struct remount, old, &remounts, link) {
+		if (!strcmp(old->file.dir, f->dir)) {
+			end_vms(old);
 			return;
 		}
 	}
@@ -339,11 +334,7 @@ void csv_remount_look(struct csv_daemon *d)
 /* A csvfs that is mounting speaks for itself. */
 static bool speaks(struct csv_daemon *d, const struct remount *r)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &d->peers) {
-		const struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each(const struct csv_peer, p, &d->peers, link) {
 		if (p->role && p->role != CSV_ROLE_ADMIN && !p->closing && !strcmp(p->hello.mount, r->file.dir))
 			return true;
 	}
@@ -376,11 +367,7 @@ static void send_state(struct csv_peer *p, uint64_t seq, const struct remount *r
 
 void csv_remount_status(struct csv_peer *admin, uint64_t seq)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &remounts) {
-		const struct remount *r = csv_list_entry(pos, struct remount, link);
-
+	csv_list_each(const struct remount, r, &remounts, link) {
 		if (r->pidfd < 0 && !speaks(admin->daemon, r))
 			send_state(admin, seq, r);
 	}

@@ -27,11 +27,7 @@ struct outgoing {
 
 struct csv_peer *csv_peer_find(struct csv_daemon *d, uint64_t id)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &d->peers) {
-		struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each(struct csv_peer, p, &d->peers, link) {
 		if (p->id == id)
 			return p;
 	}
@@ -57,9 +53,7 @@ void csv_peer_close(struct csv_peer *p)
 		csv_paths_peer_gone(p);
 		csv_driver_step(d, &ev);
 	}
-	while (!csv_list_empty(&p->out)) {
-		struct outgoing *o = csv_list_entry(p->out.next, struct outgoing, link);
-
+	csv_list_drain(struct outgoing, o, &p->out, link) {
 		csv_list_del(&o->link);
 		free(o);
 	}
@@ -81,8 +75,7 @@ static void watch(struct csv_peer *p)
 /* False: the connection is broken. */
 static bool flush_out(struct csv_peer *p)
 {
-	while (!csv_list_empty(&p->out)) {
-		struct outgoing *o = csv_list_entry(p->out.next, struct outgoing, link);
+	csv_list_drain(struct outgoing, o, &p->out, link) {
 		ssize_t n = send(p->fd, &o->msg, sizeof(o->msg), MSG_NOSIGNAL | MSG_DONTWAIT);
 
 		if (n < 0 && (errno == EAGAIN || errno == EINTR))

@@ -81,13 +81,9 @@ static void wait_for_successor(struct csv_peer *fs)
 
 void csv_watchdog_beat(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
-
 	if (!d->machine)
 		return;
-	csv_list_for_each_safe(pos, tmp, &d->peers) {
-		struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each_safe(struct csv_peer, p, &d->peers, link) {
 		/* pid 0: it is of a pid namespace that we do not see. */
 		if (p->role != CSV_ROLE_FS || !p->hello.watched || !p->pid || p->restart_sec)
 			continue;

@@ -17,11 +17,6 @@
 #include "lib/base/bug.h"
 #include "lockd/core/core.h"
 
-static struct csv_lkb *lkb_at(struct csv_list *pos)
-{
-	return csv_list_entry(pos, struct csv_lkb, link);
-}
-
 static bool may_grant(const struct csv_machine *m, const struct csv_space *sp, const struct csv_lkb *w)
 {
 	if (!m->quorate && !CSV_BUG(L1_GRANT_WITHOUT_QUORUM))
@@ -35,11 +30,7 @@ static bool may_grant(const struct csv_machine *m, const struct csv_space *sp, c
 static struct csv_lkb *conflict(const struct csv_space *sp, const struct csv_rsb *r, const struct csv_place *p,
 				enum csv_mode mode)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &r->holders) {
-		struct csv_lkb *h = lkb_at(pos);
-
+	csv_list_each(struct csv_lkb, h, &r->holders, link) {
 		if (h->place == p || csv_mode_compatible(h->mode, mode))
 			continue;
 		if (csv_res_mounting(r->res.type) && h->place->slot != CSV_NO_SLOT &&
@@ -96,16 +87,10 @@ static void tell_bast(struct csv_machine *m, struct csv_space *sp, const struct 
 
 static void send_basts(struct csv_machine *m, struct csv_space *sp, struct csv_rsb *r)
 {
-	struct csv_list *wpos, *hpos;
-
-	csv_list_for_each(wpos, &r->waiters) {
-		struct csv_lkb *w = lkb_at(wpos);
-
+	csv_list_each(struct csv_lkb, w, &r->waiters, link) {
 		if (w->flags & CSV_LOCKF_NOQUEUE)
 			continue;
-		csv_list_for_each(hpos, &r->holders) {
-			struct csv_lkb *h = lkb_at(hpos);
-
+		csv_list_each(struct csv_lkb, h, &r->holders, link) {
 			if (csv_mode_compatible(h->mode, w->mode) || csv_mode_covers(h->bast, w->mode))
 				continue;
 			h->bast = w->mode;
@@ -129,10 +114,9 @@ static void grant(struct csv_machine *m, struct csv_space *sp, struct csv_lkb *w
 static void deny_hopeless(struct csv_machine *m, struct csv_space *sp, struct csv_rsb *r)
 {
 	struct csv_lkb *before = NULL;
-	struct csv_list *pos, *tmp;
 
-	csv_list_for_each_safe(pos, tmp, &r->waiters) {
-		struct csv_lkb *w = lkb_at(pos), *h;
+	csv_list_each_safe(struct csv_lkb, w, &r->waiters, link) {
+		struct csv_lkb *h;
 
 		if (!(w->flags & CSV_LOCKF_NOQUEUE)) {
 			before = w;
@@ -154,11 +138,7 @@ static void deny_hopeless(struct csv_machine *m, struct csv_space *sp, struct cs
 
 void csv_rsb_run(struct csv_machine *m, struct csv_space *sp, struct csv_rsb *r)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &r->waiters) {
-		struct csv_lkb *w = lkb_at(pos);
-
+	csv_list_each_safe(struct csv_lkb, w, &r->waiters, link) {
 		if (!may_grant(m, sp, w) || conflict(sp, r, w->place, w->mode)) {
 			if (w->flags & CSV_LOCKF_NOQUEUE)
 				continue; /* waits for nothing that others behind it would have to respect */
@@ -173,12 +153,7 @@ void csv_rsb_run(struct csv_machine *m, struct csv_space *sp, struct csv_rsb *r)
 
 void csv_space_kick(struct csv_machine *m, struct csv_space *sp)
 {
-	struct csv_omap_node *n, *next;
-
-	for (n = csv_omap_first(&sp->rsbs); n; n = next) {
-		struct csv_rsb *r = csv_rsb_of(n);
-
-		next = csv_omap_next(n);
+	csv_omap_each_safe(struct csv_rsb, r, &sp->rsbs, node) {
 		if (!csv_list_empty(&r->waiters))
 			csv_rsb_run(m, sp, r);
 	}
@@ -281,13 +256,10 @@ bool csv_space_declare(struct csv_space *sp, struct csv_place *p, struct csv_res
 enum csv_mode csv_space_in_use(const struct csv_space *sp, struct csv_res res)
 {
 	struct csv_rsb *r = csv_rsb_find(sp, res);
-	struct csv_list *pos;
 
 	if (!r || CSV_BUG(J6_NOBODY_USES_IT))
 		return CSV_NL;
-	csv_list_for_each(pos, &r->holders) {
-		const struct csv_lkb *h = lkb_at(pos);
-
+	csv_list_each(const struct csv_lkb, h, &r->holders, link) {
 		if (h->place->slot != CSV_NO_SLOT && !csv_slot_fenced(&sp->slot[h->place->slot]) && h->mode >= CSV_PW)
 			return h->mode;
 	}

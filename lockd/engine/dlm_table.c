@@ -268,12 +268,7 @@ static void claim(struct csv_dlm_table *t, const struct csv_dlm_order *o)
 
 static void release_but_claimed(struct csv_dlm_table *t)
 {
-	struct csv_omap_node *n, *next;
-
-	for (n = csv_omap_first(&t->by_res); n; n = next) {
-		struct lock *l = of_res(n);
-
-		next = csv_omap_next(n);
+	csv_omap_each_safe(struct lock, l, &t->by_res, by_res) {
 		if (l->claimed)
 			l->claimed = false;
 		else
@@ -284,12 +279,7 @@ static void release_but_claimed(struct csv_dlm_table *t)
 
 static void release_but(struct csv_dlm_table *t, uint64_t client)
 {
-	struct csv_omap_node *n, *next;
-
-	for (n = csv_omap_first(&t->by_res); n; n = next) {
-		struct lock *l = of_res(n);
-
-		next = csv_omap_next(n);
+	csv_omap_each_safe(struct lock, l, &t->by_res, by_res) {
 		if (!client || l->client != client)
 			release(t, l);
 	}
@@ -448,11 +438,7 @@ void csv_dlm_table_event(struct csv_dlm_table *t, const struct csv_dlm_res *r)
 
 void csv_dlm_table_again(struct csv_dlm_table *t)
 {
-	struct csv_omap_node *n;
-
-	for (n = csv_omap_first(&t->by_res); n; n = csv_omap_next(n)) {
-		struct lock *l = of_res(n);
-
+	csv_omap_each(struct lock, l, &t->by_res, by_res) {
 		/* Where it was going, or was. ADOPT finds it in any mode. */
 		adopt(t, l, l->granted != CSV_NL ? l->granted : l->sent);
 	}

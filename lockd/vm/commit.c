@@ -68,13 +68,11 @@ static bool is_uncommitted(const struct csv_handoff *h)
 
 static struct tracked *track(const uint8_t *id)
 {
-	struct csv_list *pos;
 	struct tracked *t;
 
-	csv_list_for_each(pos, &all) {
-		t = csv_list_entry(pos, struct tracked, link);
-		if (!memcmp(t->id, id, CSV_HO_ID))
-			return t;
+	csv_list_each(struct tracked, old, &all, link) {
+		if (!memcmp(old->id, id, CSV_HO_ID))
+			return old;
 	}
 	t = calloc(1, sizeof(*t));
 	CSV_ASSERT(t);
@@ -313,12 +311,9 @@ static void send_report(struct csv_daemon *d, const struct csv_handoff *h, struc
 static void send_released(struct csv_daemon *d, const struct csv_handoff *h, unsigned vol, uint64_t ino)
 {
 	struct csv_msg msg = { .type = CSV_MSG_HO_ORDER, .ho = { .verb = CSV_HO_EXPECT, .released = ino } };
-	struct csv_list *pos;
 
 	memcpy(msg.ho.id, h->plan.id, CSV_HO_ID);
-	csv_list_for_each(pos, &d->peers) {
-		struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each(struct csv_peer, p, &d->peers, link) {
 		if (p->role == CSV_ROLE_FS && p->hello.watched & CSV_HELLO_WAITS &&
 		    !memcmp(p->hello.uuid, csv_ho_uuid(&h->plan, vol), sizeof(p->hello.uuid)))
 			csv_peer_send(p, &msg);
@@ -366,10 +361,8 @@ static void follow_as_destination(struct csv_daemon *d, const struct csv_handoff
 void csv_commit_poll(struct csv_daemon *d, enum csv_commit_cause cause)
 {
 	const struct csv_ho_table *table = d->machine ? csv_machine_handoffs(d->machine) : NULL;
-	struct csv_list *pos, *tmp;
 
-	csv_list_for_each_safe(pos, tmp, &all) {
-		struct tracked *t = csv_list_entry(pos, struct tracked, link);
+	csv_list_each_safe(struct tracked, t, &all, link) {
 		const struct csv_handoff *h = record(d, t->id);
 
 		if (!h || h->state == CSV_HO_DONE)
@@ -488,8 +481,6 @@ uint32_t csv_commit_item_bits(struct csv_daemon *d, const struct csv_handoff *h)
 
 void csv_commit_close(void)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &all)
-		forget(csv_list_entry(pos, struct tracked, link));
+	csv_list_each_safe(struct tracked, tracked, &all, link)
+		forget(tracked);
 }

@@ -96,10 +96,7 @@ static void answer(struct csv_daemon *d, const struct header *ask)
 
 static void take(const struct header *h, uint32_t sender, const char *from, size_t len)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &waiting) {
-		struct question *q = csv_list_entry(pos, struct question, link);
+	csv_list_each_safe(struct question, q, &waiting, link) {
 		struct csv_peer *p = csv_peer_find(q->d, q->peer);
 		char *text;
 
@@ -216,8 +213,7 @@ void csv_facts_open(struct csv_daemon *d)
 
 void csv_facts_close(struct csv_daemon *d)
 {
-	while (!csv_list_empty(&waiting)) {
-		struct question *q = csv_list_entry(waiting.next, struct question, link);
+	csv_list_drain(struct question, q, &waiting, link) {
 		struct csv_peer *p = csv_peer_find(d, q->peer);
 
 		if (p)
@@ -284,11 +280,7 @@ void csv_facts_request(struct csv_peer *p, const struct csv_msg *msg)
 
 void csv_facts_gone(struct csv_peer *p)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &waiting) {
-		struct question *q = csv_list_entry(pos, struct question, link);
-
+	csv_list_each_safe(struct question, q, &waiting, link) {
 		if (q->peer == p->id)
 			forget(q);
 	}

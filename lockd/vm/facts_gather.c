@@ -160,11 +160,7 @@ static void add_networks(struct out *o)
 
 static void add_volumes(struct out *o, const struct csv_daemon *d)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &d->peers) {
-		const struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each(const struct csv_peer, p, &d->peers, link) {
 		if (!csv_peer_mounts(p) || p->closing)
 			continue;
 		add(o, "volume %s %s\n", p->hello.volume, p->role == CSV_ROLE_FS ? "mounted" : "out");

@@ -59,15 +59,13 @@ static void forget(struct guest *g)
 /* Also forgets the guests whose handoff is over. */
 static struct guest *find_or_add(struct csv_daemon *d, const uint8_t *id)
 {
-	struct csv_list *pos, *tmp;
 	struct guest *g;
 
-	csv_list_for_each_safe(pos, tmp, &guests) {
-		g = csv_list_entry(pos, struct guest, link);
-		if (!memcmp(g->id, id, CSV_HO_ID))
-			return g;
-		if (!g->helper.pid && !active_record(d, g->id))
-			forget(g);
+	csv_list_each_safe(struct guest, old, &guests, link) {
+		if (!memcmp(old->id, id, CSV_HO_ID))
+			return old;
+		if (!old->helper.pid && !active_record(d, old->id))
+			forget(old);
 	}
 	g = calloc(1, sizeof(*g));
 	CSV_ASSERT(g);
@@ -175,8 +173,6 @@ void csv_guest_receive(struct csv_daemon *d, const struct csv_ho_msg *m)
 
 void csv_guest_close(void)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &guests)
-		forget(csv_list_entry(pos, struct guest, link));
+	csv_list_each_safe(struct guest, guest, &guests, link)
+		forget(guest);
 }

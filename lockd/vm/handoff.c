@@ -187,14 +187,13 @@ static void look(struct csv_daemon *d, struct pending *q)
 
 void csv_handoff_poll(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
 	struct csv_ho_msg *armed;
 
 	if (!d->machine)
 		return;
 	csv_timing_poll(d);
-	csv_list_for_each_safe(pos, tmp, &pendings)
-		look(d, csv_list_entry(pos, struct pending, link));
+	csv_list_each_safe(struct pending, pending, &pendings, link)
+		look(d, pending);
 	while ((armed = csv_machine_handoff_armed(d->machine))) {
 		const struct csv_handoff *h = csv_ho_find(csv_machine_handoffs(d->machine), armed->id);
 

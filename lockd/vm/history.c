@@ -86,12 +86,10 @@ void csv_history_expect(struct csv_daemon *d, const uint8_t id[CSV_HO_ID])
 
 void csv_history_beat(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
-
 	if (!d->machine)
 		return;
-	csv_list_for_each_safe(pos, tmp, &migrations)
-		look(d, csv_list_entry(pos, struct migration, link));
+	csv_list_each_safe(struct migration, migration, &migrations, link)
+		look(d, migration);
 }
 
 void csv_history_close(void)

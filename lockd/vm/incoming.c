@@ -81,11 +81,7 @@ static void write_file(const char *path, pid_t pid, unsigned long long start)
 
 static struct incoming *find(const uint8_t *id)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &incomings) {
-		struct incoming *in = csv_list_entry(pos, struct incoming, link);
-
+	csv_list_each(struct incoming, in, &incomings, link) {
 		if (!memcmp(in->id, id, CSV_HO_ID))
 			return in;
 	}
@@ -201,10 +197,8 @@ static struct incoming *find_leftover(const struct csv_daemon *d, const uint8_t 
 {
 	const struct csv_ho_table *t = csv_machine_handoffs(d->machine);
 	const struct csv_handoff *h = csv_ho_find(t, id);
-	struct csv_list *pos;
 
-	csv_list_for_each(pos, &incomings) {
-		struct incoming *in = csv_list_entry(pos, struct incoming, link);
+	csv_list_each(struct incoming, in, &incomings, link) {
 		const struct csv_handoff *old = csv_ho_find(t, in->id);
 
 		if (h && old && *h->plan.vm && !strcmp(old->plan.vm, h->plan.vm) && old->state == CSV_HO_DONE &&
@@ -293,10 +287,7 @@ void csv_incoming_end(struct csv_daemon *d, const struct csv_handoff *h)
 
 void csv_incoming_poll(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &incomings) {
-		struct incoming *in = csv_list_entry(pos, struct incoming, link);
+	csv_list_each_safe(struct incoming, in, &incomings, link) {
 		const struct csv_handoff *h = csv_ho_find(csv_machine_handoffs(d->machine), in->id);
 
 		/* Not known: not yet, or all csvlockds have forgotten it. Then nobody can say that it has no guest. */

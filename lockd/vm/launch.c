@@ -212,11 +212,7 @@ static void ended(void *arg, int status)
 
 static const struct csv_peer *volume_of(struct csv_daemon *d, const uint8_t *uuid)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &d->peers) {
-		const struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each(const struct csv_peer, p, &d->peers, link) {
 		if (p->role == CSV_ROLE_FS && !p->closing && !memcmp(p->hello.uuid, uuid, 16))
 			return p;
 	}
@@ -267,10 +263,8 @@ static bool stays_inside(const char *rel)
 
 static bool is_launching(const uint8_t *id)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &launches) {
-		if (!memcmp(csv_list_entry(pos, struct launch, link)->id, id, CSV_HO_ID))
+	csv_list_each(struct launch, launch, &launches, link) {
+		if (!memcmp(launch->id, id, CSV_HO_ID))
 			return true;
 	}
 	return false;
@@ -321,9 +315,7 @@ void csv_launch_start(struct csv_daemon *d, struct csv_ho_msg *armed)
 
 void csv_launch_free(struct csv_daemon *d)
 {
-	while (!csv_list_empty(&launches)) {
-		struct launch *l = csv_list_entry(launches.next, struct launch, link);
-
+	csv_list_drain(struct launch, l, &launches, link) {
 		csv_helper_kill(&l->helper);
 		forget(l);
 	}

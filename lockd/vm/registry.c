@@ -38,11 +38,7 @@ void csv_registry_init(struct csv_daemon *d)
 
 static struct handle *find(struct csv_peer *fs, uint64_t id)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &fs->daemon->handles) {
-		struct handle *h = csv_list_entry(pos, struct handle, link);
-
+	csv_list_each(struct handle, h, &fs->daemon->handles, link) {
 		if (h->peer == fs->id && h->h.id == id)
 			return h;
 	}
@@ -99,11 +95,7 @@ bool csv_registry_record(struct csv_peer *fs, const struct csv_msg *msg)
 
 void csv_registry_peer_gone(struct csv_peer *fs)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &fs->daemon->handles) {
-		struct handle *h = csv_list_entry(pos, struct handle, link);
-
+	csv_list_each_safe(struct handle, h, &fs->daemon->handles, link) {
 		if (h->peer == fs->id)
 			forget(h);
 	}
@@ -112,11 +104,7 @@ void csv_registry_peer_gone(struct csv_peer *fs)
 /* Names of processes that have ended are of no use, and their pids may come back. */
 static void drop_dead_vms(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &d->vms) {
-		struct vm *v = csv_list_entry(pos, struct vm, link);
-
+	csv_list_each_safe(struct vm, v, &d->vms, link) {
 		if (kill((pid_t)v->vm.pid, 0) && errno == ESRCH) {
 			csv_list_del(&v->link);
 			free(v);
@@ -128,12 +116,11 @@ void csv_registry_vm_set(struct csv_daemon *d, const struct csv_msg_vm *vm)
 {
 	struct csv_msg msg = { .type = CSV_MSG_VM_SET, .vm = *vm };
 	struct vm *v = NULL;
-	struct csv_list *pos;
 
 	drop_dead_vms(d);
-	csv_list_for_each(pos, &d->vms) {
-		if (csv_list_entry(pos, struct vm, link)->vm.pid == vm->pid)
-			v = csv_list_entry(pos, struct vm, link);
+	csv_list_each(struct vm, each, &d->vms, link) {
+		if (each->vm.pid == vm->pid)
+			v = each;
 	}
 	if (!v) {
 		v = calloc(1, sizeof(*v));
@@ -141,9 +128,7 @@ void csv_registry_vm_set(struct csv_daemon *d, const struct csv_msg_vm *vm)
 		csv_list_push_back(&d->vms, &v->link);
 	}
 	v->vm = *vm;
-	csv_list_for_each(pos, &d->peers) {
-		struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each(struct csv_peer, p, &d->peers, link) {
 		if (p->role == CSV_ROLE_FS)
 			csv_peer_send(p, &msg);
 	}
@@ -163,7 +148,6 @@ static void names_path(const struct csv_daemon *d, char path[PATH_MAX])
 void csv_registry_store_names(struct csv_daemon *d)
 {
 	char path[PATH_MAX];
-	struct csv_list *pos;
 	bool stored;
 	int fd;
 
@@ -172,8 +156,8 @@ void csv_registry_store_names(struct csv_daemon *d)
 	names_path(d, path);
 	fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
 	stored = fd >= 0;
-	csv_list_for_each(pos, &d->vms) {
-		struct stored_name name = { .vm = csv_list_entry(pos, struct vm, link)->vm };
+	csv_list_each(struct vm, vm, &d->vms, link) {
+		struct stored_name name = { .vm = vm->vm };
 
 		name.start = csv_process_start((pid_t)name.vm.pid);
 		stored = stored && write(fd, &name, sizeof(name)) == sizeof(name);
@@ -203,11 +187,9 @@ void csv_registry_load_names(struct csv_daemon *d)
 
 void csv_registry_greet(struct csv_peer *fs)
 {
-	struct csv_list *pos;
-
 	drop_dead_vms(fs->daemon);
-	csv_list_for_each(pos, &fs->daemon->vms) {
-		struct csv_msg msg = { .type = CSV_MSG_VM_SET, .vm = csv_list_entry(pos, struct vm, link)->vm };
+	csv_list_each(struct vm, vm, &fs->daemon->vms, link) {
+		struct csv_msg msg = { .type = CSV_MSG_VM_SET, .vm = vm->vm };
 
 		csv_peer_send(fs, &msg);
 	}
@@ -229,11 +211,7 @@ static void find_path(struct csv_daemon *d, struct handle *h)
 void csv_registry_each(struct csv_daemon *d, bool paths,
 		       void (*fn)(void *arg, uint64_t peer, const struct csv_msg_handle *h), void *arg)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &d->handles) {
-		struct handle *h = csv_list_entry(pos, struct handle, link);
-
+	csv_list_each(struct handle, h, &d->handles, link) {
 		if (paths)
 			find_path(d, h);
 		fn(arg, h->peer, &h->h);
@@ -242,10 +220,7 @@ void csv_registry_each(struct csv_daemon *d, bool paths,
 
 bool csv_registry_list(struct csv_peer *admin, uint64_t seq, const char *vm, uint64_t *after, unsigned max)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &admin->daemon->handles) {
-		struct handle *h = csv_list_entry(pos, struct handle, link);
+	csv_list_each(struct handle, h, &admin->daemon->handles, link) {
 		struct csv_msg msg = { .type = CSV_MSG_HANDLE, .seq = seq };
 
 		if (h->number <= *after || (*vm && strcmp(vm, h->h.vm)))
@@ -264,9 +239,7 @@ void csv_registry_free(struct csv_daemon *d)
 {
 	while (!csv_list_empty(&d->handles))
 		forget(csv_list_entry(d->handles.next, struct handle, link));
-	while (!csv_list_empty(&d->vms)) {
-		struct vm *v = csv_list_entry(d->vms.next, struct vm, link);
-
+	csv_list_drain(struct vm, v, &d->vms, link) {
 		csv_list_del(&v->link);
 		free(v);
 	}

@@ -19,11 +19,7 @@ static bool unsent;
 
 static struct announced *find(uint32_t nodeid)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &known) {
-		struct announced *a = csv_list_entry(pos, struct announced, link);
-
+	csv_list_each(struct announced, a, &known, link) {
 		if (a->nodeid == nodeid)
 			return a;
 	}
@@ -70,10 +66,8 @@ void csv_versions_left(uint32_t nodeid)
 
 void csv_versions_forget(void)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &known)
-		free(csv_list_entry(pos, struct announced, link));
+	csv_list_each_safe(struct announced, announced, &known, link)
+		free(announced);
 	csv_list_init(&known);
 }
 

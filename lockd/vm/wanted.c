@@ -140,10 +140,8 @@ static void end_older(struct csv_daemon *d, const char *vm)
 
 static bool is_known(const struct csv_daemon *d, const struct csv_ho_msg *m)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &wishes) {
-		if (!memcmp(csv_list_entry(pos, struct wish, link)->m->id, m->id, CSV_HO_ID))
+	csv_list_each(struct wish, wish, &wishes, link) {
+		if (!memcmp(wish->m->id, m->id, CSV_HO_ID))
 			return true;
 	}
 	return csv_ho_find(csv_machine_handoffs(d->machine), m->id) != NULL;
@@ -216,7 +214,6 @@ static void look(struct csv_daemon *d, struct wish *w)
 
 void csv_wanted_poll(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
 	struct csv_ho_msg *m;
 
 	if (!since_ns)
@@ -230,8 +227,8 @@ void csv_wanted_poll(struct csv_daemon *d)
 			csv_commit_receive(d, m);
 		free(m);
 	}
-	csv_list_for_each_safe(pos, tmp, &wishes)
-		look(d, csv_list_entry(pos, struct wish, link));
+	csv_list_each_safe(struct wish, wish, &wishes, link)
+		look(d, wish);
 }
 
 void csv_wanted_close(void)
