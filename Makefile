@@ -83,7 +83,7 @@ BINS := $(addprefix $(BUILD)/bin/,$(if $(wildcard fs/main.c),csvfs) $(if $(wildc
 # libvirt's lock manager plugin, and what it needs of the rest, as position-independent objects of its own.
 PLUGIN     := $(BUILD)/lib/csv.so
 PLUGIN_SRC := $(LIBVIRT_SRC) migrate/source/request.c migrate/target/disks.c \
-              $(addprefix lib/,base/env.c base/err.c base/sha256.c client/client.c client/proto.c host/mountfile.c \
+              $(addprefix lib/,base/env.c base/err.c base/files.c base/sha256.c client/client.c client/proto.c host/mountfile.c \
                 host/process.c host/replace.c host/rundir.c host/statedir.c text/inifile.c text/number.c \
                 text/textfile.c vm/image.c vm/vmfile.c)
 

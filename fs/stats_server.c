@@ -15,6 +15,7 @@
 #include "fs/lock/cache.h"
 #include "fs/meta/alloc.h"
 #include "fs/mount.h"
+#include "lib/base/files.h"
 #include "lib/base/log.h"
 #include "lib/base/thread.h"
 #include "lib/host/peer.h"
@@ -134,16 +135,12 @@ static void *serve(void *arg)
 /* Removes the sockets of killed processes. It does not connect: that would make every other mount read its LUN. */
 static void remove_stale(const struct csv_stats_server *s)
 {
-	DIR *dir = opendir(s->folder.sun_path);
-	struct dirent *e;
 	uint64_t pid;
 
-	while (dir && (e = readdir(dir)))
-		if (csv_number(e->d_name, 1, INT_MAX, &pid) &&
+	csv_dir_each(e, "%s", s->folder.sun_path)
+		if (csv_number(e.name, 1, INT_MAX, &pid) &&
 		    ((pid_t)pid == getpid() || (kill((pid_t)pid, 0) && errno == ESRCH)))
-			unlinkat(dirfd(dir), e->d_name, 0);
-	if (dir)
-		closedir(dir);
+			unlinkat(e.fd, e.name, 0);
 }
 
 static enum csv_err listen_on_socket(struct csv_stats_server *s)

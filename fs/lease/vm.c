@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/base/files.h"
 #include "lib/base/list.h"
 #include "lib/host/process.h"
 #include "lib/shm/shm_rows.h"
@@ -35,20 +36,14 @@ struct csv_vms {
 
 uint32_t csv_process_of(uint32_t tid)
 {
-	char path[64], line[128];
 	uint32_t pid = tid;
-	FILE *f;
 
 	/* Signal 0 is not sent. The call finds the thread only if it leads its process, and is cheaper than procfs. */
 	if (tgkill((pid_t)tid, (pid_t)tid, 0) == 0)
 		return tid;
-	snprintf(path, sizeof(path), "/proc/%u/status", tid);
-	f = fopen(path, "re");
-	if (!f)
-		return tid;
-	while (fgets(line, sizeof(line), f) && sscanf(line, "Tgid: %u", &pid) != 1)
-		;
-	fclose(f);
+	csv_line_each(l, "/proc/%u/status", tid)
+		if (sscanf(l.text, "Tgid: %u", &pid) == 1)
+			break;
 	return pid;
 }
 

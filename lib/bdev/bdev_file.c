@@ -15,6 +15,8 @@
 
 #include "lib/bdev/bdev_file.h"
 
+#include "lib/base/files.h"
+
 static void file_close(struct csv_bdev *dev)
 {
 	struct file_dev *f = (struct file_dev *)dev;
@@ -53,23 +55,11 @@ static const struct csv_bdev_ops file_ops = {
 /* A number from /sys/dev/block/MAJ:MIN/queue/NAME, of the whole disk for a partition; 0 if there is none. */
 static unsigned long long queue_value(dev_t rdev, const char *name)
 {
-	static const char *const up[] = { "", "../" };
-	unsigned long long v = 0;
-	char path[128];
+	char text[32];
 
-	for (int i = 0; i < 2; i++) {
-		FILE *file;
-		int n;
-
-		snprintf(path, sizeof(path), "/sys/dev/block/%u:%u/%squeue/%s", major(rdev), minor(rdev), up[i], name);
-		file = fopen(path, "re");
-		if (!file)
-			continue;
-		n = fscanf(file, "%llu", &v);
-		fclose(file);
-		return n == 1 ? v : 0;
-	}
-	return 0;
+	if (!csv_read_line(text, sizeof(text), "/sys/dev/block/%u:%u/queue/%s", major(rdev), minor(rdev), name))
+		csv_read_line(text, sizeof(text), "/sys/dev/block/%u:%u/../queue/%s", major(rdev), minor(rdev), name);
+	return strtoull(text, NULL, 10);
 }
 
 static enum csv_err device_geometry(struct file_dev *f, const struct stat *st)

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "lib/bdev/disk_session.h"
+#include "lib/base/files.h"
 #include "lib/bdev/iscsi_impl.h"
 #include "lib/host/mount_table.h"
 #include "lib/host/rundir.h"
@@ -20,13 +21,7 @@
 /* The kernel prints "(null)" for a value that is not set. */
 static bool read_value(const char *path, char *value, size_t size)
 {
-	FILE *f = fopen(path, "re");
-
-	if (!f || !fgets(value, (int)size, f))
-		*value = 0;
-	if (f)
-		fclose(f);
-	value[strcspn(value, "\n")] = 0;
+	csv_read_line(value, size, "%s", path);
 	if (!strcmp(value, "(null)"))
 		*value = 0;
 	return *value;

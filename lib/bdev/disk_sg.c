@@ -19,6 +19,7 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/bdev/disk_impl.h"
 #include "lib/bdev/iscsi_impl.h"
 #include "lib/scsi/pr.h"
@@ -146,18 +147,6 @@ static enum csv_err port_reset(struct csv_scsi_port *port)
 
 /* ---- who we are ------------------------------------------------------------------------------------ */
 
-static bool read_line(const char *path, char *buf, size_t size)
-{
-	FILE *f = fopen(path, "re");
-	bool ok = f && fgets(buf, (int)size, f);
-
-	if (f)
-		fclose(f);
-	if (ok)
-		buf[strcspn(buf, "\n")] = 0;
-	return ok;
-}
-
 /* "session4" of .../host3/session4/target3:0:0/3:0:0:1 */
 static bool session_of(dev_t rdev, char *session, size_t size)
 {
@@ -180,24 +169,22 @@ static bool session_of(dev_t rdev, char *session, size_t size)
  */
 static void isid_of(const char *session, uint8_t isid[6])
 {
-	char path[128], hex[32];
+	char hex[32];
 	uint64_t v = csv_iscsi_isid_of_kernel((unsigned)strtoul(session + strlen("session"), NULL, 10));
 
-	snprintf(path, sizeof(path), "/sys/class/iscsi_session/%s/isid", session);
-	if (read_line(path, hex, sizeof(hex)))
+	if (csv_read_line(hex, sizeof(hex), "/sys/class/iscsi_session/%s/isid", session))
 		v = strtoull(hex, NULL, 16);
 	csv_be_put(isid, 6, v);
 }
 
 static size_t port_transport_id(struct csv_scsi_port *port, uint8_t *id)
 {
-	char session[32], path[128], name[256];
+	char session[32], name[256];
 	uint8_t isid[6];
 
 	if (!session_of(path_of(port)->rdev, session, sizeof(session)))
 		return 0;
-	snprintf(path, sizeof(path), "/sys/class/iscsi_session/%s/initiatorname", session);
-	if (!read_line(path, name, sizeof(name)))
+	if (!csv_read_line(name, sizeof(name), "/sys/class/iscsi_session/%s/initiatorname", session))
 		return 0;
 	isid_of(session, isid);
 	return csv_pr_tgtd_transport_id(name, isid, id);
@@ -308,20 +295,14 @@ static enum csv_err add_slaves(struct sg_lun *l)
 {
 	enum csv_err err = CSV_OK;
 	char path[300];
-	struct dirent *e;
-	DIR *dir;
 
-	snprintf(path, sizeof(path), "/sys/dev/block/%u:%u/slaves", major(l->rdev), minor(l->rdev));
-	dir = opendir(path);
-	while (dir && (e = readdir(dir))) {
-		if (e->d_name[0] == '.')
+	csv_dir_each(e, "/sys/dev/block/%u:%u/slaves", major(l->rdev), minor(l->rdev)) {
+		if (e.name[0] == '.')
 			continue;
-		snprintf(path, sizeof(path), "/dev/%s", e->d_name);
+		snprintf(path, sizeof(path), "/dev/%s", e.name);
 		if (add_path(l, path) == CSV_NOTSUP)
 			err = CSV_NOTSUP;
 	}
-	if (dir)
-		closedir(dir);
 	return l->n ? err : CSV_NOTSUP;
 }
 
@@ -358,10 +339,7 @@ static void close_paths(void *data)
 
 static bool sysfs(dev_t rdev, const char *name, char *buf, size_t size)
 {
-	char path[128];
-
-	snprintf(path, sizeof(path), "/sys/dev/block/%u:%u/%s", major(rdev), minor(rdev), name);
-	return read_line(path, buf, size);
+	return csv_read_line(buf, size, "/sys/dev/block/%u:%u/%s", major(rdev), minor(rdev), name);
 }
 
 enum csv_err csv_disk_sg_paths(const char *path, bool rdonly, bool down, struct disk_paths *paths, bool *cached)

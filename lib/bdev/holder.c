@@ -13,78 +13,43 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/bdev/bdev_impl.h"
 #include "lib/host/mount_table.h"
 
 static void process_name(const char *pid, char *buf, size_t size)
 {
-	char path[64], comm[32] = "?";
-	FILE *f;
+	char comm[32];
+	bool known = csv_read_line(comm, sizeof(comm), "/proc/%.16s/comm", pid);
 
-	snprintf(path, sizeof(path), "/proc/%.16s/comm", pid);
-	f = fopen(path, "re");
-	if (f) {
-		if (!fgets(comm, sizeof(comm), f))
-			comm[0] = 0;
-		fclose(f);
-	}
-	comm[strcspn(comm, "\n")] = 0;
-	snprintf(buf, size, "process %.16s (%s)", pid, comm);
+	snprintf(buf, size, "process %.16s (%s)", pid, known ? comm : "?");
 }
 
-/* True if the open file described in `path` (proc(5), fdinfo) holds an OFD lock on the inode `id` ("MAJ:MIN:INO"). */
-static bool fdinfo_has_lock(const char *path, const char *id)
-{
-	char line[256];
-	bool found = false;
-	FILE *f = fopen(path, "re");
-
-	if (!f)
-		return false;
-	while (!found && fgets(line, sizeof(line), f))
-		found = strncmp(line, "lock:", 5) == 0 && strstr(line, "OFDLCK") && strstr(line, id);
-	fclose(f);
-	return found;
-}
-
+/* True if an open file of the process (proc(5), fdinfo) holds an OFD lock on the inode `id` ("MAJ:MIN:INO"). */
 static bool process_has_lock(const char *pid, const char *id)
 {
-	char path[300];
-	struct dirent *d;
-	bool found = false;
-	DIR *dir;
-
-	snprintf(path, sizeof(path), "/proc/%.16s/fdinfo", pid);
-	dir = opendir(path);
-	if (!dir)
-		return false;
-	while (!found && (d = readdir(dir))) {
-		snprintf(path, sizeof(path), "/proc/%.16s/fdinfo/%s", pid, d->d_name);
-		found = isdigit((unsigned char)d->d_name[0]) && fdinfo_has_lock(path, id);
+	csv_dir_each(d, "/proc/%.16s/fdinfo", pid) {
+		if (!isdigit((unsigned char)d.name[0]))
+			continue;
+		csv_line_each(l, "/proc/%.16s/fdinfo/%s", pid, d.name)
+			if (strncmp(l.text, "lock:", 5) == 0 && strstr(l.text, "OFDLCK") && strstr(l.text, id))
+				return true;
 	}
-	closedir(dir);
-	return found;
+	return false;
 }
 
 void csv_holder_of_file(int fd, char *buf, size_t size)
 {
-	struct dirent *d;
 	struct stat st;
 	char id[64];
-	DIR *dir;
 
 	buf[0] = 0;
-	dir = opendir("/proc");
-	if (!dir)
+	if (fstat(fd, &st))
 		return;
-	if (fstat(fd, &st) == 0) {
-		snprintf(id, sizeof(id), " %02x:%02x:%lu ", major(st.st_dev), minor(st.st_dev),
-			 (unsigned long)st.st_ino);
-		while (!buf[0] && (d = readdir(dir)))
-			if (isdigit((unsigned char)d->d_name[0]) && process_has_lock(d->d_name, id))
-				process_name(d->d_name, buf, size);
-	}
-	closedir(dir);
+	snprintf(id, sizeof(id), " %02x:%02x:%lu ", major(st.st_dev), minor(st.st_dev), (unsigned long)st.st_ino);
+	csv_dir_each(p, "/proc")
+		if (!buf[0] && p.pid && process_has_lock(p.name, id))
+			process_name(p.name, buf, size);
 }
 
 static void mount_of(dev_t rdev, char *buf, size_t size)
@@ -101,18 +66,9 @@ static void mount_of(dev_t rdev, char *buf, size_t size)
 /* Device mapper, md and the like show up as holders (sysfs). */
 static void stacked_on(dev_t rdev, char *buf, size_t size)
 {
-	char path[64];
-	struct dirent *d;
-	DIR *dir;
-
-	snprintf(path, sizeof(path), "/sys/dev/block/%u:%u/holders", major(rdev), minor(rdev));
-	dir = opendir(path);
-	if (!dir)
-		return;
-	while (!buf[0] && (d = readdir(dir)))
-		if (d->d_name[0] != '.')
-			snprintf(buf, size, "the device %.60s", d->d_name);
-	closedir(dir);
+	csv_dir_each(d, "/sys/dev/block/%u:%u/holders", major(rdev), minor(rdev))
+		if (!buf[0] && d.name[0] != '.')
+			snprintf(buf, size, "the device %.60s", d.name);
 }
 
 /*
@@ -133,24 +89,13 @@ static bool is_open(int dir, const char *fd, dev_t rdev, bool writing)
 /* An O_EXCL opener leaves no mark; any other process with the device open is named as what it is. */
 static void opener_of(dev_t rdev, bool writing, long but, char *buf, size_t size)
 {
-	struct dirent *p, *d;
-	DIR *proc = opendir("/proc"), *dir;
-	char path[300];
-
-	if (!proc)
-		return;
-	while (!buf[0] && (p = readdir(proc))) {
-		if (!isdigit((unsigned char)p->d_name[0]) || strtol(p->d_name, NULL, 10) == but)
+	csv_dir_each(p, "/proc") {
+		if (buf[0] || !p.pid || p.pid == but)
 			continue;
-		snprintf(path, sizeof(path), "/proc/%.16s/fd", p->d_name);
-		dir = opendir(path);
-		while (dir && !buf[0] && (d = readdir(dir)))
-			if (is_open(dirfd(dir), d->d_name, rdev, writing))
-				process_name(p->d_name, buf, size);
-		if (dir)
-			closedir(dir);
+		csv_dir_each(d, "/proc/%s/fd", p.name)
+			if (!buf[0] && is_open(d.fd, d.name, rdev, writing))
+				process_name(p.name, buf, size);
 	}
-	closedir(proc);
 }
 
 void csv_holder_of_device(const char *path, char *buf, size_t size)

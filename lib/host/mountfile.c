@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/base/sha256.h"
 #include "lib/host/replace.h"
 #include "lib/host/rundir.h"
@@ -208,20 +209,14 @@ void csv_mountfile_each(const char *run_dir, void (*fn)(void *arg, const struct 
 {
 	char path[PATH_MAX], file[PATH_MAX + 300];
 	struct csv_mountfile *f = malloc(sizeof(*f));
-	struct dirent *e;
-	DIR *d = NULL;
 
-	if (f && folder(run_dir, path, sizeof(path)))
-		d = opendir(path);
-	while (d && (e = readdir(d))) {
+	csv_dir_each(e, "%s", f && folder(run_dir, path, sizeof(path)) ? path : "") {
 		/* Others than whole names are being written. */
-		if (strlen(e->d_name) != 2 * NAME_BYTES || strchr(e->d_name, '.'))
+		if (strlen(e.name) != 2 * NAME_BYTES || strchr(e.name, '.'))
 			continue;
-		snprintf(file, sizeof(file), "%s/%s", path, e->d_name);
+		snprintf(file, sizeof(file), "%s/%s", path, e.name);
 		if (read_path(file, f) == CSV_OK)
 			fn(arg, f);
 	}
-	if (d)
-		closedir(d);
 	free(f);
 }

@@ -7,6 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
+
 void csv_find_program(const char *name, char path[PATH_MAX])
 {
 	ssize_t n = readlink("/proc/self/exe", path, PATH_MAX - 32);
@@ -79,62 +81,36 @@ bool csv_program_is_libvirt(pid_t thread)
 
 pid_t csv_program_parent(pid_t thread)
 {
-	char path[48], line[128];
-	long parent = 0;
-	FILE *f;
-
-	snprintf(path, sizeof(path), "/proc/%d/status", (int)thread);
-	f = fopen(path, "re");
-	if (!f)
-		return 0;
-	while (!parent && fgets(line, sizeof(line), f))
-		if (!strncmp(line, "PPid:", strlen("PPid:")))
-			parent = strtol(line + strlen("PPid:"), NULL, 10);
-	fclose(f);
-	return (pid_t)parent;
+	csv_line_each(l, "/proc/%d/status", (int)thread)
+		if (!strncmp(l.text, "PPid:", strlen("PPid:")))
+			return (pid_t)strtol(l.text + strlen("PPid:"), NULL, 10);
+	return 0;
 }
 
 /* proc(5): the arguments, each with its NUL. */
 bool csv_program_is_incoming(pid_t thread)
 {
-	char path[48], *arg = NULL;
-	bool found = false;
-	size_t size = 0;
-	FILE *f;
-
-	snprintf(path, sizeof(path), "/proc/%d/cmdline", (int)thread);
-	f = thread > 0 ? fopen(path, "re") : NULL;
-	while (f && !found && getdelim(&arg, &size, 0, f) > 0)
-		found = !strcmp(arg, "-incoming") || !strcmp(arg, "--incoming");
-	if (f)
-		fclose(f);
-	free(arg);
-	return found;
+	csv_argument_each(a, thread)
+		if (!strcmp(a.text, "-incoming") || !strcmp(a.text, "--incoming"))
+			return true;
+	return false;
 }
 
 /* QEMU takes "-name NAME,..." and "-name guest=NAME,...".  A comma in the name is doubled. */
 void csv_program_guest_name(pid_t pid, char name[CSV_VMNAME_MAX + 1])
 {
-	char path[48], *word = NULL;
 	bool follows = false;
-	size_t size = 0;
-	FILE *f;
 
-	snprintf(path, sizeof(path), "/proc/%d/cmdline", (int)pid);
-	f = fopen(path, "re");
 	*name = 0;
-	while (f && getdelim(&word, &size, 0, f) > 0) {
+	csv_argument_each(word, pid) {
 		if (follows) {
-			const char *at = strncmp(word, "guest=", 6) ? word : word + 6;
+			const char *at = strncmp(word.text, "guest=", 6) ? word.text : word.text + 6;
 			size_t n = 0;
 
 			while (*at && n < CSV_VMNAME_MAX && (*at != ',' || *++at == ','))
 				name[n++] = *at++;
 			name[n] = 0;
 		}
-		follows = !strcmp(word, "-name") || !strcmp(word, "--name");
+		follows = !strcmp(word.text, "-name") || !strcmp(word.text, "--name");
 	}
-	free(word);
-	if (f)
-		fclose(f);
 }

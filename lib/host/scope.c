@@ -8,6 +8,8 @@
 #include <systemd/sd-daemon.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
+
 /* The socket that systemctl uses as root. It needs no D-Bus daemon. */
 #define MANAGER_ADDRESS "unix:path=/run/systemd/private"
 #define ANSWER_US 10000000u
@@ -25,21 +27,15 @@ static const struct {
 
 static bool cgroup_ends_with(pid_t pid, const char *end)
 {
-	char path[48], line[4096];
 	size_t want = strlen(end);
-	bool found = false;
-	FILE *f;
 
-	snprintf(path, sizeof(path), "/proc/%d/cgroup", (int)pid);
-	f = fopen(path, "re");
-	while (f && !found && fgets(line, sizeof(line), f)) {
-		size_t len = strcspn(line, "\n");
+	csv_line_each(l, "/proc/%d/cgroup", (int)pid) {
+		size_t len = strcspn(l.text, "\n");
 
-		found = len >= want && !memcmp(line + len - want, end, want);
+		if (len >= want && !memcmp(l.text + len - want, end, want))
+			return true;
 	}
-	if (f)
-		fclose(f);
-	return found;
+	return false;
 }
 
 bool csv_scope_in_mount_unit(void)
@@ -112,14 +108,10 @@ static int start_unit(enum csv_scope_kind kind, pid_t pid, const char *unit, con
 /* The pid that we know means the same process to systemd only in its own PID namespace. */
 static bool systemd_is_ours(void)
 {
-	char name[16] = "";
-	FILE *f = !geteuid() && sd_booted() > 0 ? fopen("/proc/1/comm", "re") : NULL;
+	char name[16];
 
-	if (!f)
-		return false;
-	(void)!fgets(name, sizeof(name), f);
-	fclose(f);
-	return !strcmp(name, "systemd\n");
+	return !geteuid() && sd_booted() > 0 && csv_read_line(name, sizeof(name), "/proc/1/comm") &&
+	       !strcmp(name, "systemd");
 }
 
 enum csv_err csv_scope_enter(enum csv_scope_kind kind, pid_t pid, const char *name, struct csv_why *why)

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/bdev/bdev_impl.h"
 #include "lib/scsi/lu.h"
 #include "lib/scsi/lun.h"
@@ -87,40 +88,26 @@ static void name_of(const char *sys, const char *disk, char id[CSV_LUN_ID_SIZE])
 
 void csv_lun_each(const char *sys, csv_lun_fn fn, void *arg)
 {
-	char path[PATH_MAX], id[CSV_LUN_ID_SIZE];
-	struct dirent *e;
-	DIR *dir;
+	char id[CSV_LUN_ID_SIZE];
 
-	snprintf(path, sizeof(path), "%s/block", sys);
-	dir = opendir(path);
-	while (dir && (e = readdir(dir))) {
-		if (strncmp(e->d_name, "sd", 2) != 0)
+	csv_dir_each(e, "%s/block", sys) {
+		if (strncmp(e.name, "sd", 2) != 0)
 			continue;
-		name_of(sys, e->d_name, id);
+		name_of(sys, e.name, id);
 		if (*id)
-			fn(arg, e->d_name, id);
+			fn(arg, e.name, id);
 	}
-	if (dir)
-		closedir(dir);
 }
 
 /* The multipath device above a disk: then that is the device to use.  Anything else above it is not looked at here. */
 static void go_up(const char *sys, const char *disk, char *name, size_t size)
 {
-	char path[PATH_MAX], uuid[8];
-	struct dirent *e;
-	DIR *dir;
+	char uuid[7];
 
 	snprintf(name, size, "%s", disk);
-	snprintf(path, sizeof(path), "%s/block/%s/holders", sys, disk);
-	dir = opendir(path);
-	while (dir && (e = readdir(dir))) {
-		snprintf(path, sizeof(path), "%s/block/%s/dm/uuid", sys, e->d_name);
-		if (read_file(path, uuid, 6) == 6 && !memcmp(uuid, "mpath-", 6))
-			snprintf(name, size, "%s", e->d_name);
-	}
-	if (dir)
-		closedir(dir);
+	csv_dir_each(e, "%s/block/%s/holders", sys, disk)
+		if (csv_read_line(uuid, sizeof(uuid), "%s/block/%s/dm/uuid", sys, e.name) && !strcmp(uuid, "mpath-"))
+			snprintf(name, size, "%s", e.name);
 }
 
 struct search {

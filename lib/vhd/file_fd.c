@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/vhd/impl.h"
 
 struct fd_file {
@@ -172,13 +173,8 @@ static enum csv_err finder_open(void *child, const char *path, bool writable, st
 
 static void finder_list(void *child, const char *folder, void (*each)(void *ctx, const char *name), void *ctx)
 {
-	DIR *dir = opendir(folder);
-
-	if (!dir)
-		return;
-	for (struct dirent *e; (e = readdir(dir));)
-		each(ctx, e->d_name);
-	closedir(dir);
+	csv_dir_each(e, "%s", folder)
+		each(ctx, e.name);
 }
 
 struct csv_vhd_finder csv_vhd_fd_finder(struct csv_vhd_file *child, const char *root)

@@ -14,6 +14,7 @@
 #include <unistd.h>
 #include <uuid/uuid.h>
 
+#include "lib/base/files.h"
 #include "lib/base/log.h"
 #include "lib/host/process.h"
 #include "lib/text/number.h"
@@ -53,21 +54,16 @@ static bool kill_process(uint64_t pid, uint64_t start)
 void csv_ha_end_vms(const char *run_dir, const uint8_t uuid[16], const char *name)
 {
 	char directory[CSV_VM_PATH_MAX], path[PATH_MAX], volume[UUID_STR_LEN];
-	const struct dirent *entry;
-	DIR *marks = opendir(csv_ha_directory(run_dir, directory));
 
-	if (!marks)
-		return;
 	uuid_unparse_lower(uuid, volume);
-	while ((entry = readdir(marks))) {
-		const char *suffix = strrchr(entry->d_name, '.');
+	csv_dir_each(e, "%s", csv_ha_directory(run_dir, directory)) {
+		const char *suffix = strrchr(e.name, '.');
 		uint64_t pid, start;
 
-		snprintf(path, sizeof(path), "%s/%s", directory, entry->d_name);
+		snprintf(path, sizeof(path), "%s/%s", directory, e.name);
 		if (suffix && !strcmp(suffix, SUFFIX) && read_mark(path, volume, &pid, &start) &&
 		    kill_process(pid, start))
 			csv_warn("volume %s: the VM %.*s has been ended, because Pacemaker restarts it", name,
-				 (int)(suffix - entry->d_name), entry->d_name);
+				 (int)(suffix - e.name), e.name);
 	}
-	closedir(marks);
 }

@@ -14,22 +14,17 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/vm/view_name.h"
 
-static bool has_inode(const char *dir, const char *fd, uint64_t ino)
+static bool has_inode(uint32_t pid, const char *fd, uint64_t ino)
 {
-	unsigned long long found = 0;
-	char path[64 + 256], line[256];
-	FILE *f;
+	unsigned long long found;
 
-	snprintf(path, sizeof(path), "%s/%.200s", dir, fd);
-	f = fopen(path, "re");
-	if (!f)
-		return false;
-	while (!found && fgets(line, sizeof(line), f))
-		sscanf(line, "ino:\t%llu", &found);
-	fclose(f);
-	return found == ino;
+	csv_line_each(l, "/proc/%u/fdinfo/%.200s", pid, fd)
+		if (sscanf(l.text, "ino:\t%llu", &found) == 1)
+			return found == ino;
+	return false;
 }
 
 /*
@@ -71,22 +66,13 @@ static bool path_of(uint32_t pid, const char *fd, const char *mount, char *path,
 
 void csv_open_path(uint32_t pid, uint64_t ino, uint64_t view_node, const char *mount, char *path, size_t size)
 {
-	struct dirent *e;
-	char dir[64];
-	DIR *d;
-
 	path[0] = 0;
-	snprintf(dir, sizeof(dir), "/proc/%u/fdinfo", pid);
-	d = opendir(dir);
-	if (!d)
-		return;
-	while ((e = readdir(d))) {
-		if (e->d_name[0] != '.' && path_of(pid, e->d_name, mount, path, size) &&
-		    (view_node ? has_node(pid, e->d_name, view_node) : has_inode(dir, e->d_name, ino)))
+	csv_dir_each(e, "/proc/%u/fdinfo", pid) {
+		if (e.name[0] != '.' && path_of(pid, e.name, mount, path, size) &&
+		    (view_node ? has_node(pid, e.name, view_node) : has_inode(pid, e.name, ino)))
 			break;
 		path[0] = 0;
 	}
-	closedir(d);
 	if (view_node && csv_view_stem(path))
 		path[csv_view_stem(path)] = 0;
 }

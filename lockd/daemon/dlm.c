@@ -18,6 +18,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/host/host.h"
 #include "lib/host/program.h"
 #include "lockd/daemon/dlm.h"
@@ -433,16 +434,11 @@ static bool parse(const char *name, uint8_t uuid[16])
 
 void csv_dlm_found(struct csv_daemon *d)
 {
-	DIR *dir = opendir(KERNEL_SPACES);
-	struct dirent *e;
 	uint8_t uuid[16];
 
-	while (dir && (e = readdir(dir))) {
-		if (parse(e->d_name, uuid) && !find(uuid))
+	csv_dir_each(e, KERNEL_SPACES)
+		if (parse(e.name, uuid) && !find(uuid))
 			make(d, uuid);
-	}
-	if (dir)
-		closedir(dir);
 }
 
 void csv_dlm_free(struct csv_daemon *d)

@@ -12,21 +12,20 @@
 #include <linux/dlmconstants.h>
 #include <libdlmcontrol.h>
 
+#include "lib/base/files.h"
+
 #define CONF "/etc/dlm/dlm.conf"
 #define CONF_MAX 65536u
 
 /* The kernel's list of devices has one line for each: number, name. */
 static bool has_device(const char *name)
 {
-	FILE *f = fopen("/proc/misc", "r");
-	char line[128], found[64];
-	bool has = false;
+	char found[64];
 
-	while (f && !has && fgets(line, sizeof(line), f))
-		has = sscanf(line, "%*d %63s", found) == 1 && strcmp(found, name) == 0;
-	if (f)
-		fclose(f);
-	return has;
+	csv_line_each(l, "/proc/misc")
+		if (sscanf(l.text, "%*d %63s", found) == 1 && strcmp(found, name) == 0)
+			return true;
+	return false;
 }
 
 /*

@@ -19,6 +19,8 @@
 #define BUILDING_LIBDLM
 #include <libdlm.h>
 
+#include "lib/base/files.h"
+
 static_assert(CSV_NL == LKM_NLMODE && CSV_CR == LKM_CRMODE && CSV_CW == LKM_CWMODE && CSV_PR == LKM_PRMODE &&
 		  CSV_PW == LKM_PWMODE && CSV_EX == LKM_EXMODE,
 	      "modes are the DLM's");
@@ -183,34 +185,22 @@ int csv_dlm_device_cancel(struct csv_dlm_device *dev, uint64_t cookie, uint32_t 
 }
 
 /* One number in a file of a node's folder; 0: there is none. */
-static int read_number(int folder, const char *node, const char *file)
+static int read_number(const char *node, const char *file)
 {
-	char path[300], text[16] = "";
-	int fd;
+	char text[16];
 
-	snprintf(path, sizeof(path), "%s/%s", node, file);
-	fd = openat(folder, path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return 0;
-	if (read(fd, text, sizeof(text) - 1) < 0)
-		text[0] = 0;
-	close(fd);
+	csv_read_line(text, sizeof(text), COMMS "/%s/%s", node, file);
 	return atoi(text);
 }
 
 /* The DLM's number of this host; 0: not known. */
 static int own_nodeid(void)
 {
-	DIR *d = opendir(COMMS);
-	struct dirent *e;
 	int id = 0;
 
-	while (d && !id && (e = readdir(d))) {
-		if (e->d_name[0] != '.' && read_number(dirfd(d), e->d_name, "local") == 1)
-			id = read_number(dirfd(d), e->d_name, "nodeid");
-	}
-	if (d)
-		closedir(d);
+	csv_dir_each(e, COMMS)
+		if (!id && e.name[0] != '.' && read_number(e.name, "local") == 1)
+			id = read_number(e.name, "nodeid");
 	return id;
 }
 

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/host/statedir.h"
 #include "lib/scsi/lun.h"
 #include "lib/vm/tls.h"
@@ -78,33 +79,28 @@ static void add_flags(struct out *o, char *flags)
 /* The first processor speaks for all. */
 static void add_cpu(struct out *o)
 {
-	FILE *f = fopen("/proc/cpuinfo", "re");
-	char line[8192], *v;
+	csv_line_each(l, "/proc/cpuinfo") {
+		char *v;
 
-	while (f && fgets(line, sizeof(line), f) && *line != '\n') {
-		v = value_of(line, "vendor_id");
+		if (*l.text == '\n')
+			break;
+		v = value_of(l.text, "vendor_id");
 		if (v)
 			add(o, "cpu_vendor %s\n", v);
-		v = value_of(line, "flags");
+		v = value_of(l.text, "flags");
 		if (v)
 			add_flags(o, v);
 	}
-	if (f)
-		fclose(f);
 	add(o, "kvm %s\n", access("/dev/kvm", R_OK | W_OK) ? "no" : "yes");
 }
 
 static void add_memory(struct out *o)
 {
-	FILE *f = fopen("/proc/meminfo", "re");
 	unsigned long long kib;
-	char line[256];
 
-	while (f && fgets(line, sizeof(line), f))
-		if (sscanf(line, "MemAvailable: %llu kB", &kib) == 1)
+	csv_line_each(l, "/proc/meminfo")
+		if (sscanf(l.text, "MemAvailable: %llu kB", &kib) == 1)
 			add(o, "memory_available %llu\n", kib * 1024);
-	if (f)
-		fclose(f);
 }
 
 static unsigned prefix_of(const struct sockaddr *mask)

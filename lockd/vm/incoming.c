@@ -22,6 +22,7 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/files.h"
 #include "lib/host/process.h"
 #include "lockd/daemon/daemon.h"
 #include "lib/host/program.h"
@@ -317,20 +318,14 @@ static bool id_of(const char *name, uint8_t id[CSV_HO_ID])
 void csv_incoming_open(struct csv_daemon *d)
 {
 	uint8_t id[CSV_HO_ID];
-	struct dirent *e;
 	char path[256];
-	DIR *dir;
 
 	snprintf(path, sizeof(path), "%s/incoming", d->conf.run_dir);
 	if (mkdir(path, 0700) && errno != EEXIST)
 		csv_warn("%s: %s", path, strerror(errno));
-	dir = opendir(path);
-	while (dir && (e = readdir(dir))) {
-		if (id_of(e->d_name, id))
+	csv_dir_each(e, "%s", path)
+		if (id_of(e.name, id))
 			load(d, id);
-	}
-	if (dir)
-		closedir(dir);
 }
 
 void csv_incoming_close(struct csv_daemon *d)

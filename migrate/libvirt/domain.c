@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/files.h"
 #include "lib/host/mountfile.h"
 #include "lib/host/statedir.h"
 #include "lib/vm/vmfile.h"
@@ -278,20 +279,13 @@ static enum csv_err as_source(struct link *l, const struct csv_msg_ho *ho, int t
 /* Whether the domain's process is the one that csvlockd has noted as waiting for this handoff (incoming.c). */
 static bool has_waited_for(const struct csv_domain *dom, const struct csv_msg_ho *ho)
 {
-	char path[CSV_VM_PATH_MAX + 64], id[2 * CSV_HO_ID + 1], text[32] = "";
-	int fd;
+	char path[CSV_VM_PATH_MAX + 64], id[2 * CSV_HO_ID + 1], text[32];
 
 	if (!csv_vm_path(run_dir(dom), dom->vm, CSV_VM_STOPPED, path))
 		return false;
 	csv_ho_id_text(ho->id, id);
 	sprintf(strrchr(path, '/'), "/../incoming/%s", id);
-	fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return false;
-	if (read(fd, text, sizeof(text) - 1) < 0)
-		*text = 0;
-	close(fd);
-	return strtol(text, NULL, 10) == dom->pid;
+	return csv_read_line(text, sizeof(text), "%s", path) && strtol(text, NULL, 10) == dom->pid;
 }
 
 /*

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/vm/view_name.h"
 
 #define QMP_MS 10000
@@ -73,28 +74,21 @@ static const json_t *find(const json_t *list, const char *key, const char *value
 
 static enum csv_err list_descriptors(struct reader *r)
 {
-	struct dirent *e;
 	struct stat st;
-	DIR *dir;
 
 	/* A thread's directory in /proc shows its process's descriptors. */
 	snprintf(r->fds, sizeof(r->fds), "/proc/%lld/fd", r->l->thread);
-	dir = opendir(r->fds);
-	while (dir && (e = readdir(dir))) {
+	csv_dir_each(e, "%s", r->fds) {
 		struct csv_file_id *more;
 
-		if (fstatat(dirfd(dir), e->d_name, &st, 0) || !(S_ISREG(st.st_mode) || S_ISBLK(st.st_mode)))
+		if (fstatat(e.fd, e.name, &st, 0) || !(S_ISREG(st.st_mode) || S_ISBLK(st.st_mode)))
 			continue;
 		more = reallocarray(r->open, r->nopen + 1, sizeof(*more));
-		if (!more) {
-			closedir(dir);
+		if (!more)
 			return CSV_NOMEM;
-		}
 		r->open = more;
 		r->open[r->nopen++] = csv_file_id_of(&st);
 	}
-	if (dir)
-		closedir(dir);
 	return CSV_OK;
 }
 

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/host/statedir.h"
 
 #define NAME "migrations.jsonl"
@@ -84,23 +85,16 @@ static bool ends_a_line(int fd, off_t size)
 /* In a line that is whole. */
 static bool is_noted(const char *path, const char *id)
 {
-	FILE *f = id ? fopen(path, "re") : NULL;
-	bool found = false;
-	char *line = NULL;
-	size_t room = 0;
-
-	if (!f)
+	if (!id)
 		return false;
-	while (!found && getline(&line, &room, f) > 0) {
-		json_t *o = strstr(line, id) ? json_loads(line, 0, NULL) : NULL;
+	csv_line_each(l, "%s", path) {
+		json_auto_t *o = strstr(l.text, id) ? json_loads(l.text, 0, NULL) : NULL;
 		const char *its = json_string_value(json_object_get(o, "id"));
 
-		found = its && !strcmp(its, id);
-		json_decref(o);
+		if (its && !strcmp(its, id))
+			return true;
 	}
-	free(line);
-	fclose(f);
-	return found;
+	return false;
 }
 
 enum csv_err csv_history_add(const json_t *entry)

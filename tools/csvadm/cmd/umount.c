@@ -14,8 +14,10 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/client/farewell.h"
 #include "lib/host/mountfile.h"
+#include "lib/host/process.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/volume/ending.h"
 #include "tools/csvadm/volume/mounts.h"
@@ -111,17 +113,10 @@ static bool serves(const char *pid, const char *dir)
 /* The csvfs that serves the directory; 0 if none is found. */
 static pid_t pid_of_mount(const char *dir)
 {
-	DIR *proc = opendir("/proc");
-	struct dirent *e;
-	pid_t pid = 0;
-
-	while (proc && !pid && (e = readdir(proc))) {
-		if (isdigit((unsigned char)*e->d_name) && serves(e->d_name, dir))
-			pid = atoi(e->d_name);
-	}
-	if (proc)
-		closedir(proc);
-	return pid;
+	csv_dir_each(p, "/proc")
+		if (p.pid && serves(p.name, dir))
+			return p.pid;
+	return 0;
 }
 
 /* How csvfs ended. What was over before, and is known, is a warning: there is nothing left to be done here. */
@@ -171,15 +166,10 @@ static enum csv_err wait_end(struct csv_call *c, const struct place *p, pid_t pi
 /* Whether any process still sees a csvfs mount of this device: a bind mount, or a copy in another mount namespace. */
 static bool mounted_elsewhere(const char *device)
 {
-	DIR *proc = opendir("/proc");
-	bool found = false;
-	struct dirent *e;
-
-	while (proc && !found && (e = readdir(proc)))
-		found = isdigit((unsigned char)*e->d_name) && csv_mount_seen_by(atoi(e->d_name), device);
-	if (proc)
-		closedir(proc);
-	return found;
+	csv_dir_each(p, "/proc")
+		if (p.pid && csv_mount_seen_by(p.pid, device))
+			return true;
+	return false;
 }
 
 /* The device number alone does not tell: once a connection has ended, the next mount may get its number. */

@@ -13,6 +13,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
+
 #define LOCK_FILE "/run/csvadm-setup.lock"
 #define LOCK_WAIT_S 300
 
@@ -50,16 +52,9 @@ enum csv_err csv_etc_read(const char *path, char **text, size_t *size, struct cs
 static bool sync_directory_of(const char *path)
 {
 	char copy[PATH_MAX];
-	bool done;
-	int fd;
 
 	snprintf(copy, sizeof(copy), "%s", path);
-	fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0)
-		return false;
-	done = !fsync(fd);
-	close(fd);
-	return done;
+	return csv_sync_dir(dirname(copy));
 }
 
 static void make_directory_of(const char *path)

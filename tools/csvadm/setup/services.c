@@ -12,6 +12,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/host/program.h"
 #include "lib/host/rundir.h"
 #include "tools/csvadm/node/child.h"
@@ -84,13 +85,10 @@ bool csv_service_runs(struct csv_call *c, enum csv_service service)
 static pid_t watchdog_of(pid_t pid)
 {
 	pid_t parent = csv_program_parent(pid);
-	char path[64], *text;
+	char name[32];
 
-	snprintf(path, sizeof(path), "/proc/%d/comm", (int)parent);
-	if (!csv_etc_read(path, &text, NULL, NULL) && text && !strcmp(text, "csvlockd-watch\n"))
-		pid = parent;
-	free(text);
-	return pid;
+	csv_read_line(name, sizeof(name), "/proc/%d/comm", (int)parent);
+	return !strcmp(name, "csvlockd-watch") ? parent : pid;
 }
 
 static enum csv_err stop_directly(struct csv_call *c, enum csv_service service)

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/host/mountfile.h"
 #include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/node/child.h"
@@ -106,15 +107,13 @@ static enum csv_err make_directory(struct csv_call *c, const char *dir, char rea
 
 static bool is_unused(const char *dir)
 {
-	DIR *listing = opendir(dir);
 	unsigned names = 0;
 	struct statx st;
 
-	while (listing && names <= 2 && readdir(listing))
-		names++;
-	if (listing)
-		closedir(listing);
-	return names <= 2 && !statx(AT_FDCWD, dir, 0, 0, &st) && !(st.stx_attributes & STATX_ATTR_MOUNT_ROOT);
+	csv_dir_each(e, "%s", dir)
+		if (++names > 2)
+			return false;
+	return !statx(AT_FDCWD, dir, 0, 0, &st) && !(st.stx_attributes & STATX_ATTR_MOUNT_ROOT);
 }
 
 static void note_mount(void *arg, const struct csv_mountfile *f)

@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include <uuid/uuid.h>
 
+#include "lib/base/files.h"
 #include "tools/csvadm/vhd/chain.h"
 
 static enum csv_err fail_errno(struct csv_why *why, const char *action)
@@ -70,16 +71,9 @@ enum csv_err csv_draft_open(struct csv_draft *draft, const char *path, struct cs
 enum csv_err csv_draft_sync_name(const char *path, struct csv_why *why)
 {
 	char folder[PATH_MAX];
-	enum csv_err err = CSV_OK;
-	int fd;
 
 	csv_chain_folder(path, folder);
-	fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0 || fsync(fd))
-		err = fail_errno(why, "sync the folder");
-	if (fd >= 0)
-		close(fd);
-	return err;
+	return csv_sync_dir(folder) ? CSV_OK : fail_errno(why, "sync the folder");
 }
 
 static int link_as(const struct csv_draft *draft, const char *name)

@@ -15,6 +15,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vhd/draft.h"
 #include "tools/csvadm/vm/checkpoint.h"
@@ -162,15 +163,12 @@ static bool remove_file(struct csv_call *c, const struct csv_ckpt_disk *d, const
 static void remove_leftovers(struct csv_call *c, const struct csv_ckpt_disk *d)
 {
 	char file[CSV_CKPT_FILE_SIZE];
-	DIR *folder = opendir(d->folder);
 	struct csv_ckpt ckpt;
 
-	for (const struct dirent *e; folder && (e = readdir(folder));)
-		if (csv_vhd_format_of_name(e->d_name) != CSV_VHD_RAW && read_record(d, e->d_name, &ckpt) &&
-		    !strcmp(ckpt.file, e->d_name) && csv_ckpt_file_name(d, ckpt.name, file) && !strcmp(file, e->d_name))
+	csv_dir_each(e, "%s", d->folder)
+		if (csv_vhd_format_of_name(e.name) != CSV_VHD_RAW && read_record(d, e.name, &ckpt) &&
+		    !strcmp(ckpt.file, e.name) && csv_ckpt_file_name(d, ckpt.name, file) && !strcmp(file, e.name))
 			remove_file(c, d, file);
-	if (folder)
-		closedir(folder);
 	if (csv_ckpt_file_name(d, CSV_CKPT_DRAFT, file))
 		remove_file(c, d, file);
 }

@@ -13,6 +13,7 @@
 #include <unistd.h>
 #include <uuid/uuid.h>
 
+#include "lib/base/files.h"
 #include "vm/running.h"
 #include "tools/csvadm/volume/onvolume.h"
 #include "tools/csvadm/vhd/children.h"
@@ -304,9 +305,6 @@ static enum csv_err write_draft(struct creation *n, char draft[PATH_MAX])
 
 static enum csv_err publish(struct creation *n, const char *draft)
 {
-	enum csv_err err = CSV_OK;
-	int dir;
-
 	snprintf(n->definition, sizeof(n->definition), "%.*s", (int)(strrchr(draft, '.') - draft), draft);
 	if (*csv_mind_signals())
 		return csv_fail(&n->c->why, CSV_INTR, "", "the command was interrupted, and no VM was created");
@@ -315,12 +313,7 @@ static enum csv_err publish(struct creation *n, const char *draft)
 	/* Another node may start the VM from now on, so its disks must stay. */
 	while (n->ncreated)
 		free(n->created[--n->ncreated]);
-	dir = open(n->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (dir < 0 || fsync(dir))
-		err = fail_errno(n, "sync", n->dir);
-	if (dir >= 0)
-		close(dir);
-	return err;
+	return csv_sync_dir(n->dir) ? CSV_OK : fail_errno(n, "sync", n->dir);
 }
 
 static enum csv_err create(struct creation *n)

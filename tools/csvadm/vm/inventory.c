@@ -12,6 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/host/mount_table.h"
 #include "lib/text/number.h"
 #include "vm/running.h"
@@ -296,20 +297,11 @@ static void add_defined(struct csv_inventory *inv, const char *volume, const cha
 
 static void list_defined(struct reader *r, const char *volume)
 {
-	const struct dirent *entry;
-	char path[PATH_MAX];
-	DIR *dir;
-
-	if (r->only) {
+	if (r->only)
 		add_defined(r->inv, volume, r->only);
-		return;
-	}
-	snprintf(path, sizeof(path), "%s/" CSV_VM_DIRECTORY, volume);
-	dir = opendir(path);
-	while (dir && (entry = readdir(dir)))
-		add_defined(r->inv, volume, entry->d_name);
-	if (dir)
-		closedir(dir);
+	else
+		csv_dir_each(e, "%s/" CSV_VM_DIRECTORY, volume)
+			add_defined(r->inv, volume, e.name);
 }
 
 /* ---- the whole ---- */

@@ -15,6 +15,9 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
+#include "lib/host/process.h"
+
 #define FUSE_DEVICE makedev(10, 229)
 
 bool csv_process_is_csvfs(const char *pid)
@@ -32,19 +35,10 @@ bool csv_process_is_csvfs(const char *pid)
 
 bool csv_process_has_argument(const char *pid, const char *word)
 {
-	char path[300], *arg = NULL;
-	bool found = false;
-	size_t size = 0;
-	FILE *f;
-
-	snprintf(path, sizeof(path), "/proc/%s/cmdline", pid);
-	f = fopen(path, "re");
-	while (f && !found && getdelim(&arg, &size, 0, f) > 0)
-		found = !strcmp(arg, word);
-	if (f)
-		fclose(f);
-	free(arg);
-	return found;
+	csv_argument_each(a, atoi(pid))
+		if (!strcmp(a.text, word))
+			return true;
+	return false;
 }
 
 enum connection { CONNECTION_NONE, CONNECTION_OPEN, CONNECTION_ENDED };
@@ -86,28 +80,21 @@ struct descriptors {
 static struct descriptors read_descriptors(pid_t pid, int pidfd, const struct statx *file)
 {
 	struct descriptors d = { 0 };
-	struct dirent *e;
-	char path[32];
-	DIR *fds;
 
-	snprintf(path, sizeof(path), "/proc/%d/fd", (int)pid);
-	fds = opendir(path);
-	while (fds && (e = readdir(fds))) {
+	csv_dir_each(e, "/proc/%d/fd", (int)pid) {
 		struct statx st;
 
-		if (statx(dirfd(fds), e->d_name, AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO, &st))
+		if (statx(e.fd, e.name, AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO, &st))
 			continue;
 		d.has_lun |= file && is_same_lun(file, &st);
 		if (d.connection != CONNECTION_ENDED && S_ISCHR(st.stx_mode) &&
 		    makedev(st.stx_rdev_major, st.stx_rdev_minor) == FUSE_DEVICE) {
-			enum connection state = connection_of(pidfd, atoi(e->d_name));
+			enum connection state = connection_of(pidfd, atoi(e.name));
 
 			if (state != CONNECTION_NONE)
 				d.connection = state;
 		}
 	}
-	if (fds)
-		closedir(fds);
 	return d;
 }
 
@@ -127,21 +114,17 @@ void csv_wait_for_ending_csvfs(const char *lun, int timeout_ms)
 {
 	struct statx st;
 	const struct statx *file = statx(AT_FDCWD, lun, 0, STATX_TYPE | STATX_INO, &st) ? NULL : &st;
-	DIR *proc = opendir("/proc");
-	struct dirent *e;
 
-	while (proc && (e = readdir(proc))) {
+	csv_dir_each(e, "/proc") {
 		struct pollfd p = { .events = POLLIN };
 
-		if (!isdigit((unsigned char)*e->d_name) || !csv_process_is_csvfs(e->d_name))
+		if (!e.pid || !csv_process_is_csvfs(e.name))
 			continue;
-		p.fd = (int)syscall(SYS_pidfd_open, atoi(e->d_name), 0);
+		p.fd = (int)syscall(SYS_pidfd_open, e.pid, 0);
 		if (p.fd < 0)
 			continue;
-		if (is_ending(e->d_name, p.fd, lun, file))
+		if (is_ending(e.name, p.fd, lun, file))
 			poll(&p, 1, timeout_ms);
 		close(p.fd);
 	}
-	if (proc)
-		closedir(proc);
 }
