@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "lib/base/log.h"
+#include "lib/text/json.h"
 #include "lib/text/number.h"
 
 #define MAGIC "QFI\xfb"
@@ -38,11 +39,11 @@ static bool get_number(const json_t *node, const char *key, uint64_t *number)
 
 static const char *bottom_file(const json_t *node)
 {
-	for (const char *driver; (driver = json_string_value(json_object_get(node, "driver")));) {
+	for (const char *driver; (driver = csv_json_string(node, "driver"));) {
 		uint64_t offset;
 
 		if (!strcmp(driver, "file"))
-			return json_string_value(json_object_get(node, "filename"));
+			return csv_json_string(node, "filename");
 		if (!get_number(node, "offset", &offset) || offset)
 			break;
 		node = json_object_get(node, json_object_get(node, "file") ? "file" : "backing");

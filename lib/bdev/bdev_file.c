@@ -13,9 +13,8 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-#include "lib/bdev/bdev_file.h"
-
 #include "lib/base/files.h"
+#include "lib/bdev/bdev_file.h"
 
 static void file_close(struct csv_bdev *dev)
 {

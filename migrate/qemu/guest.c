@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/text/json.h"
 #include "migrate/qemu/qmp.h"
 
 #define GREETING_MS 4000
@@ -17,7 +18,7 @@ static enum csv_err read_status(struct csv_qmp *q, char status[STATUS_MAX], stru
 {
 	json_t *info = NULL;
 	enum csv_err err = csv_qmp_run(q, "query-status", NULL, COMMAND_MS, &info, why);
-	const char *text = json_string_value(json_object_get(info, "status"));
+	const char *text = csv_json_string(info, "status");
 
 	snprintf(status, STATUS_MAX, "%s", text ? text : "unknown");
 	json_decref(info);

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "lib/base/files.h"
+#include "lib/text/json.h"
 #include "lib/vm/view_name.h"
 
 #define QMP_MS 10000
@@ -50,24 +51,9 @@ bool csv_file_id_equal(struct csv_file_id a, struct csv_file_id b)
 	return a.dev == b.dev && a.ino == b.ino;
 }
 
-static const char *text(const json_t *o, const char *key)
-{
-	const char *s = json_string_value(json_object_get(o, key));
-
-	return s ? s : "";
-}
-
 static const json_t *find(const json_t *list, const char *key, const char *value)
 {
-	const json_t *o;
-	size_t i;
-
-	json_array_foreach(list, i, o)
-	{
-		if (*value && !strcmp(text(o, key), value))
-			return o;
-	}
-	return NULL;
+	return *value ? csv_json_find(list, key, value) : NULL;
 }
 
 /* ---- files ---- */
@@ -101,7 +87,7 @@ static bool descriptor_of_set(const struct reader *r, const char *number, char *
 	{
 		const json_t *fd = json_object_get(json_array_get(json_object_get(set, "fds"), 0), "fd");
 
-		if (fd && json_integer_value(json_object_get(set, "fdset-id")) == strtoll(number, NULL, 10))
+		if (fd && csv_json_int(set, "fdset-id") == strtoll(number, NULL, 10))
 			return snprintf(path, size, "%s/%lld", r->fds, (long long)json_integer_value(fd)) > 0;
 	}
 	return false;
@@ -136,7 +122,7 @@ static struct csv_file_id identify(const struct reader *r, const char *name, cha
 
 static bool is_protocol(const json_t *node)
 {
-	return !strcmp(text(node, "drv"), "file") || !strcmp(text(node, "drv"), "host_device");
+	return csv_json_is(node, "drv", "file") || csv_json_is(node, "drv", "host_device");
 }
 
 /* Leaves in r->open the files that no node's name leads to, and hands them to the layout. */
@@ -151,7 +137,7 @@ static void keep_renamed(struct reader *r)
 
 		if (!is_protocol(node))
 			continue;
-		id = identify(r, text(node, "file"), NULL, 0);
+		id = identify(r, csv_json_text(node, "file"), NULL, 0);
 		for (size_t k = r->nopen; k--;) {
 			if (csv_file_id_equal(r->open[k], id))
 				r->open[k] = r->open[--r->nopen];
@@ -183,15 +169,16 @@ static bool writes_at_close(const json_t *node)
 
 static const json_t *node_of(const struct reader *r, const json_t *stats)
 {
-	return find(r->nodes, "node-name", text(stats, "node-name"));
+	return find(r->nodes, "node-name", csv_json_text(stats, "node-name"));
 }
 
 /* Jobs and throttling put filters above an image.  A filter's only child is its `backing` and its `parent` at once. */
 static const json_t *skip_filters(const json_t *stats)
 {
 	while (json_object_get(stats, "backing") &&
-	       (!json_object_get(stats, "parent") || !strcmp(text(json_object_get(stats, "parent"), "node-name"),
-							     text(json_object_get(stats, "backing"), "node-name"))))
+	       (!json_object_get(stats, "parent") ||
+		csv_json_is(json_object_get(stats, "parent"), "node-name",
+			    csv_json_text(json_object_get(stats, "backing"), "node-name"))))
 		stats = json_object_get(stats, "backing");
 	return stats;
 }
@@ -212,19 +199,19 @@ static void describe(struct reader *r, const json_t *stats, struct csv_layer *la
 	while (json_object_get(stats, "parent"))
 		stats = json_object_get(stats, "parent");
 	file = node_of(r, stats);
-	snprintf(layer->format, sizeof(layer->format), "%s", is_protocol(node) ? "raw" : text(node, "drv"));
-	layer->size = (uint64_t)json_integer_value(json_object_get(json_object_get(node, "image"), "virtual-size"));
-	layer->id = identify(r, text(file, "file"), name, sizeof(name));
+	snprintf(layer->format, sizeof(layer->format), "%s", is_protocol(node) ? "raw" : csv_json_text(node, "drv"));
+	layer->size = (uint64_t)csv_json_int(json_object_get(node, "image"), "virtual-size");
+	layer->id = identify(r, csv_json_text(file, "file"), name, sizeof(name));
 	layer->view = is_name_of_view(name);
 	snprintf(layer->name, sizeof(layer->name), "%.*s", (int)sizeof(layer->name) - 1, name);
-	snprintf(layer->node, sizeof(layer->node), "%s", text(node, "node-name"));
-	r->l->passes_through |= !strcmp(text(file, "drv"), "host_device");
+	snprintf(layer->node, sizeof(layer->node), "%s", csv_json_text(node, "node-name"));
+	r->l->passes_through |= csv_json_is(file, "drv", "host_device");
 	r->l->writes_at_close |= writes_at_close(node);
 }
 
 static enum csv_err add_layers(struct reader *r, const struct device *dev, unsigned index)
 {
-	const json_t *stats = skip_filters(find(r->stats, "qdev", text(dev->info, "qdev")));
+	const json_t *stats = skip_filters(find(r->stats, "qdev", csv_json_text(dev->info, "qdev")));
 	struct csv_layout *l = r->l;
 	unsigned depth = 0;
 
@@ -247,7 +234,7 @@ static enum csv_role_of_disk role_of(const json_t *info)
 {
 	if (json_is_true(json_object_get(info, "removable")))
 		return CSV_DISK_CDROM;
-	if (!strstr(text(info, "qdev"), "system.flash"))
+	if (!strstr(csv_json_text(info, "qdev"), "system.flash"))
 		return CSV_DISK_PLAIN;
 	return json_is_true(json_object_get(json_object_get(info, "inserted"), "ro")) ? CSV_DISK_FIRMWARE
 										      : CSV_DISK_NVRAM;
@@ -256,7 +243,7 @@ static enum csv_role_of_disk role_of(const json_t *info)
 /* A disk that was plugged into a free slot is listed last, but the guest knows it by its slot. */
 static json_int_t ask_address(struct csv_qmp *q, const json_t *info)
 {
-	const char *qdev = text(info, "qdev"), *end = strstr(qdev, VIRTIO);
+	const char *qdev = csv_json_text(info, "qdev"), *end = strstr(qdev, VIRTIO);
 	json_int_t address = -1;
 	json_t *value = NULL;
 
@@ -271,7 +258,7 @@ static json_int_t ask_address(struct csv_qmp *q, const json_t *info)
 
 static json_int_t address_of(struct reader *r, const json_t *info)
 {
-	const json_t *known = json_object_get(r->addresses, text(info, "qdev"));
+	const json_t *known = json_object_get(r->addresses, csv_json_text(info, "qdev"));
 
 	return known ? json_integer_value(known) : ask_address(r->q, info);
 }
@@ -287,7 +274,7 @@ void csv_layout_note_addresses(struct csv_qmp *q, struct csv_layout *l)
 	l->addresses = json_object();
 	json_array_foreach(devices, i, info)
 	{
-		json_object_set_new(l->addresses, text(info, "qdev"), json_integer(ask_address(q, info)));
+		json_object_set_new(l->addresses, csv_json_text(info, "qdev"), json_integer(ask_address(q, info)));
 	}
 	json_decref(devices);
 }
@@ -313,7 +300,7 @@ static enum csv_err add_devices(struct reader *r)
 		return CSV_NOMEM;
 	json_array_foreach(r->devices, i, info)
 	{
-		if (*text(info, "qdev"))
+		if (*csv_json_text(info, "qdev"))
 			dev[n++] = (struct device){ info, role_of(info), address_of(r, info), i };
 	}
 	qsort(dev, n, sizeof(*dev), by_position);
@@ -338,7 +325,7 @@ static enum csv_err find_thread(struct csv_qmp *q, struct csv_layout *l, struct 
 	json_t *cpus = NULL;
 	enum csv_err err = csv_qmp_run(q, "query-cpus-fast", NULL, QMP_MS, &cpus, why);
 
-	l->thread = json_integer_value(json_object_get(json_array_get(cpus, 0), "thread-id"));
+	l->thread = csv_json_int(json_array_get(cpus, 0), "thread-id");
 	json_decref(cpus);
 	return err;
 }

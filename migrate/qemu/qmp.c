@@ -10,6 +10,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/try.h"
+#include "lib/text/json.h"
 #include "migrate/qemu/qmp.h"
 
 #define LINE_MAX_BYTES (4u << 20) /* a message larger than this is not QEMU's */
@@ -127,7 +128,7 @@ static enum csv_err send_command(struct csv_qmp *q, const char *command, json_t 
 
 static enum csv_err refused(const char *command, const json_t *error, struct csv_why *why)
 {
-	const char *desc = json_string_value(json_object_get(error, "desc"));
+	const char *desc = csv_json_string(error, "desc");
 
 	return csv_fail(why, CSV_IO, "", "QEMU refuses %s: %s", command, desc ? desc : "no reason");
 }
@@ -148,7 +149,7 @@ enum csv_err csv_qmp_run(struct csv_qmp *q, const char *command, json_t *args, i
 			continue;
 		}
 		/* The answer to a command that has timed out, or to one of the previous client. */
-		if (json_integer_value(json_object_get(msg, "id")) != q->id) {
+		if (csv_json_int(msg, "id") != q->id) {
 			json_decref(msg);
 			continue;
 		}
@@ -200,7 +201,7 @@ enum csv_err csv_qmp_event(struct csv_qmp *q, const char *name, int timeout_ms, 
 			if (err)
 				return err;
 		}
-		got = json_string_value(json_object_get(msg, "event"));
+		got = csv_json_string(msg, "event");
 		if (got && (!name || !strcmp(got, name))) {
 			*event = msg;
 			return CSV_OK;

@@ -8,18 +8,12 @@
 #include <poll.h>
 #include <string.h>
 
+#include "lib/text/json.h"
 #include "migrate/source/driver_int.h"
 
 #define POLL_MS 5
 
 /* ---- the handoff ------------------------------------------------------------------------ */
-
-static bool says(const json_t *item, const char *key, const char *value)
-{
-	const char *s = json_string_value(json_object_get(item, key));
-
-	return s && !strcmp(s, value);
-}
 
 bool csv_drive_find_open(struct drive *d)
 {
@@ -30,8 +24,8 @@ bool csv_drive_find_open(struct drive *d)
 	if (d->o->vm)
 		csv_request_last(d->cl, d->o->vm, NULL, NULL, d->o->timeout_ms, &last, NULL);
 	item = last.json;
-	found = last.have && !says(item, "state", "done") && says(item, "to", d->o->to) &&
-		(!says(item, "state", "active") || says(item, "owner", d->o->to));
+	found = last.have && !csv_json_is(item, "state", "done") && csv_json_is(item, "to", d->o->to) &&
+		(!csv_json_is(item, "state", "active") || csv_json_is(item, "owner", d->o->to));
 	if (found)
 		d->r->handoff = last;
 	else
@@ -59,32 +53,16 @@ enum csv_err csv_drive_adopt(struct drive *d)
 
 static bool has_capability(struct drive *d, const char *name)
 {
-	json_t *list = NULL;
-	const json_t *c;
-	bool on = false;
-	size_t i;
+	json_auto_t *list = csv_drive_query(d, "query-migrate-capabilities");
 
-	csv_qmp_run(d->q, "query-migrate-capabilities", NULL, QMP_MS, &list, NULL);
-	json_array_foreach(list, i, c)
-	{
-		const char *which = json_string_value(json_object_get(c, "capability"));
-
-		if (which && !strcmp(which, name))
-			on = json_is_true(json_object_get(c, "state"));
-	}
-	json_decref(list);
-	return on;
+	return json_is_true(json_object_get(csv_json_find(list, "capability", name), "state"));
 }
 
 /* Without them nobody would tell us where it is; they change nothing else. */
 static enum csv_err want_events(struct drive *d)
 {
-	json_t *caps = json_array(), *args = json_object(), *c = json_object();
+	json_t *args = json_pack("{s[{sssb}]}", "capabilities", "capability", "events", "state", true);
 
-	json_object_set_new(c, "capability", json_string("events"));
-	json_object_set_new(c, "state", json_true());
-	json_array_append_new(caps, c);
-	json_object_set_new(args, "capabilities", caps);
 	return csv_qmp_run(d->q, "migrate-set-capabilities", args, QMP_MS, NULL, NULL);
 }
 

@@ -8,25 +8,17 @@
  * migration ends; else the commit gets what is left, and the source's csvfs gives it up if the disks are not quiet by
  * then.
  */
+#include "lib/text/json.h"
 #include "migrate/source/driver_int.h"
-
-static json_t *migration(struct drive *d)
-{
-	json_t *info = NULL;
-
-	csv_qmp_run(d->q, "query-migrate", NULL, QMP_MS, &info, NULL);
-	return info;
-}
 
 /* How long what is left of the memory takes at the speed of the last pass, ms. */
 static double rest_ms(struct drive *d)
 {
-	json_t *info = migration(d);
+	json_auto_t *info = csv_drive_query(d, "query-migrate");
 	const json_t *ram = json_object_get(info, "ram");
-	double bits = (double)json_integer_value(json_object_get(ram, "remaining")) * 8;
+	double bits = (double)csv_json_int(ram, "remaining") * 8;
 	double mbps = json_number_value(json_object_get(ram, "mbps"));
 
-	json_decref(info);
 	return mbps > 0 ? bits / (mbps * 1000) : 0;
 }
 

@@ -11,6 +11,7 @@
 
 #include "lib/base/try.h"
 #include "lib/host/config.h"
+#include "lib/text/json.h"
 #include "lib/text/size.h"
 #include "migrate/source/driver_int.h"
 
@@ -24,11 +25,6 @@
 #define ROUND_MS 2000
 /* Another orchestrator's migration may have no throttle.  Its passes settle at their final size within this many. */
 #define ATTACHED_PASSES 30
-
-static json_int_t number(const json_t *o, const char *key)
-{
-	return json_integer_value(json_object_get(o, key));
-}
 
 /* ---- QEMU's settings ---- */
 
@@ -52,7 +48,7 @@ enum csv_err csv_drive_set_capabilities(struct drive *d)
 	json_array_foreach(now, i, each)
 	{
 		if (json_is_true(json_object_get(each, "state")))
-			json_object_del(d->turned_on, json_string_value(json_object_get(each, "capability")));
+			json_object_del(d->turned_on, csv_json_string(each, "capability"));
 	}
 	json_decref(now);
 	return set_capabilities(d, d->turned_on, true, d->why);
@@ -76,10 +72,10 @@ enum csv_err csv_drive_set_parameters(struct drive *d)
 		limit = config.migration_bandwidth;
 	}
 	TRY(csv_qmp_run(d->q, "query-migrate-parameters", NULL, QMP_MS, &now, d->why));
-	d->top_throttle = number(now, "max-cpu-throttle");
+	d->top_throttle = csv_json_int(now, "max-cpu-throttle");
 	d->old_parameters = json_object();
 	wanted = json_object();
-	if (limit.given || number(now, "max-bandwidth") == QEMU_BANDWIDTH)
+	if (limit.given || csv_json_int(now, "max-bandwidth") == QEMU_BANDWIDTH)
 		change(d, now, wanted, "max-bandwidth",
 		       limit.bytes && limit.bytes < LINK_SPEED ? limit.bytes : LINK_SPEED);
 	if (most) /* blackout.c */
@@ -110,8 +106,9 @@ void csv_drive_restore_settings(struct drive *d)
 static bool has_stalled(struct round *r, const json_t *info)
 {
 	const json_t *ram = json_object_get(info, "ram");
-	json_int_t sent = (number(ram, "normal") + number(ram, "duplicate")) * number(ram, "page-size");
-	json_int_t ms = number(info, "total-time"), remaining = number(ram, "remaining");
+	json_int_t sent =
+	    (csv_json_int(ram, "normal") + csv_json_int(ram, "duplicate")) * csv_json_int(ram, "page-size");
+	json_int_t ms = csv_json_int(info, "total-time"), remaining = csv_json_int(ram, "remaining");
 
 	if (!r->began_ms)
 		*r = (struct round){ .began_ms = ms, .sent_before = sent };
@@ -128,7 +125,7 @@ static bool has_stalled(struct round *r, const json_t *info)
 /* ha/vm_agent.py recognizes "changes its memory too fast". */
 static enum csv_err judge_own(struct drive *d, const json_t *info)
 {
-	json_int_t throttle = number(info, "cpu-throttle-percentage");
+	json_int_t throttle = csv_json_int(info, "cpu-throttle-percentage");
 	double mbps = json_number_value(json_object_get(json_object_get(info, "ram"), "mbps"));
 	char left[CSV_SIZE_TEXT_MAX], speed[CSV_SIZE_TEXT_MAX], limit[48] = "";
 
@@ -146,9 +143,9 @@ static enum csv_err judge_own(struct drive *d, const json_t *info)
 
 static enum csv_err judge_attached(struct drive *d, const json_t *info)
 {
-	json_int_t expected = number(info, "expected-downtime");
+	json_int_t expected = csv_json_int(info, "expected-downtime");
 
-	if (number(json_object_get(info, "ram"), "dirty-sync-count") <= ATTACHED_PASSES ||
+	if (csv_json_int(json_object_get(info, "ram"), "dirty-sync-count") <= ATTACHED_PASSES ||
 	    expected <= d->o->max_blackout_ms)
 		return CSV_OK;
 	return csv_fail(d->why, CSV_KEPT, "raise --max-blackout, or try again when the guest is less busy",
@@ -158,16 +155,12 @@ static enum csv_err judge_attached(struct drive *d, const json_t *info)
 
 enum csv_err csv_drive_hopeless(struct drive *d)
 {
-	enum csv_err err = CSV_OK;
-	json_t *info = NULL;
-	const char *status;
+	json_auto_t *info = NULL;
 
 	if (d->asked || (d->attached && !d->o->max_blackout_ms))
 		return CSV_OK;
-	csv_qmp_run(d->q, "query-migrate", NULL, QMP_MS, &info, NULL);
-	status = json_string_value(json_object_get(info, "status"));
-	if (status && !strcmp(status, "active"))
-		err = d->attached ? judge_attached(d, info) : judge_own(d, info);
-	json_decref(info);
-	return err;
+	info = csv_drive_query(d, "query-migrate");
+	if (!csv_json_is(info, "status", "active"))
+		return CSV_OK;
+	return d->attached ? judge_attached(d, info) : judge_own(d, info);
 }

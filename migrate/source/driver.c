@@ -11,6 +11,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/try.h"
 #include "lib/host/rundir.h"
+#include "lib/text/json.h"
 #include "lib/vm/vmfile.h"
 #include "migrate/source/driver_int.h"
 #include "migrate/source/match.h"
@@ -57,30 +58,27 @@ const char *csv_drive_monitor(const struct drive *d, char path[4096])
 	return path;
 }
 
+json_t *csv_drive_query(struct drive *d, const char *command)
+{
+	json_t *answer = NULL;
+
+	if (d->q)
+		csv_qmp_run(d->q, command, NULL, QMP_MS, &answer, NULL);
+	return answer;
+}
+
 bool csv_drive_guest_runs(struct drive *d)
 {
-	json_t *status = NULL;
-	bool yes;
+	json_auto_t *status = csv_drive_query(d, "query-status");
 
-	if (!d->q || csv_qmp_run(d->q, "query-status", NULL, QMP_MS, &status, NULL))
-		return false;
-	yes = json_is_true(json_object_get(status, "running"));
-	json_decref(status);
-	return yes;
+	return json_is_true(json_object_get(status, "running"));
 }
 
 bool csv_drive_guest_is(struct drive *d, const char *state)
 {
-	json_t *status = NULL;
-	const char *text;
-	bool yes;
+	json_auto_t *status = csv_drive_query(d, "query-status");
 
-	if (!d->q || csv_qmp_run(d->q, "query-status", NULL, QMP_MS, &status, NULL))
-		return false;
-	text = json_string_value(json_object_get(status, "status"));
-	yes = text && !strcmp(text, state);
-	json_decref(status);
-	return yes;
+	return csv_json_is(status, "status", state);
 }
 
 void csv_drive_close(struct drive *d)
@@ -171,23 +169,17 @@ static enum csv_err start_copy(struct drive *d)
 
 static const char *status_of(const json_t *event)
 {
-	const char *s = json_string_value(json_object_get(json_object_get(event, "data"), "status"));
-
-	return s ? s : "";
+	return csv_json_text(json_object_get(event, "data"), "status");
 }
 
 static void tell_progress(struct drive *d)
 {
-	const json_t *ram;
-	json_t *info = NULL;
+	json_auto_t *info = d->o->progress ? csv_drive_query(d, "query-migrate") : NULL;
+	const json_t *ram = json_object_get(info, "ram");
 
-	if (!d->o->progress || csv_qmp_run(d->q, "query-migrate", NULL, QMP_MS, &info, NULL))
-		return;
-	ram = json_object_get(info, "ram");
 	if (ram)
-		d->o->progress(d->o->progress_arg, (uint64_t)json_integer_value(json_object_get(ram, "transferred")),
-			       (uint64_t)json_integer_value(json_object_get(ram, "remaining")));
-	json_decref(info);
+		d->o->progress(d->o->progress_arg, (uint64_t)csv_json_int(ram, "transferred"),
+			       (uint64_t)csv_json_int(ram, "remaining"));
 }
 
 /* Whoever waits is told how far it is, and may end it (INTR). */
@@ -223,8 +215,7 @@ static enum csv_err next_event(struct drive *d, double deadline, json_t **ev)
 static double time_of(const struct drive *d, const json_t *event)
 {
 	const json_t *t = json_object_get(event, "timestamp");
-	double at = (double)json_integer_value(json_object_get(t, "seconds")) * 1000 +
-		    (double)json_integer_value(json_object_get(t, "microseconds")) / 1000;
+	double at = (double)csv_json_int(t, "seconds") * 1000 + (double)csv_json_int(t, "microseconds") / 1000;
 	double now = csv_drive_since(d), ago;
 
 	ago = (double)csv_clock_ns(CLOCK_REALTIME) / 1e6 - at;
@@ -249,7 +240,7 @@ enum csv_err csv_drive_wait_status(struct drive *d, const char *status, int time
 		err = next_event(d, deadline, &ev);
 		if (err)
 			break;
-		name = json_string_value(json_object_get(ev, "event"));
+		name = csv_json_string(ev, "event");
 		if (!strcmp(name, "STOP"))
 			d->stopped = time_of(d, ev);
 		if (!strcmp(name, "MIGRATION") && !strcmp(status_of(ev), "setup"))
@@ -371,12 +362,9 @@ static enum csv_err copy(struct drive *d, bool begun)
 
 static void count_bytes(struct drive *d)
 {
-	json_t *info = NULL;
+	json_auto_t *info = csv_drive_query(d, "query-migrate");
 
-	if (!d->q || csv_qmp_run(d->q, "query-migrate", NULL, QMP_MS, &info, NULL))
-		return;
-	d->r->bytes = (uint64_t)json_integer_value(json_object_get(json_object_get(info, "ram"), "transferred"));
-	json_decref(info);
+	d->r->bytes = (uint64_t)csv_json_int(json_object_get(info, "ram"), "transferred");
 }
 
 /* The guest has left this QEMU.  vm-launch refuses the VM on this node until QEMU's exit has released the lock file. */

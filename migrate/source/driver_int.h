@@ -61,6 +61,8 @@ enum csv_err csv_drive_wait_status(struct drive *d, const char *status, int time
 double csv_drive_since(const struct drive *d); /* ms since the driver's start */
 void csv_drive_close(struct drive *d);
 const char *csv_drive_monitor(const struct drive *d, char path[4096]);
+/* QEMU's answer to a command without arguments, which the caller drops.  NULL: there is none. */
+json_t *csv_drive_query(struct drive *d, const char *command);
 bool csv_drive_guest_runs(struct drive *d);
 bool csv_drive_guest_is(struct drive *d, const char *state); /* as query-status names it */
 /* QEMU's migration is in one of these states; the list ends with NULL. */

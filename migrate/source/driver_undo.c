@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/text/json.h"
 #include "migrate/source/driver_int.h"
 
 #define RESUME_MS 10000 /* from migrate_cancel or cont until the guest runs */
@@ -12,11 +13,6 @@
 #define GRACE_MS 2000 /* for a migrate-continue that QEMU has, but has not begun with */
 
 /* ---- what QEMU here is doing ---- */
-
-static void pause_ms(int ms)
-{
-	poll(NULL, 0, ms);
-}
 
 enum monitor { MONITOR_THERE, MONITOR_SILENT, MONITOR_GONE };
 
@@ -43,7 +39,7 @@ static enum monitor look_for_monitor(struct drive *d)
 			return MONITOR_GONE;
 		if (csv_mono_ms_exact() >= deadline)
 			return MONITOR_SILENT;
-		pause_ms(POLL_MS);
+		poll(NULL, 0, POLL_MS);
 	}
 }
 
@@ -54,17 +50,11 @@ static const char *const switching[] = { "pre-switchover", "device", "active", N
 
 bool csv_drive_migration_is(struct drive *d, const char *const *states)
 {
-	json_t *info = NULL;
-	const char *status;
-	bool yes = false;
+	json_auto_t *info = csv_drive_query(d, "query-migrate");
 
-	if (!d->q || csv_qmp_run(d->q, "query-migrate", NULL, QMP_MS, &info, NULL))
-		return false;
-	status = json_string_value(json_object_get(info, "status"));
-	for (; status && *states; states++)
-		yes |= !strcmp(status, *states);
-	json_decref(info);
-	return yes;
+	while (*states && !csv_json_is(info, "status", *states))
+		states++;
+	return *states;
 }
 
 /* ---- when it does not work out ---- */
@@ -75,7 +65,7 @@ static bool keeps_running(struct drive *d)
 	for (unsigned i = 0; i < RUN_LOOKS; i++) {
 		if (!csv_drive_guest_runs(d))
 			return false;
-		pause_ms(POLL_MS);
+		poll(NULL, 0, POLL_MS);
 	}
 	return true;
 }
@@ -103,7 +93,7 @@ static bool resume(struct drive *d, struct csv_why *why)
 	if (d->migrating) {
 		csv_qmp_run(d->q, "migrate_cancel", NULL, QMP_MS, NULL, NULL);
 		while (!csv_drive_migration_is(d, over) && csv_mono_ms_exact() < deadline)
-			pause_ms(POLL_MS);
+			poll(NULL, 0, POLL_MS);
 	}
 	csv_drive_restore_settings(d);
 	/* The destination's QEMU may hold the images' locks.  It is ended only when we say that the guest is still
@@ -119,7 +109,7 @@ static bool resume(struct drive *d, struct csv_why *why)
 			csv_fail(why, CSV_IO, "", "QEMU stops it again and again");
 			return false;
 		}
-		pause_ms(POLL_MS);
+		poll(NULL, 0, POLL_MS);
 	}
 	return true;
 }
@@ -206,7 +196,7 @@ static bool wait_over(struct drive *d)
 	while (csv_drive_migration_is(d, switching) && csv_mono_ms_exact() < from + SWITCH_MS) {
 		if (csv_drive_migration_is(d, paused) && csv_mono_ms_exact() > from + GRACE_MS)
 			break;
-		pause_ms(POLL_MS);
+		poll(NULL, 0, POLL_MS);
 	}
 	return csv_drive_migration_is(d, completed);
 }

@@ -13,6 +13,7 @@
 
 #include "lib/base/files.h"
 #include "lib/host/statedir.h"
+#include "lib/text/json.h"
 
 #define NAME "migrations.jsonl"
 /* Some thousand migrations. */
@@ -89,7 +90,7 @@ static bool is_noted(const char *path, const char *id)
 		return false;
 	csv_line_each(l, "%s", path) {
 		json_auto_t *o = strstr(l.text, id) ? json_loads(l.text, 0, NULL) : NULL;
-		const char *its = json_string_value(json_object_get(o, "id"));
+		const char *its = csv_json_string(o, "id");
 
 		if (its && !strcmp(its, id))
 			return true;
@@ -111,7 +112,7 @@ enum csv_err csv_history_add(const json_t *entry)
 		free(line);
 		return csv_err_from_errno(errno);
 	}
-	if (is_noted(path, json_string_value(json_object_get(entry, "id"))))
+	if (is_noted(path, csv_json_string(entry, "id")))
 		goto out;
 	if ((!ends_a_line(fd, st.st_size) && !write_all(fd, "\n", 1)) || !write_all(fd, line, strlen(line)) ||
 	    !write_all(fd, "\n", 1) || fdatasync(fd))
@@ -168,7 +169,7 @@ enum csv_err csv_history_read(json_t *list, const char *vm)
 		return errno == ENOENT ? CSV_OK : csv_err_from_errno(errno);
 	while (getline(&line, &room, f) > 0) {
 		json_t *o = json_loads(line, 0, NULL);
-		const char *of = json_string_value(json_object_get(o, "vm"));
+		const char *of = csv_json_string(o, "vm");
 
 		if (of && (!vm || !strcmp(vm, of)))
 			json_array_append(list, o);

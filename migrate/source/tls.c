@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/text/json.h"
 #include "lib/vm/tls.h"
 #include "migrate/source/driver_int.h"
 
@@ -27,15 +28,9 @@ static enum csv_err use_credentials(struct drive *d, const char *id)
 /* A VM that has arrived through TLS still has the credentials. */
 static enum csv_err turn_off(struct drive *d)
 {
-	json_t *parameters = NULL;
-	const char *id;
-	bool ours;
+	json_auto_t *parameters = csv_drive_query(d, "query-migrate-parameters");
 
-	csv_qmp_run(d->q, "query-migrate-parameters", NULL, QMP_MS, &parameters, NULL);
-	id = json_string_value(json_object_get(parameters, "tls-creds"));
-	ours = id && !strcmp(id, CREDENTIALS);
-	json_decref(parameters);
-	return ours ? use_credentials(d, "") : CSV_OK;
+	return csv_json_is(parameters, "tls-creds", CREDENTIALS) ? use_credentials(d, "") : CSV_OK;
 }
 
 /* A client reads its key when the object is created, so the descriptor is needed only until then. */
@@ -45,8 +40,7 @@ static enum csv_err add_credentials(struct drive *d, const json_t *added)
 				   "username", CSV_TLS_USER);
 	enum csv_err err;
 
-	json_object_set_new(object, "dir",
-			    json_sprintf("/proc/self/fd/%d", (int)json_integer_value(json_object_get(added, "fd"))));
+	json_object_set_new(object, "dir", json_sprintf("/proc/self/fd/%d", (int)csv_json_int(added, "fd")));
 	csv_qmp_run(d->q, "object-del", json_pack("{ss}", "id", CREDENTIALS), QMP_MS, NULL, NULL);
 	err = csv_qmp_run(d->q, "object-add", object, QMP_MS, NULL, d->why);
 	csv_qmp_run(d->q, "remove-fd", json_pack("{sO}", "fdset-id", json_object_get(added, "fdset-id")), QMP_MS, NULL,
@@ -96,13 +90,9 @@ enum csv_err csv_drive_set_tls(struct drive *d, char uri[CSV_HO_URI_MAX])
 
 void csv_drive_explain_tls_failure(struct drive *d)
 {
-	json_t *info = NULL;
-	const char *text;
+	json_auto_t *info = destination_uses_tls(d) ? csv_drive_query(d, "query-migrate") : NULL;
+	const char *text = csv_json_text(info, "error-desc");
 
-	if (!destination_uses_tls(d) || csv_qmp_run(d->q, "query-migrate", NULL, QMP_MS, &info, NULL))
-		return;
-	text = json_string_value(json_object_get(info, "error-desc"));
-	if (text && strstr(text, "TLS handshake"))
+	if (strstr(text, "TLS handshake"))
 		csv_fail(d->why, CSV_IO, "both nodes need the same " CSV_TLS_KEY_FILE, "%s", text);
-	json_decref(info);
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/text/json.h"
 #include "migrate/source/driver_int.h"
 
 #define JOBS_MS 3000 /* a monitor that is in use does not answer at all */
@@ -20,7 +21,7 @@ static enum csv_err ask_migration(struct drive *d)
 	err = csv_qmp_run(d->q, "query-migrate", NULL, QMP_MS, &info, d->why);
 	if (err)
 		return err;
-	status = json_string_value(json_object_get(info, "status"));
+	status = csv_json_string(info, "status");
 	reason = json_string_value(json_array_get(json_object_get(info, "blocked-reasons"), 0));
 	if (reason)
 		err = csv_fail(d->why, CSV_IO, "", "QEMU would not migrate it: %s", reason);
@@ -58,15 +59,9 @@ enum csv_err csv_migrate_check_disks(const struct csv_migrate_opts *o, struct cs
 
 static unsigned long long memory_mib(struct drive *d)
 {
-	unsigned long long bytes;
-	json_t *size = NULL;
+	json_auto_t *size = csv_drive_query(d, "query-memory-size-summary");
 
-	if (csv_qmp_run(d->q, "query-memory-size-summary", NULL, QMP_MS, &size, NULL))
-		return 0;
-	bytes = (unsigned long long)json_integer_value(json_object_get(size, "base-memory")) +
-		(unsigned long long)json_integer_value(json_object_get(size, "plugged-memory"));
-	json_decref(size);
-	return bytes >> 20;
+	return (unsigned long long)(csv_json_int(size, "base-memory") + csv_json_int(size, "plugged-memory")) >> 20;
 }
 
 /* ---- what it would do ------------------------------------------------------------------- */
@@ -96,9 +91,8 @@ static void name_files(const json_t *files, char *text, size_t size)
 	for (size_t i = 0; i < n; i++) {
 		const json_t *f = json_array_get(files, i);
 		char one[700];
-		int len = snprintf(one, sizeof(one), "%s%s:%s", i ? ", " : "",
-				   json_string_value(json_object_get(f, "volume")),
-				   json_string_value(json_object_get(f, "path")));
+		int len = snprintf(one, sizeof(one), "%s%s:%s", i ? ", " : "", csv_json_string(f, "volume"),
+				   csv_json_string(f, "path"));
 
 		if (at + (size_t)len + 32 > size) {
 			snprintf(text + at, size - at, " and %zu more", n - i);

@@ -14,6 +14,7 @@
 
 #include "fs/disk/keys.h"
 #include "lib/bdev/bdev_keep.h"
+#include "lib/text/json.h"
 #include "lib/text/number.h"
 #include "tools/check/online.h"
 #include "tools/csvadm/output/progress.h"
@@ -190,7 +191,7 @@ static void name_lost(struct csv_bdev *dev, const struct lists *l)
 	json_array_foreach(l->lost, i, o)
 	{
 		if (list)
-			list[i].ino = (uint64_t)json_integer_value(json_object_get(o, "inode"));
+			list[i].ino = (uint64_t)csv_json_int(o, "inode");
 	}
 	if (list)
 		csv_paths_find(dev, csv_env_system(), list, n);

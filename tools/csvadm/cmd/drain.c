@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/text/json.h"
 #include "vm/running.h"
 #include "lib/host/statedir.h"
 #include "migrate/source/foreign.h"
@@ -120,7 +121,7 @@ static enum csv_err migrate(const struct drain *d, const char *vm, const char *t
 	const char *said;
 
 	*why = sub.why;
-	said = json_string_value(json_object_get(sub.result, "outcome"));
+	said = csv_json_string(sub.result, "outcome");
 	if (said && !strcmp(said, "moved"))
 		*outcome = CSV_HO_MOVED;
 	else
@@ -217,7 +218,7 @@ static void show_progress(const char *vm, const json_t *entry, const json_t *tri
 		total += !json_object_get(tried, other);
 	}
 	csv_progress_line("[%zu/%zu] %s: %s%s", done, total, vm, has_moved(entry) ? "moved to " : "not moved",
-			  has_moved(entry) ? json_string_value(json_object_get(entry, "to")) : "");
+			  has_moved(entry) ? csv_json_string(entry, "to") : "");
 	csv_progress_keep();
 }
 

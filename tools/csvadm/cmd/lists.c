@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/lock/lock_use.h"
+#include "lib/text/json.h"
 #include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/volume/volumes.h"
@@ -29,7 +30,7 @@ static json_t *resource(json_t *list, const struct csv_msg_lock *l)
 	char name[64];
 
 	csv_res_to_text(csv_res((enum csv_res_type)l->res_type, l->res_id), name, sizeof(name));
-	if (o && !strcmp(json_string_value(json_object_get(o, "resource")), name))
+	if (o && !strcmp(csv_json_string(o, "resource"), name))
 		return o;
 	o = json_object();
 	csv_out_str(o, "resource", name);

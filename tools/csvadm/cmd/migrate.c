@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "lib/client/reload.h"
+#include "lib/text/json.h"
 #include "lib/text/size.h"
 #include "migrate/source/driver.h"
 #include "migrate/source/history.h"
@@ -128,7 +129,7 @@ static bool runs_elsewhere(const struct csv_call *c, const char *name, struct cs
 /* NULL: nobody told them. */
 static json_t *facts_of(struct csv_client *cl, const struct csv_call *c, const json_t *node)
 {
-	return node ? csv_facts_of(cl, (uint32_t)json_integer_value(json_object_get(node, "id")), c->timeout_ms) : NULL;
+	return node ? csv_facts_of(cl, (uint32_t)csv_json_int(node, "id"), c->timeout_ms) : NULL;
 }
 
 /* The command reads the definition, and so waits for a paused volume. Most pauses end within seconds. */
@@ -176,7 +177,7 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 	p.handles = json_object_get(handles, "handles");
 	p.luns = luns = csv_claims_luns(p.handles, p.volumes);
 	p.here = here = facts_of(cl, c, p.node);
-	p.there = there = facts_of(cl, c, csv_named(p.nodes, w->o.to));
+	p.there = there = facts_of(cl, c, csv_json_find(p.nodes, "name", w->o.to));
 	p.jobs = jobs = csv_migrate_jobs(&w->o);
 	csv_why_init(&mismatch);
 	if (csv_migrate_check_disks(&w->o, &mismatch) == CSV_INVAL)
@@ -214,8 +215,8 @@ static enum csv_err judge(struct csv_call *c, const struct wish *w, const json_t
 
 	json_array_foreach(list, i, o)
 	{
-		const char *name = json_string_value(json_object_get(o, "check"));
-		const char *text = json_string_value(json_object_get(o, "text"));
+		const char *name = csv_json_string(o, "check");
+		const char *text = csv_json_string(o, "text");
 
 		if (!json_is_false(json_object_get(o, "ok")))
 			continue;

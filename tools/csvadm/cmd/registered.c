@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fs/disk/keys.h"
+#include "lib/text/json.h"
 #include "tools/csvadm/csvadm.h"
 
 static json_t *node_with_id(json_t *nodes, uint32_t nodeid)
@@ -13,7 +14,7 @@ static json_t *node_with_id(json_t *nodes, uint32_t nodeid)
 
 	json_array_foreach(nodes, i, n)
 	{
-		if (json_integer_value(json_object_get(n, "id")) == nodeid)
+		if (csv_json_int(n, "id") == nodeid)
 			return n;
 	}
 	return NULL;
@@ -41,7 +42,7 @@ static void compare(json_t *nodes, json_t *seen, const struct csv_slot *s, const
 	if (!n || s->state == CSV_SLOT_CLEAN || !s->pr_key)
 		return;
 	/* On a second volume it is only worse news that counts. */
-	name = json_string_value(json_object_get(n, "name"));
+	name = csv_json_string(n, "name");
 	now = csv_key_among(st, s->pr_key) &&
 	      (!json_object_get(seen, name) || json_is_true(json_object_get(n, "pr_registered")));
 	json_object_set_new(seen, name, json_true());
@@ -74,8 +75,8 @@ void csv_nodes_registered(json_t *nodes, const json_t *volumes)
 
 	json_array_foreach((json_t *)(uintptr_t)volumes, i, v)
 	{
-		const char *state = json_string_value(json_object_get(v, "state"));
-		const char *lun = json_string_value(json_object_get(v, "lun"));
+		const char *state = csv_json_string(v, "state");
+		const char *lun = csv_json_string(v, "lun");
 
 		/* A LUN whose path is gone would only cost its time-out. */
 		if (lun && state && !json_is_string(json_object_get(v, "redirected_through")) &&

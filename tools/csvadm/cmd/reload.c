@@ -12,6 +12,7 @@
 #include "lib/client/reload.h"
 #include "lib/host/mount_table.h"
 #include "lib/host/program.h"
+#include "lib/text/json.h"
 #include "migrate/source/request.h"
 #include "tools/csvadm/volume/mounts.h"
 #include "tools/csvadm/volume/volumes.h"
@@ -72,25 +73,18 @@ static enum csv_err find_mounts(struct csv_call *c, struct node *n)
 	return CSV_OK;
 }
 
-static bool says(const json_t *o, const char *key, const char *value)
-{
-	const char *text = json_string_value(json_object_get(o, key));
-
-	return text && !strcmp(text, value);
-}
-
 /* An active handoff does not end by itself if the program that drove it has died. */
 static enum csv_err fail_migrating(struct csv_call *c, const json_t *handoff)
 {
 	char hint[sizeof(c->why.hint)];
 
-	if (!says(handoff, "state", "active"))
+	if (!csv_json_is(handoff, "state", "active"))
 		return csv_fail(&c->why, CSV_BUSY, "run the command again when that has ended",
 				"a VM is being migrated");
 	snprintf(hint, sizeof(hint), "wait, or if the VM runs there already, run csvadm handoff finish %s",
-		 json_string_value(json_object_get(handoff, "id")));
+		 csv_json_string(handoff, "id"));
 	return csv_fail(&c->why, CSV_BUSY, hint, "a VM is being migrated, and its handoff to %s is unfinished",
-			json_string_value(json_object_get(handoff, "to")));
+			csv_json_string(handoff, "to"));
 }
 
 /* A mount of the first release cannot tell, so csvlockd is asked too. */
@@ -112,7 +106,8 @@ static enum csv_err check_migrations(struct csv_call *c, struct node *n)
 	csv_client_close(cl);
 	json_array_foreach(list, i, h)
 	{
-		if (!err && !says(h, "state", "done") && (says(h, "from", welcome.node) || says(h, "to", welcome.node)))
+		if (!err && !csv_json_is(h, "state", "done") &&
+		    (csv_json_is(h, "from", welcome.node) || csv_json_is(h, "to", welcome.node)))
 			err = fail_migrating(c, h);
 	}
 	json_decref(list);

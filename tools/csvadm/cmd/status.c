@@ -5,6 +5,7 @@
 #include <uuid/uuid.h>
 
 #include "lib/base/version.h"
+#include "lib/text/json.h"
 #include "tools/csvadm/csvadm.h"
 
 struct answer {
@@ -108,7 +109,7 @@ static void add_redirected(json_t *volumes, const struct csv_msg_path *path)
 	for (size_t i = 0; i < json_array_size(volumes); i++) {
 		json_t *volume = json_array_get(volumes, i);
 
-		if (strcmp(json_string_value(json_object_get(volume, "uuid")), uuid) != 0)
+		if (strcmp(csv_json_string(volume, "uuid"), uuid) != 0)
 			continue;
 		if (json_is_null(json_object_get(volume, "redirected_nodes")))
 			json_object_set_new(volume, "redirected_nodes", json_array());
@@ -162,11 +163,6 @@ static enum csv_err gather(struct csv_call *c, enum csv_msg_type type, struct an
 	return err;
 }
 
-static void drop(json_t *v)
-{
-	json_decref(v);
-}
-
 /* A csvfs that does not answer is an error, but what the others said is shown all the same. */
 enum csv_err csv_cmd_status(struct csv_call *c)
 {
@@ -174,10 +170,10 @@ enum csv_err csv_cmd_status(struct csv_call *c)
 	enum csv_err err = gather(c, CSV_MSG_STATUS, &a);
 
 	if (!a.volumes) {
-		drop(a.waits);
+		json_decref(a.waits);
 		return err;
 	}
-	drop(a.nodes);
+	json_decref(a.nodes);
 	c->result = json_object();
 	json_object_set_new(c->result, "node", a.node);
 	json_object_set_new(c->result, "volumes", a.volumes);
@@ -194,8 +190,8 @@ enum csv_err csv_cmd_volume_list(struct csv_call *c)
 
 	if (!a.volumes)
 		return err;
-	drop(a.nodes);
-	drop(a.node);
+	json_decref(a.nodes);
+	json_decref(a.node);
 	c->result = json_object();
 	json_object_set_new(c->result, "volumes", a.volumes);
 	return err;
@@ -208,8 +204,8 @@ enum csv_err csv_cmd_node_list(struct csv_call *c)
 
 	if (!a.nodes)
 		return err;
-	drop(a.volumes);
-	drop(a.node);
+	json_decref(a.volumes);
+	json_decref(a.node);
 	c->result = json_object();
 	json_object_set_new(c->result, "nodes", a.nodes);
 	if (err)
@@ -221,8 +217,8 @@ enum csv_err csv_cmd_node_list(struct csv_call *c)
 	if (!a.volumes)
 		return CSV_OK;
 	csv_nodes_registered(json_object_get(c->result, "nodes"), a.volumes);
-	drop(a.nodes);
-	drop(a.node);
-	drop(a.volumes);
+	json_decref(a.nodes);
+	json_decref(a.node);
+	json_decref(a.volumes);
 	return CSV_OK;
 }

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/text/json.h"
 #include "tools/csvadm/output/text.h"
 #include "tools/csvadm/setup/setup.h"
 #include "tools/csvadm/vm/ha.h"
@@ -31,13 +32,6 @@ void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *che
 	csv_out_message(finding, "fix", fix);
 	json_array_append_new(d->findings, finding);
 	d->count[verdict]++;
-}
-
-const char *csv_doctor_text(const json_t *object, const char *key)
-{
-	const char *text = json_string_value(json_object_get(object, key));
-
-	return text ? text : "";
 }
 
 bool csv_doctor_in_path(const char *program)
@@ -70,10 +64,10 @@ static void print_text(const struct csv_doctor *d)
 
 	json_array_foreach(d->findings, i, finding)
 	{
-		print_line(csv_doctor_text(finding, "status"), csv_doctor_text(finding, "area"),
-			   csv_doctor_text(finding, "message"));
-		if (*csv_doctor_text(finding, "fix"))
-			print_line("", "  fix:", csv_doctor_text(finding, "fix"));
+		print_line(csv_json_text(finding, "status"), csv_json_text(finding, "area"),
+			   csv_json_text(finding, "message"));
+		if (*csv_json_text(finding, "fix"))
+			print_line("", "  fix:", csv_json_text(finding, "fix"));
 	}
 	printf("errors: %u, warnings: %u\n", d->count[CSV_ERROR], d->count[CSV_WARNING]);
 }
@@ -91,12 +85,11 @@ static void examine_ha(struct csv_doctor *d)
 		csv_finding(d, CSV_ERROR, "pacemaker", "see Pacemaker's log", "%s", why.text);
 	json_array_foreach(json_object_get(answer, "findings"), i, finding)
 	{
-		const char *status = csv_doctor_text(finding, "status");
+		const char *status = csv_json_text(finding, "status");
 		enum csv_verdict verdict = !strcmp(status, "error") ? CSV_ERROR : CSV_WARNING;
 
-		csv_finding(d, !strcmp(status, "ok") ? CSV_FINE : verdict, csv_doctor_text(finding, "check"),
-			    json_string_value(json_object_get(finding, "fix")), "%s",
-			    csv_doctor_text(finding, "message"));
+		csv_finding(d, !strcmp(status, "ok") ? CSV_FINE : verdict, csv_json_text(finding, "check"),
+			    csv_json_string(finding, "fix"), "%s", csv_json_text(finding, "message"));
 	}
 	json_decref(answer);
 }

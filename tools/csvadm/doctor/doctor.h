@@ -23,7 +23,6 @@ struct csv_doctor {
 void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *check, const char *fix, const char *fmt, ...)
 	__attribute__((format(printf, 5, 6)));
 /* A string of a JSON object; never NULL. */
-const char *csv_doctor_text(const json_t *object, const char *key);
 bool csv_doctor_in_path(const char *program);
 
 void csv_doctor_node(struct csv_doctor *d);

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "lib/host/program.h"
+#include "lib/text/json.h"
 #include "tools/csvadm/doctor/doctor.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/services.h"
@@ -46,8 +47,8 @@ static bool is_lockd_member(const json_t *nodes, uint32_t id)
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		const json_t *node = json_array_get(nodes, i);
 
-		if (json_integer_value(json_object_get(node, "id")) == id)
-			return !strcmp(csv_doctor_text(node, "state"), "member");
+		if (csv_json_int(node, "id") == id)
+			return csv_json_is(node, "state", "member");
 	}
 	return false;
 }
@@ -90,11 +91,11 @@ static void check_lockd(struct csv_doctor *d)
 
 	if (!d->status)
 		csv_finding(d, CSV_ERROR, "csvlockd", start, "csvlockd is not running, or does not answer");
-	else if (strcmp(csv_doctor_text(node, "state"), "member") != 0)
+	else if (!csv_json_is(node, "state", "member"))
 		csv_finding(d, CSV_ERROR, "csvlockd", "make sure that corosync runs, and read csvlockd's log",
 			    "csvlockd runs, but is not a member of the cluster");
 	else
-		csv_finding(d, CSV_FINE, "csvlockd", NULL, "csvlockd runs as node %s", csv_doctor_text(node, "name"));
+		csv_finding(d, CSV_FINE, "csvlockd", NULL, "csvlockd runs as node %s", csv_json_text(node, "name"));
 }
 
 static void check_dlm(struct csv_doctor *d)

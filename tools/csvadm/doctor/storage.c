@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/text/json.h"
 #include "tools/csvadm/doctor/doctor.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/fstab.h"
@@ -119,8 +120,8 @@ static void check_fstab(struct csv_doctor *d)
 static void check_survived(struct csv_doctor *d, const json_t *volume)
 {
 	const json_t *redirected = json_object_get(volume, "redirected_nodes");
-	json_int_t restarts = json_integer_value(json_object_get(volume, "restarts"));
-	const char *name = csv_doctor_text(volume, "name");
+	json_int_t restarts = csv_json_int(volume, "restarts");
+	const char *name = csv_json_text(volume, "name");
 
 	for (size_t i = 0; i < json_array_size(redirected); i++)
 		csv_finding(d, CSV_WARNING, "relay", "restore its path, or drain it, before you stop this node",
@@ -134,10 +135,10 @@ static void check_survived(struct csv_doctor *d, const json_t *volume)
 
 static void check_mounted(struct csv_doctor *d, const json_t *volume)
 {
-	const char *name = csv_doctor_text(volume, "name"), *state = csv_doctor_text(volume, "state");
-	const char *dir = csv_doctor_text(volume, "mount"), *lun = csv_doctor_text(volume, "lun");
-	const char *reason = csv_doctor_text(volume, "reason");
-	json_int_t size = json_integer_value(json_object_get(volume, "size"));
+	const char *name = csv_json_text(volume, "name"), *state = csv_json_text(volume, "state");
+	const char *dir = csv_json_text(volume, "mount"), *lun = csv_json_text(volume, "lun");
+	const char *reason = csv_json_text(volume, "reason");
+	json_int_t size = csv_json_int(volume, "size");
 	char fix[1024], device[CSV_MOUNT_DEVICE_SIZE];
 
 	if (!json_object_get(d->dirs, dir)) {
@@ -165,7 +166,7 @@ static void check_mounted(struct csv_doctor *d, const json_t *volume)
 	else
 		csv_finding(d, CSV_ERROR, "state", "fix the other findings. If the state lasts, read csvfs's log",
 			    "volume %s is %s%s%s", name, state, *reason ? ": " : "", reason);
-	if (json_integer_value(json_object_get(volume, "free")) < size / 100 * LOW_SPACE_PERCENT)
+	if (csv_json_int(volume, "free") < size / 100 * LOW_SPACE_PERCENT)
 		csv_finding(d, CSV_WARNING, "space", "delete files, or enlarge the LUN and run csvadm volume grow",
 			    "volume %s has less than %d%% free space", name, LOW_SPACE_PERCENT);
 	check_survived(d, volume);
@@ -178,9 +179,8 @@ static void check_waits(struct csv_doctor *d)
 	for (size_t i = 0; i < json_array_size(waits); i++) {
 		const json_t *w = json_array_get(waits, i);
 
-		csv_finding(d, CSV_ERROR, "waiting", csv_doctor_text(w, "advice"),
-			    "volume %s is waiting for node %s: %s", csv_doctor_text(w, "volume"),
-			    csv_doctor_text(w, "node"), csv_doctor_text(w, "reason"));
+		csv_finding(d, CSV_ERROR, "waiting", csv_json_text(w, "advice"), "volume %s is waiting for node %s: %s",
+			    csv_json_text(w, "volume"), csv_json_text(w, "node"), csv_json_text(w, "reason"));
 	}
 }
 

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "csv/limits.h"
+#include "lib/text/json.h"
 #include "lib/text/nearest.h"
 #include "lib/vm/tls.h"
 #include "tools/csvadm/node/facts.h"
@@ -51,13 +52,6 @@ void csv_facts_add(json_t *facts, const char *line)
 	json_array_append_new(list, json_string(space + 1));
 }
 
-static const char *str(const json_t *o, const char *key)
-{
-	const char *s = json_string_value(json_object_get(o, key));
-
-	return s ? s : "";
-}
-
 static bool has(const json_t *facts, const char *key, const char *value)
 {
 	const json_t *v;
@@ -71,38 +65,25 @@ static bool has(const json_t *facts, const char *key, const char *value)
 	return false;
 }
 
-const json_t *csv_named(const json_t *list, const char *name)
-{
-	const json_t *o;
-	size_t i;
-
-	json_array_foreach(list, i, o)
-	{
-		if (!strcmp(str(o, "name"), name))
-			return o;
-	}
-	return NULL;
-}
-
 /* ---- the checks ------------------------------------------------------------------------------- */
 
 static enum answer members(const struct csv_preflight *p, struct text *t)
 {
-	const json_t *to = csv_named(p->nodes, p->to);
+	const json_t *to = csv_json_find(p->nodes, "name", p->to);
 
 	if (!p->node || !p->nodes)
 		return say(t, UNKNOWN, "csvlockd did not report the nodes");
-	if (!strcmp(str(p->node, "name"), p->to))
+	if (csv_json_is(p->node, "name", p->to))
 		return say(t, BAD, "%s is this node", p->to);
 	if (!to)
 		return say(t, BAD, "the cluster has no node named %s", p->to);
-	if (strcmp(str(to, "state"), "member"))
-		return say(t, BAD, "%s is %s", p->to, str(to, "state"));
+	if (!csv_json_is(to, "state", "member"))
+		return say(t, BAD, "%s is %s", p->to, csv_json_text(to, "state"));
 	if (!json_is_true(json_object_get(p->node, "quorate")))
 		return say(t, BAD, "this part of the cluster has no quorum");
 	if (*csv_fact(p->there, "drained"))
 		return say(t, BAD, "%s is drained: run csvadm node undrain there", p->to);
-	return say(t, GOOD, "%s and %s are members, with quorum", str(p->node, "name"), p->to);
+	return say(t, GOOD, "%s and %s are members, with quorum", csv_json_text(p->node, "name"), p->to);
 }
 
 static enum answer nodes(const struct csv_preflight *p, struct text *t)
@@ -305,7 +286,7 @@ static enum answer each_volume(const struct csv_preflight *p, struct text *t,
 	say(t, a, "%s has nothing open on a volume", p->vm);
 	json_array_foreach(p->handles, i, h)
 	{
-		a = fn(p, str(h, "volume"), t);
+		a = fn(p, csv_json_text(h, "volume"), t);
 		if (a != GOOD)
 			return a;
 	}
@@ -314,14 +295,14 @@ static enum answer each_volume(const struct csv_preflight *p, struct text *t,
 
 static enum answer volume_online(const struct csv_preflight *p, const char *volume, struct text *t)
 {
-	const json_t *v = csv_named(p->volumes, volume);
+	const json_t *v = csv_json_find(p->volumes, "name", volume);
 	char mounted[128];
 
 	if (!v)
 		return say(t, UNKNOWN, "the state of %s is not known here", volume);
-	if (strcmp(str(v, "state"), "online") && strcmp(str(v, "state"), "redirected") &&
-	    strcmp(str(v, "state"), "frozen"))
-		return say(t, BAD, "%s is %s on this node", volume, str(v, "state"));
+	if (!csv_json_is(v, "state", "online") && !csv_json_is(v, "state", "redirected") &&
+	    !csv_json_is(v, "state", "frozen"))
+		return say(t, BAD, "%s is %s on this node", volume, csv_json_text(v, "state"));
 	if (!p->there)
 		return say(t, UNKNOWN, "%s did not report its volumes", p->to);
 	snprintf(mounted, sizeof(mounted), "%s mounted", volume);
@@ -331,7 +312,7 @@ static enum answer volume_online(const struct csv_preflight *p, const char *volu
 		return say(t, BAD, "%s is paused on %s, which has lost its path to the LUN", volume, p->to);
 	if (has(p->there, "redirected", volume))
 		return say(t, GOOD, "%s is redirected on %s, which has lost its own path to the LUN", volume, p->to);
-	if (!strcmp(str(v, "state"), "redirected"))
+	if (csv_json_is(v, "state", "redirected"))
 		return say(t, GOOD, "%s is redirected here, and online on %s", volume, p->to);
 	return say(t, GOOD, "%s is online on both", volume);
 }
@@ -343,10 +324,10 @@ static enum answer volumes(const struct csv_preflight *p, struct text *t)
 
 static enum answer reservations(const struct csv_preflight *p, struct text *t)
 {
-	const char *name[2] = { str(p->node, "name"), p->to };
+	const char *name[2] = { csv_json_text(p->node, "name"), p->to };
 
 	for (unsigned i = 0; i < 2; i++) {
-		const json_t *r = json_object_get(csv_named(p->nodes, name[i]), "pr_registered");
+		const json_t *r = json_object_get(csv_json_find(p->nodes, "name", name[i]), "pr_registered");
 
 		if (!json_is_boolean(r))
 			return say(t, UNKNOWN, "the LUN's reservation keys cannot be read");
@@ -398,14 +379,14 @@ static enum answer disks(const struct csv_preflight *p, struct text *t)
 		return say(t, UNKNOWN, "csvlockd did not report the VM's open files");
 	json_array_foreach(p->handles, i, h)
 	{
-		if (strcmp(str(h, "mode"), "rw") || !strcmp(str(h, "state"), "shared"))
+		if (!csv_json_is(h, "mode", "rw") || csv_json_is(h, "state", "shared"))
 			continue;
-		if (!strcmp(str(h, "state"), "revoked")) {
+		if (csv_json_is(h, "state", "revoked")) {
 			moved++;
 			continue;
 		}
-		if (strcmp(str(h, "state"), "leased"))
-			return say(t, BAD, "%s is %s", str(h, "path"), str(h, "state"));
+		if (!csv_json_is(h, "state", "leased"))
+			return say(t, BAD, "%s is %s", csv_json_text(h, "path"), csv_json_text(h, "state"));
 		n++;
 	}
 	if (moved && !n) /* by a migration that was killed, and goes on now */
@@ -437,12 +418,12 @@ static enum answer luns(const struct csv_preflight *p, struct text *t)
 
 static enum answer volume_thawed(const struct csv_preflight *p, const char *volume, struct text *t)
 {
-	const json_t *v = csv_named(p->volumes, volume);
+	const json_t *v = csv_json_find(p->volumes, "name", volume);
 
 	if (!v)
 		return say(t, UNKNOWN, "the state of %s is not known here", volume);
-	if (!strcmp(str(v, "state"), "frozen"))
-		return say(t, BAD, "%s is %s", volume, str(v, "reason"));
+	if (csv_json_is(v, "state", "frozen"))
+		return say(t, BAD, "%s is %s", volume, csv_json_text(v, "reason"));
 	return say(t, GOOD, "%s is not frozen", volume);
 }
 
@@ -462,9 +443,9 @@ static enum answer backup(const struct csv_preflight *p, struct text *t)
 		return say(t, UNKNOWN, "QEMU's monitor does not answer");
 	json_array_foreach(p->jobs, i, job)
 	{
-		if (strcmp(str(job, "status"), "concluded"))
-			return say(t, BAD, "QEMU's %s job %s is %s: wait for it, or cancel it", str(job, "type"),
-				   str(job, "id"), str(job, "status"));
+		if (!csv_json_is(job, "status", "concluded"))
+			return say(t, BAD, "QEMU's %s job %s is %s: wait for it, or cancel it",
+				   csv_json_text(job, "type"), csv_json_text(job, "id"), csv_json_text(job, "status"));
 	}
 	return say(t, GOOD, "QEMU has no job on the disks");
 }

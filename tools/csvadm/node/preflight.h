@@ -49,8 +49,6 @@ bool csv_preflight_is_check(const char *name, size_t len);
 /* The check that a mistyped name is closest to, or NULL. */
 const char *csv_preflight_nearest_check(const char *name);
 
-/* The object with this `name` in a list, borrowed; NULL: none. */
-const json_t *csv_named(const json_t *list, const char *name);
 /* Adds "key value" to facts. */
 void csv_facts_add(json_t *facts, const char *line);
 

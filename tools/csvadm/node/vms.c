@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "lib/host/mountfile.h"
+#include "lib/text/json.h"
 #include "migrate/core/handoff.h"
 #include "vm/running.h"
 
@@ -26,7 +27,7 @@ struct census {
 
 enum csv_vm_presence csv_vm_presence(const json_t *vms, const char *vm)
 {
-	return (enum csv_vm_presence)json_integer_value(json_object_get(vms, vm));
+	return (enum csv_vm_presence)csv_json_int(vms, vm);
 }
 
 static void note(struct census *s, const char *vm, enum csv_vm_presence presence)
@@ -110,7 +111,7 @@ static void on_qemu(void *arg, pid_t pid, const char *guest)
 	char text[48];
 
 	snprintf(text, sizeof(text), "%d", (int)pid);
-	known = json_string_value(json_object_get(s->names, text));
+	known = csv_json_string(s->names, text);
 	if (known && csv_vm_presence(s->vms, known))
 		return;
 	/* csvfs calls a process without a name "pid:starttime". */

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/text/json.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/node.h"
 #include "tools/csvadm/setup/setup.h"
@@ -45,14 +46,14 @@ static enum csv_err write_conf(struct csv_setup *s, const char *text, struct csv
 
 static enum csv_err perform(const json_t *message, struct csv_setup *s, int *lock, struct csv_why *why)
 {
-	const char *verb = json_string_value(json_object_get(message, "request"));
+	const char *verb = csv_json_string(message, "request");
 
 	if (verb && !strcmp(verb, "state"))
 		return CSV_OK;
 	if (verb && !strcmp(verb, "lock"))
 		return *lock < 0 ? csv_etc_lock(lock, why) : CSV_OK;
 	if (verb && *lock >= 0 && !strcmp(verb, "write"))
-		return write_conf(s, json_string_value(json_object_get(message, "conf")), why);
+		return write_conf(s, csv_json_string(message, "conf"), why);
 	if (verb && *lock >= 0 && !strcmp(verb, "reload"))
 		return csv_corosync_reload(why);
 	return csv_fail(why, CSV_PROTO, "install the same version of csvfs on all nodes",

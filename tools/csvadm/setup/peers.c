@@ -8,6 +8,7 @@
 #include <poll.h>
 #include <unistd.h>
 
+#include "lib/text/json.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/address.h"
 #include "tools/csvadm/setup/etc.h"
@@ -89,9 +90,7 @@ static json_t *read_answer(FILE *stream)
 
 const char *csv_peer_text(const struct csv_peer *peer, const char *key)
 {
-	const char *text = json_string_value(json_object_get(peer->state, key));
-
-	return text ? text : "";
+	return csv_json_text(peer->state, key);
 }
 
 /* Every request is answered with the node's state or an error. */
@@ -110,7 +109,7 @@ static enum csv_err request(struct csv_peer *peer, const char *verb, const char 
 	peer->state = sent ? read_answer(peer->stream) : NULL;
 	if (!peer->state)
 		return session_lost(peer, why);
-	code = json_integer_value(json_object_get(peer->state, "code"));
+	code = csv_json_int(peer->state, "code");
 	if (!code)
 		return CSV_OK;
 	return csv_fail(why, code > 0 && code < CSV_ERR_COUNT ? (enum csv_err)code : CSV_PROTO,
@@ -119,7 +118,7 @@ static enum csv_err request(struct csv_peer *peer, const char *verb, const char 
 
 static uint64_t number_of(const struct csv_peer *peer, const char *key)
 {
-	return (uint64_t)json_integer_value(json_object_get(peer->state, key));
+	return (uint64_t)csv_json_int(peer->state, key);
 }
 
 /* ---- all nodes ---- */

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "csv/disk.h"
+#include "lib/text/json.h"
 #include "lib/vm/image.h"
 #include "lib/vm/view_name.h"
 #include "tools/csvadm/vhd/format.h"
@@ -44,20 +45,19 @@ static bool covers(const json_t *paths, const char *path)
 
 static enum csv_err add_handle(struct csv_ckpt_vm *vm, const json_t *handle, const json_t *volumes, json_t *containers)
 {
-	const char *state = csv_vm_text(handle, "state"), *file;
+	const char *state = csv_json_text(handle, "state"), *file;
 	char path[PATH_MAX] = "";
 
-	if (strcmp(state, "shared") != 0 &&
-	    (strcmp(csv_vm_text(handle, "mode"), "rw") != 0 || !strcmp(state, "revoked")))
+	if (strcmp(state, "shared") != 0 && (!csv_json_is(handle, "mode", "rw") || !strcmp(state, "revoked")))
 		return CSV_OK;
-	if (!*csv_vm_text(handle, "path"))
+	if (!*csv_json_text(handle, "path"))
 		return csv_fail(&vm->c->why, CSV_NOENT, "try again, or name the disks with --disk",
 				"cannot find the name of a disk that %s has open on %.63s", vm->target.name,
-				csv_vm_text(handle, "volume"));
+				csv_json_text(handle, "volume"));
 	for (size_t i = 0; i < json_array_size(volumes); i++)
-		if (!strcmp(csv_vm_text(json_array_get(volumes, i), "name"), csv_vm_text(handle, "volume")))
-			snprintf(path, sizeof(path), "%s/%s", csv_vm_text(json_array_get(volumes, i), "dir"),
-				 csv_vm_text(handle, "path"));
+		if (csv_json_is(json_array_get(volumes, i), "name", csv_json_text(handle, "volume")))
+			snprintf(path, sizeof(path), "%s/%s", csv_json_text(json_array_get(volumes, i), "dir"),
+				 csv_json_text(handle, "path"));
 	file = csv_format_operand(path);
 	if (covers(containers, file) || covers(vm->others, file) || covers(vm->state, file))
 		return CSV_OK;

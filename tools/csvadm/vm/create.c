@@ -14,6 +14,7 @@
 #include <uuid/uuid.h>
 
 #include "lib/base/files.h"
+#include "lib/text/json.h"
 #include "vm/running.h"
 #include "tools/csvadm/volume/onvolume.h"
 #include "tools/csvadm/vhd/children.h"
@@ -79,7 +80,7 @@ static enum csv_err choose_volume(struct creation *n, const struct csv_inventory
 		if (must_be_on_volume(&r->devices[i]))
 			memcpy(inside, r->devices[i].path, sizeof(inside));
 	for (size_t i = 0; i < count; i++) {
-		const char *dir = csv_vm_text(json_array_get(inv->volumes, i), "dir");
+		const char *dir = csv_json_text(json_array_get(inv->volumes, i), "dir");
 
 		if (lies_on(inside, dir) || (!r->volume && count == 1 && !json_array_size(inv->offline)))
 			snprintf(n->volume, sizeof(n->volume), "%s", dir);
@@ -101,11 +102,11 @@ static enum csv_err check_name_is_free(struct creation *n, const struct csv_inve
 
 	if (!row)
 		return CSV_OK;
-	if (*csv_vm_text(row, "definition"))
+	if (*csv_json_text(row, "definition"))
 		return csv_fail(&n->c->why, CSV_EXIST, "choose another name", "%s is already defined in %s", name,
-				csv_vm_text(row, "definition"));
+				csv_json_text(row, "definition"));
 	return csv_fail(&n->c->why, CSV_EXIST, "choose another name", "a VM named %s already runs on %s", name,
-			csv_vm_text(row, "node"));
+			csv_json_text(row, "node"));
 }
 
 static enum csv_err check_device(struct creation *n, struct csv_vm_device *device)

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "lib/host/program.h"
+#include "lib/text/json.h"
 #include "vm/running.h"
 #include "lib/vm/vmfile.h"
 #include "tools/csvadm/node/child.h"
@@ -46,9 +47,9 @@ static enum csv_err fail_as_told(const json_t *error, struct csv_why *why)
 	enum csv_err err = CSV_IO;
 
 	for (enum csv_err each = CSV_IO; each < CSV_ERR_COUNT; each++)
-		if (!strcmp(csv_err_name(each), csv_vm_text(error, "code")))
+		if (!strcmp(csv_err_name(each), csv_json_text(error, "code")))
 			err = each;
-	return csv_fail(why, err, csv_vm_text(error, "hint"), "%s", csv_vm_text(error, "message"));
+	return csv_fail(why, err, csv_json_text(error, "hint"), "%s", csv_json_text(error, "message"));
 }
 
 /* The caller drops *answer, which is NULL after an error. `answer` may be NULL. */

@@ -14,6 +14,7 @@
 
 #include "lib/base/files.h"
 #include "lib/host/mount_table.h"
+#include "lib/text/json.h"
 #include "lib/text/number.h"
 #include "vm/running.h"
 #include "migrate/source/driver.h"
@@ -29,13 +30,6 @@ struct reader {
 	json_t *mounts;	 /* mount point -> {name, state}, as csvlockd knows it */
 	json_t *running; /* {name, node, manager, leased} each */
 };
-
-const char *csv_vm_text(const json_t *object, const char *key)
-{
-	const char *text = json_string_value(json_object_get(object, key));
-
-	return text ? text : "";
-}
 
 json_t *csv_vm_row(const char *name, const char *state, const char *node, const char *manager, const char *definition)
 {
@@ -56,7 +50,7 @@ bool csv_vm_is_active(const json_t *row)
 
 static bool same(const json_t *a, const json_t *b, const char *key)
 {
-	return !strcmp(csv_vm_text(a, key), csv_vm_text(b, key));
+	return csv_json_is(a, key, csv_json_text(b, key));
 }
 
 /* ---- nodes and volumes ---- */
@@ -86,8 +80,8 @@ static void on_wait(void *arg, const struct csv_msg *msg)
 
 	json_object_foreach(r->mounts, dir, mount)
 	{
-		if (msg->type == CSV_MSG_WAIT_ITEM && !strcmp(csv_vm_text(mount, "name"), msg->wait.volume) &&
-		    is_readable(csv_vm_text(mount, "state")))
+		if (msg->type == CSV_MSG_WAIT_ITEM && csv_json_is(mount, "name", msg->wait.volume) &&
+		    is_readable(csv_json_text(mount, "state")))
 			json_object_set_new(mount, "state", json_sprintf("waiting for node %s", msg->wait.node));
 	}
 }
@@ -101,8 +95,8 @@ static void add_volumes(struct reader *r)
 
 	while ((m = csv_mount_table_next(table))) {
 		const json_t *known = json_object_get(r->mounts, m->dir);
-		const char *name = known ? csv_vm_text(known, "name") : m->dir;
-		const char *state = known ? csv_vm_text(known, "state") : "online";
+		const char *name = known ? csv_json_text(known, "name") : m->dir;
+		const char *state = known ? csv_json_text(known, "state") : "online";
 		char device[CSV_MOUNT_DEVICE_SIZE];
 
 		if (!m->csvfs)
@@ -244,8 +238,8 @@ static void list_running(struct reader *r)
 
 	json_array_foreach(r->running, i, vm)
 	{
-		struct csv_migrate_opts local = { .vm = csv_vm_text(vm, "name"), .run_dir = r->c->run_dir };
-		const char *node = csv_vm_text(vm, "node"), *manager = csv_vm_text(vm, "manager");
+		struct csv_migrate_opts local = { .vm = csv_json_text(vm, "name"), .run_dir = r->c->run_dir };
+		const char *node = csv_json_text(vm, "node"), *manager = csv_json_text(vm, "manager");
 		bool migrating = other_end(r->running, vm);
 		char definition[4096] = "";
 
@@ -268,10 +262,10 @@ static json_t *started_from(const json_t *vms, const char *name, const char *pat
 
 	json_array_foreach(vms, i, row)
 	{
-		const char *known = csv_vm_text(row, "definition");
+		const char *known = csv_json_text(row, "definition");
 
-		if (csv_vm_is_active(row) && !strcmp(csv_vm_text(row, "name"), name) &&
-		    !strcmp(csv_vm_text(row, "manager"), CSV_MANAGER_LAUNCH) && (!*known || !strcmp(known, path)))
+		if (csv_vm_is_active(row) && csv_json_is(row, "name", name) &&
+		    csv_json_is(row, "manager", CSV_MANAGER_LAUNCH) && (!*known || !strcmp(known, path)))
 			return row;
 	}
 	return NULL;
@@ -316,7 +310,7 @@ static json_t *sorted_by_name(json_t *vms)
 		size_t at = i;
 
 		while (at &&
-		       strverscmp(csv_vm_text(json_array_get(sorted, at - 1), "name"), csv_vm_text(vm, "name")) > 0)
+		       strverscmp(csv_json_text(json_array_get(sorted, at - 1), "name"), csv_json_text(vm, "name")) > 0)
 			at--;
 		json_array_insert(sorted, at, vm);
 	}
@@ -337,7 +331,7 @@ static enum csv_err read_all(struct csv_call *c, const char *only, bool with_vms
 		add_volumes(&r);
 	list_running(&r);
 	for (size_t i = 0; with_vms && i < json_array_size(inv->volumes); i++)
-		list_defined(&r, csv_vm_text(json_array_get(inv->volumes, i), "dir"));
+		list_defined(&r, csv_json_text(json_array_get(inv->volumes, i), "dir"));
 	inv->vms = sorted_by_name(inv->vms);
 	json_decref(r.nodes);
 	json_decref(r.mounts);

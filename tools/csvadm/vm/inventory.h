@@ -27,7 +27,5 @@ void csv_inventory_free(struct csv_inventory *inv);
 json_t *csv_vm_row(const char *name, const char *state, const char *node, const char *manager, const char *definition);
 /* Whether a row says that the VM runs, on whichever node. */
 bool csv_vm_is_active(const json_t *row);
-/* A string member of an object; "" if it is missing or null. */
-const char *csv_vm_text(const json_t *object, const char *key);
 
 #endif

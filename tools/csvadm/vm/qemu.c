@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "lib/text/json.h"
 #include "lib/vm/vmfile.h"
 
 struct csv_qmp *csv_vm_monitor(const char *run_dir, const char *vm, char status[CSV_VM_STATUS_SIZE])
@@ -10,7 +11,6 @@ struct csv_qmp *csv_vm_monitor(const char *run_dir, const char *vm, char status[
 	char path[CSV_VM_PATH_MAX];
 	struct csv_qmp *monitor;
 	json_t *answer = NULL;
-	const char *text;
 
 	*status = 0;
 	if (!csv_vm_path(run_dir, vm, CSV_VM_MONITOR, path) || csv_qmp_open(path, CSV_VM_MONITOR_MS, &monitor, NULL))
@@ -19,8 +19,7 @@ struct csv_qmp *csv_vm_monitor(const char *run_dir, const char *vm, char status[
 		csv_qmp_close(monitor);
 		return NULL;
 	}
-	text = json_string_value(json_object_get(answer, "status"));
-	snprintf(status, CSV_VM_STATUS_SIZE, "%s", text ? text : "");
+	snprintf(status, CSV_VM_STATUS_SIZE, "%s", csv_json_text(answer, "status"));
 	json_decref(answer);
 	return monitor;
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/text/json.h"
 #include "vm/running.h"
 #include "lib/vm/vmfile.h"
 #include "tools/csvadm/vm/definition.h"
@@ -24,7 +25,7 @@ static void warn_of_gaps(struct csv_call *c, const struct csv_inventory *inv)
 	json_array_foreach(inv->offline, i, item)
 	{
 		csv_warning(c, "the VMs on volume %s may be missing, because its state is \"%s\"",
-			    csv_vm_text(item, "name"), csv_vm_text(item, "state"));
+			    csv_json_text(item, "name"), csv_json_text(item, "state"));
 	}
 }
 

@@ -12,6 +12,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/text/json.h"
 #include "tools/csvadm/node/child.h"
 
 #define BACKING_MAX 64u
@@ -59,11 +60,6 @@ static enum csv_err check_name(const char *image, const char *name, struct csv_w
 	return CSV_OK;
 }
 
-static const char *text_of(const json_t *object, const char *key)
-{
-	return json_string_value(json_object_get(object, key));
-}
-
 static enum csv_err check_layer(const char *image, const char *path, const char *format, unsigned depth,
 				struct csv_why *why)
 {
@@ -71,19 +67,20 @@ static enum csv_err check_layer(const char *image, const char *path, const char 
 	enum csv_err err = ask_qemu_img(path, format, &info, why);
 	const json_t *details = json_object_get(json_object_get(info, "format-specific"), "data");
 	const json_t *extents = json_object_get(details, "extents");
-	const char *backing = text_of(info, "full-backing-filename");
+	const char *backing = csv_json_string(info, "full-backing-filename");
 
 	if (!err && json_object_get(details, "data-file"))
 		err = csv_fail(why, CSV_INVAL, HINT, "it has an external data file");
 	for (size_t i = 0; !err && i < json_array_size(extents); i++)
-		err = check_name(image, text_of(json_array_get(extents, i), "filename"), why);
+		err = check_name(image, csv_json_string(json_array_get(extents, i), "filename"), why);
 	if (!err && json_object_get(info, "backing-filename")) {
 		err = check_name(image, backing, why);
 		if (!err && depth == BACKING_MAX)
 			err = csv_fail(why, CSV_INVAL, "", "its backing files form a loop, or are more than %u",
 				       BACKING_MAX);
 		if (!err)
-			err = check_layer(image, backing, text_of(info, "backing-filename-format"), depth + 1, why);
+			err = check_layer(image, backing, csv_json_string(info, "backing-filename-format"), depth + 1,
+					  why);
 	}
 	json_decref(info);
 	return err;

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/text/json.h"
 #include "vm/running.h"
 #include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/vm/definition.h"
@@ -45,7 +46,7 @@ static void suggest_name(struct csv_call *c, const char *typed)
 	csv_inventory_read(&quiet, NULL, &all);
 	json_array_foreach(all.vms, i, row)
 	{
-		json_object_set_new(names, csv_vm_text(row, "name"), json_true());
+		json_object_set_new(names, csv_json_text(row, "name"), json_true());
 	}
 	csv_suggest_among(c, names, typed);
 	json_decref(names);
@@ -55,12 +56,12 @@ static void suggest_name(struct csv_call *c, const char *typed)
 static enum csv_err fail_not_found(struct csv_call *c, const struct csv_inventory *inv, const char *name)
 {
 	const json_t *offline = json_array_get(inv->offline, 0);
-	const char *state = csv_vm_text(offline, "state");
+	const char *state = csv_json_text(offline, "state");
 
 	if (offline)
 		return csv_fail(&c->why, strcmp(state, "no quorum") != 0 ? CSV_UNREACH : CSV_NOQUORUM,
 				"see csvadm status", "cannot look for %s, because the state of volume %s is \"%s\"",
-				name, csv_vm_text(offline, "name"), state);
+				name, csv_json_text(offline, "name"), state);
 	if (inv->alone && !json_array_size(inv->volumes))
 		return csv_fail(&c->why, CSV_NOCLUSTER, "start csvlockd and mount the volume",
 				"cannot look for %s, because csvlockd does not run on this node", name);
@@ -77,8 +78,7 @@ static const json_t *best_row(const struct csv_inventory *inv)
 
 	json_array_foreach(inv->vms, i, row)
 	{
-		if (!best || !strcmp(csv_vm_text(row, "node"), inv->self) ||
-		    (csv_vm_is_active(row) && !csv_vm_is_active(best)))
+		if (!best || csv_json_is(row, "node", inv->self) || (csv_vm_is_active(row) && !csv_vm_is_active(best)))
 			best = row;
 	}
 	return best;
@@ -106,11 +106,11 @@ static enum csv_err choose(struct csv_call *c, const struct csv_inventory *inv, 
 		return fail_not_found(c, inv, vm->name);
 	if (!csv_vm_is_active(row) && json_array_size(inv->vms) > 1)
 		return csv_fail(&c->why, CSV_INVAL, "give the path of the one that you mean",
-				"both %s and %s define this VM", csv_vm_text(row, "definition"),
-				csv_vm_text(json_array_get(inv->vms, 1), "definition"));
-	set_state(vm, csv_vm_text(row, "state"), csv_vm_text(row, "node"), csv_vm_text(row, "manager"));
+				"both %s and %s define this VM", csv_json_text(row, "definition"),
+				csv_json_text(json_array_get(inv->vms, 1), "definition"));
+	set_state(vm, csv_json_text(row, "state"), csv_json_text(row, "node"), csv_json_text(row, "manager"));
 	if (!vm->by_path)
-		snprintf(vm->definition, sizeof(vm->definition), "%s", csv_vm_text(row, "definition"));
+		snprintf(vm->definition, sizeof(vm->definition), "%s", csv_json_text(row, "definition"));
 	return CSV_OK;
 }
 

@@ -13,6 +13,7 @@
 
 #include "fs/disk/super.h"
 #include "lib/base/env.h"
+#include "lib/text/json.h"
 #include "tools/csvadm/node/preflight.h"
 #include "tools/csvadm/volume/image.h"
 
@@ -65,13 +66,6 @@ enum csv_err csv_claim_find(const char *dir, const char *name, struct csv_claim_
 	return csv_fail(why, CSV_NOENT, "see csvadm disk list", "no disk with this name is registered");
 }
 
-static const char *str(const json_t *o, const char *key)
-{
-	const char *s = json_string_value(json_object_get(o, key));
-
-	return s ? s : "";
-}
-
 json_t *csv_claims_luns(const json_t *handles, const json_t *volumes)
 {
 	json_t *luns = json_array(), *seen = json_object(); /* a claim may be open more than once */
@@ -83,8 +77,9 @@ json_t *csv_claims_luns(const json_t *handles, const json_t *volumes)
 		char path[1024], id[CSV_LUN_ID_SIZE];
 		ssize_t n;
 
-		snprintf(path, sizeof(path), "%s/%s", str(csv_named(volumes, str(h, "volume")), "mount"),
-			 str(h, "path"));
+		snprintf(path, sizeof(path), "%s/%s",
+			 csv_json_text(csv_json_find(volumes, "name", csv_json_text(h, "volume")), "mount"),
+			 csv_json_text(h, "path"));
 		n = lgetxattr(path, CSV_XATTR_LUN, id, sizeof(id) - 1);
 		if (n > 0 && !json_object_get(seen, path))
 			json_array_append_new(luns, json_stringn(id, (size_t)n));

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "lib/base/log.h"
+#include "lib/text/json.h"
 #include "tools/csvadm/output/text.h"
 #include "tools/csvadm/watch/report.h"
 
@@ -64,13 +65,6 @@ __attribute__((format(printf, 2, 3))) static void put_line(struct screen *s, con
 	free(raw);
 }
 
-static const char *string_of(const json_t *o, const char *key)
-{
-	const char *text = json_string_value(json_object_get(o, key));
-
-	return text ? text : "";
-}
-
 /* ---- rows ---- */
 
 static void format_cell(char *cell, size_t size, const struct column *column, const json_t *value)
@@ -113,7 +107,7 @@ static void put_row(struct screen *s, const char *indent, const char *name, cons
 
 static const char *volume_name(const json_t *volume)
 {
-	return *string_of(volume, "name") ? string_of(volume, "name") : string_of(volume, "mount");
+	return *csv_json_text(volume, "name") ? csv_json_text(volume, "name") : csv_json_text(volume, "mount");
 }
 
 static void put_disks(struct screen *s, const json_t *disks, const char *vm, const char *heading)
@@ -123,16 +117,17 @@ static void put_disks(struct screen *s, const json_t *disks, const char *vm, con
 	for (size_t i = 0; i < json_array_size(disks); i++) {
 		const json_t *disk = json_array_get(disks, i);
 
-		if (strcmp(string_of(disk, "vm"), vm) != 0)
+		if (!csv_json_is(disk, "vm", vm))
 			continue;
 		if (heading)
 			put_line(s, "%s", heading);
 		heading = NULL;
-		if (*string_of(disk, "path"))
-			snprintf(name, sizeof(name), "%s:%s", string_of(disk, "volume"), string_of(disk, "path"));
+		if (*csv_json_text(disk, "path"))
+			snprintf(name, sizeof(name), "%s:%s", csv_json_text(disk, "volume"),
+				 csv_json_text(disk, "path"));
 		else
-			snprintf(name, sizeof(name), "%s:(inode %lld)", string_of(disk, "volume"),
-				 json_integer_value(json_object_get(disk, "inode")));
+			snprintf(name, sizeof(name), "%s:(inode %lld)", csv_json_text(disk, "volume"),
+				 csv_json_int(disk, "inode"));
 		put_row(s, "  ", name, disk);
 	}
 }
@@ -148,8 +143,8 @@ static void put_vms(struct screen *s, const json_t *vms, const json_t *disks)
 	for (size_t i = 0; i < json_array_size(vms); i++) {
 		const json_t *vm = json_array_get(vms, i);
 
-		put_row(s, "", string_of(vm, "name"), vm);
-		put_disks(s, disks, string_of(vm, "name"), NULL);
+		put_row(s, "", csv_json_text(vm, "name"), vm);
+		put_disks(s, disks, csv_json_text(vm, "name"), NULL);
 	}
 	put_disks(s, disks, "", "(other programs)");
 }
@@ -158,11 +153,11 @@ static void put_vms(struct screen *s, const json_t *vms, const json_t *disks)
 
 static void put_volume_notes(struct screen *s, const json_t *volume)
 {
-	const char *name = volume_name(volume), *state = string_of(volume, "state");
-	json_int_t errors = json_integer_value(json_object_get(volume, "errors"));
+	const char *name = volume_name(volume), *state = csv_json_text(volume, "state");
+	json_int_t errors = csv_json_int(volume, "errors");
 
 	if (strcmp(state, "online") != 0)
-		put_line(s, "Volume %s: %s (%s)", name, state, string_of(volume, "reason"));
+		put_line(s, "Volume %s: %s (%s)", name, state, csv_json_text(volume, "reason"));
 	else if (!json_is_true(json_object_get(volume, "detailed")))
 		put_line(s, "Volume %s: its csvfs reports no statistics. After an upgrade, mount it again.", name);
 	if (errors)
@@ -172,9 +167,9 @@ static void put_volume_notes(struct screen *s, const json_t *volume)
 static void put_heading(struct screen *s, const json_t *report)
 {
 	const json_t *volumes = json_object_get(report, "volumes");
-	const char *node = string_of(report, "node");
+	const char *node = csv_json_text(report, "node");
 
-	put_line(s, "%s%s%s, last %.1f s", node, *node ? ", " : "", string_of(report, "time"),
+	put_line(s, "%s%s%s, last %.1f s", node, *node ? ", " : "", csv_json_text(report, "time"),
 		 json_number_value(json_object_get(report, "interval_ms")) / 1000);
 	if (!json_is_true(json_object_get(report, "lockd_up")))
 		put_line(s, "csvlockd does not answer.");
