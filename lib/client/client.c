@@ -158,6 +158,23 @@ enum csv_err csv_client_open(const char *run_dir, const struct csv_msg_hello *he
 	return CSV_OK;
 }
 
+enum csv_err csv_client_admin(const char *run_dir, int timeout_ms, struct csv_client **out,
+			      struct csv_msg_welcome *welcome, struct csv_why *why)
+{
+	return csv_client_open(run_dir, &(struct csv_msg_hello){ .role = CSV_ROLE_ADMIN }, timeout_ms, out, welcome,
+			       why);
+}
+
+enum csv_err csv_client_welcome(const char *run_dir, int timeout_ms, struct csv_msg_welcome *welcome,
+				struct csv_why *why)
+{
+	struct csv_client *c = NULL;
+	enum csv_err err = csv_client_admin(run_dir, timeout_ms, &c, welcome, why);
+
+	csv_client_close(c);
+	return err;
+}
+
 enum csv_err csv_client_adopt(int fd, struct csv_client **out)
 {
 	*out = malloc(sizeof(**out));

@@ -25,6 +25,12 @@ struct csv_client_events {
  */
 enum csv_err csv_client_open(const char *run_dir, const struct csv_msg_hello *hello, int timeout_ms,
 			     struct csv_client **c, struct csv_msg_welcome *welcome, struct csv_why *why);
+/* The same as an administrator. */
+enum csv_err csv_client_admin(const char *run_dir, int timeout_ms, struct csv_client **out,
+			      struct csv_msg_welcome *welcome, struct csv_why *why);
+/* Only fetches an administrator's welcome, and closes the connection again. */
+enum csv_err csv_client_welcome(const char *run_dir, int timeout_ms, struct csv_msg_welcome *welcome,
+				struct csv_why *why);
 /* For a reload: takes over a connection that another program has opened, and gives this one's descriptor. */
 enum csv_err csv_client_adopt(int fd, struct csv_client **c);
 int csv_client_fd(const struct csv_client *c);

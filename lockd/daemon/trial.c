@@ -62,14 +62,9 @@ static enum csv_err try_corosync(struct csv_daemon *d, struct csv_why *why)
 /* Such a csvlockd serves no mount, as on a node where corosync is not set up yet. */
 static bool runs_without_quorum(const char *run_dir)
 {
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
 	struct csv_msg_welcome welcome;
-	struct csv_client *client;
 
-	if (csv_client_open(run_dir, &hello, CSV_FS_HELLO_MS, &client, &welcome, NULL) != CSV_OK)
-		return false;
-	csv_client_close(client);
-	return !welcome.quorate;
+	return !csv_client_welcome(run_dir, CSV_FS_HELLO_MS, &welcome, NULL) && !welcome.quorate;
 }
 
 static enum csv_err try_start(struct csv_daemon *d, struct csv_why *why)

@@ -5,20 +5,13 @@
 
 #include "lib/client/client.h"
 
-static enum csv_err connect_lockd(int open_ms, struct csv_client **cl, struct csv_why *why)
-{
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
-
-	return csv_client_open(NULL, &hello, open_ms, cl, NULL, why);
-}
-
 enum csv_err csv_fence_ask(uint32_t nodeid, int open_ms, int fence_ms, struct csv_why *why)
 {
 	struct csv_msg msg = { .type = CSV_MSG_NODE_FENCE };
 	struct csv_client *cl;
 	enum csv_err err;
 
-	err = connect_lockd(open_ms, &cl, why);
+	err = csv_client_admin(NULL, open_ms, &cl, NULL, why);
 	if (err)
 		return err;
 	msg.node.nodeid = nodeid;
@@ -32,10 +25,5 @@ enum csv_err csv_fence_ask(uint32_t nodeid, int open_ms, int fence_ms, struct cs
 
 enum csv_err csv_fence_reachable(int open_ms, struct csv_why *why)
 {
-	struct csv_client *cl;
-	enum csv_err err = connect_lockd(open_ms, &cl, why);
-
-	if (!err)
-		csv_client_close(cl);
-	return err;
+	return csv_client_welcome(NULL, open_ms, NULL, why);
 }

@@ -363,7 +363,6 @@ static int bad_usage(void)
 
 int main(int argc, char **argv)
 {
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
 	struct csv_request_answer answer = { 0 };
 	struct csv_msg_welcome welcome;
 	struct csv_client *cl;
@@ -384,7 +383,7 @@ int main(int argc, char **argv)
 		     : !(a.records || find_verb(a.verb, &req)) || (req == CSV_HO_REQ_PREPARE && !a.fetches && !a.to))
 		return bad_usage();
 	csv_why_init(&why);
-	err = csv_client_open(NULL, &hello, OPEN_MS, &cl, &welcome, &why);
+	err = csv_client_admin(NULL, OPEN_MS, &cl, &welcome, &why);
 	if (!err) {
 		err = attaches ? attach(cl, &a, &answer.json, &why) : run(cl, welcome.node, &a, req, &answer, &why);
 		remember(cl, welcome.node, &answer);

@@ -21,14 +21,13 @@
 
 static enum csv_err tell(const char *name, struct csv_why *why)
 {
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
 	struct csv_msg msg = { .type = CSV_MSG_VM_SET };
 	struct csv_client *cl;
 	enum csv_err err;
 
 	msg.vm.pid = (uint32_t)getpid();
 	strcpy(msg.vm.name, name);
-	err = csv_client_open(NULL, &hello, TELL_MS, &cl, NULL, why);
+	err = csv_client_admin(NULL, TELL_MS, &cl, NULL, why);
 	if (err)
 		return err == CSV_NOCLUSTER ? CSV_OK : err;
 	err = csv_client_call(cl, &msg, TELL_MS, NULL, NULL, why);

@@ -54,14 +54,13 @@ static void count(void *arg, const struct csv_mountfile *f)
  */
 static enum csv_err dial(const struct csv_domain *dom, struct link *l, struct csv_why *why)
 {
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
 	struct csv_msg_welcome welcome;
 	struct csv_why said;
 	unsigned mounts = 0;
 	enum csv_err err;
 
 	csv_why_init(&said);
-	err = csv_client_open(run_dir(dom), &hello, ASK_MS, &l->cl, &welcome, &said);
+	err = csv_client_admin(run_dir(dom), ASK_MS, &l->cl, &welcome, &said);
 	if (!err) {
 		snprintf(l->self, sizeof(l->self), "%s", welcome.node);
 		return CSV_OK;

@@ -286,10 +286,9 @@ static enum csv_err ask_once(struct drive *d, unsigned req, struct csv_request_a
 
 static void reconnect(struct drive *d)
 {
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
 	struct csv_client *cl;
 
-	if (csv_client_open(d->o->run_dir, &hello, QMP_MS, &cl, NULL, NULL))
+	if (csv_client_admin(d->o->run_dir, QMP_MS, &cl, NULL, NULL))
 		return;
 	if (d->reconnected)
 		csv_client_close(d->cl);

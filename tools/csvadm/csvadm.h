@@ -130,5 +130,8 @@ bool csv_parse_size(const char *text, uint64_t *bytes);
 bool csv_name_ok(const char *name, size_t max);
 /* Connects to csvlockd as an administrator. */
 enum csv_err csv_lockd(struct csv_call *c, struct csv_client **cl, struct csv_msg_welcome *w);
+/* Sends one request on a connection of its own, as csv_client_call() does. */
+enum csv_err csv_lockd_ask(struct csv_call *c, struct csv_msg *req, void (*fn)(void *arg, const struct csv_msg *msg),
+			   void *arg);
 
 #endif

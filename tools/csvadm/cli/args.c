@@ -98,7 +98,18 @@ bool csv_name_ok(const char *name, size_t max)
 
 enum csv_err csv_lockd(struct csv_call *c, struct csv_client **cl, struct csv_msg_welcome *w)
 {
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
+	return csv_client_admin(c->run_dir, c->timeout_ms, cl, w, &c->why);
+}
 
-	return csv_client_open(c->run_dir, &hello, c->timeout_ms, cl, w, &c->why);
+enum csv_err csv_lockd_ask(struct csv_call *c, struct csv_msg *req, void (*fn)(void *arg, const struct csv_msg *msg),
+			   void *arg)
+{
+	struct csv_client *cl;
+	enum csv_err err = csv_lockd(c, &cl, NULL);
+
+	if (err)
+		return err;
+	err = csv_client_call(cl, req, c->timeout_ms, fn, arg, &c->why);
+	csv_client_close(cl);
+	return err;
 }

@@ -41,12 +41,8 @@ json_t *csv_known_names(const struct csv_call *c, enum csv_name_kind kind)
 	struct csv_call quiet = { .run_dir = c->run_dir, .timeout_ms = ANSWER_MS };
 	struct names n = { .kind = kind, .set = json_object() };
 	struct csv_msg req = { .type = requests[kind] };
-	struct csv_client *cl;
 
-	if (!csv_lockd(&quiet, &cl, NULL)) {
-		csv_client_call(cl, &req, ANSWER_MS, on_answer, &n, NULL);
-		csv_client_close(cl);
-	}
+	csv_lockd_ask(&quiet, &req, on_answer, &n);
 	return n.set;
 }
 

@@ -104,14 +104,8 @@ static void on_volume(void *arg, const struct csv_msg *msg)
 static enum csv_err list_all(struct csv_call *c, json_t *disks)
 {
 	struct places p = { .c = c, .disks = disks };
-	struct csv_msg req = { .type = CSV_MSG_STATUS };
-	struct csv_client *cl;
-	enum csv_err err = csv_lockd(c, &cl, NULL);
+	enum csv_err err = csv_lockd_ask(c, &(struct csv_msg){ .type = CSV_MSG_STATUS }, on_volume, &p);
 
-	if (err)
-		return err;
-	err = csv_client_call(cl, &req, c->timeout_ms, on_volume, &p, &c->why);
-	csv_client_close(cl);
 	return err ? err : p.err;
 }
 

@@ -305,8 +305,7 @@ enum csv_err csv_cmd_node_drain(struct csv_call *c)
 		csv_ha_publish(c);
 		err = drain(&d);
 	}
-	if (d.cl)
-		csv_client_close(d.cl);
+	csv_client_close(d.cl);
 	return err;
 }
 
@@ -317,8 +316,7 @@ enum csv_err csv_cmd_node_undrain(struct csv_call *c)
 
 	if (!err)
 		err = mark(false, &c->why);
-	if (d.cl)
-		csv_client_close(d.cl);
+	csv_client_close(d.cl);
 	if (err)
 		return err;
 	csv_ha_publish(c);

@@ -85,29 +85,10 @@ static enum csv_err on_id(struct csv_call *c, enum csv_ho_request req)
 	struct csv_request_answer a = { 0 };
 	uint8_t id[CSV_HO_ID];
 	struct csv_client *cl;
-	enum csv_err err;
-
-	if (parse_id(c, c->argv[1], id))
-		return CSV_USAGE;
-	c->what = c->argv[1];
-	err = csv_lockd(c, &cl, NULL);
-	if (err)
-		return err;
-	err = csv_request(cl, req, id, patience(c), &a, &c->why);
-	csv_client_close(cl);
-	c->result = a.json;
-	return err;
-}
-
-enum csv_err csv_cmd_handoff_commit(struct csv_call *c)
-{
-	struct csv_request_answer a = { 0 };
-	uint8_t id[CSV_HO_ID];
-	struct csv_client *cl;
 	uint64_t within = 0;
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0)
+	while (csv_next_option(c) >= 0) /* only commit has one */
 		if (csv_number_option(c, "--within", 1, CSV_HANDOFF_MS, &within))
 			return CSV_USAGE;
 	if (parse_id(c, c->argv[optind], id))
@@ -116,10 +97,16 @@ enum csv_err csv_cmd_handoff_commit(struct csv_call *c)
 	err = csv_lockd(c, &cl, NULL);
 	if (err)
 		return err;
-	err = csv_request_commit(cl, id, (uint32_t)within, patience(c), &a, &c->why);
+	err = req == CSV_HO_REQ_COMMIT ? csv_request_commit(cl, id, (uint32_t)within, patience(c), &a, &c->why)
+				       : csv_request(cl, req, id, patience(c), &a, &c->why);
 	csv_client_close(cl);
 	c->result = a.json;
 	return err;
+}
+
+enum csv_err csv_cmd_handoff_commit(struct csv_call *c)
+{
+	return on_id(c, CSV_HO_REQ_COMMIT);
 }
 
 enum csv_err csv_cmd_handoff_abort(struct csv_call *c)

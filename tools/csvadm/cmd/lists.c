@@ -62,7 +62,6 @@ enum csv_err csv_cmd_lock_list(struct csv_call *c)
 {
 	struct csv_msg req = { .type = CSV_MSG_LOCK_LIST };
 	struct locks to = { .inode = 0 };
-	struct csv_client *cl;
 	enum csv_err err;
 
 	while (csv_next_option(c) >= 0)
@@ -70,13 +69,10 @@ enum csv_err csv_cmd_lock_list(struct csv_call *c)
 			return CSV_USAGE;
 	c->what = c->argv[optind];
 	err = csv_volume_name(c, c->what, req.volume.name);
-	if (!err)
-		err = csv_lockd(c, &cl, NULL);
 	if (err)
 		return err;
 	to.list = json_array();
-	err = csv_client_call(cl, &req, c->timeout_ms, on_lock, &to, &c->why);
-	csv_client_close(cl);
+	err = csv_lockd_ask(c, &req, on_lock, &to);
 	if (err == CSV_NOENT)
 		csv_suggest(c, CSV_NAMES_VOLUME, c->what);
 	if (err) {

@@ -48,14 +48,11 @@ static void become_csvfs(const char *lun, const char *dir, const char *opts, int
 static void explain_delay(const struct csv_call *c, int fd)
 {
 	struct pollfd p = { .fd = fd, .events = POLLIN };
-	struct csv_call ask = { .run_dir = c->run_dir, .timeout_ms = NOTICE_MS };
 	struct csv_msg_welcome welcome = { .quorate = true };
-	struct csv_client *cl;
 
 	if (!isatty(STDERR_FILENO) || poll(&p, 1, NOTICE_MS) != 0)
 		return;
-	if (!csv_lockd(&ask, &cl, &welcome))
-		csv_client_close(cl);
+	csv_client_welcome(c->run_dir, NOTICE_MS, &welcome, NULL);
 	fputs(welcome.quorate ? "Waiting for the LUN, or for the recovery of a node...\n" : "Waiting for quorum...\n",
 	      stderr);
 }

@@ -78,7 +78,6 @@ static enum csv_err unmount(struct csv_call *c, const struct place *p)
 static enum csv_err locate(struct csv_call *c, struct place *p)
 {
 	struct csv_msg req = { .type = CSV_MSG_STATUS };
-	struct csv_client *cl;
 	char *real = realpath(p->asked, NULL), lun[PATH_MAX];
 
 	p->found = csv_mount_at(real ? real : p->asked, lun, sizeof(lun));
@@ -87,10 +86,7 @@ static enum csv_err locate(struct csv_call *c, struct place *p)
 	free(real);
 	if (p->found || strchr(p->asked, '/'))
 		goto out;
-	if (!csv_lockd(c, &cl, NULL)) {
-		csv_client_call(cl, &req, c->timeout_ms, on_volume, p, NULL);
-		csv_client_close(cl);
-	}
+	csv_lockd_ask(c, &req, on_volume, p);
 	csv_why_init(&c->why);
 	see_whether_dead(c, p);
 out:

@@ -153,14 +153,11 @@ enum csv_err csv_service_stop(struct csv_call *c, enum csv_service service)
 enum csv_err csv_services_wait(struct csv_call *c, const char *cluster, bool quorum)
 {
 	struct csv_msg_welcome w;
-	struct csv_client *cl;
 
 	for (int waited_ms = 0;; waited_ms += POLL_MS) {
-		bool connected = !csv_lockd(c, &cl, &w);
+		bool connected = !csv_client_welcome(c->run_dir, c->timeout_ms, &w, NULL);
 
 		csv_why_init(&c->why);
-		if (connected)
-			csv_client_close(cl);
 		connected = connected && w.nodeid && !strcmp(w.cluster, cluster);
 		if (connected && (w.quorate || !quorum))
 			return CSV_OK;

@@ -64,12 +64,9 @@ struct addition {
 static enum csv_err check_cluster(struct csv_call *c, const struct addition *a)
 {
 	struct csv_msg_welcome w;
-	struct csv_client *cl;
-	bool connected = !csv_lockd(c, &cl, &w);
+	bool connected = !csv_client_welcome(c->run_dir, c->timeout_ms, &w, NULL);
 
 	csv_why_init(&c->why);
-	if (connected)
-		csv_client_close(cl);
 	if (!*a->sb.cluster && connected && w.nodeid)
 		csv_warning(c, "volume %s was formatted without --cluster, so only one node can mount it", a->sb.name);
 	if (!*a->sb.cluster || csv_fstab_has_option(a->entry.options, "lock=local"))

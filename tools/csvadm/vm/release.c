@@ -16,15 +16,6 @@
 #define ARRIVAL_MS 1000 /* for a guest that QEMU has sent to arrive */
 #define POLL_MS 20
 
-/* NULL: csvlockd does not answer. */
-static struct csv_client *connect_lockd(const char *run_dir, struct csv_msg_welcome *welcome)
-{
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
-	struct csv_client *cl;
-
-	return csv_client_open(run_dir, &hello, ANSWER_MS, &cl, welcome, NULL) ? NULL : cl;
-}
-
 /* from NULL: from any node. */
 static bool find_handoff(struct csv_client *cl, const char *vm, const char *from, struct csv_msg_ho *handoff)
 {
@@ -41,13 +32,9 @@ static bool find_handoff(struct csv_client *cl, const char *vm, const char *from
 
 bool csv_vm_find_handoff(const char *run_dir, const char *vm, struct csv_msg_ho *handoff)
 {
-	struct csv_msg_welcome welcome;
-	struct csv_client *cl = connect_lockd(run_dir, &welcome);
-	bool found;
+	struct csv_client *cl = NULL;
+	bool found = !csv_client_admin(run_dir, ANSWER_MS, &cl, NULL, NULL) && find_handoff(cl, vm, NULL, handoff);
 
-	if (!cl)
-		return false;
-	found = find_handoff(cl, vm, NULL, handoff);
 	csv_client_close(cl);
 	return found;
 }
@@ -94,11 +81,11 @@ static enum csv_err cancel(struct csv_client *cl, const struct csv_msg_ho *hando
 enum csv_err csv_vm_release(const char *run_dir, const char *vm, bool force, bool *cancelled, struct csv_why *why)
 {
 	struct csv_msg_welcome welcome;
-	struct csv_client *cl = connect_lockd(run_dir, &welcome);
+	struct csv_client *cl;
 	struct csv_msg_ho handoff;
 	enum csv_err err = CSV_OK;
 
-	if (!cl)
+	if (csv_client_admin(run_dir, ANSWER_MS, &cl, &welcome, NULL))
 		return CSV_OK;
 	if (closes_its_files(cl, vm) && leaves_handoff(cl, vm, welcome.node, &handoff)) {
 		err = force ? cancel(cl, &handoff, why)

@@ -127,15 +127,7 @@ static void on_volume(void *arg, const struct csv_msg *msg)
 
 static enum csv_err ask_lockd(struct csv_call *c, struct search *s)
 {
-	struct csv_msg req = { .type = CSV_MSG_STATUS };
-	struct csv_client *cl;
-	enum csv_err err = csv_lockd(c, &cl, NULL);
-
-	if (err)
-		return err;
-	err = csv_client_call(cl, &req, c->timeout_ms, on_volume, s, &c->why);
-	csv_client_close(cl);
-	return err;
+	return csv_lockd_ask(c, &(struct csv_msg){ .type = CSV_MSG_STATUS }, on_volume, s);
 }
 
 /* csvlockd does not know the volumes that are mounted with lock=local. Returns how many have the name. */

@@ -85,14 +85,13 @@ static bool ask(struct asking *a, enum csv_msg_type type, void (*fn)(void *arg, 
 
 enum csv_err csv_sample_ask_lockd(struct csv_sample *s, const char *run_dir, int timeout_ms)
 {
-	const struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
 	struct asking a = { .until_ns = csv_mono_ns() + (uint64_t)timeout_ms * 1000000 };
 	struct csv_msg_welcome welcome;
 	struct csv_why why;
 	enum csv_err err;
 
 	csv_why_init(&why);
-	err = csv_client_open(run_dir, &hello, timeout_ms, &a.client, &welcome, &why);
+	err = csv_client_admin(run_dir, timeout_ms, &a.client, &welcome, &why);
 	if (err)
 		return err == CSV_ACCESS || err == CSV_PERM ? err : CSV_OK;
 	s->lockd_up = true;
