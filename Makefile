@@ -166,7 +166,7 @@ $(BUILD)/bin/csv-vm-parse: $(call obj,vm/csv-vm-parse.c) $(VM_A) $(LIB_A)
 
 $(call made_of,$(PLUGIN),$(patsubst %.c,$(BUILD)/obj/pic/%.o,$(PLUGIN_SRC)))
 $(PLUGIN):
-	$(call link,-shared -Wl$(comma)-z$(comma)defs $(filter %.o,$^) -ljansson -lnettle)
+	$(call link,-shared -Wl$(comma)-z$(comma)defs $(filter %.o,$^) -ljansson -lnettle -luuid)
 
 # Beside csvlockd, which has not these libraries: a host without a DLM needs none of them.
 $(BUILD)/bin/csv-dlm-space: $(call obj,lockd/dlm/csv-dlm-space.c) $(DLM_A) $(LIB_A)

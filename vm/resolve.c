@@ -8,6 +8,7 @@
 #include <strings.h>
 #include <sys/mman.h>
 
+#include "lib/base/hex.h"
 #include "lib/base/log.h"
 #include "lib/base/sha256.h"
 
@@ -108,8 +109,7 @@ static void check_hash(struct csv_vm *vm, int fd, const char *expected)
 	uint64_t size;
 
 	if (!csv_sha256_file(csv_arena_printf(&vm->r.arena, "/proc/self/fd/%d", fd), DEFINITION_MAX, &size, sum))
-		for (size_t i = 0; i < sizeof(sum); i++)
-			snprintf(text + 2 * i, 3, "%02x", sum[i]);
+		csv_hex(text, sum, sizeof(sum));
 	if (strcasecmp(text, expected) != 0)
 		csv_vm_problem(&vm->r, CSV_INVAL, "%s: differs from the definition the source announced; migrate again",
 			       vm->definition->path);

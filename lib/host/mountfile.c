@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "lib/base/files.h"
+#include "lib/base/hex.h"
 #include "lib/base/sha256.h"
 #include "lib/host/replace.h"
 #include "lib/host/rundir.h"
@@ -39,8 +40,7 @@ static bool path_of(const char *run_dir, const char *dir, char *path, size_t siz
 	if (len + 2 + 2 * NAME_BYTES > size)
 		return false;
 	path[len++] = '/';
-	for (unsigned i = 0; i < NAME_BYTES; i++)
-		snprintf(path + len + 2 * (size_t)i, 3, "%02x", sum[i]);
+	csv_hex(path + len, sum, NAME_BYTES);
 	return true;
 }
 
@@ -99,18 +99,6 @@ static bool take_text(char *to, size_t size, const char *value)
 	return snprintf(to, size, "%s", value) < (int)size;
 }
 
-static bool take_uuid(uint8_t uuid[16], const char *value)
-{
-	for (unsigned i = 0; i < 16; i++) {
-		unsigned byte;
-
-		if (sscanf(value + 2 * (size_t)i, "%2x", &byte) != 1)
-			return false;
-		uuid[i] = (uint8_t)byte;
-	}
-	return true;
-}
-
 /* Names that are not known are a later version's. */
 static bool take_line(struct csv_mountfile *f, char *line)
 {
@@ -129,7 +117,7 @@ static bool take_line(struct csv_mountfile *f, char *line)
 	if (!strcmp(line, "volume"))
 		return take_text(f->volume, sizeof(f->volume), value);
 	if (!strcmp(line, "uuid"))
-		return strlen(value) == 32 && take_uuid(f->uuid, value);
+		return csv_unhex(f->uuid, value, sizeof(f->uuid));
 	if (!strcmp(line, "slot"))
 		return sscanf(value, "%u", &f->slot) == 1;
 	if (!strcmp(line, "incarnation"))

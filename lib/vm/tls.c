@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/hex.h"
 #include "lib/base/sha256.h"
 #include "lib/host/config.h"
 #include "lib/host/replace.h"
@@ -29,19 +30,9 @@ static const char dh_parameters[] = "-----BEGIN DH PARAMETERS-----\n"
 static bool parse_key(const char *line, struct csv_tls *tls)
 {
 	char digits[2 * sizeof(tls->key) + 1], extra;
-	size_t length;
 
-	if (sscanf(line, " " CSV_TLS_USER ":%128[0-9a-fA-F] %c", digits, &extra) != 1)
-		return false;
-	length = strlen(digits);
-	if (length % 2 || length / 2 < KEY_MIN_BYTES)
-		return false;
-	for (size_t i = 0; i < length; i += 2) {
-		const char pair[] = { digits[i], digits[i + 1], 0 };
-
-		tls->key[i / 2] = (uint8_t)strtoul(pair, NULL, 16);
-	}
-	return true;
+	return sscanf(line, " " CSV_TLS_USER ":%128[0-9a-fA-F] %c", digits, &extra) == 1 &&
+	       strlen(digits) / 2 >= KEY_MIN_BYTES && csv_unhex(tls->key, digits, strlen(digits) / 2);
 }
 
 static enum csv_err read_key(FILE *file, struct csv_tls *tls, struct csv_why *why)
@@ -83,8 +74,7 @@ static void derive(const struct csv_tls *tls, const char *label, char text[2 * S
 	uint8_t outer[SUM_BYTES];
 
 	csv_sha256_hmac(tls->key, sizeof(tls->key), label, strlen(label), outer);
-	for (size_t i = 0; i < sizeof(outer); i++)
-		snprintf(text + 2 * i, 3, "%02x", outer[i]);
+	csv_hex(text, outer, sizeof(outer));
 }
 
 void csv_tls_fingerprint(const struct csv_tls *tls, char text[CSV_TLS_FINGERPRINT_SIZE])

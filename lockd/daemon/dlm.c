@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "lib/base/files.h"
+#include "lib/base/hex.h"
 #include "lib/host/host.h"
 #include "lib/host/program.h"
 #include "lockd/daemon/dlm.h"
@@ -61,10 +62,7 @@ static bool feeding; /* who runs feeds them to the machine before it returns to 
 
 static void name_of(const struct space *s, char name[NAME_LEN + 1])
 {
-	int at = snprintf(name, NAME_LEN + 1, PREFIX);
-
-	for (unsigned i = 0; i < sizeof(s->uuid); i++)
-		at += snprintf(name + at, 3, "%02x", s->uuid[i]);
+	csv_hex(stpcpy(name, PREFIX), s->uuid, sizeof(s->uuid));
 }
 
 /* ---- to the machine ---- */
@@ -421,15 +419,9 @@ bool csv_dlm_in_use(const struct csv_daemon *d)
 
 static bool parse(const char *name, uint8_t uuid[16])
 {
-	if (strlen(name) != NAME_LEN || strncmp(name, PREFIX, sizeof(PREFIX) - 1) ||
-	    strspn(name + sizeof(PREFIX) - 1, "0123456789abcdef") != 32)
-		return false;
-	for (unsigned i = 0; i < 16; i++) {
-		char two[3] = { name[sizeof(PREFIX) - 1 + 2 * i], name[sizeof(PREFIX) + 2 * i], 0 };
-
-		uuid[i] = (uint8_t)strtoul(two, NULL, 16);
-	}
-	return true;
+	/* A name in upper case is somebody else's lockspace. */
+	return !strncmp(name, PREFIX, strlen(PREFIX)) && !strpbrk(name, "ABCDEF") &&
+	       csv_unhex(uuid, name + strlen(PREFIX), 16);
 }
 
 void csv_dlm_found(struct csv_daemon *d)

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/hex.h"
 #include "lib/host/program.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
@@ -48,7 +49,7 @@ static _Noreturn void record(const struct migration *m)
 {
 	char program[PATH_MAX], id[2 * CSV_HO_ID + 1];
 
-	csv_ho_id_text(m->id, id);
+	csv_hex(id, m->id, CSV_HO_ID);
 	dup2(open("/dev/null", O_WRONLY | O_CLOEXEC), STDOUT_FILENO);
 	dup2(m->helper.fd, STDERR_FILENO);
 	/* Who has started csvlockd is not who has asked for the migration. */

@@ -23,6 +23,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/files.h"
+#include "lib/base/hex.h"
 #include "lib/host/process.h"
 #include "lockd/daemon/daemon.h"
 #include "lib/host/program.h"
@@ -52,8 +53,7 @@ void csv_incoming_path(const struct csv_daemon *d, const uint8_t id[CSV_HO_ID], 
 {
 	char hex[2 * CSV_HO_ID + 1];
 
-	csv_ho_id_text(id, hex);
-	snprintf(path, size, "%s/incoming/%s", d->conf.run_dir, hex);
+	snprintf(path, size, "%s/incoming/%s", d->conf.run_dir, csv_hex(hex, id, CSV_HO_ID));
 }
 
 static bool read_file(const char *path, pid_t *pid, unsigned long long *start)
@@ -303,18 +303,6 @@ void csv_incoming_poll(struct csv_daemon *d)
 
 /* ---- life ---- */
 
-static bool id_of(const char *name, uint8_t id[CSV_HO_ID])
-{
-	if (strlen(name) != 2 * CSV_HO_ID || strspn(name, "0123456789abcdef") != 2 * CSV_HO_ID)
-		return false;
-	for (unsigned i = 0; i < CSV_HO_ID; i++) {
-		const char byte[3] = { name[2 * i], name[2 * i + 1], 0 };
-
-		id[i] = (uint8_t)strtoul(byte, NULL, 16);
-	}
-	return true;
-}
-
 void csv_incoming_open(struct csv_daemon *d)
 {
 	uint8_t id[CSV_HO_ID];
@@ -324,7 +312,7 @@ void csv_incoming_open(struct csv_daemon *d)
 	if (mkdir(path, 0700) && errno != EEXIST)
 		csv_warn("%s: %s", path, strerror(errno));
 	csv_dir_each(e, "%s", path)
-		if (id_of(e.name, id))
+		if (csv_unhex(id, e.name, CSV_HO_ID))
 			load(d, id);
 }
 

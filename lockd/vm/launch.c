@@ -17,6 +17,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/base/hex.h"
 #include "lib/host/program.h"
 #include "lib/host/protect.h"
 #include "lib/base/sha256.h"
@@ -66,12 +67,6 @@ static void answer(struct launch *l, enum csv_err err, const char *why)
 
 /* ---- in the child ---- */
 
-static void hex(const uint8_t *sum, char text[65])
-{
-	for (unsigned i = 0; i < 32; i++)
-		snprintf(text + 2 * i, 3, "%02x", sum[i]);
-}
-
 /* The program that gives the VM its name lies beside csvlockd. */
 static void name_registrar(void)
 {
@@ -113,8 +108,7 @@ static _Noreturn void child(int out, const struct csv_ho_plan *p, const char *mo
 		_exit(0);
 	if (!csv_find_hook("vm-launch", hook))
 		_exit(NO_HOOK);
-	hex(sum, text);
-	setenv("CSV_DEFINITION_SHA256", text, 1);
+	setenv("CSV_DEFINITION_SHA256", csv_hex(text, sum, sizeof(sum)), 1);
 	setenv("CSV_INCOMING_FILE", note, 1);
 	name_registrar();
 	snprintf(definition, sizeof(definition), "%s/%s", mount, p->definition);

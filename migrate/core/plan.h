@@ -70,13 +70,6 @@ struct csv_ho_plan {
 	struct csv_ho_file file[CSV_HO_FILES_MAX];
 };
 
-/* An id as people and programs name it: 32 hexadecimal digits. */
-static inline void csv_ho_id_text(const uint8_t id[CSV_HO_ID], char text[2 * CSV_HO_ID + 1])
-{
-	for (unsigned i = 0; i < CSV_HO_ID; i++)
-		snprintf(text + 2 * i, 3, "%02x", id[i]);
-}
-
 static inline const uint8_t *csv_ho_uuid(const struct csv_ho_plan *p, unsigned vol)
 {
 	return vol ? p->part[vol - 1].uuid : p->uuid;

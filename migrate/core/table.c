@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/base/hex.h"
 #include "lib/base/log.h"
 #include "migrate/core/table.h"
 
@@ -198,7 +199,7 @@ static enum csv_err refuse(struct csv_ho_table *t, struct csv_ho_plan *p, char *
 	}
 	other = in_the_way(t, p);
 	if (other) {
-		csv_ho_id_text(other->plan.id, id);
+		csv_hex(id, other->plan.id, CSV_HO_ID);
 		snprintf(why, size, "handoff %s of %s to %s is %s already", id,
 			 *other->plan.vm ? other->plan.vm : "these files", other->plan.dst.node,
 			 csv_ho_state_name(other->state));

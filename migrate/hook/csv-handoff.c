@@ -28,6 +28,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "lib/base/hex.h"
 #include "lib/base/version.h"
 #include "lib/text/number.h"
 #include "migrate/qemu/guest.h"
@@ -140,7 +141,8 @@ static enum csv_err find_id(struct csv_client *cl, const char *self, const struc
 	enum csv_err err;
 
 	if (a->id)
-		return csv_request_id(a->id, id) ? CSV_OK : csv_fail(why, CSV_USAGE, "", "%s is not an id", a->id);
+		return csv_unhex(id, a->id, CSV_HO_ID) ? CSV_OK
+						       : csv_fail(why, CSV_USAGE, "", "%s is not an id", a->id);
 	err = csv_request_last(cl, a->vm, self, req == CSV_HO_REQ_ABORT ? self : NULL, OPEN_MS, &last, why);
 	if (!err && !last.have)
 		err = csv_fail(why, CSV_NOENT, "prepare comes first", "no handoff of this VM from node %s", self);

@@ -12,6 +12,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/files.h"
+#include "lib/base/hex.h"
 #include "lib/host/mountfile.h"
 #include "lib/host/statedir.h"
 #include "lib/vm/vmfile.h"
@@ -282,7 +283,7 @@ static bool has_waited_for(const struct csv_domain *dom, const struct csv_msg_ho
 
 	if (!csv_vm_path(run_dir(dom), dom->vm, CSV_VM_STOPPED, path))
 		return false;
-	csv_ho_id_text(ho->id, id);
+	csv_hex(id, ho->id, CSV_HO_ID);
 	sprintf(strrchr(path, '/'), "/../incoming/%s", id);
 	return csv_read_line(text, sizeof(text), "%s", path) && strtol(text, NULL, 10) == dom->pid;
 }

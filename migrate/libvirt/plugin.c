@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <uuid/uuid.h>
 
 #include "migrate/libvirt/conf.h"
 #include "migrate/libvirt/domain.h"
@@ -90,15 +91,6 @@ static int deinit(void)
 
 /* ---- a domain and its disks ---- */
 
-static void uuid_text(const unsigned char *uuid, char text[37])
-{
-	for (unsigned i = 0, at = 0; i < 16; i++) {
-		if (i == 4 || i == 6 || i == 8 || i == 10)
-			text[at++] = '-';
-		at += (unsigned)snprintf(text + at, 3, "%02x", uuid[i]);
-	}
-}
-
 static void drop(struct vlock *l)
 {
 	struct csv_domain *dom = l->own;
@@ -124,7 +116,7 @@ static int make(struct vlock *l, unsigned int object, size_t nparams, struct vlo
 		return answer(CSV_NOMEM, &why);
 	for (size_t i = 0; i < nparams; i++) {
 		if (!strcmp(param[i].key, "uuid"))
-			uuid_text(param[i].value.uuid, uuid);
+			uuid_unparse_lower(param[i].value.uuid, uuid);
 		else if (!strcmp(param[i].key, "name"))
 			name = param[i].value.s;
 		else if (!strcmp(param[i].key, "pid"))

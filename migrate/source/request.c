@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/hex.h"
 #include "lib/base/sha256.h"
 #include "migrate/core/item.h"
 #include "migrate/source/request.h"
@@ -14,18 +15,6 @@
 #define DEFINITION_MAX (1u << 20)
 #define ASK_MS 10000 /* what csvlockd can answer at once */
 #define LOOK_MS 10
-
-bool csv_request_id(const char *text, uint8_t id[CSV_HO_ID])
-{
-	if (strlen(text) != 2 * CSV_HO_ID || strspn(text, "0123456789abcdefABCDEF") != 2 * CSV_HO_ID)
-		return false;
-	for (unsigned i = 0; i < CSV_HO_ID; i++) {
-		char byte[3] = { text[2 * i], text[2 * i + 1], 0 };
-
-		id[i] = (uint8_t)strtoul(byte, NULL, 16);
-	}
-	return true;
-}
 
 /* ---- answers ---- */
 
@@ -73,7 +62,7 @@ static json_t *item_json(const struct csv_msg_ho *ho, json_t *files)
 	char id[2 * CSV_HO_ID + 1];
 	json_t *o = json_object();
 
-	csv_ho_id_text(ho->id, id);
+	csv_hex(id, ho->id, CSV_HO_ID);
 	set_str(o, "id", id);
 	set_str(o, "state", state_name(ho->state));
 	set_str(o, "outcome", ho->outcome == CSV_HO_MOVED ? "moved" : ho->outcome == CSV_HO_KEPT ? "kept" : "");

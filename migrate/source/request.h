@@ -73,7 +73,4 @@ double csv_request_blackout(struct csv_client *cl, const uint8_t id[CSV_HO_ID], 
 enum csv_err csv_request_last(struct csv_client *cl, const char *vm, const char *from, const char *to, int timeout_ms,
 			      struct csv_request_answer *a, struct csv_why *why);
 
-/* 32 hexadecimal digits. */
-bool csv_request_id(const char *text, uint8_t id[CSV_HO_ID]);
-
 #endif

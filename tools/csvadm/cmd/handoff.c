@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "csv/timeouts.h"
+#include "lib/base/hex.h"
 #include "migrate/source/request.h"
 #include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/csvadm.h"
@@ -52,7 +53,7 @@ static enum csv_err parse_prepare(struct csv_call *c, struct csv_prepare *p)
 
 static enum csv_err parse_id(struct csv_call *c, const char *text, uint8_t id[CSV_HO_ID])
 {
-	if (csv_request_id(text, id))
+	if (csv_unhex(id, text, CSV_HO_ID))
 		return CSV_OK;
 	return csv_fail(&c->why, CSV_USAGE, "csvadm handoff status lists the ids",
 			"'%.60s' is not the id of a handoff, which has 32 hexadecimal digits", text);

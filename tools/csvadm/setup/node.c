@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "lib/base/env.h"
+#include "lib/base/hex.h"
 #include "lib/host/mountfile.h"
 #include "tools/csvadm/setup/address.h"
 #include "tools/csvadm/setup/etc.h"
@@ -15,12 +16,6 @@
 
 #define COROSYNC_KEY_BYTES 256 /* as corosync-keygen makes it */
 #define TLS_KEY_BYTES 32
-
-static void to_hex(char *hex, const void *data, size_t size)
-{
-	for (size_t i = 0; i < size; i++)
-		snprintf(hex + 2 * i, 3, "%02x", ((const uint8_t *)data)[i]);
-}
 
 static enum csv_err load_keys(struct csv_setup *s, struct csv_why *why)
 {
@@ -38,8 +33,8 @@ static enum csv_err load_keys(struct csv_setup *s, struct csv_why *why)
 		return err;
 	err = csv_etc_read(CSV_COROSYNC_KEY, &text, &size, why);
 	if (text) /* corosync reads no more than this either */
-		to_hex(s->keys.corosync, text,
-		       size < sizeof(s->keys.corosync) / 2 ? size : sizeof(s->keys.corosync) / 2);
+		csv_hex(s->keys.corosync, text,
+			size < sizeof(s->keys.corosync) / 2 ? size : sizeof(s->keys.corosync) / 2);
 	free(text);
 	return err;
 }
@@ -107,11 +102,11 @@ void csv_setup_make_keys(struct csv_cluster_keys *keys)
 
 	if (!*keys->corosync) {
 		env->random(env, bytes, COROSYNC_KEY_BYTES);
-		to_hex(keys->corosync, bytes, COROSYNC_KEY_BYTES);
+		csv_hex(keys->corosync, bytes, COROSYNC_KEY_BYTES);
 	}
 	if (!*keys->tls) {
 		env->random(env, bytes, TLS_KEY_BYTES);
-		to_hex(hex, bytes, TLS_KEY_BYTES);
+		csv_hex(hex, bytes, TLS_KEY_BYTES);
 		snprintf(keys->tls, sizeof(keys->tls), CSV_TLS_USER ":%s\n", hex);
 	}
 }
@@ -122,7 +117,7 @@ void csv_setup_make_id(char id[CSV_SETUP_ID_SIZE])
 	uint8_t bytes[CSV_SETUP_ID_SIZE / 2];
 
 	env->random(env, bytes, sizeof(bytes));
-	to_hex(id, bytes, sizeof(bytes));
+	csv_hex(id, bytes, sizeof(bytes));
 }
 
 enum csv_err csv_setup_write_cluster(const struct csv_setup *old, const char *text, const struct csv_cluster_keys *keys,
