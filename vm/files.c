@@ -15,6 +15,7 @@
 
 #include "lib/base/log.h"
 #include "lib/host/mount_table.h"
+#include "lib/text/path.h"
 
 #define LINKS_MAX 40 /* as in the kernel */
 
@@ -40,13 +41,6 @@ void csv_vm_problem(struct csv_vm_resolver *r, enum csv_err err, const char *for
 }
 
 /* ---- walking ---- */
-
-static bool is_below(const char *path, const char *root)
-{
-	size_t length = strlen(root);
-
-	return length == 1 || (!strncmp(path, root, length) && (!path[length] || path[length] == '/'));
-}
 
 static const char *join(struct csv_vm_resolver *r, const char *directory, const char *name)
 {
@@ -148,7 +142,7 @@ const char *csv_vm_volume(struct csv_vm_resolver *r, const char *path)
 	if (!table)
 		csv_vm_problem(r, CSV_IO, "cannot read the table of mounts");
 	for (const struct csv_mount_entry *m; (m = csv_mount_table_next(table));) {
-		if (!is_below(path, m->dir) || strlen(m->dir) < longest)
+		if (!csv_path_is_below(path, m->dir) || strlen(m->dir) < longest)
 			continue;
 		longest = strlen(m->dir);
 		volume = m->csvfs ? csv_arena_printf(&r->arena, "%s", m->dir) : NULL;
@@ -163,7 +157,7 @@ const char *csv_vm_volume(struct csv_vm_resolver *r, const char *path)
 static const struct csv_users *add_replacers(struct csv_vm_resolver *r, const struct csv_users *set,
 					     const struct csv_vm_entry *e, const char *root)
 {
-	if (r->flags & CSV_VM_NAMES_ONLY || !e->parent || !is_below(e->parent->path, root))
+	if (r->flags & CSV_VM_NAMES_ONLY || !e->parent || !csv_path_is_below(e->parent->path, root))
 		return set;
 	return csv_add_replacers(&r->arena, set, &e->parent->is, &e->is.st);
 }
@@ -178,7 +172,7 @@ const struct csv_users *csv_vm_add_redirectors(struct csv_vm_resolver *r, const 
 
 bool csv_vm_reaches(const struct csv_vm_entry *entry, const char *root, const struct csv_user *who)
 {
-	for (const struct csv_vm_entry *e = entry->parent; e && is_below(e->path, root); e = e->parent)
+	for (const struct csv_vm_entry *e = entry->parent; e && csv_path_is_below(e->path, root); e = e->parent)
 		if (!csv_permissions_allow(&e->is, who, X_OK))
 			return false;
 	return true;
@@ -289,9 +283,9 @@ struct csv_vm_file *csv_vm_follow(struct csv_vm_resolver *r, struct csv_vm_origi
 	file->choosers = from.authors;
 	if (!file->entry)
 		return file;
-	if (is_below(file->path, from.root)) {
+	if (csv_path_is_below(file->path, from.root)) {
 		check(r, file, trail, to.where);
-	} else if (has_boot_dir && is_below(file->path, boot_dir)) {
+	} else if (has_boot_dir && csv_path_is_below(file->path, boot_dir)) {
 		file->root = file->path; /* Only the file's own mode counts. */
 		check(r, file, NULL, to.where);
 	} else if (r->flags & CSV_VM_ANYWHERE) {

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/text/path.h"
 #include "lib/vm/openpath.h"
 #include "lockd/daemon/daemon.h"
 #include "lib/client/hello.h"
@@ -117,11 +118,7 @@ static void name_of(const struct csv_msg_handle *h, const char *mount, char path
 /* The end of a path, so that a message has room for its advice. */
 static const char *tail(const char *path)
 {
-	const char *at = path + (strlen(path) > 64 ? strlen(path) - 64 : 0);
-
-	while ((*at & 0xc0) == 0x80) /* inside a UTF-8 character */
-		at++;
-	return at;
+	return csv_path_tail(path, 64);
 }
 
 static void add_file(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)

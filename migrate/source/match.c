@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "lib/text/path.h"
 #include "vm/resolve.h"
 
 #define SECTOR 512u
@@ -15,11 +16,7 @@ static const char *const role_names[CSV_DISK_ROLES] = { "disk", "cdrom", "firmwa
 /* The end of a path, so that a message has room for two. */
 static const char *tail(const char *path)
 {
-	const char *at = path + (strlen(path) > 60 ? strlen(path) - 60 : 0);
-
-	while ((*at & 0xc0) == 0x80) /* inside a UTF-8 character */
-		at++;
-	return at;
+	return csv_path_tail(path, 60);
 }
 
 /* If QEMU's name for the file is out of date, it has to be one of the open files that have no name. */

@@ -59,20 +59,3 @@ enum csv_err csv_lun_stable_name(const char *lun, char name[PATH_MAX], struct cs
 	return csv_fail(why, CSV_NOENT, "name the disk by a link below /dev/disk, or use an iscsi:// URL",
 			"%.100s may be another disk after a reboot, and /dev/disk/by-id has no link to it", lun);
 }
-
-enum csv_err csv_lun_read_super(const char *lun, struct csv_super *sb, struct csv_why *why)
-{
-	struct csv_bdev *dev;
-	struct csv_why here;
-	enum csv_err err = csv_bdev_open(lun, CSV_BDEV_RDONLY, &dev, why);
-
-	if (err)
-		return err;
-	csv_why_init(&here);
-	err = csv_super_read(dev, sb, &here);
-	csv_bdev_close(dev);
-	if (err == CSV_NOTCSV)
-		return csv_fail(why, err, "check the LUN's name, or create a volume with csvadm format",
-				"the LUN holds no csvfs volume");
-	return err ? csv_fail(why, err, here.hint, "%s", here.text) : CSV_OK;
-}

@@ -14,7 +14,5 @@
 enum csv_err csv_lun_stable_name(const char *lun, char name[PATH_MAX], struct csv_why *why);
 /* Whether two names are equal, or lead to the same file or device. */
 bool csv_lun_same(const char *a, const char *b);
-/* Reads the superblock. It does not write or register, so it is safe while the volume is in use. */
-enum csv_err csv_lun_read_super(const char *lun, struct csv_super *sb, struct csv_why *why);
 
 #endif

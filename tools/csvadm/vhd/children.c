@@ -10,6 +10,7 @@
 #include <sys/xattr.h>
 
 #include "csv/disk.h"
+#include "lib/text/path.h"
 
 #define DESCENDANTS_MAX 100 /* that are searched for children of their own */
 
@@ -103,13 +104,6 @@ static enum csv_err search_below(struct search *s, char *const folders[])
 	return err;
 }
 
-static bool lies_in(const char *path, const char *folder)
-{
-	size_t length = strlen(folder);
-
-	return length == 1 || (!strncmp(path, folder, length) && (!path[length] || path[length] == '/'));
-}
-
 enum csv_err csv_children_find(struct csv_call *c, struct csv_chain *chain, unsigned layer, json_t **paths)
 {
 	struct search s = { .c = c, .chain = chain, .paths = json_array() };
@@ -125,9 +119,9 @@ enum csv_err csv_children_find(struct csv_call *c, struct csv_chain *chain, unsi
 		return csv_fail(&c->why, csv_err_from_errno(errno), "", "%s: %s", s.parent.path, strerror(errno));
 	csv_chain_folder(chain->path, first);
 	csv_chain_folder(second, second);
-	if (lies_in(first, second))
+	if (csv_path_is_below(first, second))
 		folders[0] = second;
-	else if (!lies_in(second, first))
+	else if (!csv_path_is_below(second, first))
 		folders[1] = second;
 	return search_below(&s, folders);
 }

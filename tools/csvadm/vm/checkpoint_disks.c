@@ -17,6 +17,7 @@
 
 #include "csv/disk.h"
 #include "lib/text/json.h"
+#include "lib/text/path.h"
 #include "lib/vm/image.h"
 #include "lib/vm/view_name.h"
 #include "tools/csvadm/vhd/format.h"
@@ -33,13 +34,9 @@
 /* Whether the array holds the path, or a folder above it. */
 static bool covers(const json_t *paths, const char *path)
 {
-	for (size_t i = 0; i < json_array_size(paths); i++) {
-		const char *known = json_string_value(json_array_get(paths, i));
-		size_t length = strlen(known);
-
-		if (!strncmp(known, path, length) && (!path[length] || path[length] == '/'))
+	for (size_t i = 0; i < json_array_size(paths); i++)
+		if (csv_path_is_below(path, json_string_value(json_array_get(paths, i))))
 			return true;
-	}
 	return false;
 }
 

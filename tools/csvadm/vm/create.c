@@ -15,6 +15,7 @@
 
 #include "lib/base/files.h"
 #include "lib/text/json.h"
+#include "lib/text/path.h"
 #include "vm/running.h"
 #include "tools/csvadm/volume/onvolume.h"
 #include "tools/csvadm/vhd/children.h"
@@ -49,10 +50,9 @@ static enum csv_err fail_errno(struct creation *n, const char *action, const cha
 static bool lies_on(const char *path, const char *volume)
 {
 	struct stat file, root;
-	size_t length = strlen(volume);
 
-	return !strncmp(path, volume, length) && (!path[length] || path[length] == '/') && !stat(path, &file) &&
-	       !stat(volume, &root) && file.st_dev == root.st_dev;
+	return csv_path_is_below(path, volume) && !stat(path, &file) && !stat(volume, &root) &&
+	       file.st_dev == root.st_dev;
 }
 
 static bool must_be_on_volume(const struct csv_vm_device *device)

@@ -11,6 +11,7 @@
 
 #include "fs/disk/super.h"
 #include "lib/host/mount_table.h"
+#include "lib/text/path.h"
 #include "tools/csvadm/cli/suggest.h"
 
 #define LUN_BYTES_MIN (1 << 20) /* no smaller file holds a volume */
@@ -21,26 +22,24 @@ static void take_mount(struct csv_mounted *m, const struct csv_mount_entry *entr
 	snprintf(m->lun, sizeof(m->lun), "%s", entry->source);
 }
 
-static enum csv_err read_super(const char *lun, struct csv_super *sb)
+enum csv_err csv_lun_read_super(const char *lun, struct csv_super *sb, struct csv_why *why)
 {
 	struct csv_bdev *dev;
-	enum csv_err err = csv_bdev_open(lun, CSV_BDEV_RDONLY, &dev, NULL);
+	struct csv_why here;
+	enum csv_err err = csv_bdev_open(lun, CSV_BDEV_RDONLY, &dev, why);
 
 	if (err)
 		return err;
-	err = csv_super_read(dev, sb, NULL);
+	csv_why_init(&here);
+	err = csv_super_read(dev, sb, &here);
 	csv_bdev_close(dev);
-	return err;
+	if (err == CSV_NOTCSV)
+		return csv_fail(why, err, "check the LUN's name, or create a volume with csvadm format",
+				"the LUN holds no csvfs volume");
+	return err ? csv_fail(why, err, here.hint, "%s", here.text) : CSV_OK;
 }
 
 /* ---- by path ---- */
-
-static bool is_below(const char *path, const char *dir)
-{
-	size_t len = strcmp(dir, "/") ? strlen(dir) : 0;
-
-	return !strncmp(path, dir, len) && (!path[len] || path[len] == '/');
-}
 
 /* Finds the innermost mount above a path. Returns 0, EINVAL if that is not csvfs, or why the path cannot be followed.
  */
@@ -60,7 +59,7 @@ static int mount_above(const char *path, struct csv_mounted *m)
 	}
 	table = csv_mount_table_read(0);
 	while ((entry = csv_mount_table_next(table))) {
-		if (!is_below(real, entry->dir) || strlen(entry->dir) < longest)
+		if (!csv_path_is_below(real, entry->dir) || strlen(entry->dir) < longest)
 			continue;
 		longest = strlen(entry->dir);
 		ours = entry->csvfs;
@@ -94,7 +93,7 @@ bool csv_is_lun(const char *word)
 		return false;
 	if (S_ISBLK(st.st_mode) || mount_above(word, &m))
 		return true;
-	return S_ISREG(st.st_mode) && st.st_size >= LUN_BYTES_MIN && read_super(word, &sb) != CSV_NOTCSV;
+	return S_ISREG(st.st_mode) && st.st_size >= LUN_BYTES_MIN && csv_lun_read_super(word, &sb, NULL) != CSV_NOTCSV;
 }
 
 /* ---- by name ---- */
@@ -141,7 +140,7 @@ static unsigned search_mount_table(struct search *s)
 	while ((entry = csv_mount_table_next(table))) {
 		/* An iSCSI LUN is left alone: a login can take long, and its volume has csvlockd as a rule. */
 		if (!entry->csvfs || *entry->source != '/' || !strcmp(entry->source, s->m->lun) ||
-		    read_super(entry->source, &sb))
+		    csv_lun_read_super(entry->source, &sb, NULL))
 			continue;
 		json_object_set_new(s->names, sb.name, json_true());
 		if (!strcmp(sb.name, s->name) && !found++)

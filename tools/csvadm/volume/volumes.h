@@ -5,6 +5,8 @@
 
 #include "tools/csvadm/csvadm.h"
 
+struct csv_super;
+
 struct csv_mounted {
 	char dir[512]; /* the mount point */
 	char lun[1024];
@@ -32,5 +34,8 @@ enum csv_err csv_volume_find_to_unmount(struct csv_call *c, const char *word, st
 enum csv_err csv_volume_status(struct csv_call *c, struct csv_mounted *m);
 /* The name by which csvlockd knows the volume that `word` means. */
 enum csv_err csv_volume_name(struct csv_call *c, const char *word, char name[CSV_VOLNAME_MAX + 1]);
+
+/* Reads the superblock. It does not write or register, so it is safe while the volume is in use. */
+enum csv_err csv_lun_read_super(const char *lun, struct csv_super *sb, struct csv_why *why);
 
 #endif
