@@ -15,6 +15,7 @@
 #include "lib/base/log.h"
 #include "lib/host/mountfile.h"
 #include "lib/text/number.h"
+#include "lib/text/size.h"
 #include "vm/vmdef.h"
 #include "tests/fuzz/fuzz.h"
 #include "tools/csvadm/csvadm.h"
@@ -76,7 +77,7 @@ static void figures(const char *text)
 
 	if (csv_number(text, 3, 1000, &v))
 		CSV_ASSERT(v >= 3 && v <= 1000);
-	if (csv_parse_size(text, &v))
+	if (csv_size(text, &v))
 		CSV_ASSERT(v <= 1ull << 63);
 	csv_name_ok(text, 63);
 }

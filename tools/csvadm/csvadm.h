@@ -124,10 +124,14 @@ enum csv_err csv_run(const struct csv_call *c, struct csv_call *sub, const char 
 enum csv_err csv_usage(struct csv_call *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* One line on standard error for something that does not stop the command. */
 void csv_warning(struct csv_call *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-/* csv_size() of lib/text/size.h. */
-bool csv_parse_size(const char *text, uint64_t *bytes);
 /* Names of volumes, clusters, nodes, VMs: 1..max bytes of [A-Za-z0-9._-], not beginning with - or '.'. */
 bool csv_name_ok(const char *name, size_t max);
+/* Whether a list with commas, such as mount options, has exactly this word. */
+bool csv_has_word(const char *list, const char *word);
+
+/* The reverse of csv_err_name(), for the error that another program reports. */
+enum csv_err csv_err_by_name(const char *name, enum csv_err otherwise);
+
 /* Connects to csvlockd as an administrator. */
 enum csv_err csv_lockd(struct csv_call *c, struct csv_client **cl, struct csv_msg_welcome *w);
 /* Sends one request on a connection of its own, as csv_client_call() does. */

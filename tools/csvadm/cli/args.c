@@ -78,9 +78,22 @@ void csv_warning(struct csv_call *c, const char *fmt, ...)
 	csv_text_line(stderr, "csvadm: %s: warning: %s", c->what, text);
 }
 
-bool csv_parse_size(const char *text, uint64_t *bytes)
+bool csv_has_word(const char *list, const char *word)
 {
-	return csv_size(text, bytes);
+	size_t len = strlen(word);
+
+	for (const char *p = list; (p = strstr(p, word)); p += len)
+		if ((p == list || p[-1] == ',') && (!p[len] || p[len] == ','))
+			return true;
+	return false;
+}
+
+enum csv_err csv_err_by_name(const char *name, enum csv_err otherwise)
+{
+	for (enum csv_err err = CSV_IO; err < CSV_ERR_COUNT; err++)
+		if (!strcmp(csv_err_name(err), name))
+			return err;
+	return otherwise;
 }
 
 bool csv_name_ok(const char *name, size_t max)

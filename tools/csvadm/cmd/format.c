@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/bdev/bdev_keep.h"
+#include "lib/text/size.h"
 #include "tools/csvadm/cmd/lun.h"
 #include "tools/csvadm/volume/claim.h"
 #include "tools/csvadm/volume/ending.h"
@@ -20,8 +21,8 @@ static enum csv_err parse_journal(struct csv_call *c, const char *text, uint32_t
 {
 	uint64_t bytes;
 
-	if (!csv_parse_size(text, &bytes) || bytes % CSV_BLOCK_SIZE ||
-	    bytes / CSV_BLOCK_SIZE < CSV_JOURNAL_BLOCKS_MIN || bytes > 4ull << 30)
+	if (!csv_size(text, &bytes) || bytes % CSV_BLOCK_SIZE || bytes / CSV_BLOCK_SIZE < CSV_JOURNAL_BLOCKS_MIN ||
+	    bytes > 4ull << 30)
 		return csv_usage(c, "--journal %.40s: not a multiple of 4K from 512K to 4G", text);
 	*blocks = (uint32_t)(bytes / CSV_BLOCK_SIZE);
 	return CSV_OK;

@@ -197,16 +197,6 @@ out:
 	return err;
 }
 
-static bool overridden(const struct wish *w, const char *check)
-{
-	size_t len = strlen(check);
-
-	for (const char *at = w->override; at && *at; at += strcspn(at, ",") + (at[strcspn(at, ",")] == ','))
-		if (strcspn(at, ",") == len && !strncmp(at, check, len))
-			return true;
-	return false;
-}
-
 /* The first check that says no stops it, unless it was overridden. */
 static enum csv_err judge(struct csv_call *c, const struct wish *w, const json_t *list)
 {
@@ -220,7 +210,7 @@ static enum csv_err judge(struct csv_call *c, const struct wish *w, const json_t
 
 		if (!json_is_false(json_object_get(o, "ok")))
 			continue;
-		if (!overridden(w, name)) {
+		if (!w->override || !csv_has_word(w->override, name)) {
 			char hint[sizeof(c->why.hint)] = SEE_CHECK;
 
 			if (strcmp(name, "disks") != 0)

@@ -79,15 +79,6 @@ static enum csv_err read_line(struct csv_call *c, int fd, int timeout_ms, char *
 	return n ? CSV_OK : csv_fail(&c->why, CSV_INTERNAL, "see its log", "csvfs ended without a word");
 }
 
-static enum csv_err err_by_name(const char *name)
-{
-	for (int e = 1; e < CSV_ERR_COUNT; e++) {
-		if (!strcmp(csv_err_name((enum csv_err)e), name))
-			return (enum csv_err)e;
-	}
-	return CSV_INTERNAL;
-}
-
 /* "ok SLOT INCARNATION VOLUME\tWARNING" or "error NAME\tWHY\tHINT". */
 static enum csv_err digest(struct csv_call *c, char *line, const char *dir)
 {
@@ -114,7 +105,7 @@ static enum csv_err digest(struct csv_call *c, char *line, const char *dir)
 		return csv_fail(&c->why, CSV_INTERNAL, "", "csvfs said: %.150s", line);
 	*why++ = 0;
 	*hint++ = 0;
-	return csv_fail(&c->why, err_by_name(line + 6), hint, "%s", why);
+	return csv_fail(&c->why, csv_err_by_name(line + 6, CSV_INTERNAL), hint, "%s", why);
 }
 
 static enum csv_err parse(struct csv_call *c, const char **lun, const char **dir, const char **opts)

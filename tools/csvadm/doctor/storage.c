@@ -78,12 +78,12 @@ static void check_entry(struct csv_doctor *d, const struct csv_fstab_entry *entr
 	snprintf(fix, sizeof(fix), "run csvadm volume add '%s' '%s'",
 		 strchr(entry->source, '@') ? "LUN" : entry->source, dir);
 	csv_doctor_lun(d, entry->source, true);
-	if (csv_fstab_has_option(entry->options, "noauto"))
+	if (csv_has_word(entry->options, "noauto"))
 		return;
-	if (!csv_fstab_has_option(entry->options, "_netdev") || !csv_fstab_has_option(entry->options, "nofail"))
+	if (!csv_has_word(entry->options, "_netdev") || !csv_has_word(entry->options, "nofail"))
 		csv_finding(d, CSV_WARNING, "fstab", fix,
 			    "the entry for %s lacks _netdev or nofail, so it can block the boot", dir);
-	if (csv_fstab_has_option(entry->options, CSV_FSTAB_REQUIRES_LOCKD))
+	if (csv_has_word(entry->options, CSV_FSTAB_REQUIRES_LOCKD))
 		csv_finding(d, CSV_WARNING, "fstab", fix,
 			    "a restart of csvlockd unmounts %s, because its entry has " CSV_FSTAB_REQUIRES_LOCKD, dir);
 	if (!strncmp(entry->source, "/dev/sd", strlen("/dev/sd")) ||

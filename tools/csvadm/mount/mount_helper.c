@@ -39,16 +39,6 @@ struct helper {
 	bool given[UCHAR_MAX + 1]; /* by option letter */
 };
 
-static bool has_option(const char *list, const char *name)
-{
-	size_t len = strlen(name);
-
-	for (const char *p = list; (p = strstr(p, name)) != NULL; p += len)
-		if ((p == list || p[-1] == ',') && (!p[len] || p[len] == ','))
-			return true;
-	return false;
-}
-
 static enum csv_err parse(struct csv_call *c, struct helper *h, int argc, char **argv)
 {
 	int opt;
@@ -153,11 +143,11 @@ static enum csv_err run_mount(struct csv_call *c, const struct helper *h)
 	char *words[] = { verb, dash_o, options, dashes, lun, dir, NULL };
 	enum csv_err err;
 
-	if (has_option(h->options, "remount"))
+	if (csv_has_word(h->options, "remount"))
 		return run_remount(c, h);
 	if (h->given['f'] || mounted_under_another_name(lun, dir))
 		return CSV_OK;
-	if (has_option(h->options, "nofail") && !asked_to_wait(h) && *lun == '/' && access(lun, F_OK) &&
+	if (csv_has_word(h->options, "nofail") && !asked_to_wait(h) && *lun == '/' && access(lun, F_OK) &&
 	    errno == ENOENT) {
 		csv_warning(c, "%s does not exist, so %s is not mounted (nofail)", lun, dir);
 		return CSV_OK;
@@ -168,7 +158,7 @@ static enum csv_err run_mount(struct csv_call *c, const struct helper *h)
 	optind = 0; /* glibc: start anew */
 	err = csv_cmd_mount(c);
 	c->argv = NULL;
-	if (!err && !h->given['n'] && !has_option(h->options, "_netdev")) /* mount(8) records _netdev by itself */
+	if (!err && !h->given['n'] && !csv_has_word(h->options, "_netdev")) /* mount(8) records _netdev by itself */
 		add_to_utab(lun, dir);
 	/* mount(8) always passes -o, and is silent on success. */
 	if (!err && c->result && (h->given['v'] || !h->given['o']))

@@ -103,6 +103,22 @@ enum csv_err csv_child_run(const char *const argv[], struct csv_child *child, st
 		   : CSV_OK;
 }
 
+enum csv_err csv_child_json(const char *const argv[], int errors, json_t **printed, struct csv_why *why)
+{
+	int output = memfd_create("output", MFD_CLOEXEC);
+	enum csv_err err;
+	pid_t pid;
+
+	*printed = NULL;
+	if (output < 0)
+		return csv_fail(why, CSV_IO, "", "cannot run %s: %s", basename(argv[0]), strerror(errno));
+	err = csv_child_start(argv, (const int[]){ CSV_CHILD_NULL, output, errors }, &pid, why);
+	if (!err && TEMP_FAILURE_RETRY(waitpid(pid, NULL, 0)) == pid && !lseek(output, 0, SEEK_SET))
+		*printed = json_loadfd(output, 0, NULL);
+	close(output);
+	return err;
+}
+
 enum csv_err csv_child_check(const char *const argv[], const char *hint, struct csv_why *why)
 {
 	struct csv_child child = { 0 };

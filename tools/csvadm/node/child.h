@@ -3,6 +3,7 @@
 #ifndef CSV_TOOLS_CHILD_H
 #define CSV_TOOLS_CHILD_H
 
+#include <jansson.h>
 #include <signal.h>
 #include <sys/types.h>
 
@@ -25,5 +26,8 @@ enum csv_err csv_child_check(const char *const argv[], const char *hint, struct 
 #define CSV_CHILD_INHERIT (-2) /* the same as csvadm's */
 /* Starts a program with `fds` as its standard input, output and error. The caller waits for it. IO: it cannot start. */
 enum csv_err csv_child_start(const char *const argv[], const int fds[3], pid_t *pid, struct csv_why *why);
+
+/* Runs a program with `errors` as its standard error.  The caller drops *printed, which is NULL unless it is JSON. */
+enum csv_err csv_child_json(const char *const argv[], int errors, json_t **printed, struct csv_why *why);
 
 #endif

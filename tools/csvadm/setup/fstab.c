@@ -8,6 +8,7 @@
 
 #include "lib/base/log.h"
 #include "lib/host/mount_table.h"
+#include "tools/csvadm/csvadm.h"
 
 #define BLANKS " \t\r"
 
@@ -80,16 +81,6 @@ bool csv_fstab_next(const char **rest, struct csv_fstab_entry *entry)
 	return false;
 }
 
-bool csv_fstab_has_option(const char *options, const char *option)
-{
-	size_t len = strlen(option);
-
-	for (const char *p = options; (p = strstr(p, option)); p += len)
-		if ((p == options || p[-1] == ',') && (!p[len] || p[len] == ','))
-			return true;
-	return false;
-}
-
 bool csv_fstab_set_options(struct csv_fstab_entry *entry, const char *options)
 {
 	char all[sizeof(entry->options)], *rest = all, *option;
@@ -99,8 +90,8 @@ bool csv_fstab_set_options(struct csv_fstab_entry *entry, const char *options)
 		return false;
 	*entry->options = 0;
 	while ((option = strsep(&rest, ",")))
-		if (*option && !csv_fstab_has_option("noauto,takeover," CSV_FSTAB_REQUIRES_LOCKD, option) &&
-		    !csv_fstab_has_option(entry->options, option))
+		if (*option && !csv_has_word("noauto,takeover," CSV_FSTAB_REQUIRES_LOCKD, option) &&
+		    !csv_has_word(entry->options, option))
 			n += (size_t)snprintf(entry->options + n, sizeof(entry->options) - n, "%s%s", n ? "," : "",
 					      option);
 	return true;

@@ -21,7 +21,6 @@ struct csv_fstab_entry {
 
 /* Reads the next entry from *rest, which may be NULL, and moves *rest behind it. False: there is none. */
 bool csv_fstab_next(const char **rest, struct csv_fstab_entry *entry);
-bool csv_fstab_has_option(const char *options, const char *option);
 /*
  * Sets entry->options: `options` (may be NULL) with _netdev and nofail, and without noauto, the option above,
  * and takeover, which would fence other hosts at every boot. False: too long.

@@ -41,7 +41,7 @@ static enum csv_err refuse_in_use(struct csv_call *c)
 	if (!err)
 		err = csv_etc_read(CSV_FSTAB, &fstab, NULL, &c->why);
 	for (const char *rest = fstab; !err && csv_fstab_next(&rest, &entry);)
-		if (entry.csvfs && !csv_fstab_has_option(entry.options, "lock=local"))
+		if (entry.csvfs && !csv_has_word(entry.options, "lock=local"))
 			err = csv_fail(&c->why, CSV_BUSY, "run csvadm volume remove for it first",
 				       CSV_FSTAB " has a volume on %.200s", entry.dir);
 	free(fstab);

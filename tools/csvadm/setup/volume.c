@@ -69,7 +69,7 @@ static enum csv_err check_cluster(struct csv_call *c, const struct addition *a)
 	csv_why_init(&c->why);
 	if (!*a->sb.cluster && connected && w.nodeid)
 		csv_warning(c, "volume %s was formatted without --cluster, so only one node can mount it", a->sb.name);
-	if (!*a->sb.cluster || csv_fstab_has_option(a->entry.options, "lock=local"))
+	if (!*a->sb.cluster || csv_has_word(a->entry.options, "lock=local"))
 		return CSV_OK;
 	if (!connected || !w.nodeid)
 		return csv_fail(&c->why, CSV_NOCLUSTER,
@@ -166,7 +166,7 @@ static enum csv_err check_fstab(struct csv_call *c, struct addition *a)
 static enum csv_err mount_now(struct csv_call *c, const struct addition *a)
 {
 	const struct csv_fstab_entry *entry = &a->entry;
-	const char *once = a->options && csv_fstab_has_option(a->options, "takeover") ? "wait=10,takeover" : "wait=10";
+	const char *once = a->options && csv_has_word(a->options, "takeover") ? "wait=10,takeover" : "wait=10";
 
 	return run_command(c, CSV_WORDS("mount", "-o", entry->options, "-o", once, "--", entry->source, entry->dir));
 }
@@ -208,7 +208,7 @@ enum csv_err csv_cmd_volume_add(struct csv_call *c)
 
 	while (csv_next_option(c) >= 0)
 		a.options = optarg;
-	if (a.options && csv_fstab_has_option(a.options, "foreground"))
+	if (a.options && csv_has_word(a.options, "foreground"))
 		return csv_usage(c, "the option foreground would block this command and the boot");
 	if (!*c->argv[optind + 1])
 		return csv_usage(c, "the directory's name is empty");

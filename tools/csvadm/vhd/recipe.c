@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "lib/text/size.h"
 #include "tools/csvadm/vhd/draft.h"
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/guard.h"
@@ -15,7 +16,7 @@
 
 enum csv_err csv_recipe_size(struct csv_call *c, const char *text, uint64_t *size)
 {
-	if (csv_parse_size(text, size) && *size && *size % SECTOR == 0 && *size <= CSV_VHD_SIZE_MAX)
+	if (csv_size(text, size) && *size && *size % SECTOR == 0 && *size <= CSV_VHD_SIZE_MAX)
 		return CSV_OK;
 	return csv_fail(&c->why, CSV_USAGE, "give a multiple of 512, at most 64T, as in --size 10G",
 			"'%.40s' is not a valid size for a VHD", text);
@@ -33,7 +34,7 @@ static enum csv_err parse_unit(struct csv_call *c, const char *option, uint32_t 
 {
 	uint64_t bytes;
 
-	if (!csv_parse_size(optarg, &bytes) || !bytes || bytes > UINT32_MAX)
+	if (!csv_size(optarg, &bytes) || !bytes || bytes > UINT32_MAX)
 		return csv_usage(c, "%s %.40s: not a valid size", option, optarg);
 	*unit = (uint32_t)bytes;
 	return CSV_OK;

@@ -44,12 +44,8 @@ static bool is_in_use(void)
 
 static enum csv_err fail_as_told(const json_t *error, struct csv_why *why)
 {
-	enum csv_err err = CSV_IO;
-
-	for (enum csv_err each = CSV_IO; each < CSV_ERR_COUNT; each++)
-		if (!strcmp(csv_err_name(each), csv_json_text(error, "code")))
-			err = each;
-	return csv_fail(why, err, csv_json_text(error, "hint"), "%s", csv_json_text(error, "message"));
+	return csv_fail(why, csv_err_by_name(csv_json_text(error, "code"), CSV_IO), csv_json_text(error, "hint"), "%s",
+			csv_json_text(error, "message"));
 }
 
 /* The caller drops *answer, which is NULL after an error. `answer` may be NULL. */
@@ -59,21 +55,13 @@ static enum csv_err call(const char *const words[WORDS_MAX], json_t **answer, st
 	const char *const argv[] = { program, words[0], words[1], words[2], words[3], NULL };
 	json_t *printed = NULL;
 	enum csv_err err;
-	int output;
-	pid_t pid;
 
 	if (answer)
 		*answer = NULL;
 	if (!find_helper(program))
 		return csv_fail(why, CSV_NOTSUP, "install the package csvfs-ha on every node",
 				"the support for Pacemaker is not installed");
-	output = memfd_create("output", MFD_CLOEXEC);
-	if (output < 0)
-		return csv_fail(why, CSV_IO, "", "cannot run csv-ha: %s", strerror(errno));
-	err = csv_child_start(argv, (const int[]){ CSV_CHILD_NULL, output, CSV_CHILD_INHERIT }, &pid, why);
-	if (!err && TEMP_FAILURE_RETRY(waitpid(pid, NULL, 0)) == pid && !lseek(output, 0, SEEK_SET))
-		printed = json_loadfd(output, 0, NULL);
-	close(output);
+	err = csv_child_json(argv, CSV_CHILD_INHERIT, &printed, why);
 	if (!err && !json_is_object(printed))
 		err = csv_fail(why, CSV_IO, "", "csv-ha has ended without an answer");
 	if (!err && json_object_get(printed, "error"))

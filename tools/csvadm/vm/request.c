@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "lib/text/number.h"
+#include "lib/text/size.h"
 #include "tools/csvadm/vhd/format.h"
 
 /* The limits of a definition. */
@@ -28,7 +29,7 @@ static enum csv_err parse_memory(struct csv_call *c, uint64_t *mib)
 	uint64_t bytes;
 
 	if (!csv_number(optarg, 0, UINT64_MAX, mib))
-		*mib = csv_parse_size(optarg, &bytes) ? bytes >> 20 : 0;
+		*mib = csv_size(optarg, &bytes) ? bytes >> 20 : 0;
 	if (*mib < MEMORY_MIN_MIB || *mib > MEMORY_MAX_MIB)
 		return csv_usage(c, "--memory %.40s is not a size from 16M to 4T, such as 2G", optarg);
 	return CSV_OK;
@@ -36,7 +37,7 @@ static enum csv_err parse_memory(struct csv_call *c, uint64_t *mib)
 
 static enum csv_err parse_size(struct csv_call *c, struct csv_vm_device *disk)
 {
-	if (!csv_parse_size(optarg, &disk->size) || disk->size < DISK_MIN || disk->size > DISK_MAX)
+	if (!csv_size(optarg, &disk->size) || disk->size < DISK_MIN || disk->size > DISK_MAX)
 		return csv_usage(c, "--size %.40s is not a size from 1M to 64T, such as 20G", optarg);
 	disk->size += -disk->size % SECTOR;
 	return CSV_OK;

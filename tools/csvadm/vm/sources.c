@@ -22,19 +22,8 @@
 static enum csv_err ask_qemu_img(const char *path, const char *format, json_t **info, struct csv_why *why)
 {
 	const char *argv[] = { "qemu-img", "info", "--output=json", path, format ? "-f" : NULL, format, NULL };
-	int output = memfd_create("info", MFD_CLOEXEC);
-	enum csv_err err;
-	pid_t pid;
+	enum csv_err err = csv_child_json(argv, CSV_CHILD_NULL, info, why);
 
-	if (output < 0)
-		return csv_fail(why, CSV_IO, "", "cannot run qemu-img: %s", strerror(errno));
-	err = csv_child_start(argv, (const int[]){ CSV_CHILD_NULL, output, CSV_CHILD_NULL }, &pid, why);
-	if (!err) {
-		waitpid(pid, NULL, 0);
-		lseek(output, 0, SEEK_SET);
-		*info = json_loadfd(output, 0, NULL);
-	}
-	close(output);
 	if (err || *info)
 		return err;
 	/* A second run fetches the message. */
