@@ -152,6 +152,9 @@ void chk_space(struct chk *c);
 void chk_inode(struct chk *c, const struct csv_disk_inode *d);
 /* Walks a file's extents; *nodes tree blocks and *blocks mapped blocks. False: some were not seen. */
 bool chk_extents(struct chk *c, const struct csv_disk_inode *d, uint64_t *nodes, uint64_t *blocks);
+/* True if the blocks are data blocks of one group. */
+bool chk_is_data(const struct csv_super *sb, uint64_t phys, uint64_t len);
+bool chk_name_good(const uint8_t *bytes, uint8_t len);
 void chk_lease(struct chk *c, const struct csv_disk_inode *d);
 /* blocks field against what the trees hold. */
 void chk_inode_blocks(struct chk *c, const struct csv_disk_inode *d, uint64_t found);

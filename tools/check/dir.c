@@ -59,7 +59,7 @@ static void check_twice(struct chk *c, struct directory *dir, uint64_t key, cons
 	dir->names = n;
 }
 
-static bool name_good(const uint8_t *bytes, uint8_t len)
+bool chk_name_good(const uint8_t *bytes, uint8_t len)
 {
 	if (len == 0 || memchr(bytes, 0, len) || memchr(bytes, '/', len))
 		return false;
@@ -108,7 +108,7 @@ static void entry_rec(struct chk *c, void *arg, const struct chk_rec *r)
 	if (r->len > fixed)
 		memcpy(&d, r->value, fixed);
 	if (r->len <= fixed || r->len != fixed + d.namelen || r->key < CSV_DIR_KEY_MIN || r->key >> 63 ||
-	    !name_good(name, d.namelen)) {
+	    !chk_name_good(name, d.namelen)) {
 		chk_report(c, CSV_CHECK_DIRENT_BAD, dir->ino, dir->ino, "entry %016" PRIx64 " is no entry", r->key);
 		c->hidden_names = true;
 		return;

@@ -22,15 +22,14 @@ static void bad_extent(struct chk *c, struct file *f, uint64_t lblk, const char 
 	c->hidden_blocks = true;
 }
 
-/* True if the blocks are data blocks of one group. */
-static bool place_good(const struct chk *c, uint64_t phys, uint64_t len)
+bool chk_is_data(const struct csv_super *sb, uint64_t phys, uint64_t len)
 {
 	uint32_t ag;
 
-	if (!csv_geo_in_group(&c->sb, phys, len))
+	if (!csv_geo_in_group(sb, phys, len))
 		return false;
-	ag = chk_ag_of(&c->sb, phys);
-	return phys - csv_ag_first(&c->sb, ag) >= csv_ag_own(csv_ag_len(&c->sb, ag));
+	ag = chk_ag_of(sb, phys);
+	return phys - csv_ag_first(sb, ag) >= csv_ag_own(csv_ag_len(sb, ag));
 }
 
 static void extent_rec(struct chk *c, void *arg, const struct chk_rec *r)
@@ -54,7 +53,7 @@ static void extent_rec(struct chk *c, void *arg, const struct chk_rec *r)
 		bad_extent(c, f, r->key, "beyond the largest file");
 		return;
 	}
-	if (!place_good(c, phys, len)) {
+	if (!chk_is_data(&c->sb, phys, len)) {
 		bad_extent(c, f, r->key, "its blocks are no data blocks of one group");
 		return;
 	}

@@ -41,15 +41,8 @@ static bool known(const struct adopt *a, uint64_t block, uint64_t len)
 
 static void push(struct adopt *a, uint64_t start)
 {
-	if (a->n == a->room) {
-		void *more = rep_realloc(a->r, a->start, (a->room * 2 + 64) * sizeof(*a->start));
-
-		if (!rep_ok(a->r, more ? CSV_OK : CSV_NOMEM))
-			return;
-		a->start = more;
-		a->room = a->room * 2 + 64;
-	}
-	a->start[a->n++] = start;
+	if (rep_grow(a->r, a->start, a->n, a->room))
+		a->start[a->n++] = start;
 }
 
 /* A chunk may begin at `start`, with block `bit` in use. */

@@ -11,6 +11,19 @@
 /* What a header that is damaged elsewhere may say of its version and be believed. */
 #define VERSION_MAX (1ull << 62)
 
+bool rep_enlarge(struct rep *r, void *array_pointer, size_t each, size_t *room)
+{
+	void *array;
+
+	memcpy(&array, array_pointer, sizeof(array));
+	array = rep_realloc(r, array, (2 * *room + 64) * each);
+	if (!rep_ok(r, array ? CSV_OK : CSV_NOMEM))
+		return false;
+	memcpy(array_pointer, &array, sizeof(array));
+	*room = 2 * *room + 64;
+	return true;
+}
+
 void *rep_page(struct rep *r)
 {
 	void *page = aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE);

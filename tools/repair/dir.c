@@ -43,13 +43,6 @@ void rep_dir_close(struct rep *r, struct rep_dir *dir)
 	free(dir->d);
 }
 
-static bool name_good(const uint8_t *name, uint8_t len)
-{
-	if (len == 0 || memchr(name, 0, len) || memchr(name, '/', len))
-		return false;
-	return name[0] != '.' || (len > 1 && (name[1] != '.' || len > 2));
-}
-
 bool rep_dir_entry(const struct rep_dir *dir, size_t i, struct rep_entry *e)
 {
 	const struct rep_rec *rec = &dir->t.rec[i];
@@ -63,7 +56,7 @@ bool rep_dir_entry(const struct rep_dir *dir, size_t i, struct rep_entry *e)
 				 .type = d.type,
 				 .len = d.namelen,
 				 .name = rep_value(&dir->t, i) + FIXED };
-	return rec->len == FIXED + e->len && name_good(e->name, e->len);
+	return rec->len == FIXED + e->len && chk_name_good(e->name, e->len);
 }
 
 /* The first record whose key is not below this one: they are sorted. */

@@ -6,22 +6,12 @@
 #include "fs/disk/geometry.h"
 #include "tools/repair/tree.h"
 
-static bool place_good(const struct rep *r, uint64_t phys, uint64_t len)
-{
-	uint32_t ag;
-
-	if (!csv_geo_in_group(&r->sb, phys, len))
-		return false;
-	ag = chk_ag_of(&r->sb, phys);
-	return phys - csv_ag_first(&r->sb, ag) >= csv_ag_own(csv_ag_len(&r->sb, ag));
-}
-
 static bool extent_good(const struct rep *r, const struct rep_tree *t, size_t i, const struct csv_disk_extent *d)
 {
 	uint64_t len = csv_le32_get(d->len);
 
 	return len > 0 && !(csv_le32_get(d->flags) & ~CSV_EXTENT_UNWRITTEN) && t->rec[i].key < CSV_MAP_BLOCKS_MAX &&
-	       len <= CSV_MAP_BLOCKS_MAX - t->rec[i].key && place_good(r, csv_le64_get(d->phys), len);
+	       len <= CSV_MAP_BLOCKS_MAX - t->rec[i].key && chk_is_data(&r->sb, csv_le64_get(d->phys), len);
 }
 
 /* The part of an extent that lies before `end` is another's: what is left of it; false: nothing. */

@@ -185,14 +185,8 @@ static int by_owner(const void *a, const void *b)
 
 static bool note_owned(struct rep *r, const struct csv_block_hdr *h, size_t *room)
 {
-	if (r->nowned == *room) {
-		void *more = rep_realloc(r, r->owned, (*room * 2 + 256) * sizeof(*r->owned));
-
-		if (!rep_ok(r, more ? CSV_OK : CSV_NOMEM))
-			return false;
-		r->owned = more;
-		*room = *room * 2 + 256;
-	}
+	if (!rep_grow(r, r->owned, r->nowned, *room))
+		return false;
 	r->owned[r->nowned++] = (struct rep_owned){ .owner = csv_le64_get(h->owner),
 						    .block = csv_le64_get(h->block),
 						    .version = csv_le64_get(h->version),

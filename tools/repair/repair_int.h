@@ -84,6 +84,10 @@ static inline void *rep_realloc(struct rep *r, void *p, size_t size)
 	return r->err == CSV_OK ? realloc(p, size) : NULL;
 }
 
+/* Makes room for one more element in an array that has n of `room`.  False: r->err says why not. */
+#define rep_grow(r, array, n, room) ((n) < (room) || rep_enlarge(r, &(array), sizeof(*(array)), &(room)))
+bool rep_enlarge(struct rep *r, void *array_pointer, size_t each, size_t *room);
+
 /* ---- block.c: blocks as they will be ---- */
 void *rep_page(struct rep *r); /* one block, aligned; NULL: r->err */
 /* Reads a block; what cannot be read is zeros. */

@@ -182,15 +182,8 @@ static void on_finding(void *arg, const struct csv_finding *f)
 		r->nf--;
 	if (l >= s->above)
 		return;
-	if (r->nf == r->room) {
-		void *more = rep_realloc(r, r->f, (r->room * 2 + 256) * sizeof(*r->f));
-
-		if (!rep_ok(r, more ? CSV_OK : CSV_NOMEM))
-			return;
-		r->f = more;
-		r->room = r->room * 2 + 256;
-	}
-	r->f[r->nf++] = found;
+	if (rep_grow(r, r->f, r->nf, r->room))
+		r->f[r->nf++] = found;
 }
 
 enum csv_err rep_rounds(struct rep *r)

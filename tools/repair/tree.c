@@ -10,15 +10,8 @@
 
 static bool room_for(struct rep *r, struct rep_tree *t, size_t len)
 {
-	if (t->n == t->room) {
-		size_t room = 2 * t->room + 64;
-		void *more = rep_realloc(r, t->rec, room * sizeof(*t->rec));
-
-		if (!rep_ok(r, more ? CSV_OK : CSV_NOMEM))
-			return false;
-		t->rec = more;
-		t->room = room;
-	}
+	if (!rep_grow(r, t->rec, t->n, t->room))
+		return false;
 	if (!t->values || t->vroom - t->nvalues < len) {
 		size_t room = 2 * t->vroom + 4096;
 		void *more = rep_realloc(r, t->values, room);
@@ -98,15 +91,8 @@ static void add_node(struct rep *r, struct rep_tree *t, uint64_t block)
 	for (size_t i = 0; t->broken && i < t->nnodes; i++)
 		if (t->node[i] == block)
 			return;
-	if (t->nnodes == t->nroom) {
-		void *more = rep_realloc(r, t->node, (2 * t->nroom + 64) * sizeof(*t->node));
-
-		if (!rep_ok(r, more ? CSV_OK : CSV_NOMEM))
-			return;
-		t->node = more;
-		t->nroom = 2 * t->nroom + 64;
-	}
-	t->node[t->nnodes++] = block;
+	if (rep_grow(r, t->node, t->nnodes, t->nroom))
+		t->node[t->nnodes++] = block;
 }
 
 void rep_tree_free(struct rep_tree *t)
