@@ -422,7 +422,6 @@ static enum csv_err join_steps(struct csv_mount *m, struct csv_why *why)
 	if (err)
 		return csv_fail(why, err, "csvlockd's log shows which node is mounting or being recovered",
 				"the mount lock cannot be acquired: %s", csv_err_text(err));
-	l->has_mount_lock = true;
 	err = csv_link_wait_view(l, any_view, NULL, CSV_FS_ANSWER_MS);
 	if (!err)
 		err = take_volume(m, why);
@@ -507,7 +506,6 @@ static enum csv_err opened(struct csv_mount *m, struct csv_why *why)
 		return csv_fail(why, err, "", "slot lock: %s", csv_err_text(err));
 	csv_link_adopt_later(l);
 	give(l, csv_res(CSV_RES_MOUNT, 0));
-	l->has_mount_lock = false;
 	return CSV_OK;
 }
 

@@ -57,7 +57,7 @@ struct csv_link {
 	struct csv_msg_view view;         /* csvlockd's latest */
 	uint64_t seq;                     /* of our requests */
 	struct csv_list calls;            /* csv_link_call() that wait for their answer */
-	bool has_mount_lock, has_slot_lock;
+	bool has_slot_lock;
 	bool has_volume_lock;             /* PR, and the cache does not know yet */
 	enum csv_mode volume_bast;        /* that came meanwhile */
 	char refusal[200];                /* why csvlockd does not take this mount; empty: it does */

@@ -20,7 +20,6 @@
 #define CSV_SLOTS_MAX 64u       /* mounted nodes of a volume */
 #define CSV_SLOTS_DEFAULT 16u
 #define CSV_NODES_MAX 64u       /* nodes of a cluster */
-#define CSV_LVB_SIZE 32u        /* lock value block, as the DLM has it */
 
 #define CSV_JOURNAL_BLOCKS_MIN 128u                 /* 512 KiB: test images */
 #define CSV_JOURNAL_BLOCKS_DEFAULT (64u << 20 >> 12) /* 64 MiB */

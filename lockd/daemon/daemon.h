@@ -85,7 +85,6 @@ struct csv_daemon {
 	struct csv_list nodes;            /* nodes.c */
 	uint64_t nodes_news;              /* csv_machine_news() when they were looked at */
 	uint64_t sent;                    /* messages multicast since start */
-	int64_t detect_from_ms;           /* for logs */
 	bool evicted;                     /* the machine is done: leave and join again */
 };
 
