@@ -14,6 +14,7 @@
 #include "fs/lease/vm.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/base/thread.h"
 #include "lib/client/proto.h"
 #include "lib/client/hello.h"
 #include "lib/shm/shm.h"
@@ -373,7 +374,6 @@ static enum csv_err find_quorum(struct csv_link *l, struct csv_why *why)
 enum csv_err csv_link_new(struct csv_mount *m, struct csv_link **out)
 {
 	struct csv_link *l = calloc(1, sizeof(*l));
-	pthread_condattr_t attr;
 	enum csv_err err;
 
 	if (!l)
@@ -386,10 +386,7 @@ enum csv_err csv_link_new(struct csv_mount *m, struct csv_link **out)
 	pthread_mutex_init(&l->answering, NULL);
 	pthread_mutex_init(&l->lock, NULL);
 	pthread_mutex_init(&l->reading, NULL);
-	pthread_condattr_init(&attr);
-	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	pthread_cond_init(&l->wake, &attr);
-	pthread_condattr_destroy(&attr);
+	csv_cond_init_mono(&l->wake);
 	m->redirect = csv_redirect_new(l);
 	l->kept = csv_shm_map("link", sizeof(*l->kept), NULL);
 	err = m->redirect && l->kept ? csv_workq_new(1, &l->worker) : CSV_NOMEM;

@@ -194,17 +194,13 @@ void csv_volops_broken(struct csv_volops *v, const char *why)
 enum csv_err csv_volops_new(struct csv_mount *m, struct csv_volops **out)
 {
 	struct csv_volops *v = calloc(1, sizeof(*v));
-	pthread_condattr_t attr;
 
 	if (!v)
 		return CSV_NOMEM;
 	v->m = m;
 	csv_list_init(&v->asks);
 	pthread_mutex_init(&v->lock, NULL);
-	pthread_condattr_init(&attr);
-	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	pthread_cond_init(&v->wake, &attr);
-	pthread_condattr_destroy(&attr);
+	csv_cond_init_mono(&v->wake);
 	v->unthawed = csv_shm_map("freeze", sizeof(*v->unthawed), NULL);
 	if (!v->unthawed || csv_thread_start(&v->thread, work, v)) {
 		csv_shm_unmap(v->unthawed, sizeof(*v->unthawed));

@@ -80,8 +80,6 @@ static enum csv_err claim_or_inherit(struct csv_journal *j, struct csv_why *why)
 
 static void journal_init(struct csv_journal *j, struct csv_fs *fs)
 {
-	pthread_condattr_t attr;
-
 	j->fs = fs;
 	j->ring = fs->sb.journal_blocks - 1;
 	j->interval_ms = CSV_JOURNAL_INTERVAL_MS;
@@ -91,11 +89,8 @@ static void journal_init(struct csv_journal *j, struct csv_fs *fs)
 	csv_jtags_init(&j->tags);
 	pthread_mutex_init(&j->home_lock, NULL);
 	pthread_mutex_init(&j->mutex, NULL);
-	pthread_condattr_init(&attr);
-	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	pthread_cond_init(&j->wake, &attr);
-	pthread_cond_init(&j->home_wake, &attr);
-	pthread_condattr_destroy(&attr);
+	csv_cond_init_mono(&j->wake);
+	csv_cond_init_mono(&j->home_wake);
 }
 
 static void journal_free(struct csv_journal *j)

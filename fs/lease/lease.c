@@ -440,7 +440,6 @@ bool csv_lease_times(struct csv_leases *ls, struct csv_iref image, struct timesp
 enum csv_err csv_leases_new(const struct csv_leases_cfg *cfg, struct csv_leases **out)
 {
 	struct csv_leases *ls = calloc(1, sizeof(*ls));
-	pthread_condattr_t attr;
 
 	if (!ls || csv_lease_rows_open(ls)) {
 		free(ls);
@@ -448,10 +447,7 @@ enum csv_err csv_leases_new(const struct csv_leases_cfg *cfg, struct csv_leases 
 	}
 	ls->cfg = *cfg;
 	pthread_mutex_init(&ls->mutex, NULL);
-	pthread_condattr_init(&attr);
-	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	pthread_cond_init(&ls->wake, &attr);
-	pthread_condattr_destroy(&attr);
+	csv_cond_init_mono(&ls->wake);
 	csv_cond_init_mono(&ls->watch_wake);
 	csv_list_init(&ls->images);
 	csv_list_init(&ls->retries);

@@ -414,14 +414,9 @@ static bool ctx_holds(struct csv_lockctx *ctx, struct csv_res res, enum csv_mode
 
 static void init_sync(struct csv_locks *c)
 {
-	pthread_condattr_t attr;
-
 	pthread_mutex_init(&c->mutex, NULL);
-	pthread_condattr_init(&attr);
-	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	pthread_cond_init(&c->timer_wake, &attr);
+	csv_cond_init_mono(&c->timer_wake);
 	pthread_cond_init(&c->idle, NULL);
-	pthread_condattr_destroy(&attr);
 }
 
 static void locks_destroy(struct csv_locks *c)

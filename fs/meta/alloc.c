@@ -7,6 +7,7 @@
 #include "fs/disk/super.h"
 #include "fs/meta/alloc_priv.h"
 #include "lib/base/log.h"
+#include "lib/base/thread.h"
 
 /* Group headers read at once. */
 #define SCAN_BATCH 256u
@@ -33,7 +34,6 @@ bool csv_agset_add(struct csv_agset *set, uint32_t ag)
 enum csv_err csv_alloc_new(struct csv_fs *fs)
 {
 	struct csv_alloc *a = calloc(1, sizeof(*a));
-	pthread_condattr_t attr;
 
 	if (!a)
 		return CSV_NOMEM;
@@ -46,10 +46,7 @@ enum csv_err csv_alloc_new(struct csv_fs *fs)
 		a->ag[i].hint = csv_ag_len(&fs->sb, i) - csv_ag_own(csv_ag_len(&fs->sb, i));
 	pthread_mutex_init(&a->mutex, NULL);
 	pthread_mutex_init(&a->growing, NULL);
-	pthread_condattr_init(&attr);
-	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	pthread_cond_init(&a->settled, &attr);
-	pthread_condattr_destroy(&attr);
+	csv_cond_init_mono(&a->settled);
 	csv_list_init(&a->discards);
 	csv_list_init(&a->ready);
 	csv_list_init(&a->paced);

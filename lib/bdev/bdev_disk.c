@@ -365,15 +365,10 @@ static const struct csv_bdev_ops disk_ops = {
 
 static void init_locks(struct disk_dev *d)
 {
-	pthread_condattr_t monotonic;
-
 	pthread_mutex_init(&d->pr_lock, NULL);
 	pthread_mutex_init(&d->lock, NULL);
-	pthread_condattr_init(&monotonic);
-	pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-	pthread_cond_init(&d->changed, &monotonic);
-	pthread_cond_init(&d->ended, &monotonic);
-	pthread_condattr_destroy(&monotonic);
+	csv_cond_init_mono(&d->changed);
+	csv_cond_init_mono(&d->ended);
 }
 
 enum csv_err csv_disk_new(struct csv_bdev *inner, bool rdonly, bool cached, const struct disk_paths *paths,
