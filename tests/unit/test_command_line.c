@@ -44,7 +44,7 @@ static const char *parsed(const char *text)
 
 static void test_every_example_parses(void **state)
 {
-	for (const struct csv_command *cmd = csv_commands; cmd->name; cmd++) {
+	csv_command_each(cmd) {
 		bool own = false;
 
 		assert_non_null(cmd->summary);
@@ -66,7 +66,7 @@ static void test_every_example_parses(void **state)
 
 static void test_options_have_distinct_names_and_keys(void **state)
 {
-	for (const struct csv_command *cmd = csv_commands; cmd->name; cmd++) {
+	csv_command_each(cmd) {
 		for (const struct csv_option *o = cmd->options; o && o->name; o++) {
 			assert_true(o - cmd->options < CSV_OPTIONS_MAX && o->key > 0 && o->help);
 			for (const struct csv_option *other = cmd->options; other < o; other++)

@@ -7,6 +7,7 @@
 
 #define CSV_COMMAND_NAME_MAX 64
 #define CSV_OPTIONS_MAX 32 /* of one command */
+#define CSV_EXAMPLE_LUN "iscsi://10.0.0.5/iqn.2026-01.com.example:store/1"
 
 struct csv_call;
 
@@ -42,9 +43,14 @@ struct csv_command {
 	enum csv_err (*run)(struct csv_call *c);
 	int usage_exit;       /* the exit code for wrong usage, if it is not the usual one */
 	const char *heading;  /* set in the first command of each section of the help */
+	const struct csv_command *next; /* only in the nameless entry that ends a part of the table: the next part */
 };
 
-extern const struct csv_command csv_commands[];      /* ends with a NULL name */
+/* The parts of the table, in the order of the help. */
+extern const struct csv_command csv_commands[], csv_volume_commands[], csv_vm_commands[], csv_disk_commands[];
 extern const struct csv_option csv_global_options[]; /* ends with a NULL name */
+
+#define csv_command_each(cmd) \
+	for (const struct csv_command *cmd = csv_commands; cmd; cmd = cmd[1].name ? cmd + 1 : cmd[1].next)
 
 #endif

@@ -62,7 +62,7 @@ static void offer_options(const char *typed, const struct csv_option *list)
 /* Offers first words, or the second words of `noun`. bash removes duplicates. */
 static void offer_commands(const char *typed, const char *noun)
 {
-	for (const struct csv_command *cmd = csv_commands; cmd->name; cmd++) {
+	csv_command_each(cmd) {
 		const char *word = noun ? csv_command_verb(cmd, noun) : cmd->name;
 
 		if (word)

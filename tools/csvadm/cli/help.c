@@ -114,7 +114,7 @@ static void print_terms(const struct csv_command *cmd)
 
 static void print_commands(const char *noun, const char *heading)
 {
-	for (const struct csv_command *cmd = csv_commands; cmd->name; cmd++) {
+	csv_command_each(cmd) {
 		if (*noun && !csv_command_verb(cmd, noun))
 			continue;
 		if (!*noun)
@@ -184,7 +184,7 @@ json_t *csv_help_json(void)
 
 	for (size_t i = 0; i < sizeof(terms) / sizeof(terms[0]); i++)
 		json_array_append_new(arguments, json_pack("{ssss}", "usage", terms[i].name, "help", terms[i].help));
-	for (const struct csv_command *cmd = csv_commands; cmd->name; cmd++) {
+	csv_command_each(cmd) {
 		json_t *o = json_object();
 
 		heading = cmd->heading ? cmd->heading : heading;

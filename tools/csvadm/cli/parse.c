@@ -207,7 +207,7 @@ static const struct csv_command *find_command(struct reading *r, int argc, char 
 	const struct csv_command *best = NULL;
 	int best_score = 0;
 
-	for (const struct csv_command *cmd = csv_commands; cmd->name; cmd++) {
+	csv_command_each(cmd) {
 		int score;
 
 		read_line(r, cmd, argc, argv);
@@ -224,7 +224,7 @@ static const struct csv_command *find_command(struct reading *r, int argc, char 
 
 static bool is_noun(const char *word)
 {
-	for (const struct csv_command *cmd = csv_commands; cmd->name; cmd++)
+	csv_command_each(cmd)
 		if (csv_command_verb(cmd, word))
 			return true;
 	return false;
@@ -236,7 +236,7 @@ static const char *nearest_verb(const char *noun, const char *word)
 	struct csv_nearest near = { .word = word };
 	const char *name = NULL;
 
-	for (const struct csv_command *cmd = csv_commands; cmd->name; cmd++) {
+	csv_command_each(cmd) {
 		const char *verb = strchr(cmd->name, ' ');
 
 		if (!verb || (noun && !csv_command_verb(cmd, noun)))
@@ -253,7 +253,7 @@ static bool nearest_first_word(const char *word, char best[CSV_COMMAND_NAME_MAX]
 {
 	struct csv_nearest near = { .word = word };
 
-	for (const struct csv_command *cmd = csv_commands; cmd->name; cmd++) {
+	csv_command_each(cmd) {
 		char first[CSV_COMMAND_NAME_MAX];
 
 		snprintf(first, sizeof(first), "%.*s", (int)strcspn(cmd->name, " "), cmd->name);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm doctor: runs the checks and prints their findings. */
+#include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/doctor/doctor.h"
 
 #include <limits.h>
@@ -11,7 +12,6 @@
 
 #include "lib/text/json.h"
 #include "tools/csvadm/output/text.h"
-#include "tools/csvadm/setup/setup.h"
 #include "tools/csvadm/vm/ha.h"
 
 void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *check, const char *fix, const char *fmt,

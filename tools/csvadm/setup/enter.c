@@ -5,11 +5,11 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/setup/address.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/peers.h"
 #include "tools/csvadm/setup/services.h"
-#include "tools/csvadm/setup/setup.h"
 
 struct wish {
 	const char *operand; /* the cluster's name or a member's address; may be NULL */

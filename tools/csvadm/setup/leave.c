@@ -3,12 +3,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/node/vms.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/fstab.h"
 #include "tools/csvadm/setup/peers.h"
 #include "tools/csvadm/setup/services.h"
-#include "tools/csvadm/setup/setup.h"
 
 /* A csvlockd that does not answer is no reason to refuse: every VM has a mounted volume, and those are checked next. */
 static enum csv_err refuse_vms(struct csv_call *c)

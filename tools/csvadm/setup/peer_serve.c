@@ -6,9 +6,9 @@
 #include <unistd.h>
 
 #include "lib/text/json.h"
+#include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/node.h"
-#include "tools/csvadm/setup/setup.h"
 
 /* A foreign cluster's corosync.conf and authkey are never sent. */
 static json_t *describe(struct csv_setup *s)

@@ -12,12 +12,12 @@
 #include "lib/base/files.h"
 #include "lib/host/mountfile.h"
 #include "tools/csvadm/cli/suggest.h"
+#include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/fstab.h"
 #include "tools/csvadm/setup/lun.h"
 #include "tools/csvadm/setup/services.h"
-#include "tools/csvadm/setup/setup.h"
 #include "tools/csvadm/volume/mounts.h"
 #include "tools/csvadm/volume/volumes.h"
 

@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The part of the table of commands that manages virtual machines. */
+#include "tools/csvadm/commands.h"
+
+#include "tools/csvadm/csvadm.h"
+
+/* clang-format off */
+const struct csv_command csv_vm_commands[] = {
+	{
+		.heading = "Virtual machines",
+		.name = "migrate",
+		.operands = "VM",
+		.summary = "Move a running VM to another node",
+		.details = "Run it on the node where the VM runs. Exit code 2 means that a check failed and nothing was "
+			   "started. Exit code 10 means that the VM stayed here.",
+		.options = CSV_OPTIONS(
+			{ "to", 't', "NODE", "The destination.", CSV_OPTION_REQUIRED },
+			{ "check", 'c', NULL, "Print all checks, and do nothing else." },
+			{ "dry-run", 'n', NULL, "Also prepare the handoff and start the incoming QEMU, and then undo both. "
+			  "csvadm handoff status lists the attempt as kept." },
+			{ "override", 'o', "CHECK,...", "Continue although these checks fail.", CSV_OPTION_LIST },
+			{ "max-blackout", 'b', "MS", "Cancel if the guest would pause for more than this many milliseconds." },
+			{ "bandwidth", 'w', "SIZE", "Send at most this many bytes per second, such as 500M. 0 means the link's "
+			  "speed, which is the default unless csvfs.conf sets a limit." },
+			{ "uri", 'u', "tcp:IP", "Use this address of the destination instead of its migration address." },
+			{ "definition", 'd', "FILE", "Use this definition instead of the one that started the VM." }),
+		.example = "csvadm migrate web1 --to n2\n"
+			   "csvadm migrate web1 --to n2 --check",
+		.run = csv_cmd_migrate,
+	},
+	{
+		.name = "migrate history",
+		.summary = "List the migrations that started on this node",
+		.options = CSV_OPTIONS({ "vm", 'v', "VM", "List only the migrations of this VM." }),
+		.example = "csvadm migrate history --vm web1",
+		.run = csv_cmd_migrate_history,
+	},
+	{
+		.name = "vm create",
+		.operands = "NAME",
+		.summary = "Define a VM, and create or import its disks",
+		.details = "The definition is written to vms/NAME/NAME.ini on the volume. No file is ever overwritten, and "
+			   "the VM is not started.\n"
+			   "The options for disks, CDs and bridges can be repeated. The guest tries to boot the disks in the "
+			   "given order, and then the CDs.",
+		.options = CSV_OPTIONS(
+			{ "import", 'i', "FILE", "Copy a disk image to the volume: a VHD or VHDX with its parents, or "
+			  "any format that qemu-img reads." },
+			{ "disk", 'd', "FILE", "Use a raw, qcow2, VHD or VHDX image that is already on the volume." },
+			{ "template", 't', "FILE", "Create a differencing disk whose parent is this VHD or VHDX on the "
+			  "volume. The parent must not be written afterwards." },
+			{ "size", 's', "SIZE", "Create an empty disk of this size." },
+			{ "iso", 'o', "FILE", "Attach an ISO image that is on the volume as a CD." },
+			{ "bridge", 'b', "BRIDGE", "Add a network card on this bridge." },
+			{ "memory", 'm', "SIZE", "The guest's memory (default 1G). A plain number means MiB." },
+			{ "cpus", 'p', "N", "The number of processors (default 1)." },
+			{ "vnc", 'n', NULL, "Add a VNC display on a local socket that only root can use." },
+			{ "accel", 'a', "kvm|tcg", "Use KVM or emulation. The default is KVM if a test guest runs with it." },
+			{ "volume", 'v', "VOLUME", "Where to create the VM. The default is the volume of the first --disk, "
+			  "--template or --iso, or the only volume." }),
+		.example = "csvadm vm create web1 --import debian.qcow2 --memory 2G --bridge br0\n"
+			   "csvadm vm create db1 --size 20G --iso /csv/vol1/debian.iso --vnc",
+		.run = csv_cmd_vm_create,
+	},
+	{
+		.name = "vm start",
+		.operands = "VM",
+		.summary = "Start a VM on this node",
+		.details = "VM is a name or the path of a definition. Exit code 3 means that the VM already runs on some "
+			   "node, that a disk is in use, or that this node is drained.",
+		.example = "csvadm vm start web1",
+		.run = csv_cmd_vm_start,
+	},
+	{
+		.name = "vm stop",
+		.operands = "[VM]",
+		.summary = "Shut a VM down and wait until it has ended",
+		.details = "Run it on the node where the VM runs. Exit code 0 means that the VM is stopped, also if it was "
+			   "before. Exit code 6 means that the guest did not shut down in time and still runs.",
+		.options = CSV_OPTIONS(
+			{ "timeout", 't', "SECONDS", "How long the guest gets to shut down (default 120, or 0 with --force)." },
+			{ "force", 'f', NULL, "End the VM after the timeout. For the guest this is like a power cut." },
+			{ "all", 'a', NULL, "Stop all VMs of this node in parallel, except those of libvirt." }),
+		.example = "csvadm vm stop web1\n"
+			   "csvadm vm stop --all --timeout 120 --force",
+		.run = csv_cmd_vm_stop,
+	},
+	{
+		.name = "vm list",
+		.summary = "List the VMs of the whole cluster",
+		.details = "The list has the running VMs of all nodes, including libvirt's domains, and the stopped VMs that "
+			   "are defined on this node's volumes.",
+		.example = "csvadm vm list",
+		.run = csv_cmd_vm_list,
+	},
+	{
+		.name = "vm show",
+		.operands = "VM",
+		.summary = "Show where a VM runs, and its hardware",
+		.details = "On the node where the VM runs, it also shows the guest's run state, QEMU's process and the sockets.",
+		.example = "csvadm vm show web1",
+		.run = csv_cmd_vm_show,
+	},
+	{
+		.name = "vm console",
+		.operands = "VM",
+		.summary = "Connect to the serial console of a VM",
+		.details = "Run it on the node where the VM runs. Press Ctrl-] to leave.",
+		.example = "csvadm vm console web1",
+		.run = csv_cmd_vm_console,
+	},
+	{
+		.name = "vm checkpoint",
+		.operands = "create|list|delete|revert VM [NAME]",
+		.summary = "Create, list, delete or revert to checkpoints",
+		.details = "A checkpoint keeps all VHD and VHDX disks of a VM as they were at one instant. It holds no memory.\n"
+			   "create and delete work while the VM runs, on its node. delete merges the later changes into the "
+			   "checkpoint's files; if it is interrupted, run it again. revert needs the VM stopped, and discards "
+			   "all changes since the checkpoint. list works on any node, and shows the views to back up.",
+		.options = CSV_OPTIONS(
+			{ "partial", 'p', NULL, "Let create and revert leave out the disks that they cannot cover, such as raw "
+			  "and qcow2 disks." },
+			{ "drop-later", 'l', NULL, "Let revert remove the checkpoints that are newer than NAME." },
+			{ "disk", 'd', "FILE", "Use this disk instead of looking for the VM's own, as for a libvirt domain that "
+			  "does not run on this node. Repeat it for each disk." }),
+		.example = "csvadm vm checkpoint create web1 nightly\n"
+			   "csvadm vm checkpoint list web1\n"
+			   "csvadm vm checkpoint delete web1 nightly",
+		.run = csv_cmd_vm_checkpoint,
+	},
+	{
+		.name = "vm ha",
+		.operands = "enable|disable|list|setup [VM]",
+		.summary = "Let Pacemaker restart a VM when its node dies",
+		.details = "It needs the package csvfs-ha, and Pacemaker running on the nodes. It works on any of them.\n"
+			   "enable makes a VM highly available, and disable undoes that. Neither starts nor stops the VM. Keep "
+			   "using vm start, vm stop, migrate and node drain, which tell Pacemaker what they do. list shows the "
+			   "highly available VMs. setup only adds the fence device and the node agent, which enable does too.\n"
+			   "Exit code 5 means that Pacemaker does not run or has no quorum.",
+		.example = "csvadm vm ha enable web1\n"
+			   "csvadm vm ha list",
+		.run = csv_cmd_vm_ha,
+	},
+	{ .next = csv_disk_commands },
+};
+/* clang-format on */
