@@ -16,7 +16,6 @@
  * winner may have been marked by the loser before: it reads its own slot and restores it.
  */
 #include <poll.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

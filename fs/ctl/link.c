@@ -9,7 +9,6 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/redirect.h"
-#include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/vm.h"
 #include "lib/base/clock.h"

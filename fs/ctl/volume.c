@@ -13,7 +13,6 @@
 #include "fs/journal/journal.h"
 #include "fs/lock/volume.h"
 #include "lib/base/bug.h"
-#include "lib/base/log.h"
 #include "lib/base/thread.h"
 #include "lib/shm/shm.h"
 

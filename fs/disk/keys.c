@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
@@ -13,7 +12,6 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/crc32c.h"
-#include "lib/base/thread.h"
 #include "lib/host/host.h"
 
 #define PREFIX 0xC5F5ull

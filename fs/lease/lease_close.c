@@ -12,7 +12,6 @@
 #include "fs/lease/lease_move.h"
 #include "fs/lock/cache.h"
 #include "fs/lock/volume.h"
-#include "fs/meta/op.h"
 #include "lib/base/bug.h"
 
 /* ---- times ------------------------------------------------------------------------ */

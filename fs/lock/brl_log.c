@@ -6,7 +6,6 @@
  * twice the size of what stands, that is written to the other half of the region, and one store switches halves.
  * A reload saves the entries of a log that has just been rewritten, and its successor repeats them as after a crash.
  */
-#include <fcntl.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Directory contents: a tree of names by hash. The hash is in dirhash.c. */
-#include <dirent.h>
 #include <string.h>
 
 #include "fs/disk/geometry.h"

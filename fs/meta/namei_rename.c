@@ -8,7 +8,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "fs/disk/geometry.h"
 #include "fs/meta/dir.h"
 #include "fs/meta/namei_int.h"
 #include "fs/meta/op.h"

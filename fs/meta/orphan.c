@@ -8,7 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fs/disk/geometry.h"
 #include "fs/meta/op.h"
 
 #define CHAIN_MAX 4096u /* blocks: a million orphans; more is a chain that bites its tail */

@@ -6,7 +6,6 @@
 
 #include "fs/disk/geometry.h"
 #include "fs/journal/journal.h"
-#include "fs/meta/alloc.h"
 
 /* What is under way. */
 struct renew {

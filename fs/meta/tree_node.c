@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Birth and death of tree nodes, and the inode's count of them. */
-#include "fs/disk/geometry.h"
 #include "fs/meta/tree_int.h"
 
 void tree_account(const struct csv_tree *t, int n)

@@ -12,7 +12,6 @@
 #include <liburing.h>
 #include <poll.h>
 #include <pthread.h>
-#include <stdlib.h>
 #include <sys/epoll.h>
 #include <unistd.h>
 

@@ -4,10 +4,8 @@
  * the fact in /proc and /sys, best effort, and empty where it cannot be seen.
  */
 #include <ctype.h>
-#include <dirent.h>
 #include <fcntl.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>

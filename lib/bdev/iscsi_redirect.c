@@ -8,7 +8,6 @@
  *
  * While I/O is redirected, a second thread tests the direct path with a session that has no key and only reads.
  */
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -26,7 +26,6 @@
 
 #include "lib/base/clock.h"
 #include "lib/bdev/keep_impl.h"
-#include "lib/base/thread.h"
 
 #define TICK_NS 1000000000ull
 #define SHRINK_TICKS 30u /* guests write in bursts, and each fresh page costs a page fault */

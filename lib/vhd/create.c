@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Checks what a new container is to be, and fills in the defaults. */
-#include <stdlib.h>
 
 #include "lib/vhd/vhdx.h"
 

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Adds a layer to an open chain, and removes one.  The other layers keep their cached pages. */
-#include <stdlib.h>
 
 #include "lib/vhd/impl.h"
 

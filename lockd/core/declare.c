@@ -18,7 +18,6 @@
  * The confirmation is a DECLARE without locks, behind DECLARED.  Version 8 ignores that, so it can wait in the fifo
  * while the version changes.
  */
-#include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/bug.h"

@@ -13,7 +13,6 @@
  * would have come first.  Any operation does as such a message; if none is on its way, SYNC is sent.  What a CONF
  * overtakes stays granted in the state, which all survivors share, and is told after the thaw, in the same way.
  */
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The CPG group of all csvlockds: what corosync delivers becomes events of the machine, in one order. */
 #include <corosync/cpg.h>
-#include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>

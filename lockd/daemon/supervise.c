@@ -6,7 +6,6 @@
  * It counts its own turns, not time: a turn without a beat counts as TURN ms.  If the whole node stood still, parent
  * and child alike, the parent has lost one turn when it wakes, and the child has time to beat.
  */
-#include <errno.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdbool.h>

@@ -8,7 +8,6 @@
  * that has one of the files has CSV_HELLO_WAITS.
  */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "lib/text/path.h"

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Orphan lists (U4): a slot's own block and the metadata blocks in which the list goes on. */
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "tools/check/check_int.h"

@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "fs/disk/geometry.h"
 #include "tools/check/check_int.h"
 
 /* Chunks that are read at once. */

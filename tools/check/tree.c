@@ -7,7 +7,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fs/disk/geometry.h"
 #include "fs/meta/tree.h"
 #include "tools/check/check_int.h"
 

@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "fs/data/map.h"
-#include "fs/disk/geometry.h"
 #include "tools/repair/tree.h"
 
 static bool extent_good(const struct rep *r, const struct rep_tree *t, size_t i, const struct csv_disk_extent *d)

@@ -11,7 +11,6 @@
  * What does not fit is logged in parts, in an order in which each part makes sense without the next: nodes and leases,
  * then the inodes that refer to them, then the rest.
  */
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 

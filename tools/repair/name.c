@@ -4,7 +4,6 @@
  * there, of this generation and type.  A directory has one name: that in the directory which it takes for its parent.
  */
 #include <dirent.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -7,8 +7,6 @@
 #include <string.h>
 
 #include "fs/disk/buf.h"
-#include "fs/disk/super.h"
-#include "fs/journal/journal.h"
 #include "fs/meta/namei.h"
 
 #define CACHE_BLOCKS 1024u

@@ -4,11 +4,9 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "lib/text/number.h"
-#include "lib/text/size.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/output/progress.h"
 #include "tools/csvadm/output/text.h"

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm format: everything is checked before the first byte is written. */
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "lib/bdev/bdev_keep.h"

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm handoff prepare, commit, abort, takeback, finish, status. */
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "csv/timeouts.h"

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm lock list, handle list. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "lib/lock/lock_use.h"

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm lun check: whether a LUN is fit for a volume, and why not. */
 #include <signal.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "fs/disk/keys.h"

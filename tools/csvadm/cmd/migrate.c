@@ -2,7 +2,6 @@
 /* csvadm migrate: live migration of a VM on plain QEMU; csvadm migrate history. */
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>

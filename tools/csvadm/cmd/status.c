@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm status, node list, volume list: what csvlockd and the csvfs of this node tell. */
-#include <stdio.h>
 #include <string.h>
 #include <uuid/uuid.h>
 

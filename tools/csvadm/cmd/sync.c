@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm volume sync. csvfs takes an fsync of its root for a sync of the whole volume. */
 #include <errno.h>
-#include <fcntl.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "lib/base/files.h"
 #include "tools/csvadm/volume/volumes.h"

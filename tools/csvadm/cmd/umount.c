@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm umount: unmounts and waits until csvfs has ended, so that the slot is clean when it returns. */
-#include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <poll.h>
 #include <stdio.h>
@@ -17,7 +15,6 @@
 #include "lib/base/files.h"
 #include "lib/client/farewell.h"
 #include "lib/host/mountfile.h"
-#include "lib/host/process.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/volume/ending.h"
 #include "tools/csvadm/volume/mounts.h"

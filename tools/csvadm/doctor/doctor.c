@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm doctor: runs the checks and prints their findings. */
-#include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/doctor/doctor.h"
 
 #include <limits.h>
@@ -11,6 +10,7 @@
 #include <unistd.h>
 
 #include "lib/text/json.h"
+#include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/output/text.h"
 #include "tools/csvadm/vm/ha.h"
 

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm doctor: corosync and csvlockd. */
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 

@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The part of a VM's definition that concerns its node. vm-launch reads, and checks, all of it. */
-#include <stdlib.h>
 #include <string.h>
 
 #include "lib/text/number.h"
 #include "vm/vmdef.h"
-#include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/node/preflight.h"
 
 #define MEMORY_MAX_MIB (4ull << 20)

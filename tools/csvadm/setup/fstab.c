@@ -3,7 +3,6 @@
 
 #include <libmount/libmount.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/log.h"

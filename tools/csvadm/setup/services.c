@@ -5,7 +5,6 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
@@ -17,7 +16,6 @@
 #include "lib/host/rundir.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/corosync.h"
-#include "tools/csvadm/setup/etc.h"
 
 #define POLL_MS 100
 

@@ -8,7 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
-#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -18,7 +17,6 @@
 #include "lib/vm/vmfile.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/vm/definition.h"
-#include "tools/csvadm/vm/inventory.h"
 #include "tools/csvadm/vm/target.h"
 
 #define SAVED_CIB "/var/lib/pacemaker/cib/cib.xml"

@@ -14,7 +14,6 @@
 #include "fs/disk/super.h"
 #include "lib/base/env.h"
 #include "lib/text/json.h"
-#include "tools/csvadm/node/preflight.h"
 #include "tools/csvadm/volume/image.h"
 
 /* ---- finding ------------------------------------------------------------------------------------- */

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/volume/ending.h"
 
-#include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -16,7 +15,6 @@
 #include <unistd.h>
 
 #include "lib/base/files.h"
-#include "lib/host/process.h"
 
 #define FUSE_DEVICE makedev(10, 229)
 
