@@ -19,7 +19,7 @@
 		va_end(ap);                                                                                            \
 	} while (0)
 
-struct csv_dir csv_dir_open(const char *path, ...)
+struct csv_dir csv_entries_open(const char *path, ...)
 {
 	char full[PATH_MAX];
 	DIR *stream;
@@ -29,7 +29,7 @@ struct csv_dir csv_dir_open(const char *path, ...)
 	return (struct csv_dir){ .stream = stream, .fd = stream ? dirfd(stream) : -1 };
 }
 
-bool csv_dir_next(struct csv_dir *d)
+bool csv_entries_next(struct csv_dir *d)
 {
 	const struct dirent *e = d->stream ? readdir(d->stream) : NULL;
 
@@ -38,7 +38,7 @@ bool csv_dir_next(struct csv_dir *d)
 	return e;
 }
 
-void csv_dir_close(struct csv_dir *d)
+void csv_entries_close(struct csv_dir *d)
 {
 	if (d->stream)
 		closedir(d->stream);

@@ -26,7 +26,8 @@ struct csv_lines {
 
 /* Declares `struct csv_dir d`. */
 #define csv_dir_each(d, ...) \
-	for (struct csv_dir d __attribute__((cleanup(csv_dir_close))) = csv_dir_open(__VA_ARGS__); csv_dir_next(&d);)
+	for (struct csv_dir d __attribute__((cleanup(csv_entries_close))) = csv_entries_open(__VA_ARGS__); \
+	     csv_entries_next(&d);)
 /* These declare `struct csv_lines l`.  The second walks the command line of a process. */
 #define csv_line_each(l, ...) CSV_RECORD_EACH(l, '\n', __VA_ARGS__)
 #define csv_argument_each(l, pid) CSV_RECORD_EACH(l, 0, "/proc/%d/cmdline", (int)(pid))
@@ -43,9 +44,9 @@ bool csv_sync_dir(const char *path);
 	for (struct csv_lines l __attribute__((cleanup(csv_lines_close))) = csv_lines_open(__VA_ARGS__); \
 	     l.file && getdelim(&l.text, &l.room, end, l.file) > 0;)
 
-struct csv_dir csv_dir_open(const char *path, ...) __attribute__((format(printf, 1, 2)));
-bool csv_dir_next(struct csv_dir *d);
-void csv_dir_close(struct csv_dir *d);
+struct csv_dir csv_entries_open(const char *path, ...) __attribute__((format(printf, 1, 2)));
+bool csv_entries_next(struct csv_dir *d);
+void csv_entries_close(struct csv_dir *d);
 struct csv_lines csv_lines_open(const char *path, ...) __attribute__((format(printf, 1, 2)));
 void csv_lines_close(struct csv_lines *l);
 
