@@ -9,11 +9,11 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/redirect.h"
-#include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/vm.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/base/thread.h"
 #include "lib/client/proto.h"
 #include "lib/client/hello.h"
 #include "lib/shm/shm.h"
@@ -30,12 +30,8 @@ struct call {
 /* An answer that nobody waits for came too late. */
 static void answer(struct csv_link *l, const struct csv_msg *msg)
 {
-	struct csv_list *pos;
-
 	pthread_mutex_lock(&l->lock);
-	csv_list_for_each(pos, &l->calls) {
-		struct call *c = csv_list_entry(pos, struct call, link);
-
+	csv_list_each(struct call, c, &l->calls, link) {
 		if (c->seq != msg->seq)
 			continue;
 		*c->msg = *msg;
@@ -105,9 +101,7 @@ void csv_link_handoffs(struct csv_link *l, struct csv_handoffs *hs)
 {
 	pthread_mutex_lock(&l->lock);
 	l->handoffs = hs;
-	while (!csv_list_empty(&l->early)) {
-		struct early *e = csv_list_entry(l->early.next, struct early, link);
-
+	csv_list_drain(struct early, e, &l->early, link) {
 		if (hs)
 			csv_handoffs_record(hs, &e->msg);
 		csv_list_del(&e->link);
@@ -379,7 +373,6 @@ static enum csv_err find_quorum(struct csv_link *l, struct csv_why *why)
 enum csv_err csv_link_new(struct csv_mount *m, struct csv_link **out)
 {
 	struct csv_link *l = calloc(1, sizeof(*l));
-	pthread_condattr_t attr;
 	enum csv_err err;
 
 	if (!l)
@@ -392,10 +385,7 @@ enum csv_err csv_link_new(struct csv_mount *m, struct csv_link **out)
 	pthread_mutex_init(&l->answering, NULL);
 	pthread_mutex_init(&l->lock, NULL);
 	pthread_mutex_init(&l->reading, NULL);
-	pthread_condattr_init(&attr);
-	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	pthread_cond_init(&l->wake, &attr);
-	pthread_condattr_destroy(&attr);
+	csv_cond_init_mono(&l->wake);
 	m->redirect = csv_redirect_new(l);
 	l->kept = csv_shm_map("link", sizeof(*l->kept), NULL);
 	err = m->redirect && l->kept ? csv_workq_new(1, &l->worker) : CSV_NOMEM;

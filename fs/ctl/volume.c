@@ -13,7 +13,6 @@
 #include "fs/journal/journal.h"
 #include "fs/lock/volume.h"
 #include "lib/base/bug.h"
-#include "lib/base/log.h"
 #include "lib/base/thread.h"
 #include "lib/shm/shm.h"
 
@@ -194,17 +193,13 @@ void csv_volops_broken(struct csv_volops *v, const char *why)
 enum csv_err csv_volops_new(struct csv_mount *m, struct csv_volops **out)
 {
 	struct csv_volops *v = calloc(1, sizeof(*v));
-	pthread_condattr_t attr;
 
 	if (!v)
 		return CSV_NOMEM;
 	v->m = m;
 	csv_list_init(&v->asks);
 	pthread_mutex_init(&v->lock, NULL);
-	pthread_condattr_init(&attr);
-	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	pthread_cond_init(&v->wake, &attr);
-	pthread_condattr_destroy(&attr);
+	csv_cond_init_mono(&v->wake);
 	v->unthawed = csv_shm_map("freeze", sizeof(*v->unthawed), NULL);
 	if (!v->unthawed || csv_thread_start(&v->thread, work, v)) {
 		csv_shm_unmap(v->unthawed, sizeof(*v->unthawed));
@@ -229,9 +224,7 @@ void csv_volops_stop(struct csv_volops *v)
 	v->joined = true;
 	csv_why_init(&why);
 	csv_fail(&why, CSV_BUSY, "", "the volume is being unmounted");
-	while (!csv_list_empty(&v->asks)) {
-		struct csv_volume_ask *ask = csv_list_entry(v->asks.next, struct csv_volume_ask, link);
-
+	csv_list_drain(struct csv_volume_ask, ask, &v->asks, link) {
 		csv_list_del(&ask->link);
 		answer(v->m, ask, CSV_BUSY, &why);
 	}

@@ -80,8 +80,6 @@ static enum csv_err claim_or_inherit(struct csv_journal *j, struct csv_why *why)
 
 static void journal_init(struct csv_journal *j, struct csv_fs *fs)
 {
-	pthread_condattr_t attr;
-
 	j->fs = fs;
 	j->ring = fs->sb.journal_blocks - 1;
 	j->interval_ms = CSV_JOURNAL_INTERVAL_MS;
@@ -91,11 +89,8 @@ static void journal_init(struct csv_journal *j, struct csv_fs *fs)
 	csv_jtags_init(&j->tags);
 	pthread_mutex_init(&j->home_lock, NULL);
 	pthread_mutex_init(&j->mutex, NULL);
-	pthread_condattr_init(&attr);
-	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	pthread_cond_init(&j->wake, &attr);
-	pthread_cond_init(&j->home_wake, &attr);
-	pthread_condattr_destroy(&attr);
+	csv_cond_init_mono(&j->wake);
+	csv_cond_init_mono(&j->home_wake);
 }
 
 static void journal_free(struct csv_journal *j)
@@ -160,12 +155,8 @@ enum csv_err csv_journal_open(struct csv_fs *fs, struct csv_why *why)
 /* Gives back what a withdrawn volume leaves behind: buffers are dropped with their changes. */
 static void drop_rest(struct csv_journal *j)
 {
-	struct csv_list *pos, *tmp;
-
 	pthread_mutex_lock(&j->mutex);
-	csv_list_for_each_safe(pos, tmp, &j->running->blocks) {
-		struct csv_cbuf *b = csv_list_entry(pos, struct csv_cbuf, run);
-
+	csv_list_each_safe(struct csv_cbuf, b, &j->running->blocks, run) {
 		csv_list_del(&b->run);
 		csv_jbuf_release(j, b);
 	}
@@ -175,9 +166,7 @@ static void drop_rest(struct csv_journal *j)
 		b->frozen = NULL;
 		csv_jbuf_release(j, b);
 	}
-	csv_list_for_each_safe(pos, tmp, &j->log) {
-		struct csv_jtxn *t = csv_list_entry(pos, struct csv_jtxn, link);
-
+	csv_list_each_safe(struct csv_jtxn, t, &j->log, link) {
 		for (uint32_t i = 0; i < t->n; i++) {
 			struct csv_cbuf *b = t->images[i].buf;
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The backend for file descriptors, and a finder for it. */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/vhd/impl.h"
 
 struct fd_file {
@@ -172,13 +172,8 @@ static enum csv_err finder_open(void *child, const char *path, bool writable, st
 
 static void finder_list(void *child, const char *folder, void (*each)(void *ctx, const char *name), void *ctx)
 {
-	DIR *dir = opendir(folder);
-
-	if (!dir)
-		return;
-	for (struct dirent *e; (e = readdir(dir));)
-		each(ctx, e->d_name);
-	closedir(dir);
+	csv_dir_each(e, "%s", folder)
+		each(ctx, e.name);
 }
 
 struct csv_vhd_finder csv_vhd_fd_finder(struct csv_vhd_file *child, const char *root)

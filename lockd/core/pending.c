@@ -13,7 +13,6 @@
  * would have come first.  Any operation does as such a message; if none is on its way, SYNC is sent.  What a CONF
  * overtakes stays granted in the state, which all survivors share, and is told after the thaw, in the same way.
  */
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -122,14 +121,11 @@ static bool is_behind(const struct csv_machine *m, const struct pending *p)
 
 void csv_pending_run(struct csv_machine *m, bool may_sync)
 {
-	struct csv_list *pos, *tmp;
 	bool sync = false, kept = false;
 
 	if (m->phase != CSV_PHASE_FORMED)
 		return;
-	csv_list_for_each_safe(pos, tmp, &m->pending) {
-		struct pending *p = csv_list_entry(pos, struct pending, link);
-
+	csv_list_each_safe(struct pending, p, &m->pending, link) {
 		if (p->vid != m->state.vid)
 			renew(m, p);
 		if (p->vid != m->state.vid || (p->msg.type == CSV_MSG_GRANT && !csv_quorum_confirmed(m)) ||

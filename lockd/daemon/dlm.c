@@ -18,6 +18,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
+#include "lib/base/hex.h"
 #include "lib/host/host.h"
 #include "lib/host/program.h"
 #include "lockd/daemon/dlm.h"
@@ -60,10 +62,7 @@ static bool feeding; /* who runs feeds them to the machine before it returns to 
 
 static void name_of(const struct space *s, char name[NAME_LEN + 1])
 {
-	int at = snprintf(name, NAME_LEN + 1, PREFIX);
-
-	for (unsigned i = 0; i < sizeof(s->uuid); i++)
-		at += snprintf(name + at, 3, "%02x", s->uuid[i]);
+	csv_hex(stpcpy(name, PREFIX), s->uuid, sizeof(s->uuid));
 }
 
 /* ---- to the machine ---- */
@@ -72,8 +71,7 @@ static void tell_machine(void *arg)
 {
 	struct csv_daemon *d = arg;
 
-	while (!csv_list_empty(&sayings)) {
-		struct saying *s = csv_list_entry(sayings.next, struct saying, link);
+	csv_list_drain(struct saying, s, &sayings, link) {
 		struct csv_event ev = { .type = CSV_EV_DLM, .dlm = &s->s };
 
 		csv_list_del(&s->link);
@@ -139,9 +137,7 @@ static void on_broken(void *arg, const char *what, unsigned status)
 
 static void drop_out(struct space *s)
 {
-	while (!csv_list_empty(&s->out)) {
-		struct request *r = csv_list_entry(s->out.next, struct request, link);
-
+	csv_list_drain(struct request, r, &s->out, link) {
 		csv_list_del(&r->link);
 		free(r);
 	}
@@ -201,11 +197,7 @@ static bool spawn(struct space *s)
 
 static struct space *find(const uint8_t *uuid)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &spaces) {
-		struct space *s = csv_list_entry(pos, struct space, link);
-
+	csv_list_each(struct space, s, &spaces, link) {
 		if (!memcmp(s->uuid, uuid, sizeof(s->uuid)))
 			return s;
 	}
@@ -410,11 +402,7 @@ static bool may_claim(void *arg, const uint8_t *uuid)
 
 void csv_dlm_look(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &spaces) {
-		struct space *s = csv_list_entry(pos, struct space, link);
-
+	csv_list_each_safe(struct space, s, &spaces, link) {
 		if (!s->leaving && csv_machine_dlm_unused(d->machine, s->uuid, may_claim, s))
 			leave(s);
 	}
@@ -422,10 +410,8 @@ void csv_dlm_look(struct csv_daemon *d)
 
 bool csv_dlm_in_use(const struct csv_daemon *d)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &spaces) {
-		if (!csv_list_entry(pos, struct space, link)->leaving)
+	csv_list_each(struct space, space, &spaces, link) {
+		if (!space->leaving)
 			return true;
 	}
 	return false;
@@ -433,38 +419,25 @@ bool csv_dlm_in_use(const struct csv_daemon *d)
 
 static bool parse(const char *name, uint8_t uuid[16])
 {
-	if (strlen(name) != NAME_LEN || strncmp(name, PREFIX, sizeof(PREFIX) - 1) ||
-	    strspn(name + sizeof(PREFIX) - 1, "0123456789abcdef") != 32)
-		return false;
-	for (unsigned i = 0; i < 16; i++) {
-		char two[3] = { name[sizeof(PREFIX) - 1 + 2 * i], name[sizeof(PREFIX) + 2 * i], 0 };
-
-		uuid[i] = (uint8_t)strtoul(two, NULL, 16);
-	}
-	return true;
+	/* A name in upper case is somebody else's lockspace. */
+	return !strncmp(name, PREFIX, strlen(PREFIX)) && !strpbrk(name, "ABCDEF") &&
+	       csv_unhex(uuid, name + strlen(PREFIX), 16);
 }
 
 void csv_dlm_found(struct csv_daemon *d)
 {
-	DIR *dir = opendir(KERNEL_SPACES);
-	struct dirent *e;
 	uint8_t uuid[16];
 
-	while (dir && (e = readdir(dir))) {
-		if (parse(e->d_name, uuid) && !find(uuid))
+	csv_dir_each(e, KERNEL_SPACES)
+		if (parse(e.name, uuid) && !find(uuid))
 			make(d, uuid);
-	}
-	if (dir)
-		closedir(dir);
 }
 
 void csv_dlm_free(struct csv_daemon *d)
 {
 	while (!csv_list_empty(&spaces))
 		destroy(csv_list_entry(spaces.next, struct space, link));
-	while (!csv_list_empty(&sayings)) {
-		struct saying *s = csv_list_entry(sayings.next, struct saying, link);
-
+	csv_list_drain(struct saying, s, &sayings, link) {
 		csv_list_del(&s->link);
 		free(s);
 	}

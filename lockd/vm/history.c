@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/hex.h"
 #include "lib/host/program.h"
 #include "lockd/daemon/daemon.h"
 #include "lockd/vm/handoff.h"
@@ -48,7 +49,7 @@ static _Noreturn void record(const struct migration *m)
 {
 	char program[PATH_MAX], id[2 * CSV_HO_ID + 1];
 
-	csv_ho_id_text(m->id, id);
+	csv_hex(id, m->id, CSV_HO_ID);
 	dup2(open("/dev/null", O_WRONLY | O_CLOEXEC), STDOUT_FILENO);
 	dup2(m->helper.fd, STDERR_FILENO);
 	/* Who has started csvlockd is not who has asked for the migration. */
@@ -86,12 +87,10 @@ void csv_history_expect(struct csv_daemon *d, const uint8_t id[CSV_HO_ID])
 
 void csv_history_beat(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
-
 	if (!d->machine)
 		return;
-	csv_list_for_each_safe(pos, tmp, &migrations)
-		look(d, csv_list_entry(pos, struct migration, link));
+	csv_list_each_safe(struct migration, migration, &migrations, link)
+		look(d, migration);
 }
 
 void csv_history_close(void)

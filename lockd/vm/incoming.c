@@ -11,7 +11,6 @@
  */
 #include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -22,6 +21,8 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/files.h"
+#include "lib/base/hex.h"
 #include "lib/host/process.h"
 #include "lockd/daemon/daemon.h"
 #include "lib/host/program.h"
@@ -51,8 +52,7 @@ void csv_incoming_path(const struct csv_daemon *d, const uint8_t id[CSV_HO_ID], 
 {
 	char hex[2 * CSV_HO_ID + 1];
 
-	csv_ho_id_text(id, hex);
-	snprintf(path, size, "%s/incoming/%s", d->conf.run_dir, hex);
+	snprintf(path, size, "%s/incoming/%s", d->conf.run_dir, csv_hex(hex, id, CSV_HO_ID));
 }
 
 static bool read_file(const char *path, pid_t *pid, unsigned long long *start)
@@ -81,11 +81,7 @@ static void write_file(const char *path, pid_t pid, unsigned long long start)
 
 static struct incoming *find(const uint8_t *id)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &incomings) {
-		struct incoming *in = csv_list_entry(pos, struct incoming, link);
-
+	csv_list_each(struct incoming, in, &incomings, link) {
 		if (!memcmp(in->id, id, CSV_HO_ID))
 			return in;
 	}
@@ -201,10 +197,8 @@ static struct incoming *find_leftover(const struct csv_daemon *d, const uint8_t 
 {
 	const struct csv_ho_table *t = csv_machine_handoffs(d->machine);
 	const struct csv_handoff *h = csv_ho_find(t, id);
-	struct csv_list *pos;
 
-	csv_list_for_each(pos, &incomings) {
-		struct incoming *in = csv_list_entry(pos, struct incoming, link);
+	csv_list_each(struct incoming, in, &incomings, link) {
 		const struct csv_handoff *old = csv_ho_find(t, in->id);
 
 		if (h && old && *h->plan.vm && !strcmp(old->plan.vm, h->plan.vm) && old->state == CSV_HO_DONE &&
@@ -293,10 +287,7 @@ void csv_incoming_end(struct csv_daemon *d, const struct csv_handoff *h)
 
 void csv_incoming_poll(struct csv_daemon *d)
 {
-	struct csv_list *pos, *tmp;
-
-	csv_list_for_each_safe(pos, tmp, &incomings) {
-		struct incoming *in = csv_list_entry(pos, struct incoming, link);
+	csv_list_each_safe(struct incoming, in, &incomings, link) {
 		const struct csv_handoff *h = csv_ho_find(csv_machine_handoffs(d->machine), in->id);
 
 		/* Not known: not yet, or all csvlockds have forgotten it. Then nobody can say that it has no guest. */
@@ -311,35 +302,17 @@ void csv_incoming_poll(struct csv_daemon *d)
 
 /* ---- life ---- */
 
-static bool id_of(const char *name, uint8_t id[CSV_HO_ID])
-{
-	if (strlen(name) != 2 * CSV_HO_ID || strspn(name, "0123456789abcdef") != 2 * CSV_HO_ID)
-		return false;
-	for (unsigned i = 0; i < CSV_HO_ID; i++) {
-		const char byte[3] = { name[2 * i], name[2 * i + 1], 0 };
-
-		id[i] = (uint8_t)strtoul(byte, NULL, 16);
-	}
-	return true;
-}
-
 void csv_incoming_open(struct csv_daemon *d)
 {
 	uint8_t id[CSV_HO_ID];
-	struct dirent *e;
 	char path[256];
-	DIR *dir;
 
 	snprintf(path, sizeof(path), "%s/incoming", d->conf.run_dir);
 	if (mkdir(path, 0700) && errno != EEXIST)
 		csv_warn("%s: %s", path, strerror(errno));
-	dir = opendir(path);
-	while (dir && (e = readdir(dir))) {
-		if (id_of(e->d_name, id))
+	csv_dir_each(e, "%s", path)
+		if (csv_unhex(id, e.name, CSV_HO_ID))
 			load(d, id);
-	}
-	if (dir)
-		closedir(dir);
 }
 
 void csv_incoming_close(struct csv_daemon *d)

@@ -17,6 +17,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/base/hex.h"
 #include "lib/host/program.h"
 #include "lib/host/protect.h"
 #include "lib/base/sha256.h"
@@ -66,12 +67,6 @@ static void answer(struct launch *l, enum csv_err err, const char *why)
 
 /* ---- in the child ---- */
 
-static void hex(const uint8_t *sum, char text[65])
-{
-	for (unsigned i = 0; i < 32; i++)
-		snprintf(text + 2 * i, 3, "%02x", sum[i]);
-}
-
 /* The program that gives the VM its name lies beside csvlockd. */
 static void name_registrar(void)
 {
@@ -113,8 +108,7 @@ static _Noreturn void child(int out, const struct csv_ho_plan *p, const char *mo
 		_exit(0);
 	if (!csv_find_hook("vm-launch", hook))
 		_exit(NO_HOOK);
-	hex(sum, text);
-	setenv("CSV_DEFINITION_SHA256", text, 1);
+	setenv("CSV_DEFINITION_SHA256", csv_hex(text, sum, sizeof(sum)), 1);
 	setenv("CSV_INCOMING_FILE", note, 1);
 	name_registrar();
 	snprintf(definition, sizeof(definition), "%s/%s", mount, p->definition);
@@ -212,11 +206,7 @@ static void ended(void *arg, int status)
 
 static const struct csv_peer *volume_of(struct csv_daemon *d, const uint8_t *uuid)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &d->peers) {
-		const struct csv_peer *p = csv_list_entry(pos, struct csv_peer, link);
-
+	csv_list_each(const struct csv_peer, p, &d->peers, link) {
 		if (p->role == CSV_ROLE_FS && !p->closing && !memcmp(p->hello.uuid, uuid, 16))
 			return p;
 	}
@@ -267,10 +257,8 @@ static bool stays_inside(const char *rel)
 
 static bool is_launching(const uint8_t *id)
 {
-	struct csv_list *pos;
-
-	csv_list_for_each(pos, &launches) {
-		if (!memcmp(csv_list_entry(pos, struct launch, link)->id, id, CSV_HO_ID))
+	csv_list_each(struct launch, launch, &launches, link) {
+		if (!memcmp(launch->id, id, CSV_HO_ID))
 			return true;
 	}
 	return false;
@@ -321,9 +309,7 @@ void csv_launch_start(struct csv_daemon *d, struct csv_ho_msg *armed)
 
 void csv_launch_free(struct csv_daemon *d)
 {
-	while (!csv_list_empty(&launches)) {
-		struct launch *l = csv_list_entry(launches.next, struct launch, link);
-
+	csv_list_drain(struct launch, l, &launches, link) {
 		csv_helper_kill(&l->helper);
 		forget(l);
 	}

@@ -24,10 +24,10 @@
 #include <getopt.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
+#include "lib/base/hex.h"
 #include "lib/base/version.h"
 #include "lib/text/number.h"
 #include "migrate/qemu/guest.h"
@@ -140,7 +140,8 @@ static enum csv_err find_id(struct csv_client *cl, const char *self, const struc
 	enum csv_err err;
 
 	if (a->id)
-		return csv_request_id(a->id, id) ? CSV_OK : csv_fail(why, CSV_USAGE, "", "%s is not an id", a->id);
+		return csv_unhex(id, a->id, CSV_HO_ID) ? CSV_OK
+						       : csv_fail(why, CSV_USAGE, "", "%s is not an id", a->id);
 	err = csv_request_last(cl, a->vm, self, req == CSV_HO_REQ_ABORT ? self : NULL, OPEN_MS, &last, why);
 	if (!err && !last.have)
 		err = csv_fail(why, CSV_NOENT, "prepare comes first", "no handoff of this VM from node %s", self);
@@ -363,7 +364,6 @@ static int bad_usage(void)
 
 int main(int argc, char **argv)
 {
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
 	struct csv_request_answer answer = { 0 };
 	struct csv_msg_welcome welcome;
 	struct csv_client *cl;
@@ -384,7 +384,7 @@ int main(int argc, char **argv)
 		     : !(a.records || find_verb(a.verb, &req)) || (req == CSV_HO_REQ_PREPARE && !a.fetches && !a.to))
 		return bad_usage();
 	csv_why_init(&why);
-	err = csv_client_open(NULL, &hello, OPEN_MS, &cl, &welcome, &why);
+	err = csv_client_admin(NULL, OPEN_MS, &cl, &welcome, &why);
 	if (!err) {
 		err = attaches ? attach(cl, &a, &answer.json, &why) : run(cl, welcome.node, &a, req, &answer, &why);
 		remember(cl, welcome.node, &answer);

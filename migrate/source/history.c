@@ -11,7 +11,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/host/statedir.h"
+#include "lib/text/json.h"
 
 #define NAME "migrations.jsonl"
 /* Some thousand migrations. */
@@ -84,23 +86,16 @@ static bool ends_a_line(int fd, off_t size)
 /* In a line that is whole. */
 static bool is_noted(const char *path, const char *id)
 {
-	FILE *f = id ? fopen(path, "re") : NULL;
-	bool found = false;
-	char *line = NULL;
-	size_t room = 0;
-
-	if (!f)
+	if (!id)
 		return false;
-	while (!found && getline(&line, &room, f) > 0) {
-		json_t *o = strstr(line, id) ? json_loads(line, 0, NULL) : NULL;
-		const char *its = json_string_value(json_object_get(o, "id"));
+	csv_line_each(l, "%s", path) {
+		json_auto_t *o = strstr(l.text, id) ? json_loads(l.text, 0, NULL) : NULL;
+		const char *its = csv_json_string(o, "id");
 
-		found = its && !strcmp(its, id);
-		json_decref(o);
+		if (its && !strcmp(its, id))
+			return true;
 	}
-	free(line);
-	fclose(f);
-	return found;
+	return false;
 }
 
 enum csv_err csv_history_add(const json_t *entry)
@@ -117,7 +112,7 @@ enum csv_err csv_history_add(const json_t *entry)
 		free(line);
 		return csv_err_from_errno(errno);
 	}
-	if (is_noted(path, json_string_value(json_object_get(entry, "id"))))
+	if (is_noted(path, csv_json_string(entry, "id")))
 		goto out;
 	if ((!ends_a_line(fd, st.st_size) && !write_all(fd, "\n", 1)) || !write_all(fd, line, strlen(line)) ||
 	    !write_all(fd, "\n", 1) || fdatasync(fd))
@@ -174,7 +169,7 @@ enum csv_err csv_history_read(json_t *list, const char *vm)
 		return errno == ENOENT ? CSV_OK : csv_err_from_errno(errno);
 	while (getline(&line, &room, f) > 0) {
 		json_t *o = json_loads(line, 0, NULL);
-		const char *of = json_string_value(json_object_get(o, "vm"));
+		const char *of = csv_json_string(o, "vm");
 
 		if (of && (!vm || !strcmp(vm, of)))
 			json_array_append(list, o);

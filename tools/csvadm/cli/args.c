@@ -4,11 +4,9 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "lib/text/number.h"
-#include "lib/text/size.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/output/progress.h"
 #include "tools/csvadm/output/text.h"
@@ -78,9 +76,22 @@ void csv_warning(struct csv_call *c, const char *fmt, ...)
 	csv_text_line(stderr, "csvadm: %s: warning: %s", c->what, text);
 }
 
-bool csv_parse_size(const char *text, uint64_t *bytes)
+bool csv_has_word(const char *list, const char *word)
 {
-	return csv_size(text, bytes);
+	size_t len = strlen(word);
+
+	for (const char *p = list; (p = strstr(p, word)); p += len)
+		if ((p == list || p[-1] == ',') && (!p[len] || p[len] == ','))
+			return true;
+	return false;
+}
+
+enum csv_err csv_err_by_name(const char *name, enum csv_err otherwise)
+{
+	for (enum csv_err err = CSV_IO; err < CSV_ERR_COUNT; err++)
+		if (!strcmp(csv_err_name(err), name))
+			return err;
+	return otherwise;
 }
 
 bool csv_name_ok(const char *name, size_t max)
@@ -98,7 +109,18 @@ bool csv_name_ok(const char *name, size_t max)
 
 enum csv_err csv_lockd(struct csv_call *c, struct csv_client **cl, struct csv_msg_welcome *w)
 {
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
+	return csv_client_admin(c->run_dir, c->timeout_ms, cl, w, &c->why);
+}
 
-	return csv_client_open(c->run_dir, &hello, c->timeout_ms, cl, w, &c->why);
+enum csv_err csv_lockd_ask(struct csv_call *c, struct csv_msg *req, void (*fn)(void *arg, const struct csv_msg *msg),
+			   void *arg)
+{
+	struct csv_client *cl;
+	enum csv_err err = csv_lockd(c, &cl, NULL);
+
+	if (err)
+		return err;
+	err = csv_client_call(cl, req, c->timeout_ms, fn, arg, &c->why);
+	csv_client_close(cl);
+	return err;
 }

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm lock list, handle list. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "lib/lock/lock_use.h"
+#include "lib/text/json.h"
 #include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/volume/volumes.h"
@@ -29,7 +29,7 @@ static json_t *resource(json_t *list, const struct csv_msg_lock *l)
 	char name[64];
 
 	csv_res_to_text(csv_res((enum csv_res_type)l->res_type, l->res_id), name, sizeof(name));
-	if (o && !strcmp(json_string_value(json_object_get(o, "resource")), name))
+	if (o && !strcmp(csv_json_string(o, "resource"), name))
 		return o;
 	o = json_object();
 	csv_out_str(o, "resource", name);
@@ -61,7 +61,6 @@ enum csv_err csv_cmd_lock_list(struct csv_call *c)
 {
 	struct csv_msg req = { .type = CSV_MSG_LOCK_LIST };
 	struct locks to = { .inode = 0 };
-	struct csv_client *cl;
 	enum csv_err err;
 
 	while (csv_next_option(c) >= 0)
@@ -69,13 +68,10 @@ enum csv_err csv_cmd_lock_list(struct csv_call *c)
 			return CSV_USAGE;
 	c->what = c->argv[optind];
 	err = csv_volume_name(c, c->what, req.volume.name);
-	if (!err)
-		err = csv_lockd(c, &cl, NULL);
 	if (err)
 		return err;
 	to.list = json_array();
-	err = csv_client_call(cl, &req, c->timeout_ms, on_lock, &to, &c->why);
-	csv_client_close(cl);
+	err = csv_lockd_ask(c, &req, on_lock, &to);
 	if (err == CSV_NOENT)
 		csv_suggest(c, CSV_NAMES_VOLUME, c->what);
 	if (err) {

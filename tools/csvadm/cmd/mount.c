@@ -48,14 +48,11 @@ static void become_csvfs(const char *lun, const char *dir, const char *opts, int
 static void explain_delay(const struct csv_call *c, int fd)
 {
 	struct pollfd p = { .fd = fd, .events = POLLIN };
-	struct csv_call ask = { .run_dir = c->run_dir, .timeout_ms = NOTICE_MS };
 	struct csv_msg_welcome welcome = { .quorate = true };
-	struct csv_client *cl;
 
 	if (!isatty(STDERR_FILENO) || poll(&p, 1, NOTICE_MS) != 0)
 		return;
-	if (!csv_lockd(&ask, &cl, &welcome))
-		csv_client_close(cl);
+	csv_client_welcome(c->run_dir, NOTICE_MS, &welcome, NULL);
 	fputs(welcome.quorate ? "Waiting for the LUN, or for the recovery of a node...\n" : "Waiting for quorum...\n",
 	      stderr);
 }
@@ -80,15 +77,6 @@ static enum csv_err read_line(struct csv_call *c, int fd, int timeout_ms, char *
 	}
 	line[n] = 0;
 	return n ? CSV_OK : csv_fail(&c->why, CSV_INTERNAL, "see its log", "csvfs ended without a word");
-}
-
-static enum csv_err err_by_name(const char *name)
-{
-	for (int e = 1; e < CSV_ERR_COUNT; e++) {
-		if (!strcmp(csv_err_name((enum csv_err)e), name))
-			return (enum csv_err)e;
-	}
-	return CSV_INTERNAL;
 }
 
 /* "ok SLOT INCARNATION VOLUME\tWARNING" or "error NAME\tWHY\tHINT". */
@@ -117,7 +105,7 @@ static enum csv_err digest(struct csv_call *c, char *line, const char *dir)
 		return csv_fail(&c->why, CSV_INTERNAL, "", "csvfs said: %.150s", line);
 	*why++ = 0;
 	*hint++ = 0;
-	return csv_fail(&c->why, err_by_name(line + 6), hint, "%s", why);
+	return csv_fail(&c->why, csv_err_by_name(line + 6, CSV_INTERNAL), hint, "%s", why);
 }
 
 static enum csv_err parse(struct csv_call *c, const char **lun, const char **dir, const char **opts)

@@ -5,18 +5,17 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/host/program.h"
 #include "lib/host/rundir.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/corosync.h"
-#include "tools/csvadm/setup/etc.h"
 
 #define POLL_MS 100
 
@@ -84,13 +83,10 @@ bool csv_service_runs(struct csv_call *c, enum csv_service service)
 static pid_t watchdog_of(pid_t pid)
 {
 	pid_t parent = csv_program_parent(pid);
-	char path[64], *text;
+	char name[32];
 
-	snprintf(path, sizeof(path), "/proc/%d/comm", (int)parent);
-	if (!csv_etc_read(path, &text, NULL, NULL) && text && !strcmp(text, "csvlockd-watch\n"))
-		pid = parent;
-	free(text);
-	return pid;
+	csv_read_line(name, sizeof(name), "/proc/%d/comm", (int)parent);
+	return !strcmp(name, "csvlockd-watch") ? parent : pid;
 }
 
 static enum csv_err stop_directly(struct csv_call *c, enum csv_service service)
@@ -155,14 +151,11 @@ enum csv_err csv_service_stop(struct csv_call *c, enum csv_service service)
 enum csv_err csv_services_wait(struct csv_call *c, const char *cluster, bool quorum)
 {
 	struct csv_msg_welcome w;
-	struct csv_client *cl;
 
 	for (int waited_ms = 0;; waited_ms += POLL_MS) {
-		bool connected = !csv_lockd(c, &cl, &w);
+		bool connected = !csv_client_welcome(c->run_dir, c->timeout_ms, &w, NULL);
 
 		csv_why_init(&c->why);
-		if (connected)
-			csv_client_close(cl);
 		connected = connected && w.nodeid && !strcmp(w.cluster, cluster);
 		if (connected && (w.quorate || !quorum))
 			return CSV_OK;

@@ -9,14 +9,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/host/mountfile.h"
 #include "tools/csvadm/cli/suggest.h"
+#include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/fstab.h"
 #include "tools/csvadm/setup/lun.h"
 #include "tools/csvadm/setup/services.h"
-#include "tools/csvadm/setup/setup.h"
 #include "tools/csvadm/volume/mounts.h"
 #include "tools/csvadm/volume/volumes.h"
 
@@ -63,15 +64,12 @@ struct addition {
 static enum csv_err check_cluster(struct csv_call *c, const struct addition *a)
 {
 	struct csv_msg_welcome w;
-	struct csv_client *cl;
-	bool connected = !csv_lockd(c, &cl, &w);
+	bool connected = !csv_client_welcome(c->run_dir, c->timeout_ms, &w, NULL);
 
 	csv_why_init(&c->why);
-	if (connected)
-		csv_client_close(cl);
 	if (!*a->sb.cluster && connected && w.nodeid)
 		csv_warning(c, "volume %s was formatted without --cluster, so only one node can mount it", a->sb.name);
-	if (!*a->sb.cluster || csv_fstab_has_option(a->entry.options, "lock=local"))
+	if (!*a->sb.cluster || csv_has_word(a->entry.options, "lock=local"))
 		return CSV_OK;
 	if (!connected || !w.nodeid)
 		return csv_fail(&c->why, CSV_NOCLUSTER,
@@ -106,15 +104,13 @@ static enum csv_err make_directory(struct csv_call *c, const char *dir, char rea
 
 static bool is_unused(const char *dir)
 {
-	DIR *listing = opendir(dir);
 	unsigned names = 0;
 	struct statx st;
 
-	while (listing && names <= 2 && readdir(listing))
-		names++;
-	if (listing)
-		closedir(listing);
-	return names <= 2 && !statx(AT_FDCWD, dir, 0, 0, &st) && !(st.stx_attributes & STATX_ATTR_MOUNT_ROOT);
+	csv_dir_each(e, "%s", dir)
+		if (++names > 2)
+			return false;
+	return !statx(AT_FDCWD, dir, 0, 0, &st) && !(st.stx_attributes & STATX_ATTR_MOUNT_ROOT);
 }
 
 static void note_mount(void *arg, const struct csv_mountfile *f)
@@ -170,7 +166,7 @@ static enum csv_err check_fstab(struct csv_call *c, struct addition *a)
 static enum csv_err mount_now(struct csv_call *c, const struct addition *a)
 {
 	const struct csv_fstab_entry *entry = &a->entry;
-	const char *once = a->options && csv_fstab_has_option(a->options, "takeover") ? "wait=10,takeover" : "wait=10";
+	const char *once = a->options && csv_has_word(a->options, "takeover") ? "wait=10,takeover" : "wait=10";
 
 	return run_command(c, CSV_WORDS("mount", "-o", entry->options, "-o", once, "--", entry->source, entry->dir));
 }
@@ -212,7 +208,7 @@ enum csv_err csv_cmd_volume_add(struct csv_call *c)
 
 	while (csv_next_option(c) >= 0)
 		a.options = optarg;
-	if (a.options && csv_fstab_has_option(a.options, "foreground"))
+	if (a.options && csv_has_word(a.options, "foreground"))
 		return csv_usage(c, "the option foreground would block this command and the boot");
 	if (!*c->argv[optind + 1])
 		return csv_usage(c, "the directory's name is empty");

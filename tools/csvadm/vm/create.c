@@ -13,6 +13,9 @@
 #include <unistd.h>
 #include <uuid/uuid.h>
 
+#include "lib/base/files.h"
+#include "lib/text/json.h"
+#include "lib/text/path.h"
 #include "vm/running.h"
 #include "tools/csvadm/volume/onvolume.h"
 #include "tools/csvadm/vhd/children.h"
@@ -47,10 +50,9 @@ static enum csv_err fail_errno(struct creation *n, const char *action, const cha
 static bool lies_on(const char *path, const char *volume)
 {
 	struct stat file, root;
-	size_t length = strlen(volume);
 
-	return !strncmp(path, volume, length) && (!path[length] || path[length] == '/') && !stat(path, &file) &&
-	       !stat(volume, &root) && file.st_dev == root.st_dev;
+	return csv_path_is_below(path, volume) && !stat(path, &file) && !stat(volume, &root) &&
+	       file.st_dev == root.st_dev;
 }
 
 static bool must_be_on_volume(const struct csv_vm_device *device)
@@ -78,7 +80,7 @@ static enum csv_err choose_volume(struct creation *n, const struct csv_inventory
 		if (must_be_on_volume(&r->devices[i]))
 			memcpy(inside, r->devices[i].path, sizeof(inside));
 	for (size_t i = 0; i < count; i++) {
-		const char *dir = csv_vm_text(json_array_get(inv->volumes, i), "dir");
+		const char *dir = csv_json_text(json_array_get(inv->volumes, i), "dir");
 
 		if (lies_on(inside, dir) || (!r->volume && count == 1 && !json_array_size(inv->offline)))
 			snprintf(n->volume, sizeof(n->volume), "%s", dir);
@@ -100,11 +102,11 @@ static enum csv_err check_name_is_free(struct creation *n, const struct csv_inve
 
 	if (!row)
 		return CSV_OK;
-	if (*csv_vm_text(row, "definition"))
+	if (*csv_json_text(row, "definition"))
 		return csv_fail(&n->c->why, CSV_EXIST, "choose another name", "%s is already defined in %s", name,
-				csv_vm_text(row, "definition"));
+				csv_json_text(row, "definition"));
 	return csv_fail(&n->c->why, CSV_EXIST, "choose another name", "a VM named %s already runs on %s", name,
-			csv_vm_text(row, "node"));
+			csv_json_text(row, "node"));
 }
 
 static enum csv_err check_device(struct creation *n, struct csv_vm_device *device)
@@ -304,9 +306,6 @@ static enum csv_err write_draft(struct creation *n, char draft[PATH_MAX])
 
 static enum csv_err publish(struct creation *n, const char *draft)
 {
-	enum csv_err err = CSV_OK;
-	int dir;
-
 	snprintf(n->definition, sizeof(n->definition), "%.*s", (int)(strrchr(draft, '.') - draft), draft);
 	if (*csv_mind_signals())
 		return csv_fail(&n->c->why, CSV_INTR, "", "the command was interrupted, and no VM was created");
@@ -315,12 +314,7 @@ static enum csv_err publish(struct creation *n, const char *draft)
 	/* Another node may start the VM from now on, so its disks must stay. */
 	while (n->ncreated)
 		free(n->created[--n->ncreated]);
-	dir = open(n->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (dir < 0 || fsync(dir))
-		err = fail_errno(n, "sync", n->dir);
-	if (dir >= 0)
-		close(dir);
-	return err;
+	return csv_sync_dir(n->dir) ? CSV_OK : fail_errno(n, "sync", n->dir);
 }
 
 static enum csv_err create(struct creation *n)
