@@ -85,7 +85,7 @@ const char *csv_err_name(enum csv_err err);
 const char *csv_err_text(enum csv_err err);
 /* errno (positive, 0 for CSV_OK) that the FUSE edge answers. */
 int csv_err_errno(enum csv_err err);
-/* Exit code of csvadm, 0 to 10 as in docs/COMMANDS. */
+/* Exit code of csvadm, 0 to 10 as in docs/COMMANDS.md. */
 int csv_err_exit(enum csv_err err);
 /* A hint for csv_fail(): how to mend a volume with this error; "" if it tells of no damage. */
 const char *csv_err_mend(enum csv_err err);

@@ -66,7 +66,7 @@ struct csv_bdev_stats {
 	uint64_t sessions;        /* iSCSI logins */
 };
 
-/* State of the path, for `paused` and `failed` (ARCHITECTURE 9). */
+/* State of the path, for `paused` and `failed`. */
 enum csv_path_state {
 	CSV_PATH_ONLINE,
 	CSV_PATH_PAUSED,          /* requests wait for the path */

@@ -18,7 +18,7 @@
  *
  * Everything but the part of struct iscsi_dev marked `shared` belongs to the thread,
  * which lends it to a submitting thread only while it sleeps (iscsi_pump.c).
- * The thread may wait for a command of its own inside csv_iscsi_call(), which goes on
+ * The thread may wait for a command of its own inside csv_iscsi_call_wait(), which goes on
  * pumping events: I/O completes and is issued meanwhile.  Hence the one rule: code
  * that runs in a libiscsi call-back only notes (lost, check) and moves list elements;
  * sessions are dropped and calls made from the loop alone.

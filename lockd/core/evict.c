@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Evicting a member that stands still.  CPG keeps a csvlockd in the group as long as its process exists: corosync goes
- * on queueing messages for one that hangs, and nobody else is held up (PROTOCOL.md has the measurement).  But no
+ * on queueing messages for one that hangs, and nobody else is held up (see test_cpg_flow.py).  But no
  * view can form without its HELLO, no ATTACH ends without its SEEN, and what its csvfs holds is never given up.
  *
  * 1. Each member multicasts BEAT again and again, the next one only when the last has come back: who does not

@@ -102,7 +102,7 @@ json_t *csv_migrate_jobs(const struct csv_migrate_opts *o);
 enum csv_err csv_migrate_check_disks(const struct csv_migrate_opts *o, struct csv_why *why);
 /* Where the VM's definition lies: as the options say, else as vm-launch has noted it. NOENT: neither. */
 enum csv_err csv_migrate_definition(const struct csv_migrate_opts *o, char definition[4096], struct csv_why *why);
-/* The report as docs/COMMANDS has it: one entry of migrations[]. */
+/* The report as man/json-keys has it: one entry of migrations[]. */
 json_t *csv_migrate_json(const struct csv_migrate_opts *o, const struct csv_migrate_report *r);
 
 #endif

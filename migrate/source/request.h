@@ -25,7 +25,7 @@ struct csv_prepare {
 struct csv_request_answer {
 	struct csv_msg_ho ho;
 	bool have;
-	json_t *json; /* id, state, outcome, owner, ... as docs/COMMANDS says; the caller's to drop */
+	json_t *json; /* id, state, outcome, owner, ... as man/json-keys says; the caller's to drop */
 };
 
 /*

@@ -42,7 +42,7 @@ static struct csv_iref make(struct vol *v, const char *name)
 	return attr.ref;
 }
 
-/* ---- writing as fs/data/io.c does it ------------------------------------------------- */
+/* ---- writing as fs/data/io_slow.c does it -------------------------------------------- */
 
 static enum csv_err alloc_in(struct vol *v, struct csv_iref ref, uint64_t lblk, uint64_t len, uint64_t *done)
 {

@@ -56,7 +56,7 @@ struct rep {
 	bool decided;	      /* what lies on the LUN is not what a recovery alone makes of the volume: the mark stays */
 	uint64_t journal[CSV_SLOTS_MAX]; /* of added slots, as group headers have them; 0: none does */
 
-	/* Of one round, valid while chk_end() runs. */
+	/* Of one round, valid while on_end() of rounds.c runs. */
 	struct chk *c;
 	struct rep_finding *f;
 	size_t nf, room;

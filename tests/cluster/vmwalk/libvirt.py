@@ -29,7 +29,7 @@ class LibvirtGuest(Guest):
         xml = domain_xml(NAME, self.chain, self.log(self.node)).replace("type='raw'", "type='qcow2'")
         xml = xml.replace("dev='hda' bus='ide'", "dev='vda' bus='virtio'")
         xml = xml.replace("<serial ", "<controller type='scsi' model='virtio-scsi'/><serial ")
-        # See accel_arguments() of the launcher: emulation needs room for a second processor.
+        # As in vm/launch/qemu.py, emulation needs room for a second processor.
         (self.folder / "domain.xml").write_text(xml.replace("<vcpu>1<", "<vcpu current='1'>2<"))
         for host in self.hosts.values():
             host.node.run(["install", "-D", "-m", "755", "/dev/stdin", VM_MIGRATE], input=vm_migrate_hook(host))
