@@ -170,6 +170,8 @@ def cold_start(cluster, place, load):
         cluster.poweroff(node.name)
         cluster.create_links(node)
     cluster.power_on(cluster.nodes)
+    # The first mount fences every node and reads every journal. An emulated target on a busy host needs over a minute.
+    csvfs.mount(cluster.nodes[-1], cluster.lun, timeout=300)
     cluster.mount(cluster.nodes)
     nothing_lost(cluster.node("n3"), place, load)
     assert life(cluster.node("n1")) != (before["slot"], before["incarnation"])

@@ -77,12 +77,13 @@ def mount_options(node):
     return ",".join([*([f"lock={node.lock}"] if node.lock else []), f"log={node.dir}/csvfs.log", *node.options])
 
 
-def mount(node, lun):
-    """Mount the volume on a node, unless it is mounted."""
+def mount(node, lun, timeout=None):
+    """Mount the volume on a node, unless it is mounted. `timeout` replaces the 60 s that csvadm waits for csvfs."""
     if node.mounted(MOUNT_POINT):
         return
+    limit = [f"--timeout={timeout}"] if timeout else []
     try:
-        csvadm(node, ["mount", lun, MOUNT_POINT, "-o", mount_options(node)])
+        csvadm(node, [*limit, "mount", lun, MOUNT_POINT, "-o", mount_options(node)], timeout)
     except HarnessError as error:
         if not str(error).rstrip().endswith("is mounted on this node already"):
             raise
