@@ -19,8 +19,11 @@
 #include "fs/lock/volume.h"
 #include "lib/bug.h"
 #include "lib/thread.h"
+#include "lib/try.h"
 
-#define OPENING_TICK_MS 1000
+#define ANSWER_MS 1000
+#define TICK_MS 250
+#define OPENING_TICKS 4
 
 void csv_link_connected(struct csv_link *l)
 {
@@ -67,20 +70,43 @@ static void send_restart(enum csv_err err)
 	csv_client_close(client);
 }
 
-/* The kernel can hold an open, a read or a command for minutes, and the device has no guard yet that would tell. */
-static void *watch_opening(void *arg)
+/* Uses a connection of its own, because csvlockd may have been replaced since the crash. */
+static enum csv_err ask_lockd(enum csv_msg_type type)
 {
-	bool restarting = true;
+	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
+	struct csv_msg request = { .type = type,
+				   .volume = { .slot = restart.of.slot, .incarnation = restart.of.incarnation } };
+	struct csv_msg_welcome welcome;
+	struct csv_client *client;
+	enum csv_err err;
 
-	while (restarting) {
-		poll(NULL, 0, OPENING_TICK_MS);
+	TRY(csv_client_open(restart.of.run_dir, &hello, ANSWER_MS, &client, &welcome, NULL));
+	memcpy(request.volume.uuid, restart.of.uuid, sizeof(restart.of.uuid));
+	err = csv_client_call(client, &request, ANSWER_MS, NULL, NULL, NULL);
+	csv_client_close(client);
+	return err;
+}
+
+/*
+ * A new csvlockd has not heard of the crash, and the cluster would give up on the slot after the re-attach time (L3).
+ * And the kernel can hold an open, a read or a command for minutes, while the device has no guard yet that would tell.
+ */
+static void *watch_restart(void *arg)
+{
+	for (unsigned tick = 1;; tick++) {
+		bool restarting;
+
+		poll(NULL, 0, TICK_MS);
 		pthread_mutex_lock(&restart.lock);
 		restarting = restart.under_way;
 		pthread_mutex_unlock(&restart.lock);
-		if (restarting && restart.opening && restart.of.may_wait())
+		if (!restarting)
+			return NULL;
+		if (restart.of.lockd)
+			ask_lockd(CSV_MSG_SUCCESSOR);
+		if (tick % OPENING_TICKS == 0 && restart.opening && restart.of.may_wait())
 			csv_restart_waits_for_lun();
 	}
-	return NULL;
 }
 
 void csv_restart_begin(const struct csv_restart *r)
@@ -92,7 +118,7 @@ void csv_restart_begin(const struct csv_restart *r)
 	restart.under_way = true;
 	send_restart(CSV_OK);
 	pthread_mutex_unlock(&restart.lock);
-	if (!csv_thread_start(&thread, watch_opening, NULL))
+	if (!csv_thread_start(&thread, watch_restart, NULL))
 		pthread_detach(thread);
 }
 
@@ -103,20 +129,7 @@ void csv_restart_opens_lun(bool yes)
 
 bool csv_restart_in_outage(void)
 {
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
-	struct csv_msg request = { .type = CSV_MSG_OUTAGE, .volume.slot = restart.of.slot };
-	struct csv_msg_welcome welcome;
-	struct csv_client *client;
-	enum csv_err err;
-
-	if (!restart.of.lockd)
-		return true;
-	if (csv_client_open(restart.of.run_dir, &hello, OPENING_TICK_MS, &client, &welcome, NULL) != CSV_OK)
-		return false;
-	memcpy(request.volume.uuid, restart.of.uuid, sizeof(restart.of.uuid));
-	err = csv_client_call(client, &request, OPENING_TICK_MS, NULL, NULL, NULL);
-	csv_client_close(client);
-	return err == CSV_OK;
+	return !restart.of.lockd || ask_lockd(CSV_MSG_OUTAGE) == CSV_OK;
 }
 
 bool csv_restart_waits_for_lun(void)

@@ -100,7 +100,8 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(101, WAIT_LIST, "A -> L: which nodes keep this one waiting, and which are redirected?") \
 	X(102, WAIT_ITEM, "L -> A: wait.*") \
 	X(103, REDIRECT_ITEM, "L -> A: path.uuid and path.node of another node's mount that is redirected") \
-	X(104, OUTAGE, "A -> L: volume.uuid, .slot: DONE if no other mount of the volume reaches the LUN, else ERROR")
+	X(104, OUTAGE, "A -> L: volume.uuid, .slot: DONE if no other mount of the volume reaches the LUN, else ERROR") \
+	X(105, SUCCESSOR, "A -> L: volume.uuid, .slot, .incarnation: a successor is taking that mount over; DONE")
 
 enum csv_msg_type {
 #define CSV_MSG_ENUM(n, name, text) CSV_MSG_##name = n,

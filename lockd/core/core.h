@@ -419,6 +419,8 @@ void csv_handoff_deliver(struct csv_machine *m, uint32_t sender, struct csv_rbuf
 
 /* ---- timers.c ---- */
 void csv_timers_arm(struct csv_machine *m, struct csv_space *sp);
+/* Forgets the timers of the node's lost slots, so that csv_timers_arm() starts them again. */
+void csv_timers_renew(struct csv_machine *m, const struct csv_space *sp, uint32_t nodeid);
 void csv_timer_fired(struct csv_machine *m, uint64_t id);
 void csv_timers_clear(struct csv_machine *m);
 void csv_expire_down(struct csv_machine *m); /* slots of nodes known to be gone need not be waited for */

@@ -17,6 +17,11 @@
  *
  * The confirmation is a DECLARE without locks, behind DECLARED.  Version 8 ignores that, so it can wait in the fifo
  * while the version changes.
+ *
+ * Before REATTACH, the same message says that a declaration is still to come: the successor of a crashed csvfs must
+ * first end the dead process's writes, which can take longer than the re-attach time.  Each member then starts its
+ * timer again. Timers are not replicated, so a member of an older release may ignore the message, and let the slot
+ * expire.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -139,8 +144,10 @@ static void confirm(struct csv_machine *m, struct csv_space *sp, uint32_t sender
 {
 	const struct csv_place *p = csv_place_bound(sp, sender);
 
-	if (!p || p->slot == CSV_NO_SLOT)
+	if (!p || p->slot == CSV_NO_SLOT) {
+		csv_timers_renew(m, sp, sender);
 		return;
+	}
 	sp->claiming &= ~(1ull << p->slot);
 	m->view_dirty = true;
 }
@@ -279,15 +286,36 @@ static void declare_holds(struct batch *b)
 	csv_wbuf_free(&b->body);
 }
 
-void csv_declare_confirmed(struct csv_machine *m, const struct csv_local *c)
+static void declare_nothing(struct csv_machine *m, const uint8_t *uuid)
 {
-	struct csv_wbuf w;
+	struct csv_wbuf w = csv_send_begin(m, CSV_G_DECLARE, uuid);
 
-	if (c->engine != CSV_ENGINE_DLM || c->claiming || c->redeclare)
-		return;
-	w = csv_send_begin(m, CSV_G_DECLARE, c->uuid);
 	csv_put32(&w, 0);
 	csv_send_submit(m, &w);
+}
+
+void csv_declare_confirmed(struct csv_machine *m, const struct csv_local *c)
+{
+	if (c->engine == CSV_ENGINE_DLM && !c->claiming && !c->redeclare)
+		declare_nothing(m, c->uuid);
+}
+
+void csv_machine_successor(struct csv_machine *m, const uint8_t *uuid, uint32_t slot, uint32_t incarnation,
+			   struct csv_actions *out)
+{
+	const struct csv_space *sp = m->phase == CSV_PHASE_FORMED ? csv_space_find(&m->state, uuid) : NULL;
+	const struct csv_slot *s = sp && slot < CSV_SLOTS_MAX ? &sp->slot[slot] : NULL;
+	const struct csv_local *c = csv_local_of(m, uuid);
+	struct csv_actions *outer = m->out;
+
+	if (!s || s->life != CSV_LIFE_LOST || s->nodeid != m->cfg.nodeid || s->incarnation != incarnation)
+		return;
+	/* L4: behind a REATTACH or an ATTACH that is on its way, the message would count as the DLM's confirmation. */
+	if (c && c->phase != CSV_LOCAL_JOINED && c->phase != CSV_LOCAL_DECLARING)
+		return;
+	m->out = out;
+	declare_nothing(m, uuid);
+	m->out = outer;
 }
 
 void csv_declare_local(struct csv_machine *m, struct csv_local *c)

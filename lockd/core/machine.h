@@ -232,6 +232,9 @@ void csv_machine_sync(struct csv_machine *m, struct csv_actions *out);
  */
 void csv_machine_ended(struct csv_machine *m, bool (*lives)(void *arg, const uint8_t *uuid), void *arg,
 		       struct csv_actions *out);
+/* A successor of this node's crashed csvfs cannot declare yet.  If its slot is lost, it gets the re-attach time anew. */
+void csv_machine_successor(struct csv_machine *m, const uint8_t *uuid, uint32_t slot, uint32_t incarnation,
+			   struct csv_actions *out);
 /* Multicasts that a node's slots go out, on all volumes, whether it is a member or not. */
 void csv_machine_expel(struct csv_machine *m, uint32_t nodeid, struct csv_actions *out);
 /* Its slots went out and are all fenced and replayed, as far as a quorate group knows. */

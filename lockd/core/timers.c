@@ -88,6 +88,20 @@ void csv_timers_arm(struct csv_machine *m, struct csv_space *sp)
 		arm(m, sp, CSV_TIMER_VERIFY, 0, 0, sp->verify_err ? RETRY_MS : VERIFY_MS);
 }
 
+void csv_timers_renew(struct csv_machine *m, const struct csv_space *sp, uint32_t nodeid)
+{
+	struct csv_list *pos, *next;
+
+	csv_list_for_each_safe(pos, next, &m->timers) {
+		struct csv_timer *t = csv_list_entry(pos, struct csv_timer, link);
+
+		if (t->kind != CSV_TIMER_EXPIRE || memcmp(t->uuid, sp->uuid, 16) || sp->slot[t->slot].nodeid != nodeid)
+			continue;
+		csv_list_del(&t->link);
+		free(t);
+	}
+}
+
 static void submit_expire(struct csv_machine *m, const struct csv_space *sp, uint32_t slot)
 {
 	struct csv_wbuf w = csv_send_begin(m, CSV_G_EXPIRE, sp->uuid);

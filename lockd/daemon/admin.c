@@ -296,6 +296,10 @@ void csv_admin_request(struct csv_peer *p, const struct csv_msg *msg)
 		else
 			csv_peer_error(p, msg->seq, CSV_AGAIN, "another node may reach the LUN");
 		break;
+	case CSV_MSG_SUCCESSOR:
+		csv_driver_successor(p->daemon, &msg->volume);
+		finish(p, msg->seq, CSV_OK);
+		break;
 	case CSV_MSG_COUNTERS:
 		csv_timing_answer(p, msg->seq);
 		break;

@@ -125,6 +125,7 @@ void csv_driver_sync(struct csv_daemon *d);
 void csv_driver_soon(struct csv_daemon *d, void (*fn)(void *d));
 /* Multicasts that a node is to be out. */
 void csv_driver_expel(struct csv_daemon *d, uint32_t nodeid);
+void csv_driver_successor(struct csv_daemon *d, const struct csv_msg_volume *of);
 
 /* ---- access.c ---- */
 enum csv_access {

@@ -189,6 +189,15 @@ void csv_driver_expel(struct csv_daemon *d, uint32_t nodeid)
 	carry_out_all(d, &actions);
 }
 
+void csv_driver_successor(struct csv_daemon *d, const struct csv_msg_volume *of)
+{
+	struct csv_actions actions = { 0 };
+
+	if (d->machine)
+		csv_machine_successor(d->machine, of->uuid, of->slot, of->incarnation, &actions);
+	carry_out_all(d, &actions);
+}
+
 static void drop_cluster(struct csv_daemon *d)
 {
 	while (!csv_list_empty(&d->timers))

@@ -9,7 +9,7 @@ import late
 import redirect
 from agents import Agent, errno_of
 from commands import adm, volume
-from daemons import crash
+from daemons import crash, kill_program
 from harness import csvfs
 from records import RECORDS, SIZE
 from redirect import WAIT_S, wait_redirected
@@ -102,7 +102,15 @@ def test_reload(cluster, place, load):
     stop_and_verify(cluster, place, load)
 
 
-@pytest.mark.parametrize("fault", [end_connections, lambda _, node: crash(node)], ids=["reconnect", "crash"])
+def crash_and_replace_csvlockd(cluster, node):
+    """The successor waits for the queued write for longer than the cluster waits for a mount to declare its locks."""
+    crash(node)
+    kill_program(node, "csvlockd")
+    cluster.start_lockd([node])
+
+
+@pytest.mark.parametrize("fault", [end_connections, lambda _, node: crash(node), crash_and_replace_csvlockd],
+                         ids=["reconnect", "crash", "crash-and-csvlockd"])
 def test_own_queued_write_is_not_overtaken(cluster, place, fault):
     with Agent(cluster.node("n1"), seconds=2 * WAIT_S) as agent:
         late_write_is_not_overtaken(cluster, place, agent, fault)

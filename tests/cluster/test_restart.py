@@ -39,6 +39,7 @@ from kill.stage import held_file, hold_at, let_go, stop_file  # noqa: E402
 
 CREATE = "O_RDWR|O_CREAT"
 TIMEOUT = 6
+REATTACH_S = 5
 
 
 @pytest.fixture
@@ -291,6 +292,13 @@ def lockd_killed_meanwhile(cluster, node):
         cluster.start_lockd([node])
 
 
+def lockd_killed_in_a_slow_restart(cluster, node):
+    with restarting(cluster, node, "RESTART.opened"):
+        kill_program(node, "csvlockd")
+        cluster.start_lockd([node])
+        time.sleep(REATTACH_S + 2)
+
+
 def crash_in_the_declaration(cluster, node):
     """The new csvlockd has half of a declaration."""
     hold_at(node, "REATTACH.locks")
@@ -305,8 +313,8 @@ def crash_in_the_restart(cluster, node):
         crash(node)
 
 
-@pytest.mark.parametrize("fault", [lockd_killed_before, lockd_killed_meanwhile, crash_in_the_declaration,
-                                   crash_in_the_restart])
+@pytest.mark.parametrize("fault", [lockd_killed_before, lockd_killed_meanwhile, lockd_killed_in_a_slow_restart,
+                                   crash_in_the_declaration, crash_in_the_restart])
 def test_second_fault(cluster, n1, place, trio, fault):
     one, two, _ = trio
     disk, before = f"{place}/disk.img", life(n1)

@@ -293,6 +293,15 @@ void rig_ended(struct rig *r, unsigned node, bool lives)
 	rig_settle(r);
 }
 
+void rig_successor(struct rig *r, unsigned node, uint32_t slot, uint32_t incarnation)
+{
+	struct csv_actions acts = { 0 };
+
+	csv_machine_successor(r->m[node - 1], rig_volume, slot, incarnation, &acts);
+	carry_out(r, node - 1, &acts);
+	rig_settle(r);
+}
+
 void rig_close(struct rig *r)
 {
 	while (r->head) {

@@ -79,6 +79,8 @@ void rig_down(struct rig *r, unsigned nodes, unsigned told);
 void rig_restart(struct rig *r, unsigned node);
 /* Node looks for what of it has ended; `lives`: some process there has the volume. Settles. */
 void rig_ended(struct rig *r, unsigned node, bool lives);
+/* The node hears from a successor of a crashed csvfs. Settles. */
+void rig_successor(struct rig *r, unsigned node, uint32_t slot, uint32_t incarnation);
 /* A machine is delivered nothing more, until it goes on and finds all messages; it finds no CONF. */
 void rig_hang(struct rig *r, unsigned node);
 void rig_go_on(struct rig *r, unsigned node);

@@ -369,6 +369,50 @@ static void test_reattach_too_late(void **state)
 	assert_non_null(rig_take(&rig, 3, CSV_MSG_FENCED));
 }
 
+/* Fires only the timers that the nodes had set before the successor reported. */
+static void successor_reports_in_time(unsigned node, uint32_t slot, uint32_t incarnation)
+{
+	for (unsigned n = 0; n < 3; n++) {
+		unsigned before = rig.ntimers[n], later;
+		uint64_t timers[64];
+
+		rig_successor(&rig, node, slot, incarnation);
+		later = rig.ntimers[n] - before;
+		memcpy(timers, rig.timers[n] + before, later * sizeof(*timers));
+		rig.ntimers[n] = before;
+		rig_timers(&rig, n + 1);
+		memcpy(rig.timers[n] + rig.ntimers[n], timers, later * sizeof(*timers));
+		rig.ntimers[n] += later;
+	}
+}
+
+static void lockd_of_node_3_restarts(void)
+{
+	rig_restart(&rig, 3);
+	rig_group(&rig, 3, false);
+	rig_settle(&rig);
+	rig_group(&rig, 7, false);
+	rig_settle(&rig);
+}
+
+static void test_successor_extends_the_reattach_time(void **state)
+{
+	lockd_of_node_3_restarts();
+	for (unsigned i = 0; i < 3; i++)
+		successor_reports_in_time(3, 2, 1);
+	assert_null(rig_take(&rig, 1, CSV_MSG_FENCE));
+	assert_true(rig_same(&rig, 7));
+	rig_timers(&rig, 2); /* It has stopped reporting. */
+	assert_non_null(rig_take(&rig, 1, CSV_MSG_FENCE));
+}
+
+static void test_successor_of_another_mount_extends_nothing(void **state)
+{
+	lockd_of_node_3_restarts();
+	successor_reports_in_time(3, 2, 2);
+	assert_non_null(rig_take(&rig, 1, CSV_MSG_FENCE));
+}
+
 static void test_joiner_gets_state(void **state)
 {
 	/* More than one piece of state. */
@@ -639,6 +683,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(test_node_follows_at_once, open_three, close_rig),
 		cmocka_unit_test_setup_teardown(test_node_goes_and_comes, open_three, close_rig),
 		cmocka_unit_test_setup_teardown(test_reattach_too_late, open_three, close_rig),
+		cmocka_unit_test_setup_teardown(test_successor_extends_the_reattach_time, open_three, close_rig),
+		cmocka_unit_test_setup_teardown(test_successor_of_another_mount_extends_nothing, open_three, close_rig),
 		cmocka_unit_test_setup_teardown(test_joiner_gets_state, open_three, close_rig),
 		cmocka_unit_test_setup_teardown(test_merge, open_three, close_rig),
 		cmocka_unit_test_setup_teardown(test_merge_without_quorum, open_three, close_rig),
