@@ -12,6 +12,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "lib/text/json.h"
 #include "tools/csvadm/doctor/doctor.h"
 #include "tools/csvadm/setup/etc.h"
 
@@ -53,9 +54,9 @@ static void assert_findings(const char *qemu_conf, const char *expected)
 	for (size_t i = 0; i < json_array_size(d.findings); i++) {
 		const json_t *f = json_array_get(d.findings, i);
 
-		if (*csv_doctor_text(f, "fix"))
+		if (*csv_json_text(f, "fix"))
 			snprintf(found + strlen(found), sizeof(found) - strlen(found), "%s:%s ",
-				 csv_doctor_text(f, "status"), csv_doctor_text(f, "check"));
+				 csv_json_text(f, "status"), csv_json_text(f, "check"));
 	}
 	json_decref(d.findings);
 	json_decref(d.dirs);
