@@ -305,8 +305,8 @@ enum csv_err csv_vmdef_read(const char *path, struct csv_vmdef *def, struct csv_
 				errno == EIO || errno == ENOTCONN ? "see the state of its volume in csvadm status"
 								  : "give --definition PATH",
 				"%.160s: cannot be read: %m", path);
-	/* One FIFO under vms/ would otherwise block every command that lists the VMs. */
-	if (!stat(real, &st) && !S_ISREG(st.st_mode))
+	/* One FIFO under vms/ would otherwise block every command that lists the VMs.  /dev/null is an empty file. */
+	if (!stat(real, &st) && !S_ISREG(st.st_mode) && strcmp(real, "/dev/null"))
 		return csv_fail(why, CSV_INVAL, "", "the definition %s is not a regular file", path);
 	err = csv_ini_load(real, &ini, why);
 	if (err)
