@@ -73,14 +73,12 @@ static void send_restart(enum csv_err err)
 /* Uses a connection of its own, because csvlockd may have been replaced since the crash. */
 static enum csv_err ask_lockd(enum csv_msg_type type)
 {
-	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
 	struct csv_msg request = { .type = type,
 				   .volume = { .slot = restart.of.slot, .incarnation = restart.of.incarnation } };
-	struct csv_msg_welcome welcome;
 	struct csv_client *client;
 	enum csv_err err;
 
-	TRY(csv_client_open(restart.of.run_dir, &hello, ANSWER_MS, &client, &welcome, NULL));
+	TRY(csv_client_admin(restart.of.run_dir, ANSWER_MS, &client, NULL, NULL));
 	memcpy(request.volume.uuid, restart.of.uuid, sizeof(restart.of.uuid));
 	err = csv_client_call(client, &request, ANSWER_MS, NULL, NULL, NULL);
 	csv_client_close(client);
