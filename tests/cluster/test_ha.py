@@ -30,7 +30,12 @@ DOMAIN_RESOURCE = """\
     <nvpair id="dom1-migrate" name="allow-migrate" value="true"/>
     <nvpair id="dom1-stickiness" name="resource-stickiness" value="100000"/>
   </meta_attributes>
-  <operations><op id="dom1-monitor" name="monitor" interval="10s" timeout="150s"/></operations>
+  <operations>
+    <op id="dom1-monitor" name="monitor" interval="10s" timeout="150s"/>
+    <op id="dom1-start" name="start" interval="0s" timeout="180s"/>
+    <op id="dom1-stop" name="stop" interval="0s" timeout="180s"/>
+    <op id="dom1-to" name="migrate_to" interval="0s" timeout="1800s"/>
+  </operations>
 </primitive>"""
 
 
