@@ -35,9 +35,14 @@ def kill_pids(node, pids, seconds=10):
     """SIGKILL; returns when all of them are gone. The keeper of a csvfs is killed first, so no successor comes."""
     servers = sorted(set(pids) & set(node.named("csvfs")))
     if servers:
-        node.signal(servers, signal.SIGSTOP)  # or it would replace its keeper
-    pids = [keeper for pid in servers for keeper in keepers_of(node, pid)] + list(pids)
-    node.signal(pids, signal.SIGKILL)
+        # A running csvfs would replace its keeper. csvlockd kills one that is stopped for 5 s during a handoff, and
+        # each command takes a lab machine seconds. So this is one command.
+        script = 'kill -STOP $0; keepers=$(pgrep -P "$1"); shift; kill -KILL $keepers "$@"; echo $keepers'
+        numbers = list(map(str, servers))
+        said = node.run(["sh", "-c", script, " ".join(numbers), ",".join(numbers), *map(str, pids)])
+        pids = [*map(int, said.stdout.split()), *pids]
+    else:
+        node.signal(pids, signal.SIGKILL)
     wait_gone(node, pids, seconds)
 
 
