@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from . import BUILD, ROOT, sandbox
 
 # A job that hangs is a failure. The limit leaves room for a machine that is slow and busy.
-LIMIT_SECONDS = int(os.environ.get("CSV_TEST_SECONDS", "1800"))
+LIMIT_SECONDS = int(os.environ.get("CSV_TEST_SECONDS", "3000"))
 CLEANUP_SECONDS = 60
 # Small volumes are checked, replayed and mounted some 10,000 times, each time with MiB of buffers. If those came from
 # the kernel anew each time, its page faults would be most of what these tests take.

@@ -7,7 +7,17 @@ JOBS = int(os.environ.get("JOBS") or len(os.sched_getaffinity(0)))
 # Most tests wait for time-outs while their guests use whatever processor time is free. More jobs than processors
 # overlap those waits. Far more would trip the time-outs of corosync and csvfs.
 SIZE = int(os.environ.get("CLUSTERS") or min(JOBS * 3, 24))
+# But a waiting cluster costs processor time too. So above this number, a job starts only while processor time is free.
+FLOOR = int(os.environ.get("CLUSTERS") or JOBS + 1)
+FREE_PROCESSORS = 0.25
+WINDOW_SECONDS = 2
 POLL_SECONDS = 0.05
+
+
+def idle_seconds():
+    """The time that all processors together have been idle, or have waited for I/O."""
+    with open("/proc/stat") as file:
+        return sum(map(int, file.readline().split()[4:6])) / os.sysconf("SC_CLK_TCK")
 
 
 class Pool:
@@ -18,14 +28,25 @@ class Pool:
         self.waiting = sorted(jobs, key=lambda job: ("alone", "serial", None).index(rules[job.part]))
         self.rules, self.running = rules, []
         self.stopped = False
+        self.window = time.monotonic(), idle_seconds()
+
+    def limit(self):
+        """How many jobs may run now. It is one more than are running after each window with free processor time."""
+        (began, idle), now = self.window, time.monotonic()
+        if now - began < WINDOW_SECONDS:
+            return FLOOR
+        self.window = now, idle_seconds()
+        free = (self.window[1] - idle) / (now - began) >= FREE_PROCESSORS
+        return max(FLOOR, min(len(self.running) + free, SIZE))
 
     def exclude_each_other(self, one, other):
         rules = self.rules[one.part], self.rules[other.part]
         return rules == ("serial", "serial") or "alone" in rules and one.mounts and other.mounts
 
     def start_jobs(self):
+        limit = self.limit()
         for job in list(self.waiting):
-            if len(self.running) >= SIZE:
+            if len(self.running) >= limit:
                 break
             if not any(self.exclude_each_other(job, other) for other in self.running):
                 self.waiting.remove(job)
