@@ -89,7 +89,7 @@ class Stage:
         self.cluster.node(node).run(["sh", "-c", 'cat >"$0"', self.definition], input=text)
         return made
 
-    def boot(self, node, word="READY", deadline_s=60):
+    def boot(self, node, word="READY", deadline_s=120):
         """Starts the VM cold on a node; ms from the call to the guest's line that begins with this word."""
         seen = len(self.log.lines)
         start = time.monotonic_ns()

@@ -5,7 +5,7 @@ from . import disk, paths
 MEMORY_MIB = 256
 KERNEL_LINE = ("console=ttyS0 loglevel=4 tsc=reliable mitigations=off random.trust_cpu=on "
                "rcupdate.rcu_expedited=1 panic=-1")
-BOOT_DEADLINE_S = 60.0  # from QEMU's start to READY; 3 s on a quiet host
+BOOT_DEADLINE_S = 120.0  # from QEMU's start to READY; 3 s on a quiet host, and over 100 s on a slow and busy one
 
 
 def boot_environment():
