@@ -112,7 +112,7 @@ static size_t make_image(const struct seed *s, uint8_t *image)
 	size_t copy = s->form == AS_LONG_IMAGE ? HEAD - len : 0;
 
 	memset(image, 0, len);
-	memcpy(image, "QFI\xfb", 4);
+	memcpy(image, (const uint8_t[]){ 'Q', 'F', 'I', 0xfb }, 4);
 	put32(image + 4, s->version);
 	put32(image + 12, *s->name ? copy + name : 0);
 	put32(image + 16, strlen(s->name));
