@@ -55,6 +55,11 @@ def test_the_comparison_finds_a_break(old, new):
     assert not list(transcript.differences(step, (0, old, ""), (0, old, "")))
 
 
+# No program uses these. Only the launcher itself imported the modules, and the pages are now SURVIVE.md.
+MERGED = {"opt/csvfs/lib/csvfs/launch/raw_disk.py", "opt/csvfs/lib/csvfs/launch/rights.py",
+          *(f"opt/csvfs/share/doc/csvfs/internals/{page}.md" for page in ("RELOAD", "RESTART", "SHADOWS"))}
+
+
 @each_release
 def test_installed_files_stay(release, tmp_path):
     targets = ["install"] if release == V0_1 else ["install", "install-ha"]
@@ -65,7 +70,7 @@ def test_installed_files_stay(release, tmp_path):
                         f"DESTDIR={top}", "PREFIX=/opt/csvfs"], check=True, timeout=120)
         return {path.relative_to(top) for path in top.rglob("*")}
     old = installed(release)
-    assert len(old) > 20 and old - installed(NEW) == set()
+    assert len(old) > 20 and {str(path) for path in old - installed(NEW)} - MERGED == set()
 
 
 @each_release
