@@ -17,8 +17,11 @@
 	.globl _start
 
 	.set COM1, 0x3f8
+	/* Nothing is written in the code's page, 0x7000, where an emulator would check each write for changed code. */
+	.set STACK, 0x7000
 	.set WANTED, 0x1000		/* what a record should be */
 	.set FOUND, 0x1200		/* what was read */
+	.set DRIVE, 0x1400		/* the BIOS's number of the first disk */
 	.set WORDS, 128			/* of 32 bits, per record */
 	.set SLOT_MASK, 4095
 	.set BURST, 4			/* records between two rests */
@@ -27,13 +30,22 @@
 _start:
 	jmp 0:begin			/* some BIOSes enter as 07c0:0000 */
 begin:
-	xor ax, ax
+	/* SeaBIOS keeps its stack where its start-up code was. Rewriting that segment makes the emulator forget the code. */
+	cli
+	cld
+	mov ax, 0xe000
 	mov ds, ax
 	mov es, ax
-	mov ss, ax
-	mov sp, 0x7c00
-	cld
-	mov byte ptr [drive], dl
+	xor si, si
+	xor di, di
+	mov cx, 0x8000
+	rep movsw
+	mov ds, cx
+	mov es, cx
+	mov ss, cx
+	mov sp, STACK
+	sti
+	mov byte ptr [DRIVE], dl
 	mov si, offset text_boot
 	call puts
 	mov ebp, dword ptr [first]	/* ebp: the current record's number, throughout */
@@ -122,18 +134,24 @@ disk:
 	and ecx, SLOT_MASK
 	imul ecx, dword ptr [stride]
 	add ecx, 8
-	mov dword ptr [packet_sector], ecx
-	mov word ptr [packet_buffer], di
+	push ds				/* the disk address packet (EDD 3.0), from its end */
+	push ds
+	push ecx			/* sector */
+	push ds
+	push di				/* buffer */
+	push 1				/* sectors */
+	push 16				/* size */
+	mov si, sp
 	push ax
 	mov eax, ebx
 	xor edx, edx
 	movzx ecx, byte ptr [disks]
 	div ecx
-	add dl, byte ptr [drive]
+	add dl, byte ptr [DRIVE]
 	pop ax
 	mov al, 0
-	mov si, offset packet
 	int 0x13
+	lea sp, [si + 16]		/* keeps the carry */
 	ret
 
 /* A space and ebp in decimal. */
@@ -182,15 +200,6 @@ text_done:	.asciz "DONE\n"
 text_write:	.asciz "E write"
 text_read:	.asciz "E read"
 text_differs:	.asciz "E differs"
-
-packet:					/* disk address packet (EDD 3.0) */
-	.byte 16, 0
-	.word 1				/* sectors */
-packet_buffer:
-	.word 0, 0
-packet_sector:
-	.quad 0
-drive:	.byte 0
 
 	.org 0x1f2
 rests:	.byte 0				/* bootsector.py patches it: whether the guest rests after each burst */
