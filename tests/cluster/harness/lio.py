@@ -16,6 +16,7 @@ from typing import NamedTuple
 from . import fabric
 from .errors import HarnessError
 from .instance import ROOT, TARGET_HOST, address
+from .kernel_line import KERNEL_LINE
 from .node import Node
 from .shell import FAVORED, run
 from .target import PORT, SECOND_PORT, Target
@@ -30,10 +31,6 @@ TOOLS = ("iqn.2026-01.org.csvfs.witness:outside", "iqn.2026-01.local.csvfs.test:
 _BUILD = ROOT / "tests" / "cluster" / "lio" / "build"
 _BUILD_LOCK = ROOT / "tests" / "demo" / "guest" / "build"  # That script unpacks the same kernel.
 _CONFIGFS = "/sys/kernel/config/target"
-_KERNEL_LINE = ("console=ttyS0 loglevel=4 tsc=reliable no_timer_check mitigations=off random.trust_cpu=on panic=-1"
-                " rcupdate.rcu_expedited=1 cryptomgr.notests init_on_alloc=0 ipv6.disable=1"
-                " audit=0 lsm=capability rodata=off initcall_blacklist=tracer_init_tracefs,trace_eval_init,"
-                "init_kprobe_trace,ftrace_check_for_weak_functions")
 # Without room for a second processor, QEMU 7.2 leaves out the guest's memory barriers, and a virtio queue can hang.
 _MACHINE = ("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
             "-machine", "q35,sata=off,smbus=off,i8042=off", "-accel", "tcg,tb-size=64",
@@ -145,7 +142,7 @@ class LioTarget(Target):
 
     def qemu_words(self) -> list:
         words = ["qemu-system-x86_64", "-name", "lio", *_MACHINE, "-kernel", GUEST / "vmlinux",
-                 "-initrd", GUEST / "lio" / "initramfs.cpio", "-append", _KERNEL_LINE,
+                 "-initrd", GUEST / "lio" / "initramfs.cpio", "-append", f"{KERNEL_LINE} ipv6.disable=1",
                  "-serial", "stdio", "-serial", f"pipe:{self.dir / 'commands'}",
                  "-fsdev", f"local,id=shared,path={self.shared},security_model=none",
                  "-device", "virtio-9p-pci,fsdev=shared,mount_tag=target",

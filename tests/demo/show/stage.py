@@ -7,7 +7,7 @@ import time
 
 from harness.instance import MOUNT_POINT
 from harness.wait import patient
-from vm import seriallog
+from vm import linux, seriallog
 from vm.paths import INITRD, KERNEL, ROOT
 
 from .timeline import require
@@ -89,7 +89,7 @@ class Stage:
         self.cluster.node(node).run(["sh", "-c", 'cat >"$0"', self.definition], input=text)
         return made
 
-    def boot(self, node, word="READY", deadline_s=120):
+    def boot(self, node, word="READY", deadline_s=linux.BOOT_DEADLINE_S):
         """Starts the VM cold on a node; ms from the call to the guest's line that begins with this word."""
         seen = len(self.log.lines)
         start = time.monotonic_ns()

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The Linux guest: its definition file and what its kernel is told."""
+from harness.kernel_line import KERNEL_LINE
+
 from . import disk, paths
 
 MEMORY_MIB = 256
-KERNEL_LINE = ("console=ttyS0 loglevel=4 tsc=reliable mitigations=off random.trust_cpu=on "
-               "rcupdate.rcu_expedited=1 panic=-1")
 BOOT_DEADLINE_S = 120.0  # from QEMU's start to READY; 3 s on a quiet host, and over 100 s on a slow and busy one
 
 

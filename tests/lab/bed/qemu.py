@@ -2,6 +2,7 @@
 """QEMU's command line for a machine of the lab."""
 from harness import fabric
 from harness.instance import ROOT
+from harness.kernel_line import KERNEL_LINE
 
 BUILD = ROOT / "build" / "lab"
 KERNEL = ROOT / "build" / "guest" / "vmlinux"
@@ -13,9 +14,8 @@ MEMORY_MIB = 768
 NETS = ("stor", "clus", "guest", "mig")
 AGENT_NET = "guest"  # the one net that no fault cuts
 
-_KERNEL_LINE = ("console=ttyS0 loglevel=4 tsc=reliable mitigations=off random.trust_cpu=on"
-                " rcupdate.rcu_expedited=1 panic=-1")
-_MACHINE = ("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-machine", "q35",
+_MACHINE = ("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
+            "-machine", "q35,sata=off,smbus=off,i8042=off",
             "-accel", "tcg,thread=multi,tb-size=256", "-cpu", "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt",
             # Room for a second processor that never comes: without it QEMU 7.2 leaves out the guest's memory barriers, and
             # now and then a virtio queue stands still for ever, the guest and QEMU each waiting for the other.
@@ -54,6 +54,6 @@ def shared_folder(tag, path, options):
 def kernel_line(machine):
     """What the machine's init and start read."""
     links = ",".join(f"{net}0={machine.address(net)}/24" for net in NETS)
-    return (f"{_KERNEL_LINE} csv.name={machine.name} csv.tree={ROOT} csv.work={machine.instance.state}"
+    return (f"{KERNEL_LINE} csv.name={machine.name} csv.tree={ROOT} csv.work={machine.instance.state}"
             f" csv.dir={machine.dir} csv.mount={machine.mount_point}"
             f" csv.links={links} csv.agent={machine.address(AGENT_NET)}")
