@@ -38,10 +38,11 @@ def file_lab(request):
 
 
 @pytest.fixture
-def lab(file_lab):
+def lab(request, file_lab):
     """Three machines with the volume mounted, all well."""
     yield file_lab
-    file_lab.heal()
+    if request.node is not request.session.items[-1]:  # Healing may boot a machine, which nobody would use then.
+        file_lab.heal()
 
 
 @pytest.fixture

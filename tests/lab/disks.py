@@ -89,7 +89,7 @@ class Writer:
 
     def __init__(self, disk):
         self.disk = disk
-        self.child = disk.node.popen([PYTHON, HERE / "writer.py", disk.path, VICTIM_BLOCK], text=True,
+        self.child = disk.node.popen([PYTHON, HERE / "writer.py", disk.path, VICTIM_BLOCK, 0], text=True,
                                      stdout=subprocess.PIPE)
 
     def wait_acknowledged(self, least):

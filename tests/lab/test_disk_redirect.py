@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Redirected I/O (F7) for a volume on a disk of open-iscsi, with open-iscsi's default timeouts."""
+"""A volume on a disk of open-iscsi, with its default timeouts, loses its session: late writes and redirected I/O."""
 import time
 
 import redirect
@@ -12,7 +12,9 @@ from harness import csvfs
 from harness.instance import MOUNT_POINT
 from records import RECORDS, SIZE, SLOTS
 from test_disk_volume import FileWriter, key, number_in, volume  # noqa: F401
+from test_slow_target import end_connections, late_write_is_not_overtaken
 
+DELAY_S = 8  # open-iscsi needs some seconds to log in again
 TIMEOUT = "cat /sys/class/iscsi_session/session*/recovery_tmo"
 
 
@@ -20,6 +22,11 @@ def registrations(lab, of):
     """How many sessions have the node's key."""
     listing = Disk(lab.node("n3"), lab.disk()).persist("--in", "--read-keys").stdout
     return listing.split().count(hex(of))
+
+
+# Safety rules: F2
+def test_late_write_is_not_overtaken(lab, place, trio):
+    late_write_is_not_overtaken(lab, place, trio[0], end_connections, DELAY_S)
 
 
 # Safety rules: F7

@@ -16,6 +16,7 @@ from harness.target import SECOND_PORT
 from harness.wait import wait_until
 
 BLOCK = 4096
+PAUSE_S = 0.1  # between writes; without it, a writer uses all of its emulated processor
 
 
 def key(node):
@@ -39,7 +40,7 @@ class FileWriter:
     def __init__(self, node, name):
         self.path = f"{MOUNT_POINT}/{name}"
         node.run(["dd", "if=/dev/zero", f"of={self.path}", f"bs={BLOCK}", "count=1", "conv=fsync", "status=none"])
-        self.child = node.popen([PYTHON, HERE / "writer.py", self.path, 0], text=True, stdout=subprocess.PIPE)
+        self.child = node.popen([PYTHON, HERE / "writer.py", self.path, 0, PAUSE_S], text=True, stdout=subprocess.PIPE)
         self.last = 0
         self.running.append(self)
 

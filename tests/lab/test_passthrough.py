@@ -5,10 +5,12 @@ import re
 
 import pytest
 
-from commands import adm, refused
-from daemons import kill_program
+from agents import Recorder, errno_of
+from commands import adm, refused, volume
+from daemons import kill_program, pid_of
 from disks import BLOCK, Disk
 from harness.instance import BIN, MOUNT_POINT, VOLUME
+from records import RECORDS, SIZE, SLOTS
 from test_handoff import csvadm, fails_with, hand_over, lease
 from test_migrate import VM_LAUNCH, launch, records
 from vm import bootsector, paths
@@ -16,6 +18,7 @@ from vm import bootsector, paths
 NAME = "data"
 CLAIM = f"{MOUNT_POINT}/{NAME}.lun"
 NONE = "there is NO reservation"
+BUSY = 3  # exit code
 
 
 @pytest.fixture
@@ -97,6 +100,58 @@ def test_target_forgets(lab, trio, disks):
     one.close("d1")
     two.close("d0")
     csvadm(lab.node("n2"), "handoff", "finish", ident)  # until then the LUN is kept for a take-back
+
+
+def finish_handoffs(node):
+    """Earlier tests leave handoffs unfinished, and a node refuses to reload during one."""
+    for handoff in csvadm(node, "handoff", "status")["handoffs"]:
+        if handoff["state"] == "active":
+            csvadm(node, "handoff", "finish", handoff["id"])
+
+
+def reload(lab, node):
+    """An emulated machine may not come to rest at the first attempt."""
+    def reloaded():
+        done = node.run([BIN / "csvadm", "node", "reload"], check=False, timeout=300)
+        assert done.returncode in (0, BUSY), done.stderr
+        return done.returncode == 0 and done.stdout
+
+    assert lab.wait_until("the reload", reloaded, 30).count("reloaded") == 2
+
+
+def identity(lab, node):
+    mount = volume(node)
+    return mount["engine"], mount["slot"], mount["incarnation"], pid_of(node, "csvfs"), Disk(node, lab.disk(1)).keys()
+
+
+# Safety rules: R1
+def test_reload_keeps_locks_keys_and_claims(lab, disks, place, trio):
+    """With lock=dlm, on the kernel's SCSI disk."""
+    (n1, n2, _), (one, two, _) = lab.nodes, trio
+    finish_handoffs(n1)
+    one.open("d0", CLAIM, "O_RDWR")
+    before, key, image = identity(lab, n1), disks[0].keys(), f"{place}/disk.img"
+    n1.run(["fallocate", "-l", str(SIZE * SLOTS), image])
+    with Recorder(n1, "image", image) as recorder:
+        recorder.wait_more(RECORDS)
+        reload(lab, n1)
+        recorder.wait_more(RECORDS)
+        assert errno_of(two.open, "image", image, "O_RDWR") == errno.EBUSY
+        last = recorder.acked()
+    assert identity(lab, n1) == before and before[0] == "dlm"
+    assert errno_of(one.open, "lun", lab.disk(1), "O_RDONLY|O_EXCL") == errno.EBUSY
+    assert two.lost("image", image, last) == []
+    two.call("mkdir", f"{place}/of-n2")  # takes a lock that n1 had before the reload
+    one.call("rmdir", f"{place}/of-n2")
+    # The new csvfs watches the LUN, and takes it again if the target forgets it.
+    assert disks[1].keys() == key
+    disks[0].persist("--out", "--clear", f"--param-rk={min(key):#x}")
+    lab.wait_until("the LUN to be n1's again", lambda: disks[1].keys() == key and writers(disks) == ["n1"], 30)
+    handoff = hand_over(lab, [CLAIM], two)
+    assert writers(disks) == ["n2"]
+    one.close("d0")
+    two.close("d0")
+    csvadm(n2, "handoff", "finish", handoff)
 
 
 def test_refusals(lab, disks):

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Writes rising numbers to one block of a disk, straight to the LUN: writer.py DEVICE BLOCK.
+"""Writes rising numbers to one block of a disk, straight to the LUN: writer.py DEVICE BLOCK PAUSE_SECONDS.
 
 Says each number once it is acknowledged; ends with "refused NUMBER ERROR".
 """
@@ -9,6 +9,7 @@ import mmap
 import os
 import struct
 import sys
+import time
 
 BLOCK = 4096
 
@@ -26,6 +27,7 @@ def main():
             print("refused", number, errno.errorcode[error.errno], flush=True)
             return
         print(number, flush=True)
+        time.sleep(float(sys.argv[3]))
 
 
 main()

@@ -39,7 +39,7 @@ class Lab(Cluster):
     totem_options = {"seqno_unchanged_const": 3}
     # A machine that waits for its turn on the host's processors must not be taken for dead: when it comes back,
     # dlm_controld has it killed. So the long token, too.
-    link_options = {"knet_ping_interval": 200, "knet_ping_timeout": 2000, "knet_pong_count": 1}
+    link_options = {"knet_ping_interval": 500, "knet_ping_timeout": 2000, "knet_pong_count": 1}
 
     def __init__(self, name=None, nodes=3, lun_size="2G", luns=3, token_ms=6000, use_csvfs=False,
                  fencing=False, target=None):
