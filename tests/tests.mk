@@ -114,8 +114,9 @@ build-check-all build-tests: build-check build-check-rest
 
 # This tree beside the releases, which are built from git history (docs/internals/COMPATIBILITY.md).
 PARTS_compat = compat=pytest:tests/compat
+# The releases compile in less than half the time without optimization, and these tests measure no speed.
 build-compat: build-product
-	@tests/compat/build-release -j$(JOBS)
+	@RELEASE_OPT=-O0 tests/compat/build-release -j$(JOBS)
 
 # The same parts on virtual machines with the stock kernel: its DLM, its iSCSI initiator, its block layer.
 # lab-safety runs only the files that name a safety rule. Two labs at once would starve each other.
