@@ -67,6 +67,9 @@ def test_answered_write_is_not_repeated(unmounted, bug):
         os.pwrite(fd, b"1" * BLOCK, 0)
         wait_until("the stop", unmounted.held.exists)
         os.pwrite(fd, b"2" * BLOCK, 0)
+        server = unmounted.server()
+        for thread in os.listdir(f"/proc/{server}/task"):
+            wait_until("the second write's slot to be freed", lambda: ") R " not in read(server, f"task/{thread}/stat"))
         unmounted.crash()
     unmounted.umount()
     unmounted.mount()
