@@ -30,14 +30,18 @@ class Pool:
         self.stopped = False
         self.window = time.monotonic(), idle_seconds()
 
+    def load(self):
+        """The running jobs. A `serial` job runs several emulated machines, so it counts twice."""
+        return len(self.running) + any(self.rules[job.part] == "serial" for job in self.running)
+
     def limit(self):
-        """How many jobs may run now. It is one more than are running after each window with free processor time."""
+        """How many jobs may run now. It is one more than load() after each window with free processor time."""
         (began, idle), now = self.window, time.monotonic()
         if now - began < WINDOW_SECONDS:
             return FLOOR
         self.window = now, idle_seconds()
         free = (self.window[1] - idle) / (now - began) >= FREE_PROCESSORS
-        return max(FLOOR, min(len(self.running) + free, SIZE))
+        return max(FLOOR, min(self.load() + free, SIZE))
 
     def exclude_each_other(self, one, other):
         rules = self.rules[one.part], self.rules[other.part]
@@ -46,7 +50,7 @@ class Pool:
     def start_jobs(self):
         limit = self.limit()
         for job in list(self.waiting):
-            if len(self.running) >= limit:
+            if self.load() >= limit:
                 break
             if not any(self.exclude_each_other(job, other) for other in self.running):
                 self.waiting.remove(job)

@@ -13,7 +13,7 @@ _DETACH = ('file=$1; shift; echo "$$ $(cut -d" " -f22 /proc/$$/stat)" >"$file.ne
 # A prefix for emulated machines. One that gets too little processor time spends all of it on its timers, so it is
 # preferred to other tests. The kernel shares the processors between sessions first. Without the right to raise a
 # priority, both steps do nothing.
-FAVORED = ["sh", "-c", 'echo -8 2>/dev/null >/proc/self/autogroup; exec nice -n -8 "$@"', "sh"]
+FAVORED = ["sh", "-c", 'echo -5 2>/dev/null >/proc/self/autogroup; exec nice -n -5 "$@"', "sh"]
 
 
 def text_of(argv):
