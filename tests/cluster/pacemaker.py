@@ -23,7 +23,8 @@ AGENTS, LOG = "/run/ha/sbin", "/run/ha/pacemaker.log"
 COPY_AGENTS = rf"""
 set -e
 install -D -m 755 -t {AGENTS} "$1/ha/csv-ha"
-install -D -m 644 -t {AGENTS}/../lib/csvfs/ha "$1"/ha/*.py
+mkdir -p {AGENTS}/../lib/csvfs
+cp -r --preserve=timestamps --no-preserve=mode "$1/ha" {AGENTS}/../lib/csvfs/ # with the compiled modules
 for name in vm node fence_csvfs; do ln -sf csv-ha {AGENTS}/$name; done
 install -D -m 755 "$1/migrate/hook/vm-launch" /etc/csvfs/hooks/vm-launch
 """

@@ -310,9 +310,12 @@ class Cluster:
 
     def is_well(self, node):
         """Whether nothing is to be done for a node: found out with little, after every test."""
-        seen = corosync.membership(node) if node.pid_of("corosync") else None
-        if not seen or not seen["quorate"] or seen["members"] != {each.number for each in self.nodes}:
+        if not node.pid_of("corosync"):
             return False
+        if node is self.nodes[0]:  # All members have the same membership, so one answer is enough.
+            seen = corosync.membership(node)
+            if not seen or not seen["quorate"] or seen["members"] != {each.number for each in self.nodes}:
+                return False
         return not self.use_csvfs or bool(node.pid_of("csvlockd") and node.mounted(MOUNT_POINT)
                                           and csvfs.volume_state(node) == "online")
 
