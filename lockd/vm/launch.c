@@ -162,6 +162,9 @@ static void failed(struct launch *l, int status)
 		answer(l, CSV_NOENT, "the VM's definition cannot be read");
 	} else if (code == NO_HOOK) {
 		answer(l, CSV_PERM, "no hook vm-launch that belongs to root and only root can write");
+	} else if (WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL) {
+		snprintf(why, sizeof(why), "vm-launch took longer than %u s, or was killed", CSV_LAUNCH_MS / 1000);
+		answer(l, CSV_IO, why);
 	} else {
 		last_line(l->output, why, sizeof(why));
 		answer(l, code == 3 ? CSV_BUSY : CSV_IO, *why ? why : "vm-launch did not answer");

@@ -244,6 +244,8 @@ def test_definition_and_launch(world):
     world.csvadm("n1", "handoff", "abort", made["id"])
     vm = int((world.tmp / "vm.pid").read_text())
     wait_until("the incoming VM to be ended", lambda: not procs.alive(vm), 10)
+    hook.write_text("#!/bin/sh\necho '{\"schema\": 1}'\nkill -KILL $$\n")  # as at its time limit
+    assert "vm-launch took longer than 30 s, or was killed" in world.prepare(*words, check=1)["reason"]
 
 
 def test_wrong_definition(world):
