@@ -7,6 +7,7 @@
 #include "fs/lease/lease.h"
 #include "fs/meta/xattr.h"
 #include "fs/view/view_int.h"
+#include "lib/base/bug.h"
 
 /* ---- size ---- */
 
@@ -164,16 +165,21 @@ static void give_view(void *arg, struct csv_handle *h)
 
 static enum csv_err attach_job(struct csv_freq *r)
 {
-	struct csv_view *v = view_get(r->m, r->handle->ref, true);
+	struct csv_view *v;
 	struct csv_why why;
 	enum csv_err err;
 	unsigned tries = 0;
 
+	CSV_STOP("VIEW", "attaching");
+	v = view_get(r->m, r->handle->ref, true);
 	do {
 		csv_why_init(&why);
 		err = v ? attach(r, v, &why) : CSV_NOMEM;
 	} while (view_may_be_torn(err) && ++tries < VIEW_READ_TRIES);
-	if (view_report(r->handle->ref, "open", err, &why) == CSV_OK) {
+	/* What is wrong with a file that a checkpoint has replaced does not matter: the kernel opens the new one. */
+	if (!view_same_file(view_node_ref(r->m, r->view.node), r->handle->ref)) {
+		err = CSV_OK;
+	} else if (view_report(r->handle->ref, "open", err, &why) == CSV_OK) {
 		csv_handle_with(r->m->handles, r->handle, give_view, &(struct attaching){ v, r->view.node });
 		if (r->handle->view)
 			return CSV_OK;

@@ -463,6 +463,23 @@ def test_a_first_write_comes_between_the_preparation_and_the_pause(volume, stop)
     assert command.returncode == 0 and (vm.counts("one"), vm.counts()) == ([1], [2])
 
 
+def test_an_open_misses_the_deletion_of_a_checkpoint(volume, stop):
+    """The file that the open has found is merged, and its parent has lost its name. The open must find the new file."""
+    vm, held = Vm(volume.mnt, "a.vhdx"), stop.with_suffix(".held")
+    vm.do("create", "one")
+    with opened(view(vm.disks[0])) as fd, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        stop.write_text("VIEW.attaching hold\n")
+        late = pool.submit(os.open, view(vm.disks[0]), os.O_RDONLY)
+        wait_for(held.exists)
+        try:
+            vm.do("delete", "one")
+            os.pwrite(fd, b"after the merge", 0)
+        finally:
+            held.unlink()
+        with open(late.result(), "rb", buffering=0) as reader:
+            assert reader.read(15) == b"after the merge"
+
+
 def test_opens_and_closes_race_with_checkpoints(place):
     """Whoever opens the disk's name must get the present disk, and never a checkpoint's file."""
     vm = Vm(place, "a.vhdx")
