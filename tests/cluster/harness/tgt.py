@@ -22,6 +22,7 @@ from .wait import wait_until
 
 CONTROL_PORT = "7"  # private by /run of the box; not 0, so a host's tgtadm never hits it by chance
 _TID = "1"
+SEND_BUFFERS = "4096 1048576 4194304"  # as in docs/DISKS.md
 
 
 class TgtTarget(Target):
@@ -36,6 +37,7 @@ class TgtTarget(Target):
     """
 
     def launch(self) -> None:
+        self.run(["sysctl", "-w", f"net.ipv4.tcp_wmem={SEND_BUFFERS}"], check=False)  # A container may forbid it.
         self.spawn_server(["tgtd", "-f", "-C", CONTROL_PORT, *self.options])
         wait_until("tgtd to answer its control port", self.answers, 10,
                    dead=self.dead_reason("tgtd"))
