@@ -23,6 +23,7 @@ def pytest_runtest_setup(item):
 
 def pytest_configure(config):
     signals.unify()
+    MixedCluster.leave_unencrypted()
     config.addinivalue_line("markers", "qemu: runs virtual machines")
     for release in RELEASES:
         if not (release.bin / "csvadm").exists():

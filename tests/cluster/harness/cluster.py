@@ -59,6 +59,11 @@ class Cluster:
         self.target = TARGETS[target](self.instance, luns)
 
     @classmethod
+    def leave_unencrypted(cls):
+        """For many short tests, whose corosyncs then need less processor time. csvfs cannot tell, except in doctor."""
+        cls.totem_options = {key: value for key, value in cls.totem_options.items() if not key.startswith("crypto")}
+
+    @classmethod
     def load(cls, name=None):
         """The cluster that `up` has made, from its state directory."""
         instance = Instance(name) if name else Instance.from_environment(cls.default_name)
