@@ -24,7 +24,9 @@ def pytest_configure(config):
 
 @pytest.fixture(scope="module")
 def file_lab(request):
-    lab = Lab(Instance.from_environment("pytest-lab").name, use_csvfs=True, fencing=True)
+    """A file that needs less sets LAB to its own arguments of Lab."""
+    options = getattr(request.module, "LAB", {"use_csvfs": True, "fencing": True})
+    lab = Lab(Instance.from_environment("pytest-lab").name, **options)
     lab.down()  # what a killed run may have left
     lab.up()
     failed = request.session.testsfailed

@@ -8,6 +8,7 @@ from harness.instance import BIN
 from records import RECORDS, SIZE, SLOTS
 from test_lio import disks, file_lio  # noqa: F401
 
+LAB = {"nodes": 2}
 POINT = "/run/lio"
 
 

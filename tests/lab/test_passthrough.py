@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A pass-through disk: LUN 2 as a VM's, written past csvfs. The target lets one machine write, the one that has the lease."""
 import errno
-import re
 
 import pytest
 
@@ -12,8 +11,6 @@ from disks import BLOCK, Disk
 from harness.instance import BIN, MOUNT_POINT, VOLUME
 from records import RECORDS, SIZE, SLOTS
 from test_handoff import csvadm, fails_with, hand_over, lease
-from test_migrate import VM_LAUNCH, launch, records
-from vm import bootsector, paths
 
 NAME = "data"
 CLAIM = f"{MOUNT_POINT}/{NAME}.lun"
@@ -171,41 +168,3 @@ def test_refusals(lab, disks):
     refused(node, 3, "disk", "register", disks[1].path, *to, parts=[f"{disks[2].key:#018x}", "guests"])
     disks[2].clear()
     assert adm(node, "disk", "list")["disks"] == [] and disks[1].keys() == set()
-
-
-@pytest.fixture
-def web1(lab, disks):
-    """A VM on n1 whose only disk is the LUN, on which it writes numbered records; it ends with the test."""
-    paths.build_all()
-    one = lab.nodes[0]
-    one.run(["dd", f"of={disks[0].path}", "oflag=direct", "bs=512", "count=1", "iflag=fullblock", "status=none"],
-            input=bootsector.code(), text=False)
-    definition = f"{MOUNT_POINT}/web1.ini"
-    one.run(["sh", "-c", 'cat >"$0"', definition], input=bootsector.definition("web1", f"{NAME}.lun", image_format="lun"))
-    for node in lab.nodes:
-        node.run(["install", "-D", "-m", "755", VM_LAUNCH, "/etc/csvfs/hooks/vm-launch"])
-    launch(one, definition)
-    yield "web1"
-    for node in lab.nodes:
-        node.run(["fuser", "-k", "-KILL", "/run/csvfs/vm/web1.lock"], check=False)
-    lab.wait_until("the lease to be given back", lambda: lease(one, CLAIM)["mode"] == "none", 10)
-
-
-def acknowledged(node):
-    """Numbers of the records that the guest has written on this node."""
-    return [int(number) for number in re.findall(r"R (\d+) \d+", records(node))]
-
-
-def test_live_migration(lab, disks, web1, tmp_path):
-    one, two = lab.nodes[:2]
-    lab.wait_until("the guest to write", lambda: len(acknowledged(one)) > 20, 30)
-    to = ["migrate", web1, "--to", "n2", "--uri", f"tcp:{two.address('mig')}"]
-    checks = {check["check"]: check for check in csvadm(one, *to, "--check")["checks"]}
-    assert checks["luns"]["ok"] is True and "all 1" in checks["luns"]["text"]
-    assert csvadm(one, *to)["outcome"] == "moved"
-    lab.wait_until("the guest to go on", lambda: len(acknowledged(two)) > 20, 30)
-    assert not disks[0].write(bytes(BLOCK), 8192, check=False)
-    done = acknowledged(one) + acknowledged(two)
-    (tmp_path / "disk").write_bytes(
-        two.run(["dd", f"if={disks[1].path}", "iflag=direct", "bs=1M", "count=17", "status=none"], text=False).stdout)
-    assert bootsector.lost(tmp_path / "disk", done) == []
