@@ -103,7 +103,7 @@ PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=clang BUILD=build/clang 
 	includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
 	sim=cmocka:build/tests/sim fuzz="cmocka:build/asan/tests/fuzz $(FULL_FUZZ)" asan-unit=cmocka:build/asan/tests/unit \
 	more-local="pytest:$(LONG_LOCAL)" \
-	more-cluster="pytest:tests/cluster -m 'not safety'" guest=pytest:tests/demo soak=pytest:tests/soak \
+	more-cluster="pytest:tests/cluster -m 'not safety'" guest=pytest:tests/demo soak=pytest:tests/soak/test_judges.py \
 	lio-demo="cmd:env CSV_TARGET=lio tests/demo/run"
 build-check-rest: build-common
 	@$(STRICT) tests-sim $(FULL_FUZZ) build/bin/lock-bench build/bin/bare-fuse
@@ -175,6 +175,8 @@ soak: setup-soak
 
 soak-short:
 	@$(MAKE) --no-print-directory soak DURATION=300 SEED=$(or $(SEED),1)
+	@tools/setup/packages pytest
+	@tests/run soak=pytest:tests/soak/test_soak.py
 
 # Writers on the lab's machines, with open-iscsi and dm-multipath, under pairs of faults.
 lab-soak: setup-lab
