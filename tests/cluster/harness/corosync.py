@@ -7,6 +7,8 @@ from .instance import address
 from .shell import run, tail
 from .wait import Strict, wait_until
 
+POLL_S = 0.25  # Each question makes corosync fill 12 MiB of new buffers.
+
 _TOTEM = """\
 totem {{
     version: 2
@@ -147,5 +149,5 @@ def wait_members(node, expected, seconds, quorate=None):
     if quorate is not None:
         what += " with quorum" if quorate else " without quorum"
     gone = node.dead_reason("corosync")
-    return wait_until(what, check, seconds,
+    return wait_until(what, check, seconds, every=POLL_S,
                       dead=lambda: gone() and f"{gone()}{tail(log_file(node))}")
