@@ -24,7 +24,8 @@ def web1(lab, disks):  # noqa: F811
     one.run(["dd", f"of={disks[0].path}", "oflag=direct", "bs=512", "count=1", "iflag=fullblock", "status=none"],
             input=bootsector.code(), text=False)
     definition = f"{MOUNT_POINT}/web1.ini"
-    one.run(["sh", "-c", 'cat >"$0"', definition], input=bootsector.definition("web1", f"{NAME}.lun", image_format="lun"))
+    text = bootsector.definition("web1", f"{NAME}.lun", image_format="lun")
+    one.run(["sh", "-c", 'cat >"$0"', definition], input=text)
     for node in lab.nodes:
         node.run(["install", "-D", "-m", "755", VM_LAUNCH, "/etc/csvfs/hooks/vm-launch"])
     # A first start must be read from the host and translated, which can take longer than csvlockd waits for its hook.
