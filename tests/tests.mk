@@ -119,9 +119,9 @@ build-compat: build-product
 	@RELEASE_OPT=-O0 tests/compat/build-release -j$(JOBS)
 
 # The same parts on virtual machines with the stock kernel: its DLM, its iSCSI initiator, its block layer.
-# lab-safety runs only the files that name a safety rule. Two labs at once would starve each other.
+# lab-safety runs only the tests that name a safety rule. Two labs at once would starve each other.
 PARTS_lab        = serial:lab=pytest:tests/lab
-PARTS_lab-safety = serial:lab-safety="pytest:$(sort $(shell grep -l '^. Safety rules' tests/lab/test_*.py))"
+PARTS_lab-safety = serial:lab-safety="pytest:tests/lab -m safety"
 build-lab build-lab-safety: build-common
 	@$(STRICT) build/bin/dlm-probe
 	@tests/lab/build

@@ -54,8 +54,8 @@ def problems():
     for rule, file, function in tests:
         if rule not in known:
             yield f"tests/{file} names the rule {rule}, which docs/SAFETY.md does not have."
-        if file.startswith("cluster/") and not function:
-            yield f"tests/{file} names {rule} for the whole file, but `make check` runs only marked functions there."
+        if file.startswith(("cluster/", "lab/")) and not function:
+            yield f"tests/{file} names {rule} for the whole file, but only marked functions are selected there."
     for rule, rule_bugs in known.items():
         if not any(its == rule and file.partition("/")[0] in CHECKED for its, file, _ in tests):
             yield f"Rule {rule} has no test that `make check` runs."

@@ -8,6 +8,7 @@ from bed import Lab
 from fixtures import load, place, trio  # noqa: F401
 from harness import Instance, leftovers, logs, signals
 from harness.instance import ROOT
+from safety import named_tests
 
 sys.path.append(str(ROOT / "tests" / "demo"))  # vm: what the imported tests import
 
@@ -20,6 +21,15 @@ def pytest_configure(config):
     # A terminated run shall tear down like an interrupted one.
     signals.unify()
     config.addinivalue_line("markers", "qemu: of the cluster's tests, some of which are imported here")
+    config.addinivalue_line("markers", "safety: the test names a safety rule, so `make lab-safety` runs it")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    named = named_tests()
+    for item in items:
+        if (f"lab/{item.path.name}", item.originalname) in named:
+            item.add_marker("safety")
 
 
 @pytest.fixture(scope="module")

@@ -105,6 +105,7 @@ def test_second_mount_and_tools_are_refused(volume):
     assert done.returncode == 3 and "mounted" in done.stderr
 
 
+# Safety rules: F2
 def test_target_restarts_under_load(volume):
     """tgtd forgets registrations and reservation; the kernels log in again and say nothing."""
     one, two, three = volume.nodes

@@ -50,6 +50,7 @@ def test_csvlockd_is_killed(lab, folder, trio):
     wait_until("the lease to be given back", lambda: not errno_of(two.open, "d", f"{folder}/disk.raw", "O_RDWR"), EVENT_S)
 
 
+# Safety rules: L12
 def test_csvfs_crashes(lab, place, trio):
     """The successor has the lease, the DLM locks and the writes that were acknowledged and not flushed (L12)."""
     (one, two, _), node, image = trio, lab.nodes[0], f"{place}/disk.raw"
