@@ -30,9 +30,13 @@ class Pool:
         self.stopped = False
         self.window = time.monotonic(), idle_seconds()
 
+    def has_lab(self):
+        """A `serial` job runs several emulated machines. If they are slowed, they waste much time on their timers."""
+        return any(self.rules[job.part] == "serial" for job in self.running)
+
     def load(self):
-        """The running jobs. A `serial` job runs several emulated machines, so it counts twice."""
-        return len(self.running) + any(self.rules[job.part] == "serial" for job in self.running)
+        """The running jobs, of which a lab counts twice."""
+        return len(self.running) + self.has_lab()
 
     def limit(self):
         """How many jobs may run now. It is one more than load() after each window with free processor time."""
@@ -41,7 +45,7 @@ class Pool:
             return FLOOR
         self.window = now, idle_seconds()
         free = (self.window[1] - idle) / (now - began) >= FREE_PROCESSORS
-        return max(FLOOR, min(self.load() + free, SIZE))
+        return max(FLOOR, min(self.load() + free, SIZE, FLOOR + 1 if self.has_lab() else SIZE))
 
     def exclude_each_other(self, one, other):
         rules = self.rules[one.part], self.rules[other.part]
