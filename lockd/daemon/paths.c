@@ -54,7 +54,8 @@ const char *csv_paths_dependent(const struct csv_peer *fs)
 	const struct csv_known_path *k = NULL;
 	const char *redirected = NULL;
 
-	if (csv_paths_route(fs) != CSV_ROUTE_DIRECT)
+	/* A relay goes on while the I/O of its own mount pauses. */
+	if (csv_paths_route(fs) == CSV_ROUTE_NONE || csv_paths_route(fs) == CSV_ROUTE_REDIRECTED)
 		return NULL;
 	while ((k = csv_paths_next(fs->hello.uuid, k))) {
 		if (k->nodeid != fs->daemon->conf.machine.nodeid && k->path.state == CSV_ROUTE_DIRECT && k->path.port)

@@ -164,7 +164,7 @@ static void add_volumes(struct out *o, const struct csv_daemon *d)
 			add(o, "redirected %s\n", p->hello.volume);
 		else if (csv_paths_route(p) == CSV_ROUTE_LOST)
 			add(o, "path_lost %s\n", p->hello.volume);
-		else if (csv_paths_dependent(p))
+		if (csv_paths_dependent(p))
 			add(o, "last_relay %s %s\n", p->hello.volume, csv_paths_dependent(p));
 	}
 }
