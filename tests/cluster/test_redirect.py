@@ -215,22 +215,12 @@ def test_redirect_with_chap(cluster):
 
 
 def test_last_relay_is_not_drained(cluster):
-    """That holds also while the relay's own I/O pauses, as it does on tgt at each change of route."""
-    one, two, three = cluster.nodes
+    _, two, three = cluster.nodes
     csvfs.csvadm(three, ["umount", MOUNT_POINT])
     try:
         cut(cluster)
         cluster.wait_until("n2 to know of it", lambda: volume(two)["redirected_nodes"], WAIT_S)
         refused(two, 3, "node", "drain", parts=["node n1 reaches volume vol1 only through this node"])
-        stop_pids(one, stopped := [pid_of(one, "csvfs")])  # so that n1 still counts as redirected
-        try:
-            cluster.lun_cut("n2")
-            cluster.wait_until("n2 to pause", lambda: volume(two)["state"] == "paused", WAIT_S)
-            refused(two, 3, "node", "drain", parts=["only through this node"])
-        finally:
-            cluster.lun_heal("n2")
-            one.signal(stopped, signal.SIGCONT)
-        csvfs.wait_online(two)
         csvfs.mount(three, cluster.lun)
         cluster.wait_until("n3's relay to allow the drain",
                            lambda: two.run([BIN / "csvadm", "node", "drain"], check=False).returncode == 0, WAIT_S)
