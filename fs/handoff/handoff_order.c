@@ -235,8 +235,12 @@ static void follow_up(struct csv_handoffs *hs, struct ho_bundle *b)
 {
 	if (b->given)
 		csv_ho_committed(hs, b);
-	if (b->ahead)
+	if (b->ahead) {
+		/* The handoff can end before the locks come, and the next one is planned from the registry. */
+		while (b->untold)
+			tell_state(hs, b);
 		csv_ho_secure(hs, b);
+	}
 }
 
 /* Handles before the job that relies on them, answers in their place. */

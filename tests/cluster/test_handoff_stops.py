@@ -145,6 +145,21 @@ def test_closed_while_they_go(stage, disks):
     assert states() == ["revoked"]
 
 
+def test_next_handoff_finds_the_disks_before_their_locks_have_come(stage, disks):
+    """The locks come when the source has written its blocks home. That can outlast the commit and the finish."""
+    node, agent = stage.cluster.node(DESTINATION), stage.agents[DESTINATION]
+    ident = prepare(stage.cluster, disks)
+    open_all(agent, disks, "O_RDWR")
+    hold_at(node, "ACTIVATE.ahead")
+    assert csvadm(stage.cluster.node(SOURCE), "handoff", "commit", ident)["outcome"] == "moved"
+    stage.cluster.wait_until("the wait for the locks", held_file(node).exists, 10, every=0.01)
+    stage.cluster.wait_until("csvlockd to know the leases", lambda: ["leased", "leased"] == [
+        handle["state"] for handle in csvadm(node, "handle", "list")["handles"] if handle["pid"] == agent.child.pid], 10)
+    let_go(node)
+    csvadm(node, "handoff", "finish", ident)
+    csvadm(node, "handoff", "abort", prepare(stage.cluster, disks, DESTINATION, "n3"))
+
+
 @pytest.mark.parametrize("how", ["handoff", "close"])
 def test_lease_leaves_while_its_times_are_written(stage, disks, how):
     """csvfs writes them once a second, in a request that holds no lock and that no close waits for."""

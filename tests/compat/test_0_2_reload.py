@@ -100,6 +100,10 @@ def hand_over(path, source, destination):
     destination.node.adm("handoff", "finish", handoff)
     for node in (source, destination.node):
         node.wait_handoffs_done()
+    # The csvfs of 0.2.0 can report the lease after the handoff has ended. Until then, the next prepare is refused.
+    wait_until("the moved handle to have its lease", lambda: any(
+        each["state"] == "leased" and each["pid"] == destination.child.pid
+        for each in destination.node.adm("handle", "list")["handles"]), 60)
 
 
 def test_each_version_can_close_what_the_other_has_saved(start_cluster):
