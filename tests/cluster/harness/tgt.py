@@ -22,7 +22,6 @@ from .wait import wait_until
 
 CONTROL_PORT = "7"  # private by /run of the box; not 0, so a host's tgtadm never hits it by chance
 _TID = "1"
-SEND_BUFFERS = "4096 1048576 4194304"  # as in docs/DISKS.md
 
 
 class TgtTarget(Target):
@@ -30,6 +29,7 @@ class TgtTarget(Target):
 
     kind, role = "tgt", "tgtd"
     options: tuple[str, ...] = ()  # of tgtd
+    send_buffers = "4096 1048576 4194304"  # as in docs/DISKS.md; tgtd takes them when it starts
     second_portal_table = "inet csv-second"
     second_portal_rules = f"""
         chain in {{ type filter hook input priority 0; tcp dport {SECOND_PORT} drop; }}
@@ -37,7 +37,7 @@ class TgtTarget(Target):
     """
 
     def launch(self) -> None:
-        self.run(["sysctl", "-w", f"net.ipv4.tcp_wmem={SEND_BUFFERS}"], check=False)  # A container may forbid it.
+        self.run(["sysctl", "-w", f"net.ipv4.tcp_wmem={self.send_buffers}"], check=False)  # A container may forbid it.
         self.spawn_server(["tgtd", "-f", "-C", CONTROL_PORT, *self.options])
         wait_until("tgtd to answer its control port", self.answers, 10,
                    dead=self.dead_reason("tgtd"))
