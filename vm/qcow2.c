@@ -136,6 +136,13 @@ static ssize_t read_at(const struct csv_vm_file *file, uint8_t *buffer, size_t s
 	return n < 0 ? -1 : (ssize_t)done;
 }
 
+bool csv_qcow2_has_signature(const struct csv_vm_file *file)
+{
+	uint8_t bytes[4];
+
+	return read_at(file, bytes, sizeof(bytes), 0) == sizeof(bytes) && !memcmp(bytes, MAGIC, sizeof(bytes));
+}
+
 struct csv_qcow2 csv_qcow2_read(struct csv_vm_resolver *r, const struct csv_vm_file *file, const char *where)
 {
 	struct csv_qcow2 q = { 0 };

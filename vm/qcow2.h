@@ -8,13 +8,14 @@
 #include "vm/files.h"
 
 struct csv_qcow2 {
-	uint64_t size;		    /* of the disk; 0 if the file is not a qcow2 image */
-	const char *backing;	    /* the backing file, as csv_qemu_file_name() gives it; NULL: there is none */
-	uint64_t backing_limit;	    /* the size option in that name, or 0 */
-	bool backing_is_qcow2;	    /* otherwise it is raw */
+	uint64_t size;		     /* of the disk; 0 if the file is not a qcow2 image */
+	const char *backing;	     /* the backing file, as csv_qemu_file_name() gives it; NULL: there is none */
+	uint64_t backing_limit;	     /* the size option in that name, or 0 */
+	bool backing_is_qcow2;	     /* otherwise it is raw */
 	uint64_t l1_offset, l1_size; /* bytes */
 };
 
+bool csv_qcow2_has_signature(const struct csv_vm_file *file);
 /* Reads the header.  It records a problem for all that a VM may not use, such as an external data file. */
 struct csv_qcow2 csv_qcow2_read(struct csv_vm_resolver *r, const struct csv_vm_file *file, const char *where);
 /* Whether anything has been written to the image since it was created or committed.  An error counts as yes. */

@@ -13,6 +13,7 @@
 #include "lib/text/nearest.h"
 #include "lib/text/number.h"
 #include "lib/text/size.h"
+#include "lib/vhd/vhd.h"
 
 #define FIX "correct the definition"
 #define DIGITS "0123456789"
@@ -67,7 +68,17 @@ struct parser {
 	struct csv_why *why;
 	const struct kind *kind; /* of the current section; NULL: there is none, or it is unknown */
 	struct csv_vmdef_section *section;
+	bool in_disk; /* the current header is that of a disk, or a misspelling of one */
 };
+
+/* Other unknown lines may belong to a site's own hook. */
+static void note_if_disk(struct parser *p, const struct csv_ini_line *l)
+{
+	bool is_path = p->in_disk && (!l->key || !strcmp(l->key, "path"));
+
+	if (!p->def->doubtful_line && (is_path || csv_vhd_format_of_name(l->value) != CSV_VHD_RAW))
+		p->def->doubtful_line = l->number;
+}
 
 /* Reports what only vm-launch refuses.  suggestion: a name, or NULL. */
 static enum csv_err refuse(const struct parser *p, const struct csv_ini_line *l, const char *problem,
@@ -191,18 +202,24 @@ static enum csv_err add_setting(struct parser *p, const struct csv_ini_line *l)
 	const struct key *k;
 	unsigned i = 0;
 
-	if (!p->kind)
+	if (!p->kind) {
+		note_if_disk(p, l);
 		return refuse(p, l, "there are no section headers above this line", "to start with [vm]");
+	}
 	for (k = p->kind->key; k->name && strcmp(k->name, l->key) != 0; k++)
 		csv_nearest_offer(&nearest, k->name);
-	if (!k->name)
+	if (!k->name) {
+		note_if_disk(p, l);
 		return refuse(p, l, "unknown key", nearest.best);
+	}
 	while (i < s->n && s->setting[i].key != k->name)
 		i++;
-	if (i < s->n)
+	if (i < s->n) {
+		note_if_disk(p, l);
 		problem = "the key already exists in this section";
-	else
+	} else {
 		s->n++;
+	}
 	free(s->setting[i].value);
 	s->setting[i] = (struct csv_vmdef_setting){ k->name, normal_value(p, l, k->type) };
 	if (!s->setting[i].value)
@@ -228,7 +245,7 @@ static bool match_header(const char *header, const struct kind *kind, struct csv
 	return true;
 }
 
-static enum csv_err refuse_header(const struct parser *p, const struct csv_ini_line *l)
+static enum csv_err refuse_header(struct parser *p, const struct csv_ini_line *l)
 {
 	char word[16], header[24];
 	struct csv_nearest nearest = { .word = word };
@@ -240,6 +257,7 @@ static enum csv_err refuse_header(const struct parser *p, const struct csv_ini_l
 		if (nearest.best == kinds[i].name)
 			snprintf(header, sizeof(header), "[%.8s%s]", kinds[i].name, kinds[i].numbered ? " NUMBER" : "");
 	}
+	p->in_disk = nearest.best && !strcmp(nearest.best, "disk");
 	return refuse(p, l, "unknown section", nearest.best ? header : NULL);
 }
 
@@ -254,8 +272,12 @@ static enum csv_err add_section(struct parser *p, const struct csv_ini_line *l)
 		p->kind = match_header(l->section, &kinds[i], &s) ? &kinds[i] : NULL;
 	if (!p->kind)
 		return refuse_header(p, l);
-	if (strchr(l->value, '=') && p->strict)
-		return refuse(p, l, "a setting needs a line of its own", NULL);
+	p->in_disk = !strcmp(p->kind->name, "disk");
+	if (strchr(l->value, '=')) {
+		note_if_disk(p, l);
+		if (p->strict)
+			return refuse(p, l, "a setting needs a line of its own", NULL);
+	}
 	for (; at < def->n && def->section[at].number <= s.number; at++) {
 		p->section = &def->section[at];
 		if (!strcmp(p->section->name, s.name))

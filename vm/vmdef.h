@@ -14,7 +14,7 @@
 /* Keywords such as accel are in lower case.  `memory` is a number of MiB, and `size` a number of bytes. */
 struct csv_vmdef_section {
 	const char *kind; /* vm, disk, cdrom, uefi, tpm, nic or serial */
-	char name[16];    /* such as "vm" or "disk 0" */
+	char name[16];	  /* such as "vm" or "disk 0" */
 	unsigned number;  /* 0 for a kind that has none */
 	struct csv_vmdef_setting {
 		const char *key;
@@ -27,7 +27,10 @@ struct csv_vmdef_section {
 struct csv_vmdef {
 	struct csv_vmdef_section *section;
 	size_t n;
+	unsigned doubtful_line; /* the first mistake that hides a disk from csv_vmdef_read(), or 0 */
 };
+
+#define CSV_VMDEF_DOUBTFUL "line %u of the definition is not understood, and may hide a disk"
 
 /*
  * Reads a definition, and skips unknown sections and keys, which a site's own hook may use.

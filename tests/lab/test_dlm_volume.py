@@ -7,14 +7,17 @@ import signal
 import pytest
 
 from agents import errno_of
+from bed.lab import REATTACH_S
 from commands import adm, refused, volume
 from daemons import kill_program, pid_of, stop_pids
 from disks import EVENT_S
+from every_target import crash_and_replace_csvlockd
 from harness import csvfs
 from harness.instance import MOUNT_POINT
 from harness.wait import wait_until
 from test_handoff import opens
 from test_keeper import life, restart
+from test_slow_target import late_write_is_not_overtaken
 
 FOLDER = f"{MOUNT_POINT}/dlm"
 
@@ -67,6 +70,15 @@ def test_csvfs_crashes(lab, place, trio):
     lab.wait_until("the lease to be given back", lambda: opens(two, image), 10)
     two.open("d", image, "O_RDONLY")
     assert two.pread("d", 64, 0) == "before, after"
+
+
+def test_csvlockd_is_replaced_while_a_successor_waits(lab, place, trio):
+    """The successor waits for the dead process's write for longer than reattach_ms. Its mount keeps the slot."""
+    (one, two, _), node = trio, lab.nodes[0]
+    before = life(node)
+    late_write_is_not_overtaken(lab, place, one, crash_and_replace_csvlockd, delay_s=REATTACH_S + 5)
+    assert life(node) == before
+    assert errno_of(two.open, "d", f"{place}/disk.img", "O_RDWR") == errno.EBUSY
 
 
 # Safety rules: L4

@@ -17,7 +17,8 @@ from .machine import Machine
 BUILD = Path(__file__).resolve().parents[1] / "build"
 FROZEN = "frozen"  # an outcast for no other reason
 # A csvlockd takes seconds to start, and longer when the host is busy.
-CONF = "[timeouts]\nreattach_ms = 30000\n"
+REATTACH_S = 30
+CONF = f"[timeouts]\nreattach_ms = {REATTACH_S * 1000}\n"
 
 
 class Lab(Cluster):

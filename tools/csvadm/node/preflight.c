@@ -423,7 +423,7 @@ static enum answer volume_thawed(const struct csv_preflight *p, const char *volu
 	if (!v)
 		return say(t, UNKNOWN, "the state of %s is not known here", volume);
 	if (csv_json_is(v, "state", "frozen"))
-		return say(t, BAD, "%s is %s", volume, csv_json_text(v, "reason"));
+		return say(t, BAD, "%s is frozen (%s)", volume, csv_json_text(v, "reason"));
 	return say(t, GOOD, "%s is not frozen", volume);
 }
 

@@ -305,13 +305,28 @@ static enum csv_err tidy(struct csv_ckpt_vm *vm, struct csv_why *why)
 	return err;
 }
 
+/* The open files of a VM that runs here show all its disks. */
+static enum csv_err check_definition(struct command *cmd)
+{
+	struct csv_ckpt_vm *vm = cmd->vm;
+	unsigned line = vm->defined.def.doubtful_line;
+
+	if (!line || vm->target.here)
+		return CSV_OK;
+	if (!cmd->partial)
+		return csv_fail(&vm->c->why, CSV_INVAL, "correct it, or add --partial to leave that disk out",
+				CSV_VMDEF_DOUBTFUL, line);
+	csv_warning(vm->c, CSV_VMDEF_DOUBTFUL, line);
+	return CSV_OK;
+}
+
 static enum csv_err change(struct command *cmd, enum csv_err (*action)(struct command *cmd))
 {
 	struct csv_ckpt_vm *vm = cmd->vm;
 	struct csv_why *why = &vm->c->why, untidy;
-	enum csv_err err = CSV_OK;
+	enum csv_err err = check_definition(cmd);
 
-	if (!vm->ndisks)
+	if (!err && !vm->ndisks)
 		err = csv_fail(why, CSV_INVAL, "give it a disk made by csvadm vhd create or convert",
 			       "the VM has no VHD or VHDX disk that is not shared");
 	if (!err)

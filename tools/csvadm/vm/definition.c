@@ -127,6 +127,8 @@ enum csv_err csv_vm_describe(const char *definition, json_t *out, struct csv_why
 		csv_out_str(out, "accel", setting(&vm, "accel", "tcg"));
 		csv_out_str(out, "display", setting(&vm, "display", "none"));
 		describe_devices(&vm, out);
+		if (vm.def.doubtful_line)
+			err = csv_fail(why, CSV_INVAL, "", CSV_VMDEF_DOUBTFUL, vm.def.doubtful_line);
 	}
 	csv_vm_free(&vm);
 	return err;

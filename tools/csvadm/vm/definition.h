@@ -21,7 +21,7 @@ enum csv_err csv_vm_check_defined_name(const char *definition, const char *name,
 bool csv_vm_find_holder(const char *definition, struct csv_vm_holder *holder);
 /* BUSY if a disk of the definition is a template, or the parent of a VHD or VHDX in the same folder. */
 enum csv_err csv_vm_check_no_parent(struct csv_call *c, const char *definition);
-/* Adds memory, cpus, accel, display, disks, cdroms and nics to `out`. Errors: NOENT, INVAL. */
+/* Adds memory, cpus, accel, display, disks, cdroms and nics to `out`. After NOENT or INVAL, that may be incomplete. */
 enum csv_err csv_vm_describe(const char *definition, json_t *out, struct csv_why *why);
 
 #endif

@@ -75,8 +75,11 @@ enum csv_err csv_cmd_vm_show(struct csv_call *c)
 
 	if (!err)
 		err = csv_vm_locate(c, &vm);
-	if (err)
+	if (err && !vm.has_namesake)
 		return err;
+	if (err)
+		csv_warning(c, "%s", c->why.text);
+	csv_why_init(&c->why);
 	c->result = csv_vm_state_json(c, &vm);
 	csv_why_init(&why);
 	if (*vm.definition && csv_vm_describe(vm.definition, c->result, &why))

@@ -5,9 +5,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/text/json.h"
+#include "migrate/source/driver.h"
 #include "vm/running.h"
 #include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/vm/definition.h"
@@ -18,9 +20,37 @@ enum csv_err csv_vm_need_root(struct csv_call *c)
 	return geteuid() ? csv_fail(&c->why, CSV_PERM, "run it with sudo", "only root can use this command") : CSV_OK;
 }
 
+static void set_state(struct csv_vm_target *vm, const char *state, const char *node, const char *manager)
+{
+	snprintf(vm->state, sizeof(vm->state), "%s", state);
+	snprintf(vm->node, sizeof(vm->node), "%s", node);
+	snprintf(vm->manager, sizeof(vm->manager), "%s", manager);
+}
+
+static enum csv_err fail_namesake(struct csv_call *c, struct csv_vm_target *vm, const char *node)
+{
+	vm->has_namesake = true;
+	set_state(vm, "stopped", "", CSV_MANAGER_LAUNCH);
+	return csv_fail(&c->why, CSV_BUSY, "give this one another name in its [vm] section",
+			"a VM named %.63s runs on %.63s, but not from this definition", vm->name, node);
+}
+
+/* The launcher records the definition of each VM of this node. */
+static bool namesake_runs_here(const struct csv_call *c, const struct csv_vm_target *vm)
+{
+	struct csv_migrate_opts local = { .vm = vm->name, .run_dir = c->run_dir };
+	struct stat given, started;
+	char recorded[4096];
+
+	return csv_vm_is_launched(c->run_dir, vm->name) && !csv_migrate_definition(&local, recorded, NULL) &&
+	       !stat(recorded, &started) && !stat(vm->definition, &given) &&
+	       (started.st_dev != given.st_dev || started.st_ino != given.st_ino);
+}
+
 enum csv_err csv_vm_target(struct csv_call *c, const char *argument, struct csv_vm_target *vm)
 {
 	const char *suffix = strrchr(argument, '.');
+	enum csv_err err;
 
 	memset(vm, 0, sizeof(*vm));
 	vm->argument = argument;
@@ -33,7 +63,8 @@ enum csv_err csv_vm_target(struct csv_call *c, const char *argument, struct csv_
 	if (!realpath(argument, vm->definition))
 		return csv_fail(&c->why, csv_err_from_errno(errno), "", "cannot open %s: %s", argument,
 				strerror(errno));
-	return csv_vm_defined_name(vm->definition, vm->name, sizeof(vm->name), &c->why);
+	err = csv_vm_defined_name(vm->definition, vm->name, sizeof(vm->name), &c->why);
+	return !err && namesake_runs_here(c, vm) ? fail_namesake(c, vm, "this node") : err;
 }
 
 static void suggest_name(struct csv_call *c, const char *typed)
@@ -84,11 +115,13 @@ static const json_t *best_row(const struct csv_inventory *inv)
 	return best;
 }
 
-static void set_state(struct csv_vm_target *vm, const char *state, const char *node, const char *manager)
+/* This node has no record of what another manager or another node has started. The leases then decide. */
+static bool may_be_namesake(const struct csv_inventory *inv, const json_t *row, const struct csv_vm_target *vm)
 {
-	snprintf(vm->state, sizeof(vm->state), "%s", state);
-	snprintf(vm->node, sizeof(vm->node), "%s", node);
-	snprintf(vm->manager, sizeof(vm->manager), "%s", manager);
+	if (!csv_json_is(row, "manager", CSV_MANAGER_LAUNCH))
+		return true;
+	return !csv_json_is(row, "node", inv->self) && *csv_json_text(row, "definition") &&
+	       !csv_json_is(row, "definition", vm->definition);
 }
 
 static enum csv_err choose(struct csv_call *c, const struct csv_inventory *inv, struct csv_vm_target *vm)
@@ -102,6 +135,8 @@ static enum csv_err choose(struct csv_call *c, const struct csv_inventory *inv, 
 		set_state(vm, runs ? "running" : "stopped", runs ? holder.node : "", CSV_MANAGER_LAUNCH);
 		return CSV_OK;
 	}
+	if (vm->by_path && may_be_namesake(inv, row, vm) && !csv_vm_find_holder(vm->definition, &holder))
+		return fail_namesake(c, vm, csv_json_text(row, "node"));
 	if (!row)
 		return fail_not_found(c, inv, vm->name);
 	if (!csv_vm_is_active(row) && json_array_size(inv->vms) > 1)

@@ -12,6 +12,7 @@ struct csv_vm_target {
 	char definition[PATH_MAX]; /* absolute; empty if it is not known */
 	bool by_path;		   /* the user gave the definition */
 	const char *argument;	   /* what the user gave */
+	bool has_namesake;	   /* the error is that another VM with this name runs; the state is "stopped" */
 	/* Set by csv_vm_locate(). */
 	char state[16];			 /* running, migrating or stopped */
 	char node[CSV_NODENAME_MAX + 1]; /* empty while it is stopped */
@@ -20,7 +21,10 @@ struct csv_vm_target {
 	bool here;
 };
 
-/* Takes the name from the argument, or from the definition that it names. Asks no other node. */
+/*
+ * Takes the name from the argument, or from the definition that it names. Asks no other node. Commands find a running
+ * VM by its name, so this function and the next return BUSY if that VM runs from another definition than the given one.
+ */
 enum csv_err csv_vm_target(struct csv_call *c, const char *argument, struct csv_vm_target *vm);
 /*
  * Finds out where the VM runs, and its definition. NOENT: there is no such VM. NOCLUSTER, NOQUORUM or UNREACH: none was

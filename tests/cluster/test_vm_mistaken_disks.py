@@ -1,0 +1,76 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A copied or mistyped definition must not make a command act on other disks than the administrator means."""
+import pytest
+
+from vmcommands import BUSY, INVALID, VMS, csvadm, nodes, refused, run  # noqa: F401
+
+pytestmark = pytest.mark.qemu
+FOLDER = f"{VMS}/web1"
+DEFINITION = f"{FOLDER}/web1.ini"
+
+
+def checkpoints(node, vm):
+    return [each["name"] for each in csvadm(node, "vm", "checkpoint", "list", vm)["checkpoints"]]
+
+
+def define(node, disks):
+    node.run(["tee", DEFINITION], input=f"[vm]\nname = web1\nmemory = 32M\n{disks}")
+
+
+@pytest.fixture
+def two_disks(nodes):  # noqa: F811
+    node = nodes[0]
+    node.run(["mkdir", "-p", FOLDER])
+    for name in ("a", "b"):
+        csvadm(node, "vhd", "create", f"{FOLDER}/{name}.vhdx", "--size", "8M")
+    define(node, "[disk 0]\npath = a.vhdx\n[disk 1]\npath = b.vhdx\n")
+    csvadm(node, "vm", "checkpoint", "create", "web1", "good")
+    return node
+
+
+def test_path_of_a_copy_does_not_mean_the_running_original(nodes, two_disks):  # noqa: F811
+    n1, n2, _ = nodes
+    copy, link = f"{VMS}/copy/web1.ini", f"{VMS}/link.ini"
+    n1.run(["cp", "-a", FOLDER, f"{VMS}/copy"])
+    n1.run(["ln", "-s", DEFINITION, link])
+    pid = csvadm(n1, "vm", "start", "web1")["pid"]
+    for node in (n1, n2):
+        for words in (["checkpoint", "delete", copy, "good"], ["checkpoint", "create", copy, "new"],
+                      ["stop", copy, "--force"], ["start", copy], ["console", copy], ["ha", "enable", copy]):
+            assert "but not from this definition" in refused(node, BUSY, "vm", *words)
+        shown = csvadm(node, "vm", "show", copy)
+        assert (shown["state"], shown["node"], shown["pid"], shown["definition"]) == ("stopped", None, None, copy)
+        assert csvadm(node, "vm", "show", link)["state"] == "running"
+    assert (csvadm(n1, "vm", "show", "web1")["pid"], checkpoints(n1, link)) == (pid, ["good"])
+
+    n1.run(["sed", "-i", "s/^name = .*/name = web2/", copy])
+    csvadm(n1, "vm", "checkpoint", "delete", copy, "good")
+    assert (checkpoints(n1, copy), checkpoints(n1, "web1")) == ([], ["good"])
+    assert csvadm(n1, "vm", "stop", link, "--force")["state"] == "stopped"
+
+
+def test_checkpoints_skip_no_mistyped_disk(two_disks):
+    node = two_disks
+    for second in ("[dsk 1]\npath = b.vhdx", "[dsk 1]\npath = b.raw", "[disk 1]\npth = b.vhdx",
+                   "[disk 0]\npath = b.vhdx", "path = b.vhdx", "[disk 1] path = b.vhdx"):
+        define(node, f"[disk 0]\npath = a.vhdx\n{second}\n")
+        for words in (["create", "web1", "new"], ["revert", "web1", "good"], ["delete", "web1", "good"]):
+            assert "may hide a disk" in refused(node, INVALID, "vm", "checkpoint", *words), second
+        assert "may hide a disk" in run(node, 0, "vm", "show", "web1").stderr
+    assert [row["disk"] for row in csvadm(node, "vm", "checkpoint", "create", "web1", "half", "--partial")["files"]] == [
+        f"{FOLDER}/a.vhdx"]
+
+    define(node, "[disk 0]\npath = a.vhdx\n[disk 1]\npath = b.vhdx\nowner = shop\n[backup]\npath = /srv/backup\n")
+    assert len(csvadm(node, "vm", "checkpoint", "create", "web1", "whole")["files"]) == 2
+
+
+def test_qcow2_without_its_format_does_not_run_as_a_raw_disk(nodes):  # noqa: F811
+    node = nodes[0]
+    node.run(["mkdir", "-p", FOLDER])
+    node.run(["qemu-img", "create", "-f", "qcow2", f"{FOLDER}/data.qcow2", "1G"])
+    define(node, "[disk 0]\npath = data.qcow2\n")
+    assert "set format = qcow2" in refused(node, INVALID, "vm", "start", "web1")
+    for stated in ("qcow2", "raw"):
+        define(node, f"[disk 0]\npath = data.qcow2\nformat = {stated}\n")
+        assert csvadm(node, "vm", "start", "web1")["state"] == "running"
+        csvadm(node, "vm", "stop", "web1", "--force")
