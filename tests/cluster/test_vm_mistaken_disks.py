@@ -57,8 +57,8 @@ def test_checkpoints_skip_no_mistyped_disk(two_disks):
         for words in (["create", "web1", "new"], ["revert", "web1", "good"], ["delete", "web1", "good"]):
             assert "may hide a disk" in refused(node, INVALID, "vm", "checkpoint", *words), second
         assert "may hide a disk" in run(node, 0, "vm", "show", "web1").stderr
-    assert [row["disk"] for row in csvadm(node, "vm", "checkpoint", "create", "web1", "half", "--partial")["files"]] == [
-        f"{FOLDER}/a.vhdx"]
+    half = csvadm(node, "vm", "checkpoint", "create", "web1", "half", "--partial")
+    assert [row["disk"] for row in half["files"]] == [f"{FOLDER}/a.vhdx"]
 
     define(node, "[disk 0]\npath = a.vhdx\n[disk 1]\npath = b.vhdx\nowner = shop\n[backup]\npath = /srv/backup\n")
     assert len(csvadm(node, "vm", "checkpoint", "create", "web1", "whole")["files"]) == 2
