@@ -179,8 +179,8 @@ class TwoLuns(TgtTarget):
 
 @contextlib.contextmanager
 def two_nodes(name: str, size: int) -> Iterator[Cluster]:
-    cluster = Cluster(f"{os.environ.get('CSV_CLUSTER') or 'speed'}-{name}", nodes=2, lun_size=lun_size(size),
-                      token_ms=3000)
+    cluster = Cluster(f"{os.environ.get('CSV_CLUSTER') or 'speed'}-{name.replace('.', '-')}", nodes=2,
+                      lun_size=lun_size(size), token_ms=3000)
     cluster.target = TwoLuns(cluster.instance, size)
     for node in cluster.nodes:
         node.bin = BUILDS[name]

@@ -24,7 +24,8 @@ MIGRATIONS_PER_SECOND, MOVES_PER_SECOND = 3, 100  # for each of --seconds, so th
 
 @contextlib.contextmanager
 def three_nodes(name: str) -> Iterator[Candidate]:
-    cluster = Cluster(f"{os.environ.get('CSV_CLUSTER') or 'moves'}-{name}", nodes=3, lun_size="6G", token_ms=3000)
+    cluster = Cluster(f"{os.environ.get('CSV_CLUSTER') or 'moves'}-{name.replace('.', '-')}", nodes=3,
+                      lun_size="6G", token_ms=3000)
     cluster.target = MemoryTarget(cluster.instance)
     for node in cluster.nodes:
         node.bin = BUILDS[name]
