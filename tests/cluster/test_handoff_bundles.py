@@ -30,7 +30,7 @@ def test_too_large(cluster, trio, place):
     """None is left behind without a word, whether they are named or found."""
     n1, paths = cluster.node("n1"), [f"{place}/{n}.raw" for n in range(FILES_MAX + 1)]
     open_all(trio[0], paths)
-    pid = next(h["pid"] for h in csvadm(n1, "handle", "list")["handles"] if paths[0].endswith(h["path"]))
+    pid = next(h["pid"] for h in csvadm(n1, "handle", "list")["handles"] if paths[0].endswith(h["path"] or "?"))
     for which in (["--pid", str(pid)], paths):
         refused(n1, FAILED, "handoff", "prepare", *which, "--to", "n2", parts=["more than 64 disks"])
 

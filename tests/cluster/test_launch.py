@@ -78,8 +78,9 @@ class Vm:
         wait_until(f"the mark on {name}", lambda: "trusted.csvfs.replaced" in os.listxattr(path), PATIENCE_S)
 
     def leased(self):
+        """A handle that has just been closed may still be listed, without a path."""
         handles = csvadm(self.node, "handle", "list", "--vm", "web1")["handles"]
-        return {Path(handle["path"]).name for handle in handles if handle["state"] == "leased"}
+        return {Path(handle["path"] or "?").name for handle in handles if handle["state"] == "leased"}
 
     def status(self, program="qemu-system-x86"):
         pid, = self.node.named(program)
@@ -216,7 +217,7 @@ def test_commit_makes_the_definition_current_again(vm):
 def test_files_that_a_job_replaces_can_be_deleted(vm):
     """They are files of the definition, which QEMU has on its command line."""
     def remove(name):
-        wait_until(f"{name} to be closed", lambda: not any(handle["path"].endswith(name) for handle in csvadm(
+        wait_until(f"{name} to be closed", lambda: not any((each["path"] or name).endswith(name) for each in csvadm(
             vm.node, "handle", "list", "--vm", "web1")["handles"]), PATIENCE_S)
         vm.sh(f"rm {name}")
         vm.writes()

@@ -207,9 +207,9 @@ def test_a_definition_gives_no_right_to_checkpoints(nodes, place):  # noqa: F811
         n1.run(["rm", "-f", guest])
         n1.run(["tee", guest], input=f"[vm]\nname = {name}\nmemory = 32\n{sections}")
 
-    def is_refused(vm, text):
+    def is_refused(vm, text, status=INVALID):
         for verb, name in (("list", "nightly"), ("create", "new"), ("revert", "nightly"), ("delete", "nightly")):
-            assert text in refused(n1, INVALID, "vm", "checkpoint", verb, vm, name)
+            assert text in refused(n1, status, "vm", "checkpoint", verb, vm, name)
 
     denied = "permission denied: user nobody can make the VM use this file"
     write("guest", f"[disk 0]\npath = {disk}\nformat = vhdx\n")
@@ -219,7 +219,10 @@ def test_a_definition_gives_no_right_to_checkpoints(nodes, place):  # noqa: F811
     is_refused(guest, denied)
     write("web1")
     csvadm(n1, "vm", "start", "web1")
+    is_refused(guest, "but not from this definition", BUSY)
+    n1.run(["mv", made["definition"], f"{place}/moved.ini"])  # Now nothing shows that the VM has another definition.
     is_refused(guest, denied)
+    n1.run(["mv", f"{place}/moved.ini", made["definition"]])
     stop(n1)
     assert content(n1, f"{disk}@raw") == "kept"
     n1.run(["chown", "-R", NOBODY, f"{place}/private"])
