@@ -88,6 +88,12 @@ static void tell_state(struct csv_handoffs *hs, struct ho_bundle *b)
 	hs->cfg.state(hs->cfg.arg, f->ref, modes[b->agent.handles].state, f->epoch);
 }
 
+static void tell_all_states(struct csv_handoffs *hs, struct ho_bundle *b)
+{
+	while (b->untold)
+		tell_state(hs, b);
+}
+
 /*
  * csvlockd's registry is for people and for plans to come, and telling it takes a while for each image: so it is told
  * of one at a time when nobody waits for this thread.  False: it knows all.
@@ -237,8 +243,7 @@ static void follow_up(struct csv_handoffs *hs, struct ho_bundle *b)
 		csv_ho_committed(hs, b);
 	if (b->ahead) {
 		/* The handoff can end before the locks come, and the next one is planned from the registry. */
-		while (b->untold)
-			tell_state(hs, b);
+		tell_all_states(hs, b);
 		csv_ho_secure(hs, b);
 	}
 }
@@ -273,8 +278,7 @@ void csv_ho_forget(struct csv_handoffs *hs, struct ho_bundle *b)
 	 */
 	for (unsigned i = 0; b->agent.dst && b->agent.handles == CSV_HO_H_LEASED && i < b->nfiles; i++)
 		csv_gate_set(hs->gates, b->file[i].ref.ino, CSV_GATE_OPEN);
-	while (b->untold)
-		tell_state(hs, b);
+	tell_all_states(hs, b);
 	csv_ho_stop_fetching(b);
 	csv_ho_unpin_uses(hs, b);
 	csv_ho_drop_shares(hs, b);
