@@ -220,11 +220,13 @@ static void resolve_raw_backing(struct csv_vm_resolver *r, struct csv_vm_layer *
 }
 
 /* A guest can write the signature into a raw disk, so the content only justifies a refusal, never a choice. */
-static bool looks_like_qcow2(const struct csv_vm_layer *layer)
+static void check_default_format(struct csv_vm_resolver *r, struct csv_vm_disk *disk, const char *where)
 {
-	const char *suffix = strrchr(layer->stored->name, '.');
+	const char *name = disk->top.stored->name, *suffix = strrchr(name, '.');
 
-	return suffix && !strcasecmp(suffix, ".qcow2") && csv_qcow2_has_signature(layer->file);
+	if (suffix && !strcasecmp(suffix, ".qcow2") && csv_qcow2_looks_unused_as_raw(disk->top.file))
+		disk->boot_error = csv_arena_printf(
+		    &r->arena, "%s: '%.200s' is a qcow2 image, but the default is raw; set format = qcow2", where, name);
 }
 
 static bool is_in_chain(const struct csv_vm_layer *top, const struct csv_vm_entry *entry)
@@ -357,12 +359,10 @@ void csv_vm_resolve_disk(struct csv_vm_resolver *r, struct csv_vm_origin from, c
 		CSV_ASSERT(top->is_container);
 	else if (has_format(disk, "vhd") || has_format(disk, "vhdx"))
 		use_container(r, top, csv_vm_require_container(r, top->stored, where), where);
-	else if (!format && looks_like_qcow2(top))
-		csv_vm_problem(r, CSV_INVAL,
-			       "%s: '%.200s' is a qcow2 image, but the default is raw; set format = qcow2", where,
-			       top->stored->name);
 	else
 		resolve_raw(r, disk, where);
+	if (!format && top->file->may_open && !top->is_container)
+		check_default_format(r, disk, where);
 	top->discards &= !disk->shared; /* A shared disk must keep all its blocks. */
 	for (struct csv_vm_layer *layer = top; layer; layer = layer->backing) {
 		layer->size = layer->limit ? layer->limit : layer->size;

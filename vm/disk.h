@@ -28,6 +28,7 @@ struct csv_vm_disk {
 	bool shared;
 	const char *device; /* of a pass-through disk on this node; its claim is top.file */
 	const char *warning;
+	const char *boot_error; /* why the VM must not boot; a guest that already runs on the disk may migrate */
 	struct csv_vm_layer top;
 };
 

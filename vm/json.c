@@ -77,8 +77,9 @@ static json_t *describe_disk(struct csv_vm *vm, const struct csv_vm_identity *qe
 
 	for (const struct csv_vm_layer *layer = &disk->top; layer; layer = layer->backing)
 		json_array_append_new(chain, describe_layer(vm, qemu, layer));
-	return json_pack("{ss sb so so so}", "section", disk->section, "shared", disk->shared, "device",
-			 csv_vm_json_text(disk->device), "warning", csv_vm_json_text(disk->warning), "chain", chain);
+	return json_pack("{ss sb so so so so}", "section", disk->section, "shared", disk->shared, "device",
+			 csv_vm_json_text(disk->device), "warning", csv_vm_json_text(disk->warning), "boot_error",
+			 csv_vm_json_text(disk->boot_error), "chain", chain);
 }
 
 static json_t *describe_sections(const struct csv_vmdef *def)

@@ -136,11 +136,12 @@ static ssize_t read_at(const struct csv_vm_file *file, uint8_t *buffer, size_t s
 	return n < 0 ? -1 : (ssize_t)done;
 }
 
-bool csv_qcow2_has_signature(const struct csv_vm_file *file)
+bool csv_qcow2_looks_unused_as_raw(const struct csv_vm_file *file)
 {
-	uint8_t bytes[4];
+	uint8_t sector[512];
 
-	return read_at(file, bytes, sizeof(bytes), 0) == sizeof(bytes) && !memcmp(bytes, MAGIC, sizeof(bytes));
+	return read_at(file, sector, sizeof(sector), 0) == sizeof(sector) && !memcmp(sector, MAGIC, 4) &&
+	       memcmp(sector + 510, "\x55\xaa", 2) != 0;
 }
 
 struct csv_qcow2 csv_qcow2_read(struct csv_vm_resolver *r, const struct csv_vm_file *file, const char *where)

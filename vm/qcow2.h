@@ -15,7 +15,8 @@ struct csv_qcow2 {
 	uint64_t l1_offset, l1_size; /* bytes */
 };
 
-bool csv_qcow2_has_signature(const struct csv_vm_file *file);
+/* Whether the file has the signature of qcow2, and not also that of a partition table, which fdisk adds to it. */
+bool csv_qcow2_looks_unused_as_raw(const struct csv_vm_file *file);
 /* Reads the header.  It records a problem for all that a VM may not use, such as an external data file. */
 struct csv_qcow2 csv_qcow2_read(struct csv_vm_resolver *r, const struct csv_vm_file *file, const char *where);
 /* Whether anything has been written to the image since it was created or committed.  An error counts as yes. */

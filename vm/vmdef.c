@@ -13,7 +13,6 @@
 #include "lib/text/nearest.h"
 #include "lib/text/number.h"
 #include "lib/text/size.h"
-#include "lib/vhd/vhd.h"
 
 #define FIX "correct the definition"
 #define DIGITS "0123456789"
@@ -71,12 +70,13 @@ struct parser {
 	bool in_disk; /* the current header is that of a disk, or a misspelling of one */
 };
 
-/* Other unknown lines may belong to a site's own hook. */
+/* Only a disk's path, or a misspelling of it, counts. Other unknown lines may belong to a site's own hook. */
 static void note_if_disk(struct parser *p, const struct csv_ini_line *l)
 {
-	bool is_path = p->in_disk && (!l->key || !strcmp(l->key, "path"));
+	struct csv_nearest nearest = { .word = l->key ? l->key : "path" };
 
-	if (!p->def->doubtful_line && (is_path || csv_vhd_format_of_name(l->value) != CSV_VHD_RAW))
+	csv_nearest_offer(&nearest, "path");
+	if (!p->def->doubtful_line && p->in_disk && nearest.best)
 		p->def->doubtful_line = l->number;
 }
 

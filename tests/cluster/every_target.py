@@ -12,9 +12,9 @@ from commands import adm, volume
 from daemons import crash, kill_program
 from harness import csvfs
 from records import RECORDS, SIZE
-from redirect import WAIT_S, wait_redirected
+from redirect import WAIT_S, queued, wait_redirected
 from takeover import nothing_lost
-from test_redirect import life, queued
+from test_redirect import life
 from test_slow_target import NEW, OLD, SLOW, end_connections, late_write_is_not_overtaken
 
 FENCE_WAIT_S = 10

@@ -73,3 +73,9 @@ def wait_redirected(cluster: Any, node: Any, but: Any = None) -> Any:
         return now["redirected_through"] if good else None
 
     return cluster.node(cluster.wait_until(f"{node.name} to be redirected", through, WAIT_S, every=0.2))
+
+
+def queued(host, *selection):
+    """The bytes that wait in the selected connections of a node or the target: (received, to be sent)."""
+    rows = [line.split() for line in host.run(["ss", "-Htn", "state", "connected", *selection]).stdout.splitlines()]
+    return sum(int(row[1]) for row in rows), sum(int(row[2]) for row in rows)

@@ -55,6 +55,19 @@ def test_a_differencing_disk_starts_grows_and_migrates(hosts, create, place):  #
     assert n1.node.run(["cat", f"{child}@raw"]).stdout == "a" * (1 << 20) + "\0" * (7 << 20) + "b" * (1 << 20)
 
 
+def test_a_definition_does_not_mean_the_domain_of_the_same_name(hosts, create, place):  # noqa: F811
+    node, definition = hosts[0].node, f"{place}/web1.ini"
+    for name in ("domain", "other"):
+        csvadm(node, "vhd", "create", f"{place}/{name}.vhdx", "--type", "dynamic", "--size", "8M")
+    node.run(["tee", definition], input="[vm]\nname = web1\nmemory = 32M\n[disk 0]\npath = other.vhdx\n")
+    create(f"{place}/domain.vhdx@raw", check=True)
+    csvadm(node, "vm", "checkpoint", "create", "web1", "good")
+    for host in hosts:
+        said = refused(host.node, BUSY, "vm", "checkpoint", "delete", definition, "good")
+        assert "but not from this definition" in said
+    assert [each["name"] for each in csvadm(node, "vm", "checkpoint", "list", "web1")["checkpoints"]] == ["good"]
+
+
 def test_raw_disks_with_the_name_of_a_container_still_start(hosts, create, place):  # noqa: F811
     n1 = hosts[0]
     csvadm(n1.node, "vhd", "create", f"{place}/fixed.vhd", "--size", "1M")

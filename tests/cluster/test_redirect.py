@@ -17,7 +17,7 @@ from daemons import crash, kill_program, pid_of, stop_pids
 from harness import csvfs, procs
 from harness.instance import BIN, MOUNT_POINT
 from records import RECORDS, SIZE
-from redirect import WAIT_S, wait_redirected
+from redirect import WAIT_S, queued, wait_redirected
 
 SECOND = "/run/csv/vol2"
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
@@ -71,12 +71,6 @@ def nothing_lost(node, place, load):
     with Agent(node) as reader:
         assert reader.lost("image", f"{place}/disk.img", image) == []
         assert reader.lost("files", f"{place}/files", files) == []
-
-
-def queued(node, *selection):
-    """The bytes that wait in the node's selected connections: (received, to be sent)."""
-    rows = [line.split() for line in node.run(["ss", "-Htn", "state", "connected", *selection]).stdout.splitlines()]
-    return sum(int(row[1]) for row in rows), sum(int(row[2]) for row in rows)
 
 
 def held_by(relay):

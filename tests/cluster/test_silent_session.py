@@ -11,7 +11,7 @@ import pytest
 import redirect
 from agents import Agent
 from commands import volume
-from redirect import WAIT_S
+from redirect import WAIT_S, queued
 
 READERS = 16
 HEADER, BLOCK, MIB = 48, 4096, 1 << 20  # bytes; HEADER is that of an iSCSI command
@@ -54,8 +54,7 @@ def guest(cluster, place):
 def requests_held(cluster, guest, sender):
     """A write and the reads wait in the stopped target. It serves them after the caller's fault."""
     def unread():
-        listing = cluster.target.run(["ss", "-Htn", "state", "established", "dst", sender.address("stor")]).stdout
-        return sum(int(row.split()[0]) for row in listing.splitlines())
+        return queued(cluster.target, "dst", sender.address("stor"))[0]
 
     cluster.target.freeze()
     try:

@@ -9,7 +9,7 @@ import redirect
 from agents import Agent
 from commands import volume
 from harness.tgt import CONTROL_PORT
-from redirect import WAIT_S
+from redirect import WAIT_S, queued
 from test_redirect import life
 from test_silent_session import BLOCK, addresses, check_goes_on, check_recovered, guest, requests_held  # noqa: F401
 
@@ -19,11 +19,6 @@ def small_send_buffers(file_cluster):
     file_cluster.target.send_buffers = "4096 16384 65536"
     file_cluster.target.stop()
     file_cluster.heal()
-
-
-def unsent(cluster, node):
-    listing = cluster.target.run(["ss", "-Htn", "state", "established", "dst", node.address("stor")]).stdout
-    return sum(int(row.split()[1]) for row in listing.splitlines())
 
 
 @pytest.mark.parametrize("fault", ["lun_cut", "poweroff"])
@@ -37,7 +32,8 @@ def test_other_nodes_wait_and_continue(cluster, guest, place, fault):  # noqa: F
         bystander.fsync("disk")
         with requests_held(cluster, guest, n1):
             getattr(cluster, fault)("n1")
-        cluster.wait_until("tgt to fill the socket", lambda: unsent(cluster, n1) >= 4 * BLOCK, WAIT_S)
+        cluster.wait_until("tgt to fill the socket",
+                           lambda: queued(cluster.target, "dst", n1.address("stor"))[1] >= 4 * BLOCK, WAIT_S)
         bystander.write_behind("disk", ["new".ljust(BLOCK)])
         cluster.wait_until("n2 to lose the LUN", lambda: volume(n2)["state"] == "paused", WAIT_S, every=0.5)
         question = ["timeout", "1", "tgtadm", "-C", CONTROL_PORT, "--op", "show", "--mode", "system"]

@@ -217,10 +217,13 @@ def test_a_definition_gives_no_right_to_checkpoints(nodes, place):  # noqa: F811
     n1.run(["ln", "-sf", made["definition"], guest])
     is_refused("guest", "defines web1, not guest")
     is_refused(guest, denied)
-    write("web1")
+    own = f"{VMS}/guest/own.raw"
+    n1.run(["sh", "-ec", f"truncate -s 1M {own}; chown {NOBODY} {own}"])
+    n1.run(["tee", "-a", made["definition"]], input=f"[disk 1]\npath = {own}\n")
+    write("web1", f"[disk 0]\npath = {own}\n")
     csvadm(n1, "vm", "start", "web1")
     is_refused(guest, "but not from this definition", BUSY)
-    n1.run(["mv", made["definition"], f"{place}/moved.ini"])  # Now nothing shows that the VM has another definition.
+    n1.run(["mv", made["definition"], f"{place}/moved.ini"])  # Now the lease of the user's disk speaks for the user.
     is_refused(guest, denied)
     n1.run(["mv", f"{place}/moved.ini", made["definition"]])
     stop(n1)

@@ -49,6 +49,38 @@ def test_path_of_a_copy_does_not_mean_the_running_original(nodes, two_disks):  #
     assert csvadm(n1, "vm", "stop", link, "--force")["state"] == "stopped"
 
 
+def test_leases_tell_a_copy_from_an_original_whose_definition_has_moved(nodes, two_disks):  # noqa: F811
+    n1, n2, _ = nodes
+    copy, moved = f"{VMS}/copy/web1.ini", f"{FOLDER}/moved.ini"
+    n1.run(["cp", "-a", FOLDER, f"{VMS}/copy"])
+    pid = csvadm(n1, "vm", "start", "web1")["pid"]
+    n1.run(["mv", DEFINITION, moved])
+
+    def assert_copy_is_refused():
+        for node in (n1, n2):
+            for words in (["checkpoint", "delete", copy, "good"], ["stop", copy, "--force"], ["ha", "disable", copy]):
+                assert "but not from this definition" in refused(node, BUSY, "vm", *words)
+            assert csvadm(node, "vm", "show", moved)["state"] == "running"
+
+    assert_copy_is_refused()
+    n2.run(["sh", "-c", f"sed 's/^name = .*/name = web2/' {copy} >{VMS}/copy/web2.ini"])
+    csvadm(n2, "vm", "start", f"{VMS}/copy/web2.ini")  # The copy's disks now have leases, but of another VM.
+    assert_copy_is_refused()
+    csvadm(n2, "vm", "stop", "web2", "--force")
+    assert (csvadm(n1, "vm", "show", "web1")["pid"], checkpoints(n1, moved)) == (pid, ["good"])
+    assert csvadm(n1, "vm", "stop", moved, "--force")["state"] == "stopped"
+
+
+def test_other_nodes_accept_the_path_of_a_vm_that_takes_no_lease(nodes):  # noqa: F811
+    n1, n2, _ = nodes
+    path = f"{VMS}/diskless.ini"
+    n1.run(["mkdir", "-p", VMS])
+    n1.run(["tee", path], input="[vm]\nname = web1\nmemory = 32M\n")
+    csvadm(n1, "vm", "start", path)
+    assert csvadm(n2, "vm", "show", path)["node"] == n1.name
+    csvadm(n1, "vm", "stop", path, "--force")
+
+
 def test_checkpoints_skip_no_mistyped_disk(two_disks):
     node = two_disks
     for second in ("[dsk 1]\npath = b.vhdx", "[dsk 1]\npath = b.raw", "[disk 1]\npth = b.vhdx",
@@ -60,7 +92,9 @@ def test_checkpoints_skip_no_mistyped_disk(two_disks):
     half = csvadm(node, "vm", "checkpoint", "create", "web1", "half", "--partial")
     assert [row["disk"] for row in half["files"]] == [f"{FOLDER}/a.vhdx"]
 
-    define(node, "[disk 0]\npath = a.vhdx\n[disk 1]\npath = b.vhdx\nowner = shop\n[backup]\npath = /srv/backup\n")
+    # A site's own hook may use other sections and keys, which may name containers too.
+    define(node, "[disk 0]\npath = a.vhdx\n[disk 1]\npath = b.vhdx\norigin = gold.vhdx\n"
+                 "[backup]\npath = /srv/b.vhdx\n")
     assert len(csvadm(node, "vm", "checkpoint", "create", "web1", "whole")["files"]) == 2
 
 
@@ -74,3 +108,9 @@ def test_qcow2_without_its_format_does_not_run_as_a_raw_disk(nodes):  # noqa: F8
         define(node, f"[disk 0]\npath = data.qcow2\nformat = {stated}\n")
         assert csvadm(node, "vm", "start", "web1")["state"] == "running"
         csvadm(node, "vm", "stop", "web1", "--force")
+
+    # A guest that has partitioned the file uses it as a raw disk. fdisk leaves the first 440 bytes as they are.
+    node.run(["sh", "-c", rf"printf '\125\252' | dd of={FOLDER}/data.qcow2 bs=1 seek=510 conv=notrunc"])
+    define(node, "[disk 0]\npath = data.qcow2\n")
+    assert csvadm(node, "vm", "start", "web1")["state"] == "running"
+    csvadm(node, "vm", "stop", "web1", "--force")

@@ -125,12 +125,24 @@ def test_definition_has_every_key_of_0_2():
     assert len(names) > 25 and names == set(re.findall(r"^\[?(\w+)", DEFINITION, re.M))
 
 
+def leave_with_a_qcow2_as_a_raw_disk(old, new):
+    """The new node refuses to boot such a VM, but a running one must be able to leave the old node."""
+    path = f"{MOUNT_POINT}/web3.ini"
+    old.run(["qemu-img", "create", "-q", "-f", "qcow2", f"{MOUNT_POINT}/unused.qcow2", "4M"])
+    old.write(path, "[vm]\nname = web3\nmemory = 32M\n[disk 0]\npath = unused.qcow2\n")
+    old.adm("vm", "start", path)
+    for one, other in ((old, new), (new, old)):
+        assert one.adm("migrate", "web3", "--to", other.name)["outcome"] == "moved"
+    old.adm("vm", "stop", "web3", "--force")
+
+
 def test_nodes_work_together(start_cluster, tmp_path):
     cluster = start_cluster(V0_2, NEW)
     old, new = cluster.nodes
     before = [node.mount_identity() for node in cluster.nodes]
     cluster.wait_versions(new, None, NEW.name)
     migrate_every_device(tmp_path, old, new)
+    leave_with_a_qcow2_as_a_raw_disk(old, new)
 
     guest = VhdxGuest(cluster, tmp_path)
     guest.launch(old)

@@ -61,6 +61,7 @@ class Disk:
     backing: list[Layer] = field(default_factory=list)
     device: str | None = None
     shared: bool = False
+    boot_error: str | None = None
 
     @property
     def layers(self) -> list[Layer]:
@@ -154,7 +155,7 @@ def take_layer(pid: int, layer: Json) -> Layer:
 
 def take_disk(pid: int, disk: Json) -> Disk:
     top, *backing = (take_layer(pid, layer) for layer in disk["chain"])
-    return Disk(disk["section"], top, backing, disk["device"], disk["shared"])
+    return Disk(disk["section"], top, backing, disk["device"], disk["shared"], disk["boot_error"])
 
 
 def parse_nic(section: Section, where: str) -> Nic:

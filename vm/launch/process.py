@@ -239,6 +239,9 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
     """Starts the VM and returns the object that vm-launch prints."""
     if node.drained.exists():
         raise LaunchError("this node is drained: no VM is started on it until csvadm node undrain", BUSY)
+    for disk in definition.disks:
+        if disk.boot_error and not incoming:
+            raise LaunchError(disk.boot_error)
     enter_scope(definition.name, node)
     monitor_path, error_path = node.run_file(definition.name, "qmp"), node.run_file(definition.name, "err")
     ours, theirs = socket.socketpair()

@@ -177,10 +177,14 @@ class TwoLuns(TgtTarget):
         fill(self.backing_file(2), self.image_size)
 
 
+def cluster_name(prefix: str, build: str) -> str:
+    """The test bed allows no dot in a name."""
+    return f"{os.environ.get('CSV_CLUSTER') or prefix}-{build.replace('.', '-')}"
+
+
 @contextlib.contextmanager
 def two_nodes(name: str, size: int) -> Iterator[Cluster]:
-    cluster = Cluster(f"{os.environ.get('CSV_CLUSTER') or 'speed'}-{name.replace('.', '-')}", nodes=2,
-                      lun_size=lun_size(size), token_ms=3000)
+    cluster = Cluster(cluster_name("speed", name), nodes=2, lun_size=lun_size(size), token_ms=3000)
     cluster.target = TwoLuns(cluster.instance, size)
     for node in cluster.nodes:
         node.bin = BUILDS[name]

@@ -14,7 +14,7 @@ from plainvm import make_disks
 from vm import paths
 from vm.seriallog import SerialLog
 
-from .candidates import BUILDS, FILE, RELEASE, THIS, Bed, Candidate, run
+from .candidates import BUILDS, FILE, RELEASE, THIS, Bed, Candidate, cluster_name, run
 from .rows import Row, Stage
 from .runner import Case, Sample
 
@@ -24,8 +24,7 @@ MIGRATIONS_PER_SECOND, MOVES_PER_SECOND = 3, 100  # for each of --seconds, so th
 
 @contextlib.contextmanager
 def three_nodes(name: str) -> Iterator[Candidate]:
-    cluster = Cluster(f"{os.environ.get('CSV_CLUSTER') or 'moves'}-{name.replace('.', '-')}", nodes=3,
-                      lun_size="6G", token_ms=3000)
+    cluster = Cluster(cluster_name("moves", name), nodes=3, lun_size="6G", token_ms=3000)
     cluster.target = MemoryTarget(cluster.instance)
     for node in cluster.nodes:
         node.bin = BUILDS[name]

@@ -47,9 +47,12 @@ bool csv_vm_find_holder(const char *definition, struct csv_vm_holder *holder)
 	struct csv_vm vm;
 
 	csv_vm_resolve(definition, CSV_VM_NAMES_ONLY, &vm, NULL);
-	for (unsigned i = 0; i < vm.ndisks && !found; i++)
+	holder->takes_leases = false;
+	for (unsigned i = 0; i < vm.ndisks && !found; i++) {
+		holder->takes_leases |= !vm.disks[i].shared;
 		found = !csv_image_ask(vm.disks[i].top.file->path, CSV_IMAGE_INFO, &image, NULL) &&
 			image.lease_mode == CSV_LEASE_EXCLUSIVE && image.lease_alive;
+	}
 	csv_vm_free(&vm);
 	if (found) {
 		snprintf(holder->vm, sizeof(holder->vm), "%.63s", image.lease_vm);

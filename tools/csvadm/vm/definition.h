@@ -11,6 +11,7 @@
 /* Who holds the lease of a disk. */
 struct csv_vm_holder {
 	char vm[64], node[64];
+	bool takes_leases; /* a disk of the definition is not shared; also set if no holder is found */
 };
 
 /* Errors: NOENT (it cannot be read), INVAL. */

@@ -176,8 +176,12 @@ static enum csv_err enable(struct csv_call *c, struct csv_vm_target *vm)
 static enum csv_err disable(struct csv_call *c, struct csv_vm_target *vm)
 {
 	json_t *answer;
-	enum csv_err err = call(WORDS("disable", vm->name), &answer, &c->why);
+	enum csv_err err = vm->by_path ? csv_vm_locate(c, vm) : CSV_OK;
 
+	if (vm->has_namesake)
+		return err;
+	csv_why_init(&c->why);
+	err = call(WORDS("disable", vm->name), &answer, &c->why);
 	if (!err && !json_is_true(json_object_get(answer, "changed")))
 		err = csv_vm_locate(c, vm);
 	if (!err)

@@ -27,24 +27,47 @@ static void set_state(struct csv_vm_target *vm, const char *state, const char *n
 	snprintf(vm->manager, sizeof(vm->manager), "%s", manager);
 }
 
-static enum csv_err fail_namesake(struct csv_call *c, struct csv_vm_target *vm, const char *node)
+/*
+ * BUSY unless the given definition is that of the running VM in `row`. The launcher's record decides, if this node has
+ * one and its file still exists. Otherwise the leases of the definition's disks do.
+ */
+static enum csv_err check_not_a_namesake(struct csv_call *c, struct csv_vm_target *vm, const json_t *row, bool here)
 {
+	const char *known = csv_json_text(row, "definition");
+	bool launched = csv_json_is(row, "manager", CSV_MANAGER_LAUNCH), same;
+	struct csv_vm_holder holder;
+	struct stat given, started;
+
+	if (here && !stat(known, &started) && !stat(vm->definition, &given))
+		same = started.st_dev == given.st_dev && started.st_ino == given.st_ino;
+	else if (csv_vm_find_holder(vm->definition, &holder))
+		same = !strcmp(holder.vm, vm->name);
+	else /* The VM may take no lease, or may have left its defined disks at a live snapshot. */
+		same = launched && (*known ? !strcmp(known, vm->definition) : !holder.takes_leases);
+	if (same)
+		return CSV_OK;
 	vm->has_namesake = true;
 	set_state(vm, "stopped", "", CSV_MANAGER_LAUNCH);
 	return csv_fail(&c->why, CSV_BUSY, "give this one another name in its [vm] section",
-			"a VM named %.63s runs on %.63s, but not from this definition", vm->name, node);
+			"a VM named %.63s runs on %.63s, but not from this definition", vm->name,
+			here ? "this node" : csv_json_text(row, "node"));
 }
 
-/* The launcher records the definition of each VM of this node. */
-static bool namesake_runs_here(const struct csv_call *c, const struct csv_vm_target *vm)
+/* This needs neither csvlockd nor another node. */
+static enum csv_err check_this_node(struct csv_call *c, struct csv_vm_target *vm)
 {
 	struct csv_migrate_opts local = { .vm = vm->name, .run_dir = c->run_dir };
-	struct stat given, started;
-	char recorded[4096];
+	char recorded[4096] = "";
+	enum csv_err err;
+	json_t *row;
 
-	return csv_vm_is_launched(c->run_dir, vm->name) && !csv_migrate_definition(&local, recorded, NULL) &&
-	       !stat(recorded, &started) && !stat(vm->definition, &given) &&
-	       (started.st_dev != given.st_dev || started.st_ino != given.st_ino);
+	if (!csv_vm_is_launched(c->run_dir, vm->name))
+		return CSV_OK;
+	csv_migrate_definition(&local, recorded, NULL);
+	row = csv_vm_row(vm->name, "running", NULL, CSV_MANAGER_LAUNCH, recorded);
+	err = check_not_a_namesake(c, vm, row, true);
+	json_decref(row);
+	return err;
 }
 
 enum csv_err csv_vm_target(struct csv_call *c, const char *argument, struct csv_vm_target *vm)
@@ -64,7 +87,7 @@ enum csv_err csv_vm_target(struct csv_call *c, const char *argument, struct csv_
 		return csv_fail(&c->why, csv_err_from_errno(errno), "", "cannot open %s: %s", argument,
 				strerror(errno));
 	err = csv_vm_defined_name(vm->definition, vm->name, sizeof(vm->name), &c->why);
-	return !err && namesake_runs_here(c, vm) ? fail_namesake(c, vm, "this node") : err;
+	return err ? err : check_this_node(c, vm);
 }
 
 static void suggest_name(struct csv_call *c, const char *typed)
@@ -115,15 +138,6 @@ static const json_t *best_row(const struct csv_inventory *inv)
 	return best;
 }
 
-/* This node has no record of what another manager or another node has started. The leases then decide. */
-static bool may_be_namesake(const struct csv_inventory *inv, const json_t *row, const struct csv_vm_target *vm)
-{
-	if (!csv_json_is(row, "manager", CSV_MANAGER_LAUNCH))
-		return true;
-	return !csv_json_is(row, "node", inv->self) && *csv_json_text(row, "definition") &&
-	       !csv_json_is(row, "definition", vm->definition);
-}
-
 static enum csv_err choose(struct csv_call *c, const struct csv_inventory *inv, struct csv_vm_target *vm)
 {
 	const json_t *row = best_row(inv);
@@ -135,8 +149,8 @@ static enum csv_err choose(struct csv_call *c, const struct csv_inventory *inv, 
 		set_state(vm, runs ? "running" : "stopped", runs ? holder.node : "", CSV_MANAGER_LAUNCH);
 		return CSV_OK;
 	}
-	if (vm->by_path && may_be_namesake(inv, row, vm) && !csv_vm_find_holder(vm->definition, &holder))
-		return fail_namesake(c, vm, csv_json_text(row, "node"));
+	if (vm->by_path && check_not_a_namesake(c, vm, row, csv_json_is(row, "node", inv->self)))
+		return CSV_BUSY;
 	if (!row)
 		return fail_not_found(c, inv, vm->name);
 	if (!csv_vm_is_active(row) && json_array_size(inv->vms) > 1)
