@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.instance import BIN
 from harness.wait import wait_until
 from test_migrate import csvadm, hooks  # noqa: F401
 from vm import bootsector, disk, qmp
@@ -285,3 +286,14 @@ def test_mirror_of_a_hot_plugged_disk(vm):
     vm.writes()
     vm.kill()
     assert "[disk 1]: 'guest.raw'" in vm.refusal()
+
+
+def test_start_outlasts_a_pause_of_the_volume(vm):
+    """QEMU answers only when it has opened its disks, which the recovery of another node can delay for long."""
+    vm.define("base.qcow2")
+    vm.start()
+    vm.kill()
+    csvadm(vm.cluster.node("n2"), "volume", "freeze", vm.place, "--timeout", "13")
+    vm.start()
+    thaw = vm.cluster.node("n2").run([BIN / "csvadm", "volume", "thaw", vm.place], check=False)
+    assert "ended by itself" in thaw.stderr

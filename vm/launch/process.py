@@ -21,8 +21,9 @@ from .node import Node
 from .qemu import Channels, Command
 from .qmp import Qmp
 
-START_DEADLINE_S = 20.0  # from QEMU's start until its monitor answers
-TPM_LOCK = ".lock"       # swtpm opens and locks this file of its directory before it touches the state
+# For each answer of a starting QEMU, which waits for its disks while a lost path or a recovery pauses the volume.
+START_DEADLINE_S = 150.0
+TPM_LOCK = ".lock"  # swtpm opens and locks this file of its directory before it touches the state
 IN_USE = re.compile(r'Failed to get ".*" lock|Device or resource busy')
 
 Process = subprocess.Popen[bytes]
@@ -164,10 +165,12 @@ def connect_monitor(process: Process, path: Path, error_path: Path) -> Qmp:
         if process.poll() is not None:
             raise qemu_failure(process, error_path)
         try:
-            return Qmp(path)
+            return Qmp(path, START_DEADLINE_S)
+        except TimeoutError:
+            break
         except (FileNotFoundError, ConnectionError):
             time.sleep(0.01)
-    raise LaunchError(f"QEMU's monitor did not answer within {START_DEADLINE_S:.0f} s", FAILED)
+    raise LaunchError(f"QEMU's monitor did not answer within {START_DEADLINE_S:.0f} s; see csvadm status", FAILED)
 
 
 def check_opened(pid: int, monitor: Qmp, command: Command) -> None:

@@ -186,7 +186,7 @@ def is_linked(entry: Entry) -> bool:
 def start(definition: Definition, resolver: Resolver, connection: socket.socket, launchers: Qmp,
           error_path: Path) -> None:
     """Starts the watcher as a daemon. connection: its monitor; launchers: the other one, which it must not keep."""
-    watcher = Watcher(definition, resolver, Qmp(connection))
+    watcher = Watcher(definition, resolver, Qmp(connection, launchers.sock.gettimeout()))
     if child := os.fork():
         os.waitpid(child, 0)
         return

@@ -185,7 +185,7 @@ class Strike:
             return
         if self.has_died(node, to) and not dead_before:
             self.unsure.append(guest)
-        else:
+        elif not (self.dying.is_set() and "vm-launch took longer than" in done.stderr):  # It waited for the recovery.
             require(done.returncode in (BUSY, UNREACHABLE), f"{fault}: exit {done.returncode}: {done.stderr}")
 
     def begin(self, fault: Fault, guest: Guest) -> None:
