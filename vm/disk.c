@@ -226,7 +226,8 @@ static void check_default_format(struct csv_vm_resolver *r, struct csv_vm_disk *
 
 	if (suffix && !strcasecmp(suffix, ".qcow2") && csv_qcow2_looks_unused_as_raw(disk->top.file))
 		disk->boot_error = csv_arena_printf(
-		    &r->arena, "%s: '%.200s' is a qcow2 image, but the default is raw; set format = qcow2", where, name);
+		    &r->arena, "%s: '%.200s' is a qcow2 image, but the default is raw; set format = qcow2", where,
+		    name);
 }
 
 static bool is_in_chain(const struct csv_vm_layer *top, const struct csv_vm_entry *entry)
