@@ -201,6 +201,10 @@ struct csv_mount {
 	_Atomic uint32_t ag_hint;
 	_Atomic uint64_t unadopted; /* a bit for each slot with orphans that did not fit on our list */
 	struct csv_ahead ahead;
+	struct {
+		_Atomic bool wanted, running;
+		_Atomic bool stopped; /* the running one ends early, and is then wanted again */
+	} scan;			      /* fs/ops/scan.c */
 
 	struct csv_volops *volops; /* what is done to the volume as a whole */
 	struct csv_redirect *redirect; /* NULL: no cluster */

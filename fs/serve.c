@@ -16,6 +16,7 @@
 #include "fs/request/idle.h"
 #include "fs/request/steps.h"
 #include "fs/survive/reload.h"
+#include "fs/view/relation.h"
 #include "fs/view/view.h"
 #include "lib/base/log.h"
 #include "lib/base/thread.h"
@@ -38,6 +39,7 @@ static void *tick(void *arg)
 		view_tick(t->m);
 		freq_tick(t->m);
 		ahead_tick(t->m);
+		scan_tick(t->m);
 		csv_data_tick(t->m->data);
 		csv_health_tick(t->m);
 		slots_trim();
@@ -56,6 +58,7 @@ static void ticker_stop(struct ticker *t)
 	csv_flag_raise(&t->stop);
 	pthread_join(t->thread, NULL);
 	csv_flag_destroy(&t->stop);
+	t->m->scan.stopped = true;
 	csv_locks_path(t->m->locks, false); /* no tick will report that the path is back */
 }
 
@@ -112,7 +115,10 @@ enum csv_err csv_mount_serve(struct csv_mount *m)
 	enum csv_err err;
 
 	TRY(idle_start(m));
+	scan_start(m);
 	if (!ticker_start(&t)) {
+		m->scan.stopped = true;
+		wait_idle(m);
 		idle_stop(m);
 		return CSV_NOMEM;
 	}
@@ -123,6 +129,7 @@ enum csv_err csv_mount_serve(struct csv_mount *m)
 	atomic_store(&m->stopping, true);
 	csv_mount_forget(m); /* whatever becomes of us from here on, nobody wants it back */
 	ticker_stop(&t);
+	relation_expect_scan(m, false);
 	csv_volops_stop(m->volops);			  /* what waits for the end of a freeze of ours goes on */
 	csv_ranges_out(m->ranges);			  /* those who still wait for a lock are told */
 	csv_bdev_full_at_most(m->dev, CSV_FULL_LEAVE_MS); /* a sync(2) may be waiting for space */

@@ -79,6 +79,7 @@ static void follow_parents(struct csv_vm_resolver *r, struct csv_vm_layer *layer
 	struct csv_vm_reference to = { NULL, CSV_VM_IMAGE, R_OK, csv_arena_printf(&r->arena, "%s: parent", where) };
 	struct csv_vm_origin from = csv_vm_origin_of(r, layer->file);
 
+	to.is_parent = true;
 	for (unsigned i = 0; i < layer->container->nparents; i++) {
 		const struct csv_vm_file *parent;
 

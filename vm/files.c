@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "csv/relation.h"
 #include "lib/base/log.h"
 #include "lib/host/mount_table.h"
 #include "lib/text/path.h"
@@ -283,7 +284,11 @@ struct csv_vm_file *csv_vm_follow(struct csv_vm_resolver *r, struct csv_vm_origi
 	file->choosers = from.authors;
 	if (!file->entry)
 		return file;
-	if (csv_path_is_below(file->path, from.root)) {
+	if (to.is_parent && csv_path_is_below(file->path, join(r, from.root, CSV_KEPT_FOLDER))) {
+		file->root = file->path;
+		check(r, file, NULL, to.where);
+		file->root = from.root;
+	} else if (csv_path_is_below(file->path, from.root)) {
 		check(r, file, trail, to.where);
 	} else if (has_boot_dir && csv_path_is_below(file->path, boot_dir)) {
 		file->root = file->path; /* Only the file's own mode counts. */

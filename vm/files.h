@@ -77,6 +77,7 @@ struct csv_vm_reference {
 	unsigned access;
 	const char *where;    /* begins each message */
 	const char *boot_dir; /* where else the file may lie; may be NULL */
+	bool is_parent;	      /* csvfs opens it for a child, even if it has been removed and is kept */
 };
 
 /* What decides the meaning of such a name. */

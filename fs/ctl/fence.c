@@ -373,6 +373,8 @@ void csv_link_adopt(struct csv_link *l)
 		if (adopt_slot(l, n))
 			csv_warn("orphans of slot %u are left for later", n);
 	}
+	if (slots)
+		l->m->scan.wanted = true;
 	csv_why_init(&why);
 	if (reap && csv_reap_own_orphans(l->m, &why))
 		csv_warn("%s", why.text);

@@ -31,20 +31,25 @@ void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
 	create_start(r);
 }
 
-/* Durability is fsync's.  But whoever reads a container after close(2) must find what was written to its view. */
+/*
+ * Durability is fsync's.  But whoever reads a container after close(2) must find what was written to its view,
+ * and whoever removes a file must find the children that have just been copied.
+ */
 void op_flush(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)
 {
 	struct csv_handle *h = csv_handle_find(freq_mount(req)->handles, fi->fh);
 	struct csv_freq *r;
 
 	locks_drop_owner(freq_mount(req), fi->fh, fi->lock_owner);
-	if (!h || !image_needs_settling(h)) {
+	if (!h || !(image_needs_settling(h) || chains_wants_flush(h))) {
 		fuse_reply_err(req, 0);
 		return;
 	}
 	r = freq_new(req, NULL);
-	if (r)
+	if (r && h->view)
 		image_settle(r, h);
+	else if (r)
+		chains_flush_start(r, h);
 }
 
 void op_release(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)

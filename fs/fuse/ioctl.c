@@ -106,6 +106,23 @@ static void ioctl_image(fuse_req_t req, fuse_ino_t node, bool dir, const struct 
 	image_ioctl_start(r, ask);
 }
 
+/* ---- CSV_IOC_CHAIN ---- */
+
+static void reply_chain(struct csv_freq *r)
+{
+	fuse_reply_ioctl(freq_req(r), 0, NULL, 0);
+}
+
+static void ioctl_chain(fuse_req_t req, uint64_t handle, const uint32_t *op, size_t in_size)
+{
+	struct csv_handle *h = csv_handle_find(freq_mount(req)->handles, handle);
+	bool sound = h && in_size == sizeof(*op) && *op <= CSV_CHAIN_RELINK;
+	struct csv_freq *r = new_ioctl(req, sound ? 0 : EINVAL, reply_chain);
+
+	if (r)
+		chains_ioctl_start(r, h, *op);
+}
+
 void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct fuse_file_info *fi, unsigned flags,
 	      const void *in, size_t in_size, size_t out_size)
 {
@@ -121,6 +138,8 @@ void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct f
 		op_ioctl_remount(req, in, in_size, out_size);
 	else if (cmd == CSV_IOC_CHECKPOINT && dir)
 		ioctl_checkpoint(req, in, in_size, out_size);
+	else if (cmd == CSV_IOC_CHAIN && !dir)
+		ioctl_chain(req, fi->fh, in, in_size);
 	else
 		fuse_reply_err(req, ENOTTY);
 }

@@ -10,6 +10,7 @@
 
 #include "fs/fuse/attr_cache.h"
 #include "fs/request/once.h"
+#include "fs/view/relation.h"
 #include "fs/fuse/ops.h"
 #include "fs/lease/lun.h"
 #include "fs/meta/acl.h"
@@ -27,6 +28,11 @@ static enum csv_err check_namespace(const char *name)
 	    csv_acl_kind_of(name) != CSV_ACL_NONE)
 		return CSV_OK;
 	return CSV_NOTSUP;
+}
+
+static bool is_computed(const char *name)
+{
+	return !strcmp(name, CSV_XATTR_DEVICE) || !strcmp(name, CSV_XATTR_PARENT) || !strcmp(name, CSV_XATTR_CHILDREN);
 }
 
 /* NULL: answered. */
@@ -108,7 +114,11 @@ static void start_reading(struct csv_freq *r, size_t size)
 void op_getxattr(fuse_req_t req, fuse_ino_t node, const char *name, size_t size)
 {
 	bool device = !strcmp(name, CSV_XATTR_DEVICE);
-	struct csv_freq *r = new_request(req, node, name, device ? device_body : get_body);
+	freq_body body = device				     ? device_body
+			 : !strcmp(name, CSV_XATTR_PARENT)   ? relation_parent_body
+			 : !strcmp(name, CSV_XATTR_CHILDREN) ? relation_children_body
+							     : get_body;
+	struct csv_freq *r = new_request(req, node, name, body);
 
 	if (!r)
 		return;
@@ -121,7 +131,7 @@ static bool list_name(void *arg, const char *name, size_t len)
 {
 	struct csv_freq *r = arg;
 
-	if (starts(name, "trusted.") && r->ctx.uid != 0)
+	if ((starts(name, "trusted.") && r->ctx.uid != 0) || starts(name, CSV_RELATION_PREFIX))
 		return true;
 	if (r->mem_len + len + 1 <= r->u.xattr.size)
 		memcpy((char *)r->mem + r->mem_len, name, len + 1);
@@ -160,8 +170,11 @@ static enum csv_err hold_to_change(struct csv_freq *r)
 
 static enum csv_err set_body(struct csv_freq *r)
 {
-	if (!strcmp(r->name, CSV_XATTR_DEVICE))
-		return CSV_PERM; /* it is not kept: see device_body() */
+	if (is_computed(r->name))
+		return CSV_PERM;
+	/* A backup that an older release has made has these, and they mean nothing on a copy. */
+	if (starts(r->name, CSV_RELATION_PREFIX))
+		return CSV_OK;
 	TRY(hold_to_change(r));
 	if (csv_acl_kind_of(r->name) != CSV_ACL_NONE)
 		return ONCE(r,
@@ -173,6 +186,8 @@ static enum csv_err remove_body(struct csv_freq *r)
 {
 	enum csv_err err;
 
+	if (starts(r->name, CSV_RELATION_PREFIX))
+		return CSV_PERM;
 	TRY(hold_to_change(r));
 	err = ONCE(r, csv_xattr_remove(&r->ctx, r->ref, r->name, &r->tid));
 	/* As other filesystems have it: no ACL is what was wanted. */

@@ -49,6 +49,7 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 		csv_stats_open(&r->m->stats, &h->stats, h->vm, h->pid, ref.ino);
 	}
 	h->base = r->u.open.base;
+	h->unplaced = r->relation.unplaced;
 	h->lease = r->lease;
 	r->lease = NULL;
 	h->file = r->file;
@@ -194,16 +195,19 @@ enum csv_err open_body(struct csv_freq *r)
 	}
 	if (!S_ISREG(r->attr.mode))
 		return S_ISDIR(r->attr.mode) ? CSV_ISDIR : CSV_INVAL;
+	if (r->attr.lease)
+		labels_adjust_open(r);
+	writes = (r->u.open.flags & O_ACCMODE) != O_RDONLY;
+	if (writes && r->view.node && r->attr.lease && !(r->attr.mode & (S_IWUSR | S_IWGRP | S_IWOTH)))
+		return CSV_ACCESS; /* also for root: the file of a checkpoint has such a mode */
+	if (writes)
+		TRY(r->m->view_ops->check_writer(r));
 	if (!r->attr.lease && !r->u.open.marked && disk_is_opened(r)) {
 		freq_next(r, mark_body);
 		return FREQ_LATER;
 	}
 	if (!r->attr.lease)
 		return r->view.node ? finish_open(r, false, false) : open_plain(r);
-	labels_adjust_open(r);
-	writes = (r->u.open.flags & O_ACCMODE) != O_RDONLY;
-	if (writes && r->view.node && !(r->attr.mode & (S_IWUSR | S_IWGRP | S_IWOTH)))
-		return CSV_ACCESS; /* also for root: the file of a checkpoint has such a mode */
 	TRY(stale_check_open(r, writes));
 	csv_vm_of(r->m->vms, r->pid, vm);
 	uses = (!writes || r->attr.flags & CSV_INODE_SHARED) && csv_vm_is_name(vm);

@@ -87,6 +87,10 @@ static enum csv_err setattr(struct csv_freq *r)
 	if (r->u.set.truncate)
 		TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
+	if (r->u.set.truncate && !r->handle) {
+		TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+		TRY(r->m->view_ops->check_writer(r));
+	}
 	if (r->u.set.what & (CSV_SET_UID | CSV_SET_GID))
 		TRY(labels_check_chown(r));
 	if (r->u.set.what & CSV_SET_MTIME) {

@@ -21,6 +21,8 @@ void make_start(struct csv_freq *r);
 void link_start(struct csv_freq *r);
 /* Removes r->name from r->ref. */
 void remove_start(struct csv_freq *r, bool directory);
+enum csv_err unlink_body(struct csv_freq *r);
+enum csv_err rmdir_body(struct csv_freq *r);
 /* Renames r->name in r->ref to r->name2 in r->ref2, by r->u.rename.flags. */
 void rename_start(struct csv_freq *r);
 /* Locks of a csv_create() in r->ref. */
@@ -47,6 +49,20 @@ enum csv_err stat_node(struct csv_freq *r);
 /* CSV_IOC_IMAGE on r->ref.  The answer is r->mem, a structure like *ask. */
 struct csv_ioctl_image;
 void image_ioctl_start(struct csv_freq *r, const struct csv_ioctl_image *ask);
+
+/* ---- chains.c ---- */
+
+/* Whether a close(2) of the handle must record the parent of the container that it may have written, and that step. */
+bool chains_wants_flush(const struct csv_handle *h);
+void chains_flush_start(struct csv_freq *r, struct csv_handle *h);
+/* CSV_IOC_CHAIN. */
+void chains_ioctl_start(struct csv_freq *r, struct csv_handle *h, uint32_t op);
+
+/* ---- scan.c ---- */
+
+/* Starts a scan for differencing disks.  The second one does so if m->scan.wanted is set, once a second. */
+void scan_start(struct csv_mount *m);
+void scan_tick(struct csv_mount *m);
 
 /* ---- trim.c ---- */
 

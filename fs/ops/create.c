@@ -5,6 +5,7 @@
 #include "fs/image/disk.h"
 #include "fs/image/steps.h"
 #include "fs/ops/bodies.h"
+#include "fs/ops/chains.h"
 #include "fs/request/once.h"
 #include "lib/base/bug.h"
 
@@ -56,8 +57,7 @@ static enum csv_err create_body(struct csv_freq *r)
 		return err;
 	CSV_STOP("CREATE", "made");
 	/* From here on it is an open like any other; it must not be made twice. */
-	r->ref = r->attr.ref;
-	return freq_continue(r, open_body);
+	return chains_made(r, open_body);
 }
 
 static enum csv_err create_rest(struct csv_freq *r)

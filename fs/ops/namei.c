@@ -9,8 +9,11 @@
 #include "fs/lock/opendir.h"
 #include "fs/ops/ahead.h"
 #include "fs/ops/bodies.h"
+#include "fs/ops/chains.h"
 #include "fs/request/caller.h"
 #include "fs/request/once.h"
+#include "fs/view/view.h"
+#include "lib/base/log.h"
 #include "lib/vm/view_name.h"
 
 #define CANDIDATES_MAX 8u /* blocks whose locks a create holds, because one of them may become its inode */
@@ -112,18 +115,23 @@ enum csv_err create_named(struct csv_freq *r, const struct csv_new *what)
 	return CSV_OK;
 }
 
+/* The last body of a request that answers with the entry of r->ref. */
+static enum csv_err entry_body(struct csv_freq *r)
+{
+	TRY(freq_hold_inode(r, CSV_PR));
+	return freq_getattr(r, r->ref);
+}
+
 static enum csv_err make(struct csv_freq *r)
 {
-	return create_named(r, &r->u.mk.what);
+	TRY(create_named(r, &r->u.mk.what));
+	return S_ISREG(r->attr.mode) && r->attr.lease ? chains_made(r, entry_body) : CSV_OK;
 }
 
 static enum csv_err entry_of_receipt(struct csv_freq *r)
 {
-	struct csv_iref ref = once_file(r);
-
-	TRY(freq_hold(r, CSV_RES_INODE, ref.ino, CSV_PR));
-	TRY(freq_missing(r));
-	return freq_getattr(r, ref);
+	r->ref = once_file(r);
+	return entry_body(r);
 }
 
 void make_start(struct csv_freq *r)
@@ -171,7 +179,7 @@ static enum csv_err link_body(struct csv_freq *r)
 	TRY(ONCE(r, (unnamed ? csv_link_orphan : csv_link)(&r->ctx, r->ref, r->ref2, r->name, &r->attr, &r->tid)));
 	if (image)
 		disk_mark_named(r, r->ref);
-	return freq_getattr(r, r->attr.ref);
+	return chains_linked(r, r->attr.ref, entry_body);
 }
 
 void link_start(struct csv_freq *r)
@@ -233,22 +241,24 @@ static enum csv_err remove_name(struct csv_freq *r, reap_remover remove, struct 
 	return err;
 }
 
-static enum csv_err unlink_body(struct csv_freq *r)
+enum csv_err unlink_body(struct csv_freq *r)
 {
-	struct removal rm = { 0 };
+	struct removal rm = { .nlink = 1 };
+	bool kept;
 
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
 	TRY(name_find(r, r->ref, r->name, CSV_EX, &rm.victim));
 	TRY(inuse_check_name(r, rm.victim));
-	TRY(remove_name(r, do_unlink, &rm));
-	if (rm.nlink > 0)
-		return CSV_OK;
-	ahead_unlinked(r, rm.victim.ino);
-	return reap_then_reply(r, rm.victim);
+	TRY(chains_check_unlink(r, rm.victim, &kept));
+	if (!kept)
+		TRY(remove_name(r, do_unlink, &rm));
+	if (!rm.nlink)
+		ahead_unlinked(r, rm.victim.ino);
+	return chains_removed(r, rm.victim, rm.nlink);
 }
 
-static enum csv_err rmdir_body(struct csv_freq *r)
+enum csv_err rmdir_body(struct csv_freq *r)
 {
 	struct removal rm = { 0 };
 
@@ -308,6 +318,19 @@ static enum csv_err rename_check_use(struct csv_freq *r, const struct csv_rename
 	return inuse_check_name(r, moved_first ? mv->replaced : mv->moved);
 }
 
+/* A file there would hide the view, and a VM's next start would leave its disk unnoticed. */
+static enum csv_err check_not_a_view(struct csv_freq *r, const struct csv_rename *mv)
+{
+	struct csv_iref container;
+	enum csv_err err = mv->replaced.ino ? CSV_NOENT : view_lookup(r, mv->to_dir, mv->to, &container);
+
+	if (err != CSV_OK)
+		return err == CSV_NOENT ? CSV_OK : err;
+	csv_warn("inode %llu: process %u may not rename a file onto its raw view; write into the view instead",
+		 (unsigned long long)container.ino, r->pid);
+	return CSV_PERM;
+}
+
 static enum csv_err rename_body(struct csv_freq *r)
 {
 	struct csv_rename mv = {
@@ -328,19 +351,20 @@ static enum csv_err rename_body(struct csv_freq *r)
 		TRY(freq_hold(r, CSV_RES_INODE, r->up[i], CSV_PR));
 	TRY(freq_hold_ags(r));
 	TRY(rename_find(r, &mv));
+	TRY(check_not_a_view(r, &mv));
 	TRY(rename_check_use(r, &mv));
+	TRY(chains_check_rename(r, &mv));
 	TRY(disk_hold_named(r, mv.moved, r->ref.ino != r->ref2.ino, &image));
 	note_named(r, mv.moved, image);
 	rm.victim = mv.replaced;
 	TRY(remove_name(r, do_rename, &rm));
 	if (image)
 		disk_mark_named(r, mv.moved);
-	if (!mv.replaced.ino || rm.nlink > 0)
-		return CSV_OK;
-	if (csv_getattr(&r->ctx, mv.replaced, &r->attr) == CSV_OK && S_ISDIR(r->attr.mode) &&
-	    csv_dir_keep(r->m->locks, mv.replaced.ino))
-		return CSV_OK;
-	return reap_then_reply(r, mv.replaced);
+	/* The kernel may hold a replaced directory, which must be noted before its lock can go. */
+	if (mv.replaced.ino && !rm.nlink && csv_getattr(&r->ctx, mv.replaced, &r->attr) == CSV_OK &&
+	    S_ISDIR(r->attr.mode) && csv_dir_keep(r->m->locks, mv.replaced.ino))
+		rm.nlink = 1;
+	return chains_renamed(r, &mv, mv.replaced.ino && !rm.nlink);
 }
 
 void rename_start(struct csv_freq *r)

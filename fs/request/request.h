@@ -103,6 +103,13 @@ struct csv_freq {
 		void (*done)(struct csv_data_req *req, enum csv_err err);
 		void *arg;
 	} view;			/* fs/view */
+	struct {
+		struct csv_iref file, moved; /* what a job is about */
+		struct csv_iref kept;	     /* the folder that `file` goes to instead of being removed; ino 0: none */
+		uint64_t cleared;	     /* the inode whose children do not stand in the way; 0: none yet */
+		bool unplaced;		     /* the file that is being opened is no container */
+		freq_body next;		     /* the body that follows the job */
+	} relation;			     /* fs/view/relation.h */
 	void *mem;		/* free()d with the request */
 	size_t mem_len;
 	union {

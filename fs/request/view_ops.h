@@ -12,7 +12,7 @@ struct csv_view_ops {
 	void (*hold)(struct csv_view *v);
 	void (*put)(struct csv_view *v);
 	void (*leave)(struct csv_freq *r);
-	freq_body attach;
+	freq_body check_writer, attach;
 	enum csv_err (*stop_writing)(struct csv_freq *r, struct csv_view *v);
 	freq_body read, write, flush, fallocate, seek;
 };

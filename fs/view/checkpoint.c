@@ -2,6 +2,7 @@
 /* CSV_IOC_CHECKPOINT: what a job takes and gives back, and creating and reverting.  csvadm does all that needs no view.
  */
 #include "fs/view/checkpoint.h"
+#include "fs/view/relation.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -336,6 +337,21 @@ static enum csv_err run(struct ckpt_job *job)
 	return job->io->op == CSV_CHECKPOINT_CREATE ? create(job) : ckpt_delete(job);
 }
 
+/* The two files have exchanged their names, or not.  The layer above a merged one has another parent. */
+static enum csv_err update_records(struct ckpt_disk *d)
+{
+	const struct csv_rename *names = &d->names;
+	const char *both[] = { names->from, names->to };
+	struct csv_attr attr;
+
+	for (unsigned i = 0; i < 2 && names->replaced.ino; i++)
+		if (relation_look_up(d->job->m, names->from_dir, both[i], &attr) == CSV_OK)
+			(void)relation_name(d->job->m, attr.ref, names->from_dir, both[i]);
+	if (d->view && d->view->disk)
+		view_record_chain(d->view, names->from_dir, names->from, RELATION_RELINK);
+	return CSV_OK;
+}
+
 static enum csv_err checkpoint_job(struct csv_freq *r)
 {
 	struct csv_ioctl_checkpoint *io = r->mem;
@@ -356,6 +372,7 @@ static enum csv_err checkpoint_job(struct csv_freq *r)
 		csv_fail(&job->why, CSV_AGAIN, "try again", "a disk is being opened, closed or resized");
 	snprintf(io->why, sizeof(io->why), "%.239s", job->why.text);
 	snprintf(io->hint, sizeof(io->hint), "%.159s", job->why.hint);
+	(void)ckpt_in_parallel(job->disks, job->ndisks, update_records);
 	(void)ckpt_in_parallel(job->disks, job->ndisks, give_back);
 	free(job);
 	return CSV_OK;

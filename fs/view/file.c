@@ -14,12 +14,15 @@
 
 #define PIECE (1u << 20)
 
+__thread bool view_requests_are_optional;
+
 struct csv_freq *view_request(struct csv_mount *m, struct csv_iref ref, freq_body body, void *arg)
 {
 	struct csv_freq *r = freq_new_own(m, body);
 
 	if (r) {
 		r->ref = ref;
+		r->optional = view_requests_are_optional;
 		r->view.admitted = true;
 		r->view.arg = arg;
 	}

@@ -6,6 +6,7 @@
 #include "fs/handoff/handles.h"
 #include "fs/lease/lease.h"
 #include "fs/meta/xattr.h"
+#include "fs/view/relation.h"
 #include "fs/view/view_int.h"
 #include "lib/base/bug.h"
 
@@ -139,6 +140,8 @@ static enum csv_err attach(struct csv_freq *r, struct csv_view *v, struct csv_wh
 	if (first && v->disk)
 		view_remember(v);
 	pthread_mutex_unlock(&v->loading);
+	if (err == CSV_OK && first && !view_is_moving(r->m, v->ref))
+		view_record_chain(v, folder, name, RELATION_USED);
 	return err == CSV_OK ? check_container(r, v, why) : err;
 }
 

@@ -9,7 +9,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "fs/view/relation.h"
 #include "fs/view/view_int.h"
+#include "lib/text/path.h"
 
 #define LINKS_MAX 8u
 #define STEPS_MAX 128u
@@ -19,6 +21,8 @@ struct search {
 	struct csv_iref folder, container;
 	uint32_t uid;
 	struct csv_acl_caller caller;
+	char recorded[CSV_VHD_PATH_MAX]; /* the last path that came from a record */
+	struct view_parent *found;	 /* set if the parents are only looked at; it gets the last one */
 };
 
 struct walk {
@@ -27,7 +31,7 @@ struct walk {
 	struct csv_iref folders[STEPS_MAX];
 	unsigned nfolders, links;
 	/* The step under way: */
-	const char *name;
+	char name[CSV_NAME_MAX + 1];
 	char *target; /* of a symbolic link */
 };
 
@@ -128,7 +132,7 @@ static enum csv_err step(struct walk *w, const char *name)
 	    (!strcmp(name, "..") && w->at.ref.ino == m->fs.sb.root_inode))
 		return CSV_NOENT;
 	w->folders[w->nfolders++] = w->at.ref;
-	w->name = name;
+	snprintf(w->name, sizeof(w->name), "%s", name);
 	w->target = NULL;
 	TRY(view_run(m, w->at.ref, step_body, w));
 	target = w->target;
@@ -165,15 +169,26 @@ static enum csv_err walk_from_folder(struct walk *w, const struct search *s, con
 
 static enum csv_err open_parent(const struct search *s, const char *path, struct csv_vhd_file **out)
 {
+	/* Only root may enter the folder of kept parents, so their own permissions decide. */
+	bool kept = !strcmp(path, s->recorded) && csv_path_is_below(path, "/" CSV_KEPT_FOLDER);
+	struct search as_root = { .m = s->m };
 	struct view_file *f;
 	struct walk w;
 
-	TRY(walk_from_folder(&w, s, path));
+	TRY(walk_from_folder(&w, kept ? &as_root : s, path));
 	if (!S_ISREG(w.at.mode))
 		return CSV_NOENT;
 	TRY(may(s, w.at.ref, R_OK));
+	if (s->found) {
+		*s->found = (struct view_parent){ .ref = w.at.ref,
+						  .folder = w.folders[w.nfolders - 1],
+						  .by_absolute_path = *path == '/' && strcmp(path, s->recorded) != 0 };
+		memcpy(s->found->name, w.name, sizeof(w.name));
+	}
+	if (kept)
+		w.nfolders = 1;
 	/* The engine rejects the container itself, as a loop or as a namesake of its parent. */
-	TRY(view_file_open(s->m, w.at.ref, w.at.ref.ino != s->container.ino, &f));
+	TRY(view_file_open(s->m, w.at.ref, !s->found && w.at.ref.ino != s->container.ino, &f));
 	f->folders = calloc(w.nfolders, sizeof(*f->folders));
 	if (!f->folders) {
 		f->base.ops->close(&f->base);
@@ -189,6 +204,17 @@ static enum csv_err finder_open(void *arg, const char *path, bool writable, stru
 				struct csv_why *why)
 {
 	return refuse(arg, path, open_parent(arg, path, f), why);
+}
+
+static bool finder_recorded(void *arg, struct csv_vhd_file *child, const struct csv_vhd_link *link,
+			    char path[CSV_VHD_PATH_MAX])
+{
+	struct search *s = arg;
+
+	if (relation_parent_path(s->m, view_file_of(child)->ref, link, path) != CSV_OK)
+		return false;
+	snprintf(s->recorded, sizeof(s->recorded), "%s", path);
+	return true;
 }
 
 struct listing {
@@ -235,7 +261,7 @@ enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_
 			     struct csv_why *why)
 {
 	struct search s;
-	struct csv_vhd_finder finder = { .open = finder_open, .list = finder_list, .arg = &s, .root = "" };
+	struct csv_vhd_finder finder = { finder_open, finder_list, &s, "", finder_recorded };
 	struct csv_vhd_options o = { .named = csv_vhd_format_of_name(name), .path = name, .finder = &finder };
 	enum csv_err err = search_start(&s, r, v->ref);
 
@@ -247,6 +273,26 @@ enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_
 	if (err == CSV_OK)
 		v->top->frees_runs = may_free_runs(v->disk);
 	return err;
+}
+
+enum csv_err view_find_parent(struct csv_mount *m, struct csv_iref child, struct csv_iref folder, const char *name,
+			      bool by_record, struct view_parent *found)
+{
+	struct search s = { .m = m, .folder = folder, .container = child, .found = found };
+	struct csv_vhd_finder finder = { finder_open, finder_list, &s, "", by_record ? finder_recorded : NULL };
+	struct csv_vhd_options o = {
+		.named = csv_vhd_format_of_name(name), .path = name, .finder = &finder, .first_parent_only = true
+	};
+	struct csv_vhd *disk;
+	struct view_file *f;
+
+	TRY(view_file_open(m, child, false, &f));
+	TRY(csv_vhd_open(&f->base, &o, &disk, NULL));
+	found->disk = disk;
+	if (csv_vhd_depth(disk) == 2)
+		return CSV_OK;
+	csv_vhd_close(disk, NULL); /* another program has just overwritten the child */
+	return CSV_NOENT;
 }
 
 static enum csv_err check_layer(const struct search *s, const struct view_file *f)

@@ -8,6 +8,7 @@ const struct csv_view_ops csv_view_ops = {
 	.hold = view_hold,
 	.put = view_put,
 	.leave = view_leave,
+	.check_writer = view_check_writer,
 	.attach = view_attach,
 	.stop_writing = view_stop_writing,
 	.read = view_read,
@@ -217,6 +218,11 @@ enum csv_err view_offload(struct csv_freq *r, freq_body job)
 	r->view.work.fn = run_job;
 	TRY(view_pool_add(r->m->views->pool, &r->view.work));
 	return FREQ_LATER;
+}
+
+enum csv_err view_start_work(struct csv_mount *m, struct csv_work *work)
+{
+	return view_pool_add(m->views->pool, work);
 }
 
 enum csv_err view_report(struct csv_iref container, const char *what, enum csv_err err, const struct csv_why *why)

@@ -4,6 +4,7 @@
 #define CSV_VIEW_INT_H
 
 #include "fs/image/steps.h"
+#include "fs/view/job.h"
 #include "fs/view/pool.h"
 #include "fs/view/view.h"
 #include "lib/base/omap.h"
@@ -19,6 +20,7 @@
 
 struct csv_views {
 	struct view_pool *pool;
+	_Atomic bool first_scan; /* the volume may have no records of parents and children yet */
 	pthread_mutex_t lock; /* covers the rest, and each view's link, ref, successor and refs */
 	struct csv_list views;
 	unsigned count;
@@ -185,8 +187,6 @@ enum csv_err view_enter(struct csv_freq *r, struct csv_view *v);
 /* Keeps new requests out, and waits for those that have entered.  For a job that has not entered. */
 void view_pause(struct csv_view *v);
 void view_resume(struct csv_view *v);
-/* Gives up the request's locks, and runs `job` in a thread that may block.  Its result ends the request. */
-enum csv_err view_offload(struct csv_freq *r, freq_body job);
 /* Logs the cause of an error, which errno cannot carry, and returns the error. */
 enum csv_err view_report(struct csv_iref container, const char *what, enum csv_err err, const struct csv_why *why);
 
@@ -207,10 +207,6 @@ enum csv_err view_note_size(struct csv_view *v, struct csv_why *why);
 
 /* ---- file.c ---- */
 
-/* A request that the engine makes for a file.  NULL if memory is short. */
-struct csv_freq *view_request(struct csv_mount *m, struct csv_iref ref, freq_body body, void *arg);
-/* Runs such a request with no further fields, and waits for it. */
-enum csv_err view_run(struct csv_mount *m, struct csv_iref ref, freq_body body, void *arg);
 /* A step of a body, with the image in r->attr: holds lease.I in PR, or says LEASED if any node writes the image. */
 enum csv_err view_hold_unwritten(struct csv_freq *r);
 /* V7: a parent is protected from writers until it is closed.  LEASED: it has one.  INVAL: it is no image.
@@ -237,6 +233,11 @@ void view_flush_if_left(struct csv_view *v);
 /* The view is being freed. */
 void view_forget_loss(struct csv_view *v);
 
+/* ---- relation_guard.c ---- */
+
+/* Before the file in r->attr is opened for writing or truncated.  BUSY: that would ruin a differencing disk. */
+enum csv_err view_check_writer(struct csv_freq *r);
+
 /* ---- parents.c ---- */
 
 /* ACCESS unless the caller of r has the permissions `want` on a file or folder. */
@@ -244,6 +245,16 @@ enum csv_err view_caller_may(struct csv_freq *r, struct csv_iref ref, unsigned w
 /* Opens v->disk for the caller of r, who has found the container under this name.  `loading` is held. */
 enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_iref folder, const char *name,
 			     struct csv_why *why);
+/* The first parent of a differencing disk, as root finds it. */
+struct view_parent {
+	struct csv_vhd *disk; /* the child and this parent, unprotected; the caller closes it */
+	struct csv_iref ref, folder;
+	char name[CSV_NAME_MAX + 1];
+	bool by_absolute_path;
+};
+/* With `by_record` the recorded parent is tried first. */
+enum csv_err view_find_parent(struct csv_mount *m, struct csv_iref child, struct csv_iref folder, const char *name,
+			      bool by_record, struct view_parent *found);
 /* Whether the caller of r may read the parents of a disk that somebody else has opened. */
 enum csv_err view_check_parents(struct csv_freq *r, struct csv_view *v, struct csv_why *why);
 

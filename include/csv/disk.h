@@ -358,7 +358,7 @@ static_assert(sizeof(struct csv_disk_time) == 16, "time is 16 bytes");
 #define CSV_XATTR_DEVICE "trusted.csvfs.device"
 /* Set by vm-launch on a file with the name of a VHD or VHDX that a guest uses as a raw disk.  Any value counts. */
 #define CSV_XATTR_RAW "trusted.csvfs.raw"
-/* Set by csvadm vm create on a template: its children may lie anywhere on the volume.  Any value counts. */
+/* Set by csvadm vm create on a template, so that release 0.2.0 searches the whole volume for its children. */
 #define CSV_XATTR_TEMPLATE "trusted.csvfs.template"
 
 #define CSV_INODE_TREE_SIZE 3072u       /* data tree: extents, or directory, or symlink target */

@@ -111,4 +111,10 @@ static_assert(sizeof(struct csv_ioctl_checkpoint) == 16040, "same on both sides"
 
 #define CSV_IOC_CHECKPOINT _IOWR('C', 0x60, struct csv_ioctl_checkpoint)
 
+/* On an open container (docs/internals/VHD.md, "Parents and children").  The argument is one of these. */
+#define CSV_CHAIN_MAINTAIN 0u /* while this descriptor is open, its process may open a parent for writing */
+#define CSV_CHAIN_RELINK 1u   /* owner, writer or root: the parent that the header's paths lead to is recorded */
+
+#define CSV_IOC_CHAIN _IOW('C', 0x61, uint32_t)
+
 #endif

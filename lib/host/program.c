@@ -71,6 +71,15 @@ bool csv_program_is_qemu(pid_t thread)
 	       !strcmp(name, "kvm");
 }
 
+bool csv_program_is_qemu_tool(pid_t thread)
+{
+	char program[PATH_MAX];
+	const char *name = program_name(thread, program);
+
+	return !strcmp(name, "qemu-img") || !strcmp(name, "qemu-io") || !strcmp(name, "qemu-nbd") ||
+	       !strcmp(name, "qemu-storage-daemon");
+}
+
 bool csv_program_is_libvirt(pid_t thread)
 {
 	char program[PATH_MAX];

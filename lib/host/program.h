@@ -17,6 +17,8 @@ void csv_find_program(const char *name, char path[PATH_MAX]);
 bool csv_find_hook(const char *name, char path[PATH_MAX]);
 /* Whether the thread's program is a QEMU that runs guests (qemu-system-*, qemu-kvm, kvm). False if that cannot be found out. */
 bool csv_program_is_qemu(pid_t thread);
+/* The same for qemu-img, qemu-io, qemu-nbd and qemu-storage-daemon. */
+bool csv_program_is_qemu_tool(pid_t thread);
 /* The same for the daemons in which libvirt's QEMU driver runs (libvirtd, virtqemud). */
 bool csv_program_is_libvirt(pid_t thread);
 /* The parent of the thread's process, or 0 if that cannot be found out. */

@@ -4,8 +4,10 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
+#include "csv/relation.h"
 #include "lib/base/files.h"
 #include "lib/vhd/impl.h"
 
@@ -176,7 +178,17 @@ static void finder_list(void *child, const char *folder, void (*each)(void *ctx,
 		each(ctx, e.name);
 }
 
+/* csvfs compares the link with its record itself. */
+static bool finder_recorded(void *arg, struct csv_vhd_file *child, const struct csv_vhd_link *link,
+			    char path[CSV_VHD_PATH_MAX])
+{
+	ssize_t length = fgetxattr(csv_vhd_file_fd(child), CSV_XATTR_PARENT, path, CSV_VHD_PATH_MAX - 1);
+
+	path[length < 0 ? 0 : length] = 0;
+	return *path == '/';
+}
+
 struct csv_vhd_finder csv_vhd_fd_finder(struct csv_vhd_file *child, const char *root)
 {
-	return (struct csv_vhd_finder){ finder_open, finder_list, child, root };
+	return (struct csv_vhd_finder){ finder_open, finder_list, child, root, finder_recorded };
 }

@@ -226,8 +226,11 @@ static enum csv_err open_chain(struct csv_vhd *d, const struct csv_vhd_options *
 	d->named = o->named;
 	d->writable = o->mode != CSV_VHD_READ;
 	TRY(vhd_load(d, why));
-	for (struct csv_vhd *l = d; o->finder && l->h.type == CSV_VHD_DIFFERENCING; l = l->parent)
+	for (struct csv_vhd *l = d; o->finder && l->h.type == CSV_VHD_DIFFERENCING; l = l->parent) {
 		TRY(vhd_open_parent(d, l, o->finder, l == d && o->mode == CSV_VHD_MERGE, why));
+		if (o->first_parent_only)
+			break;
+	}
 	if (!d->writable || !d->h.vhdx.nredo)
 		return CSV_OK;
 	TRY(vhd_sync(d, why));

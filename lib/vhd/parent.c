@@ -218,6 +218,16 @@ static bool try_candidate(void *arg, const char *path, bool from_root)
 	return append(s, at, path, "") && (try_path(s) || try_spellings(s, at, path, false));
 }
 
+static bool try_recorded(struct search *s)
+{
+	const struct csv_vhd_finder *finder = s->finder;
+	char path[CSV_VHD_PATH_MAX];
+
+	return finder->root && finder->recorded &&
+	       finder->recorded(finder->arg, s->child->file, &s->child->h.link, path) &&
+	       append(s, 0, finder->root, path) && try_path(s);
+}
+
 enum csv_err vhd_open_parent(struct csv_vhd *top, struct csv_vhd *child, const struct csv_vhd_finder *finder,
 			     bool writable, struct csv_why *why)
 {
@@ -230,7 +240,8 @@ enum csv_err vhd_open_parent(struct csv_vhd *top, struct csv_vhd *child, const s
 		return csv_fail(why, CSV_FEATURE, "merge some of the older disks", "the chain has more than %u disks",
 				CSV_VHD_DEPTH_MAX);
 	csv_why_init(&s.why);
-	csv_vhd_candidates(link, try_candidate, &s);
+	if (!try_recorded(&s))
+		csv_vhd_candidates(link, try_candidate, &s);
 	if (child->parent)
 		return CSV_OK;
 	if (s.why.err)

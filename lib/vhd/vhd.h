@@ -149,6 +149,9 @@ struct csv_vhd_finder {
 	void (*list)(void *arg, const char *folder, void (*each)(void *ctx, const char *name), void *ctx);
 	void *arg;
 	const char *root; /* the volume's mount point; NULL leaves out the candidates below it */
+	/* The path below `root`, with its first slash, that the volume has recorded.  It is tried first.  May be NULL. */
+	bool (*recorded)(void *arg, struct csv_vhd_file *child, const struct csv_vhd_link *link,
+			 char path[CSV_VHD_PATH_MAX]);
 };
 
 /* A finder on open(2) that accepts only regular files on the same filesystem as `child`, which must outlive it. */
@@ -175,6 +178,7 @@ struct csv_vhd_options {
 	const char *path;		     /* of the container; its parents are found from there */
 	const struct csv_vhd_finder *finder; /* used only during the call; NULL opens no parent, so I/O needing it fails */
 	size_t cache_bytes;		     /* 0: CSV_VHD_CACHE_DEFAULT */
+	bool first_parent_only;		     /* the parents of that one are not opened */
 };
 
 struct csv_vhd;

@@ -217,6 +217,7 @@ def _place(shared_volume):
     folder = shared_volume.mnt / "test"
     folder.mkdir()
     yield folder
+    subprocess.run(["rm", "-rf", *shared_volume.mnt.glob("[!.]*")], check=True, timeout=60)
     subprocess.run(["find", shared_volume.mnt, "-mindepth", "1", "-delete"], check=True, timeout=60)
 
 

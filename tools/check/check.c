@@ -20,6 +20,8 @@ static void run_passes(struct chk *c, struct csv_bdev **overlay)
 	if (c->err == CSV_OK)
 		chk_links(c);
 	if (c->err == CSV_OK)
+		chk_relations(c);
+	if (c->err == CSV_OK)
 		chk_space(c);
 	if (c->err == CSV_OK && c->opts->end)
 		c->opts->end(c->opts->end_arg, c);
@@ -49,6 +51,7 @@ enum csv_err csv_check_run(struct csv_bdev *dev, struct csv_env *env, const stru
 	chk_bits_free(&c.used);
 	chk_bits_free(&c.stray);
 	free(c.ag_bad);
+	free(c.relations);
 	csv_bdev_close(overlay);
 	return err;
 }

@@ -49,6 +49,8 @@
 	X(INODE_PARENT, "inode-parent", "parent is not the directory that names this one")                             \
 	X(SYMLINK, "symlink-damaged", "target of a symbolic link is damaged")                                          \
 	X(XATTR, "xattr-damaged", "extended attribute with impossible fields, or not whole")                           \
+	X(RELATION, "chain-record", "record of a differencing disk's parent is damaged or incomplete")                 \
+	X(PARENT_GONE, "chain-parent-gone", "recorded parent of a differencing disk is gone (note)")                   \
 	/* trees and extents */                                                                                        \
 	X(TREE_DAMAGED, "tree-damaged", "keys or values of a tree node out of order or bounds")                        \
 	X(TREE_LEVEL, "tree-level", "tree node of another level than its parent says")                                 \

@@ -8,6 +8,7 @@
  *   4. dir.c      directories' trees and entries: who names whom
  *   5. orphan.c   lists of nameless inodes
  *   6. links.c    link counts, parents, what cannot be reached
+ *      relation.c differencing disks and their parents
  *   7. space.c    bitmaps and chunks against what 2 to 5 came across
  * Everything below reads blocks itself and not through the core's cache, so that it
  * can say what is wrong and go on, and trusts nothing it has not looked at.
@@ -47,6 +48,8 @@ struct chk {
 	uint8_t *ag_bad; /* groups whose header cannot be used; a byte each */
 
 	struct chk_near near; /* what the scan has read already */
+	struct chk_relation *relations;
+	size_t nrelations, relations_room;
 
 	/* Damage keeps these out of sight: what would only follow from it is not told. */
 	bool hidden_blocks; /* owners of blocks */
@@ -145,7 +148,15 @@ void chk_scan(struct chk *c);
 void chk_directories(struct chk *c);
 void chk_orphans(struct chk *c);
 void chk_links(struct chk *c);
+void chk_relations(struct chk *c);
 void chk_space(struct chk *c);
+
+/* ---- relation.c ---- */
+
+/* Whether an attribute with a value of this length can be.  All that are not csvfs's records can. */
+bool chk_relation_good(const char *name, size_t len);
+/* An attribute of an inode with links.  `value` is the part of it in the first record. */
+void chk_relation_note(struct chk *c, uint64_t ino, uint32_t gen, const char *name, const void *value, size_t len);
 
 /* ---- inode.c, extent.c, lease.c, xattr.c ---- */
 /* An inode that its chunk has as used and whose block is good. */

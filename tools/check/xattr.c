@@ -10,6 +10,7 @@
 /* The attribute whose parts come just now. */
 struct attribute {
 	uint64_t ino, key;
+	uint32_t gen;
 	unsigned parts, next; /* next == parts: it is whole, or there was none yet */
 	size_t left;	      /* bytes of the value that are still to come */
 	uint64_t hash;	      /* whose names are kept, for doubles */
@@ -81,6 +82,8 @@ static void record(struct chk *c, void *arg, const struct chk_rec *r)
 		tell(c, a, r->key, "lies under the hash of another name");
 	else if (is_double(a, hash, name))
 		tell(c, a, r->key, "has the name of another one");
+	else
+		chk_relation_note(c, a->ino, a->gen, name, x->name + x->namelen, csv_le32_get(x->len));
 	a->key = r->key;
 	a->parts = csv_xattr_parts(x->namelen, csv_le32_get(x->len));
 	a->next = 1;
@@ -89,7 +92,7 @@ static void record(struct chk *c, void *arg, const struct chk_rec *r)
 
 bool chk_xattrs(struct chk *c, const struct csv_disk_inode *d, uint64_t *nodes)
 {
-	struct attribute a = { .ino = csv_le64_get(d->hdr.block) };
+	struct attribute a = { .ino = csv_le64_get(d->hdr.block), .gen = csv_le32_get(d->gen) };
 	struct chk_tree t = { .ino = a.ino,
 			      .root = d->xtree,
 			      .size = CSV_INODE_XTREE_SIZE,

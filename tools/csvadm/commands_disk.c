@@ -37,8 +37,8 @@ const struct csv_command csv_disk_commands[] = {
 		.name = "vhd info",
 		.operands = "PATH",
 		.summary = "Show the type, sizes, parents and lease of an image",
-		.options = CSV_OPTIONS({ "children", 'c', NULL, "Also show the newest disk that depends on it. The search "
-			"covers its folder, and for a template of vm create the whole volume." }),
+		.options = CSV_OPTIONS({ "children", 'c', NULL, "Also show the last disk of each branch that depends on it, "
+			"and as newest_child that of the longest." }),
 		.example = "csvadm vhd info /csv/vol1/web1.vhd",
 		.run = csv_cmd_vhd_info,
 	},

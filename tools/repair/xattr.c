@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Extended attributes: those that are whole, under their own name's hash, stay. */
+#include <stdio.h>
 #include <string.h>
 
+#include "csv/relation.h"
 #include "fs/meta/dir.h"
 #include "fs/meta/xattr.h"
 #include "tools/repair/tree.h"
@@ -55,6 +57,40 @@ static bool twice(const struct rep_tree *t, size_t i, const union part0 *p)
 	return false;
 }
 
+/* The next scan of csvfs makes a damaged record of a parent or child anew. */
+static bool is_possible(const union part0 *p)
+{
+	char name[CSV_XATTR_NAME_MAX + 1] = "";
+
+	memcpy(name, p->x.name, p->x.namelen);
+	return chk_relation_good(name, csv_le32_get(p->x.len));
+}
+
+static void add_child(struct rep *r, struct rep_tree *t, uint64_t child)
+{
+	const struct chk_ient *e = chk_inode_find(&r->c->chunks, child);
+	union part0 p = { 0 };
+	uint64_t key;
+
+	if (!e)
+		return;
+	p.x.namelen = (uint8_t)sprintf((char *)p.x.name, CSV_RELATION_CHILD CSV_RELATION_REF, child, e->gen);
+	key = csv_dir_hash(r->sb.hash_seed, (const char *)p.x.name, p.x.namelen);
+	for (size_t i = 0; i < t->n; i++)
+		if (t->rec[i].key == key)
+			key += CSV_XATTR_PARTS;
+	rep_tree_insert(r, t, key, &p, sizeof(p.x) + p.x.namelen);
+	t->dirty = true;
+}
+
+/* Such a finding names the parent as its inode, and the child as its block. */
+static void add_missing_children(struct rep *r, struct rep_tree *t)
+{
+	for (size_t i = 0; r->c->sum->per_code[CSV_CHECK_RELATION] && i < r->nf; i++)
+		if (r->f[i].id == CSV_CHECK_RELATION && r->f[i].inode == t->ino && r->f[i].block != t->ino)
+			add_child(r, t, r->f[i].block);
+}
+
 void rep_xattrs(struct rep *r, struct rep_tree *t)
 {
 	union part0 p;
@@ -62,7 +98,7 @@ void rep_xattrs(struct rep *r, struct rep_tree *t)
 	for (size_t i = 0; i < t->n;) {
 		size_t n = whole(r, t, i, &p);
 
-		if (n && !twice(t, i, &p)) {
+		if (n && !twice(t, i, &p) && is_possible(&p)) {
 			i += n;
 			continue;
 		}
@@ -70,4 +106,5 @@ void rep_xattrs(struct rep *r, struct rep_tree *t)
 		t->rec[i++].len = REP_GONE;
 	}
 	rep_tree_sweep(t);
+	add_missing_children(r, t);
 }

@@ -9,6 +9,7 @@ from typing import Any
 from .errors import BUSY, FAILED, INVALID, MISSING, LaunchError
 
 VIEW_SUFFIX = "@raw"
+KEPT_FOLDER = ".csvfs-parents"  # include/csv/relation.h
 
 
 @dataclass
@@ -58,7 +59,7 @@ def diagnose(path: Path, csvadm: Path, where: str) -> LaunchError | None:
     return LaunchError(f"{where}: {error_text(result)}", MISSING if status == MISSING else INVALID)
 
 
-def newest_child(path: Path, csvadm: Path) -> str | None:
-    """The last disk that was written of those that depend on a container."""
-    child: str | None = ask(csvadm, "info", path, "--children")[1].get("newest_child")
-    return child
+def last_children(path: Path, csvadm: Path) -> list[str]:
+    """The last disk of each branch that depends on a container."""
+    children: list[str] = ask(csvadm, "info", path, "--children")[1].get("last_children", [])
+    return children

@@ -12,40 +12,58 @@ from .files import File, on_volume
 from .node import Node
 from .resolver import check
 
+LISTED_CHILDREN = 5
 
-def raw_disks(xml: ElementTree.Element) -> Iterator[tuple[File, bool]]:
-    """The files on a volume that QEMU's raw driver gets, and whether the guest can write each."""
+
+def disks(xml: ElementTree.Element) -> Iterator[tuple[File, str, bool]]:
+    """The domain's files on a volume, with QEMU's driver for each, and whether the guest can write it."""
     for disk in xml.iterfind("devices/disk"):
         source, driver = disk.find("source"), disk.find("driver")
         path = None if source is None else domain.source_path(source)
-        if not path or (driver is not None and driver.get("type", "raw") != "raw"):
-            continue
         try:
-            file = on_volume(Path(path))
+            file = on_volume(Path(path)) if path else None
         except OSError:
             continue  # libvirt reports it
         if file:
-            yield file, disk.find("readonly") is None and disk.find("transient") is None
+            yield (file, "raw" if driver is None else driver.get("type", "raw"),
+                   disk.find("readonly") is None and disk.find("transient") is None)
 
 
-def check_plain(file: File, node: Node) -> None:
-    """A guest that gets a container as a raw disk destroys it. A disk that is in use arrives by a migration."""
+def check_no_children(container: Container, node: Node) -> None:
+    """csvfs would refuse QEMU's open, but cannot say why. A disk that is in use arrives by a migration."""
+    children = [] if container.in_use else containers.last_children(container.path, node.csvadm)
+    views = ", ".join(ascii(child + containers.VIEW_SUFFIX) for child in children[:LISTED_CHILDREN])
+    if children:
+        raise LaunchError(f"writing {str(container.path)!a} would ruin the disks that depend on it. Use the"
+                          + (f" newest of them instead, {views}" if len(children) == 1 else
+                             f" one that the VM ran on instead. Their {len(children)} branches end in {views}"))
+
+
+def check_plain(file: File, driver: str, writes: bool, node: Node) -> None:
+    """For a file that QEMU opens by its own name. A guest that gets a container as a raw disk destroys it."""
     answer = node.resolver.ask("container", file.path)
     if not answer["may_be_container"]:
         return
-    container = Container.of(check(answer)["container"])
+    container = Container.of((check(answer) if writes and driver == "raw" else answer).get("container"))
     if not container:
-        stale.mark_raw(file, True)
-    elif container.size and not container.is_fixed_vhd and not container.in_use:
+        if writes and driver == "raw":
+            stale.mark_raw(file, True)
+        return
+    if driver != "raw" and container.kind.startswith("differencing"):
+        raise LaunchError(f"{str(file.path)!a} is a {container.kind}, and QEMU's {driver} driver reads zeros in place"
+                          f" of its parent. Append @raw to the disk's source file, and set the driver's type to raw")
+    if writes and driver == "raw" and container.size and not container.is_fixed_vhd and not container.in_use:
         raise LaunchError(f"{str(file.path)!a} is a {container.kind}, which the guest would destroy as a raw disk."
                           f" Append @raw to the disk's source file")
+    if writes:
+        check_no_children(container, node)
 
 
 def check_formats(xml: ElementTree.Element, node: Node) -> None:
     """Before libvirt touches the files."""
-    for file, writes in raw_disks(xml):
-        if writes:
-            check_plain(file, node)
+    for file, driver, writes in disks(xml):
+        if driver in ("vpc", "vhd", "vhdx") or (driver == "raw" and writes):
+            check_plain(file, driver, writes, node)
 
 
 def qemu_user(xml: ElementTree.Element) -> tuple[int, int] | None:
@@ -58,7 +76,10 @@ def qemu_user(xml: ElementTree.Element) -> tuple[int, int] | None:
 def check_parents(container: Container, uid: int, gid: int, node: Node) -> None:
     for parent in container.parents:
         found = on_volume(Path(parent))
-        allowed, who = node.resolver.allows("read", found.path, found.root, uid, gid) if found else (True, "")
+        if not found:
+            continue
+        kept = found.path.parent == found.root / containers.KEPT_FOLDER  # Then only its own permissions count.
+        allowed, who = node.resolver.allows("read", found.path, found.path if kept else found.root, uid, gid)
         if not allowed:
             raise LaunchError(f"QEMU runs as {who}, who may not read {parent!a}, a parent of"
                               f" {container.path.name!a}. Run setfacl -m u:{uid}:r {shlex.quote(parent)},"
@@ -68,14 +89,13 @@ def check_parents(container: Container, uid: int, gid: int, node: Node) -> None:
 def check_views(xml: ElementTree.Element, node: Node) -> None:
     """libvirt gives the container to QEMU's user, but knows nothing of its parents and children."""
     who = qemu_user(xml)
-    for file, writes in raw_disks(xml):
+    for file, _, writes in disks(xml):
         answer = node.resolver.ask("container", file.path) if file.path.name.endswith(containers.VIEW_SUFFIX) else {}
         if not answer.get("behind"):
             continue
         container = Container.of(check(answer)["container"])
         assert container
-        if writes and not container.in_use and (child := containers.newest_child(container.path, node.csvadm)):
-            raise LaunchError(f"writing {str(container.path)!a} would ruin the disks that depend on it. Use the newest"
-                              f" of them instead, {child + containers.VIEW_SUFFIX!a}")
+        if writes:
+            check_no_children(container, node)
         if who:
             check_parents(container, *who, node)

@@ -179,17 +179,28 @@ static enum csv_err ask(struct csv_call *c, const char *path, uint32_t op)
 
 enum csv_err csv_cmd_vhd_info(struct csv_call *c)
 {
-	char newest[PATH_MAX];
-	bool children = false;
+	char real[PATH_MAX];
+	bool branches = false;
+	json_t *paths;
 	enum csv_err err;
 
 	while (csv_next_option(c) >= 0)
-		children = true;
+		branches = true;
 	err = ask(c, c->argv[optind], CSV_IMAGE_INFO);
-	if (err || !children)
+	if (!c->result)
 		return err;
-	err = csv_children_newest(c, c->what, true, newest);
-	csv_out_message(c->result, "newest_child", *newest ? newest : NULL);
+	paths = json_array();
+	if (realpath(c->what, real) && csv_children_recorded(real, paths))
+		csv_out_messages(c->result, "children", paths);
+	else
+		json_object_set_new(c->result, "children", json_null());
+	json_array_clear(paths);
+	if (!err && branches) {
+		err = csv_children_leaves(c, c->what, paths);
+		csv_out_message(c->result, "newest_child", json_string_value(json_array_get(paths, 0)));
+		csv_out_messages(c->result, "last_children", paths);
+	}
+	json_decref(paths);
 	return err;
 }
 

@@ -36,6 +36,17 @@ void csv_out_message(json_t *obj, const char *key, const char *text)
 	free(ascii);
 }
 
+void csv_out_messages(json_t *obj, const char *key, const json_t *texts)
+{
+	json_t *list = json_array();
+
+	for (size_t i = 0; i < json_array_size(texts); i++) {
+		csv_out_message(obj, key, json_string_value(json_array_get(texts, i)));
+		json_array_append(list, json_object_get(obj, key));
+	}
+	json_object_set_new(obj, key, list);
+}
+
 void csv_out_u64(json_t *obj, const char *key, uint64_t value)
 {
 	json_object_set_new(obj, key, json_integer((json_int_t)value));

@@ -21,6 +21,8 @@ void csv_out_error(const char *what, const struct csv_why *why, bool json);
 void csv_out_str(json_t *obj, const char *key, const char *value);
 /* The same for a message, where null would say that all is well: if it is not UTF-8, '?' stands for all but ASCII. */
 void csv_out_message(json_t *obj, const char *key, const char *text);
+/* The same for each string of an array of bytes. */
+void csv_out_messages(json_t *obj, const char *key, const json_t *texts);
 void csv_out_u64(json_t *obj, const char *key, uint64_t value);
 /* RFC 3339 UTC from Unix time; 0 becomes null. */
 void csv_out_time(json_t *obj, const char *key, int64_t sec);

@@ -10,6 +10,8 @@
 #include <sys/xattr.h>
 
 #include "csv/ioctl.h"
+#include "csv/relation.h"
+#include "lib/text/path.h"
 #include "tools/csvadm/vhd/guard.h"
 
 #define PATH_SHOWN 100 /* bytes of a path in a message; a longer one is shown by its last part */
@@ -22,12 +24,12 @@ void csv_chain_folder(const char *path, char folder[PATH_MAX])
 	folder[length ? length : 1] = 0;
 }
 
-bool csv_chain_volume(const char *path, const struct csv_vhd_file *f, char root[PATH_MAX])
+bool csv_chain_root(const char *path, char root[PATH_MAX])
 {
 	char above[PATH_MAX];
 	struct stat file, st;
 
-	if (!csv_guard_on_volume(csv_vhd_file_fd(f)) || fstat(csv_vhd_file_fd(f), &file))
+	if (stat(path, &file))
 		return false;
 	csv_chain_folder(path, root);
 	while (root[1]) {
@@ -37,6 +39,18 @@ bool csv_chain_volume(const char *path, const struct csv_vhd_file *f, char root[
 		memcpy(root, above, strlen(above) + 1);
 	}
 	return true;
+}
+
+bool csv_chain_volume(const char *path, const struct csv_vhd_file *f, char root[PATH_MAX])
+{
+	return csv_guard_on_volume(csv_vhd_file_fd(f)) && csv_chain_root(path, root);
+}
+
+bool csv_chain_is_kept(const char *path)
+{
+	char root[PATH_MAX];
+
+	return csv_chain_root(path, root) && csv_path_is_below(path + (root[1] ? strlen(root) : 0), "/" CSV_KEPT_FOLDER);
 }
 
 enum csv_err csv_chain_fail(struct csv_why *why, enum csv_err err, const char *action, const char *path,
@@ -118,7 +132,7 @@ static enum csv_err attach(struct csv_chain *chain, struct csv_vhd_file *f, enum
 	char root[PATH_MAX];
 	bool on_volume = !(flags & CSV_CHAIN_ALONE) && csv_chain_volume(chain->path, f, root);
 	struct finder finder = { .plain = csv_vhd_fd_finder(f, on_volume ? root : NULL) };
-	struct csv_vhd_finder locking = { open_parent, list_folder, &finder, finder.plain.root };
+	struct csv_vhd_finder locking = { open_parent, list_folder, &finder, finder.plain.root, finder.plain.recorded };
 	struct csv_vhd_options options = { .named = format, .mode = CSV_VHD_READ, .path = chain->path };
 	enum csv_err err;
 

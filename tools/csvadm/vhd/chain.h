@@ -38,6 +38,10 @@ enum csv_err csv_chain_verify(struct csv_chain *chain, struct csv_why *why);
 enum csv_err csv_chain_dup(const struct csv_vhd_file *f, struct csv_vhd_file **copy, struct csv_why *why);
 /* The folder of an absolute path. */
 void csv_chain_folder(const char *path, char folder[PATH_MAX]);
+/* The mount point above the file with this absolute path. False: the file is missing. */
+bool csv_chain_root(const char *path, char root[PATH_MAX]);
+/* Whether the file with this real path is a parent that has been removed, and is kept only for its children. */
+bool csv_chain_is_kept(const char *path);
 /* The mount point above the open file `f` with this absolute path. False: it is not on a volume. */
 bool csv_chain_volume(const char *path, const struct csv_vhd_file *f, char root[PATH_MAX]);
 /* Passes on the failure `from` of another file than the command's own, as in "cannot use the parent X: ...". */

@@ -11,6 +11,7 @@
 #include "tools/csvadm/vhd/describe.h"
 #include "tools/csvadm/vhd/draft.h"
 #include "tools/csvadm/vhd/format.h"
+#include "tools/csvadm/vhd/guard.h"
 #include "tools/csvadm/vhd/meter.h"
 #include "tools/csvadm/vhd/recipe.h"
 #include "tools/csvadm/vm/resize.h"
@@ -177,6 +178,8 @@ static enum csv_err set_parent(struct csv_call *c, struct csv_chain *chain, stru
 		err = warn_of_children(c, chain);
 	if (!err)
 		err = csv_vhd_set_parent(chain->disk, parent->disk, relative, parent->path, force, &c->why);
+	if (!err && csv_guard_on_volume(csv_vhd_file_fd(chain->top.file)))
+		csv_children_relink(csv_vhd_file_fd(chain->top.file));
 	if (err == CSV_IDENTITY)
 		snprintf(c->why.hint, sizeof(c->why.hint),
 			 "add --force only if it has exactly the old parent's content");

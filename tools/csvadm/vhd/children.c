@@ -3,23 +3,67 @@
 
 #include <errno.h>
 #include <fts.h>
+#include <linux/limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 
-#include "csv/disk.h"
+#include "csv/ioctl.h"
+#include "csv/relation.h"
 #include "lib/text/path.h"
 
-#define DESCENDANTS_MAX 100 /* that are searched for children of their own */
+#define DESCENDANTS_MAX 100 /* that are asked for children of their own */
+
+/* ---- records ---- */
+
+bool csv_children_recorded(const char *path, json_t *paths)
+{
+	static char names[XATTR_SIZE_MAX];
+	ssize_t length = getxattr(path, CSV_XATTR_CHILDREN, names, sizeof(names));
+	char root[PATH_MAX];
+
+	if (length < 0 || !csv_chain_root(path, root))
+		return false;
+	for (const char *name = names; name < names + length; name += strlen(name) + 1) {
+		char child[2 * PATH_MAX];
+
+		snprintf(child, sizeof(child), "%s%.4095s", *name == '/' && root[1] ? root : "", name);
+		json_array_append_new(paths, json_string_nocheck(child));
+	}
+	return true;
+}
+
+void csv_children_relink(int child)
+{
+	ioctl(child, CSV_IOC_CHAIN, &(uint32_t){ CSV_CHAIN_RELINK });
+}
+
+static void note_old_node(void *old, const struct csv_msg *msg)
+{
+	if (msg->type == CSV_MSG_STATUS_NODE && !strcmp(msg->node.state, "member") && !*msg->node.version)
+		*(bool *)old = true;
+}
+
+/* The releases that report no version are those that record no children. */
+static bool has_old_node(const struct csv_call *c)
+{
+	struct csv_call quiet = *c;
+	bool old = false;
+
+	csv_lockd_ask(&quiet, &(struct csv_msg){ .type = CSV_MSG_NODE_LIST }, note_old_node, &old);
+	return old;
+}
+
+/* ---- the search ---- */
 
 struct search {
 	struct csv_call *c;
 	struct csv_chain *chain;
 	struct csv_vhd_info parent;
 	json_t *paths;
-	bool nearby; /* leaves out the folders below */
 	bool warned;
 };
 
@@ -60,13 +104,21 @@ static bool names_itself(const struct csv_chain *file)
 	return !strncmp(relative, ".\\", 2) && !strcmp(relative + 2, strrchr(file->path, '/') + 1);
 }
 
+static bool has_path(const json_t *paths, const char *path)
+{
+	for (size_t i = 0; i < json_array_size(paths); i++)
+		if (!strcmp(json_string_value(json_array_get(paths, i)), path))
+			return true;
+	return false;
+}
+
 static enum csv_err examine(struct search *s, const char *path)
 {
 	struct csv_chain file;
 	enum csv_err err = csv_chain_open_container(&file, path, CSV_CHAIN_PEEK | CSV_CHAIN_ALONE, NULL);
 	bool child = !err && file.top.type == CSV_VHD_DIFFERENCING && file.top.format == s->parent.format &&
 		     names_id(&file.top.link, &s->parent.id) && !same_file(file.top.file, s->chain->top.file) &&
-		     !same_file(file.top.file, s->parent.file) && !names_itself(&file);
+		     !same_file(file.top.file, s->parent.file) && !names_itself(&file) && !has_path(s->paths, path);
 
 	csv_chain_close(&file, CSV_OK, NULL);
 	if (err == CSV_ACCESS || err == CSV_IO)
@@ -77,9 +129,17 @@ static enum csv_err examine(struct search *s, const char *path)
 	return CSV_OK;
 }
 
+static bool is_regular(const FTSENT *entry)
+{
+	struct stat st;
+
+	return entry->fts_info == FTS_F ||
+	       (entry->fts_info == FTS_NSOK && !lstat(entry->fts_path, &st) && S_ISREG(st.st_mode));
+}
+
 static enum csv_err search_below(struct search *s, char *const folders[])
 {
-	FTS *tree = fts_open(folders, FTS_PHYSICAL | FTS_NOCHDIR | FTS_XDEV, NULL);
+	FTS *tree = fts_open(folders, FTS_PHYSICAL | FTS_NOCHDIR | FTS_XDEV | FTS_NOSTAT, NULL);
 	enum csv_err err = CSV_OK;
 
 	while (tree && !err) {
@@ -87,9 +147,7 @@ static enum csv_err search_below(struct search *s, char *const folders[])
 
 		if (!entry)
 			break;
-		if (entry->fts_info == FTS_D && entry->fts_level && s->nearby)
-			fts_set(tree, entry, FTS_SKIP);
-		else if (entry->fts_info == FTS_F && csv_vhd_format_of_name(entry->fts_name) != CSV_VHD_RAW)
+		if (csv_vhd_format_of_name(entry->fts_name) != CSV_VHD_RAW && is_regular(entry))
 			err = examine(s, entry->fts_path);
 		else if ((entry->fts_info == FTS_DNR || entry->fts_info == FTS_NS || entry->fts_info == FTS_ERR) &&
 			 entry->fts_errno != ENOENT)
@@ -104,6 +162,18 @@ static enum csv_err search_below(struct search *s, char *const folders[])
 	return err;
 }
 
+/* ---- both ---- */
+
+static void drop_file(json_t *paths, const struct csv_vhd_file *file)
+{
+	struct stat st;
+
+	for (size_t i = json_array_size(paths); i-- > 0;)
+		if (!stat(json_string_value(json_array_get(paths, i)), &st) && st.st_dev == file->device &&
+		    st.st_ino == file->inode)
+			json_array_remove(paths, i);
+}
+
 enum csv_err csv_children_find(struct csv_call *c, struct csv_chain *chain, unsigned layer, json_t **paths)
 {
 	struct search s = { .c = c, .chain = chain, .paths = json_array() };
@@ -113,10 +183,14 @@ enum csv_err csv_children_find(struct csv_call *c, struct csv_chain *chain, unsi
 	*paths = s.paths;
 	if (err || s.parent.format == CSV_VHD_RAW)
 		return err;
-	if (csv_chain_volume(chain->path, chain->top.file, first))
-		return search_below(&s, folders);
 	if (!realpath(s.parent.path, second))
 		return csv_fail(&c->why, csv_err_from_errno(errno), "", "%s: %s", s.parent.path, strerror(errno));
+	if (csv_chain_volume(chain->path, chain->top.file, first)) {
+		bool recorded = csv_children_recorded(second, s.paths);
+
+		drop_file(s.paths, chain->top.file);
+		return recorded && !has_old_node(c) ? CSV_OK : search_below(&s, folders);
+	}
 	csv_chain_folder(chain->path, first);
 	csv_chain_folder(second, second);
 	if (csv_path_is_below(first, second))
@@ -143,58 +217,54 @@ enum csv_err csv_children_refuse(struct csv_call *c, struct csv_chain *chain, un
 	return err;
 }
 
-enum csv_err csv_children_add(struct csv_call *c, const char *path, bool nearby, json_t *paths)
+enum csv_err csv_children_add(struct csv_call *c, const char *path, json_t *paths)
 {
 	struct csv_chain chain;
-	struct search s = { .c = c, .chain = &chain, .paths = paths, .nearby = nearby };
-	char folder[PATH_MAX], *folders[] = { folder, NULL };
+	enum csv_err err;
+	json_t *found;
 
 	if (csv_chain_open_container(&chain, path, CSV_CHAIN_PEEK | CSV_CHAIN_ALONE, NULL))
 		return CSV_OK;
-	s.parent = chain.top;
-	if (nearby || !csv_chain_volume(chain.path, chain.top.file, folder))
-		csv_chain_folder(chain.path, folder);
-	return csv_chain_close(&chain, search_below(&s, folders), NULL);
+	err = csv_children_find(c, &chain, 0, &found);
+	json_array_extend(paths, found);
+	json_decref(found);
+	return csv_chain_close(&chain, err, NULL);
 }
 
-/* Hyper-V writes only the end of a branch, and the branch in use last. */
-static const char *newest_leaf(struct csv_call *c, json_t *paths)
+enum csv_err csv_children_leaves(struct csv_call *c, const char *path, json_t *leaves)
 {
-	const char *newest = json_string_value(json_array_get(paths, 0));
-	time_t written = 0;
+	json_t *all = json_array();
+	enum csv_err err = csv_children_add(c, path, all);
 
-	for (size_t i = 0; i < json_array_size(paths) && i < DESCENDANTS_MAX; i++) {
-		const char *path = json_string_value(json_array_get(paths, i));
-		size_t known = json_array_size(paths);
-		struct stat st;
+	for (size_t i = 0; !err && i < json_array_size(all); i++) {
+		size_t known = json_array_size(all);
 
-		if (csv_children_add(c, path, true, paths) || json_array_size(paths) > known || stat(path, &st) ||
-		    st.st_mtime < written)
-			continue;
-		newest = path;
-		written = st.st_mtime;
+		if (i < DESCENDANTS_MAX)
+			err = csv_children_add(c, json_string_value(json_array_get(all, i)), all);
+		if (json_array_size(all) == known)
+			json_array_insert(leaves, 0, json_array_get(all, i));
 	}
-	return newest;
-}
-
-enum csv_err csv_children_newest(struct csv_call *c, const char *path, bool quick, char newest[PATH_MAX])
-{
-	json_t *paths = json_array();
-	enum csv_err err = csv_children_add(c, path, quick && getxattr(path, CSV_XATTR_TEMPLATE, NULL, 0) < 0, paths);
-
-	snprintf(newest, PATH_MAX, "%s", !err && json_array_size(paths) ? newest_leaf(c, paths) : "");
-	json_decref(paths);
+	json_decref(all);
 	return err;
 }
 
-enum csv_err csv_children_refuse_vm(struct csv_call *c, const char *path, bool quick)
+/* No file says which branch of a tree a VM used last. */
+enum csv_err csv_children_refuse_vm(struct csv_call *c, const char *path)
 {
-	char newest[PATH_MAX];
-	enum csv_err err = csv_children_newest(c, path, quick, newest);
+	json_t *leaves = json_array();
+	enum csv_err err = csv_children_leaves(c, path, leaves);
+	const char *name = strrchr(path, '/') + 1, *first = json_string_value(json_array_get(leaves, 0));
 
-	if (err || !*newest)
-		return err;
-	return csv_fail(&c->why, CSV_BUSY, "use that disk instead, or give the parent to vm create --template",
-			"writing %s would ruin the disks that depend on it, of which the newest is %s",
-			strrchr(path, '/') + 1, newest);
+	if (!err && json_array_size(leaves) == 1)
+		err = csv_fail(&c->why, CSV_BUSY, "use that disk instead, or give the parent to vm create --template",
+			       "writing %s would ruin the disks that depend on it, of which the newest is %s", name,
+			       first);
+	else if (!err && first)
+		err = csv_fail(&c->why, CSV_BUSY,
+			       "use the one that the VM ran on, which csvadm vhd info --children lists among last_children, "
+			       "or give the parent to vm create --template",
+			       "writing %s would ruin the disks that depend on it, which end in %zu branches, such as %s",
+			       name, json_array_size(leaves), first);
+	json_decref(leaves);
+	return err;
 }

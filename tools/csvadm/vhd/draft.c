@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -116,13 +117,33 @@ static int copy_listed(int listed, int from, int to, const char *except)
 	return 0;
 }
 
+/* The marks of vm/launch/stale.py name their inode, so that they do not count on a backup. */
+static int readdress_mark(int to, const char *name, ino_t from_inode)
+{
+	static char text[XATTR_SIZE_MAX];
+	ssize_t length = fgetxattr(to, name, text, sizeof(text));
+	json_t *mark = length > 0 ? json_loadb(text, (size_t)length, 0, NULL) : NULL;
+	struct stat st;
+	int failed = 0;
+
+	if (mark && (ino_t)json_integer_value(json_object_get(mark, "inode")) == from_inode) {
+		failed = fstat(to, &st) || json_object_set_new(mark, "inode", json_integer((json_int_t)st.st_ino));
+		length = (ssize_t)json_dumpb(mark, text, sizeof(text), JSON_ENSURE_ASCII);
+		failed = failed || fsetxattr(to, name, text, (size_t)length, 0);
+	}
+	json_decref(mark);
+	return failed;
+}
+
 /* The folder's default ACL may have given `to` an ACL that `from` lacks. */
 int csv_draft_copy_rights(int from, int to, const char *except)
 {
 	struct stat st;
 
 	if (fstat(from, &st) || fchown(to, st.st_uid, st.st_gid) || fchmod(to, S_IWUSR | (st.st_mode & ACCESSPERMS)) ||
-	    copy_listed(to, from, to, except) || copy_listed(from, from, to, except))
+	    copy_listed(to, from, to, except) || copy_listed(from, from, to, except) ||
+	    readdress_mark(to, "trusted.csvfs.replaced", st.st_ino) ||
+	    readdress_mark(to, "trusted.csvfs.replaces", st.st_ino))
 		return -1;
 	return fchmod(to, st.st_mode & ALLPERMS);
 }

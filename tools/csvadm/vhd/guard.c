@@ -12,6 +12,7 @@
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -74,10 +75,26 @@ static int reopen(int held, int access)
 	return open(name, access | O_CLOEXEC);
 }
 
+/* Each command that writes a disk takes care of its children itself. */
+static int reopen_for_writing(int held)
+{
+	int reader = reopen(held, O_RDONLY), fd, error;
+
+	if (reader < 0)
+		return -1;
+	if (csv_guard_on_volume(reader))
+		ioctl(reader, CSV_IOC_CHAIN, &(uint32_t){ CSV_CHAIN_MAINTAIN });
+	fd = reopen(held, O_RDWR);
+	error = errno;
+	close(reader);
+	errno = error;
+	return fd;
+}
+
 static int open_locked(int held, bool write)
 {
 	struct csv_ioctl_image image;
-	int fd = reopen(held, write ? O_RDWR : O_RDONLY);
+	int fd = write ? reopen_for_writing(held) : reopen(held, O_RDONLY);
 	int error = fd < 0 ? errno : lock_like_qemu(fd, write);
 
 	if (!error && !write && !csv_image_look(fd, &image, NULL) && has_writer(&image))

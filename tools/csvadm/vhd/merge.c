@@ -83,6 +83,10 @@ static enum csv_err prepare(struct merge *m)
 		return err;
 	if (!realpath(parent.path, m->parent_path))
 		return csv_fail(why, csv_err_from_errno(errno), "", "%s: %s", parent.path, strerror(errno));
+	/* csvfs would remove the result together with its last child. */
+	if (csv_chain_is_kept(m->parent_path))
+		return csv_fail(why, CSV_BUSY, "give the parent a name again with mv, or use csvadm vhd convert",
+				"its parent has been removed, and is kept as %s", m->parent_path);
 	err = csv_chain_dup(m->chain.top.file, &m->disk_file, why);
 	if (!err)
 		err = csv_chain_dup(parent.file, &m->parent_file, why);

@@ -134,10 +134,10 @@ enum csv_err csv_ckpt_refuse_dependents(struct csv_call *c, const struct csv_ckp
 {
 	json_t *paths = json_array();
 	char path[PATH_MAX];
-	enum csv_err err = csv_children_add(c, csv_ckpt_path(d, file, path), false, paths);
+	enum csv_err err = csv_children_add(c, csv_ckpt_path(d, file, path), paths);
 
 	for (size_t i = 0; !err && i < json_array_size(paths); i++) {
-		const char *child = json_string_value(json_array_get(paths, i)), *name = strrchr(child, '/') + 1;
+		const char *child = json_string_value(json_array_get(paths, i)), *name = basename(child);
 
 		if (!is_in_chain(d, name) || strcmp(child, csv_ckpt_path(d, name, path)) != 0)
 			err = csv_fail(&c->why, CSV_BUSY, "remove that disk, or copy it with csvadm vhd convert first",
@@ -206,12 +206,26 @@ static enum csv_err set_state(const struct csv_ckpt_disk *d, const char *file, b
 	return err;
 }
 
+/* After a crash in a delete, the layer above the merged file may still have that as its recorded parent. */
+static void relink(const struct csv_ckpt_disk *d)
+{
+	for (unsigned i = 0; i < d->count; i++) {
+		int fd = open_file(d, csv_ckpt_above(d, &d->checkpoints[i]));
+
+		if (fd < 0)
+			continue;
+		csv_children_relink(fd);
+		close(fd);
+	}
+}
+
 enum csv_err csv_ckpt_tidy(struct csv_call *c, struct csv_ckpt_disk *d, struct csv_why *why)
 {
 	enum csv_err err = csv_ckpt_read(d, why);
 
 	if (err)
 		return err;
+	relink(d);
 	remove_leftovers(c, d);
 	remove_dropped(c, d);
 	err = set_state(d, d->file, false, why);

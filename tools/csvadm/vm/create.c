@@ -126,7 +126,7 @@ static enum csv_err check_device(struct creation *n, struct csv_vm_device *devic
 	if (err)
 		return err;
 	if (!strncmp(device->type.format, "vhd", 3))
-		return device->kind == CSV_VM_CHILD_DISK ? CSV_OK : csv_children_refuse_vm(n->c, device->path, false);
+		return device->kind == CSV_VM_CHILD_DISK ? CSV_OK : csv_children_refuse_vm(n->c, device->path);
 	if (device->kind == CSV_VM_CHILD_DISK)
 		return csv_fail(&n->c->why, CSV_INVAL, "make one of it with csvadm vhd convert, or use --import",
 				"the template %s is not a VHD or VHDX", device->path);

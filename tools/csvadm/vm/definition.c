@@ -72,7 +72,7 @@ enum csv_err csv_vm_check_no_parent(struct csv_call *c, const char *definition)
 
 		/* A fixed VHD that is about to run as a raw disk for the first time can have children too. */
 		if (top->is_container || (top->misnamed && !csv_vm_is_marked_raw(top->stored)))
-			err = csv_children_refuse_vm(c, top->stored->path, true);
+			err = csv_children_refuse_vm(c, top->stored->path);
 	}
 	csv_vm_free(&vm);
 	return err;

@@ -20,7 +20,7 @@ enum csv_err csv_vm_defined_name(const char *definition, char *name, size_t size
 enum csv_err csv_vm_check_defined_name(const char *definition, const char *name, struct csv_why *why);
 /* Whether a living node holds the lease of one of the definition's disks. */
 bool csv_vm_find_holder(const char *definition, struct csv_vm_holder *holder);
-/* BUSY if a disk of the definition is a template, or the parent of a VHD or VHDX in the same folder. */
+/* BUSY if a disk of the definition is the parent of a VHD or VHDX. */
 enum csv_err csv_vm_check_no_parent(struct csv_call *c, const char *definition);
 /* Adds memory, cpus, accel, display, disks, cdroms and nics to `out`. After NOENT or INVAL, that may be incomplete. */
 enum csv_err csv_vm_describe(const char *definition, json_t *out, struct csv_why *why);

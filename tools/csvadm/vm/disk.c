@@ -120,10 +120,7 @@ enum csv_err csv_vm_disk_derive(struct csv_call *c, const char *template, const 
 	if (err)
 		return csv_chain_close(&recipe.parent, err, NULL);
 	recipe.spec.format = recipe.parent.top.format;
-	if (getxattr(template, CSV_XATTR_TEMPLATE, NULL, 0) < 0 &&
-	    fsetxattr(csv_vhd_file_fd(recipe.parent.top.file), CSV_XATTR_TEMPLATE, "1", 1, 0))
-		csv_warning(c, "cannot mark %s as a template, so vm start will not protect it: %s", template,
-			    strerror(errno));
+	fsetxattr(csv_vhd_file_fd(recipe.parent.top.file), CSV_XATTR_TEMPLATE, "1", 1, XATTR_CREATE);
 	err = csv_guard_open(to, true, &file, &c->why);
 	if (!err) {
 		err = csv_vhd_create(file, &recipe.spec, &c->why);
