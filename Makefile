@@ -72,7 +72,7 @@ TOOLS_A   := $(BUILD)/libtools.a
 
 LIBS_LIB   := -luring -liscsi -lisal -lmount -lnettle
 LIBS_FSD   := -lfuse3 -lsystemd
-LIBS_TOOLS := -lsmartcols -ljansson -lblkid -luuid -lcmap -lquorum -lcfg
+LIBS_TOOLS := -lsmartcols -ljansson -lblkid -luuid -lcmap -lquorum -lvotequorum -lcfg
 LIBS_DLM   := -ldlm -ldlmcontrol
 LIBS_LOCKD := -lcpg -lcfg -lquorum -lcmap -lqb
 

@@ -16,6 +16,8 @@ QEMU_HOOK  := $(DESTDIR)/etc/libvirt/hooks/qemu.d/csvfs
 HOOK_DRAFT := $(DESTDIR)/etc/libvirt/hooks/.csvfs.new
 SITE       := $(DESTDIR)/etc/csvfs
 TOP        := $(DESTDIR)$(PREFIX)
+LOGROTATE = $(dir $(SITE))logrotate.d/csvfs
+
 # Only an installation on the running host concerns its systemd.
 RELOAD     := $(if $(DESTDIR),,[ ! -d /run/systemd/system ] || systemctl daemon-reload)
 
@@ -43,6 +45,8 @@ endif
 	install -D -m 644 -t $(TOP)/share/doc/csvfs/internals docs/internals/*.md
 	install -D -m 644 -t $(TOP)/share/doc/csvfs/examples dist/prometheus/csvfs.rules.yml
 	[ -e $(SITE)/csvfs.conf ] || install -m 644 dist/csvfs.conf $(SITE)
+	install -d -m 750 $(DESTDIR)/var/log/csvfs
+	[ -e $(LOGROTATE) ] || install -D -m 644 dist/csvfs.logrotate $(LOGROTATE)
 	tools/setup/install-hooks $(SITE)/hooks $(PREFIX)/sbin
 	$(RELOAD)
 
@@ -60,8 +64,9 @@ endif
 	$(if $(SYSTEMD_LINKS),rm -f $(addprefix $(DESTDIR)$(SYSTEMD_LINKS)/,$(SYSTEMD)))
 	rm -rf $(TOP)/lib/csvfs $(TOP)/share/doc/csvfs
 	! cmp -s dist/csvfs.conf $(SITE)/csvfs.conf || rm $(SITE)/csvfs.conf
+	! cmp -s dist/csvfs.logrotate $(LOGROTATE) || rm $(LOGROTATE)
 	tools/setup/install-hooks --remove $(SITE)/hooks
-	for dir in $(SITE)/hooks $(SITE)/chap $(SITE) $(DESTDIR)/var/lib/csvfs; do \
+	for dir in $(SITE)/hooks $(SITE)/chap $(SITE) $(DESTDIR)/var/lib/csvfs $(DESTDIR)/var/log/csvfs; do \
 		[ ! -d $$dir ] || rmdir --ignore-fail-on-non-empty $$dir; \
 	done
 	$(RELOAD)

@@ -43,6 +43,7 @@ struct csv_handle {
 	uint64_t shared_size;           /* then the bytes that it may read and write; set before the open is answered */
 	bool counted;                   /* it is counted instead of pinning open.I (fs/lock/opendir.h) */
 	bool uses;                      /* it has pinned use.I (fs/image/inuse.h) */
+	bool runs;                      /* it has pinned vm.H (fs/image/needed.h) */
 	_Atomic bool idle;              /* writable, but it has given its share up (fs/image/backing.c) */
 	bool writes, bars_writers;      /* what QEMU's locks say; under the table's lock */
 	uint64_t bars_ns;               /* CLOCK_MONOTONIC since which it bars writers; under the table's lock */

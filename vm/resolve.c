@@ -152,6 +152,21 @@ static void parse_strictly(struct csv_vm *vm, const struct csv_vm_start *start)
 		csv_vmdef_free(&vm->def);
 }
 
+/* QEMU would refuse the second one, but only with a word about its locks. */
+static void check_distinct(struct csv_vm *vm)
+{
+	for (const struct csv_vm_disk *disk = vm->disks; disk < vm->disks + vm->ndisks; disk++) {
+		for (const struct csv_vm_disk *other = vm->disks; other < disk; other++) {
+			const struct stat *a = &disk->top.stored->is.st, *b = &other->top.stored->is.st;
+
+			if (!disk->shared && a->st_dev == b->st_dev && a->st_ino == b->st_ino)
+				csv_vm_problem(&vm->r, CSV_INVAL,
+					       "%s: [%s] and [%s] name the same file; remove one of them",
+					       vm->definition->path, other->section, disk->section);
+		}
+	}
+}
+
 void csv_vm_resolve_start(const char *path, const struct csv_vm_start *start, struct csv_vm *vm)
 {
 	*vm = (struct csv_vm){ 0 };
@@ -160,6 +175,8 @@ void csv_vm_resolve_start(const char *path, const struct csv_vm_start *start, st
 		parse_strictly(vm, start);
 	if (!vm->r.err)
 		resolve_files(vm, start->boot_dir);
+	if (!vm->r.err)
+		check_distinct(vm);
 }
 
 /* ---- the result ---- */

@@ -325,7 +325,7 @@ enum csv_err csv_vmdef_read(const char *path, struct csv_vmdef *def, struct csv_
 	if (!realpath(path, real))
 		return csv_fail(why, CSV_NOENT,
 				errno == EIO || errno == ENOTCONN ? "see the state of its volume in csvadm status"
-								  : "give --definition PATH",
+								  : "check the path of the definition",
 				"%.160s: cannot be read: %m", path);
 	/* One FIFO under vms/ would otherwise block every command that lists the VMs.  /dev/null is an empty file. */
 	if (!stat(real, &st) && !S_ISREG(st.st_mode) && strcmp(real, "/dev/null"))

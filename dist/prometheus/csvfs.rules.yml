@@ -53,6 +53,13 @@ groups:
         annotations:
           summary: "The node has no quorum. Run csvadm node list."
 
+      - alert: CsvfsWitnessNotVoting
+        expr: csvfs_cluster_witness_voting == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The quorum device gives this node no vote, so the loss of a node can stop the cluster. Run csvadm doctor."
+
       - alert: CsvfsNodeOut
         expr: csvfs_cluster_nodes{state="out"} > 0
         for: 10m

@@ -83,15 +83,19 @@ static bool has_file(const struct csv_mount *m)
 	return ours;
 }
 
-/* The rest of the file stays, because a relative path of the LUN cannot be resolved after the mount. */
-static void update_processes(const struct csv_mount_opts *opts, bool known_to_be_ours, bool rolled_back)
+/*
+ * The rest of the file stays, because a relative path of the LUN cannot be resolved after the mount.
+ * `volume` is the present name, or NULL if the caller has not made sure that the file is this mount's.
+ */
+static void update(const struct csv_mount_opts *opts, const char *volume, bool rolled_back)
 {
 	struct csv_mountfile *f = malloc(sizeof(*f));
 	enum csv_err err = CSV_OK;
 
-	if (f && csv_mountfile_read(opts->run_dir, opts->dir, f) == CSV_OK &&
-	    (known_to_be_ours || f->pid == getpid())) {
+	if (f && csv_mountfile_read(opts->run_dir, opts->dir, f) == CSV_OK && (volume || f->pid == getpid())) {
 		name_processes(f);
+		if (volume)
+			snprintf(f->volume, sizeof(f->volume), "%s", volume);
 		f->rolled_back |= rolled_back;
 		err = csv_mountfile_write(opts->run_dir, f);
 	}
@@ -102,23 +106,28 @@ static void update_processes(const struct csv_mount_opts *opts, bool known_to_be
 
 void csv_mount_refresh(struct csv_mount *m)
 {
+	char name[sizeof(m->sb.name)];
+
 	pthread_mutex_lock(&lock);
+	pthread_mutex_lock(&m->lock);
+	memcpy(name, m->sb.name, sizeof(name));
+	pthread_mutex_unlock(&m->lock);
 	if (has_file(m))
-		update_processes(&m->opts, true, false);
+		update(&m->opts, name, false);
 	pthread_mutex_unlock(&lock);
 }
 
 void csv_mount_succeed(const struct csv_mount_opts *opts)
 {
 	pthread_mutex_lock(&lock);
-	update_processes(opts, false, false);
+	update(opts, NULL, false);
 	pthread_mutex_unlock(&lock);
 }
 
 void csv_mount_note_rollback(const struct csv_mount_opts *opts)
 {
 	pthread_mutex_lock(&lock);
-	update_processes(opts, false, true);
+	update(opts, NULL, true);
 	pthread_mutex_unlock(&lock);
 }
 

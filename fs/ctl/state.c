@@ -246,6 +246,8 @@ void csv_health_named(struct csv_mount *m)
 	if (other) /* log lines read the name without the lock */
 		memcpy(m->sb.name, name, sizeof(m->sb.name));
 	pthread_mutex_unlock(&m->lock);
+	if (other)
+		csv_mount_refresh(m);
 	if (other && m->kind->named)
 		m->kind->named(m);
 }

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/xattr.h>
 
+#include "csv/merged.h"
 #include "fs/fuse/attr_cache.h"
 #include "fs/request/once.h"
 #include "fs/view/relation.h"
@@ -131,7 +132,9 @@ static bool list_name(void *arg, const char *name, size_t len)
 {
 	struct csv_freq *r = arg;
 
-	if ((starts(name, "trusted.") && r->ctx.uid != 0) || starts(name, CSV_RELATION_PREFIX))
+	/* The last two must not reach a copy of the file. */
+	if ((starts(name, "trusted.") && r->ctx.uid != 0) || starts(name, CSV_RELATION_PREFIX) ||
+	    !strcmp(name, CSV_XATTR_MERGED))
 		return true;
 	if (r->mem_len + len + 1 <= r->u.xattr.size)
 		memcpy((char *)r->mem + r->mem_len, name, len + 1);

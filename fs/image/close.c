@@ -27,6 +27,8 @@ static void handle_drop(struct csv_mount *m, struct csv_handle *h)
 		csv_hold_unpin(m->locks, csv_res(CSV_RES_OPEN, h->ref.ino));
 	if (h->uses)
 		csv_hold_unpin(m->locks, csv_res_use(h->ref.ino));
+	if (h->runs)
+		csv_hold_unpin(m->locks, csv_res_vm(h->vm));
 	if (h->shared)
 		shared_unpin(m, h);
 	csv_file_put(m->data, h->file);

@@ -38,6 +38,9 @@ enum csv_err labels_check_chown(struct csv_freq *r)
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	if (!r->attr.lease || !r->attr.uid || !r->m->handoffs || !csv_program_is_libvirt((pid_t)r->pid))
 		return CSV_OK;
+	if ((!(r->u.set.what & CSV_SET_UID) || r->u.set.to.uid == r->attr.uid) &&
+	    (!(r->u.set.what & CSV_SET_GID) || r->u.set.to.gid == r->attr.gid))
+		return CSV_OK; /* as for swtpm's files at each start, where libvirt does not ignore an error */
 	if (!csv_handoffs_may_take(r->m->handoffs, r->ref.ino))
 		return CSV_PERM; /* it is being handed over */
 	TRY(image_lease_now(r, &l));

@@ -14,6 +14,7 @@
 #include "fs/lease/lease.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lease/vm.h"
+#include "fs/lock/ahead.h"
 #include "fs/lock/opendir.h"
 #include "lib/base/bug.h"
 #include "lib/host/program.h"
@@ -59,6 +60,10 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 	h->uses = uses;
 	if (uses)
 		csv_hold_pin(&r->op, csv_res_use(ref.ino));
+	/* open_body() has it, unless the VM got its name meanwhile. */
+	h->runs = h->image && csv_vm_is_name(h->vm) && csv_hold_cached(&r->op, csv_res_vm(h->vm), CSV_PR);
+	if (h->runs)
+		csv_hold_pin(&r->op, csv_res_vm(h->vm));
 	if (r->u.open.shared)
 		shared_pin(r, h);
 	CSV_STOP("OPEN", "leased");
@@ -70,11 +75,27 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 	return CSV_OK;
 }
 
-/* A QEMU keeps its -incoming for life: one that has the image for writing has had its guest, and is giving it away. */
+static void note_writer(void *pid, struct csv_handle *h)
+{
+	if (h->writes && h->pid == *(uint32_t *)pid)
+		*(uint32_t *)pid = 0;
+}
+
+/*
+ * A QEMU keeps its -incoming for life.  One that has locked any disk for writing has had its guest.  So has one that
+ * has this image open for writing, and it is giving the image away.
+ */
 static bool awaits_guest(struct csv_freq *r)
 {
-	return csv_program_is_incoming((pid_t)r->pid) &&
-	       !csv_mount_is_writer(r->m, r->attr.ref, csv_process_of(r->pid));
+	uint32_t pid;
+
+	if (!csv_program_is_incoming((pid_t)r->pid))
+		return false;
+	pid = csv_process_of(r->pid);
+	if (csv_mount_is_writer(r->m, r->attr.ref, pid))
+		return false;
+	csv_handle_each(r->m->handles, note_writer, &pid);
+	return pid && !csv_program_runs_guest((pid_t)pid);
 }
 
 static enum csv_err take_lease(struct csv_freq *r)
@@ -213,6 +234,8 @@ enum csv_err open_body(struct csv_freq *r)
 	uses = (!writes || r->attr.flags & CSV_INODE_SHARED) && csv_vm_is_name(vm);
 	if (uses)
 		TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));
+	if (csv_vm_is_name(vm))
+		TRY(csv_hold(&r->op, csv_res_vm(vm), CSV_PR));
 	TRY(writes ? lease_or_arm(r, vm) : read_for_vm(r, vm));
 	return finish_open(r, writes, uses);
 }

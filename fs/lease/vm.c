@@ -12,6 +12,7 @@
 #include "lib/base/list.h"
 #include "lib/host/process.h"
 #include "lib/shm/shm_rows.h"
+#include "lib/vm/badge.h"
 
 #define ROWS_MAX (1u << 22) /* the most processes that Linux can have */
 #define ANCESTORS_MAX 64    /* how far up a registration is looked for */
@@ -188,10 +189,11 @@ static bool find_name(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX 
 	}
 	if (vm)
 		memcpy(name, vm->name, CSV_VMNAME_MAX + 1);
-	else
-		snprintf(name, CSV_VMNAME_MAX + 1, "%u:%llu", pid, (unsigned long long)first);
 	pthread_mutex_unlock(&v->mutex);
-	return vm != NULL;
+	if (vm || csv_badge_read((pid_t)pid, name))
+		return true;
+	snprintf(name, CSV_VMNAME_MAX + 1, "%u:%llu", pid, (unsigned long long)first);
+	return false;
 }
 
 void csv_vm_of(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX + 1])
@@ -206,7 +208,7 @@ bool csv_vm_registered(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX
 	pthread_mutex_lock(&v->mutex);
 	none = csv_list_empty(&v->list);
 	pthread_mutex_unlock(&v->mutex);
-	return !none && find_name(v, pid, name);
+	return none ? csv_badge_read((pid_t)pid, name) : find_name(v, pid, name);
 }
 
 bool csv_vm_is_name(const char *vm)

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Which VM a process belongs to: the name registered for it or for one of its ancestors (vm-launch, a hook's prepare,
- * the libvirt plugin: VM_SET records), else "pid:starttime", which names a process for ever on this host.
+ * the libvirt plugin: VM_SET records), else that of its badge (lib/vm/badge.h), else "pid:starttime", which names a
+ * process for ever on this host.
  */
 #ifndef CSV_LOCK_VM_H
 #define CSV_LOCK_VM_H

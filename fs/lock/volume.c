@@ -41,3 +41,15 @@ void csv_volume_unpin(struct csv_locks *c)
 {
 	csv_hold_unpin(c, CSV_VOLUME_RES);
 }
+
+bool csv_volume_is_wanted(struct csv_locks *c)
+{
+	const struct csv_lock *l;
+	bool wanted;
+
+	csv_locks_lock(c);
+	l = csv_lock_find(c, CSV_VOLUME_RES);
+	wanted = l && ((l->bast != CSV_NL && !csv_mode_compatible(l->bast, l->mode)) || !csv_list_empty(&l->waiters));
+	csv_locks_unlock(c);
+	return wanted;
+}

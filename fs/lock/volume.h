@@ -22,5 +22,7 @@ enum csv_err csv_volume_hold(struct csv_op *op);
  */
 enum csv_err csv_volume_pin(struct csv_locks *locks, uint64_t until_ns);
 void csv_volume_unpin(struct csv_locks *locks);
+/* Whether somebody on this or another node waits for the lock, which may be pinned here. */
+bool csv_volume_is_wanted(struct csv_locks *locks);
 
 #endif

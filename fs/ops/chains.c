@@ -328,7 +328,8 @@ static enum csv_err renamed_job(struct csv_freq *r)
 	return go_on(r, r->relation.next);
 }
 
-/* The place follows at once, so that a child which is being opened does not miss its parent.  False: it needs no job. */
+/* The place follows at once, so that a child which is being opened does not miss its parent.  False: it needs no job.
+ */
 static bool follow(struct csv_freq *r, struct csv_iref file, struct csv_iref from, const char *old_name,
 		   struct csv_iref to, const char *name)
 {

@@ -40,7 +40,8 @@ void kept_name(struct csv_iref file, const char *name, char kept[CSV_NAME_MAX + 
 {
 	size_t at = (size_t)sprintf(kept, "%llu.", (unsigned long long)file.ino), len = strlen(name);
 
-	snprintf(kept + at, CSV_NAME_MAX + 1 - at, "%s", name + (at + len > CSV_NAME_MAX ? at + len - CSV_NAME_MAX : 0));
+	snprintf(kept + at, CSV_NAME_MAX + 1 - at, "%s",
+		 name + (at + len > CSV_NAME_MAX ? at + len - CSV_NAME_MAX : 0));
 }
 
 /* A file that an administrator has put into the folder is never removed. */
@@ -65,7 +66,8 @@ static enum csv_err give_to_waiting(struct csv_mount *m, struct csv_iref file, b
 	if (err == CSV_OK)
 		err = relation_waiting(m, &id, true, &waiting);
 	for (size_t i = 0; err == CSV_OK && i < waiting.count; i++) {
-		if (relation_get(m, waiting.refs[i], &rel) != CSV_OK || rel.parent.ino || waiting.refs[i].ino == file.ino)
+		if (relation_get(m, waiting.refs[i], &rel) != CSV_OK || rel.parent.ino ||
+		    waiting.refs[i].ino == file.ino)
 			continue;
 		rel.parent = file;
 		err = relation_set(m, waiting.refs[i], &rel);

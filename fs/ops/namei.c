@@ -5,6 +5,7 @@
 
 #include "fs/image/disk.h"
 #include "fs/image/inuse.h"
+#include "fs/image/needed.h"
 #include "fs/lock/ahead.h"
 #include "fs/lock/opendir.h"
 #include "fs/ops/ahead.h"
@@ -250,6 +251,7 @@ enum csv_err unlink_body(struct csv_freq *r)
 	TRY(freq_hold_ags(r));
 	TRY(name_find(r, r->ref, r->name, CSV_EX, &rm.victim));
 	TRY(inuse_check_name(r, rm.victim));
+	TRY(needed_check_name(r, r->ref, r->name, false));
 	TRY(chains_check_unlink(r, rm.victim, &kept));
 	if (!kept)
 		TRY(remove_name(r, do_unlink, &rm));
@@ -353,6 +355,10 @@ static enum csv_err rename_body(struct csv_freq *r)
 	TRY(rename_find(r, &mv));
 	TRY(check_not_a_view(r, &mv));
 	TRY(rename_check_use(r, &mv));
+	TRY(needed_check_name(r, mv.from_dir, mv.from, mv.flags & RENAME_EXCHANGE));
+	if (mv.replaced.ino)
+		TRY(needed_check_name(r, mv.to_dir, mv.to, true));
+	TRY(needed_check_folder(r, mv.moved));
 	TRY(chains_check_rename(r, &mv));
 	TRY(disk_hold_named(r, mv.moved, r->ref.ino != r->ref2.ino, &image));
 	note_named(r, mv.moved, image);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Brings the records of parents and children up to date, in the background.  They can be missing or old if an older
- * release has used the volume, or if csvfs or a node has died just after a change.  So a scan follows each mount, reload,
- * restart and recovery.  It lists the folders, and reads only the headers of containers.
+ * release has used the volume, or if csvfs or a node has died just after a change.  So a scan follows each mount,
+ * reload, restart and recovery.  It lists the folders, and reads only the headers of containers.
  */
 #include <dirent.h>
 #include <stdio.h>
@@ -137,9 +137,10 @@ static enum csv_err scan_volume(struct scan *s)
 		TRY(go_on(s, scan_folder(s->m, s->folders[--s->nfolders], is_wanted, visit, s)));
 	/* A kept parent may be needed by a child that could not be read. */
 	if (s->failures) {
-		csv_warn("the scan for differencing disks could not read or update %u files and folders; run csvadm check "
-			 "--online",
-			 s->failures);
+		csv_warn(
+		    "the scan for differencing disks could not read or update %u files and folders; run csvadm check "
+		    "--online",
+		    s->failures);
 		return CSV_OK;
 	}
 	kept_sweep(s->m);

@@ -96,6 +96,7 @@ struct csv_freq {
 		struct csv_view *held;	  /* put with the request */
 		struct csv_view *entered; /* left before the answer */
 		bool admitted;		  /* it has passed the handoff's gate for good, or serves one that has */
+		bool changes;		  /* it counts among the changers of the view that it has entered */
 		bool stopped;		  /* these two: view_stop_writing() */
 		enum csv_err err;
 		struct csv_work work;

@@ -128,7 +128,10 @@ static enum csv_err share_lease(struct csv_mount *m, struct csv_handle *h, uint6
 
 static enum csv_err connect_handle(struct csv_mount *m, struct csv_handle *h, const struct csv_handle_row *row)
 {
+	view_switch_redirect(m, h);
 	TRY(find_view_and_pin(m, h));
+	/* This has no column, because release 0.2.0 could not load it. */
+	h->runs = h->image && csv_vm_is_name(h->vm) && csv_locks_repin(m->locks, csv_res_vm(h->vm), CSV_PR);
 	TRY(csv_file_get(m->data, h->ref, &h->file));
 	if (row->file_shared)
 		h->file->shared = true;
@@ -210,6 +213,7 @@ enum csv_err files_restore(struct restored_files *f, struct csv_state *saved)
 	TRY(csv_vms_inherit(m->vms, saved));
 	TRY(csv_leases_inherit(m->leases, saved, &f->shares, &f->nshares));
 	TRY(view_nodes_inherit(m->views, saved));
+	view_switches_inherit(m->views);
 	TRY(view_chains_inherit(m, saved, &f->views, &f->nviews));
 	if (saved)
 		TRY(csv_state_get(saved, &handles_table, csv_rows_counter(handles)));
@@ -240,6 +244,7 @@ void files_settle(struct restored_files *f)
 {
 	struct csv_mount *m = f->m;
 
+	view_switches_finish(m);
 	for (unsigned i = 0; i < f->nviews; i++)
 		view_settle_chain(f->views[i]);
 	csv_views_take_over(m);

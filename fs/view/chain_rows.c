@@ -127,13 +127,6 @@ void view_remember(struct csv_view *v)
 	free(row);
 }
 
-void view_forget_chain(struct csv_view *v)
-{
-	pthread_mutex_lock(&v->m->views->lock);
-	csv_rows_del(v->m->views->chain_rows, &v->row);
-	pthread_mutex_unlock(&v->m->views->lock);
-}
-
 /* ---- a reload ---- */
 
 void view_chains_save(struct csv_views *views, struct csv_state *saved)
@@ -195,15 +188,40 @@ static void pin_again(struct view_file *f, unsigned wanted)
 			f->pins |= pin;
 }
 
+/* The chain as csv_vhd_push() or csv_vhd_pop() leaves it.  The result lasts until the next call. */
+static const struct row *switched(const struct row *old, const struct view_switch *s)
+{
+	static struct row row;
+	const struct view_layer *top = old->layer;
+
+	CSV_ASSERT(s->pushes ? old->depth < CSV_VHD_DEPTH_MAX : old->depth > 1);
+	row.depth = s->pushes ? old->depth + 1 : old->depth - 1;
+	if (s->pushes) {
+		memcpy(row.layer + 1, top, old->depth * sizeof(*top));
+		row.layer[0] = (struct view_layer){ .f.ref = s->to, .format = top->format, .size = top->size };
+		row.layer[1].named = top->format;
+		snprintf(row.layer[1].path, sizeof(top->path), "%s", s->other);
+	} else {
+		memcpy(row.layer, top + 1, row.depth * sizeof(*top));
+	}
+	row.layer->translates = true; /* until the headers are read */
+	row.layer->named = top->named;
+	memcpy(row.layer->path, top->path, sizeof(top->path));
+	return &row;
+}
+
 static enum csv_err inherit(void *arg, const void *saved, uint32_t number)
 {
 	const struct row *row = saved;
+	struct view_switch s;
 	struct inheriting *in = arg;
 	struct csv_view *v;
 
 	in->views = reallocarray(in->views, in->count + 1, sizeof(struct csv_view *));
 	if (!in->views)
 		return CSV_NOMEM;
+	if (view_switch_of_chain(in->m->views, number, &s) && view_same_file(row->layer->f.ref, s.from))
+		row = switched(row, &s);
 	TRY(view_adopt(in->m, row->layer, row->depth, &v));
 	in->views[in->count++] = v;
 	v->row = number;
@@ -213,6 +231,8 @@ static enum csv_err inherit(void *arg, const void *saved, uint32_t number)
 		pin_again(file_at(v, i), in->m->crashed ? pins_wanted(i) : row->layer[i].f.pins);
 	if (row->layer->lost)
 		view_lose(v, row->layer->unreadable);
+	if (row != saved)
+		view_remember(v);
 	return CSV_OK;
 }
 

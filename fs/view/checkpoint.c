@@ -337,18 +337,23 @@ static enum csv_err run(struct ckpt_job *job)
 	return job->io->op == CSV_CHECKPOINT_CREATE ? create(job) : ckpt_delete(job);
 }
 
-/* The two files have exchanged their names, or not.  The layer above a merged one has another parent. */
-static enum csv_err update_records(struct ckpt_disk *d)
+void ckpt_record_names(struct csv_mount *m, struct csv_view *v, struct csv_iref folder, const char *name,
+		       const char *other)
 {
-	const struct csv_rename *names = &d->names;
-	const char *both[] = { names->from, names->to };
+	const char *both[] = { name, other };
 	struct csv_attr attr;
 
-	for (unsigned i = 0; i < 2 && names->replaced.ino; i++)
-		if (relation_look_up(d->job->m, names->from_dir, both[i], &attr) == CSV_OK)
-			(void)relation_name(d->job->m, attr.ref, names->from_dir, both[i]);
-	if (d->view && d->view->disk)
-		view_record_chain(d->view, names->from_dir, names->from, RELATION_RELINK);
+	for (unsigned i = 0; i < 2; i++)
+		if (relation_look_up(m, folder, both[i], &attr) == CSV_OK)
+			(void)relation_name(m, attr.ref, folder, both[i]);
+	if (v && v->disk)
+		view_record_chain(v, folder, name, RELATION_RELINK);
+}
+
+static enum csv_err update_records(struct ckpt_disk *d)
+{
+	if (d->names.replaced.ino)
+		ckpt_record_names(d->job->m, d->view, d->names.from_dir, d->names.from, d->names.to);
 	return CSV_OK;
 }
 

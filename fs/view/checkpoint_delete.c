@@ -8,6 +8,9 @@
  *
  * The chain reads the same after a crash or an error at any point, and the same request then finishes the work.
  */
+#include "csv/merged.h"
+#include "fs/lease/lease.h"
+#include "fs/lease/vm.h"
 #include "fs/meta/xattr.h"
 #include "fs/view/checkpoint.h"
 #include "lib/base/bug.h"
@@ -149,6 +152,56 @@ static bool keep_merging(void *arg, uint64_t done, uint64_t total)
 	return ckpt_check_resting(d) == CSV_OK && !freq_is_interrupted(job->r);
 }
 
+/* ---- resuming ---- */
+
+static struct csv_merged merge_of(const struct ckpt_disk *d)
+{
+	return (struct csv_merged){ d->names.moved.ino, d->names.replaced.ino,
+				    csv_lease_epoch(d->layer ? d->claims[CKPT_NAMED].share : d->share) };
+}
+
+static enum csv_err read_note_body(struct csv_freq *r)
+{
+	size_t len;
+
+	TRY(freq_hold_inode(r, CSV_PR));
+	return csv_xattr_get(&r->ctx, r->ref, CSV_XATTR_MERGED, r->view.arg, CSV_MERGED_SIZE - 1, &len);
+}
+
+static enum csv_err write_note_body(struct csv_freq *r)
+{
+	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
+	TRY(freq_hold_ags(r));
+	TRY(freq_missing(r));
+	return csv_xattr_set(&r->ctx, r->ref, CSV_XATTR_MERGED, r->view.arg, strlen(r->view.arg), 0, &r->tid);
+}
+
+static void note_position(void *arg, uint64_t done)
+{
+	struct ckpt_disk *d = arg;
+	char text[CSV_MERGED_SIZE];
+
+	csv_merged_write(text, merge_of(d), done);
+	(void)view_run(d->job->m, d->names.moved, write_note_body, text);
+}
+
+/* A guest may write the container between two merges, and then all of it must be copied again. */
+static struct csv_vhd_progress progress_of(struct ckpt_disk *d)
+{
+	struct csv_vhd_progress p = { .step = keep_merging, .arg = d };
+	char caller[CSV_VMNAME_MAX + 1], text[CSV_MERGED_SIZE] = "";
+
+	csv_vm_of(d->job->m->vms, d->job->r->pid, caller);
+	if (!d->layer && (csv_vm_is_name(d->vm) || strcmp(d->vm, caller) != 0))
+		return p;
+	p.reached = note_position;
+	if (view_run(d->job->m, d->names.moved, read_note_body, text) == CSV_OK)
+		p.from = csv_merged_read(text, merge_of(d));
+	return p;
+}
+
+/* ---- the steps ---- */
+
 static enum csv_err flush_parent(struct ckpt_disk *d)
 {
 	return csv_vhd_merge_finish(d->view->disk, &d->why);
@@ -202,10 +255,11 @@ static enum csv_err merge(struct ckpt_disk *d)
 {
 	enum csv_err err;
 	unsigned tries = 0;
+	struct csv_vhd_progress progress = progress_of(d);
 
 	TRY(ckpt_check_resting(d));
 	TRY(run_paused(d, begin));
-	TRY(csv_vhd_merge_copy(d->view->disk, &(struct csv_vhd_progress){ keep_merging, d }, &d->why));
+	TRY(csv_vhd_merge_copy(d->view->disk, &progress, &d->why));
 	if (d->layer) {
 		TRY(run_paused(d, finish_lower));
 		return ckpt_exchange(d, 1);

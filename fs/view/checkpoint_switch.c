@@ -5,12 +5,13 @@
  * 1. Bar the old leases, so that no handoff commits and no new writer opens.  The new leases are barred already.
  * 2. Pin the cluster locks of step 5.  Another node may be slow to give them up, and the guest must not wait for that.
  * 3. Pause every view.  A write that waits here is not acknowledged, so no later write depends on it.
- * 4. Flush every view.
+ * 4. Flush every view, and note the switch for a successor, which completes it after a crash (switch_rows.c).
  * 5. Exchange the names of all disks in one transaction.
  * 6. Move the views, their nodes and their handles.  Nothing here can fail.
  * 7. Commit.  A loss of power before that keeps the old files, and one after it the new ones.  Both read the same.
  * 8. Resume.
  */
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
@@ -123,7 +124,7 @@ static enum csv_err exchange(struct ckpt_disk *disks, unsigned n, uint64_t *tid)
 
 	list_names(&x, disks, n);
 	x.receipt = once_is_done(disks->job->r) ? NULL : disks->job->r->receipt;
-	CSV_STOP("CHECKPOINT", "flushed");
+	CSV_STOP("CHECKPOINT", "exchanging");
 	err = view_run(disks->job->m, disks->top, exchange_body, &x);
 	if (err == CSV_STALE || err == CSV_NOENT)
 		return csv_fail(&disks->job->why, CSV_BUSY, "try again",
@@ -146,6 +147,7 @@ enum csv_err ckpt_exchange(struct ckpt_disk *disks, unsigned n)
 {
 	uint64_t tid = 0;
 
+	CSV_STOP("CHECKPOINT", "flushed");
 	TRY(exchange(disks, n, &tid));
 	return commit(disks->job->m, tid);
 }
@@ -229,7 +231,9 @@ static void move_view(struct ckpt_disk *d, struct csv_vhd *(*apply)(struct ckpt_
 	pthread_mutex_unlock(&views->lock);
 	pthread_mutex_unlock(&v->loading);
 	(void)view_note_size(v, NULL); /* csvlockd must learn whether the disk is a fixed VHD now */
+	CSV_STOP("CHECKPOINT", "nodes");
 	csv_handle_each(v->m->handles, move_handle, d);
+	CSV_STOP("CHECKPOINT", "handles");
 	view_remember(v);
 	view_file_unpin(v->top, VIEW_PIN_USE);
 	d->share = next->share;
@@ -243,29 +247,44 @@ void ckpt_note_held(struct ckpt_job *job, uint64_t since_ns)
 	job->io->held_us = MAX(job->io->held_us, (csv_mono_ns() - since_ns) / 1000);
 }
 
+static uint32_t note_intent(const struct ckpt_disk *disks, unsigned n)
+{
+	struct view_switch all[CSV_CHECKPOINT_DISKS_MAX];
+
+	for (unsigned i = 0; i < n; i++) {
+		const struct csv_rename *names = &disks[i].names;
+
+		all[i] = (struct view_switch){ .row = disks[i].view->row,
+					       .pushes = disks[i].child,
+					       .from = names->moved,
+					       .to = names->replaced,
+					       .folder = names->from_dir };
+		snprintf(all[i].name, sizeof(all[i].name), "%s", names->from);
+		snprintf(all[i].other, sizeof(all[i].other), "%s", names->to);
+	}
+	return view_switch_begin(disks->job->m->views, all, n);
+}
+
 static enum csv_err switch_paused(struct ckpt_disk *disks, unsigned n, enum csv_err (*flush)(struct ckpt_disk *d),
 				  struct csv_vhd *(*apply)(struct ckpt_disk *d))
 {
 	enum csv_err err;
 	uint64_t tid = 0;
+	uint32_t intent;
 
 	for (struct ckpt_disk *d = disks; d < disks + n; d++) {
 		TRY(ckpt_report(d, ckpt_check_writers(d)));
 		TRY(ckpt_report(d, view_own(d->view, &d->why)));
 	}
 	TRY(ckpt_in_parallel(disks, n, flush));
-	/* K4: until it has moved, a successor could not tell which file a handle may write. */
-	for (struct ckpt_disk *d = disks; d < disks + n && !CSV_BUG(K4_CHAIN_STAYS); d++)
-		view_forget_chain(d->view);
+	CSV_STOP("CHECKPOINT", "flushed");
+	intent = CSV_BUG(K4_CHAIN_STAYS) ? 0 : note_intent(disks, n);
 	err = exchange(disks, n, &tid);
-	for (struct ckpt_disk *d = disks; d < disks + n; d++) {
-		if (err == CSV_OK)
-			move_view(d, apply);
-		else
-			view_remember(d->view);
-	}
+	for (struct ckpt_disk *d = disks; d < disks + n && err == CSV_OK; d++)
+		move_view(d, apply);
 	if (err == CSV_OK)
 		(void)commit(disks->job->m, tid); /* the views have moved in any case; the ioctl reports a withdrawal */
+	view_switch_end(disks->job->m->views, intent);
 	return err;
 }
 

@@ -11,6 +11,7 @@
 
 #include "fs/image/disk.h"
 #include "fs/handoff/handoff.h"
+#include "fs/meta/xattr.h"
 #include "fs/view/view_int.h"
 #include "lib/bdev/iov.h"
 
@@ -165,7 +166,7 @@ enum csv_err view_write(struct csv_freq *r)
 	r->data.append = r->u.io.full = false; /* the kernel has put the end of the disk in r->data.off */
 	if (!v->owned || !csv_vhd_try_map(v->disk, r->data.off, r->data.len, true, &e) || e.len < r->data.len ||
 	    (is_synchronous(r) && !csv_vhd_is_clean(v->disk)))
-		return view_offload(r, write_job);
+		return view_offload_change(r, write_job);
 	r->data.off = e.file_off;
 	return write_body(r);
 }
@@ -199,6 +200,21 @@ enum csv_err view_flush(struct csv_freq *r)
 
 /* ---- space ---- */
 
+static enum csv_err is_thin_body(struct csv_freq *r)
+{
+	size_t len;
+
+	TRY(freq_hold_inode(r, CSV_PR));
+	return csv_xattr_get(&r->ctx, r->ref, CSV_XATTR_THIN, NULL, 0, &len);
+}
+
+/* As under Hyper-V, a fixed disk keeps its space, so that a full volume never stops its guest. */
+static bool frees_space(const struct csv_freq *r, struct csv_view *v)
+{
+	return r->u.falloc.mode & FALLOC_FL_PUNCH_HOLE &&
+	       (!v->fixed || view_run(v->m, v->ref, is_thin_body, NULL) == CSV_OK);
+}
+
 static enum csv_err zero_job(struct csv_freq *r)
 {
 	struct csv_view *v = r->view.entered;
@@ -210,8 +226,7 @@ static enum csv_err zero_job(struct csv_freq *r)
 	if (err == CSV_OK && len < r->u.falloc.len && !(r->u.falloc.mode & FALLOC_FL_KEEP_SIZE))
 		return CSV_NOSPC;
 	if (err == CSV_OK && len)
-		err = (r->u.falloc.mode & FALLOC_FL_PUNCH_HOLE ? csv_vhd_discard : csv_vhd_write_zeroes)(v->disk, off,
-													 len, &why);
+		err = (frees_space(r, v) ? csv_vhd_discard : csv_vhd_write_zeroes)(v->disk, off, len, &why);
 	if (err == CSV_OK && is_synchronous(r))
 		err = csv_vhd_flush(v->disk, &why);
 	return view_report(v->ref, "write zeros to", err, &why);
@@ -224,7 +239,7 @@ enum csv_err view_fallocate(struct csv_freq *r)
 	if (mode != FALLOC_FL_PUNCH_HOLE && mode != FALLOC_FL_ZERO_RANGE)
 		return CSV_NOTSUP;
 	TRY(admit(r, true));
-	return view_offload(r, zero_job);
+	return view_offload_change(r, zero_job);
 }
 
 static enum csv_err seek(struct csv_freq *r, struct csv_why *why)

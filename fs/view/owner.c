@@ -40,6 +40,7 @@ enum csv_err view_note_size(struct csv_view *v, struct csv_why *why)
 	TRY(csv_vhd_info(v->disk, 0, &info, why));
 	v->size = info.size;
 	v->translates = info.format != CSV_VHD_VHD || info.type != CSV_VHD_FIXED;
+	v->fixed = info.type == CSV_VHD_FIXED;
 	v->size_handoff = handoff;
 	return CSV_OK;
 }
@@ -102,6 +103,7 @@ enum csv_err view_disown(struct csv_view *v, bool settle, bool force, struct csv
 	v->owned = false;
 	forget(v, false);
 	pthread_mutex_unlock(&v->loading);
+	view_unpin_volume(v, true);
 	return err;
 }
 

@@ -2,9 +2,9 @@
 /*
  * Decides which file is a differencing disk's parent.  The search is the one that an open of its view makes.
  *
- * Files arrive in any order, and a copy of a parent has the same identity.  So the child of a copied folder can find the
- * original's parent by its absolute path before its own has come.  Such a parent is protected at once, but the child
- * goes on waiting for a nearer one until its view is first opened.
+ * Files arrive in any order, and a copy of a parent has the same identity.  So the child of a copied folder can find
+ * the original's parent by its absolute path before its own has come.  Such a parent is protected at once, but the
+ * child goes on waiting for a nearer one until its view is first opened.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -210,7 +210,8 @@ void view_record_chain(struct csv_view *v, struct csv_iref folder, const char *n
 	for (unsigned i = 0; i + 1 < depth && err == CSV_OK && !freq_is_readonly(m); i++) {
 		struct relation rel;
 
-		if (relation_get(m, layers[i], &rel) == CSV_OK && view_same_file(rel.parent, layers[i + 1]) && !rel.waits)
+		if (relation_get(m, layers[i], &rel) == CSV_OK && view_same_file(rel.parent, layers[i + 1]) &&
+		    !rel.waits)
 			continue;
 		if (view_run(m, layers[i], not_frozen_body, NULL) != CSV_OK)
 			return;
@@ -264,8 +265,8 @@ static void append_children(struct csv_freq *r, const struct relation_list *list
 	struct relation rel;
 
 	for (const struct csv_iref *child = list->refs; child < list->refs + list->count; child++) {
-		if (only_without_parent && (relation_get(r->m, *child, &rel) != CSV_OK || rel.parent.ino ||
-					    view_same_file(*child, r->ref)))
+		if (only_without_parent &&
+		    (relation_get(r->m, *child, &rel) != CSV_OK || rel.parent.ino || view_same_file(*child, r->ref)))
 			continue;
 		if (relation_path(r->m, r, *child, path) != CSV_OK)
 			snprintf(path, sizeof(path), "inode %llu", (unsigned long long)child->ino);

@@ -57,8 +57,9 @@ enum csv_err relation_refuse(struct csv_freq *r, const struct relation_list *chi
 
 	if (relation_path(r->m, NULL, children->refs[0], path) != CSV_OK)
 		snprintf(path, sizeof(path), "inode %llu", (unsigned long long)children->refs[0].ino);
-	csv_warn("inode %llu: process %u may not %s it, because %.200s depends on it; csvadm vhd info lists its children",
-		 (unsigned long long)r->relation.file.ino, r->pid, action, path);
+	csv_warn(
+	    "inode %llu: process %u may not %s it, because %.200s depends on it; csvadm vhd info lists its children",
+	    (unsigned long long)r->relation.file.ino, r->pid, action, path);
 	return CSV_BUSY;
 }
 
@@ -104,9 +105,10 @@ static enum csv_err check_not_qemu(struct csv_freq *r)
 	if (r->view.node || relation_read(r, r->attr.ref, &rel) != CSV_OK ||
 	    !(csv_program_is_qemu((pid_t)r->pid) || csv_program_is_qemu_tool((pid_t)r->pid)))
 		return CSV_OK;
-	csv_warn("inode %llu: process %u may not write it, because QEMU cannot read a differencing disk; append @raw to "
-		 "its name, and use the raw driver",
-		 (unsigned long long)r->attr.ref.ino, r->pid);
+	csv_warn(
+	    "inode %llu: process %u may not write it, because QEMU cannot read a differencing disk; append @raw to "
+	    "its name, and use the raw driver",
+	    (unsigned long long)r->attr.ref.ino, r->pid);
 	return CSV_BUSY;
 }
 

@@ -152,8 +152,8 @@ static enum csv_err hold_entries(struct csv_freq *r, const struct relation *rel,
 
 static bool same_relation(const struct relation *a, const struct relation *b)
 {
-	return view_same_file(a->parent, b->parent) && !memcmp(&a->id, &b->id, sizeof(a->id)) &&
-	       a->paths == b->paths && a->waits == b->waits;
+	return view_same_file(a->parent, b->parent) && !memcmp(&a->id, &b->id, sizeof(a->id)) && a->paths == b->paths &&
+	       a->waits == b->waits;
 }
 
 /* AGAIN: another request of this node has changed the record since its locks were chosen. */

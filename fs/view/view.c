@@ -2,6 +2,7 @@
 /* The open views of a mount, and how requests enter one and wait for it. */
 #include <stdlib.h>
 
+#include "fs/lock/volume.h"
 #include "fs/view/view_int.h"
 
 const struct csv_view_ops csv_view_ops = {
@@ -28,7 +29,8 @@ enum csv_err csv_views_new(struct csv_views **out)
 	}
 	pthread_mutex_init(&views->lock, NULL);
 	csv_list_init(&views->views);
-	if (view_nodes_init(views) || view_chains_open(views) || view_shadows_open(views)) {
+	if (view_nodes_init(views) || view_chains_open(views) || view_switches_open(views) ||
+	    view_shadows_open(views)) {
 		csv_views_free(views);
 		return CSV_NOMEM;
 	}
@@ -45,6 +47,7 @@ void csv_views_free(struct csv_views *views)
 	view_nodes_free(views);
 	view_shadows_close(views);
 	csv_rows_close(views->chain_rows);
+	csv_rows_close(views->switch_rows);
 	pthread_mutex_destroy(&views->lock);
 	free(views);
 }
@@ -127,6 +130,7 @@ void view_put(struct csv_view *v)
 	if (!last)
 		return;
 	CSV_ASSERT(!v->entered && !v->paused);
+	view_unpin_volume(v, true);
 	/* A close that failed while it waited has not disowned the view, and the lease is gone.  Nothing is written. */
 	if (v->disk)
 		csv_vhd_forget(v->disk, false);
@@ -170,6 +174,8 @@ void view_leave(struct csv_freq *r)
 	r->view.entered = NULL;
 	r->view.admitted = false;
 	pthread_mutex_lock(&v->lock);
+	v->changers -= r->view.changes;
+	r->view.changes = false;
 	if (--v->entered == 0 && v->paused)
 		pthread_cond_broadcast(&v->changed);
 	pthread_mutex_unlock(&v->lock);
@@ -220,6 +226,39 @@ enum csv_err view_offload(struct csv_freq *r, freq_body job)
 	return FREQ_LATER;
 }
 
+/* No new change begins while the lock is wanted, so the next tick finds the tables written and gives the pin up. */
+enum csv_err view_offload_change(struct csv_freq *r, freq_body job)
+{
+	struct csv_view *v = r->view.entered;
+	enum csv_err err = csv_volume_hold(&r->op);
+
+	if (err != CSV_OK || csv_volume_is_wanted(r->m->locks)) {
+		view_leave(r);
+		if (err != CSV_OK)
+			return err;
+		view_tick(r->m);
+		return freq_pause(r);
+	}
+	pthread_mutex_lock(&v->lock);
+	if (!v->pins_volume)
+		csv_hold_pin(&r->op, CSV_VOLUME_RES);
+	v->pins_volume = r->view.changes = true;
+	v->changers++;
+	pthread_mutex_unlock(&v->lock);
+	return view_offload(r, job);
+}
+
+void view_unpin_volume(struct csv_view *v, bool force)
+{
+	pthread_mutex_lock(&v->lock);
+	/* A job that has paused the view may be replacing its disk. */
+	if (v->pins_volume && !v->changers && (force || (!v->paused && (!v->owned || csv_vhd_is_clean(v->disk))))) {
+		v->pins_volume = false;
+		csv_volume_unpin(v->m->locks);
+	}
+	pthread_mutex_unlock(&v->lock);
+}
+
 enum csv_err view_start_work(struct csv_mount *m, struct csv_work *work)
 {
 	return view_pool_add(m->views->pool, work);
@@ -237,7 +276,10 @@ enum csv_err view_report(struct csv_iref container, const char *what, enum csv_e
 
 static enum csv_err flush_job(struct csv_freq *r)
 {
-	return csv_vhd_flush(r->view.held->disk, NULL); /* the guest's next flush meets the same error */
+	enum csv_err err = csv_vhd_flush(r->view.held->disk, NULL); /* the guest's next flush meets the same error */
+
+	view_unpin_volume(r->view.held, err != CSV_OK);
+	return err;
 }
 
 static enum csv_err flush_body(struct csv_freq *r)
@@ -256,6 +298,7 @@ static enum csv_err flush_each(struct csv_mount *m, bool tick, void (*start)(voi
 		struct csv_view *v = csv_list_entry(pos, struct csv_view, link);
 		struct csv_freq *r;
 
+		view_unpin_volume(v, false);
 		if (!v->owned || csv_vhd_is_clean(v->disk) || (tick && v->ticking))
 			continue;
 		r = freq_new_own(m, flush_body);

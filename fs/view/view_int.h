@@ -24,7 +24,7 @@ struct csv_views {
 	pthread_mutex_t lock; /* covers the rest, and each view's link, ref, successor and refs */
 	struct csv_list views;
 	unsigned count;
-	struct csv_rows *node_rows, *chain_rows;
+	struct csv_rows *node_rows, *chain_rows, *switch_rows;
 	struct csv_omap nodes_by_id, nodes_by_container;
 	uint32_t last_node;
 
@@ -48,11 +48,13 @@ struct csv_view {
 	_Atomic bool changing;	   /* a checkpoint is being created or deleted; only that changes ref, disk and top */
 	_Atomic unsigned permille; /* how far its merge is */
 
-	pthread_mutex_t lock; /* covers these four */
+	pthread_mutex_t lock; /* covers these six */
 	pthread_cond_t changed;
 	unsigned entered; /* requests that may have I/O in flight */
 	bool paused;
 	struct csv_list waiters; /* requests that wait for the end of the pause */
+	unsigned changers;	 /* of the entered requests, those that may change tables */
+	bool pins_volume;	 /* so that no freeze takes hold while tables have changes in memory */
 
 	pthread_mutex_t loading; /* held across I/O; covers changes to the rest */
 	struct csv_vhd *disk;	 /* NULL until the first open has succeeded */
@@ -70,6 +72,7 @@ struct csv_view {
 	_Atomic uint64_t doubts, valid_at;
 	_Atomic uint64_t size;
 	_Atomic bool translates;       /* it is no fixed VHD */
+	_Atomic bool fixed;	       /* valid while it is owned */
 	_Atomic uint64_t size_handoff; /* the handoff during which `size` was known, or 0 */
 	_Atomic bool ticking;	       /* view_tick() has a flush under way */
 };
@@ -145,7 +148,6 @@ void view_nodes_free(struct csv_views *views);
 enum csv_err view_chains_open(struct csv_views *views);
 /* Writes the view's row, when its chain has changed.  Without a row, its handles do not survive a crash (K4). */
 void view_remember(struct csv_view *v);
-void view_forget_chain(struct csv_view *v);
 /* For a reload, when no view is owned.  As in a handoff, no state of the format moves. */
 void view_chains_save(struct csv_views *views, struct csv_state *saved);
 /*
@@ -158,6 +160,26 @@ enum csv_err view_chains_inherit(struct csv_mount *m, struct csv_state *saved, s
 void view_settle_chain(struct csv_view *v);
 /* Gets the other pins, which a merge had given up.  It blocks.  If that fails, so does the view (V7). */
 void view_protect_parents(struct csv_view *v);
+
+/* ---- switch_rows.c ---- */
+
+/* How a checkpoint gives one view another container. */
+struct view_switch {
+	uint32_t row;	     /* of its chain */
+	bool pushes;	     /* `to` is a new child of `from`; otherwise it is the parent, into which `from` is merged */
+	struct csv_iref from, to, folder;
+	char name[CSV_NAME_MAX + 1], other[CSV_NAME_MAX + 1]; /* of `from` and of `to`, before the switch */
+};
+
+enum csv_err view_switches_open(struct csv_views *views);
+/* From the first call until the second, a successor completes the switch of these disks. */
+uint32_t view_switch_begin(struct csv_views *views, const struct view_switch *disks, unsigned n);
+void view_switch_end(struct csv_views *views, uint32_t number);
+/* The successor's steps, in this order: after the nodes, for each chain's row, for each handle, and when it may block. */
+void view_switches_inherit(struct csv_views *views);
+bool view_switch_of_chain(struct csv_views *views, uint32_t row, struct view_switch *found);
+void view_switch_redirect(struct csv_mount *m, struct csv_handle *h);
+void view_switches_finish(struct csv_mount *m);
 
 /* ---- open.c ---- */
 
@@ -184,6 +206,10 @@ enum csv_err view_seek(struct csv_freq *r);
 struct csv_view *view_get(struct csv_mount *m, struct csv_iref container, bool create);
 /* Counts the request until view_leave(), and gives it the container.  WAIT: the view is paused. */
 enum csv_err view_enter(struct csv_freq *r, struct csv_view *v);
+/* For a request that has entered: view_offload() for a job that may change tables.  It waits while a freeze is coming. */
+enum csv_err view_offload_change(struct csv_freq *r, freq_body job);
+/* Lets a freeze take hold, unless a change is under way.  Without `force`, the tables must also be in the file. */
+void view_unpin_volume(struct csv_view *v, bool force);
 /* Keeps new requests out, and waits for those that have entered.  For a job that has not entered. */
 void view_pause(struct csv_view *v);
 void view_resume(struct csv_view *v);

@@ -360,6 +360,8 @@ static_assert(sizeof(struct csv_disk_time) == 16, "time is 16 bytes");
 #define CSV_XATTR_RAW "trusted.csvfs.raw"
 /* Set by csvadm vm create on a template, so that release 0.2.0 searches the whole volume for its children. */
 #define CSV_XATTR_TEMPLATE "trusted.csvfs.template"
+/* On a fixed VHD or VHDX, with any value: discards free its space. */
+#define CSV_XATTR_THIN "user.csvfs.thin"
 
 #define CSV_INODE_TREE_SIZE 3072u       /* data tree: extents, or directory, or symlink target */
 #define CSV_INODE_XTREE_SIZE 704u       /* attribute tree */

@@ -310,6 +310,9 @@ struct csv_msg_pull {
 	uint64_t ino;
 	uint8_t id[16];
 };
+#define CSV_NODE_VOTES 1u
+#define CSV_NODE_DRAINED 2u
+#define CSV_NODE_UNDRAINED 4u /* with neither of the two, the node has not said which it is */
 struct csv_msg_node {
 	uint32_t nodeid;
 	uint32_t member;            /* in csvlockd's group */
@@ -317,7 +320,8 @@ struct csv_msg_node {
 	uint32_t self;
 	int64_t since_sec;          /* Unix time since when it is so, as far as csvlockd has seen it; 0: unknown */
 	uint32_t slot;              /* first volume's; CSV_SLOT_NONE */
-	uint32_t reserved;
+	uint16_t votes;             /* in corosync's node list, if CSV_NODE_VOTES is set */
+	uint16_t flags;             /* CSV_NODE_*; release 0.2.0 sets none */
 	char name[64];
 	char state[32];             /* "member", "out", "recovering" */
 	char version[CSV_VERSION_SIZE]; /* of its running csvlockd; empty: not known */

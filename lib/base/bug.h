@@ -77,7 +77,7 @@
 	X(K1_NEVER_GIVES_UP)      /* keeper: it starts successors without end */ \
 	X(K2_ANSWERED_REPEATED)   /* successor: it serves every request that it finds in a slot */ \
 	X(K3_SHARE_FORGOTTEN)     /* successor: a restored handle has no share in its lease */ \
-	X(K4_CHAIN_STAYS)         /* checkpoint: a view keeps its row while the names are exchanged */ \
+	X(K4_CHAIN_STAYS)         /* checkpoint: a successor is not told that the names are changed */ \
 	X(K5_NOBODY_BLAMED)       /* successor: no crash counts against a request */ \
 	X(RANGES_OF_THE_DEAD)     /* byte ranges outlive the mount that had them */
 

@@ -9,13 +9,16 @@
 #include <string.h>
 #include <unistd.h>
 
-/* Fields 3 (state), 4 (parent), 20 (threads) and 22 (start) of proc_pid_stat(5). */
-#define FIELDS ") %c %d %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %u %*s %" SCNu64
+/* Fields 3 (state), 4 (parent), 20 (threads), 22 (start) and 43 (guest time) of proc_pid_stat(5). */
+#define SKIP_10 " %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s"
+#define FIELDS                                                                                                         \
+	") %c %d %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %u %*s %" SCNu64 SKIP_10 SKIP_10          \
+	" %" SCNu64
 
 bool csv_process_read(pid_t pid, struct csv_process *p)
 {
 	char path[32], text[1024], state;
-	struct csv_process found;
+	struct csv_process found = { 0 };
 	const char *name_end;
 	unsigned threads;
 	ssize_t n;
@@ -31,7 +34,8 @@ bool csv_process_read(pid_t pid, struct csv_process *p)
 	text[n > 0 ? n : 0] = 0;
 	/* Field 2 is the name in parentheses. It may contain any character, also a parenthesis or a line break. */
 	name_end = strrchr(text, ')');
-	if (!name_end || sscanf(name_end, FIELDS, &state, &found.parent, &threads, &found.start) != 4)
+	if (!name_end ||
+	    sscanf(name_end, FIELDS, &state, &found.parent, &threads, &found.start, &found.guest_ticks) < 4)
 		return false;
 	found.ended = state == 'Z' && threads == 1;
 	*p = found;

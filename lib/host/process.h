@@ -10,6 +10,7 @@
 struct csv_process {
 	pid_t parent;   /* 0: it has none in this pid namespace */
 	uint64_t start; /* in clock ticks since boot. A pid can be used again, but not with the same start */
+	uint64_t guest_ticks; /* how long KVM has run a guest for it */
 	bool ended;     /* it is a zombie without other threads, so its files are closed and its pidfd is readable */
 };
 

@@ -8,6 +8,9 @@
 #include <unistd.h>
 
 #include "lib/base/files.h"
+#include "lib/host/process.h"
+
+#define QEMU_WRITE_BYTE 101 /* block/file-posix.c */
 
 void csv_find_program(const char *name, char path[PATH_MAX])
 {
@@ -102,6 +105,22 @@ bool csv_program_is_incoming(pid_t thread)
 	csv_argument_each(a, thread)
 		if (!strcmp(a.text, "-incoming") || !strcmp(a.text, "--incoming"))
 			return true;
+	return false;
+}
+
+/* proc_pid_fdinfo(5): "lock: 1: OFDLCK ADVISORY READ -1 08:01:7 100 101", with the first and the last byte. */
+bool csv_program_runs_guest(pid_t pid)
+{
+	unsigned long long first, last;
+	struct csv_process p;
+
+	if (csv_process_read(pid, &p) && p.guest_ticks)
+		return true;
+	csv_dir_each(fd, "/proc/%d/fdinfo", (int)pid)
+		csv_line_each(l, "/proc/%d/fdinfo/%s", (int)pid, fd.name)
+			if (sscanf(l.text, "lock: %*s OFDLCK %*s READ %*s %*s %llu %llu", &first, &last) == 2 &&
+			    first <= QEMU_WRITE_BYTE && QEMU_WRITE_BYTE <= last)
+				return true;
 	return false;
 }
 

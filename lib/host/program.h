@@ -28,6 +28,11 @@ pid_t csv_program_parent(pid_t thread);
  * if that cannot be found out.
  */
 bool csv_program_is_incoming(pid_t thread);
+/*
+ * Whether the kernel has on record that this QEMU runs a guest: KVM has executed guest code, or the process holds
+ * QEMU's lock for writing on a disk.  The kernel does not know the locks on a csvfs volume.
+ */
+bool csv_program_runs_guest(pid_t pid);
 /* The guest's name from the option -name of a QEMU; empty if there is none. */
 void csv_program_guest_name(pid_t pid, char name[CSV_VMNAME_MAX + 1]);
 

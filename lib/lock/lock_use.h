@@ -24,11 +24,21 @@ static inline struct csv_res csv_res_share(uint64_t ino, bool of_view)
 	return csv_res(CSV_RES_OPEN, ino | (of_view ? 3 : 2) * CSV_RES_USE_BIT);
 }
 
+/* vm.H: held in PR while the VM with this name has an image of the volume open.  H is 40 bits of the name's FNV-1a. */
+static inline struct csv_res csv_res_vm(const char *name)
+{
+	uint64_t hash = 0xcbf29ce484222325ull;
+
+	for (; *name; name++)
+		hash = (hash ^ (unsigned char)*name) * 0x100000001b3ull;
+	return csv_res(CSV_RES_OPEN, (hash ^ hash >> 40) % CSV_RES_USE_BIT | 4 * CSV_RES_USE_BIT);
+}
+
 /* The name of any lock, as in "inode.17" or "use.17". */
 static inline void csv_res_to_text(struct csv_res res, char *text, size_t size)
 {
-	static const char *const kinds[] = { NULL, "use", "share", "share-view" };
-	uint64_t kind = res.type == CSV_RES_OPEN ? res.id / CSV_RES_USE_BIT % 4 : 0;
+	static const char *const kinds[] = { NULL, "use", "share", "share-view", "vm" };
+	uint64_t kind = res.type == CSV_RES_OPEN ? res.id / CSV_RES_USE_BIT % 5 : 0;
 
 	snprintf(text, size, "%s.%llu", kind ? kinds[kind] : csv_res_type_name(res.type),
 		 (unsigned long long)(res.id - kind * CSV_RES_USE_BIT));

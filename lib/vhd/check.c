@@ -16,6 +16,8 @@ struct scan {
 	uint64_t used_end, used_bytes;
 	uint8_t *piece;
 	uint8_t *taken;	  /* VHDX: one bit for each MiB of the file */
+	uint8_t *kept;	  /* the same for the old places of trimmed blocks */
+	bool contested;	  /* one of those is also another block's */
 	uint64_t partial; /* VHDX: 1 + the index of an entry whose sector bitmap has not been seen yet, or 0 */
 	uint32_t *starts; /* VHD: the sectors of the allocated blocks */
 };
@@ -60,14 +62,20 @@ static void scan_vhdx_block(struct scan *s, uint64_t index, const struct vhd_blo
 	check_partial(s, index);
 	if (b->state == VHD_ZERO) {
 		/* Windows keeps the place of such a block for later, so the file must not be cut before it. */
-		if (b->data && lies_below(b->data, len, s->d->h.end))
-			s->used_end = MAX(s->used_end, b->data + len);
+		if (!b->data || !lies_below(b->data, len, s->d->h.end))
+			return;
+		s->used_end = MAX(s->used_end, b->data + len);
+		for (uint64_t i = b->data / MIB; i < (b->data + len) / MIB; i++) {
+			s->contested |= isset(s->taken, i) || isset(s->kept, i);
+			setbit(s->kept, i);
+		}
 		return;
 	}
 	if (bitmap || b->state == VHD_PARTIAL)
 		s->partial = bitmap ? 0 : index + 1;
 	for (uint64_t i = b->data / MIB; i < (b->data + len) / MIB; i++) {
 		overlaps |= isset(s->taken, i) != 0;
+		s->contested |= isset(s->kept, i) != 0;
 		setbit(s->taken, i);
 	}
 	if (overlaps)
@@ -155,6 +163,7 @@ static enum csv_err scan_table(struct scan *s, bool stop_at_error, struct csv_wh
 static enum csv_err scan(struct scan *s, bool stop_at_error, struct csv_why *why)
 {
 	struct csv_vhd *d = s->d;
+	size_t bitmap_bytes = (d->h.end + d->h.block_size) / MIB / 8 + 1;
 	enum csv_err err;
 
 	s->report->blocks = vhd_blocks(d, d->h.size);
@@ -165,7 +174,8 @@ static enum csv_err scan(struct scan *s, bool stop_at_error, struct csv_why *why
 	if (d->format == CSV_VHD_VHD)
 		s->starts = malloc(d->h.entries * sizeof(*s->starts));
 	else
-		s->taken = calloc((d->h.end + d->h.block_size) / MIB / 8 + 1, 1);
+		s->taken = calloc(bitmap_bytes, 2);
+	s->kept = s->taken ? s->taken + bitmap_bytes : NULL;
 	err = s->piece && (s->starts || s->taken) ? scan_table(s, stop_at_error, why) : vhd_no_memory(why);
 	free(s->piece);
 	free(s->starts);
@@ -183,6 +193,7 @@ enum csv_err vhd_verify(struct csv_vhd *d, uint64_t *used_end, struct csv_why *w
 
 	TRY(scan(&s, true, why));
 	*used_end = s.used_end;
+	d->kept_end = s.contested ? 0 : MIN(s.used_end, d->h.end);
 	return report.errors ? csv_fail(why, CSV_DAMAGED, s.first.hint, "%s", s.first.text) : CSV_OK;
 }
 

@@ -100,6 +100,7 @@ struct csv_vhd {
 	bool writable;
 	_Atomic bool loaded; /* the head is valid */
 	bool verified;	     /* no table entry is damaged */
+	uint64_t kept_end;   /* with `verified`: a trimmed block may return to its old place if that lies below */
 	bool writing;	     /* vhd_begin() has run, and vhd_settle() has not */
 	_Atomic int failure; /* an error after which the state of the file is unknown */
 	struct vhd_head h;
@@ -268,6 +269,9 @@ enum csv_err vhd_resolve(struct csv_vhd *d, uint64_t off, uint64_t len, enum vhd
 /* Shortens an extent to one hole or one piece of data in its file. */
 void vhd_find_holes(struct csv_vhd *d, struct csv_vhd_extent *e);
 enum csv_err vhd_read(struct csv_vhd *d, void *buf, size_t len, uint64_t off, struct csv_why *why);
+/* The same with one read for each block of each layer, however many extents it has.  `scratch` has `len` bytes too. */
+enum csv_err vhd_read_scattered(struct csv_vhd *d, uint8_t *buf, uint8_t *scratch, size_t len, uint64_t off,
+				struct csv_why *why);
 
 /* ---- space.c ---- */
 

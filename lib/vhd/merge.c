@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Merges a layer, the child, into its parent.  The parent changes only where the child covers it, so the chain reads
- * the same at every moment (rule V5).  Each change to a head holds the state lock of layer 0 exclusively.
+ * Merges a layer, the child, into its parent.  The parent gets only what the chain reads there already, so the chain
+ * reads the same at every moment (rule V5).  Each change to a head holds the state lock of layer 0 exclusively.
  *
  * If the child is layer 0, a guest may write it meanwhile.  Each such write goes to the parent too, so one pass over
  * the disk is enough.  Writes and the copy lock their ranges, so both layers get overlapping changes in the same order.
@@ -10,8 +10,11 @@
 #include <stdlib.h>
 
 #include "lib/vhd/impl.h"
+#include "lib/vhd/vhdx.h"
 
 #define PIECE MIB		/* a guest's write may have to wait for the copy of one piece */
+#define SCATTERED 4u		/* extents of a piece from which one read of each layer costs less */
+#define SAVE_BYTES (1024 * MIB) /* copied between two reports of a durable position */
 #define SHORT_EXTENT (64 * KIB) /* reading it costs no more than looking for its holes */
 
 struct vhd_merge {
@@ -149,6 +152,8 @@ static enum csv_err start(struct csv_vhd *d, struct csv_why *why)
 	/* The parent may only take over what the child holds durably. */
 	TRY(vhd_sync(d, why));
 	TRY(begin_parent(d, id, why));
+	if (d->format == CSV_VHD_VHDX)
+		TRY(vhdx_meta_inherit(parent, d, why));
 	if (size == parent->h.size)
 		return CSV_OK;
 	TRY(vhd_grow(parent, size, &id, why));
@@ -242,11 +247,57 @@ static enum csv_err copy_locked(struct vhd_merge *m, struct csv_vhd_extent *e, u
 	return vhd_copy_data(m->parent, buf, e->len, off, why);
 }
 
+/* Whether the child has many extents in the piece. */
+static bool is_scattered(struct csv_vhd *child, uint64_t off, uint64_t len)
+{
+	struct vhd_run run;
+	unsigned extents = 0;
+
+	for (; len && extents < SCATTERED && !vhd_lookup(child, off, len, VHD_LOAD, &run, NULL);
+	     off += run.len, len -= run.len)
+		extents += run.state == VHD_FULL;
+	return extents == SCATTERED;
+}
+
+/* One large write costs less than two small ones, but it should take little space that the parent does not have yet. */
+static bool is_worth_bridging(struct vhd_merge *m, const uint8_t *buf, uint64_t off, uint64_t len)
+{
+	struct csv_vhd_extent e;
+
+	if (len <= SHORT_EXTENT && !all_zero(buf, len))
+		return true;
+	if (vhd_resolve(m->parent, off, len, VHD_LOAD, &e, NULL) || e.layer)
+		return false;
+	vhd_find_holes(m->parent, &e);
+	return e.data && e.len == len;
+}
+
+/* Copies a locked piece.  Between the child's extents, the parent may get again what it reads already. */
+static enum csv_err copy_scattered(struct vhd_merge *m, uint64_t off, size_t len, uint8_t *buf, struct csv_why *why)
+{
+	size_t start = 0, end = 0; /* of what is still to be written */
+	struct vhd_run run;
+
+	TRY(vhd_read_scattered(m->child, buf, buf + PIECE, len, off, why));
+	for (size_t at = 0; at < len; at += run.len) {
+		TRY(vhd_lookup(m->child, off + at, len - at, VHD_LOAD, &run, why));
+		if (run.state == VHD_ABSENT)
+			continue;
+		if (at > end && (start == end || !is_worth_bridging(m, buf + end, off + end, at - end))) {
+			TRY(vhd_copy_data(m->parent, buf + start, end - start, off + start, why));
+			start = at;
+		}
+		end = at + run.len;
+	}
+	return vhd_copy_data(m->parent, buf + start, end - start, off + start, why);
+}
+
 /* Advances *off.  *rest is what is left of the extent there, so that a long extent is mapped only once. */
 static enum csv_err copy_next(struct vhd_merge *m, struct csv_vhd_extent *rest, uint64_t *off, uint8_t *buf,
 			      struct csv_why *why)
 {
 	struct csv_vhd_extent piece;
+	uint64_t window = MIN(PIECE - *off % PIECE, m->size - *off);
 	struct vhd_range range;
 	enum csv_err err = CSV_OK;
 
@@ -257,7 +308,12 @@ static enum csv_err copy_next(struct vhd_merge *m, struct csv_vhd_extent *rest, 
 			vhd_find_holes(m->child, rest);
 	}
 	piece = *rest;
-	if (!piece.layer) {
+	if (!piece.layer && piece.len < PIECE / 2 && is_scattered(m->child, *off, window)) {
+		lock_range(m, &range, *off, window);
+		err = copy_scattered(m, *off, window, buf, why);
+		unlock_range(m, &range);
+		piece.len = rest->len = window;
+	} else if (!piece.layer) {
 		piece.len = piece.data ? MIN(piece.len, PIECE) : piece.len;
 		lock_range(m, &range, *off, piece.len);
 		err = copy_locked(m, &piece, *off, buf, why);
@@ -268,27 +324,50 @@ static enum csv_err copy_next(struct vhd_merge *m, struct csv_vhd_extent *rest, 
 	return err;
 }
 
+/* Makes the parent durable below `off`, and tells the caller. */
+static enum csv_err save(struct vhd_merge *m, const struct csv_vhd_progress *p, uint64_t off, struct csv_why *why)
+{
+	TRY(csv_vhd_flush(m->parent, why));
+	if (p && p->reached && off < m->size)
+		p->reached(p->arg, off - off % VHD_PAGE);
+	return CSV_OK;
+}
+
 static enum csv_err copy_all(struct csv_vhd *d, uint8_t *buf, const struct csv_vhd_progress *p, struct csv_why *why)
 {
 	struct vhd_merge *m = d->merge;
 	struct csv_vhd_extent rest = { 0 };
+	uint64_t off = p && p->from < m->size ? p->from - p->from % VHD_PAGE : 0, unsaved = 0;
+	enum csv_err err = CSV_OK;
 
-	for (uint64_t off = 0; off < m->size;) {
-		enum csv_err err;
+	while (!err && off < m->size) {
+		uint64_t before = off;
 
-		TRY(vhd_report_progress(p, off, m->size, why));
-		TRY(vhd_enter(d, false, why));
+		err = vhd_report_progress(p, off, m->size, why);
+		if (!err)
+			err = vhd_enter(d, false, why);
+		if (err)
+			break;
 		err = copy_next(m, &rest, &off, buf, why);
 		vhd_leave(d);
-		TRY(err);
+		unsaved += MIN(off - before, PIECE);
+		if (err) {
+			off = before;
+		} else if (unsaved >= SAVE_BYTES) {
+			TRY(save(m, p, off, why));
+			unsaved = 0;
+		}
 	}
-	TRY(csv_vhd_flush(m->parent, why));
+	if (err == CSV_INTR || err == CSV_NOSPC)
+		(void)save(m, p, off, NULL);
+	TRY(err);
+	TRY(save(m, p, off, why));
 	return vhd_report_progress(p, m->size, m->size, why);
 }
 
 enum csv_err csv_vhd_merge_copy(struct csv_vhd *d, const struct csv_vhd_progress *p, struct csv_why *why)
 {
-	uint8_t *buf = malloc(PIECE);
+	uint8_t *buf = aligned_alloc(VHD_PAGE, 2 * PIECE);
 	enum csv_err err = buf ? copy_all(d, buf, p, why) : vhd_no_memory(why);
 
 	free(buf);

@@ -65,6 +65,37 @@ enum csv_err vhd_read(struct csv_vhd *d, void *buf, size_t len, uint64_t off, st
 	return CSV_OK;
 }
 
+enum csv_err vhd_read_scattered(struct csv_vhd *d, uint8_t *buf, uint8_t *scratch, size_t len, uint64_t off,
+				struct csv_why *why)
+{
+	size_t inside = off < d->h.size ? MIN(len, d->h.size - off) : 0, have = 0; /* scratch is valid below `have` */
+	bool differencing = d->h.type == CSV_VHD_DIFFERENCING, shows_parent = false;
+	struct vhd_run run;
+
+	for (size_t at = 0; differencing && !shows_parent && at < inside; at += run.len) {
+		TRY(vhd_lookup(d, off + at, inside - at, VHD_LOAD, &run, why));
+		shows_parent = run.state == VHD_ABSENT;
+	}
+	if (shows_parent && !d->parent)
+		return vhd_fail(d, why, CSV_NOENT, "", "the data is in the parent, which is not open");
+	if (shows_parent)
+		TRY(vhd_read_scattered(d->parent, buf, scratch, inside, off, why));
+	memset(buf + inside, 0, len - inside);
+	for (size_t at = 0; at < inside; at += run.len) {
+		TRY(vhd_lookup(d, off + at, inside - at, VHD_LOAD, &run, why));
+		if (run.state == VHD_FULL && at >= have) {
+			have =
+			    d->h.block_size ? MIN(inside, at + d->h.block_size - (off + at) % d->h.block_size) : inside;
+			TRY(vhd_pread(d, scratch + at, have - at, run.file_off, why));
+		}
+		if (run.state == VHD_FULL)
+			memcpy(buf + at, scratch + at, run.len);
+		else if (run.state == VHD_ZERO || !differencing)
+			memset(buf + at, 0, run.len);
+	}
+	return CSV_OK;
+}
+
 enum csv_err csv_vhd_read(struct csv_vhd *d, void *buf, size_t len, uint64_t off, struct csv_why *why)
 {
 	enum csv_err err;

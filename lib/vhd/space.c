@@ -106,16 +106,20 @@ static enum csv_err prepare_bits(struct csv_vhd *d, uint64_t block, struct csv_w
 			      false, why);
 }
 
-static enum csv_err allocate_vhdx(struct csv_vhd *d, uint64_t block, bool partial, struct csv_why *why)
+/* Windows leaves the place of a trimmed block in its entry.  The sync before the next commit covers the zeros (V1). */
+static enum csv_err allocate_vhdx(struct csv_vhd *d, uint64_t block, const struct vhd_block *old, struct csv_why *why)
 {
-	uint64_t off;
+	bool partial = old->state == VHD_ABSENT && d->h.type == CSV_VHD_DIFFERENCING;
+	uint64_t off = old->data, len = d->h.block_size;
+	bool returns = off && lies_below(off, len, d->kept_end) && !vhd_area_at(d, off, len);
 
 	if (partial)
 		TRY(prepare_bits(d, block, why));
-	TRY(room_for_block(d, 0, &off, why));
+	TRY(returns ? vhd_zero(d, off, len, d->h.type != CSV_VHD_FIXED, why) : room_for_block(d, 0, &off, why));
 	TRY(vhd_entry_set(d, vhd_entry_of_block(d, block), off | (partial ? VHDX_ENTRY_PARTIAL : VHDX_ENTRY_FULL),
 			  why));
-	d->h.next = off + d->h.block_size;
+	if (!returns)
+		d->h.next = off + len;
 	return CSV_OK;
 }
 
@@ -129,7 +133,7 @@ static enum csv_err allocate(struct csv_vhd *d, uint64_t block, struct csv_why *
 		return CSV_OK; /* another thread was first */
 	if (d->format == CSV_VHD_VHD)
 		return allocate_vhd(d, block, why);
-	return allocate_vhdx(d, block, b.state == VHD_ABSENT && d->h.type == CSV_VHD_DIFFERENCING, why);
+	return allocate_vhdx(d, block, &b, why);
 }
 
 enum csv_err vhd_block_allocate(struct csv_vhd *d, uint64_t block, struct csv_why *why)

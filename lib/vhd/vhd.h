@@ -330,6 +330,12 @@ enum csv_err csv_vhd_set_parent(struct csv_vhd *d, struct csv_vhd *parent, const
 struct csv_vhd_progress {
 	bool (*step)(void *arg, uint64_t done, uint64_t total);
 	void *arg;
+	/*
+	 * Only a merge uses these two.  It calls `reached` now and then, and when it is interrupted: the parent durably has
+	 * all that lies below `done`.  If neither file has been written since, the next merge may start `from` there.
+	 */
+	void (*reached)(void *arg, uint64_t done);
+	uint64_t from;
 };
 
 /* Makes the start of `to` read like all of `from`, and flushes it.  Zeros take no space in `to`. */

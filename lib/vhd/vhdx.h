@@ -42,6 +42,8 @@ enum csv_err vhdx_change(struct csv_vhd *d, const uint8_t *data, size_t len, uin
 /* vhdx_meta.c */
 enum csv_err vhdx_meta_load(struct csv_vhd *d, struct csv_why *why);
 enum csv_err vhdx_meta_create(struct csv_vhd *d, struct csv_why *why);
+/* Gives `d`, which is being written, the items of its child that describe the virtual disk, except the size. */
+enum csv_err vhdx_meta_inherit(struct csv_vhd *d, struct csv_vhd *child, struct csv_why *why);
 enum csv_err vhdx_set_link(struct csv_vhd *d, const struct csv_vhd_link *link, struct csv_why *why);
 
 /* vhdx_locator.c: the metadata item that names the parent */

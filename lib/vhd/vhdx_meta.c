@@ -241,3 +241,93 @@ enum csv_err vhdx_set_link(struct csv_vhd *d, const struct csv_vhd_link *link, s
 	free(m);
 	return err;
 }
+
+static uint8_t *entry_at(struct metadata *m, unsigned index)
+{
+	return m->table + TABLE_FIRST + (size_t)index * ENTRY_SIZE;
+}
+
+/* The entry for the same item as `other`, or the first unused one. */
+static unsigned index_of(struct metadata *m, const uint8_t *other)
+{
+	unsigned i = 0;
+
+	while (i < get_le16(m->table + TABLE_COUNT) &&
+	       (memcmp(entry_at(m, i), other, sizeof(struct csv_vhd_id)) != 0 ||
+		(get_le32(entry_at(m, i) + ENTRY_FLAGS) ^ get_le32(other + ENTRY_FLAGS)) & IS_USER))
+		i++;
+	return i;
+}
+
+/* A value of another length goes behind all others, to *end. */
+static enum csv_err inherit_item(struct csv_vhd *d, struct metadata *m, struct csv_vhd *child, const uint8_t *from,
+				 uint64_t *end, struct csv_why *why)
+{
+	unsigned index = index_of(m, from), count = get_le16(m->table + TABLE_COUNT);
+	uint64_t len = get_le32(from + ENTRY_LEN), off = *end;
+	uint8_t piece[VHD_PAGE], *entry = entry_at(m, MIN(index, VHDX_TABLE_ENTRIES_MAX - 1));
+
+	if (index < count && get_le32(entry + ENTRY_LEN) == len)
+		off = get_le32(entry + ENTRY_OFF);
+	else if (index == VHDX_TABLE_ENTRIES_MAX || !lies_below(off, len, d->h.vhdx.meta_len))
+		return vhd_fail(d, why, CSV_FEATURE, "copy the child with csvadm vhd convert",
+				"the metadata region has no room for the child's items");
+	else
+		*end = align_up(off + len, 8);
+	for (uint64_t at = 0, n; at < len; at += n) {
+		n = MIN(len - at, sizeof(piece));
+		TRY(vhd_pread(child, piece, n, child->h.vhdx.meta_off + get_le32(from + ENTRY_OFF) + at, why));
+		TRY(vhdx_change(d, piece, n, d->h.vhdx.meta_off + off + at, why));
+	}
+	memcpy(entry, from, ENTRY_SIZE);
+	put_le32(entry + ENTRY_OFF, len ? off : 0);
+	put_le16(m->table + TABLE_COUNT, MAX(count, index + 1));
+	return CSV_OK;
+}
+
+/* MS-VHDX 2.6.1.2: a merge copies the child's items with IsVirtualDisk, and destroys the parent's other such items. */
+static enum csv_err inherit_items(struct csv_vhd *d, struct metadata *m, struct csv_vhd *child, struct metadata *theirs,
+				  struct csv_why *why)
+{
+	const uint8_t *locator = m->entries[LOCATOR];
+	uint64_t end =
+	    MAX(m->others_end, locator ? (uint64_t)get_le32(locator + ENTRY_OFF) + get_le32(locator + ENTRY_LEN) : 0);
+	unsigned their_count = get_le16(theirs->table + TABLE_COUNT);
+
+	end = align_up(end, 8);
+	for (unsigned i = 0; i < their_count; i++) {
+		const uint8_t *from = entry_at(theirs, i);
+
+		if (get_le32(from + ENTRY_FLAGS) & IS_VIRTUAL_DISK && from != theirs->entries[DISK_SIZE] &&
+		    from != theirs->entries[PARAMETERS] && from != theirs->entries[LOCATOR])
+			TRY(inherit_item(d, m, child, from, &end, why));
+	}
+	for (unsigned count = get_le16(m->table + TABLE_COUNT), i = count; i--;) {
+		if (!(get_le32(entry_at(m, i) + ENTRY_FLAGS) & IS_VIRTUAL_DISK) ||
+		    index_of(theirs, entry_at(m, i)) < their_count)
+			continue;
+		memmove(entry_at(m, i), entry_at(m, --count), ENTRY_SIZE);
+		memset(entry_at(m, count), 0, ENTRY_SIZE);
+		put_le16(m->table + TABLE_COUNT, count);
+	}
+	TRY(vhdx_change(d, m->table, sizeof(m->table), d->h.vhdx.meta_off, why));
+	return d->ndirty ? vhd_commit(d, why) : CSV_OK;
+}
+
+enum csv_err vhdx_meta_inherit(struct csv_vhd *d, struct csv_vhd *child, struct csv_why *why)
+{
+	struct metadata *m = calloc(1, sizeof(*m)), *theirs = calloc(1, sizeof(*theirs));
+	enum csv_err err = read_table(d, m, why);
+
+	if (!err)
+		err = read_table(child, theirs, why);
+	if (!err)
+		err = inherit_items(d, m, child, theirs, why);
+	if (!err) {
+		d->h.physical_sector_size = child->h.physical_sector_size;
+		d->h.disk_id = child->h.disk_id;
+	}
+	free(m);
+	free(theirs);
+	return err;
+}

@@ -11,6 +11,8 @@
 #define CSV_VM_STOPPED "stopped"
 /* libvirt has migrated the guest here, and it has not run since: QEMU has not activated its images. */
 #define CSV_VM_INACTIVE "inactive"
+/* libvirt's hook has seen a migration to this node begin, and QEMU has not been started yet. */
+#define CSV_VM_ARRIVING "arriving"
 /* The QMP socket of a QEMU that vm-launch has started. */
 #define CSV_VM_MONITOR "qmp"
 

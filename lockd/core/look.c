@@ -94,6 +94,8 @@ void csv_machine_nodes(const struct csv_machine *m, void (*fn)(void *arg, const 
 		n.member = is_member(m, n.nodeid);
 		n.quorate = csv_machine_quorate(m);
 		n.self = n.nodeid == m->cfg.nodeid;
+		n.votes = (uint16_t)m->cfg.node[i].votes;
+		n.flags = m->cfg.node[i].votes <= UINT16_MAX ? CSV_NODE_VOTES : 0;
 		memcpy(n.name, m->cfg.node[i].name, sizeof(n.name));
 		look_for_slot(m, &n, &out);
 		strcpy(n.state, out ? "recovering" : n.member ? "member" : "out");

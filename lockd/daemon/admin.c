@@ -30,7 +30,7 @@ static void send_node(void *arg, const struct csv_msg_node *n)
 	struct csv_msg msg = { .type = CSV_MSG_STATUS_NODE, .seq = a->seq, .node = *n };
 
 	msg.node.since_sec = csv_nodes_since(a->peer->daemon, n->nodeid);
-	snprintf(msg.node.version, sizeof(msg.node.version), "%s", n->self ? CSV_VERSION : csv_versions_of(n->nodeid));
+	csv_versions_describe(&msg.node);
 	csv_peer_send(a->peer, &msg);
 }
 
@@ -256,6 +256,7 @@ void csv_admin_request(struct csv_peer *p, const struct csv_msg *msg)
 		on_status(p, msg);
 		break;
 	case CSV_MSG_NODE_LIST:
+		csv_versions_send(); /* node drain and undrain ask, so that all nodes know at once */
 		csv_machine_nodes(p->daemon->machine, send_node, &a);
 		finish(p, msg->seq, CSV_OK);
 		break;

@@ -61,6 +61,41 @@ static const struct csv_peer *identify(const struct scan *s, uint64_t peer, cons
 	return fs;
 }
 
+struct writer {
+	struct csv_daemon *d;
+	uint32_t pid;
+	bool found;
+};
+
+static void find_written(void *arg, uint64_t peer, const struct csv_msg_handle *h)
+{
+	static struct csv_ho_plan one = { .nfiles = 1 }; /* too large for the stack */
+	struct writer *w = arg;
+	const struct csv_peer *fs = csv_peer_find(w->d, peer);
+
+	if (!fs || h->pid != w->pid ||
+	    (h->state != CSV_HANDLE_LEASED && h->state != CSV_HANDLE_SHARED && h->state != CSV_HANDLE_PARKED))
+		return;
+	memcpy(one.uuid, fs->hello.uuid, sizeof(one.uuid));
+	one.file[0] = (struct csv_ho_file){ .ino = h->ino, .gen = h->gen };
+	w->found |= csv_machine_writes_on(w->d->machine, &one, w->d->conf.machine.nodeid);
+}
+
+/* A QEMU keeps -incoming for life.  It locks its disks for writing only when its guest has come. */
+static bool runs_guest(struct csv_daemon *d, uint32_t pid)
+{
+	struct writer w = { .d = d, .pid = pid };
+
+	csv_registry_each(d, false, find_written, &w);
+	return w.found || csv_program_runs_guest((pid_t)pid);
+}
+
+/* Another VM may only read the disk, as a backup proxy does. */
+static bool may_be_incoming(struct csv_daemon *d, const struct csv_msg_handle *h)
+{
+	return csv_program_is_incoming((pid_t)h->pid) && (h->state != CSV_HANDLE_OPEN || !runs_guest(d, h->pid));
+}
+
 /* The VM is the one with the handoff's name.  At the destination it may instead be a QEMU that has one of the disks. */
 static void find_vm(void *arg, uint64_t peer, const struct csv_msg_handle *h)
 {
@@ -75,7 +110,7 @@ static void find_vm(void *arg, uint64_t peer, const struct csv_msg_handle *h)
 		if (planned || strcmp(s->vm, h->vm))
 			s->pid = h->pid;
 	} else if (planned && s->plan->dst.nodeid == s->d->conf.machine.nodeid && strcmp(s->vm, s->plan->vm) &&
-		   (h->pid == s->pid || csv_program_is_incoming((pid_t)h->pid))) {
+		   (h->pid == s->pid || may_be_incoming(s->d, h))) {
 		s->pid = h->pid;
 	} else {
 		return;
@@ -288,5 +323,13 @@ pid_t csv_files_incoming_qemu(struct csv_daemon *d, const struct csv_ho_plan *pl
 {
 	struct scan s = { .d = d, .plan = plan, .visit = find_leased };
 
-	return !scan(&s) && *s.vm && csv_program_is_incoming((pid_t)s.pid) ? (pid_t)s.pid : 0;
+	return !scan(&s) && *s.vm && csv_program_is_incoming((pid_t)s.pid) && !runs_guest(d, s.pid) ? (pid_t)s.pid : 0;
+}
+
+pid_t csv_files_named_process(struct csv_daemon *d, const struct csv_ho_plan *plan)
+{
+	struct scan s = { .d = d, .plan = plan };
+
+	scan(&s);
+	return *s.vm && !strcmp(s.vm, plan->vm) ? (pid_t)s.pid : 0;
 }

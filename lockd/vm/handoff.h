@@ -107,6 +107,8 @@ void csv_files_name(struct csv_daemon *d, const struct csv_ho_plan *plan, struct
 bool csv_files_equal(const struct csv_ho_plan *a, const struct csv_ho_plan *b);
 /* The QEMU that has opened the plan's disks and has none of their leases; 0: there is none. */
 pid_t csv_files_incoming_qemu(struct csv_daemon *d, const struct csv_ho_plan *plan);
+/* The process with the handoff's VM name that has an image open here, or 0. */
+pid_t csv_files_named_process(struct csv_daemon *d, const struct csv_ho_plan *plan);
 
 /* ---- history.c: these handoffs in `csvadm migrate history` ---- */
 void csv_history_expect(struct csv_daemon *d, const uint8_t id[CSV_HO_ID]); /* this node has sent its PREPARE */

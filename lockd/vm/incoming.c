@@ -29,7 +29,6 @@
 #include "lockd/vm/handoff.h"
 
 #define TERM_MS 5000u /* from SIGTERM to SIGKILL */
-#define YOUNG_S 30u   /* since its start, a QEMU has opened its disks and csvlockd has compared them */
 
 struct incoming {
 	struct csv_list link;
@@ -108,12 +107,27 @@ static void forget_and_unlink(struct incoming *in)
 	forget(in);
 }
 
+static bool watch(struct csv_daemon *d, const uint8_t *id, pid_t pid, const unsigned long long *want);
+
+/* With -daemonize, the process that was named ends when its successor has opened the disks. */
+static bool watch_successor(struct incoming *in)
+{
+	const struct csv_handoff *h = in->d->machine ? csv_ho_find(csv_machine_handoffs(in->d->machine), in->id) : NULL;
+	pid_t next = h && !h->plan.launch && !in->ending && !in->armed ? csv_files_named_process(in->d, &h->plan) : 0;
+
+	return next && next != in->pid && csv_program_is_incoming(next) && watch(in->d, in->id, next, NULL);
+}
+
 static int32_t on_end(int32_t fd, int32_t revents, void *arg)
 {
 	struct incoming *in = arg;
 	struct csv_daemon *d = in->d;
 	struct csv_ho_msg *armed = in->armed;
 
+	if (watch_successor(in)) {
+		forget(in);
+		return 0;
+	}
 	in->armed = NULL;
 	if (!armed)
 		csv_commit_incoming_ended(d, in->id);
@@ -262,23 +276,13 @@ static void end_if_spare(struct incoming *in, const struct csv_handoff *h)
 	}
 }
 
-static bool is_young(pid_t pid)
-{
-	struct csv_process p;
-
-	return csv_process_read(pid, &p) &&
-	       csv_clock_ns(CLOCK_BOOTTIME) / CSV_NS_PER_S < p.start / (uint64_t)sysconf(_SC_CLK_TCK) + YOUNG_S;
-}
-
 void csv_incoming_end(struct csv_daemon *d, const struct csv_handoff *h)
 {
 	/* A QEMU without a VM name has not been noted. */
 	pid_t pid = h->plan.launch ? 0 : csv_files_incoming_qemu(d, &h->plan);
 	struct incoming *in;
 
-	/* QEMU keeps -incoming for life.  Without a hook, an older one may be another VM that only reads these disks.
-	 */
-	if (pid && (strcmp(h->plan.uri, CSV_HO_IMPLICIT) || is_young(pid)))
+	if (pid)
 		csv_incoming_note(d, h->plan.id, pid);
 	in = find(h->plan.id);
 	if (in)

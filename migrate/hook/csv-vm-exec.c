@@ -15,6 +15,7 @@
 #include "lib/base/version.h"
 #include "lib/client/client.h"
 #include "lib/host/scope.h"
+#include "lib/vm/badge.h"
 #include "lib/vm/tls.h"
 
 #define TELL_MS 10000
@@ -32,6 +33,8 @@ static enum csv_err tell(const char *name, struct csv_why *why)
 		return err == CSV_NOCLUSTER ? CSV_OK : err;
 	err = csv_client_call(cl, &msg, TELL_MS, NULL, NULL, why);
 	csv_client_close(cl);
+	if (!err)
+		csv_badge_wear(name);
 	return err;
 }
 

@@ -17,6 +17,7 @@
 #include "lib/host/statedir.h"
 #include "lib/vm/vmfile.h"
 #include "migrate/core/item.h"
+#include "migrate/libvirt/inherited.h"
 #include "migrate/source/request.h"
 #include "migrate/target/disks.h"
 
@@ -116,11 +117,11 @@ static void note(const struct csv_domain *dom, const char *kind, bool holds)
 
 /* ---- start ---- */
 
-static enum csv_err name_process(const struct csv_domain *dom, struct link *l, struct csv_why *why)
+static enum csv_err name_process(const struct csv_domain *dom, pid_t pid, struct link *l, struct csv_why *why)
 {
 	struct csv_msg msg = { .type = CSV_MSG_VM_SET };
 
-	msg.vm.pid = (uint32_t)dom->pid;
+	msg.vm.pid = (uint32_t)pid;
 	strcpy(msg.vm.name, dom->vm);
 	return csv_client_call(l->cl, &msg, ASK_MS, NULL, NULL, why);
 }
@@ -153,34 +154,43 @@ static void end_older(const struct csv_domain *dom, struct link *l)
 	json_decref(ended.json);
 }
 
-static enum csv_err may_start(const struct csv_domain *dom, struct link *l, bool *arrives, struct csv_why *why)
+static enum csv_err may_start(const struct csv_domain *dom, struct link *l, struct csv_disks *disks,
+			      struct csv_why *why)
 {
 	char drained[CSV_STATE_PATH_MAX];
-	struct csv_disks disks;
-	enum csv_err err = csv_disks_look(dom->disk, dom->ndisks, l->self, dom->vm, &disks, why);
+	enum csv_err err = csv_disks_look(dom->disk, dom->ndisks, l->self, dom->vm, disks, why);
 
-	if (err || !disks.images)
+	if (err || !disks->images)
 		return err;
 	if (!access(csv_state_path(CSV_STATE_DRAINED, drained), F_OK))
 		return csv_fail(why, CSV_BUSY, "csvadm node undrain ends that", "node %s is drained", l->self);
-	*arrives = *disks.node;
-	if (*arrives)
-		return comes_here(dom, l, &disks, why);
-	if (!disks.here)
+	if (*disks->node)
+		return comes_here(dom, l, disks, why);
+	if (!disks->here)
 		end_older(dom, l);
 	return CSV_OK;
 }
 
+/* QEMU is named first, because csvlockd takes the first process of an incoming VM for the one to watch. */
 static enum csv_err start(const struct csv_domain *dom, struct link *l, struct csv_why *why)
 {
-	bool arrives = false;
-	enum csv_err err = may_start(dom, l, &arrives, why);
+	char path[PATH_MAX];
+	bool announced = csv_vm_path(run_dir(dom), dom->vm, CSV_VM_ARRIVING, path) && !unlink(path);
+	struct csv_disks disks;
+	enum csv_err err = may_start(dom, l, &disks, why);
+	pid_t swtpm;
 
 	if (err)
 		return err;
-	note(dom, CSV_VM_INACTIVE, arrives);
+	note(dom, CSV_VM_INACTIVE, *disks.node);
 	note(dom, CSV_VM_STOPPED, true); /* also of one that is restored suspended, and migrates like that */
-	return name_process(dom, l, why);
+	err = name_process(dom, dom->pid, l, why);
+	if (!err && disks.images && disks.images == disks.shared)
+		err = csv_domain_lock_shared(dom, announced, why);
+	swtpm = err ? 0 : csv_domain_find_tpm(dom, path);
+	if (swtpm)
+		err = name_process(dom, swtpm, l, why);
+	return err || !swtpm ? err : csv_domain_hold_tpm(dom, path, why);
 }
 
 enum csv_err csv_domain_start(const struct csv_domain *dom, struct csv_why *why)

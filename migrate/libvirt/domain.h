@@ -27,6 +27,7 @@ struct csv_domain_conf {
 struct csv_domain {
 	const struct csv_domain_conf *conf;
 	char vm[CSV_VMNAME_MAX + 1]; /* as csvfs knows it: csv_domain_name() */
+	char uuid[37];
 	pid_t pid;                   /* of QEMU */
 	char **disk;                 /* paths of those that it writes */
 	unsigned ndisks;

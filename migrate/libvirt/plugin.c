@@ -128,6 +128,7 @@ static int make(struct vlock *l, unsigned int object, size_t nparams, struct vlo
 		return fail(VLOCK_ERR_CONFIG, &why);
 	}
 	csv_domain_name(name, uuid, dom->vm);
+	memcpy(dom->uuid, uuid, sizeof(uuid));
 	dom->conf = &conf;
 	l->own = dom;
 	return 0;

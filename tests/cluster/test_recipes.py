@@ -317,6 +317,7 @@ def test_json_keys(site, folder):
             vm create: web1 --disk {top}/a.vhdx --iso {top}/c.iso --bridge br0 --memory 32M --accel tcg
             vm start: web1
             vm show: web1
+            vm resume: web1
             vm list:
             vm checkpoint create: web1 one
             vm checkpoint create: web1 two
@@ -339,6 +340,7 @@ def test_json_keys(site, folder):
             vm stop --all: --force
             vm stop: web1
             vm checkpoint revert: web1 one
+            vm delete: web1 --yes
             node drain:
             node undrain:""")):
         for line in script.strip().splitlines():
@@ -383,17 +385,12 @@ def test_nodes(site, folder):
 
         n3.run(["mkdir", "-p", "/run/corosync-qnetd"])
         n3.spawn("qnetd", ["corosync-qnetd", "-f", "-4", "-s", "off", "-l", n3.address("clus")])
-        conf, count = re.subn(r"^quorum \{.*?^\}\n", page.listing("device {"), n1.path(CONF).read_text(),
-                              flags=re.M | re.S)
-        assert count == 1
-        n1.path(CONF).write_text(re.sub(r"(?<=config_version: )\d+", lambda old: str(int(old[0]) + 1), conf))
-        page.only("corosync-cfgtool")
+        wait_until("the witness", lambda: ":5403" in n3.run(["ss", "-ltn"]).stdout)
+        page.only("cluster witness")
         for node in (n1, n2):
-            node.run(["mkdir", "-p", "/run/corosync-qdevice"])
-            node.spawn("qdevice", ["corosync-qdevice", "-f"])
-        for node in (n1, n2):
-            wait_until("the device to vote", lambda here=node: re.search(
-                r"Total votes: +3", here.run(["corosync-quorumtool", "-s"], check=False).stdout))
+            assert re.search(r"Total votes: +3", node.run(["corosync-quorumtool", "-s"]).stdout)
+        answer(n1, "cluster witness remove")
+        answer(n1, "cluster witness add", n3.address("clus"))
     assert "WaitForAll" not in n1.run(["corosync-quorumtool", "-s"]).stdout
 
 

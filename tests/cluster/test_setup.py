@@ -348,3 +348,50 @@ def test_join_over_ipv6_with_a_password(machines):
     assert said.count("password:") == 1
     assert_cluster([n1, n3])
     assert f"ring0_addr: {NET6}3\n" in text(n1, CONF) and f"address = {NET6}3\n" in text(n3, SETTINGS)
+
+
+def test_witness(machines):
+    n1, n2, n3 = machines.nodes
+    host = n3.address("clus")
+
+    def votes(node):
+        quorum = adm(node, "status")["quorum"]
+        return quorum["votes"], quorum["expected_votes"], quorum["witness_state"]
+
+    for node in machines.nodes:
+        node.run(["sh", "-c", "umount -a -t fuse.csvfs || true"])
+        reinstall(node)
+    adm(n1, "cluster", "init", "hv", "--address", n1.address("clus"))
+    refused(n1, 2, "cluster", "witness", "add", host, parts=("a cluster of 1",))
+    adm(n2, "cluster", "join", n1.address("clus"))
+    before = text(n1, CONF)
+    refused(n1, 2, "cluster", "witness", "add", n2.address("clus"), parts=("is a node",))
+    refused(n1, 2, "cluster", "witness", "add", "a}b")
+    refused(n1, 6, "cluster", "witness", "add", host, parts=("port 5403",))
+    assert text(n1, CONF) == before
+
+    n3.run(["mkdir", "-p", "/run/corosync-qnetd"])
+    n3.spawn("qnetd", ["corosync-qnetd", "-f", "-4", "-s", "off", "-l", host])
+    wait_until("the witness", lambda: ":5403" in n3.run(["ss", "-ltn"]).stdout)
+    for node in (n1, n2):
+        assert adm(node, "cluster", "witness", "add", host)["witness"] == host
+        assert votes(node) == (3, 3, "voting") and "witness" not in doctor(node)[1]
+
+    # One node boots alone, which two_node does not allow.
+    for node in (n1, n2):
+        stop(node, "csvlockd-watch", "csvlockd", "corosync-qdevic", "corosync")
+    adm(n2, "cluster", "init")
+    wait_until("quorum", lambda: adm(n2, "status")["node"]["quorate"], 60)
+    adm(n1, "cluster", "init")
+    wait_until("all votes", lambda: votes(n1) == (3, 3, "voting"), 60)
+
+    stop(n3, "corosync-qnetd")
+    wait_until("the vote to go", lambda: votes(n1) == (2, 3, "no vote"), 60)
+    assert "no vote" in doctor(n1)[1]["witness"]["message"]
+    assert "csvfs_cluster_witness_voting 0" in n1.run([BIN / "csvadm", "metrics"]).stdout
+    n1.path(CONF).write_text(text(n1, CONF).replace("quorum {", "quorum {\n    two_node: 1"))
+    assert "two_node is set beside" in doctor(n1)[1]["witness"]["message"]
+    for _ in range(2):
+        assert adm(n1, "cluster", "witness", "remove")["witness"] is None
+    assert_cluster([n1, n2])
+    assert not n1.named("corosync-qdevic") and not n2.named("corosync-qdevic")

@@ -2,7 +2,7 @@
 """A copied or mistyped definition must not make a command act on other disks than the administrator means."""
 import pytest
 
-from vmcommands import BUSY, INVALID, VMS, csvadm, nodes, refused, run  # noqa: F401
+from vmcommands import BUSY, INVALID, MISSING, VMS, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 FOLDER = f"{VMS}/web1"
@@ -54,6 +54,7 @@ def test_leases_tell_a_copy_from_an_original_whose_definition_has_moved(nodes, t
     copy, moved = f"{VMS}/copy/web1.ini", f"{FOLDER}/moved.ini"
     n1.run(["cp", "-a", FOLDER, f"{VMS}/copy"])
     pid = csvadm(n1, "vm", "start", "web1")["pid"]
+    n1.run(["setfattr", "-x", "trusted.csvfs.needed.web1.ini", FOLDER])  # as if release 0.2.0 had started it
     n1.run(["mv", DEFINITION, moved])
 
     def assert_copy_is_refused():
@@ -114,3 +115,15 @@ def test_qcow2_without_its_format_does_not_run_as_a_raw_disk(nodes):  # noqa: F8
     define(node, "[disk 0]\npath = data.qcow2\n")
     assert csvadm(node, "vm", "start", "web1")["state"] == "running"
     csvadm(node, "vm", "stop", "web1", "--force")
+
+
+def test_one_file_is_not_two_disks(two_disks):
+    define(two_disks, "[disk 0]\npath = a.vhdx\n[disk 1]\npath = ./a.vhdx@raw\n")
+    assert "[disk 0] and [disk 1] name the same file" in refused(two_disks, INVALID, "vm", "start", "web1")
+
+
+def test_a_checkpoint_names_a_missing_parent(two_disks):
+    two_disks.run(["sh", "-ec", f"cd {FOLDER}; csvadm vhd create /run/p.vhdx --size 8M; "
+                                "csvadm vhd create /run/c.vhdx --parent /run/p.vhdx; mv /run/c.vhdx .; rm /run/p.vhdx"])
+    define(two_disks, "[disk 0]\npath = c.vhdx\n")
+    assert "c.vhdx is missing" in refused(two_disks, MISSING, "vm", "checkpoint", "create", "web1", "one")

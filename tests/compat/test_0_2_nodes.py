@@ -156,3 +156,28 @@ def test_nodes_work_together(start_cluster, tmp_path):
     assert [node.mount_identity() for node in cluster.nodes] == before
 
     guest.kill_host_and_check(old, new)
+
+
+def test_chains_of_0_2_are_protected_without_a_manual_step(start_cluster):
+    cluster = start_cluster(V0_2, V0_2)
+    old, new = cluster.nodes
+    base, child, copy = (f"{MOUNT_POINT}/{name}.vhd" for name in ("gold/base", "vm/child", "vm/copy"))
+
+    def children():
+        return sorted(new.adm("vhd", "info", base)["children"])
+
+    old.run(["mkdir", f"{MOUNT_POINT}/gold", f"{MOUNT_POINT}/vm"])
+    old.adm("vhd", "create", base, "--size", "4M", "--type", "dynamic")
+    old.adm("vhd", "create", child, "--parent", base)
+    new.install(NEW)
+    new.reload()
+    assert "busy" in new.run(["truncate", "-s", "0", base], check=False).stderr
+    assert children() == [child]
+
+    # The old node copies the records with the file, and leaves them behind when it removes one.
+    old.run(["cp", "-a", child, copy])
+    old.run(["rm", child])
+    new.run(["cmp", f"{copy}@raw", f"{base}@raw"])
+    assert children() == [copy]
+    old.run(["rm", copy])
+    new.run(["truncate", "-s", "0", base])

@@ -9,6 +9,7 @@ tests:
       - {series: 'csvfs_collection_timestamp_seconds', values: '0+60x20'}
       - {series: 'csvfs_lockd_up', values: '1x10 0 1x9'}
       - {series: 'csvfs_cluster_quorate', values: '1x20'}
+      - {series: 'csvfs_cluster_witness_voting', values: '1x10 0x2 1x7'}
       - {series: 'csvfs_cluster_nodes{state="out"}', values: '0x10 1x4 0x5'}
       - {series: 'csvfs_volume_state{state="online"}', values: '1x10 0 1x9'}
       - {series: 'csvfs_volume_state{state="frozen"}', values: '0x10 1 0x9'}
@@ -37,6 +38,7 @@ tests:
       - {series: 'csvfs_collection_timestamp_seconds', values: '0x20'}
       - {series: 'csvfs_lockd_up', values: '0x20'}
       - {series: 'csvfs_cluster_quorate', values: '0x20'}
+      - {series: 'csvfs_cluster_witness_voting', values: '0x20'}
       - {series: 'csvfs_cluster_nodes{state="out"}', values: '1x20'}
       - {series: 'csvfs_volume_state{volume="a",mountpoint="/csv/a",state="fenced"}', values: '1x20'}
       - {series: 'csvfs_volume_state{volume="b",state="frozen"}', values: '1x20'}
@@ -69,6 +71,7 @@ tests:
           - {labels: '{alertname="CsvfsCrashed"}', value: 1}
           - {labels: '{alertname="CsvfsLockdDown"}', value: 1}
           - {labels: '{alertname="CsvfsNoQuorum"}', value: 1}
+          - {labels: '{alertname="CsvfsWitnessNotVoting"}', value: 1}
           - {labels: '{alertname="CsvfsNodeOut"}', value: 1}
           - {labels: '{alertname="CsvfsVolumeAlmostFull"}', value: 1}
           - {labels: '{alertname="CsvfsDiskSlow"}', value: 1}

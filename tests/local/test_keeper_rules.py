@@ -13,7 +13,7 @@ import pytest
 import test_reload
 from harness.wait import wait_until
 from kept import SERVED, _kept, _stoppable, _unmounted, ending, open_files, read  # noqa: F401
-from test_checkpoints import Guest, Vm
+from test_checkpoints import Guest, Vm, is_one_instant
 from test_reload import BLOCK, STOPPING, Writer, make_disks
 from test_watch import scrape
 from vhds import MIB, opened, refuses, run, vhd, view
@@ -128,22 +128,36 @@ def test_reload_and_crash_continue_each_other(kept, monkeypatch, scenario):
     kept.umount()
 
 
-# Safety rules: K4
-def test_handle_fails_if_a_checkpoint_was_moving_it(stoppable):
-    """The names are exchanged, and the handle is still on the file that has become the checkpoint."""
-    vm = Vm(stoppable.mnt, "a.vhdx")
-    with Writer(make_disks(stoppable.mnt)[1], 1) as other:
-        with Guest(vm.disks) as guest:
+# Safety rules: K4, V8
+@pytest.mark.parametrize("verb", ["create", "delete"])
+@pytest.mark.parametrize("where", ["prepared", "flushed", "exchanging", "transaction", "nodes", "handles", "durable"])
+def test_guest_survives_a_crash_in_the_switch_of_a_checkpoint(stoppable, where, verb):
+    vm = Vm(stoppable.mnt, "a.vhdx", "b.vhd")
+    with Guest(vm.disks) as guest:
+        for fd in guest.fds:
+            fcntl.fcntl(fd, fcntl.F_OFD_SETLK, struct.pack("hhqqi", fcntl.F_RDLCK, 0, 101, 1, 0))
+        guest.advance()
+        if verb == "delete":
+            vm.do("create", "one")
+        stoppable.stop.write_text(f"CHECKPOINT.{where} die")
+        run(*vm.words(verb, "one"), code=None)
+        assert not stoppable.stop.exists()
+        guest.advance()
+        for disk in vm.disks:
+            with opened(view(disk), os.O_RDONLY) as fd:
+                held = fcntl.fcntl(fd, fcntl.F_OFD_GETLK, struct.pack("hhqqi", fcntl.F_WRLCK, 0, 101, 1, 0))
+                assert struct.unpack("hhqqi", held)[0] == fcntl.F_RDLCK
+        if verb == "create":
+            assert list(vm.states()) == ([] if where in ("prepared", "flushed") else ["one"])
+        if verb == "create" and vm.states():
+            frozen = vm.counts("one")
             guest.advance()
-            stoppable.stop.write_text("CHECKPOINT.transaction die")
-            run(*vm.words("create", "one"), code=None)
-            wait_until("the error", lambda: guest.error)
-            assert guest.error.errno == errno.EIO
-            refuses(errno.EIO, os.pread, guest.fds[0], BLOCK, 0)
-            refuses(errno.EIO, os.lseek, guest.fds[0], 0, os.SEEK_DATA)
-        other.advance()
-    assert vm.counts()[0] - guest.count in (0, 1)  # the error may have met the read that follows a write
-    assert list(vm.states()) == ["one"]
+            assert is_one_instant(frozen) and vm.counts("one") == frozen
+        if vm.states():
+            vm.do("delete", "one")
+        guest.advance()
+    assert guest.error is None and vm.counts() == [guest.count] * 2
+    vm.has_only()
     stoppable.umount()
 
 

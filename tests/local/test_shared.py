@@ -186,9 +186,10 @@ def test_a_shared_disk_is_no_parent(volume, mnt):
     vhd(volume, "unshare", base)
     vhd(volume, "create", child, "--parent", base)
     assert "child.avhd" in refused(volume, BUSY, "share", base)
-    child.rename(mnt / "hidden")
+    content = child.read_bytes()
+    child.unlink()
     vhd(volume, "share", base)
-    (mnt / "hidden").rename(child)
+    child.write_bytes(content)
     with pytest.raises(OSError):
         os.open(f"{child}@raw", os.O_RDONLY)
     assert "shared" in volume.log.read_text()

@@ -135,6 +135,8 @@ def test_a_discard_leaves_untouched_preallocation_around_it(mnt):
                                                ("d.vhd", "fixed", BLOCK)])
 def test_a_discard_in_a_view_frees_a_run_unless_the_disk_is_fixed(mnt, name, kind, freed):
     vhd("create", mnt / name, "--size", "8M", "--type", kind)
+    if kind == "fixed":
+        os.setxattr(mnt / name, "user.csvfs.thin", b"")
     with opened(view(mnt / name)) as fd:
         write_blocks(fd, [MIB + BLOCK])
         before = allocated(mnt / name)

@@ -193,7 +193,10 @@ def test_only_containers_have_views_and_a_real_name_wins(place):
     for call, *words in ((os.unlink,), (os.rename, place / "x"), (os.link, place / "x")):
         refuses(errno.EPERM, call, view(path), *words)
     (place / "real").write_text("real")
+    refuses(errno.EPERM, os.rename, place / "real", view(path))
+    path.rename(place / "away")
     (place / "real").rename(view(path))
+    (place / "away").rename(path)
     assert view(path).read_text() == "real"
     view(path).unlink()
     with opened(view(path), os.O_RDONLY) as fd:

@@ -20,29 +20,36 @@ def family(parent, child):
     for path in (parent, child):
         path.parent.mkdir(parents=True, exist_ok=True)
     store(parent, DATA, "--type", "dynamic")
-    vhd("create", child, "--parent", parent)
+    store(child, DATA, "--parent", parent)
     return view(child)
 
 
 # Safety rules: V7
-def test_parents_cannot_be_changed_while_a_child_is_open(shared_volume, place):
-    paths, contents = make_chain(place, "vhdx", generator(1))
+def test_parents_cannot_be_changed_while_a_child_is_open(shared_volume, place, folder):
+    outside, contents = make_chain(folder, "vhdx", generator(1))
+    paths = [place / path.name for path in outside]
+    shutil.copy(outside[0], place)
+    with opened(paths[0]):  # It has no child on the volume yet.
+        for path in outside[1:]:
+            shutil.copy(path, place)
+        refuses(errno.EBUSY, os.open, view(paths[2]), os.O_RDONLY)
+        assert "is open for writing" in last_log(shared_volume)
     with opened(view(paths[2]), os.O_RDONLY):
         refuses(errno.EBUSY, os.open, paths[0], os.O_WRONLY)
         refuses(errno.EBUSY, os.open, view(paths[1]), os.O_RDWR)
         refuses(errno.EBUSY, os.truncate, paths[1], 0)
         refuses(errno.EBUSY, os.unlink, paths[0])
         same(view(paths[1]).read_bytes(), contents[1])
-    with opened(paths[0]):
-        refuses(errno.EBUSY, os.open, view(paths[2]), os.O_RDONLY)
-        assert "is open for writing" in last_log(shared_volume)
     same(view(paths[2]).read_bytes(), contents[2])
 
 
-def test_a_written_or_missing_parent_is_named(shared_volume, place):
-    child = family(place / "base.vhdx", place / "child.avhdx")
+def test_a_written_or_missing_parent_is_named(shared_volume, place, folder):
+    family(folder / "base.vhdx", folder / "child.avhdx")
+    shutil.copy(folder / "base.vhdx", place)
     with opened(view(place / "base.vhdx")) as fd:
         os.pwrite(fd, b"x", 0)
+    shutil.copy(folder / "child.avhdx", place)
+    child = view(place / "child.avhdx")
     refuses(errno.EIO, os.open, child, os.O_RDWR)
     assert "parent base.vhdx: it is another disk or has changed" in last_log(shared_volume)
     (place / "base.vhdx").unlink()
@@ -64,8 +71,9 @@ def test_a_parent_is_found_in_another_letter_case_and_through_links(place):
 
 
 def test_a_parent_outside_the_volume_is_not_used(place, folder):
-    child = family(place / "base.vhd", place / "child.avhd")
-    shutil.move(place / "base.vhd", folder / "base.vhd")
+    family(folder / "base.vhd", folder / "child.avhd")
+    shutil.copy(folder / "child.avhd", place)
+    child = view(place / "child.avhd")
     for target in (folder / "base.vhd", os.path.relpath(folder / "base.vhd", place), "base.vhd"):
         (place / "base.vhd").symlink_to(target)
         refuses(errno.ENOLINK, os.open, child, os.O_RDONLY)

@@ -19,6 +19,7 @@ SIZE = 5 * MIB + 12 * KIB  # the last block is a partial one
 USAGE, BUSY, MISSING, DAMAGED, FOREIGN = 2, 3, 4, 8, 9
 QEMU_FORMAT = {".vhd": "vpc", ".vhdx": "vhdx", ".raw": "raw"}
 VHDX_HEADERS = (64 * KIB, 128 * KIB)
+ODD_BLOCKS = "Windows makes a VHD only with blocks of 512 KiB or 2 MiB"
 
 
 def run(*words, code=0, under=()):
@@ -29,9 +30,9 @@ def run(*words, code=0, under=()):
 
 
 def vhd(*words):
-    """The result of a command that must succeed without a warning."""
+    """The result of a command that must succeed. Its only warning may be about a block size that the test has chosen."""
     done = run("--json", "vhd", *words)
-    assert done.stderr == ""
+    assert [line for line in done.stderr.splitlines() if not ("--block-size" in words and ODD_BLOCKS in line)] == []
     return json.loads(done.stdout)
 
 

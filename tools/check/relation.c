@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * The records of parents and children (include/csv/relation.h).  A parent that lacks the entry for a child is not
- * protected, which is damage.  Entries and records that an older release has left behind count for nothing, and are none.
+ * protected, which is damage.  Entries and records that an older release has left behind count for nothing, and are
+ * none.
  */
 #include <stdlib.h>
 
@@ -94,6 +95,7 @@ void chk_relations(struct chk *c)
 				 "the recorded parent of this differencing disk is gone; see csvadm vhd check");
 		else if (r + 1 == end || compare_pair(r, r + 1) != 0)
 			chk_report(c, CSV_CHECK_RELATION, r->child, r->parent,
-				   "it lacks the entry for its child, inode %" PRIu64 ", and is not protected", r->child);
+				   "it lacks the entry for its child, inode %" PRIu64 ", and is not protected",
+				   r->child);
 	}
 }

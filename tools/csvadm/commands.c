@@ -20,7 +20,7 @@ const struct csv_command csv_commands[] = {
 	{
 		.heading = "State and monitoring",
 		.name = "status",
-		.summary = "Show the state of this node and its volumes",
+		.summary = "Show the cluster, and the volumes of this node",
 		.details = "The node's version is that of the running csvlockd, and a volume's version is that of the "
 			   "csvfs that serves it. Version 0.2.0 and older ones do not report their version.",
 		.example = "csvadm status\n"
@@ -170,9 +170,20 @@ const struct csv_command csv_commands[] = {
 		.run = csv_cmd_cluster_remove,
 	},
 	{
+		.name = "cluster witness",
+		.operands = "add|remove [HOST]",
+		.summary = "Add or remove a third vote for a pair of nodes",
+		.details = "HOST is a machine outside the cluster that runs corosync-qnetd. With its vote, half of the "
+			   "nodes keep quorum and can boot without the others. Every node needs corosync-qdevice, and must "
+			   "be online. The command updates all nodes by ssh. If it is interrupted, run it again.",
+		.example = "csvadm cluster witness add 10.0.2.3\n"
+			   "csvadm cluster witness remove",
+		.run = csv_cmd_cluster_witness,
+	},
+	{
 		.name = "cluster peer",
 		.summary = "Answer another node's cluster command (internal)",
-		.details = "cluster join, leave and remove run this command on the other nodes through ssh.",
+		.details = "The other cluster commands run this command on the other nodes through ssh.",
 		.example = "csvadm cluster peer",
 		.run = csv_cmd_cluster_peer,
 	},
@@ -186,6 +197,16 @@ const struct csv_command csv_commands[] = {
 		.example = "csvadm doctor\n"
 			   "csvadm doctor " CSV_EXAMPLE_LUN,
 		.run = csv_cmd_doctor,
+		.only_reads = true,
+	},
+	{
+		.name = "report",
+		.summary = "Collect what a bug report needs, without secrets",
+		.details = "The report is text. It has the versions, the state of the cluster and its VMs, doctor's "
+			   "findings, the configuration and the ends of the logs. It has no keys, no passwords and nothing "
+			   "from inside a disk. It does have addresses and the names of nodes, VMs and files.",
+		.example = "csvadm report",
+		.run = csv_cmd_report,
 	},
 	{ .next = csv_volume_commands },
 };

@@ -3,6 +3,8 @@
 #ifndef CSV_TOOLS_COMMANDS_H
 #define CSV_TOOLS_COMMANDS_H
 
+#include <stdbool.h>
+
 #include "csv/err.h"
 
 #define CSV_COMMAND_NAME_MAX 64
@@ -41,6 +43,7 @@ struct csv_command {
 	const struct csv_option *options; /* may be NULL */
 	const char *example;  /* command lines that begin with "csvadm ", with "\n" between them */
 	enum csv_err (*run)(struct csv_call *c);
+	bool only_reads;      /* it reads volumes and changes nothing, so a signal may end it at any time */
 	int usage_exit;       /* the exit code for wrong usage, if it is not the usual one */
 	const char *heading;  /* set in the first command of each section of the help */
 	const struct csv_command *next; /* only in the nameless entry that ends a part of the table: the next part */

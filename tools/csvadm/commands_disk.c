@@ -41,6 +41,7 @@ const struct csv_command csv_disk_commands[] = {
 			"and as newest_child that of the longest." }),
 		.example = "csvadm vhd info /csv/vol1/web1.vhd",
 		.run = csv_cmd_vhd_info,
+		.only_reads = true,
 	},
 	{
 		.name = "vhd check",
@@ -165,6 +166,7 @@ const struct csv_command csv_disk_commands[] = {
 			{ "name", 'n', "NAME", "Ignored.", CSV_OPTION_HIDDEN }),
 		.example = "csvadm disk list --volume vol1",
 		.run = csv_cmd_disk_list,
+		.only_reads = true,
 	},
 	{
 		.name = "disk unregister",

@@ -86,12 +86,33 @@ const struct csv_command csv_vm_commands[] = {
 		.run = csv_cmd_vm_stop,
 	},
 	{
+		.name = "vm resume",
+		.operands = "VM",
+		.summary = "Let a paused guest continue",
+		.details = "Run it on the node where the VM runs, for example after a full volume has paused the guest. "
+			   "Exit code 3 means that the VM is migrating, or that the guest has paused again at once.",
+		.example = "csvadm vm resume web1",
+		.run = csv_cmd_vm_resume,
+	},
+	{
+		.name = "vm delete",
+		.operands = "VM",
+		.summary = "Delete a stopped VM with its disks",
+		.details = "The command removes the definition. If that lies in a folder with the VM's name, it also removes "
+			   "the VM's disks, checkpoints, NVRAM and TPM state from that folder. It keeps shared disks, files "
+			   "that another defined VM uses, and everything outside the folder. If it is interrupted, run it again.",
+		.options = CSV_OPTIONS({ "yes", 'y', NULL, "Do not ask for confirmation." }),
+		.example = "csvadm vm delete web1 --yes",
+		.run = csv_cmd_vm_delete,
+	},
+	{
 		.name = "vm list",
 		.summary = "List the VMs of the whole cluster",
 		.details = "The list has the running VMs of all nodes, including libvirt's domains, and the stopped VMs that "
 			   "are defined on this node's volumes.",
 		.example = "csvadm vm list",
 		.run = csv_cmd_vm_list,
+		.only_reads = true,
 	},
 	{
 		.name = "vm show",
@@ -100,6 +121,7 @@ const struct csv_command csv_vm_commands[] = {
 		.details = "On the node where the VM runs, it also shows the guest's run state, QEMU's process and the sockets.",
 		.example = "csvadm vm show web1",
 		.run = csv_cmd_vm_show,
+		.only_reads = true,
 	},
 	{
 		.name = "vm console",

@@ -97,6 +97,7 @@ const struct csv_command csv_volume_commands[] = {
 		.summary = "Show a volume's size, features and slots",
 		.example = "csvadm volume info vol1",
 		.run = csv_cmd_volume_info,
+		.only_reads = true,
 	},
 	{
 		.name = "volume label",

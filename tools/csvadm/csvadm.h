@@ -59,10 +59,12 @@ enum csv_err csv_cmd_cluster_init(struct csv_call *c);
 enum csv_err csv_cmd_cluster_join(struct csv_call *c);
 enum csv_err csv_cmd_cluster_leave(struct csv_call *c);
 enum csv_err csv_cmd_cluster_remove(struct csv_call *c);
+enum csv_err csv_cmd_cluster_witness(struct csv_call *c);
 enum csv_err csv_cmd_cluster_peer(struct csv_call *c);
 enum csv_err csv_cmd_volume_add(struct csv_call *c);
 enum csv_err csv_cmd_volume_remove(struct csv_call *c);
 enum csv_err csv_cmd_doctor(struct csv_call *c);
+enum csv_err csv_cmd_report(struct csv_call *c);
 enum csv_err csv_cmd_lock_list(struct csv_call *c);
 enum csv_err csv_cmd_lock_dump(struct csv_call *c);
 enum csv_err csv_cmd_handle_list(struct csv_call *c);
@@ -94,6 +96,8 @@ enum csv_err csv_cmd_migrate_history(struct csv_call *c);
 enum csv_err csv_cmd_vm_create(struct csv_call *c);
 enum csv_err csv_cmd_vm_start(struct csv_call *c);
 enum csv_err csv_cmd_vm_stop(struct csv_call *c);
+enum csv_err csv_cmd_vm_resume(struct csv_call *c);
+enum csv_err csv_cmd_vm_delete(struct csv_call *c);
 enum csv_err csv_cmd_vm_list(struct csv_call *c);
 enum csv_err csv_cmd_vm_show(struct csv_call *c);
 enum csv_err csv_cmd_vm_checkpoint(struct csv_call *c);
@@ -120,6 +124,10 @@ int csv_next_option(struct csv_call *c);
 enum csv_err csv_number_option(struct csv_call *c, const char *option, uint64_t min, uint64_t max, uint64_t *value);
 /* USAGE unless csv_name_ok(). `kind` is "VM", "node" or the like. */
 enum csv_err csv_check_name(struct csv_call *c, const char *kind, const char *name, size_t max);
+/* The same for a VM that exists. libvirt allows more in a name than vm create does, such as spaces. */
+enum csv_err csv_check_vm_name(struct csv_call *c, const char *name);
+/* Asks a person at a terminal, who must answer y. False without a terminal. */
+bool csv_confirm(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 /* USAGE for a required option ("--size") that was not given. */
 enum csv_err csv_missing(struct csv_call *c, const char *option);
 /*

@@ -7,6 +7,7 @@
 #include "lib/base/version.h"
 #include "tools/csvadm/cli/complete.h"
 #include "tools/csvadm/cli/help.h"
+#include "tools/csvadm/cli/interrupt.h"
 #include "tools/csvadm/cli/parse.h"
 #include "tools/csvadm/mount/names.h"
 
@@ -29,6 +30,8 @@ static enum csv_err run(struct csv_call *c)
 		setenv("CSV_CONFIG", c->config, 1);
 	if (c->run_dir)
 		setenv("CSV_RUN_DIR", c->run_dir, 1);
+	if (c->command->only_reads)
+		csv_make_interruptible();
 	optind = 0; /* glibc: start anew */
 	opterr = 0;
 	return c->command->run(c);

@@ -61,6 +61,8 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
                 why = "is not a file on a csvfs volume" if os.path.exists(words[1]) else "does not exist"
                 raise LaunchError(f"{words[1]!a} {why}. Give the path of the disk")
             stale.accept(file, node.resolver)
+            from . import saved
+            saved.record(words[1:], saved.ANY_RUN)
         elif words[0] == "--accept":
             vm = definition.load(Path(words[1]), node)
             process.take_vm_lock(vm, node)

@@ -15,6 +15,7 @@ from .resolver import Json
 
 SECTOR = 512            # bytes
 CDROMS_MAX = 2          # IDE buses that every machine has
+PCI_DEVICES_MAX = 30    # the bus has 32 slots, and the chipset takes two
 DEFAULT_MACHINE = "pc-q35-7.2"  # versioned: both ends of a migration need the same, whatever QEMU they run
 # rdrand saves the guest seconds of waiting for entropy; the rest is what x86-64-v2 programs expect.
 DEFAULT_CPU = "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+rdrand"
@@ -103,6 +104,14 @@ class Definition:
     serial_log: str | None = None
     display: str = "none"
     warnings: list[str] = field(default_factory=list)
+
+    def hardware(self) -> str:
+        """What a migration cannot change, as lines "KEY VALUE DEFAULT" for csvadm migrate (node/needs.c)."""
+        settings = (("memory", self.memory, 0), ("cpus", self.cpus, 1), ("accel", self.accel, "tcg"),
+                    ("machine", self.machine, DEFAULT_MACHINE), ("cpu", self.cpu, DEFAULT_CPU),
+                    ("display", self.display, "none"), ("[nic]", len(self.nics), 0), ("[cdrom]", len(self.cdroms), 0),
+                    ("[uefi]", int(bool(self.uefi)), 0), ("[tpm]", int(bool(self.tpm)), 0))
+        return "".join(f"{key} {value} {default}\n" for key, value, default in settings)
 
     def images(self) -> list[File]:
         """The disk images with their backing files."""
@@ -212,6 +221,10 @@ def interpret(answer: Json, pid: int) -> Definition:
     if len(definition.cdroms) > CDROMS_MAX:
         raise LaunchError(f"{path}: more than {CDROMS_MAX} [cdrom] sections")
     definition.nics = [parse_nic(parser[name], f"{path}: [{name}]") for name in numbered(parser, "nic")]
+    devices = len(definition.disks) + len(definition.nics) + (2 if definition.display == "vnc" else 0)
+    if devices > PCI_DEVICES_MAX:
+        raise LaunchError(f"{path}: the VM needs {devices} PCI slots, but has {PCI_DEVICES_MAX}; each disk and network"
+                          f" card takes one, and the display takes two")
     if "serial" in parser:
         where = f"{path}: [serial]"
         definition.serial_log = matching(need(parser["serial"], "log", where), NAME, f"{where} log")

@@ -2,6 +2,7 @@
 """The logic of libvirt's hook. The lock manager csv.so moves the disks; the hook does what libvirt tells it nothing of.
 
   migrate begin     A domain is about to migrate to this node. The node that has its disks prepares their handoff.
+  restore begin     Saved memory is about to run. It is refused if a disk has changed since (saved.py).
   prepare begin     A domain is about to start. It is refused if a snapshot or block job has replaced a disk,
                     or if it would write a VHD or VHDX as a raw disk. Its <shareable/> disks become shared.
   start begin       QEMU's user is known now. The domain is refused if that user cannot open a view.
@@ -16,7 +17,7 @@ import sys
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import domain, domain_disks, domain_watch, shared, stale
+from . import domain, domain_disks, domain_watch, saved, shared, stale
 from .node import Node
 
 NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager knows whether that is wrong
@@ -26,6 +27,8 @@ def run(name: str, operation: str, node: Node) -> int:
     """Reads the domain's XML from standard input, and returns the hook's exit status."""
     xml = ElementTree.parse(sys.stdin.buffer).getroot()
 
+    arriving = node.run_file(domain.vm_name(name, xml), "arriving")  # lib/vm/vmfile.h
+
     def handoff(verb: str, *paths: str, stderr: int | None = None) -> int:
         return subprocess.run(["csv-handoff", verb, "--vm", domain.vm_name(name, xml), "--", *paths],
                               stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=stderr).returncode
@@ -33,7 +36,13 @@ def run(name: str, operation: str, node: Node) -> int:
     if operation == "migrate":
         paths = domain.disks(xml).values()
         code = handoff("fetch", *paths) if paths else 0
+        if not code:
+            node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+            arriving.touch()
         return 0 if code == NO_CLUSTER else code
+    if operation == "restore":
+        saved.check(xml)
+        return 0
     if operation == "prepare":
         for path in domain.lasting_disks(xml).values():
             stale.check_written(Path(path), node)
@@ -44,7 +53,8 @@ def run(name: str, operation: str, node: Node) -> int:
     elif operation == "release":
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
+        arriving.unlink(missing_ok=True)
         domain_watch.wait_for_end(name)
     else:
-        domain_watch.start(name, xml)
+        domain_watch.start(name, xml, operation == "started")
     return 0

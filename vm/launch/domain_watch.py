@@ -10,12 +10,14 @@ import fcntl
 import os
 import select
 import syslog
+import threading
 import time
 from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
 
-from . import domain, stale
+from . import domain, saved, stale
+from .errors import LaunchError
 from .files import on_volume
 
 ACTIVE_DOMAINS = Path("/run/libvirt/qemu")
@@ -24,12 +26,12 @@ RETRY_S = 1.0
 END_S = 10.0  # how long the end of a domain waits for a watcher whose volume does not answer
 
 
-def record_changes(name: str, written: dict[str, list[str]]) -> None:
-    """written: every file that each device has used, the current one last."""
+def record_changes(name: str, written: dict[str, list[str]]) -> ElementTree.Element | None:
+    """Returns the domain's XML. written: every file that each device has used, the current one last."""
     try:
         xml = ElementTree.parse(ACTIVE_DOMAINS / f"{name}.xml").find("domain")
     except FileNotFoundError:
-        return  # The domain is starting or ending.
+        return None  # The domain is starting or ending.
     assert xml is not None
     current = domain.lasting_disks(xml)
     for device in written.keys() - current.keys():
@@ -41,25 +43,29 @@ def record_changes(name: str, written: dict[str, list[str]]) -> None:
             new, *old = (on_volume(Path(each)) for each in (path, *earlier))
             stale.record_switch([file.entry for file in old if file], new.entry if new else None, path)
             written[device] = [*earlier, path]
+            if run := saved.run_of(xml):  # An external snapshot may have saved the memory too.
+                saved.record(before[-1:], run)
+    return xml
 
 
-def watch(name: str, written: dict[str, list[str]], qemu: int) -> None:
-    """Returns when the process descriptor qemu says that QEMU has ended."""
+def watch(name: str, xml: ElementTree.Element, qemu: int) -> ElementTree.Element:
+    """Returns the last XML when the process descriptor qemu says that QEMU has ended."""
+    written = {device: [path] for device, path in domain.lasting_disks(xml).items()}
     libc = ctypes.CDLL(None)
     changes = libc.inotify_init1(os.O_CLOEXEC)
     polls = libc.inotify_add_watch(changes, bytes(ACTIVE_DOMAINS), IN_MOVED_TO) < 0
     failed = False
     while True:
         try:
-            record_changes(name, written)
+            xml = xml if (now := record_changes(name, written)) is None else now
             failed = False
-        except (OSError, ElementTree.ParseError) as error:
+        except (OSError, LaunchError, ElementTree.ParseError) as error:
             if not failed:
                 syslog.syslog(syslog.LOG_WARNING, f"csvfs: cannot record the disks of {name!a}, will retry: {error}")
             failed = True
         ready = select.select([qemu] if polls else [qemu, changes], [], [], RETRY_S if polls or failed else None)[0]
         if qemu in ready:
-            return
+            return xml
         if ready:
             os.read(changes, 65536)
 
@@ -77,9 +83,8 @@ def try_lock(file: TextIO) -> bool:
     return True
 
 
-def start(name: str, xml: ElementTree.Element) -> None:
+def start(name: str, xml: ElementTree.Element, new_run: bool) -> None:
     """Starts the watcher as a daemon, unless the domain has one from before a restart of libvirtd."""
-    written = {device: [path] for device, path in domain.lasting_disks(xml).items()}
     qemu = os.pidfd_open(int((ACTIVE_DOMAINS / f"{name}.pid").read_text()))
     with lock_path(name).open("a") as lock:
         if not try_lock(lock) or os.fork():
@@ -87,7 +92,11 @@ def start(name: str, xml: ElementTree.Element) -> None:
         os.setsid()
         for descriptor in range(3):  # libvirt waits until the hook's output is closed.
             os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
-        watch(name, written, qemu)
+        if any(saved.epochs(saved.private_disks(xml))) and (new_run or not saved.run_of(xml)):
+            threading.Thread(target=saved.begin_run, args=(xml,), daemon=True).start()
+        xml = watch(name, xml, qemu)
+        if run := saved.run_of(xml):
+            saved.record(saved.private_disks(xml), run)
 
 
 def wait_for_end(name: str) -> None:

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """What csvfs knows about a disk image."""
+import contextlib
 import errno
 import fcntl
 import os
@@ -7,11 +8,12 @@ import struct
 from dataclasses import dataclass
 
 from .errors import FAILED, LaunchError
-from .files import Entry, File
+from .files import Entry, File, csvfs_mount
 
 CSV_IOC_IMAGE = 0xC1B04351          # include/csv/ioctl.h: _IOWR('C', 0x51, 432 bytes)
-IMAGE_ASK, IMAGE_ANSWER = struct.Struct("<256sI172x"), struct.Struct("<260xI8xI8xI")
+IMAGE_ASK, IMAGE_ANSWER = struct.Struct("<256sI172x"), struct.Struct("<260xI8xI8xIQ")
 IMAGE_INFO, IMAGE_MARK = 0, 1
+NEEDED = "trusted.csvfs.needed"     # include/csv/needed.h
 
 
 @dataclass
@@ -20,6 +22,7 @@ class ImageState:
     image: int
     lease_mode: int
     alive: int
+    epoch: int
 
 
 def ask_image(directory: Entry, name: str, where: str, operation: int = IMAGE_INFO) -> ImageState | None:
@@ -47,3 +50,15 @@ def check_leased(file: File) -> None:
     """For a file that QEMU has open for writing. csvfs gives it a lease then, but the first release did not."""
     if file.entry.parent and lacks_lease(file.entry.parent, file.path.name, str(file.path.parent)):
         raise LaunchError(f"{file.path}: is no image, two VMs could write it; run csvadm vhd mark {file.path}")
+
+
+def protect(folder: Entry, vm: str, name: str = "") -> None:
+    """Makes csvfs keep a file of the folder, or all of them, while the VM runs. Only root can ask for that."""
+    attribute, value = f"{NEEDED}.{name}" if name else NEEDED, f"{folder.status.st_ino} {vm}".encode()
+    if not csvfs_mount(folder.path):
+        return
+    with contextlib.suppress(OSError):
+        if os.getxattr(folder.handle, attribute) == value:
+            return
+    with contextlib.suppress(OSError):  # A full volume must not keep a VM from starting.
+        os.setxattr(folder.handle, attribute, value)

@@ -199,6 +199,14 @@ def check_parents(definition: Definition, node: Node) -> None:
                                   FAILED)
 
 
+def protect(definition: Definition) -> None:
+    """csvfs knows the files that QEMU has open, but not the others that a migration needs."""
+    assert definition.source.entry.parent
+    images.protect(definition.source.entry.parent, definition.name, definition.source.path.name)
+    if definition.tpm and definition.tpm.entry.inode != definition.source.entry.parent.inode:
+        images.protect(definition.tpm.entry, definition.name)
+
+
 def explain(failure: LaunchError, definition: Definition, node: Node) -> LaunchError:
     """When csvfs refuses a view, it can tell QEMU only an errno."""
     for disk in definition.disks:
@@ -258,11 +266,13 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
             for file in definition.files():
                 if file.writes:
                     images.check_leased(file)
+            protect(definition)
             if definition.display == "vnc":
                 channels.publish_display(definition.name, node)
             watch.start(definition, node.resolver, ours, monitor, error_path)
             # Whoever migrates the VM away later has to send its definition along.
             node.run_file(definition.name, "definition").write_bytes(os.fsencode(definition.source.path) + b"\n")
+            node.run_file(definition.name, "hardware").write_text(f"pid {process.pid} 0\n{definition.hardware()}")
             listening = run_or_listen(monitor, incoming, command.channels.tls is not None)
     except BaseException as error:
         process.kill()

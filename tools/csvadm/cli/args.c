@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "lib/text/number.h"
 #include "tools/csvadm/csvadm.h"
@@ -123,4 +124,25 @@ enum csv_err csv_lockd_ask(struct csv_call *c, struct csv_msg *req, void (*fn)(v
 	err = csv_client_call(cl, req, c->timeout_ms, fn, arg, &c->why);
 	csv_client_close(cl);
 	return err;
+}
+
+enum csv_err csv_check_vm_name(struct csv_call *c, const char *name)
+{
+	if (*name && *name != '.' && !strchr(name, '/') && strlen(name) <= CSV_VMNAME_MAX)
+		return CSV_OK;
+	return csv_check_name(c, "VM", name, CSV_VMNAME_MAX);
+}
+
+bool csv_confirm(const char *fmt, ...)
+{
+	char line[16] = "";
+	va_list ap;
+
+	if (!isatty(STDIN_FILENO))
+		return false;
+	va_start(ap, fmt);
+	vfprintf(stderr, fmt, ap);
+	va_end(ap);
+	fputs(" [y/N] ", stderr);
+	return fgets(line, sizeof(line), stdin) && (line[0] == 'y' || line[0] == 'Y');
 }

@@ -351,6 +351,14 @@ static enum csv_err find_lun(struct csv_call *c, bool online)
 	enum csv_err err;
 
 	snprintf(path, sizeof(path), "%s%s", strchr(word, '/') ? "" : "./", word);
+	/* A csvfs of release 0.2.0 leaves an old name in its mount's file, so csvlockd is asked first. */
+	if (online && name && !csv_volume_find(c, word, &m)) {
+		c->what = m.lun;
+		return CSV_OK;
+	}
+	if (c->why.err == CSV_INVAL)
+		return CSV_INVAL;
+	csv_why_init(&c->why);
 	if (online && csv_mount_lun(c->run_dir, word, m.lun, sizeof(m.lun))) {
 		c->what = m.lun;
 		return CSV_OK;

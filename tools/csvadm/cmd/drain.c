@@ -316,6 +316,8 @@ enum csv_err csv_cmd_node_undrain(struct csv_call *c)
 
 	if (!err)
 		err = mark(false, &c->why);
+	if (!err) /* This makes csvlockd tell the other nodes. */
+		csv_client_call(d.cl, &(struct csv_msg){ .type = CSV_MSG_NODE_LIST }, c->timeout_ms, NULL, NULL, NULL);
 	csv_client_close(d.cl);
 	if (err)
 		return err;

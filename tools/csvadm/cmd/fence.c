@@ -3,9 +3,7 @@
  * csvadm node fence: everything that a node has mounted is fenced and recovered by the others, whatever state it is in.
  * Its guests lose their disks; so it has to be confirmed.
  */
-#include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "csv/disk.h"
 #include "tools/csvadm/cli/suggest.h"
@@ -25,17 +23,6 @@ static void on_node(void *arg, const struct csv_msg *msg)
 		return;
 	t->node = msg->node;
 	t->found = true;
-}
-
-/* Nobody is asked who cannot answer. */
-static bool confirmed(const char *name)
-{
-	char line[16] = "";
-
-	if (!isatty(STDIN_FILENO))
-		return false;
-	fprintf(stderr, "The VMs on node %s will lose access to their disks. Fence it? [y/N] ", name);
-	return fgets(line, sizeof(line), stdin) && (line[0] == 'y' || line[0] == 'Y');
 }
 
 static enum csv_err fence(struct csv_call *c, struct csv_client *cl, struct target *t)
@@ -72,7 +59,7 @@ enum csv_err csv_cmd_node_fence(struct csv_call *c)
 	if (csv_check_name(c, "node", c->argv[optind], CSV_NODENAME_MAX))
 		return CSV_USAGE;
 	c->what = t.name = c->argv[optind];
-	if (!yes && !confirmed(t.name))
+	if (!yes && !csv_confirm("The VMs on node %s will lose access to their disks. Fence it?", t.name))
 		return csv_fail(&c->why, CSV_USAGE, "add --yes to confirm",
 				"the VMs on this node will lose access to their disks");
 	err = csv_lockd(c, &cl, NULL);

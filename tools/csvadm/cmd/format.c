@@ -8,6 +8,7 @@
 #include "tools/csvadm/volume/claim.h"
 #include "tools/csvadm/volume/ending.h"
 #include "tools/csvadm/volume/foreign.h"
+#include "tools/csvadm/volume/volumes.h"
 
 struct wish {
 	const char *lun;
@@ -117,6 +118,19 @@ static enum csv_err format(struct csv_call *c, struct csv_bdev *dev, const struc
 	return err;
 }
 
+static void warn_of_other_cluster(struct csv_call *c, const char *cluster)
+{
+	struct csv_msg_welcome node;
+
+	if (*cluster && !csv_client_welcome(c->run_dir, c->timeout_ms, &node, NULL) && *node.cluster &&
+	    strcmp(node.cluster, cluster) != 0)
+		csv_warning(
+		    c,
+		    "this node is in the cluster %s and cannot mount a volume of %s; if that is a mistake, format "
+		    "again with --force",
+		    node.cluster, cluster);
+}
+
 enum csv_err csv_cmd_format(struct csv_call *c)
 {
 	struct wish w = {
@@ -142,6 +156,8 @@ enum csv_err csv_cmd_format(struct csv_call *c)
 		return err;
 	if (!checked)
 		csv_warning(c, "the LUN had reservation keys, so it was not tested; run csvadm lun check now");
+	warn_of_other_cluster(c, sb.cluster);
+	csv_volume_warn_of_namesake(c, sb.name, sb.volume_uuid, NULL);
 	c->result = json_object();
 	csv_out_str(c->result, "volume", sb.name);
 	csv_out_uuid(c->result, "uuid", sb.volume_uuid);

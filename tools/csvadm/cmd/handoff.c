@@ -46,7 +46,7 @@ static enum csv_err parse_prepare(struct csv_call *c, struct csv_prepare *p)
 	if ((p->vm != NULL) + (p->pid != 0) + (p->npaths > 0) != 1)
 		return csv_usage(c, "give exactly one of --vm, --pid and PATH");
 	err = csv_check_name(c, "node", p->to, CSV_NODENAME_MAX);
-	return err || !p->vm ? err : csv_check_name(c, "VM", p->vm, CSV_VMNAME_MAX);
+	return err || !p->vm ? err : csv_check_vm_name(c, p->vm);
 }
 
 static enum csv_err parse_id(struct csv_call *c, const char *text, uint8_t id[CSV_HO_ID])

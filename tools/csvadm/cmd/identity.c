@@ -42,6 +42,7 @@ static enum csv_err label(struct csv_call *c, struct csv_bdev *dev, struct csv_s
 	if (err)
 		return csv_fail(&c->why, err, "run the command again", "the superblock cannot be written: %s",
 				csv_err_text(err));
+	csv_volume_warn_of_namesake(c, sb->name, sb->volume_uuid, NULL);
 	c->result = json_object();
 	csv_out_str(c->result, "volume", sb->name);
 	csv_out_uuid(c->result, "uuid", sb->volume_uuid);
@@ -59,6 +60,7 @@ static enum csv_err label_mounted(struct csv_call *c, const char *name)
 		err = csv_volume_do(c, dir, &io);
 	if (err)
 		return err;
+	csv_volume_warn_of_namesake(c, io.volume, io.uuid, NULL);
 	c->result = json_object();
 	csv_out_str(c->result, "volume", io.volume);
 	csv_out_uuid(c->result, "uuid", io.uuid);

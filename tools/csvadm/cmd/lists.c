@@ -117,7 +117,7 @@ enum csv_err csv_cmd_handle_list(struct csv_call *c)
 	enum csv_err err;
 
 	while (csv_next_option(c) >= 0) {
-		if (csv_check_name(c, "VM", optarg, CSV_VMNAME_MAX))
+		if (csv_check_vm_name(c, optarg))
 			return CSV_USAGE;
 		snprintf(req.handle.vm, sizeof(req.handle.vm), "%s", optarg);
 	}

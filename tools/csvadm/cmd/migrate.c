@@ -167,6 +167,7 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 	}
 	if (err)
 		goto out;
+	csv_vm_find_change(c->run_dir, w->o.vm, definition, &p.needs);
 	status = result_of(c, CSV_WORDS("status"));
 	nodes = result_of(c, CSV_WORDS("node", "list"));
 	handles = result_of(c, CSV_WORDS("handle", "list", "--vm", w->o.vm));
@@ -212,7 +213,7 @@ static enum csv_err judge(struct csv_call *c, const struct wish *w, const json_t
 		if (!w->override || !csv_has_word(w->override, name)) {
 			char hint[sizeof(c->why.hint)] = SEE_CHECK;
 
-			if (strcmp(name, "disks") != 0)
+			if (strcmp(name, "disks") != 0 && strcmp(name, "members") != 0)
 				snprintf(hint, sizeof(hint), SEE_CHECK ", or use --override %s to skip this check",
 					 name);
 			return csv_fail(&c->why, CSV_INVAL, hint, "%s: %s", name, text);
@@ -378,7 +379,7 @@ enum csv_err csv_cmd_migrate_history(struct csv_call *c)
 	enum csv_err err;
 
 	while (csv_next_option(c) >= 0) {
-		if (csv_check_name(c, "VM", optarg, CSV_VMNAME_MAX))
+		if (csv_check_vm_name(c, optarg))
 			return CSV_USAGE;
 		vm = optarg;
 	}

@@ -16,6 +16,7 @@
 #include "tools/csvadm/mount/mount_wait.h"
 #include "tools/csvadm/volume/ending.h"
 #include "tools/csvadm/volume/mounts.h"
+#include "tools/csvadm/volume/volumes.h"
 
 #define NOTICE_MS 1000 /* a person is told why a mount takes longer than this */
 
@@ -95,6 +96,7 @@ static enum csv_err digest(struct csv_call *c, char *line, const char *dir)
 		warning = strchr(line, '\t');
 		if (warning && warning[1])
 			csv_warning(c, "%s", warning + 1);
+		csv_volume_warn_of_namesake(c, volume, NULL, dir);
 		return CSV_OK;
 	}
 	if (strncmp(line, "error ", 6))

@@ -3,7 +3,11 @@
  * csvadm volume slots: more nodes can mount a volume at once, while it is mounted on any number of them or on none.
  * One slot after the other, each a whole change of its own: between two of them all nodes go on.
  */
+#include <stdio.h>
+
+#include "fs/meta/alloc.h"
 #include "fs/meta/slots.h"
+#include "lib/text/size.h"
 #include "tools/csvadm/volume/claim.h"
 #include "tools/csvadm/volume/onvolume.h"
 #include "tools/csvadm/volume/volumes.h"
@@ -25,6 +29,51 @@ static enum csv_err result(struct csv_call *c, const char *name, const uint8_t u
 	return CSV_OK;
 }
 
+/* A slot cannot be removed again, so a request that cannot be met as a whole is refused before the first one. */
+static enum csv_err check_room(struct csv_call *c, struct csv_bdev *dev)
+{
+	char hint[80] = "", size[CSV_SIZE_TEXT_MAX];
+	uint64_t free_blocks = 0, needed;
+	struct csv_fs fs;
+	uint32_t slots;
+	enum csv_err err = csv_fs_open(&fs, dev, csv_env_system(), true, CSV_SLOT_NONE, 0, &c->why);
+
+	if (err)
+		return err;
+	csv_fs_lock_shared(&fs);
+	err = csv_alloc_free_blocks(&fs, &free_blocks);
+	csv_fs_unlock(&fs);
+	slots = fs.sb.slots;
+	needed = (uint64_t)wanted * fs.sb.journal_blocks;
+	csv_fs_close(&fs);
+	if (slots < CSV_SLOTS_MAX)
+		snprintf(hint, sizeof(hint), "add at most %u", CSV_SLOTS_MAX - slots);
+	if (slots + wanted > CSV_SLOTS_MAX)
+		return csv_fail(&c->why, CSV_FBIG, hint, "the volume has %u slots, and can have no more than %u", slots,
+				CSV_SLOTS_MAX);
+	if (!err && wanted > 1 && free_blocks < needed)
+		return csv_fail(&c->why, CSV_NOSPC, "add fewer, free some space, or grow the volume",
+				"the journals of %u slots need %s", wanted,
+				csv_size_text(needed * CSV_BLOCK_SIZE, size));
+	return CSV_OK;
+}
+
+/* The free space is read from the LUN. Blocks that were freed in the last seconds may not count yet. */
+static enum csv_err check_mounted_room(struct csv_call *c, const char *name)
+{
+	struct csv_mounted m;
+	struct csv_bdev *dev;
+	enum csv_err err = csv_volume_find(c, name, &m);
+
+	if (!err)
+		err = csv_bdev_open(m.lun, CSV_BDEV_RDONLY, &dev, &c->why);
+	if (err)
+		return err;
+	err = check_room(c, dev);
+	csv_bdev_close(dev);
+	return err;
+}
+
 static enum csv_err add_mounted(struct csv_call *c, const char *name)
 {
 	struct csv_ioctl_volume io = { 0 };
@@ -32,6 +81,8 @@ static enum csv_err add_mounted(struct csv_call *c, const char *name)
 	uint32_t added = 0;
 	enum csv_err err = csv_volume_place(c, name, dir);
 
+	if (!err && wanted > 1)
+		err = check_mounted_room(c, name);
 	while (!err && added < wanted) {
 		io = (struct csv_ioctl_volume){ .op = CSV_VOLUME_SLOT };
 		err = csv_volume_do(c, dir, &io);
@@ -73,6 +124,8 @@ static enum csv_err add_claimed(struct csv_call *c, struct csv_bdev *dev, struct
 
 	if (!err)
 		err = refuse_dirty(c, dev, sb);
+	if (!err)
+		err = check_room(c, dev);
 	if (!err)
 		err = csv_slot_read(dev, sb, 0, &s, &c->why);
 	if (err)

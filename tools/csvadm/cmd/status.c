@@ -6,12 +6,14 @@
 #include "lib/base/version.h"
 #include "lib/text/json.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/setup/corosync.h"
 
 struct answer {
 	json_t *node;
 	json_t *nodes;
 	json_t *volumes;
 	json_t *waits;
+	json_t *redirected; /* the set of other nodes that have no path of their own to some LUN */
 	const struct csv_msg_welcome *w;
 };
 
@@ -26,6 +28,11 @@ static json_t *node_json(const struct csv_msg_node *n)
 	json_object_set_new(o, "slot", n->slot == UINT32_MAX ? json_null() : json_integer(n->slot));
 	json_object_set_new(o, "pr_registered", json_null()); /* csv_nodes_registered() */
 	csv_out_str(o, "version", csv_version_reported(n->version));
+	json_object_set_new(o, "votes", n->flags & CSV_NODE_VOTES ? json_integer(n->votes) : json_null());
+	json_object_set_new(o, "drained",
+			    n->flags & (CSV_NODE_DRAINED | CSV_NODE_UNDRAINED)
+				? json_boolean(n->flags & CSV_NODE_DRAINED)
+				: json_null());
 	return o;
 }
 
@@ -131,10 +138,12 @@ static void on_other_node(void *arg, const struct csv_msg *msg)
 {
 	struct answer *a = arg;
 
-	if (msg->type == CSV_MSG_REDIRECT_ITEM)
+	if (msg->type == CSV_MSG_REDIRECT_ITEM) {
 		add_redirected(a->volumes, &msg->path);
-	else if (msg->type == CSV_MSG_WAIT_ITEM && a->waits)
+		json_object_set_new(a->redirected, msg->path.node, json_true());
+	} else if (msg->type == CSV_MSG_WAIT_ITEM && a->waits) {
 		json_array_append_new(a->waits, wait_json(&msg->wait));
+	}
 }
 
 /* Asks csvlockd `type` and gathers all it says; also whom it waits for, if a->waits is a list. */
@@ -154,7 +163,7 @@ static enum csv_err gather(struct csv_call *c, enum csv_msg_type type, struct an
 	a->volumes = json_array();
 	err = csv_client_call(cl, &req, c->timeout_ms, on_answer, a, &c->why);
 	/* A csvlockd of the first release refuses this. */
-	if (!err && json_array_size(a->volumes))
+	if (!err && (a->waits || json_array_size(a->volumes)))
 		csv_client_call(cl, &(struct csv_msg){ .type = CSV_MSG_WAIT_LIST }, c->timeout_ms, on_other_node, a,
 				NULL);
 	csv_client_close(cl);
@@ -162,14 +171,49 @@ static enum csv_err gather(struct csv_call *c, enum csv_msg_type type, struct an
 	return err;
 }
 
+/* All nodes, without the columns that need a question to the LUN. */
+static json_t *cluster_json(struct csv_call *c, struct answer *status)
+{
+	struct csv_call quiet = *c;
+	struct answer a = { 0 };
+	json_t *node;
+	size_t i;
+
+	if (csv_json_find(status->volumes, "state", "redirected"))
+		json_object_set_new(status->redirected, csv_json_text(status->node, "name"), json_true());
+	gather(&quiet, CSV_MSG_NODE_LIST, &a);
+	json_array_foreach(a.nodes, i, node)
+	{
+		json_object_del(node, "slot");
+		json_object_del(node, "pr_registered");
+		json_object_set_new(node, "redirected",
+				    json_boolean(json_object_get(status->redirected, csv_json_text(node, "name"))));
+	}
+	json_decref(a.volumes);
+	json_decref(a.node);
+	return a.nodes ? a.nodes : json_array();
+}
+
+static json_t *quorum_json(void)
+{
+	struct csv_votes v;
+
+	if (!csv_corosync_votes(&v))
+		return json_null();
+	return json_pack("{sI sI sI ss? ss?}", "votes", (json_int_t)v.total, "expected_votes", (json_int_t)v.expected,
+			 "needed_votes", (json_int_t)v.needed, "witness", *v.host ? v.host : NULL, "witness_state",
+			 csv_witness_states[v.witness]);
+}
+
 /* A csvfs that does not answer is an error, but what the others said is shown all the same. */
 enum csv_err csv_cmd_status(struct csv_call *c)
 {
-	struct answer a = { .waits = json_array() };
+	struct answer a = { .waits = json_array(), .redirected = json_object() };
 	enum csv_err err = gather(c, CSV_MSG_STATUS, &a);
 
 	if (!a.volumes) {
 		json_decref(a.waits);
+		json_decref(a.redirected);
 		return err;
 	}
 	json_decref(a.nodes);
@@ -177,6 +221,9 @@ enum csv_err csv_cmd_status(struct csv_call *c)
 	json_object_set_new(c->result, "node", a.node);
 	json_object_set_new(c->result, "volumes", a.volumes);
 	json_object_set_new(c->result, "waiting_for", a.waits);
+	json_object_set_new(c->result, "quorum", quorum_json());
+	json_object_set_new(c->result, "nodes", cluster_json(c, &a));
+	json_decref(a.redirected);
 	if (err == CSV_TIMEOUT)
 		csv_fail(&c->why, err, "see csvfs's log", "the csvfs process of a volume does not answer");
 	return err;

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* csvadm doctor: this node's programs and settings. */
+#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/bdev/bdev.h"
@@ -100,6 +102,18 @@ static void check_enabled(struct csv_doctor *d, const char *service)
 		csv_finding(d, CSV_WARNING, "boot", fix, "%s is not enabled at boot", service);
 }
 
+/* With a prefix that systemd does not search, make install puts a link to PREFIX/lib/systemd/system there. */
+static bool unit_is_hidden(void)
+{
+	char installed[PATH_MAX + 64], program[PATH_MAX];
+	struct stat own, ours;
+
+	csv_find_program("csvlockd", program);
+	snprintf(installed, sizeof(installed), "%s/../lib/systemd/system/csvlockd.service", dirname(program));
+	return !stat(OWN_UNIT, &own) &&
+	       (stat(installed, &ours) || own.st_dev != ours.st_dev || own.st_ino != ours.st_ino);
+}
+
 void csv_doctor_node(struct csv_doctor *d)
 {
 	char initiator[224], path[CSV_STATE_PATH_MAX];
@@ -111,8 +125,10 @@ void csv_doctor_node(struct csv_doctor *d)
 	if (csv_has_systemd() && d->setup.kind != CSV_SETUP_NONE) {
 		check_enabled(d, "corosync");
 		check_enabled(d, "csvlockd");
+		if (d->setup.file.has_witness)
+			check_enabled(d, "corosync-qdevice");
 	}
-	if (!access(OWN_UNIT, F_OK))
+	if (unit_is_hidden())
 		csv_finding(d, CSV_WARNING, "unit",
 			    "remove the file, and run systemctl daemon-reload and systemctl reenable csvlockd",
 			    OWN_UNIT " hides the unit that csvfs installs");

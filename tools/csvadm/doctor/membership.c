@@ -33,12 +33,40 @@ static void check_configuration(struct csv_doctor *d)
 	if (!live->encrypted)
 		csv_finding(d, CSV_WARNING, "corosync-crypto", "set crypto_cipher and crypto_hash in corosync.conf",
 			    "corosync's traffic is not authenticated");
-	if (live->count == 2 && !live->two_node && !live->tie_breaker)
-		csv_finding(d, CSV_WARNING, "two-node", "add a quorum device, or two_node: 1 to the quorum section",
+	if (live->count == 2 && !live->two_node && !live->tie_breaker && !live->has_witness)
+		csv_finding(d, CSV_WARNING, "two-node",
+			    "run csvadm cluster witness add, or set two_node: 1 in the quorum section",
 			    "if one of the two nodes fails, the other loses quorum");
 	if (live->count > 2 && live->two_node)
 		csv_finding(d, CSV_WARNING, "two-node", "remove two_node from corosync.conf on all nodes",
 			    "two_node is set, but the cluster has %u nodes", live->count);
+}
+
+static void check_witness(struct csv_doctor *d)
+{
+	const struct csv_coroconf *file = &d->setup.file, *live = &d->setup.live.conf;
+	struct csv_votes votes;
+
+	if ((file->has_witness && file->two_node) || (live->has_witness && live->two_node))
+		csv_finding(d, CSV_ERROR, "witness",
+			    "run csvadm cluster witness add again, or remove two_node from corosync.conf on all nodes",
+			    "two_node is set beside a quorum device, so the device has no vote and corosync cannot "
+			    "start again");
+	else if (!live->has_witness || !csv_corosync_votes(&votes))
+		return;
+	else if (votes.witness == CSV_WITNESS_STOPPED)
+		csv_finding(d, CSV_ERROR, "witness", "run systemctl enable --now corosync-qdevice",
+			    "a quorum device is configured, but corosync-qdevice does not run on this node");
+	else if (votes.witness == CSV_WITNESS_NO_VOTE)
+		csv_finding(
+		    d, CSV_ERROR, "witness", "start corosync-qnetd there, and allow TCP port 5403",
+		    "the quorum device %s gives this node no vote, so the cluster may not survive a node's failure",
+		    votes.host);
+	else if (live->count % 2)
+		csv_finding(d, CSV_WARNING, "witness", "run csvadm cluster witness remove",
+			    "a quorum device does not help an odd number of nodes");
+	else
+		csv_finding(d, CSV_FINE, "witness", NULL, "the quorum device %s votes", votes.host);
 }
 
 static bool is_lockd_member(const json_t *nodes, uint32_t id)
@@ -139,6 +167,7 @@ void csv_doctor_cluster(struct csv_doctor *d)
 	} else {
 		check_configuration(d);
 		check_members(d);
+		check_witness(d);
 		csv_doctor_facts(d);
 		check_dlm(d);
 	}

@@ -1,8 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The part of a VM's definition that concerns its node. vm-launch reads, and checks, all of it. */
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "lib/base/files.h"
 #include "lib/text/number.h"
+#include "lib/vm/vmfile.h"
+#include "vm/running.h"
 #include "vm/vmdef.h"
 #include "tools/csvadm/node/preflight.h"
 
@@ -36,4 +41,40 @@ enum csv_err csv_vm_needs(const char *path, struct csv_vm_needs *needs, struct c
 	}
 	csv_vmdef_free(&def);
 	return err;
+}
+
+/* A key in brackets stands for the number of such sections. */
+static const char *setting(const struct csv_vmdef *def, const char *key, const char *otherwise, char number[16])
+{
+	unsigned count = 0;
+
+	if (*key != '[')
+		return csv_vmdef_get(def, "vm", key) ?: otherwise;
+	for (size_t i = 0; i < def->n; i++)
+		count += !strncmp(def->section[i].kind, key + 1, strlen(key) - 2);
+	snprintf(number, 16, "%u", count);
+	return number;
+}
+
+void csv_vm_find_change(const char *run_dir, const char *vm, const char *path, struct csv_vm_needs *needs)
+{
+	char record[CSV_VM_PATH_MAX], key[16], was[1024], otherwise[128], number[16];
+	struct csv_vmdef def;
+
+	if (!csv_vm_path(run_dir, vm, "hardware", record) || csv_vmdef_read(path, &def, NULL))
+		return;
+	csv_line_each(l, "%s", record) {
+		const char *now;
+
+		if (*needs->change || sscanf(l.text, "%15s %1023s %127s", key, was, otherwise) != 3)
+			continue;
+		/* The launcher of an older release, or a site's own hook, leaves the record of an earlier run. */
+		if (!strcmp(key, "pid") && strtol(was, NULL, 10) != csv_vm_qemu_pid(run_dir, vm))
+			break;
+		now = setting(&def, key, otherwise, number);
+		if (strcmp(key, "pid") != 0 && strcmp(now + strspn(now, "0"), was + strspn(was, "0")) != 0)
+			snprintf(needs->change, sizeof(needs->change), "%s%s has changed from %.70s to %.70s",
+				 *key == '[' ? "the number of sections " : "", key, was, now);
+	}
+	csv_vmdef_free(&def);
 }

@@ -450,6 +450,14 @@ static enum answer backup(const struct csv_preflight *p, struct text *t)
 	return say(t, GOOD, "QEMU has no job on the disks");
 }
 
+static enum answer hardware(const struct csv_preflight *p, struct text *t)
+{
+	if (*p->needs.change)
+		return say(t, BAD, "%s since the VM started: undo that in the definition, or restart the VM",
+			   p->needs.change);
+	return say(t, GOOD, "no change of the VM's hardware is known");
+}
+
 static const struct {
 	const char *name;
 	enum answer (*look)(const struct csv_preflight *p, struct text *t);
@@ -467,6 +475,7 @@ static const struct {
 	{ "luns", luns },
 	{ "snapshot", snapshot },
 	{ "backup", backup },
+	{ "hardware", hardware },
 };
 
 json_t *csv_preflight_judge(const struct csv_preflight *p)

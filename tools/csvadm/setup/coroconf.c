@@ -99,9 +99,12 @@ void csv_coroconf_set(struct csv_coroconf *conf, const char *key, const char *va
 		conf->encrypted |= !strcmp(value, "on");
 	else if (!strcmp(key, "quorum.two_node"))
 		conf->two_node = !strcmp(value, "1");
-	else if (!strcmp(key, "quorum.device.model") ||
-		 (!strcmp(key, "quorum.auto_tie_breaker") && !strcmp(value, "1")))
-		conf->tie_breaker = true;
+	else if (!strcmp(key, "quorum.auto_tie_breaker"))
+		conf->tie_breaker = !strcmp(value, "1");
+	else if (!strcmp(key, "quorum.device.model"))
+		conf->has_witness = true;
+	else if (!strcmp(key, "quorum.device.net.host"))
+		snprintf(conf->witness, sizeof(conf->witness), "%.127s", value);
 }
 
 bool csv_coroconf_parse(const char *text, struct csv_coroconf *conf)
@@ -175,7 +178,7 @@ char *csv_coroconf_change(const char *text, const struct csv_coroconf *conf, con
 {
 	unsigned nodes = added ? 1 : 0, seen = 0;
 	struct walk w = { .next = text };
-	bool skipping = false;
+	bool skipping = false, has_device = false;
 	char *result = NULL;
 	size_t size;
 	FILE *out = open_memstream(&result, &size);
@@ -189,7 +192,17 @@ char *csv_coroconf_change(const char *text, const struct csv_coroconf *conf, con
 			skipping = conf->node[seen++].removed;
 		if (at(&w, CLOSE, "nodelist") && added)
 			print_node(out, added);
-		if (at(&w, CLOSE, "quorum") && nodes == 2 && !conf->tie_breaker)
+		if (at(&w, OPEN, "quorum.device")) {
+			has_device = true;
+			skipping = !conf->has_witness;
+		}
+		if (at(&w, CLOSE, "quorum") && conf->has_witness && !has_device)
+			fprintf(
+			    out,
+			    "    device {\n        model: net\n        votes: 1\n        net {\n            host: %s\n"
+			    "            algorithm: ffsplit\n            tls: off\n        }\n    }\n",
+			    conf->witness);
+		if (at(&w, CLOSE, "quorum") && nodes == 2 && !conf->tie_breaker && !conf->has_witness)
 			fputs("    two_node: 1\n", out);
 		/* Without expected_votes, corosync counts the votes of the node list. */
 		if (!skipping && !at(&w, VALUE, "quorum.two_node") && !at(&w, VALUE, "quorum.expected_votes") &&
@@ -197,7 +210,7 @@ char *csv_coroconf_change(const char *text, const struct csv_coroconf *conf, con
 			fwrite(w.line, 1, w.length, out);
 		if (at(&w, VALUE, "totem.cluster_name"))
 			fprintf(out, "    config_version: %" PRIu64 "\n", conf->version + 1);
-		if (at(&w, CLOSE, "nodelist.node"))
+		if (at(&w, CLOSE, "nodelist.node") || at(&w, CLOSE, "quorum.device"))
 			skipping = false;
 	}
 	return fclose(out) ? NULL : result;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The text of corosync.conf. A change touches only the node list, two_node, expected_votes and config_version, so an
- * administrator's own settings and comments survive. Nothing here does I/O.
+ * The text of corosync.conf. A change touches only the node list, the quorum device, two_node, expected_votes and
+ * config_version, so an administrator's own settings and comments survive. Nothing here does I/O.
  */
 #ifndef CSV_TOOLS_SETUP_COROCONF_H
 #define CSV_TOOLS_SETUP_COROCONF_H
@@ -26,7 +26,9 @@ struct csv_coroconf {
 	uint64_t version; /* totem.config_version */
 	bool managed;     /* it has the comment by which csvadm knows its own file */
 	bool two_node;
-	bool tie_breaker; /* a quorum device or auto_tie_breaker, either of which excludes two_node */
+	bool tie_breaker; /* auto_tie_breaker, which excludes two_node */
+	bool has_witness; /* a quorum device, which does too; the caller may change it for csv_coroconf_change() */
+	char witness[CSV_CORO_ADDRESS_SIZE]; /* its host */
 	bool encrypted;
 	unsigned count;
 	struct csv_coro_node node[CSV_CORO_NODES]; /* in the order of the file */

@@ -4,6 +4,7 @@
 #include <corosync/cfg.h>
 #include <corosync/cmap.h>
 #include <corosync/quorum.h>
+#include <corosync/votequorum.h>
 #include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
@@ -102,60 +103,111 @@ static bool has_quorum(void)
 	return quorate;
 }
 
-struct connection {
+struct question {
 	struct csv_flag done;
-	cmap_handle_t map;
+	void (*ask)(struct question *q);
 	cs_error_t result;
+	cmap_handle_t map;
+	struct csv_votes votes;
 };
 
-static void *connect_in_thread(void *arg)
+static void *ask_in_thread(void *arg)
 {
-	struct connection *c = arg;
+	struct question *q = arg;
 
-	c->result = cmap_initialize(&c->map);
-	csv_flag_raise(&c->done);
+	q->ask(q);
+	csv_flag_raise(&q->done);
 	return NULL;
 }
 
-/* cmap_initialize() waits forever for a corosync that hangs. After a timeout the thread stays behind, with its memory.
- */
-static cs_error_t connect_cmap(cmap_handle_t *map)
+/* corosync's libraries wait forever for a corosync that hangs. After a timeout the thread stays behind, with its
+ * memory. */
+static cs_error_t ask_within(unsigned seconds, void (*ask)(struct question *q), struct question *answer)
 {
-	struct connection *c = calloc(1, sizeof(*c));
-	cs_error_t result = CS_ERR_NO_MEMORY;
+	struct question *q = calloc(1, sizeof(*q));
 	pthread_t thread;
 
-	if (!c)
-		return result;
-	csv_flag_init(&c->done);
-	if (!csv_thread_start(&thread, connect_in_thread, c)) {
-		if (!csv_flag_wait(&c->done, csv_mono_ns() + CSV_COROSYNC_ANSWER_S * 1000000000ull)) {
+	if (!q)
+		return CS_ERR_NO_MEMORY;
+	q->ask = ask;
+	q->result = CS_ERR_NO_MEMORY;
+	csv_flag_init(&q->done);
+	if (!csv_thread_start(&thread, ask_in_thread, q)) {
+		if (!csv_flag_wait(&q->done, csv_mono_ns() + seconds * 1000000000ull)) {
 			pthread_detach(thread);
 			return CS_ERR_TIMEOUT;
 		}
 		pthread_join(thread, NULL);
-		*map = c->map;
-		result = c->result;
 	}
-	csv_flag_destroy(&c->done);
-	free(c);
-	return result;
+	csv_flag_destroy(&q->done);
+	*answer = *q;
+	free(q);
+	return answer->result;
+}
+
+static void connect_cmap(struct question *q)
+{
+	q->result = cmap_initialize(&q->map);
+}
+
+const char *const csv_witness_states[CSV_WITNESS_STATES] = { NULL, "stopped", "no vote", "voting" };
+
+static void count_votes(struct question *q)
+{
+	struct csv_votes *v = &q->votes;
+	struct votequorum_info info;
+	votequorum_handle_t handle;
+	char model[32];
+
+	connect_cmap(q);
+	if (q->result != CS_OK)
+		return;
+	if (get_text(q->map, "quorum.device.model", model, sizeof(model)))
+		v->witness = CSV_WITNESS_STOPPED;
+	get_text(q->map, "quorum.device.net.host", v->host, sizeof(v->host));
+	cmap_finalize(q->map);
+	q->result = votequorum_initialize(&handle, NULL);
+	if (q->result != CS_OK)
+		return;
+	q->result = votequorum_getinfo(handle, 0, &info);
+	votequorum_finalize(handle);
+	if (q->result != CS_OK)
+		return;
+	v->total = info.total_votes;
+	v->expected = info.highest_expected;
+	v->needed = info.quorum;
+	if (info.flags & VOTEQUORUM_INFO_QDEVICE_REGISTERED)
+		v->witness =
+		    info.flags & VOTEQUORUM_INFO_QDEVICE_CAST_VOTE && info.flags & VOTEQUORUM_INFO_QDEVICE_ALIVE
+			? CSV_WITNESS_VOTING
+			: CSV_WITNESS_NO_VOTE;
+}
+
+bool csv_corosync_votes(struct csv_votes *votes)
+{
+	struct question answer;
+	bool known = ask_within(1, count_votes, &answer) == CS_OK;
+
+	*votes = known ? answer.votes : (struct csv_votes){ 0 };
+	return known;
 }
 
 void csv_corosync_query(struct csv_corosync *state)
 {
 	char key[64], value[256];
-	cmap_handle_t map = 0;
+	struct question answer = { 0 };
+	cmap_handle_t map;
 	cs_error_t result;
 	int tries = 0;
 
 	memset(state, 0, sizeof(*state));
 	do
-		result = connect_cmap(&map);
+		result = ask_within(CSV_COROSYNC_ANSWER_S, connect_cmap, &answer);
 	while (try_again(result, &tries));
 	state->silent = result == CS_ERR_TIMEOUT || result == CS_ERR_TRY_AGAIN;
 	if (result != CS_OK)
 		return;
+	map = answer.map;
 	state->running = true;
 	read_keys(map, "totem.", &state->conf);
 	read_keys(map, "quorum.", &state->conf);

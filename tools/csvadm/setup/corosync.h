@@ -18,6 +18,20 @@ struct csv_corosync {
 };
 
 void csv_corosync_query(struct csv_corosync *state);
+
+/* The witness is corosync's quorum device. */
+enum csv_witness { CSV_WITNESS_NONE, CSV_WITNESS_STOPPED, CSV_WITNESS_NO_VOTE, CSV_WITNESS_VOTING, CSV_WITNESS_STATES };
+extern const char *const csv_witness_states[CSV_WITNESS_STATES]; /* NULL for NONE */
+
+struct csv_votes {
+	unsigned total, expected, needed;
+	enum csv_witness witness; /* as this node sees it; STOPPED: corosync-qdevice does not run here */
+	char host[CSV_CORO_ADDRESS_SIZE];
+};
+
+/* False: corosync does not answer within a second, refuses the caller, or does not use votequorum. */
+bool csv_corosync_votes(struct csv_votes *votes);
+
 /* Makes every member read its own corosync.conf again. */
 enum csv_err csv_corosync_reload(struct csv_why *why);
 

@@ -75,9 +75,15 @@ static enum csv_err finish(struct csv_call *c, const struct csv_setup *old, cons
 			   bool quorum)
 {
 	enum csv_err err = csv_setup_start(c, old, version);
+	struct csv_votes votes;
 
+	/* corosync-qdevice ends if corosync does not answer yet. */
 	if (!err)
-		err = csv_services_wait(c, cluster, quorum);
+		err = csv_services_wait(c, cluster, false);
+	if (!err && old->kind != CSV_SETUP_FOREIGN && csv_corosync_votes(&votes) && votes.witness != CSV_WITNESS_NONE)
+		err = csv_service_start(c, CSV_QDEVICE, false);
+	if (!err && quorum)
+		err = csv_services_wait(c, cluster, true);
 	return err ? err : csv_setup_report(c);
 }
 
@@ -239,6 +245,8 @@ static enum csv_err join_managed(struct csv_call *c, struct wish *w, struct csv_
 	if (err)
 		return err;
 	err = self ? refuse_other_identity(c, w, self) : describe_new_node(c, &w->node, &p->conf);
+	if (!err && p->conf.has_witness)
+		err = csv_service_check_qdevice(&c->why);
 	if (!err)
 		err = choose_migration(c, w, &p->local, csv_peer_text(member, "migration_address"),
 				       self ? self : &w->node, &m);

@@ -66,6 +66,8 @@ static enum csv_err leave(struct csv_call *c, struct csv_peers *p, bool local_on
 		err = refuse_in_use(c); /* again, under the lock */
 	if (!err)
 		err = csv_service_stop(c, CSV_LOCKD);
+	if (!err && managed && p->local.file.has_witness && !csv_service_check_qdevice(NULL))
+		err = csv_service_stop(c, CSV_QDEVICE);
 	if (!err && managed)
 		err = csv_service_stop(c, CSV_COROSYNC);
 	self = shared ? csv_setup_self(&p->conf) : NULL;

@@ -204,6 +204,8 @@ enum csv_err csv_setup_report(struct csv_call *c)
 	free(s.text);
 	if (err)
 		return err;
+	if (s.live.conf.has_witness && s.live.conf.count % 2 && s.kind == CSV_SETUP_MANAGED)
+		csv_warning(c, "the witness does not help an odd number of nodes; run csvadm cluster witness remove");
 	nodes = json_array();
 	for (unsigned i = 0; i < s.live.conf.count; i++) {
 		json_t *node = json_object();
@@ -220,5 +222,6 @@ enum csv_err csv_setup_report(struct csv_call *c)
 	json_object_set_new(c->result, "quorate", json_boolean(s.live.quorate));
 	csv_out_str(c->result, "migration_address", s.migration.address);
 	json_object_set_new(c->result, "nodes", nodes);
+	csv_out_str(c->result, "witness", s.live.conf.witness);
 	return CSV_OK;
 }

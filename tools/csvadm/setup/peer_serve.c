@@ -9,6 +9,7 @@
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/node.h"
+#include "tools/csvadm/setup/services.h"
 
 /* A foreign cluster's corosync.conf and authkey are never sent. */
 static json_t *describe(struct csv_setup *s)
@@ -16,6 +17,7 @@ static json_t *describe(struct csv_setup *s)
 	bool managed = s->kind == CSV_SETUP_MANAGED;
 	const struct csv_coro_node *self = managed ? csv_setup_self(&s->file) : NULL;
 	json_t *state = json_object();
+	struct csv_votes votes;
 
 	if (s->kind == CSV_SETUP_NONE)
 		return state;
@@ -27,6 +29,8 @@ static json_t *describe(struct csv_setup *s)
 	csv_out_str(state, "tls", s->migration.tls);
 	csv_out_str(state, "migration_address", s->migration.address);
 	csv_out_u64(state, "running_version", s->live.conf.version);
+	if (s->live.conf.has_witness && csv_corosync_votes(&votes))
+		json_object_set_new(state, "witness_votes", json_boolean(votes.witness == CSV_WITNESS_VOTING));
 	return state;
 }
 
@@ -44,8 +48,9 @@ static enum csv_err write_conf(struct csv_setup *s, const char *text, struct csv
 	return csv_etc_write(CSV_COROSYNC_CONF, text, strlen(text), CSV_ETC_KEEP_MODE, why);
 }
 
-static enum csv_err perform(const json_t *message, struct csv_setup *s, int *lock, struct csv_why *why)
+static enum csv_err perform(struct csv_call *c, const json_t *message, struct csv_setup *s, int *lock)
 {
+	struct csv_why *why = &c->why;
 	const char *verb = csv_json_string(message, "request");
 
 	if (verb && !strcmp(verb, "state"))
@@ -56,6 +61,12 @@ static enum csv_err perform(const json_t *message, struct csv_setup *s, int *loc
 		return write_conf(s, csv_json_string(message, "conf"), why);
 	if (verb && *lock >= 0 && !strcmp(verb, "reload"))
 		return csv_corosync_reload(why);
+	if (verb && !strcmp(verb, "check-witness"))
+		return csv_service_check_qdevice(why);
+	if (verb && *lock >= 0 && !strcmp(verb, "start-witness"))
+		return csv_service_start(c, CSV_QDEVICE, false);
+	if (verb && *lock >= 0 && !strcmp(verb, "stop-witness"))
+		return csv_service_check_qdevice(NULL) ? CSV_OK : csv_service_stop(c, CSV_QDEVICE);
 	return csv_fail(why, CSV_PROTO, "install the same version of csvfs on all nodes",
 			"the request is not understood");
 }
@@ -71,18 +82,17 @@ enum csv_err csv_cmd_cluster_peer(struct csv_call *c)
 		return csv_usage(c, "this command is only for other nodes, which call it through ssh");
 	while (getline(&line, &size, stdin) > 0) {
 		json_t *message = json_loads(line, 0, NULL), *answer;
-		struct csv_why why;
 		enum csv_err err;
 
-		csv_why_init(&why);
-		err = perform(message, &s, &lock, &why);
+		csv_why_init(&c->why);
+		err = perform(c, message, &s, &lock);
 		if (!err)
-			err = csv_setup_load(&s, &why);
+			err = csv_setup_load(&s, &c->why);
 		if (!err && s.kind == CSV_SETUP_MANAGED)
-			err = csv_setup_check_utf8(s.text, &why);
-		answer = err ? json_pack("{si ss}", "code", (int)err, "hint", why.hint) : describe(&s);
+			err = csv_setup_check_utf8(s.text, &c->why);
+		answer = err ? json_pack("{si ss}", "code", (int)err, "hint", c->why.hint) : describe(&s);
 		if (err)
-			csv_out_message(answer, "error", why.text);
+			csv_out_message(answer, "error", c->why.text);
 		putchar('\n'); /* ends a line that a login script has left open */
 		json_dumpf(answer, stdout, JSON_COMPACT);
 		putchar('\n');

@@ -297,14 +297,24 @@ enum csv_err csv_peers_change(struct csv_peers *p, const struct csv_coro_node *a
 	return err;
 }
 
-enum csv_err csv_peers_write(struct csv_peers *p)
+static enum csv_err request_all(struct csv_peers *p, const char *verb, const char *text)
 {
 	enum csv_err err = CSV_OK;
 
 	for (unsigned i = 0; !err && i < p->count; i++)
 		if (p->peer[i].id)
-			err = request(&p->peer[i], "write", p->text, &p->call->why);
+			err = request(&p->peer[i], verb, text, &p->call->why);
 	return err;
+}
+
+enum csv_err csv_peers_ask(struct csv_peers *p, const char *verb)
+{
+	return request_all(p, verb, NULL);
+}
+
+enum csv_err csv_peers_write(struct csv_peers *p)
+{
+	return request_all(p, "write", p->text);
 }
 
 static enum csv_err wait_for_version(struct csv_peers *p, struct csv_peer *peer)

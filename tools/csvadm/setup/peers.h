@@ -51,6 +51,8 @@ enum csv_err csv_peers_consider(struct csv_peers *p, const char *text, const cha
 enum csv_err csv_peers_lock(struct csv_peers *p, char *const absent[]);
 /* Replaces the newest configuration by its next version: see csv_coroconf_change(). */
 enum csv_err csv_peers_change(struct csv_peers *p, const struct csv_coro_node *added);
+/* Sends each other node a request without arguments: see perform() in peer_serve.c. */
+enum csv_err csv_peers_ask(struct csv_peers *p, const char *verb);
 /* Step 3, for the other nodes. */
 enum csv_err csv_peers_write(struct csv_peers *p);
 /* Step 4. */

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -18,12 +19,24 @@
 #include "tools/csvadm/setup/corosync.h"
 
 #define POLL_MS 100
+#define QDEVICE_DIR "/run/corosync-qdevice"
 
-static const char *const names[] = { [CSV_COROSYNC] = "corosync", [CSV_LOCKD] = "csvlockd" };
+static const char *const names[] = {
+	[CSV_COROSYNC] = "corosync", [CSV_LOCKD] = "csvlockd", [CSV_QDEVICE] = "corosync-qdevice"
+};
 
 bool csv_has_systemd(void)
 {
 	return !access("/run/systemd/system", F_OK); /* sd_booted(3) */
+}
+
+enum csv_err csv_service_check_qdevice(struct csv_why *why)
+{
+	struct csv_child child = { 0 };
+
+	if (!csv_child_run((const char *[]){ names[CSV_QDEVICE], "-h", NULL }, &child, NULL))
+		return CSV_OK;
+	return csv_fail(why, CSV_NOENT, "install it on every node", "corosync-qdevice is not installed");
 }
 
 static enum csv_err systemctl(struct csv_call *c, const char *verb, enum csv_service service)
@@ -60,10 +73,11 @@ static bool corosync_answers(void)
 	return state.running;
 }
 
-/* The holder of corosync's pid file, or 0. corosync keeps that lock until it has ended. */
-static pid_t corosync_pid(void)
+/* The holder of the pid file of corosync or its device, or 0. Both keep that lock until they have ended. */
+static pid_t corosync_pid(enum csv_service service)
 {
-	int fd = open("/run/corosync.pid", O_RDONLY | O_CLOEXEC);
+	int fd = open(service == CSV_QDEVICE ? QDEVICE_DIR "/corosync-qdevice.pid" : "/run/corosync.pid",
+		      O_RDONLY | O_CLOEXEC);
 	struct flock lock = { .l_type = F_WRLCK };
 
 	if (fd < 0)
@@ -76,6 +90,8 @@ static pid_t corosync_pid(void)
 
 bool csv_service_runs(struct csv_call *c, enum csv_service service)
 {
+	if (service == CSV_QDEVICE)
+		return corosync_pid(service) > 0;
 	return service == CSV_LOCKD ? lockd_pid(c) > 0 : corosync_answers();
 }
 
@@ -91,7 +107,7 @@ static pid_t watchdog_of(pid_t pid)
 
 static enum csv_err stop_directly(struct csv_call *c, enum csv_service service)
 {
-	pid_t pid = service == CSV_LOCKD ? lockd_pid(c) : corosync_pid();
+	pid_t pid = service == CSV_LOCKD ? lockd_pid(c) : corosync_pid(service);
 	struct pollfd process = { .events = POLLIN };
 	bool ended;
 
@@ -117,6 +133,11 @@ static enum csv_err start_directly(struct csv_call *c, enum csv_service service)
 	if (service == CSV_COROSYNC)
 		return csv_child_check((const char *[]){ "corosync", NULL },
 				       "run corosync -f to see why, and run the command again", &c->why);
+	if (service == CSV_QDEVICE) {
+		mkdir(QDEVICE_DIR, 0770);
+		return csv_child_check((const char *[]){ names[service], NULL },
+				       "run corosync-qdevice -f to see why, and run the command again", &c->why);
+	}
 	csv_find_program("csvlockd", lockd);
 	csv_warning(
 	    c, "systemd is not running. At each boot, run: corosync; csvlockd --log /var/log/csvlockd.log; mount -a");

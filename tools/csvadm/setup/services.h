@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Starts and stops corosync and csvlockd: through systemd if it runs, and directly otherwise. */
+/* Starts and stops corosync, its quorum device and csvlockd: through systemd if it runs, and directly otherwise. */
 #ifndef CSV_TOOLS_SETUP_SERVICES_H
 #define CSV_TOOLS_SETUP_SERVICES_H
 
 #include "tools/csvadm/csvadm.h"
 
-enum csv_service { CSV_COROSYNC, CSV_LOCKD };
+enum csv_service { CSV_COROSYNC, CSV_LOCKD, CSV_QDEVICE };
 
 bool csv_has_systemd(void);
+/* NOENT if corosync-qdevice is not installed. */
+enum csv_err csv_service_check_qdevice(struct csv_why *why);
 
 bool csv_service_runs(struct csv_call *c, enum csv_service service);
 /* Enables the service for the next boot, and starts it unless it runs. With `restart`, a running one is restarted. */

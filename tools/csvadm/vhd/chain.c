@@ -50,7 +50,8 @@ bool csv_chain_is_kept(const char *path)
 {
 	char root[PATH_MAX];
 
-	return csv_chain_root(path, root) && csv_path_is_below(path + (root[1] ? strlen(root) : 0), "/" CSV_KEPT_FOLDER);
+	return csv_chain_root(path, root) &&
+	       csv_path_is_below(path + (root[1] ? strlen(root) : 0), "/" CSV_KEPT_FOLDER);
 }
 
 enum csv_err csv_chain_fail(struct csv_why *why, enum csv_err err, const char *action, const char *path,

@@ -260,11 +260,12 @@ enum csv_err csv_children_refuse_vm(struct csv_call *c, const char *path)
 			       "writing %s would ruin the disks that depend on it, of which the newest is %s", name,
 			       first);
 	else if (!err && first)
-		err = csv_fail(&c->why, CSV_BUSY,
-			       "use the one that the VM ran on, which csvadm vhd info --children lists among last_children, "
-			       "or give the parent to vm create --template",
-			       "writing %s would ruin the disks that depend on it, which end in %zu branches, such as %s",
-			       name, json_array_size(leaves), first);
+		err = csv_fail(
+		    &c->why, CSV_BUSY,
+		    "use the one that the VM ran on, which csvadm vhd info --children lists among last_children, "
+		    "or give the parent to vm create --template",
+		    "writing %s would ruin the disks that depend on it, which end in %zu branches, such as %s", name,
+		    json_array_size(leaves), first);
 	json_decref(leaves);
 	return err;
 }

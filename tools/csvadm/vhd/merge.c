@@ -15,6 +15,8 @@
 #include <unistd.h>
 
 #include "csv/ioctl.h"
+#include "csv/merged.h"
+#include "lib/vm/image.h"
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vhd/describe.h"
 #include "tools/csvadm/vhd/draft.h"
@@ -103,14 +105,44 @@ static enum csv_err prepare(struct merge *m)
 	return err;
 }
 
+struct position {
+	struct csv_meter meter; /* first, because the engine passes it to note_position() */
+	struct csv_merged merge;
+	int child;
+};
+
+static void note_position(void *arg, uint64_t done)
+{
+	const struct position *p = arg;
+	char text[CSV_MERGED_SIZE];
+
+	fsetxattr(p->child, CSV_XATTR_MERGED, text, csv_merged_write(text, p->merge, done), 0);
+}
+
+/* Only a volume can tell whether the child has been written since an earlier merge. */
+static void resume(struct merge *m, struct position *p)
+{
+	char text[CSV_MERGED_SIZE] = "";
+	struct csv_ioctl_image image;
+
+	p->child = csv_vhd_file_fd(m->disk_file);
+	if (csv_image_look(p->child, &image, NULL) || !image.image)
+		return;
+	p->merge = (struct csv_merged){ m->disk_file->inode, m->parent_file->inode, image.lease_epoch };
+	p->meter.progress.reached = note_position;
+	if (fgetxattr(p->child, CSV_XATTR_MERGED, text, sizeof(text) - 1) > 0)
+		p->meter.progress.from = csv_merged_read(text, p->merge);
+}
+
 static enum csv_err copy_down(struct merge *m)
 {
 	struct csv_why *why = &m->c->why;
-	struct csv_meter meter;
+	struct position position;
 	enum csv_err err;
 
-	csv_meter_begin(&meter, "merging");
-	err = csv_vhd_merge(m->chain.disk, &meter.progress, why);
+	csv_meter_begin(&position.meter, "merging");
+	resume(m, &position);
+	err = csv_vhd_merge(m->chain.disk, &position.meter.progress, why);
 	err = csv_meter_end(csv_chain_close(&m->chain, err, why), "the disk still reads as before", why);
 	if (err == CSV_INTR || err == CSV_NOSPC)
 		snprintf(why->hint, sizeof(why->hint), "%srun the merge again before you use the parent by itself",

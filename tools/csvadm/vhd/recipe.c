@@ -122,7 +122,10 @@ void csv_recipe_warn(struct csv_call *c, const struct csv_vhd_spec *spec, const 
 
 	csv_recipe_warn_size(c, spec->format, spec->size);
 	if (spec->block_size && spec->block_size < QEMU_BLOCK_MIN)
-		csv_warning(c, "qemu-img misreads a VHD with blocks of less than 4 KiB");
+		csv_warning(c, "qemu-img misreads a VHD with blocks of less than 4 KiB, and Windows may too");
+	else if (spec->format == CSV_VHD_VHD && spec->block_size && spec->block_size != 512u << 10 &&
+		 spec->block_size != 2u << 20)
+		csv_warning(c, "Windows makes a VHD only with blocks of 512 KiB or 2 MiB, and may refuse this one");
 	if (spec->format != csv_vhd_format_of_name(path))
 		csv_warning(c, "the file is a %s %s, but without the suffix .%s it will be taken for another format",
 			    type, title, csv_vhd_format_name(spec->format));

@@ -214,6 +214,7 @@ static bool holder_is_running(const struct csv_ckpt_vm *vm, const char *holder)
 static enum csv_err open_view(struct csv_ckpt_vm *vm, struct csv_ckpt_disk *d, const char *path, const char *view)
 {
 	struct csv_ioctl_image image;
+	int error;
 
 	for (int tries = 0; tries < RELEASE_TRIES; tries++, poll(NULL, 0, RELEASE_MS)) {
 		enum csv_err err = csv_image_ask(path, CSV_IMAGE_INFO, &image, &vm->c->why);
@@ -228,10 +229,16 @@ static enum csv_err open_view(struct csv_ckpt_vm *vm, struct csv_ckpt_disk *d, c
 		d->view = open(view, (leased ? O_RDONLY : O_RDWR) | O_NOFOLLOW | O_CLOEXEC);
 		if (d->view >= 0)
 			return CSV_OK;
-		return csv_fail(&vm->c->why, csv_err_from_errno(errno),
-				errno == EACCES ? "run the command as root"
+		error = errno;
+		if (error == EBUSY && csv_ckpt_refuse_dependents(vm->c, d, d->file))
+			return vm->c->why.err;
+		if (error == ENOLINK)
+			return csv_fail(&vm->c->why, CSV_NOENT, "csvadm vhd check names it",
+					"a parent of %.160s is missing", path);
+		return csv_fail(&vm->c->why, csv_err_from_errno(error),
+				error == EACCES ? "run the command as root"
 						: "csvadm vhd check and the log of csvfs say why",
-				"cannot open %.160s: %s", view, strerror(errno));
+				"cannot open %.160s: %s", view, strerror(error));
 	}
 	return fail_in_use(vm, d, &image,
 			   strcmp(image.lease_vm, vm->target.name) != 0 ? "stop that first"

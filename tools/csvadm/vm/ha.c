@@ -32,12 +32,18 @@ static bool find_helper(char path[PATH_MAX])
 }
 
 /* The agents set CSV_HA=off when they run csvadm. */
-static bool is_in_use(void)
+bool csv_ha_is_caller(void)
 {
 	const char *setting = getenv("CSV_HA");
+
+	return setting && !strcmp(setting, "off");
+}
+
+static bool is_in_use(void)
+{
 	char path[PATH_MAX];
 
-	return !(setting && !strcmp(setting, "off")) && !access(SAVED_CIB, F_OK) && find_helper(path);
+	return !csv_ha_is_caller() && !access(SAVED_CIB, F_OK) && find_helper(path);
 }
 
 static enum csv_err fail_as_told(const json_t *error, struct csv_why *why)
@@ -115,6 +121,21 @@ enum csv_err csv_ha_stopped(struct csv_call *c, const char *vm, bool everywhere,
 	return err ? csv_fail(why, err, "run the command again", "%s has stopped, but Pacemaker may restart it: %s", vm,
 			      told.text)
 		   : CSV_OK;
+}
+
+enum csv_err csv_ha_refuse_managed(struct csv_call *c, const char *vm, const char *definition)
+{
+	json_auto_t *answer = NULL;
+
+	if (!is_in_use())
+		return CSV_OK;
+	if (call(WORDS("list"), &answer, &c->why)) {
+		csv_warning(c, "Pacemaker cannot say whether %s is highly available: %s", vm, c->why.text);
+		csv_why_init(&c->why);
+	}
+	if (csv_json_is(csv_json_find(json_object_get(answer, "vms"), "name", vm), "definition", definition))
+		return csv_fail(&c->why, CSV_BUSY, "run csvadm vm ha disable first", "%s is highly available", vm);
+	return CSV_OK;
 }
 
 void csv_ha_publish(struct csv_call *c)

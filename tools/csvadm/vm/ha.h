@@ -21,6 +21,10 @@ void csv_ha_running(struct csv_call *c, const char *vm, const char *node);
  * looked at the other nodes, and a VM that Pacemaker runs on one of them is left alone.
  */
 enum csv_err csv_ha_stopped(struct csv_call *c, const char *vm, bool everywhere, struct csv_why *why);
+/* BUSY if Pacemaker has the VM of this definition. */
+enum csv_err csv_ha_refuse_managed(struct csv_call *c, const char *vm, const char *definition);
+/* Whether one of Pacemaker's agents runs this command. */
+bool csv_ha_is_caller(void);
 /* This node has been drained or undrained. */
 void csv_ha_publish(struct csv_call *c);
 /* {findings: [{status, check, message, fix}]} for csvadm doctor, or NULL. The caller drops it. */

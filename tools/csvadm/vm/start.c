@@ -6,6 +6,8 @@
 #include <unistd.h>
 
 #include "lib/host/program.h"
+#include "lib/text/json.h"
+#include "tools/csvadm/vm/inventory.h"
 #include "vm/running.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/output/text.h"
@@ -13,6 +15,7 @@
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/release.h"
 #include "tools/csvadm/vm/show.h"
+#include "vm/vmdef.h"
 
 #define LAUNCHER_PREFIX "vm-launch: "
 #define WARNING_PREFIX "warning: "
@@ -41,6 +44,52 @@ static enum csv_err check_startable(struct csv_call *c, const struct csv_vm_targ
 	if (*vm->node)
 		return fail_running(c, vm);
 	return csv_vm_check_defined_name(vm->definition, vm->name, &c->why);
+}
+
+/* The card of `other` that has the address and the bridge of a card of `def`, or NULL. */
+static const struct csv_vmdef_section *same_card(const struct csv_vmdef *def, const struct csv_vmdef *other)
+{
+	for (const struct csv_vmdef_section *a = def->section; a < def->section + def->n; a++) {
+		const char *mac = csv_vmdef_value(a, "mac"), *bridge = csv_vmdef_value(a, "bridge");
+
+		for (size_t i = 0; mac && bridge && i < other->n; i++)
+			if (!strcmp(mac, csv_vmdef_value(&other->section[i], "mac") ?: "") &&
+			    !strcmp(bridge, csv_vmdef_value(&other->section[i], "bridge") ?: ""))
+				return a;
+	}
+	return NULL;
+}
+
+/* A copied VM would take the original's traffic. A VM that Pacemaker restarts has run with its address before. */
+static enum csv_err check_addresses(struct csv_call *c, const struct csv_vm_target *vm)
+{
+	struct csv_inventory inv = { 0 };
+	struct csv_vmdef def, other;
+	enum csv_err err = CSV_OK;
+	const json_t *row;
+	size_t i;
+
+	if (csv_ha_is_caller() || csv_vmdef_read(vm->definition, &def, NULL))
+		return CSV_OK;
+	if (same_card(&def, &def)) /* It has a card. */
+		err = csv_inventory_read(c, NULL, &inv);
+	json_array_foreach(inv.vms, i, row)
+	{
+		const struct csv_vmdef_section *card;
+
+		if (err || !csv_vm_is_active(row) || csv_json_is(row, "name", vm->name) ||
+		    csv_vmdef_read(csv_json_text(row, "definition"), &other, NULL))
+			continue;
+		card = same_card(&def, &other);
+		if (card)
+			err = csv_fail(&c->why, CSV_BUSY, "change mac in the definition",
+				       "[%s] has the MAC address %s, with which %s runs on the same bridge", card->name,
+				       csv_vmdef_value(card, "mac"), csv_json_text(row, "name"));
+		csv_vmdef_free(&other);
+	}
+	csv_inventory_free(&inv);
+	csv_vmdef_free(&def);
+	return err;
 }
 
 /* The site's hook starts the VM, as it does on the destination of a migration. */
@@ -119,6 +168,8 @@ enum csv_err csv_cmd_vm_start(struct csv_call *c)
 		err = check_startable(c, &vm);
 	if (!err)
 		err = csv_vm_check_no_parent(c, vm.definition);
+	if (!err)
+		err = check_addresses(c, &vm);
 	if (!err)
 		err = find_launcher(c, program);
 	if (!err)

@@ -102,6 +102,7 @@ struct search {
 	const char *name; /* NULL: look for m's mount point or LUN */
 	struct csv_mounted *m;
 	json_t *names; /* of the volumes that were seen */
+	bool several;  /* different volumes have the name */
 };
 
 static void on_volume(void *arg, const struct csv_msg *msg)
@@ -116,6 +117,7 @@ static void on_volume(void *arg, const struct csv_msg *msg)
 	json_object_set_new(s->names, v.name, json_true());
 	if (s->name ? strcmp(v.name, s->name) != 0 : strcmp(v.mount, s->m->dir) != 0 && strcmp(v.lun, s->m->lun) != 0)
 		return;
+	s->several |= s->m->served && memcmp(s->m->status.uuid, v.uuid, sizeof(v.uuid)) != 0;
 	s->m->served = true;
 	s->m->status = v;
 	if (s->name) {
@@ -155,10 +157,10 @@ static enum csv_err by_name(struct csv_call *c, struct search *s)
 	enum csv_err err = ask_lockd(c, s);
 	unsigned found;
 
-	if (err ? err != CSV_NOCLUSTER : *s->m->dir)
+	if (err ? err != CSV_NOCLUSTER : *s->m->dir && !s->several)
 		return err;
 	found = search_mount_table(s);
-	if (found > 1) {
+	if (found > 1 || s->several) {
 		csv_why_init(&c->why);
 		return csv_fail(&c->why, CSV_INVAL, "give its mount point", "several mounted volumes have this name");
 	}
@@ -186,6 +188,33 @@ enum csv_err csv_volume_find(struct csv_call *c, const char *word, struct csv_mo
 	err = by_name(c, &s);
 	json_decref(s.names);
 	return err;
+}
+
+struct namesakes {
+	const char *name, *dir;
+	char found[sizeof(((struct csv_msg_volume *)0)->mount)];
+	const uint8_t *uuid;
+};
+
+static void on_namesake(void *arg, const struct csv_msg *msg)
+{
+	const struct csv_msg_volume *v = &msg->volume;
+	struct namesakes *n = arg;
+
+	if (msg->type == CSV_MSG_STATUS_VOLUME && !strncmp(v->name, n->name, sizeof(v->name)) &&
+	    (n->uuid ? memcmp(v->uuid, n->uuid, sizeof(v->uuid)) : strncmp(v->mount, n->dir, sizeof(v->mount))))
+		snprintf(n->found, sizeof(n->found), "%.*s", (int)sizeof(n->found) - 1, v->mount);
+}
+
+void csv_volume_warn_of_namesake(struct csv_call *c, const char *name, const uint8_t *uuid, const char *dir)
+{
+	struct namesakes n = { .name = name, .dir = dir, .uuid = uuid };
+	struct csv_call quiet = *c;
+
+	csv_lockd_ask(&quiet, &(struct csv_msg){ .type = CSV_MSG_STATUS }, on_namesake, &n);
+	if (*n.found)
+		csv_warning(c, "the volume on %s is also named %s; rename one of them with csvadm volume label",
+			    n.found, name);
 }
 
 /* A path that cannot be examined, as on a fenced volume, may be a directory too. */

@@ -30,6 +30,8 @@ enum csv_err csv_volume_find(struct csv_call *c, const char *word, struct csv_mo
  * unmounted, and a repeated command must not unmount the outer one. m->dir is then the outer mount point.
  */
 enum csv_err csv_volume_find_to_unmount(struct csv_call *c, const char *word, struct csv_mounted *m);
+/* Warns if another mounted volume has this name. The volume itself is given by its UUID, or else by `dir`. */
+void csv_volume_warn_of_namesake(struct csv_call *c, const char *name, const uint8_t *uuid, const char *dir);
 /* Asks csvlockd for m->status, unless it is filled. NOENT: csvlockd does not serve the volume. */
 enum csv_err csv_volume_status(struct csv_call *c, struct csv_mounted *m);
 /* The name by which csvlockd knows the volume that `word` means. */

@@ -23,6 +23,8 @@ static void on_node(void *arg, const struct csv_msg *msg)
 
 	if (msg->type != CSV_MSG_STATUS_NODE)
 		return;
+	s->drained += !!(msg->node.flags & CSV_NODE_DRAINED);
+	s->is_drained |= msg->node.self && msg->node.flags & CSV_NODE_DRAINED;
 	if (!strncmp(msg->node.state, "member", sizeof(msg->node.state)))
 		s->members++;
 	else if (!strncmp(msg->node.state, "recovering", sizeof(msg->node.state)))

@@ -48,6 +48,7 @@ enum csv_err csv_cmd_metrics(struct csv_call *c)
 	if (path && !*path)
 		return csv_usage(c, "--output needs the name of a file");
 	err = csv_sample_take(c, &sample);
+	sample.has_votes = sample.lockd_up && csv_corosync_votes(&sample.votes);
 	if (!err && path && strcmp(path, "-") != 0) {
 		err = write_file(c, path, &sample);
 	} else if (!err) {

@@ -125,6 +125,22 @@ static void put_version(struct writer *w, const char field[CSV_VERSION_SIZE])
 
 /* ---- the node ---- */
 
+static void print_votes(FILE *out, const struct csv_votes *v)
+{
+	static const struct metric votes = { "cluster_votes", "gauge",
+					     "Votes that are present, that are expected, and that quorum needs." },
+				   witness = { "cluster_witness_voting", "gauge",
+					       "Whether the quorum device gives this node its vote." };
+	struct writer w = begin(out, "csvfs_", &votes);
+
+	put(with(&w, "kind", "present"), v->total);
+	put(with(&w, "kind", "expected"), v->expected);
+	put(with(&w, "kind", "needed"), v->needed);
+	w = begin(out, "csvfs_", &witness);
+	if (v->witness != CSV_WITNESS_NONE)
+		put(&w, v->witness == CSV_WITNESS_VOTING);
+}
+
 static void print_node(FILE *out, const struct csv_sample *s)
 {
 	static const struct metric
@@ -133,6 +149,8 @@ static void print_node(FILE *out, const struct csv_sample *s)
 	    info = { "lockd_info", "gauge", "Always 1. The label gives the version of the running csvlockd." },
 	    quorate = { "cluster_quorate", "gauge", "Whether this node has quorum." },
 	    nodes = { "cluster_nodes", "gauge", "Nodes of the cluster by state, as this node sees them." },
+	    drained = { "node_drained", "gauge", "Whether this node is drained, and starts no VMs." },
+	    all_drained = { "cluster_nodes_drained", "gauge", "Members of the cluster that are drained." },
 	    handoff = { "migration_handoff_duration_seconds", "histogram",
 			"Time to hand over the disks of a VM that left this node." },
 	    blackout = { "migration_blackout_seconds", "histogram",
@@ -153,7 +171,13 @@ static void print_node(FILE *out, const struct csv_sample *s)
 		put(with(&w, "state", "member"), s->members);
 		put(with(&w, "state", "recovering"), s->recovering);
 		put(with(&w, "state", "out"), s->out);
+		w = begin(out, "csvfs_", &all_drained);
+		put(&w, s->drained);
+		w = begin(out, "csvfs_", &drained);
+		put(&w, s->is_drained);
 	}
+	if (s->has_votes)
+		print_votes(out, &s->votes);
 	if (s->has_counters) {
 		w = begin(out, "csvfs_", &handoff);
 		put_histogram(&w, &s->counters.handoff);

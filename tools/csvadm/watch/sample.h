@@ -6,6 +6,7 @@
 #include "lib/base/clock.h"
 #include "lib/client/stats.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/setup/corosync.h"
 
 struct csv_sample_volume {
 	/* Without `detailed`, only now_ns and status are filled. A status whose size is 0 has no figures. */
@@ -24,6 +25,10 @@ struct csv_sample {
 	bool quorate;
 	bool has_nodes, has_counters;
 	unsigned members, recovering, out; /* nodes of the cluster */
+	unsigned drained;                  /* of those, as far as they have said so */
+	bool is_drained;                   /* this node */
+	bool has_votes;
+	struct csv_votes votes;
 	struct csv_stats_node counters;
 	struct csv_sample_volume *volumes; /* sorted by name and mount point, no two of which are equal */
 	size_t nvolumes;

@@ -1,0 +1,192 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * csvadm vm delete. Each chain is removed from its base upwards and the definition goes last, so that a second run
+ * still finds what an interrupted one has left. If the VM starts meanwhile, csvfs refuses to remove its files.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/base/files.h"
+#include "lib/text/json.h"
+#include "lib/text/path.h"
+#include "tools/csvadm/vm/definition.h"
+#include "tools/csvadm/vm/ha.h"
+#include "tools/csvadm/vm/inventory.h"
+#include "tools/csvadm/vm/target.h"
+#include "vm/resolve.h"
+
+struct deletion {
+	struct csv_call *c;
+	struct csv_vm vm;
+	const struct csv_vm_entry *folder; /* NULL: the VM has none of its own */
+	json_t *others;			   /* the set of paths that other definitions use */
+	json_t *removed, *kept;
+};
+
+static void add_layers(json_t *paths, const struct csv_vm_layer *layer)
+{
+	for (; layer; layer = layer->backing) {
+		if (layer->stored)
+			json_object_set_new_nocheck(paths, layer->stored->path, json_true());
+		for (unsigned i = 0; layer->container && i < layer->container->nparents; i++)
+			json_object_set_new_nocheck(paths, layer->container->parents[i], json_true());
+	}
+}
+
+static enum csv_err find_others(struct deletion *d)
+{
+	struct csv_inventory inv;
+	enum csv_err err = csv_inventory_read(d->c, NULL, &inv);
+	const json_t *row;
+	size_t i;
+
+	json_array_foreach(inv.vms, i, row)
+	{
+		const char *path = csv_json_text(row, "definition");
+		struct csv_vm other;
+
+		if (!*path || !strcmp(path, d->vm.definition->path))
+			continue;
+		csv_vm_resolve(path, 0, &other, NULL);
+		for (const struct csv_vm_file *file = other.r.files; file; file = file->next)
+			json_object_set_new_nocheck(d->others, file->path, json_true());
+		for (unsigned k = 0; k < other.ndisks; k++)
+			add_layers(d->others, &other.disks[k].top);
+		csv_vm_free(&other);
+	}
+	csv_inventory_free(&inv);
+	return err;
+}
+
+static enum csv_err remove_entry(struct deletion *d, const struct csv_vm_entry *e)
+{
+	if (unlinkat(e->parent->fd, e->name, S_ISDIR(e->is.st.st_mode) ? AT_REMOVEDIR : 0) && errno != ENOENT)
+		return csv_fail(&d->c->why, csv_err_from_errno(errno),
+				errno == EBUSY ? "stop the VM that uses it, and run the command again"
+					       : "run the command again",
+				"cannot remove %.160s: %m", e->path);
+	json_array_append_new(d->removed, json_string_nocheck(e->path));
+	return CSV_OK;
+}
+
+static bool keeps(struct deletion *d, const char *path, bool shared)
+{
+	bool kept =
+	    shared || !d->folder || !csv_path_is_below(path, d->folder->path) || json_object_get(d->others, path);
+
+	if (kept)
+		json_array_append_new(d->kept, json_string_nocheck(path));
+	return kept;
+}
+
+/* Whoever can choose a file of the VM must be able to write it, or this command would delete it for them. */
+static enum csv_err remove_own(struct deletion *d, const char *path, bool shared)
+{
+	struct csv_vm_file *file;
+
+	if (keeps(d, path, shared))
+		return CSV_OK;
+	file =
+	    csv_vm_follow(&d->vm.r, d->vm.origin, (struct csv_vm_reference){ path, CSV_VM_IMAGE, R_OK | W_OK, path });
+	if (!file->entry || keeps(d, file->path, file->denial || !S_ISREG(file->entry->is.st.st_mode)))
+		return CSV_OK;
+	return remove_entry(d, file->entry);
+}
+
+static enum csv_err remove_chain(struct deletion *d, const struct csv_vm_layer *layer, bool shared)
+{
+	enum csv_err err = layer->backing ? remove_chain(d, layer->backing, shared) : CSV_OK;
+
+	for (unsigned i = layer->container ? layer->container->nparents : 0; !err && i--;)
+		err = remove_own(d, layer->container->parents[i], shared);
+	return err || !layer->stored ? err : remove_own(d, layer->stored->path, shared);
+}
+
+/* Only the files that swtpm makes are removed, because the definition may name any folder. */
+static enum csv_err remove_tpm_state(struct deletion *d, const struct csv_vm_entry *state)
+{
+	enum csv_err err = CSV_OK;
+
+	if (keeps(d, state->path, false))
+		return CSV_OK;
+	csv_dir_each(e, "%s", state->handle)
+		if (!err && !strncmp(e.name, "tpm2-", strlen("tpm2-")))
+			err = remove_own(d, csv_arena_printf(&d->vm.r.arena, "%s/%s", state->path, e.name), false);
+	if (!err)
+		err = remove_own(d, csv_arena_printf(&d->vm.r.arena, "%s/.lock", state->path), false);
+	if (!err && state != d->folder)
+		unlinkat(state->parent->fd, state->name, AT_REMOVEDIR);
+	return err;
+}
+
+static enum csv_err remove_all(struct deletion *d, const char *name)
+{
+	const struct csv_vm *vm = &d->vm;
+	const struct csv_vm_entry *folder = vm->definition->entry->parent;
+	enum csv_err err = find_others(d);
+
+	d->folder =
+	    folder->parent && !strcmp(folder->name, name) && strcmp(folder->path, vm->origin.root) != 0 ? folder : NULL;
+	for (unsigned i = 0; !err && i < vm->ndisks; i++)
+		err = remove_chain(d, &vm->disks[i].top, vm->disks[i].shared || !strcmp(vm->disks[i].format, "lun"));
+	if (!err && vm->nvram && vm->nvram->entry)
+		err = remove_own(d, vm->nvram->path, false);
+	if (!err && vm->tpm && vm->tpm->entry && !vm->tpm->denial)
+		err = remove_tpm_state(d, vm->tpm->entry);
+	if (err)
+		return err;
+	unlinkat(folder->fd, csv_arena_printf(&d->vm.r.arena, ".%s.lease", name), 0);
+	err = remove_entry(d, vm->definition->entry);
+	if (!err && d->folder && unlinkat(folder->parent->fd, folder->name, AT_REMOVEDIR))
+		csv_warning(d->c, "the folder %s stays, because it holds other files", folder->path);
+	return err;
+}
+
+static enum csv_err delete_stopped(struct csv_call *c, const struct csv_vm_target *target)
+{
+	struct deletion d = { .c = c, .others = json_object(), .removed = json_array(), .kept = json_array() };
+	enum csv_err err = csv_vm_resolve(target->definition, 0, &d.vm, &c->why);
+
+	if (!err)
+		err = csv_vm_check_rights(&d.vm, &c->why);
+	if (!err)
+		err = remove_all(&d, target->name);
+	if (!err) {
+		c->result = json_object();
+		csv_out_str(c->result, "name", target->name);
+		csv_out_messages(c->result, "removed", d.removed);
+		csv_out_messages(c->result, "kept", d.kept);
+	}
+	csv_vm_free(&d.vm);
+	json_decref(d.others);
+	json_decref(d.removed);
+	json_decref(d.kept);
+	return err;
+}
+
+enum csv_err csv_cmd_vm_delete(struct csv_call *c)
+{
+	enum csv_err err = csv_vm_need_root(c);
+	struct csv_vm_target vm;
+	bool yes = false;
+
+	while (csv_next_option(c) >= 0)
+		yes = true;
+	if (!err)
+		err = csv_vm_target(c, c->argv[optind], &vm);
+	if (!err)
+		err = csv_vm_locate(c, &vm);
+	if (err)
+		return err;
+	if (*vm.node)
+		return csv_fail(&c->why, CSV_BUSY, "stop it first", "%s runs on %s", vm.name, vm.node);
+	err = csv_vm_check_defined_name(vm.definition, vm.name, &c->why);
+	if (!err)
+		err = csv_ha_refuse_managed(c, vm.name, vm.definition);
+	if (!err && !yes && !csv_confirm("The disks of %s will be lost. Delete it?", vm.name))
+		return csv_fail(&c->why, CSV_USAGE, "add --yes to confirm", "the disks of %s will be lost", vm.name);
+	return err ? err : delete_stopped(c, &vm);
+}
