@@ -20,6 +20,7 @@ from records import RECORDS, SIZE
 from redirect import WAIT_S, queued, wait_redirected
 
 SECOND = "/run/csv/vol2"
+SET_UP_TRIES = 4
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
 NO_NEW_CONNECTIONS = """
 table inet csv-no-syn {
@@ -109,10 +110,30 @@ def owner(cluster, place):
         yield agent
 
 
-def hold_writes(cluster, owner, held):
-    """Starts one write to each block, and waits until held() counts all their bytes."""
-    owner.write_behind("disk", late.texts("late"))
-    cluster.wait_until("the writes to be held", lambda: held() >= late.WRITERS * SIZE, WAIT_S)
+@contextlib.contextmanager
+def writes_in_a_frozen_relay(cluster, owner):
+    """Pulls n1's cable, and yields a frozen relay that holds one write to each block.
+
+    n1 leaves a relay after 4 s of silence. A busy machine can take longer than that to start the writes, which then
+    take the next route. The set-up is repeated in that case.
+    """
+    one = cluster.node("n1")
+    cluster.lun_cut("n1")
+    for _ in range(SET_UP_TRIES):
+        wait_redirected(cluster, one)
+        owner.fsync("disk")
+        relay = wait_redirected(cluster, one)
+        with frozen(relay):
+            owner.write_behind("disk", late.texts("late"))
+            cluster.wait_until("the writes to be held, or n1 to leave the relay",
+                               lambda relay=relay: held_by(relay) >= late.WRITERS * SIZE
+                               or volume(one)["redirected_through"] != relay.name, WAIT_S)
+            if held_by(relay) >= late.WRITERS * SIZE:
+                yield relay
+                return
+            assert set(owner.outcomes()) == {0}
+        wait_delivered(cluster, lambda relay=relay: held_by(relay))
+    pytest.fail(f"n1 left the frozen relay {SET_UP_TRIES} times before it had sent the writes")
 
 
 def overwrite(agent):
@@ -226,10 +247,7 @@ def test_last_relay_is_not_drained(cluster):
 def test_frozen_relay_writes_nothing_after_the_fence(cluster, place, owner):
     one, three = cluster.node("n1"), cluster.node("n3")
     key = key_of(cluster, one)
-    relay = cut(cluster)
-    owner.fsync("disk")
-    with frozen(relay), Agent(three, seconds=WAIT_S) as heir:
-        hold_writes(cluster, owner, lambda: held_by(relay))
+    with Agent(three, seconds=WAIT_S) as heir, writes_in_a_frozen_relay(cluster, owner) as relay:
         cluster.freeze("n1")
         cluster.wait_until("n3 to get the image",
                            lambda: errno_of(heir.open, "disk", f"{place}/disk.img", "O_RDWR") == 0, WAIT_S)
@@ -246,10 +264,7 @@ def test_frozen_relay_writes_nothing_after_the_fence(cluster, place, owner):
 @pytest.mark.parametrize("route", ["other relay", "direct"])
 def test_frozen_relay_does_not_overwrite_newer_writes(cluster, owner, route):
     one = cluster.node("n1")
-    relay = cut(cluster)
-    owner.fsync("disk")
-    with frozen(relay):
-        hold_writes(cluster, owner, lambda: held_by(relay))
+    with writes_in_a_frozen_relay(cluster, owner) as relay:
         if route == "direct":
             cluster.lun_heal("n1")
             csvfs.wait_online(one)
@@ -272,7 +287,8 @@ def test_old_connection_does_not_overwrite_newer_writes(cluster, owner):
     one.run(["nft", "-f", "-"], input=NO_NEW_CONNECTIONS)
     try:
         cluster.lun_cut("n1")
-        hold_writes(cluster, owner, unsent)
+        owner.write_behind("disk", late.texts("late"))
+        cluster.wait_until("the writes to be held", lambda: unsent() >= late.WRITERS * SIZE, WAIT_S)
         wait_redirected(cluster, one)
         assert set(owner.outcomes()) == {0}
         content = overwrite(owner)
