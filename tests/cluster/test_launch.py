@@ -251,6 +251,20 @@ def test_mirror_and_going_back(cluster, vm):
     assert "ready to switch" in vm.refusal()
 
 
+def test_mirror_that_the_watcher_sees_only_after_the_end(vm):
+    vm.start()
+    watcher = vm.node.named("csv-vm-launch")
+    vm.node.signal(watcher, signal.SIGSTOP)
+    vm.job("drive-mirror", device="disk0", target=f"{vm.place}/copy.qcow2", sync="full")
+    vm.node.signal(vm.node.named("qemu-system-x86"), signal.SIGKILL)
+    wait_until("the VM to end", lambda: not vm.node.named("qemu-system-x86"), PATIENCE_S)
+    vm.node.signal(watcher, signal.SIGCONT)
+    vm.kill()
+    assert "ready to switch" in vm.refusal()
+    vm.define("copy.qcow2")
+    vm.start()
+
+
 def test_snapshot_that_no_watcher_saw(vm):
     """Of a raw disk with a size, which QEMU names as JSON in the overlay."""
     vm.define("guest.raw", "raw")

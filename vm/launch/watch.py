@@ -18,6 +18,7 @@ import sys
 import traceback
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from . import stale
 from .definition import Definition
@@ -36,6 +37,7 @@ class Tracked:
     """A disk. written: every file that the guest has written through it; recorded: what the marks say now."""
     written: dict[tuple[int, int], Entry] = field(default_factory=dict)
     recorded: tuple[tuple[int, int] | str, bool] | None = None  # the current file, and whether a job may switch
+    settled: tuple[tuple[int, int] | str, bool] | None = None  # the same before a job became ready
 
 
 class Watcher:
@@ -50,10 +52,11 @@ class Watcher:
         self.roots = self.read_roots()
         self.disks: dict[str, Tracked] = {}
         self.job_changed = False
+        self.job_ready = False  # since the last refresh
         self.nodes: dict[str, list[str]] = {}  # of the command line, each disk's top node first
         for index, disk in enumerate(definition.disks):
             entry = disk.top.file.entry
-            self.disks[f"virtio-disk{index}"] = Tracked({entry.inode: entry}, (entry.inode, False))
+            self.disks[f"virtio-disk{index}"] = Tracked({entry.inode: entry}, (entry.inode, False), (entry.inode, False))
             self.nodes[f"virtio-disk{index}"] = [
                 f"disk{index}", *(f"disk{index}-{depth}" for depth in range(len(disk.backing)))]
             self.notify_on_close(entry)
@@ -122,6 +125,10 @@ class Watcher:
                 self.record(self.disks.setdefault(name, Tracked()), *self.find(block["file"], block["node-name"]),
                             ready and has_job)
         self.roots = roots
+        self.job_ready = reports_ready_job(self.monitor.events)
+        if not self.job_ready:
+            for disk in self.disks.values():
+                disk.settled = disk.recorded
 
     def close_unused(self) -> None:
         """QEMU refuses to delete a node that is in use. The nodes of an unplugged disk are left to the user."""
@@ -151,7 +158,20 @@ class Watcher:
                 self.disks.pop(event["data"].get("device"), None)
                 self.nodes.pop(event["data"].get("device"), None)
         self.job_changed |= any("JOB" in event["event"] for event in events)
+        self.job_ready |= reports_ready_job(events)
         return closed or moved or self.job_changed
+
+    def record_missed_job(self) -> None:
+        """QEMU has ended. If a job became ready too late for a refresh, any disk may have switched to its target."""
+        with contextlib.suppress(OSError):
+            while True:
+                self.monitor.events.append(self.monitor.read_message())
+        if not self.job_ready and not reports_ready_job(self.monitor.events):
+            return
+        for disk in self.disks.values():
+            for inode, entry in disk.written.items():
+                if disk.recorded == disk.settled == (inode, False) and is_linked(entry):
+                    stale.record_switch([], entry, str(entry.path), may_switch=True)
 
     def run(self) -> None:
         """Returns only by the ConnectionError at QEMU's end."""
@@ -171,6 +191,10 @@ class Watcher:
                         print(f"vm-launch: cannot record which files the VM writes, will retry: {error}",
                               file=sys.stderr, flush=True)
                     failed = True
+
+
+def reports_ready_job(messages: list[dict[str, Any]]) -> bool:
+    return any(message.get("event") == "BLOCK_JOB_READY" for message in messages)
 
 
 def is_linked(entry: Entry) -> bool:
@@ -201,9 +225,9 @@ def start(definition: Definition, resolver: Resolver, connection: socket.socket,
             close_inherited()
             resolver.pin()
             connection.settimeout(None)
-            watcher.run()
-    except ConnectionError:
-        pass
+            with contextlib.suppress(ConnectionError):
+                watcher.run()
+            watcher.record_missed_job()
     except Exception:
         traceback.print_exc()
     finally:
