@@ -7,6 +7,8 @@ csv-vm-launch - start QEMU from a VM definition on a csvfs volume
 
 *csv-vm-launch* _DEFINITION_ [_INCOMING-URI_]
 
+*csv-vm-launch* *--check* _DEFINITION_
+
 *csv-vm-launch* *--accept* _DEFINITION_
 
 *csv-vm-launch* *--accept-disk* _FILE_
@@ -15,7 +17,7 @@ csv-vm-launch - start QEMU from a VM definition on a csvfs volume
 
 csv-vm-launch is the program behind the hook /etc/csvfs/hooks/vm-launch. It checks a definition (*csvfs-vm*(5)), starts
 QEMU from it, and prints one line of JSON. With _INCOMING-URI_, which is tcp:ADDRESS:PORT or defer, the VM waits for a
-migration instead of booting.
+migration instead of booting. With *--check* it only checks the definition.
 
 It refuses to start a VM from a disk that a snapshot or a mirror has left out of date. *--accept* declares that the disks
 of a definition are the right ones, and *--accept-disk* does the same for one file.

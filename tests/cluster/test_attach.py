@@ -80,6 +80,25 @@ def test_moves_the_disks(cluster, web2):
             assert vm.monitor.status() == "postmigrate"  # its end is the orchestrator's affair
 
 
+def test_destination_daemonizes(cluster, web2):
+    """The end of the process that csv-vm-exec has named does not abort the handoff."""
+    vm, log, _ = web2
+    n2 = cluster.node("n2")
+    daemonize = "sh", "-ec", '"$0" web2 "$@" -daemonize -pidfile /run/web2.pid; exec sleep infinity', BIN / "csv-vm-exec"
+    with Agent(cluster) as agent:
+        agent.prepared()
+        with PlainVm(n2, vm.disks, log.path, "web2", incoming=True, wrapper=daemonize, fixed=True) as incoming:
+            try:
+                wait_until("the first process to end", lambda: n2.named("sleep"), 30)
+                set_pause(vm)
+                assert vm.migrate(incoming.uri) == "completed"
+                code, done, err = agent.result()
+                assert (code, done["outcome"]) == (0, "moved"), (code, done, err)
+                log.wait_records(20, 30)
+            finally:
+                n2.run(["sh", "-c", "kill -KILL $(cat /run/web2.pid)"])
+
+
 def test_agent_is_killed(cluster, web2):
     """QEMU stands in pre-switchover and nobody is there: the next agent takes up what it finds."""
     vm, log, start = web2

@@ -103,6 +103,8 @@ def test_edited_hardware_is_named_before_a_migration(nodes, tmp_path):  # noqa: 
                        ("$a[nic 0]\\nbridge = vmbr0\\nmac = 52:54:00:00:00:01", "sections [nic] has changed from 0 to 1")):
         n1.run(["sh", "-c", f"sed '{edit}' {FOLDER}/original >{DEFINITION}"])
         assert said in refused(n1, INVALID, *migration(n2))
+    n1.run(["sh", "-c", f"sed 's/^log.*/log = a b/' {FOLDER}/original >{DEFINITION}"])
+    assert "would refuse the definition: [serial] log" in refused(n1, INVALID, *migration(n2), "--check")
     n1.run(["sh", "-c", f"sed 's/^memory.*/memory = 32/; /^name/a machine = pc-q35-7.2' {FOLDER}/original >{DEFINITION}"])
     csvadm(n1, *migration(n2))
 

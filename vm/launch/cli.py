@@ -13,6 +13,7 @@ from .errors import FAILED, INVALID, LaunchError
 from .node import Node
 
 USAGE = """usage: vm-launch DEFINITION [INCOMING-URI]
+       vm-launch --check DEFINITION
        vm-launch --accept DEFINITION
        csv-vm-launch --accept-disk FILE"""
 URI = re.compile(r"tcp:(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-fA-F:]+\]|[A-Za-z0-9][A-Za-z0-9.-]*):(\d{1,5})")
@@ -46,7 +47,7 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
         print(USAGE)
         return 0
     hook = words[:1] == ["--libvirt-hook"] and len(words) == 3
-    if not hook and (len(words) not in (1, 2) or words in (["--accept"], ["--accept-disk"])):
+    if not hook and (len(words) not in (1, 2) or words in (["--check"], ["--accept"], ["--accept-disk"])):
         print(USAGE, file=sys.stderr)
         return INVALID
     os.umask(0o077)
@@ -63,6 +64,8 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
             stale.accept(file, node.resolver)
             from . import saved
             saved.record(words[1:], saved.ANY_RUN)
+        elif words[0] == "--check":
+            definition.load(Path(words[1]), node)
         elif words[0] == "--accept":
             vm = definition.load(Path(words[1]), node)
             process.take_vm_lock(vm, node)

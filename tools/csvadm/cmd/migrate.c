@@ -167,7 +167,7 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 	}
 	if (err)
 		goto out;
-	csv_vm_find_change(c->run_dir, w->o.vm, definition, &p.needs);
+	csv_vm_find_change(c->run_dir, w->o.vm, definition, w->check, &p.needs);
 	status = result_of(c, CSV_WORDS("status"));
 	nodes = result_of(c, CSV_WORDS("node", "list"));
 	handles = result_of(c, CSV_WORDS("handle", "list", "--vm", w->o.vm));

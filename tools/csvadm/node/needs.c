@@ -5,13 +5,17 @@
 #include <string.h>
 
 #include "lib/base/files.h"
+#include "lib/host/program.h"
 #include "lib/text/number.h"
 #include "lib/vm/vmfile.h"
+#include "tools/csvadm/node/child.h"
 #include "vm/running.h"
 #include "vm/vmdef.h"
 #include "tools/csvadm/node/preflight.h"
 
 #define MEMORY_MAX_MIB (4ull << 20)
+#define CHECK_MS 30000
+#define LAUNCHER_INVALID 2 /* its exit code */
 
 enum csv_err csv_vm_needs(const char *path, struct csv_vm_needs *needs, struct csv_why *why)
 {
@@ -56,7 +60,23 @@ static const char *setting(const struct csv_vmdef *def, const char *key, const c
 	return number;
 }
 
-void csv_vm_find_change(const char *run_dir, const char *vm, const char *path, struct csv_vm_needs *needs)
+static void ask_launcher(const char *path, struct csv_vm_needs *needs)
+{
+	struct csv_child launcher = { .timeout_ms = CHECK_MS };
+	char program[PATH_MAX];
+	const char *text;
+
+	csv_find_program("csv-vm-launch", program);
+	if (csv_child_run((const char *const[]){ program, "--check", path, NULL }, &launcher, NULL) ||
+	    launcher.status != LAUNCHER_INVALID)
+		return;
+	text = strstr(launcher.last, path);
+	text = text ? text + strlen(path) : launcher.last;
+	snprintf(needs->mistake, sizeof(needs->mistake), "%.190s", text + strspn(text, ": "));
+}
+
+void csv_vm_find_change(const char *run_dir, const char *vm, const char *path, bool thorough,
+			struct csv_vm_needs *needs)
 {
 	char record[CSV_VM_PATH_MAX], key[16], was[1024], otherwise[128], number[16];
 	struct csv_vmdef def;
@@ -71,6 +91,8 @@ void csv_vm_find_change(const char *run_dir, const char *vm, const char *path, s
 		/* The launcher of an older release, or a site's own hook, leaves the record of an earlier run. */
 		if (!strcmp(key, "pid") && strtol(was, NULL, 10) != csv_vm_qemu_pid(run_dir, vm))
 			break;
+		if (!strcmp(key, "pid") && thorough)
+			ask_launcher(path, needs);
 		now = setting(&def, key, otherwise, number);
 		if (strcmp(key, "pid") != 0 && strcmp(now + strspn(now, "0"), was + strspn(was, "0")) != 0)
 			snprintf(needs->change, sizeof(needs->change), "%s%s has changed from %.70s to %.70s",

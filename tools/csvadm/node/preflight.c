@@ -452,6 +452,8 @@ static enum answer backup(const struct csv_preflight *p, struct text *t)
 
 static enum answer hardware(const struct csv_preflight *p, struct text *t)
 {
+	if (*p->needs.mistake)
+		return say(t, BAD, "the destination would refuse the definition: %s", p->needs.mistake);
 	if (*p->needs.change)
 		return say(t, BAD, "%s since the VM started: undo that in the definition, or restart the VM",
 			   p->needs.change);
