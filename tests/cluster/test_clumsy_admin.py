@@ -36,6 +36,11 @@ def is_within(path, other):
     return path == other or path.startswith(other + "/")
 
 
+def first_mib(vm):
+    """A command that prints it. One large request is much faster than head's small ones."""
+    return f"dd if={vm.disk}@raw bs={SIZE} count=1 iflag=fullblock status=none"
+
+
 class Walk:
     def __init__(self, all_nodes, libvirt, folder):
         self.rng, self.nodes, self.hosts, self.folder = random.Random(SEED), all_nodes, libvirt, folder
@@ -77,7 +82,7 @@ class Walk:
 
     def adopt(self, vm):
         copy = self.folder / "copy"
-        if self.node.run(["sh", "-c", f"head -c {SIZE} {vm.disk}@raw >{copy}"], check=False).returncode:
+        if self.node.run(["sh", "-c", f"{first_mib(vm)} >{copy}"], check=False).returncode:
             return False
         vm.content = bytearray(copy.read_bytes())
         return len(vm.content) == SIZE
@@ -207,7 +212,7 @@ class Walk:
         self.rng.choices(list(actions), list(actions.values()))[0](self.rng.choice(self.vms))
 
     def verify(self):
-        script = "".join(f"head -c {SIZE} {vm.disk}@raw | sha256sum;" for vm in self.vms)
+        script = "".join(f"{first_mib(vm)} | sha256sum;" for vm in self.vms)
         done = self.rng.choice(self.nodes).run(["sh", "-c", script or ":"])
         for vm, line in zip(self.vms, done.stdout.splitlines(), strict=True):
             assert line.split()[0] == hashlib.sha256(vm.content).hexdigest(), f"{vm.disk}: {done.stderr}"
