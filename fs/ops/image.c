@@ -9,6 +9,7 @@
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/ops/bodies.h"
+#include "fs/view/relation.h"
 #include "fs/view/view.h"
 
 #define EXTENTS_AT_ONCE 1000u /* looked up without letting others change metadata */
@@ -159,6 +160,12 @@ static enum csv_err change(struct csv_freq *r)
 
 	TRY(find(r));
 	TRY(freq_hold(r, CSV_RES_INODE, r->victim.ino, CSV_EX));
+	/* V9: a child opens only a parent that has a lease and is not shared. */
+	if (image_of(r)->op == CSV_IMAGE_UNMARK || image_of(r)->op == CSV_IMAGE_SHARE) {
+		TRY(freq_missing(r));
+		TRY(csv_getattr(&r->ctx, r->victim, &r->attr));
+		TRY(relation_check_childless(r));
+	}
 	/* Wait for this answer first. A request for the lease would stay queued behind its holder after a refusal. */
 	TRY(csv_hold_noqueue(&r->op, csv_res(CSV_RES_OPEN, r->victim.ino), CSV_EX));
 	TRY(reap_hold_lease(r, r->victim.ino));

@@ -140,8 +140,8 @@ static enum csv_err attach(struct csv_freq *r, struct csv_view *v, struct csv_wh
 	if (first && v->disk)
 		view_remember(v);
 	pthread_mutex_unlock(&v->loading);
-	if (err == CSV_OK && first && !view_is_moving(r->m, v->ref))
-		view_record_chain(v, folder, name, RELATION_USED);
+	if (err == CSV_OK && (first || r->handle->writable) && !view_is_moving(r->m, v->ref))
+		view_record_chain(v, folder, name, r->handle->writable ? RELATION_USED : RELATION_ARRIVED);
 	return err == CSV_OK ? check_container(r, v, why) : err;
 }
 

@@ -4,7 +4,7 @@
  *
  * Files arrive in any order, and a copy of a parent has the same identity.  So the child of a copied folder can find
  * the original's parent by its absolute path before its own has come.  Such a parent is protected at once, but the
- * child goes on waiting for a nearer one until its view is first opened.
+ * child goes on waiting for a nearer one until its view is first opened for writing.
  */
 #include <stdio.h>
 #include <stdlib.h>

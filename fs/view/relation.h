@@ -91,7 +91,7 @@ enum csv_err relation_path(struct csv_mount *m, struct csv_freq *asker, struct c
 
 enum relation_mode {
 	RELATION_ARRIVED, /* the file may be a copy whose parent is still to come */
-	RELATION_USED,	  /* its view has been opened, so the parent that it has now stays */
+	RELATION_USED,	  /* its view has been opened for writing, so the parent that it has now stays */
 	RELATION_RELINK,  /* the header's paths come before the record */
 };
 
@@ -121,6 +121,8 @@ enum csv_err relation_await_scan(struct csv_freq *r);
  * it wait.  The caller then runs a job, which sets r->relation.cleared if the request may go on.
  */
 enum csv_err relation_may_have_children(struct csv_freq *r, struct relation_summary *s, bool *may);
+/* BUSY if the file in r->attr has children, whoever asks. */
+enum csv_err relation_check_childless(struct csv_freq *r);
 /* BUSY, with a line in the log. */
 enum csv_err relation_refuse(struct csv_freq *r, const struct relation_list *children, const char *action);
 

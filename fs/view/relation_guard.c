@@ -69,12 +69,22 @@ static enum csv_err write_job(struct csv_freq *r)
 	enum csv_err err = relation_children(r->m, r->relation.file, true, &children);
 
 	if (err == CSV_OK && children.count)
-		err = relation_refuse(r, &children, "write");
+		err = relation_refuse(r, &children, "change");
 	free(children.refs);
 	TRY(err);
 	r->relation.cleared = r->relation.file.ino;
 	freq_again(r);
 	return FREQ_LATER;
+}
+
+enum csv_err relation_check_childless(struct csv_freq *r)
+{
+	struct relation_summary s;
+	bool may;
+
+	TRY(relation_may_have_children(r, &s, &may));
+	r->relation.file = r->attr.ref;
+	return may ? view_offload(r, write_job) : CSV_OK;
 }
 
 struct maintainer {

@@ -168,6 +168,22 @@ def test_delete_removes_only_what_is_the_vms_own(nodes):  # noqa: F811
     assert not n1.path(f"{VMS}/web2").exists() and csvadm(n1, "vhd", "info", base)["children"] == []
 
 
+def test_a_checkpoint_below_another_vms_qcow2_disk_stays(nodes):  # noqa: F811
+    n1, n2, _ = nodes
+    n1.run(["mkdir", "-p", FOLDER])
+    csvadm(n1, "vhd", "create", f"{FOLDER}/a.vhdx", "--size", "8M", "--type", "dynamic")
+    csvadm(n1, "vm", "create", "web1", "--disk", f"{FOLDER}/a.vhdx", "--memory", "32M", "--accel", "tcg")
+    for name in ("one", "two", "three"):
+        csvadm(n1, "vm", "checkpoint", "create", "web1", name)
+    n2.run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", f"{FOLDER}/a.three.vhdx@raw", f"{VMS}/trial.qcow2"])
+    csvadm(n2, "vm", "create", "trial", "--disk", f"{VMS}/trial.qcow2", "--memory", "32M", "--accel", "tcg")
+    for words in (("delete", "web1", "three"), ("revert", "web1", "two", "--drop-later")):
+        assert "the VM trial depends on a.three.vhdx" in refused(n1, BUSY, "vm", "checkpoint", *words)
+    csvadm(n1, "vm", "checkpoint", "delete", "web1", "one")
+    csvadm(n2, "vm", "delete", "trial", "--yes")
+    csvadm(n1, "vm", "checkpoint", "delete", "web1", "three")
+
+
 def test_every_node_shows_a_drain_and_the_votes(cluster):
     n1, n2, _ = cluster.nodes
 

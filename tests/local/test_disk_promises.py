@@ -13,8 +13,8 @@ from conftest import BIN, Volume
 from harness.wait import wait_until
 from kept import read
 from test_checkpoints import Vm, _stop  # noqa: F401
-from vhds import (KIB, MIB, _folder, _place, _shared_volume, by_qemu, generator, opened, patch, qemu, run, same,  # noqa: F401
-                  store, vhd, view)
+from vhds import (BUSY, KIB, MIB, _folder, _place, _shared_volume, by_qemu, generator, opened, patch, qemu, run,  # noqa: F401
+                  same, store, vhd, view)
 
 TABLE = 3 * MIB  # of a VHDX that csvadm has made
 UNMAPPED = 3
@@ -206,8 +206,10 @@ def test_vhd_merge_resumes_after_a_full_volume(volume, written):
     *merge, done = os.getxattr(child, "user.csvfs.merged").split()
     assert 0 < int(done) < 63 * MIB
     filler.unlink()
+    assert "has not finished" in run("vhd", "create", volume.mnt / "new.vhdx", "--parent", parent, code=BUSY).stderr
     os.setxattr(child, "user.csvfs.merged", b" ".join([*merge, b"%d" % (63 * MIB)]))  # The result shows what is skipped.
     if written:
         io(child, "write -P 1 0 4k")
     vhd("merge", child)
     same(view(parent).read_bytes()[62 * MIB:], bytes([written]) * MIB + b"\1" * MIB)
+    vhd("create", volume.mnt / "new.vhdx", "--parent", parent)

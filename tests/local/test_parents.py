@@ -1,22 +1,25 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """No ordinary command ruins a differencing disk through its parent (V9)."""
 import errno
+import fcntl
 import itertools
 import json
 import os
 import shutil
+import struct
 import subprocess
 
 import pytest
 
 from conftest import as_user
 from vhds import (BUSY, MIB, _folder, _place, _shared_volume, by_csvadm, crc32c, generator, make_chain,  # noqa: F401
-                  refuses, run, same, scribble, store, vhd, view)
+                  opened, refuses, run, same, scribble, store, vhd, view)
 
 # Safety rules of the whole file: V9
 SUFFIXES = pytest.mark.parametrize("suffix", ["vhd", "vhdx"])
 KEPT = ".csvfs-parents"
 USER = 4711
+IOC_IMAGE, IMAGE_UNMARK, IMAGE_SHARE = 0xC1B04351, 2, 3  # include/csv/ioctl.h
 
 
 def shell(script, where, code=0):
@@ -54,6 +57,10 @@ def test_a_parent_cannot_be_written_or_replaced(place, shared_volume, suffix):
                        f"ln {parent} link && (true >link; code=$?; rm link; exit $code)"):
             assert "busy" in shell(script, place, code=1), script
         refuses(errno.EBUSY, os.truncate, parent, 0)
+        assert f"{child} depends on" in run("vhd", "unmark", parent, code=BUSY).stderr
+        with opened(place, os.O_RDONLY) as folder:
+            for op in (IMAGE_UNMARK, IMAGE_SHARE):
+                refuses(errno.EBUSY, fcntl.ioctl, folder, IOC_IMAGE, struct.pack("256sI172x", parent.name.encode(), op))
     assert f"because /test/{paths[1].name} depends on it" in shared_volume.log.read_text()
     assert children(paths[2]) == []
     reads(paths[2], contents[2])
@@ -160,6 +167,7 @@ def test_a_copied_chain_uses_its_own_parent(place, suffix):
     copies = [place / "b" / path.name for path in paths]
     shell(f"cp -a {paths[1]} b", place)
     assert children(paths[0]) == [str(paths[1]), str(copies[1])]
+    reads(copies[1], contents[1])
     shell(f"cp -a {paths[0]} b", place)
     assert (children(paths[0]), children(copies[0])) == ([str(paths[1])], [str(copies[1])])
     assert not [name for name in os.listxattr(copies[1]) if "chain" in name]

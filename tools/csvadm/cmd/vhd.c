@@ -211,5 +211,13 @@ enum csv_err csv_cmd_vhd_mark(struct csv_call *c)
 
 enum csv_err csv_cmd_vhd_unmark(struct csv_call *c)
 {
-	return ask(c, c->argv[1], CSV_IMAGE_UNMARK);
+	json_t *children = json_array();
+	char real[PATH_MAX];
+
+	if (realpath(csv_format_operand(c->argv[1]), real) && csv_children_recorded(real, children) &&
+	    json_array_size(children))
+		csv_fail(&c->why, CSV_BUSY, "a parent must stay an image", "%.140s depends on %.80s",
+			 json_string_value(json_array_get(children, 0)), c->argv[1]);
+	json_decref(children);
+	return c->why.err ? c->why.err : ask(c, c->argv[1], CSV_IMAGE_UNMARK);
 }

@@ -142,7 +142,10 @@ static enum csv_err copy_down(struct merge *m)
 
 	csv_meter_begin(&position.meter, "merging");
 	resume(m, &position);
+	fsetxattr(csv_vhd_file_fd(m->parent_file), CSV_XATTR_MERGING, "", 0, 0);
 	err = csv_vhd_merge(m->chain.disk, &position.meter.progress, why);
+	if (!err)
+		fremovexattr(csv_vhd_file_fd(m->parent_file), CSV_XATTR_MERGING);
 	err = csv_meter_end(csv_chain_close(&m->chain, err, why), "the disk still reads as before", why);
 	if (err == CSV_INTR || err == CSV_NOSPC)
 		snprintf(why->hint, sizeof(why->hint), "%srun the merge again before you use the parent by itself",

@@ -5,7 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 
+#include "csv/merged.h"
 #include "lib/text/size.h"
 #include "tools/csvadm/vhd/draft.h"
 #include "tools/csvadm/vhd/format.h"
@@ -102,6 +104,10 @@ enum csv_err csv_recipe_open_parent(struct csv_call *c, struct csv_recipe *recip
 	err = csv_chain_open_container(&recipe->parent, recipe->parent_path, 0, &why);
 	if (err)
 		return csv_chain_fail(&c->why, err, "use the parent", recipe->parent_path, &why);
+	if (fgetxattr(csv_vhd_file_fd(recipe->parent.top.file), CSV_XATTR_MERGING, NULL, 0) >= 0)
+		return csv_fail(&c->why, CSV_BUSY,
+				"run that merge again, or accept the mixture with setfattr -x " CSV_XATTR_MERGING,
+				"a merge into the parent %.160s has not finished", recipe->parent_path);
 	spec->type = CSV_VHD_DIFFERENCING;
 	spec->parent = recipe->parent.disk;
 	spec->parent_relative = recipe->relative;

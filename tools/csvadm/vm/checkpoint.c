@@ -15,6 +15,7 @@
 #include "lib/base/thread.h"
 #include "lib/vm/view_name.h"
 #include "tools/csvadm/output/progress.h"
+#include "tools/csvadm/vm/users.h"
 
 #define NS 1000000000ll
 #define PROGRESS_NS 200000000ull
@@ -237,6 +238,27 @@ static enum csv_err check_exists(struct command *cmd)
 			"there is no checkpoint named %s", cmd->name);
 }
 
+/* BUSY if a file of the checkpoints `first` to `last`, which is about to go, lies below a defined VM's qcow2 image. */
+static enum csv_err refuse_overlays(struct csv_call *c, const struct csv_ckpt_disk *d, const struct csv_ckpt *first,
+				    const struct csv_ckpt *last)
+{
+	json_t *users = json_object();
+	struct csv_call quiet = *c;
+	char path[PATH_MAX];
+	enum csv_err err = CSV_OK;
+
+	csv_vm_find_users(&quiet, CSV_VM_USES_BACKING, NULL, users);
+	for (const struct csv_ckpt *ckpt = first; !err && ckpt <= last; ckpt++) {
+		const char *vm = json_string_value(json_object_get(users, csv_ckpt_path(d, ckpt->file, path)));
+
+		if (vm)
+			err = csv_fail(&c->why, CSV_BUSY, "delete that VM, or copy its disk with qemu-img convert first",
+				       "the qcow2 disk of the VM %s depends on %.80s", vm, ckpt->file);
+	}
+	json_decref(users);
+	return err;
+}
+
 static enum csv_err merge_away(struct command *cmd)
 {
 	struct csv_ckpt_vm *vm = cmd->vm;
@@ -248,6 +270,8 @@ static enum csv_err merge_away(struct command *cmd)
 		if (!ckpt)
 			continue;
 		err = csv_ckpt_refuse_dependents(vm->c, d, ckpt->file);
+		if (!err)
+			err = refuse_overlays(vm->c, d, ckpt, ckpt);
 		/* Only the merge of a lower layer of a VHDX keeps the identity that the layer's other children need. */
 		if (!err && (ckpt == d->checkpoints || csv_vhd_format_of_name(d->file) == CSV_VHD_VHD))
 			err = csv_ckpt_refuse_dependents(vm->c, d, csv_ckpt_above(d, ckpt));
@@ -272,6 +296,8 @@ static enum csv_err revert_disk(struct command *cmd, struct csv_ckpt_disk *d)
 				"the checkpoint %s is newer than %s", d->checkpoints[0].name, cmd->name);
 	for (const struct csv_ckpt *later = d->checkpoints; !err && later <= ckpt; later++)
 		err = csv_ckpt_refuse_dependents(c, d, csv_ckpt_above(d, later));
+	if (!err && ckpt != d->checkpoints)
+		err = refuse_overlays(c, d, d->checkpoints, ckpt - 1);
 	if (!err)
 		err = csv_ckpt_draft_revert(d, ckpt, &c->why);
 	if (!err && csv_ckpt_file_name(d, CSV_CKPT_DRAFT, file))

@@ -10,12 +10,12 @@
 #include <unistd.h>
 
 #include "lib/base/files.h"
-#include "lib/text/json.h"
 #include "lib/text/path.h"
+#include "tools/csvadm/vhd/chain.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/ha.h"
-#include "tools/csvadm/vm/inventory.h"
 #include "tools/csvadm/vm/target.h"
+#include "tools/csvadm/vm/users.h"
 #include "vm/resolve.h"
 
 struct deletion {
@@ -25,41 +25,6 @@ struct deletion {
 	json_t *others;			   /* the set of paths that other definitions use */
 	json_t *removed, *kept;
 };
-
-static void add_layers(json_t *paths, const struct csv_vm_layer *layer)
-{
-	for (; layer; layer = layer->backing) {
-		if (layer->stored)
-			json_object_set_new_nocheck(paths, layer->stored->path, json_true());
-		for (unsigned i = 0; layer->container && i < layer->container->nparents; i++)
-			json_object_set_new_nocheck(paths, layer->container->parents[i], json_true());
-	}
-}
-
-static enum csv_err find_others(struct deletion *d)
-{
-	struct csv_inventory inv;
-	enum csv_err err = csv_inventory_read(d->c, NULL, &inv);
-	const json_t *row;
-	size_t i;
-
-	json_array_foreach(inv.vms, i, row)
-	{
-		const char *path = csv_json_text(row, "definition");
-		struct csv_vm other;
-
-		if (!*path || !strcmp(path, d->vm.definition->path))
-			continue;
-		csv_vm_resolve(path, 0, &other, NULL);
-		for (const struct csv_vm_file *file = other.r.files; file; file = file->next)
-			json_object_set_new_nocheck(d->others, file->path, json_true());
-		for (unsigned k = 0; k < other.ndisks; k++)
-			add_layers(d->others, &other.disks[k].top);
-		csv_vm_free(&other);
-	}
-	csv_inventory_free(&inv);
-	return err;
-}
 
 static enum csv_err remove_entry(struct deletion *d, const struct csv_vm_entry *e)
 {
@@ -77,7 +42,8 @@ static bool keeps(struct deletion *d, const char *path, bool shared)
 	bool kept =
 	    shared || !d->folder || !csv_path_is_below(path, d->folder->path) || json_object_get(d->others, path);
 
-	if (kept)
+	/* csvfs itself frees a removed parent together with its last child. */
+	if (kept && !csv_chain_is_kept(path))
 		json_array_append_new(d->kept, json_string_nocheck(path));
 	return kept;
 }
@@ -126,7 +92,7 @@ static enum csv_err remove_all(struct deletion *d, const char *name)
 {
 	const struct csv_vm *vm = &d->vm;
 	const struct csv_vm_entry *folder = vm->definition->entry->parent;
-	enum csv_err err = find_others(d);
+	enum csv_err err = csv_vm_find_users(d->c, CSV_VM_USES_ANY, vm->definition->path, d->others);
 
 	d->folder =
 	    folder->parent && !strcmp(folder->name, name) && strcmp(folder->path, vm->origin.root) != 0 ? folder : NULL;

@@ -1,0 +1,13 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The files that the defined VMs need. A volume records only the parents of VHD and VHDX disks. */
+#ifndef CSV_TOOLS_VM_USERS_H
+#define CSV_TOOLS_VM_USERS_H
+
+#include "tools/csvadm/csvadm.h"
+
+enum csv_vm_uses { CSV_VM_USES_ANY, CSV_VM_USES_BACKING /* only the backing files of qcow2 images */ };
+
+/* Adds to the object `users` each such path with the name of one of its VMs. `except` is a definition, or NULL. */
+enum csv_err csv_vm_find_users(struct csv_call *c, enum csv_vm_uses uses, const char *except, json_t *users);
+
+#endif
