@@ -35,9 +35,9 @@ def test_a_differencing_disk_starts_grows_and_migrates(hosts, create, place):  #
 
     assert "Append @raw" in create(child).stderr
     assert f"Use the newest of them instead, '{child}@raw'" in create(f"{base}@raw").stderr
-    n1.node.run(["mv", base, f"{place}/away"])
+    n1.node.run(["sh", "-ec", f"mv {child} {base} /run; mv /run/web1.avhdx {child}"])
     assert "cannot find the parent" in create(f"{child}@raw").stderr
-    n1.node.run(["mv", f"{place}/away", base])
+    n1.node.run(["mv", "/run/base.vhdx", base])
     assert f"may not read '{base}'" in create(f"{child}@raw").stderr
     n1.node.run(["setfacl", "-m", "u:libvirt-qemu:r", base])
     create(f"{child}@raw", check=True)

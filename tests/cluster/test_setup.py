@@ -271,6 +271,7 @@ def shrink(machines):
     adm(n2, "cluster", "leave")
     assert text(n2, CONF) == SAMPLE
     assert_cluster([n1])
+    start_sshd(machines, n2)
 
 
 def cut_power(machines, node):

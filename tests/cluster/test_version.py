@@ -44,7 +44,7 @@ def test_every_form_shows_the_version(cluster):
     for each in (status["node"], *status["volumes"], *adm(n1, "volume", "list")["volumes"]):
         assert list(each.items())[-1] == ("version", version)
     table = n1.run([BIN / "csvadm", "node", "list"]).stdout
-    assert [line.split()[-1] for line in table.splitlines()] == ["version", version, version, version]
+    assert [line.split()[-3] for line in table.splitlines()] == ["version", version, version, version]
     terminal = n1.run(["script", "-qec", f"stty cols 80; {BIN}/csvadm status", "/dev/null"]).stdout.splitlines()
     assert f"node.version: {version}" in terminal
     assert [line.split()[-1] for line in terminal if line.startswith("vol1")] == [version]

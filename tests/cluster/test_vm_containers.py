@@ -157,7 +157,7 @@ def test_a_broken_chain_gets_one_error(nodes, place):  # noqa: F811
 
     for line in (start(BUSY, "base.vhdx"), refused(n1, BUSY, "vm", "create", "web1", "--disk", f"{place}/base.vhdx")):
         assert f"the newest is {place}/top.avhdx" in line
-    n1.run(["mv", f"{place}/base.vhdx", f"{place}/away"])
+    n1.run(["sh", "-ec", f"cd {place}; mv top.avhdx middle.avhdx /run; rm base.vhdx; mv /run/*.avhdx ."])
     assert "cannot find the parent .\\base.vhdx" in start(MISSING, "top.avhdx")
     dynamic(n1, f"{place}/base.vhdx")
     assert "another disk or has changed" in start(INVALID, "top.avhdx")
@@ -223,6 +223,7 @@ def test_a_definition_gives_no_right_to_checkpoints(nodes, place):  # noqa: F811
     write("web1", f"[disk 0]\npath = {own}\n")
     csvadm(n1, "vm", "start", "web1")
     is_refused(guest, "but not from this definition", BUSY)
+    n1.run(["setfattr", "-x", "trusted.csvfs.needed.web1.ini", f"{VMS}/web1"])  # as if release 0.2.0 had started it
     n1.run(["mv", made["definition"], f"{place}/moved.ini"])  # Now the lease of the user's disk speaks for the user.
     is_refused(guest, denied)
     n1.run(["mv", f"{place}/moved.ini", made["definition"]])

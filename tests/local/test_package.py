@@ -9,7 +9,7 @@ import pytest
 
 from conftest import ROOT
 
-CONFFILES = {"/etc/csvfs/csvfs.conf", "/etc/csvfs/hooks/vm-launch", "/etc/csvfs/hooks/vm-migrate",
+CONFFILES = {"/etc/logrotate.d/csvfs", "/etc/csvfs/csvfs.conf", "/etc/csvfs/hooks/vm-launch", "/etc/csvfs/hooks/vm-migrate",
              "/etc/libvirt/hooks/qemu.d/csvfs"}
 
 

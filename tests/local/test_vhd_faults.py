@@ -5,6 +5,7 @@ import contextlib
 import errno
 import os
 import re
+import shutil
 import struct
 import subprocess
 import uuid
@@ -41,10 +42,13 @@ def qemu_holding(path, *options):
         qemu.communicate(b"quit\n", timeout=60)
 
 
-def test_a_disk_with_a_lease_is_refused(place):
+def test_a_disk_with_a_lease_is_refused(place, folder):
+    """The child arrives while its parent is open for writing."""
     base, child = small_chain(place, "vhdx")
+    shutil.move(child, folder)
     vm = Holder(base)
     try:
+        shutil.move(folder / child.name, place)
         refused(place, BUSY, f"in use by {vm.proc.pid}:", "merge", child)
         refused(place, BUSY, f"in use by {vm.proc.pid}:", "convert", child, place / "out.raw")
         assert len(vhd("info", child)["chain"]) == 2
@@ -106,9 +110,10 @@ def test_a_missing_or_wrong_parent(folder, suffix):
 
 def test_a_parent_outside_the_volume_is_not_read(place, folder):
     base, child = small_chain(place, "vhd")
-    (folder / base.name).write_bytes(base.read_bytes())
-    base.unlink()
+    for path in (child, base):
+        shutil.move(path, folder)
     base.symlink_to(folder / base.name)
+    shutil.move(folder / child.name, place)
     done = run("vhd", "convert", child, place / "out.raw", code=None)
     assert done.returncode and base.name in done.stderr and not (place / "out.raw").exists()
 
