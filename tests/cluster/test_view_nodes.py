@@ -37,7 +37,7 @@ def is_released(cluster, agent, parent):
 def test_parents_are_protected_on_every_node(cluster, trio, place):
     """Two children on two nodes share the base. It is free when one has closed and the other's node has died."""
     first, second, third = trio
-    base, middle, _ = files_of(f"{place}/disk", "chain")
+    base, middle, top = files_of(f"{place}/disk", "chain")
     first.open("disk", make_disk(first.node, f"{place}/disk", "chain", SIZE), "O_RDWR")
     adm(second.node, "vhd", "create", f"{place}/twin.avhdx", "--parent", base)
     second.open("disk", f"{place}/twin.avhdx{VIEW}", "O_RDWR")
@@ -48,7 +48,9 @@ def test_parents_are_protected_on_every_node(cluster, trio, place):
     are_refused(trio, changes(base))
     are_refused([third], changes(middle)[:1])
     first.close("disk")
+    third.node.run(["rm", top])
     is_released(cluster, third, middle)
+    third.node.run(["rm", f"{place}/twin.avhdx"])  # Now only the open view protects the base.
     are_refused([first], changes(base)[:1])
     cluster.kill(second.node.name)
     cluster.wait_members(["n1", "n3"], ["n1", "n3"], seconds=30, quorate=True)
@@ -59,7 +61,10 @@ def test_parents_are_protected_on_every_node(cluster, trio, place):
 def test_child_of_a_disk_that_is_written(trio, place):
     first, second, _ = trio
     child = make_disk(first.node, f"{place}/disk", "chain", SIZE)
-    first.open("base", files_of(f"{place}/disk", "chain")[0] + VIEW, "O_RDWR")
+    base, *children = files_of(f"{place}/disk", "chain")
+    second.node.run(["mv", *reversed(children), "/run"])
+    first.open("base", base + VIEW, "O_RDWR")
+    second.node.run(["sh", "-c", f"mv /run/disk*.avhdx {place}"])
     assert errno_of(second.open, "disk", child, "O_RDONLY") == errno.EBUSY
 
 

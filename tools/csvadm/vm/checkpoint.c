@@ -252,8 +252,9 @@ static enum csv_err refuse_overlays(struct csv_call *c, const struct csv_ckpt_di
 		const char *vm = json_string_value(json_object_get(users, csv_ckpt_path(d, ckpt->file, path)));
 
 		if (vm)
-			err = csv_fail(&c->why, CSV_BUSY, "delete that VM, or copy its disk with qemu-img convert first",
-				       "the qcow2 disk of the VM %s depends on %.80s", vm, ckpt->file);
+			err =
+			    csv_fail(&c->why, CSV_BUSY, "delete that VM, or copy its disk with qemu-img convert first",
+				     "the qcow2 disk of the VM %s depends on %.80s", vm, ckpt->file);
 	}
 	json_decref(users);
 	return err;
