@@ -19,6 +19,7 @@ from metrics import Metrics
 CSVADM = BIN / "csvadm"
 CONF = "/etc/csvfs/csvfs.conf"
 NOBODY, GROUP = "65534", "adm"
+WITNESS = "csvfs_cluster_witness_voting"  # Only a cluster with a quorum device has it, as in test_setup.py.
 
 
 def scrape(node, lint=False):
@@ -64,13 +65,13 @@ def test_a_vm_its_lock_wait_and_the_names_in_rules_and_manual(cluster, place):
 
     rules = (ROOT / "dist/prometheus/csvfs.rules.yml").read_text()
     for name, matchers in re.findall(r"(csvfs_\w+)(?:\{(.*?)\})?", rules):
-        assert after.select(name), name
+        assert bool(after.select(name)) != (name == WITNESS), name
         for label, operator, values in re.findall(r'(\w+)(=~|!=|=)"(.*?)"', matchers):
             present = {labels[label] for labels, _ in after.select(name)}
             assert operator == "!=" or set(values.split("|")) <= present, (name, label)
     assert set(re.findall(r"\$labels\.(\w+)", rules)) <= {label for _, labels in after.series for label, _ in labels}
     listed = re.findall(r"^\| `(csvfs_\w+)` \| (\w+) ", (ROOT / "docs/MONITORING.md").read_text(), re.MULTILINE)
-    assert set(listed) == set(re.findall(r"# TYPE (\w+) (\w+)", after.text))
+    assert set(listed) == set(re.findall(r"# TYPE (\w+) (\w+)", after.text)) | {(WITNESS, "gauge")}
 
 
 def test_two_handoffs_at_once_both_count_their_blackout(cluster, place):
