@@ -21,6 +21,7 @@ pytestmark = pytest.mark.qemu
 STEPS, SEED = int(os.environ.get("STEPS", "60")), int(os.environ.get("SEED", "1"))
 SIZE, RECORD = 1 << 20, 4096
 VMS_MIN, VMS_MAX, RUNNING_MAX = 4, 7, 2
+DEVICE = "/machine/peripheral/virtio-disk0/virtio-backend"
 
 
 @dataclass
@@ -72,7 +73,8 @@ class Walk:
         """Stopped VMs whose own disk lies in `targets` have whatever it holds afterwards."""
         done = self.node.run([BIN / "csvadm" if word == "csvadm" else word for word in words], check=False, timeout=200)
         print(self.node.name, *words, "->", done.returncode, done.stderr.strip()[:200])
-        self.outcomes[" ".join(word for word in words[:3] if word.isalpha() or word == "qemu-img"), not done.returncode] += 1
+        command = " ".join(word for word in words[:3] if word.isalpha() or word == "qemu-img")
+        self.outcomes[command, not done.returncode] += 1
         self.hit(*targets)
         return not done.returncode
 
@@ -105,7 +107,8 @@ class Walk:
             csvadm(self.node, "vhd", "convert", echo_guest(self.folder), template, "--type",
                    self.rng.choice(("fixed", "dynamic")))
         if self.run("csvadm", "vm", "create", name, "--template", template, "--memory", "32M", "--accel", "tcg"):
-            vm = Vm(name, f"{VMS}/{name}/{name}.ini", csvadm(self.node, "vm", "show", name)["disks"][0]["disk"], bytearray())
+            disk = csvadm(self.node, "vm", "show", name)["disks"][0]["disk"]
+            vm = Vm(name, f"{VMS}/{name}/{name}.ini", disk, bytearray())
             self.vms += [vm] * self.adopt(vm)
 
     def write(self, vm):
@@ -114,8 +117,7 @@ class Walk:
         if vm.node:
             monitor = qmp.Client(vm.node.path(f"/run/csvfs/vm/{vm.name}.qmp"))
             for each in (command, "flush"):
-                monitor.execute("human-monitor-command",
-                                **{"command-line": f'qemu-io -d /machine/peripheral/virtio-disk0/virtio-backend "{each}"'})
+                monitor.execute("human-monitor-command", **{"command-line": f'qemu-io -d {DEVICE} "{each}"'})
             monitor.close()
         if vm.node or self.run("qemu-io", "-f", "raw", "-c", command, f"{vm.disk}@raw"):
             vm.content[at:at + RECORD] = bytes([value]) * RECORD
@@ -167,7 +169,8 @@ class Walk:
         source, target = self.file(), self.container()
         self.run(*self.rng.choice((
             ("cp", source, target), ("cp", "-a", source, target), ("cp", "--remove-destination", source, target),
-            ("cp", source, f"{target}@raw"), ("rsync", "-I", source, target), ("rsync", "-I", "--inplace", source, target),
+            ("cp", source, f"{target}@raw"), ("rsync", "-I", source, target),
+            ("rsync", "-I", "--inplace", source, target),
             ("qemu-img", "create", "-f", "qcow2", target, "1M"), ("qemu-img", "convert", "-f", "raw", source, target),
             ("qemu-img", "resize", "-f", "raw", "--shrink", target, "512k"), ("qemu-img", "check", "-r", "all", target),
             ("qemu-img", "convert", "-n", "-f", "raw", "-O", "raw", source, f"{target}@raw"))), targets=[target])
@@ -189,9 +192,11 @@ class Walk:
 
     def start_domain(self, _):
         host, target = self.rng.choice(self.hosts), self.container()
-        path, driver = self.rng.choice(((f"{target}@raw", "raw"), (target, "raw"), (target, "vhdx" if target[-1] == "x" else "vpc")))
+        own_driver = "vhdx" if target[-1] == "x" else "vpc"
+        path, driver = self.rng.choice(((f"{target}@raw", "raw"), (target, "raw"), (target, own_driver)))
         xml = self.folder / "domain.xml"
-        xml.write_text(domain_xml("clumsy", [path], self.folder / "serial.log").replace("type='raw'", f"type='{driver}'"))
+        text = domain_xml("clumsy", [path], self.folder / "serial.log")
+        xml.write_text(text.replace("type='raw'", f"type='{driver}'"))
         started = not host.virsh("create", "--paused", xml, check=False).returncode
         print(host.node.name, "virsh create", path, driver, "->", started)
         self.outcomes["virsh create", started] += 1

@@ -20,7 +20,7 @@ from harness.instance import BIN, MOUNT_POINT, ROOT
 from harness.shell import run
 from harness.wait import wait_until
 from recipes import Reader
-from test_setup import CONF, PSK, reinstall, start_sshd
+from test_setup import PSK, reinstall, start_sshd
 from vmcommands import VMS, create, echo_guest
 
 pytestmark = pytest.mark.qemu

@@ -124,6 +124,7 @@ def test_one_file_is_not_two_disks(two_disks):
 
 def test_a_checkpoint_names_a_missing_parent(two_disks):
     two_disks.run(["sh", "-ec", f"cd {FOLDER}; csvadm vhd create p.vhdx --size 8M; "
-                                "csvadm vhd create c.vhdx --parent p.vhdx; mv c.vhdx /run; rm p.vhdx; mv /run/c.vhdx ."])
+                                "csvadm vhd create c.vhdx --parent p.vhdx; "
+                                "mv c.vhdx /run; rm p.vhdx; mv /run/c.vhdx ."])
     define(two_disks, "[disk 0]\npath = c.vhdx\n")
     assert "c.vhdx is missing" in refused(two_disks, MISSING, "vm", "checkpoint", "create", "web1", "one")

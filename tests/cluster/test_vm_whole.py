@@ -100,12 +100,14 @@ def test_edited_hardware_is_named_before_a_migration(nodes, tmp_path):  # noqa: 
     n1.run(["cp", DEFINITION, f"{FOLDER}/original"])
     for edit, said in (("s/^memory.*/memory = 48M/", "memory has changed from 32 to 48"),
                        ("/^name/a machine = pc", "machine has changed from pc-q35-7.2 to pc"),
-                       ("$a[nic 0]\\nbridge = vmbr0\\nmac = 52:54:00:00:00:01", "sections [nic] has changed from 0 to 1")):
+                       ("$a[nic 0]\\nbridge = vmbr0\\nmac = 52:54:00:00:00:01",
+                        "sections [nic] has changed from 0 to 1")):
         n1.run(["sh", "-c", f"sed '{edit}' {FOLDER}/original >{DEFINITION}"])
         assert said in refused(n1, INVALID, *migration(n2))
     n1.run(["sh", "-c", f"sed 's/^log.*/log = a b/' {FOLDER}/original >{DEFINITION}"])
     assert "would refuse the definition: [serial] log" in refused(n1, INVALID, *migration(n2), "--check")
-    n1.run(["sh", "-c", f"sed 's/^memory.*/memory = 32/; /^name/a machine = pc-q35-7.2' {FOLDER}/original >{DEFINITION}"])
+    n1.run(["sh", "-c", f"sed 's/^memory.*/memory = 32/; /^name/a machine = pc-q35-7.2' {FOLDER}/original"
+                        f" >{DEFINITION}"])
     csvadm(n1, *migration(n2))
 
 
@@ -200,7 +202,8 @@ def test_every_node_shows_a_drain_and_the_votes(cluster):
         csvadm(n1, "node", "undrain")
     wait_until("n2 to know", lambda: not drained(n2))
     status = csvadm(n2, "status")
-    assert status["quorum"] == {"votes": 3, "expected_votes": 3, "needed_votes": 2, "witness": None, "witness_state": None}
+    assert status["quorum"] == {"votes": 3, "expected_votes": 3, "needed_votes": 2, "witness": None,
+                                "witness_state": None}
     assert [(each["votes"], each["redirected"]) for each in status["nodes"]] == [(1, False)] * 3
     assert "witness" not in findings(n2)
 
@@ -224,7 +227,8 @@ def test_serial_logs_are_rotated(nodes, tmp_path):  # noqa: F811
     csvadm(n1, "vm", "start", "web1")
     log = n1.path("/var/log/csvfs/vm/web1.log")
     said = wait_until("the guest to speak", log.read_bytes)
-    n1.run(["sh", "-ec", f"grep -v '^#' {ROOT}/dist/csvfs.logrotate | sed 's| /var/log/csvfs.log.* | |' >/run/rotate.conf;"
+    n1.run(["sh", "-ec", f"grep -v '^#' {ROOT}/dist/csvfs.logrotate"
+                         " | sed 's| /var/log/csvfs.log.* | |' >/run/rotate.conf;"
                          " logrotate --force --state /run/rotate.state /run/rotate.conf"])
     assert n1.run(["zcat", "/var/log/csvfs/old/web1.log.1.gz"]).stdout.startswith(said.decode().strip())
     assert not log.read_bytes().startswith(b"\0") and said not in log.read_bytes()
@@ -245,8 +249,8 @@ def test_a_command_ends_on_a_signal_while_csvfs_does_not_answer(nodes, cluster, 
     assert csvadm(n1, "vm", "show", "web1")["state"] == "stopped"
 
 
-@pytest.mark.parametrize("change", [("vm", "checkpoint", "create", "web1", "one"), ("vhd", "compact", f"{FOLDER}/old.vhdx")],
-                         ids=["checkpoint", "compact"])
+@pytest.mark.parametrize("change", [("vm", "checkpoint", "create", "web1", "one"),
+                                    ("vhd", "compact", f"{FOLDER}/old.vhdx")], ids=["checkpoint", "compact"])
 def test_a_disk_that_a_mirror_has_replaced_stays_out_of_date(nodes, change):  # noqa: F811
     n1 = nodes[0]
     n1.run(["mkdir", "-p", FOLDER])

@@ -13,8 +13,8 @@ from conftest import BIN, Volume
 from harness.wait import wait_until
 from kept import read
 from test_checkpoints import Vm, _stop  # noqa: F401
-from vhds import (BUSY, KIB, MIB, _folder, _place, _shared_volume, by_qemu, generator, opened, patch, qemu, run,  # noqa: F401
-                  same, store, vhd, view)
+from vhds import (BUSY, KIB, MIB, _folder, _place, _shared_volume, by_qemu, generator, opened,  # noqa: F401
+                  patch, qemu, run, same, store, vhd, view)
 
 TABLE = 3 * MIB  # of a VHDX that csvadm has made
 UNMAPPED = 3
@@ -133,7 +133,8 @@ def interrupt_delete(volume, stop, vm):
     with subprocess.Popen([BIN / "csvadm", *vm.words("delete", "one")], stdout=subprocess.DEVNULL) as delete:
         wait_until("the merge", held.exists)
         delete.send_signal(signal.SIGINT)
-        wait_until("the kernel to interrupt the request", lambda: "\tD" in read(delete.pid, "status").split("State:")[1][:2])
+        wait_until("the kernel to interrupt the request",
+                   lambda: "\tD" in read(delete.pid, "status").split("State:")[1][:2])
         os.statvfs(volume.mnt)  # csvfs receives the interrupt before this request.
         held.unlink()
     return int(os.getxattr(vm.disks[0], "user.csvfs.merged").split()[-1])
@@ -187,7 +188,8 @@ def test_slots_that_do_not_all_fit_are_refused_as_a_whole(volume):
     assert "no more than 64" in run("volume", "slots", volume.image, "--add", 63, code=None).stderr
     volume.mount()
     assert "no more than 64" in run("volume", "slots", volume.mnt, "--add", 63, code=None).stderr
-    subprocess.run(["fallocate", "-l", str(shutil.disk_usage(volume.mnt).free * 99 // 100), volume.mnt / "full"], check=True)
+    subprocess.run(["fallocate", "-l", str(shutil.disk_usage(volume.mnt).free * 99 // 100), volume.mnt / "full"],
+                   check=True)
     volume.remount()
     assert "journals of 30 slots need" in run("volume", "slots", volume.mnt, "--add", 30, code=None).stderr
     volume.umount()
@@ -207,7 +209,8 @@ def test_vhd_merge_resumes_after_a_full_volume(volume, written):
     assert 0 < int(done) < 63 * MIB
     filler.unlink()
     assert "has not finished" in run("vhd", "create", volume.mnt / "new.vhdx", "--parent", parent, code=BUSY).stderr
-    os.setxattr(child, "user.csvfs.merged", b" ".join([*merge, b"%d" % (63 * MIB)]))  # The result shows what is skipped.
+    # The result then shows what the second run has skipped.
+    os.setxattr(child, "user.csvfs.merged", b" ".join([*merge, b"%d" % (63 * MIB)]))
     if written:
         io(child, "write -P 1 0 4k")
     vhd("merge", child)

@@ -9,8 +9,8 @@ import pytest
 
 from conftest import ROOT
 
-CONFFILES = {"/etc/logrotate.d/csvfs", "/etc/csvfs/csvfs.conf", "/etc/csvfs/hooks/vm-launch", "/etc/csvfs/hooks/vm-migrate",
-             "/etc/libvirt/hooks/qemu.d/csvfs"}
+CONFFILES = {"/etc/csvfs/csvfs.conf", "/etc/csvfs/hooks/vm-launch", "/etc/csvfs/hooks/vm-migrate",
+             "/etc/libvirt/hooks/qemu.d/csvfs", "/etc/logrotate.d/csvfs"}
 
 
 def run(*words, code=0, **options):

@@ -30,7 +30,7 @@ def run(*words, code=0, under=()):
 
 
 def vhd(*words):
-    """The result of a command that must succeed. Its only warning may be about a block size that the test has chosen."""
+    """The result of a command that must succeed. It may warn only of a block size that the test has chosen."""
     done = run("--json", "vhd", *words)
     assert [line for line in done.stderr.splitlines() if not ("--block-size" in words and ODD_BLOCKS in line)] == []
     return json.loads(done.stdout)

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Keeps the saved memory of a libvirt domain from running on a disk that has changed since.
 
-Each run of a domain gets a random id in its live XML, which libvirt stores with the memory. When the run ends, each disk
-records that id and the epoch of its lease. Every later writer raises the epoch, and a file that replaces the disk has no
-such record.
+Each run of a domain gets a random id in its live XML, which libvirt stores with the memory. When the run ends, each
+disk records that id and the epoch of its lease. Every later writer raises the epoch, and a file that replaces the disk
+has no such record.
 """
 
 import contextlib
@@ -59,6 +59,7 @@ def check(xml: ElementTree.Element) -> None:
     for path, file, epoch in epochs(private_disks(xml) if run else ()):
         known = stale.read_attribute(file.entry, RECORD)
         if known.get("run") not in (run, ANY_RUN) or known["epoch"] != epoch:
-            raise LaunchError(f"{path!a} has been changed or replaced since the domain's memory was saved, and that memory"
-                              f" would ruin it. Boot the domain instead: virsh start --force-boot discards a managed save."
-                              f" If the disk's content is the same, run csv-vm-launch --accept-disk {shlex.quote(path)}")
+            raise LaunchError(f"{path!a} has been changed or replaced since the domain's memory was saved, and that"
+                              f" memory would ruin it. Boot the domain instead: virsh start --force-boot discards a"
+                              f" managed save. If the disk's content is the same, run"
+                              f" csv-vm-launch --accept-disk {shlex.quote(path)}")

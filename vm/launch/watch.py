@@ -56,7 +56,8 @@ class Watcher:
         self.nodes: dict[str, list[str]] = {}  # of the command line, each disk's top node first
         for index, disk in enumerate(definition.disks):
             entry = disk.top.file.entry
-            self.disks[f"virtio-disk{index}"] = Tracked({entry.inode: entry}, (entry.inode, False), (entry.inode, False))
+            state = entry.inode, False
+            self.disks[f"virtio-disk{index}"] = Tracked({entry.inode: entry}, recorded=state, settled=state)
             self.nodes[f"virtio-disk{index}"] = [
                 f"disk{index}", *(f"disk{index}-{depth}" for depth in range(len(disk.backing)))]
             self.notify_on_close(entry)
