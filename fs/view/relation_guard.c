@@ -63,12 +63,37 @@ enum csv_err relation_refuse(struct csv_freq *r, const struct relation_list *chi
 	return CSV_BUSY;
 }
 
+struct maintainer {
+	uint32_t pid;
+	bool found;
+};
+
+static void find_plain_writer(void *arg, struct csv_handle *h)
+{
+	struct maintainer *w = arg;
+
+	w->found |= h->writable && !h->view && h->pid == w->pid;
+}
+
+/*
+ * csvadm vhd merge of release 0.2.0 does not announce itself, but has a child open for writing.  It refuses by itself to
+ * ruin another child.
+ */
+static bool caller_merges(struct csv_freq *r, const struct relation_list *children)
+{
+	struct maintainer w = { .pid = csv_process_of(r->pid) };
+
+	for (size_t i = 0; i < children->count; i++)
+		csv_handle_each_of_inode(r->m->handles, children->refs[i].ino, find_plain_writer, &w);
+	return w.found && csv_program_is_csvadm((pid_t)r->pid);
+}
+
 static enum csv_err write_job(struct csv_freq *r)
 {
 	struct relation_list children;
 	enum csv_err err = relation_children(r->m, r->relation.file, true, &children);
 
-	if (err == CSV_OK && children.count)
+	if (err == CSV_OK && children.count && !caller_merges(r, &children))
 		err = relation_refuse(r, &children, "change");
 	free(children.refs);
 	TRY(err);
@@ -86,11 +111,6 @@ enum csv_err relation_check_childless(struct csv_freq *r)
 	r->relation.file = r->attr.ref;
 	return may ? view_offload(r, write_job) : CSV_OK;
 }
-
-struct maintainer {
-	uint32_t pid;
-	bool found;
-};
 
 static void find_maintainer(void *arg, struct csv_handle *h)
 {

@@ -91,6 +91,13 @@ bool csv_program_is_libvirt(pid_t thread)
 	return !strcmp(name, "libvirtd") || !strcmp(name, "virtqemud");
 }
 
+bool csv_program_is_csvadm(pid_t thread)
+{
+	char program[PATH_MAX];
+
+	return !strcmp(program_name(thread, program), "csvadm");
+}
+
 pid_t csv_program_parent(pid_t thread)
 {
 	csv_line_each(l, "/proc/%d/status", (int)thread)

@@ -67,7 +67,8 @@ def describe(path):
     facts = {name: getattr(info, f"st_{name}")
              for name in ("ino", "mode", "nlink", "uid", "gid", "size", "blocks", "rdev", "mtime_ns", "ctime_ns")}
     facts["xattrs"] = {name: os.getxattr(path, name, follow_symlinks=False)
-                       for name in os.listxattr(path, follow_symlinks=False)}
+                       for name in os.listxattr(path, follow_symlinks=False)
+                       if not name.startswith("trusted.csvfs.chain.")}  # Only the releases list these records.
     if stat.S_ISREG(info.st_mode) and info.st_size:
         facts["sha256"] = hashlib.sha256(path.read_bytes()).hexdigest()
     if stat.S_ISLNK(info.st_mode):

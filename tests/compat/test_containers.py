@@ -10,7 +10,8 @@ pytestmark = pytest.mark.qemu
 
 
 def define(node, name, disk):
-    node.write(f"{MOUNT_POINT}/{name}.ini", f"[vm]\nname = {name}\nmemory = 32\n[disk 0]\npath = {disk}\n")
+    node.run(["tee", f"{MOUNT_POINT}/{name}.ini"],
+             input=f"[vm]\nname = {name}\nmemory = 32\n[disk 0]\npath = {disk}\n")
     return f"{MOUNT_POINT}/{name}.ini"
 
 
