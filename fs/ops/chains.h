@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * What the operations on names do for differencing disks and their parents (V9).  Unless a comment says otherwise, these
- * are steps of bodies (fs/request/request.h), and the inodes and a group are held EX.
+ * What the operations on names do for differencing disks and their parents (V9).  Unless a comment says otherwise,
+ * these are steps of bodies (fs/request/request.h), and the inodes and a group are held EX.
  */
 #ifndef CSV_OPS_CHAINS_H
 #define CSV_OPS_CHAINS_H
@@ -10,7 +10,7 @@
 
 /* ---- chains.c ---- */
 
-/* After the file in r->attr has been made as r->name in r->ref.  It becomes r->ref, and the request goes on with `next`. */
+/* After the file in r->attr has been made as r->name in r->ref.  It becomes r->ref, and `next` follows. */
 enum csv_err chains_made(struct csv_freq *r, freq_body next);
 /* After `file` has been linked as r->name in r->ref2.  It goes on with `next`. */
 enum csv_err chains_linked(struct csv_freq *r, struct csv_iref file, freq_body next);
@@ -24,7 +24,7 @@ enum csv_err chains_renamed(struct csv_freq *r, const struct csv_rename *mv, boo
 
 /* ---- kept.c; these block ---- */
 
-/* The folder of removed parents.  NOENT unless it exists or `create` is set.  BUSY: somebody else's file has its name. */
+/* The folder of removed parents.  NOENT unless it exists or `create` is set.  BUSY: another file has its name. */
 enum csv_err kept_folder(struct csv_mount *m, bool create, struct csv_iref *folder);
 /* The name that a parent gets there.  This does not block. */
 void kept_name(struct csv_iref file, const char *name, char kept[CSV_NAME_MAX + 1]);
@@ -44,6 +44,7 @@ struct scan_entry {
  * Without `each` the first one gives NOTEMPTY.  It blocks.
  */
 enum csv_err scan_folder(struct csv_mount *m, struct csv_iref folder, bool (*wanted)(const struct scan_entry *e),
-			 enum csv_err (*each)(void *arg, struct csv_iref folder, const struct scan_entry *e), void *arg);
+			 enum csv_err (*each)(void *arg, struct csv_iref folder, const struct scan_entry *e),
+			 void *arg);
 
 #endif

@@ -63,8 +63,9 @@ bool ckpt_tries_again(enum csv_err err, unsigned *tries);
 enum csv_err ckpt_check_resting(struct ckpt_disk *d);
 /* Makes the file of the claim OTHER the view's successor.  BUSY: it has a view of its own. */
 enum csv_err ckpt_reserve_successor(struct ckpt_disk *d, struct csv_iref file);
-/* The two files have exchanged their names, or not.  The layer above a merged one has another parent.  v may be NULL. */
-void ckpt_record_names(struct csv_mount *m, struct csv_view *v, struct csv_iref folder, const char *name, const char *other);
+/* Records both files' present names, and the parents in the chain of v, which may be NULL. */
+void ckpt_record_names(struct csv_mount *m, struct csv_view *v, struct csv_iref folder, const char *name,
+		       const char *other);
 /* Takes the lease of claim->file for the disk's VM. */
 enum csv_err ckpt_take_lease(struct ckpt_disk *d, struct ckpt_claim *claim);
 

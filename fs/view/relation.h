@@ -2,8 +2,8 @@
 /*
  * A parent knows its children, and a child knows its parent (V9; include/csv/relation.h has the format).
  *
- * The child's record decides.  An entry on a parent or on the root counts only while that record agrees with it, because
- * an older release removes and copies files without updating anything.
+ * The child's record decides.  An entry on a parent or on the root counts only while that record agrees with it,
+ * because an older release removes and copies files without updating anything.
  *
  * A function that takes a request is a step of a body, and the file's inode is held.  One that takes the mount blocks,
  * and is for a job (view_offload()).
@@ -83,7 +83,7 @@ enum csv_err relation_look_up(struct csv_mount *m, struct csv_iref folder, const
 enum csv_err relation_place(struct csv_mount *m, struct csv_iref file, struct relation_place *place);
 /* Records this name of the file, unless it has a valid place. */
 enum csv_err relation_name(struct csv_mount *m, struct csv_iref file, struct csv_iref folder, const char *name);
-/* The path from the volume's root.  ACCESS: the caller of `asker`, unless that is NULL, may not enter a folder of it. */
+/* The path from the volume's root.  ACCESS: the caller of `asker`, if any, may not enter a folder of it. */
 enum csv_err relation_path(struct csv_mount *m, struct csv_freq *asker, struct csv_iref file,
 			   char path[CSV_VHD_PATH_MAX]);
 
@@ -117,8 +117,8 @@ void view_record_chain(struct csv_view *v, struct csv_iref folder, const char *n
 void relation_expect_scan(struct csv_mount *m, bool expected);
 enum csv_err relation_await_scan(struct csv_freq *r);
 /*
- * Says whether the file in r->attr has children that this request has yet to ask about.  The first scan of a volume makes
- * it wait.  The caller then runs a job, which sets r->relation.cleared if the request may go on.
+ * Says whether the file in r->attr has children that this request has yet to ask about.  The first scan of a volume
+ * makes it wait.  The caller then runs a job, which sets r->relation.cleared if the request may go on.
  */
 enum csv_err relation_may_have_children(struct csv_freq *r, struct relation_summary *s, bool *may);
 /* BUSY if the file in r->attr has children, whoever asks. */

@@ -76,8 +76,8 @@ static void find_plain_writer(void *arg, struct csv_handle *h)
 }
 
 /*
- * csvadm vhd merge of release 0.2.0 does not announce itself, but has a child open for writing.  It refuses by itself to
- * ruin another child.
+ * csvadm vhd merge of release 0.2.0 does not announce itself, but has a child open for writing.  It refuses by itself
+ * to ruin another child.
  */
 static bool caller_merges(struct csv_freq *r, const struct relation_list *children)
 {

@@ -166,7 +166,7 @@ void view_protect_parents(struct csv_view *v);
 /* How a checkpoint gives one view another container. */
 struct view_switch {
 	uint32_t row;	     /* of its chain */
-	bool pushes;	     /* `to` is a new child of `from`; otherwise it is the parent, into which `from` is merged */
+	bool pushes;	     /* `to` is a new child of `from`, and not the parent into which it is merged */
 	struct csv_iref from, to, folder;
 	char name[CSV_NAME_MAX + 1], other[CSV_NAME_MAX + 1]; /* of `from` and of `to`, before the switch */
 };
@@ -175,7 +175,7 @@ enum csv_err view_switches_open(struct csv_views *views);
 /* From the first call until the second, a successor completes the switch of these disks. */
 uint32_t view_switch_begin(struct csv_views *views, const struct view_switch *disks, unsigned n);
 void view_switch_end(struct csv_views *views, uint32_t number);
-/* The successor's steps, in this order: after the nodes, for each chain's row, for each handle, and when it may block. */
+/* The successor's steps, in order: after the nodes, for each chain's row, for each handle, and when it may block. */
 void view_switches_inherit(struct csv_views *views);
 bool view_switch_of_chain(struct csv_views *views, uint32_t row, struct view_switch *found);
 void view_switch_redirect(struct csv_mount *m, struct csv_handle *h);
@@ -206,7 +206,7 @@ enum csv_err view_seek(struct csv_freq *r);
 struct csv_view *view_get(struct csv_mount *m, struct csv_iref container, bool create);
 /* Counts the request until view_leave(), and gives it the container.  WAIT: the view is paused. */
 enum csv_err view_enter(struct csv_freq *r, struct csv_view *v);
-/* For a request that has entered: view_offload() for a job that may change tables.  It waits while a freeze is coming. */
+/* For a request that has entered: view_offload() for a job that may change tables.  It waits out a freeze. */
 enum csv_err view_offload_change(struct csv_freq *r, freq_body job);
 /* Lets a freeze take hold, unless a change is under way.  Without `force`, the tables must also be in the file. */
 void view_unpin_volume(struct csv_view *v, bool force);

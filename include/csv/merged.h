@@ -22,8 +22,8 @@ struct csv_merged {
 /* Returns the length. */
 static inline size_t csv_merged_write(char text[CSV_MERGED_SIZE], struct csv_merged now, uint64_t done)
 {
-	return (size_t)snprintf(text, CSV_MERGED_SIZE, "%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64, now.child, now.parent,
-				now.epoch, done);
+	return (size_t)snprintf(text, CSV_MERGED_SIZE, "%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64, now.child,
+				now.parent, now.epoch, done);
 }
 
 /* Where the merge may start. */
@@ -32,7 +32,8 @@ static inline uint64_t csv_merged_read(const char *text, struct csv_merged now)
 	struct csv_merged then;
 	uint64_t done;
 
-	if (sscanf(text, "%" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64, &then.child, &then.parent, &then.epoch, &done) != 4)
+	if (sscanf(text, "%" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu64, &then.child, &then.parent, &then.epoch,
+		   &done) != 4)
 		return 0;
 	return then.child == now.child && then.parent == now.parent && now.epoch == then.epoch + 1 ? done : 0;
 }

@@ -149,7 +149,7 @@ struct csv_vhd_finder {
 	void (*list)(void *arg, const char *folder, void (*each)(void *ctx, const char *name), void *ctx);
 	void *arg;
 	const char *root; /* the volume's mount point; NULL leaves out the candidates below it */
-	/* The path below `root`, with its first slash, that the volume has recorded.  It is tried first.  May be NULL. */
+	/* The path below `root`, with its first slash, on the volume's record.  It is tried first.  May be NULL. */
 	bool (*recorded)(void *arg, struct csv_vhd_file *child, const struct csv_vhd_link *link,
 			 char path[CSV_VHD_PATH_MAX]);
 };
@@ -331,8 +331,9 @@ struct csv_vhd_progress {
 	bool (*step)(void *arg, uint64_t done, uint64_t total);
 	void *arg;
 	/*
-	 * Only a merge uses these two.  It calls `reached` now and then, and when it is interrupted: the parent durably has
-	 * all that lies below `done`.  If neither file has been written since, the next merge may start `from` there.
+	 * Only a merge uses these two.  It calls `reached` now and then, and when it is interrupted: the parent durably
+	 * has all that lies below `done`.  If neither file has been written since, the next merge may start `from`
+	 * there.
 	 */
 	void (*reached)(void *arg, uint64_t done);
 	uint64_t from;

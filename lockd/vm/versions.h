@@ -3,7 +3,8 @@
  * The version of csvfs that each node's csvlockd runs, and whether the node is drained, for csvadm node list.
  *
  * Each csvlockd announces both in the group of facts.c whenever they or that group's members change, and remembers
- * what the others announce.  So a list never waits for another node.  This is not replicated state, and needs no quorum.
+ * what the others announce.  So a list never waits for another node.  This is not replicated state, and needs no
+ * quorum.
  */
 #ifndef CSV_LOCKD_VERSIONS_H
 #define CSV_LOCKD_VERSIONS_H

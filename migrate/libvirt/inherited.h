@@ -12,8 +12,8 @@
 #include "migrate/libvirt/domain.h"
 
 /*
- * For a domain without a lease, because all its disks are shared.  BUSY: it runs on another node, and `arrives` does not
- * say that it migrates here.
+ * For a domain without a lease, because all its disks are shared.  BUSY: it runs on another node, and `arrives` does
+ * not say that it migrates here.
  */
 enum csv_err csv_domain_lock_shared(const struct csv_domain *dom, bool arrives, struct csv_why *why);
 

@@ -193,6 +193,15 @@ def test_csvadm_still_changes_a_chain(place, shared_volume, suffix):
     reads(top, contents[3])
 
 
+def test_a_kept_parent_can_be_merged(place, shared_volume):
+    paths, contents = make_chain(place, "vhdx", generator("kept"))
+    paths[1].unlink()
+    middle, = (shared_volume.mnt / KEPT).iterdir()
+    vhd("merge", middle)
+    assert (kept(shared_volume), children(paths[0])) == ([], [str(paths[2])])
+    reads(paths[2], contents[2])
+
+
 def test_qemu_img_commit_into_a_view_still_works(place):
     base = store(place / "base.vhdx", bytes(MIB))
     shell("qemu-img create -q -f qcow2 -b base.vhdx@raw -F raw top.qcow2 && qemu-io -c 'write -P 7 0 1M' top.qcow2 && "

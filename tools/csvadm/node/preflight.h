@@ -18,7 +18,7 @@ struct csv_vm_needs {
 	bool kvm;
 	bool host_cpu;   /* the guest sees the processor of the node on which it was started */
 	json_t *bridges; /* names of those that its cards are on */
-	char change[200]; /* how the definition's hardware differs from that of the running VM; empty: no change is known */
+	char change[200]; /* how the definition differs from the running VM; empty: no change is known */
 	char mistake[200]; /* why vm-launch would refuse the definition now; empty: no mistake is known */
 };
 
@@ -26,8 +26,8 @@ struct csv_vm_needs {
 enum csv_err csv_vm_needs(const char *path, struct csv_vm_needs *needs, struct csv_why *why);
 
 /*
- * Sets needs->change from what vm-launch has recorded at the start of the VM.  `thorough` also sets needs->mistake, which
- * a real migration learns from the destination.
+ * Sets needs->change from what vm-launch has recorded at the start of the VM.  `thorough` also sets needs->mistake,
+ * which a real migration learns from the destination.
  */
 void csv_vm_find_change(const char *run_dir, const char *vm, const char *path, bool thorough,
 			struct csv_vm_needs *needs);

@@ -176,10 +176,12 @@ static enum csv_err move_children(struct merge *m)
 
 static enum csv_err remove_disk(struct merge *m)
 {
-	if (unlink(m->chain.path))
-		return csv_fail(&m->c->why, csv_err_from_errno(errno), "remove it yourself",
-				"the disk is merged, but cannot be removed: %s", strerror(errno));
-	return csv_draft_sync_name(m->chain.path, &m->c->why);
+	if (!unlink(m->chain.path))
+		return csv_draft_sync_name(m->chain.path, &m->c->why);
+	if (errno == ENOENT) /* csvfs itself removes a kept parent when its last child has moved. */
+		return CSV_OK;
+	return csv_fail(&m->c->why, csv_err_from_errno(errno), "remove it yourself",
+			"the disk is merged, but cannot be removed: %s", strerror(errno));
 }
 
 static void release(struct merge *m)
