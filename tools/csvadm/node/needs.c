@@ -95,7 +95,7 @@ void csv_vm_find_change(const char *run_dir, const char *vm, const char *path, b
 			ask_launcher(path, needs);
 		now = setting(&def, key, otherwise, number);
 		if (strcmp(key, "pid") != 0 && strcmp(now + strspn(now, "0"), was + strspn(was, "0")) != 0)
-			snprintf(needs->change, sizeof(needs->change), "%s%s has changed from %.70s to %.70s",
+			snprintf(needs->change, sizeof(needs->change), "%s%s has changed from %.60s to %.60s",
 				 *key == '[' ? "the number of sections " : "", key, was, now);
 	}
 	csv_vmdef_free(&def);
