@@ -95,6 +95,7 @@ all: $(BINS) $(PLUGIN) $(LAUNCHER)
 $(LAUNCHER): vm/csv-vm-launch
 	@mkdir -p $(@D) $(BUILD)/lib/csvfs
 	@ln -sfnr vm/launch $(BUILD)/lib/csvfs/launch
+	@ln -sfnr vm/hyperv $(BUILD)/lib/csvfs/hyperv
 	@install -m 755 $< $@
 
 # $(call made_of,TARGET,OBJECTS): TARGET is also made again when the list of its objects changes, as when a source

@@ -11,8 +11,10 @@
 #include "lib/base/hex.h"
 #include "lib/base/log.h"
 #include "lib/base/sha256.h"
+#include "lib/text/path.h"
 
 #define DEFINITION_MAX 65536u /* bytes, for a start */
+#define PACKAGED "/usr/share"
 
 /* ---- the files ---- */
 
@@ -38,6 +40,12 @@ static struct csv_vm_file *follow_if_set(struct csv_vm *vm, const struct csv_vmd
 	return name && *name ? follow(vm, s, key, R_OK, boot_dir) : NULL;
 }
 
+/* The distribution's firmware may be used where its package has put it. */
+static const char *firmware_dir(const struct csv_vmdef_section *s, const char *boot_dir)
+{
+	return boot_dir && csv_path_is_below(csv_vmdef_value(s, "code") ?: "", PACKAGED) ? PACKAGED : boot_dir;
+}
+
 static void resolve_files(struct csv_vm *vm, const char *boot_dir)
 {
 	vm->origin = csv_vm_origin_of(&vm->r, vm->definition);
@@ -53,7 +61,7 @@ static void resolve_files(struct csv_vm *vm, const char *boot_dir)
 			vm->cdroms[vm->ncdroms++] = follow(vm, s, "path", R_OK, NULL);
 		} else if (!strcmp(s->kind, "uefi")) {
 			vm->nvram = follow(vm, s, "nvram", R_OK | W_OK, NULL);
-			vm->firmware = follow(vm, s, "code", R_OK, boot_dir);
+			vm->firmware = follow(vm, s, "code", R_OK, firmware_dir(s, boot_dir));
 		} else if (!strcmp(s->kind, "tpm")) {
 			vm->tpm = follow(vm, s, "state", R_OK | W_OK | X_OK, NULL);
 		} else if (!strcmp(s->kind, "disk")) {

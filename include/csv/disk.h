@@ -358,6 +358,8 @@ static_assert(sizeof(struct csv_disk_time) == 16, "time is 16 bytes");
 #define CSV_XATTR_DEVICE "trusted.csvfs.device"
 /* Set by vm-launch on a file with the name of a VHD or VHDX that a guest uses as a raw disk.  Any value counts. */
 #define CSV_XATTR_RAW "trusted.csvfs.raw"
+/* On a disk: its part of the VM generation ID (vm/launch/generation.py). */
+#define CSV_XATTR_GENERATION "trusted.csvfs.generation"
 /* Set by csvadm vm create on a template, so that release 0.2.0 searches the whole volume for its children. */
 #define CSV_XATTR_TEMPLATE "trusted.csvfs.template"
 /* On a fixed VHD or VHDX, with any value: discards free its space. */

@@ -21,6 +21,7 @@
 #define FDSET "/dev/fdset/"
 #define OWN_FD "/proc/self/fd/"
 #define VIRTIO "/virtio-backend" /* below the PCI device in QEMU's object tree */
+#define SATA "sata-disk"	 /* and a number, which its controller has too (vm/launch/qemu.py) */
 
 struct reader {
 	struct csv_qmp *q;
@@ -246,10 +247,15 @@ static json_int_t ask_address(struct csv_qmp *q, const json_t *info)
 	const char *qdev = csv_json_text(info, "qdev"), *end = strstr(qdev, VIRTIO);
 	json_int_t address = -1;
 	json_t *value = NULL;
+	char device[256] = "";
 
-	if (end &&
-	    !csv_qmp_run(q, "qom-get", json_pack("{s:s%, s:s}", "path", qdev, (size_t)(end - qdev), "property", "addr"),
-			 QMP_MS, &value, NULL) &&
+	if (end)
+		snprintf(device, sizeof(device), "%.*s", (int)(end - qdev), qdev);
+	else if (!strncmp(qdev, SATA, strlen(SATA)))
+		snprintf(device, sizeof(device), "/machine/peripheral/sata%.8s", qdev + strlen(SATA));
+	if (*device &&
+	    !csv_qmp_run(q, "qom-get", json_pack("{ss ss}", "path", device, "property", "addr"), QMP_MS, &value,
+			 NULL) &&
 	    json_is_integer(value))
 		address = json_integer_value(value);
 	json_decref(value);

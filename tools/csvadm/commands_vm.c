@@ -54,6 +54,9 @@ const struct csv_command csv_vm_commands[] = {
 			{ "bridge", 'b', "BRIDGE", "Add a network card on this bridge." },
 			{ "memory", 'm', "SIZE", "The guest's memory (default 1G). A plain number means MiB." },
 			{ "cpus", 'p', "N", "The number of processors (default 1)." },
+			{ "uefi", 'u', NULL, "Boot with UEFI. The VM gets its own copy of this node's firmware." },
+			{ "secure-boot", 'S', NULL, "The same with Secure Boot and Microsoft's keys." },
+			{ "tpm", 'T', NULL, "Add a TPM 2.0. Each node that runs the VM needs swtpm." },
 			{ "vnc", 'n', NULL, "Add a VNC display on a local socket that only root can use." },
 			{ "accel", 'a', "kvm|tcg", "Use KVM or emulation. The default is KVM if a test guest runs with it." },
 			{ "volume", 'v', "VOLUME", "Where to create the VM. The default is the volume of the first --disk, "
@@ -61,6 +64,27 @@ const struct csv_command csv_vm_commands[] = {
 		.example = "csvadm vm create web1 --import debian.qcow2 --memory 2G --bridge br0\n"
 			   "csvadm vm create db1 --size 20G --iso /csv/vol1/debian.iso --vnc",
 		.run = csv_cmd_vm_create,
+	},
+	{
+		.name = "vm import",
+		.operands = "PATH",
+		.summary = "Define a VM that has been copied from Hyper-V",
+		.details = "PATH is the VM's folder or export on a volume, or its .vmcx or .xml file. The disks are used where "
+			   "they lie. The guest gets hardware for which it needs no new drivers. The command lists what it "
+			   "cannot carry over, and does not start the VM.",
+		.options = CSV_OPTIONS(
+			{ "name", 'N', "NAME", "The VM's name. The default is Hyper-V's, with dashes for other characters "
+			  "than ASCII letters, digits, dots and underscores." },
+			{ "switch", 's', "SWITCH=BRIDGE", "Connect the cards of this virtual switch to this bridge. Repeat it "
+			  "for each switch." },
+			{ "bridge", 'b', "BRIDGE", "Connect all other cards to this bridge." },
+			{ "map", 'm', "WINDOWS-PATH=PATH", "Say where a Windows folder or file is now. It can be repeated." },
+			{ "libvirt", 'l', NULL, "Define a libvirt domain on this node, and let its QEMU use the disks." },
+			{ "accel", 'a', "kvm|tcg", "Use KVM or emulation. The default is KVM if a test guest runs with it." },
+			{ "dry-run", 'n', NULL, "Show the plan, and change nothing." }),
+		.example = "csvadm vm import /csv/vol1/web1 --switch External=br0\n"
+			   "csvadm vm import /csv/vol1/web1 --bridge br0 --libvirt --dry-run",
+		.run = csv_cmd_vm_import,
 	},
 	{
 		.name = "vm start",

@@ -94,6 +94,7 @@ enum csv_err csv_cmd_migrate(struct csv_call *c);
 const volatile sig_atomic_t *csv_mind_signals(void);
 enum csv_err csv_cmd_migrate_history(struct csv_call *c);
 enum csv_err csv_cmd_vm_create(struct csv_call *c);
+enum csv_err csv_cmd_vm_import(struct csv_call *c);
 enum csv_err csv_cmd_vm_start(struct csv_call *c);
 enum csv_err csv_cmd_vm_stop(struct csv_call *c);
 enum csv_err csv_cmd_vm_resume(struct csv_call *c);

@@ -9,6 +9,7 @@ images      what csvfs knows about a disk
 containers  what csvadm says about a VHD or VHDX
 identity    makes QEMU and swtpm run as their users
 qemu        QEMU's command line
+generation  the ID that tells a guest of a revert or a copy
 channels    sockets, taps and the log, which root opens for QEMU
 tls         the key for an incoming migration
 process     starts swtpm and QEMU

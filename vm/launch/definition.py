@@ -24,6 +24,8 @@ NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 DISPLAY = re.compile(r"none|vnc")
 ACCEL = re.compile(r"tcg|kvm")
 MACHINE = re.compile(r"(pc|q35|pc-q35-\d+\.\d+|pc-i440fx-\d+\.\d+)")
+UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+SERIAL = re.compile(r"[A-Za-z0-9._+-]{1,20}")  # what both virtio and ATA can show
 CPU = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+=,-]*")
 BRIDGE = re.compile(r"[A-Za-z0-9._-]{1,15}")
 MAC = re.compile(r"[0-9a-f][02468ace](:[0-9a-f]{2}){5}")  # an even first octet keeps multicast addresses out
@@ -63,6 +65,14 @@ class Disk:
     device: str | None = None
     shared: bool = False
     boot_error: str | None = None
+    bus: str = "virtio"
+    serial: str | None = None
+    physical_sector_size: int = SECTOR
+
+    @property
+    def sector_size(self) -> int:
+        container = self.layers[-1].container
+        return container.sector_size if container else SECTOR
 
     @property
     def layers(self) -> list[Layer]:
@@ -72,16 +82,19 @@ class Disk:
 
 @dataclass
 class Nic:
-    """A network card; mac in lower case with colons."""
-    bridge: str
+    """A network card; bridge: None if it is not connected; mac in lower case with colons."""
+    section: str
+    bridge: str | None
     mac: str
+    model: str
 
 
 @dataclass
 class Definition:
     """A VM. source: the definition's own file; memory in MiB; uefi: code and NVRAM; tpm: directory of its state.
 
-    authors: the uids of all but root who can write or replace the definition; tpm_user: for Identity.of().
+    authors: the uids of all but root who can write or replace the definition; tpm_user: for Identity.of();
+    boot_order: the sections of all disks and CDs; enlightened: the guest gets Hyper-V's interfaces under KVM.
     """
     source: File
     authors: list[int]
@@ -103,14 +116,33 @@ class Definition:
     nics: list[Nic] = field(default_factory=list)
     serial_log: str | None = None
     display: str = "none"
+    uuid: str | None = None
+    has_generation_id: bool = False
+    clock: str = "utc"
+    enlightened: bool = False
+    secure_boot: bool = False
+    boot_order: list[str] = field(default_factory=list)
+    cdrom_sections: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
 
     def hardware(self) -> str:
         """What a migration cannot change, as lines "KEY VALUE DEFAULT" for csvadm migrate (node/needs.c)."""
-        settings = (("memory", self.memory, 0), ("cpus", self.cpus, 1), ("accel", self.accel, "tcg"),
-                    ("machine", self.machine, DEFAULT_MACHINE), ("cpu", self.cpu, DEFAULT_CPU),
-                    ("display", self.display, "none"), ("[nic]", len(self.nics), 0), ("[cdrom]", len(self.cdroms), 0),
-                    ("[uefi]", int(bool(self.uefi)), 0), ("[tpm]", int(bool(self.tpm)), 0))
+        def yes(value: bool) -> str:
+            return "yes" if value else "no"
+
+        def key(section: str, name: str) -> str:
+            return f"{section.replace(' ', '_')}:{name}"
+
+        settings: list[tuple[str, object, object]] = [
+            ("memory", self.memory, 0), ("cpus", self.cpus, 1), ("accel", self.accel, "tcg"),
+            ("machine", self.machine, DEFAULT_MACHINE), ("cpu", self.cpu, DEFAULT_CPU),
+            ("display", self.display, "none"), ("uuid", self.uuid or "none", "none"),
+            ("generation_id", yes(self.has_generation_id), "no"), ("clock", self.clock, "utc"),
+            ("hyperv", yes(self.enlightened), "no"), ("[nic]", len(self.nics), 0), ("[cdrom]", len(self.cdroms), 0),
+            ("[uefi]", int(bool(self.uefi)), 0), ("[tpm]", int(bool(self.tpm)), 0),
+            (key("uefi", "secure_boot"), yes(self.secure_boot), "no"),
+            *((key(disk.section, "bus"), disk.bus, "virtio") for disk in self.disks),
+            *((key(nic.section, "model"), nic.model, "virtio") for nic in self.nics)]
         return "".join(f"{key} {value} {default}\n" for key, value, default in settings)
 
     def images(self) -> list[File]:
@@ -151,6 +183,18 @@ def number_in(value: str, low: int, high: int, where: str) -> int:
     return number
 
 
+def choice(section: Section, key: str, words: tuple[str, ...], where: str) -> str:
+    """The first of the words is the default."""
+    value = section.get(key, words[0])
+    if value not in words:
+        raise LaunchError(f"{where} {key}: {value!a:.60} is not {' or '.join(words)}")
+    return value
+
+
+def is_set(section: Section, key: str, where: str) -> bool:
+    return choice(section, key, ("no", "yes"), where) == "yes"
+
+
 def take_file(pid: int, held: Json) -> File:
     return File(resolver.take(pid, held), Path(held["root"]), held["writes"])
 
@@ -167,10 +211,30 @@ def take_disk(pid: int, disk: Json) -> Disk:
     return Disk(disk["section"], top, backing, disk["device"], disk["shared"], disk["boot_error"])
 
 
-def parse_nic(section: Section, where: str) -> Nic:
+def parse_nic(name: str, section: Section, where: str) -> Nic:
     """A [nic N] section."""
-    return Nic(matching(need(section, "bridge", where), BRIDGE, f"{where} bridge"),
-               matching(need(section, "mac", where), MAC, f"{where} mac"))
+    connected = choice(section, "connected", ("yes", "no"), where) == "yes"
+    return Nic(name, matching(need(section, "bridge", where), BRIDGE, f"{where} bridge") if connected else None,
+               matching(need(section, "mac", where), MAC, f"{where} mac"),
+               choice(section, "model", ("virtio", "e1000e"), where))
+
+
+def parse_controller(disk: Disk, section: Section, where: str) -> None:
+    """What the guest sees of a disk beside its content."""
+    disk.bus = choice(section, "bus", ("virtio", "sata"), where)
+    disk.serial = matching(section["serial"], SERIAL, f"{where} serial") if "serial" in section else None
+    disk.physical_sector_size = int(choice(section, "physical_sector_size", ("512", "4096"), where))
+    if disk.bus == "sata" and disk.sector_size != SECTOR:
+        raise LaunchError(f"{where}: QEMU's SATA disks cannot have logical sectors of {disk.sector_size} bytes;"
+                          f" set bus = virtio")
+
+
+def boot_order(parser: Sections, path: Path) -> list[str]:
+    """Drives with the key boot come first. The others follow, the disks before the CDs."""
+    def rank(name: str) -> int:
+        return number_in(parser[name]["boot"], 1, 99, f"{path}: [{name}] boot") if "boot" in parser[name] else 100
+
+    return sorted([*numbered(parser, "disk"), *numbered(parser, "cdrom")], key=rank)
 
 
 def take_files(definition: Definition, answer: Json, pid: int) -> None:
@@ -209,6 +273,13 @@ def interpret(answer: Json, pid: int) -> Definition:
         cpu=matching(vm.get("cpu", DEFAULT_CPU), CPU, f"{where} cpu"),
         append=vm.get("append", ""),
         display=matching(vm.get("display", "none"), DISPLAY, f"{where} display"),
+        uuid=matching(vm["uuid"], UUID, f"{where} uuid") if "uuid" in vm else None,
+        has_generation_id=is_set(vm, "generation_id", where),
+        clock=choice(vm, "clock", ("utc", "local"), where),
+        enlightened=is_set(vm, "hyperv", where),
+        secure_boot=is_set(parser.get("uefi", {}), "secure_boot", f"{path}: [uefi]"),
+        boot_order=boot_order(parser, path),
+        cdrom_sections=numbered(parser, "cdrom"),
         qemu_user=Identity.of(resolver.check(answer)["qemu_user"]),
         tpm_user=answer["swtpm_user"],
         authors=answer["authors"],
@@ -220,7 +291,11 @@ def interpret(answer: Json, pid: int) -> Definition:
         raise LaunchError(f"{where}: initrd and append need kernel")
     if len(definition.cdroms) > CDROMS_MAX:
         raise LaunchError(f"{path}: more than {CDROMS_MAX} [cdrom] sections")
-    definition.nics = [parse_nic(parser[name], f"{path}: [{name}]") for name in numbered(parser, "nic")]
+    if definition.secure_boot and "q35" not in definition.machine:
+        raise LaunchError(f"{path}: [uefi] secure_boot needs a q35 machine")
+    for disk in definition.disks:
+        parse_controller(disk, parser[disk.section], f"{path}: [{disk.section}]")
+    definition.nics = [parse_nic(name, parser[name], f"{path}: [{name}]") for name in numbered(parser, "nic")]
     devices = len(definition.disks) + len(definition.nics) + (2 if definition.display == "vnc" else 0)
     if devices > PCI_DEVICES_MAX:
         raise LaunchError(f"{path}: the VM needs {devices} PCI slots, but has {PCI_DEVICES_MAX}; each disk and network"

@@ -125,7 +125,8 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
             opened.tpm = hold(start_tpm(definition, definition.tpm, node))
         if definition.display == "vnc":
             opened.display = hold(channels.open_display_directory(name, node, who))
-        opened.taps = [hold(channels.open_tap(nic.bridge)) for nic in definition.nics]
+        opened.taps = {index: hold(channels.open_tap(nic.bridge))
+                       for index, nic in enumerate(definition.nics) if nic.bridge}
         opened.luns = {index: hold(os.open(disk.device, os.O_PATH))
                        for index, disk in enumerate(definition.disks) if disk.device}
         command = Command(definition, opened, incoming)

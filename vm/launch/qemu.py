@@ -6,18 +6,21 @@ No file name of a user reaches QEMU's key=value parser. A file is passed as a de
 import json
 from dataclasses import dataclass, field
 
-from . import tls
+from . import generation, tls
 from .channels import DISPLAY_SOCKET
 from .definition import SECTOR, Definition, Disk, Layer, Nic
 from .files import Entry, File
 
 TRANSLATION_BUFFER_MIB = 128  # per tcg VM; QEMU's own default would be a GiB
+# Interfaces that need no more of the host than KVM itself, so the guest can move to any node.
+ENLIGHTENMENTS = ("hv-relaxed,hv-vapic,hv-spinlocks=0x1fff,hv-vpindex,hv-runtime,hv-time,hv-synic,hv-stimer,"
+                  "hv-tlbflush,hv-ipi")
 DIRECT = {"direct": True, "no-flush": False}
 
 
 @dataclass
 class Channels:
-    """The descriptors that root opens for QEMU. luns: by the disk's index; watch: the watcher's monitor;
+    """The descriptors that root opens for QEMU. taps, luns: by the device's index; watch: the watcher's monitor;
     display: a directory in which QEMU creates its VNC socket; tls: the directory with the key."""
     qmp: int
     serial: int
@@ -26,16 +29,20 @@ class Channels:
     tpm: int | None = None
     display: int | None = None
     tls: int | None = None
-    taps: list[int] = field(default_factory=list)
+    taps: dict[int, int] = field(default_factory=dict)
     luns: dict[int, int] = field(default_factory=dict)
 
 
-def sector_sizes(disk: Disk) -> dict[str, int]:
+def disk_device(index: int, disk: Disk) -> str:
+    return f"{disk.bus}-disk{index}"
+
+
+def disk_identity(disk: Disk) -> dict[str, object]:
     """Partition tables count in sectors, so a VHDX with large ones needs a device with the same."""
-    container = disk.layers[-1].container
-    if not container or container.sector_size == SECTOR:
-        return {}
-    return {"logical_block_size": container.sector_size, "physical_block_size": container.sector_size}
+    sizes = {"logical_block_size": disk.sector_size,
+             "physical_block_size": max(disk.sector_size, disk.physical_sector_size)}
+    options: dict[str, object] = {key: size for key, size in sizes.items() if size != SECTOR}
+    return options | {"serial": disk.serial} if disk.serial else options
 
 
 class Command:
@@ -44,6 +51,7 @@ class Command:
 
     def __init__(self, definition: Definition, channels: Channels, incoming: bool) -> None:
         self.channels = channels
+        self.boot_order = definition.boot_order
         self.passed: list[int] = []
         self.named: list[File] = []
         self.nodes: set[str] = set()
@@ -57,6 +65,7 @@ class Command:
         for index, nic in enumerate(definition.nics):
             self.add_nic(index, nic)
         self.add_platform(definition)
+        self.add_identity(definition, incoming)
         if channels.display is not None:
             self.add_display(channels.display)
         if channels.tls is not None:
@@ -99,8 +108,17 @@ class Command:
             # With one processor QEMU before 8.1 leaves out the guest's memory barriers, though its own threads serve
             # the devices, and a virtio queue can hang. Room for a second processor brings the barriers back.
             cpus += f",maxcpus={max(definition.cpus, 2)}"
-        self.words += ["-machine", definition.machine, "-accel", accel, "-cpu", definition.cpu,
+        cpu = f"{definition.cpu},{ENLIGHTENMENTS}" if definition.enlightened and accel == "kvm" else definition.cpu
+        self.words += ["-machine", definition.machine, "-accel", accel, "-cpu", cpu,
                        "-smp", cpus, "-m", str(definition.memory)]
+
+    def add_identity(self, definition: Definition, incoming: bool) -> None:
+        if definition.uuid:
+            self.words += ["-uuid", definition.uuid]
+        if definition.has_generation_id:
+            self.add_device("vmgenid", "generation", {"guid": generation.current(definition, boots=not incoming)})
+        if definition.clock == "local":
+            self.words += ["-rtc", "base=localtime,driftfix=slew"]
 
     def add_consoles(self) -> None:
         """Both monitors and the first serial port, with a log that every start appends to."""
@@ -142,7 +160,7 @@ class Command:
         return f"disk{suffix}"
 
     def add_disk(self, index: int, disk: Disk) -> None:
-        """A virtio disk and the files below it, the lowest one first."""
+        """A disk and the files below it, the lowest one first."""
         below, device = None, ""
         for depth, layer in reversed(list(enumerate(disk.backing))):
             below = self.add_layer(f"{index}-{depth}", layer, below, read_only=True)
@@ -152,12 +170,17 @@ class Command:
                                                     "auto-read-only": False, "locking": "off"})
             device = self.fdset(self.channels.luns[index])
         top = self.add_layer(str(index), disk.top, below, read_only=False, device=device)
-        sharing: dict[str, object] = {"share-rw": True} if disk.shared else {}
+        driver = "virtio-blk-pci"
+        options = disk_identity(disk) | ({"share-rw": True} if disk.shared else {})
+        if disk.bus == "sata":
+            # A controller for each disk keeps all disks in the order of their PCI slots, whatever their buses.
+            self.add_device("ich9-ahci", f"sata{index}", {})
+            driver, options["bus"] = "ide-hd", f"sata{index}.0"
         # An error stops the guest instead of reaching it: while a failed migration's disks come back nobody holds
         # them for a moment, and what was refused then is retried when the guest continues.
-        self.add_device("virtio-blk-pci", f"virtio-disk{index}",
-                        {"drive": top, "bootindex": index + 1, "write-cache": "on", "rerror": "stop", "werror": "stop",
-                         **sector_sizes(disk), **sharing})
+        self.add_device(driver, disk_device(index, disk),
+                        {"drive": top, "bootindex": self.boot_order.index(disk.section) + 1, "write-cache": "on",
+                         "rerror": "stop", "werror": "stop", **options})
 
     def add_anchor(self, anchor: Entry) -> None:
         """QEMU only keeps it open for writing (shared.make_anchor)."""
@@ -166,11 +189,13 @@ class Command:
                                          "locking": "off"})
 
     def add_nic(self, index: int, nic: Nic) -> None:
-        """A virtio card on a tap; no boot ROM, so that none has to match."""
-        self.words += ["-netdev", json.dumps({"type": "tap", "id": f"net{index}",
-                                              "fd": str(self.channels.taps[index])})]
-        self.add_device("virtio-net-pci", f"virtio-net{index}",
-                        {"netdev": f"net{index}", "mac": nic.mac, "romfile": ""})
+        """A card on a tap; no boot ROM, so that none has to match."""
+        cable = {"netdev": f"net{index}"} if nic.bridge else {}
+        if nic.bridge:
+            self.words += ["-netdev", json.dumps({"type": "tap", "id": f"net{index}",
+                                                  "fd": str(self.channels.taps[index])})]
+        self.add_device("virtio-net-pci" if nic.model == "virtio" else nic.model, f"{nic.model}-net{index}",
+                        {**cable, "mac": nic.mac, "romfile": ""})
 
     def add_file(self, name: str, file: File, writes: bool) -> None:
         """A raw file that is not a disk. It stays open in one mode, so that a handoff finds it."""
@@ -178,15 +203,18 @@ class Command:
                                      "auto-read-only": False})
 
     def add_platform(self, definition: Definition) -> None:
-        """CDs, which boot after the disks; firmware and its variables; the TPM."""
+        """CDs; firmware and its variables; the TPM."""
         for index, file in enumerate(definition.cdroms):
             self.add_file(f"cdrom{index}", file, writes=False)
-            self.add_device("ide-cd", f"ide-cd{index}", {"bus": f"ide.{index}", "drive": f"cdrom{index}",
-                                                         "bootindex": len(definition.disks) + index + 1})
+            self.add_device("ide-cd", f"ide-cd{index}",
+                            {"bus": f"ide.{index}", "drive": f"cdrom{index}",
+                             "bootindex": self.boot_order.index(definition.cdrom_sections[index]) + 1})
         if definition.uefi:
             self.add_file("firmware", definition.uefi[0], writes=False)
             self.add_file("nvram", definition.uefi[1], writes=True)
             self.words += ["-machine", "pflash0=firmware,pflash1=nvram"]
+        if definition.secure_boot:  # Only the firmware's system management mode may then write the variables.
+            self.words += ["-machine", "smm=on", "-global", "driver=cfi.pflash01,property=secure,value=on"]
         if definition.tpm:
             self.words += ["-chardev", f"socket,id=swtpm,fd={self.channels.tpm}",
                            "-tpmdev", "emulator,id=tpm,chardev=swtpm", "-device", "tpm-crb,tpmdev=tpm"]

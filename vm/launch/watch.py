@@ -24,6 +24,7 @@ from . import stale
 from .definition import Definition
 from .errors import LaunchError
 from .files import Entry
+from .qemu import disk_device
 from .qmp import Qmp
 from .resolver import Resolver, check, take
 
@@ -57,8 +58,8 @@ class Watcher:
         for index, disk in enumerate(definition.disks):
             entry = disk.top.file.entry
             state = entry.inode, False
-            self.disks[f"virtio-disk{index}"] = Tracked({entry.inode: entry}, recorded=state, settled=state)
-            self.nodes[f"virtio-disk{index}"] = [
+            self.disks[disk_device(index, disk)] = Tracked({entry.inode: entry}, recorded=state, settled=state)
+            self.nodes[disk_device(index, disk)] = [
                 f"disk{index}", *(f"disk{index}-{depth}" for depth in range(len(disk.backing)))]
             self.notify_on_close(entry)
 

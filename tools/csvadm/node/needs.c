@@ -40,18 +40,26 @@ enum csv_err csv_vm_needs(const char *path, struct csv_vm_needs *needs, struct c
 	for (size_t i = 0; i < def.n; i++) {
 		const char *bridge = csv_vmdef_value(&def.section[i], "bridge");
 
-		if (bridge)
+		if (bridge && strcmp(csv_vmdef_value(&def.section[i], "connected") ?: "", "no") != 0)
 			json_array_append_new(needs->bridges, json_string(bridge));
 	}
 	csv_vmdef_free(&def);
 	return err;
 }
 
-/* A key in brackets stands for the number of such sections. */
-static const char *setting(const struct csv_vmdef *def, const char *key, const char *otherwise, char number[16])
+/* A key in brackets stands for the number of such sections. One like disk_0:bus is NULL if its section has gone. */
+static const char *setting(const struct csv_vmdef *def, char *key, const char *otherwise, char number[16])
 {
+	char *colon = strchr(key, ':'), *blank = strchr(key, '_');
 	unsigned count = 0;
 
+	if (colon && blank && blank < colon)
+		*blank = ' ';
+	for (size_t i = 0; colon && i < def->n; i++)
+		if (!strncmp(def->section[i].name, key, (size_t)(colon - key)) && !def->section[i].name[colon - key])
+			return csv_vmdef_value(&def->section[i], colon + 1) ?: otherwise;
+	if (colon)
+		return NULL;
 	if (*key != '[')
 		return csv_vmdef_get(def, "vm", key) ?: otherwise;
 	for (size_t i = 0; i < def->n; i++)
@@ -78,7 +86,7 @@ static void ask_launcher(const char *path, struct csv_vm_needs *needs)
 void csv_vm_find_change(const char *run_dir, const char *vm, const char *path, bool thorough,
 			struct csv_vm_needs *needs)
 {
-	char record[CSV_VM_PATH_MAX], key[16], was[1024], otherwise[128], number[16];
+	char record[CSV_VM_PATH_MAX], key[32], was[1024], otherwise[128], number[16];
 	struct csv_vmdef def;
 
 	if (!csv_vm_path(run_dir, vm, "hardware", record) || csv_vmdef_read(path, &def, NULL))
@@ -86,7 +94,7 @@ void csv_vm_find_change(const char *run_dir, const char *vm, const char *path, b
 	csv_line_each(l, "%s", record) {
 		const char *now;
 
-		if (*needs->change || sscanf(l.text, "%15s %1023s %127s", key, was, otherwise) != 3)
+		if (*needs->change || sscanf(l.text, "%31s %1023s %127s", key, was, otherwise) != 3)
 			continue;
 		/* The launcher of an older release, or a site's own hook, leaves the record of an earlier run. */
 		if (!strcmp(key, "pid") && strtol(was, NULL, 10) != csv_vm_qemu_pid(run_dir, vm))
@@ -94,7 +102,7 @@ void csv_vm_find_change(const char *run_dir, const char *vm, const char *path, b
 		if (!strcmp(key, "pid") && thorough)
 			ask_launcher(path, needs);
 		now = setting(&def, key, otherwise, number);
-		if (strcmp(key, "pid") != 0 && strcmp(now + strspn(now, "0"), was + strspn(was, "0")) != 0)
+		if (now && strcmp(key, "pid") != 0 && strcmp(now + strspn(now, "0"), was + strspn(was, "0")) != 0)
 			snprintf(needs->change, sizeof(needs->change), "%s%s has changed from %.60s to %.60s",
 				 *key == '[' ? "the number of sections " : "", key, was, now);
 	}

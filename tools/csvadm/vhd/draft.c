@@ -12,6 +12,7 @@
 #include <unistd.h>
 #include <uuid/uuid.h>
 
+#include "csv/disk.h"
 #include "lib/base/files.h"
 #include "tools/csvadm/vhd/chain.h"
 
@@ -117,7 +118,7 @@ static int copy_listed(int listed, int from, int to, const char *except)
 	return 0;
 }
 
-/* The marks of vm/launch/stale.py name their inode, so that they do not count on a backup. */
+/* The marks of vm/launch name their inode, so that they do not count on a backup. */
 static int readdress_mark(int to, const char *name, ino_t from_inode)
 {
 	static char text[XATTR_SIZE_MAX];
@@ -143,7 +144,8 @@ int csv_draft_copy_rights(int from, int to, const char *except)
 	if (fstat(from, &st) || fchown(to, st.st_uid, st.st_gid) || fchmod(to, S_IWUSR | (st.st_mode & ACCESSPERMS)) ||
 	    copy_listed(to, from, to, except) || copy_listed(from, from, to, except) ||
 	    readdress_mark(to, "trusted.csvfs.replaced", st.st_ino) ||
-	    readdress_mark(to, "trusted.csvfs.replaces", st.st_ino))
+	    readdress_mark(to, "trusted.csvfs.replaces", st.st_ino) ||
+	    readdress_mark(to, CSV_XATTR_GENERATION, st.st_ino))
 		return -1;
 	return fchmod(to, st.st_mode & ALLPERMS);
 }

@@ -15,6 +15,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "csv/disk.h"
 #include "lib/base/files.h"
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vhd/draft.h"
@@ -272,11 +273,15 @@ static enum csv_err open_draft(const struct csv_ckpt_disk *d, const char *file, 
 	return err;
 }
 
-static enum csv_err publish(const struct csv_ckpt_disk *d, struct csv_draft *draft, enum csv_err err,
+static enum csv_err publish(const struct csv_ckpt_disk *d, struct csv_draft *draft, bool reverts, enum csv_err err,
 			    struct csv_why *why)
 {
 	if (!err)
 		err = copy_rights(d, csv_vhd_file_fd(draft->file), strrchr(draft->path, '/') + 1, why);
+	/* Only root can see that attribute, and so only root has copied it. */
+	if (!err && reverts && !geteuid() && fremovexattr(csv_vhd_file_fd(draft->file), CSV_XATTR_GENERATION) &&
+	    errno != ENODATA)
+		err = fail_errno(why, "remove the generation ID from", draft->path);
 	if (!err)
 		err = csv_draft_publish(draft, why);
 	csv_draft_close(draft);
@@ -287,7 +292,7 @@ enum csv_err csv_ckpt_draft_child(struct csv_ckpt_disk *d, const struct csv_ckpt
 {
 	struct csv_draft draft;
 
-	return publish(d, &draft, open_draft(d, ckpt->file, ckpt, &draft, why), why);
+	return publish(d, &draft, false, open_draft(d, ckpt->file, ckpt, &draft, why), why);
 }
 
 static enum csv_err write_child(const struct csv_ckpt_disk *d, const char *parent_file, struct csv_vhd_file *f,
@@ -329,5 +334,5 @@ enum csv_err csv_ckpt_draft_revert(struct csv_ckpt_disk *d, const struct csv_ckp
 		err = fail_errno(why, "record the later checkpoints on", file);
 	if (!err)
 		err = write_child(d, ckpt->file, draft.file, why);
-	return publish(d, &draft, err, why);
+	return publish(d, &draft, true, err, why);
 }

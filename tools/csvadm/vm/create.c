@@ -3,19 +3,24 @@
  * csvadm vm create. Every file is created exclusively, and the definition gets its name last. If a step fails, the
  * files that this run has created are removed, and no others.
  */
+#include "tools/csvadm/vm/create.h"
+
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <uuid/uuid.h>
 
 #include "lib/base/files.h"
+#include "lib/base/hex.h"
 #include "lib/text/json.h"
 #include "lib/text/path.h"
+#include "tools/csvadm/vm/firmware.h"
+#include "tools/csvadm/vm/print.h"
 #include "vm/running.h"
 #include "tools/csvadm/volume/onvolume.h"
 #include "tools/csvadm/vhd/children.h"
@@ -23,14 +28,14 @@
 #include "tools/csvadm/vm/disk.h"
 #include "tools/csvadm/vm/inventory.h"
 #include "tools/csvadm/vm/kvm.h"
-#include "tools/csvadm/vm/request.h"
 #include "tools/csvadm/vm/target.h"
 
 struct creation {
 	struct csv_call *c;
 	struct csv_vm_request *request;
 	char volume[PATH_MAX], dir[PATH_MAX], definition[PATH_MAX];
-	char *created[CSV_VM_DEVICES_MAX + 3]; /* the disks, the two directories and the draft of the definition */
+	struct csv_firmware firmware;
+	char *created[CSV_VM_DEVICES_MAX + 6]; /* the disks, three directories, two files of UEFI and the draft */
 	unsigned ncreated;
 	int file;	 /* O_PATH descriptor of the newest file, or -1 */
 	char handle[32]; /* its name in /proc */
@@ -145,6 +150,8 @@ static enum csv_err check(struct creation *n)
 	csv_inventory_free(&inv);
 	for (unsigned i = 0; !err && i < n->request->ndevices; i++)
 		err = check_device(n, &n->request->devices[i]);
+	if (!err && n->request->uefi)
+		err = csv_firmware_find(n->request->secure_boot, &n->firmware, &n->c->why);
 	return err;
 }
 
@@ -157,6 +164,46 @@ static const char *choose_accel(struct csv_call *c)
 		return "kvm";
 	csv_warning(c, "the VM will be emulated, which is slow, because KVM does not work here: %s", why.text);
 	return "tcg";
+}
+
+/* The name of a member whose vm-launch would refuse the keys that came with release 0.3.0, or an empty string. */
+static void find_older_node(struct csv_call *c, char name[CSV_NODENAME_MAX + 1])
+{
+	struct csv_call status;
+	const json_t *node;
+	size_t i;
+
+	*name = 0;
+	csv_run(c, &status, CSV_WORDS("status"));
+	json_array_foreach(json_object_get(status.result, "nodes"), i, node)
+	{
+		if (csv_json_is(node, "state", "member") && strverscmp(csv_json_text(node, "version"), "0.3") < 0)
+			snprintf(name, CSV_NODENAME_MAX + 1, "%s", csv_json_text(node, "name"));
+	}
+	json_decref(status.result);
+}
+
+static void choose_identity(struct csv_call *c, struct csv_vm_request *r)
+{
+	char older[CSV_NODENAME_MAX + 1] = "";
+	uuid_t random;
+
+	if (!r->for_libvirt)
+		find_older_node(c, older);
+	if (*older && (r->from_hyperv || r->secure_boot))
+		csv_warning(c, "the VM cannot run on %s until that node has been upgraded", older);
+	uuid_generate_random(random);
+	if (!*r->uuid && (!*older || r->from_hyperv || r->secure_boot))
+		uuid_unparse_lower(random, r->uuid);
+	for (struct csv_vm_device *device = r->devices; device < r->devices + r->ndevices; device++) {
+		uuid_generate_random(random);
+		if (device->kind == CSV_VM_NIC && !*device->mac)
+			snprintf(device->mac, sizeof(device->mac), "52:54:%02x:%02x:%02x:%02x", random[0], random[1],
+				 random[2], random[3]);
+		/* The children of a template are different disks. */
+		if (device->kind != CSV_VM_EXISTING_DISK || !*device->type.serial)
+			csv_hex(device->type.serial, random, sizeof(device->type.serial) / 2);
+	}
 }
 
 /* ---- new files ---- */
@@ -233,55 +280,51 @@ static enum csv_err make_disk(struct creation *n, struct csv_vm_device *disk, un
 	return err;
 }
 
-/* ---- the definition ---- */
-
-/* Paths are relative, because the volume may have another mount point on other nodes. */
-static void print_path(FILE *out, const char *dir, const char *path)
+/* Each VM has its own copy of the code too, because a guest can migrate only between equal firmware. */
+static enum csv_err copy_firmware(struct creation *n, const char *source, const char *suffix, mode_t mode)
 {
-	size_t common = 0;
-	bool quoted;
+	char path[PATH_MAX];
+	enum csv_err err = make_file(n, suffix, mode, path);
+	int from, to;
+	ssize_t sent = -1;
 
-	for (size_t i = 0; dir[i] == path[i] || (!dir[i] && path[i] == '/'); i++) {
-		if (path[i] == '/')
-			common = i;
-		if (!dir[i])
-			break;
-	}
-	path += common + 1;
-	quoted = strpbrk(path, " #;'\"");
-	fprintf(out, "path = %s", quoted ? "\"" : "");
-	for (const char *at = dir + common; (at = strchr(at, '/')); at++)
-		fputs("../", out);
-	fprintf(out, "%s%s\n", path, quoted ? "\"" : "");
+	if (err)
+		return err;
+	from = open(source, O_RDONLY | O_CLOEXEC);
+	to = from < 0 ? -1 : open(n->handle, O_WRONLY | O_CLOEXEC);
+	while (to >= 0 && (sent = sendfile(to, from, NULL, 1 << 30)) > 0)
+		continue;
+	if (sent || fchmod(to, mode) || fsync(to))
+		err = fail_errno(n, "copy the firmware to", path);
+	if (from >= 0)
+		close(from);
+	if (to >= 0)
+		close(to);
+	return err;
 }
 
-static void print_definition(FILE *out, const struct creation *n)
+static enum csv_err make_platform(struct creation *n)
 {
 	const struct csv_vm_request *r = n->request;
-	unsigned disks = 0, cdroms = 0, nics = 0;
+	enum csv_err err = r->uefi ? copy_firmware(n, n->firmware.code, CSV_VM_FIRMWARE, 0644) : CSV_OK;
+	char path[PATH_MAX + NAME_MAX];
 
-	fprintf(out, "[vm]\nname = %s\nmemory = %" PRIu64 "M\ncpus = %" PRIu64 "\naccel = %s\n%s", r->name,
-		r->memory_mib, r->cpus, r->accel, r->vnc ? "display = vnc\n" : "");
-	for (const struct csv_vm_device *device = r->devices; device < r->devices + r->ndevices; device++) {
-		uuid_t random;
+	if (!err && r->uefi)
+		err = copy_firmware(n, n->firmware.variables, CSV_VM_NVRAM, 0600);
+	if (err || !r->tpm || r->for_libvirt) /* libvirt chooses the place of a TPM's state */
+		return err;
+	snprintf(path, sizeof(path), "%s/%.64s" CSV_VM_TPM_STATE, n->dir, r->name);
+	if (mkdir(path, 0700))
+		return fail_errno(n, "create", path);
+	note_created(n, path);
+	return CSV_OK;
+}
 
-		if (device->kind == CSV_VM_NIC) {
-			uuid_generate_random(random);
-			fprintf(out, "\n[nic %u]\nbridge = %s\nmac = 52:54:%02x:%02x:%02x:%02x\n", nics++,
-				device->bridge, random[0], random[1], random[2], random[3]);
-			continue;
-		}
-		if (device->kind == CSV_VM_ISO)
-			fprintf(out, "\n[cdrom %u]\n", cdroms++);
-		else
-			fprintf(out, "\n[disk %u]\nformat = %s\n", disks++, device->type.format);
-		print_path(out, n->dir, device->path);
-		if (device->type.size)
-			fprintf(out, "size = %" PRIu64 "\n", device->type.size);
-		if (device->type.shared)
-			fprintf(out, "shared = yes\n");
-	}
-	fprintf(out, "\n[serial]\nlog = %s.log\n", r->name);
+/* ---- the definition ---- */
+
+static const char *suffix_of(const struct csv_vm_request *r)
+{
+	return r->for_libvirt ? ".xml" : ".ini";
 }
 
 static enum csv_err write_draft(struct creation *n, char draft[PATH_MAX])
@@ -290,14 +333,14 @@ static enum csv_err write_draft(struct creation *n, char draft[PATH_MAX])
 	enum csv_err err;
 	FILE *out;
 
-	snprintf(suffix, sizeof(suffix), ".ini.%d", (int)getpid());
+	snprintf(suffix, sizeof(suffix), "%s.%d", suffix_of(n->request), (int)getpid());
 	err = make_file(n, suffix, 0644, draft);
 	if (err)
 		return err;
 	out = fopen(n->handle, "r+e");
 	if (!out)
 		return fail_errno(n, "write", draft);
-	print_definition(out, n);
+	(n->request->for_libvirt ? csv_vm_print_domain : csv_vm_print_definition)(out, n->request, n->dir);
 	if (fflush(out) || fsync(fileno(out)))
 		err = fail_errno(n, "write", draft);
 	fclose(out);
@@ -333,8 +376,10 @@ static enum csv_err create(struct creation *n)
 		if (device->kind == CSV_VM_NEW_DISK || device->kind == CSV_VM_IMPORTED_DISK ||
 		    device->kind == CSV_VM_CHILD_DISK)
 			err = make_disk(n, device, disks);
-		disks += device->kind != CSV_VM_ISO && device->kind != CSV_VM_NIC;
+		disks += csv_vm_is_disk(device);
 	}
+	if (!err)
+		err = make_platform(n);
 	if (!err)
 		err = write_draft(n, draft);
 	if (!err)
@@ -351,23 +396,38 @@ static enum csv_err create(struct creation *n)
 	return err;
 }
 
+enum csv_err csv_vm_create(struct csv_call *c, struct csv_vm_request *request, bool dry_run, char definition[PATH_MAX])
+{
+	struct creation n = { .c = c, .request = request, .file = -1 };
+	enum csv_err err = check(&n);
+	struct stat st;
+
+	if (err)
+		return err;
+	snprintf(definition, PATH_MAX, "%.3000s/" CSV_VM_DIRECTORY "/%s/%s%s", n.volume, request->name, request->name,
+		 suffix_of(request));
+	if (dry_run && !lstat(definition, &st))
+		return csv_fail(&c->why, CSV_EXIST, "choose another name", "%s exists", definition);
+	if (!request->accel)
+		request->accel = choose_accel(c);
+	choose_identity(c, request);
+	if (!dry_run && !(err = create(&n)))
+		memcpy(definition, n.definition, PATH_MAX);
+	return err;
+}
+
 enum csv_err csv_cmd_vm_create(struct csv_call *c)
 {
 	struct csv_vm_request request;
-	struct creation n = { .c = c, .request = &request, .file = -1 };
 	enum csv_err err = csv_vm_request_parse(c, &request);
+	char definition[PATH_MAX];
 
 	if (!err)
 		err = csv_vm_need_root(c);
 	if (!err)
-		err = check(&n);
+		err = csv_vm_create(c, &request, false, definition);
 	if (err)
 		return err;
-	if (!request.accel)
-		request.accel = choose_accel(c);
-	err = create(&n);
-	if (err)
-		return err;
-	c->result = csv_vm_row(request.name, "stopped", NULL, CSV_MANAGER_LAUNCH, n.definition);
-	return csv_vm_describe(n.definition, c->result, &c->why);
+	c->result = csv_vm_row(request.name, "stopped", NULL, CSV_MANAGER_LAUNCH, definition);
+	return csv_vm_describe(definition, c->result, &c->why);
 }

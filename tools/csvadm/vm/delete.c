@@ -100,6 +100,9 @@ static enum csv_err remove_all(struct deletion *d, const char *name)
 		err = remove_chain(d, &vm->disks[i].top, vm->disks[i].shared || !strcmp(vm->disks[i].format, "lun"));
 	if (!err && vm->nvram && vm->nvram->entry)
 		err = remove_own(d, vm->nvram->path, false);
+	if (!err && vm->firmware && vm->firmware->entry && d->folder &&
+	    csv_path_is_below(vm->firmware->path, d->folder->path))
+		err = remove_own(d, vm->firmware->path, false);
 	if (!err && vm->tpm && vm->tpm->entry && !vm->tpm->denial)
 		err = remove_tpm_state(d, vm->tpm->entry);
 	if (err)

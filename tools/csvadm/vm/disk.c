@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "csv/disk.h"
+#include "lib/base/hex.h"
 #include "lib/vm/image.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/vhd/convert.h"
@@ -69,6 +70,9 @@ static enum csv_err examine_container(const char *path, const struct csv_format_
 	if (err)
 		return csv_chain_fail(why, err == CSV_FOREIGN ? CSV_INVAL : err, "use", path, &cause);
 	csv_chain_close(&chain, CSV_OK, NULL);
+	type->sector_size = chain.top.sector_size;
+	type->physical_sector_size = chain.top.physical_sector_size;
+	csv_hex(type->serial, (const uint8_t *)&chain.top.disk_id, sizeof(type->serial) / 2);
 	if (guess->named != CSV_VHD_RAW)
 		type->format = csv_vhd_format_name(chain.top.format);
 	else if (is_fixed_vhd(&chain.top))

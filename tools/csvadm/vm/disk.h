@@ -13,6 +13,8 @@ struct csv_vm_disk_type {
 	const char *format;
 	uint64_t size; /* of a raw disk that needs one, such as a fixed VHD under another name; otherwise 0 */
 	bool shared;
+	uint32_t sector_size, physical_sector_size; /* 0 unless it is a VHD or VHDX */
+	char serial[21];			    /* the start of the ID that Hyper-V shows a guest, or empty */
 };
 
 /* For a disk that is to be used where it lies. INVAL: a VM cannot use this format. */

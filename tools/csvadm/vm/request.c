@@ -16,9 +16,6 @@
 
 /* The limits of a definition. */
 #define NAME_LENGTH_MAX (CSV_VMNAME_MAX - 4) /* NAME.log has the same limit as a name */
-#define MEMORY_MIN_MIB 16
-#define MEMORY_MAX_MIB (4u << 20)
-#define CPUS_MAX 255
 #define CDROMS_MAX 2
 #define DISK_MIN (1ull << 20)
 #define DISK_MAX (64ull << 40)
@@ -30,31 +27,31 @@ static enum csv_err parse_memory(struct csv_call *c, uint64_t *mib)
 
 	if (!csv_number(optarg, 0, UINT64_MAX, mib))
 		*mib = csv_size(optarg, &bytes) ? bytes >> 20 : 0;
-	if (*mib < MEMORY_MIN_MIB || *mib > MEMORY_MAX_MIB)
+	if (*mib < CSV_VM_MEMORY_MIN_MIB || *mib > CSV_VM_MEMORY_MAX_MIB)
 		return csv_usage(c, "--memory %.40s is not a size from 16M to 4T, such as 2G", optarg);
 	return CSV_OK;
 }
 
-static enum csv_err parse_size(struct csv_call *c, struct csv_vm_device *disk)
+static enum csv_err parse_size(struct csv_call *c, struct csv_vm_device *disk, const char *value)
 {
-	if (!csv_size(optarg, &disk->size) || disk->size < DISK_MIN || disk->size > DISK_MAX)
-		return csv_usage(c, "--size %.40s is not a size from 1M to 64T, such as 20G", optarg);
+	if (!csv_size(value, &disk->size) || disk->size < DISK_MIN || disk->size > DISK_MAX)
+		return csv_usage(c, "--size %.40s is not a size from 1M to 64T, such as 20G", value);
 	disk->size += -disk->size % SECTOR;
 	return CSV_OK;
 }
 
-static enum csv_err parse_bridge(struct csv_call *c, struct csv_vm_device *nic)
+static enum csv_err parse_bridge(struct csv_call *c, struct csv_vm_device *nic, const char *value)
 {
-	enum csv_err err = csv_check_name(c, "bridge", optarg, IF_NAMESIZE - 1);
+	enum csv_err err = csv_check_name(c, "bridge", value, IF_NAMESIZE - 1);
 	char path[64];
 
 	if (err)
 		return err;
-	nic->bridge = optarg;
-	snprintf(path, sizeof(path), "/sys/class/net/%s/bridge", optarg);
+	nic->bridge = value;
+	snprintf(path, sizeof(path), "/sys/class/net/%s/bridge", value);
 	if (access(path, F_OK))
 		return csv_fail(&c->why, CSV_NOENT, "ip link show type bridge lists them",
-				"this node has no bridge named %s", optarg);
+				"this node has no bridge named %s", value);
 	return CSV_OK;
 }
 
@@ -70,27 +67,29 @@ static bool fits_definition(const char *path)
 	return fits;
 }
 
-static enum csv_err parse_file(struct csv_call *c, const struct csv_vm_request *r, struct csv_vm_device *device)
+static enum csv_err parse_file(struct csv_call *c, const struct csv_vm_request *r, struct csv_vm_device *device,
+			       const char *value)
 {
 	bool copied = device->kind == CSV_VM_IMPORTED_DISK;
 	struct stat st;
 
-	if (!realpath(device->kind == CSV_VM_ISO || copied ? optarg : csv_format_operand(optarg), device->path) ||
+	if (!realpath(device->kind == CSV_VM_ISO || copied ? value : csv_format_operand(value), device->path) ||
 	    stat(device->path, &st))
-		return csv_fail(&c->why, csv_err_from_errno(errno), "", "cannot open %s: %s", optarg, strerror(errno));
+		return csv_fail(&c->why, csv_err_from_errno(errno), "", "cannot open %s: %s", value, strerror(errno));
 	if (!S_ISREG(st.st_mode) && !(copied && S_ISBLK(st.st_mode)))
-		return csv_fail(&c->why, CSV_INVAL, "", "%s is not a regular file", optarg);
+		return csv_fail(&c->why, CSV_INVAL, "", "%s is not a regular file", value);
 	if (!copied && !fits_definition(device->path))
 		return csv_fail(&c->why, CSV_INVAL, "rename the file",
-				"the path %s contains a double quote or a control character, or is not UTF-8", optarg);
+				"the path %s contains a double quote or a control character, or is not UTF-8", value);
 	for (const struct csv_vm_device *other = r->devices; other < device; other++)
 		if (!copied && other->kind != CSV_VM_IMPORTED_DISK && !strcmp(other->path, device->path) &&
 		    (other->kind != CSV_VM_CHILD_DISK || device->kind != CSV_VM_CHILD_DISK))
-			return csv_usage(c, "%s is given twice", optarg);
+			return csv_usage(c, "%s is given twice", value);
 	return CSV_OK;
 }
 
-static enum csv_err add_device(struct csv_call *c, struct csv_vm_request *r, enum csv_vm_device_kind kind)
+enum csv_err csv_vm_request_add(struct csv_call *c, struct csv_vm_request *r, enum csv_vm_device_kind kind,
+				const char *value)
 {
 	struct csv_vm_device *device = &r->devices[r->ndevices];
 
@@ -99,33 +98,56 @@ static enum csv_err add_device(struct csv_call *c, struct csv_vm_request *r, enu
 	r->ndevices++;
 	device->kind = kind;
 	if (kind == CSV_VM_NIC)
-		return parse_bridge(c, device);
-	return kind == CSV_VM_NEW_DISK ? parse_size(c, device) : parse_file(c, r, device);
+		return value ? parse_bridge(c, device, value) : CSV_OK;
+	return kind == CSV_VM_NEW_DISK ? parse_size(c, device, value) : parse_file(c, r, device, value);
+}
+
+enum csv_err csv_vm_request_accel(struct csv_call *c, struct csv_vm_request *r, const char *accel)
+{
+	r->accel = accel;
+	if (strcmp(accel, "kvm") != 0 && strcmp(accel, "tcg") != 0)
+		return csv_usage(c, "--accel %.40s is neither kvm nor tcg", accel);
+	return CSV_OK;
+}
+
+enum csv_err csv_vm_request_check_name(struct csv_call *c, const char *name)
+{
+	const char *suffix = strrchr(name, '.');
+	enum csv_err err = csv_check_name(c, "VM", name, NAME_LENGTH_MAX);
+
+	if (!err && (!isalnum((unsigned char)*name) || (suffix && !strcmp(suffix, ".ini"))))
+		return csv_usage(c, "the name of a VM must begin with a letter or digit, and must not end in .ini");
+	return err;
 }
 
 static enum csv_err parse_option(struct csv_call *c, struct csv_vm_request *r, int key)
 {
 	switch (key) {
 	case 'd':
-		return add_device(c, r, CSV_VM_EXISTING_DISK);
+		return csv_vm_request_add(c, r, CSV_VM_EXISTING_DISK, optarg);
 	case 'i':
-		return add_device(c, r, CSV_VM_IMPORTED_DISK);
+		return csv_vm_request_add(c, r, CSV_VM_IMPORTED_DISK, optarg);
 	case 't':
-		return add_device(c, r, CSV_VM_CHILD_DISK);
+		return csv_vm_request_add(c, r, CSV_VM_CHILD_DISK, optarg);
 	case 's':
-		return add_device(c, r, CSV_VM_NEW_DISK);
+		return csv_vm_request_add(c, r, CSV_VM_NEW_DISK, optarg);
 	case 'o':
-		return add_device(c, r, CSV_VM_ISO);
+		return csv_vm_request_add(c, r, CSV_VM_ISO, optarg);
 	case 'b':
-		return add_device(c, r, CSV_VM_NIC);
+		return csv_vm_request_add(c, r, CSV_VM_NIC, optarg);
 	case 'm':
 		return parse_memory(c, &r->memory_mib);
 	case 'p':
-		return csv_number_option(c, "--cpus", 1, CPUS_MAX, &r->cpus);
+		return csv_number_option(c, "--cpus", 1, CSV_VM_CPUS_MAX, &r->cpus);
 	case 'a':
-		r->accel = optarg;
-		if (strcmp(optarg, "kvm") != 0 && strcmp(optarg, "tcg") != 0)
-			return csv_usage(c, "--accel %.40s is neither kvm nor tcg", optarg);
+		return csv_vm_request_accel(c, r, optarg);
+	case 'u':
+	case 'S':
+		r->uefi = true;
+		r->secure_boot |= key == 'S';
+		return CSV_OK;
+	case 'T':
+		r->tpm = true;
 		return CSV_OK;
 	case 'v':
 		r->volume = optarg;
@@ -148,7 +170,6 @@ static unsigned count(const struct csv_vm_request *r, enum csv_vm_device_kind ki
 enum csv_err csv_vm_request_parse(struct csv_call *c, struct csv_vm_request *r)
 {
 	enum csv_err err = CSV_OK;
-	const char *suffix;
 	int key;
 
 	*r = (struct csv_vm_request){ .memory_mib = 1024, .cpus = 1 };
@@ -157,12 +178,9 @@ enum csv_err csv_vm_request_parse(struct csv_call *c, struct csv_vm_request *r)
 	if (err)
 		return err;
 	r->name = c->argv[optind];
-	suffix = strrchr(r->name, '.');
-	err = csv_check_name(c, "VM", r->name, NAME_LENGTH_MAX);
+	err = csv_vm_request_check_name(c, r->name);
 	if (err)
 		return err;
-	if (!isalnum((unsigned char)*r->name) || (suffix && !strcmp(suffix, ".ini")))
-		return csv_usage(c, "the name of a VM must begin with a letter or digit, and must not end in .ini");
 	if (count(r, CSV_VM_ISO) > CDROMS_MAX)
 		return csv_usage(c, "a VM can have at most %d ISO images", CDROMS_MAX);
 	if (count(r, CSV_VM_NIC) == r->ndevices)

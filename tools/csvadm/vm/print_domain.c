@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include <inttypes.h>
+#include <string.h>
+
+#include "lib/vm/view_name.h"
+#include "tools/csvadm/vm/print.h"
+
+#define MACHINE "pc-q35-7.2" /* as vm-launch's: with a version, so that every node has the same */
+
+static void print_text(FILE *out, const char *text)
+{
+	for (const unsigned char *c = (const unsigned char *)text; *c; c++)
+		fprintf(out, strchr("<>&'\"", *c) ? "&#%d;" : "%c", *c < ' ' ? ' ' : *c);
+}
+
+static void print_own_file(FILE *out, const struct csv_vm_request *r, const char *dir, const char *suffix)
+{
+	print_text(out, dir);
+	fprintf(out, "/%s%s", r->name, suffix);
+}
+
+static void print_platform(FILE *out, const struct csv_vm_request *r, const char *dir, bool kvm)
+{
+	fputs("  <os>\n    <type arch='x86_64' machine='" MACHINE "'>hvm</type>\n", out);
+	if (r->uefi) {
+		fprintf(out, "    <loader readonly='yes' secure='%s' type='pflash'>", r->secure_boot ? "yes" : "no");
+		print_own_file(out, r, dir, CSV_VM_FIRMWARE "</loader>\n    <nvram>");
+		print_own_file(out, r, dir, CSV_VM_NVRAM "</nvram>\n");
+	}
+	fprintf(out, "  </os>\n  <features>\n    <acpi/>\n    <apic/>\n%s",
+		r->secure_boot ? "    <smm state='on'/>\n" : "");
+	if (kvm)
+		fputs("    <hyperv>\n"
+		      "      <relaxed state='on'/>\n"
+		      "      <vapic state='on'/>\n"
+		      "      <spinlocks state='on' retries='8191'/>\n"
+		      "      <vpindex state='on'/>\n"
+		      "      <runtime state='on'/>\n"
+		      "      <synic state='on'/>\n"
+		      "      <stimer state='on'/>\n"
+		      "      <tlbflush state='on'/>\n"
+		      "      <ipi state='on'/>\n"
+		      "    </hyperv>\n",
+		      out);
+	fprintf(out, "  </features>\n  <cpu%s>\n", kvm ? " mode='host-model'" : "");
+	if (!kvm)
+		fputs("    <model>Nehalem</model>\n", out); /* the first with what Windows 11 needs */
+	/* The desktop editions of Windows use at most two sockets. */
+	fprintf(out, "    <topology sockets='1' cores='%" PRIu64 "' threads='1'/>\n  </cpu>\n", r->cpus);
+	fprintf(out, "  <clock offset='localtime'>\n    <timer name='rtc' tickpolicy='catchup'/>\n%s  </clock>\n",
+		kvm ? "    <timer name='hypervclock' present='yes'/>\n" : "");
+}
+
+/* libvirt wants each place in the boot order only once. */
+static unsigned boot_place(const struct csv_vm_request *r, const struct csv_vm_device *drive)
+{
+	unsigned place = 1;
+
+	for (const struct csv_vm_device *other = r->devices; other < r->devices + r->ndevices; other++) {
+		unsigned ours = drive->boot ?: 100u + !csv_vm_is_disk(drive);
+		unsigned theirs = other->boot ?: 100u + !csv_vm_is_disk(other);
+
+		place += other->kind != CSV_VM_NIC && (theirs < ours || (theirs == ours && other < drive));
+	}
+	return place;
+}
+
+static void print_drive(FILE *out, const struct csv_vm_request *r, const struct csv_vm_device *drive, unsigned number)
+{
+	const struct csv_vm_disk_type *type = &drive->type;
+	bool is_disk = csv_vm_is_disk(drive), sata = !is_disk || csv_vm_is_sata(r, drive);
+	bool has_view = is_disk && !strncmp(type->format, "vhd", 3);
+
+	fprintf(out, "    <disk type='file' device='%s'>\n      <driver name='qemu' type='%s' cache='none'%s/>\n",
+		is_disk ? "disk" : "cdrom", is_disk && !has_view ? type->format : "raw",
+		is_disk ? " discard='unmap' error_policy='stop'" : "");
+	fputs("      <source file='", out);
+	print_text(out, drive->path);
+	fprintf(out, "%s'/>\n      <target dev='%s%c' bus='%s'/>\n", has_view ? CSV_VIEW_SUFFIX : "",
+		sata ? "sd" : "vd", 'a' + number, sata ? "sata" : "virtio");
+	if (is_disk)
+		fprintf(out, "      <serial>%s</serial>\n", type->serial);
+	if (type->physical_sector_size > 512)
+		fprintf(out, "      <blockio logical_block_size='%u' physical_block_size='%u'/>\n", type->sector_size,
+			type->physical_sector_size);
+	fprintf(out, "%s      <boot order='%u'/>\n    </disk>\n",
+		!is_disk       ? "      <readonly/>\n"
+		: type->shared ? "      <shareable/>\n"
+			       : "",
+		boot_place(r, drive));
+}
+
+static void print_nic(FILE *out, const struct csv_vm_device *nic)
+{
+	if (nic->bridge)
+		fprintf(out, "    <interface type='bridge'>\n      <source bridge='%s'/>\n", nic->bridge);
+	else
+		fputs("    <interface type='user'>\n      <link state='down'/>\n", out);
+	fprintf(
+	    out,
+	    "      <mac address='%s'/>\n      <model type='e1000e'/>\n      <rom enabled='no'/>\n    </interface>\n",
+	    nic->mac);
+}
+
+void csv_vm_print_domain(FILE *out, const struct csv_vm_request *r, const char *dir)
+{
+	bool kvm = !strcmp(r->accel, "kvm");
+	unsigned drives = 0;
+
+	static_assert(CSV_VM_DEVICES_MAX <= 26, "each drive is named by one letter");
+	fprintf(out, "<domain type='%s'>\n  <name>%s</name>\n  <title>", kvm ? "kvm" : "qemu", r->name);
+	print_text(out, r->title);
+	fprintf(out,
+		"</title>\n  <uuid>%s</uuid>\n  <genid/>\n  <memory unit='MiB'>%" PRIu64 "</memory>\n  <vcpu>%" PRIu64
+		"</vcpu>\n",
+		r->uuid, r->memory_mib, r->cpus);
+	print_platform(out, r, dir, kvm);
+	fputs("  <devices>\n", out);
+	for (const struct csv_vm_device *device = r->devices; device < r->devices + r->ndevices; device++) {
+		if (device->kind == CSV_VM_NIC)
+			print_nic(out, device);
+		else
+			print_drive(out, r, device, drives++);
+	}
+	if (r->tpm)
+		fputs("    <tpm model='tpm-crb'>\n      <backend type='emulator' version='2.0'/>\n    </tpm>\n", out);
+	fputs("    <serial type='pty'/>\n"
+	      "    <input type='tablet' bus='usb'/>\n"
+	      "    <graphics type='vnc'>\n      <listen type='socket'/>\n    </graphics>\n"
+	      "    <video>\n      <model type='vga'/>\n    </video>\n"
+	      "    <memballoon model='none'/>\n"
+	      "  </devices>\n</domain>\n",
+	      out);
+}

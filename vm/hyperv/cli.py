@@ -1,0 +1,89 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""What csvadm vm import asks. Each answer is one JSON object, with the key "error" if the import must end.
+
+read PATH [WINDOWS-PATH=PATH]...   the VM
+check-libvirt NAME UUID            whether libvirt can take it
+define FILE                        the last step of an import for libvirt
+"""
+import json
+import re
+import unicodedata
+from collections.abc import Mapping
+from pathlib import Path
+
+from . import files, libvirt, machine
+from .machine import Machine
+from .problem import Problem
+
+NAME_MAX = 59  # tools/csvadm/vm/request.c
+CDS_MAX = 2
+
+
+def plain_name(name: str) -> str:
+    """A name that a definition accepts, or "" if nothing is left."""
+    letters = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode()
+    return re.sub(r"[^A-Za-z0-9._-]+", "-", letters).lstrip("._-")[:NAME_MAX].rstrip("-").removesuffix(".ini")
+
+
+def find_drives(vm: Machine, folder: Path, mapping: Mapping[str, Path]) -> list[dict[str, object]]:
+    found: dict[Path, dict[str, object]] = {}
+    for drive in vm.drives:
+        path = files.find(drive.path, folder, mapping)
+        if drive.is_cd and (not path or path in found or sum(each["cd"] is True for each in found.values()) == CDS_MAX):
+            vm.notes.append(f"the CD {drive.path}" + ("" if path else ", which was not found"))
+        elif not path:
+            raise Problem("missing", f"cannot find the disk {drive.path}",
+                          f"copy it into {folder}, or say where it is with --map 'WINDOWS-PATH=PATH'")
+        elif path in found:
+            raise Problem("missing", f"{path} cannot be both {found[path]['windows_path']} and {drive.path}",
+                          "copy the missing disk too, and say where it is with --map 'WINDOWS-PATH=PATH'")
+        else:
+            found[path] = {"cd": drive.is_cd, "path": str(path), "windows_path": drive.path,
+                           "boot": vm.boot_order.index(drive) + 1 if drive in vm.boot_order else 0}
+    return list(found.values())
+
+
+def describe(given: str, pairs: list[str]) -> dict[str, object]:
+    mapping = {windows: Path(path) for windows, _, path in (pair.partition("=") for pair in pairs)}
+    path = files.find_configuration(Path(given).resolve(strict=True))
+    config = files.read(path)
+    vm = machine.interpret(config)
+    if not config.is_of_vm() or path.parent.name.lower() == files.CHECKPOINTS:
+        raise Problem("invalid", f"{path.name} describes a checkpoint of {vm.name}",
+                      "give the VM's folder, or the file in its folder Virtual Machines")
+    drives = find_drives(vm, files.folder_of(path), mapping)
+    if files.has_saved_memory(path, config):
+        vm.notes.insert(0, "the saved memory, so the guest boots as after a power cut")
+    return {"source": str(path), "title": vm.name, "name": plain_name(vm.name), "generation": vm.generation,
+            "memory_mib": vm.memory_mib, "cpus": vm.cpus, "uuid": vm.machine_id, "secure_boot": vm.secure_boot,
+            "tpm": vm.tpm, "drives": drives, "cards": [vars(card) for card in vm.cards], "notes": vm.notes}
+
+
+def printable(value: object) -> object:
+    """jansson refuses a NUL and a lone surrogate, which stands for a byte of a name that is not UTF-8."""
+    if isinstance(value, str):
+        return re.sub("[\0\ud800-\udfff]", "\ufffd", value)
+    if isinstance(value, dict):
+        return {key: printable(each) for key, each in value.items()}
+    return list(map(printable, value)) if isinstance(value, list) else value
+
+
+def answer(words: list[str], programs: Path) -> dict[str, object]:
+    try:
+        if words[0] == "read":
+            return describe(words[1], words[2:])
+        if words[0] == "check-libvirt":
+            libvirt.check(words[1], words[2])
+        else:
+            libvirt.define(Path(words[1]), programs / "csvadm")
+        return {}
+    except Problem as problem:
+        return {"error": {"kind": problem.kind, "message": str(problem), "hint": problem.hint}}
+    except OSError as error:
+        return {"error": {"kind": "missing" if isinstance(error, FileNotFoundError) else "failed",
+                          "message": f"cannot read {error.filename or words[1]}: {error.strerror}", "hint": ""}}
+
+
+def main(words: list[str], programs: Path) -> int:
+    print(json.dumps(printable(answer(words, programs))))
+    return 0

@@ -1,0 +1,61 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Lets libvirt's QEMU use the files of an imported VM, and defines the domain on this node."""
+import json
+import os
+import stat
+import subprocess
+from pathlib import Path
+from xml.etree import ElementTree
+
+from .problem import Problem
+
+VIRSH = ("virsh", "--quiet", "--connect", "qemu:///system")
+
+
+def run(*words: str | Path) -> str:
+    try:
+        done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+    except FileNotFoundError as error:
+        raise Problem("failed", f"cannot run {words[0]}", "install libvirt-daemon-system and acl") from error
+    if done.returncode:
+        raise Problem("failed", f"{Path(words[0]).name} failed: " + " ".join(done.stderr.split()))
+    return done.stdout
+
+
+def qemu_user() -> int:
+    label = ElementTree.fromstring(run(*VIRSH, "capabilities")).findtext("host/secmodel[model='dac']/baselabel", "+0")
+    return int(label.partition(":")[0])
+
+
+def check(name: str, machine_id: str | None) -> None:
+    """Before anything is created."""
+    run("setfacl", "--version")
+    if name in run(*VIRSH, "list", "--all", "--name").splitlines():
+        raise Problem("exists", f"libvirt already has a domain named {name}", "choose another name with --name")
+    if machine_id in run(*VIRSH, "list", "--all", "--uuid").split():
+        raise Problem("exists", f"libvirt already has a domain with the UUID {machine_id}",
+                      "undefine it if it is an earlier import of this VM")
+
+
+def allow(uid: int, path: Path, access: str) -> None:
+    if not path.stat().st_mode & (stat.S_IXOTH if access == "x" else stat.S_IROTH):
+        run("setfacl", "--modify", f"u:{uid}:{access}", "--", path)
+
+
+def define(path: Path, csvadm: Path) -> None:
+    """libvirt itself gives QEMU the files that the domain names, but neither their parents nor their folders."""
+    uid, xml = qemu_user(), ElementTree.parse(path)
+    files = [path]
+    for source in xml.iterfind("devices/disk/source"):
+        name = source.attrib["file"]
+        files.append(Path(name.removesuffix("@raw")))
+        if name.endswith("@raw"):
+            parents = [Path(layer["path"]) for layer in json.loads(run(csvadm, "--json", "vhd", "info", name))["chain"]]
+            files += parents[1:]
+            for parent in parents[1:] if uid else ():
+                allow(uid, parent, "r")
+    volume = os.stat(path).st_dev
+    for folder in sorted({folder for file in files for folder in file.parents}) if uid else ():
+        if folder.stat().st_dev == volume:
+            allow(uid, folder, "x")
+    run(*VIRSH, "define", path)
