@@ -10,6 +10,7 @@ import shlex
 import pytest
 
 import guide
+import hypervisor
 import json_keys
 import pacemaker
 import virthost
@@ -199,6 +200,16 @@ def test_vhd(site, folder):
         adm(site.nodes[1], "vm", "stop", "web1", "--force")
     assert n1.path("/run/backup/data.raw").read_bytes() == bytes(1 << 20)
     same_disks(n1, folder / "debian.qcow2", f"{MOUNT_POINT}/data.vhdx@raw")
+
+
+def test_hyperv(site, folder):
+    n1 = site.nodes[0]
+    with Reader(site, "HYPERV.md", folder) as page:
+        page.type(n1, f"mkdir -p '{MOUNT_POINT}/web1/Virtual Hard Disks'\n"
+                      f"csvadm vhd convert echo.raw '{MOUNT_POINT}/web1/Virtual Hard Disks/web1.vhdx' --type dynamic")
+        hypervisor.export(n1.path(f"{MOUNT_POINT}/web1"), hypervisor.machine("web1", switches=["External"]))
+        page.through("vm start")
+        assert adm(n1, "migrate", "web1", "--to", "n2")["outcome"] == "moved"
 
 
 def test_checkpoints(site, folder):

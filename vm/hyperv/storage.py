@@ -93,6 +93,7 @@ class Store:
             signature, count = TABLE.unpack(self.read(at, TABLE.size))
             self.require(signature == TABLE_SIGNATURE, "an object table has a wrong signature")
             table = self.read(at + TABLE.size, count * OBJECT.size)
+            self.require(table and table[-OBJECT.size] != KEY_TABLE, "an object table has a wrong length")
             for start in range(0, len(table), OBJECT.size):
                 data = table[start:start + OBJECT.size]
                 kind, _, offset, size, _ = OBJECT.unpack(data)
@@ -131,10 +132,10 @@ class Store:
     def entries(self, table: bytes) -> Iterator[tuple[int, Entry]]:
         at = KEYS.size
         while at + ENTRY.size < len(table):
-            kind, flags, size, parent_table, parent_offset, _, _, name_size = ENTRY.unpack_from(table, at)
+            kind, flags, size, parent_table, parent_offset, checksum, _, name_size = ENTRY.unpack_from(table, at)
             self.require(ENTRY.size <= size <= len(table) - at, "a key has a wrong size")
             data, start = table[at:at + size], ENTRY.size + name_size
-            if kind != FREE:
+            if kind != FREE or checksum:  # Hyper-V clears the checksum of a key that it frees.
                 try:
                     value, taken = self.decode(kind, flags, data[start:])
                 except struct.error as error:

@@ -1,0 +1,144 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A VM from Hyper-V starts and migrates after one command, with the hardware and identity that it had."""
+import uuid
+from pathlib import Path
+
+import pytest
+
+import hypervisor
+from test_libvirt import hosts  # noqa: F401
+from vm import bootsector, paths, qmp, uefi
+from vm.seriallog import SerialLog
+from vmcommands import BUSY, INVALID, MISSING, VMS, create, csvadm, nodes, refused  # noqa: F401
+
+pytestmark = pytest.mark.qemu
+IMPORT = "vm", "import", "--accel", "tcg"
+
+
+@pytest.fixture
+def export(nodes, place, tmp_path):  # noqa: F811
+    """Makes the folder of a VM whose first disk is the child of a disk that only root can read."""
+    def make(generation=1, more=None, **options):
+        n1, disks = nodes[0], f"{place}/web 1/Virtual Hard Disks"
+        paths.build_all()
+        (tmp_path / "guest.raw").write_bytes(bytes(bootsector.DISK_SIZE))
+        bootsector.install(tmp_path / "guest.raw")
+        n1.run(["install", "-d", "-m", "700", disks])
+        csvadm(n1, "vhd", "convert", tmp_path / "guest.raw", f"{disks}/os.vhdx", "--type", "dynamic")
+        csvadm(n1, "vhd", "create", f"{disks}/os_1.avhdx", "--parent", f"{disks}/os.vhdx")
+        csvadm(n1, "vhd", "create", f"{disks}/4kn.vhdx", "--size", "4M", "--logical-sector-size", "4096")
+        csvadm(n1, "vhd", "create", f"{disks}/data.vhd", "--size", "4M")
+        keys = hypervisor.machine("web 1", generation, [f"D:\\{name}" for name in ("os_1.avhdx", "4kn.vhdx", "data.vhd")],
+                                  **options)
+        hypervisor.export(n1.path(f"{place}/web 1"), keys | (more or {}))
+        return f"{place}/web 1"
+    return make
+
+
+def ask(node, name, command, **arguments):
+    with qmp.Client(node.path(f"/run/csvfs/vm/{name}.qmp")) as monitor:
+        return monitor.execute(command, **arguments)
+
+
+def migrate(source, to, name):
+    csvadm(source, "migrate", name, "--to", to.name, "--uri", f"tcp:{to.address('mig')}")
+
+
+def test_generation_1_boots_and_migrates(nodes, export):  # noqa: F811
+    n1, n2, _ = nodes
+    folder = export(switches=["External", "Lab"])
+    plan = csvadm(n1, *IMPORT, folder, "--switch", "external=vmbr0", "--dry-run")
+    assert not plan["imported"] and not n1.path(VMS).exists()
+    made = csvadm(n1, *IMPORT, folder, "--switch", "external=vmbr0")
+    assert made == plan | {"imported": True}
+    assert [disk["bus"] for disk in made["disks"]] == ["sata", "virtio", "sata"]
+    assert made["nics"] == [{"bridge": "vmbr0", "mac": "00:15:5d:0a:0b:00"}, {"bridge": None, "mac": "00:15:5d:0a:0b:01"}]
+    assert ["switch Lab" in made["not_carried_over"][0], "4kn.vhdx" in made["not_carried_over"][1]] == [True, True]
+    assert "already defined" in refused(n2, BUSY, *IMPORT, folder)
+
+    with SerialLog(Path(n1.path("/var/log/csvfs/vm/web-1.log"))) as log:
+        csvadm(n1, "vm", "start", "web-1")
+        log.wait_records(10, 60)
+    generation = ask(n1, "web-1", "query-vm-generation-id")
+    migrate(n1, n2, "web-1")
+    assert ask(n2, "web-1", "query-vm-generation-id") == generation
+    assert ask(n2, "web-1", "query-uuid")["UUID"] == str(uuid.uuid5(uuid.NAMESPACE_OID, "web 1"))
+    assert ask(n2, "web-1", "qom-get", path="sata-disk0", property="physical_block_size") == 4096
+    assert ask(n2, "web-1", "qom-get", path="e1000e-net0", property="mac") == "00:15:5d:0a:0b:00"
+
+
+def test_generation_2_has_secure_boot_and_a_tpm(nodes, export):  # noqa: F811
+    n1, n2, _ = nodes
+    folder = export(2, {f"{hypervisor.BIOS}/secure_boot_enabled": True, "security/settings/tpm_enabled": True}, memory=256)
+    assert any("BitLocker" in note for note in csvadm(n1, *IMPORT, folder, "--name", "web1")["not_carried_over"])
+    assert n1.path(f"{VMS}/web1/web1.nvram").read_bytes() == uefi.VARS.with_suffix(".ms.fd").read_bytes()
+    csvadm(n1, "vm", "start", "web1")
+    migrate(n1, n2, "web1")
+    assert ask(n2, "web1", "query-tpm") and ask(n2, "web1", "qom-get", path="/machine/flash0", property="secure")
+    csvadm(n2, "vm", "stop", "web1", "--force")
+    csvadm(n2, "vm", "delete", "web1", "--yes")
+    assert not n1.path(f"{VMS}/web1").exists()
+
+
+def test_libvirt_starts_the_domain_at_once(nodes, hosts, export):  # noqa: F811
+    one, two = hosts
+    folder = export(switches=["External"])
+    made = csvadm(one.node, *IMPORT, folder, "--libvirt", "--bridge", "vmbr0")
+    try:
+        assert "already has a domain" in refused(one.node, BUSY, *IMPORT, folder, "--libvirt", "--name", "other")
+        one.virsh("start", "web-1")
+        one.migrate("web-1", two)
+        assert made["uuid"] in two.virsh("dumpxml", "web-1").stdout
+    finally:
+        for host in hosts:
+            host.virsh("destroy", "web-1", check=False)
+            host.virsh("undefine", "web-1", check=False)
+
+
+def test_a_failed_import_changes_nothing(nodes, export):  # noqa: F811
+    n1, folder = nodes[0], export()
+    disks = f"{folder}/Virtual Hard Disks"
+    assert "no bridge named br9" in refused(n1, MISSING, *IMPORT, export_with_card(n1, folder), "--bridge", "br9")
+    n1.run(["sh", "-ec", 'cd "$0"; mv os_1.avhdx os.vhdx /run; mv /run/os_1.avhdx .', disks])
+    assert "cannot find the parent" in refused(n1, MISSING, *IMPORT, folder)
+    n1.run(["rm", f"{disks}/os_1.avhdx"])
+    assert "cannot find the disk D:\\os_1.avhdx" in refused(n1, MISSING, *IMPORT, folder)
+    n1.run(["truncate", "-s", "17K", f"{folder}/Virtual Machines/{hypervisor.VM_ID}.vmcx"])
+    assert "is damaged" in refused(n1, INVALID, *IMPORT, folder)
+    assert not n1.path(VMS).exists()
+
+
+def export_with_card(node, folder):
+    hypervisor.export(node.path(folder), hypervisor.machine("web 1", drives=["D:\\os_1.avhdx"], switches=["External"]))
+    return folder
+
+
+def test_the_generation_id_changes_at_a_revert_and_in_a_copy(nodes):  # noqa: F811
+    n1, n2, _ = nodes
+    n1.run(["mkdir", "-p", f"{VMS}/web1"])
+    csvadm(n1, "vhd", "create", f"{VMS}/web1/a.vhdx", "--size", "8M", "--type", "dynamic")
+    csvadm(n1, "vm", "create", "web1", "--disk", f"{VMS}/web1/a.vhdx", "--memory", "32M", "--accel", "tcg")
+
+    def boot(node, vm="web1"):
+        csvadm(node, "vm", "start", vm)
+        found = ask(node, "web1", "query-vm-generation-id")["guid"]
+        csvadm(node, "vm", "stop", vm, "--force")
+        return found
+
+    first = boot(n1)
+    for verb, name in (("create", "one"), ("create", "two"), ("delete", "two")):
+        csvadm(n1, "vm", "checkpoint", verb, "web1", name)
+    assert boot(n2) == first
+    csvadm(n1, "vm", "checkpoint", "revert", "web1", "one")
+    reverted = boot(n1)
+    n1.run(["cp", "-a", f"{VMS}/web1", f"{VMS}/copy"])
+    assert len({first, reverted, boot(n1, f"{VMS}/copy/web1.ini")}) == 3 and boot(n1) == reverted
+
+
+def test_create_finds_the_firmware(nodes, tmp_path):  # noqa: F811
+    n1, n2, _ = nodes
+    create(n1, tmp_path, "web1", "--uefi", "--tpm")
+    assert n1.path(f"{VMS}/web1/web1.firmware").read_bytes() == uefi.CODE.read_bytes()
+    n1.run(["sed", "-i", f"s|^code.*|code = {uefi.CODE}|", f"{VMS}/web1/web1.ini"])
+    csvadm(n1, "vm", "start", "web1")
+    migrate(n1, n2, "web1")
