@@ -51,6 +51,7 @@ struct csv_handle {
 	bool settling;                  /* a request is about to make it idle; under the table's lock */
 	bool closing;                   /* it brings none any more; under the table's lock */
 	bool apart;                     /* a handoff has set its byte ranges apart; under the table's lock */
+	bool mapped;                    /* the kernel caches its pages, so that swtpm can map its state */
 	bool maintains;                 /* its process may write this parent; under the table's lock */
 	_Atomic bool unplaced;          /* the file is known to be no container, so a close reads no headers */
 	bool abandoned;                 /* the kernel does not have it, so no RELEASE will come; under the table's lock */

@@ -5,6 +5,9 @@
 #include "fs/fuse/front.h"
 #include "fs/view/view.h"
 
+#define IMAGE_IO_SIZE (1 << 20) /* Without a page cache, each piece that a program writes goes to the LUN by itself.   \
+				 */
+
 struct csv_iref freq_ref(struct csv_mount *m, fuse_ino_t node)
 {
 	if (node == FUSE_ROOT_ID)
@@ -37,7 +40,7 @@ static void freq_stat(const struct csv_mount *m, const struct csv_attr *attr, st
 		.st_gid = attr->gid,
 		.st_rdev = makedev(attr->rdev_major, attr->rdev_minor),
 		.st_size = S_ISDIR(attr->mode) ? CSV_BLOCK_SIZE : (off_t)attr->size,
-		.st_blksize = CSV_BLOCK_SIZE,
+		.st_blksize = attr->lease ? IMAGE_IO_SIZE : CSV_BLOCK_SIZE,
 		.st_blocks = (blkcnt_t)(attr->blocks * (CSV_BLOCK_SIZE / 512)),
 		.st_atim = attr->atime,
 		.st_mtim = attr->mtime,

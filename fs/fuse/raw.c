@@ -9,12 +9,12 @@
 #include "fs/fuse/front.h"
 #include "fs/image/image.h"
 
-/* Page cache nowhere (U1), writes side by side. */
+/* Page cache nowhere (U1), writes side by side.  The one exception has a lease, so no other node changes its pages. */
 #define OPEN_FLAGS (FOPEN_DIRECT_IO | FOPEN_PARALLEL_DIRECT_WRITES)
 
 static struct fuse_open_out open_out(const struct csv_freq *r)
 {
-	return (struct fuse_open_out){ .fh = r->handle->id, .open_flags = OPEN_FLAGS };
+	return (struct fuse_open_out){ .fh = r->handle->id, .open_flags = r->handle->mapped ? 0 : OPEN_FLAGS };
 }
 
 static struct fuse_attr attr_out(const struct stat *st)

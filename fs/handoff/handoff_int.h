@@ -41,6 +41,9 @@ struct ho_bundle {
 	bool released;	     /* destination: the source's QEMU has released all its write locks */
 	unsigned untold;     /* files of whose handles csvlockd's registry is still to be told the state */
 	bool implicit;	     /* nobody has asked for it (pull.c) */
+	bool monitored;	     /* the source's QEMU takes no locks, so a write here asks for the commit */
+	bool pulled;	     /* an open here has asked for it */
+	bool written;	     /* destination: it has the run mark */
 	bool launched;	     /* csvlockd has started the incoming VM */
 	bool left;	     /* the source: it may still come back: `mutex` */
 	bool here;	     /* the destination has the leases: `mutex` */

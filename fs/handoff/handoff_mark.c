@@ -112,6 +112,8 @@ void csv_ho_make_mark(struct csv_handoffs *hs, uint64_t ino)
 	}
 	err = b ? csv_ho_mark_run(hs, &b->file[file]) : CSV_STALE;
 	CSV_STOP("RUN", "marked");
+	if (b)
+		b->written |= err == CSV_OK;
 	if (err == CSV_OK)
 		csv_gate_set(hs->gates, ino, CSV_GATE_OPEN);
 	else

@@ -194,6 +194,8 @@ static struct ho_bundle *bundle_new(struct csv_handoffs *hs, const struct ho_ord
 	b->parts = ho->parts;
 	b->deciding = ho->deciding;
 	b->implicit = !strncmp(ho->uri, CSV_HO_IMPLICIT, sizeof(ho->uri));
+	b->monitored = csv_ho_is_monitored(ho->uri);
+	b->pulled = b->implicit || !strcmp(ho->uri, CSV_HO_IMPLICIT_MONITORED);
 	b->launched = ho->launch;
 	b->nfiles = o->nfiles;
 	for (unsigned i = 0; i < o->nfiles; i++)

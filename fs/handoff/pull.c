@@ -8,6 +8,9 @@
  *	abort     nobody has the images open any more, and they were not locked
  *	finish    the disks are here
  *
+ * If the source's QEMU takes no locks, the first write asks for the commit.  The handoff is finished only when the VM
+ *has written here.  If the VM ends before that, the disks go back, so that the source can continue.
+ *
  * All is asked for again until it is so, since whoever should hear it may be away.
  */
 #include <stdlib.h>
@@ -126,8 +129,8 @@ void csv_handoffs_want(struct csv_handoffs *hs, uint64_t ino, const char *vm)
 		struct ho_bundle *b = csv_list_entry(pos, struct ho_bundle, link);
 
 		/* A launched VM's locks are seen by csvlockd itself. */
-		if (!(b->implicit || (b->launched && !vm)) || !b->armed || b->wanted || !csv_ho_has(b, ino) ||
-		    (vm && strcmp(vm, b->taker)))
+		if (!(b->implicit || b->monitored || (b->launched && !vm)) || !b->armed || b->wanted ||
+		    !csv_ho_has(b, ino) || (vm && strcmp(vm, b->taker)))
 			continue;
 		b->wanted = found = true;
 		memcpy(id, b->id, sizeof(id));
@@ -152,6 +155,17 @@ static bool give_up(struct csv_handoffs *hs, struct ho_bundle *b, bool used)
 	return unused;
 }
 
+/* A handoff that was asked for by name waits until its VM has been started. */
+static bool has_begun(struct csv_handoffs *hs, struct ho_bundle *b)
+{
+	bool begun;
+
+	pthread_mutex_lock(&hs->mutex);
+	begun = b->pulled || (b->monitored && *b->taker);
+	pthread_mutex_unlock(&hs->mutex);
+	return begun;
+}
+
 static void look_at_bundle(struct csv_handoffs *hs, struct ho_bundle *b)
 {
 	static const struct csv_iref none;
@@ -160,9 +174,11 @@ static void look_at_bundle(struct csv_handoffs *hs, struct ho_bundle *b)
 		return;
 	if (b->agent.handles == CSV_HO_H_ARMED && b->wanted)
 		ask(hs, CSV_HO_REQ_COMMIT, b->id, none);
-	else if (b->implicit && b->agent.handles == CSV_HO_H_LEASED)
+	else if (b->agent.handles == CSV_HO_H_LEASED && (b->implicit || (b->monitored && (b->written || b->runs))))
 		ask(hs, CSV_HO_REQ_FINISH, b->id, none);
-	else if (b->implicit && b->agent.handles == CSV_HO_H_ARMED && give_up(hs, b, csv_ho_in_use(hs, b)))
+	else if (b->agent.handles == CSV_HO_H_LEASED && b->monitored && !csv_ho_in_use(hs, b))
+		ask(hs, CSV_HO_REQ_TAKEBACK, b->id, none);
+	else if (b->agent.handles == CSV_HO_H_ARMED && has_begun(hs, b) && give_up(hs, b, csv_ho_in_use(hs, b)))
 		ask(hs, CSV_HO_REQ_ABORT, b->id, none);
 }
 

@@ -42,6 +42,7 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 	h->writable = (h->flags & O_ACCMODE) != O_RDONLY;
 	h->view_node = r->view.node;
 	h->image = r->attr.flags & CSV_INODE_IMAGE;
+	h->mapped = h->image && h->writable && !h->view_node && r->attr.size && csv_program_is_swtpm((pid_t)r->pid);
 	h->counted = r->u.open.counted;
 	if (h->writable || !h->counted)
 		h->pid = csv_process_of(r->pid);

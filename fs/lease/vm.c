@@ -13,6 +13,7 @@
 #include "lib/host/process.h"
 #include "lib/shm/shm_rows.h"
 #include "lib/vm/badge.h"
+#include "lib/vm/scope.h"
 
 #define ROWS_MAX (1u << 22) /* the most processes that Linux can have */
 #define ANCESTORS_MAX 64    /* how far up a registration is looked for */
@@ -169,6 +170,12 @@ static bool any_started_by(struct csv_vms *v, uint64_t start)
 	return false;
 }
 
+/* The name of a process that nobody has registered, nor any of its ancestors. */
+static bool carries_name(uint32_t pid, char name[CSV_VMNAME_MAX + 1])
+{
+	return csv_badge_read((pid_t)pid, name) || csv_scope_name((pid_t)pid, name);
+}
+
 static bool find_name(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX + 1])
 {
 	struct csv_process process;
@@ -190,7 +197,7 @@ static bool find_name(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX 
 	if (vm)
 		memcpy(name, vm->name, CSV_VMNAME_MAX + 1);
 	pthread_mutex_unlock(&v->mutex);
-	if (vm || csv_badge_read((pid_t)pid, name))
+	if (vm || carries_name(pid, name))
 		return true;
 	snprintf(name, CSV_VMNAME_MAX + 1, "%u:%llu", pid, (unsigned long long)first);
 	return false;
@@ -208,7 +215,7 @@ bool csv_vm_registered(struct csv_vms *v, uint32_t pid, char name[CSV_VMNAME_MAX
 	pthread_mutex_lock(&v->mutex);
 	none = csv_list_empty(&v->list);
 	pthread_mutex_unlock(&v->mutex);
-	return none ? csv_badge_read((pid_t)pid, name) : find_name(v, pid, name);
+	return none ? carries_name(pid, name) : find_name(v, pid, name);
 }
 
 bool csv_vm_is_name(const char *vm)

@@ -64,23 +64,39 @@ static const char *program_name(pid_t thread, char program[PATH_MAX])
 	return name;
 }
 
+static bool is_qemu(const char *name)
+{
+	return !strncmp(name, "qemu-system-", strlen("qemu-system-")) || !strcmp(name, "qemu-kvm") ||
+	       !strcmp(name, "kvm");
+}
+
+static bool is_qemu_tool(const char *name)
+{
+	return !strcmp(name, "qemu-img") || !strcmp(name, "qemu-io") || !strcmp(name, "qemu-nbd") ||
+	       !strcmp(name, "qemu-storage-daemon");
+}
+
 /* By the program, since QEMU renames its threads. */
 bool csv_program_is_qemu(pid_t thread)
 {
 	char program[PATH_MAX];
-	const char *name = program_name(thread, program);
 
-	return !strncmp(name, "qemu-system-", strlen("qemu-system-")) || !strcmp(name, "qemu-kvm") ||
-	       !strcmp(name, "kvm");
+	return is_qemu(program_name(thread, program));
 }
 
 bool csv_program_is_qemu_tool(pid_t thread)
 {
 	char program[PATH_MAX];
+
+	return is_qemu_tool(program_name(thread, program));
+}
+
+bool csv_program_is_of_vm(pid_t thread)
+{
+	char program[PATH_MAX];
 	const char *name = program_name(thread, program);
 
-	return !strcmp(name, "qemu-img") || !strcmp(name, "qemu-io") || !strcmp(name, "qemu-nbd") ||
-	       !strcmp(name, "qemu-storage-daemon");
+	return is_qemu(name) || is_qemu_tool(name) || !strcmp(name, "swtpm");
 }
 
 bool csv_program_is_libvirt(pid_t thread)
@@ -96,6 +112,13 @@ bool csv_program_is_csvadm(pid_t thread)
 	char program[PATH_MAX];
 
 	return !strcmp(program_name(thread, program), "csvadm");
+}
+
+bool csv_program_is_swtpm(pid_t thread)
+{
+	char program[PATH_MAX];
+
+	return !strcmp(program_name(thread, program), "swtpm");
 }
 
 pid_t csv_program_parent(pid_t thread)

@@ -22,6 +22,9 @@ bool csv_program_is_qemu_tool(pid_t thread);
 /* The same for the daemons in which libvirt's QEMU driver runs (libvirtd, virtqemud). */
 bool csv_program_is_libvirt(pid_t thread);
 bool csv_program_is_csvadm(pid_t thread);
+bool csv_program_is_swtpm(pid_t thread);
+/* Whether it is QEMU, one of those tools, or swtpm. */
+bool csv_program_is_of_vm(pid_t thread);
 /* The parent of the thread's process, or 0 if that cannot be found out. */
 pid_t csv_program_parent(pid_t thread);
 /*

@@ -372,7 +372,8 @@ void csv_handoff_pass_look(struct csv_machine *m, const struct csv_local *c, con
 void csv_handoff_pull_record(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
 {
 	enum csv_ho_request req = (enum csv_ho_request)msg->pull.verb;
-	bool ours = req == CSV_HO_REQ_ABORT || req == CSV_HO_REQ_FINISH; /* anybody may ask for these */
+	/* Anybody may ask for these. */
+	bool ours = req == CSV_HO_REQ_ABORT || req == CSV_HO_REQ_FINISH || req == CSV_HO_REQ_TAKEBACK;
 	struct csv_ho_msg *out;
 
 	if (c->phase != CSV_LOCAL_ATTACHED || (!ours && req != CSV_HO_REQ_PREPARE && req != CSV_HO_REQ_COMMIT))

@@ -9,7 +9,7 @@
  * shows as the release of its write locks.  The guest's stop is too early: QEMU then still drains requests, flushes
  * qcow2 tables and stores bitmaps.  is_due() derives that moment from the record and the table of byte-range locks.
  * Both are replicated, so a restarted csvlockd reaches the same decision.  struct tracked only holds what is sent
- * again.
+ * again.  For a QEMU without locks, its end or its monitor tells that moment (monitored.c).
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,6 +21,7 @@
 #include "lib/client/hello.h"
 #include "lib/vm/vmfile.h"
 #include "lockd/daemon/daemon.h"
+#include "lockd/daemon/helper.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/vm/timing.h"
 
@@ -46,6 +47,7 @@ struct tracked {
 	uint64_t until_ns;	       /* source: time limit of the commit; 0: the default */
 	bool wanted;		       /* source: the destination has received the guest, or its TPM */
 	bool locked[CSV_HO_FILES_MAX]; /* destination: the source had this file's write lock at the last step */
+	struct csv_helper settler;     /* source: asks the monitor of a QEMU without locks */
 	bool incoming_ended;	       /* destination: the process that waited for the guest has ended */
 };
 
@@ -83,6 +85,7 @@ static struct tracked *track(const uint8_t *id)
 
 static void forget(struct tracked *t)
 {
+	csv_helper_kill(&t->settler);
 	csv_list_del(&t->link);
 	free(t->report);
 	free(t);
@@ -200,12 +203,21 @@ static bool is_due(struct csv_daemon *d, const struct csv_handoff *h, const stru
 	/* libvirt's destination opens the images for writing only after the commit. */
 	if (t->wanted || !strcmp(p->uri, CSV_HO_FETCHED))
 		return true;
+	if (csv_ho_is_monitored(p->uri))
+		return !csv_files_qemu(d, p);
 	/* Without locks, a suspended guest's QEMU is finished when it ends.  An older destination never asks. */
 	if (!strcmp(p->uri, CSV_HO_FETCHED_LOCKLESS))
 		return is_stopped(d, p->vm) && (!t->report || !csv_files_any_open(d, p));
 	/* The destination's QEMU locks the images when it has loaded the guest.  Until then the source can resume. */
 	return (p->launch || is_implicit(h) || (t->report && t->report->whole)) &&
 	       csv_machine_writes_on(d->machine, p, p->dst.nodeid);
+}
+
+/* A QEMU that has finished may be closing its files. */
+static bool is_active(struct csv_daemon *d, const struct csv_handoff *h)
+{
+	return csv_ho_is_monitored(h->plan.uri) ? csv_files_qemu(d, &h->plan) != 0
+						: csv_machine_writes_on(d->machine, &h->plan, h->plan.src.nodeid);
 }
 
 /* True: the handoff is refused.  A report that came while vm-launch ran is compared again when that has ended. */
@@ -215,9 +227,7 @@ static bool refuse_foreign_files(struct csv_daemon *d, const struct csv_handoff 
 	char why[CSV_HO_WHY_MAX];
 
 	t->compare &= starting;
-	/* Only while QEMU is active here: one that has finished may be closing its files. */
-	if (!due || !t->report->whole || !csv_machine_writes_on(d->machine, &h->plan, h->plan.src.nodeid) ||
-	    !csv_files_foreign(d, &h->plan, t->report, starting, why))
+	if (!due || !t->report->whole || !is_active(d, h) || !csv_files_foreign(d, &h->plan, t->report, starting, why))
 		return false;
 	refuse(d, h, t, why);
 	return true;
@@ -225,10 +235,14 @@ static bool refuse_foreign_files(struct csv_daemon *d, const struct csv_handoff 
 
 static void follow_as_source(struct csv_daemon *d, const struct csv_handoff *h, struct tracked *t)
 {
-	bool unattended = is_implicit(h) || csv_ho_is_fetched(&h->plan), due;
+	bool monitored = csv_ho_is_monitored(h->plan.uri), due;
+	bool unattended = monitored || is_implicit(h) || csv_ho_is_fetched(&h->plan);
 	char why[CSV_HO_WHY_MAX];
 	struct csv_ho_msg *m;
 
+	/* Nothing is left here that could take the disks back. */
+	if (monitored && h->state == CSV_HO_ACTIVE && csv_files_vm_has_ended(d, &h->plan))
+		request_once(d, t, CSV_HO_REQ_FINISH, "");
 	if (!is_uncommitted(h) || t->sent || refuse_foreign_files(d, h, t))
 		return;
 	/* A QEMU that inactivates its images may reopen them read-only, so a new disk has to be noticed before. */
@@ -282,6 +296,8 @@ static void on_wanted(struct csv_daemon *d, const struct csv_handoff *h)
 
 	if (h->state != CSV_HO_PREPARED)
 		return;
+	if (csv_ho_is_monitored(h->plan.uri) && is_ready(d, h, t) && !t->sent && csv_files_qemu(d, &h->plan))
+		csv_monitored_ask(d, h, csv_files_qemu(d, &h->plan), &t->settler);
 	/* The destination's swtpm waits.  QEMU sends the TPM's state before it inactivates its images. */
 	t->wanted |= h->plan.launch;
 	if (!(is_implicit(h) || csv_ho_is_fetched(&h->plan)) || !is_ready(d, h, t))

@@ -27,6 +27,7 @@ struct scan {
 	const struct csv_ho_plan *plan;
 	char vm[CSV_VMNAME_MAX + 1]; /* empty: it has nothing open */
 	uint32_t pid;		     /* its process that has last opened a disk */
+	uint32_t qemu;
 	void (*visit)(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount);
 	const struct csv_ho_file *wanted;
 	struct csv_ho_plan *report;
@@ -196,6 +197,35 @@ bool csv_files_any_open(struct csv_daemon *d, const struct csv_ho_plan *plan)
 	return *s.vm;
 }
 
+static void find_qemu(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
+{
+	if (!s->qemu && csv_program_is_qemu((pid_t)h->pid))
+		s->qemu = h->pid;
+}
+
+pid_t csv_files_qemu(struct csv_daemon *d, const struct csv_ho_plan *plan)
+{
+	struct scan s = { .d = d, .plan = plan, .visit = find_qemu };
+
+	scan(&s);
+	return (pid_t)s.qemu;
+}
+
+static void find_any_handle(void *arg, uint64_t peer, const struct csv_msg_handle *h)
+{
+	struct scan *s = arg;
+
+	s->found |= !strcmp(h->vm, s->plan->vm);
+}
+
+bool csv_files_vm_has_ended(struct csv_daemon *d, const struct csv_ho_plan *plan)
+{
+	struct scan s = { .d = d, .plan = plan };
+
+	csv_registry_each(d, false, find_any_handle, &s);
+	return !s.found;
+}
+
 bool csv_files_missing(const struct csv_ho_plan *plan, const struct csv_ho_plan *report, char why[CSV_HO_WHY_MAX])
 {
 	for (unsigned i = 0; i < plan->nfiles && report->nfiles < CSV_HO_FILES_MAX; i++) {
@@ -233,8 +263,9 @@ bool csv_files_foreign(struct csv_daemon *d, const struct csv_ho_plan *plan, con
 		const struct csv_ho_file *f = &report->file[i];
 		bool writes = f->epoch & OPEN_WRITES;
 
+		/* Proxmox VE opens a whole chain for writing, but writes only its top. */
 		if (index_of(plan, f) >= 0 || (!writes && starting) ||
-		    (!writes && scan(&(struct scan){ .d = d, .plan = plan, .visit = find_wanted, .wanted = f })))
+		    (scan(&(struct scan){ .d = d, .plan = plan, .visit = find_wanted, .wanted = f })))
 			continue;
 		snprintf(why, CSV_HO_WHY_MAX, "the destination has opened %.64s, but the VM does not %s that file: %s",
 			 tail(f->path), writes ? "write" : "use",

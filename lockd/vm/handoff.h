@@ -79,6 +79,13 @@ void csv_commit_close(void);
 /* A request of csvlockd's own, for whose answer nobody waits. */
 void csv_handoff_request(struct csv_daemon *d, const uint8_t id[CSV_HO_ID], enum csv_ho_request req, const char *why);
 
+/* ---- monitored.c: a source whose QEMU takes no locks ---- */
+/* Whether this QEMU has a monitor that csvlockd can ask, and the destination knows the route. */
+bool csv_monitored_is_possible(struct csv_daemon *d, const struct csv_ho_plan *plan);
+/* Starts a helper that commits or aborts the handoff as the monitor says, unless `helper` still runs. */
+struct csv_helper;
+void csv_monitored_ask(struct csv_daemon *d, const struct csv_handoff *h, pid_t qemu, struct csv_helper *helper);
+
 /* ---- guest.c: whether the guest runs at the destination ---- */
 /* Source: the latest answer, as csv_request_guest() returns it.  *text: the reason, valid until the next call. */
 enum csv_err csv_guest_ask(struct csv_daemon *d, const struct csv_handoff *h, enum csv_ho_ask question,
@@ -101,6 +108,10 @@ bool csv_files_foreign(struct csv_daemon *d, const struct csv_ho_plan *plan, con
 bool csv_files_views_differ(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_plan *report,
 			    char why[CSV_HO_WHY_MAX]);
 bool csv_files_any_open(struct csv_daemon *d, const struct csv_ho_plan *plan);
+/* Source: the VM's QEMU, or 0 if none has an image open. */
+pid_t csv_files_qemu(struct csv_daemon *d, const struct csv_ho_plan *plan);
+/* Source: the VM has no handle left, not even a revoked one. */
+bool csv_files_vm_has_ended(struct csv_daemon *d, const struct csv_ho_plan *plan);
 /* Destination: makes the report; csv_files_name() adds the paths of the files that are not in the plan. */
 void csv_files_incoming(struct csv_daemon *d, const struct csv_ho_plan *plan, struct csv_ho_plan *report);
 void csv_files_name(struct csv_daemon *d, const struct csv_ho_plan *plan, struct csv_ho_plan *report);

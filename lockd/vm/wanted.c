@@ -79,7 +79,7 @@ static void look_at_handle(void *arg, uint64_t peer, const struct csv_msg_handle
 
 /*
  * That the guest stands still is then said by its own QEMU, which gives its locks up before it lets the other one run.
- * A VM that has none cannot say so: its disks are not prepared.
+ * One that has none says so on its monitor.  Without either, its disks are not prepared.
  */
 static enum csv_err plan_by_disk(struct csv_daemon *d, const struct csv_ho_msg *m, struct csv_msg_ho *want,
 				 struct csv_ho_plan *plan, struct csv_why *why)
@@ -93,7 +93,10 @@ static enum csv_err plan_by_disk(struct csv_daemon *d, const struct csv_ho_msg *
 	want->pid = o.pid;
 	memcpy(want->uri, CSV_HO_IMPLICIT, sizeof(CSV_HO_IMPLICIT));
 	err = csv_handoff_plan(d, want, &no_files, plan, why);
-	return err || csv_machine_writes_on(d->machine, plan, plan->src.nodeid) ? err : CSV_NOTSUP;
+	if (err || csv_machine_writes_on(d->machine, plan, plan->src.nodeid))
+		return err;
+	memcpy(plan->uri, CSV_HO_IMPLICIT_MONITORED, sizeof(CSV_HO_IMPLICIT_MONITORED));
+	return csv_monitored_is_possible(d, plan) ? CSV_OK : CSV_NOTSUP;
 }
 
 static enum csv_err plan_by_name(struct csv_daemon *d, const struct csv_ho_msg *m, struct csv_msg_ho *want,
@@ -113,7 +116,9 @@ static enum csv_err plan_by_name(struct csv_daemon *d, const struct csv_ho_msg *
 	if (err)
 		return err;
 	snprintf(plan->uri, sizeof(plan->uri), "%s",
-		 csv_machine_writes_on(d->machine, plan, plan->src.nodeid) ? CSV_HO_FETCHED : CSV_HO_FETCHED_LOCKLESS);
+		 csv_machine_writes_on(d->machine, plan, plan->src.nodeid) ? CSV_HO_FETCHED
+		 : csv_monitored_is_possible(d, plan)			   ? CSV_HO_FETCHED_MONITORED
+									   : CSV_HO_FETCHED_LOCKLESS);
 	return CSV_OK;
 }
 

@@ -6,6 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "csv/err.h"
 #include "csv/limits.h"
@@ -23,6 +24,17 @@
  * migration, and locks them when the guest comes (docs/internals/HANDOFF.md, Without a hook).
  */
 #define CSV_HO_IMPLICIT "implicit"
+/*
+ * The same, and a handoff that `csv-handoff fetch` has asked for, if the source's QEMU takes no locks.  Its monitor then
+ * tells whether the guest has left (docs/internals/HANDOFF.md, Without locks).
+ */
+#define CSV_HO_IMPLICIT_MONITORED "implicit-monitored"
+#define CSV_HO_FETCHED_MONITORED "fetched-monitored"
+
+static inline bool csv_ho_is_monitored(const char *uri)
+{
+	return !strcmp(uri, CSV_HO_IMPLICIT_MONITORED) || !strcmp(uri, CSV_HO_FETCHED_MONITORED);
+}
 
 /* One life of one mount: (slot, incarnation) of the volume, and where it lives. */
 struct csv_ho_life {

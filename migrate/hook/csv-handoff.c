@@ -16,7 +16,8 @@
  *
  * prints the handoff as soon as the destination's VM may be started, and at the end how it went: two lines of JSON.
  *
- * csvlockd runs `csv-handoff guest --qmp SOCKET [--resume]` to find out whether a migrated guest has arrived.
+ * csvlockd runs `csv-handoff guest --qmp SOCKET [--resume]` to find out whether a migrated guest has arrived, and
+ * `csv-handoff settle --id ID --pid QEMU` to commit or abort the handoff of a QEMU without locks.
  *
  * Without an id the VM's latest handoff from this node is meant (abort: or to it).  Output and exit codes are csvadm's.
  * Killing it changes nothing of what is under way (H4): run it again, or ask `csvadm handoff status`.
@@ -33,6 +34,7 @@
 #include "migrate/qemu/guest.h"
 #include "migrate/source/driver.h"
 #include "migrate/source/history.h"
+#include "migrate/source/settle.h"
 #include "migrate/target/disks.h"
 
 #define OPEN_MS 10000
@@ -45,7 +47,7 @@
 struct args {
 	const char *verb, *vm, *to, *id, *definition, *qmp;
 	uint32_t pid, blackout; /* ms */
-	bool fetches, records, resume;
+	bool fetches, records, settles, resume;
 	char **paths; /* of fetch */
 	unsigned npaths;
 };
@@ -107,6 +109,7 @@ static bool parse(int argc, char **argv, struct args *a)
 	a->npaths = (unsigned)(argc - optind) - 1;
 	a->fetches = !strcmp(a->verb, "fetch");
 	a->records = !strcmp(a->verb, "record");
+	a->settles = !strcmp(a->verb, "settle") && a->id && a->pid;
 	if (!strcmp(a->verb, "guest"))
 		return a->qmp && !a->npaths;
 	if (a->resume)
@@ -259,6 +262,8 @@ static enum csv_err run(struct csv_client *cl, const char *self, const struct ar
 	if (req == CSV_HO_REQ_PREPARE)
 		return csv_request_prepare(cl, &p, DECIDE_MS, answer, why);
 	err = find_id(cl, self, a, req, id, why);
+	if (!err && a->settles)
+		return csv_settle(cl, id, (pid_t)a->pid, answer, why);
 	if (!err && a->records)
 		return csv_request_find(cl, id, OPEN_MS, answer, why);
 	return err ? err : csv_request(cl, req, id, DECIDE_MS, answer, why);
@@ -381,7 +386,8 @@ int main(int argc, char **argv)
 		return check_guest(&a);
 	attaches = !strcmp(a.verb, "attach");
 	if (attaches ? !a.vm || !a.to || !a.qmp
-		     : !(a.records || find_verb(a.verb, &req)) || (req == CSV_HO_REQ_PREPARE && !a.fetches && !a.to))
+		     : !(a.records || a.settles || find_verb(a.verb, &req)) ||
+			   (req == CSV_HO_REQ_PREPARE && !a.fetches && !a.to))
 		return bad_usage();
 	csv_why_init(&why);
 	err = csv_client_admin(NULL, OPEN_MS, &cl, &welcome, &why);

@@ -271,6 +271,13 @@ fail:
 	return err;
 }
 
+pid_t csv_qmp_peer(const struct csv_qmp *q)
+{
+	struct ucred peer;
+
+	return getsockopt(q->fd, SOL_SOCKET, SO_PEERCRED, &peer, &(socklen_t){ sizeof(peer) }) ? 0 : peer.pid;
+}
+
 void csv_qmp_close(struct csv_qmp *q)
 {
 	if (q->fd >= 0)

@@ -5,6 +5,7 @@
 
 #include <jansson.h>
 #include <stdbool.h>
+#include <sys/types.h>
 
 #include "csv/err.h"
 #include "lib/base/clock.h"
@@ -13,6 +14,8 @@ struct csv_qmp;
 
 /* Connects, takes the greeting and negotiates. Errors: NOENT (nobody listens), TIMEOUT, PROTO. */
 enum csv_err csv_qmp_open(const char *path, int timeout_ms, struct csv_qmp **q, struct csv_why *why);
+/* The process that listens at the other end, or 0. */
+pid_t csv_qmp_peer(const struct csv_qmp *q);
 void csv_qmp_close(struct csv_qmp *q);
 /*
  * Runs a command.  args: taken, may be NULL.  *result: what it returned, the caller's; NULL: not wanted.

@@ -1,0 +1,14 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Commits or aborts the handoff of a QEMU without locks, as its monitor says. */
+#ifndef CSV_SOURCE_SETTLE_H
+#define CSV_SOURCE_SETTLE_H
+
+#include <sys/types.h>
+
+#include "migrate/source/request.h"
+
+/* AGAIN: the migration is still under way, and nothing was asked for. */
+enum csv_err csv_settle(struct csv_client *cl, const uint8_t id[CSV_HO_ID], pid_t qemu,
+			struct csv_request_answer *answer, struct csv_why *why);
+
+#endif
