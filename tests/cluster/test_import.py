@@ -53,7 +53,8 @@ def test_generation_1_boots_and_migrates(nodes, export):  # noqa: F811
     assert made == plan | {"imported": True}
     assert [disk["bus"] for disk in made["disks"]] == ["sata", "virtio", "sata"]
     assert made["nics"] == [{"bridge": "vmbr0", "mac": "00:15:5d:0a:0b:00"}, {"bridge": None, "mac": "00:15:5d:0a:0b:01"}]
-    assert ["switch Lab" in made["not_carried_over"][0], "4kn.vhdx" in made["not_carried_over"][1]] == [True, True]
+    card, disk = (note["not_carried_over"] for note in made["notes"])
+    assert "switch Lab" in card and "4kn.vhdx" in disk
     assert "already defined" in refused(n2, BUSY, *IMPORT, folder)
 
     with SerialLog(Path(n1.path("/var/log/csvfs/vm/web-1.log"))) as log:
@@ -70,11 +71,11 @@ def test_generation_1_boots_and_migrates(nodes, export):  # noqa: F811
 def test_generation_2_has_secure_boot_and_a_tpm(nodes, export):  # noqa: F811
     n1, n2, _ = nodes
     folder = export(2, {f"{hypervisor.BIOS}/secure_boot_enabled": True, "security/settings/tpm_enabled": True}, memory=256)
-    assert any("BitLocker" in note for note in csvadm(n1, *IMPORT, folder, "--name", "web1")["not_carried_over"])
+    assert "BitLocker" in str(csvadm(n1, *IMPORT, folder, "--name", "web1")["notes"])
     assert n1.path(f"{VMS}/web1/web1.nvram").read_bytes() == uefi.VARS.with_suffix(".ms.fd").read_bytes()
     csvadm(n1, "vm", "start", "web1")
     migrate(n1, n2, "web1")
-    assert ask(n2, "web1", "query-tpm") and ask(n2, "web1", "qom-get", path="/machine/flash0", property="secure")
+    assert ask(n2, "web1", "query-tpm") and ask(n2, "web1", "qom-get", path="/machine/system.flash0", property="secure")
     csvadm(n2, "vm", "stop", "web1", "--force")
     csvadm(n2, "vm", "delete", "web1", "--yes")
     assert not n1.path(f"{VMS}/web1").exists()

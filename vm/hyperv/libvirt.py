@@ -50,9 +50,10 @@ def define(path: Path, csvadm: Path) -> None:
         name = source.attrib["file"]
         files.append(Path(name.removesuffix("@raw")))
         if name.endswith("@raw"):
-            parents = [Path(layer["path"]) for layer in json.loads(run(csvadm, "--json", "vhd", "info", name))["chain"]]
-            files += parents[1:]
-            for parent in parents[1:] if uid else ():
+            chain = json.loads(run(csvadm, "--json", "vhd", "info", name))["chain"] or []
+            parents = [Path(layer["path"]) for layer in chain[1:]]
+            files += parents
+            for parent in parents if uid else ():
                 allow(uid, parent, "r")
     volume = os.stat(path).st_dev
     for folder in sorted({folder for file in files for folder in file.parents}) if uid else ():

@@ -215,7 +215,8 @@ static void describe_devices(struct import *m, json_t *out)
 static json_t *describe(struct import *m, const char *definition)
 {
 	const struct csv_vm_request *r = &m->request;
-	json_t *out = json_object();
+	json_t *out = json_object(), *notes = json_array(), *text;
+	size_t i;
 
 	csv_out_str(out, "name", r->name);
 	json_object_set_new(out, "imported", json_boolean(!m->dry_run));
@@ -230,7 +231,14 @@ static json_t *describe(struct import *m, const char *definition)
 	json_object_update_new(out, json_pack("{sb sb s[] s[] s[]}", "secure_boot", r->secure_boot, "tpm", r->tpm,
 					      "disks", "cdroms", "nics"));
 	describe_devices(m, out);
-	csv_out_messages(out, "not_carried_over", json_object_get(m->vm, "notes"));
+	json_array_foreach(json_object_get(m->vm, "notes"), i, text)
+	{
+		json_t *row = json_object();
+
+		csv_out_message(row, "not_carried_over", json_string_value(text));
+		json_array_append_new(notes, row);
+	}
+	json_object_set_new(out, "notes", notes);
 	return out;
 }
 
@@ -248,15 +256,15 @@ enum csv_err csv_cmd_vm_import(struct csv_call *c)
 	if (!err)
 		err = fill_request(&m);
 	if (!err && r->for_libvirt)
-		err = ask(c, "check-libvirt", r->name, CSV_WORDS(r->uuid), NULL);
+		err = ask(c, "check-libvirt", r->name, (const char *const[]){ r->uuid, NULL }, NULL);
 	if (!err)
 		err = csv_vm_create(c, r, m.dry_run, definition);
-	if (!err)
-		c->result = describe(&m, definition);
 	if (!err && r->for_libvirt && !m.dry_run &&
 	    (err = ask(c, "define", definition, (const char *const[]){ NULL }, NULL)))
 		snprintf(c->why.hint, sizeof(c->why.hint),
 			 "correct that, remove the folder of %.80s, and import the VM again", definition);
+	if (!err)
+		c->result = describe(&m, definition);
 	json_decref(m.vm);
 	return err;
 }
