@@ -54,6 +54,9 @@ struct csv_handle {
 	bool mapped;                    /* the kernel caches its pages, so that swtpm can map its state */
 	bool maintains;                 /* its process may write this parent; under the table's lock */
 	_Atomic bool unplaced;          /* the file is known to be no container, so a close reads no headers */
+	bool stores_tpm; /* its writes do not show that the guest runs */
+	bool loops; /* mount or losetup has opened it for a loop device */
+	bool fresh; /* it was opened on a small qcow2 image, whose header QEMU may be writing */
 	bool abandoned;                 /* the kernel does not have it, so no RELEASE will come; under the table's lock */
 	uint64_t opened_by;             /* the kernel's number of that request */
 	uint32_t row;                   /* in shared memory */
@@ -64,7 +67,8 @@ struct csv_handle {
 #define CSV_HANDLE_SURVIVORS(VALUE, ARRAY) \
 	VALUE(id) VALUE(ref.ino) VALUE(ref.gen) VALUE(flags) VALUE(writable) VALUE(view_node) VALUE(image) VALUE(pid) \
 	ARRAY(vm) VALUE(revoked) ARRAY(revoked_by) VALUE(shared) VALUE(shared_size) VALUE(counted) VALUE(uses) \
-	VALUE(idle) VALUE(writes) VALUE(bars_writers) VALUE(bars_ns) VALUE(base) VALUE(abandoned) VALUE(opened_by)
+	VALUE(idle) VALUE(writes) VALUE(bars_writers) VALUE(bars_ns) VALUE(base) VALUE(abandoned) VALUE(opened_by) \
+	VALUE(loops) VALUE(stores_tpm)
 
 /* The table writes a handle's row when it is added, and after each callback. */
 struct csv_handle_row {

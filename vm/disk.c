@@ -16,6 +16,7 @@
 #include <sys/xattr.h>
 
 #include "csv/disk.h"
+#include "csv/relation.h"
 #include "lib/base/log.h"
 #include "lib/text/number.h"
 #include "lib/vm/view_name.h"
@@ -238,6 +239,18 @@ static bool is_in_chain(const struct csv_vm_layer *top, const struct csv_vm_entr
 	return top;
 }
 
+/* QEMU knows only the name, but the volume knows where a backing file has gone. */
+static void explain_missing_backing(struct csv_vm_resolver *r, const struct csv_vm_entry *overlay)
+{
+	const char *volume = csv_vm_volume(r, overlay->path);
+	char path[PATH_MAX];
+	ssize_t length = volume ? getxattr(overlay->handle, CSV_XATTR_PARENT, path, sizeof(path)) : -1;
+
+	if (length > 0)
+		r->problem = csv_arena_printf(&r->arena, "%s; it is now %s%.*s, so move it back", r->problem, volume,
+					      (int)length, path);
+}
+
 /* Whoever can write one of the files chooses the next. */
 static void resolve_qcow2(struct csv_vm_resolver *r, struct csv_vm_layer *top, const char *where)
 {
@@ -248,7 +261,7 @@ static void resolve_qcow2(struct csv_vm_resolver *r, struct csv_vm_layer *top, c
 	for (unsigned depth = 1; layer->is_qcow2; depth++) {
 		struct csv_qcow2 header = csv_qcow2_read(r, layer->file, where);
 		struct csv_vm_layer *below;
-		bool loops;
+		bool loops, sound = !r->err;
 
 		layer->size = header.size;
 		if (!header.backing)
@@ -257,6 +270,8 @@ static void resolve_qcow2(struct csv_vm_resolver *r, struct csv_vm_layer *top, c
 		below = csv_arena_alloc(&r->arena, sizeof(*below));
 		below->file = csv_vm_follow(r, csv_vm_origin_of(r, layer->file), to);
 		below->stored = below->file->entry;
+		if (sound && r->err == CSV_NOENT)
+			explain_missing_backing(r, layer->stored);
 		below->is_qcow2 = header.backing_is_qcow2;
 		below->limit = below->is_qcow2 ? 0 : header.backing_limit;
 		loops = below->stored && is_in_chain(top, below->stored);

@@ -4,12 +4,36 @@
 
 #include "fs/fuse/attr_cache.h"
 #include "fs/fuse/ops.h"
+#include "fs/lease/lease.h"
 #include "lib/base/bug.h"
+#include "lib/host/program.h"
+
+/* Whether the times of the image in r->attr may be another node's.  A VM's processes have no use for them. */
+static bool wants_writers_times(struct csv_freq *r)
+{
+	return r->attr.lease && r->m->handoffs && !csv_lease_held(r->m->leases, r->attr.ref, NULL) &&
+	       !csv_program_is_of_vm((pid_t)r->pid);
+}
 
 static enum csv_err getattr(struct csv_freq *r)
 {
+	struct csv_lease l;
+
 	TRY(freq_hold_inode(r, CSV_PR));
-	return r->view.node ? stat_node(r) : attr_cache_get(r, r->ref, CSV_ATTRS_GETATTR);
+	if (r->view.node)
+		return stat_node(r);
+	TRY(attr_cache_get(r, r->ref, CSV_ATTRS_GETATTR));
+	if (!wants_writers_times(r))
+		return CSV_OK;
+	if (!r->slow) {
+		r->slow = true;
+		freq_again(r);
+		return FREQ_LATER;
+	}
+	if (csv_lease_peek(&r->m->fs, r->attr.ref, r->attr.lease, &l) == CSV_OK && l.mode != CSV_LEASE_NONE &&
+	    l.mtime.tv_sec > r->attr.mtime.tv_sec)
+		r->attr.mtime = r->attr.ctime = l.mtime;
+	return CSV_OK;
 }
 
 void op_getattr(fuse_req_t req, fuse_ino_t node, struct fuse_file_info *fi)

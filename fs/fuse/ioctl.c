@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The ioctls of include/csv/ioctl.h, and FITRIM. */
+/* The ioctls of include/csv/ioctl.h, FITRIM, and those of chattr and lsattr. */
 #include <errno.h>
 #include <linux/fs.h>
 #include <string.h>
 
 #include "csv/ioctl.h"
 #include "fs/fuse/ops.h"
+#include "fs/image/immutable.h"
 #include "fs/view/view.h"
 
 /* NULL: answered, with `error` unless that is 0. */
@@ -48,6 +49,65 @@ static void ioctl_trim(fuse_req_t req, const struct fstrim_range *range, size_t 
 
 	if (r)
 		trim_start(r, range->start, range->len, range->minlen);
+}
+
+/* ---- chattr and lsattr ---- */
+
+static void reply_flags(struct csv_freq *r)
+{
+	struct fsxattr extended = { .fsx_xflags = r->u.flags.immutable ? FS_XFLAG_IMMUTABLE : 0 };
+	long flags = r->u.flags.immutable ? FS_IMMUTABLE_FL : 0;
+	int short_flags = (int)flags;
+	size_t size = r->u.flags.reply_size;
+
+	fuse_reply_ioctl(freq_req(r), 0,
+			 size == sizeof(extended) ? &extended
+			 : size == sizeof(int)	  ? (void *)&short_flags
+						  : &flags,
+			 size);
+}
+
+static enum csv_err get_flags_body(struct csv_freq *r)
+{
+	TRY(freq_hold_inode(r, CSV_PR));
+	r->u.flags.immutable = immutable_check(r, r->ref) == CSV_PERM;
+	return CSV_OK;
+}
+
+static enum csv_err set_flags_body(struct csv_freq *r)
+{
+	TRY(freq_hold_ags(r));
+	TRY(freq_hold_inode(r, CSV_EX));
+	return immutable_set(r, r->u.flags.immutable);
+}
+
+static int flags_error(fuse_req_t req, const void *in, size_t in_size, size_t out_size, int *flags)
+{
+	if (!in_size)
+		return out_size == sizeof(struct fsxattr) || out_size == sizeof(int) || out_size == sizeof(long)
+			   ? 0
+			   : EINVAL;
+	if (in_size < sizeof(*flags) || out_size)
+		return EINVAL;
+	memcpy(flags, in, sizeof(*flags));
+	if (*flags & ~FS_IMMUTABLE_FL)
+		return EOPNOTSUPP;
+	return fuse_req_ctx(req)->uid ? EPERM : freq_is_readonly(freq_mount(req)) ? EROFS : 0;
+}
+
+static void ioctl_flags(fuse_req_t req, fuse_ino_t node, const void *in, size_t in_size, size_t out_size)
+{
+	int flags = 0;
+	struct csv_freq *r = new_ioctl(req, flags_error(req, in, in_size, out_size, &flags), reply_flags);
+
+	if (!r)
+		return;
+	freq_set_node(r, node);
+	r->u.flags.immutable = flags;
+	r->u.flags.reply_size = out_size;
+	r->body = in_size ? set_flags_body : get_flags_body;
+	r->slow = true;
+	freq_start(r);
 }
 
 /* ---- CSV_IOC_CHECKPOINT ---- */
@@ -116,7 +176,7 @@ static void reply_chain(struct csv_freq *r)
 static void ioctl_chain(fuse_req_t req, uint64_t handle, const uint32_t *op, size_t in_size)
 {
 	struct csv_handle *h = csv_handle_find(freq_mount(req)->handles, handle);
-	bool sound = h && in_size == sizeof(*op) && *op <= CSV_CHAIN_RELINK;
+	bool sound = h && in_size == sizeof(*op) && *op <= CSV_CHAIN_CHANGE;
 	struct csv_freq *r = new_ioctl(req, sound ? 0 : EINVAL, reply_chain);
 
 	if (r)
@@ -130,6 +190,8 @@ void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct f
 
 	if (cmd == FITRIM)
 		ioctl_trim(req, in, in_size, out_size);
+	else if (cmd == FS_IOC_GETFLAGS || cmd == FS_IOC_SETFLAGS || cmd == FS_IOC_FSGETXATTR)
+		ioctl_flags(req, node, in, in_size, out_size);
 	else if (cmd == CSV_IOC_IMAGE)
 		ioctl_image(req, node, dir, in, in_size, out_size);
 	else if (cmd == CSV_IOC_VOLUME && dir)

@@ -5,8 +5,9 @@
 #include "fs/fuse/front.h"
 #include "fs/view/view.h"
 
-#define IMAGE_IO_SIZE (1 << 20) /* Without a page cache, each piece that a program writes goes to the LUN by itself.   \
-				 */
+#define IMAGE_IO_SIZE                                                                                                  \
+	(1 << 20) /* Without a page cache, each piece that a program writes goes to the LUN by itself.                 \
+		   */
 
 struct csv_iref freq_ref(struct csv_mount *m, fuse_ino_t node)
 {

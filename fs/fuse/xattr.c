@@ -10,6 +10,7 @@
 
 #include "csv/merged.h"
 #include "fs/fuse/attr_cache.h"
+#include "fs/image/immutable.h"
 #include "fs/request/once.h"
 #include "fs/view/relation.h"
 #include "fs/fuse/ops.h"
@@ -31,9 +32,16 @@ static enum csv_err check_namespace(const char *name)
 	return CSV_NOTSUP;
 }
 
+/* These belong to csvfs, and must not reach a copy of the file. */
+static bool is_hidden(const char *name)
+{
+	return starts(name, CSV_RELATION_PREFIX) || !strcmp(name, IMMUTABLE_XATTR);
+}
+
 static bool is_computed(const char *name)
 {
-	return !strcmp(name, CSV_XATTR_DEVICE) || !strcmp(name, CSV_XATTR_PARENT) || !strcmp(name, CSV_XATTR_CHILDREN);
+	return !strcmp(name, CSV_XATTR_DEVICE) || !strcmp(name, CSV_XATTR_PARENT) ||
+	       !strcmp(name, CSV_XATTR_CHILDREN) || !strcmp(name, CSV_XATTR_OVERLAYS);
 }
 
 /* NULL: answered. */
@@ -118,6 +126,7 @@ void op_getxattr(fuse_req_t req, fuse_ino_t node, const char *name, size_t size)
 	freq_body body = device				     ? device_body
 			 : !strcmp(name, CSV_XATTR_PARENT)   ? relation_parent_body
 			 : !strcmp(name, CSV_XATTR_CHILDREN) ? relation_children_body
+			 : !strcmp(name, CSV_XATTR_OVERLAYS) ? relation_children_body
 							     : get_body;
 	struct csv_freq *r = new_request(req, node, name, body);
 
@@ -133,8 +142,7 @@ static bool list_name(void *arg, const char *name, size_t len)
 	struct csv_freq *r = arg;
 
 	/* The last two must not reach a copy of the file. */
-	if ((starts(name, "trusted.") && r->ctx.uid != 0) || starts(name, CSV_RELATION_PREFIX) ||
-	    !strcmp(name, CSV_XATTR_MERGED))
+	if ((starts(name, "trusted.") && r->ctx.uid != 0) || is_hidden(name) || !strcmp(name, CSV_XATTR_MERGED))
 		return true;
 	if (r->mem_len + len + 1 <= r->u.xattr.size)
 		memcpy((char *)r->mem + r->mem_len, name, len + 1);
@@ -168,7 +176,9 @@ static enum csv_err hold_to_change(struct csv_freq *r)
 {
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
-	return freq_missing(r);
+	TRY(freq_missing(r));
+	/* vm-launch marks a template that a VM has left, as it does any other disk. */
+	return starts(r->name, "trusted.csvfs.") ? CSV_OK : immutable_check(r, r->ref);
 }
 
 static enum csv_err set_body(struct csv_freq *r)
@@ -176,7 +186,7 @@ static enum csv_err set_body(struct csv_freq *r)
 	if (is_computed(r->name))
 		return CSV_PERM;
 	/* A backup that an older release has made has these, and they mean nothing on a copy. */
-	if (starts(r->name, CSV_RELATION_PREFIX))
+	if (is_hidden(r->name))
 		return CSV_OK;
 	TRY(hold_to_change(r));
 	if (csv_acl_kind_of(r->name) != CSV_ACL_NONE)
@@ -189,7 +199,7 @@ static enum csv_err remove_body(struct csv_freq *r)
 {
 	enum csv_err err;
 
-	if (starts(r->name, CSV_RELATION_PREFIX))
+	if (is_hidden(r->name))
 		return CSV_PERM;
 	TRY(hold_to_change(r));
 	err = ONCE(r, csv_xattr_remove(&r->ctx, r->ref, r->name, &r->tid));

@@ -21,7 +21,7 @@ enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g)
 
 		/* swtpm stores the state that it has just received.  That sets no run mark, so the disks can still go
 		 * back. */
-		TRY(csv_gate_enter(gates, &r->op, r->ref.ino, write && !(h && h->mapped && h->lease)));
+		TRY(csv_gate_enter(gates, &r->op, r->ref.ino, write && !(h && h->stores_tpm && h->lease)));
 		*g = gates;
 	}
 	/* The handle may have changed while we waited for the gate's lock. */

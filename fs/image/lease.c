@@ -9,6 +9,20 @@
 #include "fs/lease/vm.h"
 #include "lib/host/program.h"
 
+static void note_loop(void *found, struct csv_handle *h)
+{
+	*(bool *)found |= h->loops && h->lease;
+}
+
+/* A loop device sees nothing beyond its size, so qemu-img may grow its file under the same lease. */
+static bool grows_loop_image(struct csv_freq *r)
+{
+	bool found = false;
+
+	csv_handle_each_of_inode(r->m->handles, r->attr.ref.ino, note_loop, &found);
+	return found && csv_program_grows_image((pid_t)r->pid);
+}
+
 enum csv_err freq_lease(struct csv_freq *r)
 {
 	char vm[CSV_VMNAME_MAX + 1];
@@ -22,6 +36,8 @@ enum csv_err freq_lease(struct csv_freq *r)
 	csv_why_init(&why);
 	csv_vm_of(r->m->vms, r->pid, vm);
 	held = csv_lease_held(r->m->leases, r->attr.ref, &here);
+	if (held && strcmp(here.vm, vm) != 0 && grows_loop_image(r))
+		memcpy(vm, here.vm, sizeof(vm));
 	if (held && strcmp(here.vm, vm) != 0 && r->pauses < FREQ_PAUSES_HOLDER)
 		return freq_pause(r);
 	if (!r->leasing && !held) {

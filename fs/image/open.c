@@ -6,6 +6,7 @@
 #include "fs/handoff/handles.h"
 #include "fs/handoff/handoff.h"
 #include "fs/image/disk.h"
+#include "fs/image/immutable.h"
 #include "fs/image/inuse.h"
 #include "fs/image/labels.h"
 #include "fs/image/shared.h"
@@ -18,6 +19,7 @@
 #include "fs/lock/opendir.h"
 #include "lib/base/bug.h"
 #include "lib/host/program.h"
+#include "lib/vm/scope.h"
 
 static void abandon_opened(struct csv_freq *r)
 {
@@ -43,6 +45,7 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 	h->view_node = r->view.node;
 	h->image = r->attr.flags & CSV_INODE_IMAGE;
 	h->mapped = h->image && h->writable && !h->view_node && r->attr.size && csv_program_is_swtpm((pid_t)r->pid);
+	h->loops = h->image && h->writable && csv_program_attaches_loops((pid_t)r->pid);
 	h->counted = r->u.open.counted;
 	if (h->writable || !h->counted)
 		h->pid = csv_process_of(r->pid);
@@ -50,8 +53,10 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 		csv_vm_of(r->m->vms, r->pid, h->vm);
 		csv_stats_open(&r->m->stats, &h->stats, h->vm, h->pid, ref.ino);
 	}
+	h->stores_tpm = h->mapped || (h->image && h->writable && csv_scope_exports_tpm((pid_t)r->pid));
 	h->base = r->u.open.base;
 	h->unplaced = r->relation.unplaced;
+	h->fresh = r->relation.fresh;
 	h->lease = r->lease;
 	r->lease = NULL;
 	h->file = r->file;
@@ -206,6 +211,7 @@ enum csv_err open_body(struct csv_freq *r)
 {
 	char vm[CSV_VMNAME_MAX + 1];
 	bool writes, uses;
+	enum csv_err err;
 
 	r->u.open.shared = false;
 	TRY(freq_hold_inode(r, CSV_PR));
@@ -222,8 +228,10 @@ enum csv_err open_body(struct csv_freq *r)
 	writes = (r->u.open.flags & O_ACCMODE) != O_RDONLY;
 	if (writes && r->view.node && r->attr.lease && !(r->attr.mode & (S_IWUSR | S_IWGRP | S_IWOTH)))
 		return CSV_ACCESS; /* also for root: the file of a checkpoint has such a mode */
-	if (writes)
+	if (writes) {
+		TRY(immutable_check(r, r->attr.ref));
 		TRY(r->m->view_ops->check_writer(r));
+	}
 	if (!r->attr.lease && !r->u.open.marked && disk_is_opened(r)) {
 		freq_next(r, mark_body);
 		return FREQ_LATER;
@@ -237,7 +245,9 @@ enum csv_err open_body(struct csv_freq *r)
 		TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));
 	if (csv_vm_is_name(vm))
 		TRY(csv_hold(&r->op, csv_res_vm(vm), CSV_PR));
-	TRY(writes ? lease_or_arm(r, vm) : read_for_vm(r, vm));
+	err = writes ? lease_or_arm(r, vm) : read_for_vm(r, vm);
+	/* After EBUSY mount(8) tries another loop device, for ever. */
+	TRY(err == CSV_LEASED && csv_program_attaches_loops((pid_t)r->pid) ? CSV_PERM : err);
 	return finish_open(r, writes, uses);
 }
 

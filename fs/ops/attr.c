@@ -2,6 +2,7 @@
 /* Changing attributes, and the size. */
 #include "fs/handoff/handles.h"
 #include "fs/handoff/handoff.h"
+#include "fs/image/immutable.h"
 #include "fs/image/inuse.h"
 #include "fs/image/labels.h"
 #include "fs/image/shared.h"
@@ -10,6 +11,7 @@
 #include "fs/lease/vm.h"
 #include "fs/ops/bodies.h"
 #include "fs/request/once.h"
+#include "fs/view/relation.h"
 #include "fs/view/view.h"
 
 enum csv_err stat_node(struct csv_freq *r)
@@ -53,6 +55,8 @@ static enum csv_err truncate_body(struct csv_freq *r)
 		TRY(inuse_check_handle(r));
 	r->groups.impatient = r->attr.lease != 0; /* as a discard */
 	r->ref = r->attr.ref;
+	if (r->attr.lease && !r->u.set.size)
+		TRY(relation_drop_history(r));
 	return truncate_start(r);
 }
 
@@ -87,6 +91,7 @@ static enum csv_err setattr(struct csv_freq *r)
 	if (r->u.set.truncate)
 		TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
+	TRY(immutable_check(r, r->ref));
 	if (r->u.set.truncate && !r->handle) {
 		TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 		TRY(r->m->view_ops->check_writer(r));

@@ -16,16 +16,12 @@
 #include "csv/ioctl.h"
 #include "fs/handoff/handles.h"
 #include "fs/lease/vm.h"
+#include "fs/meta/xattr.h"
 #include "fs/ops/bodies.h"
 #include "fs/request/once.h"
 #include "fs/request/steps.h"
 #include "lib/base/log.h"
 #include "lib/host/program.h"
-
-static bool has_container_name(const char *name)
-{
-	return csv_vhd_format_of_name(name) != CSV_VHD_RAW;
-}
 
 static void report(struct csv_iref file, enum csv_err err)
 {
@@ -58,15 +54,36 @@ static void note_placed(void *arg, struct csv_handle *h)
 }
 
 /* A program may still be writing the file, and its close must then read the headers again. */
-static void examine(struct csv_mount *m, struct csv_iref file, struct csv_iref folder, const char *name)
+static void examine(struct csv_mount *m, struct csv_iref file, struct csv_iref folder, const char *name,
+		    enum relation_mode mode)
 {
-	enum csv_err err = relation_name(m, file, folder, name);
+	if (relation_is_child_name(name)) {
+		report(file, relation_name(m, file, folder, name));
+		csv_handle_each_of_inode(m->handles, file.ino, note_placed, NULL);
+	}
+	report(file, relation_update(m, file, mode));
+	report(file, relation_offer_name(m, name));
+}
 
-	csv_handle_each_of_inode(m->handles, file.ino, note_placed, NULL);
-	report(file, err != CSV_OK ? err : relation_update(m, file, RELATION_ARRIVED));
+static enum relation_mode mode_after_write(uint32_t pid)
+{
+	return csv_program_is_csvadm((pid_t)pid) ? RELATION_ARRIVED : RELATION_WRITTEN;
 }
 
 /* ---- new files ---- */
+
+static enum csv_err offer_job(struct csv_freq *r)
+{
+	report(r->ref, relation_offer_name(r->m, r->name));
+	return go_on(r, r->relation.next);
+}
+
+/* QEMU's programs open a new image several times, and would be refused once it is a backing file. */
+static enum csv_err offer_body(struct csv_freq *r)
+{
+	return csv_program_is_of_vm((pid_t)r->pid) ? freq_continue(r, r->relation.next)
+						   : after_change(r, offer_job, r->relation.next);
+}
 
 static enum csv_err place_body(struct csv_freq *r)
 {
@@ -78,7 +95,7 @@ static enum csv_err place_body(struct csv_freq *r)
 	if (err == CSV_WAIT || (err == CSV_NOSPC && r->ctx.need.n && !r->groups.last_attempt))
 		return err;
 	report(r->ref, err);
-	return freq_continue(r, r->relation.next);
+	return freq_continue(r, offer_body);
 }
 
 enum csv_err chains_made(struct csv_freq *r, freq_body next)
@@ -86,24 +103,26 @@ enum csv_err chains_made(struct csv_freq *r, freq_body next)
 	r->ref2 = r->ref;
 	r->ref = r->attr.ref;
 	r->relation.next = next;
-	return freq_continue(r, S_ISREG(r->attr.mode) && has_container_name(r->name) ? place_body : next);
+	if (!S_ISREG(r->attr.mode) || !csv_name_is_image(r->name))
+		return freq_continue(r, next);
+	return freq_continue(r, relation_is_child_name(r->name) ? place_body : offer_body);
 }
 
 static enum csv_err linked_job(struct csv_freq *r)
 {
-	examine(r->m, r->relation.file, r->ref2, r->name);
+	examine(r->m, r->relation.file, r->ref2, r->name, RELATION_ARRIVED);
 	return go_on(r, r->relation.next);
 }
 
 enum csv_err chains_linked(struct csv_freq *r, struct csv_iref file, freq_body next)
 {
 	r->relation.file = file;
-	return has_container_name(r->name) && S_ISREG(r->attr.mode) ? after_change(r, linked_job, next) : next(r);
+	return csv_name_is_image(r->name) && S_ISREG(r->attr.mode) ? after_change(r, linked_job, next) : next(r);
 }
 
 static enum csv_err flushed_job(struct csv_freq *r)
 {
-	report(r->ref, relation_update(r->m, r->ref, RELATION_ARRIVED));
+	report(r->ref, relation_update(r->m, r->ref, mode_after_write(r->pid)));
 	kept_sweep(r->m);
 	return CSV_OK;
 }
@@ -113,11 +132,11 @@ static enum csv_err flushed_body(struct csv_freq *r)
 	return view_offload(r, flushed_job);
 }
 
-/* A guest that writes a container itself has a raw disk or a fixed VHD, and its close must wait for nothing. */
+/* The close of a guest's disk must wait for nothing, unless QEMU may have just created it as an overlay. */
 bool chains_wants_flush(const struct csv_handle *h)
 {
 	return h->writable && h->image && !h->view_node && !h->unplaced && !h->revoked && !h->shared &&
-	       !csv_vm_is_name(h->vm) && !csv_program_is_qemu((pid_t)h->pid);
+	       (h->fresh || (!csv_vm_is_name(h->vm) && !csv_program_is_qemu((pid_t)h->pid)));
 }
 
 void chains_flush_start(struct csv_freq *r, struct csv_handle *h)
@@ -189,9 +208,33 @@ static enum csv_err keep(struct csv_freq *r, struct csv_iref victim)
 	kept_name(victim, r->name, name);
 	TRY(ONCE(r, csv_rename(&r->ctx, &mv, NULL, &r->tid)));
 	(void)relation_put_place(r, victim, mv.to_dir, name);
-	csv_info("inode %llu is kept in " CSV_KEPT_FOLDER ", because a differencing disk depends on it",
+	(void)relation_put(r, victim, CSV_RELATION_ONLY_COPY, csv_program_is_mv((pid_t)r->pid) ? NULL : "", 0);
+	csv_info("inode %llu is kept in " CSV_KEPT_FOLDER ", because another disk depends on it",
 		 (unsigned long long)victim.ino);
 	return CSV_OK;
+}
+
+static enum csv_err is_only_copy_body(struct csv_freq *r)
+{
+	size_t len;
+
+	TRY(freq_hold_inode(r, CSV_PR));
+	return csv_xattr_get(&r->ctx, r->ref, CSV_RELATION_ONLY_COPY, NULL, 0, &len);
+}
+
+/* mv has copied a child to another filesystem.  That copy is useless if the kept parent goes with the original. */
+static enum csv_err leave_job(struct csv_freq *r)
+{
+	struct relation rel;
+
+	r->relation.may_leave = true;
+	if (relation_get(r->m, r->relation.file, &rel) != CSV_OK || !rel.parent.ino ||
+	    !relation_is_kept(r->m, rel.parent) || view_run(r->m, rel.parent, is_only_copy_body, NULL) != CSV_OK)
+		return go_on(r, r->body);
+	csv_warn("inode %llu: mv may not take it off the volume, because its parent has been removed; first move inode "
+		 "%llu out of " CSV_KEPT_FOLDER,
+		 (unsigned long long)r->relation.file.ino, (unsigned long long)rel.parent.ino);
+	return CSV_BUSY;
 }
 
 enum csv_err chains_check_unlink(struct csv_freq *r, struct csv_iref victim, bool *kept)
@@ -201,6 +244,10 @@ enum csv_err chains_check_unlink(struct csv_freq *r, struct csv_iref victim, boo
 
 	TRY(csv_getattr(&r->ctx, victim, &r->attr));
 	TRY(relation_may_have_children(r, &s, kept));
+	if (s.is_child && r->front && !r->relation.may_leave && csv_program_is_mv((pid_t)r->pid)) {
+		r->relation.file = victim;
+		return view_offload(r, leave_job);
+	}
 	if (!*kept)
 		return note_record(r, victim, &s);
 	if (!r->front)
@@ -255,6 +302,15 @@ static bool is_compacted_copy(struct csv_freq *r)
 	return csv_mount_is_writer(r->m, r->relation.file, csv_process_of(r->pid));
 }
 
+/* After a commit, the backing file may take the name of its overlay. */
+static bool is_backing_file(struct csv_freq *r)
+{
+	struct relation rel;
+
+	return relation_get(r->m, r->relation.file, &rel) == CSV_OK && rel.is_overlay &&
+	       rel.parent.ino == r->relation.moved.ino;
+}
+
 static enum csv_err pass_children(struct csv_freq *r, const struct relation_list *children)
 {
 	struct relation rel;
@@ -276,7 +332,8 @@ static enum csv_err replace_job(struct csv_freq *r)
 	enum csv_err err = list_dependents(r, r->ref2, r->name2, &children);
 
 	if (err == CSV_OK && children.count)
-		err = is_compacted_copy(r) ? pass_children(r, &children) : relation_refuse(r, &children, "replace");
+		err = is_compacted_copy(r) || is_backing_file(r) ? pass_children(r, &children)
+								 : relation_refuse(r, &children, "replace");
 	free(children.refs);
 	r->relation.cleared = r->relation.file.ino;
 	return err != CSV_OK ? err : go_on(r, r->body);
@@ -318,12 +375,13 @@ static enum csv_err renamed_job(struct csv_freq *r)
 	if (r->mem)
 		inherit_record(r);
 	if (r->relation.moved.ino)
-		examine(r->m, r->relation.moved, r->ref2, r->name2);
+		examine(r->m, r->relation.moved, r->ref2, r->name2,
+			r->mem ? mode_after_write(r->pid) : RELATION_ARRIVED);
 	else /* A waiting child or its parent may have moved with a folder. */
 		report(r->ref2, relation_retry(r->m, NULL));
 	if (r->u.rename.flags & RENAME_EXCHANGE && relation_look_up(r->m, r->ref, r->name, &attr) == CSV_OK &&
 	    S_ISREG(attr.mode))
-		examine(r->m, attr.ref, r->ref, r->name);
+		examine(r->m, attr.ref, r->ref, r->name, RELATION_ARRIVED);
 	kept_sweep(r->m);
 	return go_on(r, r->relation.next);
 }
@@ -336,7 +394,7 @@ static bool follow(struct csv_freq *r, struct csv_iref file, struct csv_iref fro
 	struct relation_place place;
 
 	if (relation_read_place(r, file, &place) != CSV_OK)
-		return has_container_name(name);
+		return csv_name_is_image(name);
 	if (place.folder.ino == from.ino && !strcmp(place.name, old_name))
 		(void)relation_put_place(r, file, to, name);
 	return true;
@@ -385,11 +443,29 @@ static enum csv_err relink_body(struct csv_freq *r)
 	return freq_is_readonly(r->m) ? CSV_ROFS : view_offload(r, relink_job);
 }
 
+static enum csv_err merge_job(struct csv_freq *r)
+{
+	struct relation_list disks, overlays;
+	enum csv_err err = relation_dependents(r->m, r->ref, true, &disks, &overlays);
+
+	r->relation.file = r->ref;
+	if (err == CSV_OK)
+		err = overlays.count ? relation_refuse(r, &overlays, "change") : relation_outdate(r->m, r->ref);
+	free(disks.refs);
+	free(overlays.refs);
+	return err;
+}
+
+static enum csv_err merge_body(struct csv_freq *r)
+{
+	return r->handle->writable ? view_offload(r, merge_job) : CSV_PERM;
+}
+
 void chains_ioctl_start(struct csv_freq *r, struct csv_handle *h, uint32_t op)
 {
 	freq_set_handle(r, h);
 	if (op == CSV_CHAIN_MAINTAIN)
 		csv_handle_with(r->m->handles, h, set_maintains, NULL);
-	r->body = op == CSV_CHAIN_RELINK ? relink_body : done_body;
+	r->body = op == CSV_CHAIN_RELINK ? relink_body : op == CSV_CHAIN_CHANGE ? merge_body : done_body;
 	freq_start(r);
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "fs/image/disk.h"
+#include "fs/image/immutable.h"
 #include "fs/image/inuse.h"
 #include "fs/image/needed.h"
 #include "fs/lock/ahead.h"
@@ -174,6 +175,7 @@ static enum csv_err link_body(struct csv_freq *r)
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
+	TRY(immutable_check(r, r->ref));
 	TRY(tmpfile_hold_unnamed(r, &unnamed));
 	TRY(disk_hold_named(r, r->ref, unnamed, &image));
 	note_named(r, r->ref, image);
@@ -250,6 +252,7 @@ enum csv_err unlink_body(struct csv_freq *r)
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
 	TRY(name_find(r, r->ref, r->name, CSV_EX, &rm.victim));
+	TRY(immutable_check(r, rm.victim));
 	TRY(inuse_check_name(r, rm.victim));
 	TRY(needed_check_name(r, r->ref, r->name, false));
 	TRY(chains_check_unlink(r, rm.victim, &kept));
@@ -353,6 +356,9 @@ static enum csv_err rename_body(struct csv_freq *r)
 		TRY(freq_hold(r, CSV_RES_INODE, r->up[i], CSV_PR));
 	TRY(freq_hold_ags(r));
 	TRY(rename_find(r, &mv));
+	TRY(immutable_check(r, mv.moved));
+	if (mv.replaced.ino)
+		TRY(immutable_check(r, mv.replaced));
 	TRY(check_not_a_view(r, &mv));
 	TRY(rename_check_use(r, &mv));
 	TRY(needed_check_name(r, mv.from_dir, mv.from, mv.flags & RENAME_EXCHANGE));

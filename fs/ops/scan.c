@@ -75,7 +75,7 @@ struct scan {
 
 static bool is_wanted(const struct scan_entry *e)
 {
-	return e->is_folder || csv_vhd_format_of_name(e->name) != CSV_VHD_RAW;
+	return e->is_folder || relation_is_child_name(e->name);
 }
 
 static enum csv_err add_folder(struct scan *s, struct csv_iref folder)

@@ -108,6 +108,9 @@ struct csv_freq {
 		struct csv_iref file, moved; /* what a job is about */
 		struct csv_iref kept;	     /* the folder that `file` goes to instead of being removed; ino 0: none */
 		uint64_t cleared;	     /* the inode whose children do not stand in the way; 0: none yet */
+		bool outdated; /* the former children of the file that is being opened have been declared outdated */
+		bool may_leave; /* the file that mv removes does not take a kept parent with it */
+		bool fresh; /* it is a small qcow2 image */
 		bool unplaced;		     /* the file that is being opened is no container */
 		freq_body next;		     /* the body that follows the job */
 	} relation;			     /* fs/view/relation.h */
@@ -165,6 +168,10 @@ struct csv_freq {
 			uint64_t from, to, min; /* blocks of the volume; blocks */
 			uint64_t done;		/* blocks */
 		} trim;
+		struct {
+			bool immutable;
+			size_t reply_size;
+		} flags;
 		struct {
 			size_t size; /* of the caller's buffer */
 			int flags;

@@ -3,6 +3,8 @@
 #include "fs/lease/lease.h"
 #include "fs/request/steps.h"
 
+#define PUBLISH_S 20 /* between two writes of a lease block to its home, where other nodes read its times */
+
 static enum csv_err into_inode(struct csv_freq *r, struct csv_file *f, uint64_t *tid)
 {
 	struct csv_iref ref = csv_file_ref(f);
@@ -29,7 +31,15 @@ enum csv_err times_flush(struct csv_freq *r, struct csv_file *f)
 
 static enum csv_err tick_body(struct csv_freq *r)
 {
-	return times_flush(r, r->file);
+	struct csv_iref ref = csv_file_ref(r->file);
+	struct csv_lease before, after;
+	bool leased = csv_lease_held(r->m->leases, ref, &before);
+
+	TRY(times_flush(r, r->file));
+	if (!leased || !csv_lease_held(r->m->leases, ref, &after) ||
+	    after.mtime.tv_sec / PUBLISH_S == (before.mtime.tv_sec ?: (time_t)before.since_sec) / PUBLISH_S)
+		return CSV_OK;
+	return csv_journal_sync_res(&r->m->fs, csv_res(CSV_RES_LEASE, ref.ino));
 }
 
 struct csv_freq *times_request(struct csv_mount *m, struct csv_file *f)

@@ -9,10 +9,12 @@
  * The chain reads the same after a crash or an error at any point, and the same request then finishes the work.
  */
 #include "csv/merged.h"
+#include "fs/image/immutable.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "fs/meta/xattr.h"
 #include "fs/view/checkpoint.h"
+#include "fs/view/relation.h"
 #include "lib/base/bug.h"
 
 /* ---- claiming ---- */
@@ -131,6 +133,8 @@ static enum csv_err mark_body(struct csv_freq *r)
 		TRY(ckpt_report(d, hold_unused(r, d)));
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
+	ckpt_each_disk(d, job)
+		TRY(immutable_check(r, d->names.replaced));
 	ckpt_each_disk(d, job)
 		TRY(csv_xattr_set(&r->ctx, d->names.replaced, CSV_XATTR_DELETING, d->names.to, strlen(d->names.to), 0,
 				  &r->tid));
@@ -290,6 +294,8 @@ enum csv_err ckpt_delete(struct ckpt_job *job)
 {
 	TRY(ckpt_in_parallel(job->disks, job->ndisks, claim_layers));
 	TRY(view_run(job->m, job->disks->top, mark_body, job));
+	ckpt_each_disk(d, job)
+		TRY(ckpt_report(d, relation_outdate(job->m, d->names.replaced)));
 	TRY(csv_journal_commit(&job->m->fs, 0));
 	CSV_STOP("CHECKPOINT", "marked");
 	ckpt_each_disk(d, job)

@@ -217,6 +217,13 @@ static bool finder_recorded(void *arg, struct csv_vhd_file *child, const struct 
 	return true;
 }
 
+static bool finder_outdated(void *arg, struct csv_vhd_file *parent, const struct csv_vhd_id *child)
+{
+	const struct search *s = arg;
+
+	return relation_is_outdated(s->m, view_file_of(parent)->ref, child);
+}
+
 struct listing {
 	const struct search *search;
 	void (*each)(void *ctx, const char *name);
@@ -261,7 +268,7 @@ enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_
 			     struct csv_why *why)
 {
 	struct search s;
-	struct csv_vhd_finder finder = { finder_open, finder_list, &s, "", finder_recorded };
+	struct csv_vhd_finder finder = { finder_open, finder_list, &s, "", finder_recorded, finder_outdated };
 	struct csv_vhd_options o = { .named = csv_vhd_format_of_name(name), .path = name, .finder = &finder };
 	enum csv_err err = search_start(&s, r, v->ref);
 
@@ -276,10 +283,15 @@ enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_
 }
 
 enum csv_err view_find_parent(struct csv_mount *m, struct csv_iref child, struct csv_iref folder, const char *name,
-			      bool by_record, struct view_parent *found)
+			      enum view_search how, struct view_parent *found)
 {
 	struct search s = { .m = m, .folder = folder, .container = child, .found = found };
-	struct csv_vhd_finder finder = { finder_open, finder_list, &s, "", by_record ? finder_recorded : NULL };
+	struct csv_vhd_finder finder = { finder_open,
+					 finder_list,
+					 &s,
+					 "",
+					 how == VIEW_SEARCH_RECORD ? finder_recorded : NULL,
+					 how == VIEW_SEARCH_FORCED ? NULL : finder_outdated };
 	struct csv_vhd_options o = {
 		.named = csv_vhd_format_of_name(name), .path = name, .finder = &finder, .first_parent_only = true
 	};
@@ -293,6 +305,19 @@ enum csv_err view_find_parent(struct csv_mount *m, struct csv_iref child, struct
 		return CSV_OK;
 	csv_vhd_close(disk, NULL); /* another program has just overwritten the child */
 	return CSV_NOENT;
+}
+
+enum csv_err view_find_backing(struct csv_mount *m, struct csv_iref folder, const char *path, struct view_parent *found)
+{
+	struct search s = { .m = m };
+	struct walk w = { .search = &s, .at = { .ref = folder, .mode = S_IFDIR } };
+
+	TRY(follow(&w, path));
+	if (!S_ISREG(w.at.mode))
+		return CSV_NOENT;
+	*found = (struct view_parent){ .ref = w.at.ref, .folder = w.folders[w.nfolders - 1] };
+	memcpy(found->name, w.name, sizeof(w.name));
+	return CSV_OK;
 }
 
 static enum csv_err check_layer(const struct search *s, const struct view_file *f)

@@ -93,7 +93,13 @@ enum csv_err relation_identity(struct csv_mount *m, struct csv_iref file, struct
 
 /* ---- choosing the parent ---- */
 
-/* A user who has only heard of a disk must not be able to keep its VM from starting. */
+static enum csv_err attr_body(struct csv_freq *r)
+{
+	TRY(freq_hold_attr(r, CSV_PR));
+	*(struct csv_attr *)r->view.arg = r->attr;
+	return CSV_OK;
+}
+
 static enum csv_err owner_may_read_body(struct csv_freq *r)
 {
 	const struct csv_attr *child = r->view.arg;
@@ -104,20 +110,34 @@ static enum csv_err owner_may_read_body(struct csv_freq *r)
 	return csv_acl_check(&r->ctx, r->ref, child->uid, &(struct csv_acl_caller){ .gid = child->gid }, R_OK);
 }
 
+bool relation_owner_may_read(struct csv_mount *m, struct csv_iref child, struct csv_iref parent)
+{
+	struct csv_attr attr;
+
+	return view_run(m, child, attr_body, &attr) == CSV_OK &&
+	       view_run(m, parent, owner_may_read_body, &attr) == CSV_OK;
+}
+
 static enum csv_err summary_body(struct csv_freq *r)
 {
 	TRY(freq_hold_inode(r, CSV_PR));
 	return relation_summarize(r, r->ref, r->view.arg);
 }
 
+bool relation_exists(struct csv_mount *m, struct csv_iref file)
+{
+	struct relation_summary unused;
+
+	return file.ino && view_run(m, file, summary_body, &unused) != CSV_STALE;
+}
+
 /* A copy that was interrupted has its headers, and must stay writable so that it can be resumed. */
 static bool is_fit(struct csv_mount *m, const struct container *child, const struct view_parent *found)
 {
 	struct csv_vhd_report report = { 0 };
-	struct csv_attr attr = child->attr;
 	struct relation_summary s;
 
-	if (view_run(m, found->ref, owner_may_read_body, &attr) != CSV_OK ||
+	if (!relation_owner_may_read(m, child->attr.ref, found->ref) ||
 	    view_run(m, found->ref, summary_body, &s) != CSV_OK)
 		return false;
 	return s.is_parent || (csv_vhd_check(found->disk, 1, &report, NULL) == CSV_OK && !report.errors);
@@ -128,19 +148,26 @@ static enum csv_err choose_parent(struct csv_mount *m, struct csv_iref file, con
 {
 	struct relation old, rel = { .id = c->info.link.id, .paths = checksum_of_paths(&c->info.link), .waits = true };
 	enum csv_err err = relation_get(m, file, &old);
-	bool by_record = mode == RELATION_USED || (mode == RELATION_ARRIVED && !old.waits);
-	struct relation_summary unused;
+	bool is_vhd = c->info.format == CSV_VHD_VHD;
+	enum view_search how;
 	struct view_parent found;
 
 	if (err != CSV_OK && err != CSV_NODATA)
 		return err;
+	/* An older copy of the child does not fit a parent into which an interrupted merge has written. */
+	if (mode == RELATION_WRITTEN && old.parent.ino && is_vhd && relation_is_outdated(m, old.parent, &c->info.id))
+		old = (struct relation){ .waits = true };
+	if (mode == RELATION_WRITTEN)
+		mode = RELATION_ARRIVED;
+	how = mode == RELATION_RELINK		    ? VIEW_SEARCH_FORCED
+	      : mode == RELATION_USED || !old.waits ? VIEW_SEARCH_RECORD
+						    : VIEW_SEARCH_PATHS;
 	/* A parent that the search misses, for example while it is being merged into, is not given up. */
-	if (old.parent.ino && !memcmp(&old.id, &rel.id, sizeof(rel.id)) &&
-	    view_run(m, old.parent, summary_body, &unused) != CSV_STALE) {
+	if (!memcmp(&old.id, &rel.id, sizeof(rel.id)) && relation_exists(m, old.parent)) {
 		rel.parent = old.parent;
 		rel.waits = old.waits && mode != RELATION_USED;
 	}
-	if (view_find_parent(m, file, c->place.folder, c->place.name, by_record, &found) == CSV_OK) {
+	if (view_find_parent(m, file, c->place.folder, c->place.name, how, &found) == CSV_OK) {
 		bool known = view_same_file(found.ref, old.parent);
 		bool distant = mode == RELATION_ARRIVED && found.by_absolute_path;
 
@@ -151,7 +178,18 @@ static enum csv_err choose_parent(struct csv_mount *m, struct csv_iref file, con
 		}
 		csv_vhd_close(found.disk, NULL);
 	}
-	return err != CSV_OK && err != CSV_NODATA ? err : relation_set(m, file, &rel);
+	if (err != CSV_OK && err != CSV_NODATA)
+		return err;
+	TRY(relation_set(m, file, &rel));
+	return is_vhd && rel.parent.ino ? relation_remember(m, rel.parent, &c->info.id) : CSV_OK;
+}
+
+/* An overlay stays one under another name. */
+static bool is_overlay(struct csv_mount *m, struct csv_iref file, const char *name)
+{
+	struct relation rel;
+
+	return relation_is_overlay_name(name) || (relation_get(m, file, &rel) == CSV_OK && rel.is_overlay);
 }
 
 static enum csv_err update(struct csv_mount *m, struct csv_iref file, enum relation_mode mode, bool offers)
@@ -163,6 +201,8 @@ static enum csv_err update(struct csv_mount *m, struct csv_iref file, enum relat
 	/* Damaged headers change nothing.  They may be repaired, or be those of a disk that is being written. */
 	if (sound && c->info.type == CSV_VHD_DIFFERENCING)
 		err = choose_parent(m, file, c, mode);
+	else if (err == CSV_INVAL && is_overlay(m, file, c->place.name))
+		err = relation_update_overlay(m, file, &c->place, mode);
 	else if (sound || err == CSV_FOREIGN)
 		err = relation_set(m, file, NULL);
 	else if (view_may_be_torn(err) || err == CSV_FEATURE || err == CSV_INVAL)
@@ -175,7 +215,7 @@ static enum csv_err update(struct csv_mount *m, struct csv_iref file, enum relat
 
 enum csv_err relation_update(struct csv_mount *m, struct csv_iref file, enum relation_mode mode)
 {
-	return update(m, file, mode, mode == RELATION_ARRIVED);
+	return update(m, file, mode, mode == RELATION_ARRIVED || mode == RELATION_WRITTEN);
 }
 
 enum csv_err relation_retry(struct csv_mount *m, const struct csv_vhd_id *id)
@@ -244,9 +284,12 @@ static enum csv_err parent_job(struct csv_freq *r)
 	char path[CSV_VHD_PATH_MAX];
 	struct container *c;
 	enum csv_err err = read_container(r->m, r->ref, &c);
+	struct relation rel;
 
 	if (err == CSV_OK)
 		err = relation_parent_path(r->m, r->ref, &c->info.link, path);
+	else if (relation_get(r->m, r->ref, &rel) == CSV_OK && rel.is_overlay && rel.parent.ino)
+		err = relation_path(r->m, NULL, rel.parent, path);
 	if (err == CSV_OK)
 		append(r, path, strlen(path));
 	free(c);
@@ -279,15 +322,17 @@ static void append_children(struct csv_freq *r, const struct relation_list *list
 /* A child that has not found its parent may be meant for this file. */
 static enum csv_err children_job(struct csv_freq *r)
 {
-	struct relation_list children, waiting = { 0 };
-	enum csv_err err = relation_children(r->m, r->ref, false, &children);
+	struct relation_list disks, overlays, waiting = { 0 };
+	enum csv_err err = relation_dependents(r->m, r->ref, false, &disks, &overlays);
+	bool of_overlays = !strcmp(r->name, CSV_XATTR_OVERLAYS);
 	struct csv_vhd_id id;
 
-	if (err == CSV_OK && relation_identity(r->m, r->ref, &id) == CSV_OK)
+	if (err == CSV_OK && !of_overlays && relation_identity(r->m, r->ref, &id) == CSV_OK)
 		err = relation_waiting(r->m, &id, false, &waiting);
-	append_children(r, &children, false);
+	append_children(r, of_overlays ? &overlays : &disks, false);
 	append_children(r, &waiting, true);
-	free(children.refs);
+	free(disks.refs);
+	free(overlays.refs);
 	free(waiting.refs);
 	return appended(r, err);
 }

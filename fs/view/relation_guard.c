@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Refuses to let a program write a file if that would ruin a differencing disk (V9). */
+/* Refuses to let a program write a file if that would ruin a differencing disk or a qcow2 overlay (V9). */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -63,6 +63,8 @@ enum csv_err relation_refuse(struct csv_freq *r, const struct relation_list *chi
 	return CSV_BUSY;
 }
 
+#define FRESH_SIZE (1u << 20) /* a new qcow2 image is smaller */
+
 struct maintainer {
 	uint32_t pid;
 	bool found;
@@ -88,16 +90,68 @@ static bool caller_merges(struct csv_freq *r, const struct relation_list *childr
 	return w.found && csv_program_is_csvadm((pid_t)r->pid);
 }
 
-static enum csv_err write_job(struct csv_freq *r)
+static void find_user(void *arg, struct csv_handle *h)
 {
-	struct relation_list children;
-	enum csv_err err = relation_children(r->m, r->relation.file, true, &children);
+	struct maintainer *w = arg;
 
-	if (err == CSV_OK && children.count && !caller_merges(r, &children))
-		err = relation_refuse(r, &children, "change");
-	free(children.refs);
+	w->found |= h->pid == w->pid;
+}
+
+/*
+ * Takes out of the list the overlays that do not stand in the caller's way.  Whether a guest may start on a file is
+ * decided by vm-launch and libvirt's hook, because an overlay is of no use after a live commit, and does not say so.
+ */
+static void excuse_overlays(struct csv_freq *r, struct relation_list *overlays)
+{
+	size_t others = 0;
+
+	for (size_t i = 0; i < overlays->count; i++) {
+		struct maintainer w = { .pid = csv_process_of(r->pid) };
+
+		csv_handle_each_of_inode(r->m->handles, overlays->refs[i].ino, find_user, &w);
+		if (!w.found)
+			overlays->refs[others++] = overlays->refs[i];
+	}
+	if (csv_program_is_qemu((pid_t)r->pid))
+		overlays->count = 0;
+	else if (csv_program_maintains_images((pid_t)r->pid)) /* one that has an overlay open commits it */
+		overlays->count = others < overlays->count ? others : 0;
+}
+
+static enum csv_err check_dependents(struct csv_freq *r, bool with_exceptions)
+{
+	struct relation_list disks, overlays;
+	enum csv_err err = relation_dependents(r->m, r->relation.file, true, &disks, &overlays);
+
+	if (err == CSV_OK && with_exceptions) {
+		excuse_overlays(r, &overlays);
+		if (caller_merges(r, &disks))
+			disks.count = 0;
+	}
+	if (err == CSV_OK && disks.count + overlays.count)
+		err = relation_refuse(r, disks.count ? &disks : &overlays, "change");
+	free(disks.refs);
+	free(overlays.refs);
 	TRY(err);
 	r->relation.cleared = r->relation.file.ino;
+	freq_again(r);
+	return FREQ_LATER;
+}
+
+static enum csv_err write_job(struct csv_freq *r)
+{
+	return check_dependents(r, true);
+}
+
+static enum csv_err childless_job(struct csv_freq *r)
+{
+	return check_dependents(r, false);
+}
+
+static enum csv_err outdate_job(struct csv_freq *r)
+{
+	TRY(relation_outdate(r->m, r->relation.file));
+	r->relation.outdated = true;
 	freq_again(r);
 	return FREQ_LATER;
 }
@@ -109,7 +163,7 @@ enum csv_err relation_check_childless(struct csv_freq *r)
 
 	TRY(relation_may_have_children(r, &s, &may));
 	r->relation.file = r->attr.ref;
-	return may ? view_offload(r, write_job) : CSV_OK;
+	return may ? view_offload(r, childless_job) : CSV_OK;
 }
 
 static void find_maintainer(void *arg, struct csv_handle *h)
@@ -132,7 +186,7 @@ static enum csv_err check_not_qemu(struct csv_freq *r)
 {
 	struct relation rel;
 
-	if (r->view.node || relation_read(r, r->attr.ref, &rel) != CSV_OK ||
+	if (r->view.node || relation_read(r, r->attr.ref, &rel) != CSV_OK || rel.is_overlay ||
 	    !(csv_program_is_qemu((pid_t)r->pid) || csv_program_is_qemu_tool((pid_t)r->pid)))
 		return CSV_OK;
 	csv_warn(
@@ -159,19 +213,26 @@ static bool caller_has_lease(struct csv_freq *r)
 enum csv_err view_check_writer(struct csv_freq *r)
 {
 	struct relation_summary s;
-	bool may;
+	struct relation_place place;
+	bool may, outdates;
 
 	if (r->attr.lease && caller_has_lease(r))
 		return CSV_OK;
 	TRY(relation_may_have_children(r, &s, &may));
 	r->relation.unplaced = !s.placed;
+	r->relation.fresh = s.placed && r->attr.size < FRESH_SIZE &&
+			    relation_read_place(r, r->attr.ref, &place) == CSV_OK &&
+			    relation_is_overlay_name(place.name);
 	if (s.is_child)
 		TRY(check_not_qemu(r));
-	if (!may || caller_maintains(r))
+	/* An overlay may have been waiting for a file that is only now being copied. */
+	may &= r->attr.size > 0;
+	outdates = s.has_history && !r->relation.outdated && relation_has_valid_children(r, r->attr.ref);
+	if (!(may || outdates) || caller_maintains(r))
 		return CSV_OK;
 	/* A child that has come while its parent was being written must not keep that VM from migrating. */
 	if (r->attr.lease && csv_program_is_incoming((pid_t)r->pid) && freq_leased_elsewhere(r))
 		return CSV_OK;
 	r->relation.file = r->attr.ref;
-	return view_offload(r, write_job);
+	return view_offload(r, may ? write_job : outdate_job);
 }

@@ -106,6 +106,15 @@ enum csv_err relation_name(struct csv_mount *m, struct csv_iref file, struct csv
 	return view_run(m, file, name_body, &place);
 }
 
+bool relation_is_kept(struct csv_mount *m, struct csv_iref file)
+{
+	struct relation_place place;
+	struct csv_attr folder;
+
+	return relation_look_up(m, relation_root(m), CSV_KEPT_FOLDER, &folder) == CSV_OK &&
+	       relation_place(m, file, &place) == CSV_OK && place.folder.ino == folder.ref.ino;
+}
+
 /* ---- paths ---- */
 
 struct climb {

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "csv/history.h"
 #include "csv/ioctl.h"
 #include "fs/meta/op.h"
 #include "fs/meta/xattr.h"
@@ -23,6 +24,7 @@ static bool note_name(void *arg, const char *name, size_t len)
 	s->placed |= !strcmp(name, CSV_RELATION_PLACE);
 	s->is_child |= !strcmp(name, CSV_RELATION_PARENT);
 	s->is_parent |= starts_with(name, CSV_RELATION_CHILD);
+	s->has_history |= !strcmp(name, CSV_XATTR_HISTORY);
 	return true;
 }
 
@@ -47,7 +49,8 @@ static enum csv_err read_record(struct csv_fs *fs, struct csv_buf *inode, struct
 		return CSV_NODATA;
 	*rel = (struct relation){ .parent = relation_ref_get(d.parent),
 				  .paths = csv_le32_get(d.paths),
-				  .waits = csv_le32_get(d.flags) & CSV_RELATION_WAITS };
+				  .waits = csv_le32_get(d.flags) & CSV_RELATION_WAITS,
+				  .is_overlay = csv_le32_get(d.flags) & CSV_RELATION_OVERLAY };
 	memcpy(&rel->id, d.id, sizeof(d.id));
 	return CSV_OK;
 }
@@ -153,7 +156,7 @@ static enum csv_err hold_entries(struct csv_freq *r, const struct relation *rel,
 static bool same_relation(const struct relation *a, const struct relation *b)
 {
 	return view_same_file(a->parent, b->parent) && !memcmp(&a->id, &b->id, sizeof(a->id)) && a->paths == b->paths &&
-	       a->waits == b->waits;
+	       a->waits == b->waits && a->is_overlay == b->is_overlay;
 }
 
 /* AGAIN: another request of this node has changed the record since its locks were chosen. */
@@ -174,7 +177,7 @@ static enum csv_err replace(struct csv_txn *txn, struct csv_freq *r, const struc
 	d.parent = relation_ref_of(rel->parent);
 	memcpy(d.id, &rel->id, sizeof(d.id));
 	d.paths = csv_le32_of(rel->paths);
-	d.flags = csv_le32_of(rel->waits ? CSV_RELATION_WAITS : 0);
+	d.flags = csv_le32_of((rel->waits ? CSV_RELATION_WAITS : 0) | (rel->is_overlay ? CSV_RELATION_OVERLAY : 0));
 	TRY(change_entries(txn, r, rel, ""));
 	return change(txn, &r->ctx, r->ref, CSV_RELATION_PARENT, &d, sizeof(d));
 }
@@ -378,6 +381,19 @@ static bool is_merged(struct csv_mount *m, struct csv_iref child, struct csv_ire
 	       view_same_file(named.ref, child);
 }
 
+/* A running QEMU can give an overlay another backing file without closing it. */
+static bool has_left(struct csv_mount *m, struct csv_iref child, struct csv_iref parent)
+{
+	struct relation rel;
+	enum csv_err err;
+
+	if (relation_get(m, child, &rel) != CSV_OK || !rel.is_overlay ||
+	    relation_update(m, child, RELATION_ARRIVED) != CSV_OK)
+		return false;
+	err = relation_get(m, child, &rel);
+	return err == CSV_NODATA || (err == CSV_OK && !view_same_file(rel.parent, parent));
+}
+
 enum csv_err relation_children(struct csv_mount *m, struct csv_iref parent, bool prune, struct relation_list *list)
 {
 	struct relation_place place;
@@ -387,7 +403,7 @@ enum csv_err relation_children(struct csv_mount *m, struct csv_iref parent, bool
 	if (!list->count || relation_place(m, parent, &place) != CSV_OK)
 		return CSV_OK;
 	for (size_t i = 0; i < list->count; i++)
-		if (!is_merged(m, list->refs[i], place.folder))
+		if (!is_merged(m, list->refs[i], place.folder) && !(prune && has_left(m, list->refs[i], parent)))
 			list->refs[kept++] = list->refs[i];
 	list->count = kept;
 	return CSV_OK;

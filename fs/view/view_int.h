@@ -278,9 +278,15 @@ struct view_parent {
 	char name[CSV_NAME_MAX + 1];
 	bool by_absolute_path;
 };
-/* With `by_record` the recorded parent is tried first. */
+enum view_search {
+	VIEW_SEARCH_RECORD, /* the recorded parent is tried first */
+	VIEW_SEARCH_PATHS,  /* only the header's paths are tried */
+	VIEW_SEARCH_FORCED, /* the same, and a parent that has changed is accepted */
+};
 enum csv_err view_find_parent(struct csv_mount *m, struct csv_iref child, struct csv_iref folder, const char *name,
-			      bool by_record, struct view_parent *found);
+			      enum view_search how, struct view_parent *found);
+/* The regular file that a qcow2 image in `folder` names.  It is not opened. */
+enum csv_err view_find_backing(struct csv_mount *m, struct csv_iref folder, const char *path, struct view_parent *found);
 /* Whether the caller of r may read the parents of a disk that somebody else has opened. */
 enum csv_err view_check_parents(struct csv_freq *r, struct csv_view *v, struct csv_why *why);
 

@@ -114,6 +114,7 @@ static_assert(sizeof(struct csv_ioctl_checkpoint) == 16040, "same on both sides"
 /* On an open container (docs/internals/VHD.md, "Parents and children").  The argument is one of these. */
 #define CSV_CHAIN_MAINTAIN 0u /* while this descriptor is open, its process may open a parent for writing */
 #define CSV_CHAIN_RELINK 1u   /* owner, writer or root: the parent that the header's paths lead to is recorded */
+#define CSV_CHAIN_CHANGE 2u /* writer: a merge is about to change this parent.  EBUSY: a qcow2 image depends on it */
 
 #define CSV_IOC_CHAIN _IOW('C', 0x61, uint32_t)
 

@@ -23,6 +23,8 @@
 #define CSV_RELATION_CHILD CSV_RELATION_PREFIX "child."
 /* On the root, followed by the wanted identity as a GUID, a dot, and CSV_RELATION_REF of a waiting child. */
 #define CSV_RELATION_WAITING CSV_RELATION_PREFIX "waiting."
+/* On a kept parent that mv has not taken to another filesystem.  The value is empty. */
+#define CSV_RELATION_ONLY_COPY CSV_RELATION_PREFIX "only-copy"
 /* On the root: a scan of the whole volume has ended. */
 #define CSV_RELATION_SCANNED CSV_RELATION_PREFIX "scanned"
 #define CSV_RELATION_REF "%" PRIu64 ".%" PRIu32 /* inode and generation */
@@ -30,9 +32,10 @@
 /* The folder in the root that keeps removed parents, each as INODE.NAME. */
 #define CSV_KEPT_FOLDER ".csvfs-parents"
 
-/* These two are computed and not stored.  The paths start at the volume's root, with a slash. */
+/* These are computed and not stored.  The paths start at the volume's root, with a slash. */
 #define CSV_XATTR_PARENT "user.csvfs.parent"	 /* the recorded parent; ENODATA if there is none */
 #define CSV_XATTR_CHILDREN "user.csvfs.children" /* each path ends in a NUL; "inode N" if it cannot be shown */
+#define CSV_XATTR_OVERLAYS "user.csvfs.overlays" /* the same for the qcow2 images that hold data or have overlays */
 
 struct csv_disk_ref {
 	csv_le64 ino;
@@ -47,6 +50,7 @@ struct csv_disk_place {
 };
 
 #define CSV_RELATION_WAITS 1u /* the root lists it: it has no parent, or may get a nearer one */
+#define CSV_RELATION_OVERLAY 2u /* a qcow2 image: `id` starts with the CRC32C of the backing file's last name */
 
 struct csv_disk_relation {
 	struct csv_disk_ref self, parent; /* parent: zeros if none has been found */

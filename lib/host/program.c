@@ -114,6 +114,64 @@ bool csv_program_is_csvadm(pid_t thread)
 	return !strcmp(program_name(thread, program), "csvadm");
 }
 
+bool csv_program_is_mv(pid_t thread)
+{
+	char program[PATH_MAX];
+
+	return !strcmp(program_name(thread, program), "mv");
+}
+
+static bool has_argument(pid_t thread, const char *text)
+{
+	csv_argument_each(a, thread)
+		if (!strcmp(a.text, text))
+			return true;
+	return false;
+}
+
+static bool runs_qemu_img(pid_t thread, const char *command)
+{
+	char program[PATH_MAX];
+	unsigned position = 0;
+
+	if (strcmp(program_name(thread, program), "qemu-img") != 0)
+		return false;
+	csv_argument_each(a, thread)
+		if (position++)
+			return !strcmp(a.text, command);
+	return false;
+}
+
+bool csv_program_maintains_images(pid_t thread)
+{
+	static const char *const commands[] = { "amend", "bitmap", "check", "commit", "rebase", "resize", "snapshot" };
+
+	for (size_t i = 0; i < sizeof(commands) / sizeof(*commands); i++)
+		if (runs_qemu_img(thread, commands[i]))
+			return true;
+	return csv_program_is_storage_daemon(thread);
+}
+
+bool csv_program_is_storage_daemon(pid_t thread)
+{
+	char program[PATH_MAX];
+
+	return !strcmp(program_name(thread, program), "qemu-storage-daemon");
+}
+
+bool csv_program_grows_image(pid_t thread)
+{
+	return runs_qemu_img(thread, "resize") && !has_argument(thread, "--shrink");
+}
+
+bool csv_program_attaches_loops(pid_t thread)
+{
+	char program[PATH_MAX];
+	const char *name = program_name(thread, program);
+
+	return !strcmp(name, "mount") || !strcmp(name, "losetup");
+}
+
 bool csv_program_is_swtpm(pid_t thread)
 {
 	char program[PATH_MAX];
@@ -132,10 +190,7 @@ pid_t csv_program_parent(pid_t thread)
 /* proc(5): the arguments, each with its NUL. */
 bool csv_program_is_incoming(pid_t thread)
 {
-	csv_argument_each(a, thread)
-		if (!strcmp(a.text, "-incoming") || !strcmp(a.text, "--incoming"))
-			return true;
-	return false;
+	return has_argument(thread, "-incoming") || has_argument(thread, "--incoming");
 }
 
 /* proc_pid_fdinfo(5): "lock: 1: OFDLCK ADVISORY READ -1 08:01:7 100 101", with the first and the last byte. */

@@ -19,9 +19,17 @@ bool csv_find_hook(const char *name, char path[PATH_MAX]);
 bool csv_program_is_qemu(pid_t thread);
 /* The same for qemu-img, qemu-io, qemu-nbd and qemu-storage-daemon. */
 bool csv_program_is_qemu_tool(pid_t thread);
-/* The same for the daemons in which libvirt's QEMU driver runs (libvirtd, virtqemud). */
+/* Whether it is one of those, in a role in which it changes a backing file with the overlays in mind. */
+bool csv_program_maintains_images(pid_t thread);
+/* Whether it is one of the daemons in which libvirt's QEMU driver runs (libvirtd, virtqemud). */
 bool csv_program_is_libvirt(pid_t thread);
 bool csv_program_is_csvadm(pid_t thread);
+/* qemu-img resize without --shrink. */
+bool csv_program_grows_image(pid_t thread);
+/* mount and losetup. */
+bool csv_program_attaches_loops(pid_t thread);
+bool csv_program_is_storage_daemon(pid_t thread);
+bool csv_program_is_mv(pid_t thread);
 bool csv_program_is_swtpm(pid_t thread);
 /* Whether it is QEMU, one of those tools, or swtpm. */
 bool csv_program_is_of_vm(pid_t thread);

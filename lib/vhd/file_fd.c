@@ -7,6 +7,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "csv/history.h"
 #include "csv/relation.h"
 #include "lib/base/files.h"
 #include "lib/vhd/impl.h"
@@ -188,7 +189,18 @@ static bool finder_recorded(void *arg, struct csv_vhd_file *child, const struct 
 	return *path == '/';
 }
 
+/* Only a volume that keeps records can tell an interrupted merge's child from a copy of it. */
+static bool finder_outdated(void *arg, struct csv_vhd_file *parent, const struct csv_vhd_id *child)
+{
+	struct csv_history h;
+	ssize_t length = fgetxattr(csv_vhd_file_fd(parent), CSV_XATTR_HISTORY, &h.disk, sizeof(h.disk));
+
+	csv_history_load(&h, length < 0 ? 0 : (size_t)length);
+	return csv_history_find(&h, child->bytes) == CSV_HISTORY_OUTDATED &&
+	       fgetxattr(csv_vhd_file_fd(parent), CSV_XATTR_CHILDREN, NULL, 0) >= 0;
+}
+
 struct csv_vhd_finder csv_vhd_fd_finder(struct csv_vhd_file *child, const char *root)
 {
-	return (struct csv_vhd_finder){ finder_open, finder_list, child, root, finder_recorded };
+	return (struct csv_vhd_finder){ finder_open, finder_list, child, root, finder_recorded, finder_outdated };
 }

@@ -92,7 +92,7 @@ bool vhd_chain_has(const struct csv_vhd *d, const struct csv_vhd_file *f)
 struct search {
 	struct csv_vhd *top, *child;
 	const struct csv_vhd_finder *finder;
-	bool writable;
+	bool writable, by_record;
 	unsigned listings;
 	struct csv_why why; /* about the first file that was there but did not fit */
 	char path[CSV_VHD_PATH_MAX];
@@ -122,6 +122,10 @@ static enum csv_err check_parent(struct search *s, struct csv_vhd *p, struct csv
 	}
 	if (in_chain)
 		return vhd_fail(p, why, CSV_DAMAGED, "run csvadm vhd set-parent", "the chain of parents is a loop");
+	if (p->format == CSV_VHD_VHD && !s->by_record && s->finder->outdated &&
+	    s->finder->outdated(s->finder->arg, p->file, &child->h.id))
+		return vhd_fail(p, why, CSV_IDENTITY, "restore the parent from the same backup as the child",
+				"it has changed since this child was made");
 	if (p->h.sector_size != child->h.sector_size)
 		return vhd_fail(p, why, CSV_IDENTITY, HINT_SET_PARENT, "its sector size differs from the child's");
 	redo_bytes = p->h.vhdx.redo_bytes;
@@ -240,8 +244,11 @@ enum csv_err vhd_open_parent(struct csv_vhd *top, struct csv_vhd *child, const s
 		return csv_fail(why, CSV_FEATURE, "merge some of the older disks", "the chain has more than %u disks",
 				CSV_VHD_DEPTH_MAX);
 	csv_why_init(&s.why);
-	if (!try_recorded(&s))
+	s.by_record = true;
+	if (!try_recorded(&s)) {
+		s.by_record = false;
 		csv_vhd_candidates(link, try_candidate, &s);
+	}
 	if (child->parent)
 		return CSV_OK;
 	if (s.why.err)

@@ -152,6 +152,8 @@ struct csv_vhd_finder {
 	/* The path below `root`, with its first slash, on the volume's record.  It is tried first.  May be NULL. */
 	bool (*recorded)(void *arg, struct csv_vhd_file *child, const struct csv_vhd_link *link,
 			 char path[CSV_VHD_PATH_MAX]);
+	/* Whether a VHD that is not on that record has changed since it had the child with this ID.  May be NULL. */
+	bool (*outdated)(void *arg, struct csv_vhd_file *parent, const struct csv_vhd_id *child);
 };
 
 /* A finder on open(2) that accepts only regular files on the same filesystem as `child`, which must outlive it. */

@@ -24,3 +24,10 @@ bool csv_scope_name(pid_t thread, char vm[CSV_VMNAME_MAX + 1])
 	}
 	return false;
 }
+
+bool csv_scope_exports_tpm(pid_t thread)
+{
+	char vm[CSV_VMNAME_MAX + 1];
+
+	return csv_program_is_storage_daemon(thread) && csv_scope_name(thread, vm);
+}

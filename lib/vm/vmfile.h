@@ -15,6 +15,8 @@
 #define CSV_VM_ARRIVING "arriving"
 /* The QMP socket of a QEMU that vm-launch has started. */
 #define CSV_VM_MONITOR "qmp"
+/* The watcher of vm-launch holds this file's flock until it has marked the disks that the guest has left. */
+#define CSV_VM_WATCHER "watch"
 
 /*
  * Path of such a file; run_dir NULL: CSV_RUN_DIR or /run/csvfs.  False: no file can be named after this VM (it has a

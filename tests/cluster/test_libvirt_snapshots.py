@@ -107,6 +107,16 @@ def test_source_of_a_block_copy(hosts, web1):  # noqa: F811
     web1.is_on(second)
 
 
+def test_a_pivot_that_the_watcher_misses(hosts, web1):  # noqa: F811
+    first, second = hosts
+    copy = f"{web1.place}/copy.raw"
+    watcher, = first.node.run(["sh", "-c", "find /proc/[0-9]*/fd -lname '*/web1.csvfs' 2>&- | cut -d/ -f3"]).stdout.split()
+    first.node.run(["sh", "-c", f"kill -KILL {watcher}"])
+    first.virsh("blockcopy", "web1", "hda", copy, "--format", "raw", "--pivot", "--wait")
+    first.virsh("destroy", "web1")
+    assert copy in refusal(second, web1.xml)
+
+
 def test_copy_without_pivot_leaves_the_disk_current(hosts, web1):  # noqa: F811
     first, second = hosts
     first.virsh("blockcopy", "web1", "hda", f"{web1.place}/backup.raw", "--format", "raw", "--finish", "--wait")

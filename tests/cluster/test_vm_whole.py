@@ -264,9 +264,8 @@ def test_a_disk_that_a_mirror_has_replaced_stays_out_of_date(nodes, change):  # 
     wait_until("the switch", lambda: not monitor.execute("query-jobs"))
     monitor.close()
     csvadm(n1, "vm", "stop", "web1", "--force")
-    wait_until("the watcher's end", lambda: not n1.named("csv-vm-launch"))
     csvadm(n1, *change)
-    assert "out of date" in run(n1, INVALID, "vm", "start", "web1").stderr
+    assert "out of date" in refused(n1, INVALID, "vm", "start", "web1")
 
 
 def test_doctor_tells_the_installed_unit_from_one_that_hides_it(cluster):

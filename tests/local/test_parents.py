@@ -12,8 +12,8 @@ import subprocess
 import pytest
 
 from conftest import as_user
-from vhds import (BUSY, MIB, _folder, _place, _shared_volume, by_csvadm, crc32c, generator, make_chain,  # noqa: F401
-                  opened, refuses, run, same, scribble, store, vhd, view)
+from vhds import (BUSY, DAMAGED, MIB, _folder, _place, _shared_volume, by_csvadm, crc32c, generator,  # noqa: F401
+                  make_chain, opened, refuses, run, same, scribble, store, vhd, view)
 
 # Safety rules of the whole file: V9
 SUFFIXES = pytest.mark.parametrize("suffix", ["vhd", "vhdx"])
@@ -191,6 +191,43 @@ def test_csvadm_still_changes_a_chain(place, shared_volume, suffix):
     vhd("set-parent", top, "--parent", paths[1])
     assert (kept(shared_volume), children(paths[1])) == ([], [str(top)])
     reads(top, contents[3])
+
+
+@pytest.mark.parametrize("change", ["qemu-io -f raw -c 'write 0 64k' {0}@raw", "merge",
+                                    "dd if=/dev/zero of={0} seek=8 count=1 conv=notrunc"])
+@pytest.mark.parametrize("way", ["cp", "rsync"])
+def test_a_vhd_that_returns_to_a_changed_parent_is_refused(place, folder, change, way):
+    (parent, child), contents = make_chain(place, "vhd", generator(9), depth=2, base="fixed", options=())
+    shell(f"cp {parent} {child} {folder} && rm {child} && {way} {folder / child.name} .", place)
+    reads(child, contents[1])
+
+    if change == "merge":
+        shell(f"qemu-io -f raw -c 'write 0 64k' {child}@raw", place)
+        vhd("merge", child)
+    else:
+        shell(f"rm {child} && {change.format(parent)}", place)
+    shell(f"{way} {folder / child.name} .", place)
+    with pytest.raises(OSError):
+        view(child).read_bytes()
+    assert "has changed" in run("vhd", "convert", child, folder / "out.raw", code=DAMAGED).stderr
+    assert "--force" in run("vhd", "set-parent", child, "--parent", parent, code=DAMAGED).stderr
+
+    # Both files from one backup fit each other, and the administrator has the last word.
+    shell(f"{way} {'-I' if way == 'rsync' else ''} {folder / parent.name} .", place)
+    reads(child, contents[1])
+    shell(f"rm {child} && true >>{parent} && cp {folder / child.name} .", place)
+    vhd("set-parent", "--force", child, "--parent", parent)
+    reads(child, contents[1])
+
+
+@SUFFIXES
+def test_mv_does_not_take_a_child_away_from_a_removed_parent(place, folder, shared_volume, suffix):
+    paths, contents = make_chain(place, suffix, generator(suffix), depth=2)
+    assert "busy" in shell(f"rm {paths[0]} && mv {paths[1]} {folder}", place, code=1)
+    reads(paths[1], contents[1])
+    shell(f"mv {KEPT}/* {paths[0]} && mv {paths[0]} {folder} && mv {paths[1]} {folder}", shared_volume.mnt)
+    assert list(shared_volume.mnt.rglob("*")) == [place]
+    same(by_csvadm(folder / paths[1].name), contents[1])
 
 
 def test_a_kept_parent_can_be_merged(place, shared_volume):

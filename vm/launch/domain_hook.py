@@ -54,7 +54,7 @@ def run(name: str, operation: str, node: Node) -> int:
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
         arriving.unlink(missing_ok=True)
-        domain_watch.wait_for_end(name)
+        domain_watch.finish(name, xml)
     else:
         domain_watch.start(name, xml, operation == "started")
     return 0

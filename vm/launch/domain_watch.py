@@ -7,6 +7,7 @@ and ends with QEMU. It keeps nothing open on the volume.
 import contextlib
 import ctypes
 import fcntl
+import json
 import os
 import select
 import syslog
@@ -26,13 +27,15 @@ RETRY_S = 1.0
 END_S = 10.0  # how long the end of a domain waits for a watcher whose volume does not answer
 
 
-def record_changes(name: str, written: dict[str, list[str]]) -> ElementTree.Element | None:
-    """Returns the domain's XML. written: every file that each device has used, the current one last."""
+def read_status(name: str) -> ElementTree.Element | None:
     try:
-        xml = ElementTree.parse(ACTIVE_DOMAINS / f"{name}.xml").find("domain")
+        return ElementTree.parse(ACTIVE_DOMAINS / f"{name}.xml").find("domain")
     except FileNotFoundError:
         return None  # The domain is starting or ending.
-    assert xml is not None
+
+
+def record_changes(xml: ElementTree.Element, written: dict[str, list[str]]) -> None:
+    """written: every file that each device has used, the current one last."""
     current = domain.lasting_disks(xml)
     for device in written.keys() - current.keys():
         del written[device]  # Another disk may be plugged in under this name.
@@ -45,10 +48,15 @@ def record_changes(name: str, written: dict[str, list[str]]) -> ElementTree.Elem
             written[device] = [*earlier, path]
             if run := saved.run_of(xml):  # An external snapshot may have saved the memory too.
                 saved.record(before[-1:], run)
-    return xml
 
 
-def watch(name: str, xml: ElementTree.Element, qemu: int) -> ElementTree.Element:
+def note(lock: TextIO, written: dict[str, list[str]]) -> None:
+    """libvirt may remove the status file before the watcher has read it. finish() then goes on from this note."""
+    lock.truncate(0)
+    print(json.dumps(written), file=lock, flush=True)
+
+
+def watch(name: str, xml: ElementTree.Element, qemu: int, lock: TextIO) -> ElementTree.Element:
     """Returns the last XML when the process descriptor qemu says that QEMU has ended."""
     written = {device: [path] for device, path in domain.lasting_disks(xml).items()}
     libc = ctypes.CDLL(None)
@@ -57,7 +65,10 @@ def watch(name: str, xml: ElementTree.Element, qemu: int) -> ElementTree.Element
     failed = False
     while True:
         try:
-            xml = xml if (now := record_changes(name, written)) is None else now
+            if (now := read_status(name)) is not None:
+                record_changes(now, written)
+                note(lock, written)
+                xml = now
             failed = False
         except (OSError, LaunchError, ElementTree.ParseError) as error:
             if not failed:
@@ -87,22 +98,27 @@ def start(name: str, xml: ElementTree.Element, new_run: bool) -> None:
     """Starts the watcher as a daemon, unless the domain has one from before a restart of libvirtd."""
     qemu = os.pidfd_open(int((ACTIVE_DOMAINS / f"{name}.pid").read_text()))
     with lock_path(name).open("a") as lock:
-        if not try_lock(lock) or os.fork():
+        if not try_lock(lock):
+            return
+        note(lock, {device: [path] for device, path in domain.lasting_disks(xml).items()})
+        if os.fork():
             return
         os.setsid()
         for descriptor in range(3):  # libvirt waits until the hook's output is closed.
             os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
         if any(saved.epochs(saved.private_disks(xml))) and (new_run or not saved.run_of(xml)):
             threading.Thread(target=saved.begin_run, args=(xml,), daemon=True).start()
-        xml = watch(name, xml, qemu)
+        xml = watch(name, xml, qemu, lock)
         if run := saved.run_of(xml):
             saved.record(saved.private_disks(xml), run)
 
 
-def wait_for_end(name: str) -> None:
+def finish(name: str, xml: ElementTree.Element) -> None:
     """A domain that has ended may be started again at once, so its marks must be on the volume by then."""
     deadline = time.monotonic() + END_S
     with contextlib.suppress(FileNotFoundError), lock_path(name).open() as lock:
-        while not try_lock(lock) and time.monotonic() < deadline:
+        while not (ended := try_lock(lock)) and time.monotonic() < deadline:
             time.sleep(0.01)
         lock_path(name).unlink()
+        if ended and (written := lock.read()):
+            record_changes(xml, json.loads(written))

@@ -108,6 +108,7 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
 
     try:
         hold(take_vm_lock(definition, node))
+        os.close(watch.take_lock(node.run_file(name, "watch")))
         stale.check(definition, node.resolver, search=not incoming)
         for disk in definition.disks:
             shared.check(disk, f"{definition.source.path}: [{disk.section}]")

@@ -3,7 +3,8 @@
 
 A watcher (watch.py, domain_watch.py) marks such a file with an extended attribute, which all nodes see and only root
 can change. The newer file gets a second attribute, which identifies it after a rename and lists the files that it has
-replaced. An overlay that no watcher has recorded is found by searching the disk's directory.
+replaced. Without a mark, the volume's record of overlays (include/csv/relation.h) decides. It covers only names that end
+in .qcow2, so the disk's directory is searched too.
 """
 import contextlib
 import errno
@@ -26,6 +27,7 @@ from .resolver import Resolver
 
 MARK = "trusted.csvfs.replaced"
 ORIGIN = "trusted.csvfs.replaces"
+OVERLAYS = "user.csvfs.overlays"
 RAW_MARK = "trusted.csvfs.raw"  # include/csv/disk.h
 FILES_PER_QUESTION = 256  # so that their paths fit on a command line
 ORIGIN_BYTES = 60000  # for the list of files: an attribute holds 64 KiB
@@ -79,27 +81,38 @@ def successor(entry: Entry) -> str | None:
     return locate(mark) if mark else None
 
 
-def newer_files(base: File) -> Iterator[str]:
-    """The names of the other regular files in its directory that were written after its last change."""
+def possible_overlays(base: File) -> Iterator[Path]:
     assert base.entry.parent
-    for name in os.listdir(base.entry.parent.handle):
+    yield from map(base.path.with_name, os.listdir(base.entry.parent.handle))
+    with contextlib.suppress(OSError):
+        for name in os.getxattr(base.entry.handle, OVERLAYS).split(b"\0"):
+            if name.startswith(b"/") and (volume := csvfs_mount(base.entry.path)):
+                path = volume / os.fsdecode(name[1:])
+                if path.parent != base.entry.path.parent:
+                    yield path
+
+
+def newer_files(base: File) -> Iterator[Path]:
+    """An older overlay has been committed into base, or is ruined already."""
+    for path in possible_overlays(base):
         with contextlib.suppress(OSError):  # It may be gone.
-            status = Entry(base.entry.parent, name).status
+            status = path.lstat()
             if (stat.S_ISREG(status.st_mode) and (status.st_dev, status.st_ino) != base.entry.inode
                     and status.st_mtime_ns >= base.entry.status.st_mtime_ns):
-                yield name
+                yield path
 
 
 def newer_overlays(base: File, resolver: Resolver) -> Iterator[Entry]:
-    """The overlays of base in the same directory that hold data written after base's last change."""
+    """The overlays of base that hold data written after base's last change."""
     pending = newer_files(base)
-    while names := list(itertools.islice(pending, FILES_PER_QUESTION)):
-        overlays = resolver.ask("overlays", *(base.path.with_name(name) for name in names))["overlays"]
-        for name, overlay in zip(names, overlays):
+    while paths := list(itertools.islice(pending, FILES_PER_QUESTION)):
+        for path, overlay in zip(paths, resolver.ask("overlays", *paths)["overlays"]):
             with contextlib.suppress(OSError):
                 if overlay and overlay["holds_data"] and os.path.samestat(os.stat(overlay["backing"]),
                                                                           base.entry.status):
-                    entry = Entry(base.entry.parent, name)
+                    beside = path.parent == base.path.parent
+                    file = None if beside else on_volume(path)
+                    entry = file.entry if file else Entry(base.entry.parent, path.name)
                     if not read_attribute(entry, MARK):
                         yield entry
 
@@ -107,11 +120,11 @@ def newer_overlays(base: File, resolver: Resolver) -> Iterator[Entry]:
 def refusal(definition: Definition, disk: Disk, newer: str) -> LaunchError:
     """What has happened, and both ways out."""
     if newer == UNKNOWN:
-        what = "may be out of date: the VM ended while a mirror or commit was ready to switch to its target. If it did"
-        what += " switch, set path and format to that target"
+        what = "may be out of date: the VM ended while a mirror or commit was ready to switch. If it did, set path"
+        what += " and format to its target"
     else:
         what = f"is out of date: later writes went to {newer!a}. Set path and format to that file"
-    return LaunchError(f"{definition.source.path}: [{disk.section}]: {disk.top.file.path.name!a} {what}. To start from"
+    return LaunchError(f"{definition.source.path}: [{disk.section}]: {disk.top.file.path.name!a} {what}; to start from"
                        f" the defined file anyway, run vm-launch --accept {shlex.quote(str(definition.source.path))}")
 
 

@@ -11,10 +11,12 @@ protecting them, because the nodes of its command line exist until they are dele
 import contextlib
 import ctypes
 import errno
+import fcntl
 import os
 import select
 import socket
 import sys
+import time
 import traceback
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -22,7 +24,7 @@ from typing import Any
 
 from . import stale
 from .definition import Definition
-from .errors import LaunchError
+from .errors import BUSY, LaunchError
 from .files import Entry
 from .qemu import disk_device
 from .qmp import Qmp
@@ -30,6 +32,7 @@ from .resolver import Resolver, check, take
 
 DEVICES = "/machine/peripheral"
 POLL_S = 1.0  # for a change that causes no event, and between attempts to write a mark
+END_S = 30.0  # how long a start waits for the watcher of the last run
 IN_CLOSE_WRITE = 0x08  # inotify(7)
 
 
@@ -209,11 +212,26 @@ def is_linked(entry: Entry) -> bool:
         return False
 
 
+def take_lock(path: Path) -> int:
+    """A watcher holds this lock until its last mark is written. A start waits for it here, and so does vm stop."""
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+    deadline = time.monotonic() + END_S
+    while time.monotonic() < deadline:
+        with contextlib.suppress(BlockingIOError):
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return descriptor
+        time.sleep(0.01)
+    os.close(descriptor)
+    raise LaunchError(f"{path.stem}: its last run is still recording which disks it wrote; see csvadm status", BUSY)
+
+
 def start(definition: Definition, resolver: Resolver, connection: socket.socket, launchers: Qmp,
           error_path: Path) -> None:
     """Starts the watcher as a daemon. connection: its monitor; launchers: the other one, which it must not keep."""
     watcher = Watcher(definition, resolver, Qmp(connection, launchers.sock.gettimeout()))
+    lock = take_lock(error_path.with_suffix(".watch"))
     if child := os.fork():
+        os.close(lock)
         os.waitpid(child, 0)
         return
     try:

@@ -133,7 +133,8 @@ static enum csv_err attach(struct csv_chain *chain, struct csv_vhd_file *f, enum
 	char root[PATH_MAX];
 	bool on_volume = !(flags & CSV_CHAIN_ALONE) && csv_chain_volume(chain->path, f, root);
 	struct finder finder = { .plain = csv_vhd_fd_finder(f, on_volume ? root : NULL) };
-	struct csv_vhd_finder locking = { open_parent, list_folder, &finder, finder.plain.root, finder.plain.recorded };
+	struct csv_vhd_finder locking = { open_parent,	     list_folder,	    &finder,
+					  finder.plain.root, finder.plain.recorded, finder.plain.outdated };
 	struct csv_vhd_options options = { .named = format, .mode = CSV_VHD_READ, .path = chain->path };
 	enum csv_err err;
 

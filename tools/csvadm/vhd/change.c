@@ -177,6 +177,8 @@ static enum csv_err set_parent(struct csv_call *c, struct csv_chain *chain, stru
 	if (chain->top.type != CSV_VHD_DIFFERENCING)
 		return csv_fail(&c->why, CSV_INVAL, "", "a %s disk has no parent", csv_vhd_type_name(chain->top.type));
 	err = csv_recipe_relative(chain->path, parent, relative, &c->why);
+	if (!err && !force && csv_vhd_fd_finder(chain->top.file, NULL).outdated(NULL, parent->top.file, &chain->top.id))
+		err = csv_fail(&c->why, CSV_IDENTITY, "", "the new parent has changed since this child was made");
 	if (!err && force)
 		err = warn_of_children(c, chain);
 	if (!err)

@@ -19,10 +19,10 @@
 
 /* ---- records ---- */
 
-bool csv_children_recorded(const char *path, json_t *paths)
+static bool read_list(const char *path, const char *attribute, json_t *paths)
 {
 	static char names[XATTR_SIZE_MAX];
-	ssize_t length = getxattr(path, CSV_XATTR_CHILDREN, names, sizeof(names));
+	ssize_t length = getxattr(path, attribute, names, sizeof(names));
 	char root[PATH_MAX];
 
 	if (length < 0 || !csv_chain_root(path, root))
@@ -34,6 +34,11 @@ bool csv_children_recorded(const char *path, json_t *paths)
 		json_array_append_new(paths, json_string_nocheck(child));
 	}
 	return true;
+}
+
+bool csv_children_recorded(const char *path, json_t *paths)
+{
+	return read_list(path, CSV_XATTR_CHILDREN, paths) && read_list(path, CSV_XATTR_OVERLAYS, paths);
 }
 
 void csv_children_relink(int child)
@@ -186,7 +191,7 @@ enum csv_err csv_children_find(struct csv_call *c, struct csv_chain *chain, unsi
 	if (!realpath(s.parent.path, second))
 		return csv_fail(&c->why, csv_err_from_errno(errno), "", "%s: %s", s.parent.path, strerror(errno));
 	if (csv_chain_volume(chain->path, chain->top.file, first)) {
-		bool recorded = csv_children_recorded(second, s.paths);
+		bool recorded = read_list(second, CSV_XATTR_CHILDREN, s.paths);
 
 		drop_file(s.paths, chain->top.file);
 		return recorded && !has_old_node(c) ? CSV_OK : search_below(&s, folders);

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -20,6 +21,7 @@
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vhd/describe.h"
 #include "tools/csvadm/vhd/draft.h"
+#include "tools/csvadm/vhd/guard.h"
 #include "tools/csvadm/vhd/meter.h"
 #include "tools/csvadm/vhd/recipe.h"
 
@@ -134,6 +136,24 @@ static void resume(struct merge *m, struct position *p)
 		p->meter.progress.from = csv_merged_read(text, p->merge);
 }
 
+/* A filesystem without attributes, and a mount of release 0.2.0, keep no such records. */
+static enum csv_err announce(struct merge *m)
+{
+	int parent = csv_vhd_file_fd(m->parent_file);
+
+	if (!csv_guard_on_volume(parent)) {
+		fsetxattr(parent, CSV_XATTR_MERGING, "", 0, 0);
+		return CSV_OK;
+	}
+	if ((!ioctl(parent, CSV_IOC_CHAIN, &(uint32_t){ CSV_CHAIN_CHANGE }) || errno == ENOTTY || errno == EINVAL) &&
+	    !fsetxattr(parent, CSV_XATTR_MERGING, "", 0, 0))
+		return CSV_OK;
+	if (errno == EBUSY)
+		return csv_fail(&m->c->why, CSV_BUSY, "csvadm vhd info lists the parent's children",
+				"changing the parent would ruin a qcow2 image that depends on it");
+	return csv_fail(&m->c->why, csv_err_from_errno(errno), "", "cannot mark the parent: %s", strerror(errno));
+}
+
 static enum csv_err copy_down(struct merge *m)
 {
 	struct csv_why *why = &m->c->why;
@@ -142,7 +162,6 @@ static enum csv_err copy_down(struct merge *m)
 
 	csv_meter_begin(&position.meter, "merging");
 	resume(m, &position);
-	fsetxattr(csv_vhd_file_fd(m->parent_file), CSV_XATTR_MERGING, "", 0, 0);
 	err = csv_vhd_merge(m->chain.disk, &position.meter.progress, why);
 	if (!err)
 		fremovexattr(csv_vhd_file_fd(m->parent_file), CSV_XATTR_MERGING);
@@ -167,6 +186,8 @@ static enum csv_err move_children(struct merge *m)
 		err = csv_recipe_relative(child->path, &parent, relative, &why);
 		if (!err)
 			err = csv_vhd_set_parent(child->disk, parent.disk, relative, parent.path, true, &why);
+		if (!err && csv_guard_on_volume(csv_vhd_file_fd(child->top.file)))
+			csv_children_relink(csv_vhd_file_fd(child->top.file));
 		err = csv_chain_close(child, err, &why);
 		if (err)
 			csv_chain_fail(&m->c->why, err, "change its child", child->path, &why);
@@ -203,6 +224,8 @@ enum csv_err csv_cmd_vhd_merge(struct csv_call *c)
 
 	c->what = c->argv[1];
 	err = prepare(&m);
+	if (!err)
+		err = announce(&m);
 	if (!err)
 		err = copy_down(&m);
 	if (!err)

@@ -8,9 +8,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "csv/relation.h"
 #include "lib/base/clock.h"
 #include "lib/base/thread.h"
 #include "lib/vm/view_name.h"
@@ -27,6 +29,7 @@ struct command {
 	struct csv_ioctl_checkpoint io;
 	int folder; /* on which the ioctl is made */
 	struct csv_flag finished;
+	json_t *backing_files; /* of csv_vm_find_users(); NULL until they are needed */
 };
 
 /* ---- list ---- */
@@ -239,25 +242,31 @@ static enum csv_err check_exists(struct command *cmd)
 }
 
 /* BUSY if a file of the checkpoints `first` to `last`, which is about to go, lies below a defined VM's qcow2 image. */
-static enum csv_err refuse_overlays(struct csv_call *c, const struct csv_ckpt_disk *d, const struct csv_ckpt *first,
+static enum csv_err refuse_overlays(struct command *cmd, const struct csv_ckpt_disk *d, const struct csv_ckpt *first,
 				    const struct csv_ckpt *last)
 {
-	json_t *users = json_object();
-	struct csv_call quiet = *c;
+	struct csv_call *c = cmd->vm->c, quiet = *c;
 	char path[PATH_MAX];
-	enum csv_err err = CSV_OK;
 
-	csv_vm_find_users(&quiet, CSV_VM_USES_BACKING, NULL, users);
-	for (const struct csv_ckpt *ckpt = first; !err && ckpt <= last; ckpt++) {
-		const char *vm = json_string_value(json_object_get(users, csv_ckpt_path(d, ckpt->file, path)));
+	/* Without csvlockd there is no inventory, and the volume's records below remain. */
+	if (!cmd->backing_files)
+		csv_vm_find_users(&quiet, CSV_VM_USES_BACKING, NULL, cmd->backing_files = json_object());
+	for (const struct csv_ckpt *ckpt = first; ckpt <= last; ckpt++) {
+		const char *vm =
+		    json_string_value(json_object_get(cmd->backing_files, csv_ckpt_path(d, ckpt->file, path)));
+		char overlay[PATH_MAX] = "";
 
 		if (vm)
-			err =
-			    csv_fail(&c->why, CSV_BUSY, "delete that VM, or copy its disk with qemu-img convert first",
-				     "the qcow2 disk of the VM %s depends on %.80s", vm, ckpt->file);
+			return csv_fail(&c->why, CSV_BUSY,
+					"delete that VM, or copy its disk with qemu-img convert first",
+					"the qcow2 disk of the VM %s depends on %.80s", vm, ckpt->file);
+		if (getxattr(path, CSV_XATTR_OVERLAYS, NULL, 0) <= 0)
+			continue;
+		getxattr(path, CSV_XATTR_OVERLAYS, overlay, sizeof(overlay) - 1);
+		return csv_fail(&c->why, CSV_BUSY, "remove it, or copy it with qemu-img convert first",
+				"the qcow2 image %.120s depends on %.80s", overlay, ckpt->file);
 	}
-	json_decref(users);
-	return err;
+	return CSV_OK;
 }
 
 static enum csv_err merge_away(struct command *cmd)
@@ -272,7 +281,7 @@ static enum csv_err merge_away(struct command *cmd)
 			continue;
 		err = csv_ckpt_refuse_dependents(vm->c, d, ckpt->file);
 		if (!err)
-			err = refuse_overlays(vm->c, d, ckpt, ckpt);
+			err = refuse_overlays(cmd, d, ckpt, ckpt);
 		/* Only the merge of a lower layer of a VHDX keeps the identity that the layer's other children need. */
 		if (!err && (ckpt == d->checkpoints || csv_vhd_format_of_name(d->file) == CSV_VHD_VHD))
 			err = csv_ckpt_refuse_dependents(vm->c, d, csv_ckpt_above(d, ckpt));
@@ -298,7 +307,7 @@ static enum csv_err revert_disk(struct command *cmd, struct csv_ckpt_disk *d)
 	for (const struct csv_ckpt *later = d->checkpoints; !err && later <= ckpt; later++)
 		err = csv_ckpt_refuse_dependents(c, d, csv_ckpt_above(d, later));
 	if (!err && ckpt != d->checkpoints)
-		err = refuse_overlays(c, d, d->checkpoints, ckpt - 1);
+		err = refuse_overlays(cmd, d, d->checkpoints, ckpt - 1);
 	if (!err)
 		err = csv_ckpt_draft_revert(d, ckpt, &c->why);
 	if (!err && csv_ckpt_file_name(d, CSV_CKPT_DRAFT, file))
@@ -428,6 +437,7 @@ enum csv_err csv_cmd_vm_checkpoint(struct csv_call *c)
 	}
 	err = run(&cmd, given);
 	json_decref(given);
+	json_decref(cmd.backing_files);
 	csv_ckpt_free(cmd.vm);
 	return err;
 }

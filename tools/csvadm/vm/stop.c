@@ -6,17 +6,21 @@
  * 2. With --force, once the timeout has passed: SIGTERM, on which QEMU flushes and closes its disks. Then SIGKILL.
  * 3. Wait until csvfs has released the disks, so that the VM can start on another node at once.
  *    With --force, cancel a migration that the VM has left unfinished.
- * 4. Tell Pacemaker, so that it does not restart a highly available VM.
+ * 4. Wait for the watcher, which may still be marking a disk that a mirror has replaced.
+ * 5. Tell Pacemaker, so that it does not restart a highly available VM.
  */
+#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/pidfd.h>
 #include <unistd.h>
 
 #include "lib/base/log.h"
+#include "lib/vm/vmfile.h"
 #include "vm/running.h"
 #include "lib/base/thread.h"
 #include "tools/csvadm/vm/ha.h"
@@ -31,6 +35,7 @@
 #define KILL_MS 5000	/* and after SIGKILL */
 #define LAUNCH_MS 5000	/* for a VM that is just starting to get its QEMU */
 #define CANCEL_MS 5000	/* for the QEMU that waited for a cancelled migration to end */
+#define WATCHER_MS 30000
 #define POLL_MS 20
 
 struct options {
@@ -142,6 +147,25 @@ static void end_qemu(struct job *job)
 	close(qemu);
 }
 
+static void await_watcher(struct job *job)
+{
+	double deadline = csv_mono_ms_exact() + WATCHER_MS;
+	char path[CSV_VM_PATH_MAX];
+	int lock =
+	    csv_vm_path(job->options->run_dir, job->name, CSV_VM_WATCHER, path) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+
+	if (lock < 0)
+		return;
+	while (!job->why.err && flock(lock, LOCK_SH | LOCK_NB) && !csv_vm_is_launched(job->options->run_dir, job->name))
+		if (csv_mono_ms_exact() < deadline)
+			poll(NULL, 0, POLL_MS);
+		else
+			csv_fail(&job->why, CSV_TIMEOUT,
+				 "run the command again before you start the VM on another node",
+				 "%s has stopped, but is still recording which disks it wrote", job->name);
+	close(lock);
+}
+
 static void *run_job(void *arg)
 {
 	struct job *job = arg;
@@ -150,6 +174,8 @@ static void *run_job(void *arg)
 	job->ended = !job->why.err;
 	if (job->ended)
 		csv_vm_release(job->options->run_dir, job->name, job->options->force, &job->cancelled, &job->why);
+	if (!job->why.err)
+		await_watcher(job);
 	return NULL;
 }
 

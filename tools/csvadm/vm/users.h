@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The files that the defined VMs need. A volume records only the parents of VHD and VHDX disks. */
+/* The files that the defined VMs need. A volume's records miss a qcow2 image with another suffix. */
 #ifndef CSV_TOOLS_VM_USERS_H
 #define CSV_TOOLS_VM_USERS_H
 

@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* chattr +i on a regular file.  The flag is a hidden attribute, so it needs no feature bit. */
+#ifndef CSV_IMAGE_IMMUTABLE_H
+#define CSV_IMAGE_IMMUTABLE_H
+
+#include "fs/request/request.h"
+
+#define IMMUTABLE_XATTR "trusted.csvfs.immutable" /* struct csv_disk_ref of the file, because 0.2.0 copies it */
+
+/* PERM if the file, whose inode is held, is immutable. */
+enum csv_err immutable_check(struct csv_freq *r, struct csv_iref file);
+/* r->ref is held EX with a group.  BUSY: a program has the image open for writing.  NOTSUP: it is no regular file. */
+enum csv_err immutable_set(struct csv_freq *r, bool immutable);
+
+#endif
