@@ -200,6 +200,7 @@ clean:
 
 include dist/dist.mk
 include ha/ha.mk
+include pve/pve.mk
 include man/man.mk
 include tests/tests.mk
 

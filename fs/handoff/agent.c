@@ -284,3 +284,13 @@ bool csv_ho_may_return(bool run)
 {
 	return !run || CSV_BUG(H6_TAKEBACK_AFTER_RUN);
 }
+
+bool csv_ho_agent_asks(const struct csv_ho_agent *a, struct csv_ho_taker taker, enum csv_ho_request *request)
+{
+	if (a->handles == CSV_HO_H_ARMED) {
+		*request = taker.wants ? CSV_HO_REQ_COMMIT : CSV_HO_REQ_ABORT;
+		return a->dst && (taker.wants || taker.gone);
+	}
+	*request = taker.settled ? CSV_HO_REQ_FINISH : CSV_HO_REQ_TAKEBACK;
+	return a->dst && a->handles == CSV_HO_H_LEASED && (taker.settled || taker.gone);
+}

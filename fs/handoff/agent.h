@@ -106,6 +106,15 @@ bool csv_ho_agent_follow(struct csv_ho_agent *a, enum csv_ho_outcome outcome, en
 /* It cannot be found out, or the other side does not do its part: the handles here never write again. */
 void csv_ho_agent_give_up(struct csv_ho_agent *a, struct csv_ho_agent_acts *out);
 
+/* What the destination's csvfs knows of the VM of a handoff that no hook attends. */
+struct csv_ho_taker {
+	bool wants;   /* it waits for the disks */
+	bool settled; /* the source's guest can never continue */
+	bool gone;    /* it has closed the disks */
+};
+/* What the destination asks for next.  False: nothing. */
+bool csv_ho_agent_asks(const struct csv_ho_agent *a, struct csv_ho_taker taker, enum csv_ho_request *request);
+
 /* A lease of the bundle may be taken here by the usual rules: offered, stale, free (H3). */
 bool csv_ho_agent_may_take(const struct csv_ho_agent *a);
 /* Whose leases bear the run mark of a bundle over several volumes: those where whoever takes back looks (H6, H8). */

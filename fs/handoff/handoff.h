@@ -94,6 +94,12 @@ bool csv_handoffs_are_idle(struct csv_handoffs *hs);
  */
 bool csv_handoffs_may_return(struct csv_handoffs *hs, uint64_t ino, const char *vm);
 /*
+ * A QEMU without locks has been told to continue, but the handoff `id` has taken its disks.  WAIT: they have been asked
+ * back.  STALE: they will not come.  *from_ns is 0 at first.
+ */
+enum csv_err csv_handoffs_reclaim(struct csv_handoffs *hs, struct csv_op *op, struct csv_iref image,
+				  const uint8_t *id, uint64_t *from_ns);
+/*
  * ---- implicit handoffs (pull.c) ----
  * pull: an open for writing that was refused comes again, from a second later on, as long as WAIT is the answer; LEASED: it
  * has waited long enough.  *from_ns: 0 at first, then as this sets it.  thread: who opens.  wants: for a QEMU that waits for a migration; the

@@ -9,7 +9,7 @@
  *	finish    the disks are here
  *
  * If the source's QEMU takes no locks, the first write asks for the commit.  The handoff is finished only when the VM
- *has written here.  If the VM ends before that, the disks go back, so that the source can continue.
+ * has written here.  Until then the disks go back if that VM ends, or if the source's QEMU uses them again.
  *
  * All is asked for again until it is so, since whoever should hear it may be away.
  */
@@ -118,6 +118,24 @@ static void look_at_opens(struct csv_handoffs *hs, bool all_of_them)
 
 /* ---- bundles --------------------------------------------------------------------------- */
 
+enum csv_err csv_handoffs_reclaim(struct csv_handoffs *hs, struct csv_op *op, struct csv_iref image, const uint8_t *id,
+				  uint64_t *from_ns)
+{
+	bool may = false;
+	enum csv_err err;
+
+	pthread_mutex_lock(&hs->mutex);
+	csv_list_each(const struct ho_bundle, b, &hs->bundles, link)
+		may |= b->left && b->monitored && !memcmp(b->id, id, CSV_HO_ID);
+	pthread_mutex_unlock(&hs->mutex);
+	if (!may)
+		return CSV_STALE;
+	if (!*from_ns || csv_ho_now_ns(hs) > *from_ns + LOOK_NS)
+		ask(hs, CSV_HO_REQ_TAKEBACK, id, (struct csv_iref){ 0 });
+	err = csv_handoffs_pull(hs, op, image, false, 0, from_ns);
+	return err == CSV_WAIT ? err : CSV_STALE;
+}
+
 void csv_handoffs_want(struct csv_handoffs *hs, uint64_t ino, const char *vm)
 {
 	uint8_t id[CSV_HO_ID];
@@ -169,17 +187,18 @@ static bool has_begun(struct csv_handoffs *hs, struct ho_bundle *b)
 static void look_at_bundle(struct csv_handoffs *hs, struct ho_bundle *b)
 {
 	static const struct csv_iref none;
+	struct csv_ho_taker taker = { .wants = b->wanted,
+				      .settled = b->implicit || (b->monitored && (b->written || b->runs)) };
+	enum csv_ho_request request;
 
 	if (!b->agent.dst || !b->named) /* not named: no csvlockd knows it any more */
 		return;
-	if (b->agent.handles == CSV_HO_H_ARMED && b->wanted)
-		ask(hs, CSV_HO_REQ_COMMIT, b->id, none);
-	else if (b->agent.handles == CSV_HO_H_LEASED && (b->implicit || (b->monitored && (b->written || b->runs))))
-		ask(hs, CSV_HO_REQ_FINISH, b->id, none);
-	else if (b->agent.handles == CSV_HO_H_LEASED && b->monitored && !csv_ho_in_use(hs, b))
-		ask(hs, CSV_HO_REQ_TAKEBACK, b->id, none);
-	else if (b->agent.handles == CSV_HO_H_ARMED && has_begun(hs, b) && give_up(hs, b, csv_ho_in_use(hs, b)))
-		ask(hs, CSV_HO_REQ_ABORT, b->id, none);
+	if (b->agent.handles == CSV_HO_H_ARMED)
+		taker.gone = !b->wanted && has_begun(hs, b) && give_up(hs, b, csv_ho_in_use(hs, b));
+	else
+		taker.gone = b->monitored && !csv_ho_in_use(hs, b);
+	if (csv_ho_agent_asks(&b->agent, taker, &request))
+		ask(hs, request, b->id, none);
 }
 
 void csv_pulls_look(struct csv_handoffs *hs, bool changed)

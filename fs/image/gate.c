@@ -3,6 +3,17 @@
 #include "fs/handoff/handoff.h"
 #include "fs/image/shared.h"
 #include "fs/image/steps.h"
+#include "lib/host/program.h"
+
+/* A QEMU whose guest has left does no I/O until it gets the command cont. */
+static enum csv_err reclaim(struct csv_freq *r)
+{
+	const struct csv_handle *h = r->handle;
+
+	if (!r->m->handoffs || !csv_program_is_qemu((pid_t)h->pid))
+		return CSV_STALE;
+	return csv_handoffs_reclaim(r->m->handoffs, &r->op, h->ref, h->revoked_by, &r->reclaim_ns);
+}
 
 /* Nothing is submitted while a gate changes: see fs/handoff/gate.h. */
 enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g)
@@ -15,7 +26,7 @@ enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g)
 	if (write && shared_request(r))
 		return shared_enter(r, g);
 	if (h && h->revoked)
-		return CSV_STALE;
+		return reclaim(r);
 	if (r->m->handoffs) {
 		struct csv_gates *gates = csv_handoffs_gates(r->m->handoffs);
 
@@ -27,7 +38,7 @@ enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g)
 	/* The handle may have changed while we waited for the gate's lock. */
 	if (h && (h->revoked || (write && h->image && !h->lease && !h->idle))) {
 		freq_leave(*g);
-		return h->revoked ? CSV_STALE : CSV_BUSY;
+		return h->revoked ? reclaim(r) : CSV_BUSY;
 	}
 	return CSV_OK;
 }

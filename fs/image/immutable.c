@@ -13,7 +13,8 @@ enum csv_err immutable_check(struct csv_freq *r, struct csv_iref file)
 
 	if (csv_xattr_get(&r->ctx, file, IMMUTABLE_XATTR, &self, sizeof(self), &len) != CSV_OK || len != sizeof(self))
 		return CSV_OK;
-	return csv_le64_get(self.ino) == file.ino && (!file.gen || csv_le32_get(self.gen) == file.gen) ? CSV_PERM : CSV_OK;
+	return csv_le64_get(self.ino) == file.ino && (!file.gen || csv_le32_get(self.gen) == file.gen) ? CSV_PERM
+												       : CSV_OK;
 }
 
 enum csv_err immutable_set(struct csv_freq *r, bool immutable)

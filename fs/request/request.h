@@ -104,6 +104,7 @@ struct csv_freq {
 		void (*done)(struct csv_data_req *req, enum csv_err err);
 		void *arg;
 	} view;			/* fs/view */
+	uint64_t reclaim_ns; /* since when it has waited for a revoked handle's disk to come back */
 	struct {
 		struct csv_iref file, moved; /* what a job is about */
 		struct csv_iref kept;	     /* the folder that `file` goes to instead of being removed; ino 0: none */

@@ -148,11 +148,18 @@ static bool is_implicit(const struct csv_handoff *h)
 	return !strcmp(h->plan.uri, CSV_HO_IMPLICIT);
 }
 
+/* A QEMU that has finished may be closing its files. */
+static bool is_active(struct csv_daemon *d, const struct csv_handoff *h)
+{
+	return csv_ho_is_monitored(h->plan.uri) ? csv_files_qemu(d, &h->plan) != 0
+						: csv_machine_writes_on(d->machine, &h->plan, h->plan.src.nodeid);
+}
+
 /* csvlockd is the only one that can stop a plain QEMU which has opened the wrong files. */
 static void refuse(struct csv_daemon *d, const struct csv_handoff *h, struct tracked *t, const char *why)
 {
 	request_once(d, t, CSV_HO_REQ_ABORT, why);
-	if (is_implicit(h) && csv_machine_writes_on(d->machine, &h->plan, h->plan.src.nodeid))
+	if ((is_implicit(h) || csv_ho_is_monitored(h->plan.uri)) && is_active(d, h))
 		send_to_peer(d, h, CSV_HO_WANT_END, NULL);
 }
 
@@ -160,10 +167,11 @@ static void refuse(struct csv_daemon *d, const struct csv_handoff *h, struct tra
  * qemu_waits: a QEMU must be waiting at the destination.  Other programs may open the disks after the commit.  csvadm
  * migrate has compared the definition with the devices, so it may leave out a file that no device uses.
  */
-static bool lacks_files(const struct csv_handoff *h, const struct tracked *t, bool qemu_waits, char *why)
+static bool lacks_files(struct csv_daemon *d, const struct csv_handoff *h, const struct tracked *t, bool qemu_waits,
+			char *why)
 {
 	return t->report && (qemu_waits || t->report->whole) && !h->plan.launch &&
-	       csv_files_missing(&h->plan, t->report, why);
+	       csv_files_missing(d, &h->plan, t->report, why);
 }
 
 /* A destination sends its first report before it is armed, unless it has release 644b06f. */
@@ -175,7 +183,8 @@ static bool views_differ(struct csv_daemon *d, const struct csv_handoff *h, cons
 /* Sends m, a request to commit.  If the files do not match, it is sent as a request to abort. */
 static void request_commit(struct csv_daemon *d, const struct csv_handoff *h, struct tracked *t, struct csv_ho_msg *m)
 {
-	if (csv_files_plugged(d, &h->plan, m->why) || lacks_files(h, t, false, m->why) || views_differ(d, h, t, m->why))
+	if (csv_files_plugged(d, &h->plan, m->why) || lacks_files(d, h, t, false, m->why) ||
+	    views_differ(d, h, t, m->why))
 		m->req = CSV_HO_REQ_ABORT;
 	if (t->sent != CSV_HO_REQ_COMMIT)
 		csv_timing_begin(m->id);
@@ -213,13 +222,6 @@ static bool is_due(struct csv_daemon *d, const struct csv_handoff *h, const stru
 	       csv_machine_writes_on(d->machine, p, p->dst.nodeid);
 }
 
-/* A QEMU that has finished may be closing its files. */
-static bool is_active(struct csv_daemon *d, const struct csv_handoff *h)
-{
-	return csv_ho_is_monitored(h->plan.uri) ? csv_files_qemu(d, &h->plan) != 0
-						: csv_machine_writes_on(d->machine, &h->plan, h->plan.src.nodeid);
-}
-
 /* True: the handoff is refused.  A report that came while vm-launch ran is compared again when that has ended. */
 static bool refuse_foreign_files(struct csv_daemon *d, const struct csv_handoff *h, struct tracked *t)
 {
@@ -251,7 +253,7 @@ static void follow_as_source(struct csv_daemon *d, const struct csv_handoff *h, 
 		return;
 	}
 	due = is_due(d, h, t);
-	if ((due || unattended) && lacks_files(h, t, due, why)) {
+	if ((due || unattended) && lacks_files(d, h, t, due, why)) {
 		if (t->repeats >= REPEATS_MAX ||
 		    (t->report->whole && csv_machine_writes_on(d->machine, &h->plan, h->plan.dst.nodeid)))
 			refuse(d, h, t, why);
@@ -434,7 +436,7 @@ bool csv_commit_expect(struct csv_daemon *d, const struct csv_handoff *h, uint64
 	if (!is_ready(d, h, t))
 		return false;
 	t->until_ns = until_ns;
-	if (csv_files_plugged(d, &h->plan, why) || lacks_files(h, t, true, why) || views_differ(d, h, t, why))
+	if (csv_files_plugged(d, &h->plan, why) || lacks_files(d, h, t, true, why) || views_differ(d, h, t, why))
 		refuse(d, h, t, why);
 	return true;
 }

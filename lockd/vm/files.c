@@ -226,10 +226,23 @@ bool csv_files_vm_has_ended(struct csv_daemon *d, const struct csv_ho_plan *plan
 	return !s.found;
 }
 
-bool csv_files_missing(const struct csv_ho_plan *plan, const struct csv_ho_plan *report, char why[CSV_HO_WHY_MAX])
+static void find_in_qemu(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
+{
+	s->found |= f->vol == s->wanted->vol && f->ino == s->wanted->ino && csv_program_is_qemu((pid_t)h->pid);
+}
+
+/* swtpm opens its file only when the TPM's state arrives. */
+static bool opens_late(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_file *f)
+{
+	return csv_ho_is_monitored(plan->uri) &&
+	       !scan(&(struct scan){ .d = d, .plan = plan, .visit = find_in_qemu, .wanted = f });
+}
+
+bool csv_files_missing(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_plan *report,
+		       char why[CSV_HO_WHY_MAX])
 {
 	for (unsigned i = 0; i < plan->nfiles && report->nfiles < CSV_HO_FILES_MAX; i++) {
-		if (index_of(report, &plan->file[i]) >= 0)
+		if (index_of(report, &plan->file[i]) >= 0 || opens_late(d, plan, &plan->file[i]))
 			continue;
 		snprintf(why, CSV_HO_WHY_MAX,
 			 "the VM writes %.64s, but the destination has not opened that file: start it there with the "
@@ -354,7 +367,10 @@ pid_t csv_files_incoming_qemu(struct csv_daemon *d, const struct csv_ho_plan *pl
 {
 	struct scan s = { .d = d, .plan = plan, .visit = find_leased };
 
-	return !scan(&s) && *s.vm && csv_program_is_incoming((pid_t)s.pid) && !runs_guest(d, s.pid) ? (pid_t)s.pid : 0;
+	/* Without locks and without KVM, only its name tells that a QEMU runs no other guest. */
+	if (scan(&s) || !*s.vm || (csv_ho_is_monitored(plan->uri) && strcmp(s.vm, plan->vm) != 0))
+		return 0;
+	return csv_program_is_incoming((pid_t)s.pid) && !runs_guest(d, s.pid) ? (pid_t)s.pid : 0;
 }
 
 pid_t csv_files_named_process(struct csv_daemon *d, const struct csv_ho_plan *plan)

@@ -97,7 +97,7 @@ void csv_guest_close(void);
 /* Source: the VM writes an image that is not in the plan. */
 bool csv_files_plugged(struct csv_daemon *d, const struct csv_ho_plan *plan, char why[CSV_HO_WHY_MAX]);
 /* Source: the destination has not opened a file of the plan. */
-bool csv_files_missing(const struct csv_ho_plan *plan, const struct csv_ho_plan *report, char why[CSV_HO_WHY_MAX]);
+bool csv_files_missing(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_plan *report, char why[CSV_HO_WHY_MAX]);
 /*
  * Source: the destination has opened a file that the VM does not use, or writes one that the VM only reads.  While its
  * QEMU is `starting`, reads do not count, because QEMU reads a kernel once and closes it.

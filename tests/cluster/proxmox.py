@@ -77,7 +77,7 @@ class Storage:
 
     def lost(self, node, log):
         copy = self.tmp_path / "copy.raw"
-        node.run(["qemu-img", "convert", "-O", "raw", self.disk, copy])
+        node.run(["qemu-img", "convert", "-U", "-O", "raw", self.disk, copy])
         return bootsector.lost(copy, [record.number for record in log.records])
 
     def remove(self, node):
@@ -87,14 +87,17 @@ class Storage:
 class Vm:
     """The VM's processes on one node. Proxmox connects to the monitor for each command."""
 
-    def __init__(self, node, storage, log):
+    def __init__(self, node, storage, log, scoped=True):
         self.node, self.storage, self.log = node, storage, log
+        self.prefix = ["sh", "-c", f'echo $$ >{SCOPE}/cgroup.procs && exec "$@"', "sh"]
+        if not scoped:
+            node.run(["mkdir", "-p", RUN])
+            self.prefix = [BIN / "csv-vm-exec", NAME]
         self.children, self.top = [], "top"
 
     def launch(self, *words, ready):
         self.node.remove_file(ready)
-        child = self.node.popen(["sh", "-c", f'echo $$ >{SCOPE}/cgroup.procs && exec "$@"', "sh", *words],
-                                stderr=subprocess.PIPE, text=True)
+        child = self.node.popen([*self.prefix, *words], stderr=subprocess.PIPE, text=True)
         self.children.append(child)
         wait_until(ready, self.node.path(ready).exists, 30, dead=lambda: child.poll() is not None and child.stderr.read())
 
@@ -112,9 +115,13 @@ class Vm:
         self.launch("swtpm", "socket", "--tpm2", "--terminate", "--tpmstate", f"backend-uri=file://{state}",
                     "--ctrl", f"type=unixio,path={TPM}", ready=TPM)
 
+    def fetch(self):
+        """The plugin's activate_volume."""
+        self.node.run([BIN / "csv-handoff", "fetch", "--vm", NAME, self.storage.disk])
+
     def start(self, incoming=False):
-        if incoming:  # the plugin's activate_volume
-            self.node.run([BIN / "csv-handoff", "fetch", "--vm", NAME, self.storage.disk])
+        if incoming:
+            self.fetch()
         self.start_tpm()
         self.launch(QEMU, "-name", "web", "-no-shutdown", "-machine", "pc", "-accel", "tcg,tb-size=32",
                     "-smp", "1,maxcpus=2", "-m", "32", "-nodefaults", "-display", "none",
@@ -164,14 +171,15 @@ class Vm:
 
     def snapshot(self, name):
         storage, path = self.storage, self.storage.snapshot_path(name)
+        self.ask("stop")  # as savevm-start does
         self.rename(storage.disk, path)
-        self.node.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "qcow2", "-b", os.path.basename(path),
-                       "-o", "extended_l2=on,cluster_size=128k", storage.disk])
+        self.node.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "qcow2", "-b", os.path.basename(path), storage.disk])
         self.replace_top(path, name)
         self.top = f"over{name}"
         self.ask("blockdev-add", **block_node(storage.disk, self.top, backing=None))
         self.ask("blockdev-snapshot", node=f"f{name}", overlay=f"f{self.top}")
         storage.snapshots.append(name)
+        self.ask("cont")
 
     def run_job(self, command, completes, **arguments):
         self.ask(command, **{"job-id": "job", "auto-dismiss": False}, **arguments)
@@ -183,7 +191,6 @@ class Vm:
         self.ask("job-dismiss", id="job")
 
     def free(self, path):
-        """The plugin's volume_snapshot_delete and free_image."""
         self.node.run(["rm", path])
 
     def delete_last_snapshot(self):
@@ -203,13 +210,16 @@ class Vm:
         self.free(storage.disk)
         self.rename(path, storage.disk)
         self.top = name
+        self.ask("stop")  # Two nodes on one qcow2 image are unsafe under a guest that allocates, on any filesystem.
         self.replace_top(storage.disk, f"after{name}")
+        self.ask("cont")
 
     def end(self):
         while self.children:
             self.children[-1].kill()
-            self.children.pop().communicate()
-        self.node.run(["umount", "-nl", EXPORT], check=False)
+            print(self.children.pop().communicate()[1], end="")
+        if self.storage.tpm.endswith(".qcow2"):
+            self.node.run(["umount", "-nl", EXPORT], check=False)
 
 
 def last_handoff(node):

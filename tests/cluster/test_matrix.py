@@ -18,7 +18,8 @@ from kill.rows import row  # noqa: E402
 # Those that no other test has: with a second death, within a handoff, in the middle of renames.
 CELLS = [("node-killed", "names"), ("node-frozen", "handoff"), ("csvfs-killed", "names"), ("csvfs-frozen", "writes"),
          ("csvlockd-crashed", "handoff"), ("target-restarted", "names"), ("second-death", "writes"),
-         ("recoverer-dies", "names"), ("lun-path-redirected", "handoff"), ("restarting-node-killed", "names")]
+         ("recoverer-dies", "names"), ("lun-path-redirected", "handoff"), ("restarting-node-killed", "names"),
+         ("node-killed", "lockless")]
 SPLITS = 3
 
 

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Replays of Proxmox VE. MIGRATIONS and SEED choose the length and the course of the random test."""
 import contextlib
+import copy
 import os
 import random
 import types
@@ -53,7 +54,7 @@ def strike(pve, fault, source, target):
 
 
 def migrate(pve, node, fault=""):
-    """Returns the handoff's record. After a failure Proxmox ends the destination, and lets the source continue."""
+    """Returns the handoff's record. After a failure Proxmox lets the source continue, and then ends the destination."""
     source, target = pve.vm, pve.make(node).start(incoming=True)
     strike(pve, fault, source, target)
     if fault == "cancel":
@@ -69,11 +70,12 @@ def migrate(pve, node, fault=""):
                 target.ask("cont")
                 pve.vm = target
     if pve.vm is source:
-        target.end()
         source.ask("cont")
+        pve.log.wait_records(10, 20)
+        target.end()
     else:
         source.end()
-    pve.log.wait_records(10, 60)
+    pve.log.wait_records(10, 20)
     record = last_handoff(node)
     assert (record["vm"], record["outcome"]) == (NAME, "kept" if pve.vm is source else "moved")
     for path in (pve.storage.disk, pve.storage.tpm):
@@ -108,6 +110,26 @@ def test_what_is_refused(pve):
         for script in ("rm -f $0", "true >>$0", "mv $0 $0.old", "chmod 644 $0", "ln $0 $0.link"):
             assert "not permitted" in node.run(["sh", "-c", script, pve.storage.template], check=False).stderr
     assert "i" in n2.run(["lsattr", pve.storage.template]).stdout.split()[0]
+    pve.log.wait_records(10, 30)
+
+
+def test_a_migration_that_takes_a_while(pve):
+    """The destination's swtpm has not opened its file yet, which is no reason to give up."""
+    n2 = pve.cluster.nodes[1]
+    pve.vm.ask("migrate-set-parameters", **{"max-bandwidth": 256 << 10})
+    assert migrate(pve, n2)["outcome"] == "moved"
+
+
+def test_a_destination_with_the_wrong_disk_is_ended(pve):
+    """Otherwise the migration would complete, and Proxmox would end the only QEMU that has the disks."""
+    pve.vm.snapshot("one")
+    target, storage = pve.make(pve.cluster.nodes[1]), copy.copy(pve.storage)
+    storage.chain = lambda: proxmox.block_node(storage.snapshot_path("one"), "top")
+    target.storage = storage
+    with contextlib.suppress(ConnectionError):
+        target.start(incoming=True)
+    wait_until("the destination's end", lambda: target.children[-1].poll() is not None, 30)
+    assert last_handoff(target.node)["outcome"] == "kept"
     pve.log.wait_records(10, 30)
 
 

@@ -76,6 +76,13 @@ def test_install_upgrade_remove_and_purge(deb, tmp_path):
     assert files(tmp_path / "etc") == {"csvfs/chap/san"} and files(tmp_path / "usr") == set()
 
 
+def test_pve_package(deb):
+    [package] = deb.parent.glob("csvfs-pve_*.deb")
+    assert "/usr/share/perl5/PVE/Storage/Custom/CsvfsPlugin.pm" in run("dpkg-deb", "-c", package).stdout
+    assert "libpve-storage-perl" in run("dpkg-deb", "-f", package, "Depends").stdout
+    assert "pve-api-updates" in run("dpkg-deb", "-I", package, "triggers").stdout
+
+
 def test_ha_package(deb, tmp_path):
     [package] = deb.parent.glob("csvfs-ha_*.deb")
     assert "pacemaker" in run("dpkg-deb", "-f", package, "Depends").stdout

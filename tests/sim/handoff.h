@@ -131,6 +131,7 @@ struct world {
 	unsigned reattach;	 /* steps until a missing csvlockd's csvfs is given up */
 	uint8_t id[CSV_HO_ID];
 	bool prepared, committed, said_moved, said_kept, takeback, dst_wrote, third_took;
+	bool lockless, dst_ended; /* the destination asks, as for a QEMU without locks; its VM has ended */
 	unsigned steps;
 	uint32_t life[VOLS][2]; /* incarnations of SRC and DST between which the handoff is */
 	unsigned story;	  /* a run is several handoffs */

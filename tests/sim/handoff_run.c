@@ -9,7 +9,7 @@
 
 /* Attempts at something; most find nothing to do. */
 #define STEPS 800u
-#define STORIES 6u
+#define STORIES 7u /* the last one is of a QEMU without locks */
 
 /* ---- requests ---- */
 
@@ -17,6 +17,10 @@ void ho_request(struct world *w, enum csv_ho_request req)
 {
 	static struct csv_ho_msg m;
 	unsigned from = req == CSV_HO_REQ_TAKEBACK ? ho_pick(w, 2) : SRC;
+
+	if (w->lockless && (req == CSV_HO_REQ_TAKEBACK || req == CSV_HO_REQ_FINISH) && w->node[DST].lockd &&
+	    !w->node[DST].isolated)
+		from = DST;
 
 	memset(&m, 0, sizeof(m));
 	m.kind = req == CSV_HO_REQ_PREPARE ? CSV_HO_MSG_PREPARE : CSV_HO_MSG_REQUEST;
@@ -51,6 +55,22 @@ static void ask_foolishly(struct world *w)
 	w->committed = committed;
 }
 
+/* The source's monitor answers a wish for the commit: its guest has left, or it still runs. */
+static bool ask_as_destination(struct world *w)
+{
+	const struct fs *x = &w->node[DST].fs[0];
+	struct csv_ho_taker taker = { .wants = !w->dst_ended, .settled = x->run_marked, .gone = w->dst_ended };
+	enum csv_ho_request request;
+
+	if (!x->on || !w->node[DST].lockd || w->node[DST].isolated || !csv_ho_agent_asks(&x->agent, taker, &request))
+		return false;
+	if (request != CSV_HO_REQ_COMMIT)
+		ho_request(w, request);
+	else if (!w->committed)
+		ho_request(w, ho_pick(w, 8) ? CSV_HO_REQ_COMMIT : CSV_HO_REQ_ABORT);
+	return true;
+}
+
 static void ask(struct world *w)
 {
 	const struct csv_handoff *h = csv_ho_find(&w->node[SRC].table, w->id);
@@ -58,6 +78,10 @@ static void ask(struct world *w)
 	if (!w->prepared) {
 		w->prepared = true;
 		ho_request(w, CSV_HO_REQ_PREPARE);
+	} else if (w->lockless) {
+		w->dst_ended |= !ho_pick(w, 24);
+		if (h && (h->state == CSV_HO_PREPARED || h->state == CSV_HO_ACTIVE))
+			ask_as_destination(w);
 	} else if (h && h->state == CSV_HO_PREPARED && !w->committed) {
 		ho_request(w, ho_pick(w, 8) ? CSV_HO_REQ_COMMIT : CSV_HO_REQ_ABORT);
 	} else if (h && h->state == CSV_HO_ACTIVE && !ho_pick(w, 3)) {
@@ -109,7 +133,7 @@ static void random_step(struct world *w)
 		break;
 	case 5:
 	case 6:
-		if (x->on && x->guest)
+		if (x->on && x->guest && !(n == DST && w->dst_ended && !x->inflight))
 			ho_guest_step(w, v, n);
 		break;
 	case 7:
@@ -334,11 +358,30 @@ void ho_judge_story(struct world *w)
 	end_story(w);
 }
 
+/* Without a fault, a source whose destination has ended before it wrote gets its disks back. */
+static void check_source_continues(struct world *w)
+{
+	const struct csv_handoff *h;
+
+	settle(w);
+	if (ask_as_destination(w))
+		settle(w);
+	h = csv_ho_find(&w->node[2].table, w->id);
+	if (h && !w->node[DST].fs[0].run_marked && h->outcome != CSV_HO_KEPT)
+		ho_violated(w, "the destination has ended before it wrote, but the source has no disks", SRC);
+}
+
 static void play_story(struct world *w)
 {
+	bool faultless;
+
 	ho_begin_story(w, 1 + (unsigned)(w->seed / 5 + w->story) % VOLS);
+	w->lockless = w->story == STORIES - 1;
+	faultless = !w->faults;
 	for (unsigned i = 0; i < STEPS && !*w->bad; i++, w->steps++)
 		random_step(w);
+	if (w->dst_ended && faultless)
+		check_source_continues(w);
 	ho_judge_story(w);
 }
 

@@ -147,7 +147,7 @@ class Virtual(Bed):
     def impossible(self, row, column):
         if row == "node-without-power":
             return "a machine that is killed sends no last packet: node-killed is the same"
-        return None
+        return "the lab's machines run no guests of the tests" if column == "lockless" else None
 
     def expelled(self, node):
         node.cast_out()

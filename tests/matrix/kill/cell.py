@@ -213,7 +213,7 @@ def play_scene(bed, row, column):
 def try_cell(bed, row, column):
     """play(), whatever becomes of it; after a failure the cluster is whole again, or the matrix ends."""
     why = bed.impossible(row.name, column.name)
-    if row.reloads and column.name == "handoff":
+    if row.reloads and column.name in ("handoff", "lockless"):
         why = "a node refuses to reload during a handoff"
     if why:
         return {"row": row.name, "column": column.name, "impossible": why}

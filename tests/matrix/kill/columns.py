@@ -7,6 +7,8 @@ from harness.errors import HarnessError
 from harness.instance import BIN
 from records import RECORDS, SIZE, SLOTS
 
+from .lockless import Migration
+
 HEIR_AT = SIZE * SLOTS          # where in the image survivors write: behind the records
 ARMED_AT = HEIR_AT + SIZE       # and the destination of a handoff
 IMAGE_SIZE = ARMED_AT + SIZE
@@ -37,6 +39,14 @@ class Handoff(Column):
     def start(self, scene):
         super().start(scene)
         scene.handoff = Prepared(scene)
+
+
+class Lockless(Column):
+    """A QEMU without locks is about to migrate away from the victim."""
+
+    def start(self, scene):
+        super().start(scene)
+        scene.handoff = Migration(scene)
 
 
 class Prepared:
@@ -90,7 +100,8 @@ class Prepared:
 COLUMNS = [Column("idle", "the victim has written, and holds what it has open", False, False),
            Column("writes", "into a leased image, each with fsync", True, False),
            Column("names", "files are made, renamed, unlinked, each durable", False, True),
-           Handoff("handoff", "of the image, between prepare and commit; it is being written", True, False)]
+           Handoff("handoff", "of the image, between prepare and commit; it is being written", True, False),
+           Lockless("lockless", "a QEMU without locks runs, and its destination waits", False, False)]
 
 
 class Load:
