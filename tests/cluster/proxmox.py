@@ -8,6 +8,7 @@ import json
 import os
 import shutil
 import subprocess
+import uuid
 
 from harness.instance import BIN
 from harness.wait import wait_until
@@ -27,8 +28,9 @@ DISK_SIZE = bootsector.SLOTS * bootsector.STRIDE + (2 << 20)
 
 @contextlib.contextmanager
 def scopes(nodes):
+    name = f"csvfs-{uuid.uuid4().hex[:8]}"
     for node in nodes:
-        node.run(["sh", "-ec", f"mkdir -p {CGROUPS} {RUN}; mount -n -t cgroup -o none,name=csvfs{os.getpid()} pve {CGROUPS};"
+        node.run(["sh", "-ec", f"mkdir -p {CGROUPS} {RUN}; mount -n -t cgroup -o none,name={name} pve {CGROUPS};"
                                f"mkdir -p {SCOPE}"])
     try:
         yield
@@ -99,7 +101,8 @@ class Vm:
         self.node.remove_file(ready)
         child = self.node.popen([*self.prefix, *words], stderr=subprocess.PIPE, text=True)
         self.children.append(child)
-        wait_until(ready, self.node.path(ready).exists, 30, dead=lambda: child.poll() is not None and child.stderr.read())
+        wait_until(ready, self.node.path(ready).exists, 30,
+                   dead=lambda: child.poll() is not None and child.stderr.read())
 
     def start_tpm(self):
         state = self.storage.tpm
@@ -173,7 +176,8 @@ class Vm:
         storage, path = self.storage, self.storage.snapshot_path(name)
         self.ask("stop")  # as savevm-start does
         self.rename(storage.disk, path)
-        self.node.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "qcow2", "-b", os.path.basename(path), storage.disk])
+        self.node.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "qcow2", "-b", os.path.basename(path),
+                       storage.disk])
         self.replace_top(path, name)
         self.top = f"over{name}"
         self.ask("blockdev-add", **block_node(storage.disk, self.top, backing=None))

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 import hypervisor
+from harness.kernel_line import KERNEL_LINE
 from test_libvirt import hosts  # noqa: F401
 from vm import bootsector, paths, qmp, uefi
 from vm.seriallog import SerialLog
@@ -28,7 +29,8 @@ def export(nodes, place, tmp_path):  # noqa: F811
         csvadm(n1, "vhd", "create", f"{disks}/os_1.avhdx", "--parent", f"{disks}/os.vhdx")
         csvadm(n1, "vhd", "create", f"{disks}/4kn.vhdx", "--size", "4M", "--logical-sector-size", "4096")
         csvadm(n1, "vhd", "create", f"{disks}/data.vhd", "--size", "4M")
-        keys = hypervisor.machine("web 1", generation, [f"D:\\{name}" for name in ("os_1.avhdx", "4kn.vhdx", "data.vhd")],
+        keys = hypervisor.machine("web 1", generation,
+                                  [f"D:\\{name}" for name in ("os_1.avhdx", "4kn.vhdx", "data.vhd")],
                                   **options)
         hypervisor.export(n1.path(f"{place}/web 1"), keys | (more or {}))
         return f"{place}/web 1"
@@ -52,7 +54,8 @@ def test_generation_1_boots_and_migrates(nodes, export):  # noqa: F811
     made = csvadm(n1, *IMPORT, folder, "--switch", "external=vmbr0")
     assert made == plan | {"imported": True}
     assert [disk["bus"] for disk in made["disks"]] == ["sata", "virtio", "sata"]
-    assert made["nics"] == [{"bridge": "vmbr0", "mac": "00:15:5d:0a:0b:00"}, {"bridge": None, "mac": "00:15:5d:0a:0b:01"}]
+    assert made["nics"] == [{"bridge": "vmbr0", "mac": "00:15:5d:0a:0b:00"},
+                            {"bridge": None, "mac": "00:15:5d:0a:0b:01"}]
     card, disk = (note["not_carried_over"] for note in made["notes"])
     assert "switch Lab" in card and "4kn.vhdx" in disk
     assert "already defined" in refused(n2, BUSY, *IMPORT, folder)
@@ -68,9 +71,27 @@ def test_generation_1_boots_and_migrates(nodes, export):  # noqa: F811
     assert ask(n2, "web-1", "qom-get", path="e1000e-net0", property="mac") == "00:15:5d:0a:0b:00"
 
 
+def test_linux_without_virtio_finds_its_disk_and_card(nodes, place):  # noqa: F811
+    n1, n2, _ = nodes
+    csvadm(n1, "vhd", "create", f"{place}/linux.vhdx", "--size", "8M", "--type", "dynamic")
+    hypervisor.export(n1.path(place), hypervisor.machine("linux", switches=["External"], memory=256))
+    made = csvadm(n1, *IMPORT, place, "--bridge", "vmbr0")
+    n1.run(["cp", paths.KERNEL, paths.BUILD / "no-virtio.cpio", place])
+    boot = f"kernel = {place}/{paths.KERNEL.name}\\ninitrd = {place}/no-virtio.cpio\\nappend = {KERNEL_LINE}"
+    n1.run(["sed", "-i", f"/^\\[vm]/a {boot}", f"{VMS}/linux/linux.ini"])
+    with SerialLog(Path(n1.path("/var/log/csvfs/vm/linux.log"))) as log:
+        csvadm(n1, "vm", "start", "linux")
+        log.wait_line("WROTE 2", 120)
+        assert f"HARDWARE {made['uuid']} 00:15:5d:0a:0b:00 4096" in [text.strip() for _, text in log.lines]
+    with SerialLog(Path(n2.path("/var/log/csvfs/vm/linux.log"))) as log:
+        migrate(n1, n2, "linux")
+        log.wait_until(lambda seen: sum(text.startswith("WROTE") for _, text in seen.lines) > 2, 60, "writes")
+
+
 def test_generation_2_has_secure_boot_and_a_tpm(nodes, export):  # noqa: F811
     n1, n2, _ = nodes
-    folder = export(2, {f"{hypervisor.BIOS}/secure_boot_enabled": True, "security/settings/tpm_enabled": True}, memory=256)
+    folder = export(2, {f"{hypervisor.BIOS}/secure_boot_enabled": True, "security/settings/tpm_enabled": True},
+                    memory=256)
     assert "BitLocker" in str(csvadm(n1, *IMPORT, folder, "--name", "web1")["notes"])
     assert n1.path(f"{VMS}/web1/web1.nvram").read_bytes() == uefi.VARS.with_suffix(".ms.fd").read_bytes()
     csvadm(n1, "vm", "start", "web1")

@@ -14,13 +14,14 @@ pytestmark = pytest.mark.qemu
 OVERLAY = "qemu-img create -q -f qcow2 -F qcow2 -b"
 # The disk, the script that makes it from the template $0, and what the platform does beside the running VM.
 LAYOUTS = {
-    "cloudstack": ("7c1f0a52-0d0e", f"qemu-img convert -O qcow2 $0 3b9e61c4-77aa; {OVERLAY} $PWD/3b9e61c4-77aa 7c1f0a52-0d0e",
+    "cloudstack": ("7c1f0a52-0d0e",
+                   f"qemu-img convert -O qcow2 $0 3b9e61c4-77aa; {OVERLAY} $PWD/3b9e61c4-77aa 7c1f0a52-0d0e",
                    "mkdir -p KVMHA; date +%s >KVMHA/hb-host; qemu-img info -U 7c1f0a52-0d0e"),
     "opennebula": ("0/42/disk.0", f"""mkdir -p 1 0/42/disk.0.snap; qemu-img convert -O qcow2 $0 1/f3a9; cd 0/42
-                   {OVERLAY} ../../../1/f3a9 disk.0.snap/0; qemu-img rebase -u -F qcow2 -b $PWD/../../1/f3a9 disk.0.snap/0
+                   {OVERLAY} $PWD/../../1/f3a9 disk.0.snap/0
                    {OVERLAY} $PWD/disk.0.snap/0 disk.0.snap/1; ln -s disk.0.snap/1 disk.0""",
                    "echo '<domain/>' >0/42/deployment.1; du -s 0/42"),
-    "nova": ("5d2c/disk", f"""mkdir _base 5d2c locks; cp $0 _base/a94a8fe5; truncate -s 1M 5d2c/disk.config
+    "nova": ("5d2c/disk", """mkdir _base 5d2c locks; cp $0 _base/a94a8fe5; truncate -s 1M 5d2c/disk.config
              qemu-img create -q -f qcow2 -F raw -b $PWD/_base/a94a8fe5 5d2c/disk""",
              "flock locks/nova-a94a8fe5 touch _base/a94a8fe5; echo boot >>5d2c/console.log"),
     "ganeti": ("web1.example/9e0b.sharedfile.disk0", "mkdir web1.example; cp $0 web1.example/9e0b.sharedfile.disk0",

@@ -110,7 +110,8 @@ def test_source_of_a_block_copy(hosts, web1):  # noqa: F811
 def test_a_pivot_that_the_watcher_misses(hosts, web1):  # noqa: F811
     first, second = hosts
     copy = f"{web1.place}/copy.raw"
-    watcher, = first.node.run(["sh", "-c", "find /proc/[0-9]*/fd -lname '*/web1.csvfs' 2>&- | cut -d/ -f3"]).stdout.split()
+    holders = "find /proc/[0-9]*/fd -lname '*/web1.csvfs' 2>&- | cut -d/ -f3"
+    watcher, = first.node.run(["sh", "-c", holders]).stdout.split()
     first.node.run(["sh", "-c", f"kill -KILL {watcher}"])
     first.virsh("blockcopy", "web1", "hda", copy, "--format", "raw", "--pivot", "--wait")
     first.virsh("destroy", "web1")

@@ -45,7 +45,8 @@ class Vm:
     def start(self, *words, ready):
         child = self.node.popen(words, stderr=subprocess.PIPE, text=True)
         self.children.append(child)
-        wait_until(ready, self.node.path(ready).exists, 30, dead=lambda: child.poll() is not None and child.stderr.read())
+        wait_until(ready, self.node.path(ready).exists, 30,
+                   dead=lambda: child.poll() is not None and child.stderr.read())
 
     def ask(self, command, **arguments):
         with qmp.Client(self.node.path(SOCKET)) as monitor:

@@ -174,7 +174,8 @@ def test_random_migrations(pve):
 
 def test_a_container_disk(cluster, place):
     n1, n2, _ = cluster.nodes
-    disk, mount = f"{place}/vm-300-disk-0.raw", f"mkdir -p /run/ct && mount -n -o loop {place}/vm-300-disk-0.raw /run/ct"
+    disk = f"{place}/vm-300-disk-0.raw"
+    mount = f"mkdir -p /run/ct && mount -n -o loop {disk} /run/ct"
     n1.run(["sh", "-ec", f"truncate -s 32M {disk}; mkfs.ext4 -q {disk}; {mount}"])
     try:
         n1.run(["sh", "-ec", f"echo text >/run/ct/file; qemu-img resize -q -f raw {disk} 64M"])

@@ -45,7 +45,8 @@ def test_generation_1(tmp_path, suffix):
     touch(tmp_path, "disks/os.AVHDX", "a.iso", *(f"disks/d{number}.vhd" for number in range(2, 12)))
     vm = read(tmp_path)
     assert (vm["name"], vm["title"], vm["generation"], vm["notes"]) == ("Buro-Co-alt", "Büro & Co (alt)", 1, [])
-    assert drives(vm, tmp_path) == [("disks/os.AVHDX", 2), ("a.iso", 1), *((f"disks/d{n}.vhd", 0) for n in range(2, 12))]
+    assert drives(vm, tmp_path) == [("disks/os.AVHDX", 2), ("a.iso", 1),
+                                    *((f"disks/d{n}.vhd", 0) for n in range(2, 12))]
     assert vm["cards"] == [{"mac": "00:15:5d:0a:0b:00", "switch": ["External"]},
                            {"mac": "00:15:5d:0a:0b:01", "switch": []}]
 
@@ -60,12 +61,14 @@ def test_generation_2_and_what_is_left_behind(tmp_path, suffix):
         f"{variable}Order/data": b"\x0a\0",
         f"{variable}000A/data": b"\1\0\0\0" + CHANNEL.bytes_le + struct.pack("<BBHHH", 3, 2, 8, 0, 1)}
     configuration = export(tmp_path, keys, suffix)
-    configuration.with_suffix(".VMRS").write_bytes(hypervisor.as_store({"savedVM/partition_state": b"x"}, "savedstate/"))
+    memory = hypervisor.as_store({"savedVM/partition_state": b"x"}, "savedstate/")
+    configuration.with_suffix(".VMRS").write_bytes(memory)
     touch(tmp_path, "a.vhdx", "b.vhdx")
     vm = read(configuration)
     assert (vm["generation"], vm["secure_boot"], vm["tpm"]) == (2, True, True)
     assert drives(vm, tmp_path) == [("a.vhdx", 0), ("b.vhdx", 1)]
-    for subject in ("saved memory", "VHD set C:\\set.vhds", "gone.iso", "physical drive", "BitLocker", "dynamic memory"):
+    for subject in ("saved memory", "VHD set C:\\set.vhds", "gone.iso", "physical drive", "BitLocker",
+                    "dynamic memory"):
         assert sum(subject in note for note in vm["notes"]) == 1, subject
 
 
@@ -136,7 +139,8 @@ def test_no_content_makes_the_reader_fail(tmp_path, suffix):
         return data[:at] + bytes([rng.randrange(256)]) + data[at + 1:] if rng.random() < 0.03 else data
 
     for _ in range(ROUNDS // 2):
-        odd = keys | {rng.choice(list(keys)): rng.choice((-1, 1 << 62, True, "", "\\", "..\\..", "C:", b"\1", "x" * 300))}
+        values = (-1, 1 << 62, True, "", "\\", "..\\..", "C:", b"\1", "x" * 300)
+        odd = keys | {rng.choice(list(keys)): rng.choice(values)}
         path.write_bytes(hypervisor.as_store(odd, spoil=spoil) if suffix == "vmcx" else
                          b">".join(map(spoil, filter(None, hypervisor.as_xml(odd).split(b">")))))
         outcomes.add("error" in read(path))

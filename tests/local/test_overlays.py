@@ -14,7 +14,8 @@ NAMES = ("base.img", "mid.qcow2", "top.qcow2")
 
 def overlay(where, name, backing, pattern=None):
     """Each overlay writes its own 64 KiB, with a pattern that is also their number."""
-    shell(f"qemu-img create -q -f qcow2 -F {'qcow2' if backing.endswith('qcow2') else 'raw'} -b {backing} {name}", where)
+    kind = "qcow2" if backing.endswith("qcow2") else "raw"
+    shell(f"qemu-img create -q -f qcow2 -F {kind} -b {backing} {name}", where)
     if pattern:
         shell(f"qemu-io -f qcow2 -c 'write -P {pattern} {pattern * 64}k 64k' {name}", where)
 
