@@ -19,6 +19,9 @@ struct csv_view;      /* fs/view */
 enum csv_base { CSV_BASE_NO, CSV_BASE_OF_OTHERS, CSV_BASE_REFUSED };
 
 /* A successor loses a member that is not in CSV_HANDLE_SURVIVORS. */
+/* What the program that opened an image for writing does to the record of its parent (fs/ops/chains.c). */
+enum csv_writer { CSV_WRITER_MAINTAINS, CSV_WRITER_REBASES, CSV_WRITER_OTHER };
+
 struct csv_handle {
 	struct csv_list link, by_inode, by_process; /* in the table's hash chains */
 	uint64_t id;
@@ -55,6 +58,7 @@ struct csv_handle {
 	bool maintains;                 /* its process may write this parent; under the table's lock */
 	_Atomic bool unplaced;          /* the file is known to be no container, so a close reads no headers */
 	bool stores_tpm; /* its writes do not show that the guest runs */
+	enum csv_writer writer; /* found at the open, because a process that has been killed has no program */
 	bool loops; /* mount or losetup has opened it for a loop device */
 	bool fresh; /* it was opened on a small qcow2 image, whose header QEMU may be writing */
 	bool abandoned;                 /* the kernel does not have it, so no RELEASE will come; under the table's lock */

@@ -56,6 +56,8 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 	h->stores_tpm = h->mapped || (h->image && h->writable && csv_scope_exports_tpm((pid_t)r->pid));
 	h->base = r->u.open.base;
 	h->unplaced = r->relation.unplaced;
+	if (h->image && h->writable && !h->unplaced && !csv_program_is_csvadm((pid_t)r->pid))
+		h->writer = csv_program_rebases_image((pid_t)r->pid) ? CSV_WRITER_REBASES : CSV_WRITER_OTHER;
 	h->fresh = r->relation.fresh;
 	h->lease = r->lease;
 	r->lease = NULL;

@@ -65,11 +65,6 @@ static void examine(struct csv_mount *m, struct csv_iref file, struct csv_iref f
 	report(file, relation_offer_name(m, name));
 }
 
-static enum relation_mode mode_after_write(uint32_t pid)
-{
-	return csv_program_is_csvadm((pid_t)pid) ? RELATION_ARRIVED : RELATION_WRITTEN;
-}
-
 /* ---- new files ---- */
 
 static enum csv_err offer_job(struct csv_freq *r)
@@ -122,7 +117,11 @@ enum csv_err chains_linked(struct csv_freq *r, struct csv_iref file, freq_body n
 
 static enum csv_err flushed_job(struct csv_freq *r)
 {
-	report(r->ref, relation_update(r->m, r->ref, mode_after_write(r->pid)));
+	static const enum relation_mode modes[] = { [CSV_WRITER_MAINTAINS] = RELATION_ARRIVED,
+						    [CSV_WRITER_REBASES] = RELATION_RELINK,
+						    [CSV_WRITER_OTHER] = RELATION_WRITTEN };
+
+	report(r->ref, relation_update(r->m, r->ref, modes[r->relation.writer]));
 	kept_sweep(r->m);
 	return CSV_OK;
 }
@@ -142,6 +141,7 @@ bool chains_wants_flush(const struct csv_handle *h)
 void chains_flush_start(struct csv_freq *r, struct csv_handle *h)
 {
 	r->ref = h->ref;
+	r->relation.writer = h->writer;
 	r->body = flushed_body;
 	r->succeeded = true;
 	freq_start(r);
@@ -376,7 +376,7 @@ static enum csv_err renamed_job(struct csv_freq *r)
 		inherit_record(r);
 	if (r->relation.moved.ino)
 		examine(r->m, r->relation.moved, r->ref2, r->name2,
-			r->mem ? mode_after_write(r->pid) : RELATION_ARRIVED);
+			r->mem && !csv_program_is_csvadm((pid_t)r->pid) ? RELATION_WRITTEN : RELATION_ARRIVED);
 	else /* A waiting child or its parent may have moved with a folder. */
 		report(r->ref2, relation_retry(r->m, NULL));
 	if (r->u.rename.flags & RENAME_EXCHANGE && relation_look_up(r->m, r->ref, r->name, &attr) == CSV_OK &&

@@ -111,6 +111,7 @@ struct csv_freq {
 		uint64_t cleared;	     /* the inode whose children do not stand in the way; 0: none yet */
 		bool outdated; /* the former children of the file that is being opened have been declared outdated */
 		bool may_leave; /* the file that mv removes does not take a kept parent with it */
+		enum csv_writer writer; /* of the handle that is being closed */
 		bool fresh; /* it is a small qcow2 image */
 		bool unplaced;		     /* the file that is being opened is no container */
 		freq_body next;		     /* the body that follows the job */

@@ -288,7 +288,9 @@ static enum csv_err parent_job(struct csv_freq *r)
 
 	if (err == CSV_OK)
 		err = relation_parent_path(r->m, r->ref, &c->info.link, path);
-	else if (relation_get(r->m, r->ref, &rel) == CSV_OK && rel.is_overlay && rel.parent.ino)
+	else if (c && is_overlay(r->m, r->ref, c->place.name) && !freq_is_readonly(r->m) &&
+		 relation_update(r->m, r->ref, RELATION_ARRIVED) == CSV_OK &&
+		 relation_get(r->m, r->ref, &rel) == CSV_OK && rel.parent.ino)
 		err = relation_path(r->m, NULL, rel.parent, path);
 	if (err == CSV_OK)
 		append(r, path, strlen(path));

@@ -66,13 +66,46 @@ enum csv_err relation_offer_name(struct csv_mount *m, const char *name)
 	return relation_retry(m, &id);
 }
 
-/* After a commit, the backing file of a removed image may take its name.  Any other file there is a stranger. */
-static bool takes_over(struct csv_mount *m, struct csv_iref old, struct csv_iref found)
+/* qemu-img commit empties an overlay, and its backing file is then the disk again. */
+static bool holds_data(struct csv_mount *m, struct csv_iref file)
 {
-	struct relation below;
+	struct header h;
+	uint64_t *table;
+	size_t entries;
+	bool found;
 
-	return !relation_is_kept(m, old) ||
-	       (relation_get(m, old, &below) == CSV_OK && view_same_file(below.parent, found));
+	if (read_header(m, file, &h) != CSV_OK || (entries = be32toh(h.l1_entries)) > L1_MAX)
+		return true;
+	table = calloc(entries + 1, sizeof(*table));
+	found = !table || read_at(m, file, table, entries * sizeof(*table), be64toh(h.l1_offset)) != CSV_OK;
+	for (size_t i = 0; i < entries && !found; i++)
+		found = table[i];
+	free(table);
+	return found;
+}
+
+/* Whether a change of its backing file would ruin anything. */
+static bool is_needed(struct csv_mount *m, struct csv_iref file)
+{
+	struct relation_list children;
+	bool found = relation_children(m, file, false, &children) != CSV_OK || children.count || holds_data(m, file);
+
+	free(children.refs);
+	return found;
+}
+
+static bool is_child_of(struct csv_mount *m, struct csv_iref child, struct csv_iref parent)
+{
+	struct relation rel;
+
+	return relation_get(m, child, &rel) == CSV_OK && view_same_file(rel.parent, parent);
+}
+
+/* A commit gives a file's name to its parent, and a snapshot to its child.  Any other file there is a stranger. */
+static bool takes_over(struct csv_mount *m, struct csv_iref overlay, struct csv_iref old, struct csv_iref found)
+{
+	return view_same_file(old, found) || is_child_of(m, old, found) || is_child_of(m, found, old) ||
+	       !is_needed(m, overlay);
 }
 
 enum csv_err relation_update_overlay(struct csv_mount *m, struct csv_iref file, const struct relation_place *place,
@@ -94,40 +127,13 @@ enum csv_err relation_update_overlay(struct csv_mount *m, struct csv_iref file, 
 	if (relation_get(m, file, &old) == CSV_OK && old.paths == rel.paths && relation_exists(m, old.parent))
 		rel.parent = old.parent;
 	if (view_find_backing(m, place->folder, name, &found) == CSV_OK && !view_same_file(found.ref, file) &&
-	    (!rel.parent.ino || mode != RELATION_ARRIVED || takes_over(m, rel.parent, found.ref)) &&
+	    (!rel.parent.ino || mode == RELATION_RELINK || takes_over(m, file, rel.parent, found.ref)) &&
 	    relation_owner_may_read(m, file, found.ref)) {
 		rel.parent = found.ref;
 		TRY(relation_name(m, found.ref, found.folder, found.name));
 	}
 	rel.waits = !rel.parent.ino;
 	return relation_set(m, file, &rel);
-}
-
-/* qemu-img commit empties an overlay, and its backing file is then the disk again. */
-static bool holds_data(struct csv_mount *m, struct csv_iref file)
-{
-	struct header h;
-	uint64_t *table;
-	size_t entries;
-	bool found;
-
-	if (read_header(m, file, &h) != CSV_OK || (entries = be32toh(h.l1_entries)) > L1_MAX)
-		return true;
-	table = calloc(entries + 1, sizeof(*table));
-	found = !table || read_at(m, file, table, entries * sizeof(*table), be64toh(h.l1_offset)) != CSV_OK;
-	for (size_t i = 0; i < entries && !found; i++)
-		found = table[i];
-	free(table);
-	return found;
-}
-
-static bool has_entries(struct csv_mount *m, struct csv_iref file)
-{
-	struct relation_list children;
-	bool found = relation_children(m, file, false, &children) != CSV_OK || children.count;
-
-	free(children.refs);
-	return found;
 }
 
 enum csv_err relation_dependents(struct csv_mount *m, struct csv_iref parent, bool prune, struct relation_list *disks,
@@ -146,7 +152,7 @@ enum csv_err relation_dependents(struct csv_mount *m, struct csv_iref parent, bo
 
 		if (relation_get(m, child, &rel) != CSV_OK || !rel.is_overlay)
 			disks->refs[disks->count++] = child;
-		else if (holds_data(m, child) || has_entries(m, child))
+		else if (is_needed(m, child))
 			overlays->refs[overlays->count++] = child;
 	}
 	return err;

@@ -144,12 +144,13 @@ static bool runs_qemu_img(pid_t thread, const char *command)
 
 bool csv_program_maintains_images(pid_t thread)
 {
-	static const char *const commands[] = { "amend", "bitmap", "check", "commit", "rebase", "resize", "snapshot" };
+	static const char *const commands[] = { "amend", "bitmap", "check", "commit", "rebase" };
 
 	for (size_t i = 0; i < sizeof(commands) / sizeof(*commands); i++)
 		if (runs_qemu_img(thread, commands[i]))
 			return true;
-	return csv_program_is_storage_daemon(thread);
+	return csv_program_is_storage_daemon(thread) || csv_program_grows_image(thread) ||
+	       (runs_qemu_img(thread, "snapshot") && (has_argument(thread, "-c") || has_argument(thread, "-d")));
 }
 
 bool csv_program_is_storage_daemon(pid_t thread)
@@ -162,6 +163,11 @@ bool csv_program_is_storage_daemon(pid_t thread)
 bool csv_program_grows_image(pid_t thread)
 {
 	return runs_qemu_img(thread, "resize") && !has_argument(thread, "--shrink");
+}
+
+bool csv_program_rebases_image(pid_t thread)
+{
+	return runs_qemu_img(thread, "rebase");
 }
 
 bool csv_program_attaches_loops(pid_t thread)

@@ -26,6 +26,7 @@ bool csv_program_is_libvirt(pid_t thread);
 bool csv_program_is_csvadm(pid_t thread);
 /* qemu-img resize without --shrink. */
 bool csv_program_grows_image(pid_t thread);
+bool csv_program_rebases_image(pid_t thread);
 /* mount and losetup. */
 bool csv_program_attaches_loops(pid_t thread);
 bool csv_program_is_storage_daemon(pid_t thread);

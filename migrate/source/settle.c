@@ -33,10 +33,13 @@ static enum csv_err open_monitor(pid_t qemu, struct csv_qmp **q, struct csv_why 
 	if (fd < 0)
 		return csv_fail(why, CSV_NOENT, "", "cannot find the monitor of QEMU %d", (int)qemu);
 	snprintf(inside, sizeof(inside), "/proc/self/fd/%d", fd); /* The whole path may be too long for a socket. */
-	err = csv_qmp_open(inside, QMP_MS, q, why);
+	err = csv_qmp_open(inside, QMP_MS, q, NULL);
 	close(fd);
-	if (err || csv_qmp_peer(*q) == qemu)
-		return err;
+	if (err)
+		return csv_fail(why, err, "disconnect its other client",
+				"the disks cannot move, because the monitor %s does not answer", path);
+	if (csv_qmp_peer(*q) == qemu)
+		return CSV_OK;
 	csv_qmp_close(*q);
 	return csv_fail(why, CSV_FOREIGN, "", "another process than QEMU %d listens at %s", (int)qemu, path);
 }

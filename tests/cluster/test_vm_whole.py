@@ -268,6 +268,21 @@ def test_a_disk_that_a_mirror_has_replaced_stays_out_of_date(nodes, change):  # 
     assert "out of date" in refused(n1, INVALID, "vm", "start", "web1")
 
 
+@pytest.mark.parametrize("away", ["rm base.img", "mv base.img old.img"])
+def test_a_vm_does_not_start_on_another_backing_file(nodes, away):  # noqa: F811
+    n1, n2, _ = nodes
+    n1.run(["sh", "-ec", f"mkdir -p {FOLDER}; cd {FOLDER}; truncate -s 1M base.img new.img\n"
+                         "qemu-img create -q -f qcow2 -F raw -b base.img a.qcow2; qemu-io -c 'write 0 4k' a.qcow2"])
+    csvadm(n1, "vm", "create", "web1", "--disk", f"{FOLDER}/a.qcow2", "--memory", "32M", "--accel", "tcg")
+    n2.run(["sh", "-ec", f"cd {FOLDER}; {away}"])
+    assert "move it back" in run(n1, MISSING, "vm", "start", "web1").stderr
+    n2.run(["cp", f"{FOLDER}/new.img", f"{FOLDER}/base.img"])
+    assert "is not the backing file" in refused(n1, INVALID, "vm", "start", "web1")
+    n2.run(["qemu-img", "rebase", "-u", "-F", "raw", "-b", "base.img", f"{FOLDER}/a.qcow2"])
+    csvadm(n1, "vm", "start", "web1")
+    csvadm(n1, "vm", "stop", "web1", "--force")
+
+
 def test_doctor_tells_the_installed_unit_from_one_that_hides_it(cluster):
     n1, prefix, unit = cluster.nodes[0], "/run/prefix", "/etc/systemd/system/csvlockd.service"
 

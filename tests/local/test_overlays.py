@@ -38,7 +38,8 @@ def test_a_backing_file_cannot_be_written_or_replaced(place):
         for script in (f"cp other {parent}", f"mv other {parent}", f"true >{parent}", f"rsync -I other {parent}",
                        f"dd if=other of={parent} conv=notrunc", f"qemu-io -c 'write 0 64k' {parent}",
                        f"qemu-img create {parent} 1M", f"qemu-img convert other {parent}",
-                       f"qemu-img convert -n other {parent}"):
+                       f"qemu-img convert -n other {parent}", f"qemu-img snapshot -a old {parent}",
+                       f"qemu-img resize --shrink {parent} 64k"):
             assert "busy" in shell(script, place, code=1), script
     reads(place)
 
@@ -46,6 +47,7 @@ def test_a_backing_file_cannot_be_written_or_replaced(place):
 def test_a_removed_backing_file_is_kept_and_can_be_moved_back(place, shared_volume):
     make_chain(place)
     shell("rm base.img mid.qcow2 && cp /dev/null base.img", place)
+    shell("qemu-io -c quit top.qcow2; true >>top.qcow2", place)
     shared_volume.remount()
     assert kept(shared_volume) == ["base.img", "mid.qcow2"]
     shell(f"mv {KEPT}/*.base.img {place}/base.img && mv {KEPT}/*.mid.qcow2 {place}/mid.qcow2", shared_volume.mnt)

@@ -11,7 +11,7 @@ import subprocess
 
 import pytest
 
-from conftest import as_user
+from conftest import BIN, as_user
 from vhds import (BUSY, DAMAGED, MIB, _folder, _place, _shared_volume, by_csvadm, crc32c, generator,  # noqa: F401
                   make_chain, opened, refuses, run, same, scribble, store, vhd, view)
 
@@ -228,6 +228,20 @@ def test_mv_does_not_take_a_child_away_from_a_removed_parent(place, folder, shar
     shell(f"mv {KEPT}/* {paths[0]} && mv {paths[0]} {folder} && mv {paths[1]} {folder}", shared_volume.mnt)
     assert list(shared_volume.mnt.rglob("*")) == [place]
     same(by_csvadm(folder / paths[1].name), contents[1])
+
+
+def test_a_killed_merge_leaves_a_vhd_readable(place):
+    content = b"\2" * (64 * MIB)
+    parent = store(place / "parent.vhd", bytes(len(content)), "--type", "dynamic")
+    child, size = store(place / "child.vhd", content, "--parent", parent), parent.stat().st_size
+    with subprocess.Popen([BIN / "csvadm", "vhd", "merge", child]) as merge:
+        while merge.poll() is None and parent.stat().st_size == size:
+            pass
+        merge.kill()
+    if child.exists():
+        reads(child, content)
+        vhd("merge", child)
+    reads(parent, content)
 
 
 def test_a_kept_parent_can_be_merged(place, shared_volume):

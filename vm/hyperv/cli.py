@@ -33,7 +33,8 @@ def find_drives(vm: Machine, folder: Path, mapping: Mapping[str, Path]) -> list[
             vm.notes.append(f"the CD {drive.path}" + ("" if path else ", which was not found"))
         elif not path:
             raise Problem("missing", f"cannot find the disk {drive.path}",
-                          f"copy it into {folder}, or say where it is with --map 'WINDOWS-PATH=PATH'")
+                          f"copy it into the VM's folder, or {'correct' if mapping else 'give'} its place with"
+                          " --map 'WINDOWS-PATH=PATH'")
         elif path in found:
             raise Problem("missing", f"{path} cannot be both {found[path]['windows_path']} and {drive.path}",
                           "copy the missing disk too, and say where it is with --map 'WINDOWS-PATH=PATH'")

@@ -51,7 +51,7 @@ def find_configuration(given: Path) -> Path:
     found = [path for path in found if path.suffix.lower() == ".vmcx" or path.with_suffix("") not in upgraded]
     if not found:
         raise Problem("missing", f"{given} holds no .vmcx or .xml file of a Hyper-V VM",
-                      "copy the VM's folder Virtual Machines too, or use csvadm vm create --disk")
+                      "copy the VM's folder Virtual Machines too, give the file's path, or use csvadm vm create --disk")
     if len(found) > 1:
         names = ", ".join(str(path.relative_to(given)) for path in found[:LISTED])
         raise Problem("invalid", f"{given} holds {len(found)} VMs, such as {names}", "give the file of one of them")

@@ -28,6 +28,7 @@ from .resolver import Resolver
 MARK = "trusted.csvfs.replaced"
 ORIGIN = "trusted.csvfs.replaces"
 OVERLAYS = "user.csvfs.overlays"
+PARENT = "user.csvfs.parent"
 RAW_MARK = "trusted.csvfs.raw"  # include/csv/disk.h
 FILES_PER_QUESTION = 256  # so that their paths fit on a command line
 ORIGIN_BYTES = 60000  # for the list of files: an attribute holds 64 KiB
@@ -128,9 +129,29 @@ def refusal(definition: Definition, disk: Disk, newer: str) -> LaunchError:
                        f" the defined file anyway, run vm-launch --accept {shlex.quote(str(definition.source.path))}")
 
 
+def check_backing(path: Path, resolver: Resolver) -> None:
+    """Refuses a qcow2 image whose backing file's name has gone to another file. QEMU would read that one."""
+    seen = set()
+    with contextlib.suppress(OSError):  # No record, or a missing file, which is reported elsewhere.
+        while (path := path.resolve()) not in seen and (volume := csvfs_mount(path)):
+            seen.add(path)
+            recorded = volume / os.fsdecode(os.getxattr(path, PARENT)[1:])
+            overlay = resolver.ask("overlays", path)["overlays"][0]
+            if not overlay:
+                return
+            named = Path(overlay["backing"].removesuffix("@raw"))
+            if not named.samefile(recorded):
+                raise LaunchError(f"{named.name!a} is not the backing file on which {path.name!a} was written, which"
+                                  f" is now {str(recorded)!a}; move that back, or run qemu-img rebase -u if the new"
+                                  f" one has the same content")
+            path = recorded
+
+
 def check(definition: Definition, resolver: Resolver, search: bool) -> None:
     """Refuses a definition that names a replaced disk. Backing files may be replaced ones: that is their purpose."""
     for disk in definition.disks:
+        if disk.backing:
+            check_backing(disk.top.file.path, resolver)
         newer = successor(disk.top.file.entry)
         if newer is None and search and not disk.device:
             newer = next((str(overlay.path) for overlay in newer_overlays(disk.top.file, resolver)), None)
@@ -213,6 +234,7 @@ def check_written(path: Path, node: Node) -> None:
         return  # libvirt reports it
     if not file:
         return
+    check_backing(file.path, node.resolver)
     newer = successor(file.entry)
     if newer is not None and is_given_up(newer, node.resolver):
         write_attribute(file.entry, MARK, None)

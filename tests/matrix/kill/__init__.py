@@ -21,4 +21,4 @@ import sys
 from pathlib import Path
 
 _TESTS = Path(__file__).resolve().parents[2]
-sys.path += [str(_TESTS / "cluster"), str(_TESTS / "lab")]
+sys.path += [str(_TESTS / "cluster"), str(_TESTS / "lab"), str(_TESTS / "demo")]
