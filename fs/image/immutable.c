@@ -20,6 +20,7 @@ enum csv_err immutable_check(struct csv_freq *r, struct csv_iref file)
 enum csv_err immutable_set(struct csv_freq *r, bool immutable)
 {
 	struct csv_disk_ref self;
+	struct csv_lease l;
 
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	if (immutable == (immutable_check(r, r->ref) == CSV_PERM))
@@ -28,7 +29,9 @@ enum csv_err immutable_set(struct csv_freq *r, bool immutable)
 		return csv_xattr_remove(&r->ctx, r->ref, IMMUTABLE_XATTR, &r->tid);
 	if (!S_ISREG(r->attr.mode))
 		return CSV_NOTSUP;
-	if (r->attr.lease && (csv_lease_held(r->m->leases, r->attr.ref, NULL) || freq_leased_elsewhere(r)))
+	if (r->attr.lease)
+		TRY(image_lease_now(r, &l));
+	if (r->attr.lease && csv_lease_alive(r->m->leases, &l))
 		return r->pauses < FREQ_PAUSES_RELEASE ? freq_pause(r) : CSV_BUSY;
 	self = (struct csv_disk_ref){ .ino = csv_le64_of(r->attr.ref.ino), .gen = csv_le32_of(r->attr.ref.gen) };
 	return csv_xattr_set(&r->ctx, r->ref, IMMUTABLE_XATTR, &self, sizeof(self), 0, &r->tid);

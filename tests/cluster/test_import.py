@@ -76,8 +76,8 @@ def test_linux_without_virtio_finds_its_disk_and_card(nodes, place):  # noqa: F8
     csvadm(n1, "vhd", "create", f"{place}/linux.vhdx", "--size", "8M", "--type", "dynamic")
     hypervisor.export(n1.path(place), hypervisor.machine("linux", switches=["External"], memory=256))
     made = csvadm(n1, *IMPORT, place, "--bridge", "vmbr0")
-    n1.run(["cp", paths.KERNEL, paths.BUILD / "no-virtio.cpio", place])
-    boot = f"kernel = {place}/{paths.KERNEL.name}\\ninitrd = {place}/no-virtio.cpio\\nappend = {KERNEL_LINE}"
+    n1.run(["cp", paths.KERNEL, paths.BUILD / "no-virtio" / "initramfs.cpio", place])
+    boot = f"kernel = {place}/{paths.KERNEL.name}\\ninitrd = {place}/initramfs.cpio\\nappend = {KERNEL_LINE}"
     n1.run(["sed", "-i", f"/^\\[vm]/a {boot}", f"{VMS}/linux/linux.ini"])
     with SerialLog(Path(n1.path("/var/log/csvfs/vm/linux.log"))) as log:
         csvadm(n1, "vm", "start", "linux")

@@ -121,9 +121,9 @@ new_tree() {
 	mkdir -p "$tree/bin" "$tree/sbin" "$tree/etc" "$tree/proc" "$tree/sys" "$tree/dev" "$tree/tmp" "$tree/mnt"
 }
 
-# The finished tree becomes $out/NAME.cpio, by default initramfs.cpio.
+# The finished tree becomes $out/initramfs.cpio.
 pack_tree() {
 	(cd "$tree" && find . | busybox cpio -o -H newc 2>/dev/null) >"$out/initramfs.new"
-	mv "$out/initramfs.new" "$out/${1:-initramfs}.cpio"
+	mv "$out/initramfs.new" "$out/initramfs.cpio"
 	rm -rf "$tree"
 }

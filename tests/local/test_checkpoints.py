@@ -169,7 +169,9 @@ def test_checkpoints_of_a_running_guest(place):
         guest.advance()
     assert [count_of(by_libvhdi(disk)) for disk in vm.disks] == [guest.count] * 4
     assert [vhd("info", disk)["type"] for disk in vm.disks] == ["dynamic", "dynamic", "fixed", "fixed"]
-    assert all(vhd("check", disk)["clean"] and not os.listxattr(disk) for disk in vm.disks)
+    for disk in vm.disks:
+        assert vhd("check", disk)["clean"]
+        assert os.listxattr(disk) == ["user.csvfs.history"] * (disk.suffix == ".vhd")
 
 
 def test_an_open_view_keeps_its_locks_and_attributes(place):

@@ -85,6 +85,14 @@ def test_qemu_img_still_changes_a_chain(place, shared_volume):
     reads(place, "base.img")
 
 
+def test_a_template_is_made_immutable_as_soon_as_it_is_written(place):
+    shell("truncate -s 1M base.img && chattr +i base.img", place)
+    assert "not permitted" in shell("true >>base.img", place, code=1)
+    with open(place / "other.img", "wb"):
+        assert "busy" in shell("chattr +i other.img", place, code=1)
+    shell("chattr -i base.img && rm base.img", place)
+
+
 def test_a_commit_does_not_ruin_a_sibling(place):
     make_chain(place)
     overlay(place, "sibling.qcow2", "mid.qcow2", 3)
