@@ -66,7 +66,7 @@ def test_good(volume, node):
     definition = parse(volume, node, GOOD)
     assert (definition.name, definition.memory, definition.cpus, definition.accel) == ("web1", 64, 1, "tcg")
     assert layers(disk.top for disk in definition.disks) == [(volume / "web1.vhd", "raw", 1 << 20)]
-    assert definition.nics == [Nic("vmbr0", "52:54:00:00:00:01")]
+    assert definition.nics == [Nic("nic 0", "vmbr0", "52:54:00:00:00:01", "virtio")]
     assert definition.serial_log == "web1.log"
 
 
