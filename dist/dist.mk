@@ -27,6 +27,7 @@ install: all
 	tools/setup/put 755 $(TOP)/sbin $(BINS) $(LAUNCHER)
 	tools/setup/put 644 $(TOP)/lib/csvfs/launch vm/launch/*.py
 	tools/setup/put 644 $(TOP)/lib/csvfs/hyperv vm/hyperv/*.py
+	tools/setup/put 644 $(TOP)/lib/csvfs/manage vm/manage/*.py
 	tools/setup/put 755 $(TOP)/lib/csvfs dist/wait-lockspaces dist/wait-mounts
 	tools/setup/put 644 $(DESTDIR)$(LIBVIRT_LOCKS) $(PLUGIN)
 	install -d $(dir $(QEMU_HOOK))

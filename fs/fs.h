@@ -61,6 +61,11 @@ struct csv_super {
 	unsigned copy_used;       /* 0 primary, 1 first copy, 2 second copy */
 };
 
+static inline bool csv_super_has_clones(const struct csv_super *sb)
+{
+	return sb->features_incompat & CSV_INCOMPAT_CLONES;
+}
+
 struct csv_fs {
 	struct csv_bdev *dev;
 	struct csv_env *env;
@@ -83,6 +88,7 @@ struct csv_fs {
 	struct csv_cache *cache;
 	struct csv_journal *journal;    /* NULL: read-only */
 	struct csv_alloc *alloc;
+	uint64_t lowered_tid;           /* the last transaction that has lowered a count (S3); under `meta` */
 	struct csv_witnesses *witnesses; /* the mount's; NULL: nobody checks for a rollback (J9) */
 
 	/*

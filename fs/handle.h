@@ -61,6 +61,7 @@ struct csv_handle {
 	enum csv_writer writer; /* found at the open, because a process that has been killed has no program */
 	bool loops; /* mount or losetup has opened it for a loop device */
 	bool fresh; /* it was opened on a small qcow2 image, whose header QEMU may be writing */
+	uint64_t token_of;              /* 1 + the user who may name it in CSV_IOC_CLONE; under the table's lock */
 	bool abandoned;                 /* the kernel does not have it, so no RELEASE will come; under the table's lock */
 	uint64_t opened_by;             /* the kernel's number of that request */
 	uint32_t row;                   /* in shared memory */

@@ -39,6 +39,7 @@ struct csv_ranges;
 struct csv_readahead;
 struct csv_redirect;
 struct csv_reload;
+struct csv_retired;
 struct csv_sync_listener;
 struct csv_view;
 struct csv_view_ops;
@@ -190,6 +191,7 @@ struct csv_mount {
 	struct fuse_session *se;
 	_Atomic unsigned long flags;		 /* opts.flags, or those of the last remount */
 	struct csv_idle *idle;			 /* while the session is served */
+	struct csv_retired *_Atomic retired;	 /* the same */
 	struct csv_readahead *readahead;	 /* the same; NULL: none */
 	struct csv_sync_listener *sync_listener; /* NULL: none */
 	struct csv_reload *reload;		 /* NULL: the mount cannot be reloaded */

@@ -14,6 +14,7 @@
 #include "fs/ops/ahead.h"
 #include "fs/ops/readahead.h"
 #include "fs/request/idle.h"
+#include "fs/request/retired.h"
 #include "fs/request/steps.h"
 #include "fs/survive/reload.h"
 #include "fs/view/relation.h"
@@ -40,6 +41,7 @@ static void *tick(void *arg)
 		freq_tick(t->m);
 		ahead_tick(t->m);
 		scan_tick(t->m);
+		retired_tick(t->m);
 		csv_data_tick(t->m->data);
 		csv_health_tick(t->m);
 		slots_trim();
@@ -59,6 +61,7 @@ static void ticker_stop(struct ticker *t)
 	pthread_join(t->thread, NULL);
 	csv_flag_destroy(&t->stop);
 	t->m->scan.stopped = true;
+	retired_stop(t->m);
 	csv_locks_path(t->m->locks, false); /* no tick will report that the path is back */
 }
 
@@ -109,7 +112,7 @@ static void wait_idle(struct csv_mount *m)
 	}
 }
 
-enum csv_err csv_mount_serve(struct csv_mount *m)
+static enum csv_err serve(struct csv_mount *m)
 {
 	struct ticker t = { .m = m };
 	enum csv_err err;
@@ -141,5 +144,18 @@ enum csv_err csv_mount_serve(struct csv_mount *m)
 	wait_idle(m);
 	idle_stop(m);
 	close_directories(m);
+	return err;
+}
+
+enum csv_err csv_mount_serve(struct csv_mount *m)
+{
+	struct csv_retired *retired;
+	enum csv_err err;
+
+	TRY(retired_new(&retired));
+	m->retired = retired;
+	err = serve(m);
+	m->retired = NULL;
+	retired_free(retired);
 	return err;
 }

@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # The storage type csvfs of Proxmox VE (docs/PROXMOX.md): a directory storage that is shared, is used only while its
-# volume is mounted, and announces a live migration before the VM's helpers start.
+# volume is mounted, and announces a live migration before the VM's helpers start. Snapshots and copies of raw disks are
+# clones.
 package PVE::Storage::Custom::CsvfsPlugin;
 
 use strict;
 use warnings;
 
+use File::Basename qw(basename dirname);
+use File::Path qw(make_path remove_tree);
 use JSON qw(decode_json);
 
 use PVE::ProcFSTools;
@@ -114,6 +117,135 @@ sub rename_snapshot {
     die "target snapshot '$target_snap' already exists\n" if -e $target;
     run_command(['csv-vm-exec', $vm, 'mv', '--no-target-directory', '--', $source, $target]);
     return;
+}
+
+# ---- raw disks ----
+
+sub is_raw {
+    my ($class, $volname) = @_;
+    my ($vtype, $format) = ($class->parse_volname($volname))[0, 6];
+    return $vtype eq 'images' && $format eq 'raw';
+}
+
+sub has_clones {
+    my ($scfg) = @_;
+    my $json = '';
+    run_command(['csvadm', '--json', 'volume', 'info', $scfg->{path}], outfunc => sub { $json .= shift });
+    return scalar grep { $_ eq 'clones' } @{ decode_json($json)->{features} };
+}
+
+# Proxmox does not list what lies in a hidden folder.
+sub snapshot_folder {
+    my ($path) = @_;
+    return dirname($path) . '/.snapshots/' . basename($path);
+}
+
+# A preallocated disk loses its guarantee only if the administrator says so.
+sub clone_file {
+    my ($from, $to, @options) = @_;
+    eval { run_command(['csvadm', 'clone', @options, '--', $from, $to], outfunc => sub { }, errmsg => 'csvfs') };
+    die $@ =~ s/add --thin to accept that/to accept that, run: setfattr -n user.csvfs.thin $from/r if $@;
+    return;
+}
+
+sub filesystem_path {
+    my ($class, $scfg, $volname, $snapname) = @_;
+    return $class->SUPER::filesystem_path($scfg, $volname, $snapname) if !$snapname || !$class->is_raw($volname);
+    my ($path, @rest) = $class->SUPER::filesystem_path($scfg, $volname);
+    $path = snapshot_folder($path) . "/$snapname.raw";
+    return wantarray ? ($path, @rest) : $path;
+}
+
+sub volume_has_feature {
+    my ($class, $scfg, $feature, $storeid, $volname, $snapname, $running, $opts) = @_;
+    my $formats = $opts->{valid_target_formats} // ['raw'];
+    my $by_clone = $feature =~ /^(snapshot|copy)\z/
+        || $feature eq 'clone' && ($snapname || ($class->parse_volname($volname))[5]) && grep { $_ eq 'raw' } @$formats;
+    return 1 if $by_clone && $class->is_raw($volname) && has_clones($scfg);
+    return $class->SUPER::volume_has_feature($scfg, $feature, $storeid, $volname, $snapname, $running, $opts);
+}
+
+# A container's filesystem is mounted on the node, and has data in memory.
+sub volume_snapshot_needs_fsfreeze {
+    return 1;
+}
+
+sub volume_snapshot {
+    my ($class, $scfg, $storeid, $volname, $snap) = @_;
+    return $class->SUPER::volume_snapshot($scfg, $storeid, $volname, $snap) if !$class->is_raw($volname);
+    my ($disk, $snapshot) = map { scalar $class->filesystem_path($scfg, $volname, $_) } undef, $snap;
+    make_path(dirname($snapshot));
+    clone_file($disk, $snapshot);
+    chmod(0440, $snapshot);
+    return;
+}
+
+sub volume_rollback_is_possible {
+    my ($class, $scfg, $storeid, $volname, $snap, @rest) = @_;
+    return $class->SUPER::volume_rollback_is_possible($scfg, $storeid, $volname, $snap, @rest)
+        if !$class->is_raw($volname);
+    die "can't rollback, snapshot '$snap' does not exist on '$volname'\n"
+        if !-e $class->filesystem_path($scfg, $volname, $snap);
+    return 1;
+}
+
+# csvfs refuses the rename while a VM writes the disk.
+sub volume_snapshot_rollback {
+    my ($class, $scfg, $storeid, $volname, $snap) = @_;
+    return $class->SUPER::volume_snapshot_rollback($scfg, $storeid, $volname, $snap) if !$class->is_raw($volname);
+    my ($disk, $snapshot) = map { scalar $class->filesystem_path($scfg, $volname, $_) } undef, $snap;
+    my $draft = dirname($snapshot) . '/.rollback.raw';
+    unlink($draft);
+    clone_file($snapshot, $draft, '--thin');
+    chmod((stat($disk))[2] // 0640, $draft);
+    if (!rename($draft, $disk)) {
+        my $why = "$!";
+        unlink($draft);
+        die "cannot replace '$volname': $why\n";
+    }
+    run_command(['sync', '--', dirname($disk)]);
+    return;
+}
+
+sub volume_snapshot_delete {
+    my ($class, $scfg, $storeid, $volname, $snap, @rest) = @_;
+    return $class->SUPER::volume_snapshot_delete($scfg, $storeid, $volname, $snap, @rest) if !$class->is_raw($volname);
+    my $snapshot = $class->filesystem_path($scfg, $volname, $snap);
+    unlink($snapshot) || $!{ENOENT} || die "cannot remove the snapshot '$snap' of '$volname': $!\n";
+    rmdir(dirname($snapshot)) && rmdir(dirname(dirname($snapshot)));
+    return;
+}
+
+# The new disk does not depend on its source, which may be removed.
+sub clone_image {
+    my ($class, $scfg, $storeid, $volname, $vmid, $snap) = @_;
+    return $class->SUPER::clone_image($scfg, $storeid, $volname, $vmid, $snap)
+        if !$class->is_raw($volname) || !has_clones($scfg);
+    my $new = "$vmid/" . $class->find_free_diskname($storeid, $scfg, $vmid, 'raw', 1);
+    my $path = $class->filesystem_path($scfg, $new);
+    make_path(dirname($path));
+    clone_file(scalar $class->filesystem_path($scfg, $volname, $snap), $path, '--thin');
+    chmod(0640, $path);
+    return $new;
+}
+
+# The disk goes first, because csvfs refuses that while it is in use.
+sub free_image {
+    my ($class, $storeid, $scfg, $volname, @rest) = @_;
+    my $path = $class->filesystem_path($scfg, $volname);
+    my $result = $class->SUPER::free_image($storeid, $scfg, $volname, @rest);
+    if (-d snapshot_folder($path)) {
+        remove_tree(snapshot_folder($path));
+        rmdir(dirname(snapshot_folder($path))) && rmdir(dirname($path));
+    }
+    return $result;
+}
+
+sub rename_volume {
+    my ($class, $scfg, $storeid, $volname, @rest) = @_;
+    die "cannot rename '$volname', because it has snapshots\n"
+        if -d snapshot_folder(scalar $class->filesystem_path($scfg, $volname));
+    return $class->SUPER::rename_volume($scfg, $storeid, $volname, @rest);
 }
 
 1;

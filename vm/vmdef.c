@@ -50,6 +50,7 @@ static const struct kind {
 	    { "generation_id", KEYWORD },
 	    { "clock", KEYWORD },
 	    { "hyperv", KEYWORD },
+	    { "agent", KEYWORD },
 	    { "kernel", BOOT_PATH },
 	    { "initrd", BOOT_PATH },
 	    { "append", COMMAND_LINE } } },

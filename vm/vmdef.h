@@ -9,7 +9,7 @@
 #include "lib/host/config.h"
 #include "lib/text/inifile.h"
 
-#define CSV_VMDEF_KEYS 14 /* the most that a section has */
+#define CSV_VMDEF_KEYS 15 /* the most that a section has */
 
 /* Keywords such as accel are in lower case.  `memory` is a number of MiB, and `size` a number of bytes. */
 struct csv_vmdef_section {

@@ -12,6 +12,7 @@
 #include "fs/meta/slots.h"
 #include "lib/base/bug.h"
 #include "lib/base/log.h"
+#include "lib/base/try.h"
 
 typedef enum csv_err (*change_fn)(struct csv_mount *m, struct csv_super *sb, const struct csv_ioctl_volume *io,
 				  struct csv_why *why);
@@ -107,6 +108,35 @@ enum csv_err csv_change_name(struct csv_volops *v, struct csv_ioctl_volume *io, 
 	if (err == CSV_OK)
 		csv_info("volume %s: its name is %s from now on", old, io->volume);
 	return err;
+}
+
+/* ---- features --------------------------------------------------------------------------------- */
+
+/* Each mount declares in its journal's head what it supports, at the latest before it gives volume.0 up. */
+static enum csv_err upgrade(struct csv_mount *m, struct csv_super *sb, const struct csv_ioctl_volume *io,
+			    struct csv_why *why)
+{
+	for (uint32_t n = 0; n < sb->slots && !csv_super_has_clones(sb); n++) {
+		uint64_t known;
+		struct csv_slot s;
+
+		TRY(csv_slot_read(m->dev, sb, n, &s, why));
+		if (n == m->slot || s.state == CSV_SLOT_CLEAN)
+			continue;
+		TRY(csv_journal_features(m->dev, sb, n, s.incarnation, &known, why));
+		if (!(known & CSV_INCOMPAT_CLONES))
+			return csv_fail(why, CSV_BUSY, "upgrade csvfs there, and run csvadm node reload or mount it again",
+					"node %s has the volume mounted with a release that does not support clones", s.node);
+	}
+	return csv_volume_enable_clones(m->dev, sb, why);
+}
+
+enum csv_err csv_change_features(struct csv_volops *v, struct csv_ioctl_volume *io, struct csv_why *why)
+{
+	TRY(change(v, upgrade, io, why));
+	v->m->scan.wanted = true; /* it records which disks are fixed */
+	csv_info("volume %s: it has the feature clones", v->m->fs.sb.name);
+	return CSV_OK;
 }
 
 /* ---- one slot more --------------------------------------------------------------------------- */

@@ -51,6 +51,7 @@ enum csv_err csv_freeze_thaw(struct csv_volops *v, struct csv_volume_ask *ask, s
 /* change.c; the same. What the superblock says becomes another thing, for all nodes. */
 enum csv_err csv_change_size(struct csv_volops *v, struct csv_volume_ask *ask, struct csv_why *why);
 enum csv_err csv_change_name(struct csv_volops *v, struct csv_ioctl_volume *io, struct csv_why *why);
+enum csv_err csv_change_features(struct csv_volops *v, struct csv_ioctl_volume *io, struct csv_why *why);
 enum csv_err csv_change_slots(struct csv_volops *v, struct csv_ioctl_volume *io, struct csv_why *why);
 /* freeze.c: it ends without having been asked to; why is told to who thaws. */
 void csv_freeze_end(struct csv_volops *v, const char *why);

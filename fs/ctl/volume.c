@@ -98,6 +98,8 @@ static void run_ask(struct csv_volops *v, struct csv_volume_ask *ask)
 		err = csv_change_size(v, ask, &why);
 	else if (ask->io.op == CSV_VOLUME_LABEL)
 		err = csv_change_name(v, &ask->io, &why);
+	else if (ask->io.op == CSV_VOLUME_UPGRADE)
+		err = csv_change_features(v, &ask->io, &why);
 	else if (ask->io.op == CSV_VOLUME_SLOT && ask->repeated) /* C2 */
 		err = csv_fail(&why, CSV_INTR, "count the slots with csvadm volume info before you run it again",
 			       "csvfs has crashed meanwhile, and may have added the slot");

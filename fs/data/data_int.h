@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 
 #include "fs/data/io.h"
+#include "fs/data/snapshot.h"
 #include "fs/data/thin.h"
 #include "lib/base/omap.h"
 #include "lib/bdev/iov.h"
@@ -17,6 +18,7 @@ struct csv_file {
 	unsigned count; /* d->lock */
 	bool condemned; /* d->lock: its inode is just being destroyed */
 	struct csv_spans spans;
+	struct csv_owned owned;
 	_Atomic bool written_elsewhere;	       /* these two: written.c */
 	struct written_map *_Atomic written;
 
@@ -31,6 +33,7 @@ struct csv_file {
 	bool mtime_pending;
 	struct timespec mtime;
 	struct csv_shm_page *shadow; /* file_shadow.c */
+	struct csv_snapshot *_Atomic snapshot; /* snapshot.c; whether it is NULL may be read without the lock */
 };
 
 struct csv_data {
@@ -102,6 +105,7 @@ struct csv_piece {
 	uint64_t lblk, len; /* blocks */
 	enum csv_map_kind kind;
 	uint64_t phys;
+	struct csv_claim_run claim; /* a write to shared blocks goes there, and the piece then counts as unwritten */
 	uint64_t conv_lblk, conv_len; /* unwritten: blocks that become written with it, itself as a rule (io_zero.c) */
 };
 
@@ -132,6 +136,8 @@ void xfer_free(struct csv_xfer *x);
 /* Looks the blocks of [from, to) up, and the capabilities; fs->meta shared. Replaces the pieces.
  * Without an inode it uses the remembered extents. */
 enum csv_err xfer_map(struct csv_xfer *x, struct csv_buf *inode, uint64_t from, uint64_t to);
+/* Makes two pieces of piece i, the first of `len` blocks.  NOMEM. */
+enum csv_err xfer_split(struct csv_xfer *x, unsigned i, uint64_t len);
 /* Submits pieces of `x->iov` for [start, end) which `want` allows by kind; landed() runs once. */
 void xfer_submit(struct csv_xfer *x, enum csv_io_op op, unsigned kinds);
 #define KIND_BIT(kind) (1u << (kind))
@@ -158,12 +164,26 @@ enum csv_err written_lookup(struct csv_file *f, uint64_t lblk, uint64_t maxlen, 
  */
 enum csv_err zero_extents(struct csv_xfer *x);
 
+/* ---- io_copy.c ---- */
+
+/* Blocks that a write to a shared extent copies together: 64 KiB, aligned in the file. */
+#define COPY_UNIT 16u
+
+/* Widens shared pieces at both ends to whole units.  AGAIN: the write is to be alone on x->need_first to x->need_last. */
+enum csv_err copy_widen(struct csv_xfer *x);
+/* Claims new blocks for the shared pieces, whose edges have been read. */
+enum csv_err copy_redirect(struct csv_xfer *x);
+/* Drops the claims, and returns whether there were any. */
+bool copy_end(struct csv_xfer *x);
+
 /* ---- io_write.c, io_slow.c ---- */
 
 /* Range held exclusively: everything that is not a plain overwrite.  Waits if it allocates or reads an edge. */
 void write_slow(struct csv_data_req *req);
 /* Queues for the blocks alone, then write_slow(). */
 void write_take_alone(struct csv_data_req *req, uint64_t first, uint64_t last);
+/* With the span held.  WAIT: a snapshot has not copied the write's part of the map yet. */
+enum csv_err write_admit(struct csv_data_req *req);
 /* Ends a write: range given back, answered. */
 void write_end(struct csv_data_req *req, enum csv_err err);
 

@@ -134,6 +134,11 @@ struct csv_iref csv_file_ref(const struct csv_file *f)
 	return f->ref;
 }
 
+struct csv_owned *csv_file_owned(struct csv_file *f)
+{
+	return &f->owned;
+}
+
 enum csv_err csv_file_condemn(struct csv_data *d, struct csv_iref ref)
 {
 	enum csv_err err = CSV_OK;

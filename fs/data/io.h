@@ -8,7 +8,7 @@
  * (J7): blocks allocated unwritten (transaction 1), edges filled up, data
  * written, converted and size set (transaction 2), then done: a write that was answered
  * has its conversion in the map.  A read of holes and unwritten blocks gives zeros.  A write
- * to mapped blocks never fails for space, however full the volume (io_zero.c).
+ * to mapped blocks never fails for space, however full the volume (io_zero.c), unless they are shared (io_copy.c).
  *
  * J4: the device keeps each write until a flush has covered it, and sends it again if the target
  * loses its cache (lib/bdev/bdev_keep.h).  So a file with unflushed writes is flushed before its lock
@@ -64,6 +64,12 @@ void csv_file_bury(struct csv_data *d, struct csv_iref ref, bool gone);
 /* The caller changed the file by transaction `tid`: its next sync has to commit it. */
 void csv_file_note_tid(struct csv_file *f, uint64_t tid);
 
+/* When csv_share_own() has last been through the file.  It starts as zeros, and only the one who calls that uses it. */
+struct csv_owned {
+	uint64_t deletions, ns;
+};
+struct csv_owned *csv_file_owned(struct csv_file *f);
+
 /* All that was answered is durable: a sync would do nothing. */
 bool csv_file_is_synced(struct csv_data *d, struct csv_file *f);
 
@@ -107,6 +113,7 @@ struct csv_data_req {
 	struct csv_receipt *receipt; /* append: signed with the new size (C2); NULL: none */
 	struct csv_file *escort; /* write: csv_data_drain() of this file, which the caller holds, waits for it too */
 	void (*done)(struct csv_data_req *req, enum csv_err err);
+	bool held_back; /* with done(CSV_WAIT): the caller runs the write again after csv_snapshot_wait() */
 	size_t result; /* bytes read or written */
 	uint64_t tid;  /* transaction that made the write visible; 0: none needed */
 

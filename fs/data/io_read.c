@@ -95,7 +95,7 @@ static void read_start(struct csv_data_req *req)
 		return;
 	}
 	x->landed = read_landed;
-	xfer_submit(x, CSV_IO_READ, KIND_BIT(CSV_MAP_WRITTEN));
+	xfer_submit(x, CSV_IO_READ, KIND_BIT(CSV_MAP_WRITTEN) | KIND_BIT(CSV_MAP_SHARED));
 }
 
 static void read_work(struct csv_work *work)

@@ -4,7 +4,8 @@
  * their blocks from look-up to conversion: two neighbours in one block can never fill up
  * each other's sectors with zeros (J7).
  *
- *	look up -> holes allocated unwritten (transactions) -> [io_zero.c] -> edges filled up -> data written
+ *	look up -> holes allocated unwritten (transactions) -> [io_zero.c] -> edges filled up
+ *	-> [io_copy.c] -> data written
  *	-> converted, size set (transactions, ordered behind the data) -> answered
  */
 #include <stdlib.h>
@@ -13,6 +14,8 @@
 #include "fs/data/data_int.h"
 #include "fs/data/map_int.h"
 #include "fs/meta/op.h"
+#include "lib/base/bug.h"
+#include "lib/base/try.h"
 
 /* Changes the inode in a transaction of its own; `step` does it. */
 typedef enum csv_err (*step_fn)(struct csv_txn *txn, struct csv_data_req *req, struct csv_buf *inode, void *arg);
@@ -179,6 +182,24 @@ static void span_of(struct csv_xfer *x)
 		off = x->size;
 	x->start = round_down(off, head_new ? CSV_BLOCK_SIZE : unit);
 	x->end = round_up(end, tail_new ? CSV_BLOCK_SIZE : unit);
+	if (x->piece[0].kind == CSV_MAP_SHARED)
+		x->start = x->piece[0].lblk * CSV_BLOCK_SIZE;
+	if (x->piece[x->n - 1].kind == CSV_MAP_SHARED)
+		x->end = (x->piece[x->n - 1].lblk + x->piece[x->n - 1].len) * CSV_BLOCK_SIZE;
+}
+
+/* Shared pieces are written whole.  A small write within one of them costs a single read. */
+static enum csv_err read_shared_edges(struct csv_xfer *x)
+{
+	const struct csv_piece *head = &x->piece[0], *tail = &x->piece[x->n - 1];
+	uint64_t unit = x->req->d->fs->dev->geo.block, off = x->req->off, end = off + x->req->len;
+	bool before = head->kind == CSV_MAP_SHARED && x->start < off, behind = tail->kind == CSV_MAP_SHARED && x->end > end;
+
+	if (before && behind && head == tail && head->len <= COPY_UNIT)
+		return read_back(x, head, x->start, x->end);
+	if (before)
+		TRY(read_back(x, head, x->start, round_up(off, unit)));
+	return behind ? read_back(x, tail, round_down(end, unit), x->end) : CSV_OK;
 }
 
 /* Makes memory for the whole span: the caller's data with its edges filled up. */
@@ -205,6 +226,8 @@ static enum csv_err fill_edges(struct csv_xfer *x)
 	if (err == CSV_OK && x->end > end && tail->kind == CSV_MAP_WRITTEN &&
 	    !(x->start < off && head->kind == CSV_MAP_WRITTEN && round_down(end, unit) < round_up(off, unit)))
 		err = read_back(x, tail, round_down(end, unit), x->end);
+	if (err == CSV_OK)
+		err = read_shared_edges(x);
 	csv_iov_gather(req->iov, req->niov, 0, x->bounce + (off - x->start), req->len);
 	return err;
 }
@@ -230,7 +253,7 @@ static bool gap_not_ours(struct csv_xfer *x)
  */
 static enum csv_err clear_gap(struct csv_xfer *x)
 {
-	return map_zero_part(x->req->d->fs, x->req->file->ref, x->size, round_up(x->size, CSV_BLOCK_SIZE));
+	return map_zero_part(&x->req->ctx, x->req->file->ref, x->size, round_up(x->size, CSV_BLOCK_SIZE));
 }
 
 /* ---- conversion ------------------------------------------------------------------ */
@@ -244,13 +267,17 @@ static enum csv_err step_convert(struct csv_txn *txn, struct csv_data_req *req, 
 {
 	struct csv_disk_inode *di = csv_inode_of(inode);
 	const struct convert *c = arg;
+	bool moves = c->piece && c->piece->claim.id;
 	enum csv_err err = CSV_OK;
 
-	if (c->piece)
+	if (moves)
+		err = map_move(txn, &req->ctx, inode, c->piece->lblk, c->piece->len, c->piece->phys);
+	else if (c->piece)
 		err = csv_map_convert(txn, &req->ctx, inode, c->piece->conv_lblk, c->piece->conv_len);
 	if (err != CSV_OK)
 		return err;
-	csv_txn_ordered(txn);
+	if (!moves || !CSV_BUG(S1_COPY_NOT_ORDERED))
+		csv_txn_ordered(txn);
 	if (!c->last)
 		return CSV_OK;
 	/* Others may have moved the end of file since: to where a gap would be left that nobody has cleared. */
@@ -301,7 +328,8 @@ static void convert_work(struct csv_work *work)
 		err = convert(x);
 		if (err == CSV_OK)
 			file_wrote(req->d, req->file, req->tid, NULL);
-		if (err == CSV_NOSPC && map_is_full(&req->ctx)) {
+		/* Zeros cannot help a copy, which always needs new records. */
+		if (!copy_end(x) && err == CSV_NOSPC && map_is_full(&req->ctx)) {
 			req->zero = true;
 			err = CSV_AGAIN;
 		}
@@ -356,13 +384,17 @@ static enum csv_err prepare(struct csv_xfer *x)
 		err = cut_short(x);
 	if (err == CSV_OK && gap_not_ours(x))
 		err = CSV_AGAIN;
+	if (err == CSV_OK)
+		err = copy_widen(x);
 	if (err != CSV_OK)
 		return err;
 	req->began = true;
 	err = leaves_gap(req, x->size) ? clear_gap(x) : CSV_OK;
 	if (err == CSV_OK && req->zero)
 		err = zero_extents(x);
-	return err == CSV_OK ? fill_edges(x) : err;
+	if (err == CSV_OK)
+		err = fill_edges(x);
+	return err == CSV_OK ? copy_redirect(x) : err;
 }
 
 static void take_more(struct csv_data_req *req)
@@ -384,6 +416,8 @@ void write_slow(struct csv_data_req *req)
 
 	if (err == CSV_OK)
 		err = look(x);
+	if (err == CSV_OK)
+		err = write_admit(req);
 	if (err == CSV_OK)
 		err = gap_not_ours(x) && !req->map_only ? CSV_AGAIN : prepare(x);
 	if (err == CSV_AGAIN) {

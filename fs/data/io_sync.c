@@ -137,8 +137,10 @@ enum csv_err csv_data_before_release(void *arg, struct csv_fs *fs, struct csv_re
 {
 	struct csv_keep_status st = csv_bdev_keep_status(fs->dev);
 	bool of_file = res.type == CSV_RES_INODE || res.type == CSV_RES_LEASE;
+	/* S1: the copy of a shared block that has failed lies in free blocks, which another node may now take. */
+	bool of_copies = res.type == CSV_RES_AG && csv_super_has_clones(&fs->sb);
 
-	if (st.kept && (st.had_error || (of_file && file_is_dirty(arg, res.id))))
+	if (st.kept && (st.had_error || of_copies || (of_file && file_is_dirty(arg, res.id))))
 		return flush_with(arg, csv_bdev_flush_patient);
 	return CSV_OK;
 }

@@ -15,6 +15,7 @@ void write_end(struct csv_data_req *req, enum csv_err err)
 
 	if (err != CSV_OK && req->began)
 		file_wrote_part(d, f);
+	copy_end(req->xfer);
 	xfer_free(req->xfer);
 	req->xfer = NULL;
 	req->result = err == CSV_OK ? req->len : 0;
@@ -28,6 +29,12 @@ void write_end(struct csv_data_req *req, enum csv_err err)
 		sync_start(req);
 	else
 		req->done(req, err);
+}
+
+enum csv_err write_admit(struct csv_data_req *req)
+{
+	req->held_back = !csv_snapshot_admits(req->file, req->off, req->len);
+	return req->held_back ? CSV_WAIT : CSV_OK;
 }
 
 static void write_landed(struct csv_xfer *x, enum csv_err err)
@@ -105,8 +112,13 @@ static bool needs_worker(const struct csv_xfer *x)
 
 static void go_alone(struct csv_data_req *req)
 {
+	const struct csv_xfer *x = req->xfer;
 	uint64_t first = req->span.first, last = req->span.last;
 
+	if (x->n && x->piece[0].kind == CSV_MAP_SHARED)
+		first = round_down(first, COPY_UNIT);
+	if (x->n && x->piece[x->n - 1].kind == CSV_MAP_SHARED)
+		last |= COPY_UNIT - 1;
 	csv_span_unlock(&req->file->spans, &req->span);
 	if (needs_worker(req->xfer))
 		write_take_alone(req, first, last);
@@ -122,6 +134,8 @@ static void write_start(struct csv_data_req *req)
 	enum csv_err err = csv_fs_state(fs);
 	bool plain;
 
+	if (err == CSV_OK)
+		err = write_admit(req);
 	if (err == CSV_OK) {
 		csv_fs_lock_shared(fs);
 		err = write_look(x, &plain);
@@ -193,6 +207,7 @@ void csv_data_write(struct csv_data *d, struct csv_data_req *req)
 	req->tid = 0;
 	req->zero = false;
 	req->began = false;
+	req->held_back = false;
 	err = req->len ? write_check(req) : CSV_OK;
 	if (err != CSV_OK || req->len == 0) {
 		req->done(req, err);

@@ -2,6 +2,7 @@
 /* The map within a transaction: look up, allocate, convert. Freeing is in map_punch.c. */
 #include "fs/data/map_int.h"
 #include "fs/disk/geometry.h"
+#include "lib/base/try.h"
 
 #define GROWING_BLOCKS_MIN 256u
 
@@ -21,7 +22,7 @@ enum csv_err csv_map_lookup(struct csv_fs *fs, struct csv_buf *inode, uint64_t l
 			map->len = e.lblk - lblk;
 		return CSV_OK;
 	}
-	map->kind = e.unwritten ? CSV_MAP_UNWRITTEN : CSV_MAP_WRITTEN;
+	map->kind = e.unwritten ? CSV_MAP_UNWRITTEN : e.shared ? CSV_MAP_SHARED : CSV_MAP_WRITTEN;
 	map->phys = e.phys + (lblk - e.lblk);
 	if (ext_end(&e) < end)
 		map->len = ext_end(&e) - lblk;
@@ -187,6 +188,11 @@ static enum csv_err mark_range(struct csv_txn *txn, struct csv_ctx *ctx, struct 
 		}
 		from = e.lblk > pos ? e.lblk : pos;
 		to = ext_end(&e) < end ? ext_end(&e) : end;
+		/* A shared extent becomes a hole, in a transaction of its own. */
+		if (unwritten && e.shared) {
+			*done = (pos > lblk ? pos : to) - lblk;
+			return pos > lblk ? CSV_OK : map_discard_shared(txn, ctx, &t, &e, from, to);
+		}
 		if (unwritten)
 			to = from + unwritten_len(ctx->fs, e.phys + (from - e.lblk), to - from);
 		if (e.unwritten != unwritten)
@@ -219,4 +225,27 @@ enum csv_err csv_map_unwrite(struct csv_txn *txn, struct csv_ctx *ctx, struct cs
 			     uint64_t len, uint64_t *done)
 {
 	return mark_range(txn, ctx, inode, lblk, len, true, MAP_RECORDS_MAX, done);
+}
+
+/* No record is removed, so this never waits for the group of a tree node. */
+enum csv_err map_move(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *inode, uint64_t lblk, uint64_t len,
+		      uint64_t phys)
+{
+	struct csv_tree t = map_tree(ctx->fs, inode);
+	uint64_t end = lblk + len;
+
+	TRY(csv_alloc_take_claimed(txn, phys, len));
+	map_account(inode, (int64_t)len);
+	for (struct ext part = { .lblk = lblk, .phys = phys }; part.lblk < end; part.lblk += part.len) {
+		struct ext e;
+
+		TRY(map_extent(ctx->fs, inode, part.lblk, &e));
+		CSV_ASSERT(!e.unwritten);
+		part.len = (ext_end(&e) < end ? ext_end(&e) : end) - part.lblk;
+		TRY(ext_replace(txn, &ctx->ags, &t, &e, &part));
+		TRY(ext_retire(txn, ctx, &t, e.phys + (part.lblk - e.lblk), part.len));
+		TRY(ext_join(txn, &ctx->ags, &t, part.lblk));
+		part.phys += part.len;
+	}
+	return ext_join(txn, &ctx->ags, &t, end);
 }

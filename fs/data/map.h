@@ -5,7 +5,13 @@
 
 #include "fs/meta/inode.h"
 
-enum csv_map_kind { CSV_MAP_HOLE, CSV_MAP_UNWRITTEN, CSV_MAP_WRITTEN };
+/* A shared block is read like a written one, but is never written in place (S1). */
+enum csv_map_kind { CSV_MAP_HOLE, CSV_MAP_UNWRITTEN, CSV_MAP_WRITTEN, CSV_MAP_SHARED };
+static inline bool csv_map_has_data(enum csv_map_kind kind)
+{
+	return kind == CSV_MAP_WRITTEN || kind == CSV_MAP_SHARED;
+}
+
 struct csv_map {
 	uint64_t lblk, len;        /* the asked block and how many from it on are alike */
 	enum csv_map_kind kind;
@@ -36,10 +42,17 @@ enum csv_err csv_map_unwrite(struct csv_txn *txn, struct csv_ctx *ctx, struct cs
 			     uint64_t len, uint64_t *done);
 /*
  * Frees blocks of the range, at most what fits the transaction, from the end backwards: *left blocks from lblk remain
- * to be done.  WAIT: nothing changed, ctx->need has the groups that come next.
+ * to be done.  WAIT: nothing changed, ctx->need has the groups that come next.  Shared blocks are
+ * retired, unless ctx->counts is set.  With that, the operation must be aborted after WAIT too.
  */
 enum csv_err csv_map_punch(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *inode, uint64_t lblk, uint64_t len,
 			   uint64_t *left);
+/*
+ * The same for a file that is being destroyed, from the key *end backwards.  It asks for the counts if it meets a shared
+ * block.  With `no_space` it passes over the blocks whose release could need a tree node.
+ */
+enum csv_err csv_map_destroy(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *inode, bool no_space,
+			     uint64_t *end);
 
 /* ---- whole operations, several transactions if need be ----
  * After each of them the file is whole and what lies beyond its end reads as zeros.  The caller keeps other I/O on the
@@ -64,5 +77,18 @@ enum csv_err csv_map_seek(struct csv_fs *fs, struct csv_iref ref, uint64_t off, 
 
 /* Blocks of a file: logical block numbers are below this. */
 #define CSV_MAP_BLOCKS_MAX (CSV_FILE_SIZE_MAX >> CSV_BLOCK_SHIFT)
+
+static inline bool csv_extent_flags_valid(const struct csv_super *sb, uint32_t flags)
+{
+	return !flags || flags == CSV_EXTENT_UNWRITTEN || (flags == CSV_EXTENT_SHARED && csv_super_has_clones(sb));
+}
+
+/* An extent lies within the largest file, or is a retired one. */
+static inline bool csv_extent_key_valid(uint64_t key, uint64_t len, uint32_t flags)
+{
+	uint64_t end = flags & CSV_EXTENT_SHARED && key >= CSV_RETIRED_FIRST ? CSV_RETIRED_END : CSV_MAP_BLOCKS_MAX;
+
+	return key < end && len <= end - key;
+}
 
 #endif

@@ -21,8 +21,9 @@ static enum csv_err decode(const struct csv_fs *fs, const struct csv_tree_rec *r
 		return CSV_DAMAGED;
 	memcpy(&d, rec->value, sizeof(d));
 	flags = csv_le32_get(d.flags);
-	*e = (struct ext){ rec->key, csv_le32_get(d.len), csv_le64_get(d.phys), flags & CSV_EXTENT_UNWRITTEN };
-	if (flags & ~CSV_EXTENT_UNWRITTEN || e->lblk >= CSV_MAP_BLOCKS_MAX || ext_end(e) > CSV_MAP_BLOCKS_MAX)
+	*e = (struct ext){ rec->key, csv_le32_get(d.len), csv_le64_get(d.phys), flags & CSV_EXTENT_UNWRITTEN,
+			   flags & CSV_EXTENT_SHARED };
+	if (!csv_extent_flags_valid(&fs->sb, flags) || !csv_extent_key_valid(e->lblk, e->len, flags))
 		return CSV_DAMAGED;
 	if (!csv_geo_in_group(&fs->sb, e->phys, e->len))
 		return CSV_DAMAGED;
@@ -58,9 +59,9 @@ enum csv_err ext_at_or_after(const struct csv_tree *t, uint64_t lblk, struct ext
 enum csv_err ext_set(struct csv_txn *txn, const struct csv_agset *ags, const struct csv_tree *t, const struct ext *e)
 {
 	struct csv_disk_extent d = { csv_le64_of(e->phys), csv_le32_of((uint32_t)e->len),
-				     csv_le32_of(e->unwritten ? CSV_EXTENT_UNWRITTEN : 0) };
+				     csv_le32_of((e->unwritten ? CSV_EXTENT_UNWRITTEN : 0) | (e->shared ? CSV_EXTENT_SHARED : 0)) };
 
-	CSV_ASSERT(e->len > 0 && e->len <= UINT32_MAX);
+	CSV_ASSERT(e->len > 0 && e->len <= UINT32_MAX && !(e->unwritten && e->shared));
 	return csv_tree_set(txn, ags, t, e->lblk, &d, sizeof(d));
 }
 
@@ -68,7 +69,7 @@ bool ext_adjoins(const struct csv_fs *fs, const struct ext *a, const struct ext 
 {
 	if (a->unwritten && a->len + b->len > MAP_UNWRITTEN_MAX)
 		return false;
-	return ext_end(a) == b->lblk && a->phys + a->len == b->phys && a->unwritten == b->unwritten &&
+	return ext_end(a) == b->lblk && a->phys + a->len == b->phys && a->unwritten == b->unwritten && a->shared == b->shared &&
 	       a->len + b->len <= UINT32_MAX && csv_geo_in_group(&fs->sb, a->phys, a->len + b->len);
 }
 
@@ -95,25 +96,43 @@ enum csv_err ext_join(struct csv_txn *txn, const struct csv_agset *ags, const st
 	return ext_set(txn, ags, t, &a);
 }
 
-enum csv_err ext_mark(struct csv_txn *txn, const struct csv_agset *ags, const struct csv_tree *t, const struct ext *e,
-		      uint64_t from, uint64_t to, bool unwritten)
+enum csv_err ext_replace(struct csv_txn *txn, const struct csv_agset *ags, const struct csv_tree *t,
+			 const struct ext *e, const struct ext *part)
 {
-	struct ext head = *e, mid = *e, tail = *e;
+	struct ext head = *e, tail = *e;
 	enum csv_err err = CSV_OK;
 
-	head.len = from - e->lblk;
-	mid.lblk = from;
-	mid.phys += from - e->lblk;
-	mid.len = to - from;
-	mid.unwritten = unwritten;
-	tail.lblk = to;
-	tail.phys += to - e->lblk;
-	tail.len = ext_end(e) - to;
+	head.len = part->lblk - e->lblk;
+	tail.lblk = ext_end(part);
+	tail.phys += tail.lblk - e->lblk;
+	tail.len = ext_end(e) - tail.lblk;
 	if (tail.len)
 		err = ext_set(txn, ags, t, &tail);
 	if (!err && head.len)
 		err = ext_set(txn, ags, t, &head);
-	return err ? err : ext_set(txn, ags, t, &mid);
+	return err ? err : ext_set(txn, ags, t, part);
+}
+
+enum csv_err ext_mark(struct csv_txn *txn, const struct csv_agset *ags, const struct csv_tree *t, const struct ext *e,
+		      uint64_t from, uint64_t to, bool unwritten)
+{
+	return ext_replace(txn, ags, t, e, &(struct ext){ from, to - from, e->phys + (from - e->lblk), unwritten });
+}
+
+enum csv_err ext_retire(struct csv_txn *txn, struct csv_ctx *ctx, const struct csv_tree *t, uint64_t phys, uint64_t len)
+{
+	struct ext last, e = { .lblk = CSV_RETIRED_FIRST, .len = len, .phys = phys, .shared = true };
+	enum csv_err err = ext_floor(t, CSV_RETIRED_END, &last);
+
+	if (err && err != CSV_NOENT)
+		return err;
+	if (!err && last.lblk >= CSV_RETIRED_FIRST) {
+		e.lblk = ext_end(&last);
+		if (ext_adjoins(t->fs, &last, &e))
+			e = (struct ext){ .lblk = last.lblk, .len = last.len + len, .phys = last.phys, .shared = true };
+	}
+	ctx->retired = true;
+	return ext_end(&e) > CSV_RETIRED_END ? CSV_FBIG : ext_set(txn, &ctx->ags, t, &e);
 }
 
 void map_account(struct csv_buf *inode, int64_t n)

@@ -17,6 +17,7 @@ struct falloc {
 	uint64_t first, last;	     /* whole blocks within: [first, last), empty if first >= last */
 	struct blocks freed;	     /* by a punch: those, and in an image the rest of each run that it empties */
 	struct csv_receipt *receipt; /* step_size() or step_touch() is the last step */
+	bool reserves;		     /* it preallocates most of the file */
 	uint64_t tid;
 };
 
@@ -103,6 +104,8 @@ static enum csv_err step_alloc(struct csv_txn *txn, struct falloc *f, struct csv
 		return err;
 	*pos += done;
 	*len -= done;
+	if (f->reserves && !*len)
+		csv_inode_of(inode)->space = csv_le64_of(CSV_SPACE_RESERVED);
 	return CSV_OK;
 }
 
@@ -156,20 +159,19 @@ static enum csv_err step_touch(struct csv_txn *txn, struct falloc *f, struct csv
 /* Parts of blocks at both ends of the range. */
 static enum csv_err zero_edges(struct falloc *f)
 {
-	struct csv_fs *fs = f->ctx->fs;
 	uint64_t head = f->first << CSV_BLOCK_SHIFT, tail = f->last << CSV_BLOCK_SHIFT;
 	enum csv_err err;
 
 	if (f->first > f->last) /* within one block */
-		return map_zero_part(fs, f->ref, f->off, f->end);
-	err = map_zero_part(fs, f->ref, f->off, head);
-	return err ? err : map_zero_part(fs, f->ref, tail, f->end);
+		return map_zero_part(f->ctx, f->ref, f->off, f->end);
+	err = map_zero_part(f->ctx, f->ref, f->off, head);
+	return err ? err : map_zero_part(f->ctx, f->ref, tail, f->end);
 }
 
 /* A file that grows shows the rest of its last block, which must be zeros (see map_truncate.c). */
 static enum csv_err zero_gap(struct falloc *f, uint64_t size)
 {
-	return map_zero_part(f->ctx->fs, f->ref, size, blk_ceil(size) << CSV_BLOCK_SHIFT);
+	return map_zero_part(f->ctx, f->ref, size, blk_ceil(size) << CSV_BLOCK_SHIFT);
 }
 
 /* Size of the file; groups that a punch frees from must be held before anything is changed. */
@@ -225,6 +227,7 @@ static enum csv_err preallocate(struct falloc *f, bool keep_size)
 	uint64_t size;
 	enum csv_err err = look(f, false, &size);
 
+	f->reserves = !err && f->ctx->reserves && f->end - f->off >= (size > f->end ? size : f->end) / 2;
 	if (!err)
 		err = course(f, step_alloc, blk_floor(f->off), blk_ceil(f->end));
 	return err ? err : grow(f, keep_size, size);

@@ -19,11 +19,13 @@
 #define MAP_NEW_RECORDS_MAX 128u
 /* Groups tried before the map counts as one that cannot grow. */
 #define MAP_FULL_GROUPS 4u
+/* The credits that the next piece of a shared extent can need, if several trees split at once. */
+#define MAP_PIECE_CREDITS 40u
 
 struct ext {
 	uint64_t lblk, len; /* len > 0 */
 	uint64_t phys;
-	bool unwritten;
+	bool unwritten, shared; /* never both */
 };
 static inline uint64_t ext_end(const struct ext *e)
 {
@@ -48,6 +50,17 @@ enum csv_err ext_join(struct csv_txn *txn, const struct csv_agset *ags, const st
 /* Gives [from, to), part of e, its kind: up to three records instead of one. */
 enum csv_err ext_mark(struct csv_txn *txn, const struct csv_agset *ags, const struct csv_tree *t, const struct ext *e,
 		      uint64_t from, uint64_t to, bool unwritten);
+/* Puts `part` in the place of the same logical blocks of e. */
+enum csv_err ext_replace(struct csv_txn *txn, const struct csv_agset *ags, const struct csv_tree *t,
+			 const struct ext *e, const struct ext *part);
+/* S2: adds a reference that the file no longer shows to its retired extents.  The count of its blocks stays. */
+enum csv_err ext_retire(struct csv_txn *txn, struct csv_ctx *ctx, const struct csv_tree *t, uint64_t phys, uint64_t len);
+/* Retires [from, to) of the shared extent e.  WAIT: nothing has changed. */
+enum csv_err map_discard_shared(struct csv_txn *txn, struct csv_ctx *ctx, const struct csv_tree *t, const struct ext *e,
+				uint64_t from, uint64_t to);
+/* Takes the claimed blocks from `phys` on, which have been written, for [lblk, lblk+len), and retires the old ones. */
+enum csv_err map_move(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *inode, uint64_t lblk, uint64_t len,
+		      uint64_t phys);
 /* Adds n to the inode's count of blocks; the inode is dirty. */
 void map_account(struct csv_buf *inode, int64_t n);
 
@@ -66,7 +79,8 @@ enum csv_err map_alloc_around(struct csv_txn *txn, struct csv_ctx *ctx, struct c
 enum csv_err map_extent(struct csv_fs *fs, struct csv_buf *inode, uint64_t lblk, struct ext *e);
 /* Writes zeros to blocks of the LUN. Not flushed. Blocks: fs->meta is not held meanwhile. */
 enum csv_err map_zero_blocks(struct csv_fs *fs, uint64_t phys, uint64_t len);
-/* The same for all written blocks of a file's [lblk, end), durable when it returns; the map stands still meanwhile. */
+/* The same for all written blocks of a file's [lblk, end), durable when it returns; the map stands still meanwhile.
+ * NOSPC: one of them is shared. */
 enum csv_err map_zero_written(struct csv_fs *fs, struct csv_iref ref, uint64_t lblk, uint64_t end);
 
 /*
@@ -80,9 +94,10 @@ static inline bool map_is_full(const struct csv_ctx *ctx)
 
 /*
  * Zeroes bytes [from, to), which lie in one block of the file, on the LUN, if that block is written. They are durable
- * when it returns: no transaction need be ordered behind them.
+ * when it returns: no transaction need be ordered behind them.  A shared block is copied instead, by a transaction that
+ * comes before the caller's next one.
  */
-enum csv_err map_zero_part(struct csv_fs *fs, struct csv_iref ref, uint64_t from, uint64_t to);
+enum csv_err map_zero_part(struct csv_ctx *ctx, struct csv_iref ref, uint64_t from, uint64_t to);
 
 static inline uint64_t blk_floor(uint64_t bytes)
 {

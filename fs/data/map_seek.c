@@ -12,7 +12,7 @@ static enum csv_err seek(struct csv_fs *fs, struct csv_buf *inode, uint64_t lblk
 
 		if (err)
 			return err;
-		if ((m.kind == CSV_MAP_WRITTEN) == written)
+		if (csv_map_has_data(m.kind) == written)
 			break;
 		lblk += m.len;
 	}

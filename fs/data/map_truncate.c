@@ -18,6 +18,7 @@ struct trunc {
 	struct csv_iref ref;
 	uint64_t size;	/* to be */
 	uint64_t first; /* blocks from here on go, if shrinking */
+	uint64_t end;	/* those from here on have been dealt with */
 	bool shrink;	/* or the same size: blocks beyond the end go too */
 	struct csv_receipt *receipt;
 };
@@ -63,7 +64,7 @@ static enum csv_err zero_edge(struct trunc *tr, uint64_t old)
 
 	if (CSV_BUG(EDGE_NOT_ZEROED))
 		return CSV_OK;
-	return map_zero_part(tr->ctx->fs, tr->ref, from, end);
+	return map_zero_part(tr->ctx, tr->ref, from, end);
 }
 
 static enum csv_err step_in(struct csv_txn *txn, struct trunc *tr, struct csv_buf *inode, struct csv_attr *attr,
@@ -74,9 +75,12 @@ static enum csv_err step_in(struct csv_txn *txn, struct trunc *tr, struct csv_bu
 	enum csv_err err = csv_txn_dirty(txn, inode);
 
 	if (!err && tr->shrink)
-		err = csv_map_punch(txn, tr->ctx, inode, tr->first, CSV_MAP_BLOCKS_MAX - tr->first, &left);
+		err = csv_map_punch(txn, tr->ctx, inode, tr->first, tr->end - tr->first, &left);
 	if (err)
 		return err;
+	tr->end = tr->first + left;
+	if (!tr->size)
+		di->space = csv_le64_of(CSV_SPACE_THIN);
 	*more = left > 0;
 	reached = left ? (tr->first + left) << CSV_BLOCK_SHIFT : tr->size;
 	if (!tr->shrink || reached < csv_le64_get(di->size))
@@ -116,6 +120,7 @@ enum csv_err csv_truncate(struct csv_ctx *ctx, struct csv_iref ref, uint64_t siz
 	csv_fs_assert_lock(ctx->fs, csv_res(CSV_RES_INODE, ref.ino), CSV_EX);
 	if (size > CSV_FILE_SIZE_MAX)
 		return CSV_FBIG;
+	tr.end = CSV_MAP_BLOCKS_MAX;
 	ctx->receipt = NULL;
 	ctx->need.n = 0;
 	ctx->need_ino = 0;

@@ -4,22 +4,21 @@
 #include <string.h>
 
 #include "fs/data/map_int.h"
+#include "fs/meta/op.h"
+#include "lib/base/try.h"
 
-/* Where the block lies on the LUN; 0: not written, it reads as zeros anyway. */
-static enum csv_err find_written(struct csv_fs *fs, struct csv_iref ref, uint64_t lblk, uint64_t *phys)
+static enum csv_err find_block(struct csv_fs *fs, struct csv_iref ref, uint64_t lblk, struct csv_map *m)
 {
-	struct csv_map m = { .kind = CSV_MAP_HOLE };
 	struct csv_buf *inode;
 	enum csv_err err;
 
 	csv_fs_lock_shared(fs);
 	err = csv_inode_get(fs, ref, &inode);
 	if (!err) {
-		err = csv_map_lookup(fs, inode, lblk, 1, &m);
+		err = csv_map_lookup(fs, inode, lblk, 1, m);
 		csv_buf_put(fs, inode);
 	}
 	csv_fs_unlock(fs);
-	*phys = m.kind == CSV_MAP_WRITTEN ? m.phys : 0;
 	return err;
 }
 
@@ -44,17 +43,62 @@ static enum csv_err zero_bytes(struct csv_bdev *dev, uint64_t block, unsigned fr
 	return err;
 }
 
-enum csv_err map_zero_part(struct csv_fs *fs, struct csv_iref ref, uint64_t from, uint64_t to)
+static enum csv_err move_block(struct csv_ctx *ctx, struct csv_iref ref, uint64_t lblk, uint64_t phys)
 {
-	uint64_t lblk = blk_floor(from), phys = 0;
-	enum csv_err err = CSV_OK;
+	struct csv_buf *inode;
+	struct csv_txn *txn;
+	enum csv_err err;
 
-	CSV_ASSERT(from <= to && to <= (lblk + 1) << CSV_BLOCK_SHIFT);
+	TRY(csv_op_begin(ctx, &txn));
+	err = csv_inode_get(ctx->fs, ref, &inode);
+	if (!err) {
+		err = csv_txn_dirty(txn, inode);
+		if (!err)
+			err = map_move(txn, ctx, inode, lblk, 1, phys);
+		csv_buf_put(ctx->fs, inode);
+	}
+	csv_txn_ordered(txn);
+	return csv_op_end(ctx, txn, err, 1, NULL);
+}
+
+/* Usually the bytes are zeros already, and the block stays shared. */
+static enum csv_err zero_in_copy(struct csv_ctx *ctx, struct csv_iref ref, const struct csv_map *m, unsigned from,
+				 unsigned to)
+{
+	static const uint8_t zeros[CSV_BLOCK_SIZE];
+	uint8_t *mem = aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE);
+	struct csv_claim_run claim = { 0 };
+	struct csv_fs *fs = ctx->fs;
+	enum csv_err err = mem ? csv_bdev_read(fs->dev, m->phys << CSV_BLOCK_SHIFT, mem, CSV_BLOCK_SIZE) : CSV_NOMEM;
+
+	if (!err && memcmp(mem + from, zeros, to - from) != 0) {
+		memset(mem + from, 0, to - from);
+		err = csv_alloc_claim(fs, &ctx->ags, 0, 1, &claim);
+		if (err == CSV_NOSPC)
+			csv_op_want_groups(ctx, 1);
+		if (!err)
+			err = csv_bdev_write(fs->dev, claim.start << CSV_BLOCK_SHIFT, mem, CSV_BLOCK_SIZE, 0);
+		if (!err)
+			err = move_block(ctx, ref, m->lblk, claim.start);
+		csv_alloc_drop_claim(fs, &claim);
+	}
+	free(mem);
+	return err;
+}
+
+enum csv_err map_zero_part(struct csv_ctx *ctx, struct csv_iref ref, uint64_t from, uint64_t to)
+{
+	uint64_t lblk = blk_floor(from), start = lblk << CSV_BLOCK_SHIFT;
+	struct csv_map m = { .kind = CSV_MAP_HOLE };
+
+	CSV_ASSERT(from <= to && to <= start + CSV_BLOCK_SIZE);
 	if (from < to)
-		err = find_written(fs, ref, lblk, &phys);
-	if (err || !phys)
-		return err;
-	return zero_bytes(fs->dev, phys, (unsigned)(from % CSV_BLOCK_SIZE), (unsigned)(to - (lblk << CSV_BLOCK_SHIFT)));
+		TRY(find_block(ctx->fs, ref, lblk, &m));
+	if (m.kind == CSV_MAP_SHARED)
+		return zero_in_copy(ctx, ref, &m, (unsigned)(from - start), (unsigned)(to - start));
+	if (m.kind != CSV_MAP_WRITTEN)
+		return CSV_OK;
+	return zero_bytes(ctx->fs->dev, m.phys, (unsigned)(from - start), (unsigned)(to - start));
 }
 
 /* Bytes of zeros in memory, and such requests in flight at once. */
@@ -108,7 +152,7 @@ static enum csv_err next_written(struct csv_fs *fs, struct csv_iref ref, uint64_
 	err = csv_inode_get(fs, ref, &inode);
 	for (; !err && lblk < end; lblk += m->len) {
 		err = csv_map_lookup(fs, inode, lblk, end - lblk, m);
-		if (err || m->kind == CSV_MAP_WRITTEN)
+		if (err || csv_map_has_data(m->kind))
 			break;
 	}
 	if (inode)
@@ -125,7 +169,7 @@ enum csv_err map_zero_written(struct csv_fs *fs, struct csv_iref ref, uint64_t l
 	enum csv_err err = next_written(fs, ref, lblk, end, &m), flushed;
 
 	while (!err && m.len) {
-		err = map_zero_blocks(fs, m.phys, m.len);
+		err = m.kind == CSV_MAP_SHARED ? CSV_NOSPC : map_zero_blocks(fs, m.phys, m.len);
 		if (!err)
 			err = next_written(fs, ref, m.lblk + m.len, end, &m);
 	}

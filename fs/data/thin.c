@@ -154,7 +154,7 @@ static enum csv_err any_written(struct csv_fs *fs, struct csv_buf *inode, uint64
 
 		if (err)
 			return err;
-		*any = m.kind == CSV_MAP_WRITTEN;
+		*any = csv_map_has_data(m.kind);
 	}
 	return CSV_OK;
 }

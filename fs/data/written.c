@@ -47,7 +47,7 @@ static void copy_extents(struct written_map *w, const struct csv_tree *t, struct
 	struct ext e;
 
 	while (*records < RECORDS_MAX && ext_at_or_after(t, range.first, &e) == CSV_OK && e.lblk < range.end) {
-		if (!e.unwritten)
+		if (!e.unwritten && !e.shared) /* a write moves a shared block */
 			w->ext[w->n++] = e;
 		range.first = ext_end(&e);
 		++*records;

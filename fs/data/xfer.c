@@ -97,6 +97,21 @@ enum csv_err xfer_map(struct csv_xfer *x, struct csv_buf *inode, uint64_t from, 
 	return CSV_OK;
 }
 
+enum csv_err xfer_split(struct csv_xfer *x, unsigned i, uint64_t len)
+{
+	enum csv_err err = x->n == x->room ? grow(x) : CSV_OK;
+	struct csv_piece *p = &x->piece[i];
+
+	if (err != CSV_OK)
+		return err;
+	memmove(p + 1, p, (x->n++ - i) * sizeof(*p));
+	p->len = len;
+	p[1].lblk += len;
+	p[1].phys += len;
+	p[1].len -= len;
+	return CSV_OK;
+}
+
 bool xfer_all(const struct csv_xfer *x, unsigned kinds)
 {
 	for (unsigned i = 0; i < x->n; i++)

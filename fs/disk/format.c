@@ -122,6 +122,16 @@ static void write_root(struct writer *w, struct csv_env *env, const struct csv_s
 	csv_block_seal(d, sb->root_inode);
 }
 
+void csv_counts_init(struct csv_disk_inode *d, const struct csv_super *sb)
+{
+	csv_block_init(d, sb->uuid, CSV_MAGIC_INODE, CSV_COUNTS_BLOCK, CSV_COUNTS_BLOCK, 1);
+	d->gen = csv_le32_of(1);
+	d->mode = csv_le32_of(S_IFREG);
+	csv_tree_area_init(d->tree, CSV_INODE_TREE_SIZE);
+	csv_tree_area_init(d->xtree, CSV_INODE_XTREE_SIZE);
+	csv_block_seal(d, CSV_COUNTS_BLOCK);
+}
+
 static void write_root_chunk(struct writer *w, struct csv_env *env, const struct csv_super *sb)
 {
 	uint64_t start = csv_ag_first(sb, 0) + root_chunk(sb);
@@ -250,6 +260,7 @@ static enum csv_err plan(struct csv_bdev *dev, struct csv_env *env, const struct
 	env->random(env, &sb->hash_seed, sizeof(sb->hash_seed));
 	env->wall(env, &sec, &nsec);
 	sb->created_sec = (uint64_t)sec;
+	sb->features_incompat = f->clones ? CSV_INCOMPAT_CLONES : 0;
 	sb->root_inode = csv_ag_first(sb, 0) + root_chunk(sb) + 1;
 	return CSV_OK;
 }
@@ -273,6 +284,8 @@ enum csv_err csv_format_write(struct csv_bdev *dev, struct csv_env *env, const s
 		write_group(&w, sb, ag);
 	write_first_bitmap(&w, sb);
 	write_root_chunk(&w, env, sb);
+	if (f->clones)
+		csv_counts_init(writer_page(&w, CSV_COUNTS_BLOCK), sb);
 	for (uint32_t slot = 0; slot < sb->slots; slot++)
 		write_slot(&w, sb, slot);
 	writer_send(&w);

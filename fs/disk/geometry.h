@@ -104,6 +104,9 @@ static inline bool csv_geo_fits(const struct csv_super *sb, uint64_t block, uint
 		return block >= CSV_SLOT_BLOCK(0) && block < CSV_SLOT_BLOCK(CSV_SLOTS_MAX);
 	if (magic == CSV_MAGIC_ORPHAN && block >= CSV_ORPHAN_BLOCK(0) && block < CSV_ORPHAN_BLOCK(CSV_SLOTS_MAX))
 		return true;
+	/* Whatever the features are, because a recoverer's superblock may be older than the journal. */
+	if (magic == CSV_MAGIC_INODE && block == CSV_COUNTS_BLOCK)
+		return true;
 	if (!csv_geo_in_group(sb, block, 1))
 		return false;
 	ag = (block - sb->ag_start) / sb->ag_blocks;

@@ -297,6 +297,8 @@ void csv_super_features(const struct csv_super *sb, void (*fn)(void *arg, const 
 		fn(arg, "grown");
 	if (sb->features_incompat & CSV_INCOMPAT_SLOTS_ADDED)
 		fn(arg, "slots-added");
+	if (csv_super_has_clones(sb))
+		fn(arg, "clones");
 	name_bits("incompat", sb->features_incompat & ~(CSV_FEATURES_INCOMPAT_KNOWN | CSV_INCOMPAT_REPAIRING), fn, arg);
 }
 

@@ -29,6 +29,10 @@ void csv_super_features(const struct csv_super *sb, void (*fn)(void *arg, const 
  * INVAL: the device has not grown enough to be of use; FBIG: the volume can hold no more groups; IO, NOMEM.
  */
 enum csv_err csv_volume_grow(struct csv_bdev *dev, struct csv_super *sb, struct csv_why *why);
+/* Writes the count inode, and then the superblock with the feature.  As for a growth, the caller has the volume alone. */
+enum csv_err csv_volume_enable_clones(struct csv_bdev *dev, struct csv_super *sb, struct csv_why *why);
+/* An empty count inode, sealed. */
+void csv_counts_init(struct csv_disk_inode *d, const struct csv_super *sb);
 /* The header of a new group of which nothing is used, sealed: a block. */
 struct csv_disk_ag;
 void csv_group_header(struct csv_disk_ag *d, const struct csv_super *sb, uint32_t ag);
@@ -79,6 +83,7 @@ struct csv_format {
 	const char *name;         /* volume */
 	const char *cluster;      /* "" : local only */
 	uint32_t slots;           /* 1..64 */
+	bool clones;
 	uint32_t journal_blocks;
 	uint64_t blocks;          /* 0: the whole device */
 	uint64_t ag_blocks;       /* 0: chosen from the size */

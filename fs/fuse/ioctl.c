@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "csv/ioctl.h"
+#include "fs/clone/clone.h"
 #include "fs/fuse/ops.h"
 #include "fs/image/immutable.h"
 #include "fs/view/view.h"
@@ -119,7 +120,7 @@ static void reply_checkpoint(struct csv_freq *r)
 
 static bool checkpoint_is_sound(const struct csv_ioctl_checkpoint *io)
 {
-	bool sound = io->op <= CSV_CHECKPOINT_PROGRESS && io->ndisks && io->ndisks <= CSV_CHECKPOINT_DISKS_MAX;
+	bool sound = io->op <= CSV_CHECKPOINT_EXCHANGE && io->ndisks && io->ndisks <= CSV_CHECKPOINT_DISKS_MAX;
 
 	for (unsigned i = 0; sound && i < io->ndisks; i++)
 		sound = memchr(io->disk[i].name, 0, sizeof(io->disk[i].name)) &&
@@ -183,6 +184,48 @@ static void ioctl_chain(fuse_req_t req, uint64_t handle, const uint32_t *op, siz
 		chains_ioctl_start(r, h, *op);
 }
 
+/* ---- clones ---- */
+
+static void reply_mem(struct csv_freq *r)
+{
+	fuse_reply_ioctl(freq_req(r), 0, r->mem, r->mem_len);
+}
+
+static void ioctl_token(fuse_req_t req, uint64_t handle, size_t out_size)
+{
+	struct csv_mount *m = freq_mount(req);
+	struct csv_handle *h = csv_handle_find(m->handles, handle);
+
+	if (!h || h->view_node || out_size != sizeof(h->id)) {
+		fuse_reply_err(req, EINVAL);
+		return;
+	}
+	clone_give_token(m, h, fuse_req_ctx(req)->uid);
+	fuse_reply_ioctl(req, 0, &handle, sizeof(handle));
+}
+
+static void ioctl_clone(fuse_req_t req, const struct csv_ioctl_clone *ask, size_t in_size, size_t out_size)
+{
+	bool sound = in_size == sizeof(*ask) && out_size == sizeof(*ask) && ask->count <= CSV_CLONE_FILES_MAX &&
+		     !(ask->flags & ~(CSV_CLONE_THIN | CSV_CLONE_SETTLE));
+	struct csv_freq *r = new_ioctl(req, !sound ? EINVAL : freq_is_readonly(freq_mount(req)) ? EROFS : 0, reply_mem);
+
+	if (r)
+		clone_start(r, ask);
+}
+
+static void ioctl_extents(fuse_req_t req, uint64_t handle, const struct csv_ioctl_extents *ask, size_t in_size,
+			  size_t out_size)
+{
+	struct csv_handle *h = csv_handle_find(freq_mount(req)->handles, handle);
+	bool sound = h && !h->view_node && in_size == sizeof(*ask) && out_size == sizeof(*ask) &&
+		     !(ask->flags & ~(CSV_EXTENTS_COUNTED | CSV_EXTENTS_SPACE));
+	struct csv_freq *r = new_ioctl(req, sound ? 0 : EINVAL, reply_mem);
+
+	if (r)
+		clone_extents_start(r, h, ask);
+}
+
 void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct fuse_file_info *fi, unsigned flags,
 	      const void *in, size_t in_size, size_t out_size)
 {
@@ -202,6 +245,12 @@ void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct f
 		ioctl_checkpoint(req, in, in_size, out_size);
 	else if (cmd == CSV_IOC_CHAIN && !dir)
 		ioctl_chain(req, fi->fh, in, in_size);
+	else if (cmd == CSV_IOC_TOKEN && !dir)
+		ioctl_token(req, fi->fh, out_size);
+	else if (cmd == CSV_IOC_CLONE && dir)
+		ioctl_clone(req, in, in_size, out_size);
+	else if (cmd == CSV_IOC_EXTENTS && !dir)
+		ioctl_extents(req, fi->fh, in, in_size, out_size);
 	else
 		fuse_reply_err(req, ENOTTY);
 }

@@ -2,13 +2,12 @@
 /*
  * copy_file_range: a read and a write in one request, each under its own locks, as if a program did both; only that the
  * data do not go through the kernel and back.  One piece is copied at a time: who wants more asks again.
+ * Whole blocks are shared instead where that is possible (copy_share.c).
  */
 #include <fcntl.h>
 #include <stdlib.h>
 
 #include "fs/image/steps.h"
-
-#define PIECE (1u << 20)
 
 static void copy_read(struct csv_data_req *req, enum csv_err err)
 {
@@ -35,11 +34,11 @@ static void copy_read(struct csv_data_req *req, enum csv_err err)
 	freq_next(r, write_body);
 }
 
-void image_copy(struct csv_freq *r, struct csv_handle *from, uint64_t from_off, struct csv_handle *to, uint64_t to_off,
-		size_t len)
+void copy_data(struct csv_freq *r, struct csv_handle *from, uint64_t from_off, struct csv_handle *to, uint64_t to_off,
+	       size_t len)
 {
 	r->body = read_body;
-	len = len < PIECE ? len : PIECE;
+	len = len < COPY_PIECE ? len : COPY_PIECE;
 	r->handle = from;
 	freq_count(r, CSV_STATS_READ);
 	r->ref = from->ref;

@@ -104,6 +104,12 @@ static void write_done(struct csv_data_req *req, enum csv_err err)
 {
 	struct csv_freq *r = of_data(req);
 
+	/* A write that has found no space may not need any, if it is the last owner of its blocks. */
+	r->ctx.retired |= req->ctx.retired || (err == CSV_NOSPC && csv_super_has_clones(&r->m->fs.sb));
+	if (err == CSV_WAIT && req->held_back) {
+		freq_hold_back(r, req->file, req->off, req->len);
+		return;
+	}
 	if (err == CSV_WAIT && req->map_only) {
 		r->u.io.full = true;
 		freq_again(r);
@@ -137,7 +143,7 @@ static enum csv_err strip_privs(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
-/* A write never moves or frees a written block, so PW lets other nodes go on reading those (L10). */
+/* A write never moves or frees a block that the file owns, so PW lets other nodes go on reading those (L10). */
 static enum csv_mode write_mode(const struct csv_freq *r)
 {
 	bool leased = r->view.admitted || r->handle->lease || r->handle->shared;

@@ -39,7 +39,7 @@ void image_flush(struct csv_freq *r, struct csv_handle *h, bool datasync);
 void image_fallocate(struct csv_freq *r, struct csv_handle *h, int mode, uint64_t off, uint64_t len);
 /* SEEK_DATA or SEEK_HOLE; the result is r->u.seek.found.  NOENT: there is none. */
 void image_seek(struct csv_freq *r, struct csv_handle *h, uint64_t off, int whence);
-/* Copies at most 1 MiB; the result is r->u.io.result bytes. */
+/* Shares a part of the range, or copies at most 1 MiB; the result is r->u.io.result bytes. */
 void image_copy(struct csv_freq *r, struct csv_handle *from, uint64_t from_off, struct csv_handle *to, uint64_t to_off,
 		size_t len);
 

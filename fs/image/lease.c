@@ -69,15 +69,6 @@ enum csv_err freq_unlease(struct csv_freq *r)
 	return err;
 }
 
-bool freq_leased_elsewhere(struct csv_freq *r)
-{
-	struct csv_lease l;
-
-	return !csv_lease_held(r->m->leases, r->attr.ref, NULL) &&
-	       csv_lease_peek(&r->m->fs, r->attr.ref, r->attr.lease, &l) == CSV_OK && l.mode != CSV_LEASE_NONE &&
-	       csv_lease_alive(r->m->leases, &l);
-}
-
 /*
  * What the lease block says.  Ours is in memory.  Nobody's lock: the block, wherever it is at the moment.  Another's
  * lock: it was written home before the open that took it was answered.

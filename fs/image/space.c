@@ -11,13 +11,24 @@
 #include "fs/lease/lease.h"
 #include "fs/request/once.h"
 
+bool gate_holds_back(struct csv_freq *r, uint64_t off, uint64_t len)
+{
+	if (csv_snapshot_admits(r->gate.file, off, len))
+		return false;
+	csv_data_gate_close(&r->gate);
+	freq_hold_back(r, r->gate.file, off, len);
+	return true;
+}
+
 /* In a worker; no other I/O touches the file. */
 static void falloc_go(struct csv_data_gate *g)
 {
 	struct csv_freq *r = csv_list_entry(g, struct csv_freq, gate);
-	enum csv_err err =
-	    ONCE(r, csv_fallocate(&r->ctx, r->ref, r->u.falloc.mode, r->u.falloc.off, r->u.falloc.len, &r->tid));
+	enum csv_err err;
 
+	if (gate_holds_back(r, r->u.falloc.off, r->u.falloc.len))
+		return;
+	err = ONCE(r, csv_fallocate(&r->ctx, r->ref, r->u.falloc.mode, r->u.falloc.off, r->u.falloc.len, &r->tid));
 	if (err == CSV_OK) {
 		csv_file_times_forget(r->gate.file);
 		csv_file_note_tid(r->gate.file, r->tid);
@@ -59,6 +70,7 @@ void image_fallocate(struct csv_freq *r, struct csv_handle *h, int mode, uint64_
 	freq_set_handle(r, h);
 	r->slow = true;
 	r->io = true;
+	r->ctx.reserves = true;
 	r->u.falloc.mode = mode;
 	r->u.falloc.off = off;
 	r->u.falloc.len = len;
@@ -75,8 +87,11 @@ static enum csv_err unlease_body(struct csv_freq *r)
 static void truncate_go(struct csv_data_gate *g)
 {
 	struct csv_freq *r = csv_list_entry(g, struct csv_freq, gate);
-	enum csv_err err = ONCE(r, csv_truncate(&r->ctx, r->ref, r->u.set.size, &r->attr, &r->tid));
+	enum csv_err err;
 
+	if (gate_holds_back(r, r->u.set.size, UINT64_MAX))
+		return;
+	err = ONCE(r, csv_truncate(&r->ctx, r->ref, r->u.set.size, &r->attr, &r->tid));
 	if (err == CSV_OK) {
 		csv_file_times_forget(r->file);
 		csv_file_note_tid(r->file, r->tid);

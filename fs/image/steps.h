@@ -24,8 +24,17 @@ enum csv_err write_body(struct csv_freq *r);
 enum csv_err falloc_body(struct csv_freq *r);
 /* The end of a body that truncates r->ref to r->u.set.size; the inode and groups are held EX. */
 enum csv_err truncate_start(struct csv_freq *r);
+/* In r->gate.go.  True: a snapshot needs these bytes first, so the gate is closed and the body will run again. */
+bool gate_holds_back(struct csv_freq *r, uint64_t off, uint64_t len);
 /* A write or flush through r->handle is about to be acknowledged. */
 void freq_note_io(struct csv_freq *r);
+
+/* ---- copy.c ---- */
+
+#define COPY_PIECE (1u << 20)
+/* image_copy() without sharing.  The request holds no lock. */
+void copy_data(struct csv_freq *r, struct csv_handle *from, uint64_t from_off, struct csv_handle *to, uint64_t to_off,
+	       size_t len);
 
 /* ---- gate.c ---- */
 
@@ -48,8 +57,6 @@ enum csv_err freq_wait(struct csv_freq *r, bool write);
 enum csv_err freq_lease(struct csv_freq *r);
 /* Gives r->lease up.  The share is gone unless the result is WAIT. */
 enum csv_err freq_unlease(struct csv_freq *r);
-/* Whether another living node holds the lease of the image in r->attr. */
-bool freq_leased_elsewhere(struct csv_freq *r);
 struct csv_lease;
 /* What the lease of the image in r->attr says, whoever has it; the inode is held. WAIT: run again. */
 enum csv_err image_lease_now(struct csv_freq *r, struct csv_lease *l);

@@ -61,6 +61,7 @@ enum csv_err csv_jhead_read(struct csv_bdev *dev, const struct csv_super *sb, ui
 		h->incarnation = csv_le32_get(d->hdr.incarnation);
 		h->tail_pos = (uint32_t)csv_le64_get(d->tail_pos);
 		h->tail_seq = csv_le64_get(d->tail_seq);
+		h->features_known = csv_le64_get(d->features_known);
 		h->version = csv_le64_get(d->hdr.version);
 		h->start = blkno;
 	}
@@ -75,6 +76,16 @@ enum csv_err csv_journal_untouched(struct csv_bdev *dev, const struct csv_super 
 	enum csv_err err = csv_jhead_read(dev, sb, slot, &h, why);
 
 	*yes = err == CSV_OK && h.incarnation == 0;
+	return err;
+}
+
+enum csv_err csv_journal_features(struct csv_bdev *dev, const struct csv_super *sb, uint32_t slot, uint32_t incarnation,
+				  uint64_t *known, struct csv_why *why)
+{
+	struct csv_jhead h;
+	enum csv_err err = csv_jhead_read(dev, sb, slot, &h, why);
+
+	*known = err == CSV_OK && h.incarnation == incarnation ? h.features_known : 0;
 	return err;
 }
 
@@ -96,11 +107,14 @@ enum csv_err csv_jhead_write_with(struct csv_bdev *dev, const struct csv_super *
 	d->hdr.incarnation = csv_le32_of(h->incarnation);
 	d->tail_pos = csv_le64_of(h->tail_pos);
 	d->tail_seq = csv_le64_of(h->tail_seq);
+	d->features_known = csv_le64_of(CSV_FEATURES_INCOMPAT_KNOWN);
 	csv_block_seal(d, blkno);
 	/* Blocks before the tail are overwritten next: a head that is not durable would lead replay into them. */
 	err = csv_bdev_write(dev, blkno << CSV_BLOCK_SHIFT, d, CSV_BLOCK_SIZE, CSV_IO_FUA | flags);
-	if (err == CSV_OK)
+	if (err == CSV_OK) {
 		h->version++;
+		h->features_known = CSV_FEATURES_INCOMPAT_KNOWN;
+	}
 	free(d);
 	return err;
 }

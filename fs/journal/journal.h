@@ -35,6 +35,8 @@ enum csv_err csv_txn_try_begin(struct csv_fs *fs, struct csv_txn **txn);
 struct csv_fs *csv_txn_fs(struct csv_txn *txn);
 /* Before the first change to buf in this operation. NOMEM, INTERNAL (credits used up): abort the operation. */
 enum csv_err csv_txn_dirty(struct csv_txn *txn, struct csv_buf *buf);
+/* How many further blocks the operation may change. */
+unsigned csv_txn_credits_left(const struct csv_txn *txn);
 /* The operation makes data visible that was written before: the commit flushes it first (J3). */
 void csv_txn_ordered(struct csv_txn *txn);
 /*
@@ -123,6 +125,10 @@ void csv_journal_stats(struct csv_fs *fs, struct csv_journal_stats *st);
 /* True if no life has begun in the journal of `slot` yet, by its head: there is nothing in it to look for. */
 enum csv_err csv_journal_untouched(struct csv_bdev *dev, const struct csv_super *sb, uint32_t slot, bool *yes,
 				   struct csv_why *why);
+
+/* The incompatible features that this mount of a slot has declared that it supports, in its journal's head. */
+enum csv_err csv_journal_features(struct csv_bdev *dev, const struct csv_super *sb, uint32_t slot, uint32_t incarnation,
+				  uint64_t *known, struct csv_why *why);
 
 /* ---- replay (journal/replay.c): takes no cluster lock, needs no csv_fs ------ */
 struct csv_replay_ops {

@@ -105,6 +105,7 @@ struct csv_journal {
 
 	pthread_mutex_t home_lock; /* one writer of home blocks and of the head at a time */
 	uint64_t head_version;  /* home_lock */
+	bool features_declared; /* the head was written by this release, and not by the one before a reload */
 	struct csv_jstamp stamp; /* home_lock */
 
 	pthread_mutex_t mutex;  /* all below */
@@ -198,6 +199,7 @@ struct csv_jhead {
 	uint32_t slot, incarnation;
 	uint32_t tail_pos;
 	uint64_t tail_seq;
+	uint64_t features_known; /* as read; a write stores this program's */
 	uint64_t version;       /* of the block */
 	uint64_t start;         /* of the journal: where the head lies */
 };

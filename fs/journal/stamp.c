@@ -61,6 +61,7 @@ enum csv_err csv_stamp_write_head(struct csv_journal *j, struct csv_jhead *h, un
 	if (err != CSV_OK)
 		return err;
 	j->head_version = h->version;
+	j->features_declared = true;
 	j->stamp = now;
 	j->stamp.writes++; /* the head itself */
 	note_head(j);
@@ -85,7 +86,7 @@ static void stamp(struct csv_journal *j, uint64_t pause_ns)
 	if (!fs->witnesses || csv_fs_state(fs) != CSV_OK)
 		return;
 	now = stamp_now(fs);
-	if (now.ns - j->stamp.ns < pause_ns || !has_new_durable_writes(&j->stamp, &now))
+	if (now.ns - j->stamp.ns < pause_ns || (j->features_declared && !has_new_durable_writes(&j->stamp, &now)))
 		return;
 	pthread_mutex_lock(&j->mutex);
 	h.tail_pos = j->tail_pos;

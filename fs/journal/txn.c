@@ -211,6 +211,11 @@ enum csv_err csv_txn_dirty(struct csv_txn *txn, struct csv_buf *buf)
 	return CSV_OK;
 }
 
+unsigned csv_txn_credits_left(const struct csv_txn *txn)
+{
+	return txn->credits - txn->used;
+}
+
 void csv_txn_ordered(struct csv_txn *txn)
 {
 	if (CSV_BUG(DATA_NOT_ORDERED))

@@ -215,7 +215,12 @@ static bool before(const struct csv_op_hold *a, const struct csv_op_hold *b)
 {
 	struct csv_res x = a->lock->res, y = b->lock->res;
 
-	return x.type != y.type ? csv_res_rank(x.type) < csv_res_rank(y.type) : x.id < y.id;
+	if (x.type != y.type)
+		return csv_res_rank(x.type) < csv_res_rank(y.type);
+	/* The count inode is the last one, so that nobody holds it while waiting for a file. */
+	if (x.type == CSV_RES_INODE && (x.id == CSV_COUNTS_BLOCK || y.id == CSV_COUNTS_BLOCK))
+		return x.id != CSV_COUNTS_BLOCK;
+	return x.id < y.id;
 }
 
 static void sort_holds(struct csv_op *op)

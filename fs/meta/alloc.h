@@ -46,6 +46,20 @@ enum csv_err csv_alloc_data(struct csv_txn *txn, const struct csv_agset *ags, ui
 #define CSV_GROW_ROOM 2048u
 enum csv_err csv_alloc_growing(struct csv_txn *txn, const struct csv_agset *ags, uint64_t goal, uint64_t want,
 			       uint64_t *start, uint64_t *len);
+/*
+ * A claim keeps free blocks from other allocations, in memory only.  Its owner can write them before a transaction takes
+ * them, and a crash leaves nothing behind.  The group stays held until the claim is dropped.
+ */
+struct csv_claim_run {
+	uint64_t id; /* 0: none */
+	uint64_t start, len;
+};
+/* As csv_alloc_data().  Not with fs->meta held. */
+enum csv_err csv_alloc_claim(struct csv_fs *fs, const struct csv_agset *ags, uint64_t goal, uint64_t want,
+			     struct csv_claim_run *claim);
+enum csv_err csv_alloc_take_claimed(struct csv_txn *txn, uint64_t start, uint64_t len);
+/* Whether or not its blocks have been taken. */
+void csv_alloc_drop_claim(struct csv_fs *fs, struct csv_claim_run *claim);
 /* Whether a group, held EX, has `len` free blocks in one piece. */
 enum csv_err csv_alloc_has_piece(struct csv_fs *fs, uint32_t ag, uint64_t len, bool *has);
 /*

@@ -188,6 +188,51 @@ enum csv_err csv_alloc_growing(struct csv_txn *txn, const struct csv_agset *ags,
 	return alloc_data(txn, ags, goal, want, true, start, len);
 }
 
+enum csv_err csv_alloc_claim(struct csv_fs *fs, const struct csv_agset *ags, uint64_t goal, uint64_t want,
+			     struct csv_claim_run *claim)
+{
+	uint64_t id = csv_freed_id(fs->alloc);
+	struct csv_group g;
+	struct csv_run run;
+	enum csv_err err;
+
+	csv_fs_lock_excl(fs);
+	err = place(fs, ags, goal, want, false, &g, &run);
+	if (err == CSV_OK) {
+		csv_fs_assert_lock(fs, csv_ag_res(g.ag), CSV_EX);
+		err = csv_freed_hold(fs, g.ag, id, &run);
+		if (err == CSV_OK)
+			*claim = (struct csv_claim_run){ id, g.first + run.off, run.len };
+		csv_group_put(&g);
+	}
+	csv_fs_unlock(fs);
+	return err;
+}
+
+enum csv_err csv_alloc_take_claimed(struct csv_txn *txn, uint64_t start, uint64_t len)
+{
+	struct csv_fs *fs = csv_txn_fs(txn);
+	struct csv_group g;
+	enum csv_err err = csv_group_get(fs, csv_fs_ag_of(fs, start), &g);
+
+	if (err != CSV_OK)
+		return err;
+	err = csv_group_take(txn, &g, start - g.first, len);
+	csv_group_put(&g);
+	return err;
+}
+
+void csv_alloc_drop_claim(struct csv_fs *fs, struct csv_claim_run *claim)
+{
+	uint32_t ag;
+
+	if (!claim->id)
+		return;
+	ag = csv_fs_ag_of(fs, claim->start);
+	csv_freed_forget(fs->alloc, claim->id, &ag, 1);
+	claim->id = 0;
+}
+
 enum csv_err csv_alloc_has_piece(struct csv_fs *fs, uint32_t ag, uint64_t len, bool *has)
 {
 	struct csv_group g;

@@ -12,6 +12,7 @@
 #include "fs/meta/lease.h"
 #include "fs/meta/op.h"
 #include "lib/base/bug.h"
+#include "lib/base/try.h"
 
 #define NODES_PER_STEP 8u /* 3 blocks each to free, within the default credits */
 
@@ -43,8 +44,8 @@ static enum csv_err prune(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_b
 /* What is left when all that a file can have is gone lies where no file reaches: no further step would find it. */
 static enum csv_err free_extents(struct csv_txn *txn, struct csv_ctx *ctx, struct csv_buf *inode)
 {
-	uint64_t left;
-	enum csv_err err = csv_map_punch(txn, ctx, inode, 0, CSV_MAP_BLOCKS_MAX, &left);
+	uint64_t left = csv_super_has_clones(&ctx->fs->sb) ? CSV_RETIRED_END : CSV_MAP_BLOCKS_MAX;
+	enum csv_err err = csv_map_destroy(txn, ctx, inode, false, &left);
 
 	return !err && !left && !tree_empty(csv_inode_of(inode)->tree) ? CSV_DAMAGED : err;
 }
@@ -103,6 +104,29 @@ static enum csv_err destroy_step(struct csv_ctx *ctx, struct csv_iref ref, bool 
 	return csv_op_end(ctx, txn, err, 0, NULL);
 }
 
+/* Lowering a count has found no tree node.  Frees all that needs none, which makes room for the next attempt. */
+static enum csv_err free_without_space(struct csv_ctx *ctx, struct csv_iref ref)
+{
+	unsigned steps = 0;
+
+	for (uint64_t end = CSV_RETIRED_END; end;) {
+		struct csv_buf *inode;
+		struct csv_txn *txn;
+		enum csv_err err;
+
+		TRY(csv_op_begin(ctx, &txn));
+		err = csv_inode_get(ctx->fs, ref, &inode);
+		if (!err) {
+			err = csv_map_destroy(txn, ctx, inode, true, &end);
+			csv_buf_put(ctx->fs, inode);
+		}
+		TRY(csv_op_end(ctx, txn, err, 0, NULL));
+		TRY(csv_op_pace(ctx, &steps));
+	}
+	csv_op_want_groups(ctx, 1);
+	return CSV_NOSPC;
+}
+
 enum csv_err csv_inode_destroy(struct csv_ctx *ctx, struct csv_iref ref)
 {
 	bool more = true;
@@ -115,7 +139,7 @@ enum csv_err csv_inode_destroy(struct csv_ctx *ctx, struct csv_iref ref)
 		if (!err && more)
 			err = csv_op_pace(ctx, &steps);
 	}
-	return err;
+	return err == CSV_NOSPC && ctx->counts ? free_without_space(ctx, ref) : err;
 }
 
 /*

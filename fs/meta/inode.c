@@ -24,7 +24,7 @@ enum csv_err csv_inode_get(struct csv_fs *fs, struct csv_iref ref, struct csv_bu
 	enum csv_err err;
 
 	*buf = NULL;
-	if (!csv_geo_fits(&fs->sb, ref.ino, CSV_MAGIC_INODE))
+	if (ref.ino == CSV_COUNTS_BLOCK || !csv_geo_fits(&fs->sb, ref.ino, CSV_MAGIC_INODE))
 		return CSV_STALE;
 	err = csv_buf_get(fs, ref.ino, CSV_MAGIC_INODE, ref.ino, csv_res(CSV_RES_INODE, ref.ino), buf);
 	if (err == CSV_IDENTITY)
@@ -124,6 +124,7 @@ void csv_inode_attr(const struct csv_buf *buf, struct csv_attr *attr)
 		.ctime = csv_time_get(&di->ctime),
 		.btime = csv_time_get(&di->btime),
 		.lease = csv_le64_get(di->lease),
+		.space = (uint32_t)csv_le64_get(di->space),
 	};
 }
 
@@ -181,6 +182,7 @@ enum csv_err csv_inode_new(struct csv_txn *txn, struct csv_ctx *ctx, uint64_t go
 	di->uid = csv_le32_of(ctx->uid);
 	di->gid = csv_le32_of(ctx->gid);
 	di->nlink = csv_le32_of(nlink);
+	di->space = csv_le64_of(S_ISREG(mode) ? CSV_SPACE_THIN : CSV_SPACE_UNKNOWN);
 	di->atime = di->mtime = di->ctime = di->btime = csv_now(ctx->fs);
 	csv_tree_area_init(di->tree, CSV_INODE_TREE_SIZE);
 	csv_tree_area_init(di->xtree, CSV_INODE_XTREE_SIZE);

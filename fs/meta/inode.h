@@ -22,6 +22,10 @@ struct csv_ctx {
 	struct csv_agset ags;   /* held EX */
 	bool keep_blocks;       /* punch and truncate mark blocks of other groups unwritten instead of asking for those */
 	bool exact_punch;       /* a punch frees nothing outside its range, even in an image (fs/data/thin.h) */
+	bool reserves;          /* a preallocation of most of a file records that the file keeps its space */
+	bool counts;            /* the count inode is held EX */
+	bool need_counts;       /* out, WAIT: it has to be held.  NOSPC: that would help */
+	bool retired;           /* out: the file has got retired extents, which somebody has to release (S2) */
 	/*
 	 * The inode that unlink, rmdir or rename takes a name from is open nowhere, and the caller has the locks of
 	 * csv_inode_destroy().  The operation then needs no free block (csv_orphan_add_unused).
@@ -53,6 +57,7 @@ struct csv_attr {
 	uint32_t rdev_major, rdev_minor;
 	struct timespec atime, mtime, ctime, btime;
 	uint64_t lease;             /* block, 0: none */
+	uint32_t space;             /* enum csv_space */
 };
 
 /*

@@ -27,6 +27,7 @@ enum csv_err csv_getattr(struct csv_ctx *ctx, struct csv_iref ref, struct csv_at
 #define CSV_SET_MTIME 16u
 #define CSV_SET_CTIME 32u
 #define CSV_SET_FLAGS 64u
+#define CSV_SET_SPACE 128u
 /*
  * inode EX. Size is csv_truncate's (fs/data/map.h). ctime is set. FLAGS: setting CSV_INODE_IMAGE makes the lease block
  * (ctx->ags EX), clearing it takes it away (lease.I EX, its group EX); the caller has seen to it that nobody has it open.

@@ -43,6 +43,8 @@ static void set_plain(struct csv_disk_inode *di, unsigned what, const struct csv
 		di->atime = csv_time_of(attr->atime);
 	if (what & CSV_SET_MTIME)
 		di->mtime = csv_time_of(attr->mtime);
+	if (what & CSV_SET_SPACE)
+		di->space = csv_le64_of(attr->space);
 }
 
 enum csv_err csv_setattr(struct csv_ctx *ctx, struct csv_iref ref, unsigned what, const struct csv_attr *attr,

@@ -24,11 +24,12 @@ enum csv_err csv_op_begin(struct csv_ctx *ctx, struct csv_txn **txn)
 
 	ctx->need.n = 0;
 	ctx->need_ino = 0;
+	ctx->need_counts = false;
 	return csv_txn_begin(ctx->fs, credits < UNUSED_CREDITS ? credits : UNUSED_CREDITS, txn);
 }
 
 /* As many candidates as `want` blocks fill, one at least. */
-static void want_groups(struct csv_ctx *ctx, uint64_t want)
+void csv_op_want_groups(struct csv_ctx *ctx, uint64_t want)
 {
 	uint64_t n = 1 + want / ctx->fs->sb.ag_blocks;
 	struct csv_agset seen = ctx->ags;
@@ -48,7 +49,7 @@ enum csv_err csv_op_end(struct csv_ctx *ctx, struct csv_txn *txn, enum csv_err e
 	if (err) {
 		csv_txn_abort(txn);
 		if (err == CSV_NOSPC)
-			want_groups(ctx, want);
+			csv_op_want_groups(ctx, want);
 		return err;
 	}
 	if (ctx->receipt)

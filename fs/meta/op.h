@@ -12,6 +12,8 @@ enum csv_err csv_op_begin(struct csv_ctx *ctx, struct csv_txn **txn);
  * room for `want` blocks. Returns err.  It signs ctx->receipt, so an operation of several steps takes that out first.
  */
 enum csv_err csv_op_end(struct csv_ctx *ctx, struct csv_txn *txn, enum csv_err err, uint64_t want, uint64_t *tid);
+/* After a NOSPC outside a transaction: fills ctx->need in the same way. */
+void csv_op_want_groups(struct csv_ctx *ctx, uint64_t want);
 
 /*
  * Before an operation of several steps: CSV_OK if all of `groups` are held, or are more than the context can hold (then

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "csv/ioctl.h"
-#include "fs/data/map.h"
+#include "fs/data/share.h"
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/ops/bodies.h"
@@ -143,14 +143,16 @@ static uint32_t flags_after(uint32_t op, uint32_t flags)
 	}
 }
 
-/* A write into a hole would stop the other nodes' I/O. */
+/* A write into a hole, or to a clone's block, would stop the other nodes' I/O. */
 static enum csv_err check_written(struct csv_freq *r)
 {
 	uint64_t hole;
+	bool shares;
 
 	r->noent = ENXIO;
+	TRY(csv_share_has_shared(&r->m->fs, r->attr.ref, &shares));
 	TRY(csv_map_seek(&r->m->fs, r->attr.ref, 0, false, &hole));
-	return hole < r->attr.size ? CSV_NOENT : CSV_OK;
+	return hole < r->attr.size || shares ? CSV_NOENT : CSV_OK;
 }
 
 /* Nobody may have the file open, on any node: an open without a lease would go on writing beside the first holder. */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The first steps of most bodies: naming locks, and getting the inode's attributes and file. */
+#include "fs/data/counts.h"
 #include "fs/lease/lease.h"
 #include "fs/lock/volume.h"
 #include "fs/request/idle.h"
@@ -34,9 +35,17 @@ enum csv_err freq_hold(struct csv_freq *r, enum csv_res_type type, uint64_t id, 
 
 enum csv_err freq_hold_ags(struct csv_freq *r)
 {
-	enum csv_err err = freq_hold_volume(r);
+	TRY(freq_hold_volume(r));
+	if (r->wants_counts) {
+		enum csv_err err = r->groups.impatient ? csv_hold_impatient(&r->op, CSV_COUNTS_RES)
+						       : csv_hold(&r->op, CSV_COUNTS_RES, CSV_EX);
 
-	return err ? err : csv_groups_hold(&r->groups, &r->op, &r->ctx, atomic_load(&r->m->ag_hint));
+		if (err != CSV_OK && err != CSV_WAIT && err != CSV_BUSY)
+			return err;
+		r->ctx.counts = err == CSV_OK;
+		r->ctx.keep_blocks |= err == CSV_BUSY;
+	}
+	return csv_groups_hold(&r->groups, &r->op, &r->ctx, atomic_load(&r->m->ag_hint));
 }
 
 /* ---- the inode ---- */
@@ -92,4 +101,13 @@ enum csv_err freq_getattr(struct csv_freq *r, struct csv_iref ref)
 enum csv_err freq_file(struct csv_freq *r, struct csv_iref ref)
 {
 	return r->file ? CSV_OK : csv_file_get(r->m->data, ref, &r->file);
+}
+
+bool freq_leased_elsewhere(struct csv_freq *r)
+{
+	struct csv_lease l;
+
+	return !csv_lease_held(r->m->leases, r->attr.ref, NULL) &&
+	       csv_lease_peek(&r->m->fs, r->attr.ref, r->attr.lease, &l) == CSV_OK && l.mode != CSV_LEASE_NONE &&
+	       csv_lease_alive(r->m->leases, &l);
 }

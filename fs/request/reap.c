@@ -8,6 +8,8 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "fs/data/share.h"
+#include "fs/request/retired.h"
 #include "fs/request/steps.h"
 #include "lib/base/bug.h"
 #include "lib/base/log.h"
@@ -116,6 +118,11 @@ static enum csv_err reap_body(struct csv_freq *r)
 {
 	enum csv_err err = reap(r);
 
+	/* A count has found no tree node.  Another group, or the blocks that are free by now, may give one. */
+	if (err == CSV_NOSPC && r->ctx.counts) {
+		retired_note(r->m, r->victim, RETIRED_DELETED);
+		return err;
+	}
 	if (err != CSV_OK && err != CSV_WAIT && err != CSV_BUSY)
 		csv_warn("inode %llu has no name and cannot be freed now: %s", (unsigned long long)r->victim.ino,
 			 csv_err_text(err));
@@ -130,6 +137,7 @@ enum csv_err reap_then_reply(struct csv_freq *r, struct csv_iref victim)
 	csv_groups_reset(&r->groups);
 	r->groups.impatient = r->front != NULL;
 	r->ctx.ags.n = 0;
+	r->ctx.counts = false;
 	r->rounds = 0;
 	if (r->slow)
 		return freq_continue(r, reap_body);
@@ -140,8 +148,11 @@ enum csv_err reap_then_reply(struct csv_freq *r, struct csv_iref victim)
 enum csv_err closed_body(struct csv_freq *r)
 {
 	TRY(freq_hold_attr(r, CSV_PR));
-	if (r->attr.nlink > 0)
+	if (r->attr.nlink > 0) {
+		/* After a crash or a handoff, no node knows of them. */
+		r->ctx.retired = S_ISREG(r->attr.mode) && csv_share_has_retired(&r->m->fs, r->ref);
 		return CSV_OK;
+	}
 	return reap_then_reply(r, r->ref);
 }
 

@@ -12,6 +12,7 @@
 #include "fs/lock/run.h"
 #include "fs/request/caller.h"
 #include "fs/request/idle.h"
+#include "fs/request/retired.h"
 #include "fs/request/view_ops.h"
 #include "lib/base/bug.h"
 
@@ -147,6 +148,8 @@ void freq_finish(struct csv_freq *r, enum csv_err err)
 {
 	lease_drop(r);
 	csv_op_done(&r->op);
+	if (r->ctx.retired)
+		retired_note(r->m, r->ref, err == CSV_NOSPC ? RETIRED_FULL : RETIRED_SOME);
 	if (r->view.entered)
 		r->m->view_ops->leave(r);
 	if (r->changes)
@@ -209,6 +212,18 @@ void freq_again(struct csv_freq *r)
 	queue(r);
 }
 
+static void admitted(struct csv_snapshot_wait *w)
+{
+	queue(csv_list_entry(w, struct csv_freq, held_back));
+}
+
+void freq_hold_back(struct csv_freq *r, struct csv_file *f, uint64_t off, uint64_t len)
+{
+	freq_unlock(r);
+	r->held_back = (struct csv_snapshot_wait){ .off = off, .len = len, .admitted = admitted };
+	csv_snapshot_wait(f, &r->held_back);
+}
+
 static void all_free(struct csv_discard_wait *w)
 {
 	queue(csv_list_entry(w, struct csv_freq, discards));
@@ -258,6 +273,9 @@ static void settle(struct csv_freq *r, enum csv_err err)
 	if (err == CSV_WAIT || err == CSV_NOSPC) {
 		bool more = csv_groups_retry(&r->groups, &r->ctx, err);
 
+		/* A guest's discard asks for the counts only when no group has room for its retired extents. */
+		if (r->ctx.need_counts && !r->wants_counts && (err == CSV_WAIT || !more))
+			more = r->wants_counts = true;
 		if ((take_need_ino(r) && r->rounds++ < ROUNDS_MAX) || more) {
 			freq_again(r);
 			return;

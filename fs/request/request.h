@@ -19,6 +19,7 @@
 #include <sys/stat.h>
 #include <sys/types.h>
 
+#include "fs/data/snapshot.h"
 #include "fs/handle.h"
 #include "fs/lock/groups.h"
 #include "fs/meta/acl.h"
@@ -63,6 +64,7 @@ struct csv_freq {
 	bool succeeded;			     /* answered with success whatever the rest brings */
 	int noent;			     /* errno for CSV_NOENT if it is not ENOENT */
 	bool committed;			     /* NOSPC: freed blocks were waited for already */
+	bool wants_counts;		     /* freq_hold_ags() also holds the count inode */
 	unsigned pauses;		     /* times run again after freq_pause() */
 	unsigned rounds;		     /* times run again for ctx.need_ino */
 	struct csv_commit_wait commit;
@@ -89,6 +91,7 @@ struct csv_freq {
 	struct csv_file *file;	     /* held (csv_file_get) until the request is freed */
 	struct csv_data_req data;
 	struct csv_data_gate gate;
+	struct csv_snapshot_wait held_back;
 	struct csv_io_timer timer;
 	struct csv_waiter *waiter; /* freq_run() */
 	struct {
@@ -237,6 +240,8 @@ enum csv_err freq_pause(struct csv_freq *r);
 #define FREQ_PAUSES_HOLDER 5u
 /* Pauses for a file that seems to be open: the kernel reports a close some time after close(2) has returned. */
 #define FREQ_PAUSES_RELEASE 20u
+/* A snapshot of the file has not admitted a change of these bytes.  The body runs again when it does. */
+void freq_hold_back(struct csv_freq *r, struct csv_file *f, uint64_t off, uint64_t len);
 /* Runs another body from here on, with no lock held: second half of a request. */
 void freq_next(struct csv_freq *r, freq_body body);
 /* The same in the calling thread. The caller returns the result. */
@@ -271,6 +276,9 @@ void freq_set_handle(struct csv_freq *r, struct csv_handle *h);
 enum csv_err freq_file(struct csv_freq *r, struct csv_iref ref);
 /* Attributes as this node sees them; inode held PR. */
 enum csv_err freq_getattr(struct csv_freq *r, struct csv_iref ref);
+
+/* Whether another living node holds the lease of the image in r->attr. */
+bool freq_leased_elsewhere(struct csv_freq *r);
 
 /* The kernel refuses changes to a read-only mount, except for those that come as an ioctl. */
 bool freq_is_readonly(struct csv_mount *m);

@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "fs/image/immutable.h"
+#include "fs/image/needed.h"
 #include "fs/request/once.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lease/vm.h"
@@ -324,10 +326,74 @@ static enum csv_err revert(struct ckpt_job *job)
 	return ckpt_exchange(job->disks, job->ndisks);
 }
 
+/* ---- exchange: the revert to a checkpoint that is a clone ---- */
+
+struct writer {
+	uint32_t pid;
+	bool found;
+};
+
+static void find_writer(void *arg, struct csv_handle *h)
+{
+	struct writer *w = arg;
+
+	w->found |= h->pid == w->pid && h->writable && !h->revoked && !h->view_node && (h->lease || !h->image);
+}
+
+/* The caller's lease shows that no VM writes the file, and that no other disk depends on it. */
+static enum csv_err check_exchanged(struct csv_freq *r, struct ckpt_disk *d, const char *name, struct csv_iref *ref)
+{
+	struct writer w = { .pid = csv_process_of(d->job->r->pid) };
+	uint32_t uid = d->job->r->ctx.uid;
+
+	TRY(csv_lookup(&r->ctx, r->ref, name, ref));
+	TRY(freq_hold(r, CSV_RES_INODE, ref->ino, CSV_PR));
+	TRY(freq_missing(r));
+	TRY(csv_getattr(&r->ctx, *ref, &r->attr));
+	if (uid && uid != r->attr.uid)
+		return csv_fail(&d->why, CSV_PERM, "run the command as root", "another user owns %.100s", name);
+	TRY(immutable_check(r, *ref));
+	TRY(needed_check_name(r, r->ref, name, true));
+	if (S_ISDIR(r->attr.mode))
+		return needed_check_folder(r, *ref);
+	csv_handle_each_of_inode(r->m->handles, ref->ino, find_writer, &w);
+	return w.found ? CSV_OK : csv_fail(&d->why, CSV_BUSY, "try again", "another program has replaced %.100s", name);
+}
+
+static enum csv_err check_pair_body(struct csv_freq *r)
+{
+	struct ckpt_disk *d = r->view.arg;
+
+	r->pid = d->job->r->pid;
+	TRY(freq_hold_attr(r, CSV_PR));
+	d->top = d->names.from_dir = d->names.to_dir = r->ref = r->attr.ref;
+	TRY(check_exchanged(r, d, d->names.from, &d->names.moved));
+	return check_exchanged(r, d, d->names.to, &d->names.replaced);
+}
+
+static enum csv_err exchange_files(struct ckpt_job *job)
+{
+	ckpt_each_disk(d, job) {
+		struct csv_iref folder = { job->io->disk[d - job->disks].inode, 0 };
+
+		if (view_caller_may(job->r, folder, W_OK | X_OK) != CSV_OK)
+			return csv_fail(&job->why, CSV_ACCESS, "run the command as root", "you may not write its folder");
+		TRY(ckpt_report(d, view_run(job->m, folder, check_pair_body, d)));
+		for (const struct ckpt_disk *earlier = job->disks; earlier < d; earlier++)
+			if (shares_a_file(&earlier->names, &d->names))
+				return CSV_INVAL;
+		if (d->names.moved.ino == d->names.replaced.ino)
+			return CSV_INVAL;
+	}
+	return ckpt_exchange(job->disks, job->ndisks);
+}
+
 /* ---- the ioctl ---- */
 
 static enum csv_err run(struct ckpt_job *job)
 {
+	if (job->io->op == CSV_CHECKPOINT_EXCHANGE)
+		return exchange_files(job);
 	ckpt_each_disk(d, job)
 		TRY(ckpt_report(d, find_files(d, job->io->disk[d - job->disks].inode)));
 	if (job->io->op == CSV_CHECKPOINT_REVERT)
@@ -352,7 +418,8 @@ void ckpt_record_names(struct csv_mount *m, struct csv_view *v, struct csv_iref 
 
 static enum csv_err update_records(struct ckpt_disk *d)
 {
-	if (d->names.replaced.ino)
+	if (d->names.replaced.ino &&
+	    (d->job->io->op != CSV_CHECKPOINT_EXCHANGE || relation_is_child_name(d->names.from)))
 		ckpt_record_names(d->job->m, d->view, d->names.from_dir, d->names.from, d->names.to);
 	return CSV_OK;
 }

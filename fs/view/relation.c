@@ -192,6 +192,23 @@ static bool is_overlay(struct csv_mount *m, struct csv_iref file, const char *na
 	return relation_is_overlay_name(name) || (relation_get(m, file, &rel) == CSV_OK && rel.is_overlay);
 }
 
+static enum csv_err set_space_body(struct csv_freq *r)
+{
+	TRY(freq_hold_attr(r, CSV_EX));
+	r->attr.space = *(const uint32_t *)r->view.arg;
+	return csv_setattr(&r->ctx, r->ref, CSV_SET_SPACE | CSV_SET_CTIME, &r->attr, NULL);
+}
+
+/* A fixed disk keeps its space however it has arrived, and a dynamic one does not although it preallocates blocks. */
+static enum csv_err record_space(struct csv_mount *m, const struct container *c)
+{
+	uint32_t space = c->info.type == CSV_VHD_FIXED ? CSV_SPACE_RESERVED : CSV_SPACE_THIN;
+
+	if (!csv_super_has_clones(&m->fs.sb) || c->attr.space == space || freq_is_readonly(m))
+		return CSV_OK;
+	return view_run(m, c->attr.ref, set_space_body, &space);
+}
+
 static enum csv_err update(struct csv_mount *m, struct csv_iref file, enum relation_mode mode, bool offers)
 {
 	struct container *c;
@@ -207,6 +224,8 @@ static enum csv_err update(struct csv_mount *m, struct csv_iref file, enum relat
 		err = relation_set(m, file, NULL);
 	else if (view_may_be_torn(err) || err == CSV_FEATURE || err == CSV_INVAL)
 		err = CSV_OK;
+	if (sound && offers && err == CSV_OK)
+		err = record_space(m, c);
 	if (sound && offers && err == CSV_OK)
 		err = relation_retry(m, &c->info.id);
 	free(c);

@@ -8,6 +8,7 @@
  *   1 .. 64            slot blocks, one a slot (always 64 places)
  *   65 .. 128          orphan blocks, one a slot
  *   129                superblock, first copy
+ *   130                count inode, with CSV_INCOMPAT_CLONES
  *   256 ..             journals of the slots that format made, journal_blocks each, one after the other
  *   ag_start ..        allocation groups of ag_blocks each, the last may be shorter
  *   last block         superblock, second copy
@@ -46,6 +47,7 @@
 #define CSV_SLOT_BLOCK(n) (1u + (n))
 #define CSV_ORPHAN_BLOCK(n) (65u + (n))
 #define CSV_SB_COPY_BLOCK 129u
+#define CSV_COUNTS_BLOCK 130u
 #define CSV_JOURNAL_START 256u
 
 #define CSV_FORMAT_VERSION 1u
@@ -55,7 +57,9 @@
 #define CSV_INCOMPAT_REPAIRING 2ull     /* a repair is under way, or was cut: for check and repair alone */
 #define CSV_INCOMPAT_GROWN 4ull         /* groups may be fewer than fit, and some short: csv_disk_super.short_ag */
 #define CSV_INCOMPAT_SLOTS_ADDED 8ull   /* journals of some slots lie in groups: csv_disk_ag.journal */
-#define CSV_FEATURES_INCOMPAT_KNOWN (CSV_INCOMPAT_OWN_UUID | CSV_INCOMPAT_GROWN | CSV_INCOMPAT_SLOTS_ADDED)
+#define CSV_INCOMPAT_CLONES 16ull       /* files may share blocks: CSV_EXTENT_SHARED, CSV_COUNTS_BLOCK */
+#define CSV_FEATURES_INCOMPAT_KNOWN \
+	(CSV_INCOMPAT_OWN_UUID | CSV_INCOMPAT_GROWN | CSV_INCOMPAT_SLOTS_ADDED | CSV_INCOMPAT_CLONES)
 #define CSV_FEATURES_ROCOMPAT_KNOWN 0ull
 
 /*
@@ -166,7 +170,8 @@ struct csv_disk_jhead {
 	struct csv_block_hdr hdr;       /* hdr.slot, hdr.incarnation: whose life */
 	csv_le64 tail_pos;              /* 1 .. journal_blocks-1: where the oldest needed transaction starts */
 	csv_le64 tail_seq;              /* its sequence */
-	uint8_t pad[4096 - 64 - 16];
+	csv_le64 features_known;        /* the incompatible features that its writer supports; 0 before release 0.3.0 */
+	uint8_t pad[4096 - 64 - 24];
 };
 static_assert(sizeof(struct csv_disk_jhead) == 4096, "journal head is a block");
 
@@ -303,12 +308,27 @@ static_assert(sizeof(struct csv_disk_tree_slot) == 16, "slot is 16 bytes");
 
 /* Extent record: key = first logical block of the file. */
 #define CSV_EXTENT_UNWRITTEN 1u
+#define CSV_EXTENT_SHARED 2u            /* written, and its blocks may have other references (S1) */
 struct csv_disk_extent {
 	csv_le64 phys;                  /* first block on the LUN */
 	csv_le32 len;                   /* blocks, > 0 */
 	csv_le32 flags;
 };
 static_assert(sizeof(struct csv_disk_extent) == 16, "extent is 16 bytes");
+
+/*
+ * Keys in this range lie beyond the largest file.  They hold retired extents: shared ones that the file no longer shows,
+ * and whose counts have yet to be lowered (S2).  Their order means nothing.
+ */
+#define CSV_RETIRED_FIRST (1ull << 49)
+#define CSV_RETIRED_END (1ull << 50)
+
+/* Record of the count inode: key = first block on the LUN.  A shared block without a record has one reference. */
+struct csv_disk_count {
+	csv_le32 len;                   /* blocks, > 0, in one group */
+	csv_le32 refs;                  /* >= 2 */
+};
+static_assert(sizeof(struct csv_disk_count) == 8, "count is 8 bytes");
 
 /* Directory record: key = hash of the name (bits 62..16) and collision number (bits 15..0); never 0..2. */
 struct csv_disk_dirent {
@@ -362,8 +382,15 @@ static_assert(sizeof(struct csv_disk_time) == 16, "time is 16 bytes");
 #define CSV_XATTR_GENERATION "trusted.csvfs.generation"
 /* Set by csvadm vm create on a template, so that release 0.2.0 searches the whole volume for its children. */
 #define CSV_XATTR_TEMPLATE "trusted.csvfs.template"
-/* On a fixed VHD or VHDX, with any value: discards free its space. */
+/* With any value: the file does not keep its reserved space.  Discards free that of a fixed VHD or VHDX, and cp shares it. */
 #define CSV_XATTR_THIN "user.csvfs.thin"
+
+/* Whether a file's space has been reserved.  Sharing its blocks would take that guarantee away. */
+enum csv_space {
+	CSV_SPACE_UNKNOWN = 0,          /* an older release has made the file */
+	CSV_SPACE_THIN = 1,
+	CSV_SPACE_RESERVED = 2,
+};
 
 #define CSV_INODE_TREE_SIZE 3072u       /* data tree: extents, or directory, or symlink target */
 #define CSV_INODE_XTREE_SIZE 704u       /* attribute tree */
@@ -384,7 +411,8 @@ struct csv_disk_inode {
 	csv_le32 rdev_minor;
 	struct csv_disk_time atime, mtime, ctime, btime;
 	csv_le64 dir_seq;               /* reserved for directories */
-	csv_le64 reserved[7];
+	csv_le64 space;                 /* enum csv_space; releases before 0.3.0 ignore it */
+	csv_le64 reserved[6];
 	uint8_t tree[CSV_INODE_TREE_SIZE];
 	uint8_t xtree[CSV_INODE_XTREE_SIZE];
 	uint8_t pad[4096 - 64 - 64 - 64 - 64 - CSV_INODE_TREE_SIZE - CSV_INODE_XTREE_SIZE];

@@ -16,7 +16,7 @@
 #define CSV_IMAGE_INFO 0u   /* anybody */
 #define CSV_IMAGE_MARK 1u   /* owner or root: the file is an image from now on; EBUSY while anybody has it open */
 #define CSV_IMAGE_UNMARK 2u /* the reverse; EBUSY while it is leased, too */
-#define CSV_IMAGE_SHARE 3u  /* like MARK: several VMs may write the image at once; ENXIO if it has holes */
+#define CSV_IMAGE_SHARE 3u  /* like MARK: several VMs may write the image at once; ENXIO if it has holes or shares blocks */
 #define CSV_IMAGE_UNSHARE 4u /* the reverse; an image stays one */
 
 struct csv_ioctl_image {
@@ -43,7 +43,8 @@ static_assert(sizeof(struct csv_ioctl_image) == 432, "same on both sides");
 #define CSV_VOLUME_GROW 2u   /* to what the LUN has become */
 #define CSV_VOLUME_LABEL 3u  /* another name */
 #define CSV_VOLUME_SLOT 4u   /* one slot more */
-#define CSV_VOLUME_LAST CSV_VOLUME_SLOT
+#define CSV_VOLUME_UPGRADE 5u /* enables clones, if every mounted node supports them */
+#define CSV_VOLUME_LAST CSV_VOLUME_UPGRADE
 
 struct csv_ioctl_volume {
 	uint32_t op;                /* in: CSV_VOLUME_* */
@@ -88,6 +89,8 @@ static_assert(sizeof(struct csv_ioctl_remount) == 4512, "same on both sides");
 #define CSV_CHECKPOINT_DELETE 1u   /* `name` is a layer of the disk, and is merged into its parent `other`; a signal stops it */
 #define CSV_CHECKPOINT_REVERT 2u   /* `name` is the disk, which the caller has open for writing.  Nothing else changes */
 #define CSV_CHECKPOINT_PROGRESS 3u /* of the DELETE that runs on the first disk */
+/* Needs no view: `inode` is the folder's.  The caller has both files open for writing, or they are folders. */
+#define CSV_CHECKPOINT_EXCHANGE 4u
 #define CSV_CHECKPOINT_DISKS_MAX 32u
 #define CSV_CHECKPOINT_FILE_MAX 239u
 /* The name under which the file is half merged.  Its view cannot be opened by that name. */
@@ -116,6 +119,59 @@ static_assert(sizeof(struct csv_ioctl_checkpoint) == 16040, "same on both sides"
 #define CSV_CHAIN_RELINK 1u   /* owner, writer or root: the parent that the header's paths lead to is recorded */
 #define CSV_CHAIN_CHANGE 2u /* writer: a merge is about to change this parent.  EBUSY: a qcow2 image depends on it */
 
+/*
+ * A checkpoint that is a clone (docs/internals/CLONES.md).  Its file has this attribute with the value TIME/NAME/VM, and
+ * the disk has the attribute CSV_XATTR_SNAPSHOT ".NAME" with the value STATE/TIME.  Only csvadm reads them.
+ */
+#define CSV_XATTR_SNAPSHOT "user.csvfs.snapshot"
+
 #define CSV_IOC_CHAIN _IOW('C', 0x61, uint32_t)
+
+/* On an open file: a number by which the same user can name this descriptor in CSV_IOC_CLONE, until it is closed. */
+#define CSV_IOC_TOKEN _IOR('C', 0x62, uint64_t)
+
+/*
+ * On any directory of a mounted volume (docs/internals/CLONES.md).  Each target gets its source's blocks, all as they are
+ * at one instant.  A target is an empty file from O_TMPFILE, which the caller links afterwards.
+ */
+#define CSV_CLONE_THIN 1u   /* a source may lose the guarantee of its reserved space; otherwise the error is NOSPC */
+#define CSV_CLONE_SETTLE 2u /* clones nothing: each source releases its retired extents, and owns what it alone has */
+#define CSV_CLONE_FILES_MAX 512u
+
+struct csv_ioctl_clone {
+	uint32_t flags, count;      /* in */
+	/* out: */
+	uint32_t err;               /* enum csv_err; else why and hint tell */
+	uint32_t failed;            /* the file that the error is about; `count` if it is about none */
+	uint64_t held_us;           /* the longest time for which a write was held */
+	char why[240], hint[160];   /* NUL-terminated */
+	struct csv_ioctl_clone_file {
+		uint64_t from, to;  /* in: tokens */
+	} file[CSV_CLONE_FILES_MAX];
+};
+static_assert(sizeof(struct csv_ioctl_clone) == 8616, "same on both sides");
+
+#define CSV_IOC_CLONE _IOWR('C', 0x63, struct csv_ioctl_clone)
+
+/* On an open file: its extents, in order.  All numbers count blocks of 4096 bytes. */
+#define CSV_EXTENTS_COUNTED 1u /* fill in `refs` */
+#define CSV_EXTENTS_SPACE 2u   /* list nothing, and return the file's enum csv_space in `count` */
+#define CSV_EXTENTS_MAX 500u
+#define CSV_EXTENTS_END UINT64_MAX
+
+struct csv_ioctl_extents {
+	uint64_t next;              /* in: 0, or what the last call has returned; out: CSV_EXTENTS_END at the end */
+	uint32_t flags;             /* in */
+	uint32_t count;             /* out */
+	struct csv_ioctl_extent {
+		uint64_t first;     /* in the file.  From CSV_RETIRED_FIRST on, the file no longer shows the blocks */
+		uint64_t phys, len;
+		uint32_t flags;     /* CSV_EXTENT_* of include/csv/disk.h */
+		uint32_t refs;
+	} extent[CSV_EXTENTS_MAX];
+};
+static_assert(sizeof(struct csv_ioctl_extents) == 16016, "same on both sides");
+
+#define CSV_IOC_EXTENTS _IOWR('C', 0x64, struct csv_ioctl_extents)
 
 #endif

@@ -21,6 +21,9 @@
 	X(CHUNK_NOT_FLUSHED)      /* J1, allocator: a chunk is used before its headers are durable */ \
 	X(EDGE_NOT_ZEROED)        /* truncate: what lies behind the end in its block stays */ \
 	X(ORPHAN_GOES_FIRST)      /* U4, destroy: the orphan entry goes with the first step */ \
+	X(S1_COPY_NOT_ORDERED)    /* clones: the commit does not wait for the copy of a shared block */ \
+	X(S1_SHARE_NOT_ORDERED)   /* clones: the commit does not wait for the data that it shares */ \
+	X(S3_OWNED_EARLY)         /* clones: a block is written in place before its other references are durably gone */ \
 	X(REPLAY_HEAD_FIRST)      /* replay: the journal is empty before its blocks are home */ \
 	X(CLEAN_BEFORE_REPLAY)    /* recovery: the slot is clean before its journal is empty */ \
 	X(L1_GRANT_BEFORE_REPLAY) /* engine: no freeze after a member is out */ \

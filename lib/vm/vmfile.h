@@ -15,6 +15,8 @@
 #define CSV_VM_ARRIVING "arriving"
 /* The QMP socket of a QEMU that vm-launch has started. */
 #define CSV_VM_MONITOR "qmp"
+/* The socket of its guest agent, if the definition asks for one. */
+#define CSV_VM_AGENT "agent"
 /* The watcher of vm-launch holds this file's flock until it has marked the disks that the guest has left. */
 #define CSV_VM_WATCHER "watch"
 

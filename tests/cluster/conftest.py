@@ -8,6 +8,7 @@
 Every test gets the cluster whole, whatever the one before did to it.
 
 A file that sets `CLUSTER_TARGET = "lio"` (or "tgt") always gets that target. Other files follow CSV_TARGET.
+`FORMAT_OPTIONS` are those of its volume.
 """
 import sys
 
@@ -99,7 +100,9 @@ def target_kind(request):
 
 @pytest.fixture(scope="module")
 def file_cluster(request, instance_name, target_kind):
-    yield from run_cluster(request, Cluster(instance_name, luns=2, target=target_kind))
+    made = Cluster(instance_name, luns=2, target=target_kind)
+    made.format_options = getattr(request.module, "FORMAT_OPTIONS", [])
+    yield from run_cluster(request, made)
 
 
 @pytest.fixture(scope="module")

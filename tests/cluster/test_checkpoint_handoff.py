@@ -18,6 +18,8 @@ from vmcommands import BUSY, refused
 
 from kill.stage import held_file, hold_at, let_go, stop_file  # on the path that test_handoff_stops adds
 
+FORMAT_OPTIONS = ["--no-clones"]  # so that checkpoints are chains
+
 
 def words(verb, paths):
     return ["vm", "checkpoint", verb, "web1", "one", *(f"--disk={container(path)}" for path in paths)]

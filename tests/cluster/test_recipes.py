@@ -309,6 +309,15 @@ def test_json_keys(site, folder):
             volume freeze: vol2
             volume thaw: vol2
             volume sync: vol2
+            volume upgrade: vol2
+            vm create: small --import {folder}/echo.raw --memory 32M --accel tcg --volume vol2
+            vm clone: small twin
+            vm backup: twin {folder}/twin
+            vm delete: twin --yes
+            vm restore --check: {folder}/twin
+            vm restore: {folder}/twin --volume vol2
+            vm move: twin --volume vol1
+            vm delete: twin --yes
             volume label: vol2 other
             volume remove: /run/csv/vol2
             vhd convert: {folder}/echo.raw {top}/a.vhdx --type dynamic
@@ -333,6 +342,9 @@ def test_json_keys(site, folder):
             vm checkpoint create: web1 one
             vm checkpoint create: web1 two
             vm checkpoint list: web1
+            clone: {top}/c.iso {top}/d.iso --thin
+            clone diff: {top}/a.one.vhdx {top}/d.iso
+            volume usage: vol1
             vm checkpoint delete: web1 two
             status:
             top: --interval 0.1 --count 1

@@ -20,6 +20,7 @@ from vm import bootsector
 from vmcommands import BUSY, refused
 
 pytestmark = pytest.mark.qemu
+FORMAT_OPTIONS = ["--no-clones"]  # test_vm_copies.py has the checkpoints that are clones
 COPY_S = 300  # The guest allocates a block for each record, so a slow run also has more to copy.
 
 

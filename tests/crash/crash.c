@@ -45,6 +45,7 @@ static bool format(struct crash *c)
 	struct csv_format f = { .name = "crash",
 				.cluster = "",
 				.slots = CRASH_NODES,
+				.clones = c->shape.clones,
 				.blocks = c->shape.blocks,
 				.ag_blocks = c->shape.ag_blocks,
 				.journal_blocks = c->shape.journal_blocks };

@@ -66,6 +66,9 @@
 	X(ALLOCATE_KEEP, "fallocate, keep size")                                                                       \
 	X(PUNCH, "punch hole")                                                                                         \
 	X(ZERO_RANGE, "zero range")                                                                                    \
+	X(CLONE, "sharing of blocks")                                                                                  \
+	X(COPY, "write to shared blocks")                                                                              \
+	X(SETTLE, "release of retired extents")                                                                        \
 	X(DISK_WRITE, "write to a virtual disk")                                                                       \
 	X(DISK_ZERO, "zeros or discard in a virtual disk")                                                             \
 	X(DISK_FLUSH, "flush of a virtual disk")                                                                       \
@@ -107,6 +110,11 @@ struct crash_event {
 	bool maybe; /* the operation failed: some of it may be there, for ever */
 	bool any; /* whatever was written, it is not looked at */
 	bool txn; /* visible with the operation's transaction, not before and not without */
+	struct crash_origin { /* of a clone's sectors: the write whose pattern they have.  op 0: this event itself */
+		struct csv_iref ref;
+		uint64_t first;
+		uint32_t op;
+	} origin;
 };
 
 enum crash_mark { CRASH_BEGIN, CRASH_META, CRASH_DATA };
@@ -116,6 +124,7 @@ struct crash_shape {
 	uint32_t journal_blocks;
 	uint32_t sector; /* 512 or 4096 */
 	bool no_fua;	 /* the device needs a flush for each commit */
+	bool clones;	 /* the volume has the feature */
 	bool slow;	 /* writes take some 100 us, so that operations go on beside commits and checkpoints */
 };
 

@@ -141,7 +141,7 @@ static enum crash_kind write_kind(struct crash *c, struct csv_iref ref, uint64_t
 			kind = CRASH_K_EXTEND;
 		for (; kind == CRASH_K_OVERWRITE && lblk < end; lblk += m.len)
 			if (csv_map_lookup(fs, buf, lblk, end - lblk, &m) != CSV_OK || m.kind != CSV_MAP_WRITTEN)
-				kind = CRASH_K_FILL;
+				kind = m.kind == CSV_MAP_SHARED ? CRASH_K_COPY : CRASH_K_FILL;
 		csv_buf_put(fs, buf);
 	}
 	csv_fs_unlock(fs);
@@ -307,7 +307,10 @@ static bool matches(const struct crash_event *e, struct csv_iref ref, uint64_t s
 		return true;
 	if (e->zero)
 		return is_zero(got);
-	crash_pattern(ref, sector, e->op, want);
+	if (e->origin.op)
+		crash_pattern(e->origin.ref, e->origin.first + (sector - e->first), e->origin.op, want);
+	else
+		crash_pattern(ref, sector, e->op, want);
 	return memcmp(got, want, CRASH_SECTOR) == 0;
 }
 
@@ -363,7 +366,7 @@ static enum csv_err read_block(struct csv_fs *fs, struct csv_iref ref, uint64_t 
 	}
 	csv_fs_unlock(fs);
 	memset(page, 0, CSV_BLOCK_SIZE);
-	if (err == CSV_OK && m.kind == CSV_MAP_WRITTEN)
+	if (err == CSV_OK && csv_map_has_data(m.kind))
 		err = csv_bdev_read(fs->dev, m.phys << CSV_BLOCK_SHIFT, page, CSV_BLOCK_SIZE);
 	return err;
 }

@@ -51,6 +51,12 @@ void crash_run_free_reuse(struct crash *c);
 /* J1: space that held forged headers turns into metadata chunks. */
 void crash_run_forged_header(struct crash *c);
 
+/* ---- clones.c ---- */
+/* Files share ranges, are written, punched, truncated and deleted, and their retired extents are released. */
+void crash_run_clones(struct crash *c);
+/* S3: a file is written in place as soon as its clone has been deleted. */
+void crash_run_last_owner(struct crash *c);
+
 /* ---- nodes.c ---- */
 /* J1: one node's journal keeps blocks that another has freed and used anew since. */
 void crash_run_idle_node(struct crash *c);

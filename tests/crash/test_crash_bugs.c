@@ -116,6 +116,13 @@ static void clean_before_replay(void **state)
 	FIND(CLEAN_BEFORE_REPLAY, "create", crash_run_create, { 0 });
 }
 
+static void clone_orders(void **state)
+{
+	FIND(S1_COPY_NOT_ORDERED, "clones", crash_run_clones, { .clones = true });
+	FIND(S1_SHARE_NOT_ORDERED, "last_owner", crash_run_last_owner, { .clones = true });
+	FIND(S3_OWNED_EARLY, "last_owner", crash_run_last_owner, { .clones = true });
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -126,6 +133,7 @@ int main(void)
 		cmocka_unit_test(chunk_not_flushed),	  cmocka_unit_test(edge_not_zeroed),
 		cmocka_unit_test(orphan_goes_first),	  cmocka_unit_test(replay_head_first),
 		cmocka_unit_test(clean_before_replay),	  cmocka_unit_test(discarded_early),
+		cmocka_unit_test(clone_orders),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

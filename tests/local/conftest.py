@@ -21,7 +21,7 @@ from harness.wait import PATIENCE_S, wait_until  # noqa: E402
 class Volume:
     """One image file and the csvfs that serves it."""
 
-    def __init__(self, folder, size="4G", block=4096):
+    def __init__(self, folder, size="4G", block=4096, options=()):
         self.dir = pathlib.Path(folder)
         self.image = self.dir / "lun"
         self.mnt = self.dir / "mnt"
@@ -30,7 +30,7 @@ class Volume:
         self.proc = None
         self.bin = BIN
         subprocess.run(["truncate", "-s", size, self.image], check=True)
-        self.csvadm("format", self.image, "--name", "test", "--slots", "2", "--journal", "16M")
+        self.csvadm("format", self.image, "--name", "test", "--slots", "2", "--journal", "16M", *options)
 
     def csvadm(self, *words, check=True):
         return subprocess.run([BIN / "csvadm", *words], check=check, capture_output=True, text=True, timeout=360)

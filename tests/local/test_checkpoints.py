@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""csvadm vm checkpoint, with a thread as the guest."""
+"""csvadm vm checkpoint on a volume without clones, with a thread as the guest."""
 import concurrent.futures
 import contextlib
 import errno
@@ -23,6 +23,7 @@ STRIDE = SIZE // SLOTS // RECORD * RECORD
 KINDS = {"a.vhdx": "--type dynamic --block-size 1M", "b.vhd": "--type dynamic", "c.vhd": "",
          "d.vhdx": "--block-size 1M --logical-sector-size 4096"}
 USER = 4711
+FORMAT_OPTIONS = ["--no-clones"]
 
 
 def wait_for(condition):
@@ -54,7 +55,7 @@ class Guest(threading.Thread):
 
     def __init__(self, disks, count=0):
         super().__init__()
-        self.fds = [os.open(view(disk), os.O_RDWR) for disk in disks]
+        self.fds = [os.open(disk if disk.suffix == ".raw" else view(disk), os.O_RDWR) for disk in disks]
         self.count = self.flushed = count
         self.error, self.ending = None, False
         self.start()

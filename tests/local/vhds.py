@@ -200,8 +200,8 @@ def set_vhdx_id(path, identity):
 
 
 @pytest.fixture(name="shared_volume", scope="module")
-def _shared_volume(tmp_path_factory):
-    volume = Volume(tmp_path_factory.mktemp("volume"), size="2G")
+def _shared_volume(tmp_path_factory, request):
+    volume = Volume(tmp_path_factory.mktemp("volume"), size="2G", options=getattr(request.module, "FORMAT_OPTIONS", ()))
     try:
         volume.mount()
         yield volume

@@ -247,6 +247,9 @@ class Plan:
         source, target = self.some_handle(), self.some_handle(True)
         if not source or self.model.handles[source].node != self.model.handles[target or source].node:
             return None
+        if self.rng.random() < 0.5:  # csvfs shares whole blocks, from 16 on
+            return ["copy", source, self.rng.choice((0, 0, BLOCK)), target or source,
+                    self.rng.choice((0, 3, 17, 40)) * BLOCK, self.rng.choice((16 * BLOCK, 20 * BLOCK, 33 * BLOCK + 7))]
         return ["copy", source, self.offset(), target or source, self.offset(), self.length()]
 
     def plan_fsync(self):

@@ -28,6 +28,7 @@ void vol_make(struct vol *v, struct vol_shape shape)
 	struct csv_format f = { .name = "test",
 				.cluster = "",
 				.slots = 2,
+				.clones = true,
 				.blocks = shape.blocks,
 				.ag_blocks = shape.ag_blocks,
 				.journal_blocks = shape.journal_blocks };

@@ -185,6 +185,19 @@ static void extent_beyond(struct wound_stage *s, struct csv_bdev *dev)
 	wound_put(dev, s->other.ino, page);
 }
 
+/* Two extents share a block that has no count. */
+static void uncounted(struct wound_stage *s, struct csv_bdev *dev)
+{
+	struct csv_disk_tree_slot *slot;
+	struct csv_disk_inode *d = inode(dev, s->other);
+	uint8_t *first = root_value(d, 0, &slot), *second = root_value(d, 1, &slot);
+
+	set32(first + offsetof(struct csv_disk_extent, len), 1);
+	set32(first + offsetof(struct csv_disk_extent, flags), CSV_EXTENT_SHARED);
+	memcpy(second, first, sizeof(struct csv_disk_extent));
+	wound_put(dev, s->other.ino, page);
+}
+
 static void crosslink(struct wound_stage *s, struct csv_bdev *dev)
 {
 	struct csv_disk_tree_slot *slot;
@@ -615,6 +628,7 @@ static const struct wound wounds[] = {
 	{ CSV_CHECK_EXTENT_BAD, extent_far, true, "extent_far", "/other" },
 	{ CSV_CHECK_EXTENT_OVERLAP, extent_overlap, true, "extent_overlap", "/other" },
 	{ CSV_CHECK_EXTENT_BEYOND, extent_beyond, true, "extent_beyond", "/other" },
+	{ CSV_CHECK_SHARED_COUNT, uncounted, false, "uncounted", "/other" },
 	{ CSV_CHECK_CROSSLINK, crosslink, false, "crosslink", "/other" },
 	{ CSV_CHECK_BLOCK_DAMAGED, tree_order, false, "tree_order", "/file" },
 	{ CSV_CHECK_TREE_LEVEL, tree_level, false, "tree_level", "/file" },

@@ -22,6 +22,8 @@ static void run_passes(struct chk *c, struct csv_bdev **overlay)
 	if (c->err == CSV_OK)
 		chk_relations(c);
 	if (c->err == CSV_OK)
+		chk_counts(c);
+	if (c->err == CSV_OK)
 		chk_space(c);
 	if (c->err == CSV_OK && c->opts->end)
 		c->opts->end(c->opts->end_arg, c);
@@ -52,6 +54,7 @@ enum csv_err csv_check_run(struct csv_bdev *dev, struct csv_env *env, const stru
 	chk_bits_free(&c.stray);
 	free(c.ag_bad);
 	free(c.relations);
+	free(c.edges);
 	csv_bdev_close(overlay);
 	return err;
 }

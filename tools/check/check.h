@@ -59,6 +59,7 @@
 	X(EXTENT_BAD, "extent-damaged", "extent has impossible fields or place")                                       \
 	X(EXTENT_OVERLAP, "extent-overlap", "two extents of a file overlap")                                           \
 	X(EXTENT_BEYOND, "extent-beyond-size", "written blocks beyond the end of the file")                            \
+	X(SHARED_COUNT, "shared-count", "count of a shared block is not the number of its references")                 \
 	/* directories */                                                                                              \
 	X(DIRENT_BAD, "dirent-damaged", "directory entry has impossible fields")                                       \
 	X(DIRENT_NO_INODE, "dirent-no-inode", "directory entry names no inode")                                        \

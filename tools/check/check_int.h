@@ -9,6 +9,7 @@
  *   5. orphan.c   lists of nameless inodes
  *   6. links.c    link counts, parents, what cannot be reached
  *      relation.c differencing disks and their parents
+ *      counts.c   shared blocks against their counts
  *   7. space.c    bitmaps and chunks against what 2 to 5 came across
  * Everything below reads blocks itself and not through the core's cache, so that it
  * can say what is wrong and go on, and trusts nothing it has not looked at.
@@ -33,6 +34,12 @@ struct chk_near {
 	uint8_t *pages;
 };
 
+/* From this block on there are so many references more, by the files' extents and by the count inode. */
+struct chk_edge {
+	uint64_t block;
+	int64_t found, counted;
+};
+
 struct chk {
 	struct csv_bdev *dev; /* the device, or the overlay over it */
 	const struct csv_check_opts *opts;
@@ -50,6 +57,8 @@ struct chk {
 	struct chk_near near; /* what the scan has read already */
 	struct chk_relation *relations;
 	size_t nrelations, relations_room;
+	struct chk_edge *edges; /* sorted, each block once, after chk_counts() */
+	size_t nedges, edges_room;
 
 	/* Damage keeps these out of sight: what would only follow from it is not told. */
 	bool hidden_blocks; /* owners of blocks */
@@ -149,7 +158,11 @@ void chk_directories(struct chk *c);
 void chk_orphans(struct chk *c);
 void chk_links(struct chk *c);
 void chk_relations(struct chk *c);
+void chk_counts(struct chk *c);
 void chk_space(struct chk *c);
+
+/* counts.c: a shared extent refers to these blocks. */
+void chk_note_shared(struct chk *c, uint64_t phys, uint64_t len);
 
 /* ---- relation.c ---- */
 

@@ -37,6 +37,7 @@ static void extent_rec(struct chk *c, void *arg, const struct chk_rec *r)
 	struct csv_disk_extent d;
 	struct file *f = arg;
 	uint64_t phys, len;
+	uint32_t flags;
 
 	if (r->len != sizeof(d)) {
 		bad_extent(c, f, r->key, "record of another size");
@@ -45,11 +46,12 @@ static void extent_rec(struct chk *c, void *arg, const struct chk_rec *r)
 	memcpy(&d, r->value, sizeof(d));
 	phys = csv_le64_get(d.phys);
 	len = csv_le32_get(d.len);
-	if (len == 0 || csv_le32_get(d.flags) & ~CSV_EXTENT_UNWRITTEN) {
+	flags = csv_le32_get(d.flags);
+	if (len == 0 || !csv_extent_flags_valid(&c->sb, flags)) {
 		bad_extent(c, f, r->key, len ? "unknown flags" : "no blocks");
 		return;
 	}
-	if (r->key >= CSV_MAP_BLOCKS_MAX || len > CSV_MAP_BLOCKS_MAX - r->key) {
+	if (!csv_extent_key_valid(r->key, len, flags)) {
 		bad_extent(c, f, r->key, "beyond the largest file");
 		return;
 	}
@@ -61,11 +63,14 @@ static void extent_rec(struct chk *c, void *arg, const struct chk_rec *r)
 		chk_report(c, CSV_CHECK_EXTENT_OVERLAP, f->ino, f->ino,
 			   "extent at logical block %" PRIu64 " begins within the one before, which ends at %" PRIu64,
 			   r->key, f->end);
-	if (!(csv_le32_get(d.flags) & CSV_EXTENT_UNWRITTEN) && r->key + len > f->eof)
+	if (!(flags & CSV_EXTENT_UNWRITTEN) && r->key < CSV_RETIRED_FIRST && r->key + len > f->eof)
 		chk_report(c, CSV_CHECK_EXTENT_BEYOND, f->ino, f->ino,
 			   "written blocks %" PRIu64 " to %" PRIu64 ", the file ends before block %" PRIu64, r->key,
 			   r->key + len - 1, f->eof);
-	chk_claim_data(c, phys, len, f->ino, "extent");
+	if (flags & CSV_EXTENT_SHARED)
+		chk_note_shared(c, phys, len);
+	else
+		chk_claim_data(c, phys, len, f->ino, "extent");
 	f->end = r->key + len;
 	f->blocks += len;
 }

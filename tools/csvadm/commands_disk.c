@@ -17,6 +17,29 @@ const struct csv_command csv_disk_commands[] = {
 	/* ---- images and pass-through disks ---- */
 	{
 		.heading = "Images and pass-through disks",
+		.name = "clone",
+		.operands = "FILE PATH",
+		.summary = "Clone a file or a folder without copying its data",
+		.details = "PATH is the name of the clone, on the same volume. It must not exist. All files are cloned at one "
+			   "instant, also the disks of a VM that runs on this node.",
+		.options = CSV_OPTIONS({ "thin", 't', NULL, "Also clone files whose space is reserved, such as fixed disks. "
+			"While they share blocks, their writes can fail on a full volume." }),
+		.example = "csvadm clone /csv/vol1/template.raw /csv/vol1/web2.raw\n"
+			   "csvadm clone /csv/vol1/vms/web1 /csv/vol1/web1-before-update",
+		.run = csv_cmd_clone,
+	},
+	{
+		.name = "clone diff",
+		.operands = "FILE FILE",
+		.summary = "List the ranges in which two clones may differ",
+		.details = "The command compares the files' maps and reads no data. Offsets and lengths are in bytes. For two "
+			   "raw views of VHD or VHDX disks, they are the guest's.",
+		.options = CSV_OPTIONS({ "qcow2", 'q', NULL, "The files are qcow2 images. List the guest's ranges." }),
+		.example = "csvadm clone diff /csv/vol1/db.monday.raw /csv/vol1/db.tuesday.raw",
+		.run = csv_cmd_clone_diff,
+		.only_reads = true,
+	},
+	{
 		.name = "vhd create",
 		.operands = "PATH",
 		.summary = "Create a VHD or VHDX on a volume",

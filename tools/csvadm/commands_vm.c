@@ -5,6 +5,13 @@
 #include "tools/csvadm/csvadm.h"
 
 /* clang-format off */
+#define CHECKPOINT_OPTIONS(verb) \
+	{ "checkpoint", 'k', "NAME", verb " this checkpoint instead of the present state. This works on any node." }, \
+	{ "thin", 't', NULL, "Accept that disks with reserved space lose that guarantee while they share blocks." }, \
+	{ "no-freeze", 'F', NULL, "Do not ask the guest agent to freeze the filesystems." }
+#define PROGRESS_OPTION \
+	{ "progress", 'P', NULL, "Print the progress in lines on standard error, also if that is no terminal." }
+
 const struct csv_command csv_vm_commands[] = {
 	{
 		.heading = "Virtual machines",
@@ -159,20 +166,80 @@ const struct csv_command csv_vm_commands[] = {
 		.name = "vm checkpoint",
 		.operands = "create|list|delete|revert VM [NAME]",
 		.summary = "Create, list, delete or revert to checkpoints",
-		.details = "A checkpoint keeps all VHD and VHDX disks of a VM as they were at one instant. It holds no memory.\n"
-			   "create and delete work while the VM runs, on its node. delete merges the later changes into the "
-			   "checkpoint's files; if it is interrupted, run it again. revert needs the VM stopped, and discards "
-			   "all changes since the checkpoint. list works on any node, and shows the views to back up.",
+		.details = "A checkpoint keeps a VM's disks, NVRAM and TPM state as they were at one instant. It holds no "
+			   "memory. If the guest runs the QEMU guest agent, its filesystems are frozen for that instant.\n"
+			   "create works while the VM runs, on its node. revert needs the VM stopped, and discards all changes "
+			   "since the checkpoint. list works on any node. If a command is interrupted, run it again.\n"
+			   "On a volume without clones, only VHD and VHDX disks have checkpoints, and delete merges them.",
 		.options = CSV_OPTIONS(
-			{ "partial", 'p', NULL, "Let create and revert leave out the disks that they cannot cover, such as raw "
-			  "and qcow2 disks." },
+			{ "thin", 't', NULL, "Let create cover raw and qcow2 disks whose space is reserved. While they have "
+			  "a checkpoint, a full volume can pause the VM." },
+			{ "no-freeze", 'F', NULL, "Do not ask the guest agent to freeze the filesystems." },
+			{ "partial", 'p', NULL, "Let create and revert leave out the disks that they cannot cover, such as "
+			  "shared disks." },
 			{ "drop-later", 'l', NULL, "Let revert remove the checkpoints that are newer than NAME." },
-			{ "disk", 'd', "FILE", "Use this disk instead of looking for the VM's own, as for a libvirt domain that "
-			  "does not run on this node. Repeat it for each disk." }),
+			{ "disk", 'd', "FILE", "Use this disk, NVRAM file or TPM folder instead of looking for the VM's own. "
+			  "Repeat it for each." }),
 		.example = "csvadm vm checkpoint create web1 nightly\n"
 			   "csvadm vm checkpoint list web1\n"
 			   "csvadm vm checkpoint delete web1 nightly",
 		.run = csv_cmd_vm_checkpoint,
+	},
+	{
+		.name = "vm clone",
+		.operands = "VM NAME",
+		.summary = "Make a new VM whose disks are clones of another's",
+		.details = "The new VM lies on the same volume. It gets its own UUID, MAC addresses, disk serial numbers and "
+			   "generation ID, and is not started. If the VM runs, use the command on its node.",
+		.options = CSV_OPTIONS(
+			CHECKPOINT_OPTIONS("Clone"),
+			{ "new-tpm", 'T', NULL, "Give the new VM an empty TPM instead of a copy. BitLocker will then ask for "
+			  "its recovery key." }),
+		.example = "csvadm vm clone web1 web2",
+		.run = csv_cmd_vm_clone,
+	},
+	{
+		.name = "vm backup",
+		.operands = "VM DIR",
+		.summary = "Back up a VM, and later only what has changed",
+		.details = "DIR holds the backups of one VM, each in a numbered folder. The disks are qcow2 images whose "
+			   "backing files are the earlier backups. The VM keeps one checkpoint, from which the next backup "
+			   "learns what has changed. If the VM runs, use the command on its node, or give --checkpoint.",
+		.options = CSV_OPTIONS(
+			{ "full", 'f', NULL, "Make a backup that needs no earlier one." },
+			CHECKPOINT_OPTIONS("Back up"),
+			{ "partial", 'p', NULL, "Leave out shared and pass-through disks." },
+			PROGRESS_OPTION),
+		.example = "csvadm vm backup web1 /backup/web1",
+		.run = csv_cmd_vm_backup,
+	},
+	{
+		.name = "vm restore",
+		.operands = "DIR",
+		.summary = "Make a VM from a backup",
+		.details = "DIR is the folder that vm backup was given, for the newest backup, or one of its numbered folders. "
+			   "The command overwrites no VM, and does not start the new one. Exit code 8 means that the backup "
+			   "is damaged.",
+		.options = CSV_OPTIONS(
+			{ "name", 'N', "NAME", "Restore under another name, and with an identity of its own as for vm clone." },
+			{ "volume", 'v', "VOLUME", "Where to create the VM. The default is the only volume." },
+			{ "check", 'c', NULL, "Only read and verify the backup." },
+			PROGRESS_OPTION),
+		.example = "csvadm vm restore /backup/web1\n"
+			   "csvadm vm restore /backup/web1/0003 --name web1-old",
+		.run = csv_cmd_vm_restore,
+	},
+	{
+		.name = "vm move",
+		.operands = "VM",
+		.summary = "Move a VM's files to another volume",
+		.details = "The VM may run, on this node. It must have no checkpoints. If the command is interrupted, run it "
+			   "again.",
+		.options = CSV_OPTIONS(
+			{ "volume", 'v', "VOLUME", "The destination.", CSV_OPTION_REQUIRED },
+			PROGRESS_OPTION),
+		.example = "csvadm vm move web1 --volume vol2",
+		.run = csv_cmd_vm_move,
 	},
 	{
 		.name = "vm ha",

@@ -35,7 +35,9 @@ const struct csv_command csv_volume_commands[] = {
 			  "refused, because a node may have it mounted." },
 			{ "takeover", 't', NULL, "Remove those keys. Make sure first that no node has the LUN mounted." },
 			{ "no-check", 'C', NULL, "Do not run lun check first. With --cluster, a LUN that fails it is otherwise "
-			  "refused." }),
+			  "refused." },
+			{ "no-clones", 'N', NULL, "Make a volume that releases before 0.3.0 can mount. This is the default "
+			  "while a node of the cluster is absent or runs such a release." }),
 		.example = "csvadm format " CSV_EXAMPLE_LUN " --name vol1 --cluster hv",
 		.run = csv_cmd_format,
 	},
@@ -114,6 +116,26 @@ const struct csv_command csv_volume_commands[] = {
 		.details = "Enlarge the LUN on the array first. Give a LUN only if no node has it mounted.",
 		.example = "csvadm volume grow vol1",
 		.run = csv_cmd_volume_grow,
+	},
+	{
+		.name = "volume upgrade",
+		.operands = "VOLUME|LUN",
+		.summary = "Enable clones on a volume of an older release",
+		.details = "VMs keep running. Afterwards, releases before 0.3.0 cannot mount the volume, and this cannot be "
+			   "undone. Exit code 3 means that a node has it mounted with such a release. Give a LUN only if no "
+			   "node has it mounted.",
+		.example = "csvadm volume upgrade vol1",
+		.run = csv_cmd_volume_upgrade,
+	},
+	{
+		.name = "volume usage",
+		.operands = "VOLUME",
+		.summary = "Show what each VM and checkpoint holds and shares",
+		.details = "The column alone is the space that deleting would free. A VM's figures include its checkpoints. "
+			   "Files that belong to no VM are counted by folder.",
+		.example = "csvadm volume usage vol1",
+		.run = csv_cmd_volume_usage,
+		.only_reads = true,
 	},
 	{
 		.name = "volume slots",

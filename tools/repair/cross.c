@@ -2,7 +2,8 @@
 /*
  * Blocks with two owners.  All inodes are gone through in the order of their numbers; who comes to a block that has an
  * owner already gets a copy of it, so that every file reads as before.  Copies lie in blocks that nobody owns and are
- * flushed before the log counts: a cut leaves nothing behind but them.
+ * flushed before the log counts: a cut leaves nothing behind but them.  Shared extents come first, and do
+ * not count against each other.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -14,8 +15,11 @@
 
 #define PIECE 256u /* blocks that are copied at once */
 
+enum pass { SHARED_OFF_METADATA, SEE_SHARED, OTHERS };
+
 struct cross {
 	struct rep *r;
+	enum pass pass;
 	struct chk_bits seen;
 	uint8_t *pages;
 };
@@ -91,7 +95,8 @@ static void add_part(struct cross *x, struct rep_tree *t, uint64_t lblk, uint64_
 	uint64_t dup;
 
 	rep_tree_insert(x->r, t, lblk, &d, sizeof(d));
-	rep_ok(x->r, chk_bits_set(&x->seen, phys, len, &dup));
+	if (x->pass == OTHERS)
+		rep_ok(x->r, chk_bits_set(&x->seen, phys, len, &dup));
 }
 
 /* A run of blocks that are another's: copies of them, as far as there is space. */
@@ -108,7 +113,7 @@ static void add_copies(struct cross *x, struct rep_tree *t, uint64_t lblk, uint6
 		}
 		if (!(csv_le32_get(flags) & CSV_EXTENT_UNWRITTEN))
 			copy(x, t->ino, phys, to, got);
-		add_part(x, t, lblk, to, got, flags);
+		add_part(x, t, lblk, to, got, csv_le32_of(csv_le32_get(flags) & ~CSV_EXTENT_SHARED));
 		lblk += got;
 		phys += got;
 		len -= got;
@@ -125,14 +130,19 @@ static void split(struct cross *x, struct rep_tree *t, size_t i)
 	memcpy(&d, rep_value(t, i), sizeof(d));
 	phys = csv_le64_get(d.phys);
 	len = csv_le32_get(d.len);
-	if (run_of(x, phys, len, &seen) == len && !seen) {
-		rep_ok(x->r, chk_bits_set(&x->seen, phys, len, &dup));
+	if (!(csv_le32_get(d.flags) & CSV_EXTENT_SHARED) != (x->pass == OTHERS))
+		return;
+	if (x->pass == SEE_SHARED || (run_of(x, phys, len, &seen) == len && !seen)) {
+		if (x->pass != SHARED_OFF_METADATA)
+			rep_ok(x->r, chk_bits_set(&x->seen, phys, len, &dup));
 		return;
 	}
 	t->rec[i].len = REP_GONE;
 	rep_tree_sweep(t);
 	for (; len && x->r->err == CSV_OK; lblk += run, phys += run, len -= run) {
 		run = run_of(x, phys, len, &seen);
+		if (seen && lblk >= CSV_RETIRED_FIRST)
+			continue;
 		if (seen)
 			add_copies(x, t, lblk, phys, run, d.flags);
 		else
@@ -159,23 +169,12 @@ static void untangle(struct cross *x, struct csv_disk_inode *d, struct rep_tree 
 	rep_put(x->r, t->ino, d);
 }
 
-void rep_cross(struct rep *r)
+static void visit_files(struct cross *x, struct csv_disk_inode *d)
 {
-	struct cross x = { .r = r, .pages = aligned_alloc(CSV_BLOCK_SIZE, (size_t)PIECE * CSV_BLOCK_SIZE) };
-	struct csv_disk_inode *d = rep_page(r);
+	struct rep *r = x->r;
 	const struct chk_ient *e;
 	struct chk_walk w = { 0 };
-	unsigned bit;
 
-	rep_ok(r, x.pages ? CSV_OK : CSV_NOMEM);
-	/* A node or a lease: of two that refer to it, one is not its owner by its header. */
-	for (size_t i = 0; i < r->nf && r->err == CSV_OK; i++)
-		if (chk_chunks_find(&r->c->chunks, r->f[i].block, &bit))
-			rep_inode(r, r->f[i].inode);
-	if (r->changed)
-		goto out;
-	if (r->err == CSV_OK && rep_ok(r, chk_bits_init(&x.seen, &r->sb)))
-		see_metadata(&x);
 	while (r->err == CSV_OK && (e = chk_inodes_next(&r->c->chunks, &w))) {
 		struct rep_tree t;
 
@@ -183,10 +182,35 @@ void rep_cross(struct rep *r)
 			continue;
 		rep_tree_load(r, w.block, d->tree, CSV_INODE_TREE_SIZE, false, &t);
 		if (!t.broken)
-			untangle(&x, d, &t);
+			untangle(x, d, &t);
 		rep_tree_free(&t);
 		rep_relieve(r);
 	}
+}
+
+void rep_cross(struct rep *r)
+{
+	struct cross x = { .r = r, .pages = aligned_alloc(CSV_BLOCK_SIZE, (size_t)PIECE * CSV_BLOCK_SIZE) };
+	struct csv_disk_inode *d = rep_page(r);
+	bool counts = false;
+	unsigned bit;
+
+	rep_ok(r, x.pages ? CSV_OK : CSV_NOMEM);
+	/* A node or a lease: of two that refer to it, one is not its owner by its header. */
+	for (size_t i = 0; i < r->nf && r->err == CSV_OK; i++) {
+		if (!chk_chunks_find(&r->c->chunks, r->f[i].block, &bit))
+			continue;
+		counts |= r->f[i].inode == CSV_COUNTS_BLOCK;
+		rep_inode(r, r->f[i].inode);
+	}
+	if (counts)
+		rep_empty_counts(r);
+	if (r->changed)
+		goto out;
+	if (r->err == CSV_OK && rep_ok(r, chk_bits_init(&x.seen, &r->sb)))
+		see_metadata(&x);
+	for (x.pass = csv_super_has_clones(&r->sb) ? SHARED_OFF_METADATA : OTHERS; x.pass <= OTHERS; x.pass++)
+		visit_files(&x, d);
 	chk_bits_free(&x.seen);
 out:
 	free(x.pages);

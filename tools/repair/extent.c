@@ -9,8 +9,8 @@ static bool extent_good(const struct rep *r, const struct rep_tree *t, size_t i,
 {
 	uint64_t len = csv_le32_get(d->len);
 
-	return len > 0 && !(csv_le32_get(d->flags) & ~CSV_EXTENT_UNWRITTEN) && t->rec[i].key < CSV_MAP_BLOCKS_MAX &&
-	       len <= CSV_MAP_BLOCKS_MAX - t->rec[i].key && chk_is_data(&r->sb, csv_le64_get(d->phys), len);
+	return len > 0 && csv_extent_flags_valid(&r->sb, csv_le32_get(d->flags)) &&
+	       csv_extent_key_valid(t->rec[i].key, len, csv_le32_get(d->flags)) && chk_is_data(&r->sb, csv_le64_get(d->phys), len);
 }
 
 /* The part of an extent that lies before `end` is another's: what is left of it; false: nothing. */
@@ -54,7 +54,7 @@ void rep_extents(struct rep *r, struct rep_tree *t, struct rep_extents *sum)
 		}
 		end = t->rec[i].key + csv_le32_get(d.len);
 		sum->blocks += csv_le32_get(d.len);
-		if (!(csv_le32_get(d.flags) & CSV_EXTENT_UNWRITTEN))
+		if (!(csv_le32_get(d.flags) & CSV_EXTENT_UNWRITTEN) && end <= CSV_MAP_BLOCKS_MAX)
 			sum->written = end;
 	}
 	rep_tree_sweep(t);

@@ -13,6 +13,7 @@
  *                            tree.c store.c   their trees
  *                   space    space.c   what is free
  *                   cross    cross.c   blocks with two owners
+ *                   counts   counts.c  the counts of shared blocks
  *                   name     name.c dir.c   entries
  *                   link     link.c    link counts, parents, lost+found
  *   6. log.c      all changed blocks into the log, then home
@@ -162,9 +163,12 @@ void rep_chunks(struct rep *r);	 /* group.c */
 void rep_objects(struct rep *r); /* object.c */
 void rep_space(struct rep *r);	 /* space.c: all of it */
 void rep_cross(struct rep *r);	 /* cross.c: all of it */
+void rep_counts(struct rep *r);	 /* counts.c: all of it */
 void rep_names(struct rep *r);	 /* name.c */
 void rep_links(struct rep *r);	 /* link.c */
 
+/* The next rounds make the counts anew. */
+void rep_empty_counts(struct rep *r);
 /* Writes a block that is good once more, as this repair's. */
 void rep_restamp(struct rep *r, uint64_t block);
 /* One more entry in a group's table of chunks, which has room. */

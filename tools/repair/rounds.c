@@ -13,7 +13,7 @@
 #define LAYER_ROUNDS_MAX 16u	/* of one layer */
 #define FINDINGS_MAX (1u << 18) /* of one round; what is left out is found again by the next */
 
-enum layer { LAYER_CHUNK, LAYER_OBJECT, LAYER_SPACE, LAYER_CROSS, LAYER_NAME, LAYER_LINK, LAYERS };
+enum layer { LAYER_CHUNK, LAYER_OBJECT, LAYER_SPACE, LAYER_CROSS, LAYER_COUNTS, LAYER_NAME, LAYER_LINK, LAYERS };
 
 /* A finding about a block: by what the block is. */
 static enum layer layer_of_block(struct rep *r, const struct rep_finding *f)
@@ -35,8 +35,16 @@ static enum layer layer_of_block(struct rep *r, const struct rep_finding *f)
 	return (k->used >> bit) & 1 ? LAYER_OBJECT : LAYER_SPACE;
 }
 
+/* A shared block that has another owner too is the fault of a file. */
+static bool is_about_counts(const struct rep_finding *f)
+{
+	return f->inode == CSV_COUNTS_BLOCK && f->id != CSV_CHECK_CROSSLINK;
+}
+
 static enum layer layer_of(struct rep *r, const struct rep_finding *f)
 {
+	if (is_about_counts(f))
+		return LAYER_COUNTS;
 	switch ((int)f->id) {
 	case CSV_CHECK_BLOCK_IO:
 	case CSV_CHECK_BLOCK_CHECKSUM:
@@ -79,7 +87,7 @@ static void mend(struct rep *r, enum layer layer)
 {
 	static void (*const fn[LAYERS])(struct rep *) = {
 		[LAYER_CHUNK] = rep_chunks, [LAYER_OBJECT] = rep_objects, [LAYER_SPACE] = rep_space,
-		[LAYER_CROSS] = rep_cross,  [LAYER_NAME] = rep_names,	  [LAYER_LINK] = rep_links,
+		[LAYER_CROSS] = rep_cross,  [LAYER_NAME] = rep_names,	  [LAYER_LINK] = rep_links, [LAYER_COUNTS] = rep_counts,
 	};
 
 	fn[layer](r);

@@ -17,6 +17,7 @@ from .problem import Problem
 
 NAME_MAX = 59  # tools/csvadm/vm/request.c
 CDS_MAX = 2
+CODES = {"invalid": "inval", "missing": "noent", "exists": "exist", "failed": "io"}  # include/csv/err.h
 
 
 def plain_name(name: str) -> str:
@@ -79,9 +80,9 @@ def answer(words: list[str], programs: Path) -> dict[str, object]:
             libvirt.define(Path(words[1]), programs / "csvadm")
         return {}
     except Problem as problem:
-        return {"error": {"kind": problem.kind, "message": str(problem), "hint": problem.hint}}
+        return {"error": {"code": CODES[problem.kind], "message": str(problem), "hint": problem.hint}}
     except OSError as error:
-        return {"error": {"kind": "missing" if isinstance(error, FileNotFoundError) else "failed",
+        return {"error": {"code": "noent" if isinstance(error, FileNotFoundError) else "io",
                           "message": f"cannot read {error.filename or words[1]}: {error.strerror}", "hint": ""}}
 
 

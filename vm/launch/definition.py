@@ -120,6 +120,7 @@ class Definition:
     has_generation_id: bool = False
     clock: str = "utc"
     enlightened: bool = False
+    has_agent: bool = False
     secure_boot: bool = False
     boot_order: list[str] = field(default_factory=list)
     cdrom_sections: list[str] = field(default_factory=list)
@@ -138,7 +139,8 @@ class Definition:
             ("machine", self.machine, DEFAULT_MACHINE), ("cpu", self.cpu, DEFAULT_CPU),
             ("display", self.display, "none"), ("uuid", self.uuid or "none", "none"),
             ("generation_id", yes(self.has_generation_id), "no"), ("clock", self.clock, "utc"),
-            ("hyperv", yes(self.enlightened), "no"), ("[nic]", len(self.nics), 0), ("[cdrom]", len(self.cdroms), 0),
+            ("hyperv", yes(self.enlightened), "no"), ("agent", yes(self.has_agent), "no"),
+            ("[nic]", len(self.nics), 0), ("[cdrom]", len(self.cdroms), 0),
             ("[uefi]", int(bool(self.uefi)), 0), ("[tpm]", int(bool(self.tpm)), 0),
             (key("uefi", "secure_boot"), yes(self.secure_boot), "no"),
             *((key(disk.section, "bus"), disk.bus, "virtio") for disk in self.disks),
@@ -277,6 +279,7 @@ def interpret(answer: Json, pid: int) -> Definition:
         has_generation_id=is_set(vm, "generation_id", where),
         clock=choice(vm, "clock", ("utc", "local"), where),
         enlightened=is_set(vm, "hyperv", where),
+        has_agent=is_set(vm, "agent", where),
         secure_boot=is_set(parser.get("uefi", {}), "secure_boot", f"{path}: [uefi]"),
         boot_order=boot_order(parser, path),
         cdrom_sections=numbered(parser, "cdrom"),
@@ -297,9 +300,10 @@ def interpret(answer: Json, pid: int) -> Definition:
         parse_controller(disk, parser[disk.section], f"{path}: [{disk.section}]")
     definition.nics = [parse_nic(name, parser[name], f"{path}: [{name}]") for name in numbered(parser, "nic")]
     devices = len(definition.disks) + len(definition.nics) + (2 if definition.display == "vnc" else 0)
+    devices += definition.has_agent
     if devices > PCI_DEVICES_MAX:
         raise LaunchError(f"{path}: the VM needs {devices} PCI slots, but has {PCI_DEVICES_MAX}; each disk and network"
-                          f" card takes one, and the display takes two")
+                          f" card takes one, as does the agent, and the display takes two")
     if "serial" in parser:
         where = f"{path}: [serial]"
         definition.serial_log = matching(need(parser["serial"], "log", where), NAME, f"{where} log")

@@ -114,12 +114,14 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
             shared.check(disk, f"{definition.source.path}: [{disk.section}]")
             if disk.top.misnamed or disk.top.container:
                 stale.mark_raw(disk.top.file, disk.top.misnamed)
-        for kind in ("err", "vnc"):
+        for kind in ("err", "vnc", "agent", "frozen"):
             node.run_file(name, kind).unlink(missing_ok=True)
         opened = Channels(hold(channels.bind_socket(node.run_file(name, "qmp"))),
                           hold(channels.bind_socket(node.run_file(name, "serial"))), watch_end)
         if incoming and (credentials := tls.open_credentials(name, node)) is not None:
             opened.tls = hold(credentials)
+        if definition.has_agent:
+            opened.agent = hold(channels.bind_socket(node.run_file(name, "agent")))
         if definition.serial_log:
             opened.log = hold(channels.open_log(definition.serial_log, definition, node, who))
         if definition.tpm:
@@ -271,10 +273,10 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
             protect(definition)
             if definition.display == "vnc":
                 channels.publish_display(definition.name, node)
-            watch.start(definition, node.resolver, ours, monitor, error_path)
             # Whoever migrates the VM away later has to send its definition along.
             node.run_file(definition.name, "definition").write_bytes(os.fsencode(definition.source.path) + b"\n")
             node.run_file(definition.name, "hardware").write_text(f"pid {process.pid} 0\n{definition.hardware()}")
+            watch.start(definition, node, ours, monitor, error_path)
             listening = run_or_listen(monitor, incoming, command.channels.tls is not None)
     except BaseException as error:
         process.kill()

@@ -29,6 +29,7 @@ class Channels:
     tpm: int | None = None
     display: int | None = None
     tls: int | None = None
+    agent: int | None = None
     taps: dict[int, int] = field(default_factory=dict)
     luns: dict[int, int] = field(default_factory=dict)
 
@@ -68,6 +69,8 @@ class Command:
         self.add_identity(definition, incoming)
         if channels.display is not None:
             self.add_display(channels.display)
+        if channels.agent is not None:
+            self.add_agent(channels.agent)
         if channels.tls is not None:
             self.words += tls.arguments(channels.tls)
         # The guest waits until the launcher has checked what QEMU opened.
@@ -220,8 +223,14 @@ class Command:
                            "-tpmdev", "emulator,id=tpm,chardev=swtpm", "-device", "tpm-crb,tpmdev=tpm"]
 
     def add_display(self, directory: int) -> None:
-        """A graphics card and a tablet for the pointer. They come last, so the other devices keep their addresses."""
+        """A graphics card and a tablet for the pointer. They come late, so the other devices keep their addresses."""
         self.words += ["-vnc", f"unix:/proc/self/fd/{directory}/{DISPLAY_SOCKET}"]
         self.add_device("VGA", "vga", {})
         self.add_device("qemu-xhci", "usb", {})
         self.add_device("usb-tablet", "tablet", {})
+
+    def add_agent(self, listener: int) -> None:
+        """The port on which the QEMU guest agent listens."""
+        self.words += ["-chardev", f"socket,id=agent,fd={listener},server=on,wait=off"]
+        self.add_device("virtio-serial-pci", "virtio-serial", {"max_ports": 2})
+        self.add_device("virtserialport", "agent-port", {"chardev": "agent", "name": "org.qemu.guest_agent.0"})

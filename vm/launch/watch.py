@@ -23,16 +23,18 @@ from pathlib import Path
 from typing import Any
 
 from . import stale
-from .definition import Definition
+from .definition import Definition, load
 from .errors import BUSY, LaunchError
 from .files import Entry
+from .node import Node
 from .qemu import disk_device
 from .qmp import Qmp
-from .resolver import Resolver, check, take
+from .resolver import check, take
 
 DEVICES = "/machine/peripheral"
 POLL_S = 1.0  # for a change that causes no event, and between attempts to write a mark
 END_S = 30.0  # how long a start waits for the watcher of the last run
+MOVE_JOB = "csvfs-move-"  # csvadm vm move decides by its own record which files are current
 IN_CLOSE_WRITE = 0x08  # inotify(7)
 
 
@@ -47,16 +49,21 @@ class Tracked:
 class Watcher:
     """Follows the disks of one VM, also hot-plugged ones. disks and roots are indexed by the device's id."""
 
-    def __init__(self, definition: Definition, resolver: Resolver, monitor: Qmp) -> None:
-        self.definition = definition
-        self.resolver = resolver
+    def __init__(self, definition: Definition, node: Node, monitor: Qmp) -> None:
+        self.node = node
+        self.resolver = node.resolver
         self.monitor = monitor
         self.libc = ctypes.CDLL(None)
         self.inotify: int = self.libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)  # -1: only polling remains
         self.roots = self.read_roots()
-        self.disks: dict[str, Tracked] = {}
         self.job_changed = False
         self.job_ready = False  # since the last refresh
+        self.followed = definition.source.path
+        self.follow(definition)
+
+    def follow(self, definition: Definition) -> None:
+        self.definition = definition
+        self.disks: dict[str, Tracked] = {}
         self.nodes: dict[str, list[str]] = {}  # of the command line, each disk's top node first
         for index, disk in enumerate(definition.disks):
             entry = disk.top.file.entry
@@ -65,6 +72,14 @@ class Watcher:
             self.nodes[disk_device(index, disk)] = [
                 f"disk{index}", *(f"disk{index}-{depth}" for depth in range(len(disk.backing)))]
             self.notify_on_close(entry)
+
+    def follow_move(self) -> None:
+        """csvadm vm move records the new definition when QEMU has switched to its files."""
+        with contextlib.suppress(OSError, LaunchError):
+            path = Path(os.fsdecode(self.node.run_file(self.definition.name, "definition").read_bytes()[:-1]))
+            if path != self.followed and path.is_absolute():
+                self.followed = path
+                self.follow(load(path, self.node))
 
     def notify_on_close(self, entry: Entry) -> None:
         self.libc.inotify_add_watch(self.inotify, entry.handle.encode(), IN_CLOSE_WRITE)
@@ -120,7 +135,8 @@ class Watcher:
 
     def refresh(self) -> None:
         """Asks QEMU which file each disk writes to."""
-        ready = any(job["ready"] for job in self.monitor.execute("query-block-jobs"))
+        ready = any(job["ready"] and not job["device"].startswith(MOVE_JOB)
+                    for job in self.monitor.execute("query-block-jobs"))
         roots = self.read_roots()
         for device in self.monitor.execute("query-block"):
             name = device.get("qdev", "").removeprefix(f"{DEVICES}/").removesuffix("/virtio-backend")
@@ -182,7 +198,9 @@ class Watcher:
         """Returns only by the ConnectionError at QEMU's end."""
         failed = False
         while True:
-            if self.wait() or failed:
+            changed = self.wait()
+            self.follow_move()
+            if changed or failed:
                 try:
                     self.refresh()
                     if self.job_changed:
@@ -199,7 +217,8 @@ class Watcher:
 
 
 def reports_ready_job(messages: list[dict[str, Any]]) -> bool:
-    return any(message.get("event") == "BLOCK_JOB_READY" for message in messages)
+    return any(message.get("event") == "BLOCK_JOB_READY" and not message["data"]["device"].startswith(MOVE_JOB)
+               for message in messages)
 
 
 def is_linked(entry: Entry) -> bool:
@@ -225,10 +244,9 @@ def take_lock(path: Path) -> int:
     raise LaunchError(f"{path.stem}: its last run is still recording which disks it wrote; see csvadm status", BUSY)
 
 
-def start(definition: Definition, resolver: Resolver, connection: socket.socket, launchers: Qmp,
-          error_path: Path) -> None:
+def start(definition: Definition, node: Node, connection: socket.socket, launchers: Qmp, error_path: Path) -> None:
     """Starts the watcher as a daemon. connection: its monitor; launchers: the other one, which it must not keep."""
-    watcher = Watcher(definition, resolver, Qmp(connection, launchers.sock.gettimeout()))
+    watcher = Watcher(definition, node, Qmp(connection, launchers.sock.gettimeout()))
     lock = take_lock(error_path.with_suffix(".watch"))
     if child := os.fork():
         os.close(lock)
@@ -243,7 +261,7 @@ def start(definition: Definition, resolver: Resolver, connection: socket.socket,
             os.dup2(os.open(error_path, os.O_WRONLY | os.O_APPEND), 1)
             os.dup2(1, 2)
             close_inherited()
-            resolver.pin()
+            watcher.resolver.pin()
             connection.settimeout(None)
             with contextlib.suppress(ConnectionError):
                 watcher.run()

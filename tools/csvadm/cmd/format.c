@@ -9,6 +9,7 @@
 #include "tools/csvadm/volume/ending.h"
 #include "tools/csvadm/volume/foreign.h"
 #include "tools/csvadm/volume/volumes.h"
+#include "tools/csvadm/node/older.h"
 
 struct wish {
 	const char *lun;
@@ -55,6 +56,7 @@ static enum csv_err parse_option(struct csv_call *c, int opt, struct wish *w)
 	default:
 		w->takeover |= opt == 't';
 		w->no_check |= opt == 'C';
+		w->f.clones &= opt != 'N';
 		return CSV_OK;
 	}
 }
@@ -134,8 +136,9 @@ static void warn_of_other_cluster(struct csv_call *c, const char *cluster)
 enum csv_err csv_cmd_format(struct csv_call *c)
 {
 	struct wish w = {
-		.f = { .cluster = "", .slots = CSV_SLOTS_DEFAULT, .journal_blocks = CSV_JOURNAL_BLOCKS_DEFAULT }
+		.f = { .cluster = "", .slots = CSV_SLOTS_DEFAULT, .journal_blocks = CSV_JOURNAL_BLOCKS_DEFAULT, .clones = true }
 	};
+	char older[CSV_NODENAME_MAX + 1] = "";
 	struct csv_bdev *dev;
 	struct csv_super sb;
 	bool checked = true;
@@ -146,6 +149,9 @@ enum csv_err csv_cmd_format(struct csv_call *c)
 		err = csv_lun_check_for_format(c, w.lun, w.force, &checked);
 	if (err)
 		return err;
+	if (w.f.clones && *w.f.cluster)
+		csv_find_older_node(c, true, older);
+	w.f.clones &= !*older;
 	csv_wait_for_ending_csvfs(w.lun, c->timeout_ms);
 	err = csv_bdev_open_kept(w.lun, CSV_BDEV_EXCLUSIVE, CSV_KEEP_TOOL_BYTES, &dev, &c->why);
 	if (err)
@@ -156,6 +162,8 @@ enum csv_err csv_cmd_format(struct csv_call *c)
 		return err;
 	if (!checked)
 		csv_warning(c, "the LUN had reservation keys, so it was not tested; run csvadm lun check now");
+	if (*older)
+		csv_warning(c, "the volume has no clones, because %s is absent or runs an older release; enable them later with csvadm volume upgrade", older);
 	warn_of_other_cluster(c, sb.cluster);
 	csv_volume_warn_of_namesake(c, sb.name, sb.volume_uuid, NULL);
 	c->result = json_object();

@@ -20,7 +20,7 @@
 
 /* Keys whose numbers are bytes. */
 static const char *const size_keys[] = {
-	"size", "*_size", "bytes", "*_bytes", "free", "used", "allocated", "memory", NULL,
+	"size", "*_size", "bytes", "*_bytes", "free", "used", "allocated", "memory", "alone", "shared", "changed", NULL,
 };
 /* Keys whose values are sentences. */
 static const char *const prose_keys[] = { "text", "reason", "error", "notes", "against", "advice", NULL };

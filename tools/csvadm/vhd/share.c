@@ -13,6 +13,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <sys/param.h>
 
 #include "csv/disk.h"
 #include "lib/vm/image.h"
@@ -22,6 +23,7 @@
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/guard.h"
 #include "tools/csvadm/vhd/meter.h"
+#include "tools/csvadm/volume/clones.h"
 
 #define SECTOR 512
 #define PIECE (4 << 20)
@@ -88,6 +90,31 @@ static enum csv_err write_zeros(int fd, off_t size, const struct csv_vhd_progres
 	return err;
 }
 
+/* Writes each block that a clone may also have, which gives the file its own. */
+static enum csv_err unshare_blocks(int fd, off_t size, const struct csv_vhd_progress *progress, struct csv_why *why)
+{
+	struct csv_extents map;
+	void *data = malloc(PIECE);
+	enum csv_err err = csv_extents_read(fd, 0, &map);
+
+	err = !data ? CSV_NOMEM : err == CSV_NOTSUP ? CSV_OK : err;
+	for (const struct csv_ioctl_extent *e = map.at; !err && map.count && e < map.at + map.count; e++) {
+		off_t end = e->first < CSV_RETIRED_FIRST ? MIN(size, (off_t)((e->first + e->len) * CSV_BLOCK_SIZE)) : 0;
+
+		for (off_t at = (off_t)(e->first * CSV_BLOCK_SIZE), n; !err && e->flags & CSV_EXTENT_SHARED && at < end;
+		     at += n) {
+			n = MIN(end - at, PIECE);
+			if (pread(fd, data, (size_t)n, at) != n || pwrite(fd, data, (size_t)n, at) != n)
+				err = fail_errno(why);
+			else if (!progress->step(progress->arg, (uint64_t)at, (uint64_t)size))
+				err = CSV_INTR;
+		}
+	}
+	free(map.at);
+	free(data);
+	return err;
+}
+
 static enum csv_err fill(const char *path, struct csv_why *why)
 {
 	struct csv_vhd_file *file;
@@ -103,6 +130,8 @@ static enum csv_err fill(const char *path, struct csv_why *why)
 	/* All space is reserved first, so that it is contiguous and a full volume shows at once. */
 	if (fstat(fd, &st) || fallocate(fd, 0, 0, st.st_size))
 		err = fail_errno(why);
+	if (!err)
+		err = unshare_blocks(fd, st.st_size, &meter.progress, why);
 	if (!err)
 		err = write_zeros(fd, st.st_size, &meter.progress, why);
 	if (!err && fsync(fd))

@@ -2,9 +2,13 @@
 /*
  * csvadm vm checkpoint (docs/CHECKPOINTS.md).
  *
- *	checkpoint.c        the four actions
- *	checkpoint_disks.c  finds a VM's disks, and keeps other commands away from them
- *	checkpoint_files.c  the files of one disk's checkpoints, and what is recorded on them
+ *	checkpoint.c          the command, and its list
+ *	checkpoint_disks.c    finds a VM's disks, and keeps other commands away from them
+ *	checkpoint_freeze.c   freezes the guest's filesystems
+ *	checkpoint_clones.c   the actions for checkpoints that are clones
+ *	checkpoint_parts.c    the files of those, and what is recorded on them
+ *	checkpoint_chains.c   the actions for checkpoints that are parents of a VHD or VHDX, as on a volume without clones
+ *	checkpoint_files.c    the files of those, and what is recorded on them
  */
 #ifndef CSV_TOOLS_VM_CHECKPOINT_H
 #define CSV_TOOLS_VM_CHECKPOINT_H
@@ -25,6 +29,7 @@ struct csv_ckpt {
 	int64_t time_ns;	       /* Unix time */
 	uint64_t allocated;	       /* bytes */
 	bool deleting;
+	bool unfinished; /* a clone: its create has not recorded that all files exist */
 };
 
 struct csv_ckpt_disk {
@@ -35,14 +40,78 @@ struct csv_ckpt_disk {
 	struct csv_ckpt checkpoints[CSV_VHD_DEPTH_MAX]; /* the newest first */
 };
 
+#define CSV_CKPT_CLONES_MAX 256 /* Linux lists at most 64 KiB of a file's attributes */
+#define CSV_CKPT_TPM_FILE "tpm2-00.permall" /* all of swtpm's state that outlives a boot */
+
+/* A file whose checkpoints are clones.  For a TPM it is the folder, and they are clones of CSV_CKPT_TPM_FILE in it. */
+struct csv_ckpt_part {
+	char folder[PATH_MAX], file[CSV_CKPT_FILE_SIZE];
+	int dir, fd;	 /* `folder` and `file`.  The latter is opened with O_PATH until the disks are held */
+	char handle[32]; /* a name of `fd` in /proc */
+	bool is_tpm, is_container;
+	bool left_out; /* of the checkpoint that is being created, or reverted to */
+	unsigned count;
+	struct csv_ckpt *checkpoints;
+};
+
 struct csv_ckpt_vm {
 	struct csv_call *c;
+	const char *name; /* of the checkpoint; may be NULL for a list */
+	bool partial, drop_later, thin, no_freeze;
+	uint64_t held_us;
+	json_t *frozen; /* how many filesystems the guest has frozen, or NULL */
 	struct csv_vm_target target;
 	struct csv_vm defined;  /* empty if the VM has no definition, or the user has named the disks */
-	json_t *others, *state; /* paths of what no checkpoint covers: disks, and the state of UEFI and TPM */
-	unsigned ndisks;
+	json_t *others, *state; /* paths of what no chain covers: disks, and the state of UEFI and TPM */
+	json_t *outside;	/* those of them that no clone covers either */
+	bool has_clones;	/* the volume has the feature, and so the VM has parts */
+	unsigned ndisks, nparts;
 	struct csv_ckpt_disk disks[CSV_CHECKPOINT_DISKS_MAX];
+	struct csv_ckpt_part parts[CSV_CHECKPOINT_DISKS_MAX];
 };
+
+enum csv_ckpt_action { CSV_CKPT_CREATE, CSV_CKPT_DELETE, CSV_CKPT_REVERT };
+
+#define csv_ckpt_each_part(p, vm) for (struct csv_ckpt_part *p = (vm)->parts; p < (vm)->parts + (vm)->nparts; p++)
+
+/* ---- checkpoint.c ---- */
+
+/* INVAL, or with --partial a warning.  `reason` follows the path, as in "is a shared disk". */
+enum csv_err csv_ckpt_leave_out(struct csv_ckpt_vm *vm, const char *path, const char *reason);
+/* NOENT unless the checkpoint vm->name exists. */
+enum csv_err csv_ckpt_check_exists(struct csv_ckpt_vm *vm);
+/* Whether a checkpoint of this name exists, and is a clone. */
+bool csv_ckpt_is_clone(struct csv_ckpt_vm *vm, const char *name);
+/* Whether the checkpoint of this name is being deleted on any disk. */
+bool csv_ckpt_is_deleting(struct csv_ckpt_vm *vm, const char *name);
+/* Does CSV_IOC_CHECKPOINT on a folder of the volume. */
+enum csv_err csv_ckpt_ask(struct csv_ckpt_vm *vm, const char *folder, struct csv_ioctl_checkpoint *io);
+
+/* ---- checkpoint_chains.c, checkpoint_clones.c ---- */
+
+/* These hold the disks, act, and read the checkpoints again. */
+enum csv_err csv_ckpt_change_chains(struct csv_ckpt_vm *vm, enum csv_ckpt_action action);
+enum csv_err csv_ckpt_change_clones(struct csv_ckpt_vm *vm, enum csv_ckpt_action action);
+
+/* ---- checkpoint_freeze.c ---- */
+
+/* Returns a descriptor for csv_ckpt_thaw(), or -1.  The guest is thawed even if this process is killed. */
+int csv_ckpt_freeze(struct csv_ckpt_vm *vm);
+void csv_ckpt_thaw(struct csv_ckpt_vm *vm, int freeze);
+
+/* ---- checkpoint_parts.c ---- */
+
+/* `path` has no symbolic links.  The caller closes *p in any case. */
+enum csv_err csv_ckpt_part_open(struct csv_ckpt_part *p, const char *path, struct csv_why *why);
+void csv_ckpt_part_close(struct csv_ckpt_part *p);
+enum csv_err csv_ckpt_part_read(struct csv_ckpt_part *p, struct csv_why *why);
+struct csv_ckpt *csv_ckpt_part_named(struct csv_ckpt_part *p, const char *name);
+/* Opens the file of a checkpoint for reading.  Returns -1 with errno, which is ENOENT if another file has its name. */
+int csv_ckpt_part_open_clone(const struct csv_ckpt_part *p, const struct csv_ckpt *ckpt);
+/* Records the checkpoint on the part, with its state. */
+enum csv_err csv_ckpt_part_record(const struct csv_ckpt_part *p, const struct csv_ckpt *ckpt, struct csv_why *why);
+/* Removes the checkpoint's file, and then its record. */
+enum csv_err csv_ckpt_part_remove(const struct csv_ckpt_part *p, const struct csv_ckpt *ckpt, struct csv_why *why);
 
 /* ---- checkpoint_disks.c ---- */
 
@@ -50,6 +119,8 @@ struct csv_ckpt_vm {
 enum csv_err csv_ckpt_find_disks(struct csv_ckpt_vm *vm, const json_t *given);
 /* Opens the views, and takes the leases of those that nobody writes.  `stopped`: BUSY if somebody does. */
 enum csv_err csv_ckpt_hold_disks(struct csv_ckpt_vm *vm, bool stopped);
+/* Locks the parts, and checks that the caller may change them.  A delete works on any node. */
+enum csv_err csv_ckpt_hold_parts(struct csv_ckpt_vm *vm, enum csv_ckpt_action action);
 void csv_ckpt_free(struct csv_ckpt_vm *vm);
 
 /* ---- checkpoint_files.c ---- */
@@ -57,7 +128,7 @@ void csv_ckpt_free(struct csv_ckpt_vm *vm);
 /* Returns `path`. */
 char *csv_ckpt_path(const struct csv_ckpt_disk *d, const char *file, char path[PATH_MAX]);
 /* disk.NAME.vhdx.  False: that is too long. */
-bool csv_ckpt_file_name(const struct csv_ckpt_disk *d, const char *name, char file[CSV_CKPT_FILE_SIZE]);
+bool csv_ckpt_file_name(const char *disk, const char *name, char file[CSV_CKPT_FILE_SIZE]);
 enum csv_err csv_ckpt_read(struct csv_ckpt_disk *d, struct csv_why *why);
 /* NULL if the disk has none of this name. */
 struct csv_ckpt *csv_ckpt_named(struct csv_ckpt_disk *d, const char *name);

@@ -24,6 +24,10 @@
 #include "tools/csvadm/vhd/guard.h"
 #include "tools/csvadm/vm/checkpoint.h"
 #include "tools/csvadm/vm/inventory.h"
+#include "lib/base/try.h"
+#include "tools/csvadm/vm/helper.h"
+#include "tools/csvadm/volume/clones.h"
+#include "vm/running.h"
 
 /* csvfs learns of a close only after close(2) has returned, so a lease outlasts its program by a moment. */
 #define RELEASE_TRIES 100
@@ -56,15 +60,17 @@ static enum csv_err add_handle(struct csv_ckpt_vm *vm, const json_t *handle, con
 			snprintf(path, sizeof(path), "%s/%s", csv_json_text(json_array_get(volumes, i), "dir"),
 				 csv_json_text(handle, "path"));
 	file = csv_format_operand(path);
+	if (*basename(file) == '.' && csv_format_has_suffix(file, ".lease")) /* of a VM with only shared disks */
+		return CSV_OK;
 	if (covers(containers, file) || covers(vm->others, file) || covers(vm->state, file))
 		return CSV_OK;
-	if (csv_vhd_format_of_name(file) == CSV_VHD_RAW)
-		return json_array_append_new(vm->others, json_string_nocheck(file)) ? CSV_NOMEM : CSV_OK;
 	/* A user's definition can bear the name of any running VM, so these disks need the rights too. */
 	if (vm->defined.definition)
 		csv_vm_follow(&vm->defined.r, vm->defined.origin,
 			      (struct csv_vm_reference){ csv_arena_printf(&vm->defined.r.arena, "%s", file),
 							 CSV_VM_IMAGE, R_OK | W_OK, "" });
+	if (csv_vhd_format_of_name(file) == CSV_VHD_RAW)
+		containers = vm->others;
 	return json_array_append_new(containers, json_string_nocheck(file)) ? CSV_NOMEM : CSV_OK;
 }
 
@@ -121,11 +127,39 @@ static enum csv_err add_defined_disks(struct csv_ckpt_vm *vm, const char *path, 
 	return err;
 }
 
+/* False: libvirt has no such domain on this node. */
+static bool add_domain_files(struct csv_ckpt_vm *vm, json_t *containers)
+{
+	struct csv_call quiet = *vm->c;
+	const json_t *path;
+	json_t *domain = NULL;
+	bool found = !geteuid() && !csv_vm_ask_helper(&quiet, CSV_WORDS("--manage", "domain", vm->target.name), &domain);
+	size_t i;
+
+	json_array_foreach(json_object_get(domain, "disks"), i, path)
+	{
+		const char *file = csv_format_operand(json_string_value(path));
+		bool is_view = strcmp(file, json_string_value(path)) != 0;
+
+		json_array_append_new(is_view ? containers : vm->others, json_string_nocheck(file));
+	}
+	if (found)
+		json_array_extend(vm->state, json_object_get(domain, "state"));
+	json_decref(domain);
+	return found;
+}
+
 static enum csv_err list_disks(struct csv_ckpt_vm *vm, json_t *containers)
 {
 	struct csv_vm_target *target = &vm->target;
 	enum csv_err err = csv_vm_locate(vm->c, target);
 
+	if ((err == CSV_NOENT || (!err && !strcmp(target->manager, CSV_MANAGER_LIBVIRT))) && add_domain_files(vm, containers)) {
+		csv_why_init(&vm->c->why);
+		if (err)
+			snprintf(target->state, sizeof(target->state), "stopped");
+		return target->here ? add_open_disks(vm, containers) : CSV_OK;
+	}
 	if (!err && *target->definition)
 		err = add_defined_disks(vm, target->by_path ? target->argument : target->definition, containers);
 	else if (!err && !target->here)
@@ -140,10 +174,18 @@ static enum csv_err list_disks(struct csv_ckpt_vm *vm, json_t *containers)
 static bool was_checked(const struct csv_ckpt_vm *vm, const struct stat *st)
 {
 	for (const struct csv_vm_file *file = vm->defined.r.files; file; file = file->next)
-		if (file->entry && file->role == CSV_VM_IMAGE && file->access & W_OK &&
+		if (file->entry && !file->denial && file->access & W_OK &&
 		    file->entry->is.st.st_dev == st->st_dev && file->entry->is.st.st_ino == st->st_ino)
 			return true;
 	return !vm->defined.definition;
+}
+
+static bool holds_tpm_state(const char *folder)
+{
+	char path[PATH_MAX + sizeof(CSV_CKPT_TPM_FILE)];
+
+	snprintf(path, sizeof(path), "%s/" CSV_CKPT_TPM_FILE, folder);
+	return !access(path, F_OK);
 }
 
 static enum csv_err add_disk(struct csv_ckpt_vm *vm, const char *given)
@@ -152,17 +194,18 @@ static enum csv_err add_disk(struct csv_ckpt_vm *vm, const char *given)
 	struct csv_ckpt_disk *d = &vm->disks[vm->ndisks];
 	struct csv_ioctl_image image;
 	char path[PATH_MAX], known[PATH_MAX];
+	struct stat st;
 	enum csv_err err;
 
 	if (!realpath(csv_format_operand(given), path))
 		return csv_fail(why, csv_err_from_errno(errno), "", "cannot find %s: %s", given, strerror(errno));
-	if (csv_vhd_format_of_name(path) == CSV_VHD_RAW)
-		return csv_fail(why, CSV_INVAL, "convert it with csvadm vhd convert", "%s is not a VHD or VHDX", given);
+	if (!stat(path, &st) && S_ISDIR(st.st_mode) && holds_tpm_state(path))
+		return json_array_append_new(vm->state, json_string_nocheck(path)) ? CSV_NOMEM : CSV_OK;
 	err = csv_image_ask(path, CSV_IMAGE_INFO, &image, NULL);
 	if (err)
 		return csv_fail(why, err, "", "cannot use %s: %s", given,
 				err == CSV_INVAL ? "it is not a file on a volume" : csv_err_text(err));
-	if (image.lease_mode == CSV_LEASE_SHARED)
+	if (image.lease_mode == CSV_LEASE_SHARED || csv_vhd_format_of_name(path) == CSV_VHD_RAW)
 		return json_array_append_new(vm->others, json_string_nocheck(path)) ? CSV_NOMEM : CSV_OK;
 	for (const struct csv_ckpt_disk *other = vm->disks; other < d; other++)
 		if (!strcmp(path, csv_ckpt_path(other, other->file, known)))
@@ -177,6 +220,65 @@ static enum csv_err add_disk(struct csv_ckpt_vm *vm, const char *given)
 	return csv_ckpt_read(d, why);
 }
 
+static bool is_on_volume_with_clones(const char *path)
+{
+	char folder[PATH_MAX];
+	bool has;
+	int fd;
+
+	csv_chain_folder(path, folder);
+	fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	has = fd >= 0 && csv_volume_has_clones(fd);
+	if (fd >= 0)
+		close(fd);
+	return has;
+}
+
+static bool can_be_cloned(const struct csv_ckpt_vm *vm, const char *path, bool is_state)
+{
+	struct csv_ioctl_image image;
+	struct stat st, first;
+
+	if (!is_on_volume_with_clones(path))
+		return false;
+	if (is_state)
+		return vm->nparts && !stat(path, &st) && !fstat(vm->parts->dir, &first) && st.st_dev == first.st_dev;
+	return lgetxattr(path, CSV_XATTR_LUN, NULL, 0) < 0 &&
+	       (csv_image_ask(path, CSV_IMAGE_INFO, &image, NULL) || image.lease_mode != CSV_LEASE_SHARED);
+}
+
+static enum csv_err add_part(struct csv_ckpt_vm *vm, const char *path, bool is_state)
+{
+	char known[PATH_MAX + CSV_CKPT_FILE_SIZE];
+
+	csv_ckpt_each_part(p, vm) {
+		snprintf(known, sizeof(known), "%.4095s/%.239s", p->folder, p->file);
+		if (!strcmp(known, path))
+			return CSV_OK;
+	}
+	if (!can_be_cloned(vm, path, is_state))
+		return json_array_append_new(vm->outside, json_string_nocheck(path)) ? CSV_NOMEM : CSV_OK;
+	if (vm->nparts == CSV_CHECKPOINT_DISKS_MAX)
+		return csv_fail(&vm->c->why, CSV_INVAL, "", "a checkpoint has at most %u files", CSV_CHECKPOINT_DISKS_MAX);
+	return csv_ckpt_part_open(&vm->parts[vm->nparts++], path, &vm->c->why);
+}
+
+static enum csv_err add_parts(struct csv_ckpt_vm *vm)
+{
+	char path[PATH_MAX];
+
+	for (const struct csv_ckpt_disk *d = vm->disks; d < vm->disks + vm->ndisks; d++)
+		TRY(add_part(vm, csv_ckpt_path(d, d->file, path), false));
+	csv_ckpt_each_part(p, vm)
+		p->is_container = true;
+	for (size_t i = 0; i < json_array_size(vm->others); i++)
+		TRY(add_part(vm, json_string_value(json_array_get(vm->others, i)), false));
+	for (size_t i = 0; i < json_array_size(vm->state); i++)
+		TRY(add_part(vm, json_string_value(json_array_get(vm->state, i)), true));
+	vm->has_clones = vm->nparts > 0;
+	return CSV_OK;
+}
+
 enum csv_err csv_ckpt_find_disks(struct csv_ckpt_vm *vm, const json_t *given)
 {
 	json_t *containers = json_deep_copy(given);
@@ -184,11 +286,12 @@ enum csv_err csv_ckpt_find_disks(struct csv_ckpt_vm *vm, const json_t *given)
 
 	vm->others = json_array();
 	vm->state = json_array();
+	vm->outside = json_array();
 	err = json_array_size(given) ? CSV_OK : list_disks(vm, containers);
 	for (size_t i = 0; !err && i < json_array_size(containers); i++)
 		err = add_disk(vm, json_string_value(json_array_get(containers, i)));
 	json_decref(containers);
-	return err;
+	return err ? err : add_parts(vm);
 }
 
 /* ---- holding ---- */
@@ -290,16 +393,64 @@ static enum csv_err hold_disk(struct csv_ckpt_vm *vm, struct csv_ckpt_disk *d, b
 	return CSV_OK;
 }
 
-enum csv_err csv_ckpt_hold_disks(struct csv_ckpt_vm *vm, bool stopped)
+static enum csv_err check_node(struct csv_ckpt_vm *vm, bool stopped)
 {
-	struct csv_vm_target *target = &vm->target;
-	enum csv_err err = CSV_OK;
+	const struct csv_vm_target *target = &vm->target;
 
 	if (*target->node && stopped)
 		return csv_fail(&vm->c->why, CSV_BUSY, "stop it first", "%s runs on %s", target->name, target->node);
 	if (*target->node && *target->self && !target->here)
 		return csv_fail(&vm->c->why, CSV_BUSY, "run this command on that node", "%s runs on %s", target->name,
 				target->node);
+	return CSV_OK;
+}
+
+static enum csv_err hold_part(struct csv_ckpt_vm *vm, struct csv_ckpt_part *p)
+{
+	struct csv_why *why = &vm->c->why;
+	int fd = open(p->handle, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+	bool opened = fd >= 0 && dup3(fd, p->fd, O_CLOEXEC) >= 0;
+	struct stat st, named, first;
+
+	if (fd >= 0)
+		close(fd);
+	if (!opened || fstat(p->fd, &st) || fstat(vm->parts->dir, &first))
+		return csv_fail(why, csv_err_from_errno(errno), errno == EACCES ? "run the command as root" : "",
+				"cannot open %.200s: %m", p->file);
+	if (st.st_dev != first.st_dev)
+		return csv_fail(why, CSV_INVAL, "move the VM's disks to one volume",
+				"%.80s and %.80s lie on different volumes, which cannot change in one act", vm->parts->file, p->file);
+	if (geteuid() && geteuid() != st.st_uid)
+		return csv_fail(why, CSV_PERM, "run the command as root", "another user owns %.200s", p->file);
+	if (flock(p->fd, LOCK_EX | LOCK_NB))
+		return csv_fail(why, CSV_BUSY, "wait for it", "another command is changing %.200s", p->file);
+	for (const struct csv_vm_file *file = vm->defined.r.files; file; file = file->next)
+		if (file->denial && file->entry && file->entry->is.st.st_ino == st.st_ino && file->entry->is.st.st_dev == st.st_dev)
+			return csv_fail(why, CSV_INVAL, file->advice, "%.120s: %s", file->path, file->denial);
+	if (fstatat(p->dir, p->file, &named, AT_SYMLINK_NOFOLLOW) || named.st_ino != st.st_ino || !was_checked(vm, &st))
+		return csv_fail(why, CSV_BUSY, "try again", "another program has just replaced %.200s", p->file);
+	return CSV_OK;
+}
+
+enum csv_err csv_ckpt_hold_parts(struct csv_ckpt_vm *vm, enum csv_ckpt_action action)
+{
+	enum csv_err err = action == CSV_CKPT_DELETE ? CSV_OK : check_node(vm, action == CSV_CKPT_REVERT);
+
+	for (unsigned i = 0; !err && i < vm->nparts; i++)
+		err = hold_part(vm, &vm->parts[i]);
+	csv_vm_free(&vm->defined);
+	return err;
+}
+
+enum csv_err csv_ckpt_hold_disks(struct csv_ckpt_vm *vm, bool stopped)
+{
+	struct csv_vm_target *target = &vm->target;
+	enum csv_err err = CSV_OK;
+
+	TRY(check_node(vm, stopped));
+	/* The descriptors of the parts would keep the space of removed files. */
+	while (vm->nparts && !vm->parts->count)
+		csv_ckpt_part_close(&vm->parts[--vm->nparts]);
 	if (!*target->state) {
 		struct csv_inventory inv;
 
@@ -321,7 +472,11 @@ void csv_ckpt_free(struct csv_ckpt_vm *vm)
 		if (d->guard)
 			d->guard->ops->close(d->guard);
 	}
+	csv_ckpt_each_part(p, vm)
+		csv_ckpt_part_close(p);
 	csv_vm_free(&vm->defined);
+	json_decref(vm->frozen);
+	json_decref(vm->outside);
 	json_decref(vm->others);
 	json_decref(vm->state);
 	free(vm);

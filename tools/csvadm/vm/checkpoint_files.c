@@ -39,11 +39,11 @@ char *csv_ckpt_path(const struct csv_ckpt_disk *d, const char *file, char path[P
 	return path;
 }
 
-bool csv_ckpt_file_name(const struct csv_ckpt_disk *d, const char *name, char file[CSV_CKPT_FILE_SIZE])
+bool csv_ckpt_file_name(const char *disk, const char *name, char file[CSV_CKPT_FILE_SIZE])
 {
-	const char *suffix = strrchr(d->file, '.');
+	const char *suffix = strrchr(disk, '.') ?: strchr(disk, 0);
 
-	return snprintf(file, CSV_CKPT_FILE_SIZE, "%.*s.%s%s", (int)(suffix - d->file), d->file, name, suffix) <
+	return snprintf(file, CSV_CKPT_FILE_SIZE, "%.*s.%s%s", (int)(suffix - disk), disk, name, suffix) <
 	       (int)CSV_CKPT_FILE_SIZE;
 }
 
@@ -168,9 +168,9 @@ static void remove_leftovers(struct csv_call *c, const struct csv_ckpt_disk *d)
 
 	csv_dir_each(e, "%s", d->folder)
 		if (csv_vhd_format_of_name(e.name) != CSV_VHD_RAW && read_record(d, e.name, &ckpt) &&
-		    !strcmp(ckpt.file, e.name) && csv_ckpt_file_name(d, ckpt.name, file) && !strcmp(file, e.name))
+		    !strcmp(ckpt.file, e.name) && csv_ckpt_file_name(d->file, ckpt.name, file) && !strcmp(file, e.name))
 			remove_file(c, d, file);
-	if (csv_ckpt_file_name(d, CSV_CKPT_DRAFT, file))
+	if (csv_ckpt_file_name(d->file, CSV_CKPT_DRAFT, file))
 		remove_file(c, d, file);
 }
 
@@ -324,7 +324,7 @@ enum csv_err csv_ckpt_draft_revert(struct csv_ckpt_disk *d, const struct csv_ckp
 	struct csv_draft draft;
 	enum csv_err err;
 
-	if (!csv_ckpt_file_name(d, CSV_CKPT_DRAFT, file))
+	if (!csv_ckpt_file_name(d->file, CSV_CKPT_DRAFT, file))
 		return csv_fail(why, CSV_NAMETOOLONG, "rename it", "the name of the disk is too long");
 	for (const struct csv_ckpt *later = d->checkpoints; later < ckpt; later++)
 		end = mempcpy(stpcpy(end, later->file), "/", 1);

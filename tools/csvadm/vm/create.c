@@ -29,6 +29,7 @@
 #include "tools/csvadm/vm/inventory.h"
 #include "tools/csvadm/vm/kvm.h"
 #include "tools/csvadm/vm/target.h"
+#include "tools/csvadm/node/older.h"
 
 struct creation {
 	struct csv_call *c;
@@ -166,30 +167,14 @@ static const char *choose_accel(struct csv_call *c)
 	return "tcg";
 }
 
-/* The name of a member whose vm-launch would refuse the keys that came with release 0.3.0, or an empty string. */
-static void find_older_node(struct csv_call *c, char name[CSV_NODENAME_MAX + 1])
-{
-	struct csv_call status;
-	const json_t *node;
-	size_t i;
-
-	*name = 0;
-	csv_run(c, &status, CSV_WORDS("status"));
-	json_array_foreach(json_object_get(status.result, "nodes"), i, node)
-	{
-		if (csv_json_is(node, "state", "member") && strverscmp(csv_json_text(node, "version"), "0.3") < 0)
-			snprintf(name, CSV_NODENAME_MAX + 1, "%s", csv_json_text(node, "name"));
-	}
-	json_decref(status.result);
-}
-
 static void choose_identity(struct csv_call *c, struct csv_vm_request *r)
 {
 	char older[CSV_NODENAME_MAX + 1] = "";
 	uuid_t random;
 
+	/* An older vm-launch refuses the keys that came with release 0.3.0. */
 	if (!r->for_libvirt)
-		find_older_node(c, older);
+		csv_find_older_node(c, false, older);
 	if (*older && (r->from_hyperv || r->secure_boot))
 		csv_warning(c, "the VM cannot run on %s until that node has been upgraded", older);
 	uuid_generate_random(random);

@@ -17,6 +17,9 @@
 #include "tools/csvadm/vm/target.h"
 #include "tools/csvadm/vm/users.h"
 #include "vm/resolve.h"
+#include "tools/csvadm/vm/delete.h"
+#include "tools/csvadm/vm/checkpoint.h"
+#include "lib/base/try.h"
 
 struct deletion {
 	struct csv_call *c;
@@ -48,6 +51,22 @@ static bool keeps(struct deletion *d, const char *path, bool shared)
 	return kept;
 }
 
+/* The checkpoints that are clones of a file which the VM may write. */
+static enum csv_err remove_checkpoints(struct deletion *d, const char *path)
+{
+	struct csv_ckpt_part part;
+	enum csv_err err = csv_ckpt_part_open(&part, path, &d->c->why);
+
+	for (unsigned i = 0; !err && i < part.count; i++) {
+		const char *file = csv_arena_printf(&d->vm.r.arena, "%s/%s", part.folder, part.checkpoints[i].file);
+
+		if (!keeps(d, file, false) && !(err = csv_ckpt_part_remove(&part, &part.checkpoints[i], &d->c->why)))
+			json_array_append_new(d->removed, json_string_nocheck(file));
+	}
+	csv_ckpt_part_close(&part);
+	return err;
+}
+
 /* Whoever can choose a file of the VM must be able to write it, or this command would delete it for them. */
 static enum csv_err remove_own(struct deletion *d, const char *path, bool shared)
 {
@@ -59,6 +78,8 @@ static enum csv_err remove_own(struct deletion *d, const char *path, bool shared
 	    csv_vm_follow(&d->vm.r, d->vm.origin, (struct csv_vm_reference){ path, CSV_VM_IMAGE, R_OK | W_OK, path });
 	if (!file->entry || keeps(d, file->path, file->denial || !S_ISREG(file->entry->is.st.st_mode)))
 		return CSV_OK;
+	if (strlen(file->entry->name) < CSV_CKPT_FILE_SIZE)
+		TRY(remove_checkpoints(d, file->path));
 	return remove_entry(d, file->entry);
 }
 
@@ -78,6 +99,7 @@ static enum csv_err remove_tpm_state(struct deletion *d, const struct csv_vm_ent
 
 	if (keeps(d, state->path, false))
 		return CSV_OK;
+	TRY(remove_checkpoints(d, state->path));
 	csv_dir_each(e, "%s", state->handle)
 		if (!err && !strncmp(e.name, "tpm2-", strlen("tpm2-")))
 			err = remove_own(d, csv_arena_printf(&d->vm.r.arena, "%s/%s", state->path, e.name), false);
@@ -86,6 +108,15 @@ static enum csv_err remove_tpm_state(struct deletion *d, const struct csv_vm_ent
 	if (!err && state != d->folder)
 		unlinkat(state->parent->fd, state->name, AT_REMOVEDIR);
 	return err;
+}
+
+/* vm clone, restore and move give a VM its own kernel or CD, under these names. */
+static bool is_own_copy(const struct csv_vm_file *file, const char *name)
+{
+	const char *rest = strncmp(file->entry->name, name, strlen(name)) ? "" : file->entry->name + strlen(name);
+
+	return file->role == CSV_VM_PLATFORM &&
+	       (!strcmp(rest, ".kernel") || !strcmp(rest, ".initrd") || !strncmp(rest, "-cdrom", strlen("-cdrom")));
 }
 
 static enum csv_err remove_all(struct deletion *d, const char *name)
@@ -100,9 +131,10 @@ static enum csv_err remove_all(struct deletion *d, const char *name)
 		err = remove_chain(d, &vm->disks[i].top, vm->disks[i].shared || !strcmp(vm->disks[i].format, "lun"));
 	if (!err && vm->nvram && vm->nvram->entry)
 		err = remove_own(d, vm->nvram->path, false);
-	if (!err && vm->firmware && vm->firmware->entry && d->folder &&
-	    csv_path_is_below(vm->firmware->path, d->folder->path))
-		err = remove_own(d, vm->firmware->path, false);
+	for (const struct csv_vm_file *file = vm->r.files; !err && file; file = file->next)
+		if (file->entry && d->folder && csv_path_is_below(file->path, d->folder->path) &&
+		    (file == vm->firmware || is_own_copy(file, name)))
+			err = remove_own(d, file->path, false);
 	if (!err && vm->tpm && vm->tpm->entry && !vm->tpm->denial)
 		err = remove_tpm_state(d, vm->tpm->entry);
 	if (err)
@@ -114,18 +146,18 @@ static enum csv_err remove_all(struct deletion *d, const char *name)
 	return err;
 }
 
-static enum csv_err delete_stopped(struct csv_call *c, const struct csv_vm_target *target)
+enum csv_err csv_vm_delete_files(struct csv_call *c, const char *definition, const char *name)
 {
 	struct deletion d = { .c = c, .others = json_object(), .removed = json_array(), .kept = json_array() };
-	enum csv_err err = csv_vm_resolve(target->definition, 0, &d.vm, &c->why);
+	enum csv_err err = csv_vm_resolve(definition, 0, &d.vm, &c->why);
 
 	if (!err)
 		err = csv_vm_check_rights(&d.vm, &c->why);
 	if (!err)
-		err = remove_all(&d, target->name);
+		err = remove_all(&d, name);
 	if (!err) {
 		c->result = json_object();
-		csv_out_str(c->result, "name", target->name);
+		csv_out_str(c->result, "name", name);
 		csv_out_messages(c->result, "removed", d.removed);
 		csv_out_messages(c->result, "kept", d.kept);
 	}
@@ -157,5 +189,5 @@ enum csv_err csv_cmd_vm_delete(struct csv_call *c)
 		err = csv_ha_refuse_managed(c, vm.name, vm.definition);
 	if (!err && !yes && !csv_confirm("The disks of %s will be lost. Delete it?", vm.name))
 		return csv_fail(&c->why, CSV_USAGE, "add --yes to confirm", "the disks of %s will be lost", vm.name);
-	return err ? err : delete_stopped(c, &vm);
+	return err ? err : csv_vm_delete_files(c, vm.definition, vm.name);
 }

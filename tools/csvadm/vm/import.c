@@ -5,12 +5,11 @@
 #include <string.h>
 #include <strings.h>
 
-#include "lib/host/program.h"
 #include "lib/text/json.h"
-#include "tools/csvadm/node/child.h"
 #include "tools/csvadm/vm/create.h"
 #include "tools/csvadm/vm/target.h"
 #include "vm/running.h"
+#include "tools/csvadm/vm/helper.h"
 
 #define PAIRS_MAX 32
 
@@ -66,31 +65,11 @@ static enum csv_err parse(struct import *m)
 static enum csv_err ask(struct csv_call *c, const char *verb, const char *first, const char *const more[],
 			json_t **answer)
 {
-	char program[PATH_MAX];
-	const char *argv[PAIRS_MAX + 5] = { program, "--hyperv", verb, first };
-	const json_t *error;
-	json_t *printed;
-	enum csv_err err;
+	const char *words[PAIRS_MAX + 5] = { "", "--hyperv", verb, first };
 
-	csv_find_program("csv-vm-launch", program);
 	for (unsigned i = 0; more[i]; i++)
-		argv[4 + i] = more[i];
-	err = csv_child_json(argv, CSV_CHILD_INHERIT, &printed, &c->why);
-	error = json_object_get(printed, "error");
-	if (!err && !printed)
-		err = csv_fail(&c->why, CSV_IO, "", "%s has given no answer", program);
-	else if (error)
-		err = csv_fail(&c->why,
-			       csv_json_is(error, "kind", "invalid")   ? CSV_INVAL
-			       : csv_json_is(error, "kind", "missing") ? CSV_NOENT
-			       : csv_json_is(error, "kind", "exists")  ? CSV_EXIST
-								       : CSV_IO,
-			       csv_json_text(error, "hint"), "%s", csv_json_text(error, "message"));
-	if (answer)
-		*answer = printed;
-	else
-		json_decref(printed);
-	return err;
+		words[4 + i] = more[i];
+	return csv_vm_ask_helper(c, words, answer);
 }
 
 static void note(struct import *m, json_t *text)

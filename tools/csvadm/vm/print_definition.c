@@ -4,6 +4,8 @@
 
 #include "tools/csvadm/vm/print.h"
 
+#define PCI_SLOTS 30 /* vm/launch/definition.py */
+
 /* Paths are relative, because the volume may have another mount point on other nodes. */
 static void print_path(FILE *out, const char *dir, const char *path)
 {
@@ -55,6 +57,8 @@ void csv_vm_print_definition(FILE *out, const struct csv_vm_request *r, const ch
 		r->memory_mib, r->cpus, r->accel, r->vnc ? "display = vnc\n" : "");
 	if (*r->uuid)
 		fprintf(out, "uuid = %s\ngeneration_id = yes\n", r->uuid);
+	if (*r->uuid && !r->from_hyperv && r->ndevices + 2 * r->vnc < PCI_SLOTS)
+		fputs("agent = yes\n", out);
 	if (r->from_hyperv)
 		fputs("clock = local\nhyperv = yes\n", out);
 	for (const struct csv_vm_device *device = r->devices; device < r->devices + r->ndevices; device++) {

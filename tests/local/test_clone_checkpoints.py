@@ -1,0 +1,174 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""csvadm vm checkpoint on a volume with clones, with a thread as the guest."""
+import itertools
+import os
+import subprocess
+
+import pytest
+
+from clonefiles import adm, comes_back, fill, free, put
+from test_checkpoints import KINDS, SIZE, Guest, Vm, count_of, is_one_instant
+from vhds import BUSY, MISSING, USAGE, _place, _shared_volume, qemu, run, vhd, view  # noqa: F401
+
+PLATFORM = "[uefi]\ncode = code\nnvram = web1.nvram\n[tpm]\nstate = web1.tpm\n"
+
+
+class AnyVm(Vm):
+    """It has a disk of each format, NVRAM and a TPM."""
+
+    def __init__(self, folder):
+        (folder / "r.raw").write_bytes(bytes(SIZE))
+        (folder / "code").touch()
+        (folder / "web1.tpm").mkdir()
+        qemu("qemu-img", "create", "-f", "qcow2", folder / "q.qcow2", SIZE)
+        super().__init__(folder, "r.raw", "a.vhdx", "b.vhd",
+                         extra=PLATFORM + "[disk 9]\npath = q.qcow2\nformat = qcow2\n")
+        self.tpm = folder / "web1.tpm" / "tpm2-00.permall"
+        self.set(1)
+
+    def set(self, number):
+        """Gives all files this state."""
+        for file in (self.disks[0], *map(view, self.disks[1:])):
+            put(file, 512, bytes([number]) * 512)
+        qemu("qemu-io", "-f", "qcow2", self.folder / "q.qcow2", "-c", f"write -P {number} 512 512")
+        for file in (self.folder / "web1.nvram", self.tpm):
+            file.write_bytes(bytes([number]) * 1024)
+        self.wait_until_stopped()
+
+    def get(self):
+        found = {file.read_bytes()[512] for file in (self.disks[0], *map(view, self.disks[1:]), self.tpm,
+                                                     self.folder / "web1.nvram")}
+        assert len(found) == 1
+        qemu("qemu-io", "-r", "-f", "qcow2", self.folder / "q.qcow2", "-c", f"read -P {min(found)} 512 512")
+        return min(found)
+
+    def names(self):
+        return sorted(str(path.relative_to(self.folder)) for path in self.folder.rglob("*"))
+
+
+def test_a_revert_keeps_later_checkpoints_and_a_delete_merges_nothing(place):
+    vm = AnyVm(place)
+    names, before = vm.names(), free(place)
+    for number in (1, 2, 3):
+        vm.set(number)
+        assert len(vm.do("create", f"c{number}")["files"]) == 6
+    vm.set(4)
+    for number in (1, 3, 2):
+        assert len(vm.do("revert", f"c{number}")["checkpoints"]) == 3
+        assert vm.get() == number
+        vm.set(9)
+    assert vhd("info", vm.disks[1])["type"] == "dynamic"
+    assert [row["name"] for row in adm("volume", "usage", place)["checkpoints"]] == ["c1", "c2", "c3"]
+    vm.refused(BUSY, "exists", "create", "C1")
+    vm.refused(MISSING, "no checkpoint", "delete", "c4")
+    assert list(vm.states()) == ["c1", "c2", "c3"]
+    vm.do("revert", "c2", "--drop-later")
+    vm.do("delete", "c1")
+    assert list(vm.states()) == ["c2"]
+    vm.do("delete", "c2")
+    assert (vm.get(), vm.names()) == (2, names)
+    comes_back(place, before)
+
+
+def test_a_tpm_that_had_never_run(place):
+    vm = AnyVm(place)
+    vm.tpm.unlink()
+    vm.do("create", "new")
+    vm.set(2)
+    vm.do("revert", "new")
+    assert os.listdir(vm.tpm.parent) == []
+
+
+# Safety rules: S4
+def test_checkpoints_of_a_running_guest(place):
+    (place / "r.raw").write_bytes(bytes(SIZE))
+    vm = Vm(place, "r.raw", *KINDS)
+    kept = {}
+
+    def counts(name):
+        return [count_of((file if file.suffix == ".raw" else view(file)).read_bytes()) for file in vm.files(name)]
+
+    with Guest(vm.disks) as guest:
+        for name in ("one", "two", "three"):
+            guest.advance()
+            before = guest.count
+            warned = run(*vm.words("create", name)).stderr
+            assert ("c.vhd has a checkpoint" in warned) == (name == "one")
+            kept[name] = counts(name)
+            assert is_one_instant(kept[name]) and kept[name][-1] >= before
+        assert "cannot replace" in run(*vm.words("revert", "one"), code=BUSY).stderr
+        vm.do("delete", "two")
+        guest.advance(200)
+    assert (counts("one"), counts("three")) == (kept["one"], kept["three"])
+    vm.has_only("one", "three")
+
+
+@pytest.mark.parametrize("verb, calls", [("create", ["setxattr", "linkat"]), ("delete", ["setxattr", "unlinkat"]),
+                                         ("revert", ["linkat", "unlinkat"])])
+def test_a_killed_command_changes_all_files_or_none(place, verb, calls):
+    vm = AnyVm(place)
+    vm.do("create", "old")
+    names = vm.names()
+    for call in calls:
+        for when in itertools.count(1, 2):
+            if verb == "delete":
+                vm.do("create", "new")
+            vm.set(2)
+            done = run(*vm.words(verb, "old" if verb == "revert" else "new"), code=None,
+                       under=["strace", "-o", "/dev/null", "-e", f"inject={call}:signal=KILL:when={when}"])
+            vm.wait_until_stopped()
+            assert vm.get() in ((1, 2) if verb == "revert" else (2,))
+            if vm.states().get("new") == "ready":
+                vm.set(3)
+                vm.do("revert", "new")
+                assert vm.get() == 2
+            run(*vm.words("delete", "new"), code=0 if "new" in vm.states() else MISSING)
+            assert vm.names() == names
+            if not done.returncode:
+                assert when > 1
+                break
+
+
+def test_reserved_raw_disks_need_thin(place):
+    subprocess.run(["fallocate", "-l", str(SIZE), place / "r.raw"], check=True)
+    vm = Vm(place, "r.raw", "a.vhdx")
+    vm.refused(USAGE, "add --thin", "create", "one")
+    assert "r.raw is left out" in run(*vm.words("create", "half", "--partial")).stderr
+    assert len(vm.do("create", "whole", "--thin")["files"]) == 2
+    vm.refused(USAGE, "not part of the checkpoint", "revert", "half")
+
+
+def test_another_file_with_a_checkpoints_name_is_never_used(place):
+    vm = AnyVm(place)
+    vm.do("create", "one")
+    (place / "r.one.raw").rename(place / "away")
+    (place / "r.one.raw").write_text("somebody else's")
+    vm.refused(USAGE, "r.raw is not part", "revert", "one")
+    vm.do("delete", "one")
+    assert (place / "r.one.raw").read_text() == "somebody else's"
+
+
+def test_a_delete_works_on_a_full_volume(place):
+    vm = AnyVm(place)
+    for number in range(30):
+        vm.do("create", f"checkpoint-{number}")
+    vm.set(2)
+    fill(place / "filler")
+    for number in range(30):
+        vm.do("delete", f"checkpoint-{number}")
+    (place / "filler").unlink()
+    assert vm.get() == 2 and not vm.states()
+
+
+@pytest.mark.parametrize("volume", [{"options": ["--no-clones"]}], indirect=True)
+def test_a_chain_goes_on_after_an_upgrade_until_it_is_gone(mnt):
+    vm = Vm(mnt, "a.vhdx")
+    vm.do("create", "before")
+    adm("volume", "upgrade", mnt)
+    vm.do("create", "after")
+    assert len(vhd("info", vm.disks[0])["chain"]) == 3
+    vm.do("delete", "before")
+    vm.do("delete", "after")
+    vm.do("create", "clone")
+    assert vhd("info", vm.disks[0])["type"] == "dynamic"
+    vm.has_only("clone")

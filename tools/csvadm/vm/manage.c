@@ -1,0 +1,161 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* csvadm vm clone, backup, restore and move.  This finds the VM and the volume, and the package vm/manage does the work. */
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/base/try.h"
+#include "lib/text/json.h"
+#include "tools/csvadm/vm/delete.h"
+#include "tools/csvadm/vm/ha.h"
+#include "tools/csvadm/vm/helper.h"
+#include "tools/csvadm/vm/request.h"
+#include "tools/csvadm/vm/target.h"
+#include "tools/csvadm/volume/volumes.h"
+
+/* Each option becomes a key of the request, under its long name. */
+static json_t *read_options(struct csv_call *c)
+{
+	json_t *request = json_object();
+
+	for (int key; (key = csv_next_option(c)) >= 0;)
+		for (const struct csv_option *o = c->command->options; o->name; o++)
+			if (o->key == key)
+				json_object_set_new(request, o->name, o->value ? json_string_nocheck(optarg) : json_true());
+	return request;
+}
+
+/* The operand is passed beside the request, because a path need not be UTF-8. */
+static enum csv_err ask(struct csv_call *c, const char *verb, const json_t *request, const char *operand)
+{
+	char *text = json_dumps(request, JSON_COMPACT);
+	json_t *answer = NULL;
+	enum csv_err err = text ? csv_vm_ask_helper(c, CSV_WORDS("--manage", verb, text, operand), &answer)
+				: csv_usage(c, "a name or an option is not valid UTF-8");
+
+	free(text);
+	if (err)
+		json_decref(answer);
+	else
+		c->result = answer;
+	return err;
+}
+
+/* A VM that is not found may be a libvirt domain that is shut off, or one whose move was interrupted. */
+static enum csv_err add_vm(struct csv_call *c, json_t *request, struct csv_vm_target *vm)
+{
+	enum csv_err err;
+
+	TRY(csv_vm_need_root(c));
+	TRY(csv_vm_target(c, c->argv[optind], vm));
+	err = csv_vm_locate(c, vm);
+	if (err == CSV_NOENT) {
+		json_object_set_new(request, "not_found", json_pack("[ss]", c->why.text, c->why.hint));
+		csv_why_init(&c->why);
+	}
+	json_object_set_new(request, "vm", csv_vm_target_json(vm));
+	json_object_set_new(request, "here", json_boolean(vm->here));
+	return err == CSV_NOENT ? CSV_OK : err;
+}
+
+static enum csv_err add_volume(struct csv_call *c, json_t *request)
+{
+	const char *name = json_string_value(json_object_get(request, "volume"));
+	struct csv_mounted volume;
+
+	if (!name)
+		return CSV_OK;
+	TRY(csv_volume_find(c, name, &volume));
+	json_object_set_new(request, "volume", json_string_nocheck(volume.dir));
+	return CSV_OK;
+}
+
+static enum csv_err clone_vm(struct csv_call *c, json_t *request)
+{
+	const char *name = c->argv[optind + 1];
+	struct csv_vm_target vm;
+
+	TRY(csv_vm_request_check_name(c, name));
+	TRY(add_vm(c, request, &vm));
+	return ask(c, "clone", request, name);
+}
+
+static enum csv_err backup(struct csv_call *c, json_t *request)
+{
+	const char *dest = c->argv[optind + 1];
+	struct csv_vm_target vm;
+
+	TRY(add_vm(c, request, &vm));
+	return ask(c, "backup", request, dest);
+}
+
+static enum csv_err restore(struct csv_call *c, json_t *request)
+{
+	const char *source = c->argv[optind];
+
+	if (json_object_get(request, "name"))
+		TRY(csv_vm_request_check_name(c, csv_json_text(request, "name")));
+	TRY(csv_vm_need_root(c));
+	TRY(add_volume(c, request));
+	return ask(c, "restore", request, source);
+}
+
+/* The helper has renamed the old definition, and leaves a record with which a second run can continue. */
+static enum csv_err move(struct csv_call *c, json_t *request)
+{
+	struct csv_vm_target vm;
+	json_t *moved;
+	enum csv_err err = CSV_OK;
+
+	if (!json_object_get(request, "volume"))
+		return csv_missing(c, "--volume");
+	TRY(add_vm(c, request, &vm));
+	TRY(add_volume(c, request));
+	if (*vm.definition)
+		TRY(csv_ha_refuse_managed(c, vm.name, vm.definition));
+	TRY(ask(c, "move", request, ""));
+	moved = c->result;
+	c->result = NULL;
+	if (!access(csv_json_text(moved, "old_definition"), F_OK))
+		err = csv_vm_delete_files(c, csv_json_text(moved, "old_definition"), vm.name);
+	if (!err) {
+		for (size_t i = 0; i < json_array_size(json_object_get(moved, "record")); i++)
+			unlink(json_string_value(json_array_get(json_object_get(moved, "record"), i)));
+		json_object_del(moved, "old_definition");
+		json_object_del(moved, "record");
+		json_object_set(moved, "kept", json_object_get(c->result, "kept"));
+	}
+	json_decref(c->result);
+	c->result = err ? NULL : json_incref(moved);
+	json_decref(moved);
+	return err;
+}
+
+static enum csv_err with_options(struct csv_call *c, enum csv_err (*command)(struct csv_call *c, json_t *request))
+{
+	json_t *request = read_options(c);
+	enum csv_err err = command(c, request);
+
+	json_decref(request);
+	return err;
+}
+
+enum csv_err csv_cmd_vm_clone(struct csv_call *c)
+{
+	return with_options(c, clone_vm);
+}
+
+enum csv_err csv_cmd_vm_backup(struct csv_call *c)
+{
+	return with_options(c, backup);
+}
+
+enum csv_err csv_cmd_vm_restore(struct csv_call *c)
+{
+	return with_options(c, restore);
+}
+
+enum csv_err csv_cmd_vm_move(struct csv_call *c)
+{
+	return with_options(c, move);
+}

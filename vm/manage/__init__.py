@@ -1,0 +1,14 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The work of csvadm vm clone, backup, restore and move. docs/BACKUP.md and docs/VMS.md are the manual.
+
+cli       the requests of csvadm, and the answers
+context   errors, warnings, progress, signals and other programs
+agent     freezes a guest's filesystems for a checkpoint
+machine   the files of an existing VM, and its checkpoints
+domains   the same for a libvirt domain
+transfer  reads, writes and verifies disks through qemu-nbd
+folder    the folder of a new VM
+rewrite   the definition of a new VM
+archive   the folder that holds a VM's backups
+backup, restore, clone, move, mirror   the commands; mirror is the part of a move that a running QEMU does
+"""

@@ -1,0 +1,145 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""csvadm vm backup.
+
+1. Remove what an interrupted run has left.  2. Take a checkpoint.  3. Write and verify what differs from the checkpoint
+of the last backup.  4. Give the backup its number.  5. Delete the last backup's checkpoint.
+
+So after a crash at any point, the newest complete backup still has its checkpoint.
+"""
+import shutil
+import time
+import zlib
+from dataclasses import asdict
+from pathlib import Path
+
+from . import archive, machine, transfer
+from .archive import Backup
+from .context import Context, Failure, Json, run, store, sync
+from .machine import Held, Machine
+from .transfer import Image, Range
+
+
+def stamp(held: Held) -> list[int]:
+    """Nobody should write a checkpoint's file. If somebody has, this changes, and the next backup is a full one."""
+    return [held.entry.status.st_ino, held.entry.status.st_size, held.entry.status.st_mtime_ns]
+
+
+class Writer:
+    """last: the backup on which this one may build."""
+
+    def __init__(self, vm: Machine, path: Path, last: Backup | None) -> None:
+        self.context, self.vm, self.path, self.last = vm.context, vm, path, last
+        self.draft = path.with_suffix(".part")
+        self.files: dict[str, int] = {}
+        self.disks: Json = {}
+        self.rows: list[Json] = []
+        ready = last and vm.checkpoints().get(last.manifest["checkpoint"]) == "ready"
+        self.base = vm.files_of(last.manifest["checkpoint"]) if last and ready else {}
+
+    def add_file(self, name: str, data: bytes) -> None:
+        store(self.draft / name, data)
+        if (self.draft / name).read_bytes() != data:
+            raise Failure("checksum", f"{name} does not read back as it was written", "check the destination's storage")
+        self.files[name] = zlib.crc32(data)
+
+    def changes(self, held: Held, size: int) -> list[Range]:
+        """Since the last backup. A Failure says why they are not known."""
+        assert self.last
+        part, before = held.part, self.last.manifest["disks"].get(held.part.name)
+        name = self.base.get(str(Path(part.root, part.path)))
+        if not name or not before:
+            raise Failure("noent", "the checkpoint of the last backup is gone, or does not have this disk")
+        old = Held(part, machine.regular(held.entry.parent, name))
+        if before["size"] != size or before["source"] != stamp(old) or before["format"] != part.format:
+            raise Failure("inval", "the disk has been resized, or the last backup's checkpoint has been changed")
+        self.last.check_chain(part.name)
+        self.last.sums(part.name)
+        found = self.context.csvadm("clone", "diff", *(["--qcow2"] if part.format == "qcow2" else []),
+                                    old.view.path, held.view.path)
+        return transfer.joined(((each["offset"], each["offset"] + each["length"]) for each in found["ranges"]), size)
+
+    def add_disk(self, held: Held) -> None:
+        name, path = held.part.name, self.draft / f"{held.part.name}.qcow2"
+        image = Image(path, "qcow2", direct=False)
+        with transfer.serve(held.image(), prefix=self.vm.prefix) as source:
+            size = source.get_size()
+            changed, sums, chain = [(0, size)], transfer.new_sums(size), []
+            try:
+                if self.last:
+                    changed = self.changes(held, size)
+                    sums, chain = self.last.sums(name), self.last.manifest["disks"][name]["chain"]
+            except Failure as failure:
+                if failure.code == "intr":
+                    raise
+                self.context.warnings.append(f"the backup of {name} is a full one: {failure}")
+            backing = ["-F", "qcow2", "-b", f"../{chain[-1]['backup']}/{path.name}"] if chain else []
+            run("qemu-img", "create", "-f", "qcow2", *backing, path, str(size))
+            with transfer.serve(image, writes=True) as target:
+                written, read = transfer.copy(self.context, f"backing up {name}", source, target, changed, sums)
+        sync(path)
+        transfer.verify(self.context, name, image, written, sums)
+        self.add_file(f"{name}.crc32", sums.tobytes())
+        self.disks[name] = {"size": size, "format": held.part.format, "source": stamp(held),
+                            "chain": [*chain, {"backup": self.path.name, "bytes": path.stat().st_size}]}
+        self.rows.append({"disk": name, "kind": "incremental" if chain else "full", "size": size, "read_bytes": read,
+                          "file": str(self.path / path.name)})
+
+    def write(self, checkpoint: str) -> None:
+        vm = self.vm
+        self.draft.mkdir()
+        for held in vm.at(checkpoint):
+            if held.part.kind == "disk":
+                self.add_disk(held)
+            elif held.part.kind in ("nvram", "tpm", "boot"):
+                self.add_file(held.part.name, held.read())
+        self.add_file("definition.ini" if vm.loaded else "domain.xml", vm.text)
+        archive.write_json(self.draft / archive.MANIFEST, {
+            "vm": vm.name, "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()), "checkpoint": checkpoint,
+            "disks": self.disks, "files": self.files, "parts": [asdict(held.part) for held in vm.held],
+            "rights": vm.rights, "sections": vm.sections})
+        self.context.interruptible = False
+        self.draft.rename(self.path)
+        sync(self.path.parent)
+
+
+def newest(context: Context, folder: Path) -> Backup | None:
+    for number in archive.numbers(folder)[-1:]:
+        try:
+            return Backup(folder / archive.name_of(number))
+        except Failure as failure:
+            context.warnings.append(f"this backup is a full one: {failure}")
+    return None
+
+
+def tidy(vm: Machine, folder: Path, prefix: str, last: Backup | None) -> None:
+    for draft in folder.glob("[0-9]*.part"):
+        shutil.rmtree(draft)
+    for name in vm.checkpoints():
+        if name.startswith(prefix) and not (last and name == last.manifest["checkpoint"]):
+            vm.checkpoint("delete", name)
+
+
+def main(context: Context, dest: str) -> Json:
+    vm, folder = machine.find(context), Path(dest).absolute()
+    for held in vm.of_kind("shared"):
+        if not context.request.get("partial"):
+            raise Failure("inval", f"{held.entry.path.name} is shared, is a LUN or is not on a volume",
+                          "add --partial to leave it out")
+    prefix = f"backup-{archive.open_series(folder, vm.name)}-"
+    last, number = newest(context, folder), max(archive.numbers(folder), default=0) + 1
+    tidy(vm, folder, prefix, last)
+    checkpoint = context.request.get("checkpoint") or f"{prefix}{number}"
+    # A chain's checkpoint slows the VM, and a merge changes its file, so it is not kept.
+    keeps = not vm.makes_chains
+    if last and not keeps and not context.request.get("full"):
+        context.warnings.append("backups are full ones until the volume has clones and the VM no older checkpoints")
+    writer = Writer(vm, folder / archive.name_of(number), last if keeps and not context.request.get("full") else None)
+    try:
+        if not context.request.get("checkpoint"):
+            vm.create_checkpoint(checkpoint)
+        writer.write(checkpoint)
+    finally:
+        with context.undoing():
+            tidy(vm, folder, prefix, (Backup(writer.path) if writer.path.exists() else last) if keeps else None)
+    return {"vm": vm.name, "backup": str(writer.path),
+            "checkpoint": checkpoint if keeps or context.request.get("checkpoint") else None, "disks": writer.rows}

@@ -1,0 +1,114 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""What all commands share."""
+import contextlib
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from launch.node import Node
+
+Json = dict[str, Any]
+ENDING = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
+LINE_S, BAR_S = 1.0, 0.2
+
+
+class Failure(Exception):
+    """code: the name of an error in include/csv/err.h, from which csvadm derives its exit code."""
+
+    def __init__(self, code: str, message: str, hint: str = "") -> None:
+        super().__init__(message)
+        self.code, self.hint = code, hint
+
+
+class Context:
+    """request: the VM and the options, as tools/csvadm/vm/manage.c gives them."""
+
+    def __init__(self, node: Node, request: Json) -> None:
+        self.node, self.request = node, request
+        self.warnings: list[str] = []
+        self.interruptible = True
+        self.shown_at = 0.0
+
+    def on_signal(self, *_: object) -> None:
+        if self.interruptible:
+            self.interruptible = False
+            raise Failure("intr", "the command was interrupted", "run it again")
+
+    @contextlib.contextmanager
+    def undoing(self) -> Iterator[None]:
+        """For cleaning up after a failure, which must remain the command's error."""
+        self.interruptible = False
+        try:
+            yield
+        except (Failure, OSError) as error:
+            self.warnings.append(f"the next run will clean up: {error}")
+
+    def flags(self, *names: str) -> list[str]:
+        return [f"--{name}" for name in names if self.request.get(name)]
+
+    def csvadm(self, *words: str | Path, quiet: bool = False) -> Json:
+        done = subprocess.run([self.node.csvadm, "--json", *words], stdin=subprocess.DEVNULL, capture_output=True,
+                              check=False, start_new_session=True)
+        try:
+            result: Json = json.loads(done.stdout)
+        except ValueError as error:
+            raise Failure("io", f"csvadm {words[0]} has ended with status {done.returncode}") from error
+        if "error" in result:
+            raise Failure(result["error"]["code"], result["error"]["message"], result["error"]["hint"] or "")
+        if not quiet:
+            self.warnings += re.findall("warning: (.*)", os.fsdecode(done.stderr))
+        return result
+
+    def progress(self, action: str, done: int, total: int) -> None:
+        """The first and the last step are always shown."""
+        lines, now = self.request.get("progress"), time.monotonic()
+        if not (lines or sys.stderr.isatty()) or (0 < done < total and
+                                                  now - self.shown_at < (LINE_S if lines else BAR_S)):
+            return
+        self.shown_at = now
+        text = f"{action}: {done * 100 // total if total else 100}% of {total / 2**20:,.0f} MiB"
+        with contextlib.suppress(OSError):  # The terminal may be gone.
+            os.write(2, (f"{text}\n" if lines else f"\r{text}\x1b[K").encode())
+
+    def end_progress(self) -> None:
+        if self.shown_at and not self.request.get("progress"):
+            with contextlib.suppress(OSError):
+                os.write(2, b"\r\x1b[K")
+
+
+def run(*words: str | Path, package: str = "qemu-utils") -> str:
+    """The standard output of a program that must succeed."""
+    try:
+        done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, check=False,
+                              start_new_session=True, env={**os.environ, "LC_ALL": "C.UTF-8"})
+    except FileNotFoundError as error:
+        raise Failure("io", f"{words[0]} is not installed", f"install the package {package}") from error
+    if done.returncode:
+        raise Failure("io", f"{words[0]}: " + " ".join(os.fsdecode(done.stderr).split())[-200:])
+    return os.fsdecode(done.stdout)
+
+
+def sync(path: Path) -> None:
+    """Makes a file or a folder durable, and drops the file from the page cache, so that a check reads the storage."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+    finally:
+        os.close(descriptor)
+
+
+def store(path: Path, data: bytes) -> None:
+    """Creates or replaces a file in one durable step."""
+    draft = path.with_name(f".{path.name}.new")
+    draft.write_bytes(data)
+    sync(draft)
+    draft.rename(path)
+    sync(path.parent)

@@ -1,0 +1,270 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""An existing VM: its files, and its checkpoints."""
+import contextlib
+import fcntl
+import hashlib
+import os
+import stat
+import struct
+from dataclasses import dataclass, field
+from pathlib import Path
+from xml.etree import ElementTree
+
+from launch import definition, domain, files, resolver, stale
+from launch.containers import VIEW_SUFFIX
+from launch.definition import Definition, Layer
+from launch.files import Entry
+
+from . import domains
+from .context import Context, Failure, Json
+from .transfer import Image
+
+ACL = "system.posix_acl_access"
+CHAIN_RECORD = "user.csvfs.checkpoint"  # include/csv/ioctl.h, as are the next three
+CLONE_RECORD = "user.csvfs.snapshot."
+CSV_IOC_EXTENTS, EXTENTS_BYTES = 0xFE904364, 16016
+ASK_SPACE, SPACE_THIN = 2, 1
+TPM_FILE = "tpm2-00.permall"
+SMALL_BYTES = 1 << 28  # of NVRAM, firmware or a kernel
+
+
+def rights_of(entry: Entry) -> Json:
+    acl = b""
+    with contextlib.suppress(OSError):
+        acl = os.getxattr(entry.handle, ACL)
+    return {"uid": entry.status.st_uid, "gid": entry.status.st_gid, "mode": entry.status.st_mode & 0o3777,
+            "acl": acl.hex()}
+
+
+def is_reserved(entry: Entry) -> bool:
+    request = bytearray(struct.pack("<QI", 0, ASK_SPACE).ljust(EXTENTS_BYTES, b"\0"))
+    with contextlib.suppress(OSError), open(entry.handle, "rb") as file:
+        fcntl.ioctl(file, CSV_IOC_EXTENTS, request)
+        return bool(struct.unpack_from("<12xI", request)[0] != SPACE_THIN)
+    return False
+
+
+def regular(folder: Entry | None, name: str) -> Entry:
+    """The folder may be a user's, so a link in it must not lead root elsewhere."""
+    entry = Entry(folder, name)
+    if not stat.S_ISREG(entry.status.st_mode):
+        raise Failure("inval", f"{entry.path} is not a regular file")
+    return entry
+
+
+@dataclass
+class Part:
+    """A file of a VM, as a backup describes it.
+
+    name: such as disk0 or nvram; place: the section and key that name it, or libvirt's device;
+    kind: disk, shared (also a LUN), nvram, tpm, boot or cdrom; path: on the volume, where `root` is its mount point;
+    format: raw, qcow2, vhd or vhdx; reserved: its space is.
+    """
+    name: str
+    place: list[str]
+    kind: str
+    path: str
+    root: str
+    rights: Json
+    format: str = "raw"
+    sector_size: int = 512
+    reserved: bool = False
+
+    @property
+    def is_container(self) -> bool:
+        return self.format in ("vhd", "vhdx")
+
+    def file_name(self, vm: str) -> str:
+        """In the folder of a new VM."""
+        if self.kind in ("disk", "cdrom"):
+            return f"{vm}-{self.name}.{self.format if self.kind == 'disk' else 'iso'}"
+        return f"{vm}.{self.name}"
+
+
+@dataclass
+class Held:
+    """A part as it is now, or in a checkpoint. entry: never a view; layers: empty for a libvirt domain."""
+    part: Part
+    entry: Entry
+    layers: list[Layer] = field(default_factory=list)
+
+    @property
+    def view(self) -> Entry:
+        return regular(self.entry.parent, self.entry.path.name + VIEW_SUFFIX) if self.part.is_container else self.entry
+
+    def image(self) -> Image:
+        driver = "qcow2" if self.part.format == "qcow2" else "raw"
+        if not self.layers:
+            return Image(self.view.path, driver)
+        backing = None
+        for layer in reversed(self.layers[1:]):
+            backing = Image(layer.file.entry, layer.format, layer.size, backing)
+        return Image(self.view, driver, self.layers[0].size, backing)
+
+    def read(self) -> bytes:
+        """Of a small file. A TPM that has never run has no state."""
+        entry = self.entry
+        if stat.S_ISDIR(entry.status.st_mode):
+            if not os.path.lexists(f"{entry.handle}/{TPM_FILE}"):
+                return b""
+            entry = regular(entry, TPM_FILE)
+        if entry.status.st_size > SMALL_BYTES or (self.part.kind == "tpm" and entry.status.st_nlink > 1):
+            raise Failure("inval", f"{entry.path} is too large or has hard links")
+        return Path(entry.handle).read_bytes()
+
+
+@dataclass
+class Machine:
+    """text: its definition or XML; rights: of the definition and of its folder; loaded: None for a libvirt domain."""
+    context: Context
+    name: str
+    text: bytes
+    rights: list[Json]
+    held: list[Held]
+    sections: Json = field(default_factory=dict)
+    loaded: Definition | None = None
+
+    def of_kind(self, *kinds: str) -> list[Held]:
+        return [held for held in self.held if held.part.kind in kinds]
+
+    @property
+    def prefix(self) -> list[str]:
+        """A user may have written an image's header, so the program that parses it has only the rights of QEMU."""
+        return self.loaded.qemu_user.prefix() if self.loaded else []
+
+    @property
+    def makes_chains(self) -> bool:
+        """Whether a new checkpoint would be no clone (tools/csvadm/vm/checkpoint.c)."""
+        disks = self.of_kind("disk")
+        return (any(CHAIN_RECORD in os.listxattr(disk.entry.handle) for disk in disks)
+                or "clones" not in self.context.csvadm("volume", "info", disks[0].part.root)["features"])
+
+    def checkpoint(self, verb: str, *words: str) -> Json:
+        vm = str(self.loaded.source.path) if self.loaded else self.name
+        return self.context.csvadm("vm", "checkpoint", *words[1:], "--", verb, vm, *words[:1])
+
+    def checkpoints(self) -> dict[str, str]:
+        """The state of each."""
+        return {each["name"]: each["state"] for each in self.checkpoint("list")["checkpoints"]}
+
+    def create_checkpoint(self, name: str) -> None:
+        for disk in self.of_kind("disk"):
+            shares = any(key.startswith(CLONE_RECORD) for key in os.listxattr(disk.entry.handle))
+            if disk.part.reserved and not shares and not self.context.request.get("thin") and not self.makes_chains:
+                raise Failure("inval", f"the space of {disk.entry.path.name} is reserved, but while it shares blocks a"
+                                       " full volume can pause the VM", "add --thin to accept that")
+        self.checkpoint("create", name, "--thin", *self.context.flags("partial", "no-freeze"))
+
+    def files_of(self, checkpoint: str) -> dict[str, str]:
+        """The name of each of its files, by the path of the live one."""
+        listed = self.checkpoint("list", checkpoint)
+        if listed["checkpoints"][0]["state"] != "ready":
+            raise Failure("inval", f"the checkpoint {checkpoint} is being deleted")
+        return {each["disk"]: os.path.basename(each["file"]) for each in listed["files"]}
+
+    def at(self, checkpoint: str) -> list[Held]:
+        """All parts, with the checkpoint's files in place of those that it covers."""
+        names, found = self.files_of(checkpoint), []
+        for held in self.held:
+            if name := names.pop(str(held.entry.path), None):
+                held = Held(held.part, regular(held.entry.parent, name), held.layers)
+                self.check_backing(held)
+            elif held.part.kind == "disk":
+                raise Failure("inval", f"{held.entry.path.name} is not part of the checkpoint {checkpoint}")
+            found.append(held)
+        self.context.warnings += [f"{path} is left out, because the definition does not name it" for path in names]
+        return found
+
+    def check_backing(self, held: Held) -> None:
+        if held.part.format != "qcow2" or not held.layers:
+            return
+        overlay = self.context.node.resolver.ask("overlays", held.entry.path)["overlays"][0]
+        then = os.stat(overlay["backing"]).st_ino if overlay else None
+        if then != (held.layers[1].file.entry.status.st_ino if held.layers[1:] else None):
+            raise Failure("inval", f"{held.entry.path.name} has another backing file than the VM's disk has now",
+                          "copy it with qemu-img convert")
+
+
+def hold(name: str, place: list[str], kind: str, entry: Entry, root: Path, **more: object) -> Held:
+    part = Part(name, place, kind, os.path.relpath(entry.path, root), str(root), rights_of(entry),
+                **more)  # type: ignore[arg-type]
+    part.reserved = kind == "disk" and is_reserved(entry)
+    return Held(part, entry)
+
+
+def container_format(path: Path) -> str:
+    return "vhdx" if path.name.lower().endswith("vhdx") else "vhd"
+
+
+def of_definition(context: Context, path: Path, runs: bool) -> Machine:
+    text = path.read_bytes()
+    node = context.node
+    with node.resolver.holding("resolve", path, node.boot_dir, hashlib.sha256(text).hexdigest()) as (answer, pid):
+        loaded = definition.interpret(answer if "sections" in answer else resolver.check(answer), pid)
+    stale.check(loaded, node.resolver, search=not runs)
+    root, held = loaded.source.root, []
+    for index, disk in enumerate(loaded.disks):
+        entry, container = disk.top.file.entry, disk.top.container
+        held.append(hold(f"disk{index}", [disk.section, "path"], "shared" if disk.shared or disk.device else "disk",
+                         regular(entry.parent, container.path.name) if container else entry, root,
+                         format=container_format(container.path) if container else disk.top.format,
+                         sector_size=disk.sector_size))
+        held[-1].layers = disk.layers
+    code, nvram = loaded.uefi or (None, None)
+    others = [("nvram", ["uefi", "nvram"], "nvram", nvram), ("tpm", ["tpm", "state"], "tpm", loaded.tpm),
+              ("firmware", ["uefi", "code"], "boot", code), ("kernel", ["vm", "kernel"], "boot", loaded.kernel),
+              ("initrd", ["vm", "initrd"], "boot", loaded.initrd),
+              *((f"cdrom{index}", [section, "path"], "cdrom", file)
+                for index, (section, file) in enumerate(zip(loaded.cdrom_sections, loaded.cdroms)))]
+    held += [hold(name, place, kind, file.entry, root) for name, place, kind, file in others
+             if file and file.root == root]
+    assert loaded.source.entry.parent
+    return Machine(context, loaded.name, text, [rights_of(loaded.source.entry), rights_of(loaded.source.entry.parent)],
+                   held, answer["sections"], loaded)
+
+
+def of_domain(context: Context, name: str, xml: ElementTree.Element) -> Machine:
+    held, shareable = [], domain.shareable_disks(xml)
+    for device, given in domain.lasting_disks(xml).items():
+        path = Path(os.path.realpath(given))
+        stored = path.with_name(path.name.removesuffix(VIEW_SUFFIX))
+        root = files.csvfs_mount(stored)
+        entry = Entry(Entry(None, str(stored.parent)), stored.name) if stored.exists() else None
+        if device == "nvram":
+            held += [hold("nvram", [device], "nvram", entry, root or Path("/"))] if entry else []
+            continue
+        driver = xml.find(f"devices/disk/target[@dev='{device}']/../driver")
+        kind = driver.get("type", "raw") if driver is not None else "raw"
+        if not entry or kind not in ("raw", "qcow2"):
+            raise Failure("inval", f"the disk {device} of {name} is missing, or is neither raw nor qcow2")
+        sectors = xml.find(f"devices/disk/target[@dev='{device}']/../blockio")
+        held.append(hold(f"disk{sum(each.part.name != 'nvram' for each in held)}", [device],
+                         "disk" if root and given not in shareable else "shared", entry, root or Path("/"),
+                         format=container_format(stored) if stored != path else kind,
+                         sector_size=int(sectors.get("logical_block_size", 512)) if sectors is not None else 512))
+    if (tpm := domains.tpm_state(xml)) and tpm.is_dir():
+        held.append(hold("tpm", ["tpm"], "tpm", Entry(Entry(None, str(tpm.parent)), tpm.name), Path("/")))
+    rights = [{"uid": 0, "gid": 0, "mode": mode, "acl": ""} for mode in (0o600, 0o755)]
+    return Machine(context, name, domains.virsh("dumpxml", "--domain", name, "--inactive").encode(), rights, held)
+
+
+def find(context: Context, instead: str = "") -> Machine:
+    """The VM of the request. instead: what to do for a libvirt domain, if the command does not take one."""
+    vm, not_found = context.request["vm"], context.request.get("not_found")
+    if vm["definition"] and vm["manager"] != "libvirt":
+        machine = of_definition(context, Path(vm["definition"]), bool(vm["node"]))
+    else:
+        try:
+            xml = domains.read(vm["name"])
+        except Failure:
+            if not_found:
+                raise Failure("noent", *not_found) from None
+            raise Failure("busy" if vm["manager"] == "libvirt" else "inval",
+                          f"{vm['name']} runs on {vm['node']}, and this node has no definition of it",
+                          "use the program that started it, on that node") from None
+        if instead:
+            raise Failure("inval", f"{vm['name']} is a libvirt domain", instead)
+        machine = of_domain(context, vm["name"], xml)
+    if not machine.of_kind("disk"):
+        raise Failure("inval", f"{machine.name} has no disk of its own on a volume")
+    return machine

@@ -1,0 +1,108 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The block jobs that move the files of a running QEMU. Each waits after its copy until it is told to switch."""
+import contextlib
+import re
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from launch.errors import LaunchError
+from launch.qemu import DIRECT
+from launch.qmp import Qmp
+from launch.watch import MOVE_JOB
+
+from .context import Context, Failure, Json
+from .transfer import Image
+
+ANSWER_S = 150.0  # as for a start: QEMU waits while a volume is paused
+POLL_S = 0.02
+FLASH = {"flash0": "firmware", "flash1": "nvram"}
+
+
+class Mirrors:
+    def __init__(self, context: Context, vm: str) -> None:
+        self.context = context
+        try:
+            self.monitor = Qmp(context.node.run_file(vm, "qmp"))
+        except TimeoutError:
+            raise Failure("busy", f"another program uses the monitor of {vm}", "wait for it") from None
+        self.monitor.sock.settimeout(ANSWER_S)
+        self.pid: int = context.node.resolver.ask("running", "vm-launch", vm)["pid"]
+
+    def devices(self) -> dict[str, Json]:
+        """The block node of each device, by the name of its part, or else by QEMU's."""
+        found = {}
+        for device in self.monitor.execute("query-block"):
+            name = device.get("qdev", device["device"])
+            if known := re.search(r"(?:^|/)(?:(?:virtio|sata)-(disk\d+)|ide-cd(\d+)|system\.(flash[01]))(?:/|$)", name):
+                name = known[1] or (f"cdrom{known[2]}" if known[2] else FLASH[known[3]])
+            if "inserted" in device:
+                found[name] = device["inserted"]
+        return found
+
+    def nodes(self) -> list[str]:
+        return [node["node-name"] for node in self.monitor.execute("query-named-block-nodes", flat=True)]
+
+    def jobs(self) -> list[Json]:
+        return [job for job in self.monitor.execute("query-jobs") if job["id"].startswith(MOVE_JOB)]
+
+    @staticmethod
+    def options(node: str, image: Image, discards: bool, file: Json | str) -> Json:
+        return {"driver": image.format, "node-name": node, "file": file, "cache": DIRECT,
+                "discard": "unmap" if discards else "ignore"}
+
+    def start(self, source: str, node: str, image: Image, discards: bool) -> None:
+        """The guest's writes reach both files before they are acknowledged, so the copy ends however busy it is."""
+        assert isinstance(image.file, Path)
+        file = {"driver": "file", "node-name": f"{node}-file", "filename": str(image.file), "locking": "on",
+                "cache": DIRECT, "discard": "unmap"}
+        self.monitor.execute("blockdev-add", **self.options(node, image, discards, file))
+        self.monitor.execute("blockdev-mirror", job_id=MOVE_JOB + node, device=source, target=node, sync="full",
+                             copy_mode="write-blocking", auto_finalize=False, auto_dismiss=False)
+
+    def allow_discards(self, node: str, image: Image) -> None:
+        """A copy with discards would have freed reserved space."""
+        self.monitor.execute("blockdev-reopen", options=[self.options(node, image, True, f"{node}-file")])
+
+    def wait(self, status: str, step: Callable[[list[Json]], None] = lambda _: None) -> None:
+        while True:
+            jobs = self.jobs()
+            self.monitor.events.clear()
+            for job in jobs:
+                if job["status"] == "concluded" != status:
+                    full = "No space left" in job.get("error", "")
+                    raise Failure("nospc" if full else "io",
+                                  f"the copy of a disk has failed: {job.get('error', 'it was cancelled')}",
+                                  "free some space on the destination" if full else "")
+            step(jobs)
+            if all(job["status"] == status for job in jobs):
+                return
+            time.sleep(POLL_S)
+
+    def copy(self) -> None:
+        self.wait("ready", lambda jobs: self.context.progress(
+            "copying", sum(job["current-progress"] for job in jobs), sum(job["total-progress"] for job in jobs) or 1))
+
+    def complete(self) -> None:
+        """Afterwards both files are equal and flushed, and QEMU holds all requests."""
+        for job in self.jobs():
+            self.monitor.execute("job-complete", id=job["id"])
+        self.wait("pending")
+
+    def end(self, verb: str) -> None:
+        """verb: finalize, to switch to the new files, or cancel."""
+        for job in self.jobs():
+            with contextlib.suppress(LaunchError):  # It may have ended.
+                self.monitor.execute(f"job-{verb}", id=job["id"])
+        self.wait("concluded")
+        for job in self.jobs():
+            self.monitor.execute("job-dismiss", id=job["id"])
+
+    def close_nodes(self, names: list[str]) -> None:
+        """QEMU refuses to close one that is in use, and an overlay uses its backing file."""
+        while names:
+            for name in names:
+                with contextlib.suppress(LaunchError):
+                    self.monitor.execute("blockdev-del", node_name=name)
+            left = [name for name in self.nodes() if name in names]
+            names = left if len(left) < len(names) else []
