@@ -116,15 +116,18 @@ static enum csv_err examine_body(struct csv_freq *r)
 	struct job *job = r->view.arg;
 	enum csv_space space;
 	struct csv_lease l;
+	enum csv_err err;
 
 	TRY(freq_hold_attr(r, CSV_PR));
 	if (r->attr.flags & CSV_INODE_SHARED)
 		return csv_fail(&job->why, CSV_INVAL, "copy it while no VM uses it", "it is a shared disk");
-	if (r->attr.lease && freq_leased_elsewhere(r) && csv_lease_peek(&r->m->fs, r->ref, r->attr.lease, &l) == CSV_OK) {
+	err = freq_other_writer(r, &l);
+	if (err == CSV_LEASED) {
 		if (r->pauses < FREQ_PAUSES_HOLDER)
 			return freq_pause(r);
 		return csv_fail(&job->why, CSV_LEASED, "run the command on that node", "%.63s writes it on %.63s", l.vm, l.node);
 	}
+	TRY(err);
 	if (view_is_moving(r->m, r->ref))
 		return csv_fail(&job->why, CSV_BUSY, "run the command again after the migration", "its VM is migrating");
 	TRY(csv_share_space(&r->ctx, &r->attr, &space));

@@ -11,6 +11,7 @@
 #include "fs/data/share.h"
 #include "fs/image/disk.h"
 #include "fs/image/steps.h"
+#include "fs/meta/lease.h"
 
 #define SHARED_MIN (64u << 10) /* bytes; less is copied faster than the counts come from another node */
 #define RESULT_MAX (1u << 30)  /* FUSE reports it in 32 bits */
@@ -152,6 +153,8 @@ static enum csv_err choose_body(struct csv_freq *r)
 {
 	const struct sharing *s = r->mem;
 	enum csv_space from_space, to_space;
+	struct csv_lease lease;
+	enum csv_err err;
 	uint64_t bytes;
 
 	TRY(freq_hold(r, CSV_RES_INODE, s->from->ref.ino, CSV_PR));
@@ -162,9 +165,10 @@ static enum csv_err choose_body(struct csv_freq *r)
 	TRY(csv_share_space(&r->ctx, &r->attr, &to_space));
 	TRY(csv_getattr(&r->ctx, s->from->ref, &r->attr));
 	TRY(csv_share_space(&r->ctx, &r->attr, &from_space));
-	if (from_space != CSV_SPACE_THIN || to_space != CSV_SPACE_THIN || (r->attr.lease && freq_leased_elsewhere(r)))
+	if (from_space != CSV_SPACE_THIN || to_space != CSV_SPACE_THIN)
 		return copy_instead(r);
-	return freq_continue(r, share_body);
+	err = freq_other_writer(r, &lease);
+	return err == CSV_LEASED ? copy_instead(r) : err ? err : freq_continue(r, share_body);
 }
 
 void image_copy(struct csv_freq *r, struct csv_handle *from, uint64_t from_off, struct csv_handle *to, uint64_t to_off,

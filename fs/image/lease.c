@@ -69,24 +69,11 @@ enum csv_err freq_unlease(struct csv_freq *r)
 	return err;
 }
 
-/*
- * What the lease block says.  Ours is in memory.  Nobody's lock: the block, wherever it is at the moment.  Another's
- * lock: it was written home before the open that took it was answered.
- */
-enum csv_err image_lease_now(struct csv_freq *r, struct csv_lease *l)
+bool freq_leased_elsewhere(struct csv_freq *r)
 {
-	struct csv_fs *fs = &r->m->fs;
-	enum csv_err err;
+	struct csv_lease l;
 
-	if (csv_lease_held(r->m->leases, r->attr.ref, l))
-		return CSV_OK;
-	err = csv_hold_noqueue(&r->op, csv_res(CSV_RES_LEASE, r->attr.ref.ino), CSV_PR);
-	if (err == CSV_BUSY)
-		return csv_lease_peek(fs, r->attr.ref, r->attr.lease, l);
-	if (err != CSV_OK)
-		return err;
-	csv_fs_lock_shared(fs);
-	err = csv_lease_read(fs, r->attr.ref, r->attr.lease, l);
-	csv_fs_unlock(fs);
-	return err;
+	return !csv_lease_held(r->m->leases, r->attr.ref, NULL) &&
+	       csv_lease_peek(&r->m->fs, r->attr.ref, r->attr.lease, &l) == CSV_OK && l.mode != CSV_LEASE_NONE &&
+	       csv_lease_alive(r->m->leases, &l);
 }

@@ -57,8 +57,7 @@ enum csv_err freq_wait(struct csv_freq *r, bool write);
 enum csv_err freq_lease(struct csv_freq *r);
 /* Gives r->lease up.  The share is gone unless the result is WAIT. */
 enum csv_err freq_unlease(struct csv_freq *r);
-struct csv_lease;
-/* What the lease of the image in r->attr says, whoever has it; the inode is held. WAIT: run again. */
-enum csv_err image_lease_now(struct csv_freq *r, struct csv_lease *l);
+/* Whether another living node holds the lease of the image in r->attr. */
+bool freq_leased_elsewhere(struct csv_freq *r);
 
 #endif

@@ -62,6 +62,8 @@ void csv_lease_forget(struct csv_leases *ls, struct csv_op *op, struct csv_lease
 
 struct csv_iref csv_lease_image(const struct csv_lease_ref *ref);
 uint64_t csv_lease_epoch(const struct csv_lease_ref *ref);
+/* True if the block names this mount's life. */
+bool csv_lease_is_own(const struct csv_leases *ls, const struct csv_lease *l);
 /* True if this mount holds the image's lease; *l (may be NULL) gets it. */
 bool csv_lease_held(struct csv_leases *ls, struct csv_iref image, struct csv_lease *l);
 /* True also while this mount takes the lease or gives it back. */

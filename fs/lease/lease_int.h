@@ -103,7 +103,5 @@ void csv_lun_forget(struct lease_image *im); /* with the mutex */
 void csv_luns_stop(struct csv_leases *ls);   /* sets ls->stop */
 /* lease_move.c: in a transaction of its own the block names nobody any more.  lease.I EX, volume.0 PR. */
 enum csv_err csv_lease_let_go(struct csv_leases *ls, const struct csv_lease *l);
-/* True if the block names this mount's life. */
-bool csv_lease_is_own(const struct csv_leases *ls, const struct csv_lease *l);
 
 #endif

@@ -277,8 +277,11 @@ enum csv_err freq_file(struct csv_freq *r, struct csv_iref ref);
 /* Attributes as this node sees them; inode held PR. */
 enum csv_err freq_getattr(struct csv_freq *r, struct csv_iref ref);
 
-/* Whether another living node holds the lease of the image in r->attr. */
-bool freq_leased_elsewhere(struct csv_freq *r);
+struct csv_lease;
+/* What the lease of the image in r->attr says, whoever has it; the inode is held. WAIT: run again. */
+enum csv_err image_lease_now(struct csv_freq *r, struct csv_lease *l);
+/* The same for any file.  LEASED: another living node has the lease. */
+enum csv_err freq_other_writer(struct csv_freq *r, struct csv_lease *l);
 
 /* The kernel refuses changes to a read-only mount, except for those that come as an ioctl. */
 bool freq_is_readonly(struct csv_mount *m);

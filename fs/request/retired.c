@@ -7,6 +7,7 @@
 #include "fs/data/share.h"
 #include "fs/meta/op.h"
 #include "fs/request/steps.h"
+#include "fs/meta/lease.h"
 
 #define STEPS_PER_RUN 64u /* after so many, the request lets other nodes have the counts */
 /* The search for blocks without another owner reads the whole map, and an orphan's retry does too. */
@@ -117,17 +118,14 @@ static enum csv_err step(struct csv_freq *r, struct progress *p, bool *more)
 	return CSV_OK;
 }
 
-static enum csv_err settle_body(struct csv_freq *r)
+static enum csv_err settle_body(struct csv_freq *r);
+
+static enum csv_err work_body(struct csv_freq *r)
 {
 	struct progress *p = r->mem;
 	unsigned steps = 0;
 	bool more = true;
 
-	TRY(freq_hold_attr(r, CSV_PR));
-	if (p->reasons & RETIRED_DELETED)
-		return reap_then_reply(r, r->ref);
-	if (r->attr.lease && freq_leased_elsewhere(r))
-		return CSV_LEASED;
 	r->groups.impatient = r->wants_counts = true;
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
@@ -150,8 +148,21 @@ static enum csv_err settle_body(struct csv_freq *r)
 		return CSV_INTR;
 	}
 	csv_groups_reset(&r->groups);
-	freq_again(r);
+	freq_next(r, settle_body);
 	return FREQ_LATER;
+}
+
+/* The work would hold up the guest of another node. */
+static enum csv_err settle_body(struct csv_freq *r)
+{
+	const struct progress *p = r->mem;
+	struct csv_lease lease;
+
+	TRY(freq_hold_attr(r, CSV_PR));
+	if (p->reasons & RETIRED_DELETED)
+		return reap_then_reply(r, r->ref);
+	TRY(freq_other_writer(r, &lease));
+	return freq_continue(r, work_body);
 }
 
 static struct csv_freq *request_for(struct csv_mount *m, struct csv_iref file, struct progress start)

@@ -20,14 +20,14 @@ static struct crash_event content_of(const struct crash *c, struct csv_iref ref,
 		if (e->ref.ino != ref.ino || e->ref.gen != ref.gen || sector < e->first || sector >= e->first + e->n)
 			continue;
 		origin.first += sector - e->first;
-		return (struct crash_event){ .zero = e->zero, .origin = e->zero ? (struct crash_origin){ 0 } : origin };
+		return (struct crash_event){ .zero = e->zero, .origin = e->zero ? (struct crash_origin){ .op = 0 } : origin };
 	}
 	return (struct crash_event){ .zero = true };
 }
 
 static void note_shared(struct crash *c, const struct csv_share *s, uint64_t sectors)
 {
-	struct crash_event run = { 0 };
+	struct crash_event run = { .n = 0 };
 
 	for (uint64_t i = 0; i < sectors; i++) {
 		struct crash_event e = content_of(c, s->from, s->from_block * SECTORS + i);
@@ -107,7 +107,6 @@ void crash_run_clones(struct crash *c)
 	static const char *const names[FILES] = { "a", "b", "c", "d" };
 	struct csv_iref file[FILES];
 
-	c->me->ctx.counts = true;
 	for (unsigned i = 0; i < FILES; i++) {
 		file[i] = new_file(c, names[i]);
 		if (i)
@@ -144,7 +143,6 @@ void crash_run_last_owner(struct crash *c)
 {
 	struct csv_iref disk = new_file(c, "disk");
 
-	c->me->ctx.counts = true;
 	for (unsigned n = 0; n < 12 && crash_good(c); n++) {
 		struct csv_iref clone = new_file(c, "clone");
 

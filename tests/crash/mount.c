@@ -85,6 +85,7 @@ bool crash_mount(struct crash *c, struct csv_bdev *dev, uint32_t slot, struct cr
 	n->mounted = true;
 	csv_journal_set_interval(&n->fs, 0);
 	n->ctx.fs = &n->fs;
+	n->ctx.counts = c->shape.clones;
 	for (uint32_t ag = 0; ag < c->sb.ag_count; ag++)
 		csv_agset_add(&n->ctx.ags, ag);
 	if (csv_data_new(&n->fs, c->workq, &n->data) != CSV_OK)

@@ -110,10 +110,10 @@ def test_a_killed_command_changes_all_files_or_none(place, verb, calls):
     vm.do("create", "old")
     names = vm.names()
     for call in calls:
-        for when in itertools.count(1, 2):
+        for when in itertools.count(1, 3):
+            vm.set(2)
             if verb == "delete":
                 vm.do("create", "new")
-            vm.set(2)
             done = run(*vm.words(verb, "old" if verb == "revert" else "new"), code=None,
                        under=["strace", "-o", "/dev/null", "-e", f"inject={call}:signal=KILL:when={when}"])
             vm.wait_until_stopped()

@@ -40,11 +40,12 @@ def test_a_clone_takes_no_space_and_is_independent(mnt, tool):
     comes_back(mnt, empty)
 
 
-def test_cp_shares_a_sparse_file(mnt):
-    with open(mnt / "a.raw", "wb") as file:
+def test_copy_file_range_shares_a_sparse_file(mnt):
+    """cp does this for such a file from coreutils 9.2 on."""
+    with open(mnt / "a.raw", "w+b") as a, open(mnt / "b.raw", "wb") as b:
         for at in (0, 100 * MIB, 900 * MIB):
-            os.pwrite(file.fileno(), generator(at).randbytes(4 * MIB), at)
-    subprocess.run(["cp", mnt / "a.raw", mnt / "b.raw"], check=True)
+            os.pwrite(a.fileno(), generator(at).randbytes(4 * MIB), at)
+            assert os.copy_file_range(a.fileno(), b.fileno(), 4 * MIB, at, at) == 4 * MIB
     assert shares(mnt / "a.raw", mnt / "b.raw")
 
 
@@ -65,7 +66,7 @@ def test_a_folder(mnt):
     assert sorted(listings[0]) == sorted(listings[1]) and os.getxattr(mnt / "copy/empty", "user.note") == b"kept"
     assert shares(top / "second", mnt / "copy/second")
     subprocess.run(["rm", "-r", top], check=True)
-    assert vhd("info", mnt / "copy/child.vhdx")["parent"]["path"] == str(mnt / "copy/base.vhdx")
+    assert vhd("info", mnt / "copy/child.vhdx")["chain"][-1]["path"] == str(mnt / "copy/base.vhdx")
     assert os.listdir(mnt) == ["copy"]
 
 
@@ -228,7 +229,8 @@ def test_repair_rebuilds_the_counts(volume, mnt):
     volume.umount()
     put(volume.image, 130 * 4096, bytes(4096))
     assert volume.csvadm("check", volume.image, check=False).returncode
-    volume.csvadm("check", "--repair", volume.image, check=False)
+    repaired = volume.csvadm("check", "--repair", volume.image, check=False)
+    assert repaired.returncode == 1, repaired.stdout + repaired.stderr
     volume.check()
     volume.mount()
     for number, content in enumerate(contents):

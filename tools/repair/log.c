@@ -120,7 +120,7 @@ static bool home_good(const struct csv_super *sb, uint64_t home)
 {
 	if (home >= CSV_ORPHAN_BLOCK(0) && home < CSV_ORPHAN_BLOCK(sb->slots))
 		return true;
-	return home >= sb->ag_start && home < sb->blocks - 1;
+	return home == CSV_COUNTS_BLOCK || (home >= sb->ag_start && home < sb->blocks - 1);
 }
 
 /* Descriptor d, then its images: to their homes, or looked at. NOENT: they are not as they were written. */

@@ -1,0 +1,326 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""csvadm vm backup, restore, clone and move, with a guest that writes and checks its records."""
+import contextlib
+import json
+import os
+import re
+import signal
+import socket
+import subprocess
+import threading
+
+import pytest
+
+from harness.instance import BIN
+from harness.wait import wait_until
+from plainvm import lost_records
+from test_handoff_volumes import SECOND, disks  # noqa: F401
+from test_libvirt import hosts  # noqa: F401
+from test_libvirt_whole import STATES, TPM, define  # noqa: F401
+from test_migrate import goes_on, hooks, records  # noqa: F401
+from test_same_disks import Web1
+from vm import bootsector, qmp
+from vmcommands import BUSY, INVALID, MISSING, VMS, create, csvadm, nodes, refused, run  # noqa: F401
+
+pytestmark = pytest.mark.qemu
+DAMAGED, MIB, UNIT = 8, 1 << 20, 1 << 16
+FORMATS = {"raw": "raw", "qcow2": "qcow2", "vhdx": "raw", "vhd": "raw"}
+
+
+def guest_file(path):
+    return f"{path}@raw" if ".vhd" in path else path
+
+
+def write(node, path, *commands):
+    node.run(["qemu-io", "-f", FORMATS[path.rpartition(".")[2]], guest_file(path), *(f"-c{each}" for each in commands)])
+
+
+def same(node, path, other):
+    node.run(["qemu-img", "compare", "-U", "-f", FORMATS[path.rpartition(".")[2]],
+              "-F", FORMATS[str(other).rpartition(".")[2]], guest_file(path), guest_file(str(other))])
+
+
+def checkpoints(node, vm):
+    return [each["name"] for each in csvadm(node, "vm", "checkpoint", "list", vm)["checkpoints"]]
+
+
+def disks_of(node, vm):
+    return [each["disk"] for each in csvadm(node, "vm", "show", vm)["disks"]]
+
+
+def numbers(text):
+    return [int(number) for number in re.findall(r"^R (\d+) 0\n", text, re.M)]
+
+
+@pytest.fixture
+def every_format(nodes, tmp_path):  # noqa: F811
+    """The disks of the stopped VM web1. Two of them lie on a template."""
+    n1, home = nodes[0], f"{VMS}/web1"
+    n1.run(["sh", "-ec", f"""mkdir -p {home} {VMS}/base; cd {VMS}
+        head -c 8M /dev/urandom >base/t.raw; truncate -s 32M base/t.raw; cp base/t.raw web1/a.raw
+        qemu-img create -f qcow2 -F raw -b ../base/t.raw web1/b.qcow2
+        {BIN}/csvadm vhd convert base/t.raw base/t.vhdx --type dynamic
+        {BIN}/csvadm vhd create web1/c.vhdx --parent base/t.vhdx
+        {BIN}/csvadm vhd convert base/t.raw web1/d.vhd --type dynamic"""])
+    paths = [f"{home}/{name}" for name in ("a.raw", "b.qcow2", "c.vhdx", "d.vhd")]
+    csvadm(n1, "vm", "create", "web1", *(f"--disk={path}" for path in paths), "--memory", "32M", "--accel", "tcg",
+           "--bridge", "br0", "--uefi", "--tpm")
+    n1.run(["sh", "-c", f"echo '# a comment' >>{home}/web1.ini; echo secret >{home}/web1.tpm/tpm2-00.permall"])
+    return paths
+
+
+def test_backups_of_every_format(nodes, every_format, tmp_path):  # noqa: F811
+    n1, n2, n3 = nodes
+    dest = tmp_path / "backup"
+    first = run(n1, 0, "--json", "vm", "backup", "web1", dest, "--progress")
+    assert "backing up disk0: 100%" in first.stderr and "verifying disk3: 100%" in first.stderr
+    assert {(row["kind"], row["read_bytes"]) for row in json.loads(first.stdout)["disks"]} == {("full", 8 * MIB)}
+    for path in every_format:
+        write(n2, path, "write -P 1 100k 4k", "write -P 2 20M 4k", "write -z -u 2M 128k")
+    second = csvadm(n3, "vm", "backup", "web1", dest)
+    assert checkpoints(n1, "web1") == [second["checkpoint"]]
+    for path, row in zip(every_format, second["disks"]):
+        assert row["kind"] == "incremental" and row["read_bytes"] <= 2 * 4 * UNIT
+        same(n1, path, row["file"])
+
+    assert "--name" in refused(n1, BUSY, "vm", "restore", dest)
+    csvadm(n1, "vm", "restore", dest / "0001", "--name", "early")
+    for path in disks_of(n1, "early"):
+        same(n1, path, f"{VMS}/base/t.raw")
+    before = n1.path(f"{VMS}/web1/web1.ini").read_text()
+    csvadm(n1, "vm", "delete", "web1", "--yes")
+    assert not n1.path(f"{VMS}/web1").exists()
+    csvadm(n2, "vm", "restore", dest)
+    for path, row in zip(disks_of(n2, "web1"), second["disks"]):
+        same(n2, path, row["file"])
+    after = n1.path(f"{VMS}/web1/web1.ini").read_text()
+    assert re.sub("path = .*", "", after) == re.sub("path = .*", "", before)
+    assert n1.path(f"{VMS}/web1/web1.tpm/tpm2-00.permall").read_text() == "secret\n"
+    assert {row["kind"] for row in csvadm(n1, "vm", "backup", "web1", dest)["disks"]} == {"full"}
+
+
+def test_a_damaged_backup_restores_nothing(nodes, every_format, tmp_path):  # noqa: F811
+    n1, dest = nodes[0], tmp_path / "backup"
+    for _ in range(2):
+        csvadm(n1, "vm", "backup", "web1", dest)
+    csvadm(n1, "vm", "restore", dest, "--check")
+    with open(dest / "0001/disk1.qcow2", "r+b") as file:
+        os.pwrite(file.fileno(), b"rot", 3 * MIB)
+    for options in (["--check"], ["--name", "other"]):
+        assert "disk1.qcow2" in refused(n1, DAMAGED, "vm", "restore", dest, *options)
+    assert not n1.path(f"{VMS}/other").exists()
+    (dest / "0001/disk2.qcow2").unlink()
+    done = run(n1, 0, "--json", "vm", "backup", "web1", dest)
+    assert "disk2 is a full one" in done.stderr and json.loads(done.stdout)["disks"][2]["kind"] == "full"
+    assert "other files" in refused(n1, INVALID, "vm", "backup", "web1", tmp_path)
+    assert "web2" in refused(n1, MISSING, "vm", "backup", "web2", dest)
+
+
+def interrupt(node, text, number, *words):
+    """Sends the signal to csvadm and its helper as soon as the progress has this text."""
+    with node.popen([BIN / "csvadm", *words, "--progress"], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE,
+                    text=True, start_new_session=True) as command:
+        assert any(text in line for line in command.stderr)
+        os.killpg(command.pid, number)
+        command.stderr.read()
+    assert command.returncode
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["ctrl-c", "killed"])
+def test_interrupted_commands_are_run_again(nodes, every_format, tmp_path, number):  # noqa: F811
+    n1, dest = nodes[0], tmp_path / "backup"
+    csvadm(n1, "vm", "backup", "web1", dest)
+    write(n1, every_format[0], "write -P 1 0 1M")
+    interrupt(n1, "verifying disk0", number, "vm", "backup", "web1", dest)
+    again = csvadm(n1, "vm", "backup", "web1", dest)
+    assert (again["disks"][0]["read_bytes"], checkpoints(n1, "web1")) == (MIB, [again["checkpoint"]])
+    assert sorted(path.name for path in dest.glob("0*")) == ["0001", "0002"]
+    interrupt(n1, "verifying disk0", number, "vm", "restore", dest, "--name", "other")
+    assert [vm["name"] for vm in csvadm(n1, "vm", "list")["vms"]] == ["web1"]
+    csvadm(n1, "vm", "restore", dest, "--name", "other")
+    same(n1, disks_of(n1, "other")[0], every_format[0])
+
+
+def test_a_clone_has_its_own_identity(nodes, every_format):  # noqa: F811
+    n1, n2, _ = nodes
+    for path in every_format:
+        write(n1, path, "write -P 1 100k 4k")
+    csvadm(n2, "vm", "clone", "web1", "web2")
+    for path, other in zip(every_format, disks_of(n1, "web2")):
+        same(n1, path, other)
+    old, new = (n1.path(f"{VMS}/{name}/{name}.ini").read_text().splitlines() for name in ("web1", "web2"))
+    assert not [line for line in new if line in old and re.match("(uuid|mac|serial|log|name|nvram|state) ", line)]
+    assert "# a comment" in new and checkpoints(n1, "web1") == []
+    usage = {row["name"]: row for row in csvadm(n1, "volume", "usage", "vol1")["vms"]}
+    assert usage["web2"]["shared"] >= 16 * MIB > usage["web2"]["alone"]
+    assert "exists" in refused(n1, BUSY, "vm", "clone", "web1", "web2")
+    csvadm(n1, "vm", "delete", "web1", "--yes")
+    csvadm(n1, "vm", "clone", "web2", "web3", "--new-tpm")
+    assert not list(n1.path(f"{VMS}/web3/web3.tpm").iterdir())
+    write(n1, disks_of(n1, "web3")[2], "read -P 1 100k 4k")
+
+
+def test_backups_of_a_running_vm_across_a_migration_and_a_crash(cluster, place, tmp_path, hooks):  # noqa: F811
+    web1, dest, copy = Web1(cluster, place, tmp_path), tmp_path / "backup", tmp_path / "copy.raw"
+    vm = f"{place}/web1.ini"
+    web1.start("os.qcow2")
+
+    def back_up(kind):
+        acknowledged = numbers(records(web1.node)[web1.logged[0]:])
+        row, = csvadm(web1.node, "vm", "backup", vm, dest)["disks"]
+        assert row["kind"] == kind
+        name, = checkpoints(web1.node, vm)
+        same(web1.node, f"{place}/os.{name}.qcow2", row["file"])
+        subprocess.run(["qemu-img", "convert", "-O", "raw", row["file"], copy], check=True)
+        assert acknowledged and bootsector.lost(copy, acknowledged, 1, bootsector.STRIDE) == []
+
+    back_up("full")
+    web1.moves()
+    assert "on that node" in refused(web1.nodes[1], BUSY, "vm", "backup", vm, dest)
+    back_up("incremental")
+    web1.execute("stop")
+    csvadm(web1.node, "vm", "stop", "web1", "--force")
+    back_up("incremental")
+
+
+@pytest.mark.parametrize("disk", ["disk0.raw", "os.qcow2"])
+def test_a_running_vm_moves_to_another_volume(cluster, place, tmp_path, hooks, disks, disk):  # noqa: F811
+    web1, home = Web1(cluster, place, tmp_path), f"{SECOND}/vms/web1"
+    n1, n2 = web1.nodes
+    begins = list(web1.logged)
+    web1.shell(f"head -c 40M /dev/urandom >a.raw; fallocate -l 8M b.raw;"
+               f"{BIN}/csvadm vhd convert a.raw c.vhdx --type dynamic")
+    web1.start(disk, "a.raw", "b.raw", "c.vhdx", more="[cdrom 0]\npath = tools.iso\n")
+    try:
+        csvadm(n1, "vm", "checkpoint", "create", "web1", "one", "--thin")
+        assert "checkpoint one" in refused(n1, BUSY, "vm", "move", "web1", "--volume", "vol2")
+        csvadm(n1, "vm", "checkpoint", "delete", "web1", "one")
+        assert "on that node" in refused(n2, BUSY, "vm", "move", f"{place}/web1.ini", "--volume", "vol2")
+        interrupt(n1, "copying", signal.SIGKILL if "raw" in disk else signal.SIGINT,
+                  "vm", "move", "web1", "--volume", "vol2")
+        goes_on(n1)
+        assert csvadm(n1, "vm", "move", "web1", "--volume", "vol2")["definition"] == f"{home}/web1.ini"
+        goes_on(n1)
+        wait_until("the old files to be closed", lambda: {each["volume"] for each in csvadm(
+            n1, "handle", "list", "--vm", "web1")["handles"]} == {"vol2"})
+        assert not list(n1.path(place).glob("web1.ini*")) and not list(n1.path(home).glob(".*"))
+        web1.moves()
+        left = len(records(n1))
+        csvadm(n2, "vm", "move", "web1", "--volume", "vol1")
+        web1.moves()
+        web1.execute("stop")
+    finally:
+        for node in (n1, n2):
+            csvadm(node, "vm", "stop", "--all", "--force")
+    assert not n1.path(home).exists()
+    moved = disks_of(n1, "web1")
+    for path in moved[1], moved[3]:
+        same(n1, path, f"{place}/a.raw")
+    assert n1.path(moved[2]).stat().st_blocks * 512 >= 8 * MIB
+    acknowledged = numbers(records(n1)[begins[0]:left] + records(n2)[begins[1]:] + records(n1)[left:])
+    n1.run(["qemu-img", "convert", "-O", "raw", moved[0], f"{place}/last.raw"])
+    assert acknowledged == list(range(len(acknowledged)))
+    assert lost_records(n2, [(f"{place}/last.raw", "raw")], acknowledged, tmp_path) == []
+    n1.run(["rm", "-r", VMS])
+
+
+def test_uefi_moves_with_a_running_vm(nodes, disks, tmp_path):  # noqa: F811
+    n1, n2, _ = nodes
+    create(n1, tmp_path, "web1", "--uefi", "--volume", "vol1", "--memory", "128M")
+    csvadm(n1, "vm", "start", "web1")
+    try:
+        csvadm(n1, "vm", "move", "web1", "--volume", "vol2")
+        assert not n1.path(f"{VMS}/web1").exists()
+        csvadm(n1, "migrate", "web1", "--to", "n2", "--uri", f"tcp:{n2.address('mig')}")
+    finally:
+        for node in (n1, n2):
+            csvadm(node, "vm", "stop", "--all", "--force")
+    csvadm(n1, "vm", "start", "web1")
+    csvadm(n1, "vm", "stop", "web1", "--force")
+
+
+def test_a_stopped_vm_moves_with_its_tpm(nodes, every_format, disks, tmp_path):  # noqa: F811
+    n1 = nodes[0]
+    csvadm(n1, "vm", "move", "web1", "--volume", "vol2")
+    assert not n1.path(f"{VMS}/web1").exists()
+    for path in disks_of(n1, "web1"):
+        same(n1, path, f"{VMS}/base/t.raw")
+    assert n1.path(f"{SECOND}/vms/web1/web1.tpm/tpm2-00.permall").read_text() == "secret\n"
+
+
+class GuestAgent(threading.Thread):
+    """Stands in for the guest's end of the channel. on_freeze runs before the freeze is answered."""
+
+    def __init__(self, node, name):
+        super().__init__(daemon=True)
+        self.frozen, self.calls, self.on_freeze = False, [], lambda: None
+        self.listener = socket.socket(socket.AF_UNIX)
+        path = node.path(f"/run/csvfs/vm/{name}.agent")
+        path.unlink()
+        self.listener.bind(str(path))
+        self.listener.listen()
+        self.start()
+
+    def answer(self, request):
+        command = request["execute"].rpartition("-")[2]
+        if command == "delimited":
+            return b"\xff" + json.dumps({"return": request["arguments"]["id"]}).encode()
+        if command == "status":
+            return json.dumps({"return": "frozen" if self.frozen else "thawed"}).encode()
+        self.frozen = command == "freeze"
+        self.calls.append(command)
+        if self.frozen:
+            self.on_freeze()
+        return b'{"return": 2}'
+
+    def run(self):
+        while True:
+            with contextlib.suppress(ConnectionError), self.listener.accept()[0] as peer, peer.makefile("rb") as lines:
+                for line in lines:
+                    peer.sendall(self.answer(json.loads(line.lstrip(b"\xff"))) + b"\n")
+
+
+def test_a_frozen_guest_is_always_thawed(nodes, tmp_path):  # noqa: F811
+    n1 = nodes[0]
+    create(n1, tmp_path, "web1")
+    csvadm(n1, "vm", "start", "web1")
+    silent = run(n1, 0, "--json", "vm", "checkpoint", "create", "web1", "no-agent")
+    assert (silent.stderr, json.loads(silent.stdout)["frozen_filesystems"]) == ("", None)
+    agent = GuestAgent(n1, "web1")
+    with qmp.Client(n1.path("/run/csvfs/vm/web1.qmp")):  # QEMU would say that the guest has not opened its port.
+        assert csvadm(n1, "vm", "checkpoint", "create", "web1", "one")["frozen_filesystems"] == 2
+        csvadm(n1, "vm", "checkpoint", "create", "web1", "two", "--no-freeze")
+        assert agent.calls == ["freeze", "thaw"]
+        with n1.popen([BIN / "csvadm", "vm", "checkpoint", "create", "web1", "three"]) as command:
+            agent.on_freeze = command.kill
+        wait_until("the thaw", lambda: agent.calls == ["freeze", "thaw"] * 2)
+        wait_until("the helper to end", lambda: not n1.path("/run/csvfs/vm/web1.frozen").exists())
+        agent.frozen = True  # by the administrator
+        csvadm(n1, "vm", "checkpoint", "create", "web1", "three")
+        assert agent.frozen
+
+
+def test_a_libvirt_domain(hosts, define, place, tmp_path):  # noqa: F811
+    host, disk, dest = hosts[0], f"{place}/a.qcow2", tmp_path / "backup"
+    node = host.node
+    node.run(["sh", "-ec", f"qemu-img create -f qcow2 {disk} 8M; mkdir -p {place}/tpm {STATES};"
+                           f"mount -n --bind {place}/tpm {STATES}"])
+    try:
+        host.virsh("define", define(disk="a.qcow2", driver="qcow2", devices=TPM))
+        write(node, disk, "write -P 1 1M 4k")
+        host.virsh("start", "web1")
+        assert len(csvadm(node, "vm", "checkpoint", "create", "web1", "one")["files"]) == 2
+        csvadm(node, "vm", "backup", "web1", dest)
+        host.virsh("destroy", "web1")
+        write(node, disk, "write -P 2 1M 4k")
+        assert csvadm(node, "vm", "backup", "web1", dest)["disks"][0]["kind"] == "incremental"
+        csvadm(node, "vm", "checkpoint", "revert", "web1", "one")
+        write(node, disk, "read -P 1 1M 4k")
+        host.virsh("start", "web1")
+        host.virsh("define", csvadm(node, "vm", "restore", dest, "--name", "web2")["definition"])
+        write(node, f"{VMS}/web2/web2-disk0.qcow2", "read -P 2 1M 4k")
+        host.virsh("destroy", "web1")
+        host.virsh("start", "web2")
+        host.virsh("destroy", "web2")
+    finally:
+        node.run(["sh", "-c", f"umount -nl {STATES}; rm -rf {VMS}"])
