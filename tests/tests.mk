@@ -292,6 +292,10 @@ bench-volumes: setup-bench
 	@tests/bench/volumes
 
 # The raw view of a container beside a raw image and QEMU's own drivers.
+bench-clones: setup-bench
+	@$(MAKE) -j$(JOBS) --no-print-directory all
+	@tests/bench/clones $(GIB)
+
 bench-views: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/views
@@ -352,6 +356,7 @@ help::
 	@echo "make bench-locks  what a lock costs, beside the messages below it"
 	@echo "make bench-growth time and memory at ten times the files, locks and images, and with 16 nodes"
 	@echo "make bench-volumes format, mount, umount and check of volumes of 1, 16 and 64 TiB, and with 10,000 images"
+	@echo "make bench-clones clones, checkpoints and backups, beside XFS and a qcow2 overlay"
 	@echo "make bench-views  VHD and VHDX through their raw view, beside a raw image and QEMU's own drivers"
 	@echo "make bench-redirect the pauses when a storage cable is pulled and plugged in, and throughput through a relay"
 	@echo "make bench-failover how long Pacemaker takes to restart the VM of a dead node"

@@ -246,38 +246,41 @@ def test_libvirt(site, folder):
         hosts[0].virsh("undefine", "web1")
 
 
+def test_clones(site, folder):
+    n1 = site.nodes[0]
+    with Reader(site, "CLONES.md", folder) as page:
+        page.type(n1, f"cp echo.raw {MOUNT_POINT}/template.raw")
+    same_disks(n1, folder / "debian.qcow2", f"{MOUNT_POINT}/db.raw")
+
+
+def test_qemus_own_backup(site, folder):
+    n1 = site.nodes[0]
+    with Reader(site, "BACKUP.md", folder) as page, virthost.running([n1]) as (host,):
+        page.blocks.clear()
+        (folder / "backup.xml").write_text("<domainbackup><disks><disk name='vda' type='file'><driver type='qcow2'/>"
+                                           "<target file='/run/backup/web1.qcow2'/></disk></disks></domainbackup>")
+        start_domain(page, host)
+        host.virsh("backup-begin", "web1", folder / "backup.xml")
+        wait_until("the backup to end", lambda: "None" in host.virsh("domjobinfo", "web1").stdout)
+        assert "Completed" in host.virsh("domjobinfo", "web1", "--completed").stdout
+    same_disks(n1, folder / "debian.qcow2", "/run/backup/web1.qcow2")
+
+
 def test_backup(site, folder):
     n1 = site.nodes[0]
     image = folder / "debian.qcow2"
     create(n1, folder, "web1")
     with Reader(site, "BACKUP.md", folder) as page:
-        page.only("cp -a")
-        same_disks(n1, image, "/run/backup/web1/web1-disk0.qcow2")
         adm(n1, "vm", "start", "web1")
-        page.only("drive-backup")
-        page.wait_job("BLOCK_JOB_COMPLETED")
-        page.leave_monitor()
+        page.through("vm restore")
         adm(n1, "vm", "stop", "web1", "--force")
-        same_disks(n1, image, "/run/backup/web1.qcow2")
-
-        n1.run(["rm", "/run/backup/web1.qcow2"])
-        (folder / "backup.xml").write_text(page.listing("<domainbackup>"))
-        with virthost.running([n1]) as (host,):
-            start_domain(page, host)
-            page.only("backup-begin")
-            wait_until("the backup to end", lambda: "None" in host.virsh("domjobinfo", "web1").stdout)
-            assert "Completed" in page.only("--completed")
-        same_disks(n1, image, "/run/backup/web1.qcow2")
-
-        page.type(n1, f"cp -a {VMS}/web1 {VMS}/web1-copy\n"
-                      f"qemu-img create -f qcow2 -b {VMS}/web1/web1-disk0.qcow2 -F qcow2 {VMS}/web1-copy/top.qcow2")
-        page.only("rebase")
+        same_disks(n1, image, "/run/backup/web1/0001/disk0.qcow2")
         n1.run(["rm", "-r", f"{VMS}/web1"])
         page.variables += f"take-the-snapshot() {{ cp --sparse=always {site.target.backing_file(1)} snapshot; }}\n"
         page.only("volume freeze")
         run(["qemu-img", "convert", "-f", "raw", "-O", "raw", folder / "snapshot", site.target.backing_file(2)])
         site.target.grow_lun(2, site.target.backing_file(1).stat().st_size)
-    same_disks(n1, image, f"{MOUNT_POINT}-copy/vms/web1-copy/top.qcow2")
+    same_disks(n1, image, f"{MOUNT_POINT}-copy/vms/web1-old/web1-old-disk0.qcow2")
     adm(n1, "umount", "vol1-copy")
 
 

@@ -64,8 +64,9 @@ def every_format(nodes, tmp_path):  # noqa: F811
         {BIN}/csvadm vhd convert base/t.raw web1/d.vhd --type dynamic"""])
     paths = [f"{home}/{name}" for name in ("a.raw", "b.qcow2", "c.vhdx", "d.vhd")]
     csvadm(n1, "vm", "create", "web1", *(f"--disk={path}" for path in paths), "--memory", "32M", "--accel", "tcg",
-           "--bridge", "br0", "--uefi", "--tpm")
-    n1.run(["sh", "-c", f"echo '# a comment' >>{home}/web1.ini; echo secret >{home}/web1.tpm/tpm2-00.permall"])
+           "--uefi", "--tpm")
+    n1.run(["tee", "-a", f"{home}/web1.ini"], input="# a comment\n[nic 0]\nconnected = no\nmac = 52:54:00:00:00:01\n")
+    n1.path(f"{home}/web1.tpm/tpm2-00.permall").write_text("secret\n")
     return paths
 
 
@@ -184,7 +185,7 @@ def test_backups_of_a_running_vm_across_a_migration_and_a_crash(cluster, place, 
 
 
 @pytest.mark.parametrize("disk", ["disk0.raw", "os.qcow2"])
-def test_a_running_vm_moves_to_another_volume(cluster, place, tmp_path, hooks, disks, disk):  # noqa: F811
+def test_a_running_vm_moves_to_another_volume(cluster, nodes, place, tmp_path, hooks, disks, disk):  # noqa: F811
     web1, home = Web1(cluster, place, tmp_path), f"{SECOND}/vms/web1"
     n1, n2 = web1.nodes
     begins = list(web1.logged)
@@ -221,7 +222,6 @@ def test_a_running_vm_moves_to_another_volume(cluster, place, tmp_path, hooks, d
     n1.run(["qemu-img", "convert", "-O", "raw", moved[0], f"{place}/last.raw"])
     assert acknowledged == list(range(len(acknowledged)))
     assert lost_records(n2, [(f"{place}/last.raw", "raw")], acknowledged, tmp_path) == []
-    n1.run(["rm", "-r", VMS])
 
 
 def test_uefi_moves_with_a_running_vm(nodes, disks, tmp_path):  # noqa: F811

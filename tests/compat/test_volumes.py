@@ -66,7 +66,7 @@ def volume(tmp_path):
 def create(volume):
     """Formats the volume with every feature of disk format 1, mounts it and fills it."""
     volume.resize("1G")
-    volume.adm("format", volume.lun, "--name", "compat", "--slots", "2", "--journal", "8M")
+    volume.adm("format", volume.lun, "--name", "compat", "--slots", "2", "--journal", "8M", *volume.version.old_format)
     volume.resize("2G")
     volume.adm("volume", "grow", volume.lun)
     volume.adm("volume", "slots", volume.lun, "--add", "1")
@@ -230,7 +230,7 @@ def test_checkpoints(volume, writer, reader, ending):
     """The reader finds every checkpoint whole and works with them, and the writer then finds the result."""
     volume.version = writer
     volume.resize("1G")
-    volume.adm("format", volume.lun, "--name", "compat", "--slots", "2", "--journal", "8M")
+    volume.adm("format", volume.lun, "--name", "compat", "--slots", "2", "--journal", "8M", *volume.version.old_format)
     volume.mount()
     vm = Checkpoints(volume, seed=3)
     vm.write_and_create("one")

@@ -39,6 +39,11 @@ class Version:
     def bin(self):
         return self.tree / "build" / "bin"
 
+    @property
+    def old_format(self):
+        """The options with which its csvadm formats a volume that every release can mount."""
+        return ["--no-clones"] if self == NEW else []
+
     def __str__(self):
         return self.name
 

@@ -4,7 +4,6 @@ import contextlib
 import re
 import time
 from collections.abc import Callable
-from pathlib import Path
 
 from launch.errors import LaunchError
 from launch.qemu import DIRECT
@@ -47,22 +46,20 @@ class Mirrors:
         return [job for job in self.monitor.execute("query-jobs") if job["id"].startswith(MOVE_JOB)]
 
     @staticmethod
-    def options(node: str, image: Image, discards: bool, file: Json | str) -> Json:
-        return {"driver": image.format, "node-name": node, "file": file, "cache": DIRECT,
-                "discard": "unmap" if discards else "ignore"}
+    def options(node: str, image: Image, discards: bool) -> Json:
+        common = {"cache": DIRECT, "discard": "unmap" if discards else "ignore"}
+        file = {"driver": "file", "node-name": f"{node}-file", "filename": str(image.file), "locking": "on", **common}
+        return {"driver": image.format, "node-name": node, "file": file, **common}
 
     def start(self, source: str, node: str, image: Image, discards: bool) -> None:
         """The guest's writes reach both files before they are acknowledged, so the copy ends however busy it is."""
-        assert isinstance(image.file, Path)
-        file = {"driver": "file", "node-name": f"{node}-file", "filename": str(image.file), "locking": "on",
-                "cache": DIRECT, "discard": "unmap"}
-        self.monitor.execute("blockdev-add", **self.options(node, image, discards, file))
+        self.monitor.execute("blockdev-add", **self.options(node, image, discards))
         self.monitor.execute("blockdev-mirror", job_id=MOVE_JOB + node, device=source, target=node, sync="full",
                              copy_mode="write-blocking", auto_finalize=False, auto_dismiss=False)
 
     def allow_discards(self, node: str, image: Image) -> None:
         """A copy with discards would have freed reserved space."""
-        self.monitor.execute("blockdev-reopen", options=[self.options(node, image, True, f"{node}-file")])
+        self.monitor.execute("blockdev-reopen", options=[self.options(node, image, True)])
 
     def wait(self, status: str, step: Callable[[list[Json]], None] = lambda _: None) -> None:
         while True:

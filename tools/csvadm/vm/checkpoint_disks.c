@@ -75,7 +75,7 @@ static enum csv_err add_handle(struct csv_ckpt_vm *vm, const json_t *handle, con
 }
 
 /* A libvirt domain has no definition, and any VM may have got a disk since it was started. */
-static enum csv_err add_open_disks(struct csv_ckpt_vm *vm, json_t *containers)
+static enum csv_err add_open_disks(struct csv_ckpt_vm *vm, json_t *containers, bool has_tpm_lock)
 {
 	struct csv_inventory inv;
 	struct csv_call list = { 0 };
@@ -85,8 +85,12 @@ static enum csv_err add_open_disks(struct csv_ckpt_vm *vm, json_t *containers)
 	if (!err && (err = csv_run(vm->c, &list, CSV_WORDS("handle", "list", "--vm", vm->target.name))))
 		vm->c->why = list.why;
 	handles = json_object_get(list.result, "handles");
-	for (size_t i = 0; !err && i < json_array_size(handles); i++)
+	for (size_t i = 0; !err && i < json_array_size(handles); i++) {
+		/* libvirt's swtpm reaches its lock through a bind mount, so csvfs knows no path of it. */
+		if (has_tpm_lock && !*csv_json_text(json_array_get(handles, i), "path"))
+			continue;
 		err = add_handle(vm, json_array_get(handles, i), inv.volumes, containers);
+	}
 	json_decref(list.result);
 	csv_inventory_free(&inv);
 	return err;
@@ -158,7 +162,7 @@ static enum csv_err list_disks(struct csv_ckpt_vm *vm, json_t *containers)
 		csv_why_init(&vm->c->why);
 		if (err)
 			snprintf(target->state, sizeof(target->state), "stopped");
-		return target->here ? add_open_disks(vm, containers) : CSV_OK;
+		return target->here ? add_open_disks(vm, containers, json_array_size(vm->state)) : CSV_OK;
 	}
 	if (!err && *target->definition)
 		err = add_defined_disks(vm, target->by_path ? target->argument : target->definition, containers);
@@ -166,7 +170,7 @@ static enum csv_err list_disks(struct csv_ckpt_vm *vm, json_t *containers)
 		err = csv_fail(&vm->c->why, CSV_BUSY, "run this command on that node, or name the disks with --disk",
 			       "%s runs on %s, and only that node knows its disks", target->name, target->node);
 	if (!err && target->here)
-		err = add_open_disks(vm, containers);
+		err = add_open_disks(vm, containers, false);
 	return err ? err : csv_vm_check_rights(&vm->defined, &vm->c->why);
 }
 
