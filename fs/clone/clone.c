@@ -2,9 +2,11 @@
 /*
  * CSV_IOC_CLONE: several files as they are at one instant, while guests write them (S4).
  *
- * 1. Pin the inodes and the counts.  From here on nothing waits for another node, and other nodes cannot change the files.
+ * 1. Pin the inodes and the counts.  From here on nothing waits for another node, and other nodes cannot change the
+ * files.
  * 2. Pause the raw views, and bring their tables into the containers.
- * 3. Stop admitting changes to any source.  A change that waits is not acknowledged, so none that follows depends on it.
+ * 3. Stop admitting changes to any source.  A change that waits is not acknowledged, so none that follows depends on
+ * it.
  * 4. Wait for the changes in flight.  This is the instant.
  * 5. Copy the maps.  A change that waits has its part copied first, and goes on.
  * 6. Commit.
@@ -62,7 +64,7 @@ static pthread_mutex_t one_job = PTHREAD_MUTEX_INITIALIZER;
 
 static void set_token(void *uid, struct csv_handle *h)
 {
-	h->token_of = 1 + (uint64_t)*(uint32_t *)uid;
+	h->token_of = 1 + (uint64_t) * (uint32_t *)uid;
 }
 
 void clone_give_token(struct csv_mount *m, struct csv_handle *h, uint32_t uid)
@@ -101,7 +103,8 @@ static enum csv_err open_files(struct job *job)
 	for (unsigned i = 0; !err && i < job->io->count; i++) {
 		job->io->failed = i;
 		if (!s->from[i].ino || (clones && !s->to[i].ino))
-			err = csv_fail(&job->why, CSV_BADF, "run the command again", "it is not open as a clone needs it");
+			err = csv_fail(&job->why, CSV_BADF, "run the command again",
+				       "it is not open as a clone needs it");
 		if (!err)
 			err = view_file_open(job->m, s->from[i], false, &job->pairs[i].from);
 		if (!err && clones)
@@ -125,11 +128,13 @@ static enum csv_err examine_body(struct csv_freq *r)
 	if (err == CSV_LEASED) {
 		if (r->pauses < FREQ_PAUSES_HOLDER)
 			return freq_pause(r);
-		return csv_fail(&job->why, CSV_LEASED, "run the command on that node", "%.63s writes it on %.63s", l.vm, l.node);
+		return csv_fail(&job->why, CSV_LEASED, "run the command on that node", "%.63s writes it on %.63s", l.vm,
+				l.node);
 	}
 	TRY(err);
 	if (view_is_moving(r->m, r->ref))
-		return csv_fail(&job->why, CSV_BUSY, "run the command again after the migration", "its VM is migrating");
+		return csv_fail(&job->why, CSV_BUSY, "run the command again after the migration",
+				"its VM is migrating");
 	TRY(csv_share_space(&r->ctx, &r->attr, &space));
 	if (space == CSV_SPACE_RESERVED && !(job->io->flags & CSV_CLONE_THIN))
 		return csv_fail(&job->why, CSV_NOSPC, "add --thin to accept that",
@@ -163,7 +168,8 @@ static enum csv_err pin_body(struct csv_freq *r)
 
 static enum csv_err pin(struct job *job)
 {
-	each_pair(p, job) {
+	each_pair(p, job)
+	{
 		job->inodes[job->ninodes++] = p->from->ref.ino;
 		job->inodes[job->ninodes++] = p->to->ref.ino;
 	}
@@ -220,14 +226,14 @@ static enum csv_err stop_changes(struct job *job)
 {
 	enum csv_err err = CSV_OK;
 
-	each_pair(p, job) {
+	each_pair(p, job)
+	{
 		if (!err && (err = pause_view(job, p)))
 			job->io->failed = (uint32_t)(p - job->pairs);
 	}
+	each_pair(p, job) if (!err && !(p->snapshot = csv_snapshot_new(p->from->file))) err = CSV_NOMEM;
 	each_pair(p, job)
-		if (!err && !(p->snapshot = csv_snapshot_new(p->from->file)))
-			err = CSV_NOMEM;
-	each_pair(p, job) {
+	{
 		if (!p->view)
 			continue;
 		view_resume(p->view);
@@ -245,7 +251,8 @@ static enum csv_err take_instant(struct job *job)
 	struct csv_attr attr;
 	uint64_t since_ns;
 
-	each_pair(p, job) {
+	each_pair(p, job)
+	{
 		struct csv_view *v = view_get(job->m, p->from->ref, false);
 
 		has_view |= v && v->owned;
@@ -259,7 +266,8 @@ static enum csv_err take_instant(struct job *job)
 		TRY(csv_data_flush(job->m->data));
 	since_ns = csv_mono_ns();
 	TRY(stop_changes(job));
-	each_pair(p, job) {
+	each_pair(p, job)
+	{
 		struct gate drained;
 
 		gate_open(job->m, &drained, p->from->file);
@@ -269,8 +277,7 @@ static enum csv_err take_instant(struct job *job)
 			return csv_fail(&job->why, CSV_BUSY, "try again", "a file has just become a shared disk");
 		p->size = attr.size;
 	}
-	each_pair(p, job)
-		TRY(csv_snapshot_start(p->snapshot, p->size));
+	each_pair(p, job) TRY(csv_snapshot_start(p->snapshot, p->size));
 	job->io->held_us = (csv_mono_ns() - since_ns) / 1000;
 	return CSV_OK;
 }
@@ -280,9 +287,8 @@ static enum csv_err take_instant(struct job *job)
 /* NULL: all maps are complete. */
 static struct pair *next_range(struct job *job, uint64_t *first, uint64_t *count)
 {
-	each_pair(p, job)
-		if (csv_snapshot_is_awaited(p->snapshot) && csv_snapshot_next(p->snapshot, first, count))
-			return p;
+	each_pair(p, job) if (csv_snapshot_is_awaited(p->snapshot) &&
+			      csv_snapshot_next(p->snapshot, first, count)) return p;
 	for (; job->current < job->io->count; job->current++)
 		if (csv_snapshot_next(job->pairs[job->current].snapshot, first, count))
 			return &job->pairs[job->current];
@@ -325,7 +331,8 @@ static enum csv_err clone_files(struct job *job)
 {
 	enum csv_err err;
 
-	each_pair(p, job) {
+	each_pair(p, job)
+	{
 		job->io->failed = (uint32_t)(p - job->pairs);
 		TRY(view_run(job->m, p->from->ref, examine_body, job));
 	}
@@ -337,7 +344,8 @@ static enum csv_err clone_files(struct job *job)
 	CSV_STOP("CLONE", "instant");
 	if (!err)
 		err = copy_maps(job);
-	each_pair(p, job) {
+	each_pair(p, job)
+	{
 		uint64_t held_us = csv_snapshot_free(p->snapshot) / 1000;
 
 		job->io->held_us = MAX(job->io->held_us, held_us);
@@ -353,7 +361,8 @@ static enum csv_err clone_files(struct job *job)
 
 static enum csv_err settle_files(struct job *job)
 {
-	each_pair(p, job) {
+	each_pair(p, job)
+	{
 		job->io->failed = (uint32_t)(p - job->pairs);
 		TRY(retired_settle(job->m, p->from->ref));
 	}
@@ -368,10 +377,12 @@ static enum csv_err refresh_body(struct csv_freq *r)
 static enum csv_err run(struct job *job)
 {
 	if (job->r->repeated)
-		return csv_fail(&job->why, CSV_INTR, "run the command again", "csvfs has crashed meanwhile, and has been restarted");
+		return csv_fail(&job->why, CSV_INTR, "run the command again",
+				"csvfs has crashed meanwhile, and has been restarted");
 	TRY(view_run(job->m, job->r->ref, refresh_body, NULL));
 	if (!csv_super_has_clones(&job->m->fs.sb))
-		return csv_fail(&job->why, CSV_NOTSUP, "enable them with csvadm volume upgrade", "the volume has no clones");
+		return csv_fail(&job->why, CSV_NOTSUP, "enable them with csvadm volume upgrade",
+				"the volume has no clones");
 	if (!job->io->count)
 		return CSV_OK;
 	TRY(open_files(job));
@@ -389,7 +400,8 @@ static enum csv_err clone_job(struct csv_freq *r)
 	job->m = r->m;
 	job->io = io;
 	io->err = run(job);
-	each_pair(p, job) {
+	each_pair(p, job)
+	{
 		if (p->from)
 			p->from->base.ops->close(&p->from->base);
 		if (p->to)

@@ -8,7 +8,9 @@
 static bool add(void *arg, const struct csv_map *m, uint32_t refs)
 {
 	struct csv_ioctl_extents *io = arg;
-	uint32_t flags = m->kind == CSV_MAP_SHARED ? CSV_EXTENT_SHARED : m->kind == CSV_MAP_UNWRITTEN ? CSV_EXTENT_UNWRITTEN : 0;
+	uint32_t flags = m->kind == CSV_MAP_SHARED	? CSV_EXTENT_SHARED
+			 : m->kind == CSV_MAP_UNWRITTEN ? CSV_EXTENT_UNWRITTEN
+							: 0;
 
 	if (io->count == CSV_EXTENTS_MAX)
 		return false;

@@ -125,8 +125,9 @@ static enum csv_err upgrade(struct csv_mount *m, struct csv_super *sb, const str
 			continue;
 		TRY(csv_journal_features(m->dev, sb, n, s.incarnation, &known, why));
 		if (!(known & CSV_INCOMPAT_CLONES))
-			return csv_fail(why, CSV_BUSY, "upgrade csvfs there, and run csvadm node reload or mount it again",
-					"node %s has the volume mounted with a release that does not support clones", s.node);
+			return csv_fail(
+			    why, CSV_BUSY, "upgrade csvfs there, and run csvadm node reload or mount it again",
+			    "node %s has the volume mounted with a release that does not support clones", s.node);
 	}
 	return csv_volume_enable_clones(m->dev, sb, why);
 }

@@ -40,7 +40,8 @@ static enum csv_err find(const struct csv_tree *t, uint64_t phys, bool after, st
 }
 
 /* The piece of [first, end) that holds the block `at`. */
-static enum csv_err piece_at(const struct csv_tree *t, uint64_t first, uint64_t end, uint64_t at, struct csv_count *piece)
+static enum csv_err piece_at(const struct csv_tree *t, uint64_t first, uint64_t end, uint64_t at,
+			     struct csv_count *piece)
 {
 	struct csv_count before, behind;
 

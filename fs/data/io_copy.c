@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Writes to shared blocks (S1).  The write is widened to whole units, and goes to blocks that are claimed in memory.  One
- * transaction, ordered behind the data, then takes these blocks and retires the old ones.  A crash leaves the old data or
- * the new.  No count changes, so the write needs only its inode and a group of this node's choice.
+ * Writes to shared blocks (S1).  The write is widened to whole units, and goes to blocks that are claimed in memory.
+ * One transaction, ordered behind the data, then takes these blocks and retires the old ones.  A crash leaves the old
+ * data or the new.  No count changes, so the write needs only its inode and a group of this node's choice.
  */
 #include <sys/param.h>
 

@@ -193,7 +193,8 @@ static enum csv_err read_shared_edges(struct csv_xfer *x)
 {
 	const struct csv_piece *head = &x->piece[0], *tail = &x->piece[x->n - 1];
 	uint64_t unit = x->req->d->fs->dev->geo.block, off = x->req->off, end = off + x->req->len;
-	bool before = head->kind == CSV_MAP_SHARED && x->start < off, behind = tail->kind == CSV_MAP_SHARED && x->end > end;
+	bool before = head->kind == CSV_MAP_SHARED && x->start < off,
+	     behind = tail->kind == CSV_MAP_SHARED && x->end > end;
 
 	if (before && behind && head == tail && head->len <= COPY_UNIT)
 		return read_back(x, head, x->start, x->end);

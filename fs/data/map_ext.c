@@ -59,7 +59,8 @@ enum csv_err ext_at_or_after(const struct csv_tree *t, uint64_t lblk, struct ext
 enum csv_err ext_set(struct csv_txn *txn, const struct csv_agset *ags, const struct csv_tree *t, const struct ext *e)
 {
 	struct csv_disk_extent d = { csv_le64_of(e->phys), csv_le32_of((uint32_t)e->len),
-				     csv_le32_of((e->unwritten ? CSV_EXTENT_UNWRITTEN : 0) | (e->shared ? CSV_EXTENT_SHARED : 0)) };
+				     csv_le32_of((e->unwritten ? CSV_EXTENT_UNWRITTEN : 0) |
+						 (e->shared ? CSV_EXTENT_SHARED : 0)) };
 
 	CSV_ASSERT(e->len > 0 && e->len <= UINT32_MAX && !(e->unwritten && e->shared));
 	return csv_tree_set(txn, ags, t, e->lblk, &d, sizeof(d));
@@ -69,8 +70,9 @@ bool ext_adjoins(const struct csv_fs *fs, const struct ext *a, const struct ext 
 {
 	if (a->unwritten && a->len + b->len > MAP_UNWRITTEN_MAX)
 		return false;
-	return ext_end(a) == b->lblk && a->phys + a->len == b->phys && a->unwritten == b->unwritten && a->shared == b->shared &&
-	       a->len + b->len <= UINT32_MAX && csv_geo_in_group(&fs->sb, a->phys, a->len + b->len);
+	return ext_end(a) == b->lblk && a->phys + a->len == b->phys && a->unwritten == b->unwritten &&
+	       a->shared == b->shared && a->len + b->len <= UINT32_MAX &&
+	       csv_geo_in_group(&fs->sb, a->phys, a->len + b->len);
 }
 
 enum csv_err ext_join(struct csv_txn *txn, const struct csv_agset *ags, const struct csv_tree *t, uint64_t lblk)

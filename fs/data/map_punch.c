@@ -21,7 +21,7 @@ static enum csv_err last_in(const struct csv_tree *t, uint64_t lblk, uint64_t en
  * behind `to` is a new record.
  */
 static enum csv_err unmap(struct csv_txn *txn, struct csv_ctx *ctx, const struct csv_tree *t, const struct ext *e,
-			uint64_t from, uint64_t to)
+			  uint64_t from, uint64_t to)
 {
 	struct ext head = *e, tail = *e;
 	enum csv_err err;
@@ -72,8 +72,8 @@ enum csv_err map_discard_shared(struct csv_txn *txn, struct csv_ctx *ctx, const 
 enum punching { PUNCH, DESTROY, DESTROY_WITHOUT_SPACE };
 
 /*
- * Gives up the last piece of [*from, to), of a shared extent.  *from becomes the start of that piece.  AGAIN: a group is
- * missing, and half of the change has been made.
+ * Gives up the last piece of [*from, to), of a shared extent.  *from becomes the start of that piece.  AGAIN: a group
+ * is missing, and half of the change has been made.
  */
 static enum csv_err release(struct csv_txn *txn, struct csv_ctx *ctx, const struct csv_tree *t, const struct ext *e,
 			    enum punching how, uint64_t *from, uint64_t to)

@@ -19,14 +19,14 @@ struct csv_snapshot {
 	bool *copied; /* by unit; NULL until the start */
 	uint64_t blocks, units;
 	unsigned shift;
-	uint64_t cursor;       /* all blocks before it have been copied */
-	uint64_t urgent;       /* a block within a unit that is being copied for a waiter; 0: none */
+	uint64_t cursor; /* all blocks before it have been copied */
+	uint64_t urgent; /* a block within a unit that is being copied for a waiter; 0: none */
 	uint64_t longest_ns;
 };
 
 /*
- * The first unit that a change of these bytes has to wait for, or s->units.  A change beyond the end needs the last unit,
- * because it clears the rest of the last block.
+ * The first unit that a change of these bytes has to wait for, or s->units.  A change beyond the end needs the last
+ * unit, because it clears the rest of the last block.
  */
 static uint64_t first_missing(const struct csv_snapshot *s, uint64_t off, uint64_t len)
 {

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * copy_file_range by sharing blocks.  It copies instead if either file keeps its reserved space, if another node writes the
- * source, or if a node that has the counts does not answer.  One call takes a bounded time, during which both files have
- * no other I/O.
+ * copy_file_range by sharing blocks.  It copies instead if either file keeps its reserved space, if another node writes
+ * the source, or if a node that has the counts does not answer.  One call takes a bounded time, during which both files
+ * have no other I/O.
  */
 #include <fcntl.h>
 #include <stdlib.h>

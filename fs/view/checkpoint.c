@@ -377,7 +377,8 @@ static enum csv_err exchange_files(struct ckpt_job *job)
 		struct csv_iref folder = { job->io->disk[d - job->disks].inode, 0 };
 
 		if (view_caller_may(job->r, folder, W_OK | X_OK) != CSV_OK)
-			return csv_fail(&job->why, CSV_ACCESS, "run the command as root", "you may not write its folder");
+			return csv_fail(&job->why, CSV_ACCESS, "run the command as root",
+					"you may not write its folder");
 		TRY(ckpt_report(d, view_run(job->m, folder, check_pair_body, d)));
 		for (const struct ckpt_disk *earlier = job->disks; earlier < d; earlier++)
 			if (shares_a_file(&earlier->names, &d->names))

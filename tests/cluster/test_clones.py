@@ -20,9 +20,11 @@ SIZE, FILES = 3 * MIB, 6
 BUSY = 3
 
 
-def free(node):
-    node.run(["sync", MOUNT_POINT])
-    return int(node.run(["stat", "-f", "-c", "%f", MOUNT_POINT]).stdout) * BLOCK
+def used(node):
+    """df shows the changes of other nodes late."""
+    checked = adm(node, "check", "--online", "vol1")
+    assert checked["clean"]
+    return checked["used"], checked["inodes"]
 
 
 # Safety rules: S2
@@ -35,8 +37,9 @@ def test_a_guests_write_waits_for_no_other_node(cluster, place):
     with Agent(n1, vm="one") as one, Agent(n2, vm="two") as two:
         for guest in (one, two):
             guest.open("disk", f"{place}/{guest.node.name}.raw", "O_RDWR")
-            guest.pwrite("disk", "first", 0)
         assert "one writes it on n1" in refused(n3, BUSY, "clone", f"{place}/n1.raw", f"{place}/refused.raw")
+        for guest in (one, two):  # This takes the disk's own inode back, and a group.
+            guest.pwrite("disk", "first", 0)
         adm(n3, "clone", f"{place}/template.raw", f"{place}/last.raw")
         pid = pid_of(n3, "csvfs")
         os.kill(pid, signal.SIGSTOP)
@@ -136,7 +139,7 @@ class Walk:
     def power_cut(self, node, name):
         for each in self.model:
             node.run(["sync", f"{self.place}/{each}"])
-        self.struck_clone(node, name, lambda _: (self.cluster.kill(node), self.cluster.heal()))
+        self.struck_clone(node, name, lambda _: (self.cluster.kill(node.name), self.cluster.heal()))
 
     def run(self):
         name, node = self.new_name(), self.cluster.nodes[0]
@@ -156,13 +159,14 @@ class Walk:
 def test_random_operations_and_faults(cluster, place):
     print("seed", SEED)
     n1 = cluster.nodes[0]
-    before = free(n1)
+    before, inodes = used(n1)
     Walk(cluster, place).run()
-    assert adm(n1, "check", "--online", "vol1")["clean"]
-    n1.run(["rm", "-r", place])
-    # Each node keeps a chunk of 1 MiB for metadata in each group that it has used.
-    wait_until("the space to come back", lambda: free(n1) >= before - 16 * MIB, 60)
+    assert used(n1)[0] > before
+    n1.run(["find", place, "-mindepth", "1", "-delete"])
+    wait_until("the files to be freed", lambda: used(n1)[1] == inodes, 60)
     for node in cluster.nodes:
         adm(node, "umount", MOUNT_POINT)
-    assert adm(n1, "check", cluster.lun)["clean"]
+    checked = adm(n1, "check", cluster.lun)
+    # A chunk of 1 MiB for metadata stays in each group that a node has used. check would report any other block.
+    assert checked["clean"] and checked["used"] <= before + 16 * MIB
     cluster.mount(cluster.nodes)

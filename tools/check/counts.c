@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Shared blocks against the count inode.  Only the places where the number of references changes are kept, so a thousand
- * clones of one file need no more memory than one.
+ * Shared blocks against the count inode.  Only the places where the number of references changes are kept, so a
+ * thousand clones of one file need no more memory than one.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -116,7 +116,8 @@ void chk_counts(struct chk *c)
 			chk_claim_data(c, first, end - first, CSV_COUNTS_BLOCK, "shared extent");
 		if (whole && (counted < expected || (counted > expected && !c->hidden_blocks)))
 			chk_report(c, CSV_CHECK_SHARED_COUNT, CSV_COUNTS_BLOCK, CSV_COUNTS_BLOCK,
-				   "blocks %" PRIu64 " to %" PRIu64 " have %" PRId64 " references, but the count is %" PRId64,
+				   "blocks %" PRIu64 " to %" PRIu64 " have %" PRId64
+				   " references, but the count is %" PRId64,
 				   first, end - 1, found, counted ? counted : 1);
 	}
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The counts of shared blocks are made anew from the files' extents.  One round empties the count inode, the next ones free
- * its old tree, and the last one stores the new tree.
+ * The counts of shared blocks are made anew from the files' extents.  One round empties the count inode, the next ones
+ * free its old tree, and the last one stores the new tree.
  */
 #include "tools/repair/tree.h"
 
@@ -51,7 +51,9 @@ void rep_counts(struct rep *r)
 		d->blocks = csv_le64_of(t.nnodes);
 		rep_put(r, CSV_COUNTS_BLOCK, d);
 	} else {
-		rep_lost(r, 0, "no metadata block is free for the counts of shared blocks: grow the volume, and repair again");
+		rep_lost(
+		    r, 0,
+		    "no metadata block is free for the counts of shared blocks: grow the volume, and repair again");
 	}
 out:
 	rep_tree_free(&t);

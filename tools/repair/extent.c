@@ -10,7 +10,8 @@ static bool extent_good(const struct rep *r, const struct rep_tree *t, size_t i,
 	uint64_t len = csv_le32_get(d->len);
 
 	return len > 0 && csv_extent_flags_valid(&r->sb, csv_le32_get(d->flags)) &&
-	       csv_extent_key_valid(t->rec[i].key, len, csv_le32_get(d->flags)) && chk_is_data(&r->sb, csv_le64_get(d->phys), len);
+	       csv_extent_key_valid(t->rec[i].key, len, csv_le32_get(d->flags)) &&
+	       chk_is_data(&r->sb, csv_le64_get(d->phys), len);
 }
 
 /* The part of an extent that lies before `end` is another's: what is left of it; false: nothing. */

@@ -86,8 +86,9 @@ static enum layer layer_of(struct rep *r, const struct rep_finding *f)
 static void mend(struct rep *r, enum layer layer)
 {
 	static void (*const fn[LAYERS])(struct rep *) = {
-		[LAYER_CHUNK] = rep_chunks, [LAYER_OBJECT] = rep_objects, [LAYER_SPACE] = rep_space,
-		[LAYER_CROSS] = rep_cross,  [LAYER_NAME] = rep_names,	  [LAYER_LINK] = rep_links, [LAYER_COUNTS] = rep_counts,
+		[LAYER_CHUNK] = rep_chunks,  [LAYER_OBJECT] = rep_objects, [LAYER_SPACE] = rep_space,
+		[LAYER_CROSS] = rep_cross,   [LAYER_NAME] = rep_names,	   [LAYER_LINK] = rep_links,
+		[LAYER_COUNTS] = rep_counts,
 	};
 
 	fn[layer](r);

@@ -58,8 +58,9 @@ def copy_small_files(vm: Machine, new: Folder, skip: list[str]) -> None:
 def copy_stopped(vm: Machine, new: Folder) -> None:
     """The leases keep the VM from starting until this process ends."""
     for held in vm.of_kind("disk"):
+        view = held.view
         try:
-            os.open(held.view.handle, os.O_RDWR)
+            os.open(view.handle, os.O_RDWR)
         except OSError as error:
             raise OSError(error.errno, error.strerror, str(held.entry.path)) from None
     for held in vm.of_kind("disk"):

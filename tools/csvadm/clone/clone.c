@@ -60,9 +60,8 @@ static int copy_attributes(int from, int to, const char *except)
 	fremovexattr(to, "system.posix_acl_access");
 	fremovexattr(to, "system.posix_acl_default");
 	for (const char *name = names; name < names + total; name += strlen(name) + 1) {
-		ssize_t length = except && !strncmp(name, except, strlen(except))
-				     ? -1
-				     : fgetxattr(from, name, value, sizeof(value));
+		ssize_t length =
+		    except && !strncmp(name, except, strlen(except)) ? -1 : fgetxattr(from, name, value, sizeof(value));
 
 		if (length >= 0 && fsetxattr(to, name, value, (size_t)length, 0) && errno != EPERM && errno != EACCES)
 			return -1;
@@ -228,8 +227,8 @@ static int finish_item(struct cloning *j, const struct item *item)
 		failed = S_ISLNK(st->st_mode) ? readlinkat(j->source, item->path, target, sizeof(target) - 1) < 0 ||
 						    symlinkat(target, j->draft, item->path)
 					      : mknodat(j->draft, item->path, st->st_mode, st->st_rdev);
-		return failed || (fchownat(j->draft, item->path, st->st_uid, st->st_gid, AT_SYMLINK_NOFOLLOW) &&
-				  errno != EPERM);
+		return failed ||
+		       (fchownat(j->draft, item->path, st->st_uid, st->st_gid, AT_SYMLINK_NOFOLLOW) && errno != EPERM);
 	}
 	from = open_item(j, item->path);
 	to = from < 0 ? -1 : openat(j->draft, item->path, READ | O_NOFOLLOW);
@@ -303,7 +302,8 @@ static enum csv_err run(struct cloning *j, const char *source, const char *given
 		name[strlen(name) - 1] = 0;
 	TRY(csv_draft_path(name, dest, &j->c->why));
 	if (!lstat(dest, &st))
-		return csv_fail(&j->c->why, CSV_EXIST, "give the name that the clone is to have", "%.200s exists", dest);
+		return csv_fail(&j->c->why, CSV_EXIST, "give the name that the clone is to have", "%.200s exists",
+				dest);
 	csv_chain_folder(dest, name);
 	j->parent = open(name, READ | O_DIRECTORY);
 	if (j->parent < 0 || fstat(j->source, &st))

@@ -82,7 +82,8 @@ static enum csv_err diff_files(struct csv_diff *d, struct csv_why *why)
 		b = place_of(&map[1], &next[1], block, &end);
 		/* One file may end within a block that both have. */
 		if (a || b)
-			err = csv_diff_add(&d->file, a == b ? MAX(block * CSV_BLOCK_SIZE, shorter) : block * CSV_BLOCK_SIZE,
+			err = csv_diff_add(&d->file,
+					   a == b ? MAX(block * CSV_BLOCK_SIZE, shorter) : block * CSV_BLOCK_SIZE,
 					   MIN(end * CSV_BLOCK_SIZE, size));
 	}
 	free(map[0].at);
@@ -168,7 +169,8 @@ static enum csv_err open_both(struct csv_call *c, struct csv_diff *d)
 		d->size[i] = (uint64_t)st[i].st_size;
 	}
 	if (st[0].st_dev != st[1].st_dev)
-		return csv_fail(&c->why, CSV_INVAL, "compare a file with its clone", "the files lie on different filesystems");
+		return csv_fail(&c->why, CSV_INVAL, "compare a file with its clone",
+				"the files lie on different filesystems");
 	for (int i = 0; i < 2; i++) {
 		struct csv_ioctl_image image;
 
@@ -187,8 +189,8 @@ static json_t *describe(const struct csv_diff *d, const struct csv_byte_ranges *
 	for (size_t i = 0; i < ranges->count; i++) {
 		uint64_t len = ranges->at[i].end - ranges->at[i].off;
 
-		json_array_append_new(rows, json_pack("{sI sI}", "offset", (json_int_t)ranges->at[i].off, "length",
-						      (json_int_t)len));
+		json_array_append_new(
+		    rows, json_pack("{sI sI}", "offset", (json_int_t)ranges->at[i].off, "length", (json_int_t)len));
 		changed += len;
 	}
 	csv_out_u64(result, "old_size", d->size[0]);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A guest's cluster is the same in two qcow2 images if its L2 entries are equal, and the files do not differ where the
- * entries point.  The fields are those of QEMU's docs/interop/qcow2.  qemu-img map cannot serve here, because it does not
- * say where a compressed cluster lies.
+ * entries point.  The fields are those of QEMU's docs/interop/qcow2.  qemu-img map cannot serve here, because it does
+ * not say where a compressed cluster lies.
  */
 #include <endian.h>
 #include <stdio.h>
@@ -120,7 +120,8 @@ static bool cluster_differs(const struct csv_diff *d, const struct image q[2], u
 	if (entry != (be64toh(q[1].l2[word]) & ~COPIED) || (q->words == 2 && q[0].l2[word + 1] != q[1].l2[word + 1]))
 		return true;
 	if (entry & COMPRESSED)
-		return has_changed(d, entry & ((1ull << offset_bits) - 1), (((entry & ~COMPRESSED) >> offset_bits) + 1) * 512);
+		return has_changed(d, entry & ((1ull << offset_bits) - 1),
+				   (((entry & ~COMPRESSED) >> offset_bits) + 1) * 512);
 	return entry & OFFSET_MASK && has_changed(d, entry & OFFSET_MASK, 1ull << q->bits);
 }
 
@@ -128,8 +129,8 @@ static enum csv_err compare(struct csv_diff *d, struct image q[2], struct csv_wh
 {
 	uint64_t size = MIN(d->size[0], d->size[1]), cluster = 1ull << q->bits, entries = cluster / 8 / q->words;
 
-	if (q[0].bits != q[1].bits || q[0].words != q[1].words || q[0].backing != q[1].backing || q[0].backing_unknown ||
-	    q[1].backing_unknown)
+	if (q[0].bits != q[1].bits || q[0].words != q[1].words || q[0].backing != q[1].backing ||
+	    q[0].backing_unknown || q[1].backing_unknown)
 		size = 0;
 	for (uint64_t index = 0, off = 0; off < size; off = ++index * entries * cluster) {
 		uint64_t table[2] = { table_at(&q[0], index), table_at(&q[1], index) };

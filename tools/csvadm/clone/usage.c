@@ -41,7 +41,7 @@ struct usage {
 	json_t *vms, *checkpoints, *folders; /* the rows */
 	json_t *owners;			     /* a VM's name by the path of its folder or disk */
 	json_t *chained;		     /* the name of a checkpoint by the path of its parent disk */
-	json_t *numbers;		     /* the index of each group by its key, and each inode that has been counted */
+	json_t *numbers; /* the index of each group by its key, and each inode that has been counted */
 	struct group *groups;
 	size_t count;
 };
@@ -62,7 +62,8 @@ static void note_definition(struct usage *u, const char *definition, json_t *nam
 			const char *path = vm.disks[i].top.file->path;
 
 			if (!vm.disks[i].shared)
-				json_object_set_nocheck(u->owners, csv_image_is_view(path, container) ? container : path, name);
+				json_object_set_nocheck(u->owners,
+							csv_image_is_view(path, container) ? container : path, name);
 		}
 	}
 	csv_vm_free(&vm);
@@ -151,7 +152,8 @@ static enum csv_err assign(struct usage *u, int fd, const char *path, const stru
 		vm = vm ?: marked_vm;
 	}
 	/* A holder that is no VM is called PID:START. */
-	if (!vm && !csv_image_look(fd, &image, NULL) && image.lease_alive && *image.lease_vm && !strchr(image.lease_vm, ':'))
+	if (!vm && !csv_image_look(fd, &image, NULL) && image.lease_alive && *image.lease_vm &&
+	    !strchr(image.lease_vm, ':'))
 		vm = image.lease_vm;
 	if (vm && checkpoint)
 		TRY(add_to_group(u, u->checkpoints, vm, checkpoint, map));
@@ -268,8 +270,9 @@ static enum csv_err measure(struct usage *u, struct csv_mounted *volume)
 enum csv_err csv_cmd_volume_usage(struct csv_call *c)
 {
 	struct csv_mounted volume;
-	struct usage u = { c,		 volume.dir,	json_array(),  json_array(),
-			   json_array(), json_object(), json_object(), json_object() };
+	struct usage u = {
+		c, volume.dir, json_array(), json_array(), json_array(), json_object(), json_object(), json_object()
+	};
 	enum csv_err err = csv_volume_find(c, c->what = c->argv[1], &volume);
 
 	if (!err)

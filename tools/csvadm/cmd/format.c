@@ -135,9 +135,10 @@ static void warn_of_other_cluster(struct csv_call *c, const char *cluster)
 
 enum csv_err csv_cmd_format(struct csv_call *c)
 {
-	struct wish w = {
-		.f = { .cluster = "", .slots = CSV_SLOTS_DEFAULT, .journal_blocks = CSV_JOURNAL_BLOCKS_DEFAULT, .clones = true }
-	};
+	struct wish w = { .f = { .cluster = "",
+				 .slots = CSV_SLOTS_DEFAULT,
+				 .journal_blocks = CSV_JOURNAL_BLOCKS_DEFAULT,
+				 .clones = true } };
 	char older[CSV_NODENAME_MAX + 1] = "";
 	struct csv_bdev *dev;
 	struct csv_super sb;
@@ -163,7 +164,10 @@ enum csv_err csv_cmd_format(struct csv_call *c)
 	if (!checked)
 		csv_warning(c, "the LUN had reservation keys, so it was not tested; run csvadm lun check now");
 	if (*older)
-		csv_warning(c, "the volume has no clones, because %s is absent or runs an older release; enable them later with csvadm volume upgrade", older);
+		csv_warning(c,
+			    "the volume has no clones, because %s is absent or runs an older release; enable them "
+			    "later with csvadm volume upgrade",
+			    older);
 	warn_of_other_cluster(c, sb.cluster);
 	csv_volume_warn_of_namesake(c, sb.name, sb.volume_uuid, NULL);
 	c->result = json_object();

@@ -54,9 +54,8 @@ static bool is_chain(struct csv_ckpt_vm *vm, const char *name)
 /* A create finishes its first record only when all files exist. */
 bool csv_ckpt_is_clone(struct csv_ckpt_vm *vm, const char *name)
 {
-	csv_ckpt_each_part(p, vm)
-		if (csv_ckpt_part_named(p, name) && !csv_ckpt_part_named(p, name)->unfinished)
-			return true;
+	csv_ckpt_each_part(p, vm) if (csv_ckpt_part_named(p, name) &&
+				      !csv_ckpt_part_named(p, name)->unfinished) return true;
 	return false;
 }
 
@@ -87,10 +86,10 @@ static void describe(struct csv_ckpt_vm *vm, const char *only)
 		for (const struct csv_ckpt *k = d->checkpoints; k < d->checkpoints + d->count; k++)
 			if (!only || !strcmp(only, k->name))
 				all[count] = (struct listed){ d->folder, d->file, k, count, true }, count++;
-	csv_ckpt_each_part(p, vm)
-		for (const struct csv_ckpt *k = p->checkpoints; k < p->checkpoints + p->count; k++)
-			if ((!only || !strcmp(only, k->name)) && csv_ckpt_is_clone(vm, k->name))
-				all[count] = (struct listed){ p->folder, p->file, k, count, p->is_container }, count++;
+	csv_ckpt_each_part(p, vm) for (const struct csv_ckpt *k = p->checkpoints; k < p->checkpoints + p->count;
+				       k++) if ((!only || !strcmp(only, k->name)) && csv_ckpt_is_clone(vm, k->name))
+	    all[count] = (struct listed){ p->folder, p->file, k, count, p->is_container },
+	    count++;
 	qsort(all, count, sizeof(all[0]), oldest_first);
 	for (const struct listed *l = all; l < all + count; l++) {
 		bool deleting = csv_ckpt_is_deleting(vm, l->ckpt->name);
@@ -128,13 +127,15 @@ enum csv_err csv_ckpt_ask(struct csv_ckpt_vm *vm, const char *folder, struct csv
 	if (fd >= 0)
 		close(fd);
 	if (error)
-		return csv_fail(&vm->c->why, csv_err_from_errno(error), "see csvadm status, and then csvadm vm checkpoint list",
-				"csvfs has not answered: %s", strerror(error));
+		return csv_fail(&vm->c->why, csv_err_from_errno(error),
+				"see csvadm status, and then csvadm vm checkpoint list", "csvfs has not answered: %s",
+				strerror(error));
 	vm->held_us = io->held_us;
 	if (!io->err)
 		return CSV_OK;
 	io->why[sizeof(io->why) - 1] = io->hint[sizeof(io->hint) - 1] = 0;
-	return csv_fail(&vm->c->why, io->err < CSV_ERR_COUNT ? (enum csv_err)io->err : CSV_INTERNAL, io->hint, "%s", io->why);
+	return csv_fail(&vm->c->why, io->err < CSV_ERR_COUNT ? (enum csv_err)io->err : CSV_INTERNAL, io->hint, "%s",
+			io->why);
 }
 
 /* ---- the command ---- */
@@ -143,8 +144,8 @@ enum csv_err csv_ckpt_check_exists(struct csv_ckpt_vm *vm)
 {
 	if (is_chain(vm, vm->name) || csv_ckpt_is_clone(vm, vm->name))
 		return CSV_OK;
-	return csv_fail(&vm->c->why, CSV_NOENT, "csvadm vm checkpoint list shows them", "there is no checkpoint named %s",
-			vm->name);
+	return csv_fail(&vm->c->why, CSV_NOENT, "csvadm vm checkpoint list shows them",
+			"there is no checkpoint named %s", vm->name);
 }
 
 /* The open files of a VM that runs here show all its disks. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Checkpoints that are parents of a VHD or VHDX.  Each action prepares files that change nothing yet, has csvfs exchange the
- * names of all disks, and tidies up.
+ * Checkpoints that are parents of a VHD or VHDX.  Each action prepares files that change nothing yet, has csvfs
+ * exchange the names of all disks, and tidies up.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -95,8 +95,11 @@ static enum csv_err check_coverage(struct command *cmd)
 	enum csv_err err = CSV_OK;
 
 	for (size_t i = 0; !err && i < json_array_size(vm->others); i++)
-		err = csv_ckpt_leave_out(cmd->vm, json_string_value(json_array_get(vm->others, i)),
-				vm->has_clones ? "is not a private VHD or VHDX, which it must be until the older checkpoints are deleted" : "is shared, or is not a VHD or VHDX and needs csvadm volume upgrade");
+		err = csv_ckpt_leave_out(
+		    cmd->vm, json_string_value(json_array_get(vm->others, i)),
+		    vm->has_clones
+			? "is not a private VHD or VHDX, which it must be until the older checkpoints are deleted"
+			: "is shared, or is not a VHD or VHDX and needs csvadm volume upgrade");
 	for (size_t i = 0; !err && i < json_array_size(vm->state); i++)
 		csv_warning(vm->c, "checkpoints do not cover %s", json_string_value(json_array_get(vm->state, i)));
 	return err;
@@ -118,7 +121,8 @@ static enum csv_err create(struct command *cmd)
 		struct stat st;
 
 		for (unsigned i = 0; i < d->count; i++)
-			if (!strcasecmp(d->checkpoints[i].name, cmd->vm->name)) /* the files must also differ on Windows */
+			if (!strcasecmp(d->checkpoints[i].name,
+					cmd->vm->name)) /* the files must also differ on Windows */
 				return csv_fail(why, CSV_EXIST, "choose another name", "the checkpoint %s exists",
 						d->checkpoints[i].name);
 		if (!csv_ckpt_file_name(d->file, cmd->vm->name, ckpt.file))
@@ -235,7 +239,7 @@ static enum csv_err change(struct command *cmd, enum csv_err (*action)(struct co
 
 	if (!vm->ndisks)
 		return csv_fail(why, CSV_INVAL, "for other formats, run csvadm volume upgrade",
-			       "the VM has no VHD or VHDX disk that is not shared");
+				"the VM has no VHD or VHDX disk that is not shared");
 	TRY(csv_ckpt_hold_disks(vm, action == revert));
 	TRY(tidy(vm, why));
 	if (action != create)
@@ -257,7 +261,9 @@ static enum csv_err change(struct command *cmd, enum csv_err (*action)(struct co
 enum csv_err csv_ckpt_change_chains(struct csv_ckpt_vm *vm, enum csv_ckpt_action action)
 {
 	struct command cmd = { .vm = vm };
-	enum csv_err err = change(&cmd, action == CSV_CKPT_CREATE ? create : action == CSV_CKPT_DELETE ? merge_away : revert);
+	enum csv_err err = change(&cmd, action == CSV_CKPT_CREATE   ? create
+					: action == CSV_CKPT_DELETE ? merge_away
+								    : revert);
 
 	json_decref(cmd.backing_files);
 	return err;

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Checkpoints that are clones.  One node makes all changes of a command, so after a crash its journal has a prefix of them.
+ * Checkpoints that are clones.  One node makes all changes of a command, so after a crash its journal has a prefix of
+ * them.
  *
- * create   1. Record the checkpoint as unfinished on each part.  2. Clone all parts at one instant.  3. Name the clones.
+ * create   1. Record the checkpoint as unfinished on each part.  2. Clone all parts at one instant.  3. Name the
+ * clones.
  *          4. Finish the records.  The checkpoint exists from the first of these on.
  * delete   1. Record it as deleting.  2. Remove each clone, and then its record.
  * revert   1. Clone the checkpoint's files under the name CSV_CKPT_DRAFT.  2. Have csvfs exchange all names in one
@@ -53,8 +55,8 @@ struct command {
 
 static enum csv_err fail_errno(struct csv_why *why, const char *action, const char *file)
 {
-	return csv_fail(why, csv_err_from_errno(errno), errno == ENOSPC ? "free some space" : "", "cannot %s %.150s: %m",
-			action, file);
+	return csv_fail(why, csv_err_from_errno(errno), errno == ENOSPC ? "free some space" : "",
+			"cannot %s %.150s: %m", action, file);
 }
 
 static int live_folder(const struct csv_ckpt_part *p)
@@ -99,7 +101,8 @@ static enum csv_err begin_work(struct command *cmd, struct csv_ckpt_part *p, str
 
 static void end_work(struct command *cmd)
 {
-	each_work(w, cmd) {
+	each_work(w, cmd)
+	{
 		close_file(&w->live);
 		close_file(&w->source);
 		close_file(&w->clone);
@@ -121,9 +124,8 @@ static enum csv_err clone_all(struct command *cmd, uint32_t flags)
 	struct csv_clone_pair pairs[CSV_CHECKPOINT_DISKS_MAX];
 	unsigned count = 0;
 
-	each_work(w, cmd)
-		if (w->source >= 0 || w->live >= 0)
-			pairs[count++] = (struct csv_clone_pair){ w->source >= 0 ? w->source : w->live, w->clone, w->part->file };
+	each_work(w, cmd) if (w->source >= 0 || w->live >= 0) pairs[count++] =
+	    (struct csv_clone_pair){ w->source >= 0 ? w->source : w->live, w->clone, w->part->file };
 	return csv_clone_pairs(cmd->vm->parts->dir, pairs, count, flags, &cmd->vm->held_us, cmd->why);
 }
 
@@ -146,8 +148,7 @@ static int copy_rights(const struct work *w, const char *const drop[])
 
 static enum csv_err read_all(struct csv_ckpt_vm *vm, struct csv_why *why)
 {
-	csv_ckpt_each_part(p, vm)
-		TRY(csv_ckpt_part_read(p, why));
+	csv_ckpt_each_part(p, vm) TRY(csv_ckpt_part_read(p, why));
 	return CSV_OK;
 }
 
@@ -157,7 +158,8 @@ static enum csv_err tidy(struct csv_ckpt_vm *vm, struct csv_why *why)
 	struct stat st;
 
 	TRY(read_all(vm, why));
-	csv_ckpt_each_part(p, vm) {
+	csv_ckpt_each_part(p, vm)
+	{
 		for (struct csv_ckpt *ckpt = p->checkpoints; ckpt < p->checkpoints + p->count; ckpt++) {
 			if (!ckpt->unfinished)
 				continue;
@@ -167,7 +169,8 @@ static enum csv_err tidy(struct csv_ckpt_vm *vm, struct csv_why *why)
 		if (csv_ckpt_file_name(live_name(p), CSV_CKPT_DRAFT, draft))
 			unlinkat(live_folder(p), draft, 0);
 		/* An empty file stands for a TPM that had never run. */
-		if (p->is_tpm && !*vm->target.node && !fstatat(p->fd, CSV_CKPT_TPM_FILE, &st, AT_SYMLINK_NOFOLLOW) && !st.st_size)
+		if (p->is_tpm && !*vm->target.node && !fstatat(p->fd, CSV_CKPT_TPM_FILE, &st, AT_SYMLINK_NOFOLLOW) &&
+		    !st.st_size)
 			unlinkat(p->fd, CSV_CKPT_TPM_FILE, 0);
 	}
 	return read_all(vm, why);
@@ -182,10 +185,12 @@ static enum csv_err check_coverage(struct csv_ckpt_vm *vm)
 		for (size_t k = 0; k < json_array_size(vm->state); k++)
 			is_state |= json_equal(path, json_array_get(vm->state, k));
 		if (is_state)
-			csv_warning(vm->c, "checkpoints do not cover %s, which is not on the volume of the disks", json_string_value(path));
+			csv_warning(vm->c, "checkpoints do not cover %s, which is not on the volume of the disks",
+				    json_string_value(path));
 		else
-			TRY(csv_ckpt_leave_out(vm, json_string_value(path),
-					       "is shared, is a LUN or is not on the volume, and can have no checkpoint"));
+			TRY(csv_ckpt_leave_out(
+			    vm, json_string_value(path),
+			    "is shared, is a LUN or is not on the volume, and can have no checkpoint"));
 	}
 	return CSV_OK;
 }
@@ -199,8 +204,10 @@ static enum csv_err check_space(struct csv_ckpt_vm *vm, struct csv_ckpt_part *p)
 
 	p->left_out = space == CSV_SPACE_RESERVED && !p->is_container;
 	if (p->left_out && !vm->partial)
-		return csv_fail(&vm->c->why, CSV_INVAL, "add --thin to accept that",
-				"the space of %.100s is reserved, but while it has a checkpoint a full volume can pause the VM", p->file);
+		return csv_fail(
+		    &vm->c->why, CSV_INVAL, "add --thin to accept that",
+		    "the space of %.100s is reserved, but while it has a checkpoint a full volume can pause the VM",
+		    p->file);
 	if (p->left_out)
 		return csv_ckpt_leave_out(vm, path_of(p), "has reserved space, and --thin is not given");
 	if (space != CSV_SPACE_THIN)
@@ -220,7 +227,8 @@ static enum csv_err check_name(struct csv_ckpt_vm *vm, struct csv_ckpt_part *p)
 	if (p->count == CSV_CKPT_CLONES_MAX)
 		return csv_fail(&vm->c->why, CSV_INVAL, "delete one", "the VM has %u checkpoints", p->count);
 	if (!csv_ckpt_file_name(p->file, vm->name, file))
-		return csv_fail(&vm->c->why, CSV_NAMETOOLONG, "choose a shorter name", "a file's name would be too long");
+		return csv_fail(&vm->c->why, CSV_NAMETOOLONG, "choose a shorter name",
+				"a file's name would be too long");
 	if (!fstatat(p->dir, file, &st, AT_SYMLINK_NOFOLLOW))
 		return csv_fail(&vm->c->why, CSV_EXIST, "choose another name", "%.100s/%.100s exists", p->folder, file);
 	return CSV_OK;
@@ -228,8 +236,8 @@ static enum csv_err check_name(struct csv_ckpt_vm *vm, struct csv_ckpt_part *p)
 
 static enum csv_err publish(struct command *cmd, struct work *w, struct csv_ckpt *ckpt)
 {
-	static const char *const of_the_live_file[] = { CSV_XATTR_GENERATION, "trusted.csvfs.run", "trusted.csvfs.replaced",
-							"trusted.csvfs.replaces", NULL };
+	static const char *const of_the_live_file[] = { CSV_XATTR_GENERATION, "trusted.csvfs.run",
+							"trusted.csvfs.replaced", "trusted.csvfs.replaces", NULL };
 	char mark[400];
 	struct stat st;
 	int length = snprintf(mark, sizeof(mark), "%" PRId64 "/%s/%s", ckpt->time_ns, ckpt->name, cmd->vm->target.name);
@@ -250,21 +258,20 @@ static enum csv_err create(struct command *cmd)
 	enum csv_err err;
 	int freeze;
 
-	csv_ckpt_each_part(p, vm)
-		TRY(check_name(vm, p));
+	csv_ckpt_each_part(p, vm) TRY(check_name(vm, p));
 	TRY(check_coverage(vm));
-	csv_ckpt_each_part(p, vm)
-		TRY(check_space(vm, p));
+	csv_ckpt_each_part(p, vm) TRY(check_space(vm, p));
 	clock_gettime(CLOCK_REALTIME, &now);
 	ckpt.time_ns = now.tv_sec * NS + now.tv_nsec;
 	/* The list and --drop-later go by the time, and the nodes' clocks may differ. */
-	csv_ckpt_each_part(p, vm)
-		for (unsigned i = 0; i < p->count; i++)
-			if (p->checkpoints[i].time_ns >= ckpt.time_ns && p->checkpoints[i].time_ns < INT64_MAX)
-				ckpt.time_ns = p->checkpoints[i].time_ns + 1;
+	csv_ckpt_each_part(p, vm) for (unsigned i = 0; i < p->count;
+				       i++) if (p->checkpoints[i].time_ns >= ckpt.time_ns &&
+						p->checkpoints[i].time_ns < INT64_MAX) ckpt.time_ns =
+	    p->checkpoints[i].time_ns + 1;
 	snprintf(ckpt.name, sizeof(ckpt.name), "%s", vm->name);
 	csv_mind_signals();
-	csv_ckpt_each_part(p, vm) {
+	csv_ckpt_each_part(p, vm)
+	{
 		struct work *w;
 
 		if (p->left_out)
@@ -279,11 +286,9 @@ static enum csv_err create(struct command *cmd)
 	err = clone_all(cmd, CSV_CLONE_THIN);
 	csv_ckpt_thaw(vm, freeze);
 	TRY(err);
-	each_work(w, cmd)
-		TRY(publish(cmd, w, &ckpt));
+	each_work(w, cmd) TRY(publish(cmd, w, &ckpt));
 	ckpt.unfinished = false;
-	each_work(w, cmd)
-		TRY(csv_ckpt_part_record(w->part, &ckpt, cmd->why));
+	each_work(w, cmd) TRY(csv_ckpt_part_record(w->part, &ckpt, cmd->why));
 	return CSV_OK;
 }
 
@@ -292,13 +297,15 @@ static enum csv_err create(struct command *cmd)
 static enum csv_err delete_named(struct csv_ckpt_vm *vm, const char *name)
 {
 	for (int removes = 0; removes < 2; removes++) {
-		csv_ckpt_each_part(p, vm) {
+		csv_ckpt_each_part(p, vm)
+		{
 			struct csv_ckpt *ckpt = csv_ckpt_part_named(p, name);
 
 			if (!ckpt)
 				continue;
 			ckpt->deleting = true;
-			TRY(removes ? csv_ckpt_part_remove(p, ckpt, &vm->c->why) : csv_ckpt_part_record(p, ckpt, &vm->c->why));
+			TRY(removes ? csv_ckpt_part_remove(p, ckpt, &vm->c->why)
+				    : csv_ckpt_part_record(p, ckpt, &vm->c->why));
 		}
 	}
 	return CSV_OK;
@@ -307,9 +314,8 @@ static enum csv_err delete_named(struct csv_ckpt_vm *vm, const char *name)
 /* The disks can be written in place again where nothing shares their blocks.  If this fails, csvfs does it later. */
 static void settle(struct csv_ckpt_vm *vm)
 {
-	csv_ckpt_each_part(p, vm)
-		if (!p->is_tpm)
-			csv_clone_pairs(p->dir, &(struct csv_clone_pair){ p->fd, -1, p->file }, 1, CSV_CLONE_SETTLE, NULL, NULL);
+	csv_ckpt_each_part(p, vm) if (!p->is_tpm)
+	    csv_clone_pairs(p->dir, &(struct csv_clone_pair){ p->fd, -1, p->file }, 1, CSV_CLONE_SETTLE, NULL, NULL);
 }
 
 /* ---- revert ---- */
@@ -322,7 +328,8 @@ static int copy_records(const struct work *w)
 	char value[256];
 
 	for (const char *key = keys; key < keys + total; key += strlen(key) + 1) {
-		if (strncmp(key, CSV_XATTR_SNAPSHOT ".", sizeof(CSV_XATTR_SNAPSHOT)) != 0 && strcmp(key, CSV_XATTR_THIN) != 0)
+		if (strncmp(key, CSV_XATTR_SNAPSHOT ".", sizeof(CSV_XATTR_SNAPSHOT)) != 0 &&
+		    strcmp(key, CSV_XATTR_THIN) != 0)
 			continue;
 		length = fgetxattr(w->live, key, value, sizeof(value));
 		if (length < 0 || fsetxattr(w->clone, key, value, (size_t)length, 0))
@@ -379,7 +386,8 @@ static void mark_like_live(struct work *w, const char *draft)
 	snprintf(path, sizeof(path), "/proc/self/fd/%d/%s", live_folder(w->part), draft);
 	if (csv_image_look(w->live, &image, NULL) || !image.image)
 		return;
-	for (int tries = 0; tries < CLOSE_TRIES && csv_image_ask(path, CSV_IMAGE_MARK, &image, NULL) == CSV_BUSY; tries++)
+	for (int tries = 0; tries < CLOSE_TRIES && csv_image_ask(path, CSV_IMAGE_MARK, &image, NULL) == CSV_BUSY;
+	     tries++)
 		poll(NULL, 0, RETRY_MS);
 }
 
@@ -406,23 +414,24 @@ static enum csv_err exchange(struct command *cmd)
 	struct csv_ckpt_vm *vm = cmd->vm;
 
 	TRY(check_coverage(vm));
-	csv_ckpt_each_part(p, vm) {
+	csv_ckpt_each_part(p, vm)
+	{
 		p->left_out = !csv_ckpt_part_named(p, vm->name);
 		if (p->left_out)
 			TRY(csv_ckpt_leave_out(vm, path_of(p), "is not part of the checkpoint"));
 	}
 	csv_mind_signals();
-	csv_ckpt_each_part(p, vm)
-		if (!p->left_out)
-			TRY(begin_revert(cmd, p, csv_ckpt_part_named(p, vm->name)));
+	csv_ckpt_each_part(p, vm) if (!p->left_out) TRY(begin_revert(cmd, p, csv_ckpt_part_named(p, vm->name)));
 	TRY(clone_all(cmd, CSV_CLONE_THIN));
 	io = (struct csv_ioctl_checkpoint){ .op = CSV_CHECKPOINT_EXCHANGE };
-	each_work(w, cmd)
-		TRY(prepare_exchange(cmd, w, &io.disk[io.ndisks++]));
+	each_work(w, cmd) TRY(prepare_exchange(cmd, w, &io.disk[io.ndisks++]));
 	TRY(csv_ckpt_ask(vm, vm->parts->folder, &io));
 	/* From here on the parts are the new files.  The descriptors keep their numbers. */
-	each_work(w, cmd) {
-		int fd = w->part->is_tpm ? -1 : openat(w->part->dir, w->part->file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+	each_work(w, cmd)
+	{
+		int fd = w->part->is_tpm
+			     ? -1
+			     : openat(w->part->dir, w->part->file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
 
 		if (fd >= 0)
 			dup3(fd, w->part->fd, O_CLOEXEC);
@@ -437,13 +446,10 @@ static enum csv_err revert(struct command *cmd)
 	int64_t time_ns = 0;
 
 	TRY(exchange(cmd));
-	csv_ckpt_each_part(p, vm)
-		if (!p->left_out)
-			time_ns = csv_ckpt_part_named(p, vm->name)->time_ns;
-	csv_ckpt_each_part(p, vm)
-		for (unsigned i = 0; vm->drop_later && i < p->count; i++)
-			if (p->checkpoints[i].time_ns > time_ns && !p->checkpoints[i].deleting)
-				TRY(delete_named(vm, p->checkpoints[i].name));
+	csv_ckpt_each_part(p, vm) if (!p->left_out) time_ns = csv_ckpt_part_named(p, vm->name)->time_ns;
+	csv_ckpt_each_part(p, vm) for (unsigned i = 0; vm->drop_later && i < p->count;
+				       i++) if (p->checkpoints[i].time_ns > time_ns && !p->checkpoints[i].deleting)
+	    TRY(delete_named(vm, p->checkpoints[i].name));
 	return CSV_OK;
 }
 
@@ -459,7 +465,9 @@ enum csv_err csv_ckpt_change_clones(struct csv_ckpt_vm *vm, enum csv_ckpt_action
 	TRY(tidy(vm, cmd.why));
 	if (action != CSV_CKPT_CREATE)
 		TRY(csv_ckpt_check_exists(vm));
-	err = action == CSV_CKPT_CREATE ? create(&cmd) : action == CSV_CKPT_REVERT ? revert(&cmd) : delete_named(vm, vm->name);
+	err = action == CSV_CKPT_CREATE	  ? create(&cmd)
+	      : action == CSV_CKPT_REVERT ? revert(&cmd)
+					  : delete_named(vm, vm->name);
 	end_work(&cmd);
 	csv_why_init(&untidy);
 	if (tidy(vm, &untidy) && !err)

@@ -137,7 +137,8 @@ static bool add_domain_files(struct csv_ckpt_vm *vm, json_t *containers)
 	struct csv_call quiet = *vm->c;
 	const json_t *path;
 	json_t *domain = NULL;
-	bool found = !geteuid() && !csv_vm_ask_helper(&quiet, CSV_WORDS("--manage", "domain", vm->target.name), &domain);
+	bool found =
+	    !geteuid() && !csv_vm_ask_helper(&quiet, CSV_WORDS("--manage", "domain", vm->target.name), &domain);
 	size_t i;
 
 	json_array_foreach(json_object_get(domain, "disks"), i, path)
@@ -158,7 +159,8 @@ static enum csv_err list_disks(struct csv_ckpt_vm *vm, json_t *containers)
 	struct csv_vm_target *target = &vm->target;
 	enum csv_err err = csv_vm_locate(vm->c, target);
 
-	if ((err == CSV_NOENT || (!err && !strcmp(target->manager, CSV_MANAGER_LIBVIRT))) && add_domain_files(vm, containers)) {
+	if ((err == CSV_NOENT || (!err && !strcmp(target->manager, CSV_MANAGER_LIBVIRT))) &&
+	    add_domain_files(vm, containers)) {
 		csv_why_init(&vm->c->why);
 		if (err)
 			snprintf(target->state, sizeof(target->state), "stopped");
@@ -178,8 +180,8 @@ static enum csv_err list_disks(struct csv_ckpt_vm *vm, json_t *containers)
 static bool was_checked(const struct csv_ckpt_vm *vm, const struct stat *st)
 {
 	for (const struct csv_vm_file *file = vm->defined.r.files; file; file = file->next)
-		if (file->entry && !file->denial && file->access & W_OK &&
-		    file->entry->is.st.st_dev == st->st_dev && file->entry->is.st.st_ino == st->st_ino)
+		if (file->entry && !file->denial && file->access & W_OK && file->entry->is.st.st_dev == st->st_dev &&
+		    file->entry->is.st.st_ino == st->st_ino)
 			return true;
 	return !vm->defined.definition;
 }
@@ -255,7 +257,8 @@ static enum csv_err add_part(struct csv_ckpt_vm *vm, const char *path, bool is_s
 {
 	char known[PATH_MAX + CSV_CKPT_FILE_SIZE];
 
-	csv_ckpt_each_part(p, vm) {
+	csv_ckpt_each_part(p, vm)
+	{
 		snprintf(known, sizeof(known), "%.4095s/%.239s", p->folder, p->file);
 		if (!strcmp(known, path))
 			return CSV_OK;
@@ -263,7 +266,8 @@ static enum csv_err add_part(struct csv_ckpt_vm *vm, const char *path, bool is_s
 	if (!can_be_cloned(vm, path, is_state))
 		return json_array_append_new(vm->outside, json_string_nocheck(path)) ? CSV_NOMEM : CSV_OK;
 	if (vm->nparts == CSV_CHECKPOINT_DISKS_MAX)
-		return csv_fail(&vm->c->why, CSV_INVAL, "", "a checkpoint has at most %u files", CSV_CHECKPOINT_DISKS_MAX);
+		return csv_fail(&vm->c->why, CSV_INVAL, "", "a checkpoint has at most %u files",
+				CSV_CHECKPOINT_DISKS_MAX);
 	return csv_ckpt_part_open(&vm->parts[vm->nparts++], path, &vm->c->why);
 }
 
@@ -273,8 +277,7 @@ static enum csv_err add_parts(struct csv_ckpt_vm *vm)
 
 	for (const struct csv_ckpt_disk *d = vm->disks; d < vm->disks + vm->ndisks; d++)
 		TRY(add_part(vm, csv_ckpt_path(d, d->file, path), false));
-	csv_ckpt_each_part(p, vm)
-		p->is_container = true;
+	csv_ckpt_each_part(p, vm) p->is_container = true;
 	for (size_t i = 0; i < json_array_size(vm->others); i++)
 		TRY(add_part(vm, json_string_value(json_array_get(vm->others, i)), false));
 	for (size_t i = 0; i < json_array_size(vm->state); i++)
@@ -423,13 +426,15 @@ static enum csv_err hold_part(struct csv_ckpt_vm *vm, struct csv_ckpt_part *p)
 				"cannot open %.200s: %m", p->file);
 	if (st.st_dev != first.st_dev)
 		return csv_fail(why, CSV_INVAL, "move the VM's disks to one volume",
-				"%.80s and %.80s lie on different volumes, which cannot change in one act", vm->parts->file, p->file);
+				"%.80s and %.80s lie on different volumes, which cannot change in one act",
+				vm->parts->file, p->file);
 	if (geteuid() && geteuid() != st.st_uid)
 		return csv_fail(why, CSV_PERM, "run the command as root", "another user owns %.200s", p->file);
 	if (flock(p->fd, LOCK_EX | LOCK_NB))
 		return csv_fail(why, CSV_BUSY, "wait for it", "another command is changing %.200s", p->file);
 	for (const struct csv_vm_file *file = vm->defined.r.files; file; file = file->next)
-		if (file->denial && file->entry && file->entry->is.st.st_ino == st.st_ino && file->entry->is.st.st_dev == st.st_dev)
+		if (file->denial && file->entry && file->entry->is.st.st_ino == st.st_ino &&
+		    file->entry->is.st.st_dev == st.st_dev)
 			return csv_fail(why, CSV_INVAL, file->advice, "%.120s: %s", file->path, file->denial);
 	if (fstatat(p->dir, p->file, &named, AT_SYMLINK_NOFOLLOW) || named.st_ino != st.st_ino || !was_checked(vm, &st))
 		return csv_fail(why, CSV_BUSY, "try again", "another program has just replaced %.200s", p->file);
@@ -476,8 +481,7 @@ void csv_ckpt_free(struct csv_ckpt_vm *vm)
 		if (d->guard)
 			d->guard->ops->close(d->guard);
 	}
-	csv_ckpt_each_part(p, vm)
-		csv_ckpt_part_close(p);
+	csv_ckpt_each_part(p, vm) csv_ckpt_part_close(p);
 	csv_vm_free(&vm->defined);
 	json_decref(vm->frozen);
 	json_decref(vm->outside);

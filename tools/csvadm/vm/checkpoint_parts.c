@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * A checkpoint that is a clone lies beside its disk, as disk.NAME.raw.  The disk has a record of it, and the clone has a
- * mark with the same time.  A file without that mark is never read or removed, whatever its name is.
+ * A checkpoint that is a clone lies beside its disk, as disk.NAME.raw.  The disk has a record of it, and the clone has
+ * a mark with the same time.  A file without that mark is never read or removed, whatever its name is.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -22,8 +22,8 @@ enum { UNFINISHED = 'u', READY = 'r', DELETING = 'd' };
 
 static enum csv_err fail_errno(struct csv_why *why, const char *action, const char *file)
 {
-	return csv_fail(why, csv_err_from_errno(errno), errno == ENOSPC ? "free some space" : "", "cannot %s %.150s: %m",
-			action, file);
+	return csv_fail(why, csv_err_from_errno(errno), errno == ENOSPC ? "free some space" : "",
+			"cannot %s %.150s: %m", action, file);
 }
 
 enum csv_err csv_ckpt_part_open(struct csv_ckpt_part *p, const char *path, struct csv_why *why)
@@ -76,7 +76,8 @@ int csv_ckpt_part_open_clone(const struct csv_ckpt_part *p, const struct csv_ckp
 {
 	char handle[32];
 	struct stat st;
-	int found = find_clone(p, ckpt, &st, handle), fd = found < 0 ? -1 : open(handle, O_RDONLY | O_CLOEXEC), error = errno;
+	int found = find_clone(p, ckpt, &st, handle), fd = found < 0 ? -1 : open(handle, O_RDONLY | O_CLOEXEC),
+	    error = errno;
 
 	if (found >= 0)
 		close(found);
@@ -121,7 +122,8 @@ enum csv_err csv_ckpt_part_read(struct csv_ckpt_part *p, struct csv_why *why)
 	p->count = 0;
 	if (!p->checkpoints && !(p->checkpoints = calloc(CSV_CKPT_CLONES_MAX, sizeof(*p->checkpoints))))
 		return CSV_NOMEM;
-	for (const char *key = keys; !err && key < keys + total && p->count < CSV_CKPT_CLONES_MAX; key += strlen(key) + 1)
+	for (const char *key = keys; !err && key < keys + total && p->count < CSV_CKPT_CLONES_MAX;
+	     key += strlen(key) + 1)
 		if (!strncmp(key, RECORD, strlen(RECORD)))
 			err = read_record(p, key, why);
 	return err;
@@ -139,7 +141,10 @@ enum csv_err csv_ckpt_part_record(const struct csv_ckpt_part *p, const struct cs
 {
 	char key[sizeof(RECORD) + CSV_CKPT_NAME_MAX], value[32];
 	int length = snprintf(value, sizeof(value), "%c/%" PRId64,
-			      ckpt->deleting ? DELETING : ckpt->unfinished ? UNFINISHED : READY, ckpt->time_ns);
+			      ckpt->deleting	 ? DELETING
+			      : ckpt->unfinished ? UNFINISHED
+						 : READY,
+			      ckpt->time_ns);
 
 	snprintf(key, sizeof(key), RECORD "%s", ckpt->name);
 	return setxattr(p->handle, key, value, (size_t)length, 0) ? fail_errno(why, "record the checkpoint on", p->file)
@@ -155,7 +160,9 @@ enum csv_err csv_ckpt_part_remove(const struct csv_ckpt_part *p, const struct cs
 	if (fd >= 0)
 		close(fd);
 	if ((fd < 0 || unlinkat(p->dir, ckpt->file, 0)) && errno != ENOENT)
-		return csv_fail(why, csv_err_from_errno(errno), errno == EBUSY ? "stop the VM that uses it, and run the command again" : "run the command again",
+		return csv_fail(why, csv_err_from_errno(errno),
+				errno == EBUSY ? "stop the VM that uses it, and run the command again"
+					       : "run the command again",
 				"cannot remove %.150s: %m", ckpt->file);
 	snprintf(key, sizeof(key), RECORD "%s", ckpt->name);
 	return removexattr(p->handle, key) && errno != ENODATA ? fail_errno(why, "change", p->file) : CSV_OK;

@@ -74,8 +74,8 @@ enum csv_err csv_vm_ask_helper(struct csv_call *c, const char *const words[], js
 	if (!printed)
 		err = csv_fail(&c->why, CSV_IO, "run the command again", "%.200s has given no answer", program);
 	else if (error)
-		err = csv_fail(&c->why, csv_err_by_name(csv_json_text(error, "code"), CSV_IO), csv_json_text(error, "hint"),
-			       "%s", csv_json_text(error, "message"));
+		err = csv_fail(&c->why, csv_err_by_name(csv_json_text(error, "code"), CSV_IO),
+			       csv_json_text(error, "hint"), "%s", csv_json_text(error, "message"));
 	if (answer)
 		*answer = printed;
 	else

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* csvadm vm clone, backup, restore and move.  This finds the VM and the volume, and the package vm/manage does the work. */
+/* csvadm vm clone, backup, restore and move.  This finds the VM and the volume, and the package vm/manage does the
+ * work. */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -21,7 +22,8 @@ static json_t *read_options(struct csv_call *c)
 	for (int key; (key = csv_next_option(c)) >= 0;)
 		for (const struct csv_option *o = c->command->options; o->name; o++)
 			if (o->key == key)
-				json_object_set_new(request, o->name, o->value ? json_string_nocheck(optarg) : json_true());
+				json_object_set_new(request, o->name,
+						    o->value ? json_string_nocheck(optarg) : json_true());
 	return request;
 }
 
