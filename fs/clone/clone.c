@@ -168,8 +168,7 @@ static enum csv_err pin_body(struct csv_freq *r)
 
 static enum csv_err pin(struct job *job)
 {
-	each_pair(p, job)
-	{
+	each_pair(p, job) {
 		job->inodes[job->ninodes++] = p->from->ref.ino;
 		job->inodes[job->ninodes++] = p->to->ref.ino;
 	}
@@ -226,14 +225,14 @@ static enum csv_err stop_changes(struct job *job)
 {
 	enum csv_err err = CSV_OK;
 
-	each_pair(p, job)
-	{
+	each_pair(p, job) {
 		if (!err && (err = pause_view(job, p)))
 			job->io->failed = (uint32_t)(p - job->pairs);
 	}
-	each_pair(p, job) if (!err && !(p->snapshot = csv_snapshot_new(p->from->file))) err = CSV_NOMEM;
 	each_pair(p, job)
-	{
+		if (!err && !(p->snapshot = csv_snapshot_new(p->from->file)))
+			err = CSV_NOMEM;
+	each_pair(p, job) {
 		if (!p->view)
 			continue;
 		view_resume(p->view);
@@ -251,8 +250,7 @@ static enum csv_err take_instant(struct job *job)
 	struct csv_attr attr;
 	uint64_t since_ns;
 
-	each_pair(p, job)
-	{
+	each_pair(p, job) {
 		struct csv_view *v = view_get(job->m, p->from->ref, false);
 
 		has_view |= v && v->owned;
@@ -266,8 +264,7 @@ static enum csv_err take_instant(struct job *job)
 		TRY(csv_data_flush(job->m->data));
 	since_ns = csv_mono_ns();
 	TRY(stop_changes(job));
-	each_pair(p, job)
-	{
+	each_pair(p, job) {
 		struct gate drained;
 
 		gate_open(job->m, &drained, p->from->file);
@@ -277,7 +274,8 @@ static enum csv_err take_instant(struct job *job)
 			return csv_fail(&job->why, CSV_BUSY, "try again", "a file has just become a shared disk");
 		p->size = attr.size;
 	}
-	each_pair(p, job) TRY(csv_snapshot_start(p->snapshot, p->size));
+	each_pair(p, job)
+		TRY(csv_snapshot_start(p->snapshot, p->size));
 	job->io->held_us = (csv_mono_ns() - since_ns) / 1000;
 	return CSV_OK;
 }
@@ -287,8 +285,9 @@ static enum csv_err take_instant(struct job *job)
 /* NULL: all maps are complete. */
 static struct pair *next_range(struct job *job, uint64_t *first, uint64_t *count)
 {
-	each_pair(p, job) if (csv_snapshot_is_awaited(p->snapshot) &&
-			      csv_snapshot_next(p->snapshot, first, count)) return p;
+	each_pair(p, job)
+		if (csv_snapshot_is_awaited(p->snapshot) && csv_snapshot_next(p->snapshot, first, count))
+			return p;
 	for (; job->current < job->io->count; job->current++)
 		if (csv_snapshot_next(job->pairs[job->current].snapshot, first, count))
 			return &job->pairs[job->current];
@@ -331,8 +330,7 @@ static enum csv_err clone_files(struct job *job)
 {
 	enum csv_err err;
 
-	each_pair(p, job)
-	{
+	each_pair(p, job) {
 		job->io->failed = (uint32_t)(p - job->pairs);
 		TRY(view_run(job->m, p->from->ref, examine_body, job));
 	}
@@ -344,8 +342,7 @@ static enum csv_err clone_files(struct job *job)
 	CSV_STOP("CLONE", "instant");
 	if (!err)
 		err = copy_maps(job);
-	each_pair(p, job)
-	{
+	each_pair(p, job) {
 		uint64_t held_us = csv_snapshot_free(p->snapshot) / 1000;
 
 		job->io->held_us = MAX(job->io->held_us, held_us);
@@ -361,8 +358,7 @@ static enum csv_err clone_files(struct job *job)
 
 static enum csv_err settle_files(struct job *job)
 {
-	each_pair(p, job)
-	{
+	each_pair(p, job) {
 		job->io->failed = (uint32_t)(p - job->pairs);
 		TRY(retired_settle(job->m, p->from->ref));
 	}
@@ -400,8 +396,7 @@ static enum csv_err clone_job(struct csv_freq *r)
 	job->m = r->m;
 	job->io = io;
 	io->err = run(job);
-	each_pair(p, job)
-	{
+	each_pair(p, job) {
 		if (p->from)
 			p->from->base.ops->close(&p->from->base);
 		if (p->to)

@@ -5,6 +5,7 @@
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/meta/xattr.h"
+#include "csv/ioctl.h"
 
 enum csv_err immutable_check(struct csv_freq *r, struct csv_iref file)
 {
@@ -15,6 +16,14 @@ enum csv_err immutable_check(struct csv_freq *r, struct csv_iref file)
 		return CSV_OK;
 	return csv_le64_get(self.ino) == file.ino && (!file.gen || csv_le32_get(self.gen) == file.gen) ? CSV_PERM
 												       : CSV_OK;
+}
+
+bool immutable_is_checkpoint(struct csv_freq *r)
+{
+	size_t len;
+
+	return !(r->attr.mode & (S_IWUSR | S_IWGRP | S_IWOTH)) &&
+	       csv_xattr_get(&r->ctx, r->attr.ref, CSV_XATTR_SNAPSHOT, NULL, 0, &len) == CSV_OK;
 }
 
 enum csv_err immutable_set(struct csv_freq *r, bool immutable)

@@ -230,6 +230,8 @@ enum csv_err open_body(struct csv_freq *r)
 	writes = (r->u.open.flags & O_ACCMODE) != O_RDONLY;
 	if (writes && r->view.node && r->attr.lease && !(r->attr.mode & (S_IWUSR | S_IWGRP | S_IWOTH)))
 		return CSV_ACCESS; /* also for root: the file of a checkpoint has such a mode */
+	if (writes && immutable_is_checkpoint(r))
+		return CSV_ACCESS;
 	if (writes) {
 		TRY(immutable_check(r, r->attr.ref));
 		TRY(r->m->view_ops->check_writer(r));

@@ -94,6 +94,8 @@ static enum csv_err setattr(struct csv_freq *r)
 	TRY(immutable_check(r, r->ref));
 	if (r->u.set.truncate && !r->handle) {
 		TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
+		if (immutable_is_checkpoint(r))
+			return CSV_ACCESS;
 		TRY(r->m->view_ops->check_writer(r));
 	}
 	if (r->u.set.what & (CSV_SET_UID | CSV_SET_GID))

@@ -12,6 +12,7 @@
 #include "fs/view/view_int.h"
 #include "lib/base/crc32c.h"
 #include "lib/vm/view_name.h"
+#include "fs/image/immutable.h"
 
 #define BACKING_NAME_MAX 1023u
 #define L1_MAX (4u << 20) /* entries: QEMU's limit */
@@ -84,11 +85,18 @@ static bool holds_data(struct csv_mount *m, struct csv_iref file)
 	return found;
 }
 
-/* Whether a change of its backing file would ruin anything. */
+static enum csv_err checkpoint_body(struct csv_freq *r)
+{
+	TRY(freq_hold_attr(r, CSV_PR));
+	return immutable_is_checkpoint(r) ? CSV_OK : CSV_NODATA;
+}
+
+/* Whether a change of its backing file would ruin anything.  A checkpoint needs that file even if it is empty. */
 static bool is_needed(struct csv_mount *m, struct csv_iref file)
 {
 	struct relation_list children;
-	bool found = relation_children(m, file, false, &children) != CSV_OK || children.count || holds_data(m, file);
+	bool found = relation_children(m, file, false, &children) != CSV_OK || children.count || holds_data(m, file) ||
+		     view_run(m, file, checkpoint_body, NULL) == CSV_OK;
 
 	free(children.refs);
 	return found;

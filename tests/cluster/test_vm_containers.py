@@ -11,6 +11,7 @@ from vmcommands import BUSY, INVALID, MISSING, NOBODY, VMS, csvadm, echo_guest, 
 from vmcommands import nodes  # noqa: F401
 
 pytestmark = pytest.mark.qemu
+FORMAT_OPTIONS = ["--no-clones"]  # so that checkpoints are chains
 MIB = 1 << 20
 SMALL = ["--memory", "32M", "--accel", "tcg"]
 

@@ -19,6 +19,7 @@ from test_libvirt import hosts  # noqa: F401
 from test_libvirt_whole import STATES, TPM, define  # noqa: F401
 from test_migrate import goes_on, hooks, records  # noqa: F401
 from test_same_disks import Web1
+from test_vm_containers import test_a_definition_gives_no_right_to_checkpoints  # noqa: F401
 from vm import bootsector, qmp
 from vmcommands import BUSY, INVALID, MISSING, VMS, create, csvadm, nodes, refused, run  # noqa: F401
 
@@ -241,6 +242,9 @@ def test_uefi_moves_with_a_running_vm(nodes, disks, tmp_path):  # noqa: F811
 
 def test_a_stopped_vm_moves_with_its_tpm(nodes, every_format, disks, tmp_path):  # noqa: F811
     n1 = nodes[0]
+    n1.run(["qemu-img", "snapshot", "-c", "inside", every_format[1]])
+    assert "internal snapshots" in refused(n1, BUSY, "vm", "move", "web1", "--volume", "vol2")
+    n1.run(["qemu-img", "snapshot", "-d", "inside", every_format[1]])
     csvadm(n1, "vm", "move", "web1", "--volume", "vol2")
     assert not n1.path(f"{VMS}/web1").exists()
     for path in disks_of(n1, "web1"):

@@ -148,6 +148,38 @@ def test_another_file_with_a_checkpoints_name_is_never_used(place):
     assert (place / "r.one.raw").read_text() == "somebody else's"
 
 
+def test_deleted_and_replaced_files_come_back(place):
+    vm = AnyVm(place)
+    vm.do("create", "one")
+    vm.set(2)
+    subprocess.run(["rm", "-r", "r.raw", "web1.nvram", "web1.tpm"], cwd=place, check=True)
+    vm.refused(MISSING, "create it empty", "revert", "one")
+    subprocess.run(["sh", "-ec", "touch r.raw web1.nvram; mkdir web1.tpm; rm a.vhdx; touch a.vhdx"], cwd=place,
+                   check=True)
+    vm.do("revert", "one")
+    assert vm.get() == 1
+    vm.do("delete", "one")
+    assert not [name for name in vm.names() if ".one" in name]
+
+
+def test_nothing_changes_what_a_checkpoint_shows(place):
+    (place / "base.raw").write_bytes(bytes(SIZE))
+    qemu("qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", "base.raw", place / "o.qcow2")
+    vm = Vm(place, "o.qcow2")
+    vm.do("create", "one")
+    for change in (lambda: put(place / "o.one.qcow2", 0, b"x"), lambda: os.truncate(place / "o.one.qcow2", 0)):
+        with pytest.raises(PermissionError):
+            change()
+    with pytest.raises(OSError, match="busy"):
+        put(place / "base.raw", 0, b"x")
+    qemu("qemu-img", "create", "-f", "qcow2", "-F", "qcow2", "-b", "o.one.qcow2", place / "trial.qcow2")
+    qemu("qemu-io", place / "trial.qcow2", "-c", "write 0 4k")
+    vm.refused(BUSY, "trial.qcow2 depends", "delete", "one")
+    (place / "trial.qcow2").unlink()
+    vm.do("delete", "one")
+    put(place / "base.raw", 0, b"x")
+
+
 def test_a_delete_works_on_a_full_volume(place):
     vm = AnyVm(place)
     for number in range(30):

@@ -216,11 +216,11 @@ def test_an_unknown_feature_is_named(volume):
 
 
 def test_features_that_are_set_are_listed(volume):
-    assert json.loads(adm("--json", "volume", "info", volume).stdout)["features"] == []
+    assert json.loads(adm("--json", "volume", "info", volume).stdout)["features"] == ["clones"]
     set_feature(volume, "compat", 3)
     set_feature(volume, "rocompat", 41)
     info = json.loads(adm("--json", "volume", "info", volume).stdout)
-    assert info["features"] == ["compat-3", "rocompat-41"]
+    assert info["features"] == ["compat-3", "rocompat-41", "clones"]
 
 
 def _crc32c(data):
@@ -345,7 +345,7 @@ def test_new_uuid(volume, tmp_path):
     assert done.returncode == 0, done.stderr
     made = json.loads(done.stdout)
     assert made["old_uuid"] == uuid_of(volume) and made["uuid"] == uuid_of(copy) != uuid_of(volume)
-    assert json.loads(adm("--json", "volume", "info", copy).stdout)["features"] == ["own-uuid"]
+    assert json.loads(adm("--json", "volume", "info", copy).stdout)["features"] == ["own-uuid", "clones"]
     assert adm("check", copy).returncode == 0
     assert adm("volume", "new-uuid", copy).returncode == 0
     assert uuid_of(copy) not in (made["uuid"], uuid_of(volume))

@@ -140,6 +140,7 @@ def interrupt_delete(volume, stop, vm):
     return int(os.getxattr(vm.disks[0], "user.csvfs.merged").split()[-1])
 
 
+@pytest.mark.parametrize("volume", [{"options": ["--no-clones"]}], indirect=True)
 @pytest.mark.parametrize("written", [False, True])
 def test_an_interrupted_merge_resumes_unless_the_disk_was_written(volume, stop, written):
     store(volume.mnt / "a.vhdx", bytes(16 * MIB), "--type", "dynamic")

@@ -240,6 +240,9 @@ class Data:
             raise Refused(errno.EINVAL)
         if length:
             before = dict(two.inode.map)
+            if not (to - at) % BLOCK:  # If the blocks are shared, a hole replaces written ones too.
+                before = {number: state for number, state in before.items()
+                          if one.inode.map.get(number + (at - to) // BLOCK) == WRITTEN}
             self.put(two.inode, to, self.content(one.inode, at, length))
             self.loosen(two.inode, before, to, length)
             self.strip(who, two.inode)

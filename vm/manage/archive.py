@@ -19,7 +19,7 @@ SCHEMA = 1
 
 
 def damaged(path: Path, why: str = "is damaged") -> Failure:
-    return Failure("damaged", f"{path} {why}", "use an earlier backup")
+    return Failure("damaged", f"{path} {why}", "find a sound backup with --check, and make the next one with --full")
 
 
 def checksum(value: Json) -> int:

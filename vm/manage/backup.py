@@ -20,8 +20,9 @@ from .transfer import Image, Range
 
 
 def stamp(held: Held) -> list[int]:
-    """Nobody should write a checkpoint's file. If somebody has, this changes, and the next backup is a full one."""
-    return [held.entry.status.st_ino, held.entry.status.st_size, held.entry.status.st_mtime_ns]
+    """Nobody should write a checkpoint's file or a backing file. If somebody has, the next backup is a full one."""
+    files = [held.entry, *(layer.file.entry for layer in held.layers[1:])]
+    return [value for file in files for value in (file.status.st_ino, file.status.st_size, file.status.st_mtime_ns)]
 
 
 class Writer:
@@ -49,9 +50,9 @@ class Writer:
         name = self.base.get(str(Path(part.root, part.path)))
         if not name or not before:
             raise Failure("noent", "the checkpoint of the last backup is gone, or does not have this disk")
-        old = Held(part, machine.regular(held.entry.parent, name))
+        old = Held(part, machine.regular(held.entry.parent, name), held.layers)
         if before["size"] != size or before["source"] != stamp(old) or before["format"] != part.format:
-            raise Failure("inval", "the disk has been resized, or the last backup's checkpoint has been changed")
+            raise Failure("inval", "the disk has been resized, or a file that the last backup read has been changed")
         self.last.check_chain(part.name)
         self.last.sums(part.name)
         found = self.context.csvadm("clone", "diff", *(["--qcow2"] if part.format == "qcow2" else []),

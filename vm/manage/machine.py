@@ -172,7 +172,10 @@ class Machine:
             elif held.part.kind == "disk":
                 raise Failure("inval", f"{held.entry.path.name} is not part of the checkpoint {checkpoint}")
             found.append(held)
-        self.context.warnings += [f"{path} is left out, because the definition does not name it" for path in names]
+        for path in names:
+            if not self.context.request.get("partial"):
+                raise Failure("inval", f"the VM writes {path}, which its definition does not name", "add it there")
+            self.context.warnings.append(f"{path} is left out, because the definition does not name it")
         return found
 
     def check_backing(self, held: Held) -> None:

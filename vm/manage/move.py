@@ -28,6 +28,7 @@ from .mirror import Mirrors
 from .transfer import Image
 
 MOVED = ".moved"
+QCOW2_SNAPSHOTS = 60  # where the header has their number
 BACKUP_CHECKPOINT = re.compile(r"backup-[0-9a-f]{6}-\d+")
 
 
@@ -38,6 +39,11 @@ def check(vm: Machine, volume: Path, runs: bool) -> list[str]:
         raise Failure("inval", f"{vm.name} is already on that volume")
     for held in vm.of_kind("shared"):
         raise Failure("inval", f"{held.entry.path.name} is a shared or pass-through disk, which cannot be moved")
+    for layer in (layer for held in vm.held for layer in held.layers if layer.format == "qcow2"):
+        with open(layer.file.entry.handle, "rb") as file:
+            if any(os.pread(file.fileno(), 4, QCOW2_SNAPSHOTS)):
+                raise Failure("busy", f"{layer.file.path.name} has internal snapshots, which cannot move",
+                              "qemu-img snapshot lists and deletes them")
     if runs and vm.loaded.tpm:
         raise Failure("busy", f"{vm.name} has a TPM, whose state cannot move while it runs", "stop the VM first")
     names = list(vm.checkpoints())

@@ -67,8 +67,10 @@ def serve(image: Image, writes: bool = False, prefix: Sequence[str] = ()) -> Ite
             listener.listen()
             client.connect(f"{folder}/socket")
             server = subprocess.Popen(
-                [*prefix, "sh", "-pc", 'LISTEN_PID=$$ LISTEN_FDS=1 exec "$@" 3<&0 </dev/null', "sh", *command],
+                [*prefix, "setpriv", "--pdeathsig", "TERM", "sh", "-pc",
+                 'LISTEN_PID=$$ LISTEN_FDS=1 exec "$@" 3<&0 </dev/null', "sh", *command],
                 stdin=listener.fileno(), stdout=errors, stderr=errors, pass_fds=passed, start_new_session=True)
+        finished = False
         try:
             handle.add_meta_context(nbd.CONTEXT_BASE_ALLOCATION)
             handle.connect_socket(os.dup(client.fileno()))
@@ -76,6 +78,7 @@ def serve(image: Image, writes: bool = False, prefix: Sequence[str] = ()) -> Ite
             if writes:
                 handle.flush()
             handle.shutdown()
+            finished = True
         except nbd.Error as error:
             if not handle.aio_is_ready():
                 with contextlib.suppress(subprocess.TimeoutExpired):
@@ -89,6 +92,8 @@ def serve(image: Image, writes: bool = False, prefix: Sequence[str] = ()) -> Ite
                 client.shutdown(socket.SHUT_RDWR)
             for descriptor in passed:
                 os.close(descriptor)
+            if not finished:  # qemu-nbd waits for another client if this one leaves during the handshake.
+                server.terminate()
             server.wait()
 
 

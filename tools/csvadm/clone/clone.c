@@ -290,7 +290,7 @@ static enum csv_err clone_folder(struct cloning *j, const char *dest)
 static enum csv_err run(struct cloning *j, const char *source, const char *given, char dest[PATH_MAX])
 {
 	char name[PATH_MAX];
-	struct stat st;
+	struct stat st, folder;
 
 	if (csv_image_is_view(source, name))
 		return csv_fail(&j->c->why, CSV_INVAL, "clone the VHD or VHDX itself", "it is a raw view");
@@ -308,6 +308,9 @@ static enum csv_err run(struct cloning *j, const char *source, const char *given
 	j->parent = open(name, READ | O_DIRECTORY);
 	if (j->parent < 0 || fstat(j->source, &st))
 		return fail_errno(j, "open", name);
+	if (fstat(j->parent, &folder) || folder.st_dev != st.st_dev)
+		return csv_fail(&j->c->why, CSV_INVAL, "a clone must lie on the same csvfs volume",
+				"%.160s is on another filesystem", name);
 	TRY(csv_clone_pairs(j->parent, NULL, 0, 0, NULL, &j->c->why));
 	TRY(S_ISDIR(st.st_mode) ? clone_folder(j, dest) : clone_file(j, source, dest));
 	return fsync(j->parent) ? fail_errno(j, "sync", name) : CSV_OK;

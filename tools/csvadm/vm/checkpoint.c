@@ -7,9 +7,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <sys/xattr.h>
 
 #include "lib/base/try.h"
 #include "lib/vm/view_name.h"
+#include "csv/relation.h"
+#include "tools/csvadm/vm/users.h"
 
 #define NS 1000000000ll
 
@@ -54,8 +57,9 @@ static bool is_chain(struct csv_ckpt_vm *vm, const char *name)
 /* A create finishes its first record only when all files exist. */
 bool csv_ckpt_is_clone(struct csv_ckpt_vm *vm, const char *name)
 {
-	csv_ckpt_each_part(p, vm) if (csv_ckpt_part_named(p, name) &&
-				      !csv_ckpt_part_named(p, name)->unfinished) return true;
+	csv_ckpt_each_part(p, vm)
+		if (csv_ckpt_part_named(p, name) && !csv_ckpt_part_named(p, name)->unfinished)
+			return true;
 	return false;
 }
 
@@ -86,10 +90,10 @@ static void describe(struct csv_ckpt_vm *vm, const char *only)
 		for (const struct csv_ckpt *k = d->checkpoints; k < d->checkpoints + d->count; k++)
 			if (!only || !strcmp(only, k->name))
 				all[count] = (struct listed){ d->folder, d->file, k, count, true }, count++;
-	csv_ckpt_each_part(p, vm) for (const struct csv_ckpt *k = p->checkpoints; k < p->checkpoints + p->count;
-				       k++) if ((!only || !strcmp(only, k->name)) && csv_ckpt_is_clone(vm, k->name))
-	    all[count] = (struct listed){ p->folder, p->file, k, count, p->is_container },
-	    count++;
+	csv_ckpt_each_part(p, vm)
+		for (const struct csv_ckpt *k = p->checkpoints; k < p->checkpoints + p->count; k++)
+			if ((!only || !strcmp(only, k->name)) && csv_ckpt_is_clone(vm, k->name))
+				all[count] = (struct listed){ p->folder, p->file, k, count, p->is_container }, count++;
 	qsort(all, count, sizeof(all[0]), oldest_first);
 	for (const struct listed *l = all; l < all + count; l++) {
 		bool deleting = csv_ckpt_is_deleting(vm, l->ckpt->name);
@@ -116,6 +120,27 @@ enum csv_err csv_ckpt_leave_out(struct csv_ckpt_vm *vm, const char *path, const 
 		return csv_fail(&vm->c->why, CSV_INVAL, "add --partial to leave it out", "%.150s %s", path, reason);
 	csv_warning(vm->c, "%s is left out, because it %s", path, reason);
 	return CSV_OK;
+}
+
+enum csv_err csv_ckpt_refuse_overlays(struct csv_ckpt_vm *vm, const char *folder, const char *file)
+{
+	char path[PATH_MAX + CSV_CKPT_FILE_SIZE], overlay[PATH_MAX] = "";
+	struct csv_call quiet = *vm->c;
+	const char *user;
+
+	/* Without csvlockd there is no inventory, and the volume's records below remain. */
+	if (!vm->backing_files)
+		csv_vm_find_users(&quiet, CSV_VM_USES_BACKING, NULL, vm->backing_files = json_object());
+	snprintf(path, sizeof(path), "%.4095s/%.239s", folder, file);
+	user = json_string_value(json_object_get(vm->backing_files, path));
+	if (user)
+		return csv_fail(&vm->c->why, CSV_BUSY, "delete that VM, or copy its disk with qemu-img convert first",
+				"the qcow2 disk of the VM %s depends on %.80s", user, file);
+	if (getxattr(path, CSV_XATTR_OVERLAYS, NULL, 0) <= 0)
+		return CSV_OK;
+	getxattr(path, CSV_XATTR_OVERLAYS, overlay, sizeof(overlay) - 1);
+	return csv_fail(&vm->c->why, CSV_BUSY, "remove it, or copy it with qemu-img convert first",
+			"the qcow2 image %.120s depends on %.80s", overlay, file);
 }
 
 enum csv_err csv_ckpt_ask(struct csv_ckpt_vm *vm, const char *folder, struct csv_ioctl_checkpoint *io)

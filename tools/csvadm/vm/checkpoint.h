@@ -59,6 +59,7 @@ struct csv_ckpt_vm {
 	const char *name; /* of the checkpoint; may be NULL for a list */
 	bool partial, drop_later, thin, no_freeze;
 	uint64_t held_us;
+	json_t *backing_files; /* of csv_vm_find_users(); NULL until they are needed */
 	json_t *frozen; /* how many filesystems the guest has frozen, or NULL */
 	struct csv_vm_target target;
 	struct csv_vm defined;  /* empty if the VM has no definition, or the user has named the disks */
@@ -84,6 +85,8 @@ enum csv_err csv_ckpt_check_exists(struct csv_ckpt_vm *vm);
 bool csv_ckpt_is_clone(struct csv_ckpt_vm *vm, const char *name);
 /* Whether the checkpoint of this name is being deleted on any disk. */
 bool csv_ckpt_is_deleting(struct csv_ckpt_vm *vm, const char *name);
+/* BUSY if this file of a checkpoint lies below a qcow2 image. */
+enum csv_err csv_ckpt_refuse_overlays(struct csv_ckpt_vm *vm, const char *folder, const char *file);
 /* Does CSV_IOC_CHECKPOINT on a folder of the volume. */
 enum csv_err csv_ckpt_ask(struct csv_ckpt_vm *vm, const char *folder, struct csv_ioctl_checkpoint *io);
 

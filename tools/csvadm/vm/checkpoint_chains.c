@@ -8,17 +8,14 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/xattr.h>
 #include <time.h>
 #include <unistd.h>
 
-#include "csv/relation.h"
 #include "lib/base/clock.h"
 #include "lib/base/thread.h"
 #include "lib/base/try.h"
 #include "tools/csvadm/output/progress.h"
 #include "tools/csvadm/vm/checkpoint.h"
-#include "tools/csvadm/vm/users.h"
 
 #define NS 1000000000ll
 #define PROGRESS_NS 200000000ull
@@ -27,7 +24,6 @@ struct command {
 	struct csv_ckpt_vm *vm;
 	struct csv_ioctl_checkpoint io;
 	struct csv_flag finished;
-	json_t *backing_files; /* of csv_vm_find_users(); NULL until they are needed */
 };
 
 /* ---- asking csvfs ---- */
@@ -138,31 +134,12 @@ static enum csv_err create(struct command *cmd)
 	return err ? err : ask(cmd, CSV_CHECKPOINT_CREATE);
 }
 
-/* BUSY if a file of the checkpoints `first` to `last`, which is about to go, lies below a defined VM's qcow2 image. */
+/* For the files of the checkpoints `first` to `last`, which are about to go. */
 static enum csv_err refuse_overlays(struct command *cmd, const struct csv_ckpt_disk *d, const struct csv_ckpt *first,
 				    const struct csv_ckpt *last)
 {
-	struct csv_call *c = cmd->vm->c, quiet = *c;
-	char path[PATH_MAX];
-
-	/* Without csvlockd there is no inventory, and the volume's records below remain. */
-	if (!cmd->backing_files)
-		csv_vm_find_users(&quiet, CSV_VM_USES_BACKING, NULL, cmd->backing_files = json_object());
-	for (const struct csv_ckpt *ckpt = first; ckpt <= last; ckpt++) {
-		const char *vm =
-		    json_string_value(json_object_get(cmd->backing_files, csv_ckpt_path(d, ckpt->file, path)));
-		char overlay[PATH_MAX] = "";
-
-		if (vm)
-			return csv_fail(&c->why, CSV_BUSY,
-					"delete that VM, or copy its disk with qemu-img convert first",
-					"the qcow2 disk of the VM %s depends on %.80s", vm, ckpt->file);
-		if (getxattr(path, CSV_XATTR_OVERLAYS, NULL, 0) <= 0)
-			continue;
-		getxattr(path, CSV_XATTR_OVERLAYS, overlay, sizeof(overlay) - 1);
-		return csv_fail(&c->why, CSV_BUSY, "remove it, or copy it with qemu-img convert first",
-				"the qcow2 image %.120s depends on %.80s", overlay, ckpt->file);
-	}
+	for (const struct csv_ckpt *ckpt = first; ckpt <= last; ckpt++)
+		TRY(csv_ckpt_refuse_overlays(cmd->vm, d->folder, ckpt->file));
 	return CSV_OK;
 }
 
@@ -261,10 +238,6 @@ static enum csv_err change(struct command *cmd, enum csv_err (*action)(struct co
 enum csv_err csv_ckpt_change_chains(struct csv_ckpt_vm *vm, enum csv_ckpt_action action)
 {
 	struct command cmd = { .vm = vm };
-	enum csv_err err = change(&cmd, action == CSV_CKPT_CREATE   ? create
-					: action == CSV_CKPT_DELETE ? merge_away
-								    : revert);
 
-	json_decref(cmd.backing_files);
-	return err;
+	return change(&cmd, action == CSV_CKPT_CREATE ? create : action == CSV_CKPT_DELETE ? merge_away : revert);
 }

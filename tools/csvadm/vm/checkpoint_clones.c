@@ -101,8 +101,7 @@ static enum csv_err begin_work(struct command *cmd, struct csv_ckpt_part *p, str
 
 static void end_work(struct command *cmd)
 {
-	each_work(w, cmd)
-	{
+	each_work(w, cmd) {
 		close_file(&w->live);
 		close_file(&w->source);
 		close_file(&w->clone);
@@ -124,8 +123,10 @@ static enum csv_err clone_all(struct command *cmd, uint32_t flags)
 	struct csv_clone_pair pairs[CSV_CHECKPOINT_DISKS_MAX];
 	unsigned count = 0;
 
-	each_work(w, cmd) if (w->source >= 0 || w->live >= 0) pairs[count++] =
-	    (struct csv_clone_pair){ w->source >= 0 ? w->source : w->live, w->clone, w->part->file };
+	each_work(w, cmd)
+		if (w->source >= 0 || w->live >= 0)
+			pairs[count++] =
+			    (struct csv_clone_pair){ w->source >= 0 ? w->source : w->live, w->clone, w->part->file };
 	return csv_clone_pairs(cmd->vm->parts->dir, pairs, count, flags, &cmd->vm->held_us, cmd->why);
 }
 
@@ -148,7 +149,8 @@ static int copy_rights(const struct work *w, const char *const drop[])
 
 static enum csv_err read_all(struct csv_ckpt_vm *vm, struct csv_why *why)
 {
-	csv_ckpt_each_part(p, vm) TRY(csv_ckpt_part_read(p, why));
+	csv_ckpt_each_part(p, vm)
+		TRY(csv_ckpt_part_read(p, why));
 	return CSV_OK;
 }
 
@@ -158,8 +160,7 @@ static enum csv_err tidy(struct csv_ckpt_vm *vm, struct csv_why *why)
 	struct stat st;
 
 	TRY(read_all(vm, why));
-	csv_ckpt_each_part(p, vm)
-	{
+	csv_ckpt_each_part(p, vm) {
 		for (struct csv_ckpt *ckpt = p->checkpoints; ckpt < p->checkpoints + p->count; ckpt++) {
 			if (!ckpt->unfinished)
 				continue;
@@ -215,6 +216,21 @@ static enum csv_err check_space(struct csv_ckpt_vm *vm, struct csv_ckpt_part *p)
 	return CSV_OK;
 }
 
+/* Such a checkpoint could not be read either. */
+static enum csv_err check_parents(struct csv_ckpt_vm *vm, const struct csv_ckpt_part *p)
+{
+	struct csv_chain chain;
+	enum csv_err err;
+
+	if (!p->is_container || *vm->target.node)
+		return CSV_OK;
+	err = csv_chain_open_container(&chain, path_of(p), CSV_CHAIN_PEEK, NULL);
+	if (csv_chain_close(&chain, err, NULL) != CSV_NOENT)
+		return CSV_OK;
+	return csv_fail(&vm->c->why, CSV_NOENT, "csvadm vhd check names it", "a parent of %.160s is missing",
+			path_of(p));
+}
+
 static enum csv_err check_name(struct csv_ckpt_vm *vm, struct csv_ckpt_part *p)
 {
 	char file[CSV_CKPT_FILE_SIZE];
@@ -258,20 +274,23 @@ static enum csv_err create(struct command *cmd)
 	enum csv_err err;
 	int freeze;
 
-	csv_ckpt_each_part(p, vm) TRY(check_name(vm, p));
+	csv_ckpt_each_part(p, vm) {
+		TRY(check_name(vm, p));
+		TRY(check_parents(vm, p));
+	}
 	TRY(check_coverage(vm));
-	csv_ckpt_each_part(p, vm) TRY(check_space(vm, p));
+	csv_ckpt_each_part(p, vm)
+		TRY(check_space(vm, p));
 	clock_gettime(CLOCK_REALTIME, &now);
 	ckpt.time_ns = now.tv_sec * NS + now.tv_nsec;
 	/* The list and --drop-later go by the time, and the nodes' clocks may differ. */
-	csv_ckpt_each_part(p, vm) for (unsigned i = 0; i < p->count;
-				       i++) if (p->checkpoints[i].time_ns >= ckpt.time_ns &&
-						p->checkpoints[i].time_ns < INT64_MAX) ckpt.time_ns =
-	    p->checkpoints[i].time_ns + 1;
+	csv_ckpt_each_part(p, vm)
+		for (unsigned i = 0; i < p->count; i++)
+			if (p->checkpoints[i].time_ns >= ckpt.time_ns && p->checkpoints[i].time_ns < INT64_MAX)
+				ckpt.time_ns = p->checkpoints[i].time_ns + 1;
 	snprintf(ckpt.name, sizeof(ckpt.name), "%s", vm->name);
 	csv_mind_signals();
-	csv_ckpt_each_part(p, vm)
-	{
+	csv_ckpt_each_part(p, vm) {
 		struct work *w;
 
 		if (p->left_out)
@@ -286,9 +305,11 @@ static enum csv_err create(struct command *cmd)
 	err = clone_all(cmd, CSV_CLONE_THIN);
 	csv_ckpt_thaw(vm, freeze);
 	TRY(err);
-	each_work(w, cmd) TRY(publish(cmd, w, &ckpt));
+	each_work(w, cmd)
+		TRY(publish(cmd, w, &ckpt));
 	ckpt.unfinished = false;
-	each_work(w, cmd) TRY(csv_ckpt_part_record(w->part, &ckpt, cmd->why));
+	each_work(w, cmd)
+		TRY(csv_ckpt_part_record(w->part, &ckpt, cmd->why));
 	return CSV_OK;
 }
 
@@ -296,9 +317,11 @@ static enum csv_err create(struct command *cmd)
 
 static enum csv_err delete_named(struct csv_ckpt_vm *vm, const char *name)
 {
+	csv_ckpt_each_part(p, vm)
+		if (csv_ckpt_part_named(p, name))
+			TRY(csv_ckpt_refuse_overlays(vm, p->folder, csv_ckpt_part_named(p, name)->file));
 	for (int removes = 0; removes < 2; removes++) {
-		csv_ckpt_each_part(p, vm)
-		{
+		csv_ckpt_each_part(p, vm) {
 			struct csv_ckpt *ckpt = csv_ckpt_part_named(p, name);
 
 			if (!ckpt)
@@ -314,8 +337,10 @@ static enum csv_err delete_named(struct csv_ckpt_vm *vm, const char *name)
 /* The disks can be written in place again where nothing shares their blocks.  If this fails, csvfs does it later. */
 static void settle(struct csv_ckpt_vm *vm)
 {
-	csv_ckpt_each_part(p, vm) if (!p->is_tpm)
-	    csv_clone_pairs(p->dir, &(struct csv_clone_pair){ p->fd, -1, p->file }, 1, CSV_CLONE_SETTLE, NULL, NULL);
+	csv_ckpt_each_part(p, vm)
+		if (!p->is_tpm)
+			csv_clone_pairs(p->dir, &(struct csv_clone_pair){ p->fd, -1, p->file }, 1, CSV_CLONE_SETTLE,
+					NULL, NULL);
 }
 
 /* ---- revert ---- */
@@ -414,21 +439,22 @@ static enum csv_err exchange(struct command *cmd)
 	struct csv_ckpt_vm *vm = cmd->vm;
 
 	TRY(check_coverage(vm));
-	csv_ckpt_each_part(p, vm)
-	{
+	csv_ckpt_each_part(p, vm) {
 		p->left_out = !csv_ckpt_part_named(p, vm->name);
 		if (p->left_out)
 			TRY(csv_ckpt_leave_out(vm, path_of(p), "is not part of the checkpoint"));
 	}
 	csv_mind_signals();
-	csv_ckpt_each_part(p, vm) if (!p->left_out) TRY(begin_revert(cmd, p, csv_ckpt_part_named(p, vm->name)));
+	csv_ckpt_each_part(p, vm)
+		if (!p->left_out)
+			TRY(begin_revert(cmd, p, csv_ckpt_part_named(p, vm->name)));
 	TRY(clone_all(cmd, CSV_CLONE_THIN));
 	io = (struct csv_ioctl_checkpoint){ .op = CSV_CHECKPOINT_EXCHANGE };
-	each_work(w, cmd) TRY(prepare_exchange(cmd, w, &io.disk[io.ndisks++]));
+	each_work(w, cmd)
+		TRY(prepare_exchange(cmd, w, &io.disk[io.ndisks++]));
 	TRY(csv_ckpt_ask(vm, vm->parts->folder, &io));
 	/* From here on the parts are the new files.  The descriptors keep their numbers. */
-	each_work(w, cmd)
-	{
+	each_work(w, cmd) {
 		int fd = w->part->is_tpm
 			     ? -1
 			     : openat(w->part->dir, w->part->file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
@@ -443,13 +469,20 @@ static enum csv_err exchange(struct command *cmd)
 static enum csv_err revert(struct command *cmd)
 {
 	struct csv_ckpt_vm *vm = cmd->vm;
-	int64_t time_ns = 0;
+	int64_t time_ns = INT64_MAX; /* newer checkpoints are dropped */
 
+	csv_ckpt_each_part(p, vm)
+		if (vm->drop_later && csv_ckpt_part_named(p, vm->name))
+			time_ns = csv_ckpt_part_named(p, vm->name)->time_ns;
+	csv_ckpt_each_part(p, vm)
+		for (unsigned i = 0; i < p->count; i++)
+			if (p->checkpoints[i].time_ns > time_ns)
+				TRY(csv_ckpt_refuse_overlays(vm, p->folder, p->checkpoints[i].file));
 	TRY(exchange(cmd));
-	csv_ckpt_each_part(p, vm) if (!p->left_out) time_ns = csv_ckpt_part_named(p, vm->name)->time_ns;
-	csv_ckpt_each_part(p, vm) for (unsigned i = 0; vm->drop_later && i < p->count;
-				       i++) if (p->checkpoints[i].time_ns > time_ns && !p->checkpoints[i].deleting)
-	    TRY(delete_named(vm, p->checkpoints[i].name));
+	csv_ckpt_each_part(p, vm)
+		for (unsigned i = 0; i < p->count; i++)
+			if (p->checkpoints[i].time_ns > time_ns && !p->checkpoints[i].deleting)
+				TRY(delete_named(vm, p->checkpoints[i].name));
 	return CSV_OK;
 }
 

@@ -32,6 +32,7 @@
 /* csvfs learns of a close only after close(2) has returned, so a lease outlasts its program by a moment. */
 #define RELEASE_TRIES 100
 #define RELEASE_MS 20
+#define MISSING_HINT "to get it back from a checkpoint, create it empty, and then revert"
 
 /* ---- finding ---- */
 
@@ -204,7 +205,8 @@ static enum csv_err add_disk(struct csv_ckpt_vm *vm, const char *given)
 	enum csv_err err;
 
 	if (!realpath(csv_format_operand(given), path))
-		return csv_fail(why, csv_err_from_errno(errno), "", "cannot find %s: %s", given, strerror(errno));
+		return csv_fail(why, csv_err_from_errno(errno), errno == ENOENT ? MISSING_HINT : "",
+				"cannot find %s: %s", given, strerror(errno));
 	if (!stat(path, &st) && S_ISDIR(st.st_mode) && holds_tpm_state(path))
 		return json_array_append_new(vm->state, json_string_nocheck(path)) ? CSV_NOMEM : CSV_OK;
 	err = csv_image_ask(path, CSV_IMAGE_INFO, &image, NULL);
@@ -232,6 +234,8 @@ static bool is_on_volume_with_clones(const char *path)
 	bool has;
 	int fd;
 
+	if (*path != '/') /* a section without a path */
+		return false;
 	csv_chain_folder(path, folder);
 	fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	has = fd >= 0 && csv_volume_has_clones(fd);
@@ -245,10 +249,10 @@ static bool can_be_cloned(const struct csv_ckpt_vm *vm, const char *path, bool i
 	struct csv_ioctl_image image;
 	struct stat st, first;
 
-	if (!is_on_volume_with_clones(path))
+	if (!is_on_volume_with_clones(path) || stat(path, &st))
 		return false;
 	if (is_state)
-		return vm->nparts && !stat(path, &st) && !fstat(vm->parts->dir, &first) && st.st_dev == first.st_dev;
+		return vm->nparts && !fstat(vm->parts->dir, &first) && st.st_dev == first.st_dev;
 	return lgetxattr(path, CSV_XATTR_LUN, NULL, 0) < 0 &&
 	       (csv_image_ask(path, CSV_IMAGE_INFO, &image, NULL) || image.lease_mode != CSV_LEASE_SHARED);
 }
@@ -257,8 +261,7 @@ static enum csv_err add_part(struct csv_ckpt_vm *vm, const char *path, bool is_s
 {
 	char known[PATH_MAX + CSV_CKPT_FILE_SIZE];
 
-	csv_ckpt_each_part(p, vm)
-	{
+	csv_ckpt_each_part(p, vm) {
 		snprintf(known, sizeof(known), "%.4095s/%.239s", p->folder, p->file);
 		if (!strcmp(known, path))
 			return CSV_OK;
@@ -277,12 +280,14 @@ static enum csv_err add_parts(struct csv_ckpt_vm *vm)
 
 	for (const struct csv_ckpt_disk *d = vm->disks; d < vm->disks + vm->ndisks; d++)
 		TRY(add_part(vm, csv_ckpt_path(d, d->file, path), false));
-	csv_ckpt_each_part(p, vm) p->is_container = true;
+	csv_ckpt_each_part(p, vm)
+		p->is_container = true;
 	for (size_t i = 0; i < json_array_size(vm->others); i++)
 		TRY(add_part(vm, json_string_value(json_array_get(vm->others, i)), false));
 	for (size_t i = 0; i < json_array_size(vm->state); i++)
 		TRY(add_part(vm, json_string_value(json_array_get(vm->state, i)), true));
-	vm->has_clones = vm->nparts > 0;
+	vm->has_clones = vm->nparts > 0 || (json_array_size(vm->others) &&
+					    is_on_volume_with_clones(json_string_value(json_array_get(vm->others, 0))));
 	return CSV_OK;
 }
 
@@ -445,6 +450,12 @@ enum csv_err csv_ckpt_hold_parts(struct csv_ckpt_vm *vm, enum csv_ckpt_action ac
 {
 	enum csv_err err = action == CSV_CKPT_DELETE ? CSV_OK : check_node(vm, action == CSV_CKPT_REVERT);
 
+	for (size_t i = 0; !err && action != CSV_CKPT_DELETE && !vm->partial && i < json_array_size(vm->outside); i++)
+		if (access(json_string_value(json_array_get(vm->outside, i)), F_OK))
+			err = csv_fail(&vm->c->why, CSV_NOENT, MISSING_HINT, "%.200s is missing",
+				       json_string_value(json_array_get(vm->outside, i)));
+	if (!err && !vm->nparts)
+		err = csv_fail(&vm->c->why, CSV_INVAL, "", "the VM has no disk of its own on a volume");
 	for (unsigned i = 0; !err && i < vm->nparts; i++)
 		err = hold_part(vm, &vm->parts[i]);
 	csv_vm_free(&vm->defined);
@@ -481,9 +492,11 @@ void csv_ckpt_free(struct csv_ckpt_vm *vm)
 		if (d->guard)
 			d->guard->ops->close(d->guard);
 	}
-	csv_ckpt_each_part(p, vm) csv_ckpt_part_close(p);
+	csv_ckpt_each_part(p, vm)
+		csv_ckpt_part_close(p);
 	csv_vm_free(&vm->defined);
 	json_decref(vm->frozen);
+	json_decref(vm->backing_files);
 	json_decref(vm->outside);
 	json_decref(vm->others);
 	json_decref(vm->state);

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "tools/csvadm/vm/checkpoint.h"
+#include "lib/base/files.h"
 
 #define RECORD CSV_XATTR_SNAPSHOT "."
 
@@ -113,8 +114,28 @@ static enum csv_err read_record(struct csv_ckpt_part *p, const char *key, struct
 	return CSV_OK;
 }
 
+/* A disk that has been replaced has lost its records.  No command leaves a marked file without one, so the mark is
+ * enough. */
+static void read_mark(struct csv_ckpt_part *p, const char *file)
+{
+	struct csv_ckpt *ckpt = &p->checkpoints[p->count];
+	char path[PATH_MAX], mark[400] = "", *name;
+	struct stat st;
+
+	*ckpt = (struct csv_ckpt){ 0 };
+	snprintf(path, sizeof(path), "/proc/self/fd/%d/%s", p->dir, file);
+	if (lgetxattr(path, CSV_XATTR_SNAPSHOT, mark, sizeof(mark) - 1) < 0 || lstat(path, &st) || !S_ISREG(st.st_mode))
+		return;
+	ckpt->time_ns = strtoll(mark, &name, 10);
+	ckpt->allocated = (uint64_t)st.st_blocks * 512;
+	p->count += sscanf(name, "/%63[^/]", ckpt->name) == 1 && csv_name_ok(ckpt->name, CSV_CKPT_NAME_MAX) &&
+		    csv_ckpt_file_name(p->file, ckpt->name, ckpt->file) && !strcmp(ckpt->file, file) &&
+		    !csv_ckpt_part_named(p, ckpt->name);
+}
+
 enum csv_err csv_ckpt_part_read(struct csv_ckpt_part *p, struct csv_why *why)
 {
+	size_t stem = (size_t)((strrchr(p->file, '.') ?: strchr(p->file, 0)) - p->file);
 	static char keys[XATTR_LIST_MAX];
 	ssize_t total = listxattr(p->handle, keys, sizeof(keys));
 	enum csv_err err = total < 0 ? fail_errno(why, "read", p->file) : CSV_OK;
@@ -126,6 +147,9 @@ enum csv_err csv_ckpt_part_read(struct csv_ckpt_part *p, struct csv_why *why)
 	     key += strlen(key) + 1)
 		if (!strncmp(key, RECORD, strlen(RECORD)))
 			err = read_record(p, key, why);
+	csv_dir_each(e, "/proc/self/fd/%d", p->dir)
+		if (p->count < CSV_CKPT_CLONES_MAX && !strncmp(e.name, p->file, stem) && e.name[stem] == '.')
+			read_mark(p, e.name);
 	return err;
 }
 
