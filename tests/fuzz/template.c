@@ -2,12 +2,13 @@
 /* The volumes whose blocks are changed: one that is unmounted, and one with a journal to be replayed. */
 #include "tests/fuzz/template.h"
 
+#include <fcntl.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "fs/data/map.h"
+#include "fs/data/share.h"
 #include "fs/disk/super.h"
 #include "fs/meta/acl.h"
 #include "fs/meta/inode.h"
@@ -88,6 +89,29 @@ static void populate(struct vol *v)
 	}
 }
 
+/* Two files share written blocks, and one of them has retired some. */
+static void make_clones(struct vol *v)
+{
+	struct csv_iref from = make(v, vol_root(v), "original", S_IFREG | 0644, NULL);
+	struct csv_share share = { from, make(v, vol_root(v), "clone", S_IFREG | 0644, NULL), .blocks = 32,
+				   .size = 32 * 4096 };
+	struct csv_buf *inode;
+	struct csv_txn *txn;
+
+	CSV_ASSERT(VOL_RUN(v, csv_fallocate(&v->ctx, from, 0, 0, share.size, NULL)) == CSV_OK);
+	CSV_ASSERT(csv_txn_begin(&v->fs, 0, &txn) == CSV_OK && csv_inode_get(&v->fs, from, &inode) == CSV_OK);
+	for (uint64_t block = 0; block < share.blocks; block += 8)
+		CSV_ASSERT(csv_map_convert(txn, &v->ctx, inode, block, 6) == CSV_OK);
+	csv_buf_put(&v->fs, inode);
+	csv_txn_end(txn);
+	v->ctx.counts = true;
+	while (share.blocks)
+		CSV_ASSERT(VOL_RUN(v, csv_share_step(&v->ctx, &share)) == CSV_OK);
+	v->ctx.counts = false;
+	CSV_ASSERT(VOL_RUN(v, csv_fallocate(&v->ctx, share.to, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 4096, 8192,
+					    NULL)) == CSV_OK);
+}
+
 static void leave_orphan(struct vol *v)
 {
 	struct csv_iref gone = make(v, vol_root(v), "gone", S_IFREG | 0644, NULL);
@@ -109,6 +133,7 @@ static void make_templates(void)
 	csv_journal_set_interval(&v.fs, 0);
 	vol_hold_all(&v);
 	populate(&v);
+	make_clones(&v);
 	leave_orphan(&v);
 	CSV_ASSERT(csv_volume_add_slot(&v.fs, take_journal, NULL, NULL) == CSV_OK);
 	vol_remount(&v);

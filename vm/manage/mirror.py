@@ -47,7 +47,7 @@ class Mirrors:
 
     @staticmethod
     def options(node: str, image: Image, discards: bool) -> Json:
-        common = {"cache": DIRECT, "discard": "unmap" if discards else "ignore"}
+        common: Json = {"cache": DIRECT, "discard": "unmap" if discards else "ignore"}
         file = {"driver": "file", "node-name": f"{node}-file", "filename": str(image.file), "locking": "on", **common}
         return {"driver": image.format, "node-name": node, "file": file, **common}
 

@@ -37,7 +37,7 @@ class Scene:
         # Not the destination of a handoff, which has a part of its own; and never fewer than one.
         self.heirs_nodes = self.others if row.everybody else self.others[1:2]
         self.killed, self.loads, self.handoff, self.second = [], [], None, None
-        self.died = self.died_at = None
+        self.died = self.died_at = self.cloner = None
         self.place = f"{MOUNT_POINT}/{uuid.uuid4().hex[:8]}"
         self.image, self.folder = f"{self.place}/disk.img", f"{self.place}/files"
         self.victim.run(["mkdir", self.place, self.folder])
@@ -56,6 +56,9 @@ class Scene:
     def close(self):
         for load in self.loads:
             with load.recorder:
+                pass
+        if self.cloner:
+            with self.cloner:
                 pass
         if self.handoff:
             self.handoff.close()

@@ -2,7 +2,7 @@
 """What the victim is doing when it happens. Whatever it is, it has an image of its own and a directory that it works in."""
 import json
 
-from agents import Agent, Recorder
+from agents import Agent, Follower, Recorder
 from harness.errors import HarnessError
 from harness.instance import BIN
 from records import RECORDS, SIZE, SLOTS
@@ -47,6 +47,17 @@ class Lockless(Column):
     def start(self, scene):
         super().start(scene)
         scene.handoff = Migration(scene)
+
+
+class Clones(Column):
+    """The victim clones its image and deletes the clone before, again and again. So it has the counts."""
+
+    LOOP = 'for n in $(seq 40); do "$0" clone --thin "$1" "$1.$n" && rm -f "$1.$((n - 1))" || exit; echo $n; done'
+
+    def start(self, scene):
+        super().start(scene)
+        scene.cloner = Follower(scene.victim, ["sh", "-c", self.LOOP, BIN / "csvadm", scene.image])
+        scene.cloner.wait_lines(2, scene.bed.seconds)
 
 
 class Prepared:
@@ -100,6 +111,7 @@ class Prepared:
 COLUMNS = [Column("idle", "the victim has written, and holds what it has open", False, False),
            Column("writes", "into a leased image, each with fsync", True, False),
            Column("names", "files are made, renamed, unlinked, each durable", False, True),
+           Clones("clones", "of the image are made and deleted; it is being written", True, False),
            Handoff("handoff", "of the image, between prepare and commit; it is being written", True, False),
            Lockless("lockless", "a QEMU without locks runs, and its destination waits", False, False)]
 

@@ -15,6 +15,7 @@ import late
 import redirect
 from commands import adm
 from harness import csvfs
+from harness.instance import BIN
 from harness.node import Node
 
 from . import require
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 
 ALL = ("n1", "n2", "n3", "n4")
 KILLED = ALL[:3]
+FAILED, MISSING = 1, 4  # exit codes of csvadm
 
 
 @dataclass(frozen=True)
@@ -86,6 +88,22 @@ def kill_in_migration(soak: "Soak", node: Node, step: Step) -> None:
         moving.result()
 
 
+def kill_in_checkpoint(soak: "Soak", node: Node, step: Step) -> None:
+    """The guest keeps the second checkpoint, so that it goes on writing to shared blocks."""
+    def checkpoint(verb: str, *codes: int) -> None:
+        done = node.run([BIN / "csvadm", "vm", "checkpoint", verb, soak.guests[step.guest].name, "soak"], check=False)
+        require(done.returncode in (0, *codes), f"checkpoint {verb}: exit {done.returncode}: {done.stderr}")
+
+    checkpoint("delete", MISSING)
+    with ThreadPoolExecutor() as pool:
+        creating = pool.submit(checkpoint, "create", FAILED)
+        time.sleep(0.3 * step.within)
+        soak.site.crash(node)
+        creating.result()
+    checkpoint("delete", MISSING)
+    checkpoint("create")
+
+
 def reload(soak: "Soak", node: Node, step: Step) -> None:
     done = adm(node, "node", "reload")
     require({done["csvlockd"], *(volume["result"] for volume in done["volumes"])} == {"reloaded"}, f"reload: {done}")
@@ -142,6 +160,7 @@ KINDS = [
     Kind("kill+kill", kill_twice, 2, KILLED),
     Kind("cut+kill", cut_and(kill), 1, KILLED),
     Kind("migration+kill", kill_in_migration, 2, KILLED, needs_guest=True),
+    Kind("checkpoint+kill", kill_in_checkpoint, 3, KILLED, needs_guest=True),
 ]
 
 
