@@ -77,13 +77,20 @@ sub activate_storage {
     return $class->SUPER::activate_storage($storeid, $scfg, $cache);
 }
 
-# The name and node of the VM that writes the file, or nothing.
-sub writer_of {
+# The lease of whoever writes the file, or undef.
+sub lease_of {
     my ($path) = @_;
     my $json = '';
     run_command(['csvadm', '--json', 'vhd', 'info', $path], outfunc => sub { $json .= shift });
     my $lease = decode_json($json)->{lease};
-    return $lease && $lease->{alive} && ($lease->{vm} // '') =~ /^(pve-\d+)\z/ ? ($1, $lease->{node}) : ();
+    return $lease && $lease->{alive} ? $lease : undef;
+}
+
+# The name and node of the VM that writes the file, or nothing.
+sub writer_of {
+    my ($path) = @_;
+    my $lease = lease_of($path);
+    return $lease && ($lease->{vm} // '') =~ /^(pve-\d+)\z/ ? ($1, $lease->{node}) : ();
 }
 
 sub activate_volume {
@@ -127,8 +134,10 @@ sub is_raw {
     return $vtype eq 'images' && $format eq 'raw';
 }
 
-sub has_clones {
-    my ($scfg) = @_;
+# On a volume without clones, a raw disk is treated as on a directory storage.
+sub uses_clones {
+    my ($class, $scfg, $volname) = @_;
+    return 0 if !$class->is_raw($volname);
     my $json = '';
     run_command(['csvadm', '--json', 'volume', 'info', $scfg->{path}], outfunc => sub { $json .= shift });
     return scalar grep { $_ eq 'clones' } @{ decode_json($json)->{features} };
@@ -140,12 +149,38 @@ sub snapshot_folder {
     return dirname($path) . '/.snapshots/' . basename($path);
 }
 
-# A preallocated disk loses its guarantee only if the administrator says so.
-sub clone_file {
-    my ($from, $to, @options) = @_;
-    eval { run_command(['csvadm', 'clone', @options, '--', $from, $to], outfunc => sub { }, errmsg => 'csvfs') };
-    die $@ =~ s/add --thin to accept that/to accept that, run: setfattr -n user.csvfs.thin $from/r if $@;
+# Removes the folders that a disk or its snapshots have left empty.
+sub remove_empty_folders {
+    my ($path) = @_;
+    rmdir($_) for snapshot_folder($path), dirname(snapshot_folder($path)), dirname($path);
     return;
+}
+
+sub has_snapshots {
+    my ($class, $scfg, $volname) = @_;
+    opendir(my $folder, snapshot_folder(scalar $class->filesystem_path($scfg, $volname))) or return 0;
+    return scalar grep { !/^\./ } readdir($folder);
+}
+
+# csvfs learns of a close a moment late.
+sub wait_until_closed {
+    my ($path, $volname) = @_;
+    my $seconds = 3;
+    while (my $lease = -e $path && lease_of($path)) {
+        die "cannot replace '$volname': it is in use on node $lease->{node}\n" if !$seconds--;
+        sleep(1);
+    }
+    return;
+}
+
+# The clone belongs to $disk. A preallocated disk loses its guarantee only if the administrator says so.
+sub clone_file {
+    my ($disk, $from, $to, @options) = @_;
+    make_path(dirname($to));
+    eval { run_command(['csvadm', 'clone', @options, '--', $from, $to], outfunc => sub { }, errmsg => 'csvfs') };
+    my $error = $@ or return;
+    remove_empty_folders($disk);
+    die $error =~ s/add --thin to accept that/to accept that, run: setfattr -n user.csvfs.thin $from/r;
 }
 
 sub filesystem_path {
@@ -159,9 +194,12 @@ sub filesystem_path {
 sub volume_has_feature {
     my ($class, $scfg, $feature, $storeid, $volname, $snapname, $running, $opts) = @_;
     my $formats = $opts->{valid_target_formats} // ['raw'];
-    my $by_clone = $feature =~ /^(snapshot|copy)\z/
-        || $feature eq 'clone' && ($snapname || ($class->parse_volname($volname))[5]) && grep { $_ eq 'raw' } @$formats;
-    return 1 if $by_clone && $class->is_raw($volname) && has_clones($scfg);
+    my $by_clone = $feature eq 'snapshot'
+        || $feature eq 'copy' && $snapname
+        || $feature eq 'clone' && ($snapname || ($class->parse_volname($volname))[5]);
+    if ($by_clone && $class->uses_clones($scfg, $volname)) {
+        return $feature ne 'clone' || grep({ $_ eq 'raw' } @$formats) ? 1 : 0;
+    }
     return $class->SUPER::volume_has_feature($scfg, $feature, $storeid, $volname, $snapname, $running, $opts);
 }
 
@@ -172,10 +210,9 @@ sub volume_snapshot_needs_fsfreeze {
 
 sub volume_snapshot {
     my ($class, $scfg, $storeid, $volname, $snap) = @_;
-    return $class->SUPER::volume_snapshot($scfg, $storeid, $volname, $snap) if !$class->is_raw($volname);
+    return $class->SUPER::volume_snapshot($scfg, $storeid, $volname, $snap) if !$class->uses_clones($scfg, $volname);
     my ($disk, $snapshot) = map { scalar $class->filesystem_path($scfg, $volname, $_) } undef, $snap;
-    make_path(dirname($snapshot));
-    clone_file($disk, $snapshot);
+    clone_file($disk, $disk, $snapshot);
     chmod(0440, $snapshot);
     return;
 }
@@ -183,20 +220,22 @@ sub volume_snapshot {
 sub volume_rollback_is_possible {
     my ($class, $scfg, $storeid, $volname, $snap, @rest) = @_;
     return $class->SUPER::volume_rollback_is_possible($scfg, $storeid, $volname, $snap, @rest)
-        if !$class->is_raw($volname);
+        if !$class->uses_clones($scfg, $volname);
     die "can't rollback, snapshot '$snap' does not exist on '$volname'\n"
         if !-e $class->filesystem_path($scfg, $volname, $snap);
     return 1;
 }
 
-# csvfs refuses the rename while a VM writes the disk.
+# csvfs refuses the rename only while a VM with a name writes the disk, so this looks for other writers too.
 sub volume_snapshot_rollback {
     my ($class, $scfg, $storeid, $volname, $snap) = @_;
-    return $class->SUPER::volume_snapshot_rollback($scfg, $storeid, $volname, $snap) if !$class->is_raw($volname);
+    return $class->SUPER::volume_snapshot_rollback($scfg, $storeid, $volname, $snap)
+        if !$class->uses_clones($scfg, $volname);
     my ($disk, $snapshot) = map { scalar $class->filesystem_path($scfg, $volname, $_) } undef, $snap;
     my $draft = dirname($snapshot) . '/.rollback.raw';
+    wait_until_closed($disk, $volname);
     unlink($draft);
-    clone_file($snapshot, $draft, '--thin');
+    clone_file($disk, $snapshot, $draft, '--thin');
     chmod((stat($disk))[2] // 0640, $draft);
     if (!rename($draft, $disk)) {
         my $why = "$!";
@@ -209,10 +248,11 @@ sub volume_snapshot_rollback {
 
 sub volume_snapshot_delete {
     my ($class, $scfg, $storeid, $volname, $snap, @rest) = @_;
-    return $class->SUPER::volume_snapshot_delete($scfg, $storeid, $volname, $snap, @rest) if !$class->is_raw($volname);
-    my $snapshot = $class->filesystem_path($scfg, $volname, $snap);
+    return $class->SUPER::volume_snapshot_delete($scfg, $storeid, $volname, $snap, @rest)
+        if !$class->uses_clones($scfg, $volname);
+    my ($disk, $snapshot) = map { scalar $class->filesystem_path($scfg, $volname, $_) } undef, $snap;
     unlink($snapshot) || $!{ENOENT} || die "cannot remove the snapshot '$snap' of '$volname': $!\n";
-    rmdir(dirname($snapshot)) && rmdir(dirname(dirname($snapshot)));
+    remove_empty_folders($disk);
     return;
 }
 
@@ -220,31 +260,36 @@ sub volume_snapshot_delete {
 sub clone_image {
     my ($class, $scfg, $storeid, $volname, $vmid, $snap) = @_;
     return $class->SUPER::clone_image($scfg, $storeid, $volname, $vmid, $snap)
-        if !$class->is_raw($volname) || !has_clones($scfg);
+        if !$class->uses_clones($scfg, $volname);
     my $new = "$vmid/" . $class->find_free_diskname($storeid, $scfg, $vmid, 'raw', 1);
     my $path = $class->filesystem_path($scfg, $new);
-    make_path(dirname($path));
-    clone_file(scalar $class->filesystem_path($scfg, $volname, $snap), $path, '--thin');
+    clone_file($path, scalar $class->filesystem_path($scfg, $volname, $snap), $path, '--thin');
     chmod(0640, $path);
     return $new;
 }
 
-# The disk goes first, because csvfs refuses that while it is in use.
+# The disk goes first, because csvfs refuses that while a VM with a name uses it.
 sub free_image {
     my ($class, $storeid, $scfg, $volname, @rest) = @_;
     my $path = $class->filesystem_path($scfg, $volname);
     my $result = $class->SUPER::free_image($storeid, $scfg, $volname, @rest);
     if (-d snapshot_folder($path)) {
         remove_tree(snapshot_folder($path));
-        rmdir(dirname(snapshot_folder($path))) && rmdir(dirname($path));
+        remove_empty_folders($path);
     }
     return $result;
 }
 
+# A template gets a new name, which would leave the snapshots behind.
+sub create_base {
+    my ($class, $storeid, $scfg, $volname) = @_;
+    die "cannot make a template of '$volname', because it has snapshots\n" if $class->has_snapshots($scfg, $volname);
+    return $class->SUPER::create_base($storeid, $scfg, $volname);
+}
+
 sub rename_volume {
     my ($class, $scfg, $storeid, $volname, @rest) = @_;
-    die "cannot rename '$volname', because it has snapshots\n"
-        if -d snapshot_folder(scalar $class->filesystem_path($scfg, $volname));
+    die "cannot rename '$volname', because it has snapshots\n" if $class->has_snapshots($scfg, $volname);
     return $class->SUPER::rename_volume($scfg, $storeid, $volname, @rest);
 }
 
