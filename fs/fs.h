@@ -88,6 +88,7 @@ struct csv_fs {
 	struct csv_cache *cache;
 	struct csv_journal *journal;    /* NULL: read-only */
 	struct csv_alloc *alloc;
+	_Atomic bool leaving;           /* a reload may hand the mount to an older release, which knows fewer features */
 	uint64_t lowered_tid;           /* the last transaction that has lowered a count (S3); under `meta` */
 	struct csv_witnesses *witnesses; /* the mount's; NULL: nobody checks for a rollback (J9) */
 

@@ -107,13 +107,13 @@ enum csv_err csv_jhead_write_with(struct csv_bdev *dev, const struct csv_super *
 	d->hdr.incarnation = csv_le32_of(h->incarnation);
 	d->tail_pos = csv_le64_of(h->tail_pos);
 	d->tail_seq = csv_le64_of(h->tail_seq);
-	d->features_known = csv_le64_of(CSV_FEATURES_INCOMPAT_KNOWN);
+	d->features_known = csv_le64_of(h->leaving ? 0 : CSV_FEATURES_INCOMPAT_KNOWN);
 	csv_block_seal(d, blkno);
 	/* Blocks before the tail are overwritten next: a head that is not durable would lead replay into them. */
 	err = csv_bdev_write(dev, blkno << CSV_BLOCK_SHIFT, d, CSV_BLOCK_SIZE, CSV_IO_FUA | flags);
 	if (err == CSV_OK) {
 		h->version++;
-		h->features_known = CSV_FEATURES_INCOMPAT_KNOWN;
+		h->features_known = csv_le64_get(d->features_known);
 	}
 	free(d);
 	return err;

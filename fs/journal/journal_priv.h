@@ -199,6 +199,7 @@ struct csv_jhead {
 	uint32_t slot, incarnation;
 	uint32_t tail_pos;
 	uint64_t tail_seq;
+	bool leaving; /* in: a write declares no features */
 	uint64_t features_known; /* as read; a write stores this program's */
 	uint64_t version;       /* of the block */
 	uint64_t start;         /* of the journal: where the head lies */

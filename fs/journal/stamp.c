@@ -54,6 +54,7 @@ enum csv_err csv_stamp_write_head(struct csv_journal *j, struct csv_jhead *h, un
 
 	if (csv_witnesses_check_head(fs->witnesses, fs->slot, fs->dev) == CSV_STALE)
 		csv_fs_withdraw(fs, CSV_IO, "%s", CSV_ROLLED_BACK);
+	h->leaving = fs->leaving;
 	now = stamp_now(fs);
 	err = csv_fs_state(fs);
 	if (err == CSV_OK)
@@ -61,7 +62,7 @@ enum csv_err csv_stamp_write_head(struct csv_journal *j, struct csv_jhead *h, un
 	if (err != CSV_OK)
 		return err;
 	j->head_version = h->version;
-	j->features_declared = true;
+	j->features_declared = !h->leaving;
 	j->stamp = now;
 	j->stamp.writes++; /* the head itself */
 	note_head(j);
@@ -86,7 +87,8 @@ static void stamp(struct csv_journal *j, uint64_t pause_ns)
 	if (!fs->witnesses || csv_fs_state(fs) != CSV_OK)
 		return;
 	now = stamp_now(fs);
-	if (now.ns - j->stamp.ns < pause_ns || (j->features_declared && !has_new_durable_writes(&j->stamp, &now)))
+	if (now.ns - j->stamp.ns < pause_ns ||
+	    (j->features_declared != fs->leaving && !has_new_durable_writes(&j->stamp, &now)))
 		return;
 	pthread_mutex_lock(&j->mutex);
 	h.tail_pos = j->tail_pos;

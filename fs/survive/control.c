@@ -15,6 +15,8 @@
 #include "fs/survive/parts.h"
 #include "lib/base/bug.h"
 #include "lib/client/reload.h"
+#include "fs/lock/volume.h"
+#include "lib/base/clock.h"
 
 #define RETRY_US 10000
 #define CHECKS 100u /* one every RETRY_US */
@@ -49,13 +51,18 @@ static enum csv_err try_program(struct csv_reload *r, const char *path, struct c
 	return err;
 }
 
-/* This only shortens the pause, which flushes again and reports any error. */
+#define VOLUME_WAIT_NS 2000000000ull
+
+/* The flush only shortens the pause, which flushes again and reports any error. */
 static void flush_ahead(struct csv_mount *m)
 {
 	struct csv_freq *sync = m->fs.readonly ? NULL : freq_new_own(m, sync_volume_body);
 
 	if (sync && freq_run(sync) == CSV_OK)
 		(void)csv_journal_checkpoint(&m->fs);
+	/* An idle node may have given the volume's lock away, and the pause has to write the journal's head. */
+	if (sync && m->fs.stale && csv_volume_pin(m->locks, csv_mono_ns() + VOLUME_WAIT_NS) == CSV_OK)
+		csv_volume_unpin(m->locks);
 }
 
 /* Returns only if the mount goes on in this program. */

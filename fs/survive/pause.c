@@ -187,12 +187,18 @@ static enum csv_err save_and_execute(struct csv_reload *r, struct csv_why *why)
 static enum csv_err flush_and_go_on(struct csv_reload *r, struct csv_why *why)
 {
 	struct csv_mount *m = r->m;
-	enum csv_err err = csv_mount_quiesce(m);
+	enum csv_err err;
 
+	/* The journal's head must not let another node enable a feature that the successor may lack. */
+	m->fs.leaving = !m->fs.readonly && !csv_super_has_clones(&m->fs.sb);
+	err = csv_mount_quiesce(m);
 	if (err)
 		csv_fail(why, err, "see csvfs's log", "cannot flush the volume: %s", csv_err_text(err));
+	else if (m->fs.leaving && m->fs.stale)
+		csv_fail(why, CSV_BUSY, LATER, "another node is changing the volume");
 	else if (reload_check(m, why) == CSV_OK)
 		save_and_execute(r, why);
+	m->fs.leaving = false;
 	csv_journal_resume(&m->fs);
 	return why->err;
 }

@@ -20,6 +20,9 @@ def test_upgrade_of_a_mounted_volume(start_cluster):
         guest.open("disk", DISK, "O_RDWR")
         guest.pwrite("disk", "before", 0)
         assert "node n2" in new.adm("volume", "upgrade", VOLUME, code=BUSY)["error"]["message"]
+        for verb in ("freeze", "thaw"):
+            old.adm("volume", verb, VOLUME)
+        new.reload()  # n1 is idle, and has given the volume's lock away.
         for version in (NEW, V0_2):
             old.install(version)
             old.reload()

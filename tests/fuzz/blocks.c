@@ -20,6 +20,7 @@
 #include "lib/base/crc32c.h"
 #include "tests/fuzz/template.h"
 #include "tests/unit/vol.h"
+#include "fs/data/share.h"
 
 #define CHANGES 8u
 /* A mount takes some ms, and ten times as long under AddressSanitizer. */
@@ -250,6 +251,12 @@ static void use_inodes(struct vol *v)
 		csv_unlink(&v->ctx, root, "disk.vhd", ref, &nlink, NULL);
 		csv_inode_destroy(&v->ctx, ref);
 	}
+	v->ctx.counts = csv_super_has_clones(&v->fs.sb);
+	if (csv_lookup(&v->ctx, root, "clone", &ref) == CSV_OK &&
+	    csv_unlink(&v->ctx, root, "clone", ref, &nlink, NULL) == CSV_OK)
+		csv_inode_destroy(&v->ctx, ref);
+	if (csv_lookup(&v->ctx, root, "original", &ref) == CSV_OK)
+		csv_share_own(&v->ctx, ref, &(uint64_t){ 0 });
 	if (csv_lookup(&v->ctx, root, "dir", &dir) != CSV_OK)
 		return;
 	csv_readdir(&v->ctx, dir, 0, on_entry, &left);
