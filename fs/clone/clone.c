@@ -16,7 +16,6 @@
 #include "fs/clone/clone.h"
 
 #include <fcntl.h>
-#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
@@ -27,6 +26,7 @@
 #include "fs/request/retired.h"
 #include "fs/view/view_int.h"
 #include "lib/base/bug.h"
+#include "fs/meta/op.h"
 
 #define PINS_AT_ONCE 128u
 #define STEPS_PER_REQUEST 32u
@@ -50,7 +50,7 @@ struct job {
 	struct csv_ioctl_clone *io;
 	struct csv_why why;
 	uint64_t inodes[2 * CSV_CLONE_FILES_MAX + 1]; /* in lock order */
-	unsigned ninodes, pinned;
+	unsigned ninodes, pinned, steps;
 	unsigned current; /* the first pair whose map is not complete */
 	struct pair pairs[];
 };
@@ -308,7 +308,7 @@ static enum csv_err copy_body(struct csv_freq *r)
 
 		TRY(csv_share_step(&r->ctx, &range));
 		csv_snapshot_done(p->snapshot, first, range.from_block);
-		sched_yield(); /* Linux may have woken a guest's thread on this processor. */
+		TRY(csv_op_pace(&r->ctx, &job->steps));
 	}
 	return CSV_OK;
 }
