@@ -255,6 +255,7 @@ def test_rolled_back_overwrite_with_local_locks(cluster, tmp_path, crashes):
     node.run(["mkdir", "-p", point])
     adm(node, "format", url, "--name", "solo", "--slots", "1", "--journal", "8M", "--force")
     adm(node, *mount)
+    cluster.wait_until("its keeper to have its own name", lambda: len(set(node.named("csvfs")) - others) == 1, SECONDS)
     pid, = set(node.named("csvfs")) - others
     with Agent(node, seconds=SECONDS) as guest:
         guest.open("disk", f"{point}/disk.img", "O_RDWR|O_CREAT")

@@ -24,6 +24,7 @@ KINDS = {"a.vhdx": "--type dynamic --block-size 1M", "b.vhd": "--type dynamic", 
          "d.vhdx": "--block-size 1M --logical-sector-size 4096"}
 USER = 4711
 FORMAT_OPTIONS = ["--no-clones"]
+with_chains = pytest.mark.parametrize("volume", [{"options": FORMAT_OPTIONS}], indirect=True, ids=["chains"])
 
 
 def wait_for(condition):

@@ -89,7 +89,7 @@ def test_disks_are_found_by_their_paths_and_never_by_a_guess(tmp_path):
 
 def test_a_folder_must_hold_one_vm(tmp_path):
     touch(tmp_path, "web.vhdx", "unattend.xml")
-    assert read(tmp_path)["error"]["kind"] == "missing"
+    assert read(tmp_path)["error"]["code"] == "noent"
     first = export(tmp_path, machine("web"))
     (tmp_path / "Snapshots").mkdir()
     shutil.copy(first, tmp_path / "Snapshots")

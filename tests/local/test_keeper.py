@@ -18,7 +18,7 @@ import test_reload
 from conftest import BIN
 from harness.wait import wait_until
 from kept import _kept, _stoppable, _unmounted, children, ending, open_files  # noqa: F401
-from test_checkpoints import Guest, Vm
+from test_checkpoints import Guest, Vm, with_chains
 from test_reload import MIB, STOPPING, Writer, make_disks, reload, waiter
 from test_watch import scrape
 from vhds import opened, refuses, run
@@ -190,6 +190,7 @@ def test_file_is_freed_if_its_open_was_interrupted(stoppable):
     wait_until("the orphan to be freed", lambda: "1 inodes without a name freed" in stoppable.log())
 
 
+@with_chains
 def test_checkpoints_between_and_during_crashes(stoppable):
     vm = Vm(stoppable.mnt, "a.vhdx", "b.vhd")
     with Guest(vm.disks) as guest:
@@ -209,6 +210,24 @@ def test_checkpoints_between_and_during_crashes(stoppable):
         stoppable.crash()
         guest.advance()
     assert vm.counts() == [guest.count] * 2
+    stoppable.umount()
+
+
+@pytest.mark.parametrize("place", ["instant", "copying"])
+def test_a_guest_survives_a_crash_in_a_clone(stoppable, place):
+    vm = Vm(stoppable.mnt, "a.vhdx", "b.vhd")
+    with Guest(vm.disks) as guest:
+        guest.advance()
+        stoppable.stop.write_text(f"CLONE.{place} die")
+        assert "run the command again" in run(*vm.words("create", "one"), code=1).stderr
+        assert not stoppable.stop.exists()
+        guest.advance()
+        vm.has_only()
+        vm.do("create", "one")
+        kept = vm.counts("one")
+        stoppable.crash()
+        guest.advance(200)
+    assert (vm.counts(), vm.counts("one")) == ([guest.count] * 2, kept)
     stoppable.umount()
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from harness.wait import wait_until
 from kept import SERVED, _kept, _stoppable, _unmounted  # noqa: F401
-from test_checkpoints import Guest, Vm
+from test_checkpoints import Guest, Vm, with_chains
 from test_reload import MIB, STOPPING, make_disks, reload
 from test_slots import slots
 from vhds import opened, refuses, run, vhd, view
@@ -127,6 +127,7 @@ def test_unflushed_writes_stay(kept):
 
 @pytest.mark.parametrize("place", ["relinking", "relinked"])
 @pytest.mark.parametrize("later", [["two"], ["two", "three"]], ids=["parent-of-the-top", "lower"])
+@with_chains
 def test_disk_goes_on_if_a_lower_checkpoint_was_being_unlinked(stoppable, later, place):
     """The VHD above the merged layer gets another parent, and the crash comes just before or after that."""
     vm = Vm(stoppable.mnt, "b.vhd")

@@ -13,7 +13,7 @@ import pytest
 import test_reload
 from harness.wait import wait_until
 from kept import SERVED, _kept, _stoppable, _unmounted, ending, open_files, read  # noqa: F401
-from test_checkpoints import Guest, Vm, is_one_instant
+from test_checkpoints import Guest, Vm, is_one_instant, with_chains
 from test_reload import BLOCK, STOPPING, Writer, make_disks
 from test_watch import scrape
 from vhds import MIB, opened, refuses, run, vhd, view
@@ -131,6 +131,7 @@ def test_reload_and_crash_continue_each_other(kept, monkeypatch, scenario):
 # Safety rules: K4, V8
 @pytest.mark.parametrize("verb", ["create", "delete"])
 @pytest.mark.parametrize("where", ["prepared", "flushed", "exchanging", "transaction", "nodes", "handles", "durable"])
+@with_chains
 def test_guest_survives_a_crash_in_the_switch_of_a_checkpoint(stoppable, where, verb):
     vm = Vm(stoppable.mnt, "a.vhdx", "b.vhd")
     with Guest(vm.disks) as guest:
@@ -285,6 +286,7 @@ def test_bug_share_is_forgotten(unmounted):
         wait_until("a second writer", lambda: test_reload.another_may_write(unmounted.mnt / "disk.img"))
 
 
+@with_chains
 def test_bug_guest_writes_into_the_checkpoint(unmounted):
     unmounted.mount(programs=STOPPING, CSV_BUG="K4_CHAIN_STAYS")
     vm = Vm(unmounted.mnt, "b.vhd")

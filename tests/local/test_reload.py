@@ -16,7 +16,7 @@ import pytest
 
 from conftest import BIN, ROOT
 from harness.wait import wait_until
-from test_checkpoints import Guest, Vm, _stop  # noqa: F401
+from test_checkpoints import Guest, Vm, _stop, with_chains  # noqa: F401
 from vhds import generator, make_chain, opened, refuses, same, vhd, view
 
 STOPPING = ROOT / "build" / "bugs" / "bin"  # its csvfs can be stopped at named places
@@ -225,6 +225,7 @@ def test_idle_handle_stays_idle(mnt):
         assert (lease()["mode"], lease()["epoch"]) == (held["mode"], held["epoch"] + 1)
 
 
+@with_chains
 def test_checkpoints_between_reloads(volume, stop):
     vm = Vm(volume.mnt, "a.vhdx", "b.vhd")
     with Guest(vm.disks) as guest, ThreadPoolExecutor(1) as pool:

@@ -80,6 +80,7 @@ SHAPE(orphans, "Orphan list", 0, csv_disk_orphans, orphans);
 static const struct field jhead[] = {
 	F(csv_disk_jhead, tail_pos, "journal-damaged", true),
 	F(csv_disk_jhead, tail_seq, "journal-damaged journal-gap", true),
+	F(csv_disk_jhead, features_known, NOBODY),
 };
 SHAPE(jhead, "Journal", 0, csv_disk_jhead, jhead);
 
@@ -145,6 +146,7 @@ static const struct field inode[] = {
 	F(csv_disk_inode, ctime, "time-impossible", true),
 	F(csv_disk_inode, btime, "time-impossible", true),
 	F(csv_disk_inode, dir_seq, NOBODY),
+	F(csv_disk_inode, space, NOBODY),
 	F(csv_disk_inode, tree, "block-damaged", false),
 	F(csv_disk_inode, xtree, "block-damaged", false),
 };
