@@ -135,8 +135,15 @@ class Vm:
                     "-blockdev", json.dumps(throttled(self.storage.chain())),
                     "-device", f"virtio-blk-pci,id=disk,drive={DRIVE},bootindex=1,werror=stop,rerror=stop",
                     *["-incoming", "defer", "-S"] * incoming, ready=MONITOR)
-        self.status()
+        wait_until("the monitor to listen", self.listens)
         return self
+
+    def listens(self):
+        """QEMU creates the socket a moment before it listens on it."""
+        try:
+            return self.status()
+        except ConnectionRefusedError:
+            return None
 
     def ask(self, command, **arguments):
         with qmp.Client(self.node.path(MONITOR)) as monitor:

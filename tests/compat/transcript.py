@@ -150,6 +150,9 @@ def text_differences(old, new):
 def differences(step, old, new):
     """What is incompatible in the result `new` of a step that gave `old` before."""
     (old_code, old_out, old_err), (new_code, new_out, new_err) = old, new
+    # A volume that this version has formatted has one feature more.
+    new_out = re.sub(r'("features": )\[\s*"clones"\s*]', r"\1[]", new_out)
+    new_out = new_out.replace('features: ["clones"]', "features: none")
     if new_code != old_code:
         yield f"exit code was {old_code}, is {new_code}: {new_err}"
     elif old_out.startswith("{"):
