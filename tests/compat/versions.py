@@ -178,6 +178,8 @@ class MixedCluster(Cluster):
     def __init__(self, name, versions, quorum_options=None, **options):
         super().__init__(name, nodes=len(versions), token_ms=3000, **options)
         self.quorum_options = quorum_options
+        if all(version == NEW for version in versions):  # A test may roll such a cluster back.
+            self.format_options = NEW.old_format
         for node, version in zip(self.nodes, versions):
             node.version = version
 
