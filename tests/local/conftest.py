@@ -120,7 +120,7 @@ def _volume(request):
     vol = None
     try:
         os.chmod(folder, 0o755)  # for as_user()
-        vol = Volume(folder, **getattr(request, "param", {}))
+        vol = Volume(folder, **{"options": getattr(request.module, "FORMAT_OPTIONS", ()), **getattr(request, "param", {})})
         yield vol
     finally:
         if vol:
