@@ -29,7 +29,7 @@ def test_io_waits_while_no_node_reaches_the_lun(cluster, place):
             agent.write_behind("disk", ["new".ljust(4096)])
         crash(one)
         crashed = time.monotonic()
-        cluster.wait_until("n3 to fail", lambda: volume(three)["state"] == "failed", 2 * PATH_TIMEOUT_S, every=2)
+        cluster.wait_until("n3 to fail", lambda: volume(three).get("state") == "failed", 2 * PATH_TIMEOUT_S, every=2)
         time.sleep(max(5, crashed + PATH_TIMEOUT_S + 5 - time.monotonic()))
         assert volume(two)["state"] == "paused"
         cluster.target.start()
