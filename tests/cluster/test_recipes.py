@@ -4,6 +4,7 @@
 Each test does what its page asks for in prose, and checks the result. The last two change the cluster for good.
 """
 import json
+import os
 import re
 import shlex
 
@@ -25,6 +26,7 @@ from test_setup import PSK, reinstall, start_sshd
 from vmcommands import VMS, create, echo_guest
 
 pytestmark = pytest.mark.qemu
+MARK = "trusted.csvfs.replaced"
 
 # What the package and INSTALL.md's "What you need" provide. /etc, /usr/sbin, /var/lib and /run are the node's own.
 PREPARE = f"""
@@ -171,6 +173,9 @@ def test_vms(site, folder):
         n1.run(["truncate", "-s", "1M", f"{VMS}/web1/data.raw"])
         page.only("device_add")
         page.leave_monitor()
+        # If QEMU ends before its watcher has seen the switch, the start says "may be out of date".
+        old = n1.path(f"{VMS}/web1/web1-disk0.qcow2")
+        wait_until("the mark", lambda: MARK in os.listxattr(old) and b"copy.qcow2" in os.getxattr(old, MARK), 60)
         adm(n1, "vm", "stop", "web1", "--force")
         assert "is out of date" in n1.run(["csvadm", "vm", "start", "web1"], check=False).stderr
         page.type(n1, "echo alice:x:61000:61000::/:/bin/false >>/etc/passwd; echo alice:x:61000: >>/etc/group")
