@@ -315,6 +315,11 @@ def test_a_libvirt_domain(hosts, define, place, tmp_path):  # noqa: F811
         host.virsh("start", "web1")
         assert len(csvadm(node, "vm", "checkpoint", "create", "web1", "one")["files"]) == 2
         csvadm(node, "vm", "backup", "web1", dest)
+        # A disk that libvirt does not know, and whose name csvfs cannot tell, must not pass for the TPM's lock.
+        node.run(["sh", "-ec", f"truncate -s 1M {STATES}/hidden.raw; chmod 666 {STATES}/hidden.raw"])
+        host.virsh("qemu-monitor-command", "web1", json.dumps({"execute": "blockdev-add", "arguments": {
+            "driver": "file", "node-name": "hidden", "filename": f"{STATES}/hidden.raw"}}))
+        assert "cannot find the name" in refused(node, MISSING, "vm", "checkpoint", "create", "web1", "two")
         host.virsh("destroy", "web1")
         write(node, disk, "write -P 2 1M 4k")
         assert csvadm(node, "vm", "backup", "web1", dest)["disks"][0]["kind"] == "incremental"

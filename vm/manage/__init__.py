@@ -5,6 +5,7 @@ cli       the requests of csvadm, and the answers
 context   errors, warnings, progress, signals and other programs
 agent     freezes a guest's filesystems for a checkpoint
 machine   the files of an existing VM, and its checkpoints
+own_checkpoints   those that backup and clone have made
 domains   the same for a libvirt domain
 transfer  reads, writes and verifies disks through qemu-nbd
 folder    the folder of a new VM

@@ -86,7 +86,7 @@ class Backup:
 
 
 def open_series(folder: Path, vm: str) -> str:
-    """Locks the folder until the process ends, and returns the random name that its checkpoints have in common."""
+    """Locks the folder until the process ends, and returns the random name under which its checkpoints are recorded."""
     folder.mkdir(exist_ok=True)
     if not (folder / SERIES).exists() and set(os.listdir(folder)) - {".lock", f".{SERIES}.new", "lost+found"}:
         raise Failure("inval", f"{folder} holds other files than backups",
@@ -96,7 +96,7 @@ def open_series(folder: Path, vm: str) -> str:
     except BlockingIOError:
         raise Failure("busy", f"another backup is being written to {folder}", "wait for it") from None
     if not (folder / SERIES).exists():
-        write_json(folder / SERIES, {"vm": vm, "series": os.urandom(3).hex()})
+        write_json(folder / SERIES, {"vm": vm, "series": os.urandom(8).hex()})
     series = read_json(folder / SERIES)
     if series["vm"] != vm:
         raise Failure("inval", f"{folder} holds the backups of {series['vm']}", "give each VM its own folder")

@@ -6,23 +6,35 @@ of the last backup.  4. Give the backup its number.  5. Delete the last backup's
 
 So after a crash at any point, the newest complete backup still has its checkpoint.
 """
+import contextlib
+import os
 import shutil
 import time
 import zlib
 from dataclasses import asdict
 from pathlib import Path
 
+from launch.errors import LaunchError
+
 from . import archive, machine, transfer
 from .archive import Backup
 from .context import Context, Failure, Json, run, store, sync
-from .machine import Held, Machine
+from .machine import CLONE_MARK, Held, Machine
+from .own_checkpoints import OwnCheckpoints
 from .transfer import Image, Range
 
 
-def stamp(held: Held) -> list[int]:
-    """Nobody should write a checkpoint's file or a backing file. If somebody has, the next backup is a full one."""
-    files = [held.entry, *(layer.file.entry for layer in held.layers[1:])]
-    return [value for file in files for value in (file.status.st_ino, file.status.st_size, file.status.st_mtime_ns)]
+def stamp(vm: Machine, held: Held) -> list[int]:
+    """The checkpoint's mark tells it from a later one with the same name and inode.
+
+    Nobody should write its file or a parent, but root can. If their status has changed, the next backup is a full one.
+    """
+    mark = b"0"
+    with contextlib.suppress(OSError):  # A chain's checkpoint has none, and no backup builds on it.
+        mark = os.getxattr(held.entry.handle, CLONE_MARK)
+    files = [held.entry.status, *map(os.stat, vm.parents(held))]
+    return [int(mark.partition(b"/")[0]),
+            *(value for file in files for value in (file.st_ino, file.st_size, file.st_mtime_ns))]
 
 
 class Writer:
@@ -51,10 +63,13 @@ class Writer:
         if not name or not before:
             raise Failure("noent", "the checkpoint of the last backup is gone, or does not have this disk")
         old = Held(part, machine.regular(held.entry.parent, name), held.layers)
-        if before["size"] != size or before["source"] != stamp(old) or before["format"] != part.format:
+        try:
+            unchanged = before["source"] == stamp(self.vm, old)
+        except (OSError, LaunchError):  # A parent is gone.
+            unchanged = False
+        if not unchanged or before["size"] != size or before["format"] != part.format:
             raise Failure("inval", "the disk has been resized, or a file that the last backup read has been changed")
         self.last.check_chain(part.name)
-        self.last.sums(part.name)
         found = self.context.csvadm("clone", "diff", *(["--qcow2"] if part.format == "qcow2" else []),
                                     old.view.path, held.view.path)
         return transfer.joined(((each["offset"], each["offset"] + each["length"]) for each in found["ranges"]), size)
@@ -67,8 +82,8 @@ class Writer:
             changed, sums, chain = [(0, size)], transfer.new_sums(size), []
             try:
                 if self.last:
-                    changed = self.changes(held, size)
-                    sums, chain = self.last.sums(name), self.last.manifest["disks"][name]["chain"]
+                    changed, sums = self.changes(held, size), self.last.sums(name)
+                    chain = self.last.manifest["disks"][name]["chain"]
             except Failure as failure:
                 if failure.code == "intr":
                     raise
@@ -80,7 +95,7 @@ class Writer:
         sync(path)
         transfer.verify(self.context, name, image, written, sums)
         self.add_file(f"{name}.crc32", sums.tobytes())
-        self.disks[name] = {"size": size, "format": held.part.format, "source": stamp(held),
+        self.disks[name] = {"size": size, "format": held.part.format, "source": stamp(self.vm, held),
                             "chain": [*chain, {"backup": self.path.name, "bytes": path.stat().st_size}]}
         self.rows.append({"disk": name, "kind": "incremental" if chain else "full", "size": size, "read_bytes": read,
                           "file": str(self.path / path.name)})
@@ -112,12 +127,10 @@ def newest(context: Context, folder: Path) -> Backup | None:
     return None
 
 
-def tidy(vm: Machine, folder: Path, prefix: str, last: Backup | None) -> None:
+def tidy(own: OwnCheckpoints, folder: Path, last: Backup | None) -> None:
     for draft in folder.glob("[0-9]*.part"):
         shutil.rmtree(draft)
-    for name in vm.checkpoints():
-        if name.startswith(prefix) and not (last and name == last.manifest["checkpoint"]):
-            vm.checkpoint("delete", name)
+    own.delete(keep=last.manifest["checkpoint"] if last else None)
 
 
 def main(context: Context, dest: str) -> Json:
@@ -126,21 +139,19 @@ def main(context: Context, dest: str) -> Json:
         if not context.request.get("partial"):
             raise Failure("inval", f"{held.entry.path.name} is shared, is a LUN or is not on a volume",
                           "add --partial to leave it out")
-    prefix = f"backup-{archive.open_series(folder, vm.name)}-"
+    own = OwnCheckpoints(vm, f"backup {archive.open_series(folder, vm.name)}")
     last, number = newest(context, folder), max(archive.numbers(folder), default=0) + 1
-    tidy(vm, folder, prefix, last)
-    checkpoint = context.request.get("checkpoint") or f"{prefix}{number}"
+    tidy(own, folder, last)
     # A chain's checkpoint slows the VM, and a merge changes its file, so it is not kept.
     keeps = not vm.makes_chains
     if last and not keeps and not context.request.get("full"):
         context.warnings.append("backups are full ones until the volume has clones and the VM no older checkpoints")
     writer = Writer(vm, folder / archive.name_of(number), last if keeps and not context.request.get("full") else None)
     try:
-        if not context.request.get("checkpoint"):
-            vm.create_checkpoint(checkpoint)
+        checkpoint = context.request.get("checkpoint") or own.create(f"backup-{number}")
         writer.write(checkpoint)
     finally:
         with context.undoing():
-            tidy(vm, folder, prefix, (Backup(writer.path) if writer.path.exists() else last) if keeps else None)
+            tidy(own, folder, (Backup(writer.path) if writer.path.exists() else last) if keeps else None)
     return {"vm": vm.name, "backup": str(writer.path),
             "checkpoint": checkpoint if keeps or context.request.get("checkpoint") else None, "disks": writer.rows}

@@ -10,38 +10,27 @@ from . import folder, machine, rewrite
 from .context import Context, Failure, Json, run
 from .folder import Folder
 from .machine import CHAIN_RECORD, Held, Machine
+from .own_checkpoints import OwnCheckpoints
 
 
 @contextlib.contextmanager
 def instant(vm: Machine, name: str) -> Iterator[list[Held]]:
-    """The checkpoint's name is the same in each run, so one that an interrupted run has left is replaced."""
-    context = vm.context
-    if given := context.request.get("checkpoint"):
+    """Also deletes the checkpoint that an interrupted run has left."""
+    if given := vm.context.request.get("checkpoint"):
         yield vm.at(given)
         return
-    checkpoint = f"for-{name}"
-    if checkpoint in vm.checkpoints():
-        vm.checkpoint("delete", checkpoint)
+    own = OwnCheckpoints(vm, f"clone {name}")
     try:
-        vm.create_checkpoint(checkpoint)
-        yield vm.at(checkpoint)
+        yield vm.at(own.create("clone"))
     finally:
-        with context.undoing():
-            if checkpoint in vm.checkpoints():
-                vm.checkpoint("delete", checkpoint)
-
-
-def parent_of(context: Context, held: Held) -> Path | None:
-    if held.part.is_container:
-        parents = context.node.resolver.ask("container", held.entry.path)["container"]["parents"]
-        return Path(parents[0]) if parents else None
-    return held.layers[1].file.path if held.layers[1:] else None
+        with vm.context.undoing():
+            own.delete()
 
 
 def clone_disk(vm: Machine, held: Held, new: Folder, has_clones: bool) -> None:
     """A template stays the parent. The VM's own parents will be merged or deleted, so such a disk is copied instead."""
     assert vm.loaded
-    context, home, parent = vm.context, vm.loaded.source.path.parent, parent_of(vm.context, held)
+    context, home, parent = vm.context, vm.loaded.source.path.parent, next(iter(vm.parents(held)), None)
     held = Held(replace(held.part, reserved=False), held.entry, held.layers)
     if not has_clones or parent and (CHAIN_RECORD in os.listxattr(held.entry.handle)
                                      or home.name == vm.name and parent.is_relative_to(home)

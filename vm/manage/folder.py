@@ -24,6 +24,7 @@ from .machine import ACL, TPM_FILE, Held, Part
 from .transfer import Image
 
 LOCK, RECORD, DRAFT = ".unfinished", ".unfinished.json", ".definition"
+OWN_COPY = "trusted.csvfs.copy"  # tools/csvadm/vm/delete.c
 
 
 def set_rights(path: Path, rights: Json) -> None:
@@ -187,7 +188,10 @@ class Folder:
     def hand_over(self, rights: list[Json]) -> None:
         """rights: of the definition, and of the folder."""
         for part in self.parts:
-            set_rights(self.path / part.file_name(self.name), part.rights)
+            path = self.path / part.file_name(self.name)
+            if part.kind in ("boot", "cdrom"):
+                os.setxattr(path, OWN_COPY, str(path.stat().st_ino).encode())
+            set_rights(path, part.rights)
         set_rights(self.path / DRAFT, rights[0])
         set_rights(self.path, rights[1])
 

@@ -20,7 +20,8 @@ from .context import Context, Failure, Json
 from .transfer import Image
 
 ACL = "system.posix_acl_access"
-CHAIN_RECORD = "user.csvfs.checkpoint"  # include/csv/ioctl.h, as are the next three
+CHAIN_RECORD = "user.csvfs.checkpoint"  # include/csv/ioctl.h, as are the next four
+CLONE_MARK = "user.csvfs.snapshot"
 CLONE_RECORD = "user.csvfs.snapshot."
 CSV_IOC_EXTENTS, EXTENTS_BYTES = 0xFE904364, 16016
 ASK_SPACE, SPACE_THIN = 2, 1
@@ -177,6 +178,18 @@ class Machine:
                 raise Failure("inval", f"the VM writes {path}, which its definition does not name", "add it there")
             self.context.warnings.append(f"{path} is left out, because the definition does not name it")
         return found
+
+    def parents(self, held: Held) -> list[Path]:
+        """The files below a disk, the nearest first."""
+        ask = self.context.node.resolver.ask
+        if held.part.is_container:
+            return list(map(Path, ask("container", held.entry.path)["container"]["parents"]))
+        if held.layers or held.part.format != "qcow2":
+            return [layer.file.path for layer in held.layers[1:]]
+        found = [held.entry.path]
+        while (overlay := ask("overlays", found[-1])["overlays"][0]) and Path(overlay["backing"]) not in found:
+            found.append(Path(overlay["backing"]))
+        return found[1:]
 
     def check_backing(self, held: Held) -> None:
         if held.part.format != "qcow2" or not held.layers:

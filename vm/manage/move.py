@@ -13,7 +13,6 @@ writes nothing between steps 3 and 5, and the VM never has two definitions.
 """
 import contextlib
 import os
-import re
 import shutil
 import time
 from pathlib import Path
@@ -25,11 +24,11 @@ from .context import Context, Failure, Json, sync
 from .folder import Folder
 from .machine import Machine
 from .mirror import Mirrors
+from .own_checkpoints import OwnCheckpoints
 from .transfer import Image
 
 MOVED = ".moved"
 QCOW2_SNAPSHOTS = 60  # where the header has their number
-BACKUP_CHECKPOINT = re.compile(r"backup-[0-9a-f]{6}-\d+")
 
 
 def check(vm: Machine, volume: Path, runs: bool) -> list[str]:
@@ -46,9 +45,9 @@ def check(vm: Machine, volume: Path, runs: bool) -> list[str]:
                               "qemu-img snapshot lists and deletes them")
     if runs and vm.loaded.tpm:
         raise Failure("busy", f"{vm.name} has a TPM, whose state cannot move while it runs", "stop the VM first")
-    names = list(vm.checkpoints())
+    names, own = list(vm.checkpoints()), OwnCheckpoints(vm).recorded()
     for name in names:
-        if not BACKUP_CHECKPOINT.fullmatch(name):
+        if name not in own:
             raise Failure("busy", f"{vm.name} has the checkpoint {name}, which cannot move", "delete it first")
     return names
 

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "csv/disk.h"
+#include "lib/base/files.h"
 #include "lib/text/json.h"
 #include "lib/text/path.h"
 #include "lib/vm/image.h"
@@ -75,8 +76,43 @@ static enum csv_err add_handle(struct csv_ckpt_vm *vm, const json_t *handle, con
 	return json_array_append_new(containers, json_string_nocheck(file)) ? CSV_NOMEM : CSV_OK;
 }
 
+/* libvirt's swtpm and QEMU reach this lock through a bind mount, so csvfs knows no path of it. */
+static bool has_tpm_lock(const struct csv_ckpt_vm *vm, json_int_t pid)
+{
+	char path[PATH_MAX];
+	struct stat lock, st;
+	bool found = false;
+
+	for (size_t i = 0; i < json_array_size(vm->state); i++) {
+		snprintf(path, sizeof(path), "%s/.lock", json_string_value(json_array_get(vm->state, i)));
+		if (stat(path, &lock))
+			continue;
+		csv_dir_each(e, "/proc/%d/fd", (int)pid) {
+			snprintf(path, sizeof(path), "/proc/%d/fd/%s", (int)pid, e.name);
+			found |= !stat(path, &st) && st.st_dev == lock.st_dev && st.st_ino == lock.st_ino;
+		}
+	}
+	return found;
+}
+
+/* Whether a handle without a path is the first such handle of a process that has the TPM's lock open. */
+static bool is_tpm_lock(const struct csv_ckpt_vm *vm, const json_t *handles, size_t index)
+{
+	const json_t *handle = json_array_get(handles, index);
+	json_int_t pid = csv_json_int(handle, "pid");
+
+	for (size_t i = 0; i < index; i++) {
+		const json_t *other = json_array_get(handles, i);
+
+		if (csv_json_int(other, "pid") == pid && !*csv_json_text(other, "path") &&
+		    csv_json_is(other, "mode", "rw"))
+			return false;
+	}
+	return !*csv_json_text(handle, "path") && has_tpm_lock(vm, pid);
+}
+
 /* A libvirt domain has no definition, and any VM may have got a disk since it was started. */
-static enum csv_err add_open_disks(struct csv_ckpt_vm *vm, json_t *containers, bool has_tpm_lock)
+static enum csv_err add_open_disks(struct csv_ckpt_vm *vm, json_t *containers)
 {
 	struct csv_inventory inv;
 	struct csv_call list = { 0 };
@@ -86,12 +122,9 @@ static enum csv_err add_open_disks(struct csv_ckpt_vm *vm, json_t *containers, b
 	if (!err && (err = csv_run(vm->c, &list, CSV_WORDS("handle", "list", "--vm", vm->target.name))))
 		vm->c->why = list.why;
 	handles = json_object_get(list.result, "handles");
-	for (size_t i = 0; !err && i < json_array_size(handles); i++) {
-		/* libvirt's swtpm reaches its lock through a bind mount, so csvfs knows no path of it. */
-		if (has_tpm_lock && !*csv_json_text(json_array_get(handles, i), "path"))
-			continue;
-		err = add_handle(vm, json_array_get(handles, i), inv.volumes, containers);
-	}
+	for (size_t i = 0; !err && i < json_array_size(handles); i++)
+		if (!is_tpm_lock(vm, handles, i))
+			err = add_handle(vm, json_array_get(handles, i), inv.volumes, containers);
 	json_decref(list.result);
 	csv_inventory_free(&inv);
 	return err;
@@ -165,7 +198,7 @@ static enum csv_err list_disks(struct csv_ckpt_vm *vm, json_t *containers)
 		csv_why_init(&vm->c->why);
 		if (err)
 			snprintf(target->state, sizeof(target->state), "stopped");
-		return target->here ? add_open_disks(vm, containers, json_array_size(vm->state)) : CSV_OK;
+		return target->here ? add_open_disks(vm, containers) : CSV_OK;
 	}
 	if (!err && *target->definition)
 		err = add_defined_disks(vm, target->by_path ? target->argument : target->definition, containers);
@@ -173,7 +206,7 @@ static enum csv_err list_disks(struct csv_ckpt_vm *vm, json_t *containers)
 		err = csv_fail(&vm->c->why, CSV_BUSY, "run this command on that node, or name the disks with --disk",
 			       "%s runs on %s, and only that node knows its disks", target->name, target->node);
 	if (!err && target->here)
-		err = add_open_disks(vm, containers, false);
+		err = add_open_disks(vm, containers);
 	return err ? err : csv_vm_check_rights(&vm->defined, &vm->c->why);
 }
 

@@ -6,9 +6,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
+#include "csv/relation.h"
 #include "lib/base/files.h"
 #include "lib/text/path.h"
 #include "tools/csvadm/vhd/chain.h"
@@ -20,6 +23,10 @@
 #include "tools/csvadm/vm/delete.h"
 #include "tools/csvadm/vm/checkpoint.h"
 #include "lib/base/try.h"
+
+#define OWN_COPY "trusted.csvfs.copy"	  /* vm/manage/folder.py */
+#define REPLACED "trusted.csvfs.replaced" /* vm/launch/stale.py */
+#define OVERLAY_DEPTH_MAX 64
 
 struct deletion {
 	struct csv_call *c;
@@ -40,10 +47,42 @@ static enum csv_err remove_entry(struct deletion *d, const struct csv_vm_entry *
 	return CSV_OK;
 }
 
+/* A layer of a disk, the file of a checkpoint, or an overlay that a block job has taken out of a disk. */
+static bool is_own_overlay(const struct deletion *d, const char *path)
+{
+	if (!csv_path_is_below(path, d->folder->path))
+		return false;
+	for (const struct csv_vm_file *file = d->vm.r.files; file; file = file->next)
+		if (!strcmp(file->path, path))
+			return true;
+	return lgetxattr(path, CSV_XATTR_SNAPSHOT, NULL, 0) >= 0 || lgetxattr(path, REPLACED, NULL, 0) >= 0;
+}
+
+/* By the volume's records, which also know the disks of libvirt's domains.  QEMU finds a backing file only by name. */
+static bool lies_below_foreign_overlay(struct deletion *d, const char *path, unsigned depth)
+{
+	char *names = malloc(XATTR_SIZE_MAX);
+	ssize_t total = names ? lgetxattr(path, CSV_XATTR_OVERLAYS, names, XATTR_SIZE_MAX) : 0;
+	bool found = !names || depth == OVERLAY_DEPTH_MAX || (total < 0 && errno == E2BIG);
+
+	for (ssize_t at = 0; !found && at < total; at += (ssize_t)strlen(names + at) + 1) {
+		const char *overlay = csv_arena_printf(&d->vm.r.arena, "%s%s", d->vm.origin.root, names + at);
+
+		found = !is_own_overlay(d, overlay) || lies_below_foreign_overlay(d, overlay, depth + 1);
+	}
+	free(names);
+	return found;
+}
+
+/* The checkpoints of such a file stay too. */
+static bool is_foreign(const struct deletion *d, const char *path, bool shared)
+{
+	return shared || !d->folder || !csv_path_is_below(path, d->folder->path) || json_object_get(d->others, path);
+}
+
 static bool keeps(struct deletion *d, const char *path, bool shared)
 {
-	bool kept =
-	    shared || !d->folder || !csv_path_is_below(path, d->folder->path) || json_object_get(d->others, path);
+	bool kept = is_foreign(d, path, shared) || lies_below_foreign_overlay(d, path, 0);
 
 	/* csvfs itself frees a removed parent together with its last child. */
 	if (kept && !csv_chain_is_kept(path))
@@ -72,15 +111,16 @@ static enum csv_err remove_own(struct deletion *d, const char *path, bool shared
 {
 	struct csv_vm_file *file;
 
-	if (keeps(d, path, shared))
+	if (is_foreign(d, path, shared) && keeps(d, path, shared))
 		return CSV_OK;
 	file =
 	    csv_vm_follow(&d->vm.r, d->vm.origin, (struct csv_vm_reference){ path, CSV_VM_IMAGE, R_OK | W_OK, path });
-	if (!file->entry || keeps(d, file->path, file->denial || !S_ISREG(file->entry->is.st.st_mode)))
+	if (!file->entry)
 		return CSV_OK;
-	if (strlen(file->entry->name) < CSV_CKPT_FILE_SIZE)
+	shared = file->denial || !S_ISREG(file->entry->is.st.st_mode);
+	if (!is_foreign(d, file->path, shared) && strlen(file->entry->name) < CSV_CKPT_FILE_SIZE)
 		TRY(remove_checkpoints(d, file->path));
-	return remove_entry(d, file->entry);
+	return keeps(d, file->path, shared) ? CSV_OK : remove_entry(d, file->entry);
 }
 
 static enum csv_err remove_chain(struct deletion *d, const struct csv_vm_layer *layer, bool shared)
@@ -110,13 +150,13 @@ static enum csv_err remove_tpm_state(struct deletion *d, const struct csv_vm_ent
 	return err;
 }
 
-/* vm clone, restore and move give a VM its own kernel or CD, under these names. */
-static bool is_own_copy(const struct csv_vm_file *file, const char *name)
+/* vm clone, restore and move give a VM its own kernel or CD.  The mark names its inode, because cp -a copies it. */
+static bool is_own_copy(const struct csv_vm_file *file)
 {
-	const char *rest = strncmp(file->entry->name, name, strlen(name)) ? "" : file->entry->name + strlen(name);
+	char inode[24] = "";
 
-	return file->role == CSV_VM_PLATFORM &&
-	       (!strcmp(rest, ".kernel") || !strcmp(rest, ".initrd") || !strncmp(rest, "-cdrom", strlen("-cdrom")));
+	return file->role == CSV_VM_PLATFORM && getxattr(file->entry->handle, OWN_COPY, inode, sizeof(inode) - 1) > 0 &&
+	       strtoull(inode, NULL, 10) == file->entry->is.st.st_ino;
 }
 
 static enum csv_err remove_all(struct deletion *d, const char *name)
@@ -133,7 +173,7 @@ static enum csv_err remove_all(struct deletion *d, const char *name)
 		err = remove_own(d, vm->nvram->path, false);
 	for (const struct csv_vm_file *file = vm->r.files; !err && file; file = file->next)
 		if (file->entry && d->folder && csv_path_is_below(file->path, d->folder->path) &&
-		    (file == vm->firmware || is_own_copy(file, name)))
+		    (file == vm->firmware || is_own_copy(file)))
 			err = remove_own(d, file->path, false);
 	if (!err && vm->tpm && vm->tpm->entry && !vm->tpm->denial)
 		err = remove_tpm_state(d, vm->tpm->entry);

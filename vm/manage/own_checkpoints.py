@@ -1,0 +1,43 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The checkpoints that vm backup and vm clone make for their own use. They delete no others.
+
+Each gets a random name, which is recorded before the checkpoint is created. The record is on the folder of the VM's
+first disk, because a revert or a chain's checkpoint gives the disk itself another inode.
+"""
+import os
+
+from .machine import Machine
+
+RECORD = "trusted.csvfs.made."  # followed by the checkpoint's name; the value is VM/OWNER
+
+
+class OwnCheckpoints:
+    """owner: "backup SERIES" or "clone NAME". The caller holds a lock that keeps other commands of this owner away."""
+
+    def __init__(self, vm: Machine, owner: str = "") -> None:
+        folder = vm.of_kind("disk")[0].entry.parent
+        assert folder
+        self.vm, self.folder, self.value = vm, folder, os.fsencode(f"{vm.name}/{owner}")
+
+    def recorded(self) -> list[str]:
+        """Without an owner, those of all owners."""
+        found = []
+        for key in os.listxattr(self.folder.handle):
+            value = os.getxattr(self.folder.handle, key) if key.startswith(RECORD) else b""
+            if value == self.value or (self.value.endswith(b"/") and value.startswith(self.value)):
+                found.append(key.removeprefix(RECORD))
+        return found
+
+    def create(self, stem: str) -> str:
+        name = f"{stem}-{os.urandom(4).hex()}"
+        os.setxattr(self.folder.handle, RECORD + name, self.value)
+        self.vm.create_checkpoint(name)
+        return name
+
+    def delete(self, keep: str | None = None) -> None:
+        names = [name for name in self.recorded() if name != keep]
+        existing = self.vm.checkpoints() if names else {}
+        for name in names:
+            if name in existing:
+                self.vm.checkpoint("delete", name)
+            os.removexattr(self.folder.handle, RECORD + name)
