@@ -54,12 +54,17 @@ $(BUILD)/bin/lock-bench: $(call obj,$(BENCH_SRC)) $(FSD_A) $(MIGRATE_A) $(CORE_A
 $(BUILD)/bin/bare-fuse: $(BUILD)/obj/tests/bench/bare/bare-fuse.o
 	$(call link,$^ -luring)
 
+# A guest's virtio-blk driver, for make bench.
+$(BUILD)/bin/virtio-load: $(BUILD)/obj/tests/bench/virtio/virtio-load.o
+	$(call link,$^ -luring)
+
 # The programs of one folder: tests-unit, tests-sim, tests-crash, tests-fuzz.
 FOLDERS := unit sim crash fuzz
 $(foreach folder,$(FOLDERS),$(eval tests-$(folder): $(filter $(BUILD)/tests/$(folder)/%,$(TESTS))))
 .PHONY: $(addprefix tests-,$(FOLDERS))
 
-tests: $(TESTS) build/lib/slow-write.so $(BUILD)/bin/lun-witness $(BUILD)/bin/dlm-probe $(BUILD)/bin/lock-bench $(BUILD)/bin/bare-fuse
+tests: $(TESTS) build/lib/slow-write.so $(BUILD)/bin/lun-witness $(BUILD)/bin/dlm-probe $(BUILD)/bin/lock-bench $(BUILD)/bin/bare-fuse \
+       $(BUILD)/bin/virtio-load
 
 # Compilers that run at the same time. tests/run derives the size of its pool from it.
 JOBS ?= $(shell nproc)
@@ -106,7 +111,7 @@ PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=clang BUILD=build/clang 
 	more-cluster="pytest:tests/cluster -m 'not safety'" guest=pytest:tests/demo soak=pytest:tests/soak/test_judges.py \
 	lio-demo="cmd:env CSV_TARGET=lio tests/demo/run"
 build-check-rest: build-common
-	@$(STRICT) tests-sim $(FULL_FUZZ) build/bin/lock-bench build/bin/bare-fuse
+	@$(STRICT) tests-sim $(FULL_FUZZ) build/bin/lock-bench build/bin/bare-fuse build/bin/virtio-load
 	@$(STRICT) VARIANT=asan tests-unit tests-fuzz
 
 PARTS_check-all = $(PARTS_check) $(PARTS_check-rest)
@@ -272,7 +277,7 @@ split: setup-cluster
 
 # I/O and metadata operations, beside the last release and the limits outside csvfs. ARGS go to tests/bench/run.
 bench: setup-bench
-	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/bare-fuse
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/bare-fuse $(BUILD)/bin/virtio-load
 	@tests/compat/build-release 0.2.0 -j$(JOBS)
 	@set -f; tests/bench/run $(ARGS)
 

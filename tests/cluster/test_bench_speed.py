@@ -1,14 +1,15 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The parts of `make bench` on which every figure rests: the bare FUSE server and the runner."""
+"""The parts of `make bench` on which every figure rests: the bare FUSE server, the virtio driver and the runner."""
 import sys
 
 import pytest
 
+from harness import HarnessError
 from harness.instance import ROOT
 
 sys.path.append(str(ROOT / "tests" / "bench"))
 
-from speed import candidates, loads, runner  # noqa: E402
+from speed import candidates, loads, runner, virtio  # noqa: E402
 
 
 @pytest.mark.parametrize("threads", [0, 4])
@@ -21,6 +22,23 @@ def test_bare_fuse_moves_the_data(tmp_path, threads):
         assert loads.fio(server.path, job).count > 0
         candidates.run("dd", f"if={server.path}", f"of={tmp_path}/copy", "bs=1M", "iflag=direct")
     assert (tmp_path / "copy").read_bytes() == image.read_bytes() != before
+
+
+@pytest.mark.parametrize("variant", [virtio.TUNED, virtio.DEFAULTS])
+def test_the_virtio_driver_moves_and_checks_the_data(tmp_path, variant):
+    size = 4 * loads.BLOCK
+    image = candidates.fill(tmp_path / "image", candidates.MIB)
+
+    def drive(kind):
+        with virtio.machine(virtio.disk_arguments(image, variant)) as (pid, descriptors):
+            return virtio.drive(pid, descriptors, virtio.Load(kind, loads.BLOCK, 32), size, 0.05).count
+
+    assert drive("write-flush") >= 32 and drive("read") >= 32
+    data = image.read_bytes()
+    assert [int.from_bytes(data[at:at + 8], "little") for at in range(0, size, loads.BLOCK)] == [0, 8, 16, 24]
+    image.write_bytes(b"x" * size)
+    with pytest.raises(HarnessError, match="wrong data"):
+        drive("read")
 
 
 def test_cases_take_turns_and_are_compared_within_a_round():

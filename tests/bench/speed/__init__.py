@@ -6,6 +6,7 @@ loads       runs one load and measures it
 migration   has the rows about migrations
 rows        says which loads run on which candidates
 space       has the rows for growing images and for freeing blocks
+virtio      has the rows that go through QEMU's virtio-blk device
 scales      has the rows of `make bench-growth`
 runner      lets the cases of a row take turns, and computes the statistics
 report      writes the table and the plot
@@ -16,6 +17,8 @@ The rows, their storage, and what they are compared with:
   that server with the flushes that csvfs sends by itself.
 - `thin`, `sync`: Local. An image that was written in order, and XFS on a loop device if the kernel has it.
 - `grow`, `free`: Local. An image that was written in order; the same guest without the truncation or the punch.
+- `guest-*`: Local. QEMU with an I/O thread and native AIO on a plain file.
+- `lun-*`: Test bed. QEMU with an I/O thread and its own iSCSI driver on a second LUN.
 - `qemu-*`: Test bed. QEMU's own iSCSI driver on a second LUN.
 - `backup`: Test bed. A writer and a reader on separate images.
 - `create*`, `open`, `unlink`, `stat`, `list`, `lock*`: Test bed. The last release.

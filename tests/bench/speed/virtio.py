@@ -1,0 +1,149 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The rows `guest-*` and `lun-*`: QEMU's own virtio-blk device, without a guest.
+
+An emulated guest would be slower than the disk. So the machine's BIOS only halts, this module sets the device up through
+QEMU's qtest protocol, and tests/bench/virtio plays the driver. That signals the device's eventfd directly, as KVM does.
+"""
+import contextlib
+import ctypes
+import json
+import os
+import socket
+import subprocess
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from harness import HarnessError, shell
+from harness.instance import BIN
+
+from .candidates import BUILDS, FILE, ISCSI, MIB, Candidate
+from .loads import BLOCK, SEED, Work, measure, process_cpu
+from .rows import Row, Stage, sync
+from .runner import Case, Sample
+
+MEMORY, RING_AT = 64 * MIB, MIB  # as in virtio-load.c
+SLOT, PORTS = 4, 0xc000
+FEATURES, RING_PAGE, STATUS = PORTS + 4, PORTS + 8, PORTS + 18  # the legacy registers of virtio over PCI
+FLUSH, EVENT_INDEX = 1 << 9, 1 << 29
+DRIVER_FOUND, DRIVER_READY = 3, 7
+SYS_PIDFD_GETFD, HALT = 438, b"\xf4"
+TUNED, DEFAULTS = "I/O thread", "QEMU's defaults"
+
+
+@dataclass
+class Load:
+    kind: str  # read, write or write-flush
+    size: int
+    depth: int
+
+
+def eventfds(pid: int) -> set[int]:
+    return {int(link.name) for link in Path(f"/proc/{pid}/fd").iterdir() if "eventfd" in os.readlink(link)}
+
+
+def borrow(pid: int, descriptor: int) -> int:
+    process = os.pidfd_open(pid)
+    copy = int(ctypes.CDLL(None).syscall(SYS_PIDFD_GETFD, process, descriptor, 0))
+    os.close(process)
+    if copy < 0:
+        raise HarnessError("cannot get QEMU's eventfd; the benchmark needs root")
+    return copy
+
+
+def start_device(pid: int, control: socket.socket) -> list[int]:
+    """Does what a BIOS and a driver would. Returns the eventfds for notifications and for interrupts."""
+    with control.makefile("rw") as stream:
+        def out(width: str, port: int, value: int) -> None:
+            print(f"out{width} {port} {value}", file=stream, flush=True)
+            if stream.readline().strip() != "OK":
+                raise HarnessError("QEMU has not started")
+
+        for register, value in ((0x10, PORTS | 1), (0x04, 5)):  # the I/O ports; decode them, and allow DMA
+            out("l", 0xcf8, 1 << 31 | SLOT << 11 | register)
+            out("l", 0xcfc, value)
+        out("b", STATUS, DRIVER_FOUND)
+        out("l", FEATURES, FLUSH | EVENT_INDEX)
+        out("l", RING_PAGE, RING_AT // BLOCK)
+        before = eventfds(pid)
+        out("b", STATUS, DRIVER_READY)
+    new = sorted(eventfds(pid) - before)
+    if len(new) < 2:
+        raise HarnessError("this QEMU does not use eventfds for the device")
+    return [borrow(pid, new[1]), borrow(pid, new[0])]  # QEMU makes the interrupt's first
+
+
+def disk_arguments(path: Path | str, variant: str) -> list[str]:
+    """A string is an iSCSI URL."""
+    file: dict[str, object] = {"driver": "file", "filename": str(path),
+                               "aio": "native" if variant == TUNED else "threads"}
+    if isinstance(path, str):
+        portal, target, lun = path.removeprefix("iscsi://").split("/")
+        file = {"driver": "iscsi", "transport": "tcp", "portal": portal, "target": target, "lun": int(lun)}
+    node = {"driver": "raw", "node-name": "disk", "cache": {"direct": True}, "file": file}
+    device = f"virtio-blk-pci,drive=disk,addr={SLOT},disable-modern=on,queue-size=256,num-queues=1"
+    return ["-blockdev", json.dumps(node), *(["-object", "iothread,id=io", "-device", f"{device},iothread=io"]
+                                             if variant == TUNED else ["-device", device])]
+
+
+@contextlib.contextmanager
+def machine(disk: Sequence[str], enter: Sequence[str] = ()) -> Iterator[tuple[int, list[int]]]:
+    """Yields QEMU's pid, and the descriptors that virtio-load needs."""
+    descriptors = [os.memfd_create("guest")]
+    os.ftruncate(descriptors[0], MEMORY)
+    bios = os.memfd_create("bios")
+    os.write(bios, HALT * 65536)
+    ours, theirs = socket.socketpair()
+    words = [*enter, "qemu-system-x86_64", "-nodefaults", "-display", "none", "-machine", "pc,memory-backend=ram",
+             "-object", f"memory-backend-file,id=ram,size={MEMORY},share=on,mem-path=/proc/self/fd/{descriptors[0]}",
+             "-accel", "tcg", "-bios", f"/proc/self/fd/{bios}", "-chardev", f"socket,id=control,fd={theirs.fileno()}",
+             "-object", "qtest,id=qtest,chardev=control,log=none", *disk]
+    passed = [descriptors[0], bios, theirs.fileno()]
+    with ours, subprocess.Popen(words, pass_fds=passed, start_new_session=True) as qemu:
+        theirs.close()
+        os.close(bios)
+        try:
+            descriptors += start_device(qemu.pid, ours)
+            yield qemu.pid, descriptors
+        finally:
+            qemu.kill()
+            for descriptor in descriptors:
+                os.close(descriptor)
+
+
+def drive(pid: int, descriptors: list[int], load: Load, disk_size: int, seconds: float) -> Work:
+    """The processor time is QEMU's. The driver's does not count, as a guest's would not."""
+    before = process_cpu(pid)
+    count, taken = shell.run([BIN / "virtio-load", *descriptors, load.kind, load.size, load.depth, disk_size, seconds,
+                              SEED], timeout=3600, pass_fds=descriptors).stdout.split()
+    return Work(int(count), int(count) / float(taken), process_cpu(pid) - before)
+
+
+def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
+    def sample(candidate: Candidate, path: Path | str, variant: str) -> Sample:
+        with machine(disk_arguments(path, variant), candidate.enter) as (pid, descriptors):
+            found = measure(candidate, partial(drive, pid, descriptors, load, stage.size, stage.seconds))
+        if isinstance(path, Path):
+            sync(path)  # so that the next candidate does not pay for it
+        return found
+
+    for each in stage.having(reference, *BUILDS):
+        path = each.path if each.name == ISCSI else stage.image(each)
+        for variant in (TUNED, DEFAULTS):
+            versus = [] if (each.name, variant) == (reference, TUNED) else [f"{reference}, {TUNED}"]
+            yield Case(each.name, variant, partial(sample, each, path, variant), versus)
+
+
+# Each load's name, title, and goals on a local volume and through libiscsi.
+LOADS = [("read-1", "4 KiB read, depth 1", Load("read", BLOCK, 1), 0.7, 0.8),
+         ("read-32", "4 KiB read, depth 32", Load("read", BLOCK, 32), 0.8, 0.8),
+         ("write-1", "4 KiB write, depth 1", Load("write", BLOCK, 1), 0.7, 0.8),
+         ("write-32", "4 KiB write, depth 32", Load("write", BLOCK, 32), 0.8, 0.8),
+         ("flush", "4 KiB write and flush", Load("write-flush", BLOCK, 1), 0.85, 0.75),
+         ("read-1m", "1 MiB read, depth 4", Load("read", MIB, 4), 0.95, None),
+         ("write-1m", "1 MiB write, depth 4", Load("write", MIB, 4), 0.9, None)]
+LOCAL = [Row(f"guest-{name}", f"virtio-blk, {title}", partial(cases, FILE, load), goal)
+         for name, title, load, goal, _ in LOADS]
+CLUSTERED = [Row(f"lun-{name}", f"virtio-blk on iSCSI, {title}", partial(cases, ISCSI, load), goal)
+             for name, title, load, _, goal in LOADS if goal]
