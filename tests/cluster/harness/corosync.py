@@ -8,6 +8,8 @@ from .shell import run, tail
 from .wait import Strict, wait_until
 
 POLL_S = 0.25  # Each question makes corosync fill 12 MiB of new buffers.
+# corosync rounds its sleeps down to milliseconds and spins for the rest, which is a third of its idle processor time.
+SLACK = ["sh", "-c", 'echo 1000000 2>/dev/null >/proc/self/timerslack_ns; exec "$@"', "sh"]
 
 _TOTEM = """\
 totem {{
@@ -90,7 +92,7 @@ def begin_start(cluster, number):
     if node.pid_of("corosync"):
         return
     (node.dir / "corosync").mkdir(exist_ok=True)
-    node.spawn("corosync", ["corosync", "-f", "-c", write_config(cluster, node)])
+    node.spawn("corosync", [*SLACK, "corosync", "-f", "-c", write_config(cluster, node)])
 
 
 def write_config(cluster, node):
