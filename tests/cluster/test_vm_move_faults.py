@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""csvadm vm move is killed on either side of its commit, alone or together with QEMU."""
+"""csvadm vm move is killed during its copy, and on either side of its commit, alone or together with QEMU."""
+import signal
+
 import pytest
 
 from harness.instance import BIN
@@ -8,8 +10,9 @@ from plainvm import lost_records
 from test_handoff_volumes import SECOND, disks  # noqa: F401
 from test_migrate import goes_on, hooks, qemus, records  # noqa: F401
 from test_same_disks import Web1
-from test_vm_copies import disks_of, numbers
-from vmcommands import csvadm, nodes  # noqa: F401
+from test_vm_copies import disks_of, interrupt, numbers
+from vm import bootsector
+from vmcommands import BUSY, MISSING, create, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 HOME = f"{SECOND}/vms/web1"
@@ -29,9 +32,12 @@ def test_a_second_run_moves_every_record(cluster, nodes, place, tmp_path, hooks,
         assert n1.run([*killer, BIN / "csvadm", *words], check=False).returncode
         assert not web1.execute("query-status")["running"]
         assert n1.path(f"{place}/web1.ini").exists() == (renames == "web1.ini")
+        assert "vm move again" in refused(n1, BUSY, "vm", "resume", "web1")
         if qemu_dies:
             n1.run(["kill", "-KILL", *qemus(n1)])
             wait_until("the leases to end", lambda: not csvadm(n1, "handle", "list", "--vm", "web1")["handles"])
+            if renames != "web1.ini":
+                assert "move of web1 to vol2 is not finished" in refused(n2, MISSING, "vm", "start", "web1")
             csvadm(n2, *words[:2], f"{place}/web1.ini" if renames == "web1.ini" else "web1", *words[3:])
         else:
             csvadm(n1, *words)
@@ -43,3 +49,27 @@ def test_a_second_run_moves_every_record(cluster, nodes, place, tmp_path, hooks,
     acknowledged = numbers(records(n1)[web1.logged[0]:])
     assert acknowledged and lost_records(n2, [(disks_of(n2, "web1")[0], "raw")], acknowledged, tmp_path) == []
     csvadm(n2, "vm", "delete", "web1", "--yes")
+
+
+def test_a_busy_guest_survives_cancelled_copies(cluster, nodes, place, tmp_path, hooks, disks):  # noqa: F811
+    """Each run cancels the block job that the one before has left."""
+    bootsector.rests = False
+    web1 = Web1(cluster, place, tmp_path)
+    web1.start("os.qcow2")
+    for _ in range(6):
+        interrupt(web1.node, "copying", signal.SIGKILL, "vm", "move", "web1", "--volume", "vol2")
+        goes_on(web1.node)
+    try:
+        csvadm(web1.node, "vm", "move", "web1", "--volume", "vol2")
+        goes_on(web1.node)
+    finally:
+        csvadm(web1.node, "vm", "stop", "--all", "--force")
+    assert "\nE " not in records(web1.node)[web1.logged[0]:]
+
+
+def test_delete_names_what_an_abandoned_move_has_left(nodes, tmp_path, disks):  # noqa: F811
+    n1 = nodes[0]
+    create(n1, tmp_path, "web1", "--volume", "vol1")
+    killer = ["strace", "-f", "-o", "/dev/null", "-P", "web1.ini", "-e", "inject=renameat:signal=KILL"]
+    assert n1.run([*killer, BIN / "csvadm", "vm", "move", "web1", "--volume", "vol2"], check=False).returncode
+    assert f"a copy in {HOME}" in run(n1, 0, "vm", "delete", "web1", "--yes").stderr

@@ -233,8 +233,8 @@ const struct csv_command csv_vm_commands[] = {
 		.name = "vm move",
 		.operands = "VM",
 		.summary = "Move a VM's files to another volume",
-		.details = "The VM may run, on this node. It must have no checkpoints. If the command is interrupted, run it "
-			   "again.",
+		.details = "The VM may run, on this node. It must have no checkpoints other than those of vm backup. "
+			   "If the command is interrupted, run it again.",
 		.options = CSV_OPTIONS(
 			{ "volume", 'v', "VOLUME", "The destination.", CSV_OPTION_REQUIRED },
 			PROGRESS_OPTION),

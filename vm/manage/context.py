@@ -91,7 +91,8 @@ def run(*words: str | Path, package: str = "qemu-utils") -> str:
     except FileNotFoundError as error:
         raise Failure("io", f"{words[0]} is not installed", f"install the package {package}") from error
     if done.returncode:
-        raise Failure("io", f"{words[0]}: " + " ".join(os.fsdecode(done.stderr).split())[-200:])
+        said = " ".join(os.fsdecode(done.stderr).split())
+        raise Failure("io", f"{words[0]}: {said.removeprefix(f'{words[0]}: ')[-200:]}")
     return os.fsdecode(done.stdout)
 
 

@@ -119,6 +119,7 @@ class Folder:
         self.create()
         try:
             yield
+            refuse_namesake(self.context, self.name, "another command has just made it")
             self.context.interruptible = False
             self.publish()
         except BaseException:

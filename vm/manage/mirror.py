@@ -15,6 +15,7 @@ from .transfer import Image
 
 ANSWER_S = 150.0  # as for a start: QEMU waits while a volume is paused
 POLL_S = 0.02
+REST_BYTES = 16 << 20  # So much may be left to copy when the guest is paused, because a busy one never leaves nothing.
 FLASH = {"flash0": "firmware", "flash1": "nvram"}
 
 
@@ -45,23 +46,22 @@ class Mirrors:
     def jobs(self) -> list[Json]:
         return [job for job in self.monitor.execute("query-jobs") if job["id"].startswith(MOVE_JOB)]
 
-    @staticmethod
-    def options(node: str, image: Image, discards: bool) -> Json:
+    def options(self, node: str, image: Image, discards: bool) -> Json:
         common: Json = {"cache": DIRECT, "discard": "unmap" if discards else "ignore"}
         file = {"driver": "file", "node-name": f"{node}-file", "filename": str(image.file), "locking": "on", **common}
         return {"driver": image.format, "node-name": node, "file": file, **common}
 
     def start(self, source: str, node: str, image: Image, discards: bool) -> None:
-        """The guest's writes reach both files before they are acknowledged, so the copy ends however busy it is."""
+        """The mode write-blocking would end sooner, but QEMU 7.2 crashes if such a job is cancelled during a write."""
         self.monitor.execute("blockdev-add", **self.options(node, image, discards))
         self.monitor.execute("blockdev-mirror", job_id=MOVE_JOB + node, device=source, target=node, sync="full",
-                             copy_mode="write-blocking", auto_finalize=False, auto_dismiss=False)
+                             auto_finalize=False, auto_dismiss=False)
 
     def allow_discards(self, node: str, image: Image) -> None:
         """A copy with discards would have freed reserved space."""
         self.monitor.execute("blockdev-reopen", options=[self.options(node, image, True)])
 
-    def wait(self, status: str, step: Callable[[list[Json]], None] = lambda _: None) -> None:
+    def wait(self, status: str, is_enough: Callable[[list[Json]], bool] = lambda _: False) -> None:
         while True:
             jobs = self.jobs()
             self.monitor.events.clear()
@@ -71,17 +71,22 @@ class Mirrors:
                     raise Failure("nospc" if full else "io",
                                   f"the copy of a disk has failed: {job.get('error', 'it was cancelled')}",
                                   "free some space on the destination" if full else "")
-            step(jobs)
-            if all(job["status"] == status for job in jobs):
+            if is_enough(jobs) or all(job["status"] == status for job in jobs):
                 return
             time.sleep(POLL_S)
 
     def copy(self) -> None:
-        self.wait("ready", lambda jobs: self.context.progress(
-            "copying", sum(job["current-progress"] for job in jobs), sum(job["total-progress"] for job in jobs) or 1))
+        def is_nearly_done(jobs: list[Json]) -> bool:
+            done, total = (sum(job[f"{key}-progress"] for job in jobs) for key in ("current", "total"))
+            self.context.progress("copying", done, total or 1)
+            return (all(job["current-progress"] or job["status"] == "ready" for job in jobs)
+                    and total - done <= REST_BYTES)
+
+        self.wait("ready", is_nearly_done)
 
     def complete(self) -> None:
-        """Afterwards both files are equal and flushed, and QEMU holds all requests."""
+        """The guest is paused. Afterwards both files are equal and flushed, and QEMU holds all requests."""
+        self.wait("ready")
         for job in self.jobs():
             self.monitor.execute("job-complete", id=job["id"])
         self.wait("pending")

@@ -13,10 +13,12 @@
 
 #include "csv/relation.h"
 #include "lib/base/files.h"
+#include "lib/text/json.h"
 #include "lib/text/path.h"
 #include "tools/csvadm/vhd/chain.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/ha.h"
+#include "tools/csvadm/vm/inventory.h"
 #include "tools/csvadm/vm/target.h"
 #include "tools/csvadm/vm/users.h"
 #include "vm/resolve.h"
@@ -208,6 +210,19 @@ enum csv_err csv_vm_delete_files(struct csv_call *c, const char *definition, con
 	return err;
 }
 
+static void warn_of_move(struct csv_call *c, const char *name)
+{
+	struct csv_call quiet = *c;
+	struct csv_inventory inv;
+	const json_t *volume = csv_inventory_read_volumes(&quiet, &inv) ? NULL : csv_inventory_find_move(&inv, name);
+
+	if (volume)
+		csv_warning(c,
+			    "an interrupted vm move has left a copy in %s/" CSV_VM_DIRECTORY "/%s; remove that folder",
+			    csv_json_text(volume, "dir"), name);
+	csv_inventory_free(&inv);
+}
+
 enum csv_err csv_cmd_vm_delete(struct csv_call *c)
 {
 	enum csv_err err = csv_vm_need_root(c);
@@ -229,5 +244,7 @@ enum csv_err csv_cmd_vm_delete(struct csv_call *c)
 		err = csv_ha_refuse_managed(c, vm.name, vm.definition);
 	if (!err && !yes && !csv_confirm("The disks of %s will be lost. Delete it?", vm.name))
 		return csv_fail(&c->why, CSV_USAGE, "add --yes to confirm", "the disks of %s will be lost", vm.name);
-	return err ? err : csv_vm_delete_files(c, vm.definition, vm.name);
+	if (!err && !(err = csv_vm_delete_files(c, vm.definition, vm.name)))
+		warn_of_move(c, vm.name);
+	return err;
 }

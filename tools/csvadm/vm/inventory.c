@@ -357,3 +357,19 @@ void csv_inventory_free(struct csv_inventory *inv)
 	json_decref(inv->unreported);
 	memset(inv, 0, sizeof(*inv));
 }
+
+const json_t *csv_inventory_find_move(const struct csv_inventory *inv, const char *name)
+{
+	char path[PATH_MAX];
+
+	for (size_t i = 0; i < json_array_size(inv->volumes); i++) {
+		const json_t *volume = json_array_get(inv->volumes, i);
+
+		/* vm/manage/folder.py */
+		snprintf(path, sizeof(path), "%s/" CSV_VM_DIRECTORY "/%s/.unfinished.json",
+			 csv_json_text(volume, "dir"), name);
+		if (!access(path, F_OK))
+			return volume;
+	}
+	return NULL;
+}

@@ -23,6 +23,9 @@ enum csv_err csv_inventory_read(struct csv_call *c, const char *only, struct csv
 enum csv_err csv_inventory_read_volumes(struct csv_call *c, struct csv_inventory *inv);
 void csv_inventory_free(struct csv_inventory *inv);
 
+/* The row of `volumes` to which a vm move of this VM has not finished, or NULL. */
+const json_t *csv_inventory_find_move(const struct csv_inventory *inv, const char *name);
+
 /* A row of `vms`. NULL becomes null. */
 json_t *csv_vm_row(const char *name, const char *state, const char *node, const char *manager, const char *definition);
 /* Whether a row says that the VM runs, on whichever node. */

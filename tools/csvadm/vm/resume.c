@@ -9,7 +9,21 @@
 #include "tools/csvadm/vm/show.h"
 #include "vm/running.h"
 
-#define RETRY_MS 300 /* for QEMU to repeat the request that failed */
+#define RETRY_MS 300	       /* for QEMU to repeat the request that failed */
+#define MOVE_JOB "csvfs-move-" /* vm/launch/watch.py */
+
+/* Such a job holds the guest's requests until vm move has switched to the new file. */
+static bool is_held_by_move(struct csv_call *c, struct csv_qmp *monitor)
+{
+	json_auto_t *jobs = NULL;
+	bool held = false;
+
+	csv_qmp_run(monitor, "query-jobs", NULL, c->timeout_ms, &jobs, NULL);
+	for (size_t i = 0; i < json_array_size(jobs); i++)
+		held |= !strncmp(csv_json_text(json_array_get(jobs, i), "id"), MOVE_JOB, strlen(MOVE_JOB)) &&
+			csv_json_is(json_array_get(jobs, i), "status", "pending");
+	return held;
+}
 
 static enum csv_err resume(struct csv_call *c, const struct csv_vm_target *vm, struct csv_qmp *monitor,
 			   const char *status)
@@ -19,6 +33,9 @@ static enum csv_err resume(struct csv_call *c, const struct csv_vm_target *vm, s
 	struct csv_msg_ho handoff;
 	enum csv_err err;
 
+	if (is_held_by_move(c, monitor))
+		return csv_fail(&c->why, CSV_BUSY, "run csvadm vm move again",
+				"the move of %s to another volume is not finished", vm->name);
 	if (!strcmp(status, "running"))
 		return CSV_OK;
 	if (strcmp(vm->state, "running") != 0 || csv_vm_find_handoff(c->run_dir, vm->name, &handoff))

@@ -109,7 +109,7 @@ static void suggest_name(struct csv_call *c, const char *typed)
 
 static enum csv_err fail_not_found(struct csv_call *c, const struct csv_inventory *inv, const char *name)
 {
-	const json_t *offline = json_array_get(inv->offline, 0);
+	const json_t *offline = json_array_get(inv->offline, 0), *move = csv_inventory_find_move(inv, name);
 	const char *state = csv_json_text(offline, "state");
 
 	if (offline)
@@ -119,6 +119,9 @@ static enum csv_err fail_not_found(struct csv_call *c, const struct csv_inventor
 	if (inv->alone && !json_array_size(inv->volumes))
 		return csv_fail(&c->why, CSV_NOCLUSTER, "start csvlockd and mount the volume",
 				"cannot look for %s, because csvlockd does not run on this node", name);
+	if (move)
+		return csv_fail(&c->why, CSV_NOENT, "run csvadm vm move again", "the move of %s to %s is not finished",
+				name, csv_json_text(move, "name"));
 	csv_fail(&c->why, CSV_NOENT, "csvadm vm list shows all VMs", "there is no VM named %s", name);
 	suggest_name(c, name);
 	return CSV_NOENT;
