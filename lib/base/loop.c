@@ -88,6 +88,18 @@ bool csv_loop_submit(struct csv_loop_io *io)
 	return sqe != NULL;
 }
 
+void csv_loop_flush(void)
+{
+	struct loop *l = member;
+
+	if (!l || !l->has_ring)
+		return;
+	pthread_mutex_lock(&l->lock);
+	if (leads(l))
+		io_uring_submit(&l->ring);
+	pthread_mutex_unlock(&l->lock);
+}
+
 /* ---- the leader; each function is called with the lock, and releases it while it works or waits ---- */
 
 /* What a leader knows about the source. */

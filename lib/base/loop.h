@@ -41,6 +41,9 @@ struct csv_loop_io {
 /* False: the calling thread leads no loop, or the ring is full.  The caller must then do the I/O in another way. */
 bool csv_loop_submit(struct csv_loop_io *io);
 
+/* Hands the submitted I/O to the kernel now.  It does nothing unless the calling thread leads a loop. */
+void csv_loop_flush(void);
+
 /* Call this before waiting for another thread or for I/O.  It does nothing unless the calling thread leads a loop. */
 void csv_loop_leave(void);
 

@@ -28,6 +28,9 @@ struct keep_req {
 	struct csv_io *user;  /* NULL: the device's own flush */
 	struct csv_io io;     /* what the device below sees */
 	size_t pages;         /* write: the room that its copy may need */
+	struct csv_list staged; /* large write: the pages of its copy */
+	_Atomic unsigned parts; /* of those that have not ended: the request below, and the filling of `staged` */
+	enum csv_err result;  /* of the request below */
 	uint64_t covers;      /* flush: keep_dev.seq when it was sent */
 	unsigned tries;       /* flush: how often a cache loss has made it worthless */
 	enum csv_err err;     /* of a waiting request that is to fail without being sent */

@@ -2,8 +2,9 @@
 /*
  * Requests to the device that keeps unflushed writes (J4).
  *
- * A request normally goes to the device below at once, in the caller's thread.  A write is copied when it has
- * succeeded, and a flush drops the copies that it covers.  When the generation below has grown:
+ * A request normally goes to the device below at once, in the caller's thread.  A write gets its copy when it has
+ * succeeded, and a flush drops the copies that it covers.  A large write is copied while it is in flight, without the
+ * lock.  When the generation below has grown:
  *
  *  1. New requests wait.  A flush that ends now proves nothing, so it waits with them.
  *  2. The requests in flight end.  The back end has sent them again itself, after checking that this node is not
@@ -25,13 +26,15 @@
 #include <stdlib.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/loop.h"
 #include "lib/bdev/keep_impl.h"
 
 #define TICK_NS 1000000000ull
 #define SHRINK_TICKS 30u /* guests write in bursts, and each fresh page costs a page fault */
+#define STAGED_PAGES 16u /* a smaller write is copied faster than its submission could be hastened */
 #define FLUSH_TRIES 32u	 /* a target that loses its cache at every flush will never take these writes */
 
-static void on_done(struct csv_io *io, enum csv_err err);
+static void part_done(struct keep_req *req);
 
 /* ---- when a request may be sent; lock held ---------------------------------------------------- */
 
@@ -93,6 +96,11 @@ static void fail_dependents(struct keep_dev *k, enum csv_err err)
 /* These two are called with the lock, and release it. */
 static void send_unlock(struct keep_dev *k, struct keep_req *req)
 {
+	bool stages = req->pages >= STAGED_PAGES && (!k->write_through || k->unsure);
+
+	if (stages)
+		keep_store_stage(&k->store, &req->io, &req->staged);
+	req->parts = 1u + stages;
 	k->inflight++;
 	k->reserved += req->pages;
 	req->covers = k->seq;
@@ -101,6 +109,11 @@ static void send_unlock(struct keep_dev *k, struct keep_req *req)
 	pthread_mutex_unlock(&k->lock);
 	csv_bdev_count(&k->dev, &req->io);
 	csv_bdev_submit(k->below, &req->io);
+	if (!stages)
+		return;
+	csv_loop_flush();
+	keep_store_fill(&k->store, req->user, &req->staged);
+	part_done(req);
 }
 
 static void answer_unlock(struct keep_dev *k, struct keep_req *req, enum csv_err err)
@@ -132,7 +145,7 @@ static void write_notes(struct keep_dev *k)
 	atomic_store_explicit(&k->store.notes->unconfirmed, k->suspect || has_unconfirmed(k), memory_order_release);
 }
 
-static void wrote(struct keep_dev *k, const struct keep_req *req)
+static void wrote(struct keep_dev *k, struct keep_req *req)
 {
 	k->seq++;
 	if (req->io.flags & CSV_IO_FUA) {
@@ -142,7 +155,7 @@ static void wrote(struct keep_dev *k, const struct keep_req *req)
 		k->unkept = k->seq;
 		write_notes(k);
 	} else {
-		keep_store_put(&k->store, &req->io, k->seq);
+		keep_store_put(&k->store, &req->io, k->seq, &req->staged);
 		k->want_flush |= k->store.used > k->store.room / 2;
 	}
 }
@@ -165,12 +178,16 @@ static bool flushed(struct keep_dev *k, struct keep_req *req, enum csv_err *err)
 	return true;
 }
 
-static void on_done(struct csv_io *io, enum csv_err err)
+static void part_done(struct keep_req *req)
 {
-	struct keep_req *req = csv_list_entry(io, struct keep_req, io);
+	struct csv_io *io = &req->io;
 	struct keep_dev *k = req->k;
+	enum csv_err err;
 	bool over = true;
 
+	if (atomic_fetch_sub(&req->parts, 1) > 1)
+		return;
+	err = req->result;
 	pthread_mutex_lock(&k->lock);
 	csv_list_del(&req->link);
 	k->inflight--;
@@ -183,6 +200,7 @@ static void on_done(struct csv_io *io, enum csv_err err)
 	case CSV_IO_WRITE:
 		if (err == CSV_OK)
 			wrote(k, req);
+		keep_store_unstage(&k->store, &req->staged);
 		break;
 	case CSV_IO_DISCARD:
 		keep_store_drop_range(&k->store, io->off, io->len);
@@ -202,10 +220,19 @@ static void on_done(struct csv_io *io, enum csv_err err)
 		pthread_mutex_unlock(&k->lock);
 }
 
+static void on_done(struct csv_io *io, enum csv_err err)
+{
+	struct keep_req *req = csv_list_entry(io, struct keep_req, io);
+
+	req->result = err;
+	part_done(req);
+}
+
 static void init_request(struct keep_dev *k, struct keep_req *req, struct csv_io *user)
 {
 	*req = (struct keep_req){ .k = k, .user = user, .io = { .op = CSV_IO_FLUSH } };
 	csv_list_init(&req->link);
+	csv_list_init(&req->staged);
 	if (user)
 		req->io = *user;
 	req->io.done = on_done;

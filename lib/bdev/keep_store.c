@@ -18,7 +18,7 @@
 
 /* A successor uses only the last three. */
 struct keep_page {
-	struct csv_list link;	/* by_age or unused */
+	struct csv_list link;	/* by_age, unused, or the list of a staged write */
 	struct keep_page *next; /* in its hash chain */
 	uint64_t number;	/* offset on the LUN / KEEP_PAGE */
 	uint64_t seq;		/* of the last write to it */
@@ -167,7 +167,7 @@ void keep_store_destroy(struct keep_store *s)
 
 void keep_store_shrink(struct keep_store *s)
 {
-	if (s->used || !s->touched)
+	if (s->used || s->staged || !s->touched)
 		return;
 	csv_shm_clear(s->data, data_size(s));
 	csv_list_init(&s->unused);
@@ -186,23 +186,68 @@ size_t keep_store_need(const struct csv_io *write)
 	return pages_in(write->off, write->len);
 }
 
-/* C3: a sector's copy is never overwritten.  Another page takes its page's place when it is complete. */
-static void put_page(struct keep_store *s, uint64_t number, const struct csv_io *write, uint64_t seq)
+static void fill_page(const struct keep_store *s, const struct keep_page *p, const struct csv_io *write)
 {
-	struct keep_page *old = *link_to(s, number), *p = old;
-	unsigned had = old ? old->valid : 0, bits = sectors_in(number, write->off, write->len), valid = had | bits;
-	size_t at, len;
+	unsigned bits = sectors_in(p->number, write->off, write->len);
+	size_t at, len = next_run(&bits, &at);
 
-	if (!old || (had & bits && !CSV_BUG(C3_COPY_IN_PLACE))) {
-		p = unused_page(s);
+	csv_iov_gather(write->iov, write->niov, p->number * KEEP_PAGE + at - write->off, data_of(s, p) + at, len);
+}
+
+void keep_store_stage(struct keep_store *s, const struct csv_io *write, struct csv_list *staged)
+{
+	for (size_t i = 0; i < pages_in(write->off, write->len); i++, s->staged++) {
+		struct keep_page *p = unused_page(s);
+
+		p->number = write->off / KEEP_PAGE + i;
+		csv_list_push_back(staged, &p->link);
+	}
+}
+
+void keep_store_fill(const struct keep_store *s, const struct csv_io *write, struct csv_list *staged)
+{
+	csv_list_each(struct keep_page, p, staged, link)
+		fill_page(s, p, write);
+}
+
+static struct keep_page *next_staged(struct keep_store *s, struct csv_list *staged)
+{
+	struct keep_page *p;
+
+	if (!staged || csv_list_empty(staged))
+		return NULL;
+	p = csv_list_entry(staged->next, struct keep_page, link);
+	csv_list_del(&p->link);
+	s->staged--;
+	return p;
+}
+
+void keep_store_unstage(struct keep_store *s, struct csv_list *staged)
+{
+	for (struct keep_page *p; (p = next_staged(s, staged));)
+		csv_list_push_front(&s->unused, &p->link);
+}
+
+/* C3: a sector's copy is never overwritten.  Another page takes its page's place when it is complete. */
+static void put_page(struct keep_store *s, uint64_t number, const struct csv_io *write, uint64_t seq,
+		     struct keep_page *filled)
+{
+	struct keep_page *old = *link_to(s, number), *p = filled;
+	unsigned had = old ? old->valid : 0, bits = sectors_in(number, write->off, write->len);
+
+	if (!filled) {
+		p = old && (!(had & bits) || CSV_BUG(C3_COPY_IN_PLACE)) ? old : unused_page(s);
 		p->number = number;
-		if (had & ~bits)
-			memcpy(data_of(s, p), data_of(s, old), KEEP_PAGE);
+		fill_page(s, p, write);
+	}
+	CSV_ASSERT(p->number == number);
+	for (unsigned others = p == old ? 0 : had & ~bits; others;) {
+		size_t at, len = next_run(&others, &at);
+
+		memcpy(data_of(s, p) + at, data_of(s, old) + at, len);
 	}
 	p->seq = seq;
-	len = next_run(&bits, &at);
-	csv_iov_gather(write->iov, write->niov, number * KEEP_PAGE + at - write->off, data_of(s, p) + at, len);
-	set_valid(p, valid);
+	set_valid(p, had | bits);
 	if (p == old) {
 		csv_list_del(&p->link);
 		csv_list_push_back(&s->by_age, &p->link);
@@ -213,10 +258,10 @@ static void put_page(struct keep_store *s, uint64_t number, const struct csv_io 
 	add_page(s, p);
 }
 
-void keep_store_put(struct keep_store *s, const struct csv_io *write, uint64_t seq)
+void keep_store_put(struct keep_store *s, const struct csv_io *write, uint64_t seq, struct csv_list *staged)
 {
 	for (size_t i = 0; i < pages_in(write->off, write->len); i++)
-		put_page(s, write->off / KEEP_PAGE + i, write, seq);
+		put_page(s, write->off / KEEP_PAGE + i, write, seq, next_staged(s, staged));
 }
 
 void keep_store_overlay(const struct keep_store *s, const struct csv_io *read)

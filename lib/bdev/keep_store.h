@@ -23,6 +23,7 @@ struct keep_notes {
 
 struct keep_store {
 	size_t room, used;       /* pages */
+	size_t staged;           /* pages that writes in flight are filling */
 	size_t touched;          /* pages at the start of the pool that have been used since the last shrink */
 	struct keep_notes *notes; /* these three: one region; the kernel provides memory only for what is touched */
 	struct keep_page *pages;
@@ -40,8 +41,17 @@ void keep_store_shrink(struct keep_store *s);
 
 /* The most pages that this write can need. */
 size_t keep_store_need(const struct csv_io *write);
-/* Copies a write, for which there must be room.  `seq` grows from call to call. */
-void keep_store_put(struct keep_store *s, const struct csv_io *write, uint64_t seq);
+/*
+ * Copies a write, for which there must be room.  `seq` grows from call to call.  If the write has been staged and filled,
+ * its pages are taken from `staged` instead.  Otherwise that is NULL or empty.
+ */
+void keep_store_put(struct keep_store *s, const struct csv_io *write, uint64_t seq, struct csv_list *staged);
+/* Moves pages for a write to the empty list `staged`.  Neither a read nor a successor sees them before the put. */
+void keep_store_stage(struct keep_store *s, const struct csv_io *write, struct csv_list *staged);
+/* Copies the write into those pages.  This call alone needs no lock. */
+void keep_store_fill(const struct keep_store *s, const struct csv_io *write, struct csv_list *staged);
+/* Gives back the pages that no put has taken. */
+void keep_store_unstage(struct keep_store *s, struct csv_list *staged);
 /* Lays the copies over what a read has returned. */
 void keep_store_overlay(const struct keep_store *s, const struct csv_io *read);
 void keep_store_drop_range(struct keep_store *s, uint64_t off, uint64_t len);

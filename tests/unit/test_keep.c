@@ -315,6 +315,34 @@ static void test_overlapping_writes_take_turns(void **state)
 	assert_true(has(t.seen, 512, 512, 'b') && reads(512, 512, 'b'));
 }
 
+/* Its pages are filled while it is in flight.  They count only once it has succeeded, and keep their neighbours. */
+static void test_large_write(void **state)
+{
+	static unsigned char data[ROOM / 2 - 1024];
+	const uint64_t last = ROOM / 2 - 512;
+	struct job j = { .iov = { memset(data, 'b', sizeof(data)), sizeof(data) } };
+
+	j.io = (struct csv_io){ CSV_IO_WRITE, 0, 512, sizeof(data), &j.iov, 1, job_done, &j };
+	assert_ok(put(0, PAGE, 'a', 0));
+	assert_ok(put(last, 512, 'a', 0));
+	t.write_error = CSV_IO;
+	for (int i = 0; i < 3; i++) /* more than the pool has, if a failed write kept its pages */
+		assert_int_equal(put(512, sizeof(data), 'x', 0), CSV_IO);
+	t.write_error = CSV_OK;
+	t.hold = CSV_IO_WRITE;
+	csv_bdev_submit(dev, &j.io);
+	assert_false(j.over);
+	assert_true(reads(0, PAGE, 'a') && reads(PAGE, PAGE, 'o'));
+	release();
+	assert_ok(finish(&j));
+	assert_int_equal(status().kept, ROOM / 2);
+	memset(data, 'x', sizeof(data));
+	lose(true);
+	assert_ok(csv_bdev_flush(dev));
+	assert_true(has(t.medium, 0, 512, 'a') && has(t.medium, 512, sizeof(data), 'b') &&
+		    has(t.medium, last, 512, 'a'));
+}
+
 /* A flush covers only the writes that were answered before it was sent. */
 static void test_write_during_flush(void **state)
 {
@@ -618,6 +646,7 @@ int main(void)
 		CACHED(test_read_in_flight),
 		CACHED(test_newer_writes_win),
 		CACHED(test_overlapping_writes_take_turns),
+		CACHED(test_large_write),
 		CACHED(test_write_during_flush),
 		CACHED(test_what_is_not_sent_again),
 		CACHED(test_stopped),

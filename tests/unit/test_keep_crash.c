@@ -28,7 +28,7 @@ static void put(struct keep_store *s, uint64_t off, const struct iovec *iov, int
 
 	for (int i = 0; i < niov; i++)
 		io.len += iov[i].iov_len;
-	keep_store_put(s, &io, seq);
+	keep_store_put(s, &io, seq, NULL);
 }
 
 /* Runs `change` in a child, on a store that is full of 'a'.  Returns whether the child has died in it. */
@@ -93,6 +93,25 @@ static void test_no_sector_is_torn(void **state)
 	assert_string_equal(inherited(), "bbbbbbbbaaaaaaaaaaaaaaaaaaaaaaaa");
 }
 
+static void die_before_the_put(struct keep_store *s)
+{
+	struct csv_io io = {
+		.op = CSV_IO_WRITE, .len = KEEP_PAGE, .iov = &(struct iovec){ data, KEEP_PAGE }, .niov = 1
+	};
+	struct csv_list staged = CSV_LIST_INIT(staged);
+
+	keep_store_stage(s, &io, &staged);
+	keep_store_fill(s, &io, &staged);
+	_exit(DIED);
+}
+
+/* Safety rules: C3 */
+static void test_a_staged_write_is_not_inherited(void **state)
+{
+	assert_true(dies_in(die_before_the_put));
+	assert_string_equal(inherited(), "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa");
+}
+
 #ifdef CSV_BUGS
 static void test_bug_is_found(void **state)
 {
@@ -138,6 +157,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_no_sector_is_torn),
+		cmocka_unit_test(test_a_staged_write_is_not_inherited),
 #ifdef CSV_BUGS
 		cmocka_unit_test(test_bug_is_found),
 		cmocka_unit_test(test_every_point),
