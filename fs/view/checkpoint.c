@@ -44,7 +44,7 @@ enum csv_err ckpt_check_resting(struct ckpt_disk *d)
 
 /* ---- the request's files ---- */
 
-static enum csv_err look_up(struct csv_freq *r, struct ckpt_disk *d, const char *name, struct csv_iref *ref)
+static enum csv_err look_up_own(struct csv_freq *r, struct ckpt_disk *d, const char *name, struct csv_iref *ref)
 {
 	uint32_t uid = d->job->r->ctx.uid;
 
@@ -55,6 +55,12 @@ static enum csv_err look_up(struct csv_freq *r, struct ckpt_disk *d, const char 
 	*ref = r->attr.ref;
 	if (uid && uid != r->attr.uid)
 		return csv_fail(&d->why, CSV_PERM, "run the command as root", "another user owns %.100s", name);
+	return CSV_OK;
+}
+
+static enum csv_err look_up(struct csv_freq *r, struct ckpt_disk *d, const char *name, struct csv_iref *ref)
+{
+	TRY(look_up_own(r, d, name, ref));
 	if (!S_ISREG(r->attr.mode) || !r->attr.lease)
 		return csv_fail(&d->why, CSV_INVAL, "run csvadm vhd mark on it", "%.100s is not an image", name);
 	if (r->attr.nlink != 1)
@@ -344,18 +350,10 @@ static void find_writer(void *arg, struct csv_handle *h)
 static enum csv_err check_exchanged(struct csv_freq *r, struct ckpt_disk *d, const char *name, struct csv_iref *ref)
 {
 	struct writer w = { .pid = csv_process_of(d->job->r->pid) };
-	uint32_t uid = d->job->r->ctx.uid;
 
-	TRY(csv_lookup(&r->ctx, r->ref, name, ref));
-	TRY(freq_hold(r, CSV_RES_INODE, ref->ino, CSV_PR));
-	TRY(freq_missing(r));
-	TRY(csv_getattr(&r->ctx, *ref, &r->attr));
-	if (uid && uid != r->attr.uid)
-		return csv_fail(&d->why, CSV_PERM, "run the command as root", "another user owns %.100s", name);
+	TRY(look_up_own(r, d, name, ref));
 	TRY(immutable_check(r, *ref));
 	TRY(needed_check_name(r, r->ref, name, true));
-	if (S_ISDIR(r->attr.mode))
-		return needed_check_folder(r, *ref);
 	csv_handle_each_of_inode(r->m->handles, ref->ino, find_writer, &w);
 	return w.found ? CSV_OK : csv_fail(&d->why, CSV_BUSY, "try again", "another program has replaced %.100s", name);
 }

@@ -89,7 +89,7 @@ static_assert(sizeof(struct csv_ioctl_remount) == 4512, "same on both sides");
 #define CSV_CHECKPOINT_DELETE 1u   /* `name` is a layer of the disk, and is merged into its parent `other`; a signal stops it */
 #define CSV_CHECKPOINT_REVERT 2u   /* `name` is the disk, which the caller has open for writing.  Nothing else changes */
 #define CSV_CHECKPOINT_PROGRESS 3u /* of the DELETE that runs on the first disk */
-/* Needs no view: `inode` is the folder's.  The caller has both files open for writing, or they are folders. */
+/* Needs no view: `inode` is the folder's.  The caller has both files open for writing. */
 #define CSV_CHECKPOINT_EXCHANGE 4u
 #define CSV_CHECKPOINT_DISKS_MAX 32u
 #define CSV_CHECKPOINT_FILE_MAX 239u

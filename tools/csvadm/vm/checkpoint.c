@@ -114,6 +114,12 @@ static void describe(struct csv_ckpt_vm *vm, const char *only)
 
 /* ---- for both kinds ---- */
 
+enum csv_err csv_ckpt_fail(struct csv_why *why, const char *action, const char *file)
+{
+	return csv_fail(why, csv_err_from_errno(errno), errno == ENOSPC ? "free some space" : "",
+			"cannot %s %.150s: %m", action, file);
+}
+
 enum csv_err csv_ckpt_leave_out(struct csv_ckpt_vm *vm, const char *path, const char *reason)
 {
 	if (!vm->partial)

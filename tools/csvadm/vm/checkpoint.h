@@ -77,6 +77,8 @@ enum csv_ckpt_action { CSV_CKPT_CREATE, CSV_CKPT_DELETE, CSV_CKPT_REVERT };
 
 /* ---- checkpoint.c ---- */
 
+/* Reports errno as "cannot ACTION FILE". */
+enum csv_err csv_ckpt_fail(struct csv_why *why, const char *action, const char *file);
 /* INVAL, or with --partial a warning.  `reason` follows the path, as in "is a shared disk". */
 enum csv_err csv_ckpt_leave_out(struct csv_ckpt_vm *vm, const char *path, const char *reason);
 /* NOENT unless the checkpoint vm->name exists. */

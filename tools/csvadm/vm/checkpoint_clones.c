@@ -53,12 +53,6 @@ struct command {
 
 #define each_work(w, cmd) for (struct work *w = (cmd)->work; w < (cmd)->work + (cmd)->count; w++)
 
-static enum csv_err fail_errno(struct csv_why *why, const char *action, const char *file)
-{
-	return csv_fail(why, csv_err_from_errno(errno), errno == ENOSPC ? "free some space" : "",
-			"cannot %s %.150s: %m", action, file);
-}
-
 static int live_folder(const struct csv_ckpt_part *p)
 {
 	return p->is_tpm ? p->fd : p->dir;
@@ -93,7 +87,7 @@ static enum csv_err begin_work(struct command *cmd, struct csv_ckpt_part *p, str
 	w->live = p->is_tpm ? openat(p->fd, CSV_CKPT_TPM_FILE, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
 			    : fcntl(p->fd, F_DUPFD_CLOEXEC, 0);
 	if (w->live < 0)
-		return errno == ENOENT ? CSV_OK : fail_errno(cmd->why, "open", path_of(p));
+		return errno == ENOENT ? CSV_OK : csv_ckpt_fail(cmd->why, "open", path_of(p));
 	if (p->is_tpm && (fstat(w->live, &st) || !S_ISREG(st.st_mode) || st.st_nlink > 1))
 		return csv_fail(cmd->why, CSV_INVAL, "", "the state in %.160s is not a file with one name", path_of(p));
 	return CSV_OK;
@@ -115,7 +109,7 @@ static void end_work(struct command *cmd)
 static enum csv_err open_clone(struct command *cmd, struct work *w)
 {
 	w->clone = openat(w->part->dir, ".", O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
-	return w->clone < 0 ? fail_errno(cmd->why, "create a clone of", w->part->file) : CSV_OK;
+	return w->clone < 0 ? csv_ckpt_fail(cmd->why, "create a clone of", w->part->file) : CSV_OK;
 }
 
 static enum csv_err clone_all(struct command *cmd, uint32_t flags)
@@ -262,7 +256,7 @@ static enum csv_err publish(struct command *cmd, struct work *w, struct csv_ckpt
 	if (copy_rights(w, of_the_live_file) || fsetxattr(w->clone, CSV_XATTR_SNAPSHOT, mark, (size_t)length, 0) ||
 	    fstat(w->clone, &st) || fchmod(w->clone, st.st_mode & (S_IRUSR | S_IRGRP | S_IROTH)) ||
 	    csv_link_unnamed(w->clone, w->part->dir, ckpt->file))
-		return fail_errno(cmd->why, "create", ckpt->file);
+		return csv_ckpt_fail(cmd->why, "create", ckpt->file);
 	return CSV_OK;
 }
 
@@ -391,15 +385,15 @@ static enum csv_err begin_revert(struct command *cmd, struct csv_ckpt_part *p, c
 
 	if (p->is_tpm && !mknodat(p->fd, CSV_CKPT_TPM_FILE, S_IFREG | 0600, 0) && !fstat(p->fd, &st) &&
 	    fchownat(p->fd, CSV_CKPT_TPM_FILE, st.st_uid, st.st_gid, AT_SYMLINK_NOFOLLOW))
-		return fail_errno(cmd->why, "write", path_of(p));
+		return csv_ckpt_fail(cmd->why, "write", path_of(p));
 	TRY(begin_work(cmd, p, &w));
 	if (fstat(w->live, &st))
-		return fail_errno(cmd->why, "open", path_of(p));
+		return csv_ckpt_fail(cmd->why, "open", path_of(p));
 	if (st.st_nlink > 1)
 		return csv_fail(cmd->why, CSV_INVAL, "remove its other names", "%.200s has hard links", p->file);
 	TRY(guard(cmd, w, live_name(p), &st, &w->guards[0]));
 	w->source = csv_ckpt_part_open_clone(p, ckpt);
-	return w->source < 0 ? fail_errno(cmd->why, "open", ckpt->file) : open_clone(cmd, w);
+	return w->source < 0 ? csv_ckpt_fail(cmd->why, "open", ckpt->file) : open_clone(cmd, w);
 }
 
 /* An image that its name does not show to be one must have a lease under its new inode too. */
@@ -426,7 +420,7 @@ static enum csv_err prepare_exchange(struct command *cmd, struct work *w, struct
 		return csv_fail(cmd->why, CSV_NAMETOOLONG, "rename it", "the name of the disk is too long");
 	if (copy_records(w) || copy_rights(w, of_the_old_state) || fstat(w->clone, &st) ||
 	    fstat(live_folder(w->part), &folder) || csv_link_unnamed(w->clone, live_folder(w->part), request->other))
-		return fail_errno(cmd->why, "create", request->other);
+		return csv_ckpt_fail(cmd->why, "create", request->other);
 	request->inode = folder.st_ino;
 	close_file(&w->clone);
 	mark_like_live(w, request->other);
@@ -506,7 +500,7 @@ enum csv_err csv_ckpt_change_clones(struct csv_ckpt_vm *vm, enum csv_ckpt_action
 	if (tidy(vm, &untidy) && !err)
 		csv_warning(vm->c, "%s", untidy.text);
 	if (!err && fsync(vm->parts->dir))
-		err = fail_errno(cmd.why, "sync", vm->parts->folder);
+		err = csv_ckpt_fail(cmd.why, "sync", vm->parts->folder);
 	if (action == CSV_CKPT_DELETE || (err && action == CSV_CKPT_CREATE && err != CSV_EXIST))
 		settle(vm);
 	return err;

@@ -26,12 +26,6 @@
 #define DROPPED_MAX (CSV_VHD_DEPTH_MAX * CSV_CKPT_FILE_SIZE)
 #define WRITE_BITS (S_IWUSR | S_IWGRP | S_IWOTH)
 
-static enum csv_err fail_errno(struct csv_why *why, const char *action, const char *file)
-{
-	return csv_fail(why, csv_err_from_errno(errno), errno == ENOSPC ? "free some space" : "",
-			"cannot %s %.150s: %s", action, file, strerror(errno));
-}
-
 char *csv_ckpt_path(const struct csv_ckpt_disk *d, const char *file, char path[PATH_MAX])
 {
 	if (snprintf(path, PATH_MAX, "%s/%s", d->folder, file) >= PATH_MAX)
@@ -110,10 +104,11 @@ enum csv_err csv_ckpt_read(struct csv_ckpt_disk *d, struct csv_why *why)
 		struct stat st;
 
 		if (!read_record(d, csv_ckpt_above(d, ckpt), ckpt))
-			return errno == ENODATA || errno == ERANGE ? CSV_OK
-								   : fail_errno(why, "read", csv_ckpt_above(d, ckpt));
+			return errno == ENODATA || errno == ERANGE
+				   ? CSV_OK
+				   : csv_ckpt_fail(why, "read", csv_ckpt_above(d, ckpt));
 		if (lstat(csv_ckpt_path(d, ckpt->file, path), &st))
-			return errno == ENOENT ? CSV_OK : fail_errno(why, "read", ckpt->file);
+			return errno == ENOENT ? CSV_OK : csv_ckpt_fail(why, "read", ckpt->file);
 		if (!S_ISREG(st.st_mode) || is_in_chain(d, ckpt->file))
 			break;
 		ckpt->allocated = (uint64_t)st.st_blocks * 512;
@@ -201,7 +196,7 @@ static enum csv_err set_state(const struct csv_ckpt_disk *d, const char *file, b
 	if (fd < 0 || fstat(fd, &st) ||
 	    (marked && (fchmod(fd, (st.st_mode & ALLPERMS) | S_IWUSR) || fremovexattr(fd, CSV_XATTR_DELETING))) ||
 	    fchmod(fd, st.st_mode & ALLPERMS & ~(mode_t)(frozen ? WRITE_BITS : 0)))
-		err = fail_errno(why, "change", file);
+		err = csv_ckpt_fail(why, "change", file);
 	if (fd >= 0)
 		close(fd);
 	return err;
@@ -245,7 +240,7 @@ static enum csv_err copy_rights(const struct csv_ckpt_disk *d, int to, const cha
 	if (from < 0 && errno == EMLINK)
 		return csv_fail(why, CSV_INVAL, "remove its other names", "%s has hard links", to < 0 ? name : d->file);
 	if (from < 0 || csv_draft_copy_rights(from, to, OWN_XATTRS))
-		err = fail_errno(why, "give the disk's owner and attributes to", name);
+		err = csv_ckpt_fail(why, "give the disk's owner and attributes to", name);
 	if (from >= 0)
 		close(from);
 	return err;
@@ -269,7 +264,7 @@ static enum csv_err open_draft(const struct csv_ckpt_disk *d, const char *file, 
 	enum csv_err err = csv_draft_open(draft, csv_ckpt_path(d, file, path), why);
 
 	if (!err && fsetxattr(csv_vhd_file_fd(draft->file), CSV_XATTR_CHECKPOINT, record, (size_t)length, 0))
-		return fail_errno(why, "record the checkpoint on", file);
+		return csv_ckpt_fail(why, "record the checkpoint on", file);
 	return err;
 }
 
@@ -281,7 +276,7 @@ static enum csv_err publish(const struct csv_ckpt_disk *d, struct csv_draft *dra
 	/* Only root can see that attribute, and so only root has copied it. */
 	if (!err && reverts && !geteuid() && fremovexattr(csv_vhd_file_fd(draft->file), CSV_XATTR_GENERATION) &&
 	    errno != ENODATA)
-		err = fail_errno(why, "remove the generation ID from", draft->path);
+		err = csv_ckpt_fail(why, "remove the generation ID from", draft->path);
 	if (!err)
 		err = csv_draft_publish(draft, why);
 	csv_draft_close(draft);
@@ -331,7 +326,7 @@ enum csv_err csv_ckpt_draft_revert(struct csv_ckpt_disk *d, const struct csv_ckp
 	err = open_draft(d, file, ckpt, &draft, why);
 	if (!err && end > dropped &&
 	    fsetxattr(csv_vhd_file_fd(draft.file), DROPPED, dropped, (size_t)(end - dropped), 0))
-		err = fail_errno(why, "record the later checkpoints on", file);
+		err = csv_ckpt_fail(why, "record the later checkpoints on", file);
 	if (!err)
 		err = write_child(d, ckpt->file, draft.file, why);
 	return publish(d, &draft, true, err, why);

@@ -21,12 +21,6 @@
 /* One letter each, so that a change of the state needs no space. */
 enum { UNFINISHED = 'u', READY = 'r', DELETING = 'd' };
 
-static enum csv_err fail_errno(struct csv_why *why, const char *action, const char *file)
-{
-	return csv_fail(why, csv_err_from_errno(errno), errno == ENOSPC ? "free some space" : "",
-			"cannot %s %.150s: %m", action, file);
-}
-
 enum csv_err csv_ckpt_part_open(struct csv_ckpt_part *p, const char *path, struct csv_why *why)
 {
 	struct stat st;
@@ -38,7 +32,7 @@ enum csv_err csv_ckpt_part_open(struct csv_ckpt_part *p, const char *path, struc
 	p->dir = open(p->folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	p->fd = p->dir < 0 ? -1 : openat(p->dir, p->file, O_PATH | O_NOFOLLOW | O_CLOEXEC);
 	if (p->fd < 0 || fstat(p->fd, &st))
-		return fail_errno(why, "find", path);
+		return csv_ckpt_fail(why, "find", path);
 	p->is_tpm = S_ISDIR(st.st_mode);
 	if (!p->is_tpm && !S_ISREG(st.st_mode))
 		return csv_fail(why, CSV_INVAL, "", "%.200s is not a regular file", path);
@@ -105,7 +99,7 @@ static enum csv_err read_record(struct csv_ckpt_part *p, const char *key, struct
 	ckpt->unfinished = *value == UNFINISHED;
 	fd = find_clone(p, ckpt, &st, handle);
 	if (fd < 0 && errno != ENOENT)
-		return fail_errno(why, "read", ckpt->file);
+		return csv_ckpt_fail(why, "read", ckpt->file);
 	if (fd >= 0) {
 		ckpt->allocated = (uint64_t)st.st_blocks * 512;
 		close(fd);
@@ -138,7 +132,7 @@ enum csv_err csv_ckpt_part_read(struct csv_ckpt_part *p, struct csv_why *why)
 	size_t stem = (size_t)((strrchr(p->file, '.') ?: strchr(p->file, 0)) - p->file);
 	static char keys[XATTR_LIST_MAX];
 	ssize_t total = listxattr(p->handle, keys, sizeof(keys));
-	enum csv_err err = total < 0 ? fail_errno(why, "read", p->file) : CSV_OK;
+	enum csv_err err = total < 0 ? csv_ckpt_fail(why, "read", p->file) : CSV_OK;
 
 	p->count = 0;
 	if (!p->checkpoints && !(p->checkpoints = calloc(CSV_CKPT_CLONES_MAX, sizeof(*p->checkpoints))))
@@ -171,8 +165,9 @@ enum csv_err csv_ckpt_part_record(const struct csv_ckpt_part *p, const struct cs
 			      ckpt->time_ns);
 
 	snprintf(key, sizeof(key), RECORD "%s", ckpt->name);
-	return setxattr(p->handle, key, value, (size_t)length, 0) ? fail_errno(why, "record the checkpoint on", p->file)
-								  : CSV_OK;
+	return setxattr(p->handle, key, value, (size_t)length, 0)
+		   ? csv_ckpt_fail(why, "record the checkpoint on", p->file)
+		   : CSV_OK;
 }
 
 enum csv_err csv_ckpt_part_remove(const struct csv_ckpt_part *p, const struct csv_ckpt *ckpt, struct csv_why *why)
@@ -189,5 +184,5 @@ enum csv_err csv_ckpt_part_remove(const struct csv_ckpt_part *p, const struct cs
 					       : "run the command again",
 				"cannot remove %.150s: %m", ckpt->file);
 	snprintf(key, sizeof(key), RECORD "%s", ckpt->name);
-	return removexattr(p->handle, key) && errno != ENODATA ? fail_errno(why, "change", p->file) : CSV_OK;
+	return removexattr(p->handle, key) && errno != ENODATA ? csv_ckpt_fail(why, "change", p->file) : CSV_OK;
 }
