@@ -108,11 +108,11 @@ PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=clang BUILD=build/clang 
 	includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
 	sim=cmocka:build/tests/sim fuzz="cmocka:build/asan/tests/fuzz $(FULL_FUZZ)" asan-unit=cmocka:build/asan/tests/unit \
 	more-local="pytest:$(LONG_LOCAL)" \
-	more-cluster="pytest:tests/cluster -m 'not safety'" guest=pytest:tests/demo soak=pytest:tests/soak/test_judges.py \
-	lio-demo="cmd:env CSV_TARGET=lio tests/demo/run"
+	more-cluster="pytest:tests/cluster -m 'not safety'" guest=pytest:tests/demo soak=pytest:tests/soak/test_judges.py
 build-check-rest: build-common
 	@$(STRICT) tests-sim $(FULL_FUZZ) build/bin/lock-bench build/bin/bare-fuse build/bin/virtio-load
 	@$(STRICT) VARIANT=asan tests-unit tests-fuzz
+	@tests/demo/guest/build-agent
 
 PARTS_check-all = $(PARTS_check) $(PARTS_check-rest)
 build-check-all build-tests: build-check build-check-rest
@@ -151,7 +151,7 @@ run-suites:
 	@tests/run $(foreach suite,$(WANTED),$(PARTS_$(suite)))
 
 # What a release must pass beyond .ci/run. PARTS=... selects some of it.
-RELEASE_PARTS := lab matrix lab-matrix lab-install soak-short lab-soak-short
+RELEASE_PARTS := lio-demo lab matrix lab-matrix lab-install soak-short lab-soak-short
 release-check:
 	@$(if $(filter-out $(RELEASE_PARTS),$(PARTS)),$(error release-check has no part named \
 		$(filter-out $(RELEASE_PARTS),$(PARTS)); choose from: $(RELEASE_PARTS)))
@@ -335,6 +335,9 @@ demo: setup-demo
 	@$(MAKE) -j$(JOBS) --no-print-directory all $(BUILD)/bin/lun-witness
 	@tests/demo/run
 
+lio-demo:
+	@$(MAKE) --no-print-directory demo TARGET=lio
+
 demo-stop:
 	@tests/demo/stop
 
@@ -375,7 +378,7 @@ help::
 	@echo "make fuzz         libFuzzer (clang) on all that is read from disk, wire and files, FUZZ_S=30 seconds each"
 	@echo "make asan, tsan   unit tests under the sanitizers"
 
-.PHONY: $(SUITES) $(addprefix build-,$(SUITES) product common tests) run-suites release-check soak-short lab-soak lab-soak-short
+.PHONY: $(SUITES) $(addprefix build-,$(SUITES) product common tests) run-suites release-check lio-demo soak-short lab-soak lab-soak-short
 .PHONY: tests guest sim sim-table crash asan tsan cluster cluster-stop lab-demo lab-bench demo \
         demo-stop matrix lab-matrix model split bench bench-growth bench-locks bench-volumes bench-views bench-redirect bench-failover bench-handoff bench-leases lab-leases fuzz \
         fuzzers reseed soak vm-walk lab-install

@@ -98,7 +98,7 @@ add_modules() {
 # A program of the host with the libraries it names, at the same paths.
 add_program() {
 	path=$(PATH=/usr/sbin:/usr/bin:/sbin:/bin command -v "$1") || die "$1 is not installed"
-	cp "$path" "$tree/sbin/$1"
+	cp "$path" "$tree/sbin/"
 	for library in $(ldd "$path" | grep -o '/[^ ]*'); do
 		mkdir -p "$tree$(dirname "$library")"
 		cp -L "$library" "$tree$library"
