@@ -4,7 +4,6 @@ import contextlib
 import os
 from collections.abc import Iterator
 from dataclasses import replace
-from pathlib import Path
 
 from . import folder, machine, rewrite
 from .context import Context, Failure, Json, run

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The rows `guest-*` and `lun-*`: QEMU's own virtio-blk device, without a guest.
 
-An emulated guest would be slower than the disk. So the machine's BIOS only halts, this module sets the device up through
-QEMU's qtest protocol, and tests/bench/virtio plays the driver. That signals the device's eventfd directly, as KVM does.
+An emulated guest would be slower than the disk. So the machine's BIOS only halts, this module sets the device up
+through QEMU's qtest protocol, and tests/bench/virtio plays the driver. It signals the device's eventfd, as KVM does.
 """
 import contextlib
 import ctypes
