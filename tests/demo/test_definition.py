@@ -70,6 +70,20 @@ def test_good(volume, node):
     assert definition.serial_log == "web1.log"
 
 
+@pytest.mark.parametrize("bus, aio", [("virtio", "native"), ("sata", "threads")])
+def test_only_a_disk_with_an_io_thread_uses_native_aio(volume, node, bus, aio):
+    words = command_of(parse(volume, node, GOOD.replace("size = 1M", f"size = 1M\nbus = {bus}")))
+    assert json.loads(words[words.index("-blockdev") + 1])["file"]["aio"] == aio
+    assert ("iothread,id=io" in words) == any('"iothread": "io"' in word for word in words) == (bus == "virtio")
+
+
+@pytest.mark.parametrize("used, aio", [(0, "native"), (64000, "threads")])
+def test_a_node_without_aio_events_still_starts_vms(tmp_path, used, aio):
+    (tmp_path / "aio-max-nr").write_text("65536\n")
+    (tmp_path / "aio-nr").write_text(f"{used}\n")
+    assert qemu.aio_mode(tmp_path) == aio
+
+
 def test_memory_units(volume, node):
     assert parse(volume, node, GOOD.replace("memory = 64", "memory = 2G")).memory == 2048
 

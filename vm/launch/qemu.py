@@ -5,6 +5,7 @@ No file name of a user reaches QEMU's key=value parser. A file is passed as a de
 """
 import json
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from . import generation, tls
 from .channels import DISPLAY_SOCKET
@@ -16,6 +17,8 @@ TRANSLATION_BUFFER_MIB = 128  # per tcg VM; QEMU's own default would be a GiB
 ENLIGHTENMENTS = ("hv-relaxed,hv-vapic,hv-spinlocks=0x1fff,hv-vpindex,hv-runtime,hv-time,hv-synic,hv-stimer,"
                   "hv-tlbflush,hv-ipi")
 DIRECT = {"direct": True, "no-flush": False}
+IO_THREAD = "io"
+AIO_RESERVE = 16384  # A QEMU takes 2048 of the kernel's events, and several may be starting.
 
 
 @dataclass
@@ -32,6 +35,15 @@ class Channels:
     agent: int | None = None
     taps: dict[int, int] = field(default_factory=dict)
     luns: dict[int, int] = field(default_factory=dict)
+
+
+def aio_mode(limits: Path = Path("/proc/sys/fs")) -> str:
+    """Linux's native AIO is faster than QEMU's threads, but QEMU does not start if the kernel's events are used up."""
+    try:
+        free = int((limits / "aio-max-nr").read_text()) - int((limits / "aio-nr").read_text())
+    except OSError:
+        return "threads"
+    return "native" if free >= AIO_RESERVE else "threads"
 
 
 def disk_device(index: int, disk: Disk) -> str:
@@ -61,6 +73,8 @@ class Command:
         self.add_processor(definition)
         self.add_consoles()
         self.add_kernel(definition)
+        if any(disk.bus != "sata" for disk in definition.disks):
+            self.words += ["-object", f"iothread,id={IO_THREAD}"]
         for index, disk in enumerate(definition.disks):
             self.add_disk(index, disk)
         for index, nic in enumerate(definition.nics):
@@ -141,7 +155,8 @@ class Command:
         if definition.append:
             self.words += ["-append", definition.append]  # QEMU takes this argument as it is
 
-    def add_layer(self, suffix: str, layer: Layer, below: str | None, read_only: bool, device: str = "") -> str:
+    def add_layer(self, suffix: str, layer: Layer, below: str | None, read_only: bool, aio: str,
+                  device: str = "") -> str:
         """The node disk<suffix> on file<suffix>. Its backing node is always given, so QEMU looks for none itself.
 
         The file node is defined inside the format node and so follows it: a snapshot reopens it for reading, which
@@ -153,7 +168,7 @@ class Command:
         common: dict[str, object] = {"cache": DIRECT}
         if layer.discards:
             common["discard"] = "unmap"
-        file: dict[str, object] = {**source, "node-name": f"file{suffix}"}
+        file: dict[str, object] = {**source, "node-name": f"file{suffix}", "aio": aio}
         options: dict[str, object] = {"file": file | common, **common, "read-only": read_only}
         if layer.size is not None:
             options["size"] = layer.size
@@ -163,22 +178,27 @@ class Command:
         return f"disk{suffix}"
 
     def add_disk(self, index: int, disk: Disk) -> None:
-        """A disk and the files below it, the lowest one first."""
-        below, device = None, ""
+        """A disk and the files below it, the lowest one first.
+
+        Submitting native AIO can wait for the volume. A SATA disk has no I/O thread, so that would stall all of QEMU.
+        """
+        below, device, aio = None, "", "threads" if disk.bus == "sata" else aio_mode()
         for depth, layer in reversed(list(enumerate(disk.backing))):
-            below = self.add_layer(f"{index}-{depth}", layer, below, read_only=True)
+            below = self.add_layer(f"{index}-{depth}", layer, below, read_only=True, aio=aio)
         if disk.device:
             # QEMU keeps the claim open for writing: csvfs takes the LUN for it before that open returns.
             self.add_node(f"claim{index}", "file", {"filename": self.by_descriptor(disk.top.file), "read-only": False,
                                                     "auto-read-only": False, "locking": "off"})
             device = self.fdset(self.channels.luns[index])
-        top = self.add_layer(str(index), disk.top, below, read_only=False, device=device)
+        top = self.add_layer(str(index), disk.top, below, read_only=False, aio=aio, device=device)
         driver = "virtio-blk-pci"
         options = disk_identity(disk) | ({"share-rw": True} if disk.shared else {})
         if disk.bus == "sata":
             # A controller for each disk keeps all disks in the order of their PCI slots, whatever their buses.
             self.add_device("ich9-ahci", f"sata{index}", {})
             driver, options["bus"] = "ide-hd", f"sata{index}.0"
+        else:
+            options["iothread"] = IO_THREAD
         # An error stops the guest instead of reaching it: while a failed migration's disks come back nobody holds
         # them for a moment, and what was refused then is retried when the guest continues.
         self.add_device(driver, disk_device(index, disk),

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 
 from launch.errors import LaunchError
-from launch.qemu import DIRECT
+from launch.qemu import DIRECT, aio_mode
 from launch.qmp import Qmp
 from launch.watch import MOVE_JOB
 
@@ -22,6 +22,7 @@ FLASH = {"flash0": "firmware", "flash1": "nvram"}
 class Mirrors:
     def __init__(self, context: Context, vm: str) -> None:
         self.context = context
+        self.aio: dict[str, str] = {}  # of each new node
         try:
             self.monitor = Qmp(context.node.run_file(vm, "qmp"))
         except TimeoutError:
@@ -48,11 +49,15 @@ class Mirrors:
 
     def options(self, node: str, image: Image, discards: bool) -> Json:
         common: Json = {"cache": DIRECT, "discard": "unmap" if discards else "ignore"}
-        file = {"driver": "file", "node-name": f"{node}-file", "filename": str(image.file), "locking": "on", **common}
+        file = {"driver": "file", "node-name": f"{node}-file", "filename": str(image.file), "locking": "on",
+                "aio": self.aio.get(node, "threads"), **common}
         return {"driver": image.format, "node-name": node, "file": file, **common}
 
     def start(self, source: str, node: str, image: Image, discards: bool) -> None:
         """The mode write-blocking would end sooner, but QEMU 7.2 crashes if such a job is cancelled during a write."""
+        if any(device.get("inserted", {}).get("node-name") == source and "virtio" in device.get("qdev", "")
+               for device in self.monitor.execute("query-block")) and self.monitor.execute("query-iothreads"):
+            self.aio[node] = aio_mode()
         self.monitor.execute("blockdev-add", **self.options(node, image, discards))
         self.monitor.execute("blockdev-mirror", job_id=MOVE_JOB + node, device=source, target=node, sync="full",
                              auto_finalize=False, auto_dismiss=False)

@@ -71,9 +71,9 @@ static void print_drive(FILE *out, const struct csv_vm_request *r, const struct 
 	bool is_disk = csv_vm_is_disk(drive), sata = !is_disk || csv_vm_is_sata(r, drive);
 	bool has_view = is_disk && !strncmp(type->format, "vhd", 3);
 
-	fprintf(out, "    <disk type='file' device='%s'>\n      <driver name='qemu' type='%s' cache='none'%s/>\n",
+	fprintf(out, "    <disk type='file' device='%s'>\n      <driver name='qemu' type='%s' cache='none'%s%s/>\n",
 		is_disk ? "disk" : "cdrom", is_disk && !has_view ? type->format : "raw",
-		is_disk ? " discard='unmap' error_policy='stop'" : "");
+		is_disk ? " discard='unmap' error_policy='stop'" : "", sata ? "" : " io='native' iothread='1'");
 	fputs("      <source file='", out);
 	print_text(out, drive->path);
 	fprintf(out, "%s'/>\n      <target dev='%s%c' bus='%s'/>\n", has_view ? CSV_VIEW_SUFFIX : "",
@@ -112,7 +112,7 @@ void csv_vm_print_domain(FILE *out, const struct csv_vm_request *r, const char *
 	print_text(out, r->title);
 	fprintf(out,
 		"</title>\n  <uuid>%s</uuid>\n  <genid/>\n  <memory unit='MiB'>%" PRIu64 "</memory>\n  <vcpu>%" PRIu64
-		"</vcpu>\n",
+		"</vcpu>\n  <iothreads>1</iothreads>\n",
 		r->uuid, r->memory_mib, r->cpus);
 	print_platform(out, r, dir, kvm);
 	fputs("  <devices>\n", out);
