@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "fs/request/caller.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <linux/capability.h>
 #include <signal.h>
@@ -79,4 +80,12 @@ bool csv_caller_is_fowner(pid_t thread)
 bool csv_caller_is_killed(pid_t thread)
 {
 	return read_mask(thread, "SigPnd") >> (SIGKILL - 1) & 1;
+}
+
+/* The flags in /proc/PID/stat would show more signals, but reading that file waits for a process that is in exec(2). */
+bool csv_caller_was_killed(pid_t thread, pid_t opener)
+{
+	bool gone = thread > 0 && kill(thread, 0) && errno == ESRCH;
+
+	return read_mask(gone ? opener : thread, "ShdPnd") >> (SIGKILL - 1) & 1;
 }

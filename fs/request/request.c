@@ -363,14 +363,17 @@ static bool must_go_on(const struct csv_freq *r)
 
 /*
  * Nobody will read the answer.  Interrupted is whoever got any signal, so the kernel's word comes first: it costs
- * nothing to ask for.
+ * nothing to ask for.  But the kernel never interrupts asynchronous I/O.
  */
 static bool is_given_up(struct csv_op *op)
 {
 	struct csv_freq *r = of_op(op);
 
-	return op->run == op_run && r->front && !must_go_on(r) && freq_is_interrupted(r) &&
-	       csv_caller_is_killed((pid_t)r->pid);
+	if (op->run != op_run || !r->front || must_go_on(r))
+		return false;
+	if (freq_is_interrupted(r))
+		return csv_caller_is_killed((pid_t)r->pid);
+	return r->io && r->handle && csv_caller_was_killed((pid_t)r->pid, (pid_t)r->handle->pid);
 }
 
 static bool is_optional(struct csv_op *op)

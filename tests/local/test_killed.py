@@ -68,3 +68,52 @@ def test_signalled(volume, frozen):
         assert process.wait(100) == 0
     assert (frozen / "new").is_dir()
     volume.csvadm("volume", "freeze", frozen)
+
+
+# Submits one write with Linux's native AIO, as QEMU does, when it has read a line. Then it prints the result.
+SUBMIT = """
+import ctypes, mmap, os, struct, sys, threading
+libc, context, data = ctypes.CDLL(None), ctypes.c_ulong(), mmap.mmap(-1, 4096)
+SETUP, GET_EVENTS, SUBMIT = (206, 208, 209) if os.uname().machine == "x86_64" else (0, 4, 2)
+disk = os.open(sys.argv[1], os.O_RDWR | os.O_DIRECT)
+os.pwrite(disk, data, 0)
+address = ctypes.addressof(ctypes.c_char.from_buffer(data))
+request = ctypes.create_string_buffer(struct.pack("16xHHIQQ24x", 1, 0, disk, address, 4096))
+libc.syscall(SETUP, 1, ctypes.byref(context))
+print("open", flush=True)
+input()
+thread = threading.Thread(target=libc.syscall, args=(SUBMIT, context, 1, ctypes.byref(ctypes.pointer(request))))
+if sys.argv[2] == "ended-thread":
+    thread.start()
+    thread.join()
+else:
+    thread.run()
+print("submitted", flush=True)
+event = (ctypes.c_int64 * 4)()
+libc.syscall(GET_EVENTS, context, 1, 1, event, None)
+print(event[2], flush=True)
+"""
+
+
+@pytest.mark.parametrize("submitter", ["main-thread", "ended-thread"])
+@pytest.mark.parametrize("killed", [True, False], ids=["killed", "alive"])
+def test_asynchronous_write(volume, mnt, submitter, killed):
+    """The kernel reports no interrupt for it, and the process cannot end before it has its answer."""
+    disk = mnt / "disk.raw"
+    disk.write_bytes(bytes(4096))
+    with subprocess.Popen(["/usr/bin/python3", "-c", SUBMIT, disk, submitter], stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout.readline() == "open\n"
+        volume.csvadm("volume", "freeze", mnt, "--timeout", "600")
+        try:
+            print(file=process.stdin, flush=True)
+            assert process.stdout.readline() == "submitted\n"
+            if killed:
+                process.kill()
+                assert process.wait(100) == -signal.SIGKILL
+            else:
+                with pytest.raises(subprocess.TimeoutExpired):
+                    process.wait(3)
+        finally:
+            volume.csvadm("volume", "thaw", mnt)
+        assert process.stdout.read() == ("" if killed else "4096\n")
