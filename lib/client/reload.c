@@ -95,11 +95,17 @@ static enum csv_err exchange(int fd, const struct csv_reload_request *request, i
 {
 	struct csv_reload_answer answer;
 	bool sent = send(fd, request, sizeof(*request), MSG_NOSIGNAL) == sizeof(*request);
+	ssize_t received;
 
 	if (sent && !readable(fd, timeout_ms))
 		return csv_fail(why, CSV_TIMEOUT, "see its log; it may still reload", "it has not answered for %d s",
 				timeout_ms / 1000);
-	if (!sent || recv(fd, &answer, sizeof(answer), 0) != sizeof(answer) || answer.err >= CSV_ERR_COUNT)
+	received = sent ? recv(fd, &answer, sizeof(answer), 0) : -1;
+	/* A daemon that has just been killed still takes connections.  These errors say that it has not read this one.
+	 */
+	if (received < 0 && request->op == CSV_RELOAD_CHECK && (errno == EPIPE || errno == ECONNRESET))
+		return CSV_NOENT;
+	if (received != sizeof(answer) || answer.err >= CSV_ERR_COUNT)
 		return csv_fail(why, CSV_IO, "see its log and csvadm status", "it ended without an answer");
 	*pause_us = answer.pause_us;
 	if (answer.err == CSV_OK)

@@ -17,6 +17,7 @@ from commands import adm, refused, volume
 from daemons import crash, keepers_of, kill_pids, kill_program, lockd_pids, pid_of, stop_pids
 from harness import procs
 from harness.instance import BIN, MOUNT_POINT, ROOT, VOLUME
+from harness.wait import wait_until
 from metrics import Metrics
 from plainvm import PlainVm
 from records import RECORDS
@@ -66,6 +67,23 @@ def test_reload_just_after_a_crash(cluster):
     script = 'kill -KILL "$0"; exec "$1" --json node reload'
     done = node.run(["sh", "-c", script, pid_of(node, "csvfs"), BIN / "csvadm"])
     assert [v["result"] for v in json.loads(done.stdout)["volumes"]] == ["reloaded"], done.stderr
+
+
+def test_reload_that_a_dying_csvfs_never_reads(cluster):
+    node = cluster.node("n1")
+    pid = pid_of(node, "csvfs")
+
+    def has_connected():
+        listeners = node.run(["ss", "-Hxl"]).stdout.splitlines()
+        return any(line.split()[2] != "0" for line in listeners if "/reload/" in line and "csvlockd" not in line)
+
+    node.run(["kill", "-STOP", pid])
+    with node.popen([BIN / "csvadm", "--json", "node", "reload"], stdout=subprocess.PIPE) as command:
+        try:
+            wait_until("the request", has_connected)
+        finally:
+            node.run(["kill", "-KILL", pid])
+        assert [v["result"] for v in json.load(command.stdout).get("volumes", [])] == ["reloaded"]
 
 
 def test_writers_ride_through(cluster, place, load, trio):
