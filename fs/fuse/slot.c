@@ -5,7 +5,8 @@
  *
  * The kernel cannot fault a page in for a process that has been killed, and then fails the request that it was copying
  * with EIO (fuse_copy_fill() in Linux).  So requests are read into `whole` slots, of which every page is mapped.  A
- * short message then moves to a `sparse` slot, which takes only the pages that it has touched.
+ * short message then moves to a `sparse` slot, which takes only the pages that it has touched.  A long READ stays, or
+ * both kinds of slots would grow to the depth of the queue.
  */
 #include "fs/fuse/slot.h"
 
@@ -182,7 +183,9 @@ struct fuse_slot *slot_with(const struct fuse_in_header *message)
 
 struct fuse_slot *slot_received(struct fuse_slot *slot)
 {
-	bool moves = slot->message.len <= SHORT_MAX || whole_in_use > WHOLE_MAX;
+	const struct fuse_read_in *in = (const void *)slot->rest;
+	size_t needed = slot->message.opcode == FUSE_READ ? HEADERS + in->size : slot->message.len;
+	bool moves = needed <= SHORT_MAX || whole_in_use > WHOLE_MAX;
 	struct fuse_slot *copy = moves ? slot_with(&slot->message) : NULL;
 
 	if (!copy)
