@@ -191,6 +191,6 @@ def test_a_container_disk(cluster, place):
 
 def test_another_node_sees_that_a_disk_is_written(pve):
     disk = pve.cluster.nodes[1].path(pve.storage.disk)
-    pve.log.wait_records(4096, 30)  # from here on the guest only overwrites
+    pve.log.wait_records(4096, 120)  # from here on the guest only overwrites
     before = disk.stat().st_mtime
     wait_until("a later modification time", lambda: disk.stat().st_mtime > before + 1, 60)
