@@ -265,6 +265,47 @@ def test_mirror_that_the_watcher_sees_only_after_the_end(vm):
     vm.start()
 
 
+def test_mirror_of_a_disk_that_qemu_has_closed_before_the_watcher_asks(vm):
+    """A QEMU that is ending answers its last commands like this too."""
+    text = bootsector.definition("web1", "base.qcow2", image_format="qcow2").replace("[vm]", "[vm]\nmachine = pc")
+    vm.node.run(["tee", vm.definition], input=text)
+    vm.start()
+    vm.execute("human-monitor-command", command_line=f"drive_add 0 if=none,id=d,format=raw,file={vm.place}/guest.raw")
+    vm.execute("device_add", driver="virtio-blk-pci", id="new", drive="d")
+    vm.job("drive-mirror", device="d", target=f"{vm.place}/seen.raw", sync="full")
+    vm.snapshot("top.qcow2")
+    vm.marked("base.qcow2")  # So the watcher knows the second disk too.
+    watcher = vm.node.named("csv-vm-launch")
+    vm.node.signal(watcher, signal.SIGSTOP)
+    vm.job("drive-mirror", device="d", target=f"{vm.place}/missed.raw", sync="full")
+    vm.execute("human-monitor-command", command_line="drive_del d")
+    vm.node.signal(watcher, signal.SIGCONT)
+    vm.marked("seen.raw")
+    vm.kill()
+    vm.define("seen.raw", "raw")
+    assert "ready to switch" in vm.refusal()
+
+
+def test_mirror_that_is_finalized_just_before_the_end(vm):
+    """QEMU does not call a job ready that waits for job-finalize."""
+    vm.start()
+    watcher = vm.node.named("csv-vm-launch")
+    with vm.monitor() as monitor:
+        vm.node.signal(watcher, signal.SIGSTOP)
+        monitor.execute("drive-mirror", job_id="job", device="disk0", target=f"{vm.place}/copy.qcow2", sync="full",
+                        auto_finalize=False)
+        monitor.wait_event(lambda event: event["event"] == "BLOCK_JOB_READY")
+        monitor.execute("job-complete", id="job")
+        monitor.wait_event(lambda event: event["event"] == "BLOCK_JOB_PENDING")
+        vm.node.signal(watcher, signal.SIGCONT)
+        vm.marked("base.qcow2")
+        vm.node.signal(watcher, signal.SIGKILL)
+        monitor.execute("job-finalize", id="job")
+    vm.writes()
+    vm.kill()
+    assert "ready to switch" in vm.refusal()
+
+
 def test_snapshot_that_no_watcher_saw(vm):
     """Of a raw disk with a size, which QEMU names as JSON in the overlay."""
     vm.define("guest.raw", "raw")

@@ -18,6 +18,7 @@ import socket
 import sys
 import time
 import traceback
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -68,7 +69,8 @@ class Watcher:
         for index, disk in enumerate(definition.disks):
             entry = disk.top.file.entry
             state = entry.inode, False
-            self.disks[disk_device(index, disk)] = Tracked({entry.inode: entry}, recorded=state, settled=state)
+            if disk.top.file.writes:
+                self.disks[disk_device(index, disk)] = Tracked({entry.inode: entry}, recorded=state, settled=state)
             self.nodes[disk_device(index, disk)] = [
                 f"disk{index}", *(f"disk{index}-{depth}" for depth in range(len(disk.backing)))]
             self.notify_on_close(entry)
@@ -135,16 +137,19 @@ class Watcher:
 
     def refresh(self) -> None:
         """Asks QEMU which file each disk writes to."""
-        ready = any(job["ready"] and not job["device"].startswith(MOVE_JOB)
-                    for job in self.monitor.execute("query-block-jobs"))
-        roots = self.read_roots()
+        ready = any(map(may_switch_now, self.monitor.execute("query-block-jobs")))
+        roots, unseen = self.read_roots(), set(self.disks)
         for device in self.monitor.execute("query-block"):
             name = device.get("qdev", "").removeprefix(f"{DEVICES}/").removesuffix("/virtio-backend")
             block = device.get("inserted")
-            if name in roots and block and not block["ro"] and not device["removable"]:
+            if name not in roots or not block:
+                continue
+            unseen.discard(name)
+            if not block["ro"] and not device["removable"]:
                 has_job = roots[name] != block["node-name"] or block["drv"] == "mirror_top"  # a job's filter is on top
                 self.record(self.disks.setdefault(name, Tracked()), *self.find(block["file"], block["node-name"]),
                             ready and has_job)
+        self.record_missed_job(unseen)  # A QEMU that is ending still answers when it has closed its disks.
         self.roots = roots
         self.job_ready = reports_ready_job(self.monitor.events)
         if not self.job_ready:
@@ -174,25 +179,30 @@ class Watcher:
             closed = bool(os.read(self.inotify, 4096))
         moved = self.read_roots() != self.roots
         events, self.monitor.events = self.monitor.events, []
-        for event in events:
-            if event["event"] == "DEVICE_DELETED":  # its id may be given to another disk
-                self.disks.pop(event["data"].get("device"), None)
-                self.nodes.pop(event["data"].get("device"), None)
         self.job_changed |= any("JOB" in event["event"] for event in events)
         self.job_ready |= reports_ready_job(events)
+        for device in (event["data"].get("device") for event in events if event["event"] == "DEVICE_DELETED"):
+            with contextlib.suppress(OSError):  # The volume has failed, or the file is gone.
+                self.record_missed_job(self.disks.keys() & {device})
+            self.disks.pop(device, None)  # Its id may be given to another disk.
+            self.nodes.pop(device, None)
         return closed or moved or self.job_changed
 
-    def record_missed_job(self) -> None:
-        """QEMU has ended. If a job became ready too late for a refresh, any disk may have switched to its target."""
-        with contextlib.suppress(OSError):
-            while True:
-                self.monitor.events.append(self.monitor.read_message())
+    def record_missed_job(self, devices: Iterable[str]) -> None:
+        """QEMU has closed these disks. If a job became ready too late for a refresh, any may have switched before."""
         if not self.job_ready and not reports_ready_job(self.monitor.events):
             return
-        for disk in self.disks.values():
+        for disk in (self.disks[device] for device in devices):
             for inode, entry in disk.written.items():
                 if disk.recorded == disk.settled == (inode, False) and is_linked(entry):
                     stale.record_switch([], entry, str(entry.path), may_switch=True)
+
+    def finish(self) -> None:
+        """QEMU has ended."""
+        with contextlib.suppress(OSError):
+            while True:
+                self.monitor.events.append(self.monitor.read_message())
+        self.record_missed_job(self.disks)
 
     def run(self) -> None:
         """Returns only by the ConnectionError at QEMU's end."""
@@ -214,6 +224,12 @@ class Watcher:
                         print(f"vm-launch: cannot record which files the VM writes, will retry: {error}",
                               file=sys.stderr, flush=True)
                     failed = True
+
+
+def may_switch_now(job: dict[str, Any]) -> bool:
+    """A job that has been told to complete is no longer "ready", and may wait long for job-finalize."""
+    completes = job["type"] in ("mirror", "commit") and job["status"] in ("waiting", "pending")
+    return (job["ready"] or completes) and not job["device"].startswith(MOVE_JOB)
 
 
 def reports_ready_job(messages: list[dict[str, Any]]) -> bool:
@@ -265,7 +281,7 @@ def start(definition: Definition, node: Node, connection: socket.socket, launche
             connection.settimeout(None)
             with contextlib.suppress(ConnectionError):
                 watcher.run()
-            watcher.record_missed_job()
+            watcher.finish()
     except Exception:
         traceback.print_exc()
     finally:
