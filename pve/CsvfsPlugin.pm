@@ -162,12 +162,13 @@ sub has_snapshots {
     return scalar grep { !/^\./ } readdir($folder);
 }
 
-# csvfs learns of a close a moment late.
+# csvfs protects a disk only while a VM with a name writes it, so this looks for other writers too, such as a container's
+# loop device. csvfs learns of a close a moment late.
 sub wait_until_closed {
-    my ($path, $volname) = @_;
+    my ($path, $action) = @_;
     my $seconds = 3;
     while (my $lease = -e $path && lease_of($path)) {
-        die "cannot replace '$volname': it is in use on node $lease->{node}\n" if !$seconds--;
+        die "cannot $action: it is in use on node $lease->{node}\n" if !$seconds--;
         sleep(1);
     }
     return;
@@ -226,14 +227,13 @@ sub volume_rollback_is_possible {
     return 1;
 }
 
-# csvfs refuses the rename only while a VM with a name writes the disk, so this looks for other writers too.
 sub volume_snapshot_rollback {
     my ($class, $scfg, $storeid, $volname, $snap) = @_;
     return $class->SUPER::volume_snapshot_rollback($scfg, $storeid, $volname, $snap)
         if !$class->uses_clones($scfg, $volname);
     my ($disk, $snapshot) = map { scalar $class->filesystem_path($scfg, $volname, $_) } undef, $snap;
     my $draft = dirname($snapshot) . '/.rollback.raw';
-    wait_until_closed($disk, $volname);
+    wait_until_closed($disk, "replace '$volname'");
     unlink($draft);
     clone_file($disk, $snapshot, $draft, '--thin');
     chmod((stat($disk))[2] // 0640, $draft);
@@ -272,6 +272,7 @@ sub clone_image {
 sub free_image {
     my ($class, $storeid, $scfg, $volname, @rest) = @_;
     my $path = $class->filesystem_path($scfg, $volname);
+    wait_until_closed($path, "remove '$volname'") if ($class->parse_volname($volname))[0] eq 'images' && -f $path;
     my $result = $class->SUPER::free_image($storeid, $scfg, $volname, @rest);
     if (-d snapshot_folder($path)) {
         remove_tree(snapshot_folder($path));

@@ -141,15 +141,16 @@ class Walk:
             node.run(["sync", f"{self.place}/{each}"])
         self.struck_clone(node, name, lambda _: (self.cluster.kill(node.name), self.cluster.heal()))
 
-    def run(self):
+    def run(self, steps=STEPS, between_crashes=100):
         name, node = self.new_name(), self.cluster.nodes[0]
         self.model[name] = bytearray(self.rng.randbytes(SIZE))
         self.path(node, name).write_bytes(self.model[name])
         actions = {self.write: 8, self.discard: 3, self.truncate: 1, self.copy: 6, self.clone: 3, self.delete: 2,
                    self.compare: 5}
-        for step in range(1, STEPS + 1):
+        for step in range(1, steps + 1):
             action, = self.rng.choices(list(actions), list(actions.values()))
-            action = self.power_cut if step % 300 == 0 else self.crash if step % 100 == 0 else action
+            if step % between_crashes == 0:
+                action = self.crash if step % (3 * between_crashes) else self.power_cut
             action(self.rng.choice(self.cluster.nodes), self.rng.choice(list(self.model)))
         for name in self.model:
             self.compare(self.rng.choice(self.cluster.nodes), name)

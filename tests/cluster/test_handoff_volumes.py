@@ -20,6 +20,12 @@ def umount_everywhere(cluster):
             node.run(["csvadm", "umount", SECOND], check=False)
 
 
+def mount_second(cluster, node):
+    node.run(["mkdir", "-p", SECOND])
+    csvfs.csvadm(node, ["mount", cluster.instance.lun_url(2), SECOND,
+                        "-o", f"lock=cpg,node={node.name},log={node.dir}/csvfs-vol2.log"])
+
+
 @pytest.fixture
 def disks(cluster, place):
     """One image on each volume; the second volume is there for this test only."""
@@ -30,8 +36,7 @@ def disks(cluster, place):
         file.truncate(size)
     adm(cluster.node("n1"), "format", lun, "--name", "vol2", "--cluster", cluster.instance.name, "--journal", "16M")
     for node in cluster.nodes:
-        node.run(["mkdir", "-p", SECOND])
-        csvfs.csvadm(node, ["mount", lun, SECOND, "-o", f"lock=cpg,node={node.name},log={node.dir}/csvfs-vol2.log"])
+        mount_second(cluster, node)
     yield [f"{place}/boot.raw", f"{SECOND}/data.raw"]
     umount_everywhere(cluster)
 

@@ -5,6 +5,7 @@ from every_target import *  # noqa: F401, F403
 from every_target import cold_start, go_on, stop_and_verify
 from harness import csvfs
 from harness.instance import MOUNT_POINT
+from test_clones import SEED, Walk, used
 from test_redirect import life
 
 CLUSTER_TARGET = "lio"
@@ -21,6 +22,13 @@ def test_reservation_survives_a_power_loss_of_the_target(cluster, place, load):
     go_on(load)
     assert life(cluster.node("n1")) == before
     stop_and_verify(cluster, place, load)
+
+
+def test_clones_under_faults(cluster, place):
+    print("seed", SEED)
+    before = used(cluster.node("n1"))
+    Walk(cluster, place).run(steps=70, between_crashes=20)
+    assert used(cluster.node("n1")) > before
 
 
 def test_lun_check_names_the_missing_folder(cluster):

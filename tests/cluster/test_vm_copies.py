@@ -111,9 +111,14 @@ def test_a_damaged_backup_restores_nothing(nodes, every_format, tmp_path):  # no
     for options in (["--check"], ["--name", "other"]):
         assert "disk1.qcow2" in refused(n1, DAMAGED, "vm", "restore", dest, *options)
     assert not n1.path(f"{VMS}/other").exists()
-    (dest / "0001/disk2.qcow2").unlink()
     done = run(n1, 0, "--json", "vm", "backup", "web1", dest)
-    assert "disk2 is a full one" in done.stderr and json.loads(done.stdout)["disks"][2]["kind"] == "full"
+    assert "found damage in 0002" in done.stderr
+    assert {row["kind"] for row in json.loads(done.stdout)["disks"]} == {"full"}
+    csvadm(n1, "vm", "restore", dest, "--check")
+    (dest / "0003/disk2.qcow2").unlink()
+    done = run(n1, 0, "--json", "vm", "backup", "web1", dest)
+    assert "disk2 is a full one" in done.stderr
+    assert [row["kind"] for row in json.loads(done.stdout)["disks"]][1:3] == ["incremental", "full"]
     assert "other files" in refused(n1, INVALID, "vm", "backup", "web1", tmp_path)
     assert "web2" in refused(n1, MISSING, "vm", "backup", "web2", dest)
 

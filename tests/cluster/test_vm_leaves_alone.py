@@ -2,10 +2,13 @@
 """csvadm vm clone, backup, move and delete trust only what they have recorded, and never a file's name or time."""
 import json
 import os
+import re
+import subprocess
 
 import pytest
 
 from harness.instance import BIN
+from harness.wait import wait_until
 from test_handoff_volumes import SECOND, disks  # noqa: F401
 from test_libvirt import hosts  # noqa: F401
 from test_libvirt_whole import define  # noqa: F401
@@ -82,6 +85,16 @@ def test_a_backup_sees_a_change_of_a_domains_backing_file(hosts, define, place, 
     kinds = [csvadm(node, "vm", "backup", "web1", dest)["disks"][0]["kind"] for _ in range(2)]
     assert kinds == ["full", "incremental"]
     write(node, f"{place}/base.raw", "write -P 1 1M 4k")
+    # The base changes again between the next backup's copy and its end, while the helper is stopped at a rename.
+    stopper = ["strace", "-f", "-o", tmp_path / "trace", "-P", dest / "0003.part/.disk0.crc32.new",
+               "-e", "inject=rename,renameat:signal=STOP"]
+    with node.popen([*stopper, BIN / "csvadm", "--json", "vm", "backup", "web1", dest], stdout=subprocess.PIPE) as third:
+        helper = wait_until("the stop", lambda: (tmp_path / "trace").exists() and re.search(
+            r"(\d+) +--- stopped by SIGSTOP", (tmp_path / "trace").read_text()))[1]
+        node.run(["qemu-img", "compare", "-U", f"{place}/a.img", dest / "0003.part/disk0.qcow2"])
+        write(node, f"{place}/base.raw", "write -P 2 2M 4k")
+        node.run(["sh", "-c", f"kill -CONT {helper}"])
+        assert json.load(third.stdout)["disks"][0]["kind"] == "full"
     node.run(["qemu-img", "compare", f"{place}/a.img", csvadm(node, "vm", "backup", "web1", dest)["disks"][0]["file"]])
 
 

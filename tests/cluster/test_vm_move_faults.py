@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""csvadm vm move is killed during its copy, and on either side of its commit, alone or together with QEMU."""
+"""csvadm vm move is killed during its copy, and on either side of its commit, alone, with QEMU or with its node."""
 import signal
 
 import pytest
@@ -7,7 +7,7 @@ import pytest
 from harness.instance import BIN
 from harness.wait import wait_until
 from plainvm import lost_records
-from test_handoff_volumes import SECOND, disks  # noqa: F401
+from test_handoff_volumes import SECOND, disks, mount_second  # noqa: F401
 from test_migrate import goes_on, hooks, qemus, records  # noqa: F401
 from test_same_disks import Web1
 from test_vm_copies import disks_of, interrupt, numbers
@@ -19,10 +19,10 @@ HOME = f"{SECOND}/vms/web1"
 
 
 # The helper dies when it is about to rename this file.
-@pytest.mark.parametrize("qemu_dies", [False, True], ids=["alone", "with-qemu"])
+@pytest.mark.parametrize("dies", ["alone", "with-qemu", "with-node"])
 @pytest.mark.parametrize("renames", ["web1.ini", f"{HOME}/.definition"], ids=["before", "after"])
 def test_a_second_run_moves_every_record(cluster, nodes, place, tmp_path, hooks, disks,  # noqa: F811
-                                         renames, qemu_dies):
+                                         renames, dies):
     web1 = Web1(cluster, place, tmp_path)
     n1, n2 = web1.nodes
     web1.start("disk0.raw")
@@ -33,8 +33,13 @@ def test_a_second_run_moves_every_record(cluster, nodes, place, tmp_path, hooks,
         assert not web1.execute("query-status")["running"]
         assert n1.path(f"{place}/web1.ini").exists() == (renames == "web1.ini")
         assert "vm move again" in refused(n1, BUSY, "vm", "resume", "web1")
-        if qemu_dies:
+        if dies == "with-node":
+            cluster.poweroff(n1.name)
+            cluster.heal()
+            mount_second(cluster, n1)
+        elif dies == "with-qemu":
             n1.run(["kill", "-KILL", *qemus(n1)])
+        if dies != "alone":
             wait_until("the leases to end", lambda: not csvadm(n1, "handle", "list", "--vm", "web1")["handles"])
             if renames != "web1.ini":
                 assert "move of web1 to vol2 is not finished" in refused(n2, MISSING, "vm", "start", "web1")

@@ -15,11 +15,12 @@ from .context import Failure, Json, store
 from .machine import Part
 
 SERIES, MANIFEST = "csvfs-backup.json", "manifest.json"
+DAMAGED = "damaged"  # in a backup that could not be read. No later backup builds on it
 SCHEMA = 1
 
 
 def damaged(path: Path, why: str = "is damaged") -> Failure:
-    return Failure("damaged", f"{path} {why}", "find a sound backup with --check, and make the next one with --full")
+    return Failure("damaged", f"{path} {why}", "find a sound backup with --check, and make a new one")
 
 
 def checksum(value: Json) -> int:
@@ -75,6 +76,11 @@ class Backup:
 
     def sums(self, disk: str) -> "array.array[int]":
         return array.array("I", self.read(f"{disk}.crc32"))
+
+    def check_trusted(self, disk: str) -> None:
+        for link in self.manifest["disks"][disk]["chain"]:
+            if (self.path.parent / link["backup"] / DAMAGED).exists():
+                raise Failure("damaged", f"vm restore has found damage in {link['backup']} or an earlier backup")
 
     def check_chain(self, disk: str) -> None:
         """The images that the disk needs exist, and have their sizes."""

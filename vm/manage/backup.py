@@ -69,6 +69,7 @@ class Writer:
             unchanged = False
         if not unchanged or before["size"] != size or before["format"] != part.format:
             raise Failure("inval", "the disk has been resized, or a file that the last backup read has been changed")
+        self.last.check_trusted(part.name)
         self.last.check_chain(part.name)
         found = self.context.csvadm("clone", "diff", *(["--qcow2"] if part.format == "qcow2" else []),
                                     old.view.path, held.view.path)
@@ -77,6 +78,7 @@ class Writer:
     def add_disk(self, held: Held) -> None:
         name, path = held.part.name, self.draft / f"{held.part.name}.qcow2"
         image = Image(path, "qcow2", direct=False)
+        state = stamp(self.vm, held)  # before the copy, so that the next backup notices a change during it
         with transfer.serve(held.image(), prefix=self.vm.prefix) as source:
             size = source.get_size()
             changed, sums, chain = [(0, size)], transfer.new_sums(size), []
@@ -95,7 +97,7 @@ class Writer:
         sync(path)
         transfer.verify(self.context, name, image, written, sums)
         self.add_file(f"{name}.crc32", sums.tobytes())
-        self.disks[name] = {"size": size, "format": held.part.format, "source": stamp(self.vm, held),
+        self.disks[name] = {"size": size, "format": held.part.format, "source": state,
                             "chain": [*chain, {"backup": self.path.name, "bytes": path.stat().st_size}]}
         self.rows.append({"disk": name, "kind": "incremental" if chain else "full", "size": size, "read_bytes": read,
                           "file": str(self.path / path.name)})

@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm vm restore. Each unit is checked when it is read from the backup, and again on the volume."""
+import contextlib
+import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -30,6 +33,20 @@ def choose_volume(context: Context) -> Path:
         raise (Failure("usage", "this node has several volumes", "choose one with --volume") if volumes else
                Failure("noent", "no volume is mounted on this node", "see csvadm status"))
     return Path(volumes[0]["mount"])
+
+
+@contextlib.contextmanager
+def noting_damage(backup: Backup) -> Iterator[None]:
+    """An I/O error counts too, although it may be the volume's. That costs only one full backup."""
+    try:
+        yield
+    except Failure as failure:
+        if failure.code in ("damaged", "io"):
+            try:
+                store(backup.path / archive.DAMAGED, os.fsencode(f"{failure}\n"))
+            except OSError as error:
+                failure.hint = f"make the next backup with --full, because this cannot be recorded: {error.strerror}"
+        raise
 
 
 def read_disk(context: Context, backup: Backup, part: Part, new: Folder | None) -> None:
@@ -84,8 +101,9 @@ def main(context: Context, given: str) -> Json:
     stored = {name: backup.read(name) for name in backup.manifest["files"] if not name.endswith(".crc32")}
     disks = [part for part in backup.parts if part.kind == "disk"]
     if context.request.get("check"):
-        for part in disks:
-            read_disk(context, backup, part, None)
+        with noting_damage(backup):
+            for part in disks:
+                read_disk(context, backup, part, None)
         return {"vm": backup.manifest["vm"], **about}
     name, is_domain = context.request.get("name") or backup.manifest["vm"], "domain.xml" in stored
     if not re.fullmatch("[^./][^/]*" if is_domain else NAME, name):
@@ -96,7 +114,8 @@ def main(context: Context, given: str) -> Json:
         for part in backup.parts:
             if part.name in stored:
                 new.write(part, stored[part.name])
-        for part in disks:
-            read_disk(context, backup, part, new)
+        with noting_damage(backup):
+            for part in disks:
+                read_disk(context, backup, part, new)
         (define_domain if is_domain else define_vm)(context, backup, new)
     return {**new.result("libvirt" if is_domain else "vm-launch"), **about}
