@@ -5,6 +5,7 @@
 #include "csv/timeouts.h"
 #include "fs/ctl/volume.h"
 #include "fs/fuse/attr_cache.h"
+#include "fs/fuse/queues.h"
 #include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/image/image.h"
@@ -136,6 +137,7 @@ static enum csv_err serve(struct csv_mount *m)
 	csv_volops_stop(m->volops);			  /* what waits for the end of a freeze of ours goes on */
 	csv_ranges_out(m->ranges);			  /* those who still wait for a lock are told */
 	csv_bdev_full_at_most(m->dev, CSV_FULL_LEAVE_MS); /* a sync(2) may be waiting for space */
+	queues_end();
 	sync_listener_stop(m);
 	csv_reload_close(m);
 	wait_idle(m);

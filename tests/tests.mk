@@ -17,7 +17,7 @@ $(BUILD)/tests/%: $(BUILD)/obj/tests/%.o $(TEST_A) $(TOOLS_A) $(FSD_A) $(LIBVIRT
 $(BUILD)/tests/unit/test_nomem $(BUILD)/tests/unit/test_repair_fail: LDFLAGS_ALL += $(addprefix -Wl$(comma)--wrap=,malloc calloc realloc aligned_alloc strdup)
 
 # A program of libFuzzer for each target of tests/fuzz/fuzz.h (clang, VARIANT=fuzz).
-FUZZERS := machine state frames handoff dlm texts qcow2 super slot group chunk inode tree lease orphan journal volume vhd vhdx
+FUZZERS := machine state frames handoff dlm texts qcow2 ring super slot group chunk inode tree lease orphan journal volume vhd vhdx
 $(BUILD)/obj/tests/fuzz/entry-%.o: tests/fuzz/entry.c
 	@mkdir -p $(@D)
 	@$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) -DFUZZ_TARGET=fuzz_$* -c -o $@ $<

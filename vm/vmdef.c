@@ -62,6 +62,7 @@ static const struct kind {
 	    { "cache", KEYWORD },
 	    { "shared", KEYWORD },
 	    { "bus", KEYWORD },
+	    { "io", KEYWORD },
 	    { "serial", TEXT },
 	    { "physical_sector_size", SIZE },
 	    { "boot", TEXT } } },

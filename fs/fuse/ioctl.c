@@ -4,6 +4,7 @@
 #include <linux/fs.h>
 #include <string.h>
 
+#include "csv/direct.h"
 #include "csv/ioctl.h"
 #include "fs/clone/clone.h"
 #include "fs/fuse/ops.h"
@@ -251,6 +252,8 @@ void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct f
 		ioctl_clone(req, in, in_size, out_size);
 	else if (cmd == CSV_IOC_EXTENTS && !dir)
 		ioctl_extents(req, fi->fh, in, in_size, out_size);
+	else if (cmd == CSV_IOC_QUEUE)
+		op_ioctl_queue(req, dir ? NULL : csv_handle_find(freq_mount(req)->handles, fi->fh), in, in_size);
 	else
 		fuse_reply_err(req, ENOTTY);
 }

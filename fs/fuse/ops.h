@@ -63,6 +63,9 @@ void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct f
 /* volume.c */
 void op_ioctl_volume(fuse_req_t req, const void *in, size_t in_size, size_t out_size);
 
+/* queues.c.  h is NULL for a directory. */
+void op_ioctl_queue(fuse_req_t req, struct csv_handle *h, const void *in, size_t in_size);
+
 /* remount.c */
 void op_ioctl_remount(fuse_req_t req, const void *in, size_t in_size, size_t out_size);
 

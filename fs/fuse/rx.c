@@ -77,11 +77,13 @@ static enum csv_loop_result serve(void *arg)
 enum csv_err rx_run(struct fuse_session *se, const _Atomic bool *stop, int wake_fd)
 {
 	struct receiver rx = { .se = se, .stop = stop };
-	int fd = fuse_session_fd(se);
+	const struct csv_loop_source source = {
+		.fd = fuse_session_fd(se), .wake_fd = wake_fd, .threads = CSV_LOOP_THREADS, .serve = serve, .arg = &rx
+	};
 
-	if (fcntl(fd, F_SETFL, O_NONBLOCK))
+	if (fcntl(source.fd, F_SETFL, O_NONBLOCK))
 		rx.error = errno;
-	else if (csv_loop_run(fd, wake_fd, serve, &rx) != CSV_OK)
+	else if (csv_loop_run(&source) != CSV_OK)
 		return CSV_NOMEM;
 	if (rx.error)
 		csv_error("receiving FUSE requests failed: %s", strerror(rx.error));

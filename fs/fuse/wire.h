@@ -22,7 +22,7 @@ bool wire_is_tmpfile(void);
 /* A short request as the kernel sent it, so that the successor of a reload can serve it again. */
 struct wire_request {
 	uint32_t size; /* 0: none */
-	_Alignas(8) char bytes[256];
+	_Alignas(8) char bytes[512];
 };
 void wire_copy(struct wire_request *to, const struct fuse_in_header *request);
 static inline struct fuse_in_header *wire_message(struct wire_request *request)

@@ -280,7 +280,7 @@ enum csv_err reload_mount_restore(struct csv_mount *m, const struct reload_head 
 	return err ? err : restore_session(m, head, s);
 }
 
-/* ---- requests that wait for a byte-range lock ---- */
+/* ---- requests that wait for a byte-range lock, or serve a queue ---- */
 
 static void save_waiter(void *arg, const struct fuse_in_header *request)
 {
@@ -293,6 +293,7 @@ static void save_waiter(void *arg, const struct fuse_in_header *request)
 void reload_waiters_save(struct csv_state *s)
 {
 	locks_each_suspended(save_waiter, s);
+	queues_each_suspended(save_waiter, s);
 }
 
 /* repeats_find() finds it in its slot. */

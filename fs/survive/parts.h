@@ -7,6 +7,7 @@
 #include <sys/types.h>
 
 #include "fs/fuse/locks.h"
+#include "fs/fuse/queues.h"
 #include "fs/image/image.h"
 #include "fs/survive/reload.h"
 #include "lib/base/log.h"
@@ -125,7 +126,7 @@ enum csv_err reload_mount_restore(struct csv_mount *m, const struct reload_head 
 /* Tells csvlockd of the crash (crash.c).  `m` needs only its slot and incarnation. */
 void crash_announce(const struct reload_head *head, const struct csv_mount *m);
 
-/* A request that waits for a byte-range lock is saved as the kernel sent it, and is served again. */
+/* A request that waits for a byte-range lock or serves a queue is saved as the kernel sent it, and served again. */
 void reload_waiters_save(struct csv_state *s);
 enum csv_err reload_waiters_restore(struct csv_state *s);
 

@@ -3,7 +3,7 @@
  * The old program's side of the pause (R1).  It reads no FUSE request and runs no timer, and then:
  *
  *	1. pins volume.0, so that no freeze begins;
- *	2. takes back the waits for byte-range locks, and lets all other requests end;
+ *	2. takes back the waits for byte-range locks, stops the guests' queues, and lets all other requests end;
  *	3. flushes the views;
  *	4. stops reading csvlockd's records, at a moment when no request to it is open.  Later ones wait in the socket;
  *	5. empties the journal and flushes the LUN;
@@ -237,6 +237,7 @@ static bool try_to_rest(struct csv_mount *m)
 static bool all_ended(struct csv_mount *m)
 {
 	locks_suspend_waiters(m);
+	queues_suspend();
 	freq_cancel_optional(m);
 	return m->ops == 0;
 }
@@ -284,6 +285,7 @@ void reload_replace(struct csv_reload *r, struct csv_why *why)
 	if (sync_listener_pause(m, until_ns)) {
 		come_to_rest(r, until_ns, why);
 		locks_resume_waiters(m);
+		queues_resume();
 		sync_listener_continue(m);
 	} else {
 		csv_fail(why, CSV_BUSY, LATER, "sync(2) is waiting for the volume");

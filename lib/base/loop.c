@@ -24,11 +24,11 @@
 #define WATCH_NS 5000000u /* a leader that is busy with one step for this long is replaced */
 #define WATCH_IDLE 20u	  /* the watch ends after this many periods without a request */
 #define RELIEF_NS 1000000 /* how often the last free thread looks for another while it waits for I/O */
+#define POLL_NS 100000u	  /* the longest wait for which the leader stays awake */
 
 struct loop {
-	enum csv_loop_result (*serve)(void *arg);
-	void *arg;
-	int fd, wake_fd, epoll_fd;
+	struct csv_loop_source source;
+	int epoll_fd;
 	bool has_ring;
 	struct io_uring ring;
 
@@ -106,6 +106,7 @@ void csv_loop_flush(void)
 struct source {
 	uint64_t tag; /* of this leader's poll; odd, unlike the address of an I/O */
 	bool readable, polled;
+	bool waits_long[2]; /* the last wait with I/O in flight, and the last one without, outlasted POLL_NS */
 };
 
 static void begin_step(struct loop *l)
@@ -139,12 +140,27 @@ static void receive(struct loop *l, struct source *s)
 		enum csv_loop_result result;
 
 		begin_step(l);
-		result = l->serve(l->arg);
+		result = l->source.serve(l->source.arg);
 		if (!end_step(l))
 			return; /* if the source has ended, the new leader finds that out too */
 		s->readable = result == CSV_LOOP_SERVED;
 		l->ended = result == CSV_LOOP_ENDED;
 	}
+}
+
+/* Without the lock.  Returns whether there is a request or a completion. */
+static bool look(struct loop *l, struct source *s, bool idle, uint64_t until_ns)
+{
+	struct io_uring_cqe *cqe;
+
+	if (!idle)
+		io_uring_submit(&l->ring);
+	do {
+		s->readable = l->source.peek(l->source.arg);
+		if (s->readable || (l->has_ring && io_uring_peek_cqe(&l->ring, &cqe) == 0))
+			return true;
+	} while (csv_mono_ns() < until_ns);
+	return s->readable = l->source.arm(l->source.arg);
 }
 
 /* Submits the queued I/O, and sleeps until there is something to do. */
@@ -154,6 +170,7 @@ static void await(struct loop *l, struct source *s)
 	struct __kernel_timespec relief = { .tv_nsec = RELIEF_NS };
 	struct io_uring_sqe *sqe;
 	struct io_uring_cqe *cqe;
+	uint64_t until_ns = 0;
 
 	if (idle && !receiving) {
 		if (!l->ended)
@@ -163,12 +180,21 @@ static void await(struct loop *l, struct source *s)
 	if (idle && s->readable)
 		return;
 	pthread_mutex_unlock(&l->lock);
+	if (receiving && !s->readable && l->source.peek) {
+		until_ns = csv_mono_ns() + POLL_NS;
+		if (look(l, s, idle, s->waits_long[idle] ? 0 : until_ns)) {
+			s->waits_long[idle] = false;
+			pthread_mutex_lock(&l->lock);
+			return;
+		}
+	}
 	if (!receiving) {
 		io_uring_submit_and_wait_timeout(&l->ring, &cqe, 1, &relief, NULL);
 	} else if (s->readable) {
 		io_uring_submit(&l->ring);
 	} else if (idle && !s->polled) {
-		struct pollfd fds[] = { { .fd = l->fd, .events = POLLIN }, { .fd = l->wake_fd, .events = POLLIN } };
+		struct pollfd fds[] = { { .fd = l->source.fd, .events = POLLIN },
+					{ .fd = l->source.wake_fd, .events = POLLIN } };
 
 		s->readable = poll(fds, 2, -1) > 0;
 	} else {
@@ -179,6 +205,8 @@ static void await(struct loop *l, struct source *s)
 		}
 		io_uring_submit_and_wait(&l->ring, 1); /* after an error, the entries stay queued for the next round */
 	}
+	if (until_ns)
+		s->waits_long[idle] = csv_mono_ns() > until_ns;
 	pthread_mutex_lock(&l->lock);
 }
 
@@ -192,8 +220,10 @@ static void complete(struct loop *l, struct source *s)
 		int result = cqe->res;
 
 		io_uring_cqe_seen(&l->ring, cqe);
-		if (data == s->tag)
-			*s = (struct source){ .tag = s->tag, .readable = true };
+		if (data == s->tag) {
+			s->readable = true;
+			s->polled = false;
+		}
 		if (data & 1)
 			continue;
 		CSV_ASSERT(l->inflight > 0);
@@ -274,28 +304,27 @@ static bool start_ring(struct loop *l)
 {
 	struct epoll_event readable = { .events = EPOLLIN };
 
-	if (l->epoll_fd < 0 || epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, l->fd, &readable))
+	if (l->epoll_fd < 0 || epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, l->source.fd, &readable))
 		return false;
-	if (l->wake_fd >= 0 && epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, l->wake_fd, &readable))
+	if (l->source.wake_fd >= 0 && epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, l->source.wake_fd, &readable))
 		return false;
 	return io_uring_queue_init(2 * DEPTH, &l->ring, IORING_SETUP_COOP_TASKRUN | IORING_SETUP_TASKRUN_FLAG) == 0;
 }
 
-enum csv_err csv_loop_run(int fd, int wake_fd, enum csv_loop_result (*serve)(void *arg), void *arg)
+enum csv_err csv_loop_run(const struct csv_loop_source *source)
 {
-	struct loop l = {
-		.serve = serve, .arg = arg, .fd = fd, .wake_fd = wake_fd, .epoll_fd = epoll_create1(EPOLL_CLOEXEC)
-	};
+	struct loop l = { .source = *source, .epoll_fd = epoll_create1(EPOLL_CLOEXEC) };
 	pthread_t thread[CSV_LOOP_THREADS];
 	unsigned started = 0;
 	bool enough;
 
+	CSV_ASSERT(source->threads <= CSV_LOOP_THREADS);
 	l.has_ring = start_ring(&l);
 	pthread_mutex_init(&l.lock, NULL);
 	csv_cond_init_mono(&l.needed);
 	pthread_cond_init(&l.relieved, NULL);
 	pthread_mutex_lock(&l.lock);
-	while (started < CSV_LOOP_THREADS && csv_thread_start(&thread[started], work, &l) == 0)
+	while (started < source->threads && csv_thread_start(&thread[started], work, &l) == 0)
 		started++;
 	enough = started >= 2;
 	l.over = !enough;

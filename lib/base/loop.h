@@ -25,13 +25,26 @@ enum csv_loop_result {
 	CSV_LOOP_ENDED, /* no request will come any more */
 };
 
+struct csv_loop_source {
+	int fd;
+	int wake_fd;	  /* serve() is called for this one too, so that another thread can end the loop; -1: none */
+	unsigned threads; /* from 2 to CSV_LOOP_THREADS.  All but one may be inside serve() */
+	/* Takes one request, without waiting for one. */
+	enum csv_loop_result (*serve)(void *arg);
+	/*
+	 * For a source in memory, else NULL.  peek() says whether serve() has work.  The loop polls it briefly, if its
+	 * last wait was short.  arm() says the same, and if there is none, the next work makes `fd` readable.
+	 */
+	bool (*peek)(void *arg);
+	bool (*arm)(void *arg);
+	void *arg;
+};
+
 /*
- * Calls serve() while `fd` is readable.  It takes one request, without waiting for one.  Several threads may be inside
- * it, at most CSV_LOOP_THREADS - 1.  Returns when serve() has said ENDED, all its calls have returned, and the loop's
- * I/O is complete.  Without io_uring the loop still receives, and csv_loop_submit() refuses.  It also
- * calls serve() when `wake_fd` (-1: none) is readable, so that another thread can make it end.
+ * Calls serve() while `fd` is readable.  Returns when serve() has said ENDED, all its calls have returned, and the
+ * loop's I/O is complete.  Without io_uring the loop still receives, and csv_loop_submit() refuses.
  */
-enum csv_err csv_loop_run(int fd, int wake_fd, enum csv_loop_result (*serve)(void *arg), void *arg);
+enum csv_err csv_loop_run(const struct csv_loop_source *source);
 
 struct csv_loop_io {
 	void (*prepare)(struct csv_loop_io *io, struct io_uring_sqe *sqe);

@@ -30,7 +30,7 @@ def test_the_virtio_driver_moves_and_checks_the_data(tmp_path, variant):
     image = candidates.fill(tmp_path / "image", candidates.MIB)
 
     def drive(kind):
-        with virtio.machine(virtio.disk_arguments(image, variant)) as (pid, descriptors):
+        with virtio.machine(image, variant) as (pid, descriptors):
             return virtio.drive(pid, descriptors, virtio.Load(kind, loads.BLOCK, 32), size, 0.05).count
 
     assert drive("write-flush") >= 32 and drive("read") >= 32

@@ -37,6 +37,7 @@ extern const struct fuzz_target fuzz_super, fuzz_slot, fuzz_group, fuzz_chunk, f
     fuzz_orphan, fuzz_journal;
 extern const struct fuzz_target fuzz_texts;    /* csvfs.conf, LUN names, mount options, figures */
 extern const struct fuzz_target fuzz_qcow2;    /* qcow2 headers, and the json: names in them */
+extern const struct fuzz_target fuzz_ring;     /* a guest's virtqueue */
 extern const struct fuzz_target fuzz_vhd, fuzz_vhdx; /* containers of virtual disks */
 
 /*

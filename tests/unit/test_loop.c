@@ -78,7 +78,11 @@ static enum csv_loop_result serve(void *arg)
 
 static void *run(void *arg)
 {
-	rig.returned = csv_loop_run(rig.requests[0], -1, serve, NULL) == CSV_OK;
+	const struct csv_loop_source source = {
+		.fd = rig.requests[0], .wake_fd = -1, .threads = CSV_LOOP_THREADS, .serve = serve
+	};
+
+	rig.returned = csv_loop_run(&source) == CSV_OK;
 	return NULL;
 }
 

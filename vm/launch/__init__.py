@@ -13,6 +13,8 @@ generation  the ID that tells a guest of a revert or a copy
 channels    sockets, taps and the log, which root opens for QEMU
 tls         the key for an incoming migration
 process     starts swtpm and QEMU
+direct      the process that connects a direct disk to csvfs
+vhost       its protocol with QEMU
 shared      disks that several VMs write
 stale       refuses a disk that a snapshot or a mirror has replaced
 watch       records such replacements while the VM runs

@@ -66,6 +66,7 @@ class Disk:
     shared: bool = False
     boot_error: str | None = None
     bus: str = "virtio"
+    io: str = "fuse"
     serial: str | None = None
     physical_sector_size: int = SECTOR
 
@@ -144,6 +145,7 @@ class Definition:
             ("[uefi]", int(bool(self.uefi)), 0), ("[tpm]", int(bool(self.tpm)), 0),
             (key("uefi", "secure_boot"), yes(self.secure_boot), "no"),
             *((key(disk.section, "bus"), disk.bus, "virtio") for disk in self.disks),
+            *((key(disk.section, "io"), disk.io, "fuse") for disk in self.disks),
             *((key(nic.section, "model"), nic.model, "virtio") for nic in self.nics)]
         return "".join(f"{key} {value} {default}\n" for key, value, default in settings)
 
@@ -229,6 +231,11 @@ def parse_controller(disk: Disk, section: Section, where: str) -> None:
     if disk.bus == "sata" and disk.sector_size != SECTOR:
         raise LaunchError(f"{where}: QEMU's SATA disks cannot have logical sectors of {disk.sector_size} bytes;"
                           f" set bus = virtio")
+    disk.io = choice(section, "io", ("fuse", "direct"), where)
+    obstacles = {"a SATA disk": disk.bus == "sata", "a pass-through disk": disk.device, "a shared disk": disk.shared,
+                 "a qcow2 image": disk.top.format != "raw"}
+    for kind in (kind for kind, applies in obstacles.items() if applies and disk.io == "direct"):
+        raise LaunchError(f"{where}: {kind} cannot have io = direct; remove that line")
 
 
 def boot_order(parser: Sections, path: Path) -> list[str]:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from .errors import FAILED, LaunchError
 from .files import Entry, File, csvfs_mount
+from .vhost import CSV_IOC_QUEUE, QUEUE_BYTES
 
 CSV_IOC_IMAGE = 0xC1B04351          # include/csv/ioctl.h: _IOWR('C', 0x51, 432 bytes)
 IMAGE_ASK, IMAGE_ANSWER = struct.Struct("<256sI172x"), struct.Struct("<260xI8xI8xIQ")
@@ -44,6 +45,20 @@ def lacks_lease(directory: Entry, name: str, where: str, operation: int = IMAGE_
     """Whether the file lies on csvfs and is not marked as an image after the operation."""
     state = ask_image(directory, name, where, operation)
     return state is not None and not state.image
+
+
+def check_direct(file: File) -> None:
+    """A csvfs that knows the ioctl refuses it on a directory with EINVAL."""
+    assert file.entry.parent
+    descriptor = os.open(file.entry.parent.handle, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.ioctl(descriptor, CSV_IOC_QUEUE, bytes(QUEUE_BYTES))
+    except OSError as error:
+        if error.errno == errno.ENOTTY:
+            raise LaunchError(f"{file.path}: the running csvfs is too old for io = direct; run csvadm node reload",
+                              FAILED) from error
+    finally:
+        os.close(descriptor)
 
 
 def check_leased(file: File) -> None:

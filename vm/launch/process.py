@@ -3,6 +3,7 @@
 import contextlib
 import errno
 import fcntl
+import json
 import os
 import re
 import socket
@@ -10,15 +11,16 @@ import stat
 import subprocess
 import time
 from collections.abc import Sequence
+from dataclasses import asdict
 from pathlib import Path
 
-from . import channels, containers, images, shared, stale, tls, watch
+from . import channels, containers, images, shared, stale, tls, vhost, watch
 from .definition import Definition
 from .errors import BUSY, FAILED, LaunchError
 from .files import Entry, File
 from .identity import Identity
 from .node import Node
-from .qemu import Channels, Command
+from .qemu import Channels, Command, direct_queues
 from .qmp import Qmp
 
 # For each answer of a starting QEMU, which waits for its disks while a lost path or a recovery pauses the volume.
@@ -97,8 +99,21 @@ def open_luns(definition: Definition, luns: dict[int, int]) -> list[str]:
     return ["bash", "-pc", f'exec "$@" {opens}', "vm-launch"] if numbers else []
 
 
-def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: int) -> tuple[Process, Command]:
-    """Opens what QEMU inherits and starts it."""
+def start_direct(definition: Definition, index: int, node: Node, qemu: int, connection: int) -> None:
+    """Starts the process of a direct disk (direct.py). It ends when QEMU closes the connection."""
+    disk = definition.disks[index]
+    described = vhost.Disk(f"[{disk.section}]", direct_queues(definition), disk.top.size, disk.top.discards,
+                           disk.serial or "", disk.sector_size, disk.physical_sector_size)
+    passed = [connection, disk.top.file.entry.descriptor]
+    with open(node.run_file(definition.name, "err"), "ab") as errors:
+        subprocess.Popen([node.csvadm.with_name("csv-vm-launch"), "--direct", str(qemu), *map(str, passed),
+                          json.dumps(asdict(described))], stdin=subprocess.DEVNULL, stdout=errors, stderr=errors,
+                         cwd="/", start_new_session=True, pass_fds=passed)
+
+
+def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: int,
+               backends: dict[int, socket.socket]) -> tuple[Process, Command]:
+    """Opens what QEMU inherits and starts it. `backends` gets our end of each direct disk's connection."""
     who, name = definition.qemu_user, definition.name
     held: list[int] = []
 
@@ -112,6 +127,8 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
         stale.check(definition, node.resolver, search=not incoming)
         for disk in definition.disks:
             shared.check(disk, f"{definition.source.path}: [{disk.section}]")
+            if disk.io == "direct":
+                images.check_direct(disk.top.file)
             if disk.top.misnamed or disk.top.container:
                 stale.mark_raw(disk.top.file, disk.top.misnamed)
         for kind in ("err", "vnc", "agent", "frozen"):
@@ -132,6 +149,9 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
                        for index, nic in enumerate(definition.nics) if nic.bridge}
         opened.luns = {index: hold(os.open(disk.device, os.O_PATH))
                        for index, disk in enumerate(definition.disks) if disk.device}
+        for index in (index for index, disk in enumerate(definition.disks) if disk.io == "direct"):
+            backends[index], theirs = socket.socketpair()
+            opened.direct[index] = hold(theirs.detach())
         command = Command(definition, opened, incoming)
         if definition.disks and all(disk.shared for disk in definition.disks):
             anchor = shared.make_anchor(definition.source, name, who)
@@ -260,10 +280,14 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
     enter_scope(definition.name, node)
     monitor_path, error_path = node.run_file(definition.name, "qmp"), node.run_file(definition.name, "err")
     ours, theirs = socket.socketpair()
+    backends: dict[int, socket.socket] = {}
     with theirs:
-        process, command = start_qemu(definition, node, bool(incoming), theirs.fileno())
+        process, command = start_qemu(definition, node, bool(incoming), theirs.fileno(), backends)
     try:
         note_process(process.pid, node)
+        for index, connection in backends.items():
+            with connection:
+                start_direct(definition, index, node, process.pid, connection.fileno())
         with ours, contextlib.closing(connect_monitor(process, monitor_path, error_path)) as monitor:
             check_opened(process.pid, monitor, command)
             check_parents(definition, node)

@@ -18,13 +18,15 @@ ENLIGHTENMENTS = ("hv-relaxed,hv-vapic,hv-spinlocks=0x1fff,hv-vpindex,hv-runtime
                   "hv-tlbflush,hv-ipi")
 DIRECT = {"direct": True, "no-flush": False}
 IO_THREAD = "io"
+DIRECT_DEVICE = "direct-disk"  # migrate/qemu/layout.c
+DIRECT_QUEUES_MAX, DIRECT_QUEUE_SIZE = 4, 256
 AIO_RESERVE = 16384  # A QEMU takes 2048 of the kernel's events, and several may be starting.
 
 
 @dataclass
 class Channels:
-    """The descriptors that root opens for QEMU. taps, luns: by the device's index; watch: the watcher's monitor;
-    display: a directory in which QEMU creates its VNC socket; tls: the directory with the key."""
+    """The descriptors that root opens for QEMU. taps, luns, direct: by the device's index; watch: the watcher's
+    monitor; display: a directory in which QEMU creates its VNC socket; tls: the directory with the key."""
     qmp: int
     serial: int
     watch: int
@@ -35,6 +37,7 @@ class Channels:
     agent: int | None = None
     taps: dict[int, int] = field(default_factory=dict)
     luns: dict[int, int] = field(default_factory=dict)
+    direct: dict[int, int] = field(default_factory=dict)
 
 
 def aio_mode(limits: Path = Path("/proc/sys/fs")) -> str:
@@ -47,7 +50,11 @@ def aio_mode(limits: Path = Path("/proc/sys/fs")) -> str:
 
 
 def disk_device(index: int, disk: Disk) -> str:
-    return f"{disk.bus}-disk{index}"
+    return f"{DIRECT_DEVICE}{index}" if disk.io == "direct" else f"{disk.bus}-disk{index}"
+
+
+def direct_queues(definition: Definition) -> int:
+    return min(definition.cpus, DIRECT_QUEUES_MAX)
 
 
 def disk_identity(disk: Disk) -> dict[str, object]:
@@ -73,10 +80,16 @@ class Command:
         self.add_processor(definition)
         self.add_consoles()
         self.add_kernel(definition)
-        if any(disk.bus != "sata" for disk in definition.disks):
+        if any(disk.bus != "sata" and disk.io != "direct" for disk in definition.disks):
             self.words += ["-object", f"iothread,id={IO_THREAD}"]
+        if channels.direct:
+            self.words += ["-object", f"memory-backend-memfd,id=pc.ram,size={definition.memory}M,share=on",
+                           "-machine", "memory-backend=pc.ram"]
         for index, disk in enumerate(definition.disks):
-            self.add_disk(index, disk)
+            if disk.io == "direct":
+                self.add_direct_disk(index, disk, direct_queues(definition))
+            else:
+                self.add_disk(index, disk)
         for index, nic in enumerate(definition.nics):
             self.add_nic(index, nic)
         self.add_platform(definition)
@@ -204,6 +217,20 @@ class Command:
         self.add_device(driver, disk_device(index, disk),
                         {"drive": top, "bootindex": self.boot_order.index(disk.section) + 1, "write-cache": "on",
                          "rerror": "stop", "werror": "stop", **options})
+
+    def add_direct_disk(self, index: int, disk: Disk, queues: int) -> None:
+        """The drive only keeps the file open, lists it and grows it. QEMU would take no write lock for it."""
+        name, top = disk_device(index, disk), f"disk{index}"
+        self.add_node(f"file{index}", "file", {"filename": self.image_name(disk.top), "locking": "off",
+                                               "cache": DIRECT})
+        self.nodes.add(top)
+        size = {} if disk.top.size is None else {"size": disk.top.size}
+        node = json.dumps({"driver": "raw", "node-name": top, "file": f"file{index}", **size}).replace(",", ",,")
+        self.words += ["-drive", f"if=none,id={name},auto-read-only=off,file=json:{node}",
+                       "-chardev", f"socket,id={name},fd={self.channels.direct[index]}"]
+        self.add_device("vhost-user-blk-pci", name,
+                        {"chardev": name, "num-queues": queues, "queue-size": DIRECT_QUEUE_SIZE,
+                         "bootindex": self.boot_order.index(disk.section) + 1})
 
     def add_anchor(self, anchor: Entry) -> None:
         """QEMU only keeps it open for writing (shared.make_anchor)."""

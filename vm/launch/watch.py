@@ -69,6 +69,8 @@ class Watcher:
         for index, disk in enumerate(definition.disks):
             entry = disk.top.file.entry
             state = entry.inode, False
+            if disk.io == "direct":  # No block job can take it away from the guest.
+                continue
             if disk.top.file.writes:
                 self.disks[disk_device(index, disk)] = Tracked({entry.inode: entry}, recorded=state, settled=state)
             self.nodes[disk_device(index, disk)] = [

@@ -18,6 +18,7 @@ import time
 from pathlib import Path
 
 from launch import definition, images, process
+from launch.qemu import DIRECT_DEVICE
 
 from . import folder, machine, rewrite
 from .context import Context, Failure, Json, sync
@@ -79,6 +80,8 @@ def copy_running(vm: Machine, new: Folder, mirrors: Mirrors, record: Json) -> li
     devices, who = mirrors.devices(), vm.loaded.qemu_user
     known = [held.part.name for held in vm.held]
     for name, node in devices.items():
+        if name.startswith(DIRECT_DEVICE):
+            raise Failure("busy", f"{vm.name} has a direct disk, which cannot move while it runs", "stop the VM first")
         if name not in known and name != "firmware":
             raise Failure("inval", f"{vm.name} uses {node['file']}, which its definition does not name",
                           "add it there, and restart the VM")

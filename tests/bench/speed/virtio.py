@@ -6,6 +6,7 @@ through QEMU's qtest protocol, and tests/bench/virtio plays the driver. It signa
 """
 import contextlib
 import ctypes
+import fcntl
 import json
 import os
 import socket
@@ -18,7 +19,7 @@ from pathlib import Path
 from harness import HarnessError, shell
 from harness.instance import BIN
 
-from .candidates import BUILDS, FILE, ISCSI, MIB, Candidate
+from .candidates import BUILDS, FILE, ISCSI, MIB, THIS, Candidate
 from .loads import BLOCK, SEED, Work, measure, process_cpu
 from .rows import Row, Stage, sync
 from .runner import Case, Sample
@@ -29,7 +30,9 @@ FEATURES, RING_PAGE, STATUS = PORTS + 4, PORTS + 8, PORTS + 18  # the legacy reg
 FLUSH, EVENT_INDEX = 1 << 9, 1 << 29
 DRIVER_FOUND, DRIVER_READY = 3, 7
 SYS_PIDFD_GETFD, HALT = 438, b"\xf4"
-TUNED, DEFAULTS = "I/O thread", "QEMU's defaults"
+TUNED, DEFAULTS, POLLING, DIRECT = "I/O thread", "QEMU's defaults", "I/O thread that polls longer", "direct"
+POLL_NS = 100_000  # as in lib/base/loop.c
+DEVICE = f"addr={SLOT},disable-modern=on,queue-size=256,num-queues=1"
 
 
 @dataclass
@@ -52,7 +55,7 @@ def borrow(pid: int, descriptor: int) -> int:
     return copy
 
 
-def start_device(pid: int, control: socket.socket) -> list[int]:
+def start_device(pid: int, control: socket.socket, variant: str) -> list[int]:
     """Does what a BIOS and a driver would. Returns the eventfds for notifications and for interrupts."""
     with control.makefile("rw") as stream:
         def out(width: str, port: int, value: int) -> None:
@@ -71,40 +74,56 @@ def start_device(pid: int, control: socket.socket) -> list[int]:
     new = sorted(eventfds(pid) - before)
     if len(new) < 2:
         raise HarnessError("this QEMU does not use eventfds for the device")
-    return [borrow(pid, new[1]), borrow(pid, new[0])]  # QEMU makes the interrupt's first
+    return [borrow(pid, number) for number in (new[:2] if variant == DIRECT else new[1::-1])]  # in QEMU's order
 
 
 def disk_arguments(path: Path | str, variant: str) -> list[str]:
     """A string is an iSCSI URL."""
     file: dict[str, object] = {"driver": "file", "filename": str(path),
-                               "aio": "native" if variant == TUNED else "threads"}
+                               "aio": "threads" if variant == DEFAULTS else "native"}
     if isinstance(path, str):
         portal, target, lun = path.removeprefix("iscsi://").split("/")
         file = {"driver": "iscsi", "transport": "tcp", "portal": portal, "target": target, "lun": int(lun)}
     node = {"driver": "raw", "node-name": "disk", "cache": {"direct": True}, "file": file}
-    device = f"virtio-blk-pci,drive=disk,addr={SLOT},disable-modern=on,queue-size=256,num-queues=1"
-    return ["-blockdev", json.dumps(node), *(["-object", "iothread,id=io", "-device", f"{device},iothread=io"]
-                                             if variant == TUNED else ["-device", device])]
+    device = {DEFAULTS: ["-device", f"virtio-blk-pci,drive=disk,{DEVICE}"],
+              DIRECT: ["-device", f"vhost-user-blk-pci,chardev=direct,{DEVICE}"]}
+    thread = f"iothread,id=io,poll-max-ns={POLL_NS}" if variant == POLLING else "iothread,id=io"
+    return ["-blockdev", json.dumps(node),
+            *device.get(variant, ["-object", thread, "-device", f"virtio-blk-pci,drive=disk,{DEVICE},iothread=io"])]
+
+
+def connect_direct(qemu: int, connection: socket.socket, path: Path | str) -> "subprocess.Popen[bytes]":
+    """As vm-launch does. The process ends with QEMU."""
+    passed = [connection.detach(), os.open(path, os.O_PATH)]
+    process = subprocess.Popen([BIN / "csv-vm-launch", "--direct", *map(str, (qemu, *passed)), '{"name": "disk"}'],
+                               pass_fds=passed, start_new_session=True)
+    for descriptor in passed:
+        os.close(descriptor)
+    return process
 
 
 @contextlib.contextmanager
-def machine(disk: Sequence[str], enter: Sequence[str] = ()) -> Iterator[tuple[int, list[int]]]:
+def machine(path: Path | str, variant: str, enter: Sequence[str] = ()) -> Iterator[tuple[int, list[int]]]:
     """Yields QEMU's pid, and the descriptors that virtio-load needs."""
-    descriptors = [os.memfd_create("guest")]
+    descriptors = [os.memfd_create("guest", os.MFD_ALLOW_SEALING)]
     os.ftruncate(descriptors[0], MEMORY)
+    fcntl.fcntl(descriptors[0], fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK)
     bios = os.memfd_create("bios")
     os.write(bios, HALT * 65536)
-    ours, theirs = socket.socketpair()
+    (ours, theirs), (backend, frontend) = socket.socketpair(), socket.socketpair()
     words = [*enter, "qemu-system-x86_64", "-nodefaults", "-display", "none", "-machine", "pc,memory-backend=ram",
              "-object", f"memory-backend-file,id=ram,size={MEMORY},share=on,mem-path=/proc/self/fd/{descriptors[0]}",
              "-accel", "tcg", "-bios", f"/proc/self/fd/{bios}", "-chardev", f"socket,id=control,fd={theirs.fileno()}",
-             "-object", "qtest,id=qtest,chardev=control,log=none", *disk]
-    passed = [descriptors[0], bios, theirs.fileno()]
-    with ours, subprocess.Popen(words, pass_fds=passed, start_new_session=True) as qemu:
+             "-object", "qtest,id=qtest,chardev=control,log=none",
+             "-chardev", f"socket,id=direct,fd={frontend.fileno()}", *disk_arguments(path, variant)]
+    passed = [descriptors[0], bios, theirs.fileno(), frontend.fileno()]
+    with (ours, backend, subprocess.Popen(words, pass_fds=passed, start_new_session=True) as qemu,
+          connect_direct(qemu.pid, backend, path) if variant == DIRECT else contextlib.nullcontext()):
         theirs.close()
+        frontend.close()
         os.close(bios)
         try:
-            descriptors += start_device(qemu.pid, ours)
+            descriptors += start_device(qemu.pid, ours, variant)
             yield qemu.pid, descriptors
         finally:
             qemu.kill()
@@ -122,7 +141,7 @@ def drive(pid: int, descriptors: list[int], load: Load, disk_size: int, seconds:
 
 def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
     def sample(candidate: Candidate, path: Path | str, variant: str) -> Sample:
-        with machine(disk_arguments(path, variant), candidate.enter) as (pid, descriptors):
+        with machine(path, variant, candidate.enter) as (pid, descriptors):
             found = measure(candidate, partial(drive, pid, descriptors, load, stage.size, stage.seconds))
         if isinstance(path, Path):
             sync(path)  # so that the next candidate does not pay for it
@@ -130,8 +149,9 @@ def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
 
     for each in stage.having(reference, *BUILDS):
         path = each.path if each.name == ISCSI else stage.image(each)
-        for variant in (TUNED, DEFAULTS):
+        for variant in (TUNED, DEFAULTS, *{reference: [POLLING], THIS: [DIRECT]}.get(each.name, [])):
             versus = [] if (each.name, variant) == (reference, TUNED) else [f"{reference}, {TUNED}"]
+            versus += [f"{reference}, {POLLING}"] if variant == DIRECT else []
             yield Case(each.name, variant, partial(sample, each, path, variant), versus)
 
 

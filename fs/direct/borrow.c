@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "fs/direct/borrow.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/pidfd.h>
+#include <unistd.h>
+
+#include "fs/lease/vm.h"
+#include "lib/base/try.h"
+
+int borrow_process(uint32_t thread)
+{
+	return pidfd_open((pid_t)csv_process_of(thread), 0);
+}
+
+static enum csv_err borrow(int process, int number, int *fd)
+{
+	*fd = pidfd_getfd(process, number, 0);
+	if (*fd >= 0)
+		return CSV_OK;
+	return errno == EPERM ? CSV_PERM : errno == EMFILE || errno == ENFILE ? CSV_NOMEM : CSV_INVAL;
+}
+
+static enum csv_err borrow_region(int process, const struct csv_queue_region *region, struct guest *g,
+				  enum csv_err (*add)(struct guest *g, const struct csv_queue_region *region, int fd))
+{
+	enum csv_err err;
+	int fd;
+
+	TRY(borrow(process, region->fd, &fd));
+	err = add(g, region, fd);
+	close(fd);
+	return err;
+}
+
+enum csv_err borrow_memory(int process, const struct csv_ioctl_queue *ask, struct guest *g)
+{
+	if (ask->nregions > CSV_QUEUE_REGIONS_MAX)
+		return CSV_INVAL;
+	for (unsigned i = 0; i < ask->nregions; i++)
+		TRY(borrow_region(process, &ask->region[i], g, guest_add));
+	return ask->log.size ? borrow_region(process, &ask->log, g, guest_add_log) : CSV_OK;
+}
+
+/* A write to anything else could block a thread that completes other disks' requests. */
+enum csv_err borrow_eventfd(int process, int number, int *fd)
+{
+	char path[32], kind[32] = "";
+
+	TRY(borrow(process, number, fd));
+	snprintf(path, sizeof(path), "/proc/self/fd/%d", *fd);
+	if (readlink(path, kind, sizeof(kind) - 1) < 0 || strcmp(kind, "anon_inode:[eventfd]") != 0)
+		return CSV_INVAL;
+	return fcntl(*fd, F_GETFL) & O_NONBLOCK ? CSV_OK : CSV_INVAL;
+}

@@ -1,0 +1,460 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The loop takes requests from the ring and starts them.  Any thread may complete one.  A request is in one of three
+ * places: in the engine, `ready` for the loop to start its next piece, or `held` until the timer.
+ */
+#include "fs/direct/queue.h"
+
+#include <fcntl.h>
+#include <linux/falloc.h>
+#include <linux/virtio_blk.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <sys/param.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
+
+#include "fs/direct/block.h"
+#include "fs/direct/borrow.h"
+#include "fs/image/image.h"
+#include "lib/base/loop.h"
+#include "lib/bdev/iov.h"
+
+#define THREADS 3u
+#define REQUESTS_MAX 128u
+#define PIECE_MAX (1u << 20)
+#define PIECE_SEGMENTS 257	    /* 1 MiB in pages that are not aligned */
+#define BUFFERED_MAX (16u << 20) /* bytes in the buffers of unanswered writes */
+#define EVENTS_EVERY 64u	    /* requests; a busy loop does not sleep, but has to notice `stop` */
+
+enum event { KICK, WAKE, STOP, TIMER, EVENTS };
+
+struct request {
+	struct csv_freq r;
+	struct queue *q;
+	struct csv_list link;
+	struct block_request block;
+	uint16_t head;
+	enum csv_err err;
+	uint64_t done;	  /* bytes */
+	size_t piece_len; /* of the piece in the engine */
+	size_t counted;	  /* in q->buffered */
+	void *buffer;	  /* stays with a spare request */
+	size_t room;
+	int npiece;
+	struct iovec piece[PIECE_SEGMENTS];
+	struct ring_chain chain;
+};
+
+struct queue {
+	struct csv_mount *m;
+	struct csv_ioctl_queue disk;
+	struct queue_caller caller;
+	struct guest guest;
+	int epoll, call, event[EVENTS];
+	_Atomic bool takes, is_due; /* for peek(), from unlock() */
+
+	pthread_mutex_t lock; /* covers the rest */
+	struct csv_list spare, ready, held;
+	unsigned taken, in_engine, served;
+	size_t buffered, spare_room;
+	bool sleeps, timed, stopped, interrupted, warned;
+	struct ring ring;
+};
+
+static struct request *first(struct csv_list *list)
+{
+	return csv_list_empty(list) ? NULL : csv_list_entry(list->next, struct request, link);
+}
+
+static void move(struct request *req, struct csv_list *to)
+{
+	csv_list_del(&req->link);
+	csv_list_push_back(to, &req->link);
+}
+
+static void free_spares(struct queue *q)
+{
+	for (struct request *req; (req = first(&q->spare)); free(req)) {
+		csv_list_del(&req->link);
+		free(req->buffer);
+	}
+	q->spare_room = 0;
+}
+
+/* ---- the state ---- */
+
+static bool is_ending(const struct queue *q)
+{
+	return q->stopped || q->interrupted || q->ring.broken;
+}
+
+static bool peek(void *arg)
+{
+	struct queue *q = arg;
+
+	return q->is_due || (q->takes && ring_has_request(&q->ring));
+}
+
+static void summarize(struct queue *q)
+{
+	bool takes = !is_ending(q) && q->taken < REQUESTS_MAX && q->buffered < BUFFERED_MAX;
+	bool is_due = is_ending(q) ? !q->in_engine : !csv_list_empty(&q->ready);
+
+	atomic_store_explicit(&q->takes, takes, memory_order_relaxed);
+	atomic_store_explicit(&q->is_due, is_due, memory_order_relaxed);
+}
+
+static void unlock(struct queue *q)
+{
+	summarize(q);
+	if (q->sleeps && peek(q)) {
+		q->sleeps = false;
+		eventfd_write(q->event[WAKE], 1);
+	}
+	pthread_mutex_unlock(&q->lock);
+}
+
+static void start_timer(struct queue *q)
+{
+	if (!q->timed)
+		timerfd_settime(q->event[TIMER], 0, &(struct itimerspec){ .it_value.tv_sec = 1 }, NULL);
+	q->timed = true;
+}
+
+/* The events are edge-triggered, so no descriptor is read. */
+static void read_events(struct queue *q)
+{
+	struct epoll_event events[EVENTS];
+
+	for (int n = epoll_wait(q->epoll, events, EVENTS, 0); n-- > 0;) {
+		q->stopped |= events[n].data.u32 == STOP;
+		if (events[n].data.u32 != TIMER)
+			continue;
+		q->timed = false;
+		q->warned &= !csv_list_empty(&q->held);
+		for (struct request *req; (req = first(&q->held));)
+			move(req, &q->ready);
+		free_spares(q);
+	}
+}
+
+/* ---- the end of a request; with the lock ---- */
+
+static void put(struct queue *q, struct request *req)
+{
+	q->taken--;
+	q->buffered -= req->counted;
+	if (q->spare_room + req->room > BUFFERED_MAX) {
+		free(req->buffer);
+		req->buffer = NULL;
+		req->room = 0;
+	}
+	q->spare_room += req->room;
+	csv_list_del(&req->link);
+	csv_list_push_front(&q->spare, &req->link);
+	start_timer(q);
+}
+
+static void answer(struct queue *q, struct request *req)
+{
+	if (ring_complete(&q->ring, req->head, block_answer(&req->block, &req->chain, &q->guest)))
+		eventfd_write(q->call, 1);
+	put(q, req);
+}
+
+/*
+ * QEMU cannot pause the guest for an error of ours, so the request waits instead.  A flush that has failed for another
+ * reason than space reports lost writes (J4), which a second try would hide.
+ */
+static bool must_wait(const struct request *req)
+{
+	enum csv_err err = req->err;
+
+	if (err == CSV_NOSPC || err == CSV_INTR || csv_fs_state(&req->q->m->fs) != CSV_OK)
+		return true;
+	return req->block.op != BLOCK_FLUSH && (err == CSV_BUSY || err == CSV_STALE || err == CSV_NOMEM);
+}
+
+static void hold(struct queue *q, struct request *req)
+{
+	if (!q->warned && req->err != CSV_INTR)
+		csv_warn("a request of %s waits, and is tried again every second: %s", q->caller.handle->vm,
+			 csv_err_text(req->err));
+	q->warned = true;
+	move(req, &q->held);
+	start_timer(q);
+}
+
+/* ---- in the engine ---- */
+
+static void end_piece(struct request *req)
+{
+	struct queue *q = req->q;
+	bool waits = req->err && must_wait(req);
+
+	pthread_mutex_lock(&q->lock);
+	q->in_engine--;
+	if (waits) {
+		hold(q, req);
+	} else if (!req->err && req->done < req->block.len) {
+		move(req, &q->ready);
+	} else {
+		req->block.status = req->err ? VIRTIO_BLK_S_IOERR : VIRTIO_BLK_S_OK;
+		answer(q, req);
+	}
+	unlock(q);
+}
+
+static void complete(struct csv_freq *r, enum csv_err err)
+{
+	struct request *req = (struct request *)r;
+
+	req->err = err;
+	if (err)
+		return;
+	/* A disk is made of whole sectors, but its file may end inside the last one. */
+	if (req->block.op == BLOCK_READ && r->u.io.result < req->piece_len)
+		csv_iov_zero(req->piece, req->npiece, r->u.io.result, req->piece_len - r->u.io.result);
+	req->done += req->block.op == BLOCK_WRITE ? r->u.io.result : req->piece_len;
+}
+
+static void release(struct csv_freq *r)
+{
+	end_piece((struct request *)r);
+}
+
+static const struct freq_front front = { .complete = complete, .release = release };
+
+/* A write goes through our buffer.  If the guest changed its own in flight, the LUN would differ from the copy (J4). */
+static enum csv_err prepare_piece(struct request *req)
+{
+	const struct block_request *b = &req->block;
+	size_t len = MIN(b->len - req->done, PIECE_MAX), skip;
+	int count;
+	const struct iovec *data = block_data(b, &req->chain, &count, &skip);
+
+	req->piece_len = b->op == BLOCK_WRITE ? len : b->len;
+	if (b->op == BLOCK_READ)
+		req->npiece = csv_iov_slice(data, count, req->done, len, req->piece, PIECE_SEGMENTS, &req->piece_len);
+	if (b->op != BLOCK_WRITE)
+		return CSV_OK;
+	if (req->room < len) {
+		free(req->buffer);
+		req->buffer = aligned_alloc(CSV_BLOCK_SIZE, roundup(len, CSV_BLOCK_SIZE));
+		req->room = req->buffer ? roundup(len, CSV_BLOCK_SIZE) : 0;
+	}
+	if (!req->buffer)
+		return CSV_NOMEM;
+	csv_iov_gather(data, count, skip + req->done, req->buffer, len);
+	req->piece[0] = (struct iovec){ req->buffer, len };
+	req->npiece = 1;
+	return CSV_OK;
+}
+
+static void start_piece(struct request *req)
+{
+	const struct block_request *b = &req->block;
+	const struct queue *q = req->q;
+	struct csv_handle *h = q->caller.handle;
+	struct csv_freq *r = &req->r;
+
+	req->err = prepare_piece(req);
+	if (req->err) {
+		end_piece(req);
+		return;
+	}
+	freq_init(r, q->m, &front);
+	r->number = q->caller.number;
+	r->pid = q->caller.thread;
+	if (b->op == BLOCK_READ)
+		image_read(r, h, req->piece, req->npiece, b->off + req->done, 0);
+	else if (b->op == BLOCK_WRITE)
+		image_write(r, h, req->piece, req->npiece, b->off + req->done,
+			    q->disk.flags & CSV_QUEUE_WRITE_THROUGH ? IMAGE_IO_SYNC : 0);
+	else if (b->op == BLOCK_FLUSH)
+		image_flush(r, h, true);
+	else
+		image_fallocate(r, h,
+				FALLOC_FL_KEEP_SIZE |
+				    (b->op == BLOCK_DISCARD ? FALLOC_FL_PUNCH_HOLE : FALLOC_FL_ZERO_RANGE),
+				b->off, b->len);
+}
+
+/* ---- the loop ---- */
+
+static struct request *spare(struct queue *q)
+{
+	struct request *req = first(&q->spare);
+
+	if (req || !(req = malloc(sizeof(*req))))
+		return req;
+	req->q = q;
+	req->buffer = NULL;
+	req->room = 0;
+	csv_list_push_back(&q->spare, &req->link);
+	return req;
+}
+
+static struct request *take(struct queue *q)
+{
+	struct request *req = q->takes && ring_has_request(&q->ring) ? spare(q) : NULL;
+
+	if (!req || !ring_take(&q->ring, &req->head, &req->chain))
+		return NULL;
+	block_parse(&req->block, &req->chain, &q->disk);
+	req->done = 0;
+	req->counted = req->block.op == BLOCK_WRITE ? MAX(req->room, MIN(req->block.len, PIECE_MAX)) : req->room;
+	q->spare_room -= req->room;
+	q->buffered += req->counted;
+	q->taken++;
+	return req;
+}
+
+static enum csv_loop_result serve(void *arg)
+{
+	struct queue *q = arg;
+	struct request *req = NULL;
+	bool ended, starts;
+
+	pthread_mutex_lock(&q->lock);
+	q->sleeps = false;
+	if (++q->served % EVENTS_EVERY == 0)
+		read_events(q);
+	if (!is_ending(q))
+		req = first(&q->ready) ?: take(q);
+	starts = req && req->block.op < BLOCK_DONE;
+	if (starts) {
+		csv_list_del(&req->link);
+		q->in_engine++;
+	} else if (req) {
+		answer(q, req);
+	}
+	ended = is_ending(q) && !q->in_engine;
+	unlock(q);
+	if (starts)
+		start_piece(req);
+	return ended ? CSV_LOOP_ENDED : req ? CSV_LOOP_SERVED : CSV_LOOP_EMPTY;
+}
+
+static bool arm(void *arg)
+{
+	struct queue *q = arg;
+	bool has_work;
+
+	pthread_mutex_lock(&q->lock);
+	read_events(q);
+	summarize(q);
+	if (q->takes)
+		ring_arm(&q->ring);
+	has_work = peek(q);
+	q->sleeps = !has_work;
+	pthread_mutex_unlock(&q->lock);
+	return has_work;
+}
+
+enum csv_err queue_run(struct queue *q)
+{
+	const struct csv_loop_source source = {
+		.fd = q->epoll, .wake_fd = -1, .serve = serve, .peek = peek, .arm = arm, .arg = q, .threads = THREADS
+	};
+	enum csv_err err;
+
+	pthread_mutex_lock(&q->lock);
+	if (!*q->caller.recorded)
+		ring_clear_record(&q->ring, q->caller.record);
+	*q->caller.recorded = true;
+	ring_start(&q->ring, q->caller.record);
+	eventfd_write(q->call, 1); /* a predecessor may have completed a request and not signalled it */
+	read_events(q);
+	unlock(q);
+	err = csv_loop_run(&source);
+
+	pthread_mutex_lock(&q->lock);
+	CSV_ASSERT(!q->in_engine);
+	for (struct request *req; (req = first(&q->ready) ?: first(&q->held));)
+		put(q, req);
+	ring_stop(&q->ring);
+	*q->caller.recorded = false;
+	if (q->ring.broken)
+		csv_warn("a disk of %s has stopped until the guest resets it: %s", q->caller.handle->vm, q->ring.broken);
+	if (!err)
+		err = q->ring.broken ? CSV_PROTO : q->stopped ? CSV_OK : CSV_INTR;
+	q->interrupted = q->sleeps = false;
+	pthread_mutex_unlock(&q->lock);
+	return err;
+}
+
+void queue_interrupt(struct queue *q)
+{
+	pthread_mutex_lock(&q->lock);
+	q->interrupted = true;
+	unlock(q);
+}
+
+/* ---- opening ---- */
+
+static enum csv_err connect_queue(struct queue *q, int process)
+{
+	TRY(borrow_memory(process, &q->disk, &q->guest));
+	TRY(ring_init(&q->ring, &q->guest, &q->disk));
+	TRY(borrow_eventfd(process, q->disk.call, &q->call));
+	TRY(borrow_eventfd(process, q->disk.kick, &q->event[KICK]));
+	TRY(borrow_eventfd(process, q->disk.stop, &q->event[STOP]));
+	q->event[WAKE] = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	q->event[TIMER] = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC);
+	q->epoll = epoll_create1(EPOLL_CLOEXEC);
+	for (uint32_t i = 0; i < EVENTS; i++)
+		if (epoll_ctl(q->epoll, EPOLL_CTL_ADD, q->event[i],
+			      &(struct epoll_event){ .events = EPOLLIN | EPOLLET, .data.u32 = i }))
+			return CSV_NOMEM;
+	return CSV_OK;
+}
+
+enum csv_err queue_open(struct csv_mount *m, const struct csv_ioctl_queue *ask, const struct queue_caller *caller,
+			struct queue **out)
+{
+	struct queue *q;
+	enum csv_err err;
+	int process;
+
+	if (ask->flags & ~CSV_QUEUE_FLAGS || ask->capacity > INT64_MAX)
+		return CSV_INVAL;
+	q = malloc(sizeof(*q));
+	if (!q)
+		return CSV_NOMEM;
+	*q = (struct queue){ .m = m,
+			     .disk = *ask,
+			     .caller = *caller,
+			     .epoll = -1,
+			     .call = -1,
+			     .event = { -1, -1, -1, -1 },
+			     .lock = PTHREAD_MUTEX_INITIALIZER,
+			     .spare = CSV_LIST_INIT(q->spare),
+			     .ready = CSV_LIST_INIT(q->ready),
+			     .held = CSV_LIST_INIT(q->held) };
+	process = borrow_process(caller->thread);
+	err = process < 0 ? CSV_INVAL : connect_queue(q, process);
+	if (process >= 0)
+		close(process);
+	if (err)
+		queue_close(q);
+	else
+		*out = q;
+	return err;
+}
+
+void queue_close(struct queue *q)
+{
+	const int fds[] = { q->epoll, q->call, q->event[KICK], q->event[WAKE], q->event[STOP], q->event[TIMER] };
+
+	for (size_t i = 0; i < sizeof(fds) / sizeof(fds[0]); i++)
+		if (fds[i] >= 0)
+			close(fds[i]);
+	free_spares(q);
+	guest_free(&q->guest);
+	pthread_mutex_destroy(&q->lock);
+	free(q);
+}

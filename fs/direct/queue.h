@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* A guest's virtio-blk queue as a front end of fs/image (docs/internals/DIRECT.md).  Each has a loop of its own. */
+#ifndef CSV_DIRECT_QUEUE_H
+#define CSV_DIRECT_QUEUE_H
+
+#include "fs/direct/ring.h"
+#include "fs/mount.h"
+
+struct csv_handle;
+struct queue;
+
+struct queue_caller {
+	struct csv_handle *handle; /* it stays open until queue_close() */
+	uint32_t thread;	   /* whose process has the descriptors */
+	uint64_t number;	   /* a crash in a guest's request counts against this one (K5) */
+	/* These two outlive a crash.  The flag is false when the request arrives. */
+	struct ring_record *record;
+	_Atomic bool *recorded;
+};
+
+enum csv_err queue_open(struct csv_mount *m, const struct csv_ioctl_queue *ask, const struct queue_caller *caller,
+			struct queue **q);
+/* Serves until the caller's `stop` (OK), queue_interrupt() (INTR), or a broken ring (PROTO).  It can run again. */
+enum csv_err queue_run(struct queue *q);
+/* Any thread.  It ends the present run, or else the next one. */
+void queue_interrupt(struct queue *q);
+void queue_close(struct queue *q);
+
+#endif

@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The ioctl by which csvfs serves a guest's virtio-blk queue itself (docs/internals/DIRECT.md). */
+#ifndef CSV_DIRECT_H
+#define CSV_DIRECT_H
+
+#include <assert.h>
+#include <stdint.h>
+#include <sys/ioctl.h>
+
+#define CSV_QUEUE_REGIONS_MAX 8u
+#define CSV_QUEUE_SIZE_MAX 1024u
+
+#define CSV_QUEUE_EVENT_INDEX 1u   /* the driver has accepted VIRTIO_RING_F_EVENT_IDX */
+#define CSV_QUEUE_WRITE_THROUGH 2u /* it sends no flushes, so each write is durable when it completes */
+#define CSV_QUEUE_DISCARDS 4u	   /* it may free the file's space */
+#define CSV_QUEUE_FLAGS 7u
+
+/* A part of a memory file (memfd_create(2)) that is sealed against shrinking. */
+struct csv_queue_region {
+	uint64_t address; /* in the guest */
+	uint64_t size, offset;
+	int32_t fd;
+	uint32_t zero;
+};
+
+/* The descriptors are the caller's, and stay open until the call returns.  Addresses are the guest's physical ones. */
+struct csv_ioctl_queue {
+	struct csv_queue_region region[CSV_QUEUE_REGIONS_MAX];
+	struct csv_queue_region log; /* a bit for each 4096 bytes of the guest; size 0: writes are not logged */
+	uint64_t descriptors, available, used; /* the parts of a split ring */
+	uint64_t capacity;		       /* in bytes */
+	int32_t kick, call;		       /* eventfds to and from csvfs */
+	int32_t stop;			       /* an eventfd; the call returns when it is readable */
+	uint32_t flags;
+	char serial[20];
+	uint32_t nregions;
+	uint32_t abandoned; /* the next available index is this far ahead of the used one */
+	uint32_t size;	    /* of the ring.  It comes last, so that an older csvfs refuses to be reloaded with it */
+};
+static_assert(sizeof(struct csv_ioctl_queue) == 368, "same on both sides");
+
+/*
+ * For root, on a file that is open for writing.  It serves the queue until `stop` or a signal (EINTR), also across a
+ * crash or a reload of csvfs.  The ring then has no request in flight.  After any other error, those that the guest has
+ * made available must be abandoned.  EPROTO: the guest has broken the ring.
+ */
+#define CSV_IOC_QUEUE _IOW('C', 0x65, struct csv_ioctl_queue)
+
+#endif

@@ -1,0 +1,119 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""VMs of vm-launch with io = direct: they migrate, survive faults, and have checkpoints, backups and growth."""
+import os
+import re
+import socket
+
+import pytest
+
+import redirect
+from commands import adm
+from harness import csvfs
+from harness.instance import BIN
+from harness.wait import wait_until
+from plainvm import lost_records
+from test_handoff_volumes import disks  # noqa: F401
+from test_keeper import restart
+from test_migrate import goes_on, hooks, last_handoff, launch, qemus, records  # noqa: F401
+from test_same_disks import Web1
+from test_vm_copies import numbers, same
+from vm import linux, paths
+from vmcommands import BUSY, INVALID, csvadm, nodes, refused  # noqa: F401
+
+pytestmark = pytest.mark.qemu
+DIRECT = "\nio = direct"
+
+
+@pytest.fixture
+def web1(cluster, nodes, place, tmp_path, hooks):  # noqa: F811
+    return Web1(cluster, place, tmp_path)
+
+
+def helpers(node):
+    return node.run(["pgrep", "--ns", node.pid_of("csvlockd"), "--nslist", "mnt", "-f", "csv-vm-launch --direct"],
+                    check=False).stdout.split()
+
+
+# Safety rules: D2
+def test_a_guest_migrates_and_survives_faults(cluster, web1, place, tmp_path):
+    n1, n2 = web1.nodes
+    begins = list(web1.logged)
+    redirect.give_addresses(cluster)
+    web1.shell(f"{BIN}/csvadm vhd convert disk0.raw os.vhdx --type dynamic")
+    web1.start("os.vhdx" + DIRECT, "a.raw", "b.raw" + DIRECT)
+    assert "busy" in n2.run(["truncate", "-s", "0", f"{place}/b.raw"], check=False).stderr
+    restart(n1)
+    goes_on(n1)
+    web1.moves()
+    assert last_handoff(n2)["outcome"] == "moved" and not helpers(n1) and len(helpers(n2)) == 2
+    left = len(records(n1))
+    adm(n2, "node", "reload")
+    goes_on(n2)
+    cluster.lun_cut(n2.name)
+    redirect.wait_redirected(cluster, n2)
+    goes_on(n2)
+    cluster.lun_heal(n2.name)
+    csvfs.wait_online(n2)
+    # A migration also gives a disk whose process was killed a new one.
+    n2.run(["sh", "-c", f"kill -KILL {' '.join(helpers(n2))}"])
+    wait_until("the processes to end", lambda: not helpers(n2))
+    web1.moves()
+    web1.execute("stop")
+    csvadm(n1, "vm", "stop", "web1", "--force")
+    log = records(n1)[begins[0]:left] + records(n2)[begins[1]:] + records(n1)[left:]
+    assert "\nE" not in log and numbers(log) == list(range(len(numbers(log))))
+    n2.run(["cp", f"{place}/os.vhdx@raw", f"{place}/last.raw"])
+    assert lost_records(n2, [(f"{place}/last.raw", "raw")], numbers(log), tmp_path) == []
+
+
+def test_checkpoints_backups_and_refusals(web1, place, tmp_path, disks):  # noqa: F811
+    n1, vm = web1.node, f"{place}/web1.ini"
+    for disk, text in (("os.qcow2" + DIRECT + "\nformat = qcow2", "qcow2 image cannot"),
+                       ("a.raw\nbus = sata" + DIRECT, "SATA disk cannot"), ("a.raw\nio = fast", "fuse or direct")):
+        web1.define(disk)
+        assert text in refused(n1, INVALID, "vm", "start", vm)
+    web1.start("disk0.raw" + DIRECT, "a.raw" + DIRECT)
+    for kind in ("full", "incremental"):
+        done = csvadm(n1, "vm", "backup", vm, tmp_path / "backup")
+        assert done["disks"][0]["kind"] == kind and done["disks"][0]["read_bytes"]
+        same(n1, f"{place}/disk0.{done['checkpoint']}.raw", done["disks"][0]["file"])
+        goes_on(n1)
+    assert "direct disk" in refused(n1, BUSY, "vm", "move", "web1", "--volume", "vol2")
+    web1.define("disk0.raw" + DIRECT, "a.raw")
+    web1.is_refused("io has changed from direct to fuse", override=False)
+    web1.define("a.raw" + DIRECT, "disk0.raw" + DIRECT)
+    web1.is_refused("disk 0 uses .*disk0.raw")
+    goes_on(n1)
+    assert "\nE" not in records(n1)[web1.logged[0]:]
+
+
+# Safety rules: D3
+def test_linux_verifies_its_reads_during_migrations(web1, place):
+    """The guest checks each sector before it overwrites it, with many requests in flight. MIGRATIONS=n: more."""
+    def rounds():
+        assert not re.search("^E .*", log := records(web1.node)[web1.logged[0]:], re.M), log[-2000:]
+        return log.count("\nR ")
+
+    def goes_further():
+        before = rounds()
+        wait_until("more rounds", lambda: rounds() > before + 2, linux.BOOT_DEADLINE_S)
+
+    n1 = web1.node
+    web1.shell(f"cp {paths.KERNEL} kernel; cp {paths.INITRD} initrd; truncate -s 64M a.raw b.raw;"
+               f"{BIN}/csvadm vhd create c.vhdx --size 64M --type dynamic")
+    web1.define("a.raw" + DIRECT, "b.raw", "c.vhdx" + DIRECT)
+    path = n1.path(f"{place}/web1.ini")
+    path.write_text(path.read_text().replace("memory = 32\nmachine = pc", (
+        f"memory = 160\ncpus = 2\nkernel = {place}/kernel\ninitrd = {place}/initrd\n"
+        f"append = {linux.append_line()} csv.exercise=1")))
+    launch(n1, f"{place}/web1.ini")
+    wait_until("the guest", lambda: "HELLO" in records(n1)[web1.logged[0]:], linux.BOOT_DEADLINE_S)
+    with socket.socket(socket.AF_UNIX) as serial:
+        serial.connect(str(n1.path("/run/csvfs/vm/web1.serial")))
+        serial.sendall(b"FROM 0\n")
+        wait_until("the guest to begin", lambda: "READY" in records(n1)[web1.logged[0]:], linux.BOOT_DEADLINE_S)
+    goes_further()
+    adm(n1, "vhd", "resize", f"{place}/c.vhdx", "--size", "128M")
+    for _ in range(int(os.environ.get("MIGRATIONS", 2))):
+        web1.moves()
+        goes_further()

@@ -1,0 +1,274 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Direct disks, driven without QEMU: requests, bad rings and messages, the dirty log, crashes and a full volume."""
+import contextlib
+import errno
+import fcntl
+import os
+import random
+import select
+import signal
+import socket
+import struct
+
+import pytest
+
+import frontend
+from conftest import as_user
+from frontend import (AVAILABLE, DATA, DESCRIPTORS, DISCARD, F_EVENT_INDEX, F_FLUSH, FLUSH, GET_ID, INDIRECT, IOERR,
+                      MEMORY, MIB, NEXT, OK, PAGE, READ, SECTOR, UNSUPPORTED, WRITE, ZERO, Frontend)
+from harness.wait import wait_until
+from kept import SERVED, _kept, _stoppable, _unmounted, read  # noqa: F401
+from test_keeper import Worker
+from test_reload import STOPPING, make_disks, reload
+from test_watch import scrape
+
+SEED, DISK = int(os.environ.get("SEED", 1)), 64 * MIB
+CSV_IOC_QUEUE = 0x41704365
+
+
+class Load:
+    """Keeps requests in flight, each in a zone of its own, and compares each read with a model."""
+    DEPTH, ZONE = 16, 256 * 1024
+
+    def __init__(self, guest, seed):
+        self.guest, self.rng = guest, random.Random(seed)
+        self.model, self.expected = bytearray(self.DEPTH * self.ZONE), {}
+        for head in range(self.DEPTH):
+            self.offer(head)
+
+    def offer(self, head):
+        size = self.rng.choice((1, 8, 8, 24, 256)) * SECTOR
+        offset = head * self.ZONE + self.rng.randrange(0, self.ZONE - size + 1, SECTOR)
+        kind, at = self.rng.choices((READ, WRITE, FLUSH), (10, 10, 1))[0], DATA + head * self.ZONE
+        data = self.guest.memory[at:at + size] = self.rng.randbytes(size)
+        if kind == WRITE:
+            self.model[offset:offset + size] = data
+        self.expected[head] = self.model[offset:offset + size] if kind == READ else data
+        self.guest.offer(head, kind, offset, [] if kind == FLUSH else [(at, size)])
+
+    def check(self):
+        head, status = self.guest.answer()
+        at = DATA + head * self.ZONE
+        assert status == OK and self.guest.memory[at:at + len(self.expected[head])] == self.expected[head]
+        return head
+
+    def step(self, _=None):
+        self.offer(self.check())
+
+    def finish(self):
+        while self.guest.in_flight:
+            self.check()
+        assert self.guest.stop() == self.guest.offered == self.guest.get(frontend.USED + 2)
+        assert os.pread(self.guest.image.fileno(), len(self.model), 0) == self.model
+
+
+def advance(worker):
+    before = worker.count
+    wait_until("more requests", lambda: worker.count > before + 2 * Load.DEPTH or worker.error)
+    assert not worker.error
+
+
+@pytest.mark.parametrize("which", [0, 1], ids=["raw", "vhdx"])
+def test_requests(volume, mnt, which):
+    path, data = make_disks(mnt)[which], random.Random(SEED).randbytes(5 * MIB)
+    with Frontend(path, serial="one") as guest:
+        assert guest.capacity() == DISK
+        before = scrape(volume)("csvfs_disk_io_bytes_total", op="write")
+        assert guest.write(SECTOR, data) == OK and guest.request(FLUSH) == OK
+        assert os.pread(guest.image.fileno(), len(data), SECTOR) == data
+        # Buffers of odd sizes at odd places. The last one lies in both regions of the memory.
+        buffers = [(DATA + 7 + 8192 * n, 5000) for n in range(400)] + [(MEMORY // 2 - 100, 2 * MIB - 2_000_000)]
+        assert guest.request(READ, SECTOR, buffers) == OK
+        assert b"".join(guest.memory[at:at + size] for at, size in buffers) == data[:2 * MIB]
+        assert guest.request(WRITE, 8 * MIB, buffers) == OK and guest.read(8 * MIB, 2 * MIB) == data[:2 * MIB]
+        for number, (kind, flags) in enumerate([(DISCARD, 0), (ZERO, 0), (ZERO, 1)], 1):
+            assert guest.clear(kind, number * MIB, MIB, flags) == OK
+        assert guest.read(MIB - SECTOR, 3 * MIB + 2 * SECTOR) == (data[MIB - 2 * SECTOR:MIB - SECTOR] + bytes(3 * MIB)
+                                                                  + data[4 * MIB - SECTOR:4 * MIB])
+        assert guest.request(GET_ID, 0, [(DATA, 20)]) == OK and guest.memory[DATA:DATA + 5] == b"one\0\0"
+        for offset, size in ((DISK, SECTOR), (DISK - SECTOR, PAGE), (SECTOR << 63, SECTOR), (0, 100)):
+            assert guest.write(offset, b"x" * size) == IOERR
+        assert guest.clear(ZERO, DISK - SECTOR, PAGE) == IOERR and guest.clear(DISCARD, 0, PAGE, 1) == UNSUPPORTED
+        assert guest.request(99) == UNSUPPORTED and guest.read(0, SECTOR) == bytes(SECTOR)
+        assert os.fstat(guest.image.fileno()).st_size == DISK
+        assert scrape(volume)("csvfs_disk_io_bytes_total", op="write") == before + 7 * MIB
+
+
+def test_a_guest_without_flushes_gets_durable_writes(volume, mnt):
+    """Its file also ends inside a sector, and it may not discard."""
+    path = mnt / "odd.raw"
+    path.write_bytes(b"x" * (PAGE + 1))
+    with Frontend(path, features=0, discards=False) as guest:
+        assert guest.read(PAGE, SECTOR) == b"x".ljust(SECTOR, b"\0")
+        assert guest.clear(DISCARD, 0, PAGE) == UNSUPPORTED
+        assert guest.write(PAGE, b"y" * SECTOR) == OK
+        volume.kill()
+        wait_until("the error", lambda: select.select([guest.process.stderr], [], [], 0)[0])
+        assert "[disk 0] has stopped" in guest.disconnect()
+        with contextlib.suppress(OSError):
+            guest.image.close()
+    volume.mount()
+    assert path.read_bytes() == b"x" * PAGE + b"y" * SECTOR
+
+
+def test_growth_is_announced(mnt):
+    with Frontend(make_disks(mnt)[1]) as guest:
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            guest.send(frontend.SET_CHANNEL, fds=[theirs.fileno()])
+            guest.image.truncate(2 * DISK)
+            ours.settimeout(guest.socket.gettimeout())
+            assert ours.recv(12) == struct.pack("<III", 2, 1, 0)
+        assert guest.capacity() == 2 * DISK and guest.write(DISK, bytes(PAGE)) == OK
+
+
+def test_an_idle_queue_does_not_run(volume, mnt):
+    def switches():
+        threads = set(os.listdir(f"/proc/{volume.proc.pid}/task")) - before
+        return [read(volume.proc.pid, f"task/{thread}/schedstat") for thread in sorted(threads)]
+
+    path = make_disks(mnt)[0]
+    before = set(os.listdir(f"/proc/{volume.proc.pid}/task"))
+    with Frontend(path) as guest:
+        guest.read(0, PAGE)
+        seen = []
+        wait_until("a quiet half second", lambda: seen.append(switches()) or seen[-2:] == [seen[-1]] * 2, every=0.5)
+        assert seen[-1] and guest.read(0, PAGE) == bytes(PAGE)
+
+
+BAD_RINGS = {
+    "outside the guest's memory": (MEMORY - 8, 16, 0, 0),
+    "does not end": (DATA, 0, NEXT, 0),
+    "outside its table": (DATA, 16, NEXT, frontend.SIZE),
+    "indirect table": (DESCRIPTORS, 16, INDIRECT, 0),
+    "too many buffers": (DATA, 1, NEXT, 0),
+}
+
+
+# Safety rules: D1
+def test_a_bad_ring_stops_only_its_disk(volume, mnt):
+    raw, vhdx = make_disks(mnt)
+    with Frontend(raw) as guest, Frontend(vhdx) as other:
+        for text, descriptor in BAD_RINGS.items():
+            struct.pack_into("<QIHH", guest.memory, DESCRIPTORS, *descriptor)
+            guest.publish(0)
+            assert "broken a queue" in guest.process.stderr.readline()
+            assert text in volume.log.read_text() and other.read(0, PAGE) == bytes(PAGE)
+            assert guest.stop() == 1
+            guest.memory[:DATA] = bytes(DATA)  # The driver resets the device.
+            guest.offered = guest.seen = 0
+            guest.start()
+        assert guest.write(0, b"a" * PAGE) == OK and guest.read(0, PAGE) == b"a" * PAGE
+        guest.put(AVAILABLE + 2, 1000)
+        os.eventfd_write(guest.kick, 1)
+        assert "broken a queue" in guest.process.stderr.readline()
+
+
+# Safety rules: D1
+def test_unsafe_memory_and_users_are_refused(mnt):
+    raw, _ = make_disks(mnt)
+    with Frontend(raw, seals=0) as guest:
+        assert "has stopped: Invalid argument" in guest.process.stderr.readline()
+        assert as_user(65534, lambda: fcntl.ioctl(guest.image, CSV_IOC_QUEUE, bytes(368))) == errno.EPERM
+
+
+def test_random_messages(mnt):
+    """Each is served, or ends the process with one line."""
+    print("seed", SEED)
+    rng, raw = random.Random(SEED), make_disks(mnt)[0]
+    numbers = (0, 0, 0, 1, 2, 256, PAGE, MEMORY, frontend.MAPPED_AT + DATA, 2**64 - 1)
+    with Frontend(raw) as guest, frontend.memory_file(PAGE) as small:
+        fds = (guest.kick, guest.call, guest.file.fileno(), small.fileno(), guest.image.fileno())
+        for _ in range(25):
+            with contextlib.suppress(OSError, struct.error):
+                while True:
+                    payload = b"".join(rng.choice(numbers).to_bytes(8, "little") for _ in range(rng.choice((1, 2, 5))))
+                    guest.send(rng.choice((2, 5, 6, 8, 8, 9, 10, 11, 12, 13, 21, 24, rng.randrange(40))), payload,
+                               rng.sample(fds, rng.choice((0, 1, 1, 1))))
+                    select.select([guest.socket], [], [], 0.002)  # The process may start the queue now.
+            said = guest.disconnect()
+            assert all(line.startswith("vm-launch: [disk 0] has stopped") for line in said.splitlines()), said
+            guest.memory[:DATA] = bytes(DATA)
+            guest.connect()
+            guest.start()
+        assert guest.read(0, PAGE) == bytes(PAGE)
+
+
+# Safety rules: D3
+@pytest.mark.parametrize("features", [F_FLUSH, F_FLUSH | F_EVENT_INDEX], ids=["flags", "event-index"])
+def test_each_changed_page_is_logged(mnt, features):
+    with Frontend(make_disks(mnt)[1], features) as guest, frontend.memory_file(MEMORY // PAGE // 8) as log:
+        assert guest.write(0, b"x" * MIB) == OK
+        guest.start_log(log)
+        wait_until("the queue to start", lambda: any(os.pread(log.fileno(), 1, 0)))
+        os.pwrite(log.fileno(), bytes(MEMORY // PAGE // 8), 0)
+        buffers = [(DATA + PAGE - 1, SECTOR), (MEMORY // 2 - PAGE, 2 * PAGE), (MEMORY - PAGE, PAGE)]
+        assert guest.request(READ, MIB - PAGE, buffers, head=200) == OK  # data, and then a hole
+        assert guest.request(WRITE, 0, [(8 * MIB, PAGE)], head=200) == OK
+        guest.stop()
+        bits = int.from_bytes(os.pread(log.fileno(), MEMORY, 0), "little")
+        written = (frontend.USED, frontend.HEADERS + 32 * 200, DATA, DATA + PAGE, MEMORY // 2 - 1, MEMORY // 2,
+                   MEMORY - 1)
+        assert {page for page in range(MEMORY // PAGE) if bits >> page & 1} == {at // PAGE for at in written}
+
+
+# Safety rules: D2
+def test_crashes_and_reloads(kept):
+    print("seed", SEED)
+    with contextlib.ExitStack() as stack:
+        loads = [Load(stack.enter_context(Frontend(path, F_FLUSH | F_EVENT_INDEX * n)), SEED + n)
+                 for n, path in enumerate(make_disks(kept.mnt))]
+        with Worker(loads[0].step) as one, Worker(loads[1].step) as two:
+            for turn in range(12):
+                if turn % 4 == 3:
+                    reload(kept.mnt)
+                elif turn % 4 == 2:  # The process of a disk gets a signal.
+                    for number in (signal.SIGSTOP, signal.SIGCONT):
+                        loads[0].guest.process.send_signal(number)
+                    kept.kill()
+                    kept.kill()
+                else:
+                    kept.crash(signal.SIGKILL if turn else signal.SIGABRT)
+                advance(one)
+                advance(two)
+        for load in loads:
+            load.finish()
+    kept.umount()
+
+
+# Safety rules: D2
+def test_a_crash_at_each_step_of_an_answer(stoppable):
+    with Frontend(make_disks(stoppable.mnt)[0]) as guest:
+        load = Load(guest, SEED)
+        with Worker(load.step) as worker:
+            for count, place in enumerate(("completing", "published", "forgotten") * 2, 1):
+                stoppable.stop.write_text(f"QUEUE.{place} die")
+                wait_until("a successor", lambda count=count: stoppable.log().count(SERVED) == count)
+                advance(worker)
+            reload(stoppable.mnt, STOPPING)
+        load.finish()
+    stoppable.umount()
+
+
+# Safety rules: D4
+@pytest.mark.parametrize("volume", [{"size": "256M"}], indirect=True)
+def test_a_write_waits_for_space(kept):
+    """It outlasts a crash, a reload and a move to another process, while later requests are answered."""
+    raw, filler, data = make_disks(kept.mnt)[0], kept.mnt / "filler", random.Random(SEED).randbytes(8 * MIB)
+    with Frontend(raw) as guest:
+        with open(filler, "wb", buffering=0) as file, pytest.raises(OSError, match="No space"):
+            while True:
+                file.write(bytes(MIB))
+        guest.memory[8 * MIB:16 * MIB] = data
+        guest.offer(7, WRITE, MIB, [(8 * MIB, len(data))])
+        wait_until("the warning", lambda: "waits, and is tried again" in kept.log())
+        for disturb in (kept.crash, lambda: reload(kept.mnt), lambda: None):
+            assert guest.read(0, PAGE) == bytes(PAGE)
+            disturb()
+        base = guest.stop()
+        assert base == guest.offered - 1 and not guest.has_answer() and not guest.disconnect()
+        guest.connect()
+        guest.start(base)
+        filler.unlink()
+        assert guest.answer() == (7, OK) and guest.read(MIB, len(data)) == data
+    kept.umount()

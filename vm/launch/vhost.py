@@ -1,0 +1,291 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The control messages of vhost-user-blk (docs/interop/vhost-user.rst of QEMU). csvfs serves the rings.
+
+A thread for each running queue waits in CSV_IOC_QUEUE (include/csv/direct.h). A message that changes a queue first
+stops it, so csvfs never sees a half-changed one.
+"""
+import array
+import contextlib
+import errno
+import fcntl
+import os
+import socket
+import struct
+import sys
+import threading
+from dataclasses import dataclass, field
+from enum import IntEnum
+
+REGIONS_MAX, SECTOR, SEGMENTS_MAX, ZERO_SECTORS_MAX = 8, 512, 126, 1 << 21
+REGION, QUEUE = struct.Struct("<QQQi4x"), struct.Struct("<QQQQiiiI20sIII")
+QUEUE_BYTES = (REGIONS_MAX + 1) * REGION.size + QUEUE.size
+CSV_IOC_QUEUE = 0x40004365 | QUEUE_BYTES << 16
+QUEUE_EVENT_INDEX, QUEUE_WRITE_THROUGH, QUEUE_DISCARDS = 1, 2, 4
+
+HEADER, PAYLOAD_MAX = struct.Struct("<III"), 4096
+VERSION, REPLY, NEEDS_REPLY = 1, 4, 8
+NO_DESCRIPTOR = 1 << 8
+CONFIG_HAS_CHANGED = 2  # our only message
+
+SEG_MAX, BLK_SIZE, FLUSH, TOPOLOGY, MQ, DISCARD, WRITE_ZEROES = (1 << bit for bit in (2, 6, 9, 10, 12, 13, 14))
+LOG_ALL, INDIRECT, EVENT_INDEX, PROTOCOL, VERSION_1 = (1 << bit for bit in (26, 28, 29, 30, 32))
+FEATURES = (SEG_MAX | BLK_SIZE | FLUSH | TOPOLOGY | MQ | WRITE_ZEROES | LOG_ALL | INDIRECT | EVENT_INDEX | PROTOCOL
+            | VERSION_1)
+PROTOCOL_FEATURES = sum(1 << bit for bit in (0, 1, 3, 5, 9))  # MQ, LOG_SHMFD, REPLY_ACK, BACKEND_REQ, CONFIG
+
+
+class Request(IntEnum):
+    GET_FEATURES = 1
+    SET_FEATURES = 2
+    SET_OWNER = 3
+    RESET_OWNER = 4
+    SET_MEM_TABLE = 5
+    SET_LOG_BASE = 6
+    SET_VRING_NUM = 8
+    SET_VRING_ADDR = 9
+    SET_VRING_BASE = 10
+    GET_VRING_BASE = 11
+    SET_VRING_KICK = 12
+    SET_VRING_CALL = 13
+    SET_VRING_ERR = 14
+    GET_PROTOCOL_FEATURES = 15
+    SET_PROTOCOL_FEATURES = 16
+    GET_QUEUE_NUM = 17
+    SET_VRING_ENABLE = 18
+    SET_BACKEND_REQ_FD = 21
+    GET_CONFIG = 24
+
+
+class ProtocolError(Exception):
+    pass
+
+
+@dataclass
+class Disk:
+    """What the guest is told. limit: its size in bytes, or None for that of the file."""
+    name: str
+    queues: int = 1
+    limit: int | None = None
+    discards: bool = True
+    serial: str = ""
+    sector_size: int = SECTOR
+    physical_sector_size: int = SECTOR
+
+
+class Descriptor:
+    """It is closed with its last reference."""
+
+    def __init__(self, number: int) -> None:
+        self.number = number
+
+    def __del__(self) -> None:
+        os.close(self.number)
+
+
+@dataclass
+class Region:
+    """address: in the guest; mapped_at: in QEMU."""
+    address: int
+    size: int
+    mapped_at: int
+    offset: int
+    file: Descriptor
+
+    def pack(self) -> bytes:
+        return REGION.pack(self.address, self.size, self.offset, self.file.number)
+
+
+@dataclass
+class Queue:
+    """rings: QEMU's addresses of the descriptors, the used and the available ring; base: the next available index."""
+    size: int = 0
+    rings: tuple[int, ...] = (0, 0, 0)
+    base: int = 0
+    kick: Descriptor | None = None
+    call: Descriptor | None = None
+    failed: bool = False
+    thread: threading.Thread | None = None
+    abandoned: int = 0
+    stop: Descriptor = field(default_factory=lambda: Descriptor(os.eventfd(0, os.EFD_NONBLOCK)))
+
+
+class Backend:
+    """image: a descriptor of the disk on csvfs, for writing."""
+
+    def __init__(self, peer: socket.socket, image: int, disk: Disk) -> None:
+        self.peer, self.image, self.disk = peer, image, disk
+        self.features = 0
+        self.regions: list[Region] = []
+        self.log: Region | None = None
+        self.queues = [Queue() for _ in range(disk.queues)]
+        self.channel: Descriptor | None = None
+        self.capacity = self.told = self.measure()
+
+    # ---- the queues ----
+
+    def region_of(self, at: int) -> Region:
+        for region in self.regions:
+            if 0 <= at - region.mapped_at < region.size:
+                return region
+        raise ProtocolError("a ring lies outside the guest's memory")
+
+    def index_of(self, ring: int) -> int:
+        region = self.region_of(ring)
+        return int.from_bytes(os.pread(region.file.number, 2, region.offset + ring - region.mapped_at + 2), "little")
+
+    def describe(self, queue: Queue) -> bytes:
+        assert queue.kick and queue.call
+        descriptors, used, available = (at - self.region_of(at).mapped_at + self.region_of(at).address
+                                        for at in queue.rings)
+        flags = (QUEUE_EVENT_INDEX * bool(self.features & EVENT_INDEX) | QUEUE_DISCARDS * self.disk.discards
+                 | QUEUE_WRITE_THROUGH * (not self.features & FLUSH))
+        log = self.log.pack() if self.log and self.features & LOG_ALL else bytes(REGION.size)
+        return (b"".join(map(Region.pack, self.regions)).ljust(REGIONS_MAX * REGION.size, b"\0") + log
+                + QUEUE.pack(descriptors, available, used, self.capacity, queue.kick.number, queue.call.number,
+                             queue.stop.number, flags, self.disk.serial.encode(), len(self.regions), queue.abandoned,
+                             queue.size))
+
+    def run(self, queue: Queue, description: bytes) -> None:
+        try:
+            while True:
+                with contextlib.suppress(InterruptedError):
+                    fcntl.ioctl(self.image, CSV_IOC_QUEUE, description)
+                    return
+        except OSError as error:
+            queue.failed = True
+            why = "the guest has broken a queue" if error.errno == errno.EPROTO else error.strerror
+            print(f"vm-launch: {self.disk.name} has stopped: {why}", file=sys.stderr, flush=True)
+
+    def start_queues(self) -> None:
+        """QEMU starts the rings of a guest that reboots during a migration before it sends the log."""
+        if self.features & LOG_ALL and not self.log:
+            return
+        for queue in self.queues:
+            if queue.kick and queue.call and not queue.thread and not queue.failed:
+                queue.abandoned = (queue.base - self.index_of(queue.rings[1])) % 65536
+                queue.thread = threading.Thread(target=self.run, args=(queue, self.describe(queue)), daemon=True)
+                queue.thread.start()
+                self.announce_size()
+
+    def stop(self, *queues: Queue) -> None:
+        """After a failure, nobody knows which requests are complete. To repeat one could overwrite newer data."""
+        for queue in queues:
+            if queue.thread:
+                os.eventfd_write(queue.stop.number, 1)
+        for queue in queues:
+            if queue.thread:
+                queue.thread.join()
+                queue.thread = None
+                os.eventfd_read(queue.stop.number)
+                queue.base = (self.index_of(queue.rings[2]) if queue.failed else
+                              (self.index_of(queue.rings[1]) + queue.abandoned) % 65536)
+
+    # ---- the size ----
+
+    def measure(self) -> int:
+        return -(-(self.disk.limit or os.fstat(self.image).st_size) // SECTOR) * SECTOR
+
+    def announce_size(self) -> None:
+        """QEMU ignores this while its guest is paused, so each start repeats it."""
+        if self.channel and self.told != self.capacity:
+            with contextlib.suppress(OSError):
+                os.write(self.channel.number, HEADER.pack(CONFIG_HAS_CHANGED, VERSION, 0))
+
+    def follow_size(self) -> None:
+        if (size := self.measure()) != self.capacity:
+            self.stop(*self.queues)
+            self.capacity = size
+
+    def config(self) -> bytes:
+        """struct virtio_blk_config."""
+        disk = self.disk
+        self.told = self.capacity
+        exponent = max(disk.physical_sector_size // disk.sector_size, 1).bit_length() - 1
+        return struct.pack("<Q4xI4xIB9xHIIIIIB3x", self.capacity // SECTOR, SEGMENTS_MAX, disk.sector_size, exponent,
+                           disk.queues, ZERO_SECTORS_MAX, 1, disk.sector_size // SECTOR, ZERO_SECTORS_MAX, 1,
+                           disk.discards)
+
+    # ---- messages ----
+
+    def set_queue(self, request: Request, payload: bytes, files: list[Descriptor]) -> bytes | None:
+        index, number = struct.unpack_from("<II", payload)
+        has_file = request in (Request.SET_VRING_KICK, Request.SET_VRING_CALL)
+        queue = self.queues[index & ~NO_DESCRIPTOR if has_file else index]
+        self.stop(queue)
+        match request:
+            case Request.SET_VRING_NUM:
+                queue.size = number
+            case Request.SET_VRING_ADDR:
+                queue.rings = struct.unpack_from("<QQQ", payload, 8)
+            case Request.SET_VRING_BASE:
+                queue.base, queue.failed = number % 65536, False
+            case Request.SET_VRING_KICK:
+                queue.kick = files[0]
+            case Request.SET_VRING_CALL:
+                queue.call = None if index & NO_DESCRIPTOR else files[0]
+            case Request.GET_VRING_BASE:
+                queue.kick = None
+                if not any(each.kick for each in self.queues):
+                    self.log = None  # QEMU frees it with the last ring
+                return struct.pack("<II", index, queue.base)
+        return None
+
+    def set_memory(self, payload: bytes, files: list[Descriptor]) -> None:
+        count, = struct.unpack_from("<I", payload)
+        if count != len(files):
+            raise ProtocolError("the table of memory does not match its descriptors")
+        self.stop(*self.queues)
+        self.regions = []
+        for number, file in enumerate(files):
+            address, size, mapped_at, offset = struct.unpack_from("<QQQQ", payload, 8 + 32 * number)
+            fcntl.fcntl(file.number, fcntl.F_GET_SEALS)  # Only a memory file has them.
+            self.regions.append(Region(address, size, mapped_at, offset, file))
+
+    def handle(self, request: Request, payload: bytes, files: list[Descriptor]) -> bytes | None:
+        """Returns the reply, if the request has one."""
+        match request:
+            case Request.GET_FEATURES:
+                return struct.pack("<Q", FEATURES | DISCARD * self.disk.discards)
+            case Request.GET_PROTOCOL_FEATURES:
+                return struct.pack("<Q", PROTOCOL_FEATURES)
+            case Request.GET_QUEUE_NUM:
+                return struct.pack("<Q", len(self.queues))
+            case Request.GET_CONFIG:
+                offset, size = struct.unpack_from("<II", payload)
+                return payload[:12] + self.config().ljust(256, b"\0")[offset:offset + size]
+            case Request.SET_FEATURES:
+                self.stop(*self.queues)
+                self.features, = struct.unpack_from("<Q", payload)
+            case Request.SET_MEM_TABLE:
+                self.set_memory(payload, files)
+            case Request.SET_LOG_BASE:
+                size, offset = struct.unpack_from("<QQ", payload)
+                self.stop(*self.queues)
+                self.log = Region(0, size, 0, offset, files[0]) if size else None
+                return struct.pack("<Q", 0)
+            case Request.SET_BACKEND_REQ_FD:
+                self.channel = files[0]
+                os.set_blocking(self.channel.number, False)
+            case (Request.SET_VRING_NUM | Request.SET_VRING_ADDR | Request.SET_VRING_BASE | Request.GET_VRING_BASE
+                  | Request.SET_VRING_KICK | Request.SET_VRING_CALL):
+                return self.set_queue(request, payload, files)
+        return None
+
+    def receive(self) -> bool:
+        """Serves one message. False: QEMU has ended."""
+        header, control, _, _ = self.peer.recvmsg(HEADER.size, socket.CMSG_LEN(4 * REGIONS_MAX), socket.MSG_WAITALL)
+        files = [Descriptor(number) for _, _, numbers in control for number in array.array("i", numbers)]
+        if len(header) < HEADER.size:
+            return False
+        request, flags, size = HEADER.unpack(header)
+        if size > PAYLOAD_MAX:
+            raise ProtocolError(f"message {request} has {size} bytes")
+        try:
+            reply = self.handle(Request(request), self.peer.recv(size, socket.MSG_WAITALL) if size else b"", files)
+        except (ValueError, IndexError, struct.error) as error:
+            raise ProtocolError(f"message {request} is not valid") from error
+        if reply is None and flags & NEEDS_REPLY:
+            reply = struct.pack("<Q", 0)
+        if reply is not None:
+            self.peer.sendall(HEADER.pack(request, VERSION | REPLY, len(reply)) + reply)
+        return True
