@@ -238,6 +238,15 @@ static enum csv_err make_room(int resource, const char *name, struct csv_why *wh
 			name, SHARED_ROOM >> 30);
 }
 
+/* Each queue of a direct disk takes eight. */
+static void allow_many_descriptors(void)
+{
+	struct rlimit limit;
+
+	if (getrlimit(RLIMIT_NOFILE, &limit) == 0)
+		setrlimit(RLIMIT_NOFILE, &(struct rlimit){ limit.rlim_max, limit.rlim_max });
+}
+
 static int mount_and_run(struct csv_mount *m, const struct csv_mount_opts *opts, struct signals *s)
 {
 	struct csv_why why;
@@ -299,6 +308,7 @@ int main(int argc, char **argv)
 	mallopt(M_ARENA_MAX, 1);
 	if (argc == 2 && !strcmp(argv[1], CSV_RELOAD_TRIAL))
 		return csv_reload_trial();
+	allow_many_descriptors();
 	csv_reload_init(argc, argv);
 	if (csv_crash_is_successor())
 		return resume_and_run(&m, csv_crash_resume, &s);

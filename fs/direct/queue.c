@@ -25,9 +25,9 @@
 #define THREADS 3u
 #define REQUESTS_MAX 128u
 #define PIECE_MAX (1u << 20)
-#define PIECE_SEGMENTS 257	    /* 1 MiB in pages that are not aligned */
+#define PIECE_SEGMENTS 257	 /* 1 MiB in pages that are not aligned */
 #define BUFFERED_MAX (16u << 20) /* bytes in the buffers of unanswered writes */
-#define EVENTS_EVERY 64u	    /* requests; a busy loop does not sleep, but has to notice `stop` */
+#define EVENTS_EVERY 64u	 /* requests; a busy loop does not sleep, but has to notice `stop` */
 
 enum event { KICK, WAKE, STOP, TIMER, EVENTS };
 
@@ -277,10 +277,9 @@ static void start_piece(struct request *req)
 	else if (b->op == BLOCK_FLUSH)
 		image_flush(r, h, true);
 	else
-		image_fallocate(r, h,
-				FALLOC_FL_KEEP_SIZE |
-				    (b->op == BLOCK_DISCARD ? FALLOC_FL_PUNCH_HOLE : FALLOC_FL_ZERO_RANGE),
-				b->off, b->len);
+		image_fallocate(
+		    r, h, FALLOC_FL_KEEP_SIZE | (b->op == BLOCK_DISCARD ? FALLOC_FL_PUNCH_HOLE : FALLOC_FL_ZERO_RANGE),
+		    b->off, b->len);
 }
 
 /* ---- the loop ---- */
@@ -379,7 +378,8 @@ enum csv_err queue_run(struct queue *q)
 	ring_stop(&q->ring);
 	*q->caller.recorded = false;
 	if (q->ring.broken)
-		csv_warn("a disk of %s has stopped until the guest resets it: %s", q->caller.handle->vm, q->ring.broken);
+		csv_warn("a disk of %s has stopped until the guest resets it: %s", q->caller.handle->vm,
+			 q->ring.broken);
 	if (!err)
 		err = q->ring.broken ? CSV_PROTO : q->stopped ? CSV_OK : CSV_INTR;
 	q->interrupted = q->sleeps = false;

@@ -17,13 +17,14 @@
 /*
  * A forked child of the daemon opens each image with O_RDWR, only because a write lock needs that.  With a lease it
  * would be refused during a migration, and its late RELEASE could keep the lease from the QEMU that comes next.
+ * Our lock manager opens a direct disk in such a child too, but with O_DIRECT.
  */
 void labels_adjust_open(struct csv_freq *r)
 {
 	pid_t caller = (pid_t)r->pid;
 
-	if ((r->u.open.flags & (O_ACCMODE | O_CREAT | O_TRUNC)) == O_RDWR && csv_program_is_libvirt(caller) &&
-	    csv_program_is_libvirt(csv_program_parent(caller)))
+	if ((r->u.open.flags & (O_ACCMODE | O_CREAT | O_TRUNC | O_DIRECT)) == O_RDWR &&
+	    csv_program_is_libvirt(caller) && csv_program_is_libvirt(csv_program_parent(caller)))
 		r->u.open.flags = (r->u.open.flags & ~O_ACCMODE) | O_RDONLY;
 }
 

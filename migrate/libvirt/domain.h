@@ -30,6 +30,7 @@ struct csv_domain {
 	char uuid[37];
 	pid_t pid;                   /* of QEMU */
 	char **disk;                 /* paths of those that it writes */
+	char **socket;               /* of each; NULL unless it is a direct disk */
 	unsigned ndisks;
 };
 

@@ -6,7 +6,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/un.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -92,5 +94,35 @@ enum csv_err csv_domain_hold_tpm(const struct csv_domain *dom, char lock[PATH_MA
 	    setxattr(lock, CSV_NEEDED_ALL, value,
 		     (size_t)snprintf(value, sizeof(value), "%llu %s", (unsigned long long)folder.st_ino, dom->vm), 0))
 		return csv_fail(why, csv_err_from_errno(errno), "", "cannot protect the TPM state in %.160s: %m", lock);
+	return CSV_OK;
+}
+
+static bool hand_over(const char *path)
+{
+	struct sockaddr_un address = { .sun_family = AF_UNIX };
+	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	char done;
+	bool taken;
+
+	if (fd < 0)
+		return false;
+	snprintf(address.sun_path, sizeof(address.sun_path), "%s", path);
+	taken =
+	    !connect(fd, (struct sockaddr *)&address, sizeof(address)) && TEMP_FAILURE_RETRY(read(fd, &done, 1)) > 0;
+	close(fd);
+	return taken;
+}
+
+enum csv_err csv_domain_open_direct(const struct csv_domain *dom, struct csv_why *why)
+{
+	for (unsigned i = 0; i < dom->ndisks; i++) {
+		if (!dom->socket[i])
+			continue;
+		if (open(dom->disk[i], O_RDWR | O_DIRECT) < 0)
+			return csv_fail(why, csv_err_from_errno(errno), "", "cannot open %.160s: %m", dom->disk[i]);
+		if (!hand_over(dom->socket[i]))
+			return csv_fail(why, CSV_IO, "install csvfs's hook for libvirt, or see /run/csvfs/vm/NAME.err",
+					"nothing serves the socket %.120s", dom->socket[i]);
+	}
 	return CSV_OK;
 }

@@ -16,6 +16,7 @@
 
 #include "migrate/libvirt/conf.h"
 #include "migrate/libvirt/domain.h"
+#include "migrate/libvirt/inherited.h"
 #include "migrate/libvirt/lockdriver.h"
 #include "migrate/target/disks.h"
 
@@ -97,9 +98,12 @@ static void drop(struct vlock *l)
 
 	if (!dom)
 		return;
-	for (unsigned i = 0; i < dom->ndisks; i++)
+	for (unsigned i = 0; i < dom->ndisks; i++) {
 		free(dom->disk[i]);
+		free(dom->socket[i]);
+	}
 	free(dom->disk);
+	free(dom->socket);
 	free(dom);
 	l->own = NULL;
 }
@@ -134,15 +138,35 @@ static int make(struct vlock *l, unsigned int object, size_t nparams, struct vlo
 	return 0;
 }
 
+static const char *text_of(const char *key, size_t nparams, const struct vlock_param *param)
+{
+	for (size_t i = 0; i < nparams; i++)
+		if (!strcmp(param[i].key, key) && param[i].value.s)
+			return param[i].value.s;
+	return "";
+}
+
+static bool append(char ***list, unsigned count, const char *text)
+{
+	char **longer = reallocarray(*list, count + 1, sizeof(*longer));
+
+	if (!longer)
+		return false;
+	*list = longer;
+	longer[count] = text ? strdup(text) : NULL;
+	return longer[count] || !text;
+}
+
+/* libvirt says nothing of a vhostuser disk, so a <lease> names the image, with the disk's socket as its key. */
 static int add(struct vlock *l, unsigned int type, const char *name, size_t nparams, struct vlock_param *param,
 	       unsigned int flags)
 {
 	struct csv_domain *dom = l->own;
+	bool direct = type == VLOCK_LEASE && !strcmp(text_of("lockspace", nparams, param), "csvfs");
 	struct csv_why why;
-	char **disk;
 
 	csv_why_init(&why);
-	if (type != VLOCK_DISK) {
+	if (type != VLOCK_DISK && !direct) {
 		csv_fail(&why, CSV_NOTSUP, "remove it from the domain: csvfs keeps a lease for each image by itself",
 			 "<lease> is for other lock managers");
 		return fail(VLOCK_ERR_CONFIG, &why);
@@ -151,11 +175,12 @@ static int add(struct vlock *l, unsigned int type, const char *name, size_t npar
 		return 0;
 	if (flags & VLOCK_SHARED && csv_disks_check_shareable(name, dom->vm, &why))
 		return answer(CSV_LEASED, &why);
-	disk = realloc(dom->disk, (dom->ndisks + 1) * sizeof(*disk));
-	if (disk)
-		dom->disk = disk;
-	if (!disk || !(disk[dom->ndisks] = strdup(name)))
+	if (!append(&dom->disk, dom->ndisks, direct ? text_of("path", nparams, param) : name))
 		return answer(CSV_NOMEM, &why);
+	if (!append(&dom->socket, dom->ndisks, direct ? name : NULL)) {
+		free(dom->disk[dom->ndisks]);
+		return answer(CSV_NOMEM, &why);
+	}
 	dom->ndisks++;
 	return 0;
 }
@@ -169,7 +194,7 @@ static int acquire(struct vlock *l, const char *state, unsigned int flags, int o
 
 	csv_why_init(&why);
 	if (flags & VLOCK_REGISTER_ONLY)
-		return answer(csv_domain_start(dom, &why), &why);
+		return answer(csv_domain_start(dom, &why) ?: csv_domain_open_direct(dom, &why), &why);
 	return answer(csv_domain_runs(dom, &why), &why);
 }
 

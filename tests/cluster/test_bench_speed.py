@@ -29,11 +29,11 @@ def test_the_virtio_driver_moves_and_checks_the_data(tmp_path, variant):
     size = 4 * loads.BLOCK
     image = candidates.fill(tmp_path / "image", candidates.MIB)
 
-    def drive(kind):
+    def drive(kind, unflushed=0):
         with virtio.machine(image, variant) as (pid, descriptors):
-            return virtio.drive(pid, descriptors, virtio.Load(kind, loads.BLOCK, 32), size, 0.05).count
+            return virtio.drive(pid, descriptors, virtio.Load(kind, loads.BLOCK, 32, unflushed), size, 0.05).count
 
-    assert drive("write-flush") >= 32 and drive("read") >= 32
+    assert drive("write", loads.BLOCK) >= 32 and drive("read") >= 32
     data = image.read_bytes()
     assert [int.from_bytes(data[at:at + 8], "little") for at in range(0, size, loads.BLOCK)] == [0, 8, 16, 24]
     image.write_bytes(b"x" * size)

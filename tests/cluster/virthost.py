@@ -65,6 +65,15 @@ DISK = """\
       <source file='{path}'/>
       <target dev='{target}' bus='ide'/>{more}
     </disk>"""
+DIRECT_DISK = """\
+    <disk type='vhostuser' device='disk'>
+      <driver name='qemu' type='raw'/>
+      <source type='unix' path='/run/csvfs/direct/{name}'/>
+      <target dev='vda' bus='virtio'/>
+    </disk>
+    <lease><lockspace>csvfs</lockspace><key>/run/csvfs/direct/{name}</key><target path='{path}'/></lease>
+  </devices>
+  <memoryBacking><source type='memfd'/><access mode='shared'/></memoryBacking>"""
 UEFI = "<loader readonly='yes' type='pflash'>{}</loader><nvram template='{}'>{}</nvram>"
 
 

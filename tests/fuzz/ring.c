@@ -80,7 +80,8 @@ static size_t seed(unsigned i, uint8_t *data)
 	bool fills = type == VIRTIO_BLK_T_IN || type == VIRTIO_BLK_T_GET_ID;
 	const struct vring_desc chain[] = {
 		{ HEADER, 16, VRING_DESC_F_NEXT, 1 },
-		{ DATA, type >= VIRTIO_BLK_T_DISCARD ? 16 : 512, VRING_DESC_F_NEXT | (fills ? VRING_DESC_F_WRITE : 0), 2 },
+		{ DATA, type >= VIRTIO_BLK_T_DISCARD ? 16 : 512, VRING_DESC_F_NEXT | (fills ? VRING_DESC_F_WRITE : 0),
+		  2 },
 		{ HEADER + 16, 1, VRING_DESC_F_WRITE, 0 },
 		{ TABLE, 48, VRING_DESC_F_INDIRECT, 0 },
 	};

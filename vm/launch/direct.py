@@ -11,15 +11,30 @@ import os
 import select
 import signal
 import socket
+import struct
+import subprocess
 import sys
+from dataclasses import asdict
 from pathlib import Path
 
+from .files import File
+from .node import Node
 from .vhost import Backend, Disk, ProtocolError
 
 SYS_PIDFD_GETFD = 438
 IN_MODIFY = 0x02  # inotify(7)
 SETTLE_S = 0.0005  # QEMU starts a queue with a series of messages, each of which would stop it again
+START_S = 600.0  # for libvirt, from its hook until QEMU connects
 LIBC = ctypes.CDLL(None, use_errno=True)
+
+
+def start(vm: str, node: Node, qemu: int, connection: socket.socket, image: File, disk: Disk) -> None:
+    """qemu: its pid, or 0 if `connection` listens for a domain of libvirt. The process ends with QEMU."""
+    passed = [connection.fileno(), image.entry.descriptor]
+    with open(node.run_file(vm, "err"), "ab") as errors:
+        subprocess.Popen([node.csvadm.with_name("csv-vm-launch"), "--direct", *map(str, (qemu, *passed)),
+                          json.dumps(asdict(disk))], stdin=subprocess.DEVNULL, stdout=errors, stderr=errors, cwd="/",
+                         start_new_session=True, pass_fds=passed)
 
 
 def borrow_image(qemu: int, held: int) -> int:
@@ -33,7 +48,30 @@ def borrow_image(qemu: int, held: int) -> int:
                     raise OSError(ctypes.get_errno(), f"cannot get QEMU's file: {os.strerror(ctypes.get_errno())}")
                 if os.path.samestat(os.fstat(image), os.fstat(held)):
                     return image
-    raise ProtocolError("QEMU does not have its file open for writing")
+    raise ProtocolError("QEMU does not have its file open. Under libvirt, set lock_manager in qemu.conf")
+
+
+def accept(listener: socket.socket) -> tuple[socket.socket, int]:
+    """The connection, and the pid of its process."""
+    peer, _ = listener.accept()
+    return peer, struct.unpack_from("i", peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
+
+
+def await_domain(listener: socket.socket, held: int) -> tuple[socket.socket, int]:
+    """One process connects twice: as our lock manager, which has opened the image, and then as QEMU."""
+    listener.settimeout(START_S)
+    peer, pid = accept(listener)
+    with peer:
+        image = borrow_image(pid, held)
+        process = os.pidfd_open(pid)
+        peer.sendall(b"+")
+    while listener in select.select([listener, process], [], [])[0]:
+        peer, other = accept(listener)
+        if other == pid:
+            listener.close()
+            return peer, image
+        peer.close()
+    raise ConnectionError
 
 
 def serve(peer: socket.socket, image: int, disk: Disk) -> None:
@@ -54,13 +92,15 @@ def serve(peer: socket.socket, image: int, disk: Disk) -> None:
 
 
 def main(words: list[str]) -> int:
-    """words: QEMU's pid, the socket, the held image, and the Disk as JSON."""
+    """words: those of start()."""
     qemu, connection, held = map(int, words[:3])
     disk, peer = Disk(**json.loads(words[3])), socket.socket(fileno=connection)
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):  # A guest that shuts down still needs its disk.
         signal.signal(number, signal.SIG_IGN)
     try:
-        if peer.recv(1, socket.MSG_PEEK):  # QEMU opens its drives before its devices.
+        if not qemu:
+            serve(*await_domain(peer, held), disk)
+        elif peer.recv(1, socket.MSG_PEEK):  # QEMU opens its drives before its devices.
             serve(peer, borrow_image(qemu, held), disk)
     except ConnectionError:
         pass

@@ -26,12 +26,25 @@ def source_path(source: ElementTree.Element) -> str | None:
     return folder and os.path.join(folder, source.attrib["volume"])
 
 
+def direct_leases(domain: ElementTree.Element) -> dict[str, ElementTree.Element]:
+    """The <target> that names each direct disk's image, by the disk's socket."""
+    return {lease.findtext("key", ""): target for lease in domain.iterfind("devices/lease[lockspace='csvfs']")
+            for target in lease.iterfind("target")}
+
+
+def disk_path(domain: ElementTree.Element, disk: ElementTree.Element) -> str | None:
+    source = disk.find("source")
+    if source is None or disk.get("type") != "vhostuser":
+        return None if source is None else source_path(source)
+    target = direct_leases(domain).get(source.get("path", ""))
+    return None if target is None else target.get("path")
+
+
 def disks(domain: ElementTree.Element, skip: tuple[str, ...] = ("readonly",)) -> dict[str, str]:
     """The paths that the domain writes, by the name of the device. Each medium of a floppy drive counts as a device."""
     found = {}
     for disk in domain.iterfind("devices/disk"):
-        source, target = disk.find("source"), disk.find("target")
-        path = None if source is None else source_path(source)
+        path, target = disk_path(domain, disk), disk.find("target")
         if path and all(disk.find(kind) is None for kind in skip):
             found[path if target is None or disk.get("device") == "floppy" else target.get("dev", path)] = path
     nvram = domain.find("os/nvram")

@@ -18,8 +18,7 @@ LISTED_CHILDREN = 5
 def disks(xml: ElementTree.Element) -> Iterator[tuple[File, str, bool]]:
     """The domain's files on a volume, with QEMU's driver for each, and whether the guest can write it."""
     for disk in xml.iterfind("devices/disk"):
-        source, driver = disk.find("source"), disk.find("driver")
-        path = None if source is None else domain.source_path(source)
+        path, driver = domain.disk_path(xml, disk), disk.find("driver")
         try:
             file = on_volume(Path(path)) if path else None
         except OSError:

@@ -6,6 +6,7 @@
   prepare begin     A domain is about to start. It is refused if a snapshot or block job has replaced a disk,
                     or if it would write a VHD or VHDX as a raw disk. Its <shareable/> disks become shared.
   start begin       QEMU's user is known now. The domain is refused if that user cannot open a view.
+                    Each direct disk gets its process.
   started begin     A domain runs, and gets a watcher (domain_watch.py).
   reconnect begin   The same, after a restart of libvirtd.
   release end       A domain has ended here, or will not come. Nobody waits for its disks any more.
@@ -17,7 +18,7 @@ import sys
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import domain, domain_disks, domain_watch, saved, shared, stale
+from . import domain, domain_direct, domain_disks, domain_watch, saved, shared, stale
 from .node import Node
 
 NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager knows whether that is wrong
@@ -50,7 +51,9 @@ def run(name: str, operation: str, node: Node) -> int:
         shared.share_for_domain(xml, node)
     elif operation == "start":
         domain_disks.check_views(xml, node)
+        domain_direct.start(domain.vm_name(name, xml), xml, node)
     elif operation == "release":
+        domain_direct.finish(xml)
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
         arriving.unlink(missing_ok=True)

@@ -3,7 +3,6 @@
 import contextlib
 import errno
 import fcntl
-import json
 import os
 import re
 import socket
@@ -11,10 +10,9 @@ import stat
 import subprocess
 import time
 from collections.abc import Sequence
-from dataclasses import asdict
 from pathlib import Path
 
-from . import channels, containers, images, shared, stale, tls, vhost, watch
+from . import channels, containers, direct, images, shared, stale, tls, vhost, watch
 from .definition import Definition
 from .errors import BUSY, FAILED, LaunchError
 from .files import Entry, File
@@ -97,18 +95,6 @@ def open_luns(definition: Definition, luns: dict[int, int]) -> list[str]:
                for number in (definition.disks[index].top.file.entry.descriptor, lun)]
     opens = " ".join(f"{number}<>/proc/self/fd/{number}" for number in numbers)
     return ["bash", "-pc", f'exec "$@" {opens}', "vm-launch"] if numbers else []
-
-
-def start_direct(definition: Definition, index: int, node: Node, qemu: int, connection: int) -> None:
-    """Starts the process of a direct disk (direct.py). It ends when QEMU closes the connection."""
-    disk = definition.disks[index]
-    described = vhost.Disk(f"[{disk.section}]", direct_queues(definition), disk.top.size, disk.top.discards,
-                           disk.serial or "", disk.sector_size, disk.physical_sector_size)
-    passed = [connection, disk.top.file.entry.descriptor]
-    with open(node.run_file(definition.name, "err"), "ab") as errors:
-        subprocess.Popen([node.csvadm.with_name("csv-vm-launch"), "--direct", str(qemu), *map(str, passed),
-                          json.dumps(asdict(described))], stdin=subprocess.DEVNULL, stdout=errors, stderr=errors,
-                         cwd="/", start_new_session=True, pass_fds=passed)
 
 
 def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: int,
@@ -286,8 +272,11 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
     try:
         note_process(process.pid, node)
         for index, connection in backends.items():
+            disk = definition.disks[index]
             with connection:
-                start_direct(definition, index, node, process.pid, connection.fileno())
+                direct.start(definition.name, node, process.pid, connection, disk.top.file, vhost.Disk(
+                    f"[{disk.section}]", direct_queues(definition), disk.top.size, disk.top.discards,
+                    disk.serial or "", disk.sector_size, disk.physical_sector_size))
         with ours, contextlib.closing(connect_monitor(process, monitor_path, error_path)) as monitor:
             check_opened(process.pid, monitor, command)
             check_parents(definition, node)

@@ -82,6 +82,10 @@ class Descriptor:
         os.close(self.number)
 
 
+def new_eventfd() -> Descriptor:
+    return Descriptor(os.eventfd(0, os.EFD_NONBLOCK))
+
+
 @dataclass
 class Region:
     """address: in the guest; mapped_at: in QEMU."""
@@ -102,11 +106,11 @@ class Queue:
     rings: tuple[int, ...] = (0, 0, 0)
     base: int = 0
     kick: Descriptor | None = None
-    call: Descriptor | None = None
+    call: Descriptor = field(default_factory=new_eventfd)  # A driver that polls has none.
     failed: bool = False
     thread: threading.Thread | None = None
     abandoned: int = 0
-    stop: Descriptor = field(default_factory=lambda: Descriptor(os.eventfd(0, os.EFD_NONBLOCK)))
+    stop: Descriptor = field(default_factory=new_eventfd)
 
 
 class Backend:
@@ -134,7 +138,7 @@ class Backend:
         return int.from_bytes(os.pread(region.file.number, 2, region.offset + ring - region.mapped_at + 2), "little")
 
     def describe(self, queue: Queue) -> bytes:
-        assert queue.kick and queue.call
+        assert queue.kick
         descriptors, used, available = (at - self.region_of(at).mapped_at + self.region_of(at).address
                                         for at in queue.rings)
         flags = (QUEUE_EVENT_INDEX * bool(self.features & EVENT_INDEX) | QUEUE_DISCARDS * self.disk.discards
@@ -161,7 +165,7 @@ class Backend:
         if self.features & LOG_ALL and not self.log:
             return
         for queue in self.queues:
-            if queue.kick and queue.call and not queue.thread and not queue.failed:
+            if queue.kick and not queue.thread and not queue.failed:
                 queue.abandoned = (queue.base - self.index_of(queue.rings[1])) % 65536
                 queue.thread = threading.Thread(target=self.run, args=(queue, self.describe(queue)), daemon=True)
                 queue.thread.start()
@@ -222,7 +226,7 @@ class Backend:
             case Request.SET_VRING_KICK:
                 queue.kick = files[0]
             case Request.SET_VRING_CALL:
-                queue.call = None if index & NO_DESCRIPTOR else files[0]
+                queue.call = new_eventfd() if index & NO_DESCRIPTOR else files[0]
             case Request.GET_VRING_BASE:
                 queue.kick = None
                 if not any(each.kick for each in self.queues):

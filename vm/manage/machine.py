@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from xml.etree import ElementTree
 
-from launch import definition, domain, files, resolver, stale
+from launch import definition, domain, domain_direct, files, resolver, stale
 from launch.containers import VIEW_SUFFIX
 from launch.definition import Definition, Layer
 from launch.files import Entry
@@ -254,10 +254,12 @@ def of_domain(context: Context, name: str, xml: ElementTree.Element) -> Machine:
         if not entry or kind not in ("raw", "qcow2"):
             raise Failure("inval", f"the disk {device} of {name} is missing, or is neither raw nor qcow2")
         sectors = xml.find(f"devices/disk/target[@dev='{device}']/../blockio")
+        sector_size = int(sectors.get("logical_block_size", 512)) if sectors is not None else 512
+        if xml.find(f"devices/disk[@type='vhostuser']/target[@dev='{device}']") is not None:
+            sector_size = domain_direct.sector_size(path, context.node)
         held.append(hold(f"disk{sum(each.part.name != 'nvram' for each in held)}", [device],
                          "disk" if root and given not in shareable else "shared", entry, root or Path("/"),
-                         format=container_format(stored) if stored != path else kind,
-                         sector_size=int(sectors.get("logical_block_size", 512)) if sectors is not None else 512))
+                         format=container_format(stored) if stored != path else kind, sector_size=sector_size))
     if (tpm := domains.tpm_state(xml)) and tpm.is_dir():
         held.append(hold("tpm", ["tpm"], "tpm", Entry(Entry(None, str(tpm.parent)), tpm.name), Path("/")))
     rights = [{"uid": 0, "gid": 0, "mode": mode, "acl": ""} for mode in (0o600, 0o755)]

@@ -8,6 +8,8 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from launch.containers import VIEW_SUFFIX
+from launch.domain import direct_leases
+from launch.domain_direct import SOCKETS
 
 from .context import Json
 from .machine import Part
@@ -70,6 +72,16 @@ def candidates(text: bytes, sections: Json, changes: Changes) -> Iterator[bytes]
                                 for section, keys in changed(sections, changes).items()))
 
 
+def move_direct(xml: ElementTree.Element, disk: ElementTree.Element, path: str) -> None:
+    """The disk also gets a new socket, because the original may run beside it."""
+    source, = disk.findall("source")
+    socket = str(SOCKETS / os.urandom(8).hex())
+    direct_leases(xml)[source.attrib["path"]].set("path", path)
+    for key in xml.findall("devices/lease/key"):
+        key.text = socket if key.text == source.attrib["path"] else key.text
+    source.set("path", socket)
+
+
 def domain(text: bytes, parts: list[Part], folder: Path, name: str | None) -> ElementTree.Element:
     """name: for a new identity. libvirt makes the MAC addresses that the XML lacks."""
     xml = ElementTree.fromstring(text)
@@ -79,6 +91,9 @@ def domain(text: bytes, parts: list[Part], folder: Path, name: str | None) -> El
             nvram.attrib.pop("type", None)
             nvram[:], nvram.text = [], path
         for disk in xml.findall(f"devices/disk/target[@dev='{part.place[0]}']/..") if part.kind == "disk" else ():
+            if disk.get("type") == "vhostuser":
+                move_direct(xml, disk, path)
+                continue
             disk.set("type", "file")
             disk[:] = [child for child in disk if child.tag not in ("source", "backingStore")]
             ElementTree.SubElement(disk, "source", file=path)

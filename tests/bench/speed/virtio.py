@@ -12,7 +12,7 @@ import os
 import socket
 import subprocess
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -21,7 +21,7 @@ from harness.instance import BIN
 
 from .candidates import BUILDS, FILE, ISCSI, MIB, THIS, Candidate
 from .loads import BLOCK, SEED, Work, measure, process_cpu
-from .rows import Row, Stage, sync
+from .rows import FLUSHING, UNFLUSHED, Row, Stage, sync
 from .runner import Case, Sample
 
 MEMORY, RING_AT = 64 * MIB, MIB  # as in virtio-load.c
@@ -37,9 +37,10 @@ DEVICE = f"addr={SLOT},disable-modern=on,queue-size=256,num-queues=1"
 
 @dataclass
 class Load:
-    kind: str  # read, write or write-flush
+    kind: str  # read or write
     size: int
     depth: int
+    unflushed: int = 0  # a flush follows so many bytes; 0: none does
 
 
 def eventfds(pid: int) -> set[int]:
@@ -135,23 +136,26 @@ def drive(pid: int, descriptors: list[int], load: Load, disk_size: int, seconds:
     """The processor time is QEMU's. The driver's does not count, as a guest's would not."""
     before = process_cpu(pid)
     count, taken = shell.run([BIN / "virtio-load", *descriptors, load.kind, load.size, load.depth, disk_size, seconds,
-                              SEED], timeout=3600, pass_fds=descriptors).stdout.split()
+                              SEED, load.unflushed], timeout=3600, pass_fds=descriptors).stdout.split()
     return Work(int(count), int(count) / float(taken), process_cpu(pid) - before)
 
 
 def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
     def sample(candidate: Candidate, path: Path | str, variant: str) -> Sample:
+        its_load = replace(load, unflushed=UNFLUSHED) if variant == FLUSHING else load
         with machine(path, variant, candidate.enter) as (pid, descriptors):
-            found = measure(candidate, partial(drive, pid, descriptors, load, stage.size, stage.seconds))
+            found = measure(candidate, partial(drive, pid, descriptors, its_load, stage.size, stage.seconds))
         if isinstance(path, Path):
             sync(path)  # so that the next candidate does not pay for it
         return found
 
+    # csvfs flushes by itself, to bound its copies of unflushed writes.
+    more = [POLLING, *([FLUSHING] if load.kind == "write" and not load.unflushed else [])]
     for each in stage.having(reference, *BUILDS):
         path = each.path if each.name == ISCSI else stage.image(each)
-        for variant in (TUNED, DEFAULTS, *{reference: [POLLING], THIS: [DIRECT]}.get(each.name, [])):
+        for variant in (TUNED, DEFAULTS, *{reference: more, THIS: [DIRECT]}.get(each.name, [])):
             versus = [] if (each.name, variant) == (reference, TUNED) else [f"{reference}, {TUNED}"]
-            versus += [f"{reference}, {POLLING}"] if variant == DIRECT else []
+            versus += [f"{reference}, {other}" for other in more] if variant == DIRECT else []
             yield Case(each.name, variant, partial(sample, each, path, variant), versus)
 
 
@@ -160,7 +164,7 @@ LOADS = [("read-1", "4 KiB read, depth 1", Load("read", BLOCK, 1), 0.7, 0.8),
          ("read-32", "4 KiB read, depth 32", Load("read", BLOCK, 32), 0.8, 0.8),
          ("write-1", "4 KiB write, depth 1", Load("write", BLOCK, 1), 0.7, 0.8),
          ("write-32", "4 KiB write, depth 32", Load("write", BLOCK, 32), 0.8, 0.8),
-         ("flush", "4 KiB write and flush", Load("write-flush", BLOCK, 1), 0.85, 0.75),
+         ("flush", "4 KiB write and flush", Load("write", BLOCK, 1, BLOCK), 0.85, 0.75),
          ("read-1m", "1 MiB read, depth 4", Load("read", MIB, 4), 0.95, None),
          ("write-1m", "1 MiB write, depth 4", Load("write", MIB, 4), 0.9, None)]
 LOCAL = [Row(f"guest-{name}", f"virtio-blk, {title}", partial(cases, FILE, load), goal)

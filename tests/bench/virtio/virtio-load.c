@@ -2,11 +2,11 @@
 /*
  * Plays a guest's virtio-blk driver, for tests/bench/speed/virtio.py, which has set the device up.
  *
- * usage: virtio-load MEMORY_FD KICK_FD CALL_FD read|write|write-flush BYTES DEPTH DISK_BYTES SECONDS SEED
+ * usage: virtio-load MEMORY_FD KICK_FD CALL_FD read|write BYTES DEPTH DISK_BYTES SECONDS SEED UNFLUSHED
  *
  * It prints the number of reads or writes, and the seconds that they took.  Requests of 1 MiB or more go in order, and
  * smaller ones to random places.  Each write starts with its sector's number, and each read must find what it expects
- * there: that number, or the pattern of a fresh image.
+ * there: that number, or the pattern of a fresh image.  Unless UNFLUSHED is 0, a flush follows that many written bytes.
  */
 #include <errno.h>
 #include <liburing.h>
@@ -44,8 +44,8 @@ static struct {
 	struct request *requests;
 	struct io_uring waiter;
 	int kick, call;
-	bool writes, flushes;
-	uint64_t bytes, places, next;
+	bool writes;
+	uint64_t flush_after, unflushed, bytes, places, next;
 	unsigned seed;
 	uint16_t offered, taken;
 } g;
@@ -137,13 +137,13 @@ int main(int argc, char **argv)
 	uint32_t type;
 	double began, until;
 
-	if (argc != 10)
+	if (argc != 11)
 		fail("see the top of virtio-load.c for the arguments");
 	g.memory = mmap(NULL, MEMORY, PROT_READ | PROT_WRITE, MAP_SHARED, (int)strtol(argv[1], NULL, 10), 0);
 	g.kick = (int)strtol(argv[2], NULL, 10);
 	g.call = (int)strtol(argv[3], NULL, 10);
 	g.writes = strcmp(argv[4], "read") != 0;
-	g.flushes = !strcmp(argv[4], "write-flush");
+	g.flush_after = strtoull(argv[10], NULL, 10);
 	g.bytes = strtoull(argv[5], NULL, 10);
 	inflight = (unsigned)strtoul(argv[6], NULL, 10);
 	g.places = g.bytes ? strtoull(argv[7], NULL, 10) / g.bytes : 0;
@@ -173,7 +173,9 @@ int main(int argc, char **argv)
 				fail("a request has failed");
 			if (!g.writes && *data_of(slot) != FRESH && *data_of(slot) != r->header.sector)
 				fail("a read has returned wrong data");
-			if (g.flushes && r->header.type == VIRTIO_BLK_T_OUT) {
+			g.unflushed += r->header.type == VIRTIO_BLK_T_OUT ? g.bytes : 0;
+			if (g.flush_after && g.unflushed >= g.flush_after) {
+				g.unflushed = 0;
 				offer(slot, VIRTIO_BLK_T_FLUSH);
 				continue;
 			}

@@ -1,0 +1,77 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The direct disks of a libvirt domain. Each is a vhostuser disk, and a <lease> that names its image."""
+import contextlib
+import os
+import socket
+from pathlib import Path
+from xml.etree import ElementTree
+
+from . import direct, domain, images, vhost
+from .containers import VIEW_SUFFIX, Container
+from .domain_disks import qemu_user
+from .errors import LaunchError
+from .files import File, on_volume
+from .node import Node
+
+SOCKETS = Path("/run/csvfs/direct")
+PATH_MAX = 107  # of sockaddr_un
+
+
+def sector_size(path: Path, node: Node) -> int:
+    """libvirt takes no <blockio> for such a disk."""
+    answer = node.resolver.ask("container", path) if path.name.endswith(VIEW_SUFFIX) else {}
+    container = Container.of(answer["container"]) if answer.get("behind") else None
+    return container.sector_size if container else vhost.SECTOR
+
+
+def is_ours(address: str) -> bool:
+    return Path(address).parent == SOCKETS and len(os.fsencode(address)) <= PATH_MAX
+
+
+def check(xml: ElementTree.Element) -> list[tuple[str, File, ElementTree.Element]]:
+    """Returns the socket, the image and the <disk> of each."""
+    leases, found = domain.direct_leases(xml), []
+    if len(leases) != len(xml.findall("devices/lease[lockspace='csvfs']")):
+        raise LaunchError("two direct disks have the same socket; give each its own")
+    disks = [(source.get("path", ""), disk) for disk in xml.iterfind("devices/disk[@type='vhostuser']")
+             for source in disk.iterfind("source")]
+    for address in (address for address, _ in disks if is_ours(address) and address not in leases):
+        raise LaunchError(f"no <lease> names the image of {address!a}; add one with that key and the lockspace csvfs")
+    for address, target in leases.items():
+        matching, path = [disk for used, disk in disks if used == address], target.get("path", "")
+        if len(matching) != 1 or not is_ours(address):
+            raise LaunchError(f"the <lease> of {path!a} has the key {address!a}. It must be the socket of one"
+                              f" vhostuser disk, with a short name in {SOCKETS}")
+        file = on_volume(Path(path))
+        if not file or file.path.suffix == ".qcow2":
+            raise LaunchError(f"{path!a} cannot be a direct disk; use a raw image or a view on a csvfs volume")
+        images.check_direct(file)
+        found.append((address, file, matching[0]))
+    return found
+
+
+def start(vm: str, xml: ElementTree.Element, node: Node) -> None:
+    """Before libvirt starts QEMU, which by default uses a queue for each processor."""
+    for address, file, disk in check(xml):
+        node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        SOCKETS.mkdir(exist_ok=True)
+        for folder in (SOCKETS, SOCKETS.parent):
+            folder.chmod(folder.stat().st_mode | 0o111)
+        Path(address).unlink(missing_ok=True)
+        driver = disk.find("driver")
+        queues = int(driver.get("queues", 0)) if driver is not None else 0
+        with socket.socket(socket.AF_UNIX) as listener:
+            listener.bind(address)
+            os.chown(address, *(qemu_user(xml) or (0, 0)))
+            listener.listen()
+            direct.start(vm, node, 0, listener, file, vhost.Disk(
+                f"the disk {file.path.name!a}", queues or int(xml.findtext("vcpu", "1")),
+                sector_size=sector_size(file.path, node)))
+
+
+def finish(xml: ElementTree.Element) -> None:
+    """A connection ends a process that still waits for a domain which has failed to start."""
+    for address in filter(is_ours, domain.direct_leases(xml)):
+        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as client:
+            client.connect(address)
+        Path(address).unlink(missing_ok=True)
