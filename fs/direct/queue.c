@@ -77,10 +77,11 @@ static void move(struct request *req, struct csv_list *to)
 
 static void free_spares(struct queue *q)
 {
-	for (struct request *req; (req = first(&q->spare)); free(req)) {
-		csv_list_del(&req->link);
+	csv_list_each_safe(struct request, req, &q->spare, link) {
 		free(req->buffer);
+		free(req);
 	}
+	csv_list_init(&q->spare);
 	q->spare_room = 0;
 }
 

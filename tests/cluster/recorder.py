@@ -2,6 +2,7 @@
 """Runs inside a node: writes records without end and prints the number of each once it is durable.
 
 usage: recorder.py image PATH FIRST [COUNT]    records in an image of records.SLOTS records
+       recorder.py direct PATH FIRST [COUNT]   the same as a guest with a direct disk
        recorder.py files FOLDER FIRST [COUNT]  a new file for each record
        recorder.py names FOLDER FIRST [COUNT]  the same by way of another name; records.KEPT files are left
 COUNT: after so many it does nothing more, but keeps open what it has open.
@@ -26,6 +27,16 @@ def into_image(path, number):
     while True:
         os.pwrite(fd, records.content(number), records.offset(number))
         os.fsync(fd)
+        yield number
+        number += 1
+
+
+def into_direct_disk(path, number):
+    import frontend
+    guest = frontend.Frontend(path)
+    while True:
+        assert guest.write(records.offset(number), records.content(number)) == frontend.OK
+        assert guest.request(frontend.FLUSH) == frontend.OK
         yield number
         number += 1
 
@@ -59,7 +70,7 @@ def into_names(folder, number):
 
 
 def main(kind, path, first, count=None):
-    into = {"image": into_image, "files": into_files, "names": into_names}[kind]
+    into = {"image": into_image, "direct": into_direct_disk, "files": into_files, "names": into_names}[kind]
     hurry_until = time.monotonic() + HURRY_S
     for done in itertools.islice(into(path, int(first)), count and int(count)):
         print(done, flush=True)

@@ -9,12 +9,12 @@ import pytest
 import redirect
 from commands import adm
 from harness import csvfs
-from harness.instance import BIN
+from harness.instance import BIN, ROOT
 from harness.wait import wait_until
 from plainvm import lost_records
 from test_handoff_volumes import disks  # noqa: F401
 from test_keeper import restart
-from test_migrate import goes_on, hooks, last_handoff, launch, qemus, records  # noqa: F401
+from test_migrate import VM_LAUNCH, goes_on, hooks, last_handoff, launch, records  # noqa: F401
 from test_same_disks import Web1
 from test_vm_copies import numbers, same
 from vm import linux, paths
@@ -99,12 +99,15 @@ def test_linux_verifies_its_reads_during_migrations(web1, place):
         wait_until("more rounds", lambda: rounds() > before + 2, linux.BOOT_DEADLINE_S)
 
     n1 = web1.node
+    for node in web1.nodes:  # That QEMU avoids a fault of its own in migrating an emulated guest.
+        node.run(["tee", "/etc/csvfs/hooks/vm-launch"],
+                 input=f'#!/bin/sh\nCSV_QEMU={ROOT}/tests/soak/qemu exec {VM_LAUNCH} "$@"\n')
     web1.shell(f"cp {paths.KERNEL} kernel; cp {paths.INITRD} initrd; truncate -s 64M a.raw b.raw;"
                f"{BIN}/csvadm vhd create c.vhdx --size 64M --type dynamic")
     web1.define("a.raw" + DIRECT, "b.raw", "c.vhdx" + DIRECT)
     path = n1.path(f"{place}/web1.ini")
     path.write_text(path.read_text().replace("memory = 32\nmachine = pc", (
-        f"memory = 160\ncpus = 2\nkernel = {place}/kernel\ninitrd = {place}/initrd\n"
+        f"memory = 256\ncpus = 2\nkernel = {place}/kernel\ninitrd = {place}/initrd\n"
         f"append = {linux.append_line()} csv.exercise=1")))
     launch(n1, f"{place}/web1.ini")
     wait_until("the guest", lambda: "HELLO" in records(n1)[web1.logged[0]:], linux.BOOT_DEADLINE_S)

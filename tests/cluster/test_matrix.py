@@ -19,7 +19,7 @@ from kill.rows import row  # noqa: E402
 CELLS = [("node-killed", "names"), ("node-frozen", "handoff"), ("csvfs-killed", "names"), ("csvfs-frozen", "writes"),
          ("csvlockd-crashed", "handoff"), ("target-restarted", "names"), ("second-death", "writes"),
          ("recoverer-dies", "names"), ("lun-path-redirected", "handoff"), ("restarting-node-killed", "names"),
-         ("node-killed", "lockless"), ("node-killed", "clones")]
+         ("node-killed", "lockless"), ("node-killed", "clones"), ("csvfs-frozen", "direct")]
 SPLITS = 3
 
 

@@ -88,7 +88,8 @@ def test_a_backup_sees_a_change_of_a_domains_backing_file(hosts, define, place, 
     # The base changes again between the next backup's copy and its end, while the helper is stopped at a rename.
     stopper = ["strace", "-f", "-o", tmp_path / "trace", "-P", dest / "0003.part/.disk0.crc32.new",
                "-e", "inject=rename,renameat:signal=STOP"]
-    with node.popen([*stopper, BIN / "csvadm", "--json", "vm", "backup", "web1", dest], stdout=subprocess.PIPE) as third:
+    with node.popen([*stopper, BIN / "csvadm", "--json", "vm", "backup", "web1", dest],
+                    stdout=subprocess.PIPE) as third:
         helper = wait_until("the stop", lambda: (tmp_path / "trace").exists() and re.search(
             r"(\d+) +--- stopped by SIGSTOP", (tmp_path / "trace").read_text()))[1]
         node.run(["qemu-img", "compare", "-U", f"{place}/a.img", dest / "0003.part/disk0.qcow2"])

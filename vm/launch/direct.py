@@ -19,13 +19,12 @@ from pathlib import Path
 
 from .files import File
 from .node import Node
-from .vhost import Backend, Disk, ProtocolError
+from .vhost import LIBC, Backend, Disk, ProtocolError
 
 SYS_PIDFD_GETFD = 438
 IN_MODIFY = 0x02  # inotify(7)
 SETTLE_S = 0.0005  # QEMU starts a queue with a series of messages, each of which would stop it again
 START_S = 600.0  # for libvirt, from its hook until QEMU connects
-LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 def start(vm: str, node: Node, qemu: int, connection: socket.socket, image: File, disk: Disk) -> None:

@@ -6,6 +6,7 @@ stops it, so csvfs never sees a half-changed one.
 """
 import array
 import contextlib
+import ctypes
 import errno
 import fcntl
 import os
@@ -16,6 +17,7 @@ import threading
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+LIBC = ctypes.CDLL(None, use_errno=True)
 REGIONS_MAX, SECTOR, SEGMENTS_MAX, ZERO_SECTORS_MAX = 8, 512, 126, 1 << 21
 REGION, QUEUE = struct.Struct("<QQQi4x"), struct.Struct("<QQQQiiiI20sIII")
 QUEUE_BYTES = (REGIONS_MAX + 1) * REGION.size + QUEUE.size
@@ -83,7 +85,10 @@ class Descriptor:
 
 
 def new_eventfd() -> Descriptor:
-    return Descriptor(os.eventfd(0, os.EFD_NONBLOCK))
+    number: int = LIBC.eventfd(0, os.O_NONBLOCK | os.O_CLOEXEC)
+    if number < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return Descriptor(number)
 
 
 @dataclass
@@ -175,12 +180,12 @@ class Backend:
         """After a failure, nobody knows which requests are complete. To repeat one could overwrite newer data."""
         for queue in queues:
             if queue.thread:
-                os.eventfd_write(queue.stop.number, 1)
+                os.write(queue.stop.number, struct.pack("Q", 1))
         for queue in queues:
             if queue.thread:
                 queue.thread.join()
                 queue.thread = None
-                os.eventfd_read(queue.stop.number)
+                os.read(queue.stop.number, 8)
                 queue.base = (self.index_of(queue.rings[2]) if queue.failed else
                               (self.index_of(queue.rings[1]) + queue.abandoned) % 65536)
 

@@ -12,6 +12,7 @@ import os
 import socket
 import subprocess
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -135,9 +136,9 @@ def machine(path: Path | str, variant: str, enter: Sequence[str] = ()) -> Iterat
 def drive(pid: int, descriptors: list[int], load: Load, disk_size: int, seconds: float) -> Work:
     """The processor time is QEMU's. The driver's does not count, as a guest's would not."""
     before = process_cpu(pid)
-    count, taken = shell.run([BIN / "virtio-load", *descriptors, load.kind, load.size, load.depth, disk_size, seconds,
-                              SEED, load.unflushed], timeout=3600, pass_fds=descriptors).stdout.split()
-    return Work(int(count), int(count) / float(taken), process_cpu(pid) - before)
+    count, taken, p99 = shell.run([BIN / "virtio-load", *descriptors, load.kind, load.size, load.depth, disk_size,
+                                   seconds, SEED, load.unflushed], timeout=3600, pass_fds=descriptors).stdout.split()
+    return Work(int(count), int(count) / float(taken), process_cpu(pid) - before, {"p99_us": float(p99)})
 
 
 def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
@@ -159,6 +160,22 @@ def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
             yield Case(each.name, variant, partial(sample, each, path, variant), versus)
 
 
+def fairness(stage: Stage) -> Iterator[Case]:
+    """One guest reads at depth 1, and another on the same volume at depth 32."""
+    def sample(variant: str, paths: list[Path]) -> Sample:
+        with contextlib.ExitStack() as stack, ThreadPoolExecutor() as pool:
+            guests = [stack.enter_context(machine(path, variant)) for path in paths]
+            light, *_ = pool.map(lambda guest, depth: drive(*guest, Load("read", BLOCK, depth), stage.size,
+                                                            stage.seconds), guests, (1, 32))
+        return {"rate": light.rate, **light.more}
+
+    for each in stage.having(FILE, THIS):
+        paths = [stage.image(each) for _ in range(2)]
+        for variant in (TUNED, *([DIRECT] if each.name == THIS else [])):
+            yield Case(each.name, f"{variant}, alone", partial(sample, variant, paths[:1]))
+            yield Case(each.name, variant, partial(sample, variant, paths), [f"{each.name}, {variant}, alone"])
+
+
 # Each load's name, title, and goals on a local volume and through libiscsi.
 LOADS = [("read-1", "4 KiB read, depth 1", Load("read", BLOCK, 1), 0.7, 0.8),
          ("read-32", "4 KiB read, depth 32", Load("read", BLOCK, 32), 0.8, 0.8),
@@ -169,5 +186,7 @@ LOADS = [("read-1", "4 KiB read, depth 1", Load("read", BLOCK, 1), 0.7, 0.8),
          ("write-1m", "1 MiB write, depth 4", Load("write", MIB, 4), 0.9, None)]
 LOCAL = [Row(f"guest-{name}", f"virtio-blk, {title}", partial(cases, FILE, load), goal)
          for name, title, load, goal, _ in LOADS]
+LOCAL.append(Row("guest-fair", "virtio-blk, a light guest's p99 beside a busy one", fairness, 0.5,
+                 compared=("p99_us",), shown=("p99_us", "rate")))
 CLUSTERED = [Row(f"lun-{name}", f"virtio-blk on iSCSI, {title}", partial(cases, ISCSI, load), goal)
              for name, title, load, _, goal in LOADS if goal]

@@ -4,9 +4,10 @@
  *
  * usage: virtio-load MEMORY_FD KICK_FD CALL_FD read|write BYTES DEPTH DISK_BYTES SECONDS SEED UNFLUSHED
  *
- * It prints the number of reads or writes, and the seconds that they took.  Requests of 1 MiB or more go in order, and
- * smaller ones to random places.  Each write starts with its sector's number, and each read must find what it expects
- * there: that number, or the pattern of a fresh image.  Unless UNFLUSHED is 0, a flush follows that many written bytes.
+ * It prints the number of reads or writes, the seconds that they took, and the 99th percentile of all requests' latency
+ * in microseconds.  Requests of 1 MiB or more go in order, and smaller ones to random places.
+ * Each write starts with its sector's number, and each read must find what it expects there: that number, or the
+ * pattern of a fresh image.  Unless UNFLUSHED is 0, a flush follows that many written bytes.
  */
 #include <errno.h>
 #include <liburing.h>
@@ -32,10 +33,12 @@
 #define SECTOR 512u
 #define FRESH 0xa5a5a5a5a5a5a5a5ull
 #define PATIENCE_S 60
+#define LATENCY_MAX_US 100000u
 
 struct request {
 	struct virtio_blk_outhdr header;
 	uint8_t status;
+	double offered;
 };
 
 static struct {
@@ -48,6 +51,7 @@ static struct {
 	uint64_t flush_after, unflushed, bytes, places, next;
 	unsigned seed;
 	uint16_t offered, taken;
+	uint64_t answers, with_latency[LATENCY_MAX_US + 1];
 } g;
 
 static _Noreturn void fail(const char *what)
@@ -78,6 +82,7 @@ static void offer(unsigned slot, uint32_t type)
 
 	r->header = (struct virtio_blk_outhdr){ type, 0, flush ? 0 : place % g.places * g.bytes / SECTOR };
 	r->status = UINT8_MAX;
+	r->offered = now();
 	*data_of(slot) = type == VIRTIO_BLK_T_OUT ? r->header.sector : UINT64_MAX;
 	g.ring.desc[head] = (struct vring_desc){ at, sizeof(r->header), VRING_DESC_F_NEXT, flush ? status : data };
 	g.ring.desc[data] = (struct vring_desc){ DATA_AT + slot * g.bytes, (uint32_t)g.bytes,
@@ -130,6 +135,23 @@ static void await_used(void)
 	}
 }
 
+static void count_latency(const struct request *r)
+{
+	double us = (now() - r->offered) * 1e6;
+
+	g.with_latency[us < LATENCY_MAX_US ? (unsigned)us : LATENCY_MAX_US]++;
+	g.answers++;
+}
+
+static unsigned percentile_99(void)
+{
+	unsigned us = 0;
+
+	for (uint64_t below = 0; below * 100 < g.answers * 99; us++)
+		below += g.with_latency[us];
+	return us;
+}
+
 int main(int argc, char **argv)
 {
 	uint64_t count = 0;
@@ -169,6 +191,7 @@ int main(int argc, char **argv)
 			unsigned slot = g.ring.used->ring[g.taken++ % RING_SIZE].id / 3;
 			const struct request *r = &g.requests[slot];
 
+			count_latency(r);
 			if (r->status != VIRTIO_BLK_S_OK)
 				fail("a request has failed");
 			if (!g.writes && *data_of(slot) != FRESH && *data_of(slot) != r->header.sector)
@@ -186,6 +209,6 @@ int main(int argc, char **argv)
 				inflight--;
 		}
 	}
-	printf("%llu %f\n", (unsigned long long)count, now() - began);
+	printf("%llu %f %u\n", (unsigned long long)count, now() - began, percentile_99());
 	return 0;
 }

@@ -20,14 +20,14 @@ class Column:
     image, names  whether these write without end; else they have written and keep open what they have open
     """
 
-    def __init__(self, name, text, image, names):
-        self.name, self.text, self.image, self.names = name, text, image, names
+    def __init__(self, name, text, image, names, writer="image"):
+        self.name, self.text, self.image, self.names, self.writer = name, text, image, names, writer
 
     def start(self, scene):
         """Fills the scene's loads; returns when each has written RECORDS."""
         node, seconds = scene.victim, scene.bed.seconds
         node.run(["fallocate", "-l", str(IMAGE_SIZE), scene.image])
-        scene.add_load("image", scene.image, self.image)
+        scene.add_load(self.writer, scene.image, self.image)
         scene.add_load("names" if self.names else "files", scene.folder, self.names)
         for load in scene.loads:
             load.recorder.wait_lines(RECORDS, seconds)
@@ -110,6 +110,7 @@ class Prepared:
 
 COLUMNS = [Column("idle", "the victim has written, and holds what it has open", False, False),
            Column("writes", "into a leased image, each with fsync", True, False),
+           Column("direct", "the same through the queue of a direct disk", True, False, "direct"),
            Column("names", "files are made, renamed, unlinked, each durable", False, True),
            Clones("clones", "of the image are made and deleted; it is being written", True, False),
            Handoff("handoff", "of the image, between prepare and commit; it is being written", True, False),
@@ -120,7 +121,7 @@ class Load:
     """A recorder of the victim's, and where its records must be found again."""
 
     def __init__(self, node, kind, path, endless):
-        self.kind, self.path, self.endless = kind, path, endless
+        self.kind, self.path, self.endless = "image" if kind == "direct" else kind, path, endless
         self.recorder = Recorder(node, kind, path, 0, None if endless else RECORDS)
 
     def last(self):

@@ -11,8 +11,9 @@ soak      the course of a run
 report    the table and the JSON file
 
 Two Linux guests run on four nodes of the test bed, with default settings and a corosync token of 3 s. tgt is set up
-as the manual says, and LIO keeps its defaults. Each guest has a thin raw disk, a qcow2 disk and a dynamic VHDX. An
-hour needs 12 GiB in `build`.
+as the manual says, and LIO keeps its defaults. One guest has a thin raw disk, a qcow2 disk and a dynamic VHDX. The
+other has two raw disks and a VHDX, all of them direct. With an odd seed, that one is the first guest, which meets
+each fault once at the start. An hour needs 12 GiB in `build`.
 
 A guest works in rounds of about 20 ms (`tests/demo/guest/exerciser.c`). Each round writes to all three disks at once.
 The guest keeps moving into new space and zeroes the old, and often leaves its writes unflushed for seconds. It checks

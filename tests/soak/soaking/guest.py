@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """One VM of the soak. It runs the exerciser on a raw, a qcow2 and a VHDX disk."""
+import re
 import socket
 import subprocess
 import tempfile
@@ -25,26 +26,30 @@ ROUNDS_AFTER = 10  # so many rounds show that a guest works again
 
 
 class Guest:
-    """node: where it should run."""
+    """node: where it should run. direct: all its disks are direct ones, and so none is a qcow2 image."""
 
-    def __init__(self, site: Site, name: str, seed: int, node: Node, folder: Path) -> None:
+    def __init__(self, site: Site, name: str, seed: int, node: Node, folder: Path, direct: bool) -> None:
         self.site, self.name, self.seed, self.node = site, name, seed, node
-        self.disks = {kind: f"{MOUNT_POINT}/{name}.{kind}" for kind in FORMATS}
+        self.direct = direct
+        self.formats = ("raw", "raw", "vhdx") if direct else FORMATS
+        self.disks = [f"{MOUNT_POINT}/{name}-{number}.{kind}" for number, kind in enumerate(self.formats)]
         self.has_lost_power = False
         self.log = GuestLog(folder / f"{name}.log")
 
     def create(self, mebibytes: int) -> None:
         node, size = self.node, f"{mebibytes}M"
-        node.run(["truncate", "-s", size, self.disks["raw"]])
-        node.run(["qemu-img", "create", "-f", "qcow2", self.disks["qcow2"], size])
+        node.run(["truncate", "-s", size, self.disks[0]])
+        node.run(["truncate", "-s", size, self.disks[1]] if self.direct else
+                 ["qemu-img", "create", "-f", "qcow2", self.disks[1], size])
         # With small blocks, every new zone of the exerciser allocates one.
-        adm(node, "vhd", "create", self.disks["vhdx"], "--type", "dynamic", "--size", size, "--block-size", "1M")
+        adm(node, "vhd", "create", self.disks[2], "--type", "dynamic", "--size", size, "--block-size", "1M")
         made = adm(node, "vm", "create", self.name, "--memory", f"{linux.MEMORY_MIB}M", "--accel", accel.choose(),
-                   *(word for disk in self.disks.values() for word in ("--disk", disk)))
+                   *(word for disk in self.disks for word in ("--disk", disk)))
         boot = (f"[vm]\nkernel = {paths.KERNEL.name}\ninitrd = {paths.INITRD.name}\n"
                 f"append = {linux.KERNEL_LINE} csv.exercise=1 csv.seed={self.seed}\n")
         definition = node.path(made["definition"])
-        definition.write_text(definition.read_text().replace("[vm]\n", boot))
+        definition.write_text(re.sub(r"\[disk \d]\n", r"\g<0>io = direct\n" if self.direct else r"\g<0>",
+                                     definition.read_text().replace("[vm]\n", boot)))
         for each in self.site.nodes:
             (each.dir / "vm" / self.log.path.name).symlink_to(self.log.path)
 
@@ -139,13 +144,14 @@ class Guest:
     def verify(self) -> None:
         """Checks every sector of a stopped VM from another node. qemu-img reads the VHDX, and not csvfs's view."""
         node = next(node for node in self.site.nodes if node is not self.node)
-        done = node.run(["qemu-img", "check", self.disks["qcow2"]], check=False, timeout=600)
-        require(done.returncode == 0 or (done.returncode == LEAKED_CLUSTERS and self.has_lost_power),
-                f"qemu-img check of {self.disks['qcow2']}:\n{done.stdout}{done.stderr}")
-        adm(node, "vhd", "check", self.disks["vhdx"])
+        if not self.direct:
+            done = node.run(["qemu-img", "check", self.disks[1]], check=False, timeout=600)
+            require(done.returncode == 0 or (done.returncode == LEAKED_CLUSTERS and self.has_lost_power),
+                    f"qemu-img check of {self.disks[1]}:\n{done.stdout}{done.stderr}")
+        adm(node, "vhd", "check", self.disks[2])
         with tempfile.TemporaryDirectory(dir=self.site.state) as folder:
-            copies = [f"{folder}/{kind}" for kind in FORMATS]
-            for kind, copy in zip(FORMATS, copies):
-                node.run(["qemu-img", "convert", "-f", kind, "-O", "raw", self.disks[kind], copy], timeout=600)
+            copies = [f"{folder}/{Path(disk).name}" for disk in self.disks]
+            for kind, disk, copy in zip(self.formats, self.disks, copies):
+                node.run(["qemu-img", "convert", "-f", kind, "-O", "raw", disk, copy], timeout=600)
             done = run([paths.EXERCISER, "--check", self.log.round, self.seed, *copies], check=False, timeout=600)
         require(done.returncode == 0, f"the disks of {self.name}, read on {node.name}: {done.stdout}{done.stderr}")

@@ -24,8 +24,8 @@ class Soak:
     def __init__(self, seed: int, seconds: int, kinds: list[faults.Kind], in_pairs: bool, folder: Path) -> None:
         self.seed, self.seconds, self.kinds, self.in_pairs = seed, seconds, kinds, in_pairs
         self.site = Site()
-        self.guests = [Guest(self.site, f"vm{n + 1}", (seed * GUESTS + n) % 2**32, self.site.nodes[n], folder)
-                       for n in range(GUESTS)]
+        self.guests = [Guest(self.site, f"vm{n + 1}", (seed * GUESTS + n) % 2**32, self.site.nodes[n], folder,
+                             direct=(seed + n) % 2 == 1) for n in range(GUESTS)]
         self.events: list[dict[str, Any]] = []
         self.samples: list[growth.Sample] = []
         self.lives: dict[str, tuple[int, int]] = {}

@@ -9,7 +9,7 @@ import socket
 import struct
 import subprocess
 
-from conftest import BIN
+from harness.instance import BIN
 from harness.wait import PATIENCE_S
 
 MIB, PAGE, SECTOR = 1 << 20, 4096, 512
@@ -85,7 +85,7 @@ class Frontend:
                   [self.file.fileno()] * 2)
         self.send(SET_SIZE, struct.pack("<II", 0, SIZE))
         self.send(SET_BASE, struct.pack("<II", 0, base))
-        self.send(SET_RINGS, struct.pack("<IIQQQQ", 0, 0, *(MAPPED_AT + at for at in (DESCRIPTORS, USED, AVAILABLE)), 0))
+        self.send(SET_RINGS, struct.pack("<8xQQQ8x", *(MAPPED_AT + at for at in (DESCRIPTORS, USED, AVAILABLE))))
         self.send(SET_KICK, bytes(8), [self.kick])
         self.send(SET_CALL, bytes(8), [self.call])
 
@@ -98,7 +98,7 @@ class Frontend:
         self.send(SET_FEATURES, struct.pack("<Q", self.features))
 
     def capacity(self):
-        return struct.unpack_from("<Q", self.send(GET_CONFIG, struct.pack("<III", 0, 60, 0) + bytes(60)), 12)[0] * SECTOR
+        return struct.unpack_from("<Q", self.send(GET_CONFIG, struct.pack("<III60x", 0, 60, 0)), 12)[0] * SECTOR
 
     # ---- the driver ----
 
