@@ -22,7 +22,7 @@
 #define OWN_FD "/proc/self/fd/"
 #define VIRTIO "/virtio-backend" /* below the PCI device in QEMU's object tree */
 #define SATA "sata-disk"	 /* and a number, which its controller has too (vm/launch/qemu.py) */
-#define DIRECT "direct-disk"	 /* and a number: a drive without a device, and the vhost-user device of that name */
+#define DIRECT "direct-disk"	 /* and a number: a vhost-user device, and the node that has its file open */
 
 struct reader {
 	struct csv_qmp *q;
@@ -152,22 +152,6 @@ static void keep_renamed(struct reader *r)
 
 /* ---- devices ---- */
 
-static bool is_direct(const json_t *info)
-{
-	return !strncmp(csv_json_text(info, "device"), DIRECT, strlen(DIRECT));
-}
-
-/* The member of query-block and query-blockstats that names the device. */
-static const char *key_of(const json_t *info)
-{
-	return is_direct(info) ? "device" : "qdev";
-}
-
-static const char *name_of(const json_t *info)
-{
-	return csv_json_text(info, key_of(info));
-}
-
 static bool writes_at_close(const json_t *node)
 {
 	const json_t *qcow2 =
@@ -229,7 +213,7 @@ static void describe(struct reader *r, const json_t *stats, struct csv_layer *la
 
 static enum csv_err add_layers(struct reader *r, const struct device *dev, unsigned index)
 {
-	const json_t *stats = skip_filters(find(r->stats, key_of(dev->info), name_of(dev->info)));
+	const json_t *stats = skip_filters(find(r->stats, "qdev", csv_json_text(dev->info, "qdev")));
 	struct csv_layout *l = r->l;
 	unsigned depth = 0;
 
@@ -250,7 +234,7 @@ static enum csv_err add_layers(struct reader *r, const struct device *dev, unsig
 
 static enum csv_role_of_disk role_of(const json_t *info)
 {
-	if (json_is_true(json_object_get(info, "removable")) && !is_direct(info))
+	if (json_is_true(json_object_get(info, "removable")))
 		return CSV_DISK_CDROM;
 	if (!strstr(csv_json_text(info, "qdev"), "system.flash"))
 		return CSV_DISK_PLAIN;
@@ -261,7 +245,7 @@ static enum csv_role_of_disk role_of(const json_t *info)
 /* A disk that was plugged into a free slot is listed last, but the guest knows it by its slot. */
 static json_int_t ask_address(struct csv_qmp *q, const json_t *info)
 {
-	const char *qdev = name_of(info), *end = strstr(qdev, VIRTIO);
+	const char *qdev = csv_json_text(info, "qdev"), *end = strstr(qdev, VIRTIO);
 	json_int_t address = -1;
 	json_t *value = NULL;
 	char device[256] = "";
@@ -270,8 +254,6 @@ static json_int_t ask_address(struct csv_qmp *q, const json_t *info)
 		snprintf(device, sizeof(device), "%.*s", (int)(end - qdev), qdev);
 	else if (!strncmp(qdev, SATA, strlen(SATA)))
 		snprintf(device, sizeof(device), "/machine/peripheral/sata%.8s", qdev + strlen(SATA));
-	else if (is_direct(info))
-		snprintf(device, sizeof(device), "/machine/peripheral/%.32s", qdev);
 	if (*device &&
 	    !csv_qmp_run(q, "qom-get", json_pack("{ss ss}", "path", device, "property", "addr"), QMP_MS, &value,
 			 NULL) &&
@@ -283,7 +265,7 @@ static json_int_t ask_address(struct csv_qmp *q, const json_t *info)
 
 static json_int_t address_of(struct reader *r, const json_t *info)
 {
-	const json_t *known = json_object_get(r->addresses, name_of(info));
+	const json_t *known = json_object_get(r->addresses, csv_json_text(info, "qdev"));
 
 	return known ? json_integer_value(known) : ask_address(r->q, info);
 }
@@ -299,7 +281,7 @@ void csv_layout_note_addresses(struct csv_qmp *q, struct csv_layout *l)
 	l->addresses = json_object();
 	json_array_foreach(devices, i, info)
 	{
-		json_object_set_new(l->addresses, name_of(info), json_integer(ask_address(q, info)));
+		json_object_set_new(l->addresses, csv_json_text(info, "qdev"), json_integer(ask_address(q, info)));
 	}
 	json_decref(devices);
 }
@@ -311,6 +293,27 @@ static int by_position(const void *a, const void *b)
 	if (x->address != y->address)
 		return x->address < y->address ? -1 : 1;
 	return x->created < y->created ? -1 : x->created > y->created;
+}
+
+/* QEMU lists no device for a direct disk, so this adds what it would say of an ordinary one. */
+static void list_direct_disks(struct reader *r)
+{
+	const json_t *node;
+	size_t i;
+
+	json_array_foreach(r->nodes, i, node)
+	{
+		const char *name = csv_json_text(node, "node-name");
+		char qdev[128], file[48];
+
+		if (strncmp(name, DIRECT, strlen(DIRECT)) != 0)
+			continue;
+		snprintf(qdev, sizeof(qdev), "/machine/peripheral/%.32s" VIRTIO, name);
+		snprintf(file, sizeof(file), "file%.32s", name + strlen(DIRECT));
+		json_array_append_new(r->devices, json_pack("{ss}", "qdev", qdev));
+		json_array_append_new(
+		    r->stats, json_pack("{ss ss s{ss}}", "qdev", qdev, "node-name", name, "parent", "node-name", file));
+	}
 }
 
 static enum csv_err add_devices(struct reader *r)
@@ -325,7 +328,7 @@ static enum csv_err add_devices(struct reader *r)
 		return CSV_NOMEM;
 	json_array_foreach(r->devices, i, info)
 	{
-		if (*name_of(info))
+		if (*csv_json_text(info, "qdev"))
 			dev[n++] = (struct device){ info, role_of(info), address_of(r, info), i };
 	}
 	qsort(dev, n, sizeof(*dev), by_position);
@@ -377,8 +380,10 @@ static enum csv_err read_layout(struct csv_qmp *q, const struct csv_layout *befo
 		err = find_thread(q, l, why);
 	if (!err)
 		err = list_descriptors(&r);
-	if (!err)
+	if (!err) {
+		list_direct_disks(&r);
 		err = add_devices(&r);
+	}
 	if (!err && !before)
 		keep_renamed(&r);
 	if (!err)

@@ -14,11 +14,11 @@ from harness.wait import wait_until
 from plainvm import lost_records
 from test_handoff_volumes import disks  # noqa: F401
 from test_keeper import restart
-from test_migrate import VM_LAUNCH, goes_on, hooks, last_handoff, launch, records  # noqa: F401
+from test_migrate import VM_LAUNCH, Held, goes_on, hooks, last_handoff, launch, qemus, records  # noqa: F401
 from test_same_disks import Web1
 from test_vm_copies import numbers, same
-from vm import linux, paths
-from vmcommands import BUSY, INVALID, csvadm, nodes, refused  # noqa: F401
+from vm import linux, paths, qmp
+from vmcommands import BUSY, INVALID, KEPT, csvadm, nodes, refused  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 DIRECT = "\nio = direct"
@@ -85,6 +85,42 @@ def test_checkpoints_backups_and_refusals(web1, place, tmp_path, disks):  # noqa
     web1.is_refused("disk 0 uses .*disk0.raw")
     goes_on(n1)
     assert "\nE" not in records(n1)[web1.logged[0]:]
+
+
+def test_no_mirror_replaces_the_disk(web1, place):
+    """The copy would lack what the guest writes meanwhile."""
+    web1.start("disk0.raw" + DIRECT)
+    with web1.monitor() as monitor:
+        for node in monitor.execute("query-named-block-nodes", flat=True):
+            try:
+                monitor.execute("drive-mirror", job_id="job", device=node["node-name"], sync="full", format="raw",
+                                target=f"{place}/{node['node-name']}.copy")
+            except qmp.QmpError:
+                continue
+            ended = monitor.wait_event(lambda event: event["event"] in ("BLOCK_JOB_READY", "BLOCK_JOB_COMPLETED"))
+            assert "error" in ended["data"]
+            wait_until("the job to go", lambda: not monitor.execute("query-jobs"))
+        # A snapshot's overlay stays empty, so the defined file is still the one that migrates.
+        monitor.execute("blockdev-snapshot-sync", node_name="direct-disk0", snapshot_node_name="top",
+                        snapshot_file=f"{place}/top.qcow2")
+    goes_on(web1.node)
+    web1.define("top.qcow2")
+    web1.is_refused("disk 0 uses .*disk0.raw", override=False)
+    web1.define("disk0.raw" + DIRECT)
+    web1.moves()
+    assert "\nE" not in records(web1.node)[web1.logged[0]:]
+
+
+def test_the_guest_stays_if_the_destination_loses_its_disk(cluster, web1):
+    n1, n2 = web1.nodes
+    web1.start("disk0.raw" + DIRECT)
+    with Held(cluster) as held:
+        n2.run(["sh", "-c", f"kill -KILL {' '.join(helpers(n2))}"])
+        wait_until("the destination to end", lambda: not qemus(n2))
+        code, done, _ = held.end()
+    assert (code, done["outcome"]) == (KEPT, "kept")
+    assert "[disk 0] has lost its process" in n2.path("/run/csvfs/vm/web1.err").read_text()
+    goes_on(n1)
 
 
 # Safety rules: D3

@@ -27,13 +27,13 @@ SETTLE_S = 0.0005  # QEMU starts a queue with a series of messages, each of whic
 START_S = 600.0  # for libvirt, from its hook until QEMU connects
 
 
-def start(vm: str, node: Node, qemu: int, connection: socket.socket, image: File, disk: Disk) -> None:
-    """qemu: its pid, or 0 if `connection` listens for a domain of libvirt. The process ends with QEMU."""
+def start(vm: str, node: Node, qemu: int, connection: socket.socket, image: File, disk: Disk) -> int:
+    """qemu: its pid, or 0 if `connection` listens for a domain of libvirt. Returns the new process's pid."""
     passed = [connection.fileno(), image.entry.descriptor]
     with open(node.run_file(vm, "err"), "ab") as errors:
-        subprocess.Popen([node.csvadm.with_name("csv-vm-launch"), "--direct", *map(str, (qemu, *passed)),
-                          json.dumps(asdict(disk))], stdin=subprocess.DEVNULL, stdout=errors, stderr=errors, cwd="/",
-                         start_new_session=True, pass_fds=passed)
+        return subprocess.Popen([node.csvadm.with_name("csv-vm-launch"), "--direct", *map(str, (qemu, *passed)),
+                                 json.dumps(asdict(disk))], stdin=subprocess.DEVNULL, stdout=errors, stderr=errors,
+                                cwd="/", start_new_session=True, pass_fds=passed).pid
 
 
 def borrow_image(qemu: int, held: int) -> int:

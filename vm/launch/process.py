@@ -271,12 +271,14 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
         process, command = start_qemu(definition, node, bool(incoming), theirs.fileno(), backends)
     try:
         note_process(process.pid, node)
+        helpers = {}
         for index, connection in backends.items():
             disk = definition.disks[index]
             with connection:
-                direct.start(definition.name, node, process.pid, connection, disk.top.file, vhost.Disk(
+                pid = direct.start(definition.name, node, process.pid, connection, disk.top.file, vhost.Disk(
                     f"[{disk.section}]", direct_queues(definition), disk.top.size, disk.top.discards,
                     disk.serial or "", disk.sector_size, disk.physical_sector_size))
+            helpers[os.pidfd_open(pid)] = disk.section
         with ours, contextlib.closing(connect_monitor(process, monitor_path, error_path)) as monitor:
             check_opened(process.pid, monitor, command)
             check_parents(definition, node)
@@ -289,7 +291,7 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
             # Whoever migrates the VM away later has to send its definition along.
             node.run_file(definition.name, "definition").write_bytes(os.fsencode(definition.source.path) + b"\n")
             node.run_file(definition.name, "hardware").write_text(f"pid {process.pid} 0\n{definition.hardware()}")
-            watch.start(definition, node, ours, monitor, error_path)
+            watch.start(definition, node, ours, monitor, error_path, helpers)
             listening = run_or_listen(monitor, incoming, command.channels.tls is not None)
     except BaseException as error:
         process.kill()

@@ -219,15 +219,18 @@ class Command:
                          "rerror": "stop", "werror": "stop", **options})
 
     def add_direct_disk(self, index: int, disk: Disk, queues: int) -> None:
-        """The drive only keeps the file open, lists it and grows it. QEMU would take no write lock for it."""
-        name, top = disk_device(index, disk), f"disk{index}"
+        """The block nodes only keep the file open, list it and grow it. Without a user they would take no write lock.
+
+        A mirror would miss the guest's writes. QEMU mirrors only a node without a parent, so that one cannot be read.
+        """
+        name = disk_device(index, disk)
         self.add_node(f"file{index}", "file", {"filename": self.image_name(disk.top), "locking": "off",
                                                "cache": DIRECT})
-        self.nodes.add(top)
-        size = {} if disk.top.size is None else {"size": disk.top.size}
-        node = json.dumps({"driver": "raw", "node-name": top, "file": f"file{index}", **size}).replace(",", ",,")
-        self.words += ["-drive", f"if=none,id={name},auto-read-only=off,file=json:{node}",
-                       "-chardev", f"socket,id={name},fd={self.channels.direct[index]}"]
+        self.add_node(name, "raw", {"file": f"file{index}"} | ({"size": disk.top.size} if disk.top.size else {}))
+        self.add_node(f"no-mirror{index}", "blkdebug",
+                      {"image": name, "inject-error": [{"event": "none", "iotype": kind}
+                                                       for kind in ("read", "block-status")]})
+        self.words += ["-chardev", f"socket,id={name},fd={self.channels.direct[index]}"]
         self.add_device("vhost-user-blk-pci", name,
                         {"chardev": name, "num-queues": queues, "queue-size": DIRECT_QUEUE_SIZE,
                          "bootindex": self.boot_order.index(disk.section) + 1})

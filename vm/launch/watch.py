@@ -48,9 +48,13 @@ class Tracked:
 
 
 class Watcher:
-    """Follows the disks of one VM, also hot-plugged ones. disks and roots are indexed by the device's id."""
+    """Follows the disks of one VM, also hot-plugged ones. disks and roots are indexed by the device's id.
 
-    def __init__(self, definition: Definition, node: Node, monitor: Qmp) -> None:
+    helpers: the section of each direct disk, by a pidfd of its process.
+    """
+
+    def __init__(self, definition: Definition, node: Node, monitor: Qmp, helpers: dict[int, str]) -> None:
+        self.helpers = helpers
         self.node = node
         self.resolver = node.resolver
         self.monitor = monitor
@@ -172,7 +176,7 @@ class Watcher:
         """Waits up to POLL_S; whether a disk may have changed its file."""
         if not self.monitor.events and not self.monitor.buffer:
             poller = select.poll()
-            for descriptor in (self.monitor.sock.fileno(), self.inotify):
+            for descriptor in (self.monitor.sock.fileno(), self.inotify, *self.helpers):
                 if descriptor >= 0:
                     poller.register(descriptor, select.POLLIN)
             poller.poll(POLL_S * 1000)
@@ -206,11 +210,23 @@ class Watcher:
                 self.monitor.events.append(self.monitor.read_message())
         self.record_missed_job(self.disks)
 
+    def check_helpers(self) -> None:
+        """QEMU would accept a guest without its disk. If it ends instead, the guest stays at the source."""
+        for helper in select.select(list(self.helpers), [], [], 0)[0]:
+            section = self.helpers.pop(helper)
+            os.close(helper)
+            waits = self.monitor.execute("query-status")["status"] == "inmigrate"
+            print(f"vm-launch: [{section}] has lost its process{'' if waits else '; migrate or restart the VM'}",
+                  file=sys.stderr, flush=True)
+            if waits:
+                self.monitor.execute("quit")
+
     def run(self) -> None:
         """Returns only by the ConnectionError at QEMU's end."""
         failed = False
         while True:
             changed = self.wait()
+            self.check_helpers()
             self.follow_move()
             if changed or failed:
                 try:
@@ -262,9 +278,10 @@ def take_lock(path: Path) -> int:
     raise LaunchError(f"{path.stem}: its last run is still recording which disks it wrote; see csvadm status", BUSY)
 
 
-def start(definition: Definition, node: Node, connection: socket.socket, launchers: Qmp, error_path: Path) -> None:
+def start(definition: Definition, node: Node, connection: socket.socket, launchers: Qmp, error_path: Path,
+          helpers: dict[int, str]) -> None:
     """Starts the watcher as a daemon. connection: its monitor; launchers: the other one, which it must not keep."""
-    watcher = Watcher(definition, node, Qmp(connection, launchers.sock.gettimeout()))
+    watcher = Watcher(definition, node, Qmp(connection, launchers.sock.gettimeout()), helpers)
     lock = take_lock(error_path.with_suffix(".watch"))
     if child := os.fork():
         os.close(lock)

@@ -79,9 +79,9 @@ def copy_running(vm: Machine, new: Folder, mirrors: Mirrors, record: Json) -> li
     assert vm.loaded
     devices, who = mirrors.devices(), vm.loaded.qemu_user
     known = [held.part.name for held in vm.held]
+    if any(name.startswith(DIRECT_DEVICE) for name in mirrors.nodes()):
+        raise Failure("busy", f"{vm.name} has a direct disk, which cannot move while it runs", "stop the VM first")
     for name, node in devices.items():
-        if name.startswith(DIRECT_DEVICE):
-            raise Failure("busy", f"{vm.name} has a direct disk, which cannot move while it runs", "stop the VM first")
         if name not in known and name != "firmware":
             raise Failure("inval", f"{vm.name} uses {node['file']}, which its definition does not name",
                           "add it there, and restart the VM")
