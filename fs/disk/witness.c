@@ -65,7 +65,7 @@ void csv_witnesses_free(struct csv_witnesses *w)
 static void store(struct csv_witness *to, const struct csv_witness *seen)
 {
 	__atomic_store_n(&to->block, 0, __ATOMIC_RELAXED);
-	atomic_thread_fence(memory_order_release);
+	atomic_signal_fence(memory_order_release);
 	to->version = seen->version;
 	to->seq = seen->seq;
 	to->slot = seen->slot;

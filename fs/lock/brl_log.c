@@ -23,8 +23,9 @@ struct entry {
 };
 
 struct csv_range_log {
-	_Atomic uint64_t end; /* the number of entries << 1 | the half */
-	_Alignas(65536) struct entry half[2][ENTRIES_MAX];
+	_Atomic uint64_t end;			/* the number of entries << 1 | the half */
+	char padding[65536 - sizeof(uint64_t)]; /* to a page of any size; the mapping is aligned only to its own */
+	struct entry half[2][ENTRIES_MAX];
 };
 
 enum csv_err csv_range_log_open(struct csv_ranges *r, const char *name)
