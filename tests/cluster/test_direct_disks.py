@@ -34,7 +34,6 @@ def helpers(node):
                     check=False).stdout.split()
 
 
-# Safety rules: D2
 def test_a_guest_migrates_and_survives_faults(cluster, web1, place, tmp_path):
     n1, n2 = web1.nodes
     begins = list(web1.logged)
@@ -45,7 +44,8 @@ def test_a_guest_migrates_and_survives_faults(cluster, web1, place, tmp_path):
     restart(n1)
     goes_on(n1)
     web1.moves()
-    assert last_handoff(n2)["outcome"] == "moved" and not helpers(n1) and len(helpers(n2)) == 2
+    assert last_handoff(n2)["outcome"] == "moved" and len(helpers(n2)) == 2
+    wait_until("the source's processes to end", lambda: not helpers(n1))
     left = len(records(n1))
     adm(n2, "node", "reload")
     goes_on(n2)
@@ -123,7 +123,6 @@ def test_the_guest_stays_if_the_destination_loses_its_disk(cluster, web1):
     goes_on(n1)
 
 
-# Safety rules: D3
 def test_linux_verifies_its_reads_during_migrations(web1, place):
     """The guest checks each sector before it overwrites it, with many requests in flight. MIGRATIONS=n: more."""
     def rounds():

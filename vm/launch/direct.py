@@ -103,7 +103,7 @@ def main(words: list[str]) -> int:
             serve(peer, borrow_image(qemu, held), disk)
     except ConnectionError:
         pass
-    except (ProtocolError, OSError) as error:
+    except (ProtocolError, OSError, OverflowError, struct.error) as error:  # The last two: an address is too large.
         print(f"vm-launch: {disk.name} has stopped: {error}", file=sys.stderr, flush=True)
     # csvfs gives up a killed process's requests that wait for a lock.
     os.kill(os.getpid(), signal.SIGKILL)

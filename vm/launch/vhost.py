@@ -26,6 +26,7 @@ QUEUE_EVENT_INDEX, QUEUE_WRITE_THROUGH, QUEUE_DISCARDS = 1, 2, 4
 
 HEADER, PAYLOAD_MAX = struct.Struct("<III"), 4096
 VERSION, REPLY, NEEDS_REPLY = 1, 4, 8
+FILE_KINDS = ("/memfd:", "anon_inode:[eventfd]", "socket:")
 NO_DESCRIPTOR = 1 << 8
 CONFIG_HAS_CHANGED = 2  # our only message
 
@@ -247,7 +248,6 @@ class Backend:
         self.regions = []
         for number, file in enumerate(files):
             address, size, mapped_at, offset = struct.unpack_from("<QQQQ", payload, 8 + 32 * number)
-            fcntl.fcntl(file.number, fcntl.F_GET_SEALS)  # Only a memory file has them.
             self.regions.append(Region(address, size, mapped_at, offset, file))
 
     def handle(self, request: Request, payload: bytes, files: list[Descriptor]) -> bytes | None:
@@ -287,8 +287,10 @@ class Backend:
         if len(header) < HEADER.size:
             return False
         request, flags, size = HEADER.unpack(header)
-        if size > PAYLOAD_MAX:
-            raise ProtocolError(f"message {request} has {size} bytes")
+        # csvfs must never get a file of its own mount: closing that could wait for csvfs itself.
+        if size > PAYLOAD_MAX or not all(os.readlink(f"/proc/self/fd/{file.number}").startswith(FILE_KINDS)
+                                         for file in files):
+            raise ProtocolError(f"message {request} is too long, or has a file that is neither a memfd nor an eventfd")
         try:
             reply = self.handle(Request(request), self.peer.recv(size, socket.MSG_WAITALL) if size else b"", files)
         except (ValueError, IndexError, struct.error) as error:
