@@ -111,6 +111,20 @@ def test_a_guest_without_flushes_gets_durable_writes(volume, mnt):
     assert path.read_bytes() == b"x" * PAGE + b"y" * SECTOR
 
 
+def test_a_stop_flushes(volume, mnt):
+    """A migration's destination reads before the commit, and must find the new blocks in the view's tables."""
+    path = make_disks(mnt)[1]
+    with Frontend(path) as guest:
+        assert guest.write(MIB, b"y" * PAGE) == OK
+        guest.stop()
+        volume.kill()
+        with contextlib.suppress(OSError):
+            guest.image.close()
+    volume.mount()
+    with open(path, "rb") as file:
+        assert os.pread(file.fileno(), PAGE, MIB) == b"y" * PAGE
+
+
 def test_growth_is_announced(mnt):
     with Frontend(make_disks(mnt)[1]) as guest:
         ours, theirs = socket.socketpair()

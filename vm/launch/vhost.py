@@ -190,6 +190,15 @@ class Backend:
                 queue.base = (self.index_of(queue.rings[2]) if queue.failed else
                               (self.index_of(queue.rings[1]) + queue.abandoned) % 65536)
 
+    def flush(self) -> None:
+        """As QEMU does for its own disks when the guest stops.
+
+        A migration's destination reads before the commit, and finds a view's new blocks only after a flush. An error
+        lasts, so the commit or the guest's next flush reports it.
+        """
+        with contextlib.suppress(OSError):
+            os.fdatasync(self.image)
+
     # ---- the size ----
 
     def measure(self) -> int:
@@ -237,6 +246,7 @@ class Backend:
                 queue.kick = None
                 if not any(each.kick for each in self.queues):
                     self.log = None  # QEMU frees it with the last ring
+                    self.flush()
                 return struct.pack("<II", index, queue.base)
         return None
 
