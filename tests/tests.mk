@@ -89,6 +89,10 @@ plain_tests  = $(filter-out $(subst /bugs/,/,$(BUGS_TESTS)),$(filter build/tests
 FULL_FUZZ   := build/tests/fuzz/test_fuzz_disk
 WITNESSES   := build/lib/slow-write.so build/bin/lun-witness
 LONG_LOCAL  := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair package checkpoints reload keeper vhd_commands vhd_faults vhd_judges))
+# SLOW=0 leaves these out of check-rest and lab-safety. With them, a busy machine would exceed the limit of .ci/run.
+SLOW_CLUSTER := $(patsubst %,tests/cluster/test_%.py,vm_walk handoff_stops ha_moves libvirt_faults view_migration)
+SLOW_LAB     := $(patsubst %,tests/lab/test_%.py,disk_redirect passthrough lio_crash)
+left_out      = $(if $(filter 0,$(SLOW)),$(addprefix --ignore=,$(1)))
 
 # A suite has packages (tools/setup/packages), a target build-SUITE, and parts for tests/run. check and check-rest share
 # no test.
@@ -108,7 +112,8 @@ PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=clang BUILD=build/clang 
 	includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
 	sim=cmocka:build/tests/sim fuzz="cmocka:build/asan/tests/fuzz $(FULL_FUZZ)" asan-unit=cmocka:build/asan/tests/unit \
 	more-local="pytest:$(LONG_LOCAL)" \
-	more-cluster="pytest:tests/cluster -m 'not safety'" guest=pytest:tests/demo soak=pytest:tests/soak/test_judges.py
+	more-cluster="pytest:tests/cluster -m 'not safety' $(call left_out,$(SLOW_CLUSTER))" \
+	guest=pytest:tests/demo soak=pytest:tests/soak/test_judges.py
 build-check-rest: build-common
 	@$(STRICT) tests-sim $(FULL_FUZZ) build/bin/lock-bench build/bin/bare-fuse build/bin/virtio-load
 	@$(STRICT) VARIANT=asan tests-unit tests-fuzz
@@ -126,7 +131,7 @@ build-compat: build-product
 # The same parts on virtual machines with the stock kernel: its DLM, its iSCSI initiator, its block layer.
 # lab-safety runs only the tests that name a safety rule. Two labs at once would starve each other.
 PARTS_lab        = serial:lab=pytest:tests/lab
-PARTS_lab-safety = serial:lab-safety="pytest:tests/lab -m safety"
+PARTS_lab-safety = serial:lab-safety="pytest:tests/lab -m safety $(call left_out,$(SLOW_LAB))"
 build-lab build-lab-safety: build-common
 	@$(STRICT) build/bin/dlm-probe
 	@tests/lab/build
@@ -151,11 +156,16 @@ run-suites:
 	@tests/run $(foreach suite,$(WANTED),$(PARTS_$(suite)))
 
 # What a release must pass beyond .ci/run. PARTS=... selects some of it.
-RELEASE_PARTS := lio-demo lab matrix lab-matrix lab-install soak-short lab-soak-short
+RELEASE_PARTS := slow-cluster lio-demo lab matrix lab-matrix lab-install soak-short lab-soak-short
 release-check:
 	@$(if $(filter-out $(RELEASE_PARTS),$(PARTS)),$(error release-check has no part named \
 		$(filter-out $(RELEASE_PARTS),$(PARTS)); choose from: $(RELEASE_PARTS)))
 	@tests/stages $(foreach part,$(or $(PARTS),$(RELEASE_PARTS)),"make --no-print-directory $(part)")
+
+.PHONY: slow-cluster
+slow-cluster: setup-check-rest
+	@$(MAKE) --no-print-directory build-common
+	@tests/run more-cluster="pytest:$(SLOW_CLUSTER) -m 'not safety'"
 
 # The tests that take a seed, ROUNDS times with a new one. Stops at the first round that fails; SEED=n repeats that round.
 ROUNDS ?= $(if $(SEED),1,10)
