@@ -202,7 +202,7 @@ def content_of(path):
 
 
 def wait_for_rollback_alarm(cluster, node):
-    cluster.wait_until(f"{node.name} to fail the volume", lambda: volume(node)["state"] == "failed", SECONDS)
+    cluster.wait_until(f"{node.name} to fail the volume", lambda: volume(node).get("state") == "failed", SECONDS)
     reason = volume(node)["reason"]
     assert "rolled back" in reason and reason.endswith("run csvadm check")
 

@@ -12,7 +12,7 @@ def test_node_fails_while_the_others_reach_the_lun(cluster):
     cluster.lun_cut("n1")
     cluster.lun_cut("n2")
     crash(two)
-    cluster.wait_until("n1 to fail", lambda: volume(one)["state"] == "failed", 2 * PATH_TIMEOUT_S, every=5)
+    cluster.wait_until("n1 to fail", lambda: volume(one).get("state") == "failed", 2 * PATH_TIMEOUT_S, every=5)
     log = two.dir / "csvfs.log"
     cluster.wait_until("n2 to give up", lambda: "cannot continue the mount" in log.read_text(encoding="utf-8"),
                        PATH_TIMEOUT_S, every=1)

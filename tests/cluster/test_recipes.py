@@ -399,11 +399,11 @@ def test_nodes(site, folder):
         clear(site)
 
         page.only("node fence")
-        wait_until("n3 to notice its fence", lambda: volume(n3)["state"] == "fenced")
+        wait_until("n3 to notice its fence", lambda: volume(n3).get("state") == "fenced")
         page.only("node rejoin")
         assert volume(n3)["state"] == "online"
         answer(n1, "node fence", "n3 --yes")
-        wait_until("n3 to notice its fence", lambda: volume(n3)["state"] == "fenced")
+        wait_until("n3 to notice its fence", lambda: volume(n3).get("state") == "fenced")
         answer(n3, "node rejoin")
 
         adm(n3, "volume", "remove", "vol1")
