@@ -20,6 +20,7 @@
 
 #define RETRY_US 10000
 #define CHECKS 100u /* one every RETRY_US */
+#define TRIES 3u    /* while another node's path pauses */
 
 char **reload_argv;
 
@@ -82,9 +83,23 @@ static void hand_to_main_thread(struct csv_reload *r, struct csv_why *why)
 /* A path may pause for a moment. At tgtd, every node's does so after a reload of another node (iscsi_pr.c). */
 static enum csv_err check_patiently(struct csv_mount *m, struct csv_why *why)
 {
-	for (unsigned i = 1; i < CHECKS && reload_check(m, NULL) != CSV_OK; i++)
+	for (unsigned i = 1; reload_check(m, NULL) && i < (m->reload->other_paused ? TRIES * CHECKS : CHECKS); i++)
 		usleep(RETRY_US);
 	return reload_check(m, why);
+}
+
+/* The other node notices that reload only at its next I/O, so its pause can begin in the middle of this one. */
+static void replace(struct csv_reload *r, const char *program, struct csv_why *why)
+{
+	for (unsigned tries = 1; check_patiently(r->m, why) == CSV_OK; tries++) {
+		csv_info("reloading with %s", program);
+		flush_ahead(r->m);
+		CSV_STOP("RELOAD", "prepared");
+		hand_to_main_thread(r, why);
+		if (!r->other_paused || tries == TRIES)
+			return;
+		csv_why_init(why);
+	}
 }
 
 static void serve_request(struct csv_reload *r, const struct csv_reload_request *request)
@@ -93,12 +108,8 @@ static void serve_request(struct csv_reload *r, const struct csv_reload_request 
 
 	csv_why_init(&why);
 	if (check_patiently(r->m, &why) == CSV_OK && try_program(r, request->program, &why) == CSV_OK) {
-		if (request->op == CSV_RELOAD_REPLACE && check_patiently(r->m, &why) == CSV_OK) {
-			csv_info("reloading with %s", request->program);
-			flush_ahead(r->m);
-			CSV_STOP("RELOAD", "prepared");
-			hand_to_main_thread(r, &why);
-		}
+		if (request->op == CSV_RELOAD_REPLACE)
+			replace(r, request->program, &why);
 		close(r->program);
 	}
 	if (why.err && request->op == CSV_RELOAD_REPLACE)
