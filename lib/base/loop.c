@@ -24,6 +24,8 @@
 #define WATCH_NS 5000000u /* a leader that is busy with one step for this long is replaced */
 #define WATCH_IDLE 20u	  /* the watch ends after this many periods without a request */
 #define RELIEF_NS 1000000 /* how often the last free thread looks for another while it waits for I/O */
+#define SHALLOW 3u	  /* with more I/O in flight, a descriptor's clients gain nothing from polling */
+#define SKIPS_MAX 63u	  /* waits without polling, after polls that have found nothing */
 #define POLL_NS 100000u	  /* the longest wait for which the leader stays awake */
 
 struct loop {
@@ -102,11 +104,17 @@ void csv_loop_flush(void)
 
 /* ---- the leader; each function is called with the lock, and releases it while it works or waits ---- */
 
+/* Each poll in a row that finds nothing doubles the number of waits before the next one. */
+struct backoff {
+	unsigned skips, left;
+};
+
 /* What a leader knows about the source. */
 struct source {
 	uint64_t tag; /* of this leader's poll; odd, unlike the address of an I/O */
 	bool readable, polled;
-	bool waits_long[2]; /* the last wait with I/O in flight, and the last one without, outlasted POLL_NS */
+	bool did_io;		   /* since the loop last waited without any in flight */
+	struct backoff backoff[2]; /* for waits with I/O in flight, and without */
 };
 
 static void begin_step(struct loop *l)
@@ -148,29 +156,69 @@ static void receive(struct loop *l, struct source *s)
 	}
 }
 
-/* Without the lock.  Returns whether there is a request or a completion. */
-static bool look(struct loop *l, struct source *s, bool idle, uint64_t until_ns)
+/* These four are called without the lock. */
+static void watch_source(struct loop *l, struct source *s)
 {
-	struct io_uring_cqe *cqe;
+	struct io_uring_sqe *sqe = s->polled ? NULL : io_uring_get_sqe(&l->ring);
 
-	if (!idle)
-		io_uring_submit(&l->ring);
-	do {
-		s->readable = l->source.peek(l->source.arg);
-		if (s->readable || (l->has_ring && io_uring_peek_cqe(&l->ring, &cqe) == 0))
-			return true;
-	} while (csv_mono_ns() < until_ns);
-	return s->readable = l->source.arm(l->source.arg);
+	if (!sqe)
+		return;
+	io_uring_prep_poll_add(sqe, l->epoll_fd, POLLIN);
+	io_uring_sqe_set_data64(sqe, s->tag);
+	s->polled = true;
 }
 
-/* Submits the queued I/O, and sleeps until there is something to do. */
+static bool has_work(struct loop *l, struct source *s)
+{
+	struct io_uring_cqe *cqe;
+
+	s->readable = l->source.peek && l->source.peek(l->source.arg);
+	return s->readable || (l->has_ring && io_uring_peek_cqe(&l->ring, &cqe) == 0);
+}
+
+/*
+ * Polls briefly, because a wake-up can take as long as the I/O.  Returns whether a request or a completion has come.
+ * A source without peek() is polled only around I/O, and not for each of its other requests.
+ */
+static bool spin(struct loop *l, struct source *s, unsigned inflight)
+{
+	struct backoff *b = &s->backoff[inflight == 0];
+	uint64_t until_ns;
+
+	if (!l->source.peek && (!s->did_io || inflight > SHALLOW))
+		return false;
+	if (b->left) {
+		b->left--;
+		return false;
+	}
+	if (!l->source.peek)
+		watch_source(l, s);
+	if (l->has_ring)
+		io_uring_submit(&l->ring);
+	for (until_ns = csv_mono_ns() + POLL_NS; !has_work(l, s);) {
+		if (csv_mono_ns() > until_ns) {
+			b->left = b->skips;
+			b->skips = (2 * b->skips + 1) & SKIPS_MAX;
+			return false;
+		}
+	}
+	b->skips = 0;
+	return true;
+}
+
+static bool arm(struct loop *l, struct source *s)
+{
+	s->readable = l->source.arm && l->source.arm(l->source.arg);
+	return s->readable;
+}
+
+/* Submits the queued I/O, and waits until there is something to do. */
 static void await(struct loop *l, struct source *s)
 {
-	bool receiving = may_receive(l), idle = l->inflight == 0;
+	unsigned inflight = l->inflight;
+	bool receiving = may_receive(l), idle = inflight == 0;
 	struct __kernel_timespec relief = { .tv_nsec = RELIEF_NS };
-	struct io_uring_sqe *sqe;
 	struct io_uring_cqe *cqe;
-	uint64_t until_ns = 0;
 
 	if (idle && !receiving) {
 		if (!l->ended)
@@ -180,33 +228,22 @@ static void await(struct loop *l, struct source *s)
 	if (idle && s->readable)
 		return;
 	pthread_mutex_unlock(&l->lock);
-	if (receiving && !s->readable && l->source.peek) {
-		until_ns = csv_mono_ns() + POLL_NS;
-		if (look(l, s, idle, s->waits_long[idle] ? 0 : until_ns)) {
-			s->waits_long[idle] = false;
-			pthread_mutex_lock(&l->lock);
-			return;
-		}
-	}
+	s->did_io |= !idle;
 	if (!receiving) {
 		io_uring_submit_and_wait_timeout(&l->ring, &cqe, 1, &relief, NULL);
-	} else if (s->readable) {
-		io_uring_submit(&l->ring);
+	} else if (s->readable || spin(l, s, inflight) || arm(l, s)) {
+		if (!idle)
+			io_uring_submit(&l->ring);
 	} else if (idle && !s->polled) {
 		struct pollfd fds[] = { { .fd = l->source.fd, .events = POLLIN },
 					{ .fd = l->source.wake_fd, .events = POLLIN } };
 
 		s->readable = poll(fds, 2, -1) > 0;
 	} else {
-		if (!s->polled && (sqe = io_uring_get_sqe(&l->ring)) != NULL) {
-			io_uring_prep_poll_add(sqe, l->epoll_fd, POLLIN);
-			io_uring_sqe_set_data64(sqe, s->tag);
-			s->polled = true;
-		}
+		watch_source(l, s);
 		io_uring_submit_and_wait(&l->ring, 1); /* after an error, the entries stay queued for the next round */
 	}
-	if (until_ns)
-		s->waits_long[idle] = csv_mono_ns() > until_ns;
+	s->did_io = !idle;
 	pthread_mutex_lock(&l->lock);
 }
 

@@ -32,8 +32,8 @@ struct csv_loop_source {
 	/* Takes one request, without waiting for one. */
 	enum csv_loop_result (*serve)(void *arg);
 	/*
-	 * For a source in memory, else NULL.  peek() says whether serve() has work.  The loop polls it briefly, if its
-	 * last wait was short.  arm() says the same, and if there is none, the next work makes `fd` readable.
+	 * For a source in memory, else NULL.  peek() says whether serve() has work.  arm() says the same, and if there
+	 * is none, the next work makes `fd` readable.
 	 */
 	bool (*peek)(void *arg);
 	bool (*arm)(void *arg);
