@@ -180,11 +180,12 @@ static enum csv_err piece_place(struct csv_xfer *x, struct csv_piece *p, uint64_
 static void piece_submit(struct csv_xfer *x, struct csv_piece *p, enum csv_io_op op, uint64_t from, uint64_t to,
 			 int *used)
 {
+	unsigned write_flags = (x->req->shared ? CSV_IO_FUA : 0) | (x->req->unstable ? CSV_IO_UNSTABLE : 0);
 	enum csv_err err;
 
 	p->io = (struct csv_io){
 		.op = op,
-		.flags = op == CSV_IO_WRITE && x->req->shared ? CSV_IO_FUA : 0,
+		.flags = op == CSV_IO_WRITE ? write_flags : 0,
 		.off = p->phys * CSV_BLOCK_SIZE + (from - p->lblk * CSV_BLOCK_SIZE),
 		.len = to - from,
 		.done = piece_done,

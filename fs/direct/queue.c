@@ -25,9 +25,9 @@
 #define THREADS 3u
 #define REQUESTS_MAX 128u
 #define PIECE_MAX (1u << 20)
-#define PIECE_SEGMENTS 257	 /* 1 MiB in pages that are not aligned */
-#define BUFFERED_MAX (16u << 20) /* bytes in the buffers of unanswered writes */
-#define EVENTS_EVERY 64u	 /* requests; a busy loop does not sleep, but has to notice `stop` */
+#define PIECE_SEGMENTS 257	/* 1 MiB in pages that are not aligned */
+#define WRITING_MAX (16u << 20) /* bytes of unanswered writes; the mount's disks share the memory for their copies */
+#define EVENTS_EVERY 64u	/* requests; a busy loop does not sleep, but has to notice `stop` */
 
 enum event { KICK, WAKE, STOP, TIMER, EVENTS };
 
@@ -40,9 +40,6 @@ struct request {
 	enum csv_err err;
 	uint64_t done;	  /* bytes */
 	size_t piece_len; /* of the piece in the engine */
-	size_t counted;	  /* in q->buffered */
-	void *buffer;	  /* stays with a spare request */
-	size_t room;
 	int npiece;
 	struct iovec piece[PIECE_SEGMENTS];
 	struct ring_chain chain;
@@ -59,7 +56,7 @@ struct queue {
 	pthread_mutex_t lock; /* covers the rest */
 	struct csv_list spare, ready, held;
 	unsigned taken, in_engine, served;
-	size_t buffered, spare_room;
+	size_t writing;
 	bool sleeps, timed, stopped, interrupted, warned;
 	struct ring ring;
 };
@@ -75,14 +72,9 @@ static void move(struct request *req, struct csv_list *to)
 	csv_list_push_back(to, &req->link);
 }
 
-static void free_spares(struct queue *q)
+static size_t writing_of(const struct request *req)
 {
-	csv_list_each_safe(struct request, req, &q->spare, link) {
-		free(req->buffer);
-		free(req);
-	}
-	csv_list_init(&q->spare);
-	q->spare_room = 0;
+	return req->block.op == BLOCK_WRITE ? MIN(req->block.len, PIECE_MAX) : 0;
 }
 
 /* ---- the state ---- */
@@ -101,7 +93,7 @@ static bool peek(void *arg)
 
 static void summarize(struct queue *q)
 {
-	bool takes = !is_ending(q) && q->taken < REQUESTS_MAX && q->buffered < BUFFERED_MAX;
+	bool takes = !is_ending(q) && q->taken < REQUESTS_MAX && q->writing < WRITING_MAX;
 	bool is_due = is_ending(q) ? !q->in_engine : !csv_list_empty(&q->ready);
 
 	atomic_store_explicit(&q->takes, takes, memory_order_relaxed);
@@ -138,7 +130,6 @@ static void read_events(struct queue *q)
 		q->warned &= !csv_list_empty(&q->held);
 		for (struct request *req; (req = first(&q->held));)
 			move(req, &q->ready);
-		free_spares(q);
 	}
 }
 
@@ -147,16 +138,9 @@ static void read_events(struct queue *q)
 static void put(struct queue *q, struct request *req)
 {
 	q->taken--;
-	q->buffered -= req->counted;
-	if (q->spare_room + req->room > BUFFERED_MAX) {
-		free(req->buffer);
-		req->buffer = NULL;
-		req->room = 0;
-	}
-	q->spare_room += req->room;
+	q->writing -= writing_of(req);
 	csv_list_del(&req->link);
 	csv_list_push_front(&q->spare, &req->link);
-	start_timer(q);
 }
 
 static void answer(struct queue *q, struct request *req)
@@ -229,30 +213,23 @@ static void release(struct csv_freq *r)
 
 static const struct freq_front front = { .complete = complete, .release = release };
 
-/* A write goes through our buffer.  If the guest changed its own in flight, the LUN would differ from the copy (J4). */
-static enum csv_err prepare_piece(struct request *req)
+static void prepare_piece(struct request *req)
 {
 	const struct block_request *b = &req->block;
 	size_t len = MIN(b->len - req->done, PIECE_MAX), skip;
 	int count;
 	const struct iovec *data = block_data(b, &req->chain, &count, &skip);
 
-	req->piece_len = b->op == BLOCK_WRITE ? len : b->len;
-	if (b->op == BLOCK_READ)
-		req->npiece = csv_iov_slice(data, count, req->done, len, req->piece, PIECE_SEGMENTS, &req->piece_len);
-	if (b->op != BLOCK_WRITE)
-		return CSV_OK;
-	if (req->room < len) {
-		free(req->buffer);
-		req->buffer = aligned_alloc(CSV_BLOCK_SIZE, roundup(len, CSV_BLOCK_SIZE));
-		req->room = req->buffer ? roundup(len, CSV_BLOCK_SIZE) : 0;
-	}
-	if (!req->buffer)
-		return CSV_NOMEM;
-	csv_iov_gather(data, count, skip + req->done, req->buffer, len);
-	req->piece[0] = (struct iovec){ req->buffer, len };
-	req->npiece = 1;
-	return CSV_OK;
+	req->piece_len = b->len;
+	if (b->op != BLOCK_READ && b->op != BLOCK_WRITE)
+		return;
+	skip += req->done;
+	req->npiece = csv_iov_slice(data, count, skip, len, req->piece, PIECE_SEGMENTS, &req->piece_len);
+	/* If the buffers are too many, the piece must not end inside a sector, which a power failure would then tear.
+	 */
+	if (req->piece_len < len && req->piece_len > CSV_BLOCK_SIZE)
+		req->npiece = csv_iov_slice(data, count, skip, req->piece_len - req->piece_len % CSV_BLOCK_SIZE,
+					    req->piece, PIECE_SEGMENTS, &req->piece_len);
 }
 
 static void start_piece(struct request *req)
@@ -262,11 +239,7 @@ static void start_piece(struct request *req)
 	struct csv_handle *h = q->caller.handle;
 	struct csv_freq *r = &req->r;
 
-	req->err = prepare_piece(req);
-	if (req->err) {
-		end_piece(req);
-		return;
-	}
+	prepare_piece(req);
 	freq_init(r, q->m, &front);
 	r->number = q->caller.number;
 	r->pid = q->caller.thread;
@@ -274,7 +247,7 @@ static void start_piece(struct request *req)
 		image_read(r, h, req->piece, req->npiece, b->off + req->done, 0);
 	else if (b->op == BLOCK_WRITE)
 		image_write(r, h, req->piece, req->npiece, b->off + req->done,
-			    q->disk.flags & CSV_QUEUE_WRITE_THROUGH ? IMAGE_IO_SYNC : 0);
+			    IMAGE_IO_UNSTABLE | (q->disk.flags & CSV_QUEUE_WRITE_THROUGH ? IMAGE_IO_SYNC : 0));
 	else if (b->op == BLOCK_FLUSH)
 		image_flush(r, h, true);
 	else
@@ -292,8 +265,6 @@ static struct request *spare(struct queue *q)
 	if (req || !(req = malloc(sizeof(*req))))
 		return req;
 	req->q = q;
-	req->buffer = NULL;
-	req->room = 0;
 	csv_list_push_back(&q->spare, &req->link);
 	return req;
 }
@@ -306,9 +277,7 @@ static struct request *take(struct queue *q)
 		return NULL;
 	block_parse(&req->block, &req->chain, &q->disk);
 	req->done = 0;
-	req->counted = req->block.op == BLOCK_WRITE ? MAX(req->room, MIN(req->block.len, PIECE_MAX)) : req->room;
-	q->spare_room -= req->room;
-	q->buffered += req->counted;
+	q->writing += writing_of(req);
 	q->taken++;
 	return req;
 }
@@ -454,7 +423,8 @@ void queue_close(struct queue *q)
 	for (size_t i = 0; i < sizeof(fds) / sizeof(fds[0]); i++)
 		if (fds[i] >= 0)
 			close(fds[i]);
-	free_spares(q);
+	csv_list_each_safe(struct request, req, &q->spare, link)
+		free(req);
 	guest_free(&q->guest);
 	pthread_mutex_destroy(&q->lock);
 	free(q);

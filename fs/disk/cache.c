@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "fs/disk/buf_priv.h"
+#include "lib/base/thread.h"
 
 #define CACHE_BUCKETS 8192u
 #define CACHE_RES_BUCKETS 8192u
@@ -43,7 +44,7 @@ enum csv_err csv_cache_new(struct csv_fs *fs, struct csv_cache **cache)
 	(void)fs;
 	if (!c)
 		return CSV_NOMEM;
-	pthread_mutex_init(&c->mutex, NULL);
+	csv_mutex_init_brief(&c->mutex);
 	pthread_cond_init(&c->loaded, NULL);
 	for (unsigned i = 0; i < CACHE_BUCKETS; i++)
 		csv_list_init(&c->bucket[i]);

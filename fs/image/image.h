@@ -22,6 +22,7 @@ enum image_io_flags {
 	IMAGE_IO_APPEND = 2,	/* write: at the end of the file, wherever that is by then */
 	IMAGE_IO_KILL_SUID = 4, /* write: the writer may not leave set-id bits */
 	IMAGE_IO_AT_END = 8,	/* read of one byte: INVAL unless it is beyond the end of the file */
+	IMAGE_IO_UNSTABLE = 16, /* write of at most 1 MiB: its memory may change in flight */
 };
 
 /*

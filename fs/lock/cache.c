@@ -414,7 +414,7 @@ static bool ctx_holds(struct csv_lockctx *ctx, struct csv_res res, enum csv_mode
 
 static void init_sync(struct csv_locks *c)
 {
-	pthread_mutex_init(&c->mutex, NULL);
+	csv_mutex_init_brief(&c->mutex);
 	csv_cond_init_mono(&c->timer_wake);
 	pthread_cond_init(&c->idle, NULL);
 }

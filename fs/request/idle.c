@@ -125,7 +125,7 @@ enum csv_err idle_start(struct csv_mount *m)
 	if (!m->idle)
 		return CSV_NOMEM;
 	m->idle->m = m;
-	pthread_mutex_init(&m->idle->lock, NULL);
+	csv_mutex_init_brief(&m->idle->lock);
 	csv_cond_init_mono(&m->idle->wake);
 	if (csv_thread_start(&m->idle->thread, commit_when_due, m->idle) == 0)
 		return CSV_OK;

@@ -61,10 +61,10 @@ static size_t inside(const struct csv_view *v, uint64_t off, uint64_t len)
 	return off < size ? MIN(len, size - off) : 0;
 }
 
-/* The engine takes one buffer, so a longer vector goes through r->mem.  NULL: no memory. */
+/* The engine takes one buffer that does not change, so anything else goes through r->mem.  NULL: no memory. */
 static void *flat_buffer(struct csv_freq *r)
 {
-	if (r->data.niov == 1)
+	if (r->data.niov == 1 && !r->data.unstable)
 		return r->data.iov->iov_base;
 	CSV_ASSERT(!r->mem);
 	return r->mem = aligned_alloc(CSV_BLOCK_SIZE, roundup(r->data.len + 1, CSV_BLOCK_SIZE));
@@ -88,7 +88,7 @@ static enum csv_err read_job(struct csv_freq *r)
 		if (err == CSV_OK && r->data.result)
 			err = csv_vhd_read(v->disk, buf, r->data.result, r->data.off, &why);
 	} while (view_may_be_torn(err) && !v->owned && ++tries < VIEW_READ_TRIES);
-	if (err == CSV_OK && r->data.niov != 1)
+	if (err == CSV_OK && buf == r->mem)
 		csv_iov_scatter(r->data.iov, r->data.niov, 0, buf, r->data.result);
 	r->data.done(&r->data, view_report(v->ref, "read", err, &why));
 	return FREQ_LATER;
@@ -145,7 +145,7 @@ static enum csv_err write_job(struct csv_freq *r)
 
 	if (!buf)
 		return CSV_NOMEM;
-	if (r->data.niov != 1)
+	if (buf == r->mem)
 		csv_iov_gather(r->data.iov, r->data.niov, 0, buf, len);
 	if (err == CSV_OK)
 		err = len ? csv_vhd_write(v->disk, buf, len, r->data.off, &why) : CSV_NOSPC;

@@ -61,6 +61,16 @@ int csv_thread_prompt(void)
 	return sched_setscheduler(0, SCHED_RR | SCHED_RESET_ON_FORK, &param) ? errno : 0;
 }
 
+void csv_mutex_init_brief(pthread_mutex_t *mutex)
+{
+	pthread_mutexattr_t attr;
+
+	pthread_mutexattr_init(&attr);
+	pthread_mutexattr_settype(&attr, PTHREAD_MUTEX_ADAPTIVE_NP);
+	pthread_mutex_init(mutex, &attr);
+	pthread_mutexattr_destroy(&attr);
+}
+
 void csv_cond_init_mono(pthread_cond_t *cond)
 {
 	pthread_condattr_t attr;

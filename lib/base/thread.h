@@ -32,6 +32,9 @@ void csv_flag_raise(struct csv_flag *f);
 /* until_ns: of CLOCK_MONOTONIC; UINT64_MAX: as long as it takes. False: it is not up by then. */
 bool csv_flag_wait(struct csv_flag *f, uint64_t until_ns);
 
+/* A mutex that many threads take for a moment.  A waiter spins briefly, which costs less than to sleep. */
+void csv_mutex_init_brief(pthread_mutex_t *mutex);
+
 /* A condition whose pthread_cond_timedwait() goes by CLOCK_MONOTONIC. */
 void csv_cond_init_mono(pthread_cond_t *cond);
 

@@ -366,7 +366,7 @@ static const struct csv_bdev_ops disk_ops = {
 static void init_locks(struct disk_dev *d)
 {
 	pthread_mutex_init(&d->pr_lock, NULL);
-	pthread_mutex_init(&d->lock, NULL);
+	csv_mutex_init_brief(&d->lock);
 	csv_cond_init_mono(&d->changed);
 	csv_cond_init_mono(&d->ended);
 }

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "lib/base/files.h"
+#include "lib/base/thread.h"
 #include "lib/bdev/bdev_file.h"
 
 static void file_close(struct csv_bdev *dev)
@@ -228,7 +229,7 @@ enum csv_err csv_bdev_file_open(const char *path, unsigned flags, struct csv_bde
 	f->dev.ops = &file_ops;
 	f->rdonly = flags & CSV_BDEV_RDONLY;
 	f->direct = !(flags & CSV_BDEV_BUFFERED);
-	pthread_mutex_init(&f->lock, NULL);
+	csv_mutex_init_brief(&f->lock);
 	pthread_cond_init(&f->idle, NULL);
 	err = csv_bdev_inherited.fd ? inherit_fd(f, path, why) : open_fd(f, path, flags, why);
 	if (err != CSV_OK)

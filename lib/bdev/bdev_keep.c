@@ -134,7 +134,7 @@ enum csv_err csv_bdev_keep(struct csv_bdev *below, size_t bytes, struct csv_bdev
 		keep_inherit(k);
 	csv_list_init(&k->waiting);
 	csv_list_init(&k->writing);
-	pthread_mutex_init(&k->lock, NULL);
+	csv_mutex_init_brief(&k->lock);
 	csv_cond_init_mono(&k->wake);
 	if (csv_thread_start(&k->thread, keep_thread, k)) {
 		destroy(k);

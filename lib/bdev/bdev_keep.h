@@ -8,6 +8,8 @@
  *  - A read returns the newest acknowledged write, even while the target has lost it.
  *  - A flush succeeds only if every write acknowledged before it is durable.  While a write cannot be sent again,
  *    every flush fails.
+ *  - The LUN and the copy get the same data, also from a write with CSV_IO_UNSTABLE.  Such a write must fit into half
+ *    of the memory for copies.
  *  - Its own generation never changes, so users need not look at it.
  *
  * In return they have one duty.  A write can reach the LUN again at any time until a flush has covered it, so they

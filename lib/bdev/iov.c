@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include <string.h>
+#include <sys/param.h>
 
 #include "lib/bdev/iov.h"
 
@@ -35,37 +36,45 @@ int csv_iov_slice(const struct iovec *iov, int niov, uint64_t off, size_t max, s
 	return n;
 }
 
+void csv_iov_skip(const struct iovec **iov, int *niov, uint64_t *off)
+{
+	for (; *niov > 0 && *off >= (*iov)->iov_len; ++*iov, --*niov)
+		*off -= (*iov)->iov_len;
+}
+
+/* Takes the next part, of at most `max` bytes, off the vector.  False: there is none. */
+static bool next_part(const struct iovec **iov, int *niov, uint64_t *off, size_t max, struct iovec *part)
+{
+	csv_iov_skip(iov, niov, off);
+	if (*niov <= 0 || !max)
+		return false;
+	*part = (struct iovec){ (char *)(*iov)->iov_base + *off, MIN((*iov)->iov_len - *off, max) };
+	*off += part->iov_len;
+	return true;
+}
+
 void csv_iov_gather(const struct iovec *iov, int niov, uint64_t off, void *buf, size_t len)
 {
 	struct iovec part;
-	size_t n;
 
-	for (size_t pos = 0; pos < len; pos += n) {
-		if (csv_iov_slice(iov, niov, off + pos, len - pos, &part, 1, &n) == 0)
-			return;
-		memcpy((char *)buf + pos, part.iov_base, n);
-	}
+	for (size_t pos = 0; next_part(&iov, &niov, &off, len - pos, &part); pos += part.iov_len)
+		memcpy((char *)buf + pos, part.iov_base, part.iov_len);
 }
 
 void csv_iov_scatter(const struct iovec *iov, int niov, uint64_t off, const void *buf, size_t len)
 {
 	struct iovec part;
-	size_t n;
 
-	for (size_t pos = 0; pos < len; pos += n) {
-		if (csv_iov_slice(iov, niov, off + pos, len - pos, &part, 1, &n) == 0)
-			return;
-		memcpy(part.iov_base, (const char *)buf + pos, n);
-	}
+	for (size_t pos = 0; next_part(&iov, &niov, &off, len - pos, &part); pos += part.iov_len)
+		memcpy(part.iov_base, (const char *)buf + pos, part.iov_len);
 }
 
 void csv_iov_zero(const struct iovec *iov, int niov, uint64_t off, size_t len)
 {
 	struct iovec part;
-	size_t n;
 
-	for (size_t pos = 0; pos < len && csv_iov_slice(iov, niov, off + pos, len - pos, &part, 1, &n); pos += n)
-		memset(part.iov_base, 0, n);
+	for (size_t pos = 0; next_part(&iov, &niov, &off, len - pos, &part); pos += part.iov_len)
+		memset(part.iov_base, 0, part.iov_len);
 }
 
 bool csv_iov_aligned(const struct iovec *iov, int niov, size_t mem, size_t unit)

@@ -23,5 +23,7 @@ void csv_iov_scatter(const struct iovec *iov, int niov, uint64_t off, const void
 void csv_iov_zero(const struct iovec *iov, int niov, uint64_t off, size_t len);
 /* True if every base is a multiple of `mem` and every length one of `unit`; both powers of two. */
 bool csv_iov_aligned(const struct iovec *iov, int niov, size_t mem, size_t unit);
+/* Drops the elements that end at or before *off, and lowers *off by their length. */
+void csv_iov_skip(const struct iovec **iov, int *niov, uint64_t *off);
 
 #endif

@@ -14,6 +14,9 @@
 #include "lib/bdev/bdev_keep.h"
 #include "lib/bdev/keep_store.h"
 
+#define KEEP_ZONES 2048u
+#define KEEP_ZONE_BYTES 65536u
+
 struct keep_dev;
 
 enum keep_mode {
@@ -28,7 +31,7 @@ struct keep_req {
 	struct csv_io *user;  /* NULL: the device's own flush */
 	struct csv_io io;     /* what the device below sees */
 	size_t pages;         /* write: the room that its copy may need */
-	struct csv_list staged; /* large write: the pages of its copy */
+	struct csv_list staged; /* write: the pages of its copy.  Room for their vector follows this struct */
 	_Atomic unsigned parts; /* of those that have not ended: the request below, and the filling of `staged` */
 	enum csv_err result;  /* of the request below */
 	uint64_t covers;      /* flush: keep_dev.seq when it was sent */
@@ -48,9 +51,10 @@ struct keep_dev {
 	size_t reserved;         /* pages promised to writes in flight */
 	struct csv_list waiting; /* requests that could not be sent at once, in their order */
 	struct csv_list writing; /* writes and discards in flight */
-	unsigned inflight;       /* requests of any kind */
+	unsigned writing_in[KEEP_ZONES]; /* how many of them touch each zone of the LUN, modulo the number of zones */
+	unsigned inflight;       /* requests of any kind, except reads that need no copy */
 	uint64_t seq;            /* number of acknowledged writes */
-	uint64_t generation;     /* of the device below, when the copies were last sent */
+	_Atomic uint64_t generation; /* of the device below, when the copies were last sent */
 	bool behind;             /* the target may lack copies even in that generation: sending or flushing them failed */
 	bool inherited;          /* a predecessor's copies wait for keep_take_over() */
 	bool resending;          /* no request is sent */
@@ -64,7 +68,8 @@ struct keep_dev {
 	bool suspect;            /* a possible loss has met unconfirmed writes; the next answer decides */
 
 	uint64_t resent;         /* these three: see csv_keep_status */
-	bool had_error, lost;
+	bool had_error;
+	_Atomic bool lost;
 	bool closing;
 };
 

@@ -2,9 +2,9 @@
 /*
  * Requests to the device that keeps unflushed writes (J4).
  *
- * A request normally goes to the device below at once, in the caller's thread.  A write gets its copy when it has
- * succeeded, and a flush drops the copies that it covers.  A large write is copied while it is in flight, without the
- * lock.  When the generation below has grown:
+ * A request normally goes to the device below at once, in the caller's thread.  A write is copied without the lock: a
+ * large one while it is in flight, and others before.  The copy counts when the write has succeeded, and a flush drops
+ * the copies that it covers.  When the generation below has grown:
  *
  *  1. New requests wait.  A flush that ends now proves nothing, so it waits with them.
  *  2. The requests in flight end.  The back end has sent them again itself, after checking that this node is not
@@ -16,7 +16,8 @@
  * If 3 fails, the waiting flushes fail.  The copies stay, and each later flush begins with 1 again.
  *
  * Reads get the copies laid over them, because the kernel's disks report a loss only at the next flush.  A read that
- * has met lost data always finds its copies: only a successful flush drops them, and step 2 comes before that.
+ * has met lost data always finds its copies: only a successful flush drops them, and step 2 comes before that.  A
+ * read whose sectors have no copy when it starts cannot meet lost data, so it takes no lock and no part in these steps.
  *
  * A write-through LUN needs no copies, but its setting can change without notice.  So writes without a copy count as
  * durable only after a flush, or after the LUN has said again that it has no cache; it is asked once a second.  If it
@@ -26,12 +27,13 @@
 #include <stdlib.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/log.h"
 #include "lib/base/loop.h"
 #include "lib/bdev/keep_impl.h"
 
 #define TICK_NS 1000000000ull
 #define SHRINK_TICKS 30u /* guests write in bursts, and each fresh page costs a page fault */
-#define STAGED_PAGES 16u /* a smaller write is copied faster than its submission could be hastened */
+#define LARGE_PAGES 16u	 /* a smaller write is copied faster than its submission could be hastened */
 #define FLUSH_TRIES 32u	 /* a target that loses its cache at every flush will never take these writes */
 
 static void part_done(struct keep_req *req);
@@ -48,18 +50,45 @@ static bool modifies(const struct keep_req *req)
 	return req->io.op == CSV_IO_WRITE || req->io.op == CSV_IO_DISCARD;
 }
 
-static bool has_room(const struct keep_dev *k, const struct keep_req *req)
+static bool has_room(const struct keep_dev *k, size_t pages)
 {
-	return k->store.used + k->reserved + req->pages <= k->store.room;
+	return k->store.used + k->reserved + pages <= k->store.room;
+}
+
+/* Adds `change` to the count of each zone that the request touches.  Returns whether any of them is not 0 then. */
+static bool count_zones(struct keep_dev *k, const struct csv_io *io, int change)
+{
+	uint64_t first = io->off / KEEP_ZONE_BYTES;
+	unsigned any = 0;
+
+	for (uint64_t zone = first; zone * KEEP_ZONE_BYTES < io->off + io->len && zone < first + KEEP_ZONES; zone++)
+		any |= k->writing_in[zone % KEEP_ZONES] += (unsigned)change;
+	return any;
+}
+
+static bool overlap(const struct csv_io *a, const struct csv_io *b)
+{
+	return a->off < b->off + b->len && b->off < a->off + a->len;
 }
 
 /* Two writes to one sector go one after the other.  Otherwise the copy could be of one, and the LUN have the other. */
 static bool overlaps_inflight(struct keep_dev *k, const struct keep_req *req)
 {
-	csv_list_each(struct keep_req, r, &k->writing, link) {
-		const struct csv_io *other = &r->io;
+	if (!count_zones(k, &req->io, 0))
+		return false;
+	csv_list_each(struct keep_req, r, &k->writing, link)
+		if (overlap(&r->io, &req->io))
+			return true;
+	return false;
+}
 
-		if (other->off < req->io.off + req->io.len && req->io.off < other->off + other->len)
+/* A write may pass an earlier one, unless it would take the room or the sectors for which that one waits. */
+static bool would_starve_earlier(struct keep_dev *k, const struct keep_req *req)
+{
+	csv_list_each(struct keep_req, r, &k->waiting, link) {
+		if (r == req)
+			break;
+		if (modifies(r) && (!has_room(k, r->pages + req->pages) || overlap(&r->io, &req->io)))
 			return true;
 	}
 	return false;
@@ -71,7 +100,8 @@ static bool may_send(struct keep_dev *k, const struct keep_req *req)
 		return false;
 	if (req->io.op == CSV_IO_FLUSH)
 		return !k->behind;
-	return !modifies(req) || (has_room(k, req) && !overlaps_inflight(k, req));
+	return !modifies(req) ||
+	       (has_room(k, req->pages) && !overlaps_inflight(k, req) && !would_starve_earlier(k, req));
 }
 
 /* Why the request is to fail without being sent, if it is. */
@@ -86,7 +116,7 @@ static enum csv_err refusal(struct keep_dev *k, const struct keep_req *req)
 static void fail_dependents(struct keep_dev *k, enum csv_err err)
 {
 	csv_list_each(struct keep_req, req, &k->waiting, link) {
-		if (req->io.op == CSV_IO_FLUSH || !has_room(k, req))
+		if (req->io.op == CSV_IO_FLUSH || !has_room(k, req->pages))
 			req->err = err;
 	}
 }
@@ -96,23 +126,33 @@ static void fail_dependents(struct keep_dev *k, enum csv_err err)
 /* These two are called with the lock, and release it. */
 static void send_unlock(struct keep_dev *k, struct keep_req *req)
 {
-	bool stages = req->pages >= STAGED_PAGES && (!k->write_through || k->unsure);
+	bool unstable = req->io.flags & CSV_IO_UNSTABLE, large = req->pages >= LARGE_PAGES;
+	bool stages = req->pages && (unstable || !k->write_through || k->unsure);
+	bool fills_later = stages && !unstable && large;
+	struct iovec *copy = (struct iovec *)(req + 1);
 
 	if (stages)
 		keep_store_stage(&k->store, &req->io, &req->staged);
-	req->parts = 1u + stages;
+	atomic_init(&req->parts, 1u + fills_later);
 	k->inflight++;
 	k->reserved += req->pages;
 	req->covers = k->seq;
-	if (modifies(req))
+	if (modifies(req)) {
 		csv_list_push_back(&k->writing, &req->link);
+		count_zones(k, &req->io, 1);
+	}
 	pthread_mutex_unlock(&k->lock);
+	if (stages && !fills_later) {
+		req->io.niov = keep_store_fill(&k->store, req->user, &req->staged, copy);
+		req->io.iov = copy;
+	}
 	csv_bdev_count(&k->dev, &req->io);
 	csv_bdev_submit(k->below, &req->io);
-	if (!stages)
+	if (large)
+		csv_loop_flush(); /* the device works during the next copy */
+	if (!fills_later)
 		return;
-	csv_loop_flush();
-	keep_store_fill(&k->store, req->user, &req->staged);
+	keep_store_fill(&k->store, req->user, &req->staged, copy);
 	part_done(req);
 }
 
@@ -190,6 +230,8 @@ static void part_done(struct keep_req *req)
 	err = req->result;
 	pthread_mutex_lock(&k->lock);
 	csv_list_del(&req->link);
+	if (modifies(req))
+		count_zones(k, io, -1);
 	k->inflight--;
 	k->reserved -= req->pages;
 	switch (io->op) {
@@ -241,16 +283,26 @@ static void init_request(struct keep_dev *k, struct keep_req *req, struct csv_io
 	/* Room frees up by halves, so a larger write might wait for ever.  It is made durable instead. */
 	if (keep_store_need(&req->io) > k->store.room / 2)
 		req->io.flags |= CSV_IO_FUA;
-	if (!(req->io.flags & CSV_IO_FUA))
+	if (!(req->io.flags & CSV_IO_FUA) || req->io.flags & CSV_IO_UNSTABLE)
 		req->pages = keep_store_need(&req->io);
+	CSV_ASSERT(req->pages <= k->store.room / 2);
 }
 
 void keep_submit(struct csv_bdev *dev, struct csv_io *io)
 {
 	struct keep_dev *k = (struct keep_dev *)dev;
 	enum csv_err err = csv_bdev_check(dev, io, false);
-	struct keep_req *req = err == CSV_OK ? malloc(sizeof(*req)) : NULL;
+	size_t pages = io->op == CSV_IO_WRITE ? keep_store_need(io) : 0;
+	struct keep_req *req;
 
+	/* resend() sets `lost` before the generation. */
+	if (err == CSV_OK && io->op == CSV_IO_READ && !cache_lost(k) && !k->lost &&
+	    !keep_store_may_have(&k->store, io)) {
+		csv_bdev_count(dev, io);
+		csv_bdev_submit(k->below, io);
+		return;
+	}
+	req = err == CSV_OK ? malloc(sizeof(*req) + pages * sizeof(struct iovec)) : NULL;
 	if (!req) {
 		pthread_mutex_lock(&k->lock);
 		k->had_error = true;
@@ -263,7 +315,7 @@ void keep_submit(struct csv_bdev *dev, struct csv_io *io)
 	err = refusal(k, req);
 	if (err != CSV_OK) {
 		answer_unlock(k, req, err);
-	} else if ((csv_list_empty(&k->waiting) || !modifies(req)) && may_send(k, req)) {
+	} else if (may_send(k, req)) {
 		send_unlock(k, req);
 	} else {
 		csv_list_push_back(&k->waiting, &req->link);
@@ -287,8 +339,8 @@ static void ask_cache_mode(struct keep_dev *k)
 		return;
 	if (mode == KEEP_MODE_THROUGH && k->write_through)
 		k->confirmed = k->confirmed > seq ? k->confirmed : seq;
-	else
-		k->lost |= k->suspect;
+	else if (k->suspect)
+		k->lost = true;
 	k->suspect = false;
 	k->write_through = mode == KEEP_MODE_THROUGH;
 	k->want_flush |= !k->write_through && has_unconfirmed(k);
@@ -329,18 +381,13 @@ static void queue_own_flush(struct keep_dev *k)
 	csv_list_push_front(&k->waiting, &k->own_flush.link);
 }
 
-/*
- * Step 4, for one request.  False: none can go on now.  Reads and flushes pass a write that has to wait; writes do not,
- * so that a large one gets its turn.
- */
+/* Step 4, for one request.  False: none can go on now. */
 static bool serve_waiting(struct keep_dev *k)
 {
-	bool write_waits = false;
-
 	csv_list_each(struct keep_req, req, &k->waiting, link) {
 		enum csv_err err = refusal(k, req);
 
-		if (err != CSV_OK || (!(write_waits && modifies(req)) && may_send(k, req))) {
+		if (err != CSV_OK || may_send(k, req)) {
 			csv_list_del(&req->link);
 			if (err != CSV_OK)
 				answer_unlock(k, req, err);
@@ -353,8 +400,7 @@ static bool serve_waiting(struct keep_dev *k)
 			resend(k);
 			return true;
 		}
-		write_waits |= modifies(req);
-		k->want_flush |= k->store.used && !has_room(k, req);
+		k->want_flush |= k->store.used && !has_room(k, req->pages);
 	}
 	return false;
 }

@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "lib/base/bug.h"
 #include "lib/base/log.h"
@@ -32,10 +33,21 @@ static unsigned char *data_of(const struct keep_store *s, const struct keep_page
 	return s->data + (size_t)(p - s->pages) * KEEP_PAGE;
 }
 
+static struct keep_page **chain_of(const struct keep_store *s, uint64_t number)
+{
+	return &s->hash[(number * 0x9e3779b97f4a7c15ull >> 32) * s->room >> 32];
+}
+
+/* keep_store_may_have() reads the first link of a chain without the lock. */
+static void set_link(struct keep_page **link, struct keep_page *p)
+{
+	__atomic_store_n(link, p, __ATOMIC_RELEASE);
+}
+
 /* The link that points to this page, or the end of its chain. */
 static struct keep_page **link_to(const struct keep_store *s, uint64_t number)
 {
-	struct keep_page **at = &s->hash[(number * 0x9e3779b97f4a7c15ull >> 32) % s->room];
+	struct keep_page **at = chain_of(s, number);
 
 	while (*at && (*at)->number != number)
 		at = &(*at)->next;
@@ -54,6 +66,7 @@ static struct keep_page *unused_page(struct keep_store *s)
 {
 	struct keep_page *p;
 
+	s->freed = NULL;
 	if (csv_list_empty(&s->unused)) {
 		CSV_ASSERT(s->touched <= s->room);
 		return &s->pages[s->touched++];
@@ -63,22 +76,35 @@ static struct keep_page *unused_page(struct keep_store *s)
 	return p;
 }
 
-static void add_page(struct keep_store *s, struct keep_page *p)
+/* The page that was freed last is used first, while it is in the processor's cache.  But neighbours keep their order.
+ */
+static void free_page(struct keep_store *s, struct keep_page *p)
 {
-	CSV_ASSERT(s->used < s->room);
-	p->next = NULL;
-	*link_to(s, p->number) = p;
-	csv_list_push_back(&s->by_age, &p->link);
-	s->used++;
+	csv_list_insert(s->freed && s->freed + 1 == p ? &s->freed->link : &s->unused, &p->link);
+	s->freed = p;
 }
 
 static void drop_page(struct keep_store *s, struct keep_page *p)
 {
 	set_valid(p, 0);
-	*link_to(s, p->number) = p->next;
+	set_link(link_to(s, p->number), p->next);
 	csv_list_del(&p->link);
-	csv_list_push_front(&s->unused, &p->link);
+	free_page(s, p);
 	s->used--;
+}
+
+/* It drops an older page of the same place.  Their chain is never empty meanwhile. */
+static void add_page(struct keep_store *s, struct keep_page *p)
+{
+	struct keep_page **link = link_to(s, p->number), *old = *link;
+
+	p->next = old ? old->next : NULL;
+	set_link(old ? &old->next : link, p);
+	if (old)
+		drop_page(s, old);
+	CSV_ASSERT(s->used < s->room);
+	csv_list_push_back(&s->by_age, &p->link);
+	s->used++;
 }
 
 /* The sectors of a page that lie in [off, off + len), as bits. */
@@ -126,9 +152,7 @@ static void inherit_pages(struct keep_store *s)
 	for (struct keep_page *p = s->pages; p < s->pages + s->touched; p++) {
 		struct keep_page *twin = p->valid ? *link_to(s, p->number) : NULL;
 
-		if (twin && twin->seq < p->seq)
-			drop_page(s, twin);
-		else if (twin)
+		if (twin && twin->seq >= p->seq)
 			set_valid(p, 0);
 		if (p->valid)
 			add_page(s, p);
@@ -186,12 +210,21 @@ size_t keep_store_need(const struct csv_io *write)
 	return pages_in(write->off, write->len);
 }
 
-static void fill_page(const struct keep_store *s, const struct keep_page *p, const struct csv_io *write)
+/* Where the page holds its part of the write. */
+static struct iovec part_in(const struct keep_store *s, const struct keep_page *p, const struct csv_io *write)
 {
 	unsigned bits = sectors_in(p->number, write->off, write->len);
 	size_t at, len = next_run(&bits, &at);
 
-	csv_iov_gather(write->iov, write->niov, p->number * KEEP_PAGE + at - write->off, data_of(s, p) + at, len);
+	return (struct iovec){ data_of(s, p) + at, len };
+}
+
+static void fill_page(const struct keep_store *s, const struct keep_page *p, const struct csv_io *write)
+{
+	struct iovec part = part_in(s, p, write);
+
+	csv_iov_gather(write->iov, write->niov, MAX(p->number * KEEP_PAGE, write->off) - write->off, part.iov_base,
+		       part.iov_len);
 }
 
 void keep_store_stage(struct keep_store *s, const struct csv_io *write, struct csv_list *staged)
@@ -204,10 +237,26 @@ void keep_store_stage(struct keep_store *s, const struct csv_io *write, struct c
 	}
 }
 
-void keep_store_fill(const struct keep_store *s, const struct csv_io *write, struct csv_list *staged)
+int keep_store_fill(const struct keep_store *s, const struct csv_io *write, struct csv_list *staged, struct iovec *copy)
 {
-	csv_list_each(struct keep_page, p, staged, link)
-		fill_page(s, p, write);
+	const struct iovec *from = write->iov;
+	int nfrom = write->niov, n = 0;
+	uint64_t off = 0;
+
+	csv_list_each(struct keep_page, p, staged, link) {
+		struct iovec part = part_in(s, p, write);
+
+		__builtin_prefetch(chain_of(s, p->number), 1); /* for the put, which holds the lock */
+		if (n && (char *)copy[n - 1].iov_base + copy[n - 1].iov_len == part.iov_base)
+			copy[n - 1].iov_len += part.iov_len;
+		else
+			copy[n++] = part;
+	}
+	for (int i = 0; i < n; off += copy[i++].iov_len) {
+		csv_iov_skip(&from, &nfrom, &off);
+		csv_iov_gather(from, nfrom, off, copy[i].iov_base, copy[i].iov_len);
+	}
+	return n;
 }
 
 static struct keep_page *next_staged(struct keep_store *s, struct csv_list *staged)
@@ -225,7 +274,7 @@ static struct keep_page *next_staged(struct keep_store *s, struct csv_list *stag
 void keep_store_unstage(struct keep_store *s, struct csv_list *staged)
 {
 	for (struct keep_page *p; (p = next_staged(s, staged));)
-		csv_list_push_front(&s->unused, &p->link);
+		free_page(s, p);
 }
 
 /* C3: a sector's copy is never overwritten.  Another page takes its page's place when it is complete. */
@@ -253,8 +302,6 @@ static void put_page(struct keep_store *s, uint64_t number, const struct csv_io 
 		csv_list_push_back(&s->by_age, &p->link);
 		return;
 	}
-	if (old)
-		drop_page(s, old);
 	add_page(s, p);
 }
 
@@ -262,6 +309,14 @@ void keep_store_put(struct keep_store *s, const struct csv_io *write, uint64_t s
 {
 	for (size_t i = 0; i < pages_in(write->off, write->len); i++)
 		put_page(s, write->off / KEEP_PAGE + i, write, seq, next_staged(s, staged));
+}
+
+bool keep_store_may_have(const struct keep_store *s, const struct csv_io *read)
+{
+	for (size_t i = 0; i < pages_in(read->off, read->len); i++)
+		if (__atomic_load_n(chain_of(s, read->off / KEEP_PAGE + i), __ATOMIC_ACQUIRE))
+			return true;
+	return false;
 }
 
 void keep_store_overlay(const struct keep_store *s, const struct csv_io *read)

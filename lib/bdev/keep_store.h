@@ -31,6 +31,7 @@ struct keep_store {
 	struct keep_page **hash; /* `room` chains */
 	struct csv_list by_age;  /* pages in use, the least recently written first */
 	struct csv_list unused;
+	struct keep_page *freed; /* the newest of those; NULL after one has been taken */
 };
 
 /* With `inherit` it starts with a predecessor's copies, all with `seq` 1.  NOMEM. */
@@ -48,10 +49,15 @@ size_t keep_store_need(const struct csv_io *write);
 void keep_store_put(struct keep_store *s, const struct csv_io *write, uint64_t seq, struct csv_list *staged);
 /* Moves pages for a write to the empty list `staged`.  Neither a read nor a successor sees them before the put. */
 void keep_store_stage(struct keep_store *s, const struct csv_io *write, struct csv_list *staged);
-/* Copies the write into those pages.  This call alone needs no lock. */
-void keep_store_fill(const struct keep_store *s, const struct csv_io *write, struct csv_list *staged);
+/*
+ * Copies the write into those pages, and needs no lock.  It describes them in `copy`, which has room for an element for
+ * each page, and returns the number of elements.
+ */
+int keep_store_fill(const struct keep_store *s, const struct csv_io *write, struct csv_list *staged, struct iovec *copy);
 /* Gives back the pages that no put has taken. */
 void keep_store_unstage(struct keep_store *s, struct csv_list *staged);
+/* False: no sector of the read has a copy.  It needs no lock. */
+bool keep_store_may_have(const struct keep_store *s, const struct csv_io *read);
 /* Lays the copies over what a read has returned. */
 void keep_store_overlay(const struct keep_store *s, const struct csv_io *read);
 void keep_store_drop_range(struct keep_store *s, uint64_t off, uint64_t len);

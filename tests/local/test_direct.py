@@ -94,6 +94,22 @@ def test_requests(volume, mnt, which):
         assert scrape(volume)("csvfs_disk_io_bytes_total", op="write") == before + 7 * MIB
 
 
+# Safety rules: J4
+@pytest.mark.parametrize("which", [0, 1], ids=["raw", "vhdx"])
+def test_a_buffer_that_changes_in_flight(mnt, which):
+    """A read gets csvfs's copy before the flush, and the LUN's data after it. Each place is first a hole."""
+    with Frontend(make_disks(mnt)[which]) as guest:
+        for number in range(32):
+            offset, byte = number % 8 * MIB, 0
+            guest.offer(0, WRITE, offset, [(DATA, MIB)])
+            while not guest.has_answer():
+                byte = byte % 255 + 1
+                guest.memory[DATA:DATA + MIB:PAGE] = bytes([byte]) * (MIB // PAGE)
+            assert guest.answer() == (0, OK)
+            before = guest.read(offset, MIB)[::PAGE]
+            assert guest.request(FLUSH) == OK and guest.read(offset, MIB)[::PAGE] == before
+
+
 def test_a_guest_without_flushes_gets_durable_writes(volume, mnt):
     """Its file also ends inside a sector, and it may not discard."""
     path = mnt / "odd.raw"

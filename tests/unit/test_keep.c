@@ -315,6 +315,73 @@ static void test_overlapping_writes_take_turns(void **state)
 	assert_true(has(t.seen, 512, 512, 'b') && reads(512, 512, 'b'));
 }
 
+/* Otherwise a guest that writes one sector again and again would slow down all others. */
+static void test_only_overlapping_writes_wait(void **state)
+{
+	struct job first, second, third, elsewhere;
+
+	t.hold = CSV_IO_WRITE;
+	begin(&first, CSV_IO_WRITE, 0, 512, 'a');
+	begin(&second, CSV_IO_WRITE, 0, PAGE, 'b');
+	begin(&third, CSV_IO_WRITE, 512, 512, 'c');
+	begin(&elsewhere, CSV_IO_WRITE, PAGE, PAGE, 'd');
+	assert_int_equal(t.nheld, 2);
+	assert_int_equal(t.held[1]->off, PAGE);
+	release();
+	assert_ok(finish(&third));
+	assert_ok(finish(&second));
+	assert_true(reads(0, 512, 'b') && reads(512, 512, 'c') && reads(PAGE, PAGE, 'd'));
+}
+
+/* Safety rules: J4 */
+static void test_memory_that_changes_in_flight(void **state)
+{
+	static unsigned char data[ROOM / 2 - 1024];
+	const size_t lengths[] = { 1024, sizeof(data) };
+
+	for (unsigned i = 0; i < 4; i++) {
+		size_t len = lengths[i % 2];
+		int byte = 'a' + (int)i;
+		const struct iovec iov[] = { { memset(data, byte, len), 100 }, { data + 100, len - 100 } };
+		struct job j = { .io = { CSV_IO_WRITE, CSV_IO_UNSTABLE | (i < 2 ? 0 : CSV_IO_FUA), 512, len, iov, 2,
+					 job_done, &j } };
+
+		t.hold = CSV_IO_WRITE;
+		csv_bdev_submit(dev, &j.io);
+		WAIT_FOR(t.nheld == 1);
+		memset(data, 'x', len);
+		release();
+		assert_ok(finish(&j));
+		assert_true(has(t.seen, 512, len, byte) && reads(512, len, byte) && reads(0, 512, 'o'));
+	}
+}
+
+static void *rewrite(void *stop)
+{
+	static unsigned char sector[512];
+
+	while (!*(atomic_bool *)stop && csv_bdev_write(dev, 512, sector, 512, 0) == CSV_OK)
+		;
+	return NULL;
+}
+
+/* A read looks for copies without the lock, while writes to another sector replace their page. */
+static void test_read_finds_a_page_that_is_being_replaced(void **state)
+{
+	atomic_bool stop = false;
+	pthread_t writer;
+	unsigned wrong = 0;
+
+	assert_ok(put(0, 512, 'a', 0));
+	lose(false);
+	assert_int_equal(pthread_create(&writer, NULL, rewrite, &stop), 0);
+	for (unsigned i = 0; i < 50000; i++)
+		wrong += !reads(0, 512, 'a');
+	stop = true;
+	pthread_join(writer, NULL);
+	assert_int_equal(wrong, 0);
+}
+
 /* Its pages are filled while it is in flight.  They count only once it has succeeded, and keep their neighbours. */
 static void test_large_write(void **state)
 {
@@ -646,6 +713,9 @@ int main(void)
 		CACHED(test_read_in_flight),
 		CACHED(test_newer_writes_win),
 		CACHED(test_overlapping_writes_take_turns),
+		CACHED(test_only_overlapping_writes_wait),
+		CACHED(test_memory_that_changes_in_flight),
+		CACHED(test_read_finds_a_page_that_is_being_replaced),
 		CACHED(test_large_write),
 		CACHED(test_write_during_flush),
 		CACHED(test_what_is_not_sent_again),
@@ -656,6 +726,7 @@ int main(void)
 		CACHED(test_memory_full_and_no_flush),
 		CACHED(test_random),
 		UNCACHED(test_write_through),
+		UNCACHED(test_memory_that_changes_in_flight),
 		UNCACHED(test_cache_switched_on),
 		UNCACHED(test_back_with_cache),
 		UNCACHED(test_no_answer_for_a_while),

@@ -101,7 +101,7 @@ static void die_before_the_put(struct keep_store *s)
 	struct csv_list staged = CSV_LIST_INIT(staged);
 
 	keep_store_stage(s, &io, &staged);
-	keep_store_fill(s, &io, &staged);
+	keep_store_fill(s, &io, &staged, &(struct iovec){ 0 });
 	_exit(DIED);
 }
 
