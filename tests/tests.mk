@@ -41,6 +41,11 @@ build/lib/slow-write.so: tests/cluster/witness/slow-write.c
 	@mkdir -p $(@D)
 	@$(CC) -std=gnu17 -D_GNU_SOURCE $(WARN) $(WERROR) -shared -fPIC -o $@ $<
 
+# Counts the waits for csvfs's mutexes, for make bench.
+build/lib/mutex-profile.so: tests/bench/mutex/mutex-profile.c
+	@mkdir -p $(@D)
+	@$(CC) -std=gnu17 -O2 -D_GNU_SOURCE -I. $(WARN) $(WERROR) -shared -fPIC -o $@ $<
+
 # Drives the kernel's DLM in the lab.
 $(BUILD)/bin/dlm-probe: $(BUILD)/obj/tests/lab/probe/dlm-probe.o
 	$(call link,$^ -ldlm)
@@ -115,7 +120,7 @@ PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=clang BUILD=build/clang 
 	more-cluster="pytest:tests/cluster -m 'not safety' $(call left_out,$(SLOW_CLUSTER))" \
 	guest=pytest:tests/demo soak=pytest:tests/soak/test_judges.py
 build-check-rest: build-common
-	@$(STRICT) tests-sim $(FULL_FUZZ) build/bin/lock-bench build/bin/bare-fuse build/bin/virtio-load
+	@$(STRICT) tests-sim $(FULL_FUZZ) build/bin/lock-bench build/bin/bare-fuse build/bin/virtio-load build/lib/mutex-profile.so
 	@$(STRICT) VARIANT=asan tests-unit tests-fuzz
 	@tests/demo/guest/build-agent
 
@@ -249,7 +254,7 @@ lab-install: setup-lab-install
 
 # csvfs, the last release, GFS2 and OCFS2 side by side on those machines. ARGS go to tests/lab/bench.
 lab-bench: setup-bench
-	@$(MAKE) -j$(JOBS) --no-print-directory all $(BUILD)/bin/bare-fuse
+	@$(MAKE) -j$(JOBS) --no-print-directory all $(BUILD)/bin/bare-fuse $(BUILD)/bin/virtio-load
 	@tests/compat/build-release 0.2.0 -j$(JOBS)
 	@tests/lab/bench $(ARGS)
 
@@ -287,7 +292,8 @@ split: setup-cluster
 
 # I/O and metadata operations, beside the last release and the limits outside csvfs. ARGS go to tests/bench/run.
 bench: setup-bench
-	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/bare-fuse $(BUILD)/bin/virtio-load
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/bare-fuse $(BUILD)/bin/virtio-load \
+		build/lib/mutex-profile.so
 	@tests/compat/build-release 0.2.0 -j$(JOBS)
 	@set -f; tests/bench/run $(ARGS)
 

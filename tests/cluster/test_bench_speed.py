@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The parts of `make bench` on which every figure rests: the bare FUSE server, the virtio driver and the runner."""
+import subprocess
 import sys
 
 import pytest
@@ -9,7 +10,7 @@ from harness.instance import ROOT
 
 sys.path.append(str(ROOT / "tests" / "bench"))
 
-from speed import candidates, loads, runner, virtio  # noqa: E402
+from speed import candidates, contention, loads, runner, virtio  # noqa: E402
 
 
 @pytest.mark.parametrize("threads", [0, 4])
@@ -39,6 +40,27 @@ def test_the_virtio_driver_moves_and_checks_the_data(tmp_path, variant):
     image.write_bytes(b"x" * size)
     with pytest.raises(HarnessError, match="wrong data"):
         drive("read")
+
+
+def test_the_profile_counts_the_waits_for_a_mutex(tmp_path):
+    """glibc's mutex starts with a 2 while a thread waits for it."""
+    program = """
+import ctypes, threading
+libc, mutex = ctypes.CDLL(None), ctypes.create_string_buffer(64)
+for _ in range(1000):
+    libc.pthread_mutex_lock(mutex), libc.pthread_mutex_unlock(mutex)
+libc.pthread_mutex_lock(mutex)
+threading.Thread(target=libc.pthread_mutex_lock, args=[mutex]).start()
+while mutex.raw[0] != 2:
+    pass
+libc.pthread_mutex_unlock(mutex)
+"""
+    profile = tmp_path / "profile"
+    profile.touch()
+    subprocess.run([sys.executable, "-c", program], env={"LD_PRELOAD": contention.LIBRARY, "MUTEX_PROFILE": profile},
+                   check=True)
+    lock, = (lock for lock in contention.read_locks(profile) if lock.taken == 1002)
+    assert lock.busy == 1 and lock.waited_ns > 0
 
 
 def test_cases_take_turns_and_are_compared_within_a_round():

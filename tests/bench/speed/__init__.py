@@ -2,6 +2,7 @@
 """The parts of `make bench`.
 
 candidates  starts and stops what is compared
+contention  has the row that profiles csvfs's mutexes
 loads       runs one load and measures it
 migration   has the rows about migrations
 rows        says which loads run on which candidates

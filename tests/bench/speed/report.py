@@ -16,7 +16,8 @@ from .candidates import RELEASE, THIS
 HEADINGS = {"rate": "per second", "reader_rate": "reader, MiB/s", "mean_us": "µs each", "cpu_us": "CPU µs",
             "server_cpu_us": "of it servers", "peak_mib": "peak MiB", "messages": "messages", "p99_us": "p99 µs",
             "max_us": "longest µs", "seconds": "seconds", "ms": "ms each", "pause_ms": "silent, ms",
-            "step_ms": "step, ms", "step_p99_ms": "p99 of the step, ms", "journal_ms": "of it journal"}
+            "step_ms": "step, ms", "step_p99_ms": "p99 of the step, ms", "journal_ms": "of it journal",
+            "waiting": "waiting, %"}
 COLORS = {RELEASE: "#999999", THIS: "#0072b2"}
 
 

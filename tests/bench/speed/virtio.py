@@ -20,7 +20,7 @@ from pathlib import Path
 from harness import HarnessError, shell
 from harness.instance import BIN
 
-from .candidates import BUILDS, FILE, ISCSI, MIB, THIS, Candidate
+from .candidates import BUILDS, FILE, ISCSI, MIB, RELEASE, THIS, Candidate
 from .loads import BLOCK, SEED, Work, measure, process_cpu
 from .rows import FLUSHING, UNFLUSHED, Row, Stage, sync
 from .runner import Case, Sample
@@ -81,8 +81,8 @@ def start_device(pid: int, control: socket.socket, variant: str) -> list[int]:
 
 def disk_arguments(path: Path | str, variant: str) -> list[str]:
     """A string is an iSCSI URL."""
-    file: dict[str, object] = {"driver": "file", "filename": str(path),
-                               "aio": "threads" if variant == DEFAULTS else "native"}
+    file: dict[str, object] = {"driver": "host_device" if Path(path).is_block_device() else "file",
+                               "filename": str(path), "aio": "threads" if variant == DEFAULTS else "native"}
     if isinstance(path, str):
         portal, target, lun = path.removeprefix("iscsi://").split("/")
         file = {"driver": "iscsi", "transport": "tcp", "portal": portal, "target": target, "lun": int(lun)}
@@ -142,10 +142,9 @@ def drive(pid: int, descriptors: list[int], load: Load, disk_size: int, seconds:
 
 
 def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
-    def sample(candidate: Candidate, path: Path | str, variant: str) -> Sample:
+    def sample(candidate: Candidate, path: Path | str, variant: str, guest: tuple[int, list[int]]) -> Sample:
         its_load = replace(load, unflushed=UNFLUSHED) if variant == FLUSHING else load
-        with machine(path, variant, candidate.enter) as (pid, descriptors):
-            found = measure(candidate, partial(drive, pid, descriptors, its_load, stage.size, stage.seconds))
+        found = measure(candidate, partial(drive, *guest, its_load, stage.size, stage.seconds))
         if isinstance(path, Path):
             sync(path)  # so that the next candidate does not pay for it
         return found
@@ -153,11 +152,12 @@ def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
     # csvfs flushes by itself, to bound its copies of unflushed writes.
     more = [POLLING, *([FLUSHING] if load.kind == "write" and not load.unflushed else [])]
     for each in stage.having(reference, *BUILDS):
-        path = each.path if each.name == ISCSI else stage.image(each)
-        for variant in (TUNED, DEFAULTS, *{reference: more, THIS: [DIRECT]}.get(each.name, [])):
+        for variant in (TUNED, DEFAULTS, *{reference: more, RELEASE: []}.get(each.name, [DIRECT])):
+            path = each.path if each.name == ISCSI else stage.image(each)
+            guest = stage.cleanup.enter_context(machine(path, variant, each.enter))
             versus = [] if (each.name, variant) == (reference, TUNED) else [f"{reference}, {TUNED}"]
             versus += [f"{reference}, {other}" for other in more] if variant == DIRECT else []
-            yield Case(each.name, variant, partial(sample, each, path, variant), versus)
+            yield Case(each.name, variant, partial(sample, each, path, variant, guest), versus)
 
 
 def fairness(stage: Stage) -> Iterator[Case]:

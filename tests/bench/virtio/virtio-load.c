@@ -176,6 +176,8 @@ int main(int argc, char **argv)
 		fail("cannot map the memory, or there is no io_uring");
 	memset(g.memory + DATA_AT, (uint8_t)FRESH, inflight * g.bytes);
 	vring_init(&g.ring, RING_SIZE, g.memory + RING_AT, 4096);
+	g.offered = g.taken = g.ring.used->idx; /* an earlier run may have used the device */
+	g.seed += g.taken;
 	g.requests = (struct request *)(g.memory + REQUESTS_AT);
 	type = g.writes ? VIRTIO_BLK_T_OUT : VIRTIO_BLK_T_IN;
 	watch_interrupts();

@@ -1,0 +1,38 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Runs the loads of the rows `guest-*` of `make bench` inside a machine of the lab, for tests/lab/bench.
+
+Its arguments are the rounds, the seconds of a sample, and NAME=PATH for each disk, which it overwrites. It prints each
+load's rates by name, as JSON.
+"""
+import contextlib
+import json
+import sys
+from functools import partial
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "bench"))
+
+from speed import candidates, rows, runner, virtio  # noqa: E402
+
+SIZE = 16 * candidates.MIB
+
+
+def main(rounds: int, seconds: float, disks: dict[str, str]) -> None:
+    def sample(name: str, load: virtio.Load) -> float:
+        rate = virtio.drive(*guests[name], load, SIZE, seconds).rate
+        rows.sync(Path(disks[name]))
+        return rate
+
+    with contextlib.ExitStack() as stack:
+        guests = {name: stack.enter_context(virtio.machine(candidates.fill(Path(path), SIZE),
+                                                           name if name == virtio.DIRECT else virtio.TUNED))
+                  for name, path in disks.items()}
+        found = {}
+        for _, title, load, *_ in virtio.LOADS:
+            rates = runner.interleave([partial(sample, name, load) for name in disks], 1 + rounds)
+            found[title] = {name: its[1:] for name, its in zip(disks, rates)}  # The first round warms the emulator up.
+    print(json.dumps(found))
+
+
+if __name__ == "__main__":
+    main(int(sys.argv[1]), float(sys.argv[2]), dict(word.split("=", 1) for word in sys.argv[3:]))
