@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Runs the loads of the rows `guest-*` of `make bench` inside a machine of the lab, for tests/lab/bench.
 
-Its arguments are the rounds, the seconds of a sample, and NAME=PATH for each disk, which it overwrites. It prints each
-load's rates by name, as JSON.
+Its arguments are the rounds, the seconds of a sample, 1 for profiles, and NAME=PATH for each disk, which it overwrites.
+It prints each load's rates by name, as JSON, and the direct disk's profiles to stderr.
 """
 import contextlib
 import json
@@ -13,11 +13,12 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[1] / "bench"))
 
 from speed import candidates, rows, runner, virtio  # noqa: E402
+from speed.profile import profile  # noqa: E402
 
 SIZE = 16 * candidates.MIB
 
 
-def main(rounds: int, seconds: float, disks: dict[str, str]) -> None:
+def main(rounds: int, seconds: float, profiles: bool, disks: dict[str, str]) -> None:
     def sample(name: str, load: virtio.Load) -> float:
         rate = virtio.drive(*guests[name], load, SIZE, seconds).rate
         rows.sync(Path(disks[name]))
@@ -31,8 +32,10 @@ def main(rounds: int, seconds: float, disks: dict[str, str]) -> None:
         for _, title, load, *_ in virtio.LOADS:
             rates = runner.interleave([partial(sample, name, load) for name in disks], 1 + rounds)
             found[title] = {name: its[1:] for name, its in zip(disks, rates)}  # The first round warms the emulator up.
+            if profiles:
+                print(f"{title}: {profile(partial(sample, virtio.DIRECT, load), hertz=500)}", file=sys.stderr)
     print(json.dumps(found))
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), float(sys.argv[2]), dict(word.split("=", 1) for word in sys.argv[3:]))
+    main(int(sys.argv[1]), float(sys.argv[2]), sys.argv[3] == "1", dict(word.split("=", 1) for word in sys.argv[4:]))

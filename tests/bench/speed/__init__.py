@@ -5,6 +5,7 @@ candidates  starts and stops what is compared
 contention  has the row that profiles csvfs's mutexes
 loads       runs one load and measures it
 migration   has the rows about migrations
+profile     runs perf on a sample
 rows        says which loads run on which candidates
 space       has the rows for growing images and for freeing blocks
 virtio      has the rows that go through QEMU's virtio-blk device

@@ -49,6 +49,8 @@ def table(row: dict[str, Any], shown: Sequence[str]) -> str:
         notes = [f"{'reader ' if ratio['metric'] == 'reader_rate' else ''}{with_range(ratio)} of {ratio['versus']}"
                  for ratio in case["ratios"]] + [f"{key}: {value}" for key, value in case["facts"].items()]
         lines.append(f"  {case['name']:26}{with_range(metrics[first]):>24}{cells}   {'; '.join(notes)}".rstrip())
+        if "profile" in case:
+            lines.append(f"    {case['profile']}")
     return "\n".join(lines) + "\n"
 
 
