@@ -143,10 +143,18 @@ static void put(struct queue *q, struct request *req)
 	csv_list_push_front(&q->spare, &req->link);
 }
 
+static void interrupt_guest(void *arg)
+{
+	const struct queue *q = arg;
+
+	eventfd_write(q->call, 1);
+}
+
 static void answer(struct queue *q, struct request *req)
 {
-	if (ring_complete(&q->ring, req->head, block_answer(&req->block, &req->chain, &q->guest)))
-		eventfd_write(q->call, 1);
+	if (ring_complete(&q->ring, req->head, block_answer(&req->block, &req->chain, &q->guest)) &&
+	    !csv_loop_defer_notify(q))
+		interrupt_guest(q);
 	put(q, req);
 }
 
@@ -326,9 +334,14 @@ static bool arm(void *arg)
 
 enum csv_err queue_run(struct queue *q)
 {
-	const struct csv_loop_source source = {
-		.fd = q->epoll, .wake_fd = -1, .serve = serve, .peek = peek, .arm = arm, .arg = q, .threads = THREADS
-	};
+	const struct csv_loop_source source = { .fd = q->epoll,
+						.wake_fd = -1,
+						.serve = serve,
+						.peek = peek,
+						.arm = arm,
+						.notify = interrupt_guest,
+						.arg = q,
+						.threads = THREADS };
 	enum csv_err err;
 
 	pthread_mutex_lock(&q->lock);
@@ -336,7 +349,7 @@ enum csv_err queue_run(struct queue *q)
 		ring_clear_record(&q->ring, q->caller.record);
 	*q->caller.recorded = true;
 	ring_start(&q->ring, q->caller.record);
-	eventfd_write(q->call, 1); /* a predecessor may have completed a request and not signalled it */
+	interrupt_guest(q); /* a predecessor may have completed a request and not signalled it */
 	read_events(q);
 	unlock(q);
 	err = csv_loop_run(&source);

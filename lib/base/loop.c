@@ -47,6 +47,7 @@ struct loop {
 };
 
 static __thread struct loop *member;
+static __thread bool completing, owes_notify;
 
 static bool leads(const struct loop *l)
 {
@@ -59,12 +60,28 @@ static void depose(struct loop *l)
 	l->busy = false;
 }
 
+bool csv_loop_defer_notify(const void *arg)
+{
+	bool defers = completing && member->source.arg == arg;
+
+	owes_notify |= defers;
+	return defers;
+}
+
+static void notify(struct loop *l)
+{
+	owes_notify = false;
+	l->source.notify(l->source.arg);
+}
+
 void csv_loop_leave(void)
 {
 	struct loop *l = member;
 
 	if (!l)
 		return;
+	if (owes_notify)
+		notify(l);
 	pthread_mutex_lock(&l->lock);
 	if (leads(l) && l->spares) {
 		depose(l);
@@ -251,6 +268,7 @@ static void complete(struct loop *l, struct source *s)
 {
 	struct io_uring_cqe *cqe;
 
+	completing = true;
 	while (l->has_ring && io_uring_peek_cqe(&l->ring, &cqe) == 0) {
 		uint64_t data = io_uring_cqe_get_data64(cqe);
 		struct csv_loop_io *io = io_uring_cqe_get_data(cqe);
@@ -268,8 +286,14 @@ static void complete(struct loop *l, struct source *s)
 		begin_step(l);
 		io->done(io, result);
 		if (!end_step(l))
-			return;
+			break;
 	}
+	completing = false;
+	if (!owes_notify)
+		return;
+	pthread_mutex_unlock(&l->lock);
+	notify(l);
+	pthread_mutex_lock(&l->lock);
 }
 
 /* A new leader makes its own poll, because the kernel completes a poll in the thread that has submitted it. */

@@ -37,6 +37,7 @@ struct csv_loop_source {
 	 */
 	bool (*peek)(void *arg);
 	bool (*arm)(void *arg);
+	void (*notify)(void *arg); /* for csv_loop_defer_notify(), else NULL; it takes no lock */
 	void *arg;
 };
 
@@ -56,6 +57,12 @@ bool csv_loop_submit(struct csv_loop_io *io);
 
 /* Hands the submitted I/O to the kernel now.  It does nothing unless the calling thread leads a loop. */
 void csv_loop_flush(void);
+
+/*
+ * Lets completions that arrive together wake their client once.  True: the calling thread is running the completions of
+ * the loop with this `arg`, and will call notify() after the last one.
+ */
+bool csv_loop_defer_notify(const void *arg);
 
 /* Call this before waiting for another thread or for I/O.  It does nothing unless the calling thread leads a loop. */
 void csv_loop_leave(void);
