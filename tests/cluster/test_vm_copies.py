@@ -106,8 +106,7 @@ def test_a_damaged_backup_restores_nothing(nodes, every_format, tmp_path):  # no
     for _ in range(2):
         csvadm(n1, "vm", "backup", "web1", dest)
     csvadm(n1, "vm", "restore", dest, "--check")
-    with open(dest / "0001/disk1.qcow2", "r+b") as file:
-        os.pwrite(file.fileno(), b"rot", 3 * MIB)
+    rot(dest / "0001/disk1.qcow2", 3 * MIB)
     for options in (["--check"], ["--name", "other"]):
         assert "disk1.qcow2" in refused(n1, DAMAGED, "vm", "restore", dest, *options)
     assert not n1.path(f"{VMS}/other").exists()
@@ -121,6 +120,87 @@ def test_a_damaged_backup_restores_nothing(nodes, every_format, tmp_path):  # no
     assert [row["kind"] for row in json.loads(done.stdout)["disks"]][1:3] == ["incremental", "full"]
     assert "other files" in refused(n1, INVALID, "vm", "backup", "web1", tmp_path)
     assert "web2" in refused(n1, MISSING, "vm", "backup", "web2", dest)
+
+
+def rot(path, offset):
+    with open(path, "r+b") as file:
+        os.pwrite(file.fileno(), b"rot", offset)
+
+
+def kinds(node, *words):
+    return [row["kind"] for row in csvadm(node, "vm", "backup", "web1", *words)["disks"]]
+
+
+def check_read_only(node, dest, number=""):
+    """The error of a check that sees the damaged folder through a read-only mount."""
+    done = node.run(["unshare", "-m", "sh", "-ec", f"mount -n --bind -o ro {dest} {dest};"
+                     f"{BIN}/csvadm vm restore {dest}/{number} --check"], check=False)
+    assert done.returncode == DAMAGED, done.stderr
+    return done.stderr
+
+
+@contextlib.contextmanager
+def stopped_at(node, trace, call, path, *words):
+    """csvadm stands still during the block, after its first such system call on the path. Then it must succeed."""
+    with node.popen(["strace", "-f", "-o", trace, "-P", path, "-e", f"inject={call}:signal=STOP:when=1",
+                     BIN / "csvadm", *words], stdout=subprocess.DEVNULL) as command:
+        pid = wait_until("the stop", lambda: trace.exists() and re.search(
+            r"(\d+) +--- stopped by SIGSTOP", trace.read_text()))[1]
+        try:
+            yield
+        finally:
+            node.run(["sh", "-c", f"kill -CONT {pid}"])
+    assert not command.returncode
+
+
+@pytest.fixture
+def two_disks(nodes):  # noqa: F811
+    home = f"{VMS}/web1"
+    nodes[0].run(["sh", "-ec", f"mkdir -p {home}; cd {home}; yes | head -c 2M | tee a.raw >b.raw"])
+    csvadm(nodes[0], "vm", "create", "web1", f"--disk={home}/a.raw", f"--disk={home}/b.raw", "--accel", "tcg")
+
+
+def test_damage_found_in_a_read_only_folder(nodes, two_disks, tmp_path):  # noqa: F811
+    n1, n2, n3 = nodes
+    dest = tmp_path / "backup"
+    csvadm(n1, "vm", "checkpoint", "create", "web1", "one")
+    kinds(n1, dest, "--checkpoint", "one")
+    rot(dest / "0001/disk0.qcow2", MIB)
+    errors = check_read_only(n2, dest) + check_read_only(n1, dest)
+    assert kinds(n3, dest) == ["full", "full"] and "cannot be recorded" not in errors
+    rot(dest / "0002/disk0.qcow2", MIB)
+    with stopped_at(n1, tmp_path / "trace", "rename,renameat", dest / "0003.part/.disk1.crc32.new",
+                    "vm", "backup", "web1", dest):
+        check_read_only(n2, dest)
+    csvadm(n1, "vm", "restore", dest / "0003", "--check")
+    refused(n1, DAMAGED, "vm", "restore", dest / "0001", "--check")
+    assert kinds(n3, dest) == ["incremental", "incremental"]
+    csvadm(n1, "vm", "delete", "web1", "--yes")
+    assert "with --full, because this cannot be recorded" in check_read_only(n2, dest, "0001")
+
+
+@pytest.mark.parametrize("name", ["manifest.json", "definition.ini"])
+def test_damage_found_in_a_small_file(nodes, two_disks, tmp_path, name):  # noqa: F811
+    """The check ends there, so it does not see the damaged disk."""
+    n1, dest = nodes[0], tmp_path / "backup"
+    for _ in range(2):
+        kinds(n1, dest)
+    rot(dest / "0001" / name, 0)
+    rot(dest / "0001/disk0.qcow2", MIB)
+    error = refused(n1, DAMAGED, "vm", "restore", dest / "0001", "--check")
+    assert (dest / "0001/damaged").exists() and name in error and "--full" in error
+    assert kinds(n1, dest) == ["full", "full"]
+
+
+def test_damage_found_by_the_backup(nodes, two_disks, tmp_path):  # noqa: F811
+    n1, dest = nodes[0], tmp_path / "backup"
+    kinds(n1, dest, "--verify")
+    rot(dest / "0001/disk0.qcow2", MIB)
+    assert kinds(n1, dest, "--verify") == ["full", "incremental"]
+    rot(dest / "0001/disk1.qcow2", 0)
+    interrupt(n1, "backing up disk1", signal.SIGKILL, "vm", "backup", "web1", dest, "--verify")
+    assert kinds(n1, dest)[0] == "incremental"
+    csvadm(n1, "vm", "restore", dest, "--check")
 
 
 def interrupt(node, text, number, *words):
@@ -257,6 +337,25 @@ def test_a_stopped_vm_moves_with_its_tpm(nodes, every_format, disks, tmp_path): 
     assert n1.path(f"{SECOND}/vms/web1/web1.tpm/tpm2-00.permall").read_text() == "secret\n"
 
 
+def test_two_volumes_get_no_vms_of_one_name(nodes, two_disks, disks, tmp_path):  # noqa: F811
+    """The first command has found the name free, and has yet to name its definition."""
+    n1, n2, _ = nodes
+    dest, small = tmp_path / "backup", ["--size", "1M", "--accel", "tcg"]
+    kinds(n1, dest)
+
+    def is_taken(name):
+        for words in ["create", name, *small], ["restore", dest, "--name", name]:
+            refused(n2, BUSY, "vm", *words, "--volume", "vol2")
+        assert not n2.path(f"{SECOND}/vms/{name}").exists()
+
+    with stopped_at(n1, tmp_path / "1", "/chown", f"{VMS}/web2/.definition", "vm", "clone", "web1", "web2"):
+        is_taken("web2")
+    with stopped_at(n1, tmp_path / "2", "mknodat", f"{VMS}/web3/web3-disk0.raw",
+                    "vm", "create", "web3", *small, "--volume", "vol1"):
+        is_taken("web3")
+    assert not list(n1.path(VMS).glob("*/.*"))
+
+
 class GuestAgent(threading.Thread):
     """Stands in for the guest's end of the channel. on_freeze runs before the freeze is answered."""
 
@@ -336,5 +435,8 @@ def test_a_libvirt_domain(hosts, define, place, tmp_path):  # noqa: F811
         host.virsh("destroy", "web1")
         host.virsh("start", "web2")
         host.virsh("destroy", "web2")
+        rot(dest / "0002/domain.xml", 0)
+        check_read_only(hosts[1].node, dest)
+        assert kinds(node, dest) == ["full"]
     finally:
         node.run(["sh", "-c", f"umount -nl {STATES}; rm -rf {VMS}"])

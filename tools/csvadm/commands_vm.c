@@ -207,6 +207,7 @@ const struct csv_command csv_vm_commands[] = {
 			   "learns what has changed. If the VM runs, use the command on its node, or give --checkpoint.",
 		.options = CSV_OPTIONS(
 			{ "full", 'f', NULL, "Make a backup that needs no earlier one." },
+			{ "verify", 'y', NULL, "Read the backups that this one builds on, and back up a damaged disk in full." },
 			CHECKPOINT_OPTIONS("Back up"),
 			{ "partial", 'p', NULL, "Leave out shared and pass-through disks." },
 			PROGRESS_OPTION),

@@ -15,12 +15,11 @@ from .context import Failure, Json, store
 from .machine import Part
 
 SERIES, MANIFEST = "csvfs-backup.json", "manifest.json"
-DAMAGED = "damaged"  # in a backup that could not be read. No later backup builds on it
 SCHEMA = 1
 
 
 def damaged(path: Path, why: str = "is damaged") -> Failure:
-    return Failure("damaged", f"{path} {why}", "find a sound backup with --check, and make a new one")
+    return Failure("damaged", f"{path} {why}", "find a sound backup with --check, and make a new one with --full")
 
 
 def checksum(value: Json) -> int:
@@ -32,13 +31,20 @@ def write_json(path: Path, value: Json) -> None:
     store(path, json.dumps({**value, "crc32": checksum(value)}, indent=1).encode() + b"\n")
 
 
-def read_json(path: Path) -> Json:
+def read_file(path: Path) -> bytes:
     try:
-        value: Json = json.loads(path.read_bytes())
-        if value.pop("crc32") != checksum(value):
-            raise damaged(path)
+        return path.read_bytes()
     except FileNotFoundError:
         raise damaged(path, "is missing") from None
+    except OSError as error:
+        raise Failure("io", f"{path}: {error.strerror}") from error
+
+
+def read_json(path: Path) -> Json:
+    try:
+        value: Json = json.loads(read_file(path))
+        if value.pop("crc32") != checksum(value):
+            raise damaged(path)
     except (ValueError, KeyError, TypeError, AttributeError):
         raise damaged(path) from None
     if value["schema"] != SCHEMA:
@@ -66,10 +72,7 @@ class Backup:
             raise damaged(path / MANIFEST)
 
     def read(self, name: str) -> bytes:
-        try:
-            data = (self.path / name).read_bytes()
-        except FileNotFoundError:
-            raise damaged(self.path / name, "is missing") from None
+        data = read_file(self.path / name)
         if zlib.crc32(data) != self.manifest["files"][name]:
             raise damaged(self.path / name)
         return data
@@ -77,18 +80,15 @@ class Backup:
     def sums(self, disk: str) -> "array.array[int]":
         return array.array("I", self.read(f"{disk}.crc32"))
 
-    def check_trusted(self, disk: str) -> None:
-        for link in self.manifest["disks"][disk]["chain"]:
-            if (self.path.parent / link["backup"] / DAMAGED).exists():
-                raise Failure("damaged", f"vm restore has found damage in {link['backup']} or an earlier backup")
-
-    def check_chain(self, disk: str) -> None:
-        """The images that the disk needs exist, and have their sizes."""
-        chain = self.manifest["disks"][disk]["chain"]
+    def check_chain(self, disk: str) -> list[Path]:
+        """Returns the images that the disk needs, if they exist and have their sizes."""
+        chain, paths = self.manifest["disks"][disk]["chain"], []
         for link in chain:
             path = (self.path if link is chain[-1] else self.path.parent / link["backup"]) / f"{disk}.qcow2"
-            if not path.is_file() or path.stat().st_size != link["bytes"]:
+            if not os.path.isfile(path) or path.stat().st_size != link["bytes"]:
                 raise damaged(path, "is missing or has another size, and this backup needs it")
+            paths.append(path)
+        return paths
 
 
 def open_series(folder: Path, vm: str) -> str:

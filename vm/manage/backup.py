@@ -16,7 +16,7 @@ from pathlib import Path
 
 from launch.errors import LaunchError
 
-from . import archive, machine, transfer
+from . import archive, damage, machine, transfer
 from .archive import Backup
 from .context import Context, Failure, Json, run, store, sync
 from .machine import CLONE_MARK, Held, Machine
@@ -40,12 +40,13 @@ def stamp(vm: Machine, held: Held) -> list[int]:
 class Writer:
     """last: the backup on which this one may build."""
 
-    def __init__(self, vm: Machine, path: Path, last: Backup | None) -> None:
+    def __init__(self, vm: Machine, path: Path, last: Backup | None, trust: damage.Trust) -> None:
+        self.trust, self.token = trust, ""
         self.context, self.vm, self.path, self.last = vm.context, vm, path, last
         self.draft = path.with_suffix(".part")
         self.files: dict[str, int] = {}
         self.disks: Json = {}
-        self.rows: list[Json] = []
+        self.rows: dict[str, Json] = {}
         ready = last and vm.checkpoints().get(last.manifest["checkpoint"]) == "ready"
         self.base = vm.files_of(last.manifest["checkpoint"]) if last and ready else {}
 
@@ -69,8 +70,11 @@ class Writer:
             unchanged = False
         if not unchanged or before["size"] != size or before["format"] != part.format:
             raise Failure("inval", "the disk has been resized, or a file that the last backup read has been changed")
-        self.last.check_trusted(part.name)
+        if doubt := self.trust.doubt(self.last, part.name):
+            raise Failure("damaged", doubt)
         self.last.check_chain(part.name)
+        if self.context.request.get("verify"):
+            damage.verify(self.context, self.last, part.name)
         found = self.context.csvadm("clone", "diff", *(["--qcow2"] if part.format == "qcow2" else []),
                                     old.view.path, held.view.path)
         return transfer.joined(((each["offset"], each["offset"] + each["length"]) for each in found["ranges"]), size)
@@ -99,22 +103,32 @@ class Writer:
         self.add_file(f"{name}.crc32", sums.tobytes())
         self.disks[name] = {"size": size, "format": held.part.format, "source": state,
                             "chain": [*chain, {"backup": self.path.name, "bytes": path.stat().st_size}]}
-        self.rows.append({"disk": name, "kind": "incremental" if chain else "full", "size": size, "read_bytes": read,
-                          "file": str(self.path / path.name)})
+        self.rows[name] = {"disk": name, "kind": "incremental" if chain else "full", "size": size, "read_bytes": read,
+                           "file": str(self.path / path.name)}
+
+    def add_disks(self, disks: list[Held]) -> None:
+        """A disk is written again if a check has meanwhile found damage in what it builds on."""
+        due = disks
+        while due:
+            self.token = self.trust.begin()
+            for held in due:
+                self.add_disk(held)
+            due = [held for held in disks if self.last and self.rows[held.part.name]["kind"] == "incremental"
+                   and self.trust.doubt(self.last, held.part.name)]
 
     def write(self, checkpoint: str) -> None:
         vm = self.vm
         self.draft.mkdir()
-        for held in vm.at(checkpoint):
-            if held.part.kind == "disk":
-                self.add_disk(held)
-            elif held.part.kind in ("nvram", "tpm", "boot"):
+        parts = vm.at(checkpoint)
+        self.add_disks([held for held in parts if held.part.kind == "disk"])
+        for held in parts:
+            if held.part.kind in ("nvram", "tpm", "boot"):
                 self.add_file(held.part.name, held.read())
         self.add_file("definition.ini" if vm.loaded else "domain.xml", vm.text)
         archive.write_json(self.draft / archive.MANIFEST, {
             "vm": vm.name, "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()), "checkpoint": checkpoint,
             "disks": self.disks, "files": self.files, "parts": [asdict(held.part) for held in vm.held],
-            "rights": vm.rights, "sections": vm.sections})
+            "rights": vm.rights, "sections": vm.sections, "series": self.trust.series, "token": self.token})
         self.context.interruptible = False
         self.draft.rename(self.path)
         sync(self.path.parent)
@@ -141,14 +155,16 @@ def main(context: Context, dest: str) -> Json:
         if not context.request.get("partial"):
             raise Failure("inval", f"{held.entry.path.name} is shared, is a LUN or is not on a volume",
                           "add --partial to leave it out")
-    own = OwnCheckpoints(vm, f"backup {archive.open_series(folder, vm.name)}")
+    series = archive.open_series(folder, vm.name)
+    own = OwnCheckpoints(vm, f"backup {series}")
     last, number = newest(context, folder), max(archive.numbers(folder), default=0) + 1
     tidy(own, folder, last)
     # A chain's checkpoint slows the VM, and a merge changes its file, so it is not kept.
     keeps = not vm.makes_chains
     if last and not keeps and not context.request.get("full"):
         context.warnings.append("backups are full ones until the volume has clones and the VM no older checkpoints")
-    writer = Writer(vm, folder / archive.name_of(number), last if keeps and not context.request.get("full") else None)
+    writer = Writer(vm, folder / archive.name_of(number), last if keeps and not context.request.get("full") else None,
+                    damage.Trust(vm, series))
     try:
         checkpoint = context.request.get("checkpoint") or own.create(f"backup-{number}")
         writer.write(checkpoint)
@@ -156,4 +172,5 @@ def main(context: Context, dest: str) -> Json:
         with context.undoing():
             tidy(own, folder, (Backup(writer.path) if writer.path.exists() else last) if keeps else None)
     return {"vm": vm.name, "backup": str(writer.path),
-            "checkpoint": checkpoint if keeps or context.request.get("checkpoint") else None, "disks": writer.rows}
+            "checkpoint": checkpoint if keeps or context.request.get("checkpoint") else None,
+            "disks": list(writer.rows.values())}

@@ -1,27 +1,24 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm vm restore. Each unit is checked when it is read from the backup, and again on the volume."""
 import contextlib
-import os
 import re
-from collections.abc import Iterator
 from pathlib import Path
 from xml.etree import ElementTree
 
 from launch.definition import NAME
 
-from . import archive, domains, folder, rewrite, transfer
+from . import archive, damage, domains, folder, rewrite, transfer
 from .archive import Backup
 from .context import Context, Failure, Json, store
 from .folder import Folder
 from .machine import TPM_FILE, Part
-from .transfer import Image
 
 
-def find_backup(path: Path) -> Backup:
+def find_backup(path: Path) -> Path:
     if (path / archive.MANIFEST).exists() or (path.parent / archive.SERIES).exists() and path.is_dir():
-        return Backup(path)
+        return path
     for number in archive.numbers(path)[-1:]:
-        return Backup(path / archive.name_of(number))
+        return path / archive.name_of(number)
     raise Failure("noent", f"{path} holds no backup", "give the folder that csvadm vm backup was given")
 
 
@@ -35,37 +32,16 @@ def choose_volume(context: Context) -> Path:
     return Path(volumes[0]["mount"])
 
 
-@contextlib.contextmanager
-def noting_damage(backup: Backup) -> Iterator[None]:
-    """An I/O error counts too, although it may be the volume's. That costs only one full backup."""
-    try:
-        yield
-    except Failure as failure:
-        if failure.code in ("damaged", "io"):
-            try:
-                store(backup.path / archive.DAMAGED, os.fsencode(f"{failure}\n"))
-            except OSError as error:
-                failure.hint = f"make the next backup with --full, because this cannot be recorded: {error.strerror}"
-        raise
-
-
 def read_disk(context: Context, backup: Backup, part: Part, new: Folder | None) -> None:
     """Without a folder the disk is only checked."""
-    backup.check_chain(part.name)
-    size, sums = backup.manifest["disks"][part.name]["size"], backup.sums(part.name)
-    path, ranges = backup.path / f"{part.name}.qcow2", transfer.in_use(sums, size)
-    with transfer.serve(Image(path, "qcow2", direct=False)) as source:
-        if new:
-            image = new.make_disk(part, size)
-            with transfer.serve(image, writes=True) as target:
-                wrong = transfer.check(context, f"restoring {part.name}", source, ranges, sums, target)
-        else:
-            everything = transfer.joined(sorted([*ranges, *transfer.with_data(source, [(0, size)])]), size)
-            wrong = transfer.check(context, f"checking {part.name}", source, everything, sums)
-    if wrong is not None:
-        raise archive.damaged(path, f"or a backing file of it is damaged at the disk's byte {wrong}")
-    if new:
-        transfer.verify(context, part.name, image, ranges, sums)
+    size = backup.manifest["disks"][part.name]["size"]
+    image = new.make_disk(part, size) if new else None
+    with transfer.serve(image, writes=True) if image else contextlib.nullcontext() as target:
+        with damage.recording(context, backup.path):
+            sums = backup.sums(part.name)
+            damage.read_disk(context, backup, part.name, target)
+    if image:
+        transfer.verify(context, part.name, image, transfer.in_use(sums, size), sums)
 
 
 def define_domain(context: Context, backup: Backup, new: Folder) -> None:
@@ -95,27 +71,28 @@ def define_vm(context: Context, backup: Backup, new: Folder) -> None:
         context.warnings.append(f"the VM cannot start yet: {refusal}")
 
 
-def main(context: Context, given: str) -> Json:
-    backup = find_backup(Path(given).resolve(strict=True))
-    about = {"backup": str(backup.path), "time": backup.manifest["time"]}
-    stored = {name: backup.read(name) for name in backup.manifest["files"] if not name.endswith(".crc32")}
-    disks = [part for part in backup.parts if part.kind == "disk"]
-    if context.request.get("check"):
-        with noting_damage(backup):
-            for part in disks:
-                read_disk(context, backup, part, None)
-        return {"vm": backup.manifest["vm"], **about}
-    name, is_domain = context.request.get("name") or backup.manifest["vm"], "domain.xml" in stored
+def new_folder(context: Context, backup: Backup, is_domain: bool) -> Folder:
+    name = context.request.get("name") or backup.manifest["vm"]
     if not re.fullmatch("[^./][^/]*" if is_domain else NAME, name):
         raise Failure("usage", f"{name} cannot be the name of a folder", "add --name")
     folder.refuse_namesake(context, name, "delete it first, or add --name to restore beside it")
-    new = Folder(context, choose_volume(context), name, ".xml" if is_domain else ".ini")
-    with new.building():
+    return Folder(context, choose_volume(context), name, ".xml" if is_domain else ".ini")
+
+
+def main(context: Context, given: str) -> Json:
+    path = find_backup(Path(given).resolve(strict=True))
+    with damage.recording(context, path):
+        backup = Backup(path)
+        stored = {name: backup.read(name) for name in backup.manifest["files"] if not name.endswith(".crc32")}
+    is_domain = "domain.xml" in stored
+    new = None if context.request.get("check") else new_folder(context, backup, is_domain)
+    with new.building() if new else contextlib.nullcontext():
         for part in backup.parts:
-            if part.name in stored:
-                new.write(part, stored[part.name])
-        with noting_damage(backup):
-            for part in disks:
+            if part.kind == "disk":
                 read_disk(context, backup, part, new)
-        (define_domain if is_domain else define_vm)(context, backup, new)
-    return {**new.result("libvirt" if is_domain else "vm-launch"), **about}
+            elif new and part.name in stored:
+                new.write(part, stored[part.name])
+        if new:
+            (define_domain if is_domain else define_vm)(context, backup, new)
+    result = new.result("libvirt" if is_domain else "vm-launch") if new else {"vm": backup.manifest["vm"]}
+    return {**result, "backup": str(path), "time": backup.manifest["time"]}

@@ -10,6 +10,7 @@
 #include "tools/csvadm/vm/delete.h"
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/helper.h"
+#include "tools/csvadm/vm/inventory.h"
 #include "tools/csvadm/vm/request.h"
 #include "tools/csvadm/vm/target.h"
 #include "tools/csvadm/volume/volumes.h"
@@ -27,14 +28,31 @@ static json_t *read_options(struct csv_call *c)
 	return request;
 }
 
-/* The operand is passed beside the request, because a path need not be UTF-8. */
-static enum csv_err ask(struct csv_call *c, const char *verb, const json_t *request, const char *operand)
+/* The mount points of the volumes that are online.  A backup can be checked without any. */
+static json_t *online_volumes(const struct csv_call *c)
 {
-	char *text = json_dumps(request, JSON_COMPACT);
-	json_t *answer = NULL;
-	enum csv_err err = text ? csv_vm_ask_helper(c, CSV_WORDS("--manage", verb, text, operand), &answer)
-				: csv_usage(c, "a name or an option is not valid UTF-8");
+	struct csv_call quiet = *c;
+	struct csv_inventory inv;
+	json_t *dirs = json_array();
 
+	csv_inventory_read_volumes(&quiet, &inv);
+	for (size_t i = 0; i < json_array_size(inv.volumes); i++)
+		json_array_append(dirs, json_object_get(json_array_get(inv.volumes, i), "dir"));
+	csv_inventory_free(&inv);
+	return dirs;
+}
+
+/* The operand is passed beside the request, because a path need not be UTF-8. */
+static enum csv_err ask(struct csv_call *c, const char *verb, json_t *request, const char *operand)
+{
+	json_t *answer = NULL;
+	enum csv_err err;
+	char *text;
+
+	json_object_set_new(request, "volumes", online_volumes(c));
+	text = json_dumps(request, JSON_COMPACT);
+	err = text ? csv_vm_ask_helper(c, CSV_WORDS("--manage", verb, text, operand), &answer)
+		   : csv_usage(c, "a name or an option is not valid UTF-8");
 	free(text);
 	if (err)
 		json_decref(answer);

@@ -1,0 +1,132 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Finds damage in a backup, and keeps later backups from building on it.
+
+Damage is recorded in two places, because either may be out of reach. The backup gets a marker file, and the VM loses
+its token. That is a random value for each series, in an attribute of the folder of the VM's first disk. A backup builds
+only on one whose manifest has the VM's present token, so a token that gets lost otherwise costs just a full backup.
+"""
+import contextlib
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from . import archive, transfer
+from .archive import Backup
+from .context import Context, Failure, store, sync
+from .machine import Machine
+from .transfer import Image
+
+MARKER = "damaged"  # for the whole backup; followed by .DISK for one disk
+TOKEN = "trusted.csvfs.series."  # followed by the series; empty after damage
+CODES = ("damaged", "io")  # An I/O error may be the volume's, but that costs only one full backup.
+
+
+class Trust:
+    """The caller holds the lock of the series."""
+
+    def __init__(self, vm: Machine, series: str) -> None:
+        folder = vm.of_kind("disk")[0].entry.parent
+        assert folder
+        self.folder, self.series = folder, series
+
+    def token(self) -> str:
+        with contextlib.suppress(OSError):
+            return os.fsdecode(os.getxattr(self.folder.handle, TOKEN + self.series))
+        return ""
+
+    def begin(self) -> str:
+        """The token for a new backup. It may be empty on a full or read-only volume."""
+        if not self.token():
+            with contextlib.suppress(OSError):
+                os.setxattr(self.folder.handle, TOKEN + self.series, os.urandom(8).hex().encode())
+                sync(Path(self.folder.handle))
+        return self.token()
+
+    def doubt(self, backup: Backup, disk: str) -> str | None:
+        """Why no backup of this disk may build on the given one."""
+        for link in backup.manifest["disks"][disk]["chain"]:
+            if any((backup.path.parent / link["backup"] / name).exists() for name in (MARKER, f"{MARKER}.{disk}")):
+                return f"a check has found damage in {link['backup']} or an earlier backup"
+        if not (token := self.token()) or token != backup.manifest.get("token"):
+            return "a check has found damage in an earlier backup, or the VM's folder has no record of the last one"
+        return None
+
+
+def readable(path: Path) -> list[Backup]:
+    """This backup and those beside it, as far as their manifests are sound. The newest is the last."""
+    paths, found = [path], []
+    with contextlib.suppress(OSError):
+        paths += [path.parent / archive.name_of(number) for number in archive.numbers(path.parent)]
+    for each in paths:
+        with contextlib.suppress(Failure):
+            found.append(Backup(each))
+    return found
+
+
+def clear_token(context: Context, newest: Backup) -> bool:
+    """The volume may have another mount point on this node. Only the VM's folder has the attribute."""
+    disk, cleared = next(part for part in newest.parts if part.kind == "disk"), False
+    for volume in context.request["volumes"]:
+        folder = Path(volume, disk.path).parent
+        with contextlib.suppress(OSError):
+            os.setxattr(folder, TOKEN + newest.manifest.get("series", ""), b"", os.XATTR_REPLACE)
+            sync(folder)
+            cleared = True
+    return cleared
+
+
+def record(context: Context, path: Path, failure: Failure) -> None:
+    context.interruptible = False
+    unwritten, cleared = None, False
+    try:
+        store(path / MARKER, os.fsencode(f"{failure}\n"))
+    except OSError as error:
+        unwritten = error
+    for newest in readable(path)[-1:]:
+        needed = {link["backup"] for disk in newest.manifest["disks"].values() for link in disk["chain"]}
+        if unwritten or newest.path == path or path.name in needed:
+            cleared = clear_token(context, newest)
+    if unwritten and not cleared:
+        failure.hint = f"make the next backup with --full, because this cannot be recorded: {unwritten.strerror}"
+    elif failure.code == "damaged":
+        failure.hint = "find a sound backup with --check; no new backup will build on this one, even without --full"
+
+
+@contextlib.contextmanager
+def recording(context: Context, path: Path) -> Iterator[None]:
+    """For a block that reads the backup in this folder."""
+    try:
+        yield
+    except Failure as failure:
+        if failure.code in CODES:
+            record(context, path, failure)
+        raise
+
+
+def read_disk(context: Context, backup: Backup, disk: str, target: Any = None) -> None:
+    """Checks all that a restore needs of the chain. target: a libnbd handle of an empty disk, which gets the data."""
+    for path in backup.check_chain(disk):
+        with contextlib.suppress(OSError), open(path, "rb") as file:  # The page cache would hide damage.
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    size, sums = backup.manifest["disks"][disk]["size"], backup.sums(disk)
+    path, ranges = backup.path / f"{disk}.qcow2", transfer.in_use(sums, size)
+    with transfer.serve(Image(path, "qcow2", direct=False)) as source:
+        if not target:
+            ranges = transfer.joined(sorted([*ranges, *transfer.with_data(source, [(0, size)])]), size)
+        wrong = transfer.check(context, f"{'restoring' if target else 'checking'} {disk}", source, ranges, sums, target)
+    if wrong is not None:
+        raise archive.damaged(path, f"or a backing file of it is damaged at the disk's byte {wrong}")
+
+
+def verify(context: Context, backup: Backup, disk: str) -> None:
+    """For vm backup, which may be interrupted before it has replaced a damaged disk."""
+    try:
+        read_disk(context, backup, disk)
+    except Failure as failure:
+        if failure.code in CODES:
+            try:
+                store(backup.path / f"{MARKER}.{disk}", os.fsencode(f"{failure}\n"))
+            except OSError:
+                clear_token(context, backup)
+        raise
