@@ -12,8 +12,10 @@
 
 #define PIECES_MAX 128u /* of one transaction, during which no guest's I/O starts */
 
+/* Each caller is one of many steps. */
 static enum csv_err begin_counted(struct csv_ctx *ctx, struct csv_txn **txn)
 {
+	csv_op_give_way(ctx);
 	if (ctx->counts && !ctx->keep_blocks)
 		return csv_op_begin(ctx, txn);
 	ctx->need_counts = true;

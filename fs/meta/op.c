@@ -83,8 +83,19 @@ enum csv_err csv_op_group_of(struct csv_ctx *ctx, uint64_t block)
 	return CSV_WAIT;
 }
 
+/*
+ * A writer that asks for fs->meta again at once gets it before the thread that it has just woken, step after step.  A
+ * reader has to wait for all writers, and enters together with the other readers.
+ */
+void csv_op_give_way(struct csv_ctx *ctx)
+{
+	csv_fs_lock_shared(ctx->fs);
+	csv_fs_unlock(ctx->fs);
+}
+
 enum csv_err csv_op_pace(struct csv_ctx *ctx, unsigned *steps)
 {
+	csv_op_give_way(ctx);
 	/* Linux may wake a guest's thread on this processor, and let it wait there until the next tick. */
 	if (++*steps % STEPS_PER_YIELD == 0)
 		sched_yield();

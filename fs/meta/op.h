@@ -23,8 +23,10 @@ enum csv_err csv_op_groups(struct csv_ctx *ctx, const struct csv_agset *groups);
 /* Within a step: CSV_OK if the block's group is held, else WAIT with it in ctx->need. */
 enum csv_err csv_op_group_of(struct csv_ctx *ctx, uint64_t block);
 
+/* Between the steps of a long operation: the threads that wait for fs->meta get it first. */
+void csv_op_give_way(struct csv_ctx *ctx);
 /*
- * Between the steps of an operation that frees blocks; *steps counts them.  It commits now and then, because other files'
+ * The same for an operation that frees blocks; *steps counts its steps.  It also commits now and then, because other files'
  * I/O waits while a long list of freed blocks is changed (J2) or a large transaction is captured.
  */
 enum csv_err csv_op_pace(struct csv_ctx *ctx, unsigned *steps);

@@ -2,11 +2,15 @@
 /* Inodes without names: the slot's list over several blocks, and their destruction step by step. */
 #include <fcntl.h>
 #include <linux/falloc.h>
+#include <sched.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "findings.h"
 #include "fs/data/map.h"
+#include "fs/meta/op.h"
 #include "vol.h"
 
 #define BLK CSV_BLOCK_SIZE
@@ -131,6 +135,61 @@ static void test_large_frees_commit_on_the_way(void **state)
 		vol_check(&v, NULL);
 		vol_free(&v);
 	}
+}
+
+struct guest {
+	struct csv_fs *fs;
+	_Atomic pid_t thread;
+	bool served;
+};
+
+static void *guest_main(void *arg)
+{
+	struct guest *g = arg;
+
+	g->thread = gettid();
+	csv_fs_lock_excl(g->fs);
+	g->served = true;
+	csv_fs_unlock(g->fs);
+	return NULL;
+}
+
+static bool sleeps(pid_t thread)
+{
+	char text[128];
+	FILE *file;
+
+	snprintf(text, sizeof(text), "/proc/self/task/%d/stat", (int)thread);
+	file = fopen(text, "re");
+	assert_non_null(file);
+	assert_non_null(fgets(text, sizeof(text), file));
+	fclose(file);
+	return strstr(text, ") S ");
+}
+
+static void test_a_waiting_write_comes_before_the_next_step(void **state)
+{
+	unsigned overtaken = 0, steps = 0;
+	struct vol v;
+
+	vol_make(&v, shape);
+	while (steps < 20) {
+		struct guest g = { .fs = &v.fs };
+		pthread_t thread;
+
+		csv_fs_lock_excl(&v.fs);
+		assert_int_equal(pthread_create(&thread, NULL, guest_main, &g), 0);
+		while (!g.thread || !sleeps(g.thread))
+			sched_yield();
+		csv_fs_unlock(&v.fs);
+		assert_int_equal(csv_op_pace(&v.ctx, &steps), CSV_OK);
+		csv_fs_lock_excl(&v.fs);
+		overtaken += !g.served;
+		csv_fs_unlock(&v.fs);
+		pthread_join(thread, NULL);
+	}
+	vol_free(&v);
+	assert_int_equal(overtaken, 0);
 }
 
 /* An image with extents in several groups goes in steps, each asking for what it needs; all steps are whole. */
@@ -350,6 +409,7 @@ int main(void)
 		cmocka_unit_test(test_unused),
 		cmocka_unit_test(test_damaged_map),
 		cmocka_unit_test(test_large_frees_commit_on_the_way),
+		cmocka_unit_test(test_a_waiting_write_comes_before_the_next_step),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
