@@ -188,11 +188,14 @@ static enum csv_err mount_and_retry(struct csv_call *c, const char *lun, const c
 enum csv_err csv_cmd_mount(struct csv_call *c)
 {
 	const char *lun = NULL, *dir = NULL, *given = "";
-	char real[PATH_MAX], *opts;
+	char real[PATH_MAX], absolute[PATH_MAX], *opts;
 	enum csv_err err = parse(c, &lun, &dir, &given);
 
 	if (err)
 		return err;
+	/* Commands in other directories find the LUN, and so the volume's name, through the mount table. */
+	if (*lun != '/' && !strstr(lun, "://") && realpath(lun, absolute))
+		lun = absolute;
 	opts = realpath(dir, real) ? strdup(given) : NULL;
 	if (!opts)
 		return csv_fail(&c->why, csv_err_from_errno(errno), "", "%s: %s", dir, strerror(errno));

@@ -11,6 +11,7 @@
 
 #include "fs/disk/super.h"
 #include "lib/host/mount_table.h"
+#include "lib/host/mountfile.h"
 #include "lib/text/path.h"
 #include "tools/csvadm/cli/suggest.h"
 
@@ -102,6 +103,7 @@ struct search {
 	const char *name; /* NULL: look for m's mount point or LUN */
 	struct csv_mounted *m;
 	json_t *names; /* of the volumes that were seen */
+	json_t *luns;  /* of those that csvlockd serves */
 	bool several;  /* different volumes have the name */
 };
 
@@ -115,6 +117,7 @@ static void on_volume(void *arg, const struct csv_msg *msg)
 	v.name[sizeof(v.name) - 1] = v.mount[sizeof(v.mount) - 1] = v.lun[sizeof(v.lun) - 1] = 0;
 	v.state[sizeof(v.state) - 1] = v.reason[sizeof(v.reason) - 1] = 0;
 	json_object_set_new(s->names, v.name, json_true());
+	json_object_set_new(s->luns, v.lun, json_true());
 	if (s->name ? strcmp(v.name, s->name) != 0 : strcmp(v.mount, s->m->dir) != 0 && strcmp(v.lun, s->m->lun) != 0)
 		return;
 	s->several |= s->m->served && memcmp(s->m->status.uuid, v.uuid, sizeof(v.uuid)) != 0;
@@ -131,8 +134,16 @@ static enum csv_err ask_lockd(struct csv_call *c, struct search *s)
 	return csv_lockd_ask(c, &(struct csv_msg){ .type = CSV_MSG_STATUS }, on_volume, s);
 }
 
-/* csvlockd does not know the volumes that are mounted with lock=local. Returns how many have the name. */
-static unsigned search_mount_table(struct search *s)
+static void note_cluster_lun(void *luns, const struct csv_mountfile *f)
+{
+	json_object_set_new(luns, f->lun, json_true());
+}
+
+/*
+ * csvlockd does not know the volumes that are mounted with lock=local. Returns how many have the name, of those whose
+ * LUN is a URL or of the others.
+ */
+static unsigned search_mount_table(struct search *s, bool urls)
 {
 	struct csv_mount_table *table = csv_mount_table_read(0);
 	const struct csv_mount_entry *entry;
@@ -140,9 +151,12 @@ static unsigned search_mount_table(struct search *s)
 	unsigned found = 0;
 
 	while ((entry = csv_mount_table_next(table))) {
-		/* An iSCSI LUN is left alone: a login can take long, and its volume has csvlockd as a rule. */
-		if (!entry->csvfs || *entry->source != '/' || !strcmp(entry->source, s->m->lun) ||
-		    csv_lun_read_super(entry->source, &sb, NULL))
+		if (!entry->csvfs || !strcmp(entry->source, s->m->lun))
+			continue;
+		if (urls ? !strstr(entry->source, "://") || json_object_get(s->luns, entry->source)
+			 : *entry->source != '/')
+			continue;
+		if (csv_lun_read_super(entry->source, &sb, NULL))
 			continue;
 		json_object_set_new(s->names, sb.name, json_true());
 		if (!strcmp(sb.name, s->name) && !found++)
@@ -159,7 +173,11 @@ static enum csv_err by_name(struct csv_call *c, struct search *s)
 
 	if (err ? err != CSV_NOCLUSTER : *s->m->dir && !s->several)
 		return err;
-	found = search_mount_table(s);
+	found = search_mount_table(s, false);
+	if (!found && !s->m->served) { /* A login can take long, so it comes last, and spares the cluster's LUNs. */
+		csv_mountfile_each(c->run_dir, note_cluster_lun, s->luns);
+		found = search_mount_table(s, true);
+	}
 	if (found > 1 || s->several) {
 		csv_why_init(&c->why);
 		return csv_fail(&c->why, CSV_INVAL, "give its mount point", "several mounted volumes have this name");
@@ -185,8 +203,10 @@ enum csv_err csv_volume_find(struct csv_call *c, const char *word, struct csv_mo
 	if (strchr(word, '/') || !strcmp(word, ".") || !strcmp(word, ".."))
 		return by_path(c, word, m);
 	s.names = json_object();
+	s.luns = json_object();
 	err = by_name(c, &s);
 	json_decref(s.names);
+	json_decref(s.luns);
 	return err;
 }
 
