@@ -24,6 +24,7 @@ from .machine import ACL, TPM_FILE, Held, Part
 from .transfer import Image
 
 LOCK, RECORD, DRAFT = ".unfinished", ".unfinished.json", ".definition"
+CREATING = ".creating"  # the lock of vm create: tools/csvadm/vm/claim.c
 OWN_COPY = "trusted.csvfs.copy"  # tools/csvadm/vm/delete.c
 
 
@@ -47,6 +48,22 @@ def refuse_namesake(context: Context, name: str, hint: str) -> None:
     for vm in context.csvadm("vm", "list", quiet=True)["vms"]:
         if vm["name"] == name:
             raise Failure("exist", f"a VM named {name} exists", hint)
+
+
+def is_locked(path: Path) -> bool:
+    """Only root's files count."""
+    try:
+        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+    except OSError:
+        return False
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        fcntl.flock(descriptor, fcntl.LOCK_UN)
+        return False
+    except BlockingIOError:
+        return not os.fstat(descriptor).st_uid
+    finally:
+        os.close(descriptor)
 
 
 class Folder:
@@ -113,11 +130,23 @@ class Folder:
         self.take_lock()
         self.path.chmod(0o711)
 
+    def refuse_rivals(self, is_new: bool) -> None:
+        """With the lock held, and before the last look for a definition. tools/csvadm/vm/claim.c has the rule."""
+        for home in (Path(volume, "vms", self.name) for volume in self.context.request["volumes"]):
+            if not os.path.isdir(home):
+                continue
+            if is_locked(home / CREATING) or (is_locked(home / LOCK) and not home.samefile(self.path)):
+                raise Failure("busy", f"another command is making {home}", "wait for it")
+            if is_new and os.path.exists(home / RECORD):
+                raise Failure("busy", f"a move to {home} is not finished",
+                              "run csvadm vm move again, or choose another name")
+
     @contextlib.contextmanager
     def building(self) -> Iterator[None]:
         """After the block, the VM exists. After an exception, nothing does."""
         self.create()
         try:
+            self.refuse_rivals(is_new=True)
             yield
             refuse_namesake(self.context, self.name, "another command has just made it")
             self.context.interruptible = False

@@ -24,6 +24,7 @@
 #include "vm/running.h"
 #include "tools/csvadm/volume/onvolume.h"
 #include "tools/csvadm/vhd/children.h"
+#include "tools/csvadm/vm/claim.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/disk.h"
 #include "tools/csvadm/vm/inventory.h"
@@ -345,11 +346,27 @@ static enum csv_err publish(struct creation *n, const char *draft)
 	return csv_sync_dir(n->dir) ? CSV_OK : fail_errno(n, "sync", n->dir);
 }
 
+/* Another command may have made the VM since check(). */
+static enum csv_err claim_name(struct creation *n, int *lock)
+{
+	struct csv_inventory inv;
+	enum csv_err err = csv_vm_claim(n->c, n->dir, n->request->name, lock);
+
+	if (err)
+		return err;
+	err = csv_inventory_read(n->c, n->request->name, &inv);
+	if (!err)
+		err = check_name_is_free(n, &inv);
+	csv_inventory_free(&inv);
+	return err;
+}
+
 static enum csv_err create(struct creation *n)
 {
 	struct csv_vm_request *r = n->request;
 	char draft[PATH_MAX];
 	unsigned disks = 0;
+	int lock = -1;
 	enum csv_err err;
 
 	csv_mind_signals();
@@ -357,6 +374,8 @@ static enum csv_err create(struct creation *n)
 	err = make_directory(n, CSV_VM_DIRECTORY);
 	if (!err)
 		err = make_directory(n, r->name);
+	if (!err)
+		err = claim_name(n, &lock);
 	for (struct csv_vm_device *device = r->devices; !err && device < r->devices + r->ndevices; device++) {
 		if (device->kind == CSV_VM_NEW_DISK || device->kind == CSV_VM_IMPORTED_DISK ||
 		    device->kind == CSV_VM_CHILD_DISK)
@@ -369,6 +388,7 @@ static enum csv_err create(struct creation *n)
 		err = write_draft(n, draft);
 	if (!err)
 		err = publish(n, draft);
+	csv_vm_unclaim(n->dir, lock);
 	if (n->file >= 0)
 		close(n->file);
 	while (n->ncreated) {
