@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import re
+import select
 import signal
 import socket
 import subprocess
@@ -17,6 +18,7 @@ from plainvm import lost_records
 from test_handoff_volumes import SECOND, disks  # noqa: F401
 from test_libvirt import hosts  # noqa: F401
 from test_libvirt_whole import STATES, TPM, define  # noqa: F401
+from test_local import POINT, Lun
 from test_migrate import goes_on, hooks, records  # noqa: F401
 from test_same_disks import Web1
 from test_vm_containers import test_a_definition_gives_no_right_to_checkpoints  # noqa: F401
@@ -308,6 +310,86 @@ def test_a_running_vm_moves_to_another_volume(cluster, nodes, place, tmp_path, h
     n1.run(["qemu-img", "convert", "-O", "raw", moved[0], f"{place}/last.raw"])
     assert acknowledged == list(range(len(acknowledged)))
     assert lost_records(n2, [(f"{place}/last.raw", "raw")], acknowledged, tmp_path) == []
+
+
+@contextlib.contextmanager
+def slow_mirrors(path):
+    """Stands between the monitor and its clients, and makes each mirror job slow and coarse.
+
+    On a busy machine the guest is slow too, so the jobs report a larger rest until a limit is set. That is the event.
+    """
+    limited = threading.Event()
+
+    def relay(client):
+        with client, socket.socket(socket.AF_UNIX) as qemu, contextlib.suppress(ConnectionError):
+            qemu.connect(str(real))
+            while data := (ready := select.select([client, qemu], [], [])[0][0]).recv(1 << 16):
+                if not limited.is_set():
+                    data = re.sub(rb'(?<="total-progress": )\d+', lambda total: b"%d" % (int(total[0]) + 9 * MIB), data)
+                (qemu if ready is client else client).sendall(data.replace(
+                    b'"sync"', b'"speed": 32000000, "granularity": 1048576, "buf-size": 1048576, "sync"'))
+                if b'"iops_size"' in data and b"disk1" in data and ready is client:
+                    limited.set()
+
+    def serve():
+        with contextlib.suppress(OSError):
+            while True:
+                relay(listener.accept()[0])
+
+    real = path.rename(path.with_suffix(".real"))
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(path))
+        listener.listen()
+        threading.Thread(target=serve, daemon=True).start()
+        try:
+            yield limited
+        finally:
+            listener.shutdown(socket.SHUT_RDWR)
+            real.rename(path)
+
+
+def test_a_move_ends_under_a_guest_that_outwrites_it(cluster, nodes, place, tmp_path, hooks, disks):  # noqa: F811
+    web1, image, stride = Web1(cluster, place, tmp_path), tmp_path / "wide.raw", 4 * bootsector.STRIDE
+    node, bootsector.rests = web1.node, False
+    image.write_bytes(bootsector.code(stride=stride).ljust(65 * MIB, b"x"))
+    web1.shell(f"cp {image} a.raw")
+    web1.start("a.raw", "b.raw")
+    try:
+        web1.execute("human-monitor-command", command_line="block_set_io_throttle virtio-disk1/virtio-backend"
+                                                           " 0 0 0 5000 0 0")
+        words, monitor = ["vm", "move", "web1", "--volume", "vol2"], node.path("/run/csvfs/vm/web1.qmp")
+        with slow_mirrors(monitor) as limited, node.popen([BIN / "csvadm", *words], start_new_session=True) as command:
+            try:
+                wait_until("the limit", limited.is_set)
+            finally:
+                os.killpg(command.pid, signal.SIGKILL)
+        wait_until("QEMU to have it", lambda: web1.execute("query-block")[0]["inserted"]["iops_wr"])
+        with slow_mirrors(monitor):
+            assert "were slowed" in run(node, 0, *words).stderr
+        goes_on(node)
+        limits = [(each["inserted"]["iops"], each["inserted"]["iops_wr"]) for each in web1.execute("query-block")]
+        assert limits == [(0, 0), (5000, 0)]
+        web1.execute("stop")
+    finally:
+        csvadm(node, "vm", "stop", "--all", "--force")
+    assert not bootsector.lost(node.path(disks_of(node, "web1")[0]), numbers(records(node)[web1.logged[0]:]), 1, stride)
+
+
+def test_a_vm_moves_to_a_volume_of_no_cluster(nodes, two_disks, cluster, tmp_path):  # noqa: F811
+    """Its name is found if its LUN is a URL, and if that was given as a relative path."""
+    n1, lun = nodes[0], Lun(cluster)
+    lun.format()
+    lun.mount("n1")
+    try:
+        assert csvadm(n1, "vm", "move", "web1", "--volume", "solo")["definition"] == f"{POINT}/vms/web1/web1.ini"
+    finally:
+        lun.umount("n1")
+    n1.run(["sh", "-ec", f"cd {tmp_path}; truncate -s 1G lun; {BIN}/csvadm format ./lun --name near --slots 1;"
+                         f"{BIN}/csvadm mount ./lun {POINT} {' '.join(lun.options(n1))}"])
+    try:
+        assert csvadm(n1, "volume", "info", "near")["name"] == "near"
+    finally:
+        lun.umount("n1")
 
 
 def test_uefi_moves_with_a_running_vm(nodes, disks, tmp_path):  # noqa: F811

@@ -12,5 +12,6 @@ folder    the folder of a new VM
 rewrite   the definition of a new VM
 archive   the folder that holds a VM's backups
 damage    finds and records damage in a backup
+brake     slows a guest that outwrites a move
 backup, restore, clone, move, mirror   the commands; mirror is the part of a move that a running QEMU does
 """

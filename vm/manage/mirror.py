@@ -10,6 +10,7 @@ from launch.qemu import DIRECT, aio_mode
 from launch.qmp import Qmp
 from launch.watch import MOVE_JOB
 
+from .brake import Brake
 from .context import Context, Failure, Json
 from .transfer import Image
 
@@ -54,7 +55,6 @@ class Mirrors:
         return {"driver": image.format, "node-name": node, "file": file, **common}
 
     def start(self, source: str, node: str, image: Image, discards: bool) -> None:
-        """The mode write-blocking would end sooner, but QEMU 7.2 crashes if such a job is cancelled during a write."""
         if any(device.get("inserted", {}).get("node-name") == source and "virtio" in device.get("qdev", "")
                for device in self.monitor.execute("query-block")) and self.monitor.execute("query-iothreads"):
             self.aio[node] = aio_mode()
@@ -66,7 +66,7 @@ class Mirrors:
         """A copy with discards would have freed reserved space."""
         self.monitor.execute("blockdev-reopen", options=[self.options(node, image, True)])
 
-    def wait(self, status: str, is_enough: Callable[[list[Json]], bool] = lambda _: False) -> None:
+    def wait(self, status: str | None, is_enough: Callable[[list[Json]], bool] = lambda _: False) -> None:
         while True:
             jobs = self.jobs()
             self.monitor.events.clear()
@@ -80,14 +80,18 @@ class Mirrors:
                 return
             time.sleep(POLL_S)
 
-    def copy(self) -> None:
+    def copy(self, brake: Brake) -> None:
         def is_nearly_done(jobs: list[Json]) -> bool:
             done, total = (sum(job[f"{key}-progress"] for job in jobs) for key in ("current", "total"))
             self.context.progress("copying", done, total or 1)
-            return (all(job["current-progress"] or job["status"] == "ready" for job in jobs)
-                    and total - done <= REST_BYTES)
+            if not all(job["current-progress"] or job["status"] == "ready" for job in jobs):
+                return False
+            if total - done <= REST_BYTES:
+                return True
+            brake.watch(done, total - done)
+            return False
 
-        self.wait("ready", is_nearly_done)
+        self.wait(None, is_nearly_done)  # A job stays ready even if the guest gets ahead of it again.
 
     def complete(self) -> None:
         """The guest is paused. Afterwards both files are equal and flushed, and QEMU holds all requests."""

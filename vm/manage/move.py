@@ -20,7 +20,7 @@ from pathlib import Path
 from launch import definition, images, process
 from launch.qemu import DIRECT_DEVICE
 
-from . import folder, machine, rewrite
+from . import brake, folder, machine, rewrite
 from .context import Context, Failure, Json, sync
 from .folder import Folder
 from .machine import Machine
@@ -100,7 +100,13 @@ def copy_running(vm: Machine, new: Folder, mirrors: Mirrors, record: Json) -> li
         mirrors.start(source["node-name"], record["nodes"][part.name], image, discards and not part.reserved)
         if discards and part.reserved:
             reserved.append((record["nodes"][part.name], image))
-    mirrors.copy()
+
+    def note_limits(own: list[Json]) -> None:
+        record["limits"] = own
+        new.note(record)
+        vm.context.warnings.append("the guest's writes were slowed during the copy, which could not keep up with them")
+
+    mirrors.copy(brake.Brake(mirrors.monitor, note_limits))
     return reserved
 
 
@@ -113,6 +119,8 @@ def is_committed(new: Folder, record: Json) -> bool:
 def undo(new: Folder, mirrors: Mirrors | None, record: Json) -> None:
     if mirrors:
         mirrors.end("cancel")
+        if record.get("pid") == mirrors.pid:
+            brake.release(mirrors.monitor, record.get("limits", []))
         mirrors.close_nodes(list(record.get("nodes", {}).values()))
         if record.get("paused") == mirrors.pid:
             mirrors.monitor.execute("cont")
@@ -124,6 +132,7 @@ def finish(context: Context, new: Folder, mirrors: Mirrors | None, record: Json)
         new.publish()
     if mirrors and record.get("pid") == mirrors.pid:
         mirrors.end("finalize")
+        brake.release(mirrors.monitor, record.get("limits", []))
         devices = mirrors.devices()
         if any(devices[name]["node-name"] != node for name, node in record["nodes"].items() if name in devices):
             raise Failure("io", f"QEMU has not switched to the new files, so {new.name} stays paused",
@@ -186,6 +195,7 @@ def main(context: Context, _: str) -> Json:
               "pid": mirrors and mirrors.pid}
     reserved = []
     try:
+        new.refuse_rivals(is_new=False)
         new.note(record)
         if mirrors:
             reserved = copy_running(vm, new, mirrors, record)
