@@ -41,8 +41,11 @@ class Qmp:
 
     def execute(self, command: str, **arguments: object) -> Any:
         """Runs a command and returns its result; a refusal is a LaunchError."""
-        message = {"execute": command, "id": os.urandom(8).hex(),
-                   "arguments": {key.replace("_", "-"): value for key, value in arguments.items()}}
+        return self.execute_verbatim(command, {key.replace("_", "-"): value for key, value in arguments.items()})
+
+    def execute_verbatim(self, command: str, arguments: dict[str, object]) -> Any:
+        """For a command whose arguments have underscores."""
+        message = {"execute": command, "id": os.urandom(8).hex(), "arguments": arguments}
         self.sock.sendall(json.dumps(message).encode() + b"\n")
         while True:
             answer = self.read_message()

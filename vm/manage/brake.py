@@ -7,14 +7,13 @@ get a limit, which at least halves with each such round. So the rest shrinks, wh
 The mirror's mode write-blocking would do the same, but QEMU 7.2 crashes if such a job is cancelled during a write.
 """
 import contextlib
-import json
-import os
 import time
 from collections.abc import Callable
 
+from launch.errors import LaunchError
 from launch.qmp import Qmp
 
-from .context import Failure, Json
+from .context import Json
 from .transfer import UNIT
 
 
@@ -53,16 +52,10 @@ class Brake:
 
 
 def set_limits(monitor: Qmp, limits: Json) -> None:
-    """Qmp.execute() would turn the underscores of these arguments into hyphens."""
-    message = {"execute": "block_set_io_throttle", "id": os.urandom(8).hex(), "arguments": limits}
-    monitor.sock.sendall(json.dumps(message).encode() + b"\n")
-    while (answer := monitor.read_message()).get("id") != message["id"]:
-        pass
-    if "error" in answer:
-        raise Failure("io", f"cannot limit the guest's writes: {answer['error']['desc']}")
+    monitor.execute_verbatim("block_set_io_throttle", limits)
 
 
 def release(monitor: Qmp, own: list[Json]) -> None:
     for limits in own:
-        with contextlib.suppress(Failure):  # The disk may have been unplugged.
+        with contextlib.suppress(LaunchError):  # The disk may have been unplugged.
             set_limits(monitor, limits)
