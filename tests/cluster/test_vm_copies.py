@@ -179,6 +179,8 @@ def test_damage_found_in_a_read_only_folder(nodes, two_disks, tmp_path):  # noqa
     assert kinds(n3, dest) == ["incremental", "incremental"]
     csvadm(n1, "vm", "delete", "web1", "--yes")
     assert "with --full, because this cannot be recorded" in check_read_only(n2, dest, "0001")
+    assert "is a copy, make the next backup with --full" in refused(n2, DAMAGED, "vm", "restore", dest / "0001",
+                                                                    "--check")
 
 
 @pytest.mark.parametrize("name", ["manifest.json", "definition.ini"])

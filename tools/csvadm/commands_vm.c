@@ -235,7 +235,7 @@ const struct csv_command csv_vm_commands[] = {
 		.operands = "VM",
 		.summary = "Move a VM's files to another volume",
 		.details = "The VM may run, on this node. It must have no checkpoints other than those of vm backup. "
-			   "If the command is interrupted, run it again.",
+			   "If the command is interrupted, run it again. To give such a move up, name the VM's old volume.",
 		.options = CSV_OPTIONS(
 			{ "volume", 'v', "VOLUME", "The destination.", CSV_OPTION_REQUIRED },
 			PROGRESS_OPTION),

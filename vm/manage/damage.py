@@ -89,6 +89,8 @@ def record(context: Context, path: Path, failure: Failure) -> None:
             cleared = clear_token(context, newest)
     if unwritten and not cleared:
         failure.hint = f"make the next backup with --full, because this cannot be recorded: {unwritten.strerror}"
+    elif not cleared and failure.code == "damaged":
+        failure.hint = "find a sound backup with --check; if this folder is a copy, make the next backup with --full"
     elif failure.code == "damaged":
         failure.hint = "find a sound backup with --check; no new backup will build on this one, even without --full"
 

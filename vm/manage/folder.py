@@ -130,23 +130,29 @@ class Folder:
         self.take_lock()
         self.path.chmod(0o711)
 
-    def refuse_rivals(self, is_new: bool) -> None:
+    def refuse_rivals(self) -> None:
         """With the lock held, and before the last look for a definition. tools/csvadm/vm/claim.c has the rule."""
         for home in (Path(volume, "vms", self.name) for volume in self.context.request["volumes"]):
             if not os.path.isdir(home):
                 continue
             if is_locked(home / CREATING) or (is_locked(home / LOCK) and not home.samefile(self.path)):
                 raise Failure("busy", f"another command is making {home}", "wait for it")
-            if is_new and os.path.exists(home / RECORD):
+
+    def refuse_moving(self) -> None:
+        """Such a VM may have no definition at present."""
+        for home in (Path(volume, "vms", self.name) for volume in self.context.request["volumes"]):
+            if os.path.exists(home / RECORD):
                 raise Failure("busy", f"a move to {home} is not finished",
                               "run csvadm vm move again, or choose another name")
 
     @contextlib.contextmanager
     def building(self) -> Iterator[None]:
         """After the block, the VM exists. After an exception, nothing does."""
+        self.refuse_moving()  # Otherwise create() would call the old folder of that move an obstacle.
         self.create()
         try:
-            self.refuse_rivals(is_new=True)
+            self.refuse_rivals()
+            self.refuse_moving()
             yield
             refuse_namesake(self.context, self.name, "another command has just made it")
             self.context.interruptible = False

@@ -8,8 +8,8 @@
 5. Name the new one, switch QEMU over, and let the guest continue.
 6. csvadm removes the old files.
 
-Step 4 is the commit. A run that finds the note undoes the move before it, and finishes the move after it. The guest
-writes nothing between steps 3 and 5, and the VM never has two definitions.
+Step 4 is the commit. A run that finds the note on any volume undoes the move before it, and finishes the move after it.
+The guest writes nothing between steps 3 and 5, and the VM never has two definitions.
 """
 import contextlib
 import os
@@ -175,27 +175,32 @@ def main(context: Context, _: str) -> Json:
         raise Failure("busy", f"{about['name']} is migrating", "run the command again afterwards")
     new = Folder(context, volume, about["name"])
     mirrors = Mirrors(context, new.name) if about["node"] and about["manager"] == "vm-launch" else None
-    if record := new.resume():
+    given_up = False
+    for old in (Folder(context, Path(each), new.name) for each in {str(volume), *context.request["volumes"]}):
+        if not os.path.exists(old.path / folder.RECORD) or not (record := old.resume()):
+            continue
         context.interruptible = False
-        if is_committed(new, record):
-            return finish(context, new, mirrors, record)
+        if is_committed(old, record):
+            if not old.volume.samefile(volume):
+                raise Failure("busy", f"an interrupted move of {new.name} can only be finished",
+                              f"first run this command with --volume {old.volume}")
+            return finish(context, old, mirrors, record)
         if not os.path.exists(record["from"]):
             raise Failure("noent", f"a move from {record['from']} was interrupted, and that file is missing",
-                          f"mount its volume, or remove {new.path}")
-        undo(new, mirrors, record)
-        context.interruptible = True
-    elif record is not None:
-        os.close(new.lock)
-        new.lock = -1
+                          f"mount its volume, or remove {old.path}")
+        undo(old, mirrors, record)
+        context.interruptible = given_up = True
     vm = machine.find(context, "move its disks with virsh blockcopy")
     assert vm.loaded
+    if given_up and vm.loaded.source.root == volume:
+        return {"name": vm.name, "definition": str(vm.loaded.source.path), "held_ms": None, "kept": []}
     of_backups = check(vm, volume, bool(mirrors))
     new.create()
     record = {"from": str(vm.loaded.source.path), "inode": vm.loaded.source.entry.status.st_ino,
               "pid": mirrors and mirrors.pid}
     reserved = []
     try:
-        new.refuse_rivals(is_new=False)
+        new.refuse_rivals()
         new.note(record)
         if mirrors:
             reserved = copy_running(vm, new, mirrors, record)

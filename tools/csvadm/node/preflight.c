@@ -12,6 +12,7 @@
 #include "lib/text/nearest.h"
 #include "lib/vm/tls.h"
 #include "tools/csvadm/node/facts.h"
+#include "tools/csvadm/vm/inventory.h"
 
 enum answer { GOOD, BAD, UNKNOWN };
 
@@ -443,9 +444,12 @@ static enum answer backup(const struct csv_preflight *p, struct text *t)
 		return say(t, UNKNOWN, "QEMU's monitor does not answer");
 	json_array_foreach(p->jobs, i, job)
 	{
-		if (!csv_json_is(job, "status", "concluded"))
-			return say(t, BAD, "QEMU's %s job %s is %s: wait for it, or cancel it",
-				   csv_json_text(job, "type"), csv_json_text(job, "id"), csv_json_text(job, "status"));
+		if (csv_json_is(job, "status", "concluded"))
+			continue;
+		if (!strncmp(csv_json_text(job, "id"), CSV_MOVE_JOB, strlen(CSV_MOVE_JOB)))
+			return say(t, BAD, "a move to another volume is not finished: " CSV_MOVE_HINT);
+		return say(t, BAD, "QEMU's %s job %s is %s: wait for it, or cancel it", csv_json_text(job, "type"),
+			   csv_json_text(job, "id"), csv_json_text(job, "status"));
 	}
 	return say(t, GOOD, "QEMU has no job on the disks");
 }

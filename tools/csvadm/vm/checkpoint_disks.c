@@ -421,9 +421,10 @@ static enum csv_err hold_disk(struct csv_ckpt_vm *vm, struct csv_ckpt_disk *d, b
 	if (stat(path, &file) || stat(vm->disks->folder, &first))
 		return csv_fail(&vm->c->why, csv_err_from_errno(errno), "", "%.200s: %s", path, strerror(errno));
 	if (file.st_dev != first.st_dev)
-		return csv_fail(&vm->c->why, CSV_INVAL, "move the VM's disks to one volume",
-				"%.80s and %.80s lie on different volumes, which cannot change in one act",
-				vm->disks->file, d->file);
+		return csv_vm_refuse_moving(vm->c, vm->target.name, &vm->c->why)
+			   ?: csv_fail(&vm->c->why, CSV_INVAL, "move the VM's disks to one volume",
+				       "%.80s and %.80s lie on different volumes, which cannot change in one act",
+				       vm->disks->file, d->file);
 	if (geteuid() && geteuid() != file.st_uid)
 		return csv_fail(&vm->c->why, CSV_PERM, "run the command as root", "another user owns %.200s", path);
 	err = stopped ? open_stopped(vm, d, path, view) : open_view(vm, d, path, view);
@@ -463,9 +464,10 @@ static enum csv_err hold_part(struct csv_ckpt_vm *vm, struct csv_ckpt_part *p)
 		return csv_fail(why, csv_err_from_errno(errno), errno == EACCES ? "run the command as root" : "",
 				"cannot open %.200s: %m", p->file);
 	if (st.st_dev != first.st_dev)
-		return csv_fail(why, CSV_INVAL, "move the VM's disks to one volume",
-				"%.80s and %.80s lie on different volumes, which cannot change in one act",
-				vm->parts->file, p->file);
+		return csv_vm_refuse_moving(vm->c, vm->target.name, why)
+			   ?: csv_fail(why, CSV_INVAL, "move the VM's disks to one volume",
+				       "%.80s and %.80s lie on different volumes, which cannot change in one act",
+				       vm->parts->file, p->file);
 	if (geteuid() && geteuid() != st.st_uid)
 		return csv_fail(why, CSV_PERM, "run the command as root", "another user owns %.200s", p->file);
 	if (flock(p->fd, LOCK_EX | LOCK_NB))

@@ -358,18 +358,31 @@ void csv_inventory_free(struct csv_inventory *inv)
 	memset(inv, 0, sizeof(*inv));
 }
 
-const json_t *csv_inventory_find_move(const struct csv_inventory *inv, const char *name)
+/* vm/manage/folder.py writes this record. */
+bool csv_inventory_moves_to(const json_t *volume, const char *name)
 {
 	char path[PATH_MAX];
 
-	for (size_t i = 0; i < json_array_size(inv->volumes); i++) {
-		const json_t *volume = json_array_get(inv->volumes, i);
+	snprintf(path, sizeof(path), "%s/" CSV_VM_DIRECTORY "/%s/.unfinished.json", csv_json_text(volume, "dir"), name);
+	return !access(path, F_OK);
+}
 
-		/* vm/manage/folder.py */
-		snprintf(path, sizeof(path), "%s/" CSV_VM_DIRECTORY "/%s/.unfinished.json",
-			 csv_json_text(volume, "dir"), name);
-		if (!access(path, F_OK))
-			return volume;
-	}
+const json_t *csv_inventory_find_move(const struct csv_inventory *inv, const char *name)
+{
+	for (size_t i = 0; i < json_array_size(inv->volumes); i++)
+		if (csv_inventory_moves_to(json_array_get(inv->volumes, i), name))
+			return json_array_get(inv->volumes, i);
 	return NULL;
+}
+
+enum csv_err csv_vm_refuse_moving(const struct csv_call *c, const char *name, struct csv_why *why)
+{
+	struct csv_call quiet = *c;
+	struct csv_inventory inv;
+	const json_t *volume = csv_inventory_read_volumes(&quiet, &inv) ? NULL : csv_inventory_find_move(&inv, name);
+
+	if (volume)
+		csv_fail(why, CSV_BUSY, CSV_MOVE_HINT, CSV_MOVE_UNFINISHED, name, csv_json_text(volume, "name"));
+	csv_inventory_free(&inv);
+	return volume ? CSV_BUSY : CSV_OK;
 }

@@ -8,6 +8,10 @@
 /* The definition of the VM NAME is VOLUME/vms/NAME/NAME.ini. */
 #define CSV_VM_DIRECTORY "vms"
 
+#define CSV_MOVE_UNFINISHED "the move of %s to %s is not finished"
+#define CSV_MOVE_HINT "wait for it, or run csvadm vm move again"
+#define CSV_MOVE_JOB "csvfs-move-" /* starts the IDs of a move's block jobs: vm/launch/watch.py */
+
 struct csv_inventory {
 	char self[CSV_NODENAME_MAX + 1]; /* this node */
 	json_t *vms;        /* {name, state, node, manager, definition} each, sorted by name */
@@ -23,8 +27,12 @@ enum csv_err csv_inventory_read(struct csv_call *c, const char *only, struct csv
 enum csv_err csv_inventory_read_volumes(struct csv_call *c, struct csv_inventory *inv);
 void csv_inventory_free(struct csv_inventory *inv);
 
-/* The row of `volumes` to which a vm move of this VM has not finished, or NULL. */
+/* Whether a vm move of this VM to this row of `volumes` has not finished. */
+bool csv_inventory_moves_to(const json_t *volume, const char *name);
+/* Such a row, or NULL. */
 const json_t *csv_inventory_find_move(const struct csv_inventory *inv, const char *name);
+/* BUSY, with what to do, if there is such a move. */
+enum csv_err csv_vm_refuse_moving(const struct csv_call *c, const char *name, struct csv_why *why);
 
 /* A row of `vms`. NULL becomes null. */
 json_t *csv_vm_row(const char *name, const char *state, const char *node, const char *manager, const char *definition);

@@ -4,13 +4,13 @@
 #include <string.h>
 
 #include "lib/text/json.h"
+#include "tools/csvadm/vm/inventory.h"
 #include "tools/csvadm/vm/qemu.h"
 #include "tools/csvadm/vm/release.h"
 #include "tools/csvadm/vm/show.h"
 #include "vm/running.h"
 
-#define RETRY_MS 300	       /* for QEMU to repeat the request that failed */
-#define MOVE_JOB "csvfs-move-" /* vm/launch/watch.py */
+#define RETRY_MS 300 /* for QEMU to repeat the request that failed */
 
 /* Such a job holds the guest's requests until vm move has switched to the new file. */
 static bool is_held_by_move(struct csv_call *c, struct csv_qmp *monitor)
@@ -20,7 +20,7 @@ static bool is_held_by_move(struct csv_call *c, struct csv_qmp *monitor)
 
 	csv_qmp_run(monitor, "query-jobs", NULL, c->timeout_ms, &jobs, NULL);
 	for (size_t i = 0; i < json_array_size(jobs); i++)
-		held |= !strncmp(csv_json_text(json_array_get(jobs, i), "id"), MOVE_JOB, strlen(MOVE_JOB)) &&
+		held |= !strncmp(csv_json_text(json_array_get(jobs, i), "id"), CSV_MOVE_JOB, strlen(CSV_MOVE_JOB)) &&
 			csv_json_is(json_array_get(jobs, i), "status", "pending");
 	return held;
 }

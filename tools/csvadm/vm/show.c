@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/files.h"
 #include "lib/text/json.h"
 #include "vm/running.h"
 #include "lib/vm/vmfile.h"
@@ -26,6 +27,13 @@ static void warn_of_gaps(struct csv_call *c, const struct csv_inventory *inv)
 	{
 		csv_warning(c, "the VMs on volume %s may be missing, because its state is \"%s\"",
 			    csv_json_text(item, "name"), csv_json_text(item, "state"));
+	}
+	json_array_foreach(inv->volumes, i, item)
+	{
+		csv_dir_each(e, "%s/" CSV_VM_DIRECTORY, csv_json_text(item, "dir"))
+			if (csv_inventory_moves_to(item, e.name))
+				csv_warning(c, CSV_MOVE_UNFINISHED "; " CSV_MOVE_HINT, e.name,
+					    csv_json_text(item, "name"));
 	}
 }
 
@@ -84,5 +92,8 @@ enum csv_err csv_cmd_vm_show(struct csv_call *c)
 	csv_why_init(&why);
 	if (*vm.definition && csv_vm_describe(vm.definition, c->result, &why))
 		csv_warning(c, "%s", why.text);
+	csv_why_init(&why);
+	if (csv_vm_refuse_moving(c, vm.name, &why))
+		csv_warning(c, "%s; %s", why.text, why.hint);
 	return CSV_OK;
 }

@@ -120,8 +120,8 @@ static enum csv_err fail_not_found(struct csv_call *c, const struct csv_inventor
 		return csv_fail(&c->why, CSV_NOCLUSTER, "start csvlockd and mount the volume",
 				"cannot look for %s, because csvlockd does not run on this node", name);
 	if (move)
-		return csv_fail(&c->why, CSV_NOENT, "run csvadm vm move again", "the move of %s to %s is not finished",
-				name, csv_json_text(move, "name"));
+		return csv_fail(&c->why, CSV_NOENT, "run csvadm vm move again", CSV_MOVE_UNFINISHED, name,
+				csv_json_text(move, "name"));
 	csv_fail(&c->why, CSV_NOENT, "csvadm vm list shows all VMs", "there is no VM named %s", name);
 	suggest_name(c, name);
 	return CSV_NOENT;
