@@ -104,6 +104,7 @@ struct csv_data_req {
 	struct iovec one; /* csv_data_set_buffer() */
 	bool append;   /* off is the end of file at the time */
 	bool sync;     /* O_SYNC, O_DSYNC: the write is answered once it is durable */
+	bool whole;    /* write: NOSPC instead of a short one */
 	bool unstable; /* write: the memory is a guest's, and may change in flight */
 	bool map_only; /* the caller holds inode PR only (leased image): if the map or size would have to change, or the
 			  file has capabilities (fs/meta/privs.h), done(CSV_WAIT) at once, nothing written; the caller

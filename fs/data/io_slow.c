@@ -381,7 +381,7 @@ static enum csv_err prepare(struct csv_xfer *x)
 	if (req->map_only && (x->caps || needs_txn(x)))
 		return CSV_WAIT;
 	err = fill_holes(x);
-	if (err == CSV_NOSPC)
+	if (err == CSV_NOSPC && !req->whole)
 		err = cut_short(x);
 	if (err == CSV_OK && gap_not_ours(x))
 		err = CSV_AGAIN;

@@ -75,11 +75,14 @@ static void reply_write(struct csv_freq *r)
 /*
  * The flags are those of the moment: fcntl(2) changes O_APPEND.  The kernel does not sync after direct writes.  O_SYNC
  * has the bit of O_DSYNC too.
+ *
+ * A write with O_DIRECT may be asynchronous, and the kernel turns a short one of those into EIO (fuse_get_res_by_io).
+ * QEMU would pass that to the guest, whereas it pauses the guest for ENOSPC.
  */
 static unsigned write_flags(const struct fuse_file_info *fi)
 {
 	return (fi->flags & O_APPEND ? IMAGE_IO_APPEND : 0) | (fi->flags & O_DSYNC ? IMAGE_IO_SYNC : 0) |
-	       (wire_write_kills_suid() ? IMAGE_IO_KILL_SUID : 0);
+	       (fi->flags & O_DIRECT ? IMAGE_IO_WHOLE : 0) | (wire_write_kills_suid() ? IMAGE_IO_KILL_SUID : 0);
 }
 
 void op_write(fuse_req_t req, fuse_ino_t node, const char *buf, size_t size, off_t off, struct fuse_file_info *fi)

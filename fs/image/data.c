@@ -201,6 +201,7 @@ void image_write(struct csv_freq *r, struct csv_handle *h, const struct iovec *i
 	r->data.append = flags & IMAGE_IO_APPEND;
 	r->data.sync = flags & IMAGE_IO_SYNC;
 	r->data.unstable = flags & IMAGE_IO_UNSTABLE;
+	r->data.whole = flags & IMAGE_IO_WHOLE;
 	r->data.receipt = r->receipt;
 	r->u.io.full = r->data.append;
 	r->u.io.kill_suid = flags & IMAGE_IO_KILL_SUID;

@@ -23,6 +23,7 @@ enum image_io_flags {
 	IMAGE_IO_KILL_SUID = 4, /* write: the writer may not leave set-id bits */
 	IMAGE_IO_AT_END = 8,	/* read of one byte: INVAL unless it is beyond the end of the file */
 	IMAGE_IO_UNSTABLE = 16, /* write of at most 1 MiB: its memory may change in flight */
+	IMAGE_IO_WHOLE = 32,	/* write: NOSPC if there is space for only a part */
 };
 
 /*

@@ -5,6 +5,7 @@ import contextlib
 import ctypes
 import errno
 import os
+import subprocess
 
 import pytest
 
@@ -179,6 +180,19 @@ def test_a_nearly_full_volume_gives_every_block_to_data(mnt):
             write_blocks(fd, range(0, 2048 * MIB, MIB))
         assert full.value.errno == errno.ENOSPC
         assert free(mnt) == 0 and os.pread(fd, BLOCK, 900 * MIB) == block_for(900 * MIB)
+
+
+@SMALL
+@pytest.mark.parametrize("aio", ["threads", "native", "io_uring"])
+def test_qemu_is_told_that_the_volume_is_full(mnt, aio):
+    """By default it pauses a guest only for ENOSPC. The first block of this write has its space."""
+    words = ["qemu-io", "-n", "-i", aio, "-f", "raw", mnt / "disk.raw", "-c", "write -P 7 0 1M", "-c", "read -P 7 0 1M"]
+    with opened(mnt / "filler", os.O_RDWR | os.O_CREAT) as filler, thin(mnt / "disk.raw", MIB) as fd:
+        os.posix_fallocate(fd, 0, BLOCK)
+        os.posix_fallocate(filler, 0, free(mnt) - MIB // 2)
+    assert "write failed: No space left" in subprocess.run(words, capture_output=True, text=True, check=False).stdout
+    os.truncate(mnt / "filler", 0)
+    subprocess.run(words, check=True)
 
 
 @SMALL
