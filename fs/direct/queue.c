@@ -160,15 +160,15 @@ static void answer(struct queue *q, struct request *req)
 
 /*
  * QEMU cannot pause the guest for an error of ours, so the request waits instead.  A flush that has failed for another
- * reason than space reports lost writes (J4), which a second try would hide.
+ * reason than space or the lease reports lost writes (J4), which a second try would hide.
  */
 static bool must_wait(const struct request *req)
 {
 	enum csv_err err = req->err;
 
-	if (err == CSV_NOSPC || err == CSV_INTR || csv_fs_state(&req->q->m->fs) != CSV_OK)
+	if (err == CSV_NOSPC || err == CSV_BUSY || err == CSV_INTR || csv_fs_state(&req->q->m->fs) != CSV_OK)
 		return true;
-	return req->block.op != BLOCK_FLUSH && (err == CSV_BUSY || err == CSV_STALE || err == CSV_NOMEM);
+	return req->block.op != BLOCK_FLUSH && (err == CSV_STALE || err == CSV_NOMEM);
 }
 
 static void hold(struct queue *q, struct request *req)
@@ -219,7 +219,7 @@ static void release(struct csv_freq *r)
 	end_piece((struct request *)r);
 }
 
-static const struct freq_front front = { .complete = complete, .release = release };
+static const struct freq_front front = { .complete = complete, .release = release, .needs_lease = true };
 
 static void prepare_piece(struct request *req)
 {

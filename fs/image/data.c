@@ -71,6 +71,7 @@ enum csv_err read_body(struct csv_freq *r)
 {
 	struct csv_gates *g;
 
+	TRY(freq_await_lease(r));
 	if (view_comes_first(r))
 		return r->m->view_ops->read(r);
 	if (shared_request(r))
@@ -221,6 +222,7 @@ static enum csv_err fsync_body(struct csv_freq *r)
 {
 	if (r->handle->revoked)
 		return CSV_OK; /* H5: what was written was flushed before the image went */
+	TRY(freq_await_lease(r));
 	if (view_comes_first(r))
 		TRY(r->m->view_ops->flush(r));
 	if (!r->u.io.datasync) {

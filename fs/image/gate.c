@@ -57,3 +57,11 @@ enum csv_err freq_wait(struct csv_freq *r, bool write)
 	freq_leave(g);
 	return CSV_OK;
 }
+
+/* D5: until the commit, the source may have acknowledged writes that this node can neither see nor flush. */
+enum csv_err freq_await_lease(struct csv_freq *r)
+{
+	const struct csv_handle *h = r->handle;
+
+	return r->front && r->front->needs_lease && !h->lease && !h->shared ? freq_wait(r, true) : CSV_OK;
+}

@@ -47,6 +47,8 @@ enum csv_err freq_enter(struct csv_freq *r, bool write, struct csv_gates **g);
 void freq_leave(struct csv_gates *g);
 /* The same for those who have to name locks first: waits here, without any. */
 enum csv_err freq_wait(struct csv_freq *r, bool write);
+/* The first step of a read or flush.  It waits like a write if the front end needs a lease that is yet to come. */
+enum csv_err freq_await_lease(struct csv_freq *r);
 
 /* ---- lease.c ---- */
 

@@ -43,6 +43,8 @@ struct freq_front {
 	bool (*interrupted)(const struct csv_freq *r);
 	/* Stores up to `room` of the caller's groups, and returns how many it has.  Negative, or NULL: not known. */
 	int (*groups)(const struct csv_freq *r, int room, gid_t *groups);
+	/* D5: at a handoff's destination, its reads and flushes wait for the lease as all writes do. */
+	bool needs_lease;
 };
 
 struct csv_freq {
