@@ -128,7 +128,7 @@ def test_a_guest_without_flushes_gets_durable_writes(volume, mnt):
 
 
 def test_a_stop_flushes(volume, mnt):
-    """A migration's destination reads before the commit, and must find the new blocks in the view's tables."""
+    """A stopped guest's memory may be saved, so the new blocks must be in the view's tables."""
     path = make_disks(mnt)[1]
     with Frontend(path) as guest:
         assert guest.write(MIB, b"y" * PAGE) == OK

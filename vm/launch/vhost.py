@@ -191,13 +191,15 @@ class Backend:
                               (self.index_of(queue.rings[1]) + queue.abandoned) % 65536)
 
     def flush(self) -> None:
-        """As QEMU does for its own disks when the guest stops.
+        """Makes the writes of a guest that stops durable, as QEMU does for its own disks.
 
-        A migration's destination reads before the commit, and finds a view's new blocks only after a flush. An error
-        lasts, so the commit or the guest's next flush reports it.
+        QEMU cannot be told of an error. The guest's next flush or a handoff's commit repeats the flush (D5).
         """
-        with contextlib.suppress(OSError):
+        try:
             os.fdatasync(self.image)
+        except OSError as error:
+            print(f"vm-launch: cannot flush {self.disk.name}: {error.strerror}; see csvadm status", file=sys.stderr,
+                  flush=True)
 
     # ---- the size ----
 
