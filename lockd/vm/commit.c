@@ -216,7 +216,7 @@ static bool is_due(struct csv_daemon *d, const struct csv_handoff *h, const stru
 		return !csv_files_qemu(d, p);
 	/* Without locks, a suspended guest's QEMU is finished when it ends.  An older destination never asks. */
 	if (!strcmp(p->uri, CSV_HO_FETCHED_LOCKLESS))
-		return is_stopped(d, p->vm) && (!t->report || !csv_files_any_open(d, p));
+		return is_stopped(d, p->vm) && (!t->report || !csv_files_opener_lives(d, p));
 	/* The destination's QEMU locks the images when it has loaded the guest.  Until then the source can resume. */
 	return (p->launch || is_implicit(h) || (t->report && t->report->whole)) &&
 	       csv_machine_writes_on(d->machine, p, p->dst.nodeid);

@@ -7,6 +7,8 @@
  * before it accepts a guest, whereas another program may open some after the commit.  `launch` is set if every csvfs
  * that has one of the files has CSV_HELLO_WAITS.
  */
+#include <errno.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -195,6 +197,16 @@ bool csv_files_any_open(struct csv_daemon *d, const struct csv_ho_plan *plan)
 
 	scan(&s);
 	return *s.vm;
+}
+
+static void find_living(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
+{
+	s->found |= !h->pid || !kill((pid_t)h->pid, 0) || errno != ESRCH;
+}
+
+bool csv_files_opener_lives(struct csv_daemon *d, const struct csv_ho_plan *plan)
+{
+	return scan(&(struct scan){ .d = d, .plan = plan, .visit = find_living });
 }
 
 static void find_qemu(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)

@@ -108,6 +108,8 @@ bool csv_files_foreign(struct csv_daemon *d, const struct csv_ho_plan *plan, con
 bool csv_files_views_differ(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_plan *report,
 			    char why[CSV_HO_WHY_MAX]);
 bool csv_files_any_open(struct csv_daemon *d, const struct csv_ho_plan *plan);
+/* Whether a process that has opened one of them still exists.  A direct disk stays open for longer than its QEMU lives. */
+bool csv_files_opener_lives(struct csv_daemon *d, const struct csv_ho_plan *plan);
 /* Source: the VM's QEMU, or 0 if none has an image open. */
 pid_t csv_files_qemu(struct csv_daemon *d, const struct csv_ho_plan *plan);
 /* Source: the VM has no handle left, not even a revoked one. */
