@@ -88,7 +88,10 @@ static enum csv_err check_patiently(struct csv_mount *m, struct csv_why *why)
 	return reload_check(m, why);
 }
 
-/* The other node notices that reload only at its next I/O, so its pause can begin in the middle of this one. */
+/*
+ * Reloads this mount, and retries if another node's pause has interrupted it.  After an earlier reload, that node's
+ * path pauses only at its next I/O, which may come after our check has passed.
+ */
 static void replace(struct csv_reload *r, const char *program, struct csv_why *why)
 {
 	for (unsigned tries = 1; check_patiently(r->m, why) == CSV_OK; tries++) {

@@ -7,8 +7,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from . import direct, domain, images, vhost
-from .containers import VIEW_SUFFIX, Container
-from .domain_disks import qemu_user
+from .domain_disks import behind_view, qemu_user
 from .errors import LaunchError
 from .files import File, on_volume
 from .node import Node
@@ -19,8 +18,7 @@ PATH_MAX = 107  # of sockaddr_un
 
 def sector_size(path: Path, node: Node) -> int:
     """libvirt takes no <blockio> for such a disk."""
-    answer = node.resolver.ask("container", path) if path.name.endswith(VIEW_SUFFIX) else {}
-    container = Container.of(answer["container"]) if answer.get("behind") else None
+    container = behind_view(path, node)
     return container.sector_size if container else vhost.SECTOR
 
 

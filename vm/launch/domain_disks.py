@@ -85,15 +85,19 @@ def check_parents(container: Container, uid: int, gid: int, node: Node) -> None:
                               f" and let that user enter the directories above")
 
 
+def behind_view(path: Path, node: Node) -> Container | None:
+    """The container that the path is a view of. None: it is no view."""
+    answer = node.resolver.ask("container", path) if path.name.endswith(containers.VIEW_SUFFIX) else {}
+    return Container.of(check(answer)["container"]) if answer.get("behind") else None
+
+
 def check_views(xml: ElementTree.Element, node: Node) -> None:
     """libvirt gives the container to QEMU's user, but knows nothing of its parents and children."""
     who = qemu_user(xml)
     for file, _, writes in disks(xml):
-        answer = node.resolver.ask("container", file.path) if file.path.name.endswith(containers.VIEW_SUFFIX) else {}
-        if not answer.get("behind"):
+        container = behind_view(file.path, node)
+        if not container:
             continue
-        container = Container.of(check(answer)["container"])
-        assert container
         if writes:
             check_no_children(container, node)
         if who:

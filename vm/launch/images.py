@@ -9,7 +9,6 @@ from dataclasses import dataclass
 
 from .errors import FAILED, LaunchError
 from .files import Entry, File, csvfs_mount
-from .vhost import CSV_IOC_QUEUE, QUEUE_BYTES
 
 CSV_IOC_IMAGE = 0xC1B04351          # include/csv/ioctl.h: _IOWR('C', 0x51, 432 bytes)
 IMAGE_ASK, IMAGE_ANSWER = struct.Struct("<256sI172x"), struct.Struct("<260xI8xI8xIQ")
@@ -26,18 +25,26 @@ class ImageState:
     epoch: int
 
 
+def ask_directory(directory: Entry, command: int, asked: bytearray) -> int:
+    """Sends an ioctl to the directory's filesystem. Returns the errno, or 0."""
+    descriptor = os.open(directory.handle, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.ioctl(descriptor, command, asked)
+    except OSError as error:
+        return error.errno or errno.EIO
+    finally:
+        os.close(descriptor)
+    return 0
+
+
 def ask_image(directory: Entry, name: str, where: str, operation: int = IMAGE_INFO) -> ImageState | None:
     """What csvfs says about the file after the operation. None: it lies on another filesystem."""
     asked = bytearray(IMAGE_ASK.pack(os.fsencode(name), operation))
-    descriptor = os.open(directory.handle, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        fcntl.ioctl(descriptor, CSV_IOC_IMAGE, asked)
-    except OSError as error:
-        if error.errno in (errno.ENOTTY, errno.ENOSYS, errno.EINVAL):
-            return None
-        raise LaunchError(f"{where}: {name}: {error.strerror}", FAILED) from error
-    finally:
-        os.close(descriptor)
+    error = ask_directory(directory, CSV_IOC_IMAGE, asked)
+    if error in (errno.ENOTTY, errno.ENOSYS, errno.EINVAL):
+        return None
+    if error:
+        raise LaunchError(f"{where}: {name}: {os.strerror(error)}", FAILED)
     return ImageState(*IMAGE_ANSWER.unpack_from(asked))
 
 
@@ -49,16 +56,10 @@ def lacks_lease(directory: Entry, name: str, where: str, operation: int = IMAGE_
 
 def check_direct(file: File) -> None:
     """A csvfs that knows the ioctl refuses it on a directory with EINVAL."""
+    from .vhost import CSV_IOC_QUEUE, QUEUE_BYTES  # Only a VM with a direct disk needs that module.
     assert file.entry.parent
-    descriptor = os.open(file.entry.parent.handle, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        fcntl.ioctl(descriptor, CSV_IOC_QUEUE, bytes(QUEUE_BYTES))
-    except OSError as error:
-        if error.errno == errno.ENOTTY:
-            raise LaunchError(f"{file.path}: the running csvfs is too old for io = direct; run csvadm node reload",
-                              FAILED) from error
-    finally:
-        os.close(descriptor)
+    if ask_directory(file.entry.parent, CSV_IOC_QUEUE, bytearray(QUEUE_BYTES)) == errno.ENOTTY:
+        raise LaunchError(f"{file.path}: the running csvfs is too old for io = direct; run csvadm node reload", FAILED)
 
 
 def check_leased(file: File) -> None:

@@ -219,9 +219,12 @@ class Command:
                          "rerror": "stop", "werror": "stop", **options})
 
     def add_direct_disk(self, index: int, disk: Disk, queues: int) -> None:
-        """The block nodes only keep the file open, list it and grow it. Without a user they would take no write lock.
+        """The guest's I/O does not pass these block nodes. QEMU has them to keep the file open, list it and grow it.
 
-        A mirror would miss the guest's writes. QEMU mirrors only a node without a parent, so that one cannot be read.
+        Locking is off, because QEMU takes no write lock for a node that no device uses.
+
+        A mirror job would miss the guest's writes, so it must fail. QEMU mirrors only the top node of a chain. Here
+        that is a blkdebug node, which fails every read.
         """
         name = disk_device(index, disk)
         self.add_node(f"file{index}", "file", {"filename": self.image_name(disk.top), "locking": "off",
