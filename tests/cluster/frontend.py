@@ -1,16 +1,20 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Plays QEMU and a guest's virtio-blk driver for a direct disk, whose process it starts as vm-launch does."""
 import fcntl
-import json
 import mmap
 import os
 import select
 import socket
 import struct
 import subprocess
+import sys
 
-from harness.instance import BIN
+from harness.instance import BIN, ROOT
 from harness.wait import PATIENCE_S
+
+sys.path.append(str(ROOT / "vm"))
+
+from launch import direct, vhost  # noqa: E402
 
 MIB, PAGE, SECTOR = 1 << 20, 4096, 512
 MEMORY, MAPPED_AT, SIZE = 64 * MIB, 1 << 40, 256
@@ -40,7 +44,7 @@ class Frontend:
         self.kick, self.call = os.eventfd(0, os.EFD_NONBLOCK), os.eventfd(0, os.EFD_NONBLOCK)
         self.offered = self.seen = 0
         self.in_flight = set()
-        self.disk = {"name": "[disk 0]", **disk}
+        self.disk = vhost.Disk("[disk 0]", **disk)
         self.connect()
         self.start()
 
@@ -49,9 +53,7 @@ class Frontend:
         self.socket.settimeout(PATIENCE_S)
         held = os.open(f"/proc/self/fd/{self.image.fileno()}", os.O_PATH)
         with theirs:
-            self.process = subprocess.Popen(
-                [BIN / "csv-vm-launch", "--direct", *map(str, (os.getpid(), theirs.fileno(), held)),
-                 json.dumps(self.disk)], pass_fds=[theirs.fileno(), held], stderr=subprocess.PIPE, text=True)
+            self.process = direct.spawn(BIN / "csv-vm-launch", os.getpid(), theirs, held, self.disk, subprocess.PIPE)
         os.close(held)
 
     def disconnect(self):

@@ -17,6 +17,7 @@ import sys
 from dataclasses import asdict
 from pathlib import Path
 
+from . import helpers
 from .files import File
 from .node import Node
 from .vhost import LIBC, Backend, Disk, ProtocolError
@@ -27,17 +28,26 @@ SETTLE_S = 0.0005  # QEMU starts a queue with a series of messages, each of whic
 START_S = 600.0  # for libvirt, from its hook until QEMU connects
 
 
-def start(vm: str, node: Node, qemu: int, connection: socket.socket, image: File, disk: Disk) -> int:
-    """qemu: its pid, or 0 if `connection` listens for a domain of libvirt. Returns the new process's pid."""
-    passed = [connection.fileno(), image.entry.descriptor]
-    with open(node.run_file(vm, "err"), "ab") as errors:
-        return subprocess.Popen([node.csvadm.with_name("csv-vm-launch"), "--direct", *map(str, (qemu, *passed)),
-                                 json.dumps(asdict(disk))], stdin=subprocess.DEVNULL, stdout=errors, stderr=errors,
-                                cwd="/", start_new_session=True, pass_fds=passed).pid
+def spawn(program: Path, qemu: int, connection: socket.socket, held: int, disk: Disk, errors: int,
+          *inherited: int) -> subprocess.Popen[str]:
+    """qemu: its pid, or 0 if `connection` listens for a domain of libvirt. held: an O_PATH descriptor of the image."""
+    passed = [connection.fileno(), held]
+    return subprocess.Popen([program, "--direct", *map(str, (qemu, *passed)), json.dumps(asdict(disk))],
+                            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=errors, text=True, cwd="/",
+                            start_new_session=True, pass_fds=[*passed, *inherited])
+
+
+def start(vm: str, node: Node, qemu: int, connection: socket.socket, image: File, disk: Disk) -> None:
+    """Spawns the process, and records it as one of this VM."""
+    held = image.entry.descriptor
+    with open(node.run_file(vm, "err"), "ab") as errors, helpers.create_record(vm, node) as record:
+        process = spawn(node.csvadm.with_name("csv-vm-launch"), qemu, connection, held, disk, errors.fileno(),
+                        record.fileno())
+        print(process.pid, held, disk.name, file=record)
 
 
 def borrow_image(qemu: int, held: int) -> int:
-    """held: an O_PATH descriptor of the image."""
+    """Replaces the O_PATH descriptor `held`, whose number is in the record, with QEMU's own. Returns that number."""
     process = os.pidfd_open(qemu)
     for link in Path(f"/proc/{qemu}/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
@@ -46,7 +56,7 @@ def borrow_image(qemu: int, held: int) -> int:
                 if image < 0:
                     raise OSError(ctypes.get_errno(), f"cannot get QEMU's file: {os.strerror(ctypes.get_errno())}")
                 if os.path.samestat(os.fstat(image), os.fstat(held)):
-                    return image
+                    return os.dup2(image, held)
     raise ProtocolError("QEMU does not have its file open. Under libvirt, set lock_manager in qemu.conf")
 
 
@@ -74,7 +84,7 @@ def await_domain(listener: socket.socket, held: int) -> tuple[socket.socket, int
 
 
 def serve(peer: socket.socket, image: int, disk: Disk) -> None:
-    """Returns when QEMU has ended. Its command block_resize shows as a change of the file."""
+    """Returns when QEMU has ended. csvadm vhd resize shows as a change of the file."""
     changes = LIBC.inotify_init1(os.O_CLOEXEC)
     if LIBC.inotify_add_watch(changes, f"/proc/self/fd/{image}".encode(), IN_MODIFY) < 0:
         raise OSError(ctypes.get_errno(), "cannot watch the size of the file; raise fs.inotify.max_user_instances")
@@ -91,7 +101,7 @@ def serve(peer: socket.socket, image: int, disk: Disk) -> None:
 
 
 def main(words: list[str]) -> int:
-    """words: those of start()."""
+    """words: those of spawn()."""
     qemu, connection, held = map(int, words[:3])
     disk, peer = Disk(**json.loads(words[3])), socket.socket(fileno=connection)
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):  # A guest that shuts down still needs its disk.

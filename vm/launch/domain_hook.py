@@ -18,7 +18,7 @@ import sys
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import domain, domain_direct, domain_disks, domain_watch, saved, shared, stale
+from . import domain, domain_direct, domain_disks, domain_watch, helpers, saved, shared, stale
 from .node import Node
 
 NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager knows whether that is wrong
@@ -51,13 +51,15 @@ def run(name: str, operation: str, node: Node) -> int:
         shared.share_for_domain(xml, node)
     elif operation == "start":
         domain_disks.check_views(xml, node)
+        helpers.finish(domain.vm_name(name, xml), node)
         domain_direct.start(domain.vm_name(name, xml), xml, node)
     elif operation == "release":
         domain_direct.finish(xml)
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
         arriving.unlink(missing_ok=True)
+        helpers.finish(domain.vm_name(name, xml), node)
         domain_watch.finish(name, xml)
     else:
-        domain_watch.start(name, xml, operation == "started")
+        domain_watch.start(name, xml, node, operation == "started")
     return 0

@@ -3,6 +3,8 @@
 
 libvirt calls no hook for a snapshot or a pivot, but it rewrites the domain's status file. The watcher follows that file
 and ends with QEMU. It keeps nothing open on the volume.
+
+It also ends a domain that waits for a migration if one of its direct disks has lost its process.
 """
 import contextlib
 import ctypes
@@ -10,6 +12,7 @@ import fcntl
 import json
 import os
 import select
+import signal
 import syslog
 import threading
 import time
@@ -17,9 +20,10 @@ from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
 
-from . import domain, saved, stale
+from . import domain, helpers, saved, stale
 from .errors import LaunchError
 from .files import on_volume
+from .node import Node
 
 ACTIVE_DOMAINS = Path("/run/libvirt/qemu")
 IN_MOVED_TO = 0x80  # inotify(7): libvirt writes a new status file and renames it
@@ -27,9 +31,9 @@ RETRY_S = 1.0
 END_S = 10.0  # how long the end of a domain waits for a watcher whose volume does not answer
 
 
-def read_status(name: str) -> ElementTree.Element | None:
+def read_status(name: str, part: str = "domain") -> ElementTree.Element | None:
     try:
-        return ElementTree.parse(ACTIVE_DOMAINS / f"{name}.xml").find("domain")
+        return ElementTree.parse(ACTIVE_DOMAINS / f"{name}.xml").find(part)
     except FileNotFoundError:
         return None  # The domain is starting or ending.
 
@@ -56,14 +60,40 @@ def note(lock: TextIO, written: dict[str, list[str]]) -> None:
     print(json.dumps(written), file=lock, flush=True)
 
 
-def watch(name: str, xml: ElementTree.Element, qemu: int, lock: TextIO) -> ElementTree.Element:
+def awaits_guest(name: str) -> bool:
+    return read_status(name, "job[@async='migration in'][@phase='prepare']") is not None
+
+
+def refuse_guest(name: str, qemu: int, disk: str, errors: Path) -> None:
+    """QEMU would accept a guest without its disk. If it ends instead, the guest stays at the source.
+
+    A QEMU that has the only copy of the guest must never end. libvirt records the next phase, and then needs answers
+    from this QEMU, before it ends the source's. So the phase is read again while QEMU cannot answer.
+    """
+    if not awaits_guest(name):
+        return
+    signal.pidfd_send_signal(qemu, signal.SIGSTOP)
+    try:
+        if awaits_guest(name):
+            with contextlib.suppress(OSError), errors.open("a") as file:
+                print(f"csvfs: {disk} has lost its process, so the migration is refused", file=file)
+            signal.pidfd_send_signal(qemu, signal.SIGKILL)
+    finally:
+        signal.pidfd_send_signal(qemu, signal.SIGCONT)
+
+
+def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: TextIO) -> ElementTree.Element:
     """Returns the last XML when the process descriptor qemu says that QEMU has ended."""
     written = {device: [path] for device, path in domain.lasting_disks(xml).items()}
     libc = ctypes.CDLL(None)
     changes = libc.inotify_init1(os.O_CLOEXEC)
     polls = libc.inotify_add_watch(changes, bytes(ACTIVE_DOMAINS), IN_MOVED_TO) < 0
-    failed = False
+    vm = domain.vm_name(name, xml)
+    living, failed = helpers.of(vm, node), False
     while True:
+        for disk in helpers.take_ended(living):
+            with contextlib.suppress(ProcessLookupError):
+                refuse_guest(name, qemu, disk, node.run_file(vm, "err"))
         try:
             if (now := read_status(name)) is not None:
                 record_changes(now, written)
@@ -74,10 +104,11 @@ def watch(name: str, xml: ElementTree.Element, qemu: int, lock: TextIO) -> Eleme
             if not failed:
                 syslog.syslog(syslog.LOG_WARNING, f"csvfs: cannot record the disks of {name!a}, will retry: {error}")
             failed = True
-        ready = select.select([qemu] if polls else [qemu, changes], [], [], RETRY_S if polls or failed else None)[0]
+        ends = [qemu, *helpers.descriptors(living)]
+        ready = select.select(ends if polls else [*ends, changes], [], [], RETRY_S if polls or failed else None)[0]
         if qemu in ready:
             return xml
-        if ready:
+        if changes in ready:
             os.read(changes, 65536)
 
 
@@ -94,7 +125,7 @@ def try_lock(file: TextIO) -> bool:
     return True
 
 
-def start(name: str, xml: ElementTree.Element, new_run: bool) -> None:
+def start(name: str, xml: ElementTree.Element, node: Node, new_run: bool) -> None:
     """Starts the watcher as a daemon, unless the domain has one from before a restart of libvirtd."""
     qemu = os.pidfd_open(int((ACTIVE_DOMAINS / f"{name}.pid").read_text()))
     with lock_path(name).open("a") as lock:
@@ -108,7 +139,7 @@ def start(name: str, xml: ElementTree.Element, new_run: bool) -> None:
             os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
         if any(saved.epochs(saved.private_disks(xml))) and (new_run or not saved.run_of(xml)):
             threading.Thread(target=saved.begin_run, args=(xml,), daemon=True).start()
-        xml = watch(name, xml, qemu, lock)
+        xml = watch(name, xml, node, qemu, lock)
         if run := saved.run_of(xml):
             saved.record(saved.private_disks(xml), run)
 

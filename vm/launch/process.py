@@ -12,8 +12,8 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from . import channels, containers, direct, images, shared, stale, tls, vhost, watch
-from .definition import Definition
+from . import channels, containers, helpers, images, shared, stale, tls, watch
+from .definition import Definition, Disk
 from .errors import BUSY, FAILED, LaunchError
 from .files import Entry, File
 from .identity import Identity
@@ -110,6 +110,7 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
     try:
         hold(take_vm_lock(definition, node))
         os.close(watch.take_lock(node.run_file(name, "watch")))
+        helpers.finish(name, node)
         stale.check(definition, node.resolver, search=not incoming)
         for disk in definition.disks:
             shared.check(disk, f"{definition.source.path}: [{disk.section}]")
@@ -147,6 +148,13 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
     finally:
         for descriptor in held:
             os.close(descriptor)
+
+
+def start_direct(definition: Definition, disk: Disk, node: Node, qemu: int, connection: socket.socket) -> None:
+    from . import direct, vhost  # A migration waits for vm-launch, and most VMs need neither.
+    direct.start(definition.name, node, qemu, connection, disk.top.file, vhost.Disk(
+        f"[{disk.section}]", direct_queues(definition), disk.top.size, disk.top.discards, disk.serial or "",
+        disk.sector_size, disk.physical_sector_size))
 
 
 def note_process(pid: int, node: Node) -> None:
@@ -271,14 +279,9 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
         process, command = start_qemu(definition, node, bool(incoming), theirs.fileno(), backends)
     try:
         note_process(process.pid, node)
-        helpers = {}
         for index, connection in backends.items():
-            disk = definition.disks[index]
             with connection:
-                pid = direct.start(definition.name, node, process.pid, connection, disk.top.file, vhost.Disk(
-                    f"[{disk.section}]", direct_queues(definition), disk.top.size, disk.top.discards,
-                    disk.serial or "", disk.sector_size, disk.physical_sector_size))
-            helpers[os.pidfd_open(pid)] = disk.section
+                start_direct(definition, definition.disks[index], node, process.pid, connection)
         with ours, contextlib.closing(connect_monitor(process, monitor_path, error_path)) as monitor:
             check_opened(process.pid, monitor, command)
             check_parents(definition, node)
@@ -291,7 +294,7 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
             # Whoever migrates the VM away later has to send its definition along.
             node.run_file(definition.name, "definition").write_bytes(os.fsencode(definition.source.path) + b"\n")
             node.run_file(definition.name, "hardware").write_text(f"pid {process.pid} 0\n{definition.hardware()}")
-            watch.start(definition, node, ours, monitor, error_path, helpers)
+            watch.start(definition, node, ours, monitor, error_path)
             listening = run_or_listen(monitor, incoming, command.channels.tls is not None)
     except BaseException as error:
         process.kill()

@@ -23,7 +23,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from . import stale
+from . import helpers, stale
 from .definition import Definition, load
 from .errors import BUSY, LaunchError
 from .files import Entry
@@ -48,13 +48,10 @@ class Tracked:
 
 
 class Watcher:
-    """Follows the disks of one VM, also hot-plugged ones. disks and roots are indexed by the device's id.
+    """Follows the disks of one VM, also hot-plugged ones. disks and roots are indexed by the device's id."""
 
-    helpers: the section of each direct disk, by a pidfd of its process.
-    """
-
-    def __init__(self, definition: Definition, node: Node, monitor: Qmp, helpers: dict[int, str]) -> None:
-        self.helpers = helpers
+    def __init__(self, definition: Definition, node: Node, monitor: Qmp) -> None:
+        self.helpers = helpers.of(definition.name, node)
         self.node = node
         self.resolver = node.resolver
         self.monitor = monitor
@@ -176,7 +173,7 @@ class Watcher:
         """Waits up to POLL_S; whether a disk may have changed its file."""
         if not self.monitor.events and not self.monitor.buffer:
             poller = select.poll()
-            for descriptor in (self.monitor.sock.fileno(), self.inotify, *self.helpers):
+            for descriptor in (self.monitor.sock.fileno(), self.inotify, *helpers.descriptors(self.helpers)):
                 if descriptor >= 0:
                     poller.register(descriptor, select.POLLIN)
             poller.poll(POLL_S * 1000)
@@ -212,11 +209,9 @@ class Watcher:
 
     def check_helpers(self) -> None:
         """QEMU would accept a guest without its disk. If it ends instead, the guest stays at the source."""
-        for helper in select.select(list(self.helpers), [], [], 0)[0]:
-            section = self.helpers.pop(helper)
-            os.close(helper)
+        for disk in helpers.take_ended(self.helpers):
             waits = self.monitor.execute("query-status")["status"] == "inmigrate"
-            print(f"vm-launch: [{section}] has lost its process{'' if waits else '; migrate or restart the VM'}",
+            print(f"vm-launch: {disk} has lost its process{'' if waits else '; migrate or restart the VM'}",
                   file=sys.stderr, flush=True)
             if waits:
                 self.monitor.execute("quit")
@@ -225,8 +220,8 @@ class Watcher:
         """Returns only by the ConnectionError at QEMU's end."""
         failed = False
         while True:
-            changed = self.wait()
             self.check_helpers()
+            changed = self.wait()
             self.follow_move()
             if changed or failed:
                 try:
@@ -278,10 +273,9 @@ def take_lock(path: Path) -> int:
     raise LaunchError(f"{path.stem}: its last run is still recording which disks it wrote; see csvadm status", BUSY)
 
 
-def start(definition: Definition, node: Node, connection: socket.socket, launchers: Qmp, error_path: Path,
-          helpers: dict[int, str]) -> None:
+def start(definition: Definition, node: Node, connection: socket.socket, launchers: Qmp, error_path: Path) -> None:
     """Starts the watcher as a daemon. connection: its monitor; launchers: the other one, which it must not keep."""
-    watcher = Watcher(definition, node, Qmp(connection, launchers.sock.gettimeout()), helpers)
+    watcher = Watcher(definition, node, Qmp(connection, launchers.sock.gettimeout()))
     lock = take_lock(error_path.with_suffix(".watch"))
     if child := os.fork():
         os.close(lock)
