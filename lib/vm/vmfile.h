@@ -19,6 +19,8 @@
 #define CSV_VM_AGENT "agent"
 /* The watcher of vm-launch holds this file's flock until it has marked the disks that the guest has left. */
 #define CSV_VM_WATCHER "watch"
+/* A directory that records the process of each direct disk (vm/helpers.h). */
+#define CSV_VM_HELPERS "direct"
 
 /*
  * Path of such a file; run_dir NULL: CSV_RUN_DIR or /run/csvfs.  False: no file can be named after this VM (it has a

@@ -186,7 +186,7 @@ static const json_t *skip_filters(const json_t *stats)
 }
 
 /* /proc adds a remark to a name that has been looked up anew since, as after a checkpoint. */
-static bool is_name_of_view(const char *name)
+bool csv_is_name_of_view(const char *name)
 {
 	const char *suffix = strrchr(name, '@');
 
@@ -204,7 +204,7 @@ static void describe(struct reader *r, const json_t *stats, struct csv_layer *la
 	snprintf(layer->format, sizeof(layer->format), "%s", is_protocol(node) ? "raw" : csv_json_text(node, "drv"));
 	layer->size = (uint64_t)csv_json_int(json_object_get(node, "image"), "virtual-size");
 	layer->id = identify(r, csv_json_text(file, "file"), name, sizeof(name));
-	layer->view = is_name_of_view(name);
+	layer->view = csv_is_name_of_view(name);
 	snprintf(layer->name, sizeof(layer->name), "%.*s", (int)sizeof(layer->name) - 1, name);
 	snprintf(layer->node, sizeof(layer->node), "%s", csv_json_text(node, "node-name"));
 	r->l->passes_through |= csv_json_is(file, "drv", "host_device");

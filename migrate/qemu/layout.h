@@ -52,5 +52,7 @@ const struct csv_layer *csv_layout_find(const struct csv_layout *l, enum csv_rol
 					unsigned depth); /* NULL: none */
 struct csv_file_id csv_file_id_of(const struct stat *st);
 bool csv_file_id_equal(struct csv_file_id a, struct csv_file_id b);
+/* Whether the name of an open file, as /proc shows it, is that of a raw view. */
+bool csv_is_name_of_view(const char *name);
 
 #endif

@@ -1,12 +1,20 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/vm/resize.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
+#include <sys/pidfd.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "csv/disk.h"
 #include "lib/vm/image.h"
+#include "lib/vm/vmfile.h"
+#include "vm/helpers.h"
 #include "vm/running.h"
 #include "migrate/qemu/layout.h"
 #include "tools/csvadm/vm/qemu.h"
@@ -26,16 +34,14 @@ bool csv_vm_of_disk(struct csv_call *c, const char *path, struct csv_vm_target *
 	return !csv_vm_locate(&quiet, vm) && *vm->node;
 }
 
-static enum csv_err check_reachable(struct csv_call *c, const struct csv_vm_target *vm, uint64_t size)
+static enum csv_err check_reachable(struct csv_call *c, const struct csv_vm_target *vm, bool direct, uint64_t size)
 {
 	char hint[sizeof(c->why.hint)] = "run this command on that node";
 
-	if (!strcmp(vm->manager, CSV_MANAGER_LIBVIRT))
-		snprintf(hint, sizeof(hint),
-			 "on that node, run virsh blockresize DOMAIN DEVICE %" PRIu64
-			 "B; virsh domblklist shows the device",
-			 size);
-	else if (strcmp(vm->manager, CSV_MANAGER_LAUNCH) != 0)
+	if (!direct && !strcmp(vm->manager, CSV_MANAGER_LIBVIRT))
+		snprintf(hint, sizeof(hint), "on that node, run virsh blockresize DOMAIN DEVICE %" PRIu64 "B%s", size,
+			 vm->here ? "; virsh domblklist shows the device" : ", or this command for a direct disk");
+	else if (!direct && strcmp(vm->manager, CSV_MANAGER_LAUNCH) != 0)
 		snprintf(hint, sizeof(hint), "stop that first, or send block_resize to its monitor");
 	else if (!strcmp(vm->state, "migrating"))
 		snprintf(hint, sizeof(hint), "wait until its migration has ended");
@@ -74,13 +80,13 @@ static enum csv_err resize_node(struct csv_call *c, struct csv_qmp *monitor, con
 	return err;
 }
 
-enum csv_err csv_vm_resize(struct csv_call *c, const struct csv_vm_target *vm, const struct csv_chain *disk,
-			   uint64_t size)
+static enum csv_err resize_by_qemu(struct csv_call *c, const struct csv_vm_target *vm, const struct csv_chain *disk,
+				   uint64_t size)
 {
 	char status[CSV_VM_STATUS_SIZE];
 	struct csv_layout layout;
 	struct csv_qmp *monitor;
-	enum csv_err err = check_reachable(c, vm, size);
+	enum csv_err err = check_reachable(c, vm, false, size);
 
 	if (err)
 		return err;
@@ -93,5 +99,62 @@ enum csv_err csv_vm_resize(struct csv_call *c, const struct csv_vm_target *vm, c
 		err = resize_node(c, monitor, find_layer(&layout, disk->top.file), disk, size);
 	csv_layout_free(&layout);
 	csv_qmp_close(monitor);
+	return err;
+}
+
+/* ---- a direct disk of libvirt, for which QEMU has no block node ---- */
+
+struct direct {
+	const struct csv_chain *disk;
+	int image; /* a copy of the VM's own descriptor, which has the lease; or -1 */
+};
+
+/* A container that the guest uses as a raw disk does not match, for the reason in resize_node(). */
+static void borrow_if_same(void *arg, const struct csv_disk_helper *helper)
+{
+	struct direct *d = arg;
+	struct csv_file_id id = { d->disk->top.file->device, d->disk->top.file->inode };
+	char link[64], name[PATH_MAX] = "";
+	struct stat st;
+
+	snprintf(link, sizeof(link), "/proc/%d/fd/%d", (int)helper->pid, helper->image);
+	if (d->image >= 0 || helper->process < 0 || stat(link, &st) || readlink(link, name, sizeof(name) - 1) < 0)
+		return;
+	if (csv_file_id_equal(csv_file_id_of(&st), id) &&
+	    csv_is_name_of_view(name) == (d->disk->top.format != CSV_VHD_RAW))
+		d->image = pidfd_getfd(helper->process, helper->image, 0);
+}
+
+/*
+ * The disk's process notices the change, and tells the guest.  The size is checked again under a lock, because
+ * ftruncate(2) would shrink a raw image that another command has just made even larger.
+ */
+static enum csv_err resize_direct(struct csv_call *c, const struct csv_vm_target *vm, int image, uint64_t size)
+{
+	char path[CSV_VM_PATH_MAX];
+	int lock = csv_vm_path(c->run_dir, vm->name, CSV_VM_HELPERS, path) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+	enum csv_err err = CSV_OK;
+	struct stat st;
+
+	if (lock < 0 || flock(lock, LOCK_EX) || fstat(image, &st) ||
+	    ((uint64_t)st.st_size < size && ftruncate(image, (off_t)size)) || fsync(image))
+		err = csv_fail(&c->why, csv_err_from_errno(errno), "see csvfs's log", "cannot grow the disk: %m");
+	if (lock >= 0)
+		close(lock);
+	return err;
+}
+
+enum csv_err csv_vm_resize(struct csv_call *c, const struct csv_vm_target *vm, const struct csv_chain *disk,
+			   uint64_t size)
+{
+	struct direct d = { .disk = disk, .image = -1 };
+	enum csv_err err;
+
+	if (vm->here && !strcmp(vm->manager, CSV_MANAGER_LIBVIRT))
+		csv_disk_helpers_each(c->run_dir, vm->name, borrow_if_same, &d);
+	if (d.image < 0)
+		return resize_by_qemu(c, vm, disk, size);
+	err = check_reachable(c, vm, true, size) ?: resize_direct(c, vm, d.image, size);
+	close(d.image);
 	return err;
 }

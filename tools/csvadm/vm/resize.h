@@ -9,7 +9,7 @@
 /* Whether a running VM holds the lease of the file. Then *vm is located. */
 bool csv_vm_of_disk(struct csv_call *c, const char *path, struct csv_vm_target *vm);
 /*
- * Lets the VM's QEMU grow the disk, so that the guest is told. `disk` is open for looking only. BUSY: the VM runs on
+ * Grows the disk through its VM, so that the guest is told. `disk` is open for looking only. BUSY: the VM runs on
  * another node or under another manager, and the hint says what to run; or it migrates.
  */
 enum csv_err csv_vm_resize(struct csv_call *c, const struct csv_vm_target *vm, const struct csv_chain *disk,

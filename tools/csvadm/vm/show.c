@@ -7,6 +7,7 @@
 
 #include "lib/base/files.h"
 #include "lib/text/json.h"
+#include "vm/helpers.h"
 #include "vm/running.h"
 #include "lib/vm/vmfile.h"
 #include "tools/csvadm/vm/definition.h"
@@ -75,6 +76,13 @@ json_t *csv_vm_state_json(const struct csv_call *c, const struct csv_vm_target *
 	return out;
 }
 
+static void report_if_ended(void *arg, const struct csv_disk_helper *helper)
+{
+	if (helper->process < 0)
+		csv_warning(arg, "%s has lost its process, so the guest waits for it; migrate or restart the VM",
+			    helper->disk);
+}
+
 enum csv_err csv_cmd_vm_show(struct csv_call *c)
 {
 	struct csv_vm_target vm;
@@ -89,6 +97,8 @@ enum csv_err csv_cmd_vm_show(struct csv_call *c)
 		csv_warning(c, "%s", c->why.text);
 	csv_why_init(&c->why);
 	c->result = csv_vm_state_json(c, &vm);
+	if (vm.here)
+		csv_disk_helpers_each(c->run_dir, vm.name, report_if_ended, c);
 	csv_why_init(&why);
 	if (*vm.definition && csv_vm_describe(vm.definition, c->result, &why))
 		csv_warning(c, "%s", why.text);

@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "vm/helpers.h"
+
+#include <fcntl.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/pidfd.h>
+#include <unistd.h>
+
+#include "lib/base/files.h"
+#include "lib/vm/vmfile.h"
+
+/* The lock is checked last, because it proves that the pid has not been reused. */
+static int open_process(pid_t pid, const struct csv_dir *record)
+{
+	int process = pidfd_open(pid, 0), file = openat(record->fd, record->name, O_RDONLY | O_CLOEXEC);
+	bool lives = file >= 0 && flock(file, LOCK_SH | LOCK_NB);
+
+	if (file >= 0)
+		close(file);
+	if (!lives && process >= 0)
+		close(process);
+	return lives ? process : -1;
+}
+
+void csv_disk_helpers_each(const char *run_dir, const char *vm,
+			   void (*fn)(void *arg, const struct csv_disk_helper *helper), void *arg)
+{
+	char folder[CSV_VM_PATH_MAX], line[PATH_MAX];
+
+	if (!csv_vm_path(run_dir, vm, CSV_VM_HELPERS, folder))
+		return;
+	csv_dir_each(record, "%s", folder) {
+		struct csv_disk_helper helper;
+		char *rest;
+
+		if (*record.name == '.' || !csv_read_line(line, sizeof(line), "%s/%s", folder, record.name))
+			continue;
+		helper.pid = (pid_t)strtol(line, &rest, 10);
+		helper.image = (int)strtol(rest, &rest, 10);
+		helper.disk = rest + (*rest == ' ');
+		helper.process = open_process(helper.pid, &record);
+		fn(arg, &helper);
+		if (helper.process >= 0)
+			close(helper.process);
+	}
+}
