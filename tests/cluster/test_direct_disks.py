@@ -3,25 +3,38 @@
 import os
 import re
 import socket
+import subprocess
 
 import pytest
 
 import redirect
+from agents import Agent
 from commands import adm
+from containers import container, make_disk
 from harness import csvfs
 from harness.instance import BIN, ROOT
 from harness.wait import wait_until
 from plainvm import lost_records
 from test_handoff_volumes import disks  # noqa: F401
 from test_keeper import restart
-from test_migrate import VM_LAUNCH, Held, goes_on, hooks, last_handoff, launch, qemus, records  # noqa: F401
+from test_migrate import Held, goes_on, hooks, last_handoff, last_words, launch, qemus, records  # noqa: F401
 from test_same_disks import Web1
 from test_vm_copies import numbers, same
 from vm import linux, paths, qmp
-from vmcommands import BUSY, INVALID, KEPT, csvadm, nodes, refused  # noqa: F401
+from vmcommands import BUSY, INVALID, KEPT, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 DIRECT = "\nio = direct"
+# A guest that runs before the commit. The answer to its third request shows that csvfs has taken the first two.
+EARLY_GUEST = f"""import sys
+sys.path.insert(0, "{ROOT}/tests/cluster")
+from frontend import *
+with Frontend(sys.argv[1]) as guest:
+    guest.offer(1, READ, 0, [(DATA, SECTOR)])
+    guest.offer(2, FLUSH)
+    guest.offer(3, GET_ID, 0, [(DATA + PAGE, 20)])
+    print(guest.answer(), flush=True)
+    print(sorted([guest.answer(), guest.answer()]), guest.memory[DATA:DATA + 4])"""
 
 
 @pytest.fixture
@@ -54,16 +67,36 @@ def test_a_guest_migrates_and_survives_faults(cluster, web1, place, tmp_path):
     goes_on(n2)
     cluster.lun_heal(n2.name)
     csvfs.wait_online(n2)
+    assert not run(n2, 0, "vm", "show", "web1").stderr
     # A migration also gives a disk whose process was killed a new one.
     n2.run(["sh", "-c", f"kill -KILL {' '.join(helpers(n2))}"])
     wait_until("the processes to end", lambda: not helpers(n2))
+    wait_until("the report", lambda: "[disk 2] has lost its process" in run(n2, 0, "vm", "show", "web1").stderr)
     web1.moves()
+    assert not run(n1, 0, "vm", "show", "web1").stderr
     web1.execute("stop")
     csvadm(n1, "vm", "stop", "web1", "--force")
     log = records(n1)[begins[0]:left] + records(n2)[begins[1]:] + records(n1)[left:]
     assert "\nE" not in log and numbers(log) == list(range(len(numbers(log))))
     n2.run(["cp", f"{place}/os.vhdx@raw", f"{place}/last.raw"])
     assert lost_records(n2, [(f"{place}/last.raw", "raw")], numbers(log), tmp_path) == []
+
+
+# Safety rules: D5
+@pytest.mark.parametrize("kind", ["raw", "vhdx"])
+def test_reads_and_flushes_wait_for_the_commit(cluster, place, kind):
+    n1, n2 = cluster.nodes[:2]
+    path = make_disk(n1, f"{place}/disk", kind, 8 << 20)
+    with Agent(n1) as source:
+        source.open("disk", path, "O_RDWR")
+        handoff = adm(n1, "handoff", "prepare", container(path), "--to", "n2")["id"]
+        with n2.popen(["/usr/bin/python3", "-Bc", EARLY_GUEST, path], stdout=subprocess.PIPE, text=True) as guest:
+            first = guest.stdout.readline()
+            source.pwrite("disk", "last", 0)
+            adm(n1, "handoff", "commit", handoff)
+            rest = guest.stdout.read()
+        adm(n2, "handoff", "finish", handoff)
+    assert (first + rest).strip().splitlines() == ["(3, 0)", "[(1, 0), (2, 0)] b'last'"]
 
 
 def test_checkpoints_backups_and_refusals(web1, place, tmp_path, disks):  # noqa: F811
@@ -85,6 +118,35 @@ def test_checkpoints_backups_and_refusals(web1, place, tmp_path, disks):  # noqa
     web1.is_refused("disk 0 uses .*disk0.raw")
     goes_on(n1)
     assert "\nE" not in records(n1)[web1.logged[0]:]
+
+
+def test_pause_reset_and_stop(web1, place, tmp_path):
+    n1, n2 = web1.nodes
+    begins, logged = list(web1.logged), len((n1.dir / "csvfs.log").read_text())
+    web1.shell(f"{BIN}/csvadm vhd convert disk0.raw os.vhdx --type dynamic")
+    web1.start("os.vhdx" + DIRECT)
+    web1.execute("stop")
+    web1.execute("cont")
+    goes_on(n1)
+    web1.execute("stop")
+    assert web1.try_to_migrate().returncode == 0
+    web1.nodes.reverse()
+    assert csvadm(n2, "vm", "show", "web1")["guest"] == "paused"
+    web1.execute("cont")
+    goes_on(n2)
+    csvadm(n2, "vm", "stop", "web1", "--force")
+    log = records(n1)[begins[0]:] + records(n2)[begins[1]:]
+    assert "\nE" not in log and numbers(log) == list(range(len(numbers(log))))
+    n1.run(["cp", f"{place}/os.vhdx@raw", f"{place}/last.raw"])
+    csvadm(n1, "vm", "start", f"{place}/web1.ini")
+    assert lost_records(n1, [(f"{place}/last.raw", "raw")], numbers(log), tmp_path) == []
+    web1.nodes.reverse()
+    goes_on(n1)
+    boots = records(n1).count("BOOT")
+    web1.execute("system_reset")
+    wait_until("the guest to boot", lambda: records(n1).count("BOOT") > boots)
+    goes_on(n1)
+    assert "has stopped" not in (n1.dir / "csvfs.log").read_text()[logged:] + last_words(n1)
 
 
 def test_no_mirror_replaces_the_disk(web1, place):
@@ -134,9 +196,6 @@ def test_linux_verifies_its_reads_during_migrations(web1, place):
         wait_until("more rounds", lambda: rounds() > before + 2, linux.BOOT_DEADLINE_S)
 
     n1 = web1.node
-    for node in web1.nodes:  # That QEMU avoids a fault of its own in migrating an emulated guest.
-        node.run(["tee", "/etc/csvfs/hooks/vm-launch"],
-                 input=f'#!/bin/sh\nCSV_QEMU={ROOT}/tests/soak/qemu exec {VM_LAUNCH} "$@"\n')
     web1.shell(f"cp {paths.KERNEL} kernel; cp {paths.INITRD} initrd; truncate -s 64M a.raw b.raw;"
                f"{BIN}/csvadm vhd create c.vhdx --size 64M --type dynamic")
     web1.define("a.raw" + DIRECT, "b.raw", "c.vhdx" + DIRECT)
@@ -152,6 +211,10 @@ def test_linux_verifies_its_reads_during_migrations(web1, place):
         wait_until("the guest to begin", lambda: "READY" in records(n1)[web1.logged[0]:], linux.BOOT_DEADLINE_S)
     goes_further()
     adm(n1, "vhd", "resize", f"{place}/c.vhdx", "--size", "128M")
+    web1.execute("stop")
+    adm(n1, "vhd", "resize", f"{place}/a.raw", "--size", "96M")
+    web1.execute("cont")
+    wait_until("the new sizes", lambda: f"SIZE 2 {128 << 20}" in records(n1) and f"SIZE 0 {96 << 20}" in records(n1))
     for _ in range(int(os.environ.get("MIGRATIONS", 2))):
         web1.moves()
         goes_further()

@@ -1,16 +1,23 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A libvirt domain whose only disk is a direct one."""
+import concurrent.futures
+import re
+import socket
+
 import pytest
 
 from commands import adm
+from containers import container, make_disk
 from harness.wait import wait_until
 from plainvm import lost_records, make_disks
 from test_direct_disks import helpers
 from test_keeper import restart
 from test_libvirt import Web1, handoffs, hosts  # noqa: F401
+from test_libvirt_faults import memory_filler, migrate_with, with_arguments
 from test_vm_copies import same
-from virthost import DIRECT_DISK, domain_xml
-from vmcommands import VMS, csvadm
+from virthost import domain_xml, with_direct_disks
+from vm import linux, paths
+from vmcommands import BUSY, VMS, csvadm, refused, run
 
 pytestmark = pytest.mark.qemu
 
@@ -20,7 +27,7 @@ def web1(hosts, place, tmp_path):  # noqa: F811
     """Not defined yet."""
     vm = Web1(hosts, tmp_path)
     (vm.disk, _), = make_disks(hosts[0].node, place, tmp_path, 1)
-    vm.text = domain_xml("web1", [], vm.log).replace("</devices>", DIRECT_DISK.format(name="web1", path=vm.disk))
+    vm.text = with_direct_disks(domain_xml("web1", [], vm.log), "web1", vda=vm.disk)
     vm.xml.write_text(vm.text)
     yield vm
     for host in hosts:
@@ -47,8 +54,83 @@ def test_it_migrates_and_runs_once(hosts, web1, tmp_path):  # noqa: F811
     assert [each["outcome"] for each in handoffs(n1)][-3:] == ["kept", "moved", "moved"]
     assert adm(n2.node, "vhd", "info", web1.disk)["lease"]["node"] == "n1"
     n1.virsh("destroy", "web1")
+    assert not helpers(n1.node)
     assert "\nE" not in web1.log.read_text() and web1.numbers() == list(range(len(web1.numbers())))
     assert lost_records(n2.node, [(web1.disk, "raw")], web1.numbers(), tmp_path) == []
+
+
+def test_the_guest_stays_if_the_destination_loses_its_disk(hosts, web1, tmp_path):  # noqa: F811
+    def kill():
+        assert "migration has ended" in refused(n1.node, BUSY, "vhd", "resize", web1.disk, "--size", "64M")
+        n2.node.run(["kill", "-KILL", *helpers(n2.node)])
+        wait_until("the destination to end", lambda: n2.state("web1") is None, 30)
+
+    n1, n2 = hosts
+    web1.xml.write_text(with_arguments(web1.text, *memory_filler(hosts, tmp_path)))
+    n1.virsh("create", web1.xml)
+    web1.goes_on()
+    assert migrate_with(n1, n2, kill).returncode and n1.state("web1") == "running"
+    assert "has lost its process" in n2.node.path("/run/csvfs/vm/web1.err").read_text()
+    web1.goes_on()
+    n1.virsh("suspend", "web1")
+    assert migrate_with(n1, n2, kill).returncode
+    n1.virsh("resume", "web1")
+    web1.goes_on()
+    # A guest that has arrived is never ended, and its next migration gives it a new process.
+    n1.migrate("web1", n2, "--suspend")
+    n2.node.run(["kill", "-KILL", *helpers(n2.node)])
+    wait_until("the report", lambda: "disk0.raw' has lost its process" in run(n2.node, 0, "vm", "show", "web1").stderr)
+    n2.virsh("resume", "web1")
+    n2.migrate("web1", n1)
+    web1.goes_on()
+    assert "\nE" not in web1.log.read_text() and web1.numbers() == list(range(len(web1.numbers())))
+
+
+def test_a_suspended_guest_moves_although_its_disk_closes_late(hosts, web1):  # noqa: F811
+    """The disk's process still has the image open when libvirt has ended the source's QEMU."""
+    n1, n2 = hosts
+    n1.virsh("create", web1.xml)
+    web1.goes_on()
+    n1.virsh("suspend", "web1")
+    late, known = helpers(n1.node), [each["id"] for each in handoffs(n1)]
+    n1.node.run(["kill", "-STOP", *late])
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        job = pool.submit(n1.migrate, "web1", n2)
+        try:
+            wait_until("the outcome", lambda: any(each["outcome"] for each in handoffs(n1) if each["id"] not in known))
+        finally:
+            n1.node.run(["kill", "-CONT", *late], check=False)
+        job.result()
+    n2.virsh("resume", "web1")
+    web1.goes_on()
+
+
+def test_linux_sees_its_disks_grow(hosts, web1, place):  # noqa: F811
+    def says(text):
+        wait_until(f"the guest to say {text}", lambda: text in web1.log.read_text(), linux.BOOT_DEADLINE_S)
+
+    n1, n2 = (host.node for host in hosts)
+    disks = [make_disk(n1, f"{place}/grows", kind, 64 << 20) for kind in ("raw", "vhdx")]
+    n1.run(["cp", paths.KERNEL, paths.INITRD, place])
+    text = with_direct_disks(domain_xml("web1", [], web1.log), "web1", vda=disks[0], vdb=disks[1])
+    text = text.replace("'MiB'>32<", "'MiB'>256<").replace("<vcpu>1<", "<vcpu current='1'>2<")
+    text = text.replace("</os>", f"<kernel>{place}/{paths.KERNEL.name}</kernel><initrd>{place}/{paths.INITRD.name}"
+                                 f"</initrd><cmdline>{linux.append_line()} csv.exercise=1</cmdline></os>")
+    web1.xml.write_text(re.sub("<serial .*", "<serial type='unix'><source mode='bind' path='/run/web1.serial'/>"
+                                             f"<log file='{web1.log}'/></serial>", text))
+    hosts[0].virsh("create", web1.xml)
+    says("HELLO")
+    with socket.socket(socket.AF_UNIX) as serial:
+        serial.connect(str(n1.path("/run/web1.serial")))
+        serial.sendall(b"FROM 0\n")
+        says("READY")
+    assert "for a direct disk" in refused(n2, BUSY, "vhd", "resize", disks[0], "--size", "96M")
+    for number, size in enumerate((96 << 20, 128 << 20)):
+        assert adm(n1, "vhd", "resize", container(disks[number]), "--size", str(size))["virtual_size"] == size
+        says(f"SIZE {number} {size}")
+    rounds = web1.log.read_text().count("\nR ")
+    wait_until("more rounds", lambda: web1.log.read_text().count("\nR ") > rounds + 2)
+    assert "\nE " not in web1.log.read_text()
 
 
 def test_mistakes_backups_and_saved_memory(hosts, web1, place, tmp_path):  # noqa: F811

@@ -69,11 +69,10 @@ DIRECT_DISK = """\
     <disk type='vhostuser' device='disk'>
       <driver name='qemu' type='raw'/>
       <source type='unix' path='/run/csvfs/direct/{name}'/>
-      <target dev='vda' bus='virtio'/>
+      <target dev='{target}' bus='virtio'/>
     </disk>
-    <lease><lockspace>csvfs</lockspace><key>/run/csvfs/direct/{name}</key><target path='{path}'/></lease>
-  </devices>
-  <memoryBacking><source type='memfd'/><access mode='shared'/></memoryBacking>"""
+    <lease><lockspace>csvfs</lockspace><key>/run/csvfs/direct/{name}</key><target path='{path}'/></lease>"""
+SHARED_MEMORY = "<memoryBacking><source type='memfd'/><access mode='shared'/></memoryBacking>"
 UEFI = "<loader readonly='yes' type='pflash'>{}</loader><nvram template='{}'>{}</nvram>"
 
 
@@ -95,6 +94,13 @@ def domain_xml(name, paths, log, uefi=None, shared=()):
                     for path, letter in zip(paths, "abcd"))
     return DOMAIN.format(name=name, uuid=uuid.uuid4(), disks=disks, log=log, memory=128 if uefi else 32,
                          firmware=UEFI.format(*uefi) if uefi else "")
+
+
+def with_direct_disks(xml, name, **paths):
+    """The domain with further disks. paths: the image of each, by its device."""
+    disks = "".join(DIRECT_DISK.format(name=f"{name}-{target}", target=target, path=path)
+                    for target, path in paths.items())
+    return xml.replace("</devices>", f"{disks}</devices>{SHARED_MEMORY}")
 
 
 class VirtHost:

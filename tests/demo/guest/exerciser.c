@@ -12,6 +12,7 @@
  *   READY         the disks hold everything up to round n
  *   R <n> <ms>    the writes of round n are acknowledged
  *   F <n>         they are flushed
+ *   SIZE <d> <n>  disk d has grown to n bytes; the rounds do not use the new space
  *   STOP          (input) check, flush and exit
  *   E <text>      a lost or wrong record, or an I/O error; the exit code is 1
  */
@@ -43,6 +44,7 @@
 struct disk {
 	struct pattern pattern;
 	int fd;
+	off_t size;
 };
 
 struct request {
@@ -216,6 +218,17 @@ static bool rest_and_go_on(void)
 	return poll(&input, 1, REST_MS) != 1 || strcmp(read_line(), "STOP\n") != 0;
 }
 
+static void report_growth(void)
+{
+	for (struct disk *disk = disks; disk < disks_end; disk++) {
+		off_t size = lseek(disk->fd, 0, SEEK_END);
+
+		if (size != disk->size)
+			printf("SIZE %u %lld\n", disk->pattern.disk, (long long)size);
+		disk->size = size;
+	}
+}
+
 static void exercise(void)
 {
 	const char *line;
@@ -227,6 +240,7 @@ static void exercise(void)
 	while (rest_and_go_on()) {
 		struct timespec now;
 
+		report_growth();
 		check_before(++round);
 		write_round(round);
 		clock_gettime(CLOCK_MONOTONIC, &now);
@@ -248,8 +262,9 @@ static void add_disk(const char *path, int mode)
 	disk->fd = open(path, mode | (S_ISBLK(st.st_mode) ? O_DIRECT : 0));
 	if (disk->fd < 0)
 		fail(path, strerror(errno));
-	disk->pattern = (struct pattern){ seed, (uint32_t)(disk - disks),
-					  (uint32_t)(lseek(disk->fd, 0, SEEK_END) / (off_t)PATTERN_ZONE_BYTES) };
+	disk->size = lseek(disk->fd, 0, SEEK_END);
+	disk->pattern =
+	    (struct pattern){ seed, (uint32_t)(disk - disks), (uint32_t)(disk->size / (off_t)PATTERN_ZONE_BYTES) };
 	if (disk->pattern.zones < PATTERN_MIN_ZONES || disk->pattern.zones != disks[0].pattern.zones)
 		fail(path, "all disks must have the same size, of at least 16 MiB");
 	disks_end++;
