@@ -18,7 +18,7 @@ PATH_MAX = 107  # of sockaddr_un
 
 def sector_size(path: Path, node: Node) -> int:
     """libvirt takes no <blockio> for such a disk."""
-    container = behind_view(path, node)
+    container = behind_view(path, node, must_be_sound=False)
     return container.sector_size if container else vhost.SECTOR
 
 

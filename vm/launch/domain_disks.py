@@ -85,17 +85,19 @@ def check_parents(container: Container, uid: int, gid: int, node: Node) -> None:
                               f" and let that user enter the directories above")
 
 
-def behind_view(path: Path, node: Node) -> Container | None:
+def behind_view(path: Path, node: Node, must_be_sound: bool) -> Container | None:
     """The container that the path is a view of. None: it is no view."""
     answer = node.resolver.ask("container", path) if path.name.endswith(containers.VIEW_SUFFIX) else {}
-    return Container.of(check(answer)["container"]) if answer.get("behind") else None
+    if not answer.get("behind"):
+        return None
+    return Container.of((check(answer) if must_be_sound else answer)["container"])
 
 
 def check_views(xml: ElementTree.Element, node: Node) -> None:
     """libvirt gives the container to QEMU's user, but knows nothing of its parents and children."""
     who = qemu_user(xml)
     for file, _, writes in disks(xml):
-        container = behind_view(file.path, node)
+        container = behind_view(file.path, node, must_be_sound=True)
         if not container:
             continue
         if writes:
