@@ -96,6 +96,11 @@ static void end(fuse_req_t req, void *unused)
 	pthread_mutex_unlock(&all.lock);
 }
 
+static void mark_direct(void *unused, struct csv_handle *h)
+{
+	h->direct = true;
+}
+
 static void start(struct served *s, struct csv_handle *h, const struct csv_ioctl_queue *ask)
 {
 	const struct queue_caller caller = {
@@ -139,7 +144,12 @@ void op_ioctl_queue(fuse_req_t req, struct csv_handle *h, const void *in, size_t
 	}
 	*s = (struct served){ .m = freq_mount(req), .req = req, .slot = rx_keep_slot() };
 	atomic_fetch_add(&s->m->ops, 1);
-	start(s, h, in);
+	if (((const struct csv_ioctl_queue *)in)->nregions) {
+		start(s, h, in);
+		return;
+	}
+	csv_handle_with(s->m->handles, h, mark_direct, NULL);
+	answer(s, CSV_OK);
 }
 
 void queues_end(void)

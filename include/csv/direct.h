@@ -43,6 +43,9 @@ static_assert(sizeof(struct csv_ioctl_queue) == 368, "same on both sides");
  * For root, on a file that is open for writing.  It serves the queue until `stop` or a signal (EINTR), also across a
  * crash or a reload of csvfs.  The ring then has no request in flight.  After any other error, those that the guest has
  * made available must be abandoned.  EPROTO: the guest has broken the ring.
+ *
+ * With nregions 0, it only notes that the file is a direct disk.  Until the file is closed, the mount then cannot be
+ * reloaded into a release without this ioctl, even while no queue runs.
  */
 #define CSV_IOC_QUEUE _IOW('C', 0x65, struct csv_ioctl_queue)
 

@@ -16,6 +16,7 @@ from harness.wait import wait_until
 from metrics import Metrics
 from sharing import CREATE, FILE, assert_excluded, take_lease_and_locks
 from versions import NEW, V0_2, VM_LAUNCH
+from vm import qmp
 
 pytestmark = pytest.mark.qemu
 
@@ -90,6 +91,28 @@ def test_reload_up_and_back_with_crashes(start_cluster, tmp_path):
     n1.install(NEW)
     n1.reload()
     guest.kill_host_and_check(n1, n2)
+
+
+def test_a_direct_disk_keeps_its_mount_from_going_back(start_cluster, tmp_path):
+    """Release 0.2.0 could not serve it. A paused guest has no running queue, but will need one."""
+    cluster = start_cluster(NEW)
+    node = cluster.nodes[0]
+    guest = VhdxGuest(cluster, tmp_path)
+    node.write(DEFINITION, node.read(DEFINITION).replace("[disk 0]", "[disk 0]\nio = direct"))
+    guest.launch(node)
+    node.install(V0_2)
+    for state in ("cont", "stop"):
+        survive_crash(node)
+        with qmp.Client(node.path(f"/run/csvfs/vm/{NAME}.qmp")) as monitor:
+            monitor.execute(state)
+            done = node.run(["csvadm", "node", "reload", MOUNT_POINT], check=False)
+            assert done.returncode == 1 and "does not know the saved" in done.stderr, (state, done.stderr)
+            assert node.runs("csvfs") == NEW
+            monitor.execute("cont")
+        guest.assert_runs_on(node)
+    guest.stop_and_check()
+    node.reload()
+    cluster.check_volume()
 
 
 def hand_over(path, source, destination):

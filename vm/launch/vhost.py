@@ -130,6 +130,7 @@ class Backend:
         self.queues = [Queue() for _ in range(disk.queues)]
         self.channel: Descriptor | None = None
         self.capacity = self.told = self.measure()
+        fcntl.ioctl(image, CSV_IOC_QUEUE, bytes(QUEUE_BYTES))  # This tells csvfs that queues will come.
 
     # ---- the queues ----
 
