@@ -21,7 +21,7 @@ from test_migrate import Held, goes_on, hooks, last_handoff, last_words, launch,
 from test_same_disks import Web1
 from test_vm_copies import numbers, same
 from vm import linux, paths, qmp
-from vmcommands import BUSY, INVALID, KEPT, csvadm, nodes, refused, run  # noqa: F401
+from vmcommands import BUSY, INVALID, KEPT, assemble, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 DIRECT = "\nio = direct"
@@ -183,6 +183,16 @@ def test_the_guest_stays_if_the_destination_loses_its_disk(cluster, web1):
     assert (code, done["outcome"]) == (KEPT, "kept")
     assert "[disk 0] has lost its process" in n2.path("/run/csvfs/vm/web1.err").read_text()
     goes_on(n1)
+
+
+def test_an_emulated_guest_keeps_its_memory(web1, place, tmp_path):
+    """QEMU before 9.0 can miss writes to pages in the TLB. The low bandwidth makes it copy in several passes."""
+    n1, n2 = web1.nodes
+    n1.run(["cp", assemble(tmp_path, "counting"), place])
+    web1.start("counting.raw" + DIRECT)
+    web1.execute("migrate-set-parameters", downtime_limit=10, max_bandwidth=4 << 20)
+    web1.moves()
+    assert set(records(n2)[web1.logged[0]:]) == {"+"}
 
 
 def test_linux_verifies_its_reads_during_migrations(web1, place):

@@ -29,23 +29,24 @@ def refused(node, status, *words):
     return line
 
 
+def assemble(directory, name, *options):
+    """A raw disk with the guest of NAME_guest.S."""
+    image, code = directory / f"{name}.raw", directory / f"{name}.o"
+    subprocess.run(["as", "--32", *options, "-o", code, Path(__file__).with_name(f"{name}_guest.S")], check=True)
+    subprocess.run(["objcopy", "-O", "binary", "-j", ".text", code, image], check=True)
+    image.write_bytes(image.read_bytes().ljust(1 << 20, b"\0"))
+    return image
+
+
 def echo_guest(directory):
     """A raw disk with the guest of echo_guest.S."""
     image = directory / "echo.raw"
-    if not image.exists():
-        subprocess.run(["as", "--32", "-o", directory / "echo.o", Path(__file__).with_name("echo_guest.S")], check=True)
-        subprocess.run(["objcopy", "-O", "binary", "-j", ".text", directory / "echo.o", image], check=True)
-        image.write_bytes(image.read_bytes().ljust(1 << 20, b"\0"))
-    return image
+    return image if image.exists() else assemble(directory, "echo")
 
 
 def create_busy(node, directory, name, mib):
     """A VM with the guest of busy_guest.S, which keeps changing so much of its memory."""
-    image = directory / "busy.raw"
-    subprocess.run(["as", "--32", "--defsym", f"MIB={mib}", "-o", directory / "busy.o",
-                    Path(__file__).with_name("busy_guest.S")], check=True)
-    subprocess.run(["objcopy", "-O", "binary", "-j", ".text", directory / "busy.o", image], check=True)
-    image.write_bytes(image.read_bytes().ljust(1 << 20, b"\0"))
+    image = assemble(directory, "busy", "--defsym", f"MIB={mib}")
     csvadm(node, "vm", "create", name, "--import", image, "--memory", f"{32 + mib}M", "--accel", "tcg")
 
 

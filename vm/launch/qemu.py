@@ -57,6 +57,17 @@ def direct_queues(definition: Definition) -> int:
     return min(definition.cpus, DIRECT_QUEUES_MAX)
 
 
+def memory_size(definition: Definition) -> str:
+    """When QEMU before 9.0 migrates an emulated guest, it can miss writes to pages that are in the TLB.
+
+    It takes a correct path if the size is not a multiple of 256 KiB. Only a VM with a direct disk can have such a size,
+    because any other may migrate to or from a release that does not add the 8 KiB.
+    """
+    if definition.accel == "tcg" and any(disk.io == "direct" for disk in definition.disks):
+        return f"{definition.memory * 1024 + 8}k"
+    return f"{definition.memory}M"
+
+
 def disk_identity(disk: Disk) -> dict[str, object]:
     """Partition tables count in sectors, so a VHDX with large ones needs a device with the same."""
     sizes = {"logical_block_size": disk.sector_size,
@@ -83,7 +94,7 @@ class Command:
         if any(disk.bus != "sata" and disk.io != "direct" for disk in definition.disks):
             self.words += ["-object", f"iothread,id={IO_THREAD}"]
         if channels.direct:
-            self.words += ["-object", f"memory-backend-memfd,id=pc.ram,size={definition.memory}M,share=on",
+            self.words += ["-object", f"memory-backend-memfd,id=pc.ram,size={memory_size(definition)},share=on",
                            "-machine", "memory-backend=pc.ram"]
         for index, disk in enumerate(definition.disks):
             if disk.io == "direct":
@@ -140,7 +151,7 @@ class Command:
             cpus += f",maxcpus={max(definition.cpus, 2)}"
         cpu = f"{definition.cpu},{ENLIGHTENMENTS}" if definition.enlightened and accel == "kvm" else definition.cpu
         self.words += ["-machine", definition.machine, "-accel", accel, "-cpu", cpu,
-                       "-smp", cpus, "-m", str(definition.memory)]
+                       "-smp", cpus, "-m", memory_size(definition).removesuffix("M")]
 
     def add_identity(self, definition: Definition, incoming: bool) -> None:
         if definition.uuid:
