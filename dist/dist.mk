@@ -14,6 +14,7 @@ SYSTEMD    := $(addprefix system/,$(UNITS)) system-generators/csvfs-generator
 QEMU_HOOK  := $(DESTDIR)/etc/libvirt/hooks/qemu.d/csvfs
 # libvirt runs every file in qemu.d, so the draft lies outside.
 HOOK_DRAFT := $(DESTDIR)/etc/libvirt/hooks/.csvfs.new
+APPARMOR   := $(DESTDIR)/etc/apparmor.d/abstractions/libvirt-qemu.d
 SITE       := $(DESTDIR)/etc/csvfs
 TOP        := $(DESTDIR)$(PREFIX)
 LOGROTATE = $(dir $(SITE))logrotate.d/csvfs
@@ -28,12 +29,14 @@ install: all
 	tools/setup/put 644 $(TOP)/lib/csvfs/launch vm/launch/*.py
 	tools/setup/put 644 $(TOP)/lib/csvfs/hyperv vm/hyperv/*.py
 	tools/setup/put 644 $(TOP)/lib/csvfs/manage vm/manage/*.py
-	tools/setup/put 755 $(TOP)/lib/csvfs dist/wait-lockspaces dist/wait-mounts
+	tools/setup/put 755 $(TOP)/lib/csvfs dist/wait-lockspaces dist/wait-mounts dist/apparmor-include
 	tools/setup/put 644 $(DESTDIR)$(LIBVIRT_LOCKS) $(PLUGIN)
 	install -d $(dir $(QEMU_HOOK))
 	sed 's|/usr/local/sbin:|$(PREFIX)/sbin:|' migrate/libvirt/qemu-hook >$(HOOK_DRAFT)
 	chmod 755 $(HOOK_DRAFT)
 	mv -f $(HOOK_DRAFT) $(QEMU_HOOK)
+	tools/setup/put 644 $(APPARMOR) dist/apparmor/csvfs
+	$(if $(DESTDIR),,dist/apparmor-include add)
 	for name in mkfs mount fsck; do ln -sf csvadm $(TOP)/sbin/$$name.csvfs; done
 	for name in $(HELPERS); do ln -sfr $(TOP)/sbin/csvadm $(DESTDIR)$(HELPERDIR)/$$name.csvfs || exit; done
 	install -m 644 dist/systemd/* $(TOP)/lib/systemd/system
@@ -59,9 +62,10 @@ may-uninstall:
 uninstall: may-uninstall
 ifeq ($(DESTDIR),)
 	[ ! -d /run/systemd/system ] || systemctl disable csvlockd.service || true
+	dist/apparmor-include remove
 endif
 	rm -f $(addprefix $(TOP)/sbin/,$(notdir $(BINS) $(LAUNCHER)) mkfs.csvfs mount.csvfs fsck.csvfs)
-	rm -f $(HELPERS:%=$(DESTDIR)$(HELPERDIR)/%.csvfs) $(DESTDIR)$(LIBVIRT_LOCKS)/csv.so $(QEMU_HOOK)
+	rm -f $(HELPERS:%=$(DESTDIR)$(HELPERDIR)/%.csvfs) $(DESTDIR)$(LIBVIRT_LOCKS)/csv.so $(QEMU_HOOK) $(APPARMOR)/csvfs
 	rm -f $(addprefix $(TOP)/lib/systemd/,$(SYSTEMD))
 	$(if $(SYSTEMD_LINKS),rm -f $(addprefix $(DESTDIR)$(SYSTEMD_LINKS)/,$(SYSTEMD)))
 	rm -rf $(TOP)/lib/csvfs $(TOP)/share/doc/csvfs

@@ -10,7 +10,8 @@ import pytest
 from conftest import ROOT
 
 CONFFILES = {"/etc/csvfs/csvfs.conf", "/etc/csvfs/hooks/vm-launch", "/etc/csvfs/hooks/vm-migrate",
-             "/etc/libvirt/hooks/qemu.d/csvfs", "/etc/logrotate.d/csvfs"}
+             "/etc/libvirt/hooks/qemu.d/csvfs", "/etc/logrotate.d/csvfs",
+             "/etc/apparmor.d/abstractions/libvirt-qemu.d/csvfs"}
 
 
 def run(*words, code=0, **options):
@@ -74,6 +75,17 @@ def test_install_upgrade_remove_and_purge(deb, tmp_path):
         tmp_path / "etc/libvirt/hooks/qemu.d/csvfs", input="<domain/>")
     dpkg(tmp_path, "--purge", "csvfs")
     assert files(tmp_path / "etc") == {"csvfs/chap/san"} and files(tmp_path / "usr") == set()
+
+
+def test_libvirt_9_includes_the_apparmor_rule(deb, tmp_path):
+    rules = tmp_path / "etc/apparmor.d/local/abstractions/libvirt-qemu"
+    rules.parent.mkdir(parents=True)
+    rules.write_text("/srv/** r,")
+    for _ in range(2):
+        dpkg(tmp_path, "--install", deb)
+        assert rules.read_text() == "/srv/** r,\ninclude if exists <abstractions/libvirt-qemu.d/csvfs>\n"
+    dpkg(tmp_path, "--remove", "csvfs")
+    assert rules.read_text() == "/srv/** r,\n"
 
 
 def test_pve_package(deb):
