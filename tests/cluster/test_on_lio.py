@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """LIO, the target of the Linux kernel."""
-from commands import refused
+import records
+from agents import Agent, Recorder
+from commands import adm, refused
+from daemons import crash
 from every_target import *  # noqa: F401, F403
 from every_target import cold_start, go_on, stop_and_verify
 from harness import csvfs
@@ -22,6 +25,23 @@ def test_reservation_survives_a_power_loss_of_the_target(cluster, place, load):
     go_on(load)
     assert life(cluster.node("n1")) == before
     stop_and_verify(cluster, place, load)
+
+
+def test_a_direct_disk_survives_a_crash_and_a_reload(cluster, place):
+    one, path = cluster.node("n1"), f"{place}/direct.raw"
+    one.run(["truncate", "-s", str(records.SLOTS * records.SIZE), path])
+    guest = Recorder(one, "direct", path)
+    try:
+        go_on([guest])
+        crash(one)
+        csvfs.wait_online(one)
+        go_on([guest])
+        adm(one, "node", "reload", MOUNT_POINT)
+        go_on([guest])
+    finally:
+        last = guest.acked()
+    with Agent(cluster.node("n2")) as reader:
+        assert reader.lost("image", path, last) == []
 
 
 def test_clones_under_faults(cluster, place):

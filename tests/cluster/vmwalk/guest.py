@@ -6,7 +6,7 @@ import struct
 from pathlib import Path
 
 from commands import adm
-from containers import BLOCK, container
+from containers import BLOCK, KINDS, container, make_disk
 from daemons import stop_pids
 from harness.wait import wait_until
 from vm import bootsector, disk
@@ -31,6 +31,7 @@ class Guest:
         self.size = bootsector.DISK_SIZE
         self.extras = {}  # path of each hot-plugged disk: how many blocks check_extras() has written to
         self.extra_files = {}  # the same paths: the files that each disk consists of
+        self.direct = []  # the path of the direct disk, if there is one; it gets every second record
         self.console = ""
         self.positions = {}  # how far each serial log has been read
 
@@ -38,10 +39,13 @@ class Guest:
         self.files += 1
         return f"{self.place}/disk{self.files}{self.rng.choice(SUFFIXES)}"
 
+    def create_direct_disk(self):
+        self.direct = [make_disk(self.node, f"{self.place}/direct", self.rng.choice(["raw", *KINDS]), self.size)]
+
     def create_disk(self):
         image = self.folder / "first.raw"
         disk.create_raw(image, self.size)
-        bootsector.install(image)
+        bootsector.install(image, disks=1 + len(self.direct))
         lazy = self.rng.choice(["on", "off"])
         self.node.run(["qemu-img", "convert", "-f", "raw", "-O", "qcow2", "-o", f"lazy_refcounts={lazy}", image,
                        self.chain[0]])
@@ -91,10 +95,12 @@ class Guest:
         count = self.acknowledged()
         if not self.paused:
             wait_until("the guest to write", lambda: self.acknowledged() >= count + 10, PATIENCE_S)
-            for path in (self.chain[-1], *self.extras):
+            for path in (self.chain[-1], *self.direct, *self.extras):
                 assert adm(self.node, "vhd", "info", container(path))["lease"]["node"] == self.node.name
             self.check_extras()
         self.check_records(self.chain[-1], count)
+        for path in self.direct:
+            self.check_records(path, count)
 
     def check_extras(self):
         """Each check allocates a block and flushes. Its second write is not flushed, and must survive the next step."""
@@ -109,16 +115,19 @@ class Guest:
 
     def check_records(self, path, count):
         """Another node reads the image. Each place has the last of the first `count` records, or a later one."""
-        copy = self.folder / "copy.raw"
+        copy, index = self.folder / "copy.raw", int(path in self.direct)
+        read = (["dd", f"if={path}", f"of={copy}", "bs=1M"] if path in self.direct else
+                ["qemu-img", "convert", "-U", "-f", "qcow2", "-O", "raw", path, copy])
         qemu = self.qemus(self.node)
         stop_pids(self.node, qemu)  # qemu-img cannot follow an image that grows while it reads
         try:
-            self.other_node().run(["qemu-img", "convert", "-U", "-f", "qcow2", "-O", "raw", path, copy],
-                                  timeout=PATIENCE_S)
+            self.other_node().run(read, timeout=PATIENCE_S)
         finally:
             self.node.signal(qemu, signal.SIGCONT)
         data = copy.read_bytes()
         for number in range(max(0, count - bootsector.SLOTS), count):
+            if number % (1 + len(self.direct)) != index:
+                continue
             sector = data[bootsector.offset(number):bootsector.offset(number) + bootsector.SECTOR]
             found, = struct.unpack_from("<I", sector)
             newest = found >= number and (found - number) % bootsector.SLOTS == 0

@@ -49,7 +49,9 @@ class LauncherGuest(Guest):
         """Makes the definition describe the VM as it is now. Returns whether that has changed the file."""
         text = f"[vm]\nname = {NAME}\nmemory = 32\naccel = tcg\nmachine = pc-i440fx-7.2\n[serial]\nlog = {NAME}.log\n"
         text += f"[disk 0]\npath = {self.chain[-1]}\nformat = qcow2\n"
-        for number, path in enumerate(self.extras, 1):
+        for path in self.direct:
+            text += f"[disk 1]\npath = {path}\nformat = raw\nio = direct\n"
+        for number, path in enumerate(self.extras, 1 + len(self.direct)):
             text += f"[disk {number}]\npath = {path}\nformat = raw\n"
         changed, self.described = text != self.described, text
         if changed:
@@ -112,13 +114,13 @@ class LauncherGuest(Guest):
         self.execute("block_resize", node_name=self.top(), size=size)
 
     def plug(self, path):
-        number = len(self.extras) + 1
+        number = len(self.extras) + len(self.direct) + 1
         self.execute("blockdev-add", driver="raw", node_name=f"disk{number}", cache={"direct": True},
                      file={"driver": "file", "filename": path})
         self.execute("device_add", driver="virtio-blk-pci", id=f"virtio-disk{number}", drive=f"disk{number}")
 
     def qemu_io(self, path, command):
-        device = f"virtio-disk{list(self.extras).index(path) + 1}/virtio-backend"
+        device = f"virtio-disk{list(self.extras).index(path) + len(self.direct) + 1}/virtio-backend"
         self.execute("human-monitor-command", command_line=f'qemu-io -d {device} "{command}"')
 
     def save_and_restore(self, state, node):

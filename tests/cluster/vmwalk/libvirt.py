@@ -2,7 +2,7 @@
 """The walk's VM under libvirt: every piece of work is a virsh command."""
 from commands import VM_MIGRATE
 from harness.wait import wait_until
-from virthost import domain_xml, vm_migrate_hook
+from virthost import domain_xml, vm_migrate_hook, with_direct_disks
 
 from .guest import NAME, PATIENCE_S, Guest
 
@@ -15,7 +15,7 @@ class LibvirtGuest(Guest):
 
     def __init__(self, hosts, *rest):
         self.hosts = {host.node.name: host for host in hosts}
-        self.targets = {}  # of each hot-plugged disk
+        self.targets = {}  # of each disk but the first
         super().__init__(*rest)
 
     def virsh(self, verb, *words, **options):
@@ -29,6 +29,11 @@ class LibvirtGuest(Guest):
         xml = domain_xml(NAME, self.chain, self.log(self.node)).replace("type='raw'", "type='qcow2'")
         xml = xml.replace("dev='hda' bus='ide'", "dev='vda' bus='virtio'")
         xml = xml.replace("<serial ", "<controller type='scsi' model='virtio-scsi'/><serial ")
+        for path in self.direct:
+            self.targets[path] = "vdb"
+            xml = with_direct_disks(xml, NAME, vdb=path)
+            for order, target in enumerate(("<target dev='vda'", "<target dev='vdb'"), 1):
+                xml = xml.replace(target, f"<boot order='{order}'/>{target}")  # The BIOS ignores other disks.
         # As in vm/launch/qemu.py, emulation needs room for a second processor.
         (self.folder / "domain.xml").write_text(xml.replace("<vcpu>1<", "<vcpu current='1'>2<"))
         for host in self.hosts.values():

@@ -7,7 +7,7 @@ import random
 import uuid
 
 from commands import adm
-from containers import BLOCK, KINDS, files_of, make_disk
+from containers import BLOCK, KINDS, container, files_of, make_disk
 from daemons import kill_pids, lockd_pids
 from harness import csvfs
 from harness.instance import MOUNT_POINT
@@ -45,6 +45,8 @@ def copy(vm):
 def resize(vm):
     vm.size += 1 << 20
     vm.resize(vm.size)
+    for path in vm.direct:
+        assert adm(vm.node, "vhd", "resize", container(path), "--size", str(vm.size))["virtual_size"] == vm.size
 
 
 def hot_plug(vm):
@@ -98,7 +100,7 @@ def restart_csvlockd(vm):
 
 def interfere(vm):
     """A careless command on any node is refused."""
-    path = vm.rng.choice([*vm.chain, *itertools.chain(*vm.extra_files.values())])
+    path = vm.rng.choice([*vm.chain, *map(container, vm.direct), *itertools.chain(*vm.extra_files.values())])
     command = vm.rng.choice([["rm", path], ["truncate", "-s", "0", path], ["cp", "-f", "/etc/hostname", path]])
     done = vm.rng.choice(vm.cluster.nodes).run(["env", "LC_ALL=C", *command], check=False)
     assert done.returncode != 0 and "busy" in done.stderr, (command, done.stderr)
@@ -165,6 +167,8 @@ def walk(cluster, make_guest, folder, seed, count):
         cluster.nodes[0].run(["mkdir", place])
         vm = make_guest(cluster, place, folder, random.Random(rng.random()))
         try:
+            if (seed + first // LIFE) % 2:
+                vm.create_direct_disk()
             vm.start()
             plug(vm, vm.rng.choice(KINDS))  # so that every step meets a view
             vm.check()
