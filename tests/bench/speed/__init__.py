@@ -48,3 +48,4 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "cluster"))  # for the test bed's harness
 sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "demo"))  # for the guest
+sys.path.append(str(Path(__file__).resolve().parents[3] / "vm"))  # for the process of a direct disk

@@ -19,6 +19,7 @@ from pathlib import Path
 
 from harness import HarnessError, shell
 from harness.instance import BIN
+from launch import direct, vhost
 
 from .candidates import BUILDS, FILE, ISCSI, MIB, RELEASE, THIS, Candidate
 from .loads import BLOCK, SEED, Work, measure, process_cpu
@@ -94,13 +95,12 @@ def disk_arguments(path: Path | str, variant: str) -> list[str]:
             *device.get(variant, ["-object", thread, "-device", f"virtio-blk-pci,drive=disk,{DEVICE},iothread=io"])]
 
 
-def connect_direct(qemu: int, connection: socket.socket, path: Path | str) -> "subprocess.Popen[bytes]":
+def connect_direct(qemu: int, connection: socket.socket, path: Path | str) -> "subprocess.Popen[str]":
     """As vm-launch does. The process ends with QEMU."""
-    passed = [connection.detach(), os.open(path, os.O_PATH)]
-    process = subprocess.Popen([BIN / "csv-vm-launch", "--direct", *map(str, (qemu, *passed)), '{"name": "disk"}'],
-                               pass_fds=passed, start_new_session=True)
-    for descriptor in passed:
-        os.close(descriptor)
+    held = os.open(path, os.O_PATH)
+    with connection:
+        process = direct.spawn(BIN / "csv-vm-launch", qemu, connection, held, vhost.Disk("disk"), errors=2)
+    os.close(held)
     return process
 
 
