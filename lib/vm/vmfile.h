@@ -22,6 +22,9 @@
 /* A directory that records the process of each direct disk (vm/helpers.h). */
 #define CSV_VM_HELPERS "direct"
 
+/* The IDs of the block jobs of csvadm vm move start with this (vm/launch/watch.py). */
+#define CSV_MOVE_JOB "csvfs-move-"
+
 /*
  * Path of such a file; run_dir NULL: CSV_RUN_DIR or /run/csvfs.  False: no file can be named after this VM (it has a
  * '/', begins with '.' or is too long).

@@ -11,8 +11,8 @@
 #include "lib/text/json.h"
 #include "lib/text/nearest.h"
 #include "lib/vm/tls.h"
+#include "lib/vm/vmfile.h"
 #include "tools/csvadm/node/facts.h"
-#include "tools/csvadm/vm/inventory.h"
 
 enum answer { GOOD, BAD, UNKNOWN };
 
@@ -447,7 +447,7 @@ static enum answer backup(const struct csv_preflight *p, struct text *t)
 		if (csv_json_is(job, "status", "concluded"))
 			continue;
 		if (!strncmp(csv_json_text(job, "id"), CSV_MOVE_JOB, strlen(CSV_MOVE_JOB)))
-			return say(t, BAD, "a move to another volume is not finished: " CSV_MOVE_HINT);
+			return say(t, BAD, "csvadm vm move has not finished: wait for it, or run it again");
 		return say(t, BAD, "QEMU's %s job %s is %s: wait for it, or cancel it", csv_json_text(job, "type"),
 			   csv_json_text(job, "id"), csv_json_text(job, "status"));
 	}

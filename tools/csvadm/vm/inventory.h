@@ -10,7 +10,6 @@
 
 #define CSV_MOVE_UNFINISHED "the move of %s to %s is not finished"
 #define CSV_MOVE_HINT "wait for it, or run csvadm vm move again"
-#define CSV_MOVE_JOB "csvfs-move-" /* starts the IDs of a move's block jobs: vm/launch/watch.py */
 
 struct csv_inventory {
 	char self[CSV_NODENAME_MAX + 1]; /* this node */

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "lib/text/json.h"
-#include "tools/csvadm/vm/inventory.h"
+#include "lib/vm/vmfile.h"
 #include "tools/csvadm/vm/qemu.h"
 #include "tools/csvadm/vm/release.h"
 #include "tools/csvadm/vm/show.h"
