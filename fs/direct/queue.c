@@ -38,8 +38,9 @@ struct request {
 	struct block_request block;
 	uint16_t head;
 	enum csv_err err;
-	uint64_t done;	  /* bytes */
-	size_t piece_len; /* of the piece in the engine */
+	uint64_t done;		     /* bytes */
+	size_t piece_len;	     /* of the piece in the engine */
+	struct csv_io_timer waiting; /* keeps it pending in the metrics between its tries */
 	int npiece;
 	struct iovec piece[PIECE_SEGMENTS];
 	struct ring_chain chain;
@@ -137,6 +138,7 @@ static void read_events(struct queue *q)
 
 static void put(struct queue *q, struct request *req)
 {
+	csv_io_end(&req->waiting, false);
 	q->taken--;
 	q->writing -= writing_of(req);
 	csv_list_del(&req->link);
@@ -173,6 +175,12 @@ static bool must_wait(const struct request *req)
 
 static void hold(struct queue *q, struct request *req)
 {
+	enum csv_stats_op op = req->block.op == BLOCK_READ    ? CSV_STATS_READ
+			       : req->block.op == BLOCK_FLUSH ? CSV_STATS_FLUSH
+							      : CSV_STATS_WRITE;
+
+	if (!req->waiting.io && req->err != CSV_INTR)
+		csv_io_begin(&req->waiting, &q->m->stats, &q->caller.handle->stats, op);
 	if (!q->warned && req->err != CSV_INTR)
 		csv_warn("a request of %s waits, and is tried again every second: %s", q->caller.handle->vm,
 			 csv_err_text(req->err));
@@ -273,6 +281,7 @@ static struct request *spare(struct queue *q)
 	if (req || !(req = malloc(sizeof(*req))))
 		return req;
 	req->q = q;
+	req->waiting = (struct csv_io_timer){ 0 };
 	csv_list_push_back(&q->spare, &req->link);
 	return req;
 }

@@ -72,6 +72,7 @@ def test_a_guest_migrates_and_survives_faults(cluster, web1, place, tmp_path):
     n2.run(["sh", "-c", f"kill -KILL {' '.join(helpers(n2))}"])
     wait_until("the processes to end", lambda: not helpers(n2))
     wait_until("the report", lambda: "[disk 2] has lost its process" in run(n2, 0, "vm", "show", "web1").stderr)
+    assert "has lost its process" in run(n2, 0, "vm", "resume", "web1").stderr
     web1.moves()
     assert not run(n1, 0, "vm", "show", "web1").stderr
     web1.execute("stop")

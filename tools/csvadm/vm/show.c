@@ -54,7 +54,14 @@ enum csv_err csv_cmd_vm_list(struct csv_call *c)
 	return err;
 }
 
-json_t *csv_vm_state_json(const struct csv_call *c, const struct csv_vm_target *vm)
+static void report_if_ended(void *arg, const struct csv_disk_helper *helper)
+{
+	if (helper->process < 0)
+		csv_warning(arg, "%s has lost its process, so the guest waits for it; migrate or restart the VM",
+			    helper->disk);
+}
+
+json_t *csv_vm_state_json(struct csv_call *c, const struct csv_vm_target *vm)
 {
 	static const char *const sockets[] = { CSV_VM_MONITOR, "serial", "vnc" };
 	bool launched = vm->here && !strcmp(vm->manager, CSV_MANAGER_LAUNCH);
@@ -65,6 +72,8 @@ json_t *csv_vm_state_json(const struct csv_call *c, const struct csv_vm_target *
 
 	if (monitor)
 		csv_qmp_close(monitor);
+	if (vm->here)
+		csv_disk_helpers_each(c->run_dir, vm->name, report_if_ended, c);
 	csv_out_str(out, "guest", status);
 	json_object_set_new(out, "pid", pid ? json_integer(pid) : json_null());
 	for (size_t i = 0; i < sizeof(sockets) / sizeof(sockets[0]); i++) {
@@ -74,13 +83,6 @@ json_t *csv_vm_state_json(const struct csv_call *c, const struct csv_vm_target *
 		csv_out_str(out, sockets[i], exists ? path : NULL);
 	}
 	return out;
-}
-
-static void report_if_ended(void *arg, const struct csv_disk_helper *helper)
-{
-	if (helper->process < 0)
-		csv_warning(arg, "%s has lost its process, so the guest waits for it; migrate or restart the VM",
-			    helper->disk);
 }
 
 enum csv_err csv_cmd_vm_show(struct csv_call *c)
@@ -97,8 +99,6 @@ enum csv_err csv_cmd_vm_show(struct csv_call *c)
 		csv_warning(c, "%s", c->why.text);
 	csv_why_init(&c->why);
 	c->result = csv_vm_state_json(c, &vm);
-	if (vm.here)
-		csv_disk_helpers_each(c->run_dir, vm.name, report_if_ended, c);
 	csv_why_init(&why);
 	if (*vm.definition && csv_vm_describe(vm.definition, c->result, &why))
 		csv_warning(c, "%s", why.text);
