@@ -19,7 +19,7 @@
 
 /* A successor uses only the last three. */
 struct keep_page {
-	struct csv_list link;	/* by_age, unused, or the list of a staged write */
+	struct csv_list link;	/* by_age, or the list of a staged write */
 	struct keep_page *next; /* in its hash chain */
 	uint64_t number;	/* offset on the LUN / KEEP_PAGE */
 	uint64_t seq;		/* of the last write to it */
@@ -62,26 +62,29 @@ static void set_valid(struct keep_page *p, unsigned valid)
 	CSV_CRASH_POINT();
 }
 
-static struct keep_page *unused_page(struct keep_store *s)
+static struct keep_page *take_page(struct keep_store *s, size_t index)
 {
-	struct keep_page *p;
-
-	s->freed = NULL;
-	if (csv_list_empty(&s->unused)) {
-		CSV_ASSERT(s->touched <= s->room);
-		return &s->pages[s->touched++];
-	}
-	p = csv_list_entry(s->unused.next, struct keep_page, link);
-	csv_list_del(&p->link);
-	return p;
+	CSV_ASSERT(index <= s->room);
+	s->taken[index / 64] |= 1ull << index % 64;
+	s->touched = true;
+	return &s->pages[index];
 }
 
-/* The page that was freed last is used first, while it is in the processor's cache.  But neighbours keep their order.
- */
-static void free_page(struct keep_store *s, struct keep_page *p)
+/* The lowest one.  So a large write gets neighbours, in whatever order small ones have freed them. */
+static struct keep_page *unused_page(struct keep_store *s)
 {
-	csv_list_insert(s->freed && s->freed + 1 == p ? &s->freed->link : &s->unused, &p->link);
-	s->freed = p;
+	while (s->full_words < s->room / 64 && s->taken[s->full_words] == UINT64_MAX)
+		s->full_words++;
+	CSV_ASSERT(s->taken[s->full_words] != UINT64_MAX);
+	return take_page(s, s->full_words * 64 + (size_t)__builtin_ctzll(~s->taken[s->full_words]));
+}
+
+static void free_page(struct keep_store *s, const struct keep_page *p)
+{
+	size_t index = (size_t)(p - s->pages);
+
+	s->taken[index / 64] &= ~(1ull << index % 64);
+	s->full_words = MIN(s->full_words, index / 64);
 }
 
 static void drop_page(struct keep_store *s, struct keep_page *p)
@@ -147,17 +150,14 @@ static size_t data_size(const struct keep_store *s)
 /* A crash in put_page() can leave two pages for one place. */
 static void inherit_pages(struct keep_store *s)
 {
-	for (s->touched = s->room + 1; s->touched && !s->pages[s->touched - 1].valid;)
-		s->touched--;
-	for (struct keep_page *p = s->pages; p < s->pages + s->touched; p++) {
+	for (size_t i = 0; i <= s->room; i++) {
+		struct keep_page *p = &s->pages[i];
 		struct keep_page *twin = p->valid ? *link_to(s, p->number) : NULL;
 
 		if (twin && twin->seq >= p->seq)
 			set_valid(p, 0);
 		if (p->valid)
-			add_page(s, p);
-		else
-			csv_list_push_back(&s->unused, &p->link);
+			add_page(s, take_page(s, i));
 	}
 	csv_list_each(struct keep_page, page, &s->by_age, link)
 		page->seq = 1;
@@ -167,10 +167,10 @@ enum csv_err keep_store_init(struct keep_store *s, size_t bytes, bool inherit)
 {
 	*s = (struct keep_store){ .room = bytes / KEEP_PAGE };
 	csv_list_init(&s->by_age);
-	csv_list_init(&s->unused);
 	s->notes = csv_shm_map("kept", index_size(s) + data_size(s), NULL);
 	s->hash = calloc(s->room, sizeof(struct keep_page *));
-	if (!s->notes || !s->hash) {
+	s->taken = calloc(s->room / 64 + 1, sizeof(*s->taken));
+	if (!s->notes || !s->hash || !s->taken) {
 		keep_store_destroy(s);
 		return CSV_NOMEM;
 	}
@@ -187,6 +187,7 @@ void keep_store_destroy(struct keep_store *s)
 {
 	csv_shm_unmap(s->notes, index_size(s) + data_size(s));
 	free(s->hash);
+	free(s->taken);
 }
 
 void keep_store_shrink(struct keep_store *s)
@@ -194,8 +195,7 @@ void keep_store_shrink(struct keep_store *s)
 	if (s->used || s->staged || !s->touched)
 		return;
 	csv_shm_clear(s->data, data_size(s));
-	csv_list_init(&s->unused);
-	s->touched = 0;
+	s->touched = false;
 }
 
 /* ---- requests ------------------------------------------------------------------------------- */

@@ -24,14 +24,14 @@ struct keep_notes {
 struct keep_store {
 	size_t room, used;       /* pages */
 	size_t staged;           /* pages that writes in flight are filling */
-	size_t touched;          /* pages at the start of the pool that have been used since the last shrink */
+	bool touched;            /* a page has been used since the last shrink */
 	struct keep_notes *notes; /* these three: one region; the kernel provides memory only for what is touched */
 	struct keep_page *pages;
 	unsigned char *data;
 	struct keep_page **hash; /* `room` chains */
 	struct csv_list by_age;  /* pages in use, the least recently written first */
-	struct csv_list unused;
-	struct keep_page *freed; /* the newest of those; NULL after one has been taken */
+	uint64_t *taken;         /* a bit for each page that is in use or staged */
+	size_t full_words;       /* so many words at its start have no free page */
 };
 
 /* With `inherit` it starts with a predecessor's copies, all with `seq` 1.  NOMEM. */

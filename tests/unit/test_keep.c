@@ -356,6 +356,22 @@ static void test_memory_that_changes_in_flight(void **state)
 	}
 }
 
+static void test_large_copy_is_one_piece_after_small_writes(void **state)
+{
+	static unsigned char data[8 * PAGE];
+	struct job j = { .iov = { data, sizeof(data) } };
+
+	j.io = (struct csv_io){ CSV_IO_WRITE, CSV_IO_UNSTABLE, 0, sizeof(data), &j.iov, 1, job_done, &j };
+	for (uint64_t i = 0; i < 40; i++)
+		assert_ok(put(i * i % 13 * PAGE, PAGE, 'a', 0));
+	assert_ok(csv_bdev_flush(dev));
+	t.hold = CSV_IO_WRITE;
+	csv_bdev_submit(dev, &j.io);
+	assert_int_equal(t.held[0]->niov, 1);
+	release();
+	assert_ok(finish(&j));
+}
+
 static void *rewrite(void *stop)
 {
 	static unsigned char sector[512];
@@ -717,6 +733,7 @@ int main(void)
 		CACHED(test_memory_that_changes_in_flight),
 		CACHED(test_read_finds_a_page_that_is_being_replaced),
 		CACHED(test_large_write),
+		CACHED(test_large_copy_is_one_piece_after_small_writes),
 		CACHED(test_write_during_flush),
 		CACHED(test_what_is_not_sent_again),
 		CACHED(test_stopped),
