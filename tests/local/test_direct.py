@@ -292,7 +292,7 @@ def test_a_write_waits_for_space(kept):
         guest.memory[8 * MIB:16 * MIB] = data
         guest.offer(7, WRITE, MIB, [(8 * MIB, len(data))])
         wait_until("the warning", lambda: "waits, and is tried again" in kept.log())
-        assert scrape(kept)("csvfs_disk_io_pending_requests", op="write")
+        assert scrape(kept.volume)("csvfs_disk_io_pending_requests", op="write")
         for disturb in (kept.crash, lambda: reload(kept.mnt), lambda: None):
             assert guest.read(0, PAGE) == bytes(PAGE)
             disturb()
@@ -302,5 +302,5 @@ def test_a_write_waits_for_space(kept):
         guest.start(base)
         filler.unlink()
         assert guest.answer() == (7, OK) and guest.read(MIB, len(data)) == data
-        assert not scrape(kept)("csvfs_disk_io_pending_requests", op="write")
+        assert not scrape(kept.volume)("csvfs_disk_io_pending_requests", op="write")
     kept.umount()
