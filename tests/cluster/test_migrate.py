@@ -543,10 +543,14 @@ def test_destination_vm_dies_at_the_switch_over(cluster, web1):
 
 
 def test_abort_is_not_answered(cluster, web1):
-    """The destination's VM is dead, and csvlockd here with it: what became of the disks is not known."""
+    """The destination's VM is dead, and csvlockd here with it: what became of the disks is not known.
+
+    QEMU may report `completed` although its peer is dead, and csvadm then asks csvlockd at once. Without the answer to
+    migrate-continue, it always asks QEMU first.
+    """
     with Held(cluster, "query-migrate") as held:
         kill_qemu(held.n2)
-        held.go_on()
+        held.go_on("drop")
         held.wait()
         held.n1.run(["kill", "-KILL", str(held.n1.pid_of("csvlockd"))])
         code, done, err = held.end()

@@ -106,6 +106,7 @@ def test_detached_mount_leaves_the_session_to_the_new_one(cluster, place):
 
     with Agent(one) as holder:
         holder.open("f", f"{place}/f", "O_RDWR|O_CREAT")
+        holder.fsync("f")  # The fence would otherwise take the new directory with it.
         adm(cluster.node("n2"), "node", "fence", "n1", "--yes")
         state_becomes(cluster, "n1", "fenced", "")
         one.run(["umount", "--lazy", MOUNT_POINT])
