@@ -7,12 +7,12 @@
 
 #include "lib/base/files.h"
 #include "lib/text/json.h"
-#include "vm/helpers.h"
 #include "vm/running.h"
 #include "lib/vm/vmfile.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/inventory.h"
 #include "tools/csvadm/vm/qemu.h"
+#include "tools/csvadm/vm/waiting.h"
 
 static void warn_of_gaps(struct csv_call *c, const struct csv_inventory *inv)
 {
@@ -54,13 +54,6 @@ enum csv_err csv_cmd_vm_list(struct csv_call *c)
 	return err;
 }
 
-static void report_if_ended(void *arg, const struct csv_disk_helper *helper)
-{
-	if (helper->process < 0)
-		csv_warning(arg, "%s has lost its process, so the guest waits for it; migrate or restart the VM",
-			    helper->disk);
-}
-
 json_t *csv_vm_state_json(struct csv_call *c, const struct csv_vm_target *vm)
 {
 	static const char *const sockets[] = { CSV_VM_MONITOR, "serial", "vnc" };
@@ -73,7 +66,7 @@ json_t *csv_vm_state_json(struct csv_call *c, const struct csv_vm_target *vm)
 	if (monitor)
 		csv_qmp_close(monitor);
 	if (vm->here)
-		csv_disk_helpers_each(c->run_dir, vm->name, report_if_ended, c);
+		csv_vm_warn_of_waiting_disks(c, vm->name);
 	csv_out_str(out, "guest", status);
 	json_object_set_new(out, "pid", pid ? json_integer(pid) : json_null());
 	for (size_t i = 0; i < sizeof(sockets) / sizeof(sockets[0]); i++) {
@@ -89,9 +82,10 @@ enum csv_err csv_cmd_vm_show(struct csv_call *c)
 {
 	struct csv_vm_target vm;
 	enum csv_err err = csv_vm_target(c, c->argv[1], &vm);
+	bool located = !err;
 	struct csv_why why;
 
-	if (!err)
+	if (located)
 		err = csv_vm_locate(c, &vm);
 	if (err && !vm.has_namesake)
 		return err;
@@ -103,7 +97,9 @@ enum csv_err csv_cmd_vm_show(struct csv_call *c)
 	if (*vm.definition && csv_vm_describe(vm.definition, c->result, &why))
 		csv_warning(c, "%s", why.text);
 	csv_why_init(&why);
-	if (csv_vm_refuse_moving(c, vm.name, &why))
+	if (*vm.moves_to)
+		csv_warning(c, CSV_MOVE_UNFINISHED "; " CSV_MOVE_HINT, vm.name, vm.moves_to);
+	else if (!located && csv_vm_refuse_moving(c, vm.name, &why))
 		csv_warning(c, "%s; %s", why.text, why.hint);
 	return CSV_OK;
 }

@@ -7,7 +7,7 @@
 
 /*
  * The state of a located VM. If vm-launch runs it on this node, also its process, run state and sockets. It warns of a
- * direct disk that has lost its process.
+ * direct disk that waits.
  */
 json_t *csv_vm_state_json(struct csv_call *c, const struct csv_vm_target *vm);
 

@@ -174,6 +174,8 @@ enum csv_err csv_vm_locate(struct csv_call *c, struct csv_vm_target *vm)
 	if (!err)
 		err = choose(c, &inv, vm);
 	memcpy(vm->self, inv.self, sizeof(vm->self));
+	snprintf(vm->moves_to, sizeof(vm->moves_to), "%s",
+		 csv_json_text(csv_inventory_find_move(&inv, vm->name), "name"));
 	vm->here = !err && *vm->node && !strcmp(vm->node, inv.self);
 	csv_inventory_free(&inv);
 	return err;

@@ -19,6 +19,7 @@ struct csv_vm_target {
 	char manager[16];
 	char self[CSV_NODENAME_MAX + 1]; /* this node */
 	bool here;
+	char moves_to[256]; /* the volume of a vm move that has not finished; empty: none */
 };
 
 /*

@@ -1,0 +1,14 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Direct disks that wait. QEMU does not know of that, and reports their guest as running. */
+#ifndef CSV_TOOLS_VM_WAITING_H
+#define CSV_TOOLS_VM_WAITING_H
+
+#include "tools/csvadm/csvadm.h"
+
+/*
+ * Warns of each direct disk of a VM on this node that has lost its process, or whose request csvfs keeps retrying.
+ * It can take two seconds if a disk is busy and has had an error before.
+ */
+void csv_vm_warn_of_waiting_disks(struct csv_call *c, const char *vm);
+
+#endif
