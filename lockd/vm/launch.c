@@ -28,6 +28,8 @@
 
 #define DEFINITION_MAX (1u << 20)
 #define OUTPUT_MAX 4096u
+#define HOOK_BUSY 3 /* exit codes of the hook: vm/launch/errors.py */
+#define HOOK_KEPT 10
 #define MISMATCH 120 /* exit codes of the child before it is the hook */
 #define UNREADABLE 121
 #define NO_HOOK 122
@@ -151,6 +153,11 @@ static void last_line(const char *text, char *line, size_t size)
 	snprintf(line, size, "%.*s", (int)(text + len - at), at);
 }
 
+static enum csv_err error_of(int code)
+{
+	return code == HOOK_BUSY ? CSV_BUSY : code == HOOK_KEPT ? CSV_KEPT : CSV_IO;
+}
+
 static void failed(struct launch *l, int status)
 {
 	int code = WIFEXITED(status) ? WEXITSTATUS(status) : -1;
@@ -167,7 +174,7 @@ static void failed(struct launch *l, int status)
 		answer(l, CSV_IO, why);
 	} else {
 		last_line(l->output, why, sizeof(why));
-		answer(l, code == 3 ? CSV_BUSY : CSV_IO, *why ? why : "vm-launch did not answer");
+		answer(l, error_of(code), *why ? why : "vm-launch did not answer");
 	}
 }
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """VMs of vm-launch with io = direct: they migrate, survive faults, and have checkpoints, backups and growth."""
+import concurrent.futures
 import os
 import re
 import socket
@@ -118,6 +119,20 @@ def test_checkpoints_backups_and_refusals(web1, place, tmp_path, disks):  # noqa
     web1.define("a.raw" + DIRECT, "disk0.raw" + DIRECT)
     web1.is_refused("disk 0 uses .*disk0.raw")
     goes_on(n1)
+    # A clone shares the disk's blocks, so each write needs new space.
+    web1.define("disk0.raw" + DIRECT, "a.raw" + DIRECT)
+    web1.execute("stop")
+    csvadm(n1, "vm", "checkpoint", "create", vm, "full")
+    try:
+        web1.shell("for size in 1G 64M 4M 256K 4K; do"
+                   " while fallocate -o $(stat -c %s filler || echo 0) -l $size filler; do :; done; done")
+        web1.execute("cont")
+        said = wait_until("the warning", lambda: run(n1, 0, "vm", "show", "web1").stderr)
+        assert re.search(r"disk0.raw waits.*volume vol1 has .* free", said) and "a.raw" not in said
+    finally:
+        web1.shell("rm filler")
+    goes_on(n1)
+    assert not run(n1, 0, "vm", "show", "web1").stderr
     assert "\nE" not in records(n1)[web1.logged[0]:]
 
 
@@ -174,9 +189,39 @@ def test_no_mirror_replaces_the_disk(web1, place):
     assert "\nE" not in records(web1.node)[web1.logged[0]:]
 
 
-def test_the_guest_stays_if_the_destination_loses_its_disk(cluster, web1):
+def kill_during_start(web1, has_arrived, gate):
+    """The destination's start waits at the FIFO `gate`. Its disk's process is killed there."""
+    n2 = web1.nodes[1]
+    wait_until("the last start's processes to end", lambda: not helpers(n2) and not qemus(n2))
+    n2.run(["sh", "-c", 'mkdir -p /run/csvfs/vm && rm -f "$0" /run/csvfs/vm/web1.definition && mkfifo "$0"', gate])
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        job = pool.submit(web1.try_to_migrate)
+        try:
+            wait_until("the destination's start", lambda: helpers(n2) and has_arrived())
+            pid, = helpers(n2)
+            n2.run(["kill", "-KILL", pid])
+            wait_until("the process to end", lambda: n2.run(["ps", "-o", "state=", pid], check=False).stdout in "Z\n")
+        finally:
+            with open(n2.path(gate), "r+b", buffering=0) as fifo:
+                fifo.write(b"\n")
+                n2.path(gate).unlink()
+                done = job.result()
+    assert done.returncode == KEPT, done.stderr
+    line, = done.stderr.splitlines()
+    assert re.search(r"node n2: .*the process of \[disk 0\] was killed.*stays at the source; migrate again", line)
+    goes_on(web1.node)
+
+
+def test_the_guest_stays_if_the_destination_loses_its_disk(cluster, web1, tmp_path):
     n1, n2 = web1.nodes
     web1.start("disk0.raw" + DIRECT)
+    # Before QEMU has asked the process anything, and when QEMU is ready.
+    hook, qemu = n2.path("/etc/csvfs/hooks/vm-launch"), tmp_path / "qemu"
+    qemu.write_text('#!/bin/sh\n[ ! -p /run/gate ] || read -r _ </run/gate\nexec qemu-system-x86_64 "$@"\n')
+    qemu.chmod(0o755)
+    hook.write_text(f'#!/bin/sh\nCSV_QEMU={qemu} exec {BIN}/csv-vm-launch "$@"\n')
+    kill_during_start(web1, lambda: True, "/run/gate")
+    kill_during_start(web1, n2.path("/run/csvfs/vm/web1.definition").exists, "/run/csvfs/vm/web1.hardware")
     with Held(cluster) as held:
         n2.run(["sh", "-c", f"kill -KILL {' '.join(helpers(n2))}"])
         wait_until("the destination to end", lambda: not qemus(n2))
@@ -226,6 +271,19 @@ def test_linux_verifies_its_reads_during_migrations(web1, place):
     adm(n1, "vhd", "resize", f"{place}/a.raw", "--size", "96M")
     web1.execute("cont")
     wait_until("the new sizes", lambda: f"SIZE 2 {128 << 20}" in records(n1) and f"SIZE 0 {96 << 20}" in records(n1))
+    # The destination tells a guest that has been paused since its disks grew.
+    web1.execute("stop")
+    adm(n1, "vhd", "resize", f"{place}/a.raw", "--size", "112M")
+    adm(n1, "vhd", "resize", f"{place}/c.vhdx", "--size", "144M")
+    assert web1.try_to_migrate().returncode == 0
+    web1.nodes.reverse()
+    web1.logged.reverse()
+    web1.execute("cont")
+    for size in (f"SIZE 0 {112 << 20}", f"SIZE 2 {144 << 20}"):
+        wait_until(f"the guest to say {size}", lambda size=size: size in records(web1.node)[web1.logged[0]:])
+    wait_until("the notes to go", lambda: not any("trusted.csvfs.guest-size" in os.listxattr(n1.path(f"{place}/{name}"))
+                                                  for name in ("a.raw", "c.vhdx")))
+    goes_further()
     for _ in range(int(os.environ.get("MIGRATIONS", 2))):
         web1.moves()
         goes_further()

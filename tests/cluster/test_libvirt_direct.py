@@ -131,6 +131,11 @@ def test_linux_sees_its_disks_grow(hosts, web1, place):  # noqa: F811
     rounds = web1.log.read_text().count("\nR ")
     wait_until("more rounds", lambda: web1.log.read_text().count("\nR ") > rounds + 2)
     assert "\nE " not in web1.log.read_text()
+    hosts[0].virsh("suspend", "web1")
+    adm(n1, "vhd", "resize", disks[0], "--size", "112M")
+    hosts[0].migrate("web1", hosts[1])
+    hosts[1].virsh("resume", "web1")
+    says(f"SIZE 0 {112 << 20}")
 
 
 def test_mistakes_backups_and_saved_memory(hosts, web1, place, tmp_path):  # noqa: F811

@@ -29,21 +29,26 @@ START_S = 600.0  # for libvirt, from its hook until QEMU connects
 
 
 def spawn(program: Path, qemu: int, connection: socket.socket, held: int, disk: Disk, errors: int,
-          *inherited: int) -> subprocess.Popen[str]:
-    """qemu: its pid, or 0 if `connection` listens for a domain of libvirt. held: an O_PATH descriptor of the image."""
+          *inherited: int, stdout: int = subprocess.DEVNULL) -> subprocess.Popen[str]:
+    """qemu: its pid, or 0 if `connection` listens for a domain of libvirt. held: an O_PATH descriptor of the image.
+
+    Unless it is killed, the process ends with one line on `stdout`: its error, or an empty one if QEMU has ended.
+    """
     passed = [connection.fileno(), held]
     return subprocess.Popen([program, "--direct", *map(str, (qemu, *passed)), json.dumps(asdict(disk))],
-                            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=errors, text=True, cwd="/",
+                            stdin=subprocess.DEVNULL, stdout=stdout, stderr=errors, text=True, cwd="/",
                             start_new_session=True, pass_fds=[*passed, *inherited])
 
 
-def start(vm: str, node: Node, qemu: int, connection: socket.socket, image: File, disk: Disk) -> None:
+def start(vm: str, node: Node, qemu: int, connection: socket.socket, image: File, disk: Disk,
+          stdout: int = subprocess.DEVNULL) -> subprocess.Popen[str]:
     """Spawns the process, and records it as one of this VM."""
     held = image.entry.descriptor
     with open(node.run_file(vm, "err"), "ab") as errors, helpers.create_record(vm, node) as record:
         process = spawn(node.csvadm.with_name("csv-vm-launch"), qemu, connection, held, disk, errors.fileno(),
-                        record.fileno())
+                        record.fileno(), stdout=stdout)
         print(process.pid, held, disk.name, file=record)
+    return process
 
 
 def borrow_image(qemu: int, held: int) -> int:
@@ -66,8 +71,11 @@ def accept(listener: socket.socket) -> tuple[socket.socket, int]:
     return peer, struct.unpack_from("i", peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
 
 
-def await_domain(listener: socket.socket, held: int) -> tuple[socket.socket, int]:
-    """One process connects twice: as our lock manager, which has opened the image, and then as QEMU."""
+def await_domain(listener: socket.socket, held: int) -> tuple[socket.socket, int, int]:
+    """One process connects twice: as our lock manager, which has opened the image, and then as QEMU.
+
+    Returns QEMU's connection, its pid and the image.
+    """
     listener.settimeout(START_S)
     peer, pid = accept(listener)
     with peer:
@@ -78,20 +86,26 @@ def await_domain(listener: socket.socket, held: int) -> tuple[socket.socket, int
         peer, other = accept(listener)
         if other == pid:
             listener.close()
-            return peer, image
+            return peer, pid, image
         peer.close()
     raise ConnectionError
 
 
-def serve(peer: socket.socket, image: int, disk: Disk) -> None:
+def is_incoming(qemu: int) -> bool:
+    """Whether QEMU continues a guest from a migration or from saved memory."""
+    return b"-incoming" in Path(f"/proc/{qemu}/cmdline").read_bytes().split(b"\0")
+
+
+def serve(peer: socket.socket, qemu: int, image: int, disk: Disk) -> None:
     """Returns when QEMU has ended. csvadm vhd resize shows as a change of the file."""
     changes = LIBC.inotify_init1(os.O_CLOEXEC)
     if LIBC.inotify_add_watch(changes, f"/proc/self/fd/{image}".encode(), IN_MODIFY) < 0:
         raise OSError(ctypes.get_errno(), "cannot watch the size of the file; raise fs.inotify.max_user_instances")
-    backend = Backend(peer, image, disk)
+    backend = Backend(peer, image, disk, is_incoming(qemu))
     while True:
         if not select.select([peer], [], [], SETTLE_S)[0]:
             backend.start_queues()
+            backend.note_size()
         ready = select.select([peer, changes], [], [])[0]
         if changes in ready:
             os.read(changes, 4096)
@@ -106,15 +120,19 @@ def main(words: list[str]) -> int:
     disk, peer = Disk(**json.loads(words[3])), socket.socket(fileno=connection)
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):  # A guest that shuts down still needs its disk.
         signal.signal(number, signal.SIG_IGN)
+    why = ""
     try:
         if not qemu:
             serve(*await_domain(peer, held), disk)
         elif peer.recv(1, socket.MSG_PEEK):  # QEMU opens its drives before its devices.
-            serve(peer, borrow_image(qemu, held), disk)
+            serve(peer, qemu, borrow_image(qemu, held), disk)
     except ConnectionError:
         pass
     except (ProtocolError, OSError, OverflowError, struct.error) as error:  # The last two: an address is too large.
-        print(f"vm-launch: {disk.name} has stopped: {error}", file=sys.stderr, flush=True)
+        why = f"{disk.name} has stopped: {error}"
+        print(f"vm-launch: {why}", file=sys.stderr, flush=True)
+    with contextlib.suppress(OSError):  # Nobody reads this once the VM has started.
+        print(why, flush=True)
     # csvfs gives up a killed process's requests that wait for a lock.
     os.kill(os.getpid(), signal.SIGKILL)
     return 1

@@ -2,6 +2,7 @@
 """The launcher's one exception, and its exit statuses, which are those of csvadm."""
 
 FAILED, INVALID, BUSY, MISSING = 1, 2, 3, 4
+KEPT = 10  # only for an incoming VM
 
 
 class LaunchError(Exception):

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from . import channels, containers, helpers, images, shared, stale, tls, watch
 from .definition import Definition, Disk
-from .errors import BUSY, FAILED, LaunchError
+from .errors import BUSY, FAILED, KEPT, LaunchError
 from .files import Entry, File
 from .identity import Identity
 from .node import Node
@@ -23,6 +23,7 @@ from .qmp import Qmp
 
 # For each answer of a starting QEMU, which waits for its disks while a lost path or a recovery pauses the volume.
 START_DEADLINE_S = 150.0
+DIRECT_END_S = 5.0  # how long a failed start waits for the processes of its direct disks
 TPM_LOCK = ".lock"  # swtpm opens and locks this file of its directory before it touches the state
 IN_USE = re.compile(r'Failed to get ".*" lock|Device or resource busy')
 
@@ -150,11 +151,27 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
             os.close(descriptor)
 
 
-def start_direct(definition: Definition, disk: Disk, node: Node, qemu: int, connection: socket.socket) -> None:
+def start_direct(definition: Definition, disk: Disk, node: Node, qemu: int,
+                 connection: socket.socket) -> subprocess.Popen[str]:
     from . import direct, vhost  # A migration waits for vm-launch, and most VMs need neither.
-    direct.start(definition.name, node, qemu, connection, disk.top.file, vhost.Disk(
+    return direct.start(definition.name, node, qemu, connection, disk.top.file, vhost.Disk(
         f"[{disk.section}]", direct_queues(definition), disk.top.size, disk.top.discards, disk.serial or "",
-        disk.sector_size, disk.physical_sector_size))
+        disk.sector_size, disk.physical_sector_size), subprocess.PIPE)
+
+
+def direct_failure(servers: dict[str, subprocess.Popen[str]], incoming: bool) -> LaunchError | None:
+    """After QEMU's end: the error if the process of a direct disk has ended first. servers: by the disk's section."""
+    deadline = time.monotonic() + DIRECT_END_S
+    for section, server in servers.items():
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            said = server.communicate(timeout=max(deadline - time.monotonic(), 0))[0]
+            if said == "\n":
+                continue
+            why = said.strip() or f"the process of [{section}] was killed while the VM was starting"
+            if incoming:
+                return LaunchError(f"{why}. The guest stays at the source; migrate again", KEPT)
+            return LaunchError(f"{why}; start the VM again", FAILED)
+    return None
 
 
 def note_process(pid: int, node: Node) -> None:
@@ -275,13 +292,15 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
     monitor_path, error_path = node.run_file(definition.name, "qmp"), node.run_file(definition.name, "err")
     ours, theirs = socket.socketpair()
     backends: dict[int, socket.socket] = {}
+    servers: dict[str, subprocess.Popen[str]] = {}
     with theirs:
         process, command = start_qemu(definition, node, bool(incoming), theirs.fileno(), backends)
     try:
         note_process(process.pid, node)
         for index, connection in backends.items():
+            disk = definition.disks[index]
             with connection:
-                start_direct(definition, definition.disks[index], node, process.pid, connection)
+                servers[disk.section] = start_direct(definition, disk, node, process.pid, connection)
         with ours, contextlib.closing(connect_monitor(process, monitor_path, error_path)) as monitor:
             check_opened(process.pid, monitor, command)
             check_parents(definition, node)
@@ -296,9 +315,13 @@ def start(definition: Definition, node: Node, incoming: str) -> dict[str, object
             node.run_file(definition.name, "hardware").write_text(f"pid {process.pid} 0\n{definition.hardware()}")
             watch.start(definition, node, ours, monitor, error_path)
             listening = run_or_listen(monitor, incoming, command.channels.tls is not None)
+        if any(server.poll() is not None for server in servers.values()):
+            raise LaunchError(f"a direct disk has lost its process; see {error_path}", FAILED)
     except BaseException as error:
         process.kill()
         process.wait()
+        if isinstance(error, (LaunchError, OSError)) and (cause := direct_failure(servers, bool(incoming))):
+            raise cause from None
         if isinstance(error, LaunchError):
             raise explain(error, definition, node) from None
         raise

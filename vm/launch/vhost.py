@@ -29,6 +29,7 @@ VERSION, REPLY, NEEDS_REPLY = 1, 4, 8
 FILE_KINDS = ("/memfd:", "anon_inode:[eventfd]", "socket:")
 NO_DESCRIPTOR = 1 << 8
 CONFIG_HAS_CHANGED = 2  # our only message
+GUEST_SIZE = "trusted.csvfs.guest-size"  # bytes, in decimal; only while the guest has not been told of a growth
 
 SEG_MAX, BLK_SIZE, FLUSH, TOPOLOGY, MQ, DISCARD, WRITE_ZEROES = (1 << bit for bit in (2, 6, 9, 10, 12, 13, 14))
 LOG_ALL, INDIRECT, EVENT_INDEX, PROTOCOL, VERSION_1 = (1 << bit for bit in (26, 28, 29, 30, 32))
@@ -120,9 +121,9 @@ class Queue:
 
 
 class Backend:
-    """image: a descriptor of the disk on csvfs, for writing."""
+    """image: a descriptor of the disk on csvfs, for writing. incoming: the guest has run in another QEMU."""
 
-    def __init__(self, peer: socket.socket, image: int, disk: Disk) -> None:
+    def __init__(self, peer: socket.socket, image: int, disk: Disk, incoming: bool) -> None:
         self.peer, self.image, self.disk = peer, image, disk
         self.features = 0
         self.regions: list[Region] = []
@@ -130,6 +131,8 @@ class Backend:
         self.queues = [Queue() for _ in range(disk.queues)]
         self.channel: Descriptor | None = None
         self.capacity = self.told = self.measure()
+        self.noted = self.read_note()
+        self.inherited = self.noted if incoming and self.noted < self.capacity else 0
         fcntl.ioctl(image, CSV_IOC_QUEUE, bytes(QUEUE_BYTES))  # This tells csvfs that queues will come.
 
     # ---- the queues ----
@@ -213,6 +216,28 @@ class Backend:
             with contextlib.suppress(OSError):
                 os.write(self.channel.number, HEADER.pack(CONFIG_HAS_CHANGED, VERSION, 0))
 
+    def read_note(self) -> int:
+        try:
+            return max(int(os.getxattr(self.image, GUEST_SIZE)), 0)
+        except (OSError, ValueError):
+            return 0
+
+    def note_size(self) -> None:
+        """Leaves the size that the guest knows for the next QEMU, in case the guest migrates before it is told.
+
+        QEMU 7.2 interrupts the guest only if a size differs from the last that it has read itself. So a destination
+        first gives it the noted size, and then announces the real one.
+        """
+        known = self.inherited or self.told
+        note = known if known < self.capacity else 0
+        if note != self.noted:
+            with contextlib.suppress(OSError):  # The next message of QEMU causes another try.
+                if note:
+                    os.setxattr(self.image, GUEST_SIZE, str(note).encode())
+                elif self.read_note():
+                    os.removexattr(self.image, GUEST_SIZE)
+                self.noted = note
+
     def follow_size(self) -> None:
         if (size := self.measure()) != self.capacity:
             self.stop(*self.queues)
@@ -221,9 +246,9 @@ class Backend:
     def config(self) -> bytes:
         """struct virtio_blk_config."""
         disk = self.disk
-        self.told = self.capacity
+        self.told, self.inherited = self.inherited or self.capacity, 0
         exponent = max(disk.physical_sector_size // disk.sector_size, 1).bit_length() - 1
-        return struct.pack("<Q4xI4xIB9xHIIIIIB3x", self.capacity // SECTOR, SEGMENTS_MAX, disk.sector_size, exponent,
+        return struct.pack("<Q4xI4xIB9xHIIIIIB3x", self.told // SECTOR, SEGMENTS_MAX, disk.sector_size, exponent,
                            disk.queues, ZERO_SECTORS_MAX, 1, disk.sector_size // SECTOR, ZERO_SECTORS_MAX, 1,
                            disk.discards)
 
