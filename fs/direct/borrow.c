@@ -2,7 +2,6 @@
 #include "fs/direct/borrow.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/pidfd.h>
@@ -45,14 +44,15 @@ enum csv_err borrow_memory(int process, const struct csv_ioctl_queue *ask, struc
 	return ask->log.size ? borrow_region(process, &ask->log, g, guest_add_log) : CSV_OK;
 }
 
-/* A write to anything else could block a thread that completes other disks' requests. */
 enum csv_err borrow_eventfd(int process, int number, int *fd)
 {
 	char path[32], kind[32] = "";
 
 	TRY(borrow(process, number, fd));
 	snprintf(path, sizeof(path), "/proc/self/fd/%d", *fd);
-	if (readlink(path, kind, sizeof(kind) - 1) < 0 || strcmp(kind, "anon_inode:[eventfd]") != 0)
-		return CSV_INVAL;
-	return fcntl(*fd, F_GETFL) & O_NONBLOCK ? CSV_OK : CSV_INVAL;
+	if (readlink(path, kind, sizeof(kind) - 1) > 0 && strcmp(kind, "anon_inode:[eventfd]") == 0)
+		return CSV_OK;
+	close(*fd);
+	*fd = -1;
+	return CSV_INVAL;
 }

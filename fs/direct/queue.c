@@ -18,6 +18,7 @@
 
 #include "fs/direct/block.h"
 #include "fs/direct/borrow.h"
+#include "fs/direct/interrupt.h"
 #include "fs/image/image.h"
 #include "lib/base/loop.h"
 #include "lib/bdev/iov.h"
@@ -51,7 +52,8 @@ struct queue {
 	struct csv_ioctl_queue disk;
 	struct queue_caller caller;
 	struct guest guest;
-	int epoll, call, event[EVENTS];
+	struct interrupt *call;
+	int epoll, event[EVENTS];
 	_Atomic bool takes, is_due; /* for peek(), from unlock() */
 
 	pthread_mutex_t lock; /* covers the rest */
@@ -149,7 +151,7 @@ static void interrupt_guest(void *arg)
 {
 	const struct queue *q = arg;
 
-	eventfd_write(q->call, 1);
+	interrupt_send(q->call);
 }
 
 static void answer(struct queue *q, struct request *req)
@@ -390,9 +392,12 @@ void queue_interrupt(struct queue *q)
 
 static enum csv_err connect_queue(struct queue *q, int process)
 {
+	int call;
+
 	TRY(borrow_memory(process, &q->disk, &q->guest));
 	TRY(ring_init(&q->ring, &q->guest, &q->disk));
-	TRY(borrow_eventfd(process, q->disk.call, &q->call));
+	TRY(borrow_eventfd(process, q->disk.call, &call));
+	TRY(interrupt_open(call, &q->call));
 	TRY(borrow_eventfd(process, q->disk.kick, &q->event[KICK]));
 	TRY(borrow_eventfd(process, q->disk.stop, &q->event[STOP]));
 	q->event[WAKE] = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -421,7 +426,6 @@ enum csv_err queue_open(struct csv_mount *m, const struct csv_ioctl_queue *ask, 
 			     .disk = *ask,
 			     .caller = *caller,
 			     .epoll = -1,
-			     .call = -1,
 			     .event = { -1, -1, -1, -1 },
 			     .lock = PTHREAD_MUTEX_INITIALIZER,
 			     .spare = CSV_LIST_INIT(q->spare),
@@ -440,13 +444,14 @@ enum csv_err queue_open(struct csv_mount *m, const struct csv_ioctl_queue *ask, 
 
 void queue_close(struct queue *q)
 {
-	const int fds[] = { q->epoll, q->call, q->event[KICK], q->event[WAKE], q->event[STOP], q->event[TIMER] };
+	const int fds[] = { q->epoll, q->event[KICK], q->event[WAKE], q->event[STOP], q->event[TIMER] };
 
 	for (size_t i = 0; i < sizeof(fds) / sizeof(fds[0]); i++)
 		if (fds[i] >= 0)
 			close(fds[i]);
 	csv_list_each_safe(struct request, req, &q->spare, link)
 		free(req);
+	interrupt_close(q->call);
 	guest_free(&q->guest);
 	pthread_mutex_destroy(&q->lock);
 	free(q);

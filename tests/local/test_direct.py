@@ -202,6 +202,31 @@ def test_unsafe_memory_and_users_are_refused(mnt):
         assert as_user(65534, lambda: fcntl.ioctl(guest.image, CSV_IOC_QUEUE, bytes(368))) == errno.EPERM
 
 
+# Safety rules: D1
+def test_an_interrupt_that_would_block_stalls_nothing(kept):
+    """A QEMU shares its eventfd's flags with csvfs. A write to a full eventfd waits for a reader."""
+    with Frontend(make_disks(kept.mnt)[0]) as guest:
+        assert guest.read(0, PAGE) == bytes(PAGE)
+        guest.put(AVAILABLE + 4 + frontend.SIZE * 2, guest.seen)  # The next answer is to be signalled.
+        os.set_blocking(guest.call, True)
+        os.eventfd_write(guest.call, 1)
+        os.eventfd_read(guest.call)
+        os.eventfd_write(guest.call, 2**64 - 2)
+        guest.barrier = lambda: os.eventfd_write(guest.kick, 1)
+        try:
+            for head in range(4):
+                guest.offer(head, WRITE, 0, [(DATA, PAGE)])
+                wait_until("the answer", guest.has_answer)
+                guest.seen += 1
+                guest.put(AVAILABLE + 4 + frontend.SIZE * 2, guest.seen)
+            kept.crash()
+            reload(kept.mnt)
+            assert guest.stop() == guest.offered and not guest.disconnect()
+        finally:
+            os.eventfd_read(guest.call)
+    kept.umount()
+
+
 def test_random_messages(mnt):
     """Each is served, or ends the process with one line."""
     print("seed", SEED)
