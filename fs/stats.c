@@ -52,8 +52,18 @@ void csv_io_begin(struct csv_io_timer *t, struct csv_stats *s, struct csv_stats_
 	struct csv_io_counters *disk = atomic_load_explicit(&u->io, memory_order_acquire);
 
 	t->io = &(disk ? disk : s->other)[op];
+	t->waiting = NULL;
 	t->started_ns = csv_mono_ns();
 	csv_counter_add(&t->io->started, 1);
+}
+
+void csv_io_begin_wait(struct csv_io_timer *t, struct csv_stats *s, struct csv_stats_user *u, enum csv_stats_op op)
+{
+	csv_io_begin(t, s, u, op);
+	if (t->io == &s->other[op])
+		return;
+	t->waiting = &u->disk->record.waiting;
+	csv_counter_add(t->waiting, 1);
 }
 
 void csv_io_end(struct csv_io_timer *t, bool failed)
@@ -62,6 +72,8 @@ void csv_io_end(struct csv_io_timer *t, bool failed)
 		return;
 	csv_counter_add(failed ? &t->io->errors : &t->io->bytes, failed ? 1 : t->bytes);
 	csv_histogram_add(&t->io->latency, csv_mono_ns() - t->started_ns);
+	if (t->waiting)
+		csv_counter_add(t->waiting, UINT64_MAX);
 	t->io = NULL;
 }
 
@@ -211,7 +223,8 @@ static void read_list(struct reading *r, struct csv_list *disks)
 	csv_list_each(const struct csv_disk_stats, d, disks, link) {
 		struct csv_stats_disk copy = { .ino = d->record.ino,
 					       .started_ns = d->record.started_ns,
-					       .open = d->record.open };
+					       .open = d->record.open,
+					       .waiting = csv_counter_get(&d->record.waiting) };
 
 		csv_io_merge(copy.io, d->record.io);
 		csv_io_merge(r->volume->io, copy.io);

@@ -44,6 +44,7 @@ struct csv_stats_user {
 struct csv_io_timer {
 	struct csv_io_counters *io;
 	uint64_t started_ns;
+	uint64_t *waiting; /* the disk's count, if csv_io_begin_wait() has raised it */
 	uint64_t bytes; /* what it has transferred; its owner sets this before csv_io_end() */
 };
 
@@ -61,6 +62,8 @@ void csv_stats_move(struct csv_stats *s, struct csv_stats_user *u, uint64_t ino)
 void csv_stats_close(struct csv_stats *s, struct csv_stats_user *u);
 
 void csv_io_begin(struct csv_io_timer *t, struct csv_stats *s, struct csv_stats_user *u, enum csv_stats_op op);
+/* The same for a request that waits for another try. */
+void csv_io_begin_wait(struct csv_io_timer *t, struct csv_stats *s, struct csv_stats_user *u, enum csv_stats_op op);
 /* Call it before the reply, after which the handle may go. Does nothing if the timer is not running. */
 void csv_io_end(struct csv_io_timer *t, bool failed);
 

@@ -182,7 +182,7 @@ static void hold(struct queue *q, struct request *req)
 							      : CSV_STATS_WRITE;
 
 	if (!req->waiting.io && req->err != CSV_INTR)
-		csv_io_begin(&req->waiting, &q->m->stats, &q->caller.handle->stats, op);
+		csv_io_begin_wait(&req->waiting, &q->m->stats, &q->caller.handle->stats, op);
 	if (!q->warned && req->err != CSV_INTR)
 		csv_warn("a request of %s waits, and is tried again every second: %s", q->caller.handle->vm,
 			 csv_err_text(req->err));

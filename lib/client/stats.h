@@ -59,7 +59,9 @@ struct csv_stats_disk {
 	char vm[64];                           /* empty: programs that belong to no VM */
 	char path[CSV_PROTO_PATH_MAX];         /* inside the volume; empty: not known */
 	struct csv_io_counters io[CSV_STATS_OPS];
+	uint64_t waiting;                      /* requests of a direct disk that wait for another try (D4) */
 };
+#define CSV_STATS_DISK_MIN offsetof(struct csv_stats_disk, waiting) /* the record of release 0.2.0 */
 
 /* The body (`raw`) of csvlockd's answer to CSV_MSG_COUNTERS: migrations away from this node. */
 struct csv_stats_node {

@@ -7,6 +7,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "lib/base/log.h"
@@ -88,7 +89,7 @@ static enum csv_err take_answer(struct csv_sample *s, const struct answer *answe
 	struct csv_stats_header h;
 	struct csv_stats_volume stats;
 	struct csv_sample_volume *v;
-	struct csv_stats_disk disk;
+	struct csv_stats_disk disk = { 0 };
 	const char *disks;
 
 	if (answer->size < sizeof(h))
@@ -96,7 +97,7 @@ static enum csv_err take_answer(struct csv_sample *s, const struct answer *answe
 	memcpy(&h, answer->data, sizeof(h));
 	if (h.magic != CSV_STATS_MAGIC || h.err)
 		return h.magic == CSV_STATS_MAGIC && h.err == CSV_PERM ? CSV_PERM : CSV_OK;
-	if (h.volume_size < sizeof(stats) || h.disk_size < sizeof(disk) ||
+	if (h.volume_size < sizeof(stats) || h.disk_size < CSV_STATS_DISK_MIN ||
 	    answer->size != sizeof(h) + h.volume_size + (uint64_t)h.disks * h.disk_size)
 		return CSV_OK;
 	memcpy(&stats, answer->data + sizeof(h), sizeof(stats));
@@ -108,7 +109,7 @@ static enum csv_err take_answer(struct csv_sample *s, const struct answer *answe
 	v->detailed = true;
 	disks = answer->data + sizeof(h) + h.volume_size;
 	for (size_t i = 0; i < h.disks; i++) {
-		memcpy(&disk, disks + i * h.disk_size, sizeof(disk));
+		memcpy(&disk, disks + i * h.disk_size, MIN(h.disk_size, sizeof(disk)));
 		csv_sample_add_disk(v, &disk);
 	}
 	return CSV_OK;
