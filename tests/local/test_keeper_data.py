@@ -1,16 +1,21 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """What csvfs has acknowledged survives its crash, and no change is made twice (C1, C2, C5)."""
+import contextlib
 import ctypes
 import errno
 import fcntl
 import json
 import os
+import pathlib
+import signal
 import struct
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness import shell
 from harness.wait import wait_until
-from kept import SERVED, _kept, _stoppable, _unmounted  # noqa: F401
+from kept import SERVED, _kept, _stoppable, _unmounted, open_files  # noqa: F401
 from test_checkpoints import Guest, Vm, with_chains
 from test_reload import MIB, STOPPING, make_disks, reload
 from test_slots import slots
@@ -18,6 +23,7 @@ from vhds import opened, refuses, run, vhd, view
 
 BLOCK = 4096
 AT_FDCWD, RENAME_EXCHANGE = -100, 2
+FIFREEZE, FITHAW = 0xc0045877, 0xc0045878
 
 
 def exchange(one, other):
@@ -251,3 +257,67 @@ def test_successor_waits_while_the_lun_is_locked(stoppable):
     wait_until("a successor", lambda: SERVED in stoppable.log())
     assert (stoppable.mnt / "file").read_text() == "unflushed"
     stoppable.umount()
+
+
+@contextlib.contextmanager
+def freezable(folder):
+    """Yields the mount point of a small filesystem of the kernel."""
+    image, point = folder / "below.img", folder / "below"
+    point.mkdir()
+    shell.run(["mkfs.ext4", "-q", image, "512M"])
+    shell.run(["mount", "-o", "loop", image, point])
+    try:
+        yield point
+    finally:
+        shell.run(["umount", "--lazy", point])
+
+
+def places_of(fd, block):
+    """Where a sparse file has this block."""
+    found, end = [], 0
+    with contextlib.suppress(OSError):  # There is no more data.
+        while True:
+            start = os.lseek(fd, end, os.SEEK_DATA)
+            end = os.lseek(fd, start, os.SEEK_HOLE)
+            found += [at for at in range(start, end, BLOCK) if os.pread(fd, BLOCK, at) == block]
+    return found
+
+
+# Safety rules: C4
+def test_a_write_in_the_kernel_keeps_its_data(unmounted):
+    """A write is sent from shared pages that a successor counts as free. A loop device reads them late."""
+    def device_writes():
+        return int(pathlib.Path("/sys/block", device.name, "inflight").read_text().split()[1])
+
+    folder, old, new = unmounted.volume.dir, os.urandom(BLOCK), os.urandom(BLOCK)
+    with contextlib.ExitStack() as stack:
+        below = stack.enter_context(freezable(folder))
+        shell.run(["cp", "--sparse=always", unmounted.volume.image, below])
+        device = pathlib.Path(shell.run(["losetup", "--find", "--show", below / "lun"]).stdout.strip())
+        unmounted.volume.image = device
+        stack.callback(shell.run, ["losetup", "--detach", device])
+        stack.callback(shell.run, ["umount", "--lazy", unmounted.mnt], check=False)
+        unmounted.mount()
+        files = [stack.enter_context(opened(unmounted.mnt / name, os.O_RDWR | os.O_CREAT)) for name in "ab"]
+        for fd in files:
+            os.pwrite(fd, bytes(BLOCK), 0)
+            os.fsync(fd)
+        shared, = (link for link, file in open_files(unmounted.keeper()).items() if "csvfs-shared" in file)
+        shared = os.open(shared, os.O_RDONLY)
+        stack.callback(os.close, shared)
+        with opened(below, os.O_RDONLY) as root, ThreadPoolExecutor() as pool:
+            fcntl.ioctl(root, FIFREEZE, 0)
+            try:
+                writes = [pool.submit(os.pwrite, files[0], old, 0)]
+                wait_until("the write", lambda: len(places_of(shared, old)) > 1 and device_writes())
+                places = places_of(shared, old)
+                os.kill(unmounted.server(), signal.SIGKILL)
+                writes.append(pool.submit(os.pwrite, files[1], new, 0))
+                wait_until("the successor to wait", lambda: "is in use" in unmounted.log())
+                assert places_of(shared, old) == places
+            finally:
+                fcntl.ioctl(root, FITHAW, 0)  # A new process would wait for csvfs when it closes our files.
+            assert [write.result() for write in writes] == [BLOCK] * 2
+        for fd, data in zip(files, (old, new)):
+            os.fsync(fd)
+            assert os.pread(fd, BLOCK, 0) == data
