@@ -2,7 +2,8 @@
 """Runs the loads of the rows `guest-*` of `make bench` inside a machine of the lab, for tests/lab/bench.
 
 Its arguments are the rounds, the seconds of a sample, 1 for profiles, and NAME=PATH for each disk, which it overwrites.
-It prints each load's rates by name, as JSON, and the direct disk's profiles to stderr.
+It prints each load's rates by name, as JSON. The direct disk's profiles go to stderr, and so does the number of a
+guest's flushes that reach the LUN.
 """
 import contextlib
 import json
@@ -18,11 +19,21 @@ from speed.profile import profile  # noqa: E402
 SIZE = 16 * candidates.MIB
 
 
+def count_flushes() -> int:
+    """Those that the kernel has sent to any of its SCSI disks."""
+    return sum(int(stat.read_text().split()[15]) for stat in Path("/sys/block").glob("sd*/stat"))
+
+
 def main(rounds: int, seconds: float, profiles: bool, disks: dict[str, str]) -> None:
     def sample(name: str, load: virtio.Load) -> float:
         rate = virtio.drive(*guests[name], load, SIZE, seconds).rate
         rows.sync(Path(disks[name]))
         return rate
+
+    def flushes(name: str, load: virtio.Load) -> str:
+        before = count_flushes()
+        count = virtio.drive(*guests[name], load, SIZE, seconds).count
+        return f"{name} {count_flushes() - before} of {count}"
 
     with contextlib.ExitStack() as stack:
         guests = {name: stack.enter_context(virtio.machine(candidates.fill(Path(path), SIZE),
@@ -32,6 +43,8 @@ def main(rounds: int, seconds: float, profiles: bool, disks: dict[str, str]) -> 
         for _, title, load, *_ in virtio.LOADS:
             rates = runner.interleave([partial(sample, name, load) for name in disks], 1 + rounds)
             found[title] = {name: its[1:] for name, its in zip(disks, rates)}  # The first round warms the emulator up.
+            if load.unflushed:
+                print("Flushes that reach the LUN:", ", ".join(flushes(name, load) for name in disks), file=sys.stderr)
             if profiles:
                 print(f"{title}: {profile(partial(sample, virtio.DIRECT, load), hertz=500)}", file=sys.stderr)
     print(json.dumps(found))

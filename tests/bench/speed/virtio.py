@@ -3,6 +3,7 @@
 
 An emulated guest would be slower than the disk. So the machine's BIOS only halts, this module sets the device up
 through QEMU's qtest protocol, and tests/bench/virtio plays the driver. It signals the device's eventfd, as KVM does.
+Under KVM, the interrupts do not pass QEMU's main loop either, so that loop is stopped unless it does the I/O.
 """
 import contextlib
 import ctypes
@@ -19,6 +20,7 @@ from pathlib import Path
 
 from harness import HarnessError, shell
 from harness.instance import BIN
+from harness.wait import wait_until
 from launch import direct, vhost
 
 from .candidates import BUILDS, FILE, ISCSI, MIB, RELEASE, THIS, Candidate
@@ -26,12 +28,14 @@ from .loads import BLOCK, SEED, Work, measure, process_cpu
 from .rows import FLUSHING, UNFLUSHED, Row, Stage, sync
 from .runner import Case, Sample
 
-MEMORY, RING_AT = 64 * MIB, MIB  # as in virtio-load.c
+MEMORY, RING_AT, DATA_AT = 64 * MIB, MIB, 4 * MIB  # as in virtio-load.c
 SLOT, PORTS = 4, 0xc000
 FEATURES, RING_PAGE, STATUS = PORTS + 4, PORTS + 8, PORTS + 18  # the legacy registers of virtio over PCI
 FLUSH, EVENT_INDEX = 1 << 9, 1 << 29
 DRIVER_FOUND, DRIVER_READY = 3, 7
 SYS_PIDFD_GETFD, HALT = 438, b"\xf4"
+PTRACE_SEIZE, PTRACE_INTERRUPT = 0x4206, 0x4207
+LIBC = ctypes.CDLL(None)
 TUNED, DEFAULTS, POLLING, DIRECT = "I/O thread", "QEMU's defaults", "I/O thread that polls longer", "direct"
 POLL_NS = 100_000  # as in lib/base/loop.c
 DEVICE = f"addr={SLOT},disable-modern=on,queue-size=256,num-queues=1"
@@ -51,7 +55,7 @@ def eventfds(pid: int) -> set[int]:
 
 def borrow(pid: int, descriptor: int) -> int:
     process = os.pidfd_open(pid)
-    copy = int(ctypes.CDLL(None).syscall(SYS_PIDFD_GETFD, process, descriptor, 0))
+    copy = int(LIBC.syscall(SYS_PIDFD_GETFD, process, descriptor, 0))
     os.close(process)
     if copy < 0:
         raise HarnessError("cannot get QEMU's eventfd; the benchmark needs root")
@@ -78,6 +82,24 @@ def start_device(pid: int, control: socket.socket, variant: str) -> list[int]:
     if len(new) < 2:
         raise HarnessError("this QEMU does not use eventfds for the device")
     return [borrow(pid, number) for number in (new[:2] if variant == DIRECT else new[1::-1])]  # in QEMU's order
+
+
+def scatter(memory: int) -> None:
+    """Gives neighbouring pages of the buffers separate places in the host's memory, as in a guest's page cache.
+
+    Some disks are three times faster for contiguous memory, so chance would otherwise decide the rows of 1 MiB.
+    """
+    pages = range(DATA_AT, DATA_AT + max(load.size * load.depth for _, _, load, *_ in LOADS), BLOCK)
+    for at in (*pages[::2], *pages[1::2]):
+        os.pwrite(memory, b"\0", at)
+
+
+def stop_main_loop(pid: int) -> None:
+    """Stops only QEMU's first thread, and only when it sleeps, because it then holds no lock."""
+    wait_until("an idle QEMU", lambda: Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] == "S")
+    if any(LIBC.ptrace(request, pid, None, None) for request in (PTRACE_SEIZE, PTRACE_INTERRUPT)):
+        raise HarnessError("cannot stop QEMU's main loop; the benchmark needs the right to trace it")
+    os.waitpid(pid, 0)
 
 
 def disk_arguments(path: Path | str, variant: str) -> list[str]:
@@ -110,6 +132,7 @@ def machine(path: Path | str, variant: str, enter: Sequence[str] = ()) -> Iterat
     descriptors = [os.memfd_create("guest", os.MFD_ALLOW_SEALING)]
     os.ftruncate(descriptors[0], MEMORY)
     fcntl.fcntl(descriptors[0], fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK)
+    scatter(descriptors[0])
     bios = os.memfd_create("bios")
     os.write(bios, HALT * 65536)
     (ours, theirs), (backend, frontend) = socket.socketpair(), socket.socketpair()
@@ -126,6 +149,8 @@ def machine(path: Path | str, variant: str, enter: Sequence[str] = ()) -> Iterat
         os.close(bios)
         try:
             descriptors += start_device(qemu.pid, ours, variant)
+            if variant != DEFAULTS:
+                stop_main_loop(qemu.pid)
             yield qemu.pid, descriptors
         finally:
             qemu.kill()
@@ -161,19 +186,23 @@ def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
 
 
 def fairness(stage: Stage) -> Iterator[Case]:
-    """One guest reads at depth 1, and another on the same volume at depth 32."""
-    def sample(variant: str, paths: list[Path]) -> Sample:
+    """One guest reads at depth 1, and another at depth 32. With a plain file, that one uses nothing of csvfs."""
+    def sample(*disks: tuple[Path, str]) -> Sample:
         with contextlib.ExitStack() as stack, ThreadPoolExecutor() as pool:
-            guests = [stack.enter_context(machine(path, variant)) for path in paths]
+            guests = [stack.enter_context(machine(*disk)) for disk in disks]
             light, *_ = pool.map(lambda guest, depth: drive(*guest, Load("read", BLOCK, depth), stage.size,
                                                             stage.seconds), guests, (1, 32))
         return {"rate": light.rate, **light.more}
 
+    outside = (stage.image(stage.bed[FILE]), TUNED)
     for each in stage.having(FILE, THIS):
-        paths = [stage.image(each) for _ in range(2)]
+        light, busy = stage.image(each), stage.image(each)
         for variant in (TUNED, *([DIRECT] if each.name == THIS else [])):
-            yield Case(each.name, f"{variant}, alone", partial(sample, variant, paths[:1]))
-            yield Case(each.name, variant, partial(sample, variant, paths), [f"{each.name}, {variant}, alone"])
+            alone = [f"{each.name}, {variant}, alone"]
+            yield Case(each.name, f"{variant}, alone", partial(sample, (light, variant)))
+            yield Case(each.name, variant, partial(sample, (light, variant), (busy, variant)), alone)
+            if each.name == THIS:
+                yield Case(each.name, f"{variant}, beside a {FILE}", partial(sample, (light, variant), outside), alone)
 
 
 # Each load's name, title, and goals on a local volume and through libiscsi.

@@ -114,8 +114,8 @@ static void watch_interrupts(void)
 }
 
 /*
- * QEMU reads the interrupt's eventfd too, so poll(2) would miss most interrupts.  io_uring reports the wake-up itself.
- * It can still lose one of two that overlap, so the wait is short.
+ * If QEMU's main loop runs, it reads the interrupt's eventfd too, so poll(2) would miss most interrupts.  io_uring
+ * reports the wake-up itself.  It can still lose one of two that overlap, so the wait is short.
  */
 static void await_used(void)
 {
