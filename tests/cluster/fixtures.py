@@ -11,9 +11,9 @@ from records import RECORDS, SIZE, SLOTS
 
 @pytest.fixture
 def place(cluster):
-    """A directory of the test's own, on the volume."""
+    """A directory of the test's own, on the volume. It is durable, because many tests then kill n1."""
     path = f"{MOUNT_POINT}/{uuid.uuid4().hex[:8]}"
-    cluster.node("n1").run(["mkdir", path])
+    cluster.node("n1").run(["sh", "-c", 'mkdir "$0" && sync "$0"', path])
     return path
 
 
