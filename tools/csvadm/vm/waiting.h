@@ -7,7 +7,7 @@
 
 /*
  * Warns of each direct disk of a VM on this node that has lost its process, or whose request csvfs keeps retrying.
- * It can take two seconds if a disk is busy and has had an error before.
+ * It waits up to two seconds for a csvfs that does not answer.
  */
 void csv_vm_warn_of_waiting_disks(struct csv_call *c, const char *vm);
 
