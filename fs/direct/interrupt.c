@@ -24,24 +24,22 @@ struct interrupt {
 enum csv_err interrupt_open(int fd, struct interrupt **out)
 {
 	struct interrupt *i = malloc(sizeof(*i));
-	int res;
 
 	if (!i) {
 		close(fd);
 		return CSV_NOMEM;
 	}
 	*i = (struct interrupt){ .fd = fd, .lock = PTHREAD_MUTEX_INITIALIZER };
-	res = io_uring_queue_init(1, &i->ring, 0);
-	i->has_ring = res == 0;
-	if (i->has_ring ? io_uring_register_eventfd(&i->ring, fd) != 0 : res != -ENOSYS && res != -EPERM) {
-		interrupt_close(i);
-		return CSV_NOMEM;
+	if (io_uring_queue_init(1, &i->ring, 0) == 0) {
+		i->has_ring = io_uring_register_eventfd(&i->ring, fd) == 0;
+		if (!i->has_ring)
+			io_uring_queue_exit(&i->ring);
 	}
 	*out = i;
 	return CSV_OK;
 }
 
-/* On a host without io_uring.  A full eventfd is readable, so it needs no signal. */
+/* If the host refuses io_uring.  A full eventfd is readable, so it needs no signal. */
 static void write_unless_full(int fd)
 {
 	if (poll(&(struct pollfd){ .fd = fd, .events = POLLOUT }, 1, 0) != 0)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Direct disks, driven without QEMU: requests, bad rings and messages, the dirty log, crashes and a full volume."""
 import contextlib
+import ctypes
 import errno
 import fcntl
 import os
@@ -9,6 +10,7 @@ import select
 import signal
 import socket
 import struct
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -17,7 +19,7 @@ from conftest import as_user
 from frontend import (AVAILABLE, DATA, DESCRIPTORS, DISCARD, F_EVENT_INDEX, F_FLUSH, FLUSH, GET_ID, INDIRECT, IOERR,
                       MEMORY, MIB, NEXT, OK, PAGE, READ, SECTOR, UNSUPPORTED, WRITE, ZERO, Frontend)
 from harness.wait import wait_until
-from kept import SERVED, _kept, _stoppable, _unmounted, read  # noqa: F401
+from kept import SERVED, _kept, _stoppable, _unmounted, open_files, read  # noqa: F401
 from test_keeper import Worker
 from test_reload import STOPPING, make_disks, reload
 from test_watch import scrape
@@ -202,9 +204,43 @@ def test_unsafe_memory_and_users_are_refused(mnt):
         assert as_user(65534, lambda: fcntl.ioctl(guest.image, CSV_IOC_QUEUE, bytes(368))) == errno.EPERM
 
 
+def refuse_io_uring(error):
+    """A seccomp filter makes io_uring_setup fail in this thread, and in the processes that it starts."""
+    load_number, if_equal, end, io_uring_setup, fail, allow = 0x20, 0x15, 0x06, 425, 0x50000, 0x7fff0000
+    pr_set_seccomp, mode_filter = 22, 2
+    code = ctypes.create_string_buffer(struct.pack("HBBI" * 4, load_number, 0, 0, 0, if_equal, 0, 1, io_uring_setup,
+                                                   end, 0, 0, fail | error, end, 0, 0, allow))
+    assert ctypes.CDLL(None).prctl(pr_set_seccomp, mode_filter, struct.pack("HP", 4, ctypes.addressof(code))) == 0
+
+
+@pytest.fixture(name="any_host", params=[0, errno.EPERM, errno.EACCES, errno.ENOMEM],
+                ids=["io_uring", "sysctl", "selinux", "memlock"])
+def _any_host(unmounted, request):
+    """A mount on a host that has io_uring, or refuses it in one of several ways."""
+    with ThreadPoolExecutor(1) as thread:
+        if request.param:
+            thread.submit(refuse_io_uring, request.param).result()
+        thread.submit(unmounted.mount).result()
+    assert ("anon_inode:[io_uring]" in open_files(unmounted.server()).values()) == (not request.param)
+    return unmounted
+
+
+def test_requests_with_and_without_io_uring(any_host):
+    print("seed", SEED)
+    with Frontend(make_disks(any_host.mnt)[0]) as guest:
+        load = Load(guest, SEED)
+        for number in range(400):
+            load.step()
+            if number == 200:
+                any_host.crash()
+        load.finish()
+    any_host.umount()
+
+
 # Safety rules: D1
-def test_an_interrupt_that_would_block_stalls_nothing(kept):
+def test_an_interrupt_that_would_block_stalls_nothing(any_host):
     """A QEMU shares its eventfd's flags with csvfs. A write to a full eventfd waits for a reader."""
+    kept = any_host
     with Frontend(make_disks(kept.mnt)[0]) as guest:
         assert guest.read(0, PAGE) == bytes(PAGE)
         guest.put(AVAILABLE + 4 + frontend.SIZE * 2, guest.seen)  # The next answer is to be signalled.
