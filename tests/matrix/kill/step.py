@@ -72,7 +72,9 @@ class Step:
         """What a command that must be answered says."""
         text, complaint = child.communicate(timeout=self.bed.seconds)
         require(text, complaint.strip())
-        return json.loads(text)
+        answer = json.loads(text)
+        require("error" not in answer, f"csvadm has failed: {text.strip()}")
+        return answer
 
     def write_disks(self):
         self.open(SOURCE, "O_RDWR|O_CREAT")
