@@ -85,7 +85,7 @@ PLUGIN     := $(BUILD)/lib/csv.so
 PLUGIN_SRC := $(LIBVIRT_SRC) migrate/source/request.c migrate/target/disks.c \
               $(addprefix lib/,base/env.c base/err.c base/files.c base/sha256.c client/client.c client/proto.c host/mountfile.c \
                 host/process.c host/replace.c host/rundir.c host/statedir.c text/inifile.c text/number.c \
-                text/textfile.c vm/image.c vm/vmfile.c)
+                text/textfile.c vm/helpers.c vm/image.c vm/vmfile.c)
 
 # The program behind the hook vm-launch finds its package in ../lib/csvfs, here as when it is installed.
 LAUNCHER := $(BUILD)/bin/csv-vm-launch

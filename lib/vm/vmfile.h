@@ -19,7 +19,7 @@
 #define CSV_VM_AGENT "agent"
 /* The watcher of vm-launch holds this file's flock until it has marked the disks that the guest has left. */
 #define CSV_VM_WATCHER "watch"
-/* A directory that records the process of each direct disk (vm/helpers.h). */
+/* A directory that records the process of each direct disk (lib/vm/helpers.h). */
 #define CSV_VM_HELPERS "direct"
 
 /* The IDs of the block jobs of csvadm vm move start with this (vm/launch/watch.py). */

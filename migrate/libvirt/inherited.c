@@ -15,6 +15,7 @@
 #include "csv/needed.h"
 #include "lib/base/files.h"
 #include "lib/lock/lock_use.h"
+#include "lib/vm/helpers.h"
 #include "lib/vm/image.h"
 
 #define NAME_BYTES (1ll << 62) /* far beyond any disk's end, where each VM's name has a byte */
@@ -113,6 +114,35 @@ static bool hand_over(const char *path)
 	return taken;
 }
 
+struct uses {
+	const char *path;
+	unsigned count;
+};
+
+static void count_use(void *arg, const struct csv_disk_helper *helper)
+{
+	struct uses *u = arg;
+	char link[64];
+	struct stat st, file;
+
+	snprintf(link, sizeof(link), "/proc/%d/fd/%d", (int)helper->pid, helper->image);
+	u->count += helper->process >= 0 && !stat(link, &st) && !stat(u->path, &file) && st.st_dev == file.st_dev &&
+		    st.st_ino == file.st_ino;
+}
+
+enum csv_err csv_domain_check_direct(const struct csv_domain *dom, struct csv_why *why)
+{
+	for (unsigned i = 0; i < dom->ndisks; i++) {
+		struct uses u = { .path = dom->disk[i] };
+
+		csv_disk_helpers_each(*dom->conf->run_dir ? dom->conf->run_dir : NULL, dom->vm, count_use, &u);
+		if (u.count > (dom->socket[i] != NULL))
+			return csv_fail(why, CSV_INVAL, "give each disk its own image",
+					"%.120s is already a direct disk of %s", dom->disk[i], dom->vm);
+	}
+	return CSV_OK;
+}
+
 enum csv_err csv_domain_open_direct(const struct csv_domain *dom, struct csv_why *why)
 {
 	for (unsigned i = 0; i < dom->ndisks; i++) {
@@ -121,8 +151,10 @@ enum csv_err csv_domain_open_direct(const struct csv_domain *dom, struct csv_why
 		if (open(dom->disk[i], O_RDWR | O_DIRECT) < 0)
 			return csv_fail(why, csv_err_from_errno(errno), "", "cannot open %.160s: %m", dom->disk[i]);
 		if (!hand_over(dom->socket[i]))
-			return csv_fail(why, CSV_IO, "install csvfs's hook for libvirt, or see /run/csvfs/vm/NAME.err",
-					"nothing serves the socket %.120s", dom->socket[i]);
+			return csv_fail(
+			    why, CSV_IO,
+			    "install csvfs's hook for libvirt, or see the domain's .err file in /run/csvfs/vm",
+			    "nothing serves the socket %.120s", dom->socket[i]);
 	}
 	return CSV_OK;
 }

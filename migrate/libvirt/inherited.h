@@ -30,5 +30,7 @@ enum csv_err csv_domain_hold_tpm(const struct csv_domain *dom, char lock[PATH_MA
  * is QEMU's, although QEMU never opens it, and although AppArmor may take the descriptor away from it.
  */
 enum csv_err csv_domain_open_direct(const struct csv_domain *dom, struct csv_why *why);
+/* Refuses an image that the domain also uses as another direct disk.  QEMU takes no lock that would show that. */
+enum csv_err csv_domain_check_direct(const struct csv_domain *dom, struct csv_why *why);
 
 #endif

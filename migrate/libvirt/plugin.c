@@ -190,10 +190,13 @@ static int add(struct vlock *l, unsigned int type, const char *name, size_t npar
 static int acquire(struct vlock *l, const char *state, unsigned int flags, int on_loss, int *fd)
 {
 	const struct csv_domain *dom = l->own;
+	bool starts = flags & VLOCK_REGISTER_ONLY, may_attach = dom->ndisks == 1 && !dom->socket[0];
 	struct csv_why why;
 
 	csv_why_init(&why);
-	if (flags & VLOCK_REGISTER_ONLY)
+	if ((starts || may_attach) && csv_domain_check_direct(dom, &why))
+		return fail(VLOCK_ERR_CONFIG, &why);
+	if (starts)
 		return answer(csv_domain_start(dom, &why) ?: csv_domain_open_direct(dom, &why), &why);
 	return answer(csv_domain_runs(dom, &why), &why);
 }

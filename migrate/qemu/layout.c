@@ -6,6 +6,7 @@
  */
 #include "migrate/qemu/layout.h"
 
+#include <errno.h>
 #include <dirent.h>
 #include <limits.h>
 #include <stdio.h>
@@ -69,7 +70,11 @@ static enum csv_err list_descriptors(struct reader *r)
 	csv_dir_each(e, "%s", r->fds) {
 		struct csv_file_id *more;
 
-		if (fstatat(e.fd, e.name, &st, 0) || !(S_ISREG(st.st_mode) || S_ISBLK(st.st_mode)))
+		if (fstatat(e.fd, e.name, &st, 0)) {
+			r->l->has_lost_files |= errno == ENOTCONN;
+			continue;
+		}
+		if (!S_ISREG(st.st_mode) && !S_ISBLK(st.st_mode))
 			continue;
 		more = reallocarray(r->open, r->nopen + 1, sizeof(*more));
 		if (!more)

@@ -84,6 +84,9 @@ static enum csv_err match_device(const struct csv_layout *l, const struct csv_la
 	if (!*top->format)
 		return csv_fail(why, CSV_INVAL, "insert it again", "%s %u is empty, but the definition has %.60s in it",
 				role, top->index, name);
+	if (!top->id.dev && l->has_lost_files)
+		return csv_fail(why, CSV_INVAL, "run csvadm vm stop --force, and start the VM again",
+				"the VM has lost %s %u, because its mount has ended", role, top->index);
 	if (!exists || !is_file_of(l, top, &st))
 		return csv_fail(why, CSV_INVAL, FIX, "%s %u uses %.60s%s, but the definition's %.60s is %s", role,
 				top->index, tail(top->name), remark(top), name, exists ? "another file" : "missing");

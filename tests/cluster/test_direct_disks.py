@@ -12,6 +12,7 @@ import redirect
 from agents import Agent
 from commands import adm
 from containers import container, make_disk
+from daemons import kill_program
 from harness import csvfs
 from harness.instance import BIN, ROOT
 from harness.wait import wait_until
@@ -163,6 +164,19 @@ def test_pause_reset_and_stop(web1, place, tmp_path):
     wait_until("the guest to boot", lambda: records(n1).count("BOOT") > boots)
     goes_on(n1)
     assert "has stopped" not in (n1.dir / "csvfs.log").read_text()[logged:] + last_words(n1)
+
+
+# Safety rules: D5
+def test_a_guest_whose_mount_has_died_says_so_and_stays(web1):
+    web1.start("disk0.raw" + DIRECT)
+    kill_program(web1.node, "csvfs")
+    csvfs.wait_online(web1.node)
+    wait_until("the report", lambda: "its mount has ended" in run(web1.node, 0, "vm", "show", "web1").stderr)
+    web1.is_refused("has lost disk 0", override=False)
+    assert web1.try_to_migrate("--override", "disks").returncode and not qemus(web1.nodes[1])
+    csvadm(web1.node, "vm", "stop", "web1", "--force")
+    web1.start("disk0.raw" + DIRECT)
+    assert not run(web1.node, 0, "vm", "show", "web1").stderr
 
 
 def test_no_mirror_replaces_the_disk(web1, place):

@@ -294,13 +294,16 @@ def test_commands_answer_while_a_node_has_no_route(cluster, tmp_path):
         assert "is paused" in commands.findings(n1)["state"]["message"]
         done = n2.run([BIN / "csvadm", "vm", "list"])
         assert "db9 running n1" in " ".join(done.stdout.split()) and "waiting for node n1" in done.stderr
-        check = n1.popen([BIN / "csvadm", "migrate", "db9", "--to", "n2", "--check"], stderr=subprocess.PIPE, text=True)
-        assert select.select([check.stderr], [], [], 30)[0] and "volume vol1 is paused" in check.stderr.readline()
+        check, show = (n1.popen([BIN / "csvadm", *words], stderr=subprocess.PIPE, text=True)
+                       for words in (["migrate", "db9", "--to", "n2", "--check"], ["vm", "show", "db9"]))
+        for each in (check, show):
+            assert select.select([each.stderr], [], [], 30)[0] and "volume vol1 is paused" in each.stderr.readline()
     finally:
         cluster.lun_heal("n1")
         cluster.set_link("n1", "mig", True)
         csvfs.wait_online(n1)
     check.communicate(timeout=WAIT_S)
+    assert show.wait(WAIT_S) == 0
     is_on(cluster, "db9", n1)
 
 

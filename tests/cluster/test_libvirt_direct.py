@@ -8,6 +8,8 @@ import pytest
 
 from commands import adm
 from containers import container, make_disk
+from daemons import kill_program
+from harness import csvfs
 from harness.wait import wait_until
 from plainvm import lost_records, make_disks
 from test_direct_disks import helpers
@@ -143,7 +145,8 @@ def test_mistakes_backups_and_saved_memory(hosts, web1, place, tmp_path):  # noq
     csvadm(node, "vhd", "create", f"{place}/a.vhdx", "--size", "8M", "--type", "dynamic")
     for old, new, text in ((">csvfs</lockspace>", ">other</lockspace>", "no <lease> names"),
                            ("/run/csvfs/direct", "/run", "a short name in /run/csvfs/direct"),
-                           ("disk0.raw", "none.raw", "cannot be a direct disk"),
+                           ("disk0.raw", "none.raw", "does not exist"),
+                           (str(web1.disk), "/etc/passwd", "cannot be a direct disk"),
                            ("disk0.raw", "a.vhdx", "Append @raw")):
         web1.xml.write_text(web1.text.replace(old, new))
         assert text in host.virsh("create", web1.xml, check=False).stderr
@@ -161,3 +164,56 @@ def test_mistakes_backups_and_saved_memory(hosts, web1, place, tmp_path):  # noq
     host.virsh("start", "web1")
     web1.goes_on()
     assert "\nE" not in web1.log.read_text()
+
+
+def test_an_image_is_one_disk_of_its_domain(hosts, web1):  # noqa: F811
+    """QEMU takes no lock for a direct disk, so it cannot refuse the second use itself."""
+    host, plain = hosts[0], f"<disk type='file'><source file='{web1.disk}'/><target dev='vdb'/></disk>"
+    for text in (with_direct_disks(domain_xml("web1", [], web1.log), "web1", vda=web1.disk, vdb=web1.disk),
+                 web1.text.replace("</devices>", f"{plain}</devices>")):
+        web1.xml.write_text(text)
+        assert "already a direct disk" in host.virsh("create", web1.xml, check=False).stderr
+        assert not helpers(host.node)
+    web1.xml.write_text(web1.text)
+    host.virsh("create", web1.xml)
+    assert "already a direct disk" in host.virsh("attach-disk", "web1", web1.disk, "vdb", check=False).stderr
+    web1.goes_on()
+    host.migrate("web1", hosts[1])
+    web1.goes_on()
+
+
+def test_a_socket_belongs_to_one_domain(hosts, web1, place, tmp_path):  # noqa: F811
+    host, other = hosts[0], tmp_path / "web2.xml"
+    disk = make_disk(host.node, f"{place}/other", "raw", 8 << 20)
+    other.write_text(with_direct_disks(domain_xml("web2", [], tmp_path / "web2.log"), "web1", vda=disk))
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        errors = [done.stderr for done in pool.map(lambda xml: host.virsh("create", xml, check=False),
+                                                   (web1.xml, other))]
+    winner, loser = ("web2", web1.xml) if errors[0] else ("web1", other)
+    assert sum(map(bool, errors)) == 1 and f"belongs to the domain '{winner}'" in "".join(errors)
+    assert f"belongs to the domain '{winner}'" in host.virsh("create", loser, check=False).stderr
+    assert host.state(winner) == "running" and len(helpers(host.node)) == 1
+    host.virsh("destroy", winner)
+    host.virsh("create", loser)
+
+
+# Safety rules: D5
+@pytest.mark.parametrize("paused", [False, True], ids=["running", "paused"])
+def test_a_guest_whose_mount_has_died_goes_on_nowhere(hosts, web1, paused):  # noqa: F811
+    """Its unflushed writes may be lost. QEMU has no flush that could fail and end the migration."""
+    n1, n2 = hosts
+    n1.virsh("define", web1.xml)
+    n1.virsh("start", "web1")
+    web1.goes_on()
+    if paused:
+        n1.virsh("suspend", "web1")
+    kill_program(n1.node, "csvfs")
+    csvfs.wait_online(n1.node)
+    done = n1.migrate("web1", n2, check=False)
+    assert done.returncode and "has lost its disks" in done.stderr and n2.state("web1") is None
+    n1.virsh("resume", "web1", check=False)
+    wait_until("the report", lambda: "start it again" in run(n1.node, 0, "vm", "show", "web1").stderr)
+    n1.virsh("managedsave", "web1")
+    assert n1.virsh("start", "web1", check=False).returncode
+    n1.virsh("start", "web1", "--force-boot")
+    web1.goes_on()

@@ -14,6 +14,7 @@ import socket
 import struct
 import subprocess
 import sys
+import threading
 from dataclasses import asdict
 from pathlib import Path
 
@@ -31,22 +32,24 @@ START_S = 600.0  # for libvirt, from its hook until QEMU connects
 def spawn(program: Path, qemu: int, connection: socket.socket, held: int, disk: Disk, errors: int,
           *inherited: int, stdout: int = subprocess.DEVNULL) -> subprocess.Popen[str]:
     """qemu: its pid, or 0 if `connection` listens for a domain of libvirt. held: an O_PATH descriptor of the image.
+    inherited: its record, if it has one, and then further descriptors that it keeps open.
 
     Unless it is killed, the process ends with one line on `stdout`: its error, or an empty one if QEMU has ended.
     """
     passed = [connection.fileno(), held]
-    return subprocess.Popen([program, "--direct", *map(str, (qemu, *passed)), json.dumps(asdict(disk))],
+    return subprocess.Popen([program, "--direct", *map(str, (qemu, *passed)), json.dumps(asdict(disk)),
+                             *map(str, inherited[:1])],
                             stdin=subprocess.DEVNULL, stdout=stdout, stderr=errors, text=True, cwd="/",
                             start_new_session=True, pass_fds=[*passed, *inherited])
 
 
 def start(vm: str, node: Node, qemu: int, connection: socket.socket, image: File, disk: Disk,
-          stdout: int = subprocess.DEVNULL) -> subprocess.Popen[str]:
+          *inherited: int, stdout: int = subprocess.DEVNULL) -> subprocess.Popen[str]:
     """Spawns the process, and records it as one of this VM."""
     held = image.entry.descriptor
     with open(node.run_file(vm, "err"), "ab") as errors, helpers.create_record(vm, node) as record:
         process = spawn(node.csvadm.with_name("csv-vm-launch"), qemu, connection, held, disk, errors.fileno(),
-                        record.fileno(), stdout=stdout)
+                        record.fileno(), *inherited, stdout=stdout)
         print(process.pid, held, disk.name, file=record)
     return process
 
@@ -96,12 +99,20 @@ def is_incoming(qemu: int) -> bool:
     return b"-incoming" in Path(f"/proc/{qemu}/cmdline").read_bytes().split(b"\0")
 
 
-def serve(peer: socket.socket, qemu: int, image: int, disk: Disk) -> None:
+def serve(peer: socket.socket, qemu: int, image: int, disk: Disk, record: int | None) -> None:
     """Returns when QEMU has ended. csvadm vhd resize shows as a change of the file."""
+    def report(problem: str) -> None:
+        if record is not None:
+            with reporting, contextlib.suppress(OSError):
+                helpers.note_problem(record, problem)
+        if problem:
+            print(f"vm-launch: {problem}", file=sys.stderr, flush=True)
+
+    reporting = threading.Lock()
     changes = LIBC.inotify_init1(os.O_CLOEXEC)
     if LIBC.inotify_add_watch(changes, f"/proc/self/fd/{image}".encode(), IN_MODIFY) < 0:
         raise OSError(ctypes.get_errno(), "cannot watch the size of the file; raise fs.inotify.max_user_instances")
-    backend = Backend(peer, image, disk, is_incoming(qemu))
+    backend = Backend(peer, image, disk, is_incoming(qemu), report)
     while True:
         if not select.select([peer], [], [], SETTLE_S)[0]:
             backend.start_queues()
@@ -118,14 +129,15 @@ def main(words: list[str]) -> int:
     """words: those of spawn()."""
     qemu, connection, held = map(int, words[:3])
     disk, peer = Disk(**json.loads(words[3])), socket.socket(fileno=connection)
+    record = int(words[4]) if words[4:] else None
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):  # A guest that shuts down still needs its disk.
         signal.signal(number, signal.SIG_IGN)
     why = ""
     try:
         if not qemu:
-            serve(*await_domain(peer, held), disk)
+            serve(*await_domain(peer, held), disk, record)
         elif peer.recv(1, socket.MSG_PEEK):  # QEMU opens its drives before its devices.
-            serve(peer, qemu, borrow_image(qemu, held), disk)
+            serve(peer, qemu, borrow_image(qemu, held), disk, record)
     except ConnectionError:
         pass
     except (ProtocolError, OSError, OverflowError, struct.error) as error:  # The last two: an address is too large.

@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The direct disks of a libvirt domain. Each is a vhostuser disk, and a <lease> that names its image."""
 import contextlib
+import fcntl
 import os
 import socket
+from collections.abc import Iterator
 from pathlib import Path
+from typing import IO
 from xml.etree import ElementTree
 
-from . import direct, domain, images, vhost
+from . import direct, domain, helpers, images, vhost
 from .domain_disks import behind_view, qemu_user
 from .errors import LaunchError
 from .files import File, on_volume
@@ -40,6 +43,8 @@ def check(xml: ElementTree.Element) -> list[tuple[str, File, ElementTree.Element
         if len(matching) != 1 or not is_ours(address):
             raise LaunchError(f"the <lease> of {path!a} has the key {address!a}. It must be the socket of one"
                               f" vhostuser disk, with a short name in {SOCKETS}")
+        if not os.path.exists(path):
+            raise LaunchError(f"the image {path!a} does not exist; correct the path in its <lease>")
         file = on_volume(Path(path))
         if not file or file.path.suffix == ".qcow2":
             raise LaunchError(f"{path!a} cannot be a direct disk; use a raw image or a view on a csvfs volume")
@@ -48,28 +53,59 @@ def check(xml: ElementTree.Element) -> list[tuple[str, File, ElementTree.Element
     return found
 
 
+@contextlib.contextmanager
+def owners(node: Node) -> Iterator[Path]:
+    """Locks the folder in which each socket has a file with its domain's name. The socket's process locks that file."""
+    folder = node.run_dir / ".sockets"
+    node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+    folder.mkdir(exist_ok=True)
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield folder
+    finally:
+        os.close(descriptor)
+
+
+def claim(address: str, vm: str, node: Node) -> IO[str]:
+    """The socket is this domain's for as long as the returned file is open."""
+    with owners(node) as folder:
+        owner = folder / Path(address).name
+        if owner.exists() and helpers.is_locked(owner):
+            raise LaunchError(f"the socket {address!a} belongs to the domain {owner.read_text()!a}; give this disk's"
+                              f" <source> and <lease> another")
+        file = owner.open("w")
+        fcntl.flock(file, fcntl.LOCK_EX)
+        print(vm, end="", file=file, flush=True)
+        return file
+
+
 def start(vm: str, xml: ElementTree.Element, node: Node) -> None:
     """Before libvirt starts QEMU, which by default uses a queue for each processor."""
     for address, file, disk in check(xml):
-        node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-        SOCKETS.mkdir(exist_ok=True)
+        SOCKETS.mkdir(parents=True, exist_ok=True)
         for folder in (SOCKETS, SOCKETS.parent):
             folder.chmod(folder.stat().st_mode | 0o111)
-        Path(address).unlink(missing_ok=True)
         driver = disk.find("driver")
         queues = int(driver.get("queues", 0)) if driver is not None else 0
-        with socket.socket(socket.AF_UNIX) as listener:
+        with claim(address, vm, node) as owner, socket.socket(socket.AF_UNIX) as listener:
+            Path(address).unlink(missing_ok=True)
             listener.bind(address)
             os.chown(address, *(qemu_user(xml) or (0, 0)))
             listener.listen()
             direct.start(vm, node, 0, listener, file, vhost.Disk(
                 f"the disk {file.path.name!a}", queues or int(xml.findtext("vcpu", "1")),
-                sector_size=sector_size(file.path, node)))
+                sector_size=sector_size(file.path, node)), owner.fileno())
 
 
-def finish(xml: ElementTree.Element) -> None:
+def finish(vm: str, xml: ElementTree.Element, node: Node) -> None:
     """A connection ends a process that still waits for a domain which has failed to start."""
     for address in filter(is_ours, domain.direct_leases(xml)):
-        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as client:
-            client.connect(address)
-        Path(address).unlink(missing_ok=True)
+        with owners(node) as folder:
+            owner = folder / Path(address).name
+            if owner.exists() and owner.read_text() == vm:
+                with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as client:
+                    client.setblocking(False)
+                    client.connect(address)
+                Path(address).unlink(missing_ok=True)
+                owner.unlink()

@@ -2,6 +2,7 @@
 """The logic of libvirt's hook. The lock manager csv.so moves the disks; the hook does what libvirt tells it nothing of.
 
   migrate begin     A domain is about to migrate to this node. The node that has its disks prepares their handoff.
+                    A guest with direct disks is refused if no node has them.
   restore begin     Saved memory is about to run. It is refused if a disk has changed since (saved.py).
   prepare begin     A domain is about to start. It is refused if a snapshot or block job has replaced a disk,
                     or if it would write a VHD or VHDX as a raw disk. Its <shareable/> disks become shared.
@@ -13,12 +14,14 @@
 
 A refusal goes to standard error, which libvirt shows to the user.
 """
+import json
 import subprocess
 import sys
 from pathlib import Path
 from xml.etree import ElementTree
 
 from . import domain, domain_direct, domain_disks, domain_watch, helpers, saved, shared, stale
+from .errors import LaunchError
 from .node import Node
 
 NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager knows whether that is wrong
@@ -28,15 +31,22 @@ def run(name: str, operation: str, node: Node) -> int:
     """Reads the domain's XML from standard input, and returns the hook's exit status."""
     xml = ElementTree.parse(sys.stdin.buffer).getroot()
 
-    arriving = node.run_file(domain.vm_name(name, xml), "arriving")  # lib/vm/vmfile.h
+    vm = domain.vm_name(name, xml)
+    arriving = node.run_file(vm, "arriving")  # lib/vm/vmfile.h
 
-    def handoff(verb: str, *paths: str, stderr: int | None = None) -> int:
-        return subprocess.run(["csv-handoff", verb, "--vm", domain.vm_name(name, xml), "--", *paths],
-                              stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=stderr).returncode
+    def handoff(verb: str, *paths: str, stderr: int | None = None) -> "subprocess.CompletedProcess[bytes]":
+        return subprocess.run(["csv-handoff", verb, "--vm", vm, "--", *paths],
+                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr)
 
     if operation == "migrate":
         paths = domain.disks(xml).values()
-        code = handoff("fetch", *paths) if paths else 0
+        fetched = handoff("fetch", *paths) if paths else None
+        code = fetched.returncode if fetched else 0
+        # QEMU has no flush of a direct disk that could fail. Only the XML of a running domain has the id of a run.
+        if fetched and not code and domain.direct_leases(xml) and saved.run_of(xml) \
+                and "id" not in json.loads(fetched.stdout):
+            raise LaunchError(f"the domain {name!a} has lost its disks at the source, perhaps with its last writes;"
+                              f" destroy it there, and start it again")
         if not code:
             node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
             arriving.touch()
@@ -51,15 +61,16 @@ def run(name: str, operation: str, node: Node) -> int:
         shared.share_for_domain(xml, node)
     elif operation == "start":
         domain_disks.check_views(xml, node)
-        helpers.finish(domain.vm_name(name, xml), node)
-        domain_direct.start(domain.vm_name(name, xml), xml, node)
+        domain_direct.finish(vm, xml, node)
+        helpers.finish(vm, node)
+        domain_direct.start(vm, xml, node)
     elif operation == "release":
-        domain_direct.finish(xml)
+        domain_direct.finish(vm, xml, node)
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
         arriving.unlink(missing_ok=True)
-        helpers.finish(domain.vm_name(name, xml), node)
-        domain_watch.finish(name, xml)
+        domain_watch.finish(name, xml)  # The watcher reads the records that the next line removes.
+        helpers.finish(vm, node)
     else:
         domain_watch.start(name, xml, node, operation == "started")
     return 0

@@ -140,7 +140,8 @@ def start(name: str, xml: ElementTree.Element, node: Node, new_run: bool) -> Non
         if any(saved.epochs(saved.private_disks(xml))) and (new_run or not saved.run_of(xml)):
             threading.Thread(target=saved.begin_run, args=(xml,), daemon=True).start()
         xml = watch(name, xml, node, qemu, lock)
-        if run := saved.run_of(xml):
+        # QEMU saves a guest's memory even if a direct disk has lost its writes. That memory must not run again.
+        if (run := saved.run_of(xml)) and not helpers.have_problem(domain.vm_name(name, xml), node):
             saved.record(saved.private_disks(xml), run)
 
 

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The records of the processes that serve a VM's direct disks (direct.py). vm/helpers.c reads them too.
+"""The records of the processes that serve a VM's direct disks (direct.py). lib/vm/helpers.c reads them too.
 
-Each process has a file in RUN_DIR/vm/NAME.direct, and holds its flock for as long as it lives. The file's one line has
-the pid, the number of the process's descriptor of the image, and the disk's name for messages.
+Each process has a file in RUN_DIR/vm/NAME.direct, and holds its flock for as long as it lives. The first line has
+the pid, the number of the process's descriptor of the image, and the disk's name for messages. A second line says why
+the disk has stopped, or could not be flushed.
 """
 import contextlib
 import fcntl
@@ -31,9 +32,16 @@ class Helper:
 def create_record(vm: str, node: Node) -> IO[str]:
     """The process must inherit this file, which is locked and still empty."""
     node.run_file(vm, "direct").mkdir(exist_ok=True)
-    record = (node.run_file(vm, "direct") / os.urandom(8).hex()).open("x")
+    record = (node.run_file(vm, "direct") / os.urandom(8).hex()).open("x+")
     fcntl.flock(record, fcntl.LOCK_EX)
     return record
+
+
+def note_problem(record: int, problem: str) -> None:
+    """Replaces the record's second line. An empty text removes it."""
+    first = os.pread(record, 4096, 0).find(b"\n") + 1
+    os.ftruncate(record, first)
+    os.pwrite(record, problem.encode(), first)
 
 
 def is_locked(record: Path) -> bool:
@@ -58,7 +66,7 @@ def open_process(pid: int, record: Path) -> int | None:
 def of(vm: str, node: Node) -> list[Helper]:
     found = []
     for record in node.run_file(vm, "direct").glob("*"):
-        if line := record.read_text().strip():
+        if line := record.read_text().partition("\n")[0]:
             pid, _, disk = line.split(" ", 2)
             found.append(Helper(disk, open_process(int(pid), record)))
     return found
@@ -76,6 +84,10 @@ def take_ended(helpers: list[Helper]) -> list[str]:
     for process in descriptors(ended):
         os.close(process)
     return [helper.disk for helper in ended]
+
+
+def have_problem(vm: str, node: Node) -> bool:
+    return any(record.read_text().partition("\n")[2] for record in node.run_file(vm, "direct").glob("*"))
 
 
 def finish(vm: str, node: Node) -> None:

@@ -156,7 +156,7 @@ def start_direct(definition: Definition, disk: Disk, node: Node, qemu: int,
     from . import direct, vhost  # A migration waits for vm-launch, and most VMs need neither.
     return direct.start(definition.name, node, qemu, connection, disk.top.file, vhost.Disk(
         f"[{disk.section}]", direct_queues(definition), disk.top.size, disk.top.discards, disk.serial or "",
-        disk.sector_size, disk.physical_sector_size), subprocess.PIPE)
+        disk.sector_size, disk.physical_sector_size), stdout=subprocess.PIPE)
 
 
 def direct_failure(servers: dict[str, subprocess.Popen[str]], incoming: bool) -> LaunchError | None:

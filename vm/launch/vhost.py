@@ -12,8 +12,8 @@ import fcntl
 import os
 import socket
 import struct
-import sys
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import IntEnum
 
@@ -62,6 +62,15 @@ class Request(IntEnum):
 
 class ProtocolError(Exception):
     pass
+
+
+def explain(error: OSError) -> str:
+    """Why a queue or a flush has failed, and what to do."""
+    if error.errno == errno.EPROTO:
+        return "the guest has broken a queue; reboot the guest"
+    if error.errno in (errno.ENOTCONN, errno.ECONNABORTED):
+        return "its mount has ended; stop the VM by force, and start it again"
+    return f"{error.strerror}; see csvadm status and csvfs's log"
 
 
 @dataclass
@@ -121,10 +130,14 @@ class Queue:
 
 
 class Backend:
-    """image: a descriptor of the disk on csvfs, for writing. incoming: the guest has run in another QEMU."""
+    """image: a descriptor of the disk on csvfs, for writing. incoming: the guest has run in another QEMU.
 
-    def __init__(self, peer: socket.socket, image: int, disk: Disk, incoming: bool) -> None:
-        self.peer, self.image, self.disk = peer, image, disk
+    Any thread may call `report` with the disk's problem, or with an empty text if it has none.
+    """
+
+    def __init__(self, peer: socket.socket, image: int, disk: Disk, incoming: bool,
+                 report: Callable[[str], None]) -> None:
+        self.peer, self.image, self.disk, self.report = peer, image, disk, report
         self.features = 0
         self.regions: list[Region] = []
         self.log: Region | None = None
@@ -167,8 +180,7 @@ class Backend:
                     return
         except OSError as error:
             queue.failed = True
-            why = "the guest has broken a queue" if error.errno == errno.EPROTO else error.strerror
-            print(f"vm-launch: {self.disk.name} has stopped: {why}", file=sys.stderr, flush=True)
+            self.report(f"{self.disk.name} has stopped: {explain(error)}")
 
     def start_queues(self) -> None:
         """QEMU starts the rings of a guest that reboots during a migration before it sends the log."""
@@ -202,8 +214,7 @@ class Backend:
         try:
             os.fdatasync(self.image)
         except OSError as error:
-            print(f"vm-launch: cannot flush {self.disk.name}: {error.strerror}; see csvadm status", file=sys.stderr,
-                  flush=True)
+            self.report(f"cannot flush {self.disk.name}: {explain(error)}")
 
     # ---- the size ----
 
@@ -266,6 +277,8 @@ class Backend:
                 queue.rings = struct.unpack_from("<QQQ", payload, 8)
             case Request.SET_VRING_BASE:
                 queue.base, queue.failed = number % 65536, False
+                if not any(each.failed for each in self.queues):
+                    self.report("")
             case Request.SET_VRING_KICK:
                 queue.kick = files[0]
             case Request.SET_VRING_CALL:

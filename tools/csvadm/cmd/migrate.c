@@ -131,24 +131,6 @@ static json_t *facts_of(struct csv_client *cl, const struct csv_call *c, const j
 	return node ? csv_facts_of(cl, (uint32_t)csv_json_int(node, "id"), c->timeout_ms) : NULL;
 }
 
-/* The command reads the definition, and so waits for a paused volume. Most pauses end within seconds. */
-static void warn_of_pause(struct csv_call *c, const char *definition)
-{
-	json_t *status = result_of(c, CSV_WORDS("status")), *volumes = json_object_get(status, "volumes");
-
-	for (size_t i = 0; i < json_array_size(volumes); i++) {
-		const char *name, *state, *reason, *dir;
-
-		if (!json_unpack(json_array_get(volumes, i), "{ssssssss}", "name", &name, "state", &state, "reason",
-				 &reason, "mount", &dir) &&
-		    !strcmp(state, "paused") && !strncmp(definition, dir, strlen(dir)) &&
-		    definition[strlen(dir)] == '/')
-			csv_warning(c, "volume %s is paused (%s), so this command waits until it continues or fails",
-				    name, reason);
-	}
-	json_decref(status);
-}
-
 /* All checks; *list is the caller's to drop. An error: the VM's definition cannot be read. */
 static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct wish *w, json_t **list)
 {
@@ -162,7 +144,7 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 	if (err == CSV_NOENT)
 		explain_unknown_vm(c, w->o.vm);
 	if (!err) {
-		warn_of_pause(c, definition);
+		csv_vm_warn_of_pause(c, definition);
 		err = csv_vm_needs(definition, &p.needs, &c->why);
 	}
 	if (err)

@@ -14,7 +14,7 @@
 #include "csv/disk.h"
 #include "lib/vm/image.h"
 #include "lib/vm/vmfile.h"
-#include "vm/helpers.h"
+#include "lib/vm/helpers.h"
 #include "vm/running.h"
 #include "migrate/qemu/layout.h"
 #include "tools/csvadm/vm/qemu.h"

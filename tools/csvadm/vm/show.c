@@ -92,6 +92,8 @@ enum csv_err csv_cmd_vm_show(struct csv_call *c)
 	if (err)
 		csv_warning(c, "%s", c->why.text);
 	csv_why_init(&c->why);
+	if (vm.has_offline_volume)
+		csv_vm_warn_of_pause(c, vm.definition);
 	c->result = csv_vm_state_json(c, &vm);
 	csv_why_init(&why);
 	if (*vm.definition && csv_vm_describe(vm.definition, c->result, &why))

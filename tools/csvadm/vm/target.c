@@ -176,6 +176,7 @@ enum csv_err csv_vm_locate(struct csv_call *c, struct csv_vm_target *vm)
 	memcpy(vm->self, inv.self, sizeof(vm->self));
 	snprintf(vm->moves_to, sizeof(vm->moves_to), "%s",
 		 csv_json_text(csv_inventory_find_move(&inv, vm->name), "name"));
+	vm->has_offline_volume = json_array_size(inv.offline) > 0;
 	vm->here = !err && *vm->node && !strcmp(vm->node, inv.self);
 	csv_inventory_free(&inv);
 	return err;
@@ -198,4 +199,24 @@ enum csv_err csv_vm_fail_elsewhere(struct csv_call *c, const struct csv_vm_targe
 		return csv_fail(&c->why, CSV_INVAL, "use the program that started it",
 				"%s runs on %s, but csvadm did not start it", vm->name, vm->node);
 	return csv_fail(&c->why, CSV_BUSY, "run this command on that node", "%s runs on %s", vm->name, vm->node);
+}
+
+void csv_vm_warn_of_pause(struct csv_call *c, const char *definition)
+{
+	struct csv_call status;
+	json_t *volumes;
+
+	csv_run(c, &status, CSV_WORDS("status"));
+	volumes = json_object_get(status.result, "volumes");
+	for (size_t i = 0; i < json_array_size(volumes); i++) {
+		const char *name, *state, *reason, *dir;
+
+		if (!json_unpack(json_array_get(volumes, i), "{ssssssss}", "name", &name, "state", &state, "reason",
+				 &reason, "mount", &dir) &&
+		    !strcmp(state, "paused") && !strncmp(definition, dir, strlen(dir)) &&
+		    definition[strlen(dir)] == '/')
+			csv_warning(c, "volume %s is paused (%s), so this command waits until it continues or fails",
+				    name, reason);
+	}
+	json_decref(status.result);
 }

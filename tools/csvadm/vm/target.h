@@ -19,7 +19,8 @@ struct csv_vm_target {
 	char manager[16];
 	char self[CSV_NODENAME_MAX + 1]; /* this node */
 	bool here;
-	char moves_to[256]; /* the volume of a vm move that has not finished; empty: none */
+	bool has_offline_volume; /* this node has a volume that cannot be read now */
+	char moves_to[256];	 /* the volume of a vm move that has not finished; empty: none */
 };
 
 /*
@@ -36,6 +37,8 @@ enum csv_err csv_vm_locate(struct csv_call *c, struct csv_vm_target *vm);
 json_t *csv_vm_target_json(const struct csv_vm_target *vm);
 /* The error for a located VM that runs, but on another node (BUSY) or under another manager (INVAL). */
 enum csv_err csv_vm_fail_elsewhere(struct csv_call *c, const struct csv_vm_target *vm, const char *virsh_command);
+/* For a command that is about to read the definition, and so waits for a paused volume. */
+void csv_vm_warn_of_pause(struct csv_call *c, const char *definition);
 /* PERM unless the caller is root, who alone can reach a VM's sockets. */
 enum csv_err csv_vm_need_root(struct csv_call *c);
 

@@ -5,7 +5,7 @@
 
 #include "lib/text/size.h"
 #include "tools/csvadm/watch/sample.h"
-#include "vm/helpers.h"
+#include "lib/vm/helpers.h"
 
 #define ANSWER_MS 2000
 
@@ -18,9 +18,10 @@ static void check_helper(void *arg, const struct csv_disk_helper *helper)
 {
 	struct helpers *h = arg;
 
-	if (helper->process >= 0)
-		h->alive++;
-	else
+	h->alive += helper->process >= 0;
+	if (*helper->problem)
+		csv_warning(h->c, "%s", helper->problem);
+	else if (helper->process < 0)
 		csv_warning(h->c, "%s has lost its process, so the guest waits for it; migrate or restart the VM",
 			    helper->disk);
 }

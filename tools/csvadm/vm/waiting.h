@@ -6,8 +6,8 @@
 #include "tools/csvadm/csvadm.h"
 
 /*
- * Warns of each direct disk of a VM on this node that has lost its process, or whose request csvfs keeps retrying.
- * It waits up to two seconds for a csvfs that does not answer.
+ * Warns of each direct disk of a VM on this node that has stopped or lost its process, or whose request csvfs keeps
+ * retrying. It waits up to two seconds for a csvfs that does not answer.
  */
 void csv_vm_warn_of_waiting_disks(struct csv_call *c, const char *vm);
 

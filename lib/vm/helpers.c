@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "vm/helpers.h"
+#include "lib/vm/helpers.h"
 
 #include <fcntl.h>
 #include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/file.h>
 #include <sys/pidfd.h>
 #include <unistd.h>
@@ -27,17 +29,25 @@ static int open_process(pid_t pid, const struct csv_dir *record)
 void csv_disk_helpers_each(const char *run_dir, const char *vm,
 			   void (*fn)(void *arg, const struct csv_disk_helper *helper), void *arg)
 {
-	char folder[CSV_VM_PATH_MAX], line[PATH_MAX];
+	char folder[CSV_VM_PATH_MAX];
 
 	if (!csv_vm_path(run_dir, vm, CSV_VM_HELPERS, folder))
 		return;
 	csv_dir_each(record, "%s", folder) {
 		struct csv_disk_helper helper;
 		char *rest;
+		char lines[2][PATH_MAX] = { "", "" };
+		size_t n = 0;
 
-		if (*record.name == '.' || !csv_read_line(line, sizeof(line), "%s/%s", folder, record.name))
+		if (*record.name == '.')
 			continue;
-		helper.pid = (pid_t)strtol(line, &rest, 10);
+		csv_line_each(l, "%s/%s", folder, record.name)
+			if (n < 2)
+				snprintf(lines[n++], PATH_MAX, "%.*s", (int)strcspn(l.text, "\n"), l.text);
+		if (!n)
+			continue;
+		helper.problem = lines[1];
+		helper.pid = (pid_t)strtol(lines[0], &rest, 10);
 		helper.image = (int)strtol(rest, &rest, 10);
 		helper.disk = rest + (*rest == ' ');
 		helper.process = open_process(helper.pid, &record);

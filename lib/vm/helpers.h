@@ -6,7 +6,8 @@
 #include <sys/types.h>
 
 struct csv_disk_helper {
-	const char *disk; /* its name for messages */
+	const char *disk;    /* its name for messages */
+	const char *problem; /* a sentence on why the disk has stopped or cannot be flushed; empty: all is well */
 	pid_t pid;
 	int process; /* a pidfd; -1: the process has ended */
 	int image;   /* the number of its descriptor of the image */
