@@ -2,12 +2,12 @@
 """Incoming VMs when csvlockd of the destination is killed: none is left behind, and no stranger is ended."""
 import json
 import subprocess
-from pathlib import Path
 
 import pytest
 
 from agents import Agent
 from daemons import kill_program
+from harness import procs
 from harness.instance import BIN
 from harness.wait import wait_until
 
@@ -32,8 +32,7 @@ def numbers(path):
 
 def lives(pid):
     """Runs; one whose parent has not asked for its end does not."""
-    stat = Path(f"/proc/{pid}/stat")
-    return stat.exists() and stat.read_text().rpartition(")")[2].split()[0] != "Z"
+    return procs.state_of(pid) not in procs.GONE
 
 
 class Stage:
