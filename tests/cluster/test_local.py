@@ -48,12 +48,13 @@ class Lun:
         return adm(self.cluster.node(name), "umount", POINT)
 
     def pid(self, name, lun=None):
-        """The csvfs that serves the LUN on a node, or None."""
+        """The csvfs that serves the LUN on a node, or None. A new keeper has its parent's arguments until its exec."""
+        parents = {}
         for pid in self.cluster.node(name).pids():
             words = procs.arguments_of(pid)
-            if words[0].endswith("csvfs") and (lun or self.url) in words:
-                return pid
-        return None
+            if words[0].endswith("csvfs") and (lun or self.url) in words and (fields := procs.stat_fields(pid)):
+                parents[pid] = int(fields[1])
+        return next((pid for pid, parent in parents.items() if parent not in parents), None)
 
     def kill(self, name, lun=None):
         pid = self.pid(name, lun)
