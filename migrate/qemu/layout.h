@@ -18,15 +18,14 @@ struct csv_file_id {
 /* One file of a device: its image, or a backing file. */
 struct csv_layer {
 	enum csv_role_of_disk role;
-	unsigned index;	 /* of the device among those of its role: by PCI address, else by creation */
-	unsigned depth;	 /* 0: the image itself */
-	char format[16]; /* raw, qcow2; empty: a drive without a medium */
-	uint64_t size;	 /* as the guest sees it, bytes */
-	struct csv_file_id
-	    id;		/* not known if QEMU has opened it under a name that is another file's now, or nobody's */
-	char name[256]; /* for messages */
-	char node[64];	/* the name of its format node */
-	bool view;	/* QEMU has opened it under the name of a view, NAME@raw */
+	unsigned index;	       /* of the device among those of its role: by PCI address, else by creation */
+	unsigned depth;	       /* 0: the image itself */
+	char format[16];       /* raw, qcow2; empty: a drive without a medium */
+	uint64_t size;	       /* as the guest sees it, bytes */
+	struct csv_file_id id; /* not known if QEMU has opened it under a name that is another file's now, or nobody's */
+	char name[256];	       /* for messages */
+	char node[64];	       /* the name of its format node */
+	bool view;	       /* QEMU has opened it under the name of a view, NAME@raw */
 };
 
 struct csv_layout {
@@ -34,12 +33,12 @@ struct csv_layout {
 	size_t n;
 	struct csv_file_id *renamed; /* files that QEMU has open, and that no block node's name leads to */
 	size_t nrenamed;
-	bool passes_through; /* a disk is a block device of the host */
+	bool passes_through;	/* a disk is a block device of the host */
 	bool has_tpm;
-	bool has_lost_files;  /* QEMU has a file open whose mount has ended */
-	bool writes_at_close; /* an image has persistent bitmaps or lazy refcounts */
-	long long thread;     /* one of QEMU's, by which /proc shows its descriptors */
-	json_t *addresses;    /* of the devices, by their path; NULL before csv_layout_note_addresses() */
+	bool has_lost_files;	/* QEMU has a file open whose mount has ended */
+	bool writes_at_close;	/* an image has persistent bitmaps or lazy refcounts */
+	long long thread;	/* one of QEMU's, by which /proc shows its descriptors */
+	json_t *addresses;	/* of the devices, by their path; NULL before csv_layout_note_addresses() */
 };
 
 /* Errors as csv_qmp_run(), and NOMEM.  *l is to be freed in any case. */

@@ -8,8 +8,6 @@ import pytest
 
 from commands import adm
 from containers import container, make_disk
-from daemons import kill_program
-from harness import csvfs
 from harness.wait import wait_until
 from plainvm import lost_records, make_disks
 from test_direct_disks import helpers
@@ -195,25 +193,3 @@ def test_a_socket_belongs_to_one_domain(hosts, web1, place, tmp_path):  # noqa: 
     assert host.state(winner) == "running" and len(helpers(host.node)) == 1
     host.virsh("destroy", winner)
     host.virsh("create", loser)
-
-
-# Safety rules: D5
-@pytest.mark.parametrize("paused", [False, True], ids=["running", "paused"])
-def test_a_guest_whose_mount_has_died_goes_on_nowhere(hosts, web1, paused):  # noqa: F811
-    """Its unflushed writes may be lost. QEMU has no flush that could fail and end the migration."""
-    n1, n2 = hosts
-    n1.virsh("define", web1.xml)
-    n1.virsh("start", "web1")
-    web1.goes_on()
-    if paused:
-        n1.virsh("suspend", "web1")
-    kill_program(n1.node, "csvfs")
-    csvfs.wait_online(n1.node)
-    done = n1.migrate("web1", n2, check=False)
-    assert done.returncode and "has lost its disks" in done.stderr and n2.state("web1") is None
-    n1.virsh("resume", "web1", check=False)
-    wait_until("the report", lambda: "start it again" in run(n1.node, 0, "vm", "show", "web1").stderr)
-    n1.virsh("managedsave", "web1")
-    assert n1.virsh("start", "web1", check=False).returncode
-    n1.virsh("start", "web1", "--force-boot")
-    web1.goes_on()

@@ -30,17 +30,17 @@ START_S = 600.0  # for libvirt, from its hook until QEMU connects
 
 
 def spawn(program: Path, qemu: int, connection: socket.socket, held: int, disk: Disk, errors: int,
-          *inherited: int, stdout: int = subprocess.DEVNULL) -> subprocess.Popen[str]:
+          *inherited: int, record: int | None = None, stdout: int = subprocess.DEVNULL) -> subprocess.Popen[str]:
     """qemu: its pid, or 0 if `connection` listens for a domain of libvirt. held: an O_PATH descriptor of the image.
-    inherited: its record, if it has one, and then further descriptors that it keeps open.
+    inherited: further descriptors that it keeps open. record: see helpers.py.
 
     Unless it is killed, the process ends with one line on `stdout`: its error, or an empty one if QEMU has ended.
     """
-    passed = [connection.fileno(), held]
+    passed, records = [connection.fileno(), held], [] if record is None else [record]
     return subprocess.Popen([program, "--direct", *map(str, (qemu, *passed)), json.dumps(asdict(disk)),
-                             *map(str, inherited[:1])],
+                             *map(str, records)],
                             stdin=subprocess.DEVNULL, stdout=stdout, stderr=errors, text=True, cwd="/",
-                            start_new_session=True, pass_fds=[*passed, *inherited])
+                            start_new_session=True, pass_fds=[*passed, *records, *inherited])
 
 
 def start(vm: str, node: Node, qemu: int, connection: socket.socket, image: File, disk: Disk,
@@ -49,7 +49,7 @@ def start(vm: str, node: Node, qemu: int, connection: socket.socket, image: File
     held = image.entry.descriptor
     with open(node.run_file(vm, "err"), "ab") as errors, helpers.create_record(vm, node) as record:
         process = spawn(node.csvadm.with_name("csv-vm-launch"), qemu, connection, held, disk, errors.fileno(),
-                        record.fileno(), *inherited, stdout=stdout)
+                        *inherited, record=record.fileno(), stdout=stdout)
         print(process.pid, held, disk.name, file=record)
     return process
 
@@ -99,8 +99,8 @@ def is_incoming(qemu: int) -> bool:
     return b"-incoming" in Path(f"/proc/{qemu}/cmdline").read_bytes().split(b"\0")
 
 
-def serve(peer: socket.socket, qemu: int, image: int, disk: Disk, record: int | None) -> None:
-    """Returns when QEMU has ended. csvadm vhd resize shows as a change of the file."""
+def serve(peer: socket.socket, qemu: int, image: int, disk: Disk, record: int | None) -> bool:
+    """Returns when QEMU has ended, and says whether all writes are flushed. A resize shows as a change of the file."""
     def report(problem: str) -> None:
         if record is not None:
             with reporting, contextlib.suppress(OSError):
@@ -122,7 +122,7 @@ def serve(peer: socket.socket, qemu: int, image: int, disk: Disk, record: int | 
             os.read(changes, 4096)
             backend.follow_size()
         if peer in ready and not backend.receive():
-            return
+            return backend.flushed
 
 
 def main(words: list[str]) -> int:
@@ -135,7 +135,10 @@ def main(words: list[str]) -> int:
     why = ""
     try:
         if not qemu:
-            serve(*await_domain(peer, held), disk, record)
+            if serve(*await_domain(peer, held), disk, record) and record is not None:
+                with contextlib.suppress(OSError):
+                    os.listxattr(held)  # This fails if the mount has ended, and the lease with it.
+                    helpers.note_flushed(record)
         elif peer.recv(1, socket.MSG_PEEK):  # QEMU opens its drives before its devices.
             serve(peer, qemu, borrow_image(qemu, held), disk, record)
     except ConnectionError:

@@ -2,14 +2,14 @@
 """The logic of libvirt's hook. The lock manager csv.so moves the disks; the hook does what libvirt tells it nothing of.
 
   migrate begin     A domain is about to migrate to this node. The node that has its disks prepares their handoff.
-                    A guest with direct disks is refused if no node has them.
   restore begin     Saved memory is about to run. It is refused if a disk has changed since (saved.py).
   prepare begin     A domain is about to start. It is refused if a snapshot or block job has replaced a disk,
                     or if it would write a VHD or VHDX as a raw disk. Its <shareable/> disks become shared.
   start begin       QEMU's user is known now. The domain is refused if that user cannot open a view.
                     Each direct disk gets its process.
-  started begin     A domain runs, and gets a watcher (domain_watch.py).
-  reconnect begin   The same, after a restart of libvirtd.
+  started begin     A domain runs, and gets a watcher (domain_watch.py). One with direct disks that waits for a
+                    migration is refused if no node had its disks.
+  reconnect begin   After a restart of libvirtd, a domain gets a watcher if it has none.
   release end       A domain has ended here, or will not come. Nobody waits for its disks any more.
 
 A refusal goes to standard error, which libvirt shows to the user.
@@ -21,7 +21,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from . import domain, domain_direct, domain_disks, domain_watch, helpers, saved, shared, stale
-from .errors import LaunchError
+from .errors import KEPT, LaunchError
 from .node import Node
 
 NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager knows whether that is wrong
@@ -33,23 +33,22 @@ def run(name: str, operation: str, node: Node) -> int:
 
     vm = domain.vm_name(name, xml)
     arriving = node.run_file(vm, "arriving")  # lib/vm/vmfile.h
+    prepared = node.run_file(vm, "prepared")  # exists if the last migration to this node has a handoff
 
     def handoff(verb: str, *paths: str, stderr: int | None = None) -> "subprocess.CompletedProcess[bytes]":
         return subprocess.run(["csv-handoff", verb, "--vm", vm, "--", *paths],
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr)
 
     if operation == "migrate":
+        prepared.unlink(missing_ok=True)
         paths = domain.disks(xml).values()
         fetched = handoff("fetch", *paths) if paths else None
         code = fetched.returncode if fetched else 0
-        # QEMU has no flush of a direct disk that could fail. Only the XML of a running domain has the id of a run.
-        if fetched and not code and domain.direct_leases(xml) and saved.run_of(xml) \
-                and "id" not in json.loads(fetched.stdout):
-            raise LaunchError(f"the domain {name!a} has lost its disks at the source, perhaps with its last writes;"
-                              f" destroy it there, and start it again")
         if not code:
             node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
             arriving.touch()
+            if fetched and "id" in json.loads(fetched.stdout):
+                prepared.touch()
         return 0 if code == NO_CLUSTER else code
     if operation == "restore":
         saved.check(xml)
@@ -69,8 +68,14 @@ def run(name: str, operation: str, node: Node) -> int:
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
         arriving.unlink(missing_ok=True)
+        prepared.unlink(missing_ok=True)
         domain_watch.finish(name, xml)  # The watcher reads the records that the next line removes.
         helpers.finish(vm, node)
     else:
+        # QEMU has no flush of a direct disk that could fail. No earlier hook can tell a live from an offline migration.
+        if operation == "started" and domain.direct_leases(xml) and domain_watch.awaits_guest(name) \
+                and not prepared.exists():
+            raise LaunchError(f"the domain {name!a} has lost its disks at the source, perhaps with its last writes;"
+                              f" destroy it there, and start it again", KEPT)
         domain_watch.start(name, xml, node, operation == "started")
     return 0

@@ -140,8 +140,9 @@ def start(name: str, xml: ElementTree.Element, node: Node, new_run: bool) -> Non
         if any(saved.epochs(saved.private_disks(xml))) and (new_run or not saved.run_of(xml)):
             threading.Thread(target=saved.begin_run, args=(xml,), daemon=True).start()
         xml = watch(name, xml, node, qemu, lock)
-        # QEMU saves a guest's memory even if a direct disk has lost its writes. That memory must not run again.
-        if (run := saved.run_of(xml)) and not helpers.have_problem(domain.vm_name(name, xml), node):
+        # QEMU saves a guest's memory even if a direct disk has lost its writes or its lease. That memory must not run.
+        flushed = helpers.count_flushed(domain.vm_name(name, xml), node)
+        if (run := saved.run_of(xml)) and flushed == len(domain.direct_leases(xml)):
             saved.record(saved.private_disks(xml), run)
 
 

@@ -3,7 +3,7 @@
 
 Each process has a file in RUN_DIR/vm/NAME.direct, and holds its flock for as long as it lives. The first line has
 the pid, the number of the process's descriptor of the image, and the disk's name for messages. A second line says why
-the disk has stopped, or could not be flushed.
+the disk has stopped, or could not be flushed. A third says that the disk was flushed and usable when QEMU ended.
 """
 import contextlib
 import fcntl
@@ -17,6 +17,7 @@ from typing import IO
 from .node import Node
 
 END_S = 10.0  # how long the end of a VM waits for a process whose volume does not answer
+FLUSHED = "flushed"
 
 
 @dataclass
@@ -42,6 +43,10 @@ def note_problem(record: int, problem: str) -> None:
     first = os.pread(record, 4096, 0).find(b"\n") + 1
     os.ftruncate(record, first)
     os.pwrite(record, problem.encode(), first)
+
+
+def note_flushed(record: int) -> None:
+    note_problem(record, f"\n{FLUSHED}")
 
 
 def is_locked(record: Path) -> bool:
@@ -86,15 +91,21 @@ def take_ended(helpers: list[Helper]) -> list[str]:
     return [helper.disk for helper in ended]
 
 
-def have_problem(vm: str, node: Node) -> bool:
-    return any(record.read_text().partition("\n")[2] for record in node.run_file(vm, "direct").glob("*"))
-
-
-def finish(vm: str, node: Node) -> None:
-    """Waits for the processes of a QEMU that has ended, because they keep its disks open. Removes their records."""
+def await_end(vm: str, node: Node) -> None:
     deadline, helpers = time.monotonic() + END_S, of(vm, node)
     for helper in helpers:
         helper.has_ended(max(deadline - time.monotonic(), 0))
     take_ended(helpers)
+
+
+def count_flushed(vm: str, node: Node) -> int:
+    """How many disks of a QEMU that has ended are known to have all of their guest's writes."""
+    await_end(vm, node)
+    return sum(record.read_text().split("\n")[2:] == [FLUSHED] for record in node.run_file(vm, "direct").glob("*"))
+
+
+def finish(vm: str, node: Node) -> None:
+    """Waits for the processes of a QEMU that has ended, because they keep its disks open. Removes their records."""
+    await_end(vm, node)
     for record in node.run_file(vm, "direct").glob("*"):
         record.unlink()

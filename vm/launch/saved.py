@@ -54,12 +54,13 @@ def record(paths: Iterable[str], run: str) -> None:
 
 
 def check(xml: ElementTree.Element) -> None:
-    """Memory that an older release has saved has no id."""
-    run = run_of(xml)
-    for path, file, epoch in epochs(private_disks(xml) if run else ()):
+    """Memory that an older release has saved has no id, and no direct disk."""
+    run, direct = run_of(xml), domain.direct_leases(xml)
+    for path, file, epoch in epochs(private_disks(xml) if run or direct else ()):
         known = stale.read_attribute(file.entry, RECORD)
-        if known.get("run") not in (run, ANY_RUN) or known["epoch"] != epoch:
-            raise LaunchError(f"{path!a} has been changed or replaced since the domain's memory was saved, and that"
-                              f" memory would ruin it. Boot the domain instead: virsh start --force-boot discards a"
-                              f" managed save. If the disk's content is the same, run"
+        if known.get("epoch") != epoch or known.get("run") not in (run, ANY_RUN):
+            also = ", or a direct disk may have lost writes" if direct else ""
+            raise LaunchError(f"{path!a} has been changed or replaced since the domain's memory was saved{also}, and"
+                              f" that memory would ruin it. Boot the domain instead: virsh start --force-boot discards"
+                              f" a managed save. If the disk's content is the same, run"
                               f" csv-vm-launch --accept-disk {shlex.quote(path)}")

@@ -139,6 +139,7 @@ class Backend:
                  report: Callable[[str], None]) -> None:
         self.peer, self.image, self.disk, self.report = peer, image, disk, report
         self.features = 0
+        self.flushed = True  # no queue has run since the last flush
         self.regions: list[Region] = []
         self.log: Region | None = None
         self.queues = [Queue() for _ in range(disk.queues)]
@@ -190,6 +191,7 @@ class Backend:
             if queue.kick and not queue.thread and not queue.failed:
                 queue.abandoned = (queue.base - self.index_of(queue.rings[1])) % 65536
                 queue.thread = threading.Thread(target=self.run, args=(queue, self.describe(queue)), daemon=True)
+                self.flushed = False
                 queue.thread.start()
                 self.announce_size()
 
@@ -213,6 +215,7 @@ class Backend:
         """
         try:
             os.fdatasync(self.image)
+            self.flushed = True
         except OSError as error:
             self.report(f"cannot flush {self.disk.name}: {explain(error)}")
 

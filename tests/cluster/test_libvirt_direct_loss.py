@@ -1,0 +1,158 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A libvirt guest must not go on elsewhere if its direct disk may have lost writes, which QEMU cannot know."""
+import re
+
+import pytest
+
+from commands import adm
+from containers import make_disk
+from daemons import kill_pids, kill_program, wait_gone
+from harness import csvfs
+from harness.wait import wait_until
+from test_direct_disks import helpers
+from test_handoff_volumes import SECOND, disks  # noqa: F401
+from test_libvirt import hosts  # noqa: F401
+from test_libvirt_direct import web1  # noqa: F401
+from test_libvirt_faults import memory_filler, migrate_with, with_arguments
+from virthost import domain_xml, with_direct_disks
+from vmcommands import run
+
+pytestmark = pytest.mark.qemu
+RUN = "urn:csvfs:run"
+
+
+def run_id(host):
+    found = re.search(r'csvfs:run .*id="(\w+)"', host.virsh("dumpxml", "web1").stdout)
+    return found and found[1]
+
+
+def start(host, web1):  # noqa: F811
+    host.virsh("define", web1.xml)
+    host.virsh("start", "web1")
+    web1.goes_on()
+    wait_until("the id of the run", lambda: run_id(host))
+
+
+def kill_mount(node):
+    kill_program(node, "csvfs")
+    csvfs.wait_online(node)
+
+
+def kill_helpers(node):
+    pids = list(map(int, helpers(node)))
+    node.run(["kill", "-KILL", *pids])
+    wait_gone(node, pids)
+
+
+def cannot_migrate(source, to):
+    done = source.migrate("web1", to, check=False)
+    assert done.returncode and to.state("web1") is None and source.state("web1")
+    return done.stderr
+
+
+def must_boot(host, web1):  # noqa: F811
+    host.virsh("managedsave", "web1")
+    assert "--force-boot" in host.virsh("start", "web1", check=False).stderr
+    host.virsh("start", "web1", "--force-boot")
+    web1.goes_on()
+
+
+# Safety rules: D5
+@pytest.mark.parametrize("before", ["running", "paused", "without its process", "without an id"])
+def test_a_guest_whose_mount_has_died_goes_on_nowhere(hosts, web1, before):  # noqa: F811
+    n1, n2 = hosts
+    start(n1, web1)
+    if before == "paused":
+        n1.virsh("suspend", "web1")
+    elif before == "without its process":
+        kill_helpers(n1.node)
+    elif before == "without an id":
+        n1.virsh("metadata", "web1", "--live", "--uri", RUN, "--remove")
+    kill_mount(n1.node)
+    assert "has lost its disks" in cannot_migrate(n1, n2)
+    n1.virsh("resume", "web1", check=False)
+    if before != "without its process":
+        wait_until("the report", lambda: "start it again" in run(n1.node, 0, "vm", "show", "web1").stderr)
+    must_boot(n1, web1)
+
+
+def test_a_paused_guest_does_not_claim_what_another_has_written(hosts, web1):  # noqa: F811
+    """Its disk was flushed before the mount died, so no flush fails."""
+    n1, n2 = hosts
+    start(n1, web1)
+    n1.virsh("suspend", "web1")
+    kill_mount(n1.node)
+    n2.node.run(["dd", "if=/dev/urandom", f"of={web1.disk}", "seek=2000", "count=1", "conv=notrunc"])
+    must_boot(n1, web1)
+
+
+def test_saved_memory_runs_again(hosts, web1):  # noqa: F811
+    """Also if the guest has not run between two saves, or has come from another node."""
+    def save_and_start(host, *options):
+        wait_until("a new id of the run", lambda: run_id(host) not in seen)
+        seen.add(run_id(host))
+        host.virsh("managedsave", "web1", *options)
+        host.virsh("start", "web1")
+
+    n1, n2 = hosts
+    seen = {None}
+    start(n1, web1)
+    save_and_start(n1, "--paused")
+    save_and_start(n1, "--running")
+    web1.goes_on()
+    seen.add(wait_until("a new id of the run", lambda: {run_id(n1)} - seen).pop())
+    n1.migrate("web1", n2, "--persistent", "--undefinesource")
+    save_and_start(n2)
+    web1.goes_on()
+    assert "\nE" not in web1.log.read_text() and web1.numbers() == list(range(len(web1.numbers())))
+
+
+def test_the_mount_dies_during_the_copy(hosts, web1, tmp_path):  # noqa: F811
+    n1, n2 = hosts
+    web1.xml.write_text(with_arguments(web1.text, *memory_filler(hosts, tmp_path)))
+    start(n1, web1)
+    assert migrate_with(n1, n2, lambda: kill_mount(n1.node)).returncode
+    assert n2.state("web1") is None
+
+
+@pytest.mark.parametrize("during_the_copy", [False, True])
+def test_one_of_two_volumes_dies(hosts, disks, web1, tmp_path, during_the_copy):  # noqa: F811
+    def kill():
+        kill_pids(n1.node, [pid for pid in n1.node.named("csvfs")
+                            if SECOND in n1.node.run(["cat", f"/proc/{pid}/cmdline"]).stdout])
+
+    n1, n2 = hosts
+    data = make_disk(n1.node, f"{SECOND}/data", "raw", 8 << 20)
+    n1.node.run(["sync", data])
+    text = with_direct_disks(domain_xml("web1", [], web1.log), "web1", vda=web1.disk, vdb=data)
+    web1.xml.write_text(with_arguments(text, *memory_filler(hosts, tmp_path)))
+    start(n1, web1)
+    if during_the_copy:
+        assert migrate_with(n1, n2, kill).returncode and n2.state("web1") is None
+    else:
+        kill()
+        cannot_migrate(n1, n2)
+    wait_until("the volume to be mounted again", lambda: not n1.node.run(["ls", data], check=False).returncode, 60)
+    cannot_migrate(n1, n2)
+
+
+def test_a_fenced_guest_goes_on_nowhere(hosts, web1):  # noqa: F811
+    n1, n2 = hosts
+    start(n1, web1)
+    adm(n2.node, "node", "fence", "n1", "--yes")
+    wait_until("n1 to notice", lambda: csvfs.volume_state(n1.node) == "fenced", 60)
+    adm(n1.node, "node", "rejoin")
+    assert "has lost its disks" in cannot_migrate(n1, n2)
+    must_boot(n1, web1)
+
+
+def test_a_stopped_domain_migrates_offline(hosts, web1):  # noqa: F811
+    """No node has its disks either. Its definition is a copy of its live XML, with the id of a run."""
+    n1, n2 = hosts
+    start(n1, web1)
+    web1.xml.write_text(n1.virsh("dumpxml", "web1").stdout)
+    n1.virsh("destroy", "web1")
+    n1.virsh("define", web1.xml)
+    n1.virsh("migrate", "--offline", "--persistent", "web1", f"qemu+tcp://{n2.address}/system")
+    n2.virsh("start", "web1")
+    web1.goes_on()
