@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A libvirt guest must not go on elsewhere if its direct disk may have lost writes, which QEMU cannot know."""
 import re
+from xml.etree import ElementTree
 
 import pytest
 
@@ -19,6 +20,7 @@ from vmcommands import run
 
 pytestmark = pytest.mark.qemu
 RUN = "urn:csvfs:run"
+PCI_EJECT = 0xae08  # the port by which a guest confirms that a slot is free
 
 
 def run_id(host):
@@ -156,3 +158,32 @@ def test_a_stopped_domain_migrates_offline(hosts, web1):  # noqa: F811
     n1.virsh("migrate", "--offline", "--persistent", "web1", f"qemu+tcp://{n2.address}/system")
     n2.virsh("start", "web1")
     web1.goes_on()
+
+
+@pytest.mark.parametrize("then", ["save", "lose"])
+def test_an_unplugged_disk_does_not_count(hosts, web1, place, tmp_path, then):  # noqa: F811
+    """Its process has ended after a flush. That neither forbids a restore, nor excuses the disk that stays."""
+    n1, n2 = hosts
+    data = make_disk(n1.node, f"{place}/data", "raw", 8 << 20)
+    web1.xml.write_text(with_direct_disks(domain_xml("web1", [], web1.log), "web1", vda=web1.disk, vdb=data))
+    start(n1, web1)
+    xml = ElementTree.fromstring(n1.virsh("dumpxml", "web1").stdout)
+    slot = int(xml.findall("devices/disk/address")[1].get("slot"), 16)
+    n1.virsh("qemu-monitor-command", "--hmp", "web1", f"o /w {PCI_EJECT} {1 << slot}")  # The guest has no ACPI driver.
+    wait_until("the disk to go", lambda: "vdb" not in n1.virsh("domblklist", "web1").stdout)
+    (tmp_path / "lease.xml").write_bytes(ElementTree.tostring(xml.findall("devices/lease")[1]))
+    n1.virsh("detach-device", "web1", tmp_path / "lease.xml", "--live")
+    wait_until("its process to end", lambda: len(helpers(n1.node)) == 1)
+    web1.goes_on()
+    if then == "lose":
+        kill_helpers(n1.node)
+        must_boot(n1, web1)
+        return
+    assert "data.raw" in cannot_migrate(n1, n2)  # QEMU has that file open until it ends.
+    web1.goes_on()
+    n1.virsh("managedsave", "web1")
+    n1.virsh("start", "web1")
+    n1.migrate("web1", n2)
+    web1.goes_on()
+    assert "\nE" not in web1.log.read_text() and web1.numbers() == list(range(len(web1.numbers())))
+    n2.node.run(["dd", "if=/dev/zero", f"of={data}", "count=1", "conv=notrunc"])

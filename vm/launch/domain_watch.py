@@ -141,8 +141,8 @@ def start(name: str, xml: ElementTree.Element, node: Node, new_run: bool) -> Non
             threading.Thread(target=saved.begin_run, args=(xml,), daemon=True).start()
         xml = watch(name, xml, node, qemu, lock)
         # QEMU saves a guest's memory even if a direct disk has lost its writes or its lease. That memory must not run.
-        flushed = helpers.count_flushed(domain.vm_name(name, xml), node)
-        if (run := saved.run_of(xml)) and flushed == len(domain.direct_leases(xml)):
+        flushed = helpers.flushed(domain.vm_name(name, xml), node)
+        if (run := saved.run_of(xml)) and all(flushed) and len(flushed) >= len(domain.direct_leases(xml)):
             saved.record(saved.private_disks(xml), run)
 
 

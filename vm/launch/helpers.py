@@ -98,10 +98,10 @@ def await_end(vm: str, node: Node) -> None:
     take_ended(helpers)
 
 
-def count_flushed(vm: str, node: Node) -> int:
-    """How many disks of a QEMU that has ended are known to have all of their guest's writes."""
+def flushed(vm: str, node: Node) -> list[bool]:
+    """For each disk that a QEMU had before it ended: whether it is known to have all of its guest's writes."""
     await_end(vm, node)
-    return sum(record.read_text().split("\n")[2:] == [FLUSHED] for record in node.run_file(vm, "direct").glob("*"))
+    return [record.read_text().split("\n")[2:] == [FLUSHED] for record in node.run_file(vm, "direct").glob("*")]
 
 
 def finish(vm: str, node: Node) -> None:
