@@ -37,6 +37,12 @@ def web1(hosts, place, tmp_path):  # noqa: F811
         wait_until("the disks' processes to end", lambda host=host: not helpers(host.node))
 
 
+def check_records(web1):
+    """The guest has had no error, and has skipped or repeated no record. It may still be writing."""
+    numbers = web1.numbers()
+    assert "\nE" not in web1.log.read_text() and numbers == list(range(len(numbers)))
+
+
 def test_it_migrates_and_runs_once(hosts, web1, tmp_path):  # noqa: F811
     n1, n2 = hosts
     n1.virsh("create", web1.xml)
@@ -55,7 +61,7 @@ def test_it_migrates_and_runs_once(hosts, web1, tmp_path):  # noqa: F811
     assert adm(n2.node, "vhd", "info", web1.disk)["lease"]["node"] == "n1"
     n1.virsh("destroy", "web1")
     assert not helpers(n1.node)
-    assert "\nE" not in web1.log.read_text() and web1.numbers() == list(range(len(web1.numbers())))
+    check_records(web1)
     assert lost_records(n2.node, [(web1.disk, "raw")], web1.numbers(), tmp_path) == []
 
 
@@ -83,7 +89,7 @@ def test_the_guest_stays_if_the_destination_loses_its_disk(hosts, web1, tmp_path
     n2.virsh("resume", "web1")
     n2.migrate("web1", n1)
     web1.goes_on()
-    assert "\nE" not in web1.log.read_text() and web1.numbers() == list(range(len(web1.numbers())))
+    check_records(web1)
 
 
 def test_a_suspended_guest_moves_although_its_disk_closes_late(hosts, web1):  # noqa: F811

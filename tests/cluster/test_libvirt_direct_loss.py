@@ -13,7 +13,7 @@ from harness.wait import wait_until
 from test_direct_disks import helpers
 from test_handoff_volumes import SECOND, disks  # noqa: F401
 from test_libvirt import hosts  # noqa: F401
-from test_libvirt_direct import web1  # noqa: F401
+from test_libvirt_direct import check_records, web1  # noqa: F401
 from test_libvirt_faults import memory_filler, migrate_with, with_arguments
 from virthost import domain_xml, with_direct_disks
 from vmcommands import run
@@ -106,7 +106,7 @@ def test_saved_memory_runs_again(hosts, web1):  # noqa: F811
     n1.migrate("web1", n2, "--persistent", "--undefinesource")
     save_and_start(n2)
     web1.goes_on()
-    assert "\nE" not in web1.log.read_text() and web1.numbers() == list(range(len(web1.numbers())))
+    check_records(web1)
 
 
 def test_the_mount_dies_during_the_copy(hosts, web1, tmp_path):  # noqa: F811
@@ -185,5 +185,5 @@ def test_an_unplugged_disk_does_not_count(hosts, web1, place, tmp_path, then):  
     n1.virsh("start", "web1")
     n1.migrate("web1", n2)
     web1.goes_on()
-    assert "\nE" not in web1.log.read_text() and web1.numbers() == list(range(len(web1.numbers())))
+    check_records(web1)
     n2.node.run(["dd", "if=/dev/zero", f"of={data}", "count=1", "conv=notrunc"])
