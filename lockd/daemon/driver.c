@@ -263,6 +263,7 @@ void csv_driver_connect(struct csv_daemon *d)
 void csv_driver_cluster_lost(struct csv_daemon *d)
 {
 	drop_cluster(d);
+	csv_handoff_lost(d);
 	csv_list_each_safe(struct csv_peer, p, &d->peers, link) {
 		if (p->role == CSV_ROLE_FS)
 			csv_peer_close(p);

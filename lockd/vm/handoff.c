@@ -217,6 +217,18 @@ void csv_handoff_beat(struct csv_daemon *d)
 	csv_timing_beat(d);
 }
 
+/* A request may have been ordered already, so no error would be true.  Its client acts as if csvlockd had died. */
+void csv_handoff_lost(struct csv_daemon *d)
+{
+	csv_list_drain(struct pending, q, &pendings, link) {
+		struct csv_peer *p = csv_peer_find(d, q->peer);
+
+		if (p)
+			csv_peer_end(p);
+		forget(q);
+	}
+}
+
 static void submit(struct csv_peer *p, const struct csv_msg *msg, struct csv_ho_msg *m)
 {
 	struct pending *q = calloc(1, sizeof(*q));

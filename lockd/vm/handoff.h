@@ -17,6 +17,7 @@ bool csv_handoff_admin(struct csv_peer *p, const struct csv_msg *msg);
 /* After each step of the machine: answers what is decided. */
 void csv_handoff_poll(struct csv_daemon *d);
 void csv_handoff_beat(struct csv_daemon *d); /* each CSV_WATCHDOG_BEAT_MS */
+void csv_handoff_lost(struct csv_daemon *d); /* the cluster is lost: ends the connections that wait for an answer */
 uint64_t csv_handoff_token(void); /* a number of this node's for a message that is answered */
 
 /* ---- prepare.c ---- */

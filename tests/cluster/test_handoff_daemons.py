@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from conftest import run_cluster
+from daemons import kill_program
 from harness import Cluster, procs
 from harness.csvfs import wait_lockd
 from harness.instance import BIN
@@ -219,6 +220,23 @@ def test_a_node_dies(world, verb, victim):
     finally:
         call.kill()
         call.communicate()
+        world.cluster.heal()
+
+
+def test_corosync_ends_during_a_request(world):
+    """Pacemaker stops corosync on a fenced node. libvirtd answers nobody there while its hook waits for csv-handoff."""
+    n1 = world.cluster.node("n1")
+    plain(world, source=["stall=COMMIT"])
+    ident = world.prepare()["id"]
+    call = n1.popen([BIN / "csv-handoff", "commit", "--id", ident], stdout=subprocess.PIPE, text=True)
+    try:
+        wait_until("the request", lambda: b"COMMIT" in world.log("n1"))
+        kill_program(n1, "corosync")
+        assert json.loads(call.communicate(timeout=60)[0])["error"]["code"] == "unreach"  # Its own limit is 120 s.
+    finally:
+        call.kill()
+        call.wait()
+        world.cluster.kill("n1")
         world.cluster.heal()
 
 
