@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A libvirt guest must not go on elsewhere if its direct disk may have lost writes, which QEMU cannot know."""
-import re
 from xml.etree import ElementTree
 
 import pytest
@@ -23,16 +22,11 @@ RUN = "urn:csvfs:run"
 PCI_EJECT = 0xae08  # the port by which a guest confirms that a slot is free
 
 
-def run_id(host):
-    found = re.search(r'csvfs:run .*id="(\w+)"', host.virsh("dumpxml", "web1").stdout)
-    return found and found[1]
-
-
 def start(host, web1):  # noqa: F811
     host.virsh("define", web1.xml)
     host.virsh("start", "web1")
     web1.goes_on()
-    wait_until("the id of the run", lambda: run_id(host))
+    wait_until("the id of the run", lambda: host.run_id("web1"))
 
 
 def kill_mount(node):
@@ -91,8 +85,8 @@ def test_a_paused_guest_does_not_claim_what_another_has_written(hosts, web1):  #
 def test_saved_memory_runs_again(hosts, web1):  # noqa: F811
     """Also if the guest has not run between two saves, or has come from another node."""
     def save_and_start(host, *options):
-        wait_until("a new id of the run", lambda: run_id(host) not in seen)
-        seen.add(run_id(host))
+        wait_until("a new id of the run", lambda: host.run_id("web1") not in seen)
+        seen.add(host.run_id("web1"))
         host.virsh("managedsave", "web1", *options)
         host.virsh("start", "web1")
 
@@ -102,7 +96,7 @@ def test_saved_memory_runs_again(hosts, web1):  # noqa: F811
     save_and_start(n1, "--paused")
     save_and_start(n1, "--running")
     web1.goes_on()
-    seen.add(wait_until("a new id of the run", lambda: {run_id(n1)} - seen).pop())
+    seen.add(wait_until("a new id of the run", lambda: {n1.run_id("web1")} - seen).pop())
     n1.migrate("web1", n2, "--persistent", "--undefinesource")
     save_and_start(n2)
     web1.goes_on()

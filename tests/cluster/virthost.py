@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import os
+import re
 import struct
 import subprocess
 import uuid
@@ -153,6 +154,11 @@ class VirtHost:
         """"running", "paused", "shut off"; None: the domain is not known here."""
         done = self.virsh("domstate", name, check=False)
         return done.stdout.strip() if done.returncode == 0 else None
+
+    def run_id(self, name):
+        """The id that the domain's watcher gives to each run, or None."""
+        found = re.search(r'csvfs:run .*id="(\w+)"', self.virsh("dumpxml", name).stdout)
+        return found and found[1]
 
     def migrate(self, name, to, *options, check=True):
         """virsh migrate to another VirtHost."""

@@ -63,7 +63,7 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
                 raise LaunchError(f"{words[1]!a} {why}. Give the path of the disk")
             stale.accept(file, node.resolver)
             from . import saved
-            saved.record(words[1:], saved.ANY_RUN)
+            saved.accept(words[1])
         elif words[0] == "--check":
             definition.load(Path(words[1]), node)
         elif words[0] == "--accept":

@@ -8,7 +8,7 @@
   start begin       QEMU's user is known now. The domain is refused if that user cannot open a view.
                     Each direct disk gets its process.
   started begin     A domain runs, and gets a watcher (domain_watch.py). One with direct disks that waits for a
-                    migration is refused if no node had its disks.
+                    migration is refused if no node had its disks. Restored memory is checked again before it runs.
   reconnect begin   After a restart of libvirtd, a domain gets a watcher if it has none.
   release end       A domain has ended here, or will not come. Nobody waits for its disks any more.
 
@@ -20,7 +20,7 @@ import sys
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import domain, domain_direct, domain_disks, domain_watch, helpers, saved, shared, stale
+from . import direct, domain, domain_direct, domain_disks, domain_watch, helpers, saved, shared, stale
 from .errors import KEPT, LaunchError
 from .node import Node
 
@@ -34,6 +34,7 @@ def run(name: str, operation: str, node: Node) -> int:
     vm = domain.vm_name(name, xml)
     arriving = node.run_file(vm, "arriving")  # lib/vm/vmfile.h
     prepared = node.run_file(vm, "prepared")  # exists if the last migration to this node has a handoff
+    restoring = node.run_file(vm, "restoring")
 
     def handoff(verb: str, *paths: str, stderr: int | None = None) -> "subprocess.CompletedProcess[bytes]":
         return subprocess.run(["csv-handoff", verb, "--vm", vm, "--", *paths],
@@ -47,13 +48,16 @@ def run(name: str, operation: str, node: Node) -> int:
         if not code:
             node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
             arriving.touch()
-            if fetched and "id" in json.loads(fetched.stdout):
+            if fetched and domain.direct_leases(xml) and "id" in json.loads(fetched.stdout):
                 prepared.touch()
         return 0 if code == NO_CLUSTER else code
     if operation == "restore":
-        saved.check(xml)
+        saved.check(xml, node)
+        node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        restoring.touch()
         return 0
     if operation == "prepare":
+        node.run_file(vm, "writer").unlink(missing_ok=True)
         for path in domain.lasting_disks(xml).values():
             stale.check_written(Path(path), node)
         domain_disks.check_formats(xml, node)
@@ -67,9 +71,9 @@ def run(name: str, operation: str, node: Node) -> int:
         domain_direct.finish(vm, xml, node)
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
-        arriving.unlink(missing_ok=True)
-        prepared.unlink(missing_ok=True)
-        domain_watch.finish(name, xml)  # The watcher reads the records that the next line removes.
+        for file in (arriving, prepared, restoring):
+            file.unlink(missing_ok=True)
+        domain_watch.finish(name, xml, node)  # The watcher reads the records that the next line removes.
         helpers.finish(vm, node)
     else:
         # QEMU has no flush of a direct disk that could fail. No earlier hook can tell a live from an offline migration.
@@ -77,5 +81,12 @@ def run(name: str, operation: str, node: Node) -> int:
                 and not prepared.exists():
             raise LaunchError(f"the domain {name!a} has lost its disks at the source, perhaps with its last writes;"
                               f" destroy it there, and start it again", KEPT)
-        domain_watch.start(name, xml, node, operation == "started")
+        pid = domain_watch.qemu_pid(name)
+        # libvirt can give a restore up without a hook, and the domain may then boot or arrive instead.
+        restored = (operation == "started" and restoring.exists() and direct.is_incoming(pid)
+                    and not domain_watch.awaits_guest(name))
+        writer = saved.Writer.of(vm, pid, saved.private_disks(xml) if restored else ())
+        if restored:
+            saved.check(xml, node, writer)
+        domain_watch.start(name, xml, node, writer, operation == "started")
     return 0

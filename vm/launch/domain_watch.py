@@ -38,7 +38,12 @@ def read_status(name: str, part: str = "domain") -> ElementTree.Element | None:
         return None  # The domain is starting or ending.
 
 
-def record_changes(xml: ElementTree.Element, written: dict[str, list[str]]) -> None:
+def qemu_pid(name: str) -> int:
+    return int((ACTIVE_DOMAINS / f"{name}.pid").read_text())
+
+
+def record_changes(xml: ElementTree.Element, written: dict[str, list[str]], writer: saved.Writer | None,
+                   node: Node) -> None:
     """written: every file that each device has used, the current one last."""
     current = domain.lasting_disks(xml)
     for device in written.keys() - current.keys():
@@ -50,8 +55,8 @@ def record_changes(xml: ElementTree.Element, written: dict[str, list[str]]) -> N
             new, *old = (on_volume(Path(each)) for each in (path, *earlier))
             stale.record_switch([file.entry for file in old if file], new.entry if new else None, path)
             written[device] = [*earlier, path]
-            if run := saved.run_of(xml):  # An external snapshot may have saved the memory too.
-                saved.record(before[-1:], run)
+            if writer and (run := saved.run_of(xml)):  # An external snapshot may have saved the memory too.
+                saved.record(before[-1:], run, writer, node)
 
 
 def note(lock: TextIO, written: dict[str, list[str]]) -> None:
@@ -82,7 +87,8 @@ def refuse_guest(name: str, qemu: int, disk: str, errors: Path) -> None:
         signal.pidfd_send_signal(qemu, signal.SIGCONT)
 
 
-def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: TextIO) -> ElementTree.Element:
+def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: TextIO,
+          writer: saved.Writer) -> ElementTree.Element:
     """Returns the last XML when the process descriptor qemu says that QEMU has ended."""
     written = {device: [path] for device, path in domain.lasting_disks(xml).items()}
     libc = ctypes.CDLL(None)
@@ -96,7 +102,7 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: Text
                 refuse_guest(name, qemu, disk, node.run_file(vm, "err"))
         try:
             if (now := read_status(name)) is not None:
-                record_changes(now, written)
+                record_changes(now, written, writer, node)
                 note(lock, written)
                 xml = now
             failed = False
@@ -125,33 +131,37 @@ def try_lock(file: TextIO) -> bool:
     return True
 
 
-def start(name: str, xml: ElementTree.Element, node: Node, new_run: bool) -> None:
+def start(name: str, xml: ElementTree.Element, node: Node, writer: saved.Writer, new_run: bool) -> None:
     """Starts the watcher as a daemon, unless the domain has one from before a restart of libvirtd."""
-    qemu = os.pidfd_open(int((ACTIVE_DOMAINS / f"{name}.pid").read_text()))
+    qemu = os.pidfd_open(qemu_pid(name))
     with lock_path(name).open("a") as lock:
         if not try_lock(lock):
             return
         note(lock, {device: [path] for device, path in domain.lasting_disks(xml).items()})
+        writer.store(node)
         if os.fork():
             return
         os.setsid()
         for descriptor in range(3):  # libvirt waits until the hook's output is closed.
             os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
-        if any(saved.epochs(saved.private_disks(xml))) and (new_run or not saved.run_of(xml)):
-            threading.Thread(target=saved.begin_run, args=(xml,), daemon=True).start()
-        xml = watch(name, xml, node, qemu, lock)
+        if any(saved.leases(saved.private_disks(xml))):
+            if new_run or not saved.run_of(xml):
+                threading.Thread(target=saved.begin_run, args=(xml,), daemon=True).start()
+            threading.Thread(target=node.cluster_id, daemon=True).start()  # csvlockd may be away when QEMU ends.
+        xml = watch(name, xml, node, qemu, lock, writer)
         # QEMU saves a guest's memory even if a direct disk has lost its writes or its lease. That memory must not run.
         flushed = helpers.flushed(domain.vm_name(name, xml), node)
         if (run := saved.run_of(xml)) and all(flushed) and len(flushed) >= len(domain.direct_leases(xml)):
-            saved.record(saved.private_disks(xml), run)
+            saved.record(saved.private_disks(xml), run, writer, node)
 
 
-def finish(name: str, xml: ElementTree.Element) -> None:
+def finish(name: str, xml: ElementTree.Element, node: Node) -> None:
     """A domain that has ended may be started again at once, so its marks must be on the volume by then."""
-    deadline = time.monotonic() + END_S
+    vm, deadline = domain.vm_name(name, xml), time.monotonic() + END_S
     with contextlib.suppress(FileNotFoundError), lock_path(name).open() as lock:
         while not (ended := try_lock(lock)) and time.monotonic() < deadline:
             time.sleep(0.01)
         lock_path(name).unlink()
         if ended and (written := lock.read()):
-            record_changes(xml, json.loads(written))
+            record_changes(xml, json.loads(written), saved.Writer.load(vm, node), node)
+            node.run_file(vm, "writer").unlink()

@@ -11,18 +11,20 @@ from .errors import FAILED, LaunchError
 from .files import Entry, File, csvfs_mount
 
 CSV_IOC_IMAGE = 0xC1B04351          # include/csv/ioctl.h: _IOWR('C', 0x51, 432 bytes)
-IMAGE_ASK, IMAGE_ANSWER = struct.Struct("<256sI172x"), struct.Struct("<260xI8xI8xIQ")
+IMAGE_ASK, IMAGE_ANSWER = struct.Struct("<256sI172x"), struct.Struct("<260xI8xI4xIIQ8x64s")
 IMAGE_INFO, IMAGE_MARK = 0, 1
 NEEDED = "trusted.csvfs.needed"     # include/csv/needed.h
 
 
 @dataclass
 class ImageState:
-    """The fields of struct csv_ioctl_image that the launcher needs."""
+    """The fields of struct csv_ioctl_image that the launcher needs. A free lease still names its last holder."""
     image: int
     lease_mode: int
+    node_id: int
     alive: int
     epoch: int
+    vm: str
 
 
 def ask_directory(directory: Entry, command: int, asked: bytearray) -> int:
@@ -45,7 +47,8 @@ def ask_image(directory: Entry, name: str, where: str, operation: int = IMAGE_IN
         return None
     if error:
         raise LaunchError(f"{where}: {name}: {os.strerror(error)}", FAILED)
-    return ImageState(*IMAGE_ANSWER.unpack_from(asked))
+    image, mode, node_id, alive, epoch, vm = IMAGE_ANSWER.unpack_from(asked)
+    return ImageState(image, mode, node_id, alive, epoch, os.fsdecode(vm.partition(b"\0")[0]))
 
 
 def lacks_lease(directory: Entry, name: str, where: str, operation: int = IMAGE_INFO) -> bool:

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """This node's directories and programs. They come from the environment, never from the volume."""
+import json
+import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,6 +21,7 @@ class Node:
     drained: Path = Path("/var/lib/csvfs/drained")
     parser: str = "csv-vm-parse"
     tls_helper: str = "csv-vm-exec"
+    known_id: int | None = None
 
     @classmethod
     def from_environment(cls, env: Mapping[str, str], programs: Path) -> "Node":
@@ -41,6 +44,13 @@ class Node:
     @property
     def resolver(self) -> Resolver:
         return Resolver(self.parser)
+
+    def cluster_id(self) -> int | None:
+        """This node's id in corosync. None if csvlockd has never answered."""
+        if self.known_id is None:
+            status = subprocess.run([self.csvadm, "--json", "status"], capture_output=True, check=False).stdout
+            self.known_id = (json.loads(status or "{}").get("node") or {}).get("id")
+        return self.known_id
 
     def as_vm(self, name: str) -> list[str]:
         """The prefix of a command whose process is to be part of that VM."""

@@ -4,24 +4,64 @@
 Each run of a domain gets a random id in its live XML, which libvirt stores with the memory. When the run ends, each
 disk records that id and the epoch of its lease. Every later writer raises the epoch, and a file that replaces the disk
 has no such record.
+
+The lease is free before that record is made, and again while a restore loads the memory. So the name of its last holder
+must show that no other writer has come between.
 """
 
 import contextlib
+import json
 import shlex
 import subprocess
+import time
 import uuid
 from collections.abc import Iterable, Iterator
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
 from . import domain, shared, stale
-from .errors import LaunchError
+from .errors import INVALID, KEPT, LaunchError
 from .files import File, on_volume
+from .images import ImageState
+from .node import Node
 
 NAMESPACE = "urn:csvfs:run"
 RECORD = "trusted.csvfs.run"
 ANY_RUN = ""  # the administrator has accepted the disk
-VIRSH_S = 60.0
+RETRY_S = 2.0
+LOCAL_NODE = 0  # the node id in the leases of a volume with lock=local
+
+
+@dataclass
+class Writer:
+    """How leases name the QEMU of one run. RUN_DIR/vm/NAME.writer has a copy while the run may make records.
+
+    names: the VM's, and the one that a process has without csvlockd (fs/lease/vm.h).
+    untaken: the inode and the epoch of each disk whose lease was free after a restore. A paused guest may not take it.
+    """
+    names: list[str]
+    untaken: dict[str, list[int]]
+
+    @classmethod
+    def of(cls, vm: str, pid: int, restored: Iterable[str]) -> "Writer":
+        started = int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19])
+        return cls([vm, f"{pid}:{started}"], {path: [file.entry.status.st_ino, lease.epoch]
+                                              for path, file, lease in leases(restored) if not lease.alive})
+
+    @classmethod
+    def load(cls, vm: str, node: Node) -> "Writer | None":
+        try:
+            return cls(**json.loads(node.run_file(vm, "writer").read_text()))
+        except (FileNotFoundError, ValueError):
+            return None
+
+    def store(self, node: Node) -> None:
+        node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        node.run_file(self.names[0], "writer").write_text(json.dumps(asdict(self)))
+
+    def held_last(self, lease: ImageState, node: Node) -> bool:
+        return lease.vm in self.names and (lease.node_id == LOCAL_NODE or lease.node_id == node.cluster_id())
 
 
 def run_of(xml: ElementTree.Element) -> str | None:
@@ -30,37 +70,52 @@ def run_of(xml: ElementTree.Element) -> str | None:
 
 
 def begin_run(xml: ElementTree.Element) -> None:
-    """This waits until libvirt has started the domain, so a hook must not call it."""
-    subprocess.run(["virsh", "--connect", "qemu:///system", "metadata", "--live", "--domain", xml.findtext("uuid", ""),
-                    "--uri", NAMESPACE, "--key", "csvfs", "--set", f"<run id='{uuid.uuid4().hex}'/>"],
-                   check=False, timeout=VIRSH_S)
+    """This waits until libvirt has started the domain, so a hook must not call it. A long job makes virsh fail."""
+    words = ["virsh", "--connect", "qemu:///system", "metadata", "--live", "--domain", xml.findtext("uuid", ""),
+             "--uri", NAMESPACE, "--key", "csvfs", "--set", f"<run id='{uuid.uuid4().hex}'/>"]
+    pause = RETRY_S
+    while subprocess.run(words, check=False).returncode:
+        time.sleep(pause)
+        pause *= 2
 
 
 def private_disks(xml: ElementTree.Element) -> Iterable[str]:
     return domain.disks(xml, ("readonly", "transient", "shareable")).values()
 
 
-def epochs(paths: Iterable[str]) -> Iterator[tuple[str, File, int]]:
+def leases(paths: Iterable[str]) -> Iterator[tuple[str, File, ImageState]]:
     for path in paths:
         with contextlib.suppress(OSError):  # libvirt reports it
             if (file := on_volume(Path(path))) and (lease := shared.lease_of(file)):
-                yield path, file, lease.epoch
+                yield path, file, lease
 
 
-def record(paths: Iterable[str], run: str) -> None:
-    """Notes that the disks are now as this run has left them."""
-    for _, file, epoch in epochs(paths):
-        stale.write_attribute(file.entry, RECORD, {"run": run, "epoch": epoch})
+def accept(path: str) -> None:
+    for _, file, lease in leases([path]):
+        stale.write_attribute(file.entry, RECORD, {"run": ANY_RUN, "epoch": lease.epoch})
 
 
-def check(xml: ElementTree.Element) -> None:
-    """Memory that an older release has saved has no id, and no direct disk."""
+def record(paths: Iterable[str], run: str, writer: Writer, node: Node) -> None:
+    """Marks each disk that is still as this run has left it."""
+    for path, file, lease in leases(paths):
+        untaken = writer.untaken.get(path) == [file.entry.status.st_ino, lease.epoch]
+        # A later run on this node has the same name, but removes the copy before it takes a lease.
+        if (untaken or writer.held_last(lease, node)) and Writer.load(writer.names[0], node) == writer:
+            stale.write_attribute(file.entry, RECORD, {"run": run, "epoch": lease.epoch})
+
+
+def check(xml: ElementTree.Element, node: Node, loader: Writer | None = None) -> None:
+    """loader: the QEMU that has loaded the memory and is about to run it, which may have taken each lease once.
+
+    Memory that an older release has saved has no id, and no direct disk.
+    """
     run, direct = run_of(xml), domain.direct_leases(xml)
-    for path, file, epoch in epochs(private_disks(xml) if run or direct else ()):
+    for path, file, lease in leases(private_disks(xml) if run or direct else ()):
         known = stale.read_attribute(file.entry, RECORD)
-        if known.get("epoch") != epoch or known.get("run") not in (run, ANY_RUN):
+        epochs = [lease.epoch, lease.epoch - 1] if loader and loader.held_last(lease, node) else [lease.epoch]
+        if known.get("epoch") not in epochs or known.get("run") not in (run, ANY_RUN):
             also = ", or a direct disk may have lost writes" if direct else ""
             raise LaunchError(f"{path!a} has been changed or replaced since the domain's memory was saved{also}, and"
                               f" that memory would ruin it. Boot the domain instead: virsh start --force-boot discards"
                               f" a managed save. If the disk's content is the same, run"
-                              f" csv-vm-launch --accept-disk {shlex.quote(path)}")
+                              f" csv-vm-launch --accept-disk {shlex.quote(path)}", KEPT if loader else INVALID)
