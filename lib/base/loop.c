@@ -24,7 +24,6 @@
 #define WATCH_NS 5000000u /* a leader that is busy with one step for this long is replaced */
 #define WATCH_IDLE 20u	  /* the watch ends after this many periods without a request */
 #define RELIEF_NS 1000000 /* how often the last free thread looks for another while it waits for I/O */
-#define SHALLOW 3u	  /* with more I/O in flight, a descriptor's clients gain nothing from polling */
 #define SKIPS_MAX 63u	  /* waits without polling, after polls that have found nothing */
 #define POLL_NS 100000u	  /* the longest wait for which the leader stays awake */
 
@@ -130,7 +129,6 @@ struct backoff {
 struct source {
 	uint64_t tag; /* of this leader's poll; odd, unlike the address of an I/O */
 	bool readable, polled;
-	bool did_io;		   /* since the loop last waited without any in flight */
 	struct backoff backoff[2]; /* for waits with I/O in flight, and without */
 };
 
@@ -189,27 +187,25 @@ static bool has_work(struct loop *l, struct source *s)
 {
 	struct io_uring_cqe *cqe;
 
-	s->readable = l->source.peek && l->source.peek(l->source.arg);
+	s->readable = l->source.peek(l->source.arg);
 	return s->readable || (l->has_ring && io_uring_peek_cqe(&l->ring, &cqe) == 0);
 }
 
 /*
  * Polls briefly, because a wake-up can take as long as the I/O.  Returns whether a request or a completion has come.
- * A source without peek() is polled only around I/O, and not for each of its other requests.
+ * FUSE has no peek(), and is not polled: that would take the processor from the client that is to be woken.
  */
-static bool spin(struct loop *l, struct source *s, unsigned inflight)
+static bool spin(struct loop *l, struct source *s, bool idle)
 {
-	struct backoff *b = &s->backoff[inflight == 0];
+	struct backoff *b = &s->backoff[idle];
 	uint64_t until_ns;
 
-	if (!l->source.peek && (!s->did_io || inflight > SHALLOW))
+	if (!l->source.peek)
 		return false;
 	if (b->left) {
 		b->left--;
 		return false;
 	}
-	if (!l->source.peek)
-		watch_source(l, s);
 	if (l->has_ring)
 		io_uring_submit(&l->ring);
 	for (until_ns = csv_mono_ns() + POLL_NS; !has_work(l, s);) {
@@ -232,8 +228,7 @@ static bool arm(struct loop *l, struct source *s)
 /* Submits the queued I/O, and waits until there is something to do. */
 static void await(struct loop *l, struct source *s)
 {
-	unsigned inflight = l->inflight;
-	bool receiving = may_receive(l), idle = inflight == 0;
+	bool receiving = may_receive(l), idle = l->inflight == 0;
 	struct __kernel_timespec relief = { .tv_nsec = RELIEF_NS };
 	struct io_uring_cqe *cqe;
 
@@ -245,10 +240,9 @@ static void await(struct loop *l, struct source *s)
 	if (idle && s->readable)
 		return;
 	pthread_mutex_unlock(&l->lock);
-	s->did_io |= !idle;
 	if (!receiving) {
 		io_uring_submit_and_wait_timeout(&l->ring, &cqe, 1, &relief, NULL);
-	} else if (s->readable || spin(l, s, inflight) || arm(l, s)) {
+	} else if (s->readable || spin(l, s, idle) || arm(l, s)) {
 		if (!idle)
 			io_uring_submit(&l->ring);
 	} else if (idle && !s->polled) {
@@ -260,7 +254,6 @@ static void await(struct loop *l, struct source *s)
 		watch_source(l, s);
 		io_uring_submit_and_wait(&l->ring, 1); /* after an error, the entries stay queued for the next round */
 	}
-	s->did_io = !idle;
 	pthread_mutex_lock(&l->lock);
 }
 
