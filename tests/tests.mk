@@ -59,8 +59,8 @@ $(BUILD)/bin/lock-bench: $(call obj,$(BENCH_SRC)) $(FSD_A) $(MIGRATE_A) $(CORE_A
 $(BUILD)/bin/bare-fuse: $(BUILD)/obj/tests/bench/bare/bare-fuse.o
 	$(call link,$^ -luring)
 
-# A guest's virtio-blk driver, for make bench.
-$(BUILD)/bin/virtio-load: $(BUILD)/obj/tests/bench/virtio/virtio-load.o
+# A guest's virtio-blk driver, and the ceiling of a direct disk, for make bench.
+$(BUILD)/bin/virtio-load $(BUILD)/bin/bare-ring: $(BUILD)/bin/%: $(BUILD)/obj/tests/bench/virtio/%.o
 	$(call link,$^ -luring)
 
 # The programs of one folder: tests-unit, tests-sim, tests-crash, tests-fuzz.
@@ -69,7 +69,7 @@ $(foreach folder,$(FOLDERS),$(eval tests-$(folder): $(filter $(BUILD)/tests/$(fo
 .PHONY: $(addprefix tests-,$(FOLDERS))
 
 tests: $(TESTS) build/lib/slow-write.so $(BUILD)/bin/lun-witness $(BUILD)/bin/dlm-probe $(BUILD)/bin/lock-bench $(BUILD)/bin/bare-fuse \
-       $(BUILD)/bin/virtio-load
+       $(BUILD)/bin/virtio-load $(BUILD)/bin/bare-ring
 
 # Compilers that run at the same time. tests/run derives the size of its pool from it.
 JOBS ?= $(shell nproc)
@@ -120,7 +120,7 @@ PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=clang BUILD=build/clang 
 	more-cluster="pytest:tests/cluster -m 'not safety' $(call left_out,$(SLOW_CLUSTER))" \
 	guest=pytest:tests/demo soak=pytest:tests/soak/test_judges.py
 build-check-rest: build-common
-	@$(STRICT) tests-sim $(FULL_FUZZ) build/bin/lock-bench build/bin/bare-fuse build/bin/virtio-load build/lib/mutex-profile.so
+	@$(STRICT) tests-sim $(FULL_FUZZ) $(addprefix build/bin/,lock-bench bare-fuse bare-ring virtio-load) build/lib/mutex-profile.so
 	@$(STRICT) VARIANT=asan tests-unit tests-fuzz
 	@tests/demo/guest/build-agent
 
@@ -293,7 +293,7 @@ split: setup-cluster
 # I/O and metadata operations, beside the last release and the limits outside csvfs. ARGS go to tests/bench/run.
 bench: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/bare-fuse $(BUILD)/bin/virtio-load \
-		build/lib/mutex-profile.so
+		$(BUILD)/bin/bare-ring build/lib/mutex-profile.so
 	@tests/compat/build-release 0.2.0 -j$(JOBS)
 	@set -f; tests/bench/run $(ARGS)
 

@@ -25,13 +25,13 @@ def test_bare_fuse_moves_the_data(tmp_path, threads):
     assert (tmp_path / "copy").read_bytes() == image.read_bytes() != before
 
 
-@pytest.mark.parametrize("variant", [virtio.TUNED, virtio.DEFAULTS])
+@pytest.mark.parametrize("variant", [virtio.TUNED, virtio.DEFAULTS, virtio.RING])
 def test_the_virtio_driver_moves_and_checks_the_data(tmp_path, variant):
     size = 4 * loads.BLOCK
     image = candidates.fill(tmp_path / "image", candidates.MIB)
 
     def drive(kind, unflushed=0):
-        with virtio.machine(image, variant) as (pid, descriptors):
+        with virtio.bare_ring(image) if variant == virtio.RING else virtio.machine(image, variant) as (pid, descriptors):
             return virtio.drive(pid, descriptors, virtio.Load(kind, loads.BLOCK, 32, unflushed), size, 0.05).count
 
     assert drive("write", loads.BLOCK) >= 32 and drive("read") >= 32

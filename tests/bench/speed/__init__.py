@@ -19,7 +19,8 @@ The rows, their storage, and what they are compared with:
   that server with the flushes that csvfs sends by itself.
 - `thin`, `sync`: Local. An image that was written in order, and XFS on a loop device if the kernel has it.
 - `grow`, `free`: Local. An image that was written in order; the same guest without the truncation or the punch.
-- `guest-*`: Local. QEMU with an I/O thread and native AIO on a plain file.
+- `guest-*`: Local. QEMU with an I/O thread and native AIO on a plain file. The same QEMU on the bare FUSE server, and
+  a bare server of the ring (`tests/bench/virtio`), show what any filesystem could reach on each path.
 - `lun-*`: Test bed. QEMU with an I/O thread and its own iSCSI driver on a second LUN.
 - `qemu-*`: Test bed. QEMU's own iSCSI driver on a second LUN.
 - `backup`: Test bed. A writer and a reader on separate images.

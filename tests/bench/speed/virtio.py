@@ -23,12 +23,12 @@ from harness.instance import BIN
 from harness.wait import wait_until
 from launch import direct, vhost
 
-from .candidates import BUILDS, FILE, ISCSI, MIB, RELEASE, THIS, Candidate
+from .candidates import BARE, BUILDS, FILE, ISCSI, MIB, RELEASE, THIS, Candidate, bare_fuse
 from .loads import BLOCK, SEED, Work, measure, process_cpu
 from .rows import FLUSHING, UNFLUSHED, Row, Stage, sync
 from .runner import Case, Sample
 
-MEMORY, RING_AT, DATA_AT = 64 * MIB, MIB, 4 * MIB  # as in virtio-load.c
+MEMORY, RING_AT, DATA_AT = 64 * MIB, MIB, 4 * MIB  # as in tests/bench/virtio/layout.h
 SLOT, PORTS = 4, 0xc000
 FEATURES, RING_PAGE, STATUS = PORTS + 4, PORTS + 8, PORTS + 18  # the legacy registers of virtio over PCI
 FLUSH, EVENT_INDEX = 1 << 9, 1 << 29
@@ -37,6 +37,7 @@ SYS_PIDFD_GETFD, HALT = 438, b"\xf4"
 PTRACE_SEIZE, PTRACE_INTERRUPT = 0x4206, 0x4207
 LIBC = ctypes.CDLL(None)
 TUNED, DEFAULTS, POLLING, DIRECT = "I/O thread", "QEMU's defaults", "I/O thread that polls longer", "direct"
+RING = "bare ring"
 POLL_NS = 100_000  # as in lib/base/loop.c
 DEVICE = f"addr={SLOT},disable-modern=on,queue-size=256,num-queues=1"
 
@@ -84,14 +85,18 @@ def start_device(pid: int, control: socket.socket, variant: str) -> list[int]:
     return [borrow(pid, number) for number in (new[:2] if variant == DIRECT else new[1::-1])]  # in QEMU's order
 
 
-def scatter(memory: int) -> None:
-    """Gives neighbouring pages of the buffers separate places in the host's memory, as in a guest's page cache.
+def guest_memory() -> int:
+    """Neighbouring pages of the buffers get separate places in the host's memory, as in a guest's page cache.
 
     Some disks are three times faster for contiguous memory, so chance would otherwise decide the rows of 1 MiB.
     """
+    memory = os.memfd_create("guest", os.MFD_ALLOW_SEALING)
+    os.ftruncate(memory, MEMORY)
+    fcntl.fcntl(memory, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK)
     pages = range(DATA_AT, DATA_AT + max(load.size * load.depth for _, _, load, *_ in LOADS), BLOCK)
     for at in (*pages[::2], *pages[1::2]):
         os.pwrite(memory, b"\0", at)
+    return memory
 
 
 def stop_main_loop(pid: int) -> None:
@@ -129,10 +134,7 @@ def connect_direct(qemu: int, connection: socket.socket, path: Path | str) -> "s
 @contextlib.contextmanager
 def machine(path: Path | str, variant: str, enter: Sequence[str] = ()) -> Iterator[tuple[int, list[int]]]:
     """Yields QEMU's pid, and the descriptors that virtio-load needs."""
-    descriptors = [os.memfd_create("guest", os.MFD_ALLOW_SEALING)]
-    os.ftruncate(descriptors[0], MEMORY)
-    fcntl.fcntl(descriptors[0], fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK)
-    scatter(descriptors[0])
+    descriptors = [guest_memory()]
     bios = os.memfd_create("bios")
     os.write(bios, HALT * 65536)
     (ours, theirs), (backend, frontend) = socket.socketpair(), socket.socketpair()
@@ -158,6 +160,19 @@ def machine(path: Path | str, variant: str, enter: Sequence[str] = ()) -> Iterat
                 os.close(descriptor)
 
 
+@contextlib.contextmanager
+def bare_ring(path: Path) -> Iterator[tuple[int, list[int]]]:
+    """Like machine(), with the bare server of the ring in place of QEMU."""
+    descriptors = [guest_memory(), os.eventfd(0), os.eventfd(0)]
+    with subprocess.Popen([BIN / "bare-ring", *map(str, descriptors), path], pass_fds=descriptors) as server:
+        try:
+            yield server.pid, descriptors
+        finally:
+            server.kill()
+            for descriptor in descriptors:
+                os.close(descriptor)
+
+
 def drive(pid: int, descriptors: list[int], load: Load, disk_size: int, seconds: float) -> Work:
     """The processor time is QEMU's. The driver's does not count, as a guest's would not."""
     before = process_cpu(pid)
@@ -175,13 +190,23 @@ def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
         return found
 
     # csvfs flushes by itself, to bound its copies of unflushed writes.
-    more = [POLLING, *([FLUSHING] if load.kind == "write" and not load.unflushed else [])]
+    flushing = [FLUSHING] if load.kind == "write" and not load.unflushed else []
+    more = [POLLING, *flushing]
+    ceilings: dict[str, list[str]] = {TUNED: [], DEFAULTS: [], DIRECT: [f"{reference}, {other}" for other in more]}
+    if reference == FILE:
+        plain, enter = stage.image(stage.bed[FILE]), stage.cleanup.enter_context
+        fuse = enter(bare_fuse(plain, 0))
+        for name, server, guest, bounds in ((BARE, fuse, enter(machine(fuse.path, TUNED)), TUNED),
+                                            (RING, stage.bed[FILE], enter(bare_ring(plain)), DIRECT)):
+            for variant in ("", *flushing):
+                ceilings[bounds].append(f"{name}, {variant}" if variant else name)
+                yield Case(name, variant, partial(sample, server, plain, variant, guest), [f"{FILE}, {TUNED}"])
     for each in stage.having(reference, *BUILDS):
         for variant in (TUNED, DEFAULTS, *{reference: more, RELEASE: []}.get(each.name, [DIRECT])):
             path = each.path if each.name == ISCSI else stage.image(each)
             guest = stage.cleanup.enter_context(machine(path, variant, each.enter))
             versus = [] if (each.name, variant) == (reference, TUNED) else [f"{reference}, {TUNED}"]
-            versus += [f"{reference}, {other}" for other in more] if variant == DIRECT else []
+            versus += ceilings[variant] if each.name == THIS else []
             yield Case(each.name, variant, partial(sample, each, path, variant, guest), versus)
 
 

@@ -22,15 +22,8 @@
 #include <time.h>
 #include <unistd.h>
 
-/* The guest's memory, as in virtio.py. */
-#define MIB (1u << 20)
-#define MEMORY (64 * MIB)
-#define RING_AT (1 * MIB)
-#define RING_SIZE 256u
-#define REQUESTS_AT (2 * MIB)
-#define DATA_AT (4 * MIB)
+#include "tests/bench/virtio/layout.h"
 
-#define SECTOR 512u
 #define FRESH 0xa5a5a5a5a5a5a5a5ull
 #define PATIENCE_S 60
 #define LATENCY_MAX_US 100000u
