@@ -10,12 +10,13 @@
  * The successor of a crashed csvfs starts frozen, and declares on the connection that it has inherited (restart.c).
  */
 #include <poll.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "csv/timeouts.h"
-#include "fs/ctl/ha.h"
 #include "fs/ctl/link.h"
 #include "fs/ctl/redirect.h"
+#include "fs/disk/super.h"
 #include "fs/handoff/handles.h"
 #include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
@@ -142,6 +143,42 @@ static bool is_lost(struct csv_link *l)
 	return lost;
 }
 
+struct slot_check {
+	struct csv_work work;
+	struct csv_link *link;
+};
+
+static void check_slot(struct csv_work *work)
+{
+	struct slot_check *check = csv_list_entry(work, struct slot_check, work);
+	struct csv_mount *m = check->link->m;
+	struct csv_slot slot;
+
+	if (!csv_slot_read(m->dev, &m->sb, m->slot, &slot, NULL) &&
+	    (slot.state != CSV_SLOT_LIVE || slot.incarnation != m->incarnation))
+		csv_fenced_order(check->link);
+	free(check);
+}
+
+/*
+ * An idle mount would not notice its fence without csvlockd.  Its waiting requests must fail then, and its highly
+ * available VMs must end (A4).  This does not wait for the LUN.
+ */
+static void check_slot_later(struct csv_link *l)
+{
+	pthread_mutex_lock(&l->lock); /* An unmount frees the adopter once it has set `leaving`. */
+	if (!l->leaving && csv_workq_is_idle(l->adopter)) {
+		struct slot_check *check = calloc(1, sizeof(*check));
+
+		CSV_ASSERT(check);
+		check->link = l;
+		check->work.fn = check_slot;
+		csv_list_init(&check->work.link);
+		csv_workq_add(l->adopter, &check->work);
+	}
+	pthread_mutex_unlock(&l->lock);
+}
+
 /* False: the mount ends, or the volume is out, before there was a csvlockd. */
 static bool find_again(struct csv_link *l)
 {
@@ -150,7 +187,7 @@ static bool find_again(struct csv_link *l)
 		if (waited == CSV_FS_GIVE_UP_MS)
 			csv_fs_withdraw(&l->m->fs, CSV_NOTCONN, "csvlockd did not come back");
 		if (waited && waited % SLOT_CHECK_MS == 0)
-			csv_ha_check_slot(l);
+			check_slot_later(l);
 		poll(NULL, 0, (int)pause);
 		if (connect_again(l, CSV_ROLE_FS) == CSV_OK)
 			return true;
