@@ -222,7 +222,8 @@ static void on_prepare(struct csv_ho_table *t, uint32_t sender, struct csv_ho_ms
 		drop_oldest(t);
 	if (!err && t->n == CSV_HO_RECORDS_MAX) {
 		err = CSV_BUSY;
-		snprintf(why, sizeof(why), "%u handoffs are under way", t->n);
+		snprintf(why, sizeof(why), "%u handoffs are under way; finish or abort some (csvadm handoff status)",
+			 t->n);
 	}
 	if (err) {
 		reply(t, sender, m->token, NULL, err, why);

@@ -263,6 +263,13 @@ class Step:
                 agent.close("reader")
                 require(seen == text, f"{name} reads {seen!r} instead of {text!r} in disk {number}")
 
+    def finish(self):
+        """Ends the record, as a hypervisor's hook does. A cluster has room for 64 unfinished ones."""
+        now = self.status()
+        if now["state"] == "active":
+            ended = self.answer(self.csvadm(self.stage.witness, "finish", now["id"]))
+            require(ended["state"] == "done", f"the handoff is {ended['state']} after its finish")
+
     def close(self):
         """No call, no process and no file of it is left."""
         stop_file(self.cluster.node(self.place.at)).unlink(missing_ok=True)
@@ -294,6 +301,7 @@ def play(stage, row, side, place):
         step.others_fail(owner)
         step.repair(before)
         step.all_see_it(owner)
+        step.finish()
     except BaseException:
         stage.bed.wake()
         raise
