@@ -372,5 +372,7 @@ static enum csv_err run(const struct csv_domain *dom, struct link *l, struct csv
 
 enum csv_err csv_domain_runs(const struct csv_domain *dom, struct csv_why *why)
 {
+	if (dom->ndisks)
+		note(dom, CSV_VM_RESUMED, true);
 	return ask(dom, why, run);
 }

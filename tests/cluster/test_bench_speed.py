@@ -31,7 +31,8 @@ def test_the_virtio_driver_moves_and_checks_the_data(tmp_path, variant):
     image = candidates.fill(tmp_path / "image", candidates.MIB)
 
     def drive(kind, unflushed=0):
-        with virtio.bare_ring(image) if variant == virtio.RING else virtio.machine(image, variant) as (pid, descriptors):
+        server = virtio.bare_ring(image) if variant == virtio.RING else virtio.machine(image, variant)
+        with server as (pid, descriptors):
             return virtio.drive(pid, descriptors, virtio.Load(kind, loads.BLOCK, 32, unflushed), size, 0.05).count
 
     assert drive("write", loads.BLOCK) >= 32 and drive("read") >= 32

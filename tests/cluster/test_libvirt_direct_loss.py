@@ -103,6 +103,46 @@ def test_saved_memory_runs_again(hosts, web1):  # noqa: F811
     check_records(web1)
 
 
+def test_a_failed_restore_can_be_repeated(hosts, web1, place):  # noqa: F811
+    """QEMU has the lease of a direct disk from its start, although its guest never runs."""
+    host, memory = hosts[0], f"{place}/memory"
+    start(host, web1)
+    host.virsh("save", "web1", memory)
+    host.node.run(["dd", f"if={memory}", f"of={memory}.cut", "bs=200000", "count=1"])
+    assert host.virsh("restore", f"{memory}.cut", check=False).returncode
+    host.virsh("restore", memory)
+    web1.goes_on()
+    check_records(web1)
+    host.virsh("destroy", "web1")
+    assert "has been changed" in host.virsh("restore", memory, check=False).stderr
+
+
+@pytest.mark.parametrize("side", ["source", "destination"])
+def test_corosync_ends_during_the_copy(file_cluster, hosts, web1, tmp_path, side):  # noqa: F811
+    """The destination's mount is idle. The guest stays paused until that mount notices its fence, or gives up."""
+    n1, n2 = hosts
+    victim = n1 if side == "source" else n2
+    web1.xml.write_text(with_arguments(web1.text, *memory_filler(hosts, tmp_path)))
+    start(n1, web1)
+    log = victim.node.dir / "csvfs.log"
+    before = log.stat().st_size
+    try:
+        assert migrate_with(n1, n2, lambda: kill_program(victim.node, "corosync")).returncode
+        assert n2.state("web1") is None
+        if victim is n2:
+            web1.goes_on()
+            check_records(web1)
+        wait_until("the end of the mount", lambda: b"is out on this node" in log.read_bytes()[before:])
+        assert b"csvlockd did not come back" not in log.read_bytes()[before:]
+    finally:
+        n1.virsh("destroy", "web1", check=False)
+        victim.end()
+        victim.node.kill()
+        file_cluster.heal()
+        victim.begin()
+        victim.wait()
+
+
 def test_the_mount_dies_during_the_copy(hosts, web1, tmp_path):  # noqa: F811
     n1, n2 = hosts
     web1.xml.write_text(with_arguments(web1.text, *memory_filler(hosts, tmp_path)))
@@ -137,7 +177,11 @@ def test_a_fenced_guest_goes_on_nowhere(hosts, web1):  # noqa: F811
     start(n1, web1)
     adm(n2.node, "node", "fence", "n1", "--yes")
     wait_until("n1 to notice", lambda: csvfs.volume_state(n1.node) == "fenced", 60)
+    other = web1.xml.with_name("other.xml")
+    other.write_text(with_direct_disks(domain_xml("other", [], web1.log), "other", vda=f"{web1.disk}.other"))
+    refusal = n1.virsh("create", other, check=False).stderr
     adm(n1.node, "node", "rejoin")
+    assert "csvadm status" in refusal
     assert "has lost its disks" in cannot_migrate(n1, n2)
     must_boot(n1, web1)
 

@@ -55,6 +55,13 @@ def disks(domain: ElementTree.Element, skip: tuple[str, ...] = ("readonly",)) ->
     return found
 
 
+def backing_files(domain: ElementTree.Element, path: str) -> list[str]:
+    """The files below this one in its chain. Only the XML of a running or saved domain is sure to list them."""
+    layers = [layer for layer in domain.iterfind("devices//*[source]") if disk_path(domain, layer) == path]
+    return [below for layer in layers for source in layer.iterfind("backingStore//source")
+            if (below := source_path(source))]
+
+
 def shareable_disks(domain: ElementTree.Element) -> list[str]:
     """The paths that the domain wants to write together with other domains."""
     private = disks(domain, ("readonly", "shareable"))

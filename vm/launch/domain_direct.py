@@ -43,8 +43,13 @@ def check(xml: ElementTree.Element) -> list[tuple[str, File, ElementTree.Element
         if len(matching) != 1 or not is_ours(address):
             raise LaunchError(f"the <lease> of {path!a} has the key {address!a}. It must be the socket of one"
                               f" vhostuser disk, with a short name in {SOCKETS}")
-        if not os.path.exists(path):
-            raise LaunchError(f"the image {path!a} does not exist; correct the path in its <lease>")
+        try:
+            os.stat(path)
+        except (FileNotFoundError, NotADirectoryError) as error:
+            raise LaunchError(f"the image {path!a} does not exist; correct the path in its <lease>") from error
+        except OSError as error:
+            raise LaunchError(f"cannot use the image {path!a}: {error.strerror}; check its volume with csvadm status"
+                              f" on {os.uname().nodename}") from error
         file = on_volume(Path(path))
         if not file or file.path.suffix == ".qcow2":
             raise LaunchError(f"{path!a} cannot be a direct disk; use a raw image or a view on a csvfs volume")

@@ -32,9 +32,9 @@ def run(name: str, operation: str, node: Node) -> int:
     xml = ElementTree.parse(sys.stdin.buffer).getroot()
 
     vm = domain.vm_name(name, xml)
-    arriving = node.run_file(vm, "arriving")  # lib/vm/vmfile.h
+    arriving, resumed = node.run_file(vm, "arriving"), node.run_file(vm, "resumed")  # lib/vm/vmfile.h
     prepared = node.run_file(vm, "prepared")  # exists if the last migration to this node has a handoff
-    restoring = node.run_file(vm, "restoring")
+    restoring = node.run_file(vm, "restoring")  # exists until a restored guest may run
 
     def handoff(verb: str, *paths: str, stderr: int | None = None) -> "subprocess.CompletedProcess[bytes]":
         return subprocess.run(["csv-handoff", verb, "--vm", vm, "--", *paths],
@@ -71,10 +71,13 @@ def run(name: str, operation: str, node: Node) -> int:
         domain_direct.finish(vm, xml, node)
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
-        for file in (arriving, prepared, restoring):
+        never_ran = restoring.exists() and not resumed.exists()
+        for file in (arriving, prepared, restoring, resumed):
             file.unlink(missing_ok=True)
         domain_watch.finish(name, xml, node)  # The watcher reads the records that the next line removes.
         helpers.finish(vm, node)
+        if never_ran:
+            saved.keep_records(xml, saved.Writer([vm], {}), node)
     else:
         # QEMU has no flush of a direct disk that could fail. No earlier hook can tell a live from an offline migration.
         if operation == "started" and domain.direct_leases(xml) and domain_watch.awaits_guest(name) \
@@ -88,5 +91,6 @@ def run(name: str, operation: str, node: Node) -> int:
         writer = saved.Writer.of(vm, pid, saved.private_disks(xml) if restored else ())
         if restored:
             saved.check(xml, node, writer)
+        restoring.unlink(missing_ok=True)
         domain_watch.start(name, xml, node, writer, operation == "started")
     return 0

@@ -16,6 +16,7 @@ import signal
 import syslog
 import threading
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
@@ -42,9 +43,10 @@ def qemu_pid(name: str) -> int:
     return int((ACTIVE_DOMAINS / f"{name}.pid").read_text())
 
 
-def record_changes(xml: ElementTree.Element, written: dict[str, list[str]], writer: saved.Writer | None,
-                   node: Node) -> None:
-    """written: every file that each device has used, the current one last."""
+def record_changes(xml: ElementTree.Element, written: dict[str, list[str]], left: Callable[[list[str]], None]) -> None:
+    """written: every file that each device has used, the current one last.
+    left: gets the file that a device has just left, because an external snapshot may have saved the memory too.
+    """
     current = domain.lasting_disks(xml)
     for device in written.keys() - current.keys():
         del written[device]  # Another disk may be plugged in under this name.
@@ -55,8 +57,7 @@ def record_changes(xml: ElementTree.Element, written: dict[str, list[str]], writ
             new, *old = (on_volume(Path(each)) for each in (path, *earlier))
             stale.record_switch([file.entry for file in old if file], new.entry if new else None, path)
             written[device] = [*earlier, path]
-            if writer and (run := saved.run_of(xml)):  # An external snapshot may have saved the memory too.
-                saved.record(before[-1:], run, writer, node)
+            left(before[-1:])
 
 
 def note(lock: TextIO, written: dict[str, list[str]]) -> None:
@@ -95,6 +96,7 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: Text
     changes = libc.inotify_init1(os.O_CLOEXEC)
     polls = libc.inotify_add_watch(changes, bytes(ACTIVE_DOMAINS), IN_MOVED_TO) < 0
     vm = domain.vm_name(name, xml)
+    resumed = node.run_file(vm, "resumed")  # lib/vm/vmfile.h; libvirt writes the status after each resume
     living, failed = helpers.of(vm, node), False
     while True:
         for disk in helpers.take_ended(living):
@@ -102,9 +104,12 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: Text
                 refuse_guest(name, qemu, disk, node.run_file(vm, "err"))
         try:
             if (now := read_status(name)) is not None:
-                record_changes(now, written, writer, node)
+                record_changes(now, written, lambda paths: saved.record(paths, xml, writer, node))
                 note(lock, written)
                 xml = now
+            if resumed.exists():
+                resumed.unlink()
+                threading.Thread(target=saved.begin_run, args=(xml, node), daemon=True).start()
             failed = False
         except (OSError, LaunchError, ElementTree.ParseError) as error:
             if not failed:
@@ -144,15 +149,13 @@ def start(name: str, xml: ElementTree.Element, node: Node, writer: saved.Writer,
         os.setsid()
         for descriptor in range(3):  # libvirt waits until the hook's output is closed.
             os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
-        if any(saved.leases(saved.private_disks(xml))):
-            if new_run or not saved.run_of(xml):
-                threading.Thread(target=saved.begin_run, args=(xml,), daemon=True).start()
-            threading.Thread(target=node.cluster_id, daemon=True).start()  # csvlockd may be away when QEMU ends.
+        if new_run or not saved.run_of(xml):
+            node.run_file(domain.vm_name(name, xml), "resumed").touch()
         xml = watch(name, xml, node, qemu, lock, writer)
         # QEMU saves a guest's memory even if a direct disk has lost its writes or its lease. That memory must not run.
         flushed = helpers.flushed(domain.vm_name(name, xml), node)
-        if (run := saved.run_of(xml)) and all(flushed) and len(flushed) >= len(domain.direct_leases(xml)):
-            saved.record(saved.private_disks(xml), run, writer, node)
+        if all(flushed) and len(flushed) >= len(domain.direct_leases(xml)):
+            saved.record(saved.private_disks(xml), xml, writer, node)
 
 
 def finish(name: str, xml: ElementTree.Element, node: Node) -> None:
@@ -163,5 +166,7 @@ def finish(name: str, xml: ElementTree.Element, node: Node) -> None:
             time.sleep(0.01)
         lock_path(name).unlink()
         if ended and (written := lock.read()):
-            record_changes(xml, json.loads(written), saved.Writer.load(vm, node), node)
+            writer = saved.Writer.load(vm, node)  # The watcher of an older release has none.
+            record_changes(xml, json.loads(written),
+                           lambda paths: saved.record(paths, xml, writer, node) if writer else None)
             node.run_file(vm, "writer").unlink()
