@@ -11,6 +11,18 @@ def pid_of(node, role):
     return node.named("csvfs")[0] if role == "csvfs" else node.pid_of(role)
 
 
+def pids_at(node, point):
+    """The processes named csvfs whose command names this mount point."""
+    return [pid for pid in node.named("csvfs")
+            if str(point) in node.run(["cat", f"/proc/{pid}/cmdline"], check=False).stdout.split("\0")]
+
+
+def server_at(node, point):
+    """The csvfs of one of several mounts. A new keeper has the same name for a moment."""
+    return wait_until(f"one csvfs on {point}", lambda: len(pids := pids_at(node, point)) == 1 and pids[0],
+                      30 * node.slowness)
+
+
 def lockd_pids(node):
     """csvlockd's two: the supervisor, and its child that does the work."""
     parent = node.pid_of("csvlockd")

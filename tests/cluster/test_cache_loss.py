@@ -15,7 +15,7 @@ import pytest
 import records
 from agents import Agent, Recorder
 from commands import adm, refused, volume
-from daemons import crash, kill_program
+from daemons import crash, kill_program, pids_at, server_at
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT, VOLUME
 
@@ -251,12 +251,10 @@ def test_rolled_back_overwrite_with_local_locks(cluster, tmp_path, crashes):
     node, url, point = cluster.node("n1"), cluster.instance.lun_url(2), "/run/solo"
     lun, snapshot, log = cluster.target.backing_file(2), tmp_path / "snapshot.img", node.dir / f"solo-{crashes}.log"
     mount = ["mount", url, point, "-o", f"lock=local,log={log}"]
-    others = set(node.named("csvfs"))
     node.run(["mkdir", "-p", point])
     adm(node, "format", url, "--name", "solo", "--slots", "1", "--journal", "8M", "--force")
     adm(node, *mount)
-    cluster.wait_until("its keeper to have its own name", lambda: len(set(node.named("csvfs")) - others) == 1, SECONDS)
-    pid, = set(node.named("csvfs")) - others
+    pid = server_at(node, point)
     with Agent(node, seconds=SECONDS) as guest:
         guest.open("disk", f"{point}/disk.img", "O_RDWR|O_CREAT")
         guest.pwrite("disk", "old", 0)
@@ -275,7 +273,7 @@ def test_rolled_back_overwrite_with_local_locks(cluster, tmp_path, crashes):
         alarm = f"cannot continue the mount on {point}" if crashes else "state failed"
         cluster.wait_until("the alarm", lambda: f"{alarm}: the LUN was rolled back" in log.read_text(), SECONDS)
     node.run(["umount", point])
-    cluster.wait_until("csvfs to end", lambda: set(node.named("csvfs")) <= others, SECONDS)
+    cluster.wait_until("csvfs to end", lambda: not pids_at(node, point), SECONDS)
     assert content_of(lun) == content_of(snapshot)
     adm(node, *mount)
     assert node.run(["cat", f"{point}/disk.img"]).stdout == "old"

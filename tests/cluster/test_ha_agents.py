@@ -6,7 +6,7 @@ import pytest
 
 from agents import Agent, errno_of
 from commands import adm, findings, volume
-from daemons import crash, keepers_of, kill_pids, kill_program, pid_of, stop_pids, wait_gone
+from daemons import crash, keepers_of, kill_pids, kill_program, pid_of, server_at, stop_pids, wait_gone
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT, ROOT
 from harness.wait import Strict
@@ -230,12 +230,11 @@ def test_domain_on_two_volumes_fails_with_either(cluster, mount_second, nodes, p
 
     def second_csvfs():
         cluster.wait_until("vol2 to work", lambda: not n1.run(["ls", disks[1]], check=False).returncode, WAIT_S)
-        pid, = set(n1.named("csvfs")) - {first}
-        return pid
+        return server_at(n1, SECOND)
 
     create(n1, tmp_path, "web1")
     assert act(n1, "start") == SUCCESS
-    first, bystander = pid_of(n1, "csvfs"), qemus(cluster, "web1")
+    bystander = qemus(cluster, "web1")
     mount_second(n1)
     n1.run(["mkdir", "-p", "/run/libvirt/qemu"])
     n1.run(["truncate", "-s", "1M", *disks])

@@ -54,6 +54,9 @@ class World:
                             str(number), self.disk, *options], stdout=log, stderr=log)
         self.ghosts[name] = child
         wait_until(f"ghost of {name} to be attached", lambda: b"ATTACHED" in self.log(name), 20)
+        if "source" in options:  # It writes its leases after that, which takes long on a busy disk.
+            wait_until("csvlockd to know its disks",
+                       lambda: len(self.csvadm(name, "handle", "list")["handles"]) == 2, 60)
 
     def log(self, name):
         return (self.tmp / f"{name}.ghost").read_bytes()
@@ -178,10 +181,8 @@ def test_a_mount_dies(world, verb, point):
     victim = "n1" if verb == "COMMIT" else "n2"
     option = f"{point}={verb}"
     plain(world, source=[option] if victim == "n1" else [], destination=[option] if victim == "n2" else [])
-    call = world.begin("n1", "handoff", "prepare", "--vm", "web1", "--to", "n2")
-    if verb != "ARM":
-        ident = json.loads(call.communicate(timeout=30)[0])["id"]
-        call = world.begin("n1", "handoff", "commit", ident)
+    words = ["prepare", "--vm", "web1", "--to", "n2"] if verb == "ARM" else ["commit", world.prepare()["id"]]
+    call = world.begin("n1", "handoff", *words)
     wait_until(f"{verb} to reach {victim}", lambda: verb.encode() in world.log(victim), 20)
     if point == "die":  # The ghost logs an order before it does the work, so a kill could come too early.
         wait_until(f"the mount of {victim} to end", lambda: world.ghosts[victim].poll() is not None)

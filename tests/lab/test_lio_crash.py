@@ -3,7 +3,7 @@
 import pytest
 
 from agents import Recorder
-from daemons import crash
+from daemons import crash, server_at
 from harness.instance import BIN
 from records import RECORDS, SIZE, SLOTS
 from test_lio import disks, file_lio  # noqa: F401
@@ -20,12 +20,11 @@ def test_successor_keeps_one_key(lab, file_lio, disks, trio, initiator):  # noqa
     csvadm = ["env", f"CSV_INITIATOR={lab.initiator(node)}", BIN / "csvadm"]
     if initiator == "libiscsi":
         file_lio.logout(node)  # LIO allows an initiator only one session
-    others = set(node.named("csvfs"))
     node.run(["mkdir", "-p", POINT])
     node.run([*csvadm, "format", lun, "--name", "lio", "--slots", "1", "--force"])
     node.run([*csvadm, "mount", lun, POINT, "-o", "lock=local"])
     node.run(["truncate", "-s", str(SIZE * SLOTS), image])
-    (pid,), key = set(node.named("csvfs")) - others, disks[1].keys()
+    pid, key = server_at(node, POINT), disks[1].keys()
     with Recorder(node, "image", image) as recorder:
         for _ in range(3):
             recorder.wait_more(RECORDS)
