@@ -29,6 +29,13 @@ def runs(node):
     return node.run(["dlm_tool", "status"], check=False).returncode == 0
 
 
+def is_fencing(node, gone):
+    """Whether its dlm_controld has quorum, and has yet to drop or to fence one of these machines."""
+    status = node.run(["dlm_tool", "status"], check=False).stdout
+    return " quorate 1 " in status and any(f"\nnode {each.number} M " in status or f"\nfence {each.number} " in status
+                                           for each in gone)
+
+
 def wait_start(node):
     """Wait until dlm_controld has set up the kernel. dlm_tool answers before that, and joining then fails."""
     path = _READY.format(number=node.number)
