@@ -121,6 +121,11 @@ def bare_fuse(image: Path, threads: int | str) -> Iterator[Candidate]:
         yield Candidate(BARE, point, [pid])
 
 
+def bare_threads(depth: int) -> list[int]:
+    """The numbers of threads that are worth a trial at this queue depth."""
+    return sorted({0, 1, min(depth, os.cpu_count() or 1), depth})
+
+
 @contextlib.contextmanager
 def local_csvfs(name: str, folder: Path, size: int) -> Iterator[Candidate]:
     def extents(image: Path) -> int:

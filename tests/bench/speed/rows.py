@@ -11,8 +11,8 @@ from functools import partial
 from pathlib import Path
 
 from . import loads
-from .candidates import (BARE, BUILDS, FILE, ISCSI, MIB, RELEASE, THIS, XFS, Bed, Candidate, bare_fuse, fill,
-                         offers_fuse_over_io_uring, run)
+from .candidates import (BARE, BUILDS, FILE, ISCSI, MIB, RELEASE, THIS, XFS, Bed, Candidate, bare_fuse, bare_threads,
+                         fill, offers_fuse_over_io_uring, run)
 from .loads import BLOCK, Work, fio, measure
 from .runner import Case, Sample
 
@@ -98,7 +98,7 @@ def data_path(options: Sequence[str], queue: int, stage: Stage, write_size: int 
             return fio_sample(server, Path(server.path), timed)["rate"]
 
     yield Case(FILE, "", partial(fio_sample, stage.bed[FILE], plain, timed))
-    threads = max(sorted({0, 1, min(queue, os.cpu_count() or 1), queue}), key=trial)
+    threads = max(bare_threads(queue), key=trial)
     bare = stage.cleanup.enter_context(bare_fuse(plain, threads))
     yield Case(BARE, "", partial(fio_sample, bare, Path(bare.path), timed), [FILE],
                {"threads": threads or "one, with io_uring"})

@@ -23,7 +23,7 @@ from harness.instance import BIN
 from harness.wait import wait_until
 from launch import direct, vhost
 
-from .candidates import BARE, BUILDS, FILE, ISCSI, MIB, RELEASE, THIS, Candidate, bare_fuse
+from .candidates import BARE, BUILDS, FILE, ISCSI, MIB, RELEASE, THIS, Candidate, bare_fuse, bare_threads
 from .loads import BLOCK, SEED, Work, measure, process_cpu
 from .rows import FLUSHING, UNFLUSHED, Row, Stage, sync
 from .runner import Case, Sample
@@ -189,13 +189,17 @@ def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
             sync(path)  # so that the next candidate does not pay for it
         return found
 
+    def trial(threads: int) -> float:
+        with bare_fuse(plain, threads) as server, machine(server.path, TUNED) as guest:
+            return sample(server, plain, "", guest)["rate"]
+
     # csvfs flushes by itself, to bound its copies of unflushed writes.
     flushing = [FLUSHING] if load.kind == "write" and not load.unflushed else []
     more = [POLLING, *flushing]
     ceilings: dict[str, list[str]] = {TUNED: [], DEFAULTS: [], DIRECT: [f"{reference}, {other}" for other in more]}
     if reference == FILE:
         plain, enter = stage.image(stage.bed[FILE]), stage.cleanup.enter_context
-        fuse = enter(bare_fuse(plain, 0))
+        fuse = enter(bare_fuse(plain, max(bare_threads(load.depth), key=trial)))
         for name, server, guest, bounds in ((BARE, fuse, enter(machine(fuse.path, TUNED)), TUNED),
                                             (RING, stage.bed[FILE], enter(bare_ring(plain)), DIRECT)):
             for variant in ("", *flushing):
