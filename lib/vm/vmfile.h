@@ -9,8 +9,8 @@
 
 /* The hypervisor has stopped the guest: it does no I/O until this is gone. */
 #define CSV_VM_STOPPED "stopped"
-/* libvirt has let the guest run since its watcher last removed this file (vm/launch/saved.py). */
-#define CSV_VM_RESUMED "resumed"
+/* A log of each time that libvirt has resumed the guest or attached a file (vm/launch/runs.py). */
+#define CSV_VM_RUNS "runs"
 /* libvirt has migrated the guest here, and it has not run since: QEMU has not activated its images. */
 #define CSV_VM_INACTIVE "inactive"
 /* libvirt's hook has seen a migration to this node begin, and QEMU has not been started yet. */

@@ -93,6 +93,19 @@ static enum csv_err ask(const struct csv_domain *dom, struct csv_why *why,
 
 /* ---- the state of the guest: csvlockd looks (lockd/vm/commit.c) ---- */
 
+static int open_note(char path[CSV_VM_PATH_MAX])
+{
+	const int flags = O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC;
+	int fd = open(path, flags, 0600);
+
+	if (fd >= 0 || errno != ENOENT)
+		return fd;
+	*strrchr(path, '/') = 0;
+	mkdir(path, 0755);
+	path[strlen(path)] = '/';
+	return open(path, flags, 0600);
+}
+
 static void note(const struct csv_domain *dom, const char *kind, bool holds)
 {
 	char path[CSV_VM_PATH_MAX];
@@ -100,19 +113,24 @@ static void note(const struct csv_domain *dom, const char *kind, bool holds)
 
 	if (!csv_vm_path(run_dir(dom), dom->vm, kind, path))
 		return;
-	if (!holds) {
+	if (!holds)
 		unlink(path);
-		return;
-	}
-	fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-	if (fd < 0 && errno == ENOENT) {
-		*strrchr(path, '/') = 0;
-		mkdir(path, 0755);
-		path[strlen(path)] = '/';
-		fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-	}
-	if (fd >= 0)
+	else if ((fd = open_note(path)) >= 0)
 		close(fd);
+}
+
+/* If the file system is full, the log is emptied, which also ends the present run. */
+static void log_resume(const struct csv_domain *dom)
+{
+	char path[CSV_VM_PATH_MAX];
+	size_t size = strlen(dom->disk[0]) + 1;
+	int fd = csv_vm_path(run_dir(dom), dom->vm, CSV_VM_RUNS, path) ? open_note(path) : -1;
+
+	if (fd < 0)
+		return;
+	if (write(fd, dom->disk[0], size) != (ssize_t)size && ftruncate(fd, 0))
+		perror(path);
+	close(fd);
 }
 
 /* ---- start ---- */
@@ -373,6 +391,6 @@ static enum csv_err run(const struct csv_domain *dom, struct link *l, struct csv
 enum csv_err csv_domain_runs(const struct csv_domain *dom, struct csv_why *why)
 {
 	if (dom->ndisks)
-		note(dom, CSV_VM_RESUMED, true);
+		log_resume(dom);
 	return ask(dom, why, run);
 }

@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A libvirt domain never gets memory that is older than its disks."""
+import contextlib
+import re
 import signal
 from pathlib import Path
 
 import pytest
 
-from daemons import stop_pids, wait_gone
+from daemons import kill_program, stop_pids, wait_gone
 from harness.instance import BIN
 from harness.wait import wait_until
 from test_libvirt import hosts  # noqa: F401
@@ -23,11 +25,26 @@ def create(host, xml):
     return wait_until("the id of the run", lambda: host.run_id("web1"))
 
 
-def resting_watcher(node):
-    """A list with its pid, once it has set the id of the run and has read the domain's status."""
-    pids = node.named("csv-vm-launch")
-    status = Path(f"/proc/{pids[0]}/status").read_text() if len(pids) == 1 else ""
-    return "State:\tS" in status and "Threads:\t1\n" in status and pids
+@contextlib.contextmanager
+def late_watcher(node):
+    """Stops the domain's watcher once it has read the domain's status. Yields a list with its pid."""
+    def resting():
+        pids = node.named("csv-vm-launch")
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            return len(pids) == 1 and all(re.search("select|poll", (thread / "wchan").read_text())
+                                          for thread in Path(f"/proc/{pids[0]}/task").iterdir()) and pids
+        return None
+
+    watcher = wait_until("the watcher to rest", resting)
+    stop_pids(node, watcher)
+    try:
+        yield watcher
+    finally:
+        node.signal(watcher, signal.SIGCONT)
+
+
+def overwrite(host, path, check=True):
+    return host.node.run(["dd", "if=/dev/urandom", f"of={path}", "count=1", "conv=notrunc"], check=check)
 
 
 def test_saved_memory_runs_only_on_the_disk_that_it_has_left(hosts, define, place):  # noqa: F811
@@ -68,35 +85,33 @@ def test_a_late_watcher_does_not_claim_what_another_has_written(hosts, define, p
     n1, n2 = hosts
     xml = define()
     create(n1, xml)
-    watcher = wait_until("the watcher to rest", lambda: resting_watcher(n1.node))
-    stop_pids(n1.node, watcher)
-    try:
+    with late_watcher(n1.node) as watcher:
         n1.virsh("save", "web1", "/run/late.save")
         if writer == "a program":
-            n1.node.run(["dd", "if=/dev/urandom", f"of={place}/a.vhd@raw", "count=1", "conv=notrunc"])
+            overwrite(n1, f"{place}/a.vhd@raw")
         elif writer != "nobody":
             host = n1 if writer == "the domain here" else n2
             create(host, xml)
             write(host, "write -P 97 0 4k")
             host.virsh("destroy", "web1")
-    finally:
-        n1.node.signal(watcher, signal.SIGCONT)
     wait_gone(n1.node, watcher)
     restored = n1.virsh("restore", "/run/late.save", check=writer == "nobody")
     assert (CHANGED in restored.stderr) == (writer != "nobody")
 
 
-def test_a_write_during_a_restore_is_noticed(hosts, define, place):  # noqa: F811
+@pytest.mark.parametrize("check_fails", [False, True])
+def test_a_write_during_a_restore_is_noticed(hosts, define, place, check_fails):  # noqa: F811
     """QEMU takes the lease only when it has loaded the memory. A second hook writes after csvfs's first check."""
     host, disk, hook = hosts[0], f"{place}/a.vhd@raw", "/etc/libvirt/hooks/qemu.d/writer"
     host.virsh("define", define())
     host.virsh("start", "web1")
     wait_until("the id of the run", lambda: host.run_id("web1"))
     host.virsh("managedsave", "web1")
-    host.node.run(["install", "/dev/stdin", hook],
-                  input=f'#!/bin/sh\n[ "$2" != prepare ] || dd if=/dev/zero of={disk} count=1 conv=notrunc\n')
+    script = f'#!/bin/sh\n[ "$2" = prepare ] || exit 0\ndd if=/dev/zero of={disk} count=1 conv=notrunc\n'
+    damage = f"setfattr -n trusted.csvfs.run -v damaged {disk}\n"
+    host.node.run(["install", "/dev/stdin", hook], input=script + damage * check_fails)
     try:
-        assert CHANGED in host.virsh("start", "web1", check=False).stderr
+        assert ("cannot check" if check_fails else CHANGED) in host.virsh("start", "web1", check=False).stderr
     finally:
         host.node.run(["rm", hook])
     assert host.state("web1") == "shut off"
@@ -127,8 +142,6 @@ def test_a_save_does_not_approve_the_memory_of_an_earlier_snapshot(hosts, define
     write(host, "write -P 97 0 4k")
     if disk == "hda":
         host.virsh("blockcommit", "web1", "hda", "--active", "--pivot")
-    xml = host.virsh("save-image-dumpxml", earlier).stdout
-    wait_until("a new id of the run", lambda: host.run_id("web1") not in xml)
     host.virsh("save", "web1", later)
     assert CHANGED in host.virsh("restore", earlier, check=False).stderr
     host.virsh("restore", later)
@@ -149,8 +162,108 @@ def test_a_write_to_a_backing_file_is_noticed(hosts, define, place):  # noqa: F8
     host, memory = hosts[0], f"{place}/memory"
     create(host, define())
     host.virsh("snapshot-create-as", "web1", "one", "--no-metadata", "--disk-only")
+    write(host, "write -P 97 0 4k")
     host.virsh("save", "web1", memory)
     host.virsh("restore", memory)
+    write(host, "write -P 98 0 4k")
     host.virsh("save", "web1", memory)
-    host.node.run(["dd", "if=/dev/urandom", f"of={place}/a.vhd@raw", "count=1", "conv=notrunc"])
+    overwrite(host, f"{place}/a.vhd@raw")
     assert "a backing file of" in host.virsh("restore", memory, check=False).stderr
+
+
+def test_a_late_watcher_does_not_approve_a_written_backing_file(hosts, define, place):  # noqa: F811
+    host, memory = hosts[0], f"{place}/memory"
+    create(host, define())
+    host.virsh("snapshot-create-as", "web1", "one", "--no-metadata", "--disk-only")
+    with late_watcher(host.node) as watcher:
+        host.virsh("save", "web1", memory)
+        overwrite(host, f"{place}/a.vhd@raw")
+    wait_gone(host.node, watcher)
+    assert "a backing file of" in host.virsh("restore", memory, check=False).stderr
+
+
+@pytest.mark.parametrize("then", ["save", "overlay"])
+def test_a_late_watcher_does_not_approve_an_earlier_snapshot(hosts, define, place, then):  # noqa: F811
+    """The guest writes after the snapshot, and leaves its disk before the run has a new id."""
+    host, earlier, overlay = hosts[0], f"{place}/earlier", f"{place}/top.qcow2"
+    snapshot = ["snapshot-create-as", "web1", "--no-metadata", "--diskspec"]
+    create(host, define())
+    with late_watcher(host.node) as watcher:
+        host.virsh(*snapshot, "hda,snapshot=no", "--memspec", earlier)
+        write(host, "write -P 97 0 4k")
+        if then == "save":
+            host.virsh("save", "web1", f"{place}/later")
+        else:
+            host.virsh(*snapshot, f"hda,file={overlay}", "--disk-only")
+    if then == "overlay":
+        host.virsh("destroy", "web1")
+        host.node.run(["rm", overlay])
+    wait_gone(host.node, watcher)
+    assert CHANGED in host.virsh("restore", earlier, check=False).stderr
+
+
+def test_a_run_gets_its_id_after_libvirtd_was_away(hosts, define, place):  # noqa: F811
+    host = hosts[0]
+    first = create(host, define())
+    with late_watcher(host.node):
+        host.virsh("suspend", "web1")
+        host.virsh("resume", "web1")
+        kill_program(host.node, "libvirtd")
+    host.spawn()
+    host.wait()
+    wait_until("a new id of the run", lambda: host.run_id("web1") != first)
+    host.virsh("save", "web1", f"{place}/memory")
+    host.virsh("restore", f"{place}/memory")
+
+
+@pytest.fixture(params=["cluster", "local"])
+def folder(request, hosts, place):  # noqa: F811
+    """A directory on the cluster's volume, or on one with lock=local."""
+    node, lun, point = hosts[0].node, "/run/solo.img", "/run/solo"
+    if request.param == "cluster":
+        yield place
+        return
+    node.run(["sh", "-c", f"truncate -s 256M {lun} && mkdir -p {point}"])
+    csvadm(node, "format", lun, "--name", "solo", "--slots", "1", "--journal", "8M", "--force")
+    csvadm(node, "mount", lun, point, "-o", "lock=local")
+    yield point
+    hosts[0].virsh("destroy", "web1", check=False)
+    wait_until("the unmount", lambda: not node.run([BIN / "csvadm", "umount", point], check=False).returncode)
+    node.run(["rm", lun])
+
+
+def restore_paused(host, define, place, folder):  # noqa: F811
+    """QEMU 10 opens a qcow2 image for writing only when the guest runs. Returns the image and the domain's XML."""
+    disk = f"{folder}/b.qcow2"
+    host.node.run(["qemu-img", "create", "-f", "qcow2", disk, "8M"])
+    xml = define(disk="b.qcow2", driver="qcow2")
+    xml.write_text(xml.read_text().replace(f"{place}/b.qcow2", disk))
+    create(host, xml)
+    host.virsh("save", "web1", f"{place}/memory")
+    host.virsh("restore", f"{place}/memory", "--paused")
+    return disk, xml
+
+
+def test_a_guest_that_is_restored_paused_has_its_disks(hosts, define, place, folder):  # noqa: F811
+    host = hosts[0]
+    disk, xml = restore_paused(host, define, place, folder)
+    assert overwrite(host, disk, check=False).returncode
+    if folder == place:
+        assert "runs on node n1" in hosts[1].virsh("create", xml, check=False).stderr
+    host.virsh("resume", "web1")
+    write(host, "write -P 97 0 4k")
+    listing = ["ls", "-l", *(f"/proc/{pid}/fd" for pid in host.node.named("csv-vm-launch"))]
+    wait_until("the watcher to close the disk", lambda: disk not in host.node.run(listing, check=False).stdout)
+    host.virsh("destroy", "web1")
+    host.node.run(["qemu-io", "-r", "-U", "-c", "read -P 97 0 4k", disk])
+
+
+def test_a_guest_that_is_restored_paused_migrates(hosts, define, place):  # noqa: F811
+    n1, n2 = hosts
+    disk, _ = restore_paused(n1, define, place, place)
+    n1.migrate("web1", n2)
+    assert overwrite(n1, disk, check=False).returncode
+    n2.virsh("resume", "web1")
+    write(n2, "write -P 97 0 4k")
+    n2.virsh("destroy", "web1")
+    n2.node.run(["qemu-io", "-r", "-U", "-c", "read -P 97 0 4k", disk])

@@ -124,8 +124,11 @@ class VirtHost:
         self.write("qemu.conf", QEMU_CONF)
         node.run(["install", "-D", "-m", "755", ROOT / "migrate" / "libvirt" / "qemu-hook",
                   "/etc/libvirt/hooks/qemu.d/csvfs"])
-        env = node.environment() | {"LIBVIRT_LOCK_MANAGER_PLUGIN_DIR": str(BIN.parent / "lib")}
-        node.spawn("libvirtd", ["/usr/sbin/libvirtd", "--listen"], env)
+        self.spawn()
+
+    def spawn(self):
+        env = self.node.environment() | {"LIBVIRT_LOCK_MANAGER_PLUGIN_DIR": str(BIN.parent / "lib")}
+        self.node.spawn("libvirtd", ["/usr/sbin/libvirtd", "--listen"], env)
 
     def wait(self):
         """Until it answers."""

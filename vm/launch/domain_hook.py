@@ -14,7 +14,9 @@
 
 A refusal goes to standard error, which libvirt shows to the user.
 """
+import contextlib
 import json
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -32,7 +34,7 @@ def run(name: str, operation: str, node: Node) -> int:
     xml = ElementTree.parse(sys.stdin.buffer).getroot()
 
     vm = domain.vm_name(name, xml)
-    arriving, resumed = node.run_file(vm, "arriving"), node.run_file(vm, "resumed")  # lib/vm/vmfile.h
+    arriving, runs = node.run_file(vm, "arriving"), node.run_file(vm, "runs")  # lib/vm/vmfile.h
     prepared = node.run_file(vm, "prepared")  # exists if the last migration to this node has a handoff
     restoring = node.run_file(vm, "restoring")  # exists until a restored guest may run
 
@@ -58,6 +60,7 @@ def run(name: str, operation: str, node: Node) -> int:
         return 0
     if operation == "prepare":
         node.run_file(vm, "writer").unlink(missing_ok=True)
+        runs.unlink(missing_ok=True)
         for path in domain.lasting_disks(xml).values():
             stale.check_written(Path(path), node)
         domain_disks.check_formats(xml, node)
@@ -71,13 +74,14 @@ def run(name: str, operation: str, node: Node) -> int:
         domain_direct.finish(vm, xml, node)
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
-        never_ran = restoring.exists() and not resumed.exists()
-        for file in (arriving, prepared, restoring, resumed):
+        never_ran = restoring.exists() and not runs.exists()
+        for file in (arriving, prepared, restoring):
             file.unlink(missing_ok=True)
         domain_watch.finish(name, xml, node)  # The watcher reads the records that the next line removes.
         helpers.finish(vm, node)
+        runs.unlink(missing_ok=True)
         if never_ran:
-            saved.keep_records(xml, saved.Writer([vm], {}), node)
+            saved.keep_records(xml, saved.Writer([vm]), node)
     else:
         # QEMU has no flush of a direct disk that could fail. No earlier hook can tell a live from an offline migration.
         if operation == "started" and domain.direct_leases(xml) and domain_watch.awaits_guest(name) \
@@ -88,9 +92,10 @@ def run(name: str, operation: str, node: Node) -> int:
         # libvirt can give a restore up without a hook, and the domain may then boot or arrive instead.
         restored = (operation == "started" and restoring.exists() and direct.is_incoming(pid)
                     and not domain_watch.awaits_guest(name))
-        writer = saved.Writer.of(vm, pid, saved.private_disks(xml) if restored else ())
-        if restored:
-            saved.check(xml, node, writer)
+        writer = saved.Writer.of(vm, pid)
+        held = saved.admit(xml, writer, node) if restored else {}
         restoring.unlink(missing_ok=True)
-        domain_watch.start(name, xml, node, writer, operation == "started")
+        with contextlib.suppress(OSError, LaunchError):  # The watcher tries again.
+            writer.backing = saved.states(saved.backing_files(xml) if operation == "started" else ())
+        domain_watch.start(name, xml, node, os.pidfd_open(pid), writer, held)
     return 0

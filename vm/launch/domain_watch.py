@@ -2,7 +2,7 @@
 """A process beside each libvirt domain that marks a file when one of the domain's disks leaves it (stale.py).
 
 libvirt calls no hook for a snapshot or a pivot, but it rewrites the domain's status file. The watcher follows that file
-and ends with QEMU. It keeps nothing open on the volume.
+and ends with QEMU. It keeps nothing open on the volume, except the disks of a restored guest that has not run yet.
 
 It also ends a domain that waits for a migration if one of its direct disks has lost its process.
 """
@@ -16,19 +16,20 @@ import signal
 import syslog
 import threading
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
 
-from . import domain, helpers, saved, stale
+from . import domain, helpers, runs, saved, stale
 from .errors import LaunchError
 from .files import on_volume
 from .node import Node
 
 ACTIVE_DOMAINS = Path("/run/libvirt/qemu")
+IN_MODIFY = 0x2
 IN_MOVED_TO = 0x80  # inotify(7): libvirt writes a new status file and renames it
 RETRY_S = 1.0
+CONNECT_S = 1.0  # how long the hook waits for the watcher's connection, which libvirt may not accept before its end
 END_S = 10.0  # how long the end of a domain waits for a watcher whose volume does not answer
 
 
@@ -43,10 +44,31 @@ def qemu_pid(name: str) -> int:
     return int((ACTIVE_DOMAINS / f"{name}.pid").read_text())
 
 
-def record_changes(xml: ElementTree.Element, written: dict[str, list[str]], left: Callable[[list[str]], None]) -> None:
+class Changes:
+    """Waits for inotify events, given as a mask for each path. It polls if the host has no inotify instance left."""
+
+    def __init__(self, masks: dict[Path, int]) -> None:
+        libc = ctypes.CDLL(None)
+        self.events = libc.inotify_init1(os.O_CLOEXEC)
+        self.polls = any(libc.inotify_add_watch(self.events, bytes(path), mask) < 0 for path, mask in masks.items())
+
+    def wait(self, ends: list[int], retry: bool) -> list[int]:
+        ready = select.select(ends if self.polls else [*ends, self.events], [], [],
+                              RETRY_S if self.polls or retry else None)[0]
+        if self.events in ready:
+            os.read(self.events, 65536)
+        return ready
+
+
+def has_ended(qemu: int) -> bool:
+    return bool(select.select([qemu], [], [], 0)[0])
+
+
+def record_changes(xml: ElementTree.Element, written: dict[str, list[str]]) -> dict[str, str]:
     """written: every file that each device has used, the current one last.
-    left: gets the file that a device has just left, because an external snapshot may have saved the memory too.
+    Returns the successor of each file that a device has just left.
     """
+    left = {}
     current = domain.lasting_disks(xml)
     for device in written.keys() - current.keys():
         del written[device]  # Another disk may be plugged in under this name.
@@ -57,7 +79,15 @@ def record_changes(xml: ElementTree.Element, written: dict[str, list[str]], left
             new, *old = (on_volume(Path(each)) for each in (path, *earlier))
             stale.record_switch([file.entry for file in old if file], new.entry if new else None, path)
             written[device] = [*earlier, path]
-            left(before[-1:])
+            left.update(dict.fromkeys(before[-1:], path))
+    return left
+
+
+def record_left(left: dict[str, str], xml: ElementTree.Element, log: runs.Log, writer: saved.Writer,
+                node: Node) -> None:
+    """An external snapshot may have saved the memory that fits these files."""
+    if left and (run := runs.run_of(xml)) and log.lasted_until(run, left.values()):
+        saved.record(left, xml, run, writer, node)
 
 
 def note(lock: TextIO, written: dict[str, list[str]]) -> None:
@@ -88,15 +118,29 @@ def refuse_guest(name: str, qemu: int, disk: str, errors: Path) -> None:
         signal.pidfd_send_signal(qemu, signal.SIGCONT)
 
 
-def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: TextIO,
-          writer: saved.Writer) -> ElementTree.Element:
+def name_runs(name: str, xml: ElementTree.Element, qemu: int, log: runs.Log, libvirt: runs.Libvirt) -> None:
+    """A thread, because libvirt may keep it waiting. An incoming migration would do so for its whole length."""
+    changes = Changes({ACTIVE_DOMAINS: IN_MOVED_TO, Path(f"/proc/self/fd/{log.descriptor}"): IN_MODIFY})
+    while awaits_guest(name) or not any(map(saved.is_on_volume, saved.private_disks(xml))):
+        libvirt.ready.set()
+        if qemu in changes.wait([qemu], False):
+            return
+        xml = xml if (now := read_status(name)) is None else now
+    libvirt.connect()  # A restored guest is resumed meanwhile, which would outdate an earlier id.
+    named = None
+    while not has_ended(qemu):
+        run = log.current() or log.begin_run()
+        if run != named and libvirt.set_run(run):
+            named = run
+        changes.wait([qemu], run != named)
+
+
+def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: TextIO, writer: saved.Writer,
+          log: runs.Log, held: dict[str, int]) -> ElementTree.Element:
     """Returns the last XML when the process descriptor qemu says that QEMU has ended."""
     written = {device: [path] for device, path in domain.lasting_disks(xml).items()}
-    libc = ctypes.CDLL(None)
-    changes = libc.inotify_init1(os.O_CLOEXEC)
-    polls = libc.inotify_add_watch(changes, bytes(ACTIVE_DOMAINS), IN_MOVED_TO) < 0
+    changes = Changes({ACTIVE_DOMAINS: IN_MOVED_TO})
     vm = domain.vm_name(name, xml)
-    resumed = node.run_file(vm, "resumed")  # lib/vm/vmfile.h; libvirt writes the status after each resume
     living, failed = helpers.of(vm, node), False
     while True:
         for disk in helpers.take_ended(living):
@@ -104,23 +148,22 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: Text
                 refuse_guest(name, qemu, disk, node.run_file(vm, "err"))
         try:
             if (now := read_status(name)) is not None:
-                record_changes(now, written, lambda paths: saved.record(paths, xml, writer, node))
+                has_run = held and read_status(name, ".[@state='running']") is not None
+                for path in held.keys() - set(() if has_run else saved.private_disks(now)):
+                    os.close(held.pop(path))
+                record_left(record_changes(now, written), xml, log, writer, node)
                 note(lock, written)
                 xml = now
-            if resumed.exists():
-                resumed.unlink()
-                threading.Thread(target=saved.begin_run, args=(xml, node), daemon=True).start()
+                backing = saved.states(saved.backing_files(xml) - writer.backing.keys())
+                if not has_ended(qemu):
+                    writer.backing.update(backing)
             failed = False
         except (OSError, LaunchError, ElementTree.ParseError) as error:
             if not failed:
                 syslog.syslog(syslog.LOG_WARNING, f"csvfs: cannot record the disks of {name!a}, will retry: {error}")
             failed = True
-        ends = [qemu, *helpers.descriptors(living)]
-        ready = select.select(ends if polls else [*ends, changes], [], [], RETRY_S if polls or failed else None)[0]
-        if qemu in ready:
+        if qemu in changes.wait([qemu, *helpers.descriptors(living)], failed):
             return xml
-        if changes in ready:
-            os.read(changes, 65536)
 
 
 def lock_path(name: str) -> Path:
@@ -136,26 +179,31 @@ def try_lock(file: TextIO) -> bool:
     return True
 
 
-def start(name: str, xml: ElementTree.Element, node: Node, writer: saved.Writer, new_run: bool) -> None:
+def start(name: str, xml: ElementTree.Element, node: Node, qemu: int, writer: saved.Writer,
+          held: dict[str, int]) -> None:
     """Starts the watcher as a daemon, unless the domain has one from before a restart of libvirtd."""
-    qemu = os.pidfd_open(qemu_pid(name))
+    vm = domain.vm_name(name, xml)
     with lock_path(name).open("a") as lock:
         if not try_lock(lock):
             return
         note(lock, {device: [path] for device, path in domain.lasting_disks(xml).items()})
         writer.store(node)
+        log, libvirt = runs.Log(node.run_file(vm, "runs")), runs.Libvirt(xml.findtext("uuid", ""))
         if os.fork():
             return
         os.setsid()
+        threading.Thread(target=name_runs, args=(name, xml, qemu, log, libvirt), daemon=True).start()
+        libvirt.ready.wait(CONNECT_S)
         for descriptor in range(3):  # libvirt waits until the hook's output is closed.
             os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
-        if new_run or not saved.run_of(xml):
-            node.run_file(domain.vm_name(name, xml), "resumed").touch()
-        xml = watch(name, xml, node, qemu, lock, writer)
+        threading.Thread(target=node.cluster_id, daemon=True).start()  # csvlockd may be away when the run ends.
+        xml = watch(name, xml, node, qemu, lock, writer, log, held)
+        for descriptor in held.values():
+            os.close(descriptor)
         # QEMU saves a guest's memory even if a direct disk has lost its writes or its lease. That memory must not run.
-        flushed = helpers.flushed(domain.vm_name(name, xml), node)
-        if all(flushed) and len(flushed) >= len(domain.direct_leases(xml)):
-            saved.record(saved.private_disks(xml), xml, writer, node)
+        flushed = helpers.flushed(vm, node)
+        if all(flushed) and len(flushed) >= len(domain.direct_leases(xml)) and (run := log.current()):
+            saved.record(saved.private_disks(xml), xml, run, writer, node)
 
 
 def finish(name: str, xml: ElementTree.Element, node: Node) -> None:
@@ -166,7 +214,7 @@ def finish(name: str, xml: ElementTree.Element, node: Node) -> None:
             time.sleep(0.01)
         lock_path(name).unlink()
         if ended and (written := lock.read()):
-            writer = saved.Writer.load(vm, node)  # The watcher of an older release has none.
-            record_changes(xml, json.loads(written),
-                           lambda paths: saved.record(paths, xml, writer, node) if writer else None)
+            left = record_changes(xml, json.loads(written))
+            if writer := saved.Writer.load(vm, node):  # The watcher of an older release has none.
+                record_left(left, xml, runs.Log(node.run_file(vm, "runs")), writer, node)
             node.run_file(vm, "writer").unlink()

@@ -5,6 +5,7 @@ import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from .resolver import Resolver
 
@@ -45,12 +46,18 @@ class Node:
     def resolver(self) -> Resolver:
         return Resolver(self.parser)
 
+    def status(self) -> Any:
+        answer = subprocess.run([self.csvadm, "--json", "status"], capture_output=True, check=False).stdout
+        return json.loads(answer or "{}")
+
     def cluster_id(self) -> int | None:
         """This node's id in corosync. None if csvlockd has never answered."""
         if self.known_id is None:
-            status = subprocess.run([self.csvadm, "--json", "status"], capture_output=True, check=False).stdout
-            self.known_id = (json.loads(status or "{}").get("node") or {}).get("id")
+            self.known_id = (self.status().get("node") or {}).get("id")
         return self.known_id
+
+    def cluster_mounts(self) -> list[Path]:
+        return [Path(volume["mount"]) for volume in self.status().get("volumes", []) if volume["engine"] != "local"]
 
     def as_vm(self, name: str) -> list[str]:
         """The prefix of a command whose process is to be part of that VM."""

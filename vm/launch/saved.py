@@ -1,35 +1,31 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Keeps the saved memory of a libvirt domain from running on a disk that has changed since.
 
-Each run of a domain gets a random id in its live XML, which libvirt stores with the memory. When the run ends, each
-disk records that id and the epoch of its lease. Every later writer raises the epoch, and a file that replaces the disk
-has no such record. A snapshot or a dump stores the memory too, and then resumes the guest, so each resume begins a run.
+When a run of the domain ends (runs.py), each disk records the run's id and the epoch of its lease. Every later writer
+raises the epoch, and a file that replaces the disk has no such record.
 
 The lease is free before that record is made, and again while a restore loads the memory. So the name of its last holder
 must show that no other writer has come between.
 """
 
-import contextlib
 import json
+import os
 import shlex
-import subprocess
-import time
-import uuid
 from collections.abc import Iterable, Iterator
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from xml.etree import ElementTree
 
 from . import domain, shared, stale
 from .errors import INVALID, KEPT, LaunchError
-from .files import File, on_volume
+from .files import File, csvfs_mount, on_volume
 from .images import ImageState
 from .node import Node
+from .runs import run_of
 
-NAMESPACE = "urn:csvfs:run"
 RECORD = "trusted.csvfs.run"
 ANY_RUN = ""  # the administrator has accepted the disk
-RETRY_S = 2.0
+BADGE_FD = 1000  # lib/vm/badge.c
 LOCAL_NODE = 0  # the node id in the leases of a volume with lock=local
 
 
@@ -38,16 +34,15 @@ class Writer:
     """How leases name the QEMU of one run. RUN_DIR/vm/NAME.writer has a copy while the run may make records.
 
     names: the VM's, and the one that a process has without csvlockd (fs/lease/vm.h).
-    untaken: the state of each disk whose lease was free after a restore. A paused guest may not take it.
+    backing: the state of each backing file at some time during the run.
     """
     names: list[str]
-    untaken: dict[str, list[int]]
+    backing: dict[str, list[int]] = field(default_factory=dict, compare=False)
 
     @classmethod
-    def of(cls, vm: str, pid: int, restored: Iterable[str]) -> "Writer":
+    def of(cls, vm: str, pid: int) -> "Writer":
         started = int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19])
-        return cls([vm, f"{pid}:{started}"], {path: state_of(file, lease)
-                                              for path, file, lease in leases(restored) if not lease.alive})
+        return cls([vm, f"{pid}:{started}"])
 
     @classmethod
     def load(cls, vm: str, node: Node) -> "Writer | None":
@@ -69,37 +64,27 @@ def state_of(file: File, lease: ImageState) -> list[int]:
     return [file.entry.status.st_ino, lease.epoch]
 
 
-def run_of(xml: ElementTree.Element) -> str | None:
-    run = xml.find(f"metadata/{{{NAMESPACE}}}run")
-    return None if run is None else run.get("id")
-
-
-def begin_run(xml: ElementTree.Element, node: Node) -> None:
-    """This waits until libvirt has started the domain, so a hook must not call it. A long job makes virsh fail."""
-    if not any(leases(private_disks(xml))):
-        return
-    words = ["virsh", "--connect", "qemu:///system", "metadata", "--live", "--domain", xml.findtext("uuid", ""),
-             "--uri", NAMESPACE, "--key", "csvfs", "--set", f"<run id='{uuid.uuid4().hex}'/>"]
-    pause = RETRY_S
-    while subprocess.run(words, check=False).returncode:
-        time.sleep(pause)
-        pause *= 2
-    node.cluster_id()  # csvlockd may be away when the run ends.
-
-
 def private_disks(xml: ElementTree.Element) -> Iterable[str]:
     return domain.disks(xml, ("readonly", "transient", "shareable")).values()
 
 
+def is_on_volume(path: str) -> bool:
+    """This is also true if the volume has failed."""
+    return bool(csvfs_mount(Path(path)) or csvfs_mount(Path(os.path.realpath(path))))
+
+
 def leases(paths: Iterable[str]) -> Iterator[tuple[str, File, ImageState]]:
-    for path in paths:
-        with contextlib.suppress(OSError):  # libvirt reports it
-            if (file := on_volume(Path(path))) and (lease := shared.lease_of(file)):
-                yield path, file, lease
+    for path in filter(is_on_volume, paths):
+        if (file := on_volume(Path(path))) and (lease := shared.lease_of(file)):
+            yield path, file, lease
 
 
-def backing_states(xml: ElementTree.Element, path: str) -> dict[str, list[int]]:
-    return {below: state_of(file, lease) for below, file, lease in leases(domain.backing_files(xml, path))}
+def states(paths: Iterable[str]) -> dict[str, list[int]]:
+    return {path: state_of(file, lease) for path, file, lease in leases(paths)}
+
+
+def backing_files(xml: ElementTree.Element) -> set[str]:
+    return {below for path in private_disks(xml) for below in domain.backing_files(xml, path)}
 
 
 def accept(path: str) -> None:
@@ -107,14 +92,28 @@ def accept(path: str) -> None:
         stale.write_attribute(file.entry, RECORD, {"run": ANY_RUN, "epoch": lease.epoch})
 
 
-def record(paths: Iterable[str], xml: ElementTree.Element, writer: Writer, node: Node) -> None:
-    """Marks each disk that is still as the run of that XML has left it."""
-    for path, file, lease in leases(paths if run_of(xml) else ()):
-        untaken = writer.untaken.get(path) == state_of(file, lease)
+def record(paths: Iterable[str], xml: ElementTree.Element, run: str, writer: Writer, node: Node) -> None:
+    """Marks each disk that is still as that run has left it."""
+    for path, file, lease in leases(paths):
+        backing = {below: state_of(lower, held) if writer.held_last(held, node) else writer.backing.get(below, [])
+                   for below, lower, held in leases(domain.backing_files(xml, path))}
         # A later run on this node has the same name, but removes the copy before it takes a lease.
-        if (untaken or writer.held_last(lease, node)) and Writer.load(writer.names[0], node) == writer:
-            stale.write_attribute(file.entry, RECORD, {"run": run_of(xml), "epoch": lease.epoch,
-                                                       "backing": backing_states(xml, path)})
+        if writer.held_last(lease, node) and Writer.load(writer.names[0], node) == writer:
+            stale.write_attribute(file.entry, RECORD, {"run": run, "epoch": lease.epoch, "backing": backing})
+
+
+def take_leases(xml: ElementTree.Element, loader: Writer, node: Node) -> dict[str, int]:
+    """QEMU 10 takes no lease until a restored guest runs. This takes them in QEMU's name, and returns descriptors."""
+    free = {path: file for path, file, lease in leases(private_disks(xml)) if lease.image and not lease.alive}
+    clustered = node.cluster_mounts() if free else []
+    held = {}
+    for path, file in free.items():
+        badge = os.memfd_create(f"csvfs-vm:{loader.names[0 if file.root in clustered else 1]}")
+        os.dup2(badge, BADGE_FD, inheritable=False)
+        os.close(badge)
+        held[path] = os.open(file.entry.handle, os.O_RDWR)
+        os.close(BADGE_FD)
+    return held
 
 
 def keep_records(xml: ElementTree.Element, loader: Writer, node: Node) -> None:
@@ -134,7 +133,8 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None = None) ->
     for path, file, lease in leases(private_disks(xml) if run or direct else ()):
         known = stale.read_attribute(file.entry, RECORD)
         epochs = [lease.epoch, lease.epoch - 1] if loader and loader.held_last(lease, node) else [lease.epoch]
-        changed = [f"{below!a}, a backing file of {path!a}," for below, state in backing_states(xml, path).items()
+        changed = [f"{below!a}, a backing file of {path!a},"
+                   for below, state in states(domain.backing_files(xml, path)).items()
                    if known.get("backing", {}).get(below, state) != state]
         if known.get("epoch") not in epochs or known.get("run") not in (run, ANY_RUN):
             changed = [ascii(path)]
@@ -144,3 +144,16 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None = None) ->
                               f" that memory would ruin it. Boot the domain instead: virsh start --force-boot discards"
                               f" a managed save. If the disk's content is the same, run"
                               f" csv-vm-launch --accept-disk {shlex.quote(path)}", KEPT if loader else INVALID)
+
+
+def admit(xml: ElementTree.Element, loader: Writer, node: Node) -> dict[str, int]:
+    """Every failure ends the domain, whose memory is still in its file. Returns what take_leases() does."""
+    try:
+        held = take_leases(xml, loader, node)
+        check(xml, node, loader)
+    except Exception as error:
+        if isinstance(error, LaunchError) and error.status == KEPT:
+            raise
+        raise LaunchError(f"cannot check that the disks fit the saved memory: {error}. See csvadm status, and restore"
+                          f" the domain again", KEPT) from error
+    return held
