@@ -67,6 +67,8 @@ def test_saved_memory_runs_only_on_the_disk_that_it_has_left(hosts, define, plac
     host.virsh("managedsave", "web1")
     csvadm(host.node, "vm", "checkpoint", "revert", "web1", "old", "--disk", disk)
     assert refused("start", "web1")
+    assert host.virsh("list", "--all", "--name", "--with-managed-save").stdout.split() == ["web1"]
+    assert refused("start", "web1")
     start("--force-boot")
 
     host.virsh("save", "web1", "/run/first.save")

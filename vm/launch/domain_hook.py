@@ -2,7 +2,8 @@
 """The logic of libvirt's hook. The lock manager csv.so moves the disks; the hook does what libvirt tells it nothing of.
 
   migrate begin     A domain is about to migrate to this node. The node that has its disks prepares their handoff.
-  restore begin     Saved memory is about to run. It is refused if a disk has changed since (saved.py).
+  restore begin     Saved memory is about to run. It is refused if a disk has changed since (saved.py). The next step
+                    reports that, because libvirt 11.3 takes a failure here for success, and deletes a managed save.
   prepare begin     A domain is about to start. It is refused if a snapshot or block job has replaced a disk,
                     or if it would write a VHD or VHDX as a raw disk. Its <shareable/> disks become shared.
   start begin       QEMU's user is known now. The domain is refused if that user cannot open a view.
@@ -25,6 +26,7 @@ from xml.etree import ElementTree
 from . import direct, domain, domain_direct, domain_disks, domain_watch, helpers, saved, shared, stale
 from .errors import KEPT, LaunchError
 from .node import Node
+from .runs import run_of
 
 NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager knows whether that is wrong
 
@@ -37,13 +39,15 @@ def run(name: str, operation: str, node: Node) -> int:
     arriving, runs = node.run_file(vm, "arriving"), node.run_file(vm, "runs")  # lib/vm/vmfile.h
     prepared = node.run_file(vm, "prepared")  # exists if the last migration to this node has a handoff
     restoring = node.run_file(vm, "restoring")  # exists until a restored guest may run
+    refusal = node.run_file(vm, "refusal")  # the id of refused memory, and the reason
 
     def handoff(verb: str, *paths: str, stderr: int | None = None) -> "subprocess.CompletedProcess[bytes]":
         return subprocess.run(["csv-handoff", verb, "--vm", vm, "--", *paths],
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr)
 
     if operation == "migrate":
-        prepared.unlink(missing_ok=True)
+        for file in (prepared, refusal):
+            file.unlink(missing_ok=True)
         paths = domain.disks(xml).values()
         fetched = handoff("fetch", *paths) if paths else None
         code = fetched.returncode if fetched else 0
@@ -54,11 +58,21 @@ def run(name: str, operation: str, node: Node) -> int:
                 prepared.touch()
         return 0 if code == NO_CLUSTER else code
     if operation == "restore":
-        saved.check(xml, node)
         node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-        restoring.touch()
+        for file in (restoring, refusal):
+            file.unlink(missing_ok=True)
+        try:
+            saved.admit(xml, node)
+            restoring.touch()
+        except LaunchError as error:
+            refusal.write_text(json.dumps([run_of(xml), str(error)]))
         return 0
     if operation == "prepare":
+        if refusal.exists():
+            memory, reason = json.loads(refusal.read_text())
+            refusal.unlink()
+            if memory == run_of(xml):
+                raise LaunchError(reason)
         node.run_file(vm, "writer").unlink(missing_ok=True)
         runs.unlink(missing_ok=True)
         for path in domain.lasting_disks(xml).values():
@@ -75,7 +89,7 @@ def run(name: str, operation: str, node: Node) -> int:
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
         never_ran = restoring.exists() and not runs.exists()
-        for file in (arriving, prepared, restoring):
+        for file in (arriving, prepared, restoring, refusal):
             file.unlink(missing_ok=True)
         domain_watch.finish(name, xml, node)  # The watcher reads the records that the next line removes.
         helpers.finish(vm, node)
@@ -93,7 +107,7 @@ def run(name: str, operation: str, node: Node) -> int:
         restored = (operation == "started" and restoring.exists() and direct.is_incoming(pid)
                     and not domain_watch.awaits_guest(name))
         writer = saved.Writer.of(vm, pid)
-        held = saved.admit(xml, writer, node) if restored else {}
+        held = saved.admit(xml, node, writer) if restored else {}
         restoring.unlink(missing_ok=True)
         with contextlib.suppress(OSError, LaunchError):  # The watcher tries again.
             writer.backing = saved.states(saved.backing_files(xml) if operation == "started" else ())

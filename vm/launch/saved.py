@@ -17,7 +17,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from . import domain, shared, stale
-from .errors import INVALID, KEPT, LaunchError
+from .errors import KEPT, LaunchError
 from .files import File, csvfs_mount, on_volume
 from .images import ImageState
 from .node import Node
@@ -124,7 +124,7 @@ def keep_records(xml: ElementTree.Element, loader: Writer, node: Node) -> None:
             stale.write_attribute(file.entry, RECORD, {**known, "epoch": lease.epoch})
 
 
-def check(xml: ElementTree.Element, node: Node, loader: Writer | None = None) -> None:
+def check(xml: ElementTree.Element, node: Node, loader: Writer | None) -> None:
     """loader: the QEMU that has loaded the memory and is about to run it, which may have taken each lease once.
 
     Memory that an older release has saved has no id, and no direct disk.
@@ -143,13 +143,13 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None = None) ->
             raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved{also}, and"
                               f" that memory would ruin it. Boot the domain instead: virsh start --force-boot discards"
                               f" a managed save. If the disk's content is the same, run"
-                              f" csv-vm-launch --accept-disk {shlex.quote(path)}", KEPT if loader else INVALID)
+                              f" csv-vm-launch --accept-disk {shlex.quote(path)}", KEPT)
 
 
-def admit(xml: ElementTree.Element, loader: Writer, node: Node) -> dict[str, int]:
-    """Every failure ends the domain, whose memory is still in its file. Returns what take_leases() does."""
+def admit(xml: ElementTree.Element, node: Node, loader: Writer | None = None) -> dict[str, int]:
+    """Every failure is a refusal, which leaves the memory in its file. Returns what take_leases() does."""
     try:
-        held = take_leases(xml, loader, node)
+        held = take_leases(xml, loader, node) if loader else {}
         check(xml, node, loader)
     except Exception as error:
         if isinstance(error, LaunchError) and error.status == KEPT:
