@@ -58,6 +58,7 @@ class Watcher:
         self.libc = ctypes.CDLL(None)
         self.inotify: int = self.libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)  # -1: only polling remains
         self.roots = self.read_roots()
+        self.has_guest = False
         self.job_changed = False
         self.job_ready = False  # since the last refresh
         self.followed = definition.source.path
@@ -216,12 +217,22 @@ class Watcher:
             if waits:
                 self.monitor.execute("quit")
 
+    def check_arrival(self) -> None:
+        """The commit waits until QEMU locks the images. QEMU 10 does not do that for a guest that arrives paused."""
+        status = self.monitor.execute("query-status")["status"]
+        self.has_guest = status != "inmigrate"
+        if status not in ("inmigrate", "running", "finish-migrate", "postmigrate"):
+            with contextlib.suppress(LaunchError):  # An older QEMU lacks the command, and has locked them.
+                self.monitor.execute("blockdev-set-active", active=True)
+
     def run(self) -> None:
         """Returns only by the ConnectionError at QEMU's end."""
         failed = False
         while True:
             self.check_helpers()
             changed = self.wait()
+            if not self.has_guest:
+                self.check_arrival()
             self.follow_move()
             if changed or failed:
                 try:
