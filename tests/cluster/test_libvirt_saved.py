@@ -269,3 +269,21 @@ def test_a_guest_that_is_restored_paused_migrates(hosts, define, place):  # noqa
     write(n2, "write -P 97 0 4k")
     n2.virsh("destroy", "web1")
     n2.node.run(["qemu-io", "-r", "-U", "-c", "read -P 97 0 4k", disk])
+
+
+@pytest.mark.parametrize("change", ["written", "swapped"])
+def test_other_xml_does_not_hide_a_changed_disk(hosts, define, place, change):  # noqa: F811
+    host, memory, first, second = hosts[0], f"{place}/memory", f"{place}/a.vhd@raw", f"{place}/b.raw"
+    host.node.run(["truncate", "-s", "8M", second])
+    xml = define(devices=DISK.format(path=second, target="hdb", more=""))
+    create(host, xml)
+    host.virsh("save", "web1", memory)
+    host.virsh("restore", memory, "--xml", xml)
+    wait_until("the id of the run", lambda: host.run_id("web1"))
+    host.virsh("save", "web1", memory)
+    if change == "written":
+        overwrite(host, second)
+    else:
+        parts = host.virsh("save-image-dumpxml", memory).stdout.split(first)
+        xml.write_text(second.join(part.replace(second, first) for part in parts))
+    assert CHANGED in host.virsh("restore", memory, "--xml", xml, check=False).stderr

@@ -68,6 +68,11 @@ def private_disks(xml: ElementTree.Element) -> Iterable[str]:
     return domain.disks(xml, ("readonly", "transient", "shareable")).values()
 
 
+def device_of(xml: ElementTree.Element, path: str) -> str | None:
+    """None for a floppy drive, and for a file that is no longer a disk."""
+    return next((device for device, each in domain.disks(xml).items() if each == path != device), None)
+
+
 def is_on_volume(path: str) -> bool:
     """This is also true if the volume has failed."""
     return bool(csvfs_mount(Path(path)) or csvfs_mount(Path(os.path.realpath(path))))
@@ -99,7 +104,8 @@ def record(paths: Iterable[str], xml: ElementTree.Element, run: str, writer: Wri
                    for below, lower, held in leases(domain.backing_files(xml, path))}
         # A later run on this node has the same name, but removes the copy before it takes a lease.
         if writer.held_last(lease, node) and Writer.load(writer.names[0], node) == writer:
-            stale.write_attribute(file.entry, RECORD, {"run": run, "epoch": lease.epoch, "backing": backing})
+            stale.write_attribute(file.entry, RECORD, {"run": run, "epoch": lease.epoch, "backing": backing,
+                                                       "device": device_of(xml, path)})
 
 
 def take_leases(xml: ElementTree.Element, loader: Writer, node: Node) -> dict[str, int]:
@@ -127,19 +133,25 @@ def keep_records(xml: ElementTree.Element, loader: Writer, node: Node) -> None:
 def check(xml: ElementTree.Element, node: Node, loader: Writer | None) -> None:
     """loader: the QEMU that has loaded the memory and is about to run it, which may have taken each lease once.
 
-    Memory that an older release has saved has no id, and no direct disk.
+    Memory has no id if its XML was replaced, or if an older release has saved it. That release has no direct disks,
+    and its runs leave no record.
     """
     run, direct = run_of(xml), domain.direct_leases(xml)
-    for path, file, lease in leases(private_disks(xml) if run or direct else ()):
+    vm, may_be_older = domain.vm_name(xml.findtext("name", ""), xml), not run and not direct
+    for path, file, lease in leases(private_disks(xml)):
         known = stale.read_attribute(file.entry, RECORD)
         epochs = [lease.epoch, lease.epoch - 1] if loader and loader.held_last(lease, node) else [lease.epoch]
+        if may_be_older and (not known or known["epoch"] not in epochs and lease.vm == vm):
+            continue
         changed = [f"{below!a}, a backing file of {path!a},"
                    for below, state in states(domain.backing_files(xml, path)).items()
                    if known.get("backing", {}).get(below, state) != state]
-        if known.get("epoch") not in epochs or known.get("run") not in (run, ANY_RUN):
+        if known.get("epoch") not in epochs or known.get("device") not in (None, device_of(xml, path)) \
+                or not may_be_older and known["run"] not in (run, ANY_RUN):
             changed = [ascii(path)]
         for what in changed:
             also = ", or a direct disk may have lost writes" if direct else ""
+            also += "" if run or may_be_older else ", or the XML is not that of virsh save-image-dumpxml"
             raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved{also}, and"
                               f" that memory would ruin it. Boot the domain instead: virsh start --force-boot discards"
                               f" a managed save. If the disk's content is the same, run"
