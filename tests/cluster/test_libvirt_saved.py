@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A libvirt domain never gets memory that is older than its disks."""
 import contextlib
-import re
 import signal
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from vmcommands import csvadm
 
 pytestmark = pytest.mark.qemu
 CHANGED = "has been changed or replaced"
+SELECT = ("23", "270")  # the numbers of select and pselect6 on x86-64
 
 
 def create(host, xml):
@@ -31,7 +31,7 @@ def late_watcher(node):
     def resting():
         pids = node.named("csv-vm-launch")
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            return len(pids) == 1 and all(re.search("select|poll", (thread / "wchan").read_text())
+            return len(pids) == 1 and all((thread / "syscall").read_text().split()[0] in SELECT
                                           for thread in Path(f"/proc/{pids[0]}/task").iterdir()) and pids
         return None
 

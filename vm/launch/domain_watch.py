@@ -28,7 +28,7 @@ from .node import Node
 ACTIVE_DOMAINS = Path("/run/libvirt/qemu")
 IN_MODIFY = 0x2
 IN_MOVED_TO = 0x80  # inotify(7): libvirt writes a new status file and renames it
-RETRY_S = 1.0
+RETRY_S, RETRY_MAX_S = 1.0, 30.0
 CONNECT_S = 1.0  # how long the hook waits for the watcher's connection, which libvirt may not accept before its end
 END_S = 10.0  # how long the end of a domain waits for a watcher whose volume does not answer
 
@@ -52,9 +52,8 @@ class Changes:
         self.events = libc.inotify_init1(os.O_CLOEXEC)
         self.polls = any(libc.inotify_add_watch(self.events, bytes(path), mask) < 0 for path, mask in masks.items())
 
-    def wait(self, ends: list[int], retry: bool) -> list[int]:
-        ready = select.select(ends if self.polls else [*ends, self.events], [], [],
-                              RETRY_S if self.polls or retry else None)[0]
+    def wait(self, ends: list[int], limit: float | None = None) -> list[int]:
+        ready = select.select(ends if self.polls else [*ends, self.events], [], [], RETRY_S if self.polls else limit)[0]
         if self.events in ready:
             os.read(self.events, 65536)
         return ready
@@ -123,16 +122,17 @@ def name_runs(name: str, xml: ElementTree.Element, qemu: int, log: runs.Log, lib
     changes = Changes({ACTIVE_DOMAINS: IN_MOVED_TO, Path(f"/proc/self/fd/{log.descriptor}"): IN_MODIFY})
     while awaits_guest(name) or not any(map(saved.is_on_volume, saved.private_disks(xml))):
         libvirt.ready.set()
-        if qemu in changes.wait([qemu], False):
+        if qemu in changes.wait([qemu]):
             return
         xml = xml if (now := read_status(name)) is None else now
     libvirt.connect()  # A restored guest is resumed meanwhile, which would outdate an earlier id.
-    named = None
+    named, pause = None, RETRY_S
     while not has_ended(qemu):
         run = log.current() or log.begin_run()
         if run != named and libvirt.set_run(run):
             named = run
-        changes.wait([qemu], run != named)
+        changes.wait([qemu], None if run == named else pause)
+        pause = RETRY_S if run == named else min(2 * pause, RETRY_MAX_S)
 
 
 def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: TextIO, writer: saved.Writer,
@@ -162,7 +162,7 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: Text
             if not failed:
                 syslog.syslog(syslog.LOG_WARNING, f"csvfs: cannot record the disks of {name!a}, will retry: {error}")
             failed = True
-        if qemu in changes.wait([qemu, *helpers.descriptors(living)], failed):
+        if qemu in changes.wait([qemu, *helpers.descriptors(living)], RETRY_S if failed else None):
             return xml
 
 
