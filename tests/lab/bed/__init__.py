@@ -9,7 +9,7 @@ Tests need `Lab`, which is used like harness.Cluster: the same methods, other no
   which no fault cuts.
 - Links are taps on the same bridges as in the test bed.
 - corosync has a token of 6 s, and no encryption, which would cost a third of the processor time.
-- dlm_controld has a `post_join_delay` of 1 s. With `Lab(fencing=True)` it runs a wrapper around `csv-dlm-fence`,
+- dlm_controld has a `post_join_delay` of 15 s. With `Lab(fencing=True)` it runs a wrapper around `csv-dlm-fence`,
   which a test can make fail.
 - Disks are links named `/dev/csv/lunN`. There is no udev. For multipathd, `tests/lab/bed/multipath.py` writes the
   entries of udev's database.

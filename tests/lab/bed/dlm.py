@@ -4,10 +4,10 @@ from harness.wait import wait_until
 
 START_S = 60
 
-# Without an agent the DLM waits for nobody.  With one it does, from the first moment: by default it would give a node
-# that joins half a minute first.
+# Without an agent the DLM waits for nobody.  With one, post_join_delay must cover the start of a rebooted machine's
+# dlm_controld, or the others kill its corosync.  The default of 30 s would also delay the next test's fence.
 _CONF_OFF = "enable_fencing=0\n"
-_CONF_ON = "enable_fencing=1\nfence_all {agent}\npost_join_delay=1\n"
+_CONF_ON = "enable_fencing=1\nfence_all {agent}\npost_join_delay=15\n"
 _READY = "/sys/kernel/config/dlm/cluster/comms/{number}/local"
 
 # Whoever leaves its last lockspace takes leave of every other node's kernel, and if that one does so too, both may
@@ -27,13 +27,6 @@ def begin_start(node, agent=None):
 def runs(node):
     """Whether dlm_controld runs. It ends with its corosync, and corosync when another node's DLM wants it dead."""
     return node.run(["dlm_tool", "status"], check=False).returncode == 0
-
-
-def is_fencing(node, gone):
-    """Whether its dlm_controld has quorum, and has yet to drop or to fence one of these machines."""
-    status = node.run(["dlm_tool", "status"], check=False).stdout
-    return " quorate 1 " in status and any(f"\nnode {each.number} M " in status or f"\nfence {each.number} " in status
-                                           for each in gone)
 
 
 def wait_start(node):

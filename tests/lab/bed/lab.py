@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The lab: a cluster whose nodes are virtual machines."""
-import contextlib
 import json
 import subprocess
 import time
@@ -8,9 +7,8 @@ from pathlib import Path
 
 from harness import csvfs, fabric
 from harness.cluster import Cluster
-from harness.errors import HarnessError, WaitTimeout
+from harness.errors import HarnessError
 from harness.instance import BIN, MOUNT_POINT
-from harness.wait import Strict, wait_until
 
 from . import dlm, iscsi, taps
 from .fence import FenceAgent
@@ -20,7 +18,6 @@ BUILD = Path(__file__).resolve().parents[1] / "build"
 FROZEN = "frozen"  # an outcast for no other reason
 # A csvlockd takes seconds to start, and longer when the host is busy.
 REATTACH_S = 30
-FENCE_S = Strict(60)
 CONF = f"[timeouts]\nreattach_ms = {REATTACH_S * 1000}\n"
 
 
@@ -143,22 +140,12 @@ class Lab(Cluster):
         self.at_once(self.nodes, self.kill_unwell)
         down = [node for node in self.nodes if not node.up]
         if down:
-            self.boot_while_fenced(down)
             self.power_on(down)
             names = [node.name for node in self.nodes]
             self.wait_members(names, names, quorate=True)
         if self.use_csvfs:
             self.at_once(self.nodes, lambda node: csvfs.mount(node, self.lun))
             self.at_once(self.nodes, csvfs.wait_online)
-
-    def boot_while_fenced(self, down):
-        """A machine boots in about the token's time, and dlm_controld kills a node that joins during its own fence."""
-        others = [node for node in self.nodes if node.up]
-        for node in down:
-            node.begin_power_on()
-        with contextlib.suppress(WaitTimeout):  # A fence cannot end while the others have no csvlockd.
-            wait_until("the DLM's fence", lambda: not any(dlm.is_fencing(node, down) for node in others), FENCE_S,
-                       every=1)
 
     def is_well(self, node):
         """As Cluster.is_well(), with the DLM, by one command."""
