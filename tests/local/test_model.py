@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The model of tests/model on one mount; and that it notices what is wrong."""
+import os
 import sys
 
 import pytest
@@ -30,6 +31,14 @@ def test_one_mount(mnt, seed):
         play(mnt, seed)
     except Failure as failure:
         pytest.fail(f"seed {seed}\n{failure.report()}")
+
+
+def test_shared_blocks_leave_the_count_of_an_emptied_file(mnt):
+    """csvfs releases them in the background, so the first stat(2) still counts them."""
+    flags, size = os.O_RDWR | os.O_CREAT, 1 << 20
+    ops = [("open", 1, "a", flags, 0o644), ("open", 2, "b", flags, 0o644), ("pwrite", 1, 7, size, 0),
+           ("copy", 1, 0, 2, 0, size), ("ftruncate", 2, 0), ("stat", "b", True), ("ftruncate", 1, 0), ("fstat", 1)]
+    Folders([mnt], Model).play(lambda p: p.replay((0, 0, 0o22, *op) for op in ops))
 
 
 def test_every_wrong_rule_is_noticed(mnt):

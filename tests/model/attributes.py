@@ -25,7 +25,7 @@ class Stat:
         self.want = {"mode": inode.mode, "nlink": inode.nlink, "uid": inode.uid, "gid": inode.gid, "rdev": inode.rdev}
         if size is not None:
             self.want["size"] = size
-        self.blocks = None
+        self.blocks, self.copied = None, inode.copied
         if inode.is_file:
             sure = sum(state != "E" for state in inode.map.values())
             nodes = TREE_BLOCKS if inode.map or inode.xattrs or inode.access else 0

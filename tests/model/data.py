@@ -239,6 +239,7 @@ class Data:
         if one.inode is two.inode and at < to + length and to < at + length:
             raise Refused(errno.EINVAL)
         if length:
+            one.inode.copied = two.inode.copied = True
             before = dict(two.inode.map)
             if not (to - at) % BLOCK:  # If the blocks are shared, a hole replaces written ones too.
                 before = {number: state for number, state in before.items()

@@ -21,11 +21,20 @@ class Mismatch(Exception):
     """An answer that the model does not allow."""
 
 
+class TooManyBlocks(Mismatch):
+    """st_blocks is higher than the model allows."""
+
+
 class Prediction:
     """What is to come of one operation."""
 
     def __init__(self, op):
         self.op, self.code, self.want, self.touched = op, 0, None, []
+
+    @property
+    def awaits_release(self):
+        """st_blocks counts the shared blocks that a file has given up until csvfs has released them (S2)."""
+        return isinstance(self.want, Stat) and self.want.copied
 
 
 class Model(Names, Attrs, Data, World):
@@ -147,7 +156,8 @@ class Model(Names, Attrs, Data, World):
         if want.blocks:
             low, high = (blocks * (BLOCK // 512) for blocks in want.blocks)
             if not low <= got["blocks"] <= high:
-                raise Mismatch(f"{got['blocks']} blocks of 512 bytes, where {low} to {high} are right")
+                kind = TooManyBlocks if got["blocks"] > high else Mismatch
+                raise kind(f"{got['blocks']} blocks of 512 bytes, where {low} to {high} are right")
         self.same_number(inode, got["number"])
         for which in "mca":
             self.same_time(inode, which, got[which])

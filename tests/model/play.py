@@ -7,7 +7,7 @@ import struct
 import time
 from pathlib import Path
 
-from model import WHO, Mismatch, Model, told
+from model import WHO, Mismatch, Model, TooManyBlocks, told
 
 AGENT = Path(__file__).with_name("agent.py")
 AHEAD, AHEAD_BYTES = 48, 1 << 15  # operations of one node, and their bytes, told before the answer to the first is read
@@ -99,6 +99,20 @@ class Play:
             self.agents[op[0]].tell(frame)
         except BrokenPipeError:
             self.settle()
+        if expected.awaits_release:  # It may have to be repeated before the next operation.
+            self.settle()
+
+    def compare(self, expected):
+        """Reads and compares one answer."""
+        agent, deadline = self.agents[expected.op[0]], time.monotonic() + ANSWER_S
+        while True:
+            try:
+                return self.model.compare(expected, agent.hear())
+            except TooManyBlocks:
+                if not expected.awaits_release or time.monotonic() > deadline:
+                    raise
+            time.sleep(0.05)
+            agent.tell(Agent.frame_of(expected.op))
 
     def settle(self):
         """Reads and compares the answers that are owed."""
@@ -106,7 +120,7 @@ class Play:
             expected = self.waiting.popleft()
             self.played.append(expected.op)
             try:
-                self.model.compare(expected, self.agents[expected.op[0]].hear())
+                self.compare(expected)
             except Mismatch as mismatch:
                 raise Failure(self.played, str(mismatch)) from None
             self.seen[expected.op[3], expected.code == 0] += 1

@@ -51,6 +51,7 @@ class Inode:
         self.size = 0
         self.data = {}  # number of the block -> its bytes, where any is not zero for sure
         self.map = {}  # number of the block -> WRITTEN, UNWRITTEN or EITHER
+        self.copied = False  # It may have shared blocks with another file.
         self.xattrs = {}
         self.access = None  # ACL: list of (tag, permissions, id)
         self.default = None
