@@ -15,6 +15,10 @@
 #define CSV_VM_INACTIVE "inactive"
 /* libvirt's hook has seen a migration to this node begin, and QEMU has not been started yet. */
 #define CSV_VM_ARRIVING "arriving"
+/* libvirt's hook has seen a restore begin, and the guest may not run yet. */
+#define CSV_VM_RESTORING "restoring"
+/* The socket of csv_domain_open_holder(). */
+#define CSV_VM_HOLDER "holder"
 /* The QMP socket of a QEMU that vm-launch has started. */
 #define CSV_VM_MONITOR "qmp"
 /* The socket of its guest agent, if the definition asks for one. */

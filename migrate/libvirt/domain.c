@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "migrate/libvirt/domain.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,6 +16,7 @@
 #include "lib/vm/vmfile.h"
 #include "migrate/core/item.h"
 #include "migrate/libvirt/inherited.h"
+#include "migrate/libvirt/notes.h"
 #include "migrate/source/request.h"
 #include "migrate/target/disks.h"
 
@@ -91,48 +90,6 @@ static enum csv_err ask(const struct csv_domain *dom, struct csv_why *why,
 	return err;
 }
 
-/* ---- the state of the guest: csvlockd looks (lockd/vm/commit.c) ---- */
-
-static int open_note(char path[CSV_VM_PATH_MAX])
-{
-	const int flags = O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC;
-	int fd = open(path, flags, 0600);
-
-	if (fd >= 0 || errno != ENOENT)
-		return fd;
-	*strrchr(path, '/') = 0;
-	mkdir(path, 0755);
-	path[strlen(path)] = '/';
-	return open(path, flags, 0600);
-}
-
-static void note(const struct csv_domain *dom, const char *kind, bool holds)
-{
-	char path[CSV_VM_PATH_MAX];
-	int fd;
-
-	if (!csv_vm_path(run_dir(dom), dom->vm, kind, path))
-		return;
-	if (!holds)
-		unlink(path);
-	else if ((fd = open_note(path)) >= 0)
-		close(fd);
-}
-
-/* If the file system is full, the log is emptied, which also ends the present run. */
-static void log_resume(const struct csv_domain *dom)
-{
-	char path[CSV_VM_PATH_MAX];
-	size_t size = strlen(dom->disk[0]) + 1;
-	int fd = csv_vm_path(run_dir(dom), dom->vm, CSV_VM_RUNS, path) ? open_note(path) : -1;
-
-	if (fd < 0)
-		return;
-	if (write(fd, dom->disk[0], size) != (ssize_t)size && ftruncate(fd, 0))
-		perror(path);
-	close(fd);
-}
-
 /* ---- start ---- */
 
 static enum csv_err name_process(const struct csv_domain *dom, pid_t pid, struct link *l, struct csv_why *why)
@@ -193,15 +150,15 @@ static enum csv_err may_start(const struct csv_domain *dom, struct link *l, stru
 static enum csv_err start(const struct csv_domain *dom, struct link *l, struct csv_why *why)
 {
 	char path[PATH_MAX];
-	bool announced = csv_vm_path(run_dir(dom), dom->vm, CSV_VM_ARRIVING, path) && !unlink(path);
+	bool announced = csv_domain_note_path(dom, CSV_VM_ARRIVING, path) && !unlink(path);
 	struct csv_disks disks;
 	enum csv_err err = may_start(dom, l, &disks, why);
 	pid_t swtpm;
 
 	if (err)
 		return err;
-	note(dom, CSV_VM_INACTIVE, *disks.node);
-	note(dom, CSV_VM_STOPPED, true); /* also of one that is restored suspended, and migrates like that */
+	csv_domain_note(dom, CSV_VM_INACTIVE, *disks.node);
+	csv_domain_note(dom, CSV_VM_STOPPED, true); /* also of one that is restored suspended, and migrates like that */
 	err = name_process(dom, dom->pid, l, why);
 	if (!err && disks.images && disks.images == disks.shared)
 		err = csv_domain_lock_shared(dom, announced, why);
@@ -213,6 +170,7 @@ static enum csv_err start(const struct csv_domain *dom, struct link *l, struct c
 
 enum csv_err csv_domain_start(const struct csv_domain *dom, struct csv_why *why)
 {
+	csv_domain_open_holder(dom);
 	return ask(dom, why, start);
 }
 
@@ -221,7 +179,7 @@ enum csv_err csv_domain_start(const struct csv_domain *dom, struct csv_why *why)
 void csv_domain_stopped(const struct csv_domain *dom)
 {
 	if (dom->ndisks)
-		note(dom, CSV_VM_STOPPED, true);
+		csv_domain_note(dom, CSV_VM_STOPPED, true);
 }
 
 /* ---- run ---- */
@@ -309,7 +267,7 @@ static bool has_waited_for(const struct csv_domain *dom, const struct csv_msg_ho
 {
 	char path[CSV_VM_PATH_MAX + 64], id[2 * CSV_HO_ID + 1], text[32];
 
-	if (!csv_vm_path(run_dir(dom), dom->vm, CSV_VM_STOPPED, path))
+	if (!csv_domain_note_path(dom, CSV_VM_STOPPED, path))
 		return false;
 	csv_hex(id, ho->id, CSV_HO_ID);
 	sprintf(strrchr(path, '/'), "/../incoming/%s", id);
@@ -379,18 +337,18 @@ static enum csv_err run(const struct csv_domain *dom, struct link *l, struct csv
 	if (err || (new_file && writes))
 		return err;
 	/* Before they are looked at again: what is prepared from now on waits for the next stop. */
-	note(dom, CSV_VM_STOPPED, false);
+	csv_domain_note(dom, CSV_VM_STOPPED, false);
 	err = bring(dom, l, why);
 	if (err)
-		note(dom, CSV_VM_STOPPED, true);
+		csv_domain_note(dom, CSV_VM_STOPPED, true);
 	else if (!new_file)
-		note(dom, CSV_VM_INACTIVE, false);
+		csv_domain_note(dom, CSV_VM_INACTIVE, false);
 	return err;
 }
 
 enum csv_err csv_domain_runs(const struct csv_domain *dom, struct csv_why *why)
 {
 	if (dom->ndisks)
-		log_resume(dom);
+		csv_domain_note_resume(dom);
 	return ask(dom, why, run);
 }

@@ -14,6 +14,7 @@
 #ifndef CSV_LIBVIRT_DOMAIN_H
 #define CSV_LIBVIRT_DOMAIN_H
 
+#include <limits.h>
 #include <sys/types.h>
 
 #include "csv/err.h"
@@ -27,6 +28,7 @@ struct csv_domain_conf {
 struct csv_domain {
 	const struct csv_domain_conf *conf;
 	char vm[CSV_VMNAME_MAX + 1]; /* as csvfs knows it: csv_domain_name() */
+	char name[NAME_MAX + 1];     /* as libvirt knows it */
 	char uuid[37];
 	pid_t pid;                   /* of QEMU */
 	char **disk;                 /* paths of those that it writes */

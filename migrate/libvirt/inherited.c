@@ -17,6 +17,7 @@
 #include "lib/lock/lock_use.h"
 #include "lib/vm/helpers.h"
 #include "lib/vm/image.h"
+#include "migrate/libvirt/notes.h"
 
 #define NAME_BYTES (1ll << 62) /* far beyond any disk's end, where each VM's name has a byte */
 #define TPM_STATES "/var/lib/libvirt/swtpm"
@@ -157,4 +158,21 @@ enum csv_err csv_domain_open_direct(const struct csv_domain *dom, struct csv_why
 			    "nothing serves the socket %.120s", dom->socket[i]);
 	}
 	return CSV_OK;
+}
+
+/* Without the socket, only the watcher holds those descriptors. */
+void csv_domain_open_holder(const struct csv_domain *dom)
+{
+	struct sockaddr_un address = { .sun_family = AF_UNIX };
+	char path[CSV_VM_PATH_MAX];
+	int fd;
+
+	if (!csv_domain_note_path(dom, CSV_VM_RESTORING, path) || access(path, F_OK) ||
+	    !csv_domain_note_path(dom, CSV_VM_HOLDER, path) || strlen(path) >= sizeof(address.sun_path))
+		return;
+	strcpy(address.sun_path, path);
+	unlink(path);
+	fd = socket(AF_UNIX, SOCK_DGRAM, 0);
+	if (fd >= 0 && (fchmod(fd, 0600) || bind(fd, (struct sockaddr *)&address, sizeof(address))))
+		close(fd);
 }

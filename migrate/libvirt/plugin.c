@@ -132,6 +132,7 @@ static int make(struct vlock *l, unsigned int object, size_t nparams, struct vlo
 		return fail(VLOCK_ERR_CONFIG, &why);
 	}
 	csv_domain_name(name, uuid, dom->vm);
+	snprintf(dom->name, sizeof(dom->name), "%s", name);
 	memcpy(dom->uuid, uuid, sizeof(uuid));
 	dom->conf = &conf;
 	l->own = dom;

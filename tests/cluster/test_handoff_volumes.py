@@ -7,7 +7,7 @@ import pytest
 
 from agents import Agent, errno_of
 from commands import adm
-from daemons import kill_pids
+from daemons import kill_pids, pids_at
 from harness import csvfs
 
 SECOND = "/run/csv/vol2"
@@ -103,7 +103,7 @@ def test_destination_loses_one(cluster, disks, pair):
     source, destination = pair
     ident = prepare(cluster, disks, destination)
     node = cluster.node(DESTINATION)
-    kill_pids(node, [pid for pid in node.named("csvfs") if SECOND in node.run(["cat", f"/proc/{pid}/cmdline"]).stdout])
+    kill_pids(node, pids_at(node, SECOND))
     cluster.wait_until("the handoff to be kept", lambda: status(cluster, ident)["outcome"] == "kept", 30)
     assert writes(source) == [0, 0]
     # csvlockd mounts the volume again. If it did so after the clean-up, the node's key would stay on the LUN.

@@ -6,7 +6,7 @@ import pytest
 
 from commands import adm
 from containers import make_disk
-from daemons import kill_pids, kill_program, wait_gone
+from daemons import kill_pids, kill_program, pids_at, wait_gone
 from harness import csvfs
 from harness.wait import wait_until
 from test_direct_disks import helpers
@@ -154,8 +154,7 @@ def test_the_mount_dies_during_the_copy(hosts, web1, tmp_path):  # noqa: F811
 @pytest.mark.parametrize("during_the_copy", [False, True])
 def test_one_of_two_volumes_dies(hosts, disks, web1, tmp_path, during_the_copy):  # noqa: F811
     def kill():
-        kill_pids(n1.node, [pid for pid in n1.node.named("csvfs")
-                            if SECOND in n1.node.run(["cat", f"/proc/{pid}/cmdline"]).stdout])
+        kill_pids(n1.node, pids_at(n1.node, SECOND))
 
     n1, n2 = hosts
     data = make_disk(n1.node, f"{SECOND}/data", "raw", 8 << 20)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from daemons import kill_program, stop_pids, wait_gone
+from daemons import kill_pids, kill_program, stop_pids, wait_gone
 from harness.instance import BIN
 from harness.wait import wait_until
 from test_libvirt import hosts  # noqa: F401
@@ -160,14 +160,38 @@ def test_a_snapshots_memory_runs_once_its_overlay_is_removed(hosts, define, plac
     assert host.state("web1") == "running"
 
 
+@pytest.mark.parametrize("before", ["", "suspend web1; resume web1;"], ids=["restore", "resume"])
+def test_a_script_saves_a_guest_as_soon_as_it_runs(hosts, define, place, before):  # noqa: F811
+    host = hosts[0]
+    create(host, define())
+    script = "".join(f"{before} save web1 {place}/{n}; restore {place}/{n};" for n in range(4))
+    assert not host.virsh(f"{script} save web1 {place}/last").stderr
+    assert CHANGED in host.virsh("restore", f"{place}/3", check=False).stderr
+    host.virsh("restore", f"{place}/last")
+
+
+def test_memory_is_checked_although_the_first_check_was_killed(hosts, define, place):  # noqa: F811
+    """A second hook removes whatever that check has noted."""
+    host, memory, hook = hosts[0], f"{place}/memory", "/etc/libvirt/hooks/qemu.d/forget"
+    create(host, define())
+    host.virsh("save", "web1", memory)
+    script = '#!/bin/sh\n[ "$2" != restore ] || rm /run/csvfs/vm/web1.re*\n'
+    host.node.run(["install", "/dev/stdin", hook], input=script)
+    try:
+        host.virsh("restore", memory)
+        write(host, "write -P 97 0 4k")
+        host.virsh("destroy", "web1")
+        assert CHANGED in host.virsh("restore", memory, check=False).stderr
+    finally:
+        host.node.run(["rm", hook])
+
+
 def test_a_write_to_a_backing_file_is_noticed(hosts, define, place):  # noqa: F811
     host, memory = hosts[0], f"{place}/memory"
     create(host, define())
     host.virsh("snapshot-create-as", "web1", "one", "--no-metadata", "--disk-only")
-    write(host, "write -P 97 0 4k")
     host.virsh("save", "web1", memory)
     host.virsh("restore", memory)
-    write(host, "write -P 98 0 4k")
     host.virsh("save", "web1", memory)
     overwrite(host, f"{place}/a.vhd@raw")
     assert "a backing file of" in host.virsh("restore", memory, check=False).stderr
@@ -254,15 +278,19 @@ def test_a_guest_that_is_restored_paused_has_its_disks(hosts, define, place, fol
         assert "runs on node n1" in hosts[1].virsh("create", xml, check=False).stderr
     host.virsh("resume", "web1")
     write(host, "write -P 97 0 4k")
-    listing = ["ls", "-l", *(f"/proc/{pid}/fd" for pid in host.node.named("csv-vm-launch"))]
-    wait_until("the watcher to close the disk", lambda: disk not in host.node.run(listing, check=False).stdout)
+    host.virsh("blockcopy", "web1", "hda", f"{folder}/copy.qcow2", "--wait", "--pivot")
+    wait_until("the end of the lease", lambda: not host.node.run(["sh", "-c", f": <>{disk}"], check=False).returncode)
     host.virsh("destroy", "web1")
     host.node.run(["qemu-io", "-r", "-U", "-c", "read -P 97 0 4k", disk])
 
 
-def test_a_guest_that_is_restored_paused_migrates(hosts, define, place):  # noqa: F811
+@pytest.mark.parametrize("watcher", ["alive", "killed"])
+def test_a_guest_that_is_restored_paused_migrates(hosts, define, place, watcher):  # noqa: F811
     n1, n2 = hosts
     disk, _ = restore_paused(n1, define, place, place)
+    if watcher == "killed":
+        kill_pids(n1.node, n1.node.named("csv-vm-launch"))
+    assert overwrite(n2, disk, check=False).returncode
     n1.migrate("web1", n2)
     assert overwrite(n1, disk, check=False).returncode
     n2.virsh("resume", "web1")

@@ -23,7 +23,7 @@ import sys
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import direct, domain, domain_direct, domain_disks, domain_watch, helpers, saved, shared, stale
+from . import domain, domain_direct, domain_disks, domain_watch, helpers, saved, shared, stale
 from .errors import KEPT, LaunchError
 from .node import Node
 from .runs import run_of
@@ -89,7 +89,7 @@ def run(name: str, operation: str, node: Node) -> int:
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
         never_ran = restoring.exists() and not runs.exists()
-        for file in (arriving, prepared, restoring, refusal):
+        for file in (arriving, prepared, restoring, refusal, node.run_file(vm, "holder")):
             file.unlink(missing_ok=True)
         domain_watch.finish(name, xml, node)  # The watcher reads the records that the next line removes.
         helpers.finish(vm, node)
@@ -103,11 +103,9 @@ def run(name: str, operation: str, node: Node) -> int:
             raise LaunchError(f"the domain {name!a} has lost its disks at the source, perhaps with its last writes;"
                               f" destroy it there, and start it again", KEPT)
         pid = domain_watch.qemu_pid(name)
-        # libvirt can give a restore up without a hook, and the domain may then boot or arrive instead.
-        restored = (operation == "started" and restoring.exists() and direct.is_incoming(pid)
-                    and not domain_watch.awaits_guest(name))
-        writer = saved.Writer.of(vm, pid)
-        held = saved.admit(xml, node, writer) if restored else {}
+        writer, held = saved.Writer.of(vm, pid), {}
+        if operation == "started" and domain_watch.is_restored(name):
+            held = saved.admit(xml, node, writer)
         restoring.unlink(missing_ok=True)
         with contextlib.suppress(OSError, LaunchError):  # The watcher tries again.
             writer.backing = saved.states(saved.backing_files(xml) if operation == "started" else ())

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
 
-from . import domain, helpers, runs, saved, stale
+from . import direct, domain, helpers, runs, saved, stale
 from .errors import LaunchError
 from .files import on_volume
 from .node import Node
@@ -28,8 +28,8 @@ from .node import Node
 ACTIVE_DOMAINS = Path("/run/libvirt/qemu")
 IN_MODIFY = 0x2
 IN_MOVED_TO = 0x80  # inotify(7): libvirt writes a new status file and renames it
-RETRY_S, RETRY_MAX_S = 1.0, 30.0
-CONNECT_S = 1.0  # how long the hook waits for the watcher's connection, which libvirt may not accept before its end
+RETRY_S, RECONNECT_S = 1.0, 30.0
+CONNECT_S = 2.0  # how long the hook waits for the watcher's connection, which libvirt may not accept before its end
 END_S = 10.0  # how long the end of a domain waits for a watcher whose volume does not answer
 
 
@@ -45,18 +45,32 @@ def qemu_pid(name: str) -> int:
 
 
 class Changes:
-    """Waits for inotify events, given as a mask for each path. It polls if the host has no inotify instance left."""
+    """Lets one thread wait for what report_changes() sees."""
 
-    def __init__(self, masks: dict[Path, int]) -> None:
-        libc = ctypes.CDLL(None)
-        self.events = libc.inotify_init1(os.O_CLOEXEC)
-        self.polls = any(libc.inotify_add_watch(self.events, bytes(path), mask) < 0 for path, mask in masks.items())
+    def __init__(self) -> None:
+        self.events, self.sender = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+
+    def notify(self) -> None:
+        with contextlib.suppress(BlockingIOError):
+            os.write(self.sender, b".")
 
     def wait(self, ends: list[int], limit: float | None = None) -> list[int]:
-        ready = select.select(ends if self.polls else [*ends, self.events], [], [], RETRY_S if self.polls else limit)[0]
+        ready = select.select([*ends, self.events], [], [], limit)[0]
         if self.events in ready:
             os.read(self.events, 65536)
         return ready
+
+
+def report_changes(masks: dict[Path, int], listeners: list[Changes]) -> None:
+    """A thread. A host has few inotify instances, so the listeners share one. If none is left, they poll."""
+    libc = ctypes.CDLL(None)
+    events = libc.inotify_init1(os.O_CLOEXEC)
+    polls = any(libc.inotify_add_watch(events, bytes(path), mask) < 0 for path, mask in masks.items())
+    while True:
+        for listener in listeners:
+            listener.notify()
+        if select.select([] if polls else [events], [], [], RETRY_S if polls else None)[0]:
+            os.read(events, 65536)
 
 
 def has_ended(qemu: int) -> bool:
@@ -99,6 +113,12 @@ def awaits_guest(name: str) -> bool:
     return read_status(name, "job[@async='migration in'][@phase='prepare']") is not None
 
 
+def is_restored(name: str) -> bool:
+    """Whether a new QEMU has loaded saved memory. A snapshot's revert does not count: it reverts the disks too."""
+    return direct.is_incoming(qemu_pid(name)) and not awaits_guest(name) \
+        and read_status(name, "job[@async='snapshot']") is None
+
+
 def refuse_guest(name: str, qemu: int, disk: str, errors: Path) -> None:
     """QEMU would accept a guest without its disk. If it ends instead, the guest stays at the source.
 
@@ -117,29 +137,40 @@ def refuse_guest(name: str, qemu: int, disk: str, errors: Path) -> None:
         signal.pidfd_send_signal(qemu, signal.SIGCONT)
 
 
-def name_runs(name: str, xml: ElementTree.Element, qemu: int, log: runs.Log, libvirt: runs.Libvirt) -> None:
-    """A thread, because libvirt may keep it waiting. An incoming migration would do so for its whole length."""
-    changes = Changes({ACTIVE_DOMAINS: IN_MOVED_TO, Path(f"/proc/self/fd/{log.descriptor}"): IN_MODIFY})
+def name_runs(name: str, xml: ElementTree.Element, qemu: int, log: runs.Log, changes: Changes,
+              ready: threading.Event) -> None:
+    """A thread, because libvirt may keep it waiting. An incoming migration would do so for its whole length.
+
+    It sets ready when it can do no more before the hook has ended.
+    """
     while awaits_guest(name) or not any(map(saved.is_on_volume, saved.private_disks(xml))):
-        libvirt.ready.set()
+        ready.set()
         if qemu in changes.wait([qemu]):
             return
         xml = xml if (now := read_status(name)) is None else now
-    libvirt.connect()  # A restored guest is resumed meanwhile, which would outdate an earlier id.
-    named, pause = None, RETRY_S
+    libvirt = runs.Libvirt(name, xml.findtext("uuid", ""))
     while not has_ended(qemu):
-        run = log.current() or log.begin_run()
-        if run != named and libvirt.set_run(run):
-            named = run
-        changes.wait([qemu], None if run == named else pause)
-        pause = RETRY_S if run == named else min(2 * pause, RETRY_MAX_S)
+        retry = time.monotonic() + RETRY_S  # So a request that has timed out in libvirt's queue is repeated at once.
+        with contextlib.suppress(OSError):  # The log's file system may be full.
+            if libvirt.connect():
+                run = log.begin_run()
+                ready.set()
+                if libvirt.set_run(run):
+                    while log.current() == run and not has_ended(qemu):
+                        changes.wait([qemu])
+                    continue
+                log.end_run()  # libvirt may have taken the id without storing it in the status file.
+            else:
+                ready.set()
+                changes.wait([qemu], RECONNECT_S)
+        select.select([qemu], [], [], max(0.0, retry - time.monotonic()))
 
 
 def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: TextIO, writer: saved.Writer,
-          log: runs.Log, held: dict[str, int]) -> ElementTree.Element:
+          log: runs.Log, held: dict[str, saved.Hold], changes: Changes) -> ElementTree.Element:
     """Returns the last XML when the process descriptor qemu says that QEMU has ended."""
     written = {device: [path] for device, path in domain.lasting_disks(xml).items()}
-    changes = Changes({ACTIVE_DOMAINS: IN_MOVED_TO})
+    left: dict[str, str] = {}
     vm = domain.vm_name(name, xml)
     living, failed = helpers.of(vm, node), False
     while True:
@@ -150,8 +181,10 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: Text
             if (now := read_status(name)) is not None:
                 has_run = held and read_status(name, ".[@state='running']") is not None
                 for path in held.keys() - set(() if has_run else saved.private_disks(now)):
-                    os.close(held.pop(path))
-                record_left(record_changes(now, written), xml, log, writer, node)
+                    held.pop(path).release()
+                left.update(record_changes(now, written))
+                record_left(left, xml, log, writer, node)
+                left.clear()
                 note(lock, written)
                 xml = now
                 backing = saved.states(saved.backing_files(xml) - writer.backing.keys())
@@ -180,7 +213,7 @@ def try_lock(file: TextIO) -> bool:
 
 
 def start(name: str, xml: ElementTree.Element, node: Node, qemu: int, writer: saved.Writer,
-          held: dict[str, int]) -> None:
+          held: dict[str, saved.Hold]) -> None:
     """Starts the watcher as a daemon, unless the domain has one from before a restart of libvirtd."""
     vm = domain.vm_name(name, xml)
     with lock_path(name).open("a") as lock:
@@ -188,18 +221,21 @@ def start(name: str, xml: ElementTree.Element, node: Node, qemu: int, writer: sa
             return
         note(lock, {device: [path] for device, path in domain.lasting_disks(xml).items()})
         writer.store(node)
-        log, libvirt = runs.Log(node.run_file(vm, "runs")), runs.Libvirt(xml.findtext("uuid", ""))
+        log = runs.Log(node.run_file(vm, "runs"))
         if os.fork():
             return
         os.setsid()
-        threading.Thread(target=name_runs, args=(name, xml, qemu, log, libvirt), daemon=True).start()
-        libvirt.ready.wait(CONNECT_S)
+        for_runs, for_disks, ready = Changes(), Changes(), threading.Event()
+        masks = {ACTIVE_DOMAINS: IN_MOVED_TO, Path(f"/proc/self/fd/{log.descriptor}"): IN_MODIFY}
+        threading.Thread(target=report_changes, args=(masks, [for_runs, for_disks]), daemon=True).start()
+        threading.Thread(target=name_runs, args=(name, xml, qemu, log, for_runs, ready), daemon=True).start()
+        ready.wait(CONNECT_S)
         for descriptor in range(3):  # libvirt waits until the hook's output is closed.
             os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
         threading.Thread(target=node.cluster_id, daemon=True).start()  # csvlockd may be away when the run ends.
-        xml = watch(name, xml, node, qemu, lock, writer, log, held)
-        for descriptor in held.values():
-            os.close(descriptor)
+        xml = watch(name, xml, node, qemu, lock, writer, log, held, for_disks)
+        for hold in held.values():
+            hold.release()
         # QEMU saves a guest's memory even if a direct disk has lost its writes or its lease. That memory must not run.
         flushed = helpers.flushed(vm, node)
         if all(flushed) and len(flushed) >= len(domain.direct_leases(xml)) and (run := log.current()):

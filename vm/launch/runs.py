@@ -3,11 +3,11 @@
 
 A snapshot or a dump stores the memory and then resumes the guest, so each resume begins a run. No hook can change the
 XML, so the id follows a moment later. The log RUN_DIR/vm/NAME.runs has the order of both: the lock manager appends a
-disk's path before each resume or attachment, and the watcher appends each id before it sends it to libvirt.
+disk's path before each resume or attachment, and the watcher appends each id before it sends it to libvirt. No memory
+has an id that is still queued in libvirt, so the lock manager does not outdate that one.
 """
 import ctypes
 import os
-import threading
 import uuid
 from collections.abc import Container
 from pathlib import Path
@@ -36,6 +36,9 @@ class Log:
         os.write(self.descriptor, f"{run}\0".encode())
         return run
 
+    def end_run(self) -> None:
+        os.write(self.descriptor, b"/\0")
+
     def current(self) -> str | None:
         """The last id, unless the guest has been resumed since."""
         return next((entry for entry in self.entries()[-1:] if "/" not in entry), None)
@@ -52,29 +55,26 @@ class Libvirt:
     Starting virsh would take as long as that command does.
     """
 
-    def __init__(self, domain_uuid: str) -> None:
+    def __init__(self, name: str, domain_uuid: str) -> None:
         self.library = ctypes.CDLL("libvirt.so.0")
-        self.library.virConnectOpen.restype = self.library.virDomainLookupByUUIDString.restype = ctypes.c_void_p
+        self.library.virConnectOpen.restype = self.library.virGetDomain.restype = ctypes.c_void_p
         self.library.virInitialize()
-        self.uuid = domain_uuid.encode()
-        self.domain = ctypes.c_void_p()
-        self.ready = threading.Event()  # set when nothing more can be done before the hook has ended
+        self.name, self.uuid = os.fsencode(name), uuid.UUID(domain_uuid).bytes
+        self.connection, self.domain = ctypes.c_void_p(), ctypes.c_void_p()
 
     def connect(self) -> bool:
-        connection = ctypes.c_void_p(self.library.virConnectOpen(b"qemu:///system"))
-        self.ready.set()
-        if connection:
-            self.domain.value = self.library.virDomainLookupByUUIDString(connection, self.uuid)
-            self.library.virConnectClose(connection)  # The domain holds its own reference.
+        """virGetDomain is private to libvirt, as its lock interface is. A public lookup would wait for the hook."""
+        if self.domain and self.library.virConnectGetLibVersion(self.connection, ctypes.byref(ctypes.c_ulong())):
+            self.library.virDomainFree(self.domain)  # libvirtd has been restarted.
+            self.domain.value = None
+        if not self.domain:
+            self.connection.value = self.library.virConnectOpen(b"qemu:///system")
+            if self.connection:
+                self.domain.value = self.library.virGetDomain(self.connection, self.name, self.uuid, -1)
+                self.library.virConnectClose(self.connection)  # The domain holds its own reference.
         return bool(self.domain)
 
     def set_run(self, run: str) -> bool:
         """This waits up to 30 s for the domain's present job, so a hook must not call it."""
-        if not self.domain and not self.connect():
-            return False
-        if not self.library.virDomainSetMetadata(self.domain, METADATA_ELEMENT, f"<run id='{run}'/>".encode(), b"csvfs",
-                                                 NAMESPACE.encode(), AFFECT_LIVE):
-            return True
-        self.library.virDomainFree(self.domain)
-        self.domain.value = None
-        return False
+        return not self.library.virDomainSetMetadata(self.domain, METADATA_ELEMENT, f"<run id='{run}'/>".encode(),
+                                                     b"csvfs", NAMESPACE.encode(), AFFECT_LIVE)

@@ -8,9 +8,11 @@ The lease is free before that record is made, and again while a restore loads th
 must show that no other writer has come between.
 """
 
+import contextlib
 import json
 import os
 import shlex
+import socket
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
@@ -108,8 +110,25 @@ def record(paths: Iterable[str], xml: ElementTree.Element, run: str, writer: Wri
                                                        "device": device_of(xml, path)})
 
 
-def take_leases(xml: ElementTree.Element, loader: Writer, node: Node) -> dict[str, int]:
-    """QEMU 10 takes no lease until a restored guest runs. This takes them in QEMU's name, and returns descriptors."""
+class Hold:
+    """Keeps a file open in a socket's queue. Any process that has the socket can close the file for all of them."""
+
+    def __init__(self, descriptor: int) -> None:
+        sender, self.queue = socket.socketpair()
+        with sender:
+            socket.send_fds(sender, [b"."], [descriptor])
+        os.close(descriptor)
+
+    def release(self) -> None:
+        with self.queue:
+            self.queue.recv(1)
+
+
+def take_leases(xml: ElementTree.Element, loader: Writer, node: Node) -> dict[str, Hold]:
+    """QEMU 10 takes no lease until a restored guest runs, so this takes them in QEMU's name.
+
+    The watcher releases them. If it dies, they last as long as QEMU does (migrate/libvirt/inherited.h).
+    """
     free = {path: file for path, file, lease in leases(private_disks(xml)) if lease.image and not lease.alive}
     clustered = node.cluster_mounts() if free else []
     held = {}
@@ -117,8 +136,11 @@ def take_leases(xml: ElementTree.Element, loader: Writer, node: Node) -> dict[st
         badge = os.memfd_create(f"csvfs-vm:{loader.names[0 if file.root in clustered else 1]}")
         os.dup2(badge, BADGE_FD, inheritable=False)
         os.close(badge)
-        held[path] = os.open(file.entry.handle, os.O_RDWR)
+        held[path] = Hold(os.open(file.entry.handle, os.O_RDWR))
         os.close(BADGE_FD)
+    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as qemu:
+        qemu.connect(str(node.run_file(loader.names[0], "holder")))  # An older lock manager has made none.
+        socket.send_fds(qemu, [b"."], [hold.queue.fileno() for hold in held.values()])
     return held
 
 
@@ -141,16 +163,20 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None) -> None:
     for path, file, lease in leases(private_disks(xml)):
         known = stale.read_attribute(file.entry, RECORD)
         epochs = [lease.epoch, lease.epoch - 1] if loader and loader.held_last(lease, node) else [lease.epoch]
-        if may_be_older and (not known or known["epoch"] not in epochs and lease.vm == vm):
+        recorded = known.get("epoch") in epochs
+        ran_unrecorded = not recorded and lease.vm == vm
+        if may_be_older and (not known or ran_unrecorded):
             continue
         changed = [f"{below!a}, a backing file of {path!a},"
                    for below, state in states(domain.backing_files(xml, path)).items()
                    if known.get("backing", {}).get(below, state) != state]
-        if known.get("epoch") not in epochs or known.get("device") not in (None, device_of(xml, path)) \
-                or not may_be_older and known["run"] not in (run, ANY_RUN):
+        same_device = known.get("device") in (None, device_of(xml, path))
+        same_run = may_be_older or known.get("run") in (run, ANY_RUN)
+        if not (recorded and same_device and same_run):
             changed = [ascii(path)]
         for what in changed:
             also = ", or a direct disk may have lost writes" if direct else ""
+            also += ", or the domain's process csv-vm-launch has missed the save" if ran_unrecorded else ""
             also += "" if run or may_be_older else ", or the XML is not that of virsh save-image-dumpxml"
             raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved{also}, and"
                               f" that memory would ruin it. Boot the domain instead: virsh start --force-boot discards"
@@ -158,7 +184,7 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None) -> None:
                               f" csv-vm-launch --accept-disk {shlex.quote(path)}", KEPT)
 
 
-def admit(xml: ElementTree.Element, node: Node, loader: Writer | None = None) -> dict[str, int]:
+def admit(xml: ElementTree.Element, node: Node, loader: Writer | None = None) -> dict[str, Hold]:
     """Every failure is a refusal, which leaves the memory in its file. Returns what take_leases() does."""
     try:
         held = take_leases(xml, loader, node) if loader else {}

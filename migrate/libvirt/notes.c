@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "migrate/libvirt/notes.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/files.h"
+
+#define ID_SIZE 33	/* with its zero byte */
+#define WATCHER_MS 2000 /* A watcher that has died costs this once. */
+
+bool csv_domain_note_path(const struct csv_domain *dom, const char *kind, char path[CSV_VM_PATH_MAX])
+{
+	return csv_vm_path(*dom->conf->run_dir ? dom->conf->run_dir : NULL, dom->vm, kind, path);
+}
+
+static int open_note(char path[CSV_VM_PATH_MAX])
+{
+	const int flags = O_RDWR | O_APPEND | O_CREAT | O_CLOEXEC;
+	int fd = open(path, flags, 0600);
+
+	if (fd >= 0 || errno != ENOENT)
+		return fd;
+	*strrchr(path, '/') = 0;
+	mkdir(path, 0755);
+	path[strlen(path)] = '/';
+	return open(path, flags, 0600);
+}
+
+void csv_domain_note(const struct csv_domain *dom, const char *kind, bool holds)
+{
+	char path[CSV_VM_PATH_MAX];
+	int fd;
+
+	if (!csv_domain_note_path(dom, kind, path))
+		return;
+	if (!holds)
+		unlink(path);
+	else if ((fd = open_note(path)) >= 0)
+		close(fd);
+}
+
+static bool ends_with_id(int log, char id[ID_SIZE])
+{
+	off_t at = lseek(log, 0, SEEK_END) - ID_SIZE;
+	char before = 0;
+
+	if (at < 0 || (at > 0 && pread(log, &before, 1, at - 1) != 1) || pread(log, id, ID_SIZE, at) != ID_SIZE)
+		return false;
+	return !before && !id[ID_SIZE - 1] && strspn(id, "0123456789abcdef") == ID_SIZE - 1;
+}
+
+/* Our caller has the domain's job, so libvirt cannot set an id now.  It has stored each earlier one in this file. */
+static bool is_still_queued(const struct csv_domain *dom, const char *id)
+{
+	csv_line_each(l, "/run/libvirt/qemu/%s.xml", dom->name) {
+		if (strstr(l.text, id))
+			return false;
+		if (!strcmp(l.text, "</domstatus>\n"))
+			return true;
+	}
+	return false;
+}
+
+/* If the file system is full, the log is emptied, which also ends the present run. */
+void csv_domain_note_resume(const struct csv_domain *dom)
+{
+	char path[CSV_VM_PATH_MAX], id[ID_SIZE];
+	size_t size = strlen(dom->disk[0]) + 1;
+	int log = csv_domain_note_path(dom, CSV_VM_RUNS, path) ? open_note(path) : -1;
+	uint64_t deadline = csv_mono_ms() + WATCHER_MS;
+	bool watched;
+
+	if (log < 0)
+		return;
+	watched = ends_with_id(log, id);
+	if (!watched || !is_still_queued(dom, id)) {
+		if (write(log, dom->disk[0], size) != (ssize_t)size && ftruncate(log, 0))
+			perror(path);
+		while (watched && !ends_with_id(log, id) && csv_mono_ms() < deadline)
+			poll(NULL, 0, 1);
+	}
+	close(log);
+}

@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The files in which the lock manager notes a guest's state, for csvlockd and the watcher (lib/vm/vmfile.h). */
+#ifndef CSV_LIBVIRT_NOTES_H
+#define CSV_LIBVIRT_NOTES_H
+
+#include "lib/vm/vmfile.h"
+#include "migrate/libvirt/domain.h"
+
+bool csv_domain_note_path(const struct csv_domain *dom, const char *kind, char path[CSV_VM_PATH_MAX]);
+/* Creates or removes an empty file. */
+void csv_domain_note(const struct csv_domain *dom, const char *kind, bool holds);
+/* Ends the present run, and waits briefly until the watcher sends libvirt the next one's id (vm/launch/runs.py). */
+void csv_domain_note_resume(const struct csv_domain *dom);
+
+#endif
