@@ -160,6 +160,45 @@ def test_a_snapshots_memory_runs_once_its_overlay_is_removed(hosts, define, plac
     assert host.state("web1") == "running"
 
 
+def test_a_snapshot_with_memory_is_reverted(hosts, define, place):  # noqa: F811
+    """libvirt reverts to an external snapshot from 9.9 on, and loads its memory as it does in a restore."""
+    host = hosts[0]
+    external = [int(part) for part in host.virsh("--version").stdout.split(".")] >= [9, 9]
+    host.node.run(["qemu-img", "create", "-f", "qcow2", f"{place}/b.qcow2", "8M"])
+    host.virsh("define", define(disk="b.qcow2", driver="qcow2"))
+    host.virsh("start", "web1")
+    write(host, "write -P 97 0 4k")
+    host.virsh("snapshot-create-as", "web1", "one", *["--memspec", f"{place}/memory"] * external)
+    try:
+        write(host, "write -P 98 0 4k")
+        host.virsh("snapshot-revert", "web1", "one")
+        write(host, "write -P 99 4k 4k")
+        host.virsh("managedsave", "web1")
+        host.virsh("start", "web1")
+        assert host.state("web1") == "running"
+        disk = host.virsh("domblklist", "web1").stdout.split()[1]
+        host.virsh("destroy", "web1")
+        host.node.run(["qemu-io", "-r", "-U", "-c", "read -P 97 0 4k", "-c", "read -P 99 4k 4k", disk])
+    finally:
+        host.virsh("snapshot-delete", "web1", "one", "--metadata")
+
+
+def test_only_a_revert_starts_from_a_snapshots_files(hosts, define, place):  # noqa: F811
+    host, memory = hosts[0], f"{place}/memory"
+    host.virsh("define", define())
+    host.virsh("start", "web1")
+    wait_until("the id of the run", lambda: host.run_id("web1"))
+    before = host.virsh("dumpxml", "web1").stdout
+    host.virsh("snapshot-create-as", "web1", "one", "--memspec", memory)
+    try:
+        write(host, "write -P 97 0 4k")
+        host.virsh("destroy", "web1")
+        assert "is out of date" in host.virsh("restore", memory, check=False).stderr
+        assert "is out of date" in host.virsh("create", "/dev/stdin", input=before, check=False).stderr
+    finally:
+        host.virsh("snapshot-delete", "web1", "one", "--metadata")
+
+
 @pytest.mark.parametrize("before", ["", "suspend web1; resume web1;"], ids=["restore", "resume"])
 def test_a_script_saves_a_guest_as_soon_as_it_runs(hosts, define, place, before):  # noqa: F811
     host = hosts[0]
@@ -287,10 +326,10 @@ def test_a_guest_that_is_restored_paused_has_its_disks(hosts, define, place, fol
 @pytest.mark.parametrize("watcher", ["alive", "killed"])
 def test_a_guest_that_is_restored_paused_migrates(hosts, define, place, watcher):  # noqa: F811
     n1, n2 = hosts
-    disk, _ = restore_paused(n1, define, place, place)
+    disk, xml = restore_paused(n1, define, place, place)
     if watcher == "killed":
         kill_pids(n1.node, n1.node.named("csv-vm-launch"))
-    assert overwrite(n2, disk, check=False).returncode
+    assert "runs on node n1" in n2.virsh("create", xml, check=False).stderr
     n1.migrate("web1", n2)
     assert overwrite(n1, disk, check=False).returncode
     n2.virsh("resume", "web1")

@@ -23,7 +23,7 @@ import sys
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import domain, domain_direct, domain_disks, domain_watch, helpers, saved, shared, stale
+from . import domain, domain_direct, domain_disks, domain_revert, domain_watch, helpers, saved, shared, stale
 from .errors import KEPT, LaunchError
 from .node import Node
 from .runs import run_of
@@ -76,7 +76,10 @@ def run(name: str, operation: str, node: Node) -> int:
         node.run_file(vm, "writer").unlink(missing_ok=True)
         runs.unlink(missing_ok=True)
         for path in domain.lasting_disks(xml).values():
-            stale.check_written(Path(path), node)
+            if not restoring.exists() and domain_revert.gets_overlay(name, path):
+                stale.check_backing(Path(path), node.resolver)
+            else:
+                stale.check_written(Path(path), node)
         domain_disks.check_formats(xml, node)
         shared.share_for_domain(xml, node)
     elif operation == "start":
