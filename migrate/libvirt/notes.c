@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -82,8 +83,10 @@ void csv_domain_note_resume(const struct csv_domain *dom)
 	if (!watched || !is_still_queued(dom, id)) {
 		if (write(log, dom->disk[0], size) != (ssize_t)size && ftruncate(log, 0))
 			perror(path);
-		while (watched && !ends_with_id(log, id) && csv_mono_ms() < deadline)
+		/* The watcher has the lock until libvirt has queued the new id. */
+		while (watched && (!ends_with_id(log, id) || flock(log, LOCK_SH | LOCK_NB)) && csv_mono_ms() < deadline)
 			poll(NULL, 0, 1);
+		flock(log, LOCK_UN); /* A child of libvirtd may have inherited the descriptor. */
 	}
 	close(log);
 }

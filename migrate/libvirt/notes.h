@@ -9,7 +9,7 @@
 bool csv_domain_note_path(const struct csv_domain *dom, const char *kind, char path[CSV_VM_PATH_MAX]);
 /* Creates or removes an empty file. */
 void csv_domain_note(const struct csv_domain *dom, const char *kind, bool holds);
-/* Ends the present run, and waits briefly until the watcher sends libvirt the next one's id (vm/launch/runs.py). */
+/* Ends the present run, and waits briefly until libvirt has queued the next one's id (vm/launch/runs.py). */
 void csv_domain_note_resume(const struct csv_domain *dom);
 
 #endif

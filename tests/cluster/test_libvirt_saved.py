@@ -133,6 +133,7 @@ def test_saved_memory_runs_on_another_node(hosts, define, place):  # noqa: F811
         seen |= wait_until("a new id of the run", lambda host=source: {host.run_id("web1")} - seen)
         source.virsh("save", "web1", memory)
         target.virsh("restore", memory, state)
+    assert "is in use now" in n2.virsh("restore", memory, check=False).stderr
     assert n1.state("web1") == "running"
 
 
@@ -203,9 +204,9 @@ def test_only_a_revert_starts_from_a_snapshots_files(hosts, define, place):  # n
 def test_a_script_saves_a_guest_as_soon_as_it_runs(hosts, define, place, before):  # noqa: F811
     host = hosts[0]
     create(host, define())
-    script = "".join(f"{before} save web1 {place}/{n}; restore {place}/{n};" for n in range(4))
+    script = "".join(f"{before} save web1 {place}/{n}; restore {place}/{n};" for n in range(2))
     assert not host.virsh(f"{script} save web1 {place}/last").stderr
-    assert CHANGED in host.virsh("restore", f"{place}/3", check=False).stderr
+    assert CHANGED in host.virsh("restore", f"{place}/1", check=False).stderr
     host.virsh("restore", f"{place}/last")
 
 

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
 
-from . import direct, domain, helpers, runs, saved, stale
+from . import direct, domain, helpers, libvirt_rpc, runs, saved, stale
 from .errors import LaunchError
 from .files import on_volume
 from .node import Node
@@ -28,7 +28,7 @@ from .node import Node
 ACTIVE_DOMAINS = Path("/run/libvirt/qemu")
 IN_MODIFY = 0x2
 IN_MOVED_TO = 0x80  # inotify(7): libvirt writes a new status file and renames it
-RETRY_S, RECONNECT_S = 1.0, 30.0
+RETRY_S = 1.0
 CONNECT_S = 2.0  # how long the hook waits for the watcher's connection, which libvirt may not accept before its end
 END_S = 10.0  # how long the end of a domain waits for a watcher whose volume does not answer
 
@@ -148,22 +148,18 @@ def name_runs(name: str, xml: ElementTree.Element, qemu: int, log: runs.Log, cha
         if qemu in changes.wait([qemu]):
             return
         xml = xml if (now := read_status(name)) is None else now
-    libvirt = runs.Libvirt(name, xml.findtext("uuid", ""))
     while not has_ended(qemu):
-        retry = time.monotonic() + RETRY_S  # So a request that has timed out in libvirt's queue is repeated at once.
-        with contextlib.suppress(OSError):  # The log's file system may be full.
-            if libvirt.connect():
-                run = log.begin_run()
-                ready.set()
-                if libvirt.set_run(run):
+        retry = time.monotonic() + RETRY_S  # After a timeout or a restart of libvirtd, this has passed already.
+        try:
+            with libvirt_rpc.Connection() as libvirt:
+                libvirt.open()
+                while not has_ended(qemu):
+                    run = runs.name_run(libvirt, xml, log, ready)
                     while log.current() == run and not has_ended(qemu):
                         changes.wait([qemu])
-                    continue
-                log.end_run()  # libvirt may have taken the id without storing it in the status file.
-            else:
-                ready.set()
-                changes.wait([qemu], RECONNECT_S)
-        select.select([qemu], [], [], max(0.0, retry - time.monotonic()))
+        except OSError:
+            ready.set()
+            select.select([qemu], [], [], max(0.0, retry - time.monotonic()))
 
 
 def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: TextIO, writer: saved.Writer,

@@ -6,15 +6,17 @@ XML, so the id follows a moment later. The log RUN_DIR/vm/NAME.runs has the orde
 disk's path before each resume or attachment, and the watcher appends each id before it sends it to libvirt. No memory
 has an id that is still queued in libvirt, so the lock manager does not outdate that one.
 """
-import ctypes
+import fcntl
 import os
+import threading
 import uuid
 from collections.abc import Container
 from pathlib import Path
 from xml.etree import ElementTree
 
+from . import libvirt_rpc
+
 NAMESPACE = "urn:csvfs:run"
-METADATA_ELEMENT, AFFECT_LIVE = 2, 1  # libvirt-domain.h
 
 
 def run_of(xml: ElementTree.Element) -> str | None:
@@ -49,32 +51,22 @@ class Log:
         return run in entries and all(entry in attached for entry in entries[entries.index(run) + 1:][:1])
 
 
-class Libvirt:
-    """A lasting connection. Its request is queued while the resume is under way, ahead of the user's next command.
+def name_run(libvirt: libvirt_rpc.Connection, xml: ElementTree.Element, log: Log, queued: threading.Event) -> str:
+    """Returns the new id once libvirt has set it.
 
-    Starting virsh would take as long as that command does.
+    A resume waits for the log's lock, so the request is in libvirt's queue ahead of the user's next command.
     """
-
-    def __init__(self, name: str, domain_uuid: str) -> None:
-        self.library = ctypes.CDLL("libvirt.so.0")
-        self.library.virConnectOpen.restype = self.library.virGetDomain.restype = ctypes.c_void_p
-        self.library.virInitialize()
-        self.name, self.uuid = os.fsencode(name), uuid.UUID(domain_uuid).bytes
-        self.connection, self.domain = ctypes.c_void_p(), ctypes.c_void_p()
-
-    def connect(self) -> bool:
-        """virGetDomain is private to libvirt, as its lock interface is. A public lookup would wait for the hook."""
-        if self.domain and self.library.virConnectGetLibVersion(self.connection, ctypes.byref(ctypes.c_ulong())):
-            self.library.virDomainFree(self.domain)  # libvirtd has been restarted.
-            self.domain.value = None
-        if not self.domain:
-            self.connection.value = self.library.virConnectOpen(b"qemu:///system")
-            if self.connection:
-                self.domain.value = self.library.virGetDomain(self.connection, self.name, self.uuid, -1)
-                self.library.virConnectClose(self.connection)  # The domain holds its own reference.
-        return bool(self.domain)
-
-    def set_run(self, run: str) -> bool:
-        """This waits up to 30 s for the domain's present job, so a hook must not call it."""
-        return not self.library.virDomainSetMetadata(self.domain, METADATA_ELEMENT, f"<run id='{run}'/>".encode(),
-                                                     b"csvfs", NAMESPACE.encode(), AFFECT_LIVE)
+    fcntl.flock(log.descriptor, fcntl.LOCK_EX)
+    try:
+        run = log.begin_run()
+        libvirt.queue_metadata(xml.findtext("name", ""), uuid.UUID(xml.findtext("uuid")), f"<run id='{run}'/>",
+                               NAMESPACE)
+        fcntl.flock(log.descriptor, fcntl.LOCK_UN)
+        queued.set()
+        libvirt.wait(libvirt_rpc.SET_METADATA)
+    except OSError:
+        log.end_run()  # libvirt may have taken the id without storing it in the status file.
+        raise
+    finally:
+        fcntl.flock(log.descriptor, fcntl.LOCK_UN)
+    return run

@@ -174,14 +174,17 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None) -> None:
         same_run = may_be_older or known.get("run") in (run, ANY_RUN)
         if not (recorded and same_device and same_run):
             changed = [ascii(path)]
+        if changed and lease.alive and not loader:
+            raise LaunchError(f"{path!a} has been changed or replaced since the domain's memory was saved, and is in"
+                              f" use now. csvadm vm list shows where the domain runs", KEPT)
         for what in changed:
             also = ", or a direct disk may have lost writes" if direct else ""
             also += ", or the domain's process csv-vm-launch has missed the save" if ran_unrecorded else ""
             also += "" if run or may_be_older else ", or the XML is not that of virsh save-image-dumpxml"
             raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved{also}, and"
-                              f" that memory would ruin it. Boot the domain instead: virsh start --force-boot discards"
-                              f" a managed save. If the disk's content is the same, run"
-                              f" csv-vm-launch --accept-disk {shlex.quote(path)}", KEPT)
+                              f" that memory would ruin it. Restore a later save if there is one. Otherwise boot the"
+                              f" domain: virsh start --force-boot discards a managed save. If the disk's content is"
+                              f" the same, run csv-vm-launch --accept-disk {shlex.quote(path)}", KEPT)
 
 
 def admit(xml: ElementTree.Element, node: Node, loader: Writer | None = None) -> dict[str, Hold]:
