@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from bed.lio import Lio
-from daemons import kill_pids
+from daemons import kill_pids, pids_at
 from disks import EVENT_S
 from harness import csvfs
 from harness.instance import BIN
@@ -148,11 +148,10 @@ def fences(node):
 def test_mount_and_fence_with_one_controller(array, states):
     array.set_states(*states)
     array.mount(array.kernel)
-    others = array.library.named("csvfs")
     array.mount(array.library)
     write(array.library, "victim", f"before {states}")
     before = fences(array.kernel)
-    kill_pids(array.library, [pid for pid in array.library.named("csvfs") if pid not in others])
+    kill_pids(array.library, pids_at(array.library, POINT))
     # The file's lock is free only when n1 has fenced n2 and replayed its journal.
     assert read(array.kernel, "victim") == f"before {states}"
     write(array.kernel, "after-fence", "written")
