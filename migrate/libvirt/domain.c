@@ -37,7 +37,7 @@ void csv_domain_name(const char *name, const char *uuid, char vm[CSV_VMNAME_MAX 
 	snprintf(vm, CSV_VMNAME_MAX + 1, "%s", fits ? name : uuid);
 }
 
-static const char *run_dir(const struct csv_domain *dom)
+const char *csv_domain_run_dir(const struct csv_domain *dom)
 {
 	return *dom->conf->run_dir ? dom->conf->run_dir : NULL;
 }
@@ -61,13 +61,13 @@ static enum csv_err dial(const struct csv_domain *dom, struct link *l, struct cs
 	enum csv_err err;
 
 	csv_why_init(&said);
-	err = csv_client_admin(run_dir(dom), ASK_MS, &l->cl, &welcome, &said);
+	err = csv_client_admin(csv_domain_run_dir(dom), ASK_MS, &l->cl, &welcome, &said);
 	if (!err) {
 		snprintf(l->self, sizeof(l->self), "%s", welcome.node);
 		return CSV_OK;
 	}
 	if (err == CSV_NOCLUSTER)
-		csv_mountfile_each(run_dir(dom), count, &mounts);
+		csv_mountfile_each(csv_domain_run_dir(dom), count, &mounts);
 	if (err == CSV_NOCLUSTER && !mounts)
 		return CSV_NOENT;
 	return csv_fail(why, err, said.hint, "%s", said.text);

@@ -38,6 +38,8 @@ struct csv_domain {
 
 /* Its name, or its UUID (36 characters) where that cannot be the name of a file. */
 void csv_domain_name(const char *name, const char *uuid, char vm[CSV_VMNAME_MAX + 1]);
+/* NULL for the default. */
+const char *csv_domain_run_dir(const struct csv_domain *dom);
 
 /*
  * Before QEMU opens the disks.  LEASED, BUSY: somebody else uses one, *why names VM and node, or this node is drained;

@@ -136,7 +136,7 @@ enum csv_err csv_domain_check_direct(const struct csv_domain *dom, struct csv_wh
 	for (unsigned i = 0; i < dom->ndisks; i++) {
 		struct uses u = { .path = dom->disk[i] };
 
-		csv_disk_helpers_each(*dom->conf->run_dir ? dom->conf->run_dir : NULL, dom->vm, count_use, &u);
+		csv_disk_helpers_each(csv_domain_run_dir(dom), dom->vm, count_use, &u);
 		if (u.count > (dom->socket[i] != NULL))
 			return csv_fail(why, CSV_INVAL, "give each disk its own image",
 					"%.120s is already a direct disk of %s", dom->disk[i], dom->vm);

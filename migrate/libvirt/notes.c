@@ -17,7 +17,7 @@
 
 bool csv_domain_note_path(const struct csv_domain *dom, const char *kind, char path[CSV_VM_PATH_MAX])
 {
-	return csv_vm_path(*dom->conf->run_dir ? dom->conf->run_dir : NULL, dom->vm, kind, path);
+	return csv_vm_path(csv_domain_run_dir(dom), dom->vm, kind, path);
 }
 
 static int open_note(char path[CSV_VM_PATH_MAX])

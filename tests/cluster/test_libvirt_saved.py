@@ -12,7 +12,7 @@ from harness.wait import wait_until
 from test_libvirt import hosts  # noqa: F401
 from test_libvirt_containers import write
 from test_libvirt_whole import define  # noqa: F401
-from virthost import DISK
+from virthost import DISK, ROOT
 from vmcommands import csvadm
 
 pytestmark = pytest.mark.qemu
@@ -41,6 +41,22 @@ def late_watcher(node):
         yield watcher
     finally:
         node.signal(watcher, signal.SIGCONT)
+
+
+@contextlib.contextmanager
+def second_hook(host, operation, commands):
+    """libvirt runs it after csvfs's hook."""
+    hook = "/etc/libvirt/hooks/qemu.d/second"
+    host.node.run(["install", "/dev/stdin", hook], input=f'#!/bin/sh\n[ "$2" = {operation} ] || exit 0\n{commands}\n')
+    try:
+        yield
+    finally:
+        host.node.run(["rm", hook])
+
+
+def first_check_killed(host):
+    """Removes whatever the first check of a restore has noted."""
+    return second_hook(host, "restore", "rm /run/csvfs/vm/web1.re*")
 
 
 def overwrite(host, path, check=True):
@@ -104,18 +120,14 @@ def test_a_late_watcher_does_not_claim_what_another_has_written(hosts, define, p
 @pytest.mark.parametrize("check_fails", [False, True])
 def test_a_write_during_a_restore_is_noticed(hosts, define, place, check_fails):  # noqa: F811
     """QEMU takes the lease only when it has loaded the memory. A second hook writes after csvfs's first check."""
-    host, disk, hook = hosts[0], f"{place}/a.vhd@raw", "/etc/libvirt/hooks/qemu.d/writer"
+    host, disk = hosts[0], f"{place}/a.vhd@raw"
     host.virsh("define", define())
     host.virsh("start", "web1")
     wait_until("the id of the run", lambda: host.run_id("web1"))
     host.virsh("managedsave", "web1")
-    script = f'#!/bin/sh\n[ "$2" = prepare ] || exit 0\ndd if=/dev/zero of={disk} count=1 conv=notrunc\n'
-    damage = f"setfattr -n trusted.csvfs.run -v damaged {disk}\n"
-    host.node.run(["install", "/dev/stdin", hook], input=script + damage * check_fails)
-    try:
+    damage = f"; setfattr -n trusted.csvfs.run -v damaged {disk}"
+    with second_hook(host, "prepare", f"dd if=/dev/zero of={disk} count=1 conv=notrunc" + damage * check_fails):
         assert ("cannot check" if check_fails else CHANGED) in host.virsh("start", "web1", check=False).stderr
-    finally:
-        host.node.run(["rm", hook])
     assert host.state("web1") == "shut off"
     host.node.run([BIN / "csv-vm-launch", "--accept-disk", disk])
     host.virsh("start", "web1")
@@ -161,69 +173,61 @@ def test_a_snapshots_memory_runs_once_its_overlay_is_removed(hosts, define, plac
     assert host.state("web1") == "running"
 
 
-def test_a_snapshot_with_memory_is_reverted(hosts, define, place):  # noqa: F811
-    """libvirt reverts to an external snapshot from 9.9 on, and loads its memory as it does in a restore."""
-    host = hosts[0]
-    external = [int(part) for part in host.virsh("--version").stdout.split(".")] >= [9, 9]
-    host.node.run(["qemu-img", "create", "-f", "qcow2", f"{place}/b.qcow2", "8M"])
-    host.virsh("define", define(disk="b.qcow2", driver="qcow2"))
-    host.virsh("start", "web1")
-    write(host, "write -P 97 0 4k")
-    host.virsh("snapshot-create-as", "web1", "one", *["--memspec", f"{place}/memory"] * external)
-    try:
-        write(host, "write -P 98 0 4k")
-        host.virsh("snapshot-revert", "web1", "one")
-        write(host, "write -P 99 4k 4k")
-        host.virsh("managedsave", "web1")
-        host.virsh("start", "web1")
-        assert host.state("web1") == "running"
-        disk = host.virsh("domblklist", "web1").stdout.split()[1]
-        host.virsh("destroy", "web1")
-        host.node.run(["qemu-io", "-r", "-U", "-c", "read -P 97 0 4k", "-c", "read -P 99 4k 4k", disk])
-    finally:
-        host.virsh("snapshot-delete", "web1", "one", "--metadata")
-
-
-def test_only_a_revert_starts_from_a_snapshots_files(hosts, define, place):  # noqa: F811
-    host, memory = hosts[0], f"{place}/memory"
-    host.virsh("define", define())
-    host.virsh("start", "web1")
-    wait_until("the id of the run", lambda: host.run_id("web1"))
-    before = host.virsh("dumpxml", "web1").stdout
-    host.virsh("snapshot-create-as", "web1", "one", "--memspec", memory)
-    try:
-        write(host, "write -P 97 0 4k")
-        host.virsh("destroy", "web1")
-        assert "is out of date" in host.virsh("restore", memory, check=False).stderr
-        assert "is out of date" in host.virsh("create", "/dev/stdin", input=before, check=False).stderr
-    finally:
-        host.virsh("snapshot-delete", "web1", "one", "--metadata")
-
-
 @pytest.mark.parametrize("before", ["", "suspend web1; resume web1;"], ids=["restore", "resume"])
 def test_a_script_saves_a_guest_as_soon_as_it_runs(hosts, define, place, before):  # noqa: F811
     host = hosts[0]
     create(host, define())
-    script = "".join(f"{before} save web1 {place}/{n}; restore {place}/{n};" for n in range(2))
+    script = "".join(f"{before} save web1 {place}/{n}; restore {place}/{n};" for n in range(4))
     assert not host.virsh(f"{script} save web1 {place}/last").stderr
-    assert CHANGED in host.virsh("restore", f"{place}/1", check=False).stderr
+    assert CHANGED in host.virsh("restore", f"{place}/3", check=False).stderr
     host.virsh("restore", f"{place}/last")
 
 
 def test_memory_is_checked_although_the_first_check_was_killed(hosts, define, place):  # noqa: F811
-    """A second hook removes whatever that check has noted."""
-    host, memory, hook = hosts[0], f"{place}/memory", "/etc/libvirt/hooks/qemu.d/forget"
+    host, memory = hosts[0], f"{place}/memory"
     create(host, define())
     host.virsh("save", "web1", memory)
-    script = '#!/bin/sh\n[ "$2" != restore ] || rm /run/csvfs/vm/web1.re*\n'
-    host.node.run(["install", "/dev/stdin", hook], input=script)
-    try:
+    with first_check_killed(host):
         host.virsh("restore", memory)
         write(host, "write -P 97 0 4k")
         host.virsh("destroy", "web1")
         assert CHANGED in host.virsh("restore", memory, check=False).stderr
+
+
+@contextlib.contextmanager
+def last_check_killed(host):
+    """The hook's program dies in the step "started"."""
+    program, real = BIN / "csv-vm-launch", "/run/real"
+    script = f'''#!/bin/sh
+[ "$3" != started ] || kill -9 $$
+exec {real}{program} "$@"
+'''
+    host.node.run(["install", "/dev/stdin", "/run/dying"], input=script)
+    host.node.run(["mount", "--mkdir", "--bind", ROOT, f"{real}{ROOT}"])
+    host.node.run(["mount", "--bind", "/run/dying", program])
+    try:
+        yield
     finally:
-        host.node.run(["rm", hook])
+        host.node.run(["umount", "--lazy", program, f"{real}{ROOT}"])
+
+
+def test_memory_does_not_run_if_the_last_check_was_killed(hosts, define):  # noqa: F811
+    n1, n2 = hosts
+    n1.virsh("define", define())
+    with last_check_killed(n1):
+        n1.virsh("start", "web1")  # A guest that boots runs by then, and must not be ended.
+    n1.virsh("destroy", "web1")
+    n1.virsh("start", "web1")
+    wait_until("the id of the run", lambda: n1.run_id("web1"))
+    n1.virsh("managedsave", "web1")
+    with last_check_killed(n1):
+        assert "did not finish" in n1.virsh("start", "web1", check=False).stderr
+    n1.virsh("start", "web1")
+    assert "restored" in n1.virsh("domstate", "--reason", "web1").stdout
+    with last_check_killed(n2):
+        assert "did not finish" in n1.migrate("web1", n2, check=False).stderr
+    write(n1, "write -P 97 0 4k")
+    n1.migrate("web1", n2)
 
 
 def test_a_write_to_a_backing_file_is_noticed(hosts, define, place):  # noqa: F811

@@ -6,6 +6,7 @@
                     reports that, because libvirt 11.3 takes a failure here for success, and deletes a managed save.
   prepare begin     A domain is about to start. It is refused if a snapshot or block job has replaced a disk,
                     or if it would write a VHD or VHDX as a raw disk. Its <shareable/> disks become shared.
+                    A snapshot's memory is checked here, because a revert has no earlier step (domain_revert.py).
   start begin       QEMU's user is known now. The domain is refused if that user cannot open a view.
                     Each direct disk gets its process.
   started begin     A domain runs, and gets a watcher (domain_watch.py). One with direct disks that waits for a
@@ -38,7 +39,8 @@ def run(name: str, operation: str, node: Node) -> int:
     vm = domain.vm_name(name, xml)
     arriving, runs = node.run_file(vm, "arriving"), node.run_file(vm, "runs")  # lib/vm/vmfile.h
     prepared = node.run_file(vm, "prepared")  # exists if the last migration to this node has a handoff
-    restoring = node.run_file(vm, "restoring")  # exists until a restored guest may run
+    restoring = node.run_file(vm, "restoring")  # the id of admitted memory, until its guest may run
+    reverting = node.run_file(vm, "reverting")  # a Revert
     refusal = node.run_file(vm, "refusal")  # the id of refused memory, and the reason
 
     def handoff(verb: str, *paths: str, stderr: int | None = None) -> "subprocess.CompletedProcess[bytes]":
@@ -63,7 +65,7 @@ def run(name: str, operation: str, node: Node) -> int:
             file.unlink(missing_ok=True)
         try:
             saved.admit(xml, node)
-            restoring.touch()
+            restoring.write_text(run_of(xml) or "")
         except LaunchError as error:
             refusal.write_text(json.dumps([run_of(xml), str(error)]))
         return 0
@@ -73,13 +75,22 @@ def run(name: str, operation: str, node: Node) -> int:
             refusal.unlink()
             if memory == run_of(xml):
                 raise LaunchError(reason)
-        node.run_file(vm, "writer").unlink(missing_ok=True)
-        runs.unlink(missing_ok=True)
+        for file in (node.run_file(vm, "writer"), runs, reverting):
+            file.unlink(missing_ok=True)
+        is_restore = restoring.exists() and restoring.read_text() == (run_of(xml) or "")
+        revert = None if is_restore else domain_revert.find(name)
         for path in domain.lasting_disks(xml).values():
-            if not restoring.exists() and domain_revert.gets_overlay(name, path):
-                stale.check_backing(Path(path), node.resolver)
-            else:
+            try:
                 stale.check_written(Path(path), node)
+            except stale.OutOfDate as error:
+                if not revert or path not in revert.bases:
+                    raise
+                revert.refusal = str(error)
+        if revert:
+            saved.admit(xml, node, unchecked=revert.unchecked)
+            node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+            revert.store(reverting)
+            restoring.write_text(run_of(xml) or "")
         domain_disks.check_formats(xml, node)
         shared.share_for_domain(xml, node)
     elif operation == "start":
@@ -92,7 +103,7 @@ def run(name: str, operation: str, node: Node) -> int:
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
         never_ran = restoring.exists() and not runs.exists()
-        for file in (arriving, prepared, restoring, refusal, node.run_file(vm, "holder")):
+        for file in (arriving, prepared, restoring, reverting, refusal, node.run_file(vm, "holder")):
             file.unlink(missing_ok=True)
         domain_watch.finish(name, xml, node)  # The watcher reads the records that the next line removes.
         helpers.finish(vm, node)
@@ -107,7 +118,13 @@ def run(name: str, operation: str, node: Node) -> int:
                               f" destroy it there, and start it again", KEPT)
         pid = domain_watch.qemu_pid(name)
         writer, held = saved.Writer.of(vm, pid), {}
-        if operation == "started" and domain_watch.is_restored(name):
+        revert = domain_revert.Revert.load(reverting) if operation == "started" else None
+        if revert and domain_watch.is_reverted(name):
+            held = saved.admit(xml, node, writer, revert.unchecked)
+            saved.keep_bases(revert.bases, xml, writer, node)
+        elif revert and revert.refusal:
+            raise LaunchError(revert.refusal, KEPT)
+        elif operation == "started" and domain_watch.is_restored(name):
             held = saved.admit(xml, node, writer)
         restoring.unlink(missing_ok=True)
         with contextlib.suppress(OSError, LaunchError):  # The watcher tries again.

@@ -113,10 +113,13 @@ def awaits_guest(name: str) -> bool:
     return read_status(name, "job[@async='migration in'][@phase='prepare']") is not None
 
 
+def is_reverted(name: str) -> bool:
+    return read_status(name, "job[@async='snapshot']") is not None
+
+
 def is_restored(name: str) -> bool:
-    """Whether a new QEMU has loaded saved memory. A snapshot's revert does not count: it reverts the disks too."""
-    return direct.is_incoming(qemu_pid(name)) and not awaits_guest(name) \
-        and read_status(name, "job[@async='snapshot']") is None
+    """Whether a new QEMU has loaded saved memory, and will run it on the files that it has now."""
+    return direct.is_incoming(qemu_pid(name)) and not awaits_guest(name) and not is_reverted(name)
 
 
 def refuse_guest(name: str, qemu: int, disk: str, errors: Path) -> None:

@@ -13,9 +13,10 @@ import json
 import os
 import shlex
 import socket
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import Any
 from xml.etree import ElementTree
 
 from . import domain, shared, stale
@@ -61,9 +62,15 @@ class Writer:
         return lease.vm in self.names and (lease.node_id == LOCAL_NODE or lease.node_id == node.cluster_id())
 
 
+def content_epoch(file: File, epoch: int) -> int:
+    """The last epoch up to this one in which the file may have been written."""
+    known = stale.read_attribute(file.entry, RECORD)
+    return int(known.get("written", epoch)) if known.get("epoch") == epoch else epoch
+
+
 def state_of(file: File, lease: ImageState) -> list[int]:
-    """This changes when the file is replaced or opened for writing."""
-    return [file.entry.status.st_ino, lease.epoch]
+    """This changes when the file is replaced or opened for writing, except by a QEMU that only loads memory."""
+    return [file.entry.status.st_ino, content_epoch(file, lease.epoch)]
 
 
 def private_disks(xml: ElementTree.Element) -> Iterable[str]:
@@ -144,15 +151,29 @@ def take_leases(xml: ElementTree.Element, loader: Writer, node: Node) -> dict[st
     return held
 
 
+def carry_over(file: File, lease: ImageState, known: dict[str, Any]) -> None:
+    """Records that the lease's last holder writes nothing."""
+    stale.write_attribute(file.entry, RECORD,
+                          {**known, "epoch": lease.epoch, "written": content_epoch(file, lease.epoch - 1)})
+
+
+def keep_bases(bases: Iterable[str], xml: ElementTree.Element, loader: Writer, node: Node) -> None:
+    """In a revert that has been admitted. The guest will write to overlays, so this memory goes on fitting."""
+    for path, file, lease in leases(bases):
+        if loader.held_last(lease, node):
+            carry_over(file, lease, {"run": run_of(xml), "backing": states(domain.backing_files(xml, path)),
+                                     "device": device_of(xml, path)})
+
+
 def keep_records(xml: ElementTree.Element, loader: Writer, node: Node) -> None:
     """After a restore that has failed before the guest ran. The leases that its QEMU took have changed nothing."""
     for _, file, lease in leases(private_disks(xml)):
         known = stale.read_attribute(file.entry, RECORD)
         if known.get("epoch") == lease.epoch - 1 and known["run"] == run_of(xml) and loader.held_last(lease, node):
-            stale.write_attribute(file.entry, RECORD, {**known, "epoch": lease.epoch})
+            carry_over(file, lease, known)
 
 
-def check(xml: ElementTree.Element, node: Node, loader: Writer | None) -> None:
+def check(xml: ElementTree.Element, node: Node, loader: Writer | None, unchecked: Container[str]) -> None:
     """loader: the QEMU that has loaded the memory and is about to run it, which may have taken each lease once.
 
     Memory has no id if its XML was replaced, or if an older release has saved it. That release has no direct disks,
@@ -160,7 +181,7 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None) -> None:
     """
     run, direct = run_of(xml), domain.direct_leases(xml)
     vm, may_be_older = domain.vm_name(xml.findtext("name", ""), xml), not run and not direct
-    for path, file, lease in leases(private_disks(xml)):
+    for path, file, lease in leases(each for each in private_disks(xml) if each not in unchecked):
         known = stale.read_attribute(file.entry, RECORD)
         epochs = [lease.epoch, lease.epoch - 1] if loader and loader.held_last(lease, node) else [lease.epoch]
         recorded = known.get("epoch") in epochs
@@ -187,11 +208,12 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None) -> None:
                               f" the same, run csv-vm-launch --accept-disk {shlex.quote(path)}", KEPT)
 
 
-def admit(xml: ElementTree.Element, node: Node, loader: Writer | None = None) -> dict[str, Hold]:
+def admit(xml: ElementTree.Element, node: Node, loader: Writer | None = None,
+          unchecked: Container[str] = ()) -> dict[str, Hold]:
     """Every failure is a refusal, which leaves the memory in its file. Returns what take_leases() does."""
     try:
         held = take_leases(xml, loader, node) if loader else {}
-        check(xml, node, loader)
+        check(xml, node, loader, unchecked)
     except Exception as error:
         if isinstance(error, LaunchError) and error.status == KEPT:
             raise

@@ -36,6 +36,10 @@ UNKNOWN = ""  # in place of a successor: a block job was ready to switch, and ma
 NO_MARK = (errno.ENODATA, errno.ENOTSUP, errno.EPERM)  # none there; none possible on this filesystem or for this user
 
 
+class OutOfDate(LaunchError):
+    """Later writes went to another file."""
+
+
 def read_attribute(entry: Entry, name: str) -> dict[str, Any]:
     """Empty if the file has none of its own: cp -a copies attributes to a backup."""
     try:
@@ -242,10 +246,10 @@ def check_written(path: Path, node: Node) -> None:
     if newer is None:
         newer = next((str(overlay.path) for overlay in newer_overlays(file, node.resolver)), None)
     if newer is not None and not is_leased(file.path, node.csvadm):
-        raise LaunchError(f"{str(path)!a} is out of date: later writes went to "
-                          f"{ascii(newer) if newer else 'the target of a block job'}. Set the domain's disk to that"
-                          f" file. To start from the older one anyway, run"
-                          f" csv-vm-launch --accept-disk {shlex.quote(str(path))}")
+        raise OutOfDate(f"{str(path)!a} is out of date: later writes went to "
+                        f"{ascii(newer) if newer else 'the target of a block job'}. Set the domain's disk to that"
+                        f" file. To start from the older one anyway, run"
+                        f" csv-vm-launch --accept-disk {shlex.quote(str(path))}")
 
 
 def is_leased(path: Path, csvadm: Path) -> bool:
