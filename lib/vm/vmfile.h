@@ -17,7 +17,7 @@
 #define CSV_VM_ARRIVING "arriving"
 /* libvirt's hook has seen a restore begin, and the guest may not run yet. */
 #define CSV_VM_RESTORING "restoring"
-/* The socket of csv_domain_open_holder(). */
+/* The socket of csv_domain_open_holder().  It is removed before the guest runs, or when the start has succeeded. */
 #define CSV_VM_HOLDER "holder"
 /* The QMP socket of a QEMU that vm-launch has started. */
 #define CSV_VM_MONITOR "qmp"

@@ -348,6 +348,7 @@ static enum csv_err run(const struct csv_domain *dom, struct link *l, struct csv
 
 enum csv_err csv_domain_runs(const struct csv_domain *dom, struct csv_why *why)
 {
+	csv_domain_note(dom, CSV_VM_HOLDER, false);
 	if (dom->ndisks)
 		csv_domain_note_resume(dom);
 	return ask(dom, why, run);

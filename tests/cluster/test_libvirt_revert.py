@@ -119,6 +119,6 @@ def test_only_a_revert_starts_from_a_snapshots_files(web1):
     with first_check_killed(host):
         assert "is out of date" in host.virsh("restore", memory, check=False).stderr
     assert "is out of date" in host.virsh("restore", memory, check=False).stderr
-    assert "is out of date" in host.virsh("create", "/dev/stdin", input=before, check=False).stderr
+    assert "is out of date: it belongs to" in host.virsh("create", "/dev/stdin", input=before, check=False).stderr
     host.virsh("start", "web1")
     web1.expect("read -P 98 0 4k")

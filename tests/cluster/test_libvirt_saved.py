@@ -230,6 +230,16 @@ def test_memory_does_not_run_if_the_last_check_was_killed(hosts, define):  # noq
     n1.migrate("web1", n2)
 
 
+def test_a_restore_that_fails_at_its_end_can_be_repeated(hosts, define, place):  # noqa: F811
+    host, memory = hosts[0], f"{place}/memory"
+    create(host, define())
+    host.virsh("save", "web1", memory)
+    with second_hook(host, "started", "exit 1"):
+        assert host.virsh("restore", memory, check=False).returncode
+    assert not host.virsh(f"restore {memory}; destroy web1").stderr
+    assert CHANGED in host.virsh("restore", memory, check=False).stderr
+
+
 def test_a_write_to_a_backing_file_is_noticed(hosts, define, place):  # noqa: F811
     host, memory = hosts[0], f"{place}/memory"
     create(host, define())

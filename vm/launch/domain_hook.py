@@ -41,6 +41,8 @@ def run(name: str, operation: str, node: Node) -> int:
     prepared = node.run_file(vm, "prepared")  # exists if the last migration to this node has a handoff
     restoring = node.run_file(vm, "restoring")  # the id of admitted memory, until its guest may run
     reverting = node.run_file(vm, "reverting")  # a Revert
+    unfinished = node.run_file(vm, "unfinished")  # exists from the start of a revert until a guest has run
+    holder = node.run_file(vm, "holder")  # lib/vm/vmfile.h
     refusal = node.run_file(vm, "refusal")  # the id of refused memory, and the reason
 
     def handoff(verb: str, *paths: str, stderr: int | None = None) -> "subprocess.CompletedProcess[bytes]":
@@ -75,20 +77,25 @@ def run(name: str, operation: str, node: Node) -> int:
             refusal.unlink()
             if memory == run_of(xml):
                 raise LaunchError(reason)
-        for file in (node.run_file(vm, "writer"), runs, reverting):
+        for file in (node.run_file(vm, "writer"), runs, reverting, holder):
             file.unlink(missing_ok=True)
         is_restore = restoring.exists() and restoring.read_text() == (run_of(xml) or "")
-        revert = None if is_restore else domain_revert.find(name)
-        for path in domain.lasting_disks(xml).values():
+        snapshots = domain_revert.Snapshots(name)
+        if revert := None if is_restore else snapshots.revert():
+            node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+            unfinished.touch()
+        for device, path in domain.lasting_disks(xml).items():
             try:
+                snapshots.check_current(device, path, unfinished.exists())
                 stale.check_written(Path(path), node)
             except stale.OutOfDate as error:
                 if not revert or path not in revert.bases:
                     raise
+                stale.check_backing(Path(path), node.resolver)
                 revert.refusal = str(error)
         if revert:
+            saved.adopt_merged(revert.merged, xml, vm)
             saved.admit(xml, node, unchecked=revert.unchecked)
-            node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
             revert.store(reverting)
             restoring.write_text(run_of(xml) or "")
         domain_disks.check_formats(xml, node)
@@ -102,12 +109,15 @@ def run(name: str, operation: str, node: Node) -> int:
         domain_direct.finish(vm, xml, node)
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
-        never_ran = restoring.exists() and not runs.exists()
-        for file in (arriving, prepared, restoring, reverting, refusal, node.run_file(vm, "holder")):
+        never_ran = holder.exists() or (restoring.exists() and not runs.exists())
+        if runs.exists() and not never_ran:
+            unfinished.unlink(missing_ok=True)
+        for file in (arriving, prepared, restoring, reverting, refusal):
             file.unlink(missing_ok=True)
         domain_watch.finish(name, xml, node)  # The watcher reads the records that the next line removes.
         helpers.finish(vm, node)
-        runs.unlink(missing_ok=True)
+        for file in (runs, holder):
+            file.unlink(missing_ok=True)
         if never_ran:
             saved.keep_records(xml, saved.Writer([vm]), node)
     else:

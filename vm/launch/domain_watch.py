@@ -141,7 +141,7 @@ def refuse_guest(name: str, qemu: int, disk: str, errors: Path) -> None:
 
 
 def name_runs(name: str, xml: ElementTree.Element, qemu: int, log: runs.Log, changes: Changes,
-              ready: threading.Event) -> None:
+              ready: threading.Event, holder: Path) -> None:
     """A thread, because libvirt may keep it waiting. An incoming migration would do so for its whole length.
 
     It sets ready when it can do no more before the hook has ended.
@@ -158,6 +158,7 @@ def name_runs(name: str, xml: ElementTree.Element, qemu: int, log: runs.Log, cha
                 libvirt.open()
                 while not has_ended(qemu):
                     run = runs.name_run(libvirt, xml, log, ready)
+                    holder.unlink(missing_ok=True)
                     while log.current() == run and not has_ended(qemu):
                         changes.wait([qemu])
         except OSError:
@@ -220,14 +221,14 @@ def start(name: str, xml: ElementTree.Element, node: Node, qemu: int, writer: sa
             return
         note(lock, {device: [path] for device, path in domain.lasting_disks(xml).items()})
         writer.store(node)
-        log = runs.Log(node.run_file(vm, "runs"))
+        log, holder = runs.Log(node.run_file(vm, "runs")), node.run_file(vm, "holder")
         if os.fork():
             return
         os.setsid()
         for_runs, for_disks, ready = Changes(), Changes(), threading.Event()
         masks = {ACTIVE_DOMAINS: IN_MOVED_TO, Path(f"/proc/self/fd/{log.descriptor}"): IN_MODIFY}
         threading.Thread(target=report_changes, args=(masks, [for_runs, for_disks]), daemon=True).start()
-        threading.Thread(target=name_runs, args=(name, xml, qemu, log, for_runs, ready), daemon=True).start()
+        threading.Thread(target=name_runs, args=(name, xml, qemu, log, for_runs, ready, holder), daemon=True).start()
         ready.wait(CONNECT_S)
         for descriptor in range(3):  # libvirt waits until the hook's output is closed.
             os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
@@ -235,6 +236,8 @@ def start(name: str, xml: ElementTree.Element, node: Node, qemu: int, writer: sa
         xml = watch(name, xml, node, qemu, lock, writer, log, held, for_disks)
         for hold in held.values():
             hold.release()
+        if holder.exists():
+            return  # The restore has failed, so the disks still fit its memory.
         # QEMU saves a guest's memory even if a direct disk has lost its writes or its lease. That memory must not run.
         flushed = helpers.flushed(vm, node)
         if all(flushed) and len(flushed) >= len(domain.direct_leases(xml)) and (run := log.current()):

@@ -157,12 +157,28 @@ def carry_over(file: File, lease: ImageState, known: dict[str, Any]) -> None:
                           {**known, "epoch": lease.epoch, "written": content_epoch(file, lease.epoch - 1)})
 
 
+def fitting(xml: ElementTree.Element, path: str) -> dict[str, Any]:
+    return {"run": run_of(xml), "backing": states(domain.backing_files(xml, path)), "device": device_of(xml, path)}
+
+
+def adopt_merged(bases: Iterable[str], xml: ElementTree.Element, vm: str) -> None:
+    """Lets a snapshot's memory fit the files that the domain's QEMU has merged, unless another program wrote later."""
+    for path, file, lease in leases(bases):
+        chain = leases([path, *domain.backing_files(xml, path)])
+        # A local lease does not name the domain. A template has no record, and neither has a replaced base.
+        if (lease.vm == vm or stale.read_attribute(file.entry, RECORD)) and all(
+                held.vm == vm or held.node_id == LOCAL_NODE
+                or stale.read_attribute(layer.entry, RECORD).get("epoch") in (None, held.epoch)
+                for _, layer, held in chain):
+            stale.write_attribute(file.entry, RECORD, {**fitting(xml, path), "epoch": lease.epoch,
+                                                       "written": content_epoch(file, lease.epoch)})
+
+
 def keep_bases(bases: Iterable[str], xml: ElementTree.Element, loader: Writer, node: Node) -> None:
     """In a revert that has been admitted. The guest will write to overlays, so this memory goes on fitting."""
     for path, file, lease in leases(bases):
         if loader.held_last(lease, node):
-            carry_over(file, lease, {"run": run_of(xml), "backing": states(domain.backing_files(xml, path)),
-                                     "device": device_of(xml, path)})
+            carry_over(file, lease, fitting(xml, path))
 
 
 def keep_records(xml: ElementTree.Element, loader: Writer, node: Node) -> None:
