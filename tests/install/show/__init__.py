@@ -12,9 +12,9 @@ The run then checks the claims of Boot and shutdown:
    must mount before `n3` starts.
 
 After the last two, another node must read every record that the guest had acknowledged. With `LIBVIRT=1`, a domain
-migrates as an ordinary user under AppArmor, takes a snapshot, and is stopped by a reboot. On Debian 13 that scenario
-can fail at the reboot, because libvirtd 11.3 can crash in `virEventThreadStop` if it is stopped just as a guest is
-killed.
+migrates as an ordinary user under AppArmor, takes a snapshot, is saved and restored, and is stopped by a reboot. On
+Debian 13 that scenario can fail at the reboot, because libvirtd 11.3 can crash in `virEventThreadStop` if it is stopped
+just as a guest is killed.
 
 The package is built in a root of that release. The nodes differ from a fresh installation in these ways:
 

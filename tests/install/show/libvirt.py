@@ -41,6 +41,13 @@ def inspect_domain(site: Site, lock: str) -> None:
     n2.type("virsh snapshot-create-as web1 snap1 --disk-only --no-metadata")
     n2.type("virsh blockcommit web1 vda --active --pivot")
     guest.check_writes(n2, "domain")
+    first, second = f"{MOUNT}/web1/first.save", f"{MOUNT}/web1/second.save"
+    n2.type(f"virsh save web1 {first} && virsh restore {first}")
+    guest.check_writes(n2, "domain")
+    n2.type(f"virsh save web1 {second}")
+    site.transcript.check("The older memory is refused", "has been changed" in n2.type(f"! virsh restore {first} 2>&1"))
+    n2.type(f"virsh restore {second} --paused && virsh resume web1")
+    guest.check_writes(n2, "domain")
     site.at_once(site.nodes, lambda node: node.type("csvadm doctor"))
 
 
