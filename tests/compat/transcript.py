@@ -20,6 +20,15 @@ FUNCTIONS = f"""
 adm() {{ csvadm $FORM "$@"; }}
 launch() {{ CSV_VM_EXEC={SBIN}/csv-vm-exec {VM_LAUNCH} "$@"; }}
 keep_id() {{ tee $T/json && grep -o -m 1 '[0-9a-f]\\{{32\\}}' $T/json >$T/id; }}
+# csvadm 0.1.0 sometimes reports its own lease, because csvfs learns of a close only after close(2) has returned.
+create_vhd() {{
+    for attempt in 1 2 3 4 5; do
+        rm -f $1 && adm vhd create "$@" >$T/created || return
+        grep -q exclusive $T/created || break
+        while csvadm vhd info $1 | grep -q exclusive; do :; done
+    done
+    cat $T/created
+}}
 hold_disk() {{
     mkfifo $T/pipe
     csv-vm-exec h$RUN sh -c 'exec 3<>$D/disk.vhd; echo $$ >$T/pipe; exec sleep 600' >/dev/null 2>&1 &
