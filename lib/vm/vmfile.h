@@ -19,6 +19,8 @@
 #define CSV_VM_RESTORING "restoring"
 /* The socket of csv_domain_open_holder().  It is removed before the guest runs, or when the start has succeeded. */
 #define CSV_VM_HOLDER "holder"
+/* The files that still need an overlay in a revert, each with a zero byte (vm/launch/domain_revert.py). */
+#define CSV_VM_BASES "bases"
 /* The QMP socket of a QEMU that vm-launch has started. */
 #define CSV_VM_MONITOR "qmp"
 /* The socket of its guest agent, if the definition asks for one. */

@@ -348,6 +348,11 @@ static enum csv_err run(const struct csv_domain *dom, struct link *l, struct csv
 
 enum csv_err csv_domain_runs(const struct csv_domain *dom, struct csv_why *why)
 {
+	const char *base = csv_domain_bare_base(dom);
+
+	if (base)
+		return csv_fail(why, CSV_BUSY, "repeat virsh snapshot-revert",
+				"a revert has failed, and the snapshot's file %.140s has no overlay", base);
 	csv_domain_note(dom, CSV_VM_HOLDER, false);
 	if (dom->ndisks)
 		csv_domain_note_resume(dom);

@@ -90,3 +90,27 @@ void csv_domain_note_resume(const struct csv_domain *dom)
 	}
 	close(log);
 }
+
+/* A guest that runs has passed this check, and a commit may attach a base before the watcher has removed the list. */
+static bool is_running(const struct csv_domain *dom)
+{
+	csv_line_each(l, "/run/libvirt/qemu/%s.xml", dom->name) {
+		if (strstr(l.text, "<domstatus state='running'") == l.text)
+			return true;
+	}
+	return false;
+}
+
+const char *csv_domain_bare_base(const struct csv_domain *dom)
+{
+	char path[CSV_VM_PATH_MAX];
+
+	if (!csv_domain_note_path(dom, CSV_VM_BASES, path))
+		return NULL;
+	CSV_RECORD_EACH(base, 0, "%s", path) {
+		for (unsigned i = 0; i < dom->ndisks; i++)
+			if (!strcmp(base.text, dom->disk[i]) && !is_running(dom))
+				return dom->disk[i];
+	}
+	return NULL;
+}

@@ -37,6 +37,68 @@ def test_a_failed_revert_does_not_boot_the_snapshots_files(two_snapshots, step):
     domain.expect("read -P 98 0 4k")
 
 
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_a_failed_revert_is_remembered_after_an_edit_and_on_another_node(two_snapshots, hosts):  # noqa: F811
+    domain, host = two_snapshots, two_snapshots.host
+    domain.revert("one")
+    write(host, "write -P 99 0 4k")
+    newest = domain.disk()
+    with second_hook(host, "prepare", "exit 1"):
+        assert domain.revert("two", check=False).returncode
+    host.virsh("desc", "web1", "--config", "edited")
+    assert newest in host.virsh("start", "web1", check=False).stderr
+    xml = host.virsh("dumpxml", "web1").stdout
+    assert newest in hosts[1].virsh("create", "/dev/stdin", input=xml, check=False).stderr
+    domain.accept()
+    host.virsh("start", "web1")
+    domain.expect("read -P 98 0 4k")
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_a_revert_that_fails_before_the_hook_does_not_boot_the_snapshots_files(two_snapshots):
+    domain, host, hook = two_snapshots, two_snapshots.host, "/etc/libvirt/hooks/qemu.d/csvfs"
+    domain.revert("one")
+    write(host, "write -P 99 0 4k")
+    host.virsh("destroy", "web1")
+    host.node.run(["mount", "--bind", "/bin/false", hook])
+    failed = domain.revert("two", check=False).returncode
+    host.node.run(["umount", hook])
+    assert failed and "is out of date" in host.virsh("start", "web1", check=False).stderr
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_a_guest_does_not_run_if_libvirt_could_not_add_the_overlays(two_snapshots):
+    domain, host = two_snapshots, two_snapshots.host
+    take_names = f"now=$(date +%s); mkdir $(seq -f {domain.place}/b.%.0f $((now - 120)) $now)"
+    with second_hook(host, "started", take_names):
+        assert "failed to create image file" in domain.revert("one", check=False).stderr
+    assert "has no overlay" in host.virsh("resume", "web1", check=False).stderr
+    assert host.state("web1") == "paused"
+    for name, pattern in (("one", 97), ("two", 98)):
+        domain.revert(name)
+        domain.expect(f"read -P {pattern} 0 4k")
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_a_snapshot_of_memory_alone_is_reverted_on_an_accepted_disk(web1):  # noqa: F811
+    web1.host.virsh("snapshot-create-as", "web1", "one", "--memspec", f"{web1.place}/one",
+                    "--diskspec", "hda,snapshot=no")
+    write(web1.host, "write -P 98 0 4k")
+    assert CHANGED in web1.revert("one", check=False).stderr
+    web1.accept()
+    web1.revert("one")
+    web1.expect("read -P 98 0 4k")
+
+
+@pytest.mark.parametrize("web1", ["view"], indirect=True)
+def test_the_deletion_of_an_older_snapshot_does_not_hide_a_write(two_snapshots):
+    domain, host = two_snapshots, two_snapshots.host
+    host.virsh("destroy", "web1")
+    host.node.run(["qemu-io", "-f", "raw", "-c", "write 512k 4k", domain.base])
+    host.virsh("snapshot-delete", "web1", "one")
+    assert CHANGED in domain.revert("two", check=False).stderr
+
+
 @pytest.mark.parametrize("web1", ["view"], indirect=True)
 @pytest.mark.parametrize("writer", ["a commit", "a commit before a snapshot", "a program"])
 def test_a_write_after_the_deletion_of_an_older_snapshot_is_noticed(two_snapshots, writer):

@@ -32,11 +32,16 @@ class Domain:
     def now(self):
         return self.host.node.run(["date", "+%s"]).stdout
 
+    def disk(self):
+        return self.host.virsh("domblklist", "web1").stdout.split()[1]
+
+    def accept(self):
+        self.host.node.run([BIN / "csv-vm-launch", "--accept-disk", self.disk()])
+
     def expect(self, *reads):
         assert self.host.state("web1") == "running"
-        disk = self.host.virsh("domblklist", "web1").stdout.split()[1]
         for read in reads:
-            self.host.node.run(["qemu-io", "-r", "-U", "-c", read, disk])
+            self.host.node.run(["qemu-io", "-r", "-U", "-c", read, self.disk()])
 
 
 @pytest.fixture(params=["qcow2", "view"])
@@ -83,6 +88,10 @@ def test_snapshots_are_reverted_in_any_order_and_after_a_deletion(web1):
     visit(1, 1, 2, 3)
     web1.host.virsh("snapshot-delete", "web1", "s1")
     take(4)
+    for name in ("s2", "s3") * web1.reverts_external:  # The deletion has written to their files.
+        assert "Deleting an older snapshot" in web1.revert(name, check=False).stderr
+        web1.accept()
+        web1.revert(name)
     visit(2, 3, 4)
 
 
@@ -92,7 +101,7 @@ def test_a_snapshots_memory_does_not_run_on_a_written_base(web1, writer):
     """An older libvirt loads that memory only with virsh restore."""
     host = web1.host
     web1.snapshot("one")
-    overlay = host.virsh("domblklist", "web1").stdout.split()[1]
+    overlay = web1.disk()
     write(host, "write -P 98 0 4k")
     if writer == "a commit":
         host.virsh("blockcommit", "web1", "hda", "--active", "--pivot")
@@ -120,5 +129,36 @@ def test_only_a_revert_starts_from_a_snapshots_files(web1):
         assert "is out of date" in host.virsh("restore", memory, check=False).stderr
     assert "is out of date" in host.virsh("restore", memory, check=False).stderr
     assert "is out of date: it belongs to" in host.virsh("create", "/dev/stdin", input=before, check=False).stderr
+    host.virsh("start", "web1")
+    web1.expect("read -P 98 0 4k")
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+@pytest.mark.parametrize("start", ["create", "snapshot-revert"])
+def test_a_domain_starts_below_an_empty_overlay(web1, start):
+    host = web1.host
+    before = host.virsh("dumpxml", "web1").stdout
+    web1.snapshot("internal", external=False)
+    host.virsh("snapshot-create-as", "web1", "empty", "--disk-only")
+    host.virsh("destroy", "web1")
+    host.virsh(start, *["/dev/stdin"] if start == "create" else ["web1", "internal", "--force"], input=before)
+    assert web1.disk() == web1.base
+    web1.expect("read -P 97 0 4k")
+
+
+@pytest.mark.parametrize("web1, top", [("view", "empty"), ("qcow2", "removed")], indirect=["web1"])
+def test_an_unused_overlay_does_not_hide_a_written_one_below_it(web1, top):
+    host = web1.host
+    before = host.virsh("dumpxml", "web1").stdout
+    host.virsh("snapshot-create-as", "web1", "written", "--disk-only", "--no-metadata")
+    write(host, "write -P 98 0 4k")
+    written = web1.disk()
+    host.virsh("snapshot-create-as", "web1", "empty", "--disk-only", "--no-metadata")
+    host.virsh("destroy", "web1")
+    if top == "removed":
+        host.node.run(["rm", web1.disk()])
+    host.virsh("define", "/dev/stdin", input=before)
+    assert "is out of date" in host.virsh("start", "web1", check=False).stderr
+    host.node.run(["qemu-img", "commit", written])
     host.virsh("start", "web1")
     web1.expect("read -P 98 0 4k")

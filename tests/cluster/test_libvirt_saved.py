@@ -203,7 +203,7 @@ def last_check_killed(host):
 exec {real}{program} "$@"
 '''
     host.node.run(["install", "/dev/stdin", "/run/dying"], input=script)
-    host.node.run(["mount", "--mkdir", "--bind", ROOT, f"{real}{ROOT}"])
+    host.node.run(["mount", "--mkdir", "--bind", "--read-only", ROOT, f"{real}{ROOT}"])
     host.node.run(["mount", "--bind", "/run/dying", program])
     try:
         yield

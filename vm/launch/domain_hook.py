@@ -21,10 +21,9 @@ import json
 import os
 import subprocess
 import sys
-from pathlib import Path
 from xml.etree import ElementTree
 
-from . import domain, domain_direct, domain_disks, domain_revert, domain_watch, helpers, saved, shared, stale
+from . import domain, domain_direct, domain_disks, domain_revert, domain_watch, helpers, saved, shared
 from .errors import KEPT, LaunchError
 from .node import Node
 from .runs import run_of
@@ -41,8 +40,7 @@ def run(name: str, operation: str, node: Node) -> int:
     prepared = node.run_file(vm, "prepared")  # exists if the last migration to this node has a handoff
     restoring = node.run_file(vm, "restoring")  # the id of admitted memory, until its guest may run
     reverting = node.run_file(vm, "reverting")  # a Revert
-    unfinished = node.run_file(vm, "unfinished")  # exists from the start of a revert until a guest has run
-    holder = node.run_file(vm, "holder")  # lib/vm/vmfile.h
+    holder, bases = node.run_file(vm, "holder"), node.run_file(vm, "bases")  # lib/vm/vmfile.h
     refusal = node.run_file(vm, "refusal")  # the id of refused memory, and the reason
 
     def handoff(verb: str, *paths: str, stderr: int | None = None) -> "subprocess.CompletedProcess[bytes]":
@@ -77,25 +75,16 @@ def run(name: str, operation: str, node: Node) -> int:
             refusal.unlink()
             if memory == run_of(xml):
                 raise LaunchError(reason)
-        for file in (node.run_file(vm, "writer"), runs, reverting, holder):
+        for file in (node.run_file(vm, "writer"), runs, reverting, holder, bases):
             file.unlink(missing_ok=True)
         is_restore = restoring.exists() and restoring.read_text() == (run_of(xml) or "")
         snapshots = domain_revert.Snapshots(name)
-        if revert := None if is_restore else snapshots.revert():
-            node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-            unfinished.touch()
-        for device, path in domain.lasting_disks(xml).items():
-            try:
-                snapshots.check_current(device, path, unfinished.exists())
-                stale.check_written(Path(path), node)
-            except stale.OutOfDate as error:
-                if not revert or path not in revert.bases:
-                    raise
-                stale.check_backing(Path(path), node.resolver)
-                revert.refusal = str(error)
+        revert = None if is_restore else snapshots.revert()
+        snapshots.check_disks(xml, revert, node)
         if revert:
-            saved.adopt_merged(revert.merged, xml, vm)
-            saved.admit(xml, node, unchecked=revert.unchecked)
+            saved.admit(xml, node, revert=revert)
+            node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+            domain_revert.guard_bases(bases, revert.bases)
             revert.store(reverting)
             restoring.write_text(run_of(xml) or "")
         domain_disks.check_formats(xml, node)
@@ -110,13 +99,11 @@ def run(name: str, operation: str, node: Node) -> int:
         for verb in ("abort", "finish"):
             handoff(verb, stderr=subprocess.DEVNULL)  # Usually there is no handoff.
         never_ran = holder.exists() or (restoring.exists() and not runs.exists())
-        if runs.exists() and not never_ran:
-            unfinished.unlink(missing_ok=True)
         for file in (arriving, prepared, restoring, reverting, refusal):
             file.unlink(missing_ok=True)
         domain_watch.finish(name, xml, node)  # The watcher reads the records that the next line removes.
         helpers.finish(vm, node)
-        for file in (runs, holder):
+        for file in (runs, holder, bases):
             file.unlink(missing_ok=True)
         if never_ran:
             saved.keep_records(xml, saved.Writer([vm]), node)
@@ -130,10 +117,11 @@ def run(name: str, operation: str, node: Node) -> int:
         writer, held = saved.Writer.of(vm, pid), {}
         revert = domain_revert.Revert.load(reverting) if operation == "started" else None
         if revert and domain_watch.is_reverted(name):
-            held = saved.admit(xml, node, writer, revert.unchecked)
+            held = saved.admit(xml, node, writer, revert)
             saved.keep_bases(revert.bases, xml, writer, node)
-        elif revert and revert.refusal:
-            raise LaunchError(revert.refusal, KEPT)
+        elif revert and revert.bases:
+            raise LaunchError(f"{revert.bases[0]!a} is out of date: it belongs to a snapshot."
+                              f" Use virsh snapshot-revert", KEPT)
         elif operation == "started" and domain_watch.is_restored(name):
             held = saved.admit(xml, node, writer)
         restoring.unlink(missing_ok=True)

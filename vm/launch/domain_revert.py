@@ -4,37 +4,36 @@
 libvirt starts QEMU on the snapshot's files, which are out of date (stale.py), and adds new overlays before the guest
 runs. At first, the only sign of that is that libvirt has opened the memory file that its record of the snapshot names.
 A restore of that file looks the same, until the domain's status file names the job.
+
+If a revert fails, libvirt keeps the snapshot's definition, and may leave QEMU paused on the snapshot's files. A guest
+that wrote those would ruin all overlays. So the files get a mark against a start, and the lock manager gets their list
+against a resume. The watcher ends both when it sees the new overlays.
 """
 import contextlib
 import json
 import os
 import shlex
-import struct
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
 from . import domain, stale
 from .files import on_volume
+from .node import Node
 
 DEFINITIONS = Path("/etc/libvirt/qemu")
 SNAPSHOTS = Path("/var/lib/libvirt/qemu/snapshot")
-MEMORY_HEADER = struct.Struct("=20xI68x")  # of libvirt's save image, with the size of the strings that follow it
 
 
 @dataclass
 class Revert:
     """What the hook knows before QEMU starts.
 
-    bases: the files that get overlays.
-    merged: those of them whose chain libvirt has shortened to delete an older snapshot, which keeps the content.
+    bases: the files on volumes that get overlays.
     unchecked: the files that no snapshot covers, such as UEFI's variables.
-    refusal: why the domain must not run if this turns out to be a restore.
     """
     bases: list[str]
-    merged: list[str]
     unchecked: list[str]
-    refusal: str = ""
 
     def store(self, note: Path) -> None:
         note.write_text(json.dumps(asdict(self)))
@@ -42,6 +41,17 @@ class Revert:
     @classmethod
     def load(cls, note: Path) -> "Revert | None":
         return cls(**json.loads(note.read_text())) if note.exists() else None
+
+
+def guard_bases(note: Path, bases: list[str]) -> None:
+    """note: CSV_VM_BASES in lib/vm/vmfile.h."""
+    note.write_bytes(b"".join(os.fsencode(path) + b"\0" for path in bases))
+
+
+def release_bases(note: Path, xml: ElementTree.Element) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        if set(domain.disks(xml).values()).isdisjoint(os.fsdecode(note.read_bytes()).split("\0")):
+            note.unlink()
 
 
 def open_in_libvirt() -> set[str]:
@@ -60,17 +70,6 @@ def read(path: Path) -> ElementTree.Element:
         return ElementTree.Element("missing")
 
 
-def chains(xml: ElementTree.Element) -> dict[str, list[str]]:
-    """The files of each device, from the top down."""
-    return {device: [path, *domain.backing_files(xml, path)] for device, path in domain.disks(xml).items()}
-
-
-def saved_xml(memory: str) -> ElementTree.Element:
-    with open(memory, "rb") as file:
-        size, = MEMORY_HEADER.unpack(file.read(MEMORY_HEADER.size))
-        return ElementTree.fromstring(file.read(size).partition(b"\0")[0])
-
-
 def files_of(snapshot: ElementTree.Element) -> dict[str, str]:
     xml = snapshot.find("domain")
     return {} if xml is None else domain.disks(xml)
@@ -82,16 +81,7 @@ class Snapshots:
     def __init__(self, name: str) -> None:
         self.records = [read(path) for path in (SNAPSHOTS / name).glob("*.xml")]
         self.definition = DEFINITIONS / f"{name}.xml"
-        self.chains = chains(read(self.definition)) if self.records else {}
-
-    def keeps_overlay(self, snapshot: ElementTree.Element, device: str) -> bool:
-        """False if a block job has committed later writes into the snapshot's file."""
-        base, chain = files_of(snapshot)[device], self.chains.get(device, [])
-        if base not in chain[1:]:
-            return bool(chain) and base != chain[0]
-        own = [domain.source_path(source) for source in snapshot.iterfind("*/disk/source")]
-        children = [each for each in self.records if each.findtext("parent/name") == snapshot.findtext("name")]
-        return chain[chain.index(base) - 1] in own + [files_of(child).get(device) for child in children]
+        self.defined = domain.disks(read(self.definition)) if self.records else {}
 
     def revert(self) -> Revert | None:
         opened = open_in_libvirt() if self.records else set()
@@ -100,20 +90,22 @@ class Snapshots:
             if memory is None or os.path.realpath(memory.attrib["file"]) not in opened:
                 continue
             kinds = {disk.get("name"): disk.get("snapshot") for disk in snapshot.iterfind("disks/disk")}
-            files, before = files_of(snapshot), chains(saved_xml(memory.attrib["file"]))
-            bases = {device: path for device, path in files.items() if kinds.get(device) == "external"}
-            merged = [path for device, path in bases.items()
-                      if not all(map(os.path.exists, before.get(device, []))) and self.keeps_overlay(snapshot, device)]
-            return Revert([*bases.values()], merged, [path for device, path in files.items() if device not in kinds])
+            files = files_of(snapshot).items()
+            return Revert([path for device, path in files if kinds.get(device) == "external" and on_volume(Path(path))],
+                          [path for device, path in files if device not in kinds])
         return None
 
-    def check_current(self, device: str, path: str, revert_failed: bool) -> None:
-        """After a failed revert, libvirt would boot the snapshot's definition, but it has not stored that one."""
-        current = self.chains.get(device, [path])[0]
-        if current == path or not any(files_of(each).get(device) == path for each in self.records):
-            return
-        file = on_volume(Path(path))
-        if file and os.path.exists(current) and (revert_failed or stale.read_attribute(file.entry, stale.MARK)):
-            raise stale.OutOfDate(f"{path!a} is out of date: it belongs to a snapshot, and later writes went to"
-                                  f" {current!a}. If a revert has failed, repeat it, or return to that file with"
-                                  f" virsh define {shlex.quote(str(self.definition))}")
+    def check_disks(self, xml: ElementTree.Element, revert: Revert | None, node: Node) -> None:
+        """Refuses a start from files that are out of date, except those that will get overlays."""
+        disks, bases = domain.lasting_disks(xml).items(), revert.bases if revert else []
+        newer = {path: self.defined[device] for device, path in disks if self.defined.get(device, path) != path
+                 and any(files_of(each).get(device) == path for each in self.records)}
+        for path in newer.keys() & bases:
+            stale.mark_reverted(Path(path), newer[path], node)
+        advice = (f"\nIf a revert has failed, repeat it, or return to the newest files with"
+                  f" virsh define {shlex.quote(str(self.definition))}")
+        for _, path in disks:
+            if path in bases:
+                stale.check_backing(Path(path), node.resolver)
+            else:
+                stale.check_written(Path(path), node, newer.get(path), advice)

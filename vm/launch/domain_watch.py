@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
 
-from . import direct, domain, helpers, libvirt_rpc, runs, saved, stale
+from . import direct, domain, domain_revert, helpers, libvirt_rpc, runs, saved, stale
 from .errors import LaunchError
 from .files import on_volume
 from .node import Node
@@ -179,6 +179,8 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: Text
                 refuse_guest(name, qemu, disk, node.run_file(vm, "err"))
         try:
             if (now := read_status(name)) is not None:
+                if not has_ended(qemu):
+                    domain_revert.release_bases(node.run_file(vm, "bases"), now)
                 has_run = held and read_status(name, ".[@state='running']") is not None
                 for path in held.keys() - set(() if has_run else saved.private_disks(now)):
                     held.pop(path).release()
@@ -236,8 +238,8 @@ def start(name: str, xml: ElementTree.Element, node: Node, qemu: int, writer: sa
         xml = watch(name, xml, node, qemu, lock, writer, log, held, for_disks)
         for hold in held.values():
             hold.release()
-        if holder.exists():
-            return  # The restore has failed, so the disks still fit its memory.
+        if holder.exists() or node.run_file(vm, "bases").exists():
+            return  # The restore or revert has failed, so the disks still fit its memory.
         # QEMU saves a guest's memory even if a direct disk has lost its writes or its lease. That memory must not run.
         flushed = helpers.flushed(vm, node)
         if all(flushed) and len(flushed) >= len(domain.direct_leases(xml)) and (run := log.current()):

@@ -13,13 +13,14 @@ import json
 import os
 import shlex
 import socket
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
 from . import domain, shared, stale
+from .domain_revert import Revert
 from .errors import KEPT, LaunchError
 from .files import File, csvfs_mount, on_volume
 from .images import ImageState
@@ -103,7 +104,8 @@ def backing_files(xml: ElementTree.Element) -> set[str]:
 
 def accept(path: str) -> None:
     for _, file, lease in leases([path]):
-        stale.write_attribute(file.entry, RECORD, {"run": ANY_RUN, "epoch": lease.epoch})
+        stale.write_attribute(file.entry, RECORD,
+                              {"run": ANY_RUN, "epoch": lease.epoch, "written": content_epoch(file, lease.epoch)})
 
 
 def record(paths: Iterable[str], xml: ElementTree.Element, run: str, writer: Writer, node: Node) -> None:
@@ -157,28 +159,12 @@ def carry_over(file: File, lease: ImageState, known: dict[str, Any]) -> None:
                           {**known, "epoch": lease.epoch, "written": content_epoch(file, lease.epoch - 1)})
 
 
-def fitting(xml: ElementTree.Element, path: str) -> dict[str, Any]:
-    return {"run": run_of(xml), "backing": states(domain.backing_files(xml, path)), "device": device_of(xml, path)}
-
-
-def adopt_merged(bases: Iterable[str], xml: ElementTree.Element, vm: str) -> None:
-    """Lets a snapshot's memory fit the files that the domain's QEMU has merged, unless another program wrote later."""
-    for path, file, lease in leases(bases):
-        chain = leases([path, *domain.backing_files(xml, path)])
-        # A local lease does not name the domain. A template has no record, and neither has a replaced base.
-        if (lease.vm == vm or stale.read_attribute(file.entry, RECORD)) and all(
-                held.vm == vm or held.node_id == LOCAL_NODE
-                or stale.read_attribute(layer.entry, RECORD).get("epoch") in (None, held.epoch)
-                for _, layer, held in chain):
-            stale.write_attribute(file.entry, RECORD, {**fitting(xml, path), "epoch": lease.epoch,
-                                                       "written": content_epoch(file, lease.epoch)})
-
-
 def keep_bases(bases: Iterable[str], xml: ElementTree.Element, loader: Writer, node: Node) -> None:
     """In a revert that has been admitted. The guest will write to overlays, so this memory goes on fitting."""
     for path, file, lease in leases(bases):
         if loader.held_last(lease, node):
-            carry_over(file, lease, fitting(xml, path))
+            carry_over(file, lease, {"run": run_of(xml), "backing": states(domain.backing_files(xml, path)),
+                                     "device": device_of(xml, path)})
 
 
 def keep_records(xml: ElementTree.Element, loader: Writer, node: Node) -> None:
@@ -189,7 +175,7 @@ def keep_records(xml: ElementTree.Element, loader: Writer, node: Node) -> None:
             carry_over(file, lease, known)
 
 
-def check(xml: ElementTree.Element, node: Node, loader: Writer | None, unchecked: Container[str]) -> None:
+def check(xml: ElementTree.Element, node: Node, loader: Writer | None, revert: Revert | None) -> None:
     """loader: the QEMU that has loaded the memory and is about to run it, which may have taken each lease once.
 
     Memory has no id if its XML was replaced, or if an older release has saved it. That release has no direct disks,
@@ -197,7 +183,7 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None, unchecked
     """
     run, direct = run_of(xml), domain.direct_leases(xml)
     vm, may_be_older = domain.vm_name(xml.findtext("name", ""), xml), not run and not direct
-    for path, file, lease in leases(each for each in private_disks(xml) if each not in unchecked):
+    for path, file, lease in leases(each for each in private_disks(xml) if not revert or each not in revert.unchecked):
         known = stale.read_attribute(file.entry, RECORD)
         epochs = [lease.epoch, lease.epoch - 1] if loader and loader.held_last(lease, node) else [lease.epoch]
         recorded = known.get("epoch") in epochs
@@ -214,22 +200,27 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None, unchecked
         if changed and lease.alive and not loader:
             raise LaunchError(f"{path!a} has been changed or replaced since the domain's memory was saved, and is in"
                               f" use now. csvadm vm list shows where the domain runs", KEPT)
+        accept_disk = f"csv-vm-launch --accept-disk {shlex.quote(path)}"
         for what in changed:
+            if revert:
+                raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved. Deleting"
+                                  f" an older snapshot writes to it too, but keeps the content. If nothing else has"
+                                  f" written to it, repeat the revert after {accept_disk}", KEPT)
             also = ", or a direct disk may have lost writes" if direct else ""
             also += ", or the domain's process csv-vm-launch has missed the save" if ran_unrecorded else ""
             also += "" if run or may_be_older else ", or the XML is not that of virsh save-image-dumpxml"
             raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved{also}, and"
                               f" that memory would ruin it. Restore a later save if there is one. Otherwise boot the"
                               f" domain: virsh start --force-boot discards a managed save. If the disk's content is"
-                              f" the same, run csv-vm-launch --accept-disk {shlex.quote(path)}", KEPT)
+                              f" the same, run {accept_disk}", KEPT)
 
 
 def admit(xml: ElementTree.Element, node: Node, loader: Writer | None = None,
-          unchecked: Container[str] = ()) -> dict[str, Hold]:
+          revert: Revert | None = None) -> dict[str, Hold]:
     """Every failure is a refusal, which leaves the memory in its file. Returns what take_leases() does."""
     try:
         held = take_leases(xml, loader, node) if loader else {}
-        check(xml, node, loader, unchecked)
+        check(xml, node, loader, revert)
     except Exception as error:
         if isinstance(error, LaunchError) and error.status == KEPT:
             raise

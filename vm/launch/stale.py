@@ -36,10 +36,6 @@ UNKNOWN = ""  # in place of a successor: a block job was ready to switch, and ma
 NO_MARK = (errno.ENODATA, errno.ENOTSUP, errno.EPERM)  # none there; none possible on this filesystem or for this user
 
 
-class OutOfDate(LaunchError):
-    """Later writes went to another file."""
-
-
 def read_attribute(entry: Entry, name: str) -> dict[str, Any]:
     """Empty if the file has none of its own: cp -a copies attributes to a backup."""
     try:
@@ -86,6 +82,11 @@ def successor(entry: Entry) -> str | None:
     return locate(mark) if mark else None
 
 
+def is_removed(name: str) -> bool:
+    """False for a successor outside the volumes, which another node may still have."""
+    return name != UNKNOWN and not os.path.exists(name) and csvfs_mount(Path(name).resolve()) is not None
+
+
 def possible_overlays(base: File) -> Iterator[Path]:
     assert base.entry.parent
     yield from map(base.path.with_name, os.listdir(base.entry.parent.handle))
@@ -118,7 +119,7 @@ def newer_overlays(base: File, resolver: Resolver) -> Iterator[Entry]:
                     beside = path.parent == base.path.parent
                     file = None if beside else on_volume(path)
                     entry = file.entry if file else Entry(base.entry.parent, path.name)
-                    if not read_attribute(entry, MARK):
+                    if (newer := successor(entry)) is None or is_removed(newer):
                         yield entry
 
 
@@ -219,19 +220,34 @@ def locate(mark: dict[str, Any]) -> str:
     return str(mark["by"])
 
 
-def is_given_up(name: str, resolver: Resolver) -> bool:
-    """Whether a successor has been removed, or emptied by qemu-img commit. Both make the older file current again."""
-    if name == UNKNOWN:
-        return False
-    file = on_volume(Path(name))
-    if not os.path.exists(name):
-        return csvfs_mount(Path(name).resolve()) is not None  # Elsewhere, another node may still have it.
-    overlay = resolver.ask("overlays", file.path)["overlays"][0] if file else None
-    return bool(overlay and not overlay["holds_data"])
+def is_given_up(name: str, older: File, resolver: Resolver) -> bool:
+    """Whether a successor has been removed, or emptied by qemu-img commit. Both make the older file current again.
+
+    The same must hold for each overlay between the two.
+    """
+    seen = {UNKNOWN}
+    while name not in seen and (file := on_volume(Path(name))):
+        seen.add(name)
+        if file.entry.inode == older.entry.inode:
+            return True
+        overlay = resolver.ask("overlays", file.path)["overlays"][0]
+        if not overlay or overlay["holds_data"]:
+            return False
+        name = overlay["backing"]
+    return is_removed(name)
 
 
-def check_written(path: Path, node: Node) -> None:
-    """For libvirt: refuses a disk that a domain is about to write if later writes went to another file."""
+def mark_reverted(path: Path, current: str, node: Node) -> None:
+    """Before libvirt reverts to a snapshot's file. The mark lasts until the file gets an overlay or becomes current."""
+    if (file := on_volume(path)) and not is_leased(file.path, node.csvadm):
+        write_attribute(file.entry, MARK, {"by": current, "revert": True})
+
+
+def check_written(path: Path, node: Node, defined: str | None, advice: str) -> None:
+    """For libvirt: refuses a disk that a domain is about to write if later writes went to another file.
+
+    defined: for a snapshot's file, the disk in the stored definition. It counts if the successor has been given up.
+    """
     try:
         file = on_volume(path)
     except OSError:
@@ -239,17 +255,20 @@ def check_written(path: Path, node: Node) -> None:
     if not file:
         return
     check_backing(file.path, node.resolver)
-    newer = successor(file.entry)
-    if newer is not None and is_given_up(newer, node.resolver):
-        write_attribute(file.entry, MARK, None)
-        newer = None
+    mark = read_attribute(file.entry, MARK)
+    newer, reverted = locate(mark) if mark else None, "revert" in mark
+    if newer is not None and not reverted and is_given_up(newer, file, node.resolver):
+        newer = defined if defined and not is_given_up(defined, file, node.resolver) else None
     if newer is None:
         newer = next((str(overlay.path) for overlay in newer_overlays(file, node.resolver)), None)
-    if newer is not None and not is_leased(file.path, node.csvadm):
-        raise OutOfDate(f"{str(path)!a} is out of date: later writes went to "
-                        f"{ascii(newer) if newer else 'the target of a block job'}. Set the domain's disk to that"
-                        f" file. To start from the older one anyway, run"
-                        f" csv-vm-launch --accept-disk {shlex.quote(str(path))}")
+    if newer is None and mark:
+        write_attribute(file.entry, MARK, None)
+    if newer is not None and (reverted or not is_leased(file.path, node.csvadm)):
+        owner = "it belongs to a snapshot, and " if reverted or defined else ""
+        raise LaunchError(f"{str(path)!a} is out of date: {owner}later writes went to "
+                          f"{ascii(newer) if newer else 'the target of a block job'}. Set the domain's disk to that"
+                          f" file. To start from the older one anyway, run"
+                          f" csv-vm-launch --accept-disk {shlex.quote(str(path))}" + (advice if defined else ""))
 
 
 def is_leased(path: Path, csvadm: Path) -> bool:
