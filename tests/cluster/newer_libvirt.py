@@ -30,7 +30,7 @@ def test_a_failed_revert_does_not_boot_the_snapshots_files(two_snapshots, step):
         assert domain.revert("two", check=False).returncode
     refusal = host.virsh("start", "web1", check=False).stderr
     assert "is out of date" in refusal
-    host.virsh(*refusal.rpartition("virsh")[2].split())
+    host.virsh(*refusal.rpartition("virsh")[2].split()[:2])
     host.virsh("start", "web1")
     domain.expect("read -P 99 0 4k")
     domain.revert("two")
@@ -74,6 +74,9 @@ def test_a_guest_does_not_run_if_libvirt_could_not_add_the_overlays(two_snapshot
         assert "failed to create image file" in domain.revert("one", check=False).stderr
     assert "has no overlay" in host.virsh("resume", "web1", check=False).stderr
     assert host.state("web1") == "paused"
+    host.virsh("managedsave", "web1")
+    assert "is out of date: it belongs to a snapshot" in host.virsh("start", "web1", check=False).stderr
+    host.virsh("managedsave-remove", "web1")
     for name, pattern in (("one", 97), ("two", 98)):
         domain.revert(name)
         domain.expect(f"read -P {pattern} 0 4k")

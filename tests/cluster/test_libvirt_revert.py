@@ -162,3 +162,17 @@ def test_an_unused_overlay_does_not_hide_a_written_one_below_it(web1, top):
     host.node.run(["qemu-img", "commit", written])
     host.virsh("start", "web1")
     web1.expect("read -P 98 0 4k")
+
+
+@pytest.mark.parametrize("web1", ["view"], indirect=True)
+def test_accepting_a_base_outdates_the_top_of_its_chain(web1):
+    host = web1.host
+    for name in ("lower", "upper"):
+        host.virsh("snapshot-create-as", "web1", name, "--disk-only", "--no-metadata")
+        write(host, "write -P 98 0 4k")
+    host.virsh("destroy", "web1")
+    host.node.run([BIN / "csv-vm-launch", "--accept-disk", web1.base])
+    assert "is out of date" in host.virsh("start", "web1", check=False).stderr
+    web1.accept()
+    host.virsh("start", "web1")
+    web1.expect("read -P 98 0 4k")

@@ -70,15 +70,16 @@ def run(name: str, operation: str, node: Node) -> int:
             refusal.write_text(json.dumps([run_of(xml), str(error)]))
         return 0
     if operation == "prepare":
+        snapshots = domain_revert.Snapshots(name)
         if refusal.exists():
             memory, reason = json.loads(refusal.read_text())
             refusal.unlink()
             if memory == run_of(xml):
+                snapshots.check_disks(xml, None, node)  # The reason suggests --accept-disk, which overrides this too.
                 raise LaunchError(reason)
         for file in (node.run_file(vm, "writer"), runs, reverting, holder, bases):
             file.unlink(missing_ok=True)
         is_restore = restoring.exists() and restoring.read_text() == (run_of(xml) or "")
-        snapshots = domain_revert.Snapshots(name)
         revert = None if is_restore else snapshots.revert()
         snapshots.check_disks(xml, revert, node)
         if revert:

@@ -102,8 +102,8 @@ class Snapshots:
                  and any(files_of(each).get(device) == path for each in self.records)}
         for path in newer.keys() & bases:
             stale.mark_reverted(Path(path), newer[path], node)
-        advice = (f"\nIf a revert has failed, repeat it, or return to the newest files with"
-                  f" virsh define {shlex.quote(str(self.definition))}")
+        advice = (f"If a revert has failed, repeat it, or run virsh define {shlex.quote(str(self.definition))} now to"
+                  f" return to the newest files. ")
         for _, path in disks:
             if path in bases:
                 stale.check_backing(Path(path), node.resolver)

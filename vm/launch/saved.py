@@ -104,8 +104,10 @@ def backing_files(xml: ElementTree.Element) -> set[str]:
 
 def accept(path: str) -> None:
     for _, file, lease in leases([path]):
-        stale.write_attribute(file.entry, RECORD,
-                              {"run": ANY_RUN, "epoch": lease.epoch, "written": content_epoch(file, lease.epoch)})
+        accepted = {"run": ANY_RUN, "epoch": lease.epoch}
+        with contextlib.suppress(ValueError):  # This command also replaces a damaged record.
+            accepted["written"] = content_epoch(file, lease.epoch)
+        stale.write_attribute(file.entry, RECORD, accepted)
 
 
 def record(paths: Iterable[str], xml: ElementTree.Element, run: str, writer: Writer, node: Node) -> None:
@@ -203,9 +205,10 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None, revert: R
         accept_disk = f"csv-vm-launch --accept-disk {shlex.quote(path)}"
         for what in changed:
             if revert:
-                raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved. Deleting"
-                                  f" an older snapshot writes to it too, but keeps the content. If nothing else has"
-                                  f" written to it, repeat the revert after {accept_disk}", KEPT)
+                raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved, and that"
+                                  f" memory may ruin it. Choose another snapshot. Deleting an older snapshot also"
+                                  f" counts as a change. If that was the only one, the content is the same, and you"
+                                  f" can repeat the revert after {accept_disk}", KEPT)
             also = ", or a direct disk may have lost writes" if direct else ""
             also += ", or the domain's process csv-vm-launch has missed the save" if ran_unrecorded else ""
             also += "" if run or may_be_older else ", or the XML is not that of virsh save-image-dumpxml"

@@ -220,21 +220,22 @@ def locate(mark: dict[str, Any]) -> str:
     return str(mark["by"])
 
 
-def is_given_up(name: str, older: File, resolver: Resolver) -> bool:
-    """Whether a successor has been removed, or emptied by qemu-img commit. Both make the older file current again.
-
-    The same must hold for each overlay between the two.
-    """
-    seen = {UNKNOWN}
+def descend(name: str, older: File, resolver: Resolver) -> tuple[str | None, bool]:
+    """Follows a chain down to the older file. Returns where it ends instead, and whether its overlays hold data."""
+    seen, holds_data = {UNKNOWN}, False
     while name not in seen and (file := on_volume(Path(name))):
         seen.add(name)
         if file.entry.inode == older.entry.inode:
-            return True
-        overlay = resolver.ask("overlays", file.path)["overlays"][0]
-        if not overlay or overlay["holds_data"]:
-            return False
-        name = overlay["backing"]
-    return is_removed(name)
+            return None, holds_data
+        if overlay := resolver.ask("overlays", file.path)["overlays"][0]:
+            name, holds_data = overlay["backing"], holds_data or overlay["holds_data"]
+    return name, holds_data
+
+
+def is_given_up(name: str, older: File, resolver: Resolver) -> bool:
+    """Whether a successor has been removed, or emptied by qemu-img commit. Both make the older file current again."""
+    end, holds_data = descend(name, older, resolver)
+    return not holds_data and (end is None or is_removed(end))
 
 
 def mark_reverted(path: Path, current: str, node: Node) -> None:
@@ -267,8 +268,8 @@ def check_written(path: Path, node: Node, defined: str | None, advice: str) -> N
         owner = "it belongs to a snapshot, and " if reverted or defined else ""
         raise LaunchError(f"{str(path)!a} is out of date: {owner}later writes went to "
                           f"{ascii(newer) if newer else 'the target of a block job'}. Set the domain's disk to that"
-                          f" file. To start from the older one anyway, run"
-                          f" csv-vm-launch --accept-disk {shlex.quote(str(path))}" + (advice if defined else ""))
+                          f" file. {advice if defined else ''}To start from the older one anyway, run"
+                          f" csv-vm-launch --accept-disk {shlex.quote(str(path))}")
 
 
 def is_leased(path: Path, csvadm: Path) -> bool:
@@ -280,4 +281,7 @@ def is_leased(path: Path, csvadm: Path) -> bool:
 
 def accept(file: File, resolver: Resolver) -> None:
     """Declares a disk current. Its overlays become the outdated ones, since their base will change."""
-    record_switch(newer_overlays(file, resolver), file.entry, str(file.path))
+    outdated, newest = list(newer_overlays(file, resolver)), successor(file.entry)
+    if newest and descend(newest, file, resolver) == (None, True) and (top := on_volume(Path(newest))):
+        outdated.append(top.entry)
+    record_switch(outdated, file.entry, str(file.path))
