@@ -173,12 +173,26 @@ def test_a_snapshots_memory_runs_once_its_overlay_is_removed(hosts, define, plac
     assert host.state("web1") == "running"
 
 
+@contextlib.contextmanager
+def requests_in_order(host):
+    """csvfs must queue a run's id before the next command. libvirtd keeps that order only if no woken thread has to
+    wait for a processor. The hook and the watcher do not inherit this priority.
+    """
+    pid = str(host.node.pid_of("libvirtd"))
+    host.node.run(["chrt", "--all-tasks", "--reset-on-fork", "--fifo", "--pid", "1", pid])
+    try:
+        yield
+    finally:
+        host.node.run(["chrt", "--all-tasks", "--other", "--pid", "0", pid])
+
+
 @pytest.mark.parametrize("before", ["", "suspend web1; resume web1;"], ids=["restore", "resume"])
 def test_a_script_saves_a_guest_as_soon_as_it_runs(hosts, define, place, before):  # noqa: F811
     host = hosts[0]
-    create(host, define())
     script = "".join(f"{before} save web1 {place}/{n}; restore {place}/{n};" for n in range(4))
-    assert not host.virsh(f"{script} save web1 {place}/last").stderr
+    with requests_in_order(host):
+        create(host, define())
+        assert not host.virsh(f"{script} save web1 {place}/last").stderr
     assert CHANGED in host.virsh("restore", f"{place}/3", check=False).stderr
     host.virsh("restore", f"{place}/last")
 
