@@ -13,6 +13,8 @@ csv-vm-launch - start QEMU from a VM definition on a csvfs volume
 
 *csv-vm-launch* *--accept-disk* _FILE_
 
+*csv-vm-launch* *--accept-memory* _FILE_
+
 # DESCRIPTION
 
 csv-vm-launch is the program behind the hook /etc/csvfs/hooks/vm-launch. It checks a definition (*csvfs-vm*(5)), starts
@@ -21,6 +23,9 @@ migration instead of booting. With *--check* it only checks the definition.
 
 It refuses to start a VM from a disk that a snapshot or a mirror has left out of date. *--accept* declares that the disks
 of a definition are the right ones, and *--accept-disk* does the same for one file.
+
+*--accept-memory* lets the saved memory of a libvirt domain run on the disk _FILE_, although csvfs cannot tell that the
+disk is unchanged. It does not declare an outdated file current.
 
 @include docs/INTEGRATION.md The hooks
 

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """virsh snapshot-revert runs a snapshot's memory, and only on the disks that fit it."""
+import shlex
+from xml.etree import ElementTree
+
 import pytest
 
 from harness.instance import BIN
@@ -35,8 +38,23 @@ class Domain:
     def disk(self):
         return self.host.virsh("domblklist", "web1").stdout.split()[1]
 
-    def accept(self):
-        self.host.node.run([BIN / "csv-vm-launch", "--accept-disk", self.disk()])
+    def accept(self, refusal):
+        """Runs the command at the end of a refusal."""
+        self.host.node.run([BIN / "csv-vm-launch", *shlex.split(refusal.rpartition("csv-vm-launch")[2])])
+
+    def refusal(self):
+        return self.host.virsh("start", "web1", check=False).stderr
+
+    def set_disk(self, path, old_xml=None, keep=None):
+        """Edits the definition as a refusal advises. keep: the element that the administrator overlooks."""
+        xml = ElementTree.fromstring(old_xml or self.host.virsh("dumpxml", "web1").stdout)
+        disk = xml.find("devices/disk")
+        disk.find("source").set("file", path)
+        if keep != "driver":
+            disk.find("driver").set("type", "qcow2")
+        for store in disk.findall("backingStore") * (keep != "backingStore"):
+            disk.remove(store)
+        self.host.virsh("define", "/dev/stdin", input=ElementTree.tostring(xml, "unicode"))
 
     def expect(self, *reads):
         assert self.host.state("web1") == "running"
@@ -89,8 +107,9 @@ def test_snapshots_are_reverted_in_any_order_and_after_a_deletion(web1):
     web1.host.virsh("snapshot-delete", "web1", "s1")
     take(4)
     for name in ("s2", "s3") * web1.reverts_external:  # The deletion has written to their files.
-        assert "Deleting an older snapshot" in web1.revert(name, check=False).stderr
-        web1.accept()
+        refusal = web1.revert(name, check=False).stderr
+        assert "Deleting an older snapshot" in refusal
+        web1.accept(refusal)
         web1.revert(name)
     visit(2, 3, 4)
 
@@ -113,8 +132,9 @@ def test_a_snapshots_memory_does_not_run_on_a_written_base(web1, writer):
         overwrite(host, web1.base)
     with second_hook(host, "prepare", f"dd if=/dev/zero of={web1.base} count=1 conv=notrunc" * ("during" in writer)):
         assert CHANGED in host.virsh(*load, check=False).stderr
-    assert CHANGED in host.virsh(*load, check=False).stderr
-    host.node.run([BIN / "csv-vm-launch", "--accept-disk", web1.base])
+    refusal = host.virsh(*load, check=False).stderr
+    assert CHANGED in refusal
+    web1.accept(refusal)
     host.virsh(*load)
     assert host.state("web1") == "running"
 
@@ -172,7 +192,55 @@ def test_accepting_a_base_outdates_the_top_of_its_chain(web1):
         write(host, "write -P 98 0 4k")
     host.virsh("destroy", "web1")
     host.node.run([BIN / "csv-vm-launch", "--accept-disk", web1.base])
-    assert "is out of date" in host.virsh("start", "web1", check=False).stderr
-    web1.accept()
+    refusal = web1.refusal()
+    assert "is out of date" in refusal
+    web1.accept(refusal)
     host.virsh("start", "web1")
     web1.expect("read -P 98 0 4k")
+
+
+@pytest.mark.parametrize("web1", ["view"], indirect=True)
+def test_the_newest_file_does_not_start_with_the_chain_of_an_old_definition(web1):
+    """libvirt prefers the XML's format and backing files to those in the image."""
+    host, old = web1.host, []
+    for offset in ("1M", "2M"):
+        old.append(host.virsh("dumpxml", "web1").stdout)
+        host.virsh("snapshot-create-as", "web1", offset, "--disk-only", "--no-metadata")
+        write(host, f"write -P 98 {offset} 4k")
+    newest = web1.disk()
+    host.virsh("destroy", "web1")
+    for xml, overlooked in ((old[1], "backingStore"), (old[0], "backingStore"), (old[0], "driver")):
+        web1.set_disk(newest, xml, overlooked)
+        assert "is an overlay of" in web1.refusal()
+    web1.set_disk(newest, old[1], "backingStore")
+    host.virsh("snapshot-create-as", "web1", "above", "--disk-only", "--no-metadata")
+    assert "is an overlay of" in web1.refusal()
+    web1.set_disk(newest)
+    host.virsh("start", "web1")
+    write(host, "write -P 99 1028k 4k")  # QEMU copies the rest of this cluster from its chain.
+    web1.expect("read -P 97 0 4k", "read -P 98 1M 4k", "read -P 98 2M 4k")
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_a_copied_chain_starts_with_the_backing_files_of_its_definition(web1):
+    host, place = web1.host, web1.place
+    for name in ("lower", "upper"):
+        host.virsh("snapshot-create-as", "web1", name, "--disk-only", "--no-metadata")
+        write(host, "write -P 98 0 4k")
+    host.virsh("destroy", "web1")
+    host.node.run(["sh", "-c", f"mkdir {place}/copy && cp -a {place}/b.* {place}/copy"])
+    xml = host.virsh("dumpxml", "web1").stdout
+    host.virsh("define", "/dev/stdin", input=xml.replace(f"{place}/b.", f"{place}/copy/b."))
+    host.virsh("start", "web1")
+    web1.expect("read -P 98 0 4k")
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_a_listed_snapshot_is_reverted_by_removing_its_overlay(web1):
+    web1.host.virsh("snapshot-create-as", "web1", "one", "--disk-only")
+    write(web1.host, "write -P 98 0 4k")
+    web1.host.virsh("destroy", "web1")
+    web1.host.node.run(["rm", web1.disk()])
+    web1.set_disk(web1.base)
+    web1.host.virsh("start", "web1")
+    web1.expect("read -P 97 0 4k")

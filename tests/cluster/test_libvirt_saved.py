@@ -94,6 +94,8 @@ def test_saved_memory_runs_only_on_the_disk_that_it_has_left(hosts, define, plac
     hosts[1].node.run(["dd", "if=/dev/zero", f"of={disk}@raw", "count=1", "conv=notrunc"])
     assert refused("restore", "/run/second.save")
     host.node.run([BIN / "csv-vm-launch", "--accept-disk", f"{disk}@raw"])
+    assert refused("restore", "/run/second.save")
+    host.node.run([BIN / "csv-vm-launch", "--accept-memory", f"{disk}@raw"])
     host.virsh("restore", "/run/second.save")
 
 
@@ -129,7 +131,7 @@ def test_a_write_during_a_restore_is_noticed(hosts, define, place, check_fails):
     with second_hook(host, "prepare", f"dd if=/dev/zero of={disk} count=1 conv=notrunc" + damage * check_fails):
         assert ("cannot check" if check_fails else CHANGED) in host.virsh("start", "web1", check=False).stderr
     assert host.state("web1") == "shut off"
-    host.node.run([BIN / "csv-vm-launch", "--accept-disk", disk])
+    host.node.run([BIN / "csv-vm-launch", "--accept-memory", disk])
     host.virsh("start", "web1")
     assert "restored" in host.virsh("domstate", "--reason", "web1").stdout
 
@@ -177,6 +179,7 @@ def test_a_snapshots_memory_runs_once_its_overlay_is_removed(hosts, define, plac
 def requests_in_order(host):
     """csvfs must queue a run's id before the next command. libvirtd keeps that order only if no woken thread has to
     wait for a processor. The hook and the watcher do not inherit this priority.
+    test_a_save_that_comes_before_the_new_id_loses_nothing covers the other order.
     """
     pid = str(host.node.pid_of("libvirtd"))
     host.node.run(["chrt", "--all-tasks", "--reset-on-fork", "--fifo", "--pid", "1", pid])
@@ -195,6 +198,21 @@ def test_a_script_saves_a_guest_as_soon_as_it_runs(hosts, define, place, before)
         assert not host.virsh(f"{script} save web1 {place}/last").stderr
     assert CHANGED in host.virsh("restore", f"{place}/3", check=False).stderr
     host.virsh("restore", f"{place}/last")
+
+
+def test_a_save_that_comes_before_the_new_id_loses_nothing(hosts, define, place):  # noqa: F811
+    host, accept = hosts[0], [BIN / "csv-vm-launch", "--accept-memory", f"{place}/a.vhd@raw"]
+    host.virsh("define", define())
+    host.virsh("start", "web1")
+    wait_until("the id of the run", lambda: host.run_id("web1"))
+    assert "is in use" in host.node.run(accept, check=False).stderr
+    with late_watcher(host.node) as watcher:
+        host.virsh("suspend web1; resume web1; managedsave web1")
+    wait_gone(host.node, watcher)
+    assert "--accept-memory" in host.virsh("start", "web1", check=False).stderr
+    host.node.run(accept)
+    host.virsh("start", "web1")
+    assert "restored" in host.virsh("domstate", "--reason", "web1").stdout
 
 
 def test_memory_is_checked_although_the_first_check_was_killed(hosts, define, place):  # noqa: F811

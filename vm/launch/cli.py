@@ -15,7 +15,9 @@ from .node import Node
 USAGE = """usage: vm-launch DEFINITION [INCOMING-URI]
        vm-launch --check DEFINITION
        vm-launch --accept DEFINITION
-       csv-vm-launch --accept-disk FILE"""
+       csv-vm-launch --accept-disk FILE
+       csv-vm-launch --accept-memory FILE"""
+OPTIONS = ("--check", "--accept", "--accept-disk", "--accept-memory")
 URI = re.compile(r"tcp:(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-fA-F:]+\]|[A-Za-z0-9][A-Za-z0-9.-]*):(\d{1,5})")
 
 
@@ -27,6 +29,13 @@ def check_uri(uri: str) -> str:
     if uri != "defer" and not (match and int(match[3]) < 65536):
         raise LaunchError(f"incoming {uri!a:.80}: wanted tcp:ADDRESS:PORT, defer or -")
     return uri
+
+
+def find_disk(path: str) -> files.File:
+    if file := files.on_volume(Path(path)):
+        return file
+    why = "is not a file on a csvfs volume" if os.path.exists(path) else "does not exist"
+    raise LaunchError(f"{path!a} {why}. Give the path of the disk")
 
 
 def report(text: str) -> None:
@@ -47,7 +56,7 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
         print(USAGE)
         return 0
     hook = words[:1] == ["--libvirt-hook"] and len(words) == 3
-    if not hook and (len(words) not in (1, 2) or words in (["--check"], ["--accept"], ["--accept-disk"])):
+    if not hook and (len(words) not in (1, 2) or (len(words) == 1 and words[0] in OPTIONS)):
         print(USAGE, file=sys.stderr)
         return INVALID
     os.umask(0o077)
@@ -57,13 +66,10 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
             from . import domain_hook  # A migration waits for vm-launch, which needs no XML parser.
             return domain_hook.run(words[1], words[2], node)
         if words[0] == "--accept-disk":
-            file = files.on_volume(Path(words[1]))
-            if not file:
-                why = "is not a file on a csvfs volume" if os.path.exists(words[1]) else "does not exist"
-                raise LaunchError(f"{words[1]!a} {why}. Give the path of the disk")
-            stale.accept(file, node.resolver)
+            stale.accept(find_disk(words[1]), node.resolver)
+        elif words[0] == "--accept-memory":
             from . import saved
-            saved.accept(words[1])
+            saved.accept(str(find_disk(words[1]).path))
         elif words[0] == "--check":
             definition.load(Path(words[1]), node)
         elif words[0] == "--accept":

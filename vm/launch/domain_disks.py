@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 from . import containers, domain, stale
 from .containers import Container
 from .errors import LaunchError
-from .files import File, on_volume
+from .files import File, find, on_volume
 from .node import Node
 from .resolver import check
 
@@ -19,11 +19,7 @@ def disks(xml: ElementTree.Element) -> Iterator[tuple[File, str, bool]]:
     """The domain's files on a volume, with QEMU's driver for each, and whether the guest can write it."""
     for disk in xml.iterfind("devices/disk"):
         path, driver = domain.disk_path(xml, disk), disk.find("driver")
-        try:
-            file = on_volume(Path(path)) if path else None
-        except OSError:
-            continue  # libvirt reports it
-        if file:
+        if file := find(path):
             yield (file, "raw" if driver is None else driver.get("type", "raw"),
                    disk.find("readonly") is None and disk.find("transient") is None)
 

@@ -23,7 +23,7 @@ import subprocess
 import sys
 from xml.etree import ElementTree
 
-from . import domain, domain_direct, domain_disks, domain_revert, domain_watch, helpers, saved, shared
+from . import domain, domain_direct, domain_disks, domain_revert, domain_stale, domain_watch, helpers, saved, shared
 from .errors import KEPT, LaunchError
 from .node import Node
 from .runs import run_of
@@ -75,13 +75,13 @@ def run(name: str, operation: str, node: Node) -> int:
             memory, reason = json.loads(refusal.read_text())
             refusal.unlink()
             if memory == run_of(xml):
-                snapshots.check_disks(xml, None, node)  # The reason suggests --accept-disk, which overrides this too.
+                domain_stale.check(xml, snapshots, [], node)  # This refusal is more useful: it names the newer file.
                 raise LaunchError(reason)
         for file in (node.run_file(vm, "writer"), runs, reverting, holder, bases):
             file.unlink(missing_ok=True)
         is_restore = restoring.exists() and restoring.read_text() == (run_of(xml) or "")
         revert = None if is_restore else snapshots.revert()
-        snapshots.check_disks(xml, revert, node)
+        domain_stale.check(xml, snapshots, revert.bases if revert else [], node)
         if revert:
             saved.admit(xml, node, revert=revert)
             node.run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)

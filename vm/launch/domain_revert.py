@@ -12,14 +12,12 @@ against a resume. The watcher ends both when it sees the new overlays.
 import contextlib
 import json
 import os
-import shlex
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import domain, stale
+from . import domain
 from .files import on_volume
-from .node import Node
 
 DEFINITIONS = Path("/etc/libvirt/qemu")
 SNAPSHOTS = Path("/var/lib/libvirt/qemu/snapshot")
@@ -95,17 +93,16 @@ class Snapshots:
                           [path for device, path in files if device not in kinds])
         return None
 
-    def check_disks(self, xml: ElementTree.Element, revert: Revert | None, node: Node) -> None:
-        """Refuses a start from files that are out of date, except those that will get overlays."""
-        disks, bases = domain.lasting_disks(xml).items(), revert.bases if revert else []
-        newer = {path: self.defined[device] for device, path in disks if self.defined.get(device, path) != path
-                 and any(files_of(each).get(device) == path for each in self.records)}
-        for path in newer.keys() & bases:
-            stale.mark_reverted(Path(path), newer[path], node)
-        advice = (f"If a revert has failed, repeat it, or run virsh define {shlex.quote(str(self.definition))} now to"
-                  f" return to the newest files. ")
-        for _, path in disks:
-            if path in bases:
-                stale.check_backing(Path(path), node.resolver)
-            else:
-                stale.check_written(Path(path), node, newer.get(path), advice)
+    def later_files(self, device: str, path: str) -> list[str]:
+        """If the path belongs to a snapshot, these are the device's files in the definition and the current snapshot.
+
+        After a failed revert, any edit stores the snapshot's definition, but the current snapshot stays.
+        """
+        if all(files_of(each).get(device) != path for each in self.records):
+            return []
+        names = [self.defined.get(device)]
+        for current in (each for each in self.records if each.findtext("active") == "1"):
+            disks = current.findall("revertDisks/disk") or current.findall("disks/disk")
+            names += [domain.source_path(source) for disk in disks if disk.get("name") == device
+                      for source in disk.iterfind("source")] or [files_of(current).get(device)]
+        return [name for name in names if name]

@@ -71,3 +71,11 @@ def on_volume(path: Path) -> File | None:
         return None
     root = csvfs_mount(entry.path)
     return File(entry, root) if root and stat.S_ISREG(entry.status.st_mode) else None
+
+
+def find(name: str | None) -> File | None:
+    """Like on_volume(), for a name that QEMU will open. QEMU reports any error."""
+    try:
+        return on_volume(Path(name)) if name else None
+    except OSError:
+        return None

@@ -5,6 +5,9 @@ A snapshot or a dump stores the memory and then resumes the guest, so each resum
 XML, so the id follows a moment later. The log RUN_DIR/vm/NAME.runs has the order of both: the lock manager appends a
 disk's path before each resume or attachment, and the watcher appends each id before it sends it to libvirt. No memory
 has an id that is still queued in libvirt, so the lock manager does not outdate that one.
+
+libvirt's workers do not promise to keep the queue's order. A save that overtakes the id has that of the previous run,
+and is refused like that run's memory. To prevent this, the lock manager would have to block libvirtd's event loop.
 """
 import fcntl
 import os

@@ -103,7 +103,10 @@ def backing_files(xml: ElementTree.Element) -> set[str]:
 
 
 def accept(path: str) -> None:
+    """Lets any memory run on this disk until its next writer opens it."""
     for _, file, lease in leases([path]):
+        if lease.alive:
+            raise LaunchError(f"{path!a} is in use, so no saved memory fits it. csvadm vm list shows where it is used")
         accepted = {"run": ANY_RUN, "epoch": lease.epoch}
         with contextlib.suppress(ValueError):  # This command also replaces a damaged record.
             accepted["written"] = content_epoch(file, lease.epoch)
@@ -202,20 +205,20 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None, revert: R
         if changed and lease.alive and not loader:
             raise LaunchError(f"{path!a} has been changed or replaced since the domain's memory was saved, and is in"
                               f" use now. csvadm vm list shows where the domain runs", KEPT)
-        accept_disk = f"csv-vm-launch --accept-disk {shlex.quote(path)}"
+        override = f"csv-vm-launch --accept-memory {shlex.quote(path)}"
         for what in changed:
             if revert:
                 raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved, and that"
                                   f" memory may ruin it. Choose another snapshot. Deleting an older snapshot also"
                                   f" counts as a change. If that was the only one, the content is the same, and you"
-                                  f" can repeat the revert after {accept_disk}", KEPT)
+                                  f" can repeat the revert after {override}", KEPT)
             also = ", or a direct disk may have lost writes" if direct else ""
             also += ", or the domain's process csv-vm-launch has missed the save" if ran_unrecorded else ""
             also += "" if run or may_be_older else ", or the XML is not that of virsh save-image-dumpxml"
             raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved{also}, and"
                               f" that memory would ruin it. Restore a later save if there is one. Otherwise boot the"
                               f" domain: virsh start --force-boot discards a managed save. If the disk's content is"
-                              f" the same, run {accept_disk}", KEPT)
+                              f" the same, run {override}", KEPT)
 
 
 def admit(xml: ElementTree.Element, node: Node, loader: Writer | None = None,

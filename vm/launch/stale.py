@@ -21,7 +21,7 @@ from typing import Any
 
 from .definition import Definition, Disk
 from .errors import LaunchError
-from .files import Entry, File, csvfs_mount, on_volume
+from .files import Entry, File, csvfs_mount, find, on_volume
 from .node import Node
 from .resolver import Resolver
 
@@ -232,44 +232,24 @@ def descend(name: str, older: File, resolver: Resolver) -> tuple[str | None, boo
     return name, holds_data
 
 
-def is_given_up(name: str, older: File, resolver: Resolver) -> bool:
-    """Whether a successor has been removed, or emptied by qemu-img commit. Both make the older file current again."""
-    end, holds_data = descend(name, older, resolver)
-    return not holds_data and (end is None or is_removed(end))
-
-
-def mark_reverted(path: Path, current: str, node: Node) -> None:
+def mark_reverted(file: File, current: str, node: Node) -> None:
     """Before libvirt reverts to a snapshot's file. The mark lasts until the file gets an overlay or becomes current."""
-    if (file := on_volume(path)) and not is_leased(file.path, node.csvadm):
+    if not is_leased(file.path, node.csvadm):
         write_attribute(file.entry, MARK, {"by": current, "revert": True})
 
 
-def check_written(path: Path, node: Node, defined: str | None, advice: str) -> None:
-    """For libvirt: refuses a disk that a domain is about to write if later writes went to another file.
-
-    defined: for a snapshot's file, the disk in the stored definition. It counts if the successor has been given up.
-    """
-    try:
-        file = on_volume(path)
-    except OSError:
-        return  # libvirt reports it
-    if not file:
-        return
-    check_backing(file.path, node.resolver)
-    mark = read_attribute(file.entry, MARK)
-    newer, reverted = locate(mark) if mark else None, "revert" in mark
-    if newer is not None and not reverted and is_given_up(newer, file, node.resolver):
-        newer = defined if defined and not is_given_up(defined, file, node.resolver) else None
-    if newer is None:
-        newer = next((str(overlay.path) for overlay in newer_overlays(file, node.resolver)), None)
-    if newer is None and mark:
-        write_attribute(file.entry, MARK, None)
-    if newer is not None and (reverted or not is_leased(file.path, node.csvadm)):
-        owner = "it belongs to a snapshot, and " if reverted or defined else ""
-        raise LaunchError(f"{str(path)!a} is out of date: {owner}later writes went to "
-                          f"{ascii(newer) if newer else 'the target of a block job'}. Set the domain's disk to that"
-                          f" file. {advice if defined else ''}To start from the older one anyway, run"
-                          f" csv-vm-launch --accept-disk {shlex.quote(str(path))}")
+def failed_revert(file: File, resolver: Resolver) -> Entry | None:
+    """The file with that mark: this one, or one that has since got empty overlays up to this one."""
+    above = set()
+    while "revert" not in (mark := read_attribute(file.entry, MARK)):
+        above.add(file.entry.inode)
+        overlay = resolver.ask("overlays", file.path)["overlays"][0]
+        lower = find(overlay["backing"]) if overlay and not overlay["holds_data"] else None
+        if not lower or lower.entry.inode in above:
+            return None
+        file = lower
+    newest = on_volume(Path(mark["by"]))  # A later revert removes it.
+    return file.entry if not above or (newest and newest.entry.inode not in above) else None
 
 
 def is_leased(path: Path, csvadm: Path) -> bool:
@@ -284,4 +264,6 @@ def accept(file: File, resolver: Resolver) -> None:
     outdated, newest = list(newer_overlays(file, resolver)), successor(file.entry)
     if newest and descend(newest, file, resolver) == (None, True) and (top := on_volume(Path(newest))):
         outdated.append(top.entry)
+    if reverted := failed_revert(file, resolver):
+        outdated.append(reverted)
     record_switch(outdated, file.entry, str(file.path))
