@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Refuses to start a libvirt domain whose XML describes an earlier state of a disk (stale.py)."""
+import itertools
 import shlex
 from xml.etree import ElementTree
 
@@ -11,11 +12,25 @@ from .node import Node
 from .resolver import Resolver
 
 
-def newest_of(names: list[str], resolver: Resolver) -> str | None:
+def refused_below(top: File, uuid: str | None, resolver: Resolver) -> str | None:
+    """A snapshot of a refused definition only adds empty overlays. Returns the newer file of that refusal."""
+    above = []
+    for (upper, holds_data), (lower, _) in itertools.pairwise(stale.chain(top, resolver)):
+        if holds_data:
+            break
+        above.append(upper.entry.inode)
+        refused = stale.read_attribute(lower.entry, stale.REFUSED)
+        newer = find(refused.get("by"))  # A later revert removes it.
+        if newer and refused["domain"] == uuid and newer.entry.inode not in above:
+            return str(refused["by"])
+    return None
+
+
+def newest_of(names: list[str], uuid: str | None, resolver: Resolver) -> str | None:
     """The first of these files, or of their successors, that still exists."""
     for name in names:
         file = find(name)
-        newest = (file and stale.successor(stale.failed_revert(file, resolver) or file.entry)) or name
+        newest = (file and (stale.successor(file.entry) or refused_below(file, uuid, resolver))) or name
         if not stale.is_removed(newest):
             return newest
     return None
@@ -23,27 +38,30 @@ def newest_of(names: list[str], resolver: Resolver) -> str | None:
 
 def is_given_up(name: str, older: File, resolver: Resolver) -> bool:
     """Whether a successor has been removed, or emptied by qemu-img commit. Both make the older file current again."""
-    end, holds_data = stale.descend(name, older, resolver)
+    end, holds_data = stale.descend(name, older.entry, resolver)
     return not holds_data and (end is None or stale.is_removed(end))
 
 
-def later_writes(file: File, listed: list[str], node: Node) -> str | None:
-    """The file that has them, or UNKNOWN. If there is none, this removes the file's mark.
+def later_writes(file: File, listed: list[str], uuid: str | None, node: Node) -> str | None:
+    """The file that has them, or UNKNOWN. This also updates the file's attributes.
 
     listed: where libvirt has the disk. A revert removes the successor, and the disk goes on in another branch.
     """
-    if reverted := stale.failed_revert(file, node.resolver):
-        left = stale.successor(reverted)
-        return newest_of([left or "", *listed], node.resolver) or left
-    newer = marked = stale.successor(file.entry)
-    if marked is not None and is_given_up(marked, file, node.resolver):
-        newest = newest_of(listed, node.resolver)
-        newer = newest if newest and not is_given_up(newest, file, node.resolver) else None
-    if newer is None:
-        newer = next((str(overlay.path) for overlay in stale.newer_overlays(file, node.resolver)), None)
-    if newer is None and marked is not None:
+    resolver, mark = node.resolver, stale.read_attribute(file.entry, stale.MARK)
+    if left := mark["by"] if "revert" in mark else refused_below(file, uuid, resolver):
+        return newest_of([left, *listed], uuid, resolver) or left
+    newer = stale.locate(mark) if mark else None
+    if newer is not None and is_given_up(newer, file, resolver):
+        newest = newest_of(listed, uuid, resolver)
+        newer = newest if newest and not is_given_up(newest, file, resolver) else None
+    if newer is None and (overlay := next(stale.newer_overlays(file, resolver), None)):
+        newer = newest_of([str(overlay.path)], uuid, resolver) or str(overlay.path)
+    if newer is None and mark:
         stale.write_attribute(file.entry, stale.MARK, None)
-    return None if newer is None or stale.is_leased(file.path, node.csvadm) else newer
+    if newer is None or stale.is_leased(file.path, node.csvadm):
+        return None
+    stale.write_attribute(file.entry, stale.REFUSED, {"by": newer, "domain": uuid})
+    return newer
 
 
 def has_wrong_chain(layer: ElementTree.Element, top: File, backing: File, resolver: Resolver) -> bool:
@@ -58,7 +76,7 @@ def has_wrong_chain(layer: ElementTree.Element, top: File, backing: File, resolv
     if not named or named.entry.inode == backing.entry.inode:
         return False
     for upper, lower in ((backing, named), (named, backing)):
-        end, holds_data = stale.descend(str(upper.path), lower, resolver)
+        end, holds_data = stale.descend(str(upper.path), lower.entry, resolver)
         if end is None:
             return holds_data
     return bool(stale.read_attribute(named.entry, stale.MARK))
@@ -81,23 +99,55 @@ def check_chains(xml: ElementTree.Element, node: Node) -> None:
                                   f" qcow2, and remove its <backingStore>")
 
 
+def check_ruined(xml: ElementTree.Element, path: str, top: File, node: Node) -> list[File]:
+    """Returns the files of the chain. Empty overlays fit any backing file."""
+    named = {file.entry.inode for name in domain.backing_files(xml, path) if (file := find(name))}
+    layers, written = [top], False
+    for (upper, holds_data), (lower, _) in itertools.pairwise(stale.chain(top, node.resolver)):
+        if named and lower.entry.inode not in named:
+            break  # The XML names copies.
+        layers.append(lower)
+        written |= holds_data
+        if written and stale.read_attribute(upper.entry, stale.RUINED).get("base") == lower.entry.status.st_ino \
+                and not stale.is_leased(top.path, node.csvadm):
+            raise LaunchError(f"{str(upper.path)!a} no longer fits its backing file {str(lower.path)!a}, which a commit"
+                              f" or --accept-disk has made the disk again. Set the domain's disk to that file and its"
+                              f" format, without a <backingStore>. To start on mixed data anyway, run"
+                              f" csv-vm-launch --accept-disk {shlex.quote(path)}")
+    return layers
+
+
+def refusal(device: str, path: str, newer: str, snapshots: Snapshots) -> LaunchError:
+    owner = "it belongs to a snapshot, and " if snapshots.later_files(device, path) else ""
+    advice = (f"If a revert has failed, repeat it, or run virsh define {shlex.quote(str(snapshots.definition))} to"
+              f" return to the newest files. ") if owner and snapshots.defined.get(device) == newer else ""
+    return LaunchError(f"{path!a} is out of date: {owner}later writes went to "
+                       f"{ascii(newer) if newer else 'the target of a block job'}. Set the domain's disk to that"
+                       f" file and its format, without a <backingStore>. {advice}To start from the older one anyway,"
+                       f" which ruins its overlays, run csv-vm-launch --accept-disk {shlex.quote(path)}")
+
+
 def check(xml: ElementTree.Element, snapshots: Snapshots, bases: list[str], node: Node) -> None:
-    """bases: the files of a revert, which will get overlays. They are marked before anything can fail."""
+    """bases: the files of a revert, which will get overlays. saved.py checks their chains.
+
+    All disks get their attributes before the first is refused.
+    """
+    uuid, refusals, layers = xml.findtext("uuid"), [], []
     disks = [(device, path, file) for device, path in domain.lasting_disks(xml).items() if (file := find(path))]
     for device, path, file in disks:
-        newest = newest_of(snapshots.later_files(device, path), node.resolver) if path in bases else None
-        if newest and newest != path:
-            stale.mark_reverted(file, newest, node)
-    for device, path, file in disks:
-        stale.check_backing(file.path, node.resolver)
         listed = snapshots.later_files(device, path)
-        if path in bases or (newer := later_writes(file, listed, node)) is None:
-            continue
-        owner = "it belongs to a snapshot, and " if listed else ""
-        advice = (f"If a revert has failed, repeat it, or run virsh define {shlex.quote(str(snapshots.definition))} to"
-                  f" return to the newest files. ") if listed and snapshots.defined.get(device) == newer else ""
-        raise LaunchError(f"{path!a} is out of date: {owner}later writes went to "
-                          f"{ascii(newer) if newer else 'the target of a block job'}. Set the domain's disk to that"
-                          f" file and its format, without a <backingStore>. {advice}To start from the older one anyway,"
-                          f" run csv-vm-launch --accept-disk {shlex.quote(path)}")
+        if path not in bases:
+            if (newer := later_writes(file, listed, uuid, node)) is not None:
+                refusals.append(refusal(device, path, newer, snapshots))
+        elif (newer := newest_of(listed, uuid, node.resolver)) and newer != path \
+                and not stale.is_leased(file.path, node.csvadm):
+            stale.write_attribute(file.entry, stale.MARK, {"by": newer, "revert": True})
+            stale.write_attribute(file.entry, stale.REFUSED, {"by": newer, "domain": uuid})
+    if refusals:
+        raise refusals[0]
+    for _, path, file in disks:
+        stale.check_backing(file.path, node.resolver)
+        layers += [] if path in bases else check_ruined(xml, path, file, node)
     check_chains(xml, node)
+    for layer in layers:
+        stale.trust(layer)

@@ -22,7 +22,7 @@ from xml.etree import ElementTree
 
 from . import direct, domain, domain_revert, helpers, libvirt_rpc, runs, saved, stale
 from .errors import LaunchError
-from .files import on_volume
+from .files import find, on_volume
 from .node import Node
 
 ACTIVE_DOMAINS = Path("/run/libvirt/qemu")
@@ -77,7 +77,7 @@ def has_ended(qemu: int) -> bool:
     return bool(select.select([qemu], [], [], 0)[0])
 
 
-def record_changes(xml: ElementTree.Element, written: dict[str, list[str]]) -> dict[str, str]:
+def record_changes(xml: ElementTree.Element, written: dict[str, list[str]], node: Node) -> dict[str, str]:
     """written: every file that each device has used, the current one last.
     Returns the successor of each file that a device has just left.
     """
@@ -91,6 +91,11 @@ def record_changes(xml: ElementTree.Element, written: dict[str, list[str]]) -> d
             earlier = [other for other in before if other != path]
             new, *old = (on_volume(Path(each)) for each in (path, *earlier))
             stale.record_switch([file.entry for file in old if file], new.entry if new else None, path)
+            chain = [path, *domain.backing_files(xml, path)]
+            if new and before and before[-1] not in chain:
+                stale.ruin_overlays(new, node.resolver)
+            for layer in filter(None, map(find, chain)):
+                stale.trust(layer)
             written[device] = [*earlier, path]
             left.update(dict.fromkeys(before[-1:], path))
     return left
@@ -184,7 +189,7 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: Text
                 has_run = held and read_status(name, ".[@state='running']") is not None
                 for path in held.keys() - set(() if has_run else saved.private_disks(now)):
                     held.pop(path).release()
-                left.update(record_changes(now, written))
+                left.update(record_changes(now, written, node))
                 record_left(left, xml, log, writer, node)
                 left.clear()
                 note(lock, written)
@@ -254,7 +259,7 @@ def finish(name: str, xml: ElementTree.Element, node: Node) -> None:
             time.sleep(0.01)
         lock_path(name).unlink()
         if ended and (written := lock.read()):
-            left = record_changes(xml, json.loads(written))
+            left = record_changes(xml, json.loads(written), node)
             if writer := saved.Writer.load(vm, node):  # The watcher of an older release has none.
                 record_left(left, xml, runs.Log(node.run_file(vm, "runs")), writer, node)
             node.run_file(vm, "writer").unlink()

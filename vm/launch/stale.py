@@ -22,11 +22,12 @@ from typing import Any
 from .definition import Definition, Disk
 from .errors import LaunchError
 from .files import Entry, File, csvfs_mount, find, on_volume
-from .node import Node
 from .resolver import Resolver
 
 MARK = "trusted.csvfs.replaced"
 ORIGIN = "trusted.csvfs.replaces"
+RUINED = "trusted.csvfs.ruined"  # on an overlay whose backing file has become the disk again
+REFUSED = "trusted.csvfs.refused"  # on a file that a domain has tried to start from
 OVERLAYS = "user.csvfs.overlays"
 PARENT = "user.csvfs.parent"
 RAW_MARK = "trusted.csvfs.raw"  # include/csv/disk.h
@@ -98,29 +99,61 @@ def possible_overlays(base: File) -> Iterator[Path]:
                     yield path
 
 
-def newer_files(base: File) -> Iterator[Path]:
-    """An older overlay has been committed into base, or is ruined already."""
+def other_files(base: File, since_ns: int) -> Iterator[Path]:
     for path in possible_overlays(base):
         with contextlib.suppress(OSError):  # It may be gone.
             status = path.lstat()
             if (stat.S_ISREG(status.st_mode) and (status.st_dev, status.st_ino) != base.entry.inode
-                    and status.st_mtime_ns >= base.entry.status.st_mtime_ns):
+                    and status.st_mtime_ns >= since_ns):
                 yield path
 
 
-def newer_overlays(base: File, resolver: Resolver) -> Iterator[Entry]:
-    """The overlays of base that hold data written after base's last change."""
-    pending = newer_files(base)
+def overlays(base: File, resolver: Resolver, since_ns: int = 0) -> Iterator[tuple[Entry, bool]]:
+    """Each overlay of base, and whether it holds data."""
+    pending = other_files(base, since_ns)
     while paths := list(itertools.islice(pending, FILES_PER_QUESTION)):
         for path, overlay in zip(paths, resolver.ask("overlays", *paths)["overlays"]):
             with contextlib.suppress(OSError):
-                if overlay and overlay["holds_data"] and os.path.samestat(os.stat(overlay["backing"]),
-                                                                          base.entry.status):
-                    beside = path.parent == base.path.parent
-                    file = None if beside else on_volume(path)
-                    entry = file.entry if file else Entry(base.entry.parent, path.name)
-                    if (newer := successor(entry)) is None or is_removed(newer):
-                        yield entry
+                if overlay and os.path.samestat(os.stat(overlay["backing"]), base.entry.status):
+                    file = None if path.parent == base.path.parent else on_volume(path)
+                    yield file.entry if file else Entry(base.entry.parent, path.name), overlay["holds_data"]
+
+
+def newer_overlays(base: File, resolver: Resolver, below: tuple[tuple[int, int], ...] = ()) -> Iterator[Entry]:
+    """The overlays above base that lead to later writes. An older one has been committed into base, or is ruined."""
+    for entry, holds_data in overlays(base, resolver, base.entry.status.st_mtime_ns):
+        with contextlib.suppress(OSError):
+            if (newer := successor(entry)) is not None and not is_removed(newer):
+                end, data_above = descend(newer, entry, resolver)
+                if end is not None:
+                    continue
+                holds_data |= data_above
+            if holds_data:
+                yield entry
+            elif entry.inode not in below:
+                yield from newer_overlays(File(entry, base.root), resolver, (*below, base.entry.inode))
+
+
+def chain(file: File | None, resolver: Resolver) -> Iterator[tuple[File, bool]]:
+    """A file and its backing files, each with whether it holds data."""
+    seen = set()
+    while file and file.entry.inode not in seen:
+        seen.add(file.entry.inode)
+        overlay = resolver.ask("overlays", file.path)["overlays"][0]
+        yield file, not overlay or overlay["holds_data"]
+        file = find(overlay["backing"]) if overlay else None
+
+
+def ruin_overlays(base: File, resolver: Resolver) -> None:
+    for entry, _ in overlays(base, resolver):
+        write_attribute(entry, RUINED, {"base": base.entry.status.st_ino})
+
+
+def trust(layer: File) -> None:
+    """For each file of a chain that is in use or accepted. Most have neither attribute, and some are read-only."""
+    for name in (RUINED, REFUSED):
+        if read_attribute(layer.entry, name):
+            write_attribute(layer.entry, name, None)
 
 
 def refusal(definition: Definition, disk: Disk, newer: str) -> LaunchError:
@@ -220,36 +253,16 @@ def locate(mark: dict[str, Any]) -> str:
     return str(mark["by"])
 
 
-def descend(name: str, older: File, resolver: Resolver) -> tuple[str | None, bool]:
+def descend(name: str, older: Entry, resolver: Resolver) -> tuple[str | None, bool]:
     """Follows a chain down to the older file. Returns where it ends instead, and whether its overlays hold data."""
     seen, holds_data = {UNKNOWN}, False
     while name not in seen and (file := on_volume(Path(name))):
         seen.add(name)
-        if file.entry.inode == older.entry.inode:
+        if file.entry.inode == older.inode:
             return None, holds_data
         if overlay := resolver.ask("overlays", file.path)["overlays"][0]:
             name, holds_data = overlay["backing"], holds_data or overlay["holds_data"]
     return name, holds_data
-
-
-def mark_reverted(file: File, current: str, node: Node) -> None:
-    """Before libvirt reverts to a snapshot's file. The mark lasts until the file gets an overlay or becomes current."""
-    if not is_leased(file.path, node.csvadm):
-        write_attribute(file.entry, MARK, {"by": current, "revert": True})
-
-
-def failed_revert(file: File, resolver: Resolver) -> Entry | None:
-    """The file with that mark: this one, or one that has since got empty overlays up to this one."""
-    above = set()
-    while "revert" not in (mark := read_attribute(file.entry, MARK)):
-        above.add(file.entry.inode)
-        overlay = resolver.ask("overlays", file.path)["overlays"][0]
-        lower = find(overlay["backing"]) if overlay and not overlay["holds_data"] else None
-        if not lower or lower.entry.inode in above:
-            return None
-        file = lower
-    newest = on_volume(Path(mark["by"]))  # A later revert removes it.
-    return file.entry if not above or (newest and newest.entry.inode not in above) else None
 
 
 def is_leased(path: Path, csvadm: Path) -> bool:
@@ -262,8 +275,9 @@ def is_leased(path: Path, csvadm: Path) -> bool:
 def accept(file: File, resolver: Resolver) -> None:
     """Declares a disk current. Its overlays become the outdated ones, since their base will change."""
     outdated, newest = list(newer_overlays(file, resolver)), successor(file.entry)
-    if newest and descend(newest, file, resolver) == (None, True) and (top := on_volume(Path(newest))):
+    if newest and descend(newest, file.entry, resolver) == (None, True) and (top := on_volume(Path(newest))):
         outdated.append(top.entry)
-    if reverted := failed_revert(file, resolver):
-        outdated.append(reverted)
+    ruin_overlays(file, resolver)
+    for layer, _ in chain(file, resolver):
+        trust(layer)
     record_switch(outdated, file.entry, str(file.path))
