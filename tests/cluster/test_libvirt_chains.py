@@ -12,6 +12,13 @@ from test_libvirt_whole import define  # noqa: F401
 pytestmark = pytest.mark.qemu
 
 
+def commit(host, overlay):
+    """Returns a dump of the attribute that the overlay gets."""
+    host.virsh("blockcommit", "web1", "hda", "--active", "--pivot")
+    return wait_until("the watcher's mark",
+                      lambda: host.node.run(["getfattr", "--absolute-names", "-d", "-m", "ruined", overlay]).stdout)
+
+
 def add_overlay(host, name):
     host.virsh("snapshot-create-as", "web1", name, "--disk-only", "--no-metadata")
 
@@ -50,6 +57,7 @@ def test_an_unused_overlay_does_not_hide_a_written_one_below_it(web1, top):  # n
 @pytest.mark.parametrize("web1", ["view"], indirect=True)
 def test_accepting_a_base_outdates_the_top_of_its_chain(web1):  # noqa: F811
     host = web1.host
+    before = host.virsh("dumpxml", "web1").stdout
     for name in ("lower", "upper"):
         add_overlay(host, name)
         write(host, "write -P 98 0 4k")
@@ -58,6 +66,7 @@ def test_accepting_a_base_outdates_the_top_of_its_chain(web1):  # noqa: F811
     refusal = web1.refusal()
     assert "is out of date" in refusal
     web1.accept(refusal)
+    assert web1.disk() in host.virsh("create", "/dev/stdin", input=before, check=False).stderr
     host.virsh("start", "web1")
     web1.expect("read -P 98 0 4k")
 
@@ -139,8 +148,7 @@ def test_a_new_overlay_does_not_start_on_one_whose_base_has_been_written(web1, w
     lower = web1.disk()
     add_overlay(host, "upper")
     if way == "commit":
-        host.virsh("blockcommit", "web1", "hda", "--active", "--pivot")
-        wait_until("the watcher's mark", lambda: "ruined" in host.node.run(["getfattr", "-m", "-", lower]).stdout)
+        commit(host, lower)
     else:
         host.virsh("destroy", "web1")
         web1.set_disk(web1.base)
@@ -160,15 +168,23 @@ def test_a_new_overlay_does_not_start_on_one_whose_base_has_been_written(web1, w
 
 @pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
 def test_a_backup_script_uses_its_overlay_again(web1):  # noqa: F811
-    host, overlay = web1.host, f"{web1.place}/top.qcow2"
-    for pattern in (98, 99):
+    host, overlay, ruined = web1.host, f"{web1.place}/top.qcow2", None
+    for pattern, offline in ((98, False), (99, False), (100, True)):
+        if offline:
+            host.virsh("destroy", "web1")
         host.node.run(["qemu-img", "create", "-f", "qcow2", "-u", "-F", "qcow2", "-b", web1.base, overlay, "8M"])
         host.virsh("snapshot-create-as", "web1", "--disk-only", "--no-metadata", "--reuse-external",
                    "--diskspec", f"hda,file={overlay}")
+        if offline:  # No watcher has seen this snapshot, so the definition looks like an old one.
+            web1.accept(web1.refusal())
+            host.virsh("start", "web1")
         write(host, f"write -P {pattern} 0 4k")
-        host.virsh("destroy web1; start web1")
+        host.virsh("destroy", "web1")
+        if pattern == 99:  # The watcher of 0.2.0 would have left this attribute.
+            host.node.run(["setfattr", "--restore=-"], input=ruined)
+        host.virsh("start", "web1")
         web1.expect(f"read -P {pattern} 0 4k")
-        host.virsh("blockcommit", "web1", "hda", "--active", "--pivot")
+        ruined = commit(host, overlay)
 
 
 @pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
@@ -196,3 +212,14 @@ def test_a_refused_template_still_gets_new_clones(web1, define):  # noqa: F811
     host.virsh("define", define(disk="new.qcow2", driver="qcow2"))  # This domain has another UUID.
     host.virsh("start", "web1")
     web1.expect("read -P 97 0 4k")
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_a_base_is_not_accepted_below_a_running_guest(web1, hosts):  # noqa: F811
+    for name in ("lower", "upper"):
+        add_overlay(web1.host, name)
+        write(web1.host, "write -P 98 0 4k")
+    refused = hosts[1].node.run([BIN / "csv-vm-launch", "--accept-disk", web1.base], check=False)
+    assert refused.returncode and web1.disk() in refused.stderr
+    web1.host.virsh("destroy web1; start web1")
+    web1.expect("read -P 98 0 4k")

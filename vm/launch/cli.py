@@ -38,6 +38,13 @@ def find_disk(path: str) -> files.File:
     raise LaunchError(f"{path!a} {why}. Give the path of the disk")
 
 
+def accept(disks: list[files.File], node: Node) -> None:
+    for disk in disks:
+        stale.check_unused(disk, node)
+    for disk in disks:
+        stale.accept(disk, node.resolver)
+
+
 def report(text: str) -> None:
     """Prints one line. File names and QEMU's messages may contain control characters, which are escaped."""
     print("".join(char if char.isprintable() else ascii(char)[1:-1] for char in text), file=sys.stderr)
@@ -66,7 +73,7 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
             from . import domain_hook  # A migration waits for vm-launch, which needs no XML parser.
             return domain_hook.run(words[1], words[2], node)
         if words[0] == "--accept-disk":
-            stale.accept(find_disk(words[1]), node.resolver)
+            accept([find_disk(words[1])], node)
         elif words[0] == "--accept-memory":
             from . import saved
             saved.accept(str(find_disk(words[1]).path))
@@ -75,8 +82,7 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
         elif words[0] == "--accept":
             vm = definition.load(Path(words[1]), node)
             process.take_vm_lock(vm, node)
-            for disk in vm.disks:
-                stale.accept(disk.top.file, node.resolver)
+            accept([disk.top.file for disk in vm.disks], node)
         else:
             incoming = check_uri(words[1] if len(words) == 2 else "")
             vm = definition.load(Path(words[0]), node, env.get("CSV_DEFINITION_SHA256"))

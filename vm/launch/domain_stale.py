@@ -4,7 +4,7 @@ import itertools
 import shlex
 from xml.etree import ElementTree
 
-from . import domain, stale
+from . import domain, domain_disks, stale
 from .domain_revert import Snapshots
 from .errors import LaunchError
 from .files import File, find
@@ -108,12 +108,15 @@ def check_ruined(xml: ElementTree.Element, path: str, top: File, node: Node) -> 
             break  # The XML names copies.
         layers.append(lower)
         written |= holds_data
-        if written and stale.read_attribute(upper.entry, stale.RUINED).get("base") == lower.entry.status.st_ino \
-                and not stale.is_leased(top.path, node.csvadm):
-            raise LaunchError(f"{str(upper.path)!a} no longer fits its backing file {str(lower.path)!a}, which a commit"
-                              f" or --accept-disk has made the disk again. Set the domain's disk to that file and its"
-                              f" format, without a <backingStore>. To start on mixed data anyway, run"
-                              f" csv-vm-launch --accept-disk {shlex.quote(path)}")
+        if not written or stale.read_attribute(upper.entry, stale.RUINED).get("base") != lower.entry.status.st_ino:
+            continue
+        current = newest_of([str(lower.path)], None, node.resolver) or str(lower.path)
+        reused = stale.descend(current, upper.entry, node.resolver)[0] is None  # 0.2.0 leaves the attribute then.
+        if not reused and not stale.is_leased(top.path, node.csvadm):
+            raise LaunchError(f"{str(upper.path)!a} is out of date and no longer fits its backing file, which a commit"
+                              f" or --accept-disk has made the disk again. Set the domain's disk to {current!a} and its"
+                              f" format, without a <backingStore>. To start anyway, on mixed data if the backing file"
+                              f" has changed, run csv-vm-launch --accept-disk {shlex.quote(path)}")
     return layers
 
 
@@ -143,11 +146,13 @@ def check(xml: ElementTree.Element, snapshots: Snapshots, bases: list[str], node
                 and not stale.is_leased(file.path, node.csvadm):
             stale.write_attribute(file.entry, stale.MARK, {"by": newer, "revert": True})
             stale.write_attribute(file.entry, stale.REFUSED, {"by": newer, "domain": uuid})
-    if refusals:
-        raise refusals[0]
+    qcow2 = {file.path for file, driver, _ in domain_disks.disks(xml) if driver == "qcow2"}
     for _, path, file in disks:
         stale.check_backing(file.path, node.resolver)
-        layers += [] if path in bases else check_ruined(xml, path, file, node)
+        if path not in bases:
+            layers += check_ruined(xml, path, file, node) if file.path in qcow2 else [file]
+    if refusals:
+        raise refusals[0]
     check_chains(xml, node)
     for layer in layers:
         stale.trust(layer)

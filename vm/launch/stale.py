@@ -22,6 +22,7 @@ from typing import Any
 from .definition import Definition, Disk
 from .errors import LaunchError
 from .files import Entry, File, csvfs_mount, find, on_volume
+from .node import Node
 from .resolver import Resolver
 
 MARK = "trusted.csvfs.replaced"
@@ -125,9 +126,10 @@ def newer_overlays(base: File, resolver: Resolver, below: tuple[tuple[int, int],
         with contextlib.suppress(OSError):
             if (newer := successor(entry)) is not None and not is_removed(newer):
                 end, data_above = descend(newer, entry, resolver)
-                if end is not None:
-                    continue
-                holds_data |= data_above
+                if end is None:
+                    holds_data |= data_above
+                elif holds_data:
+                    continue  # A commit or a mirror has taken its data elsewhere.
             if holds_data:
                 yield entry
             elif entry.inode not in below:
@@ -272,6 +274,19 @@ def is_leased(path: Path, csvadm: Path) -> bool:
     return bool(lease and lease["alive"])
 
 
+def check_unused(base: File, node: Node) -> None:
+    """Before accept(), which would mark a file as outdated while it gets the newest writes."""
+    pending, seen = [base], {base.entry.inode}
+    while pending:
+        for entry, _ in overlays(pending.pop(), node.resolver):
+            if is_leased(entry.path, node.csvadm):
+                raise LaunchError(f"{str(base.path)!a} is a backing file of {str(entry.path)!a}, which is in use."
+                                  f" Stop that VM first: csvadm vm list shows where it runs")
+            if entry.inode not in seen:
+                seen.add(entry.inode)
+                pending.append(File(entry, base.root))
+
+
 def accept(file: File, resolver: Resolver) -> None:
     """Declares a disk current. Its overlays become the outdated ones, since their base will change."""
     outdated, newest = list(newer_overlays(file, resolver)), successor(file.entry)
@@ -280,4 +295,6 @@ def accept(file: File, resolver: Resolver) -> None:
     ruin_overlays(file, resolver)
     for layer, _ in chain(file, resolver):
         trust(layer)
+        if newest and layer.path == Path(newest).resolve():
+            outdated.append(layer.entry)  # This undoes a commit, or the acceptance of that backing file.
     record_switch(outdated, file.entry, str(file.path))
