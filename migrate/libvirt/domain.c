@@ -354,6 +354,7 @@ enum csv_err csv_domain_runs(const struct csv_domain *dom, struct csv_why *why)
 		return csv_fail(why, CSV_BUSY, "repeat virsh snapshot-revert",
 				"a revert has failed, and the snapshot's file %.140s has no overlay", base);
 	csv_domain_note(dom, CSV_VM_HOLDER, false);
+	csv_domain_keep_status(dom);
 	if (dom->ndisks)
 		csv_domain_note_resume(dom);
 	return ask(dom, why, run);

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <poll.h>
 #include <string.h>
 #include <sys/file.h>
@@ -89,6 +90,17 @@ void csv_domain_note_resume(const struct csv_domain *dom)
 		flock(log, LOCK_UN); /* A child of libvirtd may have inherited the descriptor. */
 	}
 	close(log);
+}
+
+/* libvirt replaces the file by a rename, so a link keeps its content. */
+void csv_domain_keep_status(const struct csv_domain *dom)
+{
+	char status[PATH_MAX], kept[PATH_MAX];
+
+	snprintf(status, sizeof(status), "/run/libvirt/qemu/%s.xml", dom->name);
+	snprintf(kept, sizeof(kept), "/run/libvirt/qemu/%s.past/%020llu", dom->name, (unsigned long long)csv_mono_ns());
+	if (link(status, kept) && errno != ENOENT) /* The directory comes with the first watcher. */
+		perror(kept);
 }
 
 /* A guest that runs has passed this check, and a commit may attach a base before the watcher has removed the list. */

@@ -5,7 +5,7 @@ import pytest
 from test_libvirt import hosts  # noqa: F401
 from test_libvirt_containers import write
 from test_libvirt_revert import web1  # noqa: F401
-from test_libvirt_saved import CHANGED, overwrite, second_hook
+from test_libvirt_saved import CHANGED, kill_program, overwrite, second_hook
 from test_libvirt_whole import define  # noqa: F401
 
 pytestmark = pytest.mark.qemu
@@ -105,6 +105,22 @@ def test_a_snapshot_after_a_failed_revert_does_not_hide_it(two_snapshots, choice
         host.virsh("destroy", "web1")
     host.virsh("start", "web1")
     domain.expect(f"read -P {pattern} 0 4k")
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_repeating_a_revert_whose_start_has_failed_stores_the_definition(web1):  # noqa: F811
+    host = web1.host
+    host.virsh("snapshot-create-as", "web1", "one", "--disk-only")
+    with second_hook(host, "prepare", "exit 1"):
+        assert web1.revert("one", "--running", check=False).returncode
+    web1.revert("one", "--running")
+    write(host, "write -P 99 1M 4k")
+    host.virsh("destroy", "web1")
+    kill_program(host.node, "libvirtd")
+    host.spawn()
+    host.wait()
+    host.virsh("start", "web1")
+    web1.expect("read -P 97 0 4k", "read -P 99 1M 4k")
 
 
 def revert_without_overlays(domain):

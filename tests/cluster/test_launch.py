@@ -215,6 +215,27 @@ def test_commit_makes_the_definition_current_again(vm):
     vm.migrate("n2")
 
 
+def test_a_new_overlay_does_not_hide_one_whose_base_has_been_accepted(vm):
+    vm.sh("qemu-img create -f qcow2 -b base.qcow2 -F qcow2 old.qcow2; qemu-io -c 'write 8M 4k' old.qcow2")
+    vm.node.run([HOOK, "--accept", vm.definition])
+    vm.sh("qemu-img create -f qcow2 -b old.qcow2 -F qcow2 top.qcow2")
+    vm.define("top.qcow2")
+    assert "no longer fits its backing file" in vm.refusal()
+    vm.node.run([HOOK, "--accept", vm.definition])
+    vm.start()
+
+
+def test_an_overlay_that_was_empty_goes_on_fitting_its_accepted_base(vm):
+    vm.sh("qemu-img create -f qcow2 -b base.qcow2 -F qcow2 top.qcow2")
+    vm.node.run([HOOK, "--accept", vm.definition])
+    vm.define("top.qcow2")
+    vm.start()
+    vm.kill()
+    vm.sh("qemu-io -c 'write 8M 4k' top.qcow2")
+    vm.start()
+    vm.writes()
+
+
 def test_files_that_a_job_replaces_can_be_deleted(vm):
     """They are files of the definition, which QEMU has on its command line."""
     def remove(name):

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A libvirt domain does not start on a chain of overlays that would give it older or mixed data."""
+import signal
+
 import pytest
 
 from harness.instance import BIN
@@ -7,14 +9,19 @@ from harness.wait import wait_until
 from test_libvirt import hosts  # noqa: F401
 from test_libvirt_containers import write
 from test_libvirt_revert import web1  # noqa: F401
+from test_libvirt_saved import kill_program, late_watcher
 from test_libvirt_whole import define  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 
 
 def commit(host, overlay):
-    """Returns a dump of the attribute that the overlay gets."""
     host.virsh("blockcommit", "web1", "hda", "--active", "--pivot")
+    return wait_for_mark(host, overlay)
+
+
+def wait_for_mark(host, overlay):
+    """Returns a dump of the attribute that a committed overlay gets."""
     return wait_until("the watcher's mark",
                       lambda: host.node.run(["getfattr", "--absolute-names", "-d", "-m", "ruined", overlay]).stdout)
 
@@ -222,4 +229,87 @@ def test_a_base_is_not_accepted_below_a_running_guest(web1, hosts):  # noqa: F81
     refused = hosts[1].node.run([BIN / "csv-vm-launch", "--accept-disk", web1.base], check=False)
     assert refused.returncode and web1.disk() in refused.stderr
     web1.host.virsh("destroy web1; start web1")
+    web1.expect("read -P 98 0 4k")
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+@pytest.mark.parametrize("watcher", ["late", "dead", "replaced"])
+def test_a_commit_that_the_watcher_misses_outdates_the_overlays(web1, watcher):  # noqa: F811
+    host = web1.host
+    if watcher == "late":
+        add_overlay(host, "lower")
+        write(host, "write -P 98 0 4k")
+        add_overlay(host, "upper")
+        host.virsh("destroy web1; start web1")
+    with late_watcher(host.node) as pids:
+        if watcher != "late":
+            host.node.signal([pids.pop()], signal.SIGKILL)
+            add_overlay(host, "lower")
+            write(host, "write -P 98 0 4k")
+            add_overlay(host, "upper")
+        host.virsh("blockcommit", "web1", "hda", "--active", "--pivot")
+        host.node.run(["rm", f"{web1.place}/b.upper"])
+        write(host, "write -P 99 0 4k")
+        add_overlay(host, "later")
+    if watcher == "replaced":
+        kill_program(host.node, "libvirtd")
+        host.spawn()
+        host.wait()
+        wait_for_mark(host, f"{web1.place}/b.lower")
+    host.virsh("destroy web1; start web1")
+    web1.expect("read -P 99 0 4k")
+    host.virsh("destroy", "web1")
+    web1.set_disk(f"{web1.place}/b.lower")
+    add_overlay(host, "branch")
+    refusal = web1.refusal()
+    assert "no longer fits its backing file" in refusal and "b.later" in refusal
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_an_overlay_still_fits_after_a_shallow_copy(web1):  # noqa: F811
+    """A commit into the base comes first, below the overlay."""
+    host, copy = web1.host, f"{web1.place}/copy.qcow2"
+    for name in ("lower", "upper"):
+        add_overlay(host, name)
+        write(host, "write -P 98 0 4k")
+    host.virsh("blockcommit", "web1", "hda", "--top", f"{web1.place}/b.lower", "--wait")
+    host.virsh("blockcopy", "web1", "hda", copy, "--shallow", "--pivot", "--transient-job")
+    host.virsh("destroy", "web1")
+    host.node.run(["rm", copy])
+    web1.set_disk(f"{web1.place}/b.upper")
+    host.virsh("start", "web1")
+    web1.expect("read -P 98 0 4k")
+
+
+def refuse_base(web1):  # noqa: F811
+    """Returns the written overlay. It is made offline, so the base has no mark."""
+    web1.host.virsh("destroy", "web1")
+    before = web1.host.virsh("dumpxml", "web1").stdout
+    add_overlay(web1.host, "offline")
+    newest = web1.disk()
+    web1.host.node.run(["qemu-io", "-c", "write -P 98 0 4k", newest])
+    web1.host.virsh("define", "/dev/stdin", input=before)
+    assert newest in web1.refusal()
+    return newest
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_a_clone_does_not_lift_the_refusal_of_another_domain(web1, hosts, define):  # noqa: F811
+    newest, other, clone = refuse_base(web1), hosts[1], f"{web1.place}/clone.qcow2"
+    add_overlay(web1.host, "backup")
+    assert newest in other.virsh("create", define(disk="b.qcow2", driver="qcow2"), check=False).stderr
+    other.node.run(["qemu-img", "create", "-f", "qcow2", "-F", "qcow2", "-b", web1.base, clone])
+    other.node.run([BIN / "csv-vm-launch", "--accept-disk", clone])
+    other.virsh("create", define(disk="clone.qcow2", driver="qcow2"))
+    other.virsh("destroy", "web1")
+    assert newest in web1.refusal()
+
+
+@pytest.mark.parametrize("web1", ["view"], indirect=True)
+def test_the_file_that_a_refusal_names_does_not_start_as_raw(web1):  # noqa: F811
+    newest = refuse_base(web1)
+    web1.set_disk(newest, keep="driver")
+    assert "is an overlay of" in web1.refusal()
+    web1.set_disk(newest)
+    web1.host.virsh("start", "web1")
     web1.expect("read -P 98 0 4k")

@@ -25,10 +25,10 @@ class Domain:
         wait_until("the id of the run", lambda: self.host.run_id("web1"))
         self.host.virsh("snapshot-create-as", "web1", name, *["--memspec", f"{self.place}/{name}"] * external)
 
-    def revert(self, name, check=True):
+    def revert(self, name, *options, check=True):
         """libvirt names the new overlay after the present second."""
         wait_until("the next second", lambda: self.now() != self.second)
-        reverted = self.host.virsh("snapshot-revert", "web1", name, check=check)
+        reverted = self.host.virsh("snapshot-revert", "web1", name, *options, check=check)
         self.second = self.now()
         return reverted
 

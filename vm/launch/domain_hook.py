@@ -24,6 +24,7 @@ import sys
 from xml.etree import ElementTree
 
 from . import domain, domain_direct, domain_disks, domain_revert, domain_stale, domain_watch, helpers, saved, shared
+from .domain_switches import remove_past_states
 from .errors import KEPT, LaunchError
 from .node import Node
 from .runs import run_of
@@ -79,6 +80,7 @@ def run(name: str, operation: str, node: Node) -> int:
                 raise LaunchError(reason)
         for file in (node.run_file(vm, "writer"), runs, reverting, holder, bases):
             file.unlink(missing_ok=True)
+        remove_past_states(name)
         is_restore = restoring.exists() and restoring.read_text() == (run_of(xml) or "")
         revert = None if is_restore else snapshots.revert()
         domain_stale.check(xml, snapshots, revert.bases if revert else [], node)

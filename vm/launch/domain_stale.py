@@ -12,21 +12,21 @@ from .node import Node
 from .resolver import Resolver
 
 
-def refused_below(top: File, uuid: str | None, resolver: Resolver) -> str | None:
+def refused_below(top: File, uuid: str, resolver: Resolver) -> str | None:
     """A snapshot of a refused definition only adds empty overlays. Returns the newer file of that refusal."""
     above = []
     for (upper, holds_data), (lower, _) in itertools.pairwise(stale.chain(top, resolver)):
-        if holds_data:
+        if holds_data or "accepted" in stale.read_attribute(upper.entry, stale.REFUSED):
             break
         above.append(upper.entry.inode)
-        refused = stale.read_attribute(lower.entry, stale.REFUSED)
-        newer = find(refused.get("by"))  # A later revert removes it.
-        if newer and refused["domain"] == uuid and newer.entry.inode not in above:
-            return str(refused["by"])
+        name = stale.refusals(lower).get(uuid)
+        newer = find(name)  # A later revert removes it.
+        if newer and newer.entry.inode not in above:
+            return name
     return None
 
 
-def newest_of(names: list[str], uuid: str | None, resolver: Resolver) -> str | None:
+def newest_of(names: list[str], uuid: str, resolver: Resolver) -> str | None:
     """The first of these files, or of their successors, that still exists."""
     for name in names:
         file = find(name)
@@ -42,7 +42,7 @@ def is_given_up(name: str, older: File, resolver: Resolver) -> bool:
     return not holds_data and (end is None or stale.is_removed(end))
 
 
-def later_writes(file: File, listed: list[str], uuid: str | None, node: Node) -> str | None:
+def later_writes(file: File, listed: list[str], uuid: str, node: Node) -> str | None:
     """The file that has them, or UNKNOWN. This also updates the file's attributes.
 
     listed: where libvirt has the disk. A revert removes the successor, and the disk goes on in another branch.
@@ -60,15 +60,16 @@ def later_writes(file: File, listed: list[str], uuid: str | None, node: Node) ->
         stale.write_attribute(file.entry, stale.MARK, None)
     if newer is None or stale.is_leased(file.path, node.csvadm):
         return None
-    stale.write_attribute(file.entry, stale.REFUSED, {"by": newer, "domain": uuid})
+    stale.record_refusal(file, uuid, newer)
     return newer
 
 
-def has_wrong_chain(layer: ElementTree.Element, top: File, backing: File, resolver: Resolver) -> bool:
+def has_wrong_chain(layer: ElementTree.Element, top: File, backing: File, uuid: str, resolver: Resolver) -> bool:
     """A <backingStore> may name a copy of the backing file, but not another state of the same disk."""
     if layer.find("*[@type='qcow2']") is None:  # A guest can write any header into a raw disk.
-        newer = find(stale.successor(backing.entry))
-        return bool(newer and newer.entry.inode == top.entry.inode)
+        names = [stale.successor(backing.entry),
+                 *(stale.refusals(lower).get(uuid) for lower, _ in stale.chain(backing, resolver))]
+        return any(newer and newer.entry.inode == top.entry.inode for newer in map(find, names))
     source = layer.find("backingStore/source")
     if source is None:
         return layer.find("backingStore") is not None
@@ -92,7 +93,7 @@ def check_chains(xml: ElementTree.Element, node: Node) -> None:
             file = find(domain.disk_path(xml, layer))
             overlay = node.resolver.ask("overlays", file.path)["overlays"][0] if file else None
             backing = find(overlay["backing"]) if overlay else None
-            if file and backing and has_wrong_chain(layer, file, backing, node.resolver) \
+            if file and backing and has_wrong_chain(layer, file, backing, xml.findtext("uuid", ""), node.resolver) \
                     and not stale.is_leased(top.path, node.csvadm):
                 raise LaunchError(f"{str(file.path)!a} is an overlay of {str(backing.path)!a}, but the domain's XML"
                                   f" says otherwise, so the guest would read wrong data. Set the disk's driver type to"
@@ -100,24 +101,17 @@ def check_chains(xml: ElementTree.Element, node: Node) -> None:
 
 
 def check_ruined(xml: ElementTree.Element, path: str, top: File, node: Node) -> list[File]:
-    """Returns the files of the chain. Empty overlays fit any backing file."""
+    """Returns the files of the chain, as far as the XML does not name copies of them."""
     named = {file.entry.inode for name in domain.backing_files(xml, path) if (file := find(name))}
-    layers, written = [top], False
-    for (upper, holds_data), (lower, _) in itertools.pairwise(stale.chain(top, node.resolver)):
-        if named and lower.entry.inode not in named:
-            break  # The XML names copies.
-        layers.append(lower)
-        written |= holds_data
-        if not written or stale.read_attribute(upper.entry, stale.RUINED).get("base") != lower.entry.status.st_ino:
-            continue
-        current = newest_of([str(lower.path)], None, node.resolver) or str(lower.path)
-        reused = stale.descend(current, upper.entry, node.resolver)[0] is None  # 0.2.0 leaves the attribute then.
-        if not reused and not stale.is_leased(top.path, node.csvadm):
-            raise LaunchError(f"{str(upper.path)!a} is out of date and no longer fits its backing file, which a commit"
-                              f" or --accept-disk has made the disk again. Set the domain's disk to {current!a} and its"
-                              f" format, without a <backingStore>. To start anyway, on mixed data if the backing file"
-                              f" has changed, run csv-vm-launch --accept-disk {shlex.quote(path)}")
-    return layers
+    layers = list(itertools.takewhile(lambda layer: not named or layer[0] is top or layer[0].entry.inode in named,
+                                      stale.chain(top, node.resolver)))
+    ruined = stale.find_ruined(layers, node.resolver)
+    if ruined and not stale.is_leased(top.path, node.csvadm):
+        raise LaunchError(f"{str(ruined[0].path)!a} is out of date and no longer fits its backing file, which a commit"
+                          f" or --accept-disk has made the disk again. Set the domain's disk to {ruined[1]!a} and its"
+                          f" format, without a <backingStore>. To start anyway, on mixed data if the backing file"
+                          f" has changed, run csv-vm-launch --accept-disk {shlex.quote(path)}")
+    return [layer for layer, _ in layers]
 
 
 def refusal(device: str, path: str, newer: str, snapshots: Snapshots) -> LaunchError:
@@ -135,7 +129,7 @@ def check(xml: ElementTree.Element, snapshots: Snapshots, bases: list[str], node
 
     All disks get their attributes before the first is refused.
     """
-    uuid, refusals, layers = xml.findtext("uuid"), [], []
+    uuid, refusals, layers = xml.findtext("uuid", ""), [], []
     disks = [(device, path, file) for device, path in domain.lasting_disks(xml).items() if (file := find(path))]
     for device, path, file in disks:
         listed = snapshots.later_files(device, path)
@@ -145,7 +139,7 @@ def check(xml: ElementTree.Element, snapshots: Snapshots, bases: list[str], node
         elif (newer := newest_of(listed, uuid, node.resolver)) and newer != path \
                 and not stale.is_leased(file.path, node.csvadm):
             stale.write_attribute(file.entry, stale.MARK, {"by": newer, "revert": True})
-            stale.write_attribute(file.entry, stale.REFUSED, {"by": newer, "domain": uuid})
+            stale.record_refusal(file, uuid, newer)
     qcow2 = {file.path for file, driver, _ in domain_disks.disks(xml) if driver == "qcow2"}
     for _, path, file in disks:
         stale.check_backing(file.path, node.resolver)
@@ -154,5 +148,4 @@ def check(xml: ElementTree.Element, snapshots: Snapshots, bases: list[str], node
     if refusals:
         raise refusals[0]
     check_chains(xml, node)
-    for layer in layers:
-        stale.trust(layer)
+    stale.trust(layers, uuid)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A process beside each libvirt domain that marks a file when one of the domain's disks leaves it (stale.py).
+"""A process beside each libvirt domain that marks a file when a disk leaves it (domain_switches.py).
 
 libvirt calls no hook for a snapshot or a pivot, but it rewrites the domain's status file. The watcher follows that file
 and ends with QEMU. It keeps nothing open on the volume, except the disks of a restored guest that has not run yet.
@@ -9,7 +9,6 @@ It also ends a domain that waits for a migration if one of its direct disks has 
 import contextlib
 import ctypes
 import fcntl
-import json
 import os
 import select
 import signal
@@ -20,12 +19,11 @@ from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
 
-from . import direct, domain, domain_revert, helpers, libvirt_rpc, runs, saved, stale
+from . import direct, domain, domain_revert, helpers, libvirt_rpc, runs, saved
+from .domain_switches import ACTIVE_DOMAINS, Switches, remove_past_states, left_files
 from .errors import LaunchError
-from .files import find, on_volume
 from .node import Node
 
-ACTIVE_DOMAINS = Path("/run/libvirt/qemu")
 IN_MODIFY = 0x2
 IN_MOVED_TO = 0x80  # inotify(7): libvirt writes a new status file and renames it
 RETRY_S = 1.0
@@ -77,41 +75,11 @@ def has_ended(qemu: int) -> bool:
     return bool(select.select([qemu], [], [], 0)[0])
 
 
-def record_changes(xml: ElementTree.Element, written: dict[str, list[str]], node: Node) -> dict[str, str]:
-    """written: every file that each device has used, the current one last.
-    Returns the successor of each file that a device has just left.
-    """
-    left = {}
-    current = domain.lasting_disks(xml)
-    for device in written.keys() - current.keys():
-        del written[device]  # Another disk may be plugged in under this name.
-    for device, path in current.items():
-        before = written.get(device, [])
-        if before[-1:] != [path]:
-            earlier = [other for other in before if other != path]
-            new, *old = (on_volume(Path(each)) for each in (path, *earlier))
-            stale.record_switch([file.entry for file in old if file], new.entry if new else None, path)
-            chain = [path, *domain.backing_files(xml, path)]
-            if new and before and before[-1] not in chain:
-                stale.ruin_overlays(new, node.resolver)
-            for layer in filter(None, map(find, chain)):
-                stale.trust(layer)
-            written[device] = [*earlier, path]
-            left.update(dict.fromkeys(before[-1:], path))
-    return left
-
-
 def record_left(left: dict[str, str], xml: ElementTree.Element, log: runs.Log, writer: saved.Writer,
                 node: Node) -> None:
     """An external snapshot may have saved the memory that fits these files."""
     if left and (run := runs.run_of(xml)) and log.lasted_until(run, left.values()):
         saved.record(left, xml, run, writer, node)
-
-
-def note(lock: TextIO, written: dict[str, list[str]]) -> None:
-    """libvirt may remove the status file before the watcher has read it. finish() then goes on from this note."""
-    lock.truncate(0)
-    print(json.dumps(written), file=lock, flush=True)
 
 
 def awaits_guest(name: str) -> bool:
@@ -171,11 +139,9 @@ def name_runs(name: str, xml: ElementTree.Element, qemu: int, log: runs.Log, cha
             select.select([qemu], [], [], max(0.0, retry - time.monotonic()))
 
 
-def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: TextIO, writer: saved.Writer,
+def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, switches: Switches, writer: saved.Writer,
           log: runs.Log, held: dict[str, saved.Hold], changes: Changes) -> ElementTree.Element:
     """Returns the last XML when the process descriptor qemu says that QEMU has ended."""
-    written = {device: [path] for device, path in domain.lasting_disks(xml).items()}
-    left: dict[str, str] = {}
     vm = domain.vm_name(name, xml)
     living, failed = helpers.of(vm, node), False
     while True:
@@ -183,16 +149,17 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, lock: Text
             with contextlib.suppress(ProcessLookupError):
                 refuse_guest(name, qemu, disk, node.run_file(vm, "err"))
         try:
-            if (now := read_status(name)) is not None:
+            now = read_status(name)
+            while switches.catch_up():
+                now = read_status(name)
+            if now is not None:
                 if not has_ended(qemu):
                     domain_revert.release_bases(node.run_file(vm, "bases"), now)
                 has_run = held and read_status(name, ".[@state='running']") is not None
                 for path in held.keys() - set(() if has_run else saved.private_disks(now)):
                     held.pop(path).release()
-                left.update(record_changes(now, written, node))
-                record_left(left, xml, log, writer, node)
-                left.clear()
-                note(lock, written)
+                switches.record(now)
+                record_left(left_files(domain.lasting_disks(xml), now), xml, log, writer, node)
                 xml = now
                 backing = saved.states(saved.backing_files(xml) - writer.backing.keys())
                 if not has_ended(qemu):
@@ -223,10 +190,11 @@ def start(name: str, xml: ElementTree.Element, node: Node, qemu: int, writer: sa
           held: dict[str, saved.Hold]) -> None:
     """Starts the watcher as a daemon, unless the domain has one from before a restart of libvirtd."""
     vm = domain.vm_name(name, xml)
-    with lock_path(name).open("a") as lock:
+    with lock_path(name).open("a+") as lock:
         if not try_lock(lock):
             return
-        note(lock, {device: [path] for device, path in domain.lasting_disks(xml).items()})
+        switches = Switches(name, lock, node)
+        switches.begin(xml)
         writer.store(node)
         log, holder = runs.Log(node.run_file(vm, "runs")), node.run_file(vm, "holder")
         if os.fork():
@@ -240,7 +208,7 @@ def start(name: str, xml: ElementTree.Element, node: Node, qemu: int, writer: sa
         for descriptor in range(3):  # libvirt waits until the hook's output is closed.
             os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
         threading.Thread(target=node.cluster_id, daemon=True).start()  # csvlockd may be away when the run ends.
-        xml = watch(name, xml, node, qemu, lock, writer, log, held, for_disks)
+        xml = watch(name, xml, node, qemu, switches, writer, log, held, for_disks)
         for hold in held.values():
             hold.release()
         if holder.exists() or node.run_file(vm, "bases").exists():
@@ -254,12 +222,17 @@ def start(name: str, xml: ElementTree.Element, node: Node, qemu: int, writer: sa
 def finish(name: str, xml: ElementTree.Element, node: Node) -> None:
     """A domain that has ended may be started again at once, so its marks must be on the volume by then."""
     vm, deadline = domain.vm_name(name, xml), time.monotonic() + END_S
-    with contextlib.suppress(FileNotFoundError), lock_path(name).open() as lock:
+    with contextlib.suppress(FileNotFoundError), lock_path(name).open("r+") as lock:
         while not (ended := try_lock(lock)) and time.monotonic() < deadline:
             time.sleep(0.01)
         lock_path(name).unlink()
-        if ended and (written := lock.read()):
-            left = record_changes(xml, json.loads(written), node)
+        if ended:
+            switches = Switches(name, lock, node)
+            left = left_files({device: files[-1] for device, files in switches.written.items()}, xml)
+            switches.catch_up()
+            if switches.written:
+                switches.record(xml)
             if writer := saved.Writer.load(vm, node):  # The watcher of an older release has none.
                 record_left(left, xml, runs.Log(node.run_file(vm, "runs")), writer, node)
             node.run_file(vm, "writer").unlink()
+    remove_past_states(name)

@@ -33,6 +33,7 @@ OVERLAYS = "user.csvfs.overlays"
 PARENT = "user.csvfs.parent"
 RAW_MARK = "trusted.csvfs.raw"  # include/csv/disk.h
 FILES_PER_QUESTION = 256  # so that their paths fit on a command line
+REFUSED_DOMAINS = 12  # for one file, so that their paths fit in the attribute
 ORIGIN_BYTES = 60000  # for the list of files: an attribute holds 64 KiB
 UNKNOWN = ""  # in place of a successor: a block job was ready to switch, and may have done so
 NO_MARK = (errno.ENODATA, errno.ENOTSUP, errno.EPERM)  # none there; none possible on this filesystem or for this user
@@ -151,11 +152,40 @@ def ruin_overlays(base: File, resolver: Resolver) -> None:
         write_attribute(entry, RUINED, {"base": base.entry.status.st_ino})
 
 
-def trust(layer: File) -> None:
-    """For each file of a chain that is in use or accepted. Most have neither attribute, and some are read-only."""
-    for name in (RUINED, REFUSED):
-        if read_attribute(layer.entry, name):
-            write_attribute(layer.entry, name, None)
+def refusals(file: File) -> dict[str, str]:
+    """The newer file that each refusal has named, by the UUID of the domain."""
+    return dict(read_attribute(file.entry, REFUSED).get("domains", {}))
+
+
+def record_refusal(file: File, domain: str, newer: str) -> None:
+    others = [each for each in refusals(file).items() if each[0] != domain]
+    write_attribute(file.entry, REFUSED, {"domains": dict([*others, (domain, newer)][-REFUSED_DOMAINS:])})
+
+
+def trust(layers: Iterable[File], domain: str | None = None) -> None:
+    """For the files of a chain that is in use or accepted. Most have neither attribute, and some are read-only."""
+    for layer in layers:
+        if read_attribute(layer.entry, RUINED):
+            write_attribute(layer.entry, RUINED, None)
+        refused = refusals(layer)
+        if domain and refused.pop(domain, None) is not None:
+            write_attribute(layer.entry, REFUSED, {"domains": refused} if refused else None)
+
+
+def find_ruined(layers: list[tuple[File, bool]], resolver: Resolver) -> tuple[File, str] | None:
+    """An overlay of this chain that no longer fits its backing file, and the disk's newest file.
+
+    Empty overlays fit any backing file.
+    """
+    written = False
+    for (upper, holds_data), (lower, _) in itertools.pairwise(layers):
+        written |= holds_data
+        if written and read_attribute(upper.entry, RUINED).get("base") == lower.entry.status.st_ino:
+            newest = successor(lower.entry)
+            current = newest if newest and not is_removed(newest) else str(lower.path)
+            if descend(current, upper.entry, resolver)[0] is not None:  # A snapshot may have used the overlay again.
+                return upper, current
+    return None
 
 
 def refusal(definition: Definition, disk: Disk, newer: str) -> LaunchError:
@@ -197,6 +227,14 @@ def check(definition: Definition, resolver: Resolver, search: bool) -> None:
             newer = next((str(overlay.path) for overlay in newer_overlays(disk.top.file, resolver)), None)
         if newer is not None:
             raise refusal(definition, disk, newer)
+        if search and disk.backing:
+            layers = list(itertools.islice(chain(disk.top.file, resolver), len(disk.layers)))
+            if ruined := find_ruined(layers, resolver):
+                raise LaunchError(f"{definition.source.path}: [{disk.section}]: {ruined[0].path.name!a} is out of date"
+                                  f" and no longer fits its backing file. Set path and format to {ruined[1]!a}; to"
+                                  f" start anyway, on mixed data if the backing file has changed, run vm-launch"
+                                  f" --accept {shlex.quote(str(definition.source.path))}")
+            trust(layer for layer, _ in layers)
 
 
 def predecessors(entry: Entry) -> Iterator[Entry]:
@@ -293,8 +331,10 @@ def accept(file: File, resolver: Resolver) -> None:
     if newest and descend(newest, file.entry, resolver) == (None, True) and (top := on_volume(Path(newest))):
         outdated.append(top.entry)
     ruin_overlays(file, resolver)
-    for layer, _ in chain(file, resolver):
-        trust(layer)
+    layers = [layer for layer, _ in chain(file, resolver)]
+    trust(layers)
+    write_attribute(file.entry, REFUSED, {"accepted": True} if any(map(refusals, layers[1:])) else None)
+    for layer in layers:
         if newest and layer.path == Path(newest).resolve():
             outdated.append(layer.entry)  # This undoes a commit, or the acceptance of that backing file.
     record_switch(outdated, file.entry, str(file.path))

@@ -1,0 +1,85 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Marks the files that the disks of a running libvirt domain leave (stale.py).
+
+A watcher that is late or dead would miss a state of the domain's status file, such as the one between a commit and the
+next snapshot. But libvirt attaches each file to the lock manager before a disk switches to it. The lock manager then
+links the status file into the directory NAME.past, and the marks follow those states in their order.
+"""
+import contextlib
+import json
+import shutil
+from pathlib import Path
+from typing import TextIO
+from xml.etree import ElementTree
+
+from . import domain, stale
+from .files import find, on_volume
+from .node import Node
+
+ACTIVE_DOMAINS = Path("/run/libvirt/qemu")
+
+
+def past_states(name: str) -> Path:
+    return ACTIVE_DOMAINS / f"{name}.past"
+
+
+def remove_past_states(name: str) -> None:
+    shutil.rmtree(past_states(name), ignore_errors=True)
+
+
+def left_files(before: dict[str, str], xml: ElementTree.Element) -> dict[str, str]:
+    """The successor of each file that its device no longer uses."""
+    return {before[device]: path for device, path in domain.lasting_disks(xml).items()
+            if before.get(device, path) != path}
+
+
+class Switches:
+    """written: every file that each device has used, the current one last.
+    note: has a copy of that, from which the next watcher or the domain's last hook goes on.
+    """
+
+    def __init__(self, name: str, note: TextIO, node: Node) -> None:
+        self.past, self.note, self.node = past_states(name), note, node
+        self.written: dict[str, list[str]] = {}
+        note.seek(0)
+        with contextlib.suppress(ValueError):  # The note is new, or its writer was killed.
+            self.written = json.load(note)
+
+    def begin(self, xml: ElementTree.Element) -> None:
+        if not self.past.exists():
+            self.written = {device: [path] for device, path in domain.lasting_disks(xml).items()}
+            self.store()
+            self.past.mkdir(mode=0o700)
+
+    def store(self) -> None:
+        self.note.seek(0)
+        self.note.truncate()
+        print(json.dumps(self.written), file=self.note, flush=True)
+
+    def record(self, xml: ElementTree.Element, past: bool = False) -> None:
+        current = domain.lasting_disks(xml)
+        for device in self.written.keys() - current.keys():
+            del self.written[device]  # Another disk may be plugged in under this name.
+        for device, path in current.items():
+            before = self.written.get(device, [])
+            if before[-1:] == [path]:
+                continue
+            earlier = [other for other in before if other != path]
+            new, *old = (on_volume(Path(each)) for each in (path, *earlier))
+            if new or not (past and stale.is_removed(path)):  # Later marks could not follow a removed file.
+                stale.record_switch([file.entry for file in old if file], new.entry if new else None, path)
+            chain = [path, *domain.backing_files(xml, path)]
+            if new and before and before[-1] not in chain:
+                stale.ruin_overlays(new, self.node.resolver)
+            stale.trust(filter(None, map(find, chain)), xml.findtext("uuid"))
+            self.written[device] = [*earlier, path]
+        self.store()
+
+    def catch_up(self) -> bool:
+        """Returns whether there were past states. They may be newer than a status that the caller has read before."""
+        states = sorted(self.past.glob("*"))
+        for state in states:
+            for xml in ElementTree.parse(state).iterfind("domain"):
+                self.record(xml, past=True)
+            state.unlink()
+        return bool(states)
