@@ -2,10 +2,11 @@
 """Tests that Debian 12's libvirt is too old for. No suite includes them (docs/internals/TESTING.md)."""
 import pytest
 
+from daemons import kill_program
 from test_libvirt import hosts  # noqa: F401
 from test_libvirt_containers import write
 from test_libvirt_revert import web1  # noqa: F401
-from test_libvirt_saved import CHANGED, kill_program, overwrite, second_hook
+from test_libvirt_saved import CHANGED, overwrite, second_hook
 from test_libvirt_whole import define  # noqa: F401
 
 pytestmark = pytest.mark.qemu

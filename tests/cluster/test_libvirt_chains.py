@@ -4,12 +4,14 @@ import signal
 
 import pytest
 
+from daemons import kill_program
 from harness.instance import BIN
 from harness.wait import wait_until
 from test_libvirt import hosts  # noqa: F401
 from test_libvirt_containers import write
+from test_libvirt_direct_loss import PCI_EJECT
 from test_libvirt_revert import web1  # noqa: F401
-from test_libvirt_saved import kill_program, late_watcher
+from test_libvirt_saved import late_watcher
 from test_libvirt_whole import define  # noqa: F401
 
 pytestmark = pytest.mark.qemu
@@ -279,6 +281,24 @@ def test_an_overlay_still_fits_after_a_shallow_copy(web1):  # noqa: F811
     web1.set_disk(f"{web1.place}/b.upper")
     host.virsh("start", "web1")
     web1.expect("read -P 98 0 4k")
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_a_late_watcher_keeps_the_mark_of_a_disk_that_has_gone_to_another_domain(web1, hosts, define):  # noqa: F811
+    host, other, disk, slot = web1.host, hosts[1], f"{web1.place}/data.qcow2", 9
+    host.node.run(["qemu-img", "create", "-f", "qcow2", disk, "8M"])
+    xml = other.node.run(["sed", "s/web1/web2/g", define(disk="data.qcow2", driver="qcow2")]).stdout
+    with late_watcher(host.node):
+        host.virsh("attach-disk", "web1", disk, "vdb", "--subdriver", "qcow2", "--address", f"pci:0.0.{slot}.0")
+        host.virsh("suspend web1; resume web1")
+        host.virsh("qemu-monitor-command", "--hmp", "web1", f"o /w {PCI_EJECT} {1 << slot}")
+        wait_until("the disk to go", lambda: "vdb" not in host.virsh("domblklist", "web1").stdout)
+        other.virsh("create", "/dev/stdin", input=xml)
+        other.virsh(f"blockcopy web2 hda {web1.place}/copy.qcow2 --pivot; destroy web2")
+    host.virsh("destroy", "web1")
+    refusal = other.virsh("create", "/dev/stdin", input=xml, check=False).stderr
+    other.virsh("destroy", "web2", check=False)
+    assert "copy.qcow2" in refusal
 
 
 def refuse_base(web1):  # noqa: F811

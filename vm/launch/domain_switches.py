@@ -17,6 +17,7 @@ from .files import find, on_volume
 from .node import Node
 
 ACTIVE_DOMAINS = Path("/run/libvirt/qemu")
+UNMARKED = ""  # ends a device's list of files while the marks still lack its last switch
 
 
 def past_states(name: str) -> Path:
@@ -51,28 +52,33 @@ class Switches:
             self.store()
             self.past.mkdir(mode=0o700)
 
+    def last_marked(self) -> dict[str, str]:
+        """Each device's file, or the one before it while that switch is unmarked."""
+        return {device: files[-3:][0] if files[-1] == UNMARKED else files[-1] for device, files in self.written.items()}
+
     def store(self) -> None:
         self.note.seek(0)
         self.note.truncate()
         print(json.dumps(self.written), file=self.note, flush=True)
 
     def record(self, xml: ElementTree.Element, past: bool = False) -> None:
+        """A past state does not make a file the current one, because another domain may have replaced it since."""
         current = domain.lasting_disks(xml)
         for device in self.written.keys() - current.keys():
             del self.written[device]  # Another disk may be plugged in under this name.
         for device, path in current.items():
-            before = self.written.get(device, [])
-            if before[-1:] == [path]:
+            if self.written.get(device, [])[-1:] == [path]:
                 continue
+            before = [each for each in self.written.get(device, []) if each != UNMARKED]
             earlier = [other for other in before if other != path]
             new, *old = (on_volume(Path(each)) for each in (path, *earlier))
-            if new or not (past and stale.is_removed(path)):  # Later marks could not follow a removed file.
+            if not past:
                 stale.record_switch([file.entry for file in old if file], new.entry if new else None, path)
             chain = [path, *domain.backing_files(xml, path)]
             if new and before and before[-1] not in chain:
                 stale.ruin_overlays(new, self.node.resolver)
             stale.trust(filter(None, map(find, chain)), xml.findtext("uuid"))
-            self.written[device] = [*earlier, path]
+            self.written[device] = [*earlier, path, UNMARKED] if past else [*earlier, path]
         self.store()
 
     def catch_up(self) -> bool:

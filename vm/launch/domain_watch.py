@@ -228,7 +228,7 @@ def finish(name: str, xml: ElementTree.Element, node: Node) -> None:
         lock_path(name).unlink()
         if ended:
             switches = Switches(name, lock, node)
-            left = left_files({device: files[-1] for device, files in switches.written.items()}, xml)
+            left = left_files(switches.last_marked(), xml)
             switches.catch_up()
             if switches.written:
                 switches.record(xml)
