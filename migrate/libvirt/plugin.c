@@ -18,6 +18,7 @@
 #include "migrate/libvirt/domain.h"
 #include "migrate/libvirt/inherited.h"
 #include "migrate/libvirt/lockdriver.h"
+#include "migrate/libvirt/notes.h"
 #include "migrate/target/disks.h"
 
 static struct csv_domain_conf conf;
@@ -208,8 +209,9 @@ static int release(struct vlock *l, char **state, unsigned int flags)
 	const struct csv_domain *dom = l->own;
 
 	if (!state) /* a disk is detached: QEMU has closed it, and the guest runs */
-		return 0;
-	csv_domain_stopped(dom);
+		csv_domain_keep_status(dom);
+	else
+		csv_domain_stopped(dom);
 	return 0;
 }
 

@@ -225,6 +225,26 @@ def test_a_new_overlay_does_not_hide_one_whose_base_has_been_accepted(vm):
     vm.start()
 
 
+def test_a_new_overlay_does_not_hide_one_that_has_been_committed(vm):
+    vm.start()
+    vm.snapshot("old.qcow2")
+    vm.marked("base.qcow2")
+    vm.job("block-commit", device="top")
+    vm.marked("old.qcow2")
+    vm.kill()
+    vm.sh("qemu-img create -f qcow2 -b old.qcow2 -F qcow2 top.qcow2")
+    vm.define("top.qcow2")
+    assert "no longer fits its backing file" in vm.refusal()
+    vm.sh("rm top.qcow2")
+    vm.define("base.qcow2")
+    vm.start()
+    vm.snapshot("old.qcow2")  # QEMU uses the same file again.
+    vm.marked("base.qcow2")
+    vm.kill()
+    vm.define("old.qcow2")
+    vm.start()
+
+
 def test_an_overlay_that_was_empty_goes_on_fitting_its_accepted_base(vm):
     vm.sh("qemu-img create -f qcow2 -b base.qcow2 -F qcow2 top.qcow2")
     vm.node.run([HOOK, "--accept", vm.definition])

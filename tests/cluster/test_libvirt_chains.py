@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A libvirt domain does not start on a chain of overlays that would give it older or mixed data."""
+import contextlib
 import signal
 
 import pytest
@@ -14,6 +15,7 @@ from test_libvirt_revert import web1  # noqa: F401
 from test_libvirt_saved import late_watcher
 from test_libvirt_whole import define  # noqa: F401
 
+SLOT = 9
 pytestmark = pytest.mark.qemu
 
 
@@ -283,22 +285,69 @@ def test_an_overlay_still_fits_after_a_shallow_copy(web1):  # noqa: F811
     web1.expect("read -P 98 0 4k")
 
 
+@contextlib.contextmanager
+def plugged(host, disk):
+    host.virsh("attach-disk", "web1", disk, "vdb", "--subdriver", "qcow2", "--address", f"pci:0.0.{SLOT}.0")
+    yield
+    host.virsh("qemu-monitor-command", "--hmp", "web1", f"o /w {PCI_EJECT} {1 << SLOT}")
+    wait_until("the disk to go", lambda: "vdb" not in host.virsh("domblklist", "web1").stdout)
+
+
+@pytest.fixture
+def web2(hosts, define):  # noqa: F811
+    """Boots a file on the second host, runs virsh commands, and ends that domain. Returns the refusal of its start."""
+    def boot(disk, *commands):
+        xml = hosts[1].node.run(["sed", "s/web1/web2/g", define(disk=disk, driver="qcow2")]).stdout
+        done = hosts[1].virsh("create", "/dev/stdin", input=xml, check=bool(commands))
+        if not done.returncode:
+            for command in (*commands, "destroy web2"):
+                hosts[1].virsh(command)
+        return done.stderr
+    return boot
+
+
 @pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
-def test_a_late_watcher_keeps_the_mark_of_a_disk_that_has_gone_to_another_domain(web1, hosts, define):  # noqa: F811
-    host, other, disk, slot = web1.host, hosts[1], f"{web1.place}/data.qcow2", 9
-    host.node.run(["qemu-img", "create", "-f", "qcow2", disk, "8M"])
-    xml = other.node.run(["sed", "s/web1/web2/g", define(disk="data.qcow2", driver="qcow2")]).stdout
+def test_a_late_watcher_marks_an_unplugged_disk_and_keeps_the_marks_of_its_next_domain(web1, web2):  # noqa: F811
+    host, place = web1.host, web1.place
+    host.node.run(["qemu-img", "create", "-f", "qcow2", f"{place}/data.qcow2", "8M"])
     with late_watcher(host.node):
-        host.virsh("attach-disk", "web1", disk, "vdb", "--subdriver", "qcow2", "--address", f"pci:0.0.{slot}.0")
-        host.virsh("suspend web1; resume web1")
-        host.virsh("qemu-monitor-command", "--hmp", "web1", f"o /w {PCI_EJECT} {1 << slot}")
-        wait_until("the disk to go", lambda: "vdb" not in host.virsh("domblklist", "web1").stdout)
-        other.virsh("create", "/dev/stdin", input=xml)
-        other.virsh(f"blockcopy web2 hda {web1.place}/copy.qcow2 --pivot; destroy web2")
+        with plugged(host, f"{place}/data.qcow2"):
+            host.virsh(f"blockcopy web1 vdb {place}/first.qcow2 --pivot --transient-job")
+        web2("first.qcow2", f"blockcopy web2 hda {place}/second.qcow2 --pivot")
     host.virsh("destroy", "web1")
-    refusal = other.virsh("create", "/dev/stdin", input=xml, check=False).stderr
-    other.virsh("destroy", "web2", check=False)
-    assert "copy.qcow2" in refusal
+    assert "first.qcow2" in web2("data.qcow2")
+    assert "second.qcow2" in web2("first.qcow2")
+    assert not web2("second.qcow2")
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_a_late_watcher_does_not_trust_an_overlay_that_the_next_domain_has_committed(web1, web2):  # noqa: F811
+    host, place = web1.host, web1.place
+    host.node.run(["sh", "-ec", f"cd {place}; qemu-img create -f qcow2 data.qcow2 8M;"
+                   "qemu-img create -f qcow2 -F qcow2 -b data.qcow2 old.qcow2; qemu-io -c 'write 0 4k' old.qcow2"])
+    with late_watcher(host.node):
+        with plugged(host, f"{place}/old.qcow2"):
+            host.virsh("suspend web1; resume web1")
+        web2("old.qcow2", "blockcommit web2 hda --active --pivot")
+    host.virsh("destroy", "web1")
+    host.node.run(["qemu-img", "create", "-f", "qcow2", "-F", "qcow2", "-b", "old.qcow2", f"{place}/new.qcow2"])
+    assert "no longer fits its backing file" in web2("new.qcow2")
+    assert not web2("data.qcow2")
+
+
+@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
+def test_a_late_watcher_outdates_an_overlay_that_was_committed_and_unplugged(web1, web2):  # noqa: F811
+    host, disk, top = web1.host, f"{web1.place}/data.qcow2", f"{web1.place}/top.qcow2"
+    host.node.run(["qemu-img", "create", "-f", "qcow2", disk, "8M"])
+    with contextlib.ExitStack() as later, plugged(host, disk):
+        host.virsh("snapshot-create-as", "web1", "--disk-only", "--no-metadata", "--diskspec", f"vdb,file={top}")
+        wait_until("the snapshot's mark", lambda: host.node.run(["getfattr", "-m", "replaced", disk]).stdout)
+        later.enter_context(late_watcher(host.node))
+        host.virsh("blockcommit web1 vdb --active --pivot")
+    host.virsh("destroy", "web1")
+    assert f"later writes went to {disk!a}" in web2("top.qcow2")
+    host.node.run(["rm", top])
+    assert not web2("data.qcow2")
 
 
 def refuse_base(web1):  # noqa: F811

@@ -108,9 +108,9 @@ def check_ruined(xml: ElementTree.Element, path: str, top: File, node: Node) -> 
     ruined = stale.find_ruined(layers, node.resolver)
     if ruined and not stale.is_leased(top.path, node.csvadm):
         raise LaunchError(f"{str(ruined[0].path)!a} is out of date and no longer fits its backing file, which a commit"
-                          f" or --accept-disk has made the disk again. Set the domain's disk to {ruined[1]!a} and its"
-                          f" format, without a <backingStore>. To start anyway, on mixed data if the backing file"
-                          f" has changed, run csv-vm-launch --accept-disk {shlex.quote(path)}")
+                          f" or --accept-disk has made the disk again. Unless this domain is a clone, set its disk to"
+                          f" {ruined[1]!a} and its format, without a <backingStore>. To start anyway, on mixed data if"
+                          f" the backing file has changed, run csv-vm-launch --accept-disk {shlex.quote(path)}")
     return [layer for layer, _ in layers]
 
 

@@ -2,8 +2,9 @@
 """Marks the files that the disks of a running libvirt domain leave (stale.py).
 
 A watcher that is late or dead would miss a state of the domain's status file, such as the one between a commit and the
-next snapshot. But libvirt attaches each file to the lock manager before a disk switches to it. The lock manager then
-links the status file into the directory NAME.past, and the marks follow those states in their order.
+next snapshot. But libvirt attaches each file to the lock manager before a disk switches to it, and detaches it before
+an unplugged disk leaves the status. The lock manager then links the status file into the directory NAME.past, and the
+marks follow those states in their order.
 """
 import contextlib
 import json
@@ -32,6 +33,15 @@ def left_files(before: dict[str, str], xml: ElementTree.Element) -> dict[str, st
     """The successor of each file that its device no longer uses."""
     return {before[device]: path for device, path in domain.lasting_disks(xml).items()
             if before.get(device, path) != path}
+
+
+def mark_unplugged(files: list[str]) -> None:
+    """For a disk whose last switch is unmarked. Another domain may have used it since, so no mark is removed."""
+    *old, new = (on_volume(Path(each)) for each in files)
+    own_marks = {None, *files}
+    if not stale.is_removed(files[-1]):
+        stale.mark_replaced([file.entry for file in old if file and stale.successor(file.entry) in own_marks],
+                            new.entry if new else None, files[-1])
 
 
 class Switches:
@@ -65,19 +75,21 @@ class Switches:
         """A past state does not make a file the current one, because another domain may have replaced it since."""
         current = domain.lasting_disks(xml)
         for device in self.written.keys() - current.keys():
+            if self.written[device][-1] == UNMARKED:
+                mark_unplugged(self.written[device][:-1])
             del self.written[device]  # Another disk may be plugged in under this name.
         for device, path in current.items():
             if self.written.get(device, [])[-1:] == [path]:
                 continue
             before = [each for each in self.written.get(device, []) if each != UNMARKED]
             earlier = [other for other in before if other != path]
-            new, *old = (on_volume(Path(each)) for each in (path, *earlier))
+            new, chain = on_volume(Path(path)), [path, *domain.backing_files(xml, path)]
             if not past:
-                stale.record_switch([file.entry for file in old if file], new.entry if new else None, path)
-            chain = [path, *domain.backing_files(xml, path)]
+                old = [file.entry for each in earlier if (file := on_volume(Path(each)))]
+                stale.record_switch(old, new.entry if new else None, path)
+                stale.trust(filter(None, map(find, chain)), xml.findtext("uuid"))
             if new and before and before[-1] not in chain:
                 stale.ruin_overlays(new, self.node.resolver)
-            stale.trust(filter(None, map(find, chain)), xml.findtext("uuid"))
             self.written[device] = [*earlier, path, UNMARKED] if past else [*earlier, path]
         self.store()
 

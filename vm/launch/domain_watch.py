@@ -20,7 +20,7 @@ from typing import TextIO
 from xml.etree import ElementTree
 
 from . import direct, domain, domain_revert, helpers, libvirt_rpc, runs, saved
-from .domain_switches import ACTIVE_DOMAINS, Switches, remove_past_states, left_files
+from .domain_switches import ACTIVE_DOMAINS, Switches, left_files, remove_past_states
 from .errors import LaunchError
 from .node import Node
 

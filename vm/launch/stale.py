@@ -231,9 +231,9 @@ def check(definition: Definition, resolver: Resolver, search: bool) -> None:
             layers = list(itertools.islice(chain(disk.top.file, resolver), len(disk.layers)))
             if ruined := find_ruined(layers, resolver):
                 raise LaunchError(f"{definition.source.path}: [{disk.section}]: {ruined[0].path.name!a} is out of date"
-                                  f" and no longer fits its backing file. Set path and format to {ruined[1]!a}; to"
-                                  f" start anyway, on mixed data if the backing file has changed, run vm-launch"
-                                  f" --accept {shlex.quote(str(definition.source.path))}")
+                                  f" and no longer fits its backing file. Unless this VM is a clone, set path and"
+                                  f" format to {ruined[1]!a}; to start anyway, on mixed data if the backing file has"
+                                  f" changed, run vm-launch --accept {shlex.quote(str(definition.source.path))}")
             trust(layer for layer, _ in layers)
 
 
@@ -246,12 +246,8 @@ def predecessors(entry: Entry) -> Iterator[Entry]:
             yield older.entry
 
 
-def record_switch(earlier: Iterable[Entry], current: Entry | None, name: str, may_switch: bool = False) -> None:
-    """Records that a disk has left the earlier files for the file `name`, which is `current` unless it is elsewhere.
-
-    may_switch: a block job is ready to leave that file too.
-    The earlier files are marked before the current one is unmarked: a crash then leaves too many marks, not too few.
-    """
+def mark_replaced(earlier: Iterable[Entry], current: Entry | None, name: str) -> None:
+    """Records that a disk has left the earlier files for the file `name`, which is `current` unless it is elsewhere."""
     replaced = {older.inode: older for entry in earlier for older in (*predecessors(entry), entry)}
     mark: dict[str, Any] = {"by": name}
     if current:
@@ -265,6 +261,14 @@ def record_switch(earlier: Iterable[Entry], current: Entry | None, name: str, ma
         write_attribute(current, ORIGIN, {"id": mark["by_id"], "files": names})
     for older in replaced.values():
         write_attribute(older, MARK, mark)
+
+
+def record_switch(earlier: Iterable[Entry], current: Entry | None, name: str, may_switch: bool = False) -> None:
+    """Marks the earlier files and then unmarks the current one, so that a crash leaves too many marks, not too few.
+
+    may_switch: a block job is ready to leave the current file too.
+    """
+    mark_replaced(earlier, current, name)
     if current:
         write_attribute(current, MARK, {"by": UNKNOWN} if may_switch else None)
 

@@ -26,7 +26,7 @@ from typing import Any
 from . import helpers, stale
 from .definition import Definition, load
 from .errors import BUSY, LaunchError
-from .files import Entry
+from .files import Entry, File
 from .node import Node
 from .qemu import disk_device
 from .qmp import Qmp
@@ -45,6 +45,7 @@ class Tracked:
     written: dict[tuple[int, int], Entry] = field(default_factory=dict)
     recorded: tuple[tuple[int, int] | str, bool] | None = None  # the current file, and whether a job may switch
     settled: tuple[tuple[int, int] | str, bool] | None = None  # the same before a job became ready
+    depth: int = 0  # the number of its backing files, which a commit reduces
 
 
 class Watcher:
@@ -74,7 +75,8 @@ class Watcher:
             if disk.io == "direct":  # No block job can take it away from the guest.
                 continue
             if disk.top.file.writes:
-                self.disks[disk_device(index, disk)] = Tracked({entry.inode: entry}, recorded=state, settled=state)
+                self.disks[disk_device(index, disk)] = Tracked({entry.inode: entry}, recorded=state, settled=state,
+                                                               depth=len(disk.backing))
             self.nodes[disk_device(index, disk)] = [
                 f"disk{index}", *(f"disk{index}-{depth}" for depth in range(len(disk.backing)))]
             self.notify_on_close(entry)
@@ -119,7 +121,7 @@ class Watcher:
             name, held = check(answer)["name"], answer["file"]
             return self.find_defined(name, block) or (take(pid, held) if held else None), name
 
-    def record(self, disk: Tracked, current: Entry | None, name: str, may_switch: bool) -> None:
+    def record(self, disk: Tracked, current: Entry | None, name: str, may_switch: bool, depth: int) -> None:
         """Updates the marks if the disk's state has changed."""
         # A checkpoint gives a view the inode of the new child. The guest has not left the disk by that.
         for entry in disk.written.values():
@@ -132,12 +134,18 @@ class Watcher:
         file: tuple[int, int] | str = current.inode if current else name
         state = file, may_switch
         if state == disk.recorded:
+            disk.depth = depth
             return
         disk.recorded = None  # in case only some of the marks get written
         earlier = [entry for inode, entry in disk.written.items() if inode != file and is_linked(entry)]
         stale.record_switch(earlier, current if current and is_linked(current) else None,
                             str(current.path) if current else name, may_switch)
-        disk.recorded = state
+        if current and is_linked(current):
+            top = File(current, self.definition.source.root)
+            stale.trust([top])
+            if depth < disk.depth:
+                stale.ruin_overlays(top, self.resolver)
+        disk.recorded, disk.depth = state, depth
 
     def refresh(self) -> None:
         """Asks QEMU which file each disk writes to."""
@@ -152,7 +160,7 @@ class Watcher:
             if not block["ro"] and not device["removable"]:
                 has_job = roots[name] != block["node-name"] or block["drv"] == "mirror_top"  # a job's filter is on top
                 self.record(self.disks.setdefault(name, Tracked()), *self.find(block["file"], block["node-name"]),
-                            ready and has_job)
+                            ready and has_job, block["backing_file_depth"])
         self.record_missed_job(unseen)  # A QEMU that is ending still answers when it has closed its disks.
         self.roots = roots
         self.job_ready = reports_ready_job(self.monitor.events)
