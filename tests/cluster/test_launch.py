@@ -245,6 +245,18 @@ def test_a_new_overlay_does_not_hide_one_that_has_been_committed(vm):
     vm.start()
 
 
+def test_a_refusal_says_that_the_newer_file_is_gone_and_its_command_works(vm):
+    vm.start()
+    vm.snapshot("top.qcow2")
+    vm.marked("base.qcow2")
+    vm.kill()
+    vm.sh("qemu-img commit top.qcow2; rm top.qcow2")
+    refusal = vm.refusal()
+    assert "no longer on the volume" in refusal
+    vm.sh(f"{BIN}/{refusal.rpartition(', run ')[2]}")
+    vm.start()
+
+
 def test_an_overlay_that_was_empty_goes_on_fitting_its_accepted_base(vm):
     vm.sh("qemu-img create -f qcow2 -b base.qcow2 -F qcow2 top.qcow2")
     vm.node.run([HOOK, "--accept", vm.definition])

@@ -193,10 +193,14 @@ def refusal(definition: Definition, disk: Disk, newer: str) -> LaunchError:
     if newer == UNKNOWN:
         what = "may be out of date: the VM ended while a mirror or commit was ready to switch. If it did, set path"
         what += " and format to its target"
+    elif is_removed(newer):
+        what = f"is out of date: later writes went to {newer!a}, which is no longer on the volume. Bring it back, or"
+        what += " set path and format to the file that has its data"
     else:
         what = f"is out of date: later writes went to {newer!a}. Set path and format to that file"
     return LaunchError(f"{definition.source.path}: [{disk.section}]: {disk.top.file.path.name!a} {what}; to start from"
-                       f" the defined file anyway, run vm-launch --accept {shlex.quote(str(definition.source.path))}")
+                       f" the defined file anyway, run csv-vm-launch --accept"
+                       f" {shlex.quote(str(definition.source.path))}")
 
 
 def check_backing(path: Path, resolver: Resolver) -> None:
@@ -233,7 +237,7 @@ def check(definition: Definition, resolver: Resolver, search: bool) -> None:
                 raise LaunchError(f"{definition.source.path}: [{disk.section}]: {ruined[0].path.name!a} is out of date"
                                   f" and no longer fits its backing file. Unless this VM is a clone, set path and"
                                   f" format to {ruined[1]!a}; to start anyway, on mixed data if the backing file has"
-                                  f" changed, run vm-launch --accept {shlex.quote(str(definition.source.path))}")
+                                  f" changed, run csv-vm-launch --accept {shlex.quote(str(definition.source.path))}")
             trust(layer for layer, _ in layers)
 
 
