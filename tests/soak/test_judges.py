@@ -186,6 +186,18 @@ def test_leak_is_told_from_a_cache(work, found):
     assert [leak.partition(":")[0] for leak in growth.leaks(samples)] == found
 
 
+@pytest.mark.parametrize("migrations, warm", [(110, False), (128, True)])
+def test_a_warm_run_tells_the_records_of_migrations_from_a_leak(migrations, warm):
+    kinds = ["migration", "kill"] * migrations
+
+    def leaks(records):
+        return growth.leaks([{"n1 csvlockd KiB": 1200 + 80 * min((n + 1) // 2, records)} for n in range(len(kinds))])
+
+    assert growth.is_warm(kinds) == warm
+    assert bool(leaks(growth.MIGRATION_RECORDS)) != warm
+    assert leaks(migrations)
+
+
 def test_seed_decides_the_faults():
     def steps(seed):
         return list(itertools.islice(faults.plan(seed, faults.KINDS, 2), 100))

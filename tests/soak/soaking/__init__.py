@@ -26,7 +26,7 @@ table that freed it.
 - `cut`: The storage cable is pulled, and plugged in again once I/O is redirected.
 - `target`: The target is killed and started again.
 - `death`: The node loses power. Pacemaker restarts its VMs, and the node boots again. Node n1.
-- `migration`: `csvadm migrate`.
+- `migration`: `csvadm migrate`. A run of an hour continues until its first half has had 64 migrations.
 - `cut+migration`: A VM leaves a redirected node.
 - `kill+kill`: The successor is killed too, within 0.2 s. Nodes n1 to n3.
 - `cut+kill`: The csvfs of a redirected node is killed. Nodes n1 to n3.

@@ -10,6 +10,7 @@ from harness import procs
 Sample = dict[str, int]  # keys such as "n1 csvlockd descriptors"
 MIN_SAMPLES = 200  # in a shorter run, the heaps are still warming up
 SLACK_KIB, SLACK_SHARE = 256, 0.1
+MIGRATION_RECORDS = 64  # CSV_HO_RECORDS_MAX: csvlockd grows until it holds that many
 
 
 def usage(pid: int) -> tuple[int, int, dict[int, int]]:
@@ -44,6 +45,11 @@ def floors(samples: list[Sample]) -> dict[str, list[int]]:
     quarters = [samples[len(samples) * n // 4:len(samples) * (n + 1) // 4] for n in range(4)]
     return {key: [min((each.get(key, 0) for each in quarter), default=0) for quarter in quarters]
             for key in sorted(set().union(*samples))}
+
+
+def is_warm(faults: list[str]) -> bool:
+    """Whether the first half of these faults has filled csvlockd's records, which leaks() would take for a leak."""
+    return sum("migration" in name for name in faults[:len(faults) // 2]) >= MIGRATION_RECORDS
 
 
 def leaks(samples: list[Sample]) -> list[str]:

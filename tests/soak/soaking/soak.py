@@ -129,10 +129,11 @@ class Soak:
         leaks = growth.leaks(self.samples)
         require(not leaks, "these have grown in the last three quarters of the run: " + "; ".join(leaks))
 
-    def lacks_kills(self) -> bool:
-        """A run of an hour or more goes on until it has had its share of kills, however slow the machine is."""
-        kills = sum(event["kind"] == "kill" for event in self.events)
-        return self.seconds >= 3600 and self.has("kill") and kills < KILLS_PER_HOUR * self.seconds // 3600
+    def lacks_faults(self) -> bool:
+        """A run of an hour or more goes on until it has had enough kills and migrations, also on a slow machine."""
+        kinds = [event["kind"] for event in self.events]
+        lacks_kills = self.has("kill") and kinds.count("kill") < KILLS_PER_HOUR * self.seconds // 3600
+        return self.seconds >= 3600 and (lacks_kills or self.has("migration") and not growth.is_warm(kinds))
 
     def play_pairs(self) -> None:
         """At least one pair strikes, however short the run is."""
@@ -144,7 +145,7 @@ class Soak:
     def play_singles(self) -> None:
         """Every kind strikes at least once, however short the run is."""
         for number, step in enumerate(faults.plan(self.seed, self.kinds, GUESTS)):
-            if number >= len(self.kinds) and time.monotonic() - self.began >= self.seconds and not self.lacks_kills():
+            if number >= len(self.kinds) and time.monotonic() - self.began >= self.seconds and not self.lacks_faults():
                 break
             self.play(step)
 
