@@ -5,14 +5,17 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <poll.h>
+#include <spawn.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/files.h"
 
+#define HOOK "/etc/libvirt/hooks/qemu.d/csvfs"
 #define ID_SIZE 33	/* with its zero byte */
 #define WATCHER_MS 2000 /* A watcher that has died costs this once. */
 
@@ -93,26 +96,50 @@ void csv_domain_note_resume(const struct csv_domain *dom)
 }
 
 /* libvirt replaces the file by a rename, so a link keeps its content. */
-void csv_domain_keep_status(const struct csv_domain *dom)
+bool csv_domain_keep_status(const struct csv_domain *dom)
 {
 	char status[PATH_MAX], kept[PATH_MAX];
 
 	snprintf(status, sizeof(status), "/run/libvirt/qemu/%s.xml", dom->name);
 	snprintf(kept, sizeof(kept), "/run/libvirt/qemu/%s.past/%020llu", dom->name, (unsigned long long)csv_mono_ns());
-	if (link(status, kept) && errno != ENOENT) /* The directory comes with the first watcher. */
+	if (!link(status, kept))
+		return true;
+	if (errno != ENOENT) /* The directory comes with the first watcher. */
 		perror(kept);
+	return false;
 }
 
-/* A guest that runs has passed this check, and a commit may attach a base before the watcher has removed the list. */
-static bool is_running(const struct csv_domain *dom)
+static bool status_has(const struct csv_domain *dom, const char *line_start, const char *attribute)
 {
 	csv_line_each(l, "/run/libvirt/qemu/%s.xml", dom->name) {
-		if (strstr(l.text, "<domstatus state='running'") == l.text)
-			return true;
+		if (!strncmp(l.text, line_start, strlen(line_start)))
+			return strstr(l.text, attribute);
 	}
 	return false;
 }
 
+/* A snapshot detaches files too.  Its guest may be frozen, and libvirt unplugs nothing meanwhile. */
+void csv_domain_note_detach(const struct csv_domain *dom)
+{
+	const char *words[] = { HOOK, dom->name, "detach", "end", "-", NULL };
+	posix_spawn_file_actions_t actions;
+	int error;
+	pid_t pid;
+
+	if (!csv_domain_keep_status(dom) || !dom->ndisks || status_has(dom, "  <job ", " async='snapshot'"))
+		return;
+	posix_spawn_file_actions_init(&actions);
+	error = posix_spawn_file_actions_addclosefrom_np(&actions, 3);
+	if (!error)
+		error = posix_spawn(&pid, words[0], &actions, NULL, (char **)words, environ);
+	posix_spawn_file_actions_destroy(&actions);
+	if (error)
+		fprintf(stderr, "csv.so: cannot run %s: %s\n", words[0], strerror(error));
+	else
+		TEMP_FAILURE_RETRY(waitpid(pid, NULL, 0));
+}
+
+/* A guest that runs has passed this check, and a commit may attach a base before the watcher has removed the list. */
 const char *csv_domain_bare_base(const struct csv_domain *dom)
 {
 	char path[CSV_VM_PATH_MAX];
@@ -121,7 +148,7 @@ const char *csv_domain_bare_base(const struct csv_domain *dom)
 		return NULL;
 	CSV_RECORD_EACH(base, 0, "%s", path) {
 		for (unsigned i = 0; i < dom->ndisks; i++)
-			if (!strcmp(base.text, dom->disk[i]) && !is_running(dom))
+			if (!strcmp(base.text, dom->disk[i]) && !status_has(dom, "<domstatus ", " state='running'"))
 				return dom->disk[i];
 	}
 	return NULL;

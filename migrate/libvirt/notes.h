@@ -11,8 +11,10 @@ bool csv_domain_note_path(const struct csv_domain *dom, const char *kind, char p
 void csv_domain_note(const struct csv_domain *dom, const char *kind, bool holds);
 /* Ends the present run, and waits briefly until libvirt has queued the next one's id (vm/launch/runs.py). */
 void csv_domain_note_resume(const struct csv_domain *dom);
-/* Keeps libvirt's present status file until the watcher has read it (vm/launch/domain_switches.py). */
-void csv_domain_keep_status(const struct csv_domain *dom);
+/* Keeps libvirt's present status file for the watcher (vm/launch/domain_switches.py).  False if it cannot. */
+bool csv_domain_keep_status(const struct csv_domain *dom);
+/* Keeps it too, and waits until the hook has marked the files that the domain's disks have left. */
+void csv_domain_note_detach(const struct csv_domain *dom);
 /* The disk that a revert has left without an overlay, or NULL. */
 const char *csv_domain_bare_base(const struct csv_domain *dom);
 

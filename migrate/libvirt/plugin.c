@@ -209,7 +209,7 @@ static int release(struct vlock *l, char **state, unsigned int flags)
 	const struct csv_domain *dom = l->own;
 
 	if (!state) /* a disk is detached: QEMU has closed it, and the guest runs */
-		csv_domain_keep_status(dom);
+		csv_domain_note_detach(dom);
 	else
 		csv_domain_stopped(dom);
 	return 0;

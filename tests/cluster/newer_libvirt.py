@@ -109,14 +109,19 @@ def test_a_snapshot_after_a_failed_revert_does_not_hide_it(two_snapshots, choice
 
 
 @pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
-def test_the_definition_is_stored_by_hand_after_a_revert_whose_start_has_failed(web1):  # noqa: F811
+@pytest.mark.parametrize("remedy", ["repeat", "define"])
+def test_the_definition_is_stored_after_a_revert_whose_start_has_failed(web1, remedy):  # noqa: F811
     host = web1.host
     host.virsh("snapshot-create-as", "web1", "one", "--disk-only")
     with second_hook(host, "prepare", "exit 1"):
         assert web1.revert("one", "--running", check=False).returncode
-    host.virsh("start", "web1")
+    if remedy == "repeat":
+        web1.revert("one", "--running")
+    else:
+        host.virsh("start", "web1")
     write(host, "write -P 99 1M 4k")
-    host.virsh("define", "/dev/stdin", input=host.virsh("dumpxml", "--inactive", "--security-info", "web1").stdout)
+    if remedy == "define":
+        host.virsh("define", "/dev/stdin", input=host.virsh("dumpxml", "--inactive", "--security-info", "web1").stdout)
     host.virsh("destroy", "web1")
     kill_program(host.node, "libvirtd")
     host.spawn()

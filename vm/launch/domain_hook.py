@@ -12,6 +12,7 @@
   started begin     A domain runs, and gets a watcher (domain_watch.py). One with direct disks that waits for a
                     migration is refused if no node had its disks. Restored memory is checked again before it runs.
   reconnect begin   After a restart of libvirtd, a domain gets a watcher if it has none.
+  detach end        A file has left a running domain. This call comes from csv.so, without XML (domain_switches.py).
   release end       A domain has ended here, or will not come. Nobody waits for its disks any more.
 
 A refusal goes to standard error, which libvirt shows to the user.
@@ -34,6 +35,9 @@ NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager 
 
 def run(name: str, operation: str, node: Node) -> int:
     """Reads the domain's XML from standard input, and returns the hook's exit status."""
+    if operation == "detach":
+        domain_watch.catch_up(name, node)
+        return 0
     xml = ElementTree.parse(sys.stdin.buffer).getroot()
 
     vm = domain.vm_name(name, xml)

@@ -149,16 +149,18 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, switches: 
             with contextlib.suppress(ProcessLookupError):
                 refuse_guest(name, qemu, disk, node.run_file(vm, "err"))
         try:
-            now = read_status(name)
-            while switches.catch_up():
+            with switches.locked():
                 now = read_status(name)
+                while switches.catch_up():
+                    now = read_status(name)
+                if now is not None:
+                    if not has_ended(qemu):
+                        domain_revert.release_bases(node.run_file(vm, "bases"), now)
+                    has_run = held and read_status(name, ".[@state='running']") is not None
+                    for path in held.keys() - set(() if has_run else saved.private_disks(now)):
+                        held.pop(path).release()
+                    switches.record(now)
             if now is not None:
-                if not has_ended(qemu):
-                    domain_revert.release_bases(node.run_file(vm, "bases"), now)
-                has_run = held and read_status(name, ".[@state='running']") is not None
-                for path in held.keys() - set(() if has_run else saved.private_disks(now)):
-                    held.pop(path).release()
-                switches.record(now)
                 record_left(left_files(domain.lasting_disks(xml), now), xml, log, writer, node)
                 xml = now
                 backing = saved.states(saved.backing_files(xml) - writer.backing.keys())
@@ -217,6 +219,14 @@ def start(name: str, xml: ElementTree.Element, node: Node, qemu: int, writer: sa
         flushed = helpers.flushed(vm, node)
         if all(flushed) and len(flushed) >= len(domain.direct_leases(xml)) and (run := log.current()):
             saved.record(saved.private_disks(xml), xml, run, writer, node)
+
+
+def catch_up(name: str, node: Node) -> None:
+    """Writes the marks that the watcher has not written yet."""
+    with lock_path(name).open("r+") as note:
+        switches = Switches(name, note, node)
+        with switches.locked():
+            switches.catch_up()
 
 
 def finish(name: str, xml: ElementTree.Element, node: Node) -> None:
