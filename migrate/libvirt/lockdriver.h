@@ -87,8 +87,9 @@ static_assert(sizeof(struct vlock_driver) == 72 && offsetof(struct vlock_driver,
 /* Name of the one symbol that libvirt looks for. */
 extern struct vlock_driver virLockDriverImpl;
 
-/* Functions of libvirt that the plugin looks up: the second is a private one. */
+/* Functions of libvirt that the plugin looks up: only the first is public. */
 #define VLOCK_GET_VERSION "virGetVersion"    /* int (unsigned long *version, const char *, unsigned long *) */
+#define VLOCK_CALL_NAME "virThreadJobGet"    /* const char *(void): the call that this thread serves */
 #define VLOCK_REPORT "virReportErrorHelper" /* see vlock_report */
 typedef void vlock_report(int domain, int code, const char *file, const char *func, size_t line, const char *fmt, ...)
     __attribute__((format(printf, 6, 7)));

@@ -5,17 +5,15 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <poll.h>
-#include <spawn.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/files.h"
+#include "migrate/libvirt/hook.h"
 
-#define HOOK "/etc/libvirt/hooks/qemu.d/csvfs"
 #define ID_SIZE 33	/* with its zero byte */
 #define WATCHER_MS 2000 /* A watcher that has died costs this once. */
 
@@ -121,22 +119,12 @@ static bool status_has(const struct csv_domain *dom, const char *line_start, con
 /* A snapshot detaches files too.  Its guest may be frozen, and libvirt unplugs nothing meanwhile. */
 void csv_domain_note_detach(const struct csv_domain *dom)
 {
-	const char *words[] = { HOOK, dom->name, "detach", "end", "-", NULL };
-	posix_spawn_file_actions_t actions;
-	int error;
-	pid_t pid;
+	char message[CSV_HOOK_MESSAGE_MAX];
 
 	if (!csv_domain_keep_status(dom) || !dom->ndisks || status_has(dom, "  <job ", " async='snapshot'"))
 		return;
-	posix_spawn_file_actions_init(&actions);
-	error = posix_spawn_file_actions_addclosefrom_np(&actions, 3);
-	if (!error)
-		error = posix_spawn(&pid, words[0], &actions, NULL, (char **)words, environ);
-	posix_spawn_file_actions_destroy(&actions);
-	if (error)
-		fprintf(stderr, "csv.so: cannot run %s: %s\n", words[0], strerror(error));
-	else
-		TEMP_FAILURE_RETRY(waitpid(pid, NULL, 0));
+	if (!csv_domain_run_hook(dom, "detach", "end", message))
+		fprintf(stderr, "%s\n", message);
 }
 
 /* A guest that runs has passed this check, and a commit may attach a base before the watcher has removed the list. */

@@ -16,6 +16,7 @@
 
 #include "migrate/libvirt/conf.h"
 #include "migrate/libvirt/domain.h"
+#include "migrate/libvirt/hook.h"
 #include "migrate/libvirt/inherited.h"
 #include "migrate/libvirt/lockdriver.h"
 #include "migrate/libvirt/notes.h"
@@ -23,6 +24,7 @@
 
 static struct csv_domain_conf conf;
 static vlock_report *report;
+static const char *(*call_name)(void);
 
 /* ---- errors ---- */
 
@@ -79,6 +81,7 @@ static int init(unsigned int version, const char *config, unsigned int flags)
 
 	csv_why_init(&why);
 	*(void **)&report = dlsym(RTLD_DEFAULT, VLOCK_REPORT);
+	*(void **)&call_name = dlsym(RTLD_DEFAULT, VLOCK_CALL_NAME);
 	json_object_seed(0); /* now: a child that is forked while another thread does it would wait for that thread */
 	err = check_version(version, &why);
 	if (!err)
@@ -189,6 +192,19 @@ static int add(struct vlock *l, unsigned int type, const char *name, size_t npar
 
 /* ---- what happens to it ---- */
 
+/* Only the name of libvirt's call tells a new disk from the target of a block job, which may be an outdated file. */
+static bool refuses_hot_plug(const struct csv_domain *dom)
+{
+	const char *call = call_name ? call_name() : NULL;
+	char message[CSV_HOOK_MESSAGE_MAX];
+
+	if (!call || !strstr(call, "DomainAttachDevice") || csv_domain_run_hook(dom, "plug", "begin", message))
+		return false;
+	if (report)
+		report(VLOCK_FROM_LOCKING, VLOCK_ERR_CONFIG, __FILE__, __func__, __LINE__, "%s", message);
+	return true;
+}
+
 static int acquire(struct vlock *l, const char *state, unsigned int flags, int on_loss, int *fd)
 {
 	const struct csv_domain *dom = l->own;
@@ -200,6 +216,8 @@ static int acquire(struct vlock *l, const char *state, unsigned int flags, int o
 		return fail(VLOCK_ERR_CONFIG, &why);
 	if (starts)
 		return answer(csv_domain_start(dom, &why) ?: csv_domain_open_direct(dom, &why), &why);
+	if (may_attach && refuses_hot_plug(dom))
+		return -1;
 	return answer(csv_domain_runs(dom, &why), &why);
 }
 

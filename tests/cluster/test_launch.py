@@ -380,6 +380,20 @@ def test_replaced_disk_as_a_template(vm):
     vm.start(vm.cluster.node("n2"))
 
 
+def test_a_hot_plugged_base_outdates_its_overlays(vm):
+    vm.sh("qemu-img create -f qcow2 -b base.qcow2 -F qcow2 top.qcow2; qemu-io -c 'write 8M 4k' top.qcow2")
+    text = bootsector.definition("web1", "guest.raw").replace("[vm]", "[vm]\nmachine = pc")
+    vm.node.run(["tee", vm.definition], input=text)
+    vm.start()
+    vm.execute("blockdev-add", driver="qcow2", node_name="new",
+               file={"driver": "file", "filename": f"{vm.place}/base.qcow2"})
+    vm.execute("device_add", driver="virtio-blk-pci", id="new", drive="new")
+    wait_until("the mark", lambda: vm.node.run(["getfattr", "-m", "ruined", f"{vm.place}/top.qcow2"]).stdout)
+    vm.kill()
+    vm.define("top.qcow2")
+    assert "no longer fits its backing file" in vm.refusal()
+
+
 def test_mirror_of_a_hot_plugged_disk(vm):
     text = bootsector.definition("web1", "base.qcow2", image_format="qcow2").replace("[vm]", "[vm]\nmachine = pc")
     vm.node.run(["tee", vm.definition], input=text)

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A libvirt domain does not start on a chain of overlays that would give it older or mixed data."""
-import contextlib
 import signal
 
 import pytest
@@ -10,13 +9,10 @@ from harness.instance import BIN
 from harness.wait import wait_until
 from test_libvirt import hosts  # noqa: F401
 from test_libvirt_containers import write
-from test_libvirt_direct_loss import PCI_EJECT
-from test_libvirt_faults import HOOK
 from test_libvirt_revert import web1  # noqa: F401
 from test_libvirt_saved import late_watcher
 from test_libvirt_whole import define  # noqa: F401
 
-SLOT = 9
 pytestmark = pytest.mark.qemu
 
 
@@ -284,120 +280,6 @@ def test_an_overlay_still_fits_after_a_shallow_copy(web1):  # noqa: F811
     web1.set_disk(f"{web1.place}/b.upper")
     host.virsh("start", "web1")
     web1.expect("read -P 98 0 4k")
-
-
-@contextlib.contextmanager
-def plugged(host, disk):
-    host.virsh("attach-disk", "web1", disk, "vdb", "--subdriver", "qcow2", "--address", f"pci:0.0.{SLOT}.0")
-    yield
-    host.virsh("qemu-monitor-command", "--hmp", "web1", f"o /w {PCI_EJECT} {1 << SLOT}")
-    wait_until("the disk to go", lambda: "vdb" not in host.virsh("domblklist", "web1").stdout)
-
-
-def write_plugged(host, pattern):
-    host.virsh("qemu-monitor-command", "--hmp", "web1",
-               f'qemu-io -d /machine/peripheral/virtio-disk1/virtio-backend "write -P {pattern} 0 4k"')
-
-
-@pytest.fixture
-def web2(hosts, define):  # noqa: F811
-    """Boots a file on the second host, runs virsh commands, and ends that domain. Returns the refusal of its start."""
-    def boot(disk, *commands):
-        xml = hosts[1].node.run(["sed", "s/web1/web2/g", define(disk=disk, driver="qcow2")]).stdout
-        done = hosts[1].virsh("create", "/dev/stdin", input=xml, check=bool(commands))
-        if not done.returncode:
-            for command in (*commands, "destroy web2"):
-                hosts[1].virsh(command)
-        return done.stderr
-    return boot
-
-
-@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
-def test_a_late_watcher_marks_an_unplugged_disk_and_keeps_the_marks_of_its_next_domain(web1, web2):  # noqa: F811
-    host, place = web1.host, web1.place
-    host.node.run(["qemu-img", "create", "-f", "qcow2", f"{place}/data.qcow2", "8M"])
-    with late_watcher(host.node):
-        with plugged(host, f"{place}/data.qcow2"):
-            host.virsh(f"blockcopy web1 vdb {place}/first.qcow2 --pivot --transient-job")
-        web2("first.qcow2", f"blockcopy web2 hda {place}/second.qcow2 --pivot")
-    host.virsh("destroy", "web1")
-    assert "second.qcow2" in web2("data.qcow2")
-    assert "second.qcow2" in web2("first.qcow2")
-    assert not web2("second.qcow2")
-
-
-@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
-def test_a_late_watcher_does_not_trust_an_overlay_that_the_next_domain_has_committed(web1, web2):  # noqa: F811
-    host, place = web1.host, web1.place
-    host.node.run(["sh", "-ec", f"cd {place}; qemu-img create -f qcow2 data.qcow2 8M;"
-                   "qemu-img create -f qcow2 -F qcow2 -b data.qcow2 old.qcow2; qemu-io -c 'write 0 4k' old.qcow2"])
-    with late_watcher(host.node):
-        with plugged(host, f"{place}/old.qcow2"):
-            host.virsh("suspend web1; resume web1")
-        web2("old.qcow2", "blockcommit web2 hda --active --pivot")
-    host.virsh("destroy", "web1")
-    host.node.run(["qemu-img", "create", "-f", "qcow2", "-F", "qcow2", "-b", "old.qcow2", f"{place}/new.qcow2"])
-    assert "no longer fits its backing file" in web2("new.qcow2")
-    assert not web2("data.qcow2")
-
-
-@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
-@pytest.mark.parametrize("watcher", ["late", "dead"])
-def test_a_disk_that_was_committed_and_unplugged_is_marked_without_the_watcher(web1, web2, watcher):  # noqa: F811
-    host, disk, top = web1.host, f"{web1.place}/data.qcow2", f"{web1.place}/top.qcow2"
-    host.node.run(["qemu-img", "create", "-f", "qcow2", disk, "8M"])
-    with contextlib.ExitStack() as later:
-        with plugged(host, disk):
-            host.virsh("snapshot-create-as", "web1", "--disk-only", "--no-metadata", "--diskspec", f"vdb,file={top}")
-            wait_until("the snapshot's mark", lambda: host.node.run(["getfattr", "-m", "replaced", disk]).stdout)
-            write_plugged(host, 98)
-            pids = later.enter_context(late_watcher(host.node))
-            if watcher == "dead":
-                host.node.signal([pids.pop()], signal.SIGKILL)
-            host.virsh("blockcommit web1 vdb --active --pivot")
-            write_plugged(host, 99)
-        assert f"set its disk to {disk!a}" in web2("top.qcow2")
-    host.virsh("destroy", "web1")
-    assert f"set its disk to {disk!a}" in web2("top.qcow2")
-    assert not web2("data.qcow2")
-    for file, pattern in ((top, 98), (disk, 99)):
-        host.node.run(["qemu-io", "-r", "-c", f"read -P {pattern} 0 4k", file])
-
-
-@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
-def test_a_late_watcher_does_not_undo_what_follows_an_unplugging(web1, web2):  # noqa: F811
-    """The administrator renames the newest file of one disk, and accepts the older file of another."""
-    host, place = web1.host, web1.place
-    with late_watcher(host.node):
-        for name in ("one", "two"):
-            host.node.run(["qemu-img", "create", "-f", "qcow2", f"{place}/{name}.qcow2", "8M"])
-            with plugged(host, f"{place}/{name}.qcow2"):
-                host.virsh(f"blockcopy web1 vdb {place}/{name}.copy --pivot --transient-job")
-        host.node.run(["mv", f"{place}/one.copy", f"{place}/renamed.qcow2"])
-        host.node.run([BIN / "csv-vm-launch", "--accept-disk", f"{place}/two.qcow2"])
-    host.virsh("destroy", "web1")
-    assert ("renamed.qcow2" in web2("one.qcow2"), web2("two.qcow2")) == (True, "")
-
-
-@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
-def test_a_late_watcher_marks_an_unplugged_disk_if_the_hook_has_failed(web1, web2):  # noqa: F811
-    host, place = web1.host, web1.place
-    host.node.run(["qemu-img", "create", "-f", "qcow2", f"{place}/data.qcow2", "8M"])
-    host.node.run(["chmod", "-x", HOOK])
-    try:
-        with late_watcher(host.node), plugged(host, f"{place}/data.qcow2"):
-            host.virsh(f"blockcopy web1 vdb {place}/first.qcow2 --pivot --transient-job")
-    finally:
-        host.node.run(["chmod", "+x", HOOK])
-    wait_until("the mark", lambda: host.node.run(["getfattr", "-m", "replaced", f"{place}/data.qcow2"]).stdout)
-    assert "first.qcow2" in web2("data.qcow2")
-
-
-@pytest.mark.parametrize("web1", ["qcow2"], indirect=True)
-def test_a_snapshot_does_not_wait_for_the_marks(web1):  # noqa: F811
-    web1.host.node.run(["flock", "/run/libvirt/qemu/web1.past",
-                        "virsh", "snapshot-create-as", "web1", "one", "--disk-only", "--no-metadata"])
-    wait_until("the mark", lambda: web1.host.node.run(["getfattr", "-m", "replaced", web1.base]).stdout)
 
 
 def refuse_base(web1):  # noqa: F811

@@ -61,6 +61,12 @@ def check_formats(xml: ElementTree.Element, node: Node) -> None:
             check_plain(file, driver, writes, node)
 
 
+def check_plugged(file: File, node: Node) -> None:
+    """libvirt does not name the driver of a hot-plugged disk. It has one for VHD, but none for VHDX."""
+    is_raw = file.path.suffix.lower() in (".vhdx", ".avhdx")
+    check_plain(file, "raw" if is_raw else "vpc", is_raw, node)
+
+
 def qemu_user(xml: ElementTree.Element) -> tuple[int, int] | None:
     """libvirt writes "+UID:+GID" into the XML of a starting domain, unless the administrator has set a label."""
     label = xml.findtext("seclabel[@model='dac']/label", "")

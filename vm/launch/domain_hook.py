@@ -12,8 +12,12 @@
   started begin     A domain runs, and gets a watcher (domain_watch.py). One with direct disks that waits for a
                     migration is refused if no node had its disks. Restored memory is checked again before it runs.
   reconnect begin   After a restart of libvirtd, a domain gets a watcher if it has none.
-  detach end        A file has left a running domain. This call comes from csv.so, without XML (domain_switches.py).
   release end       A domain has ended here, or will not come. Nobody waits for its disks any more.
+
+csv.so makes two more calls. They get the path of a file in place of the XML.
+
+  plug begin        A disk is about to be hot-plugged. It is refused if it is out of date, or a VHDX without its view.
+  detach end        A file has left a running domain. The marks catch up, and the domain gets a watcher if it has none.
 
 A refusal goes to standard error, which libvirt shows to the user.
 """
@@ -27,6 +31,7 @@ from xml.etree import ElementTree
 from . import domain, domain_direct, domain_disks, domain_revert, domain_stale, domain_watch, helpers, saved, shared
 from .domain_switches import remove_past_states
 from .errors import KEPT, LaunchError
+from .files import find
 from .node import Node
 from .runs import run_of
 
@@ -34,11 +39,13 @@ NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager 
 
 
 def run(name: str, operation: str, node: Node) -> int:
-    """Reads the domain's XML from standard input, and returns the hook's exit status."""
-    if operation == "detach":
-        domain_watch.catch_up(name, node)
+    """Reads the domain's XML or a path from standard input, and returns the hook's exit status."""
+    if operation not in ("plug", "detach"):
+        xml = ElementTree.parse(sys.stdin.buffer).getroot()
+    elif (status := domain_watch.read_status(name)) is not None:
+        xml = status
+    else:
         return 0
-    xml = ElementTree.parse(sys.stdin.buffer).getroot()
 
     vm = domain.vm_name(name, xml)
     arriving, runs = node.run_file(vm, "arriving"), node.run_file(vm, "runs")  # lib/vm/vmfile.h
@@ -101,6 +108,15 @@ def run(name: str, operation: str, node: Node) -> int:
         domain_direct.finish(vm, xml, node)
         helpers.finish(vm, node)
         domain_direct.start(vm, xml, node)
+    elif operation == "plug":
+        path = os.fsdecode(sys.stdin.buffer.read())
+        if disk := find(path):
+            domain_stale.check_plugged(xml, path, disk, domain_revert.Snapshots(name), node)
+            domain_disks.check_plugged(disk, node)
+    elif operation == "detach":
+        domain_watch.catch_up(name, node)
+        pid = domain_watch.qemu_pid(name)
+        domain_watch.start(name, xml, node, os.pidfd_open(pid), saved.Writer.of(vm, pid), {})
     elif operation == "release":
         domain_direct.finish(vm, xml, node)
         for verb in ("abort", "finish"):

@@ -107,8 +107,9 @@ def check_ruined(xml: ElementTree.Element, path: str, top: File, node: Node) -> 
                                       stale.chain(top, node.resolver)))
     ruined = stale.find_ruined(layers, node.resolver)
     if ruined and not stale.is_leased(top.path, node.csvadm):
-        raise LaunchError(f"{str(ruined[0].path)!a} is out of date and no longer fits its backing file, which a commit"
-                          f" or --accept-disk has made the disk again. Unless this domain is a clone, set its disk to"
+        raise LaunchError(f"{str(ruined[0].path)!a} is out of date and no longer fits its backing file, which a commit,"
+                          f" a hot-plug or --accept-disk has made the disk again."
+                          f" Unless this domain is a clone, set its disk to"
                           f" {ruined[1]!a} and its format, without a <backingStore>. To start anyway, on mixed data if"
                           f" the backing file has changed, run csv-vm-launch --accept-disk {shlex.quote(path)}")
     return [layer for layer, _ in layers]
@@ -121,7 +122,8 @@ def refusal(device: str, path: str, newer: str, snapshots: Snapshots) -> LaunchE
     return LaunchError(f"{path!a} is out of date: {owner}later writes went to "
                        f"{ascii(newer) if newer else 'the target of a block job'}. Set the domain's disk to that"
                        f" file and its format, without a <backingStore>. {advice}To start from the older one anyway,"
-                       f" which ruins its overlays, run csv-vm-launch --accept-disk {shlex.quote(path)}")
+                       f" which lacks those writes and ruins any overlays,"
+                       f" run csv-vm-launch --accept-disk {shlex.quote(path)}")
 
 
 def check(xml: ElementTree.Element, snapshots: Snapshots, bases: list[str], node: Node) -> None:
@@ -149,3 +151,12 @@ def check(xml: ElementTree.Element, snapshots: Snapshots, bases: list[str], node
         raise refusals[0]
     check_chains(xml, node)
     stale.trust(layers, uuid)
+
+
+def check_plugged(xml: ElementTree.Element, path: str, file: File, snapshots: Snapshots, node: Node) -> None:
+    """libvirt does not say whether a hot-plugged disk is transient, so clones alone do not refuse their template."""
+    stale.check_backing(file.path, node.resolver)
+    check_ruined(xml, path, file, node)
+    if stale.read_attribute(file.entry, stale.MARK) \
+            and (newer := later_writes(file, [], xml.findtext("uuid", ""), node)) is not None:
+        raise refusal("", path, newer, snapshots)

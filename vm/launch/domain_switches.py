@@ -93,7 +93,7 @@ class Switches:
             old = [file.entry for each in earlier if (file := on_volume(Path(each)))]
             stale.record_switch(old, new.entry if new else None, path)
             stale.trust(filter(None, map(find, chain)), xml.findtext("uuid"))
-            if new and before and before[-1] not in chain:
+            if new and not (before and before[-1] in chain):
                 stale.ruin_overlays(new, self.node.resolver)
             self.written[device] = [*earlier, path]
         self.store()

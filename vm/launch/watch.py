@@ -45,7 +45,7 @@ class Tracked:
     written: dict[tuple[int, int], Entry] = field(default_factory=dict)
     recorded: tuple[tuple[int, int] | str, bool] | None = None  # the current file, and whether a job may switch
     settled: tuple[tuple[int, int] | str, bool] | None = None  # the same before a job became ready
-    depth: int = 0  # the number of its backing files, which a commit reduces
+    depth: int = sys.maxsize  # the number of its backing files: a commit or a hot-plug reduces it
 
 
 class Watcher:

@@ -40,6 +40,8 @@ def inspect_domain(site: Site, lock: str) -> None:
                           process.startswith("libvirt-qemu") and "(enforce)" in process)
     n2.type("virsh snapshot-create-as web1 snap1 --disk-only --no-metadata")
     n2.type("virsh blockcommit web1 vda --active --pivot")
+    plug = n2.type(f"! virsh attach-disk web1 {MOUNT}/web1/web1.snap1 vdb --subdriver qcow2 2>&1")
+    site.transcript.check("The committed overlay cannot be hot-plugged", "is out of date" in plug)
     guest.check_writes(n2, "domain")
     first, second = f"{MOUNT}/web1/first.save", f"{MOUNT}/web1/second.save"
     n2.type(f"virsh save web1 {first} && virsh restore {first}")
