@@ -168,6 +168,9 @@ enum csv_err csv_pr_reserve(struct csv_scsi_port *port, uint64_t key, enum csv_p
 {
 	enum csv_err err = csv_scsi_err(csv_pr_out(port, CSV_PR_RESERVE, type, key, 0, false));
 
+	if (err == CSV_CONFLICT && type == CSV_PR_WRITE_EXCLUSIVE_ALL_REG &&
+	    csv_pr_tgtd_finish_move(port, type, key, key))
+		err = CSV_OK;
 	if (err == CSV_OK)
 		port->held = type;
 	return err;

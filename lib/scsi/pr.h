@@ -26,6 +26,7 @@ enum csv_scsi_answer csv_pr_out(struct csv_scsi_port *port, int sa, enum csv_pr_
 enum csv_err csv_pr_register(struct csv_scsi_port *port, uint64_t key);
 /* Changes the key of this registration.  CONFLICT: it does not have `key` any more. */
 enum csv_err csv_pr_change_key(struct csv_scsi_port *port, uint64_t key, uint64_t new_key);
+/* It also finishes a move that a lost session or a crashed process of this host has begun. */
 enum csv_err csv_pr_reserve(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type);
 /* Whether a host that is refused under this status must unregister before it registers again. */
 bool csv_pr_needs_renewal(const struct csv_pr_status *st);
@@ -94,8 +95,10 @@ enum csv_scsi_answer csv_pr_become_holder(struct csv_scsi_port *port, enum csv_p
  * CONFLICT: this host was preempted, or another host is in the middle of a move.
  */
 enum csv_err csv_pr_tgtd_remove_lost(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key);
-/* Takes over the reservation if the victim has died in the middle of a move.  Until then nobody can reserve. */
-void csv_pr_tgtd_finish_move(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key, uint64_t victim);
+/* Whether the host with this key is in the middle of a move.  Nobody can reserve then, or read without a key. */
+bool csv_pr_tgtd_is_moving(const struct csv_pr_status *st, uint64_t key);
+/* Takes over the reservation if the victim has died in the middle of a move.  Returns whether it has done so. */
+bool csv_pr_tgtd_finish_move(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key, uint64_t victim);
 /*
  * The TransportID as tgtd makes it of a session (SPC-4 7.6.4.6, but that the initiator session id is not in text).
  * Length in bytes, a multiple of 4; 0: the name is too long.

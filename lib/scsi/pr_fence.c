@@ -188,8 +188,6 @@ enum csv_err csv_pr_remove_lost_sessions(struct csv_scsi_port *port, uint64_t ke
 
 	if (err == CSV_OK)
 		err = csv_pr_reserve_again(port, key, type);
-	if (err == CSV_CONFLICT)
-		csv_pr_tgtd_finish_move(port, type, key, key);
 	if (err == CSV_OK || err == CSV_CONFLICT)
 		err = csv_pr_count_key(port, key, &n, &generation);
 	if (err != CSV_OK || n < 2)

@@ -29,6 +29,7 @@
  */
 #include <string.h>
 
+#include "lib/base/bug.h"
 #include "lib/scsi/pr.h"
 
 #define OPCODE_OUT 0x5f
@@ -99,6 +100,7 @@ enum csv_scsi_answer csv_pr_become_holder(struct csv_scsi_port *port, enum csv_p
 
 	for (int i = 0; i < 2 && moved == CSV_SCSI_REFUSED && typed == CSV_SCSI_GOOD; i++) {
 		moved = try_move(port, type, key);
+		CSV_STOP("MAKER", "moved");
 		if (moved == CSV_SCSI_GOOD || (moved == CSV_SCSI_REFUSED && port->tgtd))
 			typed = csv_pr_out(port, CSV_PR_PREEMPT, type, key, key, false);
 	}
@@ -139,12 +141,16 @@ static enum csv_err move_under_spare(struct csv_scsi_port *port, enum csv_pr_typ
 
 	if (err != CSV_OK)
 		return err;
+	CSV_STOP("SPARE", "taken");
 	moved = csv_scsi_err(try_move(port, type, spare));
+	CSV_STOP("SPARE", "moved");
 	if (moved != CSV_NOTSUP)
 		err =
 		    moved == CSV_OK ? csv_scsi_err(csv_pr_out(port, CSV_PR_PREEMPT, type, spare, spare, false)) : moved;
+	CSV_STOP("SPARE", "typed");
 	if (err == CSV_OK)
 		err = csv_pr_change_key(port, spare, key);
+	CSV_STOP("SPARE", "returned");
 	return err == CSV_OK ? moved : err;
 }
 
@@ -190,12 +196,16 @@ enum csv_err csv_pr_tgtd_remove_lost(struct csv_scsi_port *port, enum csv_pr_typ
 	return csv_scsi_err(csv_pr_out(port, CSV_PR_PREEMPT, type, key, key, false));
 }
 
+bool csv_pr_tgtd_is_moving(const struct csv_pr_status *st, uint64_t key)
+{
+	return st->type == CSV_PR_NONE && st->holder && (st->holder == key || csv_pr_is_spare_of(st->holder, key));
+}
+
 /* A PREEMPT of the maker of a reservation without a type makes its sender the maker, and sets the type. */
-void csv_pr_tgtd_finish_move(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key, uint64_t victim)
+bool csv_pr_tgtd_finish_move(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key, uint64_t victim)
 {
 	struct csv_pr_status st;
 
-	if (csv_pr_status(port, &st) == CSV_OK && st.type == CSV_PR_NONE && st.holder &&
-	    (st.holder == victim || csv_pr_is_spare_of(st.holder, victim)))
-		csv_pr_out(port, CSV_PR_PREEMPT, type, key, st.holder, false);
+	return csv_pr_status(port, &st) == CSV_OK && csv_pr_tgtd_is_moving(&st, victim) &&
+	       csv_pr_out(port, CSV_PR_PREEMPT, type, key, st.holder, false) == CSV_SCSI_GOOD;
 }

@@ -1,0 +1,90 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""csvfs crashes while it moves tgt's reservation to its own session (lib/scsi/pr_holder.c)."""
+import errno
+import signal
+
+import pytest
+
+from agents import errno_of
+from commands import adm
+from daemons import crash, kill_program
+from harness import csvfs
+from harness.instance import BIN, MOUNT_POINT
+from test_handoff_stops import stage  # noqa: F401
+from test_join import reservation
+from test_local import POINT, lun  # noqa: F401
+from test_reload import STOPPING
+from test_restart import CREATE, hold_at, let_go, life, n1, restarting, stop_file, wait_held  # noqa: F401
+
+
+def state(cluster):
+    found = reservation(cluster, "n2")
+    return sorted(found["keys"]), found["type"]
+
+
+@pytest.mark.parametrize("at", ["SPARE.taken", "SPARE.moved", "SPARE.typed", "SPARE.returned"])
+def test_successors_crash_while_they_remove_lost_sessions(cluster, n1, place, trio, at):  # noqa: F811
+    one, two, _ = trio
+    before = life(n1), state(cluster)
+    one.open("disk", f"{place}/disk.img", CREATE)
+    one.pwrite("disk", "not flushed", 0)
+    with restarting(cluster, n1, at):
+        crash(n1)
+    one.pwrite("disk", "!", 11)
+    two.open("disk", f"{place}/disk.img", "O_RDONLY")
+    assert two.pread("disk", 12, 0) == "not flushed!"
+    assert (life(n1), state(cluster)) == before
+
+
+def test_the_successor_of_an_unfinished_move_is_fenced(cluster, n1, place, trio):  # noqa: F811
+    """The fence comes after the successor has seen its reservation, and before it registers."""
+    one, two, _ = trio
+    one.open("disk", f"{place}/disk.img", CREATE)
+    one.fsync("disk")
+    with restarting(cluster, n1, "SPARE.moved"):
+        n1.signal(n1.named("csvfs"), signal.SIGSTOP)
+        with restarting(cluster, n1, "RESTART.moving"):
+            one.begin("pwrite", "disk", "late", 0)
+            old = set(state(cluster)[0])
+            adm(two.node, "node", "fence", "n1", "--yes")
+            two.open("disk", f"{place}/disk.img", "O_RDWR")
+            two.pwrite("disk", "n2", 0)
+            fenced = old - set(state(cluster)[0])
+    assert errno_of(one.finish) in (errno.EIO, errno.ENOTCONN, errno.ECONNABORTED)
+    assert two.pread("disk", 4, 0) == "n2"
+    assert fenced and fenced.isdisjoint(state(cluster)[0])
+
+
+def test_a_recoverer_crashes_while_it_becomes_the_maker(cluster, n1, place, trio):  # noqa: F811
+    recoverer, victim = min(cluster.nodes[:2], key=life), cluster.node("n3")
+    adm(recoverer, "umount", MOUNT_POINT)  # Only a new registration has no type.
+    csvfs.mount(recoverer, cluster.lun)
+    before = life(recoverer), state(cluster)[1]
+    trio[2].open("disk", f"{place}/disk.img", CREATE)
+    trio[2].pwrite("disk", "durable", 0)
+    trio[2].fsync("disk")
+    hold_at(recoverer, "MAKER.moved")
+    kill_program(victim, "csvfs")
+    wait_held(cluster, recoverer)
+    assert state(cluster)[1] != before[1]
+    crash(recoverer)
+    let_go(recoverer)
+    trio[0].open("disk", f"{place}/disk.img", "O_RDWR")
+    assert trio[0].pread("disk", 7, 0) == "durable"
+    assert (life(recoverer), state(cluster)[1]) == before
+
+
+def test_a_local_mount_crashes_in_the_move_of_a_reload(cluster, lun, trio):  # noqa: F811
+    node, agent = cluster.node("n3"), trio[2]
+    node.run(["env", f"CSV_STOP_FILE={stop_file(node)}", BIN / "csvadm", "mount", lun.url, POINT, *lun.options(node)])
+    before, pid = lun.keys(), lun.pid("n3")
+    agent.open("disk", f"{POINT}/disk.img", CREATE)
+    agent.pwrite("disk", "before", 0)
+    hold_at(node, "SPARE.moved")
+    with node.popen([STOPPING / "csvadm", "node", "reload", POINT]):
+        wait_held(cluster, node)
+        crash(node, pid)
+        let_go(node)
+    agent.pwrite("disk", "!", 6)
+    agent.fsync("disk")
+    assert (agent.pread("disk", 7, 0), lun.keys()) == ("before!", before)
