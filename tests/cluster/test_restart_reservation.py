@@ -1,13 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvfs crashes while it moves tgt's reservation to its own session (lib/scsi/pr_holder.c)."""
 import errno
-import signal
 
 import pytest
 
 from agents import errno_of
 from commands import adm
-from daemons import crash, kill_program
+from daemons import crash, kill_program, stop_pids
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT
 from test_handoff_stops import stage  # noqa: F401
@@ -20,6 +19,10 @@ from test_restart import CREATE, hold_at, let_go, life, n1, restarting, stop_fil
 def state(cluster):
     found = reservation(cluster, "n2")
     return sorted(found["keys"]), found["type"]
+
+
+def count_fences(node):
+    return (node.dir / "csvfs.log").read_text(encoding="utf-8").count("fence of slot")
 
 
 @pytest.mark.parametrize("at", ["SPARE.taken", "SPARE.moved", "SPARE.typed", "SPARE.returned"])
@@ -42,7 +45,7 @@ def test_the_successor_of_an_unfinished_move_is_fenced(cluster, n1, place, trio)
     one.open("disk", f"{place}/disk.img", CREATE)
     one.fsync("disk")
     with restarting(cluster, n1, "SPARE.moved"):
-        n1.signal(n1.named("csvfs"), signal.SIGSTOP)
+        stop_pids(n1, n1.named("csvfs"))
         with restarting(cluster, n1, "RESTART.moving"):
             one.begin("pwrite", "disk", "late", 0)
             old = set(state(cluster)[0])
@@ -55,7 +58,8 @@ def test_the_successor_of_an_unfinished_move_is_fenced(cluster, n1, place, trio)
     assert fenced and fenced.isdisjoint(state(cluster)[0])
 
 
-def test_a_recoverer_crashes_while_it_becomes_the_maker(cluster, n1, place, trio):  # noqa: F811
+@pytest.mark.parametrize("keeper", ["lives", "dies"])
+def test_a_recoverer_crashes_while_it_becomes_the_maker(cluster, n1, place, trio, keeper):  # noqa: F811
     recoverer, victim = min(cluster.nodes[:2], key=life), cluster.node("n3")
     adm(recoverer, "umount", MOUNT_POINT)  # Only a new registration has no type.
     csvfs.mount(recoverer, cluster.lun)
@@ -67,11 +71,32 @@ def test_a_recoverer_crashes_while_it_becomes_the_maker(cluster, n1, place, trio
     kill_program(victim, "csvfs")
     wait_held(cluster, recoverer)
     assert state(cluster)[1] != before[1]
-    crash(recoverer)
+    if keeper == "lives":
+        crash(recoverer)
+    else:
+        kill_program(recoverer, "csvfs")
     let_go(recoverer)
-    trio[0].open("disk", f"{place}/disk.img", "O_RDWR")
-    assert trio[0].pread("disk", 7, 0) == "durable"
-    assert (life(recoverer), state(cluster)[1]) == before
+    cluster.wait_until("the move to be finished", lambda: state(cluster)[1] == before[1], 30)
+    reader = trio[recoverer is n1]
+    reader.open("disk", f"{place}/disk.img", "O_RDWR")
+    assert reader.pread("disk", 7, 0) == "durable"
+    assert keeper == "dies" or life(recoverer) == before[0]
+
+
+def test_a_node_is_fenced_during_the_move_of_a_third(cluster, n1, place, trio):  # noqa: F811
+    recoverer, mover = sorted(cluster.nodes[:2], key=life)
+    victim, before = cluster.node("n3"), (life(recoverer), life(mover))
+    trio[2].open("disk", f"{place}/disk.img", CREATE)
+    trio[2].pwrite("disk", "durable", 0)
+    trio[2].fsync("disk")
+    with restarting(cluster, mover, "SPARE.moved"):
+        fences = count_fences(recoverer)
+        kill_program(victim, "csvfs")
+        cluster.wait_until("the fence", lambda: count_fences(recoverer) > fences, 15)
+    for agent in trio[:2]:
+        agent.open("disk", f"{place}/disk.img", "O_RDONLY")
+        assert agent.pread("disk", 7, 0) == "durable"
+    assert (life(recoverer), life(mover)) == before
 
 
 def test_a_local_mount_crashes_in_the_move_of_a_reload(cluster, lun, trio):  # noqa: F811
