@@ -202,6 +202,8 @@ static bool refuses_hot_plug(const struct csv_domain *dom)
 		return false;
 	if (report)
 		report(VLOCK_FROM_LOCKING, VLOCK_ERR_CONFIG, __FILE__, __func__, __LINE__, "%s", message);
+	else
+		fprintf(stderr, "%s\n", message);
 	return true;
 }
 

@@ -21,10 +21,10 @@ def commit(host, overlay):
     return wait_for_mark(host, overlay)
 
 
-def wait_for_mark(host, overlay):
-    """Returns a dump of the attribute that a committed overlay gets."""
+def wait_for_mark(host, file, mark="ruined"):
+    """Returns a dump of the attribute. The default is the one that a committed overlay gets."""
     return wait_until("the watcher's mark",
-                      lambda: host.node.run(["getfattr", "--absolute-names", "-d", "-m", "ruined", overlay]).stdout)
+                      lambda: host.node.run(["getfattr", "--absolute-names", "-d", "-m", mark, file]).stdout)
 
 
 def add_overlay(host, name):

@@ -45,7 +45,18 @@ def web2(hosts, define):  # noqa: F811
     return boot
 
 
-def test_a_late_watcher_marks_an_unplugged_disk_and_keeps_the_marks_of_its_next_domain(web1, web2):  # noqa: F811
+@pytest.fixture(params=["works", "fails"])
+def hook(request, web1):  # noqa: F811
+    """The first host's hook, at a detachment."""
+    node = web1.host.node
+    text = node.run(["cat", HOOK]).stdout
+    if request.param == "fails":
+        node.run(["tee", HOOK], input=text.replace("\n", '\n[ "$2" != detach ] || exit 1\n', 1))
+    yield request.param
+    node.run(["tee", HOOK], input=text)
+
+
+def test_a_late_watcher_marks_an_unplugged_disk_and_keeps_the_marks_of_its_next_domain(web1, web2, hook):  # noqa: F811
     host, place = web1.host, web1.place
     host.node.run(["qemu-img", "create", "-f", "qcow2", f"{place}/data.qcow2", "8M"])
     with late_watcher(host.node):
@@ -53,12 +64,12 @@ def test_a_late_watcher_marks_an_unplugged_disk_and_keeps_the_marks_of_its_next_
             host.virsh(f"blockcopy web1 vdb {place}/first.qcow2 --pivot --transient-job")
         web2("first.qcow2", f"blockcopy web2 hda {place}/second.qcow2 --pivot")
     host.virsh("destroy", "web1")
-    assert "second.qcow2" in web2("data.qcow2")
+    assert ("second.qcow2" if hook == "works" else "first.qcow2") in web2("data.qcow2")
     assert "second.qcow2" in web2("first.qcow2")
     assert not web2("second.qcow2")
 
 
-def test_a_late_watcher_does_not_trust_an_overlay_that_the_next_domain_has_committed(web1, web2):  # noqa: F811
+def test_a_late_watcher_does_not_trust_an_overlay_that_the_next_domain_has_committed(web1, web2, hook):  # noqa: F811
     host, place = web1.host, web1.place
     host.node.run(["sh", "-ec", f"cd {place}; qemu-img create -f qcow2 data.qcow2 8M;"
                    "qemu-img create -f qcow2 -F qcow2 -b data.qcow2 old.qcow2; qemu-io -c 'write 0 4k' old.qcow2"])
@@ -79,7 +90,7 @@ def test_a_disk_that_was_committed_and_unplugged_is_marked_without_the_watcher(w
     with contextlib.ExitStack() as later:
         with plugged(host, disk):
             host.virsh("snapshot-create-as", "web1", "--disk-only", "--no-metadata", "--diskspec", f"vdb,file={top}")
-            wait_until("the snapshot's mark", lambda: host.node.run(["getfattr", "-m", "replaced", disk]).stdout)
+            wait_for_mark(host, disk, "replaced")
             write_plugged(host, 98)
             pids = later.enter_context(late_watcher(host.node))
             if watcher == "dead":
@@ -92,6 +103,20 @@ def test_a_disk_that_was_committed_and_unplugged_is_marked_without_the_watcher(w
     assert not web2("data.qcow2")
     for file, pattern in ((top, 98), (disk, 99)):
         host.node.run(["qemu-io", "-r", "-c", f"read -P {pattern} 0 4k", file])
+
+
+def test_an_empty_overlay_that_was_committed_and_unplugged_is_outdated(web1, web2, hook):  # noqa: F811
+    host, disk, top = web1.host, f"{web1.place}/data.qcow2", f"{web1.place}/top.qcow2"
+    host.node.run(["qemu-img", "create", "-f", "qcow2", disk, "8M"])
+    with contextlib.ExitStack() as later, plugged(host, disk):
+        host.virsh("snapshot-create-as", "web1", "--disk-only", "--no-metadata", "--diskspec", f"vdb,file={top}")
+        wait_for_mark(host, disk, "replaced")
+        later.enter_context(late_watcher(host.node))
+        host.virsh("blockcommit web1 vdb --active --pivot")
+    host.virsh("destroy", "web1")
+    assert f"later writes went to {disk!a}" in web2("top.qcow2")
+    host.node.run(["rm", top])
+    assert not web2("data.qcow2")
 
 
 def test_a_late_watcher_does_not_undo_what_follows_an_unplugging(web1, web2):  # noqa: F811
@@ -108,23 +133,10 @@ def test_a_late_watcher_does_not_undo_what_follows_an_unplugging(web1, web2):  #
     assert ("renamed.qcow2" in web2("one.qcow2"), web2("two.qcow2")) == (True, "")
 
 
-def test_a_late_watcher_marks_an_unplugged_disk_if_the_hook_has_failed(web1, web2):  # noqa: F811
-    host, place = web1.host, web1.place
-    host.node.run(["qemu-img", "create", "-f", "qcow2", f"{place}/data.qcow2", "8M"])
-    host.node.run(["chmod", "-x", HOOK])
-    try:
-        with late_watcher(host.node), plugged(host, f"{place}/data.qcow2"):
-            host.virsh(f"blockcopy web1 vdb {place}/first.qcow2 --pivot --transient-job")
-    finally:
-        host.node.run(["chmod", "+x", HOOK])
-    wait_until("the mark", lambda: host.node.run(["getfattr", "-m", "replaced", f"{place}/data.qcow2"]).stdout)
-    assert "first.qcow2" in web2("data.qcow2")
-
-
 def test_a_snapshot_does_not_wait_for_the_marks(web1):  # noqa: F811
     web1.host.node.run(["flock", "/run/libvirt/qemu/web1.past",
                         "virsh", "snapshot-create-as", "web1", "one", "--disk-only", "--no-metadata"])
-    wait_until("the mark", lambda: web1.host.node.run(["getfattr", "-m", "replaced", web1.base]).stdout)
+    wait_for_mark(web1.host, web1.base, "replaced")
 
 
 def refused_plug(host, disk, driver="qcow2"):
@@ -184,5 +196,5 @@ def test_a_pivot_replaces_a_dead_watcher(web1, web2):  # noqa: F811
     with late_watcher(host.node) as pids:
         host.node.signal([pids.pop()], signal.SIGKILL)
     host.virsh(f"blockcopy web1 hda {web1.place}/copy.qcow2 --pivot --transient-job")
-    wait_until("the mark", lambda: host.node.run(["getfattr", "-m", "replaced", web1.base]).stdout)
+    wait_for_mark(host, web1.base, "replaced")
     assert "copy.qcow2" in web2("b.qcow2")

@@ -7,14 +7,15 @@ an unplugged disk leaves the status. The lock manager then links the status file
 marks follow those states in their order.
 
 Another domain may use an unplugged disk at once, and marks that came later would overwrite that domain's. So the lock
-manager runs the hook at a detachment, and libvirt waits until the hook has caught up.
+manager runs the hook at a detachment, and libvirt waits until the hook has caught up. If that hook has failed, the
+disk's files get their marks later, but lose none.
 """
 import contextlib
 import fcntl
 import json
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Container, Iterator
 from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
@@ -80,7 +81,7 @@ class Switches:
         self.note.truncate()
         print(json.dumps(self.written), file=self.note, flush=True)
 
-    def record(self, xml: ElementTree.Element) -> None:
+    def record(self, xml: ElementTree.Element, unplugged: Container[str] = ()) -> None:
         current = domain.lasting_disks(xml)
         for device in self.written.keys() - current.keys():
             del self.written[device]  # Another disk may be plugged in under this name.
@@ -91,18 +92,26 @@ class Switches:
             earlier = [other for other in before if other != path]
             new, chain = on_volume(Path(path)), [path, *domain.backing_files(xml, path)]
             old = [file.entry for each in earlier if (file := on_volume(Path(each)))]
-            stale.record_switch(old, new.entry if new else None, path)
-            stale.trust(filter(None, map(find, chain)), xml.findtext("uuid"))
+            if device in unplugged:
+                ours = [entry for entry in old if stale.successor(entry) in (None, *before)]
+                stale.mark_replaced(ours, new.entry if new else None, path)
+            else:
+                stale.record_switch(old, new.entry if new else None, path)
+                stale.trust(filter(None, map(find, chain)), xml.findtext("uuid"))
             if new and not (before and before[-1] in chain):
                 stale.ruin_overlays(new, self.node.resolver)
             self.written[device] = [*earlier, path]
         self.store()
 
-    def catch_up(self) -> bool:
-        """Returns whether there were past states. They may be newer than a status that the caller has read before."""
-        states = sorted(self.past.glob("*"))
-        for state in states:
-            for xml in ElementTree.parse(state).iterfind("domain"):
-                self.record(xml)
-            state.unlink()
-        return bool(states)
+    def catch_up(self, read_present: Callable[[], ElementTree.Element | None]) -> ElementTree.Element | None:
+        """Records the past states, and returns the one that follows them. Without that, they wait for the last hook."""
+        while True:
+            files, present = sorted(self.past.glob("*")), read_present()
+            if present is None or not any(self.past.glob("*")):
+                return present
+            states = [ElementTree.parse(file).findall("domain")[0] for file in files]
+            devices = [set(domain.lasting_disks(xml)) for xml in (*states, present)]
+            for index, file in enumerate(files):
+                plugged = set.intersection(*devices[index:])
+                self.record(states[index], unplugged=devices[index] - plugged)
+                file.unlink()

@@ -150,9 +150,7 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, switches: 
                 refuse_guest(name, qemu, disk, node.run_file(vm, "err"))
         try:
             with switches.locked():
-                now = read_status(name)
-                while switches.catch_up():
-                    now = read_status(name)
+                now = switches.catch_up(lambda: read_status(name))
                 if now is not None:
                     if not has_ended(qemu):
                         domain_revert.release_bases(node.run_file(vm, "bases"), now)
@@ -226,7 +224,7 @@ def catch_up(name: str, node: Node) -> None:
     with lock_path(name).open("r+") as note:
         switches = Switches(name, note, node)
         with switches.locked():
-            switches.catch_up()
+            switches.catch_up(lambda: read_status(name))
 
 
 def finish(name: str, xml: ElementTree.Element, node: Node) -> None:
@@ -239,7 +237,7 @@ def finish(name: str, xml: ElementTree.Element, node: Node) -> None:
         if ended:
             switches = Switches(name, lock, node)
             left = left_files(switches.last_marked(), xml)
-            switches.catch_up()
+            switches.catch_up(lambda: xml)
             if switches.written:
                 switches.record(xml)
             if writer := saved.Writer.load(vm, node):  # The watcher of an older release has none.
