@@ -129,15 +129,11 @@ static void close_device(struct csv_mount *m)
 static enum csv_err open_device(struct csv_mount *m, struct csv_why *why)
 {
 	unsigned flags = CSV_BDEV_EXCLUSIVE | (m->opts.readonly ? CSV_BDEV_RDONLY : 0);
+	enum csv_err err = csv_bdev_open_kept(m->opts.lun, flags, CSV_KEEP_MOUNT_BYTES, &m->dev, why);
 
-	return csv_bdev_open_kept(m->opts.lun, flags, CSV_KEEP_MOUNT_BYTES, &m->dev, why);
-}
-
-/* Closes the device if it fails. */
-static enum csv_err read_device(struct csv_mount *m, struct csv_why *why)
-{
-	enum csv_err err = check_options(m, why);
-
+	if (err != CSV_OK)
+		return err;
+	err = check_options(m, why);
 	if (err == CSV_OK)
 		err = check_super(m, why);
 	if (err == CSV_OK)
@@ -154,13 +150,13 @@ static enum csv_err read_device(struct csv_mount *m, struct csv_why *why)
 /* A member of a cluster needs a slot and recovers other nodes. So there, only the kernel makes a mount read-only. */
 static enum csv_err open_device_for_kind(struct csv_mount *m, struct csv_why *why)
 {
-	enum csv_err err = open_device(m, why) ?: read_device(m, why);
+	enum csv_err err = open_device(m, why);
 
 	if (err != CSV_OK || !m->opts.readonly || m->kind != &csv_mount_cluster)
 		return err;
 	close_device(m);
 	m->opts.readonly = false;
-	return open_device(m, why) ?: read_device(m, why);
+	return open_device(m, why);
 }
 
 static enum csv_err before_release(void *arg, struct csv_fs *fs, struct csv_res res)
@@ -355,26 +351,18 @@ static enum csv_err init(struct csv_mount *m, const struct csv_mount_opts *opts)
 	return csv_volops_new(m, &m->volops);
 }
 
-enum csv_err csv_mount_resume(struct csv_mount *m, const struct csv_mount_opts *opts, int host_lock, uint64_t dead_key,
+enum csv_err csv_mount_resume(struct csv_mount *m, const struct csv_mount_opts *opts, int host_lock,
 			      enum csv_err (*rejoin)(struct csv_mount *m, void *arg, struct csv_why *why), void *arg,
 			      struct csv_why *why)
 {
 	enum csv_err err = init(m, opts);
-	bool registered;
 
 	m->resumed = true;
 	m->host_lock = host_lock;
 	if (err == CSV_OK)
 		err = open_device(m, why);
-	if (err != CSV_OK)
-		return err;
-	registered = csv_keys_register_to_read(m, dead_key);
-	err = read_device(m, why);
-	if (err != CSV_OK)
-		return err;
-	err = rejoin(m, arg, why);
-	if (registered && (err == CSV_FENCED || err == CSV_WITHDRAWN))
-		m->dev->ops->pr_register(m->dev, 0);
+	if (err == CSV_OK)
+		err = rejoin(m, arg, why);
 	return err == CSV_OK ? open_core(m, why) : err;
 }
 

@@ -224,10 +224,9 @@ struct csv_mount {
 enum csv_err csv_mount_open(struct csv_mount *m, const struct csv_mount_opts *opts, struct csv_why *why);
 /*
  * Steps 1 to 3 for the successor of a reload.  rejoin() stands in for kind->join, with the slot that the mount has.
- * Nothing is undone after a failure, because the mount lives on in another program.  dead_key: the mount's key after a
- * crash, otherwise 0.
+ * Nothing is undone after a failure, because the mount lives on in another program.
  */
-enum csv_err csv_mount_resume(struct csv_mount *m, const struct csv_mount_opts *opts, int host_lock, uint64_t dead_key,
+enum csv_err csv_mount_resume(struct csv_mount *m, const struct csv_mount_opts *opts, int host_lock,
 			      enum csv_err (*rejoin)(struct csv_mount *m, void *arg, struct csv_why *why), void *arg,
 			      struct csv_why *why);
 /* For rejoin(): registers the key again, unless the slot is fenced, and guards the device (fs/survive/mount.c). */

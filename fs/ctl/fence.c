@@ -78,7 +78,7 @@ static bool has_key(const struct csv_pr_status *st, uint64_t key)
 	return false;
 }
 
-/* Step 3.  A reservation without a type is being moved on tgt.  It refuses the victim too, but admits no RESERVE. */
+/* Step 3. */
 static enum csv_err verify(struct csv_mount *m, uint64_t own, uint64_t victim)
 {
 	struct csv_pr_status *st = calloc(1, sizeof(*st));
@@ -88,7 +88,7 @@ static enum csv_err verify(struct csv_mount *m, uint64_t own, uint64_t victim)
 		err = CSV_FENCED;
 	if (!err && has_key(st, victim))
 		err = CSV_AGAIN;
-	if (!err && st->type != CSV_PR_WRITE_EXCLUSIVE_ALL_REG && !(st->type == CSV_PR_NONE && st->holder))
+	if (!err && st->type != CSV_PR_WRITE_EXCLUSIVE_ALL_REG)
 		err = m->dev->ops->pr_reserve(m->dev, own, CSV_PR_WRITE_EXCLUSIVE_ALL_REG);
 	free(st);
 	return err;

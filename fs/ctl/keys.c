@@ -5,7 +5,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/base/bug.h"
 #include "lib/base/log.h"
 #include "lib/scsi/pr.h"
 
@@ -126,15 +125,4 @@ enum csv_err csv_keys_claim_session(struct csv_mount *m, uint64_t key, struct cs
 	if (err == CSV_OK || err == CSV_NOTSUP)
 		err = ops->pr_register(m->dev, key);
 	return err == CSV_OK && ops->end_session ? end_earlier_sessions(m, key, why) : err;
-}
-
-bool csv_keys_register_to_read(struct csv_mount *m, uint64_t key)
-{
-	const struct csv_bdev_ops *ops = m->dev->ops;
-	struct csv_pr_status st;
-
-	if (!key || !ops->pr_register || ops->pr_status(m->dev, &st) != CSV_OK || !csv_pr_tgtd_is_moving(&st, key))
-		return false;
-	CSV_STOP("RESTART", "moving");
-	return ops->pr_register(m->dev, key) == CSV_OK;
 }

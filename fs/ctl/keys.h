@@ -34,10 +34,4 @@ enum csv_err csv_keys_touch_slot(struct csv_mount *m, struct csv_why *why);
  */
 enum csv_err csv_keys_claim_session(struct csv_mount *m, uint64_t key, struct csv_why *why);
 
-/*
- * For a successor, before its first read.  If the crashed csvfs was moving tgt's reservation, only a registered session
- * can read.  Returns whether it has registered `key` for that.  The slot is still checked before any write (R3).
- */
-bool csv_keys_register_to_read(struct csv_mount *m, uint64_t key);
-
 #endif

@@ -133,6 +133,15 @@ enum csv_err csv_link_claim(struct csv_link *l, struct csv_slot *s, struct csv_w
 		   : CSV_OK;
 }
 
+/* A recoverer that lost its spare key would take itself for fenced.  The fence of its own slot removes that key too. */
+static bool is_kept(const uint64_t *keep, unsigned nkeep, uint64_t key)
+{
+	for (unsigned i = 0; i < nkeep; i++)
+		if (key == keep[i] || csv_pr_is_spare_of(key, keep[i]))
+			return true;
+	return false;
+}
+
 /* Every key but ours and those to keep. Afterwards no write of theirs is on its way either (F3). */
 static enum csv_err remove_keys(struct csv_mount *m, uint64_t own, const uint64_t *keep, unsigned nkeep)
 {
@@ -145,7 +154,7 @@ static enum csv_err remove_keys(struct csv_mount *m, uint64_t own, const uint64_
 		if (!err && !contains(st.keys, st.nkeys, own))
 			err = CSV_FENCED;
 		for (unsigned i = 0; !err && i < st.nkeys; i++) {
-			if (st.keys[i] == own || contains(keep, nkeep, st.keys[i]))
+			if (st.keys[i] == own || is_kept(keep, nkeep, st.keys[i]))
 				continue;
 			csv_warn("reservation key %016llx is of nobody who has the volume mounted: removed",
 				 (unsigned long long)st.keys[i]);
@@ -236,6 +245,7 @@ enum csv_err csv_link_settle_in(struct csv_link *l, struct csv_slot *s, struct c
 		err = remove_keys(l->m, s->pr_key, keys, n);
 	if (!err)
 		err = look_again(l->m, s, why);
+	CSV_STOP("MOUNT", "checked");
 	return err ? csv_fail(why, err, "mount again", "slot %u cannot be taken: %s", s->slot, csv_err_text(err))
 		   : CSV_OK;
 }

@@ -126,10 +126,13 @@ void crash_announce(const struct reload_head *head, const struct csv_mount *m)
 
 /*
  * A target that is starting may not have its LUNs yet.  A disk without a path fails in many ways, and stays busy for as
- * long as the kernel holds a request of the dead process.
+ * long as the kernel holds a request of the dead process.  A conflict comes from a move of tgt's reservation that has
+ * begun after the open (lib/scsi/pr_moving.c).
  */
 static bool is_path_error(enum csv_err err, const struct csv_mount *m)
 {
+	if (err == CSV_CONFLICT)
+		return true;
 	if (err == CSV_UNREACH || !m->resumed || m->dev)
 		return err == CSV_UNREACH;
 	if (!strncmp(m->opts.lun, "/dev/", strlen("/dev/")))

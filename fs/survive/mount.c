@@ -233,6 +233,7 @@ static enum csv_err rejoin(struct csv_mount *m, void *arg, struct csv_why *why)
 	const struct joining *j = arg;
 	struct csv_local_claim claim = { 0 };
 
+	CSV_STOP("RESTART", "opened");
 	csv_restart_opens_lun(false);
 	m->crashed = j->head->crashed;
 	TRY(check_volume(j->head, &m->sb, why));
@@ -266,21 +267,16 @@ enum csv_err reload_mount_restore(struct csv_mount *m, const struct reload_head 
 	const struct csv_bdev_access access = { .fd = head->fd[RELOAD_FD_LUN],
 						.isid = head->isid,
 						.crashed = head->crashed };
-	uint64_t dead_key = 0;
 	enum csv_err err;
 
 	if (head->crashed) {
-		struct csv_local_claim claim = { 0 };
-
 		TRY(csv_state_get(s, &mount_table, m));
-		TRY(csv_state_get(s, &local_table, &claim));
-		dead_key = claim.key ?: csv_slot_pr_key(m->slot, m->incarnation);
 		crash_announce(head, m);
 	}
 	csv_restart_opens_lun(true);
 	csv_bdev_inherit(access);
-	err = csv_mount_resume(m, &head->opts, copy_of(head, RELOAD_FD_HOST_LOCK), dead_key, rejoin,
-			       &(struct joining){ head, s }, s->why);
+	err = csv_mount_resume(m, &head->opts, copy_of(head, RELOAD_FD_HOST_LOCK), rejoin, &(struct joining){ head, s },
+			       s->why);
 	csv_bdev_inherit((struct csv_bdev_access){ 0 });
 	return err ? err : restore_session(m, head, s);
 }

@@ -339,6 +339,8 @@ static void disk_close(struct csv_bdev *dev)
 
 	end_thread(d);
 	pthread_join(d->watch, NULL);
+	for (unsigned i = 0; d->added_reader && i < d->npaths; i++)
+		csv_pr_remove_reader(d->path[i]);
 	csv_bdev_close(d->route.relay);
 	csv_bdev_close(d->inner);
 	d->paths.close(d->paths.data);
@@ -423,6 +425,16 @@ static bool has_reservations(struct csv_bdev *dev)
 	return err != CSV_NOTSUP;
 }
 
+/* The kernel's sessions serve the whole host.  Only O_EXCL proves that no fenced mount can write through them. */
+static void add_reader(struct disk_dev *d)
+{
+	pthread_mutex_lock(&d->pr_lock);
+	d->added_reader = d->npaths && csv_pr_reader_needs_key(d->path[d->current % d->npaths]);
+	for (unsigned i = 0; d->added_reader && i < d->npaths; i++)
+		csv_pr_add_reader(d->path[i]);
+	pthread_mutex_unlock(&d->pr_lock);
+}
+
 /* With a relay, `inner` is known to be a SCSI disk whose paths are all down. */
 static enum csv_err wrap(struct csv_bdev *inner, const char *path, unsigned flags, const struct csv_relay *relay,
 			 struct csv_bdev **dev, struct csv_why *why)
@@ -504,6 +516,7 @@ enum csv_err csv_bdev_disk_open(const char *path, unsigned flags, struct csv_bde
 		trail->geo = disk->geo;
 		d->trail = trail;
 		csv_guard_set_trail(&d->guard, trail, csv_bdev_inherited.crashed);
+		add_reader(d);
 	} else {
 		csv_bdev_trail_close(trail);
 	}

@@ -228,8 +228,12 @@ static void loop(struct iscsi_dev *d)
 static enum csv_err test_read(struct iscsi_dev *d, struct csv_why *why)
 {
 	uint8_t block[CSV_BLOCK_SIZE];
+	enum csv_err err = csv_iscsi_read_block(d, 0, block);
 
-	if (csv_iscsi_read_block(d, 0, block) != CSV_UNREACH)
+	d->added_reader = err == CSV_CONFLICT && csv_pr_reader_needs_key(&d->port);
+	if (d->added_reader)
+		csv_pr_add_reader(&d->port);
+	if (err != CSV_UNREACH)
 		return CSV_OK;
 	return csv_fail(why, CSV_UNREACH, "check the LUN's state on the target, or name another portal",
 			"LUN %d of %.64s cannot be read at %.60s", d->name.lun, d->name.target,
@@ -328,6 +332,8 @@ static void *thread_main(void *arg)
 	pthread_mutex_unlock(&d->lock);
 	if (err == CSV_OK)
 		loop(d);
+	if (d->added_reader)
+		csv_pr_remove_reader(&d->port);
 	csv_iscsi_logout(d);
 	pthread_mutex_unlock(&d->session);
 	csv_iscsi_stop_prober(d);

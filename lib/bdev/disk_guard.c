@@ -55,7 +55,7 @@ static enum csv_err read_block(struct csv_bdev *dev, uint64_t block, void *buf)
 {
 	enum csv_err err = csv_bdev_read(csv_disk_carrier(disk_of(dev)), block * CSV_BLOCK_SIZE, buf, CSV_BLOCK_SIZE);
 
-	return err == CSV_OK ? CSV_OK : CSV_UNREACH;
+	return err == CSV_OK || err == CSV_CONFLICT ? err : CSV_UNREACH;
 }
 
 static bool has_old_session(struct csv_bdev *dev)

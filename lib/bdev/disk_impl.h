@@ -103,6 +103,7 @@ struct disk_dev {
 	bool check;                 /* the way back is to be gone before anything is sent */
 	bool conflicted;            /* by a reservation conflict */
 	bool unknown_writes;        /* a write has failed with its path: its fate is unknown */
+	bool added_reader;          /* at the open (lib/scsi/pr_moving.c) */
 	bool awaited;               /* this reconnect has reset the LUN for the old sessions' writes; only its thread uses it */
 	bool closing;
 	bool over;                  /* the device's thread has ended; `ended` tells the watch */

@@ -159,6 +159,7 @@ struct iscsi_dev {
 	uint64_t isid;              /* the same at each login: the target then ends the old session (RFC 7143 6.3.5) */
 	bool offers_chap;           /* see csv_iscsi_find_replacement() */
 	bool rdonly;
+	bool added_reader;          /* at the open (lib/scsi/pr_moving.c) */
 	bool inherited;             /* the session before a reload may still be registered */
 	bool single;                /* see csv_iscsi_open_single() */
 	pthread_t thread;

@@ -39,6 +39,11 @@ static bool one_path(uint64_t key)
 	return key >> 48 == PREFIX_ONE_PATH;
 }
 
+bool csv_lun_is_key(uint64_t key)
+{
+	return key >> 48 == PREFIX || one_path(key);
+}
+
 static enum csv_pr_type type_of(uint64_t key)
 {
 	return one_path(key) ? CSV_PR_WRITE_EXCLUSIVE : CSV_PR_WRITE_EXCLUSIVE_ALL_REG;

@@ -53,6 +53,7 @@ void csv_lun_each(const char *sys, csv_lun_fn fn, void *arg);
  */
 #define CSV_LUN_EPOCH_MAX 0xffffffu
 uint64_t csv_lun_key(uint32_t claim, uint32_t epoch, bool one_path);
+bool csv_lun_is_key(uint64_t key);
 
 /*
  * This node gets the right to write, on every path, and all earlier takers lose it: when this returns OK none of them is

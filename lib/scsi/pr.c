@@ -166,11 +166,8 @@ enum csv_err csv_pr_change_key(struct csv_scsi_port *port, uint64_t key, uint64_
 
 enum csv_err csv_pr_reserve(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type)
 {
-	enum csv_err err = csv_scsi_err(csv_pr_out(port, CSV_PR_RESERVE, type, key, 0, false));
+	enum csv_err err = csv_scsi_err(csv_pr_reserve_despite_move(port, key, type));
 
-	if (err == CSV_CONFLICT && type == CSV_PR_WRITE_EXCLUSIVE_ALL_REG &&
-	    csv_pr_tgtd_finish_move(port, type, key, key))
-		err = CSV_OK;
 	if (err == CSV_OK)
 		port->held = type;
 	return err;

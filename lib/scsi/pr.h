@@ -26,7 +26,7 @@ enum csv_scsi_answer csv_pr_out(struct csv_scsi_port *port, int sa, enum csv_pr_
 enum csv_err csv_pr_register(struct csv_scsi_port *port, uint64_t key);
 /* Changes the key of this registration.  CONFLICT: it does not have `key` any more. */
 enum csv_err csv_pr_change_key(struct csv_scsi_port *port, uint64_t key, uint64_t new_key);
-/* It also finishes a move that a lost session or a crashed process of this host has begun. */
+/* OK: this port is registered, and a reservation refuses the writes of those who are not. */
 enum csv_err csv_pr_reserve(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type);
 /* Whether a host that is refused under this status must unregister before it registers again. */
 bool csv_pr_needs_renewal(const struct csv_pr_status *st);
@@ -92,17 +92,30 @@ enum csv_scsi_answer csv_pr_become_holder(struct csv_scsi_port *port, enum csv_p
  * Removes the other registrations of `key` at tgtd, and keeps the reservation whole.  NOTSUP: the target has no such
  * move, and they stay.
  * No write of ours may be under way.  After an error, none may follow until the guard has checked the slot (F2).
- * CONFLICT: this host was preempted, or another host is in the middle of a move.
+ * CONFLICT: this host was preempted.
  */
 enum csv_err csv_pr_tgtd_remove_lost(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key);
-/* Whether the host with this key is in the middle of a move.  Nobody can reserve then, or read without a key. */
-bool csv_pr_tgtd_is_moving(const struct csv_pr_status *st, uint64_t key);
-/* Takes over the reservation if the victim has died in the middle of a move.  Returns whether it has done so. */
-bool csv_pr_tgtd_finish_move(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key, uint64_t victim);
 /*
  * The TransportID as tgtd makes it of a session (SPC-4 7.6.4.6, but that the initiator session id is not in text).
  * Length in bytes, a multiple of 4; 0: the name is too long.
  */
 size_t csv_pr_tgtd_transport_id(const char *initiator, const uint8_t isid[6], uint8_t *id);
+
+/* ---- pr_moving.c ---- */
+
+#define CSV_PR_READER_KEY 0xC501000000000000ull /* the spare key of no host */
+
+/* RESERVE.  It finishes this host's own move, and accepts the reservation that another host is moving. */
+enum csv_scsi_answer csv_pr_reserve_despite_move(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type);
+/* Takes over the reservation if the victim has died in the middle of a move. */
+void csv_pr_tgtd_finish_move(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key, uint64_t victim);
+/* Whether a move on a volume's LUN has not ended after a short wait. */
+bool csv_pr_reader_needs_key(struct csv_scsi_port *port);
+/*
+ * Gives a port without a key the readers' key.  Nobody may write through the port before csv_pr_register(), so only a
+ * new device that has its session to itself may call this.  Neither function changes any other key.
+ */
+void csv_pr_add_reader(struct csv_scsi_port *port);
+void csv_pr_remove_reader(struct csv_scsi_port *port);
 
 #endif

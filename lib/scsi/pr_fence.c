@@ -23,7 +23,7 @@ struct fence {
 /* What the list of keys says about a fence. */
 struct listing {
 	bool has_own;
-	uint64_t left;	 /* the victim's key, or one of its spare keys; 0: none */
+	uint64_t left;	 /* the victim's key, one of its spare keys, or the readers' key; 0: none */
 	unsigned others; /* registrations of third hosts */
 };
 
@@ -40,7 +40,7 @@ static enum csv_err list_keys(const struct fence *f, uint64_t victim, struct lis
 	for (unsigned i = 0; i < n; i++) {
 		if (keys[i] == f->key)
 			l->has_own = true;
-		else if (keys[i] == victim || csv_pr_is_spare_of(keys[i], victim))
+		else if (keys[i] == victim || csv_pr_is_spare_of(keys[i], victim) || keys[i] == CSV_PR_READER_KEY)
 			l->left = keys[i];
 		else
 			l->others++;
@@ -104,15 +104,6 @@ static enum csv_scsi_answer preempt_as_maker(const struct fence *f)
 	return r;
 }
 
-/* Nobody can become the maker then, and that host may be dead.  But the victim is not the maker, so it can just go. */
-static bool third_host_is_moving(const struct fence *f)
-{
-	struct csv_pr_status st;
-
-	return csv_pr_status(f->port, &st) == CSV_OK && csv_pr_tgtd_is_moving(&st, st.holder) &&
-	       !csv_pr_tgtd_is_moving(&st, f->victim);
-}
-
 /*
  * The reservation comes first (F1): after a restart of the target it may be that nobody has made it again, and then a
  * victim without a key may write.  RESERVE is GOOD for any registered host while one of the same type stands.
@@ -128,11 +119,8 @@ static enum csv_err remove_key(struct fence *f)
 		return err;
 	r = preempt_and_abort(f);
 	f->aborted |= r == CSV_SCSI_GOOD;
-	if (r == CSV_SCSI_REFUSED) {
-		bool plain = f->type == CSV_PR_WRITE_EXCLUSIVE || (err == CSV_CONFLICT && third_host_is_moving(f));
-
-		r = plain ? preempt(f, f->victim) : preempt_as_maker(f);
-	}
+	if (r == CSV_SCSI_REFUSED)
+		r = f->type == CSV_PR_WRITE_EXCLUSIVE ? preempt(f, f->victim) : preempt_as_maker(f);
 	return r == CSV_SCSI_CONFLICT ? CSV_OK : csv_scsi_err(r);
 }
 

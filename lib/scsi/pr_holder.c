@@ -95,7 +95,7 @@ static enum csv_scsi_answer try_move(struct csv_scsi_port *port, enum csv_pr_typ
 enum csv_scsi_answer csv_pr_become_holder(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key)
 {
 	/* tgtd dies of a move while there is no reservation at all. */
-	enum csv_scsi_answer typed = csv_pr_out(port, CSV_PR_RESERVE, type, key, 0, false);
+	enum csv_scsi_answer typed = csv_pr_reserve_despite_move(port, key, type);
 	enum csv_scsi_answer moved = typed == CSV_SCSI_GOOD ? CSV_SCSI_REFUSED : typed;
 
 	for (int i = 0; i < 2 && moved == CSV_SCSI_REFUSED && typed == CSV_SCSI_GOOD; i++) {
@@ -194,18 +194,4 @@ enum csv_err csv_pr_tgtd_remove_lost(struct csv_scsi_port *port, enum csv_pr_typ
 	while (index-- > 0)
 		csv_pr_out(port, CSV_PR_PREEMPT, type, key, csv_pr_spare_key(key, index), false);
 	return csv_scsi_err(csv_pr_out(port, CSV_PR_PREEMPT, type, key, key, false));
-}
-
-bool csv_pr_tgtd_is_moving(const struct csv_pr_status *st, uint64_t key)
-{
-	return st->type == CSV_PR_NONE && st->holder && (st->holder == key || csv_pr_is_spare_of(st->holder, key));
-}
-
-/* A PREEMPT of the maker of a reservation without a type makes its sender the maker, and sets the type. */
-bool csv_pr_tgtd_finish_move(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key, uint64_t victim)
-{
-	struct csv_pr_status st;
-
-	return csv_pr_status(port, &st) == CSV_OK && csv_pr_tgtd_is_moving(&st, victim) &&
-	       csv_pr_out(port, CSV_PR_PREEMPT, type, key, st.holder, false) == CSV_SCSI_GOOD;
 }

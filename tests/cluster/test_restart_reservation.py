@@ -1,24 +1,37 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvfs crashes while it moves tgt's reservation to its own session (lib/scsi/pr_holder.c)."""
+import contextlib
 import errno
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+import redirect
 from agents import errno_of
 from commands import adm
-from daemons import crash, kill_program, stop_pids
+from daemons import crash, kill_pids, kill_program, stop_pids
 from harness import csvfs
-from harness.instance import BIN, MOUNT_POINT
+from harness.instance import BIN, MOUNT_POINT, VOLUME
 from test_handoff_stops import stage  # noqa: F401
 from test_join import reservation
-from test_local import POINT, lun  # noqa: F401
+from test_local import POINT, lun, read, write  # noqa: F401
 from test_reload import STOPPING
 from test_restart import CREATE, hold_at, let_go, life, n1, restarting, stop_file, wait_held  # noqa: F401
 
 
 def state(cluster):
-    found = reservation(cluster, "n2")
+    found = reservation(cluster, "n3")
     return sorted(found["keys"]), found["type"]
+
+
+@contextlib.contextmanager
+def reloading(cluster, node, point=POINT):
+    """The new program of a mount stands in its move."""
+    hold_at(node, "SPARE.moved")
+    with node.popen([STOPPING / "csvadm", "node", "reload", point]):
+        wait_held(cluster, node)
+        yield
+        let_go(node)
 
 
 def count_fences(node):
@@ -46,7 +59,7 @@ def test_the_successor_of_an_unfinished_move_is_fenced(cluster, n1, place, trio)
     one.fsync("disk")
     with restarting(cluster, n1, "SPARE.moved"):
         stop_pids(n1, n1.named("csvfs"))
-        with restarting(cluster, n1, "RESTART.moving"):
+        with restarting(cluster, n1, "READER.waited"):
             one.begin("pwrite", "disk", "late", 0)
             old = set(state(cluster)[0])
             adm(two.node, "node", "fence", "n1", "--yes")
@@ -99,17 +112,130 @@ def test_a_node_is_fenced_during_the_move_of_a_third(cluster, n1, place, trio): 
     assert (life(recoverer), life(mover)) == before
 
 
+@pytest.mark.parametrize("event", ["crash", "crash before the move", "reload"])
+def test_the_recoverer_is_replaced_while_another_node_dies_in_a_move(cluster, n1, place, trio, event):  # noqa: F811
+    recoverer, mover = sorted(cluster.nodes[:2], key=life)
+    agent, before = trio[recoverer is not n1], (life(recoverer), state(cluster)[1])
+    adm(cluster.node("n3"), "umount", MOUNT_POINT)
+    agent.open("disk", f"{place}/disk.img", CREATE)
+    agent.pwrite("disk", "not flushed", 0)
+    if event == "reload":
+        with reloading(cluster, mover, MOUNT_POINT):
+            recoverer.run([STOPPING / "csvadm", "node", "reload", MOUNT_POINT])
+            cluster.poweroff(mover.name)
+    else:
+        with restarting(cluster, recoverer, "RESTART.announced" if event == "crash" else "RESTART.opened"):
+            with restarting(cluster, mover, "SPARE.moved"):
+                cluster.poweroff(mover.name)
+    agent.pwrite("disk", "!", 11)
+    agent.fsync("disk")
+    cluster.wait_until("the fence", lambda: len(state(cluster)[0]) == 1, 30)
+    assert (agent.pread("disk", 12, 0), life(recoverer), state(cluster)[1]) == ("not flushed!", *before)
+
+
+def test_a_mounter_leaves_the_recoverer_its_spare_key(cluster, n1):  # noqa: F811
+    n2, before = cluster.node("n2"), life(n1)
+    adm(n2, "umount", MOUNT_POINT)
+    cluster.target.end_connections(n1)
+    cluster.wait_until("a lost session's key", lambda: len(state(cluster)[0]) == 3, 30)
+    hold_at(n1, "SPARE.moved")
+    hold_at(n2, "MOUNT.written")
+    with ThreadPoolExecutor() as pool:
+        mounting = pool.submit(csvfs.mount, n2, cluster.lun)
+        wait_held(cluster, n2)
+        kill_program(cluster.node("n3"), "csvfs")
+        wait_held(cluster, n1)
+        stop_file(n2).write_text("MOUNT.checked hold")
+        let_go(n2)
+        wait_held(cluster, n2)
+        fences = count_fences(n1)
+        for node in (n1, n2):
+            let_go(node)
+        mounting.result()
+    cluster.wait_until("the fence", lambda: count_fences(n1) > fences, 15)
+    n1.run(["touch", MOUNT_POINT])
+    assert life(n1) == before
+
+
+def test_a_redirected_node_crashes_in_its_move(cluster, n1, place, trio):  # noqa: F811
+    with redirect.addresses(cluster):
+        before = life(n1), state(cluster)
+        trio[0].open("disk", f"{place}/disk.img", CREATE)
+        trio[0].pwrite("disk", "not flushed", 0)
+        hold_at(n1, "SPARE.moved")
+        cluster.lun_cut("n1")
+        trio[0].begin("fsync", "disk")
+        wait_held(cluster, n1)
+        crash(n1)
+        let_go(n1)
+        trio[0].finish()
+        redirect.wait_redirected(cluster, n1)
+        assert cluster.node("n2").run(["cat", f"{place}/disk.img"]).stdout == "not flushed"
+        assert (life(n1), state(cluster)) == before
+
+
+def mount_with_stops(node, lun, *options):  # noqa: F811
+    node.run(["env", f"CSV_STOP_FILE={stop_file(node)}", BIN / "csvadm", "mount", lun.url, POINT,
+              *lun.options(node, *options)])
+
+
+def test_the_last_node_dies_in_a_move(cluster, n1, place):  # noqa: F811
+    n2, kind = cluster.node("n2"), state(cluster)[1]
+    for node in cluster.nodes[1:]:
+        adm(node, "umount", MOUNT_POINT)
+    n1.run(["dd", f"of={place}/file", "conv=fsync"], input="durable")
+    with restarting(cluster, n1, "SPARE.moved"):
+        cluster.poweroff("n1")
+    left = state(cluster)
+    assert adm(n2, "volume", "info", cluster.lun)["name"] == VOLUME
+    assert state(cluster) == left
+    csvfs.mount(n2, cluster.lun)
+    assert n2.run(["cat", f"{place}/file"]).stdout == "durable"
+    assert (len(state(cluster)[0]), state(cluster)[1]) == (1, kind)
+
+
+@pytest.mark.parametrize("then", ["mount", "takeover", "format"])
+def test_a_local_mount_dies_in_a_move(cluster, lun, then):  # noqa: F811
+    node = cluster.node("n2")
+    mount_with_stops(node, lun)
+    write(cluster, "n2", "durable")
+    pid = lun.pid("n2")
+    with reloading(cluster, node):
+        kill_pids(node, [pid])
+    node.run(["umount", "-l", POINT])
+    left = lun.keys()
+    lun.refused("n3", parts=["n2"])
+    assert lun.keys() == left
+    if then == "format":
+        lun.format("--takeover")
+    else:
+        name, *options = ["n2"] if then == "mount" else ["n3", "takeover"]
+        lun.mount(name, *options)
+        assert read(cluster, name) == "durable"
+        lun.umount(name)
+    assert lun.keys() == []
+
+
+def test_a_read_only_local_mount_crashes_in_a_move(cluster, lun):  # noqa: F811
+    node = cluster.node("n3")
+    lun.mount("n3")
+    write(cluster, "n3", "durable")
+    lun.umount("n3")
+    mount_with_stops(node, lun, "ro")
+    before, pid = lun.keys(), lun.pid("n3")
+    with reloading(cluster, node):
+        crash(node, pid)
+    assert (read(cluster, "n3"), lun.keys()) == ("durable", before)
+
+
 def test_a_local_mount_crashes_in_the_move_of_a_reload(cluster, lun, trio):  # noqa: F811
     node, agent = cluster.node("n3"), trio[2]
-    node.run(["env", f"CSV_STOP_FILE={stop_file(node)}", BIN / "csvadm", "mount", lun.url, POINT, *lun.options(node)])
+    mount_with_stops(node, lun)
     before, pid = lun.keys(), lun.pid("n3")
     agent.open("disk", f"{POINT}/disk.img", CREATE)
     agent.pwrite("disk", "before", 0)
-    hold_at(node, "SPARE.moved")
-    with node.popen([STOPPING / "csvadm", "node", "reload", POINT]):
-        wait_held(cluster, node)
+    with reloading(cluster, node):
         crash(node, pid)
-        let_go(node)
     agent.pwrite("disk", "!", 6)
     agent.fsync("disk")
     assert (agent.pread("disk", 7, 0), lun.keys()) == ("before!", before)

@@ -109,7 +109,7 @@ static int setup(void **state)
 	for (unsigned i = 0; i < 2; i++) {
 		csv_why_init(&why);
 		snprintf(opts.node, sizeof(opts.node), "n%u", i + 1);
-		assert_ok(csv_mount_resume(&nodes[i].m, &opts, -1, 0, join, NULL, &why));
+		assert_ok(csv_mount_resume(&nodes[i].m, &opts, -1, join, NULL, &why));
 		assert_ok(idle_start(&nodes[i].m));
 		assert_ok(csv_vm_set(nodes[i].m.vms, (uint32_t)getpid(), "web1"));
 	}
