@@ -133,6 +133,19 @@ def test_a_late_watcher_does_not_undo_what_follows_an_unplugging(web1, web2):  #
     assert ("renamed.qcow2" in web2("one.qcow2"), web2("two.qcow2")) == (True, "")
 
 
+def test_a_late_watcher_marks_an_unplugged_disk_if_the_hook_is_not_executable(web1, web2):  # noqa: F811
+    host, place = web1.host, web1.place
+    host.node.run(["qemu-img", "create", "-f", "qcow2", f"{place}/data.qcow2", "8M"])
+    host.node.run(["chmod", "-x", HOOK])
+    try:
+        with late_watcher(host.node), plugged(host, f"{place}/data.qcow2"):
+            host.virsh(f"blockcopy web1 vdb {place}/first.qcow2 --pivot --transient-job")
+    finally:
+        host.node.run(["chmod", "+x", HOOK])
+    wait_for_mark(host, f"{place}/data.qcow2", "replaced")
+    assert "first.qcow2" in web2("data.qcow2")
+
+
 def test_a_snapshot_does_not_wait_for_the_marks(web1):  # noqa: F811
     web1.host.node.run(["flock", "/run/libvirt/qemu/web1.past",
                         "virsh", "snapshot-create-as", "web1", "one", "--disk-only", "--no-metadata"])
