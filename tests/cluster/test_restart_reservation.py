@@ -18,6 +18,8 @@ from test_local import POINT, lun, read, write  # noqa: F401
 from test_reload import STOPPING
 from test_restart import CREATE, hold_at, let_go, life, n1, restarting, stop_file, wait_held  # noqa: F401
 
+from kill.stage import equip, strip
+
 
 def state(cluster):
     found = reservation(cluster, "n3")
@@ -25,9 +27,9 @@ def state(cluster):
 
 
 @contextlib.contextmanager
-def reloading(cluster, node, point=POINT):
-    """The new program of a mount stands in its move."""
-    hold_at(node, "SPARE.moved")
+def reloading(cluster, node, point=POINT, at="SPARE.moved"):
+    """The new program of a mount waits at a stop point, by default in its move."""
+    hold_at(node, at)
     with node.popen([STOPPING / "csvadm", "node", "reload", point]):
         wait_held(cluster, node)
         yield
@@ -112,7 +114,48 @@ def test_a_node_is_fenced_during_the_move_of_a_third(cluster, n1, place, trio): 
     assert (life(recoverer), life(mover)) == before
 
 
-@pytest.mark.parametrize("event", ["crash", "crash before the move", "reload"])
+@pytest.fixture
+def n3(cluster, n1):  # noqa: F811
+    """The third node runs the test build too, so that any node can be held."""
+    node = cluster.node("n3")
+    adm(node, "umount", MOUNT_POINT)
+    equip(node)
+    csvfs.mount(node, cluster.lun)
+    yield node
+    let_go(node)
+    strip(node)
+
+
+def test_the_victim_finishes_its_move_during_the_fence(cluster, n3, place, trio):  # noqa: F811
+    """tgt ignores the recoverer's first move, so the fence removes the reservation's maker."""
+    recoverer, victim, third = sorted(cluster.nodes, key=life)
+    writer, heir = (trio[cluster.nodes.index(node)] for node in (victim, third))
+    before = life(recoverer), life(third), state(cluster)[1]
+    writer.open("disk", f"{place}/disk.img", CREATE)
+    writer.fsync("disk")
+    hold_at(recoverer, "MAKER.moved")
+    with ThreadPoolExecutor() as pool:
+        with restarting(cluster, victim, "SPARE.moved"):
+            writer.begin("pwrite", "disk", "late", 0)
+            fence = pool.submit(adm, recoverer, "node", "fence", victim.name, "--yes")
+            wait_held(cluster, recoverer)
+            assert state(cluster)[1] != before[2]
+            stop_file(victim).write_text("SPARE.returned hold")
+        wait_held(cluster, victim)
+        assert state(cluster)[1] == before[2]
+        let_go(recoverer)
+        fence.result()
+    heir.open("disk", f"{place}/disk.img", "O_RDWR")
+    heir.pwrite("disk", "new", 0)
+    let_go(victim)
+    assert errno_of(writer.finish) in (errno.EIO, errno.ENOTCONN, errno.ECONNABORTED)
+    for node in (third, recoverer):  # Their new registrations make tgt use the freed memory again.
+        node.run([STOPPING / "csvadm", "node", "reload", MOUNT_POINT])
+        assert node.run(["cat", f"{place}/disk.img"]).stdout == "new"
+    assert (life(recoverer), life(third), state(cluster)[1]) == before
+
+
+@pytest.mark.parametrize("event", ["crash", "crash before the move", "reload", "reload before the move"])
 def test_the_recoverer_is_replaced_while_another_node_dies_in_a_move(cluster, n1, place, trio, event):  # noqa: F811
     recoverer, mover = sorted(cluster.nodes[:2], key=life)
     agent, before = trio[recoverer is not n1], (life(recoverer), state(cluster)[1])
@@ -122,6 +165,9 @@ def test_the_recoverer_is_replaced_while_another_node_dies_in_a_move(cluster, n1
     if event == "reload":
         with reloading(cluster, mover, MOUNT_POINT):
             recoverer.run([STOPPING / "csvadm", "node", "reload", MOUNT_POINT])
+            cluster.poweroff(mover.name)
+    elif event == "reload before the move":
+        with reloading(cluster, recoverer, MOUNT_POINT, "RESTART.opened"), restarting(cluster, mover, "SPARE.moved"):
             cluster.poweroff(mover.name)
     else:
         with restarting(cluster, recoverer, "RESTART.announced" if event == "crash" else "RESTART.opened"):
