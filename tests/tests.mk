@@ -36,8 +36,9 @@ fuzzers: $(addprefix $(BUILD)/bin/fuzz-,$(FUZZERS))
 $(BUILD)/bin/lun-witness: $(BUILD)/obj/tests/cluster/witness/lun-witness.o
 	$(call link,$^ -liscsi)
 
-# Holds one write of the target.
-build/lib/slow-write.so: tests/cluster/witness/slow-write.c
+# These are preloaded into the target.
+TARGET_LIBS := build/lib/slow-write.so build/lib/freed-key.so
+$(TARGET_LIBS): build/lib/%.so: tests/cluster/witness/%.c
 	@mkdir -p $(@D)
 	@$(CC) -std=gnu17 -D_GNU_SOURCE $(WARN) $(WERROR) -shared -fPIC -o $@ $<
 
@@ -68,7 +69,7 @@ FOLDERS := unit sim crash fuzz
 $(foreach folder,$(FOLDERS),$(eval tests-$(folder): $(filter $(BUILD)/tests/$(folder)/%,$(TESTS))))
 .PHONY: $(addprefix tests-,$(FOLDERS))
 
-tests: $(TESTS) build/lib/slow-write.so $(BUILD)/bin/lun-witness $(BUILD)/bin/dlm-probe $(BUILD)/bin/lock-bench $(BUILD)/bin/bare-fuse \
+tests: $(TESTS) $(TARGET_LIBS) $(BUILD)/bin/lun-witness $(BUILD)/bin/dlm-probe $(BUILD)/bin/lock-bench $(BUILD)/bin/bare-fuse \
        $(BUILD)/bin/virtio-load $(BUILD)/bin/bare-ring
 
 # Compilers that run at the same time. tests/run derives the size of its pool from it.
@@ -92,7 +93,7 @@ BUGS_TESTS  := $(addprefix build/bugs/tests/,crash/test_crash_bugs crash/test_cr
 	unit/test_core_crash unit/test_iscsi_routes unit/test_keep_crash unit/test_recover)
 plain_tests  = $(filter-out $(subst /bugs/,/,$(BUGS_TESTS)),$(filter build/tests/$(1)/%,$(TESTS)))
 FULL_FUZZ   := build/tests/fuzz/test_fuzz_disk
-WITNESSES   := build/lib/slow-write.so build/bin/lun-witness
+WITNESSES   := $(TARGET_LIBS) build/bin/lun-witness
 LONG_LOCAL  := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair package checkpoints reload keeper vhd_commands vhd_faults vhd_judges))
 # SLOW=0 leaves these out of check-rest and lab-safety. With them, a busy machine would exceed the limit of .ci/run.
 SLOW_CLUSTER := $(patsubst %,tests/cluster/test_%.py,vm_walk handoff_stops ha_moves libvirt_faults view_migration \

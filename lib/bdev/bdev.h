@@ -136,6 +136,7 @@ struct csv_pr_status {
 	uint64_t keys[256];
 	enum csv_pr_type type;    /* NONE: nothing reserved */
 	uint64_t holder;
+	bool maker_freed;         /* no registration can have made this reservation (lib/scsi/pr_freed.c) */
 };
 
 /* Whose session csv_bdev_ops.open_session opens. */

@@ -87,7 +87,7 @@ enum csv_err csv_disk_reserve_again(struct disk_dev *d, uint64_t key)
 		if (i == 0 || e == CSV_OK || err == CSV_UNREACH)
 			err = e;
 	}
-	return err;
+	return err == CSV_OK && d->npaths == 1 ? csv_pr_tgtd_repair(d->path[0], key) : err;
 }
 
 static enum csv_err test_ready(struct csv_scsi_port *port)
@@ -432,6 +432,8 @@ static void add_reader(struct disk_dev *d)
 	d->added_reader = d->npaths && csv_pr_reader_needs_key(d->path[d->current % d->npaths]);
 	for (unsigned i = 0; d->added_reader && i < d->npaths; i++)
 		csv_pr_add_reader(d->path[i]);
+	if (d->npaths == 1)
+		csv_pr_tgtd_repair(d->path[0], CSV_PR_READER_KEY);
 	pthread_mutex_unlock(&d->pr_lock);
 }
 

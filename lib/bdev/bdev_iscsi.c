@@ -230,9 +230,11 @@ static enum csv_err test_read(struct iscsi_dev *d, struct csv_why *why)
 	uint8_t block[CSV_BLOCK_SIZE];
 	enum csv_err err = csv_iscsi_read_block(d, 0, block);
 
-	d->added_reader = err == CSV_CONFLICT && csv_pr_reader_needs_key(&d->port);
-	if (d->added_reader)
+	d->added_reader = (err == CSV_CONFLICT || (err == CSV_OK && d->port.tgtd)) && csv_pr_reader_needs_key(&d->port);
+	if (d->added_reader) {
 		csv_pr_add_reader(&d->port);
+		csv_pr_tgtd_repair(&d->port, CSV_PR_READER_KEY);
+	}
 	if (err != CSV_UNREACH)
 		return CSV_OK;
 	return csv_fail(why, CSV_UNREACH, "check the LUN's state on the target, or name another portal",

@@ -82,8 +82,9 @@ static enum csv_err register_key(struct csv_bdev *dev, uint64_t key)
 static enum csv_err reserve_again(struct csv_bdev *dev, uint64_t key)
 {
 	struct csv_scsi_port *port = &iscsi_of(dev)->port;
+	enum csv_err err = port->held == CSV_PR_NONE ? CSV_OK : csv_pr_reserve_again(port, key, port->held);
 
-	return port->held == CSV_PR_NONE ? CSV_OK : csv_pr_reserve_again(port, key, port->held);
+	return err == CSV_OK ? csv_pr_tgtd_repair(port, key) : err;
 }
 
 static void unregister(struct csv_bdev *dev)

@@ -9,6 +9,7 @@
 #define OPCODE_OUT 0x5f
 #define READ_KEYS 0
 #define READ_RESERVATION 1
+#define STATUS_TRIES 10
 #define BASIC_LEN 24  /* SPC-4 table 222 */
 #define KEYS_MAX 8000 /* the allocation length of READ KEYS has 16 bits */
 
@@ -99,7 +100,14 @@ enum csv_err csv_pr_count_key(struct csv_scsi_port *port, uint64_t key, unsigned
 	return CSV_OK;
 }
 
-enum csv_err csv_pr_status(struct csv_scsi_port *port, struct csv_pr_status *st)
+/* The two types for all registrants name no holder.  The only scope is 0. */
+static bool has_maker(const struct csv_pr_status *st, uint8_t scope_and_type)
+{
+	return st->holder ? contains(st->keys, st->nkeys, st->holder) : scope_and_type == 7 || scope_and_type == 8;
+}
+
+/* *torn: the keys have changed between the two commands, so they do not show whether the maker is freed. */
+static enum csv_err read_status(struct csv_scsi_port *port, struct csv_pr_status *st, bool *torn)
 {
 	uint8_t buf[256];
 	uint64_t *keys;
@@ -123,6 +131,7 @@ enum csv_err csv_pr_status(struct csv_scsi_port *port, struct csv_pr_status *st)
 
 	st->type = CSV_PR_NONE;
 	st->holder = 0;
+	st->maker_freed = false;
 	err = csv_pr_in(port, READ_RESERVATION, buf, sizeof(buf), &got);
 	if (err != CSV_OK)
 		return err;
@@ -130,8 +139,23 @@ enum csv_err csv_pr_status(struct csv_scsi_port *port, struct csv_pr_status *st)
 	if (got >= 24 && csv_be_get(buf + 4, 4) >= 16) {
 		st->holder = csv_be_get(buf + 8, 8);
 		st->type = (enum csv_pr_type)(buf[21] & 0x0f);
+		if (!has_maker(st, buf[21])) {
+			*torn = csv_be_get(buf, 4) != st->generation;
+			st->maker_freed = !*torn;
+		}
 	}
 	return CSV_OK;
+}
+
+enum csv_err csv_pr_status(struct csv_scsi_port *port, struct csv_pr_status *st)
+{
+	for (unsigned tries = 1;; tries++) {
+		bool torn = false;
+		enum csv_err err = read_status(port, st, &torn);
+
+		if (!torn || tries == STATUS_TRIES)
+			return err;
+	}
 }
 
 /*

@@ -105,11 +105,13 @@ size_t csv_pr_tgtd_transport_id(const char *initiator, const uint8_t isid[6], ui
 
 #define CSV_PR_READER_KEY 0xC501000000000000ull /* the spare key of no host */
 
-/* RESERVE.  It finishes this host's own move, and accepts the reservation that another host is moving. */
+/* All keys of csvfs have the same first byte. */
+bool csv_pr_is_csvfs_key(uint64_t key);
+/* RESERVE.  It finishes this host's own move, and accepts a reservation that is being moved or has lost its maker. */
 enum csv_scsi_answer csv_pr_reserve_despite_move(struct csv_scsi_port *port, uint64_t key, enum csv_pr_type type);
 /* Takes over the reservation if the victim has died in the middle of a move. */
 void csv_pr_tgtd_finish_move(struct csv_scsi_port *port, enum csv_pr_type type, uint64_t key, uint64_t victim);
-/* Whether a move on a volume's LUN has not ended after a short wait. */
+/* Whether a volume's reservation has lost its maker, or its move has not ended after a short wait. */
 bool csv_pr_reader_needs_key(struct csv_scsi_port *port);
 /*
  * Gives a port without a key the readers' key.  Nobody may write through the port before csv_pr_register(), so only a
@@ -117,5 +119,16 @@ bool csv_pr_reader_needs_key(struct csv_scsi_port *port);
  */
 void csv_pr_add_reader(struct csv_scsi_port *port);
 void csv_pr_remove_reader(struct csv_scsi_port *port);
+
+/* ---- pr_freed.c ---- */
+
+/* Whether tgt has freed the maker, and neither other software nor a pass-through disk has a key on the LUN. */
+bool csv_pr_volume_lost_maker(const struct csv_pr_status *st);
+/*
+ * Tries to become the maker if port->maker_freed is set.  No write may be under way, and the caller checks its slot
+ * before the next one (F2).  After an error other than CONFLICT, the port may have a key that no fence removes.  So it
+ * must be the device's only path, which registers again before it writes.
+ */
+enum csv_err csv_pr_tgtd_repair(struct csv_scsi_port *port, uint64_t key);
 
 #endif

@@ -8,6 +8,7 @@
  */
 #include <stdlib.h>
 
+#include "lib/base/bug.h"
 #include "lib/scsi/pr.h"
 
 #define FENCE_TRIES 20
@@ -99,6 +100,7 @@ static enum csv_scsi_answer preempt_as_maker(const struct fence *f)
 	if (r != CSV_SCSI_GOOD && r != CSV_SCSI_REFUSED)
 		return r;
 	r = preempt(f, f->victim);
+	CSV_STOP("MAKER", "preempted");
 	if (r == CSV_SCSI_GOOD && csv_pr_become_holder(f->port, f->type, f->key) == CSV_SCSI_LOST)
 		return CSV_SCSI_LOST;
 	return r;

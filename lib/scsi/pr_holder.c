@@ -14,7 +14,7 @@
  * freed memory of the loser.  If they are the only ones that are registered, the fence is a PREEMPT of key 0 instead,
  * which removes all others and makes its sender the maker at once (pr_fence.c).  With more of them quorum lets one
  * fence at a time; becoming the maker once more after the PREEMPT mends what a mounter's did, as long as the memory
- * says type 7.
+ * says type 7.  After that, pr_freed.c repairs it.
  *
  * Step 1 is refused while a registration of a lost session of ours, with the same key, stands before ours: 2 removes
  * it (and frees the maker's, if it is that one, until 1 is done), and 1 is tried again.  Who is not registered is

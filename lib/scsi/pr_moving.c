@@ -19,7 +19,12 @@
 #define MOVE_POLLS 10
 #define MOVE_POLL_MS 50
 
-/* A maker whose key is not registered is freed memory. */
+bool csv_pr_is_csvfs_key(uint64_t key)
+{
+	return key >> 56 == CSV_PR_READER_KEY >> 56;
+}
+
+/* A maker whose key is not registered is freed memory (pr_freed.c). */
 static bool is_moving(const struct csv_pr_status *st)
 {
 	for (unsigned i = 0; st->type == CSV_PR_NONE && i < st->nkeys; i++)
@@ -33,10 +38,10 @@ static bool is_moved_by(const struct csv_pr_status *st, uint64_t key)
 	return is_moving(st) && (st->holder == key || csv_pr_is_spare_of(st->holder, key));
 }
 
-/* Other software may leave its own reservation in this state.  All keys of csvfs have the same first byte. */
+/* Other software may leave its own reservation in this state. */
 static bool is_moved_by_csvfs(const struct csv_pr_status *st)
 {
-	return is_moving(st) && st->holder >> 56 == CSV_PR_READER_KEY >> 56;
+	return is_moving(st) && csv_pr_is_csvfs_key(st->holder);
 }
 
 /* CONFLICT: the port does not have the key `from`.  0 stands for no key. */
@@ -58,7 +63,8 @@ enum csv_scsi_answer csv_pr_reserve_despite_move(struct csv_scsi_port *port, uin
 			return r;
 		if (is_moved_by(&st, key))
 			return csv_pr_out(port, CSV_PR_PREEMPT, type, key, st.holder, false);
-		if (is_moved_by_csvfs(&st))
+		port->maker_freed = csv_pr_volume_lost_maker(&st);
+		if (is_moved_by_csvfs(&st) || port->maker_freed)
 			return replace_key(port, key, key);
 		if (st.generation == before)
 			break;
@@ -85,16 +91,24 @@ bool csv_pr_reader_needs_key(struct csv_scsi_port *port)
 	for (unsigned i = 0; i < MOVE_POLLS; i++) {
 		if (i > 0)
 			port->rest(port, MOVE_POLL_MS);
-		if (csv_pr_status(port, &st) != CSV_OK || !is_moved_by_csvfs(&st) || csv_lun_is_key(st.holder))
+		if (csv_pr_status(port, &st) != CSV_OK)
+			return false;
+		port->maker_freed = csv_pr_volume_lost_maker(&st);
+		if (port->maker_freed)
+			return true;
+		if (!is_moved_by_csvfs(&st) || csv_lun_is_key(st.holder))
 			return false;
 	}
 	CSV_STOP("READER", "waited");
 	return true;
 }
 
+/* A new registration may get the memory of a freed maker.  Without a type, it would end the reservation when it goes.
+ */
 void csv_pr_add_reader(struct csv_scsi_port *port)
 {
-	replace_key(port, 0, CSV_PR_READER_KEY);
+	if (replace_key(port, 0, CSV_PR_READER_KEY) == CSV_SCSI_GOOD)
+		csv_pr_tgtd_finish_move(port, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, CSV_PR_READER_KEY, CSV_PR_READER_KEY);
 }
 
 void csv_pr_remove_reader(struct csv_scsi_port *port)

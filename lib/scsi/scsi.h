@@ -79,6 +79,7 @@ struct csv_scsi_port {
 	bool tgtd;                   /* the target says that it is tgt.  No precaution may depend on this */
 	bool no_aptpl;               /* the target has refused it */
 	bool no_abort;               /* the target has refused PREEMPT AND ABORT */
+	bool maker_freed;            /* the reservation was found in need of csv_pr_tgtd_repair() */
 	enum csv_pr_type held;       /* what was reserved last through this port, to be made again (F1) */
 };
 

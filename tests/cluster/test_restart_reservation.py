@@ -126,8 +126,10 @@ def n3(cluster, n1):  # noqa: F811
     strip(node)
 
 
-def test_the_victim_finishes_its_move_during_the_fence(cluster, n3, place, trio):  # noqa: F811
-    """tgt ignores the recoverer's first move, so the fence removes the reservation's maker."""
+@pytest.mark.parametrize("then, key, kind", [("nothing", 0x1234, 7), ("nothing", 0, 3), ("crash", 0x1234, 1),
+                                             ("crash of the third", 0x1234, 0), ("crash", 0, 0)])
+def test_the_victim_finishes_its_move_during_the_fence(cluster, n3, place, trio, then, key, kind):  # noqa: F811
+    """tgt ignores the recoverer's first move, so the fence frees the maker. Its memory then has this key and type."""
     recoverer, victim, third = sorted(cluster.nodes, key=life)
     writer, heir = (trio[cluster.nodes.index(node)] for node in (victim, third))
     before = life(recoverer), life(third), state(cluster)[1]
@@ -143,16 +145,33 @@ def test_the_victim_finishes_its_move_during_the_fence(cluster, n3, place, trio)
             stop_file(victim).write_text("SPARE.returned hold")
         wait_held(cluster, victim)
         assert state(cluster)[1] == before[2]
+        stop_file(recoverer).write_text("MAKER.preempted hold")
+        with cluster.target.overwrite_freed(key, kind):
+            let_go(recoverer)
+            wait_held(cluster, recoverer)
+        if then == "crash":
+            crash(recoverer)
+        elif then == "crash of the third":
+            with restarting(cluster, third, "RESTART.opened"):
+                pass
         let_go(recoverer)
         fence.result()
     heir.open("disk", f"{place}/disk.img", "O_RDWR")
     heir.pwrite("disk", "new", 0)
     let_go(victim)
     assert errno_of(writer.finish) in (errno.EIO, errno.ENOTCONN, errno.ECONNABORTED)
-    for node in (third, recoverer):  # Their new registrations make tgt use the freed memory again.
+    for node in (third, recoverer):
         node.run([STOPPING / "csvadm", "node", "reload", MOUNT_POINT])
         assert node.run(["cat", f"{place}/disk.img"]).stdout == "new"
-    assert (life(recoverer), life(third), state(cluster)[1]) == before
+    assert (life(recoverer), life(third)) == before[:2]
+    assert (state(cluster)[1] == before[2]) == bool(key or kind)  # Nodes work with zeros, and leave them.
+    if not key and not kind:
+        adm(recoverer, "umount", MOUNT_POINT)
+        csvfs.mount(recoverer, cluster.lun)
+        heir.fsync("disk")
+        cluster.target.stop()
+        cluster.target.start()
+        cluster.wait_until("a new reservation", lambda: state(cluster)[1] == before[2], 30)
 
 
 @pytest.mark.parametrize("event", ["crash", "crash before the move", "reload", "reload before the move"])

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Mounts on the kernel's disk, while a node is in the middle of moving tgt's reservation (lib/scsi/pr_moving.c)."""
+"""Mounts on the kernel's disk, while tgt's reservation is being moved or has lost its maker (lib/scsi/pr_moving.c)."""
+import pytest
+
 from daemons import crash, kill_program
 from disks import ALL_REGISTRANTS, EVENT_S, Disk
 from harness import csvfs
@@ -57,3 +59,24 @@ def test_a_node_mounts_after_the_last_one_has_died_in_a_move(lab):
     assert "n1 has volume" in refused.stderr and disk.keys() == before and not has_type(disk)
     csvfs.mount(three, lab.disk())
     assert three.run(["cat", FILE]).stdout == "alone" and disk.keys() == {key(three)} and has_type(disk)
+
+
+@pytest.mark.parametrize("kind", [0, 3])
+def test_nodes_repair_a_reservation_whose_maker_is_freed(lab, kind):
+    one, two, three = lab.nodes
+    disk = Disk(one, lab.disk())
+    for node in lab.nodes:
+        csvfs.csvadm(node, ["umount", MOUNT_POINT])
+    lab.target.stop()
+    lab.target.start()
+    for node in (three, one):
+        csvfs.mount(node, lab.disk())
+    before = key(one), key(three)
+    with lab.target.overwrite_freed(0x1234, kind):
+        disk.persist("--out", "--preempt", "--prout-type=7", f"--param-rk={before[0]:x}", f"--param-sark={before[1]:x}")
+    if kind:
+        write(one, "first")
+    csvfs.mount(two, lab.disk())
+    write(three, "later")
+    assert two.run(["cat", FILE]).stdout == "later" and has_type(disk)
+    assert disk.keys() == {*before, key(two)}

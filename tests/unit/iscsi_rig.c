@@ -69,7 +69,7 @@ void mark_slot(struct csv_bdev *dev, uint64_t slot, char c)
 	static char buf[BLOCK] __attribute__((aligned(4096)));
 
 	memset(buf, c, BLOCK);
-	assert_int_equal(csv_bdev_write(dev, slot * BLOCK, buf, BLOCK, CSV_IO_FUA), CSV_OK);
+	assert_int_equal(csv_bdev_write(dev, (uint32_t)slot * BLOCK, buf, BLOCK, CSV_IO_FUA), CSV_OK);
 }
 
 static void register_at(struct node *n, const char *lun, uint64_t key)
@@ -90,7 +90,7 @@ void node_register(struct node *n, uint64_t key)
 void node_guard(struct node *n, unsigned path_timeout_ms)
 {
 	struct csv_bdev_guard guard = {
-		.slot_block = n->key,
+		.slot_block = (uint32_t)n->key,
 		.pr_key = n->key,
 		.judge = judge,
 		.state = on_state,

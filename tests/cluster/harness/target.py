@@ -104,12 +104,13 @@ class Target(Box, abc.ABC):
     def launch(self) -> None:
         """Calls spawn_server(), and returns when initiators can log in."""
 
-    def spawn_server(self, argv: list) -> None:
-        """The process gets the library for hold_write(), if that has been built and the caller has not set it up."""
+    def spawn_server(self, argv: list, *libraries: Path) -> None:
+        """Preloads the libraries that have been built, unless the caller has set up the one for hold_write()."""
         write = HeldWrite(self.dir)
         write.used.touch()
         wanted = SLOW_WRITE.exists() and "SLOW_WRITE" not in os.environ
-        preload = ["env", f"LD_PRELOAD={SLOW_WRITE}", f"SLOW_WRITE={write.held}"] if wanted else []
+        paths = ":".join(str(path) for path in (SLOW_WRITE, *libraries) if path.exists())
+        preload = ["env", f"LD_PRELOAD={paths}", f"SLOW_WRITE={write.held}"] if wanted else []
         self.spawn(self.role, preload + argv)
 
     def server(self) -> set[int]:

@@ -4,12 +4,15 @@
 `rdwr` with `direct`, because tgt's aio backing store ignores SYNCHRONIZE CACHE
 and FUA, which would make every crash test worthless.
 """
+import contextlib
 import ctypes
 import os
 import re
 import socket
+import struct
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from pathlib import Path
 from typing import Any
 
 from . import procs
@@ -22,6 +25,7 @@ from .wait import wait_until
 
 CONTROL_PORT = "7"  # private by /run of the box; not 0, so a host's tgtadm never hits it by chance
 _TID = "1"
+FREED_KEY = ROOT / "build" / "lib" / "freed-key.so"
 
 
 class TgtTarget(Target):
@@ -38,7 +42,8 @@ class TgtTarget(Target):
 
     def launch(self) -> None:
         self.run(["sysctl", "-w", f"net.ipv4.tcp_wmem={self.send_buffers}"], check=False)  # A container may forbid it.
-        self.spawn_server(["tgtd", "-f", "-C", CONTROL_PORT, *self.options])
+        self.spawn_server(["env", f"FREED_KEY={self.dir / 'freed'}", "tgtd", "-f", "-C", CONTROL_PORT, *self.options],
+                          FREED_KEY)
         wait_until("tgtd to answer its control port", self.answers, 10,
                    dead=self.dead_reason("tgtd"))
         if f":{PORT}" not in self.tgtadm(["--op", "show", "--mode", "portal"]).stdout:
@@ -58,6 +63,18 @@ class TgtTarget(Target):
 
     def allow(self, *initiators: str) -> None:
         """Every name may log in already."""
+
+    @contextlib.contextmanager
+    def overwrite_freed(self, key: int, kind: int) -> Iterator[None]:
+        """The memory of each registration that tgtd frees meanwhile shows this key and this reservation type."""
+        if FREED_KEY.name not in Path(f"/proc/{self.pid_of(self.role)}/maps").read_text():
+            raise HarnessError(f"the target was started without {FREED_KEY}; run make build-common")
+        file = self.dir / "freed"
+        file.write_bytes(struct.pack("Q33xB", key, kind))
+        try:
+            yield
+        finally:
+            file.unlink()
 
     def end_connections(self, node: Node) -> None:
         """Shuts tgtd's sockets down. tgtadm would leave them open until their commands have ended."""

@@ -1,0 +1,181 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* A real tgtd has freed the maker of its reservation, and the memory has been overwritten (lib/scsi/pr_freed.c). */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "lib/scsi/pr.h"
+#include "tests/unit/iscsi_rig.h"
+
+#define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
+#define KEY(n) (0xC5F5000000000000ull | (n))
+#define FOREIGN_KEY 0x66
+#define DATA 500 /* a block */
+
+static struct node maker, a, b;
+
+/* tgtd's C library fills freed memory with this byte, which becomes the reservation's type. */
+static int setup(void **state)
+{
+	char tunables[80];
+
+	assert_true(rig_possible);
+	snprintf(tunables, sizeof(tunables), "glibc.malloc.tcache_count=0:glibc.malloc.perturb=%s", (char *)*state);
+	setenv("GLIBC_TUNABLES", tunables, 1);
+	rig_setup(state);
+	node_open(&maker, KEY(1), LONG_MS);
+	node_open(&a, KEY(2), LONG_MS);
+	node_open(&b, KEY(3), LONG_MS);
+	return 0;
+}
+
+static int teardown(void **state)
+{
+	node_close(&maker);
+	node_close(&a);
+	node_close(&b);
+	return rig_teardown(state);
+}
+
+static enum csv_err write_block(struct csv_bdev *dev)
+{
+	char buf[BLOCK] = { 0 };
+
+	return csv_bdev_write(dev, DATA * BLOCK, buf, BLOCK, 0);
+}
+
+static struct csv_pr_status status(void)
+{
+	struct csv_pr_status st;
+
+	assert_int_equal(a.dev->ops->pr_status(a.dev, &st), CSV_OK);
+	return st;
+}
+
+static void free_maker(void)
+{
+	struct csv_lent_port lent;
+
+	mark_slot(a.dev, maker.key, FENCED);
+	csv_iscsi_lend_port(a.dev, &lent);
+	assert_int_equal(csv_pr_out(&lent.port, CSV_PR_PREEMPT, TYPE, a.key, maker.key, false), CSV_SCSI_GOOD);
+	assert_true(status().maker_freed);
+}
+
+static void expect_repaired(void)
+{
+	struct csv_pr_status st = status();
+
+	assert_false(st.maker_freed);
+	assert_int_equal(st.type, TYPE);
+	assert_true(st.nkeys == 2 && has_key(&st, a.key) && has_key(&st, b.key));
+}
+
+/* Safety rules: F1 */
+static void test_nodes_write_and_fence(void **state)
+{
+	free_maker();
+	assert_int_equal(a.dev->ops->pr_reserve(a.dev, a.key, TYPE), CSV_OK);
+	assert_int_equal(maker.dev->ops->pr_reserve(maker.dev, maker.key, TYPE), CSV_CONFLICT);
+	assert_int_equal(write_block(b.dev), CSV_OK);
+	mark_slot(a.dev, b.key, FENCED);
+	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, b.key, TYPE, NULL), CSV_OK);
+	assert_int_equal(write_block(b.dev), CSV_FENCED);
+	assert_int_equal(write_block(maker.dev), CSV_FENCED);
+	assert_int_equal(write_block(a.dev), CSV_OK);
+	assert_int_equal(status().nkeys, 1);
+}
+
+static void test_new_session_repairs(void **state)
+{
+	struct csv_bdev *dev;
+	char buf[BLOCK];
+
+	free_maker();
+	dev = open_lun(TGT_LUN);
+	assert_int_equal(csv_bdev_read(dev, DATA * BLOCK, buf, BLOCK), CSV_OK);
+	csv_bdev_close(dev);
+	expect_repaired();
+	assert_int_equal(write_block(a.dev), CSV_OK);
+	assert_int_equal(write_block(maker.dev), CSV_FENCED);
+}
+
+/* The fenced node cannot read its slot without a key.  The reservation must outlast that key. */
+static void test_fenced_node_comes_first(void **state)
+{
+	free_maker();
+	assert_int_equal(write_block(maker.dev), CSV_FENCED);
+	expect_repaired();
+}
+
+static void test_host_dies_in_its_repair(void **state)
+{
+	struct csv_bdev *dead = open_lun(TGT_LUN);
+
+	assert_int_equal(dead->ops->pr_register(dead, KEY(4)), CSV_OK);
+	free_maker();
+	assert_int_equal(dead->ops->pr_register(dead, status().holder), CSV_OK);
+	assert_int_equal(a.dev->ops->pr_reserve(a.dev, a.key, TYPE), CSV_OK);
+	assert_int_equal(write_block(maker.dev), CSV_FENCED);
+	assert_int_equal(write_block(a.dev), CSV_OK);
+	assert_int_equal(status().type, TYPE);
+	csv_bdev_close(dead);
+}
+
+static void *write_in_thread(void *dev)
+{
+	return (void *)(intptr_t)write_block(dev);
+}
+
+static void test_nodes_repair_at_once(void **state)
+{
+	pthread_t thread;
+	void *err;
+
+	free_maker();
+	assert_int_equal(pthread_create(&thread, NULL, write_in_thread, b.dev), 0);
+	assert_int_equal(write_block(a.dev), CSV_OK);
+	pthread_join(thread, &err);
+	assert_int_equal((intptr_t)err, CSV_OK);
+	assert_int_equal(write_block(maker.dev), CSV_FENCED);
+}
+
+static void test_foreign_reservation_is_left_alone(void **state)
+{
+	struct csv_bdev *foreign = open_lun(TGT_LUN);
+	uint32_t generation;
+
+	assert_int_equal(foreign->ops->pr_register(foreign, FOREIGN_KEY), CSV_OK);
+	free_maker();
+	generation = status().generation;
+	csv_bdev_close(open_lun(TGT_LUN));
+	assert_int_equal(status().generation, generation);
+	csv_bdev_close(foreign);
+}
+
+#define WITH_BYTE(f, byte)                                                                                             \
+	{                                                                                                              \
+#f "_" #byte, f, setup, teardown, (char[])                                                             \
+		{                                                                                                      \
+#byte                                                                                          \
+		}                                                                                                      \
+	}
+
+/* Types 1 and 3 refuse registered hosts.  tgtd reports 16 as no type, and 23 as type 7. */
+#define WITH_EACH_BYTE(f)                                                                                              \
+	WITH_BYTE(f, 1), WITH_BYTE(f, 3), WITH_BYTE(f, 5), WITH_BYTE(f, 7), WITH_BYTE(f, 8), WITH_BYTE(f, 16),         \
+	    WITH_BYTE(f, 23)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		WITH_EACH_BYTE(test_nodes_write_and_fence),
+		WITH_EACH_BYTE(test_new_session_repairs),
+		WITH_BYTE(test_fenced_node_comes_first, 3),
+		WITH_BYTE(test_fenced_node_comes_first, 16),
+		WITH_BYTE(test_host_dies_in_its_repair, 16),
+		WITH_BYTE(test_nodes_repair_at_once, 3),
+		WITH_BYTE(test_foreign_reservation_is_left_alone, 16),
+	};
+
+	return RIG_RUN(tests);
+}
