@@ -15,7 +15,6 @@
 #include "lib/scsi/pr.h"
 
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
-#define EXCLUSIVE_ACCESS 3
 #define EXCLUSIVE_ACCESS_ALL_REG 8
 #define VALID_TYPES (1u << 1 | 1u << 3 | 1u << 5 | 1u << 6 | 1u << 7 | 1u << 8)
 #define REPAIR_TRIES 3 /* the memory may change between two commands */
@@ -42,7 +41,11 @@ static enum csv_err preempt_as(struct csv_scsi_port *port, uint64_t key, uint64_
 	if (err != CSV_OK)
 		return err;
 	csv_pr_out(port, CSV_PR_PREEMPT, TYPE, reported, reported, false);
-	return csv_pr_register(port, key);
+	err = csv_pr_register(port, key);
+	/* If another host's repair has freed this registration, the new one may be a maker without a type. */
+	if (err == CSV_OK)
+		csv_pr_tgtd_finish_move(port, TYPE, key, key);
+	return err;
 }
 
 enum csv_err csv_pr_tgtd_repair(struct csv_scsi_port *port, uint64_t key)
@@ -53,14 +56,12 @@ enum csv_err csv_pr_tgtd_repair(struct csv_scsi_port *port, uint64_t key)
 		struct csv_pr_status st;
 
 		err = csv_pr_status(port, &st);
-		port->maker_freed = err == CSV_OK && csv_pr_volume_lost_maker(&st);
+		port->maker_freed = err == CSV_OK && st.maker_freed && csv_pr_volume_lost_maker(&st);
 		if (!port->maker_freed)
 			break;
-		/* If another host repairs first, key 0 removes all other registrations.  So it is the last resort. */
+		/* Key 0 is never preempted.  After another host's repair, that would remove all other keys. */
 		if (st.holder)
 			err = preempt_as(port, key, st.holder);
-		else if (st.type == CSV_PR_WRITE_EXCLUSIVE || st.type == EXCLUSIVE_ACCESS)
-			csv_pr_out(port, CSV_PR_PREEMPT, TYPE, key, 0, false);
 		else if (st.type == TYPE || st.type == EXCLUSIVE_ACCESS_ALL_REG)
 			csv_pr_become_holder(port, TYPE, key);
 	}

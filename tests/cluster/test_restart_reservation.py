@@ -126,7 +126,7 @@ def n3(cluster, n1):  # noqa: F811
     strip(node)
 
 
-@pytest.mark.parametrize("then, key, kind", [("nothing", 0x1234, 7), ("nothing", 0, 3), ("crash", 0x1234, 1),
+@pytest.mark.parametrize("then, key, kind", [("nothing", 0x1234, 7), ("nothing", 0x1234, 3), ("crash", 0x1234, 1),
                                              ("crash of the third", 0x1234, 0), ("crash", 0, 0)])
 def test_the_victim_finishes_its_move_during_the_fence(cluster, n3, place, trio, then, key, kind):  # noqa: F811
     """tgt ignores the recoverer's first move, so the fence frees the maker. Its memory then has this key and type."""

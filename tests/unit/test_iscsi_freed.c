@@ -12,6 +12,7 @@
 #define DATA 500 /* a block */
 
 static struct node maker, a, b;
+static struct csv_bdev *outsider; /* It begins without a key. */
 
 /* tgtd's C library fills freed memory with this byte, which becomes the reservation's type. */
 static int setup(void **state)
@@ -25,11 +26,13 @@ static int setup(void **state)
 	node_open(&maker, KEY(1), LONG_MS);
 	node_open(&a, KEY(2), LONG_MS);
 	node_open(&b, KEY(3), LONG_MS);
+	outsider = open_lun(TGT_LUN);
 	return 0;
 }
 
 static int teardown(void **state)
 {
+	csv_bdev_close(outsider);
 	node_close(&maker);
 	node_close(&a);
 	node_close(&b);
@@ -41,6 +44,15 @@ static enum csv_err write_block(struct csv_bdev *dev)
 	char buf[BLOCK] = { 0 };
 
 	return csv_bdev_write(dev, DATA * BLOCK, buf, BLOCK, 0);
+}
+
+/* The status takes any unit attention about the reservation, which would fail the write by itself. */
+static void expect_outsider_refused(void)
+{
+	struct csv_pr_status st;
+
+	assert_int_equal(outsider->ops->pr_status(outsider, &st), CSV_OK);
+	assert_int_equal(write_block(outsider), CSV_CONFLICT);
 }
 
 static struct csv_pr_status status(void)
@@ -79,6 +91,7 @@ static void test_nodes_write_and_fence(void **state)
 	assert_int_equal(write_block(b.dev), CSV_OK);
 	mark_slot(a.dev, b.key, FENCED);
 	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, b.key, TYPE, NULL), CSV_OK);
+	expect_outsider_refused();
 	assert_int_equal(write_block(b.dev), CSV_FENCED);
 	assert_int_equal(write_block(maker.dev), CSV_FENCED);
 	assert_int_equal(write_block(a.dev), CSV_OK);
@@ -107,18 +120,77 @@ static void test_fenced_node_comes_first(void **state)
 	expect_repaired();
 }
 
+/* Its key could be that of other software, so only a mount removes it, as it removes every stranger's. */
 static void test_host_dies_in_its_repair(void **state)
 {
 	struct csv_bdev *dead = open_lun(TGT_LUN);
+	uint64_t reported;
 
 	assert_int_equal(dead->ops->pr_register(dead, KEY(4)), CSV_OK);
 	free_maker();
-	assert_int_equal(dead->ops->pr_register(dead, status().holder), CSV_OK);
+	reported = status().holder;
+	assert_int_equal(dead->ops->pr_register(dead, reported), CSV_OK);
 	assert_int_equal(a.dev->ops->pr_reserve(a.dev, a.key, TYPE), CSV_OK);
-	assert_int_equal(write_block(maker.dev), CSV_FENCED);
 	assert_int_equal(write_block(a.dev), CSV_OK);
-	assert_int_equal(status().type, TYPE);
+	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, reported, TYPE, NULL), CSV_OK);
+	expect_repaired();
 	csv_bdev_close(dead);
+}
+
+static enum csv_err (*real_command)(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd);
+
+static enum csv_err drop_preempt(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd)
+{
+	return cmd->out && cmd->cdb[1] == CSV_PR_PREEMPT ? CSV_UNREACH : real_command(port, cmd);
+}
+
+/* The outsider gets a new registration, which is the maker and has no type. */
+static void make_untyped_maker(uint64_t key)
+{
+	struct csv_lent_port lent;
+
+	csv_iscsi_lend_port(outsider, &lent);
+	real_command = lent.port.command;
+	lent.port.command = drop_preempt;
+	assert_int_equal(csv_pr_register(&lent.port, 0), CSV_OK);
+	assert_int_equal(csv_pr_register(&lent.port, key), CSV_OK);
+	assert_int_equal(csv_pr_become_holder(&lent.port, TYPE, key), CSV_SCSI_LOST);
+	assert_int_equal(status().holder, key);
+}
+
+static enum csv_err lose_type_after_preempt(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd)
+{
+	enum csv_err err = real_command(port, cmd);
+
+	if (cmd->out && cmd->cdb[1] == CSV_PR_PREEMPT) {
+		port->command = real_command;
+		make_untyped_maker(KEY(4));
+	}
+	return err;
+}
+
+/* That happens if another host's late repair frees the new maker, and its next registration gets that memory. */
+static void test_new_maker_loses_its_type(void **state)
+{
+	struct csv_lent_port lent;
+
+	csv_iscsi_lend_port(outsider, &lent);
+	assert_int_equal(csv_pr_register(&lent.port, KEY(4)), CSV_OK);
+	free_maker();
+	assert_int_equal(csv_pr_reserve(&lent.port, KEY(4), TYPE), CSV_OK);
+	real_command = lent.port.command;
+	lent.port.command = lose_type_after_preempt;
+	assert_int_equal(csv_pr_tgtd_repair(&lent.port, KEY(4)), CSV_OK);
+	assert_true(lent.port.command == real_command);
+	assert_int_equal(csv_pr_register(&lent.port, 0), CSV_OK);
+	expect_outsider_refused();
+}
+
+static void test_foreign_maker_keeps_its_key(void **state)
+{
+	make_untyped_maker(FOREIGN_KEY);
+	csv_bdev_close(open_lun(TGT_LUN));
+	assert_int_equal(status().holder, FOREIGN_KEY);
 }
 
 static void *write_in_thread(void *dev)
@@ -136,7 +208,7 @@ static void test_nodes_repair_at_once(void **state)
 	assert_int_equal(write_block(a.dev), CSV_OK);
 	pthread_join(thread, &err);
 	assert_int_equal((intptr_t)err, CSV_OK);
-	assert_int_equal(write_block(maker.dev), CSV_FENCED);
+	expect_outsider_refused();
 }
 
 static void test_foreign_reservation_is_left_alone(void **state)
@@ -173,6 +245,8 @@ int main(void)
 		WITH_BYTE(test_fenced_node_comes_first, 3),
 		WITH_BYTE(test_fenced_node_comes_first, 16),
 		WITH_BYTE(test_host_dies_in_its_repair, 16),
+		WITH_BYTE(test_new_maker_loses_its_type, 16),
+		WITH_BYTE(test_foreign_maker_keeps_its_key, 16),
 		WITH_BYTE(test_nodes_repair_at_once, 3),
 		WITH_BYTE(test_foreign_reservation_is_left_alone, 16),
 	};
