@@ -9,6 +9,7 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/keys.h"
+#include "fs/ctl/restart.h"
 #include "fs/ctl/volume.h"
 #include "fs/disk/witness.h"
 #include "fs/handle.h"
@@ -142,6 +143,7 @@ static enum csv_err open_device(struct csv_mount *m, struct csv_why *why)
 		err = only_one(m, why);
 	if (err == CSV_OK && !m->opts.readonly && m->dev->ops->set_guard && csv_witnesses_new(&m->sb, &m->witnesses))
 		err = csv_fail(why, CSV_NOMEM, "", "no memory for the mount");
+	csv_restart_note_error(m->dev, err);
 	if (err != CSV_OK)
 		close_device(m);
 	return err;

@@ -97,7 +97,7 @@ WITNESSES   := $(TARGET_LIBS) build/bin/lun-witness
 LONG_LOCAL  := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair package checkpoints reload keeper vhd_commands vhd_faults vhd_judges))
 # SLOW=0 leaves these out of check-rest and lab-safety. With them, a busy machine would exceed the limit of .ci/run.
 SLOW_CLUSTER := $(patsubst %,tests/cluster/test_%.py,vm_walk handoff_stops ha_moves libvirt_faults view_migration \
-	libvirt_saved libvirt_chains libvirt_hotplug libvirt_snapshots recipes vm_copies)
+	libvirt_saved libvirt_chains libvirt_hotplug libvirt_snapshots recipes vm_copies blocked_target)
 SLOW_LAB     := $(patsubst %,tests/lab/test_%.py,disk_redirect passthrough lio_crash)
 left_out      = $(if $(filter 0,$(SLOW)),$(addprefix --ignore=,$(1)))
 

@@ -53,6 +53,7 @@ static struct {
 	struct csv_restart of; /* does not change once the restart has begun */
 	bool under_way;	       /* until the declaration begins */
 	_Atomic bool opening;  /* see csv_restart_opens_lun() */
+	_Atomic bool blocked;  /* by tgt's freed maker */
 } restart = { .lock = PTHREAD_MUTEX_INITIALIZER };
 
 /* With the lock.  If csvlockd is gone, the link finds that out later. */
@@ -125,9 +126,18 @@ void csv_restart_opens_lun(bool yes)
 	restart.opening = yes;
 }
 
+/* A freed maker can make tgt refuse every node, and idle nodes do not report that (lib/scsi/pr_freed.c). */
+void csv_restart_note_error(struct csv_bdev *dev, enum csv_err err)
+{
+	struct csv_pr_status st;
+
+	if (err == CSV_CONFLICT && dev && dev->ops->pr_status && dev->ops->pr_status(dev, &st) == CSV_OK)
+		restart.blocked = st.maker_freed;
+}
+
 bool csv_restart_in_outage(void)
 {
-	return !restart.of.lockd || ask_lockd(CSV_MSG_OUTAGE) == CSV_OK;
+	return restart.blocked || !restart.of.lockd || ask_lockd(CSV_MSG_OUTAGE) == CSV_OK;
 }
 
 bool csv_restart_waits_for_lun(void)

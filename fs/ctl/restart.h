@@ -29,6 +29,8 @@ struct csv_restart {
 void csv_restart_begin(const struct csv_restart *r);
 /* While this is on, and may_wait() agrees, the restart counts as waiting for the LUN. */
 void csv_restart_opens_lun(bool yes);
+/* Records whether the error that ends this attempt counts as an outage.  `dev` may be NULL. */
+void csv_restart_note_error(struct csv_bdev *dev, enum csv_err err);
 /* True if no other node reaches the LUN.  A successor's link does not know that yet, so this asks csvlockd. */
 bool csv_restart_in_outage(void);
 /* Asks csvlockd and the keeper for more time, because the LUN keeps the restart waiting.  False: none is under way.  Any thread. */

@@ -184,6 +184,7 @@ void csv_crash_resume(struct csv_mount *m, void (*open_log)(const struct csv_mou
 	csv_fail(&why, err, "", "%s", csv_err_text(err));
 	if (is_path_error(err, m) && !keeper_memory()->waits_for_path)
 		csv_warn("the restart waits for the LUN: %s", why.text);
+	csv_restart_note_error(m->dev, err);
 	if (is_path_error(err, m))
 		wait_for_path(keeper_memory());
 	give_up(&r->head, &why);

@@ -95,7 +95,7 @@ bool csv_guard_outlasts(uint64_t since, uint64_t seen, uint64_t now, unsigned ti
  * Way back after a session loss or reservation conflict (F2).  The device sends
  * nothing until it has read `slot_block` and judge() has said ALIVE, then
  * registers pr_key, reads and judges again, and only then resends what it holds.
- * state() tells the owner of each change, from the device's thread.
+ * state() tells the owner of each change, from the device's thread.  It may repeat PAUSED with a better reason.
  */
 struct csv_bdev_guard {
 	uint64_t slot_block;      /* 4096-byte block number */

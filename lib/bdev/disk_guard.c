@@ -154,6 +154,13 @@ static enum csv_err reserve_again(struct csv_bdev *dev, uint64_t key)
 	return csv_disk_reserve_again(disk_of(dev), key);
 }
 
+static bool is_blocked(struct csv_bdev *dev)
+{
+	struct disk_dev *d = disk_of(dev);
+
+	return csv_pr_tgtd_is_blocked(d->path[d->current % d->npaths]);
+}
+
 static void unregister(struct csv_bdev *dev)
 {
 	struct disk_dev *d = disk_of(dev);
@@ -175,6 +182,7 @@ const struct csv_guard_ops csv_disk_guard_ops = {
 	.await_old_writes = await_old_writes,
 	.register_key = register_key,
 	.reserve_again = reserve_again,
+	.is_blocked = is_blocked,
 	.unregister = unregister,
 	.fail_all = fail_all,
 	.lost_without_owner = "path lost while the volume was being mounted or unmounted",
@@ -320,7 +328,7 @@ struct looks {
 };
 
 /* Looks until the course is settled or the time is over. */
-static void look_until(struct disk_dev *d, const struct looks *l)
+static void look_until(struct disk_dev *d, struct looks *l)
 {
 	unsigned backoff = CSV_GUARD_BACKOFF_MIN_MS, round = 0, extended = 0;
 	uint64_t deadline = l->deadline;
@@ -333,6 +341,12 @@ static void look_until(struct disk_dev *d, const struct looks *l)
 		d->check = false; /* what comes in from here on asks for another look */
 		pthread_mutex_unlock(&d->lock);
 		v = verify(d, l->reason, round++);
+		if (v == CSV_GUARD_BLOCKED) { /* That explains the conflicts so far. */
+			pthread_mutex_lock(&d->lock);
+			d->conflict_ms = d->checks = 0;
+			pthread_mutex_unlock(&d->lock);
+			l->in_vain = false;
+		}
 		/* The guard may have gone meanwhile. */
 		next = csv_guard_settle(&d->guard, v, csv_guard_may_resend(&d->guard), l->in_vain);
 		if (next == CSV_PATH_PAUSED) {

@@ -28,10 +28,12 @@
 #include "csv/limits.h"
 #include "csv/timeouts.h"
 #include "lib/base/bug.h"
+#include "lib/base/clock.h"
 #include "lib/base/invariant.h"
 #include "lib/bdev/trail.h"
 
 #define TICK_MS 1000
+#define BLOCKED_REASON "tgt has damaged its reservation and refuses all writes; restart tgt"
 
 /* ---- decisions ---- */
 
@@ -60,6 +62,7 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 		return CSV_PATH_FAILED;
 	case CSV_GUARD_UNSURE:
 	case CSV_GUARD_LOST:
+	case CSV_GUARD_BLOCKED:
 		break;
 	}
 	return CSV_PATH_PAUSED;
@@ -481,6 +484,22 @@ static enum csv_err await_old_writes(struct csv_guard *g, uint64_t key)
 	return g->ops->await_old_writes(g->dev, key);
 }
 
+/* H10.  Idle nodes do not notice this outage, so they are not asked.  The owner gets the new reason for its pause. */
+static enum csv_guard_outcome note_blocked(struct csv_guard *g)
+{
+	if (csv_guard_owner_is_out(g))
+		return CSV_GUARD_ABANDONED;
+	csv_guard_set_state(g, CSV_PATH_PAUSED, BLOCKED_REASON);
+	pthread_mutex_lock(&g->callbacks); /* the state changes only with it */
+	pthread_mutex_lock(g->lock);
+	g->outage_seen_ms = csv_mono_ms();
+	pthread_mutex_unlock(g->lock);
+	if (g->has_owner && g->owner.state && g->state == CSV_PATH_PAUSED)
+		g->owner.state(g->owner.arg, CSV_PATH_PAUSED, BLOCKED_REASON);
+	pthread_mutex_unlock(&g->callbacks);
+	return CSV_GUARD_BLOCKED;
+}
+
 /* Step 4.  A target that has lost all keys has lost the reservation too (F1), so the guard takes that again. */
 static enum csv_guard_outcome register_again(struct csv_guard *g)
 {
@@ -523,6 +542,8 @@ enum csv_guard_outcome csv_guard_verify(struct csv_guard *g)
 	if (outcome == CSV_GUARD_VERIFIED) {
 		g->unconfirmed = true;
 		outcome = register_again(g);
+		if (outcome != CSV_GUARD_LOST && g->ops->is_blocked && g->ops->is_blocked(g->dev))
+			outcome = note_blocked(g);
 	}
 	if (outcome == CSV_GUARD_VERIFIED)
 		outcome = check_slot(g, block, true);

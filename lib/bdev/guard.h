@@ -25,6 +25,7 @@ enum csv_guard_outcome {
 	CSV_GUARD_UNSURE,    /* the LUN answers, but a step failed */
 	CSV_GUARD_LOST,      /* the LUN does not answer on this path */
 	CSV_GUARD_ROLLBACK,  /* the LUN has lost writes that were durable (J9) */
+	CSV_GUARD_BLOCKED,   /* the route works, but the target refuses all hosts until it restarts */
 };
 
 /*
@@ -42,6 +43,8 @@ struct csv_guard_ops {
 	enum csv_err (*register_key)(struct csv_bdev *dev, uint64_t key);
 	/* Takes the reservation that this device had, if it had one. */
 	enum csv_err (*reserve_again)(struct csv_bdev *dev, uint64_t key);
+	/* Optional: whether the target refuses all hosts until it restarts. */
+	bool (*is_blocked)(struct csv_bdev *dev);
 	void (*unregister)(struct csv_bdev *dev);
 	/* Optional: runs before the owner hears of the final state FAILED or FENCED. */
 	void (*stop)(struct csv_bdev *dev, enum csv_path_state state);
@@ -68,7 +71,7 @@ struct csv_guard {
 	uint64_t returned_ms;        /* when I/O last returned from a relay; 0: never */
 	unsigned hold_ms;            /* see csv_guard_next_hold() */
 	uint64_t ticked_ms;          /* when the owner last heard that the path is still paused */
-	uint64_t outage_seen_ms;     /* when it last said that no node reaches the LUN; 0: never */
+	uint64_t outage_seen_ms;     /* when it was last known that no node can use the LUN; 0: never */
 	uint64_t writes_end_ms;      /* until when a lost session's writes may still land */
 	/* `callbacks` covers these two: */
 	struct csv_bdev_trail *trail; /* NULL: not a mount's device */

@@ -87,6 +87,11 @@ static enum csv_err reserve_again(struct csv_bdev *dev, uint64_t key)
 	return err == CSV_OK ? csv_pr_tgtd_repair(port, key) : err;
 }
 
+static bool is_blocked(struct csv_bdev *dev)
+{
+	return csv_pr_tgtd_is_blocked(&iscsi_of(dev)->port);
+}
+
 static void unregister(struct csv_bdev *dev)
 {
 	if (iscsi_of(dev)->up)
@@ -116,6 +121,7 @@ const struct csv_guard_ops csv_iscsi_guard_ops = {
 	.await_old_writes = end_old_sessions,
 	.register_key = register_key,
 	.reserve_again = reserve_again,
+	.is_blocked = is_blocked,
 	.unregister = unregister,
 	.stop = stop,
 	.fail_all = fail_all,
@@ -217,8 +223,9 @@ static bool try_portals(struct iscsi_dev *d, int first, unsigned round, uint64_t
 			break;
 		csv_iscsi_set_route(d, i >= n ? &relay : NULL, round);
 		v = try_portal(d, (first + i) % n, share_of(deadline, all - i));
-		d->lost_ms = lost_ms; /* a session that was only tried is no new loss */
-		if (settle(d, v, false))
+		d->lost_ms = lost_ms;		    /* a session that was only tried is no new loss */
+		d->check |= v == CSV_GUARD_BLOCKED; /* csv_iscsi_check() waits in this session */
+		if (settle(d, v, false) || v == CSV_GUARD_BLOCKED)
 			return true;
 	}
 	return false;
@@ -348,7 +355,7 @@ void csv_iscsi_take_over(struct iscsi_dev *d)
 void csv_iscsi_check(struct iscsi_dev *d)
 {
 	char reason[160];
-	uint64_t deadline;
+	uint64_t since, deadline;
 	enum csv_guard_outcome v;
 	unsigned checks;
 	bool in_vain;
@@ -366,7 +373,8 @@ void csv_iscsi_check(struct iscsi_dev *d)
 	if (d->up && !d->lost && !d->conflicted)
 		note_lost_registration(d);
 	d->conflicted = false;
-	deadline = csv_mono_ms() + csv_guard_timeout(&d->guard);
+	since = csv_mono_ms();
+	deadline = since + csv_guard_timeout(&d->guard);
 	while (d->up && !d->lost && csv_mono_ms() < deadline) {
 		d->lost_ms = csv_mono_ms();
 		d->check = false; /* what comes in from here on asks for another check */
@@ -377,7 +385,16 @@ void csv_iscsi_check(struct iscsi_dev *d)
 			return; /* the wait for old writes has used up the time; the loop starts a new check */
 		if (settle(d, v, in_vain))
 			return;
-		if (v == CSV_GUARD_UNSURE)
+		if (v == CSV_GUARD_BLOCKED) { /* That explains the conflicts so far. */
+			uint64_t now = csv_mono_ms();
+
+			d->conflict_ms = d->checks = 0;
+			in_vain = false;
+			if (csv_guard_expired(&d->guard, since, since + csv_guard_timeout(&d->guard), now))
+				break;
+			deadline = now + csv_guard_timeout(&d->guard);
+		}
+		if (v == CSV_GUARD_UNSURE || v == CSV_GUARD_BLOCKED)
 			csv_iscsi_rest(d, CSV_GUARD_BACKOFF_MIN_MS);
 		if (v == CSV_GUARD_LOST)
 			csv_iscsi_drop(d); /* if the session stands, its portal cannot serve the LUN */

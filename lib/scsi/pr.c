@@ -100,19 +100,43 @@ enum csv_err csv_pr_count_key(struct csv_scsi_port *port, uint64_t key, unsigned
 	return CSV_OK;
 }
 
-/* The two types for all registrants name no holder.  The only scope is 0. */
-static bool has_maker(const struct csv_pr_status *st, uint8_t scope_and_type)
+struct reservation {
+	uint32_t generation;
+	bool exists;
+	uint64_t holder;
+	uint8_t scope;
+	enum csv_pr_type type;
+};
+
+static enum csv_err read_reservation(struct csv_scsi_port *port, struct reservation *r)
 {
-	return st->holder ? contains(st->keys, st->nkeys, st->holder) : scope_and_type == 7 || scope_and_type == 8;
+	uint8_t buf[256];
+	size_t got;
+	enum csv_err err = csv_pr_in(port, READ_RESERVATION, buf, sizeof(buf), &got);
+
+	/* SPC-4 6.15.3: no descriptor, no reservation. */
+	*r = (struct reservation){ .exists = err == CSV_OK && got >= 24 && csv_be_get(buf + 4, 4) >= 16 };
+	if (r->exists) {
+		r->generation = (uint32_t)csv_be_get(buf, 4);
+		r->holder = csv_be_get(buf + 8, 8);
+		r->scope = buf[21] >> 4;
+		r->type = (enum csv_pr_type)(buf[21] & 0x0f);
+	}
+	return err;
+}
+
+/* The two types for all registrants name no holder.  The only scope is 0. */
+static bool has_maker(const struct csv_pr_status *st, const struct reservation *r)
+{
+	return r->holder ? contains(st->keys, st->nkeys, r->holder) : !r->scope && (r->type == 7 || r->type == 8);
 }
 
 /* *torn: the keys have changed between the two commands, so they do not show whether the maker is freed. */
 static enum csv_err read_status(struct csv_scsi_port *port, struct csv_pr_status *st, bool *torn)
 {
-	uint8_t buf[256];
+	struct reservation r;
 	uint64_t *keys;
 	unsigned n;
-	size_t got;
 	enum csv_err err = csv_pr_read_keys(port, &keys, &n, &st->generation);
 
 	if (err != CSV_OK)
@@ -129,22 +153,15 @@ static enum csv_err read_status(struct csv_scsi_port *port, struct csv_pr_status
 	}
 	free(keys);
 
-	st->type = CSV_PR_NONE;
-	st->holder = 0;
+	err = read_reservation(port, &r);
+	st->type = r.type;
+	st->holder = r.holder;
 	st->maker_freed = false;
-	err = csv_pr_in(port, READ_RESERVATION, buf, sizeof(buf), &got);
-	if (err != CSV_OK)
-		return err;
-	/* SPC-4 6.15.3: no descriptor, no reservation. */
-	if (got >= 24 && csv_be_get(buf + 4, 4) >= 16) {
-		st->holder = csv_be_get(buf + 8, 8);
-		st->type = (enum csv_pr_type)(buf[21] & 0x0f);
-		if (!has_maker(st, buf[21])) {
-			*torn = csv_be_get(buf, 4) != st->generation;
-			st->maker_freed = !*torn;
-		}
+	if (r.exists && !has_maker(st, &r)) {
+		*torn = r.generation != st->generation;
+		st->maker_freed = !*torn;
 	}
-	return CSV_OK;
+	return err;
 }
 
 enum csv_err csv_pr_status(struct csv_scsi_port *port, struct csv_pr_status *st)
@@ -175,9 +192,29 @@ static enum csv_err register_with(struct csv_scsi_port *port, int sa, uint64_t k
 	return csv_scsi_err(csv_pr_out(port, sa, CSV_PR_NONE, key, new_key, false));
 }
 
+/*
+ * tgt ends the reservation when a maker without a type unregisters, and fenced hosts could then write.  Any new
+ * registration may be such a maker, because it may get the memory of a freed one.  tgt accepts this PREEMPT only from a
+ * port that has the maker's key.  A target that refuses to report its reservation is not tgt.
+ */
+enum csv_err csv_pr_prepare_to_unregister(struct csv_scsi_port *port)
+{
+	struct reservation r;
+	enum csv_scsi_answer typed;
+
+	if (read_reservation(port, &r) == CSV_UNREACH)
+		return CSV_UNREACH;
+	if (!r.holder || r.type != CSV_PR_NONE)
+		return CSV_OK;
+	typed = csv_pr_out(port, CSV_PR_PREEMPT, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, r.holder, r.holder, false);
+	return typed == CSV_SCSI_CONFLICT ? CSV_OK : csv_scsi_err(typed);
+}
+
 enum csv_err csv_pr_register(struct csv_scsi_port *port, uint64_t key)
 {
-	return register_with(port, CSV_PR_REGISTER_AND_IGNORE, 0, key);
+	enum csv_err err = key ? CSV_OK : csv_pr_prepare_to_unregister(port);
+
+	return err == CSV_OK ? register_with(port, CSV_PR_REGISTER_AND_IGNORE, 0, key) : err;
 }
 
 /* A command that was sent twice conflicts with its own first execution. */

@@ -22,6 +22,8 @@
 enum csv_scsi_answer csv_pr_out(struct csv_scsi_port *port, int sa, enum csv_pr_type type, uint64_t key,
 				uint64_t sa_key, bool aptpl);
 
+/* Sets the reservation's type if this port is tgt's maker and has none.  After an error, the key must stay. */
+enum csv_err csv_pr_prepare_to_unregister(struct csv_scsi_port *port);
 /* REGISTER AND IGNORE EXISTING KEY; 0 unregisters.  It asks for APTPL where the target has that. */
 enum csv_err csv_pr_register(struct csv_scsi_port *port, uint64_t key);
 /* Changes the key of this registration.  CONFLICT: it does not have `key` any more. */
@@ -115,14 +117,17 @@ void csv_pr_tgtd_finish_move(struct csv_scsi_port *port, enum csv_pr_type type, 
 bool csv_pr_reader_needs_key(struct csv_scsi_port *port);
 /*
  * Gives a port without a key the readers' key.  Nobody may write through the port before csv_pr_register(), so only a
- * new device that has its session to itself may call this.  Neither function changes any other key.
+ * new device that has its session to itself may call this.  A port that has another key keeps it in both calls.
  */
 void csv_pr_add_reader(struct csv_scsi_port *port);
 void csv_pr_remove_reader(struct csv_scsi_port *port);
 
 /* ---- pr_freed.c ---- */
 
-/* Whether tgt has freed the maker, and neither other software nor a pass-through disk has a key on the LUN. */
+/*
+ * Whether tgt has freed the maker, or a repair is unfinished, and all keys but the reported one are those of a volume.
+ * Other software's unfinished move beside such keys looks the same as that repair.
+ */
 bool csv_pr_volume_lost_maker(const struct csv_pr_status *st);
 /*
  * Tries to become the maker if port->maker_freed is set.  No write may be under way, and the caller checks its slot
@@ -130,5 +135,7 @@ bool csv_pr_volume_lost_maker(const struct csv_pr_status *st);
  * must be the device's only path, which registers again before it writes.
  */
 enum csv_err csv_pr_tgtd_repair(struct csv_scsi_port *port, uint64_t key);
+/* Whether the freed maker makes tgt refuse the writes of all hosts.  The port must be registered. */
+bool csv_pr_tgtd_is_blocked(struct csv_scsi_port *port);
 
 #endif

@@ -15,7 +15,9 @@
 #include "lib/scsi/pr.h"
 
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
+#define EXCLUSIVE_ACCESS 3
 #define EXCLUSIVE_ACCESS_ALL_REG 8
+#define SYNCHRONIZE_CACHE 0x35
 #define VALID_TYPES (1u << 1 | 1u << 3 | 1u << 5 | 1u << 6 | 1u << 7 | 1u << 8)
 #define REPAIR_TRIES 3 /* the memory may change between two commands */
 
@@ -41,11 +43,7 @@ static enum csv_err preempt_as(struct csv_scsi_port *port, uint64_t key, uint64_
 	if (err != CSV_OK)
 		return err;
 	csv_pr_out(port, CSV_PR_PREEMPT, TYPE, reported, reported, false);
-	err = csv_pr_register(port, key);
-	/* If another host's repair has freed this registration, the new one may be a maker without a type. */
-	if (err == CSV_OK)
-		csv_pr_tgtd_finish_move(port, TYPE, key, key);
-	return err;
+	return csv_pr_register(port, key);
 }
 
 enum csv_err csv_pr_tgtd_repair(struct csv_scsi_port *port, uint64_t key)
@@ -64,6 +62,19 @@ enum csv_err csv_pr_tgtd_repair(struct csv_scsi_port *port, uint64_t key)
 			err = preempt_as(port, key, st.holder);
 		else if (st.type == TYPE || st.type == EXCLUSIVE_ACCESS_ALL_REG)
 			csv_pr_become_holder(port, TYPE, key);
+		else
+			break;
 	}
 	return err;
+}
+
+/* tgt reports only four bits of the type, so a flush shows what it does to a write. */
+bool csv_pr_tgtd_is_blocked(struct csv_scsi_port *port)
+{
+	struct csv_scsi_cmd flush = { .cdb = { SYNCHRONIZE_CACHE }, .cdb_len = 10 };
+	struct csv_pr_status st;
+
+	return csv_pr_status(port, &st) == CSV_OK && st.maker_freed &&
+	       (st.type == CSV_PR_WRITE_EXCLUSIVE || st.type == EXCLUSIVE_ACCESS) &&
+	       csv_scsi_run(port, &flush) == CSV_SCSI_CONFLICT;
 }

@@ -103,8 +103,7 @@ bool csv_pr_reader_needs_key(struct csv_scsi_port *port)
 	return true;
 }
 
-/* A new registration may get the memory of a freed maker.  Without a type, it would end the reservation when it goes.
- */
+/* The new registration may get the memory of a freed maker.  Its type then lets other readers in. */
 void csv_pr_add_reader(struct csv_scsi_port *port)
 {
 	if (replace_key(port, 0, CSV_PR_READER_KEY) == CSV_SCSI_GOOD)
@@ -113,5 +112,6 @@ void csv_pr_add_reader(struct csv_scsi_port *port)
 
 void csv_pr_remove_reader(struct csv_scsi_port *port)
 {
-	replace_key(port, CSV_PR_READER_KEY, 0);
+	if (csv_pr_prepare_to_unregister(port) == CSV_OK)
+		replace_key(port, CSV_PR_READER_KEY, 0);
 }

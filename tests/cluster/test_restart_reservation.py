@@ -8,7 +8,7 @@ import pytest
 
 import redirect
 from agents import errno_of
-from commands import adm
+from commands import adm, volume
 from daemons import crash, kill_pids, kill_program, stop_pids
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT, VOLUME
@@ -127,7 +127,8 @@ def n3(cluster, n1):  # noqa: F811
 
 
 @pytest.mark.parametrize("then, key, kind", [("nothing", 0x1234, 7), ("nothing", 0x1234, 3), ("crash", 0x1234, 1),
-                                             ("crash of the third", 0x1234, 0), ("crash", 0, 0)])
+                                             ("crash of the third", 0x1234, 0), ("crash", 0, 0),
+                                             ("restart of tgt", 0, 1), ("restart of tgt", 0, 3)])
 def test_the_victim_finishes_its_move_during_the_fence(cluster, n3, place, trio, then, key, kind):  # noqa: F811
     """tgt ignores the recoverer's first move, so the fence frees the maker. Its memory then has this key and type."""
     recoverer, victim, third = sorted(cluster.nodes, key=life)
@@ -155,6 +156,10 @@ def test_the_victim_finishes_its_move_during_the_fence(cluster, n3, place, trio,
             with restarting(cluster, third, "RESTART.opened"):
                 pass
         let_go(recoverer)
+        if then == "restart of tgt":
+            cluster.wait_until("the advice", lambda: "restart tgt" in str(volume(recoverer)["reason"]), 30)
+            cluster.target.stop()
+            cluster.target.start()
         fence.result()
     heir.open("disk", f"{place}/disk.img", "O_RDWR")
     heir.pwrite("disk", "new", 0)

@@ -96,6 +96,7 @@ void node_guard(struct node *n, unsigned path_timeout_ms)
 		.state = on_state,
 		.arg = n,
 		.path_timeout_ms = path_timeout_ms,
+		.outage_ms = n->outage_ms,
 		.relay = n->relay ? offer_relay : NULL,
 	};
 

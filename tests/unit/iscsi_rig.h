@@ -34,6 +34,7 @@ struct node {
 	atomic_uint_fast64_t state_ms; /* of the last change */
 	const struct csv_relay *relay; /* that node_guard() offers; NULL: none */
 	atomic_int redirected;
+	unsigned outage_ms; /* for node_guard() */
 };
 
 uint64_t now_ms(void);

@@ -14,7 +14,7 @@
 struct script {
 	enum csv_err read[2], end, reg, reserve;
 	enum csv_slot_verdict verdict[2];
-	bool old_session;
+	bool old_session, blocked;
 	bool owner_leaves; /* during the registration */
 };
 
@@ -73,6 +73,11 @@ static enum csv_err reserve_again(struct csv_bdev *dev, uint64_t key)
 	return with_key("reserve", key, t.script.reserve);
 }
 
+static bool is_blocked(struct csv_bdev *dev)
+{
+	return t.script.blocked;
+}
+
 static void unregister(struct csv_bdev *dev)
 {
 	trace("unregister");
@@ -95,6 +100,7 @@ static const struct csv_guard_ops ops = {
 	.end_old_session = end_old_session,
 	.register_key = register_key,
 	.reserve_again = reserve_again,
+	.is_blocked = is_blocked,
 	.unregister = unregister,
 	.stop = stop,
 	.fail_all = fail_all,
@@ -190,6 +196,27 @@ static void test_unconfirmed_key_is_removed(void **state)
 	assert_int_equal(csv_guard_verify(&t.g), CSV_GUARD_VERIFIED);
 }
 
+static bool is_out(void *arg)
+{
+	return *(bool *)arg;
+}
+
+static void test_blocked_node_waits_until_it_is_out(void **state)
+{
+	struct csv_bdev_guard waiting = owner;
+	bool out = false;
+
+	waiting.is_out = is_out;
+	waiting.arg = &out;
+	start((struct script){ .blocked = true }, false);
+	csv_guard_set_owner(&t.g, &waiting);
+	csv_guard_set_state(&t.g, CSV_PATH_PAUSED, "a conflict");
+	assert_int_equal(csv_guard_verify(&t.g), CSV_GUARD_BLOCKED);
+	assert_non_null(strstr(t.reason, "restart tgt"));
+	out = true;
+	assert_int_equal(csv_guard_verify(&t.g), CSV_GUARD_ABANDONED);
+}
+
 static enum csv_err check_rollback(void *arg, csv_block_reader read, struct csv_bdev *dev)
 {
 	assert_ptr_equal(read, read_block);
@@ -277,6 +304,7 @@ static void test_every_state_with_every_outcome(void **state)
 		{ CSV_GUARD_OTHER_LUN, -1, -1, CSV_PATH_FAILED, "another LUN answers under this name" },
 		{ CSV_GUARD_UNSURE, -1, -1, CSV_PATH_PAUSED, NULL },
 		{ CSV_GUARD_LOST, -1, -1, CSV_PATH_PAUSED, NULL },
+		{ CSV_GUARD_BLOCKED, -1, -1, CSV_PATH_PAUSED, NULL },
 	};
 	unsigned checked = 0;
 
@@ -290,7 +318,7 @@ static void test_every_state_with_every_outcome(void **state)
 				check_decision(d, (enum csv_path_state)from, may_resend, refused);
 				checked++;
 			}
-	assert_int_equal(checked, 5 * 5 * 2 * 2);
+	assert_int_equal(checked, 6 * 5 * 2 * 2);
 }
 
 static void test_owner_hears_of_each_change_once(void **state)
@@ -436,6 +464,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_steps),
 		cmocka_unit_test(test_unconfirmed_key_is_removed),
+		cmocka_unit_test(test_blocked_node_waits_until_it_is_out),
 		cmocka_unit_test(test_rollback),
 		cmocka_unit_test(test_tool_sends_no_command),
 		cmocka_unit_test(test_every_state_with_every_outcome),

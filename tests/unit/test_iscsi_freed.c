@@ -9,7 +9,8 @@
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
 #define KEY(n) (0xC5F5000000000000ull | (n))
 #define FOREIGN_KEY 0x66
-#define DATA 500 /* a block */
+#define DATA 500      /* a block */
+#define SHORT_MS 2000 /* a path timeout */
 
 static struct node maker, a, b;
 static struct csv_bdev *outsider; /* It begins without a key. */
@@ -178,11 +179,45 @@ static void test_new_maker_loses_its_type(void **state)
 	assert_int_equal(write_block(outsider), CSV_CONFLICT);
 }
 
+/* Safety rules: F1 */
+static void test_untyped_maker_unregisters(void **state)
+{
+	make_untyped_maker(KEY(4));
+	assert_int_equal(outsider->ops->pr_register(outsider, 0), CSV_OK);
+	assert_int_equal(write_block(outsider), CSV_CONFLICT);
+	assert_int_equal(status().type, TYPE);
+	assert_int_equal(status().nkeys, 3);
+}
+
+static void test_untyped_reader_leaves(void **state)
+{
+	struct csv_lent_port lent;
+
+	make_untyped_maker(CSV_PR_READER_KEY);
+	csv_iscsi_lend_port(outsider, &lent);
+	csv_pr_remove_reader(&lent.port);
+	assert_int_equal(write_block(outsider), CSV_CONFLICT);
+	assert_int_equal(status().nkeys, 3);
+}
+
+static void test_key_stays_if_the_type_cannot_be_set(void **state)
+{
+	struct csv_lent_port lent;
+
+	make_untyped_maker(KEY(4));
+	csv_iscsi_lend_port(outsider, &lent);
+	lent.port.command = drop_preempt;
+	assert_int_equal(csv_pr_register(&lent.port, 0), CSV_UNREACH);
+	assert_int_equal(status().holder, KEY(4));
+}
+
 static void test_foreign_maker_keeps_its_key(void **state)
 {
 	make_untyped_maker(FOREIGN_KEY);
 	csv_bdev_close(open_lun(TGT_LUN));
+	assert_int_equal(a.dev->ops->pr_register(a.dev, 0), CSV_OK);
 	assert_int_equal(status().holder, FOREIGN_KEY);
+	assert_int_equal(status().nkeys, 3);
 }
 
 static void *write_in_thread(void *dev)
@@ -216,13 +251,50 @@ static void test_foreign_reservation_is_left_alone(void **state)
 	csv_bdev_close(foreign);
 }
 
-#define WITH_BYTE(f, byte)                                                                                             \
-	{                                                                                                              \
-#f "_" #byte, f, setup, teardown, (char[])                                                             \
-		{                                                                                                      \
-#byte                                                                                          \
-		}                                                                                                      \
-	}
+static void free_maker_beyond_repair(unsigned outage_ms)
+{
+	assert_int_equal(outsider->ops->pr_register(outsider, FOREIGN_KEY), CSV_OK);
+	a.outage_ms = outage_ms;
+	node_guard(&a, SHORT_MS);
+	free_maker();
+}
+
+/* Safety rules: H10 */
+static void test_writes_wait_for_a_restart(void **state)
+{
+	pthread_t thread;
+	void *err;
+
+	free_maker_beyond_repair(LONG_MS);
+	assert_int_equal(pthread_create(&thread, NULL, write_in_thread, a.dev), 0);
+	wait_until(&a.paused, 1, LONG_MS);
+	usleep(4 * SHORT_MS * 1000);
+	node_guard(&a, LONG_MS);
+	tgt_kill();
+	tgt_start();
+	pthread_join(thread, &err);
+	assert_int_equal((intptr_t)err, CSV_OK);
+	assert_int_equal(write_block(maker.dev), CSV_FENCED);
+}
+
+static void test_the_wait_has_a_limit(void **state)
+{
+	free_maker_beyond_repair(SHORT_MS + 500);
+	assert_int_equal(write_block(a.dev), CSV_UNREACH);
+}
+
+/* tgtd reports 17 as type 1, but admits registered hosts. */
+static void test_a_reported_type_alone_pauses_nobody(void **state)
+{
+	struct csv_lent_port lent;
+
+	free_maker_beyond_repair(0);
+	csv_iscsi_lend_port(outsider, &lent);
+	assert_int_equal(status().type, CSV_PR_WRITE_EXCLUSIVE);
+	assert_false(csv_pr_tgtd_is_blocked(&lent.port));
+}
+
+#define WITH_BYTE(f, byte) ((struct CMUnitTest){ #f "_" #byte, f, setup, teardown, (char[]){ #byte } })
 
 /* Types 1 and 3 refuse registered hosts.  tgtd reports 16 as no type, and 23 as type 7. */
 #define WITH_EACH_BYTE(f)                                                                                              \
@@ -238,9 +310,16 @@ int main(void)
 		WITH_BYTE(test_fenced_node_comes_first, 16),
 		WITH_BYTE(test_host_dies_in_its_repair, 16),
 		WITH_BYTE(test_new_maker_loses_its_type, 16),
+		WITH_BYTE(test_untyped_maker_unregisters, 16),
+		WITH_BYTE(test_untyped_reader_leaves, 16),
+		WITH_BYTE(test_key_stays_if_the_type_cannot_be_set, 16),
 		WITH_BYTE(test_foreign_maker_keeps_its_key, 16),
 		WITH_BYTE(test_nodes_repair_at_once, 3),
 		WITH_BYTE(test_foreign_reservation_is_left_alone, 16),
+		WITH_BYTE(test_writes_wait_for_a_restart, 1),
+		WITH_BYTE(test_writes_wait_for_a_restart, 3),
+		WITH_BYTE(test_the_wait_has_a_limit, 1),
+		WITH_BYTE(test_a_reported_type_alone_pauses_nobody, 17),
 	};
 
 	return RIG_RUN(tests);

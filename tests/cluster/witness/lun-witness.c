@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A witness outside csvfs: looks at the LUN with libiscsi alone, sharing no code
- * with the project, and (but for `sleep`, `persist` and `clear`) without registering or reserving anything.
+ * with the project, and (for `keys` and `read`) without registering or reserving anything.
  *
  *	lun-witness URL keys               registered keys and the reservation, as JSON
  *	lun-witness URL read BLOCK COUNT   4096-byte blocks to standard output
  *	lun-witness URL clear              removes all keys and the reservation
  *	lun-witness URL persist KEY        registers the key with APTPL
+ *	lun-witness URL preempt KEY        removes the key, which on tgt is the maker's if it is the first in the list
  *	lun-witness URL sleep KEY BLOCK    a mounter that stands still: registers, reads the block, says "ready"; at a
  *	                                   line on standard input it writes the block back and says "written" or
  *"refused"
@@ -137,6 +138,18 @@ static void reserve_out(struct iscsi_context *ctx, int lun, int action, uint64_t
 	scsi_free_scsi_task(t);
 }
 
+/* tgt makes the first registration the maker whenever a session unregisters. */
+static void preempt(struct iscsi_context *ctx, int lun, uint64_t key)
+{
+	const int set_key = SCSI_PERSISTENT_RESERVE_REGISTER_AND_IGNORE_EXISTING_KEY;
+
+	reserve_out(ctx, lun, set_key, key, 0);
+	reserve_out(ctx, lun, set_key, 0, 0);
+	reserve_out(ctx, lun, set_key, key, 0);
+	reserve_out(ctx, lun, SCSI_PERSISTENT_RESERVE_PREEMPT, key, 0);
+	reserve_out(ctx, lun, set_key, 0, 0);
+}
+
 static void sleeper(struct iscsi_context *ctx, int lun, uint64_t key, uint64_t block)
 {
 	int status = SCSI_STATUS_CHECK_CONDITION, sector = (int)sector_size(ctx, lun);
@@ -177,6 +190,9 @@ int main(int argc, char **argv)
 		ctx = login(argv[1], &lun);
 		reserve_out(ctx, lun, SCSI_PERSISTENT_RESERVE_REGISTER_AND_IGNORE_EXISTING_KEY,
 			    strtoull(argv[3], NULL, 0), 1);
+	} else if (argc == 4 && !strcmp(argv[2], "preempt")) {
+		ctx = login(argv[1], &lun);
+		preempt(ctx, lun, strtoull(argv[3], NULL, 0));
 	} else if (argc == 5 && !strcmp(argv[2], "read")) {
 		ctx = login(argv[1], &lun);
 		read_blocks(ctx, lun, strtoull(argv[3], NULL, 0), strtoull(argv[4], NULL, 0));
@@ -184,8 +200,8 @@ int main(int argc, char **argv)
 		ctx = login(argv[1], &lun);
 		sleeper(ctx, lun, strtoull(argv[3], NULL, 0), strtoull(argv[4], NULL, 0));
 	} else {
-		fprintf(stderr,
-			"usage: lun-witness URL keys | clear | persist KEY | read BLOCK COUNT | sleep KEY BLOCK\n");
+		fprintf(stderr, "usage: lun-witness URL keys | clear | persist KEY | preempt KEY | read BLOCK COUNT | "
+				"sleep KEY BLOCK\n");
 		return 2;
 	}
 	iscsi_logout_sync(ctx);
