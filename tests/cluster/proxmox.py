@@ -101,7 +101,7 @@ class Vm:
         self.node.remove_file(ready)
         child = self.node.popen([*self.prefix, *words], stderr=subprocess.PIPE, text=True)
         self.children.append(child)
-        wait_until(ready, self.node.path(ready).exists, 30,
+        wait_until(ready, lambda: self.node.listens_at(ready), 30,
                    dead=lambda: child.poll() is not None and child.stderr.read())
 
     def start_tpm(self):
@@ -135,15 +135,8 @@ class Vm:
                     "-blockdev", json.dumps(throttled(self.storage.chain())),
                     "-device", f"virtio-blk-pci,id=disk,drive={DRIVE},bootindex=1,werror=stop,rerror=stop",
                     *["-incoming", "defer", "-S"] * incoming, ready=MONITOR)
-        wait_until("the monitor to listen", self.listens)
+        self.status()
         return self
-
-    def listens(self):
-        """QEMU creates the socket a moment before it listens on it."""
-        try:
-            return self.status()
-        except ConnectionRefusedError:
-            return None
 
     def ask(self, command, **arguments):
         with qmp.Client(self.node.path(MONITOR)) as monitor:

@@ -45,7 +45,7 @@ class Vm:
     def start(self, *words, ready):
         child = self.node.popen(words, stderr=subprocess.PIPE, text=True)
         self.children.append(child)
-        wait_until(ready, self.node.path(ready).exists, 30,
+        wait_until(ready, lambda: self.node.listens_at(ready), 30,
                    dead=lambda: child.poll() is not None and child.stderr.read())
 
     def ask(self, command, **arguments):

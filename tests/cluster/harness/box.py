@@ -160,6 +160,10 @@ class Box:
         path = self.path(inside)
         return path is not None and path.is_socket()
 
+    def listens_at(self, path: str) -> bool:
+        """Whether a Unix socket accepts connections. Its file exists a moment earlier."""
+        return self.has_socket(path) and path in self.run(["ss", "-Hlx"]).stdout.split()
+
     def remove_file(self, inside):
         """Remove a file inside the box, if it is there."""
         self.path(inside).unlink(missing_ok=True)
