@@ -5,6 +5,7 @@
 #include "fs/handoff/handles.h"
 #include "fs/image/shared.h"
 #include "fs/image/steps.h"
+#include "fs/journal/journal.h"
 #include "fs/lease/lease.h"
 #include "fs/lock/brl.h"
 #include "fs/lock/opendir.h"
@@ -72,6 +73,9 @@ static enum csv_err release_body(struct csv_freq *r)
 		err = csv_lease_close(r->m->leases, &r->op, h->lease);
 		if (err != CSV_WAIT)
 			h->lease = NULL;
+		/* A VM counts as stopped once its handles are gone, and other nodes read its leases from the LUN. */
+		if (err == CSV_OK && h->runs && !csv_lease_in_use(r->m->leases, h->ref))
+			err = csv_journal_sync_res(&r->m->fs, csv_res(CSV_RES_LEASE, h->ref.ino));
 	}
 	if (err == CSV_WAIT)
 		return err;

@@ -7,6 +7,7 @@ import select
 import signal
 import socket
 import termios
+import threading
 
 import pytest
 
@@ -127,6 +128,27 @@ def test_stop_all_with_guests_that_do_not_shut_down(nodes, tmp_path):  # noqa: F
     assert sorted((vm["name"], vm["state"], vm["forced"]) for vm in stopped) == [
         ("deaf", "stopped", True), ("paused", "stopped", True)]
     assert [vm[1] for vm in listed(n2)] == ["stopped"] * 3
+
+
+def test_a_stopped_vm_is_stopped_for_other_nodes_despite_a_slow_lun(nodes, place):  # noqa: F811
+    n1, n2, _ = nodes
+    disk = f"{place}/slow.raw"
+    n1.run(["truncate", "-s", "1M", disk])
+    csvadm(n1, "vm", "create", "slow", "--disk", disk, "--memory", "16", "--accel", "tcg")
+    csvadm(n1, "vm", "start", "slow")
+    assert csvadm(n2, "vhd", "info", disk)["lease"]["node"] == "n1"
+    n2.run(["grep", "-r", "slow", VMS])  # n1 then has nothing else to write before n2 can list the VM.
+    # 0x8a is WRITE (16). The command follows 32 bytes of TCP and 32 of iSCSI.
+    n1.run(["nft", "-f", "-"], input="table ip late { chain out { type filter hook output priority 0;"
+                                     " tcp dport 3260 @th,512,8 0x8a drop; }; }")
+    heal = threading.Timer(1, n1.run, [["nft", "delete", "table", "ip", "late"]])
+    heal.start()
+    try:
+        csvadm(n1, "vm", "stop", "--all", "--force")
+        assert [vm[1] for vm in listed(n2)] == ["stopped"]
+        assert csvadm(n2, "vm", "start", "slow")["node"] == "n2"
+    finally:
+        heal.join()
 
 
 def test_stop_after_an_abandoned_migration(nodes, tmp_path):  # noqa: F811
