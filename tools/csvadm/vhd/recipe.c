@@ -21,7 +21,7 @@ enum csv_err csv_recipe_size(struct csv_call *c, const char *text, uint64_t *siz
 	if (csv_size(text, size) && *size && *size % SECTOR == 0 && *size <= CSV_VHD_SIZE_MAX)
 		return CSV_OK;
 	return csv_fail(&c->why, CSV_USAGE, "give a multiple of 512, at most 64T, as in --size 10G",
-			"'%.40s' is not a valid size for a VHD", text);
+			"'%.40s' is not a valid size for a disk", text);
 }
 
 static enum csv_err parse_type(struct csv_call *c, enum csv_vhd_type *type)
