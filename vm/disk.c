@@ -361,6 +361,7 @@ void csv_vm_resolve_disk(struct csv_vm_resolver *r, struct csv_vm_origin from, c
 	struct csv_vm_layer *top = &disk->top;
 
 	*disk = (struct csv_vm_disk){ .section = section->name, .format = format ? format : "raw" };
+	disk->io = csv_vmdef_value(section, "io") ?: "fuse";
 	to.role = has_format(disk, "lun") ? CSV_VM_CLAIM : CSV_VM_IMAGE;
 	top->file = csv_vm_follow_key(r, from, section, "path", to);
 	top->stored = top->file->entry;

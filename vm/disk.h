@@ -25,6 +25,7 @@ struct csv_vm_layer {
 struct csv_vm_disk {
 	const char *section; /* "disk 0" */
 	const char *format;  /* as the definition states it */
+	const char *io;	     /* likewise: fuse or direct */
 	bool shared;
 	const char *device; /* of a pass-through disk on this node; its claim is top.file */
 	const char *warning;

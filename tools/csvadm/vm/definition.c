@@ -104,6 +104,7 @@ static void describe_devices(const struct csv_vm *vm, json_t *out)
 		csv_out_str(row, "disk", top->file->path);
 		csv_out_str(row, "format", vm->disks[i].format);
 		json_object_set_new(row, "size", top->size ? json_integer((json_int_t)top->size) : json_null());
+		csv_out_str(row, "io", vm->disks[i].io);
 	}
 	for (unsigned i = 0; i < vm->ncdroms; i++)
 		csv_out_str(add_row(out, "cdroms"), "cdrom", vm->cdroms[i]->path);
