@@ -23,7 +23,7 @@ from test_migrate import Held, goes_on, hooks, last_handoff, last_words, launch,
 from test_same_disks import Web1
 from test_vm_copies import numbers, same
 from vm import linux, paths, qmp
-from vmcommands import BUSY, INVALID, KEPT, assemble, csvadm, nodes, refused, run  # noqa: F401
+from vmcommands import BUSY, FENCED, INVALID, KEPT, assemble, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 DIRECT = "\nio = direct"
@@ -55,6 +55,7 @@ def test_a_guest_migrates_and_survives_faults(cluster, web1, place, tmp_path):
     redirect.give_addresses(cluster)
     web1.shell(f"{BIN}/csvadm vhd convert disk0.raw os.vhdx --type dynamic")
     web1.start("os.vhdx" + DIRECT, "a.raw", "b.raw" + DIRECT)
+    assert [disk["io"] for disk in csvadm(n1, "vm", "show", "web1")["disks"]] == ["direct", "fuse", "direct"]
     assert "busy" in n2.run(["truncate", "-s", "0", f"{place}/b.raw"], check=False).stderr
     restart(n1)
     goes_on(n1)
@@ -74,7 +75,7 @@ def test_a_guest_migrates_and_survives_faults(cluster, web1, place, tmp_path):
     n2.run(["sh", "-c", f"kill -KILL {' '.join(helpers(n2))}"])
     wait_until("the processes to end", lambda: not helpers(n2))
     wait_until("the report", lambda: "[disk 2] has lost its process" in run(n2, 0, "vm", "show", "web1").stderr)
-    assert "has lost its process" in run(n2, 0, "vm", "resume", "web1").stderr
+    assert "has lost its process" in run(n2, BUSY, "vm", "resume", "web1").stderr
     web1.moves()
     assert not run(n1, 0, "vm", "show", "web1").stderr
     web1.execute("stop")
@@ -177,6 +178,28 @@ def test_a_guest_whose_mount_has_died_says_so_and_stays(web1):
     csvadm(web1.node, "vm", "stop", "web1", "--force")
     web1.start("disk0.raw" + DIRECT)
     assert not run(web1.node, 0, "vm", "show", "web1").stderr
+
+
+@pytest.mark.parametrize("io", [DIRECT, ""], ids=["direct", "fuse"])
+def test_after_a_fence_each_command_advises_what_works(web1, place, io):
+    (n1, n2), vm = web1.nodes, f"{place}/web1.ini"
+    web1.start("disk0.raw" + io)
+    assert "csvadm migrate" in refused(n2, BUSY, "vm", "start", "web1")
+    adm(n2, "node", "fence", "n1", "--yes")
+    try:
+        wait_until("the fence", lambda: csvfs.volume_state(n1) == "fenced")
+        wait_until("the failed disk", lambda: (said := run(n1, 0, "vm", "show", "web1")) and (
+            "disk0.raw waits" in said.stderr or "guest: io-error" in said.stdout))
+        run(n1, BUSY, "vm", "resume", "web1")
+        for node, word in ((n1, "web1"), (n2, "web1"), (n2, vm)):
+            assert "vm stop --force" in refused(node, BUSY, "vm", "start", word)
+        done = web1.try_to_migrate()
+        assert done.returncode == FENCED and "vm stop --force" in done.stderr, done.stderr
+        csvadm(n1, "vm", "stop", "web1", "--force")
+        csvadm(n2, "vm", "start", vm)
+        goes_on(n2)
+    finally:
+        adm(n1, "node", "rejoin")
 
 
 def test_no_mirror_replaces_the_disk(web1, place):

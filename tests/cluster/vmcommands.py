@@ -8,7 +8,7 @@ import pytest
 
 from harness.instance import BIN, ROOT
 
-INVALID, BUSY, MISSING, TIMED_OUT, KEPT = 2, 3, 4, 6, 10
+INVALID, BUSY, MISSING, TIMED_OUT, FENCED, KEPT = 2, 3, 4, 6, 7, 10
 NOBODY = 65534
 VMS = "/run/csv/vol1/vms"
 

@@ -121,7 +121,8 @@ const struct csv_command csv_vm_commands[] = {
 		.operands = "VM",
 		.summary = "Let a paused guest continue",
 		.details = "Run it on the node where the VM runs, for example after a full volume has paused the guest. "
-			   "Exit code 3 means that the VM is migrating, or that the guest has paused again at once.",
+			   "Exit code 3 means that the VM is migrating, that the guest has paused again at once, or that "
+			   "a direct disk cannot continue.",
 		.example = "csvadm vm resume web1",
 		.run = csv_cmd_vm_resume,
 	},

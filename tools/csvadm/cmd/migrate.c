@@ -143,10 +143,8 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 
 	if (err == CSV_NOENT)
 		explain_unknown_vm(c, w->o.vm);
-	if (!err) {
-		csv_vm_warn_of_pause(c, definition);
-		err = csv_vm_needs(definition, &p.needs, &c->why);
-	}
+	if (!err)
+		err = csv_vm_check_volume(c, definition, &c->why) ?: csv_vm_needs(definition, &p.needs, &c->why);
 	if (err)
 		goto out;
 	csv_vm_find_change(c->run_dir, w->o.vm, definition, w->check, &p.needs);

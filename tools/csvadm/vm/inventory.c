@@ -245,6 +245,7 @@ static void list_running(struct reader *r)
 
 		if (migrating && !is_leased(vm))
 			continue;
+		r->inv->has_unleased |= !is_leased(vm) && !r->inv->alone;
 		if (!strcmp(node, r->inv->self) && !strcmp(manager, CSV_MANAGER_LAUNCH))
 			csv_migrate_definition(&local, definition, NULL);
 		json_array_append_new(

@@ -17,6 +17,7 @@ struct csv_inventory {
 	json_t *volumes;    /* {name, dir} of each volume that can be read */
 	json_t *offline;    /* {name, dir, state} of each volume that would block or fail */
 	json_t *unreported; /* names of the members that did not list their VMs */
+	bool has_unleased;  /* a VM runs, but its node reports no lease for it */
 	bool alone;         /* csvlockd does not run, so no other node was asked */
 };
 

@@ -8,9 +8,10 @@
 #include "tools/csvadm/vm/qemu.h"
 #include "tools/csvadm/vm/release.h"
 #include "tools/csvadm/vm/show.h"
+#include "tools/csvadm/vm/waiting.h"
 #include "vm/running.h"
 
-#define RETRY_MS 300 /* for QEMU to repeat the request that failed */
+#define RETRY_MS 300 /* for QEMU to repeat the request that failed, and for direct disks to start again */
 
 /* Such a job holds the guest's requests until vm move has switched to the new file. */
 static bool is_held_by_move(struct csv_call *c, struct csv_qmp *monitor)
@@ -47,10 +48,10 @@ static enum csv_err resume(struct csv_call *c, const struct csv_vm_target *vm, s
 				"the guest of %s cannot continue, because its state is \"%s\"", vm->name, status);
 	err = csv_qmp_run(monitor, strcmp(status, "suspended") != 0 ? "cont" : "system_wakeup", NULL, c->timeout_ms,
 			  NULL, &c->why);
-	if (err || !failed)
+	if (err)
 		return err;
 	poll(NULL, 0, RETRY_MS);
-	if (!csv_qmp_run(monitor, "query-status", NULL, c->timeout_ms, &after, NULL) &&
+	if (failed && !csv_qmp_run(monitor, "query-status", NULL, c->timeout_ms, &after, NULL) &&
 	    csv_json_is(after, "status", status))
 		return csv_fail(&c->why, CSV_BUSY, "see csvadm status for the volume's state and free space",
 				"the guest of %s has paused again, because its disk still fails", vm->name);
@@ -80,6 +81,8 @@ enum csv_err csv_cmd_vm_resume(struct csv_call *c)
 				"another program uses the monitor of %s", vm.name);
 	err = resume(c, &vm, monitor, status);
 	csv_qmp_close(monitor);
+	if (!err)
+		err = csv_vm_check_direct_disks(c, vm.name, &c->why);
 	if (!err)
 		c->result = csv_vm_state_json(c, &vm);
 	return err;

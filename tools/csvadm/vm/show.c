@@ -65,8 +65,6 @@ json_t *csv_vm_state_json(struct csv_call *c, const struct csv_vm_target *vm)
 
 	if (monitor)
 		csv_qmp_close(monitor);
-	if (vm->here)
-		csv_vm_warn_of_waiting_disks(c, vm->name);
 	csv_out_str(out, "guest", status);
 	json_object_set_new(out, "pid", pid ? json_integer(pid) : json_null());
 	for (size_t i = 0; i < sizeof(sockets) / sizeof(sockets[0]); i++) {
@@ -93,7 +91,9 @@ enum csv_err csv_cmd_vm_show(struct csv_call *c)
 		csv_warning(c, "%s", c->why.text);
 	csv_why_init(&c->why);
 	if (vm.has_offline_volume)
-		csv_vm_warn_of_pause(c, vm.definition);
+		csv_vm_check_volume(c, vm.definition, NULL);
+	if (vm.here)
+		csv_vm_check_direct_disks(c, vm.name, NULL);
 	c->result = csv_vm_state_json(c, &vm);
 	csv_why_init(&why);
 	if (*vm.definition && csv_vm_describe(vm.definition, c->result, &why))

@@ -31,6 +31,9 @@ static enum csv_err fail_running(struct csv_call *c, const struct csv_vm_target 
 		return csv_fail(&c->why, CSV_BUSY, hint, "%s is in an unfinished migration from %s to %s", vm->name,
 				handoff.src_node, handoff.dst_node);
 	}
+	if (vm->lacks_leases)
+		return csv_fail(&c->why, CSV_BUSY, CSV_VM_LOST_DISKS_HINT, "%s already runs on %s, but without a lease",
+				vm->name, vm->node);
 	return csv_fail(&c->why, CSV_BUSY, vm->here ? "" : "to move it, run csvadm migrate on that node",
 			"%s already runs on %s%s", vm->name, vm->node, vm->here ? ", which is this node" : "");
 }

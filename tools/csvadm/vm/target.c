@@ -48,6 +48,9 @@ static enum csv_err check_not_a_namesake(struct csv_call *c, struct csv_vm_targe
 		return CSV_OK;
 	vm->has_namesake = true;
 	set_state(vm, "stopped", "", CSV_MANAGER_LAUNCH);
+	if (launched && !*known && vm->lacks_leases)
+		return csv_fail(&c->why, CSV_BUSY, CSV_VM_LOST_DISKS_HINT ", and otherwise rename this one",
+				"a VM named %.63s runs on %.63s without a lease", vm->name, csv_json_text(row, "node"));
 	return csv_fail(&c->why, CSV_BUSY, "give this one another name in its [vm] section",
 			"a VM named %.63s runs on %.63s, but not from this definition", vm->name,
 			here ? "this node" : csv_json_text(row, "node"));
@@ -171,6 +174,7 @@ enum csv_err csv_vm_locate(struct csv_call *c, struct csv_vm_target *vm)
 	struct csv_inventory inv;
 	enum csv_err err = csv_inventory_read(c, vm->name, &inv);
 
+	vm->lacks_leases = inv.has_unleased;
 	if (!err)
 		err = choose(c, &inv, vm);
 	memcpy(vm->self, inv.self, sizeof(vm->self));
@@ -201,22 +205,29 @@ enum csv_err csv_vm_fail_elsewhere(struct csv_call *c, const struct csv_vm_targe
 	return csv_fail(&c->why, CSV_BUSY, "run this command on that node", "%s runs on %s", vm->name, vm->node);
 }
 
-void csv_vm_warn_of_pause(struct csv_call *c, const char *definition)
+enum csv_err csv_vm_check_volume(struct csv_call *c, const char *definition, struct csv_why *why)
 {
+	enum csv_err err = CSV_OK;
 	struct csv_call status;
 	json_t *volumes;
 
 	csv_run(c, &status, CSV_WORDS("status"));
 	volumes = json_object_get(status.result, "volumes");
 	for (size_t i = 0; i < json_array_size(volumes); i++) {
-		const char *name, *state, *reason, *dir;
+		const json_t *volume = json_array_get(volumes, i);
+		const char *name = csv_json_text(volume, "name"), *state = csv_json_text(volume, "state");
+		const char *dir = csv_json_text(volume, "mount");
 
-		if (!json_unpack(json_array_get(volumes, i), "{ssssssss}", "name", &name, "state", &state, "reason",
-				 &reason, "mount", &dir) &&
-		    !strcmp(state, "paused") && !strncmp(definition, dir, strlen(dir)) &&
-		    definition[strlen(dir)] == '/')
+		if (!*dir || strncmp(definition, dir, strlen(dir)) != 0 || definition[strlen(dir)] != '/')
+			continue;
+		if (!strcmp(state, "paused"))
 			csv_warning(c, "volume %s is paused (%s), so this command waits until it continues or fails",
-				    name, reason);
+				    name, csv_json_text(volume, "reason"));
+		else if (!strcmp(state, "fenced") || !strcmp(state, "failed"))
+			err = csv_fail(why, strcmp(state, "fenced") != 0 ? CSV_WITHDRAWN : CSV_FENCED,
+				       "run csvadm vm stop --force, and start the VM on another node",
+				       "the state of the VM's volume %s is \"%s\" on this node", name, state);
 	}
 	json_decref(status.result);
+	return err;
 }

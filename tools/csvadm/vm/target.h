@@ -7,6 +7,8 @@
 
 #include "tools/csvadm/csvadm.h"
 
+#define CSV_VM_LOST_DISKS_HINT "if it has lost its disks, end it with csvadm vm stop --force on its node"
+
 struct csv_vm_target {
 	char name[NAME_MAX + 1];
 	char definition[PATH_MAX]; /* absolute; empty if it is not known */
@@ -19,6 +21,7 @@ struct csv_vm_target {
 	char manager[16];
 	char self[CSV_NODENAME_MAX + 1]; /* this node */
 	bool here;
+	bool lacks_leases;	 /* it runs without a lease, as it does after its node has been fenced */
 	bool has_offline_volume; /* this node has a volume that cannot be read now */
 	char moves_to[256];	 /* the volume of a vm move that has not finished; empty: none */
 };
@@ -37,8 +40,11 @@ enum csv_err csv_vm_locate(struct csv_call *c, struct csv_vm_target *vm);
 json_t *csv_vm_target_json(const struct csv_vm_target *vm);
 /* The error for a located VM that runs, but on another node (BUSY) or under another manager (INVAL). */
 enum csv_err csv_vm_fail_elsewhere(struct csv_call *c, const struct csv_vm_target *vm, const char *virsh_command);
-/* For a command that is about to read the definition, and so waits for a paused volume. */
-void csv_vm_warn_of_pause(struct csv_call *c, const char *definition);
+/*
+ * For a command that is about to read the definition.  It warns of a paused volume, for which the command then waits.
+ * FENCED or WITHDRAWN, with `why`: the volume is fenced or failed on this node.
+ */
+enum csv_err csv_vm_check_volume(struct csv_call *c, const char *definition, struct csv_why *why);
 /* PERM unless the caller is root, who alone can reach a VM's sockets. */
 enum csv_err csv_vm_need_root(struct csv_call *c);
 

@@ -12,6 +12,7 @@
 struct helpers {
 	struct csv_call *c;
 	unsigned alive;
+	bool has_stopped;
 };
 
 static void check_helper(void *arg, const struct csv_disk_helper *helper)
@@ -19,6 +20,7 @@ static void check_helper(void *arg, const struct csv_disk_helper *helper)
 	struct helpers *h = arg;
 
 	h->alive += helper->process >= 0;
+	h->has_stopped |= *helper->problem || helper->process < 0;
 	if (*helper->problem)
 		csv_warning(h->c, "%s", helper->problem);
 	else if (helper->process < 0)
@@ -26,12 +28,17 @@ static void check_helper(void *arg, const struct csv_disk_helper *helper)
 			    helper->disk);
 }
 
+static bool has_ended(const struct csv_msg_volume *volume)
+{
+	return !strcmp(volume->state, "fenced") || !strcmp(volume->state, "failed");
+}
+
 static void report(struct csv_call *c, const struct csv_msg_volume *volume, const struct csv_stats_disk *disk)
 {
 	const char *name = *disk->path ? disk->path : "of this VM";
 	char space[CSV_SIZE_TEXT_MAX];
 
-	if (!strcmp(volume->state, "fenced") || !strcmp(volume->state, "failed"))
+	if (has_ended(volume))
 		csv_warning(c, "the disk %s waits, because the state of volume %s is \"%s\"; see csvadm status", name,
 			    volume->name, volume->state);
 	else
@@ -41,21 +48,26 @@ static void report(struct csv_call *c, const struct csv_msg_volume *volume, cons
 			    name, volume->name, csv_size_text(volume->free, space));
 }
 
-void csv_vm_warn_of_waiting_disks(struct csv_call *c, const char *vm)
+enum csv_err csv_vm_check_direct_disks(struct csv_call *c, const char *vm, struct csv_why *why)
 {
 	struct helpers helpers = { .c = c };
 	struct csv_sample sample = { 0 };
 
 	csv_disk_helpers_each(c->run_dir, vm, check_helper, &helpers);
-	if (!helpers.alive)
-		return;
-	csv_sample_ask_csvfs(&sample, c->run_dir, ANSWER_MS);
+	if (helpers.alive)
+		csv_sample_ask_csvfs(&sample, c->run_dir, ANSWER_MS);
 	for (size_t i = 0; i < sample.nvolumes; i++) {
 		const struct csv_sample_volume *v = &sample.volumes[i];
 
-		for (size_t j = 0; j < v->ndisks; j++)
-			if (!strcmp(v->disks[j].vm, vm) && v->disks[j].waiting)
-				report(c, &v->stats.status, &v->disks[j]);
+		for (size_t j = 0; j < v->ndisks; j++) {
+			if (strcmp(v->disks[j].vm, vm) != 0 || !v->disks[j].waiting)
+				continue;
+			report(c, &v->stats.status, &v->disks[j]);
+			helpers.has_stopped |= has_ended(&v->stats.status);
+		}
 	}
 	csv_sample_free(&sample);
+	if (helpers.has_stopped)
+		return csv_fail(why, CSV_BUSY, "see the warning above", "a direct disk of %s cannot continue", vm);
+	return CSV_OK;
 }

@@ -7,8 +7,9 @@
 
 /*
  * Warns of each direct disk of a VM on this node that has stopped or lost its process, or whose request csvfs keeps
- * retrying. It waits up to two seconds for a csvfs that does not answer.
+ * retrying. It waits up to two seconds for a csvfs that does not answer. BUSY, with `why`: a disk will not continue by
+ * itself. One that waits for space does.
  */
-void csv_vm_warn_of_waiting_disks(struct csv_call *c, const char *vm);
+enum csv_err csv_vm_check_direct_disks(struct csv_call *c, const char *vm, struct csv_why *why);
 
 #endif
