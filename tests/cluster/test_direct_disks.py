@@ -23,7 +23,7 @@ from test_migrate import Held, goes_on, hooks, last_handoff, last_words, launch,
 from test_same_disks import Web1
 from test_vm_copies import numbers, same
 from vm import linux, paths, qmp
-from vmcommands import BUSY, FENCED, INVALID, KEPT, assemble, csvadm, nodes, refused, run  # noqa: F401
+from vmcommands import BUSY, FENCED, INVALID, KEPT, TIMED_OUT, assemble, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 DIRECT = "\nio = direct"
@@ -189,12 +189,13 @@ def test_after_a_fence_each_command_advises_what_works(web1, place, io):
     try:
         wait_until("the fence", lambda: csvfs.volume_state(n1) == "fenced")
         wait_until("the failed disk", lambda: (said := run(n1, 0, "vm", "show", "web1")) and (
-            "disk0.raw waits" in said.stderr or "guest: io-error" in said.stdout))
+            "stop the VM by force" in said.stderr or "guest: io-error" in said.stdout))
         run(n1, BUSY, "vm", "resume", "web1")
         for node, word in ((n1, "web1"), (n2, "web1"), (n2, vm)):
             assert "vm stop --force" in refused(node, BUSY, "vm", "start", word)
         done = web1.try_to_migrate()
         assert done.returncode == FENCED and "vm stop --force" in done.stderr, done.stderr
+        assert "give the VM's name" in refused(n1, TIMED_OUT, "vm", "stop", vm, "--force")
         csvadm(n1, "vm", "stop", "web1", "--force")
         csvadm(n2, "vm", "start", vm)
         goes_on(n2)

@@ -73,6 +73,17 @@ static enum csv_err check_this_node(struct csv_call *c, struct csv_vm_target *vm
 	return err;
 }
 
+/* A VM on a fenced or failed volume can still be shown and stopped by its name. */
+static enum csv_err fail_to_open(struct csv_call *c, const char *path, int error)
+{
+	bool on_volume = error == EIO || error == ENOTCONN;
+
+	return csv_fail(&c->why,
+			on_volume && csv_vm_check_volume(c, path, NULL) ? CSV_UNREACH : csv_err_from_errno(error),
+			on_volume ? "see the volume's state in csvadm status; to stop the VM, give the VM's name" : "",
+			"cannot open %s: %s", path, strerror(error));
+}
+
 enum csv_err csv_vm_target(struct csv_call *c, const char *argument, struct csv_vm_target *vm)
 {
 	const char *suffix = strrchr(argument, '.');
@@ -87,8 +98,7 @@ enum csv_err csv_vm_target(struct csv_call *c, const char *argument, struct csv_
 		return CSV_OK;
 	}
 	if (!realpath(argument, vm->definition))
-		return csv_fail(&c->why, csv_err_from_errno(errno), "", "cannot open %s: %s", argument,
-				strerror(errno));
+		return fail_to_open(c, argument, errno);
 	err = csv_vm_defined_name(vm->definition, vm->name, sizeof(vm->name), &c->why);
 	return err ? err : check_this_node(c, vm);
 }

@@ -39,8 +39,10 @@ static void report(struct csv_call *c, const struct csv_msg_volume *volume, cons
 	char space[CSV_SIZE_TEXT_MAX];
 
 	if (has_ended(volume))
-		csv_warning(c, "the disk %s waits, because the state of volume %s is \"%s\"; see csvadm status", name,
-			    volume->name, volume->state);
+		csv_warning(c,
+			    "the disk %s has stopped, because the state of volume %s is \"%s\"; "
+			    "stop the VM by force, and start it on another node",
+			    name, volume->name, volume->state);
 	else
 		csv_warning(c,
 			    "the disk %s waits for a request that keeps failing, and volume %s has %s free; "
