@@ -88,8 +88,6 @@ def test_info_of_other_files(place, folder):
     assert (vhd("info", path)["format"], vhd("info", path)["lease"]) == ("vhdx", None)
     assert vhd("info", shutil.copy(path, place / "no-suffix"))["format"] == "vhdx"
     refused(folder, USAGE, "not on a csvfs volume", "info", store(folder / "d.raw", bytes(MIB)))
-    qemu("qemu-img", "create", "-f", "qcow2", place / "q.qcow2", "1M")
-    assert "looks like a qcow2 image" in run("vhd", "info", place / "q.qcow2").stderr
 
 
 def test_a_damaged_disk_still_has_a_lease(place):

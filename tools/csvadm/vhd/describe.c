@@ -129,9 +129,6 @@ enum csv_err csv_describe_file(struct csv_call *c, const char *path)
 
 	if (err)
 		return err;
-	if (guess.found == CSV_VHD_RAW && guess.other)
-		csv_warning(c, "the content looks like a %s image, but this command shows it as a raw disk",
-			    guess.other);
 	if (guess.found == CSV_VHD_RAW)
 		return csv_describe_disk(c, path, CSV_VHD_RAW);
 	csv_why_init(&problem);
