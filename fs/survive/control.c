@@ -20,7 +20,7 @@
 
 #define RETRY_US 10000
 #define CHECKS 100u /* one every RETRY_US */
-#define TRIES 3u    /* while another node's path pauses */
+#define TRIES 3u    /* while a path pauses */
 
 char **reload_argv;
 
@@ -83,13 +83,13 @@ static void hand_to_main_thread(struct csv_reload *r, struct csv_why *why)
 /* A path may pause for a moment. At tgtd, every node's does so after a reload of another node (iscsi_pr.c). */
 static enum csv_err check_patiently(struct csv_mount *m, struct csv_why *why)
 {
-	for (unsigned i = 1; reload_check(m, NULL) && i < (m->reload->other_paused ? TRIES * CHECKS : CHECKS); i++)
+	for (unsigned i = 1; reload_check(m, NULL) && i < (m->reload->path_paused ? TRIES * CHECKS : CHECKS); i++)
 		usleep(RETRY_US);
 	return reload_check(m, why);
 }
 
 /*
- * Reloads this mount, and retries if another node's pause has interrupted it.  After an earlier reload, that node's
+ * Reloads this mount, and retries if the pause of a path has interrupted it.  After an earlier reload, each node's
  * path pauses only at its next I/O, which may come after our check has passed.
  */
 static void replace(struct csv_reload *r, const char *program, struct csv_why *why)
@@ -99,8 +99,9 @@ static void replace(struct csv_reload *r, const char *program, struct csv_why *w
 		flush_ahead(r->m);
 		CSV_STOP("RELOAD", "prepared");
 		hand_to_main_thread(r, why);
-		if (!r->other_paused || tries == TRIES)
+		if (!r->path_paused || tries == TRIES)
 			return;
+		CSV_STOP("RELOAD", "retried");
 		csv_why_init(why);
 	}
 }

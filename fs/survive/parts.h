@@ -58,7 +58,7 @@ struct csv_reload {
 	pthread_t thread;
 	bool started;
 	_Atomic bool due; /* the request below is for the main thread to carry out */
-	bool other_paused;	/* the last check has failed because of another node's path */
+	bool path_paused;	/* the last check has failed because a path is paused, here or on another node */
 	int client, program;
 	pthread_mutex_t lock; /* covers `closing`, and changes of `due` */
 	pthread_cond_t done;

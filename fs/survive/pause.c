@@ -44,15 +44,15 @@ enum csv_err reload_check(struct csv_mount *m, struct csv_why *why)
 	struct csv_msg_volume v = { 0 };
 	struct csv_msg_path other;
 
-	m->reload->other_paused = false;
 	csv_mount_status_brief(m, &v);
+	m->reload->path_paused = !strcmp(v.state, csv_volume_state_name(CSV_VOL_PAUSED));
 	if (m->stopping)
 		return csv_fail(why, CSV_BUSY, "", "the volume is being unmounted");
 	if (strcmp(v.state, csv_volume_state_name(CSV_VOL_ONLINE)) != 0)
 		return csv_fail(why, CSV_BUSY, "run the command again when csvadm status shows it as online",
 				"the volume is %s%s%s", v.state, *v.reason ? ": " : "", v.reason);
 	if (csv_redirect_in_use(m->redirect, &other)) {
-		m->reload->other_paused = other.state == CSV_ROUTE_LOST;
+		m->reload->path_paused = other.state == CSV_ROUTE_LOST;
 		return csv_fail(why, CSV_BUSY, "repair that path, and run the command again",
 				"node %.63s has lost its path to the LUN, and may need this one as its relay",
 				other.node);

@@ -12,13 +12,14 @@ from commands import adm, volume
 from daemons import crash, kill_pids, kill_program, stop_pids
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT, VOLUME
+from metrics import Metrics
 from test_handoff_stops import stage  # noqa: F401
 from test_join import reservation
 from test_local import POINT, lun, read, write  # noqa: F401
 from test_reload import STOPPING
 from test_restart import CREATE, hold_at, let_go, life, n1, restarting, stop_file, wait_held  # noqa: F401
 
-from kill.stage import equip, strip
+from kill.stage import equip, held_file, strip
 
 
 def state(cluster):
@@ -309,3 +310,28 @@ def test_a_local_mount_crashes_in_the_move_of_a_reload(cluster, lun, trio):  # n
     agent.pwrite("disk", "!", 6)
     agent.fsync("disk")
     assert (agent.pread("disk", 7, 0), lun.keys()) == ("before!", before)
+
+
+def test_a_reload_is_retried_after_a_pause_of_its_own_path(cluster, n1, place, trio):  # noqa: F811
+    """Another node's move causes such a pause, but too briefly to test. Here a restart of the target stands for it."""
+    one = trio[0]
+    one.open("disk", f"{place}/disk.img", CREATE)
+    one.pwrite("disk", "old".ljust(4096), 0)
+    hold_at(n1, "RELOAD.prepared")
+    with n1.popen([STOPPING / "csvadm", "node", "reload", MOUNT_POINT]) as command:
+        wait_held(cluster, n1)
+        cluster.target.stop()
+        try:
+            one.begin("pwrite", "disk", "new".ljust(4096), 0)
+            cluster.wait_until("the pause", lambda: csvfs.volume_state(n1) == "paused", 30)
+            cluster.wait_until("the write", lambda: Metrics(n1.run([BIN / "csvadm", "metrics"]).stdout, lint=False)(
+                "csvfs_volume_io_pending_requests", volume=VOLUME, op="write"), 30)
+            stop_file(n1).write_text("RELOAD.retried hold")
+            let_go(n1)
+            cluster.wait_until("the retry", lambda: held_file(n1).exists() or command.poll() is not None, 30)
+        finally:
+            cluster.target.start()
+            one.finish()
+            csvfs.wait_online(n1)
+            let_go(n1)
+    assert command.returncode == 0 and one.pread("disk", 3, 0) == "new"
