@@ -59,6 +59,7 @@ struct disk_paths {
 struct disk_route {
 	struct csv_bdev *relay;     /* replaces `inner`; NULL: none.  Changed with pr_lock and lock */
 	bool direct_works;          /* lock: the watch asks for the return */
+	bool ping_counts;           /* lock: the ping is under way on the route in use, so it counts like a request */
 	_Atomic bool hurrying;      /* the watch has paused the device, and will ask for a check */
 	/* pr_lock */
 	struct csv_lent_port port;  /* of `relay`; replaces the paths */
@@ -123,6 +124,8 @@ struct disk_dev {
 void csv_disk_submit(struct csv_bdev *dev, struct csv_io *io);
 /* Asks for the way back; with the lock held. */
 void csv_disk_want_check(struct disk_dev *d, const char *reason);
+/* Asks for a check if the error of a request that was sent at `sent_ms` points to the path.  With the lock held. */
+bool csv_disk_suspect_path(struct disk_dev *d, enum csv_err err, uint64_t sent_ms);
 /* Sends what is held, as long as the gate is open. */
 void csv_disk_send_held(struct disk_dev *d);
 /* Shuts the gate and waits until the kernel has given back every request. */
@@ -165,7 +168,7 @@ static inline struct csv_bdev *csv_disk_carrier(const struct disk_dev *d)
 
 /* ---- disk_watch.c ---- */
 void *csv_disk_watch(void *arg);
-/* For how long the oldest request in the kernel, or the thread, has waited, ms. */
+/* For how long the oldest request in the kernel, the ping, or the thread has waited, ms. */
 uint64_t csv_disk_silence(struct disk_dev *d);
 /* Waits for a signal, at most `ms`. With the lock held. */
 void csv_disk_wait(struct disk_dev *d, pthread_cond_t *what, unsigned ms);

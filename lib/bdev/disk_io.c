@@ -51,6 +51,16 @@ static bool is_path_error(enum csv_err err)
 	return err == CSV_UNREACH || err == CSV_TIMEOUT || err == CSV_NOENT || err == CSV_NOTCONN;
 }
 
+bool csv_disk_suspect_path(struct disk_dev *d, enum csv_err err, uint64_t sent_ms)
+{
+	if (!is_path_error(err) && (err != CSV_IO || !d->guard.has_owner))
+		return false;
+	csv_disk_want_check(d, err == CSV_IO ? "an I/O error, of the path perhaps" : "no path to the LUN");
+	if (!d->lost_ms || sent_ms < d->lost_ms)
+		d->lost_ms = sent_ms;
+	return true;
+}
+
 /* True: the request is held and the way back asked for. Lock held. */
 static bool hold_for_check(struct disk_dev *d, struct disk_req *req, enum csv_err err)
 {
@@ -59,15 +69,9 @@ static bool hold_for_check(struct disk_dev *d, struct disk_req *req, enum csv_er
 			d->conflict_ms = csv_mono_ms();
 		d->conflicted = req->refused = true;
 		csv_disk_want_check(d, "reservation conflict");
-	} else if (is_path_error(err)) {
-		csv_disk_want_check(d, "no path to the LUN");
-	} else if (err == CSV_IO && d->guard.has_owner && ++req->errors < DISK_IO_TRIES) {
-		csv_disk_want_check(d, "an I/O error, of the path perhaps");
-	} else {
+	} else if ((err == CSV_IO && ++req->errors >= DISK_IO_TRIES) || !csv_disk_suspect_path(d, err, req->sent_ms)) {
 		return false;
 	}
-	if (err != CSV_CONFLICT && (!d->lost_ms || req->sent_ms < d->lost_ms))
-		d->lost_ms = req->sent_ms;
 	d->unknown_writes |= req->io.op != CSV_IO_READ && err != CSV_CONFLICT;
 	csv_list_push_back(&d->held, &req->link);
 	return true;

@@ -147,7 +147,7 @@ static void set_relay(struct disk_dev *d, struct csv_bdev *relay)
 {
 	pthread_mutex_lock(&d->lock);
 	d->route.relay = relay;
-	d->route.direct_works = false;
+	d->route.direct_works = d->route.ping_counts = false;
 	pthread_mutex_unlock(&d->lock);
 	/* Nobody sees what the target forgets between two sessions (J4). */
 	csv_bdev_generation_bump(&d->dev);
@@ -235,14 +235,20 @@ static void ping_done(struct csv_io *io, enum csv_err err)
 	struct disk_dev *d = io->arg;
 
 	free(io->iov->iov_base);
+	pthread_mutex_lock(&d->lock);
+	/* While the gate is shut, a check may be running, and one more would keep it from ending. */
+	if (d->route.ping_counts && d->guard.has_owner && !d->shut)
+		csv_disk_suspect_path(d, err, d->route.ping_ms);
+	d->route.ping_counts = false;
 	d->route.ping_failed = err != CSV_OK;
 	d->route.ping_ms = 0;
+	pthread_mutex_unlock(&d->lock);
 }
 
 /*
  * The kernel's timeout cannot be shortened once it has begun, so csvfs must notice a lost path first, also while it is
- * idle.  The ping is no request of the device: its result only tells the other nodes whether this one reaches the
- * LUN.  Returns how long it has been under way.
+ * idle.  A ping that hangs or fails starts the path timeout as a request does, so an idle node gives up its locks too
+ * (H10).  But a change of route does not wait for the ping.  Returns how long it has been under way.
  */
 static uint64_t ping(struct disk_dev *d, unsigned every_ms)
 {
@@ -260,7 +266,10 @@ static uint64_t ping(struct disk_dev *d, unsigned every_ms)
 	r->ping = (struct csv_io){
 		.op = CSV_IO_READ, .len = CSV_BLOCK_SIZE, .iov = &r->ping_vec, .niov = 1, .done = ping_done, .arg = d
 	};
+	pthread_mutex_lock(&d->lock);
 	r->ping_ms = csv_mono_ms();
+	r->ping_counts = !r->relay && d->guard.has_owner;
+	pthread_mutex_unlock(&d->lock);
 	csv_bdev_submit(d->inner, &r->ping);
 	return 0;
 }

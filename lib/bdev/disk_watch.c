@@ -33,6 +33,8 @@ uint64_t csv_disk_silence(struct disk_dev *d)
 
 		since = sent < since ? sent : since;
 	}
+	if (d->route.ping_counts && d->guard.has_owner && d->route.ping_ms < since)
+		since = d->route.ping_ms;
 	pthread_mutex_unlock(&d->lock);
 	return now - since;
 }
