@@ -168,8 +168,12 @@ def test_pause_reset_and_stop(web1, place, tmp_path):
 
 
 # Safety rules: D5
-def test_a_guest_whose_mount_has_died_says_so_and_stays(web1):
+@pytest.mark.parametrize("paused", [False, True], ids=["running", "paused"])
+def test_a_guest_whose_mount_has_died_says_so_and_stays(web1, paused):
     web1.start("disk0.raw" + DIRECT)
+    if paused:
+        web1.execute("stop")
+        assert not run(web1.node, 0, "vm", "show", "web1").stderr
     kill_program(web1.node, "csvfs")
     csvfs.wait_online(web1.node)
     wait_until("the report", lambda: "its mount has ended" in run(web1.node, 0, "vm", "show", "web1").stderr)

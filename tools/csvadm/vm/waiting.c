@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/vm/waiting.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/text/size.h"
+#include "tools/csvadm/volume/mounts.h"
 #include "tools/csvadm/watch/sample.h"
 #include "lib/vm/helpers.h"
 
@@ -15,17 +17,32 @@ struct helpers {
 	bool has_stopped;
 };
 
+/* The process of a paused guest's disk sends no request, so it does not notice this itself. */
+static bool has_lost_mount(const struct csv_disk_helper *helper)
+{
+	char link[64], device[CSV_MOUNT_DEVICE_SIZE];
+
+	snprintf(link, sizeof(link), "/proc/%d/fd/%d", (int)helper->pid, helper->image);
+	csv_mount_device(link, device);
+	return *device && !csv_mount_seen_by(helper->pid, device);
+}
+
 static void check_helper(void *arg, const struct csv_disk_helper *helper)
 {
 	struct helpers *h = arg;
 
 	h->alive += helper->process >= 0;
-	h->has_stopped |= *helper->problem || helper->process < 0;
 	if (*helper->problem)
 		csv_warning(h->c, "%s", helper->problem);
 	else if (helper->process < 0)
 		csv_warning(h->c, "%s has lost its process, so the guest waits for it; migrate or restart the VM",
 			    helper->disk);
+	else if (has_lost_mount(helper))
+		csv_warning(h->c, "%s has stopped: its mount has ended; stop the VM by force, and start it again",
+			    helper->disk);
+	else
+		return;
+	h->has_stopped = true;
 }
 
 static bool has_ended(const struct csv_msg_volume *volume)
