@@ -57,8 +57,8 @@ def mount_again(lab, node, *options):
 def wait_for(node, state, start):
     """Reads the log from offset `start`, because csvadm status would make the node read the LUN."""
     log = node.dir / "csvfs.log"
-    wait_until(f"the volume to be {state} on {node.name}", lambda: f"state {state}".encode() in log.read_bytes()[start:],
-               EVENT_S)
+    wait_until(f"the volume to be {state} on {node.name}",
+               lambda: f"state {state}".encode() in log.read_bytes()[start:], EVENT_S)
 
 
 def write(node, text):
