@@ -314,6 +314,8 @@ const char *csv_volume_state_name(enum csv_volume_state state);
  * our own slot block (F2), and what its owner does when the path's state changes (fs/ctl/cluster.c).
  */
 enum csv_err csv_mount_register_key(struct csv_mount *m, uint64_t key, struct csv_why *why);
+/* Whether the target lists the key; without an answer not. */
+bool csv_mount_key_is_listed(struct csv_mount *m, uint64_t key);
 /* The guard taken off and our key removed.  A key that stays is told of in the log: what it is worth, who removes it. */
 void csv_mount_drop_key(struct csv_mount *m, uint64_t key);
 void csv_mount_guard(struct csv_mount *m, uint64_t key);

@@ -526,6 +526,8 @@ static void mark_clean(struct csv_mount *m)
 {
 	uint64_t key = csv_slot_pr_key(m->slot, m->incarnation);
 	struct csv_slot s;
+	/* First, because a key that the target has lost comes back only while the slot is live (F2). */
+	enum csv_err reserved = m->dev->ops->pr_reserve(m->dev, key, CSV_PR_WRITE_EXCLUSIVE_ALL_REG);
 	enum csv_err err = csv_slot_read(m->dev, &m->sb, m->slot, &s, NULL);
 
 	if (err || s.state != CSV_SLOT_LIVE || s.incarnation != m->incarnation) {
@@ -536,7 +538,7 @@ static void mark_clean(struct csv_mount *m)
 	s.state = CSV_SLOT_CLEAN;
 	err = csv_slot_write(m->dev, &m->sb, &s);
 	if (!err)
-		err = m->dev->ops->pr_reserve(m->dev, key, CSV_PR_WRITE_EXCLUSIVE_ALL_REG);
+		err = reserved;
 	if (err) {
 		csv_warn("slot %u cannot be left cleanly: %s", m->slot, csv_err_text(err));
 		m->unclean = true;

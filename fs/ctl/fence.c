@@ -121,6 +121,16 @@ static bool is_damage(enum csv_err err)
 	return err == CSV_CHECKSUM || err == CSV_IDENTITY || err == CSV_DAMAGED;
 }
 
+/*
+ * F2: a missing key does not prove a fence.  A kernel disk hides a target restart, and RESERVE makes it check the slot
+ * and register again.
+ */
+static bool regain_key(struct csv_mount *m, uint64_t own)
+{
+	return !csv_mount_key_is_listed(m, own) &&
+	       m->dev->ops->pr_reserve(m->dev, own, CSV_PR_WRITE_EXCLUSIVE_ALL_REG) == CSV_OK;
+}
+
 static enum csv_err fence(struct csv_link *l, const struct csv_msg_slot *v, struct csv_msg_fence *f)
 {
 	struct csv_mount *m = l->m;
@@ -132,6 +142,7 @@ static enum csv_err fence(struct csv_link *l, const struct csv_msg_slot *v, stru
 	enum csv_err err;
 
 	csv_link_super(m, &sb);
+	regain_key(m, own); /* before the mark, or both sides of a duel would find themselves marked */
 	err = mark(m, &sb, v->slot, v->incarnation, &s);
 
 	f->mark_ms = ms_since(m, &t);
@@ -147,6 +158,8 @@ static enum csv_err fence(struct csv_link *l, const struct csv_msg_slot *v, stru
 	f->aborted = aborted;
 	if (!err)
 		err = verify(m, own, victim);
+	if ((err == CSV_CONFLICT || err == CSV_FENCED) && regain_key(m, own))
+		err = CSV_AGAIN;
 	if (!err && !CSV_BUG(F5_MARK_ONCE))
 		err = mark(m, &sb, v->slot, v->incarnation, &s);
 	if (is_damage(err))

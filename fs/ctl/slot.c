@@ -89,8 +89,7 @@ enum csv_err csv_mount_register_key(struct csv_mount *m, uint64_t key, struct cs
 		   : CSV_OK;
 }
 
-/* Whether the target lists the key; without an answer not. */
-static bool is_listed(struct csv_mount *m, uint64_t key)
+bool csv_mount_key_is_listed(struct csv_mount *m, uint64_t key)
 {
 	struct csv_pr_status *st = calloc(1, sizeof(*st));
 	bool listed = st && m->dev->ops->pr_status(m->dev, st) == CSV_OK && csv_key_among(st, key);
@@ -108,7 +107,7 @@ void csv_mount_drop_key(struct csv_mount *m, uint64_t key)
 	if (err)
 		csv_warn("reservation key %016llx could not be removed: %s; the next mount of the volume does it",
 			 (unsigned long long)key, csv_err_text(err));
-	else if (is_listed(m, key))
+	else if (csv_mount_key_is_listed(m, key))
 		csv_info("reservation key %016llx stays, registered by a path or session of this node that was lost; "
 			 "nobody writes under it, and the next mount of the volume removes it",
 			 (unsigned long long)key);

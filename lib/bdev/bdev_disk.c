@@ -190,12 +190,12 @@ static enum csv_err once(struct disk_dev *d, struct pr_call *c)
 }
 
 /* Waits for the end of a way back, or of the device. Lock held. */
-static void wait_for_path(struct disk_dev *d)
+static void wait_for_path(struct disk_dev *d, const char *reason)
 {
 	uint64_t before = d->way_backs;
 	enum csv_err err;
 
-	csv_disk_want_check(d, "no path to the LUN");
+	csv_disk_want_check(d, reason);
 	while (d->way_backs == before && !csv_guard_dead(&d->guard, &err))
 		pthread_cond_wait(&d->changed, &d->lock);
 }
@@ -224,7 +224,7 @@ static enum csv_err run(struct csv_bdev *dev, struct pr_call *c)
 		if (tries > 1 && csv_guard_expired(&d->guard, began, deadline, csv_mono_ms()))
 			return err;
 		pthread_mutex_lock(&d->lock);
-		wait_for_path(d);
+		wait_for_path(d, "no path to the LUN");
 		pthread_mutex_unlock(&d->lock);
 	}
 }
@@ -240,10 +240,18 @@ static enum csv_err disk_pr_register(struct csv_bdev *dev, uint64_t key)
 	return err;
 }
 
+/* F2.  This may be the first sign of a target restart, so the slot decides, as it does after a write's conflict. */
 static enum csv_err disk_pr_reserve(struct csv_bdev *dev, uint64_t key, enum csv_pr_type type)
 {
+	struct disk_dev *d = (struct disk_dev *)dev;
 	struct pr_call c = { .op = PR_RESERVE, .key = key, .type = type };
+	enum csv_err err = run(dev, &c);
 
+	if (err != CSV_CONFLICT || !csv_guard_has_owner(&d->guard))
+		return err;
+	pthread_mutex_lock(&d->lock);
+	wait_for_path(d, "reservation conflict");
+	pthread_mutex_unlock(&d->lock);
 	return run(dev, &c);
 }
 

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A node that sends no I/O loses the path of its kernel disk, and has no relay. It must act as a busy node does."""
+"""A node that sends no I/O loses the path of its kernel disk, or its key. It must act as a busy node does."""
 import contextlib
 
 import pytest
 
 from commands import adm
 from commands import volume as status
+from daemons import kill_program
 from disks import EVENT_S
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT
@@ -61,6 +62,21 @@ def wait_for(node, state, start):
                lambda: f"state {state}".encode() in log.read_bytes()[start:], EVENT_S)
 
 
+def await_disk(lab, node):
+    read = ["dd", f"if={lab.disk()}", "of=/dev/null", "bs=4096", "count=1", "iflag=direct"]
+    wait_until("the disk to answer", lambda: node.run(read, check=False).returncode == 0, EVENT_S)
+
+
+def restart_target(lab):
+    """tgt forgets all keys. The kernels log in again, and no request of an idle mount fails."""
+    for node in lab.nodes:
+        node.run(["sh", "-c", AWAIT_IDLE, lab.disk()])
+    lab.target.stop()
+    lab.target.start()
+    for node in lab.nodes:
+        await_disk(lab, node)
+
+
 def write(node, text):
     node.run(["sh", "-c", 'printf "$0" >"$1" && sync "$1"', text, FILE])
 
@@ -84,8 +100,23 @@ def test_an_idle_node_gives_up_after_path_timeout(lab, fault):
     with fault(lab, one):
         wait_for(one, "failed", start)
         write(two, fault.__name__)
-    wait_until("the disk to answer", lambda: one.run(["dd", f"if={lab.disk()}", "of=/dev/null", "bs=4096", "count=1",
-                                                      "iflag=direct"], check=False).returncode == 0, EVENT_S)
+    await_disk(lab, one)
     one.run([BIN / "csvadm", "node", "rejoin"])
     csvfs.wait_online(one)
     assert one.run(["cat", FILE]).stdout == fault.__name__
+
+
+def test_idle_nodes_recover_a_dead_one_after_a_target_restart(lab):
+    *survivors, victim = lab.nodes
+    before = {node: mount_again(lab, node) for node in lab.nodes}
+
+    def logs():
+        return b"".join((node.dir / "csvfs.log").read_bytes()[before[node][1]:] for node in survivors)
+
+    restart_target(lab)
+    kill_program(victim, "csvfs")
+    wait_until("the recovery", lambda: b"replay of slot" in logs() or b"is out on this node" in logs(), EVENT_S)
+    assert b"is out on this node" not in logs()
+    for node in survivors:
+        write(node, node.name)
+        assert status(node)["incarnation"] == before[node][0]
