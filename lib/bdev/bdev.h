@@ -219,6 +219,7 @@ struct csv_bdev {
 	uint64_t generation;
 	struct csv_bdev *above;   /* a device whose generation grows with this one's, or NULL */
 	int stopped;              /* csv_bdev_stop() */
+	_Atomic bool has_no_cache; /* the LUN said so when it was last asked (keep_mode.c) */
 	struct csv_bdev_full *full; /* NULL: nobody waits for space */
 };
 

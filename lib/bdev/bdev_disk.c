@@ -9,6 +9,8 @@
 #include "lib/bdev/disk_impl.h"
 #include "lib/scsi/pr.h"
 
+#define SYNCHRONIZE_CACHE_10 0x35
+
 /* ---- on the paths; pr_lock held ---------------------------------------------------------------- */
 
 /* Any one path will do: the next one if the last does not answer. */
@@ -111,6 +113,34 @@ enum csv_err csv_disk_test_ready(struct disk_dev *d)
 	enum csv_err err;
 
 	ON_A_PATH(d, err, test_ready(port));
+	return err;
+}
+
+/* A LUN that does not know the command has nothing to flush. */
+static enum csv_err sync_cache(struct disk_dev *d, struct csv_scsi_port *port)
+{
+	struct csv_scsi_cmd cmd = { .cdb = { SYNCHRONIZE_CACHE_10 }, .cdb_len = 10 };
+	struct csv_scsi_tries tries = { 0 };
+	enum csv_scsi_answer answer;
+
+	do {
+		if (port->command(port, &cmd) != CSV_OK) {
+			csv_bdev_generation_bump(&d->dev);
+			return CSV_UNREACH;
+		}
+		/* J4: a flush that fails may discard what it could not write, and let the next one succeed. */
+		if (cmd.status == CSV_SAM_CHECK_CONDITION && cmd.key != CSV_SENSE_UNIT_ATTENTION &&
+		    cmd.key != CSV_SENSE_ILLEGAL_REQUEST && cmd.key != CSV_SENSE_NOT_READY)
+			csv_bdev_generation_bump(&d->dev);
+	} while (csv_scsi_again(port, &cmd, &tries, &answer));
+	return answer == CSV_SCSI_REFUSED ? CSV_OK : csv_scsi_err(answer);
+}
+
+enum csv_err csv_disk_sync_cache(struct disk_dev *d)
+{
+	enum csv_err err;
+
+	ON_A_PATH(d, err, sync_cache(d, port));
 	return err;
 }
 
@@ -397,6 +427,7 @@ enum csv_err csv_disk_new(struct csv_bdev *inner, bool rdonly, bool cached, cons
 	d->inner = inner;
 	d->rdonly = rdonly;
 	d->cached = cached;
+	d->drops_flushes = !cached;
 	d->paths = *paths;
 	csv_list_init(&d->held);
 	csv_list_init(&d->inflight);

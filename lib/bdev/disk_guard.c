@@ -458,6 +458,35 @@ static void send_again(struct disk_dev *d, struct disk_req *req)
 	csv_disk_send_held(d);
 }
 
+/* One SYNCHRONIZE CACHE replaces all flushes that the kernel may have dropped.  If it fails, they leave the list. */
+static void flush_past_kernel(struct disk_dev *d, struct csv_list *list)
+{
+	enum csv_err err;
+	bool needed = false;
+
+	for (struct csv_list *e = list->next; e != list; e = e->next)
+		needed |= csv_list_entry(e, struct disk_req, link)->unflushed;
+	if (!needed)
+		return;
+	pthread_mutex_lock(&d->pr_lock);
+	note_looks(d, true);
+	err = csv_disk_sync_cache(d);
+	note_looks(d, false);
+	pthread_mutex_unlock(&d->pr_lock);
+	if (err == CSV_OK)
+		return;
+	csv_list_drain(struct disk_req, req, list, link) {
+		bool held;
+
+		csv_list_del(&req->link);
+		pthread_mutex_lock(&d->lock);
+		held = csv_disk_hold_for_check(d, req, err);
+		pthread_mutex_unlock(&d->lock);
+		if (!held)
+			csv_disk_finish(req, err);
+	}
+}
+
 /* One look serves all flushes that had ended before it. */
 static void verify_flushes(struct disk_dev *d)
 {
@@ -471,9 +500,10 @@ static void verify_flushes(struct disk_dev *d)
 	d->verifying++;
 	key = d->guard.key;
 	pthread_mutex_unlock(&d->lock);
+	flush_past_kernel(d, &mine);
 	pthread_mutex_lock(&d->pr_lock); /* a fence may have it for long, and the target be well */
 	note_looks(d, true);
-	err = key ? csv_disk_look_for_key(d, key, &lost) : CSV_OK;
+	err = key && !csv_list_empty(&mine) ? csv_disk_look_for_key(d, key, &lost) : CSV_OK;
 	note_looks(d, false);
 	pthread_mutex_unlock(&d->pr_lock);
 	if (lost)

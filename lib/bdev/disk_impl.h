@@ -42,6 +42,7 @@ struct disk_req {
 	uint64_t generation;        /* of the device, when it was sent (J4) */
 	unsigned errors;
 	bool refused;               /* by a reservation conflict */
+	bool unflushed;             /* the kernel may have dropped this flush, or the write's FUA */
 };
 
 struct disk_dev;
@@ -84,6 +85,7 @@ struct disk_dev {
 	struct csv_bdev *inner;     /* the kernel's device, opened by bdev_file.c */
 	bool rdonly;
 	bool cached;                /* the disk has a write cache that loses what it holds: flushes must be verified */
+	_Atomic bool drops_flushes; /* the kernel may take the LUN for write-through; never reset */
 	pthread_t thread, watch;
 
 	pthread_mutex_t pr_lock;    /* covers: */
@@ -126,6 +128,8 @@ void csv_disk_submit(struct csv_bdev *dev, struct csv_io *io);
 void csv_disk_want_check(struct disk_dev *d, const char *reason);
 /* Asks for a check if the error of a request that was sent at `sent_ms` points to the path.  With the lock held. */
 bool csv_disk_suspect_path(struct disk_dev *d, enum csv_err err, uint64_t sent_ms);
+/* True: the request that failed with `err` is held for a check, and is then sent again.  With the lock held. */
+bool csv_disk_hold_for_check(struct disk_dev *d, struct disk_req *req, enum csv_err err);
 /* Sends what is held, as long as the gate is open. */
 void csv_disk_send_held(struct disk_dev *d);
 /* Shuts the gate and waits until the kernel has given back every request. */
@@ -185,6 +189,8 @@ enum csv_err csv_disk_register(struct disk_dev *d, uint64_t key);
 enum csv_err csv_disk_reserve_again(struct disk_dev *d, uint64_t key);
 /* READ KEYS: whether this host's memory of the target's state holds (J4); *lost: it does not. */
 enum csv_err csv_disk_look_for_key(struct disk_dev *d, uint64_t key, bool *lost);
+/* SYNCHRONIZE CACHE, past the kernel's block layer. */
+enum csv_err csv_disk_sync_cache(struct disk_dev *d);
 /* OK if any path answers TEST UNIT READY. */
 enum csv_err csv_disk_test_ready(struct disk_dev *d);
 /* What a new port is to know: attentions go to the device, what was reserved. */

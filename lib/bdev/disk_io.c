@@ -61,8 +61,7 @@ bool csv_disk_suspect_path(struct disk_dev *d, enum csv_err err, uint64_t sent_m
 	return true;
 }
 
-/* True: the request is held and the way back asked for. Lock held. */
-static bool hold_for_check(struct disk_dev *d, struct disk_req *req, enum csv_err err)
+bool csv_disk_hold_for_check(struct disk_dev *d, struct disk_req *req, enum csv_err err)
 {
 	if (err == CSV_CONFLICT && d->guard.has_owner) {
 		if (!d->conflict_ms)
@@ -95,15 +94,16 @@ static void io_done(struct csv_io *io, enum csv_err err)
 		csv_bdev_generation_bump(&d->dev);
 	if (err != CSV_CONFLICT && (req->refused || (err == CSV_OK && io->op == CSV_IO_WRITE)))
 		d->conflict_ms = d->checks = 0;
-	later =
-	    err == CSV_OK && is_flush(req) && d->cached && d->guard.key && !(io->op == CSV_IO_WRITE && d->dev.geo.fua);
+	req->unflushed = d->drops_flushes && !d->dev.has_no_cache && !d->rdonly;
+	later = err == CSV_OK && is_flush(req) &&
+		(req->unflushed || (d->cached && d->guard.key && !(io->op == CSV_IO_WRITE && d->dev.geo.fua)));
 	if (csv_guard_dead(&d->guard, &dead)) {
 		err = err != CSV_OK || later ? dead : CSV_OK;
 		later = false;
 	} else if (later) {
 		csv_list_push_back(&d->flushed, &req->link);
 	} else {
-		later = hold_for_check(d, req, err);
+		later = csv_disk_hold_for_check(d, req, err);
 	}
 	if (!later) {
 		pthread_mutex_unlock(&d->lock);

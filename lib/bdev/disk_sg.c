@@ -311,10 +311,29 @@ static enum csv_err add_paths(struct sg_lun *l)
 	return l->multipath ? add_slaves(l) : add_path(l, l->path);
 }
 
+static bool sysfs(dev_t rdev, const char *name, char *buf, size_t size)
+{
+	return csv_read_line(buf, size, "/sys/dev/block/%u:%u/%s", major(rdev), minor(rdev), name);
+}
+
+static bool kernel_sends_flushes(dev_t rdev)
+{
+	char text[32];
+
+	return !sysfs(rdev, "queue/write_cache", text, sizeof(text)) || strcmp(text, "write through") != 0;
+}
+
 static void look(struct disk_dev *d)
 {
 	struct sg_lun *l = d->paths.data;
 
+	/*
+	 * J4.  A reserved LUN may refuse MODE SENSE from a path without a key, and the kernel then assumes
+	 * write-through.  A plain disk shows a lost key by a conflict, which leads here.  A multipath device can get
+	 * such a path unnoticed.
+	 */
+	if (l->multipath || !kernel_sends_flushes(l->rdev))
+		d->drops_flushes = true;
 	/* The one path of a plain disk stays what it is. */
 	if (l->multipath || !l->n) {
 		drop_paths(l);
@@ -337,11 +356,6 @@ static void close_paths(void *data)
 
 /* ---- open ------------------------------------------------------------------------------------------- */
 
-static bool sysfs(dev_t rdev, const char *name, char *buf, size_t size)
-{
-	return csv_read_line(buf, size, "/sys/dev/block/%u:%u/%s", major(rdev), minor(rdev), name);
-}
-
 enum csv_err csv_disk_sg_paths(const char *path, bool rdonly, bool down, struct disk_paths *paths, bool *cached)
 {
 	struct sg_lun *l;
@@ -354,7 +368,7 @@ enum csv_err csv_disk_sg_paths(const char *path, bool rdonly, bool down, struct 
 	/* Reservations are of a whole LUN. */
 	if (sysfs(st.st_rdev, "partition", text, sizeof(text)))
 		return CSV_NOTSUP;
-	*cached = !sysfs(st.st_rdev, "queue/write_cache", text, sizeof(text)) || strcmp(text, "write through") != 0;
+	*cached = kernel_sends_flushes(st.st_rdev);
 	l = calloc(1, sizeof(*l));
 	if (!l)
 		return CSV_NOMEM;

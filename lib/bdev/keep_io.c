@@ -422,12 +422,16 @@ static bool step(struct keep_dev *k)
 /* Once a second.  `idle`: for how many ticks nothing has been written. */
 static void tick(struct keep_dev *k, unsigned idle)
 {
+	bool was_through = k->write_through;
+
 	if (idle >= SHRINK_TICKS)
 		keep_store_shrink(&k->store);
 	if (k->closing || csv_bdev_stopped(&k->dev))
 		return;
-	if (k->suspect || (k->unsure && !idle) || (k->write_through && has_unconfirmed(k)))
+	if (k->suspect || (k->unsure && !idle) || (k->write_through && (!idle || has_unconfirmed(k))))
 		ask_cache_mode(k);
+	/* A kernel disk has sent no flush since the cache was switched on. */
+	k->want_flush |= was_through && !k->write_through;
 }
 
 /* ---- after a crash of csvfs (C3) ------------------------------------------------------------------- */

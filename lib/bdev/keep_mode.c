@@ -18,7 +18,7 @@ static bool says_write_through(const uint8_t *data, size_t len)
 	return page + 3 <= len && (data[page] & 0x7f) == CACHING_PAGE && !(data[page + 2] & WCE);
 }
 
-enum keep_mode keep_ask_mode(struct csv_bdev *dev)
+static enum keep_mode ask(struct csv_bdev *dev)
 {
 	uint8_t data[192] = { 0 };
 	struct csv_scsi_cmd cmd = {
@@ -37,4 +37,12 @@ enum keep_mode keep_ask_mode(struct csv_bdev *dev)
 	if (cmd.status == CSV_SAM_CHECK_CONDITION && cmd.key == CSV_SENSE_ILLEGAL_REQUEST)
 		return KEEP_MODE_CACHE;
 	return KEEP_MODE_UNKNOWN;
+}
+
+enum keep_mode keep_ask_mode(struct csv_bdev *dev)
+{
+	enum keep_mode mode = ask(dev);
+
+	dev->has_no_cache = mode == KEEP_MODE_THROUGH;
+	return mode;
 }

@@ -160,6 +160,19 @@ static void compare_and_write(struct fake_lun *lun, struct csv_scsi_cmd *cmd)
 		memcpy(last, both + FAKE_SECTOR, FAKE_SECTOR);
 }
 
+static void synchronize_cache(struct fake_path *p, struct csv_scsi_cmd *cmd)
+{
+	struct fake_lun *lun = p->host->lun;
+
+	lun->syncs++;
+	if (lun->type && !p->key)
+		cmd->status = CSV_SAM_CONFLICT;
+	else if (lun->bad_syncs && lun->bad_syncs--)
+		check(cmd, CSV_SENSE_MEDIUM_ERROR, 0x0c00);
+	else
+		memcpy(lun->media, lun->cache, sizeof(lun->media));
+}
+
 static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd)
 {
 	struct fake_path *p = csv_list_entry(port, struct fake_path, port);
@@ -190,6 +203,10 @@ static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd
 		answer(cmd, lun->cache[FAKE_BLOCKS - 1] + FAKE_BLOCK - FAKE_SECTOR, FAKE_SECTOR);
 	else if (cmd->cdb[0] == 0x89)
 		compare_and_write(lun, cmd);
+	else if (cmd->cdb[0] == 0x35)
+		synchronize_cache(p, cmd);
+	else if (cmd->cdb[0] == 0x1a && lun->write_through)
+		answer(cmd, (const uint8_t[]){ 6, 0, 0, 0, 0x08, 1, 0 }, 7);
 	p->attention = p->dead ? p->attention : 0;
 	pthread_mutex_unlock(&lun->lock);
 	return err;
@@ -251,6 +268,8 @@ static enum csv_err execute(struct fake_host *h, struct csv_io *io)
 		csv_iov_scatter(io->iov, io->niov, 0, lun->cache[block], io->len);
 		return CSV_OK;
 	}
+	if (io->op == CSV_IO_FLUSH && !h->cached)
+		return CSV_OK;
 	settle(lun);
 	if (lun->type && !may_write(h)) {
 		lun->conflicts++;
@@ -266,7 +285,7 @@ static enum csv_err execute(struct fake_host *h, struct csv_io *io)
 		lun->cut_in_fua = false;
 		lose_power(lun);
 	}
-	if (io->op == CSV_IO_FLUSH || (io->flags & CSV_IO_FUA))
+	if (h->cached && (io->op == CSV_IO_FLUSH || (io->flags & CSV_IO_FUA)))
 		memcpy(lun->media, lun->cache, sizeof(lun->media));
 	return CSV_OK;
 }
@@ -328,6 +347,7 @@ struct csv_bdev *fake_open(struct fake_lun *lun, unsigned n, unsigned npaths, bo
 	memset(h, 0, sizeof(*h));
 	h->lun = lun;
 	h->npaths = npaths;
+	h->cached = cached;
 	h->inner.ops = &inner_ops;
 	h->inner.geo = (struct csv_bdev_geometry){ .size = FAKE_BLOCKS * FAKE_BLOCK, .block = FAKE_SECTOR };
 	for (unsigned i = 0; i < FAKE_PATHS; i++) {

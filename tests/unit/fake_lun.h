@@ -34,6 +34,7 @@ struct fake_host {
 	unsigned npaths;
 	bool aptpl;                  /* the target takes it */
 	struct csv_bdev *dev;        /* what is tested */
+	bool cached;                 /* the kernel knows of the write cache, and passes flushes on */
 	bool parked;                 /* requests wait in the kernel: */
 	struct csv_io *waiting[64];
 	unsigned nwaiting;
@@ -55,9 +56,11 @@ struct fake_lun {
 	bool refuse_own_key;         /* as the victim of a PREEMPT, like FreeBSD's CTL */
 	int bad_block;               /* every access fails with CSV_IO; -1: none */
 	bool cut_in_fua;             /* the power goes between the next FUA write and its flush */
+	bool write_through;          /* MODE SENSE says so */
+	unsigned bad_syncs;          /* so many SYNCHRONIZE CACHE commands fail */
 	bool intruder;               /* host 2 registers when a reservation is released */
 	enum csv_err path_error;     /* what the kernel says of a lost path */
-	unsigned writes, conflicts, key_reads;
+	unsigned writes, conflicts, key_reads, syncs;
 };
 
 void fake_init(struct fake_lun *lun);

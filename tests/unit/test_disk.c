@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "lib/bdev/keep_impl.h"
 #include "lib/scsi/pr.h"
 #include "tests/unit/fake_lun.h"
 
@@ -77,17 +78,22 @@ static void node_guard(struct node *n, unsigned timeout_ms)
 	n->dev->ops->set_guard(n->dev, &guard);
 }
 
-static void node_open(struct node *n, unsigned number, unsigned npaths, unsigned timeout_ms)
+static void node_open_as(struct node *n, unsigned number, unsigned npaths, unsigned timeout_ms, bool cached)
 {
 	memset(n, 0, sizeof(*n));
 	n->n = number;
 	n->key = 0xa0 + number;
-	n->dev = fake_open(&lun, number, npaths, true);
+	n->dev = fake_open(&lun, number, npaths, cached);
 	assert_non_null(n->dev);
 	mark(number, ALIVE);
 	assert_int_equal(n->dev->ops->pr_register(n->dev, n->key), CSV_OK);
 	assert_int_equal(n->dev->ops->pr_reserve(n->dev, n->key, TYPE), CSV_OK);
 	node_guard(n, timeout_ms);
+}
+
+static void node_open(struct node *n, unsigned number, unsigned npaths, unsigned timeout_ms)
+{
+	node_open_as(n, number, npaths, timeout_ms, true);
 }
 
 static void node_close(struct node *n)
@@ -665,6 +671,107 @@ static void test_fence(void **state)
 	node_close(&b);
 }
 
+/* The target has forgotten all keys, and no request has shown it.  Only the slot says who is fenced. */
+/* Safety rules: F2 */
+static void test_reservation_after_unnoticed_restart(void **state)
+{
+	struct node a, b;
+
+	lun.refuse_aptpl = true;
+	node_open(&a, 0, 1, WAIT_MS);
+	node_open(&b, 1, 1, WAIT_MS);
+	mark(1, FENCED);
+	fake_power_cut(&lun);
+	assert_int_equal(a.dev->ops->pr_reserve(a.dev, a.key, TYPE), CSV_OK);
+	assert_int_equal(fake_key(&lun, 0, 0), a.key);
+	assert_int_equal(lun.type, TYPE);
+	assert_int_equal(b.dev->ops->pr_reserve(b.dev, b.key, TYPE), CSV_FENCED);
+	assert_int_equal(fake_key(&lun, 1, 0), 0);
+	node_close(&a);
+	node_close(&b);
+}
+
+/* The kernel takes the LUN for write-through, and drops flushes and FUA. */
+static void open_without_flushes(struct node *n)
+{
+	lun.refuse_aptpl = true;
+	node_open_as(n, 0, 1, WAIT_MS, false);
+}
+
+/* Safety rules: J4 */
+static void test_flush_that_the_kernel_drops(void **state)
+{
+	uint64_t generation;
+	struct node a;
+
+	open_without_flushes(&a);
+	assert_int_equal(put(&a, 10, 'x', 0), CSV_OK);
+	assert_int_not_equal(on_media(10), 'x');
+	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
+	assert_int_equal(on_media(10), 'x');
+	assert_int_equal(put(&a, 11, 'y', CSV_IO_FUA), CSV_OK);
+	assert_int_equal(on_media(11), 'y');
+
+	/* Such a flush shows a lost cache too. */
+	generation = csv_bdev_generation(a.dev);
+	assert_int_equal(put(&a, 12, 'z', 0), CSV_OK);
+	fake_power_cut(&lun);
+	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
+	assert_true(csv_bdev_generation(a.dev) > generation);
+	assert_int_equal(fake_key(&lun, 0, 0), a.key);
+	node_close(&a);
+}
+
+static void test_own_flush_after_a_conflict(void **state)
+{
+	struct node a;
+
+	open_without_flushes(&a);
+	assert_int_equal(put(&a, 10, 'x', 0), CSV_OK);
+	fake_forget_path(&lun, 0, 0);
+	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
+	assert_int_equal(on_media(10), 'x');
+	assert_int_equal(put(&a, 10, 'y', 0), CSV_OK);
+	mark(0, FENCED);
+	fake_preempt(&lun, 0);
+	assert_int_equal(csv_bdev_flush(a.dev), CSV_FENCED);
+	node_close(&a);
+}
+
+static void test_own_flush_fails(void **state)
+{
+	struct node a;
+	uint64_t generation;
+
+	open_without_flushes(&a);
+	generation = csv_bdev_generation(a.dev);
+	lun.bad_syncs = 1;
+	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
+	assert_true(csv_bdev_generation(a.dev) > generation);
+	lun.bad_syncs = UINT32_MAX;
+	assert_int_equal(put(&a, 10, 'x', CSV_IO_FUA), CSV_IO);
+	node_close(&a);
+}
+
+static void test_no_own_flush_without_need(void **state)
+{
+	struct node a, b;
+
+	open_without_flushes(&a);
+	node_open(&b, 1, 1, WAIT_MS);
+	lun.write_through = true;
+	assert_int_equal(keep_ask_mode(a.dev), KEEP_MODE_THROUGH);
+	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
+	lun.write_through = false;
+	assert_int_equal(csv_bdev_flush(b.dev), CSV_OK);
+	assert_int_equal(lun.syncs, 0);
+	assert_int_equal(keep_ask_mode(a.dev), KEEP_MODE_CACHE);
+	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
+	assert_int_equal(lun.syncs, 1);
+	node_close(&a);
+	node_close(&b);
+}
+
 /* A session of ours was lost with commands, and the target still has it at another port (lib/scsi/pr.h). */
 static void test_end_lost_session(void **state)
 {
@@ -798,6 +905,11 @@ int main(void)
 		cmocka_unit_test_setup(test_one_path_not_ready, setup),
 		cmocka_unit_test_setup(test_fence_on_registered_path, setup),
 		cmocka_unit_test_setup(test_fence, setup),
+		cmocka_unit_test_setup(test_reservation_after_unnoticed_restart, setup),
+		cmocka_unit_test_setup(test_flush_that_the_kernel_drops, setup),
+		cmocka_unit_test_setup(test_own_flush_after_a_conflict, setup),
+		cmocka_unit_test_setup(test_own_flush_fails, setup),
+		cmocka_unit_test_setup(test_no_own_flush_without_need, setup),
 		cmocka_unit_test_setup(test_end_lost_session, setup),
 		cmocka_unit_test_setup(test_fence_by_reset, setup),
 		cmocka_unit_test_setup(test_reservation_waits_for_path, setup),

@@ -605,6 +605,15 @@ static void test_cache_switched_on(void **state)
 	assert_true(has(t.medium, 0, PAGE, 'b'));
 }
 
+/* A kernel disk does not pass these flushes on until csvfs knows of the cache. */
+static void test_cache_switched_on_between_flushes(void **state)
+{
+	t.write_through = false;
+	assert_ok(put(0, PAGE, 'a', 0));
+	assert_ok(csv_bdev_flush(dev));
+	WAIT_FOR(!status().write_through && t.flushes == 2);
+}
+
 /* Nothing is unconfirmed when the LUN comes back with a cache, so no harm is done. */
 static void test_back_with_cache(void **state)
 {
@@ -745,6 +754,7 @@ int main(void)
 		UNCACHED(test_write_through),
 		UNCACHED(test_memory_that_changes_in_flight),
 		UNCACHED(test_cache_switched_on),
+		UNCACHED(test_cache_switched_on_between_flushes),
 		UNCACHED(test_back_with_cache),
 		UNCACHED(test_no_answer_for_a_while),
 		UNCACHED(test_cache_switched_on_and_lost),
