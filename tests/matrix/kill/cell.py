@@ -160,11 +160,13 @@ def play_on(scene, heirs, entry, before):
     """Nobody is fenced; a handoff that was prepared can be committed."""
     entry["folder_ms"] = entry["resume_ms"] = owner_goes_on(scene, heirs)
     heirs.close()
-    # The commit comes first, because the destination's write waits only 30 s, and a path takes half of that to return.
+    if not scene.row.slow:
+        scene.row.repair(scene)
     if scene.handoff:
         entry["handoff"], wrote = scene.handoff.commit()
         require(wrote == (entry["handoff"] == "moved"), f"the handoff is {entry['handoff']}, the destination wrote: {wrote}")
-    scene.row.repair(scene)
+    if scene.row.slow:
+        scene.row.repair(scene)
     if scene.handoff:
         scene.handoff.finish()
     scene.acked = {load: load.recorder.acked() for load in scene.loads}

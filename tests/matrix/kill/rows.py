@@ -37,6 +37,7 @@ class Row:
     gives_up = False   # nobody puts the victim out but it itself, if the fault lasts for long enough
     within_ms = None   # time limit of a handoff's commit
     reloads = False    # it begins with a reload, which a node refuses during a handoff
+    slow = False       # fault and repair can outlast the 30 s that a handoff's destination waits, so the commit comes between
 
     def __init__(self, name, text):
         self.name, self.text = name, text
@@ -199,6 +200,8 @@ class PathRedirected(Row):
 
 
 class RelayLost(PathRedirected):
+    slow = True
+
     def strike(self, scene):
         relay = self.cut(scene)
         scene.mark()
@@ -207,6 +210,8 @@ class RelayLost(PathRedirected):
 
 
 class RedirectedCsvfsCrashed(PathRedirected):
+    slow = True
+
     def strike(self, scene):
         self.cut(scene)
         scene.mark()
