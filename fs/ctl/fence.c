@@ -21,6 +21,7 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/link.h"
+#include "fs/disk/keys.h"
 #include "lib/base/bug.h"
 #include "lib/base/log.h"
 #include "lib/bdev/bdev_keep.h"
@@ -69,24 +70,15 @@ static enum csv_err mark(struct csv_mount *m, const struct csv_super *sb, uint32
 	return csv_slot_write(m->dev, sb, s);
 }
 
-static bool has_key(const struct csv_pr_status *st, uint64_t key)
-{
-	for (unsigned i = 0; i < st->nkeys; i++) {
-		if (st->keys[i] == key)
-			return true;
-	}
-	return false;
-}
-
 /* Step 3. */
 static enum csv_err verify(struct csv_mount *m, uint64_t own, uint64_t victim)
 {
 	struct csv_pr_status *st = calloc(1, sizeof(*st));
 	enum csv_err err = st ? m->dev->ops->pr_status(m->dev, st) : CSV_NOMEM;
 
-	if (!err && !has_key(st, own))
+	if (!err && !csv_key_among(st, own))
 		err = CSV_FENCED;
-	if (!err && has_key(st, victim))
+	if (!err && csv_key_among(st, victim))
 		err = CSV_AGAIN;
 	if (!err && st->type != CSV_PR_WRITE_EXCLUSIVE_ALL_REG)
 		err = m->dev->ops->pr_reserve(m->dev, own, CSV_PR_WRITE_EXCLUSIVE_ALL_REG);
