@@ -2,7 +2,8 @@
 /*
  * Looks after the LUNs that stand behind leases of this mount (lun.h).  A target may forget who has one: it was started
  * anew, or the session of the VM's kernel was.  Then anybody may write there, or the VM may not, and nobody is told,
- * for its I/O does not come by here.  So the LUN is asked every few seconds, and taken again.
+ * for its I/O does not come by here.  So the LUN is asked every few seconds, and taken again.  The same look makes
+ * sure that the kernel still sends flushes.
  *
  * That needs no more than the lease in memory.  It may be another node's by the time at which a command arrives, after
  * a handoff, or a fence of which this node has not heard; what that node has is not touched (lib/scsi/lun.h,
@@ -38,7 +39,7 @@ static struct lease_image *still(struct csv_leases *ls, const struct look *l)
 static void tell(const struct look *l, enum csv_err err, bool renewed, const struct csv_why *why)
 {
 	if (err)
-		csv_error("image %llu, VM %s: its LUN may not be this node's alone: %s%s%s",
+		csv_error("image %llu, VM %s: its LUN may not be safe to write: %s%s%s",
 			  (unsigned long long)l->image.ino, l->vm, *why->text ? why->text : csv_err_text(err),
 			  *why->hint ? "; " : "", why->hint);
 	else if (renewed)

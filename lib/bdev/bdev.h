@@ -205,6 +205,13 @@ void csv_bdev_inherit(struct csv_bdev_access access);
  */
 enum csv_err csv_bdev_take_over(struct csv_bdev *dev);
 
+enum csv_cache_mode {
+	CSV_CACHE_UNKNOWN,        /* no answer now; a reserved LUN may answer only hosts that are registered */
+	CSV_CACHE_NO_PAGE,        /* the device cannot tell */
+	CSV_CACHE_ON,             /* WCE=1 */
+	CSV_CACHE_OFF,            /* WCE=0 */
+};
+
 /* Every back end's struct starts with this one. */
 struct csv_bdev {
 	const struct csv_bdev_ops *ops;
@@ -219,7 +226,8 @@ struct csv_bdev {
 	uint64_t generation;
 	struct csv_bdev *above;   /* a device whose generation grows with this one's, or NULL */
 	int stopped;              /* csv_bdev_stop() */
-	_Atomic bool has_no_cache; /* the LUN said so when it was last asked (keep_mode.c) */
+	_Atomic enum csv_cache_mode cache_mode; /* the last answer to csv_lu_cache_mode() */
+	_Atomic bool drops_flushes; /* the kernel may drop them; csvfs then sends its own, unless the cache is off */
 	struct csv_bdev_full *full; /* NULL: nobody waits for space */
 };
 

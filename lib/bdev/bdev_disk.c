@@ -9,8 +9,6 @@
 #include "lib/bdev/disk_impl.h"
 #include "lib/scsi/pr.h"
 
-#define SYNCHRONIZE_CACHE_10 0x35
-
 /* ---- on the paths; pr_lock held ---------------------------------------------------------------- */
 
 /* Any one path will do: the next one if the last does not answer. */
@@ -116,10 +114,10 @@ enum csv_err csv_disk_test_ready(struct disk_dev *d)
 	return err;
 }
 
-/* A LUN that does not know the command has nothing to flush. */
+/* A LUN that does not know the command has nothing to flush, unless it reports a cache. */
 static enum csv_err sync_cache(struct disk_dev *d, struct csv_scsi_port *port)
 {
-	struct csv_scsi_cmd cmd = { .cdb = { SYNCHRONIZE_CACHE_10 }, .cdb_len = 10 };
+	struct csv_scsi_cmd cmd = { .cdb = { CSV_OP_SYNC_CACHE10 }, .cdb_len = 10 };
 	struct csv_scsi_tries tries = { 0 };
 	enum csv_scsi_answer answer;
 
@@ -128,12 +126,12 @@ static enum csv_err sync_cache(struct disk_dev *d, struct csv_scsi_port *port)
 			csv_bdev_generation_bump(&d->dev);
 			return CSV_UNREACH;
 		}
-		/* J4: a flush that fails may discard what it could not write, and let the next one succeed. */
-		if (cmd.status == CSV_SAM_CHECK_CONDITION && cmd.key != CSV_SENSE_UNIT_ATTENTION &&
-		    cmd.key != CSV_SENSE_ILLEGAL_REQUEST && cmd.key != CSV_SENSE_NOT_READY)
+		if (csv_scsi_flush_may_discard(csv_scsi_rule(&cmd)))
 			csv_bdev_generation_bump(&d->dev);
 	} while (csv_scsi_again(port, &cmd, &tries, &answer));
-	return answer == CSV_SCSI_REFUSED ? CSV_OK : csv_scsi_err(answer);
+	if (answer != CSV_SCSI_REFUSED)
+		return csv_scsi_err(answer);
+	return csv_scsi_unsupported(&cmd) && d->dev.cache_mode != CSV_CACHE_ON ? CSV_OK : CSV_IO;
 }
 
 enum csv_err csv_disk_sync_cache(struct disk_dev *d)
@@ -427,7 +425,8 @@ enum csv_err csv_disk_new(struct csv_bdev *inner, bool rdonly, bool cached, cons
 	d->inner = inner;
 	d->rdonly = rdonly;
 	d->cached = cached;
-	d->drops_flushes = !cached;
+	d->dev.drops_flushes = !cached;
+	d->key_seen_ms = csv_mono_ms();
 	d->paths = *paths;
 	csv_list_init(&d->held);
 	csv_list_init(&d->inflight);

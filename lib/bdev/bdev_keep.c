@@ -4,6 +4,7 @@
 
 #include "lib/base/thread.h"
 #include "lib/bdev/keep_impl.h"
+#include "lib/scsi/lu.h"
 
 static struct csv_bdev *below_of(struct csv_bdev *dev)
 {
@@ -115,7 +116,7 @@ static struct csv_bdev_ops ops_over(const struct csv_bdev_ops *below)
 enum csv_err csv_bdev_keep(struct csv_bdev *below, size_t bytes, struct csv_bdev **dev)
 {
 	struct keep_dev *k = calloc(1, sizeof(*k));
-	enum keep_mode mode;
+	enum csv_cache_mode mode;
 
 	if (!k || keep_store_init(&k->store, bytes, csv_bdev_inherited.crashed) != CSV_OK) {
 		free(k);
@@ -127,9 +128,9 @@ enum csv_err csv_bdev_keep(struct csv_bdev *below, size_t bytes, struct csv_bdev
 	k->dev.access = below->access;
 	k->below = below;
 	k->generation = csv_bdev_generation(below);
-	mode = keep_ask_mode(below);
-	k->write_through = mode == KEEP_MODE_THROUGH;
-	k->unsure = mode == KEEP_MODE_UNKNOWN;
+	mode = csv_lu_cache_mode(below);
+	k->write_through = mode == CSV_CACHE_OFF;
+	k->unsure = mode == CSV_CACHE_UNKNOWN;
 	if (csv_bdev_inherited.crashed)
 		keep_inherit(k);
 	csv_list_init(&k->waiting);

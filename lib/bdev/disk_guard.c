@@ -458,41 +458,23 @@ static void send_again(struct disk_dev *d, struct disk_req *req)
 	csv_disk_send_held(d);
 }
 
-/* One SYNCHRONIZE CACHE replaces all flushes that the kernel may have dropped.  If it fails, they leave the list. */
-static void flush_past_kernel(struct disk_dev *d, struct csv_list *list)
+static void not_flushed(struct disk_dev *d, struct disk_req *req, enum csv_err err)
 {
-	enum csv_err err;
-	bool needed = false;
+	bool held;
 
-	for (struct csv_list *e = list->next; e != list; e = e->next)
-		needed |= csv_list_entry(e, struct disk_req, link)->unflushed;
-	if (!needed)
-		return;
-	pthread_mutex_lock(&d->pr_lock);
-	note_looks(d, true);
-	err = csv_disk_sync_cache(d);
-	note_looks(d, false);
-	pthread_mutex_unlock(&d->pr_lock);
-	if (err == CSV_OK)
-		return;
-	csv_list_drain(struct disk_req, req, list, link) {
-		bool held;
-
-		csv_list_del(&req->link);
-		pthread_mutex_lock(&d->lock);
-		held = csv_disk_hold_for_check(d, req, err);
-		pthread_mutex_unlock(&d->lock);
-		if (!held)
-			csv_disk_finish(req, err);
-	}
+	pthread_mutex_lock(&d->lock);
+	held = csv_disk_hold_for_check(d, req, err);
+	pthread_mutex_unlock(&d->lock);
+	if (!held)
+		csv_disk_finish(req, err);
 }
 
-/* One look serves all flushes that had ended before it. */
+/* One SYNCHRONIZE CACHE, if the kernel may have dropped any, and one look serve all flushes that had ended before. */
 static void verify_flushes(struct disk_dev *d)
 {
+	bool lost = false, unflushed = false;
+	enum csv_err err, flush_err;
 	struct csv_list mine;
-	bool lost = false;
-	enum csv_err err;
 	uint64_t key;
 
 	pthread_mutex_lock(&d->lock);
@@ -500,17 +482,22 @@ static void verify_flushes(struct disk_dev *d)
 	d->verifying++;
 	key = d->guard.key;
 	pthread_mutex_unlock(&d->lock);
-	flush_past_kernel(d, &mine);
+	csv_list_each(struct disk_req, req, &mine, link)
+		unflushed |= req->unflushed;
 	pthread_mutex_lock(&d->pr_lock); /* a fence may have it for long, and the target be well */
 	note_looks(d, true);
-	err = key && !csv_list_empty(&mine) ? csv_disk_look_for_key(d, key, &lost) : CSV_OK;
+	flush_err = unflushed ? csv_disk_sync_cache(d) : CSV_OK;
+	err = key && flush_err == CSV_OK ? csv_disk_look_for_key(d, key, &lost) : CSV_OK;
 	note_looks(d, false);
 	pthread_mutex_unlock(&d->pr_lock);
+	d->key_seen_ms = csv_mono_ms();
 	if (lost)
 		csv_bdev_generation_bump(&d->dev);
 	csv_list_drain(struct disk_req, req, &mine, link) {
 		csv_list_del(&req->link);
-		if (err != CSV_OK || lost)
+		if (flush_err != CSV_OK)
+			not_flushed(d, req, flush_err);
+		else if (err != CSV_OK || lost)
 			not_counted(d, req, lost);
 		else if (is_outdated(d, req))
 			send_again(d, req);
@@ -536,9 +523,32 @@ static void look_for_answer(struct disk_dev *d)
 		resume(d, "the LUN answers again");
 }
 
+/*
+ * A target that has lost its reservation accepts every write, also a fenced host's.  A node without flushes to verify
+ * would never notice, and never reserve again.  This follows the answer to a ping, because a command for a dead path
+ * would keep this thread from changing the route.
+ */
+static void check_key(struct disk_dev *d, uint64_t key)
+{
+	bool lost = false;
+
+	pthread_mutex_lock(&d->pr_lock);
+	csv_disk_look_for_key(d, key, &lost);
+	pthread_mutex_unlock(&d->pr_lock);
+	d->key_seen_ms = csv_mono_ms();
+	if (!lost)
+		return;
+	csv_bdev_generation_bump(&d->dev);
+	pthread_mutex_lock(&d->lock);
+	if (d->guard.has_owner)
+		csv_disk_want_check(d, "this host's reservation key is gone");
+	pthread_mutex_unlock(&d->lock);
+}
+
 static void step(struct disk_dev *d)
 {
 	bool dead, check, flushed, held;
+	uint64_t due_key;
 	enum csv_err err;
 
 	pthread_mutex_lock(&d->lock);
@@ -546,7 +556,9 @@ static void step(struct disk_dev *d)
 	check = d->check;
 	flushed = !csv_list_empty(&d->flushed);
 	held = !csv_list_empty(&d->held);
-	if (dead ? !held && !flushed : !check && !flushed)
+	due_key = d->key_due && d->guard.has_owner ? d->guard.key : 0;
+	d->key_due = false;
+	if (dead ? !held && !flushed : !check && !flushed && !due_key)
 		csv_disk_wait(d, &d->changed, TICK_MS);
 	pthread_mutex_unlock(&d->lock);
 	if (dead)
@@ -555,6 +567,8 @@ static void step(struct disk_dev *d)
 		way_back(d);
 	else if (flushed)
 		verify_flushes(d);
+	else if (due_key)
+		check_key(d, due_key);
 	else
 		look_for_answer(d);
 }

@@ -85,7 +85,6 @@ struct disk_dev {
 	struct csv_bdev *inner;     /* the kernel's device, opened by bdev_file.c */
 	bool rdonly;
 	bool cached;                /* the disk has a write cache that loses what it holds: flushes must be verified */
-	_Atomic bool drops_flushes; /* the kernel may take the LUN for write-through; never reset */
 	pthread_t thread, watch;
 
 	pthread_mutex_t pr_lock;    /* covers: */
@@ -116,6 +115,8 @@ struct disk_dev {
 	char reason[160];           /* of `check` */
 	uint64_t conflict_ms;       /* first conflict since a write, or what was refused, went through; 0: none */
 	unsigned checks;            /* that were made since then */
+	_Atomic uint64_t key_seen_ms; /* when the thread last looked for the key */
+	bool key_due;               /* that was long ago, and the ping has just been answered */
 	uint64_t way_backs;         /* ends of ways back, for who waits for one */
 	struct csv_guard guard;
 	struct disk_route route;

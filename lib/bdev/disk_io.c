@@ -94,9 +94,9 @@ static void io_done(struct csv_io *io, enum csv_err err)
 		csv_bdev_generation_bump(&d->dev);
 	if (err != CSV_CONFLICT && (req->refused || (err == CSV_OK && io->op == CSV_IO_WRITE)))
 		d->conflict_ms = d->checks = 0;
-	req->unflushed = d->drops_flushes && !d->dev.has_no_cache && !d->rdonly;
-	later = err == CSV_OK && is_flush(req) &&
-		(req->unflushed || (d->cached && d->guard.key && !(io->op == CSV_IO_WRITE && d->dev.geo.fua)));
+	later = err == CSV_OK && is_flush(req);
+	req->unflushed = later && d->dev.drops_flushes && d->dev.cache_mode != CSV_CACHE_OFF && !d->rdonly;
+	later &= req->unflushed || (d->cached && d->guard.key && !(io->op == CSV_IO_WRITE && d->dev.geo.fua));
 	if (csv_guard_dead(&d->guard, &dead)) {
 		err = err != CSV_OK || later ? dead : CSV_OK;
 		later = false;

@@ -19,8 +19,9 @@
 #include "lib/bdev/iscsi_impl.h"
 #include "lib/scsi/pr.h"
 
-#define SILENCE_MS 2000	  /* of the kernel's device, after which the watch tests the portals */
-#define IDLE_PING_MS 5000 /* between pings if there is no relay */
+#define SILENCE_MS 2000			   /* of the kernel's device, after which the watch tests the portals */
+#define IDLE_PING_MS 5000		   /* between pings if there is no relay */
+#define KEY_CHECK_MS (IDLE_PING_MS - 1000) /* so each of those pings starts one */
 
 static unsigned count_sessions(const struct disk_session *list, unsigned n, enum disk_session_state state)
 {
@@ -239,6 +240,9 @@ static void ping_done(struct csv_io *io, enum csv_err err)
 	/* While the gate is shut, a check may be running, and one more would keep it from ending. */
 	if (d->route.ping_counts && d->guard.has_owner && !d->shut)
 		csv_disk_suspect_path(d, err, d->route.ping_ms);
+	d->key_due = d->route.ping_counts && err == CSV_OK && csv_mono_ms() - d->key_seen_ms >= KEY_CHECK_MS;
+	if (d->key_due)
+		pthread_cond_broadcast(&d->changed);
 	d->route.ping_counts = false;
 	d->route.ping_failed = err != CSV_OK;
 	d->route.ping_ms = 0;

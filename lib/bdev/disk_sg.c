@@ -333,7 +333,7 @@ static void look(struct disk_dev *d)
 	 * such a path unnoticed.
 	 */
 	if (l->multipath || !kernel_sends_flushes(l->rdev))
-		d->drops_flushes = true;
+		d->dev.drops_flushes = true;
 	/* The one path of a plain disk stays what it is. */
 	if (l->multipath || !l->n) {
 		drop_paths(l);

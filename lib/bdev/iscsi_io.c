@@ -12,8 +12,6 @@
 #include "lib/bdev/iov.h"
 #include "lib/bdev/iscsi_impl.h"
 
-#define ASC_INVALID_OPCODE 0x2000
-#define ASC_INVALID_FIELD 0x2400
 #define CDB_FUA 0x08 /* in byte 1 of WRITE (16) */
 
 static void io_cb(struct iscsi_context *ctx, int status, void *data, void *arg);
@@ -289,7 +287,7 @@ static void conflict(struct iscsi_cmd *cmd)
 static void refused(struct iscsi_cmd *cmd, const struct csv_scsi_cmd *answer, enum csv_err err)
 {
 	struct iscsi_dev *d = cmd->d;
-	bool unsupported = answer->asc == ASC_INVALID_OPCODE || answer->asc == ASC_INVALID_FIELD;
+	bool unsupported = csv_scsi_unsupported(answer);
 
 	if (cmd->op == CSV_IO_DISCARD) {
 		cmd_end(cmd, CSV_OK); /* a hint */
@@ -354,8 +352,7 @@ static void answered(struct iscsi_cmd *cmd, const struct csv_scsi_cmd *answer)
 	unsigned delay_ms;
 
 	csv_iscsi_note_events(d, rule);
-	/* The target may have thrown away what it could not write, and then the next try succeeds (J4). */
-	if (cmd->op == CSV_IO_FLUSH && rule->action == CSV_ACT_RETRY && rule->key != CSV_SENSE_UNIT_ATTENTION)
+	if (cmd->op == CSV_IO_FLUSH && csv_scsi_flush_may_discard(rule))
 		csv_bdev_generation_bump(&d->dev);
 	if (cmd->nvec > 0 && answer->status == CSV_SAM_GOOD && answer->residual > 0)
 		skip_transferred(cmd, answer);

@@ -19,12 +19,6 @@
 
 struct keep_dev;
 
-enum keep_mode {
-	KEEP_MODE_UNKNOWN,   /* no answer now; a reserved LUN answers only hosts that are registered */
-	KEEP_MODE_CACHE,     /* WCE=1, or a device that cannot tell */
-	KEEP_MODE_THROUGH,   /* WCE=0 */
-};
-
 struct keep_req {
 	struct csv_list link; /* waiting, or writing */
 	struct keep_dev *k;
@@ -35,6 +29,7 @@ struct keep_req {
 	_Atomic unsigned parts; /* of those that have not ended: the request below, and the filling of `staged` */
 	enum csv_err result;  /* of the request below */
 	uint64_t covers;      /* flush: keep_dev.seq when it was sent */
+	bool dropped;         /* flush or FUA: the device below may drop it, because the LUN had no cache */
 	unsigned tries;       /* flush: how often a cache loss has made it worthless */
 	enum csv_err err;     /* of a waiting request that is to fail without being sent */
 };
@@ -79,9 +74,5 @@ void *keep_thread(void *arg);
 /* Before the thread starts: the store holds what a predecessor has left. */
 void keep_inherit(struct keep_dev *k);
 void keep_take_over(struct csv_bdev *dev);
-
-/* ---- keep_mode.c ---- */
-/* Asks the LUN, and waits. */
-enum keep_mode keep_ask_mode(struct csv_bdev *dev);
 
 #endif

@@ -21,7 +21,8 @@
  *
  * A write-through LUN needs no copies, but its setting can change without notice.  So writes without a copy count as
  * durable only after a flush, or after the LUN has said again that it has no cache; it is asked once a second.  If it
- * turns up with a cache after a possible loss, such writes may be gone, and the device fails for good.
+ * turns up with a cache after a possible loss, such writes may be gone, and the device fails for good.  A flush or FUA
+ * that the kernel drops does not count.
  */
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -30,6 +31,7 @@
 #include "lib/base/log.h"
 #include "lib/base/loop.h"
 #include "lib/bdev/keep_impl.h"
+#include "lib/scsi/lu.h"
 
 #define TICK_NS 1000000000ull
 #define SHRINK_TICKS 30u /* guests write in bursts, and each fresh page costs a page fault */
@@ -43,6 +45,11 @@ static void part_done(struct keep_req *req);
 static bool cache_lost(struct keep_dev *k)
 {
 	return csv_bdev_generation(k->below) != k->generation;
+}
+
+static bool has_unconfirmed(const struct keep_dev *k)
+{
+	return k->unkept > k->confirmed;
 }
 
 static bool modifies(const struct keep_req *req)
@@ -137,6 +144,7 @@ static void send_unlock(struct keep_dev *k, struct keep_req *req)
 	k->inflight++;
 	k->reserved += req->pages;
 	req->covers = k->seq;
+	req->dropped = k->write_through && !k->unsure && k->below->drops_flushes;
 	if (modifies(req)) {
 		csv_list_push_back(&k->writing, &req->link);
 		count_zones(k, &req->io, 1);
@@ -163,7 +171,8 @@ static void answer_unlock(struct keep_dev *k, struct keep_req *req, enum csv_err
 	if (err != CSV_OK && (req->io.op == CSV_IO_WRITE || req->io.op == CSV_IO_FLUSH))
 		k->had_error = true;
 	if (!user) {
-		k->own_flushing = k->want_flush = false;
+		k->own_flushing = false;
+		k->want_flush = err == CSV_OK && !k->write_through && has_unconfirmed(k);
 		if (err != CSV_OK)
 			fail_dependents(k, err);
 	}
@@ -174,11 +183,6 @@ static void answer_unlock(struct keep_dev *k, struct keep_req *req, enum csv_err
 	}
 }
 
-static bool has_unconfirmed(const struct keep_dev *k)
-{
-	return k->unkept > k->confirmed;
-}
-
 static void write_notes(struct keep_dev *k)
 {
 	atomic_store_explicit(&k->store.notes->lost, k->lost, memory_order_release);
@@ -187,12 +191,15 @@ static void write_notes(struct keep_dev *k)
 
 static void wrote(struct keep_dev *k, struct keep_req *req)
 {
+	bool fua = req->io.flags & CSV_IO_FUA;
+
 	k->seq++;
-	if (req->io.flags & CSV_IO_FUA) {
+	if (fua && !req->dropped) {
 		keep_store_drop_range(&k->store, req->io.off, req->io.len);
-	} else if (k->write_through && !k->unsure && !cache_lost(k)) {
+	} else if (fua || (k->write_through && !k->unsure && !cache_lost(k))) {
 		keep_store_drop_range(&k->store, req->io.off, req->io.len);
 		k->unkept = k->seq;
+		k->want_flush |= !k->write_through;
 		write_notes(k);
 	} else {
 		keep_store_put(&k->store, &req->io, k->seq, &req->staged);
@@ -211,8 +218,10 @@ static bool flushed(struct keep_dev *k, struct keep_req *req, enum csv_err *err)
 		*err = CSV_IO;
 		return ++req->tries == FLUSH_TRIES;
 	}
+	if (req->dropped && !k->write_through)
+		return false;
 	keep_store_drop_until(&k->store, req->covers);
-	if (k->confirmed < req->covers)
+	if (k->confirmed < req->covers && !req->dropped)
 		k->confirmed = req->covers;
 	write_notes(k);
 	return true;
@@ -329,20 +338,20 @@ void keep_submit(struct csv_bdev *dev, struct csv_io *io)
 static void ask_cache_mode(struct keep_dev *k)
 {
 	uint64_t seq = k->seq;
-	enum keep_mode mode;
+	enum csv_cache_mode mode;
 
 	pthread_mutex_unlock(&k->lock);
-	mode = keep_ask_mode(k->below);
+	mode = csv_lu_cache_mode(k->below);
 	pthread_mutex_lock(&k->lock);
-	k->unsure = mode == KEEP_MODE_UNKNOWN;
+	k->unsure = mode == CSV_CACHE_UNKNOWN;
 	if (k->unsure)
 		return;
-	if (mode == KEEP_MODE_THROUGH && k->write_through)
+	if (mode == CSV_CACHE_OFF && k->write_through)
 		k->confirmed = k->confirmed > seq ? k->confirmed : seq;
 	else if (k->suspect)
 		k->lost = true;
 	k->suspect = false;
-	k->write_through = mode == KEEP_MODE_THROUGH;
+	k->write_through = mode == CSV_CACHE_OFF;
 	k->want_flush |= !k->write_through && has_unconfirmed(k);
 	write_notes(k);
 }
@@ -422,16 +431,12 @@ static bool step(struct keep_dev *k)
 /* Once a second.  `idle`: for how many ticks nothing has been written. */
 static void tick(struct keep_dev *k, unsigned idle)
 {
-	bool was_through = k->write_through;
-
 	if (idle >= SHRINK_TICKS)
 		keep_store_shrink(&k->store);
 	if (k->closing || csv_bdev_stopped(&k->dev))
 		return;
-	if (k->suspect || (k->unsure && !idle) || (k->write_through && (!idle || has_unconfirmed(k))))
+	if (k->suspect || (k->unsure && !idle) || (k->write_through && has_unconfirmed(k)))
 		ask_cache_mode(k);
-	/* A kernel disk has sent no flush since the cache was switched on. */
-	k->want_flush |= was_through && !k->write_through;
 }
 
 /* ---- after a crash of csvfs (C3) ------------------------------------------------------------------- */

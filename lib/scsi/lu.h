@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The name by which a logical unit tells itself from all others (SPC-4 7.8.6, device identification page). */
+/* What a logical unit reports of itself: its name (SPC-4 7.8.6, device identification page) and its cache mode. */
 #ifndef CSV_LIB_LU_H
 #define CSV_LIB_LU_H
 
@@ -21,5 +21,8 @@ void csv_lu_parse(const uint8_t *page, size_t len, char *name);
  * target without the page.  OK, or UNREACH: not answered.
  */
 enum csv_err csv_lu_name(struct csv_bdev *dev, char *name);
+
+/* Asks the device, waits, and records the answer in dev->cache_mode. */
+enum csv_cache_mode csv_lu_cache_mode(struct csv_bdev *dev);
 
 #endif

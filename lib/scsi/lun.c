@@ -248,22 +248,29 @@ static enum csv_err real_may_take(const char *id, uint64_t key, struct csv_why *
 	return on_device(id, key, why, csv_lun_may_take);
 }
 
-static enum csv_err real_take(const char *id, uint64_t key, struct csv_why *why)
+/* `renewed`: NULL for the first taking. */
+static enum csv_err take_or_renew(const char *id, uint64_t key, bool *renewed, struct csv_why *why)
 {
-	return on_device(id, key, why, csv_lun_take);
-}
-
-static enum csv_err real_renew(const char *id, uint64_t key, bool *renewed, struct csv_why *why)
-{
+	char path[PATH_MAX];
 	struct csv_bdev *dev;
 	enum csv_err err = csv_lun_open(id, one_path(key), &dev, why);
 
-	*renewed = false;
+	if (renewed)
+		*renewed = false;
 	if (err)
 		return err;
-	err = csv_lun_renew(dev, key, renewed, why);
+	err = renewed ? csv_lun_renew(dev, key, renewed, why) : csv_lun_take(dev, key, why);
+	if (!err)
+		err = csv_lun_find("/sys", id, path, why);
+	if (!err)
+		err = csv_lun_enable_flushes("/sys", path + strlen("/dev/"), dev, why);
 	csv_bdev_close(dev);
 	return err;
+}
+
+static enum csv_err real_take(const char *id, uint64_t key, struct csv_why *why)
+{
+	return take_or_renew(id, key, NULL, why);
 }
 
 static enum csv_err real_release(const char *id, uint64_t key, struct csv_why *why)
@@ -283,6 +290,6 @@ const struct csv_lun_ops csv_lun_real = {
 	.unused = real_unused,
 	.may_take = real_may_take,
 	.take = real_take,
-	.renew = real_renew,
+	.renew = take_or_renew,
 	.release = real_release,
 };

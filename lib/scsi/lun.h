@@ -4,6 +4,7 @@
  *
  *	lun_id.c   what a LUN is called, and which device of this node it is
  *	lun.c      who may write to it, by persistent reservations
+ *	lun_flush.c  makes the kernel send it the VM's flushes
  *
  * The VM's I/O does not cross csvfs: what keeps a node out is the target alone.  Whoever is registered may write.  A
  * taker's key bears an epoch that grows with each taker (that of the lease, fs/lease/lease.h), so a key tells by itself
@@ -74,6 +75,12 @@ enum csv_err csv_lun_renew(struct csv_bdev *dev, uint64_t key, bool *renewed, st
 /* Gives the right back, with the reservation if nobody else is registered. OK as well if it has gone already. */
 enum csv_err csv_lun_release(struct csv_bdev *dev, uint64_t key, struct csv_why *why);
 
+/*
+ * After this node has taken the LUN: makes sure that the kernel's device `disk` (sdX or dm-N in `sys`) passes flushes on,
+ * unless the LUN has no write cache.  After an error, a VM's flushed writes may not be durable.
+ */
+enum csv_err csv_lun_enable_flushes(const char *sys, const char *disk, struct csv_bdev *dev, struct csv_why *why);
+
 /* ---- the same by the LUN's name, on this node's device ---- */
 /*
  * Finds and opens it, and asks it whether it still is that LUN: what the kernel remembers may be older than a change at the
@@ -88,7 +95,7 @@ enum csv_err csv_lun_open(const char *id, bool one_path, struct csv_bdev **dev, 
  */
 enum csv_err csv_lun_unused(const char *path, struct csv_why *why);
 
-/* What fs/lease needs of all this; tests have one of their own. All block. */
+/* What fs/lease needs of all this; tests have one of their own. All block.  take and renew also enable flushes. */
 struct csv_lun_ops {
 	enum csv_err (*unused)(const char *id, struct csv_why *why);
 	enum csv_err (*may_take)(const char *id, uint64_t key, struct csv_why *why);

@@ -17,7 +17,6 @@
 #define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
 #define EXCLUSIVE_ACCESS 3
 #define EXCLUSIVE_ACCESS_ALL_REG 8
-#define SYNCHRONIZE_CACHE 0x35
 #define VALID_TYPES (1u << 1 | 1u << 3 | 1u << 5 | 1u << 6 | 1u << 7 | 1u << 8)
 #define REPAIR_TRIES 3 /* the memory may change between two commands */
 
@@ -71,7 +70,7 @@ enum csv_err csv_pr_tgtd_repair(struct csv_scsi_port *port, uint64_t key)
 /* tgt reports only four bits of the type, so a flush shows what it does to a write. */
 bool csv_pr_tgtd_is_blocked(struct csv_scsi_port *port)
 {
-	struct csv_scsi_cmd flush = { .cdb = { SYNCHRONIZE_CACHE }, .cdb_len = 10 };
+	struct csv_scsi_cmd flush = { .cdb = { CSV_OP_SYNC_CACHE10 }, .cdb_len = 10 };
 	struct csv_pr_status st;
 
 	return csv_pr_status(port, &st) == CSV_OK && st.maker_freed &&

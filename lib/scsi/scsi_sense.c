@@ -4,6 +4,9 @@
 
 #include "lib/scsi/scsi.h"
 
+#define ASC_INVALID_OPCODE 0x2000
+#define ASC_INVALID_FIELD 0x2400
+
 #define RETRIES 40
 #define RETRIES_AT_ONCE 4 /* unit attentions come in small queues, and each try takes one */
 
@@ -116,6 +119,17 @@ const struct csv_scsi_rule *csv_scsi_rule(const struct csv_scsi_cmd *cmd)
 bool csv_scsi_is_reset(const struct csv_scsi_rule *rule)
 {
 	return rule->key == CSV_SENSE_UNIT_ATTENTION && rule->asc >> 8 == 0x29 && rule->asc_mask == 0xffff;
+}
+
+bool csv_scsi_unsupported(const struct csv_scsi_cmd *cmd)
+{
+	return csv_scsi_rule(cmd)->action == CSV_ACT_REFUSED &&
+	       (cmd->asc == ASC_INVALID_OPCODE || cmd->asc == ASC_INVALID_FIELD);
+}
+
+bool csv_scsi_flush_may_discard(const struct csv_scsi_rule *rule)
+{
+	return rule->action == CSV_ACT_FAIL || (rule->action == CSV_ACT_RETRY && rule->key != CSV_SENSE_UNIT_ATTENTION);
 }
 
 /* SPC-4 4.5.1: response codes 70h and 71h have the fixed format, 72h and 73h descriptors; the odd ones are deferred. */

@@ -49,6 +49,11 @@ const struct csv_scsi_rule *csv_scsi_rule_at(unsigned i);
 /* True for the unit attentions that a LOGICAL UNIT RESET causes. */
 bool csv_scsi_is_reset(const struct csv_scsi_rule *rule);
 
+/* True if the target does not know the command, or one of its fields. */
+bool csv_scsi_unsupported(const struct csv_scsi_cmd *cmd);
+/* True if a flush with this answer may have discarded what it could not write, so that the next one succeeds (J4). */
+bool csv_scsi_flush_may_discard(const struct csv_scsi_rule *rule);
+
 /* Sets key, asc and deferred from `len` bytes of sense data.  Missing or malformed data counts as NO SENSE. */
 void csv_scsi_parse_sense(struct csv_scsi_cmd *cmd, const uint8_t *sense, size_t len);
 

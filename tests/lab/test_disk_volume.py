@@ -162,7 +162,7 @@ _MULTIPATH = """
 set -e
 modprobe -a dm_multipath dm_service_time
 record() { iscsiadm -m node -T "$target" -p "$portal" "$@" >&2; }
-target=$0 portal=$1
+target=$0 portal=$1 lun=${2:-1}
 record -o new
 record -o update -n node.session.timeo.replacement_timeout -v 1
 record -o update -n 'node.conn[0].timeo.noop_out_interval' -v 1
@@ -170,14 +170,14 @@ record -o update -n 'node.conn[0].timeo.noop_out_timeout' -v 1
 record --login
 paths=
 for try in $(seq 600); do
-    paths=$(for disk in /sys/class/iscsi_session/session*/device/target*/*:*:*:1/block/sd*; do
+    paths=$(for disk in /sys/class/iscsi_session/session*/device/target*/*:*:*:$lun/block/sd*; do
         [ "$(cat "$disk/../../../../iscsi_session/session"*/targetname)" = "$0" ] && cat "$disk/dev"
     done)
     [ "$(echo "$paths" | wc -w)" = 2 ] && break
     sleep 0.1
 done
 set -- $paths
-size=$(blockdev --getsz "/dev/csv/lun1")
+size=$(blockdev --getsz "/dev/csv/lun$lun")
 dmsetup create both -u mpath-csv --table "0 $size multipath 1 queue_if_no_path 0 1 1 service-time 0 2 1 $1 1 $2 1" >&2
 dmsetup mknodes both
 echo $paths

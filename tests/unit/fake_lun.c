@@ -167,6 +167,8 @@ static void synchronize_cache(struct fake_path *p, struct csv_scsi_cmd *cmd)
 	lun->syncs++;
 	if (lun->type && !p->key)
 		cmd->status = CSV_SAM_CONFLICT;
+	else if (lun->refuses_sync)
+		check(cmd, CSV_SENSE_ILLEGAL_REQUEST, 0x2000);
 	else if (lun->bad_syncs && lun->bad_syncs--)
 		check(cmd, CSV_SENSE_MEDIUM_ERROR, 0x0c00);
 	else
@@ -205,8 +207,8 @@ static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd
 		compare_and_write(lun, cmd);
 	else if (cmd->cdb[0] == 0x35)
 		synchronize_cache(p, cmd);
-	else if (cmd->cdb[0] == 0x1a && lun->write_through)
-		answer(cmd, (const uint8_t[]){ 6, 0, 0, 0, 0x08, 1, 0 }, 7);
+	else if (cmd->cdb[0] == 0x1a && !lun->no_mode_page)
+		answer(cmd, (const uint8_t[]){ 6, 0, 0, 0, 0x08, 1, lun->write_through ? 0 : 4 }, 7);
 	p->attention = p->dead ? p->attention : 0;
 	pthread_mutex_unlock(&lun->lock);
 	return err;
@@ -342,7 +344,7 @@ void fake_init(struct fake_lun *lun)
 struct csv_bdev *fake_open(struct fake_lun *lun, unsigned n, unsigned npaths, bool cached)
 {
 	struct fake_host *h = &lun->host[n];
-	struct disk_paths paths = { .look = look, .close = close_paths, .data = h };
+	struct disk_paths paths = { .look = look, .close = close_paths, .data = h, .rdev = lun->pinged };
 
 	memset(h, 0, sizeof(*h));
 	h->lun = lun;

@@ -1,119 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The back end of the kernel's disks on a LUN in memory: reservations, the way back, flushes that count. */
-#include <pthread.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stdatomic.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
-#include <cmocka.h>
-
-#include "lib/bdev/keep_impl.h"
-#include "lib/scsi/pr.h"
-#include "tests/unit/fake_lun.h"
-
-#define TYPE CSV_PR_WRITE_EXCLUSIVE_ALL_REG
-#define SLOT 1u /* + number of the host */
-#define ALIVE 'A'
-#define FENCED 'F'
-#define WAIT_MS 25000
-
-static struct fake_lun lun;
-
-struct node {
-	unsigned n;
-	uint64_t key;
-	struct csv_bdev *dev;
-	atomic_int judged, paused, online, failed, fenced;
-};
-
-static enum csv_slot_verdict judge(void *arg, const void *block)
-{
-	struct node *n = arg;
-
-	n->judged++;
-	return *(const char *)block == FENCED ? CSV_VERDICT_FENCED : CSV_VERDICT_ALIVE;
-}
-
-static void on_state(void *arg, enum csv_path_state state, const char *reason)
-{
-	struct node *n = arg;
-
-	n->paused += state == CSV_PATH_PAUSED;
-	n->online += state == CSV_PATH_ONLINE;
-	n->failed += state == CSV_PATH_FAILED;
-	n->fenced += state == CSV_PATH_FENCED;
-}
-
-/* True once `got` is at least `want`. */
-static bool reached(const atomic_int *got, int want)
-{
-	for (int i = 0; i < WAIT_MS && *got < want; i++)
-		usleep(1000);
-	return *got >= want;
-}
-
-static void mark(unsigned n, char c)
-{
-	pthread_mutex_lock(&lun.lock);
-	memset(lun.cache[SLOT + n], c, FAKE_BLOCK);
-	memset(lun.media[SLOT + n], c, FAKE_BLOCK);
-	pthread_mutex_unlock(&lun.lock);
-}
-
-static void node_guard(struct node *n, unsigned timeout_ms)
-{
-	struct csv_bdev_guard guard = {
-		.slot_block = SLOT + n->n,
-		.pr_key = n->key,
-		.judge = judge,
-		.state = on_state,
-		.arg = n,
-		.path_timeout_ms = timeout_ms,
-	};
-
-	n->dev->ops->set_guard(n->dev, &guard);
-}
-
-static void node_open_as(struct node *n, unsigned number, unsigned npaths, unsigned timeout_ms, bool cached)
-{
-	memset(n, 0, sizeof(*n));
-	n->n = number;
-	n->key = 0xa0 + number;
-	n->dev = fake_open(&lun, number, npaths, cached);
-	assert_non_null(n->dev);
-	mark(number, ALIVE);
-	assert_int_equal(n->dev->ops->pr_register(n->dev, n->key), CSV_OK);
-	assert_int_equal(n->dev->ops->pr_reserve(n->dev, n->key, TYPE), CSV_OK);
-	node_guard(n, timeout_ms);
-}
-
-static void node_open(struct node *n, unsigned number, unsigned npaths, unsigned timeout_ms)
-{
-	node_open_as(n, number, npaths, timeout_ms, true);
-}
-
-static void node_close(struct node *n)
-{
-	n->dev->ops->set_guard(n->dev, NULL);
-	csv_bdev_close(n->dev);
-}
-
-static enum csv_err put(struct node *n, unsigned block, char c, unsigned flags)
-{
-	char buf[FAKE_BLOCK];
-
-	memset(buf, c, sizeof(buf));
-	return csv_bdev_write(n->dev, block * FAKE_BLOCK, buf, sizeof(buf), flags);
-}
-
-static char on_media(unsigned block)
-{
-	return (char)lun.media[block][0];
-}
+#include "tests/unit/disk_rig.h"
 
 /* A write that another thread waits for. */
 struct writer {
@@ -148,12 +35,6 @@ static enum csv_err writer_end(struct writer *w)
 {
 	pthread_join(w->thread, NULL);
 	return w->err;
-}
-
-static int setup(void **state)
-{
-	fake_init(&lun);
-	return 0;
 }
 
 static void test_conflict_alive(void **state)
@@ -691,87 +572,6 @@ static void test_reservation_after_unnoticed_restart(void **state)
 	node_close(&b);
 }
 
-/* The kernel takes the LUN for write-through, and drops flushes and FUA. */
-static void open_without_flushes(struct node *n)
-{
-	lun.refuse_aptpl = true;
-	node_open_as(n, 0, 1, WAIT_MS, false);
-}
-
-/* Safety rules: J4 */
-static void test_flush_that_the_kernel_drops(void **state)
-{
-	uint64_t generation;
-	struct node a;
-
-	open_without_flushes(&a);
-	assert_int_equal(put(&a, 10, 'x', 0), CSV_OK);
-	assert_int_not_equal(on_media(10), 'x');
-	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
-	assert_int_equal(on_media(10), 'x');
-	assert_int_equal(put(&a, 11, 'y', CSV_IO_FUA), CSV_OK);
-	assert_int_equal(on_media(11), 'y');
-
-	/* Such a flush shows a lost cache too. */
-	generation = csv_bdev_generation(a.dev);
-	assert_int_equal(put(&a, 12, 'z', 0), CSV_OK);
-	fake_power_cut(&lun);
-	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
-	assert_true(csv_bdev_generation(a.dev) > generation);
-	assert_int_equal(fake_key(&lun, 0, 0), a.key);
-	node_close(&a);
-}
-
-static void test_own_flush_after_a_conflict(void **state)
-{
-	struct node a;
-
-	open_without_flushes(&a);
-	assert_int_equal(put(&a, 10, 'x', 0), CSV_OK);
-	fake_forget_path(&lun, 0, 0);
-	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
-	assert_int_equal(on_media(10), 'x');
-	assert_int_equal(put(&a, 10, 'y', 0), CSV_OK);
-	mark(0, FENCED);
-	fake_preempt(&lun, 0);
-	assert_int_equal(csv_bdev_flush(a.dev), CSV_FENCED);
-	node_close(&a);
-}
-
-static void test_own_flush_fails(void **state)
-{
-	struct node a;
-	uint64_t generation;
-
-	open_without_flushes(&a);
-	generation = csv_bdev_generation(a.dev);
-	lun.bad_syncs = 1;
-	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
-	assert_true(csv_bdev_generation(a.dev) > generation);
-	lun.bad_syncs = UINT32_MAX;
-	assert_int_equal(put(&a, 10, 'x', CSV_IO_FUA), CSV_IO);
-	node_close(&a);
-}
-
-static void test_no_own_flush_without_need(void **state)
-{
-	struct node a, b;
-
-	open_without_flushes(&a);
-	node_open(&b, 1, 1, WAIT_MS);
-	lun.write_through = true;
-	assert_int_equal(keep_ask_mode(a.dev), KEEP_MODE_THROUGH);
-	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
-	lun.write_through = false;
-	assert_int_equal(csv_bdev_flush(b.dev), CSV_OK);
-	assert_int_equal(lun.syncs, 0);
-	assert_int_equal(keep_ask_mode(a.dev), KEEP_MODE_CACHE);
-	assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
-	assert_int_equal(lun.syncs, 1);
-	node_close(&a);
-	node_close(&b);
-}
-
 /* A session of ours was lost with commands, and the target still has it at another port (lib/scsi/pr.h). */
 static void test_end_lost_session(void **state)
 {
@@ -906,10 +706,6 @@ int main(void)
 		cmocka_unit_test_setup(test_fence_on_registered_path, setup),
 		cmocka_unit_test_setup(test_fence, setup),
 		cmocka_unit_test_setup(test_reservation_after_unnoticed_restart, setup),
-		cmocka_unit_test_setup(test_flush_that_the_kernel_drops, setup),
-		cmocka_unit_test_setup(test_own_flush_after_a_conflict, setup),
-		cmocka_unit_test_setup(test_own_flush_fails, setup),
-		cmocka_unit_test_setup(test_no_own_flush_without_need, setup),
 		cmocka_unit_test_setup(test_end_lost_session, setup),
 		cmocka_unit_test_setup(test_fence_by_reset, setup),
 		cmocka_unit_test_setup(test_reservation_waits_for_path, setup),

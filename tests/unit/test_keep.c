@@ -605,13 +605,39 @@ static void test_cache_switched_on(void **state)
 	assert_true(has(t.medium, 0, PAGE, 'b'));
 }
 
-/* A kernel disk does not pass these flushes on until csvfs knows of the cache. */
+/* A kernel disk does not pass this flush on until csvfs knows of the cache. */
 static void test_cache_switched_on_between_flushes(void **state)
 {
+	t.dev.drops_flushes = true;
 	t.write_through = false;
 	assert_ok(put(0, PAGE, 'a', 0));
 	assert_ok(csv_bdev_flush(dev));
 	WAIT_FOR(!status().write_through && t.flushes == 2);
+}
+
+/* The loss comes before csvfs knows of the cache.  It must not go unnoticed. */
+static void lose_after_dropped(unsigned flags)
+{
+	t.dev.drops_flushes = true;
+	t.unregistered = true; /* no answer confirms the write meanwhile */
+	assert_ok(put(0, PAGE, 'a', flags));
+	if (!flags)
+		assert_ok(csv_bdev_flush(dev));
+	t.write_through = false;
+	lose(true);
+	t.unregistered = false;
+	WAIT_FOR(status().lost);
+	assert_int_equal(csv_bdev_flush(dev), CSV_IO);
+}
+
+static void test_loss_after_a_dropped_flush(void **state)
+{
+	lose_after_dropped(0);
+}
+
+static void test_loss_after_a_dropped_fua(void **state)
+{
+	lose_after_dropped(CSV_IO_FUA);
 }
 
 /* Nothing is unconfirmed when the LUN comes back with a cache, so no harm is done. */
@@ -755,6 +781,8 @@ int main(void)
 		UNCACHED(test_memory_that_changes_in_flight),
 		UNCACHED(test_cache_switched_on),
 		UNCACHED(test_cache_switched_on_between_flushes),
+		UNCACHED(test_loss_after_a_dropped_flush),
+		UNCACHED(test_loss_after_a_dropped_fua),
 		UNCACHED(test_back_with_cache),
 		UNCACHED(test_no_answer_for_a_while),
 		UNCACHED(test_cache_switched_on_and_lost),

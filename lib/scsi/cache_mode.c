@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Whether a LUN has a write cache: the WCE bit of the caching mode page (SBC-3 6.5.5). */
-#include "lib/bdev/keep_impl.h"
+#include "lib/scsi/lu.h"
 #include "lib/scsi/scsi.h"
 
 #define MODE_SENSE_6 0x1a
@@ -9,16 +9,18 @@
 #define WCE 0x04
 
 /* The page follows a header of four bytes and the block descriptors, which some targets send unasked (SPC-4 7.5.5). */
-static bool says_write_through(const uint8_t *data, size_t len)
+static enum csv_cache_mode parse(const uint8_t *data, size_t len)
 {
 	size_t page = 4 + (size_t)data[3];
 
 	if (len > (size_t)data[0] + 1)
 		len = (size_t)data[0] + 1;
-	return page + 3 <= len && (data[page] & 0x7f) == CACHING_PAGE && !(data[page + 2] & WCE);
+	if (page + 3 > len || (data[page] & 0x7f) != CACHING_PAGE)
+		return CSV_CACHE_NO_PAGE;
+	return data[page + 2] & WCE ? CSV_CACHE_ON : CSV_CACHE_OFF;
 }
 
-static enum keep_mode ask(struct csv_bdev *dev)
+static enum csv_cache_mode ask(struct csv_bdev *dev)
 {
 	uint8_t data[192] = { 0 };
 	struct csv_scsi_cmd cmd = {
@@ -29,20 +31,20 @@ static enum keep_mode ask(struct csv_bdev *dev)
 	};
 
 	if (!dev->ops->scsi)
-		return KEEP_MODE_CACHE;
+		return CSV_CACHE_NO_PAGE;
 	if (dev->ops->scsi(dev, &cmd) != CSV_OK)
-		return KEEP_MODE_UNKNOWN;
+		return CSV_CACHE_UNKNOWN;
 	if (cmd.status == CSV_SAM_GOOD)
-		return says_write_through(data, cmd.moved) ? KEEP_MODE_THROUGH : KEEP_MODE_CACHE;
+		return parse(data, cmd.moved);
 	if (cmd.status == CSV_SAM_CHECK_CONDITION && cmd.key == CSV_SENSE_ILLEGAL_REQUEST)
-		return KEEP_MODE_CACHE;
-	return KEEP_MODE_UNKNOWN;
+		return CSV_CACHE_NO_PAGE;
+	return CSV_CACHE_UNKNOWN;
 }
 
-enum keep_mode keep_ask_mode(struct csv_bdev *dev)
+enum csv_cache_mode csv_lu_cache_mode(struct csv_bdev *dev)
 {
-	enum keep_mode mode = ask(dev);
+	enum csv_cache_mode mode = ask(dev);
 
-	dev->has_no_cache = mode == KEEP_MODE_THROUGH;
+	dev->cache_mode = mode;
 	return mode;
 }
