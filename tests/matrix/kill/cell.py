@@ -160,12 +160,12 @@ def play_on(scene, heirs, entry, before):
     """Nobody is fenced; a handoff that was prepared can be committed."""
     entry["folder_ms"] = entry["resume_ms"] = owner_goes_on(scene, heirs)
     heirs.close()
-    if not scene.row.slow:
+    if not scene.row.commits_first:
         scene.row.repair(scene)
     if scene.handoff:
         entry["handoff"], wrote = scene.handoff.commit()
         require(wrote == (entry["handoff"] == "moved"), f"the handoff is {entry['handoff']}, the destination wrote: {wrote}")
-    if scene.row.slow:
+    if scene.row.commits_first:
         scene.row.repair(scene)
     if scene.handoff:
         scene.handoff.finish()

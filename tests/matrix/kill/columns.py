@@ -68,6 +68,10 @@ class Prepared:
         self.armed = Agent(self.destination, seconds=scene.bed.seconds)
         self.id = self.csvadm(self.source, "prepare", scene.image, "--to", self.destination.name)["id"]
         self.armed.open("armed", scene.image, "O_RDWR")
+        if not scene.row.slow:
+            self.begin_write()
+
+    def begin_write(self):
         self.armed.begin("pwrite", "armed", "armed", ARMED_AT)
 
     def csvadm(self, node, *words, codes=(0,)):
@@ -95,6 +99,8 @@ class Prepared:
 
     def commit(self):
         """The source lives: (outcome, whether the destination could write)."""
+        if self.scene.row.slow:
+            self.begin_write()
         told = self.csvadm(self.source, "commit", self.id, codes=(0, 10))
         return told["outcome"], self.waiter_wrote()
 

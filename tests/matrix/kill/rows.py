@@ -37,7 +37,8 @@ class Row:
     gives_up = False   # nobody puts the victim out but it itself, if the fault lasts for long enough
     within_ms = None   # time limit of a handoff's commit
     reloads = False    # it begins with a reload, which a node refuses during a handoff
-    slow = False       # fault and repair can outlast the 30 s that a handoff's destination waits, so the commit comes between
+    slow = False       # the fault can outlast the 30 s that a handoff's destination waits, so its write begins later
+    commits_first = False  # a handoff is committed before the repair
 
     def __init__(self, name, text):
         self.name, self.text = name, text
@@ -169,7 +170,7 @@ class LinkCut(Row):
 class PathRedirected(Row):
     """The victim's storage cable is pulled. The nodes have migration addresses, so another one relays its I/O (F7)."""
 
-    goes_on = True
+    goes_on = slow = True
 
     @contextlib.contextmanager
     def setting(self, cluster, victim):
@@ -200,8 +201,6 @@ class PathRedirected(Row):
 
 
 class RelayLost(PathRedirected):
-    slow = True
-
     def strike(self, scene):
         relay = self.cut(scene)
         scene.mark()
@@ -210,7 +209,7 @@ class RelayLost(PathRedirected):
 
 
 class RedirectedCsvfsCrashed(PathRedirected):
-    slow = True
+    commits_first = True
 
     def strike(self, scene):
         self.cut(scene)
@@ -219,7 +218,7 @@ class RedirectedCsvfsCrashed(PathRedirected):
 
 
 class RedirectedNodeFrozen(PathRedirected):
-    goes_on = False
+    goes_on = slow = False
     expels = wakes = True
 
     def strike(self, scene):
