@@ -169,6 +169,9 @@ def play_on(scene, heirs, entry, before):
         scene.row.repair(scene)
     if scene.handoff:
         scene.handoff.finish()
+    if scene.cloner:  # SIGKILL would leave its current clone running, and the mount in use.
+        scene.cloner.child.terminate()
+        scene.cluster.wait_until("the last clone to end", scene.cloner.failed, scene.bed.seconds)
     scene.acked = {load: load.recorder.acked() for load in scene.loads}
     settle(scene, {})
     nothing_lost(scene, scene.heirs_nodes[0], scene.acked)

@@ -52,7 +52,9 @@ class Lockless(Column):
 class Clones(Column):
     """The victim clones its image and deletes the clone before, again and again. So it has the counts."""
 
-    LOOP = 'for n in $(seq 40); do "$0" clone --thin "$1" "$1.$n" && rm -f "$1.$((n - 1))" || exit; echo $n; done'
+    # With a trap, the shell lets its current command finish before it acts on SIGTERM.
+    LOOP = ('trap exit TERM; '
+            'for n in $(seq 40); do "$0" clone --thin "$1" "$1.$n" && rm -f "$1.$((n - 1))" || exit; echo $n; done')
 
     def start(self, scene):
         super().start(scene)
