@@ -2,7 +2,9 @@
 """Faults of nodes, as the others and as the target see them."""
 import subprocess
 
-from harness import procs
+import pytest
+
+from harness import faults, procs
 from harness.wait import PATIENCE_S
 
 ALL = ["n1", "n2", "n3"]
@@ -90,3 +92,39 @@ def test_start_behind_a_cut(bare_cluster):
     bare_cluster.net_cut("n3")
     bare_cluster.start("n3")
     bare_cluster.wait_members(["n3"], ["n3"], NOTICE_S, quorate=False)
+
+
+def hears(cluster, listener, sender, net="clus", size=100, count=1):
+    """How many of these datagrams arrive. The neighbours are static, because ARP needs both directions."""
+    to, source = cluster.target if listener == "tgt" else cluster.node(listener), cluster.node(sender)
+    host = cluster.target.portal[0] if listener == "tgt" else to.address(net)
+    mac = to.run(["ip", "-brief", "link", "show", f"{net}0"]).stdout.split()[2]
+    source.run(["ip", "neigh", "replace", host, "lladdr", mac, "dev", f"{net}0", "nud", "reachable"])
+
+    def arrived():
+        return int(to.run(["nstat", "-asz", "UdpNoPorts"]).stdout.split()[2])
+
+    before = arrived()
+    source.run(["bash", "-c", f"for i in {{1..{count}}}; do printf %{size}s >/dev/udp/{host}/9; done"])
+    return arrived() - before
+
+
+@pytest.mark.parametrize("fault, nodes, lost", [
+    (faults.mute, ["n1"], {("n2", "n1"), ("n3", "n1")}),
+    (faults.deafen, ["n1"], {("n1", "n2")}),
+    (faults.separate, ["n1", "n2"], {("n1", "n2"), ("n2", "n1")})], ids=["mute", "deafen", "separate"])
+def test_a_cut_drops_only_its_direction(bare_cluster, fault, nodes, lost):
+    ways = [("n1", "n2"), ("n2", "n1"), ("n3", "n1")]
+    fault(bare_cluster, *nodes)
+    assert {way for way in ways if not hears(bare_cluster, *way)} == lost
+    faults.end(bare_cluster)
+    assert all(hears(bare_cluster, *way) for way in lost)
+
+
+def test_lossy_link_and_large_frames(bare_cluster):
+    faults.lose_frames(bare_cluster, "n1")
+    faults.drop_large_frames(bare_cluster, "n1")
+    assert 100 < hears(bare_cluster, "n2", "n1", count=200) < 200
+    assert [hears(bare_cluster, "tgt", "n1", "stor", size) for size in (600, 1010)] == [1, 0]
+    bare_cluster.heal()
+    assert hears(bare_cluster, "tgt", "n1", "stor", 1010)

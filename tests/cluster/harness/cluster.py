@@ -4,7 +4,7 @@ import json
 import os
 from concurrent.futures import ThreadPoolExecutor
 
-from . import corosync, csvfs, fabric, initiator, logs, teardown
+from . import corosync, csvfs, fabric, faults, initiator, logs, teardown
 from .errors import HarnessError
 from .instance import MOUNT_POINT, VOLUME, Instance
 from .lio import LioTarget
@@ -29,7 +29,7 @@ class Cluster:
     nodes     how many nodes, named n1, n2, ...
     lun_size  size of each LUN: bytes or text with K, M, G, T (binary)
     luns      how many LUNs the target offers, numbered from 1
-    token_ms  corosync's token time-out; a death shows after 2.2 times this
+    token_ms  corosync's token time-out; a death shows after 2.2 times this. None: corosync's own defaults
     use_csvfs whether csvlockd runs and the volume is formatted and mounted
     target    a name from TARGETS; the default is CSV_TARGET, or else tgt
     """
@@ -302,6 +302,7 @@ class Cluster:
 
         A node whose volume has failed (it was fenced, say) is killed and started anew.
         """
+        faults.end(self)
         self.target.thaw()
         self.target.start()
         for name, up in fabric.links(self.instance).items():

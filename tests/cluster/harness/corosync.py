@@ -17,10 +17,12 @@ totem {{
     cluster_name: {cluster}
     transport: knet
     keyfile: {key}
-    token: {token}
+{token}{options}{link}}}
+"""
+_TOKEN = """\
+    token: {}
     # Without this each node beyond two adds 650 ms to the time in which a death is noticed.
     token_coefficient: 0
-{options}{link}}}
 """
 
 # No real-time scheduling and no cgroup move: the test bed has no right to either.
@@ -49,7 +51,8 @@ def make_key(path):
 def config_text(cluster, number):
     """corosync.conf of node `number`; all differ only in their own paths."""
     node = cluster.node(number)
-    text = _TOTEM.format(cluster=cluster.instance.name, key=cluster.key_file, token=cluster.token_ms,
+    token = "" if cluster.token_ms is None else _TOKEN.format(cluster.token_ms)
+    text = _TOTEM.format(cluster=cluster.instance.name, key=cluster.key_file, token=token,
                          options=option_lines(cluster.totem_options), link=link_text(cluster.link_options))
     text += "nodelist {\n"
     for other in cluster.nodes:

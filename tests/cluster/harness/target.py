@@ -3,7 +3,7 @@
 import abc
 import contextlib
 import os
-import os
+import struct
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -108,6 +108,8 @@ class Target(Box, abc.ABC):
         """Preloads the libraries that have been built, unless the caller has set up the one for hold_write()."""
         write = HeldWrite(self.dir)
         write.used.touch()
+        with open(self.delay_file, "ab") as file:
+            file.truncate(4)
         wanted = SLOW_WRITE.exists() and "SLOW_WRITE" not in os.environ
         paths = ":".join(str(path) for path in (SLOW_WRITE, *libraries) if path.exists())
         preload = ["env", f"LD_PRELOAD={paths}", f"SLOW_WRITE={write.held}"] if wanted else []
@@ -132,11 +134,26 @@ class Target(Box, abc.ABC):
 
     # -- other faults -----------------------------------------------------
 
+    @property
+    def delay_file(self) -> Path:
+        """witness/slow-write.c describes it."""
+        return self.dir / "held.delay"
+
+    def require_slow_write(self) -> None:
+        if SLOW_WRITE.name not in Path(f"/proc/{self.pid_of(self.role)}/maps").read_text():
+            raise HarnessError(f"the target was started without {SLOW_WRITE}; run make build-common")
+
+    def set_delay(self, seconds: float) -> None:
+        """Delays each read, write and flush of the backing store, also after a restart of the target."""
+        if seconds and self.server():
+            self.require_slow_write()
+        with open(self.delay_file, "r+b") as file:
+            file.write(struct.pack("I", round(seconds * 1000)))
+
     @contextlib.contextmanager
     def hold_write(self) -> Iterator[HeldWrite]:
         """The next write that begins with "SLOW" stays in the backing store until it is released. Other I/O passes."""
-        if SLOW_WRITE.name not in Path(f"/proc/{self.pid_of(self.role)}/maps").read_text():
-            raise HarnessError(f"the target was started without {SLOW_WRITE}; run make build-common")
+        self.require_slow_write()
         write = HeldWrite(self.dir)
         write.used.unlink()
         try:

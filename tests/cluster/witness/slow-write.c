@@ -4,16 +4,51 @@
  *
  * A write that begins with "SLOW" is held if it can create the file $SLOW_WRITE.used.  It then creates $SLOW_WRITE, and
  * waits until that is no longer empty.  The file is removed when the write has landed.
+ *
+ * It also makes the whole LUN slow.  $SLOW_WRITE.delay has a 32-bit number of milliseconds, for which each read, write
+ * and flush waits.  The file is mapped, so that a LUN without a delay is as fast as ever.
  */
 #include <fcntl.h>
 #include <limits.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
+
+#define DELAY_STEP_MS 10
+
+static const volatile uint32_t *delay_ms;
+
+__attribute__((constructor)) static void map_delay(void)
+{
+	const char *path = getenv("SLOW_WRITE");
+	char name[PATH_MAX];
+	void *mapped;
+	int fd;
+
+	if (!path)
+		return;
+	snprintf(name, sizeof(name), "%s.delay", path);
+	fd = open(name, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return;
+	mapped = mmap(NULL, sizeof(*delay_ms), PROT_READ, MAP_SHARED, fd, 0);
+	if (mapped != MAP_FAILED)
+		delay_ms = mapped;
+	close(fd);
+}
+
+/* It waits in steps, so that the end of the delay also ends the waits in progress. */
+static void delay(void)
+{
+	for (uint32_t waited = 0; delay_ms && waited < *delay_ms; waited += DELAY_STEP_MS)
+		usleep(DELAY_STEP_MS * 1000);
+}
 
 /* Returns the file's path if this write was held, and otherwise NULL. */
 static const char *hold(const void *buf, size_t n)
@@ -43,6 +78,7 @@ ssize_t pwrite64(int fd, const void *buf, size_t n, off64_t offset)
 {
 	const char *held = hold(buf, n);
 
+	delay();
 	return report_landed(held, syscall(SYS_pwrite64, fd, buf, n, offset));
 }
 
@@ -50,5 +86,24 @@ ssize_t pwritev64(int fd, const struct iovec *iov, int count, off64_t offset)
 {
 	const char *held = count > 0 ? hold(iov->iov_base, iov->iov_len) : NULL;
 
+	delay();
 	return report_landed(held, syscall(SYS_pwritev, fd, iov, count, offset, 0L));
+}
+
+ssize_t pread64(int fd, void *buf, size_t n, off64_t offset)
+{
+	delay();
+	return syscall(SYS_pread64, fd, buf, n, offset);
+}
+
+ssize_t preadv64(int fd, const struct iovec *iov, int count, off64_t offset)
+{
+	delay();
+	return syscall(SYS_preadv, fd, iov, count, offset, 0L);
+}
+
+int fdatasync(int fd)
+{
+	delay();
+	return (int)syscall(SYS_fdatasync, fd);
 }
