@@ -257,7 +257,7 @@ lab-install: setup-lab-install
 # csvfs, the last release, GFS2 and OCFS2 side by side on those machines. ARGS go to tests/lab/bench.
 lab-bench: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory all $(BUILD)/bin/bare-fuse $(BUILD)/bin/virtio-load
-	@tests/compat/build-release 0.2.0 -j$(JOBS)
+	@tests/compat/build-release 0.3.0 -j$(JOBS)
 	@tests/lab/bench $(ARGS)
 
 # Random operations on two mounts of a volume, each compared with a model. SEED=n replays.
@@ -296,7 +296,7 @@ split: setup-cluster
 bench: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/bare-fuse $(BUILD)/bin/virtio-load \
 		$(BUILD)/bin/bare-ring build/lib/mutex-profile.so
-	@tests/compat/build-release 0.2.0 -j$(JOBS)
+	@tests/compat/build-release 0.3.0 -j$(JOBS)
 	@set -f; tests/bench/run $(ARGS)
 
 # What a lock costs, and the messages below it, in the same run.

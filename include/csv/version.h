@@ -3,6 +3,6 @@
 #ifndef CSV_VERSION_H
 #define CSV_VERSION_H
 
-#define CSV_VERSION "0.3.0"
+#define CSV_VERSION "0.4.0"
 
 #endif

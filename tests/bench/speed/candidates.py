@@ -16,7 +16,7 @@ from harness.instance import BIN, MOUNT_POINT, ROOT
 from harness.tgt import TgtTarget
 
 MIB = 1 << 20
-RELEASE, THIS, FILE, BARE, XFS, ISCSI = "0.2.0", "csvfs", "plain file", "bare FUSE", "XFS", "QEMU iSCSI"
+RELEASE, THIS, FILE, BARE, XFS, ISCSI = "0.3.0", "csvfs", "plain file", "bare FUSE", "XFS", "QEMU iSCSI"
 BUILDS = {RELEASE: ROOT / "build" / "compat" / RELEASE / "build" / "bin", THIS: BIN}
 
 

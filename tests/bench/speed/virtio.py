@@ -23,7 +23,7 @@ from harness.instance import BIN
 from harness.wait import wait_until
 from launch import direct, vhost
 
-from .candidates import BARE, BUILDS, FILE, ISCSI, MIB, RELEASE, THIS, Candidate, bare_fuse, bare_threads
+from .candidates import BARE, BUILDS, FILE, ISCSI, MIB, THIS, Candidate, bare_fuse, bare_threads
 from .loads import BLOCK, SEED, Work, measure, process_cpu
 from .rows import FLUSHING, UNFLUSHED, Row, Stage, sync
 from .runner import Case, Sample
@@ -206,7 +206,7 @@ def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
                 ceilings[bounds].append(f"{name}, {variant}" if variant else name)
                 yield Case(name, variant, partial(sample, server, plain, variant, guest), [f"{FILE}, {TUNED}"])
     for each in stage.having(reference, *BUILDS):
-        for variant in (TUNED, DEFAULTS, *{reference: more, RELEASE: []}.get(each.name, [DIRECT])):
+        for variant in (TUNED, DEFAULTS, *(more if each.name == reference else [DIRECT])):
             path = each.path if each.name == ISCSI else stage.image(each)
             guest = stage.cleanup.enter_context(machine(path, variant, each.enter))
             versus = [] if (each.name, variant) == (reference, TUNED) else [f"{reference}, {TUNED}"]
