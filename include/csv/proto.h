@@ -161,12 +161,34 @@ struct csv_msg_lock {
 	uint32_t waiting;           /* LOCK_ITEM: 1: waits, 0: holds */
 	char holder_node[64];
 };
+/* Why a mount is fenced.  X(number, name, text).  The numbers are stored on the LUN. */
+#define CSV_OUT_LIST(X) \
+	X(0, UNKNOWN, "the reason is not known") \
+	X(1, LEFT, "its node has left the cluster") \
+	X(2, SILENT, "its node has left the cluster, and wrote no heartbeat to the LUN") \
+	X(3, ISOLATED, "its node was out of the cluster for longer than isolation_ms") \
+	X(4, NO_LOCKD, "its csvlockd did not return in time") \
+	X(5, GONE, "its csvfs has gone") \
+	X(6, REQUESTED, "its node is to be fenced") \
+	X(7, UNCLEAN, "not clean on disk") \
+	X(8, REPLACED, "the disk knows a later life of it") \
+	X(9, OVER, "it is over on disk") \
+	X(10, FOUND_FENCED, "it found itself fenced") \
+	X(11, STRANGER, "declared by its node, but known to nobody") \
+	X(12, CONFLICT, "it declared a lock that another node has")
+enum csv_out_reason {
+#define CSV_OUT_ENUM(n, name, text) CSV_OUT_##name = n,
+	CSV_OUT_LIST(CSV_OUT_ENUM)
+#undef CSV_OUT_ENUM
+};
+const char *csv_out_reason_text(uint32_t reason); /* a number of a later release counts as UNKNOWN */
+
 struct csv_msg_slot {
 	uint32_t slot;
 	uint32_t incarnation;
 	uint64_t pr_key;
 	uint32_t nodeid;
-	uint32_t reserved;
+	uint32_t reason;            /* FENCE, FENCED: enum csv_out_reason */
 	char node[64];
 };
 struct csv_msg_view {

@@ -18,3 +18,12 @@ bool csv_msg_known(unsigned type)
 {
 	return *csv_msg_name(type) != '?';
 }
+
+const char *csv_out_reason_text(uint32_t reason)
+{
+#define TEXT(n, name, text) [n] = text,
+	static const char *const texts[] = { CSV_OUT_LIST(TEXT) };
+#undef TEXT
+
+	return texts[reason < sizeof(texts) / sizeof(texts[0]) ? reason : CSV_OUT_UNKNOWN];
+}

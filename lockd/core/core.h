@@ -291,7 +291,7 @@ void csv_settle(struct csv_machine *m, struct csv_space *sp);
 
 /* ---- mount.c ---- */
 void csv_mount_node_gone(struct csv_machine *m, uint32_t nodeid);
-void csv_slot_out(struct csv_machine *m, struct csv_space *sp, uint32_t slot, const char *why);
+void csv_slot_out(struct csv_machine *m, struct csv_space *sp, uint32_t slot, enum csv_out_reason why);
 void csv_slot_free(struct csv_machine *m, struct csv_space *sp, uint32_t slot);
 void csv_mount_expect(struct csv_machine *m, struct csv_space *sp);
 void csv_mount_seen_again(struct csv_machine *m);

@@ -119,7 +119,7 @@ bool csv_apply_reattach(struct csv_machine *m, uint32_t sender, struct csv_space
 	if (!sp->verified || unwatched)
 		csv_space_doubt(sp); /* who has looked at the slot table has not looked at it as alive */
 	if (unknown && sp->verified)
-		csv_slot_out(m, sp, slot, "declared by its node, but known to nobody");
+		csv_slot_out(m, sp, slot, CSV_OUT_STRANGER);
 	return true;
 }
 
@@ -173,7 +173,7 @@ bool csv_apply_declare(struct csv_machine *m, uint32_t sender, struct csv_space 
 			continue;
 		csv_act_log(m, CSV_LOG_ERROR, "volume %s: %s lock %llu is declared by node %u, but somebody else's",
 			    sp->name, csv_res_type_name(res.type), (unsigned long long)res.id, sender);
-		csv_slot_out(m, sp, p->slot, "it declared a lock that another node has");
+		csv_slot_out(m, sp, p->slot, CSV_OUT_CONFLICT);
 		break;
 	}
 	return true;

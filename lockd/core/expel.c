@@ -96,7 +96,7 @@ static void expel_from(struct csv_machine *m, struct csv_space *sp, uint32_t nod
 		if (s->life == CSV_LIFE_OUT)
 			s->asked = true;
 		else
-			csv_slot_out(m, sp, i, "its node is to be fenced");
+			csv_slot_out(m, sp, i, CSV_OUT_REQUESTED);
 	}
 	csv_settle(m, sp);
 	csv_space_kick(m, sp);

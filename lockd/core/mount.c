@@ -51,21 +51,25 @@ void csv_mount_node_gone(struct csv_machine *m, uint32_t nodeid)
 	}
 }
 
-void csv_slot_out(struct csv_machine *m, struct csv_space *sp, uint32_t slot, const char *why)
+void csv_slot_out(struct csv_machine *m, struct csv_space *sp, uint32_t slot, enum csv_out_reason why)
 {
 	struct csv_slot *s = &sp->slot[slot];
 	struct csv_local *c = csv_local_at(m, sp, s->place);
 
-	csv_act_log(m, CSV_LOG_WARN, "volume %s: slot %u (node %s) is out: %s", sp->name, slot, s->node, why);
+	csv_act_log(m, CSV_LOG_WARN, "volume %s: slot %u (node %s) is out: %s", sp->name, slot, s->node,
+		    csv_out_reason_text(why));
 	s->life = CSV_LIFE_OUT;
+	s->reason = why;
 	s->step = s->fail = CSV_STEP_WAIT;
 	s->fails = 0;
 	s->asked = true;
 	s->was_rec = sp->rec == slot;
 	if (s->place)
 		csv_place_unbind(sp, s->place);
-	if (c)
+	if (c) {
+		c->slot.reason = why;
 		csv_local_fenced(m, c);
+	}
 	m->view_dirty = true;
 }
 
@@ -246,10 +250,10 @@ bool csv_apply_gone(struct csv_machine *m, uint32_t sender, struct csv_space *sp
 		return false;
 	if (slot < CSV_SLOTS_MAX && sp->slot[slot].incarnation == incarnation && sp->slot[slot].nodeid == sender &&
 	    sp->slot[slot].life != CSV_LIFE_FREE && sp->slot[slot].life != CSV_LIFE_OUT)
-		csv_slot_out(m, sp, slot, "its csvfs has gone");
+		csv_slot_out(m, sp, slot, CSV_OUT_GONE);
 	p = csv_place_bound(sp, sender); /* another one: behind its DETACH, when its slot was found dirty since */
 	if (p && p->slot != CSV_NO_SLOT) {
-		csv_slot_out(m, sp, p->slot, "its csvfs has gone");
+		csv_slot_out(m, sp, p->slot, CSV_OUT_GONE);
 	} else if (p) {
 		/* The node's DLM locks may be a successor's.  They go with its next CLAIMED, its slot or the lockspace.
 		 */
@@ -285,7 +289,7 @@ static void replace_life(struct csv_machine *m, struct csv_space *sp, const stru
 		return;
 	}
 	if (s->life != CSV_LIFE_OUT)
-		csv_slot_out(m, sp, found->slot, "the disk knows a later life of it");
+		csv_slot_out(m, sp, found->slot, CSV_OUT_REPLACED);
 	if (s->place)
 		csv_place_free(sp, s->place);
 	s->was_rec = false;
@@ -313,7 +317,7 @@ static void found_dirty(struct csv_machine *m, struct csv_space *sp, uint32_t se
 		s->episode++;
 		m->view_dirty = true;
 		if (found->nodeid == sender) {
-			csv_slot_out(m, sp, found->slot, "not clean on disk");
+			csv_slot_out(m, sp, found->slot, CSV_OUT_UNCLEAN);
 		} else {
 			s->life = CSV_LIFE_LOST;
 			csv_expire_down(m);
@@ -321,7 +325,7 @@ static void found_dirty(struct csv_machine *m, struct csv_space *sp, uint32_t se
 	} else if (found->incarnation > s->incarnation) {
 		replace_life(m, sp, found);
 	} else if (s->life == CSV_LIFE_LOST && s->nodeid == sender && s->incarnation == found->incarnation) {
-		csv_slot_out(m, sp, found->slot, "its csvfs has gone");
+		csv_slot_out(m, sp, found->slot, CSV_OUT_GONE);
 	}
 }
 
@@ -368,7 +372,7 @@ bool csv_apply_over(struct csv_machine *m, uint32_t sender, struct csv_space *sp
 		if (s->life == CSV_LIFE_OUT)
 			s->asked = true;
 		else
-			csv_slot_out(m, sp, found.slot, "it is over on disk");
+			csv_slot_out(m, sp, found.slot, CSV_OUT_OVER);
 	}
 	found_told(m, c, seq);
 	return true;
@@ -377,7 +381,7 @@ bool csv_apply_over(struct csv_machine *m, uint32_t sender, struct csv_space *sp
 /* Out, but its csvfs may live: until somebody is told to fence it, it may come back and declare. */
 static void expire(struct csv_machine *m, struct csv_space *sp, uint32_t slot)
 {
-	csv_slot_out(m, sp, slot, "its node has left");
+	csv_slot_out(m, sp, slot, csv_node_absence(m, sp->slot[slot].nodeid) ? CSV_OUT_LEFT : CSV_OUT_NO_LOCKD);
 	sp->slot[slot].asked = false;
 }
 
@@ -467,6 +471,6 @@ bool csv_apply_verified(struct csv_machine *m, uint32_t sender, struct csv_space
 	sp->verified = !err;
 	m->view_dirty = true;
 	if (err == CSV_FENCED)
-		csv_slot_out(m, sp, slot, "it found itself fenced");
+		csv_slot_out(m, sp, slot, CSV_OUT_FOUND_FENCED);
 	return true;
 }

@@ -148,6 +148,7 @@ static void pass_order(struct csv_machine *m, struct csv_local *c, const struct 
 	msg.slot.incarnation = s->incarnation;
 	msg.slot.pr_key = s->pr_key;
 	msg.slot.nodeid = s->nodeid;
+	msg.slot.reason = s->reason;
 	memcpy(msg.slot.node, s->node, sizeof(s->node));
 	csv_views_flush(m);
 	csv_act_client(m, c->id, &msg);
@@ -329,7 +330,7 @@ static void failed(struct csv_machine *m, struct csv_space *sp, struct csv_slot 
 		    sp->name, a->slot, s->node, how == CSV_STEP_FAILED ? "fenced" : "replayed", sp->slot[sp->rec].node,
 		    csv_err_text(a->err));
 	if (a->err == CSV_FENCED && sp->slot[sp->rec].life == CSV_LIFE_LIVE)
-		csv_slot_out(m, sp, sp->rec, "it found itself fenced");
+		csv_slot_out(m, sp, sp->rec, CSV_OUT_FOUND_FENCED);
 }
 
 void csv_recover_compared(struct csv_machine *m, struct csv_space *sp, enum csv_err err)

@@ -61,6 +61,8 @@ struct csv_slot {
 	uint32_t nodeid;
 	char node[CSV_NODENAME_MAX + 1];
 	struct csv_place *place; /* who holds its locks; NULL: found dirty on disk, holds none */
+	/* Not replicated: only for people. A member that has loaded the state does not know it. */
+	enum csv_out_reason reason; /* OUT */
 };
 
 /* A mount: one csvfs on one node, from its HELLO on. Holds locks. */
