@@ -8,6 +8,7 @@
 
 #include "lib/text/nearest.h"
 #include "lib/text/number.h"
+#include "tools/csvadm/cli/released.h"
 
 #define TIMEOUT_MAX_S 3600u
 
@@ -21,6 +22,7 @@ struct given {
 /* The command line as one command would read it. */
 struct reading {
 	const struct csv_command *cmd; /* NULL: only global options are known */
+	enum csv_release release;      /* whose meaning of an abbreviation is tried first */
 	struct given *given;
 	char **plain; /* the words that are neither options nor their values */
 	int ngiven, nplain;
@@ -33,19 +35,13 @@ struct reading {
 
 /* ---- options ---- */
 
-/* Counts the options of a list that `name` spells out or, with `prefix`, abbreviates. *found is the last one. */
-static unsigned match_long(const struct csv_option *list, const char *name, size_t len, bool prefix,
-			   const struct csv_option **found)
+/* The option of a list that has this name, or NULL. */
+static const struct csv_option *find_spelled(const struct csv_option *list, const char *name, size_t len)
 {
-	unsigned count = 0;
-
-	for (const struct csv_option *o = list; o && o->name && len; o++) {
-		if (!strncmp(o->name, name, len) && (prefix || !o->name[len])) {
-			*found = o;
-			count++;
-		}
-	}
-	return count;
+	for (const struct csv_option *o = list; o && o->name; o++)
+		if (!strncmp(o->name, name, len) && !o->name[len])
+			return o;
+	return NULL;
 }
 
 /* The two lists of options, with the one that wins at this place of the line first. */
@@ -74,24 +70,50 @@ static void unknown_option(struct reading *r, const char *word)
 		csv_fail(&r->why, CSV_USAGE, hint, "unknown option %.*s", (int)strcspn(word, "="), word);
 }
 
+/* Counts the options that `name` could abbreviate in a release, at this place of the line. *g gets the last one. */
+static unsigned match_prefix(const struct reading *r, enum csv_release release, const char *name, size_t len,
+			     struct given *g)
+{
+	const struct csv_option *lists[2];
+	unsigned count = 0;
+
+	if (!len || (r->cmd && !csv_release_has(release, r->cmd->name, NULL)))
+		return 0;
+	option_lists(r, lists);
+	if (release == CSV_RELEASE_0_1) /* It took global options only before the command, and the others after it. */
+		lists[1] = NULL;
+	for (unsigned i = 0; i < 2 && !count; i++) {
+		bool global = lists[i] == csv_global_options;
+
+		for (const struct csv_option *o = lists[i]; o && o->name; o++) {
+			if (!strncmp(o->name, name, len) &&
+			    csv_release_has(release, global ? "" : r->cmd->name, o->name)) {
+				*g = (struct given){ .option = o, .global = global };
+				count++;
+			}
+		}
+	}
+	return count;
+}
+
 static bool find_long(struct reading *r, const char *word, struct given *g)
 {
 	size_t len = strcspn(word + 2, "=");
 	const struct csv_option *lists[2];
 
 	option_lists(r, lists);
-	for (unsigned pass = 0; pass < 4; pass++) {
-		unsigned count = match_long(lists[pass % 2], word + 2, len, pass >= 2, &g->option);
-
-		g->global = lists[pass % 2] == csv_global_options;
-		if (count == 1)
+	for (unsigned i = 0; i < 2; i++) {
+		*g = (struct given){ find_spelled(lists[i], word + 2, len), .global = lists[i] == csv_global_options };
+		if (g->option)
 			return true;
-		if (count) {
-			csv_fail(&r->why, CSV_USAGE, "", "option %.*s is ambiguous", (int)len + 2, word);
-			return false;
-		}
 	}
-	unknown_option(r, word);
+	for (unsigned i = 0; i < CSV_RELEASES; i++)
+		if (match_prefix(r, (r->release + i) % CSV_RELEASES, word + 2, len, g) == 1)
+			return true;
+	if (match_prefix(r, CSV_RELEASE_NEXT, word + 2, len, g))
+		csv_fail(&r->why, CSV_USAGE, "", "option %.*s is ambiguous", (int)len + 2, word);
+	else
+		unknown_option(r, word);
 	return false;
 }
 
@@ -131,13 +153,12 @@ static int take(struct reading *r, struct given g, const char *attached, const c
 static int read_option(struct reading *r, const char *word, const char *next)
 {
 	const char *equals = strchr(word, '=');
-	const struct csv_option *spelled;
 	struct given g = { 0 };
 
 	if (word[1] == '-')
 		return find_long(r, word, &g) ? take(r, g, equals ? equals + 1 : NULL, next) : 0;
 	/* "-to" is a mistyped --to rather than -t with the value "o". */
-	if (r->cmd && match_long(r->cmd->options, word + 1, strcspn(word + 1, "="), false, &spelled)) {
+	if (r->cmd && find_spelled(r->cmd->options, word + 1, strcspn(word + 1, "="))) {
 		unknown_option(r, word);
 		return 0;
 	}
@@ -163,7 +184,7 @@ static bool is_option(const struct reading *r, const char *word)
 
 static void read_line(struct reading *r, const struct csv_command *cmd, int argc, char **argv)
 {
-	*r = (struct reading){ .cmd = cmd, .given = r->given, .plain = r->plain };
+	*r = (struct reading){ .cmd = cmd, .release = r->release, .given = r->given, .plain = r->plain };
 	csv_why_init(&r->why);
 	for (int i = 1; i < argc; i++) {
 		if (!r->ended && !strcmp(argv[i], "--")) {
@@ -418,13 +439,32 @@ static enum csv_err parse(struct csv_call *c, struct reading *r, int argc, char 
 	return err ? err : build_argv(c, r, line);
 }
 
+/*
+ * Two releases can disagree about an abbreviation: "lun check LUN --t 5" is from 0.2.0 and sets --timeout, and
+ * "lun check LUN --t" is from 0.3.0 and means --takeover. The oldest release in which the line has no mistake decides.
+ */
+static void choose_release(struct reading *r, int argc, char **argv)
+{
+	for (r->release = CSV_RELEASE_0_1; r->release < CSV_RELEASE_NEXT; r->release++) {
+		struct csv_call trial = { 0 };
+		struct csv_line line = { 0 };
+		enum csv_err err = parse(&trial, r, argc, argv, &line);
+
+		csv_line_free(&line);
+		if (!err)
+			return;
+	}
+}
+
 static bool reading_alloc(struct reading *r, int argc, char **argv)
 {
 	size_t letters = 1;
 
 	for (int i = 0; i < argc; i++)
 		letters += strlen(argv[i]) + 1; /* a word can hold one short option in each letter */
-	*r = (struct reading){ .given = calloc(letters, sizeof(*r->given)), .plain = calloc(letters, sizeof(char *)) };
+	*r = (struct reading){ .release = CSV_RELEASE_NEXT,
+			       .given = calloc(letters, sizeof(*r->given)),
+			       .plain = calloc(letters, sizeof(char *)) };
 	return r->given && r->plain;
 }
 
@@ -437,10 +477,13 @@ static void reading_free(struct reading *r)
 enum csv_err csv_parse(struct csv_call *c, int argc, char **argv, struct csv_line *line)
 {
 	struct reading r;
-	enum csv_err err;
+	enum csv_err err = CSV_NOMEM;
 
 	*line = (struct csv_line){ 0 };
-	err = reading_alloc(&r, argc, argv) ? parse(c, &r, argc, argv, line) : CSV_NOMEM;
+	if (reading_alloc(&r, argc, argv)) {
+		choose_release(&r, argc, argv);
+		err = parse(c, &r, argc, argv, line);
+	}
 	reading_free(&r);
 	return err;
 }

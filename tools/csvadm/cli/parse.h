@@ -16,7 +16,7 @@ struct csv_line {
 /*
  * Finds the command in argv[1..] and sets c->command, c->what and the global options. Options may stand anywhere and
  * may be abbreviated, and "--" ends them. If a global option and one of the command's have the same name, it is the
- * global one before the command's first word.
+ * global one before the command's first word. An abbreviation keeps the meaning that it had in a release.
  *
  * c->argv then holds the command's name, its own options, and its operands, in that order. For a command without
  * options, the operands begin at c->argv[1]. c->command is NULL if the line has only options, "help" or a noun.
