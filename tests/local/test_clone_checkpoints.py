@@ -2,6 +2,7 @@
 """csvadm vm checkpoint on a volume with clones, with a thread as the guest."""
 import itertools
 import os
+import re
 import subprocess
 
 import pytest
@@ -136,6 +137,39 @@ def test_reserved_raw_disks_need_thin(place):
     assert "r.raw is left out" in run(*vm.words("create", "half", "--partial")).stderr
     assert len(vm.do("create", "whole", "--thin")["files"]) == 2
     vm.refused(USAGE, "not part of the checkpoint", "revert", "half")
+
+
+def test_a_partial_revert_leaves_alone_what_release_0_2_left_alone(place):
+    vm = AnyVm(place)
+    vm.do("create", "one", "--partial")
+    vm.set(2)
+    others = [place / "r.raw", place / "q.qcow2", place / "web1.nvram", vm.tpm]
+    before = [file.read_bytes() for file in others]
+    said = run(*vm.words("revert", "one", "--partial")).stderr
+    assert [file.read_bytes() for file in others] == before
+    assert [view(disk).read_bytes()[512] for disk in vm.disks[1:]] == [1, 1]
+    assert re.findall(r"([\w.]+) is left out.* 0.2.0", said) == ["r.raw", "q.qcow2", "web1.nvram", "web1.tpm"]
+    vm.wait_until_stopped()
+    vm.do("revert", "one")
+    assert vm.get() == 1
+
+
+@pytest.mark.parametrize("disks, later, named", [
+    (["r.raw"], "", False), (["r.raw", "a.vhdx"], "", True), (["r.raw", "a.vhdx"], "[disk 5]\npath = new.raw\n", False),
+    (["r.raw", "a.vhdx"], "[disk 5]\npath = shared.vhd\nshared = yes\n", False),
+    (["r.raw", "a.vhdx"], "[dsk 5]\npath = new.raw\n", False)], ids=["only-raw", "named", "added", "shared", "hidden"])
+def test_any_other_partial_revert_covers_raw_disks(place, disks, later, named):
+    """Release 0.2.0 refused the first two, and the others need --partial in every release."""
+    for name in ("r.raw", "new.raw"):
+        (place / name).write_bytes(bytes(SIZE))
+    vhd("create", place / "shared.vhd", "--size", SIZE, "--shared")
+    Vm(place, *disks).do("create", "one")
+    vm = Vm(place, *disks, extra=later)
+    put(place / "r.raw", 0, b"later")
+    vm.wait_until_stopped()
+    options = [f"--disk={disk}" for disk in vm.disks if named]
+    assert "0.2.0" not in run(*vm.words("revert", "one", "--partial", *options)).stderr
+    assert (place / "r.raw").read_bytes() == bytes(SIZE)
 
 
 def test_another_file_with_a_checkpoints_name_is_never_used(place):

@@ -177,7 +177,8 @@ const struct csv_command csv_vm_commands[] = {
 			  "a checkpoint, a full volume can pause the VM." },
 			{ "no-freeze", 'F', NULL, "Do not ask the guest agent to freeze the filesystems." },
 			{ "partial", 'p', NULL, "Let create and revert leave out the disks that they cannot cover, such as "
-			  "shared disks." },
+			  "shared disks. If there are none, but the VM has both VHD or VHDX disks and others, revert "
+			  "covers only the former, as in release 0.2.0." },
 			{ "drop-later", 'l', NULL, "Let revert remove the checkpoints that are newer than NAME." },
 			{ "disk", 'd', "FILE", "Use this disk, NVRAM file or TPM folder instead of looking for the VM's own. "
 			  "Repeat it for each." }),

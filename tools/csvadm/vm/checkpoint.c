@@ -124,6 +124,7 @@ enum csv_err csv_ckpt_leave_out(struct csv_ckpt_vm *vm, const char *path, const 
 {
 	if (!vm->partial)
 		return csv_fail(&vm->c->why, CSV_INVAL, "add --partial to leave it out", "%.150s %s", path, reason);
+	vm->needs_partial = true;
 	csv_warning(vm->c, "%s is left out, because it %s", path, reason);
 	return CSV_OK;
 }
@@ -189,6 +190,7 @@ static enum csv_err check_definition(struct csv_ckpt_vm *vm)
 	if (!vm->partial)
 		return csv_fail(&vm->c->why, CSV_INVAL, "correct it, or add --partial to leave that disk out",
 				CSV_VMDEF_DOUBTFUL, line);
+	vm->needs_partial = true;
 	csv_warning(vm->c, CSV_VMDEF_DOUBTFUL, line);
 	return CSV_OK;
 }

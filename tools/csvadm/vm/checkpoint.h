@@ -58,6 +58,8 @@ struct csv_ckpt_vm {
 	struct csv_call *c;
 	const char *name; /* of the checkpoint; may be NULL for a list */
 	bool partial, drop_later, thin, no_freeze;
+	bool needs_partial; /* the command would have failed without --partial */
+	bool has_definition; /* its disks have been read from one */
 	uint64_t held_us;
 	json_t *backing_files; /* of csv_vm_find_users(); NULL until they are needed */
 	json_t *frozen; /* how many filesystems the guest has frozen, or NULL */

@@ -427,6 +427,24 @@ static enum csv_err prepare_exchange(struct command *cmd, struct work *w, struct
 	return guard(cmd, w, request->other, &st, &w->guards[1]);
 }
 
+/*
+ * Release 0.2.0 reverted only VHD and VHDX disks, and needed --partial if a definition had other disks too.  If nothing
+ * else calls for that option, the command comes from a script for that release, which expects the rest to stay.
+ */
+static void keep_what_0_2_kept(struct csv_ckpt_vm *vm)
+{
+	if (!vm->partial || vm->needs_partial || !vm->has_definition || !vm->ndisks || !json_array_size(vm->others))
+		return;
+	csv_ckpt_each_part(p, vm) {
+		p->left_out = !p->is_container;
+		if (p->left_out)
+			csv_warning(vm->c,
+				    "%.100s is left out, because --partial reverts only VHD and VHDX disks here, as in "
+				    "release 0.2.0; without it, all is reverted",
+				    p->file);
+	}
+}
+
 static enum csv_err exchange(struct command *cmd)
 {
 	static struct csv_ioctl_checkpoint io;
@@ -438,6 +456,7 @@ static enum csv_err exchange(struct command *cmd)
 		if (p->left_out)
 			TRY(csv_ckpt_leave_out(vm, path_of(p), "is not part of the checkpoint"));
 	}
+	keep_what_0_2_kept(vm);
 	csv_mind_signals();
 	csv_ckpt_each_part(p, vm)
 		if (!p->left_out)

@@ -145,6 +145,7 @@ static enum csv_err add_defined_disks(struct csv_ckpt_vm *vm, const char *path, 
 	enum csv_err err = csv_vm_resolve(path, CSV_VM_ANYWHERE, &vm->defined, why);
 	const char *name = csv_vmdef_get(&defined->def, "vm", "name");
 
+	vm->has_definition = true;
 	/* Otherwise a user could make vms/NAME/NAME.ini a link to the definition of another VM. */
 	if (!err && !vm->target.here && name && strcmp(name, vm->target.name) != 0)
 		return csv_fail(why, CSV_INVAL, "correct the name in its [vm] section", "%s defines %s, not %s", path,
