@@ -130,7 +130,10 @@ PARTS_check-all = $(PARTS_check) $(PARTS_check-rest)
 build-check-all build-tests: build-check build-check-rest
 
 # This tree beside the releases, which are built from git history (docs/internals/COMPATIBILITY.md).
-PARTS_compat = compat=pytest:tests/compat
+# SLOW=0 leaves out the live clusters with releases before the last one, unless they name a safety rule.
+OLD_COMPAT  := $(patsubst %,tests/compat/test_%.py,0_2_commands 0_2_nodes 0_2_pacemaker 0_2_reload 0_2_setup clones commands \
+	containers mixed_quorum nodes redirect_mixed reload_mixed shared_mixed vm_commands_mixed vms)
+PARTS_compat = compat="pytest:tests/compat $(call left_out,$(OLD_COMPAT))"
 # The releases compile in less than half the time without optimization, and these tests measure no speed.
 build-compat: build-product
 	@RELEASE_OPT=-O0 tests/compat/build-release -j$(JOBS)
@@ -163,7 +166,7 @@ run-suites:
 	@tests/run $(foreach suite,$(WANTED),$(PARTS_$(suite)))
 
 # What a release must pass beyond .ci/run. PARTS=... selects some of it.
-RELEASE_PARTS := slow-cluster lio-demo lab matrix lab-matrix lab-install soak-short lab-soak-short
+RELEASE_PARTS := slow-cluster compat lio-demo lab matrix lab-matrix lab-install soak-short lab-soak-short
 release-check:
 	@$(if $(filter-out $(RELEASE_PARTS),$(PARTS)),$(error release-check has no part named \
 		$(filter-out $(RELEASE_PARTS),$(PARTS)); choose from: $(RELEASE_PARTS)))

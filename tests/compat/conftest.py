@@ -18,7 +18,7 @@ from vm import bootsector  # noqa: E402
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
     """A live mount changes its version under a guest that writes without a pause."""
-    bootsector.rests = item.path.name != "test_0_2_reload.py"
+    bootsector.rests = item.path.name not in ("test_0_2_reload.py", "test_0_3_reload.py")
 
 
 def pytest_configure(config):

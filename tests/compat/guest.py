@@ -124,3 +124,12 @@ class VhdxGuest(Guest):
     def create_disk(self, node, raw):
         node.adm("vhd", "convert", raw, self.image, "--type", "dynamic", "--block-size", "1M")
         return bootsector.definition(NAME, f"{NAME}.vhdx", image_format="vhdx")
+
+
+class DirectGuest(VhdxGuest):
+    """The same guest with a direct disk, which needs release 0.3.0."""
+
+    def create_disk(self, node, raw):
+        definition = super().create_disk(node, raw)
+        assert "[disk 0]" in definition
+        return definition.replace("[disk 0]", "[disk 0]\nio = direct")

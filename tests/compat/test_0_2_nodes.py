@@ -181,3 +181,24 @@ def test_chains_of_0_2_are_protected_without_a_manual_step(start_cluster):
     assert children() == [copy]
     old.run(["rm", copy])
     new.run(["truncate", "-s", "0", base])
+
+
+def test_the_differences_that_the_manual_names(start_cluster, tmp_path):
+    """docs/UPGRADE.md: install onto the definition of a running VM, and definitions that an older release refuses."""
+    node, = start_cluster(NEW).nodes
+    path, copy = f"{MOUNT_POINT}/vms/web1/web1.ini", tmp_path / "web1.ini"
+    node.adm("vm", "create", "web1", "--size", "4M", "--memory", "32M", "--accel", "tcg")
+    copy.write_text(node.read(path))
+    node.adm("vm", "start", "web1")
+    assert "busy" in node.run(["install", "-m", "644", copy, path], check=False).stderr
+    node.run(["sh", "-ec", 'cp "$0" "$1"; install -m 644 "$0" "$1.new"; mv "$1.new" "$1"', copy, path])
+    node.adm("vm", "stop", "web1", "--force")
+
+    node.install(V0_2)
+    node.reload()
+    assert "uuid" in node.adm("vm", "start", "web1", code=2)["error"]["message"]
+    copy.write_text(re.sub(r"^(uuid|generation_id|agent|serial) = .*\n", "", copy.read_text(), flags=re.M))
+    node.run(["cp", copy, path])
+    node.adm("vm", "start", "web1")
+    node.run(["install", "-m", "644", copy, path])
+    node.adm("vm", "stop", "web1", "--force")

@@ -9,7 +9,7 @@ import pytest
 import transcript
 from agents import Agent, errno_of
 from daemons import crash
-from guest import DEFINITION, NAME, QEMU, VhdxGuest
+from guest import DEFINITION, NAME, QEMU, DirectGuest, VhdxGuest
 from harness import csvfs
 from harness.instance import MOUNT_POINT, VOLUME
 from harness.wait import wait_until
@@ -42,7 +42,9 @@ def assert_metrics_kept(released, found):
     """Every series is still there with the same labels and type, and no further series has a released name."""
     assert families(released).items() <= families(found).items()
     names = {name for name, _ in released.series}
-    assert {key for key in found.series if key[0] in names} == set(released.series)
+    old, new = ({(name, frozenset((key, key != "version" and value) for key, value in labels))
+                 for name, labels in each.series if name in names} for each in (released, found))
+    assert new == old
 
 
 def assert_shown(node, lockd, csvfs):
@@ -97,8 +99,7 @@ def test_a_direct_disk_keeps_its_mount_from_going_back(start_cluster, tmp_path):
     """Release 0.2.0 could not serve it. A paused guest has no running queue, but will need one."""
     cluster = start_cluster(NEW)
     node = cluster.nodes[0]
-    guest = VhdxGuest(cluster, tmp_path)
-    node.write(DEFINITION, node.read(DEFINITION).replace("[disk 0]", "[disk 0]\nio = direct"))
+    guest = DirectGuest(cluster, tmp_path)
     guest.launch(node)
     node.install(V0_2)
     for state in ("cont", "stop"):

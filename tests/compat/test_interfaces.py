@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 import pytest
 
 import transcript
-from versions import NEW, RELEASES, V0_1, V0_2
+from versions import NEW, RELEASES, V0_1, V0_2, V0_3
 
 each_release = pytest.mark.parametrize("release", RELEASES, ids=str)
 
@@ -26,10 +26,11 @@ def test_every_command_and_option_of_0_1_is_compared():
         assert f" {word}" in commands, word
 
 
-def test_every_command_and_option_of_0_2_is_compared():
+@pytest.mark.parametrize("release", RELEASES[1:], ids=str)
+def test_every_command_and_option_is_compared(release):
     """An option counts only in a step that runs its own command."""
-    lines = [step.command for step in transcript.steps("0.1.0", "0.2.0", "0.2.0-setup", "0.2.0-ha")]
-    table = json.loads(output(V0_2.bin / "csvadm", "--json", "help"))
+    lines = [step.command for step in transcript.steps("0.1.0", "0.2.0", "0.2.0-setup", "0.2.0-ha", release.name)]
+    table = json.loads(output(release.bin / "csvadm", "--json", "help"))
     assert len(table["commands"]) > 60
     wanted = [("adm", f"--{option['name']}") for option in table["options"]]
     for command in table["commands"]:
@@ -37,7 +38,7 @@ def test_every_command_and_option_of_0_2_is_compared():
         words = [*actions, *(f"--{option['name']}" for option in command["options"])]
         wanted += [(f"adm (--json )?{command['name']}", word) for word in words or [""]]
     for program in ("csv-handoff", "csvlockd"):
-        usage = output(V0_2.bin / program, "--help")
+        usage = output(release.bin / program, "--help")
         verbs = "|".join(re.findall(r"csv-handoff (\S+)", usage)).split("|")
         wanted += [(program, word) for word in (*verbs, *re.findall(r"--[a-z-]+", usage))]
     patterns = [rf"{command}\b" + (rf".*(?<= ){word}(?![\w-])" if word else "") for command, word in wanted]
@@ -84,7 +85,8 @@ def test_make_targets_stay(release):
 
 @pytest.mark.parametrize("agent, words", [("vm", ["meta-data"]), ("node", ["meta-data"]),
                                           ("fence_csvfs", ["-o", "metadata"])])
-def test_agents_keep_their_parameters_and_actions(tmp_path, agent, words):
+@pytest.mark.parametrize("release", (V0_2, V0_3), ids=str)
+def test_agents_keep_their_parameters_and_actions(tmp_path, release, agent, words):
     """Pacemaker's configuration outlives an upgrade, so a new parameter cannot be required."""
     def describe(version):
         link = tmp_path / version.name / agent
@@ -95,7 +97,7 @@ def test_agents_keep_their_parameters_and_actions(tmp_path, agent, words):
         required = {each.get("name") for each in meta.iter("parameter") if each.get("required") == "1"}
         return parameters, required, {each.get("name") for each in meta.iter("action")}
 
-    old_parameters, old_required, old_actions = describe(V0_2)
+    old_parameters, old_required, old_actions = describe(release)
     parameters, required, actions = describe(NEW)
     assert "monitor" in old_actions and old_actions <= actions
     assert {name: parameters.get(name) for name in old_parameters} == old_parameters

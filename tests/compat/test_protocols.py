@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from versions import NEW, RELEASES, SBIN, V0_1, V0_2
+from versions import NEW, RELEASES, SBIN, V0_1, V0_2, V0_3
 
 HERE = Path(__file__).parent
 GOLDEN = HERE / "golden"
@@ -20,8 +20,9 @@ GOLDEN = HERE / "golden"
 HEADERS = {
     V0_1: ("csv/proto.h", "csv/ioctl.h", "csv/disk.h", "lib/brl.h", "lockd/engine/dlm_wire.h", "migrate/core/wire.h"),
     V0_2: ("lib/hello.h", "lib/relay.h", "lib/reload.h", "lib/stats.h", "migrate/core/item.h"),
+    V0_3: ("csv/direct.h", "csv/history.h", "csv/relation.h"),
 }
-GROUP_PROTOCOL = {V0_1: 8, V0_2: 9}
+GROUP_PROTOCOL = {V0_1: 8, V0_2: 9, V0_3: 9}
 VERSIONS = [*RELEASES, NEW]
 HELLO, WELCOME, UNKNOWN = 1, 2, 9999
 FS, ADMIN, OUT = 1, 2, 3
@@ -96,7 +97,7 @@ def test_records_keep_their_layout(version, tmp_path):
 def test_group_protocols_keep_their_bytes(version, tmp_path):
     compile_with(version, "-o", tmp_path / "group", HERE / "group.c", version.tree / "tests/unit/machine_rig.c",
                  "-Wl,--wrap=csv_machine_step", *libraries(version), "-lcmocka")
-    for number in map(GROUP_PROTOCOL.get, releases_up_to(version)):
+    for number in {GROUP_PROTOCOL[release] for release in releases_up_to(version)}:
         sent = [line for line in run(tmp_path / "group", str(number)).splitlines() if line[0] != "#"]
         assert sent == golden_lines(f"group-{number}.txt")
 

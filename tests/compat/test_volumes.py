@@ -12,7 +12,7 @@ import pytest
 
 import content
 from harness.wait import wait_until
-from versions import RELEASES, V0_2, both_orders
+from versions import RELEASES, V0_2, V0_3, both_orders
 
 IMAGES = ("fixed.vhd", "marked", "first/scattered.raw", "first/preallocated.img")
 VIEW_SIZE, PIECE = 6 << 20, 1536
@@ -225,7 +225,7 @@ class Checkpoints:
 
 
 @pytest.mark.parametrize("ending", ["umount", "crash"])
-@pytest.mark.parametrize("writer, reader", both_orders(V0_2), ids=str)
+@pytest.mark.parametrize("writer, reader", both_orders(V0_2, V0_3), ids=str)
 def test_checkpoints(volume, writer, reader, ending):
     """The reader finds every checkpoint whole and works with them, and the writer then finds the result."""
     volume.version = writer

@@ -38,7 +38,7 @@ hold_disk() {{
 # Values that differ from run to run, and text for people. Only their type is compared.
 VARYING = re.compile(r"uuid|old_uuid|id|pid|since|frozen_since|started|incarnation|pr_key|inode|generation|handle|free"
                      r"|used|extents|bytes|\w+_ms|drain|journal|home|messages|blackout|incoming|uri|by"
-                     r"|cluster_msgs_sent|lock_requests|reads|writes|blocks_written|flushes"
+                     r"|cluster_msgs_sent|lock_requests|reads|writes|blocks_written|flushes|version"
                      r"|message|hint|text|why|reason")
 # Lists whose length depends on timing or caching. Only the keys of their items are compared.
 UNORDERED = {"locks", "ranges", "notes"}
@@ -88,6 +88,7 @@ def record(cluster, script, folder, run, form):
         done = node.run(["sh", "-c", FUNCTIONS + step.command], check=False, timeout=120,
                         env=node.environment() | variables)
         output = re.sub(r'"\d+:\d+"', '"PID:START"', done.stdout.replace(run, "RUN"))  # a VM without a name
+        output = re.sub(r"(backup-\d+)-[0-9a-f]{8}", r"\1-RANDOM", output)  # the checkpoint of a backup
         results.append((done.returncode, output, done.stderr))
     (folder / f"{run}.json").write_text(json.dumps(results, indent=1))  # for whoever looks into a failure
     for node in cluster.nodes if cluster.use_csvfs else []:
@@ -159,9 +160,9 @@ def text_differences(old, new):
 def differences(step, old, new):
     """What is incompatible in the result `new` of a step that gave `old` before."""
     (old_code, old_out, old_err), (new_code, new_out, new_err) = old, new
-    # A volume that this version has formatted has one feature more.
-    new_out = re.sub(r'("features": )\[\s*"clones"\s*]', r"\1[]", new_out)
-    new_out = new_out.replace('features: ["clones"]', "features: none")
+    if '"clones"' not in old_out:  # Since release 0.3.0, a new volume has one feature more.
+        new_out = re.sub(r'("features": )\[\s*"clones"\s*]', r"\1[]", new_out)
+        new_out = new_out.replace('features: ["clones"]', "features: none")
     if new_code != old_code:
         yield f"exit code was {old_code}, is {new_code}: {new_err}"
     elif old_out.startswith("{"):

@@ -42,13 +42,14 @@ class Version:
     @property
     def old_format(self):
         """The options with which its csvadm formats a volume that every release can mount."""
-        return ["--no-clones"] if self == NEW else []
+        return [] if self in (V0_1, V0_2) else ["--no-clones"]
 
     def __str__(self):
         return self.name
 
 
-V0_1, V0_2 = RELEASES = [Version(name, ROOT / "build" / "compat" / name) for name in ("0.1.0", "0.2.0")]
+RELEASES = [Version(name, ROOT / "build" / "compat" / name) for name in ("0.1.0", "0.2.0", "0.3.0")]
+V0_1, V0_2, V0_3 = RELEASES
 NEW = Version(re.search(r'CSV_VERSION "(.*)"', (ROOT / "include/csv/version.h").read_text(encoding="utf-8"))[1], ROOT)
 
 
@@ -86,7 +87,7 @@ class InstalledNode(Node):
 
     def install(self, version, *more_targets):
         """Runs `make install`. Running daemons stay as they are."""
-        if (self.version, version) == (NEW, V0_1):
+        if version == V0_1 != self.version:
             self.run(["rm", VM_LAUNCH])  # Release 0.1.0 never replaces a hook
         self.version = version
         return self.run(["env", "-u", "MAKEFLAGS", "make", "-C", version.tree, "--assume-old=all", "install",
@@ -150,6 +151,12 @@ class InstalledNode(Node):
         assert self.mount_identity() == before
         return done
 
+    def wait_group_protocol(self, number):
+        """Waits until the last view in csvlockd's log has this version."""
+        def versions():
+            return re.findall(r"messages of version (\d+)", (self.dir / "csvlockd.log").read_text(errors="replace"))
+        wait_until(f"{self.name} to speak group protocol {number}", lambda: versions()[-1:] == [str(number)], 60)
+
     def wait_handoffs_done(self):
         """A migration's handoff can outlast the command, and a reload is refused until it has ended."""
         wait_until(f"the handoffs of {self.name} to end",
@@ -175,10 +182,10 @@ class MixedCluster(Cluster):
     node_class = InstalledNode
     start_s = 90
 
-    def __init__(self, name, versions, quorum_options=None, **options):
+    def __init__(self, name, versions, quorum_options=None, clones=True, **options):
         super().__init__(name, nodes=len(versions), token_ms=3000, **options)
         self.quorum_options = quorum_options
-        if all(version == NEW for version in versions):  # A test may roll such a cluster back.
+        if not clones or all(version == NEW for version in versions):  # A test may roll such a cluster back.
             self.format_options = NEW.old_format
         for node, version in zip(self.nodes, versions):
             node.version = version

@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""csvadm node reload takes a live mount of release 0.3.0 to this version and back, under a guest with a direct disk."""
+import pytest
+
+from agents import Agent
+from guest import NAME, QEMU, DirectGuest
+from sharing import assert_excluded, take_lease_and_locks
+from test_0_2_reload import assert_metrics_kept, assert_shown, scrape, survive_crash
+from versions import NEW, V0_3
+
+pytestmark = pytest.mark.qemu
+
+
+def test_reload_up_and_back_with_crashes(start_cluster, tmp_path):
+    cluster = start_cluster(V0_3, V0_3)
+    n1, n2 = cluster.nodes
+    guest = DirectGuest(cluster, tmp_path)
+    guest.launch(n1)
+    qemu = n1.named(QEMU)
+    with Agent(n1) as holder, Agent(n2) as other:
+        take_lease_and_locks(holder)
+        released = scrape(n1)
+        # The group's protocol may rise in the second step. It must fall again in the third.
+        for step, (node, version) in enumerate(((n1, NEW), (n2, NEW), (n1, V0_3), (n2, V0_3))):
+            n1.adm("vm", "checkpoint", "create", NAME, f"step{step}")  # so that the guest writes to shared blocks
+            node.install(version)
+            node.reload()
+            assert_shown(node, version, version)
+            if V0_3 in (n1.version, n2.version):
+                node.wait_group_protocol(9)
+            if node is n1:
+                guest.assert_writes_on(n1)
+                assert_metrics_kept(released, scrape(n1))
+                survive_crash(n1)
+            guest.assert_runs_on(n1)
+            assert_excluded(other)
+            holder.pwrite("image", "still leased", 0)
+    assert n1.named(QEMU) == qemu
+    assert [node.volume()["recovery"] for node in cluster.nodes] == [None, None]
+    guest.stop_and_check()
+    cluster.check_volume()
