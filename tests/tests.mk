@@ -95,23 +95,26 @@ plain_tests  = $(filter-out $(subst /bugs/,/,$(BUGS_TESTS)),$(filter build/tests
 FULL_FUZZ   := build/tests/fuzz/test_fuzz_disk
 WITNESSES   := $(TARGET_LIBS) build/bin/lun-witness
 LONG_LOCAL  := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair package checkpoints reload keeper vhd_commands vhd_faults vhd_judges))
-# SLOW=0 leaves these out of check-rest and lab-safety. With them, a busy machine would exceed the limit of .ci/run.
+# SLOW=0 leaves these out of check-rest. With them, a busy machine would exceed the limit of .ci/run.
 SLOW_CLUSTER := $(patsubst %,tests/cluster/test_%.py,vm_walk handoff_stops ha_moves libvirt_faults view_migration \
 	libvirt_saved libvirt_chains libvirt_hotplug libvirt_snapshots recipes vm_copies blocked_target)
-SLOW_LAB     := $(patsubst %,tests/lab/test_%.py,disk_redirect passthrough lio_crash)
 left_out      = $(if $(filter 0,$(SLOW)),$(addprefix --ignore=,$(1)))
+# UNIT=0 is for those who also run check-rest, which repeats the unit tests under ASan. check then runs only those that
+# do less there. It still compiles the others, because a warning would stop the users of make check.
+FULL_UNIT   := build/tests/unit/test_check_memory build/tests/unit/test_fields
+CHECK_UNIT   = $(if $(filter 0,$(UNIT)),$(FULL_UNIT),$(call plain_tests,unit))
 
 # A suite has packages (tools/setup/packages), a target build-SUITE, and parts for tests/run. check and check-rest share
 # no test.
 SUITES := check check-rest check-all compat lab lab-safety
 
-PARTS_check = unit="cmocka:$(call plain_tests,unit)" crash="cmocka:$(call plain_tests,crash)" \
+PARTS_check = unit="cmocka:$(CHECK_UNIT)" crash="cmocka:$(call plain_tests,crash)" \
 	bugs="cmocka:build/bugs/tests/sim $(BUGS_TESTS)" \
 	safety=cmd:tests/cluster/safety.py alone:sync=pytest:tests/local/test_sync.py \
 	local="pytest:tests/local $(addprefix --ignore=,$(LONG_LOCAL) tests/local/test_sync.py)" \
 	cluster="pytest:tests/cluster -m safety"
 build-check: build-common
-	@$(STRICT) $(call plain_tests,unit) $(call plain_tests,crash)
+	@$(STRICT) $(patsubst build/%,build/obj/%.o,$(call plain_tests,unit)) $(CHECK_UNIT) $(call plain_tests,crash)
 	@$(STRICT) VARIANT=bugs tests-sim $(BUGS_TESTS)
 
 # The build with clang is there for its warnings. Nothing runs it.
@@ -140,8 +143,11 @@ build-compat: build-product
 
 # The same parts on virtual machines with the stock kernel: its DLM, its iSCSI initiator, its block layer.
 # lab-safety runs only the tests that name a safety rule. Two labs at once would starve each other.
+# These files share one lab there, because a boot takes longer than most of their tests. The last test needs no healing.
+JOINT_LAB       := $(patsubst %,tests/lab/test_%.py,dlm_volume disk_redirect passthrough dlm disk_volume)
 PARTS_lab        = serial:lab=pytest:tests/lab
-PARTS_lab-safety = serial:lab-safety="pytest:tests/lab -m safety $(call left_out,$(SLOW_LAB))"
+PARTS_lab-safety = serial:lab-safety="pytest-joint:$(JOINT_LAB) -m safety" \
+	serial:lab-safety="pytest:tests/lab -m safety $(addprefix --ignore=,$(JOINT_LAB))"
 build-lab build-lab-safety: build-common
 	@$(STRICT) build/bin/dlm-probe
 	@tests/lab/build

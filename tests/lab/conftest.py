@@ -1,12 +1,16 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Fixtures: each test file starts a fresh lab, which its tests share and may break."""
+"""Fixtures: each test file starts a fresh lab, which its tests share and may break.
+
+The files of a `pytest-joint` job of tests/run share one lab, which has the default arguments.
+"""
+import os
 import sys
 
 import pytest
 
 from bed import Lab
 from fixtures import load, place, trio  # noqa: F401
-from harness import Instance, leftovers, logs, signals
+from harness import Instance, leftovers, logs, signals, wait
 from harness.instance import ROOT
 from safety import named_tests
 
@@ -16,10 +20,13 @@ sys.path.append(str(ROOT / "tests" / "demo"))  # vm: what the imported tests imp
 pytest.register_assert_rewrite("test_backup", "test_coherence", "test_deaths", "test_exclusion", "test_handoff",
                                "test_migrate", "test_silent_session")
 
+JOINT = "CSV_JOINT" in os.environ
+
 
 def pytest_configure(config):
     # A terminated run shall tear down like an interrupted one.
     signals.unify()
+    wait.rest_factor = 10
     config.addinivalue_line("markers", "qemu: of the cluster's tests, some of which are imported here")
     config.addinivalue_line("markers", "safety: the test names a safety rule, so `make lab-safety` runs it")
 
@@ -32,10 +39,11 @@ def pytest_collection_modifyitems(items):
             item.add_marker("safety")
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session" if JOINT else "module")
 def file_lab(request):
     """A file that needs less sets LAB to its own arguments of Lab."""
-    options = getattr(request.module, "LAB", {"use_csvfs": True, "fencing": True})
+    module = None if JOINT else request.module
+    options = getattr(module, "LAB", {"use_csvfs": True, "fencing": True})
     lab = Lab(Instance.from_environment("pytest-lab").name, **options)
     lab.down()  # what a killed run may have left
     lab.up()
@@ -44,7 +52,8 @@ def file_lab(request):
         yield lab
     finally:
         if request.session.testsfailed > failed:
-            logs.keep(lab.instance, ROOT / "build" / "logs" / f"{request.path.stem}-{lab.instance.name}")
+            name = "joint" if JOINT else request.path.stem
+            logs.keep(lab.instance, ROOT / "build" / "logs" / f"{name}-{lab.instance.name}")
         lab.down()
         assert leftovers.find(lab.instance) == []
 

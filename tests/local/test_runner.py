@@ -83,6 +83,13 @@ def test_a_file_runs_again_on_lio_with_its_own_budget(tree):
     assert re.findall(r"(\w+)  test_both.py", (tree / "tests" / "budgets").read_text()) == ["lio", "usual"]
 
 
+def test_joint_files_are_one_job_in_the_given_order(tree):
+    write_test(tree / "tests", "b", "os.environ['SEEN'] = os.environ['CSV_JOINT']")
+    write_test(tree / "tests", "a", "assert os.environ['SEEN']")
+    output = run(tree, "both=pytest-joint:tests/test_b.py tests/test_a.py")
+    assert "both: tests, 2 tests\n" in output and output.endswith("2 passed, 0 failed\n")
+
+
 def test_a_stranger_is_neither_seen_nor_blamed(tree):
     """The stranger starts in the tree while the test runs, and has a file with one of the project's names."""
     for name in ("began", "go"):

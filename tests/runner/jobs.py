@@ -176,6 +176,13 @@ class PytestJob(Job):
         return self.read_xml(f"{self.target}:{self.name}" if self.target else self.name)
 
 
+class JointJob(PytestJob):
+    """Several files. CSV_JOINT tells their conftest.py to set up only once."""
+
+    def environment(self):
+        return super().environment() | {"CSV_JOINT": "1"}
+
+
 class PartError(Exception):
     """A part names no tests, or its tests cannot be loaded."""
 
@@ -205,5 +212,12 @@ def pytest_jobs(part, words, target=None):
     return [PytestJob(part, file, tests, target) for file, tests in files.items()]
 
 
+def joint_job(part, words):
+    """One job for all selected tests. It is named after their folder."""
+    jobs = pytest_jobs(part, words)
+    folder = os.path.commonpath([os.path.dirname(job.name) for job in jobs])
+    return [JointJob(part, folder, [test for job in jobs for test in job.tests])]
+
+
 KINDS = {"cmocka": cmocka_jobs, "pytest": pytest_jobs, "pytest-lio": functools.partial(pytest_jobs, target="lio"),
-         "cmd": lambda part, command: [Job(part, command)]}
+         "pytest-joint": joint_job, "cmd": lambda part, command: [Job(part, command)]}

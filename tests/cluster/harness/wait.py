@@ -12,6 +12,9 @@ POLL_S = 0.03
 POLL_MAX_S = 0.25
 # Below the default path_timeout of 120 s, so that a test still fails if csvfs has waited for that.
 PATIENCE_S = 100
+# A check keeps an emulated machine busy for as long as it takes. The lab's conftest.py makes a long wait pause for this
+# many times as long, up to a fifth of the wait so far.
+rest_factor = 0
 
 
 class Strict(float):
@@ -51,4 +54,5 @@ def wait_until(what, check, seconds=PATIENCE_S, every=None, dead=None):
             raise WaitTimeout(f"gave up waiting for {what}: {reason}")
         if waited >= seconds:
             raise WaitTimeout(f"waited {seconds:g} s in vain for {what}; last answer: {answer!r}")
-        time.sleep(min(POLL_S + waited / 10, POLL_MAX_S) if every is None else every)
+        rest = min(rest_factor * (time.monotonic() - start - waited), waited / 5)
+        time.sleep(max(rest, min(POLL_S + waited / 10, POLL_MAX_S) if every is None else every))
