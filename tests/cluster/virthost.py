@@ -21,12 +21,14 @@ host_uuid = "{uuid}"
 log_outputs = "3:stderr"
 """
 # The first two lines are docs/LIBVIRT.md's. The others let libvirtd run without systemd and beside a second one.
+# Without the filter, it asks each new QEMU for hundreds of processor flags one by one, which takes longer than the boot.
 QEMU_CONF = f"""\
 lock_manager = "csv"
 shared_filesystems = ["{os.path.dirname(MOUNT_POINT)}"]
 security_driver = "none"
 cgroup_controllers = []
 stdio_handler = "file"
+capability_filters = ["cpu-unavailable-features"]
 """
 # libvirtd wants its default user to exist, whom a package makes that would also start services. /etc is the node's own.
 MAKE_USER = """\
