@@ -13,8 +13,8 @@ import os
 import select
 import signal
 from collections.abc import Container
-from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from . import programs
 
@@ -57,8 +57,7 @@ def csvfs_mounts(pid: int | str = "self") -> list[tuple[str, str, str]]:
     return found
 
 
-@dataclass
-class Qemu:
+class Qemu(NamedTuple):
     """The start time tells it from a later process with the same pid."""
     name: str
     pid: int

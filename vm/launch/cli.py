@@ -8,7 +8,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from . import definition, files, process, stale
+from . import files, stale
 from .errors import FAILED, INVALID, LaunchError
 from .node import Node
 
@@ -72,6 +72,7 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
         if hook:
             from . import domain_hook  # A migration waits for vm-launch, which needs no XML parser.
             return domain_hook.run(words[1], words[2], node)
+        from . import definition, process  # libvirt waits for the hook several times, which needs neither.
         if words[0] == "--accept-disk":
             accept([find_disk(words[1])], node)
         elif words[0] == "--accept-memory":

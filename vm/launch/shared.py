@@ -5,14 +5,17 @@ import os
 import shlex
 import stat
 from pathlib import Path
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from . import containers, domain, images
-from .definition import Disk
 from .errors import LaunchError
 from .files import Entry, File, on_volume
 from .identity import Identity
 from .node import Node
+
+if TYPE_CHECKING:  # as in stale.py
+    from .definition import Disk
 
 FILL_MAX = 1 << 30  # bytes: libvirt's hook shares a larger disk only if it has no holes, because the start waits
 LEASE_SHARED = 2    # include/csv/disk.h
@@ -24,7 +27,7 @@ def lease_of(file: File) -> images.ImageState | None:
     return images.ask_image(file.entry.parent, file.path.name, str(file.path.parent))
 
 
-def check(disk: Disk, where: str) -> None:
+def check(disk: "Disk", where: str) -> None:
     """The definition and the volume must agree on whether a disk is shared."""
     file, wanted = disk.top.file, disk.shared
     state = lease_of(file)

@@ -17,13 +17,15 @@ import subprocess
 import uuid
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from .definition import Definition, Disk
 from .errors import LaunchError
 from .files import Entry, File, csvfs_mount, find, on_volume
 from .node import Node
 from .resolver import Resolver
+
+if TYPE_CHECKING:  # libvirt's hook has no use for that module, which takes long to load.
+    from .definition import Definition, Disk
 
 MARK = "trusted.csvfs.replaced"
 ORIGIN = "trusted.csvfs.replaces"
@@ -188,7 +190,7 @@ def find_ruined(layers: list[tuple[File, bool]], resolver: Resolver) -> tuple[Fi
     return None
 
 
-def refusal(definition: Definition, disk: Disk, newer: str) -> LaunchError:
+def refusal(definition: "Definition", disk: "Disk", newer: str) -> LaunchError:
     """What has happened, and both ways out."""
     if newer == UNKNOWN:
         what = "may be out of date: the VM ended while a mirror or commit was ready to switch. If it did, set path"
@@ -221,7 +223,7 @@ def check_backing(path: Path, resolver: Resolver) -> None:
             path = recorded
 
 
-def check(definition: Definition, resolver: Resolver, search: bool) -> None:
+def check(definition: "Definition", resolver: Resolver, search: bool) -> None:
     """Refuses a definition that names a replaced disk. Backing files may be replaced ones: that is their purpose."""
     for disk in definition.disks:
         if disk.backing:
