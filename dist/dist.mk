@@ -29,7 +29,7 @@ install: all
 	tools/setup/put 644 $(TOP)/lib/csvfs/launch vm/launch/*.py
 	tools/setup/put 644 $(TOP)/lib/csvfs/hyperv vm/hyperv/*.py
 	tools/setup/put 644 $(TOP)/lib/csvfs/manage vm/manage/*.py
-	tools/setup/put 755 $(TOP)/lib/csvfs dist/wait-lockspaces dist/wait-mounts dist/apparmor-include
+	tools/setup/put 755 $(TOP)/lib/csvfs dist/wait-lockspaces dist/wait-mounts dist/keep-iscsi dist/apparmor-include
 	tools/setup/put 644 $(DESTDIR)$(LIBVIRT_LOCKS) $(PLUGIN)
 	install -d $(dir $(QEMU_HOOK))
 	sed 's|/usr/local/sbin:|$(PREFIX)/sbin:|' migrate/libvirt/qemu-hook >$(HOOK_DRAFT)

@@ -32,11 +32,14 @@ def units(tmp_path_factory):
         (folder / unit.name).write_text(unit.read_text().replace("@PREFIX@", "/usr"))
     for name, after in OTHERS.items():
         (folder / f"{name}.service").write_text(f"[Unit]\nAfter={after}\n[Service]\nExecStart=/bin/true\n")
+    with open(folder / "open-iscsi.service", "a") as unit:
+        unit.write("ExecStop=/lib/open-iscsi/umountiscsi.sh\nExecStop=/lib/open-iscsi/logout-all.sh\n")
     wanted = ["remote-fs.target", *(f"{name}.service" for name in OTHERS),
               "csvfs-vms.service", "csvfs-mounted@csv-vol1.target", f"csvfs-mounted@{ODD}.target"]  # by the scopes
     (folder / "boot.target").write_text(f"[Unit]\nWants={' '.join(wanted)}\n")
     for generator in ("/lib/systemd/system-generators/systemd-fstab-generator", ROOT / "dist/csvfs-generator"):
-        subprocess.run([generator, folder, folder, folder], env={"SYSTEMD_FSTAB": top / "fstab"}, check=True)
+        subprocess.run([generator, folder, folder, folder], check=True,
+                       env={"SYSTEMD_FSTAB": top / "fstab", "SYSTEMD_UNIT_PATH": folder})
     # systemd refuses --test for root, and it needs cgroups, which a chroot does not have, and /run/systemd.
     done = subprocess.run(["unshare", "--mount", "sh", "-c", MOUNTS + ' && exec "$@"', "sh",
                            "setpriv", "--reuid=65534", "--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search",
@@ -80,3 +83,22 @@ def test_restart_of_a_daemon_stops_nothing_else(units):
     for daemon, own in (("csvlockd.service", set()), ("corosync.service", others)):
         assert {name for key, name in units[daemon] if key in ("RequiredBy", "BoundBy", "ConsistsOf")} <= own
     assert {("RefuseManualStop", "yes")} <= units["csvfs-vms.service"]
+
+
+def test_each_stop_command_of_open_iscsi_is_guarded(units):
+    commands = {word.rpartition("/")[2] for key, word in units["open-iscsi.service"] if key == "Command Line"}
+    assert commands == {"true", "keep-iscsi"}
+
+
+@pytest.mark.parametrize("mounted, system, logs_out", [(True, "running", False), (True, "degraded", False),
+                                                       (True, "stopping", True), (False, "running", True)])
+def test_iscsi_sessions_stay_while_a_volume_is_mounted(tmp_path, mounted, system, logs_out):
+    """The script gets a /proc with only the list of mounts, because the host may have volumes of other tests."""
+    (tmp_path / "systemctl").write_text(f"#!/bin/sh\necho {system}\n")
+    (tmp_path / "systemctl").chmod(0o755)
+    mounts = f"/dev/sdb /csv/vol1 {'fuse.csvfs' if mounted else 'ext4'} rw 0 0"
+    script = 'mount -n -t tmpfs tmpfs /proc && mkdir /proc/self && echo "$0" >/proc/self/mounts && exec "$@"'
+    guard = ROOT / "dist/keep-iscsi"
+    done = subprocess.run(["unshare", "--mount", "sh", "-c", script, mounts, guard, "echo", "logout"],
+                          env={"PATH": f"{tmp_path}:/usr/bin:/bin"}, capture_output=True, text=True, check=True)
+    assert done.stdout == "logout\n" if logs_out else "the iSCSI sessions stay" in done.stdout
