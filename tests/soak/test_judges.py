@@ -11,7 +11,7 @@ import sys
 
 import pytest
 
-from soaking import SoakFailed, faults, growth, pairs
+from soaking import SoakFailed, faults, growth, outages, pairs, report
 from soaking.guestlog import GuestLog
 from vm import paths
 
@@ -217,7 +217,7 @@ def test_seed_decides_the_pairs():
 
 
 def test_one_deck_has_every_pair_but_two_deaths():
-    assert list(pairs.NODES) == SINGLES
+    assert list(pairs.NODES) == [*SINGLES, *outages.ALL, "fence"]
     deck = drawn(1, len(pairs.deck(SINGLES)))
     every = set(itertools.product(SINGLES, SINGLES)) - {("death", "death")}
     same, apart = set(), set()
@@ -239,3 +239,24 @@ def test_pairs_can_be_carried_out():
 def test_pairs_have_only_the_chosen_faults():
     assert {pair.name for pair in drawn(1, 20, ["kill", "cut"])} == {"kill&kill", "kill&cut", "cut&kill", "cut&cut"}
     assert drawn(1, 1, ["death"]) == []
+
+
+def test_outages_are_paired_unless_the_node_would_seem_dead():
+    names = list(pairs.NODES)
+    deck = drawn(1, len(pairs.deck(names)), names)
+    missing = set(map(frozenset, itertools.product(names, names))) - {frozenset(pair.name.split("&")) for pair in deck}
+    assert missing == set(map(frozenset, [["death"], ["fence"], ["death", "fence"],
+                                          *itertools.product(["cut", "large"], ["rolling", "switch"])]))
+    for pair in deck:
+        for one, other in (pair.faults, pair.faults[::-1]):
+            if one.name in ("cut", "large") and other.name in outages.OF_THE_RING:
+                assert one.node != other.node and (other.name != "partition" or one.node != other.how.peer)
+            if one.name == "fence":
+                assert not one.under_guest and one.node not in (other.node, other.to)
+
+
+def test_report_has_the_longest_pauses_of_each_fault():
+    events = [{"kind": kind, "pause_ms": own, "others_ms": others}
+              for kind, own, others in [("flap&kill", 9, None), ("kill&cut", 5, 2), ("kill&death", 30, 7)]]
+    assert {name: (row["max_ms"], row["others_max_ms"]) for name, row in report.by_fault(events).items()} == {
+        "flap": (9, None), "kill": (9, 2), "cut": (5, 2), "death": (30, 7)}

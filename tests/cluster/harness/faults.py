@@ -71,6 +71,16 @@ def restart_corosync(cluster: "Cluster", which: Which) -> None:
 
 # -- links ----------------------------------------------------------------
 
+def _set_port(cluster: "Cluster", which: Which, up: bool) -> None:
+    """A node without power has no port, and it may lose power at any moment."""
+    port = _port(cluster, which)
+    try:
+        fabric.batch(cluster.instance.netns(fabric.FABRIC), [f"link set {port} {'up' if up else 'down'}"])
+    except HarnessError:
+        if port in fabric.links(cluster.instance):
+            raise
+
+
 def reboot_switch(cluster: "Cluster", order: Sequence[Which] = (), down_s: float = 15, gap_s: float = 5) -> None:
     """All ports of the cluster network go down. After down_s they return in this order, gap_s apart.
 
@@ -78,10 +88,10 @@ def reboot_switch(cluster: "Cluster", order: Sequence[Which] = (), down_s: float
     """
     order = order or [node.name for node in reversed(cluster.nodes)]
     for node in cluster.nodes:
-        cluster.net_cut(node.name)
+        _set_port(cluster, node.name, False)
     for place, which in enumerate(order):
         time.sleep(gap_s if place else down_s)
-        cluster.net_heal(which)
+        _set_port(cluster, which, True)
 
 
 def flap_link(cluster: "Cluster", which: Which, down_s: float = 6, up_s: float = 4) -> None:
@@ -146,6 +156,5 @@ def end(cluster: "Cluster") -> None:
             cluster.target.set_delay(0)
         elif record.suffix == ".flap":
             procs.kill_all(lambda: procs.with_mark(cluster.instance.mark("flap")), "the flapping links")
-            if record.stem in fabric.links(cluster.instance):  # A node without power has no port.
-                cluster.plug(*record.stem.split("-"), True)
+            _set_port(cluster, record.stem.partition("-")[0], True)
         record.unlink()

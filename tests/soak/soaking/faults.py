@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The kinds of fault, and their seeded order.
 
-A leak shows only in a process that lives long, so some nodes are spared. Only n1 dies, n1 and n2 are reloaded, and the
-csvfs of n4 is never killed.
+A leak shows only in a process that lives long, so some nodes are spared. Only n1 dies or is fenced, only n1 and n2
+get a new csvlockd, and the csvfs of n4 is never killed.
 """
 import random
 import time
@@ -18,14 +18,15 @@ from harness import csvfs
 from harness.instance import BIN
 from harness.node import Node
 
-from . import require
+from . import outages, require
+from .site import PATIENCE_S
 
 if TYPE_CHECKING:
     from .soak import Soak
 
 ALL = ("n1", "n2", "n3", "n4")
 KILLED = ALL[:3]
-FAILED, MISSING = 1, 4  # exit codes of csvadm
+FAILED, BUSY, MISSING = 1, 3, 4  # exit codes of csvadm
 
 
 @dataclass(frozen=True)
@@ -50,15 +51,27 @@ class Step:
     def destination(self, source: Node) -> str:
         return ALL[(ALL.index(source.name) + self.hops) % len(ALL)]
 
+    def how(self, node: Node) -> outages.How:
+        return outages.How(self.within, self.far_side, self.destination(node))
+
 
 @dataclass(frozen=True)
 class Kind:
-    """share: how often it is in one deck of faults. nodes: where it may strike. needs_guest: never on an idle node."""
+    """share: how often it is in one deck of faults. nodes: where it may strike. needs_guest: never on an idle node.
+
+    idle: the node that all guests leave first.
+    """
     name: str
     strike: Callable[["Soak", Node, Step], None]
     share: int
     nodes: tuple[str, ...]
     needs_guest: bool = False
+    idle: str | None = None
+
+    @property
+    def breaks_ring(self) -> bool:
+        """Pacemaker would fence the living node at once."""
+        return any(part in (*outages.OF_THE_RING, "fence") for part in self.name.split("+"))
 
 
 def migration(soak: "Soak", node: Node, step: Step) -> None:
@@ -132,7 +145,7 @@ def cut_and(second: Callable[["Soak", Node, Step], None] | None) -> Callable[["S
 
 
 def death(soak: "Soak", node: Node, step: Step) -> None:
-    """Pacemaker restarts the node's VMs. The node boots while they do."""
+    """The node's VMs start elsewhere. The node boots while they do."""
     site, guests = soak.site, soak.guests_on(node)
     key = site.key_of(node)
     died = time.time()
@@ -149,18 +162,62 @@ def death(soak: "Soak", node: Node, step: Step) -> None:
     soak.lives[node.name] = site.lives()[node.name]
 
 
+def outage(strike: outages.Outage) -> Callable[["Soak", Node, Step], None]:
+    return lambda soak, node, step: strike(soak.site, node, step.how(node))
+
+
+def fence(soak: "Soak", node: Node, step: Step) -> None:
+    outages.fence(soak.site, node, soak.lives[node.name])
+    soak.lives[node.name] = soak.site.wait_new_mount(node, soak.lives[node.name])
+
+
+def lockd_beside_death(soak: "Soak", node: Node, step: Step) -> None:
+    """n1 loses power while csvlockd is away, so corosync delivers nothing when it returns."""
+    site, victim = soak.site, soak.site.node("n1")
+    key = site.key_of(victim)
+    outages.lockd(site, node, step.how(node), lambda: site.poweroff(victim.name))
+    site.wait_until("the key of n1 to be removed", lambda: key not in late.keys(site), every=0.5, seconds=PATIENCE_S)
+    site.revive(victim)
+    soak.lives[victim.name] = site.lives()[victim.name]
+
+
+def kill_on_slow_lun(soak: "Soak", node: Node, step: Step) -> None:
+    outages.slow(soak.site, node, step.how(node), lambda: soak.site.crash(node))
+    soak.wait_rounds()
+
+
+def reload_on_slow_lun(soak: "Soak", node: Node, step: Step) -> None:
+    """The reload may be refused, because it would pause the other nodes for long."""
+    def try_reload() -> None:
+        soak.site.lockds.pop(node.name)
+        done = node.run([BIN / "csvadm", "node", "reload"], check=False, timeout=2 * PATIENCE_S)
+        require(done.returncode in (0, BUSY), f"reload: exit {done.returncode}: {done.stdout}{done.stderr}")
+
+    outages.slow(soak.site, node, step.how(node), try_reload)
+
+
+# The slow kinds are rare, so that an hour still has the kills and the migrations that a leak needs to show.
 KINDS = [
-    Kind("kill", kill, 30, KILLED),
-    Kind("reload", reload, 5, ALL[:2]),
-    Kind("cut", cut_and(None), 2, ALL),
-    Kind("target", target, 2, ALL),
-    Kind("death", death, 1, ALL[:1], needs_guest=True),
-    Kind("migration", migration, 8, ALL, needs_guest=True),
-    Kind("cut+migration", cut_and(migration), 1, ALL, needs_guest=True),
-    Kind("kill+kill", kill_twice, 2, KILLED),
-    Kind("cut+kill", cut_and(kill), 1, KILLED),
-    Kind("migration+kill", kill_in_migration, 2, KILLED, needs_guest=True),
-    Kind("checkpoint+kill", kill_in_checkpoint, 3, KILLED, needs_guest=True),
+    Kind("kill", kill, 90, KILLED),
+    Kind("reload", reload, 10, ALL[:2]),
+    Kind("cut", cut_and(None), 4, ALL),
+    Kind("target", target, 4, ALL),
+    Kind("death", death, 2, ALL[:1], needs_guest=True),
+    Kind("migration", migration, 50, ALL, needs_guest=True),
+    *(Kind(name, outage(strike), 3 if name == "corosync" else 1, ALL) for name, strike in outages.OF_THE_RING.items()),
+    Kind("lockd", outage(outages.lockd), 3, ALL[:2]),
+    Kind("slow", outage(outages.slow), 1, ALL),
+    Kind("large", outage(outages.large), 1, ALL, needs_guest=True),
+    Kind("fence", fence, 1, ALL[:1], idle="n1"),
+    Kind("cut+migration", cut_and(migration), 2, ALL, needs_guest=True),
+    Kind("kill+kill", kill_twice, 4, KILLED),
+    Kind("cut+kill", cut_and(kill), 2, KILLED),
+    Kind("migration+kill", kill_in_migration, 4, KILLED, needs_guest=True),
+    Kind("checkpoint+kill", kill_in_checkpoint, 6, KILLED, needs_guest=True),
+    Kind("lockd+death", lockd_beside_death, 1, ALL[1:2], needs_guest=True, idle="n1"),
+    Kind("lockd+stall", outage(outages.lockd_beside_stall), 1, ALL[:2], needs_guest=True),
+    Kind("slow+kill", kill_on_slow_lun, 1, KILLED, needs_guest=True),
+    Kind("slow+reload", reload_on_slow_lun, 1, ALL[:2], needs_guest=True),
 ]
 
 
@@ -169,6 +226,7 @@ def plan(seed: int, kinds: list[Kind], guests: int) -> Iterator[Step]:
     choose = random.Random(seed)
 
     def step(kind: Kind, guest: int | None, most_rest_s: float) -> Step:
+        guest = None if kind.nodes == (kind.idle,) else guest
         return Step(kind, guest, choose.choice(kind.nodes), choose.randrange(1, len(ALL)),
                     choose.uniform(0, most_rest_s), choose.random(), choose.random() < 0.5)
 

@@ -96,7 +96,20 @@ class Guest:
 
     def wait_restart(self) -> None:
         self.has_lost_power, self.log.state = True, "off"
-        self.node = wait_until(f"Pacemaker to restart {self.name}", self.qemus, PATIENCE_S, every=0.2)[0]
+        if not self.site.has_pacemaker:
+            self.start_elsewhere()
+        self.node = wait_until(f"a new QEMU of {self.name}", self.qemus, PATIENCE_S, every=0.2)[0]
+
+    def start_elsewhere(self) -> None:
+        """As a VM manager would, this tries again while the dead node still has the disks."""
+        living = [node for node in self.site.nodes if node.name not in self.site.dead]
+        heir = living[self.seed % len(living)]
+        words = [BIN / "csvadm", "vm", "start", self.name]
+        try:
+            wait_until(f"{heir.name} to start {self.name}",
+                       lambda: heir.run(words, check=False, timeout=PATIENCE_S).returncode == 0, PATIENCE_S, every=0.5)
+        except WaitTimeout:
+            heir.run(words)  # for its error
 
     def resume(self) -> None:
         """Tells a guest that is booting what its predecessor has flushed, and waits until it has checked that."""
@@ -104,16 +117,18 @@ class Guest:
         self.tell(f"FROM {self.log.flushed}", "check its disks", lambda: self.log.state == "running")
 
     def has_survived(self) -> bool:
-        """After a node has died in the middle of its migration, the guest either continues or boots again."""
+        """After a node has died in the middle of its migration, the guest either continues or needs a new boot."""
         since = time.monotonic_ns()
 
-        def has_booted() -> bool:
+        def is_lost() -> bool:
+            if not self.site.has_pacemaker:
+                return not self.qemus()
             return any(line == "HELLO" for _, line in self.log.lines)
 
         wait_until(f"{self.name} to continue or to boot again",
-                   lambda: has_booted() or sum(record.host_ns > since for record in self.log.records) >= ROUNDS_AFTER,
+                   lambda: is_lost() or sum(record.host_ns > since for record in self.log.records) >= ROUNDS_AFTER,
                    PATIENCE_S)
-        return not has_booted()
+        return not is_lost()
 
     def locate(self) -> None:
         """Finds the node of a working guest. The other QEMU of a broken migration may need a moment to end."""

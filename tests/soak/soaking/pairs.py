@@ -1,20 +1,21 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Pairs of faults. The second begins a random time after the first, whether or not the cluster has recovered.
 
-The only pair that is left out is the death of two nodes, because two of four nodes have no quorum. The nodes that
-faults.py spares are spared here too.
+With `PAIRS=1`, the soak draws ordered pairs from all faults without a `+` in their names, or from those in `FAULTS`.
+The second fault begins 0 to 6 s after the first, on the same node, on another node or on the target. Half of the
+offsets are below 1.5 s. A pulled storage cable stays out, and a dead node stays off, until all guests work again. The
+nodes that faults.py spares are spared here too.
 
-With `PAIRS=1`, the soak draws ordered pairs from `kill`, `reload`, `cut`, `target`, `death` and `migration`, or from
-those in `FAULTS`. The second fault begins 0 to 6 s after the first, on the same node, on another node or on the
-target. Half of the offsets are below 1.5 s. A pulled cable stays out, and a dead node stays off, until all guests
-work again.
+Each combination strikes once before any repeats, and there are more than an hour can hold. These are left out:
 
-There are 54 combinations, and each strikes once before any repeats. After a death, the second fault strikes another
-node, and two cuts strike two nodes.
+- Two deaths, because two of four nodes have no quorum.
+- A second fault on a node that is dead, or that stands still to be fenced, and two faults of one storage link.
+- A node that loses its storage link and corosync together. Nobody can tell it from a dead one.
 
 The checks are those of single faults. In addition, a command may be refused because of the other fault:
 
 - A reload may exit with 3. If csvfs is killed on the same node, or that node loses the LUN, it may also exit with 1.
+  If its csvlockd is restarted meanwhile, it may exit with 1, 5 or 6.
 - A migration may exit with 2, 3, 6 or 10, and the guest must then still run on its source. If the source or the
   destination dies during the migration and the command reports no outcome, the guest may continue or boot again.
 """
@@ -37,7 +38,7 @@ from harness import HarnessError, csvfs, wait_until
 from harness.instance import BIN
 from harness.node import Node
 
-from . import require
+from . import outages, require
 from .faults import ALL, KINDS
 from .guest import STAYED, Guest
 from .site import PATIENCE_S
@@ -46,9 +47,11 @@ if TYPE_CHECKING:
     from .soak import Soak
 
 Places = dict[str, tuple[str | None, ...]]  # where each single fault may strike; None is the target
-NODES: Places = {kind.name: kind.nodes for kind in KINDS if "+" not in kind.name} | {"target": (None,)}
+NODES: Places = {kind.name: kind.nodes for kind in KINDS if "+" not in kind.name}
+NODES |= {name: (None,) for name in ("target", "slow", "rolling")}
+OF_THE_LINK = {"cut", "large"}  # These take a node's own path to the LUN.
 MAX_OFFSET_S = 6  # about the time that a redirect takes, or that corosync needs to notice a death
-FAILED, BUSY, UNREACHABLE = 1, 3, 6  # exit codes of csvadm
+FAILED, BUSY, NO_CLUSTER, UNREACHABLE = 1, 3, 5, 6  # exit codes of csvadm
 
 
 @dataclass(frozen=True)
@@ -58,6 +61,7 @@ class Fault:
     node: str | None
     under_guest: bool
     to: str | None
+    how: outages.How | None = None
 
     def __str__(self) -> str:
         return self.name + (f" {self.node}" if self.node else "") + (f" to {self.to}" if self.to else "")
@@ -79,6 +83,10 @@ class Pair:
     def name(self) -> str:
         return f"{self.first.name}&{self.second.name}"
 
+    @property
+    def fenced(self) -> str | None:
+        return next((fault.node for fault in self.faults if fault.name == "fence"), None)
+
     def has(self, name: str, node: str | None) -> bool:
         return any((fault.name, fault.node) == (name, node) for fault in self.faults)
 
@@ -87,8 +95,11 @@ class Pair:
 
 
 def places(first: str, second: str, same: bool, nodes: Places = NODES) -> list[tuple[str | None, str | None]]:
-    """The nodes that two faults can strike. Nothing can strike a dead node, and a cable cannot be pulled twice."""
-    if first == second == "death" or same and (first == "death" or first == second == "cut"):
+    """The nodes that two faults can strike. The head of this file says which pairs are left out."""
+    both = {first, second}
+    if first == second == "death" or same and (first == "death" or "fence" in both or both <= OF_THE_LINK):
+        return []
+    if both & OF_THE_LINK and both & set(outages.OF_THE_RING) and (same or both & set(outages.EVERYWHERE)):
         return []
     return [(one, other) for one in nodes[first] for other in nodes[second]
             if (one is not None and one == other) == same]
@@ -103,17 +114,24 @@ def plan(seed: int, names: list[str], nodes: Places = NODES) -> Iterator[Pair]:
     """Shuffled decks, so that a long run has every pair. Short offsets are more frequent than long ones."""
     choose, cards = random.Random(seed), deck(names, nodes)
 
-    def fault(name: str, node: str | None) -> Fault:
-        under_guest = node is not None and (name in ("death", "migration") or choose.random() < 0.8)
-        to = choose.choice([each for each in ALL if each != node]) if name == "migration" else None
-        return Fault(name, node, under_guest, to)
+    def fault(name: str, node: str | None, beside: str, there: str | None) -> Fault:
+        """The other fault is `beside`, on the node `there`."""
+        under_guest = node is not None and name != "fence" and (name in ("death", "migration", "large")
+                                                                or choose.random() < 0.8)
+        spared = there if beside == "fence" or name == "partition" and beside in OF_THE_LINK else None
+        others = [each for each in ALL if each not in (node, spared)]
+        to = choose.choice(others) if name == "migration" else None
+        if name not in outages.ALL:
+            return Fault(name, node, under_guest, to)
+        return Fault(name, node, under_guest, to,
+                     outages.How(choose.random(), choose.random() < 0.5, choose.choice(others)))
 
     while cards:
         choose.shuffle(cards)
         for first, second, same in cards:
             one, other = choose.choice(places(first, second, same, nodes))
-            yield Pair(fault(first, one), fault(second, other), MAX_OFFSET_S * choose.random() ** 2,
-                       choose.uniform(0, 3))
+            yield Pair(fault(first, one, second, other), fault(second, other, first, one),
+                       MAX_OFFSET_S * choose.random() ** 2, choose.uniform(0, 3))
 
 
 class Strike:
@@ -156,7 +174,10 @@ class Strike:
         killed = self.pair.has("kill", node.name)
         if self.has_died(node) or done.returncode == BUSY or killed and done.returncode in (0, FAILED):
             return
-        if done.returncode == FAILED and (self.pair.has("cut", node.name) or self.pair.has("target", None)):
+        if self.pair.has("lockd", node.name) and done.returncode in (FAILED, NO_CLUSTER, UNREACHABLE):
+            return
+        if done.returncode == FAILED and (self.pair.has("target", None)
+                                          or any(self.pair.has(name, node.name) for name in OF_THE_LINK)):
             return  # The new program cannot reach the LUN, so the old one continues.
         require(done.returncode == 0, f"{fault}: exit {done.returncode}: {done.stdout}{done.stderr}")
         said = json.loads(done.stdout)
@@ -175,6 +196,9 @@ class Strike:
         self.dying.set()
         self.site.poweroff(node.name)
 
+    def fence(self, node: Node, fault: Fault, guest: Guest) -> None:
+        outages.fence(self.site, node, self.soak.lives[node.name])
+
     def migration(self, node: Node, fault: Fault, guest: Guest) -> None:
         """A migration may be refused. Soak.settle() then requires that the guest still runs on its source."""
         to = self.site.node(fault.to)
@@ -191,7 +215,10 @@ class Strike:
     def begin(self, fault: Fault, guest: Guest) -> None:
         node = self.site.node(fault.node) if fault.node else None
         try:
-            getattr(self, fault.name)(node, fault, guest)
+            if fault.how:
+                outages.ALL[fault.name](self.site, node, fault.how)
+            else:
+                getattr(self, fault.name)(node, fault, guest)
         except HarnessError:
             if fault.name == "death" or not (node and self.has_died(node)):
                 raise
@@ -206,6 +233,8 @@ class Strike:
             time.sleep(self.pair.offset_s)
             self.begin(self.pair.second, second_guest)
             first.result()
+        if any(fault.name in outages.OF_THE_RING for fault in self.pair.faults):
+            site.wait_ring()
         for node in site.nodes:
             if self.pair.has("kill", node.name) and node is not victim:
                 wait_until(f"the successor on {node.name} to serve the mount", lambda: volume(node), PATIENCE_S)
@@ -234,6 +263,8 @@ class Strike:
             site.lun_heal(node.name)
         for node in cut:
             csvfs.wait_online(node)
+        if fenced := self.pair.fenced:
+            self.soak.lives[fenced] = site.wait_new_mount(site.node(fenced), self.soak.lives[fenced])
         if victim:
             wait_until(f"the key of {victim.name} to be removed", lambda: key not in late.keys(site), PATIENCE_S)
             site.revive(victim)

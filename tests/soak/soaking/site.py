@@ -1,8 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The soak's cluster. Its nodes have the settings that `csvadm cluster init` writes, and corosync's default token."""
+"""The soak's cluster. Its nodes have the settings that `csvadm cluster init` writes, and corosync's own timeouts."""
+import contextlib
 import os
 import shutil
-from collections import Counter
+import threading
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +15,7 @@ import havms
 import pacemaker
 import redirect
 from commands import adm, volume
-from harness import Cluster, Instance
+from harness import Cluster, Instance, csvfs, faults
 from harness.instance import BIN, MOUNT_POINT, ROOT
 from harness.node import Node
 from vm import paths
@@ -27,6 +31,8 @@ class Watched(Cluster):
     kills           how often its csvfs has been killed
     possible_kills  the kills during a reload since the last check, each of which may or may not have caused a restart
     lockds          the pids of its csvlockd
+    dead            the nodes that have lost power, from just before that until they boot
+    turns           a lock for each daemon of each node, because two faults cannot restart it at once
     """
 
     def __init__(self, *args: Any, **options: Any) -> None:
@@ -34,22 +40,69 @@ class Watched(Cluster):
         self.kills: Counter[str] = Counter()
         self.possible_kills: Counter[str] = Counter()
         self.lockds: dict[str, tuple[int, int]] = {}
+        self.dead: set[str] = set()
+        self.turns: dict[tuple[str, str], threading.Lock] = defaultdict(threading.Lock)
+        self.lasting = 0
+        self.lasting_lock = threading.Lock()
 
     def bring_up(self) -> None:
         super().bring_up()
         if self.target.kind == "tgt":
             self.target.set_tcp_retries(5)  # as in docs/DISKS.md
 
-    def lives(self) -> dict[str, tuple[int, int]]:
-        """Waits until the volume is online everywhere. Returns each node's slot and incarnation."""
-        def online(node: Node) -> tuple[int, int] | None:
+    def poweroff(self, which: str) -> None:
+        self.dead.add(which)
+        super().poweroff(which)
+
+    def start(self, which: str) -> None:
+        super().start(which)
+        self.dead.discard(which)
+
+    @contextlib.contextmanager
+    def until_the_end(self, seconds: float) -> Iterator[None]:
+        """The fault that the block begins lasts so much longer. Faults that overlap end together."""
+        with self.lasting_lock:
+            self.lasting += 1
+        try:
+            yield
+            time.sleep(seconds)
+        finally:
+            with self.lasting_lock:
+                self.lasting -= 1
+                if not self.lasting:
+                    faults.end(self)
+
+    def wait_ring(self) -> None:
+        names = [node.name for node in self.nodes if node.name not in self.dead]
+        self.wait_members(names, names, quorate=True)
+
+    def wait_new_mount(self, node: Node, life: tuple[int, int]) -> tuple[int, int]:
+        """A fenced node mounts again by itself. Returns its new slot and incarnation."""
+        def new_life() -> tuple[int, int] | None:
+            now = volume(node) if csvfs.volume_state(node) == "online" else {}
+            found = now.get("slot"), now.get("incarnation")
+            return found if now.get("state") == "online" and found != life else None
+
+        found: tuple[int, int] = self.wait_until(f"{node.name} to mount again by itself", new_life, PATIENCE_S,
+                                                 every=0.5)
+        del self.kills[node.name]
+        self.lockds.pop(node.name, None)
+        return found
+
+    def life(self, node: Node) -> tuple[int, int]:
+        """Waits until the volume is online on a node. Returns its slot and incarnation."""
+        def online() -> tuple[int, int] | None:
             now = volume(node)
             require(now.get("state") not in (None, "failed", "fenced"),
                     f"the volume on {node.name} is {now.get('state', 'not mounted')}: {now.get('reason')}")
             return (now["slot"], now["incarnation"]) if now["state"] == "online" else None
 
-        return {node.name: self.wait_until(f"the volume to be online on {node.name}", lambda: online(node),
-                                           PATIENCE_S, every=0.2) for node in self.nodes}
+        found: tuple[int, int] = self.wait_until(f"the volume to be online on {node.name}", online, PATIENCE_S,
+                                                 every=0.2)
+        return found
+
+    def lives(self) -> dict[str, tuple[int, int]]:
+        return {node.name: self.life(node) for node in self.nodes}
 
     def crash(self, node: Node, pid: int | None = None) -> int:
         """Kills csvfs, and returns the pid of its successor."""
@@ -73,8 +126,11 @@ class Watched(Cluster):
 
 
 class Site(Watched):
-    def __init__(self) -> None:
-        super().__init__(Instance.from_environment("soak").name, nodes=4, lun_size="16G", token_ms=3000)
+    """has_pacemaker: Pacemaker restarts the VMs of a dead node. Otherwise the soak does."""
+
+    def __init__(self, has_pacemaker: bool) -> None:
+        super().__init__(Instance.from_environment("soak").name, nodes=4, lun_size="16G", token_ms=None)
+        self.has_pacemaker = has_pacemaker
         for node in self.nodes:
             node.variables = {"CSV_QEMU": str(ROOT / "tests" / "soak" / "qemu")}
 
@@ -107,5 +163,6 @@ class Site(Watched):
         self.lockds.pop(node.name, None)
         self.start(node.name)
         redirect.forget_neighbours(self)
-        pacemaker.start(self, [node])
-        havms.wait_ready(self)
+        if self.has_pacemaker:
+            pacemaker.start(self, [node])
+            havms.wait_ready(self)

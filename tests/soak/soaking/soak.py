@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The course of a soak: start the guests, strike one fault after the other, and check everything."""
+import re
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -10,7 +11,7 @@ import havms
 import pacemaker
 from harness.node import Node
 
-from . import faults, growth, pairs, require
+from . import faults, growth, outages, pairs, require
 from .guest import Guest
 from .site import Site
 
@@ -23,7 +24,7 @@ class Soak:
 
     def __init__(self, seed: int, seconds: int, kinds: list[faults.Kind], in_pairs: bool, folder: Path) -> None:
         self.seed, self.seconds, self.kinds, self.in_pairs = seed, seconds, kinds, in_pairs
-        self.site = Site()
+        self.site = Site(has_pacemaker=self.has("death") and not any(kind.breaks_ring for kind in kinds))
         self.guests = [Guest(self.site, f"vm{n + 1}", (seed * GUESTS + n) % 2**32, self.site.nodes[n], folder,
                              direct=(seed + n) % 2 == 1) for n in range(GUESTS)]
         self.events: list[dict[str, Any]] = []
@@ -54,11 +55,11 @@ class Soak:
         self.site.at_once(self.guests, start_guest)
         with ThreadPoolExecutor() as pool:
             jobs = [pool.submit(guest.resume) for guest in self.guests]
-            if self.has("death"):
+            if self.site.has_pacemaker:
                 pacemaker.start(self.site)
             for job in jobs:
                 job.result()
-        if self.has("death"):
+        if self.site.has_pacemaker:
             for guest in self.guests:
                 guest.protect(True)
             havms.wait_ready(self.site)
@@ -76,17 +77,20 @@ class Soak:
 
     def strike(self, name: str, nodes: list[Node], action: Callable[[], None]) -> None:
         """One event, with the longest pause of the guests on the nodes and of the others."""
-        struck = [guest for guest in self.guests if guest.node in nodes or "target" in name.split("&")]
+        parts = set(re.split("[&+]", name))
+        struck = [guest for guest in self.guests if guest.node in nodes or parts & set(outages.EVERYWHERE)]
         where = ",".join(node.name for node in nodes)
         event = {"kind": name, "node": where, "at_s": round(time.monotonic() - self.began, 3), "time": time.time(),
                  "rounds": {guest.name: guest.log.round for guest in self.guests}}
         self.events.append(event)
-        print(f"{event['at_s']:7.1f} s  {name:19} {where:5} {' '.join(guest.name for guest in struck):8}", end="",
+        print(f"{event['at_s']:7.1f} s  {name:20} {where:5} {' '.join(guest.name for guest in struck):8}", end="",
               flush=True)
         for guest in self.guests:
             guest.log.take_pause()
         try:
             action()
+            if parts & set(outages.OF_THE_RING):
+                self.site.wait_ring()
             self.settle()
             pauses = {guest: round(guest.log.take_pause(), 1) for guest in self.guests}
             event["pause_ms"] = max((pauses[guest] for guest in struck), default=None)
@@ -97,8 +101,14 @@ class Soak:
         self.samples.append({key: value for each in self.site.nodes
                              for key, value in growth.sample(each.name, each.pids()).items()})
 
+    def vacate(self, name: str | None, to: Node) -> None:
+        for guest in self.guests:
+            if guest.node.name == name:
+                self.strike("migration", [guest.node], lambda: guest.migrate(to))
+
     def play(self, step: faults.Step) -> None:
         node = self.site.node(step.node)
+        self.vacate(step.kind.idle, self.site.nodes[step.hops])
         if step.guest is not None:
             guest = self.guests[step.guest]
             if guest.node.name not in step.kind.nodes:
@@ -111,13 +121,14 @@ class Soak:
         for guest, fault in zip(self.guests, pair.faults):
             if fault.under_guest and guest.node.name != fault.node:
                 self.strike("migration", [guest.node], lambda: guest.migrate(self.site.node(fault.node)))
+        self.vacate(pair.fenced, self.site.nodes[-1])
         time.sleep(pair.rest_s)
         print(f"{'':11}next: {pair}", flush=True)
         nodes = [self.site.node(fault.node) for fault in pair.faults if fault.node]
         self.strike(pair.name, nodes, pairs.Strike(self, pair).run)
 
     def finish(self) -> None:
-        if self.has("death"):
+        if self.site.has_pacemaker:
             for guest in self.guests:
                 guest.protect(False)  # or Pacemaker would start it again
             self.settle()
