@@ -16,6 +16,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "fs/ctl/probe.h"
 #include "fs/opts.h"
 #include "fs/survive/reload.h"
 #include "fs/stats_server.h"
@@ -308,6 +309,8 @@ int main(int argc, char **argv)
 	mallopt(M_ARENA_MAX, 1);
 	if (argc == 2 && !strcmp(argv[1], CSV_RELOAD_TRIAL))
 		return csv_reload_trial();
+	if (argc == 2 && !strcmp(argv[1], CSV_PROBE_OPTION))
+		return csv_probe_main();
 	allow_many_descriptors();
 	csv_reload_init(argc, argv);
 	if (csv_crash_is_successor())

@@ -29,6 +29,7 @@
 #include "lib/base/workq.h"
 
 struct csv_mount;
+struct csv_mountfile;
 struct csv_ranges_cfg;
 struct csv_leases_cfg;
 struct csv_handles;
@@ -127,6 +128,9 @@ enum csv_volume_state {
 struct csv_health {
 	enum csv_err out; /* OK: the volume is not out */
 	char out_reason[128];
+	bool out_without_path; /* I/O was waiting for the path when it went out */
+	struct csv_fence_record fence; /* this node's last one, of this mount or of an earlier one */
+	struct csv_remount_wait remount;
 	bool path_waits, full, lockd_lost, frozen, no_quorum;
 	char path_reason[128];
 	bool redirected; /* through this node, for path_reason */
@@ -272,6 +276,10 @@ void csv_mount_refresh(struct csv_mount *m);
 void csv_mount_succeed(const struct csv_mount_opts *opts);
 /* J9: keeps csvlockd from mounting the volume again when this process has ended. */
 void csv_mount_note_rollback(const struct csv_mount_opts *opts);
+/* False: the mount has no file, or a later mount has replaced it. */
+bool csv_mount_read_file(const struct csv_mount *m, struct csv_mountfile *f);
+/* Notes that this process is about to exit so that the volume is mounted again.  False as above. */
+bool csv_mount_note_mend(struct csv_mount *m, unsigned mends);
 void csv_mount_forget(struct csv_mount *m);
 /* False: csvlockd has begun this mount, and somebody has given it up since. */
 bool csv_mount_still_wanted(const struct csv_mount *m);
@@ -287,6 +295,13 @@ struct csv_msg_view;
 struct csv_msg_volume;
 void csv_health_init(struct csv_mount *m);
 void csv_health_out(struct csv_mount *m, enum csv_err err, const char *reason); /* the first one counts */
+/* What csvlockd has said of this mount's fence.  It stands until the record has been read. */
+void csv_health_fence_reason(struct csv_mount *m, const char *reason);
+/* The record of this mount's fence has been read. */
+void csv_health_fenced(struct csv_mount *m, const struct csv_fence_record *f);
+/* Keeps the record if it is this node's, and the latest so far. */
+void csv_health_earlier_fence(struct csv_mount *m, const struct csv_fence_record *f);
+void csv_health_remount(struct csv_mount *m, const struct csv_remount_wait *w);
 void csv_health_path(struct csv_mount *m, bool waits, const char *reason);
 void csv_health_through(struct csv_mount *m, const char *node); /* before csv_health_redirected() */
 void csv_health_redirected(struct csv_mount *m, const char *reason); /* until csv_health_path() */
@@ -307,6 +322,7 @@ unsigned csv_health_tick(struct csv_mount *m);
 /* Name, place, state, reason and since; then the counters too, while the mount is open. Waits for no I/O. */
 void csv_mount_status_brief(struct csv_mount *m, struct csv_msg_volume *v);
 void csv_mount_status(struct csv_mount *m, struct csv_msg_volume *v);
+void csv_mount_status_fence(struct csv_mount *m, struct csv_msg_out *out);
 const char *csv_volume_state_name(enum csv_volume_state state);
 
 /*
@@ -321,6 +337,9 @@ void csv_mount_drop_key(struct csv_mount *m, uint64_t key);
 void csv_mount_guard(struct csv_mount *m, uint64_t key);
 void csv_mount_path_state(void *arg, enum csv_path_state state, const char *reason);
 bool csv_mount_path_paused(void *arg);
+/* Makes *s a fenced slot, with the record that its node will show.  The caller writes it (fs/ctl/fence.c). */
+void csv_mount_mark_fenced(struct csv_mount *m, struct csv_slot *s, uint32_t by_slot, const char *reason);
+const char *csv_fence_reason_text(uint32_t reason); /* of an enum csv_out_reason; empty if it is not known */
 /* Takes slot.N of our own slot EX and pins it. */
 enum csv_err csv_mount_pin_slot(struct csv_mount *m);
 

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "csv/timeouts.h"
+#include "fs/ctl/mend.h"
 #include "fs/ctl/volume.h"
 #include "fs/fuse/attr_cache.h"
 #include "fs/fuse/queues.h"
@@ -28,6 +29,7 @@
 /* What must be done every second. */
 struct ticker {
 	struct csv_mount *m;
+	struct csv_mend *mend;
 	pthread_t thread;
 	struct csv_flag stop;
 };
@@ -37,6 +39,7 @@ static void *tick(void *arg)
 	struct ticker *t = arg;
 
 	while (!csv_flag_wait(&t->stop, csv_mono_ns() + TICK_MS * 1000000ull)) {
+		csv_mend_tick(t->mend);
 		times_tick(t->m);
 		view_tick(t->m);
 		freq_tick(t->m);
@@ -113,9 +116,9 @@ static void wait_idle(struct csv_mount *m)
 	}
 }
 
-static enum csv_err serve(struct csv_mount *m)
+static enum csv_err serve(struct csv_mount *m, struct csv_mend *mend)
 {
-	struct ticker t = { .m = m };
+	struct ticker t = { .m = m, .mend = mend };
 	enum csv_err err;
 
 	TRY(idle_start(m));
@@ -152,11 +155,14 @@ static enum csv_err serve(struct csv_mount *m)
 enum csv_err csv_mount_serve(struct csv_mount *m)
 {
 	struct csv_retired *retired;
+	struct csv_mend *mend;
 	enum csv_err err;
 
 	TRY(retired_new(&retired));
 	m->retired = retired;
-	err = serve(m);
+	mend = csv_mend_new(m);
+	err = mend ? serve(m, mend) : CSV_NOMEM;
+	csv_mend_free(mend);
 	m->retired = NULL;
 	retired_free(retired);
 	return err;

@@ -144,8 +144,10 @@ static enum csv_err tell_slots(struct csv_link *l, unsigned *found, unsigned *ig
 	csv_link_super(m, &sb);
 	for (uint32_t n = 0; n < sb.slots; n++) {
 		err = csv_slot_read(m->dev, &sb, n, &s, why);
-		if (!err)
-			err = compare(l, &sb, &s, &f, why);
+		if (err)
+			return err;
+		csv_health_earlier_fence(m, &s.fence);
+		err = compare(l, &sb, &s, &f, why);
 		if (!err && f.what != CSV_MSG_DONE) {
 			err = tell(l, &s, &f, why);
 			(*found)++;

@@ -16,6 +16,7 @@
  * winner may have been marked by the loser before: it reads its own slot and restores it.
  */
 #include <poll.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -55,18 +56,59 @@ enum csv_err csv_link_super(struct csv_mount *m, struct csv_super *sb)
 	return err == CSV_FEATURE ? err : csv_super_writable(sb, NULL);
 }
 
+static bool is_of_another_cluster(const struct csv_slot *s, const struct csv_link *l)
+{
+	const char *ours = l->welcome.cluster_id;
+
+	return *ours && *s->cluster_id && strncmp(ours, s->cluster_id, sizeof(s->cluster_id)) != 0;
+}
+
+void csv_mount_mark_fenced(struct csv_mount *m, struct csv_slot *s, uint32_t by_slot, const char *reason)
+{
+	struct csv_fence_record *f = &s->fence;
+	uint32_t nsec;
+
+	s->state = CSV_SLOT_FENCED;
+	s->fenced_by = by_slot;
+	*f = (struct csv_fence_record){ .slot = s->slot, .incarnation = s->incarnation };
+	m->env->wall(m->env, &f->sec, &nsec);
+	if (m->opts.takeover && (m->kind == &csv_mount_local || is_of_another_cluster(s, m->kind_data))) {
+		f->flags = CSV_FENCE_TAKEOVER;
+		reason = "the volume was mounted with -o takeover";
+	}
+	snprintf(f->node, sizeof(f->node), "%s", s->node);
+	snprintf(f->by, sizeof(f->by), "%s", m->opts.node);
+	snprintf(f->reason, sizeof(f->reason), "%s", reason);
+}
+
+/* csvlockd's log describes the slot.  Where that would puzzle a reader on the fenced node, this says more. */
+const char *csv_fence_reason_text(uint32_t reason)
+{
+	switch (reason) {
+	case CSV_OUT_UNKNOWN:
+		return "";
+	case CSV_OUT_REQUESTED:
+		return "csvadm node fence, Pacemaker or the DLM requested it";
+	case CSV_OUT_GONE:
+		return "its csvfs has died, or has given the volume up";
+	case CSV_OUT_UNCLEAN:
+		return "its slot was in use, but the cluster knew no such mount";
+	default:
+		return csv_out_reason_text(reason);
+	}
+}
+
 /* Steps 1 and 4. */
-static enum csv_err mark(struct csv_mount *m, const struct csv_super *sb, uint32_t slot, uint32_t incarnation,
+static enum csv_err mark(struct csv_mount *m, const struct csv_super *sb, const struct csv_msg_slot *victim,
 			 struct csv_slot *s)
 {
-	enum csv_err err = csv_slot_read(m->dev, sb, slot, s, NULL);
+	enum csv_err err = csv_slot_read(m->dev, sb, victim->slot, s, NULL);
 
-	if (err || s->incarnation != incarnation)
+	if (err || s->incarnation != victim->incarnation)
 		return err ? err : CSV_STALE;
 	if (s->state == CSV_SLOT_FENCED)
 		return CSV_OK;
-	s->state = CSV_SLOT_FENCED;
-	s->fenced_by = m->slot;
+	csv_mount_mark_fenced(m, s, m->slot, csv_fence_reason_text(victim->reason));
 	return csv_slot_write(m->dev, sb, s);
 }
 
@@ -101,6 +143,7 @@ static enum csv_err restore_own(struct csv_mount *m)
 	csv_warn("slot %u had been marked by the loser of a duel: restored", m->slot);
 	s.state = CSV_SLOT_LIVE;
 	s.fenced_by = CSV_SLOT_NONE;
+	memset(&s.fence, 0, sizeof(s.fence));
 	return csv_slot_write(m->dev, &m->sb, &s);
 }
 
@@ -135,7 +178,7 @@ static enum csv_err fence(struct csv_link *l, const struct csv_msg_slot *v, stru
 
 	csv_link_super(m, &sb);
 	regain_key(m, own); /* before the mark, or both sides of a duel would find themselves marked */
-	err = mark(m, &sb, v->slot, v->incarnation, &s);
+	err = mark(m, &sb, v, &s);
 
 	f->mark_ms = ms_since(m, &t);
 	if (err == CSV_STALE && s.incarnation > v->incarnation)
@@ -153,7 +196,7 @@ static enum csv_err fence(struct csv_link *l, const struct csv_msg_slot *v, stru
 	if ((err == CSV_CONFLICT || err == CSV_FENCED) && regain_key(m, own))
 		err = CSV_AGAIN;
 	if (!err && !CSV_BUG(F5_MARK_ONCE))
-		err = mark(m, &sb, v->slot, v->incarnation, &s);
+		err = mark(m, &sb, v, &s);
 	if (is_damage(err))
 		err = CSV_OK;
 	if (!err)

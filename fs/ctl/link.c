@@ -216,11 +216,16 @@ static void on_lost(void *arg)
 
 /* ---- records to csvlockd ------------------------------------------------------------------ */
 
+static bool is_status(unsigned type)
+{
+	return type == CSV_MSG_STATUS_VOLUME || type == CSV_MSG_STATUS_FENCE;
+}
+
 /* What csvlockd keeps to itself is not counted: answers to people, this node's handles, J6, signs of life, the path. */
 static bool goes_on(unsigned type)
 {
-	return type != CSV_MSG_STATUS_VOLUME && type != CSV_MSG_HANDLE && type != CSV_MSG_HANDLE_GONE &&
-	       type != CSV_MSG_IN_USE && type != CSV_MSG_PING && type != CSV_MSG_PATH;
+	return !is_status(type) && type != CSV_MSG_HANDLE && type != CSV_MSG_HANDLE_GONE && type != CSV_MSG_IN_USE &&
+	       type != CSV_MSG_PING && type != CSV_MSG_PATH;
 }
 
 enum csv_err csv_link_send(struct csv_link *l, const struct csv_msg *msg)
@@ -228,7 +233,7 @@ enum csv_err csv_link_send(struct csv_link *l, const struct csv_msg *msg)
 	enum csv_err err = CSV_NOTCONN;
 
 	pthread_mutex_lock(&l->lock);
-	if (!l->lost && (!l->out || msg->type == CSV_MSG_STATUS_VOLUME))
+	if (!l->lost && (!l->out || is_status(msg->type)))
 		err = csv_client_send(l->client, msg);
 	if (!err && goes_on(msg->type))
 		l->sent++;

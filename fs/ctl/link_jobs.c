@@ -68,6 +68,14 @@ static void brief_status(struct csv_mount *m, bool leaving, struct csv_msg_volum
 	snprintf(v->reason, sizeof(v->reason), "%s", leaving ? "being unmounted" : "being mounted");
 }
 
+static void send_fence_status(struct csv_link *l, uint64_t seq)
+{
+	struct csv_msg msg = { .type = CSV_MSG_STATUS_FENCE, .seq = seq };
+
+	csv_mount_status_fence(l->m, &msg.out);
+	csv_link_send(l, &msg);
+}
+
 static void send_status(struct csv_link *l, uint64_t seq)
 {
 	struct csv_msg msg = { .type = CSV_MSG_STATUS_VOLUME, .seq = seq };
@@ -172,8 +180,11 @@ static void run_job(struct csv_work *work)
 		break;
 	case CSV_MSG_FENCED:
 		stop_if_fenced(j->l);
+		csv_health_fence_reason(j->l->m, csv_fence_reason_text(j->msg.slot.reason));
 		break;
 	case CSV_MSG_STATUS:
+		if (j->msg.status.fences)
+			send_fence_status(j->l, j->msg.seq);
 		send_status(j->l, j->msg.seq);
 		break;
 	default:

@@ -98,8 +98,7 @@ static enum csv_err mark_fenced(struct csv_mount *m, uint32_t slot, struct csv_p
 		st->keys[st->nkeys++] = s.pr_key;
 	if (s.state == CSV_SLOT_FENCED)
 		return CSV_OK;
-	s.state = CSV_SLOT_FENCED;
-	s.fenced_by = 0;
+	csv_mount_mark_fenced(m, &s, 0, "a mount with lock=local found that it had not unmounted");
 	err = csv_slot_write(m->dev, &m->sb, &s);
 	return err ? csv_fail(why, err, "", "slot %u cannot be marked", slot) : CSV_OK;
 }

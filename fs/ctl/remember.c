@@ -38,6 +38,30 @@ static void name_processes(struct csv_mountfile *f)
 	f->keeper_start = csv_process_start(f->keeper);
 }
 
+/* What can change while the volume is mounted. */
+static void note_state(struct csv_mount *m, struct csv_mountfile *f)
+{
+	pthread_mutex_lock(&m->lock);
+	snprintf(f->volume, sizeof(f->volume), "%s", m->sb.name);
+	if (m->health.fence.incarnation)
+		f->fence = m->health.fence;
+	pthread_mutex_unlock(&m->lock);
+}
+
+/* The file of the mount that csvlockd replaces knows its fence even if an older release has rewritten the slot since.
+ */
+static void inherit(struct csv_mount *m, struct csv_mountfile *f)
+{
+	struct csv_mountfile *old = malloc(sizeof(*old));
+
+	if (old && csv_mountfile_read(m->opts.run_dir, m->opts.dir, old) == CSV_OK &&
+	    !memcmp(old->uuid, m->sb.volume_uuid, sizeof(old->uuid))) {
+		csv_health_earlier_fence(m, &old->fence);
+		f->mends = old->mending ? old->mends : 0;
+	}
+	free(old);
+}
+
 static void write_file(struct csv_mount *m)
 {
 	struct csv_mountfile *f = calloc(1, sizeof(*f));
@@ -50,11 +74,12 @@ static void write_file(struct csv_mount *m)
 		if (m->flags != m->opts.flags) /* it has been remounted */
 			csv_opts_append_flags(m->flags, f->opts, sizeof(f->opts));
 		snprintf(f->dir, sizeof(f->dir), "%s", m->opts.dir);
-		snprintf(f->volume, sizeof(f->volume), "%s", m->sb.name);
 		memcpy(f->uuid, m->sb.volume_uuid, sizeof(f->uuid));
 		f->slot = m->slot;
 		f->incarnation = m->incarnation;
 		name_processes(f);
+		inherit(m, f);
+		note_state(m, f);
 		if (!err)
 			err = csv_mountfile_write(m->opts.run_dir, f);
 	}
@@ -72,12 +97,17 @@ void csv_mount_remember(struct csv_mount *m)
 }
 
 /* A later mount on the same directory has written its own. */
+bool csv_mount_read_file(const struct csv_mount *m, struct csv_mountfile *f)
+{
+	return is_remembered(m) && csv_mountfile_read(m->opts.run_dir, m->opts.dir, f) == CSV_OK &&
+	       !memcmp(f->uuid, m->sb.volume_uuid, sizeof(f->uuid)) && f->slot == m->slot &&
+	       f->incarnation == m->incarnation;
+}
+
 static bool has_file(const struct csv_mount *m)
 {
 	struct csv_mountfile *f = malloc(sizeof(*f));
-	bool ours = f && is_remembered(m) && csv_mountfile_read(m->opts.run_dir, m->opts.dir, f) == CSV_OK &&
-		    !memcmp(f->uuid, m->sb.volume_uuid, sizeof(f->uuid)) && f->slot == m->slot &&
-		    f->incarnation == m->incarnation;
+	bool ours = f && csv_mount_read_file(m, f);
 
 	free(f);
 	return ours;
@@ -85,17 +115,17 @@ static bool has_file(const struct csv_mount *m)
 
 /*
  * The rest of the file stays, because a relative path of the LUN cannot be resolved after the mount.
- * `volume` is the present name, or NULL if the caller has not made sure that the file is this mount's.
+ * `m` is NULL if the caller has not made sure that the file is this mount's.
  */
-static void update(const struct csv_mount_opts *opts, const char *volume, bool rolled_back)
+static void update(const struct csv_mount_opts *opts, struct csv_mount *m, bool rolled_back)
 {
 	struct csv_mountfile *f = malloc(sizeof(*f));
 	enum csv_err err = CSV_OK;
 
-	if (f && csv_mountfile_read(opts->run_dir, opts->dir, f) == CSV_OK && (volume || f->pid == getpid())) {
+	if (f && csv_mountfile_read(opts->run_dir, opts->dir, f) == CSV_OK && (m || f->pid == getpid())) {
 		name_processes(f);
-		if (volume)
-			snprintf(f->volume, sizeof(f->volume), "%s", volume);
+		if (m)
+			note_state(m, f);
 		f->rolled_back |= rolled_back;
 		err = csv_mountfile_write(opts->run_dir, f);
 	}
@@ -106,14 +136,9 @@ static void update(const struct csv_mount_opts *opts, const char *volume, bool r
 
 void csv_mount_refresh(struct csv_mount *m)
 {
-	char name[sizeof(m->sb.name)];
-
 	pthread_mutex_lock(&lock);
-	pthread_mutex_lock(&m->lock);
-	memcpy(name, m->sb.name, sizeof(name));
-	pthread_mutex_unlock(&m->lock);
 	if (has_file(m))
-		update(&m->opts, name, false);
+		update(&m->opts, m, false);
 	pthread_mutex_unlock(&lock);
 }
 
@@ -129,6 +154,25 @@ void csv_mount_note_rollback(const struct csv_mount_opts *opts)
 	pthread_mutex_lock(&lock);
 	update(opts, NULL, true);
 	pthread_mutex_unlock(&lock);
+}
+
+/* A full /run must not keep the volume out, so a failed write is only logged. */
+bool csv_mount_note_mend(struct csv_mount *m, unsigned mends)
+{
+	struct csv_mountfile *f = malloc(sizeof(*f));
+	bool ours;
+
+	pthread_mutex_lock(&lock);
+	ours = f && csv_mount_read_file(m, f);
+	if (ours) {
+		f->mending = true;
+		f->mends = mends;
+		if (csv_mountfile_write(m->opts.run_dir, f))
+			csv_warn("the file of the mount on %s cannot be updated", m->opts.dir);
+	}
+	pthread_mutex_unlock(&lock);
+	free(f);
+	return ours;
 }
 
 void csv_mount_forget(struct csv_mount *m)

@@ -301,8 +301,7 @@ static enum csv_err mark(struct csv_mount *m, uint32_t by, uint64_t *set, struct
 		marked |= 1ull << n;
 		if (s.state == CSV_SLOT_FENCED)
 			continue;
-		s.state = CSV_SLOT_FENCED;
-		s.fenced_by = by;
+		csv_mount_mark_fenced(m, &s, by, "the first node to mount found that it had not unmounted");
 		err = csv_slot_write(m->dev, &m->sb, &s);
 		if (err)
 			return err;
@@ -344,6 +343,7 @@ enum csv_err csv_link_rescue(struct csv_link *l, struct csv_slot *s, struct csv_
 	csv_warn("slot %u: journal replayed, %llu transactions, %llu blocks written", s->slot,
 		 (unsigned long long)res.transactions, (unsigned long long)res.written);
 	s->version = now.version;
+	s->fence = now.fence;
 	return CSV_OK;
 }
 

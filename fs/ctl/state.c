@@ -6,6 +6,7 @@
  */
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 #include "csv/proto.h"
 #include "csv/version.h"
@@ -142,8 +143,75 @@ void csv_health_out(struct csv_mount *m, enum csv_err err, const char *reason)
 	if (!h->out) {
 		h->out = err ? err : CSV_WITHDRAWN;
 		snprintf(h->out_reason, sizeof(h->out_reason), "%s", reason);
+		h->out_without_path = h->path_waits;
+		if (err == CSV_FENCED) /* until the LUN says more */
+			h->fence = (struct csv_fence_record){ .slot = m->slot, .incarnation = m->incarnation };
 	}
 	follow(m);
+}
+
+void csv_health_fence_reason(struct csv_mount *m, const char *reason)
+{
+	struct csv_health *h = &m->health;
+
+	pthread_mutex_lock(&m->lock);
+	if (h->out == CSV_FENCED && !*h->fence.reason)
+		snprintf(h->fence.reason, sizeof(h->fence.reason), "%s", reason);
+	pthread_mutex_unlock(&m->lock);
+}
+
+static void describe_fence(const struct csv_fence_record *f, char *text, size_t size)
+{
+	char when[32] = "an unknown time";
+	time_t sec = (time_t)f->sec;
+	struct tm tm;
+
+	if (!*f->by) {
+		snprintf(text, size, "by a node of release 0.3.0 or older, which does not record when and why");
+		return;
+	}
+	if (gmtime_r(&sec, &tm))
+		strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", &tm);
+	snprintf(text, size, "by node %s at %s: %s", f->by, when, *f->reason ? f->reason : "the reason is not known");
+}
+
+void csv_health_fenced(struct csv_mount *m, const struct csv_fence_record *f)
+{
+	struct csv_health *h = &m->health;
+	char text[256];
+
+	describe_fence(f, text, sizeof(text));
+	csv_warn("volume %s: this node was fenced %s", m->sb.name, text);
+	pthread_mutex_lock(&m->lock);
+	if (*f->by || h->fence.incarnation != f->incarnation) /* an empty record must not replace csvlockd's reason */
+		h->fence = *f;
+	if (h->out == CSV_FENCED)
+		snprintf(h->out_reason, sizeof(h->out_reason), "%.*s", (int)sizeof(h->out_reason) - 1, text);
+	follow(m);
+}
+
+void csv_health_earlier_fence(struct csv_mount *m, const struct csv_fence_record *f)
+{
+	struct csv_health *h = &m->health;
+
+	if (!f->incarnation || (*f->node && strcmp(f->node, m->opts.node)))
+		return;
+	pthread_mutex_lock(&m->lock);
+	if (!h->out && f->sec >= h->fence.sec)
+		h->fence = *f;
+	pthread_mutex_unlock(&m->lock);
+}
+
+void csv_health_remount(struct csv_mount *m, const struct csv_remount_wait *w)
+{
+	bool change;
+
+	pthread_mutex_lock(&m->lock);
+	change = strcmp(m->health.remount.text, w->text) != 0;
+	m->health.remount = *w;
+	pthread_mutex_unlock(&m->lock);
+	if (change)
+		csv_info("volume %s: remount: %s", m->sb.name, w->text);
 }
 
 void csv_health_path(struct csv_mount *m, bool waits, const char *reason)
@@ -270,6 +338,19 @@ void csv_mount_status_brief(struct csv_mount *m, struct csv_msg_volume *v)
 	v->incarnation = m->incarnation;
 	v->restarts = m->restarts;
 	snprintf(v->version, sizeof(v->version), "%s", CSV_VERSION);
+}
+
+void csv_mount_status_fence(struct csv_mount *m, struct csv_msg_out *out)
+{
+	memset(out, 0, sizeof(*out));
+	snprintf(out->mount, sizeof(out->mount), "%.*s", (int)sizeof(out->mount) - 1, m->opts.dir);
+	pthread_mutex_lock(&m->lock);
+	snprintf(out->volume, sizeof(out->volume), "%s", m->sb.name);
+	out->fence = m->health.fence;
+	out->wait = m->health.remount;
+	if (m->health.out && !*out->wait.text)
+		snprintf(out->wait.text, sizeof(out->wait.text), "checks whether it can mount again");
+	pthread_mutex_unlock(&m->lock);
 }
 
 void csv_mount_status(struct csv_mount *m, struct csv_msg_volume *v)

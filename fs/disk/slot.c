@@ -6,6 +6,43 @@
 #include "fs/disk/geometry.h"
 #include "fs/disk/super.h"
 
+/* The text goes into logs and files, so nothing but printable ASCII is taken from the LUN. */
+static void decode_text(char *to, const uint8_t *from, size_t size)
+{
+	for (size_t i = 0; i + 1 < size && from[i]; i++)
+		to[i] = (char)(from[i] >= ' ' && from[i] <= '~' ? from[i] : '?');
+}
+
+/* An older release leaves only fenced_by_slot, which stays until the slot's next mount. */
+static void decode_fence(const struct csv_disk_slot *d, struct csv_slot *s)
+{
+	const struct csv_disk_fence *from = &d->last_fence;
+	struct csv_fence_record *to = &s->fence;
+
+	to->slot = s->slot;
+	to->incarnation = csv_le32_get(from->incarnation);
+	if (s->fenced_by != CSV_SLOT_NONE && to->incarnation != s->incarnation) {
+		to->incarnation = s->incarnation;
+		decode_text(to->node, d->node, sizeof(to->node));
+		return;
+	}
+	to->sec = (int64_t)csv_le64_get(from->sec);
+	to->flags = csv_le32_get(from->flags);
+	decode_text(to->node, from->node, sizeof(to->node));
+	decode_text(to->by, from->by, sizeof(to->by));
+	decode_text(to->reason, from->reason, sizeof(to->reason));
+}
+
+static void encode_fence(const struct csv_fence_record *from, struct csv_disk_fence *to)
+{
+	to->sec = csv_le64_of((uint64_t)from->sec);
+	to->incarnation = csv_le32_of(from->incarnation);
+	to->flags = csv_le32_of(from->flags);
+	memcpy(to->node, from->node, sizeof(to->node));
+	memcpy(to->by, from->by, sizeof(to->by));
+	memcpy(to->reason, from->reason, sizeof(to->reason));
+}
+
 static void slot_decode(const struct csv_disk_slot *d, uint32_t slot, struct csv_slot *s)
 {
 	memset(s, 0, sizeof(*s));
@@ -21,6 +58,7 @@ static void slot_decode(const struct csv_disk_slot *d, uint32_t slot, struct csv
 	memcpy(s->cluster_id, d->cluster_id, sizeof(s->cluster_id));
 	s->fenced_by = csv_le32_get(d->fenced_by_slot);
 	s->version = csv_le64_get(d->hdr.version);
+	decode_fence(d, s);
 }
 
 static bool journal_fits(const struct csv_super *sb, uint32_t slot, uint64_t start)
@@ -93,6 +131,7 @@ enum csv_err csv_slot_write(struct csv_bdev *dev, const struct csv_super *sb, st
 	memcpy(d->node, s->node, CSV_NODENAME_MAX);
 	memcpy(d->cluster_id, s->cluster_id, sizeof(d->cluster_id));
 	d->fenced_by_slot = csv_le32_of(s->fenced_by);
+	encode_fence(&s->fence, &d->last_fence);
 	csv_block_seal(d, CSV_SLOT_BLOCK(s->slot));
 	err = csv_bdev_write(dev, (uint64_t)CSV_SLOT_BLOCK(s->slot) << CSV_BLOCK_SHIFT, d, CSV_BLOCK_SIZE, CSV_IO_FUA);
 	if (err == CSV_OK)

@@ -3,6 +3,7 @@
 #ifndef CSV_DISK_SUPER_H
 #define CSV_DISK_SUPER_H
 
+#include "csv/fence.h"
 #include "fs/fs.h"
 
 /*
@@ -56,6 +57,7 @@ struct csv_slot {
 	char node[CSV_NODENAME_MAX + 1];
 	char cluster_id[32];      /* NUL-padded, so not always terminated */
 	uint32_t fenced_by;       /* slot, or CSV_SLOT_NONE */
+	struct csv_fence_record fence; /* the slot's last one, which may be of an earlier incarnation */
 	uint64_t version;
 };
 enum csv_err csv_slot_read(struct csv_bdev *dev, const struct csv_super *sb, uint32_t slot, struct csv_slot *s,

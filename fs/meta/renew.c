@@ -34,6 +34,7 @@ static enum csv_err end_slot(struct renew *r, uint32_t n)
 	s.nodeid = 0;
 	s.fenced_by = CSV_SLOT_NONE;
 	memset(s.node, 0, sizeof(s.node));
+	memset(&s.fence, 0, sizeof(s.fence));
 	err = csv_slot_write(r->dev, r->sb, &s);
 	return err ? csv_fail(r->why, err, "", "slot %u cannot be written", n) : CSV_OK;
 }

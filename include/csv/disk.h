@@ -127,6 +127,14 @@ enum csv_slot_state {
 	CSV_SLOT_FENCED = 2,    /* its life is over; journal waits for replay */
 };
 
+/* The last fence of a slot, for people (include/csv/fence.h).  Release 0.3.0 and older write zeros here. */
+struct csv_disk_fence {
+	csv_le64 sec;
+	csv_le32 incarnation;
+	csv_le32 flags;
+	uint8_t node[64], by[64], reason[128]; /* NUL-padded */
+};
+
 /* Slot block, written directly, never journalled (J8). */
 struct csv_disk_slot {
 	struct csv_block_hdr hdr;
@@ -142,7 +150,8 @@ struct csv_disk_slot {
 	csv_le32 fenced_by_slot;        /* who marked it; CSV_SLOT_NONE if nobody */
 	csv_le32 reserved1;
 	uint8_t cluster_id[32];         /* of the mount's cluster, NUL-padded; empty if it has none */
-	uint8_t pad[4096 - 216];
+	struct csv_disk_fence last_fence;
+	uint8_t pad[4096 - 488];
 };
 static_assert(sizeof(struct csv_disk_slot) == 4096, "slot is a block");
 #define CSV_SLOT_NONE 0xffffffffu

@@ -15,6 +15,7 @@
 #include <stdint.h>
 
 #include "csv/err.h"
+#include "csv/fence.h"
 #include "csv/limits.h"
 #include "csv/lock.h"
 
@@ -85,6 +86,7 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(68, NODE_FENCE, "A -> L: node.nodeid: its slots go out; DONE when none is left unfenced or unreplayed") \
 	X(69, NODE_FACTS, "A -> L: node.nodeid: what would a VM find there?") \
 	X(70, FACT, "L -> A: text: a line \"key value\" of it") \
+	X(71, STATUS_FENCE, "F -> L -> A: out.*, before its STATUS_VOLUME; only if status.fences asks for it") \
 	X(79, COUNTERS, "A -> L / L -> A, with `last`: raw is a struct csv_stats_node (lib/client/stats.h)") \
 	/* handoff: a bundle is told by one HO_FILE a file, then the record that counts them */ \
 	X(80, HO_REQUEST, "A -> L: ho.verb (prepare, commit, ...); answered by HO_ITEM when it is decided") \
@@ -141,6 +143,7 @@ struct csv_msg_welcome {
 	char cluster_id[32];        /* totem.csvfs_id of corosync.conf, NUL-padded; empty: none */
 	uint32_t lock_inodes;       /* to F: 1: csvlockd knows LOCK_INODES */
 	uint32_t restarts;          /* to F: 1: csvlockd knows RESTART */
+	uint32_t being_fenced;      /* 1: somebody has asked for a fence of this node, and it is not complete */
 };
 #define CSV_LOCK_INODES_MAX 120u
 struct csv_msg_inodes {
@@ -367,6 +370,21 @@ struct csv_msg_volume {
 	uint64_t restarts;          /* of csvfs after a crash, since the mount was made */
 	char version[CSV_VERSION_SIZE]; /* of the csvfs that answers; empty: not known */
 };
+struct csv_msg_status {
+	uint32_t fences;            /* 1: the asker knows STATUS_FENCE */
+};
+#define CSV_REMOUNT_PIDS_MAX 32u
+/* What keeps a volume that is out from being mounted again. */
+struct csv_remount_wait {
+	char text[256];             /* empty: the volume is not out */
+	uint32_t pids[CSV_REMOUNT_PIDS_MAX]; /* of the first processes that hold the mount; the rest is 0 */
+};
+struct csv_msg_out {
+	char volume[64];
+	char mount[256];
+	struct csv_fence_record fence; /* this node's last one on the volume */
+	struct csv_remount_wait wait;
+};
 enum csv_route { CSV_ROUTE_NONE, CSV_ROUTE_DIRECT, CSV_ROUTE_REDIRECTED, CSV_ROUTE_LOST, CSV_ROUTE_RESTARTING };
 /* A mount's path to its LUN, and its relay (lib/net/relay.h). */
 struct csv_msg_path {
@@ -407,6 +425,8 @@ struct csv_msg {
 		struct csv_msg_vm vm;
 		struct csv_msg_node node;
 		struct csv_msg_volume volume;
+		struct csv_msg_status status;
+		struct csv_msg_out out;
 		struct csv_msg_ho ho;
 		struct csv_msg_ho_file ho_file;
 		struct csv_msg_pull pull;

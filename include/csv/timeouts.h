@@ -68,6 +68,15 @@
 #define CSV_ATTR_CACHE_MS 8u         /* the kernel caches attributes. Short, because a killed csvfs cannot invalidate them */
 #define CSV_REPLAY_MIN_MS 25u        /* a replay takes at least so long: they have expired then, also with HZ=100 (U1) */
 
+/* a csvfs that is fenced or has failed (fs/ctl/mend.c) */
+#define CSV_MEND_CHECK_MS 2000u      /* between two checks whether it can be mounted again */
+#define CSV_MEND_PAUSE_MS 5000u      /* and between the two that must succeed; doubled for each such mount in a row */
+#define CSV_MEND_PAUSE_MAX_MS 300000u
+#define CSV_MEND_LIVED_MS 600000u    /* a mount that has worked for so long ends the row */
+#define CSV_MEND_FENCE_MS 120000u    /* a requested fence of this node is waited for */
+#define CSV_MEND_PROBE_MS 60000u     /* a login and the read of the slot block */
+#define CSV_MEND_READ_MAX_MS 60000u  /* between two such reads that only look for the record of the fence */
+
 /* hooks */
 #define CSV_LAUNCH_MS 30000u         /* a vm-launch that takes longer is ended */
 

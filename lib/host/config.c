@@ -31,6 +31,7 @@ static const struct key {
 	{ "migration", "bandwidth", BANDWIDTH, AT(migration_bandwidth) },
 	{ "migration", "redirect", BOOLEAN, AT(redirect) },
 	{ "node", "group", TEXT_AT(group) },
+	{ "node", "kill_lost_vms", BOOLEAN, AT(kill_lost_vms) },
 	{ "node", "name", TEXT_AT(node) },
 	{ "node", "realtime", BOOLEAN, AT(realtime) },
 	{ "timeouts", "reattach_ms", MILLISECONDS, AT(reattach_ms), CSV_REATTACH_MAX_MS },

@@ -23,6 +23,7 @@ struct csv_config {
 	char node[CSV_NODENAME_MAX + 1];
 	char group[64]; /* not looked up */
 	bool realtime;
+	bool kill_lost_vms;
 	unsigned reattach_ms, watchdog_ms, evict_ms, csvfs_ms;
 	char migration_address[64];
 	bool migration_tls;

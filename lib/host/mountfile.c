@@ -68,6 +68,13 @@ static void print(FILE *out, const void *arg)
 	fprintf(out, "keeper=%d\nkeeper_start=%" PRIu64 "\n", (int)f->keeper, f->keeper_start);
 	if (f->rolled_back)
 		fprintf(out, "rolled_back=1\n");
+	if (f->mending)
+		fprintf(out, "mending=1\n");
+	if (f->mends)
+		fprintf(out, "mends=%u\n", f->mends);
+	if (f->fence.incarnation)
+		fprintf(out, "fence=%" PRId64 " %u %u\nfence_by=%s\nfence_reason=%s\n", f->fence.sec, f->fence.slot,
+			f->fence.incarnation, f->fence.by, f->fence.reason);
 }
 
 enum csv_err csv_mountfile_write(const char *run_dir, const struct csv_mountfile *f)
@@ -128,6 +135,15 @@ static bool take_line(struct csv_mountfile *f, char *line)
 		return sscanf(value, "%d", &f->keeper) == 1;
 	if (!strcmp(line, "keeper_start"))
 		return sscanf(value, "%" SCNu64, &f->keeper_start) == 1;
+	if (!strcmp(line, "mends"))
+		return sscanf(value, "%u", &f->mends) == 1;
+	if (!strcmp(line, "fence"))
+		return sscanf(value, "%" SCNd64 " %u %u", &f->fence.sec, &f->fence.slot, &f->fence.incarnation) == 3;
+	if (!strcmp(line, "fence_by"))
+		return take_text(f->fence.by, sizeof(f->fence.by), value);
+	if (!strcmp(line, "fence_reason"))
+		return take_text(f->fence.reason, sizeof(f->fence.reason), value);
+	f->mending |= !strcmp(line, "mending");
 	f->rolled_back |= !strcmp(line, "rolled_back");
 	if (!strcmp(line, "pid")) {
 		if (sscanf(value, "%d", &pid) != 1)

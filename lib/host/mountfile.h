@@ -12,6 +12,7 @@
 #include <sys/types.h>
 
 #include "csv/err.h"
+#include "csv/fence.h"
 #include "lib/host/process.h"
 
 struct csv_mountfile {
@@ -26,6 +27,9 @@ struct csv_mountfile {
 	pid_t keeper;             /* becomes csvfs if that dies, and a read then returns it as `pid`; 0: none */
 	uint64_t keeper_start;
 	bool rolled_back;         /* the LUN has lost writes (J9), so only an administrator may mount it again */
+	bool mending;             /* csvfs was out, and has exited so that the volume is mounted again (fs/ctl/mend.c) */
+	unsigned mends;           /* how often in a row that has happened */
+	struct csv_fence_record fence; /* this node's last one on the volume, without `node` and `flags` */
 };
 
 /* run_dir NULL: CSV_RUN_DIR or /run/csvfs. */

@@ -3,6 +3,7 @@
 
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <systemd/sd-bus.h>
 #include <systemd/sd-daemon.h>
@@ -72,22 +73,28 @@ static bool name_mounted_target(const char *dir, char name[UNIT_NAME_SIZE])
 	return dir[1] != 0;
 }
 
+/* Returns a negative errno on failure. The caller closes *bus in any case. */
+static int connect_to_systemd(sd_bus **bus)
+{
+	int res = sd_bus_new(bus);
+
+	if (res >= 0)
+		res = sd_bus_set_address(*bus, MANAGER_ADDRESS);
+	if (res >= 0)
+		res = sd_bus_set_method_call_timeout(*bus, ANSWER_US);
+	return res < 0 ? res : sd_bus_start(*bus);
+}
+
 /* See StartTransientUnit in org.freedesktop.systemd1(5). Returns a negative errno on failure. */
 static int start_unit(enum csv_scope_kind kind, pid_t pid, const char *unit, const char *name, sd_bus_error *error)
 {
 	char description[200], mounted[UNIT_NAME_SIZE];
 	bool has_target = kind == CSV_SCOPE_VOLUME && name_mounted_target(name, mounted);
 	sd_bus *bus = NULL;
-	int res = sd_bus_new(&bus);
+	int res = connect_to_systemd(&bus);
 
 	snprintf(description, sizeof(description), "%s %.180s", kinds[kind].title, name);
 	make_plain(description);
-	if (res >= 0)
-		res = sd_bus_set_address(bus, MANAGER_ADDRESS);
-	if (res >= 0)
-		res = sd_bus_set_method_call_timeout(bus, ANSWER_US);
-	if (res >= 0)
-		res = sd_bus_start(bus);
 	/* clang-format off */
 	if (res >= 0)
 		res = sd_bus_call_method(bus, "org.freedesktop.systemd1", "/org/freedesktop/systemd1",
@@ -112,6 +119,20 @@ static bool systemd_is_ours(void)
 
 	return !geteuid() && sd_booted() > 0 && csv_read_line(name, sizeof(name), "/proc/1/comm") &&
 	       !strcmp(name, "systemd");
+}
+
+bool csv_scope_system_stops(void)
+{
+	sd_bus *bus = NULL;
+	char *state = NULL;
+	bool stops = systemd_is_ours() && connect_to_systemd(&bus) >= 0 &&
+		     sd_bus_get_property_string(bus, "org.freedesktop.systemd1", "/org/freedesktop/systemd1",
+						"org.freedesktop.systemd1.Manager", "SystemState", NULL, &state) >= 0 &&
+		     !strcmp(state, "stopping");
+
+	free(state);
+	sd_bus_close_unref(bus);
+	return stops;
 }
 
 enum csv_err csv_scope_enter(enum csv_scope_kind kind, pid_t pid, const char *name, struct csv_why *why)

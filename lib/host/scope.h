@@ -22,5 +22,7 @@ enum csv_err csv_scope_enter(enum csv_scope_kind kind, pid_t pid, const char *na
 
 /* Whether systemd has started the calling process for a mount unit. */
 bool csv_scope_in_mount_unit(void);
+/* Whether systemd is shutting the host down. */
+bool csv_scope_system_stops(void);
 
 #endif

@@ -7,6 +7,7 @@
 
 #include <dirent.h>
 #include <limits.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -16,7 +17,10 @@
 
 #include "lib/base/files.h"
 #include "lib/base/log.h"
+#include "lib/host/config.h"
+#include "lib/host/holders.h"
 #include "lib/host/process.h"
+#include "lib/host/program.h"
 #include "lib/text/number.h"
 #include "lib/vm/vmfile.h"
 
@@ -65,5 +69,35 @@ void csv_ha_end_vms(const char *run_dir, const uint8_t uuid[16], const char *nam
 		    kill_process(pid, start))
 			csv_warn("volume %s: the VM %.*s has been ended, because Pacemaker restarts it", name,
 				 (int)(suffix - e.name), e.name);
+	}
+}
+
+/* A mistake elsewhere in the file must not leave the VMs running, so the setting counts if its line was reached. */
+static bool kills_lost_vms(void)
+{
+	struct csv_config config;
+
+	csv_config_read(NULL, &config, NULL, NULL, NULL);
+	return config.kill_lost_vms;
+}
+
+/* The start time is read first, so that what is found belongs to the process that gets the signal. */
+void csv_end_lost_vms(dev_t device, int connection, const char *name)
+{
+	struct pollfd ended = { .fd = connection };
+	char guest[CSV_VMNAME_MAX + 1];
+
+	if (!kills_lost_vms())
+		return;
+	csv_dir_each(p, "/proc") {
+		uint64_t start = p.pid ? csv_process_start(p.pid) : 0;
+
+		if (!start || !csv_program_is_qemu(p.pid) || !csv_process_has_disk(p.pid, device) || poll(&ended, 1, 0))
+			continue;
+		csv_program_guest_name(p.pid, guest);
+		if (kill_process((uint64_t)p.pid, start))
+			csv_warn("volume %s: the VM %s (process %d) has been ended, because it has lost a disk "
+				 "(kill_lost_vms)",
+				 name, *guest ? guest : "without a name", (int)p.pid);
 	}
 }

@@ -156,6 +156,11 @@ bool csv_machine_expelled(const struct csv_machine *m, uint32_t nodeid)
 	return true;
 }
 
+bool csv_machine_expelling(const struct csv_machine *m, uint32_t nodeid)
+{
+	return csv_is_expelled(&m->state, nodeid) && !csv_machine_expelled(m, nodeid);
+}
+
 bool csv_machine_expel_void(const struct csv_machine *m, uint32_t nodeid)
 {
 	return m->phase == CSV_PHASE_FORMED && csv_list_empty(&m->fifo) && !csv_is_expelled(&m->state, nodeid);

@@ -241,6 +241,8 @@ void csv_machine_expel(struct csv_machine *m, uint32_t nodeid, struct csv_action
 bool csv_machine_expelled(const struct csv_machine *m, uint32_t nodeid);
 /* An EXPEL that this machine has sent can no longer succeed: its state was replaced, or the node has mounted anew. */
 bool csv_machine_expel_void(const struct csv_machine *m, uint32_t nodeid);
+/* Whether a fence of the node has been requested, and is not complete. */
+bool csv_machine_expelling(const struct csv_machine *m, uint32_t nodeid);
 /*
  * The nodes that this machine remembers as expelled, at most CSV_NODES_MAX; how many. The next machine of this node is
  * told of them before its first step: else all would have forgotten them if all csvlockds ended.

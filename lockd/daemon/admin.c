@@ -96,7 +96,7 @@ static void on_late(void *arg)
 
 static void ask_one(struct csv_peer *p, struct csv_peer *fs)
 {
-	struct csv_msg ask = { .type = CSV_MSG_STATUS, .seq = p->id };
+	struct csv_msg ask = { .type = CSV_MSG_STATUS, .seq = p->id, .status.fences = p->wants_fences };
 	struct asked *a = malloc(sizeof(*a));
 
 	CSV_ASSERT(a);
@@ -158,11 +158,26 @@ static void take_name(struct csv_peer *fs, const struct csv_msg *msg)
 		memcpy(fs->hello.volume, msg->volume.name, sizeof(fs->hello.volume));
 }
 
+static void forward_fence(struct csv_peer *fs, struct csv_msg *msg)
+{
+	struct csv_peer *p = csv_peer_find(fs->daemon, msg->seq);
+
+	if (!p || !p->wants_fences || csv_list_empty(&p->asked))
+		return;
+	msg->seq = p->await_seq;
+	msg->last = 0;
+	csv_peer_send(p, msg);
+}
+
 bool csv_admin_answer(struct csv_peer *fs, const struct csv_msg *msg)
 {
 	struct csv_msg fwd = *msg;
 	struct csv_peer *p;
 
+	if (msg->type == CSV_MSG_STATUS_FENCE) {
+		forward_fence(fs, &fwd);
+		return true;
+	}
 	if (msg->type != CSV_MSG_STATUS_VOLUME)
 		return false;
 	take_name(fs, msg);
@@ -205,6 +220,7 @@ static void on_status(struct csv_peer *p, const struct csv_msg *msg)
 		csv_machine_nodes(p->daemon->machine, send_self, &a);
 	else
 		send_lonely_self(&a);
+	p->wants_fences = msg->status.fences;
 	csv_remount_status(p, msg->seq);
 	ask_volumes(p, msg->seq);
 }

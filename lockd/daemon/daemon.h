@@ -162,6 +162,7 @@ struct csv_peer {
 	struct csv_listing *listing;      /* being told, as fast as it is read; or NULL */
 	struct csv_list asked;            /* an admin's STATUS: the csvfs that have not answered yet */
 	uint64_t await_seq;
+	bool wants_fences;                /* its last STATUS has asked for STATUS_FENCE */
 	qb_loop_timer_handle await_timer;
 	struct csv_ho_plan *ho;           /* files of the handoff request that is to come; or NULL */
 	uint32_t blockers;                /* a csvfs: the checksum of whom it waits for (blockers.c) */

@@ -3,7 +3,7 @@
  * A csvfs that dies leaves a dead mount (ENOTCONN for everybody) and its file (lib/host/mountfile.h).  Its end is seen
  * by a pidfd; then, after 1, 2, 4 ... 60 s, a child takes the dead mount away and becomes csvfs with the same
  * arguments, until one of them works or the file is gone: csvadm umount gives the mount up.  A csvlockd that starts
- * looks at all files.
+ * looks at all files.  A csvfs that is fenced exits on purpose when it can be replaced (fs/ctl/mend.c).
  *
  * The child, because nothing here may touch the mount or the LUN (L5).  The old slot is recovered as any other: the
  * connection's end has said that it is out.
@@ -23,6 +23,7 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
+#include "lib/host/holders.h"
 #include "lib/host/host.h"
 #include "lib/host/mountfile.h"
 #include "lib/host/program.h"
@@ -36,6 +37,7 @@
 #define FUSE_MAGIC 0x65735546
 #define STACKED_MAX 16 /* dead mounts on one directory */
 #define ANSWER_MAX 1024
+#define KILLER_MS 60000u
 
 struct remount {
 	struct csv_list link;
@@ -43,7 +45,8 @@ struct remount {
 	struct csv_mountfile file;
 	int pidfd;   /* of the csvfs that serves it; -1: it is dead */
 	time_t seen; /* of CLOCK_MONOTONIC, like next */
-	struct csv_helper attempt;
+	struct csv_helper attempt, killer;
+	char killer_text[1];
 	char answer[ANSWER_MAX];
 	qb_loop_timer_handle timer;
 	bool timing;
@@ -70,6 +73,21 @@ __attribute__((noreturn, format(printf, 2, 3))) static void give_up(int ready, c
 	_exit(1);
 }
 
+/* ENOTCONN proves that no csvfs will ever serve this mount, and the descriptor keeps its device number from reuse. */
+static void end_lost_vms(const struct csv_mountfile *f)
+{
+	int root = open(f->dir, O_PATH | O_CLOEXEC);
+	struct statfs st;
+	dev_t device;
+
+	if (root < 0)
+		return;
+	device = csv_device_of(root, "");
+	if (device && fstatfs(root, &st) && errno == ENOTCONN)
+		csv_end_lost_vms(device, -1, f->volume);
+	close(root);
+}
+
 static void take_away(const char *dir, int ready)
 {
 	struct statfs st;
@@ -92,6 +110,7 @@ __attribute__((noreturn)) static void child(struct remount *r, int ready)
 	int null = open("/dev/null", O_RDWR);
 
 	setpgid(0, 0);
+	end_lost_vms(f);
 	take_away(f->dir, ready);
 	csv_find_program("csvfs", path);
 	dup2(null, 0);
@@ -132,6 +151,19 @@ static void end_vms(const struct remount *r)
 		csv_ha_end_vms(r->d->conf.run_dir, r->file.uuid, r->file.volume);
 }
 
+static void killer_ended(void *arg, int status)
+{
+}
+
+/* An attempt does the same, but it waits for quorum. */
+static void start_killer(struct remount *r)
+{
+	if (r->file.mending || r->killer.pid || csv_helper_fork(&r->killer, KILLER_MS) != 0)
+		return;
+	end_lost_vms(&r->file);
+	_exit(0);
+}
+
 /* ---- attempts ---- */
 
 static void forget(struct remount *r)
@@ -141,6 +173,7 @@ static void forget(struct remount *r)
 		close(r->pidfd);
 	}
 	csv_helper_forget(&r->attempt); /* it goes on by itself */
+	csv_helper_forget(&r->killer);
 	if (r->timing)
 		qb_loop_timer_del(r->d->loop, r->timer);
 	csv_list_del(&r->link);
@@ -263,10 +296,14 @@ static void down(struct remount *r)
 	r->why[0] = 0;
 	if (r->file.rolled_back)
 		csv_error("volume %s is not mounted on %s again: %s", r->file.volume, r->file.dir, CSV_ROLLED_BACK);
+	else if (r->file.mending)
+		csv_info("volume %s was out on this node; it is mounted on %s again in %u s", r->file.volume,
+			 r->file.dir, r->pause_s);
 	else
 		csv_error("csvfs (process %d) of volume %s on %s has died; it is mounted again in %u s",
 			  (int)r->file.pid, r->file.volume, r->file.dir, r->pause_s);
 	end_vms(r);
+	start_killer(r);
 	later(r);
 }
 
@@ -319,6 +356,7 @@ static void look_at(void *arg, const struct csv_mountfile *f)
 	r->attempt = (struct csv_helper){
 		.loop = d->loop, .ended = ended, .arg = r, .text = r->answer, .size = sizeof(r->answer)
 	};
+	r->killer = (struct csv_helper){ .loop = d->loop, .ended = killer_ended, .text = r->killer_text, .size = 1 };
 	r->pause_s = PAUSE_MIN_S;
 	csv_list_push_back(&remounts, &r->link);
 	watch(r);
@@ -341,10 +379,21 @@ static bool speaks(struct csv_daemon *d, const struct remount *r)
 	return false;
 }
 
+static void send_last_fence(struct csv_peer *p, uint64_t seq, const struct remount *r)
+{
+	struct csv_msg msg = { .type = CSV_MSG_STATUS_FENCE, .seq = seq };
+
+	snprintf(msg.out.volume, sizeof(msg.out.volume), "%s", r->file.volume);
+	snprintf(msg.out.mount, sizeof(msg.out.mount), "%.*s", (int)sizeof(msg.out.mount) - 1, r->file.dir);
+	msg.out.fence = r->file.fence;
+	csv_peer_send(p, &msg);
+}
+
 static void send_state(struct csv_peer *p, uint64_t seq, const struct remount *r)
 {
 	struct csv_msg msg = { .type = CSV_MSG_STATUS_VOLUME, .seq = seq };
 	struct csv_msg_volume *v = &msg.volume;
+	const char *what = r->file.mending ? "was out" : "has died";
 	long wait = (long)(r->next - mono_s());
 
 	memcpy(v->uuid, r->file.uuid, sizeof(v->uuid));
@@ -355,13 +404,15 @@ static void send_state(struct csv_peer *p, uint64_t seq, const struct remount *r
 	if (r->file.rolled_back)
 		snprintf(v->reason, sizeof(v->reason), "%s", CSV_ROLLED_BACK);
 	else if (r->attempt.pid)
-		snprintf(v->reason, sizeof(v->reason), "csvfs has died and is being started again");
+		snprintf(v->reason, sizeof(v->reason), "csvfs %s and is being started again", what);
 	else
-		snprintf(v->reason, sizeof(v->reason), "csvfs has died; started again in %ld s%s%.70s",
+		snprintf(v->reason, sizeof(v->reason), "csvfs %s; started again in %ld s%s%.70s", what,
 			 wait > 0 ? wait : 0, *r->why ? ": " : "", r->why);
 	v->since_sec = r->since;
 	v->slot = r->file.slot;
 	v->incarnation = r->file.incarnation;
+	if (p->wants_fences)
+		send_last_fence(p, seq, r);
 	csv_peer_send(p, &msg);
 }
 

@@ -144,6 +144,7 @@ static void welcome(struct csv_peer *p, uint64_t seq)
 	msg.welcome.nodeid = cfg->nodeid;
 	msg.welcome.detect_ms = p->daemon->conf.detect_ms;
 	msg.welcome.quorate = p->daemon->machine && csv_machine_quorate(p->daemon->machine);
+	msg.welcome.being_fenced = p->daemon->machine && csv_machine_expelling(p->daemon->machine, cfg->nodeid);
 	for (unsigned i = 0; i < cfg->nnodes; i++) {
 		if (cfg->node[i].nodeid == cfg->nodeid)
 			memcpy(msg.welcome.node, cfg->node[i].name, sizeof(msg.welcome.node));

@@ -9,7 +9,7 @@ import threading
 from pathlib import Path
 
 from harness.errors import HarnessError
-from harness.instance import BIN
+from harness.instance import BIN, MOUNT_POINT
 from harness.wait import patient, wait_until
 
 AGENT = Path(__file__).with_name("agent.py")
@@ -63,6 +63,14 @@ class Agent:
         with contextlib.suppress(BrokenPipeError):  # what it was told when it had died already
             self.child.stdin.close()
         self.child.stdout.close()
+
+
+@contextlib.contextmanager
+def holder(node):
+    """A process that holds the node's mount, so that a fenced one is not replaced. The open needs no csvfs."""
+    with Agent(node) as agent:
+        agent.open("root", MOUNT_POINT, "O_PATH")
+        yield agent
 
 
 class Follower:

@@ -7,7 +7,7 @@ import struct
 
 import pytest
 
-from agents import Agent, Recorder, errno_of
+from agents import Agent, Recorder, errno_of, holder
 from commands import adm, slot, volume
 from daemons import kill_program
 from harness import csvfs
@@ -95,13 +95,11 @@ def test_csvlockd_killed_for_good(cluster, place, load):
     before = volume(node)
     kill_program(node, "csvlockd")
     nothing_lost(cluster.node("n2"), place, load)
-    csvfs.begin_lockd(node)
-    csvfs.wait_lockd(node)
-    cluster.wait_until("n1 to say that it is fenced", lambda: volume(node).get("state") == "fenced", 30)
-    with Agent(node) as agent:
+    with holder(node) as agent:
+        csvfs.begin_lockd(node)
+        csvfs.wait_lockd(node)
+        cluster.wait_until("n1 to say that it is fenced", lambda: volume(node).get("state") == "fenced", 30)
         assert errno_of(agent.call, "listdir", MOUNT_POINT) == errno.EIO
-    node.run(["csvadm", "umount", MOUNT_POINT])
-    csvfs.mount(node, cluster.lun)
     rejoined(cluster, "n1", before)
 
 
@@ -144,10 +142,10 @@ def test_corosync_killed(cluster, place, load):
     before = volume(node)
     kill_program(node, "corosync")
     nothing_lost(cluster.node("n2"), place, load)
-    cluster.power_on([node])
-    cluster.wait_until("n1 to say that it is fenced", lambda: volume(node).get("state") == "fenced", 30)
-    node.run(["csvadm", "umount", MOUNT_POINT])
-    csvfs.mount(node, cluster.lun)
+    with holder(node):
+        cluster.power_on([node])
+        cluster.wait_until("n1 to say that it is fenced", lambda: volume(node).get("state") == "fenced", 30)
+    adm(node, "node", "rejoin")
     rejoined(cluster, "n1", before)
 
 

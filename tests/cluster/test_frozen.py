@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agents import Agent, errno_of
-from commands import slot, volume
+from commands import adm, slot, volume
 from daemons import pid_of, stop_pids
 from harness import csvfs, procs
 from harness.instance import MOUNT_POINT
@@ -36,14 +36,14 @@ def take_over(cluster, place):
     return new
 
 
-def fenced_and_rejoined(cluster, before):
+def fenced_and_rejoined(cluster, owner, before):
     """The thawed node says that it is fenced, gives no more access, and comes back under a new incarnation."""
     node = cluster.node("n1")
     cluster.wait_until("n1 to say that it is fenced", lambda: volume(node).get("state") == "fenced", TAKE_OVER_S)
     with Agent(node) as agent:
         assert errno_of(agent.call, "listdir", MOUNT_POINT) == errno.EIO
-    node.run(["csvadm", "umount", MOUNT_POINT])
-    csvfs.mount(node, cluster.lun)
+    owner.kill()
+    adm(node, "node", "rejoin")
     csvfs.wait_online(node)
     now = volume(node)
     assert (now["slot"], now["incarnation"]) != (before["slot"], before["incarnation"])
@@ -92,8 +92,7 @@ def test_frozen_under_load(cluster, place, owner):
     assert set(owner.outcomes()) == {errno.EIO}
     assert on_lun(cluster, owner.blocks) == new
     assert key not in keys(cluster)
-    owner.kill()
-    fenced_and_rejoined(cluster, before)
+    fenced_and_rejoined(cluster, owner, before)
     assert on_lun(cluster, owner.blocks) == new
 
 
@@ -111,6 +110,5 @@ def test_writes_on_the_wire_come_late(cluster, place, owner):
     assert on_lun(cluster, owner.blocks) == new
     cluster.thaw("n1")
     assert set(owner.outcomes()) == {errno.EIO}
-    owner.kill()
-    fenced_and_rejoined(cluster, before)
+    fenced_and_rejoined(cluster, owner, before)
     assert on_lun(cluster, owner.blocks) == new

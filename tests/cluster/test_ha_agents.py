@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from agents import Agent, errno_of
+from agents import Agent, errno_of, holder
 from commands import adm, findings, volume
 from daemons import crash, keepers_of, kill_pids, kill_program, pid_of, server_at, stop_pids, wait_gone
 from harness import csvfs
@@ -105,8 +105,9 @@ def test_fence_needs_a_volume_and_quorum(cluster):
 
     # The failed fence must not take effect when the node returns.
     cluster.wait_until("n1 to be recovered", lambda: fence(n3, action="status", plug="n1").returncode == 2, WAIT_S)
-    cluster.net_heal("n1")
-    cluster.wait_until("n1 to hear of its fence", lambda: csvfs.volume_state(n1) == "fenced", WAIT_S)
+    with holder(n1):
+        cluster.net_heal("n1")
+        cluster.wait_until("n1 to hear of its fence", lambda: csvfs.volume_state(n1) == "fenced", WAIT_S)
     adm(n1, "node", "rejoin")
     assert volume(n2)["state"] != "fenced" and volume(n2)["incarnation"] == incarnation
 

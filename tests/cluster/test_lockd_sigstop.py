@@ -11,8 +11,8 @@ import time
 
 import pytest
 
-from agents import Agent, errno_of
-from commands import slot, volume
+from agents import Agent, errno_of, holder
+from commands import adm, slot, volume
 from daemons import kill_pids, lockd_pids, stop_pids
 from harness import csvfs, procs
 from harness.instance import BIN, MOUNT_POINT
@@ -63,21 +63,21 @@ def fenced_and_recovered(cluster, before, key):
 
 
 def rejoins_by_itself(cluster, pids):
-    """csvlockd is in the group again, the same two processes; its volume knows that it was fenced."""
+    """csvlockd continues and is in the group again, the same two processes; its volume knows that it was fenced."""
     node = cluster.node("n1")
-    for name in ("n1", "n2", "n3"):
-        cluster.wait_until(f"{name} to see three members",
-                           lambda n=name: in_group(cluster.node(n)) == {"n1", "n2", "n3"}, 20)
-    assert lockd_pids(node) == tuple(pids)
-    cluster.wait_until("n1 to say that it is fenced", lambda: volume(node).get("state") == "fenced", 20)
-    with Agent(node) as agent:
+    with holder(node) as agent:
+        node.signal(pids, signal.SIGCONT)
+        for name in ("n1", "n2", "n3"):
+            cluster.wait_until(f"{name} to see three members",
+                               lambda n=name: in_group(cluster.node(n)) == {"n1", "n2", "n3"}, 20)
+        assert lockd_pids(node) == tuple(pids)
+        cluster.wait_until("n1 to say that it is fenced", lambda: volume(node).get("state") == "fenced", 20)
         assert errno_of(agent.call, "listdir", MOUNT_POINT) == errno.EIO
 
 
 def mounted_again(cluster, before):
     node = cluster.node("n1")
-    node.run(["csvadm", "umount", MOUNT_POINT])
-    csvfs.mount(node, cluster.lun)
+    adm(node, "node", "rejoin")
     csvfs.wait_online(node)
     now = volume(node)
     assert (now["slot"], now["incarnation"]) != (before["slot"], before["incarnation"])
@@ -104,7 +104,6 @@ def test_both_stopped(cluster, place, load, survivors, stopped):
     assert third.lost("image", f"{place}/disk.img", last[0]) == []
     third.open("disk", f"{place}/disk.img", "O_RDWR")
     assert all(procs.state_of(pid) in procs.STOPPED for pid in pids)
-    cluster.node("n1").signal(pids, signal.SIGCONT)
     rejoins_by_itself(cluster, pids)
     mounted_again(cluster, before)
 
@@ -122,7 +121,6 @@ def test_configuration_changes_meanwhile(cluster, place, survivors, stopped):
     assert (now["slot"], now["incarnation"]) == (others["slot"], others["incarnation"])
     cluster.wait_until("n1's slot to be recovered",
                        lambda: slot(third, before["slot"])["state"] == "clean", GO_ON_S)
-    cluster.node("n1").signal(pids, signal.SIGCONT)
     rejoins_by_itself(cluster, pids)
     mounted_again(cluster, before)
 

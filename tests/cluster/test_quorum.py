@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from agents import holder
 from commands import adm, refused, volume
 from daemons import kill_pids, kill_program, lockd_pids
 from harness import Cluster, corosync, csvfs, leftovers, logs
@@ -239,8 +240,9 @@ def test_even_split(start, options, kind):
     has_no_quorum(cluster, n1, 1)
     goes_on(n2, was, "restarted")
     assert "recovers" not in log_of(n1)
-    cluster.net_heal("n1")
-    cluster.wait_until("n1 to find itself fenced", lambda: volume(n1).get("state") in csvfs.BAD_STATES, 30)
+    with holder(n1):
+        cluster.net_heal("n1")
+        cluster.wait_until("n1 to find itself fenced", lambda: volume(n1).get("state") in csvfs.BAD_STATES, 30)
     goes_on(n2, was, "together")
 
 

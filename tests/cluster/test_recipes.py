@@ -15,6 +15,7 @@ import hypervisor
 import json_keys
 import pacemaker
 import virthost
+from agents import holder
 from commands import adm, volume
 from conftest import run_cluster
 from harness import Cluster
@@ -398,13 +399,16 @@ def test_nodes(site, folder):
         assert running(site)["web1"] != "n2" and volume(n2)["state"] == "online"
         clear(site)
 
-        page.only("node fence")
-        wait_until("n3 to notice its fence", lambda: volume(n3).get("state") == "fenced")
-        page.only("node rejoin")
+        with holder(n3):
+            page.only("node fence")
+            wait_until("n3 to notice its fence", lambda: volume(n3).get("state") == "fenced")
+            page.only("node rejoin")
         assert volume(n3)["state"] == "online"
-        answer(n1, "node fence", "n3 --yes")
-        wait_until("n3 to notice its fence", lambda: volume(n3).get("state") == "fenced")
-        answer(n3, "node rejoin")
+        with holder(n3):
+            answer(n1, "node fence", "n3 --yes")
+            wait_until("n3 to name the holder", lambda: any(each["pids"] for each in adm(n3, "status")["remounts"]))
+            answer(n3, "status")
+            answer(n3, "node rejoin")
 
         adm(n3, "volume", "remove", "vol1")
         answer(n3, "cluster leave")

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from agents import Agent, errno_of
+from agents import Agent, errno_of, holder
 from commands import adm, refused, volume
 from harness.instance import BIN, MOUNT_POINT, VOLUME
 from test_withdraw import TAKE_OVER_S, mount_short, state_becomes
@@ -56,12 +56,13 @@ def test_fenced(cluster):
     """It has slept while the others went on without it."""
     node = cluster.node("n1")
     before = volume(node)
-    cluster.freeze("n1")
-    cluster.wait_until("n1 to be recovered", lambda: any(has_recovered(cluster.node(n), before) for n in ("n2", "n3")),
-                       TAKE_OVER_S)
-    cluster.thaw("n1")
-    state_becomes(cluster, "n1", "fenced", "")
-    adm(node, "node", "rejoin")
+    with holder(node):
+        cluster.freeze("n1")
+        cluster.wait_until("n1 to be recovered", lambda: any(has_recovered(n, before) for n in cluster.nodes[1:]),
+                           TAKE_OVER_S)
+        cluster.thaw("n1")
+        state_becomes(cluster, "n1", "fenced", "")
+        adm(node, "node", "rejoin")
     assert is_new(volume(node), before)
     node.run(["ls", MOUNT_POINT])
 
@@ -91,8 +92,8 @@ def test_fence(cluster, place):
         heir.pwrite("disk", "the heir's..", 0)
         assert errno_of(victim.pwrite, "disk", "too late", 0) == errno.EIO
         assert heir.pread("disk", 12, 0) == "the heir's.."
-    state_becomes(cluster, "n1", "fenced", "")
-    assert adm(two, "node", "fence", "n1", "--yes")["slot"] is None  # nothing is left to be done
+        state_becomes(cluster, "n1", "fenced", "")
+        assert adm(two, "node", "fence", "n1", "--yes")["slot"] is None  # nothing is left to be done
     adm(one, "node", "rejoin")
     assert is_new(volume(one), before)
 
@@ -104,11 +105,11 @@ def test_detached_mount_leaves_the_session_to_the_new_one(cluster, place):
     def connections():
         return one.run(["ss", "-Htn", "state", "established", "dst", cluster.target.portal[0]]).stdout.splitlines()
 
-    with Agent(one) as holder:
-        holder.open("f", f"{place}/f", "O_RDWR|O_CREAT")
-        holder.fsync("f")  # The fence would otherwise take the new directory with it.
+    with Agent(one) as user:
+        user.open("f", f"{place}/f", "O_RDWR|O_CREAT")
+        user.fsync("f")  # The fence would otherwise take the new directory with it.
         adm(cluster.node("n2"), "node", "fence", "n1", "--yes")
-        state_becomes(cluster, "n1", "fenced", "")
+        cluster.wait_until("n1 to have read its slot", lambda: "by node" in (volume(one).get("reason") or ""), 30)
         one.run(["umount", "--lazy", MOUNT_POINT])
         log = one.dir / "csvfs-new.log"
         adm(one, "mount", cluster.lun, MOUNT_POINT, "-o", f"log={log}")
@@ -123,15 +124,16 @@ def test_fence_that_cannot_be_remembered(cluster):
     before = volume(one)
     blocker = "/run/csvfs/expelled.new"
     two.run(["ln", "-s", "/dev/full", blocker])
-    try:
-        refused(two, 6, "--timeout", "3", "node", "fence", "n1", "--yes")
-        for line in ("which nodes are fenced cannot be kept", "no fence is confirmed"):
-            cluster.wait_until(f"the log to say: {line}",
-                               lambda: line in (two.dir / "csvlockd.log").read_text(encoding="utf-8"), 10)
-    finally:
-        two.run(["rm", blocker])
-    adm(two, "node", "fence", "n1", "--yes")
-    state_becomes(cluster, "n1", "fenced", "")
+    with holder(one):
+        try:
+            refused(two, 6, "--timeout", "3", "node", "fence", "n1", "--yes")
+            for line in ("which nodes are fenced cannot be kept", "no fence is confirmed"):
+                cluster.wait_until(f"the log to say: {line}",
+                                   lambda: line in (two.dir / "csvlockd.log").read_text(encoding="utf-8"), 10)
+        finally:
+            two.run(["rm", blocker])
+        adm(two, "node", "fence", "n1", "--yes")
+        state_becomes(cluster, "n1", "fenced", "")
     adm(one, "node", "rejoin")
     assert is_new(volume(one), before)
 
@@ -146,9 +148,10 @@ def test_fence_on_the_losing_side_of_a_split(cluster):
     cluster.wait_until("n1 to order the fence",
                        lambda: "node n2 is to be fenced, says node n1" in (one.dir / "csvlockd.log").read_text(), 30)
     cluster.wait_until("n1 to be recovered", lambda: any(has_recovered(n, loser) for n in cluster.nodes[1:]), TAKE_OVER_S)
-    cluster.net_heal("n1")
-    assert "the node was not fenced" in fence.communicate(timeout=60)[1] and fence.returncode == 5
-    state_becomes(cluster, "n1", "fenced", "")
+    with holder(one):
+        cluster.net_heal("n1")
+        assert "the node was not fenced" in fence.communicate(timeout=60)[1] and fence.returncode == 5
+        state_becomes(cluster, "n1", "fenced", "")
     adm(one, "node", "rejoin")
     assert volume(two)["state"] == "online" and not is_new(volume(two), winner)
 

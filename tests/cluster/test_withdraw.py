@@ -11,6 +11,7 @@ from agents import Agent, errno_of
 from commands import adm, refused, slot, volume
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT
+from takeover import rejoined
 
 PATH_S = 15      # path_timeout of n1's mount: paused for a third of it at least
 TAKE_OVER_S = 40  # the loss to be noticed, the time-out, fence, replay; many times what it takes on a quiet machine
@@ -36,10 +37,10 @@ def state_becomes(cluster, name, state, part):
 
 
 def mount_again(cluster, before):
-    """The cable is in again: umount and mount bring the node back, under a new incarnation."""
+    """The unmount needs no LUN. With the cable in again, a mount brings the node back under a new incarnation."""
     node = cluster.node("n1")
-    cluster.lun_heal("n1")
     node.run(["csvadm", "umount", MOUNT_POINT], timeout=60)
+    cluster.lun_heal("n1")
     csvfs.mount(node, cluster.lun)
     csvfs.wait_online(node)
     now = volume(node)
@@ -104,7 +105,8 @@ def test_byte_ranges(cluster, place, owner):
         owner.posix_lock("f", "u", 0, 0)  # what is given up is given up
         other.posix_lock("f", "w", 40, 1)
     owner.kill()
-    mount_again(cluster, owner.before)
+    cluster.lun_heal("n1")
+    rejoined(cluster, "n1", owner.before)  # by itself
 
 
 # Safety rules: H4

@@ -67,6 +67,7 @@ static const struct field slot[] = {
 	F(csv_disk_slot, node, "slot-damaged", true),
 	F(csv_disk_slot, fenced_by_slot, "slot-damaged", true),
 	F(csv_disk_slot, cluster_id, NOBODY),
+	F(csv_disk_slot, last_fence, NOBODY),
 };
 SHAPE(slot, "Slot", 0, csv_disk_slot, slot);
 

@@ -220,6 +220,21 @@ static void test_slot(void **state)
 	assert_ok(csv_slot_read(c.dev, &c.sb, 1, &t, NULL));
 	assert_memory_equal(&s, &t, sizeof(s));
 
+	/* An older release marks a slot without a record. */
+	s.fenced_by = 0;
+	assert_ok(csv_slot_write(c.dev, &c.sb, &s));
+	assert_ok(csv_slot_read(c.dev, &c.sb, 1, &t, NULL));
+	assert_memory_equal(&t.fence, (&(struct csv_fence_record){ .slot = 1, .incarnation = 9, .node = "n1" }),
+			    sizeof(t.fence));
+	s.fenced_by = CSV_SLOT_NONE;
+	s.fence = (struct csv_fence_record){ .sec = 77, .incarnation = 8, .by = "n\n2" };
+	memset(s.fence.reason, 'x', sizeof(s.fence.reason));
+	assert_ok(csv_slot_write(c.dev, &c.sb, &s));
+	assert_ok(csv_slot_read(c.dev, &c.sb, 1, &t, NULL));
+	assert_true(t.fence.sec == 77 && t.fence.incarnation == 8);
+	assert_string_equal(t.fence.by, "n?2");
+	assert_int_equal(strlen(t.fence.reason), sizeof(t.fence.reason) - 1);
+
 	core_read(&c, CSV_SLOT_BLOCK(1), page);
 	assert_int_equal(csv_slot_judge(&c.sb, 1, 9, page), CSV_VERDICT_ALIVE);
 	assert_int_equal(csv_slot_judge(&c.sb, 1, 8, page), CSV_VERDICT_FENCED);

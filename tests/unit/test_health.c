@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "csv/proto.h"
+#include "fs/ctl/mend.h"
 #include "fs/mount.h"
 
 static int64_t clock_sec;
@@ -165,6 +166,46 @@ static void test_told_again(void **state)
 	assert_int_equal(csv_health_tick(&m), 0);
 }
 
+static struct csv_fence_record last_fence(void)
+{
+	struct csv_msg_out out;
+
+	csv_mount_status_fence(&m, &out);
+	return out.fence;
+}
+
+static void test_last_fence(void **state)
+{
+	strcpy(m.opts.node, "n1");
+	m.incarnation = 9;
+	csv_health_earlier_fence(&m, &(struct csv_fence_record){ .sec = 50, .incarnation = 4, .node = "n1" });
+	csv_health_earlier_fence(&m, &(struct csv_fence_record){ .sec = 40, .incarnation = 3, .node = "n1" });
+	csv_health_earlier_fence(&m, &(struct csv_fence_record){ .sec = 60, .incarnation = 5, .node = "n2" });
+	assert_int_equal(last_fence().incarnation, 4);
+	csv_health_out(&m, CSV_FENCED, "out");
+	assert_int_equal(last_fence().incarnation, 9);
+	assert_int_equal(last_fence().sec, 0);
+	csv_health_fenced(&m, &(struct csv_fence_record){ .incarnation = 9 });
+	expect("fenced", "by a node of release 0.3.0 or older, which does not record when and why", 100);
+	csv_health_fenced(&m, &(struct csv_fence_record){ .sec = 99, .incarnation = 9, .by = "n2", .reason = "why" });
+	expect("fenced", "by node n2 at 1970-01-01T00:01:39Z: why", 100);
+}
+
+static void test_when_a_mount_is_replaced(void **state)
+{
+	assert_true(csv_mend_helps(CSV_FENCED, "", false));
+	assert_true(csv_mend_helps(CSV_UNREACH, "", true));
+	assert_true(csv_mend_helps(CSV_NOTCONN, "", false));
+	assert_true(csv_mend_helps(CSV_IO, "", true));
+	assert_false(csv_mend_helps(CSV_IO, "", false));
+	assert_false(csv_mend_helps(CSV_DAMAGED, "", true));
+	assert_false(csv_mend_helps(CSV_FEATURE, "", false));
+	assert_false(csv_mend_helps(CSV_UNREACH, CSV_ROLLED_BACK, true));
+	assert_int_equal(csv_mend_pause_ms(0), 5000);
+	assert_int_equal(csv_mend_pause_ms(2), 20000);
+	assert_int_equal(csv_mend_pause_ms(1000), 300000);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -174,6 +215,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(test_out, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_fenced, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_told_again, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_last_fence, setup, teardown),
+		cmocka_unit_test(test_when_a_mount_is_replaced),
 	};
 
 	return cmocka_run_group_tests_name("health", tests, NULL, NULL);

@@ -97,7 +97,8 @@ const struct csv_command csv_commands[] = {
 		.name = "node rejoin",
 		.summary = "Mount this node's fenced or failed volumes again",
 		.details = "It applies to the volumes that csvadm status shows as fenced, failed or down. Stop the VMs "
-			   "that use them first.",
+			   "that use them first. A node mounts a fenced volume again by itself once nothing uses it; this "
+			   "command does not wait for that.",
 		.example = "csvadm node rejoin",
 		.run = csv_cmd_node_rejoin,
 	},

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * csvadm node rejoin: volumes that are out on this node (fenced, or given up by it) come back under a new life, without
- * a reboot.  Their csvfs writes nothing any more and cannot come back by itself; it stays for those who have files
- * open, and hold up an umount.  So it is killed, and csvlockd mounts the volume again as after any death of a csvfs.
+ * a reboot.  Their csvfs writes nothing any more, and makes way for a new mount only when nothing holds the old one
+ * (fs/ctl/mend.c).  This command kills it at once, and csvlockd mounts the volume again as after any death of a csvfs.
  */
 #include <errno.h>
 #include <poll.h>
@@ -25,6 +25,7 @@ struct volume {
 };
 
 struct rejoin {
+	const char *run_dir;
 	struct volume v[64];
 	unsigned n;
 	bool first;	       /* this status tells which are out */
@@ -41,6 +42,15 @@ static bool is_out(const struct csv_msg_volume *v)
 	return in_state(v, "fenced") || in_state(v, "failed") || in_state(v, "down");
 }
 
+/* csvlockd's attempt is under way: the mount's file still names the csvfs that has ended. */
+static bool is_coming_back(const struct rejoin *r, const struct csv_msg_volume *v)
+{
+	struct csv_mountfile f;
+
+	return in_state(v, "recovering") && csv_mountfile_read(r->run_dir, v->mount, &f) == CSV_OK &&
+	       !csv_mountfile_served(&f);
+}
+
 static void on_volume(void *arg, const struct csv_msg *msg)
 {
 	struct rejoin *r = arg;
@@ -50,10 +60,12 @@ static void on_volume(void *arg, const struct csv_msg *msg)
 		return;
 	if (r->first && !strncmp(now->reason, CSV_ROLLED_BACK, sizeof(now->reason))) {
 		memcpy(r->rolled_back, now->mount, sizeof(r->rolled_back));
-	} else if (r->first && is_out(now) && r->n < sizeof(r->v) / sizeof(r->v[0])) {
+	} else if (r->first && (is_out(now) || is_coming_back(r, now)) && r->n < sizeof(r->v) / sizeof(r->v[0])) {
 		struct volume *v = &r->v[r->n++];
 
 		*v = (struct volume){ .slot = now->slot, .incarnation = now->incarnation };
+		if (!is_out(now))
+			v->incarnation = 0; /* no life has it */
 		memcpy(v->dir, now->mount, sizeof(v->dir));
 	}
 	for (unsigned i = 0; i < r->n; i++) {
@@ -89,11 +101,13 @@ static enum csv_err end_csvfs(struct csv_call *c, const struct volume *v)
 	struct csv_mountfile f;
 	int fd, bad;
 
-	if (in_state(&v->now, "down"))
+	if (in_state(&v->now, "down") || !is_out(&v->now))
 		return CSV_OK;
 	if (csv_mountfile_read(c->run_dir, v->dir, &f))
 		return csv_fail(&c->why, CSV_NOENT, "run csvadm umount, then mount it again",
 				"csvlockd has no record of the mount on %s, so it cannot mount it again", v->dir);
+	if (f.slot != v->slot || f.incarnation != v->incarnation)
+		return CSV_OK; /* the volume has been mounted again meanwhile */
 	fd = (int)syscall(SYS_pidfd_open, f.pid, 0);
 	bad = fd >= 0 && csv_mountfile_served(&f) ? (int)syscall(SYS_pidfd_send_signal, fd, SIGKILL, NULL, 0) : 0;
 	if (bad && errno != ESRCH)
@@ -154,7 +168,7 @@ enum csv_err csv_cmd_node_rejoin(struct csv_call *c)
 	enum csv_err err;
 	json_t *list;
 
-	r = (struct rejoin){ .first = true };
+	r = (struct rejoin){ .run_dir = c->run_dir, .first = true };
 	err = look(c, &r);
 	r.first = false;
 	for (unsigned i = 0; i < r.n && !err; i++) {

@@ -13,7 +13,8 @@ struct answer {
 	json_t *nodes;
 	json_t *volumes;
 	json_t *waits;
-	json_t *redirected; /* the set of other nodes that have no path of their own to some LUN */
+	json_t *fences, *remounts; /* NULL: they are not asked for */
+	json_t *redirected;	   /* the set of other nodes that have no path of their own to some LUN */
 	const struct csv_msg_welcome *w;
 };
 
@@ -83,6 +84,33 @@ static json_t *volume_json(const struct csv_msg_volume *v)
 	return o;
 }
 
+/* An older release records no details, and a node that cannot read the LUN has none yet. */
+static json_t *fence_json(const struct csv_msg_out *out)
+{
+	json_t *o = json_object();
+
+	csv_out_str(o, "volume", out->volume);
+	csv_out_time(o, "time", out->fence.sec);
+	csv_out_str(o, "fenced_by", out->fence.by);
+	csv_out_str(o, "reason", *out->fence.reason ? out->fence.reason : "not known");
+	csv_out_u64(o, "slot", out->fence.slot);
+	csv_out_u64(o, "incarnation", out->fence.incarnation);
+	return o;
+}
+
+static json_t *remount_json(const struct csv_msg_out *out)
+{
+	json_t *o = json_object(), *pids = json_array();
+
+	for (unsigned i = 0; i < CSV_REMOUNT_PIDS_MAX && out->wait.pids[i]; i++)
+		json_array_append_new(pids, json_integer(out->wait.pids[i]));
+	csv_out_str(o, "volume", out->volume);
+	csv_out_str(o, "mount", out->mount);
+	csv_out_message(o, "remount", out->wait.text);
+	json_object_set_new(o, "pids", pids);
+	return o;
+}
+
 static void on_answer(void *arg, const struct csv_msg *msg)
 {
 	struct answer *a = arg;
@@ -90,6 +118,11 @@ static void on_answer(void *arg, const struct csv_msg *msg)
 
 	if (msg->type == CSV_MSG_STATUS_VOLUME) {
 		json_array_append_new(a->volumes, volume_json(&msg->volume));
+	} else if (msg->type == CSV_MSG_STATUS_FENCE && a->fences) {
+		if (msg->out.fence.incarnation)
+			json_array_append_new(a->fences, fence_json(&msg->out));
+		if (*msg->out.wait.text)
+			json_array_append_new(a->remounts, remount_json(&msg->out));
 	} else if (msg->type == CSV_MSG_STATUS_NODE) {
 		json_array_append_new(a->nodes, node_json(&msg->node));
 		if (!msg->node.self)
@@ -149,7 +182,7 @@ static void on_other_node(void *arg, const struct csv_msg *msg)
 /* Asks csvlockd `type` and gathers all it says; also whom it waits for, if a->waits is a list. */
 static enum csv_err gather(struct csv_call *c, enum csv_msg_type type, struct answer *a)
 {
-	struct csv_msg req = { .type = type };
+	struct csv_msg req = { .type = type, .status.fences = a->fences != NULL };
 	struct csv_msg_welcome w;
 	struct csv_client *cl;
 	enum csv_err err;
@@ -208,11 +241,15 @@ static json_t *quorum_json(void)
 /* A csvfs that does not answer is an error, but what the others said is shown all the same. */
 enum csv_err csv_cmd_status(struct csv_call *c)
 {
-	struct answer a = { .waits = json_array(), .redirected = json_object() };
+	struct answer a = {
+		.waits = json_array(), .redirected = json_object(), .fences = json_array(), .remounts = json_array()
+	};
 	enum csv_err err = gather(c, CSV_MSG_STATUS, &a);
 
 	if (!a.volumes) {
 		json_decref(a.waits);
+		json_decref(a.fences);
+		json_decref(a.remounts);
 		json_decref(a.redirected);
 		return err;
 	}
@@ -223,6 +260,8 @@ enum csv_err csv_cmd_status(struct csv_call *c)
 	json_object_set_new(c->result, "waiting_for", a.waits);
 	json_object_set_new(c->result, "quorum", quorum_json());
 	json_object_set_new(c->result, "nodes", cluster_json(c, &a));
+	json_object_set_new(c->result, "last_fences", a.fences);
+	json_object_set_new(c->result, "remounts", a.remounts);
 	json_decref(a.redirected);
 	if (err == CSV_TIMEOUT)
 		csv_fail(&c->why, err, "see csvfs's log", "the csvfs process of a volume does not answer");

@@ -184,6 +184,32 @@ static void check_waits(struct csv_doctor *d)
 	}
 }
 
+static void check_fences(struct csv_doctor *d)
+{
+	const json_t *fences = json_object_get(d->status, "last_fences");
+	const json_t *remounts = json_object_get(d->status, "remounts");
+
+	for (size_t i = 0; i < json_array_size(fences); i++) {
+		const json_t *f = json_array_get(fences, i);
+
+		if (*csv_json_text(f, "fenced_by"))
+			csv_finding(d, CSV_FINE, "last-fence", NULL,
+				    "this node was last fenced from volume %s at %s by node %s: %s",
+				    csv_json_text(f, "volume"), csv_json_text(f, "time"), csv_json_text(f, "fenced_by"),
+				    csv_json_text(f, "reason"));
+		else
+			csv_finding(d, CSV_FINE, "last-fence", NULL,
+				    "this node was fenced from volume %s at an unknown time; reason: %s",
+				    csv_json_text(f, "volume"), csv_json_text(f, "reason"));
+	}
+	for (size_t i = 0; i < json_array_size(remounts); i++) {
+		const json_t *r = json_array_get(remounts, i);
+
+		csv_finding(d, CSV_WARNING, "remount", "remove what it waits for, or run csvadm node rejoin",
+			    "the remount of volume %s: %s", csv_json_text(r, "volume"), csv_json_text(r, "remount"));
+	}
+}
+
 void csv_doctor_volumes(struct csv_doctor *d)
 {
 	const json_t *volumes = json_object_get(d->status, "volumes");
@@ -192,6 +218,7 @@ void csv_doctor_volumes(struct csv_doctor *d)
 	for (size_t i = 0; i < json_array_size(volumes); i++)
 		check_mounted(d, json_array_get(volumes, i));
 	check_waits(d);
+	check_fences(d);
 	if (d->status_error.err == CSV_TIMEOUT)
 		csv_finding(d, CSV_ERROR, "state", "read csvfs's log, and check the storage network", "%s",
 			    d->status_error.text);

@@ -23,7 +23,7 @@ static const char *const size_keys[] = {
 	"size", "*_size", "bytes", "*_bytes", "free", "used", "allocated", "memory", "alone", "shared", "changed", NULL,
 };
 /* Keys whose values are sentences. */
-static const char *const prose_keys[] = { "text", "reason", "error", "notes", "against", "advice", NULL };
+static const char *const prose_keys[] = { "text", "reason", "error", "notes", "against", "advice", "remount", NULL };
 /* Columns that hold too many figures for a cell. */
 static const char *const nested_keys[] = { "counters", "recovery", "ms", "steps", "handoff", NULL };
 /* Columns that a table which is too wide leaves out, in this order. */
