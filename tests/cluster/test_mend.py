@@ -48,18 +48,18 @@ def test_fenced_node_says_why_and_mounts_again(cluster, place):
         shell.call("chdir", place)
         pids = [each.call("getpid") for each in (writer, shell)]
         fence(cluster)
-        record = wait_until("the record", lambda: [f for f in adm(node, "status")["last_fences"] if f["time"]])[0]
+        record = wait_until("the record", lambda: [f for f in adm(node, "status")["last_fences"] if f["fenced_at"]])[0]
         recoverer, = (each.name for each in cluster.nodes[1:] if volume(each)["recovery"])
-        assert began <= record["time"] <= clock(node)
-        assert record == {"volume": VOLUME, "time": record["time"], "fenced_by": recoverer, "slot": before["slot"],
-                          "incarnation": before["incarnation"], "reason": REQUESTED}
-        sentence = f"by node {recoverer} at {record['time']}: {REQUESTED}"
+        assert began <= record["fenced_at"] <= clock(node)
+        assert record == {"volume": VOLUME, "fenced_at": record["fenced_at"], "fenced_by": recoverer,
+                          "slot": before["slot"], "incarnation": before["incarnation"], "reason": REQUESTED}
+        sentence = f"by node {recoverer} at {record['fenced_at']}: {REQUESTED}"
         assert volume(node)["state"] == "fenced" and volume(node)["reason"] == sentence
         assert sentence in (node.dir / "csvfs.log").read_text(encoding="utf-8")
         assert sorted(waits(node, "processes that use the mount")["pids"]) == sorted(pids)
         text, doctor = node.run([BIN / "csvadm", "status"]).stdout, findings(node)
         assert sentence in text and f"({pids[0]})" in text
-        assert record["time"] in doctor["last-fence"]["message"] and f"({pids[1]})" in doctor["remount"]["message"]
+        assert record["fenced_at"] in doctor["last-fence"]["message"] and f"({pids[1]})" in doctor["remount"]["message"]
         assert errno_of(writer.pwrite, "f", "never", 0) == errno.EIO
         kill_program(node, "csvlockd")
         csvfs.begin_lockd(node)
@@ -100,7 +100,7 @@ def test_node_without_the_lun_learns_the_details_later(cluster):
         cluster.lun_cut("n1")
         fence(cluster)
         wait_until("the reason", lambda: [f for f in adm(node, "status")["last_fences"] if f["reason"] == REQUESTED])
-        assert (last_fence(node)["time"], last_fence(node)["fenced_by"]) == (None, None)
+        assert (last_fence(node)["fenced_at"], last_fence(node)["fenced_by"]) == (None, None)
         cluster.lun_heal("n1")
         wait_until("the record", lambda: last_fence(node)["fenced_by"], every=0.2)
         adm(node, "node", "rejoin")
@@ -140,6 +140,18 @@ def test_mount_below_the_volume_holds_it(cluster, place):
     fence(cluster)
     assert waits(node, "until the mount is not busy")["pids"] == []
     adm(node, "node", "rejoin")
+
+
+def test_node_stays_out_after_a_takeover(cluster, place):
+    one, two, three = cluster.nodes
+    for node in (two, three):
+        adm(node, "umount", MOUNT_POINT)
+    adm(two, "mount", cluster.lun, MOUNT_POINT, "-o", f"lock=local,takeover,node=host,log={two.dir}/csvfs.log")
+    assert one.run(["dd", "if=/dev/zero", f"of={place}/f", "count=1", "conv=fsync"], check=False).returncode
+    waits(one, "not automatic: a host outside this cluster has taken the volume over")
+    assert last_fence(one)["fenced_by"] == "host" and "takeover" in volume(one)["reason"]
+    adm(two, "umount", MOUNT_POINT)
+    adm(one, "node", "rejoin")
 
 
 @contextlib.contextmanager

@@ -90,7 +90,7 @@ static json_t *fence_json(const struct csv_msg_out *out)
 	json_t *o = json_object();
 
 	csv_out_str(o, "volume", out->volume);
-	csv_out_time(o, "time", out->fence.sec);
+	csv_out_time(o, "fenced_at", out->fence.sec);
 	csv_out_str(o, "fenced_by", out->fence.by);
 	csv_out_str(o, "reason", *out->fence.reason ? out->fence.reason : "not known");
 	csv_out_u64(o, "slot", out->fence.slot);

@@ -161,7 +161,9 @@ static void check_mounted(struct csv_doctor *d, const json_t *volume)
 		csv_finding(d, CSV_ERROR, "state", "find out what the array did before you mount the volume again",
 			    "volume %s is %s: %s", name, state, reason);
 	else if (!strcmp(state, "fenced") || !strcmp(state, "failed") || !strcmp(state, "withdrawn"))
-		csv_finding(d, CSV_ERROR, "state", "remove the cause, stop this node's VMs, and run csvadm node rejoin",
+		csv_finding(d, CSV_ERROR, "state",
+			    "remove the cause and stop this node's VMs; if it does not mount again by itself, run "
+			    "csvadm node rejoin",
 			    "volume %s is %s%s%s", name, state, *reason ? ": " : "", reason);
 	else
 		csv_finding(d, CSV_ERROR, "state", "fix the other findings. If the state lasts, read csvfs's log",
@@ -195,8 +197,8 @@ static void check_fences(struct csv_doctor *d)
 		if (*csv_json_text(f, "fenced_by"))
 			csv_finding(d, CSV_FINE, "last-fence", NULL,
 				    "this node was last fenced from volume %s at %s by node %s: %s",
-				    csv_json_text(f, "volume"), csv_json_text(f, "time"), csv_json_text(f, "fenced_by"),
-				    csv_json_text(f, "reason"));
+				    csv_json_text(f, "volume"), csv_json_text(f, "fenced_at"),
+				    csv_json_text(f, "fenced_by"), csv_json_text(f, "reason"));
 		else
 			csv_finding(d, CSV_FINE, "last-fence", NULL,
 				    "this node was fenced from volume %s at an unknown time; reason: %s",
