@@ -214,7 +214,9 @@ static void loop(struct iscsi_dev *d)
 			csv_iscsi_leave(d);
 		else if (d->check)
 			csv_iscsi_check(d);
-		else if (d->direct_works)
+		else if (d->on_trial && !csv_iscsi_stuck(d))
+			csv_iscsi_resume(d);
+		else if (d->direct_works && !d->on_trial)
 			csv_iscsi_return(d);
 		else if (!ctl)
 			csv_iscsi_pump(d, 1000);
@@ -228,7 +230,7 @@ static void loop(struct iscsi_dev *d)
 static enum csv_err test_read(struct iscsi_dev *d, struct csv_why *why)
 {
 	uint8_t block[CSV_BLOCK_SIZE];
-	enum csv_err err = csv_iscsi_read_block(d, 0, block);
+	enum csv_err err = csv_iscsi_read(d, 0, block, sizeof(block));
 
 	d->added_reader = (err == CSV_CONFLICT || (err == CSV_OK && d->port.tgtd)) && csv_pr_reader_needs_key(&d->port);
 	if (d->added_reader) {
@@ -257,6 +259,8 @@ static enum csv_err try_first_login(struct iscsi_dev *d, uint64_t deadline, bool
 		err = csv_iscsi_login(d, i, now + left / (uint64_t)(d->name.nportals - i), &here);
 		if (err == CSV_OK)
 			err = csv_iscsi_probe(d, &here);
+		if (err == CSV_OK && d->frames && (*d->frames = csv_iscsi_test_frames(d)) != ISCSI_FRAMES_PASS)
+			err = csv_fail(&here, CSV_UNREACH, NULL, CSV_GUARD_DROPS_FRAMES);
 		if (err == CSV_OK)
 			err = test_read(d, &here);
 		if (err == CSV_OK)
@@ -504,6 +508,7 @@ enum csv_err csv_iscsi_open_single(const struct iscsi_login *login, struct csv_b
 	csv_iscsi_set_route(d, login->relay, login->choice);
 	d->isid = login->isid;
 	d->offers_chap = login->offers_chap;
+	d->frames = login->frames;
 	return start(d, dev, NULL);
 }
 

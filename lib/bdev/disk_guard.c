@@ -227,7 +227,8 @@ static enum csv_guard_outcome verify_routes(struct disk_dev *d, const char *reas
 		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);
 	}
 	/* A command for a session that is being recovered would wait in the kernel. */
-	if (d->route.forbidden || !csv_guard_relay(&d->guard, 0, NULL) || !csv_disk_direct_is_down(d))
+	if (!d->frames.dropped &&
+	    (d->route.forbidden || !csv_guard_relay(&d->guard, 0, NULL) || !csv_disk_direct_is_down(d)))
 		v = verify_route(d);
 	for (unsigned i = 0; v == CSV_GUARD_LOST && !d->route.forbidden && i < CSV_GUARD_RELAYS; i++) {
 		if (csv_guard_relay(&d->guard, d->route.turn, &relay) <= i)
@@ -277,11 +278,15 @@ static bool stand_still(struct disk_dev *d, const char *reason)
 	return !dead;
 }
 
-/* Step 6. False: something has come up meanwhile that asks for another look. */
+/*
+ * Step 6. False: something has come up meanwhile that asks for another look.  While a request is stuck, the path stays
+ * paused until look_for_answer() finds it answered.
+ */
 static bool come_back(struct disk_dev *d, uint64_t since)
 {
 	enum csv_err err;
 	char text[96];
+	bool stuck;
 
 	pthread_mutex_lock(&d->lock);
 	if (d->check || csv_guard_dead(&d->guard, &err)) {
@@ -292,9 +297,11 @@ static bool come_back(struct disk_dev *d, uint64_t since)
 	d->lost_ms = 0;
 	d->shut--;
 	d->way_backs++;
+	stuck = csv_disk_stuck_since(d) != 0;
 	pthread_mutex_unlock(&d->lock);
 	snprintf(text, sizeof(text), "the LUN is back after %.1f s", (double)(csv_mono_ms() - since) / 1000);
-	resume(d, text);
+	if (!stuck)
+		resume(d, text);
 	csv_disk_send_held(d);
 	return true;
 }
@@ -388,22 +395,25 @@ static void prepare_looks(struct disk_dev *d, struct looks *l, bool conflicted, 
 static void way_back(struct disk_dev *d)
 {
 	struct looks l;
-	bool conflicted;
+	bool conflicted, stuck;
 	unsigned checks;
 
 	pthread_mutex_lock(&d->lock);
 	snprintf(l.reason, sizeof(l.reason), "%s", d->reason);
 	conflicted = d->conflicted;
 	checks = conflicted ? d->checks++ : 0;
+	stuck = csv_disk_stuck_since(d) != 0;
 	pthread_mutex_unlock(&d->lock);
 	if (csv_guard_give_up_if_ownerless(&d->guard))
 		return;
-	if (conflicted)
+	if (conflicted || stuck)
 		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, l.reason);
 	if (!stand_still(d, l.reason))
 		return;
 	if (checks > 0) /* the last look did not help */
 		rest(d, csv_guard_conflict_pause(checks));
+	else if (stuck) /* each look may reset the LUN */
+		rest(d, TICK_MS);
 	prepare_looks(d, &l, conflicted, checks);
 	look_until(d, &l);
 	note_looks(d, false);
@@ -517,7 +527,8 @@ static void look_for_answer(struct disk_dev *d)
 	bool paused;
 
 	pthread_mutex_lock(&d->lock);
-	paused = d->guard.state == CSV_PATH_PAUSED && !d->check && !d->route.hurrying;
+	paused = d->guard.state == CSV_PATH_PAUSED && !d->check && !d->route.hurrying && !csv_disk_stuck_since(d) &&
+		 (d->route.relay || !d->frames.dropped);
 	pthread_mutex_unlock(&d->lock);
 	if (paused && csv_disk_silence(d) <= DISK_STALL_MS)
 		resume(d, "the LUN answers again");

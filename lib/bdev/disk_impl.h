@@ -7,6 +7,7 @@
  *   disk_io.c      requests: held, sent to the kernel, judged by their errors, sent again
  *   disk_guard.c   the device's thread: the way back after a conflict or a lost path (F2), flushes that count (J4)
  *   disk_watch.c   the thread that enforces the path time-out
+ *   disk_frames.c  whether the portals drop large frames
  *   disk_sg.c      SG_IO as a port (lib/scsi/scsi.h), one for each path
  *   disk_redirect.c  I/O through another node's relay (F7); disk_session.c: what it needs to know of open-iscsi
  *
@@ -41,6 +42,8 @@ struct disk_req {
 	uint64_t sent_ms;
 	uint64_t generation;        /* of the device, when it was sent (J4) */
 	unsigned errors;
+	unsigned losses;            /* how often it has failed with its path */
+	uint64_t lost_ms;           /* `sent_ms` of the first of those */
 	bool refused;               /* by a reservation conflict */
 	bool unflushed;             /* the kernel may have dropped this flush, or the write's FUA */
 };
@@ -80,6 +83,15 @@ struct disk_route {
 	struct iovec ping_vec;
 };
 
+/* The test of large frames.  What is not atomic belongs to the watch. */
+struct disk_frames {
+	_Atomic bool dropped;       /* the last result: the direct path does not carry them */
+	_Atomic bool running;
+	uint64_t began_ms;          /* the last test; 0: there was none */
+	bool joinable;
+	pthread_t thread;
+};
+
 struct disk_dev {
 	struct csv_bdev dev;
 	struct csv_bdev *inner;     /* the kernel's device, opened by bdev_file.c */
@@ -111,6 +123,7 @@ struct disk_dev {
 	bool over;                  /* the device's thread has ended; `ended` tells the watch */
 	pthread_cond_t ended;
 	uint64_t looks_ms;          /* since when the thread has waited for SCSI commands, or the slot block; 0: it does not */
+	uint64_t advanced_ms;       /* when the oldest request in the kernel was last answered */
 	uint64_t lost_ms;           /* when the oldest request was sent that has failed with its path; 0: none */
 	char reason[160];           /* of `check` */
 	uint64_t conflict_ms;       /* first conflict since a write, or what was refused, went through; 0: none */
@@ -120,6 +133,7 @@ struct disk_dev {
 	uint64_t way_backs;         /* ends of ways back, for who waits for one */
 	struct csv_guard guard;
 	struct disk_route route;
+	struct disk_frames frames;
 	struct csv_bdev_trail *trail; /* NULL: not a mount's device */
 };
 
@@ -131,6 +145,8 @@ void csv_disk_want_check(struct disk_dev *d, const char *reason);
 bool csv_disk_suspect_path(struct disk_dev *d, enum csv_err err, uint64_t sent_ms);
 /* True: the request that failed with `err` is held for a check, and is then sent again.  With the lock held. */
 bool csv_disk_hold_for_check(struct disk_dev *d, struct disk_req *req, enum csv_err err);
+/* Since when the oldest request has waited that has failed with its path several times; 0: none has.  With the lock held. */
+uint64_t csv_disk_stuck_since(struct disk_dev *d);
 /* Sends what is held, as long as the gate is open. */
 void csv_disk_send_held(struct disk_dev *d);
 /* Shuts the gate and waits until the kernel has given back every request. */
@@ -171,9 +187,15 @@ static inline struct csv_bdev *csv_disk_carrier(const struct disk_dev *d)
 	return d->route.relay ? d->route.relay : d->inner;
 }
 
+/* ---- disk_frames.c; for the watch ---- */
+/* True if frames.dropped is the result of a test that began at `since` or later.  Otherwise it starts one. */
+bool csv_disk_frames_tested(struct disk_dev *d, uint64_t since);
+/* Waits for the test, if one runs. */
+void csv_disk_end_frame_test(struct disk_dev *d);
+
 /* ---- disk_watch.c ---- */
 void *csv_disk_watch(void *arg);
-/* For how long the oldest request in the kernel, the ping, or the thread has waited, ms. */
+/* For how long the oldest request in the kernel, the ping, or the thread has waited without progress, ms. */
 uint64_t csv_disk_silence(struct disk_dev *d);
 /* Waits for a signal, at most `ms`. With the lock held. */
 void csv_disk_wait(struct disk_dev *d, pthread_cond_t *what, unsigned ms);

@@ -71,9 +71,24 @@ bool csv_disk_hold_for_check(struct disk_dev *d, struct disk_req *req, enum csv_
 	} else if ((err == CSV_IO && ++req->errors >= DISK_IO_TRIES) || !csv_disk_suspect_path(d, err, req->sent_ms)) {
 		return false;
 	}
+	if (is_path_error(err) && !req->losses++)
+		req->lost_ms = req->sent_ms;
 	d->unknown_writes |= req->io.op != CSV_IO_READ && err != CSV_CONFLICT;
 	csv_list_push_back(&d->held, &req->link);
 	return true;
+}
+
+static uint64_t stuck_since(struct csv_list *list, uint64_t since)
+{
+	csv_list_each(struct disk_req, req, list, link)
+		if (req->losses >= CSV_GUARD_STUCK_LOSSES && (!since || req->lost_ms < since))
+			since = req->lost_ms;
+	return since;
+}
+
+uint64_t csv_disk_stuck_since(struct disk_dev *d)
+{
+	return stuck_since(&d->held, stuck_since(&d->inflight, 0));
 }
 
 static void io_done(struct csv_io *io, enum csv_err err)
@@ -84,6 +99,8 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	bool later;
 
 	pthread_mutex_lock(&d->lock);
+	if (err == CSV_OK && d->inflight.next == &req->link)
+		d->advanced_ms = csv_mono_ms();
 	csv_list_del(&req->link);
 	/*
 	 * After a failed flush the kernel, or the disk, may have thrown away what it could not write, and let the next

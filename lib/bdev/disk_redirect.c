@@ -20,6 +20,7 @@
 #include "lib/scsi/pr.h"
 
 #define SILENCE_MS 2000			   /* of the kernel's device, after which the watch tests the portals */
+#define FRAME_TEST_MS 10000		   /* between two tests of large frames while requests wait */
 #define IDLE_PING_MS 5000		   /* between pings if there is no relay */
 #define KEY_CHECK_MS (IDLE_PING_MS - 1000) /* so each of those pings starts one */
 
@@ -329,23 +330,68 @@ bool csv_disk_successor_needs_relay(dev_t rdev, const struct csv_bdev_trail *tra
 	return false;
 }
 
+/* Requests that hang start the test, which is repeated until the frames pass. */
+static bool drops_frames(struct disk_dev *d, uint64_t silence)
+{
+	uint64_t now = csv_mono_ms(), age = d->frames.dropped ? 0 : FRAME_TEST_MS;
+	bool hangs = silence >= SILENCE_MS;
+
+	if (hangs || d->frames.dropped)
+		csv_disk_frames_tested(d, now > age ? now - age : 0);
+	return hangs && d->frames.dropped;
+}
+
+static bool is_shared(const struct disk_session *sessions, unsigned n)
+{
+	for (unsigned i = 0; i < n; i++)
+		if (csv_disk_session_is_shared(&sessions[i]))
+			return true;
+	return false;
+}
+
+/*
+ * Whether the direct path is lost, although the kernel still has a session.  If only large frames are dropped, the
+ * kernel logs in again at once, and each hurry() uses up one of its retries.  Other users of the session must keep
+ * theirs.
+ */
+static bool is_lost(struct disk_dev *d, const struct disk_session *sessions, unsigned n, uint64_t silence, bool dropped)
+{
+	if (!count_sessions(sessions, n, DISK_SESSION_UP))
+		return false;
+	return dropped ? !is_shared(sessions, n) : silence >= SILENCE_MS && !a_portal_answers(d->paths.rdev);
+}
+
+static bool is_relayed(struct disk_dev *d)
+{
+	bool relayed;
+
+	pthread_mutex_lock(&d->lock);
+	relayed = d->route.relay != NULL;
+	pthread_mutex_unlock(&d->lock);
+	return relayed;
+}
+
 /* A successor has relays before it has an owner. */
 static void watch_direct(struct disk_dev *d, const struct disk_session *sessions, unsigned n, bool has_relays)
 {
 	uint64_t silence = has_relays ? ping(d, 0) : csv_guard_has_owner(&d->guard) ? ping(d, IDLE_PING_MS) : 0;
+	uint64_t waited = csv_disk_silence(d);
+	bool dropped = n && !is_relayed(d) && drops_frames(d, waited > silence ? waited : silence);
+	const char *reason = dropped ? CSV_GUARD_DROPS_FRAMES : "the target does not answer";
 
 	csv_guard_answers(&d->guard, silence < DISK_STALL_MS && !d->route.ping_failed);
-	for (unsigned i = 0; !silence && i < n; i++)
+	for (unsigned i = 0; !silence && !dropped && i < n; i++)
 		csv_disk_session_restore_timeout(&sessions[i]);
-	if (!has_relays || silence < SILENCE_MS || !count_sessions(sessions, n, DISK_SESSION_UP) ||
-	    a_portal_answers(d->paths.rdev) || !a_relay_works(d))
+	if (dropped)
+		csv_guard_explain(&d->guard, reason, true);
+	if (!has_relays || !is_lost(d, sessions, n, silence, dropped) || !a_relay_works(d))
 		return;
 	d->route.hurrying = true;
-	csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, "the target does not answer");
+	csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);
 	hurry(sessions, n);
 	pthread_mutex_lock(&d->lock);
 	if (d->guard.has_owner && !d->route.relay)
-		csv_disk_want_check(d, "the target does not answer");
+		csv_disk_want_check(d, reason);
 	d->route.hurrying = false;
 	pthread_mutex_unlock(&d->lock);
 }
@@ -354,14 +400,18 @@ static void watch_relay(struct disk_dev *d, bool direct_up, unsigned hold_ms)
 {
 	struct disk_route *r = &d->route;
 	uint64_t now = csv_mono_ms();
+	bool tested;
 
 	/* multipathd takes a path back some seconds after its session. */
 	direct_up = direct_up && ping(d, 0) < SILENCE_MS && !r->ping_failed;
 	if (!direct_up || !r->up_ms)
 		r->up_ms = direct_up ? now : 0;
+	tested = direct_up && csv_disk_frames_tested(d, r->up_ms);
+	if (tested && d->frames.dropped)
+		r->up_ms = 0;
 	pthread_mutex_lock(&d->lock);
 	if (r->relay && d->guard.has_owner) {
-		r->direct_works = direct_up && now - r->up_ms >= hold_ms;
+		r->direct_works = tested && r->up_ms && now - r->up_ms >= hold_ms;
 		if (r->direct_works)
 			csv_disk_want_check(d, "the direct path is back");
 		else if (csv_iscsi_has_ended(r->relay))

@@ -20,14 +20,13 @@ void csv_disk_wait(struct disk_dev *d, pthread_cond_t *what, unsigned ms)
 	pthread_cond_timedwait(what, &d->lock, &ts);
 }
 
+/* A slow LUN can have a long queue, so the time that a request has waited behind older ones does not count. */
 uint64_t csv_disk_silence(struct disk_dev *d)
 {
-	uint64_t now, since;
+	uint64_t now, since, stuck;
 
 	pthread_mutex_lock(&d->lock);
 	now = since = csv_mono_ms();
-	if (d->looks_ms)
-		since = d->looks_ms;
 	if (!csv_list_empty(&d->inflight)) {
 		uint64_t sent = csv_list_entry(d->inflight.next, struct disk_req, link)->sent_ms;
 
@@ -35,6 +34,13 @@ uint64_t csv_disk_silence(struct disk_dev *d)
 	}
 	if (d->route.ping_counts && d->guard.has_owner && d->route.ping_ms < since)
 		since = d->route.ping_ms;
+	if (since < d->advanced_ms)
+		since = d->advanced_ms;
+	if (d->looks_ms && d->looks_ms < since)
+		since = d->looks_ms;
+	stuck = csv_disk_stuck_since(d);
+	if (stuck && stuck < since)
+		since = stuck;
 	pthread_mutex_unlock(&d->lock);
 	return now - since;
 }
@@ -65,5 +71,6 @@ void *csv_disk_watch(void *arg)
 		over = d->over;
 		pthread_mutex_unlock(&d->lock);
 	}
+	csv_disk_end_frame_test(d);
 	return NULL;
 }

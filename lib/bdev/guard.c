@@ -359,6 +359,20 @@ void csv_guard_set_state(struct csv_guard *g, enum csv_path_state state, const c
 	pthread_mutex_unlock(&g->callbacks);
 }
 
+void csv_guard_explain(struct csv_guard *g, const char *reason, bool direct)
+{
+	pthread_mutex_lock(&g->callbacks); /* the state changes only with it */
+	if (g->state != CSV_PATH_PAUSED)
+		csv_guard_set_state(g, CSV_PATH_PAUSED, reason);
+	else if (g->has_owner && g->owner.state)
+		g->owner.state(g->owner.arg, CSV_PATH_PAUSED, reason);
+	pthread_mutex_lock(g->lock);
+	if (direct)
+		snprintf(g->direct_reason, sizeof(g->direct_reason), "%s", reason);
+	pthread_mutex_unlock(g->lock);
+	pthread_mutex_unlock(&g->callbacks);
+}
+
 void csv_guard_resume(struct csv_guard *g, const char *node, const char *text, uint64_t now)
 {
 	char reason[sizeof(g->direct_reason) + 128];
@@ -489,14 +503,10 @@ static enum csv_guard_outcome note_blocked(struct csv_guard *g)
 {
 	if (csv_guard_owner_is_out(g))
 		return CSV_GUARD_ABANDONED;
-	csv_guard_set_state(g, CSV_PATH_PAUSED, BLOCKED_REASON);
-	pthread_mutex_lock(&g->callbacks); /* the state changes only with it */
 	pthread_mutex_lock(g->lock);
 	g->outage_seen_ms = csv_mono_ms();
 	pthread_mutex_unlock(g->lock);
-	if (g->has_owner && g->owner.state && g->state == CSV_PATH_PAUSED)
-		g->owner.state(g->owner.arg, CSV_PATH_PAUSED, BLOCKED_REASON);
-	pthread_mutex_unlock(&g->callbacks);
+	csv_guard_explain(g, BLOCKED_REASON, false);
 	return CSV_GUARD_BLOCKED;
 }
 

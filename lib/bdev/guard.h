@@ -15,6 +15,9 @@
 #define CSV_GUARD_HOLD_MIN_MS 2000u  /* how long the direct path must work before redirected I/O returns to it */
 #define CSV_GUARD_HOLD_MAX_MS 64000u /* and the most, for a path that keeps failing */
 #define CSV_GUARD_REFUSED "the LUN refuses this host's writes though it is registered"
+#define CSV_GUARD_DROPS_FRAMES "the path to the target drops large frames; check the MTU of its ports"
+/* A request that has lost so many sessions or paths shows that they do not work, even if logins succeed. */
+#define CSV_GUARD_STUCK_LOSSES 2u
 
 /* The result of one attempt to recover the path. */
 enum csv_guard_outcome {
@@ -139,6 +142,8 @@ unsigned csv_guard_return_hold(struct csv_guard *g);
 
 /* Sets the state and tells the owner if it has changed.  FAILED and FENCED are final. */
 void csv_guard_set_state(struct csv_guard *g, enum csv_path_state state, const char *reason);
+/* Sets PAUSED, or replaces the reason of a pause.  `direct`: that is also why the direct path is not used. */
+void csv_guard_explain(struct csv_guard *g, const char *reason, bool direct);
 /* Requests flow again: sets REDIRECTED if they go through `node`, or ONLINE with `text` if that is NULL. */
 void csv_guard_resume(struct csv_guard *g, const char *node, const char *text, uint64_t now);
 /* Sets PAUSED, because the direct path seems to work again. */

@@ -132,12 +132,11 @@ bool csv_iscsi_may_read_again(uint64_t *since)
 	return csv_mono_ms() - *since < ISCSI_REFUSED_MS;
 }
 
-enum csv_err csv_iscsi_read_block(struct iscsi_dev *d, uint64_t block, void *buf)
+enum csv_err csv_iscsi_read(struct iscsi_dev *d, uint64_t block, void *buf, size_t len)
 {
-	struct csv_scsi_cmd cmd = { .cdb = { CSV_OP_READ16 }, .cdb_len = 16, .data = buf, .len = CSV_BLOCK_SIZE };
-	unsigned blocks = CSV_BLOCK_SIZE / d->dev.geo.block;
+	struct csv_scsi_cmd cmd = { .cdb = { CSV_OP_READ16 }, .cdb_len = 16, .data = buf, .len = len };
 
-	csv_be_put(cmd.cdb + 2, 8, block * blocks);
-	csv_be_put(cmd.cdb + 10, 4, blocks);
+	csv_be_put(cmd.cdb + 2, 8, block * (CSV_BLOCK_SIZE / d->dev.geo.block));
+	csv_be_put(cmd.cdb + 10, 4, len / d->dev.geo.block);
 	return csv_scsi_err(csv_scsi_run(&d->port, &cmd));
 }

@@ -8,15 +8,20 @@
  * Step 2: every command of ours has been answered, or its session is gone: a new login with the same initiator name and
  * ISID makes the target end the old session before it grants the new one (RFC 7143 6.3.5).  But only within a portal
  * group: see end_old_sessions().
+ *
+ * A login does not show that a path works.  After a silence, each new session must first carry large frames.  And while
+ * a command is stuck (csv_iscsi_stuck()), the routes take turns, the path stays paused, and its timeout keeps running.
  */
 #include <stdio.h>
 
+#include "csv/limits.h"
 #include "csv/timeouts.h"
 #include "lib/base/bug.h"
 #include "lib/bdev/iscsi_impl.h"
 #include "lib/scsi/pr.h"
 
 #define DRAIN_MS 2000 /* for the answers of a portal that is being left */
+#define STUCK_REASON "the target accepts logins, but does not answer a command"
 
 static_assert(CSV_PATH_MS / 3 * 2 >= ISCSI_SILENCE_MS, "with the default path time-out no session is given up early");
 
@@ -29,7 +34,7 @@ static struct iscsi_dev *iscsi_of(struct csv_bdev *dev)
 
 static enum csv_err read_block(struct csv_bdev *dev, uint64_t block, void *buf)
 {
-	return csv_iscsi_read_block(iscsi_of(dev), block, buf);
+	return csv_iscsi_read(iscsi_of(dev), block, buf, CSV_BLOCK_SIZE);
 }
 
 static bool left_elsewhere(struct csv_bdev *dev)
@@ -160,6 +165,15 @@ static uint64_t share_of(uint64_t deadline, int n)
 	return deadline > now ? now + (deadline - now) / (uint64_t)n : now;
 }
 
+static bool carries_frames(struct iscsi_dev *d)
+{
+	enum iscsi_frames found = d->fell_silent ? csv_iscsi_test_frames(d) : ISCSI_FRAMES_PASS;
+
+	if (found == ISCSI_FRAMES_DROPPED && !d->route.relayed)
+		csv_guard_explain(&d->guard, CSV_GUARD_DROPS_FRAMES, true);
+	return found == ISCSI_FRAMES_PASS;
+}
+
 /* One login at one portal and, if it succeeds, steps 3 to 5. */
 static enum csv_guard_outcome try_portal(struct iscsi_dev *d, int portal, uint64_t deadline)
 {
@@ -172,7 +186,7 @@ static enum csv_guard_outcome try_portal(struct iscsi_dev *d, int portal, uint64
 	err = csv_iscsi_probe_again(d);
 	if (err == CSV_IDENTITY)
 		return CSV_GUARD_OTHER_LUN;
-	v = err == CSV_OK || err == CSV_CONFLICT ? csv_guard_verify(&d->guard) : CSV_GUARD_LOST;
+	v = (err == CSV_OK || err == CSV_CONFLICT) && carries_frames(d) ? csv_guard_verify(&d->guard) : CSV_GUARD_LOST;
 	/* The guard may have gone meanwhile. */
 	if (v == CSV_GUARD_VERIFIED && !csv_guard_may_resend(&d->guard))
 		v = CSV_GUARD_UNSURE;
@@ -182,6 +196,17 @@ static enum csv_guard_outcome try_portal(struct iscsi_dev *d, int portal, uint64
 	return v;
 }
 
+void csv_iscsi_resume(struct iscsi_dev *d)
+{
+	char text[96];
+
+	snprintf(text, sizeof(text), "session is back after %.1f s", (double)(csv_mono_ms() - d->lost_ms) / 1000);
+	d->on_trial = d->direct_works = false;
+	csv_guard_resume(&d->guard, d->route.relayed ? d->route.relay.node : NULL, text, csv_mono_ms());
+	if (d->route.relayed)
+		csv_iscsi_start_prober(d);
+}
+
 /*
  * True if the course of the device is settled: online, fenced or failed.  try_portal() has already asked whether a new
  * session may resend.  A session that stands always may.
@@ -189,28 +214,28 @@ static enum csv_guard_outcome try_portal(struct iscsi_dev *d, int portal, uint64
 static bool settle(struct iscsi_dev *d, enum csv_guard_outcome v, bool in_vain)
 {
 	enum csv_path_state state = csv_guard_settle(&d->guard, v, true, in_vain);
-	char text[96];
 
 	if (state != CSV_PATH_ONLINE)
 		return state != CSV_PATH_PAUSED;
-	snprintf(text, sizeof(text), "session is back after %.1f s", (double)(csv_mono_ms() - d->lost_ms) / 1000);
-	d->check = false;
+	d->check = d->direct_works = false;
 	csv_iscsi_open_gate(d);
-	d->direct_works = false;
-	csv_guard_resume(&d->guard, d->route.relayed ? d->route.relay.node : NULL, text, csv_mono_ms());
-	if (d->route.relayed)
-		csv_iscsi_start_prober(d);
+	d->on_trial = csv_iscsi_stuck(d) != NULL;
+	if (!d->on_trial)
+		csv_iscsi_resume(d);
 	return true;
 }
 
-/* Tries each portal once, and then a few relays.  True if the course of the device is settled. */
+/*
+ * Tries each portal once, from `first` on, and then a few relays.  The first round skips the portals if `first` lies
+ * behind the last one and there is a relay.  True if the course of the device is settled.
+ */
 static bool try_portals(struct iscsi_dev *d, int first, unsigned round, uint64_t deadline)
 {
 	unsigned relays = csv_iscsi_relay(d, 0, NULL);
 	int n = d->name.nportals, all = n + (int)(relays < CSV_GUARD_RELAYS ? relays : CSV_GUARD_RELAYS);
 	uint64_t lost_ms = d->lost_ms;
 
-	for (int i = 0; i < all; i++) {
+	for (int i = first == n && relays && !round ? n : 0; i < all; i++) {
 		enum csv_guard_outcome v;
 		struct csv_relay relay;
 
@@ -231,8 +256,22 @@ static bool try_portals(struct iscsi_dev *d, int first, unsigned round, uint64_t
 	return false;
 }
 
+/* Makes the next route the first to try, and counts the loss from the command's first.  True: its time is over. */
+static bool note_stuck(struct iscsi_dev *d, const struct iscsi_cmd *cmd)
+{
+	snprintf(d->reason, sizeof(d->reason), STUCK_REASON);
+	if (!d->route.relayed)
+		d->first_portal = d->portal + 1;
+	if (cmd->losses < CSV_GUARD_STUCK_LOSSES)
+		return false;
+	d->lost_ms = cmd->lost_ms;
+	return csv_guard_expired(&d->guard, d->lost_ms, d->lost_ms + csv_guard_timeout(&d->guard), csv_mono_ms());
+}
+
 void csv_iscsi_come_back(struct iscsi_dev *d)
 {
+	const struct iscsi_cmd *stuck = csv_iscsi_stuck(d);
+	bool expired = stuck && note_stuck(d, stuck);
 	unsigned timeout = csv_guard_timeout(&d->guard), backoff = CSV_GUARD_BACKOFF_MIN_MS, round = 0;
 	uint64_t since = d->lost_ms, deadline = csv_guard_deadline(since, csv_mono_ms(), timeout), now;
 	int first = d->first_portal;
@@ -244,7 +283,13 @@ void csv_iscsi_come_back(struct iscsi_dev *d)
 	if (csv_guard_give_up_if_ownerless(&d->guard))
 		return;
 	snprintf(reason, sizeof(reason), "%s", d->reason);
+	if (expired) {
+		csv_guard_fail(&d->guard, reason);
+		return;
+	}
 	csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);
+	if (stuck) /* a path that ends each session at once must not cause a storm of logins and resets */
+		csv_iscsi_rest(d, csv_guard_conflict_pause(stuck->losses - 1));
 	while (!csv_guard_expired(&d->guard, since, deadline, now = csv_mono_ms()) && !csv_iscsi_may_end(d)) {
 		/* In an outage of all nodes, each round has the least time that a first one gets. */
 		uint64_t end = now < deadline ? deadline : csv_guard_deadline(since, now, timeout);

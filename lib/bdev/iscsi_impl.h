@@ -10,6 +10,7 @@
  *   iscsi_pump.c     sending and receiving; the session's clock
  *   iscsi_call.c     single commands that the thread waits for
  *   iscsi_probe.c    size and abilities of the LUN
+ *   iscsi_frames.c   whether the path carries large frames
  *   iscsi_io.c       requests, split into commands; their ends and retries
  *   iscsi_pr.c       the SCSI port: single commands for pr.c, and what other threads ask for
  *   iscsi_guard.c    the way back after a loss or conflict (F2), as guard.c decides it
@@ -99,6 +100,9 @@ struct iscsi_cmd {
 	struct scsi_task *task; /* while it is under way */
 	struct csv_scsi_tries tries;
 	uint64_t not_ready_ms; /* when a portal first said that it cannot serve this command; 0: none did */
+	unsigned losses;       /* sessions that have ended under it since its last answer */
+	uint64_t lost_ms;      /* when the first of them stopped serving it */
+	bool ignored;          /* one of them answered pings, but not this command */
 	bool refused;          /* by a reservation conflict */
 	uint64_t refused_ms;   /* when that first happened without an owner */
 	int nvec;
@@ -138,6 +142,8 @@ struct iscsi_route {
 	struct iscsi_prober *prober; /* NULL until the first redirect */
 };
 
+enum iscsi_frames { ISCSI_FRAMES_UNKNOWN, ISCSI_FRAMES_PASS, ISCSI_FRAMES_DROPPED };
+
 /* What csv_iscsi_open_single() needs. */
 struct iscsi_login {
 	struct iscsi_lun_name name;
@@ -148,6 +154,7 @@ struct iscsi_login {
 	struct csv_bdev *above;     /* see struct csv_bdev */
 	uint64_t isid;              /* 48 bits */
 	bool offers_chap;           /* see csv_iscsi_find_replacement() */
+	enum iscsi_frames *frames;  /* not NULL: the open fails unless large frames pass, and stores that result here */
 };
 
 struct iscsi_dev {
@@ -162,6 +169,7 @@ struct iscsi_dev {
 	bool added_reader;          /* at the open (lib/scsi/pr_moving.c) */
 	bool inherited;             /* the session before a reload may still be registered */
 	bool single;                /* see csv_iscsi_open_single() */
+	enum iscsi_frames *frames;  /* see struct iscsi_login; valid during the open */
 	pthread_t thread;
 	int wake;                   /* eventfd */
 
@@ -193,6 +201,9 @@ struct iscsi_dev {
 	uint64_t lost_ms, cleared_ms;
 	uint64_t turn_ms;           /* last look at the session's clock */
 	uint64_t silent_ms;         /* how long the target has been silent while this thread listened */
+	bool fell_silent;           /* a session has ended so, and large frames have not been tested since */
+	uint64_t advanced_ms;       /* when the oldest command under way was last answered */
+	bool on_trial;              /* the gate is open, but the path stays paused until no command is stuck */
 	bool conflicted;            /* a command was refused since the last check began */
 	uint64_t conflict_ms;       /* first conflict since a write, or what was refused, went through; 0: none */
 	unsigned checks;            /* that were made since then */
@@ -320,8 +331,12 @@ void csv_iscsi_note_events(struct iscsi_dev *d, const struct csv_scsi_rule *rule
 enum csv_err csv_iscsi_test_ready(struct iscsi_dev *d, bool after_login, const char **text);
 /* Whether to repeat a read that has met a conflict.  *since is the command's own, and is set the first time. */
 bool csv_iscsi_may_read_again(uint64_t *since);
-/* Reads one 4096-byte block. UNREACH: the session is lost, or this portal cannot serve the LUN. */
-enum csv_err csv_iscsi_read_block(struct iscsi_dev *d, uint64_t block, void *buf);
+/* Reads `len` bytes from this 4096-byte block on. UNREACH: the session is lost, or this portal cannot serve the LUN. */
+enum csv_err csv_iscsi_read(struct iscsi_dev *d, uint64_t block, void *buf, size_t len);
+
+/* ---- iscsi_frames.c ---- */
+/* For a new session.  After any other result than PASS, the caller drops it. */
+enum iscsi_frames csv_iscsi_test_frames(struct iscsi_dev *d);
 
 /* ---- iscsi_probe.c ---- */
 /* Sets lun_field, before the first command of a session. NOENT: the target lists no such LUN. */
@@ -338,6 +353,8 @@ void csv_iscsi_issue(struct iscsi_dev *d);
 void csv_iscsi_reclaim(struct iscsi_dev *d);
 /* Ends all that is queued with err; nothing may be under way. */
 void csv_iscsi_fail_all(struct iscsi_dev *d, enum csv_err err);
+/* The oldest command that was ignored, or has lost several sessions in a row; NULL: none. */
+const struct iscsi_cmd *csv_iscsi_stuck(struct iscsi_dev *d);
 bool csv_iscsi_idle(struct iscsi_dev *d);
 
 /* ---- iscsi_pr.c ---- */
@@ -352,6 +369,8 @@ unsigned csv_iscsi_patience(struct iscsi_dev *d);
 /* How long a command is sent again while the target is busy, ms. */
 unsigned csv_iscsi_busy_ms(struct iscsi_dev *d);
 void csv_iscsi_come_back(struct iscsi_dev *d);
+/* Ends the pause of a session that is on trial. */
+void csv_iscsi_resume(struct iscsi_dev *d);
 /* Ends the session with a portal that cannot serve the LUN (leave_ms). */
 void csv_iscsi_leave(struct iscsi_dev *d);
 /* Ends the session through a relay, because the direct path works again. */

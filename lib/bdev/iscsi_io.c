@@ -375,6 +375,9 @@ static void unanswered(struct iscsi_cmd *cmd)
 {
 	take_back(cmd);
 	again(cmd, 0);
+	cmd->losses++;
+	if (!cmd->lost_ms)
+		cmd->lost_ms = csv_mono_ms() - cmd->d->silent_ms;
 	if (cmd->op != CSV_IO_READ)
 		cmd->d->unknown_writes = true;
 	csv_iscsi_note_lost(cmd->d, "connection to the target lost");
@@ -391,6 +394,10 @@ static void io_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 		return;
 	}
 	csv_iscsi_read_answer(cmd->task, status, &answer);
+	if (cmd->d->inflight.next == &cmd->link)
+		cmd->d->advanced_ms = cmd->d->turn_ms;
+	cmd->lost_ms = cmd->losses = 0;
+	cmd->ignored = false;
 	take_back(cmd);
 	count_write(cmd, -1);
 	answered(cmd, &answer);
@@ -413,6 +420,20 @@ void csv_iscsi_fail_all(struct iscsi_dev *d, enum csv_err err)
 		csv_list_del(&cmd->link);
 		cmd_end(cmd, err);
 	}
+}
+
+static const struct iscsi_cmd *oldest_stuck(struct csv_list *list, const struct iscsi_cmd *oldest)
+{
+	csv_list_each(struct iscsi_cmd, cmd, list, link)
+		if ((cmd->ignored || cmd->losses >= CSV_GUARD_STUCK_LOSSES) &&
+		    (!oldest || cmd->lost_ms < oldest->lost_ms))
+			oldest = cmd;
+	return oldest;
+}
+
+const struct iscsi_cmd *csv_iscsi_stuck(struct iscsi_dev *d)
+{
+	return oldest_stuck(&d->retry, oldest_stuck(&d->inflight, NULL));
 }
 
 bool csv_iscsi_idle(struct iscsi_dev *d)

@@ -34,6 +34,16 @@ void csv_iscsi_heard(struct iscsi_dev *d)
 }
 
 /*
+ * A slow LUN can hold all the commands that the target accepts (RFC 7143 4.2.2.1), and then a ping waits in libiscsi.
+ * So TCP has to ask for the sign of life.  If only the target's kernel lives, the limit of the oldest command applies.
+ */
+static bool is_full_but_alive(struct iscsi_dev *d, unsigned ms)
+{
+	return d->ninflight > 0 && iscsi_out_queue_length(d->ctx) > 0 && !(iscsi_which_events(d->ctx) & POLLOUT) &&
+	       csv_tcp_peer_lives(iscsi_get_fd(d->ctx), ms);
+}
+
+/*
  * A target that has been silent for a third of the patience is asked for a sign of life (NOP-Out); one that is silent
  * to its end has lost the session.  A turn counts for a third at most: if this process, or the whole node, stood still,
  * nobody has asked, and the answers that came meanwhile are read first.
@@ -43,18 +53,25 @@ static void check_silence(struct iscsi_dev *d, uint64_t turn)
 	unsigned patience = csv_iscsi_patience(d);
 
 	d->silent_ms += turn < patience / 3 ? turn : patience / 3;
-	if (d->silent_ms > patience)
+	if (d->nop_out && d->silent_ms >= patience / 3 && is_full_but_alive(d, patience / 3))
+		d->silent_ms = patience / 3;
+	if (d->silent_ms > patience) {
+		d->fell_silent = true;
 		csv_iscsi_note_lost(d, "the target does not answer");
-	else if (!d->nop_out && d->silent_ms >= patience / 3)
+	} else if (!d->nop_out && d->silent_ms >= patience / 3) {
 		d->nop_out = iscsi_nop_out_async(d->ctx, nop_cb, NULL, 0, d) == 0;
+	}
 }
 
-/* The clock of a session.  One is lost too if the target answers, but keeps a command for 3 * ISCSI_SILENCE_MS. */
+/*
+ * The clock of a session.  One is lost too if the target answers, but keeps a command for 3 * ISCSI_SILENCE_MS.  The
+ * time that the command has waited behind older ones does not count, because a slow LUN can have a long queue.
+ */
 static void check_clock(struct iscsi_dev *d)
 {
 	uint64_t now = csv_mono_ms(), turn = now - d->turn_ms;
 	struct iscsi_cmd *oldest = NULL;
-	uint64_t age;
+	uint64_t since;
 
 	d->turn_ms = now;
 	if (!d->up || d->lost)
@@ -63,11 +80,15 @@ static void check_clock(struct iscsi_dev *d)
 	if (d->lost || csv_list_empty(&d->inflight))
 		return;
 	oldest = csv_list_entry(d->inflight.next, struct iscsi_cmd, link);
-	age = now - oldest->sent_ms;
-	/* A reset by another host ends commands without an answer to us. */
-	if (age > 3ull * ISCSI_SILENCE_MS ||
-	    (d->cleared_ms && oldest->sent_ms <= d->cleared_ms && now - d->cleared_ms > ISCSI_SILENCE_MS / 3))
+	since = oldest->sent_ms > d->advanced_ms ? oldest->sent_ms : d->advanced_ms;
+	if (now - since > 3ull * ISCSI_SILENCE_MS) {
+		oldest->ignored = true;
+		oldest->lost_ms = oldest->lost_ms ? oldest->lost_ms : since;
 		csv_iscsi_note_lost(d, "the target does not answer a command");
+	} else if (d->cleared_ms && oldest->sent_ms <= d->cleared_ms && now - d->cleared_ms > ISCSI_SILENCE_MS / 3) {
+		/* A reset by another host ends commands without an answer to us. */
+		csv_iscsi_note_lost(d, "the target does not answer a command");
+	}
 }
 
 /* ---- the socket ---- */
@@ -244,7 +265,7 @@ void csv_iscsi_pump(struct iscsi_dev *d, unsigned ms)
 	if (revents)
 		service(d, revents);
 	check_clock(d);
-	if (!d->gate)
+	if (!d->gate || d->on_trial)
 		csv_guard_tick(&d->guard, d->turn_ms);
 	take_incoming(d);
 	csv_iscsi_issue(d);

@@ -21,6 +21,7 @@
 struct iscsi_prober {
 	struct iscsi_dev *d;
 	struct iscsi_login login;
+	enum iscsi_frames frames;
 	struct csv_flag stop;
 	pthread_t thread;
 };
@@ -94,7 +95,7 @@ static bool pause_for(struct iscsi_prober *p, unsigned ms)
 	return !csv_flag_wait(&p->stop, (csv_mono_ms() + ms) * 1000000);
 }
 
-/* A session must last for `ms`, and read at its start and its end. */
+/* A session must carry large frames, last for `ms`, and read at its end. */
 static bool direct_path_holds(struct iscsi_prober *p, unsigned ms)
 {
 	uint8_t block[CSV_BLOCK_SIZE];
@@ -138,6 +139,7 @@ void csv_iscsi_start_prober(struct iscsi_dev *d)
 	p->d = d;
 	csv_iscsi_copy_login(d, &p->login);
 	p->login.relay = NULL;
+	p->login.frames = &p->frames;
 	p->login.isid = csv_iscsi_isid_beside(d->isid);
 	csv_flag_init(&p->stop);
 	if (csv_thread_start(&p->thread, probe_thread, p))

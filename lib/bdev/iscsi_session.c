@@ -55,7 +55,7 @@ void csv_iscsi_drop(struct iscsi_dev *d)
 	d->leave_ms = 0;
 	d->up = false;
 	d->lost = false;
-	d->nop_out = false;
+	d->nop_out = d->on_trial = false;
 	d->cleared_ms = 0;
 }
 

@@ -197,6 +197,23 @@ void csv_tcp_abort(unsigned local_port, const char *address)
 
 /* ---- small messages ---- */
 
+/* The caller decides when the connection is dead, so it gets the most probes that the kernel allows. */
+bool csv_tcp_peer_lives(int fd, unsigned ms)
+{
+	const int one = 1, probes = 127;
+	struct tcp_info info;
+	int idle = 0;
+
+	if (!getsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle, &(socklen_t){ sizeof(idle) }) && idle != one) {
+		(void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof(one));
+		(void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof(probes));
+		(void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &one, sizeof(one));
+		(void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &one, sizeof(one));
+	}
+	return !getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){ sizeof(info) }) && !info.tcpi_unacked &&
+	       info.tcpi_last_ack_recv < ms;
+}
+
 bool csv_tcp_send(int fd, const void *data, size_t size)
 {
 	return send(fd, data, size, MSG_NOSIGNAL | MSG_DONTWAIT) == (ssize_t)size;

@@ -19,6 +19,11 @@ bool csv_tcp_answers(const char *address, unsigned ms);
 int csv_tcp_listen(const char *host, unsigned *port);
 /* Aborts this host's connection from a local port to an address, whoever owns it.  Some kernels cannot do that. */
 void csv_tcp_abort(unsigned local_port, const char *address);
+/*
+ * Whether the other host has acknowledged all data, and has sent a packet within the last `ms`.  From now on an idle
+ * connection asks it for one every second.
+ */
+bool csv_tcp_peer_lives(int fd, unsigned ms);
 /* Sends a few bytes, which fit the socket's buffer. */
 bool csv_tcp_send(int fd, const void *data, size_t size);
 /* Receives exactly `size` bytes.  If it fails, errno is ETIMEDOUT, or another if the connection has ended. */

@@ -2,13 +2,15 @@
 """A volume on a disk of open-iscsi, with its default timeouts, loses its session: late writes and redirected I/O."""
 import time
 
+import pytest
+
 import redirect
 from agents import Agent, Recorder
 from commands import adm, findings
 from commands import volume as status
 from daemons import crash
 from disks import Disk
-from harness import csvfs
+from harness import csvfs, faults
 from harness.instance import MOUNT_POINT
 from records import RECORDS, SIZE, SLOTS
 from test_disk_volume import FileWriter, key, number_in, volume  # noqa: F401
@@ -64,6 +66,31 @@ def test_redirect_and_return(volume):  # noqa: F811
         redirect.wait_redirected(volume, one)
         one.run(["sh", "-c", 'echo idle >"$0" && sync "$0"', writer.path])
         assert two.run(["cat", writer.path]).stdout == "idle\n"
+    assert status(one)["incarnation"] == life
+
+
+@pytest.mark.parametrize("received", [False, True], ids=["writes", "reads"])
+def test_path_drops_large_frames(volume, received):  # noqa: F811
+    """open-iscsi logs in again each time, so its session looks healthy."""
+    one, two, _ = volume.nodes
+    life = status(one)["incarnation"]
+    with redirect.addresses(volume):
+        writer = FileWriter(one, "frames")
+        writer.read_on(10)
+        faults.drop_large_frames(volume, "n1", received)
+        redirect.wait_redirected(volume, one)
+        assert "drops large frames" in status(one)["reason"]
+        since = status(one)["since"]
+        writer.last = number_in(two, writer.path)
+        writer.read_on(20)
+        time.sleep(3 * DELAY_S)  # for a return that must not happen
+        assert (status(one)["state"], status(one)["since"]) == ("redirected", since)
+        faults.end(volume)
+        csvfs.wait_online(one)
+        writer.last = number_in(two, writer.path)
+        writer.read_on(20)
+        writer.kill()
+        assert number_in(two, writer.path) >= writer.last
     assert status(one)["incarnation"] == life
 
 

@@ -261,7 +261,7 @@ static enum csv_err execute(struct fake_host *h, struct csv_io *io)
 	struct fake_lun *lun = h->lun;
 	uint64_t block = io->off / FAKE_BLOCK;
 
-	if (!reachable(h))
+	if (!reachable(h) || (lun->writes_lose_path && io->op == CSV_IO_WRITE))
 		return lun->path_error;
 	if (io->op == CSV_IO_READ) {
 		h->read_while_busy += h->nwaiting > 0;
@@ -395,6 +395,22 @@ void fake_let_go(struct fake_lun *lun, unsigned n)
 		pthread_mutex_lock(&lun->lock);
 	}
 	pthread_mutex_unlock(&lun->lock);
+}
+
+void fake_let_one_go(struct fake_lun *lun, unsigned n)
+{
+	struct fake_host *h = &lun->host[n];
+	struct csv_io *io;
+	enum csv_err err;
+
+	pthread_mutex_lock(&lun->lock);
+	io = h->waiting[0];
+	h->nwaiting--;
+	for (unsigned i = 0; i < h->nwaiting; i++)
+		h->waiting[i] = h->waiting[i + 1];
+	err = execute(h, io);
+	pthread_mutex_unlock(&lun->lock);
+	io->done(io, err);
 }
 
 void fake_hang_commands(struct fake_lun *lun, bool hang)

@@ -63,6 +63,7 @@ struct fake_lun {
 	unsigned bad_syncs;          /* so many SYNCHRONIZE CACHE commands fail */
 	bool intruder;               /* host 2 registers when a reservation is released */
 	enum csv_err path_error;     /* what the kernel says of a lost path */
+	bool writes_lose_path;       /* every write ends with that error, and all else works */
 	unsigned writes, conflicts, key_reads, syncs;
 };
 
@@ -76,6 +77,8 @@ void fake_set_dead(struct fake_lun *lun, unsigned n, unsigned path, bool dead);
 /* From now on the host's requests stay in its kernel, until they are let go. */
 void fake_park(struct fake_lun *lun, unsigned n);
 void fake_let_go(struct fake_lun *lun, unsigned n);
+/* Lets only the oldest one go. */
+void fake_let_one_go(struct fake_lun *lun, unsigned n);
 unsigned fake_waiting(struct fake_lun *lun, unsigned n);
 /* From now on no SCSI command of any host ends, until this is called with false. */
 void fake_hang_commands(struct fake_lun *lun, bool hang);

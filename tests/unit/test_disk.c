@@ -322,6 +322,42 @@ static void test_path_failed(void **state)
 	node_close(&a);
 }
 
+/* Each check of the path succeeds, and the write fails again. */
+static void test_only_writes_lose_the_path(void **state)
+{
+	struct node a;
+
+	node_open(&a, 0, 1, 1500);
+	lun.writes_lose_path = true;
+	assert_int_equal(put(&a, 10, 'x', 0), CSV_UNREACH);
+	assert_int_equal(a.failed, 1);
+	assert_true(a.online <= 1);
+	node_close(&a);
+}
+
+/* The last request waits for longer than the path timeout, but the LUN answers all the time. */
+static void test_slow_queue_is_no_lost_path(void **state)
+{
+	struct writer w[40];
+	const unsigned count = sizeof(w) / sizeof(w[0]);
+	struct node a;
+
+	node_open(&a, 0, 1, 4000);
+	fake_park(&lun, 0);
+	for (unsigned i = 0; i < count; i++) {
+		writer_start_at(&w[i], &a, 20 + i, 0);
+		while (fake_waiting(&lun, 0) <= i)
+			usleep(1000);
+	}
+	for (unsigned i = 0; i < count; i++) {
+		usleep(150000);
+		fake_let_one_go(&lun, 0);
+		assert_int_equal(writer_end(&w[i]), CSV_OK);
+	}
+	assert_int_equal(a.paused + a.failed, 0);
+	node_close(&a);
+}
+
 static void *flush_later(void *arg)
 {
 	struct node *a = arg;
@@ -696,6 +732,8 @@ int main(void)
 		cmocka_unit_test_setup(test_path_back, setup),
 		cmocka_unit_test_setup(test_path_error_is_eio, setup),
 		cmocka_unit_test_setup(test_path_failed, setup),
+		cmocka_unit_test_setup(test_only_writes_lose_the_path, setup),
+		cmocka_unit_test_setup(test_slow_queue_is_no_lost_path, setup),
 		cmocka_unit_test_setup(test_path_failed_while_kernel_waits, setup),
 		cmocka_unit_test_setup(test_path_failed_while_command_hangs, setup),
 		cmocka_unit_test_setup(test_no_return_without_guard, setup),

@@ -106,6 +106,11 @@ void tgt_portal(unsigned port, bool open)
 			 0);
 }
 
+void tgt_window(unsigned commands)
+{
+	assert_int_equal(run(ADM "--op update --mode target --tid 1 --name MaxQueueCmd --value %u", commands), 0);
+}
+
 void tgt_kill(void)
 {
 	if (pid <= 0)

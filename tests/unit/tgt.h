@@ -17,6 +17,8 @@ void tgt_start(void);
 void tgt_disguise(void);
 /* Opens or closes a further portal at this port of 127.0.0.1.  Its connections outlive it. */
 void tgt_portal(unsigned port, bool open);
+/* New sessions may send only about so many commands before the next answer. */
+void tgt_window(unsigned commands);
 /* SIGKILL: sessions and registrations are lost, what was acknowledged is in the image. */
 void tgt_kill(void);
 void tgt_freeze(void);
