@@ -30,6 +30,8 @@ struct csv_gates {
 	pthread_mutex_t mutex;
 	struct csv_list list;
 	_Atomic unsigned count;
+	uint64_t stopped_ns; /* since when the clock has stood; 0: it runs */
+	uint64_t stood_ns;   /* for how long it has stood before */
 	void (*mark)(void *arg, uint64_t ino);
 	void *arg;
 };
@@ -91,10 +93,26 @@ static void wake_all(struct csv_list *list)
 	}
 }
 
+/* mutex held. */
+static uint64_t clock_ns(const struct csv_gates *g)
+{
+	return (g->stopped_ns ? g->stopped_ns : g->fs->env->mono_ns(g->fs->env)) - g->stood_ns;
+}
+
+void csv_gates_stop_clock(struct csv_gates *g, bool stop)
+{
+	uint64_t now = g->fs->env->mono_ns(g->fs->env);
+
+	pthread_mutex_lock(&g->mutex);
+	if (g->stopped_ns)
+		g->stood_ns += now - g->stopped_ns;
+	g->stopped_ns = stop ? now : 0;
+	pthread_mutex_unlock(&g->mutex);
+}
+
 static bool late(const struct csv_gates *g, const struct gate *x)
 {
-	return x->mode == CSV_GATE_ARMED && x->first_ns &&
-	       g->fs->env->mono_ns(g->fs->env) - x->first_ns > CSV_HANDOFF_MS * 1000000ull;
+	return x->mode == CSV_GATE_ARMED && x->first_ns && clock_ns(g) - x->first_ns > CSV_HANDOFF_MS * 1000000ull;
 }
 
 /* mutex held. OK: let it in. */
@@ -113,7 +131,7 @@ static enum csv_err pass(struct csv_gates *g, struct gate *x, struct csv_op *op,
 	csv_op_await(op);
 	csv_list_push_back(&x->waiters, &w->link);
 	if (!x->first_ns)
-		x->first_ns = g->fs->env->mono_ns(g->fs->env);
+		x->first_ns = clock_ns(g);
 	*mark = !x->marking && x->mode != CSV_GATE_PARKED;
 	x->marking |= *mark;
 	return CSV_WAIT;

@@ -36,6 +36,8 @@ void csv_gate_leave(struct csv_gates *g);
 void csv_gate_set(struct csv_gates *g, uint64_t ino, enum csv_gate_mode mode);
 /* The same until until_ns of CLOCK_MONOTONIC: who is let in may have to read the map first. False: it is as it was. */
 bool csv_gate_set_until(struct csv_gates *g, uint64_t ino, enum csv_gate_mode mode, uint64_t until_ns);
+/* The time of a handoff's step does not count against armed writes.  On a slow LUN it may be the one that lets them in. */
+void csv_gates_stop_clock(struct csv_gates *g, bool stop);
 /* Once a second: waiters whose time is over, or whose volume is out, run again and get their error. */
 void csv_gates_tick(struct csv_gates *g);
 

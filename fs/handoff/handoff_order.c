@@ -231,7 +231,9 @@ static void run_job(struct csv_handoffs *hs, struct ho_bundle *b, enum csv_ho_ve
 	csv_log(b->told ? CSV_LOG_DEBUG : CSV_LOG_INFO, "handoff %02x%02x%02x%02x of %s: %s", b->id[0], b->id[1],
 		b->id[2], b->id[3], b->vm, verb_text(verb));
 	CSV_STOP(verb_text(verb), "begin");
+	csv_gates_stop_clock(hs->gates, true);
 	end = csv_ho_job(hs, b, verb);
+	csv_gates_stop_clock(hs->gates, false);
 	tell_end(b, verb, end);
 	b->again_ns = csv_ho_now_ns(hs) + AGAIN_NS;
 	csv_ho_agent_job(&b->agent, end, b->found, &acts);

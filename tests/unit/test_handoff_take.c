@@ -2,8 +2,10 @@
 /* The destination takes up as soon as the commit is durable, and writes nothing to a lease before lease.I has come. */
 #include <stdlib.h>
 
+#include "csv/timeouts.h"
 #include "fs/journal/journal.h"
 #include "fs/lease/lease_move.h"
+#include "fs/lock/run.h"
 #include "handoff_rig.h"
 #include "lib/base/thread.h"
 
@@ -118,13 +120,73 @@ static void test_out_before_the_lock(void **state)
 	csv_ho_committed(hr.hs[0], hr.bundle[0]);
 }
 
+static enum csv_err write_body(struct csv_op *op, void *gates)
+{
+	enum csv_err err = csv_gate_enter(gates, op, lr.image.ref.ino, true);
+
+	if (err == CSV_OK)
+		csv_gate_leave(gates);
+	return err;
+}
+
+static unsigned waiting(unsigned n)
+{
+	struct csv_locks_stats st;
+
+	csv_locks_stats(lr.nodes[n].locks, &st);
+	return (unsigned)st.parked;
+}
+
+static void arm_and_write(struct csv_run *write)
+{
+	handoff_order(1, "handoff", CSV_HO_ARM, CSV_HO_PREPARING, CSV_HO_NONE);
+	EVENTUALLY(lr.answers[CSV_HO_EV_ARMED] == 1);
+	csv_run_start(write, lr.nodes[1].locks, write_body, csv_handoffs_gates(hr.hs[1]));
+}
+
+static void let_the_limit_pass(void)
+{
+	lr.ahead_ns = 2 * CSV_HANDOFF_MS * 1000000ull;
+	csv_gates_tick(csv_handoffs_gates(hr.hs[1]));
+}
+
+static void test_write_without_a_commit_is_late(void **state)
+{
+	struct csv_run write;
+
+	arm_and_write(&write);
+	let_the_limit_pass();
+	assert_int_equal(csv_run_wait(&write, UINT64_MAX), CSV_BUSY);
+}
+
+/* The disk is the destination's already, so an error would cost the VM.  The source is slow to give the lock up. */
+static void test_write_outlasts_a_slow_activation(void **state)
+{
+	struct csv_run write;
+	unsigned before;
+
+	arm_and_write(&write);
+	before = waiting(1);
+	assert_int_equal(handoff_job(0, CSV_HO_COMMIT), CSV_HO_JOB_OK);
+	handoff_order(1, "handoff", CSV_HO_ACTIVATE, CSV_HO_ACTIVATING, CSV_HO_NONE);
+	EVENTUALLY(waiting(1) > before);
+	let_the_limit_pass();
+	csv_ho_committed(hr.hs[0], hr.bundle[0]);
+	assert_int_equal(csv_run_wait(&write, UINT64_MAX), CSV_OK);
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, handoff_rig_up, handoff_rig_down)
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(test_ahead_of_the_lock), T(test_found_on_disk),	T(test_somebody_elses),
-		T(test_looked_before),	   T(test_out_before_the_lock),
+		T(test_ahead_of_the_lock),
+		T(test_found_on_disk),
+		T(test_somebody_elses),
+		T(test_looked_before),
+		T(test_out_before_the_lock),
+		T(test_write_without_a_commit_is_late),
+		T(test_write_outlasts_a_slow_activation),
 	};
 
 	return cmocka_run_group_tests_name("handoff_take", tests, NULL, NULL);
