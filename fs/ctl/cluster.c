@@ -36,20 +36,28 @@
 #include "fs/lease/lease.h"
 #include "fs/lock/volume.h"
 #include "lib/base/clock.h"
+#include "lib/bdev/progress.h"
 #include "lib/vm/ha_marks.h"
 #include "lib/base/log.h"
 
-#define REFUSAL_MS 1000 /* until the thread that reads has read what is there */
+#define REFUSAL_MS 1000	       /* until the thread that reads has read what is there */
+#define RECOVERY_COMMANDS 500u /* in a row, of a mount or recovery; generous */
 
 static struct csv_link *link_of(struct csv_mount *m)
 {
 	return m->kind_data;
 }
 
+/* What a slow LUN adds to the wait for a node that works on it. */
+static unsigned slow_lun_ms(void)
+{
+	return RECOVERY_COMMANDS * csv_bdev_latency_ms();
+}
+
 /* How long another node's mount or recovery may take.  A mount can wait for old writes twice. */
 static unsigned recovery_ms(const struct csv_mount *m)
 {
-	return CSV_FS_MOUNT_MS + 2 * csv_bdev_fence_wait(m->dev, m->opts.fence_wait_ms);
+	return CSV_FS_MOUNT_MS + 2 * csv_bdev_fence_wait(m->dev, m->opts.fence_wait_ms) + slow_lun_ms();
 }
 
 /* ---- locks before there is a cache --------------------------------------------------------- */
@@ -378,7 +386,7 @@ static enum csv_err take_slot(struct csv_mount *m, struct csv_why *why)
 		return err;
 	/* After the key (slot.c).  Who has recovered the slot may have its lock in his cache, and gives it up when
 	 * asked. */
-	err = take(l, csv_res(CSV_RES_SLOT, c.slot.slot), CSV_EX, CSV_FS_ANSWER_MS);
+	err = take(l, csv_res(CSV_RES_SLOT, c.slot.slot), CSV_EX, CSV_FS_ANSWER_MS + slow_lun_ms());
 	if (err)
 		return csv_fail(why, err, "mount again", "the lock of slot %u cannot be acquired: %s", c.slot.slot,
 				csv_err_text(err));

@@ -20,10 +20,11 @@
 #include "lib/base/bug.h"
 #include "lib/base/thread.h"
 #include "lib/base/try.h"
+#include "lib/bdev/progress.h"
 
 #define ANSWER_MS 1000
 #define TICK_MS 250
-#define OPENING_TICKS 4
+#define ROUND_TICKS 4 /* between two requests for more time */
 
 void csv_link_connected(struct csv_link *l)
 {
@@ -89,10 +90,11 @@ static enum csv_err ask_lockd(enum csv_msg_type type)
 /*
  * A new csvlockd has not heard of the crash, and the cluster would give up on the slot after the re-attach time (L3).
  * And the kernel can hold an open, a read or a command for minutes, while the device has no guard yet that would tell.
+ * A slow LUN never pauses the path at all.  A round counts as waiting for it if most of its ticks find a request.
  */
 static void *watch_restart(void *arg)
 {
-	for (unsigned tick = 1;; tick++) {
+	for (unsigned tick = 1, awaited = 0;; tick++) {
 		bool restarting;
 
 		poll(NULL, 0, TICK_MS);
@@ -103,8 +105,12 @@ static void *watch_restart(void *arg)
 			return NULL;
 		if (restart.of.lockd)
 			ask_lockd(CSV_MSG_SUCCESSOR);
-		if (tick % OPENING_TICKS == 0 && restart.opening && restart.of.may_wait())
+		awaited += csv_bdev_is_awaited();
+		if (tick % ROUND_TICKS)
+			continue;
+		if (restart.opening ? restart.of.may_wait(csv_bdev_answered_ms()) : awaited > ROUND_TICKS / 2)
 			csv_restart_waits_for_lun();
+		awaited = 0;
 	}
 }
 

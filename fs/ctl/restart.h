@@ -21,13 +21,16 @@ struct csv_restart {
 	uint8_t uuid[16];
 	uint32_t slot;
 	uint64_t incarnation;
-	void (*extend)(void);	/* gives the keeper's time anew */
-	bool (*may_wait)(void); /* for the LUN */
+	void (*extend)(void);			/* gives the keeper's time anew */
+	bool (*may_wait)(uint64_t answered_ms); /* for a LUN that has last answered then; 0: never */
 };
 
 /* Tells csvlockd of the crash. */
 void csv_restart_begin(const struct csv_restart *r);
-/* While this is on, and may_wait() agrees, the restart counts as waiting for the LUN. */
+/*
+ * While this is on, the restart counts as waiting for the LUN if may_wait() agrees.  While it is off, the device's guard
+ * limits the wait, and the restart counts so whenever it has a request under way.
+ */
 void csv_restart_opens_lun(bool yes);
 /* Records whether the error that ends this attempt counts as an outage.  `dev` may be NULL. */
 void csv_restart_note_error(struct csv_bdev *dev, enum csv_err err);

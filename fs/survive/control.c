@@ -14,13 +14,18 @@
 #include "fs/fuse/sync.h"
 #include "fs/survive/parts.h"
 #include "lib/base/bug.h"
+#include "lib/bdev/progress.h"
 #include "lib/client/reload.h"
 #include "fs/lock/volume.h"
 #include "lib/base/clock.h"
 
 #define RETRY_US 10000
-#define CHECKS 100u /* one every RETRY_US */
-#define TRIES 3u    /* while a path pauses */
+#define CHECKS 100u	  /* one every RETRY_US */
+#define TRIES 3u	  /* while a path pauses */
+#define SLOW_READ_MS 250u /* the pause has about 25 commands in a row, and the successor must not take 8 s */
+#define SLOW_READS 12u	  /* a LUN that is only busy for a moment answers one of so many in time */
+#define SLOW_FLUSH_MS 2000u
+#define SLOW_HINT "run the command again when the storage is back to its normal speed"
 
 char **reload_argv;
 
@@ -66,6 +71,31 @@ static void flush_ahead(struct csv_mount *m)
 		csv_volume_unpin(m->locks);
 }
 
+/* The first flush may be long because much was written.  If the next ones are too, so is the one in the pause. */
+static enum csv_err flush_until_quick(struct csv_mount *m, struct csv_why *why)
+{
+	for (unsigned i = 0; i < TRIES; i++) {
+		uint64_t began = csv_mono_ms();
+
+		flush_ahead(m);
+		if (csv_mono_ms() - began < SLOW_FLUSH_MS)
+			return CSV_OK;
+	}
+	return csv_fail(why, CSV_BUSY, SLOW_HINT,
+			"the LUN is too slow: a flush takes more than %u s, and VMs would pause for long",
+			SLOW_FLUSH_MS / 1000);
+}
+
+/* On tgt, the other nodes pause for a part of the reload too. */
+static enum csv_err check_speed(struct csv_mount *m, struct csv_why *why)
+{
+	if (!csv_bdev_is_slow(m->dev, SLOW_READ_MS, SLOW_READS))
+		return CSV_OK;
+	return csv_fail(why, CSV_BUSY, SLOW_HINT,
+			"the LUN is too slow: a read takes more than %u ms, and VMs would pause for long",
+			SLOW_READ_MS);
+}
+
 /* Returns only if the mount goes on in this program. */
 static void hand_to_main_thread(struct csv_reload *r, struct csv_why *why)
 {
@@ -96,7 +126,8 @@ static void replace(struct csv_reload *r, const char *program, struct csv_why *w
 {
 	for (unsigned tries = 1; check_patiently(r->m, why) == CSV_OK; tries++) {
 		csv_info("reloading with %s", program);
-		flush_ahead(r->m);
+		if (flush_until_quick(r->m, why) != CSV_OK)
+			return;
 		CSV_STOP("RELOAD", "prepared");
 		hand_to_main_thread(r, why);
 		if (!r->path_paused || tries == TRIES)
@@ -111,7 +142,8 @@ static void serve_request(struct csv_reload *r, const struct csv_reload_request 
 	struct csv_why why;
 
 	csv_why_init(&why);
-	if (check_patiently(r->m, &why) == CSV_OK && try_program(r, request->program, &why) == CSV_OK) {
+	if (check_patiently(r->m, &why) == CSV_OK && check_speed(r->m, &why) == CSV_OK &&
+	    try_program(r, request->program, &why) == CSV_OK) {
 		if (request->op == CSV_RELOAD_REPLACE)
 			replace(r, request->program, &why);
 		close(r->program);

@@ -97,12 +97,14 @@ static void extend_deadline(void)
 	keeper_memory()->deadline_ns = csv_mono_ns() + CSV_RESTART_MS * 1000000ull;
 }
 
-/* The same limits as for a mount that loses its path, counted from the crash. */
-static bool may_wait_for_lun(void)
+/* The same limits as for a mount that loses its path, counted from the crash or from the LUN's last answer. */
+static bool may_wait_for_lun(uint64_t answered_ms)
 {
 	struct keeper_memory *k = keeper_memory();
 	uint64_t since = k->paused_ns / 1000000, now = csv_mono_ns() / 1000000;
 
+	if (answered_ms > since)
+		since = answered_ms;
 	if (outage_ms && csv_restart_in_outage())
 		k->outage_seen_ms = now;
 	return now < since + path_timeout_ms ||
@@ -140,10 +142,13 @@ static bool is_path_error(enum csv_err err, const struct csv_mount *m)
 	return !strncmp(m->opts.lun, "iscsi://", strlen("iscsi://")) && (err == CSV_NOENT || err == CSV_TIMEOUT);
 }
 
-/* The mount would have waited for a lost path too.  A new process starts with nothing half open. */
+/*
+ * The mount would have waited for a lost path too.  A new process starts with nothing half open.  The answers to an
+ * attempt that has failed are no progress.
+ */
 static void wait_for_path(struct keeper_memory *k)
 {
-	if (!may_wait_for_lun())
+	if (!may_wait_for_lun(0))
 		return;
 	csv_restart_waits_for_lun();
 	k->waits_for_path = true;

@@ -181,9 +181,9 @@ enum csv_err csv_mount_resume_key(struct csv_mount *m, uint64_t key, struct csv_
 	TRY(check_slot(m, why));
 	TRY(csv_mount_register_key(m, key, why));
 	err = check_slot(m, why);
-	csv_restart_opens_lun(false);
 	if (err == CSV_OK)
 		err = check_rollback(m, why);
+	csv_restart_opens_lun(false);
 	if (err == CSV_FENCED || err == CSV_STALE)
 		m->dev->ops->pr_register(m->dev, 0);
 	if (err == CSV_OK)

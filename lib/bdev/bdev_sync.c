@@ -3,10 +3,12 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/list.h"
 #include "lib/base/loop.h"
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/iov.h"
+#include "lib/bdev/progress.h"
 
 struct csv_bdev_batch {
 	struct csv_bdev *dev;
@@ -40,6 +42,7 @@ static void batch_done(struct csv_io *io, enum csv_err err)
 	struct batch_io *b = csv_list_entry(io, struct batch_io, io);
 	struct csv_bdev_batch *batch = io->arg;
 
+	csv_bdev_note_answer(err);
 	pthread_mutex_lock(&batch->lock);
 	b->again = err == CSV_LUNFULL && (io->flags & CSV_IO_PATIENT);
 	if (b->again)
@@ -68,6 +71,7 @@ static void batch_submit(struct csv_bdev_batch *batch, struct batch_io *b)
 	batch->inflight++;
 	batch->bytes += b->io.len;
 	pthread_mutex_unlock(&batch->lock);
+	csv_bdev_note_request();
 	csv_bdev_submit(batch->dev, &b->io);
 }
 
@@ -106,12 +110,17 @@ static enum csv_err sync_one(struct csv_bdev *dev, enum csv_io_op op, uint64_t o
 {
 	struct csv_bdev_batch batch;
 	struct batch_io b = { .iov = { buf, len } };
+	uint64_t began = csv_mono_ms();
+	enum csv_err err;
 
 	b.io = (struct csv_io){ .op = op, .flags = flags, .off = off, .len = len, .iov = &b.iov, .niov = 1 };
 	batch_init(&batch, dev);
 	batch.ios = &b;
 	batch_submit(&batch, &b);
-	return batch_end(&batch);
+	err = batch_end(&batch);
+	if (op != CSV_IO_FLUSH)
+		csv_bdev_note_latency(csv_mono_ms() - began);
+	return err;
 }
 
 enum csv_err csv_bdev_read(struct csv_bdev *dev, uint64_t off, void *buf, size_t len)

@@ -1,12 +1,17 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""tgt finishes the commands of a session that has ended. If its storage is slow, they must not overwrite newer data."""
+"""A target with slow storage.
+
+tgt finishes the commands of a session that has ended, and they must not overwrite newer data. No limit may end a mount
+while the LUN answers.
+"""
 from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
-from daemons import crash
-from harness import csvfs
-from harness.instance import BIN
+from commands import refused, volume
+from daemons import crash, lockd_pids
+from harness import csvfs, faults
+from harness.instance import BIN, MOUNT_POINT
 
 OLD, SLOW, NEW = (word * 1024 for word in ("OLD.", "SLOW", "NEW."))
 DELAY_S = 2  # of the slow write
@@ -50,3 +55,20 @@ def late_write_is_not_overtaken(cluster, place, agent, fault, delay_s=DELAY_S):
                          ids=["reconnect", "cleared", "crash"])
 def test_late_write_is_not_overtaken(cluster, place, trio, fault):
     late_write_is_not_overtaken(cluster, place, trio[0], fault)
+
+
+def test_reload_is_refused_and_a_crash_is_survived(cluster, place, trio):
+    """The successor needs about 30 commands in a row, which is more than its 20 s."""
+    node, agent = cluster.node("n1"), trio[0]
+    agent.open("disk", f"{place}/disk.img", "O_RDWR|O_CREAT")
+    agent.pwrite("disk", OLD, 0)
+    before, lockd = volume(node), lockd_pids(node)
+    faults.slow_lun(cluster, DELAY_S)
+    refused(node, 3, "node", "reload", parts=["the LUN is too slow"])
+    assert (volume(node)["since"], lockd_pids(node)) == (before["since"], lockd)
+    crash(node)
+    node.run(["stat", "-f", MOUNT_POINT], timeout=300)
+    faults.end(cluster)
+    assert agent.pread("disk", len(OLD), 0) == OLD
+    csvfs.wait_online(node)
+    assert (volume(node)["incarnation"], volume(node)["restarts"]) == (before["incarnation"], before["restarts"] + 1)
