@@ -24,7 +24,8 @@
 	.set DRIVE, 0x1400		/* the BIOS's number of the first disk */
 	.set WORDS, 128			/* of 32 bits, per record */
 	.set SLOT_MASK, 4095
-	.set BURST, 4			/* records between two rests */
+	.set TICK, 11932		/* of a resting guest, in units of the PIT: 10 ms */
+	.set IRQ4_VECTOR, 12 * 4
 	.set AGE, 64			/* how far back the older record lies; less than the slots */
 
 _start:
@@ -46,6 +47,17 @@ begin:
 	mov sp, STACK
 	sti
 	mov byte ptr [DRIVE], dl
+	cmp byte ptr [rests], cl
+	je greet
+	mov dword ptr [IRQ4_VECTOR], offset rest
+	mov al, TICK & 0xff
+	out 0x40, al
+	mov al, TICK >> 8
+	out 0x40, al
+	mov al, 0xee			/* only the timer and the serial port */
+	out 0x21, al
+	int IRQ4_VECTOR / 4		/* returns with interrupts off */
+greet:
 	mov si, offset text_boot
 	call puts
 	mov ebp, dword ptr [first]	/* ebp: the current record's number, throughout */
@@ -77,13 +89,26 @@ acknowledge:
 	mov si, offset text_zero
 	call puts
 	inc ebp
-	cmp byte ptr [rests], 0
-	je next_record
-	test bp, BURST - 1
-	jnz next_record
-	sti
-	hlt				/* until the next tick of the BIOS's timer, at most 55 ms */
 	jmp next_record
+
+/*
+ * The BIOS polls for the end of a request, and allows interrupts between two polls. A resting guest allows them nowhere
+ * else, and keeps the serial port's interrupt pending. So the BIOS comes here, and sleeps until the next tick.
+ */
+rest:
+	pusha
+	sti
+	hlt
+	cli
+	mov dx, COM1 + 1		/* raises "transmitter empty" again */
+	mov al, 0
+	out dx, al
+	mov al, 2
+	out dx, al
+	mov al, 0x20			/* end of interrupt */
+	out 0x20, al
+	popa
+	retf 2				/* leaves interrupts off until after the next poll */
 
 stopped:
 	mov si, offset text_done
@@ -202,7 +227,7 @@ text_read:	.asciz "E read"
 text_differs:	.asciz "E differs"
 
 	.org 0x1f2
-rests:	.byte 0				/* bootsector.py patches it: whether the guest rests after each burst */
+rests:	.byte 0				/* bootsector.py patches it: whether the guest sleeps while the BIOS waits */
 stride:	.long 8				/* bootsector.py patches it: sectors from one slot to the next */
 disks:	.byte 1				/* bootsector.py patches it: how many are written */
 first:	.long 0				/* bootsector.py patches it: number of the first record */

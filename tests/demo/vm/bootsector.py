@@ -13,8 +13,8 @@ DISKS_OFFSET = 0x1F7    # of the number of disks in the code, u8
 FIRST_OFFSET = 0x1F8    # of the first record's number, u32
 DISK_SIZE = 17 << 20    # bytes, enough for all slots
 
-# Without rests, a guest and the daemons that serve it use a whole processor. With them, it writes about 70 records a
-# second, so it still has a request waiting in any pause of more than 55 ms. A conftest.py sets this for each test.
+# Without rests, a guest and the daemons that serve it use a whole processor. With them, it sleeps for up to 10 ms
+# after it has sent a request, so it still has one waiting in any longer pause. A conftest.py sets this for each test.
 rests = False
 
 
