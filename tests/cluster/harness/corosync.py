@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """corosync on a node: its configuration, its start, what it says of the membership."""
 import os
+import time
 
 from .errors import HarnessError
 from .instance import address
@@ -8,6 +9,7 @@ from .shell import run, tail
 from .wait import Strict, wait_until
 
 POLL_S = 0.25  # Each question makes corosync fill 12 MiB of new buffers.
+QUIET_POLL_S = 2  # while its log, which has each change of the membership, does not grow
 # corosync rounds its sleeps down to milliseconds and spins for the rest, which is a third of its idle processor time.
 SLACK = ["sh", "-c", 'echo 1000000 2>/dev/null >/proc/self/timerslack_ns; exec "$@"', "sh"]
 
@@ -142,9 +144,15 @@ def wait_members(node, expected, seconds, quorate=None):
     quorate  if given, also wait for this value
     Returns the membership; raises WaitTimeout with the end of the log.
     """
-    expected = set(expected)
+    expected, log = set(expected), log_file(node)
+    asked_size, asked_at = None, 0
 
     def check():
+        nonlocal asked_size, asked_at
+        size = log.stat().st_size if log.exists() else None
+        if size and size == asked_size and time.monotonic() < asked_at + QUIET_POLL_S:
+            return None
+        asked_size, asked_at = size, time.monotonic()
         seen = membership(node)
         ok = (seen and seen["members"] == expected
               and (quorate is None or seen["quorate"] == quorate))
@@ -155,4 +163,4 @@ def wait_members(node, expected, seconds, quorate=None):
         what += " with quorum" if quorate else " without quorum"
     gone = node.dead_reason("corosync")
     return wait_until(what, check, seconds, every=POLL_S,
-                      dead=lambda: gone() and f"{gone()}{tail(log_file(node))}")
+                      dead=lambda: gone() and f"{gone()}{tail(log)}")
