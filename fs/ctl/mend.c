@@ -50,6 +50,8 @@ struct csv_mend {
 	bool fence_read;       /* step 2 is done */
 	uint64_t next_read_ms; /* of step 2 */
 	struct csv_probe probe;
+	unsigned nodes, members; /* of the cluster, at the last check */
+	uint32_t member[CSV_NODES_MAX];
 };
 
 bool csv_mend_helps(enum csv_err err, const char *reason, bool path_was_lost)
@@ -71,7 +73,7 @@ unsigned csv_mend_pause_ms(unsigned mends)
 /* The victim hears of its fence before the mark is written, so the block may still be live. */
 static bool read_slot(struct csv_mend *e)
 {
-	const struct csv_slot *s = &e->probe.found;
+	const struct csv_slot *s = &e->probe.slot[e->m->slot];
 	struct csv_mount *m = e->m;
 	uint64_t now;
 
@@ -80,7 +82,7 @@ static bool read_slot(struct csv_mend *e)
 	e->next_read_ms = now + MIN((now - e->out_ms) / 4, CSV_MEND_READ_MAX_MS);
 	if (e->probe.err)
 		return false;
-	if (s->incarnation < m->incarnation)
+	if (m->slot >= e->probe.slots || s->incarnation < m->incarnation)
 		e->barred = "the LUN is older than this mount; run csvadm check before you mount it again";
 	if (e->fence_read || (s->state == CSV_SLOT_LIVE && s->incarnation == m->incarnation))
 		return true;
@@ -144,17 +146,32 @@ static bool is_held(struct csv_mend *e, struct csv_remount_wait *w)
 			"waits until the mount is not busy; look for a loop device, a mapped file or a mount below it");
 }
 
+static void note_node(void *arg, const struct csv_msg *msg)
+{
+	struct csv_mend *e = arg;
+
+	if (msg->type != CSV_MSG_STATUS_NODE)
+		return;
+	e->nodes++;
+	if (msg->node.member && e->members < CSV_NODES_MAX)
+		e->member[e->members++] = msg->node.nodeid;
+}
+
 /* A new mount cancels a request to fence this node, which then fails although it was about to succeed (A1). */
 static bool lacks_cluster(struct csv_mend *e, struct csv_remount_wait *w)
 {
 	struct csv_msg_hello hello = { .role = CSV_ROLE_ADMIN };
 	struct csv_msg_welcome welcome;
 	struct csv_client *client;
+	enum csv_err err;
 
 	if (csv_client_open(e->m->opts.run_dir, &hello, CSV_FS_HELLO_MS, &client, &welcome, NULL))
 		return OBSTACLE(w, "waits for csvlockd");
+	e->nodes = e->members = 0;
+	err = csv_client_call(client, &(struct csv_msg){ .type = CSV_MSG_NODE_LIST }, CSV_FS_HELLO_MS, note_node, e,
+			      NULL);
 	csv_client_close(client);
-	if (!welcome.quorate)
+	if (err || !welcome.quorate)
 		return OBSTACLE(w, "waits for quorum");
 	return welcome.being_fenced && csv_mono_ms() < e->out_ms + CSV_MEND_FENCE_MS &&
 	       OBSTACLE(w, "waits until the fence of this node is complete on all volumes");
@@ -163,6 +180,32 @@ static bool lacks_cluster(struct csv_mend *e, struct csv_remount_wait *w)
 static bool lacks_lun(struct csv_mend *e, struct csv_remount_wait *w)
 {
 	return !read_slot(e) && OBSTACLE(w, "waits for the LUN: %.200s", e->probe.why.text);
+}
+
+static bool is_member(const struct csv_mend *e, uint32_t nodeid)
+{
+	for (unsigned i = 0; i < e->members; i++)
+		if (e->member[i] == nodeid)
+			return true;
+	return false;
+}
+
+/*
+ * A new mount fences every slot whose node is not in the cluster.  With two_node or lowered votes, both sides of a
+ * split have quorum, so the loser would fence the winner, and so on for ever.  That cannot happen if this side is a
+ * majority and nobody has fenced this mount, as after an outage of the LUN.
+ */
+static bool would_fence(struct csv_mend *e, struct csv_remount_wait *w)
+{
+	if (!e->fence_read && 2 * e->members > e->nodes)
+		return false;
+	for (const struct csv_slot *s = e->probe.slot; s < e->probe.slot + e->probe.slots; s++)
+		if (s->state != CSV_SLOT_CLEAN && !is_member(e, s->nodeid))
+			return OBSTACLE(w,
+					"waits for node %s, which has the volume mounted but is not in the cluster; if "
+					"that node is off, run csvadm node rejoin",
+					s->node);
+	return false;
 }
 
 static bool shuts_down(struct csv_mend *e, struct csv_remount_wait *w)
@@ -174,7 +217,7 @@ static bool shuts_down(struct csv_mend *e, struct csv_remount_wait *w)
 static bool find_obstacle(struct csv_mend *e, struct csv_remount_wait *w)
 {
 	return is_given_up(e, w) || is_barred(e, w) || is_held(e, w) || lacks_cluster(e, w) || lacks_lun(e, w) ||
-	       is_barred(e, w) || shuts_down(e, w) || is_held(e, w) || is_given_up(e, w);
+	       is_barred(e, w) || would_fence(e, w) || shuts_down(e, w) || is_held(e, w) || is_given_up(e, w);
 }
 
 /* ---- 4. ---- */
@@ -204,9 +247,8 @@ static void prepare(struct csv_mend *e)
 
 	e->has_file = csv_mount_read_file(m, &e->file);
 	snprintf(e->probe.lun, sizeof(e->probe.lun), "%s", e->has_file ? e->file.lun : m->opts.lun);
-	e->probe.slot = m->slot;
 	pthread_mutex_lock(&m->lock);
-	e->probe.sb = m->sb;
+	memcpy(e->probe.uuid, m->sb.volume_uuid, sizeof(e->probe.uuid));
 	if (strstr(m->health.out_reason, CSV_ROLLED_BACK))
 		e->barred = "the LUN has lost writes";
 	else if (!csv_mend_helps(m->health.out, m->health.out_reason, m->health.out_without_path))

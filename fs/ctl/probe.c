@@ -17,6 +17,22 @@
 
 #define POLL_MS 50
 
+static enum csv_err read_slots(struct csv_bdev *dev, struct csv_probe *p)
+{
+	struct csv_super sb;
+	enum csv_err err = csv_super_read(dev, &sb, &p->why);
+
+	if (err)
+		return err;
+	csv_why_init(&p->why);
+	if (memcmp(sb.volume_uuid, p->uuid, sizeof(p->uuid)) != 0)
+		return csv_fail(&p->why, CSV_IDENTITY, "", "it now has another volume, %s", sb.name);
+	p->slots = sb.slots;
+	for (uint32_t n = 0; n < sb.slots && !err; n++)
+		err = csv_slot_read(dev, &sb, n, &p->slot[n], &p->why);
+	return err;
+}
+
 int csv_probe_main(void)
 {
 	static struct csv_probe p;
@@ -33,7 +49,7 @@ int csv_probe_main(void)
 	csv_why_init(&p.why);
 	p.err = csv_bdev_open(p.lun, CSV_BDEV_RDONLY, &dev, &p.why);
 	if (p.err == CSV_OK) {
-		p.err = csv_slot_read(dev, &p.sb, p.slot, &p.found, &p.why);
+		p.err = read_slots(dev, &p);
 		csv_bdev_close(dev);
 	}
 	return send(STDIN_FILENO, &p, sizeof(p), MSG_NOSIGNAL) != sizeof(p);

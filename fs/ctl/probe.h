@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * A mount that is out reads its slot block again.  Its own device has ended for good, so a child process opens the LUN
+ * A mount that is out reads the slot table again.  Its own device has ended for good, so a child process opens the LUN
  * read-only.  A read of a kernel disk can hang in the kernel, and that must not keep csvfs from exiting.
  */
 #ifndef CSV_CTL_PROBE_H
@@ -9,16 +9,16 @@
 #include "fs/disk/super.h"
 #include "lib/base/thread.h"
 
-#define CSV_PROBE_OPTION "--read-slot"
+#define CSV_PROBE_OPTION "--read-slots"
 
 struct csv_probe {
 	char lun[1024];
-	struct csv_super sb;
-	uint32_t slot;
+	uint8_t uuid[16]; /* of the volume that is expected there */
 	/* The answer. */
 	enum csv_err err;
 	struct csv_why why;
-	struct csv_slot found;
+	uint32_t slots;
+	struct csv_slot slot[CSV_SLOTS_MAX];
 };
 
 /* Fills in the answer.  It waits for as long as the child takes, or until `stop` is raised, which gives INTR. */

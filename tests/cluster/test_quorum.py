@@ -156,6 +156,23 @@ def test_two_node_reboot_with_the_link_down(start):
     goes_on(n2, was, "together")
 
 
+def test_two_node_loser_does_not_mount_again_while_the_link_is_down(start):
+    """It has quorum and the LUN, but a new mount would fence the node that has won."""
+    cluster = start(2)
+    n1, n2 = cluster.nodes
+    was = life(n2)
+    with holder(n1):
+        adm(n2, "node", "fence", "n1", "--yes")
+        cluster.net_cut("n1")
+        cluster.wait_members(["n1"], ["n1"], quorate=True)
+    cluster.wait_until("n1 to wait for n2", lambda: any(
+        "waits for node n2" in each["remount"] for each in adm(n1, "status")["remounts"]), 30, every=0.2)
+    goes_on(n2, was, "apart")
+    cluster.net_heal("n1")
+    csvfs.wait_online(n1)
+    goes_on(n2, was, "together")
+
+
 def test_wait_for_all(start):
     """After quorum was lost, a majority is not enough."""
     cluster = start(3, VOTEQUORUM | {"wait_for_all": 1})
