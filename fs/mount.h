@@ -131,7 +131,7 @@ struct csv_health {
 	bool out_without_path; /* I/O was waiting for the path when it went out */
 	struct csv_fence_record fence; /* this node's last one, of this mount or of an earlier one */
 	struct csv_remount_wait remount;
-	bool path_waits, full, lockd_lost, frozen, no_quorum;
+	bool path_waits, full, lockd_lost, frozen, partly_open, no_quorum;
 	char path_reason[128];
 	bool redirected; /* through this node, for path_reason */
 	char through[CSV_NODENAME_MAX + 1];

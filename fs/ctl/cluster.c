@@ -147,7 +147,9 @@ static enum csv_err is_deserted(struct csv_mount *m, bool *yes)
 		return err;
 	if (st.nkeys) {
 		csv_info("no slot is clean; waiting whether a mount comes back to csvlockd");
-		err = csv_link_wait_view(l, somebody_lives, NULL, CSV_FS_RETURN_MS);
+		err = m->opts.takeover ? CSV_OK : csv_heartbeat_await(l);
+		if (!err)
+			err = csv_link_wait_view(l, somebody_lives, NULL, CSV_FS_RETURN_MS);
 	}
 	*yes = !st.nkeys || err == CSV_TIMEOUT;
 	return err == CSV_TIMEOUT ? CSV_OK : err;
@@ -350,6 +352,8 @@ static enum csv_err attach(struct csv_mount *m, const struct csv_slot *s, struct
 		l->attach_asked = false;
 		err = (enum csv_err)msg.err;
 	}
+	if (!err)
+		csv_heartbeat_start(l);
 	return err ? csv_fail(why, err, "see csvlockd's log", "csvlockd does not accept slot %u: %s", s->slot,
 			      csv_err_text(err))
 		   : CSV_OK;
@@ -466,6 +470,7 @@ static void undo_join(struct csv_mount *m)
 {
 	struct csv_link *l = link_of(m);
 
+	csv_heartbeat_stop(l);
 	if (l->key && !l->attach_asked)
 		csv_link_unclaim(l);
 	else if (m->dev->ops->set_guard)
@@ -524,7 +529,8 @@ static void leaving(struct csv_mount *m)
 	pthread_mutex_lock(&l->lock);
 	l->leaving = true;
 	pthread_mutex_unlock(&l->lock);
-	/* Both use what is about to be closed. */
+	/* These use what is about to be closed. */
+	csv_heartbeat_stop(l);
 	csv_workq_free(l->adopter);
 	l->adopter = NULL;
 	csv_link_settle(l);

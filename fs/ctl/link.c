@@ -132,12 +132,15 @@ static bool is_stale(struct csv_link *l, const struct csv_msg *msg)
 static void on_record(void *arg, const struct csv_msg *msg)
 {
 	struct csv_link *l = arg;
+	struct csv_msg pong;
 
 	if (is_stale(l, msg))
 		return;
 	switch (msg->type) {
 	case CSV_MSG_PING:
-		csv_link_send(l, msg);
+		pong = *msg;
+		csv_heartbeat_ping(l, &pong);
+		csv_link_send(l, &pong);
 		break;
 	case CSV_MSG_GRANT:
 	case CSV_MSG_DENY:
@@ -225,7 +228,7 @@ static bool is_status(unsigned type)
 static bool goes_on(unsigned type)
 {
 	return !is_status(type) && type != CSV_MSG_HANDLE && type != CSV_MSG_HANDLE_GONE && type != CSV_MSG_IN_USE &&
-	       type != CSV_MSG_PING && type != CSV_MSG_PATH;
+	       type != CSV_MSG_PING && type != CSV_MSG_HEARTBEAT && type != CSV_MSG_PATH;
 }
 
 enum csv_err csv_link_send(struct csv_link *l, const struct csv_msg *msg)
@@ -340,6 +343,7 @@ void csv_link_up(struct csv_link *l)
 	fenced = l->fenced;
 	lost = l->lost;
 	pthread_mutex_unlock(&l->lock);
+	csv_heartbeat_start(l);
 	if (fenced)
 		csv_link_give_job(l, &(struct csv_msg){ .type = CSV_MSG_FENCED });
 	if (lost)
@@ -390,6 +394,7 @@ enum csv_err csv_link_new(struct csv_mount *m, struct csv_link **out)
 	pthread_mutex_init(&l->answering, NULL);
 	pthread_mutex_init(&l->lock, NULL);
 	pthread_mutex_init(&l->reading, NULL);
+	pthread_mutex_init(&l->declaring, NULL);
 	csv_cond_init_mono(&l->wake);
 	m->redirect = csv_redirect_new(l);
 	l->kept = csv_shm_map("link", sizeof(*l->kept), NULL);
@@ -429,6 +434,7 @@ void csv_link_close(struct csv_link *l)
 	pthread_mutex_lock(&l->lock);
 	l->leaving = true;
 	pthread_mutex_unlock(&l->lock);
+	csv_heartbeat_stop(l);
 	if (l->hold)
 		l->hold(-1);
 	csv_client_close(l->client);
@@ -446,5 +452,6 @@ void csv_link_close(struct csv_link *l)
 	pthread_mutex_destroy(&l->answering);
 	pthread_mutex_destroy(&l->lock);
 	pthread_mutex_destroy(&l->reading);
+	pthread_mutex_destroy(&l->declaring);
 	free(l);
 }

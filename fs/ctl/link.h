@@ -16,6 +16,7 @@
 
 #include <pthread.h>
 
+#include "fs/ctl/heartbeat.h"
 #include "fs/lock/brl.h"
 #include "fs/mount.h"
 #include "lib/client/client.h"
@@ -43,6 +44,7 @@ struct csv_link {
 	struct csv_workq *teller;         /* one thread; waits for nothing but the adopter's count, and that shortly */
 	struct csv_workq *adopter;        /* one thread: takes locks, which orders of the worker may have to free first */
 	pthread_mutex_t reading;          /* who holds it keeps the next record in the socket; taken before `lock` */
+	pthread_mutex_t declaring;        /* held from the first record of a declaration to the last; before `lock` */
 
 	pthread_mutex_t answering;        /* held during each upcall to the cache; covers taken_back; before `lock` */
 	struct csv_list taken_back;
@@ -68,6 +70,7 @@ struct csv_link {
 	uint64_t recovered;               /* bit n: we replayed slot n and have not adopted its orphans */
 	bool reap;                        /* somebody was out: our own orphans may be free now */
 	bool leaving;
+	struct csv_heartbeat heartbeat;
 	struct csv_link_kept *kept;
 	void (*hold)(int fd);             /* gives the keeper its copy of the connection; may be NULL */
 	bool inherited;                   /* the worker's: `client` is a crashed csvfs's, and nothing is declared yet */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "csv/timeouts.h"
 #include "fs/ctl/link.h"
 #include "fs/meta/alloc.h"
 #include "lib/base/clock.h"
@@ -139,21 +140,52 @@ static void verify_slots(struct csv_link *l, uint64_t seq)
 		csv_fenced_order(l);
 }
 
+/* L13: the order may have waited in a socket while the group went on without this node. */
+static enum csv_err confirm_replay(struct csv_link *l, const struct csv_msg *order)
+{
+	enum csv_err err = CSV_TIMEOUT;
+	struct csv_msg msg;
+
+	while (err == CSV_TIMEOUT) {
+		msg = (struct csv_msg){ .type = CSV_MSG_CONFIRM, .slot = order->slot };
+		err = csv_link_may_obey(l);
+		if (!err)
+			err = csv_link_call(l, &msg, CSV_FS_ANSWER_MS);
+	}
+	return err ? err : (enum csv_err)msg.err;
+}
+
+static void run_replay(struct csv_link *l, const struct csv_msg *order)
+{
+	struct csv_msg refusal = { .type = CSV_MSG_REPLAY_DONE,
+				   .replay = { .slot = order->slot.slot, .incarnation = order->slot.incarnation } };
+
+	refusal.err = order->slot.confirm ? confirm_replay(l, order) : CSV_OK;
+	if (refusal.err)
+		csv_link_send(l, &refusal);
+	else
+		csv_replay_order(l, order);
+}
+
 static void run_order(struct csv_link *l, const struct csv_msg *msg)
 {
 	bool out;
 
 	pthread_mutex_lock(&l->lock);
 	out = l->out;
+	l->heartbeat.obeying = !out;
 	pthread_mutex_unlock(&l->lock);
 	if (out)
 		return; /* who gave it waits for no answer of ours */
 	if (msg->type == CSV_MSG_FENCE)
 		csv_fence_order(l, msg);
 	else if (msg->type == CSV_MSG_REPLAY)
-		csv_replay_order(l, msg);
+		run_replay(l, msg);
 	else
 		verify_slots(l, msg->seq);
+	pthread_mutex_lock(&l->lock);
+	l->heartbeat.obeying = false;
+	pthread_mutex_unlock(&l->lock);
 }
 
 /* FENCED before the volume is open: csv_link_up() looks again. */

@@ -21,6 +21,7 @@
 #include "fs/lock/cache.h"
 #include "fs/handoff/handoff.h"
 #include "lib/base/bug.h"
+#include "lib/base/clock.h"
 #include "lib/base/log.h"
 
 /* A csvlockd that is being reloaded is back within milliseconds, and all I/O waits for it. */
@@ -195,6 +196,20 @@ static bool find_again(struct csv_link *l)
 	return false;
 }
 
+/* A link that flaps can keep a view from forming for a long time. */
+static enum csv_err await_view(struct csv_link *l)
+{
+	uint64_t until = csv_mono_ms() + CSV_FS_GIVE_UP_MS;
+	enum csv_err err;
+
+	do {
+		err = csv_link_wait_view(l, in_view, l->m, CSV_FS_ATTACH_MS);
+		if (err == CSV_TIMEOUT)
+			check_slot_later(l);
+	} while (err == CSV_TIMEOUT && !is_leaving(l) && csv_mono_ms() < until);
+	return err;
+}
+
 static void freeze(struct csv_mount *m)
 {
 	csv_warn("csvlockd is lost: no new locks until it is back");
@@ -225,9 +240,11 @@ static void come_back(struct csv_link *l)
 		if (!find_again(l))
 			return;
 	}
+	pthread_mutex_lock(&l->declaring);
 	err = declare(l);
+	pthread_mutex_unlock(&l->declaring);
 	if (!err)
-		err = csv_link_wait_view(l, in_view, m, CSV_FS_ATTACH_MS);
+		err = await_view(l);
 	if (err == CSV_OK)
 		thaw(m);
 	else if (err != CSV_NOTCONN) /* lost once more: that is told by itself */

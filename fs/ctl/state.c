@@ -58,7 +58,8 @@ static void find_reason(struct csv_health *h)
 			snprintf(h->reason, sizeof(h->reason), "csvlockd does not run");
 		break;
 	case CSV_VOL_RECOVERING:
-		snprintf(h->reason, sizeof(h->reason), "no new locks; waits for %s", h->waits_for);
+		snprintf(h->reason, sizeof(h->reason), "%s for %s",
+			 h->partly_open ? "some locks wait" : "no new locks; waits", h->waits_for);
 		break;
 	case CSV_VOL_NOQUORUM:
 		snprintf(h->reason, sizeof(h->reason), "no new locks; too few nodes are there");
@@ -268,6 +269,7 @@ void csv_health_view(struct csv_mount *m, const struct csv_msg_view *v)
 
 	pthread_mutex_lock(&m->lock);
 	h->frozen = v->frozen;
+	h->partly_open = v->partly_open;
 	h->no_quorum = !v->quorate;
 	memcpy(h->waits_for, v->waits_for, sizeof(h->waits_for));
 	h->waits_for[sizeof(h->waits_for) - 1] = 0;

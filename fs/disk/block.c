@@ -23,6 +23,7 @@ static const struct {
 	{ CSV_MAGIC_TREE, "tree node" },
 	{ CSV_MAGIC_LEASE, "lease" },
 	{ CSV_MAGIC_RLOG, "repair log" },
+	{ CSV_MAGIC_BEAT, "heartbeat" },
 };
 
 static const char *magic_find(uint32_t magic)

@@ -92,6 +92,8 @@ void csv_ranges_recall(struct csv_ranges *r, uint64_t ino, uint32_t gen); /* BRL
 bool csv_ranges_end_turns(struct csv_ranges *r);
 void csv_ranges_freeze(struct csv_ranges *r);
 void csv_ranges_declare(struct csv_ranges *r);
+/* L13: each range and delegation that the node holds or has requested, at one instant.  fn runs under the mutex. */
+void csv_ranges_list(struct csv_ranges *r, void (*fn)(void *arg, const struct csv_brl *range), void *arg);
 void csv_ranges_thaw(struct csv_ranges *r);
 /*
  * After a crash, before any request.  inherit restores the dead process's locks, frozen if csvlockd decides; requests get

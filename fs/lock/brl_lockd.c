@@ -276,6 +276,17 @@ void csv_ranges_declare(struct csv_ranges *r)
 	csv_ranges_unlock(r);
 }
 
+void csv_ranges_list(struct csv_ranges *r, void (*fn)(void *arg, const struct csv_brl *range), void *arg)
+{
+	pthread_mutex_lock(&r->mutex);
+	csv_brl_walk(r->all.table, fn, arg);
+	csv_list_each(const struct csv_range_req, req, &r->reqs, link)
+		fn(arg, &req->want);
+	csv_list_each(const struct delegation, g, &r->delegations, link)
+		fn(arg, &(struct csv_brl){ .ino = g->ino, .space = CSV_BRL_DELEGATION });
+	pthread_mutex_unlock(&r->mutex);
+}
+
 void csv_ranges_thaw(struct csv_ranges *r)
 {
 	pthread_mutex_lock(&r->mutex);

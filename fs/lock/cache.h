@@ -80,6 +80,11 @@ void csv_locks_path(struct csv_locks *locks, bool lost);
 /* Frozen: waits until no lock is on its way down, then calls fn for each lock that this node has. */
 void csv_locks_declare(struct csv_locks *locks, void (*fn)(void *arg, struct csv_res res, enum csv_mode mode),
 		       void *arg);
+/* L13: each lock that the node holds or has requested, at one instant.  fn runs under the cache's mutex. */
+typedef void (*csv_locks_list_fn)(void *arg, struct csv_res res, enum csv_mode mode, bool requested);
+void csv_locks_list(struct csv_locks *locks, csv_locks_list_fn fn, void *arg);
+/* Gives the inode's lock up if nothing here uses it, also while frozen.  Not during a declaration. */
+void csv_locks_yield_inode(struct csv_locks *locks, uint64_t ino);
 /* In which mode this node has the lock, used or only cached (J6). */
 enum csv_mode csv_locks_mode(struct csv_locks *locks, struct csv_res res);
 /* For how long this node's queued request for the lock has been unanswered; 0: there is none. */

@@ -87,6 +87,41 @@ void csv_locks_declare(struct csv_locks *c, void (*fn)(void *arg, struct csv_res
 	csv_locks_unlock(c);
 }
 
+struct listing {
+	csv_locks_list_fn fn;
+	void *arg;
+};
+
+static void list_one(void *arg, struct csv_lock *l)
+{
+	const struct listing *list = arg;
+
+	if (l->state == LOCK_REQUESTING)
+		list->fn(list->arg, l->res, l->asked, true);
+	else if (l->mode != CSV_NL)
+		list->fn(list->arg, l->res, l->mode, false);
+}
+
+void csv_locks_list(struct csv_locks *c, csv_locks_list_fn fn, void *arg)
+{
+	csv_locks_lock(c);
+	for_each_lock(c, list_one, &(struct listing){ fn, arg });
+	csv_locks_unlock(c);
+}
+
+/* The lock cannot be had again before the node returns, so a file that is open here keeps it. */
+void csv_locks_yield_inode(struct csv_locks *c, uint64_t ino)
+{
+	struct csv_lock *l;
+
+	csv_locks_lock(c);
+	l = c->still || c->out ? NULL : csv_lock_find(c, csv_res(CSV_RES_INODE, ino));
+	if (l && l->mode != CSV_NL && !l->refs && csv_lock_can_demote(l, CSV_NL) &&
+	    !csv_lock_find(c, csv_res(CSV_RES_OPEN, ino)))
+		csv_lock_demote(l, CSV_NL);
+	csv_locks_unlock(c);
+}
+
 enum csv_mode csv_locks_mode(struct csv_locks *c, struct csv_res res)
 {
 	struct csv_lock *l;

@@ -218,20 +218,26 @@ static bool link_is_idle(struct csv_link *l)
 	return idle && csv_workq_is_idle(l->worker) && csv_workq_is_idle(l->teller) && csv_workq_is_idle(l->adopter);
 }
 
-static void read_records(struct csv_mount *m, bool on)
+/* False: a heartbeat is being written. */
+static bool read_records(struct csv_mount *m, bool on)
 {
-	if (link_of(m) && on)
+	if (!link_of(m))
+		return true;
+	if (on) {
+		csv_heartbeat_resume(link_of(m));
 		pthread_mutex_unlock(&link_of(m)->reading);
-	else if (link_of(m))
-		pthread_mutex_lock(&link_of(m)->reading);
+		return true;
+	}
+	pthread_mutex_lock(&link_of(m)->reading);
+	return csv_heartbeat_pause(link_of(m));
 }
 
 /* True: no record is read, and no lock moves.  Each part that is found idle could be woken only by an earlier one. */
 static bool try_to_rest(struct csv_mount *m)
 {
-	read_records(m, false);
-	if ((!link_of(m) || link_is_idle(link_of(m))) && (!m->handoffs || csv_handoffs_are_idle(m->handoffs)) &&
-	    m->ops == 0 && csv_ranges_settle(m->ranges) && csv_locks_pause(m->locks))
+	if (read_records(m, false) && (!link_of(m) || link_is_idle(link_of(m))) &&
+	    (!m->handoffs || csv_handoffs_are_idle(m->handoffs)) && m->ops == 0 && csv_ranges_settle(m->ranges) &&
+	    csv_locks_pause(m->locks))
 		return true;
 	read_records(m, true);
 	return false;

@@ -9,6 +9,7 @@
  *   65 .. 128          orphan blocks, one a slot
  *   129                superblock, first copy
  *   130                count inode, with CSV_INCOMPAT_CLONES
+ *   192 .. 255         heartbeats, one a slot
  *   256 ..             journals of the slots that format made, journal_blocks each, one after the other
  *   ag_start ..        allocation groups of ag_blocks each, the last may be shorter
  *   last block         superblock, second copy
@@ -42,12 +43,14 @@
 #define CSV_MAGIC_TREE CSV_MAGIC4('C', 'S', 'V', 'T')    /* B+tree node */
 #define CSV_MAGIC_LEASE CSV_MAGIC4('C', 'S', 'V', 'E')
 #define CSV_MAGIC_RLOG CSV_MAGIC4('C', 'S', 'V', 'R')    /* redo log of a repair: its head, its descriptors */
+#define CSV_MAGIC_BEAT CSV_MAGIC4('C', 'S', 'V', 'H')    /* heartbeat */
 
 #define CSV_SB_BLOCK 0u
 #define CSV_SLOT_BLOCK(n) (1u + (n))
 #define CSV_ORPHAN_BLOCK(n) (65u + (n))
 #define CSV_SB_COPY_BLOCK 129u
 #define CSV_COUNTS_BLOCK 130u
+#define CSV_BEAT_BLOCK(n) (192u + (n))
 #define CSV_JOURNAL_START 256u
 
 #define CSV_FORMAT_VERSION 1u
@@ -155,6 +158,17 @@ struct csv_disk_slot {
 };
 static_assert(sizeof(struct csv_disk_slot) == 4096, "slot is a block");
 #define CSV_SLOT_NONE 0xffffffffu
+
+/* A mount's sign of life while it misses the cluster (L3, L13).  hdr.version counts its writes. */
+struct csv_disk_beat {
+	struct csv_block_hdr hdr;
+	csv_le64 view;                    /* the writer's view, if that has quorum */
+	csv_le64 heard[CSV_SLOTS_MAX];    /* `view` of each slot, as read before `filter` was made */
+	csv_le64 wanted[CSV_BEAT_WANTED]; /* inodes for whose locks the writer waits */
+	uint8_t filter[CSV_FILTER_PARTS * CSV_FILTER_PART_SIZE];
+	uint8_t pad[4096 - 3912];
+};
+static_assert(sizeof(struct csv_disk_beat) == 4096, "heartbeat is a block");
 
 /* Inodes with no link that somebody may still have open (U4). */
 struct csv_disk_orphan_entry {

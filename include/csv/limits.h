@@ -21,6 +21,10 @@
 #define CSV_SLOTS_DEFAULT 16u
 #define CSV_NODES_MAX 64u       /* nodes of a cluster */
 
+#define CSV_BEAT_WANTED 32u        /* inodes that one heartbeat asks for */
+#define CSV_FILTER_PARTS 4u        /* of the filter of a mount's locks (lib/lock/filter.h) */
+#define CSV_FILTER_PART_SIZE 768u  /* bytes */
+
 #define CSV_JOURNAL_BLOCKS_MIN 128u                 /* 512 KiB: test images */
 #define CSV_JOURNAL_BLOCKS_DEFAULT (64u << 20 >> 12) /* 64 MiB */
 #define CSV_VOLUME_BLOCKS_MIN 2048u                 /* 8 MiB with small journals */

@@ -35,7 +35,7 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(2, WELCOME, "L -> F,A: node, cluster, quorum") \
 	X(3, ERROR, "L -> F,A: request seq failed with err") \
 	X(4, DONE, "L -> F,A: request seq is done / F -> L: so is yours, or err") \
-	X(5, PING, "L -> F: are you there? / F -> L: yes") \
+	X(5, PING, "L -> F: are you there? ping.* / F -> L: yes, the same record") \
 	/* locks */ \
 	X(10, LOCK, "F -> L: want lock.res in lock.mode") \
 	X(11, GRANT, "L -> F: lock.res is yours in lock.mode") \
@@ -61,6 +61,8 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(34, IN_USE, "F -> L: J6: does any member hold lock.res in use? / L -> F: do you?") \
 	X(35, IN_USE_REPLY, "the answer: lock.mode NL means no; ERROR instead: AGAIN: ask again, else give the replay up") \
 	X(36, FENCED, "L -> F: your slot is out of the cluster: stop all I/O, check your slot") \
+	X(37, HEARTBEAT, "F -> L: heartbeat.* of a slot in ping.lost; no answer") \
+	X(38, CONFIRM, "F -> L: does my REPLAY of slot.slot still stand? DONE or ERROR") \
 	/* byte-range locks */ \
 	X(40, BRL_SET, "F -> L: set or clear brl.*") \
 	X(41, BRL_TEST, "F -> L: who would conflict with brl.*") \
@@ -168,7 +170,7 @@ struct csv_msg_lock {
 #define CSV_OUT_LIST(X) \
 	X(0, UNKNOWN, "the reason is not known") \
 	X(1, LEFT, "its node has left the cluster") \
-	X(2, SILENT, "its node has left the cluster, and wrote no heartbeat to the LUN") \
+	X(2, SILENT, "its node has left the cluster, and its heartbeat on the LUN stood still") \
 	X(3, ISOLATED, "its node was out of the cluster for longer than isolation_ms") \
 	X(4, NO_LOCKD, "its csvlockd did not return in time") \
 	X(5, GONE, "its csvfs has gone") \
@@ -193,6 +195,8 @@ struct csv_msg_slot {
 	uint32_t nodeid;
 	uint32_t reason;            /* FENCE, FENCED: enum csv_out_reason */
 	char node[64];
+	uint32_t confirm;           /* REPLAY: 1: send CONFIRM before it begins (L13) */
+	uint32_t reserved;
 };
 struct csv_msg_view {
 	uint64_t live;              /* bit n: slot n is attached and alive in the ordered view */
@@ -202,7 +206,22 @@ struct csv_msg_view {
 	uint32_t incarnation[CSV_SLOTS_MAX]; /* of the live and out slots */
 	char waits_for[104];        /* frozen: what must happen first, or what was tried and failed; for people */
 	uint32_t engine;            /* enum csv_lock_engine of the volume */
+	uint32_t partly_open;       /* frozen: 1: only for what the lost mounts may hold (L13) */
+};
+struct csv_msg_ping {
+	uint32_t of_group;          /* 1: the group orders messages, and the rest is valid; 0: the watchdog asks */
+	uint32_t watching;          /* F -> L: 1: this csvfs reads heartbeats */
+	uint64_t view;              /* its name; 0: there is none with quorum */
+	uint64_t lost;              /* bit n: slot n is lost, and may come back */
+	uint32_t isolation_ms;      /* 0: heartbeats are turned off */
 	uint32_t reserved;
+};
+struct csv_msg_heartbeat {
+	uint32_t slot, incarnation;
+	uint32_t still;             /* 1: it has stopped, and the rest is not valid */
+	uint32_t part;              /* of its filter */
+	uint64_t view;              /* that it had heard of before it made the filter */
+	uint8_t bits[CSV_FILTER_PART_SIZE];
 };
 struct csv_msg_fence {
 	uint32_t slot, incarnation;
@@ -417,6 +436,8 @@ struct csv_msg {
 		struct csv_msg_inodes inodes;
 		struct csv_msg_slot slot;
 		struct csv_msg_view view;
+		struct csv_msg_ping ping;
+		struct csv_msg_heartbeat heartbeat;
 		struct csv_msg_fence fence;
 		struct csv_msg_replay replay;
 		struct csv_msg_brl brl;

@@ -59,6 +59,10 @@
 	X(L12_WAITS_FOREVER)      /* restart: the wait for the successor has no limit */ \
 	X(L12_LATE_RANGE_STAYS)   /* restart: a byte range that is granted to the dead process stays */ \
 	X(L12_DELEGATED_RANGE_LOST) /* restart: one that it had not reported yet is not set */ \
+	X(L3_FENCED_IN_HASTE)     /* isolation: a lost mount's heartbeat is ignored */ \
+	X(L13_FILTER_IGNORED)     /* isolation: locks are granted by the group's own table */ \
+	X(L13_OLD_FILTER)         /* isolation: a filter from before this view counts */ \
+	X(L13_MINORITY_GRANTS)    /* isolation: a view in doubt grants too */ \
 	X(L9_STALE_LINE_WINS)     /* membership: the line that saw less goes on */ \
 	X(L9_OVER_GOES_ON)        /* mount: whose slot is over on disk stays alive */ \
 	X(L9_NO_DOUBT)            /* membership: a line that was not quorate believes what it knows */ \

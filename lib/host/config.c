@@ -35,6 +35,7 @@ static const struct key {
 	{ "node", "name", TEXT_AT(node) },
 	{ "node", "realtime", BOOLEAN, AT(realtime) },
 	{ "timeouts", "reattach_ms", MILLISECONDS, AT(reattach_ms), CSV_REATTACH_MAX_MS },
+	{ "timeouts", "isolation_ms", MILLISECONDS, AT(isolation_ms), CSV_ISOLATION_MAX_MS },
 	{ "timeouts", "watchdog_ms", MILLISECONDS, AT(watchdog_ms), CSV_EVICT_MAX_MS },
 	{ "timeouts", "evict_ms", MILLISECONDS, AT(evict_ms), CSV_EVICT_MAX_MS },
 	{ "timeouts", "csvfs_ms", MILLISECONDS, AT(csvfs_ms), CSV_FS_SILENT_MAX_MS },
@@ -210,6 +211,7 @@ enum csv_err csv_config_read(const char *path, struct csv_config *config, csv_wa
 
 	*config = (struct csv_config){ .redirect = true,
 				       .reattach_ms = CSV_REATTACH_MS,
+				       .isolation_ms = CSV_ISOLATION_MS,
 				       .watchdog_ms = CSV_WATCHDOG_MS,
 				       .evict_ms = CSV_EVICT_MS,
 				       .csvfs_ms = CSV_FS_SILENT_MS };

@@ -24,7 +24,7 @@ struct csv_config {
 	char group[64]; /* not looked up */
 	bool realtime;
 	bool kill_lost_vms;
-	unsigned reattach_ms, watchdog_ms, evict_ms, csvfs_ms;
+	unsigned reattach_ms, isolation_ms, watchdog_ms, evict_ms, csvfs_ms;
 	char migration_address[64];
 	bool migration_tls;
 	struct csv_bandwidth migration_bandwidth;

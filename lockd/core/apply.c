@@ -62,6 +62,8 @@ static const struct apply_row {
 	[CSV_G_DECLARE_BRL] = { csv_apply_declare_brl, false },
 	[CSV_G_DECLARED] = { csv_apply_declared, false },
 	[CSV_G_EXPIRE] = { csv_apply_expire, false },
+	[CSV_G_GIVE_UP] = { csv_apply_give_up, false },
+	[CSV_G_FILTER] = { csv_apply_filter, false },
 	[CSV_G_VERIFY] = { csv_apply_verify, false },
 	[CSV_G_VERIFIED] = { csv_apply_verified, false },
 	[CSV_G_ASK] = { csv_apply_ask, false },

@@ -434,6 +434,15 @@ void csv_client_record(struct csv_machine *m, uint64_t client, const struct csv_
 	}
 	if (!c)
 		return;
+	if (msg->type == CSV_MSG_PING) {
+		c->pings = 0;
+		c->blind = !msg->ping.watching;
+		return;
+	}
+	if (msg->type == CSV_MSG_HEARTBEAT) {
+		csv_isolation_record(m, c, &msg->heartbeat);
+		return;
+	}
 	if (c->phase == CSV_LOCAL_FENCED) {
 		on_fenced_one(m, c, msg);
 		return;
@@ -476,6 +485,9 @@ void csv_client_record(struct csv_machine *m, uint64_t client, const struct csv_
 		break;
 	case CSV_MSG_IN_USE:
 		csv_inuse_record(m, c, msg);
+		break;
+	case CSV_MSG_CONFIRM:
+		csv_recover_confirm(m, c, msg);
 		break;
 	case CSV_MSG_BRL_SET:
 	case CSV_MSG_BRL_TEST:

@@ -109,6 +109,7 @@ enum csv_order_kind { CSV_ORDER_NONE, CSV_ORDER_FENCE, CSV_ORDER_REPLAY };
 struct csv_order {
 	enum csv_order_kind kind;
 	uint32_t incarnation, round;
+	uint64_t confirm_seq, confirm_op; /* of a CONFIRM that waits, and of its SYNC; 0: none */
 	bool held; /* not passed to the csvfs yet: it restarts, or corosync on this node does not confirm quorum */
 };
 
@@ -143,6 +144,8 @@ struct csv_local {
 	struct csv_question question; /* one at a time: a replay waits for its answer */
 	struct csv_brl_table *brl; /* what it has; node 0 */
 	struct csv_list brl_asks;
+	unsigned pings; /* of the group, since its last answer */
+	bool blind;	/* it is of a release that reads no heartbeats */
 	bool viewed;
 	struct csv_msg_view view; /* last one sent */
 	struct csv_ho_msg *ho;	  /* answer to a handoff order, as far as it came; or NULL */
@@ -158,6 +161,7 @@ struct csv_timer {
 	enum csv_timer_kind kind;
 	uint8_t uuid[16];
 	uint32_t slot, episode;
+	unsigned waited_ms, step_ms; /* EXPIRE: the time that has counted, and the time until it fires again */
 };
 
 struct csv_machine {
@@ -183,6 +187,7 @@ struct csv_machine {
 	struct csv_hello hello[CSV_NODES_MAX]; /* of conf[i] */
 	uint64_t starts;		       /* own STARTs sent */
 	uint64_t beats, beat_back;	       /* own BEATs sent; the last one that came back */
+	bool beat_missed;		       /* the last one is overdue: corosync orders nothing */
 	uint64_t beat_timer;		       /* 0: not set yet */
 
 	bool has_state;
@@ -240,6 +245,7 @@ void csv_bundle_begin(struct csv_machine *m);
 void csv_bundle_end(struct csv_machine *m);
 void csv_fifo_resend(struct csv_machine *m);
 void csv_fifo_delivered(struct csv_machine *m, uint64_t seq);
+bool csv_fifo_has(const struct csv_machine *m, uint64_t seq); /* this operation is still on its way */
 void csv_fifo_clear(struct csv_machine *m);
 void csv_kept_add(struct csv_list *list, uint32_t sender, const void *data, size_t len);
 void csv_kept_clear(struct csv_list *list);
@@ -294,6 +300,8 @@ void csv_mount_node_gone(struct csv_machine *m, uint32_t nodeid);
 void csv_slot_out(struct csv_machine *m, struct csv_space *sp, uint32_t slot, enum csv_out_reason why);
 void csv_slot_free(struct csv_machine *m, struct csv_space *sp, uint32_t slot);
 void csv_mount_expect(struct csv_machine *m, struct csv_space *sp);
+void csv_mount_expect_all(struct csv_machine *m, struct csv_space *sp); /* before a mount takes its slot */
+void csv_mount_forget_earlier(struct csv_machine *m, struct csv_space *sp, uint32_t slot, uint32_t incarnation);
 void csv_mount_seen_again(struct csv_machine *m);
 void csv_mount_compare(struct csv_machine *m, struct csv_space *sp, uint32_t slot); /* it compares the slot table */
 
@@ -306,6 +314,7 @@ bool csv_apply_seen(struct csv_machine *m, uint32_t sender, struct csv_space *sp
 bool csv_apply_detach(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
 bool csv_apply_dirty(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
 bool csv_apply_expire(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
+bool csv_apply_give_up(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
 bool csv_apply_over(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
 bool csv_apply_verify(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
 bool csv_apply_verified(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
@@ -338,7 +347,7 @@ bool csv_apply_unlock(struct csv_machine *m, uint32_t sender, struct csv_space *
 void csv_space_kick(struct csv_machine *m, struct csv_space *sp);
 void csv_rsb_run(struct csv_machine *m, struct csv_space *sp, struct csv_rsb *r);
 /* A declared lock becomes a holder; false: it conflicts with another holder. */
-bool csv_space_declare(struct csv_space *sp, struct csv_place *p, struct csv_res res, enum csv_mode mode);
+bool csv_space_declare(const struct csv_machine *m, struct csv_space *sp, struct csv_place *p, struct csv_res res, enum csv_mode mode);
 /* J6: does a mount that is not fenced hold res so that it may be writing its blocks? Mode, NL: no. */
 enum csv_mode csv_space_in_use(const struct csv_space *sp, struct csv_res res);
 
@@ -388,7 +397,18 @@ void csv_expelled_forget(struct csv_machine *m, uint32_t nodeid); /* it mounts a
 void csv_expelled_note(struct csv_machine *m);   /* after each step: remembers the fences that have succeeded */
 void csv_expelled_recall(struct csv_machine *m); /* a view is formed: what another line of state must know, too */
 
+/* ---- isolation.c ---- */
+void csv_isolation_ping(struct csv_machine *m); /* the group orders messages: tells each csvfs */
+void csv_isolation_record(struct csv_machine *m, struct csv_local *c, const struct csv_msg_heartbeat *beat);
+bool csv_isolation_applies(const struct csv_machine *m, const struct csv_space *sp);
+/* Whether this member leaves the volume's lost slots to their heartbeats. */
+bool csv_isolation_waits(struct csv_machine *m, const struct csv_space *sp);
+void csv_isolation_give_up(struct csv_machine *m, const struct csv_space *sp, uint32_t slot, enum csv_out_reason why);
+bool csv_apply_filter(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r);
+
 /* ---- recover.c ---- */
+void csv_recover_confirm(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg); /* takes CONFIRM */
+void csv_recover_confirmed(struct csv_machine *m); /* after each step: answers it when that is due */
 void csv_recover_run(struct csv_machine *m, struct csv_space *sp);
 void csv_recover_release(struct csv_machine *m); /* passes on or drops the orders that are held */
 bool csv_recover_busy(const struct csv_space *sp); /* some order is outstanding */
@@ -409,6 +429,7 @@ bool csv_apply_brl_cancel(struct csv_machine *m, uint32_t sender, struct csv_spa
 /* Enters a range that a mount declares. l->node: its place. */
 void csv_ranges_declared(struct csv_machine *m, struct csv_space *sp, const struct csv_brl *l);
 void csv_ranges_told(struct csv_local *c, const struct csv_msg *result);
+bool csv_ranges_in_dispute(const struct csv_space *sp); /* a declared range waits for the thaw */
 void csv_ranges_kick(struct csv_machine *m, struct csv_space *sp);
 struct csv_brl csv_brl_of(const struct csv_msg_brl *b);
 void csv_brl_put(struct csv_wbuf *w, const struct csv_brl *l);
@@ -421,6 +442,8 @@ void csv_handoff_deliver(struct csv_machine *m, uint32_t sender, struct csv_rbuf
 void csv_timers_arm(struct csv_machine *m, struct csv_space *sp);
 /* Forgets the timers of the node's lost slots, so that csv_timers_arm() starts them again. */
 void csv_timers_renew(struct csv_machine *m, const struct csv_space *sp, uint32_t nodeid);
+/* The lost slot has had its re-attach time, or its node is gone. */
+bool csv_timers_overdue(const struct csv_machine *m, const struct csv_space *sp, uint32_t slot);
 void csv_timer_fired(struct csv_machine *m, uint64_t id);
 void csv_timers_clear(struct csv_machine *m);
 void csv_expire_down(struct csv_machine *m); /* slots of nodes known to be gone need not be waited for */

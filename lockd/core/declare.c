@@ -5,7 +5,7 @@
  * what that has given up since).
  *
  * Accepted is a slot that the state knows as LOST or OUT with the same incarnation, as long as nobody was told to
- * fence it: the volume has been frozen since it was lost, so what it holds was given to nobody else.  A slot that the
+ * fence it: what it holds was given to nobody else since it was lost (L1, L13).  A slot that the
  * state does not know at all is accepted while the volume is not verified (the group started from nothing), else it
  * goes the safe way: out, fence, replay.  Everything else is over: the csvfs gets FENCED.
  *
@@ -97,6 +97,8 @@ bool csv_apply_reattach(struct csv_machine *m, uint32_t sender, struct csv_space
 	p->client = client;
 	s = &sp->slot[slot];
 	m->view_dirty = true;
+	if (fits && !sp->verified)
+		csv_mount_forget_earlier(m, sp, slot, now.incarnation);
 	if (!fits || (engine == CSV_ENGINE_DLM && csv_is_expelled(&m->state, sender)) ||
 	    !acceptable(s, sender, now.incarnation)) {
 		struct csv_local *c = csv_local_at(m, sp, p);
@@ -113,6 +115,7 @@ bool csv_apply_reattach(struct csv_machine *m, uint32_t sender, struct csv_space
 	unknown = s->life == CSV_LIFE_FREE;
 	/* Without a live mount this group could fence nobody, so the sender may have worked with another one since. */
 	unwatched = !unknown && csv_space_deserted(sp) && m->version >= CSV_GROUP_VERSION_QUORUM;
+	csv_mount_expect_all(m, sp);
 	take_over(sp, p, slot, &now);
 	if (engine == CSV_ENGINE_DLM && m->version >= CSV_GROUP_VERSION_CLAIMS)
 		sp->claiming |= 1ull << slot;
@@ -169,7 +172,7 @@ bool csv_apply_declare(struct csv_machine *m, uint32_t sender, struct csv_space 
 		confirm(m, sp, sender);
 	for (uint32_t i = 0; p && i < n; i++) {
 		get_lock(r, &res, &mode);
-		if (csv_space_declare(sp, p, res, mode))
+		if (csv_space_declare(m, sp, p, res, mode))
 			continue;
 		csv_act_log(m, CSV_LOG_ERROR, "volume %s: %s lock %llu is declared by node %u, but somebody else's",
 			    sp->name, csv_res_type_name(res.type), (unsigned long long)res.id, sender);

@@ -45,6 +45,7 @@ void csv_evict_conf(struct csv_machine *m)
 {
 	memset(m->against, 0, sizeof(m->against));
 	m->beat_back = m->beats; /* should the last one be lost, the next shall not wait for it */
+	m->beat_missed = false;
 	if (m->beat_timer || !m->cfg.beat_ms)
 		return;
 	m->beat_timer = ++m->next_timer;
@@ -99,7 +100,8 @@ bool csv_evict_timer(struct csv_machine *m, uint64_t timer)
 		return false;
 	csv_act_timer(m, timer, m->cfg.beat_ms);
 	csv_waits_beat(m);
-	if (m->beat_back != m->beats)
+	m->beat_missed = m->beat_back != m->beats;
+	if (m->beat_missed)
 		return true;
 	csv_msg_begin(&w, CSV_G_BEAT, 0, ++m->beats);
 	csv_act_send(m, w.data, w.len);
@@ -119,6 +121,9 @@ void csv_evict_beat(struct csv_machine *m, uint32_t sender, struct csv_rbuf *r)
 	if (sender != m->cfg.nodeid || h.seq != m->beats || m->beat_back == m->beats)
 		return;
 	m->beat_back = m->beats;
+	if (!m->beat_missed) /* a late one may be the last message of a ring that has lost a node */
+		csv_isolation_ping(m);
+	m->beat_missed = false;
 	for (unsigned i = 0; i < m->nconf; i++) {
 		if (m->conf[i] != sender && m->silent[i] < csv_evict_limit(m))
 			m->silent[i]++;

@@ -179,6 +179,7 @@ void csv_machine_step(struct csv_machine *m, const struct csv_event *ev, struct 
 	if (m->phase != CSV_PHASE_EVICTED) {
 		csv_views_flush(m);
 		csv_recover_release(m);
+		csv_recover_confirmed(m);
 		csv_pending_run(m, !ev->batched);
 		csv_dlm_run(m);
 		csv_expelled_note(m);

@@ -35,6 +35,7 @@ struct csv_machine_cfg {
 	struct csv_machine_node node[CSV_NODES_MAX]; /* all configured nodes */
 	bool two_node;				     /* one of two is quorate (F5) */
 	unsigned reattach_ms; /* how long a dead csvlockd of a living node is waited for (L3); 0: not at all */
+	unsigned isolation_ms; /* how long a lost mount whose heartbeat goes on is waited for; 0: not at all */
 	unsigned restart_ms;  /* how long the successor of a crashed csvfs is waited for (L12); 0: CSV_RESTART_MS */
 	unsigned beat_ms;     /* between two signs of life of a member; 0: none, and nobody is evicted */
 	unsigned evict_ms;    /* a member that has been silent for so long is evicted (L5) */

@@ -9,12 +9,12 @@
  *	bound     -> LOST       the node's csvlockd left the group (CONF)
  *	LOST, OUT -> DECLARING  REATTACH, if no fence was ordered yet
  *	DECLARING -> LIVE       DECLARED
- *	LOST      -> OUT        EXPIRE: the node is gone, or its csvlockd did not come back in time
+ *	LOST      -> OUT        EXPIRE, GIVE_UP: it is dead, or did not come back in time (timers.c, isolation.c)
  *	any       -> OUT        its csvfs is gone (GONE), or it finds itself fenced; OVER: that life is over on disk
  *	FREE      -> OUT, LOST  DIRTY: found on disk
  *	OUT       -> FREE       fenced and replayed (recover.c)
  *
- * While any slot is LOST, DECLARING or OUT, the volume is frozen: no new grant (L1).
+ * While any slot is LOST, DECLARING or OUT, the volume is frozen: no new grant (L1), except by L13.
  */
 #include <string.h>
 
@@ -166,6 +166,7 @@ bool csv_apply_attach(struct csv_machine *m, uint32_t sender, struct csv_space *
 		return true;
 	}
 	csv_expelled_forget(m, sender);
+	csv_mount_expect_all(m, sp);
 	slot_reset(s);
 	fill_slot(s, &want);
 	s->life = CSV_LIFE_ATTACHING;
@@ -301,6 +302,18 @@ static void replace_life(struct csv_machine *m, struct csv_space *sp, const stru
 	csv_space_kick(m, sp);
 }
 
+/* A later life proves that this one was recovered.  The later one may run VMs, so it is treated like any unknown mount.
+ */
+void csv_mount_forget_earlier(struct csv_machine *m, struct csv_space *sp, uint32_t slot, uint32_t incarnation)
+{
+	const struct csv_slot *s = &sp->slot[slot];
+
+	if (m->version >= CSV_GROUP_VERSION_HEARTBEATS && sp->engine == CSV_ENGINE_CPG &&
+	    incarnation > s->incarnation && (s->life == CSV_LIFE_LOST || s->life == CSV_LIFE_OUT) &&
+	    !order_outstanding(m, sp, s))
+		csv_slot_free(m, sp, slot);
+}
+
 /*
  * Found on disk by a mounter, or by the verifier.  A csvfs may live there and be about to declare itself, whether its
  * csvlockd is a member already or not: all may have been restarted at once, and the first one back is not to have the
@@ -311,6 +324,7 @@ static void found_dirty(struct csv_machine *m, struct csv_space *sp, uint32_t se
 {
 	struct csv_slot *s = &sp->slot[found->slot];
 
+	csv_mount_forget_earlier(m, sp, found->slot, found->incarnation);
 	if (s->life == CSV_LIFE_FREE) {
 		slot_reset(s);
 		fill_slot(s, found);
@@ -379,23 +393,42 @@ bool csv_apply_over(struct csv_machine *m, uint32_t sender, struct csv_space *sp
 }
 
 /* Out, but its csvfs may live: until somebody is told to fence it, it may come back and declare. */
-static void expire(struct csv_machine *m, struct csv_space *sp, uint32_t slot)
+static void expire(struct csv_machine *m, struct csv_space *sp, uint32_t slot, uint32_t episode,
+		   enum csv_out_reason why)
 {
-	csv_slot_out(m, sp, slot, csv_node_absence(m, sp->slot[slot].nodeid) ? CSV_OUT_LEFT : CSV_OUT_NO_LOCKD);
+	if (sp->slot[slot].life != CSV_LIFE_LOST || sp->slot[slot].episode != episode)
+		return;
+	csv_slot_out(m, sp, slot, why);
 	sp->slot[slot].asked = false;
+}
+
+static void expect(struct csv_slot *s)
+{
+	if (s->life != CSV_LIFE_OUT || s->asked)
+		return;
+	s->life = CSV_LIFE_LOST;
+	s->episode++;
 }
 
 /* In a new view: who is here again gets the time to declare itself, if it can still come back. */
 void csv_mount_expect(struct csv_machine *m, struct csv_space *sp)
 {
 	for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++) {
-		struct csv_slot *s = &sp->slot[i];
-
-		if (s->life != CSV_LIFE_OUT || s->asked || csv_state_member(&m->state, s->nodeid) < 0)
-			continue;
-		s->life = CSV_LIFE_LOST;
-		s->episode++;
+		if (csv_state_member(&m->state, sp->slot[i].nodeid) >= 0)
+			expect(&sp->slot[i]);
 	}
+}
+
+/*
+ * The slots of a deserted volume go out at once, so that a mounter gets its locks.  Nobody has looked at their
+ * heartbeats, so they are lost again when there is a mount that can.
+ */
+void csv_mount_expect_all(struct csv_machine *m, struct csv_space *sp)
+{
+	if (m->version < CSV_GROUP_VERSION_HEARTBEATS || sp->engine != CSV_ENGINE_CPG || !csv_space_deserted(sp))
+		return;
+	for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++)
+		expect(&sp->slot[i]);
 }
 
 bool csv_apply_expire(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r)
@@ -404,8 +437,18 @@ bool csv_apply_expire(struct csv_machine *m, uint32_t sender, struct csv_space *
 
 	if (!csv_get_end(r) || slot >= CSV_SLOTS_MAX)
 		return false;
-	if (sp->slot[slot].life == CSV_LIFE_LOST && sp->slot[slot].episode == episode)
-		expire(m, sp, slot);
+	expire(m, sp, slot, episode, csv_node_absence(m, sp->slot[slot].nodeid) ? CSV_OUT_LEFT : CSV_OUT_NO_LOCKD);
+	return true;
+}
+
+bool csv_apply_give_up(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r)
+{
+	uint32_t slot = csv_get32(r), episode = csv_get32(r), why = csv_get32(r);
+
+	if (!csv_get_end(r) || slot >= CSV_SLOTS_MAX || m->version < CSV_GROUP_VERSION_HEARTBEATS)
+		return false;
+	if (why != CSV_OUT_LEFT || csv_space_deserted(sp))
+		expire(m, sp, slot, episode, (enum csv_out_reason)why);
 	return true;
 }
 

@@ -26,7 +26,7 @@
  * OVER, version 3 no BRL that waits, version 2 one lock engine and no EXPEL.
  */
 #define CSV_GROUP_VERSION_MIN 8u
-#define CSV_GROUP_VERSION 9u
+#define CSV_GROUP_VERSION 10u
 /* From this version on, a view takes its quorum from corosync (quorum.c). */
 #define CSV_GROUP_VERSION_QUORUM 9u
 /* From this version on, a delegation may be granted while other mounts wait (ranges.c). */
@@ -35,8 +35,11 @@
 #define CSV_GROUP_VERSION_BUNDLE 9u
 /* From this version on, grants wait until the DLM has confirmed the locks of a mount that has returned (declare.c). */
 #define CSV_GROUP_VERSION_CLAIMS 9u
+/* From this version on, a view waits for a lost mount whose heartbeat goes on, and grants around it (isolation.c). */
+#define CSV_GROUP_VERSION_HEARTBEATS 10u
 #define CSV_GROUP_HEADER 30u
 #define CSV_GROUP_VERSION_OFF 4u
+#define CSV_GROUP_KIND_OFF 5u
 #define CSV_GROUP_VID_OFF 6u
 #define CSV_GROUP_UPTO_OFF 22u
 
@@ -64,6 +67,8 @@
 	X(24, ASK, "dlm: does any member's csvfs hold a lock in use?")                                                 \
 	X(25, TELL, "mine does, or does not")                                                                          \
 	X(26, OVER, "a life of a slot is over on disk")                                                                \
+	X(27, GIVE_UP, "EXPIRE with a reason")                                                                         \
+	X(28, FILTER, "a part of what a lost mount may hold")                                                          \
 	X(30, LOCK, "want")                                                                                            \
 	X(31, UNLOCK, "give way")                                                                                      \
 	X(32, BUNDLE, "several LOCKs in one multicast")                                                                \

@@ -79,14 +79,28 @@ static void tell(struct csv_machine *m, struct pending *p)
 	csv_act_client(m, c->id, &p->msg);
 }
 
-/* Of an older view: counts as decided anew once its volume may grant. */
+static bool may_renew(struct csv_machine *m, const struct csv_space *sp, const struct csv_msg *msg)
+{
+	struct csv_brl range;
+
+	if (!m->quorate)
+		return false;
+	if (msg->type == CSV_MSG_BRL_RESULT) {
+		range = csv_brl_of(&msg->brl);
+		return csv_space_grants_range(sp, &range);
+	}
+	return csv_space_grants_lock(sp, csv_place_bound(sp, m->cfg.nodeid), res_of(msg),
+				     (enum csv_mode)msg->lock.mode) ||
+	       (csv_res_mounting(res_of(msg).type) && csv_space_deserted(sp));
+}
+
+/* Of an older view: counts as decided anew once its volume may grant it. */
 static void renew(struct csv_machine *m, struct pending *p)
 {
 	struct csv_local *c = csv_local_by_id(m, p->client);
 	const struct csv_space *sp = c ? csv_space_find(&m->state, c->uuid) : NULL;
-	bool mounting = p->msg.type == CSV_MSG_GRANT && csv_res_mounting((enum csv_res_type)p->msg.lock.res_type);
 
-	if (sp && (!m->quorate || (csv_space_frozen(sp) && !(mounting && csv_space_deserted(sp)))))
+	if (sp && !may_renew(m, sp, &p->msg))
 		return;
 	p->vid = m->state.vid;
 	p->pos = m->applied;

@@ -112,9 +112,23 @@ static void answer(struct csv_machine *m, struct csv_space *sp, const struct csv
 	csv_pending_add(m, c, &msg);
 }
 
-static bool may_grant(const struct csv_machine *m, const struct csv_space *sp)
+static bool may_grant(const struct csv_machine *m, const struct csv_space *sp, const struct csv_brl *req)
 {
-	return m->quorate && !csv_space_frozen(sp);
+	return m->quorate && csv_space_grants_range(sp, req);
+}
+
+static bool may_grant_some(const struct csv_machine *m, const struct csv_space *sp)
+{
+	return m->quorate && (!csv_space_frozen(sp) || (csv_space_partly_open(sp) && !csv_ranges_in_dispute(sp)));
+}
+
+bool csv_ranges_in_dispute(const struct csv_space *sp)
+{
+	csv_list_each(const struct csv_brl_wait, w, &sp->brl_waits, link) {
+		if (w->seq == DECLARED_SEQ)
+			return true;
+	}
+	return false;
 }
 
 /* WAIT: not now, and nothing has changed.  *about: what the answer is about. */
@@ -182,7 +196,7 @@ static bool try_waiting(struct csv_machine *m, struct csv_space *sp, struct csv_
 	enum csv_err err;
 
 	CSV_ASSERT(p);
-	if (recalled(m, sp, &req) || has_untried(sp, &req, &w->w))
+	if (!may_grant(m, sp, &req) || recalled(m, sp, &req) || has_untried(sp, &req, &w->w))
 		return false;
 	csv_brl_wait_tried(w, true);
 	err = carry_out(sp, w->how, &req, &about);
@@ -198,7 +212,7 @@ static void wake(struct csv_machine *m, struct csv_space *sp, const struct csv_b
 {
 	struct csv_brl range = *given_up;
 	struct csv_brl_waiter *w, *next;
-	bool again = may_grant(m, sp);
+	bool again = may_grant_some(m, sp);
 
 	while (again) {
 		again = false;
@@ -237,7 +251,7 @@ static bool wanted_by_others(const struct csv_space *sp, const struct csv_brl *o
 
 static bool may_delegate(const struct csv_machine *m, const struct csv_space *sp, const struct csv_brl *req, bool turn)
 {
-	return may_grant(m, sp) && !csv_brl_delegated(sp->brl, req, NULL) && !csv_brl_of_others(sp->brl, req) &&
+	return may_grant(m, sp, req) && !csv_brl_delegated(sp->brl, req, NULL) && !csv_brl_of_others(sp->brl, req) &&
 	       (turn || !wanted_by_others(sp, req));
 }
 
@@ -250,7 +264,7 @@ static void apply_delegation(struct csv_machine *m, struct csv_space *sp, const 
 {
 	bool back = req->type == F_UNLCK, turn = how == CSV_BRL_HOW_WAIT && m->version >= CSV_GROUP_VERSION_TURNS;
 
-	if (back && !may_grant(m, sp) && !CSV_BUG(DELEGATION_OVERTAKES)) {
+	if (back && !may_grant(m, sp, req) && !CSV_BUG(DELEGATION_OVERTAKES)) {
 		csv_brl_wait_new(sp, p->id, seq, CSV_BRL_HOW_SET, req);
 		return;
 	}
@@ -268,7 +282,7 @@ static void apply_delegation(struct csv_machine *m, struct csv_space *sp, const 
 
 static bool has_to_wait(const struct csv_machine *m, const struct csv_space *sp, const struct csv_brl *req)
 {
-	return (req->type != F_UNLCK && !may_grant(m, sp)) || has_untried(sp, req, NULL);
+	return (req->type != F_UNLCK && !may_grant(m, sp, req)) || has_untried(sp, req, NULL);
 }
 
 bool csv_apply_brl(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r)
@@ -427,7 +441,7 @@ static void enter_declared(struct csv_machine *m, struct csv_space *sp)
 
 void csv_ranges_kick(struct csv_machine *m, struct csv_space *sp)
 {
-	bool again = may_grant(m, sp);
+	bool again = may_grant_some(m, sp);
 
 	if (again && m->version >= CSV_GROUP_VERSION_QUORUM)
 		enter_declared(m, sp);

@@ -149,6 +149,7 @@ static void pass_order(struct csv_machine *m, struct csv_local *c, const struct 
 	msg.slot.pr_key = s->pr_key;
 	msg.slot.nodeid = s->nodeid;
 	msg.slot.reason = s->reason;
+	msg.slot.confirm = o->kind == CSV_ORDER_REPLAY;
 	memcpy(msg.slot.node, s->node, sizeof(s->node));
 	csv_views_flush(m);
 	csv_act_client(m, c->id, &msg);
@@ -201,6 +202,39 @@ void csv_recover_release(struct csv_machine *m)
 	}
 	if (m->phase == CSV_PHASE_FORMED)
 		csv_declare_waiting(m);
+}
+
+/* L13: only a message that is sent now proves that this view has not ended long ago. */
+void csv_recover_confirm(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
+{
+	struct csv_order *o = msg->slot.slot < CSV_SLOTS_MAX ? &c->order[msg->slot.slot] : NULL;
+
+	if (!o || o->kind != CSV_ORDER_REPLAY) {
+		csv_local_error(m, c, msg->seq, CSV_STALE, "no such order");
+		return;
+	}
+	csv_machine_sync(m, m->out);
+	o->confirm_seq = msg->seq;
+	o->confirm_op = m->op_seq;
+}
+
+void csv_recover_confirmed(struct csv_machine *m)
+{
+	csv_list_each(struct csv_local, c, &m->locals, link) {
+		for (uint32_t i = 0; c->orders && i < CSV_SLOTS_MAX; i++) {
+			struct csv_order *o = &c->order[i];
+
+			if (!o->confirm_op || csv_fifo_has(m, o->confirm_op))
+				continue;
+			o->confirm_op = 0;
+			if (m->phase == CSV_PHASE_FORMED && m->quorate && !c->redeclare &&
+			    order_stands(m, c, csv_space_find(&m->state, c->uuid), i))
+				csv_local_done(m, c, o->confirm_seq);
+			else
+				csv_local_error(m, c, o->confirm_seq, m->quorate ? CSV_STALE : CSV_NOQUORUM,
+						"the order has been withdrawn");
+		}
+	}
 }
 
 /* Step 3. */

@@ -214,6 +214,7 @@ bool csv_restart_record(struct csv_machine *m, struct csv_local *c, const struct
 		return true;
 	}
 	if (msg->type == CSV_MSG_RESTART) {
+		c->pings = 0;
 		begin(m, c, msg->seq);
 		return true;
 	}

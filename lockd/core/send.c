@@ -107,24 +107,44 @@ void csv_send_submit(struct csv_machine *m, struct csv_wbuf *w)
 		send_kept(m, csv_list_entry(m->fifo.prev, struct csv_kept, link));
 }
 
+/* A report about a heartbeat is true only of its own view, and the next view may be too old to know it. */
 void csv_fifo_resend(struct csv_machine *m)
 {
-	csv_list_each(struct csv_kept, kept, &m->fifo, link)
-		send_kept(m, kept);
+	csv_list_each_safe(struct csv_kept, kept, &m->fifo, link) {
+		uint8_t kind = kept->data[CSV_GROUP_KIND_OFF];
+
+		if (kind != CSV_G_GIVE_UP && kind != CSV_G_FILTER) {
+			send_kept(m, kept);
+			continue;
+		}
+		csv_list_del(&kept->link);
+		free(kept);
+	}
+}
+
+static uint64_t first_seq(const struct csv_machine *m)
+{
+	const struct csv_kept *k = csv_list_entry(m->fifo.next, const struct csv_kept, link);
+	struct csv_rbuf r = { .data = k->data, .len = k->len };
+	struct csv_group_hdr h;
+
+	CSV_ASSERT(csv_msg_header(&r, &h));
+	return h.seq;
 }
 
 void csv_fifo_delivered(struct csv_machine *m, uint64_t seq)
 {
 	struct csv_kept *k;
-	struct csv_group_hdr h;
-	struct csv_rbuf r;
 
-	CSV_ASSERT(!csv_list_empty(&m->fifo));
+	CSV_ASSERT(!csv_list_empty(&m->fifo) && first_seq(m) == seq);
 	k = csv_list_entry(m->fifo.next, struct csv_kept, link);
-	r = (struct csv_rbuf){ .data = k->data, .len = k->len };
-	CSV_ASSERT(csv_msg_header(&r, &h) && h.seq == seq);
 	csv_list_del(&k->link);
 	free(k);
+}
+
+bool csv_fifo_has(const struct csv_machine *m, uint64_t seq)
+{
+	return !csv_list_empty(&m->fifo) && first_seq(m) <= seq;
 }
 
 void csv_fifo_clear(struct csv_machine *m)

@@ -179,6 +179,7 @@ void csv_place_free(struct csv_space *sp, struct csv_place *p)
 	if (p->slot != CSV_NO_SLOT && sp->slot[p->slot].place == p)
 		sp->slot[p->slot].place = NULL;
 	csv_list_del(&p->link);
+	free(p->may_hold);
 	free(p);
 }
 
@@ -330,6 +331,9 @@ static bool tell_of_slot(const struct csv_space *sp, bool failing, char *text, s
 		if (failing)
 			snprintf(text, size, "node %.24s (slot %u), which cannot be %s: %s", s->node, i,
 				 s->fail == CSV_STEP_FAILED ? "fenced" : "replayed", csv_err_text(s->err));
+		else if (s->life == CSV_LIFE_LOST && s->place && s->place->may_hold)
+			snprintf(text, size, "node %.24s (slot %u), which is out of the cluster but reaches the LUN",
+				 s->node, i);
 		else
 			snprintf(text, size, "node %.24s (slot %u): %s", s->node, i, due);
 		return true;
@@ -366,6 +370,7 @@ void csv_space_view(const struct csv_space *sp, bool quorate, struct csv_msg_vie
 			v->out |= 1ull << i;
 		v->incarnation[i] = s->incarnation;
 	}
+	v->partly_open = v->frozen && csv_space_partly_open(sp);
 	if (v->frozen)
 		tell_what_is_due(sp, v->waits_for, sizeof(v->waits_for));
 }

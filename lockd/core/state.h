@@ -14,6 +14,7 @@
 #include "lib/base/omap.h"
 #include "lib/lock/brl.h"
 #include "lib/lock/brl_wait.h"
+#include "lib/lock/filter.h"
 #include "lockd/core/machine.h"
 #include "lockd/core/wire.h"
 #include "migrate/core/table.h"
@@ -75,6 +76,8 @@ struct csv_place {
 	bool bound;	       /* its csvfs is connected to a member; at most one bound place a node */
 	bool unlooked;	       /* has not compared the slot table on disk since the volume is unverified */
 	struct csv_list locks; /* csv_lkb.place_link */
+	/* Of a lost mount, or NULL.  It lasts for one view, so no snapshot has it (isolation.c). */
+	struct csv_filter *may_hold;
 };
 
 struct csv_lkb {
@@ -210,6 +213,17 @@ bool csv_space_frozen(const struct csv_space *sp);
 /* Others may have been quorate meanwhile and have died: only the disk knows. Frozen until somebody has looked. */
 void csv_space_doubt(struct csv_space *sp);
 void csv_space_view(const struct csv_space *sp, bool quorate, struct csv_msg_view *v);
+
+/* ---- isolation.c ---- */
+/* L13: it is frozen only because of lost mounts that have said what they may hold. */
+bool csv_space_partly_open(const struct csv_space *sp);
+/* One of them whose filter conflicts with this lock, or NULL. */
+const struct csv_place *csv_space_may_hold(const struct csv_space *sp, struct csv_res res, enum csv_mode mode);
+/* Whether L1 and L13 allow this grant, given quorum. */
+bool csv_space_grants_lock(const struct csv_space *sp, const struct csv_place *to, struct csv_res res,
+			   enum csv_mode mode);
+bool csv_space_grants_range(const struct csv_space *sp, const struct csv_brl *range);
+void csv_isolation_forget(struct csv_space *sp); /* the filters, for a new view */
 
 /* ---- transfer.c ---- */
 void csv_state_write(const struct csv_state *s, struct csv_wbuf *w);

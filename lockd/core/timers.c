@@ -53,6 +53,7 @@ static void arm(struct csv_machine *m, const struct csv_space *sp, enum csv_time
 	t->kind = kind;
 	t->slot = slot;
 	t->episode = episode;
+	t->step_ms = ms;
 	memcpy(t->uuid, sp->uuid, 16);
 	csv_list_push_back(&m->timers, &t->link);
 	csv_act_timer(m, t->id, ms ? ms : 1);
@@ -75,11 +76,21 @@ static unsigned retry_ms(const struct csv_space *sp)
 	return RETRY_MS << (n < RETRY_DOUBLINGS ? n : RETRY_DOUBLINGS);
 }
 
+/* The wait for a lost slot runs in steps, because not all of its time counts. */
+static unsigned next_step(const struct csv_machine *m, unsigned waited_ms)
+{
+	unsigned left = m->cfg.reattach_ms - (waited_ms < m->cfg.reattach_ms ? waited_ms : 0);
+
+	if (!m->cfg.beat_ms)
+		return left;
+	return (left || !waited_ms) && left < m->cfg.beat_ms ? left : m->cfg.beat_ms;
+}
+
 void csv_timers_arm(struct csv_machine *m, struct csv_space *sp)
 {
 	for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++) {
 		if (sp->slot[i].life == CSV_LIFE_LOST)
-			arm(m, sp, CSV_TIMER_EXPIRE, i, sp->slot[i].episode, m->cfg.reattach_ms);
+			arm(m, sp, CSV_TIMER_EXPIRE, i, sp->slot[i].episode, next_step(m, 0));
 	}
 	if (csv_recover_failed(sp) && !csv_recover_busy(sp))
 		arm(m, sp, CSV_TIMER_RETRY, 0, sp->round, retry_ms(sp));
@@ -99,8 +110,13 @@ void csv_timers_renew(struct csv_machine *m, const struct csv_space *sp, uint32_
 
 static void submit_expire(struct csv_machine *m, const struct csv_space *sp, uint32_t slot)
 {
-	struct csv_wbuf w = csv_send_begin(m, CSV_G_EXPIRE, sp->uuid);
+	struct csv_wbuf w;
 
+	if (csv_isolation_applies(m, sp) && csv_space_deserted(sp)) {
+		csv_isolation_give_up(m, sp, slot, CSV_OUT_LEFT);
+		return;
+	}
+	w = csv_send_begin(m, CSV_G_EXPIRE, sp->uuid);
 	csv_put32(&w, slot);
 	csv_put32(&w, sp->slot[slot].episode);
 	csv_send_submit(m, &w);
@@ -116,24 +132,56 @@ void csv_expire_down(struct csv_machine *m)
 	csv_for_each_space(sp, &m->state)
 	{
 		for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++) {
-			if (sp->slot[i].life == CSV_LIFE_LOST && csv_node_absence(m, sp->slot[i].nodeid))
+			if (sp->slot[i].life == CSV_LIFE_LOST && csv_node_absence(m, sp->slot[i].nodeid) &&
+			    !csv_isolation_waits(m, sp))
 				submit_expire(m, sp, i);
 		}
 	}
 }
 
-static void fire(struct csv_machine *m, const struct csv_timer *t)
+static bool is_overdue(const struct csv_machine *m, const struct csv_space *sp, const struct csv_timer *t)
+{
+	return t->waited_ms >= m->cfg.reattach_ms || csv_node_absence(m, sp->slot[t->slot].nodeid);
+}
+
+bool csv_timers_overdue(const struct csv_machine *m, const struct csv_space *sp, uint32_t slot)
+{
+	csv_list_each(const struct csv_timer, t, &m->timers, link) {
+		if (t->kind == CSV_TIMER_EXPIRE && t->slot == slot && t->episode == sp->slot[slot].episode &&
+		    !memcmp(t->uuid, sp->uuid, 16))
+			return is_overdue(m, sp, t);
+	}
+	return false;
+}
+
+/* A mount can return only while the group has quorum and orders messages, so no other time counts (L3). */
+static void wait_for_return(struct csv_machine *m, const struct csv_space *sp, struct csv_timer *t)
+{
+	if (m->phase == CSV_PHASE_FORMED && m->quorate && !m->beat_missed) {
+		t->waited_ms += t->step_ms ? t->step_ms : 1;
+		if (is_overdue(m, sp, t) && !csv_isolation_waits(m, sp))
+			submit_expire(m, sp, t->slot);
+		else if (is_overdue(m, sp, t) && t->waited_ms >= m->cfg.isolation_ms)
+			csv_isolation_give_up(m, sp, t->slot, CSV_OUT_ISOLATED);
+	}
+	t->step_ms = next_step(m, t->waited_ms);
+	csv_act_timer(m, t->id, t->step_ms ? t->step_ms : 1);
+}
+
+/* False: the timer has ended. */
+static bool fire(struct csv_machine *m, struct csv_timer *t)
 {
 	struct csv_space *sp = m->has_state ? csv_space_find(&m->state, t->uuid) : NULL;
 	struct csv_wbuf w;
 
 	if (!sp)
-		return;
+		return false;
 	switch (t->kind) {
 	case CSV_TIMER_EXPIRE:
-		if (sp->slot[t->slot].life == CSV_LIFE_LOST && sp->slot[t->slot].episode == t->episode)
-			submit_expire(m, sp, t->slot);
-		break;
+		if (sp->slot[t->slot].life != CSV_LIFE_LOST || sp->slot[t->slot].episode != t->episode)
+			break;
+		wait_for_return(m, sp, t);
+		return true;
 	case CSV_TIMER_RETRY:
 		if (sp->round != t->episode)
 			break;
@@ -148,6 +196,7 @@ static void fire(struct csv_machine *m, const struct csv_timer *t)
 		csv_send_submit(m, &w);
 		break;
 	}
+	return false;
 }
 
 void csv_timer_fired(struct csv_machine *m, uint64_t id)
@@ -157,9 +206,10 @@ void csv_timer_fired(struct csv_machine *m, uint64_t id)
 	csv_list_each(struct csv_timer, t, &m->timers, link) {
 		if (t->id != id)
 			continue;
-		csv_list_del(&t->link);
-		fire(m, t);
-		free(t);
+		if (!fire(m, t)) {
+			csv_list_del(&t->link);
+			free(t);
+		}
 		return;
 	}
 }

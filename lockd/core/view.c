@@ -306,6 +306,7 @@ static void enter_view(struct csv_machine *m, const bool *in_line)
 		s->gen++;
 	csv_for_each_space(sp, s)
 	{
+		csv_isolation_forget(sp);
 		if (unsure)
 			csv_space_doubt(sp);
 		if (m->version < CSV_GROUP_VERSION_CLAIMS)
@@ -405,6 +406,7 @@ void csv_view_formed(struct csv_machine *m)
 	csv_mount_seen_again(m);
 	csv_expire_down(m);
 	csv_for_each_space(sp, &m->state) csv_timers_arm(m, sp);
+	csv_isolation_ping(m);
 }
 
 void csv_view_hello(struct csv_machine *m, uint32_t sender, struct csv_rbuf *r)

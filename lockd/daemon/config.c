@@ -24,6 +24,7 @@ enum csv_err csv_conf_load(struct csv_daemon_conf *conf, const char *path, struc
 	*conf = (struct csv_daemon_conf){ .realtime = file.realtime,
 					  .redirect = file.redirect,
 					  .reattach_ms = file.reattach_ms,
+					  .isolation_ms = file.isolation_ms,
 					  .watchdog_ms = file.watchdog_ms,
 					  .evict_ms = file.evict_ms,
 					  .csvfs_ms = file.csvfs_ms,

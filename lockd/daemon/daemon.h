@@ -52,6 +52,7 @@ struct csv_daemon_conf {
 	char node[CSV_NODENAME_MAX + 1];  /* override of the node's name; empty: corosync's */
 	bool realtime;                    /* the loop comes before ordinary processes */
 	unsigned reattach_ms;             /* L3 */
+	unsigned isolation_ms;
 	unsigned watchdog_ms;             /* L5: the loop hangs; 0: it is never killed */
 	unsigned evict_ms;                /* L5: another member hangs */
 	unsigned csvfs_ms;                /* a csvfs of this node hangs; 0: it is never killed */

@@ -237,6 +237,7 @@ static enum csv_err fill_conf(struct csv_daemon_conf *conf, struct csv_why *why)
 	fill_nodes(cfg);
 	memcpy(cfg->cluster, self.cluster, sizeof(cfg->cluster));
 	cfg->reattach_ms = conf->reattach_ms;
+	cfg->isolation_ms = conf->isolation_ms;
 	cfg->beat_ms = CSV_GROUP_BEAT_MS;
 	cfg->evict_ms = conf->evict_ms;
 	csv_env_system()->random(csv_env_system(), &cfg->boot, sizeof(cfg->boot));

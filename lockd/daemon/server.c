@@ -234,7 +234,7 @@ static bool on_record(struct csv_peer *p, const struct csv_msg *msg)
 			       msg->type);
 		return true;
 	}
-	if (p->role == CSV_ROLE_FS && msg->type == CSV_MSG_PING)
+	if (p->role == CSV_ROLE_FS && msg->type == CSV_MSG_PING && !msg->ping.of_group)
 		return true;
 	if (p->role == CSV_ROLE_ADMIN)
 		csv_admin_request(p, msg);

@@ -7,10 +7,10 @@
  * cannot starve an EX.  A waiter has every conflicting holder told by BAST, once for each stronger want; a holder that
  * goes down is told again if it still stands in the way, so none is ever lost.
  *
- * The gate (may_grant): quorum in the configuration that delivers, and a volume that is not frozen (L1).  One exception
- * lets a volume that nobody has mounted be recovered at all: with no live mount left, a mounter gets `mount` and
- * `slot.N`. The dead owner of `mount` does not count then.  That is safe: under these locks a mounter writes its own
- * slot block only, of a slot that nobody has, and goes on to fence all that are out before it reads anything else.
+ * The gate (may_grant): quorum in the configuration that delivers, and a volume that is not frozen (L1, L13).  One
+ * exception lets a volume that nobody has mounted be recovered at all: with no live mount left, a mounter gets `mount`
+ * and `slot.N`. The dead owner of `mount` does not count then.  That is safe: under these locks a mounter writes its
+ * own slot block only, of a slot that nobody has, and goes on to fence all that are out before it reads anything else.
  */
 #include <string.h>
 
@@ -21,7 +21,7 @@ static bool may_grant(const struct csv_machine *m, const struct csv_space *sp, c
 {
 	if (!m->quorate && !CSV_BUG(L1_GRANT_WITHOUT_QUORUM))
 		return false;
-	if (!csv_space_frozen(sp))
+	if (csv_space_grants_lock(sp, w->place, w->rsb->res, w->mode))
 		return true;
 	return csv_res_mounting(w->rsb->res.type) && w->place->slot == CSV_NO_SLOT && csv_space_deserted(sp);
 }
@@ -52,9 +52,9 @@ static void tell_grant(struct csv_machine *m, struct csv_space *sp, const struct
 	csv_pending_add(m, c, &msg);
 }
 
-/* in_the_way: a holder or an earlier waiter. */
+/* in_the_way: of a holder or an earlier waiter. */
 static void tell_deny(struct csv_machine *m, struct csv_space *sp, const struct csv_lkb *l,
-		      const struct csv_lkb *in_the_way)
+		      const struct csv_place *in_the_way)
 {
 	struct csv_msg msg = { .type = CSV_MSG_DENY, .err = CSV_BUSY, .seq = l->seq };
 	struct csv_local *c = csv_local_at(m, sp, l->place);
@@ -64,9 +64,9 @@ static void tell_deny(struct csv_machine *m, struct csv_space *sp, const struct 
 		return;
 	h->want = CSV_NL;
 	csv_msg_lock_fill(&msg.lock, l->rsb->res, l->mode);
-	msg.lock.holder_nodeid = in_the_way->place->nodeid;
-	msg.lock.holder_slot = in_the_way->place->slot;
-	memccpy(msg.lock.holder_node, csv_node_name(m, in_the_way->place->nodeid), 0, sizeof(msg.lock.holder_node) - 1);
+	msg.lock.holder_nodeid = in_the_way->nodeid;
+	msg.lock.holder_slot = in_the_way->slot;
+	memccpy(msg.lock.holder_node, csv_node_name(m, in_the_way->nodeid), 0, sizeof(msg.lock.holder_node) - 1);
 	csv_hold_put(m, c, h);
 	csv_act_client(m, c->id, &msg);
 }
@@ -116,10 +116,19 @@ static void deny_hopeless(struct csv_machine *m, struct csv_space *sp, struct cs
 	struct csv_lkb *before = NULL;
 
 	csv_list_each_safe(struct csv_lkb, w, &r->waiters, link) {
+		const struct csv_place *lost;
 		struct csv_lkb *h;
 
 		if (!(w->flags & CSV_LOCKF_NOQUEUE)) {
 			before = w;
+			continue;
+		}
+		/* An allocation takes another group, instead of waiting for a lost mount's return. */
+		lost = r->res.type == CSV_RES_AG && csv_space_partly_open(sp) ? csv_space_may_hold(sp, r->res, w->mode)
+									      : NULL;
+		if (lost) {
+			tell_deny(m, sp, w, lost);
+			csv_lkb_free(w);
 			continue;
 		}
 		h = conflict(sp, r, w->place, w->mode);
@@ -131,7 +140,7 @@ static void deny_hopeless(struct csv_machine *m, struct csv_space *sp, struct cs
 			continue;
 		if (!h->place->bound && !h->waiting && !may_grant(m, sp, w))
 			continue; /* a dead holder: decided at the thaw */
-		tell_deny(m, sp, w, h);
+		tell_deny(m, sp, w, h->place);
 		csv_lkb_free(w);
 	}
 }
@@ -237,11 +246,26 @@ bool csv_apply_unlock(struct csv_machine *m, uint32_t sender, struct csv_space *
 	return true;
 }
 
-bool csv_space_declare(struct csv_space *sp, struct csv_place *p, struct csv_res res, enum csv_mode mode)
+/*
+ * The state may be older than a lost mount's release.  Its entry gives way to the declaration: nothing is granted
+ * before that mount has declared what it really holds, has listed it (L13), or is recovered.
+ */
+static void drop_outdated(struct csv_rsb *r, enum csv_mode mode)
+{
+	csv_list_each_safe(struct csv_lkb, h, &r->holders, link) {
+		if (!h->place->bound && !csv_res_mounting(r->res.type) && !csv_mode_compatible(h->mode, mode))
+			csv_lkb_free(h);
+	}
+}
+
+bool csv_space_declare(const struct csv_machine *m, struct csv_space *sp, struct csv_place *p, struct csv_res res,
+		       enum csv_mode mode)
 {
 	struct csv_rsb *r = csv_rsb_make(sp, res);
 	struct csv_lkb *l = csv_lkb_find(r, p, false);
 
+	if (m->version >= CSV_GROUP_VERSION_HEARTBEATS)
+		drop_outdated(r, mode);
 	if (conflict(sp, r, p, mode)) {
 		csv_rsb_put(sp, r);
 		return false;

@@ -52,6 +52,7 @@ def pytest_configure(config):
     # A terminated run shall tear down like an interrupted one.
     signals.unify()
     Cluster.leave_unencrypted()
+    Cluster.shorten_isolation()
     config.addinivalue_line("markers", "qemu: runs virtual machines, or another heavy load")
     config.addinivalue_line("markers", "safety: the test names a safety rule, so `make check` runs it")
 

@@ -27,6 +27,7 @@ def pytest_configure(config):
     # A terminated run shall tear down like an interrupted one.
     signals.unify()
     wait.rest_factor = 10
+    Lab.shorten_isolation()
     config.addinivalue_line("markers", "qemu: of the cluster's tests, some of which are imported here")
     config.addinivalue_line("markers", "safety: the test names a safety rule, so `make lab-safety` runs it")
 

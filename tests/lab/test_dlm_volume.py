@@ -8,7 +8,7 @@ import pytest
 
 from agents import errno_of
 from bed.lab import REATTACH_S
-from commands import adm, refused, volume
+from commands import adm, findings, refused, volume
 from daemons import kill_program, pid_of, stop_pids
 from disks import EVENT_S
 from every_target import crash_and_replace_csvlockd
@@ -70,6 +70,11 @@ def test_csvfs_crashes(lab, place, trio):
     lab.wait_until("the lease to be given back", lambda: opens(two, image), 10)
     two.open("d", image, "O_RDONLY")
     assert two.pread("d", 64, 0) == "before, after"
+
+
+def test_doctor_warns_of_a_restart_of_corosync(lab):
+    found = findings(lab.nodes[0], "cluster")["dlm-isolation"]
+    assert found["status"] == "warning" and "restart of corosync" in found["message"]
 
 
 def test_csvlockd_is_replaced_while_a_successor_waits(lab, place, trio):

@@ -53,8 +53,21 @@ static void check_dead(struct sim *s, unsigned n, uint32_t inode, enum csv_mode 
 	}
 }
 
+/* L3: in a run of maintenance, no mount that runs is fenced. */
+static void check_haste(struct sim *s, unsigned n, const char *what)
+{
+	enum sim_fs_state state = s->node[n].fs.state;
+
+	if (s->maintenance && !s->rivals && state >= FS_RUN && state <= FS_WAIT_REATTACH)
+		sim_fail(s, "node %u lives, and %s", n + 1, what);
+}
+
 void sim_check_preempts(struct sim *s, unsigned n, const struct sim_job *j)
 {
+	for (unsigned i = 0; i < s->nnodes; i++) {
+		if (s->node[i].fs.key == j->key)
+			check_haste(s, i, "its key is removed");
+	}
 	if (!sim_key_registered(s, j->key) || (!j->unheard && !sim_quorum_elsewhere(s, n)))
 		return;
 	for (uint32_t k = 0; k < s->nslots; k++) {
@@ -140,6 +153,8 @@ static void check_zombies(struct sim *s, unsigned n)
  */
 void sim_check_told(struct sim *s, unsigned n, const struct csv_msg *msg, size_t own)
 {
+	if (msg->type == CSV_MSG_FENCED && msg->slot.pr_key == s->node[n].fs.key)
+		check_haste(s, n, "is told that it is out");
 	if (msg->type != CSV_MSG_GRANT)
 		return;
 	if (!csv_machine_quorate(s->node[n].m))

@@ -14,6 +14,7 @@
 enum sim_tally {
 	SIM_T_STEPS,
 	SIM_T_GRANTS,
+	SIM_T_GRANTS_BESIDE, /* while a mount was lost (L13) */
 	SIM_T_RECOVERIES,
 	SIM_T_EVICTIONS,
 	SIM_T_RESTARTS,

@@ -223,7 +223,7 @@ void sim_cpg_send(struct sim *s, unsigned n, enum sim_entry_kind kind, const voi
 	struct sim_node *nd = &s->node[n];
 	struct sim_entry *e;
 
-	if (!nd->up)
+	if (!nd->up || nd->no_corosync)
 		return;
 	if (nd->qlen == nd->qcap)
 		grow_queue(nd);
@@ -327,13 +327,18 @@ static void reform(struct sim *s, uint64_t members)
 	}
 }
 
+static bool is_running(const struct sim_node *nd)
+{
+	return nd->up && !nd->frozen && !nd->no_corosync;
+}
+
 /* Which nodes hear this one now. */
 static uint64_t component(const struct sim *s, unsigned n)
 {
 	uint64_t c = 0;
 
 	for (unsigned i = 0; i < s->nnodes; i++) {
-		if (s->node[i].up && !s->node[i].frozen && s->node[i].side == s->node[n].side)
+		if (is_running(&s->node[i]) && s->node[i].side == s->node[n].side)
 			c |= 1ull << i;
 	}
 	return c;
@@ -350,7 +355,7 @@ static void reform_event(struct sim *s, uint64_t a, uint64_t b, void *data)
 	for (unsigned i = 0; i < s->nnodes; i++) {
 		uint64_t c;
 
-		if (!s->node[i].up || s->node[i].frozen)
+		if (!is_running(&s->node[i]))
 			continue;
 		c = component(s, i);
 		if (!s->node[i].ring || s->node[i].ring->members != c || renews(s, s->node[i].ring))
@@ -370,7 +375,8 @@ void sim_cpg_stall(struct sim *s)
 
 	csv_list_for_each(pos, &s->rings)
 		csv_list_entry(pos, struct sim_ring, link)->stalled = true;
-	sim_at(s, (200 + sim_rand(s, 800)) * SIM_MS, -1, NULL, reform_event, 0, 0, NULL);
+	sim_at(s, (200 + sim_rand(s, (s->calm ? 1000 : s->detect_ms) - 200)) * SIM_MS, -1, NULL, reform_event, 0, 0,
+	       NULL);
 }
 
 void sim_cpg_alone(struct sim *s, unsigned n)
@@ -380,19 +386,33 @@ void sim_cpg_alone(struct sim *s, unsigned n)
 	sim_cpg_stall(s);
 }
 
-void sim_cpg_down(struct sim *s, unsigned n)
+static void end_corosync(struct sim *s, unsigned n)
 {
 	struct sim_node *nd = &s->node[n];
 
 	leave_ring(nd);
-	nd->up = nd->pump = nd->sequencer = false;
-	nd->life++;
 	nd->group = 0;
 	for (; nd->qlen; nd->qlen--) {
 		free(nd->queue[nd->qhead].data);
 		nd->qhead = (nd->qhead + 1) % nd->qcap;
 	}
 	sim_cpg_stall(s);
+}
+
+void sim_cpg_down(struct sim *s, unsigned n)
+{
+	struct sim_node *nd = &s->node[n];
+
+	nd->up = nd->no_corosync = nd->pump = nd->sequencer = false;
+	nd->life++;
+	end_corosync(s, n);
+}
+
+void sim_cpg_stop(struct sim *s, unsigned n)
+{
+	s->node[n].no_corosync = true;
+	end_corosync(s, n);
+	sim_at(s, sim_rand(s, 60) * SIM_MS, -1, NULL, reform_event, 0, 0, NULL);
 }
 
 void sim_cpg_free(struct sim *s)

@@ -84,7 +84,7 @@ static void freeze(struct sim *s, unsigned n, uint64_t ms)
 {
 	struct sim_node *nd = &s->node[n];
 
-	if (!nd->up || nd->frozen)
+	if (!nd->up || nd->frozen || nd->no_corosync)
 		return;
 	s->faults++;
 	sim_trace(s, "n%u freezes for %llu ms", n + 1, (unsigned long long)ms);
@@ -97,7 +97,7 @@ static void restart_daemon_event(struct sim *s, uint64_t n, uint64_t life, void 
 {
 	struct sim_node *nd = &s->node[n];
 
-	if (nd->up && !nd->daemon && nd->daemon_life == life)
+	if (nd->up && !nd->daemon && !nd->no_corosync && nd->daemon_life == life)
 		sim_daemon_start(s, (unsigned)n);
 }
 
@@ -112,6 +112,30 @@ void sim_daemon_kill(struct sim *s, unsigned n)
 	sim_fs_cut(s, n);
 	sim_at(s, (50 + sim_rand(s, sim_chance(s, 30) ? 4000 : 800)) * SIM_MS, (int)n, &nd->life, restart_daemon_event,
 	       n, nd->daemon_life, NULL);
+}
+
+static void start_corosync_event(struct sim *s, uint64_t n, uint64_t b, void *data)
+{
+	sim_trace(s, "n%u corosync starts", (unsigned)n + 1);
+	s->node[n].no_corosync = false;
+	sim_quorum_boot(s, (unsigned)n);
+	sim_cpg_alone(s, (unsigned)n);
+	sim_daemon_start(s, (unsigned)n);
+}
+
+/* csvlockd drops its state and its clients, as if it had ended too.  The DLM would not survive this. */
+static void restart_corosync(struct sim *s, unsigned n)
+{
+	struct sim_node *nd = &s->node[n];
+
+	if (!nd->up || nd->frozen || nd->no_corosync || s->dlm.used)
+		return;
+	sim_trace(s, "n%u corosync stops", n + 1);
+	s->faults++;
+	sim_cpg_stop(s, n);
+	sim_daemon_stop(s, n);
+	sim_fs_cut(s, n);
+	sim_at(s, (100 + sim_rand(s, 3000)) * SIM_MS, (int)n, &nd->life, start_corosync_event, n, 0, NULL);
 }
 
 static void partition(struct sim *s)
@@ -177,7 +201,7 @@ void sim_spite(struct sim *s, unsigned n, enum sim_moment at)
 		s->slow_until = s->now + 1500 * SIM_MS;
 		sim_at(s, (20 + sim_rand(s, 300)) * SIM_MS, -1, NULL, cut_event, n, 0, NULL);
 	} else {
-		sim_at(s, sim_rand(s, 8 * SIM_MS), -1, NULL, faults[sim_rand(s, 4)], n, 0, NULL);
+		sim_at(s, sim_rand(s, 8 * SIM_MS), -1, NULL, faults[sim_rand(s, s->maintenance ? 2 : 4)], n, 0, NULL);
 	}
 }
 
@@ -193,7 +217,9 @@ void sim_fault_event(struct sim *s, uint64_t a, uint64_t b, void *data)
 
 	if (s->calm)
 		return;
-	if (s->hangs && sim_chance(s, 80))
+	if (s->maintenance ? kind >= 60 && (kind < 72 || kind >= 78) && kind < 95 : sim_chance(s, 6))
+		restart_corosync(s, n);
+	else if (s->hangs && sim_chance(s, 80))
 		sim_hang(s, n);
 	else if (kind < 30 || (s->splits && kind < 42))
 		partition(s);

@@ -41,7 +41,8 @@ void sim_fs_tell(struct sim *s, unsigned n, struct csv_msg *msg)
 	if (at <= fs->to_machine_last)
 		at = fs->to_machine_last + 1;
 	fs->to_machine_last = at;
-	sim_trace(s, "n%u csvfs -> %s %llu", n + 1, csv_msg_name(msg->type), (unsigned long long)msg->seq);
+	if (msg->type != CSV_MSG_PING && msg->type != CSV_MSG_HEARTBEAT)
+		sim_trace(s, "n%u csvfs -> %s %llu", n + 1, csv_msg_name(msg->type), (unsigned long long)msg->seq);
 	sim_at(s, at - s->now, (int)n, &s->node[n].daemon_life, to_machine, n, fs->conn, copy);
 }
 
@@ -200,6 +201,10 @@ static void ask_slot(struct sim *s, unsigned n)
 	}
 	if (fs->view.live || fs->takeover) {
 		sim_fs_die(s, n, "no free slot");
+		return;
+	}
+	if (sim_beat_awaited(s, n)) {
+		fs->state = FS_WAIT_MOUNT;
 		return;
 	}
 	fs->takeover = true;
@@ -587,6 +592,7 @@ static void tick(struct sim *s, uint64_t n, uint64_t life, void *data)
 
 	sim_at(s, (5 + sim_rand(s, 60)) * SIM_MS, (int)n, &s->node[n].life, tick, n, 0, NULL);
 	sim_check_bounds(s, (unsigned)n);
+	sim_beat_tick(s, (unsigned)n);
 	if (fs->state == FS_RUN) {
 		if (fs->umount_wanted && !sim_fs_busy(fs)) {
 			sim_fs_set_state(s, (unsigned)n, FS_FLUSH);
@@ -603,6 +609,8 @@ static void tick(struct sim *s, uint64_t n, uint64_t life, void *data)
 		work_on(s, (unsigned)n, 1 + (uint32_t)sim_rand(s, SIM_INODES));
 		if (fs->state == FS_RUN && sim_chance(s, 25))
 			sim_range_work(s, (unsigned)n);
+	} else if (fs->state == FS_WAIT_MOUNT && fs->mount.held != CSV_NL) {
+		ask_slot(s, (unsigned)n);
 	} else if (fs->state == FS_FLUSH) {
 		flush_step(s, (unsigned)n);
 	} else if (fs->state == FS_REPORT) {
@@ -710,6 +718,7 @@ static void on_grant(struct sim *s, unsigned n, const struct csv_msg *msg)
 	l->held = (enum csv_mode)msg->lock.mode;
 	l->want = l->bast = CSV_NL;
 	s->grants++;
+	s->grants_beside += fs->view.partly_open;
 	if (msg->lock.res_type == CSV_RES_MOUNT) {
 		ask_slot(s, n);
 	} else if (msg->lock.res_type == CSV_RES_SLOT) {
@@ -740,6 +749,8 @@ static void on_attached(struct sim *s, unsigned n, const struct csv_msg *msg)
 	}
 	if (fs->state != FS_WAIT_ATTACH)
 		return;
+	for (unsigned i = 0; i < s->nnodes; i++)
+		s->rivals |= s->node[i].ring && s->node[i].ring != s->node[n].ring && s->node[i].ring->quorate;
 	sim_fs_set_state(s, n, FS_WAIT_RECOVERY);
 	if (!report_slots(s, n, &found))
 		sim_fs_die(s, n, "finds its slot over while it mounts");
@@ -778,7 +789,13 @@ void sim_fs_record(struct sim *s, unsigned n, uint64_t conn, const struct csv_ms
 	struct sim_fs *fs = &s->node[n].fs;
 	struct sim_lock *l;
 
-	if (!conn || fs->conn != conn || sim_fs_is_stale(fs, msg))
+	if (!conn || fs->conn != conn)
+		return;
+	if (msg->type == CSV_MSG_PING) {
+		sim_beat_ping(s, n, msg);
+		return;
+	}
+	if (sim_fs_is_stale(fs, msg) || sim_fs_confirmed(s, n, msg))
 		return;
 	if (msg->type != CSV_MSG_BAST)
 		sim_trace(s, "n%u csvfs <- %s %llu", n + 1, csv_msg_name(msg->type), (unsigned long long)msg->seq);

@@ -246,7 +246,9 @@ bool sim_fs_in_use(struct sim *s, unsigned n, const struct csv_msg *msg)
 void sim_fs_orders_cut(struct sim *s, unsigned n)
 {
 	for (uint32_t i = 0; i < s->nslots; i++) {
-		if (s->node[n].fs.job[i].kind == CSV_ORDER_REPLAY && s->node[n].fs.job[i].asked)
+		if (s->node[n].fs.job[i].kind == CSV_ORDER_REPLAY && s->node[n].fs.job[i].confirm)
+			finish(s, n, i, CSV_NOTCONN);
+		else if (s->node[n].fs.job[i].kind == CSV_ORDER_REPLAY && s->node[n].fs.job[i].asked)
 			replay_next(s, n, i);
 	}
 }
@@ -254,6 +256,38 @@ void sim_fs_orders_cut(struct sim *s, unsigned n)
 static void replay_begin(struct sim *s, uint64_t n, uint64_t slot, void *data)
 {
 	replay_next(s, (unsigned)n, (uint32_t)slot);
+}
+
+static void start_replay(struct sim *s, unsigned n, uint32_t slot)
+{
+	sim_spite(s, n, SIM_REPLAY);
+	sim_fs_poke(s, n);
+	sim_at(s, 100 + sim_rand(s, 1500), (int)n, &s->node[n].fs.life, replay_begin, n, slot, NULL);
+}
+
+static void confirm(struct sim *s, unsigned n, uint32_t slot)
+{
+	struct csv_msg msg = { .type = CSV_MSG_CONFIRM, .slot.slot = slot };
+
+	sim_fs_tell(s, n, &msg);
+	s->node[n].fs.job[slot].confirm = msg.seq;
+}
+
+bool sim_fs_confirmed(struct sim *s, unsigned n, const struct csv_msg *msg)
+{
+	for (uint32_t i = 0; i < s->nslots && (msg->type == CSV_MSG_DONE || msg->type == CSV_MSG_ERROR); i++) {
+		struct sim_job *j = &s->node[n].fs.job[i];
+
+		if (j->kind != CSV_ORDER_REPLAY || !j->confirm || j->confirm != msg->seq)
+			continue;
+		j->confirm = 0;
+		if (msg->err)
+			finish(s, n, i, (enum csv_err)msg->err);
+		else
+			start_replay(s, n, i);
+		return true;
+	}
+	return false;
 }
 
 void sim_fs_order(struct sim *s, unsigned n, const struct csv_msg *msg)
@@ -281,8 +315,9 @@ void sim_fs_order(struct sim *s, unsigned n, const struct csv_msg *msg)
 			finish(s, n, slot, CSV_UNREACH);
 			return;
 		}
-		sim_spite(s, n, SIM_REPLAY);
-		sim_fs_poke(s, n);
-		sim_at(s, 100 + sim_rand(s, 1500), (int)n, &fs->life, replay_begin, n, slot, NULL);
+		if (msg->slot.confirm && !s->node[n].old_csvfs)
+			confirm(s, n, slot);
+		else
+			start_replay(s, n, slot);
 	}
 }

@@ -97,6 +97,8 @@ void sim_fs_crash(struct sim *s, unsigned n)
 	sim_fs_forget_requests(fs);
 	fs->life++;
 	fs->inflight = 0;
+	fs->watch = (struct csv_liveness){ 0 };
+	fs->beating = false;
 	fs->stale_until = UINT64_MAX;
 	fs->successor_hangs = false;
 	sim_fs_set_state(s, n, FS_RESTARTING);

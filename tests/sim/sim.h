@@ -7,7 +7,7 @@
  *	quorum.c corosync's votequorum, and changes of its node list
  *	disk.c   LUN: slots, reservation keys, home blocks, journals, commands that land late or not at all
  *	model.c  csvfs: mounts, locks, writes, byte ranges (model_range.c), recovery orders (model_recover.c),
- *	         successors after a crash (model_restart.c)
+ *	         successors after a crash (model_restart.c), its heartbeat (model_beat.c)
  *	world.c  clock, queue of events, daemons, run
  *	faults.c boots, crashes, freezes, partitions
  *	dlm.c    the kernel's DLM and dlm_controld, in every other run
@@ -24,6 +24,8 @@
 #include <stdio.h>
 
 #include "csv/proto.h"
+#include "fs/ctl/liveness.h"
+#include "fs/disk/heartbeat.h"
 #include "lockd/core/core.h"
 #include "lockd/engine/dlm_wire.h"
 
@@ -131,6 +133,8 @@ struct sim_unheard {
 struct sim_disk {
 	struct sim_unheard unheard[SIM_SLOTS];
 	struct sim_dslot slot[SIM_SLOTS];
+	struct csv_beat beat[SIM_SLOTS];
+	uint64_t beaten[SIM_SLOTS]; /* when it was written */
 	struct sim_home home[SIM_INODES + 1];
 	uint64_t keys[1024];
 	unsigned nkeys;
@@ -181,6 +185,7 @@ struct sim_job { /* an order of csvlockd */
 	bool unheard; /* ordered while a majority had quorum elsewhere */
 	enum csv_err err;
 	uint64_t entry; /* next journal record */
+	uint64_t confirm; /* number of the CONFIRM that waits for its answer; 0: none */
 	uint64_t asked; /* number of the IN_USE that waits for its answer; 0: none */
 };
 
@@ -215,6 +220,9 @@ struct sim_fs {
 	uint64_t stale_until; /* records are the crashed process's until the DONE with this number; 0: none is */
 	bool was_replaying;   /* that process was, and its writes may not have ended */
 	bool successor_hangs;
+	struct csv_liveness watch;
+	bool beating; /* a round is under way */
+	uint64_t beat_due;
 	bool umount_wanted;
 	bool takeover; /* no slot is clean and nobody lives: recovers one itself */
 };
@@ -226,9 +234,11 @@ struct sim_hung {
 };
 
 struct sim_node {
-	bool up; /* corosync runs */
+	bool up;
 	bool frozen;
-	uint64_t life; /* of corosync */
+	bool no_corosync; /* it has been stopped, and the node lives */
+	bool old_csvfs;	  /* it knows no heartbeats */
+	uint64_t life; /* grows with each crash */
 	unsigned side; /* nodes on the same side hear each other */
 	struct sim_ring *ring;
 	struct sim_votes votes;
@@ -296,6 +306,10 @@ struct sim {
 	bool splits; /* a run with long splits in which every side has quorum */
 	bool batches; /* a run in which csvfs sends LOCK_INODES, and csvlockd takes several messages at once */
 	bool restarts; /* a run in which csvfs often crashes and has a keeper */
+	bool maintenance; /* a run without any fault for which a running mount may be fenced */
+	bool rivals;	  /* a node has mounted while another side had quorum too, and may never hear of that */
+	unsigned detect_ms; /* corosync needs up to so long to form a new ring */
+	unsigned isolation_ms;
 	struct sim_node node[SIM_NODES];
 	struct sim_event *heap;
 	size_t nheap, capheap;
@@ -309,7 +323,7 @@ struct sim {
 	uint32_t stray_sender; /* of the last operation that was sent too late */
 	uint64_t stray_seq;    /* 0: none */
 	uint64_t stray_sum;
-	uint64_t steps, faults, grants, recoveries, evictions, restarted;
+	uint64_t steps, faults, grants, grants_beside, recoveries, evictions, restarted;
 	uint64_t views, joins; /* views formed; members of them, in all */
 	uint64_t form_msgs, form_bytes; /* START, HELLO and SNAPSHOT sent */
 	uint64_t rest_since; /* all is well since then; 0: it is not */
@@ -358,6 +372,8 @@ char *sim_run_split(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_coun
 char *sim_run_batches(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
 /* The same with crashes of csvfs that a successor takes over. */
 char *sim_run_restarts(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
+/* The same with nothing but cuts, restarts of corosync and csvlockd, and deaths. */
+char *sim_run_maintenance(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count);
 
 /* ---- faults.c ---- */
 void sim_boot_event(struct sim *s, uint64_t n, uint64_t b, void *data);
@@ -384,6 +400,7 @@ void sim_cpg_pump(struct sim *s, unsigned n);
 void sim_cpg_stall(struct sim *s);	       /* connectivity has changed; rings follow after a while */
 void sim_cpg_alone(struct sim *s, unsigned n); /* starts, or wakes: a ring of its own */
 void sim_cpg_down(struct sim *s, unsigned n);
+void sim_cpg_stop(struct sim *s, unsigned n); /* corosync ends, and tells the others first */
 void sim_cpg_free(struct sim *s);
 
 /* ---- quorum.c ---- */
@@ -439,6 +456,10 @@ void sim_fs_crash(struct sim *s, unsigned n);
 void sim_fs_crash_soon(struct sim *s, unsigned n); /* sometimes, in a run with restarts */
 void sim_restart_event(struct sim *s, uint64_t a, uint64_t b, void *data); /* one crash, and schedules the next */
 bool sim_fs_is_stale(struct sim_fs *fs, const struct csv_msg *msg);
+/* model_beat.c */
+void sim_beat_ping(struct sim *s, unsigned n, const struct csv_msg *msg);
+void sim_beat_tick(struct sim *s, unsigned n);
+bool sim_beat_awaited(const struct sim *s, unsigned n); /* its mounter waits for a mount that still beats */
 /* model_range.c */
 void sim_range_work(struct sim *s, unsigned n);
 void sim_range_result(struct sim *s, unsigned n, const struct csv_msg *msg);
@@ -446,6 +467,7 @@ void sim_range_give_back(struct sim *s, unsigned n); /* the delegation */
 /* model_recover.c */
 void sim_fs_order(struct sim *s, unsigned n, const struct csv_msg *msg);
 bool sim_fs_in_use(struct sim *s, unsigned n, const struct csv_msg *msg);
+bool sim_fs_confirmed(struct sim *s, unsigned n, const struct csv_msg *msg); /* false: it answers no CONFIRM */
 void sim_fs_orders_cut(struct sim *s, unsigned n);
 bool sim_fs_replays(const struct sim_fs *fs); /* a write of a replay is on its way */
 bool sim_fs_busy(const struct sim_fs *fs);

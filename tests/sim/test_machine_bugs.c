@@ -18,26 +18,26 @@
 
 /* X(name of lib/base/bug.h, a seed that finds it) */
 #define BUGS(X)                                                                                                        \
-	X(L1_GRANT_BEFORE_REPLAY, 28)                                                                                  \
-	X(F4_NO_RECOVERER_FENCE, 85)                                                                                   \
+	X(L1_GRANT_BEFORE_REPLAY, 1)                                                                                   \
+	X(F4_NO_RECOVERER_FENCE, 328)                                                                                  \
 	X(L5_EVICT_WITHOUT_QUORUM, 4)                                                                                  \
-	X(SEEN_NOT_AWAITED, 70)                                                                                        \
-	X(GRANT_TOLD_EARLY, 805)                                                                                       \
-	X(L1_GRANT_WITHOUT_QUORUM, 10)                                                                                 \
-	X(L1_STALE_VERDICT, 6)                                                                                         \
-	X(L1_OWN_VERDICT_IGNORED, 50)                                                                                  \
-	X(DENY_LOST, 1)                                                                                                \
-	X(L3_BACK_AFTER_FENCE, 96)                                                                                     \
-	X(L9_STALE_LINE_WINS, 5)                                                                                       \
-	X(L9_OVER_GOES_ON, 643)                                                                                        \
-	X(L9_NO_DOUBT, 333)                                                                                            \
-	X(LATE_OPS_LOST, 1)                                                                                            \
-	X(REPLAY_WITHOUT_FENCE, 4)                                                                                     \
-	X(J6_NOBODY_USES_IT, 678)                                                                                      \
-	X(DLM_TOLD_WHILE_FROZEN, 80)                                                                                   \
-	X(DLM_TOLD_EARLY, 3)                                                                                           \
-	X(DELEGATION_OVERTAKES, 1655)                                                                                  \
-	X(RANGES_OF_THE_DEAD, 2)
+	X(SEEN_NOT_AWAITED, 108)                                                                                       \
+	X(GRANT_TOLD_EARLY, 945)                                                                                       \
+	X(L1_GRANT_WITHOUT_QUORUM, 2)                                                                                  \
+	X(L1_STALE_VERDICT, 3)                                                                                         \
+	X(L1_OWN_VERDICT_IGNORED, 19)                                                                                  \
+	X(DENY_LOST, 3)                                                                                                \
+	X(L3_BACK_AFTER_FENCE, 316)                                                                                    \
+	X(L9_STALE_LINE_WINS, 3)                                                                                       \
+	X(L9_OVER_GOES_ON, 221)                                                                                        \
+	X(L9_NO_DOUBT, 284)                                                                                            \
+	X(LATE_OPS_LOST, 5)                                                                                            \
+	X(REPLAY_WITHOUT_FENCE, 3)                                                                                     \
+	X(J6_NOBODY_USES_IT, 5310)                                                                                     \
+	X(DLM_TOLD_WHILE_FROZEN, 46)                                                                                   \
+	X(DLM_TOLD_EARLY, 4)                                                                                           \
+	X(DELEGATION_OVERTAKES, 4372)                                                                                  \
+	X(RANGES_OF_THE_DEAD, 3)
 
 #ifdef CSV_BUGS
 static char *run_seed(uint64_t seed, uint64_t *tally, struct sim_count *count)

@@ -320,6 +320,7 @@ void sim_daemon_start(struct sim *s, unsigned n)
 
 	sim_quorum_nodes(s, &cfg);
 	cfg.reattach_ms = SIM_REATTACH_MS;
+	cfg.isolation_ms = s->isolation_ms;
 	cfg.restart_ms = SIM_RESTART_MS;
 	cfg.beat_ms = SIM_BEAT_MS;
 	cfg.evict_ms = SIM_EVICT_MS;
@@ -329,6 +330,8 @@ void sim_daemon_start(struct sim *s, unsigned n)
 	cfg.version_max = (uint8_t)(CSV_GROUP_VERSION + (cfg.boot >> 32 & 1));
 	if (s->quorum.mixed && cfg.boot >> 33 & 1)
 		cfg.version_max = CSV_GROUP_VERSION_MIN;
+	else if (nd->old_csvfs && cfg.boot >> 33 & 1)
+		cfg.version_max = CSV_GROUP_VERSION_HEARTBEATS - 1;
 	CSV_ASSERT(csv_machine_new(&cfg, &nd->m) == CSV_OK);
 	csv_machine_remember(nd->m, nd->memory, nd->nmemory);
 	nd->news = 0;
@@ -375,7 +378,7 @@ static void calm_event(struct sim *s, uint64_t a, uint64_t b, void *data)
 	sim_trace(s, "no more faults");
 	s->calm = true;
 	sim_heal(s);
-	if (s->nnodes > 2 && sim_chance(s, 30))
+	if (s->nnodes > 2 && !s->maintenance && sim_chance(s, 30))
 		sim_hang_for_good(s, (unsigned)sim_rand(s, s->nnodes));
 	if (s->seed % 8)
 		look_event(s, 0, 0, NULL);
@@ -390,6 +393,9 @@ static void shape_few(struct sim *s)
 	s->nnodes = shape < 2 ? 2 : shape < 7 ? 3 : shape < 9 ? 4 : 5;
 	s->nslots = 8;
 	s->hangs = sim_chance(s, 10);
+	s->detect_ms = sim_chance(s, 25) ? 1000 + (unsigned)sim_rand(s, 2 * SIM_REATTACH_MS) : 1000;
+	s->isolation_ms = sim_chance(s, 20) ? 0 : 500 + (unsigned)sim_rand(s, 3000);
+	s->node[0].old_csvfs = sim_chance(s, 15);
 	s->faults_end = 12000 * SIM_MS;
 	s->pace = 1;
 }
@@ -397,6 +403,7 @@ static void shape_few(struct sim *s)
 static void shape_many(struct sim *s)
 {
 	s->nnodes = s->nslots = 64;
+	s->detect_ms = s->isolation_ms = 1000;
 	s->faults_end = 8000 * SIM_MS;
 	s->pace = 16;
 }
@@ -420,11 +427,21 @@ static void shape_restarts(struct sim *s)
 	s->restarts = true;
 }
 
+/* No absence lasts as long as the wait for it, and a dead node must be recovered long before that ends. */
+static void shape_maintenance(struct sim *s)
+{
+	shape_few(s);
+	s->hangs = s->node[0].old_csvfs = false;
+	s->maintenance = true;
+	s->isolation_ms = 60000;
+}
+
 static void run(struct sim *s)
 {
 	s->lost = -1;
-	s->dlm.used = !s->splits && sim_chance(s, 40);
+	s->dlm.used = !s->splits && !s->maintenance && sim_chance(s, 40);
 	sim_quorum_shape(s);
+	s->quorum.mixed &= !s->maintenance;
 	sim_quorum_tick(s, 0, 0, NULL);
 	sim_dlm_init(s, sim_volume);
 	for (unsigned i = 0; i < s->nnodes; i++)
@@ -470,6 +487,7 @@ static void count_up(const struct sim *s, uint64_t *tally)
 {
 	tally[SIM_T_STEPS] += s->steps;
 	tally[SIM_T_GRANTS] += s->grants;
+	tally[SIM_T_GRANTS_BESIDE] += s->grants_beside;
 	tally[SIM_T_RECOVERIES] += s->recoveries;
 	tally[SIM_T_EVICTIONS] += s->evictions;
 	tally[SIM_T_RESTARTS] += s->restarted;
@@ -527,4 +545,9 @@ char *sim_run_batches(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_co
 char *sim_run_restarts(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count)
 {
 	return run_seed(seed, shape_restarts, trace, tally, count);
+}
+
+char *sim_run_maintenance(uint64_t seed, FILE *trace, uint64_t *tally, struct sim_count *count)
+{
+	return run_seed(seed, shape_maintenance, trace, tally, count);
 }

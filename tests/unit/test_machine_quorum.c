@@ -286,7 +286,7 @@ static void test_mixed_old_node_returns(void **state)
 	rig_group(&rig, 5, true);
 	rig_lock(&rig, 1, INODE(5), CSV_EX, 0);
 	verdict(5, true);
-	assert_int_equal(csv_machine_version(rig.m[0]), 9);
+	assert_int_equal(csv_machine_version(rig.m[0]), CSV_GROUP_VERSION);
 	assert_int_equal(rig_obey(&rig, 1, CSV_OK), 2);
 	assert_non_null(rig_take(&rig, 1, CSV_MSG_GRANT));
 	rig_restart(&rig, 2);

@@ -16,9 +16,10 @@ from .tgt import CtlTarget, RenamedTgtTarget, TgtTarget
 from .wait import wait_until
 
 MAX_NODES = 64  # as many as a volume has slots
-# corosync excludes a node that has stalled for 2.2 times this. A busy machine needs seconds, but a death should still be
-# noticed before csvlockd's timers of 5 s run out.
+# corosync excludes a node that has stalled for 2.2 times this, and a busy machine needs seconds.
 TOKEN_MS = 2000
+# For tests that cut a living node off to get it fenced, and would only wait for the default minute.
+SHORT_ISOLATION_MS = 1000
 TARGETS = {target.kind: target for target in (TgtTarget, LioTarget, RenamedTgtTarget, CtlTarget)}
 
 
@@ -43,6 +44,7 @@ class Cluster:
     # After a message the token rests when it has been round three times, and not thirty: three nodes share these processors.
     totem_options = {"crypto_model": "openssl", "crypto_cipher": "aes256", "crypto_hash": "sha256", "seqno_unchanged_const": 3}
     link_options = {}
+    isolation_ms = None  # of csvfs.conf, unless that file sets it; None: the default
     quorum_options = None  # corosync's whole quorum section; None: votequorum, with two_node for two nodes
 
     def __init__(self, name=None, nodes=3, lun_size="8G", luns=1, token_ms=TOKEN_MS, use_csvfs=True, target=None):
@@ -62,6 +64,11 @@ class Cluster:
     def leave_unencrypted(cls):
         """For many short tests, whose corosyncs then need less processor time. csvfs cannot tell, except in doctor."""
         cls.totem_options = {key: value for key, value in cls.totem_options.items() if not key.startswith("crypto")}
+
+    @classmethod
+    def shorten_isolation(cls):
+        """For many short tests. test_isolation.py and the soak keep the default."""
+        cls.isolation_ms = SHORT_ISOLATION_MS
 
     @classmethod
     def load(cls, name=None):
@@ -186,6 +193,7 @@ class Cluster:
         self.target.allow(*map(self.initiator, nodes))  # A node may have a new name.
         if self.use_csvfs:
             for node in nodes:
+                node.isolation_ms = self.isolation_ms
                 csvfs.begin_lockd(node)
             for node in nodes:
                 csvfs.wait_lockd(node)

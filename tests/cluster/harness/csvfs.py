@@ -33,6 +33,10 @@ def begin_lockd(node):
     """Start csvlockd on a node, unless it runs."""
     if node.pid_of("csvlockd"):
         return
+    conf = node.dir / "etc" / "csvfs.conf"
+    text = conf.read_text(encoding="utf-8") if conf.exists() else ""
+    if node.isolation_ms is not None and not re.search("^isolation_ms", text, re.MULTILINE):
+        conf.write_text(f"{text}\n[timeouts]\nisolation_ms = {node.isolation_ms}\n".lstrip(), encoding="utf-8")
     node.remove_file(_LOCKD_SOCKET)  # of a killed one; its presence is what we wait for
     node.spawn("csvlockd", [program(node, "csvlockd"), "--foreground"])
 

@@ -12,6 +12,7 @@ class Node(Box):
         self.number = number
         self.lock = None  # the engine that mounts ask for; None: csvfs chooses
         self.options = []  # more that mounts say with -o
+        self.isolation_ms = None  # added to csvfs.conf when csvlockd starts; None: the default
         self.bin = None  # folder of the csvfs that is started here, if it is not the usual one
         self.variables = {}  # more of the environment
 

@@ -112,6 +112,9 @@ class Bed:
         return [] if said.get("clean") else said.get("findings") or [said]
 
 
+Cluster.shorten_isolation()  # Each cut is meant to end in a fence.
+
+
 class Host(Bed):
     """Five nodes in namespaces of this host: two may die, and there is quorum still."""
 

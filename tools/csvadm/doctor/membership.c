@@ -141,6 +141,25 @@ static void check_dlm(struct csv_doctor *d)
 		csv_finding(d, CSV_FINE, "dlm", NULL, "the kernel's DLM is usable");
 }
 
+/* The DLM does not take a node back, so isolation_ms cannot help. */
+static void check_dlm_volumes(struct csv_doctor *d)
+{
+	const json_t *volume;
+	size_t i;
+
+	json_array_foreach(json_object_get(d->status, "volumes"), i, volume)
+	{
+		if (csv_json_is(volume, "engine", "dlm"))
+			csv_finding(
+			    d, CSV_WARNING, "dlm-isolation",
+			    "drain the node before you restart or upgrade corosync and give corosync a second "
+			    "link, or mount with lock=cpg on all nodes",
+			    "volume %s uses lock=dlm, so a restart of corosync or a short outage of the cluster "
+			    "network fences this node",
+			    csv_json_text(volume, "name"));
+	}
+}
+
 void csv_doctor_cluster(struct csv_doctor *d)
 {
 	const struct csv_corosync *live = &d->setup.live;
@@ -170,6 +189,7 @@ void csv_doctor_cluster(struct csv_doctor *d)
 		check_witness(d);
 		csv_doctor_facts(d);
 		check_dlm(d);
+		check_dlm_volumes(d);
 	}
 	check_lockd(d);
 }

@@ -1,0 +1,177 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A node that still reaches the LUN keeps its mount while it is out of the cluster, and the other nodes go on.
+
+corosync and csvfs have their default timeouts here.
+"""
+import contextlib
+import errno
+from pathlib import Path
+
+import pytest
+
+from agents import Agent, Recorder, errno_of
+from commands import adm, volume
+from conftest import run_cluster
+from daemons import kill_program
+from harness import Cluster, csvfs, faults
+from harness.instance import MOUNT_POINT
+from harness.wait import Strict
+
+MIB = 1 << 20
+WAIT_S = 60
+BEFORE_ISOLATION_ENDS_S = Strict(55)
+
+
+@pytest.fixture(scope="module")
+def file_cluster(request, instance_name):
+    """Its volume is small, so that a few MiB fill an allocation group."""
+    made = Cluster(instance_name, lun_size="1G", token_ms=None)
+    made.isolation_ms = None
+    made.format_options = ["--slots", "3"]
+    yield from run_cluster(request, made)
+
+
+def life(node):
+    found = volume(node)
+    return found["slot"], found["incarnation"]
+
+
+def wait_state(cluster, name, state, reason=""):
+    def reached():
+        found = volume(cluster.node(name))
+        return found.get("state") == state and reason in (found["reason"] or "")
+    cluster.wait_until(f"{name} to be {state}: {reason}", reached, WAIT_S)
+
+
+@contextlib.contextmanager
+def keeping_guests(cluster, folder, names):
+    """A guest on each of these nodes writes a thin image. None may see an error or lose a record, or be fenced."""
+    nodes = [cluster.node(name) for name in names]
+    before = [life(node) for node in nodes]
+    with contextlib.ExitStack() as stack:
+        guests = {}
+        for node in nodes:
+            node.run(["truncate", "-s", "64M", f"{folder}/{node.name}.img"])
+            guests[node.name] = stack.enter_context(Recorder(node, "image", f"{folder}/{node.name}.img"))
+            guests[node.name].wait_more(1)
+        yield guests
+        for node in nodes:
+            csvfs.wait_online(node)
+            guests[node.name].wait_more(2)
+        assert [life(node) for node in nodes] == before
+        with Agent(nodes[-1]) as reader:
+            for name, guest in guests.items():
+                assert reader.lost("image", f"{folder}/{name}.img", guest.acked()) == []
+
+
+# Safety rules: L3
+def test_corosync_restarts_on_one_node_after_another(cluster, place):
+    """The second restart does not wait for the first node's return, so quorum is lost too."""
+    with keeping_guests(cluster, place, ["n1", "n2", "n3"]) as guests:
+        faults.stop_corosync(cluster, "n1")
+        wait_state(cluster, "n2", "recovering", "node n1 (slot")
+        wait_state(cluster, "n2", "recovering", "is out of the cluster but reaches the LUN")
+        guests["n2"].wait_more(2)
+        faults.start_corosync(cluster, "n1")
+        for name in ("n2", "n3"):
+            faults.restart_corosync(cluster, name)
+
+
+# Safety rules: L13
+def test_other_nodes_get_the_locks_that_the_absent_one_lacks(cluster, place):
+    n1, n2 = cluster.node("n1"), cluster.node("n2")
+    with keeping_guests(cluster, place, ["n1", "n3"]) as guests, Agent(n2, BEFORE_ISOLATION_ENDS_S) as guest, \
+            Agent(n2) as rival:
+        guest.open("disk", f"{place}/thin.img", "O_RDWR|O_CREAT")
+        guest.ftruncate("disk", 512 * MIB)
+        n2.run(["touch", f"{place}/later.img"])
+        n1.run(["ls", "-l", place])  # n1 now caches the locks of that folder and of n2's images.
+        cluster.net_cut("n1")
+        wait_state(cluster, "n2", "recovering", "some locks wait for node n1")
+
+        assert guest.write_apart("disk", 0, 100, MIB) == [100, 0]  # Each takes a MiB, and a group has 16.
+        guest.fsync("disk")
+        guest.open("later", f"{place}/later.img", "O_RDWR")
+        guest.ofd_lock("later", "r", 100, 2)
+        guest.open("new", f"{place}/new.img", "O_RDWR|O_CREAT")
+        rival.begin("open", "disk", f"{place}/n1.img", "O_RDWR")
+        guests["n1"].wait_more(2)
+        assert volume(n1)["state"] == "no quorum"
+
+        cluster.net_heal("n1")
+        assert errno_of(rival.finish) == errno.EBUSY
+        with Agent(n1) as reader:
+            reader.open("disk", f"{place}/thin.img", "O_RDONLY")
+            assert reader.read_apart("disk", 0, 101, MIB) == "r" * 100 + "0"
+
+
+def test_last_link_returns_late(cluster, place):
+    with keeping_guests(cluster, place, ["n1", "n2", "n3"]):
+        for name in ("n1", "n2"):
+            cluster.net_cut(name)
+        for node in cluster.nodes:
+            wait_state(cluster, node.name, "no quorum")
+        cluster.net_heal("n2")
+        wait_state(cluster, "n3", "recovering", "is out of the cluster but reaches the LUN")
+        cluster.net_heal("n1")
+
+
+def test_csvlockd_restarts_while_another_node_dies(cluster, place):
+    """corosync orders nothing for longer than reattach_ms. The dead node is recovered without the wait for a living one."""
+    n1, n2 = cluster.node("n1"), cluster.node("n2")
+    log = Path(n2.dir / "csvlockd.log")
+    seen = log.stat().st_size
+    with keeping_guests(cluster, place, ["n1", "n2"]):
+        kill_program(n1, "csvlockd")
+        wait_state(cluster, "n2", "recovering", "node n1")
+        cluster.poweroff("n3")
+        csvfs.begin_lockd(n1)
+        csvfs.wait_lockd(n1)
+    assert b"(node n3) is out: its node has left the cluster, and its heartbeat on the LUN stood still" \
+        in log.read_bytes()[seen:]
+
+
+@pytest.mark.parametrize("free_slots", [True, False])
+def test_mounter_does_not_fence_the_only_mount(cluster, place, free_slots):
+    """Without a clean slot, a mounter would fence all others."""
+    n1, n2, n3 = cluster.nodes
+    with keeping_guests(cluster, place, ["n1"]):
+        if free_slots:
+            for node in (n2, n3):
+                adm(node, "umount", MOUNT_POINT)
+        faults.stop_corosync(cluster, "n1")
+        if not free_slots:
+            for node in (n2, n3):
+                node.kill()
+            cluster.power_on([n2, n3])
+        log = Path(n2.dir / ("csvlockd.log" if free_slots else "csvfs.log"))
+        seen = log.stat().st_size
+        mount = n2.popen(["csvadm", "mount", cluster.lun, MOUNT_POINT, "-o", csvfs.mount_options(n2)])
+        cluster.wait_until("n2 to notice n1's heartbeat",
+                           lambda: b"node n1 is out of the cluster but" in log.read_bytes()[seen:], WAIT_S)
+        faults.start_corosync(cluster, "n1")
+        assert mount.wait(2 * WAIT_S) == 0
+
+
+def test_wait_has_a_limit(cluster):
+    """The shortest setting of any node counts."""
+    n1, n2 = cluster.node("n1"), cluster.node("n2")
+    n2.run(["sh", "-c", "printf '[timeouts]\\nisolation_ms = 2000\\n' >/etc/csvfs/csvfs.conf"])
+    adm(n2, "node", "reload")
+    faults.stop_corosync(cluster, "n1")
+    cluster.wait_until("n1 to be fenced", lambda: volume(n1).get("state") == "fenced", BEFORE_ISOLATION_ENDS_S)
+    wait_state(cluster, "n1", "fenced", "out of the cluster for longer than isolation_ms")
+    csvfs.wait_online(n2)
+    n2.remove_file("/etc/csvfs/csvfs.conf")
+
+
+def test_two_nodes_with_quorum_each_do_not_duel(request, instance_name):
+    pair = Cluster(f"{instance_name}-pair", nodes=2, lun_size="2G")
+    pair.isolation_ms = None
+    with contextlib.contextmanager(run_cluster)(request, pair), keeping_guests(pair, MOUNT_POINT, ["n1", "n2"]) as guests:
+        pair.net_cut("n1")
+        for name, guest in guests.items():
+            wait_state(pair, name, "recovering", "no new locks; waits for")
+            wait_state(pair, name, "recovering", "is out of the cluster but reaches the LUN")
+            guest.wait_more(2)
+        pair.net_heal("n1")
