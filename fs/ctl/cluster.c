@@ -600,8 +600,10 @@ static void ranges(struct csv_mount *m, struct csv_ranges_cfg *cfg)
 	cfg->arg = link_of(m);
 }
 
-/* J8: in csvlockd's ordered view. A life that is out and not yet recovered may still have its lease. */
-/* Who is out is not alive: his lease may be taken, as soon as its lock can be had, which is after the replay. */
+/*
+ * J8: in csvlockd's ordered view.  The lease of a mount that is out may be taken as soon as its lock can be had, which is
+ * after the replay.  L13 grants locks before that, also that of a lease which a handoff has just given to a lost mount.
+ */
 static bool life_alive(void *arg, uint32_t slot, uint32_t incarnation)
 {
 	struct csv_link *l = link_of(arg);
@@ -610,7 +612,7 @@ static bool life_alive(void *arg, uint32_t slot, uint32_t incarnation)
 	if (slot >= CSV_SLOTS_MAX)
 		return false;
 	pthread_mutex_lock(&l->lock);
-	yes = l->view.live >> slot & 1 && l->view.incarnation[slot] == incarnation;
+	yes = (l->view.live | l->isolated) >> slot & 1 && l->view.incarnation[slot] == incarnation;
 	pthread_mutex_unlock(&l->lock);
 	return yes;
 }

@@ -46,6 +46,7 @@ static void on_view(struct csv_link *l, const struct csv_msg *msg)
 	pthread_mutex_lock(&l->lock);
 	l->view = msg->view;
 	l->viewed = true;
+	l->isolated = msg->view.out & (msg->view.partly_open ? UINT64_MAX : l->isolated);
 	pthread_cond_broadcast(&l->wake);
 	pthread_mutex_unlock(&l->lock);
 	csv_health_view(l->m, &msg->view);

@@ -57,6 +57,7 @@ struct csv_link {
 	bool counting;                    /* the adopter counts free blocks */
 	bool viewed;
 	struct csv_msg_view view;         /* csvlockd's latest */
+	uint64_t isolated;                /* bit n: locks were granted while slot n was out, and it still is (L13) */
 	uint64_t seq;                     /* of our requests */
 	struct csv_list calls;            /* csv_link_call() that wait for their answer */
 	bool has_slot_lock;

@@ -117,7 +117,7 @@ def test_last_link_returns_late(cluster, place):
 
 
 def test_csvlockd_restarts_while_another_node_dies(cluster, place):
-    """corosync orders nothing for longer than reattach_ms. The dead node is recovered without the wait for a living one."""
+    """corosync orders nothing for longer than reattach_ms. Nobody waits for the dead node."""
     n1, n2 = cluster.node("n1"), cluster.node("n2")
     log = Path(n2.dir / "csvlockd.log")
     seen = log.stat().st_size
@@ -168,7 +168,8 @@ def test_wait_has_a_limit(cluster):
 def test_two_nodes_with_quorum_each_do_not_duel(request, instance_name):
     pair = Cluster(f"{instance_name}-pair", nodes=2, lun_size="2G")
     pair.isolation_ms = None
-    with contextlib.contextmanager(run_cluster)(request, pair), keeping_guests(pair, MOUNT_POINT, ["n1", "n2"]) as guests:
+    with contextlib.contextmanager(run_cluster)(request, pair), \
+            keeping_guests(pair, MOUNT_POINT, ["n1", "n2"]) as guests:
         pair.net_cut("n1")
         for name, guest in guests.items():
             wait_state(pair, name, "recovering", "no new locks; waits for")
