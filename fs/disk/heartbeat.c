@@ -55,7 +55,7 @@ enum csv_err csv_beat_write(struct csv_bdev *dev, const struct csv_super *sb, ui
 		d->wanted[i] = csv_le64_of(beat->wanted[i]);
 	memcpy(d->filter, &beat->filter, sizeof(d->filter));
 	csv_block_seal(d, CSV_BEAT_BLOCK(slot));
-	err = csv_bdev_write(dev, (uint64_t)CSV_BEAT_BLOCK(slot) << CSV_BLOCK_SHIFT, d, sizeof(*d), 0);
+	err = csv_bdev_write(dev, (uint64_t)CSV_BEAT_BLOCK(slot) << CSV_BLOCK_SHIFT, d, sizeof(*d), CSV_IO_TRANSIENT);
 	free(d);
 	return err;
 }

@@ -38,6 +38,7 @@ enum csv_io_op {
 #define CSV_IO_FUA 1u /* write: durable when done; the device emulates it by a flush if it lacks DPOFUA */
 #define CSV_IO_PATIENT 2u /* of the synchronous helpers: does not take LUNFULL for an answer (csv_bdev_on_full) */
 #define CSV_IO_UNSTABLE 4u /* write: its memory may change in flight, so bdev_keep.h sends its copy instead */
+#define CSV_IO_TRANSIENT 8u /* write: no part of the volume, and may be lost, so bdev_keep.h neither keeps nor counts it */
 
 struct csv_io {
 	enum csv_io_op op;

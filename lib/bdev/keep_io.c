@@ -304,6 +304,10 @@ void keep_submit(struct csv_bdev *dev, struct csv_io *io)
 	size_t pages = io->op == CSV_IO_WRITE ? keep_store_need(io) : 0;
 	struct keep_req *req;
 
+	if (err == CSV_OK && io->op == CSV_IO_WRITE && io->flags & CSV_IO_TRANSIENT) {
+		csv_bdev_submit(k->below, io);
+		return;
+	}
 	/* resend() sets `lost` before the generation. */
 	if (err == CSV_OK && io->op == CSV_IO_READ && !cache_lost(k) && !k->lost &&
 	    !keep_store_may_have(&k->store, io)) {
