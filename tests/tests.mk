@@ -172,7 +172,7 @@ run-suites:
 	@tests/run $(foreach suite,$(WANTED),$(PARTS_$(suite)))
 
 # What a release must pass beyond .ci/run. PARTS=... selects some of it.
-RELEASE_PARTS := slow-cluster compat lio-demo lab matrix lab-matrix lab-install soak-short lab-soak-short
+RELEASE_PARTS := slow-cluster compat lio-demo lab matrix lab-matrix lab-install lab-maintenance soak-short lab-soak-short
 release-check:
 	@$(if $(filter-out $(RELEASE_PARTS),$(PARTS)),$(error release-check has no part named \
 		$(filter-out $(RELEASE_PARTS),$(PARTS)); choose from: $(RELEASE_PARTS)))
@@ -199,7 +199,7 @@ reseed: setup-check-rest
 
 # Linux guests verify their disks under random faults, for an hour or for DURATION seconds.
 soak: setup-soak
-	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest $(BUILD)/bin/lun-witness
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest $(BUILD)/bin/lun-witness $(TARGET_LIBS)
 	@$(if $(SANITIZER),$(STRICT) VARIANT='$(SANITIZER)' all)
 	@tests/soak/run $(if $(SANITIZER),--sanitizer '$(SANITIZER)') $(if $(DURATION),--seconds '$(DURATION)') $(if $(SEED),--seed '$(SEED)') $(if $(FAULTS),--faults '$(FAULTS)') \
 		$(if $(filter-out 0,$(PAIRS)),--pairs)
@@ -261,7 +261,11 @@ lab-demo: setup-lab
 # Machines with systemd install the package and follow docs/INSTALL.md.
 lab-install: setup-lab-install
 	@tests/install/run --release $(or $(RELEASE),bookworm) --lock $(or $(LOCK),cpg) --nodes $(or $(NODES),3) \
-		$(if $(LIBVIRT),--libvirt) $(if $(KEEP),--keep)
+		$(if $(LIBVIRT),--libvirt) $(if $(MAINTENANCE),--maintenance) $(if $(KEEP),--keep)
+
+.PHONY: lab-maintenance
+lab-maintenance:
+	@$(MAKE) --no-print-directory lab-install MAINTENANCE=1
 
 # csvfs, the last release, GFS2 and OCFS2 side by side on those machines. ARGS go to tests/lab/bench.
 lab-bench: setup-bench
@@ -342,6 +346,13 @@ bench-failover: setup-soak
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest
 	@tests/bench/failover $(ARGS)
 
+# The pauses of writers in each outage that all nodes live through, and the time from a death to the next writer.
+.PHONY: bench-pauses
+bench-pauses: setup-soak
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(TARGET_LIBS)
+	@tests/bench/pauses $(ARGS)
+	@tests/bench/failover --writer --rounds 3 --release $(or $(RELEASE),0.3.0)
+
 # What it costs to move a VM's disks, and where the time goes.
 bench-handoff: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
@@ -384,6 +395,7 @@ help::
 	@echo "make lab-demo     a VM inside those machines moves between them, and one of them dies"
 	@echo "make lab-soak     pairs of faults on those machines, with dm-multipath: DURATION=3600 (seconds) SEED=n TARGET=lio|tgt"
 	@echo "make lab-install  machines with systemd follow the install guide: RELEASE=bookworm|trixie LOCK=cpg|dlm"
+	@echo "make lab-maintenance  on such machines, each package is restarted and installed again while guests write"
 	@echo "make lab-bench    csvfs, the last release, GFS2 and OCFS2 side by side on those machines"
 	@echo "make matrix       who dies, in the middle of what: all of it, and what each costs; lab-matrix: on virtual machines"
 	@echo "make split        a cluster of two nodes, split N=100 times: one goes on"
@@ -395,6 +407,7 @@ help::
 	@echo "make bench-views  VHD and VHDX through their raw view, beside a raw image and QEMU's own drivers"
 	@echo "make bench-redirect the pauses when a storage cable is pulled and plugged in, and throughput through a relay"
 	@echo "make bench-failover how long Pacemaker takes to restart the VM of a dead node"
+	@echo "make bench-pauses how long writers pause in each kind of outage, with default timeouts"
 	@echo "make bench-handoff what it costs to move 1, 4, 16 disks to another node, and a VM with them"
 	@echo "make bench-leases the storage step of a migration, csvfs and sanlock side by side; lab-leases: on virtual machines"
 	@echo "make model        random operations on two mounts, each compared with a model: OPS=200000 SEED=n"

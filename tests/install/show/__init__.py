@@ -16,6 +16,9 @@ migrates as an ordinary user under AppArmor, takes a snapshot, is saved and rest
 Debian 13 that scenario can fail at the reboot, because libvirtd 11.3 can crash in `virEventThreadStop` if it is stopped
 just as a guest is killed.
 
+With `MAINTENANCE=1`, each package of the nodes is restarted and installed again under writing guests instead
+(maintenance.py).
+
 The package is built in a root of that release. The nodes differ from a fresh installation in these ways:
 
 - The package's dependencies are installed already, and so is libvirt for `LIBVIRT=1`. A directory replaces the

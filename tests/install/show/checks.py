@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """What must be true of a node: the claims of docs/BOOT.md."""
+import json
 import re
 
 from harness import wait_until
@@ -18,6 +19,15 @@ def mounts_by_itself(node: Host) -> None:
     wait_until(f"{node.name} to mount {MOUNT}", lambda: mount_state(node) == "active", PATIENCE_S, every=3,
                dead=lambda: mount_state(node) == "failed" and node.ask("journalctl -b -n 30"))
     node.transcript.write(f"ok: {node.name} has mounted {MOUNT} by itself")
+
+
+def wait_online(node: Host) -> None:
+    def states() -> list[str]:
+        said = node.run(["csvadm", "--json", "status"], check=False).stdout
+        return [volume["state"] for volume in json.loads(said or "{}").get("volumes", [])]
+
+    wait_until(f"the volume to be online on {node.name}", lambda: states() == ["online"], PATIENCE_S, every=3,
+               dead=lambda: {"fenced", "failed"} & set(states()) and node.ask("csvadm status || true"))
 
 
 def healthy(node: Host, lock: str) -> None:

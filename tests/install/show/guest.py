@@ -33,9 +33,9 @@ def acknowledged(node: Host, name: str) -> int:
     return max(map(int, re.findall(r"^R (\d+) 0", serial_log(node, name), re.M)), default=-1)
 
 
-def check_writes(node: Host, name: str) -> int:
+def check_writes(node: Host, name: str, more: int = MORE_RECORDS) -> int:
     """Waits for more records, and returns the last one's number."""
-    goal = acknowledged(node, name) + MORE_RECORDS
+    goal = acknowledged(node, name) + more
     wait_until(f"{name} to write on {node.name}", lambda: acknowledged(node, name) >= goal, PATIENCE_S, every=2)
     node.transcript.write(f"ok: {name} keeps writing on {node.name}, and has passed record {goal}")
     return goal

@@ -21,13 +21,17 @@ DOMAIN = """<domain type='qemu'>
 """
 
 
+def upload_domain(site: Site) -> None:
+    disk = guide.listing(LIBVIRT, "web1.qcow2'/>")
+    (site.state / "web1.xml").write_text(DOMAIN.format(disk=disk), encoding="utf-8")
+    site.node("n1").upload(site.state / "web1.xml")
+
+
 def set_up_libvirt(site: Site, lock: str) -> None:
     """Follow docs/LIBVIRT.md"""
     n1, n2 = site.nodes[:2]
     n2.type(f"csvadm vm stop web1 --force && rm -r {MOUNT}/vms/web1")
-    disk = guide.listing(LIBVIRT, "web1.qcow2'/>")
-    (site.state / "web1.xml").write_text(DOMAIN.format(disk=disk), encoding="utf-8")
-    n1.upload(site.state / "web1.xml")
+    upload_domain(site)
     steps.follow(site, guide.blocks(LIBVIRT, [node.name for node in site.nodes], {n1.image.parent.name}))
 
 

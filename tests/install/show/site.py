@@ -15,6 +15,7 @@ from .transcript import Transcript
 
 BUILD = ROOT / "build" / "install"
 PORTAL = "10.0.1.200"
+SECOND_PORTAL = "10.0.1.201"
 IQN = "iqn.2026-01.org.example:vms"
 LUN = f"iscsi://{PORTAL}/{IQN}/1"
 MOUNT = "/csv/vol1"
@@ -111,7 +112,8 @@ class Site(Cluster):
 
     def build(self) -> None:
         super().build()
-        fabric.batch(self.instance.netns(fabric.TARGET), [f"address add {PORTAL}/24 dev stor0"])
+        fabric.batch(self.instance.netns(fabric.TARGET),
+                     [f"address add {portal}/24 dev stor0" for portal in (PORTAL, SECOND_PORTAL)])
 
     def power_on(self, nodes: list[Host]) -> None:
         for node in nodes:

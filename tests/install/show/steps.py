@@ -23,12 +23,17 @@ def follow(site: Site, blocks: list[guide.Block]) -> None:
                           f" typed ({', '.join(f'{count} on {name}' for name, count in counts.items())})")
 
 
-def install(site: Site, lock: str) -> None:
-    """Follow docs/INSTALL.md"""
+def upload(site: Site) -> None:
+    """The packages and the disk image that the guide asks for."""
     for node in site.nodes:
         for package in node.image.with_name("deb").glob("*.deb"):
             node.upload(package)
     site.node("n1").upload(guest.make_image(site.state))
+
+
+def install(site: Site, lock: str) -> None:
+    """Follow docs/INSTALL.md"""
+    upload(site)
     follow(site, guide.blocks(INSTALL, [node.name for node in site.nodes], {lock}))
 
 
