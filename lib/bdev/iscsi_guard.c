@@ -201,7 +201,8 @@ void csv_iscsi_resume(struct iscsi_dev *d)
 	char text[96];
 
 	snprintf(text, sizeof(text), "session is back after %.1f s", (double)(csv_mono_ms() - d->lost_ms) / 1000);
-	d->on_trial = d->direct_works = false;
+	d->on_trial = false;
+	d->direct_works = false;
 	csv_guard_resume(&d->guard, d->route.relayed ? d->route.relay.node : NULL, text, csv_mono_ms());
 	if (d->route.relayed)
 		csv_iscsi_start_prober(d);
@@ -217,7 +218,8 @@ static bool settle(struct iscsi_dev *d, enum csv_guard_outcome v, bool in_vain)
 
 	if (state != CSV_PATH_ONLINE)
 		return state != CSV_PATH_PAUSED;
-	d->check = d->direct_works = false;
+	d->check = false;
+	d->direct_works = false;
 	csv_iscsi_open_gate(d);
 	d->on_trial = csv_iscsi_stuck(d) != NULL;
 	if (!d->on_trial)
