@@ -43,7 +43,8 @@ void csv_heartbeat_ping(struct csv_link *l, struct csv_msg *msg)
 {
 	struct csv_heartbeat *h = &l->heartbeat;
 
-	if (!msg->ping.of_group)
+	/* After a rollback, csvlockd's plain ping replaces the group's last one.  Else its silence would never end. */
+	if (!msg->ping.of_group && msg->ping.watching)
 		return;
 	msg->ping.watching = 1;
 	pthread_mutex_lock(&l->lock);

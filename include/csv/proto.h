@@ -166,7 +166,7 @@ struct csv_msg_lock {
 	uint32_t waiting;           /* LOCK_ITEM: 1: waits, 0: holds */
 	char holder_node[64];
 };
-/* Why a mount is fenced.  X(number, name, text).  The numbers are stored on the LUN. */
+/* Why a mount is fenced.  X(number, name, text).  The numbers travel between nodes. */
 #define CSV_OUT_LIST(X) \
 	X(0, UNKNOWN, "the reason is not known") \
 	X(1, LEFT, "its node has left the cluster") \
@@ -210,7 +210,7 @@ struct csv_msg_view {
 };
 struct csv_msg_ping {
 	uint32_t of_group;          /* 1: the group orders messages, and the rest is valid; 0: the watchdog asks */
-	uint32_t watching;          /* F -> L: 1: this csvfs reads heartbeats */
+	uint32_t watching;          /* in the watchdog's, and in the answer to the group's: 1: the sender knows heartbeats */
 	uint64_t view;              /* its name; 0: there is none with quorum */
 	uint64_t lost;              /* bit n: slot n is lost, and may come back */
 	uint32_t isolation_ms;      /* 0: heartbeats are turned off */

@@ -61,7 +61,7 @@ static void look(struct csv_peer *fs)
 	else if (conf->watchdog_ms && fs->silent_ms >= conf->watchdog_ms && holds_handoff_up(fs))
 		put_down(fs, ", and a handoff needs it");
 	else
-		csv_peer_send(fs, &(struct csv_msg){ .type = CSV_MSG_PING });
+		csv_peer_send(fs, &(struct csv_msg){ .type = CSV_MSG_PING, .ping.watching = 1 });
 }
 
 /* One that has answered the last PING need not be looked up. */
