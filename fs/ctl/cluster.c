@@ -601,8 +601,9 @@ static void ranges(struct csv_mount *m, struct csv_ranges_cfg *cfg)
 }
 
 /*
- * J8: in csvlockd's ordered view.  The lease of a mount that is out may be taken as soon as its lock can be had, which is
- * after the replay.  L13 grants locks before that, also that of a lease which a handoff has just given to a lost mount.
+ * J8: in csvlockd's ordered view.  The lease of a mount that is out may be taken as soon as its lock can be had, which
+ * is after the replay.  L13 grants locks before that, also that of a lease which a handoff has just given to a lost
+ * mount.
  */
 static bool life_alive(void *arg, uint32_t slot, uint32_t incarnation)
 {
