@@ -334,6 +334,8 @@ static bool home_due(struct csv_journal *j)
 	bool idle = j->running->n == 0 && now - j->last_commit_ns > interval;
 	bool late = j->unhomed_ns && now - j->unhomed_ns > 2 * interval;
 
+	if (csv_fs_state(j->fs) != CSV_OK)
+		return false;
 	return j->want_home || (interval && !csv_list_empty(&j->log) && (idle || late));
 }
 
@@ -357,7 +359,7 @@ void *csv_home_main(void *arg)
 			j->unhomed_ns = 0;
 		stop = j->stop;
 		pthread_mutex_unlock(&j->mutex);
-		if (due && !stop && csv_fs_state(j->fs) == CSV_OK)
+		if (due && !stop)
 			home(j, NULL, 0);
 		if (!stop)
 			csv_stamp_tick(j);

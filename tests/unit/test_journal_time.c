@@ -61,6 +61,33 @@ static void test_never_idle(void **state)
 	assert_int_equal(core_home_value(c, a), 1);
 }
 
+static _Atomic unsigned clock_reads;
+
+static uint64_t read_clock(struct csv_env *env)
+{
+	clock_reads++;
+	return csv_env_system()->mono_ns(csv_env_system());
+}
+
+/* A committed block can never go home then, and a fenced mount may stay for days. */
+static void test_threads_sleep_when_the_volume_is_out(void **state)
+{
+	static struct csv_env counting;
+	struct core *c = *state;
+
+	counting = *csv_env_system();
+	counting.mono_ns = read_clock;
+	core_close(c);
+	assert_ok(csv_fs_open(&c->fs, c->dev, &counting, false, 0, c->incarnation, NULL));
+	assert_ok(csv_journal_commit(&c->fs, core_block_set(c, core_block_new(c), 1)));
+	csv_fs_withdraw(&c->fs, CSV_FENCED, "the test fences it");
+	csv_journal_set_interval(&c->fs, 30);
+	clock_reads = 0;
+	usleep(1300000); /* the home thread looks once a second */
+	assert_in_range(clock_reads, 1, 1000);
+	core_restart(c);
+}
+
 #define TEST(fn) cmocka_unit_test_setup_teardown(fn, setup, teardown)
 
 int main(void)
@@ -68,6 +95,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(test_idle),
 		TEST(test_never_idle),
+		TEST(test_threads_sleep_when_the_volume_is_out),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
