@@ -139,6 +139,12 @@ static void submit_unlock(struct csv_machine *m, const struct csv_local *c, stru
 	csv_send_submit(m, &w);
 }
 
+void csv_local_request_again(struct csv_machine *m, struct csv_local *c, const struct csv_hold *h)
+{
+	submit_unlock(m, c, h->res, CSV_NL);
+	submit_lock(m, c, h);
+}
+
 void csv_local_unlock(struct csv_machine *m, struct csv_local *c, struct csv_hold *h, enum csv_mode mode)
 {
 	if (csv_dlm_routed(c, h->res))

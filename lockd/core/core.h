@@ -468,6 +468,8 @@ void csv_slot_submit(struct csv_machine *m, const uint8_t *uuid, enum csv_group_
 		     uint64_t seq);
 /* Says again what it has asked for and was not answered. */
 void csv_local_resubmit(struct csv_machine *m, struct csv_local *c);
+/* Gives back a grant that the csvfs has not been told, and repeats its request. */
+void csv_local_request_again(struct csv_machine *m, struct csv_local *c, const struct csv_hold *h);
 
 /* ---- local.c: what we know of them, and telling them ---- */
 struct csv_local *csv_local_by_id(struct csv_machine *m, uint64_t id);

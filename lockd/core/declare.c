@@ -97,6 +97,9 @@ bool csv_apply_reattach(struct csv_machine *m, uint32_t sender, struct csv_space
 	p->client = client;
 	s = &sp->slot[slot];
 	m->view_dirty = true;
+	/* The nodes with quorum may have taken mounts in that this state has never heard of. */
+	if (!m->quorate && m->version >= CSV_GROUP_VERSION_HEARTBEATS)
+		csv_space_doubt(sp);
 	if (fits && !sp->verified)
 		csv_mount_forget_earlier(m, sp, slot, now.incarnation);
 	if (!fits || (engine == CSV_ENGINE_DLM && csv_is_expelled(&m->state, sender)) ||

@@ -12,6 +12,9 @@
  * view.  Had the grant been delivered behind a hole, that message would have been sent on the next ring, and a CONF
  * would have come first.  Any operation does as such a message; if none is on its way, SYNC is sent.  What a CONF
  * overtakes stays granted in the state, which all survivors share, and is told after the thaw, in the same way.
+ *
+ * The absent mount may return with that lock, and would be fenced for the conflict (declare.c).  So a grant that has to
+ * wait for the thaw is given back and requested again.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -94,16 +97,28 @@ static bool may_renew(struct csv_machine *m, const struct csv_space *sp, const s
 	       (csv_res_mounting(res_of(msg).type) && csv_space_deserted(sp));
 }
 
-/* Of an older view: counts as decided anew once its volume may grant it. */
-static void renew(struct csv_machine *m, struct pending *p)
+static bool request_again(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
+{
+	const struct csv_hold *h = msg->type == CSV_MSG_GRANT ? csv_hold_find(c, res_of(msg)) : NULL;
+
+	if (!h || h->want == CSV_NL || h->seq != msg->seq || csv_res_mounting(h->res.type) ||
+	    c->phase != CSV_LOCAL_ATTACHED || m->version < CSV_GROUP_VERSION_HEARTBEATS)
+		return false;
+	csv_local_request_again(m, c, h);
+	return true;
+}
+
+/* Of an older view: counts as decided anew once its volume may grant it.  False: it has been given back. */
+static bool renew(struct csv_machine *m, struct pending *p)
 {
 	struct csv_local *c = csv_local_by_id(m, p->client);
 	const struct csv_space *sp = c ? csv_space_find(&m->state, c->uuid) : NULL;
 
 	if (sp && !may_renew(m, sp, &p->msg))
-		return;
+		return !request_again(m, c, &p->msg);
 	p->vid = m->state.vid;
 	p->pos = m->applied;
+	return true;
 }
 
 static void drop(struct pending *p)
@@ -140,10 +155,10 @@ void csv_pending_run(struct csv_machine *m, bool may_sync)
 	if (m->phase != CSV_PHASE_FORMED)
 		return;
 	csv_list_each_safe(struct pending, p, &m->pending, link) {
-		if (p->vid != m->state.vid)
-			renew(m, p);
-		if (p->vid != m->state.vid || (p->msg.type == CSV_MSG_GRANT && !csv_quorum_confirmed(m)) ||
-		    (kept && is_behind(m, p))) {
+		if (p->vid != m->state.vid && !renew(m, p)) {
+			drop(p);
+		} else if (p->vid != m->state.vid || (p->msg.type == CSV_MSG_GRANT && !csv_quorum_confirmed(m)) ||
+			   (kept && is_behind(m, p))) {
 			kept = true;
 		} else if (m->alone || p->pos < m->confirmed || CSV_BUG(GRANT_TOLD_EARLY)) {
 			tell(m, p);

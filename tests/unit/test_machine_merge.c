@@ -348,6 +348,32 @@ static void test_lost_downgrade_is_declared_last(void **state)
 	lose_downgrade(false);
 }
 
+/* ---- a living mount returns ---- */
+
+/* Node 3's request has reached nobody else, so the others have given the same lock to node 1, and not told it yet. */
+static void test_grant_behind_a_hole_gives_way(void **state)
+{
+	struct csv_res res = csv_res(CSV_RES_INODE, 77);
+	struct csv_msg request = { .type = CSV_MSG_LOCK,
+				   .lock = { .res_type = res.type, .res_id = 77, .mode = CSV_EX } };
+
+	rig.group[0] = rig.group[1] = 3;
+	rig.group[2] = 4;
+	rig_lock(&rig, 3, res, CSV_EX, 0);
+	assert_non_null(rig_take(&rig, 3, CSV_MSG_GRANT));
+	rig_record_unconfirmed(&rig, 1, &request);
+	rig_group(&rig, 3, false);
+	rig_group(&rig, 4, false);
+	rig_settle(&rig);
+	rig_group(&rig, ALL, false);
+	rig_settle(&rig);
+	assert_null(rig_take(&rig, 3, CSV_MSG_FENCED));
+	assert_null(rig_take(&rig, 1, CSV_MSG_GRANT));
+	assert_non_null(rig_take(&rig, 3, CSV_MSG_BAST));
+	rig_unlock(&rig, 3, res, CSV_NL);
+	assert_int_equal(rig_take(&rig, 1, CSV_MSG_GRANT)->seq, request.seq);
+}
+
 #define TEST(f) cmocka_unit_test_setup_teardown(f, open_three, close_rig)
 int main(void)
 {
@@ -366,6 +392,7 @@ int main(void)
 		TEST(test_loser_takes_no_range),
 		TEST(test_lost_downgrade_is_declared_first),
 		TEST(test_lost_downgrade_is_declared_last),
+		TEST(test_grant_behind_a_hole_gives_way),
 	};
 
 	return cmocka_run_group_tests_name("an outdated state after a merge", tests, NULL, NULL);
