@@ -3,7 +3,7 @@
  * The mount in a cluster, step by step; who crashes after any of them leaves a state that the next mounter mends:
  *
  *	1. csvlockd: connected, same cluster, quorum; `mount` EX: one node at a time from here on; `volume` PR: nobody
- *	   has frozen it; no other cluster of the same name has it mounted (foreign.c)
+ *	   has frozen it; no other cluster of the same name has it mounted (foreign.c), nor the other side of a split
  *	2. a slot that is clean on disk and that nobody has in csvlockd's ordered view (J8).  If there is none and
  *	   nobody lives, any slot: it is recovered after 3
  *	3. our key of the slot's next incarnation registered, reservation of type 7 made sure of (F1): from here on
@@ -131,7 +131,7 @@ static bool nobody_out(const struct csv_msg_view *v, void *arg)
 }
 
 /* Whoever has a key may have lost his csvlockd only, and is given the time to declare himself. */
-static enum csv_err is_deserted(struct csv_mount *m, bool *yes)
+static enum csv_err is_deserted(struct csv_mount *m, bool *yes, struct csv_why *why)
 {
 	struct csv_link *l = link_of(m);
 	struct csv_pr_status st;
@@ -147,9 +147,10 @@ static enum csv_err is_deserted(struct csv_mount *m, bool *yes)
 		return err;
 	if (st.nkeys) {
 		csv_info("no slot is clean; waiting whether a mount comes back to csvlockd");
-		err = m->opts.takeover ? CSV_OK : csv_heartbeat_await(l);
-		if (!err)
-			err = csv_link_wait_view(l, somebody_lives, NULL, CSV_FS_RETURN_MS);
+		err = m->opts.takeover ? CSV_OK : csv_heartbeat_await(l, CSV_AWAIT_ALL, why);
+		if (err)
+			return err;
+		err = csv_link_wait_view(l, somebody_lives, NULL, CSV_FS_RETURN_MS);
 	}
 	*yes = !st.nkeys || err == CSV_TIMEOUT;
 	return err == CSV_TIMEOUT ? CSV_OK : err;
@@ -192,7 +193,7 @@ static enum csv_err recover_dirty(struct csv_link *l, struct csv_why *why)
 static enum csv_err none_clean(struct csv_mount *m, struct choice *c, struct csv_why *why)
 {
 	struct csv_link *l = link_of(m);
-	enum csv_err err = is_deserted(m, &c->deserted);
+	enum csv_err err = is_deserted(m, &c->deserted, why);
 
 	if (err || c->deserted)
 		return err ? err : look_for_slot(m, true, c, why);
@@ -439,6 +440,8 @@ static enum csv_err join_steps(struct csv_mount *m, struct csv_why *why)
 		err = take_volume(m, why);
 	if (!err)
 		err = csv_link_refuse_foreign(l, why);
+	if (!err && l->minority_rank && !m->opts.takeover)
+		err = csv_heartbeat_await(l, CSV_AWAIT_RIVALS, why);
 	if (!err)
 		err = take_slot(m, why);
 	if (!err)

@@ -84,18 +84,7 @@ void csv_mount_mark_fenced(struct csv_mount *m, struct csv_slot *s, uint32_t by_
 /* csvlockd's log describes the slot.  Where that would puzzle a reader on the fenced node, this says more. */
 const char *csv_fence_reason_text(uint32_t reason)
 {
-	switch (reason) {
-	case CSV_OUT_UNKNOWN:
-		return "";
-	case CSV_OUT_REQUESTED:
-		return "csvadm node fence, Pacemaker or the DLM requested it";
-	case CSV_OUT_GONE:
-		return "its csvfs has died, or has given the volume up";
-	case CSV_OUT_UNCLEAN:
-		return "its slot was in use, but the cluster knew no such mount";
-	default:
-		return csv_out_reason_text(reason);
-	}
+	return reason == CSV_OUT_UNKNOWN ? "" : csv_out_reason_text(reason);
 }
 
 /* Steps 1 and 4. */

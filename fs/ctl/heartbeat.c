@@ -36,6 +36,7 @@ struct round {
 	uint32_t slots;
 	struct csv_beat beat[CSV_SLOTS_MAX], own;
 	unsigned nwanted;
+	uint64_t quorate; /* a mounter's: bit n: slot n may have had quorum at one of the readings */
 	enum csv_err err; /* of the last round */
 };
 
@@ -55,6 +56,11 @@ void csv_heartbeat_ping(struct csv_link *l, struct csv_msg *msg)
 	pthread_mutex_unlock(&l->lock);
 }
 
+static struct csv_liveness_limits limits_of(const struct csv_mount *m, unsigned detect_ms)
+{
+	return csv_liveness_limits(detect_ms, csv_bdev_fence_wait(m->dev, m->opts.fence_wait_ms));
+}
+
 /* ---- one round ---- */
 
 static enum csv_err read_all(struct round *r, struct csv_liveness *watch)
@@ -69,7 +75,7 @@ static enum csv_err read_all(struct round *r, struct csv_liveness *watch)
 	TRY(csv_beats_read(m->dev, &m->sb, r->slots, r->beat));
 	csv_liveness_round(watch, &r->limits, csv_mono_ms());
 	for (uint32_t i = 0; i < r->slots; i++)
-		csv_liveness_note(watch, i, r->beat[i].incarnation, r->beat[i].count);
+		csv_liveness_note(watch, &r->limits, i, &r->beat[i]);
 	return CSV_OK;
 }
 
@@ -185,7 +191,7 @@ static void *beat(void *arg)
 		/* A mounter finds mounts that were lost long ago.  While the link is lost, a WELCOME may be arriving.
 		 */
 		if (!l->lost)
-			r->limits = csv_liveness_limits(l->cache_up ? l->welcome.detect_ms : 0);
+			r->limits = limits_of(l->m, l->cache_up ? l->welcome.detect_ms : 0);
 		r->cut_off = l->lost || !l->viewed || !l->view.quorate;
 		silent = h->watch.heard_ms + r->limits.silence_ms;
 		if (h->paused || !csv_liveness_beats(&h->watch, &r->limits, r->cut_off, now)) {
@@ -220,7 +226,7 @@ void csv_heartbeat_start(struct csv_link *l)
 	r = calloc(1, sizeof(*r));
 	CSV_ASSERT(r);
 	r->l = l;
-	r->limits = csv_liveness_limits(l->welcome.detect_ms);
+	r->limits = limits_of(l->m, l->welcome.detect_ms);
 	l->heartbeat.started = !csv_thread_start(&l->heartbeat.thread, beat, r);
 	CSV_ASSERT(l->heartbeat.started);
 }
@@ -251,52 +257,100 @@ void csv_heartbeat_resume(struct csv_link *l)
 {
 	pthread_mutex_lock(&l->lock);
 	l->heartbeat.paused = false;
+	pthread_cond_broadcast(&l->wake);
 	pthread_mutex_unlock(&l->lock);
+}
+
+/* ---- after a crash ---- */
+
+/* The block has no filter, so the others grant by the last one that they have.  If the write fails, so will the next.
+ */
+void csv_heartbeat_restarts(struct csv_mount *m, bool begins)
+{
+	struct csv_beat *beat = calloc(m->slot + 1, sizeof(*beat));
+
+	if (beat && csv_bdev_fence_wait(m->dev, m->opts.fence_wait_ms) &&
+	    !csv_beats_read(m->dev, &m->sb, m->slot + 1, beat)) {
+		*beat = (struct csv_beat){ .incarnation = m->incarnation,
+					   .count = beat[m->slot].count + 1,
+					   .restarting = begins };
+		csv_beat_write(m->dev, &m->sb, m->slot, beat);
+	}
+	free(beat);
 }
 
 /* ---- before the first mount ---- */
 
-/* A mount that has the slot on the LUN and may still beat; else false. */
-static bool find_beating(struct round *r, const struct csv_liveness *watch, struct csv_slot *s)
+/* Finds another node's mount that has its slot on the LUN and may still beat.  NOENT: there is none. */
+static enum csv_err find_beating(struct round *r, struct csv_liveness *watch, bool quorate_only, struct csv_slot *s)
 {
 	struct csv_mount *m = r->l->m;
 
+	TRY(read_all(r, watch));
 	for (uint32_t i = 0; i < m->sb.slots; i++) {
-		uint32_t life = r->beat[i].incarnation;
+		const struct csv_beat *beat = &r->beat[i];
 
-		if (life && !csv_liveness_still(watch, &r->limits, i, life, r->began) &&
-		    !csv_slot_read(m->dev, &m->sb, i, s, NULL) && s->state == CSV_SLOT_LIVE && s->incarnation == life &&
-		    s->nodeid != m->nodeid)
-			return true;
+		r->quorate |= (uint64_t)(beat->view || beat->restarting) << i;
+		if (!beat->incarnation || (quorate_only && !(r->quorate >> i & 1)) ||
+		    csv_liveness_still(watch, &r->limits, i, beat->incarnation, r->began))
+			continue;
+		TRY(csv_slot_read(m->dev, &m->sb, i, s, NULL));
+		if (s->state == CSV_SLOT_LIVE && s->incarnation == beat->incarnation && s->nodeid != m->nodeid)
+			return CSV_OK;
 	}
-	return false;
+	return CSV_NOENT;
 }
 
-enum csv_err csv_heartbeat_await(struct csv_link *l)
+/* Waits until each such mount has returned or stopped.  BUSY: *s still beats after isolation_ms. */
+static enum csv_err watch_others(struct round *r, bool quorate_only, struct csv_slot *s)
 {
-	struct round *r = calloc(1, sizeof(*r));
+	struct csv_link *l = r->l;
 	struct csv_liveness watch = { .round_ms = csv_mono_ms() };
 	uint64_t began = watch.round_ms;
-	bool told = false;
-	struct csv_slot s;
 
-	if (!r)
-		return CSV_NOMEM;
-	r->l = l;
-	r->limits = csv_liveness_limits(0); /* a mount that beats at all began long ago */
-	for (;; poll(NULL, 0, (int)r->limits.period_ms)) {
+	for (bool told = false;; poll(NULL, 0, (int)r->limits.period_ms)) {
+		enum csv_err err;
+
 		pthread_mutex_lock(&l->lock);
 		r->view = l->view;
 		r->ping = l->heartbeat.watch.ping;
 		pthread_mutex_unlock(&l->lock);
-		if (r->view.live || csv_link_may_obey(l) || read_all(r, &watch) || !find_beating(r, &watch, &s) ||
-		    r->began - began >= (r->ping.of_group ? r->ping.isolation_ms : CSV_ISOLATION_MS))
-			break;
-		if (watch.slot[s.slot].advanced && !told)
+		if (r->view.live || (r->ping.of_group && !r->ping.isolation_ms))
+			return CSV_OK;
+		TRY(csv_link_may_obey(l));
+		err = find_beating(r, &watch, quorate_only, s);
+		if (err)
+			return err == CSV_NOENT ? CSV_OK : err;
+		if (!watch.slot[s->slot].advanced)
+			continue;
+		if (r->began - began >= (r->ping.of_group ? r->ping.isolation_ms : CSV_ISOLATION_MS))
+			return CSV_BUSY;
+		if (!told)
 			csv_warn("node %s is out of the cluster but still uses the volume; waiting for its return",
-				 s.node);
-		told |= watch.slot[s.slot].advanced;
+				 s->node);
+		told = true;
 	}
+}
+
+enum csv_err csv_heartbeat_await(struct csv_link *l, enum csv_awaited whom, struct csv_why *why)
+{
+	struct round *r = calloc(1, sizeof(*r));
+	struct csv_slot s;
+	enum csv_err err;
+
+	if (!r)
+		return CSV_NOMEM;
+	r->l = l;
+	r->limits = limits_of(l->m, 0); /* a mount that beats at all began long ago */
+	err = watch_others(r, whom == CSV_AWAIT_RIVALS, &s);
 	free(r);
+	if (err == CSV_BUSY && whom == CSV_AWAIT_RIVALS)
+		return csv_fail(
+		    why, err, "repair the cluster network, or unmount the volume on that node",
+		    "node %s uses the volume, and has quorum apart from this node; a mount here would fence it",
+		    s.node);
+	if (err && err != CSV_BUSY)
+		return csv_fail(why, err, "mount again", "cannot tell whether another node still uses the volume: %s",
+				csv_err_text(err));
 	return CSV_OK;
 }

@@ -8,6 +8,7 @@
 #include "fs/ctl/liveness.h"
 
 struct csv_link;
+struct csv_mount;
 
 /* Part of the link, whose lock covers it. */
 struct csv_heartbeat {
@@ -28,10 +29,14 @@ void csv_heartbeat_stop(struct csv_link *l);
 /* For a reload, which needs a device at rest.  False: a round is under way. */
 bool csv_heartbeat_pause(struct csv_link *l);
 void csv_heartbeat_resume(struct csv_link *l);
-/*
- * For a mounter that is about to fence all slots, because none is clean and no mount is live.  Waits until each mount that
- * still beats has returned or stopped, but at most isolation_ms.
- */
-enum csv_err csv_heartbeat_await(struct csv_link *l);
+/* For the successor of a crashed csvfs, before and after its wait for the dead process's writes. */
+void csv_heartbeat_restarts(struct csv_mount *m, bool begins);
+
+enum csv_awaited {
+	CSV_AWAIT_ALL,	  /* the mounter is about to fence all slots, because none is clean */
+	CSV_AWAIT_RIVALS, /* its side is no majority; if a mount with quorum beats until the end, the result is BUSY */
+};
+/* While no mount is live, waits until each mount that still beats has returned or stopped, but at most isolation_ms. */
+enum csv_err csv_heartbeat_await(struct csv_link *l, enum csv_awaited whom, struct csv_why *why);
 
 #endif

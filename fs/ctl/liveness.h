@@ -10,12 +10,14 @@
 #include <stdint.h>
 
 #include "csv/proto.h"
+#include "fs/disk/heartbeat.h"
 
 struct csv_liveness_limits {
 	unsigned silence_ms; /* the group has not been heard for so long: the heartbeat begins */
 	unsigned period_ms;  /* between two rounds of reading and writing */
 	unsigned first_ms;   /* a heartbeat that was never seen to advance has stopped */
 	unsigned later_ms;   /* one that was has stopped */
+	unsigned proven_ms;  /* one has stopped that had outlived the group's silence, or had announced a restart */
 };
 
 /* All zeros at first. */
@@ -27,20 +29,21 @@ struct csv_liveness {
 	uint64_t round_ms;	  /* when the last reading ended, or the beating began */
 	uint64_t slowest_ms;	  /* the longest delay of a round since then */
 	struct {
-		bool seen, advanced;
+		bool seen, advanced, proven;
 		uint32_t incarnation;
-		uint64_t count, since_ms;
+		uint64_t count, seen_ms, since_ms; /* when it was first read, and when it last changed */
 	} slot[CSV_SLOTS_MAX];
 };
 
-/* The limits for a corosync that notices a death after detect_ms. */
-struct csv_liveness_limits csv_liveness_limits(unsigned detect_ms);
+/* The limits for a corosync that notices a death after detect_ms, and a LUN whose old writes end within fence_wait_ms. */
+struct csv_liveness_limits csv_liveness_limits(unsigned detect_ms, unsigned fence_wait_ms);
 void csv_liveness_ping(struct csv_liveness *w, const struct csv_msg_ping *ping, uint64_t now);
 /* Whether a round is due.  `cut_off`: the mount has no csvlockd, or no quorum. */
 bool csv_liveness_beats(struct csv_liveness *w, const struct csv_liveness_limits *limits, bool cut_off, uint64_t now);
 /* A reading has ended, and each of its blocks is noted next.  An invalid block has incarnation 0. */
 void csv_liveness_round(struct csv_liveness *w, const struct csv_liveness_limits *limits, uint64_t now);
-void csv_liveness_note(struct csv_liveness *w, uint32_t slot, uint32_t incarnation, uint64_t count);
+void csv_liveness_note(struct csv_liveness *w, const struct csv_liveness_limits *limits, uint32_t slot,
+		       const struct csv_beat *beat);
 /* Whether this mount's heartbeat has stopped, by the last reading, which began at `began`. */
 bool csv_liveness_still(const struct csv_liveness *w, const struct csv_liveness_limits *limits, uint32_t slot,
 			uint32_t incarnation, uint64_t began);

@@ -20,6 +20,7 @@ static void decode(const struct csv_disk_beat *d, const struct csv_super *sb, ui
 	for (unsigned i = 0; i < CSV_BEAT_WANTED; i++)
 		beat->wanted[i] = csv_le64_get(d->wanted[i]);
 	memcpy(&beat->filter, d->filter, sizeof(d->filter));
+	beat->restarting = csv_le32_get(d->restarting);
 }
 
 enum csv_err csv_beats_read(struct csv_bdev *dev, const struct csv_super *sb, uint32_t slots, struct csv_beat *beats)
@@ -54,6 +55,7 @@ enum csv_err csv_beat_write(struct csv_bdev *dev, const struct csv_super *sb, ui
 	for (unsigned i = 0; i < CSV_BEAT_WANTED; i++)
 		d->wanted[i] = csv_le64_of(beat->wanted[i]);
 	memcpy(d->filter, &beat->filter, sizeof(d->filter));
+	d->restarting = csv_le32_of(beat->restarting);
 	csv_block_seal(d, CSV_BEAT_BLOCK(slot));
 	err = csv_bdev_write(dev, (uint64_t)CSV_BEAT_BLOCK(slot) << CSV_BLOCK_SHIFT, d, sizeof(*d), CSV_IO_TRANSIENT);
 	free(d);

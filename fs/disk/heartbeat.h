@@ -16,6 +16,7 @@ struct csv_beat {
 	uint64_t heard[CSV_SLOTS_MAX]; /* each slot's `view`, read before the filter was made; all 0: there is none */
 	uint64_t wanted[CSV_BEAT_WANTED]; /* inodes for whose locks the writer waits; 0 ends the list */
 	struct csv_filter filter;
+	bool restarting; /* the writer's successor waits for the writes of the crashed process */
 };
 
 /* Reads those of the first `slots` slots in one request. */

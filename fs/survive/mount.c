@@ -228,6 +228,17 @@ static enum csv_err rejoin_cluster(struct csv_mount *m, const struct joining *j,
 	return csv_mount_resume_key(m, csv_slot_pr_key(m->slot, m->incarnation), why);
 }
 
+/* If this node is out of the cluster, the others must not take its silence meanwhile for its death. */
+static enum csv_err take_lun_over(struct csv_mount *m)
+{
+	if (m->kind != &csv_mount_cluster)
+		return csv_bdev_take_over(m->dev);
+	csv_heartbeat_restarts(m, true);
+	TRY(csv_bdev_take_over(m->dev));
+	csv_heartbeat_restarts(m, false);
+	return CSV_OK;
+}
+
 static enum csv_err rejoin(struct csv_mount *m, void *arg, struct csv_why *why)
 {
 	const struct joining *j = arg;
@@ -246,7 +257,7 @@ static enum csv_err rejoin(struct csv_mount *m, void *arg, struct csv_why *why)
 	if ((m->kind == &csv_mount_cluster || claim.key) && !m->dev->ops->pr_register)
 		return csv_fail(why, CSV_UNREACH, "", "no path of %.150s answers", j->head->lun);
 	TRY(m->kind == &csv_mount_cluster ? rejoin_cluster(m, j, why) : csv_local_resume(m, &claim, why));
-	return m->crashed ? csv_bdev_take_over(m->dev) : CSV_OK;
+	return m->crashed ? take_lun_over(m) : CSV_OK;
 }
 
 static enum csv_err restore_session(struct csv_mount *m, const struct reload_head *head, struct csv_state *s)

@@ -166,7 +166,8 @@ struct csv_disk_beat {
 	csv_le64 heard[CSV_SLOTS_MAX];    /* `view` of each slot, as read before `filter` was made */
 	csv_le64 wanted[CSV_BEAT_WANTED]; /* inodes for whose locks the writer waits */
 	uint8_t filter[CSV_FILTER_PARTS * CSV_FILTER_PART_SIZE];
-	uint8_t pad[4096 - 3912];
+	csv_le32 restarting;              /* 1: the writer has crashed, and its successor may not write for a while */
+	uint8_t pad[4096 - 3916];
 };
 static_assert(sizeof(struct csv_disk_beat) == 4096, "heartbeat is a block");
 

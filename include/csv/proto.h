@@ -173,13 +173,13 @@ struct csv_msg_lock {
 	X(2, SILENT, "its node has left the cluster, and its heartbeat on the LUN stood still") \
 	X(3, ISOLATED, "its node was out of the cluster for longer than isolation_ms") \
 	X(4, NO_LOCKD, "its csvlockd did not return in time") \
-	X(5, GONE, "its csvfs has gone") \
-	X(6, REQUESTED, "its node is to be fenced") \
-	X(7, UNCLEAN, "not clean on disk") \
-	X(8, REPLACED, "the disk knows a later life of it") \
-	X(9, OVER, "it is over on disk") \
-	X(10, FOUND_FENCED, "it found itself fenced") \
-	X(11, STRANGER, "declared by its node, but known to nobody") \
+	X(5, GONE, "its csvfs has died, or has given the volume up") \
+	X(6, REQUESTED, "csvadm node fence, Pacemaker or the DLM requested it") \
+	X(7, UNCLEAN, "its slot was in use, but the cluster knew no such mount") \
+	X(8, REPLACED, "a later mount has its slot on the LUN") \
+	X(9, OVER, "the LUN shows that it has been fenced") \
+	X(10, FOUND_FENCED, "it found its own slot fenced") \
+	X(11, STRANGER, "it returned, but the cluster knew no such mount") \
 	X(12, CONFLICT, "it declared a lock that another node has")
 enum csv_out_reason {
 #define CSV_OUT_ENUM(n, name, text) CSV_OUT_##name = n,
@@ -214,7 +214,7 @@ struct csv_msg_ping {
 	uint64_t view;              /* its name; 0: there is none with quorum */
 	uint64_t lost;              /* bit n: slot n is lost, and may come back */
 	uint32_t isolation_ms;      /* 0: heartbeats are turned off */
-	uint32_t reserved;
+	uint32_t minority;          /* 1: the members are no majority of the nodes, so others may have quorum too */
 };
 struct csv_msg_heartbeat {
 	uint32_t slot, incarnation;

@@ -67,6 +67,7 @@
 #define CSV_HEARTBEAT_SILENCE_MS 1000u /* the group has not been heard for so long: the heartbeat begins */
 #define CSV_HEARTBEAT_MS 250u          /* between two */
 #define CSV_HEARTBEAT_STILL_MS 5000u   /* unchanged for so long: the mount is dead; a slow LUN extends that */
+#define CSV_HEARTBEAT_PROVEN_MS 10000u /* and fence_wait: instead, for a lost mount that may be changing its path */
 #define CSV_HEARTBEAT_FIRST_MS 1000u   /* the least of that for one that never advanced, with a fast corosync */
 
 /* the DLM: csv-dlm-space's keeper, csvlockd */

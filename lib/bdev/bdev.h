@@ -202,7 +202,8 @@ struct csv_bdev_access {
 void csv_bdev_inherit(struct csv_bdev_access access);
 /*
  * For a device that was opened with `crashed`: ends the predecessor's writes in flight (C4), sends its kept writes again
- * (C3), and flushes.  The caller has checked its slot, registered its key and set the guard (F2), and has written nothing.
+ * (C3), and flushes.  The caller has checked its slot, registered its key and set the guard (F2), and has written no
+ * block of the volume.
  */
 enum csv_err csv_bdev_take_over(struct csv_bdev *dev);
 

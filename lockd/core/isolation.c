@@ -56,6 +56,7 @@ void csv_isolation_ping(struct csv_machine *m)
 
 		if (c->phase == CSV_LOCAL_FENCED || c->pings >= PINGS_UNANSWERED_MAX)
 			continue;
+		msg.ping.minority = csv_machine_minority_rank(m) != 0;
 		msg.ping.view = has_quorate_view(m) ? m->state.vid : 0;
 		for (unsigned i = 0; sp && i < CSV_SLOTS_MAX; i++)
 			msg.ping.lost |= (uint64_t)(sp->slot[i].life == CSV_LIFE_LOST) << i;

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from agents import Agent, Recorder, errno_of
-from commands import adm, volume
+from commands import adm, refused, volume
 from conftest import run_cluster
-from daemons import kill_program
+from daemons import crash, kill_program
 from harness import Cluster, csvfs, faults
 from harness.instance import MOUNT_POINT
 from harness.wait import Strict
@@ -41,6 +41,10 @@ def wait_state(cluster, name, state, reason=""):
         found = volume(cluster.node(name))
         return found.get("state") == state and reason in (found["reason"] or "")
     cluster.wait_until(f"{name} to be {state}: {reason}", reached, WAIT_S)
+
+
+def unacknowledged_bytes(node):
+    return sum(int(line.split()[2]) for line in node.run(["ss", "-Htn", "dport", ":3260"]).stdout.splitlines())
 
 
 @contextlib.contextmanager
@@ -163,6 +167,53 @@ def test_wait_has_a_limit(cluster):
     wait_state(cluster, "n1", "fenced", "out of the cluster for longer than isolation_ms")
     csvfs.wait_online(n2)
     n2.remove_file("/etc/csvfs/csvfs.conf")
+
+
+# Safety rules: L3
+def test_absent_node_waits_for_its_old_writes(request, instance_name):
+    """On any target but tgt, a node writes nothing for 10 s after a crash or a broken session, not even a heartbeat."""
+    other = Cluster(f"{instance_name}-any", lun_size="2G", target="tgt-renamed")
+    other.isolation_ms = None
+    with contextlib.contextmanager(run_cluster)(request, other), keeping_guests(other, MOUNT_POINT, ["n1"]), \
+            Agent(other.node("n1"), WAIT_S) as writer:
+        n1 = other.node("n1")
+        writer.open("f", f"{MOUNT_POINT}/f", "O_RDWR|O_CREAT")
+        writer.pwrite("f", "a" * 4096, 0)
+        writer.fsync("f")
+
+        def hold_a_write():
+            other.lun_cut("n1")
+            writer.begin("pwrite", "f", "b" * 4096, 0)
+            other.wait_until("a write to be under way", lambda: unacknowledged_bytes(n1) >= 4096, WAIT_S, every=0.01)
+
+        hold_a_write()
+        crash(n1)
+        other.lun_heal("n1")
+        other.net_cut("n1")
+        writer.finish()
+        wait_state(other, "n2", "recovering", "is out of the cluster but reaches the LUN")
+        hold_a_write()
+        assert n1.run(["ss", "-Htn", "--kill", "state", "established", "dport", ":3260"]).stdout
+        other.lun_heal("n1")
+        writer.finish()
+        other.net_heal("n1")
+
+
+def test_loser_of_a_split_does_not_fence_the_winner(request, instance_name):
+    """Each of two nodes has quorum alone. The winner's VMs must not depend on what anybody does on the other node."""
+    pair = Cluster(f"{instance_name}-rivals", nodes=2, lun_size="2G")
+    pair.isolation_ms = 2000
+    with contextlib.contextmanager(run_cluster)(request, pair):
+        pair.net_cut("n1")
+        loser, = pair.wait_until("a fence", lambda: [n for n in pair.nodes if volume(n)["state"] == "fenced"], WAIT_S)
+        winner, = set(pair.nodes) - {loser}
+        csvfs.wait_online(winner)
+        with keeping_guests(pair, MOUNT_POINT, [winner.name]):
+            adm(loser, "umount", MOUNT_POINT)
+            refused(loser, 3, "mount", pair.lun, MOUNT_POINT, "-o", csvfs.mount_options(loser),
+                    parts=[f"node {winner.name} uses the volume", "repair the cluster network"])
+        winner.kill()
+        csvfs.mount(loser, pair.lun)
 
 
 def test_two_nodes_with_quorum_each_do_not_duel(request, instance_name):

@@ -8,7 +8,7 @@
 #include "tests/sim/sim.h"
 
 static const struct csv_liveness_limits limits = {
-	.silence_ms = 2 * SIM_BEAT_MS, .period_ms = 150, .first_ms = 1300, .later_ms = 1500
+	.silence_ms = 2 * SIM_BEAT_MS, .period_ms = 150, .first_ms = 1300, .later_ms = 1500, .proven_ms = 1700
 };
 
 /* A clock that does not start at 0. */
@@ -119,7 +119,7 @@ static void read_all(struct sim *s, uint64_t n, uint64_t b, void *data)
 	CSV_ASSERT(w);
 	csv_liveness_round(&fs->watch, &limits, now_ms(s));
 	for (uint32_t i = 0; i < s->nslots; i++) {
-		csv_liveness_note(&fs->watch, i, s->disk.beat[i].incarnation, s->disk.beat[i].count);
+		csv_liveness_note(&fs->watch, &limits, i, &s->disk.beat[i]);
 		if (i != fs->slot && !is_cut_off(fs) && (fs->watch.ping.lost & fs->view.out) >> i & 1)
 			tell(s, (unsigned)n, i);
 		if (has_cache(fs) && !sim_fs_busy(fs))

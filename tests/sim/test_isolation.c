@@ -21,8 +21,8 @@
 #define BUGS(X)                                                                                                        \
 	X(L3_FENCED_IN_HASTE, 1)                                                                                       \
 	X(L13_FILTER_IGNORED, 385)                                                                                     \
-	X(L13_OLD_FILTER, 20)                                                                                          \
-	X(L13_MINORITY_GRANTS, 15)
+	X(L13_OLD_FILTER, 74)                                                                                          \
+	X(L13_MINORITY_GRANTS, 129)
 
 #ifdef CSV_BUGS
 #define SEEDS 50

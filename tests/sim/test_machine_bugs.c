@@ -23,7 +23,7 @@
 	X(L5_EVICT_WITHOUT_QUORUM, 4)                                                                                  \
 	X(SEEN_NOT_AWAITED, 108)                                                                                       \
 	X(GRANT_TOLD_EARLY, 945)                                                                                       \
-	X(L1_GRANT_WITHOUT_QUORUM, 2)                                                                                  \
+	X(L1_GRANT_WITHOUT_QUORUM, 3)                                                                                  \
 	X(L1_STALE_VERDICT, 3)                                                                                         \
 	X(L1_OWN_VERDICT_IGNORED, 19)                                                                                  \
 	X(DENY_LOST, 3)                                                                                                \

@@ -22,6 +22,7 @@ struct watcher {
 	struct csv_liveness w;
 	struct csv_liveness_limits limits;
 	uint64_t now;
+	bool restarting;
 };
 
 static void ping(struct watcher *x, uint64_t lost)
@@ -31,7 +32,7 @@ static void ping(struct watcher *x, uint64_t lost)
 
 static struct watcher healthy(unsigned detect_ms)
 {
-	struct watcher x = { .limits = csv_liveness_limits(detect_ms), .now = START };
+	struct watcher x = { .limits = csv_liveness_limits(detect_ms, CSV_FENCE_WAIT_MS), .now = START };
 
 	ping(&x, 0);
 	return x;
@@ -46,7 +47,8 @@ static bool next_round(struct watcher *x, uint64_t count, unsigned delay)
 		return false;
 	x->now += delay;
 	csv_liveness_round(&x->w, &x->limits, x->now);
-	csv_liveness_note(&x->w, SLOT, LIFE, count);
+	csv_liveness_note(&x->w, &x->limits, SLOT,
+			  &(struct csv_beat){ .incarnation = LIFE, .count = count, .restarting = x->restarting });
 	return csv_liveness_still(&x->w, &x->limits, SLOT, LIFE, began);
 }
 
@@ -91,7 +93,36 @@ static void test_heartbeat_that_has_advanced_gets_more_time(void **state)
 
 	for (uint64_t count = 1; count < 300; count++)
 		assert_false(next_round(&x, count, 0));
-	assert_int_equal(ms_until_still(&x, 299, 0), CSV_HEARTBEAT_STILL_MS);
+	assert_int_equal(ms_until_still(&x, 299, 0), CSV_HEARTBEAT_PROVEN_MS + CSV_FENCE_WAIT_MS);
+}
+
+/* It has been beating because of another slot, and dies between two of the group's pings. */
+static void test_last_beats_before_a_death_prove_nothing(void **state)
+{
+	struct watcher x = healthy(DETECT_MS);
+
+	ping(&x, 1);
+	for (uint64_t count = 1; count <= 3; count++)
+		assert_false(next_round(&x, count, 0));
+	assert_int_equal(ms_until_still(&x, 3, 0), CSV_HEARTBEAT_STILL_MS);
+}
+
+static void test_restart_gets_time_for_its_old_writes(void **state)
+{
+	struct watcher x = healthy(DETECT_MS);
+
+	x.restarting = true;
+	x.now += CSV_HEARTBEAT_SILENCE_MS;
+	assert_false(next_round(&x, 1, 0));
+	assert_int_equal(ms_until_still(&x, 1, 0), CSV_HEARTBEAT_PROVEN_MS + CSV_FENCE_WAIT_MS);
+}
+
+static void test_minority_beats(void **state)
+{
+	struct watcher x = healthy(DETECT_MS);
+
+	csv_liveness_ping(&x.w, &(struct csv_msg_ping){ .of_group = 1, .minority = 1, .isolation_ms = 1 }, x.now);
+	assert_true(csv_liveness_beats(&x.w, &x.limits, false, x.now));
 }
 
 static void test_slow_lun_extends_the_wait(void **state)
@@ -176,6 +207,9 @@ int main(void)
 		cmocka_unit_test(test_healthy_mount_does_not_beat),
 		cmocka_unit_test(test_death_is_known_when_corosync_reports_it),
 		cmocka_unit_test(test_heartbeat_that_has_advanced_gets_more_time),
+		cmocka_unit_test(test_last_beats_before_a_death_prove_nothing),
+		cmocka_unit_test(test_restart_gets_time_for_its_old_writes),
+		cmocka_unit_test(test_minority_beats),
 		cmocka_unit_test(test_slow_lun_extends_the_wait),
 		cmocka_unit_test(test_own_outage_extends_the_wait),
 		cmocka_unit_test(test_time_as_a_member_does_not_count),
