@@ -231,6 +231,7 @@ bool csv_apply_declared(struct csv_machine *m, uint32_t sender, struct csv_space
 			csv_act_client(m, c->id, &msg);
 		}
 		csv_handoff_attached(m, c);
+		csv_isolation_ping(m); /* Its verdicts on heartbeats date from a time in which it heard nobody. */
 	}
 	return true;
 }
