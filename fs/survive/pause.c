@@ -50,7 +50,8 @@ enum csv_err reload_check(struct csv_mount *m, struct csv_why *why)
 		return csv_fail(why, CSV_BUSY, "", "the volume is being unmounted");
 	if (strcmp(v.state, csv_volume_state_name(CSV_VOL_ONLINE)) != 0)
 		return csv_fail(why, CSV_BUSY, "run the command again when csvadm status shows it as online",
-				"the volume is %s%s%s", v.state, *v.reason ? ": " : "", v.reason);
+				"the volume %s %s%s%s", strncmp(v.state, "no ", 3) ? "is" : "has", v.state,
+				*v.reason ? ": " : "", v.reason);
 	if (csv_redirect_in_use(m->redirect, &other)) {
 		m->reload->path_paused = other.state == CSV_ROUTE_LOST;
 		return csv_fail(why, CSV_BUSY, "repair that path, and run the command again",

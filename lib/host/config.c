@@ -186,6 +186,10 @@ static enum csv_err check_timeouts(const struct csv_config *c, struct csv_why *w
 		return csv_fail(why, CSV_INVAL, FIX_TIMEOUTS,
 				"csvfs_ms %u is less than %u: a csvfs that is only late would be killed", c->csvfs_ms,
 				CSV_WATCHDOG_MIN_MS);
+	if (c->isolation_ms && c->isolation_ms < CSV_HEARTBEAT_FIRST_MS)
+		return csv_fail(why, CSV_INVAL, FIX_TIMEOUTS,
+				"isolation_ms %u is less than %u: the unit is milliseconds, and 0 turns the wait off",
+				c->isolation_ms, CSV_HEARTBEAT_FIRST_MS);
 	if (c->evict_ms < CSV_EVICT_MIN_MS(c->watchdog_ms))
 		return csv_fail(why, CSV_INVAL, FIX_TIMEOUTS,
 				"evict_ms %u is less than %u: with watchdog_ms %u the others would evict this node "

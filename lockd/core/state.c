@@ -307,9 +307,9 @@ static const char *what_is_due(enum csv_life life)
 	case CSV_LIFE_LOST:
 		return "its csvlockd to come back";
 	case CSV_LIFE_DECLARING:
-		return "it to declare its locks";
+		return "the declaration of its locks";
 	case CSV_LIFE_OUT:
-		return "it to be fenced and its journal replayed";
+		return "its fence, and the replay of its journal";
 	case CSV_LIFE_FREE:
 	case CSV_LIFE_ATTACHING:
 	case CSV_LIFE_LIVE:

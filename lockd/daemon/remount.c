@@ -400,8 +400,10 @@ static void send_state(struct csv_peer *p, uint64_t seq, const struct remount *r
 	snprintf(v->name, sizeof(v->name), "%s", r->file.volume);
 	snprintf(v->mount, sizeof(v->mount), "%.*s", (int)sizeof(v->mount) - 1, r->file.dir);
 	snprintf(v->lun, sizeof(v->lun), "%.*s", (int)sizeof(v->lun) - 1, r->file.lun);
-	snprintf(v->state, sizeof(v->state), "%s", r->file.rolled_back ? "failed" : "down");
-	if (r->file.rolled_back)
+	snprintf(v->state, sizeof(v->state), "%s", r->pidfd >= 0 ? "paused" : r->file.rolled_back ? "failed" : "down");
+	if (r->pidfd >= 0)
+		snprintf(v->reason, sizeof(v->reason), "corosync does not run");
+	else if (r->file.rolled_back)
 		snprintf(v->reason, sizeof(v->reason), "%s", CSV_ROLLED_BACK);
 	else if (r->attempt.pid)
 		snprintf(v->reason, sizeof(v->reason), "csvfs %s and is being started again", what);
@@ -416,10 +418,14 @@ static void send_state(struct csv_peer *p, uint64_t seq, const struct remount *r
 	csv_peer_send(p, &msg);
 }
 
+/* No csvfs can connect without corosync.  Only a report lists those mounts, because other commands would block on them.
+ */
 void csv_remount_status(struct csv_peer *admin, uint64_t seq)
 {
+	bool all = admin->wants_fences && !admin->daemon->machine;
+
 	csv_list_each(const struct remount, r, &remounts, link) {
-		if (r->pidfd < 0 && !speaks(admin->daemon, r))
+		if ((r->pidfd < 0 || all) && !speaks(admin->daemon, r))
 			send_state(admin, seq, r);
 	}
 }

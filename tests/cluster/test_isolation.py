@@ -75,6 +75,7 @@ def test_corosync_restarts_on_one_node_after_another(cluster, place):
         faults.stop_corosync(cluster, "n1")
         wait_state(cluster, "n2", "recovering", "node n1 (slot")
         wait_state(cluster, "n2", "recovering", "is out of the cluster but reaches the LUN")
+        wait_state(cluster, "n1", "paused", "corosync does not run")
         guests["n2"].wait_more(2)
         faults.start_corosync(cluster, "n1")
         for name in ("n2", "n3"):

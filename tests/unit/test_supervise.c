@@ -319,6 +319,8 @@ static void test_timeouts_that_contradict(void **state)
 	assert_int_equal(load("[timeouts]\nwatchdog_ms = 2000\nevict_ms = 5000\n", &c, &why), CSV_OK);
 	assert_int_equal(c.evict_ms, 5000);
 	assert_int_equal(load("[timeouts]\nwatchdog_ms = 0\nevict_ms = 3000\n", &c, &why), CSV_OK);
+	assert_int_equal(load("[timeouts]\nisolation_ms = 0\n", &c, &why), CSV_OK);
+	assert_int_equal(load("[timeouts]\nisolation_ms = 60\n", &c, &why), CSV_INVAL);
 	assert_int_equal(load("[timeouts]\nwatchdog_ms = 1000\n", &c, &why), CSV_INVAL);
 	assert_non_null(strstr(why.text, "watchdog_ms 1000 is less than 2000"));
 	assert_int_equal(load("[timeouts]\ncsvfs_ms = 0\n", &c, &why), CSV_OK);
