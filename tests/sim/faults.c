@@ -189,10 +189,10 @@ static void freeze_event(struct sim *s, uint64_t n, uint64_t b, void *data)
 }
 
 /* The others lag behind, and are gone before they catch up. They may never get this node's last messages. */
-static void cut_ahead(struct sim *s, unsigned n)
+static void cut_ahead(struct sim *s, unsigned n, unsigned lag_ms)
 {
 	s->quick = n;
-	s->slow_until = s->now + 1500 * SIM_MS;
+	s->slow_until = s->now + lag_ms * SIM_MS;
 	sim_at(s, (20 + sim_rand(s, 300)) * SIM_MS, -1, NULL, cut_event, n, 0, NULL);
 }
 
@@ -204,7 +204,7 @@ void sim_spite(struct sim *s, unsigned n, enum sim_moment at)
 	if (s->calm || !sim_chance(s, 15))
 		return;
 	if (at == SIM_ATTACH)
-		cut_ahead(s, n);
+		cut_ahead(s, n, 1500);
 	else
 		sim_at(s, sim_rand(s, 8 * SIM_MS), -1, NULL, faults[sim_rand(s, s->maintenance ? 2 : 4)], n, 0, NULL);
 }
@@ -225,8 +225,8 @@ void sim_fault_event(struct sim *s, uint64_t a, uint64_t b, void *data)
 		restart_corosync(s, n);
 	else if (s->hangs && sim_chance(s, 80))
 		sim_hang(s, n);
-	else if (s->maintenance && kind < 15 && s->now > s->slow_until + 1000 * SIM_MS) /* two lags make a hang */
-		cut_ahead(s, n);
+	else if (s->maintenance && kind < 15 && s->now > s->slow_until + 1000 * SIM_MS) /* a longer lag is a hang */
+		cut_ahead(s, n, 1000);
 	else if (kind < 30 || (s->splits && kind < 42))
 		partition(s);
 	else if (kind < 45)
