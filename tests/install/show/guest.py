@@ -5,12 +5,14 @@ import struct
 from pathlib import Path
 
 from harness import HarnessError, wait_until
+from harness.instance import ROOT
 from harness.shell import run
 from vm import bootsector
 
 from .site import PATIENCE_S, Host
 
 MORE_RECORDS = 20
+PAUSES = "/run/guest-pauses"
 
 
 def make_image(folder: Path) -> Path:
@@ -39,6 +41,22 @@ def check_writes(node: Host, name: str, more: int = MORE_RECORDS) -> int:
     wait_until(f"{name} to write on {node.name}", lambda: acknowledged(node, name) >= goal, PATIENCE_S, every=2)
     node.transcript.write(f"ok: {name} keeps writing on {node.name}, and has passed record {goal}")
     return goal
+
+
+def watch_pauses(node: Host, name: str) -> None:
+    node.upload(ROOT / "tests" / "install" / "watch-pauses")
+    node.ask(f"systemd-run --unit=watch-pauses --property=StandardOutput=append:{PAUSES}"
+             f" python3 /root/watch-pauses /var/log/csvfs/vm/{name}.log")
+    wait_until(f"the first pause on {node.name}", lambda: node.ask(f"head -n 1 {PAUSES} || true"), PATIENCE_S, every=2)
+
+
+def forget_pauses(node: Host) -> None:
+    node.ask(f": >{PAUSES}")
+
+
+def longest_pause(node: Host) -> float:
+    """The longest time between two records since forget_pauses(), in seconds of the node's clock."""
+    return max(map(float, node.ask(f"cat {PAUSES}").split()))
 
 
 def check_disk(node: Host, disk: str, last: int) -> None:

@@ -71,6 +71,7 @@ def start_guests(site: Site, lock: str) -> None:
     site.transcript.write("A guest that is emulated twice would take all of its node's processor.")
     site.at_once(site.nodes, lambda node: node.type(LIMIT_GUEST))
     site.at_once(site.nodes, lambda node: guest.check_writes(node, guest_of(node)))
+    site.at_once(site.nodes, lambda node: guest.watch_pauses(node, guest_of(node)))
 
 
 def identity(node: Host) -> object:
@@ -83,12 +84,15 @@ def survive(site: Site, lock: str, *commands: str, in_turn: bool = False) -> Non
     """Each command runs on all nodes, at once or in turn. Then all guests must write, on the same mounts as before."""
     before = site.at_once(site.nodes, identity)
     for command in commands:
+        site.at_once(site.nodes, guest.forget_pauses)
         for nodes in [[node] for node in site.nodes] if in_turn else [site.nodes]:
             site.at_once(nodes, lambda node: node.type(command))
         site.at_once(site.nodes, checks.wait_online)
         site.at_once(site.nodes, lambda node: guest.check_writes(node, guest_of(node), MORE_RECORDS))
         after = site.at_once(site.nodes, identity)
         site.transcript.check("all nodes have kept their mounts and their guests", after == before, (before, after))
+        pauses = ", ".join(f"{guest.longest_pause(node)} s on {node.name}" for node in site.nodes)
+        site.transcript.write(f"The guests' longest pauses, by their nodes' clocks: {pauses}")
     site.at_once(site.nodes, lambda node: checks.healthy(node, lock))
 
 
