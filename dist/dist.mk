@@ -17,6 +17,8 @@ HOOK_DRAFT := $(DESTDIR)/etc/libvirt/hooks/.csvfs.new
 APPARMOR   := $(DESTDIR)/etc/apparmor.d/abstractions/libvirt-qemu.d
 SITE       := $(DESTDIR)/etc/csvfs
 TOP        := $(DESTDIR)$(PREFIX)
+# udev searches the same prefixes as systemd.
+UDEV_RULES := $(if $(SYSTEMD_LINKS),$(DESTDIR)/etc,$(TOP)/lib)/udev/rules.d/61-csvfs.rules
 LOGROTATE = $(dir $(SITE))logrotate.d/csvfs
 
 # Only an installation on the running host concerns its systemd.
@@ -29,7 +31,9 @@ install: all
 	tools/setup/put 644 $(TOP)/lib/csvfs/launch vm/launch/*.py
 	tools/setup/put 644 $(TOP)/lib/csvfs/hyperv vm/hyperv/*.py
 	tools/setup/put 644 $(TOP)/lib/csvfs/manage vm/manage/*.py
-	tools/setup/put 755 $(TOP)/lib/csvfs dist/wait-lockspaces dist/wait-mounts dist/keep-iscsi dist/apparmor-include
+	tools/setup/put 755 $(TOP)/lib/csvfs dist/wait-lockspaces dist/wait-mounts dist/keep-iscsi dist/apparmor-include dist/udev-id
+	install -D -m 644 dist/csvfs.rules $(UDEV_RULES)
+	sed -i 's|@PREFIX@|$(PREFIX)|' $(UDEV_RULES)
 	tools/setup/put 644 $(DESTDIR)$(LIBVIRT_LOCKS) $(PLUGIN)
 	install -d $(dir $(QEMU_HOOK))
 	sed 's|/usr/local/sbin:|$(PREFIX)/sbin:|' migrate/libvirt/qemu-hook >$(HOOK_DRAFT)
@@ -66,7 +70,7 @@ ifeq ($(DESTDIR),)
 endif
 	rm -f $(addprefix $(TOP)/sbin/,$(notdir $(BINS) $(LAUNCHER)) mkfs.csvfs mount.csvfs fsck.csvfs)
 	rm -f $(HELPERS:%=$(DESTDIR)$(HELPERDIR)/%.csvfs) $(DESTDIR)$(LIBVIRT_LOCKS)/csv.so $(QEMU_HOOK) $(APPARMOR)/csvfs
-	rm -f $(addprefix $(TOP)/lib/systemd/,$(SYSTEMD))
+	rm -f $(addprefix $(TOP)/lib/systemd/,$(SYSTEMD)) $(UDEV_RULES)
 	$(if $(SYSTEMD_LINKS),rm -f $(addprefix $(DESTDIR)$(SYSTEMD_LINKS)/,$(SYSTEMD)))
 	rm -rf $(TOP)/lib/csvfs $(TOP)/share/doc/csvfs
 	! cmp -s dist/csvfs.conf $(SITE)/csvfs.conf || rm $(SITE)/csvfs.conf

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """make deb, make install and make uninstall, with the programs that are built already."""
+import json
 import os
 import re
 import subprocess
@@ -132,6 +133,33 @@ def test_make_install_and_uninstall(tmp_path, prefix):
     assert (tmp_path / "usr/sbin/fence_csvfs").resolve() == tmp_path / prefix[1:] / "sbin/csv-ha"
     make("uninstall", f"DESTDIR={tmp_path}", f"PREFIX={prefix}")
     assert files(tmp_path) == set()
+
+
+def test_lsblk_shows_a_volume(tmp_path):
+    """The real udev runs its own rules and the installed one, with a private /dev and /run."""
+    image, prefix = tmp_path / "lun", tmp_path / "root/opt/csvfs"
+    make("install", f"DESTDIR={tmp_path}/root", "PREFIX=/opt/csvfs")
+    run("truncate", "-s", "64M", image)
+    loop = run("losetup", "--find", "--show", image).stdout.strip()
+    number = os.stat(loop).st_rdev
+
+    def shown():
+        return json.loads(run("unshare", "--mount", "sh", "-ec", f"""
+            mount -t tmpfs none /run; mount -t tmpfs none /dev; mount --bind {prefix.parent} /opt
+            mknod /dev/null c 1 3; mknod {loop} b {os.major(number)} {os.minor(number)}
+            mkdir -p /run/udev/rules.d; cp {tmp_path}/root/etc/udev/rules.d/* /run/udev/rules.d
+            udevadm test /sys/class/block/{os.path.basename(loop)} >&2
+            lsblk --json --output FSTYPE,LABEL,UUID {loop}""").stdout)["blockdevices"]
+
+    try:
+        assert shown() == [{"fstype": None, "label": None, "uuid": None}]
+        made = run(prefix / "sbin/csvadm", "--json", "format", loop, "--name", "vol1", "--slots=2", "--journal=1M")
+        volume = [{"fstype": "csvfs", "label": "vol1", "uuid": json.loads(made.stdout)["uuid"]}]
+        assert shown() == volume
+        run("dd", "if=/dev/zero", f"of={loop}", "bs=1M", "count=1", "conv=fsync")
+        assert shown() == volume
+    finally:
+        run("losetup", "--detach", loop)
 
 
 def test_install_and_uninstall_keep_what_the_site_has_edited(tmp_path):
