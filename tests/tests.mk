@@ -94,7 +94,7 @@ BUGS_TESTS  := $(addprefix build/bugs/tests/,crash/test_crash_bugs crash/test_cr
 plain_tests  = $(filter-out $(subst /bugs/,/,$(BUGS_TESTS)),$(filter build/tests/$(1)/%,$(TESTS)))
 FULL_FUZZ   := build/tests/fuzz/test_fuzz_disk
 WITNESSES   := $(TARGET_LIBS) build/bin/lun-witness
-LONG_LOCAL  := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair package checkpoints reload keeper vhd_commands vhd_faults vhd_judges))
+LONG_LOCAL  := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair repair_overwritten package checkpoints reload keeper vhd_commands vhd_faults vhd_judges))
 # SLOW=0 leaves these out of check-rest. With them, a busy machine would exceed the limit of .ci/run.
 SLOW_CLUSTER := $(patsubst %,tests/cluster/test_%.py,vm_walk handoff_stops ha_moves libvirt_faults view_migration \
 	libvirt_saved libvirt_chains libvirt_hotplug libvirt_snapshots recipes vm_copies blocked_target)

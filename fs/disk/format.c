@@ -191,17 +191,6 @@ static enum csv_err wipe(struct writer *w, const struct csv_super *sb)
 	return w->err == CSV_OK ? csv_bdev_flush(w->dev) : w->err;
 }
 
-/* About 64 groups; small volumes get small ones, large ones as many as it takes. */
-static uint64_t choose_ag_blocks(uint64_t blocks)
-{
-	uint64_t n = blocks / 64;
-
-	n = (n + CSV_AG_BLOCKS_MIN - 1) / CSV_AG_BLOCKS_MIN * CSV_AG_BLOCKS_MIN;
-	if (n < CSV_AG_BLOCKS_MIN)
-		return CSV_AG_BLOCKS_MIN;
-	return n > CSV_AG_BLOCKS_MAX ? CSV_AG_BLOCKS_MAX : n;
-}
-
 static enum csv_err plan_sizes(struct csv_bdev *dev, const struct csv_format *f, struct csv_super *sb,
 			       struct csv_why *why)
 {
@@ -224,14 +213,14 @@ static enum csv_err plan_sizes(struct csv_bdev *dev, const struct csv_format *f,
 		return csv_fail(why, CSV_INVAL, "use a larger device, fewer slots or smaller journals",
 				"device too small: %llu blocks, at least %llu needed", (unsigned long long)sb->blocks,
 				(unsigned long long)(need > CSV_VOLUME_BLOCKS_MIN ? need : CSV_VOLUME_BLOCKS_MIN));
-	sb->ag_blocks = f->ag_blocks ? f->ag_blocks : choose_ag_blocks(sb->blocks);
+	sb->ag_blocks = f->ag_blocks ? f->ag_blocks : csv_geo_ag_blocks(sb->blocks);
 	if (sb->ag_blocks < CSV_AG_BLOCKS_MIN || sb->ag_blocks > CSV_AG_BLOCKS_MAX)
 		return csv_fail(why, CSV_INVAL, "", "groups of %llu blocks asked for",
 				(unsigned long long)sb->ag_blocks);
 	if (csv_geo_ag_count(sb->blocks, sb->ag_start, sb->ag_blocks) > CSV_AG_COUNT_MAX)
 		return csv_fail(why, CSV_INVAL, "choose larger groups", "more than %u groups", CSV_AG_COUNT_MAX);
 	sb->ag_count = (uint32_t)csv_geo_ag_count(sb->blocks, sb->ag_start, sb->ag_blocks);
-	sb->mchunk_blocks = sb->ag_blocks < 8192 ? CSV_MCHUNK_BLOCKS_MIN : CSV_MCHUNK_BLOCKS_MAX;
+	sb->mchunk_blocks = csv_geo_mchunk_blocks(sb->ag_blocks);
 	return CSV_OK;
 }
 

@@ -25,6 +25,23 @@ static inline uint32_t csv_geo_first_slots(const struct csv_super *sb)
 	return (uint32_t)((sb->ag_start - CSV_JOURNAL_START) / sb->journal_blocks);
 }
 
+/* About 64 groups; small volumes get small ones, large ones as many as it takes. */
+static inline uint64_t csv_geo_ag_blocks(uint64_t blocks)
+{
+	uint64_t n = blocks / 64;
+
+	n = (n + CSV_AG_BLOCKS_MIN - 1) / CSV_AG_BLOCKS_MIN * CSV_AG_BLOCKS_MIN;
+	if (n < CSV_AG_BLOCKS_MIN)
+		return CSV_AG_BLOCKS_MIN;
+	return n > CSV_AG_BLOCKS_MAX ? CSV_AG_BLOCKS_MAX : n;
+}
+
+/* Every release has chosen so, and a repair without a superblock relies on that. */
+static inline uint32_t csv_geo_mchunk_blocks(uint64_t ag_blocks)
+{
+	return ag_blocks < 8192 ? CSV_MCHUNK_BLOCKS_MIN : CSV_MCHUNK_BLOCKS_MAX;
+}
+
 /* Number of groups of a volume; the last block of the volume is the second copy of the superblock. */
 static inline uint64_t csv_geo_ag_count(uint64_t blocks, uint64_t ag_start, uint64_t ag_blocks)
 {

@@ -190,6 +190,10 @@ const struct csv_command csv_volume_commands[] = {
 			   "corrected, 4 errors left, 8 operational error, 16 wrong usage.",
 		.options = CSV_OPTIONS(
 			{ "repair", 'R', NULL, "Fix what the check finds. No node may have the volume mounted." },
+			{ "force", 'F', NULL, "Repair although a partition table or another filesystem has replaced the "
+			  "superblocks. That destroys it." },
+			{ "uuid", 'U', "UUID", "Repair this volume, if all superblocks are lost and the LUN has traces of "
+			  "several." },
 			{ "online", 'o', NULL, "Check a volume that is in use." },
 			{ "progress-fd", 'C', "FD", "Write lines of the form PASS CUR MAX LUN to this file descriptor, as "
 			  "e2fsck does. The passes are 1 journals, 2 groups, 3 metadata, 4 directories and 5 space." }),

@@ -3,8 +3,7 @@
  * Which blocks are metadata: group headers and chunk headers.
  *
  * A group header that is lost comes back from the newest image of it that a journal still has, or empty.  Chunks that
- * are missing from it are looked for by pointers (adopt.c): never by what lies on the LUN alone, since a guest can
- * write there what it likes.
+ * are missing from it are looked for by adopt.c.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -86,9 +85,9 @@ static void first_chunk(struct rep *r, struct csv_disk_ag *d)
 	uint64_t start = r->sb.ag_start + csv_ag_own(csv_ag_len(&r->sb, 0));
 	struct csv_disk_mchunk *m = rep_page(r);
 
-	if (m && csv_le32_get(d->mchunks) == 0 && rep_good(r, start, CSV_MAGIC_MCHUNK, m) &&
-	    csv_le64_get(m->hdr.owner) == 0)
-		rep_group_add_chunk(r, d, start, csv_le64_get(m->used));
+	if (m)
+		rep_group_add_chunk(
+		    r, d, start, rep_good(r, start, CSV_MAGIC_MCHUNK, m) ? csv_le64_get(m->used) : rep_chunk_full(r));
 	free(m);
 }
 
@@ -163,7 +162,7 @@ static void unfold_chunks(struct rep *r, uint64_t first)
 
 /* ---- chunks ----------------------------------------------------------------------------- */
 
-static bool in_use_type(const void *page)
+bool rep_is_object(const void *page)
 {
 	uint32_t magic = csv_le32_get(chk_hdr(page)->magic);
 
@@ -182,7 +181,7 @@ static uint64_t chunk_around(struct rep *r, uint64_t start)
 	uint64_t own = rep_ag_first_of(r, start) + csv_ag_own(csv_ag_len(&r->sb, chk_ag_of(&r->sb, start))), at = 0;
 	bool used, some = m && rep_good(r, start, 0, m);
 
-	used = some && in_use_type(m);
+	used = some && rep_is_object(m);
 	some = used || (some && csv_le32_get(m->hdr.magic) == CSV_MAGIC_FREE);
 	for (unsigned i = 1; some && !at && i < r->sb.mchunk_blocks && start >= own + i; i++)
 		if (rep_good(r, start - i, CSV_MAGIC_MCHUNK, m) && (csv_le64_get(m->used) >> i & 1) == used &&
@@ -243,7 +242,7 @@ static void not_free(struct rep *r, uint64_t block)
 	unsigned bit = 0;
 
 	if (page && chk_chunks_find(&r->c->chunks, block, &bit)) {
-		if (rep_good(r, block, 0, page) && in_use_type(page)) {
+		if (rep_good(r, block, 0, page) && rep_is_object(page)) {
 			rep_set_used(r, block - bit, 1ull << bit, 0);
 		} else {
 			rep_init(r, page, CSV_MAGIC_FREE, block, chk_ag_of(&r->sb, block));

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Inside of the repair.  Its course (repair.c):
+ *   0. find.c     if no superblock is left, one is made from the groups' headers
  *   1. log.c      the log of a repair that was cut is written home
  *   2. the check  says what is wrong
  *   3. super.c    copies of the superblock; the mark that keeps mounts away
@@ -173,6 +174,13 @@ void rep_empty_counts(struct rep *r);
 void rep_restamp(struct rep *r, uint64_t block);
 /* One more entry in a group's table of chunks, which has room. */
 void rep_group_add_chunk(struct rep *r, struct csv_disk_ag *d, uint64_t start, uint64_t used);
+/* `used` of a chunk whose header is lost. */
+static inline uint64_t rep_chunk_full(const struct rep *r)
+{
+	return UINT64_MAX >> (64 - r->sb.mchunk_blocks);
+}
+/* By its magic, the block is an inode, a tree node, a lease or part of an orphan list. */
+bool rep_is_object(const void *page);
 void rep_adopt(struct rep *r); /* adopt.c */
 /* An inode whose header is good. */
 void rep_inode(struct rep *r, uint64_t ino);

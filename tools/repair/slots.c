@@ -20,7 +20,7 @@ static enum csv_err slot_anew(struct rep *r, uint32_t n, const struct csv_disk_s
 	enum csv_err err;
 
 	if (!start)
-		return csv_fail(r->why, CSV_DAMAGED, "", "nothing tells any more where the journal of slot %u is", n);
+		return CSV_NOENT;
 	err = rep_journal_life(r, n, start, &life);
 
 	r->decided = true;
@@ -149,15 +149,35 @@ static enum csv_err mend_slot(struct rep *r, uint32_t n, struct csv_disk_slot *d
 	return write ? csv_slot_write(r->dev, &r->sb, &s) : CSV_OK;
 }
 
+/* Slots have no gaps, so the later ones go too.  Their journals are empty by now, and the rounds free them. */
+static enum csv_err drop_slots(struct rep *r, uint32_t from)
+{
+	rep_lost(r, 0,
+		 "the journal of slot %u cannot be found, so the volume has %u slots now; add more with csvadm volume "
+		 "slots",
+		 from, from);
+	r->decided = true;
+	r->sb.slots = from;
+	return csv_super_write(r->dev, &r->sb);
+}
+
 enum csv_err rep_slots(struct rep *r)
 {
 	struct csv_disk_slot *d = rep_page(r);
 	struct csv_slot s;
 	enum csv_err err = d ? rep_journals(r) : CSV_NOMEM;
+	uint32_t whole = r->sb.slots;
 
-	for (uint32_t n = 0; n < r->sb.slots && err == CSV_OK; n++)
+	for (uint32_t n = 0; n < r->sb.slots && err == CSV_OK; n++) {
 		err = mend_slot(r, n, d);
+		if (err == CSV_NOENT && !rep_journal_start(r, n, 0) && !csv_gate_shut(r->dev, NULL)) {
+			whole = n < whole ? n : whole;
+			err = CSV_OK;
+		}
+	}
 	free(d);
+	if (err == CSV_OK && whole < r->sb.slots)
+		err = drop_slots(r, whole);
 	if (err == CSV_OK)
 		err = csv_slot_read(r->dev, &r->sb, 0, &s, r->why);
 	if (err == CSV_OK)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Extended attributes: those that are whole, under their own name's hash, stay. */
+/* Extended attributes: those that are whole stay, under their own name's hash. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "csv/relation.h"
@@ -15,7 +16,7 @@ union part0 {
 };
 
 /* Records of the attribute that begins at i, which is whole; 0: it is not. */
-static size_t whole(struct rep *r, const struct rep_tree *t, size_t i, union part0 *p)
+static size_t whole(const struct rep_tree *t, size_t i, union part0 *p)
 {
 	uint64_t key = t->rec[i].key;
 	unsigned parts;
@@ -24,9 +25,7 @@ static size_t whole(struct rep *r, const struct rep_tree *t, size_t i, union par
 	if (key % CSV_XATTR_PARTS || t->rec[i].len > sizeof(*p))
 		return 0;
 	memcpy(p, rep_value(t, i), t->rec[i].len);
-	if (!csv_xattr_head_good(&p->x, t->rec[i].len, key) ||
-	    csv_dir_hash(r->sb.hash_seed, (const char *)p->x.name, p->x.namelen) !=
-		key - key % (CSV_XATTR_PARTS * CSV_XATTR_COLLISIONS))
+	if (!csv_xattr_head_good(&p->x, t->rec[i].len, key))
 		return 0;
 	parts = csv_xattr_parts(p->x.namelen, csv_le32_get(p->x.len));
 	left = csv_le32_get(p->x.len) - (t->rec[i].len - sizeof(p->x) - p->x.namelen);
@@ -66,6 +65,44 @@ static bool is_possible(const union part0 *p)
 	return chk_relation_good(name, csv_le32_get(p->x.len));
 }
 
+/* The lowest collision number under this hash that no record has.  The records need not be sorted. */
+static uint64_t free_key(const struct rep_tree *t, uint64_t key)
+{
+	for (size_t i = 0; i < t->n; i++) {
+		if (t->rec[i].key == key) {
+			key += CSV_XATTR_PARTS;
+			i = SIZE_MAX;
+		}
+	}
+	return key;
+}
+
+static int by_key(const void *a, const void *b)
+{
+	const struct rep_rec *x = a, *y = b;
+
+	return (x->key > y->key) - (x->key < y->key);
+}
+
+/* All attributes lie under wrong hashes if the superblock was rebuilt with a new seed.  All are whole here. */
+static void rehash(struct rep *r, struct rep_tree *t)
+{
+	union part0 p;
+
+	for (size_t i = 0, n; i < t->n && (n = whole(t, i, &p)); i += n) {
+		uint64_t key = csv_dir_hash(r->sb.hash_seed, (const char *)p.x.name, p.x.namelen);
+
+		if (t->rec[i].key - key < CSV_XATTR_PARTS * CSV_XATTR_COLLISIONS)
+			continue;
+		key = free_key(t, key);
+		for (size_t k = 0; k < n; k++)
+			t->rec[i + k].key = key + k;
+		t->dirty = true;
+	}
+	if (t->dirty && t->n)
+		qsort(t->rec, t->n, sizeof(*t->rec), by_key);
+}
+
 static void add_child(struct rep *r, struct rep_tree *t, uint64_t child)
 {
 	const struct chk_ient *e = chk_inode_find(&r->c->chunks, child);
@@ -75,10 +112,7 @@ static void add_child(struct rep *r, struct rep_tree *t, uint64_t child)
 	if (!e)
 		return;
 	p.x.namelen = (uint8_t)sprintf((char *)p.x.name, CSV_RELATION_CHILD CSV_RELATION_REF, child, e->gen);
-	key = csv_dir_hash(r->sb.hash_seed, (const char *)p.x.name, p.x.namelen);
-	for (size_t i = 0; i < t->n; i++)
-		if (t->rec[i].key == key)
-			key += CSV_XATTR_PARTS;
+	key = free_key(t, csv_dir_hash(r->sb.hash_seed, (const char *)p.x.name, p.x.namelen));
 	rep_tree_insert(r, t, key, &p, sizeof(p.x) + p.x.namelen);
 	t->dirty = true;
 }
@@ -96,7 +130,7 @@ void rep_xattrs(struct rep *r, struct rep_tree *t)
 	union part0 p;
 
 	for (size_t i = 0; i < t->n;) {
-		size_t n = whole(r, t, i, &p);
+		size_t n = whole(t, i, &p);
 
 		if (n && !twice(t, i, &p) && is_possible(&p)) {
 			i += n;
@@ -106,5 +140,6 @@ void rep_xattrs(struct rep *r, struct rep_tree *t)
 		t->rec[i++].len = REP_GONE;
 	}
 	rep_tree_sweep(t);
+	rehash(r, t);
 	add_missing_children(r, t);
 }

@@ -11,17 +11,22 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <uuid/uuid.h>
 
 #include "fs/disk/keys.h"
+#include "lib/base/try.h"
 #include "lib/bdev/bdev_keep.h"
+#include "lib/client/client.h"
 #include "lib/text/json.h"
 #include "lib/text/number.h"
 #include "tools/check/online.h"
 #include "tools/csvadm/output/progress.h"
 #include "tools/csvadm/volume/claim.h"
 #include "tools/csvadm/volume/ending.h"
+#include "tools/csvadm/volume/foreign.h"
 #include "tools/csvadm/volume/mounts.h"
 #include "tools/csvadm/volume/volumes.h"
+#include "tools/repair/find.h"
 #include "tools/repair/gate.h"
 #include "tools/repair/paths.h"
 #include "tools/repair/repair.h"
@@ -46,6 +51,7 @@ struct lists {
 	json_t *left;	/* what a repair has left: findings, by code, block and inode */
 	json_t *lost;	/* what it could not keep, in words */
 	uint64_t nlost; /* all of that, shown or not */
+	bool no_super;	/* the repair began by making one */
 };
 
 static json_t *to_json(const struct csv_finding *f)
@@ -72,8 +78,14 @@ static void on_finding(void *arg, const struct csv_finding *f)
 /* What damage hid from the check before the repair, the one behind it has seen. */
 static void on_before(void *arg, const struct csv_finding *f)
 {
+	const struct lists *l = arg;
+	const struct csv_finding lost = { .id = CSV_CHECK_SUPER_PRIMARY,
+					  .code = csv_check_code_name(CSV_CHECK_SUPER_PRIMARY),
+					  .block = CSV_SB_BLOCK,
+					  .text = "all three superblocks are lost" };
+
 	if (f->id != CSV_CHECK_INCOMPLETE)
-		on_finding(arg, f);
+		on_finding(arg, f->id == CSV_CHECK_REPAIR_CUT && l->no_super ? &lost : f);
 }
 
 static void on_left(void *arg, const struct csv_finding *f)
@@ -206,7 +218,9 @@ static void name_lost(struct csv_bdev *dev, const struct lists *l)
 
 /* What the command line asks for. */
 struct wish {
-	bool online, repair;
+	bool online, repair, force;
+	bool has_uuid;
+	uint8_t uuid[16];
 	int fd; /* for progress; -1: none */
 };
 
@@ -235,9 +249,47 @@ static enum csv_err look(struct csv_call *c, struct csv_bdev *dev, bool online, 
 	return err;
 }
 
+/* A repair overwrites whatever has taken the volume's place, and that may be in use. */
+static enum csv_err find_super(struct csv_call *c, struct csv_bdev *dev, const struct wish *w, struct csv_progress *p,
+			       struct csv_super *sb, bool *anonymous)
+{
+	struct csv_msg_welcome node;
+	struct csv_find_opts opts = {
+		.uuid = w->has_uuid ? w->uuid : NULL, .cluster = "", .progress = csv_progress_step, .progress_arg = p
+	};
+
+	csv_why_init(&c->why);
+	if (!w->force)
+		TRY(csv_foreign(c->what, dev,
+				"if that has overwritten a csvfs volume and may be destroyed, add --force", &c->why));
+	TRY(csv_keys_refuse(dev, NULL, 0, &c->why));
+	if (!csv_client_welcome(c->run_dir, c->timeout_ms, &node, NULL))
+		opts.cluster = node.cluster;
+	return csv_super_find(dev, csv_env_system(), &opts, sb, anonymous, &c->why);
+}
+
+/* The notice comes at once, because the next run would not know if this one is interrupted. */
+static enum csv_err restore_super(struct csv_call *c, struct csv_bdev *dev, struct csv_super *sb, bool anonymous)
+{
+	enum csv_err err = csv_super_write(dev, sb);
+
+	if (err)
+		return csv_fail(&c->why, err, "run it again", "the superblock cannot be written: %s",
+				csv_err_text(err));
+	if (anonymous)
+		csv_warning(
+		    c,
+		    "all superblocks were lost, so the volume is now named %s and belongs to %s%s; rename it with "
+		    "csvadm volume label",
+		    sb->name, *sb->cluster ? "cluster " : "no cluster", sb->cluster);
+	else
+		csv_warning(c, "all superblocks were lost, and an earlier copy gave the name %s", sb->name);
+	return CSV_OK;
+}
+
 /* *sum has the findings of the check before, and else what is there now; *left counts what the one after has found. */
-static enum csv_err repair(struct csv_call *c, struct csv_bdev *dev, struct csv_progress *p, struct lists *l,
-			   struct csv_check_summary *sum, uint64_t *left)
+static enum csv_err repair(struct csv_call *c, struct csv_bdev *dev, const struct wish *w, struct csv_progress *p,
+			   struct lists *l, struct csv_check_summary *sum, uint64_t *left)
 {
 	const struct csv_repair_opts opts = { .max_per_code = SHOWN_PER_CODE,
 					      .progress = csv_progress_step,
@@ -251,14 +303,20 @@ static enum csv_err repair(struct csv_call *c, struct csv_bdev *dev, struct csv_
 	uint64_t key = 0;
 	int lock = -1;
 	enum csv_err err = csv_super_read_unrepaired(dev, &sb, &c->why);
+	bool anonymous = false;
 
 	/* A primary that asks for more than we know may be outvoted by its copies: the repair will see. */
 	if (err == CSV_FEATURE && csv_super_read_copy(dev, CSV_SB_COPY_BLOCK, &sb, NULL) == CSV_OK)
 		err = CSV_OK;
+	l->no_super = err == CSV_NOTCSV || err == CSV_CHECKSUM || err == CSV_IDENTITY;
+	if (l->no_super)
+		err = find_super(c, dev, w, p, &sb, &anonymous);
 	if (err)
 		return err;
 	csv_why_init(&c->why);
 	err = csv_claim_repair(c, dev, &sb, &key, &lock);
+	if (!err && l->no_super)
+		err = restore_super(c, dev, &sb, anonymous);
 	if (!err)
 		err = csv_repair_run(dev, csv_env_system(), &opts, &res, &c->why);
 	if (!err && !res.after.findings)
@@ -294,9 +352,11 @@ static enum csv_err check(struct csv_call *c, struct csv_bdev *dev, struct csv_p
 	struct lists l = { json_array(), json_array(), json_array(), json_array(), 0 };
 	struct csv_check_summary sum = { 0 };
 	uint64_t left = 0;
-	enum csv_err err = w->repair ? repair(c, dev, p, &l, &sum, &left) : look(c, dev, w->online, p, &l, &sum);
+	enum csv_err err = w->repair ? repair(c, dev, w, p, &l, &sum, &left) : look(c, dev, w->online, p, &l, &sum);
 
 	csv_progress_end(p);
+	if (err == CSV_NOTCSV && !w->repair)
+		snprintf(c->why.hint, sizeof(c->why.hint), "if the LUN had a volume, --repair can search for it");
 	tell_rest(&sum, &l);
 	tell_lost_rest(&l);
 	if (err == CSV_DAMAGED || err == CSV_CHECKSUM || err == CSV_IDENTITY)
@@ -327,6 +387,10 @@ static enum csv_err parse(struct csv_call *c, struct wish *w)
 	while ((o = csv_next_option(c)) >= 0) {
 		w->online |= o == 'o';
 		w->repair |= o == 'R';
+		w->force |= o == 'F';
+		w->has_uuid |= o == 'U';
+		if (o == 'U' && uuid_parse(optarg, w->uuid) != 0)
+			return csv_usage(c, "--uuid %.40s: not a UUID", optarg);
 		if (o != 'C')
 			continue;
 		if (!csv_number(optarg, 1, FD_MAX, &n) || fcntl((int)n, F_GETFD) < 0)
@@ -336,6 +400,8 @@ static enum csv_err parse(struct csv_call *c, struct wish *w)
 	if (w->online && w->repair)
 		return csv_usage(
 		    c, "--repair and --online cannot be combined, because a repair needs the volume unmounted");
+	if ((w->force || w->has_uuid) && !w->repair)
+		return csv_usage(c, "--force and --uuid need --repair");
 	c->what = c->argv[optind];
 	return CSV_OK;
 }
