@@ -99,16 +99,14 @@ static void tell(struct round *r, uint32_t slot)
 	}
 }
 
-/* No lock may go down between the list that a declaration takes and its end (reattach.c). */
 static void yield(struct round *r, uint32_t slot)
 {
 	const struct csv_beat *beat = &r->beat[slot];
 
-	if (!beat->view || !r->l->heartbeat.watch.slot[slot].advanced || pthread_mutex_trylock(&r->l->declaring))
+	if (!beat->view || !r->l->heartbeat.watch.slot[slot].advanced)
 		return;
 	for (unsigned i = 0; i < CSV_BEAT_WANTED && beat->wanted[i]; i++)
 		csv_locks_yield_inode(r->l->m->locks, beat->wanted[i]);
-	pthread_mutex_unlock(&r->l->declaring);
 }
 
 static void list_lock(void *arg, struct csv_res res, enum csv_mode mode, bool requested)

@@ -395,7 +395,6 @@ enum csv_err csv_link_new(struct csv_mount *m, struct csv_link **out)
 	pthread_mutex_init(&l->answering, NULL);
 	pthread_mutex_init(&l->lock, NULL);
 	pthread_mutex_init(&l->reading, NULL);
-	pthread_mutex_init(&l->declaring, NULL);
 	csv_cond_init_mono(&l->wake);
 	m->redirect = csv_redirect_new(l);
 	l->kept = csv_shm_map("link", sizeof(*l->kept), NULL);
@@ -453,6 +452,5 @@ void csv_link_close(struct csv_link *l)
 	pthread_mutex_destroy(&l->answering);
 	pthread_mutex_destroy(&l->lock);
 	pthread_mutex_destroy(&l->reading);
-	pthread_mutex_destroy(&l->declaring);
 	free(l);
 }

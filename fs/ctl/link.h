@@ -44,7 +44,6 @@ struct csv_link {
 	struct csv_workq *teller;         /* one thread; waits for nothing but the adopter's count, and that shortly */
 	struct csv_workq *adopter;        /* one thread: takes locks, which orders of the worker may have to free first */
 	pthread_mutex_t reading;          /* who holds it keeps the next record in the socket; taken before `lock` */
-	pthread_mutex_t declaring;        /* held from the first record of a declaration to the last; before `lock` */
 
 	pthread_mutex_t answering;        /* held during each upcall to the cache; covers taken_back; before `lock` */
 	struct csv_list taken_back;

@@ -100,11 +100,12 @@ static enum csv_err declare(struct csv_link *l)
 	csv_locks_declare(m->locks, declare_lock, l->client);
 	CSV_STOP("REATTACH", "locks");
 	err = found(l);
-	if (err)
-		return err;
-	csv_ranges_declare(m->ranges);
-	msg = (struct csv_msg){ .type = CSV_MSG_DECLARED, .seq = msg.seq };
-	return csv_client_send(l->client, &msg);
+	if (!err) {
+		csv_ranges_declare(m->ranges);
+		err = csv_client_send(l->client, &(struct csv_msg){ .type = CSV_MSG_DECLARED, .seq = msg.seq });
+	}
+	csv_locks_declared(m->locks);
+	return err;
 }
 
 static bool in_view(const struct csv_msg_view *v, void *arg)
@@ -240,9 +241,7 @@ static void come_back(struct csv_link *l)
 		if (!find_again(l))
 			return;
 	}
-	pthread_mutex_lock(&l->declaring);
 	err = declare(l);
-	pthread_mutex_unlock(&l->declaring);
 	if (!err)
 		err = await_view(l);
 	if (err == CSV_OK)

@@ -417,6 +417,7 @@ static void init_sync(struct csv_locks *c)
 	csv_mutex_init_brief(&c->mutex);
 	csv_cond_init_mono(&c->timer_wake);
 	pthread_cond_init(&c->idle, NULL);
+	pthread_rwlock_init(&c->telling, NULL);
 }
 
 static void locks_destroy(struct csv_locks *c)
@@ -431,6 +432,7 @@ static void locks_destroy(struct csv_locks *c)
 	csv_rows_close(c->kernel_rows);
 	pthread_cond_destroy(&c->timer_wake);
 	pthread_cond_destroy(&c->idle);
+	pthread_rwlock_destroy(&c->telling);
 	pthread_mutex_destroy(&c->mutex);
 	free(c);
 }

@@ -77,13 +77,17 @@ void csv_locks_thaw(struct csv_locks *locks);
  * node, and then keep it while it waits to read what the lock covers.
  */
 void csv_locks_path(struct csv_locks *locks, bool lost);
-/* Frozen: waits until no lock is on its way down, then calls fn for each lock that this node has. */
+/*
+ * Frozen: calls fn for each lock that this node has, also if it is on its way down.  This waits for no I/O.  The engine
+ * hears of no release until the same thread calls csv_locks_declared().
+ */
 void csv_locks_declare(struct csv_locks *locks, void (*fn)(void *arg, struct csv_res res, enum csv_mode mode),
 		       void *arg);
+void csv_locks_declared(struct csv_locks *locks);
 /* L13: each lock that the node holds or has requested, at one instant.  fn runs under the cache's mutex. */
 typedef void (*csv_locks_list_fn)(void *arg, struct csv_res res, enum csv_mode mode, bool requested);
 void csv_locks_list(struct csv_locks *locks, csv_locks_list_fn fn, void *arg);
-/* Gives the inode's lock up if nothing here uses it, also while frozen.  Not during a declaration. */
+/* Gives the inode's lock up if nothing here uses it, also while frozen. */
 void csv_locks_yield_inode(struct csv_locks *locks, uint64_t ino);
 /* In which mode this node has the lock, used or only cached (J6). */
 enum csv_mode csv_locks_mode(struct csv_locks *locks, struct csv_res res);

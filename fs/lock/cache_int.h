@@ -95,6 +95,7 @@ struct csv_locks {
 	csv_attrs_invalidate_fn invalidate;
 	void *invalidate_arg;
 	unsigned invalidating; /* calls of it outside the mutex */
+	pthread_rwlock_t telling; /* shared from a release's record until its mode is set; a declaration has it alone */
 	pthread_mutex_t mutex;
 	pthread_cond_t timer_wake, idle;
 	pthread_t timer;

@@ -69,10 +69,12 @@ static void demote_work(struct csv_work *work)
 		row->drop(c->fs, l->res);
 	if (c->on_demote)
 		c->on_demote(c->on_demote_arg, l->res, l->target);
+	pthread_rwlock_rdlock(&c->telling);
 	csv_lock_note(l, l->target);
 	/* NOTCONN: csvlockd is lost, and csv_locks_declare() will tell the next one the truth. */
 	c->engine->ops->unlock(c->engine, l->res, l->target);
 	csv_locks_lock(c);
+	pthread_rwlock_unlock(&c->telling);
 	l->mode = l->target;
 	l->state = LOCK_STABLE;
 	l->shrink = false;
@@ -107,10 +109,12 @@ static void take_back_work(struct csv_work *work)
 	struct csv_lock *l = csv_list_entry(work, struct csv_lock, work);
 	struct csv_locks *c = l->c;
 
+	pthread_rwlock_rdlock(&c->telling);
 	if (c->engine->ops->take_back)
 		c->engine->ops->take_back(c->engine, l->res);
 	else
 		c->engine->ops->unlock(c->engine, l->res, CSV_NL);
+	pthread_rwlock_unlock(&c->telling);
 	csv_locks_lock(c);
 	l->state = LOCK_STABLE;
 	csv_open_settled(l);

@@ -80,11 +80,15 @@ void csv_locks_declare(struct csv_locks *c, void (*fn)(void *arg, struct csv_res
 {
 	struct declare d = { fn, arg };
 
+	pthread_rwlock_wrlock(&c->telling);
 	csv_locks_lock(c);
-	while (c->demoting)
-		pthread_cond_wait(&c->idle, &c->mutex);
 	for_each_lock(c, declare_one, &d);
 	csv_locks_unlock(c);
+}
+
+void csv_locks_declared(struct csv_locks *c)
+{
+	pthread_rwlock_unlock(&c->telling);
 }
 
 struct listing {

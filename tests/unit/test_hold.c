@@ -507,6 +507,7 @@ static void test_freeze_and_thaw(void **state)
 	SETTLE();
 	assert_int_equal(m.ready + k.ready, 0);
 	csv_locks_declare(rig.locks, note_declared, NULL);
+	csv_locks_declared(rig.locks);
 	LOG("A:EX B:EX A=EX");
 	rig.answer = CSV_OK;
 	csv_locks_thaw(rig.locks);
@@ -517,6 +518,37 @@ static void test_freeze_and_thaw(void **state)
 	granted(A, CSV_PR);
 	EVENTUALLY(m.ready == 1);
 	csv_op_done(&m.op);
+}
+
+static _Atomic bool flush_began, path_is_back;
+
+static enum csv_err flush_without_path(void *arg, struct csv_fs *fs, struct csv_res res)
+{
+	flush_began = true;
+	while (!path_is_back)
+		usleep(1000);
+	return CSV_OK;
+}
+
+/* L3: a mount that cannot declare is fenced, so it must not wait for a lost path. */
+static void test_declaration_waits_for_no_flush(void **state)
+{
+	struct job j;
+
+	csv_locks_on_flush(rig.locks, flush_without_path, NULL);
+	job_start1(&j, A, CSV_EX);
+	granted(A, CSV_EX);
+	EVENTUALLY(j.ready == 1);
+	csv_op_done(&j.op);
+	bast(A, CSV_EX);
+	EVENTUALLY(flush_began);
+	csv_locks_freeze(rig.locks);
+	csv_locks_declare(rig.locks, note_declared, NULL);
+	path_is_back = true;
+	usleep(50000);
+	assert_true(log_has(" A=EX") && !log_has(" A-NL"));
+	csv_locks_declared(rig.locks);
+	EVENTUALLY(log_has(" A-NL"));
 }
 
 static void test_limit(void **state)
@@ -578,6 +610,7 @@ int main(void)
 		T(test_out_fails_the_parked),
 		T(test_failed_flush_keeps_the_lock),
 		T(test_freeze_and_thaw),
+		T(test_declaration_waits_for_no_flush),
 		T(test_limit),
 		T(test_local_engine),
 	};
