@@ -109,8 +109,9 @@ static enum csv_err tell(struct csv_link *l, const struct csv_slot *s, const str
 	struct csv_msg msg = { .type = f->what };
 	enum csv_err err;
 
-	csv_info("slot %u (node %s) %s: it is recovered first", s->slot, s->node,
-		 f->what == CSV_MSG_OVER ? "counts as alive, but has been fenced" : "was not unmounted");
+	csv_info("slot %u (node %s) %s", s->slot, s->node,
+		 f->what == CSV_MSG_OVER ? "counts as alive, but has been fenced: it is recovered first"
+					 : "was not unmounted: it is recovered first, unless that mount returns");
 	csv_link_fill_slot(&msg.slot, s);
 	msg.slot.incarnation = f->life;
 	err = csv_link_call(l, &msg, CSV_FS_ANSWER_MS);
