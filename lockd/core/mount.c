@@ -421,7 +421,8 @@ void csv_mount_expect(struct csv_machine *m, struct csv_space *sp)
 
 /*
  * The slots of a deserted volume go out at once, so that a mounter gets its locks.  Nobody has looked at their
- * heartbeats, so they are lost again when there is a mount that can.
+ * heartbeats, so they are lost again when there is a mount that can.  Such a mount may have had quorum of its own, and
+ * found nobody to fence before a replay.  So the volume is in doubt, and its replays wait for that mount (F4).
  */
 void csv_mount_expect_all(struct csv_machine *m, struct csv_space *sp)
 {
@@ -429,6 +430,8 @@ void csv_mount_expect_all(struct csv_machine *m, struct csv_space *sp)
 		return;
 	for (uint32_t i = 0; i < CSV_SLOTS_MAX; i++)
 		expect(&sp->slot[i]);
+	if (csv_space_any(sp, CSV_LIFE_BIT(LOST)))
+		csv_space_doubt(sp);
 }
 
 bool csv_apply_expire(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r)
