@@ -144,7 +144,8 @@ void csv_apply(struct csv_machine *m, uint32_t sender, const void *data, size_t 
 	m->state.chain = csv_mix(csv_mix64(m->state.chain, sender), data, len);
 	if (ok && h.kind == CSV_G_HANDOFF)
 		csv_handoff_deliver(m, sender, &r);
-	else if (ok && h.kind == CSV_G_SYNC)
+	else if (ok &&
+		 (h.kind == CSV_G_SYNC || (h.kind == CSV_G_GIVEN_BACK && h.version >= CSV_GROUP_VERSION_HEARTBEATS)))
 		ok = csv_get_end(&r);
 	else if (ok && h.kind == CSV_G_EXPEL)
 		ok = csv_apply_expel(m, sender, &r);

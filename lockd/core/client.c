@@ -295,7 +295,7 @@ static void on_result(struct csv_machine *m, struct csv_local *c, const struct c
 	}
 	o->kind = CSV_ORDER_NONE;
 	c->orders--;
-	if (c->redeclare && !c->orders && m->phase == CSV_PHASE_FORMED)
+	if (c->redeclare && !c->orders && !m->unheard && m->phase == CSV_PHASE_FORMED)
 		csv_declare_local(m, c);
 }
 
@@ -357,6 +357,55 @@ void csv_local_cancel_range(struct csv_machine *m, const struct csv_local *c, st
 	if (!a->cancelled && !c->redeclare)
 		submit_cancel(m, c, a->msg.seq);
 	a->cancelled = true;
+}
+
+static void submit_lowering(struct csv_machine *m, struct csv_local *c, struct csv_brl l, uint32_t type)
+{
+	struct csv_wbuf w = csv_send_begin(m, CSV_G_BRL, c->uuid);
+
+	l.type = type;
+	csv_put64(&w, CSV_BRL_NO_REQUEST);
+	csv_put8(&w, CSV_BRL_HOW_SET);
+	csv_brl_put(&w, &l);
+	csv_send_submit(m, &w);
+}
+
+/* Lowers the range to what the csvfs has been told of it. */
+static void give_range_back(struct csv_machine *m, struct csv_local *c, struct csv_brl rest)
+{
+	struct csv_brl told;
+
+	for (; csv_brl_has(c->brl, &rest, &told); rest.start = told.end + 1) {
+		struct csv_brl gap = rest;
+
+		gap.end = told.start - 1;
+		if (told.start > rest.start)
+			submit_lowering(m, c, gap, F_UNLCK);
+		if (told.type == F_RDLCK)
+			submit_lowering(m, c, told, F_RDLCK);
+		if (told.end >= rest.end)
+			return;
+	}
+	submit_lowering(m, c, rest, F_UNLCK);
+}
+
+/* With the file's delegation, the csvfs has decided by itself, and no other mount can have a range there. */
+bool csv_local_range_again(struct csv_machine *m, struct csv_local *c, uint64_t seq)
+{
+	csv_list_each(const struct csv_brl_ask, a, &c->brl_asks, link) {
+		struct csv_brl asked = csv_brl_of(&a->msg.brl),
+			       file = { .ino = asked.ino, .gen = asked.gen, .node = 1 };
+
+		if (a->msg.seq != seq || a->msg.type != CSV_MSG_BRL_SET || asked.type == F_UNLCK || c->restart ||
+		    csv_brl_delegated(c->brl, &file, NULL))
+			continue;
+		give_range_back(m, c, asked);
+		submit_brl(m, c, &a->msg);
+		if (a->cancelled)
+			submit_cancel(m, c, seq);
+		return true;
+	}
+	return false;
 }
 
 static void on_brl_cancel(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)

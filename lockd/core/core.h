@@ -195,6 +195,7 @@ struct csv_machine {
 
 	struct csv_list fifo; /* own operations not delivered yet, csv_kept */
 	uint64_t op_seq;
+	uint64_t unheard;   /* bit i: conf[i] has the state that goes on, and may still give grants back (pending.c) */
 	uint64_t applied;   /* operations of this view */
 	struct csv_wbuf bundle; /* being filled, within one step; else empty */
 	uint64_t synced;    /* own operations sent so far say more than this - 1 */
@@ -284,6 +285,8 @@ void csv_evict_vote(struct csv_machine *m, uint32_t sender, struct csv_rbuf *r);
 /* ---- pending.c: what is granted is told when it cannot be taken back ---- */
 void csv_pending_add(struct csv_machine *m, const struct csv_local *c, const struct csv_msg *msg);
 void csv_pending_run(struct csv_machine *m, bool may_sync);
+/* Gives back what cannot be told yet, and then sends GIVEN_BACK. */
+void csv_pending_give_back(struct csv_machine *m);
 void csv_pending_clear(struct csv_machine *m);
 
 /* ---- transfer.c ---- */
@@ -470,6 +473,10 @@ void csv_slot_submit(struct csv_machine *m, const uint8_t *uuid, enum csv_group_
 void csv_local_resubmit(struct csv_machine *m, struct csv_local *c);
 /* Gives back a grant that the csvfs has not been told, and repeats its request. */
 void csv_local_request_again(struct csv_machine *m, struct csv_local *c, const struct csv_hold *h);
+/* The same for the byte range of request `seq`.  False: that request has gained nothing that could be given back. */
+bool csv_local_range_again(struct csv_machine *m, struct csv_local *c, uint64_t seq);
+/* The `seq` of a range that no csvfs has requested, and that gets no answer. */
+#define CSV_BRL_NO_REQUEST UINT64_MAX
 
 /* ---- local.c: what we know of them, and telling them ---- */
 struct csv_local *csv_local_by_id(struct csv_machine *m, uint64_t id);

@@ -350,7 +350,7 @@ void csv_declare_local(struct csv_machine *m, struct csv_local *c)
 void csv_declare_waiting(struct csv_machine *m)
 {
 	csv_list_each_safe(struct csv_local, c, &m->locals, link) {
-		if (c->redeclare && !c->orders)
+		if (c->redeclare && !c->orders && !m->unheard)
 			csv_declare_local(m, c);
 	}
 }
@@ -385,7 +385,7 @@ static void declare_one(struct csv_machine *m, struct csv_local *c)
 		return;
 	case CSV_LOCAL_REATTACHING:
 	case CSV_LOCAL_ATTACHED:
-		if (c->orders)
+		if (c->orders || m->unheard)
 			c->redeclare = true; /* F4: not before it has said that none of its writes is outstanding */
 		else
 			csv_declare_local(m, c);

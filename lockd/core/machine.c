@@ -68,8 +68,12 @@ void csv_machine_free(struct csv_machine *m)
 /* An operation counts in the view that it names and nowhere else. */
 static void deliver_op(struct csv_machine *m, const struct csv_event *ev, const struct csv_group_hdr *h)
 {
+	int at = h->kind == CSV_G_GIVEN_BACK ? csv_view_index(m, ev->sender) : -1;
+
 	if (h->vid != m->state.vid)
 		return;
+	if (at >= 0)
+		m->unheard &= ~(1ull << at);
 	if (m->phase == CSV_PHASE_LOADING) {
 		csv_kept_add(&m->late, ev->sender, ev->data, ev->len);
 	} else if (m->phase == CSV_PHASE_FORMED) {
@@ -79,6 +83,8 @@ static void deliver_op(struct csv_machine *m, const struct csv_event *ev, const 
 			csv_fifo_delivered(m, h->seq);
 			m->confirmed = h->upto + 1;
 		}
+		if (at >= 0)
+			csv_declare_waiting(m);
 	}
 }
 

@@ -69,6 +69,7 @@
 	X(26, OVER, "a life of a slot is over on disk")                                                                \
 	X(27, GIVE_UP, "EXPIRE with a reason")                                                                         \
 	X(28, FILTER, "a part of what a lost mount may hold")                                                          \
+	X(29, GIVEN_BACK, "I have given back the grants that an earlier view left untold")                             \
 	X(30, LOCK, "want")                                                                                            \
 	X(31, UNLOCK, "give way")                                                                                      \
 	X(32, BUNDLE, "several LOCKs in one multicast")                                                                \

@@ -13,8 +13,9 @@
  * would have come first.  Any operation does as such a message; if none is on its way, SYNC is sent.  What a CONF
  * overtakes stays granted in the state, which all survivors share, and is told after the thaw, in the same way.
  *
- * The absent mount may return with that lock, and would be fenced for the conflict (declare.c).  So a grant that has to
- * wait for the thaw is given back and requested again.
+ * The absent mount may return with that lock, and would be fenced for the conflict (declare.c), or lose its byte range.
+ * So a grant that has to wait for the thaw is given back and requested again.  A member that returns with a state of
+ * its own declares only after GIVEN_BACK from all the others.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -99,10 +100,14 @@ static bool may_renew(struct csv_machine *m, const struct csv_space *sp, const s
 
 static bool request_again(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
 {
-	const struct csv_hold *h = msg->type == CSV_MSG_GRANT ? csv_hold_find(c, res_of(msg)) : NULL;
+	const struct csv_hold *h;
 
-	if (!h || h->want == CSV_NL || h->seq != msg->seq || csv_res_mounting(h->res.type) ||
-	    c->phase != CSV_LOCAL_ATTACHED || m->version < CSV_GROUP_VERSION_HEARTBEATS)
+	if (c->phase != CSV_LOCAL_ATTACHED || m->version < CSV_GROUP_VERSION_HEARTBEATS)
+		return false;
+	if (msg->type == CSV_MSG_BRL_RESULT)
+		return msg->err == CSV_OK && csv_local_range_again(m, c, msg->seq);
+	h = csv_hold_find(c, res_of(msg));
+	if (!h || h->want == CSV_NL || h->seq != msg->seq || csv_res_mounting(h->res.type))
 		return false;
 	csv_local_request_again(m, c, h);
 	return true;
@@ -173,6 +178,18 @@ void csv_pending_run(struct csv_machine *m, bool may_sync)
 
 		csv_send_submit(m, &w);
 	}
+}
+
+void csv_pending_give_back(struct csv_machine *m)
+{
+	struct csv_wbuf w;
+
+	csv_list_each_safe(struct pending, p, &m->pending, link) {
+		if (!renew(m, p))
+			drop(p);
+	}
+	w = csv_send_begin(m, CSV_G_GIVEN_BACK, NULL);
+	csv_send_submit(m, &w);
 }
 
 void csv_pending_clear(struct csv_machine *m)

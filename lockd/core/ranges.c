@@ -25,7 +25,7 @@
 #include "lockd/core/core.h"
 
 /* The `seq` of a declared range that waits for the thaw.  No request has it, and it gets no answer. */
-#define DECLARED_SEQ UINT64_MAX
+#define DECLARED_SEQ CSV_BRL_NO_REQUEST
 
 struct csv_brl csv_brl_of(const struct csv_msg_brl *b)
 {
@@ -285,6 +285,24 @@ static bool has_to_wait(const struct csv_machine *m, const struct csv_space *sp,
 	return (req->type != F_UNLCK && !may_grant(m, sp, req)) || has_untried(sp, req, NULL);
 }
 
+/* A mount gives back what it has not been told (pending.c).  That waits for nothing, because it only lowers. */
+static void lower(struct csv_machine *m, struct csv_space *sp, const struct csv_brl *req)
+{
+	struct csv_brl rest = *req, own;
+
+	for (; csv_brl_has(sp->brl, &rest, &own); rest.start = own.end + 1) {
+		struct csv_brl part = rest;
+
+		part.start = own.start > rest.start ? own.start : rest.start;
+		part.end = own.end < rest.end ? own.end : rest.end;
+		if (req->type == F_UNLCK || (req->type == F_RDLCK && req->space != CSV_BRL_DELEGATION))
+			csv_brl_set(sp->brl, &part, NULL);
+		if (own.end >= rest.end)
+			break;
+	}
+	csv_ranges_kick(m, sp);
+}
+
 bool csv_apply_brl(struct csv_machine *m, uint32_t sender, struct csv_space *sp, struct csv_rbuf *r)
 {
 	struct csv_place *p = csv_place_bound(sp, sender);
@@ -299,6 +317,10 @@ bool csv_apply_brl(struct csv_machine *m, uint32_t sender, struct csv_space *sp,
 	if (!p || p->slot == CSV_NO_SLOT)
 		return true;
 	req.node = p->id;
+	if (seq == CSV_BRL_NO_REQUEST && m->version >= CSV_GROUP_VERSION_HEARTBEATS) {
+		lower(m, sp, &req);
+		return true;
+	}
 	if (req.space == CSV_BRL_DELEGATION) {
 		apply_delegation(m, sp, p, seq, (enum csv_brl_how)how, &req);
 		return true;

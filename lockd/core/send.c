@@ -107,13 +107,13 @@ void csv_send_submit(struct csv_machine *m, struct csv_wbuf *w)
 		send_kept(m, csv_list_entry(m->fifo.prev, struct csv_kept, link));
 }
 
-/* A report about a heartbeat is true only of its own view, and the next view may be too old to know it. */
+/* GIVEN_BACK and a report about a heartbeat hold only in their view, and the next view may be too old to know it. */
 void csv_fifo_resend(struct csv_machine *m)
 {
 	csv_list_each_safe(struct csv_kept, kept, &m->fifo, link) {
 		uint8_t kind = kept->data[CSV_GROUP_KIND_OFF];
 
-		if (kind != CSV_G_GIVE_UP && kind != CSV_G_FILTER) {
+		if (kind != CSV_G_GIVE_UP && kind != CSV_G_FILTER && kind != CSV_G_GIVEN_BACK) {
 			send_kept(m, kept);
 			continue;
 		}

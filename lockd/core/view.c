@@ -339,11 +339,13 @@ static void form(struct csv_machine *m)
 	bool in_line[CSV_NODES_MAX] = { false };
 	unsigned loaders = 0;
 	uint64_t line = 0;
+	bool returns = false; /* a member may have been granted what the line does not know */
 
 	CSV_ASSERT(self >= 0);
 	for (unsigned i = 0; i < m->nconf; i++) {
 		in_line[i] = base < 0 || same_line(&m->hello[base], &m->hello[i]);
 		loaders += !in_line[i];
+		returns |= !in_line[i] && m->hello[i].has_state;
 		line |= (uint64_t)(base >= 0 && in_line[i]) << i;
 	}
 	switch (csv_versions_agree(m, line)) {
@@ -361,6 +363,8 @@ static void form(struct csv_machine *m)
 		csv_view_begin(m);
 		return;
 	}
+	returns &= m->version >= CSV_GROUP_VERSION_HEARTBEATS;
+	m->unheard = returns && !in_line[self] ? line : 0;
 	if (!in_line[self]) {
 		discard(m);
 		return;
@@ -377,6 +381,8 @@ static void form(struct csv_machine *m)
 	if (base < 0)
 		csv_declare_all(m);
 	csv_view_formed(m);
+	if (returns)
+		csv_pending_give_back(m);
 }
 
 /* Who is in the configuration still is left to the CONF that follows.  Without a view its forming looks at them. */

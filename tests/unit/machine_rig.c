@@ -148,6 +148,17 @@ void rig_settle(struct rig *r)
 		deliver_next(r);
 }
 
+void rig_hang_after_hello(struct rig *r, unsigned node)
+{
+	while (!r->hung[node - 1]) {
+		assert_non_null(r->head);
+		deliver_next(r);
+		for (const struct rig_packet *p = r->head; p; p = p->next)
+			r->hung[node - 1] |= p->sender == node && p->data[CSV_GROUP_KIND_OFF] == CSV_G_HELLO;
+	}
+	rig_settle(r);
+}
+
 void rig_verdict(struct rig *r, unsigned mask, uint64_t ring, bool quorate)
 {
 	for (unsigned n = 0; n < r->nnodes; n++) {

@@ -84,6 +84,8 @@ void rig_successor(struct rig *r, unsigned node, uint32_t slot, uint32_t incarna
 /* A machine is delivered nothing more, until it goes on and finds all messages; it finds no CONF. */
 void rig_hang(struct rig *r, unsigned node);
 void rig_go_on(struct rig *r, unsigned node);
+/* Delivers messages until the node has sent its HELLO, and then lets it hang. Settles. */
+void rig_hang_after_hello(struct rig *r, unsigned node);
 /* Fires all timers that node has set. */
 void rig_timers(struct rig *r, unsigned node);
 void rig_send_raw(struct rig *r, unsigned from, const void *data, size_t len);

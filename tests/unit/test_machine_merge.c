@@ -374,6 +374,50 @@ static void test_grant_behind_a_hole_gives_way(void **state)
 	assert_int_equal(rig_take(&rig, 1, CSV_MSG_GRANT)->seq, request.seq);
 }
 
+/* The same without a view in between, and node 2 is slow to give the lock back. */
+static void test_return_waits_for_what_is_given_back(void **state)
+{
+	struct csv_res res = csv_res(CSV_RES_INODE, 77);
+
+	rig.group[0] = rig.group[1] = 3;
+	rig.group[2] = 4;
+	rig_lock(&rig, 3, res, CSV_EX, 0);
+	rig_record_unconfirmed(
+	    &rig, 2,
+	    &(struct csv_msg){ .type = CSV_MSG_LOCK, .lock = { .res_type = res.type, .res_id = 77, .mode = CSV_EX } });
+	rig_group(&rig, 3, false);
+	rig_group(&rig, 4, false);
+	rig_group(&rig, ALL, false);
+	rig_hang_after_hello(&rig, 2);
+	rig_go_on(&rig, 2);
+	assert_null(rig_take(&rig, 3, CSV_MSG_FENCED));
+	assert_null(rig_take(&rig, 2, CSV_MSG_GRANT));
+	assert_int_equal(rig_view(&rig, 3).live, 7);
+}
+
+/* The same with a byte range, which node 1 reads already and wants to write. */
+static void test_range_behind_a_hole_gives_way(void **state)
+{
+	struct csv_msg request = range(CSV_BRL_FCNTL, F_WRLCK);
+
+	request.brl.start = 50;
+	request.brl.end = 51;
+	assert_int_equal(set_byte(1, F_RDLCK, 50), CSV_OK);
+	rig.group[0] = rig.group[1] = 3;
+	rig.group[2] = 4;
+	assert_int_equal(set_byte(3, F_WRLCK, 51), CSV_OK);
+	rig_record_unconfirmed(&rig, 1, &request);
+	rig_group(&rig, 3, false);
+	rig_group(&rig, 4, false);
+	rig_settle(&rig);
+	rig_group(&rig, ALL, false);
+	rig_settle(&rig);
+	assert_int_equal(rig_take(&rig, 1, CSV_MSG_BRL_RESULT)->err, CSV_LOCKED);
+	assert_int_equal(set_byte(2, F_RDLCK, 51), CSV_LOCKED);
+	assert_int_equal(set_byte(2, F_WRLCK, 50), CSV_LOCKED);
+	assert_int_equal(set_byte(2, F_RDLCK, 50), CSV_OK);
+}
+
 #define TEST(f) cmocka_unit_test_setup_teardown(f, open_three, close_rig)
 int main(void)
 {
@@ -393,6 +437,8 @@ int main(void)
 		TEST(test_lost_downgrade_is_declared_first),
 		TEST(test_lost_downgrade_is_declared_last),
 		TEST(test_grant_behind_a_hole_gives_way),
+		TEST(test_return_waits_for_what_is_given_back),
+		TEST(test_range_behind_a_hole_gives_way),
 	};
 
 	return cmocka_run_group_tests_name("an outdated state after a merge", tests, NULL, NULL);
