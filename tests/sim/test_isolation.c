@@ -21,7 +21,7 @@
 #define BUGS(X)                                                                                                        \
 	X(L3_FENCED_IN_HASTE, 1)                                                                                       \
 	X(L13_FILTER_IGNORED, 385)                                                                                     \
-	X(L13_OLD_FILTER, 74)                                                                                          \
+	X(L13_OLD_FILTER, 11)                                                                                          \
 	X(L13_MINORITY_GRANTS, 129)
 
 #ifdef CSV_BUGS

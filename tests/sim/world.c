@@ -346,6 +346,8 @@ void sim_daemon_stop(struct sim *s, unsigned n)
 {
 	struct sim_node *nd = &s->node[n];
 
+	if (s->stray_sender == n + 1)
+		s->stray_seq = 0; /* the next csvlockd uses that number again */
 	if (!nd->daemon)
 		return;
 	sim_trace(s, "n%u csvlockd ends", n + 1);
