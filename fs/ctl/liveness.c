@@ -36,6 +36,8 @@ bool csv_liveness_beats(struct csv_liveness *w, const struct csv_liveness_limits
 	const struct csv_msg_ping *ping = &w->ping;
 	bool missing = ping->of_group && (ping->lost || ping->minority || now - w->heard_ms >= limits->silence_ms);
 
+	if (cut_off)
+		w->cut_off_ms = now;
 	if (!w->beating) {
 		w->excused = UINT64_MAX;
 		w->slowest_ms = 0;
@@ -85,5 +87,8 @@ bool csv_liveness_still(const struct csv_liveness *w, const struct csv_liveness_
 
 	if (s->proven && s->incarnation == incarnation)
 		limit = limits->proven_ms;
+	/* While this mount was cut off, the other may have been a healthy member elsewhere, and needs time to begin. */
+	if (w->cut_off_ms && began < w->cut_off_ms + limits->silence_ms + 2 * limits->period_ms)
+		return false;
 	return s->seen && (s->incarnation > incarnation || began >= s->since_ms + limit + 2 * w->slowest_ms);
 }

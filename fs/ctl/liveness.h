@@ -26,6 +26,7 @@ struct csv_liveness {
 	uint64_t heard_ms;	  /* when it came */
 	uint64_t excused;	  /* bit n: slot n was not lost at a ping since the last round, and needed no heartbeat */
 	bool beating;
+	uint64_t cut_off_ms;	  /* when this mount was last without csvlockd or quorum; 0: never */
 	uint64_t round_ms;	  /* when the last reading ended, or the beating began */
 	uint64_t slowest_ms;	  /* the longest delay of a round since then */
 	struct {

@@ -214,6 +214,8 @@ bool csv_apply_seen(struct csv_machine *m, uint32_t sender, struct csv_space *sp
 		csv_act_client(m, c->id, &msg);
 		csv_handoff_attached(m, c);
 	}
+	if (m->phase == CSV_PHASE_FORMED)
+		csv_isolation_ping(m); /* The other mounts must forget their verdict on the slot's last life. */
 	return true;
 }
 

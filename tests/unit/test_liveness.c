@@ -117,6 +117,16 @@ static void test_restart_gets_time_for_its_old_writes(void **state)
 	assert_int_equal(ms_until_still(&x, 1, 0), CSV_HEARTBEAT_PROVEN_MS + CSV_FENCE_WAIT_MS);
 }
 
+static void test_time_without_quorum_is_no_verdict(void **state)
+{
+	struct watcher x = healthy(DETECT_MS);
+
+	ping(&x, 1u << SLOT);
+	ms_until_still(&x, 1, 0);
+	assert_true(csv_liveness_beats(&x.w, &x.limits, true, x.now));
+	assert_int_equal(ms_until_still(&x, 1, 0), CSV_HEARTBEAT_SILENCE_MS + 2 * CSV_HEARTBEAT_MS);
+}
+
 static void test_minority_beats(void **state)
 {
 	struct watcher x = healthy(DETECT_MS);
@@ -209,6 +219,7 @@ int main(void)
 		cmocka_unit_test(test_heartbeat_that_has_advanced_gets_more_time),
 		cmocka_unit_test(test_last_beats_before_a_death_prove_nothing),
 		cmocka_unit_test(test_restart_gets_time_for_its_old_writes),
+		cmocka_unit_test(test_time_without_quorum_is_no_verdict),
 		cmocka_unit_test(test_minority_beats),
 		cmocka_unit_test(test_slow_lun_extends_the_wait),
 		cmocka_unit_test(test_own_outage_extends_the_wait),
