@@ -20,9 +20,9 @@
 /* X(name of lib/base/bug.h, a seed that finds it) */
 #define BUGS(X)                                                                                                        \
 	X(L3_FENCED_IN_HASTE, 1)                                                                                       \
-	X(L13_FILTER_IGNORED, 385)                                                                                     \
-	X(L13_OLD_FILTER, 11)                                                                                          \
-	X(L13_MINORITY_GRANTS, 129)
+	X(L13_FILTER_IGNORED, 239)                                                                                     \
+	X(L13_OLD_FILTER, 50)                                                                                          \
+	X(L13_MINORITY_GRANTS, 264)
 
 #ifdef CSV_BUGS
 #define SEEDS 50

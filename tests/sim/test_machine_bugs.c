@@ -18,25 +18,25 @@
 
 /* X(name of lib/base/bug.h, a seed that finds it) */
 #define BUGS(X)                                                                                                        \
-	X(L1_GRANT_BEFORE_REPLAY, 9)                                                                                   \
-	X(F4_NO_RECOVERER_FENCE, 328)                                                                                  \
+	X(L1_GRANT_BEFORE_REPLAY, 1)                                                                                   \
+	X(F4_NO_RECOVERER_FENCE, 22)                                                                                   \
 	X(L5_EVICT_WITHOUT_QUORUM, 4)                                                                                  \
-	X(SEEN_NOT_AWAITED, 108)                                                                                       \
+	X(SEEN_NOT_AWAITED, 132)                                                                                       \
 	X(GRANT_TOLD_EARLY, 4920)                                                                                      \
 	X(L1_GRANT_WITHOUT_QUORUM, 6)                                                                                  \
-	X(L1_STALE_VERDICT, 3)                                                                                         \
-	X(L1_OWN_VERDICT_IGNORED, 19)                                                                                  \
+	X(L1_STALE_VERDICT, 1)                                                                                         \
+	X(L1_OWN_VERDICT_IGNORED, 21)                                                                                  \
 	X(DENY_LOST, 8)                                                                                                \
-	X(L3_BACK_AFTER_FENCE, 175)                                                                                    \
-	X(L9_STALE_LINE_WINS, 8)                                                                                       \
-	X(L9_OVER_GOES_ON, 543)                                                                                        \
-	X(L9_NO_DOUBT, 284)                                                                                            \
-	X(LATE_OPS_LOST, 19)                                                                                           \
-	X(REPLAY_WITHOUT_FENCE, 9)                                                                                     \
-	X(J6_NOBODY_USES_IT, 373)                                                                                      \
-	X(DLM_TOLD_WHILE_FROZEN, 46)                                                                                   \
+	X(L3_BACK_AFTER_FENCE, 22)                                                                                     \
+	X(L9_STALE_LINE_WINS, 5)                                                                                       \
+	X(L9_OVER_GOES_ON, 1152)                                                                                       \
+	X(L9_NO_DOUBT, 209)                                                                                            \
+	X(LATE_OPS_LOST, 4)                                                                                            \
+	X(REPLAY_WITHOUT_FENCE, 3)                                                                                     \
+	X(J6_NOBODY_USES_IT, 2208)                                                                                     \
+	X(DLM_TOLD_WHILE_FROZEN, 22)                                                                                   \
 	X(DLM_TOLD_EARLY, 4)                                                                                           \
-	X(DELEGATION_OVERTAKES, 4372)                                                                                  \
+	X(DELEGATION_OVERTAKES, 2408)                                                                                  \
 	X(RANGES_OF_THE_DEAD, 3)
 
 #ifdef CSV_BUGS
