@@ -36,7 +36,7 @@
 	X(J6_NOBODY_USES_IT, 2208)                                                                                     \
 	X(DLM_TOLD_WHILE_FROZEN, 22)                                                                                   \
 	X(DLM_TOLD_EARLY, 4)                                                                                           \
-	X(DELEGATION_OVERTAKES, 2408)                                                                                  \
+	X(DELEGATION_OVERTAKES, 6049)                                                                                  \
 	X(RANGES_OF_THE_DEAD, 3)
 
 #ifdef CSV_BUGS
