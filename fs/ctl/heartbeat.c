@@ -223,6 +223,13 @@ void csv_heartbeat_start(struct csv_link *l)
 		return;
 	r = calloc(1, sizeof(*r));
 	CSV_ASSERT(r);
+	/* After a crash or a reload, the group may be silent already. */
+	pthread_mutex_lock(&l->lock);
+	if (l->welcome.group_pings && !l->heartbeat.watch.heard_ms)
+		csv_liveness_ping(&l->heartbeat.watch,
+				  &(struct csv_msg_ping){ .of_group = 1, .isolation_ms = CSV_ISOLATION_MS },
+				  csv_mono_ms());
+	pthread_mutex_unlock(&l->lock);
 	r->l = l;
 	r->limits = limits_of(l->m, l->welcome.detect_ms);
 	l->heartbeat.started = !csv_thread_start(&l->heartbeat.thread, beat, r);

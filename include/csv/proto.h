@@ -146,6 +146,7 @@ struct csv_msg_welcome {
 	uint32_t lock_inodes;       /* to F: 1: csvlockd knows LOCK_INODES */
 	uint32_t restarts;          /* to F: 1: csvlockd knows RESTART */
 	uint32_t being_fenced;      /* 1: somebody has asked for a fence of this node, and it is not complete */
+	uint32_t group_pings;       /* to F: 1: csvlockd sends a PING for as long as the group orders messages */
 };
 #define CSV_LOCK_INODES_MAX 120u
 struct csv_msg_inodes {

@@ -140,7 +140,7 @@ static void welcome(struct csv_peer *p, uint64_t seq)
 	struct csv_msg msg = { .type = CSV_MSG_WELCOME, .seq = seq };
 
 	msg.welcome.version = p->hello.version;
-	msg.welcome.lock_inodes = msg.welcome.restarts = p->hello.role == CSV_ROLE_FS;
+	msg.welcome.lock_inodes = msg.welcome.restarts = msg.welcome.group_pings = p->hello.role == CSV_ROLE_FS;
 	msg.welcome.nodeid = cfg->nodeid;
 	msg.welcome.detect_ms = p->daemon->conf.detect_ms;
 	msg.welcome.quorate = p->daemon->machine && csv_machine_quorate(p->daemon->machine);

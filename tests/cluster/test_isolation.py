@@ -5,6 +5,7 @@ corosync and csvfs have their default timeouts here.
 """
 import contextlib
 import errno
+import signal
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,7 @@ import pytest
 from agents import Agent, Recorder, errno_of
 from commands import adm, refused, volume
 from conftest import run_cluster
-from daemons import crash, kill_program
+from daemons import crash, kill_program, stop_pids
 from harness import Cluster, csvfs, faults
 from harness.instance import MOUNT_POINT
 from harness.wait import Strict
@@ -119,6 +120,19 @@ def test_last_link_returns_late(cluster, place):
         cluster.net_heal("n2")
         wait_state(cluster, "n3", "recovering", "is out of the cluster but reaches the LUN")
         cluster.net_heal("n1")
+
+
+def test_csvfs_crashes_while_corosync_stands_still(cluster, place):
+    """The successor never hears from the group, and must take that for its silence."""
+    n1 = cluster.node("n1")
+    with keeping_guests(cluster, place, ["n1"]):
+        corosync = [n1.pid_of("corosync")]
+        stop_pids(n1, corosync)
+        try:
+            crash(n1)
+            wait_state(cluster, "n2", "recovering", "is out of the cluster but reaches the LUN")
+        finally:
+            n1.signal(corosync, signal.SIGCONT)
 
 
 def test_csvlockd_restarts_while_another_node_dies(cluster, place):
