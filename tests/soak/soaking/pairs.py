@@ -16,7 +16,8 @@ The checks are those of single faults. In addition, a command may be refused bec
 
 - A reload may exit with 3. If csvfs is killed on the same node, or that node loses the LUN, it may also exit with 1.
   If its csvlockd is restarted meanwhile, it may exit with 1, 5 or 6.
-- A migration may exit with 2, 3, 6 or 10, and the guest must then still run on its source. If the source or the
+- A migration may exit with 2, 3, 6 or 10, and the guest must then still run on its source. It may also exit with 1
+  if locks wait for a dead or absent node for so long that vm-launch times out. If the source or the
   destination dies during the migration and the command reports no outcome, the guest may continue or boot again.
 """
 import itertools
@@ -207,9 +208,10 @@ class Strike:
         self.exits.append((str(fault), done.returncode))
         if done.returncode in (0, *STAYED):
             return
+        locks_wait = self.dying.is_set() or any(each.name in outages.OF_THE_RING for each in self.pair.faults)
         if self.has_died(node, to) and not dead_before:
             self.unsure.append(guest)
-        elif not (self.dying.is_set() and "vm-launch took longer than" in done.stderr):  # It waited for the recovery.
+        elif not (locks_wait and "vm-launch took longer than" in done.stderr):
             require(done.returncode in (BUSY, UNREACHABLE), f"{fault}: exit {done.returncode}: {done.stderr}")
 
     def begin(self, fault: Fault, guest: Guest) -> None:
