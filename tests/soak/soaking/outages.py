@@ -4,6 +4,7 @@
 The soak strikes them alone and in pairs, and tests/bench/pauses measures them. Those that take a node out of corosync
 last longer than its detection, and end well within `isolation_wait`.
 """
+import contextlib
 import signal
 import time
 from collections.abc import Callable
@@ -131,10 +132,10 @@ def large(site: Watched, node: Node, how: How) -> None:
 def fence(site: Watched, node: Node, life: tuple[int, int]) -> None:
     """The whole node stands still until its slot is recovered. Watched.wait_new_mount() waits until it is back."""
     def is_recovered() -> bool:
-        try:
-            return bool(slot(site.nodes[-1], life[0])["state"] == "clean")
-        except HarnessError:  # The other fault of a pair may have struck the observer or the target.
-            return False
+        for observer in reversed([each for each in site.nodes if each is not node]):
+            with contextlib.suppress(HarnessError):  # The other fault of a pair may have struck it or the target.
+                return bool(slot(observer, life[0])["state"] == "clean")
+        return False
 
     site.freeze(node.name)
     site.wait_until(f"{node.name} to be fenced", is_recovered, PATIENCE_S, every=0.5)
