@@ -17,8 +17,9 @@ The checks are those of single faults. In addition, a command may be refused bec
 - A reload may exit with 3. If csvfs is killed on the same node, or that node loses the LUN, it may also exit with 1.
   If its csvlockd is restarted meanwhile, it may exit with 1, 5 or 6.
 - A migration may exit with 2, 3, 6 or 10, and the guest must then still run on its source. It may also exit with 1
-  if locks wait for a dead or absent node for so long that vm-launch times out. If the source or the
-  destination dies during the migration and the command reports no outcome, the guest may continue or boot again.
+  if locks wait for a dead or absent node for so long that vm-launch times out, and with 5 if the source's csvlockd or
+  corosync is restarted. If the source or the destination dies during the migration and the command reports no
+  outcome, the guest may continue or boot again.
 """
 import itertools
 import json
@@ -212,7 +213,10 @@ class Strike:
         if self.has_died(node, to) and not dead_before:
             self.unsure.append(guest)
         elif not (locks_wait and "vm-launch took longer than" in done.stderr):
-            require(done.returncode in (BUSY, UNREACHABLE), f"{fault}: exit {done.returncode}: {done.stderr}")
+            no_lockd = any(self.pair.has(*each) for each in (("lockd", node.name), ("corosync", node.name),
+                                                             ("rolling", None)))
+            require(done.returncode in (BUSY, UNREACHABLE) or no_lockd and done.returncode == NO_CLUSTER,
+                    f"{fault}: exit {done.returncode}: {done.stderr}")
 
     def begin(self, fault: Fault, guest: Guest) -> None:
         node = self.site.node(fault.node) if fault.node else None
