@@ -229,6 +229,18 @@ static void submit_found(struct csv_machine *m, struct csv_local *c, uint32_t n,
 	csv_slot_submit(m, c->uuid, c->over >> n & 1 ? CSV_G_OVER : CSV_G_DIRTY, found, seq);
 }
 
+void csv_local_report_again(struct csv_machine *m, struct csv_local *c)
+{
+	const struct csv_space *sp = m->phase == CSV_PHASE_FORMED ? csv_space_find(&m->state, c->uuid) : NULL;
+
+	for (uint32_t i = 0; sp && !c->redeclare && i < CSV_SLOTS_MAX; i++) {
+		uint32_t found = c->dirty_slot[i].incarnation;
+
+		if ((c->dirty & ~c->over) >> i & 1 && found > sp->slot[i].incarnation && found > sp->slot[i].dead)
+			submit_found(m, c, i, 0);
+	}
+}
+
 /* DIRTY, OVER. */
 static void on_found(struct csv_machine *m, struct csv_local *c, const struct csv_msg *msg)
 {

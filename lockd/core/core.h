@@ -471,6 +471,8 @@ void csv_slot_submit(struct csv_machine *m, const uint8_t *uuid, enum csv_group_
 		     uint64_t seq);
 /* Says again what it has asked for and was not answered. */
 void csv_local_resubmit(struct csv_machine *m, struct csv_local *c);
+/* Repeats each DIRTY that the state has ignored, because it was recovering an earlier life of that slot. */
+void csv_local_report_again(struct csv_machine *m, struct csv_local *c);
 /* Gives back a grant that the csvfs has not been told, and repeats its request. */
 void csv_local_request_again(struct csv_machine *m, struct csv_local *c, const struct csv_hold *h);
 /* The same for the byte range of request `seq`.  False: that request has gained nothing that could be given back. */

@@ -213,6 +213,7 @@ void csv_recover_confirm(struct csv_machine *m, struct csv_local *c, const struc
 		csv_local_error(m, c, msg->seq, CSV_STALE, "no such order");
 		return;
 	}
+	csv_local_report_again(m, c); /* J6: the replay must know every mount that can write */
 	csv_machine_sync(m, m->out);
 	o->confirm_seq = msg->seq;
 	o->confirm_op = m->op_seq;

@@ -69,7 +69,7 @@ static uint64_t trace_sum(uint64_t seed)
  */
 static void test_minority_fences_the_majority(void **state)
 {
-	static const uint64_t seeds[] = { 21, 179 };
+	static const uint64_t seeds[] = { 3, 61 };
 
 	for (size_t i = 0; i < sizeof(seeds) / sizeof(seeds[0]); i++) {
 		char *text = trace_of(seeds[i]);
