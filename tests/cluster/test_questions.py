@@ -55,7 +55,7 @@ def test_disks_are_asked_for_again(cluster, web1):
         assert there.pread("d0", 7, 0) == "from n1"
         there.pwrite("d0", "from n2", 0)
         fails_with(errno.ESTALE, agent.pwrite, "d0", "late", 0)
-    csvadm(n2, "handoff", "finish", made["id"])
+        csvadm(n2, "handoff", "finish", made["id"])  # while the VM runs: its end would start a take-back
 
 
 def test_disks_of_a_plain_qemu_are_asked_for_again(cluster, web1):
