@@ -76,6 +76,12 @@ class Watched(Cluster):
         names = [node.name for node in self.nodes if node.name not in self.dead]
         self.wait_members(names, names, quorate=True)
 
+    def prove_ring(self) -> None:
+        """corosync lists the old members until it has noticed a fault. A lock that visits each node needs the ring."""
+        for node in [*self.nodes, self.nodes[0]]:
+            node.run(["touch", f"{MOUNT_POINT}/ring"], timeout=PATIENCE_S)
+        self.wait_ring()
+
     def wait_new_mount(self, node: Node, life: tuple[int, int]) -> tuple[int, int]:
         """A fenced node mounts again by itself. Returns its new slot and incarnation."""
         def new_life() -> tuple[int, int] | None:

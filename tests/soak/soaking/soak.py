@@ -90,7 +90,7 @@ class Soak:
         try:
             action()
             if parts & set(outages.OF_THE_RING):
-                self.site.wait_ring()
+                self.site.prove_ring()
             self.settle()
             pauses = {guest: round(guest.log.take_pause(), 1) for guest in self.guests}
             event["pause_ms"] = max((pauses[guest] for guest in struck), default=None)
