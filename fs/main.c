@@ -166,6 +166,7 @@ static void announce(struct csv_mount *m)
 	csv_info("volume %s mounted on %s, slot %d, incarnation %u, lock=%s", m->sb.name, m->opts.dir, (int)m->slot,
 		 m->incarnation, m->kind->lock(m));
 	csv_mount_remember(m);
+	csv_mount_record_lun(m);
 	csv_reload_open(m);
 	if (background)
 		enter_scope(m);
@@ -259,6 +260,7 @@ static int mount_and_run(struct csv_mount *m, const struct csv_mount_opts *opts,
 		err = make_room(RLIMIT_AS, "ulimit -v", &why);
 	if (err == CSV_OK)
 		err = csv_keeper_prepare();
+	csv_initiator_keep("");
 	if (err == CSV_OK)
 		err = csv_mount_open(m, opts, &why);
 	if (err == CSV_OK) {

@@ -139,6 +139,8 @@ static enum csv_err open_device(struct csv_mount *m, struct csv_why *why)
 		err = check_super(m, why);
 	if (err == CSV_OK)
 		err = choose_kind(m, why);
+	if (err == CSV_OK && !m->resumed)
+		err = csv_mount_check_lun(m, why);
 	if (err == CSV_OK)
 		err = only_one(m, why);
 	if (err == CSV_OK && !m->opts.readonly && m->dev->ops->set_guard && csv_witnesses_new(&m->sb, &m->witnesses))

@@ -284,6 +284,11 @@ void csv_mount_forget(struct csv_mount *m);
 /* False: csvlockd has begun this mount, and somebody has given it up since. */
 bool csv_mount_still_wanted(const struct csv_mount *m);
 
+/* ctl/same_lun.c.  FOREIGN: the directory's line in /etc/fstab, or the mount that this one replaces, had another LUN. */
+enum csv_err csv_mount_check_lun(const struct csv_mount *m, struct csv_why *why);
+/* Stores what later mounts need for that check, and the initiator name. */
+void csv_mount_record_lun(const struct csv_mount *m);
+
 /* The keeper (fs/survive/keeper.h).  Any thread; without a keeper these do nothing. */
 void csv_keeper_update(struct csv_mount *m);	  /* the flags have changed, or INIT has come */
 void csv_keeper_update_sync(struct csv_mount *m); /* m->sync_listener has changed */

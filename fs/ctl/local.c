@@ -42,6 +42,8 @@ static enum csv_slot_verdict judge_slot0(void *arg, const void *block)
 
 	if (!memcmp(block, local_of(m)->slot0, CSV_BLOCK_SIZE))
 		return CSV_VERDICT_ALIVE;
+	if (csv_block_is_foreign(block, m->sb.uuid))
+		return CSV_VERDICT_FOREIGN;
 	return csv_block_verify(block, m->sb.uuid, CSV_SLOT_BLOCK(0), CSV_MAGIC_SLOT, NULL) == CSV_OK
 		   ? CSV_VERDICT_FENCED
 		   : CSV_VERDICT_UNSURE;

@@ -43,6 +43,7 @@ static void note_state(struct csv_mount *m, struct csv_mountfile *f)
 {
 	pthread_mutex_lock(&m->lock);
 	snprintf(f->volume, sizeof(f->volume), "%s", m->sb.name);
+	memcpy(f->lun_id, m->dev->lun_id, sizeof(f->lun_id));
 	if (m->health.fence.incarnation)
 		f->fence = m->health.fence;
 	pthread_mutex_unlock(&m->lock);

@@ -75,6 +75,15 @@ void csv_block_seal(void *block, uint64_t blkno)
 	h->crc = csv_le32_of(block_crc(block));
 }
 
+bool csv_block_is_foreign(const void *block, const uint8_t uuid[16])
+{
+	const struct csv_block_hdr *h = block;
+
+	if (!memcmp(h->uuid, uuid, 16))
+		return false;
+	return !magic_find(csv_le32_get(h->magic)) || csv_le32_get(h->crc) == block_crc(block);
+}
+
 enum csv_err csv_block_verify(const void *block, const uint8_t uuid[16], uint64_t blkno, uint32_t magic,
 			      struct csv_why *why)
 {

@@ -144,6 +144,8 @@ enum csv_slot_verdict csv_slot_judge(const struct csv_super *sb, uint32_t slot, 
 {
 	const struct csv_disk_slot *d = block;
 
+	if (csv_block_is_foreign(block, sb->uuid))
+		return CSV_VERDICT_FOREIGN;
 	/* A block that fails its check may be half written or half read: nothing is decided by it. */
 	if (slot >= sb->slots || slot_check(d, sb, slot, NULL) != CSV_OK)
 		return CSV_VERDICT_UNSURE;

@@ -79,6 +79,8 @@ const char *csv_magic_name(uint32_t magic); /* "inode", "tree node", ... ; "unkn
 void csv_block_seal(void *block, uint64_t blkno); /* block number and CRC, last thing before a write */
 enum csv_err csv_block_verify(const void *block, const uint8_t uuid[16], uint64_t blkno, uint32_t magic,
 			      struct csv_why *why); /* CHECKSUM or IDENTITY; magic 0: any known type */
+/* Whether the block belongs to something else than this volume.  One of its own that is torn or has a bad bit does not. */
+bool csv_block_is_foreign(const void *block, const uint8_t uuid[16]);
 
 /* ---- format ---------------------------------------------------------------- */
 struct csv_format {

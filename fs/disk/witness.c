@@ -145,7 +145,7 @@ struct check {
 	struct csv_bdev *dev;
 };
 
-enum finding { NO_PROOF, CURRENT, OLDER };
+enum finding { NO_PROOF, CURRENT, OLDER, FOREIGN };
 
 /* A kernel disk gives one error for a bad block and for a lost path.  The mount's slot block tells them apart. */
 static enum csv_err read_page(struct check *c, uint64_t block, bool *readable)
@@ -171,11 +171,13 @@ static enum finding judge_commit(const struct check *c, const struct csv_witness
 	return csv_le64_get(h->seq) < seen->seq ? OLDER : CURRENT;
 }
 
-/* A block keeps its version when it changes its type. */
+/* A block keeps its version when it changes its type.  Only this mount writes its journal's head (F9). */
 static enum finding judge_version(const struct check *c, const struct csv_witness *seen)
 {
 	const struct csv_block_hdr *h = (const void *)c->page;
 
+	if (seen->kind == CSV_WITNESS_HEAD && csv_block_is_foreign(h, c->w->uuid))
+		return FOREIGN;
 	if (csv_block_verify(h, c->w->uuid, seen->block, 0, NULL) != CSV_OK)
 		return NO_PROOF;
 	return csv_le64_get(h->version) < seen->version ? OLDER : CURRENT;
@@ -230,6 +232,8 @@ static enum csv_err check_one(struct check *c, const struct csv_witness *seen, u
 	if (found == OLDER && (seen->kind == CSV_WITNESS_HOME || seen->kind == CSV_WITNESS_READ))
 		TRY(confirm_home(c, seen, &found));
 	*current += found == CURRENT;
+	if (found == FOREIGN)
+		return CSV_IDENTITY;
 	if (found != OLDER)
 		return CSV_OK;
 	csv_error("block %llu of the LUN is older than what this node has already %s", (unsigned long long)seen->block,

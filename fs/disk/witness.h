@@ -38,8 +38,8 @@ bool csv_witness_note_block(struct csv_witnesses *w, enum csv_witness_kind kind,
 void csv_witnesses_each(struct csv_witnesses *w, void (*fn)(void *arg, const struct csv_witness *seen), void *arg);
 
 /*
- * Compares the LUN with the witnesses.  STALE: it has been rolled back.  Any other error: it does not answer.  `slot`
- * is the mount's own.
+ * Compares the LUN with the witnesses.  STALE: it has been rolled back.  IDENTITY: it has a foreign block in place of
+ * the journal's head.  Any other error: it does not answer.  `slot` is the mount's own.
  */
 enum csv_err csv_witnesses_check(struct csv_witnesses *w, uint32_t slot, csv_block_reader read, struct csv_bdev *dev);
 /* The same for the journal's head alone. */

@@ -10,6 +10,7 @@
 #include "lib/bdev/bdev_keep.h"
 
 #define STAMP_NS 1000000000u
+#define FOREIGN_HEAD "this node's journal is gone from the LUN: it was overwritten, or another LUN answers"
 
 static void note_head(struct csv_journal *j)
 {
@@ -52,8 +53,9 @@ enum csv_err csv_stamp_write_head(struct csv_journal *j, struct csv_jhead *h, un
 	struct csv_jstamp now;
 	enum csv_err err;
 
-	if (csv_witnesses_check_head(fs->witnesses, fs->slot, fs->dev) == CSV_STALE)
-		csv_fs_withdraw(fs, CSV_IO, "%s", CSV_ROLLED_BACK);
+	err = csv_witnesses_check_head(fs->witnesses, fs->slot, fs->dev);
+	if (err == CSV_STALE || err == CSV_IDENTITY)
+		csv_fs_withdraw(fs, CSV_IO, "%s", err == CSV_STALE ? CSV_ROLLED_BACK : FOREIGN_HEAD);
 	h->leaving = fs->leaving;
 	now = stamp_now(fs);
 	err = csv_fs_state(fs);

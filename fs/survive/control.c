@@ -261,6 +261,12 @@ static void make_absolute(const char *path, char to[PATH_MAX])
 	snprintf(to + len, PATH_MAX - len, "%s", path ? path : "");
 }
 
+void reload_head_identify(const struct csv_mount *m, struct reload_head *head)
+{
+	memcpy(head->lun_id, m->dev->lun_id, sizeof(head->lun_id));
+	csv_initiator_name(head->initiator, sizeof(head->initiator));
+}
+
 void csv_reload_open(struct csv_mount *m)
 {
 	struct reload_head *head;
@@ -277,6 +283,7 @@ void csv_reload_open(struct csv_mount *m)
 	make_absolute(m->opts.log, head->log);
 	snprintf(head->device, sizeof(head->device), "%u:%u", st.stx_dev_major, st.stx_dev_minor);
 	memcpy(head->uuid, m->sb.volume_uuid, sizeof(head->uuid));
+	reload_head_identify(m, head);
 	/* Already now, because a command may follow as soon as the mount is announced. */
 	open_socket(m->reload);
 }

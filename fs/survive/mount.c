@@ -21,6 +21,7 @@ CSV_TABLE(head, CSV_COLUMN(fd), CSV_COLUMN(lun), CSV_COLUMN(run_dir), CSV_COLUMN
 	  CSV_COLUMN(opts.lock), CSV_COLUMN(opts.flags), CSV_COLUMN(opts.readonly), CSV_COLUMN(opts.foreground),
 	  CSV_COLUMN(opts.node_given), CSV_COLUMN(opts.no_discard), CSV_COLUMN(opts.takeover),
 	  CSV_COLUMN(opts.path_timeout_ms), CSV_COLUMN(opts.given));
+CSV_OPTIONAL_TABLE(identity, CSV_COLUMN(lun_id), CSV_COLUMN(initiator));
 #undef ROW
 
 #define ROW struct csv_mount
@@ -62,12 +63,16 @@ CSV_TABLE(range_waiter, CSV_COLUMN(size), CSV_COLUMN(bytes));
 void reload_head_save(const struct reload_head *head, struct csv_state *s)
 {
 	csv_state_put(s, &head_table, head);
+	csv_state_put(s, &identity_table, head);
 }
 
 enum csv_err reload_head_restore(struct reload_head *head, struct csv_state *s)
 {
 	enum csv_err err = csv_state_get(s, &head_table, head);
 
+	if (err == CSV_OK)
+		err = csv_state_get(s, &identity_table, head);
+	csv_initiator_keep(head->initiator);
 	head->opts.lun = head->lun;
 	head->opts.run_dir = *head->run_dir ? head->run_dir : NULL;
 	head->opts.log = *head->log ? head->log : NULL;
@@ -88,6 +93,7 @@ enum csv_err reload_probe(const struct reload_head *head, struct csv_why *why)
 	struct csv_super sb;
 	enum csv_err err;
 
+	csv_bdev_inherit((struct csv_bdev_access){ .lun_id = head->lun_id });
 	TRY(csv_bdev_open(head->lun, CSV_BDEV_RDONLY, &dev, why));
 	err = csv_super_read(dev, &sb, why);
 	csv_bdev_close(dev);
@@ -277,7 +283,8 @@ enum csv_err reload_mount_restore(struct csv_mount *m, const struct reload_head 
 {
 	const struct csv_bdev_access access = { .fd = head->fd[RELOAD_FD_LUN],
 						.isid = head->isid,
-						.crashed = head->crashed };
+						.crashed = head->crashed,
+						.lun_id = head->lun_id };
 	enum csv_err err;
 
 	if (head->crashed) {

@@ -45,6 +45,7 @@ struct reload_head {
 	char lun[PATH_MAX], run_dir[PATH_MAX], log[PATH_MAX];
 	char device[32]; /* of the mount, "MAJOR:MINOR" */
 	uint8_t uuid[16];
+	char lun_id[CSV_LUN_ID_SIZE], initiator[CSV_INITIATOR_SIZE]; /* empty: the predecessor did not say */
 	uint32_t isid;
 	uint64_t paused_ns;
 	int32_t fd[RELOAD_FDS]; /* 0: none */
@@ -116,6 +117,8 @@ void crash_files_reap(struct csv_mount *m);
  */
 
 /* mount.c */
+/* Sets the names of the LUN and the initiator, which the head of an older release lacks. */
+void reload_head_identify(const struct csv_mount *m, struct reload_head *head);
 void reload_head_save(const struct reload_head *head, struct csv_state *s);
 enum csv_err reload_head_restore(struct reload_head *head, struct csv_state *s);
 /* Whether this program can open the volume.  It writes nothing. */

@@ -94,6 +94,8 @@ static enum csv_err restore(struct csv_mount *m, struct csv_reload *r, struct re
 	CSV_STOP("RELOAD", "executed");
 	TRY(csv_keeper_prepare());
 	TRY(reload_mount_restore(m, &r->head, s));
+	reload_head_identify(m, &r->head);
+	csv_mount_record_lun(m);
 	CSV_STOP("RELOAD", "opened");
 	TRY(csv_mount_restore_locks(m, s, s->why));
 	if (!m->fs.readonly)

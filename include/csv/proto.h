@@ -119,6 +119,8 @@ const char *csv_msg_name(unsigned type); /* "LOCK", or "?" */
 
 /* With its NUL: the name by which a LUN identifies itself (lib/scsi/lu.h). */
 #define CSV_LU_NAME_SIZE 128
+/* lu name (lib/scsi/lu.h), a space, unit serial number (SPC-4 7.8.14); NUL-terminated. */
+#define CSV_LUN_ID_SIZE (CSV_LU_NAME_SIZE + 64)
 
 struct csv_msg_hello {
 	uint32_t version;           /* CSV_PROTO_VERSION */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Block devices: open by name, and what all back ends share. */
 #include <stdatomic.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/bdev/bdev_impl.h"
@@ -21,7 +22,7 @@ enum csv_err csv_bdev_take_over(struct csv_bdev *dev)
 	return csv_bdev_flush(dev);
 }
 
-enum csv_err csv_bdev_open(const char *lun, unsigned flags, struct csv_bdev **dev, struct csv_why *why)
+static enum csv_err open_by_name(const char *lun, unsigned flags, struct csv_bdev **dev, struct csv_why *why)
 {
 	*dev = NULL;
 	if (!lun || !*lun)
@@ -32,6 +33,23 @@ enum csv_err csv_bdev_open(const char *lun, unsigned flags, struct csv_bdev **de
 		return csv_fail(why, CSV_USAGE, "give a path or iscsi://host/IQN/LUN", "unknown kind of LUN '%.100s'",
 				lun);
 	return csv_bdev_disk_open(lun, flags, dev, why);
+}
+
+/* F9.  A successor whose paths are all down cannot ask the LUN, and keeps what its predecessor knew. */
+enum csv_err csv_bdev_open(const char *lun, unsigned flags, struct csv_bdev **dev, struct csv_why *why)
+{
+	const char *expected = csv_bdev_inherited.lun_id;
+	enum csv_err err = open_by_name(lun, flags, dev, why);
+
+	if (err != CSV_OK || !expected || !*expected)
+		return err;
+	if (!*(*dev)->lun_id)
+		snprintf((*dev)->lun_id, sizeof((*dev)->lun_id), "%s", expected);
+	if (!strcmp((*dev)->lun_id, expected))
+		return CSV_OK;
+	csv_bdev_close(*dev);
+	*dev = NULL;
+	return csv_fail(why, CSV_UNREACH, NULL, CSV_OTHER_LUN);
 }
 
 void csv_bdev_close(struct csv_bdev *dev)

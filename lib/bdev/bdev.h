@@ -22,11 +22,15 @@
 #include <sys/uio.h>
 
 #include "csv/err.h"
+#include "csv/proto.h"
 #include "lib/net/relay.h"
 
 struct csv_bdev;
 struct csv_io;
 struct csv_scsi_cmd;
+
+#define CSV_INITIATOR_SIZE 224 /* RFC 7143 4.2.7.1 */
+#define CSV_OTHER_LUN "another LUN answers under this name; restore the LUN's mapping on the array"
 
 enum csv_io_op {
 	CSV_IO_READ,
@@ -81,6 +85,7 @@ enum csv_slot_verdict {
 	CSV_VERDICT_ALIVE,        /* the slot block says that this life goes on */
 	CSV_VERDICT_FENCED,
 	CSV_VERDICT_UNSURE,       /* block unreadable: try again, send nothing else */
+	CSV_VERDICT_FOREIGN,      /* the same for a block that does not belong to this volume */
 };
 
 /* Reads one 4096-byte block. */
@@ -197,6 +202,7 @@ struct csv_bdev_access {
 	int fd;        /* of a file or kernel disk, with its O_EXCL and its lock; 0: none */
 	uint32_t isid; /* libiscsi: for a successor of release 0.2.0, which logs in with it; 0: none */
 	bool crashed;  /* instead of these: the predecessor has died, and shared memory has what it has left */
+	const char *lun_id; /* the predecessor's csv_bdev.lun_id, or NULL.  Another LUN counts as unreachable (F9) */
 };
 /* Devices that this thread opens from now on use it, with their own copy of the descriptor.  Zero ends that. */
 void csv_bdev_inherit(struct csv_bdev_access access);
@@ -220,6 +226,7 @@ struct csv_bdev {
 	struct csv_bdev_geometry geo;
 	struct csv_bdev_stats stats;
 	struct csv_bdev_access access;
+	char lun_id[CSV_LUN_ID_SIZE]; /* of the LUN that was opened (F9); empty: it has none */
 	/*
 	 * Grows at each session loss, power-on unit attention or lost registration:
 	 * a flush only counts if it is the same as before the first write that the
@@ -284,6 +291,10 @@ static inline uint64_t csv_bdev_size(const struct csv_bdev *dev)
  * name and machine id.  The same whatever the way to the LUN is.
  */
 void csv_initiator_name(char *name, size_t size);
+/* From now on this process has this name, or the present one if `name` is empty.  Call it before any thread asks. */
+void csv_initiator_keep(const char *name);
+/* Stores a name that was made from the host name, so that it outlasts a change of that. */
+void csv_initiator_remember(void);
 
 /* Synchronous helpers: submit and wait. Never from done(). Offsets and lengths in bytes. */
 enum csv_err csv_bdev_read(struct csv_bdev *dev, uint64_t off, void *buf, size_t len);

@@ -7,6 +7,7 @@
 
 #include "lib/base/thread.h"
 #include "lib/bdev/disk_impl.h"
+#include "lib/scsi/lun.h"
 #include "lib/scsi/pr.h"
 
 /* ---- on the paths; pr_lock held ---------------------------------------------------------------- */
@@ -48,6 +49,21 @@ enum csv_err csv_disk_look_for_key(struct disk_dev *d, uint64_t key, bool *lost)
 	*lost = n == 0 || generation < d->pr_generation;
 	d->pr_generation = generation;
 	return CSV_OK;
+}
+
+enum csv_err csv_disk_check_identity(struct disk_dev *d, bool all)
+{
+	enum csv_err err = CSV_UNREACH;
+
+	if (!all)
+		ON_A_PATH(d, err, csv_lun_check_id(port, d->dev.lun_id));
+	for (unsigned i = 0; all && i < d->npaths && err != CSV_IDENTITY; i++) {
+		enum csv_err e = csv_lun_check_id(d->path[i], d->dev.lun_id);
+
+		if (e == CSV_IDENTITY || err != CSV_OK)
+			err = e;
+	}
+	return err;
 }
 
 enum csv_err csv_disk_register(struct disk_dev *d, uint64_t key)
@@ -152,6 +168,7 @@ static void note_event(struct csv_scsi_port *port, const struct csv_scsi_rule *r
 	pthread_mutex_lock(&d->lock);
 	if (d->guard.has_owner && (rule->events & CSV_LUN_CHECK_KEY))
 		csv_disk_want_check(d, rule->text);
+	d->confirm |= d->guard.has_owner && (rule->events & CSV_LUN_CHANGED);
 	pthread_mutex_unlock(&d->lock);
 }
 
@@ -192,6 +209,22 @@ static enum csv_err fence(struct disk_dev *d, struct pr_call *c)
 	return err;
 }
 
+/* A path that is down or has left the map keeps its registration.  Only a registered path can remove that. */
+static enum csv_err unregister_all(struct disk_dev *d, uint64_t key)
+{
+	enum csv_err err = csv_disk_register(d, 0), removal;
+	uint32_t generation;
+	unsigned left = 0;
+
+	if (err != CSV_OK || !key || !d->paths.multipath)
+		return err;
+	ON_A_PATH(d, removal, csv_pr_count_key(port, key, &left, &generation));
+	if (!left)
+		return CSV_OK;
+	ON_A_PATH(d, removal, csv_pr_remove_lost_sessions(port, key, CSV_PR_WRITE_EXCLUSIVE_ALL_REG));
+	return csv_disk_register(d, 0);
+}
+
 static enum csv_err once(struct disk_dev *d, struct pr_call *c)
 {
 	enum csv_err err = CSV_UNREACH;
@@ -199,7 +232,7 @@ static enum csv_err once(struct disk_dev *d, struct pr_call *c)
 	switch (c->op) {
 	case PR_REGISTER:
 		csv_disk_look(d);
-		return csv_disk_register(d, c->key);
+		return c->key ? csv_disk_register(d, c->key) : unregister_all(d, c->victim);
 	case PR_RESERVE:
 		return reserve(d, c->key, c->type);
 	case PR_PREEMPT:
@@ -261,8 +294,12 @@ static enum csv_err disk_pr_register(struct csv_bdev *dev, uint64_t key)
 {
 	struct disk_dev *d = (struct disk_dev *)dev;
 	struct pr_call c = { .op = PR_REGISTER, .key = key };
-	enum csv_err err = run(dev, &c);
+	enum csv_err err;
 
+	pthread_mutex_lock(&d->lock);
+	c.victim = csv_guard_dead(&d->guard, &err) ? 0 : d->guard.key; /* a fenced host must not register again */
+	pthread_mutex_unlock(&d->lock);
+	err = run(dev, &c);
 	if (err == CSV_OK)
 		csv_guard_note_key(&d->guard, key);
 	return err;
@@ -329,12 +366,22 @@ static void disk_set_guard(struct csv_bdev *dev, const struct csv_bdev_guard *gu
 	csv_guard_set_owner(&d->guard, guard);
 }
 
-/* C4.  O_EXCL has waited for the kernel's requests.  A session through a relay was the dead process's own. */
+/*
+ * C4.  O_EXCL has waited for the kernel's requests, but the kernel may have repeated some of them.  A session through a
+ * relay was the dead process's own.
+ */
 static void disk_take_over(struct csv_bdev *dev)
 {
 	struct disk_dev *d = (struct disk_dev *)dev;
 
-	if (!d->trail || !d->trail->relayed)
+	if (!d->trail)
+		return;
+	pthread_mutex_lock(&d->lock);
+	if (!d->trail->relayed && d->trail->paths != csv_survey_signature(&d->survey))
+		csv_disk_note_doubt(d, DISK_CONNECTION_LOST);
+	d->succeeds = false;
+	pthread_mutex_unlock(&d->lock);
+	if (!d->trail->relayed)
 		return;
 	pthread_mutex_lock(&d->pr_lock);
 	d->route.moved = true;
@@ -355,6 +402,7 @@ static void destroy(struct disk_dev *d)
 	pthread_cond_destroy(&d->changed);
 	pthread_mutex_destroy(&d->lock);
 	csv_guard_destroy(&d->guard);
+	csv_survey_destroy(&d->survey);
 	pthread_mutex_destroy(&d->pr_lock);
 	csv_bdev_trail_close(d->trail);
 	free(d);
@@ -426,17 +474,20 @@ enum csv_err csv_disk_new(struct csv_bdev *inner, bool rdonly, bool cached, cons
 	d->rdonly = rdonly;
 	d->cached = cached;
 	d->dev.drops_flushes = !cached;
-	d->key_seen_ms = csv_mono_ms();
+	d->key_seen_ms = d->answered_ms = csv_mono_ms();
 	d->paths = *paths;
 	csv_list_init(&d->held);
 	csv_list_init(&d->inflight);
 	csv_list_init(&d->flushed);
 	init_locks(d);
 	csv_guard_init(&d->guard, &d->dev, &csv_disk_guard_ops, &d->lock, &d->changed);
+	csv_survey_init(&d->survey, &paths->surveyor);
 	if (!paths->down)
 		d->paths.look(d);
 	for (unsigned i = 0; i < d->npaths; i++)
 		d->dev.geo.reset_is_proof |= d->path[i]->tgtd;
+	for (unsigned i = 0; i < d->npaths && csv_lun_ask_id(d->path[i], d->dev.lun_id) != CSV_OK; i++)
+		*d->dev.lun_id = 0;
 	started = !csv_thread_start(&d->thread, csv_disk_thread, d);
 	if (started && csv_thread_start(&d->watch, csv_disk_watch, d)) {
 		end_thread(d);
@@ -554,7 +605,11 @@ enum csv_err csv_bdev_disk_open(const char *path, unsigned flags, struct csv_bde
 		struct disk_dev *d = (struct disk_dev *)disk;
 
 		trail->geo = disk->geo;
+		pthread_mutex_lock(&d->lock);
 		d->trail = trail;
+		d->succeeds = csv_bdev_inherited.crashed;
+		csv_disk_note_settled(d);
+		pthread_mutex_unlock(&d->lock);
 		csv_guard_set_trail(&d->guard, trail, csv_bdev_inherited.crashed);
 		add_reader(d);
 	} else {

@@ -214,6 +214,8 @@ static void loop(struct iscsi_dev *d)
 			csv_iscsi_leave(d);
 		else if (d->check)
 			csv_iscsi_check(d);
+		else if (d->confirm)
+			csv_iscsi_confirm(d);
 		else if (d->on_trial && !csv_iscsi_stuck(d))
 			csv_iscsi_resume(d);
 		else if (d->direct_works && !d->on_trial)

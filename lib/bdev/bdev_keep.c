@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The device that keeps unflushed writes: open, close, and the operations that are only passed on. */
 #include <stdlib.h>
+#include <string.h>
 
 #include "lib/base/thread.h"
 #include "lib/bdev/keep_impl.h"
@@ -126,6 +127,7 @@ enum csv_err csv_bdev_keep(struct csv_bdev *below, size_t bytes, struct csv_bdev
 	k->dev.ops = &k->ops;
 	k->dev.geo = below->geo;
 	k->dev.access = below->access;
+	memcpy(k->dev.lun_id, below->lun_id, sizeof(k->dev.lun_id));
 	k->below = below;
 	k->generation = csv_bdev_generation(below);
 	mode = csv_lu_cache_mode(below);

@@ -25,6 +25,7 @@
 #include "lib/scsi/pr.h"
 
 #define TICK_MS 1000
+#define KEY_GONE "this host's reservation key is gone"
 
 /* Lock held. */
 static bool may_end(const struct disk_dev *d)
@@ -50,6 +51,11 @@ static struct disk_dev *disk_of(struct csv_bdev *dev)
 	return (struct disk_dev *)dev;
 }
 
+static enum csv_err check_identity(struct csv_bdev *dev)
+{
+	return csv_disk_check_identity(disk_of(dev), true);
+}
+
 /* The kernel's errors do not tell a lost path from a bad block. */
 static enum csv_err read_block(struct csv_bdev *dev, uint64_t block, void *buf)
 {
@@ -58,23 +64,36 @@ static enum csv_err read_block(struct csv_bdev *dev, uint64_t block, void *buf)
 	return err == CSV_OK || err == CSV_CONFLICT ? err : CSV_UNREACH;
 }
 
-static bool has_old_session(struct csv_bdev *dev)
+/* Reads a flag of the device. */
+static bool is_set(struct disk_dev *d, const bool *flag)
 {
-	return disk_of(dev)->route.moved;
-}
-
-/*
- * The kernel logs in again and repeats its commands by itself.  Some targets refuse those with a conflict, because the
- * new session is not registered.  That is the only sign that they may still be executing the originals.
- */
-static bool has_unknown_writes(struct disk_dev *d)
-{
-	bool unknown;
+	bool set;
 
 	pthread_mutex_lock(&d->lock);
-	unknown = d->unknown_writes || d->conflicted;
+	set = *flag;
 	pthread_mutex_unlock(&d->lock);
-	return unknown;
+	return set;
+}
+
+/* Each path has one registration at most, so any further one is that of a path or session that is gone. */
+static bool has_surplus_keys(struct disk_dev *d)
+{
+	uint64_t key = csv_guard_owner_key(&d->guard);
+	uint32_t generation;
+	unsigned n = 0;
+
+	if (key && d->paths.multipath)
+		csv_pr_count_key(d->path[d->current % d->npaths], key, &n, &generation);
+	return n > d->npaths;
+}
+
+static bool has_old_session(struct csv_bdev *dev)
+{
+	struct disk_dev *d = disk_of(dev);
+
+	if (!csv_guard_has_owner(&d->guard))
+		return d->route.moved;
+	return d->route.moved || (is_set(d, &d->path_lost) && !d->awaited) || has_surplus_keys(d);
 }
 
 /* For the watch: the thread may be about to wait for longer than it should. */
@@ -85,10 +104,13 @@ static void note_looks(struct disk_dev *d, bool begins)
 	pthread_mutex_unlock(&d->lock);
 }
 
-/* F3.  The other paths report the reset, which starts another check.  That one must not reset again. */
+/*
+ * F3.  The other paths report the reset, which starts another check.  That one must not reset again.  Nor does a path of
+ * Fibre Channel or SAS cause a reset, because it may have failed by a timeout after another host's (F10).
+ */
 static enum csv_err end_commands(struct disk_dev *d, struct csv_scsi_port *port)
 {
-	enum csv_err err = d->awaited ? CSV_OK : csv_pr_end_commands(port);
+	enum csv_err err = d->awaited || !is_set(d, &d->unknown_writes) ? CSV_OK : csv_pr_end_commands(port);
 	unsigned ms;
 
 	if (err != CSV_OK)
@@ -105,6 +127,11 @@ static enum csv_err end_commands(struct disk_dev *d, struct csv_scsi_port *port)
 	return CSV_OK;
 }
 
+static bool has_unknown_writes(struct disk_dev *d)
+{
+	return is_set(d, &d->unknown_writes) || is_set(d, &d->path_lost);
+}
+
 static enum csv_err await_old_writes(struct csv_bdev *dev, uint64_t key)
 {
 	struct disk_dev *d = disk_of(dev);
@@ -115,18 +142,19 @@ static enum csv_err await_old_writes(struct csv_bdev *dev, uint64_t key)
 	return end_commands(d, port);
 }
 
-/* After a change of route (F7).  register_key() then registers the other paths again. */
+/* After a change of route (F7) or the loss of a path.  register_key() then registers the other paths again. */
 static enum csv_err end_old_session(struct csv_bdev *dev, uint64_t key)
 {
 	struct disk_dev *d = disk_of(dev);
 	struct csv_scsi_port *port = d->path[d->current % d->npaths]; /* it has just answered */
 	enum csv_pr_type type = d->held_type ? d->held_type : CSV_PR_WRITE_EXCLUSIVE_ALL_REG;
+	bool restarted = !d->route.moved && csv_pr_tgtd_restarted(port, key);
 	enum csv_err err;
 
 	/* Before the registration, which on LIO admits every session of this name. */
 	csv_disk_close_old_sessions(d);
 	err = csv_pr_remove_lost_sessions(port, key, type);
-	d->awaited = false;
+	d->awaited = restarted || (d->awaited && !d->route.moved);
 	if (err == CSV_OK && has_unknown_writes(d))
 		err = end_commands(d, port);
 	d->route.moved = err != CSV_OK;
@@ -176,6 +204,7 @@ static void fail_all(struct csv_bdev *dev, enum csv_err err)
 }
 
 const struct csv_guard_ops csv_disk_guard_ops = {
+	.check_identity = check_identity,
 	.read_block = read_block,
 	.has_old_session = has_old_session,
 	.end_old_session = end_old_session,
@@ -192,7 +221,7 @@ const struct csv_guard_ops csv_disk_guard_ops = {
 
 static bool is_unsettled(enum csv_guard_outcome v)
 {
-	return v == CSV_GUARD_LOST || v == CSV_GUARD_UNSURE;
+	return v == CSV_GUARD_LOST || v == CSV_GUARD_UNSURE || v == CSV_GUARD_OTHER_LUN;
 }
 
 /* Steps 2 to 5 on the present route.  A relay that fails them is closed. */
@@ -293,8 +322,10 @@ static bool come_back(struct disk_dev *d, uint64_t since)
 		pthread_mutex_unlock(&d->lock);
 		return false;
 	}
-	d->conflicted = d->unknown_writes = d->awaited = false;
+	d->conflicted = d->unknown_writes = d->path_lost = d->awaited = false;
+	csv_disk_note_settled(d);
 	d->lost_ms = 0;
+	d->answered_ms = csv_mono_ms();
 	d->shut--;
 	d->way_backs++;
 	stuck = csv_disk_stuck_since(d) != 0;
@@ -347,6 +378,7 @@ static void look_until(struct disk_dev *d, struct looks *l)
 		pthread_mutex_lock(&d->lock);
 		d->check = false; /* what comes in from here on asks for another look */
 		pthread_mutex_unlock(&d->lock);
+		csv_survey_update(&d->survey); /* this look covers the changes so far */
 		v = verify(d, l->reason, round++);
 		if (v == CSV_GUARD_BLOCKED) { /* That explains the conflicts so far. */
 			pthread_mutex_lock(&d->lock);
@@ -443,7 +475,7 @@ static void not_counted(struct disk_dev *d, struct disk_req *req, bool lost)
 	pthread_mutex_lock(&d->lock);
 	again = d->guard.has_owner || !lost;
 	if (again) {
-		csv_disk_want_check(d, lost ? "this host's reservation key is gone" : "no path to the LUN");
+		csv_disk_want_check(d, lost ? KEY_GONE : "no path to the LUN");
 		csv_list_push_back(&d->held, &req->link);
 	}
 	pthread_mutex_unlock(&d->lock);
@@ -552,14 +584,38 @@ static void check_key(struct disk_dev *d, uint64_t key)
 	csv_bdev_generation_bump(&d->dev);
 	pthread_mutex_lock(&d->lock);
 	if (d->guard.has_owner)
-		csv_disk_want_check(d, "this host's reservation key is gone");
+		csv_disk_want_check(d, KEY_GONE);
 	pthread_mutex_unlock(&d->lock);
+}
+
+/* F9.  A LUN that is mapped anew can have the old one's name, as on tgt, but then it lacks the key. */
+static void confirm_lun(struct disk_dev *d, uint64_t key)
+{
+	bool lost = false;
+	enum csv_err err;
+
+	pthread_mutex_lock(&d->pr_lock);
+	note_looks(d, true);
+	err = csv_disk_check_identity(d, false);
+	if (err == CSV_OK && key)
+		err = csv_disk_look_for_key(d, key, &lost);
+	note_looks(d, false);
+	pthread_mutex_unlock(&d->pr_lock);
+	if (lost)
+		csv_bdev_generation_bump(&d->dev);
+	pthread_mutex_lock(&d->lock);
+	if (err != CSV_OK || lost)
+		csv_disk_want_check(d, err == CSV_IDENTITY ? CSV_OTHER_LUN : lost ? KEY_GONE : "no path to the LUN");
+	d->answered_ms = csv_mono_ms();
+	d->confirm = false;
+	pthread_mutex_unlock(&d->lock);
+	csv_disk_send_held(d);
 }
 
 static void step(struct disk_dev *d)
 {
-	bool dead, check, flushed, held;
-	uint64_t due_key;
+	bool dead, check, confirm, flushed, held;
+	uint64_t key, due_key;
 	enum csv_err err;
 
 	pthread_mutex_lock(&d->lock);
@@ -567,15 +623,19 @@ static void step(struct disk_dev *d)
 	check = d->check;
 	flushed = !csv_list_empty(&d->flushed);
 	held = !csv_list_empty(&d->held);
-	due_key = d->key_due && d->guard.has_owner ? d->guard.key : 0;
+	confirm = d->confirm;
+	key = d->guard.has_owner ? d->guard.key : 0;
+	due_key = d->key_due ? key : 0;
 	d->key_due = false;
-	if (dead ? !held && !flushed : !check && !flushed && !due_key)
+	if (dead ? !held && !flushed : !check && !confirm && !flushed && !due_key)
 		csv_disk_wait(d, &d->changed, TICK_MS);
 	pthread_mutex_unlock(&d->lock);
 	if (dead)
 		csv_disk_fail_all(d, err);
 	else if (check)
 		way_back(d);
+	else if (confirm)
+		confirm_lun(d, key);
 	else if (flushed)
 		verify_flushes(d);
 	else if (due_key)

@@ -7,6 +7,7 @@
  *   disk_io.c      requests: held, sent to the kernel, judged by their errors, sent again
  *   disk_guard.c   the device's thread: the way back after a conflict or a lost path (F2), flushes that count (J4)
  *   disk_watch.c   the thread that enforces the path time-out
+ *   disk_survey.c  whether the kernel may have repeated a write (F3); disk_facts.c: what the kernel says of the paths
  *   disk_frames.c  whether the portals drop large frames
  *   disk_sg.c      SG_IO as a port (lib/scsi/scsi.h), one for each path
  *   disk_redirect.c  I/O through another node's relay (F7); disk_session.c: what it needs to know of open-iscsi
@@ -15,7 +16,7 @@
  * and tells of that only by errors: a conflict, where the registration went with the session; EIO and the like, where
  * the path stayed away too long.
  *
- * Locks, outer first: pr_lock (one sequence of SCSI commands at a time), guard.callbacks, lock.
+ * Locks, outer first: pr_lock (one sequence of SCSI commands at a time), guard.callbacks, lock, survey.lock.
  */
 #ifndef CSV_LIB_DISK_IMPL_H
 #define CSV_LIB_DISK_IMPL_H
@@ -26,11 +27,11 @@
 #include "lib/base/clock.h"
 #include "lib/base/list.h"
 #include "lib/bdev/bdev_impl.h"
+#include "lib/bdev/disk_survey.h"
 #include "lib/bdev/guard.h"
 #include "lib/bdev/trail.h"
 #include "lib/scsi/scsi.h"
 
-#define DISK_PATHS 32
 #define DISK_STALL_MS 15000   /* a request that is under way for so long: paused */
 #define DISK_IO_TRIES 3       /* of a request that fails with EIO while the path is good */
 
@@ -41,6 +42,7 @@ struct disk_req {
 	struct csv_io *user;        /* the caller's */
 	uint64_t sent_ms;
 	uint64_t generation;        /* of the device, when it was sent (J4) */
+	uint64_t reading;           /* of the survey, when it was sent */
 	unsigned errors;
 	unsigned losses;            /* how often it has failed with its path */
 	uint64_t lost_ms;           /* `sent_ms` of the first of those */
@@ -56,6 +58,8 @@ struct disk_paths {
 	void (*close)(void *data);
 	void *data;
 	dev_t rdev;                 /* of the disk or the multipath device; 0: none */
+	bool multipath;
+	struct disk_surveyor surveyor;
 	bool down;                  /* no path answered at the open, so look() might hang */
 };
 
@@ -115,10 +119,14 @@ struct disk_dev {
 	unsigned verifying;         /* taken off `flushed` */
 	unsigned shut;              /* the gate is shut while this is not 0, or `check` is set */
 	bool check;                 /* the way back is to be gone before anything is sent */
+	bool confirm;               /* so it is until the thread has confirmed the LUN (F9) */
+	uint64_t answered_ms;       /* when the LUN last answered a request, or was confirmed */
 	bool conflicted;            /* by a reservation conflict */
 	bool unknown_writes;        /* a write has failed with its path: its fate is unknown */
+	bool path_lost;             /* a path of a multipath device was lost under a write, and may keep its key */
 	bool added_reader;          /* at the open (lib/scsi/pr_moving.c) */
 	bool awaited;               /* this reconnect has reset the LUN for the old sessions' writes; only its thread uses it */
+	bool succeeds;              /* the trail is that of a crashed predecessor, until the takeover */
 	bool closing;
 	bool over;                  /* the device's thread has ended; `ended` tells the watch */
 	pthread_cond_t ended;
@@ -132,6 +140,7 @@ struct disk_dev {
 	bool key_due;               /* that was long ago, and the ping has just been answered */
 	uint64_t way_backs;         /* ends of ways back, for who waits for one */
 	struct csv_guard guard;
+	struct disk_survey survey;
 	struct disk_route route;
 	struct disk_frames frames;
 	struct csv_bdev_trail *trail; /* NULL: not a mount's device */
@@ -145,6 +154,8 @@ void csv_disk_want_check(struct disk_dev *d, const char *reason);
 bool csv_disk_suspect_path(struct disk_dev *d, enum csv_err err, uint64_t sent_ms);
 /* True: the request that failed with `err` is held for a check, and is then sent again.  With the lock held. */
 bool csv_disk_hold_for_check(struct disk_dev *d, struct disk_req *req, enum csv_err err);
+/* Has the next check end the writes that a lost path may have left.  With the lock held. */
+void csv_disk_note_doubt(struct disk_dev *d, enum disk_doubt doubt);
 /* Since when the oldest request has waited that has failed with its path several times; 0: none has.  With the lock held. */
 uint64_t csv_disk_stuck_since(struct disk_dev *d);
 /* Sends what is held, as long as the gate is open. */
@@ -197,6 +208,8 @@ void csv_disk_end_frame_test(struct disk_dev *d);
 void *csv_disk_watch(void *arg);
 /* For how long the oldest request in the kernel, the ping, or the thread has waited without progress, ms. */
 uint64_t csv_disk_silence(struct disk_dev *d);
+/* For a successor (C4): no write from before this moment can have been repeated unnoticed.  With the lock held. */
+void csv_disk_note_settled(struct disk_dev *d);
 /* Waits for a signal, at most `ms`. With the lock held. */
 void csv_disk_wait(struct disk_dev *d, pthread_cond_t *what, unsigned ms);
 
@@ -212,6 +225,8 @@ enum csv_err csv_disk_register(struct disk_dev *d, uint64_t key);
 enum csv_err csv_disk_reserve_again(struct disk_dev *d, uint64_t key);
 /* READ KEYS: whether this host's memory of the target's state holds (J4); *lost: it does not. */
 enum csv_err csv_disk_look_for_key(struct disk_dev *d, uint64_t key, bool *lost);
+/* IDENTITY if the path that commands take, or with `all` any path that answers, leads to another LUN (F9). */
+enum csv_err csv_disk_check_identity(struct disk_dev *d, bool all);
 /* SYNCHRONIZE CACHE, past the kernel's block layer. */
 enum csv_err csv_disk_sync_cache(struct disk_dev *d);
 /* OK if any path answers TEST UNIT READY. */

@@ -10,6 +10,8 @@
  *	EIO		either of the path, or of this request alone: the way back tells, for it needs a good path.
  *			If it fails so again, on a good path, it is the request's own error
  *
+ * A write that has ended well is held too, if the kernel may have repeated it after the loss of a path (disk_survey.h).
+ *
  * A flush, and a write with FUA where the disk has none, ends only after a look whether the target is still the one
  * that took the writes (J4, disk_guard.c).
  */
@@ -19,9 +21,11 @@
 #include "lib/base/clock.h"
 #include "lib/bdev/disk_impl.h"
 
+#define SLOW_MS 500 /* the kernel takes longer than this to log in again, or to give a session up */
+
 static bool gate_open(const struct disk_dev *d)
 {
-	return !d->shut && !d->check;
+	return !d->shut && !d->check && !d->confirm;
 }
 
 void csv_disk_finish(struct disk_req *req, enum csv_err err)
@@ -67,6 +71,11 @@ bool csv_disk_hold_for_check(struct disk_dev *d, struct disk_req *req, enum csv_
 		if (!d->conflict_ms)
 			d->conflict_ms = csv_mono_ms();
 		d->conflicted = req->refused = true;
+		/*
+		 * The kernel logs in again and repeats its commands by itself, and some targets refuse those because the
+		 * new session is not registered.  On a multipath device the survey tells that from a new path.
+		 */
+		d->unknown_writes |= !d->paths.multipath || d->route.relay;
 		csv_disk_want_check(d, "reservation conflict");
 	} else if ((err == CSV_IO && ++req->errors >= DISK_IO_TRIES) || !csv_disk_suspect_path(d, err, req->sent_ms)) {
 		return false;
@@ -91,16 +100,38 @@ uint64_t csv_disk_stuck_since(struct disk_dev *d)
 	return stuck_since(&d->held, stuck_since(&d->inflight, 0));
 }
 
+void csv_disk_note_doubt(struct disk_dev *d, enum disk_doubt doubt)
+{
+	d->unknown_writes |= doubt == DISK_CONNECTION_LOST;
+	d->path_lost |= d->paths.multipath;
+	csv_disk_want_check(d, "a path was lost under a write");
+}
+
+/* F3.  The route does not change while a request is under way. */
+static enum disk_doubt judge_write(struct disk_dev *d, const struct disk_req *req, enum csv_err err)
+{
+	if (d->route.relay || (req->io.op != CSV_IO_WRITE && req->io.op != CSV_IO_DISCARD))
+		return DISK_NO_DOUBT;
+	return csv_survey_judge(&d->survey, req->reading, err != CSV_OK || csv_mono_ms() - req->sent_ms >= SLOW_MS);
+}
+
 static void io_done(struct csv_io *io, enum csv_err err)
 {
 	struct disk_req *req = csv_list_entry(io, struct disk_req, io);
 	struct disk_dev *d = req->d;
+	enum disk_doubt doubt = judge_write(d, req, err);
 	enum csv_err dead;
 	bool later;
 
 	pthread_mutex_lock(&d->lock);
+	if (!d->guard.key) /* a tool that is alone on the LUN, and could end no session */
+		doubt = DISK_NO_DOUBT;
+	if (doubt != DISK_NO_DOUBT)
+		csv_disk_note_doubt(d, doubt);
+	if (err == CSV_OK)
+		d->answered_ms = csv_mono_ms();
 	if (err == CSV_OK && d->inflight.next == &req->link)
-		d->advanced_ms = csv_mono_ms();
+		d->advanced_ms = d->answered_ms;
 	csv_list_del(&req->link);
 	/*
 	 * After a failed flush the kernel, or the disk, may have thrown away what it could not write, and let the next
@@ -115,8 +146,11 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	req->unflushed = later && d->dev.drops_flushes && d->dev.cache_mode != CSV_CACHE_OFF && !d->rdonly;
 	later &= req->unflushed || (d->cached && d->guard.key && !(io->op == CSV_IO_WRITE && d->dev.geo.fua));
 	if (csv_guard_dead(&d->guard, &dead)) {
-		err = err != CSV_OK || later ? dead : CSV_OK;
+		err = err != CSV_OK || later || doubt ? dead : CSV_OK;
 		later = false;
+	} else if (err == CSV_OK && doubt) {
+		csv_list_push_back(&d->held, &req->link);
+		later = true;
 	} else if (later) {
 		csv_list_push_back(&d->flushed, &req->link);
 	} else {
@@ -142,6 +176,7 @@ static void send(struct disk_dev *d, struct disk_req *req)
 	csv_list_push_back(&d->inflight, &req->link);
 	d->ninflight++;
 	req->sent_ms = csv_mono_ms();
+	req->reading = d->survey.reading;
 	req->generation = csv_bdev_generation(&d->dev);
 	pthread_mutex_unlock(&d->lock);
 	csv_bdev_submit(carrier, &req->io);
@@ -172,6 +207,10 @@ void csv_disk_submit(struct csv_bdev *dev, struct csv_io *io)
 		pthread_mutex_unlock(&d->lock);
 		csv_disk_finish(req, err);
 		return;
+	}
+	if (d->guard.has_owner && !d->ninflight && csv_mono_ms() - d->answered_ms >= CSV_GUARD_IDLE_MS) {
+		d->confirm = true;
+		pthread_cond_broadcast(&d->changed);
 	}
 	if (gate_open(d))
 		send(d, req);

@@ -101,6 +101,15 @@ bool csv_disk_session_portal(const struct disk_session *s, char portal[CSV_TCP_A
 	return true;
 }
 
+unsigned csv_disk_session_port(const struct disk_session *s)
+{
+	char port[16];
+
+	if (csv_disk_session_state(s) != DISK_SESSION_UP || !connection_value(s, "local_port", port, sizeof(port)))
+		return 0;
+	return number_of(port);
+}
+
 bool csv_disk_has_session(uint64_t isid)
 {
 	const struct disk_session s = { .id = isid & 0xffffff };

@@ -28,6 +28,8 @@ unsigned csv_disk_sessions(dev_t rdev, struct disk_session list[DISK_SESSIONS]);
 bool csv_disk_has_session(uint64_t isid);
 enum disk_session_state csv_disk_session_state(const struct disk_session *s);
 bool csv_disk_session_portal(const struct disk_session *s, char portal[CSV_TCP_ADDRESS_SIZE]);
+/* The local port of its connection; 0: it is not logged in. */
+unsigned csv_disk_session_port(const struct disk_session *s);
 /* The target, the LUN, the initiator name and the CHAP accounts.  The caller erases *login. */
 bool csv_disk_session_login(const struct disk_session *s, struct iscsi_login *login);
 /* open-iscsi's replacement_timeout, s; 0: not known. */

@@ -50,6 +50,7 @@ struct sg_lun {
 	dev_t rdev;
 	struct sg_path paths[DISK_PATHS];
 	unsigned n;
+	struct disk_kernel_map map;
 	bool no_aptpl; /* all paths lead to one target */
 };
 
@@ -351,6 +352,7 @@ static void close_paths(void *data)
 	struct sg_lun *l = data;
 
 	drop_paths(l);
+	csv_kernel_map_close(&l->map);
 	free(l);
 }
 
@@ -385,5 +387,7 @@ enum csv_err csv_disk_sg_paths(const char *path, bool rdonly, bool down, struct 
 		return err;
 	}
 	*paths = (struct disk_paths){ .look = look, .close = close_paths, .data = l, .rdev = st.st_rdev, .down = down };
+	paths->multipath = l->multipath;
+	paths->surveyor = csv_kernel_map_open(&l->map, l->rdev, l->multipath);
 	return CSV_OK;
 }

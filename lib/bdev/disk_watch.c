@@ -57,6 +57,25 @@ static void look(struct disk_dev *d)
 		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, "the LUN does not answer");
 }
 
+void csv_disk_note_settled(struct disk_dev *d)
+{
+	if (d->trail && !d->succeeds)
+		d->trail->paths = csv_survey_signature(&d->survey);
+}
+
+/* F6, F9.  A check compares a path's LUN and registers it, most often before the kernel sends a write there. */
+static void watch_paths(struct disk_dev *d)
+{
+	bool changed = csv_survey_update(&d->survey);
+
+	pthread_mutex_lock(&d->lock);
+	if (changed && d->guard.has_owner && !d->route.relay)
+		csv_disk_want_check(d, "the paths to the LUN have changed");
+	if (!d->ninflight && !d->check && !d->shut)
+		csv_disk_note_settled(d);
+	pthread_mutex_unlock(&d->lock);
+}
+
 void *csv_disk_watch(void *arg)
 {
 	struct disk_dev *d = arg;
@@ -64,6 +83,7 @@ void *csv_disk_watch(void *arg)
 
 	while (!over) {
 		look(d);
+		watch_paths(d);
 		csv_disk_watch_route(d);
 		pthread_mutex_lock(&d->lock);
 		if (!d->over)

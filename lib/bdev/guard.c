@@ -4,7 +4,7 @@
  *
  *  1. The back end sends no more requests.
  *  2. It waits until each of its commands has been answered or has lost its session, and until a path answers.
- *  3. The guard reads the slot block, and the owner judges it.
+ *  3. The guard compares the LUN's identity (F9).  It reads the slot block, and the owner judges it.
  *  4. The guard ends any old session that may still execute writes, waits for them (F3), and registers the key.
  *  5. It reads the slot block again, and the owner judges it again.  The owner then checks for a rollback (J9).
  *  6. The back end resends the requests that it holds.
@@ -52,14 +52,12 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 	case CSV_GUARD_FENCED:
 		*reason = "this node's slot is fenced";
 		return CSV_PATH_FENCED;
-	case CSV_GUARD_OTHER_LUN:
-		*reason = "another LUN answers under this name";
-		return CSV_PATH_FAILED;
 	case CSV_GUARD_ROLLBACK:
 		*reason = CSV_ROLLED_BACK;
 		return CSV_PATH_FAILED;
 	case CSV_GUARD_ABANDONED:
 		return CSV_PATH_FAILED;
+	case CSV_GUARD_OTHER_LUN: /* the administrator may correct the mapping in time */
 	case CSV_GUARD_UNSURE:
 	case CSV_GUARD_LOST:
 	case CSV_GUARD_BLOCKED:
@@ -384,6 +382,7 @@ void csv_guard_resume(struct csv_guard *g, const char *node, const char *text, u
 	else if (!node && g->redirected)
 		g->returned_ms = now;
 	g->redirected = node != NULL;
+	g->other_lun = false;
 	if (node)
 		snprintf(reason, sizeof(reason), "through node %.63s, because the direct path failed: %s", node,
 			 g->direct_reason);
@@ -419,6 +418,10 @@ static void end_path(struct csv_guard *g, enum csv_path_state state, const char 
 
 void csv_guard_fail(struct csv_guard *g, const char *reason)
 {
+	pthread_mutex_lock(g->lock);
+	if (g->other_lun)
+		reason = CSV_OTHER_LUN;
+	pthread_mutex_unlock(g->lock);
 	end_path(g, CSV_PATH_FAILED, reason);
 }
 
@@ -463,6 +466,15 @@ static enum csv_guard_outcome outcome_of(enum csv_err err)
 	return err == CSV_UNREACH ? CSV_GUARD_LOST : CSV_GUARD_UNSURE;
 }
 
+enum csv_guard_outcome csv_guard_note_other_lun(struct csv_guard *g)
+{
+	pthread_mutex_lock(g->lock);
+	g->other_lun = true;
+	pthread_mutex_unlock(g->lock);
+	csv_guard_explain(g, CSV_OTHER_LUN, true);
+	return CSV_GUARD_OTHER_LUN;
+}
+
 /*
  * Steps 3 and 5.  tgt refuses even the reads of a session without a key while its reservation is being moved, and this
  * node's lost session may have left it so.  The proof needs only step 5.
@@ -478,6 +490,8 @@ static enum csv_guard_outcome check_slot(struct csv_guard *g, void *block, bool 
 	if (g->has_owner)
 		verdict = g->owner.judge(g->owner.arg, block);
 	pthread_mutex_unlock(&g->callbacks);
+	if (verdict == CSV_VERDICT_FOREIGN)
+		return csv_guard_note_other_lun(g);
 	if (verdict != CSV_VERDICT_FENCED)
 		return verdict == CSV_VERDICT_ALIVE ? CSV_GUARD_VERIFIED : CSV_GUARD_UNSURE;
 	pthread_mutex_lock(g->lock);
@@ -531,14 +545,19 @@ static enum csv_guard_outcome check_rollback(struct csv_guard *g)
 	struct csv_bdev_guard owner = last_owner(g);
 	enum csv_err err = owner.check_rollback ? owner.check_rollback(owner.arg, g->ops->read_block, g->dev) : CSV_OK;
 
+	if (err == CSV_IDENTITY)
+		return csv_guard_note_other_lun(g);
 	return err == CSV_STALE ? CSV_GUARD_ROLLBACK : outcome_of(err);
 }
 
 enum csv_guard_outcome csv_guard_verify(struct csv_guard *g)
 {
+	enum csv_err err = g->ops->check_identity ? g->ops->check_identity(g->dev) : CSV_OK;
 	enum csv_guard_outcome outcome;
 	void *block;
 
+	if (err != CSV_OK)
+		return err == CSV_IDENTITY ? csv_guard_note_other_lun(g) : outcome_of(err);
 	if (!csv_guard_has_owner(g)) {
 		if (g->unconfirmed)
 			return CSV_GUARD_ABANDONED;

@@ -16,6 +16,7 @@
 #define CSV_GUARD_HOLD_MAX_MS 64000u /* and the most, for a path that keeps failing */
 #define CSV_GUARD_REFUSED "the LUN refuses this host's writes though it is registered"
 #define CSV_GUARD_DROPS_FRAMES "the path to the target drops large frames; check the MTU of its ports"
+#define CSV_GUARD_IDLE_MS 250u /* without an answered request for so long, the LUN is confirmed before the next (F9) */
 /* A request that has lost so many sessions or paths shows that they do not work, even if logins succeed. */
 #define CSV_GUARD_STUCK_LOSSES 2u
 
@@ -36,6 +37,8 @@ enum csv_guard_outcome {
  * members that are marked optional may be NULL.
  */
 struct csv_guard_ops {
+	/* Optional: IDENTITY if a path leads to another LUN than the one that was opened. */
+	enum csv_err (*check_identity)(struct csv_bdev *dev);
 	/* Reads one 4096-byte block, while the device's requests stay held. */
 	enum csv_err (*read_block)(struct csv_bdev *dev, uint64_t block, void *buf);
 	/* Optional: whether an earlier session may still execute writes.  end_old_session() then aborts them. */
@@ -68,6 +71,7 @@ struct csv_guard {
 	bool has_owner, had_owner;
 	bool slot_fenced;            /* the owner has judged its slot to be fenced */
 	bool unconfirmed;            /* step 4 has run, and step 5 has not yet found the slot live */
+	bool other_lun;              /* another LUN has answered during this pause */
 	uint64_t key;                /* from the last successful pr_register(); 0: not registered */
 	char direct_reason[160];     /* why the direct path was lost last */
 	bool redirected;             /* I/O was redirected last, and no return has begun */
@@ -154,6 +158,8 @@ void csv_guard_fail(struct csv_guard *g, const char *reason);
 bool csv_guard_give_up_if_ownerless(struct csv_guard *g);
 /* The owner's is_out(); false without one. */
 bool csv_guard_owner_is_out(struct csv_guard *g);
+/* Pauses the path because another LUN answers, and returns that outcome. */
+enum csv_guard_outcome csv_guard_note_other_lun(struct csv_guard *g);
 /* Steps 3 to 5.  The caller has done steps 1 and 2. */
 enum csv_guard_outcome csv_guard_verify(struct csv_guard *g);
 /* Returns what csv_guard_decide() says, and carries out FAILED and FENCED.  After ONLINE the caller does step 6. */

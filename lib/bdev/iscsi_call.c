@@ -13,7 +13,7 @@ void csv_iscsi_call_cb(struct iscsi_context *ctx, int status, void *data, void *
 	struct iscsi_call *call = arg;
 
 	call->done = true;
-	call->status = status;
+	call->status = status = csv_iscsi_status(call->d, status);
 	if (status == SCSI_STATUS_CANCELLED || status == SCSI_STATUS_ERROR || status == SCSI_STATUS_TIMEOUT) {
 		csv_iscsi_note_lost(call->d, "connection to the target lost");
 		return;
@@ -30,12 +30,15 @@ bool csv_iscsi_call_wait_sent(struct iscsi_call *call, bool sent)
 
 	if (!sent)
 		csv_iscsi_note_lost(d, "cannot send to the target");
+	call->sent_ms = csv_mono_ms();
+	d->call = call;
 	while (!call->done && !d->lost) {
 		csv_iscsi_pump(d, 100);
 		if (csv_mono_ms() > deadline)
 			csv_iscsi_note_lost(d, call->task || !d->port.no_abort ? "the target does not answer a command"
 									       : RESET_UNANSWERED);
 	}
+	d->call = NULL;
 	if (call->done && !d->lost)
 		return true;
 	/* Dropped here, so that the call-back has run before `call` goes out of scope. */
@@ -86,8 +89,9 @@ void csv_iscsi_note_events(struct iscsi_dev *d, const struct csv_scsi_rule *rule
 {
 	if (rule->events & CSV_LUN_CACHE_LOST)
 		csv_bdev_generation_bump(&d->dev);
+	d->confirm |= (rule->events & CSV_LUN_CHANGED) != 0;
 	if (rule->events & CSV_LUN_CLEARED)
-		d->cleared_ms = csv_mono_ms();
+		d->cleared.ms = csv_mono_ms();
 	if ((rule->events & CSV_LUN_CHECK_KEY) && !d->check && csv_guard_has_owner(&d->guard)) {
 		d->check = true;
 		snprintf(d->reason, sizeof(d->reason), "%s", rule->text);

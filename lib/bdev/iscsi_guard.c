@@ -18,6 +18,7 @@
 #include "csv/timeouts.h"
 #include "lib/base/bug.h"
 #include "lib/bdev/iscsi_impl.h"
+#include "lib/scsi/lun.h"
 #include "lib/scsi/pr.h"
 
 #define DRAIN_MS 2000 /* for the answers of a portal that is being left */
@@ -30,6 +31,11 @@ static_assert(CSV_PATH_MS / 3 * 2 >= ISCSI_SILENCE_MS, "with the default path ti
 static struct iscsi_dev *iscsi_of(struct csv_bdev *dev)
 {
 	return (struct iscsi_dev *)dev;
+}
+
+static enum csv_err check_identity(struct csv_bdev *dev)
+{
+	return csv_lun_check_id(&iscsi_of(dev)->port, dev->lun_id);
 }
 
 static enum csv_err read_block(struct csv_bdev *dev, uint64_t block, void *buf)
@@ -120,6 +126,7 @@ static void fail_all(struct csv_bdev *dev, enum csv_err err)
 }
 
 const struct csv_guard_ops csv_iscsi_guard_ops = {
+	.check_identity = check_identity,
 	.read_block = read_block,
 	.has_old_session = left_elsewhere,
 	.end_old_session = end_old_sessions,
@@ -185,13 +192,16 @@ static enum csv_guard_outcome try_portal(struct iscsi_dev *d, int portal, uint64
 		return CSV_GUARD_LOST;
 	err = csv_iscsi_probe_again(d);
 	if (err == CSV_IDENTITY)
-		return CSV_GUARD_OTHER_LUN;
-	v = (err == CSV_OK || err == CSV_CONFLICT) && carries_frames(d) ? csv_guard_verify(&d->guard) : CSV_GUARD_LOST;
+		v = csv_guard_note_other_lun(&d->guard);
+	else if ((err == CSV_OK || err == CSV_CONFLICT) && carries_frames(d))
+		v = csv_guard_verify(&d->guard);
+	else
+		v = CSV_GUARD_LOST;
 	/* The guard may have gone meanwhile. */
 	if (v == CSV_GUARD_VERIFIED && !csv_guard_may_resend(&d->guard))
 		v = CSV_GUARD_UNSURE;
 	/* Unsure: from the start, at another portal perhaps. */
-	if (v == CSV_GUARD_UNSURE || v == CSV_GUARD_LOST)
+	if (v == CSV_GUARD_UNSURE || v == CSV_GUARD_LOST || v == CSV_GUARD_OTHER_LUN)
 		csv_iscsi_drop(d);
 	return v;
 }
@@ -398,6 +408,32 @@ void csv_iscsi_take_over(struct iscsi_dev *d)
 				  : "ending the session of the crashed csvfs");
 }
 
+/* A LUN that is mapped anew can have the old one's name, as on tgt, but then it lacks the key. */
+void csv_iscsi_confirm(struct iscsi_dev *d)
+{
+	uint64_t key = csv_guard_has_owner(&d->guard) ? csv_guard_owner_key(&d->guard) : 0;
+	bool gate = d->gate;
+	uint32_t generation;
+	unsigned keys = 1;
+	enum csv_err err;
+
+	d->gate = d->confirm = false;
+	err = check_identity(&d->dev);
+	if (err == CSV_OK && key)
+		err = csv_pr_count_key(&d->port, key, &keys, &generation);
+	if (!d->up)
+		return;
+	d->gate = gate;
+	d->answered_ms = csv_mono_ms();
+	if ((err == CSV_OK && keys) || d->check)
+		return;
+	d->check = true;
+	snprintf(d->reason, sizeof(d->reason), "%s",
+		 err == CSV_IDENTITY ? CSV_OTHER_LUN
+		 : err == CSV_OK     ? "this host's reservation key is gone"
+				     : "the LUN is not accessible");
+}
+
 /* The session stands, but a conflict or a unit attention says that our registration may not. */
 void csv_iscsi_check(struct iscsi_dev *d)
 {
@@ -443,7 +479,7 @@ void csv_iscsi_check(struct iscsi_dev *d)
 		}
 		if (v == CSV_GUARD_UNSURE || v == CSV_GUARD_BLOCKED)
 			csv_iscsi_rest(d, CSV_GUARD_BACKOFF_MIN_MS);
-		if (v == CSV_GUARD_LOST)
+		if (v == CSV_GUARD_LOST || v == CSV_GUARD_OTHER_LUN)
 			csv_iscsi_drop(d); /* if the session stands, its portal cannot serve the LUN */
 	}
 	if (d->up && !d->lost)

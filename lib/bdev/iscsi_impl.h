@@ -9,6 +9,7 @@
  *   iscsi_session.c  login, loss of the session
  *   iscsi_pump.c     sending and receiving; the session's clock
  *   iscsi_call.c     single commands that the thread waits for
+ *   iscsi_cleared.c  commands that another host's reset has ended without an answer (F10)
  *   iscsi_probe.c    size and abilities of the LUN
  *   iscsi_frames.c   whether the path carries large frames
  *   iscsi_io.c       requests, split into commands; their ends and retries
@@ -142,6 +143,19 @@ struct iscsi_route {
 	struct iscsi_prober *prober; /* NULL until the first redirect */
 };
 
+#define ISCSI_POLLS 8
+
+struct iscsi_cleared {
+	uint64_t ms;                /* when the target last said that it has ended commands; 0: not in this session */
+	struct scsi_task *poll[ISCSI_POLLS]; /* without an answer */
+	unsigned npolls;
+	uint64_t polled_ms;
+	enum { ISCSI_ABORT_NONE, ISCSI_ABORT_SENT, ISCSI_ABORT_ANSWERED } abort;
+	uint32_t itt;               /* of the task that is being aborted */
+	bool cancelling;
+	bool lost_commands;         /* in this session */
+};
+
 enum iscsi_frames { ISCSI_FRAMES_UNKNOWN, ISCSI_FRAMES_PASS, ISCSI_FRAMES_DROPPED };
 
 /* What csv_iscsi_open_single() needs. */
@@ -194,11 +208,15 @@ struct iscsi_dev {
 	bool gate;                  /* requests may be issued */
 	bool lost;                  /* noted in a call-back: the session is to be dropped */
 	bool check;                 /* noted: F2 check before anything else is issued */
+	bool confirm;               /* noted: csv_iscsi_confirm() before anything else is issued */
+	uint64_t answered_ms;       /* when the LUN last answered a request, or was confirmed */
 	uint64_t leave_ms;          /* noted: this portal cannot serve the LUN; the time since when none could. 0: it can */
 	char reason[160];           /* of `lost`, `check` or `leave_ms` */
 	int portal;                 /* index of this session's */
 	int first_portal;           /* and of the one that the next way back tries first */
-	uint64_t lost_ms, cleared_ms;
+	uint64_t lost_ms;
+	struct iscsi_cleared cleared;
+	struct iscsi_call *call;    /* that the thread waits for; NULL: none */
 	uint64_t turn_ms;           /* last look at the session's clock */
 	uint64_t silent_ms;         /* how long the target has been silent while this thread listened */
 	bool fell_silent;           /* a session has ended so, and large frames have not been tested since */
@@ -223,6 +241,7 @@ struct iscsi_dev {
 	uint32_t max_transfer;      /* bytes */
 	uint64_t max_unmap;         /* bytes */
 	bool write_cache;           /* the caching mode page says WCE */
+	bool answers_aborted;       /* the control mode page says TAS */
 	bool no_sync16;             /* the target has refused SYNCHRONIZE CACHE (16): flushes use (10) */
 	bool no_fua;                /* it has refused a write with FUA, in spite of DPOFUA */
 };
@@ -307,6 +326,7 @@ struct iscsi_call {
 	bool done;
 	int status;                 /* enum scsi_status */
 	uint32_t response;          /* task management */
+	uint64_t sent_ms;
 	unsigned limit_ms;          /* for the answer; 0: 3 * ISCSI_SILENCE_MS */
 	struct scsi_task *task;     /* the caller's to free with csv_iscsi_call_free() */
 };
@@ -333,6 +353,14 @@ enum csv_err csv_iscsi_test_ready(struct iscsi_dev *d, bool after_login, const c
 bool csv_iscsi_may_read_again(uint64_t *since);
 /* Reads `len` bytes from this 4096-byte block on. UNREACH: the session is lost, or this portal cannot serve the LUN. */
 enum csv_err csv_iscsi_read(struct iscsi_dev *d, uint64_t block, void *buf, size_t len);
+
+/* ---- iscsi_cleared.c ---- */
+/* Takes the next step, if one is due.  Not from a callback. */
+void csv_iscsi_recover_cleared(struct iscsi_dev *d, uint64_t now);
+/* What a task's callback must take for the status that libiscsi has given it. */
+int csv_iscsi_status(const struct iscsi_dev *d, int status);
+/* After the context was destroyed. */
+void csv_iscsi_forget_cleared(struct iscsi_dev *d);
 
 /* ---- iscsi_frames.c ---- */
 /* For a new session.  After any other result than PASS, the caller drops it. */
@@ -376,6 +404,8 @@ void csv_iscsi_leave(struct iscsi_dev *d);
 /* Ends the session through a relay, because the direct path works again. */
 void csv_iscsi_return(struct iscsi_dev *d);
 void csv_iscsi_check(struct iscsi_dev *d);
+/* Asks for a check unless the session still leads to the same LUN, and that has the key (F9). */
+void csv_iscsi_confirm(struct iscsi_dev *d);
 /* Has the guard treat a crashed predecessor's session as a lost one of this device. */
 void csv_iscsi_take_over(struct iscsi_dev *d);
 

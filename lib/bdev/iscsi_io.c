@@ -232,13 +232,15 @@ static struct iscsi_cmd *due_retry(struct iscsi_dev *d, uint64_t now)
 
 bool csv_iscsi_may_issue(const struct iscsi_dev *d)
 {
-	return d->up && d->gate && !d->lost && !d->check && !d->leave_ms && d->ninflight < ISCSI_DEPTH;
+	return d->up && d->gate && !d->lost && !d->check && !d->confirm && !d->leave_ms && d->ninflight < ISCSI_DEPTH;
 }
 
 void csv_iscsi_issue(struct iscsi_dev *d)
 {
 	uint64_t now = csv_mono_ms();
 
+	if (csv_iscsi_may_issue(d) && !d->single && !d->ninflight && !csv_iscsi_idle(d))
+		d->confirm = now - d->answered_ms >= CSV_GUARD_IDLE_MS;
 	while (csv_iscsi_may_issue(d)) {
 		struct iscsi_cmd *cmd = due_retry(d, now);
 
@@ -388,6 +390,7 @@ static void io_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 	struct iscsi_cmd *cmd = arg;
 	struct csv_scsi_cmd answer = { 0 };
 
+	status = csv_iscsi_status(cmd->d, status);
 	/* No SCSI status but libiscsi's own: cancelled, or a protocol error. */
 	if (status < 0 || status > UINT8_MAX) {
 		unanswered(cmd);
@@ -396,6 +399,7 @@ static void io_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 	csv_iscsi_read_answer(cmd->task, status, &answer);
 	if (cmd->d->inflight.next == &cmd->link)
 		cmd->d->advanced_ms = cmd->d->turn_ms;
+	cmd->d->answered_ms = csv_mono_ms();
 	cmd->lost_ms = cmd->losses = 0;
 	cmd->ignored = false;
 	take_back(cmd);

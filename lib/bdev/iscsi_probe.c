@@ -3,6 +3,8 @@
 #include <string.h>
 
 #include "lib/bdev/iscsi_impl.h"
+#include "lib/scsi/lu.h"
+#include "lib/scsi/lun.h"
 
 /* The device-specific parameter of a direct access device's mode parameter header, SBC-3 6.5.1. */
 #define MODE_WP 0x80
@@ -222,19 +224,6 @@ static enum csv_err limits(struct iscsi_dev *d)
 	return err == CSV_UNREACH ? err : CSV_OK;
 }
 
-/* The WCE bit of the caching page in the data of MODE SENSE (6); SPC-4 7.5.5 and 7.5.7, SBC-3 6.5.5. */
-static bool has_write_cache(const uint8_t *data, size_t len)
-{
-	for (size_t at = 4 + (size_t)data[3]; at + 4 <= len;) {
-		bool subpage = data[at] & 0x40;
-
-		if (!subpage && (data[at] & 0x3f) == SCSI_MODEPAGE_CACHING)
-			return data[at + 2] & 0x04;
-		at += subpage ? 4 + (size_t)csv_be_get(data + at + 2, 2) : 2 + (size_t)data[at + 1];
-	}
-	return false;
-}
-
 static enum csv_err mode(struct iscsi_dev *d, struct csv_why *why)
 {
 	struct iscsi_call call;
@@ -245,10 +234,12 @@ static enum csv_err mode(struct iscsi_dev *d, struct csv_why *why)
 	if (err != CSV_OK)
 		return CSV_OK; /* no mode pages: no FUA */
 	if (call.task->datain.size >= 4) {
-		uint8_t bits = call.task->datain.data[2];
+		const struct scsi_data *pages = &call.task->datain;
+		uint8_t bits = pages->data[2];
 
 		d->dev.geo.fua = bits & MODE_DPOFUA;
-		d->write_cache = has_write_cache(call.task->datain.data, (size_t)call.task->datain.size);
+		d->write_cache = csv_mode_bit(pages->data, (size_t)pages->size, CSV_MODE_WCE) > 0;
+		d->answers_aborted = csv_mode_bit(pages->data, (size_t)pages->size, CSV_MODE_TAS) > 0;
 		if ((bits & MODE_WP) && !d->rdonly)
 			err = csv_fail(why, CSV_ROFS, "make it writable on the target", "LUN %d of %.100s is read-only",
 				       d->name.lun, d->name.target);
@@ -267,6 +258,8 @@ enum csv_err csv_iscsi_probe(struct iscsi_dev *d, struct csv_why *why)
 	if (err == CSV_OK && geo->block != 512 && geo->block != 4096)
 		return csv_fail(why, CSV_INVAL, "use a LUN with blocks of 512 or 4096 bytes",
 				"LUN %d of %.100s has blocks of %u bytes", d->name.lun, d->name.target, geo->block);
+	if (err == CSV_OK)
+		err = csv_lun_ask_id(&d->port, d->dev.lun_id);
 	if (err == CSV_OK)
 		err = limits(d);
 	if (err == CSV_OK)

@@ -77,6 +77,8 @@ static void check_clock(struct iscsi_dev *d)
 	if (!d->up || d->lost)
 		return;
 	check_silence(d, turn);
+	if (!d->lost)
+		csv_iscsi_recover_cleared(d, now);
 	if (d->lost || csv_list_empty(&d->inflight))
 		return;
 	oldest = csv_list_entry(d->inflight.next, struct iscsi_cmd, link);
@@ -84,9 +86,6 @@ static void check_clock(struct iscsi_dev *d)
 	if (now - since > 3ull * ISCSI_SILENCE_MS) {
 		oldest->ignored = true;
 		oldest->lost_ms = oldest->lost_ms ? oldest->lost_ms : since;
-		csv_iscsi_note_lost(d, "the target does not answer a command");
-	} else if (d->cleared_ms && oldest->sent_ms <= d->cleared_ms && now - d->cleared_ms > ISCSI_SILENCE_MS / 3) {
-		/* A reset by another host ends commands without an answer to us. */
 		csv_iscsi_note_lost(d, "the target does not answer a command");
 	}
 }
@@ -178,7 +177,7 @@ static bool send_directly(struct iscsi_dev *d, struct iscsi_req *req)
 		transmit(d);
 	else
 		transmit_without_signal(d);
-	if (d->lost || has_output(d))
+	if (d->lost || d->confirm || has_output(d))
 		csv_iscsi_wake(d);
 	return true;
 }
@@ -252,12 +251,12 @@ static int wait_for_events(struct iscsi_dev *d, unsigned ms)
 
 void csv_iscsi_pump(struct iscsi_dev *d, unsigned ms)
 {
-	bool was_lost = d->lost;
+	bool noted = d->lost || d->confirm;
 	int revents;
 
 	csv_iscsi_issue(d);
 	transmit(d);
-	revents = wait_for_events(d, d->lost && !was_lost ? 0 : ms);
+	revents = wait_for_events(d, (d->lost || d->confirm) && !noted ? 0 : ms);
 	if (d->up)
 		revents &= ~POLLOUT; /* that is for transmit() */
 	if (revents & POLLIN)

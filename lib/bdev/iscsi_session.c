@@ -56,7 +56,7 @@ void csv_iscsi_drop(struct iscsi_dev *d)
 	d->up = false;
 	d->lost = false;
 	d->nop_out = d->on_trial = false;
-	d->cleared_ms = 0;
+	csv_iscsi_forget_cleared(d);
 }
 
 static void login_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
@@ -283,6 +283,7 @@ void csv_iscsi_open_gate(struct iscsi_dev *d)
 	snprintf(d->writes_at, sizeof(d->writes_at), "%s", d->peer);
 	if (d->trail && !d->succeeds)
 		note_trail(d);
+	d->answered_ms = csv_mono_ms();
 	d->gate = true;
 }
 

@@ -15,6 +15,7 @@ struct csv_bdev_trail {
 	struct csv_relay relays[CSV_GUARD_RELAYS];
 	/* a kernel disk only: */
 	struct csv_bdev_geometry geo;
+	_Atomic uint32_t paths; /* csv_survey_signature(), when no write was last in doubt */
 	/* libiscsi only: */
 	uint64_t isid;
 	bool offers_chap, no_relays;

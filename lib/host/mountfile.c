@@ -66,6 +66,8 @@ static void print(FILE *out, const void *arg)
 	fprintf(out, "\nslot=%u\nincarnation=%u\npid=%d\nstart=%" PRIu64 "\n", f->slot, f->incarnation, (int)f->pid,
 		f->start);
 	fprintf(out, "keeper=%d\nkeeper_start=%" PRIu64 "\n", (int)f->keeper, f->keeper_start);
+	if (*f->lun_id)
+		fprintf(out, "lun_id=%s\n", f->lun_id);
 	if (f->rolled_back)
 		fprintf(out, "rolled_back=1\n");
 	if (f->mending)
@@ -125,6 +127,8 @@ static bool take_line(struct csv_mountfile *f, char *line)
 		return take_text(f->volume, sizeof(f->volume), value);
 	if (!strcmp(line, "uuid"))
 		return csv_unhex(f->uuid, value, sizeof(f->uuid));
+	if (!strcmp(line, "lun_id"))
+		return take_text(f->lun_id, sizeof(f->lun_id), value);
 	if (!strcmp(line, "slot"))
 		return sscanf(value, "%u", &f->slot) == 1;
 	if (!strcmp(line, "incarnation"))

@@ -13,6 +13,7 @@
 
 #include "csv/err.h"
 #include "csv/fence.h"
+#include "csv/proto.h"
 #include "lib/host/process.h"
 
 struct csv_mountfile {
@@ -21,6 +22,7 @@ struct csv_mountfile {
 	char opts[4096];          /* of -o; empty: none */
 	char volume[64];
 	uint8_t uuid[16];
+	char lun_id[CSV_LUN_ID_SIZE]; /* as in struct csv_bdev */
 	uint32_t slot, incarnation;
 	pid_t pid;                /* of the csvfs that serves it */
 	uint64_t start;           /* of that process: see struct csv_process */

@@ -16,7 +16,7 @@ enum csv_err csv_replace_file(const char *path, const char *fresh, void (*print)
 	if (!out)
 		return csv_err_from_errno(errno);
 	print(out, arg);
-	good = !ferror(out);
+	good = !ferror(out) && !fflush(out) && !fdatasync(fd);
 	good &= !fclose(out);
 	if (good && !rename(fresh, path))
 		return CSV_OK;

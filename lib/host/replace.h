@@ -10,7 +10,7 @@
 /*
  * What print(out, arg) writes takes the place of the file at path, for its owner's eyes alone; fresh is a name in the same
  * folder that nobody else uses.  ACCESS, NOSPC, ...: fresh cannot be made; IO: it cannot be written, or put in place.
- * What was at path stays there if that fails.  Nothing is flushed: the folder is in memory.
+ * What was at path stays there if that fails.  The content is flushed before it gets the name.
  */
 enum csv_err csv_replace_file(const char *path, const char *fresh, void (*print)(FILE *out, const void *arg),
 			      const void *arg);

@@ -1,49 +1,61 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Whether a LUN has a write cache: the WCE bit of the caching mode page (SBC-3 6.5.5). */
+/* Bits of a LUN's mode pages: WCE of the caching page (SBC-3 6.5.5), and TAS of the control page (SPC-4 7.5.8). */
 #include "lib/scsi/lu.h"
 #include "lib/scsi/scsi.h"
 
 #define MODE_SENSE_6 0x1a
 #define NO_BLOCK_DESCRIPTORS 0x08
-#define CACHING_PAGE 0x08
-#define WCE 0x04
+#define SUBPAGE 0x40
 
-/* The page follows a header of four bytes and the block descriptors, which some targets send unasked (SPC-4 7.5.5). */
-static enum csv_cache_mode parse(const uint8_t *data, size_t len)
+static const struct {
+	uint8_t page, byte, mask;
+} bits[] = { [CSV_MODE_WCE] = { 0x08, 2, 0x04 }, [CSV_MODE_TAS] = { 0x0a, 5, 0x40 } };
+
+/* The pages follow a header of four bytes and the block descriptors, which some targets send unasked (SPC-4 7.5.5). */
+int csv_mode_bit(const uint8_t *data, size_t len, enum csv_mode_bit bit)
 {
-	size_t page = 4 + (size_t)data[3];
-
+	if (len < 4)
+		return CSV_MODE_NO_PAGE;
 	if (len > (size_t)data[0] + 1)
 		len = (size_t)data[0] + 1;
-	if (page + 3 > len || (data[page] & 0x7f) != CACHING_PAGE)
-		return CSV_CACHE_NO_PAGE;
-	return data[page + 2] & WCE ? CSV_CACHE_ON : CSV_CACHE_OFF;
+	for (size_t at = 4 + (size_t)data[3]; at + bits[bit].byte < len;) {
+		if ((data[at] & 0x7f) == bits[bit].page)
+			return (data[at + bits[bit].byte] & bits[bit].mask) != 0;
+		if (data[at] & SUBPAGE && at + 4 > len)
+			break;
+		at += data[at] & SUBPAGE ? 4 + (size_t)csv_be_get(data + at + 2, 2) : 2 + (size_t)data[at + 1];
+	}
+	return CSV_MODE_NO_PAGE;
 }
 
-static enum csv_cache_mode ask(struct csv_bdev *dev)
+int csv_lu_mode_bit(struct csv_bdev *dev, enum csv_mode_bit bit)
 {
 	uint8_t data[192] = { 0 };
 	struct csv_scsi_cmd cmd = {
-		.cdb = { MODE_SENSE_6, NO_BLOCK_DESCRIPTORS, CACHING_PAGE, 0, sizeof(data) },
+		.cdb = { MODE_SENSE_6, NO_BLOCK_DESCRIPTORS, bits[bit].page, 0, sizeof(data) },
 		.cdb_len = 6,
 		.data = data,
 		.len = sizeof(data),
 	};
 
 	if (!dev->ops->scsi)
-		return CSV_CACHE_NO_PAGE;
+		return CSV_MODE_NO_PAGE;
 	if (dev->ops->scsi(dev, &cmd) != CSV_OK)
-		return CSV_CACHE_UNKNOWN;
+		return CSV_MODE_UNKNOWN;
 	if (cmd.status == CSV_SAM_GOOD)
-		return parse(data, cmd.moved);
+		return csv_mode_bit(data, cmd.moved, bit);
 	if (cmd.status == CSV_SAM_CHECK_CONDITION && cmd.key == CSV_SENSE_ILLEGAL_REQUEST)
-		return CSV_CACHE_NO_PAGE;
-	return CSV_CACHE_UNKNOWN;
+		return CSV_MODE_NO_PAGE;
+	return CSV_MODE_UNKNOWN;
 }
 
 enum csv_cache_mode csv_lu_cache_mode(struct csv_bdev *dev)
 {
-	enum csv_cache_mode mode = ask(dev);
+	int wce = csv_lu_mode_bit(dev, CSV_MODE_WCE);
+	enum csv_cache_mode mode = wce == CSV_MODE_UNKNOWN   ? CSV_CACHE_UNKNOWN
+				   : wce == CSV_MODE_NO_PAGE ? CSV_CACHE_NO_PAGE
+				   : wce		     ? CSV_CACHE_ON
+							     : CSV_CACHE_OFF;
 
 	dev->cache_mode = mode;
 	return mode;

@@ -22,6 +22,15 @@ void csv_lu_parse(const uint8_t *page, size_t len, char *name);
  */
 enum csv_err csv_lu_name(struct csv_bdev *dev, char *name);
 
+enum csv_mode_bit { CSV_MODE_WCE, CSV_MODE_TAS };
+#define CSV_MODE_NO_PAGE (-1)
+#define CSV_MODE_UNKNOWN (-2) /* no answer now */
+
+/* A bit in the data of MODE SENSE (6): 0, 1 or CSV_MODE_NO_PAGE. */
+int csv_mode_bit(const uint8_t *data, size_t len, enum csv_mode_bit bit);
+/* Asks the device for it, and waits. */
+int csv_lu_mode_bit(struct csv_bdev *dev, enum csv_mode_bit bit);
+
 /* Asks the device, waits, and records the answer in dev->cache_mode. */
 enum csv_cache_mode csv_lu_cache_mode(struct csv_bdev *dev);
 

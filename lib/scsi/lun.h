@@ -21,8 +21,15 @@
 #include "csv/proto.h"
 #include "lib/bdev/bdev.h"
 
-/* lu name (lib/scsi/lu.h), a space, unit serial number (SPC-4 7.8.14); NUL-terminated. */
-#define CSV_LUN_ID_SIZE (CSV_LU_NAME_SIZE + 64)
+struct csv_scsi_port;
+
+/*
+ * Asks the LUN behind a port for its name and serial number.  `id` is empty if it has neither.  UNREACH: the port does not
+ * lead to a LUN now.  IO.
+ */
+enum csv_err csv_lun_ask_id(struct csv_scsi_port *port, char id[CSV_LUN_ID_SIZE]);
+/* The same, but IDENTITY if the answer is not `id`.  Any answer will do for an empty `id`. */
+enum csv_err csv_lun_check_id(struct csv_scsi_port *port, const char *id);
 
 /*
  * What the LUN says that it is, asked now: its world-wide name, and its serial number if it has one, since the names that

@@ -10,12 +10,14 @@
 #include <unistd.h>
 
 #include "lib/base/files.h"
+#include "lib/base/try.h"
 #include "lib/bdev/bdev_impl.h"
 #include "lib/scsi/lu.h"
 #include "lib/scsi/lun.h"
 #include "lib/scsi/scsi.h"
 
 #define SERIAL_PAGE 0x80
+#define NAME_PAGE 0x83
 #define PAGE_MAX 255u
 
 /* Behind the name in `id`; SPC-4 7.8.14: text, spaces if there is none. */
@@ -38,25 +40,53 @@ static void add_serial(const uint8_t *page, size_t len, char id[CSV_LUN_ID_SIZE]
 	id[at] = 0;
 }
 
-enum csv_err csv_lun_identify(struct csv_bdev *dev, char id[CSV_LUN_ID_SIZE], struct csv_why *why)
+/* *len is 0 if the LUN has no such page.  A peripheral qualifier says that no LUN has this number (SPC-4 6.6.2). */
+static enum csv_err read_page(struct csv_scsi_port *port, uint8_t code, uint8_t page[PAGE_MAX], size_t *len)
+{
+	struct csv_scsi_cmd cmd = { .cdb = { 0x12, 1, code, 0, PAGE_MAX }, .cdb_len = 6, .data = page, .len = PAGE_MAX };
+	enum csv_err err = csv_scsi_err(csv_scsi_run(port, &cmd));
+
+	*len = err != CSV_OK ? 0 : cmd.moved < PAGE_MAX ? cmd.moved : PAGE_MAX;
+	if (code == NAME_PAGE && *len && page[0] >> 5)
+		return CSV_UNREACH;
+	return err == CSV_NOTSUP ? CSV_OK : err == CSV_CONFLICT ? CSV_IO : err;
+}
+
+enum csv_err csv_lun_ask_id(struct csv_scsi_port *port, char id[CSV_LUN_ID_SIZE])
 {
 	uint8_t page[PAGE_MAX] = { 0 };
-	struct csv_scsi_cmd cmd = {
-		.cdb = { 0x12, 1, SERIAL_PAGE, 0, sizeof(page) },
-		.cdb_len = 6,
-		.data = page,
-		.len = sizeof(page),
-	};
-	enum csv_err err = csv_lu_name(dev, id);
+	size_t len;
 
-	if (!err && !*id)
-		return csv_fail(why, CSV_NOTSUP, "", "it has no world-wide name by which other nodes could find it");
-	if (!err)
-		err = dev->ops->scsi(dev, &cmd);
+	*id = 0;
+	TRY(read_page(port, NAME_PAGE, page, &len));
+	csv_lu_parse(page, len, id);
+	TRY(read_page(port, SERIAL_PAGE, page, &len));
+	add_serial(page, len, id);
+	return CSV_OK;
+}
+
+enum csv_err csv_lun_check_id(struct csv_scsi_port *port, const char *id)
+{
+	char found[CSV_LUN_ID_SIZE];
+
+	if (!*id)
+		return CSV_OK;
+	TRY(csv_lun_ask_id(port, found));
+	return strcmp(found, id) ? CSV_IDENTITY : CSV_OK;
+}
+
+enum csv_err csv_lun_identify(struct csv_bdev *dev, char id[CSV_LUN_ID_SIZE], struct csv_why *why)
+{
+	struct csv_scsi_port port = csv_scsi_port_of(dev);
+	enum csv_err err = CSV_OK;
+
+	*id = 0;
+	if (dev->ops->scsi)
+		err = csv_lun_ask_id(&port, id);
 	if (err)
 		return csv_fail(why, err, "", "it does not say which LUN it is: %s", csv_err_text(err));
-	if (cmd.status == CSV_SAM_GOOD)
-		add_serial(page, cmd.moved < sizeof(page) ? cmd.moved : sizeof(page), id);
+	if (!*id || *id == ' ')
+		return csv_fail(why, CSV_NOTSUP, "", "it has no world-wide name by which other nodes could find it");
 	return CSV_OK;
 }
 

@@ -46,17 +46,10 @@ static bool next_registration(const uint8_t *status, size_t len, size_t *at, str
 	return true;
 }
 
-static enum csv_err device_command(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd)
-{
-	struct csv_bdev *dev = port->owner;
-
-	return dev->ops->scsi(dev, cmd);
-}
-
 enum csv_err csv_pr_namesakes(struct csv_bdev *dev, uint64_t key, struct csv_pr_namesake list[CSV_PR_NAMESAKES],
 			      unsigned *n)
 {
-	struct csv_scsi_port port = { .command = device_command, .owner = dev, .retries = true };
+	struct csv_scsi_port port = csv_scsi_port_of(dev);
 	struct registration own = { 0 }, r;
 	uint8_t *status = malloc(STATUS_MAX);
 	size_t len = 0;

@@ -71,6 +71,18 @@ enum csv_scsi_answer csv_scsi_run(struct csv_scsi_port *port, struct csv_scsi_cm
 	return answer;
 }
 
+static enum csv_err device_command(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd)
+{
+	struct csv_bdev *dev = port->owner;
+
+	return dev->ops->scsi(dev, cmd);
+}
+
+struct csv_scsi_port csv_scsi_port_of(struct csv_bdev *dev)
+{
+	return (struct csv_scsi_port){ .command = device_command, .owner = dev, .retries = true };
+}
+
 enum csv_err csv_scsi_err(enum csv_scsi_answer a)
 {
 	switch (a) {

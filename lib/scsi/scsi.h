@@ -90,6 +90,9 @@ struct csv_lent_port {
 	struct csv_bdev *lender;
 };
 
+/* A port for single commands through csv_bdev_ops.scsi. */
+struct csv_scsi_port csv_scsi_port_of(struct csv_bdev *dev);
+
 /* Sends a command, and sends it again as the table says (scsi_sense.h).  With GOOD, cmd->status is GOOD too. */
 enum csv_scsi_answer csv_scsi_run(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd);
 /*

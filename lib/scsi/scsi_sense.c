@@ -57,12 +57,14 @@ static const struct csv_scsi_rule rules[] = {
 	{ "power on, internal reset or nexus loss", CSV_ACT_RETRY, CSV_IO, RESET_EVENTS, ASC(UNIT_ATTENTION, 0x29) },
 	{ "power loss expected", CSV_ACT_RETRY, CSV_IO, RESET_EVENTS, ASCQ(UNIT_ATTENTION, 0x2f01) },
 	{ "commands cleared", CSV_ACT_RETRY, CSV_IO, CSV_LUN_CLEARED, ASC(UNIT_ATTENTION, 0x2f) },
-	{ "ready again", CSV_ACT_RETRY, CSV_IO, CSV_LUN_CACHE_LOST, ASC(UNIT_ATTENTION, 0x28) },
+	{ "ready again", CSV_ACT_RETRY, CSV_IO, CSV_LUN_CACHE_LOST | CSV_LUN_CHANGED, ASC(UNIT_ATTENTION, 0x28) },
 	{ "ALUA state changed", CSV_ACT_RETRY, CSV_IO, CSV_LUN_CACHE_LOST, ASCQ(UNIT_ATTENTION, 0x2a06) },
 	{ "ALUA transition reported", CSV_ACT_WAIT, CSV_TIMEOUT, CSV_LUN_CACHE_LOST, ASCQ(UNIT_ATTENTION, 0x040a) },
 	{ "reservations preempted", CSV_ACT_RETRY, CSV_IO, CSV_LUN_CHECK_KEY, ASCQ(UNIT_ATTENTION, 0x2a03) },
 	{ "reservations released", CSV_ACT_RETRY, CSV_IO, CSV_LUN_CHECK_KEY, ASCQ(UNIT_ATTENTION, 0x2a04) },
 	{ "registrations preempted", CSV_ACT_RETRY, CSV_IO, CSV_LUN_CHECK_KEY, ASCQ(UNIT_ATTENTION, 0x2a05) },
+	{ "the LUN's size has changed", CSV_ACT_RETRY, CSV_IO, CSV_LUN_CHANGED, ASCQ(UNIT_ATTENTION, 0x2a09) },
+	{ "the target's LUNs have changed", CSV_ACT_RETRY, CSV_IO, CSV_LUN_CHANGED, ASC(UNIT_ATTENTION, 0x3f) },
 	{ "unit attention", CSV_ACT_RETRY, CSV_IO, 0, KEY(UNIT_ATTENTION) },
 
 	/* The block itself is lost, and only a write can heal it. */

@@ -30,6 +30,7 @@ enum csv_scsi_action {
 #define CSV_LUN_CACHE_LOST 1u        /* unflushed writes may be gone: the device's generation grows (J4) */
 #define CSV_LUN_CHECK_KEY 2u         /* our registration may be gone (F2) */
 #define CSV_LUN_CLEARED 4u           /* other commands of ours may have ended without an answer */
+#define CSV_LUN_CHANGED 8u           /* the number may belong to another LUN now (F9) */
 
 struct csv_scsi_rule {
 	const char *text;            /* for logs and error messages */

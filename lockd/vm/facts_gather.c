@@ -208,6 +208,22 @@ static void add_tls(struct out *o)
 	}
 }
 
+/* csvfs's own name, and those of the kernel's sessions. */
+static void add_initiators(struct out *o)
+{
+	char name[CSV_INITIATOR_SIZE], last[CSV_INITIATOR_SIZE];
+
+	csv_initiator_name(last, sizeof(last));
+	add(o, "initiator %s\n", last);
+	csv_dir_each(e, "/sys/class/iscsi_session") {
+		if (!csv_read_line(name, sizeof(name), "/sys/class/iscsi_session/%s/initiatorname", e.name) ||
+		    !strcmp(name, last))
+			continue;
+		add(o, "initiator %s\n", name);
+		memcpy(last, name, sizeof(last));
+	}
+}
+
 struct vm_list {
 	struct out *out;
 	unsigned count;
@@ -243,6 +259,7 @@ void csv_facts_gather(struct csv_daemon *d, char *text)
 	if (*d->conf.migration_address)
 		add(&o, "migration_address %s\n", d->conf.migration_address);
 	add_tls(&o);
+	add_initiators(&o);
 	add_volumes(&o, d);
 	if (d->machine)
 		csv_machine_unrecovered(d->machine, add_unrecovered, &o);

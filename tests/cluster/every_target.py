@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The tests that every target must pass, with default settings. Each test_on_*.py runs them on its target."""
+import contextlib
 import json
 from concurrent.futures import ThreadPoolExecutor, wait
 
@@ -7,11 +8,11 @@ import pytest
 
 import late
 import redirect
-from agents import Agent, errno_of
+from agents import Agent, Recorder, errno_of
 from commands import adm, volume
 from daemons import crash, kill_program
 from harness import csvfs
-from records import RECORDS, SIZE
+from records import RECORDS, SIZE, SLOTS
 from redirect import WAIT_S, queued, wait_redirected
 from takeover import nothing_lost
 from test_redirect import life
@@ -62,7 +63,14 @@ def test_lun_check(cluster):
     said = adm(cluster.node("n1"), "lun", "check", cluster.instance.lun_url(2))
     assert all(said[name] for name in ("fit", "enforced", "second_host", "reconnect", "redirect", "fence")), said
     assert ("fence_wait" in json.dumps(said["unproved"])) == (cluster.target.kind != "tgt")
-    assert adm(cluster.node("n2"), "lun", "check", cluster.instance.lun_url(2))["fit"], "the first has left something"
+    assert said["tas"] == cluster.target.tas
+    with ThreadPoolExecutor() as pool:
+        follower = pool.submit(adm, cluster.node("n3"), "lun", "check", cluster.instance.lun_url(2), "--follow")
+        leader = adm(cluster.node("n2"), "lun", "check", cluster.instance.lun_url(2), "--lead")
+    for each in (leader, follower.result()):
+        assert all(each[name] for name in ("fit", "enforced", "second_host", "fence")), each
+    assert "initiator name" not in json.dumps(leader["unproved"])
+    assert adm(cluster.node("n1"), "lun", "check", cluster.instance.lun_url(2))["fit"], "a check has left something"
 
 
 def test_cable_pull_is_redirected(cluster, place, load):
@@ -102,6 +110,34 @@ def test_reload(cluster, place, load):
     stop_and_verify(cluster, place, load)
 
 
+def test_reset_is_not_answered_with_a_reset(cluster, place, load):
+    """n1's connection breaks under its writes, so it resets the LUN while the storage has writes of its neighbours."""
+    one, *neighbours = cluster.nodes
+    if cluster.target.tas:
+        cluster.target.restart_without_tas()
+    with contextlib.ExitStack() as stack:
+        busy = []
+        for node in neighbours:
+            node.run(["fallocate", "-l", str(SIZE * SLOTS), f"{place}/{node.name}.img"])
+            busy.append(stack.enter_context(Recorder(node, "image", f"{place}/{node.name}.img")))
+            busy[-1].hurry()
+        go_on([*load, *busy])
+        sessions, resets = [cluster.target.connections(node) for node in neighbours], cluster.target.resets()
+        stack.callback(cluster.target.set_delay, 0)
+        cluster.target.set_delay(0.2)
+        with Agent(one, seconds=2 * WAIT_S) as agent:
+            late_write_is_not_overtaken(cluster, place, agent, end_connections, name="slow.img")
+        cluster.target.set_delay(0)
+        go_on([*load, *busy])
+        assert [cluster.target.connections(node) for node in neighbours] == sessions
+        assert resets is None or cluster.target.resets() == resets + 1
+        acked = [recorder.acked() for recorder in busy]
+    with Agent(one, seconds=WAIT_S) as reader:
+        for node, last in zip(neighbours, acked):
+            assert reader.lost("image", f"{place}/{node.name}.img", last) == []
+    stop_and_verify(cluster, place, load)
+
+
 def crash_and_replace_csvlockd(cluster, node):
     """The successor waits for the queued write for longer than the cluster waits for a mount to declare its locks."""
     crash(node)
@@ -109,8 +145,8 @@ def crash_and_replace_csvlockd(cluster, node):
     cluster.start_lockd([node])
 
 
-@pytest.mark.parametrize("fault", [end_connections, lambda _, node: crash(node), crash_and_replace_csvlockd],
-                         ids=["reconnect", "crash", "crash-and-csvlockd"])
+@pytest.mark.parametrize("fault", [lambda _, node: crash(node), crash_and_replace_csvlockd],
+                         ids=["crash", "crash-and-csvlockd"])
 def test_own_queued_write_is_not_overtaken(cluster, place, fault):
     with Agent(cluster.node("n1"), seconds=2 * WAIT_S) as agent:
         late_write_is_not_overtaken(cluster, place, agent, fault)

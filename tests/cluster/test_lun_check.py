@@ -40,6 +40,14 @@ def test_fit(cluster, lun):
         assert file.read() == b"\xa5" * 4096
 
 
+def test_lead_or_follow_alone_leaves_no_key(cluster, lun):
+    one = cluster.node("n1")
+    refused(one, 6, "--timeout", "1", "lun", "check", lun, "--lead", parts=("no other host", "--follow"))
+    refused(one, 6, "--timeout", "1", "lun", "check", lun, "--follow", parts=("no other host", "--lead"))
+    refused(one, 2, "lun", "check", lun, "--lead", "--follow")
+    check(one, lun)
+
+
 def test_in_use(cluster):
     """Refused on every node, and the mounts notice nothing."""
     before = [volume(node) for node in cluster.nodes]

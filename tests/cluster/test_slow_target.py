@@ -27,8 +27,8 @@ def clear_keys_and_end_connections(cluster, node):
     end_connections(cluster, node)
 
 
-def late_write_is_not_overtaken(cluster, place, agent, fault, delay_s=DELAY_S):
-    agent.open("disk", f"{place}/disk.img", "O_RDWR|O_CREAT")
+def late_write_is_not_overtaken(cluster, place, agent, fault, delay_s=DELAY_S, name="disk.img"):
+    agent.open("disk", f"{place}/{name}", "O_RDWR|O_CREAT")
     agent.pwrite("disk", OLD, 0)
     agent.fsync("disk")
 

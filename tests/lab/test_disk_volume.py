@@ -215,7 +215,30 @@ def resets(lab):
     return len(re.findall(r"abort_task_set\(\d+\) found 0 0", (lab.target.dir / "tgtd.log").read_text()))
 
 
-# Safety rules: F6
+def repeated_write_is_not_overtaken(lab, node, paths):
+    """The storage holds a write on the second path, whose cable is pulled. The kernel repeats it on the first."""
+    put = ('for text; do printf %-4096s $text | dd of="$0" bs=4k iflag=fullblock oflag=direct conv=notrunc,fsync'
+           " status=none || exit; done")
+    file = f"{MOUNT_POINT}/repeated"
+    node.run(["sh", "-c", put, file, "FIRST"])
+    node.run(["dmsetup", "message", "both", "0", f"fail_path {paths[0]}"])
+    with lab.target.hold_write() as slow:
+        child = node.popen(["sh", "-c", put, file, "SLOW", "NEWER"])
+        slow.wait()
+        before = resets(lab)
+        lab.target.cut_second()
+        node.run(["dmsetup", "message", "both", "0", f"reinstate_path {paths[0]}"])
+        wait_until("the LUN reset, or the writes", lambda: resets(lab) > before or child.poll() is not None, EVENT_S)
+    assert child.wait(EVENT_S) == 0
+    assert node.run(["dd", f"if={file}", "bs=4k", "count=1", "iflag=direct", "status=none"]).stdout.strip() == "NEWER"
+    assert resets(lab) == before + 1
+    lab.target.heal_second()
+    wait_until("the path to answer", lambda: answers(node, paths[1]), EVENT_S)
+    set_path(node, paths[1], "running")
+    wait_until("the path to be registered", lambda: is_registered(node, paths[1]), EVENT_S)
+
+
+# Safety rules: F3, F6
 def test_every_path_of_a_multipath_device(volume):
     one, two, _ = volume.nodes
     one.cast_out()  # started anew afterwards, without the multipath device
@@ -242,25 +265,25 @@ def test_every_path_of_a_multipath_device(volume):
     assert status(one)["state"] == "online"
     volume.target.heal_second()
     wait_until("the path to answer", lambda: answers(one, paths[1]), EVENT_S)
-    assert not is_registered(one, paths[1])
     set_path(one, paths[1], "running")
     wait_until("the path to be registered", lambda: is_registered(one, paths[1]), EVENT_S)
+    assert disk.keys().count(key(one)) == 2
     writer.read_on(20)
     # One path loses its registration, as with its session: a conflict there is no fence.
     before = resets(volume)
     one.run(["sh", "-c", f"sg_persist --no-inquiry --out --register-ignore --param-sark=0 {_PATH}", paths[0]])
     writer.read_on(20)
     wait_until("the path to be registered", lambda: is_registered(one, paths[0]), EVENT_S)
-    assert resets(volume) - before <= 1  # The other path's report of a reset causes no further one.
-    # Unmounted while a path is away: the key that is left there hinders nobody, and the next mount removes it.
+    assert resets(volume) == before
+    repeated_write_is_not_overtaken(volume, one, paths)
+    # The unmount also removes the key of a path that is away.
     set_path(one, paths[0], "offline")
     left_key = key(one)
     writer.kill()
     csvfs.csvadm(one, ["umount", MOUNT_POINT])
-    assert left_key in disk.keys()
+    assert left_key not in disk.keys()
     set_path(one, paths[0], "running")
     csvfs.mount(one, "/dev/mapper/both")
-    assert left_key not in disk.keys()
     writer = FileWriter(one, "paths")
     writer.read_on(10)
     # Removing the key, tgtd may have forgotten one path's registration.

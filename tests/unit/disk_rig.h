@@ -29,6 +29,7 @@ struct node {
 	unsigned n;
 	uint64_t key;
 	struct csv_bdev *dev;
+	unsigned fence_wait_ms;
 	atomic_int judged, paused, online, failed, fenced;
 };
 
@@ -75,6 +76,7 @@ static inline void node_guard(struct node *n, unsigned timeout_ms)
 		.state = on_state,
 		.arg = n,
 		.path_timeout_ms = timeout_ms,
+		.fence_wait_ms = n->fence_wait_ms,
 	};
 
 	n->dev->ops->set_guard(n->dev, &guard);

@@ -207,6 +207,8 @@ static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd
 		compare_and_write(lun, cmd);
 	else if (cmd->cdb[0] == 0x35)
 		synchronize_cache(p, cmd);
+	else if (cmd->cdb[0] == 0x12 && cmd->cdb[2] == 0x80 && lun->serial)
+		answer(cmd, (const uint8_t[]){ 0, 0x80, 0, 1, (uint8_t)lun->serial }, 5);
 	else if (cmd->cdb[0] == 0x1a && !lun->no_mode_page)
 		answer(cmd, (const uint8_t[]){ 6, 0, 0, 0, 0x08, 1, lun->write_through ? 0 : 4 }, 7);
 	p->attention = p->dead ? p->attention : 0;
@@ -319,11 +321,36 @@ static void look(struct disk_dev *d)
 {
 	struct fake_host *h = d->paths.data;
 
+	pthread_mutex_lock(&h->lun->lock);
 	d->npaths = h->npaths;
-	for (unsigned i = 0; i < h->npaths; i++) {
+	pthread_mutex_unlock(&h->lun->lock);
+	for (unsigned i = 0; i < d->npaths; i++) {
 		d->path[i] = &h->path[i].port;
 		csv_disk_port_init(d, d->path[i]);
 	}
+}
+
+static unsigned list_paths(void *data, struct disk_path_facts paths[DISK_PATHS])
+{
+	struct fake_host *h = data;
+	unsigned n;
+
+	pthread_mutex_lock(&h->lun->lock);
+	for (n = 0; n < h->npaths; n++)
+		paths[n] = (struct disk_path_facts){ n, !h->path[n].dead, h->path[n].failures };
+	pthread_mutex_unlock(&h->lun->lock);
+	return n;
+}
+
+static void describe_path(void *data, struct disk_path_facts *path)
+{
+	struct fake_host *h = data;
+
+	pthread_mutex_lock(&h->lun->lock);
+	path->iscsi = h->lun->iscsi;
+	path->connection = path->iscsi ? h->path[path->rdev].connection : 0;
+	path->writes = h->path[path->rdev].writes;
+	pthread_mutex_unlock(&h->lun->lock);
 }
 
 static void close_paths(void *data)
@@ -346,6 +373,10 @@ struct csv_bdev *fake_open(struct fake_lun *lun, unsigned n, unsigned npaths, bo
 	struct fake_host *h = &lun->host[n];
 	struct disk_paths paths = { .look = look, .close = close_paths, .data = h, .rdev = lun->pinged };
 
+	if (lun->surveyed) {
+		paths.surveyor = (struct disk_surveyor){ list_paths, describe_path, h };
+		paths.multipath = npaths > 1;
+	}
 	memset(h, 0, sizeof(*h));
 	h->lun = lun;
 	h->npaths = npaths;
@@ -354,6 +385,7 @@ struct csv_bdev *fake_open(struct fake_lun *lun, unsigned n, unsigned npaths, bo
 	h->inner.geo = (struct csv_bdev_geometry){ .size = FAKE_BLOCKS * FAKE_BLOCK, .block = FAKE_SECTOR };
 	for (unsigned i = 0; i < FAKE_PATHS; i++) {
 		h->path[i].host = h;
+		h->path[i].connection = 1;
 		h->path[i].port = (struct csv_scsi_port){ .command = port_command, .reset = port_reset };
 	}
 	return csv_disk_new(&h->inner, false, cached, &paths, &h->dev) == CSV_OK ? h->dev : NULL;

@@ -25,6 +25,7 @@ struct fake_path {
 	bool dead;
 	int not_ready;               /* asc of the NOT READY that every command gets; no I/O takes this path. 0: none */
 	int attention;               /* asc of a unit attention that the next command gets; 0: none */
+	unsigned failures, connection, writes; /* for struct disk_path_facts; only the test changes them */
 };
 
 struct fake_host {
@@ -64,6 +65,9 @@ struct fake_lun {
 	bool intruder;               /* host 2 registers when a reservation is released */
 	enum csv_err path_error;     /* what the kernel says of a lost path */
 	bool writes_lose_path;       /* every write ends with that error, and all else works */
+	bool surveyed;               /* the kernel reports the paths' facts, and several paths are a multipath device */
+	bool iscsi;                  /* in those facts */
+	char serial;                 /* the LUN's serial number; 0: it has none */
 	unsigned writes, conflicts, key_reads, syncs;
 };
 

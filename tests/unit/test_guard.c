@@ -301,7 +301,7 @@ static void test_every_state_with_every_outcome(void **state)
 		{ CSV_GUARD_VERIFIED, true, true, CSV_PATH_FAILED, CSV_GUARD_REFUSED },
 		{ CSV_GUARD_VERIFIED, false, -1, CSV_PATH_FAILED, "no owner" },
 		{ CSV_GUARD_FENCED, -1, -1, CSV_PATH_FENCED, "this node's slot is fenced" },
-		{ CSV_GUARD_OTHER_LUN, -1, -1, CSV_PATH_FAILED, "another LUN answers under this name" },
+		{ CSV_GUARD_OTHER_LUN, -1, -1, CSV_PATH_PAUSED, NULL },
 		{ CSV_GUARD_UNSURE, -1, -1, CSV_PATH_PAUSED, NULL },
 		{ CSV_GUARD_LOST, -1, -1, CSV_PATH_PAUSED, NULL },
 		{ CSV_GUARD_BLOCKED, -1, -1, CSV_PATH_PAUSED, NULL },

@@ -76,6 +76,8 @@ static const struct answer {
 	{ CC, 0x6, 0x2a09, REPEATED },
 	{ CC, 0x6, 0x2f00, REPEATED },
 	{ CC, 0x6, 0x2f01, REPEATED, LOSS },
+	{ CC, 0x6, 0x3807, REPEATED },
+	{ CC, 0x6, 0x3f0e, REPEATED },
 	{ CC, 0x7, 0x2700, FAILS, false, CSV_ROFS },
 	{ CC, 0x7, 0x2707, FAILS, false, CSV_LUNFULL },
 	{ CC, 0xb, 0x4705, REPEATED },
@@ -473,7 +475,7 @@ static bool can_flush(void)
 	bool can;
 
 	csv_why_init(&why);
-	assert_int_equal(csv_lun_probe(dev, false, &report, &why), CSV_OK);
+	assert_int_equal(csv_lun_probe(dev, &(struct csv_lun_test){ 0 }, &report, &why), CSV_OK);
 	generation = csv_bdev_generation(dev); /* the probe's second host has reset the LUN */
 	can = csv_bdev_flush(dev) == CSV_OK;
 	assert_int_equal(report.flush_fails, !can);

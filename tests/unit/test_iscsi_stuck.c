@@ -159,6 +159,30 @@ static void test_ignored_write_takes_the_next_portal(void **state)
 	node_close(&a);
 }
 
+/* Another host's reset ends a write without an answer, and the next command gets the unit attention. */
+/* Safety rules: F10 */
+static void test_cleared_write_is_sent_again_in_its_session(void **state)
+{
+	static char block[BLOCK], other[BLOCK];
+	struct csv_bdev_batch *batch;
+	struct node a;
+
+	proxy_start();
+	node_open_at(&a, PROXY_A_LUN, 0xa, CSV_PATH_MS);
+	proxy("hold %d ops=0x8a count=1", PROXY_A);
+	proxy("answer %d ops=0x88 count=1 status=2 sense=7206290300000000", PROXY_A);
+	fill(block, BLOCK, 1);
+	assert_int_equal(csv_bdev_batch_begin(a.dev, &batch), CSV_OK);
+	csv_bdev_batch_write(batch, DATA, block, BLOCK, 0);
+	csv_bdev_batch_read(batch, DATA + BLOCK, other, BLOCK);
+	assert_int_equal(csv_bdev_batch_wait(batch), CSV_OK);
+	assert_int_equal(proxy("hits %d", PROXY_A), 2);
+	assert_int_equal(a.dev->stats.sessions, 1);
+	assert_int_equal(csv_bdev_read(a.dev, DATA, other, BLOCK), CSV_OK);
+	assert_memory_equal(other, block, BLOCK);
+	node_close(&a);
+}
+
 /* A slow LUN has all the commands that it accepts, so no ping can be sent.  The proxy stands for its storage. */
 static void test_full_queue_is_no_silence(void **state)
 {
@@ -189,6 +213,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		WITH_RELAY(test_full_queue_is_no_silence),
+		WITH_RELAY(test_cleared_write_is_sent_again_in_its_session),
 		WITH_RELAY(test_large_writes_are_dropped),
 		WITH_RELAY(test_large_reads_are_dropped),
 		WITH_RELAY(test_large_writes_end_the_connection),

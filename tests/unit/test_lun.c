@@ -46,7 +46,7 @@ static enum csv_err probe(struct csv_lun_report *r)
 	enum csv_err err;
 
 	csv_why_init(&why);
-	err = csv_lun_probe(dev, false, r, &why);
+	err = csv_lun_probe(dev, &(struct csv_lun_test){ 0 }, r, &why);
 	csv_bdev_close(dev);
 	return err;
 }
@@ -91,7 +91,7 @@ static void test_standing_reservation(void **state)
 	lun.type = TYPE;
 	dev = fake_open(&lun, 0, 1, true);
 	assert_non_null(dev);
-	assert_int_equal(csv_lun_probe(dev, false, &r, &why), CSV_OK);
+	assert_int_equal(csv_lun_probe(dev, &(struct csv_lun_test){ 0 }, &r, &why), CSV_OK);
 	assert_int_equal(r.standing, TYPE);
 	assert_true(r.type[TYPE] && !r.type[5] && r.enforced == CSV_UNTRIED);
 	assert_int_equal(lun.type, TYPE);
@@ -111,13 +111,13 @@ static void test_able_target(void **state)
 	fake_init(&lun);
 	dev = fake_open(&lun, 0, 1, true);
 	assert_non_null(dev);
-	assert_int_equal(csv_lun_probe(dev, false, &r, &why), CSV_OK);
+	assert_int_equal(csv_lun_probe(dev, &(struct csv_lun_test){ 0 }, &r, &why), CSV_OK);
 	assert_true(r.type[TYPE] && r.preempt_abort && r.aptpl && r.compare_write && r.unmap);
 	assert_false(lun.aptpl); /* what lasts is what was registered last */
 	assert_int_equal(lun.type, CSV_PR_NONE);
 	assert_int_equal(fake_key(&lun, 0, 0), 0);
 	lun.intruder = true;
-	assert_int_equal(csv_lun_probe(dev, false, &r, &why), CSV_CONFLICT);
+	assert_int_equal(csv_lun_probe(dev, &(struct csv_lun_test){ 0 }, &r, &why), CSV_CONFLICT);
 	assert_int_equal(lun.type, TYPE); /* his */
 	assert_int_equal(fake_key(&lun, 0, 0), 0);
 	assert_int_equal(fake_key(&lun, 2, 0), FAKE_INTRUDER);
@@ -145,7 +145,7 @@ static void test_no_scsi(void **state)
 
 	csv_why_init(&why);
 	assert_int_equal(csv_bdev_mem(SIZE, 512, &dev), CSV_OK);
-	assert_int_equal(csv_lun_probe(dev, false, &r, &why), CSV_NOTSUP);
+	assert_int_equal(csv_lun_probe(dev, &(struct csv_lun_test){ 0 }, &r, &why), CSV_NOTSUP);
 	csv_bdev_close(dev);
 }
 

@@ -274,6 +274,23 @@ static void test_stamp_does_not_hide_a_rollback(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
+/* Safety rules: F9 */
+static void test_foreign_head_is_noticed(void **state)
+{
+	struct csv_block_hdr *head = (void *)on_lun(c.fs.journal->start);
+
+	head->uuid[0] ^= 1;
+	assert_ok(check()); /* damage */
+	csv_block_seal(head, c.fs.journal->start);
+	assert_int_equal(check(), CSV_IDENTITY);
+	memset(head, 0, CSV_BLOCK_SIZE);
+	assert_int_equal(check(), CSV_IDENTITY);
+	c.fs.stale = false;
+	core_block_new(&c);
+	assert_int_not_equal(csv_journal_checkpoint(&c.fs), CSV_OK);
+	assert_int_equal(csv_le32_get(head->magic), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -288,6 +305,7 @@ int main(void)
 		TEST(test_stamp),
 		TEST(test_stamp_keeps_the_tail),
 		TEST(test_stamp_does_not_hide_a_rollback),
+		TEST(test_foreign_head_is_noticed),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -17,7 +17,11 @@ const struct csv_command csv_volume_commands[] = {
 		.options = CSV_OPTIONS(
 			{ "destructive", 'd', NULL, "Accept a LUN with foreign content, and test discard on its "
 			  "last MiB. The data there is lost." },
-			{ "takeover", 't', NULL, "Remove the reservation keys of a check that was killed." }),
+			{ "takeover", 't', NULL, "Remove the reservation keys of a check that was killed." },
+			{ "lead", 'l', NULL, "Also fence another node, which runs the check with --follow. Only this "
+			  "tests a fence on Fibre Channel or SAS." },
+			{ "follow", 'f', NULL, "Be the node that a check with --lead fences. Each waits for the other "
+			  "for as long as --timeout says." }),
 		.example = "csvadm lun check " CSV_EXAMPLE_LUN,
 		.run = csv_cmd_lun_check,
 	},
@@ -61,6 +65,16 @@ const struct csv_command csv_volume_commands[] = {
 			   "its directory or LUN.",
 		.example = "csvadm volume remove /csv/vol1",
 		.run = csv_cmd_volume_remove,
+	},
+	{
+		.name = "volume accept",
+		.operands = "DIR",
+		.summary = "Accept a LUN that was replaced on purpose",
+		.details = "A line in /etc/fstab mounts only the LUN and the volume that it has mounted before. After you "
+			   "have given the LUN's address to a restored or new one, run this command on every node. It "
+			   "does not mount the volume.",
+		.example = "csvadm volume accept /csv/vol1",
+		.run = csv_cmd_volume_accept,
 	},
 	{
 		.name = "mount",

@@ -64,6 +64,7 @@ enum csv_err csv_cmd_cluster_remove(struct csv_call *c);
 enum csv_err csv_cmd_cluster_witness(struct csv_call *c);
 enum csv_err csv_cmd_cluster_peer(struct csv_call *c);
 enum csv_err csv_cmd_volume_add(struct csv_call *c);
+enum csv_err csv_cmd_volume_accept(struct csv_call *c);
 enum csv_err csv_cmd_volume_remove(struct csv_call *c);
 enum csv_err csv_cmd_doctor(struct csv_call *c);
 enum csv_err csv_cmd_report(struct csv_call *c);

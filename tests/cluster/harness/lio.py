@@ -49,6 +49,7 @@ class LioTarget(Target):
     """stop() is a power loss. Only the reservations that were made with APTPL survive it."""
 
     kind, role = "lio", "lio"
+    tas = True
     second_portal_table = "bridge csv-second"
     second_portal_rules = f"""
         chain pass {{ type filter hook forward priority 0;
@@ -162,6 +163,7 @@ class LioTarget(Target):
                 f"echo udev_path=/dev/{disk} >{store}/control", f"echo 1 >{store}/enable",
                 f"echo {self.serial(number)} >{store}/wwn/vpd_unit_serial",
                 f"echo 1 >{store}/attrib/emulate_tpu", f"echo 1 >{store}/attrib/emulate_tpws",
+                f"echo {int(self.tas)} >{store}/attrib/emulate_tas",
                 *(f"printf %s {shlex.quote(saved)} >{store}/pr/res_aptpl_metadata"
                   for saved in self.saved_registrations(number)),
                 f"ln -s {store} {self.group}/lun/lun_{number}/store"]
@@ -190,6 +192,15 @@ class LioTarget(Target):
         """The machine gets its disks when it boots, so it is restarted."""
         self.stop()
         self.start()
+
+    def restart_without_tas(self) -> None:
+        """LIO then treats a LUN reset as SCST does by default. It takes the setting only before a LUN is exported."""
+        self.tas = False
+        self.stop()
+        self.start()
+
+    def resets(self) -> int:
+        return int(self.shell(f"cat {self.store()}/statistics/scsi_tgt_dev/resets").stdout)
 
     def end_connections(self, node: Node) -> None:
         """Resets them from the node's side, because the machine has no tool for that."""

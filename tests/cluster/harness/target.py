@@ -44,6 +44,8 @@ class Target(Box, abc.ABC):
     second_portal_table: str  # the nftables family and name of second_portal_rules
     second_portal_rules: str  # drop the packets of the second portal
 
+    tas = False  # whether it reports that it answers the commands which another host's reset aborts
+
     def __init__(self, instance, luns=1):
         super().__init__(instance, fabric.TARGET)
         self.luns = luns
@@ -160,6 +162,15 @@ class Target(Box, abc.ABC):
             yield write
         finally:
             write.release()
+
+    def connections(self, node: Box) -> list[str]:
+        """The local addresses and ports of the node's connections to the target."""
+        listed = node.run(["ss", "-Htn", "state", "established", "dst", self.portal[0]]).stdout
+        return sorted(line.split()[2] for line in listed.splitlines())
+
+    def resets(self) -> int | None:
+        """How many LUN resets the target has had since its start. None: it does not count them."""
+        return None
 
     @abc.abstractmethod
     def end_connections(self, node: Box) -> None:

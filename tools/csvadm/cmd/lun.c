@@ -28,7 +28,8 @@ static json_t *unproved(const struct csv_bdev_geometry *geo, const struct csv_lu
 	json_t *list = json_array();
 
 	if (r->type[TYPE] && !r->standing && (!r->enforced || !r->second_host))
-		say(list, "that a second host can write and be fenced: no second session could be opened");
+		say(list, "that a second host can write and be fenced: no second session could be opened; run the "
+			  "check with --lead here, and with --follow on another node");
 	else if (r->second_host && !r->second_name)
 		say(list,
 		    "that a host with another initiator name can write and be fenced: the target admits only known "
@@ -74,6 +75,9 @@ static void judge(const struct csv_bdev_geometry *geo, const struct csv_lun_repo
 	if (!r->aptpl && !r->standing)
 		json_array_append_new(notes,
 				      json_string("reservations do not survive a power loss of the target (APTPL)"));
+	if (r->tas == 0 && r->aptpl)
+		say(notes, "a LUN reset ends other hosts' commands without an answer (TAS is 0): a fence can pause nodes "
+			   "that use a /dev disk until their kernel's timeout");
 	if (r->standing)
 		json_array_append_new(
 		    notes,
@@ -97,6 +101,7 @@ static json_t *report(const struct csv_bdev_geometry *geo, const struct csv_lun_
 	json_object_set_new(o, "compare_write", json_boolean(r->compare_write));
 	json_object_set_new(o, "unmap", json_boolean(r->unmap));
 	json_object_set_new(o, "aptpl", r->standing ? json_null() : json_boolean(r->aptpl));
+	json_object_set_new(o, "tas", r->tas < 0 ? json_null() : json_boolean(r->tas));
 	json_object_set_new(o, "second_host", proof(r->second_host));
 	json_object_set_new(o, "reconnect", proof(r->reconnect));
 	json_object_set_new(o, "redirect", proof(r->redirect));
@@ -107,6 +112,14 @@ static json_t *report(const struct csv_bdev_geometry *geo, const struct csv_lun_
 	json_object_set_new(o, "notes", notes);
 	json_object_set_new(o, "unproved", unproved(geo, r));
 	return o;
+}
+
+static json_t *follower_report(const struct csv_lun_report *r)
+{
+	bool fit = r->enforced == CSV_PROVED && r->second_host == CSV_PROVED && r->fence == CSV_PROVED;
+
+	return json_pack("{so so so sb}", "enforced", proof(r->enforced), "second_host", proof(r->second_host), "fence",
+			 proof(r->fence), "fit", fit);
 }
 
 /*
@@ -125,8 +138,8 @@ static enum csv_err refuse_if_used(struct csv_call *c, struct csv_bdev *dev, con
 }
 
 /* Nothing may be left behind: the signals that end a program wait for the end of the probe. */
-static enum csv_err probe(struct csv_call *c, const char *lun, bool foreign_too, bool destructive, bool takeover,
-			  json_t **result)
+static enum csv_err probe(struct csv_call *c, const char *lun, bool foreign_too, const struct csv_lun_test *how,
+			  bool takeover, json_t **result)
 {
 	static const int ends[] = { SIGINT, SIGTERM, SIGHUP, SIGQUIT };
 	struct csv_bdev *dev;
@@ -146,11 +159,11 @@ static enum csv_err probe(struct csv_call *c, const char *lun, bool foreign_too,
 	err = refuse_if_used(c, dev, lun, foreign_too);
 	if (err == CSV_OK) {
 		sigprocmask(SIG_BLOCK, &set, &old);
-		err = csv_lun_probe(dev, destructive, &r, &c->why);
+		err = csv_lun_probe(dev, how, &r, &c->why);
 		sigprocmask(SIG_SETMASK, &old, NULL);
 	}
 	if (err == CSV_OK)
-		*result = report(&dev->geo, &r);
+		*result = how->role == CSV_FOLLOWS ? follower_report(&r) : report(&dev->geo, &r);
 	csv_bdev_close(dev);
 	return err;
 }
@@ -159,7 +172,7 @@ static enum csv_err probe(struct csv_call *c, const char *lun, bool foreign_too,
 enum csv_err csv_lun_check_for_format(struct csv_call *c, const char *lun, bool force, bool *checked)
 {
 	json_t *result = NULL;
-	enum csv_err err = probe(c, lun, force, false, true, &result);
+	enum csv_err err = probe(c, lun, force, &(struct csv_lun_test){ 0 }, true, &result);
 	const char *against = json_string_value(json_array_get(json_object_get(result, "against"), 0));
 
 	*checked = err != CSV_BUSY;
@@ -178,16 +191,22 @@ enum csv_err csv_lun_check_for_format(struct csv_call *c, const char *lun, bool 
 
 enum csv_err csv_cmd_lun_check(struct csv_call *c)
 {
-	bool destructive = false, takeover = false;
+	struct csv_lun_test how = { .wait_ms = (unsigned)c->timeout_ms };
+	bool takeover = false, leads = false, follows = false;
 	enum csv_err err;
 	int opt;
 
 	while ((opt = csv_next_option(c)) >= 0) {
-		destructive |= opt == 'd';
+		how.destructive |= opt == 'd';
 		takeover |= opt == 't';
+		leads |= opt == 'l';
+		follows |= opt == 'f';
 	}
+	if (follows && (leads || takeover))
+		return csv_usage(c, "--follow excludes --lead and --takeover, which belong on the other node");
+	how.role = leads ? CSV_LEADS : follows ? CSV_FOLLOWS : CSV_ALONE;
 	c->what = c->argv[optind];
-	err = probe(c, c->what, destructive, destructive, takeover, &c->result);
+	err = probe(c, c->what, how.destructive, &how, takeover, &c->result);
 	if (err == CSV_OK && !json_is_true(json_object_get(c->result, "fit")))
 		c->exit_code = 1;
 	return err;

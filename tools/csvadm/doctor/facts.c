@@ -65,6 +65,35 @@ static void check_redirect(struct csv_doctor *d, struct csv_client *cl, const js
 			    "redirected I/O is off, because no other node that is online has a migration address");
 }
 
+/* RFC 7143 4.2.7.2: case does not count. */
+static const char *shared_initiator(const json_t *own, const json_t *other)
+{
+	const json_t *a = json_object_get(own, "initiator"), *b = json_object_get(other, "initiator");
+
+	for (size_t i = 0; i < json_array_size(a); i++)
+		for (size_t k = 0; k < json_array_size(b); k++)
+			if (!strcasecmp(json_string_value(json_array_get(a, i)), json_string_value(json_array_get(b, k))))
+				return json_string_value(json_array_get(a, i));
+	return NULL;
+}
+
+static void check_initiators(struct csv_doctor *d, struct csv_client *cl, const json_t *own)
+{
+	const struct csv_corosync *live = &d->setup.live;
+
+	for (unsigned i = 0; i < live->conf.count; i++) {
+		json_t *facts = i != live->self && live->member[i] ? facts_of(d, cl, i) : NULL;
+		const char *name = shared_initiator(own, facts);
+
+		if (name)
+			csv_finding(d, CSV_WARNING, "initiator-shared",
+				    "give each node its own in /etc/csvfs/initiatorname or /etc/iscsi/initiatorname.iscsi",
+				    "node %s has the same iSCSI initiator name, %s, so a target may confuse the two",
+				    live->conf.node[i].name, name);
+		json_decref(facts);
+	}
+}
+
 void csv_doctor_facts(struct csv_doctor *d)
 {
 	struct csv_call quiet = *d->call;
@@ -77,6 +106,7 @@ void csv_doctor_facts(struct csv_doctor *d)
 	if (own) {
 		check_unrecovered(d, own);
 		check_redirect(d, cl, own);
+		check_initiators(d, cl, own);
 	}
 	json_decref(own);
 	csv_client_close(cl);

@@ -43,7 +43,7 @@ static enum csv_proof proof(bool yes)
 	return yes ? CSV_PROVED : CSV_DISPROVED;
 }
 
-static enum csv_scsi_answer write_last(struct probe *p, struct way *w)
+enum csv_scsi_answer csv_probe_write(struct probe *p, struct way *w)
 {
 	struct csv_scsi_cmd cmd = csv_probe_last_block(p, CSV_OP_WRITE16, p->block, p->own.dev->geo.block, true);
 
@@ -92,10 +92,10 @@ static void try_second_host(struct probe *p, struct way *w)
 
 	p->r->second_host =
 	    proof(csv_pr_register(&w->port, w->key) == CSV_OK && csv_pr_reserve(&w->port, w->key, TYPE) == CSV_OK &&
-		  write_last(p, w) == CSV_SCSI_GOOD && write_last(p, &p->own) == CSV_SCSI_GOOD);
+		  csv_probe_write(p, w) == CSV_SCSI_GOOD && csv_probe_write(p, &p->own) == CSV_SCSI_GOOD);
 	if (p->r->second_host != CSV_PROVED)
 		return;
-	p->r->reconnect = proof(log_in_again(w, &ended) && end_old_session(w) && write_last(p, w) == CSV_SCSI_GOOD);
+	p->r->reconnect = proof(log_in_again(w, &ended) && end_old_session(w) && csv_probe_write(p, w) == CSV_SCSI_GOOD);
 	p->r->redirect = proof(ended && p->r->reconnect == CSV_PROVED);
 }
 
@@ -110,8 +110,8 @@ static void try_fence(struct probe *p, struct way *w)
 	bool ended;
 
 	p->r->fence = proof(csv_pr_register(&w->port, w->key) == CSV_OK && fence(p, w) == CSV_OK &&
-			    write_last(p, w) == CSV_SCSI_CONFLICT && log_in_again(w, &ended) &&
-			    write_last(p, w) == CSV_SCSI_CONFLICT && write_last(p, &p->own) == CSV_SCSI_GOOD);
+			    csv_probe_write(p, w) == CSV_SCSI_CONFLICT && log_in_again(w, &ended) &&
+			    csv_probe_write(p, w) == CSV_SCSI_CONFLICT && csv_probe_write(p, &p->own) == CSV_SCSI_GOOD);
 }
 
 /* A step that has failed may have left the key with a session that is gone. */
@@ -136,7 +136,7 @@ enum csv_err csv_probe_hosts(struct probe *p)
 	p->r->second_name = open_way(&stranger, p->own.dev, CSV_SESSION_OTHER_HOST) == CSV_OK;
 	if (!p->r->second_name && open_way(&stranger, p->own.dev, CSV_SESSION_OTHER_PORT) != CSV_OK)
 		return CSV_OK;
-	a = write_last(p, &stranger);
+	a = csv_probe_write(p, &stranger);
 	p->r->enforced = proof(a == CSV_SCSI_CONFLICT);
 	if (a != CSV_SCSI_LOST && !p->r->standing) {
 		if (p->r->second_name) {

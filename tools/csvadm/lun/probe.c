@@ -8,7 +8,8 @@
  *	2. our key, with APTPL and without: what is registered last counts (SPC-4 5.12.5), so nothing lasts
  *	3. each type of reservation: taken, read back, released
  *	4. the type that csvfs uses is taken, and a key that nobody has is preempted: who knows the service action
- *	   answers with a conflict.  Then a second session does what another node does (hosts.c)
+ *	   answers with a conflict.  Then a second session does what another node does (hosts.c), and on request
+ *	   another node does (pair.c)
  *	5. the reservation is released, unless somebody has come meanwhile; our key goes
  *	6. the last block is compared and written with itself; a false comparison must be told
  *	7. UNMAP, of nothing, or of the last MiB if that may be destroyed
@@ -19,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/scsi/lu.h"
 #include "tools/csvadm/lun/probing.h"
 
 #define OP_COMPARE_AND_WRITE 0x89
@@ -83,7 +85,7 @@ struct csv_scsi_cmd csv_probe_last_block(struct probe *p, uint8_t opcode, void *
 	return cmd;
 }
 
-static enum csv_err read_last(struct probe *p)
+enum csv_err csv_probe_read(struct probe *p)
 {
 	struct csv_scsi_cmd cmd = csv_probe_last_block(p, CSV_OP_READ16, p->block, p->own.dev->geo.block, false);
 	enum csv_err err = csv_scsi_err(csv_scsi_run(&p->own.port, &cmd));
@@ -109,7 +111,9 @@ static enum csv_err try_fence(struct probe *p)
 	err = out(&p->own, CSV_PR_RESERVE, TYPE, 0);
 	if (err == CSV_OK)
 		err = try_preempt_of_nobody(p);
-	return err == CSV_OK ? csv_probe_hosts(p) : err;
+	if (err == CSV_OK)
+		err = csv_probe_hosts(p);
+	return err == CSV_OK && p->how->role == CSV_LEADS ? csv_probe_lead(p) : err;
 }
 
 static bool alone(struct probe *p)
@@ -177,7 +181,7 @@ static enum csv_err try_unmap(struct probe *p)
 	struct csv_scsi_cmd cmd = { .cdb = { OP_UNMAP }, .cdb_len = 10, .data = list, .len = 8, .out = true };
 	enum csv_scsi_answer a;
 
-	if (p->destructive && geo->size / geo->block > blocks) {
+	if (p->how->destructive && geo->size / geo->block > blocks) {
 		cmd.len = sizeof(list);
 		csv_be_put(list + 2, 2, 16);
 		csv_be_put(list + 8, 8, geo->size / geo->block - blocks);
@@ -249,6 +253,9 @@ static enum csv_err reservations(struct probe *p, struct csv_why *why)
 
 	if (err != CSV_OK)
 		return err;
+	if (p->r->standing && p->how->role == CSV_LEADS)
+		return csv_fail(why, CSV_BUSY, "format the LUN, or mount and unmount its volume",
+				"the LUN has a reservation without keys, which the test of a fence would remove");
 	if (p->r->standing) {
 		p->r->type[p->r->standing] = true;
 		return csv_probe_hosts(p);
@@ -262,6 +269,9 @@ static enum csv_err reservations(struct probe *p, struct csv_why *why)
 		err = try_types(p);
 	if (err == CSV_OK)
 		err = try_fence(p);
+	if (err == CSV_TIMEOUT)
+		csv_fail(why, err, "run csvadm lun check --follow for this LUN on another node at the same time",
+			 "no other host has taken part within %u s", p->how->wait_ms / 1000);
 	left = leave(p);
 	if (err == CSV_OK)
 		err = left;
@@ -272,9 +282,21 @@ static enum csv_err reservations(struct probe *p, struct csv_why *why)
 					csv_err_text(err));
 }
 
-enum csv_err csv_lun_probe(struct csv_bdev *dev, bool destructive, struct csv_lun_report *r, struct csv_why *why)
+static enum csv_err follow(struct probe *p, struct csv_why *why)
 {
-	struct probe p = { .destructive = destructive, .r = r };
+	enum csv_err err = csv_probe_follow(p);
+
+	free(p->block);
+	if (err == CSV_TIMEOUT)
+		return csv_fail(why, err, "run csvadm lun check --lead for this LUN on another node at the same time",
+				"no other host has taken part within %u s", p->how->wait_ms / 1000);
+	return err == CSV_OK ? err : csv_fail(why, err, "try again", "the test failed: %s", csv_err_text(err));
+}
+
+enum csv_err csv_lun_probe(struct csv_bdev *dev, const struct csv_lun_test *how, struct csv_lun_report *r,
+			   struct csv_why *why)
+{
+	struct probe p = { .how = how, .r = r };
 	enum csv_err err;
 
 	memset(r, 0, sizeof(*r));
@@ -285,7 +307,10 @@ enum csv_err csv_lun_probe(struct csv_bdev *dev, bool destructive, struct csv_lu
 	p.block = malloc(dev->geo.block);
 	if (!p.block)
 		return csv_fail(why, CSV_NOMEM, "", "out of memory");
-	err = read_last(&p);
+	if (how->role == CSV_FOLLOWS)
+		return follow(&p, why);
+	r->tas = csv_lu_mode_bit(dev, CSV_MODE_TAS);
+	err = csv_probe_read(&p);
 	if (err != CSV_OK)
 		csv_fail(why, err, "", "the LUN's last block cannot be read: %s", csv_err_text(err));
 	if (err == CSV_OK)

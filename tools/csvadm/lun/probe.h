@@ -26,13 +26,20 @@ struct csv_lun_report {
 	bool unmap;
 	bool aptpl;
 	bool flush_fails;
+	int tas;                     /* as from csv_lu_mode_bit() */
+};
+
+struct csv_lun_test {
+	bool destructive;            /* the last MiB may be unmapped */
+	enum { CSV_ALONE, CSV_LEADS, CSV_FOLLOWS } role; /* a follower fills in only what pair.c tests */
+	unsigned wait_ms;            /* for each step of the other host */
 };
 
 /*
- * `destructive`: the last MiB may be unmapped.
  * Errors: NOTSUP (no SCSI), BUSY (somebody is registered), CONFLICT (somebody came meanwhile), UNREACH, IO.
+ * TIMEOUT: the other host is missing.  INTR: a blocked signal came while it waited for that.
  */
-enum csv_err csv_lun_probe(struct csv_bdev *dev, bool destructive, struct csv_lun_report *r,
+enum csv_err csv_lun_probe(struct csv_bdev *dev, const struct csv_lun_test *how, struct csv_lun_report *r,
 			   struct csv_why *why);
 /* If all registered keys are those of a probe, removes them and their reservation.  A killed probe leaves such keys. */
 void csv_lun_clear_probes(struct csv_bdev *dev);

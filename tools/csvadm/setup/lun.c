@@ -8,18 +8,6 @@
 #include <string.h>
 #include <sys/stat.h>
 
-bool csv_lun_same(const char *a, const char *b)
-{
-	struct stat x, y;
-
-	if (!strcmp(a, b))
-		return true;
-	if (stat(a, &x) || stat(b, &y))
-		return false;
-	return S_ISBLK(x.st_mode) ? S_ISBLK(y.st_mode) && x.st_rdev == y.st_rdev
-				  : x.st_dev == y.st_dev && x.st_ino == y.st_ino;
-}
-
 static bool find_link(const char *pattern, const char *device, char name[PATH_MAX])
 {
 	bool found = false;

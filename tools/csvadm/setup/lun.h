@@ -6,13 +6,12 @@
 #include <limits.h>
 
 #include "fs/disk/super.h"
+#include "lib/host/lun_record.h"
 
 /*
  * A name for the LUN that is still right after a reboot: a URL as it is, a file by its absolute path, and a kernel
  * disk by a link in /dev/disk/by-id. NOENT: there is no such file, or the disk has no such link.
  */
 enum csv_err csv_lun_stable_name(const char *lun, char name[PATH_MAX], struct csv_why *why);
-/* Whether two names are equal, or lead to the same file or device. */
-bool csv_lun_same(const char *a, const char *b);
 
 #endif

@@ -190,11 +190,15 @@ static enum csv_err add(struct csv_call *c, struct addition *a, const char *lun,
 		return err;
 	if (a->mounted && a->options && strcmp(a->entry.options, a->old.options) != 0)
 		csv_warning(c, "the volume is already mounted, so the options take effect at the next mount");
+	if (!a->old.line)
+		csv_lun_record_remove(a->entry.dir); /* of a line that was deleted by hand */
 	text = csv_fstab_replace(a->fstab, a->old.line ? &a->old : NULL, &a->entry);
 	err = write_fstab(text, &c->why);
 	free(text);
 	if (!err && !a->mounted)
 		err = mount_now(c, a);
+	else if (!err) /* no new mount records the LUN */
+		err = run_command(c, CSV_WORDS("volume", "accept", "--", a->entry.dir));
 	if (err)
 		write_fstab(a->fstab ? a->fstab : "", NULL);
 	return err;
@@ -292,6 +296,8 @@ static enum csv_err remove_volume(struct csv_call *c, struct removal *r, const c
 	text = csv_fstab_replace(fstab, &entry, NULL);
 	err = write_fstab(text, &c->why);
 	free(text);
+	if (!err)
+		csv_lun_record_remove(r->dir);
 	return err;
 }
 

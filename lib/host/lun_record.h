@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Which LUN and volume a csvfs line of /etc/fstab means (F9).  A line holds only an address, which the array may give to
+ * another LUN.  The record is a mount file (mountfile.h) in the node's state directory.  It applies only while the line's
+ * first field stays the same.
+ */
+#ifndef CSV_LIB_LUN_RECORD_H
+#define CSV_LIB_LUN_RECORD_H
+
+#include "lib/host/mountfile.h"
+
+/* Whether two names of LUNs are equal, or lead to the same file or device. */
+bool csv_lun_same(const char *a, const char *b);
+
+/* Sets f->dir and f->lun from the csvfs line for `dir`, which is a real path.  False: there is no such line. */
+bool csv_lun_record_find_line(const char *dir, struct csv_mountfile *f);
+/* Fills in the rest of *f.  False: the line has no record, and *f is unchanged. */
+bool csv_lun_record_read(struct csv_mountfile *f);
+/* Stores `dir`, `lun`, `volume`, `uuid` and `lun_id` durably. */
+enum csv_err csv_lun_record_write(struct csv_mountfile *f);
+void csv_lun_record_remove(const char *dir);
+
+#endif
