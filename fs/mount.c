@@ -9,6 +9,7 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/keys.h"
+#include "fs/ctl/protected.h"
 #include "fs/ctl/restart.h"
 #include "fs/ctl/volume.h"
 #include "fs/disk/witness.h"
@@ -61,7 +62,10 @@ static enum csv_err choose_kind(struct csv_mount *m, struct csv_why *why)
 	bool cluster = wished || (m->opts.lock == CSV_MOUNT_AUTO && m->sb.cluster[0]);
 
 	m->kind = &csv_mount_local;
-	if (!cluster)
+	m->write_protected = m->opts.readonly && !m->resumed && csv_lun_is_protected(m->dev);
+	if (m->write_protected && !wished)
+		m->opts.lock = CSV_MOUNT_LOCAL; /* A reload keeps this. */
+	if (!cluster || m->opts.lock == CSV_MOUNT_LOCAL)
 		return CSV_OK;
 	if (!m->sb.cluster[0])
 		return csv_fail(why, CSV_INVAL, "mount with lock=local, or format it with --cluster",
@@ -106,7 +110,8 @@ static enum csv_err check_super(struct csv_mount *m, struct csv_why *why)
 static enum csv_err only_one(struct csv_mount *m, struct csv_why *why)
 {
 	bool shared = m->kind == &csv_mount_cluster || (m->opts.readonly && !m->dev->ops->pr_register);
-	enum csv_err err = m->resumed ? CSV_OK : csv_keys_host_lock(&m->sb, shared, &m->host_lock, why);
+	enum csv_err err =
+	    m->resumed || m->write_protected ? CSV_OK : csv_keys_host_lock(&m->sb, shared, &m->host_lock, why);
 
 	if (err != CSV_OK)
 		return err;
@@ -132,6 +137,8 @@ static enum csv_err open_device(struct csv_mount *m, struct csv_why *why)
 	unsigned flags = CSV_BDEV_EXCLUSIVE | (m->opts.readonly ? CSV_BDEV_RDONLY : 0);
 	enum csv_err err = csv_bdev_open_kept(m->opts.lun, flags, CSV_KEEP_MOUNT_BYTES, &m->dev, why);
 
+	if (err == CSV_ROFS && why)
+		snprintf(why->hint, sizeof(why->hint), "make it writable, or mount it with -o ro,lock=local");
 	if (err != CSV_OK)
 		return err;
 	err = check_options(m, why);

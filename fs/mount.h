@@ -199,6 +199,7 @@ struct csv_mount {
 	struct csv_readahead *readahead;	 /* the same; NULL: none */
 	struct csv_sync_listener *sync_listener; /* NULL: none */
 	struct csv_reload *reload;		 /* NULL: the mount cannot be reloaded */
+	bool write_protected; /* by the array (fs/ctl/protected.h); false after a reload */
 	bool resumed;				 /* an earlier program has made the mount */
 	bool crashed;				 /* and has died */
 	uint32_t restarts;			 /* after crashes, since the mount was made */

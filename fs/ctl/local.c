@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "fs/ctl/keys.h"
+#include "fs/ctl/protected.h"
 #include "fs/mount.h"
 #include "lib/base/log.h"
 
@@ -164,6 +165,20 @@ static enum csv_err check_dead(struct csv_mount *m, const struct csv_slot *s, st
 	return CSV_OK;
 }
 
+/* A snapshot of a frozen volume has live slots, but their journals are empty. */
+static enum csv_err require_empty_journal(struct csv_mount *m, uint32_t slot, struct csv_why *why)
+{
+	struct csv_replay_result res;
+	enum csv_err err = csv_replay(m->dev, &m->sb, slot, false, NULL, &res, why);
+
+	if (err || !res.transactions)
+		return err;
+	return csv_fail(why, CSV_BUSY,
+			"mount it read-write once; for a snapshot, export a writable copy, or take it during csvadm "
+			"volume freeze",
+			"slot %u was not unmounted and its journal must be replayed first", slot);
+}
+
 static enum csv_err recover_all(struct csv_mount *m, struct csv_why *why)
 {
 	struct csv_replay_result res;
@@ -174,13 +189,12 @@ static enum csv_err recover_all(struct csv_mount *m, struct csv_why *why)
 		err = csv_slot_read(m->dev, &m->sb, i, &s, why);
 		if (err == CSV_OK)
 			err = check_dead(m, &s, why);
+		if (err == CSV_OK && s.state != CSV_SLOT_CLEAN && m->opts.readonly)
+			err = require_empty_journal(m, i, why);
 		if (err != CSV_OK)
 			return err;
-		if (s.state == CSV_SLOT_CLEAN)
+		if (s.state == CSV_SLOT_CLEAN || m->opts.readonly)
 			continue;
-		if (m->opts.readonly)
-			return csv_fail(why, CSV_BUSY, "mount it read-write once",
-					"slot %u was not unmounted and its journal must be replayed first", i);
 		err = csv_recover_slot(m->dev, &m->sb, i, s.incarnation, NULL, &res, why);
 		if (err != CSV_OK)
 			return csv_fail(why, err, csv_err_mend(err), "journal of slot %u cannot be replayed", i);
@@ -253,7 +267,7 @@ static void close_local(struct csv_mount *m, bool unregister)
 
 static enum csv_err join(struct csv_mount *m, struct csv_why *why)
 {
-	enum csv_err err = open_local(m, why);
+	enum csv_err err = m->write_protected ? csv_protected_refuse_keys(m, why) : open_local(m, why);
 
 	if (err == CSV_OK && local_of(m))
 		err = take_lun(m, why);
@@ -296,7 +310,8 @@ static enum csv_err resume_watch(struct csv_mount *m, const uint8_t *slot0, stru
 
 enum csv_err csv_local_resume(struct csv_mount *m, const struct csv_local_claim *claim, struct csv_why *why)
 {
-	enum csv_err err = open_local(m, why);
+	/* The mount of a write-protected LUN has no key. */
+	enum csv_err err = m->opts.readonly && !claim->key ? CSV_OK : open_local(m, why);
 
 	if (err == CSV_OK && local_of(m)) {
 		local_of(m)->key = claim->key;

@@ -161,6 +161,24 @@ def test_killed_while_frozen(volume, mnt, image):
     assert (mnt / "old").read_text() == "old"
 
 
+def test_a_frozen_snapshot_is_mounted_read_only(volume, mnt, image):
+    """The same volume before the freeze has a journal that must be replayed."""
+    shutil.copy(volume.image, volume.dir / "crashed")
+    adm(volume, "volume", "freeze", mnt)
+    frozen = shutil.copy(volume.image, volume.dir / "frozen")
+    volume.kill()
+    options = [mnt, "-o", "ro,lock=local"]
+    assert "must be replayed" in adm(volume, "mount", volume.dir / "crashed", *options, code=3)["error"]["message"]
+    written = os.stat(frozen).st_mtime_ns
+    adm(volume, "mount", frozen, *options)
+    try:
+        assert (mnt / "disk.img").read_bytes() == b"a" * BLOCK * 16
+    finally:
+        adm(volume, "umount", mnt)
+    assert os.stat(frozen).st_mtime_ns == written
+    volume.mount()
+
+
 def test_read_only(volume):
     volume.mount()
     volume.umount()
