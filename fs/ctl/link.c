@@ -369,6 +369,10 @@ static enum csv_err find_quorum(struct csv_link *l, struct csv_why *why)
 		enum csv_err err =
 		    csv_client_open(l->m->opts.run_dir, &hello, CSV_FS_HELLO_MS, &l->client, &l->welcome, why);
 
+		if (err == CSV_OTHERCLUSTER && why)
+			snprintf(
+			    why->hint, sizeof(why->hint),
+			    "check the LUN's name; if it is a replica for this cluster, run csvadm volume adopt on it");
 		if (err || l->welcome.quorate)
 			return err;
 		if (l->m->env->mono_ns(l->m->env) >= until)

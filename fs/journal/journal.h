@@ -151,6 +151,7 @@ struct csv_replay_ops {
 };
 struct csv_replay_result {
 	uint64_t transactions, blocks, written, skipped_older, skipped_in_use;
+	uint64_t tail_seq; /* of the first transaction, or of the next if there is none */
 };
 /*
  * Replays the journal of `slot` as its slot block has it (J5, J6); leaves the journal empty; the slot's state is the

@@ -348,6 +348,7 @@ enum csv_err csv_replay(struct csv_bdev *dev, const struct csv_super *sb, uint32
 	if (err != CSV_OK)
 		return err;
 	err = scan_all(&r);
+	r.res->tail_seq = r.scan.head.tail_seq;
 	if (err == CSV_OK)
 		gather(&r);
 	if (CSV_BUG(REPLAY_HEAD_FIRST) && err == CSV_OK && r.res->transactions && write)

@@ -351,6 +351,16 @@ def test_new_uuid(volume, tmp_path):
     assert uuid_of(copy) not in (made["uuid"], uuid_of(volume))
 
 
+def test_adopt(volume):
+    before = uuid_of(volume)
+    refused(adm("volume", "adopt", volume), 5, "give the cluster's name")
+    refused(adm("volume", "adopt", volume, "no/name"), 2, "not a valid cluster name")
+    for old, new in (None, "a-long-name"), ("a-long-name", "b"):
+        assert json.loads(adm("--json", "volume", "adopt", volume, new).stdout)["old_cluster"] == old
+        assert json.loads(adm("--json", "volume", "info", volume).stdout)["cluster"] == new
+    assert uuid_of(volume) != before and adm("check", volume).returncode == 0
+
+
 def test_label(volume):
     before = uuid_of(volume)
     assert adm("volume", "label", volume, "another").returncode == 0

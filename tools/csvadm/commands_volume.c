@@ -183,6 +183,19 @@ const struct csv_command csv_volume_commands[] = {
 		.run = csv_cmd_volume_new_uuid,
 	},
 	{
+		.name = "volume adopt",
+		.operands = "LUN [CLUSTER]",
+		.summary = "Give a replica of a volume to another cluster",
+		.details = "The default is this node's cluster. The command replays the journals and frees the slots and "
+			   "leases of the first site. The volume gets a new UUID. Exit code 3 means that the LUN is "
+			   "in use. If the command is interrupted, run it again on the same node.",
+		.options = CSV_OPTIONS(
+			{ "takeover", 't', NULL, "Remove reservation keys that the array has replicated, or that dead nodes "
+			  "have left. A node that is still alive loses the volume." }),
+		.example = "csvadm volume adopt /dev/mapper/replica1",
+		.run = csv_cmd_volume_adopt,
+	},
+	{
 		.name = "check",
 		.operands = "VOLUME|LUN",
 		.summary = "Check a volume for damage, or repair it",

@@ -43,6 +43,7 @@ enum csv_err csv_cmd_volume_list(struct csv_call *c);
 enum csv_err csv_cmd_volume_info(struct csv_call *c);
 enum csv_err csv_cmd_volume_label(struct csv_call *c);
 enum csv_err csv_cmd_volume_new_uuid(struct csv_call *c);
+enum csv_err csv_cmd_volume_adopt(struct csv_call *c);
 enum csv_err csv_cmd_volume_freeze(struct csv_call *c);
 enum csv_err csv_cmd_volume_thaw(struct csv_call *c);
 enum csv_err csv_cmd_volume_sync(struct csv_call *c);
