@@ -77,9 +77,10 @@ static enum csv_err check_cluster(struct csv_call *c, const struct addition *a)
 				"volume %s belongs to the cluster %s, and %s is not running", a->sb.name, a->sb.cluster,
 				connected ? "corosync" : "csvlockd");
 	if (strcmp(w.cluster, a->sb.cluster) != 0)
-		return csv_fail(&c->why, CSV_OTHERCLUSTER, "check the LUN's name",
-				"volume %s belongs to the cluster %s, and this node to %s", a->sb.name, a->sb.cluster,
-				w.cluster);
+		return csv_fail(
+		    &c->why, CSV_OTHERCLUSTER,
+		    "check the LUN's name; if it is a replica for this cluster, run csvadm volume adopt on it",
+		    "volume %s belongs to the cluster %s, and this node to %s", a->sb.name, a->sb.cluster, w.cluster);
 	if (!w.quorate)
 		return csv_fail(&c->why, CSV_NOQUORUM, "start the other nodes, and run the command again",
 				"this node has no quorum");
