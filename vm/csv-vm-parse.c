@@ -39,7 +39,8 @@ static void warn(void *arg, const char *text)
 static void resolve(char **args)
 {
 	const char *boot_dir = args[1] ? args[1] : getenv("CSV_VM_BOOT_DIR");
-	struct csv_vm_start start = { boot_dir ? boot_dir : "/var/lib/csvfs/boot", args[1] ? args[2] : NULL, warn };
+	struct csv_vm_start start = { boot_dir ? boot_dir : "/var/lib/csvfs/boot", args[1] ? args[2] : NULL, warn,
+				      r->original, r->snapshot };
 
 	put("warnings", warnings = json_array());
 	csv_vm_resolve_start(args[0], &start, &vm);
@@ -80,7 +81,7 @@ static void overlays(char **args)
 	json_t *list = json_array();
 
 	for (; *args; args++) {
-		struct csv_vm_resolver one = { 0 };
+		struct csv_vm_resolver one = { .original = r->original, .snapshot = r->snapshot };
 		const struct csv_vm_file *file = find_image(&one, *args), *base;
 		struct csv_qcow2 header = file ? csv_qcow2_read(&one, file, "") : (struct csv_qcow2){ 0 };
 		json_t *row = json_null();
@@ -168,8 +169,9 @@ static const struct command {
 int main(int argc, char **argv)
 {
 	bool hold = argc > 1 && !strcmp(argv[1], "--hold");
-	char **words = argv + 1 + hold;
-	int operands = argc - 2 - hold, status;
+	bool in_snapshot = argc > 3 + hold && !strcmp(argv[1 + hold], "--snapshot");
+	int options = hold + (in_snapshot ? 3 : 0), operands = argc - 2 - options, status;
+	char **words = argv + 1 + options;
 	const struct command *c = commands;
 
 	csv_version_option("csv-vm-parse", argc, argv);
@@ -177,9 +179,13 @@ int main(int argc, char **argv)
 		c++;
 	if (!c->name) {
 		for (c = commands; c->name; c++)
-			fprintf(stderr, "%s csv-vm-parse [--hold] %s %s\n", c == commands ? "usage:" : "      ",
-				c->name, c->operands);
+			fprintf(stderr, "%s csv-vm-parse [--hold] [--snapshot DIR ORIGINAL] %s %s\n",
+				c == commands ? "usage:" : "      ", c->name, c->operands);
 		return csv_err_exit(CSV_USAGE);
+	}
+	if (in_snapshot) {
+		r->snapshot = words[-2];
+		r->original = words[-1];
 	}
 	out = json_pack("{si}", "schema", 1);
 	c->run(words + 1);

@@ -88,6 +88,15 @@ static struct csv_vm_entry *fail_with(int error)
 	return NULL;
 }
 
+/* This compares inodes, because the volume may be mounted on several directories. */
+static bool is_original(const struct csv_vm_resolver *r, const struct csv_vm_entry *e)
+{
+	struct stat root;
+
+	return r->original && !stat(r->original, &root) && root.st_dev == e->is.st.st_dev &&
+	       root.st_ino == e->is.st.st_ino;
+}
+
 /* What an absolute path leads to.  NULL: errno says why there is nothing. */
 static struct csv_vm_entry *walk(struct csv_vm_resolver *r, const char *path, const struct trail **trail)
 {
@@ -114,6 +123,14 @@ static struct csv_vm_entry *walk(struct csv_vm_resolver *r, const char *path, co
 		step = csv_arena_alloc(&r->arena, sizeof(*step));
 		*step = (struct trail){ e, *trail };
 		*trail = step;
+		/* The snapshot may be mounted inside the original, and is then reached through it. */
+		if (is_original(r, e) && !csv_path_is_below(join(r, e->path, rest ? rest : ""), r->snapshot)) {
+			if (++links > LINKS_MAX)
+				return fail_with(ELOOP);
+			rest = csv_arena_printf(&r->arena, "%s/%s", r->snapshot, rest ? rest : "");
+			at = r->top;
+			continue;
+		}
 		if (!S_ISLNK(e->is.st.st_mode)) {
 			at = e;
 			continue;

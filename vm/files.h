@@ -57,6 +57,8 @@ struct csv_vm_file {
 struct csv_vm_resolver {
 	unsigned flags;
 	struct csv_arena arena;
+	/* If set, a name that reaches the volume mounted on `original` continues in its snapshot on `snapshot`. */
+	const char *original, *snapshot;
 	struct csv_vm_entry *top;  /* "/" */
 	struct csv_vm_file *files; /* all that were named, the last one first */
 	enum csv_err err;	   /* of the first problem: NOENT, INVAL or IO */

@@ -177,7 +177,7 @@ static void check_distinct(struct csv_vm *vm)
 
 void csv_vm_resolve_start(const char *path, const struct csv_vm_start *start, struct csv_vm *vm)
 {
-	*vm = (struct csv_vm){ 0 };
+	*vm = (struct csv_vm){ .r = { .original = start->original, .snapshot = start->snapshot } };
 	vm->definition = csv_vm_find(&vm->r, path, CSV_VM_DEFINITION);
 	if (!vm->r.err)
 		parse_strictly(vm, start);

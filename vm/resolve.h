@@ -32,6 +32,7 @@ struct csv_vm_start {
 	const char *boot_dir; /* where else a kernel or firmware may lie */
 	const char *sha256;   /* the hash that the text must have, in hexadecimal; may be NULL */
 	csv_warn_fn *warn;
+	const char *original, *snapshot; /* as in struct csv_vm_resolver; NULL for a real start */
 };
 
 /* The same for a start, which refuses anything unknown.  Each failure is in vm->r, and vm->def may then be empty. */

@@ -88,7 +88,9 @@ static void run_ask(struct csv_volops *v, struct csv_volume_ask *ask)
 	struct csv_why why;
 
 	csv_why_init(&why);
-	if (v->m->fs.readonly || (v->m->flags & MS_RDONLY && changes_volume))
+	if (ask->io.op == CSV_VOLUME_IDENTIFY)
+		err = v->m->fs.readonly ? CSV_ROFS : CSV_OK;
+	else if (v->m->fs.readonly || (v->m->flags & MS_RDONLY && changes_volume))
 		err = csv_fail(&why, CSV_ROFS, "", "the volume is mounted read-only");
 	else if (ask->io.op == CSV_VOLUME_FREEZE)
 		err = csv_freeze_begin(v, &ask->io, &why);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "fs/disk/geometry.h"
+#include "fs/disk/lineage.h"
 #include "fs/journal/journal.h"
 
 /* What is under way. */
@@ -139,7 +140,7 @@ enum csv_err csv_volume_renew(struct csv_bdev *dev, struct csv_env *env, struct 
 	if (!err)
 		err = csv_bdev_flush(dev);
 	if (!err) {
-		csv_uuid_make(env, sb->volume_uuid);
+		csv_uuid_for_copy(env, sb->volume_uuid);
 		sb->features_incompat |= CSV_INCOMPAT_OWN_UUID;
 		err = csv_super_write(dev, sb);
 	}

@@ -44,7 +44,8 @@ static_assert(sizeof(struct csv_ioctl_image) == 432, "same on both sides");
 #define CSV_VOLUME_LABEL 3u  /* another name */
 #define CSV_VOLUME_SLOT 4u   /* one slot more */
 #define CSV_VOLUME_UPGRADE 5u /* enables clones, if every mounted node supports them */
-#define CSV_VOLUME_LAST CSV_VOLUME_UPGRADE
+#define CSV_VOLUME_IDENTIFY 6u /* only fills `uuid` and `volume`; `err` is ROFS if this mount can never write */
+#define CSV_VOLUME_LAST CSV_VOLUME_IDENTIFY
 
 struct csv_ioctl_volume {
 	uint32_t op;                /* in: CSV_VOLUME_* */

@@ -192,12 +192,16 @@ const struct csv_command csv_vm_commands[] = {
 		.operands = "VM NAME",
 		.summary = "Make a new VM whose disks are clones of another's",
 		.details = "The new VM lies on the same volume. It gets its own UUID, MAC addresses, disk serial numbers and "
-			   "generation ID, and is not started. If the VM runs, use the command on its node.",
+			   "generation ID, and is not started. If the VM runs, use the command on its node. A VM on a "
+			   "snapshot of a LUN is copied in full to the original volume instead, if that is mounted.",
 		.options = CSV_OPTIONS(
 			CHECKPOINT_OPTIONS("Clone"),
+			{ "volume", 'v', "VOLUME", "Create the new VM on this volume. On another volume than the VM's, its "
+			  "disks and CDs are full copies." },
 			{ "new-tpm", 'T', NULL, "Give the new VM an empty TPM instead of a copy. BitLocker will then ask for "
 			  "its recovery key." }),
-		.example = "csvadm vm clone web1 web2",
+		.example = "csvadm vm clone web1 web2\n"
+			   "csvadm vm clone /csv/vol1-copy/vms/web1/web1.ini web1-old",
 		.run = csv_cmd_vm_clone,
 	},
 	{

@@ -15,10 +15,10 @@ Json = dict[str, Any]
 
 
 class Resolver:
-    """program: the path of csv-vm-parse."""
+    """program: the path of csv-vm-parse; options: for each of its commands."""
 
-    def __init__(self, program: str | Path) -> None:
-        self.program = program
+    def __init__(self, program: str | Path, *options: str | Path) -> None:
+        self.program, self.options = program, options
 
     def pin(self) -> None:
         """From now on this process runs the same program, even if another version of csvfs is installed."""
@@ -27,7 +27,8 @@ class Resolver:
     @contextlib.contextmanager
     def holding(self, *words: str | Path) -> Iterator[tuple[Json, int]]:
         """The answer, and the pid of a process that holds its files meanwhile. The caller must check the answer."""
-        with subprocess.Popen([self.program, "--hold", *words], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as child:
+        command = [self.program, "--hold", *self.options, *words]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as child:
             assert child.stdout
             try:
                 answer = json.loads(os.fsdecode(child.stdout.readline()))

@@ -38,7 +38,7 @@ FILES_PER_QUESTION = 256  # so that their paths fit on a command line
 REFUSED_DOMAINS = 12  # for one file, so that their paths fit in the attribute
 ORIGIN_BYTES = 60000  # for the list of files: an attribute holds 64 KiB
 UNKNOWN = ""  # in place of a successor: a block job was ready to switch, and may have done so
-NO_MARK = (errno.ENODATA, errno.ENOTSUP, errno.EPERM)  # none there; none possible on this filesystem or for this user
+NO_MARK = (errno.ENODATA, errno.ENOTSUP, errno.EPERM, errno.EROFS)  # none there; none possible here or for this user
 
 
 def read_attribute(entry: Entry, name: str) -> dict[str, Any]:

@@ -1,12 +1,18 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm vm clone. A checkpoint gives the instant, and is deleted afterwards."""
 import contextlib
+import errno
 import os
+import shutil
 from collections.abc import Iterator
 from dataclasses import replace
+from pathlib import Path
+
+from launch.files import csvfs_mount
+from launch.resolver import Resolver
 
 from . import folder, machine, rewrite
-from .context import Context, Failure, Json, run
+from .context import Context, Failure, Json, run, sync
 from .folder import Folder
 from .machine import CHAIN_RECORD, Held, Machine
 from .own_checkpoints import OwnCheckpoints
@@ -47,24 +53,87 @@ def clone_disk(vm: Machine, held: Held, new: Folder, has_clones: bool) -> None:
             "-b", os.path.relpath(parent, new.path), path)
 
 
-def main(context: Context, name: str) -> Json:
-    vm = machine.find(context, "clone its disks with csvadm clone, and define them with virt-clone --preserve-data")
+def clone_parts(vm: Machine, new: Folder) -> None:
+    has_clones = "clones" in vm.context.csvadm("volume", "info", new.volume)["features"]
+    with instant(vm, new.name) as parts:
+        for held in parts:
+            if held.part.kind == "disk":
+                clone_disk(vm, held, new, has_clones)
+            elif held.part.kind != "cdrom":
+                write_small(vm, held, new)
+
+
+def write_small(vm: Machine, held: Held, new: Folder) -> None:
+    new.write(held.part, b"" if held.part.kind == "tpm" and vm.context.request.get("new-tpm") else held.read())
+
+
+def hold_stopped(vm: Machine) -> bool:
+    """Keeps the VM from starting until this process ends. False: it runs."""
+    taken = []
+    try:
+        for held in vm.of_kind("disk"):
+            view = held.view
+            if not os.statvfs(view.handle).f_flag & os.ST_RDONLY:
+                taken.append(os.open(view.handle, os.O_RDWR))
+    except OSError as error:
+        for descriptor in taken:
+            os.close(descriptor)
+        if error.errno != errno.EBUSY:
+            raise
+        return False
+    return True
+
+
+def copy_parts(vm: Machine, new: Folder) -> None:
+    """Full copies on another volume. A stopped VM needs no checkpoint, which a snapshot might be unable to take."""
+    stopped = not vm.context.request.get("checkpoint") and hold_stopped(vm)
+    with contextlib.nullcontext(vm.held) if stopped else instant(vm, new.name) as parts:
+        for held in parts:
+            if held.part.kind == "disk":
+                new.copy_disk(held, vm.prefix)
+            elif held.part.kind == "cdrom":
+                shutil.copyfile(held.entry.handle, path := new.add(held.part))
+                sync(path)
+            else:
+                write_small(vm, held, new)
+
+
+def find_vm(context: Context) -> tuple[Machine, Path]:
+    """The VM, and the new one's volume. A snapshot's absolute paths must not reach the original, which has changed."""
+    given, definition = context.request.get("volume"), context.request["vm"]["definition"]
+    source = csvfs_mount(Path(definition)) if definition else None
+    original = context.original_of(source)
+    volume = Path(given) if given else original
+    own = None
+    if source and original and volume and not volume.samefile(source):
+        if not given and str(original) not in context.request["volumes"]:
+            raise Failure("unreach", f"the original volume on {original} is not online", "see csvadm status")
+        own = Resolver(context.node.parser, "--snapshot", source, original)
+    vm = machine.find(context, "clone its disks with csvadm clone, and define them with virt-clone --preserve-data",
+                      own)
     assert vm.loaded
+    root = vm.loaded.source.root
+    volume = root if not volume or volume.samefile(root) else volume
+    if os.statvfs(volume).f_flag & os.ST_RDONLY:
+        raise Failure("rofs", f"{volume} is mounted read-only", "choose another volume with --volume")
+    return vm, volume
+
+
+def main(context: Context, name: str) -> Json:
+    vm, volume = find_vm(context)
+    assert vm.loaded
+    root = vm.loaded.source.root
     for held in vm.of_kind("shared"):
         raise Failure("inval", f"{held.entry.path.name} is a shared or pass-through disk, which cannot be cloned")
-    folder.refuse_namesake(context, name, "choose another name")
-    volume = vm.loaded.source.root
-    has_clones = "clones" in context.csvadm("volume", "info", volume)["features"]
+    folder.refuse_namesake(context, name, "choose another name", volume)
     new = Folder(context, volume, name)
     with new.building():
-        with instant(vm, name) as parts:
-            for held in parts:
-                if held.part.kind == "disk":
-                    clone_disk(vm, held, new, has_clones)
-                elif held.part.kind != "cdrom":
-                    new.write(held.part, b"" if held.part.kind == "tpm" and context.request.get("new-tpm")
-                              else held.read())
+        (clone_parts if volume == root else copy_parts)(vm, new)
         changes = rewrite.paths([held.part for held in vm.held], new.parts, new.path, volume)
-        if refusal := new.define(vm.text, vm.sections, changes | rewrite.identity(vm.sections, name), vm.rights):
+        if name != vm.name or volume != context.original_of(root):  # Otherwise it is the same VM.
+            changes |= rewrite.identity(vm.sections, name)
+        if refusal := new.define(vm.text, vm.sections, changes, vm.rights):
             raise refusal
+    if volume != root and not context.request.get("volume"):
+        context.warnings.append(f"{root} is a snapshot, so the new VM is a full copy on {volume}")
     return new.result()

@@ -50,6 +50,11 @@ class Context:
         except (Failure, OSError) as error:
             self.warnings.append(f"the next run will clean up: {error}")
 
+    def original_of(self, volume: Path | None) -> Path | None:
+        """If the volume is a copy of another that is mounted on this node (tools/csvadm/vm/copies.h)."""
+        original = self.request["originals"].get(str(volume))
+        return Path(original) if original else None
+
     def flags(self, *names: str) -> list[str]:
         return [f"--{name}" for name in names if self.request.get(name)]
 

@@ -44,9 +44,13 @@ def write_tpm(folder: Path, state: bytes, rights: Json) -> None:
         set_rights(folder / TPM_FILE, {**rights, "mode": rights["mode"] & 0o660, "acl": ""})
 
 
-def refuse_namesake(context: Context, name: str, hint: str) -> None:
+def refuse_namesake(context: Context, name: str, hint: str, volume: Path | None) -> None:
+    """A stopped VM on a snapshot yields its name to a new one on the original. volume: None if it is not known yet."""
     for vm in context.csvadm("vm", "list", quiet=True)["vms"]:
-        if vm["name"] == name:
+        if vm["name"] != name:
+            continue
+        original = context.original_of(csvfs_mount(Path(vm["definition"]))) if vm["state"] == "stopped" else None
+        if not original or volume not in (None, original):
             raise Failure("exist", f"a VM named {name} exists", hint)
 
 
@@ -154,7 +158,7 @@ class Folder:
             self.refuse_rivals()
             self.refuse_moving()
             yield
-            refuse_namesake(self.context, self.name, "another command has just made it")
+            refuse_namesake(self.context, self.name, "another command has just made it", self.volume)
             self.context.interruptible = False
             self.publish()
         except BaseException:

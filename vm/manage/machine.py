@@ -14,6 +14,7 @@ from launch import definition, domain, domain_direct, files, resolver, stale
 from launch.containers import VIEW_SUFFIX
 from launch.definition import Definition, Layer
 from launch.files import Entry
+from launch.resolver import Resolver
 
 from . import domains
 from .context import Context, Failure, Json
@@ -212,12 +213,14 @@ def container_format(path: Path) -> str:
     return "vhdx" if path.name.lower().endswith("vhdx") else "vhd"
 
 
-def of_definition(context: Context, path: Path, runs: bool) -> Machine:
+def of_definition(context: Context, path: Path, runs: bool, own: Resolver | None = None) -> Machine:
+    """own: a resolver to use instead of the node's."""
     text = path.read_bytes()
     node = context.node
-    with node.resolver.holding("resolve", path, node.boot_dir, hashlib.sha256(text).hexdigest()) as (answer, pid):
+    asked = own or node.resolver
+    with asked.holding("resolve", path, node.boot_dir, hashlib.sha256(text).hexdigest()) as (answer, pid):
         loaded = definition.interpret(answer if "sections" in answer else resolver.check(answer), pid)
-    stale.check(loaded, node.resolver, search=not runs)
+    stale.check(loaded, asked, search=not runs)
     root, held = loaded.source.root, []
     for index, disk in enumerate(loaded.disks):
         entry, container = disk.top.file.entry, disk.top.container
@@ -266,11 +269,11 @@ def of_domain(context: Context, name: str, xml: ElementTree.Element) -> Machine:
     return Machine(context, name, domains.virsh("dumpxml", "--domain", name, "--inactive").encode(), rights, held)
 
 
-def find(context: Context, instead: str = "") -> Machine:
+def find(context: Context, instead: str = "", own: Resolver | None = None) -> Machine:
     """The VM of the request. instead: what to do for a libvirt domain, if the command does not take one."""
     vm, not_found = context.request["vm"], context.request.get("not_found")
     if vm["definition"] and vm["manager"] != "libvirt":
-        machine = of_definition(context, Path(vm["definition"]), bool(vm["node"]))
+        machine = of_definition(context, Path(vm["definition"]), bool(vm["node"]), own)
     else:
         try:
             xml = domains.read(vm["name"])

@@ -75,7 +75,7 @@ def new_folder(context: Context, backup: Backup, is_domain: bool) -> Folder:
     name = context.request.get("name") or backup.manifest["vm"]
     if not re.fullmatch("[^./][^/]*" if is_domain else NAME, name):
         raise Failure("usage", f"{name} cannot be the name of a folder", "add --name")
-    folder.refuse_namesake(context, name, "delete it first, or add --name to restore beside it")
+    folder.refuse_namesake(context, name, "delete it first, or add --name to restore beside it", None)
     return Folder(context, choose_volume(context), name, ".xml" if is_domain else ".ini")
 
 

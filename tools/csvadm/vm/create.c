@@ -25,6 +25,7 @@
 #include "tools/csvadm/volume/onvolume.h"
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vm/claim.h"
+#include "tools/csvadm/vm/copies.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/disk.h"
 #include "tools/csvadm/vm/inventory.h"
@@ -102,9 +103,25 @@ static enum csv_err choose_volume(struct creation *n, const struct csv_inventory
 	return csv_fail(&c->why, CSV_USAGE, "choose one with --volume", "this node has several volumes");
 }
 
+/* A stopped VM on a snapshot yields its name to a new one on the original.  The first check knows no volume yet. */
+static const json_t *find_namesake(const struct creation *n, const struct csv_inventory *inv)
+{
+	const json_t *row;
+	size_t i;
+
+	json_array_foreach(inv->vms, i, row)
+	{
+		const char *original = csv_copies_original(inv, csv_json_text(row, "definition"));
+
+		if (csv_vm_is_active(row) || !original || (*n->volume && strcmp(original, n->volume) != 0))
+			return row;
+	}
+	return NULL;
+}
+
 static enum csv_err check_name_is_free(struct creation *n, const struct csv_inventory *inv)
 {
-	const json_t *row = json_array_get(inv->vms, 0);
+	const json_t *row = find_namesake(n, inv);
 	const char *name = n->request->name;
 
 	if (!row)

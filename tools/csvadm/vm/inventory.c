@@ -20,6 +20,7 @@
 #include "migrate/source/driver.h"
 #include "tools/csvadm/node/facts.h"
 #include "tools/csvadm/volume/mounts.h"
+#include "tools/csvadm/vm/copies.h"
 #include "tools/csvadm/vm/definition.h"
 
 struct reader {
@@ -27,7 +28,7 @@ struct reader {
 	struct csv_inventory *inv;
 	const char *only;
 	json_t *nodes;	 /* name of each member -> its id */
-	json_t *mounts;	 /* mount point -> {name, state}, as csvlockd knows it */
+	json_t *mounts;	 /* mount point -> {name, state, uuid}, as csvlockd knows it */
 	json_t *running; /* {name, node, manager, leased} each */
 };
 
@@ -59,11 +60,14 @@ static void on_status(void *arg, const struct csv_msg *msg)
 {
 	struct reader *r = arg;
 
-	if (msg->type == CSV_MSG_STATUS_VOLUME)
-		json_object_set_new_nocheck(r->mounts, msg->volume.mount,
-					    json_pack("{ssss}", "name", msg->volume.name, "state", msg->volume.state));
-	else if (msg->type == CSV_MSG_STATUS_NODE && (msg->node.self || !strcmp(msg->node.state, "member")))
+	if (msg->type == CSV_MSG_STATUS_VOLUME) {
+		json_t *mount = json_pack("{ssss}", "name", msg->volume.name, "state", msg->volume.state);
+
+		csv_out_uuid(mount, "uuid", msg->volume.uuid);
+		json_object_set_new_nocheck(r->mounts, msg->volume.mount, mount);
+	} else if (msg->type == CSV_MSG_STATUS_NODE && (msg->node.self || !strcmp(msg->node.state, "member"))) {
 		json_object_set_new_nocheck(r->nodes, msg->node.name, json_integer(msg->node.nodeid));
+	}
 }
 
 static bool is_readable(const char *state)
@@ -106,8 +110,10 @@ static void add_volumes(struct reader *r)
 			continue;
 		json_object_set_new(seen, device, json_true());
 		json_array_append_new(is_readable(state) ? r->inv->volumes : r->inv->offline,
-				      json_pack("{ssssss}", "name", name, "dir", m->dir, "state", state));
+				      json_pack("{sssssssO*}", "name", name, "dir", m->dir, "state", state, "uuid",
+						json_object_get(known, "uuid")));
 	}
+	csv_copies_find(r->inv);
 	csv_mount_table_free(table);
 	json_decref(seen);
 }
@@ -272,15 +278,19 @@ static json_t *started_from(const json_t *vms, const char *name, const char *pat
 	return NULL;
 }
 
-static void add_defined(struct csv_inventory *inv, const char *volume, const char *name)
+static void add_defined(struct csv_inventory *inv, const json_t *volume, const char *name)
 {
 	char path[PATH_MAX], real[PATH_MAX];
 	struct csv_vm_holder holder;
 	json_t *row;
 
-	snprintf(path, sizeof(path), "%s/" CSV_VM_DIRECTORY "/%s/%s.ini", volume, name, name);
+	snprintf(path, sizeof(path), "%s/" CSV_VM_DIRECTORY "/%s/%s.ini", csv_json_text(volume, "dir"), name, name);
 	if (!csv_name_ok(name, CSV_VMNAME_MAX) || !realpath(path, real))
 		return;
+	if (csv_copies_yields(inv, volume, name)) {
+		json_array_append_new(inv->unnamed, csv_vm_row(name, "stopped", NULL, CSV_MANAGER_LAUNCH, real));
+		return;
+	}
 	row = started_from(inv->vms, name, real);
 	if (row)
 		csv_out_str(row, "definition", real);
@@ -290,12 +300,12 @@ static void add_defined(struct csv_inventory *inv, const char *volume, const cha
 		json_array_append_new(inv->vms, csv_vm_row(name, "stopped", NULL, CSV_MANAGER_LAUNCH, real));
 }
 
-static void list_defined(struct reader *r, const char *volume)
+static void list_defined(struct reader *r, const json_t *volume)
 {
 	if (r->only)
 		add_defined(r->inv, volume, r->only);
 	else
-		csv_dir_each(e, "%s/" CSV_VM_DIRECTORY, volume)
+		csv_dir_each(e, "%s/" CSV_VM_DIRECTORY, csv_json_text(volume, "dir"))
 			add_defined(r->inv, volume, e.name);
 }
 
@@ -324,15 +334,17 @@ static enum csv_err read_all(struct csv_call *c, const char *only, bool with_vms
 	struct reader r = { c, inv, only, json_object(), json_object(), json_array() };
 	enum csv_err err;
 
-	*inv = (struct csv_inventory){
-		.vms = json_array(), .volumes = json_array(), .offline = json_array(), .unreported = json_array()
-	};
+	*inv = (struct csv_inventory){ .vms = json_array(),
+				       .unnamed = json_array(),
+				       .volumes = json_array(),
+				       .offline = json_array(),
+				       .unreported = json_array() };
 	err = ask_cluster(&r, with_vms);
 	if (!err)
 		add_volumes(&r);
 	list_running(&r);
 	for (size_t i = 0; with_vms && i < json_array_size(inv->volumes); i++)
-		list_defined(&r, csv_json_text(json_array_get(inv->volumes, i), "dir"));
+		list_defined(&r, json_array_get(inv->volumes, i));
 	inv->vms = sorted_by_name(inv->vms);
 	json_decref(r.nodes);
 	json_decref(r.mounts);
@@ -353,6 +365,7 @@ enum csv_err csv_inventory_read_volumes(struct csv_call *c, struct csv_inventory
 void csv_inventory_free(struct csv_inventory *inv)
 {
 	json_decref(inv->vms);
+	json_decref(inv->unnamed);
 	json_decref(inv->volumes);
 	json_decref(inv->offline);
 	json_decref(inv->unreported);

@@ -14,7 +14,8 @@
 struct csv_inventory {
 	char self[CSV_NODENAME_MAX + 1]; /* this node */
 	json_t *vms;        /* {name, state, node, manager, definition} each, sorted by name */
-	json_t *volumes;    /* {name, dir} of each volume that can be read */
+	json_t *unnamed;    /* the same for VMs on a snapshot whose names belong to others (copies.h) */
+	json_t *volumes;    /* {name, dir} of each volume that can be read; also {uuid, original} if known */
 	json_t *offline;    /* {name, dir, state} of each volume that would block or fail */
 	json_t *unreported; /* names of the members that did not list their VMs */
 	bool has_unleased;  /* a VM runs, but its node reports no lease for it */

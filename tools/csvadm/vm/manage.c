@@ -7,6 +7,7 @@
 
 #include "lib/base/try.h"
 #include "lib/text/json.h"
+#include "tools/csvadm/vm/copies.h"
 #include "tools/csvadm/vm/delete.h"
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/helper.h"
@@ -28,18 +29,34 @@ static json_t *read_options(struct csv_call *c)
 	return request;
 }
 
-/* The mount points of the volumes that are online.  A backup can be checked without any. */
-static json_t *online_volumes(const struct csv_call *c)
+/* Adds the mount points of the volumes that are online, and each copy's original.  A backup's check needs none. */
+static void add_online_volumes(const struct csv_call *c, json_t *request)
 {
 	struct csv_call quiet = *c;
 	struct csv_inventory inv;
-	json_t *dirs = json_array();
+	json_t *dirs = json_array(), *originals = json_object(), *volume;
+	size_t i;
 
 	csv_inventory_read_volumes(&quiet, &inv);
-	for (size_t i = 0; i < json_array_size(inv.volumes); i++)
-		json_array_append(dirs, json_object_get(json_array_get(inv.volumes, i), "dir"));
+	json_array_foreach(inv.volumes, i, volume)
+	{
+		json_array_append(dirs, json_object_get(volume, "dir"));
+		json_object_set(originals, csv_json_text(volume, "dir"),
+				json_object_get(volume, "original") ?: json_null());
+	}
 	csv_inventory_free(&inv);
-	return dirs;
+	json_object_set_new(request, "volumes", dirs);
+	json_object_set_new(request, "originals", originals);
+}
+
+static bool lies_on_copy(const struct csv_call *c, const char *path)
+{
+	struct csv_call quiet = *c;
+	struct csv_inventory inv;
+	bool yes = !csv_inventory_read_volumes(&quiet, &inv) && csv_copies_original(&inv, path);
+
+	csv_inventory_free(&inv);
+	return yes;
 }
 
 /* The operand is passed beside the request, because a path need not be UTF-8. */
@@ -49,7 +66,7 @@ static enum csv_err ask(struct csv_call *c, const char *verb, json_t *request, c
 	enum csv_err err;
 	char *text;
 
-	json_object_set_new(request, "volumes", online_volumes(c));
+	add_online_volumes(c, request);
 	text = json_dumps(request, JSON_COMPACT);
 	err = text ? csv_vm_ask_helper(c, CSV_WORDS("--manage", verb, text, operand), &answer)
 		   : csv_usage(c, "a name or an option is not valid UTF-8");
@@ -93,10 +110,17 @@ static enum csv_err add_volume(struct csv_call *c, json_t *request)
 static enum csv_err clone_vm(struct csv_call *c, json_t *request)
 {
 	const char *name = c->argv[optind + 1];
-	struct csv_vm_target vm;
+	struct csv_vm_target vm = { 0 };
+	enum csv_err err;
 
 	TRY(csv_vm_request_check_name(c, name));
-	TRY(add_vm(c, request, &vm));
+	err = add_vm(c, request, &vm);
+	/* A snapshot's VM can be copied while the original runs. */
+	if (err && !(vm.has_namesake && lies_on_copy(c, vm.definition)))
+		return err;
+	csv_why_init(&c->why);
+	json_object_set_new(request, "vm", csv_vm_target_json(&vm));
+	TRY(add_volume(c, request));
 	return ask(c, "clone", request, name);
 }
 

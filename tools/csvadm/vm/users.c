@@ -38,6 +38,7 @@ enum csv_err csv_vm_find_users(struct csv_call *c, enum csv_vm_uses uses, const 
 	const json_t *row;
 	size_t i;
 
+	json_array_extend(inv.vms, inv.unnamed);
 	json_array_foreach(inv.vms, i, row)
 	{
 		const char *path = csv_json_text(row, "definition");
