@@ -14,6 +14,7 @@ import guide
 import hypervisor
 import json_keys
 import pacemaker
+import replica
 import virthost
 from agents import holder
 from commands import adm, volume
@@ -281,13 +282,24 @@ def test_backup(site, folder):
         page.through("vm restore")
         adm(n1, "vm", "stop", "web1", "--force")
         same_disks(n1, image, "/run/backup/web1/0001/disk0.qcow2")
-        n1.run(["rm", "-r", f"{VMS}/web1"])
         page.variables += f"take-the-snapshot() {{ cp --sparse=always {site.target.backing_file(1)} snapshot; }}\n"
         page.only("volume freeze")
-        run(["qemu-img", "convert", "-f", "raw", "-O", "raw", folder / "snapshot", site.target.backing_file(2)])
-        site.target.grow_lun(2, site.target.backing_file(1).stat().st_size)
-    same_disks(n1, image, f"{MOUNT_POINT}-copy/vms/web1-old/web1-old-disk0.qcow2")
-    adm(n1, "umount", "vol1-copy")
+        replica.offer(site, folder / "snapshot", protected=True)
+        assert page.only("-o ro").split() == ["web1", "web1-old"]
+        replica.offer(site, folder / "snapshot")
+        page.only("new-uuid")
+        same_disks(n1, image, f"{MOUNT_POINT}-copy/vms/web1-old/web1-old-disk0.qcow2")
+        page.only("vm clone")
+        same_disks(n1, image, f"{VMS}/web1-then/web1-then-disk0.qcow2")
+
+        adm(n1, "vm", "start", "web1")
+        replica.copy_lun(site)
+        replica.from_other_site(site)
+        adm(n1, "vm", "stop", "web1", "--force")
+        everywhere(site, "volume", "remove", "vol1")
+        page.through("vm start")
+        assert running(site) == {"web1": "n2"} and volume(n1)["lun"] == site.instance.lun_url(2)
+    everywhere(site, "volume", "add", site.lun, MOUNT_POINT)
 
 
 def test_monitoring(site, folder):
@@ -310,6 +322,7 @@ def test_json_keys(site, folder):
             check: {spare}
             check --repair: {spare}
             volume new-uuid: {spare}
+            volume adopt: {spare}
             volume add: {spare} /run/csv/vol2
             umount: vol2
             mount: {spare} /run/csv/vol2
