@@ -333,6 +333,8 @@ static enum csv_err settle_in(struct csv_mount *m, struct csv_why *why)
 		return csv_fail(why, err, "", "the volume's lock: %s", csv_err_text(err));
 	err = csv_reap_own_orphans(m, why);
 	csv_volume_unpin(m->locks);
+	if (err == CSV_OK)
+		csv_mount_spread(m);
 	return err;
 }
 

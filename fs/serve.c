@@ -131,6 +131,8 @@ static enum csv_err serve(struct csv_mount *m, struct csv_mend *mend)
 	}
 	attr_cache_start(m);
 	readahead_start(m);
+	if (m->resumed) /* The predecessor may be a release that knows no spread copies. */
+		csv_volops_spread(m->volops);
 	err = csv_reload_serve(m, ticker_switch, &t);
 	attr_cache_stop(m);
 	atomic_store(&m->stopping, true);

@@ -27,6 +27,7 @@ struct csv_volops {
 	pthread_mutex_t lock; /* covers what follows */
 	pthread_cond_t wake;
 	struct csv_list asks;
+	struct csv_volume_ask spread; /* of csv_volops_spread() */
 	bool stop, joined;
 	char broken[160]; /* not empty: the freeze is over */
 	struct csv_freeze freeze;

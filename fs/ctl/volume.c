@@ -105,8 +105,16 @@ static void run_ask(struct csv_volops *v, struct csv_volume_ask *ask)
 			       "csvfs has crashed meanwhile, and may have added the slot");
 	else if (ask->io.op == CSV_VOLUME_SLOT)
 		err = csv_change_slots(v, &ask->io, &why);
+	if (err == CSV_OK && changes_volume)
+		csv_mount_spread(v->m);
 	CSV_STOP("VOLUME", "done");
 	answer(v->m, ask, err, &why);
+}
+
+static void run_spread(struct csv_volops *v)
+{
+	csv_mount_spread(v->m);
+	v->spread.done(&v->spread);
 }
 
 /* Waits for something to do; with the lock. */
@@ -155,6 +163,8 @@ static void *work(void *arg)
 		pthread_mutex_unlock(&v->lock);
 		if (over)
 			csv_freeze_end(v, over);
+		else if (ask == &v->spread)
+			run_spread(v);
 		else if (ask)
 			run_ask(v, ask);
 		pthread_mutex_lock(&v->lock);
@@ -179,6 +189,18 @@ void csv_volops_ask(struct csv_volops *v, struct csv_volume_ask *ask)
 		return;
 	csv_why_init(&why);
 	answer(v->m, ask, csv_fail(&why, CSV_BUSY, "", "the volume is being unmounted"), &why);
+}
+
+static void spread_done(struct csv_volume_ask *ask)
+{
+	atomic_fetch_sub(&csv_list_entry(ask, struct csv_volops, spread)->m->ops, 1);
+}
+
+void csv_volops_spread(struct csv_volops *v)
+{
+	v->spread.done = spread_done;
+	atomic_fetch_add(&v->m->ops, 1);
+	csv_volops_ask(v, &v->spread);
 }
 
 void csv_volops_broken(struct csv_volops *v, const char *why)

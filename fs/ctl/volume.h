@@ -23,6 +23,10 @@ enum csv_err csv_mount_refill(struct csv_mount *m);
 /* Waits until none of these is under way: nothing lets the volume go any more (csv_volume_pin), or it is out. */
 void csv_mount_refilled(struct csv_mount *m);
 
+/* ---- spread.c ---- */
+/* Updates stale spread copies of the superblock, unless the mount is read-only.  It may wait, and only logs a failure. */
+void csv_mount_spread(struct csv_mount *m);
+
 /* ---- volume.c ---- */
 
 /* What a request leaves for a successor that serves it again (C2).  It is zero at first. */
@@ -47,6 +51,8 @@ enum csv_err csv_volops_new(struct csv_mount *m, struct csv_volops **v);
 void csv_volops_stop(struct csv_volops *v);
 void csv_volops_free(struct csv_volops *v);
 void csv_volops_ask(struct csv_volops *v, struct csv_volume_ask *ask);
+/* Has the thread run csv_mount_spread().  That counts in m->ops, as a request does. */
+void csv_volops_spread(struct csv_volops *v);
 #define CSV_UNMOUNTED "it is unmounted on the node that froze it"
 /* Somebody writes to the LUN without volume.0, or the volume is out: a freeze is worth nothing any more. Does not
  * block. */

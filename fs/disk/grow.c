@@ -13,12 +13,14 @@
 #include <string.h>
 
 #include "fs/disk/geometry.h"
+#include "fs/disk/spread.h"
 #include "fs/disk/super.h"
 
 void csv_group_header(struct csv_disk_ag *d, const struct csv_super *sb, uint32_t ag)
 {
 	uint64_t len = csv_ag_len(sb, ag), start = csv_ag_first(sb, ag), total = 0;
 	uint32_t bitmaps = csv_ag_bitmaps(len);
+	struct csv_super written = *sb;
 
 	csv_block_init(d, sb->uuid, CSV_MAGIC_AG, start, ag, 1);
 	d->start = csv_le64_of(start);
@@ -31,6 +33,8 @@ void csv_group_header(struct csv_disk_ag *d, const struct csv_super *sb, uint32_
 		total += nfree;
 	}
 	d->free_total = csv_le64_of(total);
+	written.version++; /* as csv_super_write() will do */
+	csv_spread_put(d, &written);
 	csv_block_seal(d, start);
 }
 

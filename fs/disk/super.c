@@ -168,6 +168,11 @@ static enum csv_err super_check_fields(const struct csv_super *sb, uint64_t dev_
 	return CSV_OK;
 }
 
+bool csv_super_is_sound(const struct csv_super *sb)
+{
+	return super_check_fields(sb, UINT64_MAX, CSV_SB_BLOCK, NULL) == CSV_OK;
+}
+
 /* Reads one copy. NOTCSV: no magic of ours. */
 static enum csv_err super_read_copy(struct csv_bdev *dev, void *page, uint64_t blkno, bool unrepaired,
 				    struct csv_super *sb, struct csv_why *why)

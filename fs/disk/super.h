@@ -17,6 +17,8 @@ enum csv_err csv_super_read(struct csv_bdev *dev, struct csv_super *sb, struct c
 enum csv_err csv_super_read_unrepaired(struct csv_bdev *dev, struct csv_super *sb, struct csv_why *why);
 /* One copy alone, at block blkno, unrepaired or not; the same errors. sb->copy_used is not set. */
 enum csv_err csv_super_read_copy(struct csv_bdev *dev, uint64_t blkno, struct csv_super *sb, struct csv_why *why);
+/* Whether the fields agree with each other, whatever the size of the device is. */
+bool csv_super_is_sound(const struct csv_super *sb);
 /* FEATURE: has features that a csvfs which does not know them may read past, but not write. */
 enum csv_err csv_super_writable(const struct csv_super *sb, struct csv_why *why);
 /* csv_super_read(), then csv_super_writable(). A damaged primary superblock is not reported. */
@@ -34,7 +36,7 @@ enum csv_err csv_volume_grow(struct csv_bdev *dev, struct csv_super *sb, struct 
 enum csv_err csv_volume_enable_clones(struct csv_bdev *dev, struct csv_super *sb, struct csv_why *why);
 /* An empty count inode, sealed. */
 void csv_counts_init(struct csv_disk_inode *d, const struct csv_super *sb);
-/* The header of a new group of which nothing is used, sealed: a block. */
+/* The header of a new group of which nothing is used, sealed: a block.  The caller writes *sb next. */
 struct csv_disk_ag;
 void csv_group_header(struct csv_disk_ag *d, const struct csv_super *sb, uint32_t ag);
 /* A random UUID (RFC 4122 4.4). */

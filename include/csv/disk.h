@@ -241,7 +241,7 @@ static_assert(sizeof(struct csv_disk_rlog) == 4096, "head of a repair's log is a
 /* ---- allocation ----------------------------------------------------------- */
 
 #define CSV_BITS_PER_BLOCK 32256u       /* (4096 - 64) * 8 */
-#define CSV_AG_BITMAPS_MAX 640u         /* bitmap blocks of a group: 640 * 126 MiB = 78 GiB */
+#define CSV_AG_BITMAPS_MAX 524u         /* bitmap blocks of a group: 524 * 126 MiB > 64 GiB */
 #define CSV_AG_MCHUNKS_MAX 310u
 #define CSV_AG_JOURNALS_MAX 16u
 
@@ -255,6 +255,27 @@ struct csv_disk_mchunk_ref {
 struct csv_disk_journal_ref {
 	csv_le32 slot;                  /* not less than the superblock's `slots`: no slot yet, the next one to be added takes it */
 	csv_le32 start;                 /* block, counted from the group's start; 0: no entry */
+};
+
+/* A spread copy of the superblock (fs/disk/spread.h).  The fields mean what they mean there.  All zero: no copy. */
+struct csv_disk_spread {
+	csv_le64 version;
+	csv_le64 features_compat, features_rocompat, features_incompat;
+	csv_le64 blocks, created_sec, hash_seed;
+	uint8_t volume_uuid[16];        /* own_uuid, or else the header's */
+	uint8_t name[64], cluster[64];
+	csv_le32 ag_start, ag_blocks, ag_count, slots, journal_blocks, mchunk_blocks, root_inode;
+	csv_le32 balance;               /* CRC32C of the bytes before it, with initial value and final xor 0 */
+};
+
+/* Its second part, which counts only with the same version. */
+struct csv_disk_spread_short {
+	csv_le64 version;
+	struct {
+		csv_le32 ag, blocks;
+	} group[CSV_SHORT_AGS_MAX];
+	csv_le32 reserved;
+	csv_le32 balance;
 };
 
 /*
@@ -273,10 +294,14 @@ struct csv_disk_ag {
 	csv_le32 bitmaps;               /* number of bitmap blocks */
 	csv_le32 mchunks;               /* entries of mchunk[] in use */
 	csv_le16 free[CSV_AG_BITMAPS_MAX];
+	struct csv_disk_spread spread;
 	struct csv_disk_mchunk_ref mchunk[CSV_AG_MCHUNKS_MAX];
 	struct csv_disk_journal_ref journal[CSV_AG_JOURNALS_MAX]; /* from the first on; CSV_INCOMPAT_SLOTS_ADDED, else zero */
-	uint8_t pad[4096 - 64 - 32 - 2 * CSV_AG_BITMAPS_MAX - 8 * CSV_AG_MCHUNKS_MAX - 8 * CSV_AG_JOURNALS_MAX];
+	struct csv_disk_spread_short spread_short;
 };
+static_assert(offsetof(struct csv_disk_ag, spread) == 1144 && offsetof(struct csv_disk_ag, mchunk) == 1376,
+	      "within the third sector");
+static_assert(offsetof(struct csv_disk_ag, spread_short) == 3984, "within the last sector");
 static_assert(offsetof(struct csv_disk_ag, journal) == 3856, "behind the chunks");
 static_assert(sizeof(struct csv_disk_ag) == 4096, "group header is a block");
 

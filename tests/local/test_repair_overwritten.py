@@ -6,13 +6,14 @@ RANGES=n tries that many random ranges on each volume.
 import json
 import os
 import random
+import signal
 import struct
 import subprocess
 
 import pytest
 
-from conftest import BIN
-from test_repair import BLOCK, get, number, run
+from conftest import BIN, ROOT
+from test_repair import BLOCK, get, number, put, run
 
 MIB = 1 << 20
 SIZE = 192 * MIB
@@ -98,11 +99,15 @@ def _scene(volume):
     return Scene(volume)
 
 
+def format_anew(volume, size, name, *options):
+    for length in (0, size):
+        os.truncate(volume.image, length)
+    volume.csvadm("format", volume.image, "--name", name, "--slots", "2", "--journal", "1M", *options)
+
+
 def grown(volume):
     """It has a short group in its middle, an old copy of its superblock behind that, and added slots."""
-    for size in (0, SIZE):
-        os.truncate(volume.image, size)
-    volume.csvadm("format", volume.image, "--name", "grown", "--slots", "2", "--journal", "1M")
+    format_anew(volume, SIZE, "grown")
     volume.mount()
     fill(volume, 4)
     volume.csvadm("volume", "slots", volume.mnt, "--add", "2")
@@ -116,11 +121,118 @@ def both_ends(scene):
     return range(256), range(scene.blocks - 256, scene.blocks)
 
 
+def info(volume):
+    told = json.loads(volume.csvadm("--json", "volume", "info", volume.image).stdout)
+    return told | {"free": None, "slots": len(told["slots"]), "seed": number(get(volume.image, 0), 280)}
+
+
+def groups_of(image):
+    superblock = get(image, 0)
+    return [number(superblock, 104) + n * number(superblock, 112) for n in range(number(superblock, 120, 4))]
+
+
+def remove_copies(image, groups):
+    """Makes the headers as release 0.3.0 writes them. Their checksums stay right."""
+    for block in groups:
+        header = get(image, block)
+        if header.startswith(b"CSVA"):
+            header[1144:1376], header[3984:] = bytes(232), bytes(112)
+            put(image, block, header, seal=False)
+
+
+def wipe_and_repair(volume):
+    with open(volume.image, "r+b") as file:
+        for offset in (0, os.path.getsize(volume.image) - MIB):
+            os.pwrite(file.fileno(), bytes(MIB), offset)
+    code, told, stderr = run(volume, "--repair")
+    assert code == 1 and told["clean"], stderr
+
+
 def test_both_ends(scene):
+    before = info(scene.volume)
     scene.overwrite(*both_ends(scene))
     code, _, stderr = run(scene.volume)
     assert code == 8 and "--repair can search" in stderr
+    assert scene.repair(*both_ends(scene)) == ("test", scene.files)
+    assert info(scene.volume) == before
+
+
+def test_both_ends_without_copies(scene):
+    remove_copies(scene.saved, groups_of(scene.saved))
+    scene.overwrite(*both_ends(scene))
     assert scene.repair(*both_ends(scene)) == ("recovered", scene.files)
+
+
+@pytest.mark.parametrize("mounted", [False, True])
+def test_copies_follow_each_change(volume, mounted):
+    format_anew(volume, SIZE + MIB, "first", "--no-clones")
+    changes = [["label", "second"], ["grow"], ["slots", "--add", "1"], ["upgrade"]] + [["new-uuid"]] * (not mounted)
+    for verb, *words in changes:
+        if verb == "grow":
+            os.truncate(volume.image, SIZE + 30 * MIB)
+        if mounted:
+            volume.mount()
+        volume.csvadm("volume", verb, volume.mnt if mounted else volume.image, *words)
+        if mounted:
+            volume.umount()
+        volume.check()
+        before = info(volume)
+        wipe_and_repair(volume)
+        assert info(volume) == before, verb
+
+
+def test_only_a_writing_mount_adds_copies(volume):
+    before, groups = info(volume), groups_of(volume.image)
+    remove_copies(volume.image, groups)
+    headers = [get(volume.image, block) for block in groups]
+    volume.mount("ro")
+    volume.umount()
+    assert [get(volume.image, block) for block in groups] == headers
+    volume.mount()
+    volume.umount()
+    wipe_and_repair(volume)
+    assert info(volume) == before
+
+
+def test_volume_in_a_guest_disk_is_no_copy(volume, tmp_path):
+    """One guest has a volume of its own, and one has a renamed copy of this volume, which is newer."""
+    format_anew(volume, 64 * MIB, "host")
+    own, copy = tmp_path / "own.raw", tmp_path / "copy.raw"
+    own.write_bytes(bytes(16 * MIB))
+    volume.csvadm("format", own, "--name", "guest", "--slots", "1", "--journal", "1M")
+    subprocess.run(["cp", "--sparse=always", volume.image, copy], check=True)
+    volume.csvadm("volume", "label", copy, "guest")
+    volume.mount()
+    subprocess.run(["cp", "--sparse=always", own, copy, volume.mnt], check=True)
+    volume.umount()
+    before = info(volume)
+    wipe_and_repair(volume)
+    assert info(volume) == before
+
+
+@pytest.mark.parametrize("place, copies", [("restored", True), ("restored", False), ("dropped", True)])
+def test_killed_and_run_again(volume, place, copies):
+    """The first added slot has lost its block and its group's header, so the repair drops both added slots."""
+    scene = grown(volume)
+    journal = number(get(scene.saved, 3), 88)
+    header = max(block for block in groups_of(scene.saved) if block < journal)
+    lost = (*both_ends(scene), range(header, header + 1))
+    if not copies:
+        remove_copies(scene.saved, groups_of(scene.saved))
+    scene.overwrite(*lost)
+    stop = volume.dir / "stop"
+    stop.write_text(f"REPAIR.{place} die\n")
+    done = subprocess.run([ROOT / "build" / "bugs" / "bin" / "csvadm", "check", "--repair", volume.image], check=False,
+                          env=os.environ | {"CSV_STOP_FILE": str(stop)}, capture_output=True, text=True, timeout=120)
+    assert done.returncode == -signal.SIGKILL
+    assert ("has 2 slots now" in done.stderr) == (place == "dropped"), "the next run cannot know of the loss"
+    proc, line = volume.start()
+    proc.communicate(timeout=120)
+    assert proc.returncode and "csvadm check --repair" in line
+    assert scene.repair(*lost) == ("grown", scene.files)
+    assert info(volume)["slots"] == 2
+    volume.csvadm("volume", "slots", volume.image, "--add", "2")
+    volume.check()
 
 
 def test_journal_is_replayed_without_its_slot(scene):
@@ -181,9 +293,24 @@ def test_lun_without_a_volume_is_not_written(volume, tmp_path):
     assert done.returncode == 8 and "no other trace" in done.stderr and not any(empty.read_bytes())
 
 
+def test_long_search_is_announced_and_can_be_stopped(volume, tmp_path):
+    empty = tmp_path / "empty"
+    empty.touch()
+    os.truncate(empty, 8 << 40)
+    with subprocess.Popen([BIN / "csvadm", "check", empty, "--repair"], stderr=subprocess.PIPE, text=True,
+                          preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)) as proc:
+        try:
+            assert "Ctrl-C" in proc.stderr.readline()
+            proc.send_signal(signal.SIGINT)
+            assert proc.wait(120) == -signal.SIGINT
+        finally:
+            proc.kill()
+    assert empty.stat().st_blocks == 0
+
+
 @pytest.mark.parametrize("kind", ["plain", "grown"])
 def test_random_ranges(request, volume, kind):
-    """Half of the rounds lose both ends too. Most ranges begin or end near a file."""
+    """Half of the rounds lose both ends too, and a third have no spread copies. Most ranges begin or end near a file."""
     print(f"SEED={SEED}")
     choose = random.Random(f"{SEED} {kind}")
     scene = grown(volume) if kind == "grown" else request.getfixturevalue("scene")
@@ -194,4 +321,6 @@ def test_random_ranges(request, volume, kind):
             other = edge + choose.choice((-1, 1)) * int(2 ** choose.uniform(0, 15))
             ranges.append(range(max(min(edge, other), 0), min(max(edge, other), scene.blocks)))
         scene.overwrite(*ranges, byte=choose.choice((b"\0", b"\xa5")))
+        if choose.randrange(3) == 0:
+            remove_copies(volume.image, groups_of(scene.saved))
         scene.repair(*ranges)

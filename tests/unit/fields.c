@@ -107,8 +107,10 @@ static const struct field ag[] = {
 	/* One too few, and nothing in the last chunk: its blocks are only lost. */
 	F(csv_disk_ag, mchunks, "block-damaged meta-outside-chunk dirent-no-inode block-lost", false),
 	A(csv_disk_ag, free, "block-damaged", false),
+	F(csv_disk_ag, spread, NOBODY),
 	A(csv_disk_ag, mchunk, "block-damaged block-identity", true),
 	A(csv_disk_ag, journal, "block-damaged ag-journal", true),
+	F(csv_disk_ag, spread_short, NOBODY),
 };
 SHAPE(ag, "Allocation groups", 0, csv_disk_ag, ag);
 

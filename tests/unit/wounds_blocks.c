@@ -127,6 +127,16 @@ static void chunk_twice(struct wound_stage *s, struct csv_bdev *dev)
 	wound_put(dev, first, page);
 }
 
+/* Nothing tells where the added slot's journal is, so the volume loses that slot. */
+static void added_slot_and_group(struct wound_stage *s, struct csv_bdev *dev)
+{
+	struct csv_slot slot;
+
+	assert_int_equal(csv_slot_read(dev, &s->sb, s->sb.slots - 1, &slot, NULL), CSV_OK);
+	zero(dev, CSV_SLOT_BLOCK(slot.slot));
+	zero(dev, group_of(s, slot.journal_start));
+}
+
 static void bitmap_block(struct wound_stage *s, struct csv_bdev *dev)
 {
 	zero(dev, group_of(s, s->file.ino) + 1);
@@ -189,6 +199,7 @@ const struct wound wounds_of_blocks[] = {
 	{ CSV_CHECK_SUPER_PRIMARY, super_feature, true, "super_feature", "" },
 	{ CSV_CHECK_BLOCK_IDENTITY, chunk_header, false, "chunk_header", "" },
 	{ CSV_CHECK_CROSSLINK, chunk_twice, false, "chunk_twice", "" },
+	{ CSV_CHECK_SLOT, added_slot_and_group, false, "added_slot_and_group", "" },
 	{ CSV_CHECK_BLOCK_IDENTITY, bitmap_block, true, "bitmap_block", "" },
 	{ CSV_CHECK_BLOCK_IDENTITY, root_block, false, "root_block", "*" },
 	{ CSV_CHECK_BLOCK_IDENTITY, directory_block, false, "directory_block", "/dir" },

@@ -119,6 +119,8 @@ void rep_lost(struct rep *r, uint64_t inode, const char *fmt, ...)
 	vsnprintf(text, sizeof(text), fmt, ap);
 	va_end(ap);
 	r->opts->lost(r->opts->arg, inode, text);
+	if (!r->over && r->opts->warn) /* Without the overlay, the repair works in place. */
+		r->opts->warn(r->opts->arg, text);
 }
 
 struct csv_disk_time rep_now(struct rep *r)

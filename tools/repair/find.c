@@ -5,10 +5,11 @@
  *	1. Read the LUN from its start until two groups past the first such header.  That gives the size of a group, the
  *	   place of group 0, and perhaps the size of a journal.  An earlier format may have left headers too.  Nothing
  *	   proves which volume is wanted then, so the user must say.
- *	2. Read the header of every group.  That gives the short groups and the added slots.
- *	3. A volume leaves a copy of its superblock behind its last group, which stays when the LUN or the volume grows.
- *	   The one behind the last group that was found is used whole.  An earlier one gives the names and the seed.
- *	4. Otherwise the volume takes the whole LUN, because that loses no group.
+ *	2. Find the newest copy of the superblock.  Group headers have spread copies.  A volume also leaves a copy
+ *behind its last group, which stays when the LUN or the volume grows.
+ *	3. Read the header of every group.  That gives the short groups and the added slots.
+ *	4. Any copy may be stale, so it only adds to what the groups say.  The volume takes the whole LUN, which loses
+ *no group, unless it is sure to end where the copy says.
  */
 #include "tools/repair/find.h"
 
@@ -20,8 +21,10 @@
 #include <uuid/uuid.h>
 
 #include "fs/disk/geometry.h"
+#include "fs/disk/spread.h"
 #include "fs/disk/super.h"
 #include "lib/base/try.h"
+#include "tools/repair/beyond.h"
 #include "tools/repair/gate.h"
 
 #define READ_BLOCKS 1024u
@@ -31,7 +34,7 @@
 struct traces {
 	uint8_t uuid[16];
 	uint64_t start, len, number; /* of its first group; start 0: none */
-	uint64_t ag_blocks;	     /* 0: no second group */
+	uint64_t ag_blocks;	     /* 0: no copy and no second group */
 	uint64_t head;		     /* of the first journal but slot 0's; 0: none */
 	uint32_t head_slot;
 	bool head_of_0;
@@ -66,6 +69,7 @@ static struct traces *traces_of(struct search *s, const uint8_t *uuid)
 static void note_group(struct search *s, struct traces *t, uint64_t block, const struct csv_disk_ag *d)
 {
 	uint64_t number = csv_le64_get(d->hdr.owner);
+	struct csv_super copy;
 
 	if (number >= CSV_AG_COUNT_MAX)
 		return;
@@ -78,6 +82,8 @@ static void note_group(struct search *s, struct traces *t, uint64_t block, const
 	} else if (!t->ag_blocks && number > t->number) {
 		t->ag_blocks = (block - t->start) / (number - t->number);
 	}
+	if (csv_spread_get(d, &copy))
+		t->ag_blocks = copy.ag_blocks;
 }
 
 /* A volume with long journals may begin its groups far behind those of another. */
@@ -163,7 +169,7 @@ static enum csv_err choose_volume(struct search *s, struct traces **chosen)
 struct groups {
 	uint64_t added;	       /* bit n: a group has the journal of slot n */
 	uint64_t end;	       /* of the last one that was found */
-	struct csv_super copy; /* the last one of step 3; blocks 0: none */
+	struct csv_super copy; /* the newest; blocks 0: none */
 };
 
 static enum csv_err begin_super(struct search *s, const struct traces *t, struct csv_super *sb)
@@ -184,18 +190,65 @@ static enum csv_err begin_super(struct search *s, const struct traces *t, struct
 	return CSV_OK;
 }
 
-static enum csv_err look_for_copy(struct search *s, const struct csv_super *sb, struct groups *g)
+/* *len: the group's length by its header, which is in s->pages then; 0: the header is lost. */
+static enum csv_err read_header(struct search *s, const struct csv_super *sb, uint32_t ag, uint64_t *len)
 {
-	for (uint64_t b = g->end; b < g->end + CSV_AG_LAST_MIN && b < s->blocks; b++) {
+	const struct csv_disk_ag *d = (const void *)s->pages;
+	uint64_t start = csv_ag_first(sb, ag);
+
+	TRY(read_blocks(s, start, 1));
+	*len = csv_le64_get(d->blocks);
+	if (csv_block_verify(d, sb->uuid, start, CSV_MAGIC_AG, NULL) != CSV_OK || csv_le64_get(d->hdr.owner) != ag ||
+	    *len < CSV_AG_LAST_MIN || *len > sb->ag_blocks)
+		*len = 0;
+	return CSV_OK;
+}
+
+static void note_copy(const struct csv_super *sb, const struct csv_super *copy, struct groups *g)
+{
+	if (!memcmp(copy->uuid, sb->uuid, 16) && copy->ag_start == sb->ag_start && copy->ag_blocks == sb->ag_blocks &&
+	    copy->version > g->copy.version)
+		g->copy = *copy;
+}
+
+/* A superblock lies at most a remainder behind the group that was the last one when it was written. */
+static enum csv_err look_behind(struct search *s, const struct csv_super *sb, uint64_t end, struct groups *g)
+{
+	for (uint64_t b = end; b < end + CSV_AG_LAST_MIN && b < s->blocks; b++) {
 		struct csv_super copy;
 		enum csv_err err = csv_super_read_copy(s->dev, b, &copy, NULL);
 
 		if (err == CSV_NOMEM)
 			return err;
-		if (!err && !memcmp(copy.uuid, sb->uuid, 16) && copy.ag_start == sb->ag_start &&
-		    copy.ag_blocks == sb->ag_blocks)
-			g->copy = copy;
+		if (!err && copy.blocks == b + 1)
+			note_copy(sb, &copy, g);
 	}
+	return CSV_OK;
+}
+
+static enum csv_err find_copy(struct search *s, const struct csv_super *sb, struct groups *g)
+{
+	for (uint32_t ag = 0; ag < sb->ag_count; ag++) {
+		struct csv_super copy;
+		uint64_t len;
+
+		TRY(read_header(s, sb, ag, &len));
+		if (!len)
+			continue;
+		g->end = csv_ag_first(sb, ag) + len;
+		if (csv_spread_get((const void *)s->pages, &copy))
+			note_copy(sb, &copy, g);
+		if (len < sb->ag_blocks)
+			TRY(look_behind(s, sb, g->end, g));
+	}
+	TRY(look_behind(s, sb, g->end, g));
+	if (g->copy.blocks)
+		TRY(look_behind(s, sb, g->copy.blocks - 1, g));
+	if (g->copy.features_incompat & ~(CSV_FEATURES_INCOMPAT_KNOWN | CSV_INCOMPAT_REPAIRING))
+		return csv_fail(s->why, CSV_FEATURE, "use a newer csvfs",
+				"the volume has unknown incompatible features");
+	if (MAX(g->copy.blocks, g->end + 1) > s->blocks)
+		return csv_fail_block(s->why, CSV_DAMAGED, s->blocks, "the volume is larger than the LUN");
 	return CSV_OK;
 }
 
@@ -204,30 +257,25 @@ static enum csv_err read_groups(struct search *s, struct csv_super *sb, struct g
 	const struct csv_disk_ag *d = (const void *)s->pages;
 
 	for (uint32_t ag = 0; ag < sb->ag_count; ag++) {
-		uint64_t start = csv_ag_first(sb, ag), len;
+		uint64_t len;
 
-		TRY(read_blocks(s, start, 1));
-		len = csv_le64_get(d->blocks);
-		if (csv_block_verify(d, sb->uuid, start, CSV_MAGIC_AG, NULL) != CSV_OK ||
-		    csv_le64_get(d->hdr.owner) != ag || len < CSV_AG_LAST_MIN || len > sb->ag_blocks)
-			continue;
-		if (len > csv_ag_len(sb, ag))
-			return csv_fail_block(s->why, CSV_DAMAGED, start, "the volume is larger than the LUN");
-		g->end = start + len;
-		for (unsigned i = 0; i < CSV_AG_JOURNALS_MAX; i++)
+		TRY(read_header(s, sb, ag, &len));
+		for (unsigned i = 0; len && i < CSV_AG_JOURNALS_MAX; i++)
 			if (csv_le32_get(d->journal[i].start) && csv_le32_get(d->journal[i].slot) < CSV_SLOTS_MAX)
 				g->added |= 1ull << csv_le32_get(d->journal[i].slot);
-		if (len == csv_ag_len(sb, ag))
+		/* A group's length never changes, so a stale copy knows it too. */
+		if (!len && ag < g->copy.ag_count)
+			len = csv_ag_len(&g->copy, ag);
+		if (!len || len == csv_ag_len(sb, ag))
 			continue;
 		if (sb->nshort_ag == CSV_SHORT_AGS_MAX) { /* It cannot have grown any further. */
-			sb->blocks = g->end + 1;
+			sb->blocks = csv_ag_first(sb, ag) + len + 1;
 			sb->ag_count = ag + 1;
 			break;
 		}
 		sb->short_ag[sb->nshort_ag++] = (struct csv_short_ag){ ag, len };
-		TRY(look_for_copy(s, sb, g));
 	}
-	return look_for_copy(s, sb, g);
+	return CSV_OK;
 }
 
 /* ---- step 4 ---- */
@@ -244,7 +292,6 @@ static uint32_t count_journals(const struct traces *t, const struct groups *g, u
 {
 	uint64_t room = ag_start - CSV_JOURNAL_START;
 	const uint64_t told[] = {
-		g->copy.blocks ? csv_geo_first_slots(&g->copy) : 0,
 		t->head > CSV_JOURNAL_START && t->head < ag_start ? room * t->head_slot / (t->head - CSV_JOURNAL_START)
 								  : 0,
 		g->added ? (uint64_t)__builtin_ctzll(g->added) : 0,
@@ -264,71 +311,79 @@ static uint32_t count_journals(const struct traces *t, const struct groups *g, u
 	return 0;
 }
 
-static void give_identity(struct search *s, struct csv_env *env, const struct csv_super *copy, struct csv_super *sb)
+/* Makes up what only a copy could have told. */
+static enum csv_err guess(struct search *s, struct csv_env *env, const struct traces *t, const struct groups *g,
+			  struct csv_super *sb)
 {
-	uint32_t nsec;
-	int64_t sec;
-
-	if (copy->blocks) {
-		memcpy(sb->volume_uuid, copy->volume_uuid, 16);
-		memcpy(sb->name, copy->name, sizeof(sb->name));
-		memcpy(sb->cluster, copy->cluster, sizeof(sb->cluster));
-		sb->hash_seed = copy->hash_seed;
-		sb->created_sec = copy->created_sec;
-		sb->features_incompat |= copy->features_incompat & CSV_INCOMPAT_OWN_UUID;
-		return;
-	}
+	sb->slots = count_journals(t, g, sb->ag_start);
+	if (!sb->slots || !g->end)
+		return csv_fail_block(s->why, CSV_DAMAGED, t->start, "the groups that are left give no valid layout");
+	sb->journal_blocks = (uint32_t)((sb->ag_start - CSV_JOURNAL_START) / sb->slots);
+	sb->root_inode = sb->ag_start + csv_ag_own(csv_ag_len(sb, 0)) + 1;
 	snprintf(sb->name, sizeof(sb->name), CSV_FOUND_NAME);
 	snprintf(sb->cluster, sizeof(sb->cluster), "%s", s->opts->cluster);
 	env->random(env, &sb->hash_seed, sizeof(sb->hash_seed));
-	env->wall(env, &sec, &nsec);
-	sb->created_sec = (uint64_t)sec;
-}
-
-/* Without the feature `clones`, the repair would take shared extents for damage. */
-static enum csv_err complete(struct search *s, const struct traces *t, const struct groups *g, struct csv_super *sb)
-{
-	uint32_t first = count_journals(t, g, sb->ag_start);
-
-	if (!first || !g->end)
-		return csv_fail_block(s->why, CSV_DAMAGED, t->start, "the groups that are left give no valid layout");
-	sb->journal_blocks = (uint32_t)((sb->ag_start - CSV_JOURNAL_START) / first);
-	sb->slots = MAX(first, g->added ? 64u - (unsigned)__builtin_clzll(g->added) : 0);
-	sb->root_inode = sb->ag_start + csv_ag_own(csv_ag_len(sb, 0)) + 1;
-	sb->features_incompat = CSV_INCOMPAT_CLONES | (sb->nshort_ag ? CSV_INCOMPAT_GROWN : 0) |
-				(sb->slots > first ? CSV_INCOMPAT_SLOTS_ADDED : 0);
+	sb->features_incompat = sb->nshort_ag ? CSV_INCOMPAT_GROWN : 0;
 	return CSV_OK;
 }
 
-static enum csv_err find(struct search *s, struct csv_env *env, struct csv_super *sb, bool *anonymous)
+/* *sb covers the whole LUN.  It becomes the copy, and keeps that size if an older release may have grown the volume. */
+static enum csv_err take_copy(struct search *s, const struct groups *g, struct csv_super *sb)
 {
+	const struct csv_super whole = *sb;
+	bool grown = g->end > csv_ag_first(sb, g->copy.ag_count);
+
+	if (!grown && whole.ag_count > g->copy.ag_count)
+		TRY(csv_points_beyond(s->dev, &g->copy, &grown));
+	*sb = g->copy;
+	if (!grown)
+		return CSV_OK;
+	sb->blocks = whole.blocks;
+	sb->ag_count = whole.ag_count;
+	sb->nshort_ag = whole.nshort_ag;
+	memcpy(sb->short_ag, whole.short_ag, sizeof(sb->short_ag));
+	sb->features_incompat |= CSV_INCOMPAT_GROWN;
+	return CSV_OK;
+}
+
+static enum csv_err find(struct search *s, struct csv_env *env, struct csv_found *found)
+{
+	struct csv_super *sb = &found->sb;
 	struct groups g = { 0 };
 	struct traces *t = NULL;
+	uint32_t nsec;
+	int64_t sec;
 
 	TRY(collect_traces(s));
 	TRY(choose_volume(s, &t));
 	TRY(begin_super(s, t, sb));
+	TRY(find_copy(s, sb, &g));
 	TRY(read_groups(s, sb, &g));
-	*anonymous = !g.copy.blocks;
-	if (g.copy.blocks > g.end) {
-		*sb = g.copy;
-	} else {
-		TRY(complete(s, t, &g, sb));
-		give_identity(s, env, &g.copy, sb);
+	env->wall(env, &sec, &nsec);
+	sb->created_sec = (uint64_t)sec;
+	found->anonymous = !g.copy.blocks;
+	TRY(found->anonymous ? guess(s, env, t, &g, sb) : take_copy(s, &g, sb));
+	if (g.added >> (sb->slots - 1) > 1) {
+		sb->slots = 64u - (unsigned)__builtin_clzll(g.added);
+		sb->features_incompat |= CSV_INCOMPAT_SLOTS_ADDED;
 	}
-	sb->features_incompat |= CSV_INCOMPAT_REPAIRING;
+	/* Without the feature `clones`, the repair would take shared extents for damage. */
+	found->clones_assumed = !found->anonymous && !csv_super_has_clones(sb);
+	sb->features_incompat |= CSV_INCOMPAT_CLONES | CSV_INCOMPAT_REPAIRING;
+	/* A journal may bring back a copy that was not seen here, and that must not count as the newer one. */
+	sb->version = MAX(sb->version, sec > 0 ? (uint64_t)sec << 8 : 0);
 	return csv_super_writable(sb, s->why);
 }
 
 enum csv_err csv_super_find(struct csv_bdev *dev, struct csv_env *env, const struct csv_find_opts *opts,
-			    struct csv_super *sb, bool *anonymous, struct csv_why *why)
+			    struct csv_found *found, struct csv_why *why)
 {
 	struct search s = { .opts = opts, .why = why, .blocks = csv_bdev_size(dev) >> CSV_BLOCK_SHIFT };
 	enum csv_err err;
 
 	TRY(csv_gate_open(dev, true, &s.dev));
 	s.pages = aligned_alloc(CSV_BLOCK_SIZE, (size_t)READ_BLOCKS * CSV_BLOCK_SIZE);
-	err = s.pages ? find(&s, env, sb, anonymous) : CSV_NOMEM;
+	err = s.pages ? find(&s, env, found) : CSV_NOMEM;
 	/* A copy that could not be read must not count as lost. */
 	if (err == CSV_OK)
 		err = csv_gate_shut(s.dev, why);

@@ -14,12 +14,17 @@ struct csv_find_opts {
 	void *progress_arg;
 };
 
+struct csv_found {
+	struct csv_super sb; /* has the feature `repairing`, so the caller can write it and then repair */
+	bool anonymous;	     /* the volume's name, cluster and hash seed are lost, and sb has new ones */
+	bool clones_assumed; /* the copy lacks the feature `clones`, and sb has it in case the copy is stale */
+};
+
 /*
- * Searches the LUN, and writes nothing.  *sb has the feature `repairing`, so the caller can write it and then repair.
- * *anonymous: the volume's name, cluster and hash seed are lost, and *sb has new ones.
- * Errors: NOTCSV (no group), USAGE (several volumes), DAMAGED (the LUN is too small), NOMEM, and those of the LUN.
+ * Searches the LUN, and writes nothing.
+ * Errors: NOTCSV (no group), USAGE (several volumes), DAMAGED (the LUN is too small), FEATURE, NOMEM, and those of the LUN.
  */
 enum csv_err csv_super_find(struct csv_bdev *dev, struct csv_env *env, const struct csv_find_opts *opts,
-			    struct csv_super *sb, bool *anonymous, struct csv_why *why);
+			    struct csv_found *found, struct csv_why *why);
 
 #endif

@@ -16,11 +16,14 @@ struct csv_repair_opts {
 	unsigned changed_max;  /* changed blocks that are held in memory; 0: 4096, which are 16 MiB */
 	unsigned findings_max; /* findings that are mended in one round; 0: 262144, which are 6 MiB */
 	unsigned max_per_code; /* as of csv_check_opts, for both checks */
+	bool clones_assumed;   /* the volume keeps the feature `clones` only if a file needs it */
 	/* What was found before, and what is left after; `after` is not called on a volume that was clean. */
 	void (*before)(void *arg, const struct csv_finding *f);
 	void (*after)(void *arg, const struct csv_finding *f);
 	/* Something that could not be kept whole, in words; NULL: nobody wants to know. */
 	void (*lost)(void *arg, uint64_t inode, const char *text);
+	/* Also gets the losses in slots and journals, to show them at once: a run after an interruption cannot see them. */
+	void (*warn)(void *arg, const char *text);
 	void *arg;
 };
 

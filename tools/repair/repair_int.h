@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Inside of the repair.  Its course (repair.c):
- *   0. find.c     if no superblock is left, one is made from the groups' headers
+ *   0. find.c     if no superblock is left, one is made from the groups' headers and their spread copies
  *   1. log.c      the log of a repair that was cut is written home
  *   2. the check  says what is wrong
  *   3. super.c    copies of the superblock; the mark that keeps mounts away
@@ -69,6 +69,7 @@ struct rep {
 	uint64_t fresh, fresh_used; /* chunk that this round has made, and its blocks in use; 0: none */
 
 	/* Of all rounds. */
+	bool unshared;	    /* the last round has found no damage and no shared extent */
 	uint64_t *salvaged; /* inodes that are not to have their old names */
 	size_t nsalvaged;
 };

@@ -156,6 +156,7 @@ static void on_end(void *arg, struct chk *c)
 
 	r->c = c;
 	r->changed = false;
+	r->unshared = !c->sum->findings && !c->nedges;
 	for (size_t i = 0; i < r->nf; i++) {
 		enum layer l = layer_of(r, &r->f[i]);
 

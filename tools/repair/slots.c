@@ -8,6 +8,8 @@
 
 #include "fs/disk/keys.h"
 #include "fs/journal/journal_priv.h"
+#include "lib/base/bug.h"
+#include "lib/base/try.h"
 #include "tools/repair/gate.h"
 #include "tools/repair/repair_int.h"
 
@@ -158,7 +160,9 @@ static enum csv_err drop_slots(struct rep *r, uint32_t from)
 		 from, from);
 	r->decided = true;
 	r->sb.slots = from;
-	return csv_super_write(r->dev, &r->sb);
+	TRY(csv_super_write(r->dev, &r->sb));
+	CSV_STOP("REPAIR", "dropped");
+	return CSV_OK;
 }
 
 enum csv_err rep_slots(struct rep *r)

@@ -55,6 +55,9 @@ enum csv_err rep_super_end(struct rep *r)
 	enum csv_err err;
 
 	r->sb.features_incompat &= ~CSV_INCOMPAT_REPAIRING;
+	/* Releases before 0.3.0 cannot mount a volume that has the feature. */
+	if (r->opts->clones_assumed && r->unshared)
+		r->sb.features_incompat &= ~CSV_INCOMPAT_CLONES;
 	err = csv_super_write(r->dev, &r->sb);
 	if (err == CSV_OK) {
 		r->marked = false;

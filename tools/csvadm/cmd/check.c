@@ -14,6 +14,7 @@
 #include <uuid/uuid.h>
 
 #include "fs/disk/keys.h"
+#include "lib/base/bug.h"
 #include "lib/base/try.h"
 #include "lib/bdev/bdev_keep.h"
 #include "lib/client/client.h"
@@ -52,6 +53,7 @@ struct lists {
 	json_t *lost;	/* what it could not keep, in words */
 	uint64_t nlost; /* all of that, shown or not */
 	bool no_super;	/* the repair began by making one */
+	struct csv_call *call;
 };
 
 static json_t *to_json(const struct csv_finding *f)
@@ -104,6 +106,11 @@ static void on_lost(void *arg, uint64_t inode, const char *text)
 	snprintf(f.text, sizeof(f.text), "%s", text);
 	if (l->nlost++ < LOST_SHOWN)
 		json_array_append_new(l->lost, to_json(&f));
+}
+
+static void on_warning(void *arg, const char *text)
+{
+	csv_warning(((struct lists *)arg)->call, "%s", text);
 }
 
 static void tell_lost_rest(struct lists *l)
@@ -251,7 +258,7 @@ static enum csv_err look(struct csv_call *c, struct csv_bdev *dev, bool online, 
 
 /* A repair overwrites whatever has taken the volume's place, and that may be in use. */
 static enum csv_err find_super(struct csv_call *c, struct csv_bdev *dev, const struct wish *w, struct csv_progress *p,
-			       struct csv_super *sb, bool *anonymous)
+			       struct csv_found *found)
 {
 	struct csv_msg_welcome node;
 	struct csv_find_opts opts = {
@@ -265,7 +272,9 @@ static enum csv_err find_super(struct csv_call *c, struct csv_bdev *dev, const s
 	TRY(csv_keys_refuse(dev, NULL, 0, &c->why));
 	if (!csv_client_welcome(c->run_dir, c->timeout_ms, &node, NULL))
 		opts.cluster = node.cluster;
-	return csv_super_find(dev, csv_env_system(), &opts, sb, anonymous, &c->why);
+	csv_warning(c, "no superblock was found, so the LUN is searched for a volume. That can take as long as reading "
+		       "all of it. The search writes nothing, and Ctrl-C stops it");
+	return csv_super_find(dev, csv_env_system(), &opts, found, &c->why);
 }
 
 /* The notice comes at once, because the next run would not know if this one is interrupted. */
@@ -283,7 +292,8 @@ static enum csv_err restore_super(struct csv_call *c, struct csv_bdev *dev, stru
 		    "csvadm volume label",
 		    sb->name, *sb->cluster ? "cluster " : "no cluster", sb->cluster);
 	else
-		csv_warning(c, "all superblocks were lost, and an earlier copy gave the name %s", sb->name);
+		csv_warning(c, "all superblocks were lost, and the newest copy gave the name %s", sb->name);
+	CSV_STOP("REPAIR", "restored");
 	return CSV_OK;
 }
 
@@ -291,32 +301,33 @@ static enum csv_err restore_super(struct csv_call *c, struct csv_bdev *dev, stru
 static enum csv_err repair(struct csv_call *c, struct csv_bdev *dev, const struct wish *w, struct csv_progress *p,
 			   struct lists *l, struct csv_check_summary *sum, uint64_t *left)
 {
-	const struct csv_repair_opts opts = { .max_per_code = SHOWN_PER_CODE,
-					      .progress = csv_progress_step,
-					      .progress_arg = p,
-					      .before = on_before,
-					      .after = on_left,
-					      .lost = on_lost,
-					      .arg = l };
+	struct csv_repair_opts opts = { .max_per_code = SHOWN_PER_CODE,
+					.progress = csv_progress_step,
+					.progress_arg = p,
+					.before = on_before,
+					.after = on_left,
+					.lost = on_lost,
+					.warn = on_warning,
+					.arg = l };
 	struct csv_repair_result res;
-	struct csv_super sb;
+	struct csv_found found = { 0 };
 	uint64_t key = 0;
 	int lock = -1;
-	enum csv_err err = csv_super_read_unrepaired(dev, &sb, &c->why);
-	bool anonymous = false;
+	enum csv_err err = csv_super_read_unrepaired(dev, &found.sb, &c->why);
 
 	/* A primary that asks for more than we know may be outvoted by its copies: the repair will see. */
-	if (err == CSV_FEATURE && csv_super_read_copy(dev, CSV_SB_COPY_BLOCK, &sb, NULL) == CSV_OK)
+	if (err == CSV_FEATURE && csv_super_read_copy(dev, CSV_SB_COPY_BLOCK, &found.sb, NULL) == CSV_OK)
 		err = CSV_OK;
 	l->no_super = err == CSV_NOTCSV || err == CSV_CHECKSUM || err == CSV_IDENTITY;
 	if (l->no_super)
-		err = find_super(c, dev, w, p, &sb, &anonymous);
+		err = find_super(c, dev, w, p, &found);
 	if (err)
 		return err;
 	csv_why_init(&c->why);
-	err = csv_claim_repair(c, dev, &sb, &key, &lock);
+	err = csv_claim_repair(c, dev, &found.sb, &key, &lock);
 	if (!err && l->no_super)
-		err = restore_super(c, dev, &sb, anonymous);
+		err = restore_super(c, dev, &found.sb, found.anonymous);
+	opts.clones_assumed = found.clones_assumed;
 	if (!err)
 		err = csv_repair_run(dev, csv_env_system(), &opts, &res, &c->why);
 	if (!err && !res.after.findings)
@@ -349,7 +360,7 @@ static void show(struct csv_call *c, const struct lists *l, const struct csv_che
 
 static enum csv_err check(struct csv_call *c, struct csv_bdev *dev, struct csv_progress *p, const struct wish *w)
 {
-	struct lists l = { json_array(), json_array(), json_array(), json_array(), 0 };
+	struct lists l = { json_array(), json_array(), json_array(), json_array(), .call = c };
 	struct csv_check_summary sum = { 0 };
 	uint64_t left = 0;
 	enum csv_err err = w->repair ? repair(c, dev, w, p, &l, &sum, &left) : look(c, dev, w->online, p, &l, &sum);

@@ -7,6 +7,7 @@
 
 #include "csv/timeouts.h"
 #include "fs/disk/keys.h"
+#include "fs/disk/spread.h"
 #include "lib/bdev/bdev_keep.h"
 
 enum csv_err csv_claim(struct csv_call *c, struct csv_bdev *dev, const struct csv_super *sb, bool takeover,
@@ -98,6 +99,19 @@ void csv_unclaim_repair(struct csv_bdev *dev, uint64_t key, int lock)
 		close(lock);
 }
 
+/* The change has succeeded, whatever happens here. */
+static void spread(struct csv_call *c, struct csv_bdev *dev)
+{
+	struct csv_super sb;
+	enum csv_err err = csv_super_read_writable(dev, &sb, NULL);
+
+	if (!err)
+		err = csv_spread_write(dev, &sb);
+	if (err)
+		csv_warning(c, "the next mount will update the spread copies of the superblock (error: %s)",
+			    csv_err_text(err));
+}
+
 static enum csv_err claimed(struct csv_call *c, struct csv_bdev *dev, csv_claimed_fn change)
 {
 	struct csv_super sb;
@@ -112,6 +126,8 @@ static enum csv_err claimed(struct csv_call *c, struct csv_bdev *dev, csv_claime
 		err = csv_super_read(dev, &sb, &c->why);
 	if (!err)
 		err = change(c, dev, &sb);
+	if (!err)
+		spread(c, dev);
 	csv_unclaim(dev, key);
 	return err;
 }

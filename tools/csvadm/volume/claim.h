@@ -22,7 +22,7 @@ void csv_unclaim(struct csv_bdev *dev, uint64_t key);
 
 /* What is done to a volume that is the command's alone; *sb is its superblock. */
 typedef enum csv_err (*csv_claimed_fn)(struct csv_call *c, struct csv_bdev *dev, struct csv_super *sb);
-/* Opens the LUN, claims it and calls change(). BUSY: somebody has it mounted. */
+/* Opens the LUN, claims it, calls change() and updates the spread copies. BUSY: somebody has it mounted. */
 enum csv_err csv_on_claimed(struct csv_call *c, const char *lun, csv_claimed_fn change);
 
 #endif
