@@ -4,8 +4,10 @@ import pytest
 
 from agents import Agent
 from guest import NAME, QEMU, DirectGuest
+from harness.wait import wait_until
 from sharing import assert_excluded, take_lease_and_locks
 from test_0_2_reload import assert_metrics_kept, assert_shown, scrape, survive_crash
+from test_spread import count_copies
 from versions import NEW, V0_3
 
 pytestmark = pytest.mark.qemu
@@ -17,6 +19,8 @@ def test_reload_up_and_back_with_crashes(start_cluster, tmp_path):
     guest = DirectGuest(cluster, tmp_path)
     guest.launch(n1)
     qemu = n1.named(QEMU)
+    lun = cluster.target.backing_file(1)
+    assert count_copies(lun) == 0
     with Agent(n1) as holder, Agent(n2) as other:
         take_lease_and_locks(holder)
         released = scrape(n1)
@@ -26,6 +30,7 @@ def test_reload_up_and_back_with_crashes(start_cluster, tmp_path):
             node.install(version)
             node.reload()
             assert_shown(node, version, version)
+            wait_until("the spread copies of the superblock", lambda: count_copies(lun) == 8, 60)
             if V0_3 in (n1.version, n2.version):
                 node.wait_group_protocol(9)
             if node is n1:

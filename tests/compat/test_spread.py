@@ -42,10 +42,15 @@ def info(volume):  # noqa: F811
     return told | {"slots": len(told["slots"])}
 
 
-def groups_of(volume):  # noqa: F811
-    with open(volume.lun, "rb") as file:
+def groups_of(lun):
+    with open(lun, "rb") as file:
         start, length, count = struct.unpack_from("<QQI", file.read(BLOCK), 104)
     return [(start + n * length) * BLOCK for n in range(count)]
+
+
+def count_copies(lun):
+    with open(lun, "rb") as file:
+        return sum(any(os.pread(file.fileno(), 8, group + 1144)) for group in groups_of(lun))
 
 
 def fill(volume, size):  # noqa: F811
@@ -90,7 +95,7 @@ def test_first_mount_adds_copies_and_the_release_keeps_them(volume, release):  #
 @pytest.mark.parametrize("release", RELEASES, ids=str)
 def test_release_leaves_the_copies_stale(volume, release, new_headers):  # noqa: F811
     begin(volume, NEW)
-    old_groups = groups_of(volume)
+    old_groups = groups_of(volume.lun)
     volume.version = release
     volume.adm("volume", "slots", volume.lun, "--add", "1")
     volume.resize("96M")
@@ -100,7 +105,7 @@ def test_release_leaves_the_copies_stale(volume, release, new_headers):  # noqa:
     files = fill(volume, 76 * MIB)
     volume.umount()
     before = info(volume)
-    for offset in groups_of(volume)[len(old_groups):] if new_headers == "lost" else []:
+    for offset in groups_of(volume.lun)[len(old_groups):] if new_headers == "lost" else []:
         zero(volume, offset, BLOCK)
     wipe_and_repair(volume)
     assert info(volume) == before | {"name": "first"}
