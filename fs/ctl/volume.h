@@ -24,7 +24,7 @@ enum csv_err csv_mount_refill(struct csv_mount *m);
 void csv_mount_refilled(struct csv_mount *m);
 
 /* ---- spread.c ---- */
-/* Updates stale spread copies of the superblock, unless the mount is read-only.  It may wait, and only logs a failure. */
+/* Updates stale spread copies of the superblock, unless the mount is read-only.  It waits, and only logs a failure. */
 void csv_mount_spread(struct csv_mount *m);
 
 /* ---- volume.c ---- */

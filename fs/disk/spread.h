@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Spread copies: what the superblock says, in unused bytes of the group headers (docs/internals/FORMAT.md).  Only a repair
- * that has no superblock reads them.  Older releases keep these bytes and never update them, so any copy may be stale.
+ * Spread copies: what the superblock says, in unused bytes of the group headers (docs/internals/FORMAT.md).  Only a
+ * repair that has no superblock reads them.  Older releases keep these bytes and never update them, so any copy may be
+ * stale.
  */
 #ifndef CSV_DISK_SPREAD_H
 #define CSV_DISK_SPREAD_H
@@ -9,7 +10,7 @@
 #include "csv/disk.h"
 #include "fs/fs.h"
 
-/* Every new group gets a copy.  A change of the superblock updates this many, so its cost does not grow with the volume. */
+/* Every new group gets a copy.  A change of the superblock updates this many, whatever the volume's size. */
 #define CSV_SPREAD_GROUPS 8u
 
 /* Puts a copy of *sb into a group's header. */

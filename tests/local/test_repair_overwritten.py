@@ -165,7 +165,7 @@ def test_both_ends_without_copies(scene):
 
 @pytest.mark.parametrize("mounted", [False, True])
 def test_copies_follow_each_change(volume, mounted):
-    format_anew(volume, SIZE + MIB, "first", "--no-clones")
+    format_anew(volume, SIZE + MIB, "first", "--no-clones", *([] if mounted else ["--cluster", "far"]))
     changes = [["label", "second"], ["grow"], ["slots", "--add", "1"], ["upgrade"]] + [["new-uuid"]] * (not mounted)
     for verb, *words in changes:
         if verb == "grow":
@@ -310,7 +310,7 @@ def test_long_search_is_announced_and_can_be_stopped(volume, tmp_path):
 
 @pytest.mark.parametrize("kind", ["plain", "grown"])
 def test_random_ranges(request, volume, kind):
-    """Half of the rounds lose both ends too, and a third have no spread copies. Most ranges begin or end near a file."""
+    """Half of the rounds lose both ends too, and a third have no copies. Most ranges begin or end near a file."""
     print(f"SEED={SEED}")
     choose = random.Random(f"{SEED} {kind}")
     scene = grown(volume) if kind == "grown" else request.getfixturevalue("scene")

@@ -6,10 +6,10 @@
  *	   place of group 0, and perhaps the size of a journal.  An earlier format may have left headers too.  Nothing
  *	   proves which volume is wanted then, so the user must say.
  *	2. Find the newest copy of the superblock.  Group headers have spread copies.  A volume also leaves a copy
- *behind its last group, which stays when the LUN or the volume grows.
+ *	   behind its last group, which stays when the LUN or the volume grows.
  *	3. Read the header of every group.  That gives the short groups and the added slots.
- *	4. Any copy may be stale, so it only adds to what the groups say.  The volume takes the whole LUN, which loses
- *no group, unless it is sure to end where the copy says.
+ *	4. Any copy may be stale, so it only adds to what the groups say.  Without a copy, or with any sign of a later
+ *	   growth, the volume takes the whole LUN, because that loses no group.
  */
 #include "tools/repair/find.h"
 

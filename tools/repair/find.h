@@ -22,7 +22,8 @@ struct csv_found {
 
 /*
  * Searches the LUN, and writes nothing.
- * Errors: NOTCSV (no group), USAGE (several volumes), DAMAGED (the LUN is too small), FEATURE, NOMEM, and those of the LUN.
+ * Errors: NOTCSV (no group), USAGE (several volumes), DAMAGED (the LUN is too small), FEATURE, NOMEM, and those of
+ * the LUN.
  */
 enum csv_err csv_super_find(struct csv_bdev *dev, struct csv_env *env, const struct csv_find_opts *opts,
 			    struct csv_found *found, struct csv_why *why);

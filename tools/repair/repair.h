@@ -22,7 +22,7 @@ struct csv_repair_opts {
 	void (*after)(void *arg, const struct csv_finding *f);
 	/* Something that could not be kept whole, in words; NULL: nobody wants to know. */
 	void (*lost)(void *arg, uint64_t inode, const char *text);
-	/* Also gets the losses in slots and journals, to show them at once: a run after an interruption cannot see them. */
+	/* Also gets the losses in slots and journals, to show them at once, because a second run cannot see them. */
 	void (*warn)(void *arg, const char *text);
 	void *arg;
 };
