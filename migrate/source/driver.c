@@ -182,10 +182,38 @@ static void tell_progress(struct drive *d)
 			       (uint64_t)csv_json_int(ram, "remaining"));
 }
 
+static void reconnect(struct drive *d, int timeout_ms)
+{
+	struct csv_client *cl;
+
+	if (csv_client_admin(d->o->run_dir, timeout_ms, &cl, NULL, NULL))
+		return;
+	if (d->reconnected)
+		csv_client_close(d->cl);
+	d->cl = cl;
+	d->reconnected = true;
+}
+
+/* QEMU waits for a destination that has lost power until TCP gives up, which can take a quarter of an hour. */
+static bool is_given_up(struct drive *d)
+{
+	struct csv_request_answer now = { 0 };
+
+	if (!d->prepared)
+		return false;
+	if (csv_request_find(d->cl, d->r->handoff.ho.id, LOOK_MS, &now, NULL) == CSV_UNREACH)
+		reconnect(d, LOOK_MS);
+	json_decref(now.json);
+	if (!now.have || now.ho.outcome != CSV_HO_KEPT)
+		return false;
+	csv_fail(d->why, CSV_KEPT, "", "QEMU's migration has failed: %s", now.ho.why);
+	return true;
+}
+
 /* Whoever waits is told how far it is, and may end it (INTR). */
 static enum csv_err look(struct drive *d)
 {
-	enum csv_err err = is_stopped(d) ? CSV_INTR : csv_drive_hopeless(d);
+	enum csv_err err = is_stopped(d) ? CSV_INTR : is_given_up(d) ? CSV_KEPT : csv_drive_hopeless(d);
 
 	if (!err)
 		tell_progress(d);
@@ -284,18 +312,6 @@ static enum csv_err ask_once(struct drive *d, unsigned req, struct csv_request_a
 	return csv_request(d->cl, (enum csv_ho_request)req, id, timeout_ms, now, why);
 }
 
-static void reconnect(struct drive *d)
-{
-	struct csv_client *cl;
-
-	if (csv_client_admin(d->o->run_dir, QMP_MS, &cl, NULL, NULL))
-		return;
-	if (d->reconnected)
-		csv_client_close(d->cl);
-	d->cl = cl;
-	d->reconnected = true;
-}
-
 /* A new csvlockd first has to join the cluster and get the records from the others. */
 static bool may_be_restarting(enum csv_err err)
 {
@@ -317,7 +333,7 @@ enum csv_err csv_drive_ask(struct drive *d, unsigned req, struct csv_why *why)
 	while (!now.have && may_be_restarting(err) && !d->unreachable) {
 		poll(NULL, 0, RETRY_MS);
 		if (err == CSV_UNREACH)
-			reconnect(d);
+			reconnect(d, QMP_MS);
 		csv_why_init(&said);
 		err = ask_once(d, req, &now, &said);
 		d->unreachable = !now.have && csv_mono_ms_exact() > lost + RESTART_MS;

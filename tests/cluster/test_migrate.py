@@ -502,6 +502,25 @@ def test_source_vm_dies_before_commit(cluster, web1):
     wait_until("the incoming VM to be ended", lambda: not qemus(held.n2), 30)
 
 
+def test_destination_loses_power_during_the_copy(cluster, web1):
+    """QEMU notices nothing, because its connection only falls silent."""
+    n1, n2 = cluster.node("n1"), cluster.node("n2")
+    with qmp.Client(n1.path("/run/csvfs/vm/web1.qmp")) as monitor:
+        monitor.execute("migrate-set-parameters", max_bandwidth=SLOW)
+    words = [BIN / "csvadm", "migrate", "web1", "--to", "n2", "--uri", f"tcp:{n2.address('mig')}"]
+    with n1.popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as migrate:
+        try:
+            wait_until("the copy to begin", lambda: n1.run(["ss", "-Htn", "dst", n2.address("mig")]).stdout, 30)
+            cluster.poweroff("n2")
+            _, err = migrate.communicate(timeout=60)
+        finally:
+            migrate.kill()
+            cluster.start("n2")
+            redirect.forget_neighbours(cluster)
+    assert migrate.returncode == KEPT and "the destination failed before the commit" in err, err
+    goes_on(n1)
+
+
 def test_source_vm_dies_at_the_switch_over(cluster, web1):
     """The guest has not left: the disks stay, and the VM can be started where they are."""
     place, _ = web1
