@@ -121,6 +121,11 @@ enum csv_err csv_link_claim(struct csv_link *l, struct csv_slot *s, struct csv_w
 	if (!m->dev->ops->pr_register)
 		return csv_fail(why, CSV_NOTSUP, "use a LUN with persistent reservations, or lock=local",
 				"%s has no SCSI-3 persistent reservations", m->opts.lun);
+	/* A LUN that was restored from a snapshot has older incarnations than those that csvlockd has seen end. */
+	pthread_mutex_lock(&l->lock);
+	if (l->view.incarnation[s->slot] > s->incarnation)
+		s->incarnation = l->view.incarnation[s->slot];
+	pthread_mutex_unlock(&l->lock);
 	err = next_life(m, s, l->minority_rank);
 	CSV_STOP("MOUNT", "chosen");
 	if (!err) {

@@ -206,7 +206,7 @@ struct csv_msg_view {
 	uint64_t out;               /* bit n: slot n is out and not yet recovered */
 	uint32_t quorate;
 	uint32_t frozen;            /* no new grants until `out` is empty (L1) */
-	uint32_t incarnation[CSV_SLOTS_MAX]; /* of the live and out slots */
+	uint32_t incarnation[CSV_SLOTS_MAX]; /* of the live and out slots; of any other, the last that has ended, or 0 */
 	char waits_for[104];        /* frozen: what must happen first, or what was tried and failed; for people */
 	uint32_t engine;            /* enum csv_lock_engine of the volume */
 	uint32_t partly_open;       /* frozen: 1: only for what the lost mounts may hold (L13) */

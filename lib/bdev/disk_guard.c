@@ -21,6 +21,7 @@
 #include <string.h>
 
 #include "csv/limits.h"
+#include "lib/base/try.h"
 #include "lib/bdev/disk_impl.h"
 #include "lib/scsi/pr.h"
 
@@ -75,25 +76,13 @@ static bool is_set(struct disk_dev *d, const bool *flag)
 	return set;
 }
 
-/* Each path has one registration at most, so any further one is that of a path or session that is gone. */
-static bool has_surplus_keys(struct disk_dev *d)
-{
-	uint64_t key = csv_guard_owner_key(&d->guard);
-	uint32_t generation;
-	unsigned n = 0;
-
-	if (key && d->paths.multipath)
-		csv_pr_count_key(d->path[d->current % d->npaths], key, &n, &generation);
-	return n > d->npaths;
-}
-
 static bool has_old_session(struct csv_bdev *dev)
 {
 	struct disk_dev *d = disk_of(dev);
 
 	if (!csv_guard_has_owner(&d->guard))
 		return d->route.moved;
-	return d->route.moved || (is_set(d, &d->path_lost) && !d->awaited) || has_surplus_keys(d);
+	return d->route.moved || (is_set(d, &d->path_lost) && !d->awaited);
 }
 
 /* For the watch: the thread may be about to wait for longer than it should. */
@@ -163,6 +152,19 @@ static enum csv_err end_old_session(struct csv_bdev *dev, uint64_t key)
 	return err;
 }
 
+/* F6.  Each path has one registration at most, so any further one is that of a path or session that is gone. */
+static enum csv_err remove_surplus_keys(struct disk_dev *d, uint64_t key)
+{
+	struct csv_scsi_port *port = d->path[d->current % d->npaths];
+	uint32_t generation;
+	unsigned n = 0;
+
+	if (!d->paths.multipath || csv_pr_count_key(port, key, &n, &generation) != CSV_OK || n <= d->npaths)
+		return CSV_OK;
+	csv_pr_remove_lost_sessions(port, key, d->held_type ? d->held_type : CSV_PR_WRITE_EXCLUSIVE_ALL_REG);
+	return csv_disk_register(d, key);
+}
+
 /*
  * A registration that is left, on another path, tells that the target has not lost its memory: then only a session was
  * lost, and what was written before counts (J4).  verify() holds pr_lock.
@@ -174,7 +176,8 @@ static enum csv_err register_key(struct csv_bdev *dev, uint64_t key)
 	/* Without an answer it is taken for lost. */
 	if (csv_disk_look_for_key(disk_of(dev), key, &lost) != CSV_OK || lost)
 		csv_bdev_generation_bump(dev);
-	return csv_disk_register(disk_of(dev), key);
+	TRY(csv_disk_register(disk_of(dev), key));
+	return remove_surplus_keys(disk_of(dev), key);
 }
 
 static enum csv_err reserve_again(struct csv_bdev *dev, uint64_t key)
@@ -289,6 +292,7 @@ static void resume(struct disk_dev *d, const char *text)
 /* Step 1; the gate is shut until come_back(). False: given up, while the kernel still has something. */
 static bool stand_still(struct disk_dev *d, const char *reason)
 {
+	uint64_t began = csv_mono_ms();
 	enum csv_err err;
 	bool dead;
 
@@ -296,7 +300,7 @@ static bool stand_still(struct disk_dev *d, const char *reason)
 	d->shut++;
 	while (d->ninflight > 0 && !csv_guard_dead(&d->guard, &err)) {
 		csv_disk_wait(d, &d->changed, TICK_MS);
-		if (d->ninflight == 0 || d->guard.state == CSV_PATH_PAUSED)
+		if (d->ninflight == 0 || d->guard.state == CSV_PATH_PAUSED || csv_mono_ms() - began < TICK_MS / 2)
 			continue;
 		pthread_mutex_unlock(&d->lock);
 		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, reason);

@@ -362,6 +362,7 @@ void csv_space_view(const struct csv_space *sp, bool quorate, struct csv_msg_vie
 	for (unsigned i = 0; i < CSV_SLOTS_MAX; i++) {
 		const struct csv_slot *s = &sp->slot[i];
 
+		v->incarnation[i] = s->dead;
 		if (s->life == CSV_LIFE_FREE || s->life == CSV_LIFE_ATTACHING)
 			continue;
 		if (s->life == CSV_LIFE_LIVE)

@@ -125,3 +125,22 @@ def test_initiator_name_outlasts_other_names(cluster):
     finally:
         chosen.unlink(missing_ok=True)
         two.run(["hostname", two.name])
+
+
+def test_restored_snapshot_is_mounted(cluster, place, snapshot):
+    """csvlockd has kept running, and knows later mounts of each slot than the LUN does."""
+    one = cluster.node("n1")
+    one.run(["dd", f"of={place}/file", "conv=fsync"], input="then")
+    older = snapshot()
+    one.run(["dd", f"of={place}/file", "conv=fsync"], input="now")
+    for node in cluster.nodes:
+        for _ in range(3):
+            adm(node, "umount", MOUNT_POINT)
+            csvfs.mount(node, cluster.lun)
+    for node in cluster.nodes:
+        adm(node, "umount", MOUNT_POINT)
+    subprocess.run(["cp", "--sparse=always", older, cluster.target.backing_file(1)], check=True)
+    for node in cluster.nodes:
+        csvfs.mount(node, cluster.lun)
+        assert node.run(["cat", f"{place}/file"]).stdout == "then"
+    assert adm(one, "check", "--online", MOUNT_POINT)["clean"]

@@ -267,7 +267,8 @@ def test_every_path_of_a_multipath_device(volume):
     wait_until("the path to answer", lambda: answers(one, paths[1]), EVENT_S)
     set_path(one, paths[1], "running")
     wait_until("the path to be registered", lambda: is_registered(one, paths[1]), EVENT_S)
-    assert disk.keys().count(key(one)) == 2
+    wait_until("the lost session's key to be removed",
+               lambda: disk.persist("--in", "--read-keys").stdout.split().count(hex(key(one))) == 2, EVENT_S)
     writer.read_on(20)
     # One path loses its registration, as with its session: a conflict there is no fence.
     before = resets(volume)
