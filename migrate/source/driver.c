@@ -8,6 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "csv/timeouts.h"
 #include "lib/base/clock.h"
 #include "lib/base/try.h"
 #include "lib/host/rundir.h"
@@ -21,6 +22,7 @@
 /* How often somebody who waits is looked after. */
 #define LOOK_MS 250
 #define RESTART_MS 10000 /* a csvlockd that has died is back, and has the records again */
+#define OUTAGE_MS (2 * CSV_ISOLATION_MS) /* a node is back in a ring with quorum, or will be fenced */
 #define RETRY_MS 50
 #define EXIT_POLL_MS 5
 
@@ -322,7 +324,7 @@ enum csv_err csv_drive_ask(struct drive *d, unsigned req, struct csv_why *why)
 {
 	struct csv_request_answer *a = &d->r->handoff;
 	struct csv_request_answer now = { 0 };
-	double from = csv_mono_ms_exact(), lost;
+	double from = csv_mono_ms_exact(), lost, until;
 	struct csv_why said;
 	enum csv_err err;
 
@@ -330,13 +332,17 @@ enum csv_err csv_drive_ask(struct drive *d, unsigned req, struct csv_why *why)
 	err = ask_once(d, req, &now, &said);
 	lost = csv_mono_ms_exact();
 	d->unreachable |= lost - from >= d->o->timeout_ms;
+	until = lost + RESTART_MS;
 	while (!now.have && may_be_restarting(err) && !d->unreachable) {
+		/* Once the commit may have happened, only the cluster knows which QEMU is to go on. */
+		if (d->asked && (err == CSV_NOQUORUM || err == CSV_NOCLUSTER) && csv_mono_ms_exact() < lost + OUTAGE_MS)
+			until = csv_mono_ms_exact() + RESTART_MS;
 		poll(NULL, 0, RETRY_MS);
 		if (err == CSV_UNREACH)
 			reconnect(d, QMP_MS);
 		csv_why_init(&said);
 		err = ask_once(d, req, &now, &said);
-		d->unreachable = !now.have && csv_mono_ms_exact() > lost + RESTART_MS;
+		d->unreachable = !now.have && csv_mono_ms_exact() > until;
 	}
 	if (!now.have && may_be_restarting(err))
 		err = CSV_UNREACH;
