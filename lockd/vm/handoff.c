@@ -344,12 +344,27 @@ static void on_file(struct csv_peer *p, const struct csv_msg *msg)
 	}
 }
 
+/* The destination is out of the cluster, but may come back with a running guest (L3). */
+static bool is_absent(const struct csv_daemon *d, const struct csv_handoff *h)
+{
+	uint32_t member[CSV_NODES_MAX];
+
+	for (unsigned i = 0, n = csv_machine_members(d->machine, member); i < n; i++)
+		if (member[i] == h->plan.dst.nodeid)
+			return false;
+	return !h->dst_out;
+}
+
 static void on_guest(struct csv_peer *p, const struct csv_msg *msg)
 {
 	const struct csv_handoff *h = csv_ho_find(csv_machine_handoffs(p->daemon->machine), msg->ho.id);
 	const char *text = "no such handoff";
 	enum csv_err err = h ? csv_guest_ask(p->daemon, h, (enum csv_ho_ask)msg->ho.launch, &text) : CSV_NOENT;
 
+	if (err == CSV_AGAIN && is_absent(p->daemon, h)) {
+		csv_peer_error(p, msg->seq, CSV_NOCLUSTER, "node %s is out of the cluster", h->plan.dst.node);
+		return;
+	}
 	if (h)
 		send_item(p, msg->seq, h);
 	if (err)

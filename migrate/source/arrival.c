@@ -29,14 +29,14 @@ static enum csv_err ask_about_guest(struct drive *d, struct csv_why *why)
 
 enum csv_err csv_drive_confirm_arrival(struct drive *d)
 {
-	double deadline = csv_mono_ms_exact() + SWITCH_MS;
 	struct csv_why said;
 	enum csv_err err;
 
 	d->seen |= d->r->handoff.ho.launch;
 	if (d->attached || !(d->seen & CSV_HO_ITEM_EXPECTS))
 		return CSV_OK;
-	while ((err = ask_about_guest(d, &said)) == CSV_AGAIN && csv_mono_ms_exact() < deadline)
+	/* The polls are counted, so that a wait for the cluster network does not use the time up. */
+	for (unsigned polls = 0; (err = ask_about_guest(d, &said)) == CSV_AGAIN && polls < SWITCH_MS / POLL_MS; polls++)
 		poll(NULL, 0, POLL_MS);
 	if (!err)
 		return CSV_OK;
