@@ -104,7 +104,6 @@ static void end_task(struct iscsi_dev *d, struct scsi_task *task)
 	d->cleared.cancelling = true;
 	iscsi_scsi_cancel_task(d->ctx, task);
 	d->cleared.cancelling = false;
-	d->cleared.lost_commands = true;
 }
 
 int csv_iscsi_status(const struct iscsi_dev *d, int status)

@@ -153,7 +153,6 @@ struct iscsi_cleared {
 	enum { ISCSI_ABORT_NONE, ISCSI_ABORT_SENT, ISCSI_ABORT_ANSWERED } abort;
 	uint32_t itt;               /* of the task that is being aborted */
 	bool cancelling;
-	bool lost_commands;         /* in this session */
 };
 
 enum iscsi_frames { ISCSI_FRAMES_UNKNOWN, ISCSI_FRAMES_PASS, ISCSI_FRAMES_DROPPED };

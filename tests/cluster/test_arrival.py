@@ -8,6 +8,7 @@ import pytest
 
 import test_attach
 from daemons import pid_of, stop_pids
+from harness import csvfs
 from harness.wait import wait_until
 from test_attach import web2  # noqa: F401
 from test_commit import has_sound_bitmap, monitor_of, qcow2  # noqa: F401
@@ -75,6 +76,26 @@ def test_destination_ends_after_the_commit(cluster, web1, has_written):  # noqa:
     assert "the guest does not run on node n2" in err
     if not has_written:
         goes_on(held.n1)
+
+
+def test_switch_reboots_after_the_commit(cluster, web1):  # noqa: F811
+    """The outage is longer than csvadm waits for a csvlockd that restarts."""
+    with Held(cluster) as held:
+        with held_monitor(held.n2, "/run/csvfs/vm/web1.qmp", "query-status") as proxy:
+            held.go_on()
+            assert proxy.stdout.readline() == "held\n"
+            for node in cluster.nodes:
+                cluster.net_cut(node.name)
+            proxy.stdin.write("go\n")
+            cluster.wait_until("n1 to lose quorum", lambda: csvfs.volume_state(held.n1) == "no quorum", 30)
+            with pytest.raises(subprocess.TimeoutExpired):
+                held.migrate.wait(11)
+            for node in cluster.nodes:
+                cluster.net_heal(node.name)
+            code, done, err = held.result()
+    assert (code, done["outcome"]) == (0, "moved"), (code, done, err)
+    assert not qemus(held.n1) and last_handoff(held.n1)["state"] == "done"
+    goes_on(held.n2)
 
 
 def test_tpm_with_bitmap_and_lazy_refcounts(cluster, place, qcow2, hooks):  # noqa: F811

@@ -14,6 +14,7 @@ CONF = """defaults {
 }
 overrides {
     no_path_retry fail
+    recheck_wwid yes
 }
 """
 
