@@ -281,10 +281,9 @@ static enum csv_err restore_session(struct csv_mount *m, const struct reload_hea
 
 enum csv_err reload_mount_restore(struct csv_mount *m, const struct reload_head *head, struct csv_state *s)
 {
-	const struct csv_bdev_access access = { .fd = head->fd[RELOAD_FD_LUN],
-						.isid = head->isid,
-						.crashed = head->crashed,
-						.lun_id = head->lun_id };
+	const struct csv_bdev_access access = {
+		.fd = head->fd[RELOAD_FD_LUN], .isid = head->isid, .crashed = head->crashed, .lun_id = head->lun_id
+	};
 	enum csv_err err;
 
 	if (head->crashed) {

@@ -2,8 +2,8 @@
 /*
  * The facts of disk_survey.h, from device-mapper and sysfs.
  *
- * dm-multipath marks a path as failed before it repeats a request, but raises its event later.  So only the map's status
- * is certain to show the failure when the request ends.  That is one ioctl, which waits for no I/O.
+ * dm-multipath marks a path as failed before it repeats a request, but raises its event later.  So only the map's
+ * status is certain to show the failure when the request ends.  That is one ioctl, which waits for no I/O.
  */
 #include <fcntl.h>
 #include <linux/dm-ioctl.h>
@@ -101,7 +101,8 @@ static void describe(void *data, struct disk_path_facts *path)
 
 struct disk_surveyor csv_kernel_map_open(struct disk_kernel_map *map, dev_t rdev, bool multipath)
 {
-	*map = (struct disk_kernel_map){ rdev, multipath, multipath ? open("/dev/mapper/control", O_RDWR | O_CLOEXEC) : -1 };
+	*map = (struct disk_kernel_map){ rdev, multipath,
+					 multipath ? open("/dev/mapper/control", O_RDWR | O_CLOEXEC) : -1 };
 	return (struct disk_surveyor){ list, describe, map };
 }
 

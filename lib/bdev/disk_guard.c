@@ -94,8 +94,8 @@ static void note_looks(struct disk_dev *d, bool begins)
 }
 
 /*
- * F3.  The other paths report the reset, which starts another check.  That one must not reset again.  Nor does a path of
- * Fibre Channel or SAS cause a reset, because it may have failed by a timeout after another host's (F10).
+ * F3.  The other paths report the reset, which starts another check.  That one must not reset again.  Nor does a path
+ * of Fibre Channel or SAS cause a reset, because it may have failed by a timeout after another host's (F10).
  */
 static enum csv_err end_commands(struct disk_dev *d, struct csv_scsi_port *port)
 {

@@ -72,8 +72,8 @@ bool csv_disk_hold_for_check(struct disk_dev *d, struct disk_req *req, enum csv_
 			d->conflict_ms = csv_mono_ms();
 		d->conflicted = req->refused = true;
 		/*
-		 * The kernel logs in again and repeats its commands by itself, and some targets refuse those because the
-		 * new session is not registered.  On a multipath device the survey tells that from a new path.
+		 * The kernel logs in again and repeats its commands by itself, and some targets refuse those because
+		 * the new session is not registered.  On a multipath device the survey tells that from a new path.
 		 */
 		d->unknown_writes |= !d->paths.multipath || d->route.relay;
 		csv_disk_want_check(d, "reservation conflict");

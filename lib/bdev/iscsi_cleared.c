@@ -2,8 +2,8 @@
 /*
  * Recovers the commands that another host's LUN reset has ended, without a reset of our own (F10).
  *
- * Unless the LUN has set TAS (SPC-4 7.5.8), such commands get no answer.  The only sign is a unit attention for the next
- * command, and there may be none, because all guests wait.
+ * Unless the LUN has set TAS (SPC-4 7.5.8), such commands get no answer.  The only sign is a unit attention for the
+ * next command, and there may be none, because all guests wait.
  *
  *  1. While the oldest command is overdue, the session polls with TEST UNIT READY.
  *  2. After the unit attention, it sends ABORT TASK for each older command that stays unanswered, one at a time.
@@ -20,8 +20,8 @@
 #define LONG_GRACE_MS 5000 /* the same, if all commands should get one */
 
 /*
- * tgt does not set TAS, and answers all commands nevertheless.  It also forgets a reset that waits for a command, if that
- * is aborted meanwhile.  It can be renamed, but is the only known target that refuses APTPL.
+ * tgt does not set TAS, and answers all commands nevertheless.  It also forgets a reset that waits for a command, if
+ * that is aborted meanwhile.  It can be renamed, but is the only known target that refuses APTPL.
  */
 static bool drops_commands(const struct iscsi_dev *d)
 {

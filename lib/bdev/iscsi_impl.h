@@ -40,7 +40,7 @@
 #include "lib/scsi/scsi.h"
 
 #define ISCSI_PORTALS 4
-#define ISCSI_DEPTH 64                /* commands under way */
+#define ISCSI_DEPTH 62                /* commands under way; LIO accepts 64, and a poll must get through (F10) */
 #define ISCSI_TRANSFER_MAX (1u << 20) /* bytes of a command unless the block limits page says less */
 #define ISCSI_VECS 1024               /* memory pieces of a command */
 #define ISCSI_SILENCE_MS 15000        /* nothing heard from the target for so long: the session is lost; */

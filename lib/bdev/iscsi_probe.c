@@ -274,8 +274,15 @@ enum csv_err csv_iscsi_probe_again(struct iscsi_dev *d)
 {
 	uint64_t size;
 	uint32_t block;
+	struct iscsi_call call;
 	enum csv_err err = capacity(d, &size, &block);
 
+	/* The target may have restarted with other settings. */
+	if (err == CSV_OK && d->answers_aborted && ask(d, issue_mode, &call) == CSV_OK) {
+		d->answers_aborted =
+		    csv_mode_bit(call.task->datain.data, (size_t)call.task->datain.size, CSV_MODE_TAS) > 0;
+		csv_iscsi_call_free(&call);
+	}
 	/* A LUN may have grown. */
 	if (err == CSV_OK && (size < d->dev.geo.size || block != d->dev.geo.block))
 		err = CSV_IDENTITY;

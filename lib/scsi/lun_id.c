@@ -43,7 +43,9 @@ static void add_serial(const uint8_t *page, size_t len, char id[CSV_LUN_ID_SIZE]
 /* *len is 0 if the LUN has no such page.  A peripheral qualifier says that no LUN has this number (SPC-4 6.6.2). */
 static enum csv_err read_page(struct csv_scsi_port *port, uint8_t code, uint8_t page[PAGE_MAX], size_t *len)
 {
-	struct csv_scsi_cmd cmd = { .cdb = { 0x12, 1, code, 0, PAGE_MAX }, .cdb_len = 6, .data = page, .len = PAGE_MAX };
+	struct csv_scsi_cmd cmd = {
+		.cdb = { 0x12, 1, code, 0, PAGE_MAX }, .cdb_len = 6, .data = page, .len = PAGE_MAX
+	};
 	enum csv_err err = csv_scsi_err(csv_scsi_run(port, &cmd));
 
 	*len = err != CSV_OK ? 0 : cmd.moved < PAGE_MAX ? cmd.moved : PAGE_MAX;

@@ -21,7 +21,7 @@
 #define BLACKOUT_MS 1000 /* a guest that does no I/O for so long leaves it unknown */
 /* How often somebody who waits is looked after. */
 #define LOOK_MS 250
-#define RESTART_MS 10000 /* a csvlockd that has died is back, and has the records again */
+#define RESTART_MS 10000		 /* a csvlockd that has died is back, and has the records again */
 #define OUTAGE_MS (2 * CSV_ISOLATION_MS) /* a node is back in a ring with quorum, or will be fenced */
 #define RETRY_MS 50
 #define EXIT_POLL_MS 5

@@ -76,8 +76,9 @@ static void judge(const struct csv_bdev_geometry *geo, const struct csv_lun_repo
 		json_array_append_new(notes,
 				      json_string("reservations do not survive a power loss of the target (APTPL)"));
 	if (r->tas == 0 && r->aptpl)
-		say(notes, "a LUN reset ends other hosts' commands without an answer (TAS is 0): a fence can pause nodes "
-			   "that use a /dev disk until their kernel's timeout");
+		say(notes,
+		    "a LUN reset ends other hosts' commands without an answer (TAS is 0): a fence can pause nodes "
+		    "that use a /dev disk until their kernel's timeout");
 	if (r->standing)
 		json_array_append_new(
 		    notes,

@@ -72,7 +72,8 @@ static const char *shared_initiator(const json_t *own, const json_t *other)
 
 	for (size_t i = 0; i < json_array_size(a); i++)
 		for (size_t k = 0; k < json_array_size(b); k++)
-			if (!strcasecmp(json_string_value(json_array_get(a, i)), json_string_value(json_array_get(b, k))))
+			if (!strcasecmp(json_string_value(json_array_get(a, i)),
+					json_string_value(json_array_get(b, k))))
 				return json_string_value(json_array_get(a, i));
 	return NULL;
 }
@@ -86,10 +87,11 @@ static void check_initiators(struct csv_doctor *d, struct csv_client *cl, const 
 		const char *name = shared_initiator(own, facts);
 
 		if (name)
-			csv_finding(d, CSV_WARNING, "initiator-shared",
-				    "give each node its own in /etc/csvfs/initiatorname or /etc/iscsi/initiatorname.iscsi",
-				    "node %s has the same iSCSI initiator name, %s, so a target may confuse the two",
-				    live->conf.node[i].name, name);
+			csv_finding(
+			    d, CSV_WARNING, "initiator-shared",
+			    "give each node its own in /etc/csvfs/initiatorname or /etc/iscsi/initiatorname.iscsi",
+			    "node %s has the same iSCSI initiator name, %s, so a target may confuse the two",
+			    live->conf.node[i].name, name);
 		json_decref(facts);
 	}
 }

@@ -95,7 +95,8 @@ static void try_second_host(struct probe *p, struct way *w)
 		  csv_probe_write(p, w) == CSV_SCSI_GOOD && csv_probe_write(p, &p->own) == CSV_SCSI_GOOD);
 	if (p->r->second_host != CSV_PROVED)
 		return;
-	p->r->reconnect = proof(log_in_again(w, &ended) && end_old_session(w) && csv_probe_write(p, w) == CSV_SCSI_GOOD);
+	p->r->reconnect =
+	    proof(log_in_again(w, &ended) && end_old_session(w) && csv_probe_write(p, w) == CSV_SCSI_GOOD);
 	p->r->redirect = proof(ended && p->r->reconnect == CSV_PROVED);
 }
 

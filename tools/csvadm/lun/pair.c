@@ -3,7 +3,8 @@
  * Tests a fence between two real hosts, on any transport.  The hosts talk only through their reservation keys.
  *
  *	1. The leader holds the reservation, and takes the key INVITE.
- *	2. The follower writes without a key, which must fail.  It registers, reserves and writes, and takes the key READY.
+ *	2. The follower writes without a key, which must fail.  It registers, reserves and writes, and takes the key
+ *READY.
  *	3. The leader writes, and fences that key.
  *	4. The follower writes, which must fail, and takes the key DONE.  The leader removes that too.
  *
