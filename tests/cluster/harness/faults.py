@@ -4,14 +4,16 @@
 Nodes are given by name or number. A fault that lasts is recorded in the state directory, so that another process can
 end it. end() ends them and repairs nothing else. Cluster.heal() also starts corosync, and any node that has failed.
 """
+import contextlib
 import os
+import signal
 import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from . import corosync, fabric, procs
-from .errors import HarnessError
+from .errors import HarnessError, WaitTimeout
 from .instance import MARK
 from .shell import run, spawn_detached
 from .wait import wait_until
@@ -49,11 +51,14 @@ def _port(cluster: "Cluster", which: Which, net: str = "clus") -> str:
 # -- corosync -------------------------------------------------------------
 
 def stop_corosync(cluster: "Cluster", which: Which) -> None:
-    """Stops corosync with the command of its systemd unit, and waits until it has ended."""
+    """Stops corosync as systemd does: with the command of its unit, or by a signal if that has not helped in 90 s."""
     node = cluster.node(which)
     if node.pid_of("corosync"):
         node.run(["corosync-cfgtool", "-H", "--force"])
-        cluster.wait_until(f"corosync of {node.name} to end", lambda: not node.pid_of("corosync"), 90)
+        with contextlib.suppress(WaitTimeout):  # the command travels through the ring, which may be unable to form
+            cluster.wait_until(f"corosync of {node.name} to end", lambda: not node.pid_of("corosync"), 90)
+        node.signal({node.pid_of("corosync")} - {None}, signal.SIGKILL)
+        cluster.wait_until(f"corosync of {node.name} to be killed", lambda: not node.pid_of("corosync"), 10)
 
 
 def start_corosync(cluster: "Cluster", which: Which) -> None:
