@@ -189,9 +189,8 @@ def test_fenced_session_stays_out_after_a_new_mount(cluster, place):
 
     with Agent(one) as victim, Agent(cluster.node("n2"), seconds=2 * WAIT_S) as heir:
         blocks = late.make(victim, cluster, f"{place}/disk.img")
-        one.run(["nft", "-f", "-"], input=DROP_CONNECTION % {"port": port})
-        victim.write_behind("disk", late.texts("late"))
-        cluster.wait_until("the writes to be held", lambda: unsent() >= late.WRITERS * SIZE, WAIT_S)
+        with late.writes_on_the_wire(cluster, victim, unsent):
+            one.run(["nft", "-f", "-"], input=DROP_CONNECTION % {"port": port})
         cluster.kill("n1")
         take_image(cluster, heir, place)
         content = late.texts("new")

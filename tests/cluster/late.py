@@ -3,10 +3,12 @@
 
 The LUN is read by lun-witness, which shares no code with csvfs and holds no key.
 """
+import contextlib
 import errno
 import json
 import os
 
+from harness import faults
 from harness.instance import BIN
 from records import SIZE
 
@@ -45,6 +47,21 @@ def make(agent, cluster, path):
     blocks = [block_of(cluster.target.backing_file(1), text) for text in old]
     assert None not in blocks
     return blocks
+
+
+@contextlib.contextmanager
+def writes_on_the_wire(cluster, agent, unsent):
+    """The node's kernel holds a write to each block, and the caller then cuts the path.
+
+    Small frames pass until then, because a node that was idle confirms its LUN before it writes.
+    """
+    faults.drop_large_frames(cluster, agent.node.name)
+    try:
+        agent.write_behind("disk", texts("late"))
+        cluster.wait_until("the writes to be held", lambda: unsent() >= WRITERS * SIZE, 60)
+        yield
+    finally:
+        faults.end(cluster)
 
 
 def witness(cluster, *words):

@@ -11,8 +11,7 @@ from commands import adm, slot, volume
 from daemons import pid_of, stop_pids
 from harness import csvfs, procs
 from harness.instance import MOUNT_POINT
-from late import WRITERS, keys, make, on_lun, texts
-from records import SIZE
+from late import keys, make, on_lun, texts, writes_on_the_wire
 
 TAKE_OVER_S = 25
 
@@ -100,9 +99,8 @@ def test_writes_on_the_wire_come_late(cluster, place, owner):
     """The kernel goes on sending for a frozen node: its writes reach the target after the new owner's."""
     node = cluster.node("n1")
     before = volume(node)
-    cluster.lun_cut("n1")
-    owner.write_behind("disk", texts("late"))
-    cluster.wait_until("the writes to be with the kernel", lambda: unsent(node) >= WRITERS * SIZE, 10)
+    with writes_on_the_wire(cluster, owner, lambda: unsent(node)):
+        cluster.lun_cut("n1")
     cluster.freeze("n1")
     new = take_over(cluster, place)
     cluster.lun_heal("n1")

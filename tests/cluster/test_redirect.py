@@ -85,13 +85,14 @@ def wait_delivered(cluster, waiting):
 
 
 @contextlib.contextmanager
-def frozen(relay):
+def frozen(relay, just_before=lambda: None):
     """Stops only the relay's threads. Their node stays a member, and its own key stays valid."""
     ptrace = ctypes.CDLL(None).ptrace
     ptrace.argtypes = [ctypes.c_long] * 4
     tasks = Path(f"/proc/{pid_of(relay, 'csvfs')}/task").iterdir()
     threads = [int(task.name) for task in tasks if procs.name_of(task.name) == "csvfs-relay"]
     assert len(threads) == 3  # one accepts, and two copy
+    just_before()
     try:
         for thread in threads:
             assert ptrace(PTRACE_SEIZE, thread, 0, 0) == 0 and ptrace(PTRACE_INTERRUPT, thread, 0, 0) == 0
@@ -115,7 +116,7 @@ def writes_in_a_frozen_relay(cluster, owner):
     """Pulls n1's cable, and yields a frozen relay that holds one write to each block.
 
     n1 leaves a relay after 4 s of silence. A busy machine can take longer than that to start the writes, which then
-    take the next route. The set-up is repeated in that case.
+    take the next route. So do the first writes after 250 ms without a request. The set-up is repeated in these cases.
     """
     one = cluster.node("n1")
     cluster.lun_cut("n1")
@@ -123,7 +124,7 @@ def writes_in_a_frozen_relay(cluster, owner):
         wait_redirected(cluster, one)
         owner.fsync("disk")
         relay = wait_redirected(cluster, one)
-        with frozen(relay):
+        with frozen(relay, lambda: (owner.pwrite("disk", "." * SIZE, 0), owner.fsync("disk"))):
             owner.write_behind("disk", late.texts("late"))
             cluster.wait_until("the writes to be held, or n1 to leave the relay",
                                lambda relay=relay: held_by(relay) >= late.WRITERS * SIZE
@@ -286,9 +287,8 @@ def test_old_connection_does_not_overwrite_newer_writes(cluster, owner):
 
     one.run(["nft", "-f", "-"], input=NO_NEW_CONNECTIONS)
     try:
-        cluster.lun_cut("n1")
-        owner.write_behind("disk", late.texts("late"))
-        cluster.wait_until("the writes to be held", lambda: unsent() >= late.WRITERS * SIZE, WAIT_S)
+        with late.writes_on_the_wire(cluster, owner, unsent):
+            cluster.lun_cut("n1")
         wait_redirected(cluster, one)
         assert set(owner.outcomes()) == {0}
         content = overwrite(owner)

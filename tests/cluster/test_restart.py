@@ -261,8 +261,9 @@ def test_discard_in_flight_never_lands(cluster, n1, place, trio):
     trio[0].call("unlink", f"{place}/file")
     wait_held(cluster, n1)
     port, = unsent()
+    unmap = "@th,512,8 0x42"  # the command's first byte, behind 32 of TCP and 32 of iSCSI
     n1.run(["nft", "add table inet csv-late; add chain inet csv-late out { type filter hook output priority 0; }; "
-                   f"add rule inet csv-late out tcp sport {port} drop"])
+                   f"add rule inet csv-late out tcp sport {port} {unmap} drop"])
     try:
         let_go(n1)
         cluster.wait_until("the UNMAP to be sent", lambda: unsent(port)[port] > 48, 10, every=0.01)

@@ -5,6 +5,7 @@ tgt answers a LUN reset only when it has sent those answers, or has closed the c
 """
 import contextlib
 import subprocess
+import time
 
 import pytest
 
@@ -56,10 +57,23 @@ def requests_held(cluster, guest, sender):
     def unread():
         return queued(cluster.target, "dst", sender.address("stor"))[0]
 
-    cluster.target.freeze()
-    try:
+    def write_is_held():
+        """A node that was idle confirms its LUN first, and that would keep the write from being sent."""
+        guest.pwrite("disk", "old".ljust(BLOCK), 0)
+        guest.fsync("disk")
+        cluster.target.freeze()
         guest.write_behind("disk", ["new".ljust(BLOCK)])
-        cluster.wait_until("the write to reach the target", lambda: unread() >= BLOCK, WAIT_S)
+        give_up = time.monotonic() + 1
+        cluster.wait_until("the write to reach the target", lambda: unread() >= BLOCK or time.monotonic() > give_up,
+                           WAIT_S)
+        if unread() >= BLOCK:
+            return True
+        cluster.target.thaw()
+        assert guest.outcomes() == [0]
+        return False
+
+    try:
+        cluster.wait_until("the target to hold the write", write_is_held, WAIT_S)
         before = unread()
         guest.reader.stdin.close()
         cluster.wait_until("the reads too", lambda: unread() >= before + HEADER * READERS // 2, WAIT_S)

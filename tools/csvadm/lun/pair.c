@@ -5,8 +5,9 @@
  *	1. The leader holds the reservation, and takes the key INVITE.
  *	2. The follower writes without a key, which must fail.  It registers, reserves and writes, and takes the key
  *READY.
- *	3. The leader writes, and fences that key.
- *	4. The follower writes, which must fail, and takes the key DONE.  The leader removes that too.
+ *	3. The leader writes, fences that key, and takes the key FENCED.
+ *	4. The follower writes, which must fail, and takes the key DONE.
+ *	5. The leader takes the key BYE, and the follower unregisters.
  *
  * A key has KEY_PREFIX, a byte for the step, a byte for the follower's results, and the leader's random number.  Every
  * write has the content that is there already.
@@ -24,7 +25,7 @@
 #define RESULT_BITS 0xff00000000ull
 #define NUMBER_BITS 0xffffffffull
 
-enum step { INVITE = 0xa1, READY, DONE };
+enum step { INVITE = 0xa1, READY, FENCED, DONE, BYE };
 enum result { REFUSED_WITHOUT_KEY = 1, WROTE_WITH_KEY = 2, REFUSED_AFTER_FENCE = 4 };
 
 static uint64_t key_of(enum step step, unsigned results, uint64_t number)
@@ -94,8 +95,10 @@ enum csv_err csv_probe_lead(struct probe *p)
 	TRY(await_key(p, key_of(READY, 0, number), ~RESULT_BITS, &key));
 	wrote = csv_probe_write(p, &p->own) == CSV_SCSI_GOOD;
 	TRY(dev->ops->pr_preempt(dev, p->own.key, key, TYPE, NULL));
+	TRY(take_key(&p->own, key_of(FENCED, 0, number)));
 	TRY(await_key(p, key_of(DONE, 0, number), ~RESULT_BITS, &key));
-	TRY(dev->ops->pr_preempt(dev, p->own.key, key, TYPE, NULL));
+	TRY(take_key(&p->own, key_of(BYE, 0, number)));
+	TRY(await_key(p, key, UINT64_MAX, NULL));
 	note_results(p->r, key, wrote && csv_probe_write(p, &p->own) == CSV_SCSI_GOOD);
 	return CSV_OK;
 }
@@ -104,16 +107,17 @@ static enum csv_err follow(struct probe *p, uint64_t number)
 {
 	struct way *w = &p->own;
 	unsigned results = csv_probe_write(p, w) == CSV_SCSI_CONFLICT ? REFUSED_WITHOUT_KEY : 0;
+	uint64_t key;
 
 	TRY(take_key(w, w->key));
 	if (csv_pr_reserve(&w->port, w->key, TYPE) == CSV_OK && csv_probe_write(p, w) == CSV_SCSI_GOOD)
 		results |= WROTE_WITH_KEY;
 	TRY(take_key(w, key_of(READY, results, number)));
-	TRY(await_key(p, w->key, UINT64_MAX, NULL));
+	TRY(await_key(p, key_of(FENCED, 0, number), UINT64_MAX, &key));
 	if (csv_probe_write(p, w) == CSV_SCSI_CONFLICT)
 		results |= REFUSED_AFTER_FENCE;
 	TRY(take_key(w, key_of(DONE, results, number)));
-	TRY(await_key(p, w->key, UINT64_MAX, NULL));
+	TRY(await_key(p, key_of(BYE, 0, number), UINT64_MAX, &key));
 	note_results(p->r, w->key, true);
 	return CSV_OK;
 }
@@ -121,12 +125,11 @@ static enum csv_err follow(struct probe *p, uint64_t number)
 enum csv_err csv_probe_follow(struct probe *p)
 {
 	uint64_t invitation;
-	enum csv_err err;
+	enum csv_err err, left;
 
 	TRY(await_key(p, key_of(INVITE, 0, 0), STEP_BITS | RESULT_BITS, &invitation));
 	TRY(csv_probe_read(p));
 	err = follow(p, invitation);
-	if (err != CSV_OK)
-		csv_pr_register(&p->own.port, 0);
-	return err;
+	left = csv_pr_register(&p->own.port, 0);
+	return err != CSV_OK ? err : left;
 }
