@@ -425,13 +425,15 @@ void csv_iscsi_confirm(struct iscsi_dev *d)
 		return;
 	d->gate = gate;
 	d->answered_ms = csv_mono_ms();
-	if ((err == CSV_OK && keys) || d->check)
+	if (err == CSV_UNREACH)
+		csv_iscsi_note_not_ready(d, &(uint64_t){ 0 }, "not ready");
+	if ((err == CSV_OK && keys) || err == CSV_UNREACH || d->check)
 		return;
 	d->check = true;
 	snprintf(d->reason, sizeof(d->reason), "%s",
 		 err == CSV_IDENTITY ? CSV_OTHER_LUN
 		 : err == CSV_OK     ? "this host's reservation key is gone"
-				     : "the LUN is not accessible");
+				     : "the LUN cannot be identified");
 }
 
 /* The session stands, but a conflict or a unit attention says that our registration may not. */

@@ -103,9 +103,18 @@ static bool serves(const char *pid, const char *dir)
 	       ours.st_ino == theirs.st_ino && csv_process_has_argument(pid, dir);
 }
 
-/* The csvfs that serves the directory; 0 if none is found. */
-static pid_t pid_of_mount(const char *dir)
+/*
+ * The csvfs that serves the directory; 0 if none is found.  The mount's file comes first, because a process that has
+ * just started that csvfs, or has been started by it, can look the same.
+ */
+static pid_t pid_of_mount(const struct csv_call *c, const char *dir)
 {
+	struct csv_mountfile f;
+	char name[16];
+
+	if (csv_mountfile_read(c->run_dir, dir, &f) == CSV_OK && snprintf(name, sizeof(name), "%d", (int)f.pid) &&
+	    serves(name, dir))
+		return f.pid;
 	csv_dir_each(p, "/proc")
 		if (p.pid && serves(p.name, dir))
 			return p.pid;
@@ -184,7 +193,7 @@ static enum csv_err umount_and_wait(struct csv_call *c, const char *name, int fl
 	err = locate(c, &p);
 	if (err)
 		return err;
-	pid = p.dead ? 0 : pid_of_mount(p.dir);
+	pid = p.dead ? 0 : pid_of_mount(c, p.dir);
 	if (pid) {
 		pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
 		ear = csv_farewell_listen(pid);
