@@ -90,3 +90,17 @@ void csv_lun_record_remove(const char *dir)
 
 	csv_mountfile_remove(csv_state_path("", state), dir);
 }
+
+static void remove_if_of(void *lun, const struct csv_mountfile *f)
+{
+	if (csv_lun_same(f->lun, lun))
+		csv_lun_record_remove(f->dir);
+}
+
+void csv_lun_record_forget(const char *lun)
+{
+	char state[CSV_STATE_PATH_MAX], name[PATH_MAX];
+
+	snprintf(name, sizeof(name), "%s", lun);
+	csv_mountfile_each(csv_state_path("", state), remove_if_of, name);
+}

@@ -19,5 +19,7 @@ bool csv_lun_record_read(struct csv_mountfile *f);
 /* Stores `dir`, `lun`, `volume`, `uuid` and `lun_id` durably. */
 enum csv_err csv_lun_record_write(struct csv_mountfile *f);
 void csv_lun_record_remove(const char *dir);
+/* Removes the records of all lines for a LUN whose volume this node has just replaced. */
+void csv_lun_record_forget(const char *lun);
 
 #endif

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/bdev/bdev_keep.h"
+#include "lib/host/lun_record.h"
 #include "lib/text/size.h"
 #include "tools/csvadm/cmd/lun.h"
 #include "tools/csvadm/volume/claim.h"
@@ -161,6 +162,7 @@ enum csv_err csv_cmd_format(struct csv_call *c)
 	csv_bdev_close(dev);
 	if (err)
 		return err;
+	csv_lun_record_forget(w.lun);
 	if (!checked)
 		csv_warning(c, "the LUN had reservation keys, so it was not tested; run csvadm lun check now");
 	if (*older)

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fs/meta/renew.h"
+#include "lib/host/lun_record.h"
 #include "tools/csvadm/volume/claim.h"
 #include "tools/csvadm/volume/onvolume.h"
 #include "tools/csvadm/volume/volumes.h"
@@ -16,6 +17,7 @@ static enum csv_err renew(struct csv_call *c, struct csv_bdev *dev, struct csv_s
 
 	if (err)
 		return csv_fail(&c->why, err, csv_err_mend(err), "the volume keeps its UUID: %s", csv_err_text(err));
+	csv_lun_record_forget(c->argv[1]);
 	c->result = json_object();
 	csv_out_str(c->result, "volume", sb->name);
 	csv_out_uuid(c->result, "uuid", sb->volume_uuid);
