@@ -211,8 +211,9 @@ soak-short:
 
 # Writers on the lab's machines, with open-iscsi and dm-multipath, under pairs of faults.
 lab-soak: setup-lab
-	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
-	@tests/lab/soak --target '$(or $(CSV_TARGET),lio)' $(if $(DURATION),--seconds '$(DURATION)') $(if $(SEED),--seed '$(SEED)')
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(TARGET_LIBS)
+	@tests/lab/soak --target '$(or $(CSV_TARGET),lio)' $(if $(DURATION),--seconds '$(DURATION)') $(if $(SEED),--seed '$(SEED)') \
+		$(if $(filter-out 0,$(TAS)),--tas)
 
 lab-soak-short:
 	@$(MAKE) --no-print-directory lab-soak DURATION=300 SEED=$(or $(SEED),1)
@@ -393,7 +394,7 @@ help::
 	@echo "make lab          tests on three virtual machines with Debian's kernel: DLM, open-iscsi, reservations"
 	@echo "make lab-safety   only those of them that guard a safety rule"
 	@echo "make lab-demo     a VM inside those machines moves between them, and one of them dies"
-	@echo "make lab-soak     pairs of faults on those machines, with dm-multipath: DURATION=3600 (seconds) SEED=n TARGET=lio|tgt"
+	@echo "make lab-soak     pairs of faults on those machines, with dm-multipath: DURATION=3600 (seconds) SEED=n TARGET=lio|tgt TAS=0|1"
 	@echo "make lab-install  machines with systemd follow the install guide: RELEASE=bookworm|trixie LOCK=cpg|dlm"
 	@echo "make lab-maintenance  on such machines, each package is restarted and installed again while guests write"
 	@echo "make lab-bench    csvfs, the last release, GFS2 and OCFS2 side by side on those machines"

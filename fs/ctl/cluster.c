@@ -272,6 +272,13 @@ static unsigned find_relay(void *arg, unsigned index, struct csv_relay *relay)
 	return csv_redirect_relay(m->redirect, index, relay);
 }
 
+static bool give_notice(void *arg, bool send)
+{
+	const struct csv_mount *m = arg;
+
+	return csv_redirect_notice(m->redirect, send);
+}
+
 static void note_through(void *arg, const char *node)
 {
 	csv_health_through(arg, node);
@@ -322,6 +329,7 @@ void csv_mount_guard(struct csv_mount *m, uint64_t key)
 		.is_out = is_out,
 		.answers = note_answers,
 		.relay = find_relay,
+		.notice = give_notice,
 		.through = note_through,
 		.check_rollback = check_rollback,
 	};

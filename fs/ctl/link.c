@@ -183,6 +183,11 @@ static void on_record(void *arg, const struct csv_msg *msg)
 	case CSV_MSG_PATH:
 		csv_redirect_record(l->m->redirect, msg);
 		break;
+	case CSV_MSG_RESET_NOTICE:
+		if (l->m->dev->ops->hear_notice)
+			l->m->dev->ops->hear_notice(l->m->dev);
+		csv_info("node %.63s is about to reset the LUN", msg->path.node);
+		break;
 	case CSV_MSG_SHUTDOWN:
 		csv_session_stop(l->m);
 		break;
@@ -229,7 +234,8 @@ static bool is_status(unsigned type)
 static bool goes_on(unsigned type)
 {
 	return !is_status(type) && type != CSV_MSG_HANDLE && type != CSV_MSG_HANDLE_GONE && type != CSV_MSG_IN_USE &&
-	       type != CSV_MSG_PING && type != CSV_MSG_HEARTBEAT && type != CSV_MSG_PATH;
+	       type != CSV_MSG_PING && type != CSV_MSG_HEARTBEAT && type != CSV_MSG_PATH &&
+	       type != CSV_MSG_RESET_NOTICE;
 }
 
 enum csv_err csv_link_send(struct csv_link *l, const struct csv_msg *msg)

@@ -137,6 +137,25 @@ void csv_redirect_record(struct csv_redirect *r, const struct csv_msg *msg)
 void csv_redirect_lost(struct csv_redirect *r)
 {
 	r->coming.n = 0;
+	pthread_mutex_lock(&r->lock);
+	for (unsigned i = 0; i < r->all.n; i++)
+		r->all.path[i].wants_notice = 0; /* the next csvlockd may be of a release that knows none */
+	pthread_mutex_unlock(&r->lock);
+}
+
+bool csv_redirect_notice(struct csv_redirect *r, bool send)
+{
+	bool wanted = false;
+
+	if (!r)
+		return false;
+	pthread_mutex_lock(&r->lock);
+	for (unsigned i = 0; i < r->all.n; i++)
+		wanted |= r->all.path[i].wants_notice && r->all.path[i].nodeid != r->l->m->nodeid;
+	if (wanted && send)
+		wanted = csv_link_send(r->l, &(struct csv_msg){ .type = CSV_MSG_RESET_NOTICE }) == CSV_OK;
+	pthread_mutex_unlock(&r->lock);
+	return wanted;
 }
 
 /* Nodes start at different places in the list, so that they do not all choose the same relay. */
@@ -205,6 +224,7 @@ void csv_redirect_announce(struct csv_redirect *r)
 {
 	pthread_mutex_lock(&r->lock);
 	r->announced = true;
+	r->own.wants_notice = r->l->m->dev->ops->hear_notice != NULL;
 	send_own(r);
 	pthread_mutex_unlock(&r->lock);
 }

@@ -18,6 +18,8 @@ void csv_redirect_record(struct csv_redirect *r, const struct csv_msg *msg);
 void csv_redirect_lost(struct csv_redirect *r);
 /* As csv_bdev_guard.relay. */
 unsigned csv_redirect_relay(struct csv_redirect *r, unsigned index, struct csv_relay *relay);
+/* As csv_bdev_guard.notice.  Accepts NULL. */
+bool csv_redirect_notice(struct csv_redirect *r, bool send);
 /* Whether any other mount of the volume reaches the LUN, as far as this node knows. */
 bool csv_redirect_others_have_path(struct csv_redirect *r);
 /* Whether another node of the volume has lost its own path, and so may depend on this relay: *user.  Accepts NULL. */

@@ -105,7 +105,8 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(102, WAIT_ITEM, "L -> A: wait.*") \
 	X(103, REDIRECT_ITEM, "L -> A: path.uuid and path.node of another node's mount that is redirected") \
 	X(104, OUTAGE, "A -> L: volume.uuid, .slot: DONE if no other mount of the volume reaches the LUN, else ERROR") \
-	X(105, SUCCESSOR, "A -> L: volume.uuid, .slot, .incarnation: a successor is taking that mount over; DONE")
+	X(105, SUCCESSOR, "A -> L: volume.uuid, .slot, .incarnation: a successor is taking that mount over; DONE") \
+	X(106, RESET_NOTICE, "F -> L -> F: path.node is about to reset the LUN; only if a mount's path.wants_notice is set")
 
 enum csv_msg_type {
 #define CSV_MSG_ENUM(n, name, text) CSV_MSG_##name = n,
@@ -414,7 +415,7 @@ struct csv_msg_path {
 	uint32_t nodeid;            /* L -> F */
 	uint32_t state;             /* enum csv_route */
 	uint32_t port;              /* of the relay; 0: there is none */
-	uint32_t reserved;
+	uint32_t wants_notice;      /* 1: of other mounts' LUN resets (lib/bdev/reset_notice.h) */
 	uint8_t secret[32];
 	char address[64];           /* the node's migration address; empty: it takes no part in redirected I/O */
 	char node[64];              /* L -> F */

@@ -120,6 +120,8 @@ struct csv_bdev_guard {
 	void (*answers)(void *arg, bool yes);
 	/* Optional.  Returns the number of relays, and copies the one with this index, modulo that, unless `relay` is NULL. */
 	unsigned (*relay)(void *arg, unsigned index, struct csv_relay *relay);
+	/* Optional.  Whether another mount wants notice of a LUN reset (reset_notice.h).  With `send`, it gets one. */
+	bool (*notice)(void *arg, bool send);
 	/* Optional.  Names the relay's node, just before the state becomes REDIRECTED. */
 	void (*through)(void *arg, const char *node);
 	/*
@@ -180,6 +182,8 @@ struct csv_bdev_ops {
 	void (*end_session)(struct csv_bdev *dev, uint64_t isid);
 	/* Optional.  Opens one more session to the LUN, for a test of the target.  NOTSUP: the LUN is not on iSCSI. */
 	enum csv_err (*open_session)(struct csv_bdev *dev, enum csv_session_of whose, struct csv_bdev **session);
+	/* Another host is about to reset the LUN.  It never blocks.  NULL: the device needs no notice. */
+	void (*hear_notice)(struct csv_bdev *dev);
 	void (*close)(struct csv_bdev *dev); /* waits for requests in flight */
 };
 

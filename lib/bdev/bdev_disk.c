@@ -177,11 +177,19 @@ static void port_rest(struct csv_scsi_port *port, unsigned ms)
 	poll(NULL, 0, (int)ms);
 }
 
+static void give_notice(struct csv_scsi_port *port)
+{
+	struct disk_dev *d = port->owner;
+
+	csv_notice_give(&d->guard, port);
+}
+
 void csv_disk_port_init(struct disk_dev *d, struct csv_scsi_port *port)
 {
 	port->owner = d;
 	port->event = note_event;
 	port->rest = port_rest;
+	port->give_notice = give_notice;
 }
 
 /* ---- reservations --------------------------------------------------------------------------------- */
@@ -394,6 +402,11 @@ static void disk_take_over(struct csv_bdev *dev)
 	pthread_mutex_unlock(&d->pr_lock);
 }
 
+static void disk_hear_notice(struct csv_bdev *dev)
+{
+	csv_notice_hear(&((struct disk_dev *)dev)->guard);
+}
+
 /* ---- open and close -------------------------------------------------------------------------------- */
 
 static void destroy(struct disk_dev *d)
@@ -446,6 +459,7 @@ static const struct csv_bdev_ops disk_ops = {
 	.claim_session = csv_disk_claim_session,
 	.end_session = csv_disk_end_session,
 	.open_session = csv_disk_open_session,
+	.hear_notice = disk_hear_notice,
 	.close = disk_close,
 };
 

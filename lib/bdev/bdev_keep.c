@@ -63,6 +63,11 @@ static enum csv_err keep_open_session(struct csv_bdev *dev, enum csv_session_of 
 	return below_of(dev)->ops->open_session(below_of(dev), whose, session);
 }
 
+static void keep_hear_notice(struct csv_bdev *dev)
+{
+	below_of(dev)->ops->hear_notice(below_of(dev));
+}
+
 static enum csv_err keep_capacity(struct csv_bdev *dev, uint64_t *size)
 {
 	enum csv_err err = csv_bdev_look_size(below_of(dev));
@@ -110,6 +115,7 @@ static struct csv_bdev_ops ops_over(const struct csv_bdev_ops *below)
 		.claim_session = below->claim_session ? keep_claim_session : NULL,
 		.end_session = below->end_session ? keep_end_session : NULL,
 		.open_session = below->open_session ? keep_open_session : NULL,
+		.hear_notice = below->hear_notice ? keep_hear_notice : NULL,
 		.close = keep_close,
 	};
 }

@@ -598,6 +598,7 @@ static void confirm_lun(struct disk_dev *d, uint64_t key)
 	bool lost = false;
 	enum csv_err err;
 
+	csv_notice_await(&d->guard);
 	pthread_mutex_lock(&d->pr_lock);
 	note_looks(d, true);
 	err = csv_disk_check_identity(d, false);

@@ -29,6 +29,7 @@
 #include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/disk_survey.h"
 #include "lib/bdev/guard.h"
+#include "lib/bdev/reset_notice.h"
 #include "lib/bdev/trail.h"
 #include "lib/scsi/scsi.h"
 
@@ -119,7 +120,7 @@ struct disk_dev {
 	unsigned verifying;         /* taken off `flushed` */
 	unsigned shut;              /* the gate is shut while this is not 0, or `check` is set */
 	bool check;                 /* the way back is to be gone before anything is sent */
-	bool confirm;               /* so it is until the thread has confirmed the LUN (F9) */
+	bool confirm;               /* so it is until the thread has confirmed the LUN (F9), after any notice (F10) */
 	uint64_t answered_ms;       /* when the LUN last answered a request, or was confirmed */
 	bool conflicted;            /* by a reservation conflict */
 	bool unknown_writes;        /* a write has failed with its path: its fate is unknown */

@@ -183,6 +183,15 @@ static void send(struct disk_dev *d, struct disk_req *req)
 	pthread_mutex_lock(&d->lock);
 }
 
+/* Lock held.  A session through a relay recovers its own commands after a reset. */
+static bool needs_confirmation(const struct disk_dev *d)
+{
+	if (!d->guard.has_owner)
+		return false;
+	return (!d->ninflight && csv_mono_ms() - d->answered_ms >= CSV_GUARD_IDLE_MS) ||
+	       (!d->route.relay && csv_notice_left(&d->guard));
+}
+
 void csv_disk_submit(struct csv_bdev *dev, struct csv_io *io)
 {
 	struct disk_dev *d = (struct disk_dev *)dev;
@@ -208,7 +217,7 @@ void csv_disk_submit(struct csv_bdev *dev, struct csv_io *io)
 		csv_disk_finish(req, err);
 		return;
 	}
-	if (d->guard.has_owner && !d->ninflight && csv_mono_ms() - d->answered_ms >= CSV_GUARD_IDLE_MS) {
+	if (needs_confirmation(d)) {
 		d->confirm = true;
 		pthread_cond_broadcast(&d->changed);
 	}

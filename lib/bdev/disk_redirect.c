@@ -262,7 +262,7 @@ static uint64_t ping(struct disk_dev *d, unsigned every_ms)
 
 	if (since)
 		return csv_mono_ms() - since;
-	if (csv_mono_ms() < r->next_ping_ms)
+	if (csv_mono_ms() < r->next_ping_ms || csv_notice_left(&d->guard))
 		return 0;
 	r->next_ping_ms = csv_mono_ms() + every_ms;
 	r->ping_vec = (struct iovec){ aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE), CSV_BLOCK_SIZE };

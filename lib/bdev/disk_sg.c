@@ -104,9 +104,10 @@ static struct sg_path *path_of(struct csv_scsi_port *port)
 
 static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd *cmd)
 {
-	enum csv_err err = sg_command(path_of(port)->fd, cmd);
+	const struct disk_dev *d = port->owner;
 
-	return err == CSV_OK ? err : CSV_UNREACH;
+	csv_notice_await(&d->guard);
+	return sg_command(path_of(port)->fd, cmd) == CSV_OK ? CSV_OK : CSV_UNREACH;
 }
 
 /* The unit attention that we have caused ourselves says nothing new: taken here, it does not count (J4). */
@@ -338,6 +339,7 @@ static void look(struct disk_dev *d)
 	/* The one path of a plain disk stays what it is. */
 	if (l->multipath || !l->n) {
 		drop_paths(l);
+		csv_notice_await(&d->guard);
 		add_paths(l);
 	}
 	d->npaths = l->n;

@@ -80,6 +80,9 @@ struct csv_guard {
 	uint64_t ticked_ms;          /* when the owner last heard that the path is still paused */
 	uint64_t outage_seen_ms;     /* when it was last known that no node can use the LUN; 0: never */
 	uint64_t writes_end_ms;      /* until when a lost session's writes may still land */
+	/* reset_notice.c, without a lock: */
+	uint64_t notice_ms;          /* when this host last gave notice; 0: never */
+	_Atomic uint64_t notice_ends_ms; /* of the last one that it has heard */
 	/* `callbacks` covers these two: */
 	struct csv_bdev_trail *trail; /* NULL: not a mount's device */
 	bool uses_trail;             /* a successor knows only its predecessor's relays, until its owner has some */

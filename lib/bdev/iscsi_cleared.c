@@ -19,13 +19,10 @@
 #define GRACE_MS 200	   /* for the answers of commands that have survived */
 #define LONG_GRACE_MS 5000 /* the same, if all commands should get one */
 
-/*
- * tgt does not set TAS, and answers all commands nevertheless.  It also forgets a reset that waits for a command, if
- * that is aborted meanwhile.  It can be renamed, but is the only known target that refuses APTPL.
- */
+/* tgt forgets a reset that waits for a command, if that is aborted meanwhile. */
 static bool drops_commands(const struct iscsi_dev *d)
 {
-	return !d->answers_aborted && !d->port.tgtd && !d->port.no_aptpl;
+	return !d->answers_aborted && !csv_scsi_is_like_tgtd(&d->port);
 }
 
 /* The task that has waited longest, with *sent_ms.  NULL: there is none. */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "lib/bdev/iscsi_impl.h"
+#include "lib/bdev/reset_notice.h"
 #include "lib/scsi/pr.h"
 
 static struct iscsi_dev *dev_of(struct csv_scsi_port *port)
@@ -55,6 +56,11 @@ static void port_event(struct csv_scsi_port *port, const struct csv_scsi_rule *r
 static void port_rest(struct csv_scsi_port *port, unsigned ms)
 {
 	csv_iscsi_rest(dev_of(port), ms);
+}
+
+static void port_give_notice(struct csv_scsi_port *port)
+{
+	csv_notice_give(&dev_of(port)->guard, port);
 }
 
 static enum csv_err port_hold_io(struct csv_scsi_port *port)
@@ -113,6 +119,7 @@ void csv_iscsi_port_init(struct iscsi_dev *d)
 		.event = port_event,
 		.rest = port_rest,
 		.reset = port_reset,
+		.give_notice = port_give_notice,
 		.hold_io = port_hold_io,
 		.transport_id = port_transport_id,
 		.owner = d,

@@ -28,7 +28,7 @@ int csv_mode_bit(const uint8_t *data, size_t len, enum csv_mode_bit bit)
 	return CSV_MODE_NO_PAGE;
 }
 
-int csv_lu_mode_bit(struct csv_bdev *dev, enum csv_mode_bit bit)
+int csv_port_mode_bit(struct csv_scsi_port *port, enum csv_mode_bit bit)
 {
 	uint8_t data[192] = { 0 };
 	struct csv_scsi_cmd cmd = {
@@ -38,15 +38,20 @@ int csv_lu_mode_bit(struct csv_bdev *dev, enum csv_mode_bit bit)
 		.len = sizeof(data),
 	};
 
-	if (!dev->ops->scsi)
-		return CSV_MODE_NO_PAGE;
-	if (dev->ops->scsi(dev, &cmd) != CSV_OK)
+	if (csv_scsi_run(port, &cmd) == CSV_SCSI_LOST)
 		return CSV_MODE_UNKNOWN;
 	if (cmd.status == CSV_SAM_GOOD)
 		return csv_mode_bit(data, cmd.moved, bit);
 	if (cmd.status == CSV_SAM_CHECK_CONDITION && cmd.key == CSV_SENSE_ILLEGAL_REQUEST)
 		return CSV_MODE_NO_PAGE;
 	return CSV_MODE_UNKNOWN;
+}
+
+int csv_lu_mode_bit(struct csv_bdev *dev, enum csv_mode_bit bit)
+{
+	struct csv_scsi_port port = csv_scsi_port_of(dev);
+
+	return dev->ops->scsi ? csv_port_mode_bit(&port, bit) : CSV_MODE_NO_PAGE;
 }
 
 enum csv_cache_mode csv_lu_cache_mode(struct csv_bdev *dev)

@@ -8,6 +8,7 @@
 
 #include "csv/proto.h"
 #include "lib/bdev/bdev.h"
+#include "lib/scsi/scsi.h"
 
 /*
  * From page 83h as read, `len` bytes of it: the first designator of the logical unit itself in the order NAA, EUI-64,
@@ -30,6 +31,7 @@ enum csv_mode_bit { CSV_MODE_WCE, CSV_MODE_TAS };
 int csv_mode_bit(const uint8_t *data, size_t len, enum csv_mode_bit bit);
 /* Asks the device for it, and waits. */
 int csv_lu_mode_bit(struct csv_bdev *dev, enum csv_mode_bit bit);
+int csv_port_mode_bit(struct csv_scsi_port *port, enum csv_mode_bit bit);
 
 /* Asks the device, waits, and records the answer in dev->cache_mode. */
 enum csv_cache_mode csv_lu_cache_mode(struct csv_bdev *dev);

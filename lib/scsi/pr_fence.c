@@ -55,12 +55,26 @@ static enum csv_scsi_answer preempt(const struct fence *f, uint64_t victim)
 	return csv_pr_out(f->port, CSV_PR_PREEMPT, f->type, f->key, victim, false);
 }
 
+static void give_notice(struct csv_scsi_port *port)
+{
+	if (port->give_notice)
+		port->give_notice(port);
+}
+
+static enum csv_err reset(struct csv_scsi_port *port)
+{
+	give_notice(port);
+	return port->reset(port);
+}
+
 static enum csv_scsi_answer preempt_and_abort(const struct fence *f)
 {
 	enum csv_scsi_answer r = CSV_SCSI_REFUSED;
 
-	if (!f->port->no_abort)
+	if (!f->port->no_abort) {
+		give_notice(f->port);
 		r = csv_pr_out(f->port, CSV_PR_PREEMPT_AND_ABORT, f->type, f->key, f->victim, false);
+	}
 	f->port->no_abort = r == CSV_SCSI_REFUSED;
 	return r;
 }
@@ -145,7 +159,7 @@ enum csv_err csv_pr_fence(struct csv_scsi_port *port, uint64_t key, uint64_t vic
 		if (err != CSV_OK || !l.has_own)
 			return err == CSV_OK ? CSV_CONFLICT : err;
 		if (!l.left) {
-			err = port->reset(port);
+			err = reset(port);
 			/* A target that has the standard's abort and no reset is left to the caller's wait. */
 			return err == CSV_NOTSUP && !port->no_abort ? CSV_OK : err;
 		}
@@ -170,6 +184,8 @@ static enum csv_err preempt_under_spare(struct csv_scsi_port *port, uint64_t key
 	enum csv_err err = csv_pr_find_spare(port, key, &index);
 
 	f.key = csv_pr_spare_key(key, index);
+	if (abort)
+		give_notice(port); /* now, so that the spare key stands only for a moment */
 	if (err == CSV_OK)
 		err = csv_pr_change_key(port, key, f.key);
 	if (err != CSV_OK)
@@ -227,7 +243,7 @@ bool csv_pr_tgtd_restarted(struct csv_scsi_port *port, uint64_t key)
 /* A target must end a session's commands before it grants the login that replaces it (RFC 7143 6.3.5).  Not all do. */
 enum csv_err csv_pr_end_commands(struct csv_scsi_port *port)
 {
-	enum csv_err err = port->reset(port);
+	enum csv_err err = reset(port);
 
 	return err == CSV_NOTSUP ? CSV_OK : err;
 }

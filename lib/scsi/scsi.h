@@ -71,6 +71,8 @@ struct csv_scsi_port {
 	 * NOTSUP: refused.
 	 */
 	enum csv_err (*reset)(struct csv_scsi_port *port);
+	/* Optional.  Called before each command that may end other hosts' commands (F10). */
+	void (*give_notice)(struct csv_scsi_port *port);
 	/* Optional.  Ends our own commands, and sends no more I/O until the fence has returned. */
 	enum csv_err (*hold_io)(struct csv_scsi_port *port);
 	/* tgtd's TransportID of this initiator port, at most CSV_TRANSPORT_ID_MAX bytes; 0: not known. */
@@ -83,6 +85,12 @@ struct csv_scsi_port {
 	bool maker_freed;            /* the reservation was found in need of csv_pr_tgtd_repair() */
 	enum csv_pr_type held;       /* what was reserved last through this port, to be made again (F1) */
 };
+
+/* tgt can be renamed, but is the only known target that refuses APTPL.  It answers all commands, without TAS. */
+static inline bool csv_scsi_is_like_tgtd(const struct csv_scsi_port *port)
+{
+	return port->tgtd || port->no_aptpl;
+}
 
 /* A port that sends its commands through another block device. */
 struct csv_lent_port {

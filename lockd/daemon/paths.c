@@ -15,8 +15,9 @@ struct wire {
 	uint8_t secret[32];
 	csv_le32 state, port;
 	char address[64];
+	csv_le32 wants_notice; /* not before release 0.4.0 */
 };
-static_assert(sizeof(struct wire) == 120, "120 bytes on the wire");
+static_assert(sizeof(struct wire) == 124, "124 bytes on the wire");
 
 /* One of this node's mounts.  It outlives its csvfs until the group has been told. */
 struct own {
@@ -149,11 +150,11 @@ void csv_paths_take(struct csv_daemon *d, uint32_t nodeid, const void *body, siz
 {
 	struct csv_known_path *k;
 	uint32_t state;
-	struct wire w;
+	struct wire w = { 0 };
 
-	if (len < sizeof(w) || !d->machine)
+	if (len < offsetof(struct wire, wants_notice) || !d->machine)
 		return;
-	memcpy(&w, body, sizeof(w));
+	memcpy(&w, body, len < sizeof(w) ? len : sizeof(w));
 	state = csv_le32_get(w.state);
 	k = find_or_add(w.uuid, nodeid);
 	if (state == CSV_ROUTE_NONE) {
@@ -164,10 +165,26 @@ void csv_paths_take(struct csv_daemon *d, uint32_t nodeid, const void *body, siz
 		k->since_ms = csv_mono_ms();
 	k->path.state = state;
 	k->path.port = csv_le32_get(w.port);
+	k->path.wants_notice = csv_le32_get(w.wants_notice);
 	memcpy(k->path.secret, w.secret, sizeof(w.secret));
 	snprintf(k->path.address, sizeof(k->path.address), "%.63s", w.address);
 	snprintf(k->path.node, sizeof(k->path.node), "%s", csv_machine_node_name(d->machine, nodeid));
 	send_lists(d, w.uuid);
+}
+
+void csv_paths_take_notice(struct csv_daemon *d, uint32_t nodeid, const void *uuid, size_t len)
+{
+	struct csv_msg msg = { .type = CSV_MSG_RESET_NOTICE };
+
+	if (len < sizeof(msg.path.uuid) || !d->machine || nodeid == d->conf.machine.nodeid)
+		return;
+	snprintf(msg.path.node, sizeof(msg.path.node), "%s", csv_machine_node_name(d->machine, nodeid));
+	csv_list_each(const struct own, o, &owns, link) {
+		struct csv_peer *fs = csv_peer_find(d, o->peer);
+
+		if (fs && csv_le32_get(o->wire.wants_notice) && !memcmp(o->wire.uuid, uuid, sizeof(o->wire.uuid)))
+			csv_peer_send(fs, &msg);
+	}
 }
 
 void csv_paths_left(struct csv_daemon *d, uint32_t nodeid)
@@ -222,6 +239,10 @@ bool csv_paths_record(struct csv_peer *fs, const struct csv_msg *msg)
 	const struct csv_daemon_conf *conf = &fs->daemon->conf;
 	struct own *o;
 
+	if (msg->type == CSV_MSG_RESET_NOTICE) { /* It is not repeated, because it would come too late. */
+		csv_facts_announce(CSV_FACTS_RESET_NOTICE, fs->hello.uuid, sizeof(fs->hello.uuid));
+		return true;
+	}
 	if (msg->type != CSV_MSG_PATH)
 		return false;
 	o = own_of(fs);
@@ -234,6 +255,7 @@ bool csv_paths_record(struct csv_peer *fs, const struct csv_msg *msg)
 	memcpy(o->wire.uuid, fs->hello.uuid, sizeof(o->wire.uuid));
 	memcpy(o->wire.secret, msg->path.secret, sizeof(o->wire.secret));
 	o->wire.state = csv_le32_of(msg->path.state);
+	o->wire.wants_notice = csv_le32_of(msg->path.wants_notice);
 	/* The address may have changed with a restart of csvlockd, and csvfs does not listen there yet. */
 	if (conf->redirect)
 		sscanf(conf->migration_address + (*conf->migration_address == '['), "%63[^]]", o->wire.address);
@@ -251,7 +273,7 @@ void csv_paths_restarting(struct csv_peer *fs)
 	if (!o)
 		return;
 	o->wire.state = csv_le32_of(CSV_ROUTE_RESTARTING);
-	o->wire.port = csv_le32_of(0);
+	o->wire.port = o->wire.wants_notice = csv_le32_of(0);
 	o->unsent = true;
 	csv_paths_send(fs->daemon);
 }

@@ -19,12 +19,13 @@ struct csv_known_path {
 };
 
 /* ---- paths.c ---- */
-/* PATH from a csvfs; false: another record. */
+/* PATH or RESET_NOTICE from a csvfs; false: another record. */
 bool csv_paths_record(struct csv_peer *fs, const struct csv_msg *msg);
 void csv_paths_restarting(struct csv_peer *fs); /* until its successor reports its path */
 void csv_paths_peer_gone(struct csv_peer *fs); /* it is not in d->peers any more */
 /* From the group: a message, a node that has left, and any change of its members. */
 void csv_paths_take(struct csv_daemon *d, uint32_t nodeid, const void *body, size_t len);
+void csv_paths_take_notice(struct csv_daemon *d, uint32_t nodeid, const void *uuid, size_t len);
 void csv_paths_left(struct csv_daemon *d, uint32_t nodeid);
 void csv_paths_repeat(struct csv_daemon *d);
 /* Sends what corosync has not taken yet. */

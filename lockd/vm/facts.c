@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Message: magic u32, version u8, kind u8, two bytes of zero, node u32, its askers's number u32, token u64; then, in an
- * ANSWER, the facts.  `node` is who is asked; only the one that asked takes the answer, by its token.  A PATH or a
- * VERSION has only the first three fields, and then a body for paths.c or versions.c.
+ * ANSWER, the facts.  `node` is who is asked; only the one that asked takes the answer, by its token.  The other
+ * kinds have only the first three fields, and then a body for paths.c or versions.c.
  */
 #include <corosync/cpg.h>
 #include <poll.h>
@@ -132,6 +132,8 @@ static void on_deliver(cpg_handle_t handle, const struct cpg_name *name, uint32_
 		take(&h, nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
 	else if (h.kind == CSV_FACTS_PATH)
 		csv_paths_take(d, nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
+	else if (h.kind == CSV_FACTS_RESET_NOTICE)
+		csv_paths_take_notice(d, nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
 	else if (h.kind == CSV_FACTS_VERSION)
 		csv_versions_take(nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
 }

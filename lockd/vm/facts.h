@@ -30,7 +30,13 @@ void csv_facts_request(struct csv_peer *p, const struct csv_msg *msg);
 void csv_facts_gone(struct csv_peer *p);
 
 /* The kinds of message in the group.  A csvlockd ignores those that it does not know. */
-enum csv_facts_kind { CSV_FACTS_ASK = 1, CSV_FACTS_ANSWER = 2, CSV_FACTS_PATH = 3, CSV_FACTS_VERSION = 4 };
+enum csv_facts_kind {
+	CSV_FACTS_ASK = 1,
+	CSV_FACTS_ANSWER = 2,
+	CSV_FACTS_PATH = 3,
+	CSV_FACTS_VERSION = 4,
+	CSV_FACTS_RESET_NOTICE = 5,
+};
 /* Multicasts a message of lockd/daemon/paths.c or versions.c, which share the group.  False: try again later. */
 bool csv_facts_announce(enum csv_facts_kind kind, const void *body, size_t len);
 

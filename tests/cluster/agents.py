@@ -6,6 +6,7 @@ import os
 import select
 import subprocess
 import threading
+import time
 from pathlib import Path
 
 from harness.errors import HarnessError
@@ -74,18 +75,22 @@ def holder(node):
 
 
 class Follower:
-    """A process on a node that prints a line again and again; `last` is the last one."""
+    """A process on a node that prints a line again and again; `last` is the last one, `longest_s` the longest gap."""
 
     def __init__(self, node, argv, last=None, **options):
         self.node = node
         self.last = last
         self.lines = 0
+        self.longest_s = 0.0
         self.child = node.popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, **options)
         self.thread = threading.Thread(target=self._follow, daemon=True)
         self.thread.start()
 
     def _follow(self):
+        before = None
         for line in self.child.stdout:
+            now = time.monotonic()
+            self.longest_s, before = max(self.longest_s, now - (before or now)), now
             self.last = line.strip()
             self.lines += 1
 

@@ -42,10 +42,10 @@ def pytest_collection_modifyitems(items):
 
 @pytest.fixture(scope="session" if JOINT else "module")
 def file_lab(request):
-    """A file that needs less sets LAB to its own arguments of Lab."""
+    """A file that needs another lab sets LAB to its own arguments of Lab, or of its LAB_CLASS."""
     module = None if JOINT else request.module
     options = getattr(module, "LAB", {"use_csvfs": True, "fencing": True})
-    lab = Lab(Instance.from_environment("pytest-lab").name, **options)
+    lab = getattr(module, "LAB_CLASS", Lab)(Instance.from_environment("pytest-lab").name, **options)
     lab.down()  # what a killed run may have left
     lab.up()
     failed = request.session.testsfailed

@@ -30,6 +30,7 @@ struct node {
 	uint64_t key;
 	struct csv_bdev *dev;
 	unsigned fence_wait_ms;
+	bool (*notice)(void *arg, bool send);
 	atomic_int judged, paused, online, failed, fenced;
 };
 
@@ -77,6 +78,7 @@ static inline void node_guard(struct node *n, unsigned timeout_ms)
 		.arg = n,
 		.path_timeout_ms = timeout_ms,
 		.fence_wait_ms = n->fence_wait_ms,
+		.notice = n->notice,
 	};
 
 	n->dev->ops->set_guard(n->dev, &guard);

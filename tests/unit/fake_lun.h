@@ -58,6 +58,7 @@ struct fake_lun {
 	int bad_block;               /* every access fails with CSV_IO; -1: none */
 	bool cut_in_fua;             /* the power goes between the next FUA write and its flush */
 	bool write_through;          /* MODE SENSE says so */
+	bool tas;                    /* and this */
 	bool pinged;                 /* its disks have a device number, so their watch reads while they are idle */
 	bool no_mode_page;           /* MODE SENSE says nothing */
 	bool refuses_sync;           /* SYNCHRONIZE CACHE is an unknown command */
