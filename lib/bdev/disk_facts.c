@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <linux/dm-ioctl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/sysmacros.h>
@@ -99,15 +100,50 @@ static void describe(void *data, struct disk_path_facts *path)
 	path->writes = count_writes(path->rdev);
 }
 
+static void close_counter(struct disk_counter *c)
+{
+	if (c->rdev && c->fd >= 0)
+		close(c->fd);
+	c->rdev = 0;
+}
+
+static struct disk_counter *counter_of(struct disk_kernel_map *map, dev_t rdev)
+{
+	struct disk_counter *c = &map->counter[map->opened % DISK_PATHS];
+	char path[80];
+
+	for (unsigned i = 0; i < DISK_PATHS; i++)
+		if (map->counter[i].rdev == rdev)
+			return &map->counter[i];
+	map->opened++;
+	close_counter(c);
+	snprintf(path, sizeof(path), "/sys/dev/block/%u:%u/device/ioerr_cnt", major(rdev), minor(rdev));
+	*c = (struct disk_counter){ rdev, open(path, O_RDONLY | O_CLOEXEC) };
+	return c;
+}
+
+/* The file of a deleted disk fails, and another disk may get its number. */
+static uint64_t count_errors(void *data, dev_t rdev)
+{
+	struct disk_counter *c = counter_of(data, rdev);
+	char text[24] = "";
+
+	if (pread(c->fd, text, sizeof(text) - 1, 0) <= 0)
+		close_counter(c);
+	return strtoull(text, NULL, 16);
+}
+
 struct disk_surveyor csv_kernel_map_open(struct disk_kernel_map *map, dev_t rdev, bool multipath)
 {
 	*map = (struct disk_kernel_map){ rdev, multipath,
 					 multipath ? open("/dev/mapper/control", O_RDWR | O_CLOEXEC) : -1 };
-	return (struct disk_surveyor){ list, describe, map };
+	return (struct disk_surveyor){ list, describe, count_errors, map };
 }
 
 void csv_kernel_map_close(struct disk_kernel_map *map)
 {
 	if (map->control >= 0)
 		close(map->control);
+	for (unsigned i = 0; i < DISK_PATHS; i++)
+		close_counter(&map->counter[i]);
 }

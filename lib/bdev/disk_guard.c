@@ -329,6 +329,7 @@ static bool come_back(struct disk_dev *d, uint64_t since)
 	d->conflicted = d->unknown_writes = d->path_lost = d->awaited = false;
 	csv_disk_note_settled(d);
 	d->lost_ms = 0;
+	d->confirm |= d->guard.has_owner && csv_survey_errors(&d->survey) != d->known_errors;
 	d->answered_ms = csv_mono_ms();
 	d->shut--;
 	d->way_backs++;
@@ -597,11 +598,13 @@ static void confirm_lun(struct disk_dev *d, uint64_t key)
 {
 	bool lost = false;
 	enum csv_err err;
+	uint64_t errors;
 
 	csv_notice_await(&d->guard);
 	pthread_mutex_lock(&d->pr_lock);
 	note_looks(d, true);
 	err = csv_disk_check_identity(d, false);
+	errors = csv_survey_errors(&d->survey); /* only now, because a LUN may refuse a page each time */
 	if (err == CSV_OK && key)
 		err = csv_disk_look_for_key(d, key, &lost);
 	note_looks(d, false);
@@ -611,6 +614,8 @@ static void confirm_lun(struct disk_dev *d, uint64_t key)
 	pthread_mutex_lock(&d->lock);
 	if (err != CSV_OK || lost)
 		csv_disk_want_check(d, err == CSV_IDENTITY ? CSV_OTHER_LUN : lost ? KEY_GONE : "no path to the LUN");
+	else
+		d->known_errors = errors;
 	d->answered_ms = csv_mono_ms();
 	d->confirm = false;
 	pthread_mutex_unlock(&d->lock);

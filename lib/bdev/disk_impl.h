@@ -45,6 +45,7 @@ struct disk_req {
 	uint64_t generation;        /* of the device, when it was sent (J4) */
 	uint64_t reading;           /* of the survey, when it was sent */
 	unsigned errors;
+	unsigned repeats;           /* because another LUN may have answered it (F9) */
 	unsigned losses;            /* how often it has failed with its path */
 	uint64_t lost_ms;           /* `sent_ms` of the first of those */
 	bool refused;               /* by a reservation conflict */
@@ -121,6 +122,7 @@ struct disk_dev {
 	unsigned shut;              /* the gate is shut while this is not 0, or `check` is set */
 	bool check;                 /* the way back is to be gone before anything is sent */
 	bool confirm;               /* so it is until the thread has confirmed the LUN (F9), after any notice (F10) */
+	uint64_t known_errors;      /* csv_survey_errors() when the LUN was last confirmed */
 	uint64_t answered_ms;       /* when the LUN last answered a request, or was confirmed */
 	bool conflicted;            /* by a reservation conflict */
 	bool unknown_writes;        /* a write has failed with its path: its fate is unknown */

@@ -11,6 +11,7 @@
  *			If it fails so again, on a good path, it is the request's own error
  *
  * A write that has ended well is held too, if the kernel may have repeated it after the loss of a path (disk_survey.h).
+ * So is any request after a unit attention that the kernel has taken, because another LUN may have answered it (F9).
  *
  * A flush, and a write with FUA where the disk has none, ends only after a look whether the target is still the one
  * that took the writes (J4, disk_guard.c).
@@ -115,19 +116,31 @@ static enum disk_doubt judge_write(struct disk_dev *d, const struct disk_req *re
 	return csv_survey_judge(&d->survey, req->reading, err != CSV_OK || csv_mono_ms() - req->sent_ms >= SLOW_MS);
 }
 
+/* F9.  Returns whether the request must be sent again after the confirmation.  Errors may just go on.  Lock held. */
+static bool doubts_lun(struct disk_dev *d, struct disk_req *req, uint64_t errors)
+{
+	if (errors == d->known_errors || !d->guard.has_owner || d->route.relay)
+		return false;
+	d->confirm = true;
+	pthread_cond_broadcast(&d->changed);
+	return req->repeats++ < DISK_IO_TRIES;
+}
+
 static void io_done(struct csv_io *io, enum csv_err err)
 {
 	struct disk_req *req = csv_list_entry(io, struct disk_req, io);
 	struct disk_dev *d = req->d;
 	enum disk_doubt doubt = judge_write(d, req, err);
+	uint64_t errors = csv_survey_errors(&d->survey);
 	enum csv_err dead;
-	bool later;
+	bool later, again;
 
 	pthread_mutex_lock(&d->lock);
 	if (!d->guard.key) /* a tool that is alone on the LUN, and could end no session */
 		doubt = DISK_NO_DOUBT;
 	if (doubt != DISK_NO_DOUBT)
 		csv_disk_note_doubt(d, doubt);
+	again = doubt || (err == CSV_OK && doubts_lun(d, req, errors));
 	if (err == CSV_OK)
 		d->answered_ms = csv_mono_ms();
 	if (err == CSV_OK && d->inflight.next == &req->link)
@@ -146,9 +159,9 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	req->unflushed = later && d->dev.drops_flushes && d->dev.cache_mode != CSV_CACHE_OFF && !d->rdonly;
 	later &= req->unflushed || (d->cached && d->guard.key && !(io->op == CSV_IO_WRITE && d->dev.geo.fua));
 	if (csv_guard_dead(&d->guard, &dead)) {
-		err = err != CSV_OK || later || doubt ? dead : CSV_OK;
+		err = err != CSV_OK || later || again ? dead : CSV_OK;
 		later = false;
-	} else if (err == CSV_OK && doubt) {
+	} else if (err == CSV_OK && again) {
 		csv_list_push_back(&d->held, &req->link);
 		later = true;
 	} else if (later) {

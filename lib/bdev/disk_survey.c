@@ -132,6 +132,17 @@ enum disk_doubt csv_survey_judge(struct disk_survey *s, uint64_t sent, bool thor
 	return doubt;
 }
 
+uint64_t csv_survey_errors(struct disk_survey *s)
+{
+	uint64_t sum = 0;
+
+	pthread_mutex_lock(&s->lock);
+	for (unsigned i = 0; i < s->n; i++)
+		sum += s->from.errors(s->from.data, s->path[i].facts.rdev);
+	pthread_mutex_unlock(&s->lock);
+	return sum;
+}
+
 uint32_t csv_survey_signature(struct disk_survey *s)
 {
 	uint32_t crc = 0;

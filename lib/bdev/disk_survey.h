@@ -39,6 +39,8 @@ struct disk_surveyor {
 	/* Returns the number of paths.  It must be cheap, because it runs after each write.  NULL: nothing is known. */
 	unsigned (*list)(void *data, struct disk_path_facts paths[DISK_PATHS]);
 	void (*describe)(void *data, struct disk_path_facts *path);
+	/* How many commands have not ended with GOOD on a path, or 0.  It must be cheap too: it runs after each request. */
+	uint64_t (*errors)(void *data, dev_t rdev);
 	void *data;
 };
 
@@ -69,6 +71,8 @@ bool csv_survey_update(struct disk_survey *s);
  * connection has ended unless list() shows a change.
  */
 enum disk_doubt csv_survey_judge(struct disk_survey *s, uint64_t sent, bool thorough);
+/* A number that changes with each unit attention or error on any path, also if the kernel then repeats the command (F9). */
+uint64_t csv_survey_errors(struct disk_survey *s);
 /* A number that changes with each loss, also between two processes. */
 uint32_t csv_survey_signature(struct disk_survey *s);
 
@@ -78,6 +82,11 @@ struct disk_kernel_map {
 	dev_t rdev;
 	bool multipath;
 	int control; /* device-mapper's; -1: none */
+	struct disk_counter {
+		dev_t rdev; /* 0: not used */
+		int fd;     /* of its ioerr_cnt; -1: none */
+	} counter[DISK_PATHS];
+	unsigned opened; /* so far; the oldest makes room */
 };
 
 /* *map must outlive the surveyor.  csv_kernel_map_close() frees what this opens. */

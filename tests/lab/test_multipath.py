@@ -2,17 +2,29 @@
 """Three nodes with multipathd, on LIO without TAS."""
 import contextlib
 
+import pytest
+
 from agents import Agent, Recorder
 from bed.multipath import MultipathLab
-from commands import volume
+from commands import adm, volume
 from disks import EVENT_S, Disk
 from harness import csvfs
+from harness.instance import MOUNT_POINT
 from late_write import PUT, LateWrite
 from records import RECORDS, SIZE, SLOTS
 from test_disk_volume import key
 
 LAB_CLASS = MultipathLab
 LAB = {"target": "lio", "luns": 2, "use_csvfs": True, "fencing": True}
+ONE_RESET = 2  # LIO counts the PREEMPT AND ABORT before it too
+
+
+@pytest.fixture(autouse=True)
+def paths(lab):
+    lab.wait_paths(lab.nodes)
+    yield
+    lab.target.set_delay(0)
+    lab.heal_paths()
 
 
 def notices(node):
@@ -20,8 +32,8 @@ def notices(node):
 
 
 @contextlib.contextmanager
-def busy(nodes, place):
-    """These nodes write all the time, and keep their mounts and their records."""
+def busy(lab, nodes, place):
+    """These nodes have a command in the storage most of the time, and keep their mounts and their records."""
     lives, heard = [volume(node)["incarnation"] for node in nodes], [notices(node) for node in nodes]
     with contextlib.ExitStack() as stack:
         recorders = []
@@ -29,7 +41,9 @@ def busy(nodes, place):
             node.run(["fallocate", "-l", SIZE * SLOTS, f"{place}/{node.name}.img"])
             recorders.append(stack.enter_context(Recorder(node, "image", f"{place}/{node.name}.img")))
             recorders[-1].wait_more(RECORDS, EVENT_S)
+        lab.target.set_delay(0.1)
         yield
+        lab.target.set_delay(0)
         for recorder in recorders:
             recorder.wait_more(RECORDS, EVENT_S)
         print("longest pauses:", [round(recorder.longest_s, 1) for recorder in recorders])
@@ -44,41 +58,10 @@ def busy(nodes, place):
 def test_lost_path_costs_one_reset(lab, place):
     one, two, three = lab.nodes
     late, resets = LateWrite(lab, one, f"{place}/late"), lab.target.resets()
-    with busy([two, three], place):
+    with busy(lab, [two, three], place):
         assert late.strike(lambda: lab.cut_writing_path(one, reset=True), two, lambda: False)
         late.verify(two)
-    assert lab.target.resets() == resets + 1
-    lab.heal_paths()
-    lab.wait_paths(lab.nodes)
-
-
-def test_writes_wait_for_the_right_lun(lab, place):
-    """The array gives the volume's number to another LUN while the sessions stay up."""
-    one, two, _ = lab.nodes
-    target, file = lab.target, f"{place}/file"
-
-    def present(number):
-        target.shell(f"cd {target.group}; for acl in acls/*; do rm -f $acl/lun_1/lun $acl/lun_2/lun;"
-                     f" rmdir $acl/lun_1 $acl/lun_2; mkdir $acl/lun_1 $acl/lun_2;"
-                     f" ln -s $PWD/lun/lun_{number} $acl/lun_1/lun; ln -s $PWD/lun/lun_{3 - number} $acl/lun_2/lun; done",
-                     timeout=EVENT_S)
-
-    lives = [volume(node)["incarnation"] for node in lab.nodes]
-    one.run(["sh", "-c", PUT, file, "OLD"])
-    changed = target.backing_file(2).stat().st_mtime_ns
-    present(2)
-    try:
-        writer = one.popen(["sh", "-c", PUT, file, "NEW"])
-        lab.wait_until("the pause", lambda: "another LUN answers" in (one.dir / "csvfs.log").read_text(), EVENT_S)
-        assert writer.poll() is None
-    finally:
-        present(1)
-    assert writer.wait(2 * EVENT_S) == 0
-    assert target.backing_file(2).stat().st_mtime_ns == changed
-    assert two.run(["head", "-c", "3", file]).stdout == "NEW"
-    lab.at_once(lab.nodes, csvfs.wait_online)
-    assert [volume(node)["incarnation"] for node in lab.nodes] == lives
-    lab.wait_paths(lab.nodes)
+    assert lab.target.resets() == resets + ONE_RESET
 
 
 def test_dead_node_loses_both_paths_and_its_held_write(lab, place):
@@ -86,8 +69,63 @@ def test_dead_node_loses_both_paths_and_its_held_write(lab, place):
     disk, dead_key = Disk(survivors[0], lab.disk()), key(victim)
     assert disk.persist("--in", "--read-keys").stdout.split().count(hex(dead_key)) == 2
     late, resets = LateWrite(lab, victim, f"{place}/late"), lab.target.resets()
-    with busy(survivors, place):
+    with busy(lab, survivors, place):
         assert late.strike(lambda: lab.poweroff(victim.name), survivors[0], lambda: not victim.up)
         late.verify(survivors[1])
     assert dead_key not in disk.keys()
-    assert lab.target.resets() == resets + 1
+    assert lab.target.resets() == resets + ONE_RESET
+
+
+@contextlib.contextmanager
+def other_lun(lab):
+    """The array swaps the numbers of two LUNs while the sessions stay up. The block ends when n1 has paused."""
+    def present(number):
+        lab.target.shell(f"""
+            cd {lab.target.group}
+            for acl in acls/*:n?; do
+                rm $acl/lun_1/lun $acl/lun_2/lun
+                ln -s $PWD/lun/lun_{number} $acl/lun_1/lun
+                ln -s $PWD/lun/lun_{3 - number} $acl/lun_2/lun
+            done""", timeout=EVENT_S)
+
+    def pauses():
+        return (lab.node("n1").dir / "csvfs.log").read_text().count("another LUN answers")
+
+    lives, before = [volume(node)["incarnation"] for node in lab.nodes], pauses()
+    present(2)
+    try:
+        yield
+        lab.wait_until("the pause", lambda: pauses() > before, EVENT_S)
+    finally:
+        present(1)
+    lab.at_once(lab.nodes, csvfs.wait_online)
+    assert [volume(node)["incarnation"] for node in lab.nodes] == lives
+
+
+def test_idle_node_writes_nothing_to_another_lun(lab, place):
+    one, two, _ = lab.nodes
+    file, other = f"{place}/file", lab.target.backing_file(2)
+    one.run(["sh", "-c", PUT, file, "OLD"])
+    for node in lab.nodes:
+        adm(node, "volume", "sync", MOUNT_POINT)
+    one.run(["sleep", "1"])  # to count as idle
+    changed = other.stat().st_mtime_ns
+    with other_lun(lab):
+        writer = one.popen(["sh", "-c", PUT, file, "NEW"])
+    assert writer.wait(2 * EVENT_S) == 0
+    assert other.stat().st_mtime_ns == changed
+    assert two.run(["head", "-c", "3", file]).stdout == "NEW"
+
+
+def test_busy_node_loses_nothing_to_another_lun(lab, place, load):
+    """Linux takes the unit attention, and repeats the commands that are under way on the other LUN."""
+    for recorder in load:
+        recorder.hurry()
+    with other_lun(lab):
+        pass
+    for recorder in load:
+        recorder.wait_more(RECORDS, EVENT_S)
+    image, files = (recorder.acked() for recorder in load)
+    with Agent(lab.node("n2"), seconds=EVENT_S) as reader:
+        assert reader.lost("image", f"{place}/disk.img", image) == []
+        assert reader.lost("files", f"{place}/files", files) == []

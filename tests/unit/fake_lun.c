@@ -355,6 +355,17 @@ static void describe_path(void *data, struct disk_path_facts *path)
 	pthread_mutex_unlock(&h->lun->lock);
 }
 
+static uint64_t count_errors(void *data, dev_t rdev)
+{
+	struct fake_host *h = data;
+	unsigned n;
+
+	pthread_mutex_lock(&h->lun->lock);
+	n = h->path[rdev].errors;
+	pthread_mutex_unlock(&h->lun->lock);
+	return n;
+}
+
 static void close_paths(void *data)
 {
 }
@@ -376,7 +387,7 @@ struct csv_bdev *fake_open(struct fake_lun *lun, unsigned n, unsigned npaths, bo
 	struct disk_paths paths = { .look = look, .close = close_paths, .data = h, .rdev = lun->pinged };
 
 	if (lun->surveyed) {
-		paths.surveyor = (struct disk_surveyor){ list_paths, describe_path, h };
+		paths.surveyor = (struct disk_surveyor){ list_paths, describe_path, count_errors, h };
 		paths.multipath = npaths > 1;
 	}
 	memset(h, 0, sizeof(*h));

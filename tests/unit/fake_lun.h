@@ -25,7 +25,7 @@ struct fake_path {
 	bool dead;
 	int not_ready;               /* asc of the NOT READY that every command gets; no I/O takes this path. 0: none */
 	int attention;               /* asc of a unit attention that the next command gets; 0: none */
-	unsigned failures, connection, writes; /* for struct disk_path_facts; only the test changes them */
+	unsigned failures, connection, writes, errors; /* for struct disk_path_facts; only the test changes them */
 };
 
 struct fake_host {

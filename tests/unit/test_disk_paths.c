@@ -27,15 +27,20 @@ static void write_done(struct csv_io *io, enum csv_err err)
 	w->done = err == CSV_OK ? 1 : 2;
 }
 
-static void begin_write(struct write *w)
+static void begin(struct write *w, enum csv_io_op op)
 {
 	*w = (struct write){ .vec = { w->data, FAKE_BLOCK } };
 	w->io = (struct csv_io){
-		.op = CSV_IO_WRITE, .off = DATA * FAKE_BLOCK, .len = FAKE_BLOCK, .iov = &w->vec, .niov = 1, .arg = w
+		.op = op, .off = DATA * FAKE_BLOCK, .len = FAKE_BLOCK, .iov = &w->vec, .niov = 1, .arg = w
 	};
 	w->io.done = write_done;
 	memset(w->data, 'w', FAKE_BLOCK);
 	csv_bdev_submit(a.dev, &w->io);
+}
+
+static void begin_write(struct write *w)
+{
+	begin(w, CSV_IO_WRITE);
 }
 
 #define LOCKED(statement)                                                                                              \
@@ -182,6 +187,52 @@ static void test_first_write_after_idleness_waits_for_the_right_lun(void **state
 	node_close(&a);
 }
 
+/* The kernel takes the unit attention and repeats the request, which only its count of errors shows. */
+static void test_request_that_another_lun_has_answered_is_sent_again(void **state)
+{
+	for (int reads = 0; reads < 2; reads++) {
+		struct write w;
+
+		setup(state);
+		open_with(2, true);
+		fake_park(&lun, 0);
+		begin(&w, reads ? CSV_IO_READ : CSV_IO_WRITE);
+		AWAIT(host->nwaiting == 1);
+		LOCKED(lun.serial = 'B');
+		LOCKED(host->path[1].errors++);
+		fake_let_go(&lun, 0);
+		assert_int_equal(w.done, 0);
+		assert_true(reached(&a.paused, 1));
+		LOCKED(lun.cache[DATA][0] = 'r');
+		LOCKED(lun.serial = 'A');
+		assert_true(reached(&w.done, 1));
+		assert_int_equal(w.done, 1);
+		assert_int_equal(w.data[0], reads ? 'r' : 'w');
+		assert_int_equal(LOCKED(lun.cache[DATA][0]), reads ? 'r' : 'w');
+		assert_int_equal(host->resets, 0);
+		node_close(&a);
+	}
+}
+
+/* As on a LUN that reports a recovered error for each command. */
+static void test_errors_that_go_on_hold_no_request_for_ever(void **state)
+{
+	struct write w;
+
+	open_with(1, true);
+	fake_park(&lun, 0);
+	begin_write(&w);
+	for (int sent = 0; sent <= DISK_IO_TRIES; sent++) {
+		AWAIT(host->nwaiting == 1);
+		LOCKED(host->path[0].errors++);
+		fake_let_one_go(&lun, 0);
+	}
+	assert_int_equal(w.done, 1);
+	assert_int_equal(a.paused, 0);
+	fake_let_go(&lun, 0);
+	node_close(&a);
+}
+
 static void test_status_of_dm_multipath(void **state)
 {
 	struct disk_path_facts p[DISK_PATHS];
@@ -202,6 +253,8 @@ int main(void)
 		cmocka_unit_test_setup(test_single_path_that_logs_in_again, setup),
 		cmocka_unit_test_setup(test_paths_are_registered_and_removed, setup),
 		cmocka_unit_test_setup(test_first_write_after_idleness_waits_for_the_right_lun, setup),
+		cmocka_unit_test(test_request_that_another_lun_has_answered_is_sent_again),
+		cmocka_unit_test_setup(test_errors_that_go_on_hold_no_request_for_ever, setup),
 		cmocka_unit_test(test_status_of_dm_multipath),
 	};
 
