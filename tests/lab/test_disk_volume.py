@@ -14,6 +14,7 @@ from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT
 from harness.target import SECOND_PORT
 from harness.wait import wait_until
+from late_write import PUT
 
 BLOCK = 4096
 PAUSE_S = 0.1  # between writes; without it, a writer uses all of its emulated processor
@@ -217,13 +218,11 @@ def resets(lab):
 
 def repeated_write_is_not_overtaken(lab, node, paths):
     """The storage holds a write on the second path, whose cable is pulled. The kernel repeats it on the first."""
-    put = ('for text; do printf %-4096s $text | dd of="$0" bs=4k iflag=fullblock oflag=direct conv=notrunc,fsync'
-           " status=none || exit; done")
     file = f"{MOUNT_POINT}/repeated"
-    node.run(["sh", "-c", put, file, "FIRST"])
+    node.run(["sh", "-c", PUT, file, "FIRST"])
     node.run(["dmsetup", "message", "both", "0", f"fail_path {paths[0]}"])
     with lab.target.hold_write() as slow:
-        child = node.popen(["sh", "-c", put, file, "SLOW", "NEWER"])
+        child = node.popen(["sh", "-c", PUT, file, "SLOW", "NEWER"])
         slow.wait()
         before = resets(lab)
         lab.target.cut_second()

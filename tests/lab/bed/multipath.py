@@ -47,7 +47,8 @@ done
 _WRITING_PORT = """
 for session in /sys/class/iscsi_session/session*; do
     for look in 1 2 3 4 5; do
-        read -r reads writes <"$(echo "$session"/device/target*/*:1/block/sd*/inflight)" && [ "$writes" != 0 ] || continue 2
+        read -r reads writes <"$(echo "$session"/device/target*/*:1/block/sd*/inflight)"
+        [ "${writes:-0}" != 0 ] || continue 2
         sleep 0.1
     done
     exec cat "$session"/device/connection*/iscsi_connection/*/persistent_port
