@@ -31,24 +31,32 @@ enum csv_err csv_mount_check_lun(const struct csv_mount *m, struct csv_why *why)
 {
 	const char *mapping = "check the LUN's mapping on the array";
 	char hint[sizeof(why->hint)];
-	struct csv_mountfile f;
+	struct csv_mountfile f, line;
 
 	if (getenv("CSV_REMOUNT") && csv_mountfile_read(m->opts.run_dir, m->opts.dir, &f) == CSV_OK)
 		TRY(compare(m, &f, mapping, why));
-	if (!find_line(m, &f) || !csv_lun_record_read(&f))
+	if (!find_line(m, &line))
 		return CSV_OK;
+	f = line;
+	if (!csv_lun_record_read(&f))
+		return CSV_OK;
+	if (strcmp(f.lun, line.lun) != 0 && memcmp(f.uuid, m->sb.volume_uuid, sizeof(f.uuid)) != 0)
+		return CSV_OK; /* The line has been edited to name another volume. */
 	snprintf(hint, sizeof(hint), "%s; if it is right, run csvadm volume accept %.70s", mapping, f.dir);
 	return compare(m, &f, hint, why);
 }
 
 void csv_mount_record_lun(const struct csv_mount *m)
 {
-	struct csv_mountfile f;
+	struct csv_mountfile f, known;
 	enum csv_err err;
 
 	if (m->dev->ops->pr_register)
 		csv_initiator_remember();
-	if (!find_line(m, &f) || csv_lun_record_read(&f))
+	if (!find_line(m, &f))
+		return;
+	known = f;
+	if (csv_lun_record_read(&known) && !strcmp(known.lun, f.lun))
 		return;
 	snprintf(f.volume, sizeof(f.volume), "%s", m->sb.name);
 	memcpy(f.uuid, m->sb.volume_uuid, sizeof(f.uuid));

@@ -68,7 +68,7 @@ bool csv_lun_record_read(struct csv_mountfile *f)
 	char state[CSV_STATE_PATH_MAX];
 	struct csv_mountfile stored;
 
-	if (csv_mountfile_read(csv_state_path("", state), f->dir, &stored) || strcmp(stored.lun, f->lun) != 0)
+	if (csv_mountfile_read(csv_state_path("", state), f->dir, &stored))
 		return false;
 	*f = stored;
 	return true;
