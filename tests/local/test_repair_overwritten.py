@@ -284,6 +284,8 @@ def test_user_chooses_between_two_formats(volume):
     code, _, stderr = run(volume, "--repair")
     assert code == 8 and earlier in stderr and later in stderr and "--uuid" in stderr
     assert scene.repair(*both_ends(scene), options=["--uuid", later])[1] == scene.files
+    code, _, stderr = run(volume, "--repair", "--uuid", earlier)
+    assert code == 8 and "the superblock of another volume" in stderr
 
 
 def test_lun_without_a_volume_is_not_written(volume, tmp_path):

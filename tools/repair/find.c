@@ -151,7 +151,7 @@ static enum csv_err choose_volume(struct search *s, struct traces **chosen)
 			continue;
 		uuid_unparse_lower(t->uuid, uuid);
 		if (t->changed && gmtime_r(&t->changed, &tm))
-			strftime(date, sizeof(date), " (used on %F)", &tm);
+			strftime(date, sizeof(date), " (used on %F %R UTC)", &tm);
 		sprintf(list + strlen(list), "%s%s%s", n++ ? ", " : "", uuid, date);
 		*chosen = t;
 	}

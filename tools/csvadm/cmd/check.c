@@ -323,6 +323,9 @@ static enum csv_err repair(struct csv_call *c, struct csv_bdev *dev, const struc
 		err = find_super(c, dev, w, p, &found);
 	if (err)
 		return err;
+	if (w->has_uuid && memcmp(w->uuid, found.sb.uuid, 16) != 0 && memcmp(w->uuid, found.sb.volume_uuid, 16) != 0)
+		return csv_fail(&c->why, CSV_FOREIGN, "check the LUN, and leave --uuid out to repair that one",
+				"the LUN has the superblock of another volume, %s", found.sb.name);
 	csv_why_init(&c->why);
 	err = csv_claim_repair(c, dev, &found.sb, &key, &lock);
 	if (!err && l->no_super)
