@@ -22,6 +22,7 @@
 #include "fs/lock/volume.h"
 #include "fs/meta/discard.h"
 #include "lib/bdev/bdev_keep.h"
+#include "lib/base/crc32c.h"
 #include "lib/base/log.h"
 #include "lib/scsi/lu.h"
 
@@ -115,6 +116,7 @@ static enum csv_err only_one(struct csv_mount *m, struct csv_why *why)
 
 	if (err != CSV_OK)
 		return err;
+	m->lun_crc = csv_crc32c(0, m->dev->lun_id, strlen(m->dev->lun_id));
 	err = csv_lu_name(m->dev, m->lu);
 	return err == CSV_OK
 		   ? err

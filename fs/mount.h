@@ -169,6 +169,7 @@ struct csv_mount {
 	struct csv_env *env;
 	struct csv_bdev *dev;
 	char lu[CSV_LU_NAME_SIZE]; /* how the LUN identifies itself; empty: it does not */
+	uint32_t lun_crc;          /* of that and its serial number */
 	int host_lock;		   /* csv_keys_host_lock(); -1: none */
 	struct csv_bdev_full full;
 	struct csv_witnesses *witnesses; /* NULL: read-only, or not on a LUN */

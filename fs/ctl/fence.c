@@ -87,6 +87,24 @@ const char *csv_fence_reason_text(uint32_t reason)
 	return reason == CSV_OUT_UNKNOWN ? "" : csv_out_reason_text(reason);
 }
 
+/*
+ * The life on disk that an order concerns.  A LUN that was restored from a snapshot has an earlier one than csvlockd
+ * knows.  Only a new mount that is alone takes that instead, because any other may remember the lost state (J9).
+ */
+static uint32_t life_on_disk(struct csv_link *l, const struct csv_super *sb, const struct csv_msg_slot *victim)
+{
+	struct csv_mount *m = l->m;
+	struct csv_slot s;
+	bool alone;
+
+	pthread_mutex_lock(&l->lock);
+	alone = !l->cache_up && !m->resumed && l->view.live == 1ull << m->slot;
+	pthread_mutex_unlock(&l->lock);
+	if (!alone || csv_slot_read(m->dev, sb, victim->slot, &s, NULL) || s.incarnation >= victim->incarnation)
+		return victim->incarnation;
+	return s.incarnation;
+}
+
 /* Steps 1 and 4. */
 static enum csv_err mark(struct csv_mount *m, const struct csv_super *sb, const struct csv_msg_slot *victim,
 			 struct csv_slot *s)
@@ -160,6 +178,7 @@ static enum csv_err fence(struct csv_link *l, const struct csv_msg_slot *v, stru
 	struct csv_mount *m = l->m;
 	uint64_t own = csv_slot_pr_key(m->slot, m->incarnation), t = m->env->mono_ns(m->env);
 	uint64_t victim = csv_slot_pr_key(v->slot, v->incarnation);
+	struct csv_msg_slot life = *v;
 	struct csv_super sb;
 	struct csv_slot s;
 	bool aborted = false;
@@ -167,14 +186,15 @@ static enum csv_err fence(struct csv_link *l, const struct csv_msg_slot *v, stru
 
 	csv_link_super(m, &sb);
 	regain_key(m, own); /* before the mark, or both sides of a duel would find themselves marked */
-	err = mark(m, &sb, v, &s);
+	life.incarnation = life_on_disk(l, &sb, v);
+	err = mark(m, &sb, &life, &s);
 
 	f->mark_ms = ms_since(m, &t);
 	if (err == CSV_STALE && s.incarnation > v->incarnation)
 		return CSV_OK; /* recovered long ago, and mounted anew */
 	if (err && !is_damage(err))
 		return err;
-	if (!err)
+	if (!err && s.incarnation == v->incarnation)
 		victim = csv_slot_key(&s);
 	CSV_STOP("FENCE", "marked");
 	err = m->dev->ops->pr_preempt(m->dev, own, victim, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, &aborted);
@@ -185,7 +205,7 @@ static enum csv_err fence(struct csv_link *l, const struct csv_msg_slot *v, stru
 	if ((err == CSV_CONFLICT || err == CSV_FENCED) && regain_key(m, own))
 		err = CSV_AGAIN;
 	if (!err && !CSV_BUG(F5_MARK_ONCE))
-		err = mark(m, &sb, v, &s);
+		err = mark(m, &sb, &life, &s);
 	if (is_damage(err))
 		err = CSV_OK;
 	if (!err)
@@ -343,7 +363,7 @@ void csv_replay_order(struct csv_link *l, const struct csv_msg *order)
 	if (!msg.err)
 		msg.err = csv_link_super(m, &sb);
 	if (!msg.err) {
-		msg.err = csv_recover_slot(m->dev, &sb, v->slot, v->incarnation, &ops, &res, &why);
+		msg.err = csv_recover_slot(m->dev, &sb, v->slot, life_on_disk(l, &sb, v), &ops, &res, &why);
 		if (msg.err)
 			settle_failed_replay(m);
 	}

@@ -338,6 +338,7 @@ void csv_link_hello(const struct csv_mount *m, struct csv_msg_hello *h)
 	snprintf(h->cluster, sizeof(h->cluster), "%s", m->sb.cluster);
 	snprintf(h->mount, sizeof(h->mount), "%.*s", (int)sizeof(h->mount) - 1, m->opts.dir);
 	snprintf(h->lu, sizeof(h->lu), "%s", m->lu);
+	h->lun_crc = m->lun_crc;
 	snprintf(h->lun, sizeof(h->lun), "%.*s", (int)sizeof(h->lun) - 1, m->opts.lun);
 }
 

@@ -136,6 +136,7 @@ struct csv_msg_hello {
 	uint32_t again;             /* FS: 1: it was attached before, and REATTACH follows */
 	uint32_t dlm;               /* csvlockd's own note: 1: this node's DLM is fit */
 	uint32_t watched;           /* FS: 1: it answers PING, and is to be killed if it does not */
+	uint32_t lun_crc;           /* FS: CRC32C of the LUN's name and serial number; 0: not known */
 };
 struct csv_msg_welcome {
 	uint32_t version;

@@ -357,7 +357,6 @@ enum csv_mode csv_space_in_use(const struct csv_space *sp, struct csv_res res);
 /* ---- dlm.c: volumes whose locks are the kernel DLM's ---- */
 /* The engine of a csvfs that mounts. False: it cannot have what it wants; why, and *sp is as it was. */
 /* ---- lun.c ---- */
-#define CSV_COPY_TEXT ", from another LUN: this one is a copy of it; csvadm volume new-uuid makes it a volume of its own"
 /* Both are known and not the same. */
 bool csv_lu_differ(const char *one, const char *other);
 /*

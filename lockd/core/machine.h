@@ -251,4 +251,7 @@ bool csv_machine_expelling(const struct csv_machine *m, uint32_t nodeid);
 unsigned csv_machine_memory(const struct csv_machine *m, struct csv_expelled *list);
 void csv_machine_remember(struct csv_machine *m, const struct csv_expelled *list, unsigned n);
 
+/* Ends the refusal of a mount whose volume is mounted already. */
+#define CSV_COPY_TEXT ", from another LUN: this one is a copy of it; csvadm volume new-uuid makes it a volume of its own"
+
 #endif

@@ -15,9 +15,9 @@ struct wire {
 	uint8_t secret[32];
 	csv_le32 state, port;
 	char address[64];
-	csv_le32 wants_notice; /* not before release 0.4.0 */
+	csv_le32 wants_notice, lun_crc; /* not before release 0.4.0 */
 };
-static_assert(sizeof(struct wire) == 124, "124 bytes on the wire");
+static_assert(sizeof(struct wire) == 128, "128 bytes on the wire");
 
 /* One of this node's mounts.  It outlives its csvfs until the group has been told. */
 struct own {
@@ -65,6 +65,16 @@ const char *csv_paths_dependent(const struct csv_peer *fs)
 			redirected = k->path.node;
 	}
 	return redirected;
+}
+
+bool csv_paths_other_lun(const struct csv_daemon *d, const struct csv_msg_hello *h)
+{
+	const struct csv_known_path *k = NULL;
+
+	while ((k = csv_paths_next(h->uuid, k)))
+		if (h->lun_crc && k->lun_crc && k->lun_crc != h->lun_crc && k->nodeid != d->conf.machine.nodeid)
+			return true;
+	return false;
 }
 
 bool csv_paths_outage(struct csv_daemon *d, const uint8_t *uuid, uint32_t slot)
@@ -165,6 +175,7 @@ void csv_paths_take(struct csv_daemon *d, uint32_t nodeid, const void *body, siz
 		k->since_ms = csv_mono_ms();
 	k->path.state = state;
 	k->path.port = csv_le32_get(w.port);
+	k->lun_crc = csv_le32_get(w.lun_crc);
 	k->path.wants_notice = csv_le32_get(w.wants_notice);
 	memcpy(k->path.secret, w.secret, sizeof(w.secret));
 	snprintf(k->path.address, sizeof(k->path.address), "%.63s", w.address);
@@ -255,6 +266,7 @@ bool csv_paths_record(struct csv_peer *fs, const struct csv_msg *msg)
 	memcpy(o->wire.uuid, fs->hello.uuid, sizeof(o->wire.uuid));
 	memcpy(o->wire.secret, msg->path.secret, sizeof(o->wire.secret));
 	o->wire.state = csv_le32_of(msg->path.state);
+	o->wire.lun_crc = csv_le32_of(fs->hello.lun_crc);
 	o->wire.wants_notice = csv_le32_of(msg->path.wants_notice);
 	/* The address may have changed with a restart of csvlockd, and csvfs does not listen there yet. */
 	if (conf->redirect)

@@ -15,6 +15,7 @@ struct csv_known_path {
 	struct csv_list link;
 	uint32_t nodeid;
 	uint64_t since_ms; /* when it got its state, by the monotonic clock */
+	uint32_t lun_crc;  /* of its HELLO */
 	struct csv_msg_path path;
 };
 
@@ -37,6 +38,11 @@ const struct csv_known_path *csv_paths_next(const uint8_t *uuid, const struct cs
 enum csv_route csv_paths_route(const struct csv_peer *fs);
 /* The name of a redirected node that has no other relay than this mount, or NULL. */
 const char *csv_paths_dependent(const struct csv_peer *fs);
+/*
+ * F9.  Whether another node has this volume mounted from a LUN with another serial number.  The group itself
+ * compares only the LUNs' names (lockd/core/lun.c), which some targets derive from the LUN's number.
+ */
+bool csv_paths_other_lun(const struct csv_daemon *d, const struct csv_msg_hello *h);
 /* True if the slot is live, and every other live mount of the volume has reported that it has no path. */
 bool csv_paths_outage(struct csv_daemon *d, const uint8_t *uuid, uint32_t slot);
 /* Sends a REDIRECT_ITEM for each redirected mount of the other nodes. */

@@ -208,6 +208,11 @@ static bool on_hello(struct csv_peer *p, const struct csv_msg *msg)
 			       *h->cluster ? h->cluster : "(none)", d->conf.machine.cluster);
 		return false;
 	}
+	if (h->role == CSV_ROLE_FS && !h->again && csv_paths_other_lun(d, h)) {
+		csv_peer_error(p, msg->seq, CSV_BUSY, "volume %s: the other nodes have it mounted" CSV_COPY_TEXT,
+			       h->volume);
+		return false;
+	}
 	if (h->role == CSV_ROLE_FS && h->engine != CSV_ENGINE_CPG && !h->again) {
 		p->in_hello = true;
 		csv_dlm_fit(p, msg);

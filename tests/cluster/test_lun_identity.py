@@ -8,11 +8,11 @@ import pytest
 
 from agents import Agent
 from commands import adm, findings, refused, volume
-from daemons import crash
+from daemons import crash, kill_program
 from harness import csvfs
-from harness.instance import MOUNT_POINT
+from harness.instance import BIN, MOUNT_POINT
 
-NOT_FOUND, FOREIGN = 4, 9
+BUSY, NOT_FOUND, FOREIGN = 3, 4, 9
 WAIT_S = 60
 
 
@@ -95,12 +95,15 @@ def test_line_of_fstab_means_one_lun(cluster, snapshot):
         for node in (one, two):
             refused(node, FOREIGN, *mount, parts=["may be a snapshot", "copy"])
         refused(one, FOREIGN, "volume", "add", cluster.lun, MOUNT_POINT)
+        respelled = f"{cluster.lun.removesuffix('/1')}/01"
+        two.run(["sh", "-c", f"sed 's|{cluster.lun}|{respelled}|' /etc/fstab >/run/fstab; cat /run/fstab >/etc/fstab"])
+        refused(two, FOREIGN, "mount", respelled, *mount[2:], parts=["may be a snapshot"])
         assert adm(one, "volume", "accept", MOUNT_POINT)["changed"]
         assert not adm(one, "volume", "accept", MOUNT_POINT)["changed"]
         adm(one, *mount)
         adm(one, "volume", "remove", MOUNT_POINT)
     assert not list((one.dir / "lib" / "mounts").iterdir())
-    csvfs.mount(two, cluster.lun)
+    csvfs.mount(two, respelled)
     adm(two, "volume", "remove", MOUNT_POINT)
     cluster.target.erase(2)
 
@@ -144,3 +147,36 @@ def test_restored_snapshot_is_mounted(cluster, place, snapshot):
         csvfs.mount(node, cluster.lun)
         assert node.run(["cat", f"{place}/file"]).stdout == "then"
     assert adm(one, "check", "--online", MOUNT_POINT)["clean"]
+
+
+def test_snapshot_is_restored_under_failed_mounts(cluster, place, snapshot):
+    """csvlockd still wants to recover mounts that the restored LUN has never seen."""
+    one = cluster.node("n1")
+    one.run(["dd", f"of={place}/file", "conv=fsync"], input="then")
+    older = snapshot()
+    one.run(["dd", f"of={place}/file", "conv=fsync"], input="now")
+    for node in cluster.nodes:
+        adm(node, "umount", MOUNT_POINT)
+        csvfs.mount(node, cluster.lun)
+    cluster.target.stop()
+    for node in cluster.nodes:
+        kill_program(node, "csvfs")
+        node.run([BIN / "csvadm", "umount", MOUNT_POINT], check=False)
+    subprocess.run(["cp", "--sparse=always", older, cluster.target.backing_file(1)], check=True)
+    cluster.target.start()
+    for node in cluster.nodes:
+        csvfs.mount(node, cluster.lun)
+        assert node.run(["cat", f"{place}/file"]).stdout == "then"
+    assert adm(one, "check", "--online", MOUNT_POINT)["clean"]
+
+
+def test_snapshot_with_the_same_name_stays_out(cluster, snapshot):
+    """tgt derives a LUN's name from its number, so only the serial number differs."""
+    one, two, _ = cluster.nodes
+    life = volume(one)["incarnation"]
+    adm(two, "umount", MOUNT_POINT)
+    with other_lun(cluster, snapshot(), "copy"):
+        refused(two, BUSY, "mount", cluster.lun, MOUNT_POINT, "-o", csvfs.mount_options(two), parts=["is a copy"])
+    csvfs.mount(two, cluster.lun)
+    csvfs.wait_online(one)
+    assert volume(one)["incarnation"] == life
