@@ -119,8 +119,8 @@ def slow(site: Watched, node: Node, how: How, meanwhile: Callable[[], object] = 
 def large(site: Watched, node: Node, how: How) -> None:
     """The node's storage port drops large frames until its I/O is redirected, so the node must be writing."""
     def is_redirected() -> bool:
-        try:
-            return bool(volume(node).get("state") == "redirected")
+        try:  # The state is `recovering` instead while the other fault keeps a node out of the cluster.
+            return bool(volume(node).get("redirected_through"))
         except HarnessError:  # The other fault of a pair may have struck a daemon.
             return node.name in site.dead
 
