@@ -117,6 +117,7 @@ void csv_ho_agent_order(struct csv_ho_agent *a, enum csv_ho_verb verb, enum csv_
 		return;
 	case CSV_HO_NOTHING:
 	case CSV_HO_SYNC:
+	case CSV_HO_ANEW:
 	case CSV_HO_VERB_COUNT:
 		return;
 	}

@@ -556,6 +556,7 @@ static enum csv_ho_job_end run_job(struct csv_handoffs *hs, struct ho_bundle *b,
 	case CSV_HO_RUN:
 	case CSV_HO_DECIDED:
 	case CSV_HO_SYNC:
+	case CSV_HO_ANEW:
 	case CSV_HO_VERB_COUNT:
 		break;
 	}

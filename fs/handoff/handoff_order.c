@@ -358,6 +358,13 @@ void csv_ho_obey(struct csv_handoffs *hs, struct ho_order *o)
 
 	if (verb >= CSV_HO_VERB_COUNT)
 		return;
+	if (verb == CSV_HO_ANEW) {
+		pthread_mutex_lock(&hs->mutex);
+		csv_list_each(struct ho_bundle, each, &hs->bundles, link)
+			each->named = false;
+		pthread_mutex_unlock(&hs->mutex);
+		return;
+	}
 	if (verb == CSV_HO_SYNC) {
 		if (is_current(hs, o))
 			settle_unnamed(hs);

@@ -229,6 +229,8 @@ bool csv_apply_declared(struct csv_machine *m, uint32_t sender, struct csv_space
 			c->view = msg.view;
 			c->viewed = true;
 			csv_act_client(m, c->id, &msg);
+		} else {
+			csv_handoff_anew(m, c);
 		}
 		csv_handoff_attached(m, c);
 		csv_isolation_ping(m); /* Its verdicts on heartbeats date from a time in which it heard nobody. */

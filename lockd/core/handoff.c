@@ -216,6 +216,12 @@ void csv_handoff_settle(struct csv_machine *m, struct csv_space *sp)
 	csv_ho_sync(table(m), sp->uuid);
 }
 
+void csv_handoff_anew(struct csv_machine *m, const struct csv_local *c)
+{
+	if (hears(c))
+		send_order(m, c, NULL, 0, CSV_HO_ANEW);
+}
+
 void csv_handoff_attached(struct csv_machine *m, struct csv_local *c)
 {
 	csv_ho_greet(table(m), c->uuid, c->slot.slot, c->slot.incarnation);

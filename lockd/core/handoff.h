@@ -58,6 +58,8 @@ void csv_handoff_clear(struct csv_machine *m); /* what the daemon has not fetche
 void csv_handoff_settle(struct csv_machine *m, struct csv_space *sp);
 /* A local csvfs has just become (again) attached: after ATTACHED was sent to it. */
 void csv_handoff_attached(struct csv_machine *m, struct csv_local *c);
+/* Before that, if the csvfs has kept its connection.  It may know handoffs of a state that has been discarded. */
+void csv_handoff_anew(struct csv_machine *m, const struct csv_local *c);
 /* HO_LOOK of a local csvfs goes on to the one that it is for; if that is not attached it is lost, and asked again. */
 void csv_handoff_pass_look(struct csv_machine *m, const struct csv_local *c, const struct csv_msg *msg);
 /* HO_PULL of a local csvfs. */

@@ -55,7 +55,8 @@ enum csv_ho_outcome { CSV_HO_NONE, CSV_HO_KEPT, CSV_HO_MOVED };
 	X(DECIDED)  /* all: leases may be taken by the usual rules; destination: if kept, armed handles fail */ \
 	X(SYNC)     /* one who came back: these were all; what else you know is to be settled from disk */ \
 	X(EXPECT)   /* source, of its own csvlockd: a commit was asked for: park and drain while that is being ordered; */ \
-		    /* destination: the source commits: look at the LUN meanwhile.  Never answered */
+		    /* destination: the source commits: look at the LUN meanwhile.  Never answered */ \
+	X(ANEW)     /* one whose csvlockd has taken another state: what no order names before the next SYNC is gone */
 
 enum csv_ho_verb {
 #define CSV_HO_ENUM(name) CSV_HO_##name,

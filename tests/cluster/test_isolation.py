@@ -6,6 +6,7 @@ corosync and csvfs have their default timeouts here.
 import contextlib
 import errno
 import signal
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,7 @@ from commands import adm, refused, volume
 from conftest import run_cluster
 from daemons import crash, kill_program, stop_pids
 from harness import Cluster, csvfs, faults
-from harness.instance import MOUNT_POINT
+from harness.instance import BIN, MOUNT_POINT
 from harness.wait import Strict
 
 MIB = 1 << 20
@@ -120,6 +121,30 @@ def test_last_link_returns_late(cluster, place):
         cluster.net_heal("n2")
         wait_state(cluster, "n3", "recovering", "is out of the cluster but reaches the LUN")
         cluster.net_heal("n1")
+
+
+def test_handoff_that_only_the_absent_node_knew_is_forgotten(cluster, place):
+    """The request is sent before corosync notices the cut, and its record is discarded when the node returns."""
+    one, disk = cluster.node("n1"), f"{place}/disk.raw"
+    log = one.dir / "csvlockd.log"
+    with Agent(one) as agent:
+        agent.open("disk", disk, "O_RDWR|O_CREAT")
+        agent.pwrite("disk", "data", 0)
+        start = log.stat().st_size
+        cluster.net_cut("n1")
+        with one.popen([BIN / "csvadm", "handoff", "prepare", disk, "--to", "n2"], stderr=subprocess.DEVNULL) as asker:
+            try:
+                cluster.wait_until("the record", lambda: b"preparing" in log.read_bytes()[start:], WAIT_S)
+                wait_state(cluster, "n2", "recovering", "reaches the LUN")
+            finally:
+                cluster.net_heal("n1")
+                asker.kill()
+        csvfs.wait_online(one)
+        agent.close("disk")
+    for name in ("n2", "n1"):
+        with Agent(cluster.node(name)) as agent:
+            cluster.wait_until(f"{name} to open the image",
+                               lambda: errno_of(agent.open, "disk", disk, "O_RDWR") == 0, WAIT_S)
 
 
 def test_csvfs_crashes_while_corosync_stands_still(cluster, place):
