@@ -108,7 +108,8 @@ def test_attach(cluster, place, disks, log, tmp_path):
         with Agent(cluster) as agent:
             agent.prepared()
             is_ended(n2, without_view(disks), log, "web2", wrapper=NAMED, fixed=True)
-            assert vm.migrate(f"tcp:{n2.address('mig')}:{PORT}") == "failed"
+            # Nobody listens there, and attach cancels the migration of a refused handoff. Either may come first.
+            assert vm.migrate(f"tcp:{n2.address('mig')}:{PORT}") in ("failed", "cancelled")
             code, done, err = agent.result()
         assert (code, done["outcome"]) == (KEPT, "kept") and "@raw on both nodes" in err, err
         log.wait_records(MORE, 60)
