@@ -47,6 +47,19 @@ static void resolve(char **args)
 	csv_vm_json_describe(&vm, out);
 }
 
+static json_t *held_file(const struct csv_vm_file *file)
+{
+	return r->err ? json_null()
+		      : json_pack("{so si si}", "path", csv_vm_json_text(file->path), "fd", file->entry->fd,
+				  "directory_fd", file->entry->parent->fd);
+}
+
+/* The file of a definition, if a start would read it. */
+static void find(char **args)
+{
+	put("file", held_file(csv_vm_find(r, args[0], CSV_VM_DEFINITION)));
+}
+
 /* Finds a file that the caller has chosen, so that no rights matter.  NULL: there is no such regular file. */
 static struct csv_vm_file *find_image(struct csv_vm_resolver *resolver, const char *path)
 {
@@ -113,9 +126,7 @@ static void follow(char **args)
 	to.name = csv_qemu_file_name(&r->arena, args[0], &limit);
 	file = csv_vm_follow(r, from, to);
 	put("name", csv_vm_json_text(to.name));
-	put("file", r->err ? json_null()
-			   : json_pack("{so si si}", "path", csv_vm_json_text(file->path), "fd", file->entry->fd,
-				       "directory_fd", file->entry->parent->fd));
+	put("file", held_file(file));
 	r->err = CSV_OK;
 }
 
@@ -158,6 +169,7 @@ static const struct command {
 	void (*run)(char **args);
 } commands[] = {
 	{ "resolve", "DEFINITION [BOOT_DIR [SHA256]]", 1, 3, resolve },
+	{ "find", "DEFINITION", 1, 1, find },
 	{ "container", "FILE", 1, 1, container },
 	{ "overlays", "FILE...", 1, INT32_MAX, overlays },
 	{ "follow", "NAME DIRECTORY ROOT [UID...]", 3, INT32_MAX, follow },

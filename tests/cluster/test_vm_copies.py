@@ -171,8 +171,7 @@ def test_damage_found_in_a_read_only_folder(nodes, two_disks, tmp_path):  # noqa
     errors = check_read_only(n2, dest) + check_read_only(n1, dest)
     assert kinds(n3, dest) == ["full", "full"] and "cannot be recorded" not in errors
     rot(dest / "0002/disk0.qcow2", MIB)
-    with stopped_at(n1, tmp_path / "trace", "rename,renameat", dest / "0003.part/.disk1.crc32.new",
-                    "vm", "backup", "web1", dest):
+    with stopped_at(n1, tmp_path / "trace", "rename,renameat", ".disk1.crc32.new", "vm", "backup", "web1", dest):
         check_read_only(n2, dest)
     csvadm(n1, "vm", "restore", dest / "0003", "--check")
     refused(n1, DAMAGED, "vm", "restore", dest / "0001", "--check")
@@ -432,7 +431,7 @@ def test_two_volumes_get_no_vms_of_one_name(nodes, two_disks, disks, tmp_path): 
             refused(n2, BUSY, "vm", *words, "--volume", "vol2")
         assert not n2.path(f"{SECOND}/vms/{name}").exists()
 
-    with stopped_at(n1, tmp_path / "1", "/chown", f"{VMS}/web2/.definition", "vm", "clone", "web1", "web2"):
+    with stopped_at(n1, tmp_path / "1", "renameat", "..definition.new", "vm", "clone", "web1", "web2"):
         is_taken("web2")
     with stopped_at(n1, tmp_path / "2", "mknodat", f"{VMS}/web3/web3-disk0.raw",
                     "vm", "create", "web3", *small, "--volume", "vol1"):

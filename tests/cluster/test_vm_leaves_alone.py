@@ -12,7 +12,7 @@ from harness.wait import wait_until
 from test_handoff_volumes import SECOND, disks  # noqa: F401
 from test_libvirt import hosts  # noqa: F401
 from test_libvirt_whole import define  # noqa: F401
-from test_vm_copies import checkpoints, disks_of, same, write
+from test_vm_copies import checkpoints, same, write
 from vmcommands import BUSY, VMS, create, csvadm, nodes, refused  # noqa: F401
 
 pytestmark = pytest.mark.qemu
@@ -41,8 +41,7 @@ def test_checkpoints_of_the_user_stay(nodes, disks, tmp_path):  # noqa: F811
 def test_the_checkpoint_of_a_killed_clone_goes_with_the_next_one(nodes, tmp_path):  # noqa: F811
     n1 = nodes[0]
     create(n1, tmp_path, "web1")
-    killer = ["strace", "-f", "-o", "/dev/null", "-P", disks_of(n1, "web1")[0].replace("web1", "web2"),
-              "-e", "inject=chown:signal=KILL"]
+    killer = ["strace", "-f", "-o", "/dev/null", "-e", "inject=chown:signal=KILL"]
     assert n1.run([*killer, BIN / "csvadm", "vm", "clone", "web1", "web2"], check=False).returncode
     assert len(checkpoints(n1, "web1")) == 1
     csvadm(n1, "vm", "clone", "web1", "web2")
@@ -86,7 +85,7 @@ def test_a_backup_sees_a_change_of_a_domains_backing_file(hosts, define, place, 
     assert kinds == ["full", "incremental"]
     write(node, f"{place}/base.raw", "write -P 1 1M 4k")
     # The base changes again between the next backup's copy and its end, while the helper is stopped at a rename.
-    stopper = ["strace", "-f", "-o", tmp_path / "trace", "-P", dest / "0003.part/.disk0.crc32.new",
+    stopper = ["strace", "-f", "-o", tmp_path / "trace", "-P", ".disk0.crc32.new",
                "-e", "inject=rename,renameat:signal=STOP"]
     with node.popen([*stopper, BIN / "csvadm", "--json", "vm", "backup", "web1", dest],
                     stdout=subprocess.PIPE) as third:

@@ -21,7 +21,7 @@ HOME = f"{SECOND}/vms/web1"
 
 # The helper dies when it is about to rename this file.
 @pytest.mark.parametrize("dies", ["alone", "with-qemu", "with-node"])
-@pytest.mark.parametrize("renames", ["web1.ini", f"{HOME}/.definition"], ids=["before", "after"])
+@pytest.mark.parametrize("renames", ["web1.ini", ".definition"], ids=["before", "after"])
 def test_a_second_run_moves_every_record(cluster, nodes, place, tmp_path, hooks, disks,  # noqa: F811
                                          renames, dies):
     web1 = Web1(cluster, place, tmp_path)

@@ -7,6 +7,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 
+class Handle(str):
+    """The name of a descriptor. It keeps the descriptor open, because the number would soon mean another file."""
+    entry: "Entry"
+
+
 class Entry:
     """A file, directory or symbolic link, held by an O_PATH descriptor. That takes no lease and no lock.
 
@@ -28,7 +33,9 @@ class Entry:
     @property
     def handle(self) -> str:
         """A name for this very inode, here and in a process that inherits the descriptor."""
-        return f"/proc/self/fd/{self.descriptor}"
+        handle = Handle(f"/proc/self/fd/{self.descriptor}")
+        handle.entry = self
+        return handle
 
     @property
     def inode(self) -> tuple[int, int]:

@@ -208,13 +208,18 @@ def connect_monitor(process: Process, path: Path, error_path: Path) -> Qmp:
     raise LaunchError(f"QEMU's monitor did not answer within {START_DEADLINE_S:.0f} s; see csvadm status", FAILED)
 
 
-def check_opened(pid: int, monitor: Qmp, command: Command) -> None:
-    """Before the guest runs: QEMU has the very files that were checked, and no header has made it open another."""
+def open_inodes(pid: int) -> set[tuple[int, int]]:
     inodes = set()
     for link in Path(f"/proc/{pid}/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
             status = link.stat()
             inodes.add((status.st_dev, status.st_ino))
+    return inodes
+
+
+def check_opened(pid: int, monitor: Qmp, command: Command) -> None:
+    """Before the guest runs: QEMU has the very files that were checked, and no header has made it open another."""
+    inodes = open_inodes(pid)
     for file in command.named:
         if file.entry.inode not in inodes:
             raise LaunchError(f"{file.path}: was replaced while the VM was starting; start it again", FAILED)

@@ -4,18 +4,28 @@
 A backup is written under the name NUMBER.part, and gets its number when it has been verified.
 """
 import array
+import contextlib
 import fcntl
 import json
 import os
 import re
 import zlib
+from collections.abc import Iterator
 from pathlib import Path
 
-from .context import Failure, Json, store
+from launch import directory
+from launch.directory import Directory
+from launch.errors import LaunchError
+from launch.files import Entry
+
+from .context import Failure, Json
 from .machine import Part
 
 SERIES, MANIFEST = "csvfs-backup.json", "manifest.json"
 SCHEMA = 1
+MODE = 0o666  # of new files. The umask makes it 0600, unless the folder has a default ACL.
+FILE_BYTES = 1 << 32  # the checksums of a disk of 64 TiB
+JSON_BYTES = 1 << 26
 
 
 def damaged(path: Path, why: str = "is damaged") -> Failure:
@@ -26,23 +36,32 @@ def checksum(value: Json) -> int:
     return zlib.crc32(json.dumps(value, sort_keys=True).encode())
 
 
-def write_json(path: Path, value: Json) -> None:
+def write_json(folder: Directory, name: str, value: Json) -> None:
     value = {"schema": SCHEMA, **value}
-    store(path, json.dumps({**value, "crc32": checksum(value)}, indent=1).encode() + b"\n")
+    folder.store(name, json.dumps({**value, "crc32": checksum(value)}, indent=1).encode() + b"\n", MODE)
 
 
-def read_file(path: Path) -> bytes:
+@contextlib.contextmanager
+def reading(path: Path) -> Iterator[None]:
     try:
-        return path.read_bytes()
+        yield
     except FileNotFoundError:
         raise damaged(path, "is missing") from None
+    except LaunchError:
+        raise damaged(path, "is a link or a special file, or is too large") from None
     except OSError as error:
         raise Failure("io", f"{path}: {error.strerror}") from error
 
 
-def read_json(path: Path) -> Json:
+def read_file(folder: Directory, name: str, limit: int) -> bytes:
+    with reading(folder.path / name):
+        return directory.read(folder.follow(name), limit)
+
+
+def read_json(folder: Directory, name: str) -> Json:
+    path = folder.path / name
     try:
-        value: Json = json.loads(read_file(path))
+        value: Json = json.loads(read_file(folder, name, JSON_BYTES))
         if value.pop("crc32") != checksum(value):
             raise damaged(path)
     except (ValueError, KeyError, TypeError, AttributeError):
@@ -56,23 +75,26 @@ def name_of(number: int) -> str:
     return f"{number:04}"
 
 
-def numbers(folder: Path) -> list[int]:
-    return sorted(int(name) for name in os.listdir(folder) if re.fullmatch("[0-9]{4,9}", name))
+def numbers(folder: Directory) -> list[int]:
+    return sorted(int(name) for name in folder.names() if re.fullmatch("[0-9]{4,9}", name))
 
 
 class Backup:
     """The manifest's "disks" has for each disk its size, its chain, and the checkpoint's file that it was read from."""
 
-    def __init__(self, path: Path) -> None:
-        self.path = path
-        self.manifest = read_json(path / MANIFEST)
+    def __init__(self, series: Directory, name: str) -> None:
+        self.series, self.path = series, series.path / name
+        with reading(self.path):
+            self.folder = Directory(series.follow(name))
+        self.manifest = read_json(self.folder, MANIFEST)
         self.parts = [Part(**part) for part in self.manifest["parts"]]
-        if not all(re.fullmatch(r"\w[\w.-]*", name) for name in (*self.manifest["files"],
-                                                                 *(part.file_name("x") for part in self.parts))):
-            raise damaged(path / MANIFEST)
+        names = [*self.manifest["files"], *self.manifest["disks"], *(part.file_name("x") for part in self.parts),
+                 *(link["backup"] for disk in self.manifest["disks"].values() for link in disk["chain"])]
+        if not all(re.fullmatch(r"\w[\w.-]*", each) for each in names):
+            raise damaged(self.path / MANIFEST)
 
     def read(self, name: str) -> bytes:
-        data = read_file(self.path / name)
+        data = read_file(self.folder, name, FILE_BYTES)
         if zlib.crc32(data) != self.manifest["files"][name]:
             raise damaged(self.path / name)
         return data
@@ -80,30 +102,37 @@ class Backup:
     def sums(self, disk: str) -> "array.array[int]":
         return array.array("I", self.read(f"{disk}.crc32"))
 
-    def check_chain(self, disk: str) -> list[Path]:
-        """Returns the images that the disk needs, if they exist and have their sizes."""
-        chain, paths = self.manifest["disks"][disk]["chain"], []
+    def check_chain(self, disk: str, uncache: bool = False) -> None:
+        """The images that the disk needs must have their sizes. uncache: the page cache would hide damage."""
+        chain, name = self.manifest["disks"][disk]["chain"], f"{disk}.qcow2"
         for link in chain:
-            path = (self.path if link is chain[-1] else self.path.parent / link["backup"]) / f"{disk}.qcow2"
-            if not os.path.isfile(path) or path.stat().st_size != link["bytes"]:
-                raise damaged(path, "is missing or has another size, and this backup needs it")
-            paths.append(path)
-        return paths
+            image: Entry | None = None
+            with contextlib.suppress(OSError, LaunchError):
+                folder = self.folder if link is chain[-1] else Directory(self.series.follow(link["backup"]))
+                image = directory.regular(folder.follow(name))
+            if not image or image.status.st_size != link["bytes"]:
+                raise damaged((self.path if link is chain[-1] else self.series.path / link["backup"]) / name,
+                              "is missing or has another size, and this backup needs it")
+            if uncache:
+                with contextlib.suppress(OSError), open(image.handle, "rb") as file:
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def open_series(folder: Path, vm: str) -> str:
+def open_series(held: Directory, vm: str) -> str:
     """Locks the folder until the process ends, and returns the random name under which its checkpoints are recorded."""
-    folder.mkdir(exist_ok=True)
-    if not (folder / SERIES).exists() and set(os.listdir(folder)) - {".lock", f".{SERIES}.new", "lost+found"}:
+    folder = held.path
+    if not held.has(SERIES) and set(held.names()) - {".lock", f".{SERIES}.new", "lost+found"}:
         raise Failure("inval", f"{folder} holds other files than backups",
                       "give a new or empty folder, with one folder for each VM")
+    with contextlib.suppress(FileExistsError):
+        held.create(".lock").close()
     try:
-        fcntl.flock(os.open(folder / ".lock", os.O_RDWR | os.O_CREAT, 0o600), fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(os.open(held.file(".lock").handle, os.O_RDWR), fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         raise Failure("busy", f"another backup is being written to {folder}", "wait for it") from None
-    if not (folder / SERIES).exists():
-        write_json(folder / SERIES, {"vm": vm, "series": os.urandom(8).hex()})
-    series = read_json(folder / SERIES)
+    if not held.has(SERIES):
+        write_json(held, SERIES, {"vm": vm, "series": os.urandom(8).hex()})
+    series = read_json(held, SERIES)
     if series["vm"] != vm:
         raise Failure("inval", f"{folder} holds the backups of {series['vm']}", "give each VM its own folder")
     return str(series["series"])

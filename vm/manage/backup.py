@@ -7,18 +7,20 @@ of the last backup.  4. Give the backup its number.  5. Delete the last backup's
 So after a crash at any point, the newest complete backup still has its checkpoint.
 """
 import contextlib
+import fnmatch
 import os
-import shutil
 import time
 import zlib
 from dataclasses import asdict
 from pathlib import Path
 
+from launch import directory
+from launch.directory import Directory
 from launch.errors import LaunchError
 
 from . import archive, damage, machine, transfer
 from .archive import Backup
-from .context import Context, Failure, Json, run, store, sync
+from .context import Context, Failure, Json, run
 from .machine import CLONE_MARK, Held, Machine
 from .own_checkpoints import OwnCheckpoints
 from .transfer import Image, Range
@@ -40,10 +42,10 @@ def stamp(vm: Machine, held: Held) -> list[int]:
 class Writer:
     """last: the backup on which this one may build."""
 
-    def __init__(self, vm: Machine, path: Path, last: Backup | None, trust: damage.Trust) -> None:
-        self.trust, self.token = trust, ""
-        self.context, self.vm, self.path, self.last = vm.context, vm, path, last
-        self.draft = path.with_suffix(".part")
+    def __init__(self, vm: Machine, series: Directory, name: str, last: Backup | None, trust: damage.Trust) -> None:
+        self.trust, self.token, self.series = trust, "", series
+        self.context, self.vm, self.path, self.last = vm.context, vm, series.path / name, last
+        self.draft: Directory
         self.files: dict[str, int] = {}
         self.disks: Json = {}
         self.rows: dict[str, Json] = {}
@@ -51,8 +53,8 @@ class Writer:
         self.base = vm.files_of(last.manifest["checkpoint"]) if last and ready else {}
 
     def add_file(self, name: str, data: bytes) -> None:
-        store(self.draft / name, data)
-        if (self.draft / name).read_bytes() != data:
+        self.draft.store(name, data, archive.MODE)
+        if directory.read(self.draft.file(name), archive.FILE_BYTES) != data:
             raise Failure("checksum", f"{name} does not read back as it was written", "check the destination's storage")
         self.files[name] = zlib.crc32(data)
 
@@ -63,7 +65,7 @@ class Writer:
         name = self.base.get(str(Path(part.root, part.path)))
         if not name or not before:
             raise Failure("noent", "the checkpoint of the last backup is gone, or does not have this disk")
-        old = Held(part, machine.regular(held.entry.parent, name), held.layers)
+        old = Held(part, held.beside(name), held.layers)
         try:
             unchanged = before["source"] == stamp(self.vm, old)
         except (OSError, LaunchError):  # A parent is gone.
@@ -80,7 +82,7 @@ class Writer:
         return transfer.joined(((each["offset"], each["offset"] + each["length"]) for each in found["ranges"]), size)
 
     def add_disk(self, held: Held) -> None:
-        name, path = held.part.name, self.draft / f"{held.part.name}.qcow2"
+        name, path = held.part.name, self.draft.inside / f"{held.part.name}.qcow2"
         image = Image(path, "qcow2", direct=False)
         state = stamp(self.vm, held)  # before the copy, so that the next backup notices a change during it
         with transfer.serve(held.image(), prefix=self.vm.prefix) as source:
@@ -98,7 +100,7 @@ class Writer:
             run("qemu-img", "create", "-f", "qcow2", *backing, path, str(size))
             with transfer.serve(image, writes=True) as target:
                 written, read = transfer.copy(self.context, f"backing up {name}", source, target, changed, sums)
-        sync(path)
+        directory.sync(self.draft.file(path.name))
         transfer.verify(self.context, name, image, written, sums)
         self.add_file(f"{name}.crc32", sums.tobytes())
         self.disks[name] = {"size": size, "format": held.part.format, "source": state,
@@ -118,43 +120,47 @@ class Writer:
 
     def write(self, checkpoint: str) -> None:
         vm = self.vm
-        self.draft.mkdir()
+        self.draft = self.series.make(f"{self.path.name}.part")
         parts = vm.at(checkpoint)
         self.add_disks([held for held in parts if held.part.kind == "disk"])
         for held in parts:
             if held.part.kind in ("nvram", "tpm", "boot"):
                 self.add_file(held.part.name, held.read())
         self.add_file("definition.ini" if vm.loaded else "domain.xml", vm.text)
-        archive.write_json(self.draft / archive.MANIFEST, {
+        archive.write_json(self.draft, archive.MANIFEST, {
             "vm": vm.name, "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()), "checkpoint": checkpoint,
             "disks": self.disks, "files": self.files, "parts": [asdict(held.part) for held in vm.held],
             "rights": vm.rights, "sections": vm.sections, "series": self.trust.series, "token": self.token})
         self.context.interruptible = False
-        self.draft.rename(self.path)
-        sync(self.path.parent)
+        if self.series.find(self.draft.path.name).inode != self.draft.entry.inode:
+            raise Failure("busy", f"{self.draft.path} has been replaced meanwhile", "run the command again")
+        self.draft.limit_mode()
+        self.series.rename(self.draft.path.name, self.path.name)
 
 
-def newest(context: Context, folder: Path) -> Backup | None:
+def newest(context: Context, folder: Directory) -> Backup | None:
     for number in archive.numbers(folder)[-1:]:
         try:
-            return Backup(folder / archive.name_of(number))
+            return Backup(folder, archive.name_of(number))
         except Failure as failure:
             context.warnings.append(f"this backup is a full one: {failure}")
     return None
 
 
-def tidy(own: OwnCheckpoints, folder: Path, last: Backup | None) -> None:
-    for draft in folder.glob("[0-9]*.part"):
-        shutil.rmtree(draft)
+def tidy(own: OwnCheckpoints, folder: Directory, last: Backup | None) -> None:
+    for draft in fnmatch.filter(folder.names(), "[0-9]*.part"):
+        folder.remove(draft)
     own.delete(keep=last.manifest["checkpoint"] if last else None)
 
 
 def main(context: Context, dest: str) -> Json:
-    vm, folder = machine.find(context), Path(dest).absolute()
+    vm, path = machine.find(context), Path(dest).absolute()
     for held in vm.of_kind("shared"):
         if not context.request.get("partial"):
             raise Failure("inval", f"{held.entry.path.name} is shared, is a LUN or is not on a volume",
                           "add --partial to leave it out")
+    path.mkdir(exist_ok=True)
+    folder = Directory.at(path)
     series = archive.open_series(folder, vm.name)
     own = OwnCheckpoints(vm, f"backup {series}")
     last, number = newest(context, folder), max(archive.numbers(folder), default=0) + 1
@@ -163,14 +169,14 @@ def main(context: Context, dest: str) -> Json:
     keeps = not vm.makes_chains
     if last and not keeps and not context.request.get("full"):
         context.warnings.append("backups are full ones until the volume has clones and the VM no older checkpoints")
-    writer = Writer(vm, folder / archive.name_of(number), last if keeps and not context.request.get("full") else None,
+    writer = Writer(vm, folder, archive.name_of(number), last if keeps and not context.request.get("full") else None,
                     damage.Trust(vm, series))
     try:
         checkpoint = context.request.get("checkpoint") or own.create(f"backup-{number}")
         writer.write(checkpoint)
     finally:
         with context.undoing():
-            tidy(own, folder, (Backup(writer.path) if writer.path.exists() else last) if keeps else None)
+            tidy(own, folder, (Backup(folder, writer.path.name) if writer.path.exists() else last) if keeps else None)
     return {"vm": vm.name, "backup": str(writer.path),
             "checkpoint": checkpoint if keeps or context.request.get("checkpoint") else None,
             "disks": list(writer.rows.values())}

@@ -3,7 +3,6 @@
 import contextlib
 import errno
 import os
-import shutil
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -12,7 +11,7 @@ from launch.files import csvfs_mount
 from launch.resolver import Resolver
 
 from . import folder, machine, rewrite
-from .context import Context, Failure, Json, run, sync
+from .context import Context, Failure, Json, run
 from .folder import Folder
 from .machine import CHAIN_RECORD, Held, Machine
 from .own_checkpoints import OwnCheckpoints
@@ -44,8 +43,7 @@ def clone_disk(vm: Machine, held: Held, new: Folder, has_clones: bool) -> None:
         return
     path = new.add(held.part)
     context.csvadm("clone", "--thin", f"/proc/{os.getpid()}/fd/{held.entry.descriptor}", path)
-    os.chown(path, 0, 0)
-    path.chmod(0o600)
+    folder.set_rights(new.file_of(held.part), {"uid": 0, "gid": 0, "mode": 0o600, "acl": ""})
     if parent and held.part.is_container:
         context.csvadm("vhd", "set-parent", path, "--parent", parent)
     elif parent:
@@ -92,8 +90,7 @@ def copy_parts(vm: Machine, new: Folder) -> None:
             if held.part.kind == "disk":
                 new.copy_disk(held, vm.prefix)
             elif held.part.kind == "cdrom":
-                shutil.copyfile(held.entry.handle, path := new.add(held.part))
-                sync(path)
+                new.copy_file(held)
             else:
                 write_small(vm, held, new)
 

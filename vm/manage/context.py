@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from launch.directory import with_real_names
+from launch.errors import LaunchError
 from launch.node import Node
 
 Json = dict[str, Any]
@@ -23,7 +25,7 @@ class Failure(Exception):
     """code: the name of an error in include/csv/err.h, from which csvadm derives its exit code."""
 
     def __init__(self, code: str, message: str, hint: str = "") -> None:
-        super().__init__(message)
+        super().__init__(with_real_names(message))
         self.code, self.hint = code, hint
 
 
@@ -47,8 +49,8 @@ class Context:
         self.interruptible = False
         try:
             yield
-        except (Failure, OSError) as error:
-            self.warnings.append(f"the next run will clean up: {error}")
+        except (Failure, LaunchError, OSError) as error:
+            self.warnings.append(with_real_names(f"the next run will clean up: {error}"))
 
     def original_of(self, volume: Path | None) -> Path | None:
         """If the volume is a copy of another that is mounted on this node (tools/csvadm/vm/copies.h)."""
@@ -68,7 +70,7 @@ class Context:
         if "error" in result:
             raise Failure(result["error"]["code"], result["error"]["message"], result["error"]["hint"] or "")
         if not quiet:
-            self.warnings += re.findall("warning: (.*)", os.fsdecode(done.stderr))
+            self.warnings += re.findall("warning: (.*)", with_real_names(os.fsdecode(done.stderr)))
         return result
 
     def progress(self, action: str, done: int, total: int) -> None:
@@ -99,22 +101,3 @@ def run(*words: str | Path, package: str = "qemu-utils") -> str:
         said = " ".join(os.fsdecode(done.stderr).split())
         raise Failure("io", f"{words[0]}: {said.removeprefix(f'{words[0]}: ')[-200:]}")
     return os.fsdecode(done.stdout)
-
-
-def sync(path: Path) -> None:
-    """Makes a file or a folder durable, and drops the file from the page cache, so that a check reads the storage."""
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
-    finally:
-        os.close(descriptor)
-
-
-def store(path: Path, data: bytes) -> None:
-    """Creates or replaces a file in one durable step."""
-    draft = path.with_name(f".{path.name}.new")
-    draft.write_bytes(data)
-    sync(draft)
-    draft.rename(path)
-    sync(path.parent)

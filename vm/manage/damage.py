@@ -11,9 +11,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from launch import directory
+from launch.directory import Directory
+from launch.errors import LaunchError
+
 from . import archive, transfer
 from .archive import Backup
-from .context import Context, Failure, store, sync
+from .context import Context, Failure
 from .machine import Machine
 from .transfer import Image
 
@@ -40,7 +44,7 @@ class Trust:
         if not self.token():
             with contextlib.suppress(OSError):
                 os.setxattr(self.folder.handle, TOKEN + self.series, os.urandom(8).hex().encode())
-                sync(Path(self.folder.handle))
+                directory.sync(self.folder)
         return self.token()
 
     def doubt(self, backup: Backup, disk: str) -> str | None:
@@ -53,42 +57,44 @@ class Trust:
         return None
 
 
-def readable(path: Path) -> list[Backup]:
-    """This backup and those beside it, as far as their manifests are sound. The newest is the last."""
-    paths, found = [path], []
+def newest_readable(series: Directory, name: str) -> Backup | None:
+    """Of this backup and those beside it."""
+    names = [name]
     with contextlib.suppress(OSError):
-        paths += [path.parent / archive.name_of(number) for number in archive.numbers(path.parent)]
-    for each in paths:
+        names += map(archive.name_of, archive.numbers(series))
+    for each in reversed(names):
         with contextlib.suppress(Failure):
-            found.append(Backup(each))
-    return found
+            return Backup(series, each)
+    return None
 
 
 def clear_token(context: Context, newest: Backup) -> bool:
     """The volume may have another mount point on this node. Only the VM's folder has the attribute."""
     disk, cleared = next(part for part in newest.parts if part.kind == "disk"), False
     for volume in context.request["volumes"]:
-        folder = Path(volume, disk.path).parent
         with contextlib.suppress(OSError):
-            os.setxattr(folder, TOKEN + newest.manifest.get("series", ""), b"", os.XATTR_REPLACE)
-            sync(folder)
+            folder = Directory.at(Path(volume, disk.path).parent).entry
+            os.setxattr(folder.handle, TOKEN + newest.manifest.get("series", ""), b"", os.XATTR_REPLACE)
+            directory.sync(folder)
             cleared = True
     return cleared
 
 
-def record(context: Context, path: Path, failure: Failure) -> None:
+def record(context: Context, series: Directory, name: str, failure: Failure) -> None:
     context.interruptible = False
     unwritten, cleared = None, False
     try:
-        store(path / MARKER, os.fsencode(f"{failure}\n"))
+        Directory(series.follow(name)).store(MARKER, os.fsencode(f"{failure}\n"), archive.MODE)
     except OSError as error:
-        unwritten = error
-    for newest in readable(path)[-1:]:
+        unwritten = error.strerror
+    except LaunchError as error:
+        unwritten = str(error)
+    if newest := newest_readable(series, name):
         needed = {link["backup"] for disk in newest.manifest["disks"].values() for link in disk["chain"]}
-        if unwritten or newest.path == path or path.name in needed:
+        if unwritten or newest.path.name == name or name in needed:
             cleared = clear_token(context, newest)
     if unwritten and not cleared:
-        failure.hint = f"make the next backup with --full, because this cannot be recorded: {unwritten.strerror}"
+        failure.hint = f"make the next backup with --full, because this cannot be recorded: {unwritten}"
     elif not cleared and failure.code == "damaged":
         failure.hint = "find a sound backup with --check; if this folder is a copy, make the next backup with --full"
     elif failure.code == "damaged":
@@ -96,21 +102,19 @@ def record(context: Context, path: Path, failure: Failure) -> None:
 
 
 @contextlib.contextmanager
-def recording(context: Context, path: Path) -> Iterator[None]:
-    """For a block that reads the backup in this folder."""
+def recording(context: Context, series: Directory, name: str) -> Iterator[None]:
+    """For a block that reads the backup of this name."""
     try:
         yield
     except Failure as failure:
         if failure.code in CODES:
-            record(context, path, failure)
+            record(context, series, name, failure)
         raise
 
 
 def read_disk(context: Context, backup: Backup, disk: str, target: Any = None) -> None:
     """Checks all that a restore needs of the chain. target: a libnbd handle of an empty disk, which gets the data."""
-    for path in backup.check_chain(disk):
-        with contextlib.suppress(OSError), open(path, "rb") as file:  # The page cache would hide damage.
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    backup.check_chain(disk, uncache=True)
     size, sums = backup.manifest["disks"][disk]["size"], backup.sums(disk)
     path, ranges = backup.path / f"{disk}.qcow2", transfer.in_use(sums, size)
     with transfer.serve(Image(path, "qcow2", direct=False)) as source:
@@ -128,7 +132,7 @@ def verify(context: Context, backup: Backup, disk: str) -> None:
     except Failure as failure:
         if failure.code in CODES:
             try:
-                store(backup.path / f"{MARKER}.{disk}", os.fsencode(f"{failure}\n"))
+                backup.folder.store(f"{MARKER}.{disk}", os.fsencode(f"{failure}\n"), archive.MODE)
             except OSError:
                 clear_token(context, backup)
         raise

@@ -2,7 +2,8 @@
 """The folder of a new VM. Its definition gets its name last, so an unfinished VM is never listed or started.
 
 A record in the folder says that a command is building it, and the command holds that record's lock. The next command
-removes a folder that has the record and no definition. Only root can write the folder until it is complete.
+removes a folder that has the record and no definition. Only root can write the folder until hand_over().
+Others may be able to rename it at any time, so all work goes through its descriptor.
 """
 import contextlib
 import errno
@@ -13,14 +14,15 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from launch import definition
+from launch import definition, directory
 from launch.containers import VIEW_SUFFIX
+from launch.directory import Directory
 from launch.errors import LaunchError
-from launch.files import csvfs_mount
+from launch.files import Entry, csvfs_mount
 
 from . import rewrite, transfer
-from .context import Context, Failure, Json, run, store, sync
-from .machine import ACL, TPM_FILE, Held, Part
+from .context import Context, Failure, Json, run
+from .machine import ACL, SMALL_BYTES, TPM_FILE, Held, Part
 from .transfer import Image
 
 LOCK, RECORD, DRAFT = ".unfinished", ".unfinished.json", ".definition"
@@ -28,20 +30,22 @@ CREATING = ".creating"  # the lock of vm create: tools/csvadm/vm/claim.c
 OWN_COPY = "trusted.csvfs.copy"  # tools/csvadm/vm/delete.c
 
 
-def set_rights(path: Path, rights: Json) -> None:
-    os.chown(path, rights["uid"], rights["gid"], follow_symlinks=False)
+def set_rights(entry: Entry, rights: Json) -> None:
+    os.chown(entry.handle, rights["uid"], rights["gid"])
     with contextlib.suppress(OSError):
-        os.removexattr(path, ACL)
+        os.removexattr(entry.handle, ACL)
     if rights["acl"]:
-        os.setxattr(path, ACL, bytes.fromhex(rights["acl"]))
-    path.chmod(rights["mode"])
+        os.setxattr(entry.handle, ACL, bytes.fromhex(rights["acl"]))
+    os.chmod(entry.handle, rights["mode"])
 
 
-def write_tpm(folder: Path, state: bytes, rights: Json) -> None:
-    folder.mkdir(exist_ok=True)
+def write_tpm(parent: Directory, name: str, state: bytes, rights: Json) -> Directory:
+    """The caller gives the folder its owner."""
+    folder = parent.folder(name) if parent.has(name) else parent.make(name)
     if state:
-        store(folder / TPM_FILE, state)
-        set_rights(folder / TPM_FILE, {**rights, "mode": rights["mode"] & 0o660, "acl": ""})
+        folder.store(TPM_FILE, state)
+        set_rights(folder.file(TPM_FILE), {**rights, "mode": rights["mode"] & 0o660, "acl": ""})
+    return folder
 
 
 def refuse_namesake(context: Context, name: str, hint: str, volume: Path | None) -> None:
@@ -77,20 +81,31 @@ class Folder:
         self.definition = self.path / f"{name}{suffix}"
         self.parts: list[Part] = []  # those that have a file here
         self.lock = -1
+        self.held: Directory  # while the lock is held
 
     def resume(self) -> Json | None:
         """Takes the lock of a folder that an interrupted command has left, and returns what that has noted."""
         try:
-            self.lock = os.open(self.path / LOCK, os.O_RDWR | os.O_NOFOLLOW)
-        except (FileNotFoundError, NotADirectoryError):
+            self.held = self.open_parent().folder(self.name)
+            lock = self.held.file(LOCK)
+        except FileNotFoundError:
             return None
-        if os.fstat(self.lock).st_uid or self.path.is_symlink():
+        except LaunchError:
+            lock = None
+        if not lock or lock.status.st_uid:
             raise Failure("exist", f"{self.path} exists", "move it away")
+        self.lock = os.open(lock.handle, os.O_RDWR)
         self.take_lock()
         with contextlib.suppress(FileNotFoundError):
-            if not (self.path / RECORD).lstat().st_uid:
-                return dict(json.loads((self.path / RECORD).read_bytes()))
+            if not (record := self.held.find(RECORD)).status.st_uid:
+                return dict(json.loads(directory.read(record, SMALL_BYTES)))
         return {}
+
+    def open_parent(self) -> Directory:
+        with contextlib.suppress(LaunchError):
+            if csvfs_mount(self.path.parent) == self.volume:
+                return Directory.at(self.volume).folder(self.path.parent.name)
+        raise Failure("inval", f"{self.path.parent} is a symbolic link, or is not on the volume")
 
     def take_lock(self) -> None:
         try:
@@ -99,40 +114,43 @@ class Folder:
             raise Failure("busy", f"another command is making {self.path}", "wait for it") from None
 
     def note(self, record: Json) -> None:
-        store(self.path / RECORD, json.dumps(record).encode())
+        self.held.store(RECORD, json.dumps(record).encode())
 
     def remove(self) -> None:
         """The lock goes last, so that an interrupted removal is continued."""
-        for path in self.path.iterdir():
-            if path.is_dir() and not path.is_symlink():
-                shutil.rmtree(path)
-            elif path.name != LOCK:
-                path.unlink()
-        (self.path / LOCK).unlink()
+        for name in sorted(self.held.names(), key=LOCK.__eq__):
+            self.held.remove(name)
         os.close(self.lock)
         self.lock = -1
-        self.path.rmdir()
+        if self.is_in_place():
+            os.rmdir(self.name, dir_fd=Directory.of(self.held.entry).descriptor)
+
+    def is_in_place(self) -> bool:
+        return os.path.lexists(self.path) and os.path.samestat(self.path.lstat(), self.held.entry.status)
+
+    def is_published(self) -> bool:
+        return self.held.has(self.definition.name)
 
     def create(self) -> None:
         left = self.resume() if self.lock < 0 else None
         if left:
             raise Failure("busy", f"a move of {self.name} to this volume is not finished", "run csvadm vm move again")
-        if left is not None and not any(os.path.lexists(self.definition.with_suffix(end)) for end in (".ini", ".xml")):
+        if left is not None and not any(self.held.has(self.name + end) for end in (".ini", ".xml")):
             self.remove()
         with contextlib.suppress(FileExistsError):
             self.path.parent.mkdir()
-            self.path.parent.chmod(0o755)
-        if self.path.parent.is_symlink() or csvfs_mount(self.path.parent) != self.volume:
-            raise Failure("inval", f"{self.path.parent} is a symbolic link, or is not on the volume")
+            os.chmod(Directory.at(self.volume).folder(self.path.parent.name).entry.handle, 0o755)
+        parent = self.open_parent()
         with contextlib.suppress(OSError):
-            self.path.rmdir()
+            os.rmdir(self.name, dir_fd=parent.descriptor)
         try:
-            self.path.mkdir()
+            self.held = parent.make(self.name)
         except FileExistsError:
             raise Failure("exist", f"{self.path} exists", "move it away") from None
-        self.lock = os.open(self.path / LOCK, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
+        with self.held.create(LOCK) as lock:
+            self.lock = os.dup(lock.fileno())
         self.take_lock()
-        self.path.chmod(0o711)
+        self.held.inside.chmod(0o711)
 
     def refuse_rivals(self) -> None:
         """With the lock held, and before the last look for a definition. tools/csvadm/vm/claim.c has the rule."""
@@ -163,25 +181,32 @@ class Folder:
             self.publish()
         except BaseException:
             with self.context.undoing():
-                if not self.definition.exists():
+                if not self.is_published():
                     self.remove()
             raise
-        (self.path / LOCK).unlink()
+        self.held.remove(LOCK)
 
     def add(self, part: Part) -> Path:
+        """The name under which root's programs create the part's file."""
         self.parts.append(part)
-        return self.path / part.file_name(self.name)
+        return self.held.inside / part.file_name(self.name)
+
+    def file_of(self, part: Part) -> Entry:
+        return self.held.find(part.file_name(self.name))
+
+    def copy_file(self, held: Held) -> None:
+        shutil.copyfile(held.entry.handle, self.add(held.part))
+        directory.sync(self.file_of(held.part))
 
     def write(self, part: Part, data: bytes) -> None:
         """A small file, or the state of a TPM."""
-        path = self.add(part)
+        folder, name = self.held, self.add(part).name
         if part.kind == "tpm":
-            write_tpm(path, data, part.rights)
-            path = path / TPM_FILE
+            folder, name = write_tpm(folder, name, data, part.rights), TPM_FILE
         else:
-            store(path, data)
-        if data and path.read_bytes() != data:
-            raise Failure("checksum", f"{path.name} does not read back as it was written")
+            folder.store(name, data)
+        if data and directory.read(folder.file(name), SMALL_BYTES) != data:
+            raise Failure("checksum", f"{name} does not read back as it was written")
 
     def make_disk(self, part: Part, size: int) -> Image:
         """An empty one like the part, without parents."""
@@ -189,16 +214,16 @@ class Folder:
         if part.is_container:
             self.context.csvadm("vhd", "create", path, "--size", str(size), "--logical-sector-size",
                                 str(part.sector_size), "--type", "fixed" if part.reserved else "dynamic", quiet=True)
-            return Image(path.with_name(path.name + VIEW_SUFFIX), "raw")
+            return Image(self.held.file(path.name + VIEW_SUFFIX), "raw")
         if part.format == "qcow2":
             run("qemu-img", "create", "-f", "qcow2", "-o", f"preallocation={'falloc' if part.reserved else 'off'}",
                 path, str(size))
-            return Image(path, "qcow2")
-        with open(path, "xb") as file:
+            return Image(self.file_of(part), "qcow2")
+        with self.held.create(path.name) as file:
             file.truncate(size)
             if part.reserved:
                 os.posix_fallocate(file.fileno(), 0, size)
-        return Image(path, "raw")
+        return Image(self.file_of(part), "raw")
 
     def copy_disk(self, held: Held, prefix: list[str]) -> None:
         name = held.entry.path.name
@@ -212,11 +237,15 @@ class Folder:
     def define(self, text: bytes, sections: Json, changes: rewrite.Changes, rights: list[Json]) -> LaunchError | None:
         """Writes the definition as a draft, and returns why vm-launch would refuse it."""
         for candidate in rewrite.candidates(text, sections, changes):
-            store(self.path / DRAFT, candidate)
+            self.held.store(DRAFT, candidate)
+            set_rights(self.held.file(DRAFT), rights[0])  # Whoever can replace a definition must be able to read it.
+            self.check_place()
             parsed = self.context.node.resolver.ask("resolve", self.path / DRAFT, self.context.node.boot_dir)
             if parsed.get("sections") == rewrite.changed(sections, changes):
                 break
         else:
+            if not self.context.node.resolver.ask("find", self.path / DRAFT)["file"]:
+                raise Failure("inval", parsed["error"]["message"].replace(DRAFT, self.definition.name))
             raise Failure("inval", "cannot write the new definition, because a value has both kinds of quotes")
         self.hand_over(rights)
         try:
@@ -228,18 +257,22 @@ class Folder:
     def hand_over(self, rights: list[Json]) -> None:
         """rights: of the definition, and of the folder."""
         for part in self.parts:
-            path = self.path / part.file_name(self.name)
+            file = self.file_of(part)
             if part.kind in ("boot", "cdrom"):
-                os.setxattr(path, OWN_COPY, str(path.stat().st_ino).encode())
-            set_rights(path, part.rights)
-        set_rights(self.path / DRAFT, rights[0])
-        set_rights(self.path, rights[1])
+                os.setxattr(file.handle, OWN_COPY, str(file.status.st_ino).encode())
+            set_rights(file, part.rights)
+        set_rights(self.held.file(DRAFT), rights[0])
+        set_rights(self.held.entry, rights[1])
+
+    def check_place(self) -> None:
+        if not self.is_in_place():
+            raise Failure("busy", f"{self.path} has been renamed meanwhile", "run the command again")
 
     def publish(self) -> None:
-        if os.path.lexists(self.definition):
+        self.check_place()
+        if self.is_published():
             raise OSError(errno.EEXIST, os.strerror(errno.EEXIST), str(self.definition))
-        (self.path / DRAFT).rename(self.definition)
-        sync(self.path)
+        self.held.rename(DRAFT, self.definition.name)
 
     def result(self, manager: str = "vm-launch") -> Json:
         return {"name": self.name, "state": "stopped", "node": None, "manager": manager,

@@ -10,9 +10,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from xml.etree import ElementTree
 
-from launch import definition, domain, domain_direct, files, resolver, stale
+from launch import definition, directory, domain, domain_direct, files, resolver, stale
 from launch.containers import VIEW_SUFFIX
 from launch.definition import Definition, Layer
+from launch.directory import Directory
 from launch.files import Entry
 from launch.resolver import Resolver
 
@@ -27,6 +28,7 @@ CLONE_RECORD = "user.csvfs.snapshot."
 CSV_IOC_EXTENTS, EXTENTS_BYTES = 0xFE904364, 16016
 ASK_SPACE, SPACE_THIN = 2, 1
 TPM_FILE = "tpm2-00.permall"
+DEFINITION_BYTES = 65536  # vm/resolve.c
 SMALL_BYTES = 1 << 28  # of NVRAM, firmware or a kernel
 
 
@@ -44,14 +46,6 @@ def is_reserved(entry: Entry) -> bool:
         fcntl.ioctl(file, CSV_IOC_EXTENTS, request)
         return bool(struct.unpack_from("<12xI", request)[0] != SPACE_THIN)
     return False
-
-
-def regular(folder: Entry | None, name: str) -> Entry:
-    """The folder may be a user's, so a link in it must not lead root elsewhere."""
-    entry = Entry(folder, name)
-    if not stat.S_ISREG(entry.status.st_mode):
-        raise Failure("inval", f"{entry.path} is not a regular file")
-    return entry
 
 
 @dataclass
@@ -92,7 +86,10 @@ class Held:
 
     @property
     def view(self) -> Entry:
-        return regular(self.entry.parent, self.entry.path.name + VIEW_SUFFIX) if self.part.is_container else self.entry
+        return self.beside(self.entry.path.name + VIEW_SUFFIX) if self.part.is_container else self.entry
+
+    def beside(self, name: str) -> Entry:
+        return Directory.of(self.entry).file(name)
 
     def image(self) -> Image:
         driver = "qcow2" if self.part.format == "qcow2" else "raw"
@@ -107,12 +104,12 @@ class Held:
         """Of a small file. A TPM that has never run has no state."""
         entry = self.entry
         if stat.S_ISDIR(entry.status.st_mode):
-            if not os.path.lexists(f"{entry.handle}/{TPM_FILE}"):
+            if not Directory(entry).has(TPM_FILE):
                 return b""
-            entry = regular(entry, TPM_FILE)
+            entry = Directory(entry).file(TPM_FILE)
         if entry.status.st_size > SMALL_BYTES or (self.part.kind == "tpm" and entry.status.st_nlink > 1):
             raise Failure("inval", f"{entry.path} is too large or has hard links")
-        return Path(entry.handle).read_bytes()
+        return directory.read(entry, SMALL_BYTES)
 
 
 @dataclass
@@ -169,7 +166,7 @@ class Machine:
         names, found = self.files_of(checkpoint), []
         for held in self.held:
             if name := names.pop(str(held.entry.path), None):
-                held = Held(held.part, regular(held.entry.parent, name), held.layers)
+                held = Held(held.part, held.beside(name), held.layers)
                 self.check_backing(held)
             elif held.part.kind == "disk":
                 raise Failure("inval", f"{held.entry.path.name} is not part of the checkpoint {checkpoint}")
@@ -215,9 +212,10 @@ def container_format(path: Path) -> str:
 
 def of_definition(context: Context, path: Path, runs: bool, own: Resolver | None = None) -> Machine:
     """own: a resolver to use instead of the node's."""
-    text = path.read_bytes()
     node = context.node
     asked = own or node.resolver
+    with asked.holding("find", path) as (answer, pid):
+        text = directory.read(resolver.take(pid, resolver.check(answer)["file"]), DEFINITION_BYTES)
     with asked.holding("resolve", path, node.boot_dir, hashlib.sha256(text).hexdigest()) as (answer, pid):
         loaded = definition.interpret(answer if "sections" in answer else resolver.check(answer), pid)
     stale.check(loaded, asked, search=not runs)
@@ -225,7 +223,7 @@ def of_definition(context: Context, path: Path, runs: bool, own: Resolver | None
     for index, disk in enumerate(loaded.disks):
         entry, container = disk.top.file.entry, disk.top.container
         held.append(hold(f"disk{index}", [disk.section, "path"], "shared" if disk.shared or disk.device else "disk",
-                         regular(entry.parent, container.path.name) if container else entry, root,
+                         Directory.of(entry).file(container.path.name) if container else entry, root,
                          format=container_format(container.path) if container else disk.top.format,
                          sector_size=disk.sector_size))
         held[-1].layers = disk.layers
@@ -248,7 +246,9 @@ def of_domain(context: Context, name: str, xml: ElementTree.Element) -> Machine:
         path = Path(os.path.realpath(given))
         stored = path.with_name(path.name.removesuffix(VIEW_SUFFIX))
         root = files.csvfs_mount(stored)
-        entry = Entry(Entry(None, str(stored.parent)), stored.name) if stored.exists() else None
+        entry = Directory.at(stored.parent).find(stored.name) if stored.exists() else None
+        if entry and root:
+            directory.regular(entry)
         if device == "nvram":
             held += [hold("nvram", [device], "nvram", entry, root or Path("/"))] if entry else []
             continue
@@ -264,7 +264,7 @@ def of_domain(context: Context, name: str, xml: ElementTree.Element) -> Machine:
                          "disk" if root and given not in shareable else "shared", entry, root or Path("/"),
                          format=container_format(stored) if stored != path else kind, sector_size=sector_size))
     if (tpm := domains.tpm_state(xml)) and tpm.is_dir():
-        held.append(hold("tpm", ["tpm"], "tpm", Entry(Entry(None, str(tpm.parent)), tpm.name), Path("/")))
+        held.append(hold("tpm", ["tpm"], "tpm", Directory.at(tpm.parent).folder(tpm.name).entry, Path("/")))
     rights = [{"uid": 0, "gid": 0, "mode": mode, "acl": ""} for mode in (0o600, 0o755)]
     return Machine(context, name, domains.virsh("dumpxml", "--domain", name, "--inactive").encode(), rights, held)
 

@@ -6,6 +6,8 @@ import time
 from collections.abc import Callable
 
 from launch.errors import LaunchError
+from launch.files import Entry
+from launch.process import open_inodes
 from launch.qemu import DIRECT, aio_mode
 from launch.qmp import Qmp
 from launch.watch import MOVE_JOB
@@ -50,7 +52,7 @@ class Mirrors:
 
     def options(self, node: str, image: Image, discards: bool) -> Json:
         common: Json = {"cache": DIRECT, "discard": "unmap" if discards else "ignore"}
-        file = {"driver": "file", "node-name": f"{node}-file", "filename": str(image.file), "locking": "on",
+        file = {"driver": "file", "node-name": f"{node}-file", "filename": str(image.path), "locking": "on",
                 "aio": self.aio.get(node, "threads"), **common}
         return {"driver": image.format, "node-name": node, "file": file, **common}
 
@@ -59,6 +61,9 @@ class Mirrors:
                for device in self.monitor.execute("query-block")) and self.monitor.execute("query-iothreads"):
             self.aio[node] = aio_mode()
         self.monitor.execute("blockdev-add", **self.options(node, image, discards))
+        assert isinstance(image.file, Entry)
+        if image.file.inode not in open_inodes(self.pid):
+            raise Failure("busy", f"{image.path} has been replaced meanwhile", "run the command again")
         self.monitor.execute("blockdev-mirror", job_id=MOVE_JOB + node, device=source, target=node, sync="full",
                              auto_finalize=False, auto_dismiss=False)
 

@@ -13,17 +13,17 @@ The guest writes nothing between steps 3 and 5, and the VM never has two definit
 """
 import contextlib
 import os
-import shutil
 import time
 from pathlib import Path
 
-from launch import definition, images, process
+from launch import definition, directory, images, process
+from launch.directory import Directory
 from launch.qemu import DIRECT_DEVICE
 
 from . import brake, folder, machine, rewrite
-from .context import Context, Failure, Json, sync
+from .context import Context, Failure, Json
 from .folder import Folder
-from .machine import Machine
+from .machine import DEFINITION_BYTES, Machine
 from .mirror import Mirrors
 from .own_checkpoints import OwnCheckpoints
 from .transfer import Image
@@ -56,7 +56,7 @@ def check(vm: Machine, volume: Path, runs: bool) -> list[str]:
 def copy_small_files(vm: Machine, new: Folder, skip: list[str]) -> None:
     for held in vm.held:
         if held.part.kind == "cdrom" and held.part.name not in skip:
-            shutil.copyfile(held.entry.handle, new.add(held.part))
+            new.copy_file(held)
         elif held.part.kind != "disk" and held.part.name not in skip:
             new.write(held.part, held.read())
 
@@ -95,7 +95,7 @@ def copy_running(vm: Machine, new: Folder, mirrors: Mirrors, record: Json) -> li
     for held in (held for held in vm.held if held.part.name in devices):
         part, source = held.part, devices[held.part.name]
         image = new.make_disk(part, source["image"]["virtual-size"])
-        os.chown(new.path / part.file_name(vm.name), who.uid, who.gid)
+        os.chown(new.file_of(part).handle, who.uid, who.gid)
         discards = bool(held.layers and held.layers[0].discards)
         mirrors.start(source["node-name"], record["nodes"][part.name], image, discards and not part.reserved)
         if discards and part.reserved:
@@ -112,7 +112,7 @@ def copy_running(vm: Machine, new: Folder, mirrors: Mirrors, record: Json) -> li
 
 def is_committed(new: Folder, record: Json) -> bool:
     with contextlib.suppress(FileNotFoundError):
-        return new.definition.exists() or os.stat(record["from"] + MOVED).st_ino == record["inode"]
+        return new.is_published() or os.stat(record["from"] + MOVED).st_ino == record["inode"]
     return False
 
 
@@ -128,7 +128,7 @@ def undo(new: Folder, mirrors: Mirrors | None, record: Json) -> None:
 
 
 def finish(context: Context, new: Folder, mirrors: Mirrors | None, record: Json) -> Json:
-    if not new.definition.exists():
+    if not new.is_published():
         new.publish()
     if mirrors and record.get("pid") == mirrors.pid:
         mirrors.end("finalize")
@@ -149,22 +149,22 @@ def finish(context: Context, new: Folder, mirrors: Mirrors | None, record: Json)
 
 
 def commit(vm: Machine, new: Folder, mirrors: Mirrors | None, record: Json) -> None:
-    assert vm.loaded and vm.loaded.source.entry.parent
-    source, home = vm.loaded.source.path, vm.loaded.source.entry.parent
+    assert vm.loaded
+    source, home = vm.loaded.source.path, Directory.of(vm.loaded.source.entry)
     vm.context.interruptible = False
     if mirrors and mirrors.monitor.execute("query-status")["running"]:
         record["paused"] = mirrors.pid
         new.note(record)
-    if source.read_bytes() != vm.text:
+    new.check_place()
+    if directory.read(home.file(source.name), DEFINITION_BYTES) != vm.text:
         raise Failure("busy", f"{source} has been changed meanwhile", "run the command again")
     if mirrors:
         record["since"] = time.monotonic()
         mirrors.monitor.execute("stop")
         mirrors.complete()
     with contextlib.suppress(OSError):
-        os.removexattr(home.handle, f"{images.NEEDED}.{source.name}")
-    os.rename(source.name, source.name + MOVED, src_dir_fd=home.descriptor, dst_dir_fd=home.descriptor)
-    sync(Path(home.handle))
+        os.removexattr(home.inside, f"{images.NEEDED}.{source.name}")
+    home.rename(source.name, source.name + MOVED)
 
 
 def main(context: Context, _: str) -> Json:

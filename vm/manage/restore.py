@@ -6,19 +6,22 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from launch.definition import NAME
+from launch.directory import Directory
 
 from . import archive, damage, domains, folder, rewrite, transfer
 from .archive import Backup
-from .context import Context, Failure, Json, store
+from .context import Context, Failure, Json
 from .folder import Folder
 from .machine import TPM_FILE, Part
 
 
-def find_backup(path: Path) -> Path:
+def find_backup(path: Path) -> tuple[Directory, str]:
+    """The folder above the backup, and the backup's name there."""
     if (path / archive.MANIFEST).exists() or (path.parent / archive.SERIES).exists() and path.is_dir():
-        return path
-    for number in archive.numbers(path)[-1:]:
-        return path / archive.name_of(number)
+        return Directory.at(path.parent), path.name
+    series = Directory.at(path)
+    for number in archive.numbers(series)[-1:]:
+        return series, archive.name_of(number)
     raise Failure("noent", f"{path} holds no backup", "give the folder that csvadm vm backup was given")
 
 
@@ -37,7 +40,7 @@ def read_disk(context: Context, backup: Backup, part: Part, new: Folder | None) 
     size = backup.manifest["disks"][part.name]["size"]
     image = new.make_disk(part, size) if new else None
     with transfer.serve(image, writes=True) if image else contextlib.nullcontext() as target:
-        with damage.recording(context, backup.path):
+        with damage.recording(context, backup.series, backup.path.name):
             sums = backup.sums(part.name)
             damage.read_disk(context, backup, part.name, target)
     if image:
@@ -47,7 +50,7 @@ def read_disk(context: Context, backup: Backup, part: Part, new: Folder | None) 
 def define_domain(context: Context, backup: Backup, new: Folder) -> None:
     """libvirt keeps a TPM's state under the domain's UUID. A state that is there already is never replaced."""
     xml = rewrite.domain(backup.read("domain.xml"), backup.parts, new.path, context.request.get("name"))
-    store(new.path / folder.DRAFT, ElementTree.tostring(xml, encoding="utf-8"))
+    new.held.store(folder.DRAFT, ElementTree.tostring(xml, encoding="utf-8"))
     tpm = domains.tpm_state(xml)
     for part in (part for part in backup.parts if part.kind == "tpm" and tpm):
         assert tpm
@@ -56,8 +59,8 @@ def define_domain(context: Context, backup: Backup, new: Folder) -> None:
             continue
         tpm.parent.mkdir(parents=True, exist_ok=True)
         tpm.parent.chmod(0o711)
-        folder.write_tpm(tpm, backup.read("tpm"), part.rights)
-        folder.set_rights(tpm, part.rights)
+        written = folder.write_tpm(Directory.at(tpm.parent), tpm.name, backup.read("tpm"), part.rights)
+        folder.set_rights(written.entry, part.rights)
     new.hand_over(backup.manifest["rights"])
     context.warnings.append(f"to define the domain, run virsh define {new.definition}")
 
@@ -80,9 +83,9 @@ def new_folder(context: Context, backup: Backup, is_domain: bool) -> Folder:
 
 
 def main(context: Context, given: str) -> Json:
-    path = find_backup(Path(given).resolve(strict=True))
-    with damage.recording(context, path):
-        backup = Backup(path)
+    series, number = find_backup(Path(given).resolve(strict=True))
+    with damage.recording(context, series, number):
+        backup = Backup(series, number)
         stored = {name: backup.read(name) for name in backup.manifest["files"] if not name.endswith(".crc32")}
     is_domain = "domain.xml" in stored
     new = None if context.request.get("check") else new_folder(context, backup, is_domain)
@@ -95,4 +98,4 @@ def main(context: Context, given: str) -> Json:
         if new:
             (define_domain if is_domain else define_vm)(context, backup, new)
     result = new.result("libvirt" if is_domain else "vm-launch") if new else {"vm": backup.manifest["vm"]}
-    return {**result, "backup": str(path), "time": backup.manifest["time"]}
+    return {**result, "backup": str(backup.path), "time": backup.manifest["time"]}

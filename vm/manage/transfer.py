@@ -40,6 +40,10 @@ class Image:
     backing: "Image | None" = None
     direct: bool = True
 
+    @property
+    def path(self) -> Path:
+        return self.file.path if isinstance(self.file, Entry) else self.file
+
     def options(self, passed: list[int]) -> Json:
         name = str(self.file)
         if isinstance(self.file, Entry):
@@ -60,7 +64,7 @@ def serve(image: Image, writes: bool = False, prefix: Sequence[str] = ()) -> Ite
     command = ["qemu-nbd", "--discard=unmap" if writes else "--read-only",
                f"--cache={'none' if image.direct else 'writeback'}",
                "json:" + json.dumps(image.options(passed), ensure_ascii=False)]
-    handle, path = nbd.NBD(), image.file.path if isinstance(image.file, Entry) else image.file
+    handle, path = nbd.NBD(), image.path
     with tempfile.TemporaryFile() as errors, socket.socket(socket.AF_UNIX) as client:
         with tempfile.TemporaryDirectory() as folder, socket.socket(socket.AF_UNIX) as listener:
             listener.bind(f"{folder}/socket")
