@@ -89,14 +89,13 @@ PLUGIN_SRC := $(LIBVIRT_SRC) migrate/source/request.c migrate/target/disks.c \
 
 # The program behind the hook vm-launch finds its package in ../lib/csvfs, here as when it is installed.
 LAUNCHER := $(BUILD)/bin/csv-vm-launch
+VM_PACKAGES := libvirt_hook launch hyperv manage
 
 all: $(BINS) $(PLUGIN) $(LAUNCHER)
 
-$(LAUNCHER): vm/csv-vm-launch
+$(LAUNCHER): vm/csv-vm-launch $(VM_PACKAGES:%=vm/%/__init__.py)
 	@mkdir -p $(@D) $(BUILD)/lib/csvfs
-	@ln -sfnr vm/launch $(BUILD)/lib/csvfs/launch
-	@ln -sfnr vm/hyperv $(BUILD)/lib/csvfs/hyperv
-	@ln -sfnr vm/manage $(BUILD)/lib/csvfs/manage
+	@for package in $(VM_PACKAGES); do ln -sfnr vm/$$package $(BUILD)/lib/csvfs/$$package; done
 	@install -m 755 $< $@
 
 # $(call made_of,TARGET,OBJECTS): TARGET is also made again when the list of its objects changes, as when a source

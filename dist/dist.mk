@@ -28,9 +28,7 @@ install: all
 	install -d $(TOP)/sbin $(TOP)/lib/systemd/system $(DESTDIR)$(HELPERDIR) $(SITE)/hooks $(DESTDIR)/var/lib/csvfs
 	install -d -m 700 $(SITE)/chap
 	tools/setup/put 755 $(TOP)/sbin $(BINS) $(LAUNCHER)
-	tools/setup/put 644 $(TOP)/lib/csvfs/launch vm/launch/*.py
-	tools/setup/put 644 $(TOP)/lib/csvfs/hyperv vm/hyperv/*.py
-	tools/setup/put 644 $(TOP)/lib/csvfs/manage vm/manage/*.py
+	for package in $(VM_PACKAGES); do tools/setup/put 644 $(TOP)/lib/csvfs/$$package vm/$$package/*.py || exit; done
 	tools/setup/put 755 $(TOP)/lib/csvfs dist/wait-lockspaces dist/wait-mounts dist/keep-iscsi dist/apparmor-include dist/udev-id
 	install -D -m 644 dist/csvfs.rules $(UDEV_RULES)
 	sed -i 's|@PREFIX@|$(PREFIX)|' $(UDEV_RULES)

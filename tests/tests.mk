@@ -154,7 +154,7 @@ build-lab build-lab-safety: build-common
 
 build-product:
 	@$(STRICT) all guest
-	@/usr/bin/python3 -m compileall -q ha vm/launch vm/hyperv vm/manage # The tests start these thousands of times.
+	@/usr/bin/python3 -m compileall -q ha $(VM_PACKAGES:%=vm/%) # The tests start these thousands of times.
 # The test build's daemons can stop at named places.
 build-common: build-product
 	@$(STRICT) $(WITNESSES)

@@ -9,7 +9,7 @@
 
 /* The hypervisor has stopped the guest: it does no I/O until this is gone. */
 #define CSV_VM_STOPPED "stopped"
-/* A log of each time that libvirt has resumed the guest or attached a file (vm/launch/runs.py). */
+/* A log of each time that libvirt has resumed the guest or attached a file (vm/libvirt_hook/runs.py). */
 #define CSV_VM_RUNS "runs"
 /* libvirt has migrated the guest here, and it has not run since: QEMU has not activated its images. */
 #define CSV_VM_INACTIVE "inactive"
@@ -19,7 +19,7 @@
 #define CSV_VM_RESTORING "restoring"
 /* The socket of csv_domain_open_holder().  It is removed before the guest runs, or when the start has succeeded. */
 #define CSV_VM_HOLDER "holder"
-/* The files that still need an overlay in a revert, each with a zero byte (vm/launch/domain_revert.py). */
+/* The files that still need an overlay in a revert, each with a zero byte (vm/libvirt_hook/domain_revert.py). */
 #define CSV_VM_BASES "bases"
 /* The QMP socket of a QEMU that vm-launch has started. */
 #define CSV_VM_MONITOR "qmp"

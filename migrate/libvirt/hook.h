@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Runs csvfs's hook for the events that libvirt reports only to the lock manager (vm/launch/domain_hook.py). */
+/* Runs csvfs's hook for the events that libvirt reports only to the lock manager (vm/libvirt_hook/domain_hook.py). */
 #ifndef CSV_LIBVIRT_HOOK_H
 #define CSV_LIBVIRT_HOOK_H
 

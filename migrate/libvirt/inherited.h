@@ -33,7 +33,7 @@ enum csv_err csv_domain_open_direct(const struct csv_domain *dom, struct csv_why
 /* Refuses an image that the domain also uses as another direct disk.  QEMU takes no lock that would show that. */
 enum csv_err csv_domain_check_direct(const struct csv_domain *dom, struct csv_why *why);
 
-/* For a restore: a socket that QEMU never reads, so descriptors that are sent to it stay open (vm/launch/saved.py). */
+/* For a restore: a socket that QEMU never reads, so descriptors sent to it stay open (vm/libvirt_hook/saved.py). */
 void csv_domain_open_holder(const struct csv_domain *dom);
 
 #endif

@@ -59,6 +59,8 @@ def test_the_comparison_finds_a_break(old, new):
 # No program uses these. Only the launcher itself imported the modules, and the pages are now SURVIVE.md.
 MERGED = {"opt/csvfs/lib/csvfs/launch/raw_disk.py", "opt/csvfs/lib/csvfs/launch/rights.py",
           *(f"opt/csvfs/share/doc/csvfs/internals/{page}.md" for page in ("RELOAD", "RESTART", "SHADOWS"))}
+# The same holds for the modules of libvirt's hook, which are now installed in their own package.
+HOOK_PACKAGE = re.compile(r"(?<=/lib/csvfs/)libvirt_hook/")
 
 
 @each_release
@@ -71,7 +73,8 @@ def test_installed_files_stay(release, tmp_path):
                         f"DESTDIR={top}", "PREFIX=/opt/csvfs"], check=True, timeout=120)
         return {path.relative_to(top) for path in top.rglob("*")}
     old = installed(release)
-    assert len(old) > 20 and {str(path) for path in old - installed(NEW)} - MERGED == set()
+    new = {HOOK_PACKAGE.sub("launch/", str(path)) for path in installed(NEW)}
+    assert len(old) > 20 and set(map(str, old)) - new - MERGED == set()
 
 
 @each_release

@@ -19,12 +19,4 @@ vhost       its protocol with QEMU
 shared      disks that several VMs write
 stale       refuses a disk that a snapshot or a mirror has replaced
 watch       records such replacements while the VM runs
-
-The package also has the logic of libvirt's hook, which refuses replaced disks in the same way.
-
-domain        reads a domain's XML
-domain_direct starts the processes of its direct disks
-domain_disks  checks its VHD and VHDX disks
-domain_hook   what the hook does at each of libvirt's events
-domain_watch  records replacements while a domain runs
 """

@@ -70,13 +70,13 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
     node = Node.from_environment(env, programs)
     try:
         if hook:
-            from . import domain_hook  # A migration waits for vm-launch, which needs no XML parser.
+            from libvirt_hook import domain_hook  # A migration waits for vm-launch, which needs no XML parser.
             return domain_hook.run(words[1], words[2], node)
         from . import definition, process  # libvirt waits for the hook several times, which needs neither.
         if words[0] == "--accept-disk":
             accept([find_disk(words[1])], node)
         elif words[0] == "--accept-memory":
-            from . import saved
+            from libvirt_hook import saved
             saved.accept(str(find_disk(words[1]).path))
         elif words[0] == "--check":
             definition.load(Path(words[1]), node)

@@ -4,21 +4,17 @@ import contextlib
 import os
 import shlex
 import stat
-from pathlib import Path
 from typing import TYPE_CHECKING
-from xml.etree import ElementTree
 
-from . import containers, domain, images
+from . import images
 from .errors import LaunchError
-from .files import Entry, File, on_volume
+from .files import Entry, File
 from .identity import Identity
-from .node import Node
 
 if TYPE_CHECKING:  # as in stale.py
     from .definition import Disk
 
-FILL_MAX = 1 << 30  # bytes: libvirt's hook shares a larger disk only if it has no holes, because the start waits
-LEASE_SHARED = 2    # include/csv/disk.h
+LEASE_SHARED = 2  # include/csv/disk.h
 
 
 def lease_of(file: File) -> images.ImageState | None:
@@ -55,28 +51,3 @@ def make_anchor(definition: File, vm: str, who: Identity) -> Entry:
     if not os.geteuid() and anchor.status.st_uid != who.uid:
         os.chown(anchor.handle, who.uid, who.gid)
     return anchor
-
-
-def is_quick(file: File) -> bool:
-    """Whether little has to be filled."""
-    size = file.entry.status.st_size
-    with open(file.entry.handle, "rb", buffering=0) as image:
-        return size <= FILL_MAX or image.seek(0, os.SEEK_HOLE) == size
-
-
-def share_for_domain(xml: ElementTree.Element, node: Node) -> None:
-    """Shares the <shareable/> disks of a starting domain.
-
-    A disk that stays private still serves one domain, and the lock manager tells the second one what to run.
-    """
-    for path in domain.shareable_disks(xml):
-        try:
-            file = on_volume(Path(path))
-        except OSError:
-            continue  # libvirt reports it
-        state = file and lease_of(file)
-        if file and state and state.lease_mode != LEASE_SHARED and not state.alive:
-            behind = node.resolver.ask("container", file.path)["behind"]
-            file = on_volume(Path(behind)) if behind else file
-            if file and is_quick(file):
-                containers.ask(node.csvadm, "share", file.path)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Refuses to start a VM from a disk that a live snapshot, mirror or commit has replaced.
 
-A watcher (watch.py, domain_watch.py) marks such a file with an extended attribute, which all nodes see and only root
+A watcher (watch.py, or libvirt's) marks such a file with an extended attribute, which all nodes see and only root
 can change. The newer file gets a second attribute, which identifies it after a rename and lists the files that it has
 replaced. Without a mark, the volume's record of overlays (include/csv/relation.h) decides. It covers only names that
 end in .qcow2, so the disk's directory is searched too.

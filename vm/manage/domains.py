@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 from xml.etree import ElementTree
 
-from launch import domain
+from libvirt_hook import domain
 
 from .context import Context, Json, run
 

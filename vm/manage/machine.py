@@ -10,12 +10,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from xml.etree import ElementTree
 
-from launch import definition, directory, domain, domain_direct, files, resolver, stale
+from launch import definition, directory, files, resolver, stale
 from launch.containers import VIEW_SUFFIX
 from launch.definition import Definition, Layer
 from launch.directory import Directory
 from launch.files import Entry
 from launch.resolver import Resolver
+from libvirt_hook import domain, domain_direct
 
 from . import domains
 from .context import Context, Failure, Json

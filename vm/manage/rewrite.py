@@ -8,8 +8,8 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from launch.containers import VIEW_SUFFIX
-from launch.domain import direct_leases
-from launch.domain_direct import SOCKETS
+from libvirt_hook.domain import direct_leases
+from libvirt_hook.domain_direct import SOCKETS
 
 from .context import Json
 from .machine import Part

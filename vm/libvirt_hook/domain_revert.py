@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Handles the start of a libvirt domain that reverts to an external snapshot with memory.
 
-libvirt starts QEMU on the snapshot's files, which are out of date (stale.py), and adds new overlays before the guest
-runs. At first, the only sign of that is that libvirt has opened the memory file that its record of the snapshot names.
-A restore of that file looks the same, until the domain's status file names the job.
+libvirt starts QEMU on the snapshot's files, which are out of date (launch/stale.py), and adds new overlays before the
+guest runs. At first, the only sign of that is that libvirt has opened the memory file that its record of the snapshot
+names. A restore of that file looks the same, until the domain's status file names the job.
 
 If a revert fails, libvirt keeps the snapshot's definition, and may leave QEMU paused on the snapshot's files. A guest
 that wrote those would ruin all overlays. So the files get a mark against a start, and the lock manager gets their list
@@ -16,8 +16,9 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
+from launch.files import on_volume
+
 from . import domain
-from .files import on_volume
 
 DEFINITIONS = Path("/etc/libvirt/qemu")
 SNAPSHOTS = Path("/var/lib/libvirt/qemu/snapshot")

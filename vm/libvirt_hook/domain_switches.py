@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Marks the files that the disks of a running libvirt domain leave (stale.py).
+"""Marks the files that the disks of a running libvirt domain leave (launch/stale.py).
 
 A watcher that is late or dead would miss a state of the domain's status file, such as the one between a commit and the
 next snapshot. But libvirt attaches each file to the lock manager before a disk switches to it, and detaches it before
@@ -20,9 +20,11 @@ from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
 
-from . import domain, stale
-from .files import find, on_volume
-from .node import Node
+from launch import stale
+from launch.files import find, on_volume
+from launch.node import Node
+
+from . import domain
 
 ACTIVE_DOMAINS = Path("/run/libvirt/qemu")
 

@@ -9,11 +9,13 @@ from pathlib import Path
 from typing import IO
 from xml.etree import ElementTree
 
-from . import direct, domain, helpers, images, vhost
+from launch import direct, helpers, images, vhost
+from launch.errors import LaunchError
+from launch.files import File, on_volume
+from launch.node import Node
+
+from . import domain
 from .domain_disks import behind_view, qemu_user
-from .errors import LaunchError
-from .files import File, on_volume
-from .node import Node
 
 SOCKETS = Path("/run/csvfs/direct")
 PATH_MAX = 107  # of sockaddr_un

@@ -1,15 +1,17 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Refuses to start a libvirt domain whose XML describes an earlier state of a disk (stale.py)."""
+"""Refuses to start a libvirt domain whose XML describes an earlier state of a disk (launch/stale.py)."""
 import itertools
 import shlex
 from xml.etree import ElementTree
 
-from . import domain, domain_disks, stale
+from launch import stale
+from launch.errors import LaunchError
+from launch.files import File, find
+from launch.node import Node
+from launch.resolver import Resolver
+
+from . import domain, domain_disks
 from .domain_revert import Snapshots
-from .errors import LaunchError
-from .files import File, find
-from .node import Node
-from .resolver import Resolver
 
 
 def refused_below(top: File, uuid: str, resolver: Resolver) -> str | None:

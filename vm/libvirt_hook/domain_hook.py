@@ -28,11 +28,13 @@ import subprocess
 import sys
 from xml.etree import ElementTree
 
-from . import domain, domain_direct, domain_disks, domain_revert, domain_stale, domain_watch, helpers, saved, shared
+from launch import helpers
+from launch.errors import KEPT, LaunchError
+from launch.files import find
+from launch.node import Node
+
+from . import domain, domain_direct, domain_disks, domain_revert, domain_stale, domain_watch, saved
 from .domain_switches import remove_past_states
-from .errors import KEPT, LaunchError
-from .files import find
-from .node import Node
 from .runs import run_of
 
 NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager knows whether that is wrong
@@ -102,7 +104,7 @@ def run(name: str, operation: str, node: Node) -> int:
             revert.store(reverting)
             restoring.write_text(run_of(xml) or "")
         domain_disks.check_formats(xml, node)
-        shared.share_for_domain(xml, node)
+        domain_disks.share_for_domain(xml, node)
     elif operation == "start":
         domain_disks.check_views(xml, node)
         domain_direct.finish(vm, xml, node)

@@ -19,10 +19,12 @@ from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
 
-from . import direct, domain, domain_revert, helpers, libvirt_rpc, runs, saved
+from launch import direct, helpers
+from launch.errors import LaunchError
+from launch.node import Node
+
+from . import domain, domain_revert, libvirt_rpc, runs, saved
 from .domain_switches import ACTIVE_DOMAINS, Switches, left_files, remove_past_states
-from .errors import LaunchError
-from .node import Node
 
 IN_MODIFY = 0x2
 IN_MOVED_TO = 0x80  # inotify(7): libvirt writes a new status file and renames it

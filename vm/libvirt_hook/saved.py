@@ -19,12 +19,14 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
-from . import domain, shared, stale
+from launch import shared, stale
+from launch.errors import KEPT, LaunchError
+from launch.files import File, csvfs_mount, on_volume
+from launch.images import ImageState
+from launch.node import Node
+
+from . import domain
 from .domain_revert import Revert
-from .errors import KEPT, LaunchError
-from .files import File, csvfs_mount, on_volume
-from .images import ImageState
-from .node import Node
 from .runs import run_of
 
 RECORD = "trusted.csvfs.run"

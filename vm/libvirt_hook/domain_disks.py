@@ -5,13 +5,16 @@ from collections.abc import Iterator
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import containers, domain, stale
-from .containers import Container
-from .errors import LaunchError
-from .files import File, find, on_volume
-from .node import Node
-from .resolver import check
+from launch import containers, shared, stale
+from launch.containers import Container
+from launch.errors import LaunchError
+from launch.files import File, find, on_volume
+from launch.node import Node
+from launch.resolver import check
 
+from . import domain
+
+FILL_MAX = 1 << 30  # bytes: a larger disk is shared only if it has no holes, because the start waits
 LISTED_CHILDREN = 5
 
 
@@ -106,3 +109,28 @@ def check_views(xml: ElementTree.Element, node: Node) -> None:
             check_no_children(container, node)
         if who:
             check_parents(container, *who, node)
+
+
+def is_quick(file: File) -> bool:
+    """Whether little has to be filled."""
+    size = file.entry.status.st_size
+    with open(file.entry.handle, "rb", buffering=0) as image:
+        return size <= FILL_MAX or image.seek(0, os.SEEK_HOLE) == size
+
+
+def share_for_domain(xml: ElementTree.Element, node: Node) -> None:
+    """Shares the <shareable/> disks of a starting domain.
+
+    A disk that stays private still serves one domain, and the lock manager tells the second one what to run.
+    """
+    for path in domain.shareable_disks(xml):
+        try:
+            file = on_volume(Path(path))
+        except OSError:
+            continue  # libvirt reports it
+        state = file and shared.lease_of(file)
+        if file and state and state.lease_mode != shared.LEASE_SHARED and not state.alive:
+            behind = node.resolver.ask("container", file.path)["behind"]
+            file = on_volume(Path(behind)) if behind else file
+            if file and is_quick(file):
+                containers.ask(node.csvadm, "share", file.path)
