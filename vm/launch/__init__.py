@@ -17,6 +17,7 @@ process     starts swtpm and QEMU
 direct      the process that connects a direct disk to csvfs
 vhost       its protocol with QEMU
 shared      disks that several VMs write
-stale       refuses a disk that a snapshot or a mirror has replaced
+stale       finds the disks that a snapshot or a mirror has replaced
+verdict     decides which of them to refuse, for libvirt's hook too
 watch       records such replacements while the VM runs
 """

@@ -23,6 +23,7 @@ from .errors import LaunchError
 from .files import Entry, File, csvfs_mount, find, on_volume
 from .node import Node
 from .resolver import Resolver
+from .verdict import Asker, Finding, State, judge
 
 if TYPE_CHECKING:  # libvirt's hook has no use for that module, which takes long to load.
     from .definition import Definition, Disk
@@ -139,6 +140,22 @@ def newer_overlays(base: File, resolver: Resolver, below: tuple[tuple[int, int],
                 yield from newer_overlays(File(entry, base.root), resolver, (*below, base.entry.inode))
 
 
+def is_given_up(name: str, older: File, resolver: Resolver) -> bool:
+    """Whether a successor has been removed, or emptied by qemu-img commit."""
+    end, holds_data = descend(name, older.entry, resolver)
+    return not holds_data and (end is None or is_removed(end))
+
+
+def findings(file: File, resolver: Resolver, search: bool = True) -> Iterator[Finding]:
+    """First by the file's mark, and then by a search for overlays."""
+    if (newer := successor(file.entry)) == UNKNOWN:
+        yield Finding(State.MAY_BE_REPLACED, UNKNOWN)
+    elif newer:
+        yield Finding(State.GIVEN_UP if is_given_up(newer, file, resolver) else State.REPLACED, newer)
+    for overlay in newer_overlays(file, resolver) if search else ():
+        yield Finding(State.OVERLAID, str(overlay.path))
+
+
 def chain(file: File | None, resolver: Resolver) -> Iterator[tuple[File, bool]]:
     """A file and its backing files, each with whether it holds data."""
     seen = set()
@@ -174,11 +191,8 @@ def trust(layers: Iterable[File], domain: str | None = None) -> None:
             write_attribute(layer.entry, REFUSED, {"domains": refused} if refused else None)
 
 
-def find_ruined(layers: list[tuple[File, bool]], resolver: Resolver) -> tuple[File, str] | None:
-    """An overlay of this chain that no longer fits its backing file, and the disk's newest file.
-
-    Empty overlays fit any backing file.
-    """
+def ruined_overlays(layers: list[tuple[File, bool]], resolver: Resolver) -> Iterator[Finding]:
+    """The overlays of this chain that no longer fit their backing file. Empty overlays fit any."""
     written = False
     for (upper, holds_data), (lower, _) in itertools.pairwise(layers):
         written |= holds_data
@@ -186,8 +200,7 @@ def find_ruined(layers: list[tuple[File, bool]], resolver: Resolver) -> tuple[Fi
             newest = successor(lower.entry)
             current = newest if newest and not is_removed(newest) else str(lower.path)
             if descend(current, upper.entry, resolver)[0] is not None:  # A snapshot may have used the overlay again.
-                return upper, current
-    return None
+                yield Finding(State.RUINED, current, str(upper.path))
 
 
 def refusal(definition: "Definition", disk: "Disk", newer: str) -> LaunchError:
@@ -228,17 +241,14 @@ def check(definition: "Definition", resolver: Resolver, search: bool) -> None:
     for disk in definition.disks:
         if disk.backing:
             check_backing(disk.top.file.path, resolver)
-        newer = successor(disk.top.file.entry)
-        if newer is None and search and not disk.device:
-            newer = next((str(overlay.path) for overlay in newer_overlays(disk.top.file, resolver)), None)
-        if newer is not None:
-            raise refusal(definition, disk, newer)
+        if found := judge(findings(disk.top.file, resolver, search and not disk.device), Asker.LAUNCHER):
+            raise refusal(definition, disk, found.newer)
         if search and disk.backing:
             layers = list(itertools.islice(chain(disk.top.file, resolver), len(disk.layers)))
-            if ruined := find_ruined(layers, resolver):
-                raise LaunchError(f"{definition.source.path}: [{disk.section}]: {ruined[0].path.name!a} is out of date"
-                                  f" and no longer fits its backing file. Unless this VM is a clone, set path and"
-                                  f" format to {ruined[1]!a}; to start anyway, on mixed data if the backing file has"
+            if found := judge(ruined_overlays(layers, resolver), Asker.LAUNCHER):
+                raise LaunchError(f"{definition.source.path}: [{disk.section}]: {Path(found.overlay).name!a} is out of"
+                                  f" date and no longer fits its backing file. Unless this VM is a clone, set path and"
+                                  f" format to {found.newer!a}; to start anyway, on mixed data if the backing file has"
                                   f" changed, run csv-vm-launch --accept {shlex.quote(str(definition.source.path))}")
             trust(layer for layer, _ in layers)
 

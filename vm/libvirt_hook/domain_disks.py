@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Checks the VHD and VHDX disks of a libvirt domain that is about to start."""
+import os
 import shlex
 from collections.abc import Iterator
 from pathlib import Path

@@ -2,6 +2,7 @@
 """Refuses to start a libvirt domain whose XML describes an earlier state of a disk (launch/stale.py)."""
 import itertools
 import shlex
+from collections.abc import Iterator
 from xml.etree import ElementTree
 
 from launch import stale
@@ -9,6 +10,7 @@ from launch.errors import LaunchError
 from launch.files import File, find
 from launch.node import Node
 from launch.resolver import Resolver
+from launch.verdict import Asker, Finding, State, judge
 
 from . import domain, domain_disks
 from .domain_revert import Snapshots
@@ -38,32 +40,36 @@ def newest_of(names: list[str], uuid: str, resolver: Resolver) -> str | None:
     return None
 
 
-def is_given_up(name: str, older: File, resolver: Resolver) -> bool:
-    """Whether a successor has been removed, or emptied by qemu-img commit. Both make the older file current again."""
-    end, holds_data = stale.descend(name, older.entry, resolver)
-    return not holds_data and (end is None or stale.is_removed(end))
+def findings(file: File, listed: list[str], uuid: str, resolver: Resolver) -> Iterator[Finding]:
+    """listed: where libvirt has the disk. A revert removes the successor, and the disk goes on in another branch."""
+    mark = stale.read_attribute(file.entry, stale.MARK)
+    if left := mark["by"] if "revert" in mark else refused_below(file, uuid, resolver):
+        yield Finding(State.REVERTING if "revert" in mark else State.ON_REFUSED,
+                      newest_of([left, *listed], uuid, resolver) or left)
+    for found in stale.findings(file, resolver):
+        if found.state is State.OVERLAID:
+            found.newer = newest_of([found.newer], uuid, resolver) or found.newer
+        yield found
+        if found.state is State.GIVEN_UP and (newest := newest_of(listed, uuid, resolver)) \
+                and not stale.is_given_up(newest, file, resolver):
+            yield Finding(State.IN_SNAPSHOT, newest)
+
+
+def is_excused(found: Finding, file: File, node: Node) -> bool:
+    return not judge([found], Asker.LIBVIRT_IN_USE) and stale.is_leased(file.path, node.csvadm)
 
 
 def later_writes(file: File, listed: list[str], uuid: str, node: Node) -> str | None:
-    """The file that has them, or UNKNOWN. This also updates the file's attributes.
-
-    listed: where libvirt has the disk. A revert removes the successor, and the disk goes on in another branch.
-    """
-    resolver, mark = node.resolver, stale.read_attribute(file.entry, stale.MARK)
-    if left := mark["by"] if "revert" in mark else refused_below(file, uuid, resolver):
-        return newest_of([left, *listed], uuid, resolver) or left
-    newer = stale.locate(mark) if mark else None
-    if newer is not None and is_given_up(newer, file, resolver):
-        newest = newest_of(listed, uuid, resolver)
-        newer = newest if newest and not is_given_up(newest, file, resolver) else None
-    if newer is None and (overlay := next(stale.newer_overlays(file, resolver), None)):
-        newer = newest_of([str(overlay.path)], uuid, resolver) or str(overlay.path)
-    if newer is None and mark:
+    """The file that has them, or UNKNOWN. This also updates the file's attributes."""
+    mark = stale.read_attribute(file.entry, stale.MARK)
+    found = judge(findings(file, listed, uuid, node.resolver), Asker.LIBVIRT)
+    if not found and mark:
         stale.write_attribute(file.entry, stale.MARK, None)
-    if newer is None or stale.is_leased(file.path, node.csvadm):
+    if not found or is_excused(found, file, node):
         return None
-    stale.record_refusal(file, uuid, newer)
-    return newer
+    if found.state not in (State.REVERTING, State.ON_REFUSED):  # Those come from a record of a refusal.
+        stale.record_refusal(file, uuid, found.newer)
+    return found.newer
 
 
 def has_wrong_chain(layer: ElementTree.Element, top: File, backing: File, uuid: str, resolver: Resolver) -> bool:
@@ -107,13 +113,13 @@ def check_ruined(xml: ElementTree.Element, path: str, top: File, node: Node) -> 
     named = {file.entry.inode for name in domain.backing_files(xml, path) if (file := find(name))}
     layers = list(itertools.takewhile(lambda layer: not named or layer[0] is top or layer[0].entry.inode in named,
                                       stale.chain(top, node.resolver)))
-    ruined = stale.find_ruined(layers, node.resolver)
-    if ruined and not stale.is_leased(top.path, node.csvadm):
-        raise LaunchError(f"{str(ruined[0].path)!a} is out of date and no longer fits its backing file, which a commit,"
+    found = judge(stale.ruined_overlays(layers, node.resolver), Asker.LIBVIRT)
+    if found and not is_excused(found, top, node):
+        raise LaunchError(f"{found.overlay!a} is out of date and no longer fits its backing file, which a commit,"
                           f" a hot-plug or --accept-disk has made the disk again."
                           f" Unless this domain is a clone, set its disk to"
-                          f" {ruined[1]!a} and its format, without a <backingStore>. To start anyway, on mixed data if"
-                          f" the backing file has changed, run csv-vm-launch --accept-disk {shlex.quote(path)}")
+                          f" {found.newer!a} and its format, without a <backingStore>. To start anyway, on mixed data"
+                          f" if the backing file has changed, run csv-vm-launch --accept-disk {shlex.quote(path)}")
     return [layer for layer, _ in layers]
 
 

@@ -24,13 +24,13 @@ from launch.errors import KEPT, LaunchError
 from launch.files import File, csvfs_mount, on_volume
 from launch.images import ImageState
 from launch.node import Node
+from launch.verdict import ANY_RUN, Memory, Saved, judge_memory
 
 from . import domain
 from .domain_revert import Revert
 from .runs import run_of
 
 RECORD = "trusted.csvfs.run"
-ANY_RUN = ""  # the administrator has accepted the disk
 BADGE_FD = 1000  # lib/vm/badge.c
 LOCAL_NODE = 0  # the node id in the leases of a volume with lock=local
 
@@ -193,34 +193,30 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None, revert: R
     for path, file, lease in leases(each for each in private_disks(xml) if not revert or each not in revert.unchecked):
         known = stale.read_attribute(file.entry, RECORD)
         epochs = [lease.epoch, lease.epoch - 1] if loader and loader.held_last(lease, node) else [lease.epoch]
-        recorded = known.get("epoch") in epochs
-        ran_unrecorded = not recorded and lease.vm == vm
-        if may_be_older and (not known or ran_unrecorded):
+        saved = Saved(run, may_be_older, device_of(xml, path), epochs, lease.vm == vm,
+                      states(domain.backing_files(xml, path)) if known else {})
+        fit = judge_memory(saved, known)
+        if fit in (Memory.FITS, Memory.UNKNOWN):
             continue
-        changed = [f"{below!a}, a backing file of {path!a},"
-                   for below, state in states(domain.backing_files(xml, path)).items()
-                   if known.get("backing", {}).get(below, state) != state]
-        same_device = known.get("device") in (None, device_of(xml, path))
-        same_run = may_be_older or known.get("run") in (run, ANY_RUN)
-        if not (recorded and same_device and same_run):
-            changed = [ascii(path)]
-        if changed and lease.alive and not loader:
+        what = ascii(path)
+        if fit is Memory.BACKING_CHANGED:
+            what = f"{saved.changed_backing(known)[0]!a}, a backing file of {what},"
+        if lease.alive and not loader:
             raise LaunchError(f"{path!a} has been changed or replaced since the domain's memory was saved, and is in"
                               f" use now. csvadm vm list shows where the domain runs", KEPT)
         override = f"csv-vm-launch --accept-memory {shlex.quote(path)}"
-        for what in changed:
-            if revert:
-                raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved, and that"
-                                  f" memory may ruin it. Choose another snapshot. Deleting an older snapshot also"
-                                  f" counts as a change. If that was the only one, the content is the same, and you"
-                                  f" can repeat the revert after {override}", KEPT)
-            also = ", or a direct disk may have lost writes" if direct else ""
-            also += ", or the domain's process csv-vm-launch has missed the save" if ran_unrecorded else ""
-            also += "" if run or may_be_older else ", or the XML is not that of virsh save-image-dumpxml"
-            raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved{also}, and"
-                              f" that memory would ruin it. Restore a later save if there is one. Otherwise boot the"
-                              f" domain: virsh start --force-boot discards a managed save. If the disk's content is"
-                              f" the same, run {override}", KEPT)
+        if revert:
+            raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved, and that"
+                              f" memory may ruin it. Choose another snapshot. Deleting an older snapshot also"
+                              f" counts as a change. If that was the only one, the content is the same, and you"
+                              f" can repeat the revert after {override}", KEPT)
+        also = ", or a direct disk may have lost writes" if direct else ""
+        also += ", or the domain's process csv-vm-launch has missed the save" if fit is Memory.SAVE_MISSED else ""
+        also += "" if run or may_be_older else ", or the XML is not that of virsh save-image-dumpxml"
+        raise LaunchError(f"{what} has been changed or replaced since the domain's memory was saved{also}, and"
+                          f" that memory would ruin it. Restore a later save if there is one. Otherwise boot the"
+                          f" domain: virsh start --force-boot discards a managed save. If the disk's content is"
+                          f" the same, run {override}", KEPT)
 
 
 def admit(xml: ElementTree.Element, node: Node, loader: Writer | None = None,
