@@ -35,7 +35,7 @@ static enum csv_err check_namespace(const char *name)
 /* These belong to csvfs, and must not reach a copy of the file. */
 static bool is_hidden(const char *name)
 {
-	return starts(name, CSV_RELATION_PREFIX) || !strcmp(name, IMMUTABLE_XATTR);
+	return starts(name, CSV_XATTR_CHAIN) || !strcmp(name, CSV_XATTR_IMMUTABLE);
 }
 
 static bool is_computed(const char *name)

@@ -12,7 +12,8 @@ enum csv_err immutable_check(struct csv_freq *r, struct csv_iref file)
 	struct csv_disk_ref self;
 	size_t len;
 
-	if (csv_xattr_get(&r->ctx, file, IMMUTABLE_XATTR, &self, sizeof(self), &len) != CSV_OK || len != sizeof(self))
+	if (csv_xattr_get(&r->ctx, file, CSV_XATTR_IMMUTABLE, &self, sizeof(self), &len) != CSV_OK ||
+	    len != sizeof(self))
 		return CSV_OK;
 	return csv_le64_get(self.ino) == file.ino && (!file.gen || csv_le32_get(self.gen) == file.gen) ? CSV_PERM
 												       : CSV_OK;
@@ -35,7 +36,7 @@ enum csv_err immutable_set(struct csv_freq *r, bool immutable)
 	if (immutable == (immutable_check(r, r->ref) == CSV_PERM))
 		return CSV_OK;
 	if (!immutable)
-		return csv_xattr_remove(&r->ctx, r->ref, IMMUTABLE_XATTR, &r->tid);
+		return csv_xattr_remove(&r->ctx, r->ref, CSV_XATTR_IMMUTABLE, &r->tid);
 	if (!S_ISREG(r->attr.mode))
 		return CSV_NOTSUP;
 	if (r->attr.lease)
@@ -43,5 +44,5 @@ enum csv_err immutable_set(struct csv_freq *r, bool immutable)
 	if (r->attr.lease && csv_lease_alive(r->m->leases, &l))
 		return r->pauses < FREQ_PAUSES_RELEASE ? freq_pause(r) : CSV_BUSY;
 	self = (struct csv_disk_ref){ .ino = csv_le64_of(r->attr.ref.ino), .gen = csv_le32_of(r->attr.ref.gen) };
-	return csv_xattr_set(&r->ctx, r->ref, IMMUTABLE_XATTR, &self, sizeof(self), 0, &r->tid);
+	return csv_xattr_set(&r->ctx, r->ref, CSV_XATTR_IMMUTABLE, &self, sizeof(self), 0, &r->tid);
 }

@@ -5,8 +5,6 @@
 
 #include "fs/request/request.h"
 
-#define IMMUTABLE_XATTR "trusted.csvfs.immutable" /* struct csv_disk_ref of the file, because 0.2.0 copies it */
-
 /* PERM if the file, whose inode is held, is immutable. */
 enum csv_err immutable_check(struct csv_freq *r, struct csv_iref file);
 /* Whether r->attr is that of a checkpoint's clone, which not even root may write until it has a write bit. */

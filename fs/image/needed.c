@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "csv/needed.h"
+#include "csv/attributes.h"
 #include "fs/lease/vm.h"
 #include "fs/meta/xattr.h"
 #include "lib/base/log.h"
@@ -41,8 +41,9 @@ enum csv_err needed_check_name(struct csv_freq *r, struct csv_iref folder, const
 {
 	char attribute[CSV_NAME_MAX + 1];
 
-	TRY(check(r, folder, CSV_NEEDED_ALL));
-	if (replaced || snprintf(attribute, sizeof(attribute), CSV_NEEDED_FILE "%s", name) >= (int)sizeof(attribute))
+	TRY(check(r, folder, CSV_XATTR_NEEDED_ALL));
+	if (replaced ||
+	    snprintf(attribute, sizeof(attribute), CSV_XATTR_NEEDED_FILE "%s", name) >= (int)sizeof(attribute))
 		return CSV_OK;
 	return check(r, folder, attribute);
 }
@@ -56,8 +57,8 @@ static bool note_name(void *arg, const char *name, size_t len)
 {
 	struct listed *l = arg;
 
-	if (l->count < LISTED_MAX && len >= strlen(CSV_NEEDED_ALL) &&
-	    !memcmp(name, CSV_NEEDED_ALL, strlen(CSV_NEEDED_ALL)))
+	if (l->count < LISTED_MAX && len >= strlen(CSV_XATTR_NEEDED_ALL) &&
+	    !memcmp(name, CSV_XATTR_NEEDED_ALL, strlen(CSV_XATTR_NEEDED_ALL)))
 		snprintf(l->name[l->count++], sizeof(l->name[0]), "%.*s", (int)len, name);
 	return true;
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A running VM needs files that are no images and that it does not keep open: its definition and its TPM's state. Their
- * folder names the VM (include/csv/needed.h), and the lock vm.H tells whether that VM runs on any node.  Errors are as
+ * folder names the VM (CSV_XATTR_NEEDED_*), and the lock vm.H tells whether that VM runs on any node.  Errors are as
  * from a body (request.h).  BUSY: the file is needed, and the caller is not that VM.
  */
 #ifndef CSV_IMAGE_NEEDED_H

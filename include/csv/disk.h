@@ -23,6 +23,7 @@
 #include <assert.h>
 #include <stddef.h>
 
+#include "csv/attributes.h"
 #include "csv/limits.h"
 #include "csv/types.h"
 
@@ -418,21 +419,6 @@ static_assert(sizeof(struct csv_disk_time) == 16, "time is 16 bytes");
 #define CSV_INODE_IMAGE 1u              /* an image: has leases */
 #define CSV_INODE_IMAGE_INHERIT 2u      /* directory: files made here are images */
 #define CSV_INODE_SHARED 4u             /* image: shared lease (guest clusters) */
-
-/* Attribute of an image that stands for a whole LUN, as text: which (lib/scsi/lun.h). */
-#define CSV_XATTR_LUN "trusted.csvfs.lun"
-/* "1": each node has one path to it, and takes it in the way that only one path allows (lib/scsi/lun.h, csv_lun_key) */
-#define CSV_XATTR_LUN_PATHS "trusted.csvfs.lun.paths"
-/* Not on disk: what this node calls that LUN. */
-#define CSV_XATTR_DEVICE "trusted.csvfs.device"
-/* Set by vm-launch on a file with the name of a VHD or VHDX that a guest uses as a raw disk.  Any value counts. */
-#define CSV_XATTR_RAW "trusted.csvfs.raw"
-/* On a disk: its part of the VM generation ID (vm/launch/generation.py). */
-#define CSV_XATTR_GENERATION "trusted.csvfs.generation"
-/* Set by csvadm vm create on a template, so that release 0.2.0 searches the whole volume for its children. */
-#define CSV_XATTR_TEMPLATE "trusted.csvfs.template"
-/* With any value: the file does not keep its reserved space.  Discards free that of a fixed VHD or VHDX, and cp shares it. */
-#define CSV_XATTR_THIN "user.csvfs.thin"
 
 /* Whether a file's space has been reserved.  Sharing its blocks would take that guarantee away. */
 enum csv_space {

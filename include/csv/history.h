@@ -9,9 +9,9 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "csv/attributes.h"
 #include "csv/types.h"
 
-#define CSV_XATTR_HISTORY "user.csvfs.history"
 #define CSV_HISTORY_MAX 1024u /* children; the oldest is forgotten */
 
 struct csv_disk_history {

@@ -11,6 +11,7 @@
 #include <stdint.h>
 #include <sys/ioctl.h>
 
+#include "csv/attributes.h"
 #include "csv/limits.h"
 
 #define CSV_IMAGE_INFO 0u   /* anybody */
@@ -94,10 +95,6 @@ static_assert(sizeof(struct csv_ioctl_remount) == 4512, "same on both sides");
 #define CSV_CHECKPOINT_EXCHANGE 4u
 #define CSV_CHECKPOINT_DISKS_MAX 32u
 #define CSV_CHECKPOINT_FILE_MAX 239u
-/* The name under which the file is half merged.  Its view cannot be opened by that name. */
-#define CSV_XATTR_DELETING "user.csvfs.deleting"
-/* On a disk whose parent FILE is a checkpoint: TIME/NAME/FILE. */
-#define CSV_XATTR_CHECKPOINT "user.csvfs.checkpoint"
 
 struct csv_ioctl_checkpoint {
 	uint32_t op, ndisks;        /* in */
@@ -119,12 +116,6 @@ static_assert(sizeof(struct csv_ioctl_checkpoint) == 16040, "same on both sides"
 #define CSV_CHAIN_MAINTAIN 0u /* while this descriptor is open, its process may open a parent for writing */
 #define CSV_CHAIN_RELINK 1u   /* owner, writer or root: the parent that the header's paths lead to is recorded */
 #define CSV_CHAIN_CHANGE 2u /* writer: a merge is about to change this parent.  EBUSY: a qcow2 image depends on it */
-
-/*
- * A checkpoint that is a clone (docs/internals/CLONES.md).  Its file has this attribute with the value TIME/NAME/VM, and
- * the disk has the attribute CSV_XATTR_SNAPSHOT ".NAME" with the value STATE/TIME.  Only csvadm reads them.
- */
-#define CSV_XATTR_SNAPSHOT "user.csvfs.snapshot"
 
 #define CSV_IOC_CHAIN _IOW('C', 0x61, uint32_t)
 

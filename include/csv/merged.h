@@ -9,10 +9,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define CSV_XATTR_MERGED "user.csvfs.merged"
+#include "csv/attributes.h"
+
 #define CSV_MERGED_SIZE 96
-/* On the parent while csvadm vhd merge has copied only a part of the child. The value is empty. */
-#define CSV_XATTR_MERGING "user.csvfs.merging"
 
 struct csv_merged {
 	uint64_t child, parent; /* inode numbers */

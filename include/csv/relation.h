@@ -12,30 +12,25 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "csv/attributes.h"
 #include "csv/types.h"
 
-#define CSV_RELATION_PREFIX "trusted.csvfs.chain."
 /* On a container: struct csv_disk_place. */
-#define CSV_RELATION_PLACE CSV_RELATION_PREFIX "place"
+#define CSV_RELATION_PLACE CSV_XATTR_CHAIN "place"
 /* On a differencing disk: struct csv_disk_relation. */
-#define CSV_RELATION_PARENT CSV_RELATION_PREFIX "parent"
+#define CSV_RELATION_PARENT CSV_XATTR_CHAIN "parent"
 /* On a parent, followed by CSV_RELATION_REF of a child.  The value is empty. */
-#define CSV_RELATION_CHILD CSV_RELATION_PREFIX "child."
+#define CSV_RELATION_CHILD CSV_XATTR_CHAIN "child."
 /* On the root, followed by the wanted identity as a GUID, a dot, and CSV_RELATION_REF of a waiting child. */
-#define CSV_RELATION_WAITING CSV_RELATION_PREFIX "waiting."
+#define CSV_RELATION_WAITING CSV_XATTR_CHAIN "waiting."
 /* On a kept parent that mv has not taken to another filesystem.  The value is empty. */
-#define CSV_RELATION_ONLY_COPY CSV_RELATION_PREFIX "only-copy"
+#define CSV_RELATION_ONLY_COPY CSV_XATTR_CHAIN "only-copy"
 /* On the root: a scan of the whole volume has ended. */
-#define CSV_RELATION_SCANNED CSV_RELATION_PREFIX "scanned"
+#define CSV_RELATION_SCANNED CSV_XATTR_CHAIN "scanned"
 #define CSV_RELATION_REF "%" PRIu64 ".%" PRIu32 /* inode and generation */
 
 /* The folder in the root that keeps removed parents, each as INODE.NAME. */
 #define CSV_KEPT_FOLDER ".csvfs-parents"
-
-/* These are computed and not stored.  The paths start at the volume's root, with a slash. */
-#define CSV_XATTR_PARENT "user.csvfs.parent"	 /* the recorded parent; ENODATA if there is none */
-#define CSV_XATTR_CHILDREN "user.csvfs.children" /* each path ends in a NUL; "inode N" if it cannot be shown */
-#define CSV_XATTR_OVERLAYS "user.csvfs.overlays" /* the same for the qcow2 images that hold data or have overlays */
 
 struct csv_disk_ref {
 	csv_le64 ino;

@@ -12,7 +12,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-#include "csv/needed.h"
+#include "csv/attributes.h"
 #include "lib/base/files.h"
 #include "lib/lock/lock_use.h"
 #include "lib/vm/helpers.h"
@@ -93,7 +93,7 @@ enum csv_err csv_domain_hold_tpm(const struct csv_domain *dom, char lock[PATH_MA
 				"cannot open %.160s: %m", lock);
 	*strrchr(lock, '/') = 0;
 	if (stat(lock, &folder) ||
-	    setxattr(lock, CSV_NEEDED_ALL, value,
+	    setxattr(lock, CSV_XATTR_NEEDED_ALL, value,
 		     (size_t)snprintf(value, sizeof(value), "%llu %s", (unsigned long long)folder.st_ino, dom->vm), 0))
 		return csv_fail(why, csv_err_from_errno(errno), "", "cannot protect the TPM state in %.160s: %m", lock);
 	return CSV_OK;

@@ -11,6 +11,7 @@ from clonefiles import adm, comes_back, fill, free, put
 from test_checkpoints import KINDS, SIZE, Guest, Vm, count_of, is_one_instant
 from vhds import BUSY, MISSING, USAGE, _place, _shared_volume, qemu, run, vhd, view  # noqa: F401
 
+DAMAGED = 8
 PLATFORM = "[uefi]\ncode = code\nnvram = web1.nvram\n[tpm]\nstate = web1.tpm\n"
 
 
@@ -180,6 +181,26 @@ def test_another_file_with_a_checkpoints_name_is_never_used(place):
     vm.refused(USAGE, "r.raw is not part", "revert", "one")
     vm.do("delete", "one")
     assert (place / "r.one.raw").read_text() == "somebody else's"
+
+
+@pytest.mark.parametrize("name, size, of_0_3", [("a.one.vhdx", 0, False), ("r.one.raw", 4096, False),
+                                                ("web1.one.tpm", 0, False), ("q.one.qcow2", 0, True)])
+def test_a_half_copied_checkpoint_replaces_no_disk(place, name, size, of_0_3):
+    """tar sets a file's attributes before it writes the data."""
+    vm = AnyVm(place)
+    vm.do("create", "one")
+    vm.set(2)
+    (place / name).rename(place / "whole")
+    (place / name).write_bytes((place / "whole").read_bytes()[:size])
+    for key in ["user.csvfs.snapshot"] + ["user.csvfs.snapshot-size"] * (not of_0_3):
+        os.setxattr(place / name, key, os.getxattr(place / "whole", key))
+    assert vm.states() == {"one": "damaged"}
+    vm.refused(DAMAGED, name, "revert", "one")
+    assert vm.get() == 2
+    vm.wait_until_stopped()
+    (place / "whole").rename(place / name)
+    vm.do("revert", "one")
+    assert vm.get() == 1
 
 
 def test_deleted_and_replaced_files_come_back(place):

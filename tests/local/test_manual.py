@@ -67,6 +67,21 @@ def test_every_link_of_the_manual_has_a_target():
     assert broken == []
 
 
+def test_each_attribute_is_named_once_and_is_in_the_format():
+    names = re.findall(r'^#define .* "(.*)"', (ROOT / "include/csv/attributes.h").read_text(), re.M)
+    page = (ROOT / "docs/internals/FORMAT.md").read_text()
+    assert len(names) > 27 and re.findall(r"^\| `(\w+\.csvfs\.[^`]*)`", page, re.M) == names
+    sources = [path for top in ("include", "lib", "fs", "lockd", "migrate", "vm", "tools", "ha")
+               for path in (ROOT / top).rglob("*") if path.suffix in (".c", ".h", ".py")]
+    assert {path.name for path in sources if re.search(r'"(user|trusted)\.csvfs\.\w', path.read_text())} \
+        == {"attributes.h", "headers.py"}
+
+
+def test_python_has_the_values_of_the_headers():
+    printed = subprocess.run([ROOT / "tools/dev/python-headers"], capture_output=True, text=True, check=True).stdout
+    assert (ROOT / "vm/launch/headers.py").read_text() == printed
+
+
 @pytest.mark.parametrize("line, offered", [
     ("csvadm vol", "volume"), ("csvadm --json volume fr", "freeze"), ("csvadm help vhd cr", "create"),
     ("csvadm migrate h", "history"), ("csvadm migrate web1 --d", "--definition --dry-run"),

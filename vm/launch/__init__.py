@@ -5,6 +5,7 @@ cli         arguments, output and exit status
 resolver    asks csv-vm-parse, which finds a VM's files and checks the rights
 definition  the resolver's answer, with every other value checked
 files       holds a file by a descriptor
+headers     names and numbers from the C headers
 directory   works in a folder that others can write
 images      what csvfs knows about a disk
 containers  what csvadm says about a VHD or VHDX

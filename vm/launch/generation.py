@@ -8,17 +8,16 @@ import uuid
 
 from . import stale
 from .definition import Definition
-
-ATTRIBUTE = "trusted.csvfs.generation"  # include/csv/disk.h
+from .headers import XATTR_GENERATION
 
 
 def current(definition: Definition, boots: bool) -> str:
     """The destination of a migration reads the same attributes as its source."""
     parts = [definition.uuid or definition.name]
     for entry in (disk.top.file.entry for disk in definition.disks if not disk.shared):
-        known = stale.read_attribute(entry, ATTRIBUTE)
+        known = stale.read_attribute(entry, XATTR_GENERATION)
         if boots and not known:
             known = {"id": uuid.uuid4().hex}
-            stale.write_attribute(entry, ATTRIBUTE, known)
+            stale.write_attribute(entry, XATTR_GENERATION, known)
         parts.append(known.get("id", ""))
     return str(uuid.uuid5(uuid.NAMESPACE_OID, " ".join(parts)))

@@ -9,11 +9,10 @@ from dataclasses import dataclass
 
 from .errors import FAILED, LaunchError
 from .files import Entry, File, csvfs_mount
+from .headers import IMAGE_BYTES, IMAGE_INFO, IOC_IMAGE, IOC_QUEUE, QUEUE_BYTES, XATTR_NEEDED_ALL, XATTR_NEEDED_FILE
 
-CSV_IOC_IMAGE = 0xC1B04351          # include/csv/ioctl.h: _IOWR('C', 0x51, 432 bytes)
 IMAGE_ASK, IMAGE_ANSWER = struct.Struct("<256sI172x"), struct.Struct("<260xI8xI4xIIQ8x64s")
-IMAGE_INFO, IMAGE_MARK = 0, 1
-NEEDED = "trusted.csvfs.needed"     # include/csv/needed.h
+assert IMAGE_ASK.size == IMAGE_BYTES
 
 
 @dataclass
@@ -42,7 +41,7 @@ def ask_directory(directory: Entry, command: int, asked: bytearray) -> int:
 def ask_image(directory: Entry, name: str, where: str, operation: int = IMAGE_INFO) -> ImageState | None:
     """What csvfs says about the file after the operation. None: it lies on another filesystem."""
     asked = bytearray(IMAGE_ASK.pack(os.fsencode(name), operation))
-    error = ask_directory(directory, CSV_IOC_IMAGE, asked)
+    error = ask_directory(directory, IOC_IMAGE, asked)
     if error in (errno.ENOTTY, errno.ENOSYS, errno.EINVAL):
         return None
     if error:
@@ -59,9 +58,8 @@ def lacks_lease(directory: Entry, name: str, where: str, operation: int = IMAGE_
 
 def check_direct(file: File) -> None:
     """A csvfs that knows the ioctl refuses it on a directory with EINVAL."""
-    from .vhost import CSV_IOC_QUEUE, QUEUE_BYTES  # Only a VM with a direct disk needs that module.
     assert file.entry.parent
-    if ask_directory(file.entry.parent, CSV_IOC_QUEUE, bytearray(QUEUE_BYTES)) == errno.ENOTTY:
+    if ask_directory(file.entry.parent, IOC_QUEUE, bytearray(QUEUE_BYTES)) == errno.ENOTTY:
         raise LaunchError(f"{file.path}: the running csvfs is too old for io = direct; run csvadm node reload", FAILED)
 
 
@@ -73,7 +71,8 @@ def check_leased(file: File) -> None:
 
 def protect(folder: Entry, vm: str, name: str = "") -> None:
     """Makes csvfs keep a file of the folder, or all of them, while the VM runs. Only root can ask for that."""
-    attribute, value = f"{NEEDED}.{name}" if name else NEEDED, f"{folder.status.st_ino} {vm}".encode()
+    attribute = XATTR_NEEDED_FILE + name if name else XATTR_NEEDED_ALL
+    value = f"{folder.status.st_ino} {vm}".encode()
     if not csvfs_mount(folder.path):
         return
     with contextlib.suppress(OSError):

@@ -16,6 +16,7 @@ from . import channels, containers, helpers, images, shared, stale, tls, watch
 from .definition import Definition, Disk
 from .errors import BUSY, FAILED, KEPT, LaunchError
 from .files import Entry, File
+from .headers import IMAGE_MARK
 from .identity import Identity
 from .node import Node
 from .qemu import Channels, Command, direct_queues
@@ -66,7 +67,7 @@ def make_tpm_lock(state: Entry, who: Identity) -> None:
         if not os.geteuid() and stat.S_ISREG(made.status.st_mode) and not made.status.st_size:
             os.chown(made.handle, who.uid, who.gid)
     if images.lacks_lease(state, TPM_LOCK, "[tpm] state"):
-        images.lacks_lease(state, TPM_LOCK, "[tpm] state", images.IMAGE_MARK)
+        images.lacks_lease(state, TPM_LOCK, "[tpm] state", IMAGE_MARK)
 
 
 def start_tpm(definition: Definition, state: File, node: Node) -> int:

@@ -9,12 +9,11 @@ from typing import TYPE_CHECKING
 from . import images
 from .errors import LaunchError
 from .files import Entry, File
+from .headers import LEASE_SHARED
 from .identity import Identity
 
 if TYPE_CHECKING:  # as in stale.py
     from .definition import Disk
-
-LEASE_SHARED = 2  # include/csv/disk.h
 
 
 def lease_of(file: File) -> images.ImageState | None:

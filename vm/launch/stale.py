@@ -21,6 +21,8 @@ from typing import TYPE_CHECKING, Any
 
 from .errors import LaunchError
 from .files import Entry, File, csvfs_mount, find, on_volume
+from .headers import (XATTR_OVERLAYS, XATTR_PARENT, XATTR_RAW, XATTR_REFUSED, XATTR_REPLACED, XATTR_REPLACES,
+                      XATTR_RUINED)
 from .node import Node
 from .resolver import Resolver
 from .verdict import Asker, Finding, State, judge
@@ -28,13 +30,6 @@ from .verdict import Asker, Finding, State, judge
 if TYPE_CHECKING:  # libvirt's hook has no use for that module, which takes long to load.
     from .definition import Definition, Disk
 
-MARK = "trusted.csvfs.replaced"
-ORIGIN = "trusted.csvfs.replaces"
-RUINED = "trusted.csvfs.ruined"  # on an overlay whose backing file has become the disk again
-REFUSED = "trusted.csvfs.refused"  # on a file that a domain has tried to start from
-OVERLAYS = "user.csvfs.overlays"
-PARENT = "user.csvfs.parent"
-RAW_MARK = "trusted.csvfs.raw"  # include/csv/disk.h
 FILES_PER_QUESTION = 256  # so that their paths fit on a command line
 REFUSED_DOMAINS = 12  # for one file, so that their paths fit in the attribute
 ORIGIN_BYTES = 60000  # for the list of files: an attribute holds 64 KiB
@@ -75,16 +70,16 @@ def write_attribute(entry: Entry, name: str, value: dict[str, Any] | None) -> No
 def mark_raw(file: File, raw: bool) -> None:
     """Before a guest writes a file with the name of a container. If it is raw, no header in it will ever count."""
     try:
-        marked = bool(os.getxattr(file.entry.handle, RAW_MARK))
+        marked = bool(os.getxattr(file.entry.handle, XATTR_RAW))
     except OSError:
         marked = False
     if marked != raw:
-        write_attribute(file.entry, RAW_MARK, {} if raw else None)
+        write_attribute(file.entry, XATTR_RAW, {} if raw else None)
 
 
 def successor(entry: Entry) -> str | None:
     """The present name of the file that has replaced this one, UNKNOWN, or None."""
-    mark = read_attribute(entry, MARK)
+    mark = read_attribute(entry, XATTR_REPLACED)
     return locate(mark) if mark else None
 
 
@@ -97,7 +92,7 @@ def possible_overlays(base: File) -> Iterator[Path]:
     assert base.entry.parent
     yield from map(base.path.with_name, os.listdir(base.entry.parent.handle))
     with contextlib.suppress(OSError):
-        for name in os.getxattr(base.entry.handle, OVERLAYS).split(b"\0"):
+        for name in os.getxattr(base.entry.handle, XATTR_OVERLAYS).split(b"\0"):
             if name.startswith(b"/") and (volume := csvfs_mount(base.entry.path)):
                 path = volume / os.fsdecode(name[1:])
                 if path.parent != base.entry.path.parent:
@@ -168,27 +163,27 @@ def chain(file: File | None, resolver: Resolver) -> Iterator[tuple[File, bool]]:
 
 def ruin_overlays(base: File, resolver: Resolver) -> None:
     for entry, _ in overlays(base, resolver):
-        write_attribute(entry, RUINED, {"base": base.entry.status.st_ino})
+        write_attribute(entry, XATTR_RUINED, {"base": base.entry.status.st_ino})
 
 
 def refusals(file: File) -> dict[str, str]:
     """The newer file that each refusal has named, by the UUID of the domain."""
-    return dict(read_attribute(file.entry, REFUSED).get("domains", {}))
+    return dict(read_attribute(file.entry, XATTR_REFUSED).get("domains", {}))
 
 
 def record_refusal(file: File, domain: str, newer: str) -> None:
     others = [each for each in refusals(file).items() if each[0] != domain]
-    write_attribute(file.entry, REFUSED, {"domains": dict([*others, (domain, newer)][-REFUSED_DOMAINS:])})
+    write_attribute(file.entry, XATTR_REFUSED, {"domains": dict([*others, (domain, newer)][-REFUSED_DOMAINS:])})
 
 
 def trust(layers: Iterable[File], domain: str | None = None) -> None:
     """For the files of a chain that is in use or accepted. Most have neither attribute, and some are read-only."""
     for layer in layers:
-        if read_attribute(layer.entry, RUINED):
-            write_attribute(layer.entry, RUINED, None)
+        if read_attribute(layer.entry, XATTR_RUINED):
+            write_attribute(layer.entry, XATTR_RUINED, None)
         refused = refusals(layer)
         if domain and refused.pop(domain, None) is not None:
-            write_attribute(layer.entry, REFUSED, {"domains": refused} if refused else None)
+            write_attribute(layer.entry, XATTR_REFUSED, {"domains": refused} if refused else None)
 
 
 def ruined_overlays(layers: list[tuple[File, bool]], resolver: Resolver) -> Iterator[Finding]:
@@ -196,7 +191,7 @@ def ruined_overlays(layers: list[tuple[File, bool]], resolver: Resolver) -> Iter
     written = False
     for (upper, holds_data), (lower, _) in itertools.pairwise(layers):
         written |= holds_data
-        if written and read_attribute(upper.entry, RUINED).get("base") == lower.entry.status.st_ino:
+        if written and read_attribute(upper.entry, XATTR_RUINED).get("base") == lower.entry.status.st_ino:
             newest = successor(lower.entry)
             current = newest if newest and not is_removed(newest) else str(lower.path)
             if descend(current, upper.entry, resolver)[0] is not None:  # A snapshot may have used the overlay again.
@@ -224,7 +219,7 @@ def check_backing(path: Path, resolver: Resolver) -> None:
     with contextlib.suppress(OSError):  # No record, or a missing file, which is reported elsewhere.
         while (path := path.resolve()) not in seen and (volume := csvfs_mount(path)):
             seen.add(path)
-            recorded = volume / os.fsdecode(os.getxattr(path, PARENT)[1:])
+            recorded = volume / os.fsdecode(os.getxattr(path, XATTR_PARENT)[1:])
             overlay = resolver.ask("overlays", path)["overlays"][0]
             if not overlay:
                 return
@@ -255,10 +250,10 @@ def check(definition: "Definition", resolver: Resolver, search: bool) -> None:
 
 def predecessors(entry: Entry) -> Iterator[Entry]:
     """The files whose marks name this one, from earlier runs of the VM too."""
-    origin = read_attribute(entry, ORIGIN)
+    origin = read_attribute(entry, XATTR_REPLACES)
     for name in origin.get("files", []):
         older = on_volume(Path(name))
-        if older and read_attribute(older.entry, MARK).get("by_id") == origin["id"]:
+        if older and read_attribute(older.entry, XATTR_REPLACED).get("by_id") == origin["id"]:
             yield older.entry
 
 
@@ -269,14 +264,14 @@ def mark_replaced(earlier: Iterable[Entry], current: Entry | None, name: str) ->
     if current:
         replaced.pop(current.inode, None)
     if current and replaced:
-        origin = read_attribute(current, ORIGIN)
+        origin = read_attribute(current, XATTR_REPLACES)
         names = list(dict.fromkeys(str(older.path) for older in (*predecessors(current), *replaced.values())))
         while len(json.dumps(names)) > ORIGIN_BYTES:
             names.pop()
         mark |= {"by_id": origin.get("id") or uuid.uuid4().hex, "by_inode": current.status.st_ino}
-        write_attribute(current, ORIGIN, {"id": mark["by_id"], "files": names})
+        write_attribute(current, XATTR_REPLACES, {"id": mark["by_id"], "files": names})
     for older in replaced.values():
-        write_attribute(older, MARK, mark)
+        write_attribute(older, XATTR_REPLACED, mark)
 
 
 def record_switch(earlier: Iterable[Entry], current: Entry | None, name: str, may_switch: bool = False) -> None:
@@ -286,7 +281,7 @@ def record_switch(earlier: Iterable[Entry], current: Entry | None, name: str, ma
     """
     mark_replaced(earlier, current, name)
     if current:
-        write_attribute(current, MARK, {"by": UNKNOWN} if may_switch else None)
+        write_attribute(current, XATTR_REPLACED, {"by": UNKNOWN} if may_switch else None)
 
 
 def names_of_inode(directory: Path, inode: int) -> Iterator[Path]:
@@ -308,7 +303,7 @@ def locate(mark: dict[str, Any]) -> str:
     if volume and "by_id" in mark:
         for path in itertools.chain([recorded], names_of_inode(volume, mark["by_inode"])):
             file = on_volume(path)
-            if file and read_attribute(file.entry, ORIGIN).get("id") == mark["by_id"]:
+            if file and read_attribute(file.entry, XATTR_REPLACES).get("id") == mark["by_id"]:
                 return str(path)
     return str(mark["by"])
 
@@ -353,7 +348,7 @@ def accept(file: File, resolver: Resolver) -> None:
     ruin_overlays(file, resolver)
     layers = [layer for layer, _ in chain(file, resolver)]
     trust(layers)
-    write_attribute(file.entry, REFUSED, {"accepted": True} if any(map(refusals, layers[1:])) else None)
+    write_attribute(file.entry, XATTR_REFUSED, {"accepted": True} if any(map(refusals, layers[1:])) else None)
     for layer in layers:
         if newest and layer.path == Path(newest).resolve():
             outdated.append(layer.entry)  # This undoes a commit, or the acceptance of that backing file.

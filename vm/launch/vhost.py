@@ -17,19 +17,19 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+from .headers import (IOC_QUEUE, QUEUE_BYTES, QUEUE_DISCARDS, QUEUE_EVENT_INDEX, QUEUE_REGIONS_MAX, QUEUE_WRITE_THROUGH,
+                      XATTR_GUEST_SIZE)
+
 LIBC = ctypes.CDLL(None, use_errno=True)
-REGIONS_MAX, SECTOR, SEGMENTS_MAX, ZERO_SECTORS_MAX = 8, 512, 126, 1 << 21
+SECTOR, SEGMENTS_MAX, ZERO_SECTORS_MAX = 512, 126, 1 << 21
 REGION, QUEUE = struct.Struct("<QQQi4x"), struct.Struct("<QQQQiiiI20sIII")
-QUEUE_BYTES = (REGIONS_MAX + 1) * REGION.size + QUEUE.size
-CSV_IOC_QUEUE = 0x40004365 | QUEUE_BYTES << 16
-QUEUE_EVENT_INDEX, QUEUE_WRITE_THROUGH, QUEUE_DISCARDS = 1, 2, 4
+assert (QUEUE_REGIONS_MAX + 1) * REGION.size + QUEUE.size == QUEUE_BYTES
 
 HEADER, PAYLOAD_MAX = struct.Struct("<III"), 4096
 VERSION, REPLY, NEEDS_REPLY = 1, 4, 8
 FILE_KINDS = ("/memfd:", "anon_inode:[eventfd]", "socket:")
 NO_DESCRIPTOR = 1 << 8
 CONFIG_HAS_CHANGED = 2  # our only message
-GUEST_SIZE = "trusted.csvfs.guest-size"  # bytes, in decimal; only while the guest has not been told of a growth
 
 SEG_MAX, BLK_SIZE, FLUSH, TOPOLOGY, MQ, DISCARD, WRITE_ZEROES = (1 << bit for bit in (2, 6, 9, 10, 12, 13, 14))
 LOG_ALL, INDIRECT, EVENT_INDEX, PROTOCOL, VERSION_1 = (1 << bit for bit in (26, 28, 29, 30, 32))
@@ -147,7 +147,7 @@ class Backend:
         self.capacity = self.told = self.measure()
         self.noted = self.read_note()
         self.inherited = self.noted if incoming and self.noted < self.capacity else 0
-        fcntl.ioctl(image, CSV_IOC_QUEUE, bytes(QUEUE_BYTES))  # This tells csvfs that queues will come.
+        fcntl.ioctl(image, IOC_QUEUE, bytes(QUEUE_BYTES))  # This tells csvfs that queues will come.
 
     # ---- the queues ----
 
@@ -168,7 +168,7 @@ class Backend:
         flags = (QUEUE_EVENT_INDEX * bool(self.features & EVENT_INDEX) | QUEUE_DISCARDS * self.disk.discards
                  | QUEUE_WRITE_THROUGH * (not self.features & FLUSH))
         log = self.log.pack() if self.log and self.features & LOG_ALL else bytes(REGION.size)
-        return (b"".join(map(Region.pack, self.regions)).ljust(REGIONS_MAX * REGION.size, b"\0") + log
+        return (b"".join(map(Region.pack, self.regions)).ljust(QUEUE_REGIONS_MAX * REGION.size, b"\0") + log
                 + QUEUE.pack(descriptors, available, used, self.capacity, queue.kick.number, queue.call.number,
                              queue.stop.number, flags, self.disk.serial.encode(), len(self.regions), queue.abandoned,
                              queue.size))
@@ -177,7 +177,7 @@ class Backend:
         try:
             while True:
                 with contextlib.suppress(InterruptedError):
-                    fcntl.ioctl(self.image, CSV_IOC_QUEUE, description)
+                    fcntl.ioctl(self.image, IOC_QUEUE, description)
                     return
         except OSError as error:
             queue.failed = True
@@ -232,7 +232,7 @@ class Backend:
 
     def read_note(self) -> int:
         try:
-            return max(int(os.getxattr(self.image, GUEST_SIZE)), 0)
+            return max(int(os.getxattr(self.image, XATTR_GUEST_SIZE)), 0)
         except (OSError, ValueError):
             return 0
 
@@ -247,9 +247,9 @@ class Backend:
         if note != self.noted:
             with contextlib.suppress(OSError):  # The next message of QEMU causes another try.
                 if note:
-                    os.setxattr(self.image, GUEST_SIZE, str(note).encode())
+                    os.setxattr(self.image, XATTR_GUEST_SIZE, str(note).encode())
                 elif self.read_note():
-                    os.removexattr(self.image, GUEST_SIZE)
+                    os.removexattr(self.image, XATTR_GUEST_SIZE)
                 self.noted = note
 
     def follow_size(self) -> None:
@@ -336,7 +336,7 @@ class Backend:
 
     def receive(self) -> bool:
         """Serves one message. False: QEMU has ended."""
-        header, control, _, _ = self.peer.recvmsg(HEADER.size, socket.CMSG_LEN(4 * REGIONS_MAX), socket.MSG_WAITALL)
+        header, control, _, _ = self.peer.recvmsg(HEADER.size, socket.CMSG_LEN(4 * QUEUE_REGIONS_MAX), socket.MSG_WAITALL)
         files = [Descriptor(number) for _, _, numbers in control for number in array.array("i", numbers)]
         if len(header) < HEADER.size:
             return False

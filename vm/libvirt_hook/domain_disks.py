@@ -10,6 +10,7 @@ from launch import containers, shared, stale
 from launch.containers import Container
 from launch.errors import LaunchError
 from launch.files import File, find, on_volume
+from launch.headers import LEASE_SHARED
 from launch.node import Node
 from launch.resolver import check
 
@@ -130,7 +131,7 @@ def share_for_domain(xml: ElementTree.Element, node: Node) -> None:
         except OSError:
             continue  # libvirt reports it
         state = file and shared.lease_of(file)
-        if file and state and state.lease_mode != shared.LEASE_SHARED and not state.alive:
+        if file and state and state.lease_mode != LEASE_SHARED and not state.alive:
             behind = node.resolver.ask("container", file.path)["behind"]
             file = on_volume(Path(behind)) if behind else file
             if file and is_quick(file):

@@ -8,6 +8,7 @@ from xml.etree import ElementTree
 from launch import stale
 from launch.errors import LaunchError
 from launch.files import File, find
+from launch.headers import XATTR_REFUSED, XATTR_REPLACED
 from launch.node import Node
 from launch.resolver import Resolver
 from launch.verdict import Asker, Finding, State, judge
@@ -20,7 +21,7 @@ def refused_below(top: File, uuid: str, resolver: Resolver) -> str | None:
     """A snapshot of a refused definition only adds empty overlays. Returns the newer file of that refusal."""
     above = []
     for (upper, holds_data), (lower, _) in itertools.pairwise(stale.chain(top, resolver)):
-        if holds_data or "accepted" in stale.read_attribute(upper.entry, stale.REFUSED):
+        if holds_data or "accepted" in stale.read_attribute(upper.entry, XATTR_REFUSED):
             break
         above.append(upper.entry.inode)
         name = stale.refusals(lower).get(uuid)
@@ -42,7 +43,7 @@ def newest_of(names: list[str], uuid: str, resolver: Resolver) -> str | None:
 
 def findings(file: File, listed: list[str], uuid: str, resolver: Resolver) -> Iterator[Finding]:
     """listed: where libvirt has the disk. A revert removes the successor, and the disk goes on in another branch."""
-    mark = stale.read_attribute(file.entry, stale.MARK)
+    mark = stale.read_attribute(file.entry, XATTR_REPLACED)
     if left := mark["by"] if "revert" in mark else refused_below(file, uuid, resolver):
         yield Finding(State.REVERTING if "revert" in mark else State.ON_REFUSED,
                       newest_of([left, *listed], uuid, resolver) or left)
@@ -61,10 +62,10 @@ def is_excused(found: Finding, file: File, node: Node) -> bool:
 
 def later_writes(file: File, listed: list[str], uuid: str, node: Node) -> str | None:
     """The file that has them, or UNKNOWN. This also updates the file's attributes."""
-    mark = stale.read_attribute(file.entry, stale.MARK)
+    mark = stale.read_attribute(file.entry, XATTR_REPLACED)
     found = judge(findings(file, listed, uuid, node.resolver), Asker.LIBVIRT)
     if not found and mark:
-        stale.write_attribute(file.entry, stale.MARK, None)
+        stale.write_attribute(file.entry, XATTR_REPLACED, None)
     if not found or is_excused(found, file, node):
         return None
     if found.state not in (State.REVERTING, State.ON_REFUSED):  # Those come from a record of a refusal.
@@ -88,7 +89,7 @@ def has_wrong_chain(layer: ElementTree.Element, top: File, backing: File, uuid: 
         end, holds_data = stale.descend(str(upper.path), lower.entry, resolver)
         if end is None:
             return holds_data
-    return bool(stale.read_attribute(named.entry, stale.MARK))
+    return bool(stale.read_attribute(named.entry, XATTR_REPLACED))
 
 
 def check_chains(xml: ElementTree.Element, node: Node) -> None:
@@ -148,7 +149,7 @@ def check(xml: ElementTree.Element, snapshots: Snapshots, bases: list[str], node
                 refusals.append(refusal(device, path, newer, snapshots))
         elif (newer := newest_of(listed, uuid, node.resolver)) and newer != path \
                 and not stale.is_leased(file.path, node.csvadm):
-            stale.write_attribute(file.entry, stale.MARK, {"by": newer, "revert": True})
+            stale.write_attribute(file.entry, XATTR_REPLACED, {"by": newer, "revert": True})
             stale.record_refusal(file, uuid, newer)
     qcow2 = {file.path for file, driver, _ in domain_disks.disks(xml) if driver == "qcow2"}
     for _, path, file in disks:
@@ -165,6 +166,6 @@ def check_plugged(xml: ElementTree.Element, path: str, file: File, snapshots: Sn
     """libvirt does not say whether a hot-plugged disk is transient, so clones alone do not refuse their template."""
     stale.check_backing(file.path, node.resolver)
     check_ruined(xml, path, file, node)
-    if stale.read_attribute(file.entry, stale.MARK) \
+    if stale.read_attribute(file.entry, XATTR_REPLACED) \
             and (newer := later_writes(file, [], xml.findtext("uuid", ""), node)) is not None:
         raise refusal("", path, newer, snapshots)

@@ -22,6 +22,7 @@ from xml.etree import ElementTree
 from launch import shared, stale
 from launch.errors import KEPT, LaunchError
 from launch.files import File, csvfs_mount, on_volume
+from launch.headers import XATTR_RUN
 from launch.images import ImageState
 from launch.node import Node
 from launch.verdict import ANY_RUN, Memory, Saved, judge_memory
@@ -30,7 +31,6 @@ from . import domain
 from .domain_revert import Revert
 from .runs import run_of
 
-RECORD = "trusted.csvfs.run"
 BADGE_FD = 1000  # lib/vm/badge.c
 LOCAL_NODE = 0  # the node id in the leases of a volume with lock=local
 
@@ -67,7 +67,7 @@ class Writer:
 
 def content_epoch(file: File, epoch: int) -> int:
     """The last epoch up to this one in which the file may have been written."""
-    known = stale.read_attribute(file.entry, RECORD)
+    known = stale.read_attribute(file.entry, XATTR_RUN)
     return int(known.get("written", epoch)) if known.get("epoch") == epoch else epoch
 
 
@@ -112,7 +112,7 @@ def accept(path: str) -> None:
         accepted = {"run": ANY_RUN, "epoch": lease.epoch}
         with contextlib.suppress(ValueError):  # This command also replaces a damaged record.
             accepted["written"] = content_epoch(file, lease.epoch)
-        stale.write_attribute(file.entry, RECORD, accepted)
+        stale.write_attribute(file.entry, XATTR_RUN, accepted)
 
 
 def record(paths: Iterable[str], xml: ElementTree.Element, run: str, writer: Writer, node: Node) -> None:
@@ -122,7 +122,7 @@ def record(paths: Iterable[str], xml: ElementTree.Element, run: str, writer: Wri
                    for below, lower, held in leases(domain.backing_files(xml, path))}
         # A later run on this node has the same name, but removes the copy before it takes a lease.
         if writer.held_last(lease, node) and Writer.load(writer.names[0], node) == writer:
-            stale.write_attribute(file.entry, RECORD, {"run": run, "epoch": lease.epoch, "backing": backing,
+            stale.write_attribute(file.entry, XATTR_RUN, {"run": run, "epoch": lease.epoch, "backing": backing,
                                                        "device": device_of(xml, path)})
 
 
@@ -162,7 +162,7 @@ def take_leases(xml: ElementTree.Element, loader: Writer, node: Node) -> dict[st
 
 def carry_over(file: File, lease: ImageState, known: dict[str, Any]) -> None:
     """Records that the lease's last holder writes nothing."""
-    stale.write_attribute(file.entry, RECORD,
+    stale.write_attribute(file.entry, XATTR_RUN,
                           {**known, "epoch": lease.epoch, "written": content_epoch(file, lease.epoch - 1)})
 
 
@@ -177,7 +177,7 @@ def keep_bases(bases: Iterable[str], xml: ElementTree.Element, loader: Writer, n
 def keep_records(xml: ElementTree.Element, loader: Writer, node: Node) -> None:
     """After a restore that has failed before the guest ran. The leases that its QEMU took have changed nothing."""
     for _, file, lease in leases(private_disks(xml)):
-        known = stale.read_attribute(file.entry, RECORD)
+        known = stale.read_attribute(file.entry, XATTR_RUN)
         if known.get("epoch") == lease.epoch - 1 and known["run"] == run_of(xml) and loader.held_last(lease, node):
             carry_over(file, lease, known)
 
@@ -191,7 +191,7 @@ def check(xml: ElementTree.Element, node: Node, loader: Writer | None, revert: R
     run, direct = run_of(xml), domain.direct_leases(xml)
     vm, may_be_older = domain.vm_name(xml.findtext("name", ""), xml), not run and not direct
     for path, file, lease in leases(each for each in private_disks(xml) if not revert or each not in revert.unchecked):
-        known = stale.read_attribute(file.entry, RECORD)
+        known = stale.read_attribute(file.entry, XATTR_RUN)
         epochs = [lease.epoch, lease.epoch - 1] if loader and loader.held_last(lease, node) else [lease.epoch]
         saved = Saved(run, may_be_older, device_of(xml, path), epochs, lease.vm == vm,
                       states(domain.backing_files(xml, path)) if known else {})

@@ -17,11 +17,12 @@ from pathlib import Path
 from launch import directory
 from launch.directory import Directory
 from launch.errors import LaunchError
+from launch.headers import XATTR_SNAPSHOT
 
 from . import archive, damage, machine, transfer
 from .archive import Backup
 from .context import Context, Failure, Json, run
-from .machine import CLONE_MARK, Held, Machine
+from .machine import Held, Machine
 from .own_checkpoints import OwnCheckpoints
 from .transfer import Image, Range
 
@@ -33,7 +34,7 @@ def stamp(vm: Machine, held: Held) -> list[int]:
     """
     mark = b"0"
     with contextlib.suppress(OSError):  # A chain's checkpoint has none, and no backup builds on it.
-        mark = os.getxattr(held.entry.handle, CLONE_MARK)
+        mark = os.getxattr(held.entry.handle, XATTR_SNAPSHOT)
     files = [held.entry.status, *map(os.stat, vm.parents(held))]
     return [int(mark.partition(b"/")[0]),
             *(value for file in files for value in (file.st_ino, file.st_size, file.st_mtime_ns))]

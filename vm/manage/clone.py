@@ -8,12 +8,13 @@ from dataclasses import replace
 from pathlib import Path
 
 from launch.files import csvfs_mount
+from launch.headers import XATTR_CHECKPOINT
 from launch.resolver import Resolver
 
 from . import folder, machine, rewrite
 from .context import Context, Failure, Json, run
 from .folder import Folder
-from .machine import CHAIN_RECORD, Held, Machine
+from .machine import Held, Machine
 from .own_checkpoints import OwnCheckpoints
 
 
@@ -36,7 +37,7 @@ def clone_disk(vm: Machine, held: Held, new: Folder, has_clones: bool) -> None:
     assert vm.loaded
     context, home, parent = vm.context, vm.loaded.source.path.parent, next(iter(vm.parents(held)), None)
     held = Held(replace(held.part, reserved=False), held.entry, held.layers)
-    if not has_clones or parent and (CHAIN_RECORD in os.listxattr(held.entry.handle)
+    if not has_clones or parent and (XATTR_CHECKPOINT in os.listxattr(held.entry.handle)
                                      or home.name == vm.name and parent.is_relative_to(home)
                                      or any(layer.size for layer in held.layers[1:])):
         new.copy_disk(held, vm.prefix)

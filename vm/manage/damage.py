@@ -14,6 +14,7 @@ from typing import Any
 from launch import directory
 from launch.directory import Directory
 from launch.errors import LaunchError
+from launch.headers import XATTR_SERIES
 
 from . import archive, transfer
 from .archive import Backup
@@ -22,7 +23,6 @@ from .machine import Machine
 from .transfer import Image
 
 MARKER = "damaged"  # for the whole backup; followed by .DISK for one disk
-TOKEN = "trusted.csvfs.series."  # followed by the series; empty after damage
 CODES = ("damaged", "io")  # An I/O error may be the volume's, but that costs only one full backup.
 
 
@@ -36,14 +36,14 @@ class Trust:
 
     def token(self) -> str:
         with contextlib.suppress(OSError):
-            return os.fsdecode(os.getxattr(self.folder.handle, TOKEN + self.series))
+            return os.fsdecode(os.getxattr(self.folder.handle, XATTR_SERIES + self.series))
         return ""
 
     def begin(self) -> str:
         """The token for a new backup. It may be empty on a full or read-only volume."""
         if not self.token():
             with contextlib.suppress(OSError):
-                os.setxattr(self.folder.handle, TOKEN + self.series, os.urandom(8).hex().encode())
+                os.setxattr(self.folder.handle, XATTR_SERIES + self.series, os.urandom(8).hex().encode())
                 directory.sync(self.folder)
         return self.token()
 
@@ -74,7 +74,7 @@ def clear_token(context: Context, newest: Backup) -> bool:
     for volume in context.request["volumes"]:
         with contextlib.suppress(OSError):
             folder = Directory.at(Path(volume, disk.path).parent).entry
-            os.setxattr(folder.handle, TOKEN + newest.manifest.get("series", ""), b"", os.XATTR_REPLACE)
+            os.setxattr(folder.handle, XATTR_SERIES + newest.manifest.get("series", ""), b"", os.XATTR_REPLACE)
             directory.sync(folder)
             cleared = True
     return cleared

@@ -19,6 +19,7 @@ from launch.containers import VIEW_SUFFIX
 from launch.directory import Directory
 from launch.errors import LaunchError
 from launch.files import Entry, csvfs_mount
+from launch.headers import XATTR_COPY
 
 from . import rewrite, transfer
 from .context import Context, Failure, Json, run
@@ -27,7 +28,6 @@ from .transfer import Image
 
 LOCK, RECORD, DRAFT = ".unfinished", ".unfinished.json", ".definition"
 CREATING = ".creating"  # the lock of vm create: tools/csvadm/vm/claim.c
-OWN_COPY = "trusted.csvfs.copy"  # tools/csvadm/vm/delete.c
 
 
 def set_rights(entry: Entry, rights: Json) -> None:
@@ -259,7 +259,7 @@ class Folder:
         for part in self.parts:
             file = self.file_of(part)
             if part.kind in ("boot", "cdrom"):
-                os.setxattr(file.handle, OWN_COPY, str(file.status.st_ino).encode())
+                os.setxattr(file.handle, XATTR_COPY, str(file.status.st_ino).encode())
             set_rights(file, part.rights)
         set_rights(self.held.file(DRAFT), rights[0])
         set_rights(self.held.entry, rights[1])

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from xml.etree import ElementTree
 
-from launch import definition, directory, files, resolver, stale
+from launch import definition, directory, files, headers, resolver, stale
 from launch.containers import VIEW_SUFFIX
 from launch.definition import Definition, Layer
 from launch.directory import Directory
@@ -23,11 +23,6 @@ from .context import Context, Failure, Json
 from .transfer import Image
 
 ACL = "system.posix_acl_access"
-CHAIN_RECORD = "user.csvfs.checkpoint"  # include/csv/ioctl.h, as are the next four
-CLONE_MARK = "user.csvfs.snapshot"
-CLONE_RECORD = "user.csvfs.snapshot."
-CSV_IOC_EXTENTS, EXTENTS_BYTES = 0xFE904364, 16016
-ASK_SPACE, SPACE_THIN = 2, 1
 TPM_FILE = "tpm2-00.permall"
 DEFINITION_BYTES = 65536  # vm/resolve.c
 SMALL_BYTES = 1 << 28  # of NVRAM, firmware or a kernel
@@ -42,10 +37,10 @@ def rights_of(entry: Entry) -> Json:
 
 
 def is_reserved(entry: Entry) -> bool:
-    request = bytearray(struct.pack("<QI", 0, ASK_SPACE).ljust(EXTENTS_BYTES, b"\0"))
+    request = bytearray(struct.pack("<QI", 0, headers.EXTENTS_SPACE).ljust(headers.EXTENTS_BYTES, b"\0"))
     with contextlib.suppress(OSError), open(entry.handle, "rb") as file:
-        fcntl.ioctl(file, CSV_IOC_EXTENTS, request)
-        return bool(struct.unpack_from("<12xI", request)[0] != SPACE_THIN)
+        fcntl.ioctl(file, headers.IOC_EXTENTS, request)
+        return bool(struct.unpack_from("<12xI", request)[0] != headers.SPACE_THIN)
     return False
 
 
@@ -136,7 +131,7 @@ class Machine:
     def makes_chains(self) -> bool:
         """Whether a new checkpoint would be no clone (tools/csvadm/vm/checkpoint.c)."""
         disks = self.of_kind("disk")
-        return (any(CHAIN_RECORD in os.listxattr(disk.entry.handle) for disk in disks)
+        return (any(headers.XATTR_CHECKPOINT in os.listxattr(disk.entry.handle) for disk in disks)
                 or "clones" not in self.context.csvadm("volume", "info", disks[0].part.root)["features"])
 
     def checkpoint(self, verb: str, *words: str) -> Json:
@@ -149,7 +144,7 @@ class Machine:
 
     def create_checkpoint(self, name: str) -> None:
         for disk in self.of_kind("disk"):
-            shares = any(key.startswith(CLONE_RECORD) for key in os.listxattr(disk.entry.handle))
+            shares = any(key.startswith(headers.XATTR_SNAPSHOT_RECORD) for key in os.listxattr(disk.entry.handle))
             if disk.part.reserved and not shares and not self.context.request.get("thin") and not self.makes_chains:
                 raise Failure("inval", f"the space of {disk.entry.path.name} is reserved, but while it shares blocks a"
                                        " full volume can pause the VM", "add --thin to accept that")
@@ -158,6 +153,9 @@ class Machine:
     def files_of(self, checkpoint: str) -> dict[str, str]:
         """The name of each of its files, by the path of the live one."""
         listed = self.checkpoint("list", checkpoint)
+        if listed["checkpoints"][0]["state"] == "damaged":
+            raise Failure("damaged", f"a file of the checkpoint {checkpoint} does not have its original size",
+                          "choose another checkpoint")
         if listed["checkpoints"][0]["state"] != "ready":
             raise Failure("inval", f"the checkpoint {checkpoint} is being deleted")
         return {each["disk"]: os.path.basename(each["file"]) for each in listed["files"]}

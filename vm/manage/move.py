@@ -16,8 +16,9 @@ import os
 import time
 from pathlib import Path
 
-from launch import definition, directory, images, process
+from launch import definition, directory, process
 from launch.directory import Directory
+from launch.headers import XATTR_NEEDED_FILE
 from launch.qemu import DIRECT_DEVICE
 
 from . import brake, folder, machine, rewrite
@@ -163,7 +164,7 @@ def commit(vm: Machine, new: Folder, mirrors: Mirrors | None, record: Json) -> N
         mirrors.monitor.execute("stop")
         mirrors.complete()
     with contextlib.suppress(OSError):
-        os.removexattr(home.inside, f"{images.NEEDED}.{source.name}")
+        os.removexattr(home.inside, XATTR_NEEDED_FILE + source.name)
     home.rename(source.name, source.name + MOVED)
 
 

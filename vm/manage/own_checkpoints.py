@@ -6,9 +6,9 @@ first disk, because a revert or a chain's checkpoint gives the disk itself anoth
 """
 import os
 
-from .machine import Machine
+from launch.headers import XATTR_MADE
 
-RECORD = "trusted.csvfs.made."  # followed by the checkpoint's name; the value is VM/OWNER
+from .machine import Machine
 
 
 class OwnCheckpoints:
@@ -23,14 +23,14 @@ class OwnCheckpoints:
         """Without an owner, those of all owners."""
         found = []
         for key in os.listxattr(self.folder.handle):
-            value = os.getxattr(self.folder.handle, key) if key.startswith(RECORD) else b""
+            value = os.getxattr(self.folder.handle, key) if key.startswith(XATTR_MADE) else b""
             if value == self.value or (self.value.endswith(b"/") and value.startswith(self.value)):
-                found.append(key.removeprefix(RECORD))
+                found.append(key.removeprefix(XATTR_MADE))
         return found
 
     def create(self, stem: str) -> str:
         name = f"{stem}-{os.urandom(4).hex()}"
-        os.setxattr(self.folder.handle, RECORD + name, self.value)
+        os.setxattr(self.folder.handle, XATTR_MADE + name, self.value)
         self.vm.create_checkpoint(name)
         return name
 
@@ -40,4 +40,4 @@ class OwnCheckpoints:
         for name in names:
             if name in existing:
                 self.vm.checkpoint("delete", name)
-            os.removexattr(self.folder.handle, RECORD + name)
+            os.removexattr(self.folder.handle, XATTR_MADE + name)

@@ -46,6 +46,15 @@ bool csv_ckpt_is_deleting(struct csv_ckpt_vm *vm, const char *name)
 	return false;
 }
 
+/* The first file of the checkpoint that is damaged, or NULL. */
+static const char *damaged_file(struct csv_ckpt_vm *vm, const char *name)
+{
+	csv_ckpt_each_part(p, vm)
+		if (csv_ckpt_part_named(p, name) && csv_ckpt_part_named(p, name)->damaged)
+			return csv_ckpt_part_named(p, name)->file;
+	return NULL;
+}
+
 static bool is_chain(struct csv_ckpt_vm *vm, const char *name)
 {
 	for (unsigned i = 0; i < vm->ndisks; i++)
@@ -102,7 +111,10 @@ static void describe(struct csv_ckpt_vm *vm, const char *only)
 			json_array_append_new(checkpoints, row = json_object());
 			csv_out_str(row, "name", l->ckpt->name);
 			csv_out_time(row, "time", l->ckpt->time_ns / NS);
-			csv_out_str(row, "state", deleting ? "deleting" : "ready");
+			csv_out_str(row, "state",
+				    deleting			      ? "deleting"
+				    : damaged_file(vm, l->ckpt->name) ? "damaged"
+								      : "ready");
 			size = 0;
 		}
 		csv_out_u64(row, "size", size += l->ckpt->allocated);
@@ -206,6 +218,10 @@ static enum csv_err change(struct csv_ckpt_vm *vm, enum csv_ckpt_action action)
 	if (action == CSV_CKPT_REVERT && csv_ckpt_is_deleting(vm, vm->name))
 		return csv_fail(&vm->c->why, CSV_INVAL, "finish that with csvadm vm checkpoint delete",
 				"the checkpoint %s is being deleted, and no longer holds its state", vm->name);
+	if (action == CSV_CKPT_REVERT && damaged_file(vm, vm->name))
+		return csv_fail(&vm->c->why, CSV_DAMAGED, "copy that file again with cp -a, or delete the checkpoint",
+				"the checkpoint %s is damaged, because %.100s does not have its original size",
+				vm->name, damaged_file(vm, vm->name));
 	if (!csv_ckpt_is_clone(vm, vm->name) && (has_chain || !vm->has_clones))
 		return csv_ckpt_change_chains(vm, action);
 	return csv_ckpt_change_clones(vm, action);

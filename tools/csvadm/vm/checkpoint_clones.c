@@ -246,15 +246,17 @@ static enum csv_err check_name(struct csv_ckpt_vm *vm, struct csv_ckpt_part *p)
 
 static enum csv_err publish(struct command *cmd, struct work *w, struct csv_ckpt *ckpt)
 {
-	static const char *const of_the_live_file[] = { CSV_XATTR_GENERATION, "trusted.csvfs.run",
-							"trusted.csvfs.replaced", "trusted.csvfs.replaces", NULL };
-	char mark[400];
+	static const char *const of_the_live_file[] = { CSV_XATTR_GENERATION, CSV_XATTR_RUN, CSV_XATTR_REPLACED,
+							CSV_XATTR_REPLACES, NULL };
+	char mark[400], size[24];
 	struct stat st;
 	int length = snprintf(mark, sizeof(mark), "%" PRId64 "/%s/%s", ckpt->time_ns, ckpt->name, cmd->vm->target.name);
 
 	csv_ckpt_file_name(w->part->file, ckpt->name, ckpt->file);
 	if (copy_rights(w, of_the_live_file) || fsetxattr(w->clone, CSV_XATTR_SNAPSHOT, mark, (size_t)length, 0) ||
-	    fstat(w->clone, &st) || fchmod(w->clone, st.st_mode & (S_IRUSR | S_IRGRP | S_IROTH)) ||
+	    fstat(w->clone, &st) ||
+	    fsetxattr(w->clone, CSV_XATTR_SNAPSHOT_SIZE, size, (size_t)sprintf(size, "%jd", (intmax_t)st.st_size), 0) ||
+	    fchmod(w->clone, st.st_mode & (S_IRUSR | S_IRGRP | S_IROTH)) ||
 	    csv_link_unnamed(w->clone, w->part->dir, ckpt->file))
 		return csv_ckpt_fail(cmd->why, "create", ckpt->file);
 	return CSV_OK;
@@ -347,7 +349,7 @@ static int copy_records(const struct work *w)
 	char value[256];
 
 	for (const char *key = keys; key < keys + total; key += strlen(key) + 1) {
-		if (strncmp(key, CSV_XATTR_SNAPSHOT ".", sizeof(CSV_XATTR_SNAPSHOT)) != 0 &&
+		if (strncmp(key, CSV_XATTR_SNAPSHOT_RECORD, strlen(CSV_XATTR_SNAPSHOT_RECORD)) != 0 &&
 		    strcmp(key, CSV_XATTR_THIN) != 0)
 			continue;
 		length = fgetxattr(w->live, key, value, sizeof(value));
@@ -412,7 +414,7 @@ static void mark_like_live(struct work *w, const char *draft)
 
 static enum csv_err prepare_exchange(struct command *cmd, struct work *w, struct csv_ioctl_checkpoint_disk *request)
 {
-	static const char *const of_the_old_state[] = { CSV_XATTR_GENERATION, "trusted.csvfs.run", NULL };
+	static const char *const of_the_old_state[] = { CSV_XATTR_GENERATION, CSV_XATTR_RUN, NULL };
 	struct stat st, folder;
 
 	snprintf(request->name, sizeof(request->name), "%s", live_name(w->part));

@@ -22,7 +22,6 @@
 #include "tools/csvadm/vm/checkpoint.h"
 
 #define OWN_XATTRS "user.csvfs."
-#define DROPPED OWN_XATTRS "dropped" /* FILE/FILE/...: the later checkpoints that the revert to this file removes */
 #define DROPPED_MAX (CSV_VHD_DEPTH_MAX * CSV_CKPT_FILE_SIZE)
 #define WRITE_BITS (S_IWUSR | S_IWGRP | S_IWOTH)
 
@@ -173,12 +172,12 @@ static void remove_dropped(struct csv_call *c, const struct csv_ckpt_disk *d)
 {
 	char files[DROPPED_MAX], path[PATH_MAX], *state;
 	struct csv_ckpt ckpt;
-	bool all = read_text(d, d->file, DROPPED, files, sizeof(files));
+	bool all = read_text(d, d->file, CSV_XATTR_DROPPED, files, sizeof(files));
 
 	for (char *file = strtok_r(files, "/", &state); all && file; file = strtok_r(NULL, "/", &state))
 		all = !read_record(d, file, &ckpt) || remove_file(c, d, file);
 	if (all)
-		lremovexattr(csv_ckpt_path(d, d->file, path), DROPPED);
+		lremovexattr(csv_ckpt_path(d, d->file, path), CSV_XATTR_DROPPED);
 }
 
 /* The mark of a finished merge must go before its name is used again.  A checkpoint's file loses its write bits. */
@@ -325,7 +324,7 @@ enum csv_err csv_ckpt_draft_revert(struct csv_ckpt_disk *d, const struct csv_ckp
 		end = mempcpy(stpcpy(end, later->file), "/", 1);
 	err = open_draft(d, file, ckpt, &draft, why);
 	if (!err && end > dropped &&
-	    fsetxattr(csv_vhd_file_fd(draft.file), DROPPED, dropped, (size_t)(end - dropped), 0))
+	    fsetxattr(csv_vhd_file_fd(draft.file), CSV_XATTR_DROPPED, dropped, (size_t)(end - dropped), 0))
 		err = csv_ckpt_fail(why, "record the later checkpoints on", file);
 	if (!err)
 		err = write_child(d, ckpt->file, draft.file, why);

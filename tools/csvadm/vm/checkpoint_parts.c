@@ -16,7 +16,7 @@
 #include "tools/csvadm/vm/checkpoint.h"
 #include "lib/base/files.h"
 
-#define RECORD CSV_XATTR_SNAPSHOT "."
+#define RECORD CSV_XATTR_SNAPSHOT_RECORD
 
 /* One letter each, so that a change of the state needs no space. */
 enum { UNFINISHED = 'u', READY = 'r', DELETING = 'd' };
@@ -80,6 +80,19 @@ int csv_ckpt_part_open_clone(const struct csv_ckpt_part *p, const struct csv_ckp
 	return fd;
 }
 
+/* An interrupted copy may have the attributes without the data.  Release 0.3.0 has recorded no size. */
+static void measure(const struct csv_ckpt_part *p, struct csv_ckpt *ckpt, const char *path, const struct stat *st)
+{
+	char size[24] = "";
+	struct stat live;
+
+	ckpt->allocated = (uint64_t)st->st_blocks * 512;
+	if (getxattr(path, CSV_XATTR_SNAPSHOT_SIZE, size, sizeof(size) - 1) > 0)
+		ckpt->damaged = strtoll(size, NULL, 10) != st->st_size;
+	else
+		ckpt->damaged = !st->st_size && !p->is_tpm && !fstat(p->fd, &live) && live.st_size;
+}
+
 /* A finished checkpoint whose file has been moved away is listed again when the file is back. */
 static enum csv_err read_record(struct csv_ckpt_part *p, const char *key, struct csv_why *why)
 {
@@ -101,7 +114,7 @@ static enum csv_err read_record(struct csv_ckpt_part *p, const char *key, struct
 	if (fd < 0 && errno != ENOENT)
 		return csv_ckpt_fail(why, "read", ckpt->file);
 	if (fd >= 0) {
-		ckpt->allocated = (uint64_t)st.st_blocks * 512;
+		measure(p, ckpt, handle, &st);
 		close(fd);
 	}
 	p->count += fd >= 0 || *value != READY;
@@ -121,7 +134,7 @@ static void read_mark(struct csv_ckpt_part *p, const char *file)
 	if (lgetxattr(path, CSV_XATTR_SNAPSHOT, mark, sizeof(mark) - 1) < 0 || lstat(path, &st) || !S_ISREG(st.st_mode))
 		return;
 	ckpt->time_ns = strtoll(mark, &name, 10);
-	ckpt->allocated = (uint64_t)st.st_blocks * 512;
+	measure(p, ckpt, path, &st);
 	p->count += sscanf(name, "/%63[^/]", ckpt->name) == 1 && csv_name_ok(ckpt->name, CSV_CKPT_NAME_MAX) &&
 		    csv_ckpt_file_name(p->file, ckpt->name, ckpt->file) && !strcmp(ckpt->file, file) &&
 		    !csv_ckpt_part_named(p, ckpt->name);

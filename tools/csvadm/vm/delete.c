@@ -26,8 +26,6 @@
 #include "tools/csvadm/vm/checkpoint.h"
 #include "lib/base/try.h"
 
-#define OWN_COPY "trusted.csvfs.copy"	  /* vm/manage/folder.py */
-#define REPLACED "trusted.csvfs.replaced" /* vm/launch/stale.py */
 #define OVERLAY_DEPTH_MAX 64
 
 struct deletion {
@@ -57,7 +55,7 @@ static bool is_own_overlay(const struct deletion *d, const char *path)
 	for (const struct csv_vm_file *file = d->vm.r.files; file; file = file->next)
 		if (!strcmp(file->path, path))
 			return true;
-	return lgetxattr(path, CSV_XATTR_SNAPSHOT, NULL, 0) >= 0 || lgetxattr(path, REPLACED, NULL, 0) >= 0;
+	return lgetxattr(path, CSV_XATTR_SNAPSHOT, NULL, 0) >= 0 || lgetxattr(path, CSV_XATTR_REPLACED, NULL, 0) >= 0;
 }
 
 /* By the volume's records, which also know the disks of libvirt's domains.  QEMU finds a backing file only by name. */
@@ -157,7 +155,8 @@ static bool is_own_copy(const struct csv_vm_file *file)
 {
 	char inode[24] = "";
 
-	return file->role == CSV_VM_PLATFORM && getxattr(file->entry->handle, OWN_COPY, inode, sizeof(inode) - 1) > 0 &&
+	return file->role == CSV_VM_PLATFORM &&
+	       getxattr(file->entry->handle, CSV_XATTR_COPY, inode, sizeof(inode) - 1) > 0 &&
 	       strtoull(inode, NULL, 10) == file->entry->is.st.st_ino;
 }
 
