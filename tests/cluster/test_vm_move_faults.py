@@ -19,7 +19,7 @@ pytestmark = pytest.mark.qemu
 HOME = f"{SECOND}/vms/web1"
 
 
-# The helper dies when it is about to rename this file. The first rename to .definition stores that draft.
+# The helper dies when it is about to rename this file. The old definition loses its name before the new one gets it.
 @pytest.mark.parametrize("dies", ["alone", "with-qemu", "with-node"])
 @pytest.mark.parametrize("renames", ["web1.ini", ".definition"], ids=["before", "after"])
 def test_a_second_run_moves_every_record(cluster, nodes, place, tmp_path, hooks, disks,  # noqa: F811
@@ -29,7 +29,7 @@ def test_a_second_run_moves_every_record(cluster, nodes, place, tmp_path, hooks,
     web1.start("disk0.raw")
     words = "vm", "move", "web1", "--volume", "vol2"
     try:
-        killer = ["strace", "-f", "-o", "/dev/null", "-P", renames,
+        killer = ["strace", "-f", "-o", "/dev/null", "-P", "web1.ini",
                   "-e", f"inject=rename,renameat:signal=KILL:when={1 if renames == 'web1.ini' else 2}"]
         assert n1.run([*killer, BIN / "csvadm", *words], check=False).returncode
         assert not web1.execute("query-status")["running"]

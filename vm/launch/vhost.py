@@ -336,7 +336,8 @@ class Backend:
 
     def receive(self) -> bool:
         """Serves one message. False: QEMU has ended."""
-        header, control, _, _ = self.peer.recvmsg(HEADER.size, socket.CMSG_LEN(4 * QUEUE_REGIONS_MAX), socket.MSG_WAITALL)
+        header, control, _, _ = self.peer.recvmsg(HEADER.size, socket.CMSG_LEN(4 * QUEUE_REGIONS_MAX),
+                                                  socket.MSG_WAITALL)
         files = [Descriptor(number) for _, _, numbers in control for number in array.array("i", numbers)]
         if len(header) < HEADER.size:
             return False

@@ -123,7 +123,7 @@ def record(paths: Iterable[str], xml: ElementTree.Element, run: str, writer: Wri
         # A later run on this node has the same name, but removes the copy before it takes a lease.
         if writer.held_last(lease, node) and Writer.load(writer.names[0], node) == writer:
             stale.write_attribute(file.entry, XATTR_RUN, {"run": run, "epoch": lease.epoch, "backing": backing,
-                                                       "device": device_of(xml, path)})
+                                                          "device": device_of(xml, path)})
 
 
 class Hold:
