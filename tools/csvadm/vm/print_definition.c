@@ -57,7 +57,7 @@ void csv_vm_print_definition(FILE *out, const struct csv_vm_request *r, const ch
 		r->memory_mib, r->cpus, r->accel, r->vnc ? "display = vnc\n" : "");
 	if (*r->uuid)
 		fprintf(out, "uuid = %s\ngeneration_id = yes\n", r->uuid);
-	if (*r->uuid && !r->from_hyperv && r->ndevices + 2 * r->vnc < PCI_SLOTS)
+	if (*r->uuid && r->ndevices + 2 * r->vnc < PCI_SLOTS)
 		fputs("agent = yes\n", out);
 	if (r->from_hyperv)
 		fputs("clock = local\nhyperv = yes\n", out);

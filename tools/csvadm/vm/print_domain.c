@@ -6,6 +6,8 @@
 #include "tools/csvadm/vm/print.h"
 
 #define MACHINE "pc-q35-7.2" /* as vm-launch's: with a version, so that every node has the same */
+#define FREE_SLOTS 6	     /* for hot-plugging */
+#define OWN_SLOTS 3	     /* the USB controller, the agent's controller and the balloon */
 
 static void print_text(FILE *out, const char *text)
 {
@@ -102,6 +104,18 @@ static void print_nic(FILE *out, const struct csv_vm_device *nic)
 	    nic->mac);
 }
 
+/* A running q35 machine cannot get more PCIe ports, and libvirt by itself leaves only one free. */
+static void print_pci_ports(FILE *out, const struct csv_vm_request *r)
+{
+	unsigned ports = OWN_SLOTS + FREE_SLOTS + (r->ndevices > 6); /* More SATA controllers need a bridge. */
+
+	for (const struct csv_vm_device *d = r->devices; d < r->devices + r->ndevices; d++)
+		ports += d->kind == CSV_VM_NIC || (csv_vm_is_disk(d) && !csv_vm_is_sata(r, d));
+	fputs("    <controller type='pci' index='0' model='pcie-root'/>\n", out);
+	for (unsigned i = 1; i <= ports; i++)
+		fprintf(out, "    <controller type='pci' index='%u' model='pcie-root-port'/>\n", i);
+}
+
 void csv_vm_print_domain(FILE *out, const struct csv_vm_request *r, const char *dir)
 {
 	bool kvm = !strcmp(r->accel, "kvm");
@@ -122,13 +136,15 @@ void csv_vm_print_domain(FILE *out, const struct csv_vm_request *r, const char *
 		else
 			print_drive(out, r, device, drives++);
 	}
+	print_pci_ports(out, r);
 	if (r->tpm)
 		fputs("    <tpm model='tpm-crb'>\n      <backend type='emulator' version='2.0'/>\n    </tpm>\n", out);
 	fputs("    <serial type='pty'/>\n"
+	      "    <channel type='unix'>\n      <target type='virtio' name='org.qemu.guest_agent.0'/>\n    </channel>\n"
 	      "    <input type='tablet' bus='usb'/>\n"
 	      "    <graphics type='vnc'>\n      <listen type='socket'/>\n    </graphics>\n"
 	      "    <video>\n      <model type='vga'/>\n    </video>\n"
-	      "    <memballoon model='none'/>\n"
+	      "    <memballoon model='virtio'/>\n"
 	      "  </devices>\n</domain>\n",
 	      out);
 }
