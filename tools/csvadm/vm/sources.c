@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/vm/sources.h"
 
+#include <endian.h>
 #include <errno.h>
 #include <jansson.h>
 #include <limits.h>
@@ -11,6 +12,7 @@
 
 #include "lib/text/json.h"
 #include "tools/csvadm/node/child.h"
+#include "tools/csvadm/vhd/format.h"
 
 #define BACKING_MAX 64u
 #define HINT "if you trust the image, make a single file of it with qemu-img convert"
@@ -46,6 +48,59 @@ static enum csv_err check_name(const char *image, const char *name, struct csv_w
 	return CSV_OK;
 }
 
+/* Whether the file of an extent that is stored as it is has fewer bytes than the descriptor says. */
+static bool has_short_extent(const json_t *extents)
+{
+	struct stat st;
+
+	for (size_t i = 0; i < json_array_size(extents); i++) {
+		const json_t *extent = json_array_get(extents, i);
+		const char *format = csv_json_text(extent, "format");
+
+		if ((!strcmp(format, "FLAT") || !strcmp(format, "VMFS")) &&
+		    !stat(csv_json_text(extent, "filename"), &st) && st.st_size < csv_json_int(extent, "virtual-size"))
+			return true;
+	}
+	return false;
+}
+
+/* The header of a VDI counts the blocks that follow it. */
+static bool is_short_vdi(const char *path)
+{
+	enum { DATA_OFFSET = 0x158 / 4, BLOCK_SIZE = 0x178 / 4, ALLOCATED_BLOCKS = 0x184 / 4 };
+	struct csv_format_guess guess;
+	uint32_t words[sizeof(guess.head) / 4];
+
+	if (csv_format_guess(path, &guess, NULL))
+		return false;
+	memcpy(words, guess.head, sizeof(words));
+	return guess.file_size <
+	       le32toh(words[DATA_OFFSET]) + (uint64_t)le32toh(words[BLOCK_SIZE]) * le32toh(words[ALLOCATED_BLOCKS]);
+}
+
+/* qemu-img would copy zeros for what is missing at the end of an image. */
+static enum csv_err check_complete(const char *path, const json_t *info, const json_t *extents, struct csv_why *why)
+{
+	const char *format = csv_json_text(info, "format");
+	const char *argv[] = { "qemu-img", "check", "--output=json", "-f", format, path, NULL };
+	bool damaged = has_short_extent(extents) || (!strcmp(format, "vdi") && is_short_vdi(path));
+	/* The counts of a dirty qcow2 image are out of date, which does no harm. */
+	bool can_check =
+	    !strcmp(format, "vmdk") || (!strcmp(format, "qcow2") && !json_is_true(json_object_get(info, "dirty-flag")));
+	enum csv_err err = CSV_OK;
+	json_t *report = NULL;
+
+	if (!damaged && can_check) {
+		err = csv_child_json(argv, CSV_CHILD_NULL, &report, why);
+		damaged = !err && (!report || csv_json_int(report, "corruptions"));
+		json_decref(report);
+	}
+	if (!damaged)
+		return err;
+	return csv_fail(why, CSV_DAMAGED, "copy it again, or make a new image of what is left with qemu-img convert",
+			"%s is incomplete or damaged", path);
+}
+
 static enum csv_err check_layer(const char *image, const char *path, const char *format, unsigned depth,
 				struct csv_why *why)
 {
@@ -68,6 +123,8 @@ static enum csv_err check_layer(const char *image, const char *path, const char 
 			err = check_layer(image, backing, csv_json_string(info, "backing-filename-format"), depth + 1,
 					  why);
 	}
+	if (!err) /* Only now, because this opens the backing files. */
+		err = check_complete(path, info, extents, why);
 	json_decref(info);
 	return err;
 }
