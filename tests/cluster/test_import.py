@@ -2,6 +2,7 @@
 """A VM from Hyper-V starts and migrates after one command, with the hardware and identity that it had."""
 import uuid
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 
@@ -10,9 +11,10 @@ from harness.kernel_line import KERNEL_LINE
 from test_libvirt import hosts  # noqa: F401
 from vm import bootsector, paths, qmp, uefi
 from vm.seriallog import SerialLog
-from vmcommands import BUSY, INVALID, MISSING, VMS, create, csvadm, nodes, refused  # noqa: F401
+from vmcommands import BUSY, INVALID, MISSING, VMS, create, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
+DAMAGED = 8
 IMPORT = "vm", "import", "--accel", "tcg"
 
 
@@ -59,6 +61,7 @@ def test_generation_1_boots_and_migrates(nodes, export):  # noqa: F811
     card, disk = (note["not_carried_over"] for note in made["notes"])
     assert "switch Lab" in card and "4kn.vhdx" in disk
     assert "already defined" in refused(n2, BUSY, *IMPORT, folder)
+    assert "is a disk of the VM web-1" in refused(n2, BUSY, *IMPORT, folder, "--name", "other")
 
     with SerialLog(Path(n1.path("/var/log/csvfs/vm/web-1.log"))) as log:
         csvadm(n1, "vm", "start", "web-1")
@@ -68,6 +71,7 @@ def test_generation_1_boots_and_migrates(nodes, export):  # noqa: F811
     assert ask(n2, "web-1", "query-vm-generation-id") == generation
     assert ask(n2, "web-1", "query-uuid")["UUID"] == str(uuid.uuid5(uuid.NAMESPACE_OID, "web 1"))
     assert ask(n2, "web-1", "qom-get", path="sata-disk0", property="physical_block_size") == 4096
+    assert ask(n2, "web-1", "qom-get", path="agent-port", property="name") == "org.qemu.guest_agent.0"
     assert ask(n2, "web-1", "qom-get", path="e1000e-net0", property="mac") == "00:15:5d:0a:0b:00"
 
 
@@ -110,7 +114,11 @@ def test_libvirt_starts_the_domain_at_once(nodes, hosts, export):  # noqa: F811
         assert "already has a domain" in refused(one.node, BUSY, *IMPORT, folder, "--libvirt", "--name", "other")
         one.virsh("start", "web-1")
         one.migrate("web-1", two)
-        assert made["uuid"] in two.virsh("dumpxml", "web-1").stdout
+        xml = ElementTree.fromstring(two.virsh("dumpxml", "web-1").stdout)
+        assert xml.findtext("uuid") == made["uuid"] and xml.find("devices/memballoon").get("model") == "virtio"
+        assert xml.find("devices/channel/target").get("name") == "org.qemu.guest_agent.0"
+        ports = {int(port.get("index")) for port in xml.iterfind("devices/controller[@model='pcie-root-port']")}
+        assert len(ports - {int(at.get("bus"), 16) for at in xml.iterfind("devices/*/address[@type='pci']")}) >= 6
     finally:
         for host in hosts:
             host.virsh("destroy", "web-1", check=False)
@@ -128,6 +136,59 @@ def test_a_failed_import_changes_nothing(nodes, export):  # noqa: F811
     n1.run(["truncate", "-s", "17K", f"{folder}/Virtual Machines/{hypervisor.VM_ID}.vmcx"])
     assert "is damaged" in refused(n1, INVALID, *IMPORT, folder)
     assert not n1.path(VMS).exists()
+
+
+def test_an_upload_gets_only_files_that_its_user_may_use(nodes, hosts, place):  # noqa: F811
+    n1, upload = nodes[0], f"{place}/upload"
+
+    def shell(script):
+        n1.run(["sh", "-ec", f"cd {place}; {script}"])
+
+    def configure(folder, drive):
+        hypervisor.export(n1.path(folder), hypervisor.machine("web", drives=[f"D:\\{drive}"]))
+        shell("chown -hR nobody: upload")
+
+    shell("mkdir upload root; cd root; truncate -s 1M a.iso a.raw; chmod 600 a.*; ln -s ../root/a.raw ../upload/l.vhd")
+    csvadm(n1, "vhd", "create", f"{place}/root/base.vhd", "--size", "1M", "--type", "dynamic")
+    csvadm(n1, "vhd", "create", f"{upload}/child.avhd", "--parent", f"{place}/root/base.vhd")
+    shell("chmod 600 root/base.vhd; ln -s child.avhd@raw upload/view.iso")
+    for drive, file, manager in (("root\\a.raw", "a.raw", []), ("l.vhd", "a.raw", ["--libvirt"]),
+                                 ("root\\a.iso", "a.iso", []), ("child.avhd", "base.vhd", ["--libvirt"])):
+        configure(upload, drive)
+        assert f"root/{file}: permission denied: user nobody" in refused(n1, INVALID, *IMPORT, upload, *manager)
+    configure(upload, "view.iso")
+    assert "is the view of" in refused(n1, INVALID, *IMPORT, upload)
+    configure(f"{place}/root", "a.raw")
+    shell("ln -s ../root upload/vm")
+    assert "permission denied: user nobody" in refused(n1, INVALID, *IMPORT, f"{upload}/vm")
+    assert not n1.path(VMS).exists()
+    configure(upload, "child.avhd")
+    shell("chmod 644 root/base.vhd")
+    assert "libvirt would not notice" in run(n1, 0, *IMPORT, upload, "--libvirt", "--dry-run").stderr
+
+
+def test_half_a_disk_or_an_archive_is_refused(nodes, place, tmp_path):  # noqa: F811
+    n1 = nodes[0]
+    (tmp_path / "a.raw").write_bytes(b"a" * (4 << 20))
+    hypervisor.export(n1.path(place), hypervisor.machine("web", drives=["D:\\child.avhdx"]))
+    csvadm(n1, "vhd", "convert", tmp_path / "a.raw", f"{place}/a.vhdx", "--type", "dynamic", "--block-size", "1M")
+    csvadm(n1, "vhd", "create", f"{place}/child.avhdx", "--parent", f"{place}/a.vhdx")
+    n1.run(["sh", "-ec", f"""cd {tmp_path}; cp {place}/*vhdx .; rm {place}/child.avhdx {place}/a.vhdx
+            for kind in qcow2 vmdk vdi; do qemu-img convert -O $kind a.raw a.$kind; done
+            qemu-img convert -O vmdk -o subformat=monolithicFlat a.raw b.vmdk; cp a.vdi whole.vdi
+            truncate -s -2M a.vhdx a.qcow2 a.vmdk a.vdi b-flat.vmdk; cp a.vhdx child.avhdx {place}
+            echo 'config.version = "8"' >web.vmx; cp web.vmx renamed
+            tar -cf web.ova web.vmx; cp web.ova web.img; gzip -k web.img; cp web.ova {place}"""])
+    assert "copy it again" in refused(n1, DAMAGED, *IMPORT, place)
+    words = "vm", "create", "web", "--accel", "tcg"
+    assert "copy it again" in refused(n1, DAMAGED, *words, "--disk", f"{place}/a.vhdx")
+    for name in ("a.qcow2", "a.vmdk", "b.vmdk", "a.vdi"):
+        assert "copy it again" in refused(n1, DAMAGED, *words, "--import", tmp_path / name)
+    assert "not a disk" in refused(n1, INVALID, *words, "--disk", f"{place}/web.ova")
+    for name in ("web.ova", "web.vmx", "renamed", "web.img", "web.img.gz"):
+        assert "not a disk" in refused(n1, INVALID, *words, "--import", tmp_path / name)
+    assert not n1.path(VMS).exists()
+    csvadm(n1, *words, "--import", tmp_path / "whole.vdi")
 
 
 def export_with_card(node, folder):

@@ -3,62 +3,61 @@
 
 read PATH [WINDOWS-PATH=PATH]...   the VM
 check-libvirt NAME UUID            whether libvirt can take it
-define FILE                        the last step of an import for libvirt
+define FILE                        the last step of an import for libvirt; libvirt.define() describes the file
 """
 import json
 import re
-import unicodedata
-from collections.abc import Mapping
 from pathlib import Path
 
-from . import files, libvirt, machine
+from . import disks, files, libvirt, machine, notes
 from .machine import Machine
+from .names import plain_name
 from .problem import Problem
 
-NAME_MAX = 59  # tools/csvadm/vm/request.c
 CDS_MAX = 2
 CODES = {"invalid": "inval", "missing": "noent", "exists": "exist", "failed": "io"}  # include/csv/err.h
 
 
-def plain_name(name: str) -> str:
-    """A name that a definition accepts, or "" if nothing is left."""
-    letters = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode()
-    return re.sub(r"[^A-Za-z0-9._-]+", "-", letters).lstrip("._-")[:NAME_MAX].rstrip("-").removesuffix(".ini")
-
-
-def find_drives(vm: Machine, folder: Path, mapping: Mapping[str, Path]) -> list[dict[str, object]]:
+def find_drives(vm: Machine, finder: disks.Finder) -> list[dict[str, object]]:
     found: dict[Path, dict[str, object]] = {}
     for drive in vm.drives:
-        path = files.find(drive.path, folder, mapping)
+        found_as = finder.find(drive)
+        path = found_as.resolve() if found_as else None
         if drive.is_cd and (not path or path in found or sum(each["cd"] is True for each in found.values()) == CDS_MAX):
             vm.notes.append(f"the CD {drive.path}" + ("" if path else ", which was not found"))
         elif not path:
-            raise Problem("missing", f"cannot find the disk {drive.path}",
-                          f"copy it into the VM's folder, or {'correct' if mapping else 'give'} its place with"
-                          " --map 'WINDOWS-PATH=PATH'")
+            raise finder.missing(drive)
         elif path in found:
             raise Problem("missing", f"{path} cannot be both {found[path]['windows_path']} and {drive.path}",
                           "copy the missing disk too, and say where it is with --map 'WINDOWS-PATH=PATH'")
         else:
-            found[path] = {"cd": drive.is_cd, "path": str(path), "windows_path": drive.path,
+            if drive.is_cd:
+                disks.check_iso(path)
+            found[path] = {"cd": drive.is_cd, "path": str(path), "found_as": str(found_as), "windows_path": drive.path,
                            "boot": vm.boot_order.index(drive) + 1 if drive in vm.boot_order else 0}
     return list(found.values())
 
 
 def describe(given: str, pairs: list[str]) -> dict[str, object]:
-    mapping = {windows: Path(path) for windows, _, path in (pair.partition("=") for pair in pairs)}
-    path = files.find_configuration(Path(given).resolve(strict=True))
+    mapping = {windows: Path(path).absolute() for windows, _, path in (pair.partition("=") for pair in pairs)}
+    real = Path(given).resolve(strict=True)
+    path = files.find_configuration(real)
     config = files.read(path)
     vm = machine.interpret(config)
     if not config.is_of_vm() or path.parent.name.lower() == files.CHECKPOINTS:
         raise Problem("invalid", f"{path.name} describes a checkpoint of {vm.name}",
                       "give the VM's folder, or the file in its folder Virtual Machines")
-    drives = find_drives(vm, files.folder_of(path), mapping)
+    vm.notes += notes.of_settings(config, vm)
+    finder = disks.Finder(path, mapping)
+    drives = find_drives(vm, finder)
     if files.has_saved_memory(path, config):
         vm.notes.insert(0, "the saved memory, so the guest boots as after a power cut")
-    return {"source": str(path), "title": vm.name, "name": plain_name(vm.name), "generation": vm.generation,
+    # csvadm checks the rights of all who can change a "found_as" path, so those keep their symbolic links.
+    return {"source": str(path), "found_as": str(Path(given).absolute() / path.relative_to(real)),
+            "title": vm.name, "name": plain_name(vm.name), "generation": vm.generation,
             "memory_mib": vm.memory_mib, "cpus": vm.cpus, "uuid": vm.machine_id, "secure_boot": vm.secure_boot,
-            "tpm": vm.tpm, "drives": drives, "cards": [vars(card) for card in vm.cards], "notes": vm.notes}
+            "tpm": vm.tpm, "drives": drives, "cards": [vars(card) for card in vm.cards], "notes": vm.notes,
+            "warnings": finder.warnings}
 
 
 def printable(value: object) -> object:
@@ -77,10 +76,11 @@ def answer(words: list[str], programs: Path) -> dict[str, object]:
         if words[0] == "check-libvirt":
             libvirt.check(words[1], words[2])
         else:
-            libvirt.define(Path(words[1]), programs / "csvadm")
+            libvirt.define(Path(words[1]))
         return {}
     except Problem as problem:
-        return {"error": {"code": CODES[problem.kind], "message": str(problem), "hint": problem.hint}}
+        return {"error": {"code": CODES[problem.kind], "message": str(problem), "hint": problem.hint},
+                "warnings": list(problem.details)}
     except OSError as error:
         return {"error": {"code": "noent" if isinstance(error, FileNotFoundError) else "io",
                           "message": f"cannot read {error.filename or words[1]}: {error.strerror}", "hint": ""}}

@@ -1,33 +1,56 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Finds a VM's configuration, and the files that its Windows paths mean. Letter case does not matter, as in Windows."""
+"""Finds and reads a VM's configuration. Letter case does not matter, as in Windows."""
 import contextlib
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from . import storage, xmlfile
+from . import packer, storage, xmlfile
 from .machine import Configuration
 from .problem import Problem
+from .regular import open_regular
 
 CONFIGURATIONS = "virtual machines"  # the folder that Hyper-V keeps them in
 CHECKPOINTS = "snapshots"
 GUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.I)
-LISTED = 3
+SIZE_MAX = 16 << 20  # of a configuration. Hyper-V's have about 100 KiB.
+MESSAGE_MAX = 239  # bytes; struct csv_why
+
+
+def advice_for(suffix: str) -> str:
+    if "vhd" in suffix:
+        return "use csvadm vm create --disk for a disk"
+    if suffix in (".ova", ".box"):
+        return "unpack it with tar; import a Hyper-V VM's folder, or give other disks to csvadm vm create --import"
+    if suffix in (".ovf", ".vmx", ".vbox", ".vmdk", ".vdi", ".qcow2"):
+        return "give the disks of a VM from another hypervisor to csvadm vm create --import"
+    return "give the VM's folder, .vmcx or .xml file"
 
 
 def read(path: Path) -> Configuration:
-    if not path.is_file():
-        raise Problem("invalid", f"{path} is not a regular file")
-    with path.open("rb") as file:
-        start = file.read(storage.FIRST_TABLE)
-    if storage.is_store(start):
-        return Configuration(storage.read(path), path.name)
-    if path.suffix.lower() == ".xml":
-        return Configuration(xmlfile.read(path), path.name)
-    is_disk = "vhd" in path.suffix.lower()
-    raise Problem("invalid", f"{path.name} is not a Hyper-V configuration",
-                  "use csvadm vm create --disk for a disk" if is_disk else "give the VM's folder, .vmcx or .xml file")
+    suffix = path.suffix.lower()
+    with open_regular(path) as file:
+        size = os.fstat(file.fileno()).st_size
+        start = file.read(min(size, storage.FIRST_TABLE))
+        if not storage.is_store(start) and suffix != ".xml":
+            raise Problem("invalid", f"{path.name} is not a Hyper-V configuration", advice_for(suffix))
+        if size > SIZE_MAX:
+            raise Problem("invalid", f"{path.name} is too large for a Hyper-V configuration, with {size} bytes",
+                          "give the VM's .vmcx or .xml file as Hyper-V wrote it")
+        if storage.is_store(start):
+            return Configuration(storage.read(file, path.name, 2 * SIZE_MAX), path.name)
+        keys = xmlfile.read(start + file.read(size - len(start)), path.name)
+    if packer.is_short_form(keys):
+        return Configuration(packer.expand(keys), path.name, [packer.NOTE])
+    return Configuration(keys, path.name)
+
+
+def title_of(path: Path) -> str:
+    """The name of the VM, or "" if the file is not a sound configuration."""
+    with contextlib.suppress(Problem, OSError):
+        return read(path).text("properties/name")
+    return ""
 
 
 def walk(folder: Path) -> Iterator[Path]:
@@ -36,25 +59,49 @@ def walk(folder: Path) -> Iterator[Path]:
         yield from (Path(parent, name) for name in sorted(names))
 
 
-def is_configuration(path: Path) -> bool:
-    """Any program may have left XML files in the folder."""
-    suffix, folder = path.suffix.lower(), path.parent.name.lower()
-    return folder != CHECKPOINTS and (suffix == ".vmcx" or suffix == ".xml" and bool(GUID.fullmatch(path.stem)))
+def has_id(path: Path) -> bool:
+    """Whether it is named as Hyper-V names a configuration. Any program may have left other XML files."""
+    suffix = path.suffix.lower()
+    return suffix == ".vmcx" or suffix == ".xml" and bool(GUID.fullmatch(path.stem))
+
+
+def configurations_of(folder: Path) -> list[Path]:
+    """Those of the VMs whose folder this is."""
+    return [path for place in (folder, *entries(folder, CONFIGURATIONS)) for path in entries(place) if has_id(path)]
+
+
+def all_configurations(given: Path) -> list[Path]:
+    paths = [path for path in walk(given)
+             if path.suffix.lower() in (".vmcx", ".xml") and path.parent.name.lower() != CHECKPOINTS]
+    # An upgrade of the VM's version may leave the XML file behind, and Packer adds one of its own.
+    upgraded = {path.with_suffix("") for path in paths if path.suffix.lower() == ".vmcx"}
+    found = [path for path in paths if has_id(path)
+             and (path.suffix.lower() == ".vmcx" or path.with_suffix("") not in upgraded)]
+    taken = {path.parent for path in found}
+    others = [path for path in paths if path.parent not in taken]
+    usual = [path for path in others if path.parent.name.lower() == CONFIGURATIONS]
+    # A damaged file comes last, so that reading it tells what is wrong.
+    return found + list(filter(title_of, usual)) or list(filter(title_of, others)) or usual[:1]
+
+
+def several(given: Path, found: Sequence[Path]) -> Problem:
+    vms = sorted((title_of(path) or "a damaged one", path.relative_to(given)) for path in found)
+    start, lines = f"{given} holds {len(vms)} VMs: ", [f"{title} in {path}" for title, path in vms]
+    if len(os.fsencode(start + ", ".join(lines))) <= MESSAGE_MAX:
+        return Problem("invalid", start + ", ".join(lines), "give the file of one of them")
+    return Problem("invalid", f"{given} holds {len(vms)} VMs", "give the file of one of them",
+                   [f"found {line}" for line in lines])
 
 
 def find_configuration(given: Path) -> Path:
     if not given.is_dir():
         return given
-    found = list(filter(is_configuration, walk(given)))
-    # An upgrade of the VM's version may leave the XML file behind.
-    upgraded = {path.with_suffix("") for path in found if path.suffix.lower() == ".vmcx"}
-    found = [path for path in found if path.suffix.lower() == ".vmcx" or path.with_suffix("") not in upgraded]
+    found = all_configurations(given)
     if not found:
         raise Problem("missing", f"{given} holds no .vmcx or .xml file of a Hyper-V VM",
                       "copy the VM's folder Virtual Machines too, give the file's path, or use csvadm vm create --disk")
     if len(found) > 1:
-        names = ", ".join(str(path.relative_to(given)) for path in found[:LISTED])
-        raise Problem("invalid", f"{given} holds {len(found)} VMs, such as {names}", "give the file of one of them")
+        raise several(given, found)
     return found[0]
 
 
@@ -64,51 +111,19 @@ def folder_of(configuration: Path) -> Path:
     return folder.parent if folder.name.lower() == CONFIGURATIONS else folder
 
 
-def parts_of(windows_path: str) -> list[str]:
-    return [part.casefold() for part in re.split(r"[\\/]", windows_path) if part not in ("", ".", "?")]
+def entries(folder: Path, name: str | None = None) -> list[Path]:
+    """All that are in the folder, or those with this name in any letter case."""
+    try:
+        return [folder / each for each in sorted(os.listdir(folder)) if name in (None, each.casefold())]
+    except OSError:
+        return []
 
 
 def below(folder: Path, parts: Sequence[str]) -> list[Path]:
     """The files with this relative path, in any letter case."""
     if not parts:
         return [folder] if folder.is_file() else []
-    try:
-        names = sorted(name for name in os.listdir(folder) if name.casefold() == parts[0])
-    except OSError:
-        return []
-    return [path for name in names for path in below(folder / name, parts[1:])]
-
-
-def common_tail(path: Path, parts: Sequence[str]) -> int:
-    pairs = zip(reversed(path.parts), reversed(parts))
-    return next((count for count, (ours, theirs) in enumerate(pairs) if ours.casefold() != theirs), len(parts))
-
-
-def candidates(parts: Sequence[str], folder: Path, mapping: Mapping[str, Path]) -> list[Path]:
-    """The files that fit best. Outside the VM's folder the name alone is not enough: it may be another VM's disk."""
-    for prefix in sorted(mapping, key=len, reverse=True):
-        start = parts_of(prefix)
-        if list(parts[:len(start)]) == start:
-            return below(mapping[prefix], parts[len(start):])
-    named = [path for path in walk(folder) if path.name.casefold() == parts[-1]]
-    if named:
-        best = max(common_tail(path, parts) for path in named)
-        return [path for path in named if common_tail(path, parts) == best]
-    above = [parent for parent in folder.parents if parent.stat().st_dev == folder.stat().st_dev]
-    for start_at in range(len(parts) - 1):
-        for parent in above:
-            if found := below(parent, parts[start_at:]):
-                return found
-    return []
-
-
-def find(windows_path: str, folder: Path, mapping: Mapping[str, Path]) -> Path | None:
-    parts = parts_of(windows_path)
-    found = sorted({path.resolve() for path in candidates(parts, folder, mapping)}) if parts else []
-    if len(found) > 1:
-        raise Problem("invalid", f"{windows_path} may be {found[0]} or {found[1]}",
-                      "choose one with --map 'WINDOWS-PATH=PATH'")
-    return found[0] if found else None
+    return [path for entry in entries(folder, parts[0]) for path in below(entry, parts[1:])]
 
 
 def has_saved_memory(configuration: Path, config: Configuration) -> bool:
@@ -117,6 +132,6 @@ def has_saved_memory(configuration: Path, config: Configuration) -> bool:
     if below(configuration.parent, [stem, f"{stem}.vsv"]) or config.text("savedstate/type"):
         return True
     for path in below(configuration.parent, [f"{stem}.vmrs"]):
-        with contextlib.suppress(Problem, OSError):
-            return any(key.startswith("savedstate/savedvm/") for key in storage.read(path))
+        with contextlib.suppress(Problem, OSError), open_regular(path) as file:
+            return any(key.startswith("savedstate/savedvm/") for key in storage.read(file, path.name))
     return False

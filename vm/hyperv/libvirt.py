@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Lets libvirt's QEMU use the files of an imported VM, and defines the domain on this node."""
 import json
-import os
 import stat
 import subprocess
 from pathlib import Path
@@ -12,9 +11,9 @@ from .problem import Problem
 VIRSH = ("virsh", "--quiet", "--connect", "qemu:///system")
 
 
-def run(*words: str | Path) -> str:
+def run(*words: str | Path, text: str = "") -> str:
     try:
-        done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+        done = subprocess.run(words, input=text, capture_output=True, encoding="utf-8", errors="replace", check=False)
     except FileNotFoundError as error:
         raise Problem("failed", f"cannot run {words[0]}", "install libvirt-daemon-system and acl") from error
     if done.returncode:
@@ -42,21 +41,14 @@ def allow(uid: int, path: Path, access: str) -> None:
         run("setfacl", "--modify", f"u:{uid}:{access}", "--", path)
 
 
-def define(path: Path, csvadm: Path) -> None:
-    """libvirt itself gives QEMU the files that the domain names, but neither their parents nor their folders."""
-    uid, xml = qemu_user(), ElementTree.parse(path)
-    files = [path]
-    for source in xml.iterfind("devices/disk/source"):
-        name = source.attrib["file"]
-        files.append(Path(name.removesuffix("@raw")))
-        if name.endswith("@raw"):
-            chain = json.loads(run(csvadm, "--json", "vhd", "info", name))["chain"] or []
-            parents = [Path(layer["path"]) for layer in chain[1:]]
-            files += parents
-            for parent in parents if uid else ():
-                allow(uid, parent, "r")
-    volume = os.stat(path).st_dev
-    for folder in sorted({folder for file in files for folder in file.parents}) if uid else ():
-        if folder.stat().st_dev == volume:
-            allow(uid, folder, "x")
-    run(*VIRSH, "define", path)
+def define(order: Path) -> None:
+    """libvirt itself gives QEMU the files that the domain names, but neither their parents nor their folders.
+
+    order: JSON with the domain's "xml", and with the "parents" and "folders" as descriptors of csvadm in /proc. Users
+    may be able to replace files on the volume, so nothing is looked up there again after csvadm has checked it.
+    """
+    uid, domain = qemu_user(), json.loads(order.read_bytes())
+    for key, access in (("parents", "r"), ("folders", "x")) if uid else ():
+        for handle in domain[key]:
+            allow(uid, Path(handle), access)
+    run(*VIRSH, "define", "/dev/stdin", text=domain["xml"])

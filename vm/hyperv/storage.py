@@ -9,7 +9,7 @@ import struct
 import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
+from typing import BinaryIO
 
 from .problem import COPY_AGAIN, Problem, damaged
 
@@ -52,10 +52,10 @@ def is_sound(data: bytes, checksum_at: int) -> bool:
 
 
 class Store:
-    def __init__(self, descriptor: int, name: str) -> None:
+    def __init__(self, descriptor: int, name: str, budget: int) -> None:
         self.descriptor, self.name = descriptor, name
         self.size = os.fstat(descriptor).st_size
-        self.budget = READ_MAX
+        self.budget = budget
         self.version = self.read_header()
 
     def require(self, condition: object, why: str) -> None:
@@ -174,6 +174,5 @@ def is_store(start: bytes) -> bool:
     return any(start.startswith(SIGNATURE, offset) for offset in HEADER_OFFSETS)
 
 
-def read(path: Path) -> Keys:
-    with path.open("rb") as file:
-        return Store(file.fileno(), path.name).keys()
+def read(file: BinaryIO, name: str, budget: int = READ_MAX) -> Keys:
+    return Store(file.fileno(), name, budget).keys()

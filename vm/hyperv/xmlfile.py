@@ -3,13 +3,11 @@
 import base64
 import codecs
 import re
-from pathlib import Path
 from xml.etree import ElementTree
 
 from .problem import damaged
 from .storage import Keys, Value
 
-SIZE_MAX = 16 << 20
 DEPTH_MAX = 64
 
 
@@ -36,13 +34,14 @@ def add(keys: Keys, element: ElementTree.Element, path: str) -> None:
         raise ValueError("its elements are nested too deeply")
     if not len(element):
         keys[path] = value_of(element)
-    for child in element:
-        add(keys, child, f"{path}/{child.tag.lower()}")
+    tags = [child.tag.lower() for child in element]
+    if tags.count("drive0") > 1:  # Packer gives all drives of a controller this name.
+        tags = [f"drive{number}" if tag.startswith("drive") else tag for number, tag in enumerate(tags)]
+    for tag, child in zip(tags, element):
+        add(keys, child, f"{path}/{tag}")
 
 
-def read(path: Path) -> Keys:
-    with path.open("rb") as file:
-        data = file.read(SIZE_MAX)
+def read(data: bytes, name: str) -> Keys:
     keys: Keys = {}
     try:
         text = decode(data)
@@ -51,5 +50,5 @@ def read(path: Path) -> Keys:
         root = ElementTree.fromstring(text)
         add(keys, root, root.tag.lower())
     except (ValueError, ElementTree.ParseError) as error:
-        raise damaged(path.name, str(error)[:100]) from error
+        raise damaged(name, str(error)[:100]) from error
     return keys

@@ -98,7 +98,9 @@ static enum csv_err choose_volume(struct creation *n, const struct csv_inventory
 	if (!count)
 		return csv_fail(&c->why, CSV_NOENT, "see csvadm status", "no volume is online on this node");
 	if (*inside)
-		return csv_fail(&c->why, CSV_INVAL, "csvadm volume list shows the volumes",
+		return csv_fail(&c->why, CSV_INVAL,
+				r->from_hyperv ? "copy the VM's files to one of those that csvadm volume list shows"
+					       : "csvadm volume list shows the volumes",
 				"%s is not on a volume that is online", inside);
 	return csv_fail(&c->why, CSV_USAGE, "choose one with --volume", "this node has several volumes");
 }
@@ -119,6 +121,11 @@ static const json_t *find_namesake(const struct creation *n, const struct csv_in
 	return NULL;
 }
 
+static const char *rename_hint(const struct csv_vm_request *r)
+{
+	return r->from_hyperv ? "choose another name with --name" : "choose another name";
+}
+
 static enum csv_err check_name_is_free(struct creation *n, const struct csv_inventory *inv)
 {
 	const json_t *row = find_namesake(n, inv);
@@ -127,10 +134,27 @@ static enum csv_err check_name_is_free(struct creation *n, const struct csv_inve
 	if (!row)
 		return CSV_OK;
 	if (*csv_json_text(row, "definition"))
-		return csv_fail(&n->c->why, CSV_EXIST, "choose another name", "%s is already defined in %s", name,
+		return csv_fail(&n->c->why, CSV_EXIST, rename_hint(n->request), "%s is already defined in %s", name,
 				csv_json_text(row, "definition"));
-	return csv_fail(&n->c->why, CSV_EXIST, "choose another name", "a VM named %s already runs on %s", name,
+	return csv_fail(&n->c->why, CSV_EXIST, rename_hint(n->request), "a VM named %s already runs on %s", name,
 			csv_json_text(row, "node"));
+}
+
+static const char *copy_hint(const struct csv_vm_request *r, const struct csv_vm_device *device)
+{
+	if (r->from_hyperv)
+		return "copy all of the VM's disks and CDs to one volume, and give their places with --map";
+	return device->kind == CSV_VM_EXISTING_DISK ? "use --import to copy it there" : "copy it there first";
+}
+
+static enum csv_err refuse_parent(struct creation *n, const char *path)
+{
+	enum csv_err err = csv_children_refuse_vm(n->c, path);
+
+	if (err == CSV_BUSY && n->request->from_hyperv)
+		snprintf(n->c->why.hint, sizeof(n->c->why.hint),
+			 "give the one that the VM ran on with --map; csvadm vhd info --children lists them");
+	return err;
 }
 
 static enum csv_err check_device(struct creation *n, struct csv_vm_device *device)
@@ -140,17 +164,15 @@ static enum csv_err check_device(struct creation *n, struct csv_vm_device *devic
 	if (!must_be_on_volume(device))
 		return CSV_OK;
 	if (!lies_on(device->path, n->volume))
-		return csv_fail(&n->c->why, CSV_INVAL,
-				device->kind == CSV_VM_EXISTING_DISK ? "use --import to copy it there"
-								     : "copy it there first",
-				"%s is not on the VM's volume %s", device->path, n->volume);
+		return csv_fail(&n->c->why, CSV_INVAL, copy_hint(n->request, device), "%s is not on the VM's volume %s",
+				device->path, n->volume);
 	if (device->kind == CSV_VM_ISO)
 		return CSV_OK;
-	err = csv_vm_disk_examine(device->path, &device->type, &n->c->why);
+	err = csv_vm_disk_examine(device->path, n->request->from_hyperv, &device->type, &n->c->why);
 	if (err)
 		return err;
 	if (!strncmp(device->type.format, "vhd", 3))
-		return device->kind == CSV_VM_CHILD_DISK ? CSV_OK : csv_children_refuse_vm(n->c, device->path);
+		return device->kind == CSV_VM_CHILD_DISK ? CSV_OK : refuse_parent(n, device->path);
 	if (device->kind == CSV_VM_CHILD_DISK)
 		return csv_fail(&n->c->why, CSV_INVAL, "make one of it with csvadm vhd convert, or use --import",
 				"the template %s is not a VHD or VHDX", device->path);
@@ -169,6 +191,8 @@ static enum csv_err check(struct creation *n)
 	csv_inventory_free(&inv);
 	for (unsigned i = 0; !err && i < n->request->ndevices; i++)
 		err = check_device(n, &n->request->devices[i]);
+	if (!err && n->request->check)
+		err = n->request->check(n->request->check_arg, n->volume);
 	if (!err && n->request->uefi)
 		err = csv_firmware_find(n->request->secure_boot, &n->firmware, &n->c->why);
 	return err;
@@ -429,7 +453,7 @@ enum csv_err csv_vm_create(struct csv_call *c, struct csv_vm_request *request, b
 	snprintf(definition, PATH_MAX, "%.3000s/" CSV_VM_DIRECTORY "/%s/%s%s", n.volume, request->name, request->name,
 		 suffix_of(request));
 	if (dry_run && !lstat(definition, &st))
-		return csv_fail(&c->why, CSV_EXIST, "choose another name", "%s exists", definition);
+		return csv_fail(&c->why, CSV_EXIST, rename_hint(request), "%s exists", definition);
 	if (!request->accel)
 		request->accel = choose_accel(c);
 	choose_identity(c, request);

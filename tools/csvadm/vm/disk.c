@@ -22,11 +22,15 @@
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/guard.h"
 #include "tools/csvadm/vhd/recipe.h"
+#include "tools/csvadm/vm/non_disk.h"
 #include "tools/csvadm/vm/sources.h"
 
 #define SECTOR 512u
+#define VERIFY_ATTEMPTS 3
+#define COPY_AGAIN "if its copy was interrupted, copy it again; csvadm vhd check lists all errors"
 
-static enum csv_err guess_format(const char *path, struct csv_format_guess *guess, struct csv_why *why)
+static enum csv_err guess_format(const char *path, bool from_hyperv, struct csv_format_guess *guess,
+				 struct csv_why *why)
 {
 	struct csv_why cause;
 	enum csv_err err;
@@ -36,8 +40,9 @@ static enum csv_err guess_format(const char *path, struct csv_format_guess *gues
 	if (err)
 		return csv_chain_fail(why, err, "read", path, &cause);
 	if (!guess->file_size)
-		return csv_fail(why, CSV_INVAL, "use --size to create an empty disk", "%s is an empty file", path);
-	return CSV_OK;
+		return csv_fail(why, CSV_INVAL, from_hyperv ? "copy it again" : "use --size to create an empty disk",
+				"%s is an empty file", path);
+	return csv_vm_refuse_non_disk(path, guess, why);
 }
 
 static bool is_qcow2(const struct csv_format_guess *guess)
@@ -56,6 +61,19 @@ static bool is_fixed_vhd(const struct csv_vhd_info *info)
 	return info->format == CSV_VHD_VHD && info->type == CSV_VHD_FIXED;
 }
 
+/* A disk that a VM is writing can look damaged for a moment. */
+static enum csv_err verify(struct csv_chain *chain, struct csv_why *why)
+{
+	enum csv_err err = csv_chain_verify(chain, why);
+
+	for (int attempt = 1; err == CSV_DAMAGED && attempt < VERIFY_ATTEMPTS; attempt++) {
+		csv_why_init(why);
+		csv_vhd_forget(chain->disk, false);
+		err = csv_chain_verify(chain, why);
+	}
+	return err;
+}
+
 static enum csv_err examine_container(const char *path, const struct csv_format_guess *guess,
 				      struct csv_vm_disk_type *type, struct csv_why *why)
 {
@@ -67,9 +85,13 @@ static enum csv_err examine_container(const char *path, const struct csv_format_
 
 	csv_why_init(&cause);
 	err = csv_chain_open(&chain, path, container_format(guess), flags, &cause);
+	if (!err && guess->named != CSV_VHD_RAW)
+		err = verify(&chain, &cause);
+	csv_chain_close(&chain, CSV_OK, NULL);
+	if (err == CSV_DAMAGED || err == CSV_FOREIGN)
+		snprintf(cause.hint, sizeof(cause.hint), COPY_AGAIN);
 	if (err)
 		return csv_chain_fail(why, err == CSV_FOREIGN ? CSV_INVAL : err, "use", path, &cause);
-	csv_chain_close(&chain, CSV_OK, NULL);
 	type->sector_size = chain.top.sector_size;
 	type->physical_sector_size = chain.top.physical_sector_size;
 	csv_hex(type->serial, (const uint8_t *)&chain.top.disk_id, sizeof(type->serial) / 2);
@@ -84,7 +106,7 @@ static enum csv_err examine_container(const char *path, const struct csv_format_
 	return CSV_OK;
 }
 
-enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type, struct csv_why *why)
+enum csv_err csv_vm_disk_examine(const char *path, bool from_hyperv, struct csv_vm_disk_type *type, struct csv_why *why)
 {
 	struct csv_ioctl_image image;
 	struct csv_format_guess guess;
@@ -96,7 +118,7 @@ enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type
 		type->format = "lun";
 		return CSV_OK;
 	}
-	err = guess_format(path, &guess, why);
+	err = guess_format(path, from_hyperv, &guess, why);
 	if (err || guess.named_raw)
 		return err;
 	if (guess.marked_raw) {
@@ -108,8 +130,10 @@ enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type
 	if (is_qcow2(&guess))
 		type->format = "qcow2";
 	else if (guess.other)
-		return csv_fail(why, CSV_INVAL, "use --import to convert it", "%s is a %s image, which VMs cannot use",
-				path, guess.other);
+		return csv_fail(why, CSV_INVAL,
+				from_hyperv ? "convert it with qemu-img, and give its place with --map"
+					    : "use --import to convert it",
+				"%s is a %s image, which VMs cannot use", path, guess.other);
 	return CSV_OK;
 }
 
@@ -187,7 +211,7 @@ enum csv_err csv_vm_disk_import(struct csv_call *c, const char *from, const char
 	struct csv_format_guess guess;
 	struct csv_chain source;
 	struct csv_why cause;
-	enum csv_err err = guess_format(from, &guess, &c->why);
+	enum csv_err err = guess_format(from, false, &guess, &c->why);
 
 	if (err)
 		return err;

@@ -17,8 +17,12 @@ struct csv_vm_disk_type {
 	char serial[21];			    /* the start of the ID that Hyper-V shows a guest, or empty */
 };
 
-/* For a disk that is to be used where it lies. INVAL: a VM cannot use this format. */
-enum csv_err csv_vm_disk_examine(const char *path, struct csv_vm_disk_type *type, struct csv_why *why);
+/*
+ * For a disk that is to be used where it lies. `from_hyperv` selects the advice of vm import. INVAL: a VM cannot use
+ * this format. DAMAGED: it or a parent is damaged, as after an interrupted copy.
+ */
+enum csv_err csv_vm_disk_examine(const char *path, bool from_hyperv, struct csv_vm_disk_type *type,
+				 struct csv_why *why);
 /*
  * Copies a VHD or VHDX with its parents, or an image of any format that qemu-img reads, into the file `to`, as qcow2.
  * `to` may be a path in /proc, and `name` is that file's path on the volume. All paths are absolute.

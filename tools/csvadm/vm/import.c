@@ -4,9 +4,11 @@
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/mman.h>
 
 #include "lib/text/json.h"
 #include "tools/csvadm/vm/create.h"
+#include "tools/csvadm/vm/import_files.h"
 #include "tools/csvadm/vm/target.h"
 #include "vm/running.h"
 #include "tools/csvadm/vm/helper.h"
@@ -22,6 +24,7 @@ struct import {
 	bool switch_used[PAIRS_MAX];
 	bool dry_run;
 	json_t *vm; /* as vm/hyperv/cli.py describes it */
+	struct csv_vm_resolver files;
 };
 
 static enum csv_err add_pair(struct csv_call *c, const char *option, const char *form, const char **list,
@@ -139,7 +142,7 @@ static enum csv_err fill_request(struct import *m)
 	snprintf(r->uuid, sizeof(r->uuid), "%s", csv_json_text(vm, "uuid"));
 	if (!*r->name)
 		return csv_fail(&m->c->why, CSV_INVAL, "choose one with --name",
-				"the name %.80s has no ASCII letter or digit", r->title);
+				"the name %.80s cannot be written in ASCII letters and digits", r->title);
 	if (r->memory_mib < CSV_VM_MEMORY_MIN_MIB || r->memory_mib > CSV_VM_MEMORY_MAX_MIB || r->cpus > CSV_VM_CPUS_MAX)
 		return csv_fail(&m->c->why, CSV_INVAL, "change that in Hyper-V, or use csvadm vm create --disk",
 				"the VM has %" PRIu64 " MiB and %" PRIu64
@@ -221,9 +224,35 @@ static json_t *describe(struct import *m, const char *definition)
 	return out;
 }
 
+static enum csv_err check_files(void *arg, const char *volume)
+{
+	struct import *m = arg;
+
+	return csv_vm_import_check_files(m->c, &m->request, m->vm, volume, &m->files);
+}
+
+static enum csv_err define_domain(struct import *m, const char *definition)
+{
+	json_t *order = csv_vm_import_order_domain(m->c, &m->request, definition, &m->files);
+	int fd = order ? memfd_create("order", MFD_CLOEXEC) : -1;
+	char handle[40];
+	enum csv_err err;
+
+	snprintf(handle, sizeof(handle), "/proc/%d/fd/%d", (int)getpid(), fd);
+	if (fd < 0 || json_dumpfd(order, fd, 0))
+		err = csv_fail(&m->c->why, CSV_IO, "", "cannot pass the domain to libvirt: %m");
+	else
+		err = ask(m->c, "define", handle, (const char *const[]){ NULL }, NULL);
+	if (fd >= 0)
+		close(fd);
+	json_decref(order);
+	return err;
+}
+
 enum csv_err csv_cmd_vm_import(struct csv_call *c)
 {
-	struct import m = { .c = c, .request = { .from_hyperv = true, .vnc = true } };
+	struct import m = { .c = c,
+			    .request = { .from_hyperv = true, .vnc = true, .check = check_files, .check_arg = &m } };
 	struct csv_vm_request *r = &m.request;
 	char definition[PATH_MAX];
 	enum csv_err err = parse(&m);
@@ -238,12 +267,13 @@ enum csv_err csv_cmd_vm_import(struct csv_call *c)
 		err = ask(c, "check-libvirt", r->name, (const char *const[]){ r->uuid, NULL }, NULL);
 	if (!err)
 		err = csv_vm_create(c, r, m.dry_run, definition);
-	if (!err && r->for_libvirt && !m.dry_run &&
-	    (err = ask(c, "define", definition, (const char *const[]){ NULL }, NULL)))
+	if (!err && r->for_libvirt && !m.dry_run && (err = define_domain(&m, definition)))
 		snprintf(c->why.hint, sizeof(c->why.hint),
-			 "correct that, remove the folder of %.80s, and import the VM again", definition);
+			 "correct that, remove %.70s with any .firmware and .nvram file of its name, and import again",
+			 definition);
 	if (!err)
 		c->result = describe(&m, definition);
+	csv_arena_free(&m.files.arena);
 	json_decref(m.vm);
 	return err;
 }

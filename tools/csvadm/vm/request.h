@@ -36,6 +36,9 @@ struct csv_vm_request {
 	char uuid[37];	   /* empty: the VM gets no identity */
 	struct csv_vm_device devices[CSV_VM_DEVICES_MAX]; /* in the order of their options */
 	unsigned ndevices;
+	/* One more check, when the disks have been examined and nothing has been created yet; may be NULL. */
+	enum csv_err (*check)(void *arg, const char *volume);
+	void *check_arg;
 };
 
 /* Also checks that the files and bridges exist. */
