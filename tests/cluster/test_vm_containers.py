@@ -112,6 +112,39 @@ def test_a_vm_from_a_template_boots_and_grows(nodes, place, tmp_path):  # noqa: 
     assert n1.run(["cat", f"{large}@raw"]).stdout == "b" * MIB + "\0" * (38 * MIB) + "c" * MIB
 
 
+def test_discards_free_the_space_of_thin_disks_only(nodes, place):  # noqa: F811
+    n1, n2, _ = nodes
+    n1.run(["sh", "-ec", f"""cd {place}; truncate -s 8M thin.raw direct.raw; qemu-img create -f qcow2 thin.qcow2 8M
+        for name in reserved released shared; do fallocate -l 8M $name.raw; done
+        setfattr -n user.csvfs.thin released.raw shared.raw; head -c 8M /dev/urandom >written.raw
+        qemu-img create -f qcow2 -o preallocation=falloc reserved.qcow2 8M"""])
+    csvadm(n1, "vhd", "share", f"{place}/shared.raw")
+    frees = {"thin.raw": True, "thin.qcow2": True, "released.raw": True, "reserved.raw": False, "written.raw": False,
+             "reserved.qcow2": False}
+
+    def check(node, frees):
+        for index, name in enumerate(frees):
+            for command in ("write -P 97 0 4M", "flush"):
+                guest_io(node, index, command)
+            before = csvadm(node, "vhd", "info", f"{place}/{name}")["allocated"]
+            for command in ("discard 1M 3M", "flush"):
+                guest_io(node, index, command)
+            freed = before - csvadm(node, "vhd", "info", f"{place}/{name}")["allocated"]
+            assert freed >= 2 * MIB if frees[name] else freed == 0, name
+
+    disks = [f"{name}\nformat = {name.partition('.')[2]}" for name in frees]
+    csvadm(n1, "vm", "start", define(n1, place, *disks, "direct.raw\nio = direct"))
+    with monitor_of(n1) as monitor:  # The guest of an older release has not seen this feature, and must still migrate.
+        status = monitor.execute("x-query-virtio-status", path="/machine/peripheral/direct-disk6/virtio-backend")
+    assert "VIRTIO_BLK_F_FLUSH" in str(status["host-features"])
+    assert "VIRTIO_BLK_F_DISCARD" not in str(status["host-features"])
+    migrate(n1, n2)
+    check(n2, frees)
+    stop(n2)
+    csvadm(n1, "vm", "start", define(n1, place, "shared.raw\nshared = yes", "thin.raw"))
+    check(n1, {"shared.raw": False, "thin.raw": True})
+
+
 # Safety rules: V4
 def test_definitions_of_the_first_release(nodes, place):  # noqa: F811
     """The guest also turns its raw disk into a perfect VHDX, which must change nothing."""

@@ -278,9 +278,9 @@ def test_a_running_vm_moves_to_another_volume(cluster, nodes, place, tmp_path, h
     web1, home = Web1(cluster, place, tmp_path), f"{SECOND}/vms/web1"
     n1, n2 = web1.nodes
     begins = list(web1.logged)
-    web1.shell(f"head -c 40M /dev/urandom >a.raw; fallocate -l 8M b.raw;"
+    web1.shell(f"head -c 40M /dev/urandom >a.raw; fallocate -l 8M b.raw; truncate -s 64M d.raw;"
                f"{BIN}/csvadm vhd convert a.raw c.vhdx --type dynamic")
-    web1.start(disk, "a.raw", "b.raw", "c.vhdx", more="[cdrom 0]\npath = tools.iso\n")
+    web1.start(disk, "a.raw", "b.raw", "c.vhdx", "d.raw", more="[cdrom 0]\npath = tools.iso\n")
     try:
         csvadm(n1, "vm", "checkpoint", "create", "web1", "one", "--thin")
         assert "checkpoint one" in refused(n1, BUSY, "vm", "move", "web1", "--volume", "vol2")
@@ -306,7 +306,7 @@ def test_a_running_vm_moves_to_another_volume(cluster, nodes, place, tmp_path, h
     moved = disks_of(n1, "web1")
     for path in moved[1], moved[3]:
         same(n1, path, f"{place}/a.raw")
-    assert n1.path(moved[2]).stat().st_blocks * 512 >= 8 * MIB
+    assert n1.path(moved[2]).stat().st_blocks * 512 >= 8 * MIB > n1.path(moved[4]).stat().st_blocks * 512
     acknowledged = numbers(records(n1)[begins[0]:left] + records(n2)[begins[1]:] + records(n1)[left:])
     n1.run(["qemu-img", "convert", "-O", "raw", moved[0], f"{place}/last.raw"])
     assert acknowledged == list(range(len(acknowledged)))

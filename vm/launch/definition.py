@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from . import resolver
+from . import images, resolver
 from .containers import Container
 from .errors import LaunchError
 from .files import File
@@ -203,15 +203,21 @@ def take_file(pid: int, held: Json) -> File:
     return File(resolver.take(pid, held), Path(held["root"]), held["writes"])
 
 
-def take_layer(pid: int, layer: Json) -> Layer:
+def take_layer(pid: int, layer: Json, may_discard: bool) -> Layer:
+    """The resolver decides on the discards of a VHD or VHDX. may_discard: those of another file, if it is thin."""
     how = layer["qemu"]
-    return Layer(take_file(pid, how["open"]), how["driver"], how["limit"],
-                 Container.of(layer["container"]) if layer["view"] else None, how["discards"], how["misnamed"],
-                 how["by_name"], how["parents_may_change"])
+    file = take_file(pid, how["open"])
+    discards = how["discards"] if layer["container"] else may_discard and images.is_thin(file.entry, layer["size"])
+    return Layer(file, how["driver"], how["limit"], Container.of(layer["container"]) if layer["view"] else None,
+                 discards, how["misnamed"], how["by_name"], how["parents_may_change"])
 
 
-def take_disk(pid: int, disk: Json) -> Disk:
-    top, *backing = (take_layer(pid, layer) for layer in disk["chain"])
+def take_disk(pid: int, disk: Json, section: Section) -> Disk:
+    """QEMU's own devices offer discards whether or not they reach the file. A direct disk offers them only if they do,
+    so the guest of an older release could not migrate to one that has gained them.
+    """
+    may_discard = not disk["shared"] and not disk["device"] and section.get("io") != "direct"
+    top, *backing = (take_layer(pid, layer, may_discard) for layer in disk["chain"])
     return Disk(disk["section"], top, backing, disk["device"], disk["shared"], disk["boot_error"])
 
 
@@ -253,7 +259,7 @@ def take_files(definition: Definition, answer: Json, pid: int) -> None:
         for key in ("kernel", "initrd", "tpm", "firmware", "nvram"))
     definition.uefi = (code, nvram) if code and nvram else None
     definition.cdroms = [take_file(pid, cdrom) for cdrom in answer["cdroms"]]
-    definition.disks = [take_disk(pid, disk) for disk in answer["disks"]]
+    definition.disks = [take_disk(pid, disk, answer["sections"][disk["section"]]) for disk in answer["disks"]]
     definition.warnings += [disk["warning"] for disk in answer["disks"] if disk["warning"]]
 
 

@@ -9,10 +9,24 @@ from dataclasses import dataclass
 
 from .errors import FAILED, LaunchError
 from .files import Entry, File, csvfs_mount
-from .headers import IMAGE_BYTES, IMAGE_INFO, IOC_IMAGE, IOC_QUEUE, QUEUE_BYTES, XATTR_NEEDED_ALL, XATTR_NEEDED_FILE
+from .headers import (
+    EXTENTS_BYTES,
+    EXTENTS_SPACE,
+    IMAGE_BYTES,
+    IMAGE_INFO,
+    IOC_EXTENTS,
+    IOC_IMAGE,
+    IOC_QUEUE,
+    QUEUE_BYTES,
+    SPACE_THIN,
+    XATTR_NEEDED_ALL,
+    XATTR_NEEDED_FILE,
+    XATTR_THIN,
+)
 
 IMAGE_ASK, IMAGE_ANSWER = struct.Struct("<256sI172x"), struct.Struct("<260xI8xI4xIIQ8x64s")
 assert IMAGE_ASK.size == IMAGE_BYTES
+EXTENTS_HEAD = struct.Struct("<8xII")
 
 
 @dataclass
@@ -54,6 +68,23 @@ def lacks_lease(directory: Entry, name: str, where: str, operation: int = IMAGE_
     """Whether the file lies on csvfs and is not marked as an image after the operation."""
     state = ask_image(directory, name, where, operation)
     return state is not None and not state.image
+
+
+def is_thin(entry: Entry, disk_bytes: int) -> bool:
+    """Whether a raw or qcow2 file may give space back. If csvfs cannot tell, it may not.
+
+    csvfs records only space that fallocate has reserved. A disk that was written in full, as by dd or by qemu-img's
+    preallocation=full, does not stop its guest on a full volume either.
+    """
+    with contextlib.suppress(OSError):
+        os.getxattr(entry.handle, XATTR_THIN)
+        return True
+    if entry.status.st_blocks * 512 >= disk_bytes:
+        return False
+    asked = bytearray(EXTENTS_HEAD.pack(EXTENTS_SPACE, 0).ljust(EXTENTS_BYTES, b"\0"))
+    with contextlib.suppress(OSError), open(entry.handle, "rb") as file:
+        fcntl.ioctl(file, IOC_EXTENTS, asked)
+    return bool(EXTENTS_HEAD.unpack_from(asked)[1] == SPACE_THIN)
 
 
 def check_direct(file: File) -> None:
