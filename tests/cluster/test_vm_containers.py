@@ -112,7 +112,7 @@ def test_a_vm_from_a_template_boots_and_grows(nodes, place, tmp_path):  # noqa: 
     assert n1.run(["cat", f"{large}@raw"]).stdout == "b" * MIB + "\0" * (38 * MIB) + "c" * MIB
 
 
-def test_discards_free_the_space_of_thin_disks_only(nodes, place):  # noqa: F811
+def test_raw_and_qcow2_disks_grow_and_only_thin_ones_give_space_back(nodes, place):  # noqa: F811
     n1, n2, _ = nodes
     n1.run(["sh", "-ec", f"""cd {place}; truncate -s 8M thin.raw direct.raw; qemu-img create -f qcow2 thin.qcow2 8M
         for name in reserved released shared; do fallocate -l 8M $name.raw; done
@@ -138,7 +138,12 @@ def test_discards_free_the_space_of_thin_disks_only(nodes, place):  # noqa: F811
         status = monitor.execute("x-query-virtio-status", path="/machine/peripheral/direct-disk6/virtio-backend")
     assert "VIRTIO_BLK_F_FLUSH" in str(status["host-features"])
     assert "VIRTIO_BLK_F_DISCARD" not in str(status["host-features"])
+    assert "on that node" in refused(n2, BUSY, "vhd", "resize", f"{place}/thin.qcow2", "--size", "9M")
+    assert "of this format" in refused(n1, BUSY, "vhd", "resize", f"{place}/thin.qcow2", "--size", "9M", "--format=raw")
+    assert csvadm(n1, "vhd", "resize", f"{place}/thin.qcow2", "--size", "9M")["virtual_size"] == 9 * MIB
+    assert "not reserved" in run(n1, 0, "vhd", "resize", f"{place}/reserved.qcow2", "--size", "9M").stderr
     migrate(n1, n2)
+    assert disks_of(n2)[1] == ("thin.qcow2", 9 * MIB)
     check(n2, frees)
     stop(n2)
     csvadm(n1, "vm", "start", define(n1, place, "shared.raw\nshared = yes", "thin.raw"))

@@ -180,6 +180,33 @@ def test_resize(place, name, kind):
     refused(place, USAGE, "shrinking", "resize", path, "--size", "3M")
 
 
+def qcow2_facts(path):
+    return json.loads(qemu("qemu-img", "info", "--output=json", "-f", "qcow2", path))
+
+
+def test_resize_qcow2(place):
+    base, path, data = place / "base.qcow2", place / "a,b=c.qcow2", scribble(generator("qcow2"), bytes(MIB + 4096), 4)
+    qemu("qemu-img", "convert", "-f", "raw", "-O", "qcow2", store(place / "d.raw", data), base)
+    qemu("qemu-img", "create", "-f", "qcow2", "-F", "qcow2", "-b", base, path)
+    os.chown(path, 65534, 65534)  # who may not read the backing file
+    base.chmod(0o600)
+    for _ in range(2):
+        grown = vhd("resize", path, "--size", "4M")
+        assert (grown["format"], grown["type"], grown["virtual_size"]) == ("qcow2", "qcow2", 4 * MIB)
+    assert (qcow2_facts(path)["virtual-size"], qcow2_facts(path)["backing-filename"]) == (4 * MIB, str(base))
+    qemu("qemu-img", "compare", "-f", "qcow2", "-F", "raw", path, place / "d.raw")
+    refused(place, USAGE, "shrinking", "resize", path, "--size", "3M")
+    with open(path, "r+b"):
+        refused(place, BUSY, "in use", "resize", path, "--size", "8M")
+    refused(place, USAGE, "not a qcow2 image", "resize", place / "d.raw", "--size", "8M", "--format", "qcow2")
+
+    qemu("qemu-img", "create", "-f", "qcow2", "-o", "preallocation=falloc", place / "full.img", "2M")
+    refused(place, USAGE, "--format qcow2", "resize", place / "full.img", "--size", "8M")
+    assert vhd("resize", place / "full.img", "--size", "8M", "--format", "qcow2")["allocated"] >= 8 * MIB
+    qemu("qemu-img", "create", "-f", "qcow2", "-o", f"data_file={place}/other", place / "split.qcow2", "1M")
+    refused(place, USAGE, "external data file", "resize", place / "split.qcow2", "--size", "8M")
+
+
 @BOTH
 def test_compact_keeps_content_children_and_attributes(place, suffix):
     path = store(place / f"d.{suffix}", b"x" * 6 * MIB, "--type", "dynamic", "--block-size", "1M")

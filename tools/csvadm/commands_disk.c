@@ -95,14 +95,14 @@ const struct csv_command csv_disk_commands[] = {
 	{
 		.name = "vhd resize",
 		.operands = "PATH",
-		.summary = "Enlarge a raw disk, VHD or VHDX",
+		.summary = "Enlarge a raw disk, qcow2 image, VHD or VHDX",
 		.details = "A disk cannot shrink, and the parent of another disk cannot grow. If a VM's definition gives "
 			   "the size of the disk, change it there too.\n"
 			   "If a VM of csvadm vm runs on the disk, run the command on its node. The guest sees the new size "
 			   "at once.",
 		.options = CSV_OPTIONS(
 			{ "size", 's', "SIZE", "The new size of the disk as the guest sees it.", CSV_OPTION_REQUIRED },
-			{ "format", 'f', "raw|vhd|vhdx", "The format, if the name does not tell it." }),
+			{ "format", 'f', "raw|qcow2|vhd|vhdx", "The format, if the name does not tell it." }),
 		.example = "csvadm vhd resize /csv/vol1/web1.vhd --size 40GiB",
 		.run = csv_cmd_vhd_resize,
 	},

@@ -13,6 +13,7 @@
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/guard.h"
 #include "tools/csvadm/vhd/meter.h"
+#include "tools/csvadm/vhd/qcow2.h"
 #include "tools/csvadm/vhd/recipe.h"
 #include "tools/csvadm/vm/resize.h"
 
@@ -35,7 +36,13 @@ static enum csv_err grow_running(struct csv_call *c, const struct csv_chain *cha
 				     .sector_size = chain->top.sector_size };
 	enum csv_err err = csv_vhd_spec_check(&spec, &c->why);
 
-	return err ? err : csv_vm_resize(c, vm, chain, size);
+	return err ? err : csv_vm_resize(c, vm, chain, "raw", size);
+}
+
+static enum csv_err refuse_shrinking(struct csv_call *c, uint64_t present)
+{
+	return csv_fail(&c->why, CSV_INVAL, "give a larger size",
+			"the disk has %" PRIu64 " bytes, and shrinking it would lose data", present);
 }
 
 /* vm: the one that writes the disk, or NULL. */
@@ -46,8 +53,7 @@ static enum csv_err grow(struct csv_call *c, struct csv_chain *chain, const stru
 	if (size == chain->top.size)
 		return CSV_OK;
 	if (size < chain->top.size)
-		return csv_fail(&c->why, CSV_INVAL, "give a larger size",
-				"the disk has %" PRIu64 " bytes, and shrinking it would lose data", chain->top.size);
+		return refuse_shrinking(c, chain->top.size);
 	err = csv_children_refuse(c, chain, 0);
 	if (!err)
 		err = vm ? grow_running(c, chain, vm, size) : csv_vhd_grow(chain->disk, size, &c->why);
@@ -57,6 +63,25 @@ static enum csv_err grow(struct csv_call *c, struct csv_chain *chain, const stru
 		csv_warning(c, "Windows refuses a differencing VHD that is larger than its parent; merge it, or delete "
 			       "the checkpoints, before you take it there");
 	return err;
+}
+
+static enum csv_err resize_qcow2(struct csv_call *c, const struct csv_vm_target *vm, uint64_t size)
+{
+	struct csv_chain file;
+	uint64_t present = 0;
+	enum csv_err err = csv_chain_open(&file, c->what, CSV_VHD_RAW, CSV_CHAIN_PEEK, &c->why);
+
+	if (!err)
+		err = csv_qcow2_size(&file, &present, &c->why);
+	if (!err && size != present)
+		err = size < present ? refuse_shrinking(c, present) : csv_qcow2_grow(c, &file, vm, size);
+	err = finish(c, &file, err);
+	if (err)
+		return err;
+	csv_out_str(c->result, "type", CSV_QCOW2);
+	csv_out_str(c->result, "format", CSV_QCOW2);
+	csv_out_u64(c->result, "virtual_size", size);
+	return CSV_OK;
 }
 
 enum csv_err csv_cmd_vhd_resize(struct csv_call *c)
@@ -77,11 +102,17 @@ enum csv_err csv_cmd_vhd_resize(struct csv_call *c)
 		return csv_missing(c, "--size");
 	c->what = csv_format_operand(c->argv[optind]);
 	err = csv_recipe_size(c, text, &size);
-	if (!err)
-		err = csv_format_choose(c, c->what, "--format", given, true, &format);
 	if (err)
 		return err;
 	runs = realpath(c->what, real) && csv_vm_of_disk(c, real, &vm);
+	if (csv_qcow2_is_meant(c->what, given))
+		return resize_qcow2(c, runs ? &vm : NULL, size);
+	err = csv_format_choose(c, c->what, "--format", given, true, &format);
+	if (err == CSV_INVAL && strstr(c->why.text, "a " CSV_QCOW2 " image"))
+		snprintf(c->why.hint, sizeof(c->why.hint),
+			 "add --format qcow2, or --format raw if a guest wrote that header");
+	if (err)
+		return err;
 	err = csv_chain_open(&chain, c->what, format, runs ? CSV_CHAIN_PEEK : CSV_CHAIN_WRITE, &c->why);
 	return finish(c, &chain, err ? err : grow(c, &chain, runs ? &vm : NULL, size));
 }

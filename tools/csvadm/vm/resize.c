@@ -61,14 +61,18 @@ static const struct csv_layer *find_layer(const struct csv_layout *layout, const
 }
 
 static enum csv_err resize_node(struct csv_call *c, struct csv_qmp *monitor, const struct csv_layer *layer,
-				const struct csv_chain *disk, uint64_t size)
+				const struct csv_chain *disk, const char *driver, uint64_t size)
 {
 	enum csv_err err;
 
 	/* Growing a container as if it were raw would leave its footer in the middle. */
-	if (!layer || strcmp(layer->format, "raw") != 0 || layer->view != (disk->top.format != CSV_VHD_RAW))
+	if (!layer || strcmp(layer->format, driver) != 0 || layer->view != (disk->top.format != CSV_VHD_RAW))
 		return csv_fail(&c->why, CSV_BUSY, "stop the VM first",
 				"the running VM does not use the file as a disk of this format");
+	/* block_resize also shrinks. No other command can come between, because the monitor has one client. */
+	if (size < layer->size)
+		return csv_fail(&c->why, CSV_INVAL, "give a larger size",
+				"the disk has meanwhile grown to %" PRIu64 " bytes", layer->size);
 	err = csv_qmp_run(monitor, "block_resize",
 			  json_pack("{sssI}", "node-name", layer->node, "size", (json_int_t)size), RESIZE_MS, NULL,
 			  &c->why);
@@ -81,7 +85,7 @@ static enum csv_err resize_node(struct csv_call *c, struct csv_qmp *monitor, con
 }
 
 static enum csv_err resize_by_qemu(struct csv_call *c, const struct csv_vm_target *vm, const struct csv_chain *disk,
-				   uint64_t size)
+				   const char *driver, uint64_t size)
 {
 	char status[CSV_VM_STATUS_SIZE];
 	struct csv_layout layout;
@@ -96,7 +100,7 @@ static enum csv_err resize_by_qemu(struct csv_call *c, const struct csv_vm_targe
 				"the monitor of %.63s does not answer", vm->name);
 	err = csv_layout_read(monitor, &layout, &c->why);
 	if (!err)
-		err = resize_node(c, monitor, find_layer(&layout, disk->top.file), disk, size);
+		err = resize_node(c, monitor, find_layer(&layout, disk->top.file), disk, driver, size);
 	csv_layout_free(&layout);
 	csv_qmp_close(monitor);
 	return err;
@@ -145,15 +149,15 @@ static enum csv_err resize_direct(struct csv_call *c, const struct csv_vm_target
 }
 
 enum csv_err csv_vm_resize(struct csv_call *c, const struct csv_vm_target *vm, const struct csv_chain *disk,
-			   uint64_t size)
+			   const char *driver, uint64_t size)
 {
 	struct direct d = { .disk = disk, .image = -1 };
 	enum csv_err err;
 
-	if (vm->here && !strcmp(vm->manager, CSV_MANAGER_LIBVIRT))
+	if (vm->here && !strcmp(vm->manager, CSV_MANAGER_LIBVIRT) && !strcmp(driver, "raw"))
 		csv_disk_helpers_each(c->run_dir, vm->name, borrow_if_same, &d);
 	if (d.image < 0)
-		return resize_by_qemu(c, vm, disk, size);
+		return resize_by_qemu(c, vm, disk, driver, size);
 	err = check_reachable(c, vm, true, size) ?: resize_direct(c, vm, d.image, size);
 	close(d.image);
 	return err;

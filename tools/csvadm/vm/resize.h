@@ -9,10 +9,11 @@
 /* Whether a running VM holds the lease of the file. Then *vm is located. */
 bool csv_vm_of_disk(struct csv_call *c, const char *path, struct csv_vm_target *vm);
 /*
- * Grows the disk through its VM, so that the guest is told. `disk` is open for looking only. BUSY: the VM runs on
- * another node or under another manager, and the hint says what to run; or it migrates.
+ * Grows the disk through its VM, so that the guest is told. `disk` is open for looking only. `driver` is the one that
+ * QEMU must have for it: "qcow2", or else "raw". BUSY: the VM runs on another node or under another manager, and the
+ * hint says what to run; or it migrates.
  */
 enum csv_err csv_vm_resize(struct csv_call *c, const struct csv_vm_target *vm, const struct csv_chain *disk,
-			   uint64_t size);
+			   const char *driver, uint64_t size);
 
 #endif
