@@ -96,6 +96,27 @@ groups:
         annotations:
           summary: "VM {{ $labels.vm }} got {{ $labels.op }} errors on {{ $labels.disk }}."
 
+      - alert: CsvfsGuestFailed
+        expr: csvfs_vm_guest_state{state=~"io-error|internal-error|guest-panicked|watchdog"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The guest of VM {{ $labels.vm }} has stopped in the state {{ $labels.state }}. Run csvadm doctor."
+
+      - alert: CsvfsGuestPaused
+        expr: csvfs_vm_guest_state{state="paused"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The guest of VM {{ $labels.vm }} is still paused. Run csvadm doctor."
+
+      - alert: CsvfsDiskStalled
+        expr: csvfs_vm_stalled_disks > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A direct disk of VM {{ $labels.vm }} is {{ $labels.state }}. Run csvadm doctor."
+
       - alert: CsvfsLockWaitsLong
         expr: histogram_quantile(0.99, rate(csvfs_lock_wait_seconds_bucket[5m])) > 1
         for: 10m

@@ -23,7 +23,8 @@ from test_migrate import Held, goes_on, hooks, last_handoff, last_words, launch,
 from test_same_disks import Web1
 from test_vm_copies import numbers, same
 from vm import linux, paths, qmp
-from vmcommands import BUSY, FENCED, INVALID, KEPT, TIMED_OUT, assemble, csvadm, nodes, refused, run  # noqa: F401
+from vmcommands import BUSY, FENCED, INVALID, KEPT, TIMED_OUT, assemble, csvadm, health, refused, run
+from vmcommands import nodes  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 DIRECT = "\nio = direct"
@@ -76,6 +77,7 @@ def test_a_guest_migrates_and_survives_faults(cluster, web1, place, tmp_path):
     wait_until("the processes to end", lambda: not helpers(n2))
     wait_until("the report", lambda: "[disk 2] has lost its process" in run(n2, 0, "vm", "show", "web1").stderr)
     assert "has lost its process" in run(n2, BUSY, "vm", "resume", "web1").stderr
+    assert health(n2) == ("running", "stopped", {"direct-disk": "error"})
     web1.moves()
     assert not run(n1, 0, "vm", "show", "web1").stderr
     web1.execute("stop")
@@ -131,6 +133,8 @@ def test_checkpoints_backups_and_refusals(web1, place, tmp_path, disks):  # noqa
         web1.execute("cont")
         said = wait_until("the warning", lambda: run(n1, 0, "vm", "show", "web1").stderr)
         assert re.search(r"disk0.raw waits.*volume vol1 has .* free", said) and "a.raw" not in said
+        assert health(n1) == ("running", "waiting", {"direct-disk": "error"})
+        assert "disk0.raw waits" in refused(n1, TIMED_OUT, "vm", "stop", "web1", "--timeout", "0")
     finally:
         web1.shell("rm filler")
     goes_on(n1)

@@ -11,6 +11,7 @@ from harness.instance import BIN, MOUNT_POINT
 from harness.wait import wait_until
 from virthost import domain_xml, running, vm_migrate_hook
 from vm import bootsector, disk, uefi
+from vmcommands import health
 
 PIECE = 65536  # bytes
 WANTS_MS = 8000  # until an open gives up waiting for a handoff (fs/handoff/pull.c)
@@ -207,8 +208,10 @@ def test_suspended(hosts, web1):
     n1.migrate("web1", n2)
     assert (n1.state("web1"), n2.state("web1")) == (None, "paused")
     assert handoffs(n1)[-1]["state"] == "done" and web1.holders() == ["n2", "n2"]
+    assert health(n2.node) == ("paused", None, {"guest": "warning"})
     n2.virsh("resume", "web1")
     web1.is_on(n2)
+    assert health(n2.node) == ("running", None, {})
 
 
 def test_drain(hosts, web1):

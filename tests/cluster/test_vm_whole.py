@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A VM is one thing: csvfs knows its processes and all its files, and csvadm acts on the whole of it."""
+import contextlib
 import subprocess
 
 import pytest
@@ -9,9 +10,11 @@ from harness.instance import BIN, MOUNT_POINT, ROOT
 from harness.wait import wait_until
 from metrics import Metrics
 from plainvm import PlainVm, make_disks
+from test_migrate import goes_on, hooks  # noqa: F401
+from test_same_disks import Web1
 from vm import paths, qmp
 from vm.seriallog import SerialLog
-from vmcommands import BUSY, INVALID, MISSING, VMS, create, csvadm, nodes, refused, run  # noqa: F401
+from vmcommands import BUSY, INVALID, MISSING, VMS, create, csvadm, health, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 FOLDER = f"{VMS}/web1"
@@ -145,8 +148,33 @@ def test_resume(nodes, tmp_path):  # noqa: F811
     monitor.execute("stop")
     monitor.close()
     assert "runs on n1" in refused(n2, BUSY, "vm", "resume", "web1")
+    assert health(n1) == ("paused", None, {"guest": "warning"})
+    with contextlib.closing(qmp.Client(n1.path("/run/csvfs/vm/web1.qmp"))):
+        assert health(n1) == (None, None, {"guest": "warning"})
     for _ in range(2):
         assert csvadm(n1, "vm", "resume", "web1")["guest"] == "running"
+    assert health(n1) == ("running", None, {})
+
+
+def test_a_guest_on_a_full_volume(cluster, nodes, place, tmp_path, hooks):  # noqa: F811
+    web1 = Web1(cluster, place, tmp_path)
+    n1 = web1.node
+    web1.start("disk0.raw")
+    web1.execute("stop")
+    csvadm(n1, "vm", "checkpoint", "create", "web1", "full")  # Each write needs new space now.
+    try:
+        web1.shell("for size in 1G 64M 4M 256K 4K; do"
+                   " while fallocate -o $(stat -c %s filler || echo 0) -l $size filler; do :; done; done")
+        web1.execute("cont")
+        wait_until("the pause", lambda: csvadm(n1, "vm", "show", "web1")["guest"] == "io-error", 60)
+        assert health(n1) == ("io-error", None, {"guest": "error"})
+        assert "vm resume web1" in run(n1, 0, "vm", "list").stderr
+        assert "disk error" in refused(n1, BUSY, "vm", "stop", "web1")
+        assert "paused again" in refused(n1, BUSY, "vm", "resume", "web1")
+    finally:
+        web1.shell("rm filler")
+    wait_until("the space", lambda: not n1.run([BIN / "csvadm", "vm", "resume", "web1"], check=False).returncode, 60)
+    goes_on(n1)
 
 
 def test_delete_removes_only_what_is_the_vms_own(nodes):  # noqa: F811

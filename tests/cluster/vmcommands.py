@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from harness.instance import BIN, ROOT
+from metrics import Metrics
 
 INVALID, BUSY, MISSING, TIMED_OUT, FENCED, KEPT = 2, 3, 4, 6, 7, 10
 NOBODY = 65534
@@ -27,6 +28,18 @@ def refused(node, status, *words):
     """The one line of error."""
     line, = run(node, status, *words).stderr.splitlines()
     return line
+
+
+def health(node, name="web1"):
+    """The guest and the disks in vm list, with which the metrics must agree; and doctor's verdict for each check."""
+    row, = (vm for vm in csvadm(node, "vm", "list")["vms"] if vm["name"] == name)
+    metrics = Metrics(run(node, 0, "metrics").stdout, lint=False, vm=name)
+    for metric, expected in (("guest_state", row["guest"] or "unknown"), ("stalled_disks", row["disk_state"])):
+        assert [labels["state"] for labels, value in metrics.select(f"csvfs_vm_{metric}") if value] == (
+            [expected] if expected else [])
+    findings = json.loads(node.run([BIN / "csvadm", "--json", "doctor"], check=False).stdout)["findings"]
+    return row["guest"], row["disk_state"], {each["check"]: each["status"] for each in findings
+                                             if each["area"] == "vm" and name in each["message"] and each["fix"]}
 
 
 def assemble(directory, name, *options):

@@ -23,6 +23,10 @@ tests:
       - {series: 'csvfs_disk_io_duration_seconds_bucket{vm="web1",le="1"}', values: '0+1000x20'}
       - {series: 'csvfs_disk_io_duration_seconds_bucket{vm="web1",le="+Inf"}', values: '0+1000x20'}
       - {series: 'csvfs_disk_io_errors_total{vm="web1"}', values: '3x20'}
+      - {series: 'csvfs_vm_guest_state{vm="web1",state="running"}', values: '1x10 0x2 1x7'}
+      - {series: 'csvfs_vm_guest_state{vm="web1",state="paused"}', values: '0x10 1x2 0x7'}
+      - {series: 'csvfs_vm_guest_state{vm="web1",state="io-error"}', values: '0x20'}
+      - {series: 'csvfs_vm_stalled_disks{vm="web1",state="waiting"}', values: '0x10 1 0x9'}
       - {series: 'csvfs_lock_wait_seconds_bucket{le="1"}', values: '0+100x20'}
       - {series: 'csvfs_lock_wait_seconds_bucket{le="+Inf"}', values: '0+100x20'}
       - {series: 'csvfs_recoveries_total', values: '2x10 0x9'}
@@ -53,6 +57,9 @@ tests:
       - {series: 'csvfs_disk_io_duration_seconds_bucket{vm="web1",le="1"}', values: '0+1000x20'}
       - {series: 'csvfs_disk_io_duration_seconds_bucket{vm="web1",le="+Inf"}', values: '0+1000x20'}
       - {series: 'csvfs_disk_io_errors_total{vm="web1",disk="web1.raw",op="write"}', values: '0x18 1x1'}
+      - {series: 'csvfs_vm_guest_state{vm="web1",state="io-error"}', values: '1x20'}
+      - {series: 'csvfs_vm_guest_state{vm="web2",state="paused"}', values: '1x20'}
+      - {series: 'csvfs_vm_stalled_disks{vm="web3",state="waiting"}', values: '1x20'}
       - {series: 'csvfs_lock_wait_seconds_bucket{le="1"}', values: '0+50x20'}
       - {series: 'csvfs_lock_wait_seconds_bucket{le="2.5"}', values: '0+100x20'}
       - {series: 'csvfs_lock_wait_seconds_bucket{le="+Inf"}', values: '0+100x20'}
@@ -77,6 +84,9 @@ tests:
           - {labels: '{alertname="CsvfsDiskSlow"}', value: 1}
           - {labels: '{alertname="CsvfsIoStalled"}', value: 1}
           - {labels: '{alertname="CsvfsDiskErrors"}', value: 1}
+          - {labels: '{alertname="CsvfsGuestFailed"}', value: 1}
+          - {labels: '{alertname="CsvfsGuestPaused"}', value: 1}
+          - {labels: '{alertname="CsvfsDiskStalled"}', value: 1}
           - {labels: '{alertname="CsvfsLockWaitsLong"}', value: 1}
           - {labels: '{alertname="CsvfsNodeRecovered"}', value: 1}
           - {labels: '{alertname="CsvfsMigrationBlackoutLong"}', value: 1}

@@ -12,6 +12,7 @@
 #include "lib/text/json.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/output/text.h"
+#include "tools/csvadm/vm/guests.h"
 #include "tools/csvadm/vm/ha.h"
 
 void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *check, const char *fix, const char *fmt,
@@ -72,6 +73,29 @@ static void print_text(const struct csv_doctor *d)
 	printf("errors: %u, warnings: %u\n", d->count[CSV_ERROR], d->count[CSV_WARNING]);
 }
 
+static void examine_guests(struct csv_doctor *d)
+{
+	struct csv_guests guests;
+
+	csv_guests_read(d->call->run_dir, NULL, &guests);
+	for (const struct csv_guest *g = guests.at; g < guests.at + guests.count; g++) {
+		struct csv_why why;
+		enum csv_guest_health health = csv_guest_judge(g->name, g->manager, g->state, &why);
+
+		if (health)
+			csv_finding(d, health == CSV_GUEST_FAILED ? CSV_ERROR : CSV_WARNING, "guest", why.hint, "%s",
+				    why.text);
+		else if (!*g->state)
+			csv_finding(
+			    d, CSV_WARNING, "guest",
+			    "wait for its migration or move, disconnect its monitor's client, or check its volume",
+			    "cannot tell whether the guest of %s runs, because its QEMU is busy", g->name);
+		for (const struct csv_stall *disk = g->disks.at; disk < g->disks.at + g->disks.count; disk++)
+			csv_finding(d, CSV_ERROR, "direct-disk", disk->fix, "%s: %s", g->name, disk->text);
+	}
+	csv_guests_free(&guests);
+}
+
 /* The checks themselves are in ha/doctor.py. */
 static void examine_ha(struct csv_doctor *d)
 {
@@ -113,6 +137,8 @@ static void examine(struct csv_doctor *d, char *const luns[], int count)
 	csv_doctor_volumes(d);
 	for (int i = 0; i < count; i++)
 		csv_doctor_lun(d, luns[i], false);
+	d->area = "vm";
+	examine_guests(d);
 	d->area = "libvirt";
 	csv_doctor_libvirt(d);
 	d->area = "ha";

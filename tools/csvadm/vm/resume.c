@@ -3,15 +3,26 @@
 #include <poll.h>
 #include <string.h>
 
+#include "lib/base/try.h"
 #include "lib/text/json.h"
 #include "lib/vm/vmfile.h"
+#include "tools/csvadm/vm/guests.h"
 #include "tools/csvadm/vm/qemu.h"
 #include "tools/csvadm/vm/release.h"
 #include "tools/csvadm/vm/show.h"
 #include "tools/csvadm/vm/waiting.h"
+#include "tools/csvadm/watch/sample.h"
 #include "vm/running.h"
 
-#define RETRY_MS 300 /* for QEMU to repeat the request that failed, and for direct disks to start again */
+#define RETRY_MS 300	 /* for QEMU to repeat the request that failed, and for direct disks to start again */
+#define BUSY_MS 3000	 /* after this, a guest counts as running if its requests keep ending */
+#define STALLED_MS 30000 /* for csvfs to answer a request at all */
+#define POLL_MS 100
+
+/* The requests of all disks of a VM, as csvfs counts them. */
+struct requests {
+	uint64_t pending, succeeded;
+};
 
 /* Such a job holds the guest's requests until vm move has switched to the new file. */
 static bool is_held_by_move(struct csv_call *c, struct csv_qmp *monitor)
@@ -26,11 +37,66 @@ static bool is_held_by_move(struct csv_call *c, struct csv_qmp *monitor)
 	return held;
 }
 
+static struct requests count_requests(const struct csv_call *c, const char *vm)
+{
+	struct csv_sample sample = { 0 };
+	struct requests sum = { 0 };
+
+	csv_sample_ask_csvfs(&sample, c->run_dir, CSV_VM_MONITOR_MS);
+	for (const struct csv_sample_volume *v = sample.volumes; v < sample.volumes + sample.nvolumes; v++)
+		for (size_t i = 0; i < v->ndisks; i++)
+			for (unsigned op = 0; op < CSV_STATS_OPS && !strcmp(v->disks[i].vm, vm); op++) {
+				const struct csv_io_counters *io = &v->disks[i].io[op];
+
+				sum.pending += csv_io_pending(io);
+				sum.succeeded += csv_histogram_count(&io->latency) - io->errors;
+			}
+	csv_sample_free(&sample);
+	return sum;
+}
+
+static enum csv_err check_still_runs(struct csv_call *c, const char *vm, struct csv_qmp *monitor)
+{
+	json_auto_t *answer = NULL;
+	struct csv_why halt;
+
+	TRY(csv_qmp_run(monitor, "query-status", NULL, c->timeout_ms, &answer, &c->why));
+	if (csv_json_is(answer, "status", "io-error"))
+		return csv_fail(&c->why, CSV_BUSY, "see csvadm status for the volume's state and free space",
+				"the guest of %s has paused again, because its disk still fails", vm);
+	if (csv_guest_judge(vm, CSV_MANAGER_LAUNCH, csv_json_text(answer, "status"), &halt))
+		return csv_fail(&c->why, CSV_BUSY, halt.hint, "%s", halt.text);
+	return CSV_OK;
+}
+
+/*
+ * QEMU calls the guest running until the repeated request fails, and csvfs can take seconds to find that a volume is
+ * full. One moment without a request proves nothing, because QEMU may not have handled the error yet.
+ */
+static enum csv_err await_retry(struct csv_call *c, const char *vm, struct csv_qmp *monitor)
+{
+	double began = csv_mono_ms_exact();
+	struct requests before, now = count_requests(c, vm);
+
+	do {
+		before = now;
+		poll(NULL, 0, POLL_MS);
+		now = count_requests(c, vm);
+		TRY(check_still_runs(c, vm, monitor));
+		if (!before.pending && !now.pending)
+			return CSV_OK;
+		if (now.succeeded != before.succeeded && csv_mono_ms_exact() - began > BUSY_MS)
+			return CSV_OK;
+	} while (csv_mono_ms_exact() - began < STALLED_MS);
+	return csv_fail(&c->why, CSV_TIMEOUT, "see csvadm status for the volume's state",
+			"the guest of %s has been resumed, but its disk has not answered for %d s", vm,
+			STALLED_MS / 1000);
+}
+
 static enum csv_err resume(struct csv_call *c, const struct csv_vm_target *vm, struct csv_qmp *monitor,
 			   const char *status)
 {
 	bool failed = !strcmp(status, "io-error");
-	json_auto_t *after = NULL;
 	struct csv_msg_ho handoff;
 	enum csv_err err;
 
@@ -51,11 +117,7 @@ static enum csv_err resume(struct csv_call *c, const struct csv_vm_target *vm, s
 	if (err)
 		return err;
 	poll(NULL, 0, RETRY_MS);
-	if (failed && !csv_qmp_run(monitor, "query-status", NULL, c->timeout_ms, &after, NULL) &&
-	    csv_json_is(after, "status", status))
-		return csv_fail(&c->why, CSV_BUSY, "see csvadm status for the volume's state and free space",
-				"the guest of %s has paused again, because its disk still fails", vm->name);
-	return CSV_OK;
+	return (failed ? await_retry : check_still_runs)(c, vm->name, monitor);
 }
 
 enum csv_err csv_cmd_vm_resume(struct csv_call *c)

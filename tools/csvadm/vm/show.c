@@ -10,6 +10,7 @@
 #include "vm/running.h"
 #include "lib/vm/vmfile.h"
 #include "tools/csvadm/vm/definition.h"
+#include "tools/csvadm/vm/guests.h"
 #include "tools/csvadm/vm/inventory.h"
 #include "tools/csvadm/vm/qemu.h"
 #include "tools/csvadm/vm/waiting.h"
@@ -38,6 +39,33 @@ static void warn_of_gaps(struct csv_call *c, const struct csv_inventory *inv)
 	}
 }
 
+/* Only a VM's own node knows these states. */
+static void add_guests(struct csv_call *c, const struct csv_inventory *inv)
+{
+	struct csv_guests guests;
+	json_t *row;
+	size_t i;
+
+	csv_guests_read(c->run_dir, NULL, &guests);
+	json_array_foreach(inv->vms, i, row)
+	{
+		const struct csv_guest *guest =
+		    csv_json_is(row, "node", inv->self)
+			? csv_guests_find(&guests, csv_json_text(row, "name"), csv_json_text(row, "manager"))
+			: NULL;
+		struct csv_why why;
+
+		csv_out_str(row, "guest", guest ? guest->state : NULL);
+		csv_out_str(row, "disk_state", guest ? csv_stalls_word(&guest->disks) : NULL);
+		if (!guest)
+			continue;
+		if (csv_guest_judge(guest->name, guest->manager, guest->state, &why) == CSV_GUEST_FAILED)
+			csv_warning(c, "%s; %s", why.text, why.hint);
+		csv_stalls_warn(c, guest->name, &guest->disks);
+	}
+	csv_guests_free(&guests);
+}
+
 enum csv_err csv_cmd_vm_list(struct csv_call *c)
 {
 	struct csv_inventory inv;
@@ -48,6 +76,7 @@ enum csv_err csv_cmd_vm_list(struct csv_call *c)
 			       "csvlockd does not run on this node");
 	if (!err) {
 		warn_of_gaps(c, &inv);
+		add_guests(c, &inv);
 		c->result = json_pack("{sO}", "vms", inv.vms);
 	}
 	csv_inventory_free(&inv);

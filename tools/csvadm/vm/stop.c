@@ -23,6 +23,7 @@
 #include "lib/vm/vmfile.h"
 #include "vm/running.h"
 #include "lib/base/thread.h"
+#include "tools/csvadm/vm/guests.h"
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/qemu.h"
 #include "tools/csvadm/vm/release.h"
@@ -93,28 +94,43 @@ static void press_power_button(const struct job *job, char status[CSV_VM_STATUS_
 	csv_qmp_close(monitor);
 }
 
-static enum csv_err shut_down(const struct job *job, int qemu, struct csv_why *why)
+/* QEMU calls a guest running whose direct disk has stalled. */
+static enum csv_err fail_timeout(const struct job *job, const char *status, struct csv_why *why)
 {
 	static const char hint[] = "run the command again to wait longer, or add --force to end the VM";
 	unsigned seconds = (unsigned)job->options->timeout_s;
-	double deadline = csv_mono_ms_exact() + seconds * 1000.0, left;
+	struct csv_stalls disks;
+
+	csv_stalls_read(job->options->run_dir, job->name, NULL, &disks);
+	if (disks.count)
+		csv_fail(why, CSV_TIMEOUT, "see csvadm vm show, or add --force to end the VM",
+			 "%s has not shut down within %u s, and %s", job->name, seconds, disks.at->text);
+	else if (!*status)
+		csv_fail(why, CSV_TIMEOUT, hint, "%s still runs after %u s, and its monitor is busy", job->name,
+			 seconds);
+	else
+		csv_fail(why, CSV_TIMEOUT, hint, "%s has not shut down within %u s, and its state is \"%s\"", job->name,
+			 seconds, status);
+	csv_stalls_free(&disks);
+	return CSV_TIMEOUT;
+}
+
+static enum csv_err shut_down(const struct job *job, int qemu, struct csv_why *why)
+{
+	double deadline = csv_mono_ms_exact() + (double)job->options->timeout_s * 1000, left;
 	char status[CSV_VM_STATUS_SIZE];
+	struct csv_why halt;
 
 	do {
 		press_power_button(job, status);
-		if (!strcmp(status, "paused") || !strcmp(status, "internal-error") || !strcmp(status, "guest-panicked"))
-			return csv_fail(why, CSV_BUSY, "add --force to end the VM",
-					"the guest of %s cannot shut down, because its state is \"%s\"", job->name,
-					status);
+		if (csv_guest_judge(job->name, CSV_MANAGER_LAUNCH, status, &halt))
+			return csv_fail(why, CSV_BUSY, "see csvadm doctor, or add --force to end the VM",
+					"%s, and cannot shut down", halt.text);
 		left = deadline - csv_mono_ms_exact();
 		if (ends_within(qemu, left < PRESS_MS ? left : PRESS_MS))
 			return CSV_OK;
 	} while (left > PRESS_MS);
-	if (!*status)
-		return csv_fail(why, CSV_TIMEOUT, hint, "%s still runs after %u s, and its monitor is busy", job->name,
-				seconds);
-	return csv_fail(why, CSV_TIMEOUT, hint, "%s has not shut down within %u s, and its state is \"%s\"", job->name,
-			seconds, status);
+	return why ? fail_timeout(job, status, why) : CSV_TIMEOUT;
 }
 
 static void terminate(struct job *job, int qemu)

@@ -5,11 +5,32 @@
 
 #include "tools/csvadm/csvadm.h"
 
+struct csv_sample;
+
+/* A disk that has stopped or lost its process, or whose request csvfs keeps retrying. */
+struct csv_stall {
+	char *text;	 /* what has happened */
+	const char *fix; /* what to do; it lies in the same allocation */
+};
+
+struct csv_stalls {
+	struct csv_stall *at;
+	size_t count;
+	size_t stopped; /* those that will not continue by themselves, as one that waits for space does */
+};
+
 /*
- * Warns of each direct disk of a VM on this node that has stopped or lost its process, or whose request csvfs keeps
- * retrying. It waits up to two seconds for a csvfs that does not answer. BUSY, with `why`: a disk will not continue by
- * itself. One that waits for space does.
+ * Finds them for a VM on this node. Without `sample`, it asks csvfs if the VM has a direct disk, and waits up to two
+ * seconds for that. The caller frees *stalls.
  */
+void csv_stalls_read(const char *run_dir, const char *vm, const struct csv_sample *sample, struct csv_stalls *stalls);
+void csv_stalls_free(struct csv_stalls *stalls);
+/* The worst: "stopped", "waiting" or NULL. */
+const char *csv_stalls_word(const struct csv_stalls *stalls);
+/* A warning for each. It begins with `vm`, unless that is NULL. */
+void csv_stalls_warn(struct csv_call *c, const char *vm, const struct csv_stalls *stalls);
+
+/* Finds them and warns. BUSY, with `why`: a disk has stopped. */
 enum csv_err csv_vm_check_direct_disks(struct csv_call *c, const char *vm, struct csv_why *why);
 
 #endif

@@ -9,14 +9,21 @@
 #include "lib/host/replace.h"
 #include "tools/csvadm/watch/prometheus.h"
 
+struct scrape {
+	struct csv_sample sample;
+	struct csv_guests guests;
+};
+
 /* node_exporter runs as another user. */
-static void print_readable(FILE *out, const void *sample)
+static void print_readable(FILE *out, const void *arg)
 {
+	const struct scrape *scrape = arg;
+
 	fchmod(fileno(out), 0644);
-	csv_prometheus_print(out, sample);
+	csv_prometheus_print(out, &scrape->sample, &scrape->guests);
 }
 
-static enum csv_err write_file(struct csv_call *c, const char *path, const struct csv_sample *sample)
+static enum csv_err write_file(struct csv_call *c, const char *path, const struct scrape *scrape)
 {
 	char fresh[PATH_MAX];
 	enum csv_err err;
@@ -27,7 +34,7 @@ static enum csv_err write_file(struct csv_call *c, const char *path, const struc
 				path);
 	/* The textfile collector reads only names that end in .prom. */
 	err = snprintf(fresh, sizeof(fresh), "%s.%d.tmp", path, (int)getpid()) < (int)sizeof(fresh)
-		  ? csv_replace_file(path, fresh, print_readable, sample)
+		  ? csv_replace_file(path, fresh, print_readable, scrape)
 		  : CSV_NAMETOOLONG;
 	if (err)
 		return csv_fail(&c->why, err, "check that its directory exists, is writable and has free space",
@@ -37,7 +44,7 @@ static enum csv_err write_file(struct csv_call *c, const char *path, const struc
 
 enum csv_err csv_cmd_metrics(struct csv_call *c)
 {
-	struct csv_sample sample;
+	struct scrape scrape;
 	const char *path = NULL;
 	enum csv_err err;
 
@@ -47,15 +54,17 @@ enum csv_err csv_cmd_metrics(struct csv_call *c)
 		return csv_usage(c, "metrics have no JSON form; csvadm top and csvadm status have one");
 	if (path && !*path)
 		return csv_usage(c, "--output needs the name of a file");
-	err = csv_sample_take(c, &sample);
-	sample.has_votes = sample.lockd_up && csv_corosync_votes(&sample.votes);
+	err = csv_sample_take(c, &scrape.sample);
+	scrape.sample.has_votes = scrape.sample.lockd_up && csv_corosync_votes(&scrape.sample.votes);
+	csv_guests_read(c->run_dir, &scrape.sample, &scrape.guests);
 	if (!err && path && strcmp(path, "-") != 0) {
-		err = write_file(c, path, &sample);
+		err = write_file(c, path, &scrape);
 	} else if (!err) {
-		csv_prometheus_print(stdout, &sample);
+		csv_prometheus_print(stdout, &scrape.sample, &scrape.guests);
 		if (fflush(stdout) || ferror(stdout))
 			err = csv_fail(&c->why, CSV_IO, "", "cannot write the metrics: %s", strerror(errno));
 	}
-	csv_sample_free(&sample);
+	csv_guests_free(&scrape.guests);
+	csv_sample_free(&scrape.sample);
 	return err;
 }

@@ -23,6 +23,7 @@ struct writer {
 	bool announced;
 	const struct csv_sample_volume *volume;
 	const struct csv_stats_disk *disk;
+	const char *vm;		 /* without a disk */
 	const char *key, *value; /* one more label */
 };
 
@@ -71,6 +72,8 @@ static void put_series(struct writer *w, const char *suffix, const char *le)
 		put_label(w->out, &labels, "disk", w->disk->path);
 		put_label(w->out, &labels, "inode", inode);
 	}
+	if (w->vm)
+		put_label(w->out, &labels, "vm", w->vm);
 	if (w->key)
 		put_label(w->out, &labels, w->key, w->value);
 	if (le)
@@ -116,6 +119,19 @@ static struct writer *with(struct writer *w, const char *key, const char *value)
 	w->key = key;
 	w->value = value;
 	return w;
+}
+
+/* 1 for the current state, even if it is none of `states`, and 0 for the others. The list ends with NULL. */
+static void put_states(struct writer *w, const char *const states[], const char *current)
+{
+	bool listed = false;
+
+	for (; *states; states++) {
+		put(with(w, "state", *states), !strcmp(current, *states));
+		listed |= !strcmp(current, *states);
+	}
+	if (!listed)
+		put(with(w, "state", current), 1);
 }
 
 static void put_version(struct writer *w, const char field[CSV_VERSION_SIZE])
@@ -190,18 +206,10 @@ static void print_node(FILE *out, const struct csv_sample *s)
 
 static void put_state(struct writer *w, const struct csv_stats_volume *v)
 {
-	static const char *const states[] = { "online", "frozen", "no quorum", "recovering", "paused",
-					      "fenced", "failed", "down",      "unknown",    "redirected" };
-	bool listed = false;
+	static const char *const states[] = { "online", "frozen", "no quorum", "recovering", "paused", "fenced",
+					      "failed", "down",	  "unknown",   "redirected", NULL };
 
-	for (unsigned i = 0; i < sizeof(states) / sizeof(states[0]); i++) {
-		bool current = !strcmp(v->status.state, states[i]);
-
-		put(with(w, "state", states[i]), current);
-		listed |= current;
-	}
-	if (!listed)
-		put(with(w, "state", v->status.state), 1); /* of a later version */
+	put_states(w, states, v->status.state);
 }
 
 static void put_since(struct writer *w, const struct csv_stats_volume *v)
@@ -362,11 +370,38 @@ static void print_io(FILE *out, const struct csv_sample *s, enum io_figure figur
 	}
 }
 
-void csv_prometheus_print(FILE *out, const struct csv_sample *s)
+/* ---- VMs ---- */
+
+/* Both managers can have a VM of one name, but a series must not be repeated. */
+static void print_guests(FILE *out, const struct csv_guests *guests)
+{
+	static const char *const states[] = { "running",	"paused",   "io-error", "internal-error",
+					      "guest-panicked", "watchdog", "unknown",	NULL };
+	static const struct metric state = { "guest_state", "gauge", "1 for the run state of a guest on this node." },
+				   stalled = { "stalled_disks", "gauge", "Direct disks that wait or have stopped." };
+	struct writer w = begin(out, "csvfs_vm_", &state);
+
+	for (const struct csv_guest *g = guests->at; g < guests->at + guests->count; g++) {
+		w.vm = g->name;
+		if (csv_guests_find(guests, g->name, NULL) == g)
+			put_states(&w, states, *g->state ? g->state : "unknown");
+	}
+	w = begin(out, "csvfs_vm_", &stalled);
+	for (const struct csv_guest *g = guests->at; g < guests->at + guests->count; g++) {
+		w.vm = g->name;
+		if (csv_guests_find(guests, g->name, NULL) != g)
+			continue;
+		put(with(&w, "state", "waiting"), g->disks.count - g->disks.stopped);
+		put(with(&w, "state", "stopped"), g->disks.stopped);
+	}
+}
+
+void csv_prometheus_print(FILE *out, const struct csv_sample *s, const struct csv_guests *guests)
 {
 	print_node(out, s);
 	for (unsigned i = 0; i < sizeof(volume_metrics) / sizeof(volume_metrics[0]); i++)
 		print_volumes(out, s, &volume_metrics[i]);
 	for (enum io_figure figure = 0; figure < IO_FIGURES; figure++)
 		print_io(out, s, figure);
+	print_guests(out, guests);
 }
