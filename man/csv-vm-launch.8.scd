@@ -15,6 +15,8 @@ csv-vm-launch - start QEMU from a VM definition on a csvfs volume
 
 *csv-vm-launch* *--accept-memory* _FILE_
 
+*csv-vm-launch* *--record-domains* [_OFFLINE-VOLUME_]...
+
 # DESCRIPTION
 
 csv-vm-launch is the program behind the hook /etc/csvfs/hooks/vm-launch. It checks a definition (*csvfs-vm*(5)), starts
@@ -26,6 +28,10 @@ of a definition are the right ones, and *--accept-disk* does the same for one fi
 
 *--accept-memory* lets the saved memory of a libvirt domain run on the disk _FILE_, although csvfs cannot tell that the
 disk is unchanged. It does not declare an outdated file current.
+
+*--record-domains* records on the files of this node's libvirt domains that they use them, so that *csvadm vm delete*
+keeps those files on every node. A domain's start does that too, and so does an upgrade of the package. The command skips
+the volumes whose mount points are given, and prints the files as JSON.
 
 @include docs/INTEGRATION.md The hooks
 

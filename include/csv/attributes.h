@@ -40,6 +40,7 @@
 
 /* ---- VMs ---- */
 
+#define CSV_XATTR_OWNER "trusted.csvfs.owner"
 #define CSV_XATTR_GENERATION "trusted.csvfs.generation"
 #define CSV_XATTR_RUN "trusted.csvfs.run"
 #define CSV_XATTR_REPLACED "trusted.csvfs.replaced"

@@ -17,6 +17,7 @@ tls         the key for an incoming migration
 process     starts swtpm and QEMU
 direct      the process that connects a direct disk to csvfs
 vhost       its protocol with QEMU
+owner       records on a file which VMs use it
 shared      disks that several VMs write
 stale       finds the disks that a snapshot or a mirror has replaced
 verdict     decides which of them to refuse, for libvirt's hook too

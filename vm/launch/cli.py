@@ -16,7 +16,8 @@ USAGE = """usage: vm-launch DEFINITION [INCOMING-URI]
        vm-launch --check DEFINITION
        vm-launch --accept DEFINITION
        csv-vm-launch --accept-disk FILE
-       csv-vm-launch --accept-memory FILE"""
+       csv-vm-launch --accept-memory FILE
+       csv-vm-launch --record-domains [OFFLINE-VOLUME]..."""
 OPTIONS = ("--check", "--accept", "--accept-disk", "--accept-memory")
 URI = re.compile(r"tcp:(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-fA-F:]+\]|[A-Za-z0-9][A-Za-z0-9.-]*):(\d{1,5})")
 
@@ -63,7 +64,8 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
         print(USAGE)
         return 0
     hook = words[:1] == ["--libvirt-hook"] and len(words) == 3
-    if not hook and (len(words) not in (1, 2) or (len(words) == 1 and words[0] in OPTIONS)):
+    records = words[:1] == ["--record-domains"]
+    if not hook and not records and (len(words) not in (1, 2) or (len(words) == 1 and words[0] in OPTIONS)):
         print(USAGE, file=sys.stderr)
         return INVALID
     os.umask(0o077)
@@ -72,6 +74,10 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
         if hook:
             from libvirt_hook import domain_hook  # A migration waits for vm-launch, which needs no XML parser.
             return domain_hook.run(words[1], words[2], node)
+        if records:
+            from libvirt_hook import domain_owner
+            print(json.dumps({"schema": 1, "files": domain_owner.record_defined(words[1:], node)}))
+            return 0
         from . import definition, process  # libvirt waits for the hook several times, which needs neither.
         if words[0] == "--accept-disk":
             accept([find_disk(words[1])], node)

@@ -12,7 +12,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from . import channels, containers, helpers, images, shared, stale, tls, watch
+from . import channels, containers, helpers, images, owner, shared, stale, tls, watch
 from .definition import Definition, Disk
 from .errors import BUSY, FAILED, KEPT, LaunchError
 from .files import Entry, File
@@ -120,6 +120,8 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
                 images.check_direct(disk.top.file)
             if disk.top.misnamed or disk.top.container:
                 stale.mark_raw(disk.top.file, disk.top.misnamed)
+        if not incoming:
+            owner.record_definition(definition.source, name, [*definition.files(), *filter(None, [definition.tpm])])
         for kind in ("err", "vnc", "agent", "frozen"):
             node.run_file(name, kind).unlink(missing_ok=True)
         opened = Channels(hold(channels.bind_socket(node.run_file(name, "qmp"))),

@@ -6,6 +6,7 @@
                     reports that, because libvirt 11.3 takes a failure here for success, and deletes a managed save.
   prepare begin     A domain is about to start. It is refused if a snapshot or block job has replaced a disk,
                     or if it would write a VHD or VHDX as a raw disk. Its <shareable/> disks become shared.
+                    Its files get the record that keeps csvadm from deleting them.
                     A snapshot's memory is checked here, because a revert has no earlier step (domain_revert.py).
   start begin       QEMU's user is known now. The domain is refused if that user cannot open a view.
                     Each direct disk gets its process.
@@ -33,7 +34,7 @@ from launch.errors import KEPT, LaunchError
 from launch.files import find
 from launch.node import Node
 
-from . import domain, domain_direct, domain_disks, domain_revert, domain_stale, domain_watch, saved
+from . import domain, domain_direct, domain_disks, domain_owner, domain_revert, domain_stale, domain_watch, saved
 from .domain_switches import remove_past_states
 from .runs import run_of
 
@@ -84,6 +85,7 @@ def run(name: str, operation: str, node: Node) -> int:
             refusal.write_text(json.dumps([run_of(xml), str(error)]))
         return 0
     if operation == "prepare":
+        domain_owner.record(xml, node)
         snapshots = domain_revert.Snapshots(name)
         if refusal.exists():
             memory, reason = json.loads(refusal.read_text())

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TextIO
 from xml.etree import ElementTree
 
-from launch import stale
+from launch import owner, stale
 from launch.files import find, on_volume
 from launch.node import Node
 
@@ -100,6 +100,9 @@ class Switches:
             else:
                 stale.record_switch(old, new.entry if new else None, path)
                 stale.trust(filter(None, map(find, chain)), xml.findtext("uuid"))
+            if new and device not in unplugged:
+                new.writes = True
+                owner.record_domain(new, xml.findtext("name", ""), xml.findtext("uuid", ""))
             if new and not (before and before[-1] in chain):
                 stale.ruin_overlays(new, self.node.resolver)
             self.written[device] = [*earlier, path]

@@ -144,7 +144,7 @@ int csv_draft_copy_rights(int from, int to, const char *except)
 	if (fstat(from, &st) || fchown(to, st.st_uid, st.st_gid) || fchmod(to, S_IWUSR | (st.st_mode & ACCESSPERMS)) ||
 	    copy_listed(to, from, to, except) || copy_listed(from, from, to, except) ||
 	    readdress_mark(to, CSV_XATTR_REPLACED, st.st_ino) || readdress_mark(to, CSV_XATTR_REPLACES, st.st_ino) ||
-	    readdress_mark(to, CSV_XATTR_GENERATION, st.st_ino))
+	    readdress_mark(to, CSV_XATTR_GENERATION, st.st_ino) || readdress_mark(to, CSV_XATTR_OWNER, st.st_ino))
 		return -1;
 	return fchmod(to, st.st_mode & ALLPERMS);
 }

@@ -246,8 +246,8 @@ static enum csv_err check_name(struct csv_ckpt_vm *vm, struct csv_ckpt_part *p)
 
 static enum csv_err publish(struct command *cmd, struct work *w, struct csv_ckpt *ckpt)
 {
-	static const char *const of_the_live_file[] = { CSV_XATTR_GENERATION, CSV_XATTR_RUN, CSV_XATTR_REPLACED,
-							CSV_XATTR_REPLACES, NULL };
+	static const char *const of_the_live_file[] = { CSV_XATTR_GENERATION, CSV_XATTR_RUN,   CSV_XATTR_REPLACED,
+							CSV_XATTR_REPLACES,   CSV_XATTR_OWNER, NULL };
 	char mark[400], size[24];
 	struct stat st;
 	int length = snprintf(mark, sizeof(mark), "%" PRId64 "/%s/%s", ckpt->time_ns, ckpt->name, cmd->vm->target.name);

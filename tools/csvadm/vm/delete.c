@@ -19,6 +19,7 @@
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/inventory.h"
+#include "tools/csvadm/vm/owner.h"
 #include "tools/csvadm/vm/target.h"
 #include "tools/csvadm/vm/users.h"
 #include "vm/resolve.h"
@@ -32,7 +33,8 @@ struct deletion {
 	struct csv_call *c;
 	struct csv_vm vm;
 	const struct csv_vm_entry *folder; /* NULL: the VM has none of its own */
-	json_t *others;			   /* the set of paths that other definitions use */
+	json_t *others;			   /* the name of another VM, by each path that it uses */
+	const char *uuid;		   /* NULL: the VM has none */
 	json_t *removed, *kept;
 };
 
@@ -47,10 +49,43 @@ static enum csv_err remove_entry(struct deletion *d, const struct csv_vm_entry *
 	return CSV_OK;
 }
 
+/* A VM owns what its definition names in its own folder, and what vm import has given it elsewhere. */
+static bool is_owned(const struct deletion *d, const char *path)
+{
+	json_auto_t *record = NULL;
+
+	if (d->folder && csv_path_is_below(path, d->folder->path))
+		return true;
+	record = csv_vm_owner_read(path);
+	return d->uuid && csv_json_is(record, "vm_uuid", d->uuid);
+}
+
+/* Says so if another VM needs a file that this one owns. */
+static bool is_needed(const struct deletion *d, const char *path)
+{
+	json_auto_t *record = csv_vm_owner_read(path);
+	const json_t *other = json_object_get(d->others, path);
+	char definition[PATH_MAX];
+
+	if (!record)
+		csv_warning(d->c, "%s stays, because its record of users cannot be read: %s", path, strerror(errno));
+	else if (other)
+		csv_warning(d->c, "%s stays, because the VM %s uses it", path, json_string_value(other));
+	else if (json_object_get(record, "domain"))
+		csv_warning(d->c,
+			    "%s stays, because the libvirt domain %s has used it; remove it if no node has that domain",
+			    path, csv_json_text(record, "domain"));
+	else if (csv_vm_owner_find_definition(record, d->vm.origin.root, path, d->vm.definition->path, definition))
+		csv_warning(d->c, "%s stays, because the VM of %s uses it", path, definition);
+	else
+		return false;
+	return true;
+}
+
 /* A layer of a disk, the file of a checkpoint, or an overlay that a block job has taken out of a disk. */
 static bool is_own_overlay(const struct deletion *d, const char *path)
 {
-	if (!csv_path_is_below(path, d->folder->path))
+	if (!is_owned(d, path))
 		return false;
 	for (const struct csv_vm_file *file = d->vm.r.files; file; file = file->next)
 		if (!strcmp(file->path, path))
@@ -75,14 +110,14 @@ static bool lies_below_foreign_overlay(struct deletion *d, const char *path, uns
 }
 
 /* The checkpoints of such a file stay too. */
-static bool is_foreign(const struct deletion *d, const char *path, bool shared)
+static bool is_foreign(const struct deletion *d, const char *path)
 {
-	return shared || !d->folder || !csv_path_is_below(path, d->folder->path) || json_object_get(d->others, path);
+	return !is_owned(d, path) || is_needed(d, path);
 }
 
-static bool keeps(struct deletion *d, const char *path, bool shared)
+static bool keeps(struct deletion *d, const char *path, bool foreign)
 {
-	bool kept = is_foreign(d, path, shared) || lies_below_foreign_overlay(d, path, 0);
+	bool kept = foreign || lies_below_foreign_overlay(d, path, 0);
 
 	/* csvfs itself frees a removed parent together with its last child. */
 	if (kept && !csv_chain_is_kept(path))
@@ -99,7 +134,8 @@ static enum csv_err remove_checkpoints(struct deletion *d, const char *path)
 	for (unsigned i = 0; !err && i < part.count; i++) {
 		const char *file = csv_arena_printf(&d->vm.r.arena, "%s/%s", part.folder, part.checkpoints[i].file);
 
-		if (!keeps(d, file, false) && !(err = csv_ckpt_part_remove(&part, &part.checkpoints[i], &d->c->why)))
+		if (!keeps(d, file, is_needed(d, file)) &&
+		    !(err = csv_ckpt_part_remove(&part, &part.checkpoints[i], &d->c->why)))
 			json_array_append_new(d->removed, json_string_nocheck(file));
 	}
 	csv_ckpt_part_close(&part);
@@ -110,17 +146,19 @@ static enum csv_err remove_checkpoints(struct deletion *d, const char *path)
 static enum csv_err remove_own(struct deletion *d, const char *path, bool shared)
 {
 	struct csv_vm_file *file;
+	bool foreign;
 
-	if (is_foreign(d, path, shared) && keeps(d, path, shared))
+	if ((shared || is_foreign(d, path)) && keeps(d, path, true))
 		return CSV_OK;
 	file =
 	    csv_vm_follow(&d->vm.r, d->vm.origin, (struct csv_vm_reference){ path, CSV_VM_IMAGE, R_OK | W_OK, path });
 	if (!file->entry)
 		return CSV_OK;
-	shared = file->denial || !S_ISREG(file->entry->is.st.st_mode);
-	if (!is_foreign(d, file->path, shared) && strlen(file->entry->name) < CSV_CKPT_FILE_SIZE)
+	foreign = file->denial || !S_ISREG(file->entry->is.st.st_mode) ||
+		  (strcmp(file->path, path) != 0 && is_foreign(d, file->path));
+	if (!foreign && strlen(file->entry->name) < CSV_CKPT_FILE_SIZE)
 		TRY(remove_checkpoints(d, file->path));
-	return keeps(d, file->path, shared) ? CSV_OK : remove_entry(d, file->entry);
+	return keeps(d, file->path, foreign) ? CSV_OK : remove_entry(d, file->entry);
 }
 
 static enum csv_err remove_chain(struct deletion *d, const struct csv_vm_layer *layer, bool shared)
@@ -137,7 +175,7 @@ static enum csv_err remove_tpm_state(struct deletion *d, const struct csv_vm_ent
 {
 	enum csv_err err = CSV_OK;
 
-	if (keeps(d, state->path, false))
+	if (keeps(d, state->path, is_foreign(d, state->path)))
 		return CSV_OK;
 	TRY(remove_checkpoints(d, state->path));
 	csv_dir_each(e, "%s", state->handle)
@@ -166,6 +204,7 @@ static enum csv_err remove_all(struct deletion *d, const char *name)
 	const struct csv_vm_entry *folder = vm->definition->entry->parent;
 	enum csv_err err = csv_vm_find_users(d->c, CSV_VM_USES_ANY, vm->definition->path, d->others);
 
+	d->uuid = csv_vmdef_get(&vm->def, "vm", "uuid");
 	d->folder =
 	    folder->parent && !strcmp(folder->name, name) && strcmp(folder->path, vm->origin.root) != 0 ? folder : NULL;
 	for (unsigned i = 0; !err && i < vm->ndisks; i++)

@@ -1,16 +1,23 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/vm/import_files.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/xattr.h>
 
+#include "csv/attributes.h"
 #include "lib/text/json.h"
 #include "lib/text/path.h"
 #include "tools/csvadm/vhd/chain.h"
+#include "tools/csvadm/vhd/format.h"
+#include "tools/csvadm/vm/owner.h"
 #include "tools/csvadm/vm/print.h"
 #include "tools/csvadm/vm/users.h"
 #include "vm/disk.h"
+
+#define USE_OWN_DISK "copy this VM's own disk to the volume, and give its place with --map 'WINDOWS-PATH=PATH'"
 
 /* ---- rights ---- */
 
@@ -121,7 +128,25 @@ static void warn_of_later_changes(struct csv_call *c, struct csv_vm_resolver *r)
 
 /* ---- other VMs ---- */
 
-static enum csv_err check_unused(struct csv_call *c, const struct csv_vm_request *request)
+/* A domain with the VM's own UUID is an earlier import of it. */
+static enum csv_err check_record(struct csv_call *c, const char *path, const char *uuid, const char *volume)
+{
+	json_auto_t *record = csv_vm_owner_read(path);
+	char definition[PATH_MAX];
+
+	if (!record)
+		return csv_fail(&c->why, csv_err_from_errno(errno), "", "cannot read who uses %.150s: %m", path);
+	if (json_object_get(record, "domain") && !csv_json_is(record, "domain_uuid", uuid))
+		return csv_fail(&c->why, CSV_BUSY,
+				"if no node has that domain, run setfattr -x " CSV_XATTR_OWNER " on the file",
+				"%.150s is a disk of the libvirt domain %.63s", path, csv_json_text(record, "domain"));
+	if (csv_vm_owner_find_definition(record, volume, path, NULL, definition))
+		return csv_fail(&c->why, CSV_BUSY, USE_OWN_DISK, "%.100s is a disk of the VM in %.100s", path,
+				definition);
+	return CSV_OK;
+}
+
+static enum csv_err check_unused(struct csv_call *c, const struct csv_vm_request *request, const char *volume)
 {
 	json_t *users = json_object();
 	enum csv_err err = csv_vm_find_users(c, CSV_VM_USES_ANY, NULL, users);
@@ -129,11 +154,10 @@ static enum csv_err check_unused(struct csv_call *c, const struct csv_vm_request
 	for (const struct csv_vm_device *d = request->devices; !err && d < request->devices + request->ndevices; d++) {
 		const char *other = json_string_value(json_object_get(users, d->path));
 
-		if (other && csv_vm_is_disk(d) && !d->type.shared)
-			err = csv_fail(&c->why, CSV_BUSY,
-				       "copy this VM's own disk to the volume, and give its place with --map "
-				       "'WINDOWS-PATH=PATH'",
-				       "%.150s is a disk of the VM %s", d->path, other);
+		if (!csv_vm_is_disk(d) || d->type.shared)
+			continue;
+		err = other ? csv_fail(&c->why, CSV_BUSY, USE_OWN_DISK, "%.150s is a disk of the VM %s", d->path, other)
+			    : check_record(c, d->path, request->uuid, volume);
 	}
 	json_decref(users);
 	return err;
@@ -145,10 +169,49 @@ enum csv_err csv_vm_import_check_files(struct csv_call *c, const struct csv_vm_r
 	enum csv_err err = check_rights(c, request, vm, volume, r);
 
 	if (!err)
-		err = check_unused(c, request);
+		err = check_unused(c, request, volume);
 	if (!err && request->for_libvirt)
 		warn_of_later_changes(c, r);
 	return err;
+}
+
+/* ---- ownership ---- */
+
+/*
+ * Hyper-V makes an .avhd or .avhdx only for a checkpoint, whose parent is an earlier state of the same VM. Any other
+ * parent is a template, and so is one with a second child. NULL: the VM owns no parent of the file.
+ */
+static const struct csv_vm_file *own_parent(struct csv_vm_resolver *r, const struct csv_vm_file *child,
+					    const char *root)
+{
+	char name[PATH_MAX] = "";
+	const char *path;
+
+	if ((!csv_format_has_suffix(child->path, ".avhd") && !csv_format_has_suffix(child->path, ".avhdx")) ||
+	    getxattr(child->entry->handle, CSV_XATTR_PARENT, name, sizeof(name) - 1) <= 0)
+		return NULL;
+	path = csv_arena_printf(&r->arena, "%s%s", root, name);
+	for (const struct csv_vm_file *file = r->files; file; file = file->next)
+		if (file->entry && !strcmp(file->path, path))
+			return getxattr(file->entry->handle, CSV_XATTR_CHILDREN, NULL, 0) ==
+				       (ssize_t)(strlen(child->path) - strlen(root) + 1)
+				   ? file
+				   : NULL;
+	return NULL;
+}
+
+void csv_vm_import_record(struct csv_call *c, const struct csv_vm_request *request, struct csv_vm_resolver *r)
+{
+	for (const struct csv_vm_file *disk = r->files; disk; disk = disk->next) {
+		if (disk->role != CSV_VM_IMAGE || !(disk->access & W_OK) || !disk->entry)
+			continue;
+		for (const struct csv_vm_file *file = disk; file; file = own_parent(r, file, disk->root))
+			if (!csv_vm_owner_add(file->entry, request->for_libvirt
+							       ? json_pack("{ss ss}", "domain", request->name,
+									   "domain_uuid", request->uuid)
+							       : json_pack("{ss}", "vm_uuid", request->uuid)))
+				csv_warning(c, "cannot record that the VM owns %s: %s", file->path, strerror(errno));
+	}
 }
 
 /* ---- libvirt ---- */

@@ -1,11 +1,18 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/vm/users.h"
 
+#include <fnmatch.h>
 #include <string.h>
 
+#include "lib/base/files.h"
+#include "lib/base/try.h"
 #include "lib/text/json.h"
+#include "tools/csvadm/vm/helper.h"
 #include "tools/csvadm/vm/inventory.h"
 #include "vm/resolve.h"
+
+#define DEFINED_DOMAINS "/etc/libvirt/qemu"
+#define OFFLINE_MAX 32
 
 static void add_layers(json_t *users, const struct csv_vm_layer *layer, bool with_parents, json_t *name)
 {
@@ -30,9 +37,41 @@ static bool has_qcow2(const char *definition)
 	return found;
 }
 
-enum csv_err csv_vm_find_users(struct csv_call *c, enum csv_vm_uses uses, const char *except, json_t *users)
+void csv_vm_add_uses(json_t *users, const char *definition, enum csv_vm_uses uses, json_t *name)
 {
 	bool any = uses == CSV_VM_USES_ANY;
+	struct csv_vm vm;
+
+	if (!any && !has_qcow2(definition))
+		return;
+	csv_vm_resolve(definition, 0, &vm, NULL);
+	for (const struct csv_vm_file *file = vm.r.files; any && file; file = file->next)
+		json_object_set_nocheck(users, file->path, name);
+	for (unsigned k = 0; k < vm.ndisks; k++)
+		add_layers(users, any ? &vm.disks[k].top : vm.disks[k].top.backing, any, name);
+	csv_vm_free(&vm);
+}
+
+/* libvirt tells its hook nothing of a definition, so a domain's files have no record before its first start. */
+static enum csv_err add_domains(struct csv_call *c, const struct csv_inventory *inv, json_t *users)
+{
+	const char *words[OFFLINE_MAX + 3] = { "", "--record-domains" };
+	json_auto_t *answer = NULL;
+	bool any = false;
+
+	csv_dir_each(e, DEFINED_DOMAINS)
+		any |= !fnmatch("*.xml", e.name, 0);
+	if (!any)
+		return CSV_OK;
+	for (size_t i = 0; i < json_array_size(inv->offline) && i < OFFLINE_MAX; i++)
+		words[2 + i] = csv_json_text(json_array_get(inv->offline, i), "dir");
+	TRY(csv_vm_ask_helper(c, words, &answer));
+	json_object_update_missing(users, json_object_get(answer, "files"));
+	return CSV_OK;
+}
+
+enum csv_err csv_vm_find_users(struct csv_call *c, enum csv_vm_uses uses, const char *except, json_t *users)
+{
 	struct csv_inventory inv;
 	enum csv_err err = csv_inventory_read(c, NULL, &inv);
 	const json_t *row;
@@ -42,18 +81,12 @@ enum csv_err csv_vm_find_users(struct csv_call *c, enum csv_vm_uses uses, const 
 	json_array_foreach(inv.vms, i, row)
 	{
 		const char *path = csv_json_text(row, "definition");
-		json_t *name = json_object_get(row, "name");
-		struct csv_vm vm;
 
-		if (!*path || (except && !strcmp(path, except)) || !(any || has_qcow2(path)))
-			continue;
-		csv_vm_resolve(path, 0, &vm, NULL);
-		for (const struct csv_vm_file *file = vm.r.files; any && file; file = file->next)
-			json_object_set_nocheck(users, file->path, name);
-		for (unsigned k = 0; k < vm.ndisks; k++)
-			add_layers(users, any ? &vm.disks[k].top : vm.disks[k].top.backing, any, name);
-		csv_vm_free(&vm);
+		if (*path && (!except || strcmp(path, except) != 0))
+			csv_vm_add_uses(users, path, uses, json_object_get(row, "name"));
 	}
+	if (!err && uses == CSV_VM_USES_ANY)
+		err = add_domains(c, &inv, users);
 	csv_inventory_free(&inv);
 	return err;
 }

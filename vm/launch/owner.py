@@ -1,0 +1,38 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Records on a file who uses it, if csvadm could not find that out (tools/csvadm/vm/owner.h).
+
+csvadm knows the definitions in the folder vms. It cannot see a libvirt domain that is shut off on another node, or a
+definition elsewhere on the volume. A failure here does not stop a VM: a volume may be full or read-only.
+"""
+import contextlib
+import os
+from collections.abc import Iterable
+
+from .files import File
+from .headers import XATTR_OWNER
+from .stale import read_attribute, write_attribute
+
+DEFINITIONS_MAX = 16  # for one file, so that their paths fit in the attribute
+
+
+def record_definition(source: File, name: str, files: Iterable[File]) -> None:
+    """source: the definition of the VM `name`."""
+    path = os.path.relpath(source.path, source.root)
+    if path == f"vms/{name}/{name}.ini" or not path.isprintable():  # The latter may not be UTF-8.
+        return
+    for file in (file for file in files if file.root == source.root):
+        with contextlib.suppress(OSError):
+            record = read_attribute(file.entry, XATTR_OWNER)
+            if path not in (known := record.get("definitions", [])):
+                write_attribute(file.entry, XATTR_OWNER, record | {"definitions": [*known, path][-DEFINITIONS_MAX:]})
+
+
+def record_domain(file: File, name: str, uuid: str) -> bool:
+    """Returns whether the record has changed. Of the domains that only read a file, it names the first."""
+    with contextlib.suppress(OSError):
+        record = read_attribute(file.entry, XATTR_OWNER)
+        wanted = record | {"domain": name, "domain_uuid": uuid}
+        if "domain" not in record or (file.writes and wanted != record):
+            write_attribute(file.entry, XATTR_OWNER, wanted)
+            return True
+    return False
