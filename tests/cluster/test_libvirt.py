@@ -220,7 +220,14 @@ def test_drain(hosts, web1):
     hook = vm_migrate_hook(n2)
     assert drain(n1.node, hook) == (0, "n2", None)
     web1.is_on(n2)
-    assert drain(n2.node, hook) == (0, "n1", None)
+    assert "web1" not in n2.virsh("list", "--persistent", "--name").stdout
+    n2.virsh("define", "/dev/stdin", input=n2.virsh("dumpxml", "--inactive", "web1").stdout)
+    try:
+        assert drain(n2.node, hook) == (0, "n1", None)
+        assert "web1" in n1.virsh("list", "--persistent", "--name").stdout
+    finally:
+        for host in hosts:
+            host.virsh("undefine", "web1", check=False)
     for text, mode, error in (("#!/bin/sh\nexit 0", "755", "have not moved"), (hook, "777", "not root's alone"),
                               ("#!/bin/sh\necho first; echo no way; echo; exit 1", "755", "vm-migrate: no way")):
         code, to, said = drain(n1.node, text, mode)
