@@ -47,6 +47,7 @@
 #define CSV_XATTR_REPLACES "trusted.csvfs.replaces"
 #define CSV_XATTR_RUINED "trusted.csvfs.ruined"
 #define CSV_XATTR_REFUSED "trusted.csvfs.refused"
+#define CSV_XATTR_EJECTED "trusted.csvfs.ejected"
 #define CSV_XATTR_COPY "trusted.csvfs.copy"
 #define CSV_XATTR_NEEDED_ALL "trusted.csvfs.needed"
 #define CSV_XATTR_NEEDED_FILE "trusted.csvfs.needed."

@@ -96,7 +96,7 @@ void csv_drive_close(struct drive *d)
 
 /* ---- 1: prepare ---- */
 
-enum csv_err csv_drive_check_disks(struct drive *d, bool allow_extra)
+enum csv_err csv_drive_check_disks(struct drive *d, bool starts)
 {
 	enum csv_err err = csv_layout_read(d->q, &d->layout, d->why);
 
@@ -106,7 +106,9 @@ enum csv_err csv_drive_check_disks(struct drive *d, bool allow_extra)
 	if (err || d->attached)
 		return err;
 	err = csv_migrate_definition(d->o, d->definition, d->why);
-	return err ? err : csv_match_definition(&d->layout, d->o->vm, d->definition, allow_extra, d->why);
+	if (!err)
+		err = csv_match_definition(&d->layout, d->o->vm, d->definition, starts, d->why);
+	return err || !starts ? err : csv_match_note_ejected(&d->layout, d->definition, d->why);
 }
 
 enum csv_err csv_drive_disks_unchanged(struct drive *d)

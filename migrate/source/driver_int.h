@@ -53,8 +53,11 @@ enum csv_err csv_drive_prepare(struct drive *d);
 #define ASK_EXPECT 101u
 #define ASK_GUEST 102u
 enum csv_err csv_drive_ask(struct drive *d, unsigned req, struct csv_why *why);
-/* Reads d->layout.  INVAL: the destination would not get these disks, or they cannot be moved. */
-enum csv_err csv_drive_check_disks(struct drive *d, bool allow_extra);
+/*
+ * Reads d->layout.  INVAL: the destination would not get these disks, or they cannot be moved.
+ * starts: the destination's QEMU starts next, and judges any extra device itself.
+ */
+enum csv_err csv_drive_check_disks(struct drive *d, bool starts);
 enum csv_err csv_drive_disks_unchanged(struct drive *d);
 /* Waits for MIGRATION to say `status`; notes the guest's STOP on the way. */
 enum csv_err csv_drive_wait_status(struct drive *d, const char *status, int timeout_ms);

@@ -1,12 +1,17 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "migrate/source/match.h"
 
+#include <errno.h>
+#include <stdio.h>
 #include <string.h>
+#include <sys/xattr.h>
 
+#include "csv/attributes.h"
 #include "lib/text/path.h"
 #include "vm/resolve.h"
 
 #define SECTOR 512u
+#define DRIVES_MAX 32u
 #define FIX "correct the definition"
 
 static const char *const role_names[CSV_DISK_ROLES] = { "disk", "cdrom", "firmware", "NVRAM" };
@@ -81,6 +86,8 @@ static enum csv_err match_device(const struct csv_layout *l, const struct csv_la
 
 	if (top->role == CSV_DISK_FIRMWARE && (!exists || *disk->top.file->name == '/'))
 		return CSV_OK; /* each node has its own copy */
+	if (!*top->format && top->role == CSV_DISK_CDROM)
+		return CSV_OK; /* csv_match_note_ejected() tells the destination */
 	if (!*top->format)
 		return csv_fail(why, CSV_INVAL, "insert it again", "%s %u is empty, but the definition has %.60s in it",
 				role, top->index, name);
@@ -162,6 +169,25 @@ enum csv_err csv_match_definition(const struct csv_layout *l, const char *vm, co
 		err = match_role(l, &defined, (enum csv_role_of_disk)role, allow_extra, why);
 	csv_vm_free(&defined);
 	return err;
+}
+
+enum csv_err csv_match_note_ejected(const struct csv_layout *l, const char *definition, struct csv_why *why)
+{
+	const struct csv_layer *drive;
+	unsigned drives = 0;
+	struct stat st;
+	char text[80];
+
+	for (unsigned i = 0; i < DRIVES_MAX && (drive = csv_layout_find(l, CSV_DISK_CDROM, i, 0)); i++)
+		drives |= (unsigned)!*drive->format << i;
+	if (!drives && getxattr(definition, CSV_XATTR_EJECTED, NULL, 0) < 0)
+		return CSV_OK;
+	if (stat(definition, &st) ||
+	    setxattr(definition, CSV_XATTR_EJECTED, text,
+		     (size_t)sprintf(text, "{\"inode\": %ju, \"drives\": %u}", (uintmax_t)st.st_ino, drives), 0))
+		return csv_fail(why, csv_err_from_errno(errno), "insert the CD again",
+				"cannot note on %.160s that a CD is ejected: %m", definition);
+	return CSV_OK;
 }
 
 /* ---- two readings ---- */

@@ -136,6 +136,21 @@ def test_edited_definition_and_renamed_files(web1):
     web1.moves()
 
 
+def test_an_ejected_cd_stays_out_until_the_next_start(web1):
+    def discs():
+        return ["inserted" in drive for drive in web1.execute("query-block") if drive["removable"]]
+
+    web1.start("os.qcow2", more="[cdrom 0]\npath = tools.iso\n[cdrom 1]\npath = other.iso\n")
+    web1.execute("eject", id="ide-cd0", force=True)
+    for _ in range(2):
+        web1.moves()
+        assert discs() == [False, True]
+    csvadm(web1.node, "vm", "stop", "web1", "--force")
+    launch(web1.node, f"{web1.place}/web1.ini")
+    web1.moves()
+    assert discs() == [True, True]
+
+
 def test_resize_and_hot_plug(web1):
     web1.start("os.qcow2", "a.raw")
     web1.execute("block_resize", node_name="disk1", size=2 << 20)

@@ -112,6 +112,7 @@ class Definition:
     append: str = ""
     disks: list[Disk] = field(default_factory=list)
     cdroms: list[File] = field(default_factory=list)
+    ejected: int = 0  # as bits, the drives that an incoming guest has without their CD
     uefi: tuple[File, File] | None = None
     tpm: File | None = None
     nics: list[Nic] = field(default_factory=list)

@@ -16,7 +16,7 @@ from . import channels, containers, helpers, images, owner, shared, stale, tls, 
 from .definition import Definition, Disk
 from .errors import BUSY, FAILED, KEPT, LaunchError
 from .files import Entry, File
-from .headers import IMAGE_MARK
+from .headers import IMAGE_MARK, XATTR_EJECTED
 from .identity import Identity
 from .node import Node
 from .qemu import Channels, Command, direct_queues
@@ -120,6 +120,9 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
                 images.check_direct(disk.top.file)
             if disk.top.misnamed or disk.top.container:
                 stale.mark_raw(disk.top.file, disk.top.misnamed)
+        if note := stale.read_attribute(definition.source.entry, XATTR_EJECTED):  # migrate/source/match.c
+            definition.ejected = note["drives"] if incoming else 0
+            stale.write_attribute(definition.source.entry, XATTR_EJECTED, None)
         if not incoming:
             owner.record_definition(definition.source, name, [*definition.files(), *filter(None, [definition.tpm])])
         for kind in ("err", "vnc", "agent", "frozen"):

@@ -272,9 +272,11 @@ class Command:
     def add_platform(self, definition: Definition) -> None:
         """CDs; firmware and its variables; the TPM."""
         for index, file in enumerate(definition.cdroms):
-            self.add_file(f"cdrom{index}", file, writes=False)
+            inserted = not definition.ejected >> index & 1
+            if inserted:
+                self.add_file(f"cdrom{index}", file, writes=False)
             self.add_device("ide-cd", f"ide-cd{index}",
-                            {"bus": f"ide.{index}", "drive": f"cdrom{index}",
+                            {"bus": f"ide.{index}", **({"drive": f"cdrom{index}"} if inserted else {}),
                              "bootindex": self.boot_order.index(definition.cdrom_sections[index]) + 1})
         if definition.uefi:
             self.add_file("firmware", definition.uefi[0], writes=False)
