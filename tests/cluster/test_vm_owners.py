@@ -74,7 +74,8 @@ def test_an_imported_vm_owns_its_disks_but_not_their_template(nodes, disks, plac
         csvadm(n1, "vm", "checkpoint", verb, "web1", "one")
     csvadm(n1, "vm", "backup", "web1", tmp_path / "backup")
 
-    assert csvadm(n2, "vm", command[0], "web1", *command[1:])["kept"] == [f"{place}/template.vhdx", f"{place}/lent.vhdx"]
+    kept = csvadm(n2, "vm", command[0], "web1", *command[1:])["kept"]
+    assert kept == [f"{place}/template.vhdx", f"{place}/lent.vhdx"]
     assert sorted(path.name for path in n1.path(place).glob("*vhdx") if "lent" not in path.name) == ["template.vhdx"]
     if command[0] == "move":
         csvadm(n1, "vm", "start", "web1")

@@ -4,7 +4,9 @@
 #define CSV_TOOLS_VHD_QCOW2_H
 
 #include "tools/csvadm/vhd/chain.h"
-#include "tools/csvadm/vm/target.h"
+
+struct csv_call;
+struct csv_vm_target;
 
 #define CSV_QCOW2 "qcow2"
 
