@@ -85,9 +85,12 @@ static enum csv_err match_device(const struct csv_layout *l, const struct csv_la
 	uint64_t size;
 
 	if (top->role == CSV_DISK_FIRMWARE && (!exists || *disk->top.file->name == '/'))
-		return CSV_OK; /* each node has its own copy */
-	if (!*top->format && top->role == CSV_DISK_CDROM)
-		return CSV_OK; /* csv_match_note_ejected() tells the destination */
+		return CSV_OK;				  /* each node has its own copy */
+	if (!*top->format && top->role == CSV_DISK_CDROM) /* csv_match_note_ejected() tells the destination */
+		return exists
+			   ? CSV_OK
+			   : csv_fail(why, CSV_INVAL, "create an empty file of that name",
+				      "%s %u is empty, but the definition's %.60s is missing", role, top->index, name);
 	if (!*top->format)
 		return csv_fail(why, CSV_INVAL, "insert it again", "%s %u is empty, but the definition has %.60s in it",
 				role, top->index, name);

@@ -145,6 +145,10 @@ def test_an_ejected_cd_stays_out_until_the_next_start(web1):
     for _ in range(2):
         web1.moves()
         assert discs() == [False, True]
+    web1.shell("rm tools.iso")
+    web1.is_refused("tools.iso is missing: create an empty file")
+    web1.shell("touch tools.iso")
+    web1.moves()
     csvadm(web1.node, "vm", "stop", "web1", "--force")
     launch(web1.node, f"{web1.place}/web1.ini")
     web1.moves()

@@ -23,10 +23,13 @@ def make_vm(node, *names):
 def test_the_disk_of_a_domain_that_is_shut_off_stays(nodes, hosts, disks, define, place):  # noqa: F811
     """Only n2 knows the domain that has run, and only n1 knows the one that has not."""
     n1, n2 = hosts
-    make_vm(n1.node, "ran.vhd", "defined.vhd", "own.vhd")
+    make_vm(n1.node, "ran.vhd", "defined.vhd", "plugged.vhd", "base.vhd", "own.vhd")
+    n2.node.run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", f"{HOME}/base.vhd@raw", "/run/local.qcow2"])
+    local = "<disk type='file'><driver type='qcow2'/><source file='/run/local.qcow2'/><target dev='vdx'/></disk>"
     n1.node.run(["ln", "-s", HOME, f"{place}/link"])
-    n2.virsh("define", define("ran", disk="link/ran.vhd@raw"))
+    n2.virsh("define", define("ran", disk="link/ran.vhd@raw", devices=local))
     n2.virsh("start", "ran")
+    n2.virsh("attach-disk", "ran", f"{HOME}/plugged.vhd@raw", "vdy", "--config", "--mode", "readonly")
     n2.virsh("destroy", "ran")
     csvadm(n1.node, "vm", "checkpoint", "create", "web1", "one")
     csvadm(n1.node, "vm", "checkpoint", "revert", "web1", "one")  # The disks have new inodes now.
@@ -35,7 +38,8 @@ def test_the_disk_of_a_domain_that_is_shut_off_stays(nodes, hosts, disks, define
 
     said = run(n1.node, 0, "vm", "move", "web1", "--volume", "vol2").stderr
     assert "libvirt domain ran has used it" in said and "the VM defined uses it" in said
-    assert sorted(path.name for path in n1.node.path(HOME).iterdir()) == ["defined.vhd", "ran.vhd"]
+    left = sorted(path.name for path in n1.node.path(HOME).iterdir())
+    assert left == ["base.vhd", "defined.vhd", "plugged.vhd", "ran.vhd"]
     assert csvadm(n1.node, "vm", "delete", "web1", "--yes")["kept"] == []
     n2.virsh("start", "ran")
     n2.virsh("destroy", "ran")
@@ -60,12 +64,14 @@ def test_the_disk_of_a_definition_elsewhere_stays_while_that_names_it(nodes, pla
 
 @pytest.mark.parametrize("command", [("delete", "--yes"), ("move", "--volume", "vol2")])
 def test_an_imported_vm_owns_its_disks_but_not_their_template(nodes, disks, place, tmp_path, command):  # noqa: F811
+    """Hyper-V has one checkpoint of the VM, which accounts for one parent."""
     n1, n2, _ = nodes
     for name in ("template.vhdx", "data.vhdx", "lent.vhdx"):
         csvadm(n1, "vhd", "create", f"{place}/{name}", "--size", "8M", "--type", "dynamic")
-    csvadm(n1, "vhd", "create", f"{place}/os.vhdx", "--parent", f"{place}/template.vhdx")
-    csvadm(n1, "vhd", "create", f"{place}/os_1.avhdx", "--parent", f"{place}/os.vhdx")
-    hypervisor.export(n1.path(place), hypervisor.machine("web1", 1, ["D:\\os_1.avhdx", "D:\\data.vhdx"]))
+    csvadm(n1, "vhd", "create", f"{place}/os.avhdx", "--parent", f"{place}/template.vhdx")
+    csvadm(n1, "vhd", "create", f"{place}/os_1.avhdx", "--parent", f"{place}/os.avhdx")
+    keys = hypervisor.machine("web1", 1, ["D:\\os_1.avhdx", "D:\\data.vhdx"])
+    hypervisor.export(n1.path(place), keys | {"global_settings/snapshots/list/size": 1})
     csvadm(n1, "vm", "import", place, "--accel", "tcg")
     with n1.path(f"{HOME}/web1.ini").open("a") as definition:
         definition.write(f"[disk 9]\npath = {place}/lent.vhdx\n")

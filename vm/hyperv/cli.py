@@ -57,7 +57,7 @@ def describe(given: str, pairs: list[str]) -> dict[str, object]:
             "title": vm.name, "name": plain_name(vm.name), "generation": vm.generation,
             "memory_mib": vm.memory_mib, "cpus": vm.cpus, "uuid": vm.machine_id, "secure_boot": vm.secure_boot,
             "tpm": vm.tpm, "drives": drives, "cards": [vars(card) for card in vm.cards], "notes": vm.notes,
-            "warnings": finder.warnings}
+            "checkpoints": config.number("global_settings/snapshots/list/size"), "warnings": finder.warnings}
 
 
 def printable(value: object) -> object:

@@ -134,6 +134,7 @@ def run(name: str, operation: str, node: Node) -> int:
             file.unlink(missing_ok=True)
         if never_ran:
             saved.keep_records(xml, saved.Writer([vm]), node)
+        domain_owner.record_at_end(name, xml, node)
     else:
         # QEMU has no flush of a direct disk that could fail. No earlier hook can tell a live from an offline migration.
         if operation == "started" and domain.direct_leases(xml) and domain_watch.awaits_guest(name) \

@@ -72,9 +72,10 @@ static bool is_needed(const struct deletion *d, const char *path)
 	else if (other)
 		csv_warning(d->c, "%s stays, because the VM %s uses it", path, json_string_value(other));
 	else if (json_object_get(record, "domain"))
-		csv_warning(d->c,
-			    "%s stays, because the libvirt domain %s has used it; remove it if no node has that domain",
-			    path, csv_json_text(record, "domain"));
+		csv_warning(
+		    d->c,
+		    "%s stays, because the libvirt domain %s has used it; remove it if no domain of any node uses it",
+		    path, csv_json_text(record, "domain"));
 	else if (csv_vm_owner_find_definition(record, d->vm.origin.root, path, d->vm.definition->path, definition))
 		csv_warning(d->c, "%s stays, because the VM of %s uses it", path, definition);
 	else

@@ -272,7 +272,7 @@ enum csv_err csv_cmd_vm_import(struct csv_call *c)
 			 "correct that, remove %.70s with any .firmware and .nvram file of its name, and import again",
 			 definition);
 	if (!err && !m.dry_run)
-		csv_vm_import_record(c, r, &m.files);
+		csv_vm_import_record(c, r, m.vm, &m.files);
 	if (!err)
 		c->result = describe(&m, definition);
 	csv_arena_free(&m.files.arena);

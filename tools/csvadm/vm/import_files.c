@@ -128,17 +128,19 @@ static void warn_of_later_changes(struct csv_call *c, struct csv_vm_resolver *r)
 
 /* ---- other VMs ---- */
 
-/* A domain with the VM's own UUID is an earlier import of it. */
-static enum csv_err check_record(struct csv_call *c, const char *path, const char *uuid, const char *volume)
+/* A domain may be imported again, because libvirt runs only one with a UUID. */
+static enum csv_err check_record(struct csv_call *c, const struct csv_vm_request *request, const char *path,
+				 const char *volume)
 {
 	json_auto_t *record = csv_vm_owner_read(path);
 	char definition[PATH_MAX];
 
 	if (!record)
 		return csv_fail(&c->why, csv_err_from_errno(errno), "", "cannot read who uses %.150s: %m", path);
-	if (json_object_get(record, "domain") && !csv_json_is(record, "domain_uuid", uuid))
+	if (json_object_get(record, "domain") &&
+	    !(request->for_libvirt && csv_json_is(record, "domain_uuid", request->uuid)))
 		return csv_fail(&c->why, CSV_BUSY,
-				"if no node has that domain, run setfattr -x " CSV_XATTR_OWNER " on the file",
+				"if no domain uses it any more, run setfattr -x " CSV_XATTR_OWNER " on the file",
 				"%.150s is a disk of the libvirt domain %.63s", path, csv_json_text(record, "domain"));
 	if (csv_vm_owner_find_definition(record, volume, path, NULL, definition))
 		return csv_fail(&c->why, CSV_BUSY, USE_OWN_DISK, "%.100s is a disk of the VM in %.100s", path,
@@ -157,7 +159,7 @@ static enum csv_err check_unused(struct csv_call *c, const struct csv_vm_request
 		if (!csv_vm_is_disk(d) || d->type.shared)
 			continue;
 		err = other ? csv_fail(&c->why, CSV_BUSY, USE_OWN_DISK, "%.150s is a disk of the VM %s", d->path, other)
-			    : check_record(c, d->path, request->uuid, volume);
+			    : check_record(c, request, d->path, volume);
 	}
 	json_decref(users);
 	return err;
@@ -178,12 +180,13 @@ enum csv_err csv_vm_import_check_files(struct csv_call *c, const struct csv_vm_r
 /* ---- ownership ---- */
 
 /*
- * Hyper-V makes an .avhd or .avhdx only for a checkpoint, whose parent is an earlier state of the same VM. Any other
- * parent is a template, and so is one with a second child. NULL: the VM owns no parent of the file.
+ * For a checkpoint, Hyper-V puts an .avhd or .avhdx beside the disk, which stays as an earlier state of the same VM.
+ * Any other parent is a template, and so is one with a second child. NULL: the VM owns no parent of the file.
  */
 static const struct csv_vm_file *own_parent(struct csv_vm_resolver *r, const struct csv_vm_file *child,
 					    const char *root)
 {
+	ssize_t one_child = (ssize_t)(strlen(child->path) - strlen(root) + 1);
 	char name[PATH_MAX] = "";
 	const char *path;
 
@@ -192,24 +195,29 @@ static const struct csv_vm_file *own_parent(struct csv_vm_resolver *r, const str
 		return NULL;
 	path = csv_arena_printf(&r->arena, "%s%s", root, name);
 	for (const struct csv_vm_file *file = r->files; file; file = file->next)
-		if (file->entry && !strcmp(file->path, path))
-			return getxattr(file->entry->handle, CSV_XATTR_CHILDREN, NULL, 0) ==
-				       (ssize_t)(strlen(child->path) - strlen(root) + 1)
-				   ? file
-				   : NULL;
+		if (file->entry && !strcmp(file->path, path) &&
+		    csv_vm_same_inode(file->entry->parent, child->entry->parent) &&
+		    getxattr(file->entry->handle, CSV_XATTR_CHILDREN, NULL, 0) == one_child)
+			return file;
 	return NULL;
 }
 
-void csv_vm_import_record(struct csv_call *c, const struct csv_vm_request *request, struct csv_vm_resolver *r)
+/* Each checkpoint in the configuration accounts for at most one parent of a disk. */
+void csv_vm_import_record(struct csv_call *c, const struct csv_vm_request *request, const json_t *vm,
+			  struct csv_vm_resolver *r)
 {
+	json_auto_t *keys = request->for_libvirt
+				? json_pack("{ss ss}", "domain", request->name, "domain_uuid", request->uuid)
+				: json_pack("{ss}", "vm_uuid", request->uuid);
+
 	for (const struct csv_vm_file *disk = r->files; disk; disk = disk->next) {
+		json_int_t checkpoints = csv_json_int(vm, "checkpoints");
+
 		if (disk->role != CSV_VM_IMAGE || !(disk->access & W_OK) || !disk->entry)
 			continue;
-		for (const struct csv_vm_file *file = disk; file; file = own_parent(r, file, disk->root))
-			if (!csv_vm_owner_add(file->entry, request->for_libvirt
-							       ? json_pack("{ss ss}", "domain", request->name,
-									   "domain_uuid", request->uuid)
-							       : json_pack("{ss}", "vm_uuid", request->uuid)))
+		for (const struct csv_vm_file *file = disk; file;
+		     file = checkpoints-- > 0 ? own_parent(r, file, disk->root) : NULL)
+			if (!csv_vm_owner_add(file->entry, keys))
 				csv_warning(c, "cannot record that the VM owns %s: %s", file->path, strerror(errno));
 	}
 }

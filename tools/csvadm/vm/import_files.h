@@ -17,7 +17,8 @@
 enum csv_err csv_vm_import_check_files(struct csv_call *c, const struct csv_vm_request *request, const json_t *vm,
 				       const char *volume, struct csv_vm_resolver *r);
 /* Records that the new VM owns its disks (owner.h), so that vm delete and vm move take them. A failure is a warning. */
-void csv_vm_import_record(struct csv_call *c, const struct csv_vm_request *request, struct csv_vm_resolver *r);
+void csv_vm_import_record(struct csv_call *c, const struct csv_vm_request *request, const json_t *vm,
+			  struct csv_vm_resolver *r);
 /*
  * What vm/hyperv/libvirt.py needs to define the domain whose files `r` holds. `definition` is the domain's XML file.
  * The caller drops the result. NULL: c->why says why not.

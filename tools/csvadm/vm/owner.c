@@ -31,7 +31,7 @@ bool csv_vm_owner_add(const struct csv_vm_entry *file, json_t *keys)
 	json_auto_t *record = csv_vm_owner_read(file->handle);
 	size_t length;
 
-	if (json_object_update_new(record, keys))
+	if (json_object_update(record, keys))
 		return false;
 	json_object_set_new(record, "inode", json_integer((json_int_t)file->is.st.st_ino));
 	length = json_dumpb(record, text, sizeof(text), JSON_ENSURE_ASCII);

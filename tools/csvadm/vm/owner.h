@@ -18,7 +18,7 @@
 
 /* An empty object if the file has no record of its own. The caller drops it. NULL: errno says why it is unknown. */
 json_t *csv_vm_owner_read(const char *path);
-/* Adds the keys to the file's record, and drops them. false: errno says why not. */
+/* Adds the keys to the file's record. false: errno says why not. */
 bool csv_vm_owner_add(const struct csv_vm_entry *file, json_t *keys);
 /* Whether one of the record's definitions, other than `except`, still names `path`. `root` is their volume. */
 bool csv_vm_owner_find_definition(const json_t *record, const char *root, const char *path, const char *except,
