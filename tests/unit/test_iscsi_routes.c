@@ -8,6 +8,7 @@
 #include <sys/socket.h>
 #include <sys/wait.h>
 
+#include "lib/base/files.h"
 #include "lib/base/bug.h"
 #include "lib/bdev/iscsi_impl.h"
 #include "lib/scsi/pr.h"
@@ -304,6 +305,19 @@ const char *__tsan_default_options(void)
 
 static int child_ready[2];
 
+static bool another_thread_runs(void)
+{
+	bool runs = false;
+	char state;
+
+	csv_dir_each(e, "/proc/self/task")
+		csv_line_each(l, "/proc/self/task/%s/status", e.name)
+			if (sscanf(l.text, "State: %c", &state) == 1 && *e.name != '.' &&
+			    strtol(e.name, NULL, 10) != gettid())
+				runs |= state != 'S';
+	return runs;
+}
+
 /* Starts a process that runs `life` until it is killed, and returns when that has called tell_parent(). */
 static pid_t start_child(void (*life)(void))
 {
@@ -311,6 +325,9 @@ static pid_t start_child(void (*life)(void))
 	char c;
 
 	assert_int_equal(pipe(child_ready), 0);
+	/* A thread that has just started may hold a lock of ASan's allocator, which the child would never get. */
+	while (another_thread_runs())
+		usleep(1000);
 	pid = fork();
 	if (pid == 0) {
 		prctl(PR_SET_PDEATHSIG, SIGKILL);
