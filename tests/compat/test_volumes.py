@@ -203,6 +203,9 @@ class Checkpoints:
     def write_and_create(self, name):
         with self.written():
             pass
+        # csvfs learns of a close only after close(2) has returned, and csvadm takes this process for a running VM.
+        wait_until("the leases to go", lambda: not any(
+            (self.volume.adm("vhd", "info", disk)["lease"] or {}).get("alive") for disk in self.disks), 60)
         self.run("create", name)
         self.kept[name] = {disk: bytes(data) for disk, data in self.present.items()}
 
