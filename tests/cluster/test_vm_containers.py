@@ -304,4 +304,4 @@ def test_a_qcow2_snapshot_of_a_view(nodes, place):  # noqa: F811
     n1.run(["qemu-io", "-r", "-c", "read -P 97 0 4k", "-c", "read -P 98 4k 4k", f"{place}/top.qcow2"])
     assert "is out of date" in run(n1, INVALID, "vm", "start", define(n1, place, "disk.vhd")).stderr
     frozen = csvadm(n1, "vhd", "info", f"{place}/disk.vhd")["chain"][1]["path"]
-    assert os.listxattr(n1.path(frozen)) == ["user.csvfs.history"]
+    assert sorted(os.listxattr(n1.path(frozen))) == ["trusted.csvfs.owner", "user.csvfs.history"]

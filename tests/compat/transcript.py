@@ -157,12 +157,21 @@ def text_differences(old, new):
             return
 
 
+def with_imported_disk_kept(out):
+    """Release 0.3.0 said that an imported VM's disks would be lost, but left them. Later releases correct that."""
+    if not (disk := re.search(r'("[^"]*/hv/disks/os.vhdx"),\s*', out)):
+        return out
+    return re.sub(r'(kept"?: )(\[]|none)', lambda kept: f"{kept[1]}[{disk[1]}]", out.replace(disk[0], "", 1))
+
+
 def differences(step, old, new):
     """What is incompatible in the result `new` of a step that gave `old` before."""
     (old_code, old_out, old_err), (new_code, new_out, new_err) = old, new
     if '"clones"' not in old_out:  # Since release 0.3.0, a new volume has one feature more.
         new_out = re.sub(r'("features": )\[\s*"clones"\s*]', r"\1[]", new_out)
         new_out = new_out.replace('features: ["clones"]', "features: none")
+    if " vm delete " in step.command:
+        new_out = with_imported_disk_kept(new_out)
     if new_code != old_code:
         yield f"exit code was {old_code}, is {new_code}: {new_err}"
     elif old_out.startswith("{"):
