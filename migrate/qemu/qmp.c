@@ -21,6 +21,10 @@ struct csv_qmp {
 	size_t len, cap;
 	json_t *events; /* array, oldest first */
 	json_int_t id;	/* of the last command; it starts at the time in ns, so no other client has used it */
+	bool out_of_band;
+	void (*on_silence)(void *arg);
+	void *silence_arg;
+	int silence_ms;
 };
 
 const char *csv_qmp_text(enum csv_err err)
@@ -53,6 +57,10 @@ static enum csv_err fill(struct csv_qmp *q, double deadline)
 	ssize_t n;
 	char *more;
 
+	if (q->on_silence && left > q->silence_ms && poll(&p, 1, q->silence_ms) == 0) {
+		q->on_silence(q->silence_arg);
+		return CSV_OK;
+	}
 	if (left < 0 || poll(&p, 1, (int)left + 1) == 0)
 		return CSV_TIMEOUT;
 	if (q->len == q->cap) {
@@ -124,6 +132,22 @@ static enum csv_err send_command(struct csv_qmp *q, const char *command, json_t 
 	err = send_all(q, text, strlen(text));
 	free(text);
 	return err ? err : send_all(q, "\n", 1);
+}
+
+void csv_qmp_on_silence(struct csv_qmp *q, int interval_ms, void (*check)(void *arg), void *arg)
+{
+	q->silence_ms = interval_ms;
+	q->on_silence = check;
+	q->silence_arg = arg;
+}
+
+/* The answer has no id, so csv_qmp_run() skips it. */
+void csv_qmp_cut_migration(struct csv_qmp *q)
+{
+	static const char yank[] = "{\"exec-oob\":\"yank\",\"arguments\":{\"instances\":[{\"type\":\"migration\"}]}}\n";
+
+	if (q->out_of_band)
+		send_all(q, yank, strlen(yank));
 }
 
 static enum csv_err refused(const char *command, const json_t *error, struct csv_why *why)
@@ -221,19 +245,24 @@ static bool connect_within(int fd, const struct sockaddr_un *address, int timeou
 }
 
 /* Messages for the previous client may precede the greeting. */
-static enum csv_err await_greeting(struct csv_qmp *q, double deadline)
+static enum csv_err await_greeting(struct csv_qmp *q, double deadline, bool wants_out_of_band)
 {
 	for (bool greeted = false; !greeted;) {
+		const json_t *offers;
 		json_t *msg;
 
 		TRY(next_message(q, deadline, &msg));
 		greeted = json_object_get(msg, "QMP") != NULL;
+		offers = json_object_get(json_object_get(msg, "QMP"), "capabilities");
+		for (size_t i = 0; wants_out_of_band && i < json_array_size(offers); i++)
+			q->out_of_band |= !strcmp(json_string_value(json_array_get(offers, i)) ?: "", "oob");
 		json_decref(msg);
 	}
 	return CSV_OK;
 }
 
-enum csv_err csv_qmp_open(const char *path, int timeout_ms, struct csv_qmp **out, struct csv_why *why)
+static enum csv_err open_monitor(const char *path, int timeout_ms, bool out_of_band, struct csv_qmp **out,
+				 struct csv_why *why)
 {
 	struct sockaddr_un sa = { .sun_family = AF_UNIX };
 	struct csv_qmp *q = calloc(1, sizeof(*q));
@@ -255,12 +284,13 @@ enum csv_err csv_qmp_open(const char *path, int timeout_ms, struct csv_qmp **out
 				       path);
 		goto fail;
 	}
-	err = await_greeting(q, csv_mono_ms_exact() + timeout_ms);
+	err = await_greeting(q, csv_mono_ms_exact() + timeout_ms, out_of_band);
 	if (err) {
 		csv_fail(why, err, "its monitor serves one client at a time", "QEMU does not greet at %s", path);
 		goto fail;
 	}
-	err = csv_qmp_run(q, "qmp_capabilities", NULL, timeout_ms, NULL, why);
+	err = csv_qmp_run(q, "qmp_capabilities", q->out_of_band ? json_pack("{s:[s]}", "enable", "oob") : NULL,
+			  timeout_ms, NULL, why);
 	if (err)
 		goto fail;
 	*out = q;
@@ -269,6 +299,16 @@ enum csv_err csv_qmp_open(const char *path, int timeout_ms, struct csv_qmp **out
 fail:
 	csv_qmp_close(q);
 	return err;
+}
+
+enum csv_err csv_qmp_open(const char *path, int timeout_ms, struct csv_qmp **q, struct csv_why *why)
+{
+	return open_monitor(path, timeout_ms, false, q, why);
+}
+
+enum csv_err csv_qmp_open_for_migration(const char *path, int timeout_ms, struct csv_qmp **q, struct csv_why *why)
+{
+	return open_monitor(path, timeout_ms, true, q, why);
 }
 
 pid_t csv_qmp_peer(const struct csv_qmp *q)

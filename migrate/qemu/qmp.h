@@ -14,6 +14,15 @@ struct csv_qmp;
 
 /* Connects, takes the greeting and negotiates. Errors: NOENT (nobody listens), TIMEOUT, PROTO. */
 enum csv_err csv_qmp_open(const char *path, int timeout_ms, struct csv_qmp **q, struct csv_why *why);
+/* The same, and csv_qmp_cut_migration() works if QEMU offers out-of-band commands. */
+enum csv_err csv_qmp_open_for_migration(const char *path, int timeout_ms, struct csv_qmp **q, struct csv_why *why);
+/* While a command or a wait gets no message, `check` runs every `interval_ms`.  It may only cut the migration. */
+void csv_qmp_on_silence(struct csv_qmp *q, int interval_ms, void (*check)(void *arg), void *arg);
+/*
+ * Shuts down the sockets of QEMU's migration, which then fails as if the network had.  This works even while QEMU is
+ * blocked in one of them with its global lock held, and answers nothing else.  It does not wait for an answer.
+ */
+void csv_qmp_cut_migration(struct csv_qmp *q);
 /* The process that listens at the other end, or 0. */
 pid_t csv_qmp_peer(const struct csv_qmp *q);
 void csv_qmp_close(struct csv_qmp *q);

@@ -199,7 +199,7 @@ static void reconnect(struct drive *d, int timeout_ms)
 }
 
 /* QEMU waits for a destination that has lost power until TCP gives up, which can take a quarter of an hour. */
-static bool is_given_up(struct drive *d)
+static bool is_given_up(struct drive *d, struct csv_why *why)
 {
 	struct csv_request_answer now = { 0 };
 
@@ -210,14 +210,32 @@ static bool is_given_up(struct drive *d)
 	json_decref(now.json);
 	if (!now.have || now.ho.outcome != CSV_HO_KEPT)
 		return false;
-	csv_fail(d->why, CSV_KEPT, "", "QEMU's migration has failed: %s", now.ho.why);
+	csv_fail(why, CSV_KEPT, "", "QEMU's migration has failed: %s", now.ho.why);
 	return true;
+}
+
+/* During the final copy QEMU waits so with its guest stopped, and does not even answer migrate_cancel. */
+static void unblock_if_given_up(void *arg)
+{
+	struct drive *d = arg;
+
+	if (d->migrating && !d->moved && d->asked && is_given_up(d, NULL))
+		csv_qmp_cut_migration(d->q);
+}
+
+enum csv_err csv_drive_connect(struct drive *d, struct csv_why *why)
+{
+	char path[4096];
+
+	TRY(csv_qmp_open_for_migration(csv_drive_monitor(d, path), QMP_MS, &d->q, why));
+	csv_qmp_on_silence(d->q, LOOK_MS, unblock_if_given_up, d);
+	return CSV_OK;
 }
 
 /* Whoever waits is told how far it is, and may end it (INTR). */
 static enum csv_err look(struct drive *d)
 {
-	enum csv_err err = is_stopped(d) ? CSV_INTR : is_given_up(d) ? CSV_KEPT : csv_drive_hopeless(d);
+	enum csv_err err = is_stopped(d) ? CSV_INTR : is_given_up(d, d->why) ? CSV_KEPT : csv_drive_hopeless(d);
 
 	if (!err)
 		tell_progress(d);
@@ -455,10 +473,9 @@ static enum csv_err drive(struct csv_client *cl, const struct csv_migrate_opts *
 {
 	struct drive d = { .o = o, .r = r, .cl = cl, .why = why, .from = csv_mono_ms_exact(), .attached = attached };
 	enum csv_err err;
-	char path[4096];
 
 	memset(r, 0, sizeof(*r));
-	err = csv_qmp_open(csv_drive_monitor(&d, path), QMP_MS, &d.q, why);
+	err = csv_drive_connect(&d, why);
 	if (err)
 		return err;
 	err = run(&d);

@@ -62,6 +62,8 @@ enum csv_err csv_drive_disks_unchanged(struct drive *d);
 /* Waits for MIGRATION to say `status`; notes the guest's STOP on the way. */
 enum csv_err csv_drive_wait_status(struct drive *d, const char *status, int timeout_ms);
 double csv_drive_since(const struct drive *d); /* ms since the driver's start */
+/* Opens d->q.  Errors as csv_qmp_open(). */
+enum csv_err csv_drive_connect(struct drive *d, struct csv_why *why);
 void csv_drive_close(struct drive *d);
 const char *csv_drive_monitor(const struct drive *d, char path[4096]);
 /* QEMU's answer to a command without arguments, which the caller drops.  NULL: there is none. */

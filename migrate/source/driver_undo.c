@@ -23,16 +23,20 @@ enum monitor { MONITOR_THERE, MONITOR_SILENT, MONITOR_GONE };
 static enum monitor look_for_monitor(struct drive *d)
 {
 	double deadline = csv_mono_ms_exact() + QMP_MS;
-	char path[4096];
 	enum csv_err err;
 
 	for (;;) {
-		if (d->q && !csv_qmp_run(d->q, "query-status", NULL, QMP_MS, NULL, NULL))
+		err = d->q ? csv_qmp_run(d->q, "query-status", NULL, QMP_MS, NULL, NULL) : CSV_NOTCONN;
+		if (err == CSV_TIMEOUT && d->migrating) { /* The migration network may have failed in the final copy. */
+			csv_qmp_cut_migration(d->q);
+			err = csv_qmp_run(d->q, "query-status", NULL, QMP_MS, NULL, NULL);
+		}
+		if (!err)
 			return MONITOR_THERE;
 		if (d->q)
 			csv_qmp_close(d->q);
 		d->q = NULL;
-		err = csv_qmp_open(csv_drive_monitor(d, path), QMP_MS, &d->q, NULL);
+		err = csv_drive_connect(d, NULL);
 		if (!err)
 			return MONITOR_THERE;
 		if (err == CSV_NOENT)

@@ -521,6 +521,28 @@ def test_destination_loses_power_during_the_copy(cluster, web1):
     goes_on(n1)
 
 
+def test_destination_loses_power_during_the_final_copy(cluster, web1):
+    """What remains does not fit the socket's buffer, so QEMU blocks with its guest stopped and its global lock held."""
+    n1, buffers = cluster.node("n1"), "/proc/sys/net/ipv4/tcp_wmem"
+    usual = n1.run(["cat", buffers]).stdout
+    n1.run(["tee", buffers], input="4096 4096 4096")
+    with Held(cluster) as held:
+        n1.run(["tee", buffers], input=usual)
+        try:
+            n1.run(["ip", "route", "add", "blackhole", held.n2.address("mig")])
+            held.go_on()
+            wait_until("QEMU to block", lambda: n1.run(["ss", "-Htn", "dst", held.n2.address("mig")]).stdout.split()[2]
+                       != "0", 30)
+            cluster.poweroff("n2")
+            code, done, err = held.result()
+        finally:
+            n1.run(["ip", "route", "del", "blackhole", held.n2.address("mig")])
+            cluster.start("n2")
+            redirect.forget_neighbours(cluster)
+    assert (code, done["outcome"]) == (KEPT, "kept") and "the destination failed before the commit" in err, err
+    goes_on(n1)
+
+
 def test_source_vm_dies_at_the_switch_over(cluster, web1):
     """The guest has not left: the disks stay, and the VM can be started where they are."""
     place, _ = web1
