@@ -51,13 +51,19 @@ enum csv_err csv_disk_look_for_key(struct disk_dev *d, uint64_t key, bool *lost)
 	return CSV_OK;
 }
 
-enum csv_err csv_disk_check_identity(struct disk_dev *d, bool all)
+enum csv_err csv_disk_confirm_id(struct disk_dev *d, unsigned confirm, bool *needs_key)
+{
+	enum csv_err err;
+
+	ON_A_PATH(d, err, csv_guard_confirm_id(port, d->dev.lun_id, confirm, needs_key));
+	return err;
+}
+
+enum csv_err csv_disk_check_identity(struct disk_dev *d)
 {
 	enum csv_err err = CSV_UNREACH;
 
-	if (!all)
-		ON_A_PATH(d, err, csv_lun_check_id(port, d->dev.lun_id));
-	for (unsigned i = 0; all && i < d->npaths && err != CSV_IDENTITY; i++) {
+	for (unsigned i = 0; i < d->npaths && err != CSV_IDENTITY; i++) {
 		enum csv_err e = csv_lun_check_id(d->path[i], d->dev.lun_id);
 
 		if (e == CSV_IDENTITY || err != CSV_OK)
@@ -168,7 +174,8 @@ static void note_event(struct csv_scsi_port *port, const struct csv_scsi_rule *r
 	pthread_mutex_lock(&d->lock);
 	if (d->guard.has_owner && (rule->events & CSV_LUN_CHECK_KEY))
 		csv_disk_want_check(d, rule->text);
-	d->confirm |= d->guard.has_owner && (rule->events & CSV_LUN_CHANGED);
+	if (d->guard.has_owner && (rule->events & CSV_LUN_CHANGED))
+		d->confirm |= CSV_CONFIRM_FULLY;
 	pthread_mutex_unlock(&d->lock);
 }
 
@@ -488,7 +495,8 @@ enum csv_err csv_disk_new(struct csv_bdev *inner, bool rdonly, bool cached, cons
 	d->rdonly = rdonly;
 	d->cached = cached;
 	d->dev.drops_flushes = !cached;
-	d->key_seen_ms = d->answered_ms = csv_mono_ms();
+	d->key_seen_ms = csv_mono_ms();
+	d->answered_ns = csv_mono_ns();
 	d->paths = *paths;
 	csv_list_init(&d->held);
 	csv_list_init(&d->inflight);

@@ -54,7 +54,7 @@ static struct disk_dev *disk_of(struct csv_bdev *dev)
 
 static enum csv_err check_identity(struct csv_bdev *dev)
 {
-	return csv_disk_check_identity(disk_of(dev), true);
+	return csv_disk_check_identity(disk_of(dev));
 }
 
 /* The kernel's errors do not tell a lost path from a bad block. */
@@ -329,8 +329,9 @@ static bool come_back(struct disk_dev *d, uint64_t since)
 	d->conflicted = d->unknown_writes = d->path_lost = d->awaited = false;
 	csv_disk_note_settled(d);
 	d->lost_ms = 0;
-	d->confirm |= d->guard.has_owner && csv_survey_errors(&d->survey) != d->known_errors;
-	d->answered_ms = csv_mono_ms();
+	if (d->guard.has_owner && csv_survey_errors(&d->survey) != d->known_errors)
+		d->confirm |= CSV_CONFIRM_FULLY;
+	d->answered_ns = csv_mono_ns();
 	d->shut--;
 	d->way_backs++;
 	stuck = csv_disk_stuck_since(d) != 0;
@@ -593,19 +594,19 @@ static void check_key(struct disk_dev *d, uint64_t key)
 	pthread_mutex_unlock(&d->lock);
 }
 
-/* F9.  A LUN that is mapped anew can have the old one's name, as on tgt, but then it lacks the key. */
-static void confirm_lun(struct disk_dev *d, uint64_t key)
+/* F9.  A quick check does not explain the kernel's errors, nor a sign that comes meanwhile. */
+static void confirm_lun(struct disk_dev *d, uint64_t key, unsigned confirm)
 {
-	bool lost = false;
+	bool lost = false, needs_key = false;
 	enum csv_err err;
 	uint64_t errors;
 
 	csv_notice_await(&d->guard);
 	pthread_mutex_lock(&d->pr_lock);
 	note_looks(d, true);
-	err = csv_disk_check_identity(d, false);
+	err = csv_disk_confirm_id(d, confirm, &needs_key);
 	errors = csv_survey_errors(&d->survey); /* only now, because a LUN may refuse a page each time */
-	if (err == CSV_OK && key)
+	if (err == CSV_OK && key && needs_key)
 		err = csv_disk_look_for_key(d, key, &lost);
 	note_looks(d, false);
 	pthread_mutex_unlock(&d->pr_lock);
@@ -614,17 +615,20 @@ static void confirm_lun(struct disk_dev *d, uint64_t key)
 	pthread_mutex_lock(&d->lock);
 	if (err != CSV_OK || lost)
 		csv_disk_want_check(d, err == CSV_IDENTITY ? CSV_OTHER_LUN : lost ? KEY_GONE : "no path to the LUN");
-	else
+	else if (confirm & CSV_CONFIRM_FULLY)
 		d->known_errors = errors;
-	d->answered_ms = csv_mono_ms();
-	d->confirm = false;
+	else if (errors != d->known_errors)
+		d->confirm |= CSV_CONFIRM_FULLY;
+	d->answered_ns = csv_mono_ns();
+	d->confirm &= ~(confirm | CSV_CONFIRM_QUICKLY);
 	pthread_mutex_unlock(&d->lock);
 	csv_disk_send_held(d);
 }
 
 static void step(struct disk_dev *d)
 {
-	bool dead, check, confirm, flushed, held;
+	bool dead, check, flushed, held;
+	unsigned confirm;
 	uint64_t key, due_key;
 	enum csv_err err;
 
@@ -645,7 +649,7 @@ static void step(struct disk_dev *d)
 	else if (check)
 		way_back(d);
 	else if (confirm)
-		confirm_lun(d, key);
+		confirm_lun(d, key, confirm);
 	else if (flushed)
 		verify_flushes(d);
 	else if (due_key)

@@ -121,9 +121,9 @@ struct disk_dev {
 	unsigned verifying;         /* taken off `flushed` */
 	unsigned shut;              /* the gate is shut while this is not 0, or `check` is set */
 	bool check;                 /* the way back is to be gone before anything is sent */
-	bool confirm;               /* so it is until the thread has confirmed the LUN (F9), after any notice (F10) */
+	unsigned confirm;           /* enum csv_confirm: so it is until the thread has confirmed the LUN (F9), after any notice (F10) */
 	uint64_t known_errors;      /* csv_survey_errors() when the LUN was last confirmed */
-	uint64_t answered_ms;       /* when the LUN last answered a request, or was confirmed */
+	uint64_t answered_ns;       /* when the LUN last answered a request, or was confirmed */
 	bool conflicted;            /* by a reservation conflict */
 	bool unknown_writes;        /* a write has failed with its path: its fate is unknown */
 	bool path_lost;             /* a path of a multipath device was lost under a write, and may keep its key */
@@ -228,8 +228,10 @@ enum csv_err csv_disk_register(struct disk_dev *d, uint64_t key);
 enum csv_err csv_disk_reserve_again(struct disk_dev *d, uint64_t key);
 /* READ KEYS: whether this host's memory of the target's state holds (J4); *lost: it does not. */
 enum csv_err csv_disk_look_for_key(struct disk_dev *d, uint64_t key, bool *lost);
-/* IDENTITY if the path that commands take, or with `all` any path that answers, leads to another LUN (F9). */
-enum csv_err csv_disk_check_identity(struct disk_dev *d, bool all);
+/* csv_guard_confirm_id() on the path that commands take. */
+enum csv_err csv_disk_confirm_id(struct disk_dev *d, unsigned confirm, bool *needs_key);
+/* IDENTITY if any path that answers leads to another LUN (F9). */
+enum csv_err csv_disk_check_identity(struct disk_dev *d);
 /* SYNCHRONIZE CACHE, past the kernel's block layer. */
 enum csv_err csv_disk_sync_cache(struct disk_dev *d);
 /* OK if any path answers TEST UNIT READY. */

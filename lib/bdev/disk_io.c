@@ -121,7 +121,7 @@ static bool doubts_lun(struct disk_dev *d, struct disk_req *req, uint64_t errors
 {
 	if (errors == d->known_errors || !d->guard.has_owner || d->route.relay)
 		return false;
-	d->confirm = true;
+	d->confirm |= CSV_CONFIRM_FULLY;
 	pthread_cond_broadcast(&d->changed);
 	return req->repeats++ < DISK_IO_TRIES;
 }
@@ -142,9 +142,9 @@ static void io_done(struct csv_io *io, enum csv_err err)
 		csv_disk_note_doubt(d, doubt);
 	again = doubt || (err == CSV_OK && doubts_lun(d, req, errors));
 	if (err == CSV_OK)
-		d->answered_ms = csv_mono_ms();
+		d->answered_ns = csv_mono_ns();
 	if (err == CSV_OK && d->inflight.next == &req->link)
-		d->advanced_ms = d->answered_ms;
+		d->advanced_ms = d->answered_ns / CSV_NS_PER_MS;
 	csv_list_del(&req->link);
 	/*
 	 * After a failed flush the kernel, or the disk, may have thrown away what it could not write, and let the next
@@ -197,12 +197,13 @@ static void send(struct disk_dev *d, struct disk_req *req)
 }
 
 /* Lock held.  A session through a relay recovers its own commands after a reset. */
-static bool needs_confirmation(const struct disk_dev *d)
+static unsigned needed_confirmation(const struct disk_dev *d)
 {
 	if (!d->guard.has_owner)
-		return false;
-	return (!d->ninflight && csv_mono_ms() - d->answered_ms >= CSV_GUARD_IDLE_MS) ||
-	       (!d->route.relay && csv_notice_left(&d->guard));
+		return 0;
+	if (!d->route.relay && csv_notice_left(&d->guard))
+		return CSV_CONFIRM_FULLY;
+	return d->ninflight ? 0 : csv_guard_confirm_after(csv_mono_ns() - d->answered_ns, true);
 }
 
 void csv_disk_submit(struct csv_bdev *dev, struct csv_io *io)
@@ -210,6 +211,7 @@ void csv_disk_submit(struct csv_bdev *dev, struct csv_io *io)
 	struct disk_dev *d = (struct disk_dev *)dev;
 	enum csv_err err = csv_bdev_check(dev, io, d->rdonly);
 	struct disk_req *req;
+	unsigned confirm;
 
 	if (err != CSV_OK || (io->op != CSV_IO_FLUSH && io->len == 0)) {
 		io->done(io, err);
@@ -230,8 +232,9 @@ void csv_disk_submit(struct csv_bdev *dev, struct csv_io *io)
 		csv_disk_finish(req, err);
 		return;
 	}
-	if (needs_confirmation(d)) {
-		d->confirm = true;
+	confirm = needed_confirmation(d);
+	if (confirm) {
+		d->confirm |= confirm;
 		pthread_cond_broadcast(&d->changed);
 	}
 	if (gate_open(d))

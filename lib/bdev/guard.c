@@ -31,6 +31,8 @@
 #include "lib/base/clock.h"
 #include "lib/base/invariant.h"
 #include "lib/bdev/trail.h"
+#include "lib/scsi/lun.h"
+#include "lib/scsi/scsi.h"
 
 #define TICK_MS 1000
 #define BLOCKED_REASON "tgt has damaged its reservation and refuses all writes; restart tgt"
@@ -67,6 +69,13 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 }
 
 /* A third of the timeout is always left for the attempts, however late the loss was noticed. */
+unsigned csv_guard_confirm_after(uint64_t idle_ns, bool has_owner)
+{
+	if (idle_ns >= CSV_GUARD_IDLE_MS * CSV_NS_PER_MS)
+		return CSV_CONFIRM_FULLY;
+	return has_owner && idle_ns >= CSV_GUARD_GAP_MS * CSV_NS_PER_MS ? CSV_CONFIRM_QUICKLY : 0;
+}
+
 uint64_t csv_guard_deadline(uint64_t since, uint64_t now, unsigned timeout_ms)
 {
 	uint64_t end = since + timeout_ms, least = now + timeout_ms / 3;
@@ -464,6 +473,19 @@ static enum csv_guard_outcome outcome_of(enum csv_err err)
 	if (err == CSV_OK)
 		return CSV_GUARD_VERIFIED;
 	return err == CSV_UNREACH ? CSV_GUARD_LOST : CSV_GUARD_UNSURE;
+}
+
+/*
+ * The quick check is one command.  tgt derives a LUN's name from its number, but a LUN that it maps anew has no keys.
+ * Elsewhere the name decides, because another volume keeps its keys, and one of them may equal ours.
+ */
+enum csv_err csv_guard_confirm_id(struct csv_scsi_port *port, const char *id, unsigned confirm, bool *needs_key)
+{
+	CSV_ASSERT(confirm != 0);
+	*needs_key = (confirm & CSV_CONFIRM_FULLY) || port->tgtd;
+	if (confirm & CSV_CONFIRM_FULLY)
+		return csv_lun_check_id(port, id);
+	return port->tgtd ? CSV_OK : csv_lun_check_name(port, id);
 }
 
 enum csv_guard_outcome csv_guard_note_other_lun(struct csv_guard *g)

@@ -8,6 +8,8 @@
 
 #include "lib/bdev/bdev.h"
 
+struct csv_scsi_port;
+
 #define CSV_GUARD_NO_OWNER_MS 30000u /* the path timeout if no owner gives one */
 #define CSV_GUARD_BACKOFF_MIN_MS 100u
 #define CSV_GUARD_BACKOFF_MAX_MS 2000u
@@ -16,9 +18,17 @@
 #define CSV_GUARD_HOLD_MAX_MS 64000u /* and the most, for a path that keeps failing */
 #define CSV_GUARD_REFUSED "the LUN refuses this host's writes though it is registered"
 #define CSV_GUARD_DROPS_FRAMES "the path to the target drops large frames; check the MTU of its ports"
-#define CSV_GUARD_IDLE_MS 250u /* without an answered request for so long, the LUN is confirmed before the next (F9) */
+/* After so long without a request, the LUN is confirmed before the next (F9).  Two runs of tgtadm swap a LUN in 1.2 ms. */
+#define CSV_GUARD_IDLE_MS 250u
+#define CSV_GUARD_GAP_MS 1u /* the same with one command, on a mount's device */
 /* A request that has lost so many sessions or paths shows that they do not work, even if logins succeed. */
 #define CSV_GUARD_STUCK_LOSSES 2u
+
+/* Flags: why requests wait until the LUN is confirmed (F9). */
+enum csv_confirm {
+	CSV_CONFIRM_FULLY = 1,   /* a sign of a change, or CSV_GUARD_IDLE_MS */
+	CSV_CONFIRM_QUICKLY = 2, /* CSV_GUARD_GAP_MS */
+};
 
 /* The result of one attempt to recover the path. */
 enum csv_guard_outcome {
@@ -96,6 +106,8 @@ struct csv_guard {
  */
 enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_resend, bool refused_too_long,
 				     const char **reason);
+/* The enum csv_confirm that a request needs if none has been under way for `idle_ns`, or 0. */
+unsigned csv_guard_confirm_after(uint64_t idle_ns, bool has_owner);
 /* When to give up a path that was lost at `since`. */
 uint64_t csv_guard_deadline(uint64_t since, uint64_t now, unsigned timeout_ms);
 /* The pause that follows one of `ms` between two attempts.  The first is CSV_GUARD_BACKOFF_MIN_MS. */
@@ -163,6 +175,11 @@ bool csv_guard_give_up_if_ownerless(struct csv_guard *g);
 bool csv_guard_owner_is_out(struct csv_guard *g);
 /* Pauses the path because another LUN answers, and returns that outcome. */
 enum csv_guard_outcome csv_guard_note_other_lun(struct csv_guard *g);
+/*
+ * F9: IDENTITY if `port` leads to another LUN than the one named `id`.  `confirm` has flags of enum csv_confirm.  After OK,
+ * *needs_key says whether the caller must also find its key there.
+ */
+enum csv_err csv_guard_confirm_id(struct csv_scsi_port *port, const char *id, unsigned confirm, bool *needs_key);
 /* Steps 3 to 5.  The caller has done steps 1 and 2. */
 enum csv_guard_outcome csv_guard_verify(struct csv_guard *g);
 /* Returns what csv_guard_decide() says, and carries out FAILED and FENCED.  After ONLINE the caller does step 6. */

@@ -89,7 +89,8 @@ void csv_iscsi_note_events(struct iscsi_dev *d, const struct csv_scsi_rule *rule
 {
 	if (rule->events & CSV_LUN_CACHE_LOST)
 		csv_bdev_generation_bump(&d->dev);
-	d->confirm |= (rule->events & CSV_LUN_CHANGED) != 0;
+	if (rule->events & CSV_LUN_CHANGED)
+		d->confirm |= CSV_CONFIRM_FULLY;
 	if (rule->events & CSV_LUN_CLEARED)
 		d->cleared.ms = csv_mono_ms();
 	if ((rule->events & CSV_LUN_CHECK_KEY) && !d->check && csv_guard_has_owner(&d->guard)) {

@@ -408,23 +408,23 @@ void csv_iscsi_take_over(struct iscsi_dev *d)
 				  : "ending the session of the crashed csvfs");
 }
 
-/* A LUN that is mapped anew can have the old one's name, as on tgt, but then it lacks the key. */
 void csv_iscsi_confirm(struct iscsi_dev *d)
 {
 	uint64_t key = csv_guard_has_owner(&d->guard) ? csv_guard_owner_key(&d->guard) : 0;
-	bool gate = d->gate;
+	unsigned keys = 1, confirm = d->confirm;
+	bool gate = d->gate, needs_key;
 	uint32_t generation;
-	unsigned keys = 1;
 	enum csv_err err;
 
-	d->gate = d->confirm = false;
-	err = check_identity(&d->dev);
-	if (err == CSV_OK && key)
+	d->gate = false;
+	d->confirm = 0;
+	err = csv_guard_confirm_id(&d->port, d->dev.lun_id, confirm, &needs_key);
+	if (err == CSV_OK && key && needs_key)
 		err = csv_pr_count_key(&d->port, key, &keys, &generation);
 	if (!d->up)
 		return;
 	d->gate = gate;
-	d->answered_ms = csv_mono_ms();
+	d->answered_ns = csv_mono_ns();
 	if (err == CSV_UNREACH)
 		csv_iscsi_note_not_ready(d, &(uint64_t){ 0 }, "not ready");
 	if ((err == CSV_OK && keys) || err == CSV_UNREACH || d->check)

@@ -207,8 +207,8 @@ struct iscsi_dev {
 	bool gate;                  /* requests may be issued */
 	bool lost;                  /* noted in a call-back: the session is to be dropped */
 	bool check;                 /* noted: F2 check before anything else is issued */
-	bool confirm;               /* noted: csv_iscsi_confirm() before anything else is issued */
-	uint64_t answered_ms;       /* when the LUN last answered a request, or was confirmed */
+	unsigned confirm;           /* enum csv_confirm, noted: csv_iscsi_confirm() before anything else is issued */
+	uint64_t answered_ns;       /* when the LUN last answered a request, or was confirmed */
 	uint64_t leave_ms;          /* noted: this portal cannot serve the LUN; the time since when none could. 0: it can */
 	char reason[160];           /* of `lost`, `check` or `leave_ms` */
 	int portal;                 /* index of this session's */

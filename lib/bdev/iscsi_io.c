@@ -237,10 +237,10 @@ bool csv_iscsi_may_issue(const struct iscsi_dev *d)
 
 void csv_iscsi_issue(struct iscsi_dev *d)
 {
-	uint64_t now = csv_mono_ms();
+	uint64_t now_ns = csv_mono_ns(), now = now_ns / CSV_NS_PER_MS;
 
 	if (csv_iscsi_may_issue(d) && !d->single && !d->ninflight && !csv_iscsi_idle(d))
-		d->confirm = now - d->answered_ms >= CSV_GUARD_IDLE_MS;
+		d->confirm = csv_guard_confirm_after(now_ns - d->answered_ns, csv_guard_has_owner(&d->guard));
 	while (csv_iscsi_may_issue(d)) {
 		struct iscsi_cmd *cmd = due_retry(d, now);
 
@@ -399,7 +399,7 @@ static void io_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 	csv_iscsi_read_answer(cmd->task, status, &answer);
 	if (cmd->d->inflight.next == &cmd->link)
 		cmd->d->advanced_ms = cmd->d->turn_ms;
-	cmd->d->answered_ms = csv_mono_ms();
+	cmd->d->answered_ns = csv_mono_ns();
 	cmd->lost_ms = cmd->losses = 0;
 	cmd->ignored = false;
 	take_back(cmd);

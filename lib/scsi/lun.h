@@ -30,6 +30,8 @@ struct csv_scsi_port;
 enum csv_err csv_lun_ask_id(struct csv_scsi_port *port, char id[CSV_LUN_ID_SIZE]);
 /* The same, but IDENTITY if the answer is not `id`.  Any answer will do for an empty `id`. */
 enum csv_err csv_lun_check_id(struct csv_scsi_port *port, const char *id);
+/* The same with one command, which leaves out the serial number if `id` has a world-wide name. */
+enum csv_err csv_lun_check_name(struct csv_scsi_port *port, const char *id);
 
 /*
  * What the LUN says that it is, asked now: its world-wide name, and its serial number if it has one, since the names that

@@ -77,6 +77,20 @@ enum csv_err csv_lun_check_id(struct csv_scsi_port *port, const char *id)
 	return strcmp(found, id) ? CSV_IDENTITY : CSV_OK;
 }
 
+enum csv_err csv_lun_check_name(struct csv_scsi_port *port, const char *id)
+{
+	char name[CSV_LUN_ID_SIZE] = "";
+	uint8_t page[PAGE_MAX] = { 0 };
+	size_t len;
+
+	if (!*id || *id == ' ')
+		return csv_lun_check_id(port, id);
+	TRY(read_page(port, NAME_PAGE, page, &len));
+	csv_lu_parse(page, len, name);
+	len = strlen(name);
+	return !strncmp(name, id, len) && (!id[len] || id[len] == ' ') ? CSV_OK : CSV_IDENTITY;
+}
+
 enum csv_err csv_lun_identify(struct csv_bdev *dev, char id[CSV_LUN_ID_SIZE], struct csv_why *why)
 {
 	struct csv_scsi_port port = csv_scsi_port_of(dev);

@@ -2,7 +2,6 @@
 """The array gives the volume's address to another LUN, or the host gets another name."""
 import contextlib
 import subprocess
-import time
 
 import pytest
 
@@ -17,11 +16,10 @@ WAIT_S = 60
 
 
 def present(cluster, file, serial):
-    """The sessions stay up. tgt refuses to delete a LUN that has a command under way."""
+    """The sessions stay up, and hear of no change. tgt refuses to delete a LUN that has a command under way."""
     target, lun = cluster.target, ["--mode", "logicalunit", "--tid", "1", "--lun", "1"]
     cluster.wait_until("the LUN to be unmapped",
                        lambda: target.tgtadm(["--op", "delete", *lun], check=False).returncode == 0, WAIT_S)
-    time.sleep(0.3)  # tgt reports no change, so a node that sends nothing meanwhile must count as idle
     target.tgtadm(["--op", "new", *lun, "-b", file])
     target.tgtadm(["--op", "update", *lun, "--params", f"thin_provisioning=1,scsi_sn={serial}"])
 
@@ -63,6 +61,7 @@ def test_writes_wait_for_the_right_lun(cluster, place, snapshot, kind):
         agent.fsync("disk")
         other = snapshot() if kind == "snapshot" else cluster.target.backing_file(2)
         changed = other.stat().st_mtime_ns
+        agent.pwrite("disk", "old." * 1024, 0)  # The node is idle only while the LUN is swapped.
         with other_lun(cluster, other, "copy" if kind == "snapshot" else cluster.target.serial(1)):
             agent.begin("pwrite", "disk", "new." * 1024, 0)
             wait_for_refusal(cluster, one)

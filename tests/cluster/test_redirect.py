@@ -14,7 +14,7 @@ import redirect
 from agents import Agent, errno_of
 from commands import adm, findings, refused, slot, volume
 from daemons import crash, kill_program, pid_of, stop_pids
-from harness import csvfs, procs
+from harness import csvfs, faults, procs
 from harness.instance import BIN, MOUNT_POINT
 from records import RECORDS, SIZE
 from redirect import WAIT_S, queued, wait_redirected
@@ -85,14 +85,13 @@ def wait_delivered(cluster, waiting):
 
 
 @contextlib.contextmanager
-def frozen(relay, just_before=lambda: None):
+def frozen(relay):
     """Stops only the relay's threads. Their node stays a member, and its own key stays valid."""
     ptrace = ctypes.CDLL(None).ptrace
     ptrace.argtypes = [ctypes.c_long] * 4
     tasks = Path(f"/proc/{pid_of(relay, 'csvfs')}/task").iterdir()
     threads = [int(task.name) for task in tasks if procs.name_of(task.name) == "csvfs-relay"]
     assert len(threads) == 3  # one accepts, and two copy
-    just_before()
     try:
         for thread in threads:
             assert ptrace(PTRACE_SEIZE, thread, 0, 0) == 0 and ptrace(PTRACE_INTERRUPT, thread, 0, 0) == 0
@@ -116,19 +115,25 @@ def writes_in_a_frozen_relay(cluster, owner):
     """Pulls n1's cable, and yields a frozen relay that holds one write to each block.
 
     n1 leaves a relay after 4 s of silence. A busy machine can take longer than that to start the writes, which then
-    take the next route. So do the first writes after 250 ms without a request. The set-up is repeated in these cases.
+    take the next route. The set-up is then repeated. n1 confirms its LUN before it writes, so the relay must run until
+    the writes are on their way.
     """
+    def wait_for_writes(relay, waiting, size):
+        cluster.wait_until("the writes to be held, or n1 to leave the relay",
+                           lambda: waiting() >= size or volume(one)["redirected_through"] != relay.name, WAIT_S)
+
     one = cluster.node("n1")
     cluster.lun_cut("n1")
     for _ in range(SET_UP_TRIES):
         wait_redirected(cluster, one)
         owner.fsync("disk")
         relay = wait_redirected(cluster, one)
-        with frozen(relay, lambda: (owner.pwrite("disk", "." * SIZE, 0), owner.fsync("disk"))):
-            owner.write_behind("disk", late.texts("late"))
-            cluster.wait_until("the writes to be held, or n1 to leave the relay",
-                               lambda relay=relay: held_by(relay) >= late.WRITERS * SIZE
-                               or volume(one)["redirected_through"] != relay.name, WAIT_S)
+        faults.drop_large_frames(cluster, "n1", network="mig")
+        owner.write_behind("disk", late.texts("late"))
+        wait_for_writes(relay, lambda relay=relay: queued(one, "dst", relay.address("mig"))[1], SIZE)
+        with frozen(relay):
+            faults.end(cluster)
+            wait_for_writes(relay, lambda relay=relay: held_by(relay), late.WRITERS * SIZE)
             if held_by(relay) >= late.WRITERS * SIZE:
                 yield relay
                 return

@@ -5,13 +5,13 @@ tgt answers a LUN reset only when it has sent those answers, or has closed the c
 """
 import contextlib
 import subprocess
-import time
 
 import pytest
 
 import redirect
 from agents import Agent
 from commands import volume
+from harness import faults
 from redirect import WAIT_S, queued
 
 READERS = 16
@@ -57,23 +57,17 @@ def requests_held(cluster, guest, sender):
     def unread():
         return queued(cluster.target, "dst", sender.address("stor"))[0]
 
-    def write_is_held():
-        """A node that was idle confirms its LUN first, and that would keep the write from being sent."""
-        guest.pwrite("disk", "old".ljust(BLOCK), 0)
-        guest.fsync("disk")
-        cluster.target.freeze()
-        guest.write_behind("disk", ["new".ljust(BLOCK)])
-        give_up = time.monotonic() + 1
-        cluster.wait_until("the write to reach the target", lambda: unread() >= BLOCK or time.monotonic() > give_up,
-                           WAIT_S)
-        if unread() >= BLOCK:
-            return True
-        cluster.target.thaw()
-        assert guest.outcomes() == [0]
-        return False
+    def unsent():
+        return queued(sender, "exclude", "syn-sent", "src", sender.address("stor"))[1]
 
+    # A node confirms its LUN before it writes, so the target must run until the write is on its way.
+    faults.drop_large_frames(cluster, sender.name)
     try:
-        cluster.wait_until("the target to hold the write", write_is_held, WAIT_S)
+        guest.write_behind("disk", ["new".ljust(BLOCK)])
+        cluster.wait_until("the write to be sent", lambda: unsent() >= BLOCK, WAIT_S)
+        cluster.target.freeze()
+        faults.end(cluster)
+        cluster.wait_until("the write to reach the target", lambda: unread() >= BLOCK, WAIT_S)
         before = unread()
         guest.reader.stdin.close()
         cluster.wait_until("the reads too", lambda: unread() >= before + HEADER * READERS // 2, WAIT_S)

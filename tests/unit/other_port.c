@@ -25,6 +25,8 @@
 #define HEADER 48u
 #define OPCODE 0x3f
 #define SCSI_COMMAND 0x01
+#define WRITE_16 0x8a
+#define CDB 32
 #define LOGIN 0x03
 #define SCSI_RESPONSE 0x21
 #define ISID_END 13
@@ -36,7 +38,7 @@ struct pdu {
 
 static pthread_t to_target, from_target;
 static int listener, near, far;
-static atomic_bool hangs, ended;
+static atomic_bool will_hang, hangs, ended;
 static atomic_int waiting, answered;
 static uint8_t kept[1 << 20];
 static size_t nkept;
@@ -93,6 +95,8 @@ static void *to_target_main(void *arg)
 	while (read_pdu(near, &p)) {
 		if ((p.bytes[0] & OPCODE) == LOGIN)
 			p.bytes[ISID_END] ^= 0x55;
+		if (will_hang && (p.bytes[0] & OPCODE) == SCSI_COMMAND && p.bytes[CDB] == WRITE_16)
+			hangs = true;
 		if (hangs)
 			keep(&p);
 		else
@@ -127,7 +131,7 @@ void other_port_open(void)
 	int yes = 1;
 
 	at.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-	hangs = ended = false;
+	will_hang = hangs = ended = false;
 	waiting = answered = 0;
 	nkept = 0;
 	listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -139,7 +143,7 @@ void other_port_open(void)
 
 void other_port_hang(void)
 {
-	hangs = true;
+	will_hang = true;
 	close(listener);
 }
 

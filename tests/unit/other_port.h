@@ -9,7 +9,7 @@
 #define BOTH_PORTS_LUN "iscsi://127.0.0.1:3261,127.0.0.1:3260/" TGT_IQN "/1"
 
 void other_port_open(void);
-/* From now on it reads, but executes nothing, and takes no new session. */
+/* It takes no new session.  From the next write on it reads, but executes nothing. */
 void other_port_hang(void);
 /* SCSI commands that it has read since. */
 int other_port_waiting(void);

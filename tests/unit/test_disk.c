@@ -164,7 +164,8 @@ static void test_waits_for_commands(void **state)
 	node_open(&b, 1, 1, WAIT_MS);
 	fake_park(&lun, 0);
 	csv_bdev_submit(a.dev, &io);
-	assert_int_equal(fake_waiting(&lun, 0), 1);
+	while (!fake_waiting(&lun, 0))
+		usleep(1000);
 	/* The first stays in the kernel, the second comes through to a conflict. */
 	pthread_mutex_lock(&lun.lock);
 	lun.host[0].parked = false;

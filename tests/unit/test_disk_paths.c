@@ -167,7 +167,7 @@ static void test_paths_are_registered_and_removed(void **state)
 	node_close(&a);
 }
 
-static void test_first_write_after_idleness_waits_for_the_right_lun(void **state)
+static void write_after_swap(unsigned idle_ms)
 {
 	struct write w;
 	unsigned writes;
@@ -175,7 +175,7 @@ static void test_first_write_after_idleness_waits_for_the_right_lun(void **state
 	open_with(1, true);
 	writes = LOCKED(lun.writes);
 	LOCKED(lun.serial = 'B');
-	usleep((CSV_GUARD_IDLE_MS + 50) * 1000);
+	usleep(idle_ms * 1000);
 	begin_write(&w);
 	assert_true(reached(&a.paused, 1));
 	assert_int_equal(LOCKED(lun.writes), writes);
@@ -185,6 +185,13 @@ static void test_first_write_after_idleness_waits_for_the_right_lun(void **state
 	assert_int_equal(w.done, 1);
 	assert_int_equal(LOCKED(lun.writes), writes + 1);
 	node_close(&a);
+}
+
+static void test_first_write_after_idleness_waits_for_the_right_lun(void **state)
+{
+	write_after_swap(CSV_GUARD_IDLE_MS + 50);
+	setup(state);
+	write_after_swap(CSV_GUARD_GAP_MS);
 }
 
 /* The kernel takes the unit attention and repeats the request, which only its count of errors shows. */

@@ -138,10 +138,10 @@ def separate(cluster: "Cluster", one: Which, other: Which) -> None:
     _drop(cluster, *(f'iifname "{source}" oifname "{to}"' for source, to in (ports, ports[::-1])))
 
 
-def drop_large_frames(cluster: "Cluster", which: Which, received: bool = False) -> None:
-    """A node's storage port drops the large frames that it sends, so writes hang. With `received`, reads hang."""
+def drop_large_frames(cluster: "Cluster", which: Which, received: bool = False, network: str = "stor") -> None:
+    """A node's port drops the large frames that it sends, so writes hang. With `received`, reads hang."""
     side = "oifname" if received else "iifname"
-    _drop(cluster, f'{side} "{_port(cluster, which, "stor")}" meta length > {SMALL_FRAME}')
+    _drop(cluster, f'{side} "{_port(cluster, which, network)}" meta length > {SMALL_FRAME}')
 
 
 # -- the LUN --------------------------------------------------------------
