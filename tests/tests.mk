@@ -95,8 +95,9 @@ plain_tests  = $(filter-out $(subst /bugs/,/,$(BUGS_TESTS)),$(filter build/tests
 FULL_FUZZ   := build/tests/fuzz/test_fuzz_disk
 WITNESSES   := $(TARGET_LIBS) build/bin/lun-witness
 LONG_LOCAL  := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair repair_overwritten package checkpoints reload keeper vhd_commands vhd_faults vhd_judges))
+cluster_tests = $(foreach name,$(1),$(or $(wildcard tests/cluster/*/test_$(name).py),$(error no test_$(name).py)))
 # SLOW=0 leaves these out of check-rest. With them, a busy machine would exceed the limit of .ci/run.
-SLOW_CLUSTER := $(patsubst %,tests/cluster/test_%.py,vm_walk handoff_stops ha_moves libvirt_faults view_migration \
+SLOW_CLUSTER := $(call cluster_tests,vm_walk handoff_stops ha_moves libvirt_faults view_migration \
 	libvirt_saved libvirt_chains libvirt_hotplug libvirt_snapshots recipes vm_copies blocked_target)
 left_out      = $(if $(filter 0,$(SLOW)),$(addprefix --ignore=,$(1)))
 # UNIT=0 is for those who also run check-rest, which repeats the unit tests under ASan. check then runs only those that
@@ -193,7 +194,7 @@ reseed: setup-check-rest
 		SEED=$$seed WALK_SEED=$$seed tests/run reseed-fuzz=cmocka:build/tests/fuzz reseed-crash=cmocka:build/tests/crash \
 			reseed-unit=cmocka:build/tests/unit reseed-bugs=cmocka:build/bugs/tests/crash/test_crash_bugs \
 			reseed-local="pytest:$(addprefix tests/local/,test_data.py test_mount.py test_model.py)" \
-			reseed-cluster="pytest:$(addprefix tests/cluster/,test_model.py test_handoff_stops.py::test_by_seed test_vm_walk.py)" \
+			reseed-cluster="pytest:$(call cluster_tests,model vm_walk handoff_stops)::test_by_seed" \
 			|| { echo "Round $$round failed. To repeat it, run: make reseed SEED=$$seed"; exit 1; }; \
 	done
 
@@ -284,7 +285,7 @@ model: setup-cluster
 STEPS ?= 1000
 vm-walk: setup-check
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest
-	@WALK_STEPS=$$(($(STEPS) / 2)) WALK_SEED=$(or $(SEED),$$$$) $(PYTEST) -s --basetemp=build/vm-walk tests/cluster/test_vm_walk.py
+	@WALK_STEPS=$$(($(STEPS) / 2)) WALK_SEED=$(or $(SEED),$$$$) $(PYTEST) -s --basetemp=build/vm-walk tests/cluster/vm/test_vm_walk.py
 
 # Who dies, and in the middle of what: every pair of the two, on five nodes of this host. Then a handoff, struck at each of its steps.
 matrix: setup-pytest

@@ -17,9 +17,10 @@ import pytest
 import safety
 from fixtures import load, place, trio  # noqa: F401
 from harness import Cluster, Instance, csvfs, leftovers, logs, signals
-from harness.instance import ROOT
+from harness.instance import ROOT, TEST_FOLDERS
 
 sys.path.append(str(ROOT / "tests" / "demo"))  # vm: virtual machines on a node
+sys.path += TEST_FOLDERS
 
 from vm import bootsector  # noqa: E402
 
@@ -27,11 +28,15 @@ SAFETY_TESTS = safety.named_tests()
 SAFETY_CASES = 4  # `make check` runs at most this many cases of a parametrized test.
 
 
+def name_of(item):
+    return f"cluster/{item.path.parent.name}/{item.path.name}", item.originalname
+
+
 def mark_safety_tests(items):
     """Marks the tests that name a safety rule. Of a test with many cases, it marks an evenly spaced few."""
     cases = {name: [] for name in SAFETY_TESTS}
     for item in items:
-        cases.get((f"cluster/{item.path.name}", item.originalname), []).append(item)
+        cases.get(name_of(item), []).append(item)
     for found in filter(None, cases.values()):
         for place in {(2 * n + 1) * len(found) // (2 * SAFETY_CASES) for n in range(SAFETY_CASES)}:
             found[place].add_marker("safety")
@@ -45,7 +50,7 @@ def pytest_collection_modifyitems(items):
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
     """The tests of the safety rules get guests that write without a pause."""
-    bootsector.rests = (f"cluster/{item.path.name}", item.originalname) not in SAFETY_TESTS
+    bootsector.rests = name_of(item) not in SAFETY_TESTS
 
 
 def pytest_configure(config):

@@ -33,7 +33,7 @@ def rules():
 
 def marked():
     """Yields (rule, file, function), with the file relative to tests/. The function is "" for a whole file."""
-    for path in sorted([*TESTS.glob("*/test_*.c"), *TESTS.glob("*/test_*.py")]):
+    for path in sorted([*TESTS.glob("*/test_*.c"), *TESTS.glob("*/test_*.py"), *TESTS.glob("cluster/*/test_*.py")]):
         text = path.read_text()
         found = MARKER.findall(text)
         comments = re.findall(r"Safety rules?( of [\w ]+)?:", text)
@@ -65,7 +65,7 @@ def problems():
     sources = [*TESTS.glob("sim/test_*.c"), TESTS / "crash" / "test_crash_bugs.c", TESTS / "unit" / "test_recover.c",
                TESTS / "unit" / "test_iscsi_routes.c", *TESTS.glob("crash/test_crash_*kills.c"),
                TESTS / "unit" / "test_keep_crash.c", *TESTS.glob("local/test_*_rules.py"),
-               TESTS / "cluster" / "test_reload.py"]
+               TESTS / "cluster" / "nodes" / "test_reload.py"]
     code = re.sub(r"/\*.*?\*/", "", " ".join(path.read_text() for path in sources), flags=re.S)
     words = set(re.findall(r"\w+", code.replace("CSV_BUG_", "")))
     yield from (f"No test of `make check` switches on the deliberate bug {bug}." for bug in sorted(bugs - words))

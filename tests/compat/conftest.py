@@ -11,8 +11,11 @@ sys.path += [str(TESTS / "cluster"), str(TESTS / "demo")]
 pytest.register_assert_rewrite("versions", "guest", "content", "transcript", "sharing")
 
 from harness import Instance, leftovers, logs, signals  # noqa: E402
+from harness.instance import TEST_FOLDERS  # noqa: E402
 from versions import NEW, RELEASES, MixedCluster  # noqa: E402
 from vm import bootsector  # noqa: E402
+
+sys.path += TEST_FOLDERS
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -11,10 +11,11 @@ import pytest
 from bed import Lab
 from fixtures import load, place, trio  # noqa: F401
 from harness import Instance, leftovers, logs, signals, wait
-from harness.instance import ROOT
+from harness.instance import ROOT, TEST_FOLDERS
 from safety import named_tests
 
 sys.path.append(str(ROOT / "tests" / "demo"))  # vm: what the imported tests import
+sys.path += TEST_FOLDERS
 
 # Tests of the cluster that test_cluster.py has imported.
 pytest.register_assert_rewrite("test_backup", "test_coherence", "test_deaths", "test_exclusion", "test_handoff",

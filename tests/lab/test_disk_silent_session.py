@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The redirects of tests/cluster/test_silent_session.py, for a volume on a disk of open-iscsi."""
+"""The redirects of tests/cluster/storage/test_silent_session.py, for a volume on a disk of open-iscsi."""
 import pytest
 
 import redirect

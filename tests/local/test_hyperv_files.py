@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""What csvadm vm import reads from Hyper-V's files, whatever their state. tests/cluster/test_import.py runs the VMs."""
+"""What csvadm vm import reads from Hyper-V's files, whatever their state. The cluster tests run the VMs."""
 import json
 import os
 import random

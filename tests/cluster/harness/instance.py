@@ -12,6 +12,8 @@ from pathlib import Path
 from .errors import HarnessError
 
 ROOT = Path(__file__).resolve().parents[3]
+# For sys.path: tests import from each other.
+TEST_FOLDERS = sorted({str(path.parent) for path in ROOT.glob("tests/cluster/*/test_*.py")})
 BIN = ROOT / "build" / "bin"
 
 # Environment variable that every process of an instance inherits. Its value

@@ -29,7 +29,7 @@ def node(cluster):
 @pytest.fixture
 def proxy(cluster, node):
     """Sends a command to fault_proxy.py on the node, and returns its answer."""
-    argv = ["/usr/bin/python3", Path(__file__).with_name("fault_proxy.py"), cluster.target.portal[0], FIRST, SECOND]
+    argv = ["/usr/bin/python3", Path(__file__).parents[1] / "fault_proxy.py", cluster.target.portal[0], FIRST, SECOND]
     with node.popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as child:
         def command(line):
             print(line, file=child.stdin, flush=True)

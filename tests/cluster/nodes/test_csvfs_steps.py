@@ -11,7 +11,7 @@ import pytest
 from harness import Cluster, HarnessError, csvfs, leftovers
 from harness.instance import MOUNT_POINT
 
-STUBS = Path(__file__).with_name("stubs")
+STUBS = Path(__file__).parents[1] / "stubs"
 
 
 @pytest.fixture

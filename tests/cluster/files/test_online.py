@@ -14,7 +14,7 @@ from harness.wait import wait_until
 sys.path.append(str(ROOT / "tests" / "local"))
 import wounds  # noqa: E402
 
-CHURN = Path(__file__).with_name("churn.py")
+CHURN = Path(__file__).parents[1] / "churn.py"
 PAUSE = 0.2  # s, after each round of a dozen changes
 
 

@@ -51,7 +51,7 @@ def first_bytes_of_migration(source, to, directory):
     """Migrates, and returns the start of the first TCP payload that the destination has received."""
     result = directory / "payload"
     result.unlink(missing_ok=True)
-    sniffer = to.popen([sys.executable, Path(__file__).with_name("first_payload.py"), "mig0", result])
+    sniffer = to.popen([sys.executable, Path(__file__).parents[1] / "first_payload.py", "mig0", result])
     try:
         wait_until("the capture to begin", result.exists, 30)
         assert csvadm(source, *words_for(to))["outcome"] == "moved" and runs_on(to)

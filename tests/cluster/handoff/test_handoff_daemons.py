@@ -17,7 +17,7 @@ from harness.csvfs import wait_lockd
 from harness.instance import BIN
 from harness.wait import wait_until
 
-GHOST = Path(__file__).with_name("ghostfs.py")
+GHOST = Path(__file__).parents[1] / "ghostfs.py"
 KEPT, USAGE, BUSY, NOENT = 10, 2, 3, 4
 
 

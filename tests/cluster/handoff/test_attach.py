@@ -15,7 +15,7 @@ from vm import paths
 from vm.seriallog import SerialLog
 
 FAILED, KEPT = 1, 10
-MONITOR = Path(__file__).with_name("monitor.py")
+MONITOR = Path(__file__).parents[1] / "monitor.py"
 SOCKET = "/run/web2.second"
 pytestmark = pytest.mark.qemu
 

@@ -22,7 +22,7 @@ from vmcommands import create_busy, run
 from vmcommands import nodes  # noqa: F401
 
 FAILED, UNREACHABLE, KEPT = 1, 6, 10
-MONITOR = Path(__file__).with_name("monitor.py")
+MONITOR = Path(__file__).parents[1] / "monitor.py"
 VM_LAUNCH = ROOT / "migrate" / "hook" / "vm-launch"
 SLOW = 300000  # bytes a second: less than the guest changes
 STEPS = ["connect_create", "memory_copy", "final_copy", "storage_handoff", "online", "cleanup_announce"]

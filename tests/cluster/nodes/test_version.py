@@ -14,7 +14,7 @@ WAIT_S = 60
 # Stands in for a node's csvlockd: it multicasts each line of its input, given in hexadecimal.
 ANNOUNCER = f"""
 import sys
-sys.path.insert(0, "{Path(__file__).parent}")
+sys.path.insert(0, "{Path(__file__).parents[1]}")
 from cpgtool import Member
 member = Member("csvfs-facts")
 for line in sys.stdin:

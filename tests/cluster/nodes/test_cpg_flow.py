@@ -12,7 +12,7 @@ import pytest
 from harness import procs
 from harness.wait import wait_until
 
-TOOL = Path(__file__).with_name("cpgtool.py")
+TOOL = Path(__file__).parents[1] / "cpgtool.py"
 SIZE = 1000
 TOTAL = 8 << 20  # many times the MiB that corosync shares with a client
 COUNT = -(-TOTAL // SIZE)
