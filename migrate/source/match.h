@@ -14,8 +14,8 @@
 enum csv_err csv_match_definition(const struct csv_layout *l, const char *vm, const char *definition,
 				  bool allow_extra, struct csv_why *why);
 /*
- * Notes on the definition which drives have no CD, so that the destination's vm-launch leaves them empty.  It removes the
- * note.
+ * Notes on the definition which drives have no CD, so that the destination's vm-launch leaves them empty.  vm-launch
+ * removes the note.
  */
 enum csv_err csv_match_note_ejected(const struct csv_layout *l, const char *definition, struct csv_why *why);
 /* INVAL: the devices of a QEMU have changed between two readings. */

@@ -209,6 +209,9 @@ static enum csv_err port_command(struct csv_scsi_port *port, struct csv_scsi_cmd
 		synchronize_cache(p, cmd);
 	else if (cmd->cdb[0] == 0x12 && cmd->cdb[2] == 0x80 && lun->serial)
 		answer(cmd, (const uint8_t[]){ 0, 0x80, 0, 1, (uint8_t)lun->serial }, 5);
+	else if (cmd->cdb[0] == 0x12 && cmd->cdb[2] == 0x83 && lun->name)
+		answer(cmd, (const uint8_t[]){ 0, 0x83, 0, 12, 1, 3, 0, 8, 0x50, 0, 0, 0, 0, 0, 0, (uint8_t)lun->name },
+		       16);
 	else if (cmd->cdb[0] == 0x1a && cmd->cdb[2] == 0x0a)
 		answer(cmd, (const uint8_t[]){ 9, 0, 0, 0, 0x0a, 4, 0, 0, 0, lun->tas ? 0x40 : 0 }, 10);
 	else if (cmd->cdb[0] == 0x1a && !lun->no_mode_page)

@@ -68,6 +68,7 @@ struct fake_lun {
 	bool writes_lose_path;       /* every write ends with that error, and all else works */
 	bool surveyed;               /* the kernel reports the paths' facts, and several paths are a multipath device */
 	bool iscsi;                  /* in those facts */
+	char name;                   /* the last byte of its world-wide name; 0: it has none */
 	char serial;                 /* the LUN's serial number; 0: it has none */
 	unsigned writes, conflicts, key_reads, syncs;
 };

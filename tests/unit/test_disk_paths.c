@@ -167,20 +167,21 @@ static void test_paths_are_registered_and_removed(void **state)
 	node_close(&a);
 }
 
-static void write_after_swap(unsigned idle_ms)
+/* *part of the identity is 'A', and differs meanwhile. */
+static void write_after_swap(unsigned idle_ms, char *part)
 {
 	struct write w;
 	unsigned writes;
 
 	open_with(1, true);
 	writes = LOCKED(lun.writes);
-	LOCKED(lun.serial = 'B');
+	LOCKED(*part = 'B');
 	usleep(idle_ms * 1000);
 	begin_write(&w);
 	assert_true(reached(&a.paused, 1));
 	assert_int_equal(LOCKED(lun.writes), writes);
 	assert_int_equal(w.done + a.judged, 0);
-	LOCKED(lun.serial = 'A');
+	LOCKED(*part = 'A');
 	assert_true(reached(&w.done, 1));
 	assert_int_equal(w.done, 1);
 	assert_int_equal(LOCKED(lun.writes), writes + 1);
@@ -189,9 +190,13 @@ static void write_after_swap(unsigned idle_ms)
 
 static void test_first_write_after_idleness_waits_for_the_right_lun(void **state)
 {
-	write_after_swap(CSV_GUARD_IDLE_MS + 50);
+	lun.name = 'A';
+	write_after_swap(CSV_GUARD_IDLE_MS + 50, &lun.serial);
 	setup(state);
-	write_after_swap(CSV_GUARD_GAP_MS);
+	lun.name = 'A';
+	write_after_swap(CSV_GUARD_GAP_MS, &lun.name);
+	setup(state);
+	write_after_swap(CSV_GUARD_GAP_MS, &lun.serial);
 }
 
 /* The kernel takes the unit attention and repeats the request, which only its count of errors shows. */
