@@ -222,9 +222,11 @@ def test_absent_node_waits_for_its_old_writes(request, instance_name):
         writer.fsync("f")
 
         def hold_a_write():
-            other.lun_cut("n1")
+            faults.drop_large_frames(other, "n1")  # The check of the LUN that precedes the write must pass.
             writer.begin("pwrite", "f", "b" * 4096, 0)
             other.wait_until("a write to be under way", lambda: unacknowledged_bytes(n1) >= 4096, WAIT_S, every=0.01)
+            other.lun_cut("n1")
+            faults.end(other)
 
         hold_a_write()
         crash(n1)
