@@ -23,7 +23,7 @@ bool immutable_is_checkpoint(struct csv_freq *r)
 {
 	size_t len;
 
-	return !(r->attr.mode & (S_IWUSR | S_IWGRP | S_IWOTH)) &&
+	return r->attr.size && !(r->attr.mode & (S_IWUSR | S_IWGRP | S_IWOTH)) &&
 	       csv_xattr_get(&r->ctx, r->attr.ref, CSV_XATTR_SNAPSHOT, NULL, 0, &len) == CSV_OK;
 }
 

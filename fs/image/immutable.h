@@ -7,7 +7,11 @@
 
 /* PERM if the file, whose inode is held, is immutable. */
 enum csv_err immutable_check(struct csv_freq *r, struct csv_iref file);
-/* Whether r->attr is that of a checkpoint's clone, which not even root may write until it has a write bit. */
+/*
+ * Whether r->attr is that of a checkpoint's clone, which not even root may write until it has a write bit.  An empty file
+ * has no data to protect, and tar sets the mode and the attributes before it opens the file.  A revert refuses a
+ * checkpoint whose size is not the recorded one.
+ */
 bool immutable_is_checkpoint(struct csv_freq *r);
 /* r->ref is held EX with a group.  BUSY: a program has the image open for writing.  NOTSUP: it is no regular file. */
 enum csv_err immutable_set(struct csv_freq *r, bool immutable);

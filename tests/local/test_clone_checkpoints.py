@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from clonefiles import adm, comes_back, fill, free, put
-from test_checkpoints import KINDS, SIZE, Guest, Vm, count_of, is_one_instant
+from test_checkpoints import KINDS, SIZE, Guest, Vm, count_of, is_one_instant, with_chains
 from vhds import BUSY, MISSING, USAGE, _place, _shared_volume, qemu, run, vhd, view  # noqa: F401
 
 DAMAGED = 8
@@ -201,6 +201,57 @@ def test_a_half_copied_checkpoint_replaces_no_disk(place, name, size, of_0_3):
     (place / "whole").rename(place / name)
     vm.do("revert", "one")
     assert vm.get() == 1
+
+
+COPIES = ["tar --xattrs -Sc old | tar --xattrs -x -C vm --strip-components 1",
+          "tar --xattrs --xattrs-include='*' -c old | tar --xattrs --xattrs-include='*' -x -C vm --strip-components 1",
+          "cp -a old/. vm", "rsync -aX old/ vm"]
+
+
+def copies_of(vm):
+    """Makes the VM's folder anew with each program, and checks that all files are whole."""
+    def files(folder):
+        return {path.relative_to(folder): (path.stat().st_mode, path.is_file() and path.read_bytes())
+                for path in folder.rglob("*")}
+
+    old = vm.folder.with_name("old")
+    vm.folder.rename(old)
+    original = files(old)
+    for script in COPIES:
+        subprocess.run(["bash", "-eo", "pipefail", "-c", f"rm -rf vm; mkdir vm; {script}"], cwd=old.parent, check=True)
+        assert files(vm.folder) == original
+        vm.wait_until_stopped()
+        yield
+
+
+def test_checkpoints_come_with_a_copy_of_the_folder(place):
+    """tar makes a read-only file with its attributes, and only then opens it for writing."""
+    (place / "vm").mkdir()
+    vm = AnyVm(place / "vm")
+    vm.do("create", "one")
+    vm.tpm.unlink()
+    vm.do("create", "empty-tpm")
+    vm.set(2)
+    for _ in copies_of(vm):
+        assert vm.states() == {"one": "ready", "empty-tpm": "ready"}
+        with pytest.raises(PermissionError):
+            put(vm.folder / "r.one.raw", 0, b"x")
+        vm.do("revert", "one")
+        assert vm.get() == 1
+
+
+@with_chains
+def test_a_chain_comes_with_a_copy_of_the_folder(mnt):
+    (mnt / "vm").mkdir()
+    vm = Vm(mnt / "vm", "a.vhdx", "b.vhd")
+    for name in ("one", "two"):
+        for disk in vm.disks:
+            put(view(disk), 0, name.encode())
+        vm.do("create", name)
+    for _ in copies_of(vm):
+        assert vm.states() == {"one": "ready", "two": "ready"}
+        vm.do("revert", "one", "--drop-later")
+        assert [view(disk).read_bytes()[:3] for disk in vm.disks] == [b"one", b"one"]
 
 
 def test_deleted_and_replaced_files_come_back(place):
