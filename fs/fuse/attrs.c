@@ -6,13 +6,12 @@
 #include "fs/fuse/ops.h"
 #include "fs/lease/lease.h"
 #include "lib/base/bug.h"
-#include "lib/host/program.h"
 
 /* Whether the times of the image in r->attr may be another node's.  A VM's processes have no use for them. */
 static bool wants_writers_times(struct csv_freq *r)
 {
 	return r->attr.lease && r->m->handoffs && !csv_lease_held(r->m->leases, r->attr.ref, NULL) &&
-	       !csv_program_is_of_vm((pid_t)r->pid);
+	       !(freq_role(r) & CSV_PROGRAMS_OF_VM);
 }
 
 static enum csv_err getattr(struct csv_freq *r)

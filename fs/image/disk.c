@@ -16,7 +16,6 @@
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "fs/lock/opendir.h"
-#include "lib/host/program.h"
 
 #define SECTOR 512u
 #define SMALL_FILE (64u << 10) /* an empty qcow2 image is larger, and need not end on a sector boundary */
@@ -44,15 +43,15 @@ static bool caller_is_named(const struct csv_freq *r)
 	return csv_vm_registered(r->m->vms, r->pid, vm);
 }
 
-bool disk_creates_log(const struct csv_freq *r)
+bool disk_creates_log(struct csv_freq *r)
 {
 	int flags = r->u.open.flags;
 
 	return flags & O_APPEND ||
-	       ((flags & O_ACCMODE) == O_WRONLY && (caller_is_named(r) || csv_program_is_qemu((pid_t)r->pid)));
+	       ((flags & O_ACCMODE) == O_WRONLY && (caller_is_named(r) || freq_role(r) == CSV_PROGRAM_QEMU));
 }
 
-bool disk_is_opened(const struct csv_freq *r)
+bool disk_is_opened(struct csv_freq *r)
 {
 	int flags = r->u.open.flags, access = flags & O_ACCMODE;
 	uint64_t size = r->attr.size;
@@ -67,9 +66,9 @@ bool disk_is_opened(const struct csv_freq *r)
 		return false;
 	/* QEMU uses O_NOFOLLOW for the files of a directory that it shares with its guest (9p), never for disks. */
 	if (caller_is_named(r))
-		return !(flags & O_NOFOLLOW && csv_program_is_qemu((pid_t)r->pid));
+		return !(flags & O_NOFOLLOW && freq_role(r) == CSV_PROGRAM_QEMU);
 	/* Any user can run QEMU, so it marks only what the kernel lets it write. */
-	return access == O_RDWR && !(flags & O_NOFOLLOW) && csv_program_is_qemu((pid_t)r->pid);
+	return access == O_RDWR && !(flags & O_NOFOLLOW) && freq_role(r) == CSV_PROGRAM_QEMU;
 }
 
 struct writer {

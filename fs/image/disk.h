@@ -6,13 +6,13 @@
 #include "fs/request/request.h"
 
 /* Whether this open, of the plain file in r->attr, is that of a VM which opens a disk. */
-bool disk_is_opened(const struct csv_freq *r);
+bool disk_is_opened(struct csv_freq *r);
 /* Marks r->ref; names its own locks, in a worker.  BUSY: the VM `writes`, and so does another process here. */
 enum csv_err disk_mark(struct csv_freq *r, bool writes);
 /* The same for such an open.  An open for reading gets OK even if there is no space for the mark. */
 enum csv_err disk_mark_opened(struct csv_freq *r);
 /* Whether this create makes a log, which does not inherit the flag of its directory. */
-bool disk_creates_log(const struct csv_freq *r);
+bool disk_creates_log(struct csv_freq *r);
 
 /*
  * For a rename (r->name2 is set) or a link of `file` into r->ref2; the inodes and a group are held EX.  hold: *wanted says

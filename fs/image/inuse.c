@@ -17,7 +17,6 @@
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
-#include "lib/host/program.h"
 
 /* Pauses of 50 ms.  On the VM's own node the kernel locks the file meanwhile, and the guest's writes wait. */
 #define PAUSES_OPEN_HERE 5u
@@ -115,7 +114,7 @@ enum csv_err inuse_check_handle(struct csv_freq *r)
 {
 	const struct csv_handle *h = r->handle;
 
-	if (!h->image || csv_vm_is_name(h->vm) || csv_program_is_qemu((pid_t)r->pid))
+	if (!h->image || csv_vm_is_name(h->vm) || freq_role(r) == CSV_PROGRAM_QEMU)
 		return CSV_OK;
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	return inuse_check_data(r);

@@ -21,10 +21,9 @@
  */
 void labels_adjust_open(struct csv_freq *r)
 {
-	pid_t caller = (pid_t)r->pid;
-
 	if ((r->u.open.flags & (O_ACCMODE | O_CREAT | O_TRUNC | O_DIRECT)) == O_RDWR &&
-	    csv_program_is_libvirt(caller) && csv_program_is_libvirt(csv_program_parent(caller)))
+	    freq_role(r) == CSV_PROGRAM_LIBVIRT &&
+	    csv_program_role_by_name(csv_program_parent((pid_t)r->pid)) == CSV_PROGRAM_LIBVIRT)
 		r->u.open.flags = (r->u.open.flags & ~O_ACCMODE) | O_RDONLY;
 }
 
@@ -37,7 +36,7 @@ enum csv_err labels_check_chown(struct csv_freq *r)
 	struct csv_lease l;
 
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
-	if (!r->attr.lease || !r->attr.uid || !r->m->handoffs || !csv_program_is_libvirt((pid_t)r->pid))
+	if (!r->attr.lease || !r->attr.uid || !r->m->handoffs || freq_role(r) != CSV_PROGRAM_LIBVIRT)
 		return CSV_OK;
 	if ((!(r->u.set.what & CSV_SET_UID) || r->u.set.to.uid == r->attr.uid) &&
 	    (!(r->u.set.what & CSV_SET_GID) || r->u.set.to.gid == r->attr.gid))

@@ -7,7 +7,6 @@
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
-#include "lib/host/program.h"
 
 static void note_loop(void *found, struct csv_handle *h)
 {
@@ -20,7 +19,7 @@ static bool grows_loop_image(struct csv_freq *r)
 	bool found = false;
 
 	csv_handle_each_of_inode(r->m->handles, r->attr.ref.ino, note_loop, &found);
-	return found && csv_program_grows_image((pid_t)r->pid);
+	return found && freq_role(r) == CSV_PROGRAM_GROW;
 }
 
 enum csv_err freq_lease(struct csv_freq *r)
@@ -44,7 +43,7 @@ enum csv_err freq_lease(struct csv_freq *r)
 		if (r->m->handoffs && !csv_handoffs_may_take(r->m->handoffs, r->attr.ref.ino))
 			return CSV_LEASED; /* H3: a handoff decides whose it is */
 		/* A QEMU that waits for a migration opens what the same VM still uses at the source. */
-		err = csv_program_is_incoming((pid_t)r->pid) ? CSV_OK : inuse_check_data(r);
+		err = freq_is_incoming(r) ? CSV_OK : inuse_check_data(r);
 		if (err != CSV_OK)
 			return err;
 	}

@@ -26,6 +26,14 @@ static void abandon_opened(struct csv_freq *r)
 	handle_abandon(r->m, r->handle);
 }
 
+/* Proxmox VE runs qemu-storage-daemon in a VM's scope only to export a qcow2 image to swtpm. */
+static bool exports_tpm(struct csv_freq *r)
+{
+	char vm[CSV_VMNAME_MAX + 1];
+
+	return freq_role(r) == CSV_PROGRAM_STORAGE_DAEMON && csv_scope_name((pid_t)r->pid, vm);
+}
+
 /*
  * inode PR is held, and open.I PR or a count of csv_plain_open(); with `uses` also use.I PR.  All but the first become
  * the handle's.
@@ -44,8 +52,8 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 	h->writable = (h->flags & O_ACCMODE) != O_RDONLY;
 	h->view_node = r->view.node;
 	h->image = r->attr.flags & CSV_INODE_IMAGE;
-	h->mapped = h->image && h->writable && !h->view_node && r->attr.size && csv_program_is_swtpm((pid_t)r->pid);
-	h->loops = h->image && h->writable && csv_program_attaches_loops((pid_t)r->pid);
+	h->mapped = h->image && h->writable && !h->view_node && r->attr.size && freq_role(r) == CSV_PROGRAM_SWTPM;
+	h->loops = h->image && h->writable && freq_role(r) == CSV_PROGRAM_LOOP;
 	h->counted = r->u.open.counted;
 	if (h->writable || !h->counted)
 		h->pid = csv_process_of(r->pid);
@@ -53,11 +61,11 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 		csv_vm_of(r->m->vms, r->pid, h->vm);
 		csv_stats_open(&r->m->stats, &h->stats, h->vm, h->pid, ref.ino);
 	}
-	h->stores_tpm = h->mapped || (h->image && h->writable && csv_scope_exports_tpm((pid_t)r->pid));
+	h->stores_tpm = h->mapped || (h->image && h->writable && exports_tpm(r));
 	h->base = r->u.open.base;
 	h->unplaced = r->relation.unplaced;
-	if (h->image && h->writable && !h->unplaced && !csv_program_is_csvadm((pid_t)r->pid))
-		h->writer = csv_program_rebases_image((pid_t)r->pid) ? CSV_WRITER_REBASES : CSV_WRITER_OTHER;
+	if (h->image && h->writable && !h->unplaced && freq_role(r) != CSV_PROGRAM_CSVADM)
+		h->writer = freq_role(r) == CSV_PROGRAM_REBASE ? CSV_WRITER_REBASES : CSV_WRITER_OTHER;
 	h->fresh = r->relation.fresh;
 	h->lease = r->lease;
 	r->lease = NULL;
@@ -97,7 +105,7 @@ static bool awaits_guest(struct csv_freq *r)
 {
 	uint32_t pid;
 
-	if (!csv_program_is_incoming((pid_t)r->pid))
+	if (!freq_is_incoming(r))
 		return false;
 	pid = csv_process_of(r->pid);
 	if (csv_mount_is_writer(r->m, r->attr.ref, pid))
@@ -251,7 +259,7 @@ enum csv_err open_body(struct csv_freq *r)
 		TRY(csv_hold(&r->op, csv_res_vm(vm), CSV_PR));
 	err = writes ? lease_or_arm(r, vm) : read_for_vm(r, vm);
 	/* After EBUSY mount(8) tries another loop device, for ever. */
-	TRY(err == CSV_LEASED && csv_program_attaches_loops((pid_t)r->pid) ? CSV_PERM : err);
+	TRY(err == CSV_LEASED && freq_role(r) == CSV_PROGRAM_LOOP ? CSV_PERM : err);
 	return finish_open(r, writes, uses);
 }
 

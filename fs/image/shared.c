@@ -21,7 +21,6 @@
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
-#include "lib/host/program.h"
 
 /* Pauses of 50 ms. */
 #define PAUSES_RIVAL 20u   /* for a writer that uses the other name, whose RELEASE may be on its way */
@@ -56,11 +55,11 @@ static enum csv_err wait_for_lock(struct csv_freq *r)
 	return l.mode != CSV_LEASE_NONE || r->pauses < PAUSES_NOBODY ? freq_pause(r) : CSV_BUSY;
 }
 
-static bool caller_is_vm(const struct csv_freq *r)
+static bool caller_is_vm(struct csv_freq *r)
 {
 	char vm[CSV_VMNAME_MAX + 1];
 
-	return csv_vm_registered(r->m->vms, r->pid, vm) || csv_program_is_qemu((pid_t)r->pid);
+	return csv_vm_registered(r->m->vms, r->pid, vm) || freq_role(r) == CSV_PROGRAM_QEMU;
 }
 
 /* V6: a container and its view are never both written.  Of two rivals, at least one finds the other's lock. */

@@ -20,7 +20,6 @@
 #include "fs/lease/lease_move.h"
 #include "fs/lease/vm.h"
 #include "fs/lock/brl.h"
-#include "lib/host/program.h"
 
 /* A QEMU that activates a disk also bars writers, just before it opens the disk for writing. */
 #define BACKING_NS 10000000000ull
@@ -105,8 +104,7 @@ enum csv_err stale_check_open(struct csv_freq *r, bool writes)
 	struct csv_env *env = r->m->fs.env;
 	struct process p = { .ino = r->attr.ref.ino, .now_ns = env->mono_ns(env) };
 
-	if (!r->m->handoffs || r->lease || r->leasing || r->attr.flags & CSV_INODE_SHARED ||
-	    !csv_program_is_incoming((pid_t)r->pid))
+	if (!r->m->handoffs || r->lease || r->leasing || r->attr.flags & CSV_INODE_SHARED || !freq_is_incoming(r))
 		return CSV_OK;
 	p.pid = csv_process_of(r->pid);
 	csv_handle_each_of_process(r->m->handles, p.pid, note_handle, &p);

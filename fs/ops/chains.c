@@ -76,8 +76,8 @@ static enum csv_err offer_job(struct csv_freq *r)
 /* QEMU's programs open a new image several times, and would be refused once it is a backing file. */
 static enum csv_err offer_body(struct csv_freq *r)
 {
-	return csv_program_is_of_vm((pid_t)r->pid) ? freq_continue(r, r->relation.next)
-						   : after_change(r, offer_job, r->relation.next);
+	return freq_role(r) & CSV_PROGRAMS_OF_VM ? freq_continue(r, r->relation.next)
+						 : after_change(r, offer_job, r->relation.next);
 }
 
 static enum csv_err place_body(struct csv_freq *r)
@@ -208,7 +208,7 @@ static enum csv_err keep(struct csv_freq *r, struct csv_iref victim)
 	kept_name(victim, r->name, name);
 	TRY(ONCE(r, csv_rename(&r->ctx, &mv, NULL, &r->tid)));
 	(void)relation_put_place(r, victim, mv.to_dir, name);
-	(void)relation_put(r, victim, CSV_RELATION_ONLY_COPY, csv_program_is_mv((pid_t)r->pid) ? NULL : "", 0);
+	(void)relation_put(r, victim, CSV_RELATION_ONLY_COPY, freq_role(r) == CSV_PROGRAM_MV ? NULL : "", 0);
 	csv_info("inode %llu is kept in " CSV_KEPT_FOLDER ", because another disk depends on it",
 		 (unsigned long long)victim.ino);
 	return CSV_OK;
@@ -244,7 +244,7 @@ enum csv_err chains_check_unlink(struct csv_freq *r, struct csv_iref victim, boo
 
 	TRY(csv_getattr(&r->ctx, victim, &r->attr));
 	TRY(relation_may_have_children(r, &s, kept));
-	if (s.is_child && r->front && !r->relation.may_leave && csv_program_is_mv((pid_t)r->pid)) {
+	if (s.is_child && r->front && !r->relation.may_leave && freq_role(r) == CSV_PROGRAM_MV) {
 		r->relation.file = victim;
 		return view_offload(r, leave_job);
 	}
@@ -376,7 +376,7 @@ static enum csv_err renamed_job(struct csv_freq *r)
 		inherit_record(r);
 	if (r->relation.moved.ino)
 		examine(r->m, r->relation.moved, r->ref2, r->name2,
-			r->mem && !csv_program_is_csvadm((pid_t)r->pid) ? RELATION_WRITTEN : RELATION_ARRIVED);
+			r->mem && freq_role(r) != CSV_PROGRAM_CSVADM ? RELATION_WRITTEN : RELATION_ARRIVED);
 	else /* A waiting child or its parent may have moved with a folder. */
 		report(r->ref2, relation_retry(r->m, NULL));
 	if (r->u.rename.flags & RENAME_EXCHANGE && relation_look_up(r->m, r->ref, r->name, &attr) == CSV_OK &&

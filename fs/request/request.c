@@ -400,6 +400,21 @@ void freq_tick(struct csv_mount *m)
 
 /* ---- the caller ---- */
 
+enum csv_program_role freq_role(struct csv_freq *r)
+{
+	if (!r->role)
+		r->role = csv_program_role((pid_t)r->pid);
+	return r->role;
+}
+
+bool freq_is_incoming(struct csv_freq *r)
+{
+	if (!r->knows_incoming)
+		r->incoming = csv_program_is_incoming((pid_t)r->pid);
+	r->knows_incoming = true;
+	return r->incoming;
+}
+
 bool freq_is_interrupted(const struct csv_freq *r)
 {
 	return r->front && r->front->interrupted && r->front->interrupted(r);

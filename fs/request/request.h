@@ -28,6 +28,7 @@
 #include "fs/mount.h"
 #include "lib/base/log.h"
 #include "lib/base/try.h"
+#include "lib/host/program.h"
 
 struct csv_freq;
 typedef enum csv_err (*freq_body)(struct csv_freq *r);
@@ -88,6 +89,8 @@ struct csv_freq {
 	struct csv_lease_ref *lease; /* share that this request has taken and nobody else owns yet */
 	bool leasing;		     /* csv_lease_open() has said WAIT */
 	uint32_t pid;		     /* who asks */
+	enum csv_program_role role;	     /* freq_role(); 0: not looked up yet */
+	bool knows_incoming, incoming; /* freq_is_incoming() */
 	gid_t *caller_groups;	     /* freq_caller() */
 	unsigned ncaller_groups;
 	struct csv_file *file;	     /* held (csv_file_get) until the request is freed */
@@ -288,6 +291,9 @@ enum csv_err freq_other_writer(struct csv_freq *r, struct csv_lease *l);
 /* The kernel refuses changes to a read-only mount, except for those that come as an ioctl. */
 bool freq_is_readonly(struct csv_mount *m);
 
+/* The caller's role, and whether it was started with -incoming.  Each is read from /proc when it is first needed. */
+enum csv_program_role freq_role(struct csv_freq *r);
+bool freq_is_incoming(struct csv_freq *r);
 /* Whether the caller has asked to stop, for example with a signal. */
 bool freq_is_interrupted(const struct csv_freq *r);
 /*

@@ -13,7 +13,6 @@
 #include "fs/view/relation.h"
 #include "fs/view/view_int.h"
 #include "lib/base/log.h"
-#include "lib/host/program.h"
 
 enum csv_err relation_await_scan(struct csv_freq *r)
 {
@@ -87,7 +86,7 @@ static bool caller_merges(struct csv_freq *r, const struct relation_list *childr
 
 	for (size_t i = 0; i < children->count; i++)
 		csv_handle_each_of_inode(r->m->handles, children->refs[i].ino, find_plain_writer, &w);
-	return w.found && csv_program_is_csvadm((pid_t)r->pid);
+	return w.found && freq_role(r) == CSV_PROGRAM_CSVADM;
 }
 
 static void find_user(void *arg, struct csv_handle *h)
@@ -112,9 +111,9 @@ static void excuse_overlays(struct csv_freq *r, struct relation_list *overlays)
 		if (!w.found)
 			overlays->refs[others++] = overlays->refs[i];
 	}
-	if (csv_program_is_qemu((pid_t)r->pid))
+	if (freq_role(r) == CSV_PROGRAM_QEMU)
 		overlays->count = 0;
-	else if (csv_program_maintains_images((pid_t)r->pid)) /* one that has an overlay open commits it */
+	else if (freq_role(r) & CSV_PROGRAMS_MAINTAINING) /* one that has an overlay open commits it */
 		overlays->count = others < overlays->count ? others : 0;
 }
 
@@ -187,7 +186,7 @@ static enum csv_err check_not_qemu(struct csv_freq *r)
 	struct relation rel;
 
 	if (r->view.node || relation_read(r, r->attr.ref, &rel) != CSV_OK || rel.is_overlay ||
-	    !(csv_program_is_qemu((pid_t)r->pid) || csv_program_is_qemu_tool((pid_t)r->pid)))
+	    !(freq_role(r) & CSV_PROGRAMS_OF_QEMU))
 		return CSV_OK;
 	csv_warn(
 	    "inode %llu: process %u may not write it, because QEMU cannot read a differencing disk; append @raw to "
@@ -231,7 +230,7 @@ enum csv_err view_check_writer(struct csv_freq *r)
 	if (!(may || outdates) || caller_maintains(r))
 		return CSV_OK;
 	/* A child that has come while its parent was being written must not keep that VM from migrating. */
-	if (r->attr.lease && csv_program_is_incoming((pid_t)r->pid) && freq_leased_elsewhere(r))
+	if (r->attr.lease && freq_is_incoming(r) && freq_leased_elsewhere(r))
 		return CSV_OK;
 	r->relation.file = r->attr.ref;
 	return view_offload(r, may ? write_job : outdate_job);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "lib/host/program.h"
 
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -64,63 +65,6 @@ static const char *program_name(pid_t thread, char program[PATH_MAX])
 	return name;
 }
 
-static bool is_qemu(const char *name)
-{
-	return !strncmp(name, "qemu-system-", strlen("qemu-system-")) || !strcmp(name, "qemu-kvm") ||
-	       !strcmp(name, "kvm");
-}
-
-static bool is_qemu_tool(const char *name)
-{
-	return !strcmp(name, "qemu-img") || !strcmp(name, "qemu-io") || !strcmp(name, "qemu-nbd") ||
-	       !strcmp(name, "qemu-storage-daemon");
-}
-
-/* By the program, since QEMU renames its threads. */
-bool csv_program_is_qemu(pid_t thread)
-{
-	char program[PATH_MAX];
-
-	return is_qemu(program_name(thread, program));
-}
-
-bool csv_program_is_qemu_tool(pid_t thread)
-{
-	char program[PATH_MAX];
-
-	return is_qemu_tool(program_name(thread, program));
-}
-
-bool csv_program_is_of_vm(pid_t thread)
-{
-	char program[PATH_MAX];
-	const char *name = program_name(thread, program);
-
-	return is_qemu(name) || is_qemu_tool(name) || !strcmp(name, "swtpm");
-}
-
-bool csv_program_is_libvirt(pid_t thread)
-{
-	char program[PATH_MAX];
-	const char *name = program_name(thread, program);
-
-	return !strcmp(name, "libvirtd") || !strcmp(name, "virtqemud");
-}
-
-bool csv_program_is_csvadm(pid_t thread)
-{
-	char program[PATH_MAX];
-
-	return !strcmp(program_name(thread, program), "csvadm");
-}
-
-bool csv_program_is_mv(pid_t thread)
-{
-	char program[PATH_MAX];
-
-	return !strcmp(program_name(thread, program), "mv");
-}
-
 static bool has_argument(pid_t thread, const char *text)
 {
 	csv_argument_each(a, thread)
@@ -129,60 +73,77 @@ static bool has_argument(pid_t thread, const char *text)
 	return false;
 }
 
-static bool runs_qemu_img(pid_t thread, const char *command)
-{
-	char program[PATH_MAX];
-	unsigned position = 0;
+/* The patterns are those of fnmatch(3).  They apply to the program's file, because QEMU renames its threads. */
+static const struct {
+	const char *pattern;
+	enum csv_program_role role;
+} programs[] = {
+	{ "qemu-system-*", CSV_PROGRAM_QEMU },
+	{ "qemu-kvm", CSV_PROGRAM_QEMU },
+	{ "kvm", CSV_PROGRAM_QEMU },
+	{ "qemu-img", CSV_PROGRAM_QEMU_IMG },
+	{ "qemu-io", CSV_PROGRAM_QEMU_TOOL },
+	{ "qemu-nbd", CSV_PROGRAM_QEMU_TOOL },
+	{ "qemu-storage-daemon", CSV_PROGRAM_STORAGE_DAEMON },
+	{ "swtpm", CSV_PROGRAM_SWTPM },
+	{ "libvirtd", CSV_PROGRAM_LIBVIRT },
+	{ "virtqemud", CSV_PROGRAM_LIBVIRT },
+	{ "csvadm", CSV_PROGRAM_CSVADM },
+	{ "mv", CSV_PROGRAM_MV },
+	{ "mount", CSV_PROGRAM_LOOP },
+	{ "losetup", CSV_PROGRAM_LOOP },
+};
 
-	if (strcmp(program_name(thread, program), "qemu-img") != 0)
-		return false;
-	csv_argument_each(a, thread)
-		if (position++)
-			return !strcmp(a.text, command);
-	return false;
-}
+/* The first row that matches counts.  A row without an option matches any arguments. */
+static const struct {
+	const char *command, *option;
+	enum csv_program_role role;
+} qemu_img_commands[] = {
+	{ "amend", NULL, CSV_PROGRAM_MAINTAINER },    { "bitmap", NULL, CSV_PROGRAM_MAINTAINER },
+	{ "check", NULL, CSV_PROGRAM_MAINTAINER },    { "commit", NULL, CSV_PROGRAM_MAINTAINER },
+	{ "snapshot", "-c", CSV_PROGRAM_MAINTAINER }, { "snapshot", "-d", CSV_PROGRAM_MAINTAINER },
+	{ "rebase", NULL, CSV_PROGRAM_REBASE },	      { "resize", "--shrink", CSV_PROGRAM_QEMU_IMG },
+	{ "resize", NULL, CSV_PROGRAM_GROW },
+};
 
-bool csv_program_maintains_images(pid_t thread)
-{
-	static const char *const commands[] = { "amend", "bitmap", "check", "commit", "rebase" };
-
-	for (size_t i = 0; i < sizeof(commands) / sizeof(*commands); i++)
-		if (runs_qemu_img(thread, commands[i]))
-			return true;
-	return csv_program_is_storage_daemon(thread) || csv_program_grows_image(thread) ||
-	       (runs_qemu_img(thread, "snapshot") && (has_argument(thread, "-c") || has_argument(thread, "-d")));
-}
-
-bool csv_program_is_storage_daemon(pid_t thread)
-{
-	char program[PATH_MAX];
-
-	return !strcmp(program_name(thread, program), "qemu-storage-daemon");
-}
-
-bool csv_program_grows_image(pid_t thread)
-{
-	return runs_qemu_img(thread, "resize") && !has_argument(thread, "--shrink");
-}
-
-bool csv_program_rebases_image(pid_t thread)
-{
-	return runs_qemu_img(thread, "rebase");
-}
-
-bool csv_program_attaches_loops(pid_t thread)
+enum csv_program_role csv_program_role_by_name(pid_t thread)
 {
 	char program[PATH_MAX];
 	const char *name = program_name(thread, program);
 
-	return !strcmp(name, "mount") || !strcmp(name, "losetup");
+	for (size_t i = 0; i < sizeof(programs) / sizeof(*programs); i++)
+		if (!fnmatch(programs[i].pattern, name, 0))
+			return programs[i].role;
+	return CSV_PROGRAM_OTHER;
 }
 
-bool csv_program_is_swtpm(pid_t thread)
+static enum csv_program_role role_of_command(pid_t thread, const char *command)
 {
-	char program[PATH_MAX];
+	for (size_t i = 0; i < sizeof(qemu_img_commands) / sizeof(*qemu_img_commands); i++) {
+		const char *option = qemu_img_commands[i].option;
 
-	return !strcmp(program_name(thread, program), "swtpm");
+		if (!strcmp(qemu_img_commands[i].command, command) && (!option || has_argument(thread, option)))
+			return qemu_img_commands[i].role;
+	}
+	return CSV_PROGRAM_QEMU_IMG;
+}
+
+enum csv_program_role csv_program_role(pid_t thread)
+{
+	enum csv_program_role role = csv_program_role_by_name(thread);
+	unsigned position = 0;
+
+	if (role != CSV_PROGRAM_QEMU_IMG)
+		return role;
+	csv_argument_each(a, thread)
+		if (position++)
+			return role_of_command(thread, a.text);
+	return role;
+}
+
+bool csv_program_is_qemu(pid_t thread)
+{
+	return csv_program_role_by_name(thread) == CSV_PROGRAM_QEMU;
 }
 
 pid_t csv_program_parent(pid_t thread)

@@ -15,25 +15,38 @@ void csv_find_program(const char *name, char path[PATH_MAX]);
  * than root and we could change it or its folder.
  */
 bool csv_find_hook(const char *name, char path[PATH_MAX]);
-/* Whether the thread's program is a QEMU that runs guests (qemu-system-*, qemu-kvm, kvm). False if that cannot be found out. */
+
+/*
+ * What a program is to csvfs (docs/internals/DESIGN.md, "The caller's role").  Each role is one bit, so that `&` tests
+ * for a group.
+ */
+enum csv_program_role {
+	CSV_PROGRAM_OTHER = 1 << 0, /* also if it cannot be found out */
+	CSV_PROGRAM_QEMU = 1 << 1,	 /* it runs guests */
+	CSV_PROGRAM_QEMU_TOOL = 1 << 2,
+	CSV_PROGRAM_QEMU_IMG = 1 << 3, /* with a command that has none of the next three roles */
+	CSV_PROGRAM_MAINTAINER = 1 << 4,
+	CSV_PROGRAM_REBASE = 1 << 5,
+	CSV_PROGRAM_GROW = 1 << 6,
+	CSV_PROGRAM_STORAGE_DAEMON = 1 << 7,
+	CSV_PROGRAM_SWTPM = 1 << 8,
+	CSV_PROGRAM_LIBVIRT = 1 << 9, /* a daemon in which libvirt's QEMU driver runs */
+	CSV_PROGRAM_CSVADM = 1 << 10,
+	CSV_PROGRAM_MV = 1 << 11,
+	CSV_PROGRAM_LOOP = 1 << 12, /* it attaches loop devices */
+};
+/* These change a backing file with its overlays in mind. */
+#define CSV_PROGRAMS_MAINTAINING \
+	(CSV_PROGRAM_MAINTAINER | CSV_PROGRAM_REBASE | CSV_PROGRAM_GROW | CSV_PROGRAM_STORAGE_DAEMON)
+/* These read images with QEMU's drivers. */
+#define CSV_PROGRAMS_OF_QEMU (CSV_PROGRAM_QEMU | CSV_PROGRAM_QEMU_TOOL | CSV_PROGRAM_QEMU_IMG | CSV_PROGRAMS_MAINTAINING)
+#define CSV_PROGRAMS_OF_VM (CSV_PROGRAMS_OF_QEMU | CSV_PROGRAM_SWTPM)
+
+enum csv_program_role csv_program_role(pid_t thread);
+/* The same without a look at the arguments, which can wait for the process.  Any qemu-img is CSV_PROGRAM_QEMU_IMG. */
+enum csv_program_role csv_program_role_by_name(pid_t thread);
+/* Whether the role is CSV_PROGRAM_QEMU. */
 bool csv_program_is_qemu(pid_t thread);
-/* The same for qemu-img, qemu-io, qemu-nbd and qemu-storage-daemon. */
-bool csv_program_is_qemu_tool(pid_t thread);
-/* Whether it is one of those, in a role in which it changes a backing file with the overlays in mind. */
-bool csv_program_maintains_images(pid_t thread);
-/* Whether it is one of the daemons in which libvirt's QEMU driver runs (libvirtd, virtqemud). */
-bool csv_program_is_libvirt(pid_t thread);
-bool csv_program_is_csvadm(pid_t thread);
-/* qemu-img resize without --shrink. */
-bool csv_program_grows_image(pid_t thread);
-bool csv_program_rebases_image(pid_t thread);
-/* mount and losetup. */
-bool csv_program_attaches_loops(pid_t thread);
-bool csv_program_is_storage_daemon(pid_t thread);
-bool csv_program_is_mv(pid_t thread);
-bool csv_program_is_swtpm(pid_t thread);
-/* Whether it is QEMU, one of those tools, or swtpm. */
-bool csv_program_is_of_vm(pid_t thread);
 /* The parent of the thread's process, or 0 if that cannot be found out. */
 pid_t csv_program_parent(pid_t thread);
 /*

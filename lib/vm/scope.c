@@ -10,7 +10,7 @@
 /* cgroups(7): each line is "HIERARCHY:CONTROLLERS:PATH". */
 bool csv_scope_name(pid_t thread, char vm[CSV_VMNAME_MAX + 1])
 {
-	if (!csv_program_is_of_vm(thread))
+	if (!(csv_program_role_by_name(thread) & CSV_PROGRAMS_OF_VM))
 		return false;
 	csv_line_each(l, "/proc/%d/cgroup", (int)thread) {
 		const char *path = strchr(l.text, '/');
@@ -23,11 +23,4 @@ bool csv_scope_name(pid_t thread, char vm[CSV_VMNAME_MAX + 1])
 		}
 	}
 	return false;
-}
-
-bool csv_scope_exports_tpm(pid_t thread)
-{
-	char vm[CSV_VMNAME_MAX + 1];
-
-	return csv_program_is_storage_daemon(thread) && csv_scope_name(thread, vm);
 }

@@ -10,7 +10,5 @@
 
 /* Gives the name pve-100 to QEMU, its tools and swtpm there.  Others, such as virtiofsd, open files that are no disks. */
 bool csv_scope_name(pid_t thread, char vm[CSV_VMNAME_MAX + 1]);
-/* Proxmox VE runs qemu-storage-daemon in a VM's scope only to export a qcow2 image to swtpm. */
-bool csv_scope_exports_tpm(pid_t thread);
 
 #endif
