@@ -226,6 +226,8 @@ static enum csv_err open_core(struct csv_mount *m, struct csv_why *why)
 		err = csv_data_new(&m->fs, m->workq, &m->data);
 	}
 	if (err == CSV_OK)
+		err = csv_workq_new_growing(&m->jobs);
+	if (err == CSV_OK)
 		err = csv_views_new(&m->views);
 	if (err == CSV_OK)
 		err = open_leases(m);
@@ -272,6 +274,8 @@ static enum csv_err close_core(struct csv_mount *m)
 	}
 	csv_data_free(m->data);
 	csv_locks_free(m->locks);
+	if (m->jobs)
+		csv_workq_free(m->jobs);
 	csv_views_free(m->views);
 	if (m->workq)
 		csv_workq_free(m->workq);
@@ -283,6 +287,7 @@ static enum csv_err close_core(struct csv_mount *m)
 	m->leases = NULL;
 	m->data = NULL;
 	m->locks = NULL;
+	m->jobs = NULL;
 	m->workq = NULL;
 	m->engine = NULL;
 	return err;

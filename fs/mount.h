@@ -184,6 +184,7 @@ struct csv_mount {
 	struct csv_fs fs; /* valid while fs_open */
 	bool fs_open;
 	struct csv_workq *workq; /* operations and the slow steps of data I/O */
+	struct csv_workq *jobs;	 /* work that blocks (fs/request/job.h) */
 	struct csv_locks *locks;
 	struct csv_data *data;
 	struct csv_handles *handles;

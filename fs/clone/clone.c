@@ -116,7 +116,7 @@ static enum csv_err open_files(struct job *job)
 
 static enum csv_err examine_body(struct csv_freq *r)
 {
-	struct job *job = r->view.arg;
+	struct job *job = r->job.arg;
 	enum csv_space space;
 	struct csv_lease l;
 	enum csv_err err;
@@ -153,7 +153,7 @@ static int ascending(const void *a, const void *b)
 
 static enum csv_err pin_body(struct csv_freq *r)
 {
-	struct job *job = r->view.arg;
+	struct job *job = r->job.arg;
 	unsigned end = MIN(job->ninodes, job->pinned + PINS_AT_ONCE);
 
 	for (unsigned i = job->pinned; i < end; i++)
@@ -178,7 +178,7 @@ static enum csv_err pin(struct job *job)
 			return csv_fail(&job->why, CSV_INVAL, "", "a file is named twice");
 	job->inodes[job->ninodes++] = CSV_COUNTS_BLOCK;
 	while (job->pinned < job->ninodes)
-		TRY(view_run(job->m, job->pairs->from->ref, pin_body, job));
+		TRY(job_run(job->m, job->pairs->from->ref, pin_body, job));
 	return CSV_OK;
 }
 
@@ -296,7 +296,7 @@ static struct pair *next_range(struct job *job, uint64_t *first, uint64_t *count
 
 static enum csv_err copy_body(struct csv_freq *r)
 {
-	struct job *job = r->view.arg;
+	struct job *job = r->job.arg;
 	uint64_t first, count;
 	struct pair *p;
 
@@ -318,7 +318,7 @@ static enum csv_err copy_maps(struct job *job)
 	for (job->current = 0; job->current < job->io->count;) {
 		if (freq_is_interrupted(job->r))
 			return CSV_INTR;
-		TRY(view_run(job->m, job->pairs->from->ref, copy_body, job));
+		TRY(job_run(job->m, job->pairs->from->ref, copy_body, job));
 		CSV_STOP("CLONE", "copying");
 	}
 	return CSV_OK;
@@ -332,7 +332,7 @@ static enum csv_err clone_files(struct job *job)
 
 	each_pair(p, job) {
 		job->io->failed = (uint32_t)(p - job->pairs);
-		TRY(view_run(job->m, p->from->ref, examine_body, job));
+		TRY(job_run(job->m, p->from->ref, examine_body, job));
 	}
 	job->io->failed = job->io->count;
 	pthread_mutex_lock(&one_job);
@@ -375,7 +375,7 @@ static enum csv_err run(struct job *job)
 	if (job->r->repeated)
 		return csv_fail(&job->why, CSV_INTR, "run the command again",
 				"csvfs has crashed meanwhile, and has been restarted");
-	TRY(view_run(job->m, job->r->ref, refresh_body, NULL));
+	TRY(job_run(job->m, job->r->ref, refresh_body, NULL));
 	if (!csv_super_has_clones(&job->m->fs.sb))
 		return csv_fail(&job->why, CSV_NOTSUP, "enable them with csvadm volume upgrade",
 				"the volume has no clones");
@@ -410,7 +410,7 @@ static enum csv_err clone_job(struct csv_freq *r)
 
 static enum csv_err clone_body(struct csv_freq *r)
 {
-	return view_offload(r, clone_job);
+	return job_offload(r, clone_job);
 }
 
 void clone_start(struct csv_freq *r, const struct csv_ioctl_clone *ask)

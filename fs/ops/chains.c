@@ -34,7 +34,7 @@ static void report(struct csv_iref file, enum csv_err err)
 static enum csv_err after_change(struct csv_freq *r, freq_body job, freq_body next)
 {
 	r->relation.next = next;
-	return view_offload(r, job) == FREQ_LATER ? FREQ_LATER : freq_continue(r, next);
+	return job_offload(r, job) == FREQ_LATER ? FREQ_LATER : freq_continue(r, next);
 }
 
 static enum csv_err go_on(struct csv_freq *r, freq_body next)
@@ -128,7 +128,7 @@ static enum csv_err flushed_job(struct csv_freq *r)
 
 static enum csv_err flushed_body(struct csv_freq *r)
 {
-	return view_offload(r, flushed_job);
+	return job_offload(r, flushed_job);
 }
 
 /* The close of a guest's disk must wait for nothing, unless QEMU may have just created it as an overlay. */
@@ -229,7 +229,7 @@ static enum csv_err leave_job(struct csv_freq *r)
 
 	r->relation.may_leave = true;
 	if (relation_get(r->m, r->relation.file, &rel) != CSV_OK || !rel.parent.ino ||
-	    !relation_is_kept(r->m, rel.parent) || view_run(r->m, rel.parent, is_only_copy_body, NULL) != CSV_OK)
+	    !relation_is_kept(r->m, rel.parent) || job_run(r->m, rel.parent, is_only_copy_body, NULL) != CSV_OK)
 		return go_on(r, r->body);
 	csv_warn("inode %llu: mv may not take it off the volume, because its parent has been removed; first move inode "
 		 "%llu out of " CSV_KEPT_FOLDER,
@@ -246,7 +246,7 @@ enum csv_err chains_check_unlink(struct csv_freq *r, struct csv_iref victim, boo
 	TRY(relation_may_have_children(r, &s, kept));
 	if (s.is_child && r->front && !r->relation.may_leave && freq_role(r) == CSV_PROGRAM_MV) {
 		r->relation.file = victim;
-		return view_offload(r, leave_job);
+		return job_offload(r, leave_job);
 	}
 	if (!*kept)
 		return note_record(r, victim, &s);
@@ -258,7 +258,7 @@ enum csv_err chains_check_unlink(struct csv_freq *r, struct csv_iref victim, boo
 		return err;
 	r->relation.file = victim;
 	r->relation.kept = (struct csv_iref){ 0 };
-	return view_offload(r, unlink_job);
+	return job_offload(r, unlink_job);
 }
 
 static enum csv_err reap_victim_body(struct csv_freq *r)
@@ -354,7 +354,7 @@ enum csv_err chains_check_rename(struct csv_freq *r, const struct csv_rename *mv
 		return r->attr.nlink == 1 ? note_record(r, mv->replaced, &s) : CSV_OK;
 	r->relation.file = mv->replaced;
 	r->relation.moved = mv->moved;
-	return view_offload(r, replace_job);
+	return job_offload(r, replace_job);
 }
 
 /* A new copy of a child gets the old one's parent, unless its header names another. */
@@ -440,7 +440,7 @@ static enum csv_err relink_body(struct csv_freq *r)
 	TRY(freq_hold_attr(r, CSV_PR));
 	if (r->ctx.uid && r->ctx.uid != r->attr.uid && !r->handle->writable)
 		return CSV_PERM;
-	return freq_is_readonly(r->m) ? CSV_ROFS : view_offload(r, relink_job);
+	return freq_is_readonly(r->m) ? CSV_ROFS : job_offload(r, relink_job);
 }
 
 static enum csv_err merge_job(struct csv_freq *r)
@@ -458,7 +458,7 @@ static enum csv_err merge_job(struct csv_freq *r)
 
 static enum csv_err merge_body(struct csv_freq *r)
 {
-	return r->handle->writable ? view_offload(r, merge_job) : CSV_PERM;
+	return r->handle->writable ? job_offload(r, merge_job) : CSV_PERM;
 }
 
 void chains_ioctl_start(struct csv_freq *r, struct csv_handle *h, uint32_t op)

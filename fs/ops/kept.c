@@ -10,7 +10,7 @@
 /* Runs an operation on a name, as root. */
 static enum csv_err run_on_name(struct csv_mount *m, freq_body body, struct csv_iref folder, const char *name)
 {
-	struct csv_freq *r = view_request(m, folder, body, NULL);
+	struct csv_freq *r = job_request(m, folder, body, NULL);
 
 	return r && freq_names(r, name, NULL) ? freq_run(r) : CSV_NOMEM;
 }

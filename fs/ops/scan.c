@@ -42,7 +42,7 @@ static bool collect(void *arg, const char *name, struct csv_iref ref, uint8_t ty
 
 static enum csv_err list_body(struct csv_freq *r)
 {
-	struct batch *b = r->view.arg;
+	struct batch *b = r->job.arg;
 
 	TRY(freq_hold_inode(r, CSV_PR));
 	return csv_readdir(&r->ctx, r->ref, b->cookie, collect, b);
@@ -56,7 +56,7 @@ enum csv_err scan_folder(struct csv_mount *m, struct csv_iref folder, bool (*wan
 	do {
 		b.seen = b.count = 0;
 		b.more = false;
-		TRY(view_run(m, folder, list_body, &b));
+		TRY(job_run(m, folder, list_body, &b));
 		for (unsigned i = 0; i < b.count; i++)
 			TRY(each ? each(arg, folder, &b.found[i]) : CSV_NOTEMPTY);
 	} while (b.more);
@@ -144,8 +144,8 @@ static enum csv_err scan_volume(struct scan *s)
 		return CSV_OK;
 	}
 	kept_sweep(s->m);
-	err = view_run(s->m, root, is_marked_body, NULL);
-	return err == CSV_NODATA ? view_run(s->m, root, mark_body, NULL) : err;
+	err = job_run(s->m, root, is_marked_body, NULL);
+	return err == CSV_NODATA ? job_run(s->m, root, mark_body, NULL) : err;
 }
 
 static void scan_work(struct csv_work *work)
@@ -153,12 +153,12 @@ static void scan_work(struct csv_work *work)
 	struct scan *s = csv_list_entry(work, struct scan, work);
 	struct csv_mount *m = s->m;
 
-	view_requests_are_optional = true;
+	job_requests_are_optional = true;
 	if (scan_volume(s) == CSV_INTR)
 		m->scan.wanted = true;
 	else
 		relation_expect_scan(m, false);
-	view_requests_are_optional = false;
+	job_requests_are_optional = false;
 	free(s->folders);
 	free(s);
 	m->scan.running = false;
@@ -175,7 +175,7 @@ void scan_tick(struct csv_mount *m)
 	m->scan.stopped = m->scan.wanted = false;
 	m->scan.running = true;
 	atomic_fetch_add(&m->ops, 1);
-	if (view_start_work(m, &s->work) == CSV_OK)
+	if (csv_workq_start(m->jobs, &s->work) == CSV_OK)
 		return;
 	atomic_fetch_sub(&m->ops, 1);
 	m->scan.running = false;

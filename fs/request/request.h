@@ -107,11 +107,14 @@ struct csv_freq {
 		bool changes;		  /* it counts among the changers of the view that it has entered */
 		bool stopped;		  /* these two: view_stop_writing() */
 		enum csv_err err;
-		struct csv_work work;
-		freq_body job;
+		struct csv_list waiting; /* for the end of a view's pause */
 		void (*done)(struct csv_data_req *req, enum csv_err err);
-		void *arg;
 	} view;			/* fs/view */
+	struct {
+		struct csv_work work;
+		freq_body fn; /* job_offload() */
+		void *arg;    /* job_request() */
+	} job;
 	uint64_t reclaim_ns; /* since when it has waited for a revoked handle's disk to come back */
 	struct {
 		struct csv_iref file, moved; /* what a job is about */

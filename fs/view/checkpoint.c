@@ -70,7 +70,7 @@ static enum csv_err look_up(struct csv_freq *r, struct ckpt_disk *d, const char 
 
 static enum csv_err look_up_body(struct csv_freq *r)
 {
-	struct ckpt_disk *d = r->view.arg;
+	struct ckpt_disk *d = r->job.arg;
 
 	TRY(freq_hold_inode(r, CSV_PR));
 	TRY(look_up(r, d, d->names.from, &d->names.moved));
@@ -95,7 +95,7 @@ static enum csv_err find_files(struct ckpt_disk *d, uint64_t inode)
 	names->to_dir = names->from_dir;
 	if (view_caller_may(job->r, names->from_dir, W_OK | X_OK) != CSV_OK)
 		return csv_fail(&d->why, CSV_ACCESS, "run the command as root", "you may not write its folder");
-	TRY(view_run(job->m, names->from_dir, look_up_body, d));
+	TRY(job_run(job->m, names->from_dir, look_up_body, d));
 	if (job->io->op != CSV_CHECKPOINT_DELETE && names->moved.ino != d->top.ino)
 		return csv_fail(&d->why, CSV_BUSY, "try again", "another program has replaced the file");
 	for (const struct ckpt_disk *earlier = job->disks; earlier < d; earlier++)
@@ -158,7 +158,7 @@ struct leasing {
 
 static enum csv_err take_lease_body(struct csv_freq *r)
 {
-	const struct leasing *l = r->view.arg;
+	const struct leasing *l = r->job.arg;
 	enum csv_err err;
 
 	TRY(freq_hold_attr(r, CSV_PR));
@@ -170,7 +170,7 @@ static enum csv_err take_lease_body(struct csv_freq *r)
 
 enum csv_err ckpt_take_lease(struct ckpt_disk *d, struct ckpt_claim *claim)
 {
-	TRY(view_run(d->job->m, claim->file->ref, take_lease_body, &(struct leasing){ d, claim }));
+	TRY(job_run(d->job->m, claim->file->ref, take_lease_body, &(struct leasing){ d, claim }));
 	csv_lease_bar(claim->share, true);
 	claim->file->writable = true;
 	return CSV_OK;
@@ -182,7 +182,7 @@ static void close_share(struct csv_mount *m, struct csv_lease_ref *share)
 
 	if (!share)
 		return;
-	r = view_request(m, csv_lease_image(share), freq_unlease, NULL);
+	r = job_request(m, csv_lease_image(share), freq_unlease, NULL);
 	CSV_ASSERT(r);
 	r->lease = share;
 	r->always = true;
@@ -360,7 +360,7 @@ static enum csv_err check_exchanged(struct csv_freq *r, struct ckpt_disk *d, con
 
 static enum csv_err check_pair_body(struct csv_freq *r)
 {
-	struct ckpt_disk *d = r->view.arg;
+	struct ckpt_disk *d = r->job.arg;
 
 	r->pid = d->job->r->pid;
 	TRY(freq_hold_attr(r, CSV_PR));
@@ -377,7 +377,7 @@ static enum csv_err exchange_files(struct ckpt_job *job)
 		if (view_caller_may(job->r, folder, W_OK | X_OK) != CSV_OK)
 			return csv_fail(&job->why, CSV_ACCESS, "run the command as root",
 					"you may not write its folder");
-		TRY(ckpt_report(d, view_run(job->m, folder, check_pair_body, d)));
+		TRY(ckpt_report(d, job_run(job->m, folder, check_pair_body, d)));
 		for (const struct ckpt_disk *earlier = job->disks; earlier < d; earlier++)
 			if (shares_a_file(&earlier->names, &d->names))
 				return CSV_INVAL;
@@ -455,7 +455,7 @@ static enum csv_err checkpoint_body(struct csv_freq *r)
 	struct csv_iref top, folder;
 
 	if (io->op != CSV_CHECKPOINT_PROGRESS)
-		return freq_is_readonly(r->m) ? CSV_ROFS : view_offload(r, checkpoint_job);
+		return freq_is_readonly(r->m) ? CSV_ROFS : job_offload(r, checkpoint_job);
 	if (view_node_find(r->m, io->disk[0].inode, &top, &folder) == CSV_OK)
 		r->view.held = view_get(r->m, top, false);
 	io->permille = r->view.held ? r->view.held->permille : 0;

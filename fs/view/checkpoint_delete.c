@@ -40,7 +40,7 @@ static enum csv_err is_marked_body(struct csv_freq *r)
 /* Every file that is written must be the caller's, and so far only the two named ones have been checked. */
 static enum csv_err check_owner_body(struct csv_freq *r)
 {
-	const struct ckpt_disk *d = r->view.arg;
+	const struct ckpt_disk *d = r->job.arg;
 
 	TRY(freq_hold_attr(r, CSV_PR));
 	return !d->job->r->ctx.uid || d->job->r->ctx.uid == r->attr.uid ? CSV_OK : CSV_PERM;
@@ -61,7 +61,7 @@ static enum csv_err choose_layers(struct ckpt_disk *d)
 	}
 	/* A VHD above the merged layer is linked to the parent before the exchange, and a crash can come between. */
 	if (parent && files[parent - 1]->ref.ino != d->names.moved.ino && format == CSV_VHD_VHD)
-		d->merged = view_run(d->job->m, d->names.replaced, is_marked_body, NULL) == CSV_OK;
+		d->merged = job_run(d->job->m, d->names.replaced, is_marked_body, NULL) == CSV_OK;
 	if (d->merged)
 		return CSV_OK;
 	if (!parent || files[parent - 1]->ref.ino != d->names.moved.ino)
@@ -69,7 +69,7 @@ static enum csv_err choose_layers(struct ckpt_disk *d)
 				d->names.to);
 	d->layer = parent - 1;
 	if (d->layer && format == CSV_VHD_VHD)
-		TRY(view_run(d->job->m, files[d->layer - 1]->ref, check_owner_body, d));
+		TRY(job_run(d->job->m, files[d->layer - 1]->ref, check_owner_body, d));
 	d->claims[CKPT_OTHER].file = files[parent];
 	if (d->layer)
 		d->claims[CKPT_NAMED].file = files[d->layer];
@@ -100,7 +100,7 @@ static enum csv_err hold_unused(struct csv_freq *r, struct ckpt_disk *d)
 
 static enum csv_err check_unused_body(struct csv_freq *r)
 {
-	TRY(hold_unused(r, r->view.arg));
+	TRY(hold_unused(r, r->job.arg));
 	return freq_missing(r);
 }
 
@@ -112,7 +112,7 @@ static enum csv_err claim_layers(struct ckpt_disk *d)
 	for (unsigned i = 0; i < CKPT_CLAIMS; i++)
 		if (d->claims[i].file)
 			view_file_unpin(d->claims[i].file, VIEW_PIN_OPEN);
-	TRY(view_run(d->job->m, d->top, check_unused_body, d));
+	TRY(job_run(d->job->m, d->top, check_unused_body, d));
 	for (unsigned i = 0; i < CKPT_CLAIMS; i++) {
 		if (!d->claims[i].file)
 			continue;
@@ -125,7 +125,7 @@ static enum csv_err claim_layers(struct ckpt_disk *d)
 /* A backup that has begun since the claim is found here, and a later one finds the mark. */
 static enum csv_err mark_body(struct csv_freq *r)
 {
-	struct ckpt_job *job = r->view.arg;
+	struct ckpt_job *job = r->job.arg;
 
 	ckpt_each_disk(d, job)
 		TRY(freq_hold(r, CSV_RES_INODE, d->names.replaced.ino, CSV_EX));
@@ -169,7 +169,7 @@ static enum csv_err read_note_body(struct csv_freq *r)
 	size_t len;
 
 	TRY(freq_hold_inode(r, CSV_PR));
-	return csv_xattr_get(&r->ctx, r->ref, CSV_XATTR_MERGED, r->view.arg, CSV_MERGED_SIZE - 1, &len);
+	return csv_xattr_get(&r->ctx, r->ref, CSV_XATTR_MERGED, r->job.arg, CSV_MERGED_SIZE - 1, &len);
 }
 
 static enum csv_err write_note_body(struct csv_freq *r)
@@ -177,7 +177,7 @@ static enum csv_err write_note_body(struct csv_freq *r)
 	TRY(freq_hold(r, CSV_RES_INODE, r->ref.ino, CSV_EX));
 	TRY(freq_hold_ags(r));
 	TRY(freq_missing(r));
-	return csv_xattr_set(&r->ctx, r->ref, CSV_XATTR_MERGED, r->view.arg, strlen(r->view.arg), 0, &r->tid);
+	return csv_xattr_set(&r->ctx, r->ref, CSV_XATTR_MERGED, r->job.arg, strlen(r->job.arg), 0, &r->tid);
 }
 
 static void note_position(void *arg, uint64_t done)
@@ -186,7 +186,7 @@ static void note_position(void *arg, uint64_t done)
 	char text[CSV_MERGED_SIZE];
 
 	csv_merged_write(text, merge_of(d), done);
-	(void)view_run(d->job->m, d->names.moved, write_note_body, text);
+	(void)job_run(d->job->m, d->names.moved, write_note_body, text);
 }
 
 /* A guest may write the container between two merges, and then all of it must be copied again. */
@@ -199,7 +199,7 @@ static struct csv_vhd_progress progress_of(struct ckpt_disk *d)
 	if (!d->layer && (csv_vm_is_name(d->vm) || strcmp(d->vm, caller) != 0))
 		return p;
 	p.reached = note_position;
-	if (view_run(d->job->m, d->names.moved, read_note_body, text) == CSV_OK)
+	if (job_run(d->job->m, d->names.moved, read_note_body, text) == CSV_OK)
 		p.from = csv_merged_read(text, merge_of(d));
 	return p;
 }
@@ -293,7 +293,7 @@ static enum csv_err delete_one(struct ckpt_disk *d)
 enum csv_err ckpt_delete(struct ckpt_job *job)
 {
 	TRY(ckpt_in_parallel(job->disks, job->ndisks, claim_layers));
-	TRY(view_run(job->m, job->disks->top, mark_body, job));
+	TRY(job_run(job->m, job->disks->top, mark_body, job));
 	ckpt_each_disk(d, job)
 		TRY(ckpt_report(d, relation_outdate(job->m, d->names.replaced)));
 	TRY(csv_journal_commit(&job->m->fs, 0));

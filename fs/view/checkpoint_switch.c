@@ -40,7 +40,7 @@ enum csv_err ckpt_in_parallel(struct ckpt_disk *disks, unsigned n, enum csv_err 
 	for (struct ckpt_disk *d = disks; d < disks + n; d++) {
 		csv_flag_init(&d->done);
 		d->work.fn = run_step;
-		if (d == disks + n - 1 || view_pool_add(d->job->m->views->pool, &d->work) != CSV_OK)
+		if (d == disks + n - 1 || csv_workq_start(d->job->m->jobs, &d->work) != CSV_OK)
 			run_step(&d->work);
 	}
 	for (struct ckpt_disk *d = disks; d < disks + n; d++) {
@@ -83,7 +83,7 @@ static void list_names(struct exchange *x, const struct ckpt_disk *disks, unsign
 
 static enum csv_err hold_names(struct csv_freq *r)
 {
-	const struct exchange *x = r->view.arg;
+	const struct exchange *x = r->job.arg;
 
 	for (unsigned i = 0; i < x->ninodes; i++)
 		TRY(freq_hold(r, CSV_RES_INODE, x->inodes[i], CSV_EX));
@@ -92,7 +92,7 @@ static enum csv_err hold_names(struct csv_freq *r)
 
 static enum csv_err pin_body(struct csv_freq *r)
 {
-	const struct exchange *x = r->view.arg;
+	const struct exchange *x = r->job.arg;
 
 	TRY(hold_names(r));
 	csv_hold_pin(&r->op, CSV_VOLUME_RES);
@@ -110,7 +110,7 @@ static void unpin_names(struct csv_mount *m, const struct exchange *x)
 
 static enum csv_err exchange_body(struct csv_freq *r)
 {
-	struct exchange *x = r->view.arg;
+	struct exchange *x = r->job.arg;
 
 	TRY(hold_names(r));
 	r->ctx.receipt = x->receipt;
@@ -125,7 +125,7 @@ static enum csv_err exchange(struct ckpt_disk *disks, unsigned n, uint64_t *tid)
 	list_names(&x, disks, n);
 	x.receipt = once_is_done(disks->job->r) ? NULL : disks->job->r->receipt;
 	CSV_STOP("CHECKPOINT", "exchanging");
-	err = view_run(disks->job->m, disks->top, exchange_body, &x);
+	err = job_run(disks->job->m, disks->top, exchange_body, &x);
 	if (err == CSV_STALE || err == CSV_NOENT)
 		return csv_fail(&disks->job->why, CSV_BUSY, "try again",
 				"another program has renamed one of the files");
@@ -299,7 +299,7 @@ static enum csv_err switch_barred(struct ckpt_disk *disks, unsigned n, enum csv_
 	for (struct ckpt_disk *d = disks; d < disks + n; d++)
 		TRY(ckpt_report(d, ckpt_check_resting(d)));
 	list_names(&x, disks, n);
-	TRY(view_run(job->m, disks->top, pin_body, &x));
+	TRY(job_run(job->m, disks->top, pin_body, &x));
 	since_ns = csv_mono_ns();
 	for (struct ckpt_disk *d = disks; d < disks + n; d++)
 		view_pause(d->view);

@@ -14,34 +14,12 @@
 
 #define PIECE (1u << 20)
 
-__thread bool view_requests_are_optional;
-
-struct csv_freq *view_request(struct csv_mount *m, struct csv_iref ref, freq_body body, void *arg)
-{
-	struct csv_freq *r = freq_new_own(m, body);
-
-	if (r) {
-		r->ref = ref;
-		r->optional = view_requests_are_optional;
-		r->view.admitted = true;
-		r->view.arg = arg;
-	}
-	return r;
-}
-
-enum csv_err view_run(struct csv_mount *m, struct csv_iref ref, freq_body body, void *arg)
-{
-	struct csv_freq *r = view_request(m, ref, body, arg);
-
-	return r ? freq_run(r) : CSV_NOMEM;
-}
-
 static enum csv_err file_request(struct csv_vhd_file *base, bool writes, freq_body body, void *arg, struct csv_freq **r)
 {
 	struct view_file *f = view_file_of(base);
 
 	CSV_ASSERT(!writes || f->writable);
-	*r = view_request(f->m, f->ref, body, arg);
+	*r = job_request(f->m, f->ref, body, arg);
 	if (!*r)
 		return CSV_NOMEM;
 	(*r)->data.file = f->file;
@@ -57,7 +35,7 @@ static void end_request(struct csv_data_req *req, enum csv_err err)
 
 static void note_result(struct csv_freq *r)
 {
-	*(size_t *)r->view.arg = r->data.result;
+	*(size_t *)r->job.arg = r->data.result;
 }
 
 static enum csv_err transfer(struct csv_vhd_file *f, bool write, void *buf, size_t len, uint64_t off, size_t *done)
@@ -112,13 +90,13 @@ static enum csv_err file_sync(struct csv_vhd_file *f)
 static enum csv_err size_body(struct csv_freq *r)
 {
 	TRY(freq_hold_attr(r, CSV_PR));
-	*(uint64_t *)r->view.arg = r->attr.size;
+	*(uint64_t *)r->job.arg = r->attr.size;
 	return CSV_OK;
 }
 
 static enum csv_err file_size(struct csv_vhd_file *f, uint64_t *size)
 {
-	return view_run(view_file_of(f)->m, view_file_of(f)->ref, size_body, size);
+	return job_run(view_file_of(f)->m, view_file_of(f)->ref, size_body, size);
 }
 
 static enum csv_err set_size_body(struct csv_freq *r)
@@ -168,7 +146,7 @@ struct data_range {
 /* The range ends with its first extent.  The next hole of a full file may be far away, and the engine asks often. */
 static enum csv_err seek_body(struct csv_freq *r)
 {
-	struct data_range *range = r->view.arg;
+	struct data_range *range = r->job.arg;
 	struct csv_fs *fs = &r->m->fs;
 	struct csv_buf *inode;
 	struct csv_map map;
@@ -193,7 +171,7 @@ static enum csv_err seek_body(struct csv_freq *r)
 static enum csv_err file_seek_data(struct csv_vhd_file *f, uint64_t off, uint64_t *start, uint64_t *end)
 {
 	struct data_range range = { .from = off, .end = UINT64_MAX };
-	enum csv_err err = view_run(view_file_of(f)->m, view_file_of(f)->ref, seek_body, &range);
+	enum csv_err err = job_run(view_file_of(f)->m, view_file_of(f)->ref, seek_body, &range);
 
 	*start = err == CSV_NOENT ? UINT64_MAX : range.start;
 	*end = range.end;
@@ -281,7 +259,7 @@ struct pinning {
 
 static enum csv_err pin_body(struct csv_freq *r)
 {
-	const struct pinning *p = r->view.arg;
+	const struct pinning *p = r->job.arg;
 	struct view_file *f = p->f;
 
 	TRY(freq_hold(r, CSV_RES_OPEN, r->ref.ino, CSV_PR));
@@ -303,7 +281,7 @@ static enum csv_err pin_body(struct csv_freq *r)
 
 enum csv_err view_file_pin(struct view_file *f, unsigned pins)
 {
-	return view_run(f->m, f->ref, pin_body, &(struct pinning){ f, pins });
+	return job_run(f->m, f->ref, pin_body, &(struct pinning){ f, pins });
 }
 
 static struct view_file *file_new(struct csv_mount *m, struct csv_iref ref)

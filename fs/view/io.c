@@ -113,7 +113,7 @@ enum csv_err view_read(struct csv_freq *r)
 
 	TRY(admit(r, false));
 	if (!view_is_valid(v) || !csv_vhd_try_map(v->disk, r->data.off, r->data.len, false, &e) || e.len < r->data.len)
-		return view_offload(r, read_job);
+		return job_offload(r, read_job);
 	r->view.done = r->data.done;
 	r->data.done = mapped_read_done;
 	if (!e.data) {
@@ -195,7 +195,7 @@ enum csv_err view_flush(struct csv_freq *r)
 	TRY(view_enter(r, v));
 	if (v->lost)
 		return CSV_IO;
-	return !v->owned || csv_vhd_is_clean(v->disk) ? CSV_OK : view_offload(r, flush_job);
+	return !v->owned || csv_vhd_is_clean(v->disk) ? CSV_OK : job_offload(r, flush_job);
 }
 
 /* ---- space ---- */
@@ -212,7 +212,7 @@ static enum csv_err is_thin_body(struct csv_freq *r)
 static bool frees_space(const struct csv_freq *r, struct csv_view *v)
 {
 	return r->u.falloc.mode & FALLOC_FL_PUNCH_HOLE &&
-	       (!v->fixed || view_run(v->m, v->ref, is_thin_body, NULL) == CSV_OK);
+	       (!v->fixed || job_run(v->m, v->ref, is_thin_body, NULL) == CSV_OK);
 }
 
 static enum csv_err zero_job(struct csv_freq *r)
@@ -274,7 +274,7 @@ static enum csv_err seek_job(struct csv_freq *r)
 enum csv_err view_seek(struct csv_freq *r)
 {
 	TRY(admit(r, false));
-	return view_offload(r, seek_job);
+	return job_offload(r, seek_job);
 }
 
 /* ---- size ---- */
@@ -310,5 +310,5 @@ enum csv_err view_resize(struct csv_freq *r)
 	if (!r->handle || !r->handle->view)
 		return CSV_INVAL;
 	TRY(admit(r, true));
-	return view_offload(r, resize_job);
+	return job_offload(r, resize_job);
 }

@@ -50,7 +50,7 @@ static enum csv_err read_size(struct csv_freq *r, const char *name, uint64_t *si
 	enum csv_err err;
 
 	TRY(view_file_open(r->m, r->attr.ref, false, &f));
-	err = view_run(r->m, r->attr.ref, pin_body, NULL);
+	err = job_run(r->m, r->attr.ref, pin_body, NULL);
 	if (err != CSV_OK) {
 		f->base.ops->close(&f->base);
 		return err;
@@ -84,7 +84,7 @@ enum csv_err view_stat(struct csv_freq *r)
 	struct csv_view *v = r->view.held = view_get(r->m, r->attr.ref, false);
 
 	if (!v || !view_knows_size(v))
-		return view_offload(r, stat_job);
+		return job_offload(r, stat_job);
 	r->attr.size = v->size;
 	return CSV_OK;
 }
@@ -117,7 +117,7 @@ static enum csv_err not_deleting_body(struct csv_freq *r)
 	TRY(freq_hold_inode(r, CSV_PR));
 	if (csv_xattr_get(&r->ctx, r->ref, CSV_XATTR_DELETING, name, CSV_NAME_MAX, &len) != CSV_OK)
 		return CSV_OK;
-	return strcmp(name, r->view.arg) != 0 ? CSV_OK : CSV_BUSY;
+	return strcmp(name, r->job.arg) != 0 ? CSV_OK : CSV_BUSY;
 }
 
 static enum csv_err attach(struct csv_freq *r, struct csv_view *v, struct csv_why *why)
@@ -128,7 +128,7 @@ static enum csv_err attach(struct csv_freq *r, struct csv_view *v, struct csv_wh
 	bool first;
 
 	TRY(view_node_place(r->m, r->view.node, &folder, name));
-	err = view_run(r->m, r->handle->ref, not_deleting_body, name);
+	err = job_run(r->m, r->handle->ref, not_deleting_body, name);
 	if (err == CSV_BUSY)
 		csv_fail(why, err, "finish that with csvadm vm checkpoint delete", "its checkpoint is being deleted");
 	TRY(err);
@@ -222,7 +222,7 @@ static enum csv_err attach_shared_job(struct csv_freq *r)
 
 enum csv_err view_attach(struct csv_freq *r)
 {
-	enum csv_err err = view_offload(r, r->handle->shared ? attach_shared_job : attach_job);
+	enum csv_err err = job_offload(r, r->handle->shared ? attach_shared_job : attach_job);
 
 	if (err != FREQ_LATER)
 		handle_abandon(r->m, r->handle);
@@ -297,5 +297,5 @@ enum csv_err view_stop_writing(struct csv_freq *r, struct csv_view *v)
 		view_hold(v);
 	r->view.held = v;
 	/* The lease must not go before this is done, so a lack of threads only delays it. */
-	return view_offload(r, stop_job) == FREQ_LATER ? FREQ_LATER : freq_pause(r);
+	return job_offload(r, stop_job) == FREQ_LATER ? FREQ_LATER : freq_pause(r);
 }

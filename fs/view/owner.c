@@ -129,7 +129,7 @@ enum csv_err view_refresh(struct csv_view *v, struct csv_why *why)
 
 	if (view_is_valid(v))
 		return CSV_OK;
-	err = view_run(v->m, v->ref, look_body, NULL);
+	err = job_run(v->m, v->ref, look_body, NULL);
 	written = err == CSV_LEASED;
 	if (err != CSV_OK && !written)
 		return err;
@@ -202,7 +202,7 @@ static enum csv_err quieting_start(struct csv_mount *m, struct csv_iref image, s
 		*q = (struct quieting){ .work.fn = quieting_work, .next = *started, .view = v, .refs = 2 };
 		csv_flag_init(&q->over);
 		atomic_fetch_add(&m->ops, 1);
-		if (view_pool_add(m->views->pool, &q->work) == CSV_OK) {
+		if (csv_workq_start(m->jobs, &q->work) == CSV_OK) {
 			*started = q;
 			return CSV_OK;
 		}

@@ -50,14 +50,14 @@ static enum csv_err check_access(struct csv_freq *r, const struct search *s, uns
 
 static enum csv_err access_body(struct csv_freq *r)
 {
-	const struct access *a = r->view.arg;
+	const struct access *a = r->job.arg;
 
 	return check_access(r, a->search, a->want);
 }
 
 static enum csv_err may(const struct search *s, struct csv_iref ref, unsigned want)
 {
-	return s->uid ? view_run(s->m, ref, access_body, &(struct access){ s, want }) : CSV_OK;
+	return s->uid ? job_run(s->m, ref, access_body, &(struct access){ s, want }) : CSV_OK;
 }
 
 static enum csv_err refuse(const struct search *s, const char *path, enum csv_err err, struct csv_why *why)
@@ -94,7 +94,7 @@ enum csv_err view_caller_may(struct csv_freq *r, struct csv_iref ref, unsigned w
 
 static enum csv_err step_body(struct csv_freq *r)
 {
-	struct walk *w = r->view.arg;
+	struct walk *w = r->job.arg;
 	struct csv_iref ref;
 
 	TRY(check_access(r, w->search, X_OK));
@@ -134,7 +134,7 @@ static enum csv_err step(struct walk *w, const char *name)
 	w->folders[w->nfolders++] = w->at.ref;
 	snprintf(w->name, sizeof(w->name), "%s", name);
 	w->target = NULL;
-	TRY(view_run(m, w->at.ref, step_body, w));
+	TRY(job_run(m, w->at.ref, step_body, w));
 	target = w->target;
 	err = target ? follow(w, target) : CSV_OK;
 	free(target);
@@ -240,7 +240,7 @@ static bool list_entry(void *arg, const char *name, struct csv_iref ref, uint8_t
 
 static enum csv_err list_body(struct csv_freq *r)
 {
-	struct listing *l = r->view.arg;
+	struct listing *l = r->job.arg;
 
 	TRY(check_access(r, l->search, R_OK));
 	return csv_readdir(&r->ctx, r->ref, 0, list_entry, l);
@@ -252,7 +252,7 @@ static void finder_list(void *arg, const char *folder, void (*each)(void *ctx, c
 	struct walk w;
 
 	if (walk_from_folder(&w, l.search, folder) == CSV_OK && S_ISDIR(w.at.mode))
-		(void)view_run(l.search->m, w.at.ref, list_body, &l);
+		(void)job_run(l.search->m, w.at.ref, list_body, &l);
 }
 
 /* A fixed disk keeps its preallocation.  A VHD has bitmaps between its data, whose space must stay allocated (V3). */

@@ -50,7 +50,7 @@ static enum csv_err not_raw_body(struct csv_freq *r)
 	size_t len;
 
 	TRY(freq_hold_attr(r, CSV_PR));
-	*(struct csv_attr *)r->view.arg = r->attr;
+	*(struct csv_attr *)r->job.arg = r->attr;
 	return csv_xattr_get(&r->ctx, r->ref, CSV_XATTR_RAW, NULL, 0, &len) == CSV_OK ? CSV_FOREIGN : CSV_OK;
 }
 
@@ -70,7 +70,7 @@ static enum csv_err read_container(struct csv_mount *m, struct csv_iref file, st
 	o.named = csv_vhd_format_of_name(o.path);
 	if (o.named == CSV_VHD_RAW)
 		return CSV_INVAL;
-	TRY(view_run(m, file, not_raw_body, &c->attr));
+	TRY(job_run(m, file, not_raw_body, &c->attr));
 	if (!c->attr.size)
 		return CSV_FOREIGN;
 	TRY(view_file_open(m, file, false, &f));
@@ -96,13 +96,13 @@ enum csv_err relation_identity(struct csv_mount *m, struct csv_iref file, struct
 static enum csv_err attr_body(struct csv_freq *r)
 {
 	TRY(freq_hold_attr(r, CSV_PR));
-	*(struct csv_attr *)r->view.arg = r->attr;
+	*(struct csv_attr *)r->job.arg = r->attr;
 	return CSV_OK;
 }
 
 static enum csv_err owner_may_read_body(struct csv_freq *r)
 {
-	const struct csv_attr *child = r->view.arg;
+	const struct csv_attr *child = r->job.arg;
 
 	TRY(freq_hold_attr(r, CSV_PR));
 	if (r->attr.uid == child->uid)
@@ -114,21 +114,21 @@ bool relation_owner_may_read(struct csv_mount *m, struct csv_iref child, struct 
 {
 	struct csv_attr attr;
 
-	return view_run(m, child, attr_body, &attr) == CSV_OK &&
-	       view_run(m, parent, owner_may_read_body, &attr) == CSV_OK;
+	return job_run(m, child, attr_body, &attr) == CSV_OK &&
+	       job_run(m, parent, owner_may_read_body, &attr) == CSV_OK;
 }
 
 static enum csv_err summary_body(struct csv_freq *r)
 {
 	TRY(freq_hold_inode(r, CSV_PR));
-	return relation_summarize(r, r->ref, r->view.arg);
+	return relation_summarize(r, r->ref, r->job.arg);
 }
 
 bool relation_exists(struct csv_mount *m, struct csv_iref file)
 {
 	struct relation_summary unused;
 
-	return file.ino && view_run(m, file, summary_body, &unused) != CSV_STALE;
+	return file.ino && job_run(m, file, summary_body, &unused) != CSV_STALE;
 }
 
 /* A copy that was interrupted has its headers, and must stay writable so that it can be resumed. */
@@ -138,7 +138,7 @@ static bool is_fit(struct csv_mount *m, const struct container *child, const str
 	struct relation_summary s;
 
 	if (!relation_owner_may_read(m, child->attr.ref, found->ref) ||
-	    view_run(m, found->ref, summary_body, &s) != CSV_OK)
+	    job_run(m, found->ref, summary_body, &s) != CSV_OK)
 		return false;
 	return s.is_parent || (csv_vhd_check(found->disk, 1, &report, NULL) == CSV_OK && !report.errors);
 }
@@ -195,7 +195,7 @@ static bool is_overlay(struct csv_mount *m, struct csv_iref file, const char *na
 static enum csv_err set_space_body(struct csv_freq *r)
 {
 	TRY(freq_hold_attr(r, CSV_EX));
-	r->attr.space = *(const uint32_t *)r->view.arg;
+	r->attr.space = *(const uint32_t *)r->job.arg;
 	return csv_setattr(&r->ctx, r->ref, CSV_SET_SPACE | CSV_SET_CTIME, &r->attr, NULL);
 }
 
@@ -206,7 +206,7 @@ static enum csv_err record_space(struct csv_mount *m, const struct container *c)
 
 	if (!csv_super_has_clones(&m->fs.sb) || c->attr.space == space || freq_is_readonly(m))
 		return CSV_OK;
-	return view_run(m, c->attr.ref, set_space_body, &space);
+	return job_run(m, c->attr.ref, set_space_body, &space);
 }
 
 static enum csv_err update(struct csv_mount *m, struct csv_iref file, enum relation_mode mode, bool offers)
@@ -272,7 +272,7 @@ void view_record_chain(struct csv_view *v, struct csv_iref folder, const char *n
 		if (relation_get(m, layers[i], &rel) == CSV_OK && view_same_file(rel.parent, layers[i + 1]) &&
 		    !rel.waits)
 			continue;
-		if (view_run(m, layers[i], not_frozen_body, NULL) != CSV_OK)
+		if (job_run(m, layers[i], not_frozen_body, NULL) != CSV_OK)
 			return;
 		err = i ? CSV_OK : relation_name(m, layers[0], folder, name);
 		if (err == CSV_OK)
@@ -319,7 +319,7 @@ static enum csv_err parent_job(struct csv_freq *r)
 
 enum csv_err relation_parent_body(struct csv_freq *r)
 {
-	return view_offload(r, parent_job);
+	return job_offload(r, parent_job);
 }
 
 /* Only as many children as fit into an attribute are named. */
@@ -361,5 +361,5 @@ static enum csv_err children_job(struct csv_freq *r)
 enum csv_err relation_children_body(struct csv_freq *r)
 {
 	TRY(relation_await_scan(r));
-	return view_offload(r, children_job);
+	return job_offload(r, children_job);
 }

@@ -6,7 +6,7 @@
  * because an older release removes and copies files without updating anything.
  *
  * A function that takes a request is a step of a body, and the file's inode is held.  One that takes the mount blocks,
- * and is for a job (view_offload()).
+ * and is for a job (job_offload()).
  */
 #ifndef CSV_VIEW_RELATION_H
 #define CSV_VIEW_RELATION_H
@@ -14,7 +14,7 @@
 #include <strings.h>
 
 #include "csv/relation.h"
-#include "fs/view/job.h"
+#include "fs/request/job.h"
 #include "lib/vhd/vhd.h"
 
 /* What a differencing disk has recorded. */

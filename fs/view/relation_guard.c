@@ -162,7 +162,7 @@ enum csv_err relation_check_childless(struct csv_freq *r)
 
 	TRY(relation_may_have_children(r, &s, &may));
 	r->relation.file = r->attr.ref;
-	return may ? view_offload(r, childless_job) : CSV_OK;
+	return may ? job_offload(r, childless_job) : CSV_OK;
 }
 
 static void find_maintainer(void *arg, struct csv_handle *h)
@@ -233,5 +233,5 @@ enum csv_err view_check_writer(struct csv_freq *r)
 	if (r->attr.lease && freq_is_incoming(r) && freq_leased_elsewhere(r))
 		return CSV_OK;
 	r->relation.file = r->attr.ref;
-	return view_offload(r, may ? write_job : outdate_job);
+	return job_offload(r, may ? write_job : outdate_job);
 }

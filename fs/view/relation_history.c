@@ -21,7 +21,7 @@ static enum csv_err read_history(struct csv_freq *r, struct csv_iref file, struc
 
 static enum csv_err ask_body(struct csv_freq *r)
 {
-	struct question *q = r->view.arg;
+	struct question *q = r->job.arg;
 	struct csv_history h;
 
 	TRY(freq_hold_inode(r, CSV_PR));
@@ -34,13 +34,13 @@ bool relation_is_outdated(struct csv_mount *m, struct csv_iref parent, const str
 {
 	struct question q = { child };
 
-	return view_run(m, parent, ask_body, &q) == CSV_OK && q.state == CSV_HISTORY_OUTDATED;
+	return job_run(m, parent, ask_body, &q) == CSV_OK && q.state == CSV_HISTORY_OUTDATED;
 }
 
-/* Adds the child in r->view.arg, or without one declares all children outdated. */
+/* Adds the child in r->job.arg, or without one declares all children outdated. */
 static enum csv_err change_body(struct csv_freq *r)
 {
-	const struct csv_vhd_id *child = r->view.arg;
+	const struct csv_vhd_id *child = r->job.arg;
 	struct csv_history h;
 
 	TRY(freq_hold_ags(r));
@@ -59,8 +59,8 @@ enum csv_err relation_remember(struct csv_mount *m, struct csv_iref parent, cons
 {
 	struct question q = { child };
 
-	TRY(view_run(m, parent, ask_body, &q));
-	return q.state == CSV_HISTORY_UNKNOWN ? view_run(m, parent, change_body, (void *)(uintptr_t)child) : CSV_OK;
+	TRY(job_run(m, parent, ask_body, &q));
+	return q.state == CSV_HISTORY_UNKNOWN ? job_run(m, parent, change_body, (void *)(uintptr_t)child) : CSV_OK;
 }
 
 bool relation_has_valid_children(struct csv_freq *r, struct csv_iref file)
@@ -72,7 +72,7 @@ bool relation_has_valid_children(struct csv_freq *r, struct csv_iref file)
 
 enum csv_err relation_outdate(struct csv_mount *m, struct csv_iref parent)
 {
-	TRY(view_run(m, parent, change_body, NULL));
+	TRY(job_run(m, parent, change_body, NULL));
 	return csv_journal_commit(&m->fs, 0);
 }
 

@@ -96,7 +96,7 @@ static bool is_needed(struct csv_mount *m, struct csv_iref file)
 {
 	struct relation_list children;
 	bool found = relation_children(m, file, false, &children) != CSV_OK || children.count || holds_data(m, file) ||
-		     view_run(m, file, checkpoint_body, NULL) == CSV_OK;
+		     job_run(m, file, checkpoint_body, NULL) == CSV_OK;
 
 	free(children.refs);
 	return found;

@@ -44,7 +44,7 @@ struct lookup {
 
 static enum csv_err look_up_body(struct csv_freq *r)
 {
-	const struct lookup *l = r->view.arg;
+	const struct lookup *l = r->job.arg;
 	struct csv_iref ref;
 
 	TRY(freq_hold_inode(r, CSV_PR));
@@ -56,7 +56,7 @@ static enum csv_err look_up_body(struct csv_freq *r)
 
 enum csv_err relation_look_up(struct csv_mount *m, struct csv_iref folder, const char *name, struct csv_attr *attr)
 {
-	enum csv_err err = view_run(m, folder, look_up_body, &(struct lookup){ name, attr });
+	enum csv_err err = job_run(m, folder, look_up_body, &(struct lookup){ name, attr });
 
 	return err == CSV_STALE || err == CSV_NOTDIR || err == CSV_INVAL ? CSV_NOENT : err;
 }
@@ -64,7 +64,7 @@ enum csv_err relation_look_up(struct csv_mount *m, struct csv_iref folder, const
 /* The folder is held with the file, so a rename on another node cannot come between the two reads. */
 static enum csv_err place_body(struct csv_freq *r)
 {
-	struct relation_place *place = r->view.arg;
+	struct relation_place *place = r->job.arg;
 	struct csv_iref named;
 
 	TRY(freq_hold_inode(r, CSV_PR));
@@ -77,14 +77,14 @@ static enum csv_err place_body(struct csv_freq *r)
 
 enum csv_err relation_place(struct csv_mount *m, struct csv_iref file, struct relation_place *place)
 {
-	enum csv_err err = view_run(m, file, place_body, place);
+	enum csv_err err = job_run(m, file, place_body, place);
 
 	return err == CSV_NODATA || err == CSV_STALE || err == CSV_NOTDIR || err == CSV_INVAL ? CSV_NOENT : err;
 }
 
 static enum csv_err name_body(struct csv_freq *r)
 {
-	const struct relation_place *place = r->view.arg;
+	const struct relation_place *place = r->job.arg;
 	struct csv_iref named;
 
 	TRY(freq_hold(r, CSV_RES_INODE, place->folder.ino, CSV_PR));
@@ -103,7 +103,7 @@ enum csv_err relation_name(struct csv_mount *m, struct csv_iref file, struct csv
 		return err;
 	place.folder = folder;
 	snprintf(place.name, sizeof(place.name), "%s", name);
-	return view_run(m, file, name_body, &place);
+	return job_run(m, file, name_body, &place);
 }
 
 bool relation_is_kept(struct csv_mount *m, struct csv_iref file)
@@ -134,7 +134,7 @@ static bool match_folder(void *arg, const char *name, struct csv_iref ref, uint8
 /* Replaces the place by that of its folder, r->ref. */
 static enum csv_err climb_body(struct csv_freq *r)
 {
-	struct climb c = { r->ref.ino, r->view.arg };
+	struct climb c = { r->ref.ino, r->job.arg };
 
 	TRY(freq_hold_inode(r, CSV_PR));
 	TRY(csv_lookup(&r->ctx, r->ref, "..", &c.place->folder));
@@ -164,7 +164,7 @@ enum csv_err relation_path(struct csv_mount *m, struct csv_freq *asker, struct c
 			break;
 		if (asker)
 			TRY(view_caller_may(asker, place.folder, X_OK));
-		TRY(view_run(m, place.folder, climb_body, &place));
+		TRY(job_run(m, place.folder, climb_body, &place));
 	}
 	memmove(path, path + at, CSV_VHD_PATH_MAX - at);
 	return CSV_OK;

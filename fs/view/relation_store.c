@@ -81,13 +81,13 @@ enum csv_err relation_read(struct csv_freq *r, struct csv_iref file, struct rela
 static enum csv_err get_body(struct csv_freq *r)
 {
 	TRY(freq_hold_inode(r, CSV_PR));
-	return relation_read(r, r->ref, r->view.arg);
+	return relation_read(r, r->ref, r->job.arg);
 }
 
 enum csv_err relation_get(struct csv_mount *m, struct csv_iref file, struct relation *rel)
 {
 	*rel = (struct relation){ 0 };
-	return view_run(m, file, get_body, rel);
+	return job_run(m, file, get_body, rel);
 }
 
 /* ---- changes ---- */
@@ -184,7 +184,7 @@ static enum csv_err replace(struct csv_txn *txn, struct csv_freq *r, const struc
 
 static enum csv_err set_body(struct csv_freq *r)
 {
-	const struct relation *rel = r->view.arg;
+	const struct relation *rel = r->job.arg;
 	struct relation old;
 	struct csv_txn *txn;
 	enum csv_err err;
@@ -206,7 +206,7 @@ static enum csv_err set_body(struct csv_freq *r)
 /* OK if the record and its entries are as they should be, and else NODATA. */
 static enum csv_err compare_body(struct csv_freq *r)
 {
-	const struct relation *rel = r->view.arg;
+	const struct relation *rel = r->job.arg;
 	char prefix[NAME_SIZE], name[NAME_SIZE];
 	struct relation old;
 	enum csv_err err;
@@ -229,15 +229,15 @@ static enum csv_err compare_body(struct csv_freq *r)
 /* Most calls change nothing, and must then take no lock from a running VM. */
 enum csv_err relation_set(struct csv_mount *m, struct csv_iref file, const struct relation *rel)
 {
-	enum csv_err err = view_run(m, file, compare_body, (void *)(uintptr_t)rel);
+	enum csv_err err = job_run(m, file, compare_body, (void *)(uintptr_t)rel);
 
 	CSV_ASSERT(!rel || rel->parent.ino != file.ino);
-	return err == CSV_NODATA ? view_run(m, file, set_body, (void *)(uintptr_t)rel) : err;
+	return err == CSV_NODATA ? job_run(m, file, set_body, (void *)(uintptr_t)rel) : err;
 }
 
 static enum csv_err forget_body(struct csv_freq *r)
 {
-	const struct relation *rel = r->view.arg;
+	const struct relation *rel = r->job.arg;
 	struct csv_txn *txn;
 
 	TRY(hold_entries(r, rel, CSV_EX));
@@ -249,7 +249,7 @@ static enum csv_err forget_body(struct csv_freq *r)
 
 enum csv_err relation_forget(struct csv_mount *m, struct csv_iref file, const struct relation *rel)
 {
-	return view_run(m, file, forget_body, (void *)(uintptr_t)rel);
+	return job_run(m, file, forget_body, (void *)(uintptr_t)rel);
 }
 
 /* ---- lists ---- */
@@ -286,7 +286,7 @@ static bool collect(void *arg, const char *name, size_t len)
 
 static enum csv_err list_body(struct csv_freq *r)
 {
-	struct entries *e = r->view.arg;
+	struct entries *e = r->job.arg;
 
 	TRY(freq_hold_inode(r, CSV_PR));
 	e->count = 0;
@@ -314,14 +314,14 @@ static enum csv_err check_body(struct csv_freq *r)
 
 	TRY(freq_hold_inode(r, CSV_PR));
 	csv_fs_lock_shared(&r->m->fs);
-	err = check_entry(&r->m->fs, r->view.arg);
+	err = check_entry(&r->m->fs, r->job.arg);
 	csv_fs_unlock(&r->m->fs);
 	return err;
 }
 
 static enum csv_err prune_body(struct csv_freq *r)
 {
-	const struct entry *e = r->view.arg;
+	const struct entry *e = r->job.arg;
 	struct csv_txn *txn;
 	enum csv_err err;
 
@@ -340,7 +340,7 @@ static enum csv_err list_entries(struct csv_mount *m, struct csv_iref owner, con
 				 struct relation_list *list)
 {
 	struct entries found = { .prefix = prefix };
-	enum csv_err err = view_run(m, owner, list_body, &found);
+	enum csv_err err = job_run(m, owner, list_body, &found);
 
 	*list = (struct relation_list){ calloc(found.count + 1, sizeof(*list->refs)), 0 };
 	if (!list->refs)
@@ -349,10 +349,10 @@ static enum csv_err list_entries(struct csv_mount *m, struct csv_iref owner, con
 		struct entry *e = &found.all[i];
 
 		e->owner = owner;
-		if (view_run(m, e->child, check_body, e) != CSV_STALE)
+		if (job_run(m, e->child, check_body, e) != CSV_STALE)
 			list->refs[list->count++] = e->child;
 		else if (prune)
-			(void)view_run(m, e->child, prune_body, e);
+			(void)job_run(m, e->child, prune_body, e);
 	}
 	free(found.all);
 	return err;
@@ -360,7 +360,7 @@ static enum csv_err list_entries(struct csv_mount *m, struct csv_iref owner, con
 
 static enum csv_err checkpoint_body(struct csv_freq *r)
 {
-	char *record = r->view.arg;
+	char *record = r->job.arg;
 	size_t len;
 
 	TRY(freq_hold_inode(r, CSV_PR));
@@ -376,7 +376,7 @@ static bool is_merged(struct csv_mount *m, struct csv_iref child, struct csv_ire
 	char record[2 * CSV_NAME_MAX + 1] = "";
 	struct csv_attr named;
 
-	return view_run(m, child, checkpoint_body, record) == CSV_OK && strrchr(record, '/') &&
+	return job_run(m, child, checkpoint_body, record) == CSV_OK && strrchr(record, '/') &&
 	       relation_look_up(m, folder, strrchr(record, '/') + 1, &named) == CSV_OK &&
 	       view_same_file(named.ref, child);
 }

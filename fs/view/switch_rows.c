@@ -94,7 +94,7 @@ void view_switch_redirect(struct csv_mount *m, struct csv_handle *h)
 
 static enum csv_err exchange_body(struct csv_freq *r)
 {
-	const struct row *row = r->view.arg;
+	const struct row *row = r->job.arg;
 	struct csv_rename names[CSV_CHECKPOINT_DISKS_MAX];
 	struct csv_iref named;
 
@@ -129,7 +129,7 @@ static enum csv_err finish(void *arg, const void *saved, uint32_t number)
 {
 	struct csv_mount *m = arg;
 	struct row row = *(const struct row *)saved;
-	enum csv_err err = view_run(m, row.disk->from, exchange_body, &row);
+	enum csv_err err = job_run(m, row.disk->from, exchange_body, &row);
 
 	if (err == CSV_OK)
 		err = csv_journal_commit(&m->fs, 0);

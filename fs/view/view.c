@@ -23,10 +23,8 @@ enum csv_err csv_views_new(struct csv_views **out)
 {
 	struct csv_views *views = calloc(1, sizeof(*views));
 
-	if (!views || !(views->pool = view_pool_new())) {
-		free(views);
+	if (!views)
 		return CSV_NOMEM;
-	}
 	pthread_mutex_init(&views->lock, NULL);
 	csv_list_init(&views->views);
 	if (view_nodes_init(views) || view_chains_open(views) || view_switches_open(views) ||
@@ -42,7 +40,6 @@ void csv_views_free(struct csv_views *views)
 {
 	if (!views)
 		return;
-	view_pool_free(views->pool);
 	CSV_ASSERT(csv_list_empty(&views->views));
 	view_nodes_free(views);
 	view_shadows_close(views);
@@ -152,7 +149,7 @@ enum csv_err view_enter(struct csv_freq *r, struct csv_view *v)
 	paused = v->paused;
 	if (paused) {
 		csv_op_await(&r->op);
-		csv_list_push_back(&v->waiters, &r->view.work.link);
+		csv_list_push_back(&v->waiters, &r->view.waiting);
 	} else {
 		v->entered++;
 	}
@@ -197,33 +194,13 @@ void view_resume(struct csv_view *v)
 	pthread_mutex_lock(&v->lock);
 	v->paused = false;
 	while (!csv_list_empty(&v->waiters)) {
-		struct csv_freq *r = csv_list_entry(v->waiters.next, struct csv_freq, view.work.link);
+		struct csv_freq *r = csv_list_entry(v->waiters.next, struct csv_freq, view.waiting);
 
-		csv_list_del(&r->view.work.link);
+		csv_list_del(&r->view.waiting);
 		csv_op_wake(&r->op);
 	}
 	pthread_cond_broadcast(&v->changed);
 	pthread_mutex_unlock(&v->lock);
-}
-
-static void run_job(struct csv_work *work)
-{
-	struct csv_freq *r = csv_list_entry(work, struct csv_freq, view.work);
-	uint64_t outer = freq_note_running(r->number);
-	enum csv_err err = r->view.job(r);
-
-	if (err != FREQ_LATER)
-		freq_finish(r, err);
-	freq_running = outer;
-}
-
-enum csv_err view_offload(struct csv_freq *r, freq_body job)
-{
-	freq_unlock(r);
-	r->view.job = job;
-	r->view.work.fn = run_job;
-	TRY(view_pool_add(r->m->views->pool, &r->view.work));
-	return FREQ_LATER;
 }
 
 /* No new change begins while the lock is wanted, so the next tick finds the tables written and gives the pin up. */
@@ -245,7 +222,7 @@ enum csv_err view_offload_change(struct csv_freq *r, freq_body job)
 	v->pins_volume = r->view.changes = true;
 	v->changers++;
 	pthread_mutex_unlock(&v->lock);
-	return view_offload(r, job);
+	return job_offload(r, job);
 }
 
 void view_unpin_volume(struct csv_view *v, bool force)
@@ -257,11 +234,6 @@ void view_unpin_volume(struct csv_view *v, bool force)
 		csv_volume_unpin(v->m->locks);
 	}
 	pthread_mutex_unlock(&v->lock);
-}
-
-enum csv_err view_start_work(struct csv_mount *m, struct csv_work *work)
-{
-	return view_pool_add(m->views->pool, work);
 }
 
 enum csv_err view_report(struct csv_iref container, const char *what, enum csv_err err, const struct csv_why *why)
@@ -285,7 +257,7 @@ static enum csv_err flush_job(struct csv_freq *r)
 static enum csv_err flush_body(struct csv_freq *r)
 {
 	TRY(view_enter(r, r->view.held));
-	return view_offload(r, flush_job);
+	return job_offload(r, flush_job);
 }
 
 static enum csv_err flush_each(struct csv_mount *m, bool tick, void (*start)(void *arg, struct csv_freq *r), void *arg)

@@ -4,8 +4,7 @@
 #define CSV_VIEW_INT_H
 
 #include "fs/image/steps.h"
-#include "fs/view/job.h"
-#include "fs/view/pool.h"
+#include "fs/request/job.h"
 #include "fs/view/view.h"
 #include "lib/base/omap.h"
 #include "lib/base/thread.h"
@@ -19,7 +18,6 @@
 #define VIEW_FOLDERS_MAX 128u
 
 struct csv_views {
-	struct view_pool *pool;
 	_Atomic bool first_scan; /* the volume may have no records of parents and children yet */
 	pthread_mutex_t lock; /* covers the rest, and each view's link, ref, successor and refs */
 	struct csv_list views;
@@ -206,7 +204,7 @@ enum csv_err view_seek(struct csv_freq *r);
 struct csv_view *view_get(struct csv_mount *m, struct csv_iref container, bool create);
 /* Counts the request until view_leave(), and gives it the container.  WAIT: the view is paused. */
 enum csv_err view_enter(struct csv_freq *r, struct csv_view *v);
-/* For a request that has entered: view_offload() for a job that may change tables.  It waits out a freeze. */
+/* For a request that has entered: job_offload() for a job that may change tables.  It waits out a freeze. */
 enum csv_err view_offload_change(struct csv_freq *r, freq_body job);
 /* Lets a freeze take hold, unless a change is under way.  Without `force`, the tables must also be in the file. */
 void view_unpin_volume(struct csv_view *v, bool force);

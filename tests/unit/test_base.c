@@ -18,6 +18,7 @@
 #include "lib/base/env.h"
 #include "lib/base/log.h"
 #include "lib/base/thread.h"
+#include "lib/base/workq.h"
 #include "lib/client/farewell.h"
 #include "lib/text/number.h"
 
@@ -217,6 +218,45 @@ static void test_flag(void **state)
 	csv_flag_destroy(&flag);
 }
 
+struct waiting_work {
+	struct csv_work work;
+	struct csv_flag done, *awaited;
+};
+
+static void wait_for_next(struct csv_work *work)
+{
+	struct waiting_work *w = csv_list_entry(work, struct waiting_work, work);
+
+	if (w->awaited)
+		csv_flag_wait(w->awaited, UINT64_MAX);
+	csv_flag_raise(&w->done);
+}
+
+/* Each piece waits for the one that is started after it.  The second round finds some threads idle. */
+static void test_growing_pool(void **state)
+{
+	enum { FIRST = 8, ALL = 32 };
+	struct waiting_work w[ALL];
+	struct csv_workq *q;
+
+	assert_int_equal(csv_workq_new_growing(&q), CSV_OK);
+	for (unsigned i = 0; i < ALL; i++) {
+		w[i].work.fn = wait_for_next;
+		w[i].awaited = i + 1 == FIRST || i + 1 == ALL ? NULL : &w[i + 1].done;
+		csv_flag_init(&w[i].done);
+	}
+	for (unsigned i = 0; i < ALL; i++) {
+		if (i == FIRST)
+			csv_flag_wait(&w[0].done, UINT64_MAX);
+		assert_int_equal(csv_workq_start(q, &w[i].work), CSV_OK);
+	}
+	csv_workq_free(q);
+	for (unsigned i = 0; i < ALL; i++) {
+		assert_true(csv_flag_wait(&w[i].done, 0));
+		csv_flag_destroy(&w[i].done);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -224,7 +264,7 @@ int main(void)
 		cmocka_unit_test(test_crc_vectors), cmocka_unit_test(test_crc_pieces),
 		cmocka_unit_test(test_env),	    cmocka_unit_test(test_log_ring),
 		cmocka_unit_test(test_number),	    cmocka_unit_test(test_farewell),
-		cmocka_unit_test(test_flag),
+		cmocka_unit_test(test_flag),	    cmocka_unit_test(test_growing_pool),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
