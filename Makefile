@@ -56,7 +56,7 @@ MIGRATE_SRC := $(call src,migrate/source migrate/target migrate/qemu)
 VM_SRC      := $(filter-out vm/csv-%.c,$(call src,vm))
 LIBVIRT_SRC := $(call src,migrate/libvirt)
 CORE_SRC    := $(call src,fs/disk fs/journal fs/meta fs/data)
-FSD_SRC     := $(filter-out fs/main.c,$(call src,fs fs/lock fs/lease fs/handoff fs/request fs/image fs/view fs/clone fs/direct fs/ops fs/fuse fs/ctl fs/survive))
+FSD_SRC     := $(filter-out fs/main.c,$(call src,fs fs/lock fs/lease fs/handoff fs/request fs/image fs/relation fs/view fs/clone fs/direct fs/ops fs/fuse fs/ctl fs/survive))
 CSVADM_SRC  := $(filter-out tools/csvadm/main.c,$(call src,tools/csvadm tools/csvadm/* tools/check tools/repair))
 
 LIB_A     := $(BUILD)/libcsv.a

@@ -213,6 +213,7 @@ struct csv_mount {
 	struct {
 		_Atomic bool wanted, running;
 		_Atomic bool stopped; /* the running one ends early, and is then wanted again */
+		_Atomic bool first;   /* the volume may have no records of parents and children yet */
 	} scan;			      /* fs/ops/scan.c */
 
 	struct csv_volops *volops; /* what is done to the volume as a whole */

@@ -37,8 +37,8 @@ struct gate {
 };
 
 struct pair {
-	struct view_file *from, *to; /* they keep the files open */
-	struct csv_view *view;	     /* of the source, while it is paused */
+	struct chain_file *from, *to; /* they keep the files open */
+	struct csv_view *view;	      /* of the source, while it is paused */
 	struct csv_snapshot *snapshot;
 	struct gate target; /* keeps all I/O away from it */
 	uint64_t size;
@@ -106,9 +106,9 @@ static enum csv_err open_files(struct job *job)
 			err = csv_fail(&job->why, CSV_BADF, "run the command again",
 				       "it is not open as a clone needs it");
 		if (!err)
-			err = view_file_open(job->m, s->from[i], false, &job->pairs[i].from);
+			err = chain_file_open(job->m, s->from[i], false, &job->pairs[i].from);
 		if (!err && clones)
-			err = view_file_open(job->m, s->to[i], false, &job->pairs[i].to);
+			err = chain_file_open(job->m, s->to[i], false, &job->pairs[i].to);
 	}
 	free(s);
 	return err;

@@ -10,13 +10,13 @@
 
 #include "csv/merged.h"
 #include "fs/fuse/attr_cache.h"
-#include "fs/image/immutable.h"
-#include "fs/request/once.h"
-#include "fs/view/relation.h"
 #include "fs/fuse/ops.h"
+#include "fs/image/immutable.h"
 #include "fs/lease/lun.h"
 #include "fs/meta/acl.h"
 #include "fs/meta/xattr.h"
+#include "fs/relation/relation.h"
+#include "fs/request/once.h"
 
 static bool starts(const char *name, const char *prefix)
 {

@@ -10,8 +10,8 @@
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "fs/ops/bodies.h"
+#include "fs/relation/relation.h"
 #include "fs/request/once.h"
-#include "fs/view/relation.h"
 #include "fs/view/view.h"
 
 enum csv_err stat_node(struct csv_freq *r)

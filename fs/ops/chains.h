@@ -6,7 +6,7 @@
 #ifndef CSV_OPS_CHAINS_H
 #define CSV_OPS_CHAINS_H
 
-#include "fs/view/relation.h"
+#include "fs/relation/relation.h"
 
 /* ---- chains.c ---- */
 

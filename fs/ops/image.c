@@ -9,7 +9,7 @@
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/ops/bodies.h"
-#include "fs/view/relation.h"
+#include "fs/relation/relation.h"
 #include "fs/view/view.h"
 
 #define EXTENTS_AT_ONCE 1000u /* looked up without letting others change metadata */

@@ -126,7 +126,7 @@ struct csv_freq {
 		bool fresh; /* it is a small qcow2 image */
 		bool unplaced;		     /* the file that is being opened is no container */
 		freq_body next;		     /* the body that follows the job */
-	} relation;			     /* fs/view/relation.h */
+	} relation;			     /* fs/relation/relation.h */
 	void *mem;		/* free()d with the request */
 	size_t mem_len;
 	union {

@@ -8,6 +8,9 @@
 
 #include "fs/request/request.h"
 
+struct csv_vhd_file;
+struct csv_vhd_shadow;
+
 struct csv_view_ops {
 	void (*hold)(struct csv_view *v);
 	void (*put)(struct csv_view *v);
@@ -15,6 +18,8 @@ struct csv_view_ops {
 	freq_body check_writer, attach;
 	enum csv_err (*stop_writing)(struct csv_freq *r, struct csv_view *v);
 	freq_body read, write, flush, fallocate, seek;
+	enum csv_err (*shadow_make)(struct csv_vhd_file *base, const void *page, struct csv_vhd_shadow *shadow);
+	void (*shadow_drop)(struct csv_vhd_file *base, void *id);
 };
 
 static inline bool view_comes_first(const struct csv_freq *r)

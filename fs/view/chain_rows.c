@@ -14,7 +14,7 @@
 /* One file of a chain. */
 struct view_layer {
 	uint32_t layer;
-	struct view_file f; /* without pointers */
+	struct chain_file f; /* without pointers */
 	uint64_t folder_ino[VIEW_FOLDERS_MAX];
 	uint32_t folder_gen[VIEW_FOLDERS_MAX];
 	char path[CSV_VHD_PATH_MAX];
@@ -40,7 +40,7 @@ struct row {
 static void view_layer_save(const struct csv_view *v, unsigned layer, struct view_layer *to)
 {
 	struct csv_vhd_layer l = csv_vhd_layer(v->disk, layer);
-	const struct view_file *f = view_file_of(l.file);
+	const struct chain_file *f = chain_file_of(l.file);
 
 	*to = (struct view_layer){
 		.layer = layer,
@@ -62,11 +62,11 @@ static void view_layer_save(const struct csv_view *v, unsigned layer, struct vie
 
 static enum csv_err adopt_file(struct csv_mount *m, const struct view_layer *saved, struct csv_vhd_layer *to)
 {
-	struct view_file *f;
+	struct chain_file *f;
 
 	if (saved->f.nfolders > VIEW_FOLDERS_MAX)
 		return CSV_DAMAGED;
-	TRY(view_file_adopt(m, saved->f.ref, &f));
+	TRY(chain_file_adopt(m, saved->f.ref, &f));
 	*to = (struct csv_vhd_layer){ &f->base, saved->path, saved->named, saved->format };
 	f->frees_runs = saved->f.frees_runs;
 	f->folders = calloc(saved->f.nfolders + 1, sizeof(*f->folders));
@@ -94,7 +94,7 @@ static enum csv_err view_adopt(struct csv_mount *m, const struct view_layer *lay
 		return CSV_NOMEM;
 	v->size = layers->size;
 	v->translates = layers->translates;
-	v->top = view_file_of(files[0].file);
+	v->top = chain_file_of(files[0].file);
 	return csv_vhd_adopt(files, depth, &v->disk);
 }
 
@@ -173,18 +173,18 @@ struct inheriting {
 
 static unsigned pins_wanted(unsigned layer)
 {
-	return layer ? VIEW_PIN_PARENT : VIEW_PIN_OPEN;
+	return layer ? CHAIN_PIN_PARENT : CHAIN_PIN_OPEN;
 }
 
-static struct view_file *file_at(const struct csv_view *v, unsigned layer)
+static struct chain_file *file_at(const struct csv_view *v, unsigned layer)
 {
-	return view_file_of(csv_vhd_layer(v->disk, layer).file);
+	return chain_file_of(csv_vhd_layer(v->disk, layer).file);
 }
 
-static void pin_again(struct view_file *f, unsigned wanted)
+static void pin_again(struct chain_file *f, unsigned wanted)
 {
-	for (unsigned pin = VIEW_PIN_LEASE; pin; pin >>= 1)
-		if (pin & wanted && csv_locks_repin(f->m->locks, view_pinned_lock(f, pin), CSV_PR))
+	for (unsigned pin = CHAIN_PIN_LEASE; pin; pin >>= 1)
+		if (pin & wanted && csv_locks_repin(f->m->locks, chain_pinned_lock(f, pin), CSV_PR))
 			f->pins |= pin;
 }
 
@@ -220,7 +220,7 @@ static enum csv_err inherit(void *arg, const void *saved, uint32_t number)
 	in->views = reallocarray(in->views, in->count + 1, sizeof(struct csv_view *));
 	if (!in->views)
 		return CSV_NOMEM;
-	if (view_switch_of_chain(in->m->views, number, &s) && view_same_file(row->layer->f.ref, s.from))
+	if (view_switch_of_chain(in->m->views, number, &s) && chain_same_file(row->layer->f.ref, s.from))
 		row = switched(row, &s);
 	TRY(view_adopt(in->m, row->layer, row->depth, &v));
 	in->views[in->count++] = v;
@@ -270,7 +270,7 @@ void view_protect_parents(struct csv_view *v)
 
 	for (unsigned i = 0; i < csv_vhd_depth(v->disk) && err == CSV_OK; i++)
 		if (file_at(v, i)->pins != pins_wanted(i))
-			err = view_file_pin(file_at(v, i), pins_wanted(i));
+			err = chain_file_pin(file_at(v, i), pins_wanted(i));
 	if (err == CSV_OK)
 		return;
 	csv_error("inode %llu: its raw view fails, because a parent cannot be protected after the crash: %s",

@@ -2,7 +2,6 @@
 /* CSV_IOC_CHECKPOINT: what a job takes and gives back, and creating and reverting.  csvadm does all that needs no view.
  */
 #include "fs/view/checkpoint.h"
-#include "fs/view/relation.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -93,7 +92,7 @@ static enum csv_err find_files(struct ckpt_disk *d, uint64_t inode)
 
 	TRY(view_node_find(job->m, inode, &d->top, &names->from_dir));
 	names->to_dir = names->from_dir;
-	if (view_caller_may(job->r, names->from_dir, W_OK | X_OK) != CSV_OK)
+	if (parents_caller_may(job->r, names->from_dir, W_OK | X_OK) != CSV_OK)
 		return csv_fail(&d->why, CSV_ACCESS, "run the command as root", "you may not write its folder");
 	TRY(job_run(job->m, names->from_dir, look_up_body, d));
 	if (job->io->op != CSV_CHECKPOINT_DELETE && names->moved.ino != d->top.ino)
@@ -117,7 +116,7 @@ static enum csv_err take_view(struct ckpt_disk *d)
 		return csv_fail(&d->why, CSV_BUSY, "wait for it", "another command is changing its checkpoints");
 	}
 	d->view = v;
-	if (!v || !view_same_file(v->ref, d->top) || ckpt_check_writers(d) == CSV_BUSY ||
+	if (!v || !chain_same_file(v->ref, d->top) || ckpt_check_writers(d) == CSV_BUSY ||
 	    !csv_lease_held(m->leases, d->top, &l) || l.mode != CSV_LEASE_EXCLUSIVE ||
 	    csv_lease_share(m->leases, d->top, NULL, &d->share) != CSV_OK) {
 		csv_why_init(&d->why);
@@ -197,7 +196,7 @@ static void give_back_claim(struct ckpt_disk *d, struct ckpt_claim *claim)
 	if (claim->file)
 		claim->file->writable = false;
 	close_share(d->job->m, claim->share);
-	err = claim->file ? view_file_pin(claim->file, VIEW_PIN_PARENT) : CSV_OK;
+	err = claim->file ? chain_file_pin(claim->file, CHAIN_PIN_PARENT) : CSV_OK;
 	if (err != CSV_OK)
 		csv_warn("inode %llu: cannot protect it as a parent again: %s",
 			 (unsigned long long)claim->file->ref.ino, csv_err_text(err));
@@ -236,16 +235,16 @@ static enum csv_err prepare_child(struct ckpt_disk *d)
 	struct ckpt_claim *claim = &d->claims[CKPT_OTHER];
 	struct csv_view *v = d->view;
 	struct csv_vhd_info info;
-	struct view_file *f;
+	struct chain_file *f;
 	enum csv_err err;
 
-	TRY(view_file_pin(v->top, VIEW_PIN_USE));
+	TRY(chain_file_pin(v->top, CHAIN_PIN_USE));
 	TRY(csv_vhd_info(v->disk, 0, &info, &d->why));
 	if (info.needs_replay) /* as a migration leaves it until the first write */
 		TRY(csv_vhd_settle(v->disk, &d->why));
-	TRY(view_file_open(v->m, d->names.replaced, false, &f));
+	TRY(chain_file_open(v->m, d->names.replaced, false, &f));
 	claim->file = f;
-	err = view_file_pin(f, VIEW_PIN_USE);
+	err = chain_file_pin(f, CHAIN_PIN_USE);
 	f->writable = true;
 	if (err == CSV_OK)
 		err = claim->share ? f->base.ops->set_size(&f->base, 0) : ckpt_take_lease(d, claim);
@@ -273,7 +272,7 @@ static void drop_child(struct ckpt_disk *d)
 	csv_vhd_close(d->child, NULL);
 	d->child = NULL;
 	d->claims[CKPT_OTHER].file = NULL;
-	view_file_unpin(d->view->top, VIEW_PIN_USE);
+	chain_file_unpin(d->view->top, CHAIN_PIN_USE);
 }
 
 /* The checkpoint exists whatever happens here: its file is whole, and at worst keeps its log. */
@@ -374,7 +373,7 @@ static enum csv_err exchange_files(struct ckpt_job *job)
 	ckpt_each_disk(d, job) {
 		struct csv_iref folder = { job->io->disk[d - job->disks].inode, 0 };
 
-		if (view_caller_may(job->r, folder, W_OK | X_OK) != CSV_OK)
+		if (parents_caller_may(job->r, folder, W_OK | X_OK) != CSV_OK)
 			return csv_fail(&job->why, CSV_ACCESS, "run the command as root",
 					"you may not write its folder");
 		TRY(ckpt_report(d, job_run(job->m, folder, check_pair_body, d)));

@@ -14,7 +14,7 @@
 
 /* A file that the job writes besides the container.  It ends as a parent again, unless it leaves that role. */
 struct ckpt_claim {
-	struct view_file *file;	     /* NULL: there is none, or the engine has closed it */
+	struct chain_file *file;	     /* NULL: there is none, or the engine has closed it */
 	struct csv_lease_ref *share; /* barred */
 };
 
@@ -31,7 +31,7 @@ struct ckpt_disk {
 	struct ckpt_claim claims[CKPT_CLAIMS];
 
 	struct csv_vhd *child; /* create: prepared, and not pushed yet */
-	struct view_file *frozen; /* create: the container before the switch */
+	struct chain_file *frozen; /* create: the container before the switch */
 	unsigned layer;	       /* delete: the one to merge */
 	bool merged;	       /* delete: an earlier run has done all but the exchange */
 

@@ -14,19 +14,18 @@
 #include "fs/lease/vm.h"
 #include "fs/meta/xattr.h"
 #include "fs/view/checkpoint.h"
-#include "fs/view/relation.h"
 #include "lib/base/bug.h"
 
 /* ---- claiming ---- */
 
-static struct view_file *file_of_layer(struct ckpt_disk *d, unsigned layer, enum csv_vhd_format *format)
+static struct chain_file *file_of_layer(struct ckpt_disk *d, unsigned layer, enum csv_vhd_format *format)
 {
 	struct csv_vhd_info info;
 
 	if (csv_vhd_info(d->view->disk, layer, &info, NULL) != CSV_OK)
 		return NULL;
 	*format = info.format;
-	return view_file_of(info.file);
+	return chain_file_of(info.file);
 }
 
 static enum csv_err is_marked_body(struct csv_freq *r)
@@ -48,7 +47,7 @@ static enum csv_err check_owner_body(struct csv_freq *r)
 
 static enum csv_err choose_layers(struct ckpt_disk *d)
 {
-	struct view_file *files[CSV_VHD_DEPTH_MAX];
+	struct chain_file *files[CSV_VHD_DEPTH_MAX];
 	enum csv_vhd_format format = CSV_VHD_RAW;
 	unsigned depth = csv_vhd_depth(d->view->disk), parent = 0;
 
@@ -82,7 +81,7 @@ static enum csv_err choose_layers(struct ckpt_disk *d)
 static enum csv_err hold_unused(struct csv_freq *r, struct ckpt_disk *d)
 {
 	for (unsigned i = 0; i < CKPT_CLAIMS; i++) {
-		const struct view_file *f = d->claims[i].file;
+		const struct chain_file *f = d->claims[i].file;
 		enum csv_err err = f ? csv_hold_noqueue(&r->op, csv_res(CSV_RES_OPEN, f->ref.ino), CSV_EX) : CSV_OK;
 		const char *node = csv_hold_busy_node(&r->op);
 
@@ -111,12 +110,12 @@ static enum csv_err claim_layers(struct ckpt_disk *d)
 		TRY(csv_vhd_merge_check(d->view->disk, d->layer, &d->why));
 	for (unsigned i = 0; i < CKPT_CLAIMS; i++)
 		if (d->claims[i].file)
-			view_file_unpin(d->claims[i].file, VIEW_PIN_OPEN);
+			chain_file_unpin(d->claims[i].file, CHAIN_PIN_OPEN);
 	TRY(job_run(d->job->m, d->top, check_unused_body, d));
 	for (unsigned i = 0; i < CKPT_CLAIMS; i++) {
 		if (!d->claims[i].file)
 			continue;
-		view_file_unpin(d->claims[i].file, VIEW_PIN_LEASE);
+		chain_file_unpin(d->claims[i].file, CHAIN_PIN_LEASE);
 		TRY(ckpt_take_lease(d, &d->claims[i]));
 	}
 	return d->layer || d->merged ? CSV_OK : ckpt_reserve_successor(d, d->names.replaced);
@@ -282,7 +281,7 @@ static enum csv_err delete_one(struct ckpt_disk *d)
 		return ckpt_exchange(d, 1);
 	for (unsigned i = 0; i < CKPT_CLAIMS; i++)
 		if (d->claims[i].file)
-			TRY(view_file_pin(d->claims[i].file, VIEW_PIN_OPEN));
+			TRY(chain_file_pin(d->claims[i].file, CHAIN_PIN_OPEN));
 	err = merge(d);
 	if (err == CSV_INTR)
 		err = d->why.err; /* a migration is reported as such */

@@ -194,7 +194,7 @@ static void move_pin(struct csv_mount *m, struct csv_res from, struct csv_res to
 static void move_handle(void *arg, struct csv_handle *h)
 {
 	const struct ckpt_disk *d = arg;
-	const struct view_file *to = d->view->top;
+	const struct chain_file *to = d->view->top;
 	struct csv_mount *m = d->job->m;
 
 	if (h->view != d->view || h->revoked || (h->closing && !h->writable))
@@ -235,7 +235,7 @@ static void move_view(struct ckpt_disk *d, struct csv_vhd *(*apply)(struct ckpt_
 	csv_handle_each(v->m->handles, move_handle, d);
 	CSV_STOP("CHECKPOINT", "handles");
 	view_remember(v);
-	view_file_unpin(v->top, VIEW_PIN_USE);
+	chain_file_unpin(v->top, CHAIN_PIN_USE);
 	d->share = next->share;
 	*next = (struct ckpt_claim){ .share = old_share };
 }

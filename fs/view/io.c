@@ -87,7 +87,7 @@ static enum csv_err read_job(struct csv_freq *r)
 		r->data.result = inside(v, r->data.off, r->data.len);
 		if (err == CSV_OK && r->data.result)
 			err = csv_vhd_read(v->disk, buf, r->data.result, r->data.off, &why);
-	} while (view_may_be_torn(err) && !v->owned && ++tries < VIEW_READ_TRIES);
+	} while (chain_may_be_torn(err) && !v->owned && ++tries < VIEW_READ_TRIES);
 	if (err == CSV_OK && buf == r->mem)
 		csv_iov_scatter(r->data.iov, r->data.niov, 0, buf, r->data.result);
 	r->data.done(&r->data, view_report(v->ref, "read", err, &why));
@@ -121,8 +121,8 @@ enum csv_err view_read(struct csv_freq *r)
 		mapped_read_done(&r->data, CSV_OK);
 		return FREQ_LATER;
 	}
-	r->ref = view_file_of(e.file)->ref;
-	r->data.file = view_file_of(e.file)->file;
+	r->ref = chain_file_of(e.file)->ref;
+	r->data.file = chain_file_of(e.file)->file;
 	r->data.off = e.file_off;
 	return read_body(r);
 }
@@ -267,7 +267,7 @@ static enum csv_err seek_job(struct csv_freq *r)
 
 	do
 		err = seek(r, &why);
-	while (view_may_be_torn(err) && !r->view.entered->owned && ++tries < VIEW_READ_TRIES);
+	while (chain_may_be_torn(err) && !r->view.entered->owned && ++tries < VIEW_READ_TRIES);
 	return err == CSV_NOENT && !why.err ? err : view_report(r->ref, "map", err == CSV_NOENT ? CSV_IO : err, &why);
 }
 

@@ -76,7 +76,7 @@ static struct view_node *by_place(struct csv_views *views, const struct view_nod
 	struct view_node *n = NULL;
 
 	while ((n = next_of(views, like->container.ino, n))) {
-		if (view_same_file(n->container, like->container) && view_same_file(n->folder, like->folder) &&
+		if (chain_same_file(n->container, like->container) && chain_same_file(n->folder, like->folder) &&
 		    !strcmp(n->name, like->name))
 			return n;
 	}
@@ -152,7 +152,7 @@ void view_nodes_move(struct csv_views *views, struct csv_iref from, struct csv_i
 {
 	for (struct view_node *n = next_of(views, from.ino, NULL), *next; n; n = next) {
 		next = next_of(views, from.ino, n);
-		if (!view_same_file(n->container, from) || !strcmp(n->name, old_name))
+		if (!chain_same_file(n->container, from) || !strcmp(n->name, old_name))
 			continue;
 		csv_omap_del(&views->nodes_by_container, &n->by_container);
 		n->container = to;

@@ -6,7 +6,6 @@
 #include "fs/handoff/handles.h"
 #include "fs/lease/lease.h"
 #include "fs/meta/xattr.h"
-#include "fs/view/relation.h"
 #include "fs/view/view_int.h"
 #include "lib/base/bug.h"
 
@@ -20,7 +19,7 @@ static enum csv_err pin_body(struct csv_freq *r)
 }
 
 /* Closes f. */
-static enum csv_err read_headers(struct view_file *f, const char *name, uint64_t *size, bool *flat)
+static enum csv_err read_headers(struct chain_file *f, const char *name, uint64_t *size, bool *flat)
 {
 	struct csv_vhd_options o = { .named = csv_vhd_format_of_name(name), .path = name };
 	struct csv_vhd_info info;
@@ -46,10 +45,10 @@ static enum csv_err read_headers(struct view_file *f, const char *name, uint64_t
  */
 static enum csv_err read_size(struct csv_freq *r, const char *name, uint64_t *size, bool *flat)
 {
-	struct view_file *f;
+	struct chain_file *f;
 	enum csv_err err;
 
-	TRY(view_file_open(r->m, r->attr.ref, false, &f));
+	TRY(chain_file_open(r->m, r->attr.ref, false, &f));
 	err = job_run(r->m, r->attr.ref, pin_body, NULL);
 	if (err != CSV_OK) {
 		f->base.ops->close(&f->base);
@@ -75,8 +74,8 @@ static enum csv_err stat_job(struct csv_freq *r)
 	r->attr.size = r->view.held ? r->view.held->size : 0;
 	do
 		err = read_size(r, name, &r->attr.size, NULL);
-	while (view_may_be_torn(err) && ++tries < VIEW_READ_TRIES);
-	return view_may_be_torn(err) || err == CSV_FOREIGN || err == CSV_FEATURE ? CSV_OK : err;
+	while (chain_may_be_torn(err) && ++tries < VIEW_READ_TRIES);
+	return chain_may_be_torn(err) || err == CSV_FOREIGN || err == CSV_FEATURE ? CSV_OK : err;
 }
 
 enum csv_err view_stat(struct csv_freq *r)
@@ -134,7 +133,8 @@ static enum csv_err attach(struct csv_freq *r, struct csv_view *v, struct csv_wh
 	TRY(err);
 	pthread_mutex_lock(&v->loading);
 	first = !v->disk;
-	err = first ? view_open_chain(r, v, folder, name, why) : view_check_parents(r, v, why);
+	err = first ? parents_open_chain(r, v->ref, folder, name, &v->top, &v->disk, why)
+		    : parents_check_access(r, v->ref, v->disk, why);
 	if (err == CSV_OK && first)
 		err = view_note_size(v, why);
 	if (first && v->disk)
@@ -158,9 +158,9 @@ static void give_view(void *arg, struct csv_handle *h)
 	bool current;
 
 	pthread_mutex_lock(&v->m->views->lock);
-	current = view_same_file(v->ref, h->ref);
+	current = chain_same_file(v->ref, h->ref);
 	pthread_mutex_unlock(&v->m->views->lock);
-	if (!current || !view_same_file(view_node_ref(v->m, a->node), h->ref))
+	if (!current || !chain_same_file(view_node_ref(v->m, a->node), h->ref))
 		return;
 	h->view = v;
 	csv_mount_handle_tell(v->m, h);
@@ -178,9 +178,9 @@ static enum csv_err attach_job(struct csv_freq *r)
 	do {
 		csv_why_init(&why);
 		err = v ? attach(r, v, &why) : CSV_NOMEM;
-	} while (view_may_be_torn(err) && ++tries < VIEW_READ_TRIES);
+	} while (chain_may_be_torn(err) && ++tries < VIEW_READ_TRIES);
 	/* What is wrong with a file that a checkpoint has replaced does not matter: the kernel opens the new one. */
-	if (!view_same_file(view_node_ref(r->m, r->view.node), r->handle->ref)) {
+	if (!chain_same_file(view_node_ref(r->m, r->view.node), r->handle->ref)) {
 		err = CSV_OK;
 	} else if (view_report(r->handle->ref, "open", err, &why) == CSV_OK) {
 		csv_handle_with(r->m->handles, r->handle, give_view, &(struct attaching){ v, r->view.node });

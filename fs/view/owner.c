@@ -118,7 +118,7 @@ static enum csv_err look_body(struct csv_freq *r)
 	/* A read of the lease saves the lock's messages for as long as another node writes. */
 	if (!r->attr.lease || (r->m->handoffs && freq_leased_elsewhere(r)))
 		return CSV_LEASED;
-	return view_hold_unwritten(r);
+	return chain_hold_unwritten(r);
 }
 
 enum csv_err view_refresh(struct csv_view *v, struct csv_why *why)

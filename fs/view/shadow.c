@@ -56,7 +56,7 @@ static struct csv_shm_page *take(struct csv_views *views, struct csv_iref file)
 
 enum csv_err view_shadow_make(struct csv_vhd_file *base, const void *page, struct csv_vhd_shadow *shadow)
 {
-	struct view_file *f = view_file_of(base);
+	struct chain_file *f = chain_file_of(base);
 	struct csv_views *views = f->m->views;
 	struct csv_shm_page *p;
 
@@ -81,7 +81,7 @@ static void drop(struct csv_views *views, struct csv_shm_page *p)
 
 void view_shadow_drop(struct csv_vhd_file *base, void *id)
 {
-	drop(view_file_of(base)->m->views, id);
+	drop(chain_file_of(base)->m->views, id);
 }
 
 void view_lose(struct csv_view *v, bool unreadable)
@@ -202,7 +202,7 @@ static size_t take_file(struct csv_mount *m, struct csv_shm_page **pages, size_t
 
 	if (v)
 		view_pause(v);
-	for (i = 0; i < n && view_same_file(file_of(pages[i]), file); i++)
+	for (i = 0; i < n && chain_same_file(file_of(pages[i]), file); i++)
 		if (!v || !take_page(v, pages[i]))
 			drop(m->views, pages[i]);
 	if (v)

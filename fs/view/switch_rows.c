@@ -12,7 +12,6 @@
 #include "fs/journal/journal.h"
 #include "fs/lock/brl.h"
 #include "fs/view/checkpoint.h"
-#include "fs/view/relation.h"
 #include "lib/base/log.h"
 
 struct row {
@@ -67,7 +66,7 @@ static enum csv_err find(void *arg, const void *saved, uint32_t number)
 	struct view_switch *found = arg;
 
 	for (const struct view_switch *s = row->disk; s < row->disk + row->n; s++) {
-		if (found->row ? s->row == found->row : view_same_file(s->from, found->from)) {
+		if (found->row ? s->row == found->row : chain_same_file(s->from, found->from)) {
 			*found = *s;
 			return CSV_EXIST;
 		}
@@ -88,7 +87,7 @@ void view_switch_redirect(struct csv_mount *m, struct csv_handle *h)
 
 	if (h->view_node && !h->revoked && !h->abandoned &&
 	    csv_rows_each(m->views->switch_rows, find, &s) == CSV_EXIST &&
-	    view_same_file(view_node_ref(m, h->view_node), s.to))
+	    chain_same_file(view_node_ref(m, h->view_node), s.to))
 		h->ref = s.to;
 }
 

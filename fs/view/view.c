@@ -9,7 +9,7 @@ const struct csv_view_ops csv_view_ops = {
 	.hold = view_hold,
 	.put = view_put,
 	.leave = view_leave,
-	.check_writer = view_check_writer,
+	.check_writer = relation_check_writer,
 	.attach = view_attach,
 	.stop_writing = view_stop_writing,
 	.read = view_read,
@@ -17,6 +17,8 @@ const struct csv_view_ops csv_view_ops = {
 	.flush = view_flush,
 	.fallocate = view_fallocate,
 	.seek = view_seek,
+	.shadow_make = view_shadow_make,
+	.shadow_drop = view_shadow_drop,
 };
 
 enum csv_err csv_views_new(struct csv_views **out)
@@ -78,7 +80,7 @@ struct csv_view *view_get(struct csv_mount *m, struct csv_iref container, bool c
 	csv_list_for_each(pos, &m->views->views) {
 		struct csv_view *v = csv_list_entry(pos, struct csv_view, link);
 
-		if (view_same_file(v->ref, container) || view_same_file(v->successor, container))
+		if (chain_same_file(v->ref, container) || chain_same_file(v->successor, container))
 			found = v;
 	}
 	if (!found && create)
@@ -234,6 +236,19 @@ void view_unpin_volume(struct csv_view *v, bool force)
 		csv_volume_unpin(v->m->locks);
 	}
 	pthread_mutex_unlock(&v->lock);
+}
+
+void view_record_chain(struct csv_view *v, struct csv_iref folder, const char *name, enum relation_mode mode)
+{
+	struct csv_iref layers[CSV_VHD_DEPTH_MAX];
+	unsigned depth;
+
+	pthread_mutex_lock(&v->loading);
+	depth = csv_vhd_depth(v->disk);
+	for (unsigned i = 0; i < depth; i++)
+		layers[i] = chain_file_of(csv_vhd_layer(v->disk, i).file)->ref;
+	pthread_mutex_unlock(&v->loading);
+	relation_record_chain(v->m, layers, depth, folder, name, mode);
 }
 
 enum csv_err view_report(struct csv_iref container, const char *what, enum csv_err err, const struct csv_why *why)

@@ -4,7 +4,8 @@
 #define CSV_VIEW_INT_H
 
 #include "fs/image/steps.h"
-#include "fs/request/job.h"
+#include "fs/relation/parents.h"
+#include "fs/relation/relation.h"
 #include "fs/view/view.h"
 #include "lib/base/omap.h"
 #include "lib/base/thread.h"
@@ -18,7 +19,6 @@
 #define VIEW_FOLDERS_MAX 128u
 
 struct csv_views {
-	_Atomic bool first_scan; /* the volume may have no records of parents and children yet */
 	pthread_mutex_t lock; /* covers the rest, and each view's link, ref, successor and refs */
 	struct csv_list views;
 	unsigned count;
@@ -56,7 +56,7 @@ struct csv_view {
 
 	pthread_mutex_t loading; /* held across I/O; covers changes to the rest */
 	struct csv_vhd *disk;	 /* NULL until the first open has succeeded */
-	struct view_file *top;
+	struct chain_file *top;
 	/*
 	 * V6: this node has the lease, and nobody else has written the container since its headers were read.  Only an
 	 * owned view has changes in memory or writes the container.  Ownership ends only during a pause.
@@ -75,46 +75,9 @@ struct csv_view {
 	_Atomic bool ticking;	       /* view_tick() has a flush under way */
 };
 
-/* The locks that a file of a chain keeps in PR. */
-enum view_pin {
-	VIEW_PIN_OPEN = 1,
-	VIEW_PIN_USE = 2,
-	VIEW_PIN_LEASE = 4,
-	VIEW_PIN_PARENT = VIEW_PIN_OPEN | VIEW_PIN_USE | VIEW_PIN_LEASE,
-};
-
-/* A file of a chain. */
-struct view_file {
-	struct csv_vhd_file base;
-	struct csv_mount *m;
-	struct csv_iref ref;
-	struct csv_file *file;
-	unsigned pins;	 /* enum view_pin */
-	bool frees_runs; /* a punch may free more than its range (fs/data/thin.h) */
-	_Atomic bool writable;
-	_Atomic bool announced;	  /* it has been written under inode.I in EX since it became writable */
-	struct csv_iref *folders; /* those that the search for a parent went through */
-	unsigned nfolders;
-};
-
-static inline struct view_file *view_file_of(struct csv_vhd_file *f)
-{
-	return csv_list_entry(f, struct view_file, base);
-}
-
 static inline bool view_is_valid(const struct csv_view *v)
 {
 	return v->owned || v->valid_at == v->doubts;
-}
-
-static inline bool view_same_file(struct csv_iref a, struct csv_iref b)
-{
-	return a.ino == b.ino && a.gen == b.gen;
-}
-
-static inline bool view_may_be_torn(enum csv_err err)
-{
-	return err == CSV_DAMAGED || err == CSV_CHECKSUM;
 }
 
 /* ---- node.c ---- */
@@ -211,6 +174,8 @@ void view_unpin_volume(struct csv_view *v, bool force);
 /* Keeps new requests out, and waits for those that have entered.  For a job that has not entered. */
 void view_pause(struct csv_view *v);
 void view_resume(struct csv_view *v);
+/* Records the chain of an open view, whose container has this name.  It blocks. */
+void view_record_chain(struct csv_view *v, struct csv_iref folder, const char *name, enum relation_mode mode);
 /* Logs the cause of an error, which errno cannot carry, and returns the error. */
 enum csv_err view_report(struct csv_iref container, const char *what, enum csv_err err, const struct csv_why *why);
 
@@ -229,20 +194,6 @@ enum csv_err view_disown(struct csv_view *v, bool settle, bool force, struct csv
 /* Takes the size from the engine; `loading` is held. */
 enum csv_err view_note_size(struct csv_view *v, struct csv_why *why);
 
-/* ---- file.c ---- */
-
-/* A step of a body, with the image in r->attr: holds lease.I in PR, or says LEASED if any node writes the image. */
-enum csv_err view_hold_unwritten(struct csv_freq *r);
-/* V7: a parent is protected from writers until it is closed.  LEASED: it has one.  INVAL: it is no image.
- * PERM: it is shared. */
-enum csv_err view_file_open(struct csv_mount *m, struct csv_iref ref, bool parent, struct view_file **f);
-/* For a successor, which pins the locks itself. */
-enum csv_err view_file_adopt(struct csv_mount *m, struct csv_iref ref, struct view_file **f);
-/* Pinning can fail as the open of a parent does.  A lock that is pinned or unpinned already stays so. */
-enum csv_err view_file_pin(struct view_file *f, unsigned pins);
-void view_file_unpin(struct view_file *f, unsigned pins);
-struct csv_res view_pinned_lock(const struct view_file *f, enum view_pin pin);
-
 /* ---- shadow.c ---- */
 
 enum csv_err view_shadows_open(struct csv_views *views);
@@ -256,36 +207,5 @@ void view_lose(struct csv_view *v, bool unreadable);
 void view_flush_if_left(struct csv_view *v);
 /* The view is being freed. */
 void view_forget_loss(struct csv_view *v);
-
-/* ---- relation_guard.c ---- */
-
-/* Before the file in r->attr is opened for writing or truncated.  BUSY: that would ruin a differencing disk. */
-enum csv_err view_check_writer(struct csv_freq *r);
-
-/* ---- parents.c ---- */
-
-/* ACCESS unless the caller of r has the permissions `want` on a file or folder. */
-enum csv_err view_caller_may(struct csv_freq *r, struct csv_iref ref, unsigned want);
-/* Opens v->disk for the caller of r, who has found the container under this name.  `loading` is held. */
-enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_iref folder, const char *name,
-			     struct csv_why *why);
-/* The first parent of a differencing disk, as root finds it. */
-struct view_parent {
-	struct csv_vhd *disk; /* the child and this parent, unprotected; the caller closes it */
-	struct csv_iref ref, folder;
-	char name[CSV_NAME_MAX + 1];
-	bool by_absolute_path;
-};
-enum view_search {
-	VIEW_SEARCH_RECORD, /* the recorded parent is tried first */
-	VIEW_SEARCH_PATHS,  /* only the header's paths are tried */
-	VIEW_SEARCH_FORCED, /* the same, and a parent that has changed is accepted */
-};
-enum csv_err view_find_parent(struct csv_mount *m, struct csv_iref child, struct csv_iref folder, const char *name,
-			      enum view_search how, struct view_parent *found);
-/* The regular file that a qcow2 image in `folder` names.  It is not opened. */
-enum csv_err view_find_backing(struct csv_mount *m, struct csv_iref folder, const char *path, struct view_parent *found);
-/* Whether the caller of r may read the parents of a disk that somebody else has opened. */
-enum csv_err view_check_parents(struct csv_freq *r, struct csv_view *v, struct csv_why *why);
 
 #endif

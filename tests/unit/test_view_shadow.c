@@ -15,7 +15,7 @@ static struct csv_mount m;
 static void leave_a_shadow(void)
 {
 	static const uint8_t page[4096];
-	struct view_file f = { .m = &m, .ref = { .ino = 1000, .gen = 1 } };
+	struct chain_file f = { .m = &m, .ref = { .ino = 1000, .gen = 1 } };
 	struct csv_vhd_shadow shadow = { .len = sizeof(page) };
 
 	assert_int_equal(csv_views_new(&m.views), CSV_OK);

@@ -7,16 +7,18 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lock/cache.h"
-#include "fs/view/view_int.h"
+#include "fs/relation/chain_file.h"
+#include "fs/request/view_ops.h"
 #include "lib/lock/lock_use.h"
 
 #define PIECE (1u << 20)
 
 static enum csv_err file_request(struct csv_vhd_file *base, bool writes, freq_body body, void *arg, struct csv_freq **r)
 {
-	struct view_file *f = view_file_of(base);
+	struct chain_file *f = chain_file_of(base);
 
 	CSV_ASSERT(!writes || f->writable);
 	*r = job_request(f->m, f->ref, body, arg);
@@ -47,7 +49,7 @@ static enum csv_err transfer(struct csv_vhd_file *f, bool write, void *buf, size
 	r->data.off = off;
 	r->data.done = end_request;
 	r->u.io.kill_suid = true;
-	r->u.io.full = !view_file_of(f)->announced; /* makes the readers of other nodes drop their tables */
+	r->u.io.full = !chain_file_of(f)->announced; /* makes the readers of other nodes drop their tables */
 	r->reply = note_result;
 	return freq_run(r);
 }
@@ -66,7 +68,7 @@ static enum csv_err file_write(struct csv_vhd_file *f, const void *buf, size_t l
 {
 	for (size_t at = 0, done; at < len; at += done)
 		TRY(transfer(f, true, (char *)(uintptr_t)buf + at, len - at, off + at, &done));
-	view_file_of(f)->announced = true;
+	chain_file_of(f)->announced = true;
 	return CSV_OK;
 }
 
@@ -96,7 +98,7 @@ static enum csv_err size_body(struct csv_freq *r)
 
 static enum csv_err file_size(struct csv_vhd_file *f, uint64_t *size)
 {
-	return job_run(view_file_of(f)->m, view_file_of(f)->ref, size_body, size);
+	return job_run(chain_file_of(f)->m, chain_file_of(f)->ref, size_body, size);
 }
 
 static enum csv_err set_size_body(struct csv_freq *r)
@@ -122,7 +124,7 @@ static enum csv_err change_space(struct csv_vhd_file *f, int mode, uint64_t off,
 	struct csv_freq *r;
 
 	TRY(file_request(f, true, falloc_body, NULL, &r));
-	r->ctx.exact_punch = !view_file_of(f)->frees_runs;
+	r->ctx.exact_punch = !chain_file_of(f)->frees_runs;
 	r->u.falloc.mode = mode | FALLOC_FL_KEEP_SIZE;
 	r->u.falloc.off = off;
 	r->u.falloc.len = len;
@@ -171,7 +173,7 @@ static enum csv_err seek_body(struct csv_freq *r)
 static enum csv_err file_seek_data(struct csv_vhd_file *f, uint64_t off, uint64_t *start, uint64_t *end)
 {
 	struct data_range range = { .from = off, .end = UINT64_MAX };
-	enum csv_err err = job_run(view_file_of(f)->m, view_file_of(f)->ref, seek_body, &range);
+	enum csv_err err = job_run(chain_file_of(f)->m, chain_file_of(f)->ref, seek_body, &range);
 
 	*start = err == CSV_NOENT ? UINT64_MAX : range.start;
 	*end = range.end;
@@ -180,28 +182,28 @@ static enum csv_err file_seek_data(struct csv_vhd_file *f, uint64_t off, uint64_
 
 /* ---- opening and closing ---- */
 
-struct csv_res view_pinned_lock(const struct view_file *f, enum view_pin pin)
+struct csv_res chain_pinned_lock(const struct chain_file *f, enum chain_pin pin)
 {
-	if (pin == VIEW_PIN_USE)
+	if (pin == CHAIN_PIN_USE)
 		return csv_res_use(f->ref.ino);
-	return csv_res(pin == VIEW_PIN_OPEN ? CSV_RES_OPEN : CSV_RES_LEASE, f->ref.ino);
+	return csv_res(pin == CHAIN_PIN_OPEN ? CSV_RES_OPEN : CSV_RES_LEASE, f->ref.ino);
 }
 
-void view_file_unpin(struct view_file *f, unsigned pins)
+void chain_file_unpin(struct chain_file *f, unsigned pins)
 {
-	for (unsigned pin = VIEW_PIN_LEASE; pin; pin >>= 1)
+	for (unsigned pin = CHAIN_PIN_LEASE; pin; pin >>= 1)
 		if (pin & pins & f->pins)
-			csv_hold_unpin(f->m->locks, view_pinned_lock(f, pin));
+			csv_hold_unpin(f->m->locks, chain_pinned_lock(f, pin));
 	f->pins &= ~pins;
 }
 
 static void file_close(struct csv_vhd_file *base)
 {
-	struct view_file *f = view_file_of(base);
+	struct chain_file *f = chain_file_of(base);
 	struct csv_freq *last_close = freq_new_own(f->m, closed_body);
 
 	csv_file_put(f->m->data, f->file);
-	view_file_unpin(f, VIEW_PIN_PARENT);
+	chain_file_unpin(f, CHAIN_PIN_PARENT);
 	if (last_close) {
 		last_close->ref = f->ref;
 		last_close->slow = true;
@@ -209,6 +211,17 @@ static void file_close(struct csv_vhd_file *base)
 	}
 	free(f->folders);
 	free(f);
+}
+
+/* Only a view changes tables, and it keeps the changes for a successor. */
+static enum csv_err file_shadow_make(struct csv_vhd_file *f, const void *page, struct csv_vhd_shadow *shadow)
+{
+	return chain_file_of(f)->m->view_ops->shadow_make(f, page, shadow);
+}
+
+static void file_shadow_drop(struct csv_vhd_file *f, void *id)
+{
+	chain_file_of(f)->m->view_ops->shadow_drop(f, id);
 }
 
 static const struct csv_vhd_file_ops file_ops = {
@@ -221,11 +234,11 @@ static const struct csv_vhd_file_ops file_ops = {
 	.zero = file_zero,
 	.seek_data = file_seek_data,
 	.close = file_close,
-	.shadow_make = view_shadow_make,
-	.shadow_drop = view_shadow_drop,
+	.shadow_make = file_shadow_make,
+	.shadow_drop = file_shadow_drop,
 };
 
-enum csv_err view_hold_unwritten(struct csv_freq *r)
+enum csv_err chain_hold_unwritten(struct csv_freq *r)
 {
 	struct csv_res lease = csv_res(CSV_RES_LEASE, r->ref.ino);
 	enum csv_err err = csv_hold_noqueue(&r->op, lease, CSV_PR);
@@ -248,52 +261,52 @@ static enum csv_err hold_parent(struct csv_freq *r)
 	if (r->attr.flags & CSV_INODE_SHARED)
 		return CSV_PERM; /* its writers hold lease.I in PR too */
 	TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));
-	err = view_hold_unwritten(r);
+	err = chain_hold_unwritten(r);
 	return err == CSV_LEASED && r->pauses < FREQ_PAUSES_RELEASE ? freq_pause(r) : err;
 }
 
 struct pinning {
-	struct view_file *f;
+	struct chain_file *f;
 	unsigned pins;
 };
 
 static enum csv_err pin_body(struct csv_freq *r)
 {
 	const struct pinning *p = r->job.arg;
-	struct view_file *f = p->f;
+	struct chain_file *f = p->f;
 
 	TRY(freq_hold(r, CSV_RES_OPEN, r->ref.ino, CSV_PR));
 	TRY(freq_hold_attr(r, CSV_PR));
-	if (p->pins & VIEW_PIN_LEASE)
+	if (p->pins & CHAIN_PIN_LEASE)
 		TRY(hold_parent(r));
-	else if (p->pins & VIEW_PIN_USE)
+	else if (p->pins & CHAIN_PIN_USE)
 		TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));
 	if (!f->file) {
 		f->ref = r->attr.ref;
 		TRY(csv_file_get(r->m->data, f->ref, &f->file));
 	}
-	for (unsigned pin = VIEW_PIN_LEASE; pin; pin >>= 1)
+	for (unsigned pin = CHAIN_PIN_LEASE; pin; pin >>= 1)
 		if (pin & p->pins & ~f->pins)
-			csv_hold_pin(&r->op, view_pinned_lock(f, pin));
+			csv_hold_pin(&r->op, chain_pinned_lock(f, pin));
 	f->pins |= p->pins;
 	return CSV_OK;
 }
 
-enum csv_err view_file_pin(struct view_file *f, unsigned pins)
+enum csv_err chain_file_pin(struct chain_file *f, unsigned pins)
 {
 	return job_run(f->m, f->ref, pin_body, &(struct pinning){ f, pins });
 }
 
-static struct view_file *file_new(struct csv_mount *m, struct csv_iref ref)
+static struct chain_file *file_new(struct csv_mount *m, struct csv_iref ref)
 {
-	struct view_file *f = malloc(sizeof(*f));
+	struct chain_file *f = malloc(sizeof(*f));
 
 	if (f)
-		*f = (struct view_file){ .base = { .ops = &file_ops, .inode = ref.ino }, .m = m, .ref = ref };
+		*f = (struct chain_file){ .base = { .ops = &file_ops, .inode = ref.ino }, .m = m, .ref = ref };
 	return f;
 }
 
-enum csv_err view_file_adopt(struct csv_mount *m, struct csv_iref ref, struct view_file **f)
+enum csv_err chain_file_adopt(struct csv_mount *m, struct csv_iref ref, struct chain_file **f)
 {
 	*f = file_new(m, ref);
 	if (!*f)
@@ -301,14 +314,14 @@ enum csv_err view_file_adopt(struct csv_mount *m, struct csv_iref ref, struct vi
 	return csv_file_get(m->data, ref, &(*f)->file);
 }
 
-enum csv_err view_file_open(struct csv_mount *m, struct csv_iref ref, bool parent, struct view_file **out)
+enum csv_err chain_file_open(struct csv_mount *m, struct csv_iref ref, bool parent, struct chain_file **out)
 {
-	struct view_file *f = file_new(m, ref);
+	struct chain_file *f = file_new(m, ref);
 	enum csv_err err;
 
 	if (!f)
 		return CSV_NOMEM;
-	err = view_file_pin(f, parent ? VIEW_PIN_PARENT : VIEW_PIN_OPEN);
+	err = chain_file_pin(f, parent ? CHAIN_PIN_PARENT : CHAIN_PIN_OPEN);
 	if (err == CSV_OK)
 		*out = f;
 	else

@@ -8,8 +8,8 @@
 #include <endian.h>
 #include <stdlib.h>
 
-#include "fs/view/relation.h"
-#include "fs/view/view_int.h"
+#include "fs/relation/parents.h"
+#include "fs/relation/relation.h"
 #include "lib/base/crc32c.h"
 #include "lib/vm/view_name.h"
 #include "fs/image/immutable.h"
@@ -29,12 +29,12 @@ struct header {
 
 static enum csv_err read_at(struct csv_mount *m, struct csv_iref file, void *buf, size_t len, uint64_t off)
 {
-	struct view_file *f;
+	struct chain_file *f;
 	enum csv_err err;
 
 	if (off > INT64_MAX - len)
 		return CSV_FOREIGN;
-	TRY(view_file_open(m, file, false, &f));
+	TRY(chain_file_open(m, file, false, &f));
 	err = f->base.ops->read(&f->base, buf, len, off);
 	f->base.ops->close(&f->base);
 	return err;
@@ -106,13 +106,13 @@ static bool is_child_of(struct csv_mount *m, struct csv_iref child, struct csv_i
 {
 	struct relation rel;
 
-	return relation_get(m, child, &rel) == CSV_OK && view_same_file(rel.parent, parent);
+	return relation_get(m, child, &rel) == CSV_OK && chain_same_file(rel.parent, parent);
 }
 
 /* A commit gives a file's name to its parent, and a snapshot to its child.  Any other file there is a stranger. */
 static bool takes_over(struct csv_mount *m, struct csv_iref overlay, struct csv_iref old, struct csv_iref found)
 {
-	return view_same_file(old, found) || is_child_of(m, old, found) || is_child_of(m, found, old) ||
+	return chain_same_file(old, found) || is_child_of(m, old, found) || is_child_of(m, found, old) ||
 	       !is_needed(m, overlay);
 }
 
@@ -121,7 +121,7 @@ enum csv_err relation_update_overlay(struct csv_mount *m, struct csv_iref file, 
 {
 	char name[BACKING_NAME_MAX + 1] = "";
 	struct relation old, rel = { .is_overlay = true };
-	struct view_parent found;
+	struct found_parent found;
 	struct header h;
 	enum csv_err err = read_header(m, file, &h);
 
@@ -134,7 +134,7 @@ enum csv_err relation_update_overlay(struct csv_mount *m, struct csv_iref file, 
 	rel.paths = csv_crc32c(0, name, strlen(name));
 	if (relation_get(m, file, &old) == CSV_OK && old.paths == rel.paths && relation_exists(m, old.parent))
 		rel.parent = old.parent;
-	if (view_find_backing(m, place->folder, name, &found) == CSV_OK && !view_same_file(found.ref, file) &&
+	if (parents_find_backing(m, place->folder, name, &found) == CSV_OK && !chain_same_file(found.ref, file) &&
 	    (!rel.parent.ino || mode == RELATION_RELINK || takes_over(m, file, rel.parent, found.ref)) &&
 	    relation_owner_may_read(m, file, found.ref)) {
 		rel.parent = found.ref;

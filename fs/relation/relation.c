@@ -12,8 +12,8 @@
 
 #include "fs/lock/volume.h"
 #include "fs/meta/xattr.h"
-#include "fs/view/relation.h"
-#include "fs/view/view_int.h"
+#include "fs/relation/parents.h"
+#include "fs/relation/relation.h"
 #include "lib/base/crc32c.h"
 #include "lib/base/log.h"
 
@@ -59,7 +59,7 @@ static enum csv_err read_container(struct csv_mount *m, struct csv_iref file, st
 {
 	struct container *c = *out = calloc(1, sizeof(*c));
 	struct csv_vhd_options o = { 0 };
-	struct view_file *f;
+	struct chain_file *f;
 	struct csv_vhd *disk;
 	enum csv_err err;
 
@@ -73,7 +73,7 @@ static enum csv_err read_container(struct csv_mount *m, struct csv_iref file, st
 	TRY(job_run(m, file, not_raw_body, &c->attr));
 	if (!c->attr.size)
 		return CSV_FOREIGN;
-	TRY(view_file_open(m, file, false, &f));
+	TRY(chain_file_open(m, file, false, &f));
 	TRY(csv_vhd_open(&f->base, &o, &disk, NULL));
 	err = csv_vhd_info(disk, 0, &c->info, NULL);
 	csv_vhd_close(disk, NULL);
@@ -132,7 +132,7 @@ bool relation_exists(struct csv_mount *m, struct csv_iref file)
 }
 
 /* A copy that was interrupted has its headers, and must stay writable so that it can be resumed. */
-static bool is_fit(struct csv_mount *m, const struct container *child, const struct view_parent *found)
+static bool is_fit(struct csv_mount *m, const struct container *child, const struct found_parent *found)
 {
 	struct csv_vhd_report report = { 0 };
 	struct relation_summary s;
@@ -149,8 +149,8 @@ static enum csv_err choose_parent(struct csv_mount *m, struct csv_iref file, con
 	struct relation old, rel = { .id = c->info.link.id, .paths = checksum_of_paths(&c->info.link), .waits = true };
 	enum csv_err err = relation_get(m, file, &old);
 	bool is_vhd = c->info.format == CSV_VHD_VHD;
-	enum view_search how;
-	struct view_parent found;
+	enum parent_search how;
+	struct found_parent found;
 
 	if (err != CSV_OK && err != CSV_NODATA)
 		return err;
@@ -159,16 +159,16 @@ static enum csv_err choose_parent(struct csv_mount *m, struct csv_iref file, con
 		old = (struct relation){ .waits = true };
 	if (mode == RELATION_WRITTEN)
 		mode = RELATION_ARRIVED;
-	how = mode == RELATION_RELINK		    ? VIEW_SEARCH_FORCED
-	      : mode == RELATION_USED || !old.waits ? VIEW_SEARCH_RECORD
-						    : VIEW_SEARCH_PATHS;
+	how = mode == RELATION_RELINK		    ? PARENT_SEARCH_FORCED
+	      : mode == RELATION_USED || !old.waits ? PARENT_SEARCH_RECORD
+						    : PARENT_SEARCH_PATHS;
 	/* A parent that the search misses, for example while it is being merged into, is not given up. */
 	if (!memcmp(&old.id, &rel.id, sizeof(rel.id)) && relation_exists(m, old.parent)) {
 		rel.parent = old.parent;
 		rel.waits = old.waits && mode != RELATION_USED;
 	}
-	if (view_find_parent(m, file, c->place.folder, c->place.name, how, &found) == CSV_OK) {
-		bool known = view_same_file(found.ref, old.parent);
+	if (parents_find(m, file, c->place.folder, c->place.name, how, &found) == CSV_OK) {
+		bool known = chain_same_file(found.ref, old.parent);
 		bool distant = mode == RELATION_ARRIVED && found.by_absolute_path;
 
 		if (known || mode != RELATION_ARRIVED || (!(distant && rel.parent.ino) && is_fit(m, c, &found))) {
@@ -222,7 +222,7 @@ static enum csv_err update(struct csv_mount *m, struct csv_iref file, enum relat
 		err = relation_update_overlay(m, file, &c->place, mode);
 	else if (sound || err == CSV_FOREIGN)
 		err = relation_set(m, file, NULL);
-	else if (view_may_be_torn(err) || err == CSV_FEATURE || err == CSV_INVAL)
+	else if (chain_may_be_torn(err) || err == CSV_FEATURE || err == CSV_INVAL)
 		err = CSV_OK;
 	if (sound && offers && err == CSV_OK)
 		err = record_space(m, c);
@@ -254,22 +254,15 @@ static enum csv_err not_frozen_body(struct csv_freq *r)
 	return csv_hold_noqueue(&r->op, CSV_VOLUME_RES, CSV_PR);
 }
 
-void view_record_chain(struct csv_view *v, struct csv_iref folder, const char *name, enum relation_mode mode)
+void relation_record_chain(struct csv_mount *m, const struct csv_iref *layers, unsigned depth, struct csv_iref folder,
+			   const char *name, enum relation_mode mode)
 {
-	struct csv_mount *m = v->m;
-	struct csv_iref layers[CSV_VHD_DEPTH_MAX];
-	unsigned depth;
 	enum csv_err err = CSV_OK;
 
-	pthread_mutex_lock(&v->loading);
-	depth = csv_vhd_depth(v->disk);
-	for (unsigned i = 0; i < depth; i++)
-		layers[i] = view_file_of(csv_vhd_layer(v->disk, i).file)->ref;
-	pthread_mutex_unlock(&v->loading);
 	for (unsigned i = 0; i + 1 < depth && err == CSV_OK && !freq_is_readonly(m); i++) {
 		struct relation rel;
 
-		if (relation_get(m, layers[i], &rel) == CSV_OK && view_same_file(rel.parent, layers[i + 1]) &&
+		if (relation_get(m, layers[i], &rel) == CSV_OK && chain_same_file(rel.parent, layers[i + 1]) &&
 		    !rel.waits)
 			continue;
 		if (job_run(m, layers[i], not_frozen_body, NULL) != CSV_OK)
@@ -330,7 +323,7 @@ static void append_children(struct csv_freq *r, const struct relation_list *list
 
 	for (const struct csv_iref *child = list->refs; child < list->refs + list->count; child++) {
 		if (only_without_parent &&
-		    (relation_get(r->m, *child, &rel) != CSV_OK || rel.parent.ino || view_same_file(*child, r->ref)))
+		    (relation_get(r->m, *child, &rel) != CSV_OK || rel.parent.ino || chain_same_file(*child, r->ref)))
 			continue;
 		if (relation_path(r->m, r, *child, path) != CSV_OK)
 			snprintf(path, sizeof(path), "inode %llu", (unsigned long long)child->ino);

@@ -2,8 +2,7 @@
 /* Keeps a VHD's list of the children that it has had, so that one which returns after a change is refused (V9). */
 #include "csv/history.h"
 #include "fs/meta/xattr.h"
-#include "fs/view/relation.h"
-#include "fs/view/view_int.h"
+#include "fs/relation/relation.h"
 
 struct question {
 	const struct csv_vhd_id *child;

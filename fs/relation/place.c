@@ -4,8 +4,8 @@
 #include <unistd.h>
 
 #include "fs/meta/xattr.h"
-#include "fs/view/relation.h"
-#include "fs/view/view_int.h"
+#include "fs/relation/parents.h"
+#include "fs/relation/relation.h"
 
 union stored {
 	struct csv_disk_place d;
@@ -30,7 +30,7 @@ enum csv_err relation_read_place(struct csv_freq *r, struct csv_iref file, struc
 
 	if (err != CSV_OK)
 		return err == CSV_RANGE ? CSV_NODATA : err;
-	if (len <= sizeof(s.d) || !view_same_file(relation_ref_get(s.d.self), file))
+	if (len <= sizeof(s.d) || !chain_same_file(relation_ref_get(s.d.self), file))
 		return CSV_NODATA;
 	*place = (struct relation_place){ .folder = relation_ref_get(s.d.folder) };
 	memcpy(place->name, s.bytes + sizeof(s.d), len - sizeof(s.d));
@@ -72,7 +72,7 @@ static enum csv_err place_body(struct csv_freq *r)
 	TRY(freq_hold(r, CSV_RES_INODE, place->folder.ino, CSV_PR));
 	TRY(freq_missing(r));
 	TRY(csv_lookup(&r->ctx, place->folder, place->name, &named));
-	return view_same_file(named, r->ref) ? CSV_OK : CSV_NOENT;
+	return chain_same_file(named, r->ref) ? CSV_OK : CSV_NOENT;
 }
 
 enum csv_err relation_place(struct csv_mount *m, struct csv_iref file, struct relation_place *place)
@@ -91,7 +91,7 @@ static enum csv_err name_body(struct csv_freq *r)
 	TRY(freq_hold_ags(r));
 	TRY(freq_hold_inode(r, CSV_EX));
 	TRY(csv_lookup(&r->ctx, place->folder, place->name, &named));
-	return view_same_file(named, r->ref) ? relation_put_place(r, r->ref, place->folder, place->name) : CSV_NOENT;
+	return chain_same_file(named, r->ref) ? relation_put_place(r, r->ref, place->folder, place->name) : CSV_NOENT;
 }
 
 enum csv_err relation_name(struct csv_mount *m, struct csv_iref file, struct csv_iref folder, const char *name)
@@ -163,7 +163,7 @@ enum csv_err relation_path(struct csv_mount *m, struct csv_freq *asker, struct c
 		if (place.folder.ino == m->fs.sb.root_inode)
 			break;
 		if (asker)
-			TRY(view_caller_may(asker, place.folder, X_OK));
+			TRY(parents_caller_may(asker, place.folder, X_OK));
 		TRY(job_run(m, place.folder, climb_body, &place));
 	}
 	memmove(path, path + at, CSV_VHD_PATH_MAX - at);

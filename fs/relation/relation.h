@@ -8,8 +8,8 @@
  * A function that takes a request is a step of a body, and the file's inode is held.  One that takes the mount blocks,
  * and is for a job (job_offload()).
  */
-#ifndef CSV_VIEW_RELATION_H
-#define CSV_VIEW_RELATION_H
+#ifndef CSV_RELATION_RELATION_H
+#define CSV_RELATION_RELATION_H
 
 #include <strings.h>
 
@@ -69,7 +69,7 @@ static inline bool relation_is_child_name(const char *name)
 	return csv_vhd_format_of_name(name) != CSV_VHD_RAW || relation_is_overlay_name(name);
 }
 
-/* ---- relation_store.c ---- */
+/* ---- store.c ---- */
 
 enum csv_err relation_summarize(struct csv_freq *r, struct csv_iref file, struct relation_summary *s);
 /* NODATA: the file has no record. */
@@ -87,7 +87,7 @@ enum csv_err relation_forget(struct csv_mount *m, struct csv_iref file, const st
 /* Sets an attribute of a file that is held EX with a group, and leaves its times alone. */
 enum csv_err relation_put(struct csv_freq *r, struct csv_iref file, const char *name, const void *value, size_t len);
 
-/* ---- relation_place.c ---- */
+/* ---- place.c ---- */
 
 /* The inode is held EX with a group. */
 enum csv_err relation_put_place(struct csv_freq *r, struct csv_iref file, struct csv_iref folder, const char *name);
@@ -130,10 +130,11 @@ enum csv_err relation_parent_path(struct csv_mount *m, struct csv_iref child, co
 enum csv_err relation_parent_body(struct csv_freq *r);
 enum csv_err relation_children_body(struct csv_freq *r);
 
-/* Records the chain of an open view, whose container has this name. */
-void view_record_chain(struct csv_view *v, struct csv_iref folder, const char *name, enum relation_mode mode);
+/* Records the chain of an open disk.  Its container layers[0] has this name. */
+void relation_record_chain(struct csv_mount *m, const struct csv_iref *layers, unsigned depth, struct csv_iref folder,
+			   const char *name, enum relation_mode mode);
 
-/* ---- relation_overlay.c ---- */
+/* ---- overlay.c ---- */
 
 enum csv_err relation_update_overlay(struct csv_mount *m, struct csv_iref file, const struct relation_place *place,
 				     enum relation_mode mode);
@@ -143,7 +144,7 @@ enum csv_err relation_offer_name(struct csv_mount *m, const char *name);
 enum csv_err relation_dependents(struct csv_mount *m, struct csv_iref parent, bool prune, struct relation_list *disks,
 				 struct relation_list *overlays);
 
-/* ---- relation_history.c ---- */
+/* ---- history.c ---- */
 
 enum csv_err relation_remember(struct csv_mount *m, struct csv_iref parent, const struct csv_vhd_id *child);
 /* Before `parent` changes.  From then on it accepts a child that it has had only while that child's record names it. */
@@ -154,7 +155,7 @@ bool relation_has_valid_children(struct csv_freq *r, struct csv_iref file);
 /* r->ref is held EX with a group, and is about to be emptied.  What is copied into it next has its own history. */
 enum csv_err relation_drop_history(struct csv_freq *r);
 
-/* ---- relation_guard.c ---- */
+/* ---- guard.c ---- */
 
 /* While a scan is expected, and none has ever ended on the volume, the request waits. */
 void relation_expect_scan(struct csv_mount *m, bool expected);
@@ -164,6 +165,8 @@ enum csv_err relation_await_scan(struct csv_freq *r);
  * makes it wait.  The caller then runs a job, which sets r->relation.cleared if the request may go on.
  */
 enum csv_err relation_may_have_children(struct csv_freq *r, struct relation_summary *s, bool *may);
+/* Before the file in r->attr is opened for writing or truncated.  BUSY: that would ruin a differencing disk. */
+enum csv_err relation_check_writer(struct csv_freq *r);
 /* BUSY if the file in r->attr has children, whoever asks. */
 enum csv_err relation_check_childless(struct csv_freq *r);
 /* BUSY, with a line in the log. */

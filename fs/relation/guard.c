@@ -9,22 +9,20 @@
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 #include "fs/meta/xattr.h"
+#include "fs/relation/relation.h"
 #include "fs/request/caller.h"
-#include "fs/view/relation.h"
-#include "fs/view/view_int.h"
 #include "lib/base/log.h"
 
 enum csv_err relation_await_scan(struct csv_freq *r)
 {
-	struct csv_views *views = r->m->views;
 	size_t len;
 
-	if (!views->first_scan)
+	if (!r->m->scan.first)
 		return CSV_OK;
 	TRY(freq_hold(r, CSV_RES_INODE, r->m->fs.sb.root_inode, CSV_PR));
 	TRY(freq_missing(r));
 	if (csv_xattr_get(&r->ctx, relation_root(r->m), CSV_RELATION_SCANNED, NULL, 0, &len) != CSV_NODATA) {
-		views->first_scan = false;
+		r->m->scan.first = false;
 		return CSV_OK;
 	}
 	if (freq_is_interrupted(r) && csv_caller_is_killed((pid_t)r->pid))
@@ -34,7 +32,7 @@ enum csv_err relation_await_scan(struct csv_freq *r)
 
 void relation_expect_scan(struct csv_mount *m, bool expected)
 {
-	m->views->first_scan = expected;
+	m->scan.first = expected;
 }
 
 enum csv_err relation_may_have_children(struct csv_freq *r, struct relation_summary *s, bool *may)
@@ -209,7 +207,7 @@ static bool caller_has_lease(struct csv_freq *r)
 	return !strcmp(l.vm, vm);
 }
 
-enum csv_err view_check_writer(struct csv_freq *r)
+enum csv_err relation_check_writer(struct csv_freq *r)
 {
 	struct relation_summary s;
 	struct relation_place place;

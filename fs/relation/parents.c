@@ -9,8 +9,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "fs/view/relation.h"
-#include "fs/view/view_int.h"
+#include "fs/relation/parents.h"
+#include "fs/relation/relation.h"
 #include "lib/text/path.h"
 
 #define LINKS_MAX 8u
@@ -22,7 +22,7 @@ struct search {
 	uint32_t uid;
 	struct csv_acl_caller caller;
 	char recorded[CSV_VHD_PATH_MAX]; /* the last path that came from a record */
-	struct view_parent *found;	 /* set if the parents are only looked at; it gets the last one */
+	struct found_parent *found;	 /* set if the parents are only looked at; it gets the last one */
 };
 
 struct walk {
@@ -80,7 +80,7 @@ static enum csv_err search_start(struct search *s, struct csv_freq *r, struct cs
 	return r->ctx.uid ? freq_caller(r, &s->caller) : CSV_OK;
 }
 
-enum csv_err view_caller_may(struct csv_freq *r, struct csv_iref ref, unsigned want)
+enum csv_err parents_caller_may(struct csv_freq *r, struct csv_iref ref, unsigned want)
 {
 	struct search s;
 	enum csv_err err = search_start(&s, r, ref);
@@ -172,7 +172,7 @@ static enum csv_err open_parent(const struct search *s, const char *path, struct
 	/* Only root may enter the folder of kept parents, so their own permissions decide. */
 	bool kept = !strcmp(path, s->recorded) && csv_path_is_below(path, "/" CSV_KEPT_FOLDER);
 	struct search as_root = { .m = s->m };
-	struct view_file *f;
+	struct chain_file *f;
 	struct walk w;
 
 	TRY(walk_from_folder(&w, kept ? &as_root : s, path));
@@ -180,15 +180,15 @@ static enum csv_err open_parent(const struct search *s, const char *path, struct
 		return CSV_NOENT;
 	TRY(may(s, w.at.ref, R_OK));
 	if (s->found) {
-		*s->found = (struct view_parent){ .ref = w.at.ref,
-						  .folder = w.folders[w.nfolders - 1],
-						  .by_absolute_path = *path == '/' && strcmp(path, s->recorded) != 0 };
+		*s->found = (struct found_parent){ .ref = w.at.ref,
+						   .folder = w.folders[w.nfolders - 1],
+						   .by_absolute_path = *path == '/' && strcmp(path, s->recorded) != 0 };
 		memcpy(s->found->name, w.name, sizeof(w.name));
 	}
 	if (kept)
 		w.nfolders = 1;
 	/* The engine rejects the container itself, as a loop or as a namesake of its parent. */
-	TRY(view_file_open(s->m, w.at.ref, !s->found && w.at.ref.ino != s->container.ino, &f));
+	TRY(chain_file_open(s->m, w.at.ref, !s->found && w.at.ref.ino != s->container.ino, &f));
 	f->folders = calloc(w.nfolders, sizeof(*f->folders));
 	if (!f->folders) {
 		f->base.ops->close(&f->base);
@@ -211,7 +211,7 @@ static bool finder_recorded(void *arg, struct csv_vhd_file *child, const struct 
 {
 	struct search *s = arg;
 
-	if (relation_parent_path(s->m, view_file_of(child)->ref, link, path) != CSV_OK)
+	if (relation_parent_path(s->m, chain_file_of(child)->ref, link, path) != CSV_OK)
 		return false;
 	snprintf(s->recorded, sizeof(s->recorded), "%s", path);
 	return true;
@@ -221,7 +221,7 @@ static bool finder_outdated(void *arg, struct csv_vhd_file *parent, const struct
 {
 	const struct search *s = arg;
 
-	return relation_is_outdated(s->m, view_file_of(parent)->ref, child);
+	return relation_is_outdated(s->m, chain_file_of(parent)->ref, child);
 }
 
 struct listing {
@@ -264,41 +264,41 @@ static bool may_free_runs(struct csv_vhd *disk)
 	       info.type != CSV_VHD_FIXED;
 }
 
-enum csv_err view_open_chain(struct csv_freq *r, struct csv_view *v, struct csv_iref folder, const char *name,
-			     struct csv_why *why)
+enum csv_err parents_open_chain(struct csv_freq *r, struct csv_iref container, struct csv_iref folder, const char *name,
+				struct chain_file **top, struct csv_vhd **disk, struct csv_why *why)
 {
 	struct search s;
 	struct csv_vhd_finder finder = { finder_open, finder_list, &s, "", finder_recorded, finder_outdated };
 	struct csv_vhd_options o = { .named = csv_vhd_format_of_name(name), .path = name, .finder = &finder };
-	enum csv_err err = search_start(&s, r, v->ref);
+	enum csv_err err = search_start(&s, r, container);
 
 	s.folder = folder;
 	if (err == CSV_OK)
-		err = view_file_open(r->m, v->ref, false, &v->top);
+		err = chain_file_open(r->m, container, false, top);
 	if (err == CSV_OK)
-		err = csv_vhd_open(&v->top->base, &o, &v->disk, why);
+		err = csv_vhd_open(&(*top)->base, &o, disk, why);
 	if (err == CSV_OK)
-		v->top->frees_runs = may_free_runs(v->disk);
+		(*top)->frees_runs = may_free_runs(*disk);
 	return err;
 }
 
-enum csv_err view_find_parent(struct csv_mount *m, struct csv_iref child, struct csv_iref folder, const char *name,
-			      enum view_search how, struct view_parent *found)
+enum csv_err parents_find(struct csv_mount *m, struct csv_iref child, struct csv_iref folder, const char *name,
+			  enum parent_search how, struct found_parent *found)
 {
 	struct search s = { .m = m, .folder = folder, .container = child, .found = found };
 	struct csv_vhd_finder finder = { finder_open,
 					 finder_list,
 					 &s,
 					 "",
-					 how == VIEW_SEARCH_RECORD ? finder_recorded : NULL,
-					 how == VIEW_SEARCH_FORCED ? NULL : finder_outdated };
+					 how == PARENT_SEARCH_RECORD ? finder_recorded : NULL,
+					 how == PARENT_SEARCH_FORCED ? NULL : finder_outdated };
 	struct csv_vhd_options o = {
 		.named = csv_vhd_format_of_name(name), .path = name, .finder = &finder, .first_parent_only = true
 	};
 	struct csv_vhd *disk;
-	struct view_file *f;
+	struct chain_file *f;
 
-	TRY(view_file_open(m, child, false, &f));
+	TRY(chain_file_open(m, child, false, &f));
 	TRY(csv_vhd_open(&f->base, &o, &disk, NULL));
 	found->disk = disk;
 	if (csv_vhd_depth(disk) == 2)
@@ -307,7 +307,8 @@ enum csv_err view_find_parent(struct csv_mount *m, struct csv_iref child, struct
 	return CSV_NOENT;
 }
 
-enum csv_err view_find_backing(struct csv_mount *m, struct csv_iref folder, const char *path, struct view_parent *found)
+enum csv_err parents_find_backing(struct csv_mount *m, struct csv_iref folder, const char *path,
+				  struct found_parent *found)
 {
 	struct search s = { .m = m };
 	struct walk w = { .search = &s, .at = { .ref = folder, .mode = S_IFDIR } };
@@ -315,12 +316,12 @@ enum csv_err view_find_backing(struct csv_mount *m, struct csv_iref folder, cons
 	TRY(follow(&w, path));
 	if (!S_ISREG(w.at.mode))
 		return CSV_NOENT;
-	*found = (struct view_parent){ .ref = w.at.ref, .folder = w.folders[w.nfolders - 1] };
+	*found = (struct found_parent){ .ref = w.at.ref, .folder = w.folders[w.nfolders - 1] };
 	memcpy(found->name, w.name, sizeof(w.name));
 	return CSV_OK;
 }
 
-static enum csv_err check_layer(const struct search *s, const struct view_file *f)
+static enum csv_err check_layer(const struct search *s, const struct chain_file *f)
 {
 	for (unsigned i = 0; i < f->nfolders; i++) {
 		enum csv_err err = may(s, f->folders[i], X_OK);
@@ -331,16 +332,17 @@ static enum csv_err check_layer(const struct search *s, const struct view_file *
 	return may(s, f->ref, R_OK);
 }
 
-enum csv_err view_check_parents(struct csv_freq *r, struct csv_view *v, struct csv_why *why)
+enum csv_err parents_check_access(struct csv_freq *r, struct csv_iref container, struct csv_vhd *disk,
+				  struct csv_why *why)
 {
 	struct csv_vhd_info info;
 	struct search s;
-	enum csv_err err = search_start(&s, r, v->ref);
+	enum csv_err err = search_start(&s, r, container);
 
-	for (unsigned i = 1; err == CSV_OK && s.uid && i < csv_vhd_depth(v->disk); i++) {
-		err = csv_vhd_info(v->disk, i, &info, why);
+	for (unsigned i = 1; err == CSV_OK && s.uid && i < csv_vhd_depth(disk); i++) {
+		err = csv_vhd_info(disk, i, &info, why);
 		if (err == CSV_OK)
-			err = refuse(&s, info.path, check_layer(&s, view_file_of(info.file)), why);
+			err = refuse(&s, info.path, check_layer(&s, chain_file_of(info.file)), why);
 	}
 	return err;
 }

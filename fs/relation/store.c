@@ -7,8 +7,8 @@
 #include "csv/ioctl.h"
 #include "fs/meta/op.h"
 #include "fs/meta/xattr.h"
-#include "fs/view/relation.h"
-#include "fs/view/view_int.h"
+#include "fs/relation/chain_file.h"
+#include "fs/relation/relation.h"
 
 #define NAME_SIZE 128
 
@@ -45,7 +45,7 @@ static enum csv_err read_record(struct csv_fs *fs, struct csv_buf *inode, struct
 	*rel = (struct relation){ 0 };
 	if (err != CSV_OK)
 		return err == CSV_RANGE ? CSV_NODATA : err;
-	if (len != sizeof(d) || !view_same_file(relation_ref_get(d.self), csv_inode_ref(inode)))
+	if (len != sizeof(d) || !chain_same_file(relation_ref_get(d.self), csv_inode_ref(inode)))
 		return CSV_NODATA;
 	*rel = (struct relation){ .parent = relation_ref_get(d.parent),
 				  .paths = csv_le32_get(d.paths),
@@ -155,8 +155,8 @@ static enum csv_err hold_entries(struct csv_freq *r, const struct relation *rel,
 
 static bool same_relation(const struct relation *a, const struct relation *b)
 {
-	return view_same_file(a->parent, b->parent) && !memcmp(&a->id, &b->id, sizeof(a->id)) && a->paths == b->paths &&
-	       a->waits == b->waits && a->is_overlay == b->is_overlay;
+	return chain_same_file(a->parent, b->parent) && !memcmp(&a->id, &b->id, sizeof(a->id)) &&
+	       a->paths == b->paths && a->waits == b->waits && a->is_overlay == b->is_overlay;
 }
 
 /* AGAIN: another request of this node has changed the record since its locks were chosen. */
@@ -304,7 +304,7 @@ static enum csv_err check_entry(struct csv_fs *fs, const struct entry *e)
 	if (err != CSV_OK)
 		return err == CSV_NODATA ? CSV_STALE : err;
 	if (starts_with(e->name, CSV_RELATION_CHILD))
-		return view_same_file(rel.parent, e->owner) ? CSV_OK : CSV_STALE;
+		return chain_same_file(rel.parent, e->owner) ? CSV_OK : CSV_STALE;
 	return rel.waits && starts_with(e->name, waiting_prefix(&rel.id, prefix)) ? CSV_OK : CSV_STALE;
 }
 
@@ -378,7 +378,7 @@ static bool is_merged(struct csv_mount *m, struct csv_iref child, struct csv_ire
 
 	return job_run(m, child, checkpoint_body, record) == CSV_OK && strrchr(record, '/') &&
 	       relation_look_up(m, folder, strrchr(record, '/') + 1, &named) == CSV_OK &&
-	       view_same_file(named.ref, child);
+	       chain_same_file(named.ref, child);
 }
 
 /* A running QEMU can give an overlay another backing file without closing it. */
@@ -391,7 +391,7 @@ static bool has_left(struct csv_mount *m, struct csv_iref child, struct csv_iref
 	    relation_update(m, child, RELATION_ARRIVED) != CSV_OK)
 		return false;
 	err = relation_get(m, child, &rel);
-	return err == CSV_NODATA || (err == CSV_OK && !view_same_file(rel.parent, parent));
+	return err == CSV_NODATA || (err == CSV_OK && !chain_same_file(rel.parent, parent));
 }
 
 enum csv_err relation_children(struct csv_mount *m, struct csv_iref parent, bool prune, struct relation_list *list)
