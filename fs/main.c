@@ -16,8 +16,14 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "fs/ctl/kinds.h"
 #include "fs/ctl/probe.h"
+#include "fs/ctl/remember.h"
+#include "fs/ctl/volume.h"
+#include "fs/fuse/session.h"
+#include "fs/mount_open.h"
 #include "fs/opts.h"
+#include "fs/serve.h"
 #include "fs/survive/reload.h"
 #include "fs/stats_server.h"
 #include "lib/base/bug.h"
@@ -140,7 +146,7 @@ static void *signal_thread(void *arg)
 		if (sig == SIGUSR2)
 			break; /* from main: the session is over */
 		csv_info("signal %d: unmounting %s", sig, s->m->opts.dir);
-		csv_session_stop(s->m);
+		csv_mount_stop(s->m);
 	}
 	return NULL;
 }
@@ -197,7 +203,7 @@ static enum csv_err serve(struct csv_mount *m, struct signals *s, bool *out)
 	/* K1: no successor comes during the unmount, so it must not be needed for the journal's tail. */
 	if (!m->fs.readonly)
 		(void)csv_journal_commit(&m->fs, 0);
-	csv_keeper_dismiss();
+	m->keeper->dismiss();
 	if (err != CSV_OK && witness >= 0)
 		close(witness); /* it would keep a connection alive that nobody serves */
 	csv_session_close(m);
@@ -262,7 +268,7 @@ static int mount_and_run(struct csv_mount *m, const struct csv_mount_opts *opts,
 		err = csv_keeper_prepare();
 	csv_initiator_keep("");
 	if (err == CSV_OK)
-		err = csv_mount_open(m, opts, &why);
+		err = csv_mount_open(m, opts, &csv_keeper_ops, &why);
 	if (err == CSV_OK) {
 		err = csv_mount_still_wanted(m)
 			  ? csv_session_open(m, &why)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* A mount, up and down, in the order of fs/mount.h. */
-#include "fs/mount.h"
+#include "fs/mount_open.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,8 +9,11 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/keys.h"
+#include "fs/ctl/kinds.h"
 #include "fs/ctl/protected.h"
+#include "fs/ctl/remember.h"
 #include "fs/ctl/restart.h"
+#include "fs/ctl/state.h"
 #include "fs/ctl/volume.h"
 #include "fs/disk/witness.h"
 #include "fs/handle.h"
@@ -21,6 +24,8 @@
 #include "fs/lease/vm.h"
 #include "fs/lock/volume.h"
 #include "fs/meta/discard.h"
+#include "fs/request/orphans.h"
+#include "fs/view/view.h"
 #include "lib/bdev/bdev_keep.h"
 #include "lib/base/crc32c.h"
 #include "lib/base/log.h"
@@ -38,8 +43,8 @@ static void on_withdraw(void *arg, enum csv_err err, const char *reason)
 	csv_error("volume %s is out on this node: %s (%s)", m->sb.name, csv_err_text(err), reason);
 	csv_bdev_stop(m->dev);
 	if (strstr(reason, CSV_ROLLED_BACK))
-		csv_mount_note_rollback(&m->opts);
-	csv_keeper_dismiss();
+		csv_mount_note_rollback(m);
+	m->keeper->dismiss();
 	csv_health_out(m, err, reason);
 	if (m->locks)
 		csv_locks_out(m->locks, err);
@@ -354,12 +359,13 @@ static enum csv_err settle_in(struct csv_mount *m, struct csv_why *why)
 	return err;
 }
 
-static enum csv_err init(struct csv_mount *m, const struct csv_mount_opts *opts)
+static enum csv_err init(struct csv_mount *m, const struct csv_mount_opts *opts, const struct csv_keeper_ops *keeper)
 {
 	memset(m, 0, sizeof(*m));
 	m->opts = *opts;
 	m->flags = opts->flags;
 	m->env = csv_env_system();
+	m->keeper = keeper;
 	m->view_ops = &csv_view_ops;
 	m->slot = CSV_SLOT_NONE;
 	m->host_lock = -1;
@@ -371,11 +377,12 @@ static enum csv_err init(struct csv_mount *m, const struct csv_mount_opts *opts)
 	return csv_volops_new(m, &m->volops);
 }
 
-enum csv_err csv_mount_resume(struct csv_mount *m, const struct csv_mount_opts *opts, int host_lock,
+enum csv_err csv_mount_resume(struct csv_mount *m, const struct csv_mount_opts *opts,
+			      const struct csv_keeper_ops *keeper, int host_lock,
 			      enum csv_err (*rejoin)(struct csv_mount *m, void *arg, struct csv_why *why), void *arg,
 			      struct csv_why *why)
 {
-	enum csv_err err = init(m, opts);
+	enum csv_err err = init(m, opts, keeper);
 
 	m->resumed = true;
 	m->host_lock = host_lock;
@@ -386,9 +393,10 @@ enum csv_err csv_mount_resume(struct csv_mount *m, const struct csv_mount_opts *
 	return err == CSV_OK ? open_core(m, why) : err;
 }
 
-enum csv_err csv_mount_open(struct csv_mount *m, const struct csv_mount_opts *opts, struct csv_why *why)
+enum csv_err csv_mount_open(struct csv_mount *m, const struct csv_mount_opts *opts, const struct csv_keeper_ops *keeper,
+			    struct csv_why *why)
 {
-	enum csv_err err = init(m, opts);
+	enum csv_err err = init(m, opts, keeper);
 
 	if (err == CSV_OK)
 		err = open_device_for_kind(m, why);

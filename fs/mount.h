@@ -13,6 +13,8 @@
  *
  * and backwards: session over, handles gone; kind->leaving (leases given up, grants stopped); csv_fs_close;
  * kind->left (slot clean, reservation, DETACH); device closed.
+ *
+ * Almost every folder includes this file, so it declares no function: that would hide a call to a higher layer.
  */
 #ifndef CSV_MOUNT_H
 #define CSV_MOUNT_H
@@ -109,8 +111,14 @@ struct csv_mount_kind {
 	 */
 	bool alone;
 };
-extern const struct csv_mount_kind csv_mount_local;
-extern const struct csv_mount_kind csv_mount_cluster; /* fs/ctl/cluster.c */
+
+/* How the mount reaches its keeper (fs/survive/keeper.h).  Any thread; without a keeper these do nothing. */
+struct csv_keeper_ops {
+	void (*update)(struct csv_mount *m);	  /* the flags have changed, or INIT has come */
+	void (*update_sync)(struct csv_mount *m); /* m->sync_listener has changed */
+	void (*dismiss)(void);			  /* from now on a crash ends the mount */
+	pid_t (*pid)(void);
+};
 
 /* Volume state as `csvadm status` shows it: the worst that holds. */
 enum csv_volume_state {
@@ -200,6 +208,7 @@ struct csv_mount {
 	struct csv_retired *_Atomic retired;	 /* the same */
 	struct csv_readahead *readahead;	 /* the same; NULL: none */
 	struct csv_sync_listener *sync_listener; /* NULL: none */
+	const struct csv_keeper_ops *keeper;
 	struct csv_reload *reload;		 /* NULL: the mount cannot be reloaded */
 	bool write_protected; /* by the array (fs/ctl/protected.h); false after a reload */
 	bool resumed;				 /* an earlier program has made the mount */
@@ -227,149 +236,5 @@ struct csv_mount {
 	_Atomic bool stopping; /* unmount has begun */
 	_Atomic uint64_t ops;  /* requests that are not answered yet */
 };
-
-/* Steps 1 to 5. On failure all is undone and *why says what to tell. */
-enum csv_err csv_mount_open(struct csv_mount *m, const struct csv_mount_opts *opts, struct csv_why *why);
-/*
- * Steps 1 to 3 for the successor of a reload.  rejoin() stands in for kind->join, with the slot that the mount has.
- * Nothing is undone after a failure, because the mount lives on in another program.
- */
-enum csv_err csv_mount_resume(struct csv_mount *m, const struct csv_mount_opts *opts, int host_lock,
-			      enum csv_err (*rejoin)(struct csv_mount *m, void *arg, struct csv_why *why), void *arg,
-			      struct csv_why *why);
-/* For rejoin(): registers the key again, unless the slot is fenced, and guards the device (fs/survive/mount.c). */
-enum csv_err csv_mount_resume_key(struct csv_mount *m, uint64_t key, struct csv_why *why);
-/* What a mount with lock=local has on a LUN (fs/ctl/local.c).  A key of 0: it is on a file. */
-struct csv_local_claim {
-	uint64_t key;
-	uint8_t slot0[CSV_BLOCK_SIZE]; /* read-only: the block as it was */
-};
-void csv_local_claim(struct csv_mount *m, struct csv_local_claim *claim);
-enum csv_err csv_local_resume(struct csv_mount *m, const struct csv_local_claim *claim, struct csv_why *why);
-/* After the session: backwards through the steps. Returns the error of the clean close, if any. */
-enum csv_err csv_mount_close(struct csv_mount *m);
-
-/* Serves requests, and returns when the mount has gone and no request or handle is left (fs/serve.c). */
-enum csv_err csv_mount_serve(struct csv_mount *m);
-
-/* Step 6 (fs/fuse/session.c). */
-enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why);
-/* The same for a mount that exists; takes its open /dev/fuse. */
-enum csv_err csv_session_adopt(struct csv_mount *m, int fd, struct csv_why *why);
-int csv_session_fd(const struct csv_mount *m); /* its /dev/fuse */
-void csv_session_close(struct csv_mount *m);
-/* Any thread: take the mount out of the tree; the session ends when the last user has gone. */
-void csv_session_stop(struct csv_mount *m);
-
-/* The raw views of containers (fs/view). */
-extern const struct csv_view_ops csv_view_ops;
-enum csv_err csv_views_new(struct csv_views **views);
-void csv_views_free(struct csv_views *views);
-/* The inode has got a writer on this node, or its lock goes to another node. */
-void csv_views_doubt(struct csv_views *views, uint64_t ino);
-/* False if the view shows the bytes of its file, as that of a fixed VHD does. */
-bool csv_view_translates(const struct csv_view *view);
-/* For a handoff that has closed the images' gates: waits for the I/O of their views, and writes the changed tables. */
-enum csv_err csv_views_quiet(struct csv_mount *m, const struct csv_iref *images, unsigned n, uint64_t until_ns);
-
-/* So that csvlockd mounts it again if this process dies (fs/ctl/remember.c): once the kernel has the mount, until it is gone. */
-void csv_mount_remember(struct csv_mount *m);
-/* Updates the file, unless somebody has given the mount up. */
-void csv_mount_refresh(struct csv_mount *m);
-/* The same for a successor that has no mount yet, if the file names it as the keeper. */
-void csv_mount_succeed(const struct csv_mount_opts *opts);
-/* J9: keeps csvlockd from mounting the volume again when this process has ended. */
-void csv_mount_note_rollback(const struct csv_mount_opts *opts);
-/* False: the mount has no file, or a later mount has replaced it. */
-bool csv_mount_read_file(const struct csv_mount *m, struct csv_mountfile *f);
-/* Notes that this process is about to exit so that the volume is mounted again.  False as above. */
-bool csv_mount_note_mend(struct csv_mount *m, unsigned mends);
-void csv_mount_forget(struct csv_mount *m);
-/* False: csvlockd has begun this mount, and somebody has given it up since. */
-bool csv_mount_still_wanted(const struct csv_mount *m);
-
-/* ctl/same_lun.c.  FOREIGN: the directory's line in /etc/fstab, or the mount that this one replaces, had another LUN. */
-enum csv_err csv_mount_check_lun(const struct csv_mount *m, struct csv_why *why);
-/* Stores what later mounts need for that check, and the initiator name. */
-void csv_mount_record_lun(const struct csv_mount *m);
-
-/* The keeper (fs/survive/keeper.h).  Any thread; without a keeper these do nothing. */
-void csv_keeper_update(struct csv_mount *m);	  /* the flags have changed, or INIT has come */
-void csv_keeper_update_sync(struct csv_mount *m); /* m->sync_listener has changed */
-void csv_keeper_dismiss(void);			  /* from now on a crash ends the mount */
-pid_t csv_keeper_pid(void);
-
-/* State for status (fs/ctl/state.c). Any thread. */
-struct csv_msg_view;
-struct csv_msg_volume;
-void csv_health_init(struct csv_mount *m);
-void csv_health_out(struct csv_mount *m, enum csv_err err, const char *reason); /* the first one counts */
-/* What csvlockd has said of this mount's fence.  It stands until the record has been read. */
-void csv_health_fence_reason(struct csv_mount *m, const char *reason);
-/* The record of this mount's fence has been read. */
-void csv_health_fenced(struct csv_mount *m, const struct csv_fence_record *f);
-/* Keeps the record if it is this node's, and the latest so far. */
-void csv_health_earlier_fence(struct csv_mount *m, const struct csv_fence_record *f);
-void csv_health_remount(struct csv_mount *m, const struct csv_remount_wait *w);
-void csv_health_path(struct csv_mount *m, bool waits, const char *reason);
-void csv_health_through(struct csv_mount *m, const char *node); /* before csv_health_redirected() */
-void csv_health_redirected(struct csv_mount *m, const char *reason); /* until csv_health_path() */
-void csv_health_full(struct csv_mount *m, bool waits); /* the journal waits for space at the array */
-void csv_health_lockd(struct csv_mount *m, bool lost);
-void csv_health_view(struct csv_mount *m, const struct csv_msg_view *v);
-/* This node has given volume.0 up, or has it again; who wanted it, told before. Then: what the node that has it says of it. */
-void csv_health_quiet(struct csv_mount *m, bool quiet);
-void csv_health_wanted(struct csv_mount *m, const char *node);
-void csv_health_frozen(struct csv_mount *m, const char *text); /* NULL: no more */
-/* The superblock in memory may have another name than before: from now on the volume is known by it. */
-void csv_health_named(struct csv_mount *m);
-/*
- * Once a second.  A state in which something is waited for is logged again when it has lasted for 4, 8, 16, 32, 64
- * seconds and then each 64, with what is waited for by now.  Returns the seconds if it was logged, else 0.
- */
-unsigned csv_health_tick(struct csv_mount *m);
-/* Name, place, state, reason and since; then the counters too, while the mount is open. Waits for no I/O. */
-void csv_mount_status_brief(struct csv_mount *m, struct csv_msg_volume *v);
-void csv_mount_status(struct csv_mount *m, struct csv_msg_volume *v);
-void csv_mount_status_fence(struct csv_mount *m, struct csv_msg_out *out);
-const char *csv_volume_state_name(enum csv_volume_state state);
-
-/*
- * The LUN's reservation: `key` registered and the type 7 made sure of (F1; fs/ctl/slot.c); the device's way back guarded by
- * our own slot block (F2), and what its owner does when the path's state changes (fs/ctl/cluster.c).
- */
-enum csv_err csv_mount_register_key(struct csv_mount *m, uint64_t key, struct csv_why *why);
-/* Whether the target lists the key; without an answer not. */
-bool csv_mount_key_is_listed(struct csv_mount *m, uint64_t key);
-/* The guard taken off and our key removed.  A key that stays is told of in the log: what it is worth, who removes it. */
-void csv_mount_drop_key(struct csv_mount *m, uint64_t key);
-void csv_mount_guard(struct csv_mount *m, uint64_t key);
-void csv_mount_path_state(void *arg, enum csv_path_state state, const char *reason);
-bool csv_mount_path_paused(void *arg);
-/* Makes *s a fenced slot, with the record that its node will show.  The caller writes it (fs/ctl/fence.c). */
-void csv_mount_mark_fenced(struct csv_mount *m, struct csv_slot *s, uint32_t by_slot, const char *reason);
-const char *csv_fence_reason_text(uint32_t reason); /* of an enum csv_out_reason; empty if it is not known */
-/* Takes slot.N of our own slot EX and pins it. */
-enum csv_err csv_mount_pin_slot(struct csv_mount *m);
-
-/*
- * Replays one dead life of a slot and marks the slot clean (fs/ctl/recover.c): for lock=local before the mount, in a
- * cluster for csvlockd. in_use as in csv_replay(); that life must be fenced (or its host proved gone) already.
- * OK, and nothing touched: the disk knows a later life, so this one was recovered long ago.  STALE: only an earlier one.
- */
-enum csv_err csv_recover_slot(struct csv_bdev *dev, const struct csv_super *sb, uint32_t slot, uint32_t incarnation,
-			      const struct csv_replay_ops *ops, struct csv_replay_result *res, struct csv_why *why);
-/*
- * Moves the orphans of a dead and replayed slot to our own list. BUSY: another node has the slot's lock.  On a full volume
- * some may not fit.  They stay where they are, and m->unadopted notes the slot.
- */
-enum csv_err csv_adopt_orphans(struct csv_mount *m, uint32_t slot);
-/* Lists the orphans that are still on that slot's list; the caller frees *refs. BUSY as above. */
-enum csv_err csv_list_unadopted(struct csv_mount *m, uint32_t slot, struct csv_iref **refs, size_t *n);
-/*
- * Frees the orphans of our own slot and of m->unadopted, and waits for it: at mount, and after a recovery. Those that
- * somebody has open stay.
- */
-enum csv_err csv_reap_own_orphans(struct csv_mount *m, struct csv_why *why);
 
 #endif

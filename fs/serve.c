@@ -4,9 +4,12 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/mend.h"
+#include "fs/ctl/remember.h"
+#include "fs/ctl/state.h"
 #include "fs/ctl/volume.h"
 #include "fs/fuse/attr_cache.h"
 #include "fs/fuse/queues.h"
+#include "fs/fuse/session.h"
 #include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/image/image.h"
@@ -17,8 +20,10 @@
 #include "fs/ops/readahead.h"
 #include "fs/relation/relation.h"
 #include "fs/request/idle.h"
+#include "fs/request/orphans.h"
 #include "fs/request/retired.h"
 #include "fs/request/steps.h"
+#include "fs/serve.h"
 #include "fs/survive/reload.h"
 #include "fs/view/view.h"
 #include "lib/base/log.h"
@@ -162,7 +167,7 @@ enum csv_err csv_mount_serve(struct csv_mount *m)
 
 	TRY(retired_new(&retired));
 	m->retired = retired;
-	mend = csv_mend_new(m);
+	mend = csv_mend_new(m, csv_session_fd(m));
 	err = mend ? serve(m, mend) : CSV_NOMEM;
 	csv_mend_free(mend);
 	m->retired = NULL;

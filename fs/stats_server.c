@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fs/ctl/state.h"
 #include "fs/lock/cache.h"
 #include "fs/meta/alloc.h"
 #include "fs/mount.h"

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "fs/ctl/state.h"
 #include "fs/ctl/volops.h"
 #include "fs/disk/super.h"
 #include "fs/journal/journal.h"

@@ -28,9 +28,12 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/keys.h"
+#include "fs/ctl/kinds.h"
 #include "fs/ctl/link.h"
 #include "fs/ctl/redirect.h"
 #include "fs/ctl/restart.h"
+#include "fs/ctl/slot.h"
+#include "fs/ctl/state.h"
 #include "fs/disk/witness.h"
 #include "fs/lock/cache.h"
 #include "fs/lease/lease.h"

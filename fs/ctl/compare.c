@@ -9,6 +9,7 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/link.h"
+#include "fs/ctl/state.h"
 #include "lib/base/log.h"
 
 /* J8: alive is that incarnation of the slot which csvlockd's ordered view has, and no other; 0: none. Of our own, ours.

@@ -21,8 +21,11 @@
 #include <string.h>
 
 #include "csv/timeouts.h"
+#include "fs/ctl/kinds.h"
 #include "fs/ctl/link.h"
+#include "fs/ctl/slot.h"
 #include "fs/disk/keys.h"
+#include "fs/request/orphans.h"
 #include "lib/base/bug.h"
 #include "lib/base/log.h"
 #include "lib/bdev/bdev_keep.h"

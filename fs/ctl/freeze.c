@@ -6,6 +6,7 @@
  */
 #include <stdio.h>
 
+#include "fs/ctl/state.h"
 #include "fs/ctl/volops.h"
 #include "lib/base/log.h"
 

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fs/ctl/kinds.h"
 #include "lib/base/log.h"
 #include "lib/scsi/pr.h"
 

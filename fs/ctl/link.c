@@ -9,6 +9,8 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/redirect.h"
+#include "fs/ctl/state.h"
+#include "fs/ctl/volume.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lease/vm.h"
 #include "lib/base/clock.h"
@@ -189,7 +191,7 @@ static void on_record(void *arg, const struct csv_msg *msg)
 		csv_info("node %.63s is about to reset the LUN", msg->path.node);
 		break;
 	case CSV_MSG_SHUTDOWN:
-		csv_session_stop(l->m);
+		csv_mount_stop(l->m);
 		break;
 	case CSV_MSG_HO_FILE:
 	case CSV_MSG_HO_ORDER:

@@ -6,6 +6,8 @@
 
 #include "csv/timeouts.h"
 #include "fs/ctl/link.h"
+#include "fs/ctl/slot.h"
+#include "fs/ctl/state.h"
 #include "fs/meta/alloc.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"

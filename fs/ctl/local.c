@@ -20,8 +20,11 @@
 #include <unistd.h>
 
 #include "fs/ctl/keys.h"
+#include "fs/ctl/kinds.h"
 #include "fs/ctl/protected.h"
+#include "fs/ctl/slot.h"
 #include "fs/mount.h"
+#include "fs/request/orphans.h"
 #include "lib/base/log.h"
 
 /* m->kind_data of a mount on a LUN. */

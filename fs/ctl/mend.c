@@ -22,7 +22,10 @@
 #include <unistd.h>
 
 #include "csv/timeouts.h"
+#include "fs/ctl/kinds.h"
 #include "fs/ctl/probe.h"
+#include "fs/ctl/remember.h"
+#include "fs/ctl/state.h"
 #include "lib/base/clock.h"
 #include "lib/base/files.h"
 #include "lib/base/log.h"
@@ -37,6 +40,7 @@
 
 struct csv_mend {
 	struct csv_mount *m;
+	int fuse_fd;
 	dev_t device; /* of the mount; 0: it had been detached before this process took it over */
 	uint64_t mounted_ms;
 	bool started;
@@ -105,7 +109,7 @@ static bool read_slot(struct csv_mend *e)
 static bool is_given_up(struct csv_mend *e, struct csv_remount_wait *w)
 {
 	struct csv_mount *m = e->m;
-	struct pollfd connection = { .fd = csv_session_fd(m) };
+	struct pollfd connection = { .fd = e->fuse_fd };
 
 	if (!e->has_file)
 		return OBSTACLE(w,
@@ -285,7 +289,7 @@ static void *work(void *arg)
 		prepare(e);
 	do {
 		if (e->device)
-			csv_end_lost_vms(e->device, csv_session_fd(m), m->sb.name);
+			csv_end_lost_vms(e->device, e->fuse_fd, m->sb.name);
 		if (m->kind == &csv_mount_cluster)
 			clear = try_to_mend(e, clear);
 		wait_ms = clear ? csv_mend_pause_ms(earlier_mends(e)) : CSV_MEND_CHECK_MS;
@@ -309,13 +313,14 @@ static dev_t find_device(const struct csv_mount *m)
 	return device;
 }
 
-struct csv_mend *csv_mend_new(struct csv_mount *m)
+struct csv_mend *csv_mend_new(struct csv_mount *m, int fuse_fd)
 {
 	struct csv_mend *e = calloc(1, sizeof(*e));
 
 	if (!e)
 		return NULL;
 	e->m = m;
+	e->fuse_fd = fuse_fd;
 	e->device = find_device(m);
 	e->mounted_ms = csv_mono_ms();
 	csv_flag_init(&e->stop);

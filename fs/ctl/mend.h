@@ -7,8 +7,8 @@
 
 struct csv_mend;
 
-/* For a mount that the kernel has.  NULL: no memory. */
-struct csv_mend *csv_mend_new(struct csv_mount *m);
+/* For a mount that the kernel has.  The session keeps its /dev/fuse, `fuse_fd`, open.  NULL: no memory. */
+struct csv_mend *csv_mend_new(struct csv_mount *m, int fuse_fd);
 /* Once a second.  It starts the work when the volume is out, and does not block. */
 void csv_mend_tick(struct csv_mend *mend);
 void csv_mend_free(struct csv_mend *mend);

@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "fs/ctl/state.h"
 #include "fs/ctl/volume.h"
 #include "fs/lock/cache.h"
 #include "fs/lease/lease.h"

@@ -16,6 +16,7 @@
 #include "csv/timeouts.h"
 #include "fs/ctl/link.h"
 #include "fs/ctl/redirect.h"
+#include "fs/ctl/state.h"
 #include "fs/disk/super.h"
 #include "fs/handoff/handles.h"
 #include "fs/lock/cache.h"

@@ -10,6 +10,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fs/ctl/kinds.h"
+#include "fs/ctl/remember.h"
+#include "fs/ctl/state.h"
 #include "fs/opts.h"
 #include "lib/base/log.h"
 #include "lib/host/mountfile.h"
@@ -30,11 +33,11 @@ static bool name_lun(const char *lun, char *out, size_t size)
 	return snprintf(out, size, "%s", strstr(lun, "://") || !realpath(lun, real) ? lun : real) < (int)size;
 }
 
-static void name_processes(struct csv_mountfile *f)
+static void name_processes(const struct csv_keeper_ops *keeper, struct csv_mountfile *f)
 {
 	f->pid = getpid();
 	f->start = csv_process_start(f->pid);
-	f->keeper = csv_keeper_pid();
+	f->keeper = keeper->pid();
 	f->keeper_start = csv_process_start(f->keeper);
 }
 
@@ -78,7 +81,7 @@ static void write_file(struct csv_mount *m)
 		memcpy(f->uuid, m->sb.volume_uuid, sizeof(f->uuid));
 		f->slot = m->slot;
 		f->incarnation = m->incarnation;
-		name_processes(f);
+		name_processes(m->keeper, f);
 		inherit(m, f);
 		note_state(m, f);
 		if (!err)
@@ -118,13 +121,14 @@ static bool has_file(const struct csv_mount *m)
  * The rest of the file stays, because a relative path of the LUN cannot be resolved after the mount.
  * `m` is NULL if the caller has not made sure that the file is this mount's.
  */
-static void update(const struct csv_mount_opts *opts, struct csv_mount *m, bool rolled_back)
+static void update(const struct csv_mount_opts *opts, const struct csv_keeper_ops *keeper, struct csv_mount *m,
+		   bool rolled_back)
 {
 	struct csv_mountfile *f = malloc(sizeof(*f));
 	enum csv_err err = CSV_OK;
 
 	if (f && csv_mountfile_read(opts->run_dir, opts->dir, f) == CSV_OK && (m || f->pid == getpid())) {
-		name_processes(f);
+		name_processes(keeper, f);
 		if (m)
 			note_state(m, f);
 		f->rolled_back |= rolled_back;
@@ -139,21 +143,21 @@ void csv_mount_refresh(struct csv_mount *m)
 {
 	pthread_mutex_lock(&lock);
 	if (has_file(m))
-		update(&m->opts, m, false);
+		update(&m->opts, m->keeper, m, false);
 	pthread_mutex_unlock(&lock);
 }
 
-void csv_mount_succeed(const struct csv_mount_opts *opts)
+void csv_mount_succeed(const struct csv_mount_opts *opts, const struct csv_keeper_ops *keeper)
 {
 	pthread_mutex_lock(&lock);
-	update(opts, NULL, false);
+	update(opts, keeper, NULL, false);
 	pthread_mutex_unlock(&lock);
 }
 
-void csv_mount_note_rollback(const struct csv_mount_opts *opts)
+void csv_mount_note_rollback(const struct csv_mount *m)
 {
 	pthread_mutex_lock(&lock);
-	update(opts, NULL, true);
+	update(&m->opts, m->keeper, NULL, true);
 	pthread_mutex_unlock(&lock);
 }
 

@@ -11,7 +11,9 @@
 #include <unistd.h>
 
 #include "csv/timeouts.h"
+#include "fs/ctl/kinds.h"
 #include "fs/ctl/link.h"
+#include "fs/ctl/state.h"
 #include "fs/ctl/volume.h"
 #include "fs/handle.h"
 #include "fs/handoff/handoff.h"

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fs/ctl/remember.h"
 #include "fs/mount.h"
 #include "lib/base/log.h"
 #include "lib/base/try.h"

@@ -20,6 +20,7 @@
 
 #include "fs/ctl/keys.h"
 #include "fs/ctl/link.h"
+#include "fs/ctl/slot.h"
 #include "fs/disk/keys.h"
 #include "fs/lock/run.h"
 #include "lib/base/bug.h"

@@ -10,6 +10,8 @@
 
 #include "csv/proto.h"
 #include "csv/version.h"
+#include "fs/ctl/remember.h"
+#include "fs/ctl/state.h"
 #include "fs/ctl/volume.h"
 #include "fs/lock/cache.h"
 #include "fs/meta/alloc.h"

@@ -3,12 +3,14 @@
  * The thread that does to the volume as a whole what administrators ask for, one thing after the other.  It waits for
  * other nodes, which no thread of FUSE may (U2).
  */
+#include <errno.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
 
+#include "fs/ctl/state.h"
 #include "fs/ctl/volops.h"
 #include "fs/journal/journal.h"
 #include "fs/lock/volume.h"
@@ -265,4 +267,15 @@ void csv_volops_free(struct csv_volops *v)
 	pthread_cond_destroy(&v->wake);
 	pthread_mutex_destroy(&v->lock);
 	free(v);
+}
+
+void csv_mount_stop(struct csv_mount *m)
+{
+	atomic_store(&m->stopping, true);
+	csv_volops_broken(m->volops, CSV_UNMOUNTED); /* the session ends when those who wait for the thaw have gone */
+	/* Out of the tree at once; the connection ends with its last user. */
+	if (umount2(m->opts.dir, UMOUNT_NOFOLLOW) == 0 || errno == EINVAL)
+		return;
+	csv_warn("%s is in use; unmount is completed by its last user", m->opts.dir);
+	umount2(m->opts.dir, MNT_DETACH | UMOUNT_NOFOLLOW);
 }

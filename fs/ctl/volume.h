@@ -57,6 +57,8 @@ void csv_volops_spread(struct csv_volops *v);
 /* Somebody writes to the LUN without volume.0, or the volume is out: a freeze is worth nothing any more. Does not
  * block. */
 void csv_volops_broken(struct csv_volops *v, const char *why);
+/* Any thread: take the mount out of the tree; the session ends when the last user has gone. */
+void csv_mount_stop(struct csv_mount *m);
 /* This process succeeds one that has crashed.  A freeze by that one has ended, and the thaw will say so. */
 void csv_volops_crashed(struct csv_volops *v);
 

@@ -7,6 +7,7 @@
 #include <sys/mount.h>
 
 #include "csv/ioctl.h"
+#include "fs/ctl/remember.h"
 #include "fs/fuse/ops.h"
 #include "fs/opts.h"
 
@@ -17,7 +18,7 @@ static void apply(struct csv_mount *m, unsigned long flags)
 	pthread_mutex_lock(&one_at_a_time);
 	m->flags = flags | (m->flags & MS_DIRSYNC); /* the kernel keeps dirsync until the unmount */
 	csv_mount_remember(m);
-	csv_keeper_update(m);
+	m->keeper->update(m);
 	pthread_mutex_unlock(&one_at_a_time);
 	csv_info("volume %s remounted %s", m->sb.name, flags & MS_RDONLY ? "read-only" : "read-write");
 }

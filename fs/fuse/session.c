@@ -19,6 +19,7 @@
 
 #include "fs/ctl/volume.h"
 #include "fs/fuse/ops.h"
+#include "fs/fuse/session.h"
 #include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
@@ -53,7 +54,7 @@ static void op_init(void *userdata, struct fuse_conn_info *conn)
 		conn->want |= FUSE_CAP_ASYNC_DIO;
 	if (!m->opts.readonly && !m->resumed && !wire_offers_syncfs() && conn->proto_minor >= FUSEBLK_SYNCFS_MINOR)
 		sync_listener_start(m);
-	csv_keeper_update(m);
+	m->keeper->update(m);
 }
 
 static const struct fuse_lowlevel_ops ops = {
@@ -193,15 +194,4 @@ void csv_session_close(struct csv_mount *m)
 	m->se = NULL;
 	if (mounted)
 		umount2(m->opts.dir, MNT_DETACH | UMOUNT_NOFOLLOW);
-}
-
-void csv_session_stop(struct csv_mount *m)
-{
-	atomic_store(&m->stopping, true);
-	csv_volops_broken(m->volops, CSV_UNMOUNTED); /* the session ends when those who wait for the thaw have gone */
-	/* Out of the tree at once; the connection ends with its last user. */
-	if (umount2(m->opts.dir, UMOUNT_NOFOLLOW) == 0 || errno == EINVAL)
-		return;
-	csv_warn("%s is in use; unmount is completed by its last user", m->opts.dir);
-	umount2(m->opts.dir, MNT_DETACH | UMOUNT_NOFOLLOW);
 }

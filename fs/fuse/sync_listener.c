@@ -207,7 +207,7 @@ void sync_listener_start(struct csv_mount *m)
 	l->mount = l->fuse < 0 ? -1 : mount_detached(l->fuse);
 	if (l->mount >= 0 && (errno = csv_thread_start(&l->thread, serve, l)) == 0) {
 		m->sync_listener = l;
-		csv_keeper_update_sync(m);
+		m->keeper->update_sync(m);
 		return;
 	}
 	csv_info("sync(2) will not wait for this volume: cannot mount fuseblk on a loop device: %s", strerror(errno));
@@ -223,7 +223,7 @@ void sync_listener_stop(struct csv_mount *m)
 	eventfd_write(l->stop, 1);
 	pthread_join(l->thread, NULL);
 	m->sync_listener = NULL;
-	csv_keeper_update_sync(m);
+	m->keeper->update_sync(m);
 	listener_free(l);
 }
 

@@ -11,6 +11,7 @@
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease_move.h"
 #include "fs/handoff/handles.h"
+#include "fs/request/view_ops.h"
 #include "lib/base/log.h"
 
 /* ---- the registry of open handles ---- */
@@ -26,7 +27,7 @@ static void tell(struct csv_mount *m, const struct csv_handle *h, enum csv_handl
 
 	if (h->view_node && !h->view)
 		return; /* it is told when its disk is open */
-	msg.handle.view = h->view && csv_view_translates(h->view);
+	msg.handle.view = h->view && m->view_ops->translates(h->view);
 	msg.handle.view_node = h->view_node;
 	msg.handle.id = h->id;
 	msg.handle.ino = h->ref.ino;
@@ -317,7 +318,9 @@ static void state(void *arg, struct csv_iref image, enum csv_handle_state s, uin
 
 static enum csv_err quiet(void *arg, const struct csv_iref *images, unsigned n, uint64_t until_ns)
 {
-	return csv_views_quiet(arg, images, n, until_ns);
+	struct csv_mount *m = arg;
+
+	return m->view_ops->quiet(m, images, n, until_ns);
 }
 
 static enum csv_err send(void *arg, const struct csv_msg *msg)

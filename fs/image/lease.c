@@ -52,7 +52,7 @@ enum csv_err freq_lease(struct csv_freq *r)
 		err = csv_journal_sync_res(&r->m->fs, csv_res(CSV_RES_LEASE, r->attr.ref.ino));
 	r->leasing = err == CSV_WAIT;
 	if (r->lease)
-		csv_views_doubt(r->m->views, r->attr.ref.ino);
+		r->m->view_ops->doubt(r->m->views, r->attr.ref.ino);
 	if (err == CSV_LEASED)
 		csv_warn("inode %llu, process %u of VM %s: open for writing refused: %s",
 			 (unsigned long long)r->attr.ref.ino, r->pid, vm, why.text);

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "fs/data/share.h"
+#include "fs/request/orphans.h"
 #include "fs/request/retired.h"
 #include "fs/request/steps.h"
 #include "lib/base/bug.h"

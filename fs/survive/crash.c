@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "csv/timeouts.h"
+#include "fs/ctl/remember.h"
 #include "fs/ctl/restart.h"
 #include "fs/fuse/attr_cache.h"
 #include "fs/fuse/repeat.h"
@@ -177,7 +178,7 @@ void csv_crash_resume(struct csv_mount *m, void (*open_log)(const struct csv_mou
 	memcpy(r->head.fd, orders.fd, sizeof(orders.fd));
 	r->head.crashed = true;
 	if (err == CSV_OK)
-		csv_mount_succeed(&r->head.opts);
+		csv_mount_succeed(&r->head.opts, &csv_keeper_ops);
 	if (err == CSV_OK && !keeper_memory()->waits_for_path)
 		report_crash(&r->head, keeper_memory());
 	if (err == CSV_OK)

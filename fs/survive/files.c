@@ -9,12 +9,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fs/ctl/kinds.h"
 #include "fs/data/data_int.h"
+#include "fs/fuse/session.h"
 #include "fs/fuse/wire.h"
 #include "fs/image/backing.h"
 #include "fs/lease/lease_rows.h"
 #include "fs/lease/vm.h"
 #include "fs/lock/survive.h"
+#include "fs/request/orphans.h"
 #include "fs/survive/parts.h"
 #include "fs/view/view_int.h"
 #include "lib/base/bug.h"

@@ -13,7 +13,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "fs/ctl/remember.h"
 #include "fs/ctl/restart.h"
+#include "fs/fuse/session.h"
 #include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/survive/keeper.h"
@@ -333,7 +335,7 @@ void keeping_serves(void)
 
 /* ---- for the rest of csvfs (fs/mount.h) ---- */
 
-void csv_keeper_update(struct csv_mount *m)
+static void keeper_update(struct csv_mount *m)
 {
 	pthread_mutex_lock(&self.lock);
 	if (self.m && !self.dismissed) {
@@ -344,7 +346,7 @@ void csv_keeper_update(struct csv_mount *m)
 	pthread_mutex_unlock(&self.lock);
 }
 
-void csv_keeper_update_sync(struct csv_mount *m)
+static void keeper_update_sync(struct csv_mount *m)
 {
 	pthread_mutex_lock(&self.lock);
 	hold_sync_listener(m);
@@ -353,7 +355,7 @@ void csv_keeper_update_sync(struct csv_mount *m)
 	pthread_mutex_unlock(&self.lock);
 }
 
-void csv_keeper_dismiss(void)
+static void keeper_dismiss(void)
 {
 	pthread_mutex_lock(&self.lock);
 	self.dismissed = true;
@@ -364,7 +366,14 @@ void csv_keeper_dismiss(void)
 	pthread_mutex_unlock(&self.lock);
 }
 
-pid_t csv_keeper_pid(void)
+static pid_t keeper_pid(void)
 {
 	return self.description ? keeper_memory()->keeper : 0;
 }
+
+const struct csv_keeper_ops csv_keeper_ops = {
+	.update = keeper_update,
+	.update_sync = keeper_update_sync,
+	.dismiss = keeper_dismiss,
+	.pid = keeper_pid,
+};

@@ -4,13 +4,18 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fs/ctl/kinds.h"
 #include "fs/ctl/link.h"
 #include "fs/ctl/restart.h"
+#include "fs/ctl/slot.h"
+#include "fs/ctl/state.h"
 #include "fs/ctl/volops.h"
 #include "fs/disk/witness.h"
+#include "fs/fuse/session.h"
 #include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
+#include "fs/mount_open.h"
 #include "fs/opts.h"
 #include "fs/survive/parts.h"
 #include "lib/base/bug.h"
@@ -158,45 +163,6 @@ static int copy_of(const struct reload_head *head, enum reload_fd which)
 	return fd;
 }
 
-static enum csv_err check_slot(struct csv_mount *m, struct csv_why *why)
-{
-	struct csv_slot slot;
-
-	TRY(csv_slot_read(m->dev, &m->sb, m->slot, &slot, why));
-	if (!CSV_BUG(R3_SLOT_NOT_CHECKED) && (slot.state != CSV_SLOT_LIVE || slot.incarnation != m->incarnation))
-		return csv_fail(why, CSV_FENCED, "", "slot %u has been fenced", m->slot);
-	return CSV_OK;
-}
-
-static enum csv_err check_rollback(struct csv_mount *m, struct csv_why *why)
-{
-	enum csv_err err = csv_witnesses_check(m->witnesses, m->slot, csv_witness_read, m->dev);
-
-	if (err != CSV_STALE)
-		return err;
-	csv_mount_note_rollback(&m->opts);
-	return csv_fail(why, err, "", "%s", CSV_ROLLED_BACK);
-}
-
-/* R3: these are the steps of F2, because the session may be a new one. */
-enum csv_err csv_mount_resume_key(struct csv_mount *m, uint64_t key, struct csv_why *why)
-{
-	enum csv_err err;
-
-	csv_restart_opens_lun(true);
-	TRY(check_slot(m, why));
-	TRY(csv_mount_register_key(m, key, why));
-	err = check_slot(m, why);
-	if (err == CSV_OK)
-		err = check_rollback(m, why);
-	csv_restart_opens_lun(false);
-	if (err == CSV_FENCED || err == CSV_STALE)
-		m->dev->ops->pr_register(m->dev, 0);
-	if (err == CSV_OK)
-		csv_mount_guard(m, key);
-	return err;
-}
-
 struct joining {
 	const struct reload_head *head;
 	struct csv_state *state;
@@ -292,8 +258,8 @@ enum csv_err reload_mount_restore(struct csv_mount *m, const struct reload_head 
 	}
 	csv_restart_opens_lun(true);
 	csv_bdev_inherit(access);
-	err = csv_mount_resume(m, &head->opts, copy_of(head, RELOAD_FD_HOST_LOCK), rejoin, &(struct joining){ head, s },
-			       s->why);
+	err = csv_mount_resume(m, &head->opts, &csv_keeper_ops, copy_of(head, RELOAD_FD_HOST_LOCK), rejoin,
+			       &(struct joining){ head, s }, s->why);
 	csv_bdev_inherit((struct csv_bdev_access){ 0 });
 	return err ? err : restore_session(m, head, s);
 }

@@ -19,9 +19,12 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "fs/ctl/kinds.h"
 #include "fs/ctl/link.h"
 #include "fs/ctl/redirect.h"
+#include "fs/ctl/state.h"
 #include "fs/ctl/volume.h"
+#include "fs/fuse/session.h"
 #include "fs/fuse/sync.h"
 #include "fs/handoff/handoff.h"
 #include "fs/lock/brl.h"

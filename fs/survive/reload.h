@@ -30,6 +30,7 @@ void csv_crash_resume(struct csv_mount *m, void (*open_log)(const struct csv_mou
 /* For a new mount.  The first makes the shared memory, before csv_mount_open().  The second follows csv_reload_open(). */
 enum csv_err csv_keeper_prepare(void);
 void csv_keeper_start(struct csv_mount *m);
+extern const struct csv_keeper_ops csv_keeper_ops;
 
 /* For a new mount: sets m->reload.  Call it before the working directory changes.  A failure is only logged. */
 void csv_reload_open(struct csv_mount *m);

@@ -17,8 +17,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "fs/ctl/kinds.h"
 #include "fs/ctl/link.h"
 #include "fs/ctl/redirect.h"
+#include "fs/ctl/remember.h"
 #include "fs/ctl/restart.h"
 #include "fs/fuse/attr_cache.h"
 #include "fs/fuse/repeat.h"

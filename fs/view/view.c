@@ -17,6 +17,9 @@ const struct csv_view_ops csv_view_ops = {
 	.flush = view_flush,
 	.fallocate = view_fallocate,
 	.seek = view_seek,
+	.doubt = csv_views_doubt,
+	.translates = csv_view_translates,
+	.quiet = csv_views_quiet,
 	.shadow_make = view_shadow_make,
 	.shadow_drop = view_shadow_drop,
 };

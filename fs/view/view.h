@@ -12,6 +12,18 @@
 #include "fs/request/request.h"
 #include "lib/vm/view_name.h"
 
+/* ---- for the mount (view.c and owner.c) ---- */
+
+extern const struct csv_view_ops csv_view_ops;
+enum csv_err csv_views_new(struct csv_views **views);
+void csv_views_free(struct csv_views *views);
+/* The inode has got a writer on this node, or its lock goes to another node. */
+void csv_views_doubt(struct csv_views *views, uint64_t ino);
+/* False if the view shows the bytes of its file, as that of a fixed VHD does. */
+bool csv_view_translates(const struct csv_view *view);
+/* For a handoff that has closed the images' gates: waits for the I/O of their views, and writes the changed tables. */
+enum csv_err csv_views_quiet(struct csv_mount *m, const struct csv_iref *images, unsigned n, uint64_t until_ns);
+
 /* ---- names (node.c) ---- */
 
 bool view_is_node(uint64_t node);

@@ -2,6 +2,7 @@
 /* Mounting, and coming back after a crash, with the steps of a real mount. */
 #include <string.h>
 
+#include "fs/ctl/slot.h"
 #include "fs/disk/super.h"
 #include "fs/mount.h"
 #include "crash.h"

@@ -9,6 +9,7 @@
 
 #include "csv/proto.h"
 #include "fs/ctl/mend.h"
+#include "fs/ctl/state.h"
 #include "fs/mount.h"
 
 static int64_t clock_sec;

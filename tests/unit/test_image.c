@@ -13,8 +13,10 @@
 #include "fs/image/image.h"
 #include "fs/lease/vm.h"
 #include "fs/lock/cache.h"
+#include "fs/mount_open.h"
 #include "fs/ops/bodies.h"
 #include "fs/request/idle.h"
+#include "fs/survive/reload.h"
 #include "fs/view/view.h"
 #include "lib/bdev/bdev_keep.h"
 #include "migrate/core/handoff.h"
@@ -109,7 +111,7 @@ static int setup(void **state)
 	for (unsigned i = 0; i < 2; i++) {
 		csv_why_init(&why);
 		snprintf(opts.node, sizeof(opts.node), "n%u", i + 1);
-		assert_ok(csv_mount_resume(&nodes[i].m, &opts, -1, join, NULL, &why));
+		assert_ok(csv_mount_resume(&nodes[i].m, &opts, &csv_keeper_ops, -1, join, NULL, &why));
 		assert_ok(idle_start(&nodes[i].m));
 		assert_ok(csv_vm_set(nodes[i].m.vms, (uint32_t)getpid(), "web1"));
 	}

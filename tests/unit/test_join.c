@@ -16,6 +16,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "fs/ctl/kinds.h"
 #include "fs/ctl/link.h"
 #include "fs/disk/keys.h"
 #include "tests/support/bdev_mem.h"
